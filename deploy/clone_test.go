@@ -12,7 +12,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// The program can be installed from a clone, and knows its commit.
+// go install works in a fresh clone, and the binary reports its commit.
 func TestCloneInstalls(t *testing.T) {
 	t.Parallel()
 	proxytest.Need(t, "git", "git")
@@ -21,7 +21,8 @@ func TestCloneInstalls(t *testing.T) {
 	run := func(name string, args ...string) string {
 		t.Helper()
 		cmd := exec.Command(name, args...)
-		cmd.Env = append(os.Environ(), "GOBIN="+dir, "GOFLAGS="+cmp.Or(os.Getenv("GOFLAGS"), "-trimpath")+" -buildvcs=auto") // what was compiled in other folders is used
+		// -trimpath reuses the build cache across directories
+		cmd.Env = append(os.Environ(), "GOBIN="+dir, "GOFLAGS="+cmp.Or(os.Getenv("GOFLAGS"), "-trimpath")+" -buildvcs=auto")
 		out, err := cmd.CombinedOutput()
 		if err != nil {
 			t.Fatalf("%s: %v\n%s", strings.Join(cmd.Args, " "), err, out)

@@ -11,7 +11,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// services returns the names of the services in compose.yaml, and the whole file, flattened.
+// services returns the service names in compose.yaml, and the whole file with dotted keys.
 func services(t *testing.T) (names []string, all map[string][]string) {
 	t.Helper()
 	all = map[string][]string{}
@@ -26,23 +26,23 @@ func services(t *testing.T) (names []string, all map[string][]string) {
 	return slices.Compact(names), all
 }
 
-// The program accepts each command line in compose.yaml, with the environment set there.
+// weir accepts every command line in compose.yaml, with that service's environment.
 func TestComposeCommandsParse(t *testing.T) {
 	t.Parallel()
-	proxytest.Slow(t) // it links the program
+	proxytest.Slow(t) // links the binary
 	proxytest.Must(t, build())
 	names, all := services(t)
 	taken := 0
 	for _, name := range names {
 		if all["services."+name+".build.dockerfile"] == nil {
-			continue // not ours
+			continue // a third-party image
 		}
 		for key, line := range map[string][]string{"command": all["services."+name+".command"], "healthcheck": all["services."+name+".healthcheck.test"]} {
 			if len(line) == 0 {
 				continue
 			}
 			if key == "healthcheck" {
-				line = line[2:] // CMD, and the program
+				line = line[2:] // drops "CMD" and the program
 			}
 			taken++
 			cmd := exec.Command(binary, parseOnly(t, line)...)
@@ -61,11 +61,11 @@ func TestComposeCommandsParse(t *testing.T) {
 	}
 }
 
-// reads changes a command line so that the program ends after reading it.
+// parseOnly extends a command line so that weir exits right after parsing it.
 func parseOnly(t *testing.T, line []string) []string {
 	switch line[0] {
 	case "agent":
-		return append(slices.Clone(line), "-drain", "-admin", proxytest.ClosedAddr(t)) // there is none
+		return append(slices.Clone(line), "-drain", "-admin", proxytest.ClosedAddr(t)) // no agent listens there
 	case "check":
 		return append(slices.Clone(line), "-admin", proxytest.ClosedAddr(t))
 	}
@@ -95,7 +95,6 @@ func TestComposeFilesExist(t *testing.T) {
 	}
 }
 
-// Prometheus scrapes both edges with their token.
 func TestPrometheusScrapesBothEdges(t *testing.T) {
 	_, all := services(t)
 	text, err := os.ReadFile("monitoring/prometheus.yml")

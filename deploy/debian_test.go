@@ -10,10 +10,10 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// A debian is a copy of this machine's system in which a test can install packages. It is an overlay:
-// writes go to memory and vanish with the test. Only the test's own processes see it.
+// A debianOverlay is a copy-on-write view of this machine's root file system in which a test can install packages.
+// Writes go to a tmpfs in a private mount namespace, and vanish with the test.
 type debianOverlay struct {
-	root   string // its top folder in the keeper's mounts
+	root   string // its root directory, in holder's mount namespace
 	holder *proxytest.Process
 }
 
@@ -26,7 +26,7 @@ mount --bind /proc "$1/root/proc"
 echo made
 exec sleep infinity`
 
-// newDebian skips the test without Debian's tools, or without the right to mount.
+// newDebianOverlay creates the overlay. It skips the test without dpkg or the right to mount.
 func newDebianOverlay(t *testing.T) *debianOverlay {
 	t.Helper()
 	proxytest.Slow(t)
@@ -49,13 +49,13 @@ func newDebianOverlay(t *testing.T) *debianOverlay {
 	return d
 }
 
-// command prepares a command in the system, run as user:group.
+// command returns a command that runs in the overlay as user:group.
 func (d *debianOverlay) command(as string, line ...string) *exec.Cmd {
 	args := []string{"--target", strconv.Itoa(d.holder.Cmd.Process.Pid), "--mount", "chroot", "--userspec=" + as, d.root}
 	return exec.Command("nsenter", append(args, line...)...)
 }
 
-// run returns the output of a command that must succeed.
+// run runs a command as root in the overlay, and returns its output. A failure ends the test.
 func (d *debianOverlay) run(t *testing.T, line ...string) string {
 	t.Helper()
 	out, err := d.command("root:root", line...).CombinedOutput()
@@ -65,7 +65,7 @@ func (d *debianOverlay) run(t *testing.T, line ...string) string {
 	return string(out)
 }
 
-// has reports whether a file exists.
+// has reports whether a file exists in the overlay.
 func (d *debianOverlay) has(file string) bool {
 	return d.command("root:root", "test", "-e", file).Run() == nil
 }

@@ -1,4 +1,4 @@
-// Package deploy has no code: its tests run what is shipped here.
+// Package deploy has only tests, which run the deployment files in this directory.
 package deploy
 
 import (
@@ -15,17 +15,17 @@ import (
 	"weir/proxy/proxytest/edgetest"
 )
 
-// A stage is two edges behind a balancer.
+// balancedEdges is two edges behind a load balancer.
 type balancedEdges struct {
 	edges    [2]*edge
 	balancer *proxytest.Process
-	rtsp     string // the balancer's addresses
+	rtsp     string // the load balancer's addresses
 	http     string
-	config   string // its file
+	config   string // path of its configuration file
 }
 
-// setUp starts two edges, the first one with that notice, and writes the balancer's file as it is
-// shipped, but for addresses and what else is given.
+// startEdges starts two edges, the first with the given drain notice. It copies the load balancer's shipped
+// configuration, replacing the addresses and the old/new pairs in more.
 func startEdges(t *testing.T, file, notice string, more ...string) *balancedEdges {
 	t.Helper()
 	proxytest.Must(t, build())
@@ -49,7 +49,7 @@ func startEdges(t *testing.T, file, notice string, more ...string) *balancedEdge
 	return s
 }
 
-// opens waits for the balancer.
+// waitForBalancer waits until the load balancer listens.
 func (s *balancedEdges) waitForBalancer(t *testing.T) {
 	t.Helper()
 	for _, addr := range []string{s.rtsp, s.http} {
@@ -57,7 +57,7 @@ func (s *balancedEdges) waitForBalancer(t *testing.T) {
 	}
 }
 
-// fill lets four viewers in, and sees them divided.
+// connectViewers connects four RTSP viewers, and checks that each edge gets two.
 func (s *balancedEdges) connectViewers(t *testing.T) *viewerGroup {
 	t.Helper()
 	a := &viewerGroup{url: "rtsp://" + s.rtsp + "/live/clock"}
@@ -72,7 +72,7 @@ func (s *balancedEdges) connectViewers(t *testing.T) *viewerGroup {
 	return a
 }
 
-// knowsViewers: the edges count four viewers over HTTP, not one balancer.
+// checkClientAddresses checks that the edges see four HTTP clients' own addresses instead of the load balancer's.
 func (s *balancedEdges) checkClientAddresses(t *testing.T) {
 	t.Helper()
 	clients := func() int { return s.edges[0].counts(t).clients + s.edges[1].counts(t).clients }
@@ -94,8 +94,8 @@ func (s *balancedEdges) checkClientAddresses(t *testing.T) {
 	}
 }
 
-// drains lets three more in while the first edge drains: they go to the other
-// one, and those who were there go on.
+// checkDrain connects three more viewers while the first edge drains. They must go to the second edge, and the existing
+// viewers must continue.
 func (s *balancedEdges) checkDrain(t *testing.T, a *viewerGroup) {
 	t.Helper()
 	for range 3 {
@@ -107,7 +107,7 @@ func (s *balancedEdges) checkDrain(t *testing.T, a *viewerGroup) {
 	a.waitForPackets(t)
 }
 
-// answers: HTTP comes from an edge, of which nothing is asked that there is.
+// checkHTTP checks that an HTTP request reaches an edge, by expecting its 404.
 func (s *balancedEdges) checkHTTP(t *testing.T) {
 	t.Helper()
 	res, err := http.Get("http://" + s.http + "/nothing")
@@ -120,21 +120,21 @@ func (s *balancedEdges) checkHTTP(t *testing.T) {
 	}
 }
 
-// An edge that drains gets nobody new while it still accepts: HAProxy asks.
+// HAProxy's active health checks keep new viewers from a draining edge while it still accepts connections.
 func TestHAProxy(t *testing.T) {
 	t.Parallel()
 	proxytest.Need(t, "haproxy", "haproxy")
-	// A busy machine may take longer than a second to answer. An answer that is not 200 costs all of that time twice.
+	// A busy machine may take over a second to respond. A failing check takes the whole timeout, and two are needed.
 	s := startEdges(t, "haproxy/haproxy.cfg", "1h", "timeout check 1s", "timeout check 5s", "timeout connect 1s", "timeout connect 1m")
 	replace(t, s.config, "bind :8554", "bind "+s.rtsp, "bind :8080", "bind "+s.http)
 	s.balancer = proxytest.Start(t, exec.Command("haproxy", "-db", "-f", s.config))
-	t.Cleanup(s.balancer.Kill) // it ignores an interrupt where a shell runs the tests in the background
+	t.Cleanup(s.balancer.Kill) // HAProxy ignores SIGINT when a shell runs the tests in the background
 	s.waitForBalancer(t)
 	s.checkHTTP(t)
 	a := s.connectViewers(t)
 	s.checkClientAddresses(t)
 	s.edges[0].Signal(syscall.SIGTERM)
-	// Two failures, a second apart, and what a check takes.
+	// This takes two failed checks, one second apart.
 	for _, listener := range []string{"rtsp", "http"} {
 		proxytest.WaitFor(t, listener+"/edge1 down", func() bool {
 			return strings.Contains(s.balancer.Output(), "Server "+listener+"/edge1 is DOWN")
@@ -147,14 +147,13 @@ func TestHAProxy(t *testing.T) {
 	s.checkHTTP(t)
 }
 
-// An edge that drains refuses connections, and nginx goes to the other one: no
-// viewer sees it.
+// A draining edge refuses connections, and nginx retries on the other edge without the viewer noticing.
 func TestNginx(t *testing.T) {
 	t.Parallel()
 	proxytest.Need(t, "nginx", "nginx libnginx-mod-stream")
 	dir := t.TempDir()
 	s := startEdges(t, "nginx/nginx.conf", "0s", "access_log off;", "access_log off; "+tempPaths(dir),
-		"proxy_connect_timeout 1s", "proxy_connect_timeout 1m") // a busy machine may take longer
+		"proxy_connect_timeout 1s", "proxy_connect_timeout 1m") // for a busy machine
 	replace(t, s.config, "listen 8554", "listen "+s.rtsp, "listen 8080", "listen "+s.http)
 	args := []string{"-c", s.config, "-e", "stderr", "-g", "daemon off; pid " + dir + "/pid;"}
 	if out, err := exec.Command("nginx", append(args, "-t")...).CombinedOutput(); err != nil {
@@ -176,7 +175,7 @@ func TestNginx(t *testing.T) {
 	}
 }
 
-// tempPaths keeps nginx from folders that are root's.
+// tempPaths returns directives that move nginx's temporary files out of root's directories.
 func tempPaths(dir string) string {
 	var b strings.Builder
 	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
@@ -185,7 +184,7 @@ func tempPaths(dir string) string {
 	return b.String()
 }
 
-// replace changes a file; what is to be replaced has to be there.
+// replace applies old/new pairs to a file. Every old string must occur.
 func replace(t *testing.T, file string, oldnew ...string) {
 	t.Helper()
 	b, err := os.ReadFile(file)

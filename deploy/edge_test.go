@@ -22,16 +22,15 @@ import (
 func TestMain(m *testing.M) {
 	proxytest.Main(m, func() {
 		if binary != "" {
-			os.RemoveAll(filepath.Dir(binary)) //nolint:errcheck // it is in the system's folder for such files
+			os.RemoveAll(filepath.Dir(binary)) //nolint:errcheck // it is only a temporary directory
 		}
 	})
 }
 
-// binary is the edge; build sets it.
+// binary is the path of the weir binary, set by build.
 var binary string
 
-// build makes the edge once, with the race detector if the tests have it: what was compiled for
-// tests is used again.
+// build builds the binary once. It uses the race detector if the tests do, so that it reuses their compiled packages.
 var build = sync.OnceValue(func() error {
 	dir, err := os.MkdirTemp("", "weir-deploy")
 	if err != nil {
@@ -44,13 +43,13 @@ var build = sync.OnceValue(func() error {
 	return nil
 })
 
-// An edge is a process of ours.
+// An edge is a running weir process.
 type edge struct {
 	*proxytest.Process
 	rtsp, http, admin string // addresses
 }
 
-// startEdge starts an edge with the flags that a balancer's file names in its comment, and with more.
+// startEdge starts an edge with the flags from the comment in a load balancer's configuration file, followed by more.
 func startEdge(t *testing.T, origin, notice, file string, more ...string) *edge {
 	t.Helper()
 	e := &edge{rtsp: proxytest.ClosedAddr(t), http: proxytest.ClosedAddr(t), admin: proxytest.ClosedAddr(t)}
@@ -67,8 +66,8 @@ func startEdge(t *testing.T, origin, notice, file string, more ...string) *edge 
 	return e
 }
 
-// namedFlags are the edges' flags in the comment of a balancer's file. The balancer of a test has the
-// address 127.0.0.1.
+// namedFlags extracts the edge flags from the comment in a load balancer's configuration file, with 127.0.0.1 as the
+// load balancer's address.
 func namedFlags(t *testing.T, file string) (flags []string) {
 	t.Helper()
 	b, err := os.ReadFile(file)
@@ -85,9 +84,9 @@ func namedFlags(t *testing.T, file string) (flags []string) {
 	return flags
 }
 
-// A crowd is the number of an edge's viewers.
+// viewerCounts is the number of an edge's viewers and of their addresses.
 type viewerCounts struct {
-	viewers int // over RTSP, of live streams
+	viewers int // live RTSP viewers
 	clients int // distinct addresses, over RTSP and HTTP
 }
 
@@ -110,13 +109,13 @@ func (e *edge) counts(t *testing.T) viewerCounts {
 	return viewerCounts{status.Parts.Splitter.Viewers, status.Parts.Admission.Clients}
 }
 
-// An audience watches until the test ends.
+// A viewerGroup is a set of RTSP viewers that play until the test ends.
 type viewerGroup struct {
 	url     string
 	members []*edgetest.Watcher
 }
 
-// join lets one more in, from an address of its own, and waits until media has come.
+// join adds a viewer with its own source address, and waits for media.
 func (a *viewerGroup) join(t *testing.T) {
 	t.Helper()
 	w, err := edgetest.Open(rtspclient.Options{URL: a.url, Transport: "tcp", Timeout: proxytest.Timeout, Dial: dialFromNewAddress()})
@@ -128,12 +127,12 @@ func (a *viewerGroup) join(t *testing.T) {
 	a.waitForPackets(t)
 }
 
-// stranger dials from an address of its own.
+// dialFromNewAddress returns a dial function with a new loopback source address.
 func dialFromNewAddress() func(ctx context.Context, network, addr string) (net.Conn, error) {
 	return (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(proxytest.Host())}}).DialContext
 }
 
-// goOn waits until everybody has got more, and nobody has missed anything.
+// waitForPackets waits until every viewer has received more packets, and checks that none was lost.
 func (a *viewerGroup) waitForPackets(t *testing.T) {
 	t.Helper()
 	edgetest.WaitForPackets(t, a.members, 0, 10)

@@ -12,12 +12,11 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// Every flag that a file here names is one of the edge's or the agent's, on the command
-// line or in the environment.
+// Every flag and WEIR_ variable in the deployment files exists in the edge or the agent.
 func TestFlagsExist(t *testing.T) {
-	proxytest.Slow(t) // it links the program
+	proxytest.Slow(t) // links the binary
 	proxytest.Must(t, build())
-	help, _ := exec.Command(binary, "-h", "all").CombinedOutput() // says nothing else
+	help, _ := exec.Command(binary, "-h", "all").CombinedOutput()
 	agent, _ := exec.Command(binary, "agent", "-h").CombinedOutput()
 	help = append(help, agent...)
 	for _, file := range []string{"Dockerfile", "compose.yaml", "haproxy/haproxy.cfg", "nginx/nginx.conf", "README.md"} {
@@ -39,9 +38,8 @@ func TestFlagsExist(t *testing.T) {
 	}
 }
 
-// TestCompose holds the composition as far as that goes without Docker: the edge
-// knows its origins, the operators' door has a token, what is mounted is there,
-// and stopping waits for the drain.
+// TestCompose checks compose.yaml as far as is possible without Docker: origins are announced, the admin API has a
+// token, mounted files exist, and the stop timeout covers the drain.
 func TestCompose(t *testing.T) {
 	got := map[string][]string{}
 	flattenYAML(t, "compose.yaml", got)
@@ -82,7 +80,7 @@ func TestCompose(t *testing.T) {
 	}
 }
 
-// read flattens a file in YAML.
+// flattenYAML reads a YAML file into a map with dotted keys.
 func flattenYAML(t *testing.T, file string, into map[string][]string) {
 	t.Helper()
 	f, err := os.Open(file)

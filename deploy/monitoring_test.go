@@ -12,8 +12,8 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// Every metric in the dashboard and in the alerts is one of the program's, as the manual lists them. The manual's page
-// is compared with the program by a test of its own.
+// Every metric in the dashboard and the alerts is listed in docs/metrics.md, which another test compares with the
+// program.
 func TestMonitoringUsesExistingMetrics(t *testing.T) {
 	t.Parallel()
 	manual, err := os.ReadFile("../docs/metrics.md")
@@ -38,7 +38,8 @@ func TestMonitoringUsesExistingMetrics(t *testing.T) {
 	f("monitoring/alerts.yml", `expr: (.*)`, 7)
 }
 
-// ruleTests is what promtool tests the alerts with: one edge has lost a camera, an origin, its disk and its places, and its certificate ends.
+// ruleTests is a promtool test in which one edge has lost a camera, an origin and its disk, is full, and has an
+// expiring certificate.
 const ruleTests = `
 rule_files: [alerts.yml]
 evaluation_interval: 1m
@@ -71,7 +72,7 @@ tests:
           - {labels: '{alertname="NoPlacesLeft",instance="a"}', value: 1}
 `
 
-// Prometheus takes the files, and the alerts come when they should.
+// promtool accepts the configuration, and the alerts fire as expected.
 func TestAlerts(t *testing.T) {
 	t.Parallel()
 	proxytest.Need(t, "promtool", "prometheus")

@@ -20,8 +20,8 @@ import (
 
 const shippedConfig = "/etc/weir/weir.yaml"
 
-// After installation one edited line makes the edge play. The edited file survives an upgrade and the
-// removal. Purging deletes everything.
+// After installation, one edited line makes the edge play. The edited file survives an upgrade and a removal, and a
+// purge deletes everything.
 func TestPackageOnDebian(t *testing.T) {
 	t.Parallel()
 	d := newDebianOverlay(t)
@@ -63,7 +63,7 @@ func TestPackageOnDebian(t *testing.T) {
 	}
 }
 
-// install makes a package of the binary under test and gives it to the system. It makes those of other families as well.
+// install builds a deb of the binary under test and installs it. It also builds the package formats in more.
 func (d *debianOverlay) install(t *testing.T, version string, more ...string) {
 	t.Helper()
 	proxytest.Must(t, build())
@@ -91,8 +91,8 @@ func (d *debianOverlay) install(t *testing.T, version string, more ...string) {
 	}
 }
 
-// plays runs the command of the unit as its user, and watches a stream. Only the addresses are other
-// ones: tests share this machine's ports.
+// checkServicePlays runs the unit's command as its user, and plays a stream. Only the addresses differ, because tests
+// share the machine's ports.
 func (d *debianOverlay) checkServicePlays(t *testing.T) {
 	t.Helper()
 	_, line, _ := strings.Cut(d.run(t, "cat", "/usr/lib/systemd/system/weir.service"), "\nExecStart=")
@@ -113,16 +113,16 @@ func (d *debianOverlay) checkServicePlays(t *testing.T) {
 	}
 }
 
-// systemd listens in its place. ready waits until the service reports that it is ready.
+// fakeSystemd listens on a notification socket. ready waits until the service reports READY=1.
 func fakeSystemd(t *testing.T) (name string, ready func()) {
 	t.Helper()
-	name = "@" + t.TempDir() // abstract, since the service sees other files
+	name = "@" + t.TempDir() // an abstract socket, because the service has another root directory
 	socket, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Net: "unixgram", Name: name})
 	proxytest.Must(t, err)
 	t.Cleanup(func() { socket.Close() })
 	return name, func() {
 		t.Helper()
-		socket.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
+		socket.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the next read fails too
 		b := make([]byte, 100)
 		if n, err := socket.Read(b); err != nil || string(b[:n]) != "READY=1" {
 			t.Fatalf("the edge tells systemd %q, %v", b[:n], err)

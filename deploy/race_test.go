@@ -2,5 +2,5 @@
 
 package deploy
 
-// raced is whether these tests run with the race detector.
+// isRace reports whether the tests run with the race detector.
 const isRace = true

@@ -14,11 +14,11 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// madeElsewhere are commands of the manual that other tests run, or that only build.
+// skippedCommands matches the manual's commands that other tests cover, or that only build or install.
 var skippedCommands = regexp.MustCompile(`^(go build|make (dist|test)|apt|docker|haproxy|xdg-open)\b`)
 
-// TestCommandsOfManual runs every command of the README and the manual as it stands, page by page. The
-// addresses are those of hosts in namespaces: 10.0.0.1 to 10.0.0.4 are origins, and the reader is at 10.0.0.5.
+// TestCommandsOfManual runs every shell command in the README and the manual as written, page by page, in network
+// namespaces. The hosts 10.0.0.1 to 10.0.0.4 are origins, and the user is at 10.0.0.5.
 func TestCommandsOfManual(t *testing.T) {
 	t.Parallel()
 	harness.NeedPlayer(t, "ffplay")
@@ -44,7 +44,7 @@ func TestCommandsOfManual(t *testing.T) {
 	}
 }
 
-// filmSite is a folder with the playlists and the film that the manual asks for.
+// originFiles returns a directory with the playlists and the MP4 file that the manual's commands request.
 func originFiles(t *testing.T) string {
 	t.Helper()
 	site := t.TempDir()
@@ -62,13 +62,13 @@ func originFiles(t *testing.T) string {
 	return site
 }
 
-// A reader types the commands of a page, in one folder and a network of its own.
+// A manualRunner runs the commands of one page, in its own directory and network.
 type manualRunner struct {
 	t         *testing.T
 	lan       *harness.LAN
 	dir       string
-	originDir string                        // what the origins have over HTTP
-	servers   map[string]*proxytest.Process // what runs on, by host and door
+	originDir string                        // served by the origins over HTTP
+	servers   map[string]*proxytest.Process // by host name and admin address
 }
 
 func newManualRunner(t *testing.T, site, page string) *manualRunner {
@@ -77,10 +77,11 @@ func newManualRunner(t *testing.T, site, page string) *manualRunner {
 	for i, name := range names {
 		h := l.Hosts[name]
 		addr := fmt.Sprintf("10.0.0.%d", i+1)
-		l.Batch(h.Namespace, "addr flush dev gossip\naddr flush dev media\naddr add "+addr+"/24 dev media\n"+ // like most machines it has one address
-			"route add 224.0.0.0/4 dev media\n") // and a way to groups
+		// one address, like most machines
+		l.Batch(h.Namespace, "addr flush dev gossip\naddr flush dev media\naddr add "+addr+"/24 dev media\n"+
+			"route add 224.0.0.0/4 dev media\n") // and a multicast route
 		isUsed := name == "one" || strings.Contains(page, addr)
-		hasAgent := name == "three" && strings.Contains(page, "weir agent") // beside it
+		hasAgent := name == "three" && strings.Contains(page, "weir agent") // the agent's origin
 		if name != "reader" && (isUsed || hasAgent) {
 			h.Start("origin", "-addr", "0.0.0.0:554", "-live", "/live/cam,/stream1", "-http", "0.0.0.0:80", "-files", site, "-radio", "0.0.0.0:8000")
 			h.WaitForListeners(addr+":554", addr+":80", addr+":8000")
@@ -98,7 +99,7 @@ func newManualRunner(t *testing.T, site, page string) *manualRunner {
 	return r
 }
 
-// command makes a command for a host's shell. The host has a name and a /var/cache of its own.
+// command returns a shell command that runs on host, with its own host name and /var/cache.
 func (r *manualRunner) command(host, line string) *exec.Cmd {
 	line = strings.Replace(line, "go run ./cmd/weir", "./weir", 1)
 	cmd := exec.Command("ip", "netns", "exec", r.lan.Hosts[host].Namespace, "unshare", "--uts", "sh", "-c",
@@ -117,7 +118,7 @@ var (
 	gossipPattern    = regexp.MustCompile(`-cluster\.listen 10\.0\.0\.(\d)`)
 )
 
-// does what a line says.
+// run runs one line of a page.
 func (r *manualRunner) run(line string) {
 	r.t.Helper()
 	if line == "" || line[0] == '#' || skippedCommands.MatchString(line) {
@@ -138,14 +139,14 @@ func (r *manualRunner) run(line string) {
 	switch {
 	case serverPattern.MatchString(line):
 		r.startServer(host, line)
-	case strings.HasPrefix(line, "ffplay"), strings.HasPrefix(line, "ffmpeg -i udp:"): // neither would end
+	case strings.HasPrefix(line, "ffplay"), strings.HasPrefix(line, "ffmpeg -i udp:"): // these never exit
 		player := proxytest.Start(r.t, r.command(host, "exec "+line))
 		proxytest.WaitFor(r.t, line+" plays", func() bool { return strings.Contains(player.Output(), "Stream #0:0") || player.HasExited() })
 		if !strings.Contains(player.Output(), "Stream #0:0") {
 			r.t.Errorf("%s\n%s", line, player.Output())
 		}
 		player.Kill()
-	case strings.Contains(line, "weir load"): // which fails if a busy machine has lost a viewer
+	case strings.Contains(line, "weir load"): // exits with 1 if a busy machine loses a viewer
 		r.ensureEdge(host)
 		if out, _ := r.command(host, line).CombinedOutput(); !regexp.MustCompile(`, [1-9]\d* alive`).Match(out) {
 			r.t.Errorf("%s\n%.2000s", line, out)
@@ -157,18 +158,19 @@ func (r *manualRunner) run(line string) {
 			r.t.Errorf("%s\n%v\n%.2000s", line, err, out)
 		}
 		newPID := 0
-		if _, err := fmt.Sscanf(string(out), "process %d serves", &newPID); err == nil { // in the place of the reader's
-			r.t.Cleanup(func() { syscall.Kill(newPID, syscall.SIGINT) }) //nolint:errcheck // it may have ended; if it died, there would be another one
+		// weir upgrade has replaced the edge
+		if _, err := fmt.Sscanf(string(out), "process %d serves", &newPID); err == nil {
+			r.t.Cleanup(func() { syscall.Kill(newPID, syscall.SIGINT) }) //nolint:errcheck // SIGKILL would make the old process start another
 		}
 	}
 }
 
-// sends has an origin's machine send television to a group that the reader takes for a source.
+// startMulticastSender sends MPEG-TS from an origin host to a multicast group.
 func (r *manualRunner) startMulticastSender(group string) {
 	r.lan.Hosts["one"].StartEncoder("mpegts", "udp://"+group+"?pkt_size=1316")
 }
 
-// lists has an origin's machine make television with a live playlist, at a path of its site.
+// startHLSPackager produces a live HLS playlist at path on the origins.
 func (r *manualRunner) startHLSPackager(path string) {
 	r.t.Helper()
 	file := filepath.Join(r.originDir, filepath.FromSlash(path))
@@ -180,7 +182,7 @@ func (r *manualRunner) startHLSPackager(path string) {
 	})
 }
 
-// serves runs a server on a host, instead of the one before it, until it is alive.
+// startServer runs a long-lived command on host, replacing any that has the same admin address, and waits for /livez.
 func (r *manualRunner) startServer(host, line string) {
 	r.t.Helper()
 	adminAddr := "127.0.0.1:9090"
@@ -207,14 +209,14 @@ func (r *manualRunner) startServer(host, line string) {
 	}
 }
 
-// meets has a node run on the reader's machine, for pages that do not start one.
+// ensureEdge starts an edge on the user's host for pages that start none.
 func (r *manualRunner) ensureEdge(host string) {
 	if host == "reader" && len(r.servers) == 0 {
 		r.startServer(host, "./weir -origin rtsp://10.0.0.1 -origin http://10.0.0.1")
 	}
 }
 
-// end ends what runs at a door.
+// stopServer kills the server with the given key in r.servers.
 func (r *manualRunner) stopServer(at string) {
 	if p := r.servers[at]; p != nil {
 		p.Kill()

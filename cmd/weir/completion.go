@@ -9,7 +9,7 @@ import (
 	"weir/cmd/weir/internal/cli"
 )
 
-// completionCommand prints the completion script of a shell.
+// completionCommand runs weir completion.
 func completionCommand(_ context.Context, in cli.Invocation) error {
 	words, err := cli.ParseOperands(in, "weir completion bash|zsh|fish", "Prints the completion script of a shell, for example:\n\n"+
 		"  source <(weir completion bash)\n  weir completion fish > ~/.config/fish/completions/weir.fish")
@@ -24,7 +24,7 @@ func completionCommand(_ context.Context, in cli.Invocation) error {
 	return nil
 }
 
-// bashCompletion falls back to file names.
+// bashCompletion writes the completion script for bash, which falls back to file names.
 func bashCompletion(w io.Writer, all []cli.Help) {
 	fmt.Fprintf(w, `# bash completion for weir
 _weir() {
@@ -52,14 +52,15 @@ complete -o default -F _weir weir
 `, shellQuote(" "+commandNames(" ")))
 }
 
-// zshCompletion works from a folder of $fpath as well as when it is sourced.
+// zshCompletion writes the completion script for zsh. It works both sourced and from a directory in $fpath.
 func zshCompletion(w io.Writer, all []cli.Help) {
 	fmt.Fprint(w, "#compdef weir\n_weir() {\n\tlocal -a commands flags\n\tcommands=(\n")
 	for _, m := range all[1:] {
 		fmt.Fprintf(w, "\t\t%s\n", shellQuote(m.Command+":"+cli.Summary(m.Text[0])))
 	}
 	fmt.Fprint(w, "\t)\n\tif (( CURRENT == 2 )) && [[ $words[2] != -* ]]; then\n\t\t_describe command commands\n\t\treturn\n\tfi\n\tcase $words[2] in\n")
-	for _, m := range append(all[1:len(all):len(all)], all[0]) { // the edge comes last: its pattern matches everything
+	// the edge goes last, because its pattern matches everything
+	for _, m := range append(all[1:len(all):len(all)], all[0]) {
 		pattern, shift := m.Command, "shift words; (( CURRENT-- )); "
 		if pattern == "" {
 			pattern, shift = "*", ""
@@ -73,7 +74,7 @@ func zshCompletion(w io.Writer, all []cli.Help) {
 	fmt.Fprint(w, "\tesac\n\t_arguments $flags\n}\nif [[ $funcstack[1] == _weir ]]; then _weir \"$@\"; else compdef _weir weir; fi\n")
 }
 
-// zshSpecs are a command's arguments for zsh's _arguments.
+// zshSpecs returns a command's argument specifications for zsh's _arguments.
 func zshSpecs(m cli.Help) (specs []string) {
 	if words := m.Completions(); len(m.Options) == 0 && words != nil {
 		return []string{":word:(" + strings.Join(words, " ") + ")"}
@@ -112,7 +113,8 @@ end
 			is = shellQuote("__weir_is " + m.Command)
 		}
 		if len(m.Options) == 0 {
-			fmt.Fprintf(w, "complete -c weir -n %s -f -a %s\n", is, shellQuote(strings.Join(m.Completions(), " "))) // no files either
+			// -f also turns off file names
+			fmt.Fprintf(w, "complete -c weir -n %s -f -a %s\n", is, shellQuote(strings.Join(m.Completions(), " ")))
 		}
 		for _, o := range m.Options {
 			fmt.Fprintf(w, "complete -c weir -n %s -o %s -d %s%s\n", is, o.Name, shellQuote(cli.Summary(o.Text)), fishValue(o))
@@ -120,7 +122,7 @@ end
 	}
 }
 
-// fishValue describes the value of a flag.
+// fishValue returns the options of fish's complete that describe a flag's value.
 func fishValue(o cli.FlagHelp) string {
 	switch {
 	case o.Choices() != nil:
@@ -131,7 +133,7 @@ func fishValue(o cli.FlagHelp) string {
 	return ""
 }
 
-// quoted quotes a word for all three shells.
+// shellQuote quotes s for bash, zsh and fish.
 func shellQuote(s string) string {
 	return "'" + strings.ReplaceAll(s, "'", `'"'"'`) + "'"
 }

@@ -14,8 +14,8 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// completes loads a shell's completions. The function that it returns checks what the shell offers
-// behind some words, which have slashes between them. script prints these offers.
+// completionChecker loads the completion script of a shell, followed by script, which prints the candidates. The
+// returned function checks the candidates after words, which are separated by slashes.
 func completionChecker(t *testing.T, shell, script string, write func(io.Writer, []cli.Help)) func(words string, want ...string) {
 	t.Helper()
 	t.Parallel()
@@ -62,7 +62,7 @@ printf '%s\n' "${COMPREPLY[@]}"
 	f("weir/completion", "bash", "zsh", "fish")
 }
 
-// The functions of zsh need a terminal. The script replaces them and prints their arguments.
+// zsh's completion functions need a terminal, so the script replaces them with ones that print their arguments.
 func TestZshCompletes(t *testing.T) {
 	f := completionChecker(t, "zsh", `
 _arguments() { print -l -- ${${${@#\*}%%\[*}#:word:} }
@@ -70,7 +70,7 @@ _describe() { print -l -- ${commands%%:*} }
 words=(${(s:/:)1} '') CURRENT=$(( ${#words} ))
 _weir
 `, func(w io.Writer, all []cli.Help) {
-		io.WriteString(w, "compdef() { }\n") //nolint:errcheck // a strings.Builder
+		io.WriteString(w, "compdef() { }\n") //nolint:errcheck // a strings.Builder never fails
 		zshCompletion(w, all)
 	})
 	f("weir", "agent", "sign")

@@ -23,7 +23,7 @@ import (
 
 var update = flag.Bool("update", false, "TestGeneratedPages: write the pages")
 
-// TestGeneratedPages compares the pages of the manual that the program writes with those there are.
+// TestGeneratedPages checks that the generated pages in docs are up to date. With -update, it rewrites them.
 func TestGeneratedPages(t *testing.T) {
 	for name, page := range map[string]string{"flags.md": flagsPage(), "metrics.md": metricsPage(t), "status-codes.md": codesPage()} {
 		file := filepath.Join("..", "..", "docs", name)
@@ -37,7 +37,7 @@ func TestGeneratedPages(t *testing.T) {
 	}
 }
 
-// cell makes text stand in a table as it is.
+// markdownCell escapes text for a Markdown table cell.
 func markdownCell(text string) string {
 	return strings.NewReplacer("|", `\|`, "*", `\*`, "_", `\_`, "<", `\<`).Replace(text)
 }
@@ -83,10 +83,10 @@ func flagTable(b *strings.Builder, title string, all []*flag.Flag) {
 
 var descPattern = regexp.MustCompile(`fqName: "([^"]+)", help: "((?:[^"\\]|\\.)*)",(?: unit: "[^"]*",)? constLabels: \{([^}]*)\}, variableLabels: \{([^}]*)\}`)
 
-// constForm is a label whose value belongs to the description.
+// constLabelPattern matches a constant label and its value in a metric's description.
 var constLabelPattern = regexp.MustCompile(`(\w+)="[^"]*"`)
 
-// metricsPage has the metrics of a node with all that has some, and those of an agent.
+// metricsPage lists the metrics of an agent, and of an edge with every feature enabled.
 func metricsPage(t *testing.T) string {
 	dir := t.TempDir()
 	proxytest.Must(t, harness.WriteKeyPair(dir, "edge"))

@@ -14,7 +14,7 @@ import (
 	"weir/cmd/weir/internal/edge"
 )
 
-// firstHelp has the flags that most users need, on one screen.
+// overviewHelp is the output of weir -h.
 const overviewHelp = `Usage: weir [flags]            such as: weir -origin rtsp://10.0.0.1:554
 
 Origins   -origin URL          a server or camera; repeat it for more of them
@@ -40,7 +40,7 @@ Commands: demo (see it all on this machine), agent, check, completion, config,
           upgrade, viewers, warm
 `
 
-// A group is flags that belong together. Their names begin with one of the prefixes.
+// A flagGroup is a section of the help. It has the flags whose first name element is one of prefixes.
 type flagGroup struct {
 	name, title string
 	prefixes    []string
@@ -57,13 +57,13 @@ var flagGroups = []flagGroup{
 	{"node", "Running a node", []string{"mode", "config", "admin", "log", "drain", "version"}},
 }
 
-// has reports whether a flag is of the group.
+// has reports whether the flag belongs to g.
 func (g flagGroup) has(flag string) bool {
 	first, _, _ := strings.Cut(flag, ".")
 	return slices.Contains(g.prefixes, first)
 }
 
-// helpCommand is weir help: of nothing, a command, a group of flags, or a flag.
+// helpCommand runs weir help, whose topic is a command, a flag group or a flag.
 func helpCommand(ctx context.Context, in cli.Invocation) error {
 	topic := cli.HelpTopic(in.Args)
 	if topic == "h" || topic == "help" {
@@ -76,7 +76,7 @@ func helpCommand(ctx context.Context, in cli.Invocation) error {
 	return cli.HelpRequest{Help: edge.Help(edge.NewConfig("weir").Flags), Topic: topic}
 }
 
-// print writes the manual. That of the edge is long: it is printed by topics.
+// printHelp prints a command's help. The edge's is too long for that, and is printed by topic.
 func printHelp(w io.Writer, h cli.HelpRequest) error {
 	if h.Synopsis == "weir [flags]" {
 		return printTopic(w, h)
@@ -89,7 +89,7 @@ func printHelp(w io.Writer, h cli.HelpRequest) error {
 	return nil
 }
 
-// printTopic explains the most important flags, all, a group, or one.
+// printTopic prints the overview, all flags, one group or one flag.
 func printTopic(w io.Writer, h cli.HelpRequest) error {
 	if h.Topic == "" {
 		_, err := io.WriteString(w, overviewHelp)
@@ -120,7 +120,7 @@ func printTopic(w io.Writer, h cli.HelpRequest) error {
 	return fmt.Errorf("there is no help for %q%s (%w)", h.Topic, cli.DidYouMean(cli.Suggest(h.Topic, known)), cli.ErrUsage)
 }
 
-// describe explains options on lines of 80 columns.
+// printOptions prints the help of each flag, wrapped at 80 columns.
 func printOptions(w io.Writer, options []cli.FlagHelp) {
 	for _, o := range options {
 		fmt.Fprintln(w, strings.TrimRight("  -"+o.Name+" "+o.Value, " "))
@@ -141,7 +141,7 @@ func printOptions(w io.Writer, options []cli.FlagHelp) {
 	}
 }
 
-// manuals returns the manual of the edge, then those of the other commands by name.
+// allHelp returns the help of the edge, followed by that of each command in name order.
 func allHelp() []cli.Help {
 	all := []cli.Help{commandHelp("", edge.Serve)}
 	for _, name := range slices.Sorted(maps.Keys(commands())) {

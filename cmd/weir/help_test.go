@@ -11,7 +11,7 @@ import (
 	"weir/cmd/weir/internal/edge"
 )
 
-// The first help fits a terminal of 80 columns and 24 lines, and names flags that there are.
+// The overview fits a terminal of 80 columns, and names only flags that exist.
 func TestOverviewFitsOneScreen(t *testing.T) {
 	lines := strings.Split(strings.TrimSpace(overviewHelp), "\n")
 	if len(lines) > 23 {
@@ -30,7 +30,6 @@ func TestOverviewFitsOneScreen(t *testing.T) {
 	}
 }
 
-// Each flag is in one group.
 func TestEachFlagIsInOneGroup(t *testing.T) {
 	edge.NewConfig("weir").Flags.VisitAll(func(f *flag.Flag) {
 		in := 0

@@ -1,9 +1,8 @@
-// Command weir is a streaming edge: it stands between audio/video viewers and
-// origin servers. Without a subcommand it is an edge node; see the README, and
-// weir -h for the flags.
+// Command weir is a streaming proxy between audio and video viewers and origin servers. Without a subcommand it runs an
+// edge; see the README and weir -h.
 //
-// This package alone knows the names of all parts: it reads the flags, builds
-// the ladder, runs the parts, and takes them down in order.
+// This package holds the command table and what is generated from it: help, the man page and shell completions. The
+// commands are implemented below internal.
 package main
 
 import (
@@ -30,12 +29,12 @@ const (
 	exitOK      = 0
 	exitFailed  = 1
 	exitUsage   = 2
-	exitAborted = 130 // a second signal
+	exitAborted = 130 // a second signal ended the process
 )
 
 func main() { os.Exit(run()) }
 
-// run is main with an exit code, for scripts that run it in tests.
+// run runs the command in os.Args, and returns the exit code.
 func run() int {
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, syscall.SIGTERM, os.Interrupt)
@@ -64,7 +63,7 @@ func run() int {
 	return exitFailed
 }
 
-// A command is one of weir's.
+// A command is the entry point of a subcommand.
 type command func(context.Context, cli.Invocation) error
 
 func commands() map[string]command {
@@ -73,13 +72,13 @@ func commands() map[string]command {
 		"man": manCommand, "config": edge.ConfigCommand, "upgrade": ctl.UpgradeCommand, "completion": completionCommand, "help": helpCommand}
 }
 
-// commandNames lists the commands.
+// commandNames returns the sorted names of the commands, joined by separator.
 func commandNames(separator string) string {
 	return strings.Join(slices.Sorted(maps.Keys(commands())), separator)
 }
 
-// noCommand says what a word that is no command may have been meant as. It does not repeat a URL,
-// which may have a password.
+// unknownCommand returns the error message for an unknown command, with suggestions. It does not echo a URL, which may
+// hold a password.
 func unknownCommand(name string) string {
 	if strings.Contains(name, "://") {
 		return "a URL needs a flag before it: weir -origin URL"

@@ -19,10 +19,10 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestMain lets scripts run the real main as the command "weir", an origin that
-// they can kill as "origin", and many viewers as "crowd".
+// TestMain provides three commands to the scripts: "weir", which is the real main, "origin", which they can kill, and
+// "crowd", which runs many viewers.
 func TestMain(m *testing.M) {
-	os.Setenv("GORACE", "atexit_sleep_ms=0 "+os.Getenv("GORACE")) //nolint:errcheck // else each command takes a second to end
+	os.Setenv("GORACE", "atexit_sleep_ms=0 "+os.Getenv("GORACE")) //nolint:errcheck // or each exit takes a second
 	testscript.Main(m, map[string]func(){
 		"weir":   main,
 		"origin": harness.OriginMain,
@@ -30,7 +30,7 @@ func TestMain(m *testing.M) {
 	})
 }
 
-// TestScripts runs testdata/*.txtar, one file for each promise of the program.
+// TestScripts runs testdata/*.txtar. Each file covers one feature of the program.
 func TestScripts(t *testing.T) {
 	t.Parallel()
 	testscript.Run(t, testscript.Params{
@@ -43,19 +43,19 @@ func TestScripts(t *testing.T) {
 	})
 }
 
-// setUp has a few scripts run at once: many would get too little of the machine.
+// setUpScript limits how many scripts run at once, and assigns addresses.
 func setUpScript(env *testscript.Env) error {
 	env.Defer(harness.AcquirePlayerSlot())
 	env.Setenv("GORACE", os.Getenv("GORACE"))
 	return freePorts(env)
 }
 
-// freePorts gives scripts addresses on which nobody listens: $RTSP $HTTP $RTSPS
-// $HTTPS $ADMIN $ORIGIN $GOSSIP and the even $UDP, all on $HOST.
+// freePorts sets $RTSP, $HTTP, $RTSPS, $HTTPS, $ADMIN, $ORIGIN, $GOSSIP and $UDP to unused addresses on $HOST. The port
+// of $UDP is even.
 func freePorts(env *testscript.Env) error {
 	host := proxytest.Host()
 	env.Setenv("HOST", host)
-	env.Setenv("GOSSIP", host+harness.GossipPort) // one that is free for TCP may be taken for UDP
+	env.Setenv("GOSSIP", host+harness.GossipPort) // fixed, because a free TCP port may be in use for UDP
 	for _, name := range []string{"RTSP", "HTTP", "RTSPS", "HTTPS", "ADMIN", "ORIGIN", "RTSP2", "HTTP2", "ADMIN2"} {
 		l, err := net.Listen("tcp", host+":0")
 		if err != nil {
@@ -72,7 +72,7 @@ func freePorts(env *testscript.Env) error {
 		defer c.Close()
 		env.Setenv(name, c.LocalAddr().String())
 	}
-	// The program reads WEIR_…: nothing of the developer's shall leak in.
+	// The developer's WEIR_ variables must not reach the program.
 	for _, kv := range env.Vars {
 		if k, _, _ := strings.Cut(kv, "="); strings.HasPrefix(k, "WEIR_") {
 			return fmt.Errorf("%s is set", k)
@@ -81,8 +81,7 @@ func freePorts(env *testscript.Env) error {
 	return nil
 }
 
-// TestPinned holds the one version of gortsplib that has code: later ones of v4
-// are empty.
+// Versions of gortsplib v4 after v4.16.2 are empty modules.
 func TestGortsplibIsPinned(t *testing.T) {
 	b, err := os.ReadFile("../../go.mod")
 	if err != nil {
@@ -93,7 +92,7 @@ func TestGortsplibIsPinned(t *testing.T) {
 	}
 }
 
-// TestFlagTexts: every flag says something, in the style of the others.
+// Every flag has a help text. It has no final period, because the default is appended to it.
 func TestEdgeFlagHelpStyle(t *testing.T) {
 	edge.NewConfig("weir").Flags.VisitAll(func(f *flag.Flag) {
 		if len(f.Usage) < 20 || strings.HasSuffix(f.Usage, ".") {
@@ -102,7 +101,8 @@ func TestEdgeFlagHelpStyle(t *testing.T) {
 	})
 }
 
-// Each flag that collects values says so: that is how the file knows. Those that have them between commas are listed.
+// The file parser recognizes repeatable flags by their help, and comma-separated ones by cli.CommaListFlags. Both must
+// be complete.
 func TestRepeatableFlagsAreMarked(t *testing.T) {
 	see := func(f *flag.Flag) {
 		if reflect.Indirect(reflect.ValueOf(f.Value)).Kind() == reflect.Slice && !cli.IsRepeatable(f) && !slices.Contains(cli.CommaListFlags, f.Name) {
@@ -121,7 +121,7 @@ func TestRepeatableFlagsAreMarked(t *testing.T) {
 	}
 }
 
-// TestAgentFlagTexts: every flag says something, in the style of the others.
+// Every flag has a help text without a final period.
 func TestAgentFlagHelpStyle(t *testing.T) {
 	agent.NewConfig().Flags.VisitAll(func(f *flag.Flag) {
 		if len(f.Usage) < 20 && f.Name != "log.level" || strings.HasSuffix(f.Usage, ".") {

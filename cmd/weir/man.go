@@ -10,7 +10,7 @@ import (
 	"weir/cmd/weir/internal/cli"
 )
 
-// manCommand prints the man page, weir(1).
+// manCommand runs weir man, which prints weir(1).
 func manCommand(_ context.Context, in cli.Invocation) error {
 	_, err := cli.ParseOperands(in, "weir man", "Prints the manual page, for man(1):\n\n  weir man | man -l -")
 	if err != nil {
@@ -20,7 +20,7 @@ func manCommand(_ context.Context, in cli.Invocation) error {
 	return err
 }
 
-// manPage writes the macros of man(7).
+// manPage renders the help of all commands with the macros of man(7).
 func manPage(all []cli.Help) string {
 	edge := all[0]
 	var b strings.Builder
@@ -55,7 +55,8 @@ The configuration of the service that packages install.
 0 if all went well, 1 if not, 2 for a command line that cannot be read, 130 after a second signal.
 `
 
-// apart returns the options that differ from the edge's. shared reports whether there are others.
+// ownOptions returns the options that are not the edge's. shared reports whether the command also has some of the
+// edge's.
 func ownOptions(options, edge []cli.FlagHelp) (own []cli.FlagHelp, shared bool) {
 	for _, o := range options {
 		if slices.Contains(edge, o) {
@@ -87,9 +88,10 @@ func writeOptions(b *strings.Builder, options []cli.FlagHelp) {
 	}
 }
 
-// roff escapes a text for troff.
+// escapeRoff escapes text for troff.
 func escapeRoff(text string) string {
-	text = strings.NewReplacer(`\`, `\e`, "-", `\-`, ",", `,\:`, "|", `|\:`, "\n.", "\n\\&.", "\n'", "\n\\&'").Replace(text) // long lists may break at \:
+	// \: allows a line break in a long list
+	text = strings.NewReplacer(`\`, `\e`, "-", `\-`, ",", `,\:`, "|", `|\:`, "\n.", "\n\\&.", "\n'", "\n\\&'").Replace(text)
 	if strings.HasPrefix(text, ".") || strings.HasPrefix(text, "'") {
 		return `\&` + text
 	}

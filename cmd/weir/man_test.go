@@ -14,13 +14,12 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// flagNames are the names of all flags in a set.
+// flagNames returns the names of all flags in fs.
 func flagNames(fs *flag.FlagSet) (names []string) {
 	fs.VisitAll(func(f *flag.Flag) { names = append(names, f.Name) })
 	return names
 }
 
-// The man page has every flag with its text, and every command.
 func TestManPageListsAllFlagsAndCommands(t *testing.T) {
 	t.Parallel()
 	page := manPage(allHelp())
@@ -36,7 +35,6 @@ func TestManPageListsAllFlagsAndCommands(t *testing.T) {
 	}
 }
 
-// man shows the page without a warning.
 func TestManPageRendersWithoutWarnings(t *testing.T) {
 	t.Parallel()
 	proxytest.Need(t, "man", "man-db")
@@ -54,8 +52,7 @@ func TestManPageRendersWithoutWarnings(t *testing.T) {
 	}
 }
 
-// The commented configuration has every flag with its default. Uncommenting all of it changes only
-// the origin.
+// The sample configuration lists every flag with its default. Uncommenting all of it changes only the origin.
 func TestConfigHasTheDefaults(t *testing.T) {
 	t.Parallel()
 	text := edge.CommentedConfig(edge.NewConfig("weir").Flags)

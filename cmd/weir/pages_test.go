@@ -14,7 +14,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// pages are the manual, the README, and what people who change Weir read.
+// markdownFiles returns the manual, the README and the contributor documents.
 func markdownFiles(t *testing.T) (files []string) {
 	t.Helper()
 	proxytest.Must(t, filepath.WalkDir(filepath.Join("..", "..", "docs"), func(path string, _ fs.DirEntry, err error) error {
@@ -36,7 +36,7 @@ var (
 	notInAnchor    = regexp.MustCompile(`[^a-z0-9 _-]`)
 )
 
-// anchors are those that a page has for its headings.
+// anchors returns the fragment identifiers of a page's headings.
 func anchors(page []byte) (all []string) {
 	for _, h := range headingPattern.FindAllSubmatch(page, -1) {
 		all = append(all, strings.ReplaceAll(notInAnchor.ReplaceAllString(strings.ToLower(string(h[1])), ""), " ", "-"))
@@ -44,7 +44,7 @@ func anchors(page []byte) (all []string) {
 	return all
 }
 
-// TestPagesLinks follows every link from page to page, and looks for every source file that one names.
+// Every relative link resolves, and every Go file that a page names exists.
 func TestPagesHaveNoBrokenLinks(t *testing.T) {
 	t.Parallel()
 	sources := map[string]bool{}
@@ -74,7 +74,6 @@ func TestPagesHaveNoBrokenLinks(t *testing.T) {
 	}
 }
 
-// TestPagesFlags: the flags that a page names are those of the edge or the agent.
 func TestPagesNameOnlyExistingFlags(t *testing.T) {
 	t.Parallel()
 	var prefixes []string
@@ -94,7 +93,6 @@ func TestPagesNameOnlyExistingFlags(t *testing.T) {
 	}
 }
 
-// TestPagesConfiguration reads every configuration that a page shows.
 func TestPagesShowValidConfigurations(t *testing.T) {
 	t.Parallel()
 	for _, file := range markdownFiles(t) {

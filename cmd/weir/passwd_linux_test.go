@@ -14,7 +14,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// terminalOf returns both ends of a new terminal: where a person types, and where programs read.
+// openPTY returns the master and slave ends of a new pseudo-terminal.
 func openPTY(t testing.TB) (keys, tty *os.File) {
 	t.Helper()
 	keys, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
@@ -29,7 +29,6 @@ func openPTY(t testing.TB) (keys, tty *os.File) {
 	return keys, tty
 }
 
-// Ctrl-C ends weir passwd, and the terminal shows again what is typed.
 func TestPasswdRestoresEchoOnInterrupt(t *testing.T) {
 	t.Parallel()
 	keys, tty := openPTY(t)

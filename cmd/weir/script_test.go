@@ -28,14 +28,14 @@ import (
 	"weir/proxy/wire"
 )
 
-// crowdMain is many viewers of one stream, as a process, until it is interrupted. It tells how many
-// played to the end (alive) or were closed by the server, what they lost, and how many got more
-// packets when they were told to go.
+// viewersMain is the main function of the "crowd" command, which plays one stream with many viewers until SIGINT. It
+// prints JSON with the viewers that played to the end (alive) or were disconnected (closed), the lost packets, and the
+// viewers that were still receiving (at_the_end).
 func viewersMain() {
 	fs := flag.NewFlagSet("crowd", flag.ExitOnError)
 	url := fs.String("url", "", "")
 	n := fs.Int("n", 1, "")
-	fs.Parse(os.Args[1:]) //nolint:errcheck // exits
+	fs.Parse(os.Args[1:]) //nolint:errcheck // exits on error
 	interrupted, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
 	members := make([]scriptViewer, *n)
@@ -60,17 +60,17 @@ func viewersMain() {
 	json.NewEncoder(os.Stdout).Encode(report) //nolint:errcheck
 }
 
-// A member of the crowd.
+// A scriptViewer is one viewer of the "crowd" command.
 type scriptViewer struct {
 	stats        rtspclient.Stats
-	wasReceiving bool // packets came after it was told to go
+	wasReceiving bool // packets still arrived after SIGINT
 	err          error
 }
 
 func (m *scriptViewer) watch(interrupted context.Context, url string) {
 	defer func() {
 		if errors.Is(m.err, rtspclient.ErrBye) && strings.Contains(url, "/vod/") {
-			m.wasReceiving, m.err = true, nil // it has seen all that is stored
+			m.wasReceiving, m.err = true, nil // reached the end of the VOD asset
 		}
 	}()
 	packet := make(chan struct{}, 1)
@@ -95,7 +95,7 @@ func (m *scriptViewer) watch(interrupted context.Context, url string) {
 	case <-interrupted.Done():
 	}
 	m.stats = v.Stats()
-	for range 2 { // the first one may have come before
+	for range 2 { // the first packet may predate the signal
 		select {
 		case <-packet:
 			m.wasReceiving = true
@@ -109,8 +109,8 @@ func (m *scriptViewer) watch(interrupted context.Context, url string) {
 	m.err = <-done
 }
 
-// sendSignal sends a signal to the background processes of a command: signal TERM
-// weir. (kill knows KILL and INT only.)
+// sendSignal is a script command that signals all background processes of a program: signal TERM weir. The built-in
+// kill supports only KILL and INT.
 func sendSignal(ts *testscript.TestScript, neg bool, args []string) {
 	signals := map[string]syscall.Signal{"TERM": syscall.SIGTERM, "HUP": syscall.SIGHUP}
 	if neg || len(args) != 2 || signals[args[0]] == 0 {
@@ -123,13 +123,13 @@ func sendSignal(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// await waits until something is so:
+// await is a script command that polls for a condition:
 //
-//	await tcp ADDR              somebody listens
-//	await refused ADDR          nobody does any more
-//	await http URL STATUS TEXT  an answer of that status holds TEXT
-//	await certificate ADDR NAME  the certificate of NAME is shown there
-//	await metric ADMIN NAME N   it is N or more
+//	await tcp ADDR               ADDR accepts connections
+//	await refused ADDR           ADDR refuses connections
+//	await http URL STATUS TEXT   the response has STATUS and contains TEXT
+//	await certificate ADDR NAME  ADDR serves the certificate of NAME
+//	await metric ADMIN NAME N    the metric is at least N
 func await(ts *testscript.TestScript, neg bool, args []string) {
 	var check func() (bool, string)
 	switch {
@@ -166,7 +166,7 @@ func await(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Fatalf("await %s: last was %s", strings.Join(args, " "), last)
 }
 
-// get prints what an HTTP GET answers: get [-u USER:PASSWORD] URL.
+// get is a script command that prints the body of a GET response: get [-u USER:PASSWORD] URL.
 func get(ts *testscript.TestScript, neg bool, args []string) {
 	user, password, url := "", "", args[len(args)-1]
 	if len(args) == 3 && args[0] == "-u" {
@@ -186,7 +186,7 @@ func get(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(err)
 }
 
-// rtsp sends one request and checks the status code: rtsp METHOD URL CODE.
+// rtsp is a script command that sends one RTSP request and checks the status: rtsp METHOD URL CODE.
 func rtsp(ts *testscript.TestScript, neg bool, args []string) {
 	if len(args) != 3 {
 		ts.Fatalf("usage: rtsp method url code")
@@ -195,7 +195,7 @@ func rtsp(ts *testscript.TestScript, neg bool, args []string) {
 	c, err := net.Dial("tcp", host)
 	ts.Check(err)
 	defer c.Close()
-	c.SetDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
+	c.SetDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the next read or write fails too
 	fmt.Fprintf(c, "%s %s RTSP/1.0\r\nCSeq: 5\r\n\r\n", args[0], args[1])
 	m, err := wire.NewReader(bufio.NewReader(c)).Next()
 	ts.Check(err)
@@ -206,8 +206,7 @@ func rtsp(ts *testscript.TestScript, neg bool, args []string) {
 	fmt.Fprintf(ts.Stdout(), "%d %s %v\n", res.Code, res.Phrase, res.Header)
 }
 
-// certify writes a certificate of that name to cert.pem, and its key to key.pem:
-// certify NAME.
+// writeCertificate is a script command that writes a self-signed cert.pem and key.pem: certify NAME.
 func writeCertificate(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 1 {
 		ts.Fatalf("usage: certify name")
@@ -215,7 +214,7 @@ func writeCertificate(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(harness.WriteKeyPair(ts.MkAbs("."), args[0]))
 }
 
-// shows says whether a new connection is shown the certificate of that name.
+// servesCertificate reports whether addr serves a certificate with this common name, and returns the actual name.
 func servesCertificate(addr, name string) (bool, string) {
 	c, err := tls.Dial("tcp", addr, harness.InsecureTLS())
 	if err != nil {
@@ -226,7 +225,7 @@ func servesCertificate(addr, name string) (bool, string) {
 	return got == name, got
 }
 
-// h2 asks by HTTP/2 and checks the status: h2 URL STATUS.
+// h2 is a script command that sends an HTTP/2 request and checks the status: h2 URL STATUS.
 func h2(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 2 {
 		ts.Fatalf("usage: h2 url status")
@@ -241,8 +240,8 @@ func h2(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// askFor sends a request, checks the status, and prints the answer: ask METHOD URL STATUS [BODY
-// ['NAME: VALUE' ...]].
+// httpRequest is a script command that sends a request, checks the status and prints the body: ask METHOD URL STATUS
+// [BODY ['NAME: VALUE' ...]].
 func httpRequest(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 3 {
 		ts.Fatalf("usage: ask method url status [body ['name: value' ...]]")
@@ -267,7 +266,7 @@ func httpRequest(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// jsonnum compares a number of a JSON object: jsonnum FILE KEY >= 5.
+// jsonnum is a script command that compares a number in a JSON object: jsonnum FILE KEY >= 5.
 func jsonnum(ts *testscript.TestScript, neg bool, args []string) {
 	if len(args) != 4 {
 		ts.Fatalf("usage: jsonnum file key >=|<=|== number")
@@ -287,7 +286,7 @@ func jsonnum(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// lines counts the lines of a file: lines FILE N.
+// countLines is a script command that checks the number of lines in a file: lines FILE N.
 func countLines(ts *testscript.TestScript, neg bool, args []string) {
 	n := strings.Count(ts.ReadFile(args[0]), "\n")
 	if (fmt.Sprint(n) == args[1]) == neg {

@@ -5,11 +5,11 @@ import (
 	"runtime/debug"
 )
 
-// version is set by the linker for releases (-X main.version=…).
+// version is set for releases with -ldflags "-X main.version=…".
 var version string
 
-// release is the version of this binary. A binary that go install made has no version from the
-// linker. Go has then recorded the tag of the checkout, or the time and the hash of its commit.
+// programVersion returns the version from the linker or else, as after go install, the tag or pseudo-version that Go
+// recorded.
 func programVersion() string {
 	recorded := ""
 	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "(devel)" {

@@ -1,5 +1,5 @@
-// Lint reads the code as go vet and staticcheck do, but both at once: on a new machine most of their
-// time goes into libraries. It is a module of its own, so that it does not read its own libraries.
+// Lint runs the analyzers of go vet and staticcheck in one pass, because on a new machine most of their time goes into
+// loading dependencies. It is a separate module, so that its own dependencies are not loaded too.
 package main
 
 import (

@@ -1,9 +1,9 @@
-// Package writes a deb or an rpm as nfpm.yaml says. It is run at the top of the project:
+// Package builds deb and rpm packages from nfpm.yaml. Run it in the repository's root:
 //
 //	package FOLDER deb|rpm...
 //
-// Of nfpm it has only the library, as the whole program takes long to compile. It is a module of its
-// own, as nothing else needs its libraries.
+// It uses nfpm as a library, because the nfpm command takes long to compile. It is a separate module, because nothing
+// else needs its dependencies.
 package main
 
 import (
@@ -12,7 +12,7 @@ import (
 	"path/filepath"
 
 	"github.com/goreleaser/nfpm/v2"
-	_ "github.com/goreleaser/nfpm/v2/deb" // which nfpm finds by its name
+	_ "github.com/goreleaser/nfpm/v2/deb" // registers the format with nfpm
 	_ "github.com/goreleaser/nfpm/v2/rpm"
 )
 
@@ -49,7 +49,7 @@ func write(folder, family string) error {
 		return err
 	}
 	if err := packager.Package(info, file); err != nil {
-		os.Remove(info.Target) //nolint:errcheck // the first error tells more
+		os.Remove(info.Target) //nolint:errcheck // the first error matters more
 		return err
 	}
 	fmt.Println(info.Target)

@@ -1,5 +1,5 @@
-// Package answer takes answers over HTTP as commands do that read much: at a pace, from a server that must not fall
-// silent. It also says which of them are playlists, and keeps what a server says from writing on the terminal.
+// Package answer reads HTTP responses for weir load and weir warm, with a rate limit and an idle timeout. It also
+// recognizes HLS playlists, and escapes server messages for the terminal.
 package answer
 
 import (
@@ -15,24 +15,24 @@ import (
 )
 
 const (
-	// Patience is how long an edge may be silent, before its answer or within it.
+	// IdleTimeout is how long a server may send nothing, before or during a response.
 	IdleTimeout = 30 * time.Second
-	// Piece is the most read at a time, in bytes.
+	// ChunkSize is the most bytes that one read returns.
 	ChunkSize = 64 << 10
 )
 
-// ErrSilent is why a request ends that nothing comes of for Patience.
+// ErrIdle is the cause of a request that is canceled after [IdleTimeout] without data.
 var ErrIdle = fmt.Errorf("nothing came for %v", IdleTimeout)
 
-// A Body is one that is read at a pace, and whose edge must not be silent.
+// A Body is a response body with a rate limit and an idle timeout.
 type Body struct {
-	ctx     context.Context // of the request; a Reader is given none
+	ctx     context.Context // the request's, because Read takes no context
 	body    io.Reader
 	idle    *time.Timer
 	limiter *RateLimiter
 }
 
-// NewBody returns a body that is read. alive ends the request; it is stopped while nothing is awaited.
+// NewBody wraps body. The timer idle must cancel the request when it fires. It runs only while a Read waits for data.
 func NewBody(ctx context.Context, body io.Reader, idle *time.Timer, limiter *RateLimiter) *Body {
 	return &Body{ctx, body, idle, limiter}
 }
@@ -48,16 +48,15 @@ func (r *Body) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// A Pace is an average rate for several readers. Its methods may be called by any
-// goroutine.
+// A RateLimiter limits the average bit rate of several readers together. It is safe for concurrent use.
 type RateLimiter struct {
-	Rate proxy.BitRate // 0: no limit
+	Rate proxy.BitRate // 0 means no limit
 
 	mu   sync.Mutex
-	next time.Time // when what was read so far is paid for
+	next time.Time // when the bytes read so far have been used up at Rate
 }
 
-// Wait is called by a reader that has got n bytes. It returns when they may go on, or ctx has ended.
+// Wait accounts for n bytes, and blocks until the reader may continue or ctx is done.
 func (p *RateLimiter) Wait(ctx context.Context, n int) error {
 	if p.Rate == 0 || n == 0 {
 		return nil
@@ -79,13 +78,13 @@ func (p *RateLimiter) Wait(ctx context.Context, n int) error {
 	}
 }
 
-// IsPlaylist reports whether an answer is an HLS playlist.
+// IsPlaylist reports whether a response with this Content-Type and URL path is an HLS playlist.
 func IsPlaylist(contentType, p string) bool {
 	t, _, _ := mime.ParseMediaType(contentType)
 	return playlist.Of(p) == playlist.Playlist || playlist.OfType(t) == playlist.Playlist
 }
 
-// Printable keeps what a server says from writing on the terminal as it likes.
+// Printable quotes s if it needs escaping, so that a server cannot send control sequences to the terminal.
 func Printable(s string) string {
 	quoted := fmt.Sprintf("%+q", s)
 	if quoted == `"`+s+`"` {

@@ -12,7 +12,6 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// TestPace: what several read together is at the rate, however they take turns.
 func TestRateLimiterIsSharedByReaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := RateLimiter{Rate: 8e6}

@@ -9,24 +9,22 @@ import (
 	"weir/proxy"
 )
 
-// hlsAhead is how far a player fetches ahead of what it plays.
+// maxBufferAhead is how much media a player buffers.
 const maxBufferAhead = 30 * time.Second
 
-// An hlsPlayer loads a stream as RFC 8216 §6.3 asks of players, of several variants
-// the one with most bits a second, and at the end begins anew. It decodes nothing
-// and plays by the clock: what is there too late stops it until it is there. Sound
-// that has a playlist of its own it loads beside the pictures. It fetches no keys. Where
-// there are parts, it plays them as they come.
+// An hlsPlayer loads an HLS stream as RFC 8216 §6.3 requires of players. It picks the variant with the highest bit
+// rate, also loads a separate audio rendition, and loads parts if the stream has them. It decodes nothing and fetches
+// no keys. Playback is simulated by the clock: a late segment counts as a stall. A VOD playlist restarts at its end.
 type hlsPlayer struct {
 	*httpClient
-	list    *url.URL // of segments
-	init    resource // fetched last
-	started bool     // next is known
-	next    uint64   // number of the segment to fetch
-	end     uint64   // that behind the last one in the list before
+	list    *url.URL // the media playlist
+	init    resource // the init segment fetched last
+	started bool     // next is valid
+	next    uint64   // media sequence number to fetch next
+	end     uint64   // media sequence number after the previous playlist's last segment
 }
 
-// play returns nil when ctx is done.
+// play plays the stream whose first playlist is first. It returns nil when ctx is done.
 func (p *hlsPlayer) play(ctx context.Context, first response) error {
 	list, audio, err := p.selectVariant(ctx, first)
 	if err != nil {
@@ -39,7 +37,7 @@ func (p *hlsPlayer) play(ctx context.Context, first response) error {
 	return p.follow(ctx, list)
 }
 
-// follow plays a list of segments, and what comes behind them, until ctx is done.
+// follow plays a media playlist and reloads it until ctx is done.
 func (p *hlsPlayer) follow(ctx context.Context, list *mediaPlaylist) error {
 	for requested := p.start; ; requested = time.Now() {
 		if list.part > 0 {
@@ -65,7 +63,8 @@ func (p *hlsPlayer) follow(ctx context.Context, list *mediaPlaylist) error {
 	}
 }
 
-// choose returns the list of segments that the first playlist is or leads to, and where the sound is, if that is elsewhere.
+// selectVariant returns the media playlist that first is or refers to, and the URL of a separate audio rendition, if
+// any.
 func (p *hlsPlayer) selectVariant(ctx context.Context, first response) (list *mediaPlaylist, audio *url.URL, err error) {
 	list, variant, err := readHLS(first)
 	if err != nil {
@@ -79,7 +78,7 @@ func (p *hlsPlayer) selectVariant(ctx context.Context, first response) (list *me
 	return list, variant.audio, err
 }
 
-// reload gets the list of segments, and tries again where that fails.
+// reload fetches the media playlist, with retries.
 func (p *hlsPlayer) reload(ctx context.Context, w resource) (*mediaPlaylist, error) {
 	w.playlist, w.kind = true, "playlist"
 	var t retryCounter
@@ -101,14 +100,13 @@ func (p *hlsPlayer) reload(ctx context.Context, w resource) (*mediaPlaylist, err
 	}
 }
 
-// failed counts what is wrong with an answer.
+// countError records an invalid response, and returns err.
 func (p *hlsPlayer) countError(err error) error {
 	p.update(func(stats *clientStats) { stats.errors = stats.errors.with(errorReason(err, p.url), 1) })
 	return err
 }
 
-// fetch gets the segments that are new, not too far ahead. changed says whether
-// there were any in the list.
+// fetch loads the playlist's new segments, up to maxBufferAhead. changed reports whether the playlist has grown.
 func (p *hlsPlayer) fetch(ctx context.Context, list *mediaPlaylist) (changed bool, err error) {
 	if !p.started {
 		p.started, p.next = true, list.start()
@@ -135,7 +133,7 @@ func (p *hlsPlayer) fetch(ctx context.Context, list *mediaPlaylist) (changed boo
 	return changed, nil
 }
 
-// room waits until more is to be fetched; false if ctx ended first.
+// waitForBufferSpace blocks until the buffer is below maxBufferAhead. It returns false if ctx is done first.
 func (p *hlsPlayer) waitForBufferSpace(ctx context.Context) bool {
 	p.mu.Lock()
 	due := p.due
@@ -143,8 +141,7 @@ func (p *hlsPlayer) waitForBufferSpace(ctx context.Context) bool {
 	return due.IsZero() || proxy.Sleep(ctx, time.Until(due)-maxBufferAhead)
 }
 
-// segment gets a segment, and before it, where it has changed, what it is
-// initialised with.
+// segment fetches s, preceded by its init segment if that has changed.
 func (p *hlsPlayer) segment(ctx context.Context, s *hlsSegment) error {
 	if s.init.url != nil && !s.init.equal(&p.init) {
 		if err := p.getWithRetry(ctx, s.init); err != nil {
@@ -159,7 +156,7 @@ func (p *hlsPlayer) segment(ctx context.Context, s *hlsSegment) error {
 	return nil
 }
 
-// insist tries again where it fails.
+// getWithRetry fetches a resource, and retries after a failure.
 func (p *hlsPlayer) getWithRetry(ctx context.Context, w resource) error {
 	var t retryCounter
 	for {
@@ -173,7 +170,7 @@ func (p *hlsPlayer) getWithRetry(ctx context.Context, w resource) error {
 	}
 }
 
-// arrived plays a segment, once those before it are over.
+// bufferSegment counts a fetched segment and schedules it.
 func (p *hlsPlayer) bufferSegment(length time.Duration) {
 	p.update(func(stats *clientStats) {
 		stats.segments++
@@ -181,10 +178,10 @@ func (p *hlsPlayer) bufferSegment(length time.Duration) {
 	})
 }
 
-// plays has what has come played when it is its turn; mu is held.
+// schedule appends media to the simulated playback buffer, and counts a stall if that had run empty. p.mu must be held.
 func (p *hlsPlayer) schedule(stats *clientStats, length time.Duration) {
 	now := time.Now()
-	if p.due.IsZero() { // nothing was played before
+	if p.due.IsZero() { // playback starts now
 		p.due = now
 	}
 	if late := now.Sub(p.due); late > 0 {
@@ -195,7 +192,7 @@ func (p *hlsPlayer) schedule(stats *clientStats, length time.Duration) {
 	p.due = p.due.Add(length)
 }
 
-// finish returns when all is played, and lets the player begin anew then.
+// finish returns the time at which the buffer will have played out, and resets the player for the next loop.
 func (p *hlsPlayer) finish() (over time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -8,8 +8,8 @@ import (
 	"weir/cmd/weir/answer"
 )
 
-// hear plays the sound of a playlist beside the pictures, until it is told to stop. Without sound the pictures go on: what has
-// failed is counted.
+// playAudio plays a separate audio rendition until stop is called. If it fails, the errors are counted and video
+// continues.
 func (p *hlsPlayer) playAudio(ctx context.Context, list *url.URL) (stop func()) {
 	audio := &httpClient{url: p.url, http: p.http, buf: make([]byte, answer.ChunkSize), maxLatencies: p.maxLatencies, start: p.start}
 	p.audio.Store(audio)
@@ -18,7 +18,7 @@ func (p *hlsPlayer) playAudio(ctx context.Context, list *url.URL) (stop func()) 
 	playing.Go(func() {
 		player := &hlsPlayer{httpClient: audio, list: list}
 		if first, err := player.reload(ctx, resource{url: list}); err == nil {
-			player.follow(ctx, first) //nolint:errcheck // it is counted
+			player.follow(ctx, first) //nolint:errcheck // the errors are counted
 		}
 	})
 	return func() {
@@ -27,8 +27,8 @@ func (p *hlsPlayer) playAudio(ctx context.Context, list *url.URL) (stop func()) 
 	}
 }
 
-// hear adds what the sound of the same viewer took. Segments and parts are those of the pictures, and who waits for both waits
-// for the later one.
+// addAudio adds the statistics of the same viewer's audio rendition. Segment and part counts remain those of the video;
+// stalls are those of the rendition that stalled longer.
 func (r *clientStats) addAudio(audio clientStats) {
 	r.requests += audio.requests
 	r.latencies = append(r.latencies, audio.latencies...)

@@ -9,12 +9,12 @@ import (
 	"weir/proxy"
 )
 
-// lowBehind is how far a player with low latency stays behind what has come, in target durations of parts
-// (rfc8216bis §4.4.3.8).
+// partHoldBack is how far a low-latency player stays behind the live edge, in part target durations (rfc8216bis
+// §4.4.3.8).
 const partHoldBack = 3
 
-// playParts plays each part of a stream as it comes: a playlist that waits for it, and then the part. It begins with the
-// segment to come, since that has a key frame. It returns a list that has no parts any more.
+// playParts plays LL-HLS: it makes a blocking playlist request for each next part, and then fetches the part. It starts
+// with the segment in progress, which begins with a keyframe. It returns when a playlist no longer has parts.
 func (p *hlsPlayer) playParts(ctx context.Context, list *mediaPlaylist) (*mediaPlaylist, error) {
 	fresh := list.parts[len(list.parts)-list.openParts:]
 	for list.part > 0 {
@@ -31,7 +31,8 @@ func (p *hlsPlayer) playParts(ctx context.Context, list *mediaPlaylist) (*mediaP
 			return nil, err
 		}
 		var missed uint64
-		if fresh, missed = next.partsSince(list); len(fresh) == 0 && !proxy.Sleep(ctx, list.part) { // a server that does not wait would be asked without end
+		// avoids a busy loop if the server does not block
+		if fresh, missed = next.partsSince(list); len(fresh) == 0 && !proxy.Sleep(ctx, list.part) {
 			return nil, ctx.Err()
 		}
 		p.update(func(stats *clientStats) {
@@ -44,7 +45,8 @@ func (p *hlsPlayer) playParts(ctx context.Context, list *mediaPlaylist) (*mediaP
 	return list, nil
 }
 
-// fetchParts gets parts. The first ones of all are not played: the player begins near the end of them.
+// fetchParts fetches parts. Those fetched before playback starts are not scheduled, because the player starts near
+// their end.
 func (p *hlsPlayer) fetchParts(ctx context.Context, parts []hlsSegment) error {
 	for i := range parts {
 		if parts[i].gap {
@@ -62,10 +64,10 @@ func (p *hlsPlayer) fetchParts(ctx context.Context, parts []hlsSegment) error {
 	return nil
 }
 
-// end is the number of the segment to come.
+// end returns the media sequence number of the segment in progress.
 func (l *mediaPlaylist) end() uint64 { return l.first + uint64(len(l.segments)) }
 
-// toCome is where the list is that has the next part, as soon as there is one.
+// blockingReloadURL returns the playlist URL that blocks until the next part exists.
 func (l *mediaPlaylist) blockingReloadURL(at *url.URL) *url.URL {
 	u := *at
 	if u.RawQuery != "" {
@@ -75,8 +77,8 @@ func (l *mediaPlaylist) blockingReloadURL(at *url.URL) *url.URL {
 	return &u
 }
 
-// behind returns the parts that an older list does not have. If that is too old it is those of the segment to come, and
-// segments are missed.
+// partsSince returns the parts that old lacks. If old is too far behind, it returns the parts of the segment in
+// progress and the number of missed segments.
 func (l *mediaPlaylist) partsSince(old *mediaPlaylist) (fresh []hlsSegment, missed uint64) {
 	last := &old.parts[len(old.parts)-1]
 	for i := len(l.parts) - 1; i >= 0; i-- {

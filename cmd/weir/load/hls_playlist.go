@@ -8,31 +8,30 @@ import (
 	"weir/proxy/playlist"
 )
 
-// hlsBehind is where a player begins before the end of a live playlist, in target
-// durations (RFC 8216 §6.3.3).
+// liveEdgeTargets is how many target durations before the end of a live playlist a player starts (RFC 8216 §6.3.3).
 const liveEdgeTargets = 3
 
-// An hlsList is a media playlist.
+// A mediaPlaylist is a parsed HLS media playlist with resolved URLs.
 type mediaPlaylist struct {
-	first    uint64 // number of the first segment
+	first    uint64 // EXT-X-MEDIA-SEQUENCE
 	target   time.Duration
-	ended    bool // nothing will be added
+	ended    bool // EXT-X-ENDLIST
 	segments []hlsSegment
 
-	part      time.Duration // target duration of parts; 0 if there are none, or requests cannot wait for them
+	part      time.Duration // part target duration; 0 without parts or blocking reloads
 	parts     []hlsSegment
-	openParts int // how many of parts are of the segment to come
+	openParts int // number of parts that belong to the segment in progress
 }
 
-// An hlsSegment is a segment, and what it is initialised with, if anything.
+// An hlsSegment is a media segment or part, with its init segment if it has one.
 type hlsSegment struct {
 	resource
 	init     resource
 	duration time.Duration
-	gap      bool // it is not there
+	gap      bool // EXT-X-GAP
 }
 
-// start is the number of the segment to begin with (RFC 8216 §6.3.3).
+// start returns the media sequence number at which playback starts (RFC 8216 §6.3.3).
 func (l *mediaPlaylist) start() uint64 {
 	if l.ended {
 		return l.first
@@ -46,7 +45,7 @@ func (l *mediaPlaylist) start() uint64 {
 	return l.first
 }
 
-// reload is the time from one request for a list to the next (RFC 8216 §6.3.4).
+// reloadInterval returns the time between two playlist requests (RFC 8216 §6.3.4).
 func (l *mediaPlaylist) reloadInterval(changed bool) time.Duration {
 	if changed {
 		return l.target
@@ -54,13 +53,13 @@ func (l *mediaPlaylist) reloadInterval(changed bool) time.Duration {
 	return l.target / 2
 }
 
-// A variant is where the lists of segments are.
+// A variant holds the media playlist URLs of one HLS variant stream.
 type variant struct {
 	video *url.URL
-	audio *url.URL // nil: with the pictures, or there is none
+	audio *url.URL // nil if audio is muxed or absent
 }
 
-// readHLS reads a playlist: a list of segments, or a variant that leads to some.
+// readHLS parses a playlist. It returns a media playlist, or the best variant of a multivariant playlist.
 func readHLS(g response) (list *mediaPlaylist, best *variant, err error) {
 	if g.playlist == nil {
 		return nil, nil, errors.New("no playlist, where there was one before")
@@ -117,7 +116,7 @@ func newMediaPlaylist(base *url.URL, h *playlist.HLS) (*mediaPlaylist, error) {
 	}
 	for _, p := range h.Parts {
 		next := hlsSegment{resource: r.resolve(playlist.Range{URI: p.URI}, "part"), duration: p.Length, gap: p.Gap}
-		if n := len(inits); n > 0 { // of what comes before the newest one nobody wants parts
+		if n := len(inits); n > 0 { // parts are only fetched at the live edge, so the newest init segment applies
 			next.init = inits[n-1]
 		}
 		l.parts = append(l.parts, next)
@@ -128,10 +127,10 @@ func newMediaPlaylist(base *url.URL, h *playlist.HLS) (*mediaPlaylist, error) {
 	return l, r.err
 }
 
-// An hlsReader resolves what a playlist names.
+// A uriResolver resolves the URIs of a playlist against its URL.
 type uriResolver struct {
 	base *url.URL
-	err  error // the first one
+	err  error // the first error
 }
 
 func (r *uriResolver) resolve(part playlist.Range, what string) resource {
@@ -145,7 +144,7 @@ func (r *uriResolver) resolve(part playlist.Range, what string) resource {
 	return resource{url: u, offset: part.Offset, limit: part.Size, kind: what}
 }
 
-// same reports whether two are the same bytes.
+// equal reports whether two resources have the same URL and byte range.
 func (w *resource) equal(o *resource) bool {
 	return w.offset == o.offset && w.limit == o.limit && o.url != nil && w.url.String() == o.url.String()
 }

@@ -18,12 +18,12 @@ import (
 	"weir/proxy/playlist"
 )
 
-// A fakeSite answers in no time, by a clock that does not go on while it works.
+// A fakeSite is an HTTP origin without sockets, for tests in a synctest bubble.
 type fakeSite struct {
 	began    time.Time
 	mu       sync.Mutex
-	requests []string // second, path and range of each request
-	// answer returns a body, or "404 Not Found" and the like; it may take time.
+	requests []string // time, URI and range of each request
+	// respond returns a body, or a status line such as "404 Not Found". It may block.
 	respond func(ctx context.Context, at time.Duration, path string) string
 }
 
@@ -49,13 +49,13 @@ func (s *fakeSite) RoundTrip(r *http.Request) (*http.Response, error) {
 	} else if r.Header.Get("Range") != "" {
 		rec.WriteHeader(http.StatusPartialContent)
 	}
-	io.WriteString(rec, body) //nolint:errcheck // it is kept
+	io.WriteString(rec, body) //nolint:errcheck // a recorder never fails
 	res := rec.Result()
 	res.Request = r
 	return res, nil
 }
 
-// views lets one viewer view for a time, in a bubble, and returns what he saw.
+// play runs one viewer for length of fake time, and returns its statistics.
 func (s *fakeSite) play(t *testing.T, path string, length time.Duration) (stats clientStats, err error) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -77,8 +77,8 @@ func (s *fakeSite) check(t testing.TB, want ...string) {
 	}
 }
 
-// sliding is a live playlist of three segments of 4 s each, number 9 the last one
-// at the begin, and one more after 5 s, 9 s, 13 s …
+// sliding returns a live playlist of three 4 s segments. The last is number 9 at first; new ones appear at 5 s, 9 s, 13
+// s and so on.
 func sliding(at time.Duration) string {
 	last := 9 + int((at-time.Second)/(4*time.Second))
 	var b strings.Builder
@@ -89,14 +89,14 @@ func sliding(at time.Duration) string {
 	return b.String()
 }
 
-// TestLoadPlaysLive begins three target durations before the end, reloads after one,
-// or half of one where nothing is new, and plays on after what came too late.
+// The player starts three target durations from the end. It reloads after one target duration, or half of one if
+// nothing changed, and continues after a late segment.
 func TestLoadPlaysLive(t *testing.T) {
 	site := &fakeSite{respond: func(ctx context.Context, at time.Duration, path string) string {
 		switch path {
 		case "/live.m3u8":
 			return sliding(at)
-		case "/11.ts": // is to be played after 16 s
+		case "/11.ts": // due at 16 s
 			proxy.Sleep(ctx, 20*time.Second)
 		}
 		return "media"
@@ -112,9 +112,9 @@ func TestLoadPlaysLive(t *testing.T) {
 	}
 }
 
-// TestLoadPlaysParts: where there are parts, each is fetched as it comes, after a playlist that waits for it.
+// Each LL-HLS part is fetched after a blocking playlist request for it.
 func TestLoadPlaysParts(t *testing.T) {
-	const length = 500 * time.Millisecond // of a part; four are a segment
+	const length = 500 * time.Millisecond // of a part; four make a segment
 	list := func(parts int) string {
 		var b strings.Builder
 		fmt.Fprintf(&b, "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXT-X-SERVER-CONTROL:CAN-BLOCK-RELOAD=YES\n#EXT-X-PART-INF:PART-TARGET=0.5\n#EXT-X-MAP:URI=\"i\"\n")
@@ -149,7 +149,6 @@ func TestLoadPlaysParts(t *testing.T) {
 	}
 }
 
-// TestLoadHears: sound that has a playlist of its own is played beside the pictures, and what it costs is counted.
 func TestLoadPlaysAudioRendition(t *testing.T) {
 	site := &fakeSite{respond: func(_ context.Context, _ time.Duration, path string) string {
 		switch path {
@@ -168,14 +167,13 @@ func TestLoadPlaysAudioRendition(t *testing.T) {
 		return "media"
 	}}
 	stats, err := site.play(t, "/film.m3u8", 800*time.Millisecond)
-	slices.Sort(site.requests) // both ask at the same time
+	slices.Sort(site.requests) // video and audio requests are concurrent
 	site.check(t, "0s/film.m3u8", "0s/p", "0s/pictures.m3u8", "0s/s0", "0s/s1", "0s/sound.m3u8")
 	if err != nil || stats.requests != 6 || stats.segments != 1 || len(stats.errors) != 1 {
 		t.Errorf("%+v %v, want 6 requests, a segment of pictures, and that the end of the sound is missing", stats, err)
 	}
 }
 
-// TestLoadStarves: a playlist that does not go on is a stall while it lasts.
 func TestLoadCountsFrozenPlaylistAsStall(t *testing.T) {
 	site := &fakeSite{respond: func(_ context.Context, _ time.Duration, path string) string {
 		if path == "/live.m3u8" {
@@ -189,8 +187,7 @@ func TestLoadCountsFrozenPlaylistAsStall(t *testing.T) {
 	}
 }
 
-// TestLoadPlaysStored plays the variant of most bits a second from begin to end, by
-// ranges, initialised once, 30 s ahead, and then once more.
+// The player picks the highest bit rate, uses byte ranges, fetches each init segment once, buffers 30 s, and loops.
 func TestLoadPlaysVOD(t *testing.T) {
 	has := map[string]string{
 		"/main.m3u8": "#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\nlow.m3u8\n#EXT-X-STREAM-INF:BANDWIDTH=9\nhigh/list.m3u8\n" +
@@ -209,7 +206,6 @@ func TestLoadPlaysVOD(t *testing.T) {
 	}
 }
 
-// TestLoadFails: what fails is tried again, but not for ever.
 func TestLoadRetriesThenGivesUp(t *testing.T) {
 	f := func(path, want string, failed int, seconds time.Duration, respond func(at time.Duration, path string) string) {
 		t.Helper()
@@ -261,7 +257,6 @@ func TestLoadRetriesThenGivesUp(t *testing.T) {
 	})
 }
 
-// TestLoadFileAgain: what is no playlist is fetched again and again.
 func TestLoadRefetchesFile(t *testing.T) {
 	site := &fakeSite{respond: func(ctx context.Context, _ time.Duration, _ string) string {
 		proxy.Sleep(ctx, time.Second)
@@ -274,8 +269,7 @@ func TestLoadRefetchesFile(t *testing.T) {
 	}
 }
 
-// FuzzLoadHLS: whatever a playlist says, a player knows what to do and for how long not
-// to ask.
+// FuzzLoadHLS checks that any accepted playlist yields a valid start position, reload interval and segment list.
 func FuzzLoadHLS(f *testing.F) {
 	f.Add(sliding(0))
 	f.Add("#EXTM3U\n#EXT-X-MAP:URI=\"i\",BYTERANGE=\"7\"\n#EXT-X-TARGETDURATION:99999999999\n#EXT-X-MAP:URI=\"i\"\n#EXTINF:1e99,\n#EXT-X-BYTERANGE:1\na\n#EXT-X-MAP:URI=\"j\"\n#EXTINF:nan,\nb\n")

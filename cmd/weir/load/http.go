@@ -21,37 +21,36 @@ import (
 )
 
 const (
-	// patience bounds a dial, and how long a server may think about a request.
+	// requestTimeout limits the dial, the TLS handshake and the wait for response headers.
 	requestTimeout = 10 * time.Second
-	// mostTries is how often a request may fail one time after another, until its
-	// viewer gives up.
+	// maxAttempts is the number of consecutive failures after which a viewer gives up.
 	maxAttempts = 4
-	// retryAfter is the time between them.
+	// retryDelay is the pause after a failed request.
 	retryDelay = time.Second
-	// mostTook is how many requests are remembered with their time, of all viewers.
+	// maxLatencySamples is how many request latencies all viewers keep together.
 	maxLatencySamples = 1 << 20
 )
 
-// An httpSeat is a viewer over HTTP, with connections and cookies of its own. A
-// playlist is played, any other file is fetched again and again.
+// An httpClient is a simulated HTTP viewer with its own connections and cookies. It plays an HLS playlist, and
+// downloads any other URL repeatedly.
 type httpClient struct {
 	url          *url.URL
 	http         *http.Client
 	buf          []byte
-	maxLatencies int // requests to remember with their time
+	maxLatencies int // this viewer's share of maxLatencySamples
 	start        time.Time
-	hasMedia     bool // some has come
+	hasMedia     bool // a byte of media has arrived
 
 	bytes   atomic.Uint64
 	mu      sync.Mutex
 	current clientStats
-	due     time.Time // when the next segment is to be played; zero if none is awaited
+	due     time.Time // when the playback buffer runs empty; zero before playback starts
 
-	audio atomic.Pointer[httpClient] // for what is played beside the pictures
+	audio atomic.Pointer[httpClient] // loads a separate audio rendition
 }
 
 func newHTTPClient(u *url.URL, tlsConfig *tls.Config, keep int) *httpClient {
-	jar, _ := cookiejar.New(nil) // it knows of no error
+	jar, _ := cookiejar.New(nil) // never fails
 	return &httpClient{url: u, maxLatencies: keep, http: &http.Client{Jar: jar, Transport: &http.Transport{
 		DialContext:     (&net.Dialer{Timeout: requestTimeout}).DialContext,
 		TLSClientConfig: tlsConfig, ForceAttemptHTTP2: true, DisableCompression: true, MaxIdleConnsPerHost: 2,
@@ -59,7 +58,7 @@ func newHTTPClient(u *url.URL, tlsConfig *tls.Config, keep int) *httpClient {
 	}}}
 }
 
-// progress implements seat.
+// progress implements client.
 func (s *httpClient) progress() (opened bool, bytes uint64) {
 	n := s.bytes.Load()
 	if audio := s.audio.Load(); audio != nil {
@@ -68,7 +67,7 @@ func (s *httpClient) progress() (opened bool, bytes uint64) {
 	return n > 0, n
 }
 
-// seen implements seat.
+// stats implements client.
 func (s *httpClient) stats() clientStats {
 	stats := s.ownStats()
 	if audio := s.audio.Load(); audio != nil {
@@ -77,7 +76,7 @@ func (s *httpClient) stats() clientStats {
 	return stats
 }
 
-// sawAlone is what was seen without the sound of another playlist.
+// ownStats returns the statistics without those of the audio rendition.
 func (s *httpClient) ownStats() clientStats {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -87,21 +86,21 @@ func (s *httpClient) ownStats() clientStats {
 	for reason, n := range s.current.errors {
 		stats.errors = stats.errors.with(reason, n)
 	}
-	if now := time.Now(); !s.due.IsZero() && now.After(s.due) { // it waits
+	if now := time.Now(); !s.due.IsZero() && now.After(s.due) { // stalled right now
 		stats.stalls++
 		stats.stallTime += now.Sub(s.due)
 	}
 	return stats
 }
 
-// note changes what was seen.
+// update calls change with the statistics locked.
 func (s *httpClient) update(change func(stats *clientStats)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	change(&s.current)
 }
 
-// moment notes when something was seen first.
+// markMilestone records when a milestone was first reached.
 func (s *httpClient) markMilestone(which int) {
 	s.update(func(stats *clientStats) {
 		if stats.milestones[which] == 0 {
@@ -110,7 +109,7 @@ func (s *httpClient) markMilestone(which int) {
 	})
 }
 
-// watch implements seat.
+// watch implements client.
 func (s *httpClient) watch(ctx context.Context) error {
 	defer s.http.CloseIdleConnections()
 	s.start, s.buf = time.Now(), make([]byte, answer.ChunkSize)
@@ -129,7 +128,7 @@ func (s *httpClient) watch(ctx context.Context) error {
 	return err
 }
 
-// again fetches a file for as long as ctx lasts.
+// refetch downloads the URL repeatedly until ctx is done.
 func (s *httpClient) refetch(ctx context.Context) error {
 	var t retryCounter
 	for ctx.Err() == nil {
@@ -141,11 +140,11 @@ func (s *httpClient) refetch(ctx context.Context) error {
 	return nil
 }
 
-// tries counts failures that follow one another.
+// A retryCounter counts consecutive failures.
 type retryCounter int
 
-// after returns an error when it is time to give up; after a failure it waits. It
-// returns nil when ctx is done.
+// after records the result of an attempt. After a failure it waits for retryDelay, or returns err if maxAttempts is
+// reached.
 func (t *retryCounter) after(ctx context.Context, err error) error {
 	if err == nil {
 		*t = 0
@@ -158,22 +157,22 @@ func (t *retryCounter) after(ctx context.Context, err error) error {
 	return nil
 }
 
-// wanted is what to ask for.
+// A resource is a URL, or a byte range of one, to fetch.
 type resource struct {
 	url           *url.URL
-	offset, limit int64 // bytes of it, where limit is not 0
-	playlist      bool  // it may be one, which is kept
-	isBlocking    bool  // the answer takes as long as something takes to come: that says nothing of the server
+	offset, limit int64 // byte range, if limit is not 0
+	playlist      bool  // keep the body if it is a playlist
+	isBlocking    bool  // a blocking reload, whose latency does not measure the server
 	kind          string
 }
 
-// A got answer.
+// A response is the result of fetching a resource.
 type response struct {
 	url      *url.URL // after redirects
-	playlist []byte   // nil if it is none
+	playlist []byte   // nil unless the body is a playlist
 }
 
-// get asks for something and takes all of it.
+// get fetches a resource completely, and records its latency or error.
 func (s *httpClient) get(ctx context.Context, w resource) (g response, err error) {
 	began := time.Now()
 	g, err = s.fetch(ctx, w)
@@ -207,7 +206,7 @@ func (s *httpClient) fetch(ctx context.Context, w resource) (g response, err err
 	res, err := s.http.Do(w.request(ctx))
 	if err != nil {
 		if u, ok := errors.AsType[*url.Error](err); ok {
-			err = u.Err // without the URL, which may have a token
+			err = u.Err // the URL may hold a token
 		}
 		return g, err
 	}
@@ -246,7 +245,7 @@ func (w *resource) check(res *http.Response) error {
 	return errors.New(res.Status)
 }
 
-// whole reads a playlist.
+// readPlaylist reads a playlist of at most playlist.MaxSize bytes.
 func (s *httpClient) readPlaylist(body io.Reader) ([]byte, error) {
 	var b bytes.Buffer
 	n, err := b.ReadFrom(io.LimitReader(body, playlist.MaxSize+1))
@@ -257,7 +256,7 @@ func (s *httpClient) readPlaylist(body io.Reader) ([]byte, error) {
 	return b.Bytes(), err
 }
 
-// discard reads media.
+// discard reads and counts a media body.
 func (s *httpClient) discard(body io.Reader) error {
 	for {
 		n, err := body.Read(s.buf)

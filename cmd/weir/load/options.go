@@ -1,6 +1,6 @@
-// Package load views a URL many times over, and reports what the viewers saw: weir load without its command line.
-// Viewers over RTSP decode nothing; those over HTTP fetch a playlist's segments as a player would, or any file. A
-// process has room for 50,000 of them.
+// Package load is the load generator behind weir load. It plays one URL with up to 50,000 simulated viewers, and
+// reports what they received. RTSP viewers decode nothing. HTTP viewers fetch HLS segments like a player, or download
+// any other URL.
 package load
 
 import (
@@ -15,22 +15,22 @@ import (
 	"weir/proxy/rtspclient"
 )
 
-// maxViewers is the most viewers of one load: a process has no more ports.
+// maxViewers is the upper limit of -viewers, set by the number of local ports.
 const maxViewers = 50_000
 
-// Options are what a load is asked for. Flags makes them, and Validate completes them.
+// Options configure a load test. Create them with Flags, and call Validate before use.
 type Options struct {
-	address         string   // as it was given
-	url             *url.URL // the same, once Validate has read it
+	address         string   // the value of -url
+	url             *url.URL // address, parsed by Validate
 	transport       string
 	viewers         int
-	stall           int // so many of the viewers stop reading
+	stall           int // number of viewers that stop reading
 	Length          time.Duration
 	arrivalInterval time.Duration
 	insecure        bool
 }
 
-// Flags declares what a load can be told.
+// Flags declares the flags of a load test in fs.
 func Flags(fs *flag.FlagSet) *Options {
 	l := &Options{}
 	fs.StringVar(&l.address, "url", "", "what to view: an rtsp:// or rtsps:// `URL` of a stream, or one of http:// or https://: a playlist of HLS, or any file")
@@ -43,10 +43,10 @@ func Flags(fs *flag.FlagSet) *Options {
 	return l
 }
 
-// Validate reports all mistakes together.
+// Validate returns all flag errors together.
 func (l *Options) Validate() error { return errors.Join(l.setURL(l.address), l.check()) }
 
-// setURL's errors do not repeat the URL: there may be credentials in it.
+// setURL parses s. Its errors omit the URL, which may hold credentials.
 func (l *Options) setURL(s string) (err error) {
 	if s == "" {
 		return errors.New("say -url: what is to be viewed")
@@ -66,7 +66,7 @@ func (l *Options) setURL(s string) (err error) {
 	return nil
 }
 
-// check looks at all but the URL itself.
+// check validates every flag except -url.
 func (l *Options) check() error {
 	var errs []error
 	f := func(ok bool, format string, args ...any) {
@@ -78,7 +78,7 @@ func (l *Options) check() error {
 	f(l.transport == "tcp" || l.transport == "udp", "-transport %q: must be tcp or udp", l.transport)
 	f(l.Length > 0, "-for %v: must be more than 0", l.Length)
 	f(l.arrivalInterval >= 0, "-every %v: must not be negative", l.arrivalInterval)
-	// Or the second half would tell of starts.
+	// Otherwise the second half, in which rates are measured, would include startup bursts.
 	f(l.arrivalInterval <= l.Length/2/time.Duration(max(l.viewers-1, 1)), "-for %v: must be twice as long as %d viewers take to come, %v apart", l.Length, l.viewers, l.arrivalInterval)
 	f(l.stall >= 0 && l.stall <= l.viewers, "-stall %d: must be 0 to -viewers", l.stall)
 	if l.url != nil {
@@ -90,13 +90,14 @@ func (l *Options) check() error {
 
 func (l *Options) isRTSP() bool { return strings.HasPrefix(l.url.Scheme, "rtsp") }
 
-// seat makes the n-th viewer.
+// newClient creates viewer number n.
 func (l *Options) newClient(n int) client {
 	tlsConfig := &tls.Config{InsecureSkipVerify: l.insecure}
 	if l.isRTSP() {
 		s := &rtspClient{stall: n < l.stall, o: rtspclient.Options{URL: l.url.String(), Transport: l.transport, UserAgent: userAgent, TLS: tlsConfig}}
 		if s.stall {
-			s.o.Timeout = requestTimeout + l.Length // it reads no answers either, and shall not leave for that
+			// a stalled viewer reads no keepalive responses, and must not time out
+			s.o.Timeout = requestTimeout + l.Length
 		}
 		return s
 	}

@@ -15,21 +15,21 @@ import (
 	"weir/proxy"
 )
 
-// A Report is what came of a load. Times are milliseconds since a viewer came.
+// A Report is the result of a load test. Latencies are in milliseconds since the viewer started.
 type Report struct {
 	Seconds float64     `json:"seconds"`
-	Viewers int         `json:"viewers"` // asked for
-	Opened  int         `json:"opened"`  // media could come
+	Viewers int         `json:"viewers"` // requested
+	Opened  int         `json:"opened"`  // ready to receive media
 	Alive   int         `json:"alive"`   // at the end
-	Failed  int         `json:"failed"`  // the others, but for those that stalled
+	Failed  int         `json:"failed"`  // neither alive nor deliberately stalled
 	Stalled int         `json:"stalled,omitempty"`
-	Reasons errorCounts `json:"reasons,omitempty"` // of those that failed
+	Reasons errorCounts `json:"reasons,omitempty"` // of the failed viewers
 
 	Bytes        uint64  `json:"bytes"`
-	MbitPerS     float64 `json:"mbit_per_s"`     // all viewers; over RTSP in the second half
-	MbitMin      float64 `json:"mbit_per_s_min"` // of one that is alive
+	MbitPerS     float64 `json:"mbit_per_s"`     // total; for RTSP, in the second half of the test
+	MbitMin      float64 `json:"mbit_per_s_min"` // per viewer that is alive
 	MbitMedian   float64 `json:"mbit_per_s_median"`
-	isSecondHalf bool    // rates are of the second half
+	isSecondHalf bool    // rates cover only the second half
 
 	*rtspReport
 	*httpReport
@@ -39,7 +39,7 @@ type rtspReport struct {
 	Packets    uint64     `json:"packets"`
 	Lost       uint64     `json:"lost"`
 	Reordered  uint64     `json:"reordered"`
-	PlayMs     *quantiles `json:"play_ms"` // null for what no viewer has seen
+	PlayMs     *quantiles `json:"play_ms"` // null if no viewer reached the milestone
 	PacketMs   *quantiles `json:"first_packet_ms"`
 	KeyFrameMs *quantiles `json:"first_key_frame_ms"`
 }
@@ -49,9 +49,9 @@ type httpReport struct {
 	Errors       int         `json:"errors"`
 	ErrorReasons errorCounts `json:"error_reasons,omitempty"`
 	Segments     uint64      `json:"segments"`
-	Parts        uint64      `json:"parts,omitempty"` // with low latency: what segments were fetched as
-	Missed       uint64      `json:"missed"`          // segments that left the playlist before they could be fetched
-	Stalls       int         `json:"stalls"`          // segments or parts that were there later than their time to be played
+	Parts        uint64      `json:"parts,omitempty"` // LL-HLS parts
+	Missed       uint64      `json:"missed"`          // segments that left the playlist before they were fetched
+	Stalls       int         `json:"stalls"`          // segments or parts that arrived too late to play
 	StalledS     float64     `json:"stalled_seconds"`
 	RequestMs    *quantiles  `json:"request_ms"` // from the request to the last byte
 	PlaylistMs   *quantiles  `json:"first_playlist_ms"`
@@ -59,14 +59,14 @@ type httpReport struct {
 	SegmentMs    *quantiles  `json:"first_segment_ms"`
 }
 
-// quantiles are in milliseconds, and exact.
+// quantiles are exact, in milliseconds.
 type quantiles struct {
 	P50 float64 `json:"p50"`
 	P99 float64 `json:"p99"`
 	Max float64 `json:"max"`
 }
 
-// quantilesOf sorts what it is given; nil for nothing.
+// quantilesOf sorts d and returns its quantiles, or nil if d is empty.
 func quantilesOf(d []time.Duration) *quantiles {
 	if len(d) == 0 {
 		return nil
@@ -77,13 +77,12 @@ func quantilesOf(d []time.Duration) *quantiles {
 
 func milliseconds(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
 
-// atRank returns the least value that a share p of all do not exceed, by nearest
-// rank; values are sorted.
+// percentile returns the p-quantile of sorted values by the nearest-rank method.
 func percentile[T cmp.Ordered](values []T, p float64) T {
 	return values[max(int(math.Ceil(p*float64(len(values))))-1, 0)]
 }
 
-// report is made of what was seen until now.
+// report summarizes the test so far.
 func (r *Load) report() *Report {
 	now := time.Now()
 	rep := &Report{Seconds: rounded(now.Sub(r.start).Seconds()), Viewers: r.viewers, Reasons: errorCounts{}, isSecondHalf: !r.halfTime.IsZero()}
@@ -118,7 +117,7 @@ func (r *Load) report() *Report {
 	return rep
 }
 
-// rate is what a viewer got, in Mbit/s: in the second half, or since it came.
+// rate returns viewer i's bit rate in Mbit/s, over the second half if that has begun, and otherwise since it started.
 func (r *Load) rate(i int, bytes uint64, now time.Time) float64 {
 	if !r.halfTime.IsZero() {
 		return megabits(bytes-r.bytesAtHalf[i], now.Sub(r.halfTime))
@@ -128,7 +127,7 @@ func (r *Load) rate(i int, bytes uint64, now time.Time) float64 {
 
 func rounded(x float64) float64 { return math.Round(x*1000) / 1000 }
 
-// fate is why a viewer counts as failed, "" if it is alive.
+// failureReason returns why viewer i counts as failed, or "" if it is alive.
 func (r *Load) failureReason(i int, opened bool, bytes uint64, now time.Time) string {
 	r.mu.Lock()
 	err, ended := r.ended[i]
@@ -144,7 +143,7 @@ func (r *Load) failureReason(i int, opened bool, bytes uint64, now time.Time) st
 	return ""
 }
 
-// sums is what all viewers have seen together.
+// totals sums the statistics of all viewers.
 type totals struct {
 	clientStats
 	milestoneSamples [numMilestones][]time.Duration
@@ -166,7 +165,7 @@ func (s *totals) add(v *clientStats) {
 	for reason, n := range v.errors {
 		s.errors = s.errors.with(reason, n)
 	}
-	if v.stalled { // it lost what it did not take
+	if v.stalled { // its packet loss is deliberate
 		return
 	}
 	s.packets += v.packets
@@ -174,7 +173,7 @@ func (s *totals) add(v *clientStats) {
 	s.reordered += v.reordered
 }
 
-// reports returns one and nil for the other.
+// reports returns the report of the protocol in use, and nil for the other.
 func (s *totals) reports(rtsp bool) (*rtspReport, *httpReport) {
 	responded, first, whole := quantilesOf(s.milestoneSamples[milestoneResponse]), quantilesOf(s.milestoneSamples[milestoneFirstData]), quantilesOf(s.milestoneSamples[milestonePlayable])
 	if rtsp {
@@ -185,7 +184,7 @@ func (s *totals) reports(rtsp bool) (*rtspReport, *httpReport) {
 		RequestMs: quantilesOf(s.latencies), PlaylistMs: responded, ByteMs: first, SegmentMs: whole}
 }
 
-// Verdict is an error if not all viewers saw the end.
+// Err returns an error if any viewer failed.
 func (r *Report) Err() error {
 	if r.Failed == 0 {
 		return nil
@@ -197,19 +196,19 @@ func (r *Report) Err() error {
 }
 
 const (
-	// maxReasons is how many different reasons are told apart.
+	// maxReasons is how many distinct error messages are counted separately.
 	maxReasons = 20
-	// maxReason is the most told of one, in bytes.
+	// maxReason limits an error message, in bytes.
 	maxReason    = 200
 	otherReasons = "other reasons"
 )
 
-// reasons counts why something failed.
+// errorCounts counts failures by message.
 type errorCounts map[string]int
 
 func (r errorCounts) add(reason string) { r.with(reason, 1) }
 
-// with adds a count; r may be nil.
+// with adds n failures and returns the map, which it allocates if r is nil.
 func (r errorCounts) with(reason string, n int) errorCounts {
 	if r == nil {
 		r = errorCounts{}
@@ -228,8 +227,8 @@ func (r errorCounts) total() (n int) {
 	return n
 }
 
-// reasonOf tells an error in words that are the same for all viewers: without their
-// ports and what was viewed.
+// errorReason returns err's message without ports and the URL, so that equal failures of different viewers count
+// together.
 func errorReason(err error, of *url.URL) string {
 	s := err.Error()
 	if op, ok := errors.AsType[*net.OpError](err); ok {

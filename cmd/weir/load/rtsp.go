@@ -7,18 +7,18 @@ import (
 	"weir/proxy/rtspclient"
 )
 
-// An rtspSeat is a viewer over RTSP.
+// An rtspClient is a simulated RTSP viewer.
 type rtspClient struct {
 	o       rtspclient.Options
 	stall   bool
 	playing atomic.Pointer[rtspclient.Client]
 }
 
-// watch implements seat.
+// watch implements client.
 func (s *rtspClient) watch(ctx context.Context) error {
 	if s.stall {
 		s.o.OnPacket = func(int, []byte) {
-			if s.playing.Load() != nil { // before that it would hold up the answer to PLAY
+			if s.playing.Load() != nil { // blocking earlier would delay the PLAY response
 				<-ctx.Done()
 			}
 		}
@@ -31,7 +31,7 @@ func (s *rtspClient) watch(ctx context.Context) error {
 	return v.Run(ctx)
 }
 
-// progress implements seat.
+// progress implements client.
 func (s *rtspClient) progress() (opened bool, bytes uint64) {
 	v := s.playing.Load()
 	if v == nil {
@@ -40,7 +40,7 @@ func (s *rtspClient) progress() (opened bool, bytes uint64) {
 	return true, v.Stats().Bytes
 }
 
-// seen implements seat.
+// stats implements client.
 func (s *rtspClient) stats() clientStats {
 	v := s.playing.Load()
 	if v == nil {

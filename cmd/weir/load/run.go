@@ -14,26 +14,24 @@ import (
 
 const (
 	userAgent = "weir load"
-	// showEvery is how often progress is shown.
+	// progressInterval is how often the progress bar is updated.
 	progressInterval = 200 * time.Millisecond
-	// silence is for how long nothing may come over RTSP until a viewer counts
-	// as gone, though their session stands.
+	// idleTimeout is how long an RTSP viewer may receive nothing before it counts as failed, although its session is
+	// open.
 	idleTimeout = 2 * time.Second
 )
 
-// A seat is one viewer of a load. What it has seen any goroutine may ask.
+// A client is one simulated viewer. Its progress and stats methods are safe for concurrent use.
 type client interface {
-	// watch views until ctx is done, and then returns nil; else, why it ended.
+	// watch plays until ctx is done and then returns nil, or returns the error that ended playback.
 	watch(ctx context.Context) error
-	// progress is what can be asked often: whether media can come, and how many
-	// bytes did.
+	// progress cheaply reports whether the viewer is ready for media, and how many bytes it has received.
 	progress() (opened bool, bytes uint64)
 	stats() clientStats
 }
 
-// Moments of a viewer, as record has them: over RTSP the answer to PLAY, the
-// first packet and the first key frame; over HTTP the first playlist, and the
-// first byte of the first segment (or file) and its last.
+// Startup milestones of a viewer. For RTSP they are the PLAY response, the first packet and the first keyframe. For
+// HTTP they are the first playlist, and the first and last byte of the first segment or file.
 const (
 	milestoneResponse = iota
 	milestoneFirstData
@@ -41,34 +39,34 @@ const (
 	numMilestones
 )
 
-// A record is what a viewer has seen so far.
+// clientStats is what one viewer has received so far.
 type clientStats struct {
-	stalled    bool                         // on purpose
-	milestones [numMilestones]time.Duration // since it came; 0 for not yet, and for what it has not
+	stalled    bool                         // deliberately, by -stall
+	milestones [numMilestones]time.Duration // since the viewer started; 0 if not reached
 
 	packets, lost, reordered uint64 // RTSP
 
 	requests, segments, missed uint64 // HTTP
-	parts                      uint64 // of segments, with low latency
-	stalls                     int    // segments or parts
+	parts                      uint64 // LL-HLS only
+	stalls                     int    // late segments or parts
 	stallTime                  time.Duration
-	latencies                  []time.Duration // the latest requests, in no order
-	errors                     errorCounts     // of requests
+	latencies                  []time.Duration // of recent requests, unordered
+	errors                     errorCounts     // failed requests
 }
 
-// A Load is one run.
+// A Load is one run of a load test.
 type Load struct {
 	*Options
 	clients     []client
 	start       time.Time
-	halfTime    time.Time // when half is from; zero before
-	bytesAtHalf []uint64  // bytes of each seat then
+	halfTime    time.Time // when the second half began; zero until then
+	bytesAtHalf []uint64  // by viewer
 
 	mu    sync.Mutex
-	ended map[int]error // why seats ended before the end
+	ended map[int]error // errors of the viewers that ended early, by index
 }
 
-// New makes the viewers; none views yet. Validate has passed the options.
+// New creates the viewers, but starts none. The options must have passed Validate.
 func New(l *Options) *Load {
 	r := &Load{Options: l, bytesAtHalf: make([]uint64, l.viewers), ended: map[int]error{}}
 	for i := range l.viewers {
@@ -77,12 +75,12 @@ func New(l *Options) *Load {
 	return r
 }
 
-// Run returns what was seen until the time was over, ctx was done, or no viewer was
-// left; the viewers have then gone.
+// Run runs the test until its time is up, ctx is done or no viewer is left. All viewers have disconnected when it
+// returns.
 func (r *Load) Run(ctx context.Context, bar *progressbar.ProgressBar) *Report {
 	r.start = time.Now()
 	over := make(chan struct{})
-	// They do not end with ctx: what they have seen by then is to be told before.
+	// The viewers outlive ctx, so that the report is taken while they still play.
 	views, leave := context.WithCancel(context.WithoutCancel(ctx))
 	go func() {
 		defer close(over)
@@ -90,11 +88,11 @@ func (r *Load) Run(ctx context.Context, bar *progressbar.ProgressBar) *Report {
 	}()
 	defer func() { leave(); <-over }()
 	r.wait(ctx, over, bar)
-	bar.Clear() //nolint:errcheck // it is for show
+	bar.Clear() //nolint:errcheck // the bar is cosmetic
 	return r.report()
 }
 
-// arrive lets viewers in, one after another, and returns when all have gone.
+// runClients starts the viewers at the arrival interval, and waits for all of them.
 func (r *Load) runClients(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -109,7 +107,7 @@ func (r *Load) runClients(ctx context.Context) {
 func (r *Load) watch(ctx context.Context, i int) {
 	err := r.clients[i].watch(ctx)
 	if ctx.Err() != nil {
-		return // it saw the end
+		return // played to the end
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -138,8 +136,8 @@ func (r *Load) wait(ctx context.Context, over <-chan struct{}, bar *progressbar.
 	}
 }
 
-// mark notes where the second half begins. Over HTTP halves say nothing: players
-// fetch by the segment, and ahead.
+// markHalfTime starts the second half of an RTSP test. HTTP rates cover the whole test, because players fetch whole
+// segments ahead of time.
 func (r *Load) markHalfTime() {
 	if !r.isRTSP() {
 		return
@@ -150,8 +148,7 @@ func (r *Load) markHalfTime() {
 	r.halfTime = time.Now()
 }
 
-// show moves the bar, which is never full before the end: it would not move any
-// more.
+// show updates the progress bar. It keeps the bar short of full, because a full bar stops updating.
 func (r *Load) show(bar *progressbar.ProgressBar) {
 	var opened int
 	var bytes uint64
@@ -167,10 +164,10 @@ func (r *Load) show(bar *progressbar.ProgressBar) {
 	r.mu.Unlock()
 	took := time.Since(r.start)
 	bar.Describe(fmt.Sprintf("%d of %d viewers opened, %d ended, %.1f Mbit/s", opened, r.viewers, ended, megabits(bytes, took)))
-	bar.Set64(min(took.Milliseconds(), r.Length.Milliseconds()-1)) //nolint:errcheck // it is for show
+	bar.Set64(min(took.Milliseconds(), r.Length.Milliseconds()-1)) //nolint:errcheck // the bar is cosmetic
 }
 
-// NewBar shows how far a load is; nothing where stderr is nil.
+// NewBar returns a progress bar for a test of the given length. It is invisible if stderr is nil.
 func NewBar(stderr io.Writer, length time.Duration) *progressbar.ProgressBar {
 	return progressbar.NewOptions64(max(length.Milliseconds(), 1), progressbar.OptionSetWriter(stderr),
 		progressbar.OptionSetVisibility(stderr != nil), progressbar.OptionThrottle(progressInterval/2), progressbar.OptionSetWidth(30))

@@ -76,7 +76,7 @@ func TestLoadReasonOf(t *testing.T) {
 	f(errors.New("x"+strings.Repeat("é", maxReason)), "x"+strings.Repeat("é", maxReason/2-1))
 }
 
-// loadOf is what a command line asks for.
+// parseOptions returns validated options for url and further flags.
 func parseOptions(t testing.TB, url string, args ...string) *Options {
 	t.Helper()
 	fs := flag.NewFlagSet("load", flag.ContinueOnError)
@@ -86,11 +86,11 @@ func parseOptions(t testing.TB, url string, args ...string) *Options {
 	return l
 }
 
-// A fakeSeat gets a packet of 1000 bytes each millisecond, between two times.
+// A fakeClient receives 1000 bytes per millisecond between the times from and to.
 type fakeClient struct {
 	clientStats
 	from, to time.Duration
-	dies     time.Duration // 0 for never
+	dies     time.Duration // when it disconnects; 0 means never
 
 	mu   sync.Mutex
 	came time.Time
@@ -122,7 +122,7 @@ func (s *fakeClient) progress() (opened bool, bytes uint64) {
 
 func (s *fakeClient) stats() clientStats { return s.clientStats }
 
-// runFakes runs a load in a bubble of its own until it ends, or is stopped.
+// runFakes runs a load test in a synctest bubble until it ends or the time stop has passed.
 func runFakes(t *testing.T, stop time.Duration, length string, seats ...*fakeClient) (rep *Report) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -137,8 +137,8 @@ func runFakes(t *testing.T, stop time.Duration, length string, seats ...*fakeCli
 	return rep
 }
 
-// TestLoadRun: rates are those of the second half and of who is alive; who was cut
-// or got nothing is not.
+// Rates cover the second half and only viewers that are alive. A viewer that was disconnected or received nothing
+// counts as failed.
 func TestLoadRun(t *testing.T) {
 	const ever = time.Hour
 	after := [numMilestones]time.Duration{time.Millisecond, 2 * time.Millisecond, 0}
@@ -146,14 +146,14 @@ func TestLoadRun(t *testing.T) {
 		&fakeClient{to: ever, clientStats: clientStats{milestones: after, packets: 10, lost: 1, reordered: 2}},
 		&fakeClient{to: ever, clientStats: clientStats{milestones: after, packets: 10}},
 		&fakeClient{to: 7 * time.Second},
-		&fakeClient{to: 4 * time.Second}, // nothing came in the second half
+		&fakeClient{to: 4 * time.Second}, // receives nothing in the second half
 		&fakeClient{to: ever, dies: 8 * time.Second},
 		&fakeClient{to: ever, dies: time.Second},
 		&fakeClient{clientStats: clientStats{stalled: true, lost: 1000}},
 	)
 	want := &Report{Seconds: 10, Viewers: 7, Opened: 7, Alive: 3, Failed: 3, Stalled: 1,
 		Reasons: errorCounts{"nothing came in the second half": 1, "cut": 2}, isSecondHalf: true, MbitMedian: 8, Bytes: rep.Bytes, MbitPerS: rep.MbitPerS,
-		MbitMin:    3.52, // 2.2 of 5 s, since it came 200 ms after the first
+		MbitMin:    3.52, // 2.2 s of 5 s, because it started 200 ms after the first
 		rtspReport: &rtspReport{Packets: 20, Lost: 1, Reordered: 2, PlayMs: &quantiles{1, 1, 1}, PacketMs: &quantiles{2, 2, 2}}}
 	wantSame(t, rep, want)
 	if err := rep.Err(); err == nil || err.Error() != "3 of 7 viewers did not see the end" {
@@ -171,8 +171,8 @@ func wantSame(t testing.TB, got, want *Report) {
 	}
 }
 
-// TestLoadEndsEarly: when nobody is left, and when it is told to; who has not come
-// by then has failed.
+// A test ends early when no viewer is left or when it is canceled. Viewers that have not started by then count as
+// failed.
 func TestLoadEndsEarly(t *testing.T) {
 	f := func(stop time.Duration, seconds float64, alive, failed int, second bool, seats ...*fakeClient) {
 		t.Helper()
@@ -191,7 +191,6 @@ func TestLoadEndsEarly(t *testing.T) {
 	f(50*time.Millisecond, 0.05, 1, 1, false, well, &fakeClient{})
 }
 
-// TestLoadTable is what people see.
 func TestLoadTable(t *testing.T) {
 	f := func(r *Report, want string) {
 		t.Helper()
@@ -230,7 +229,7 @@ first segment    -        -        -
 `)
 }
 
-// TestLoadIsCut: viewers whose origin dies are told as such, and end the load.
+// When the origin dies, the viewers are reported as disconnected and the test ends.
 func TestLoadReportsDisconnects(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
@@ -250,7 +249,7 @@ func TestLoadReportsDisconnects(t *testing.T) {
 	}
 }
 
-// awaitMedia waits until each viewer has a key frame.
+// awaitMedia waits until every viewer has received a keyframe.
 func awaitMedia(t testing.TB, r *Load) {
 	t.Helper()
 	proxytest.WaitFor(t, "a key frame for all", func() bool {
@@ -258,7 +257,7 @@ func awaitMedia(t testing.TB, r *Load) {
 	})
 }
 
-// TestLoadStops when it is told to, with all that was seen until then; that is no failure.
+// Canceling a test reports what was received so far, and is not a failure.
 func TestLoadStops(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})

@@ -12,7 +12,7 @@ import (
 	"weir/cmd/weir/answer"
 )
 
-// Print writes the report for people, or as one line of JSON.
+// Print writes the report as a table, or as one line of JSON.
 func (r *Report) Print(w io.Writer, asJSON bool) error {
 	if asJSON {
 		return json.NewEncoder(w).Encode(r)
@@ -40,9 +40,9 @@ func (r *Report) Print(w io.Writer, asJSON bool) error {
 
 type table struct{ *tabwriter.Writer }
 
-// row is a name and a sentence, which columns below do not follow.
+// row writes a label and a formatted text, which does not affect the alignment of later columns.
 func (t *table) row(name, format string, args ...any) {
-	fmt.Fprintf(t, name+"\t"+format+"\n", args...) //nolint:errcheck // Flush tells
+	fmt.Fprintf(t, name+"\t"+format+"\n", args...) //nolint:errcheck // Flush returns the error
 }
 
 func (t *table) rtsp(r *rtspReport) {
@@ -70,7 +70,7 @@ func (t *table) http(r *httpReport) {
 	t.times("first segment", r.SegmentMs)
 }
 
-// reasons are told, the most frequent one first.
+// reasons writes one row per error message, the most frequent first.
 func (t *table) reasons(r errorCounts) {
 	sorted := slices.SortedFunc(maps.Keys(r), func(a, b string) int {
 		return cmp.Or(cmp.Compare(r[b], r[a]), cmp.Compare(a, b))

@@ -1,6 +1,5 @@
-// Systems checks the types of the whole program for the systems that it is made for besides this
-// one, but not what libraries do in their functions. It compiles nothing: a build for each would take
-// a minute and a half on a machine that has made none yet.
+// Systems type-checks the module for macOS and Windows, skipping the function bodies of dependencies. It compiles
+// nothing, because a cross-build with a cold cache takes a minute and a half per system.
 package main
 
 import (
@@ -30,7 +29,7 @@ func main() {
 			ParseFile: func(set *token.FileSet, name string, text []byte) (*ast.File, error) {
 				file, err := parser.ParseFile(set, name, text, parser.SkipObjectResolution)
 				if !strings.HasPrefix(name, here) {
-					bare(file)
+					dropBodies(file)
 				}
 				return file, err
 			},
@@ -47,7 +46,7 @@ func main() {
 				}
 			} else {
 				for _, err := range p.TypeErrors {
-					if !err.Soft { // that an import is not used, now
+					if !err.Soft { // soft errors are imports left unused by dropping the bodies
 						found = append(found, err)
 					}
 				}
@@ -63,8 +62,8 @@ func main() {
 	}
 }
 
-// bare takes what functions do out of a library's file: only their types matter here.
-func bare(file *ast.File) {
+// dropBodies removes the function bodies from a dependency's file, because only its types matter.
+func dropBodies(file *ast.File) {
 	for _, d := range file.Decls {
 		if f, ok := d.(*ast.FuncDecl); ok {
 			f.Body = nil

@@ -20,22 +20,20 @@ import (
 
 const (
 	cacheRounds = 3
-	cacheLoad   = "3s" // of each server in a round
+	cacheLoad   = "3s" // per server and round
 	cacheConns  = "32"
 )
 
-// A cacheServer is measured: by the CPU time of all its processes.
+// A cacheServer is a server whose CPU time is measured across all its processes.
 type cacheServer struct {
 	name, url string
 	pids      []int
 	costs     []float64 // by round
 }
 
-// BenchmarkCacheHit measures what a hit in RAM costs: CPU time of the server's processes
-// for each request of 32 viewers that ask for one object as fast as they are
-// answered. Side by side, round by round: nginx, with tcp_nopush and without, Varnish, and a bare net/http server
-// that writes the same answer from memory, below which nothing made with net/http
-// can come. The medians count.
+// BenchmarkCacheHit measures the server's CPU time per memory hit, with 32 connections requesting one object as fast as
+// possible. It alternates with nginx (with and without tcp_nopush), Varnish, and a plain net/http server, which is the
+// lower bound for anything built on net/http. It reports medians.
 func BenchmarkCacheHit(b *testing.B) {
 	harness.FindProgram(b, "wrk", "wrk")
 	binary := harness.ReleaseBinary(b)
@@ -72,9 +70,8 @@ func BenchmarkCacheHit(b *testing.B) {
 	f("2MB", 2_000_000)
 }
 
-// BenchmarkCacheDiskHit measures hits on objects of 1 MiB that Weir has on its disk and
-// not in RAM, and nginx always has there; the kernel has all of them in its page cache. The
-// figure is MB per CPU second; more is better.
+// BenchmarkCacheDiskHit measures hits on 1 MiB objects that Weir and nginx read from disk, with all files in the page
+// cache. It reports MB per CPU second, so higher is better.
 func BenchmarkCacheDiskHit(b *testing.B) {
 	const objects = 200
 	harness.FindProgram(b, "wrk", "wrk")
@@ -111,9 +108,9 @@ func BenchmarkCacheDiskHit(b *testing.B) {
 	report(b, "MB/CPU-s", servers)
 }
 
-// report tells the medians, and what the first server's is of each other's.
+// report reports each server's median, and the first server's ratio to each of the others.
 func report(b *testing.B, unit string, servers []*cacheServer) {
-	b.ReportMetric(0, "ns/op") // it is the length of the rounds, and nobody's speed
+	b.ReportMetric(0, "ns/op") // ns/op would only be the length of the rounds
 	for i, s := range servers {
 		b.ReportMetric(harness.Median(s.costs), s.name+"-"+unit)
 		if i > 0 {
@@ -122,18 +119,18 @@ func report(b *testing.B, unit string, servers []*cacheServer) {
 	}
 }
 
-// cachedObject is an origin's answer that is good for an hour.
+// cachedObject returns a handler that serves body with max-age=3600.
 func cachedObject(body []byte) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "video/mp2t")
 		w.Header().Set("Cache-Control", "max-age=3600")
 		w.Header().Set("Etag", `"v1"`)
 		w.Header().Set("Content-Length", strconv.Itoa(len(body)))
-		w.Write(body) //nolint:errcheck // the viewer says it
+		w.Write(body) //nolint:errcheck // the client sees the failure
 	}
 }
 
-// warmObject asks for something twice, so that it is there.
+// warmObject requests url twice, so that every server has cached it.
 func warmObject(b *testing.B, url string) {
 	for range 2 {
 		res, err := http.Get(url)
@@ -162,11 +159,11 @@ func serveNginx(b *testing.B, name, origin, noPush string) *cacheServer {
 	})
 }
 
-// children are the processes that a process has started.
+// children returns the PIDs of a process's children.
 func children(pid int) (pids []int) {
-	lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid)) // only a bad pattern is an error
+	lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid)) // fails only on a bad pattern
 	for _, list := range lists {
-		text, _ := os.ReadFile(list) //nolint:errcheck // a thread that has ended has none
+		text, _ := os.ReadFile(list) //nolint:errcheck // the thread may have exited
 		for _, f := range strings.Fields(string(text)) {
 			if child, err := strconv.Atoi(f); err == nil {
 				pids = append(pids, child)
@@ -176,8 +173,7 @@ func children(pid int) (pids []int) {
 	return pids
 }
 
-// load has wrk ask for a while, and returns the number of answers, their MB, and the
-// CPU time that they cost.
+// load runs wrk, and returns the number of responses, their size in MB and the server's CPU time.
 func (s *cacheServer) load(b *testing.B, url string, args ...string) (n, mb float64, spent time.Duration) {
 	before := s.cpuTime(b)
 	args = append([]string{"-t1", "-c" + cacheConns, "-d" + cacheLoad, "--latency", "--timeout", "10s"}, append(args, url)...)
@@ -192,8 +188,7 @@ func (s *cacheServer) load(b *testing.B, url string, args ...string) (n, mb floa
 	return n, mb, spent
 }
 
-// readWrk reads "1234 requests in 3.00s, 5.67GB read" and "99% 1.23ms"; a GB of wrk's is
-// a GiB.
+// readWrk parses wrk's lines "1234 requests in 3.00s, 5.67GB read" and "99% 1.23ms". wrk's units are binary.
 func readWrk(b *testing.B, out string) (n, mb float64, p99 string) {
 	for line := range strings.Lines(out) {
 		f := strings.Fields(line)
@@ -229,7 +224,7 @@ func (s *cacheServer) rss(b testing.TB) (sum int64) {
 	return sum
 }
 
-// bareServer is this test as a process that serves one object from memory.
+// baselineServer returns the command for a net/http server that serves one object from memory.
 func baselineServer(b *testing.B, size int) func(addr string) *exec.Cmd {
 	self, err := os.Executable()
 	if err != nil {
@@ -242,7 +237,7 @@ func baselineServer(b *testing.B, size int) func(addr string) *exec.Cmd {
 	}
 }
 
-// TestCacheBareServer is no test but the bare server of BenchmarkCacheHit.
+// TestBaselineServerProcess is not a test, but the main function of baselineServer's process.
 func TestBaselineServerProcess(t *testing.T) {
 	addr, size, ok := strings.Cut(os.Getenv("CACHE_BARE"), " ")
 	if !ok {

@@ -16,22 +16,22 @@ import (
 	"weir/splitter/mp4"
 )
 
-// A bareHLS is live HLS with low latency by the least work: one thread that reads each request by one call, and
-// answers it by another with bytes that are ready. Playlists and parts are those that Weir has of the source's stream. It
-// knows nothing of HTTP but where a request says what it wants, and its viewers must not be slow.
+// A baselineHLS is the cheapest possible LL-HLS server: one thread, one read per request, and one write of a prebuilt
+// response. Its playlists and parts match Weir's for the benchmark source. It parses only the request target, and
+// blocks on slow clients.
 type baselineHLS struct {
 	muxer  *hls.Muxer
 	camera fragmentSource
-	list   []byte            // the playlist, with its header
+	list   []byte            // the playlist response, with headers
 	number int               // of the playlist
-	ready  map[string][]byte // all else, by what is asked for
+	ready  map[string][]byte // all other responses, by request target
 
 	poll, listener int         // file descriptors
-	seen           map[int]int // by connection, the number of the playlist that it was given last
-	waiting        []int       // connections
+	seen           map[int]int // by connection, the number of the last playlist sent
+	waiting        []int       // connections blocked on the next playlist
 }
 
-// bareHLSMain is such a server as a process: it prints its address, and ends with its standard input.
+// baselineHLSMain runs a baselineHLS. It prints its address, and returns when stdin is closed.
 func baselineHLSMain(stdin io.Reader, stdout io.Writer) error {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -70,7 +70,7 @@ func (s *baselineHLS) serve() error {
 	events, buf := make([]unix.EpollEvent, 256), make([]byte, 4096)
 	for {
 		n, err := unix.EpollWait(s.poll, events, int(time.Until(s.camera.due())/time.Millisecond)+1)
-		if err != nil && err != unix.EINTR { //nolint:errorlint // it is a number
+		if err != nil && err != unix.EINTR { //nolint:errorlint // always a plain number
 			return os.NewSyscallError("epoll_wait", err)
 		}
 		for _, e := range events[:max(n, 0)] {
@@ -85,14 +85,14 @@ func (s *baselineHLS) serve() error {
 	}
 }
 
-// turn is a connection's, or that of the door.
+// handle accepts a connection, or serves one request.
 func (s *baselineHLS) handle(fd int, buf []byte) error {
 	if fd == s.listener {
 		viewer, _, err := unix.Accept4(fd, unix.SOCK_CLOEXEC)
 		if err != nil {
 			return os.NewSyscallError("accept4", err)
 		}
-		unix.SetsockoptInt(viewer, unix.IPPROTO_TCP, unix.TCP_NODELAY, 1) //nolint:errcheck // as Go does
+		unix.SetsockoptInt(viewer, unix.IPPROTO_TCP, unix.TCP_NODELAY, 1) //nolint:errcheck // like package net
 		return s.watch(viewer)
 	}
 	n, _ := unix.Read(fd, buf)
@@ -113,24 +113,24 @@ func (s *baselineHLS) handle(fd int, buf []byte) error {
 	return nil
 }
 
-// tell gives a viewer the newest playlist.
+// sendPlaylist sends the current playlist.
 func (s *baselineHLS) sendPlaylist(fd int) {
 	s.seen[fd] = s.number
 	writeAll(fd, s.list)
 }
 
-// give writes all, which one call nearly always does.
+// writeAll writes all of b, which nearly always takes one system call.
 func writeAll(fd int, b []byte) {
 	for len(b) > 0 {
 		n, err := unix.Write(fd, b)
-		if err != nil && err != unix.EINTR { //nolint:errorlint // it is a number
-			return // the next read says it
+		if err != nil && err != unix.EINTR { //nolint:errorlint // always a plain number
+			return // the next read fails too
 		}
 		b = b[max(n, 0):]
 	}
 }
 
-// renew tells those who wait when there is another playlist.
+// updatePlaylist sends a changed playlist to the blocked connections.
 func (s *baselineHLS) updatePlaylist() {
 	list := s.get(hls.LowLatencyPlaylist)
 	if bytes.Equal(list, s.list) {
@@ -138,7 +138,7 @@ func (s *baselineHLS) updatePlaylist() {
 	}
 	s.list = list
 	s.number++
-	clear(s.ready) // what is asked for now is new, too
+	clear(s.ready) // clients only request new parts from now on
 	for _, fd := range s.waiting {
 		s.sendPlaylist(fd)
 	}
@@ -154,7 +154,7 @@ func (s *baselineHLS) file(name string) []byte {
 	return b
 }
 
-// get makes a whole answer.
+// get returns a complete HTTP response for name.
 func (s *baselineHLS) get(name string) []byte {
 	a, err := s.muxer.Get(context.Background(), name, nil)
 	if err != nil {
@@ -164,16 +164,16 @@ func (s *baselineHLS) get(name string) []byte {
 	return bytes.Join(append([][]byte{head}, a.Pieces...), nil)
 }
 
-// A bareCamera makes fragments of the size that those of the source's stream have.
+// A fragmentSource generates fMP4 fragments with the sizes of the benchmark source's stream.
 type fragmentSource struct {
 	began time.Time
 	init  *mp4.InitSegment
 	n     int
 }
 
-const frameDuration = sourcePeriod / sourceGOP // its length
+const frameDuration = sourcePeriod / sourceGOP
 
-// past is what there is before the first viewer comes: two whole groups, and the beginning of another.
+// backlog returns the fragments that precede the first viewer: two GOPs and one more keyframe.
 func (c *fragmentSource) backlog() (fs []*mp4.Fragment) {
 	c.init = &mp4.InitSegment{Codecs: "avc1.42C028,mp4a.40.2", Bytes: make([]byte, 1000), Width: 1920, Height: 1080}
 	c.began = time.Now().Add(-2*sourcePeriod - frameDuration)
@@ -188,11 +188,11 @@ func (c *fragmentSource) next() *mp4.Fragment {
 	if key {
 		size *= 5
 	}
-	const around = 2*sourceAudioSize + 200 // sound, and boxes
+	const around = 2*sourceAudioSize + 200 // audio and box overhead
 	f := &mp4.Fragment{Head: c.init, Key: key, Bytes: make([]byte, size+around), Begins: time.Duration(c.n) * frameDuration, Lasts: frameDuration}
 	c.n++
 	return f
 }
 
-// due is when the next fragment is whole.
+// due returns when the next fragment is complete.
 func (c *fragmentSource) due() time.Time { return c.began.Add(time.Duration(c.n+1) * frameDuration) }

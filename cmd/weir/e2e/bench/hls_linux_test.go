@@ -23,13 +23,12 @@ const (
 	hlsViewers  = 200
 	hlsRounds   = 3
 	hlsWarmUp   = 5 * time.Second
-	hlsDuration = 6 * time.Second // of a round, measured
+	hlsDuration = 6 * time.Second // measured part of a round
 )
 
-// BenchmarkHLS measures what 200 players of low-latency HLS cost for a stream of 4 Mbit/s with parts of 0.3 s: the CPU time of
-// the server's process alone, by what each viewer gets in a second. gohlslib, the muxer of MediaMTX, has its turn in the same
-// run with media of the same size, with parts as long, and as short as MediaMTX makes them; and so has a bare server (see bareHLS).
-// The medians are reported.
+// BenchmarkHLS measures the server's CPU time per viewer and second for 200 LL-HLS players of a 4 Mbit/s stream with
+// 0.3 s parts. It alternates with baselineHLS and with gohlslib, MediaMTX's muxer, at 0.3 s and at MediaMTX's default
+// of 0.2 s. It reports medians.
 func BenchmarkHLS(b *testing.B) {
 	binary := harness.ReleaseBinary(b)
 	source := startHelper(b, "source")
@@ -40,7 +39,7 @@ func BenchmarkHLS(b *testing.B) {
 		&liveServer{measuredProcess: &measuredProcess{name: "bare", pid: baseline.pid}, url: "http://" + baseline.line(b) + "/" + hls.LowLatencyPlaylist})
 }
 
-// BenchmarkFilm measures what 150 viewers of live.mp4 cost for the same stream, beside as many over RTSP by TCP.
+// BenchmarkProgressiveMP4 compares 150 viewers of live.mp4 with as many over RTSP/TCP.
 func BenchmarkProgressiveMP4(b *testing.B) {
 	binary := harness.ReleaseBinary(b)
 	source := startHelper(b, "source")
@@ -49,7 +48,7 @@ func BenchmarkProgressiveMP4(b *testing.B) {
 		&liveServer{measuredProcess: &measuredProcess{name: "rtsp", pid: weir.pid}, url: "rtsp://" + rtsp + "/live"})
 }
 
-// BenchmarkSegmentHit measures what a request for a part and for a segment costs, beside hits of the cache of the same size.
+// BenchmarkSegmentHit compares requests for a live part and segment with cache hits of the same size.
 func BenchmarkSegmentHit(b *testing.B) {
 	harness.FindProgram(b, "wrk", "wrk")
 	binary := harness.ReleaseBinary(b)
@@ -76,10 +75,11 @@ func BenchmarkSegmentHit(b *testing.B) {
 	}
 }
 
-// newestOf is the address of the newest part or segment.
+// newestURL returns the URL of the newest complete part or segment.
 func newestURL(b *testing.B, base, kind string) string {
 	names := regexp.MustCompile(`weir_[0-9a-f]+_`+kind+`[0-9]+\.m4s"?,?I?`).FindAllString(string(bodyOf(b, base+"weir_low.m3u8")), -1)
-	names = slices.DeleteFunc(names, func(n string) bool { return kind == "part" && !strings.HasSuffix(n, `"`) }) // with a key frame they are larger
+	// skip parts with a keyframe, which are larger
+	names = slices.DeleteFunc(names, func(n string) bool { return kind == "part" && !strings.HasSuffix(n, `"`) })
 	if len(names) < 2 {
 		b.Fatalf("no %s", kind)
 	}
@@ -99,7 +99,7 @@ func bodyOf(b *testing.B, url string) []byte {
 	return body
 }
 
-// compare lets viewers of several servers play in turn, and reports the medians, and those of the first server beside the others'.
+// compare measures the servers in turn, and reports their medians and the first server's ratio to each of the others.
 func compare(b *testing.B, binary string, viewers int, servers ...*liveServer) {
 	for b.Loop() {
 		for range hlsRounds {
@@ -108,7 +108,7 @@ func compare(b *testing.B, binary string, viewers int, servers ...*liveServer) {
 			}
 		}
 	}
-	b.ReportMetric(0, "ns/op") // it is the length of the rounds, and nobody's speed
+	b.ReportMetric(0, "ns/op") // ns/op would only be the length of the rounds
 	for _, s := range servers {
 		b.ReportMetric(harness.Median(s.costs), s.name+"-µs/s/viewer")
 	}
@@ -117,20 +117,21 @@ func compare(b *testing.B, binary string, viewers int, servers ...*liveServer) {
 	}
 }
 
-// A liveServer is measured.
+// A liveServer is a measured process and the URL that viewers play.
 type liveServer struct {
 	*measuredProcess
 	url string
 }
 
-// liveEdge runs an edge, whose relay has the address for HTTP, and returns that for RTSP, too.
+// liveEdge runs an edge. It returns the process, whose addr is the HTTP listener, and the RTSP address.
 func liveEdge(b *testing.B, binary, source string) (weir *measuredProcess, rtsp string) {
 	web, rtsp := proxytest.ClosedAddr(b), proxytest.ClosedAddr(b)
 	return startMeasured(b, "weir", web, exec.Command(binary, "-mode", "splitter", "-origin", "rtsp://"+source, "-rtsp", rtsp, "-http", web,
 		"-admin", "127.0.0.1:0", "-splitter.udp", "", "-splitter.linger", "1m", "-log.level", "warn")), rtsp
 }
 
-// hlsPeer builds gohlslib with a module of its own: nothing else needs it. It makes parts of a length.
+// hlsPeer builds and runs a gohlslib server with the given part duration. It is a separate module, because nothing else
+// needs its dependencies.
 func hlsPeer(b *testing.B, name string, part time.Duration) *liveServer {
 	binary := filepath.Join(b.TempDir(), "hlspeer")
 	build := exec.Command("go", "build", "-o", binary, ".")
@@ -143,7 +144,7 @@ func hlsPeer(b *testing.B, name string, part time.Duration) *liveServer {
 	return &liveServer{r, "http://" + addr + "/index.m3u8"}
 }
 
-// round measures while viewers play.
+// round starts the viewers and takes one measurement.
 func (s *liveServer) round(b *testing.B, binary string, viewers int) {
 	length := hlsWarmUp + hlsDuration + time.Second
 	spent := make(chan time.Duration, 1)

@@ -25,16 +25,16 @@ import (
 	"weir/splitter/film/filmtest"
 )
 
-// A cinema is an edge, in a process of its own, that has a film on demand at /film and near on demand at /near.
+// A vodEdge is an edge process that serves an asset on demand at /film and as NVOD at /near.
 type vodEdge struct {
 	*proxytest.Process
-	addr, admin string // for RTSP, and for operators
+	addr, admin string // RTSP and admin API addresses
 
 	mu   sync.Mutex
-	sent map[string][]int // how often the origin has sent each byte of a file
+	sent map[string][]int // by file and offset, how often the origin has sent each byte
 }
 
-// filmOrigin is an origin that notes what it sends.
+// countingOrigin returns a handler that serves the asset and counts the bytes in c.sent.
 func (c *vodEdge) countingOrigin(asset []byte) http.HandlerFunc {
 	c.sent = map[string][]int{"/film.mp4": make([]int, len(asset)), "/near.mp4": make([]int, len(asset))}
 	return func(w http.ResponseWriter, r *http.Request) {
@@ -42,7 +42,7 @@ func (c *vodEdge) countingOrigin(asset []byte) http.HandlerFunc {
 		rec := &harness.ResponseRecorder{ResponseWriter: w, Status: http.StatusOK}
 		http.ServeContent(rec, r, "", time.Time{}, bytes.NewReader(asset))
 		from := 0
-		fmt.Sscanf(w.Header().Get("Content-Range"), "bytes %d-", &from) //nolint:errcheck // else it is all
+		fmt.Sscanf(w.Header().Get("Content-Range"), "bytes %d-", &from) //nolint:errcheck // without the header, the body starts at 0
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		for i := range rec.Body.Len() {
@@ -56,7 +56,7 @@ func startVODEdge(t *testing.T, asset []byte, every time.Duration) *vodEdge {
 	c := &vodEdge{addr: proxytest.ClosedAddr(t), admin: proxytest.ClosedAddr(t)}
 	origin := httptest.NewServer(c.countingOrigin(asset))
 	t.Cleanup(origin.Close)
-	host, _, _ := net.SplitHostPort(c.addr) // viewers take no datagrams of another one
+	host, _, _ := net.SplitHostPort(c.addr) // viewers drop datagrams from any other address
 	c.Process = proxytest.Start(t, exec.Command(harness.ReleaseBinary(t), "-rtsp", c.addr, "-http", host+":0", "-admin", c.admin, "-splitter.udp", host+":0", "-splitter.lag", "1m", "-splitter.linger", "0s", "-log.level", "warn",
 		"-splitter.title", "/film="+origin.URL+"/film.mp4", "-splitter.title", "/near="+origin.URL+"/near.mp4#mode=near,every="+every.String()))
 	proxytest.WaitFor(t, "the edge listens", func() bool {
@@ -69,7 +69,7 @@ func startVODEdge(t *testing.T, asset []byte, every time.Duration) *vodEdge {
 	return c
 }
 
-// sentOnce asserts that the origin has sent each byte of a film once, however many have watched it.
+// wantEachByteOnce checks that the origin has sent no byte twice.
 func (c *vodEdge) wantEachByteOnce(t *testing.T) {
 	t.Helper()
 	c.mu.Lock()
@@ -87,7 +87,7 @@ func (c *vodEdge) wantEachByteOnce(t *testing.T) {
 	}
 }
 
-// memory is what the edge takes, and has taken at most (proc(5)).
+// memory returns the edge's current and peak RSS (proc(5)).
 func (c *vodEdge) memory(t *testing.T) string {
 	t.Helper()
 	status, err := exec.Command("grep", "-E", "VmHWM|VmRSS", fmt.Sprintf("/proc/%d/status", c.Cmd.Process.Pid)).Output()
@@ -97,7 +97,7 @@ func (c *vodEdge) memory(t *testing.T) string {
 
 var watchedChannel = regexp.MustCompile(`(?m)^weir_splitter_stream_viewers\{stream="/near/near/\d+"\} [1-9]`)
 
-// channels is how many channels of the film run.
+// channels returns the number of NVOD channels that have viewers.
 func (c *vodEdge) channels(t *testing.T) int {
 	t.Helper()
 	res, err := http.Get("http://" + c.admin + "/metrics")
@@ -110,8 +110,8 @@ func (c *vodEdge) channels(t *testing.T) int {
 
 var arrivalDuration = flag.Duration("arrivals", 0, "TestArrivalsNearOnDemand: for `how long` viewers arrive, three minutes before it is measured included; 0 skips it")
 
-// TestArrivalsNearOnDemand: viewers come at random, a hundred in each length of the film, and stay to its end. It tells how many channels
-// run on average, beside what weir group says. The origin sends each byte once.
+// Viewers arrive at random, 100 per asset duration, and stay to the end. The test logs the mean number of running NVOD
+// channels next to the prediction of weir group, and checks that the origin sends each byte once.
 func TestNVODChannelsInUse(t *testing.T) {
 	if *arrivalDuration <= 0 {
 		t.Skip("only with -arrivals")

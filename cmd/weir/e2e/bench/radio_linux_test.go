@@ -21,11 +21,11 @@ import (
 
 const (
 	radioListeners = 500
-	radioDuration  = 24 * time.Second // of a round: many pieces
+	radioDuration  = 24 * time.Second // per round, long enough for many writes
 )
 
-// BenchmarkRadio measures what 500 listeners of 128 kbit/s cost: the CPU time of the edge's process in a second. An icecast2, from which
-// the edge has the station, has as many at the same time.
+// BenchmarkRadio measures the edge's CPU time per second for 500 listeners at 128 kbit/s. Its origin, icecast2, serves
+// as many listeners at the same time, for comparison.
 func BenchmarkRadio(b *testing.B) {
 	proxytest.Need(b, "icecast2", "icecast2")
 	addr, web, admin := proxytest.ClosedAddr(b), proxytest.ClosedAddr(b), proxytest.ClosedAddr(b)
@@ -44,7 +44,7 @@ func BenchmarkRadio(b *testing.B) {
 	for _, url := range []string{station, "http://" + web + "/radio.mp3"} {
 		startHelper(b, "watchers", "WATCHED="+url, fmt.Sprint("WATCHERS=", radioListeners)).line(b)
 	}
-	<-time.After(10 * time.Second) // what they get to begin with is over
+	<-time.After(10 * time.Second) // skips the initial bursts
 	var first []float64
 	for range 20 {
 		first = append(first, timeToFirstAudio(b, "http://"+web+"/radio.mp3").Seconds()*1000)
@@ -59,14 +59,14 @@ func BenchmarkRadio(b *testing.B) {
 			ours, theirs = append(ours, w.Seconds()*1000/radioDuration.Seconds()), append(theirs, i.Seconds()*1000/radioDuration.Seconds())
 		}
 	}
-	b.ReportMetric(0, "ns/op") // it is the length of the rounds, and nobody's speed
+	b.ReportMetric(0, "ns/op") // ns/op would only be the length of the rounds
 	b.ReportMetric(harness.Median(ours), "ms/s")
 	b.ReportMetric(harness.Median(theirs), "icecast2-ms/s")
 	b.ReportMetric(harness.Median(ours)/harness.Median(theirs), "weir/icecast2")
 	b.ReportMetric(slices.Max(first), "ms-first-sound")
 }
 
-// firstSound is how long a new listener waits for a second of sound, with which players begin.
+// timeToFirstAudio returns how long a new listener takes to receive one second of audio, which is when players start.
 func timeToFirstAudio(b *testing.B, url string) time.Duration {
 	began := time.Now()
 	res, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Get(url)
@@ -79,13 +79,13 @@ func timeToFirstAudio(b *testing.B, url string) time.Duration {
 
 const icecastPassword = "on the air"
 
-// icecastConfig is for a server that runs as nobody.
+// icecastConfig writes the configuration of an icecast2 that drops its privileges, and returns the file's name.
 func icecastConfig(b *testing.B, addr string) (name string) {
 	host, port, _ := net.SplitHostPort(addr)
 	dir, err := os.MkdirTemp("", "icecast")
 	proxytest.Must(b, err)
 	b.Cleanup(func() { os.RemoveAll(dir) })
-	proxytest.Must(b, os.Chmod(dir, 0o777)) //nolint:gosec // nobody writes there
+	proxytest.Must(b, os.Chmod(dir, 0o777)) //nolint:gosec // icecast2 writes its logs here as an unprivileged user
 	name = filepath.Join(dir, "icecast.xml")
 	proxytest.Must(b, os.WriteFile(name, []byte(strings.NewReplacer("HOST", host, "PORT", port, "DIR", dir, "PASSWORD", icecastPassword).Replace(
 		`<icecast><hostname>HOST</hostname><limits><clients>2000</clients><sources>2</sources></limits>
@@ -93,11 +93,11 @@ func icecastConfig(b *testing.B, addr string) (name string) {
 		<listen-socket><port>PORT</port><bind-address>HOST</bind-address></listen-socket>
 		<paths><logdir>DIR</logdir><webroot>DIR</webroot><adminroot>DIR</adminroot></paths>
 		<logging><accesslog>access.log</accesslog><errorlog>error.log</errorlog><loglevel>1</loglevel></logging>
-		<security><chroot>0</chroot><changeowner><user>nobody</user><group>nogroup</group></changeowner></security></icecast>`)), 0o644)) //nolint:gosec // it is read as nobody
+		<security><chroot>0</chroot><changeowner><user>nobody</user><group>nogroup</group></changeowner></security></icecast>`)), 0o644)) //nolint:gosec // icecast2 reads it as an unprivileged user
 	return name
 }
 
-// broadcast sends an icecast2 silence in MP3 of 128 kbit/s until the benchmark ends.
+// broadcast streams silent 128 kbit/s MP3 to icecast2 until the benchmark ends.
 func broadcast(b *testing.B, addr string) {
 	conn, err := net.Dial("tcp", addr)
 	if err != nil {

@@ -27,14 +27,12 @@ const (
 	relayDuration = 6 * time.Second
 )
 
-// BenchmarkRelayTCP measures what it costs to pass on RTSP over TCP: the CPU time
-// of the relay's process alone for each packet delivered, of 100 viewers with a
-// session each of 4 Mbit/s (see source). HAProxy passes on bytes and knows nothing
-// of RTSP; it has its turn in the same run, round by round, since machines are
-// noisy. The medians are reported, and the mean delay with them: a relay may well
-// buy the one with the other. (Of the delay, 5 ms are the viewers' own: they read
-// every 10 ms.) With -direct, the source serves the viewers by
-// itself: what it costs then is what the rig costs, and no relay's doing.
+// BenchmarkRelayTCP measures a relay's CPU time per delivered packet for 100 RTSP/TCP sessions of 4 Mbit/s each (see
+// rtspSource). It alternates with HAProxy in TCP mode, because machines are noisy.
+//
+// It reports medians, and also the mean delay, which a relay could trade for CPU time. 5 ms of that delay comes from
+// the viewers, which read every 10 ms. With -direct, viewers connect to the source itself, which measures the
+// benchmark's own overhead.
 func BenchmarkRelayTCP(b *testing.B) {
 	source := startHelper(b, "source")
 	addr := source.line(b)
@@ -51,7 +49,7 @@ func BenchmarkRelayTCP(b *testing.B) {
 			}
 		}
 	}
-	b.ReportMetric(0, "ns/op") // it is the length of the rounds, and nobody's speed
+	b.ReportMetric(0, "ns/op") // ns/op would only be the length of the rounds
 	for _, r := range relays {
 		b.ReportMetric(harness.Median(r.costs), r.name+"-µs/packet")
 		b.ReportMetric(harness.Median(r.delays), r.name+"-ms-delay")
@@ -61,7 +59,7 @@ func BenchmarkRelayTCP(b *testing.B) {
 	}
 }
 
-// A relay is a process that is measured.
+// A measuredProcess is a server whose CPU time a benchmark measures.
 type measuredProcess struct {
 	name   string
 	addr   string
@@ -70,7 +68,7 @@ type measuredProcess struct {
 	delays []float64 // ms, by round
 }
 
-// round lets the viewers play and notes what that cost.
+// round starts the viewers and takes one measurement.
 func (r *measuredProcess) round(b *testing.B) {
 	viewers := startHelper(b, "viewers", "RELAY_URL=rtsp://"+r.addr+"/live")
 	defer viewers.end(b)
@@ -82,7 +80,7 @@ func (r *measuredProcess) round(b *testing.B) {
 	<-time.After(relayDuration)
 	got, spent, took := viewers.load(b), cpuTime(b, r.pid)-cpu, time.Since(began)
 	packets := got.Packets - before.Packets
-	// If the machine cannot keep up, it is the machine that is measured.
+	// If the machine cannot keep up, the result says nothing about the relay.
 	rate, want := float64(8*(got.Bytes-before.Bytes))/took.Seconds()/relayViewers, 8.0*sourceRate
 	if rate < 0.97*want || got.Lost > 0 {
 		b.Fatalf("%s: %.2f Mbit/s for each viewer, want %.2f, and %d packets lost: too much for this machine", r.name, rate/1e6, want/1e6, got.Lost)
@@ -94,14 +92,14 @@ func (r *measuredProcess) round(b *testing.B) {
 	r.costs, r.delays = append(r.costs, cost), append(r.delays, delay)
 }
 
-// cpuTime is what a process has spent so far, in steps of 10 ms (proc(5): utime
-// and stime; the clock tick is 100 Hz on every Linux that Go runs on).
+// cpuTime returns a process's user and system time, with a resolution of 10 ms. It reads utime and stime (proc(5)),
+// which count 100 Hz ticks on every Linux that Go supports.
 func cpuTime(b *testing.B, pid int) time.Duration {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		b.Fatal(err)
 	}
-	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:])) // from the third field on
+	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:])) // starts at the third field
 	var ticks int
 	for _, f := range fields[11:13] {
 		n, err := strconv.Atoi(f)
@@ -113,8 +111,7 @@ func cpuTime(b *testing.B, pid int) time.Duration {
 	return time.Duration(ticks) * 10 * time.Millisecond
 }
 
-// startHAProxy runs HAProxy until the benchmark ends, as it is by default but for
-// what it must be told.
+// startHAProxy runs HAProxy as a TCP proxy with default tuning, until the benchmark ends.
 func startHAProxy(b *testing.B, origin string) *measuredProcess {
 	if _, err := exec.LookPath("haproxy"); err != nil {
 		b.Skip("haproxy is not installed (Debian: apt-get install haproxy)")
@@ -138,7 +135,7 @@ listen rtsp
 	return startMeasured(b, "haproxy", addr, exec.Command("haproxy", "-db", "-f", file))
 }
 
-// startWeir builds Weir and runs it until the benchmark ends.
+// startWeir runs Weir in passthrough mode until the benchmark ends.
 func startWeir(b *testing.B, origin string) *measuredProcess {
 	binary := harness.ReleaseBinary(b)
 	addr := proxytest.ClosedAddr(b)
@@ -146,14 +143,14 @@ func startWeir(b *testing.B, origin string) *measuredProcess {
 		"-rtsp", addr, "-http", "", "-admin", "127.0.0.1:0", "-log.level", "warn"))
 }
 
-// startRelay runs a relay that listens on addr.
+// startMeasured runs cmd until the benchmark ends, and waits until it listens on addr.
 func startMeasured(b *testing.B, name, addr string, cmd *exec.Cmd) *measuredProcess {
 	cmd.Stderr = os.Stderr
 	if err := cmd.Start(); err != nil {
 		b.Fatal(err)
 	}
 	b.Cleanup(func() {
-		cmd.Process.Kill() //nolint:errcheck // Wait tells
+		cmd.Process.Kill() //nolint:errcheck // Wait returns the result
 		cmd.Wait()         //nolint:errcheck // it was killed
 	})
 	proxytest.WaitFor(b, name+" listens", func() bool {
@@ -166,8 +163,8 @@ func startMeasured(b *testing.B, name, addr string, cmd *exec.Cmd) *measuredProc
 	return &measuredProcess{name: name, addr: addr, pid: cmd.Process.Pid}
 }
 
-// TestRelayHelper is no test but the source or the viewers of BenchmarkRelayTCP, or what other benchmarks need:
-// each is a process of its own, so that the relay's CPU time is the relay's.
+// TestHelperProcess is not a test, but the main function of the benchmarks' sources, viewers and baselines. They run as
+// separate processes, so that their CPU time is not measured.
 func TestHelperProcess(t *testing.T) {
 	var err error
 	switch os.Getenv("RELAY_HELPER") {
@@ -178,7 +175,7 @@ func TestHelperProcess(t *testing.T) {
 	case "sinks":
 		err = sinksMain(splitViewers, os.Stdin, os.Stdout)
 	case "watchers":
-		viewers, _ := strconv.Atoi(os.Getenv("WATCHERS")) // 0 where nobody says
+		viewers, _ := strconv.Atoi(os.Getenv("WATCHERS")) // 0 if unset
 		err = httpViewersMain(os.Getenv("WATCHED"), cmp.Or(viewers, splitViewers), os.Stdin, os.Stdout)
 	case "bare":
 		err = baselineMain(os.Getenv("BARE_TRANSPORT"), os.Getenv("BARE_TO"), splitViewers, os.Stdin, os.Stdout)
@@ -196,7 +193,7 @@ func TestHelperProcess(t *testing.T) {
 	}
 }
 
-// A helper is a running TestRelayHelper.
+// A helperProcess is a running TestHelperProcess.
 type helperProcess struct {
 	cmd   *exec.Cmd
 	pid   int
@@ -204,7 +201,7 @@ type helperProcess struct {
 	lines *bufio.Scanner
 }
 
-// startHelper runs one until the benchmark ends.
+// startHelper runs the named helper until the benchmark ends.
 func startHelper(b *testing.B, name string, env ...string) *helperProcess {
 	self, err := os.Executable()
 	if err != nil {
@@ -229,7 +226,7 @@ func startHelper(b *testing.B, name string, env ...string) *helperProcess {
 	return h
 }
 
-// line returns the next line that the helper says.
+// line returns the next line of the helper's output.
 func (h *helperProcess) line(b *testing.B) string {
 	if !h.lines.Scan() {
 		b.Fatalf("%v says no more", h.cmd.Args)
@@ -237,7 +234,7 @@ func (h *helperProcess) line(b *testing.B) string {
 	return h.lines.Text()
 }
 
-// load asks viewers what they got.
+// load returns the statistics of a "viewers" helper.
 func (h *helperProcess) load(b *testing.B) (l receiveStats) {
 	if _, err := fmt.Fprintln(h.stdin); err != nil {
 		b.Fatal(err)
@@ -248,7 +245,7 @@ func (h *helperProcess) load(b *testing.B) (l receiveStats) {
 	return l
 }
 
-// end ends the helper; it may be called again.
+// end stops the helper. It may be called repeatedly.
 func (h *helperProcess) end(b *testing.B) {
 	if h.cmd.ProcessState != nil {
 		return

@@ -23,11 +23,11 @@ var seekDuration = flag.Duration("seeks", 0, "TestSeeksInFilms: for `how long` v
 const (
 	seekViewers     = 200
 	assetDuration   = 3 * time.Minute
-	channelInterval = 10 * time.Second // between two channels
+	channelInterval = 10 * time.Second // between the starts of two NVOD channels
 )
 
-// TestSeeksInFilms: 200 viewers go to one place of a film after another, on demand and near on demand, over TCP and UDP. Nobody is lost, and
-// all that comes is shown at its time.
+// 200 viewers seek repeatedly, on demand and with NVOD, over TCP and UDP. No session fails, and every frame has the
+// right timestamp.
 func TestManyViewersSeek(t *testing.T) {
 	if *seekDuration <= 0 {
 		t.Skip("only with -seeks")
@@ -59,33 +59,33 @@ func TestManyViewersSeek(t *testing.T) {
 	t.Logf("%d viewers went to %d places, and had %d pictures and sounds at their time; %d datagrams were lost; the edge takes %s", seekViewers, seeks, shown, lost, edge.memory(t))
 }
 
-// A wanderer is a viewer who goes from place to place, and checks what comes by what PLAY was answered.
+// A seekingViewer seeks at random, and checks each packet against the Range and RTP-Info of the PLAY response.
 type seekingViewer struct {
 	path, transport     string
 	err                 error
 	seeks, frames, lost int
 
 	mu                sync.Mutex
-	isPending         bool         // PLAY is not answered yet
-	held              []packetInfo // meanwhile
-	current, previous playResponse // the last PLAY, and the one before
-	next              [2]uint16    // sequence numbers, by track
-	firstErr          error        // the first thing that was
+	isPending         bool         // a PLAY is awaiting its response
+	held              []packetInfo // packets received while isPending
+	current, previous playResponse // the last two PLAY responses
+	next              [2]uint16    // expected sequence number, by track
+	firstErr          error
 }
 
-// An answered PLAY says which packet comes first, and what its time stamp means.
+// A playResponse holds the start position of a PLAY, and each track's first sequence number and timestamp.
 type playResponse struct {
-	from      float64 // s
+	from      float64 // in seconds
 	seq       [2]uint16
 	timestamp [2]uint32
 }
 
-// An arrival is what matters of a packet.
+// A packetInfo is the part of an RTP packet that the test checks.
 type packetInfo struct {
 	track     int
 	seq       uint16
 	timestamp uint32
-	number    int // of the picture or sound that begins with it; -1: none does
+	number    int // index of the video or audio frame that starts in this packet, or -1
 }
 
 func (s *seekingViewer) watch(ctx context.Context, url string) error {
@@ -116,7 +116,7 @@ func (s *seekingViewer) watch(ctx context.Context, url string) error {
 	return errors.Join(err, <-ended)
 }
 
-// seek goes somewhere, but for the end of the film. Some players pause before that.
+// seek seeks to a random position, avoiding the last 30 s. Like some players, it sends PAUSE first half of the time.
 func (s *seekingViewer) seek(ctx context.Context, v *rtspclient.Client) error {
 	to := float64(rand.IntN(int((assetDuration - 30*time.Second).Milliseconds()))) / 1000
 	if rand.IntN(2) == 0 {
@@ -133,7 +133,7 @@ func (s *seekingViewer) seek(ctx context.Context, v *rtspclient.Client) error {
 	return s.onPlayResponse(v, to)
 }
 
-// began takes the answer to PLAY, and looks at what came before it was read.
+// onPlayResponse records the response to PLAY, and checks the packets that arrived while it was pending.
 func (s *seekingViewer) onPlayResponse(v *rtspclient.Client, to float64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -142,7 +142,7 @@ func (s *seekingViewer) onPlayResponse(v *rtspclient.Client, to float64) error {
 	if _, err := fmt.Sscanf(header, "npt=%g-", &now.from); err != nil {
 		return fmt.Errorf("range %q: %w", header, err)
 	}
-	off, most := math.Abs(now.from-to), 1.0 // there is a key frame each second
+	off, most := math.Abs(now.from-to), 1.0 // there is a keyframe every second
 	if s.path == "/near" {
 		most += channelInterval.Seconds()
 	}
@@ -167,7 +167,7 @@ func (s *seekingViewer) onPlayResponse(v *rtspclient.Client, to float64) error {
 	return nil
 }
 
-// packet is for the viewer.
+// packet is the OnPacket callback.
 func (s *seekingViewer) packet(track int, pkt []byte) {
 	a := packetInfo{track, rtp.Seq(pkt), rtp.Timestamp(pkt), -1}
 	if n, begins := filmtest.Number(rtp.Payload(pkt)); begins {
@@ -182,7 +182,7 @@ func (s *seekingViewer) packet(track int, pkt []byte) {
 	s.check(a)
 }
 
-// check reports what is shown at the wrong time, and numbers that do not go on.
+// check detects wrong timestamps and, over TCP, gaps in the sequence numbers.
 func (s *seekingViewer) check(a packetInfo) {
 	missing := int16(a.seq - s.next[a.track])
 	s.next[a.track] = a.seq + 1
@@ -199,12 +199,13 @@ func (s *seekingViewer) check(a packetInfo) {
 	}
 	rate, is := 90000.0, float64(a.number)/filmtest.Pictures
 	if a.track == 1 {
-		rate, is = 48000, float64(a.number)/filmtest.Sounds-0.04 // the first picture is shown later than it is decoded
+		rate, is = 48000, float64(a.number)/filmtest.Sounds-0.04 // the first video frame's PTS is 40 ms after its DTS
 	}
 	after := float64(int32(a.timestamp-at.timestamp[a.track])) / rate
 	shown := at.from + after
 	s.frames++
-	if s.path == "/near" && a.track == 0 && after < 0.01 && is <= shown && is > shown-1.1 { // the last key frame of a channel, and what followed
+	// fast start: the channel's current GOP is sent at once
+	if s.path == "/near" && a.track == 0 && after < 0.01 && is <= shown && is > shown-1.1 {
 		return
 	}
 	if math.Abs(shown-is) > 0.001 {

@@ -15,26 +15,25 @@ import (
 	"weir/proxy/wire"
 )
 
-// What the source of BenchmarkRelayTCP sends to each session: 4 Mbit/s of video in
-// groups of 2 s whose key frame is five times the size of another picture, and
-// sound.
+// The benchmark source sends 4 Mbit/s of video and some audio. A GOP lasts 2 s, and its keyframe is five times the size
+// of the other frames.
 const (
-	sourceRate      = 4_000_000 / 8 // bytes a second
-	sourceGOP       = 50            // pictures, 25 a second
+	sourceRate      = 4_000_000 / 8 // bytes per second
+	sourceGOP       = 50            // frames, at 25 fps
 	sourceFrameSize = 2 * sourceRate / (sourceGOP - 1 + 5)
-	sourcePacket    = 1400 // bytes of a packet of video, at most
-	sourceAudioSize = 170  // bytes of a packet of sound, of 1024 samples at 48 kHz
+	sourcePacket    = 1400 // maximum bytes per video packet
+	sourceAudioSize = 170  // bytes per audio packet of 1024 samples at 48 kHz
 	sourcePeriod    = 2 * time.Second
 )
 
-// Where things stand in a frame of the source's: RTP is behind the header of four
-// bytes, and when the frame was sent behind the RTP header and that of FU-A.
+// Offsets in the source's interleaved frames. The RTP packet follows the 4-byte interleaved header, and the send time
+// follows the RTP and FU-A headers.
 const (
 	rtpOffset      = 4
 	sendTimeOffset = rtpOffset + 12 + 2
 )
 
-// sourceSets are the parameter sets of pictures of 1920x1080 without B-frames.
+// sourceParameterSets are an SPS and a PPS for 1920x1080 without B-frames.
 const sourceParameterSets = "Z0LAKNkAeAIn5YQAAAMABAAAAwDwPGDJIA==,aMuDyyA="
 
 const sourceSDP = "v=0\r\no=- 1 1 IN IP4 127.0.0.1\r\ns=source\r\nt=0 0\r\n" +
@@ -42,32 +41,31 @@ const sourceSDP = "v=0\r\no=- 1 1 IN IP4 127.0.0.1\r\ns=source\r\nt=0 0\r\n" +
 	"m=audio 0 RTP/AVP 97\r\na=rtpmap:97 MPEG4-GENERIC/48000/2\r\n" +
 	"a=fmtp:97 mode=AAC-hbr;config=1190;sizelength=13;indexlength=3;indexdeltalength=3\r\na=control:trackID=1\r\n"
 
-// A source sends the same made-up media to every session, each at its own phase,
-// so that pictures do not come all at once. One goroutine sends all: the machine
-// is shared with what is measured, so it has to be cheap.
+// An rtspSource sends the same synthetic media to every session, each at its own phase so that their frames do not
+// coincide. One goroutine sends everything, because the source shares the machine with the measured process.
 type rtspSource struct {
-	media []accessUnit // of one period, by time
+	media []accessUnit // one period, in time order
 
 	mu       sync.Mutex
 	sessions map[*sourceSession]struct{}
 	opened   int
 }
 
-// A sourceUnit is a picture or a piece of sound, as it goes on the wire.
+// An accessUnit is a packetized video or audio frame.
 type accessUnit struct {
-	at        time.Duration // in the period
+	at        time.Duration // offset in the period
 	track     int
-	timestamp uint32   // on the track's clock, in the period
-	frames    [][]byte // one interleaved frame each
+	timestamp uint32   // RTP offset in the period
+	frames    [][]byte // interleaved RTP packets
 }
 
-// A sourceSession is one that has been told to play.
+// A sourceSession is a playing session of an rtspSource.
 type sourceSession struct {
 	conn      net.Conn
-	begin     time.Time // of the period in which it is
-	next      int       // unit to send
+	begin     time.Time // start of the current period
+	next      int       // index of the next access unit
 	seq       [2]uint16
-	timestamp [2]uint32 // at begin
+	timestamp [2]uint32 // at begin, by track
 }
 
 func newSource() *rtspSource {
@@ -85,13 +83,13 @@ func newSource() *rtspSource {
 	return s
 }
 
-// times is by how much more a helper is to send than it does by itself.
+// envFactor returns the bit rate multiplier in the named environment variable, or 1.
 func envFactor(name string) int {
 	n, _ := strconv.Atoi(os.Getenv(name))
 	return max(n, 1)
 }
 
-// sourcePictures makes the frames of a picture: H.264 in FU-A (RFC 6184 §5.8).
+// packetizeFrame returns the packets of one H.264 frame as FU-A (RFC 6184 §5.8).
 func packetizeFrame(key bool) (frames [][]byte) {
 	size, kind := sourceFrameSize*envFactor("SOURCE_TIMES"), byte(1)
 	if key {
@@ -114,8 +112,8 @@ func packetizeFrame(key bool) (frames [][]byte) {
 	return frames
 }
 
-// sourceFrame makes an interleaved frame; number and time stamp are filled in
-// when it is sent.
+// interleavedPacket returns an RTP packet in an interleaved frame. The sequence number and timestamp are set when it is
+// sent.
 func interleavedPacket(track int, payloadType byte, marker bool, payload []byte) []byte {
 	b := make([]byte, rtpOffset+12, rtpOffset+12+len(payload))
 	b[0], b[1] = '$', byte(2*track)
@@ -146,7 +144,7 @@ func (s *rtspSource) send(stop <-chan struct{}) {
 	}
 }
 
-// sendDue sends what is due to one session.
+// sendDue sends the access units that are due to one session.
 func (s *rtspSource) sendDue(session *sourceSession, now time.Time) {
 	for {
 		u := &s.media[session.next]
@@ -166,8 +164,8 @@ func (s *rtspSource) sendDue(session *sourceSession, now time.Time) {
 	}
 }
 
-// write writes one packet by one call, as most servers do (gortsplib, live555,
-// GStreamer's): what comes in one piece makes a relay's work easier than it is.
+// write sends each packet with its own system call, like gortsplib, live555 and GStreamer. Batching would make a
+// relay's work unrealistically easy.
 func (session *sourceSession) write(u *accessUnit) error {
 	now := uint64(time.Now().UnixNano())
 	for _, frame := range u.frames {
@@ -182,11 +180,11 @@ func (session *sourceSession) write(u *accessUnit) error {
 	return nil
 }
 
-// play begins to send.
+// play starts sending to c.
 func (s *rtspSource) play(c net.Conn) *sourceSession {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// 37 ms and the 2 s have no common measure: phases are spread over the period.
+	// 37 and 2000 are coprime, so the phases spread over the whole period.
 	phase := time.Duration(s.opened) * 37 * time.Millisecond % sourcePeriod
 	s.opened++
 	session := &sourceSession{conn: c, begin: time.Now().Add(phase - sourcePeriod)}
@@ -214,7 +212,7 @@ func (s *rtspSource) serve(l net.Listener) {
 	}
 }
 
-// answer answers the requests of a connection, which has one session at most.
+// serveConn handles the requests of a connection, which has at most one session.
 func (s *rtspSource) serveConn(c net.Conn) {
 	defer c.Close()
 	r := wire.NewReader(bufio.NewReader(c))
@@ -229,13 +227,13 @@ func (s *rtspSource) serveConn(c net.Conn) {
 		}
 		req, ok := msg.(*wire.Request)
 		if !ok {
-			continue // reports
+			continue // RTCP
 		}
 		if req.Method == "TEARDOWN" && session != nil {
 			s.stop(session)
 		}
 		if _, err := c.Write(sourceResponse(req, c.RemoteAddr()).Append(nil)); err != nil {
-			continue // Next says so too
+			continue // Next fails too
 		}
 		if req.Method == "PLAY" && session == nil {
 			session = s.play(c)
@@ -243,7 +241,7 @@ func (s *rtspSource) serveConn(c net.Conn) {
 	}
 }
 
-// sourceAnswer answers yes. The session is the connection's.
+// sourceResponse returns a 200 response to req. The session ID is the client's port.
 func sourceResponse(req *wire.Request, viewer net.Addr) *wire.Response {
 	res := &wire.Response{Code: 200, Phrase: "OK"}
 	res.Header.Add("CSeq", req.Header.Get("CSeq"))
@@ -267,8 +265,7 @@ func sourceResponse(req *wire.Request, viewer net.Addr) *wire.Response {
 	return res
 }
 
-// sourceMain is a source as a process: it prints its address, and ends with its
-// standard input.
+// sourceMain runs an rtspSource. It prints its address, and returns when stdin is closed.
 func sourceMain(stdin io.Reader, stdout io.Writer) error {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

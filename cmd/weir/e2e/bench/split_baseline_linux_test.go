@@ -12,15 +12,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// What the bare writer sends: bursts of one picture at 4 Mbit/s and 25 a second.
+// The baseline writer sends one frame of a 4 Mbit/s, 25 fps stream per burst.
 const (
 	baselinePacket   = 1316 // bytes
 	baselineBurst    = 16   // packets
 	baselineInterval = 40 * time.Millisecond
 )
 
-// sinksMain takes in what the bare writer sends. It prints an address for TCP, and
-// in a second line one for each sink over UDP, and ends with its standard input.
+// sinksMain discards what the baseline writer sends. It prints one TCP address and then a line of UDP addresses, and
+// returns when stdin is closed.
 func sinksMain(sinks int, stdin io.Reader, stdout io.Writer) error {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -33,7 +33,7 @@ func sinksMain(sinks int, stdin io.Reader, stdout io.Writer) error {
 			if err != nil {
 				return
 			}
-			go io.Copy(onlyWriter{io.Discard}, c) //nolint:errcheck // until the end
+			go io.Copy(onlyWriter{io.Discard}, c) //nolint:errcheck // runs until the process exits
 		}
 	}()
 	var addrs []string
@@ -43,7 +43,7 @@ func sinksMain(sinks int, stdin io.Reader, stdout io.Writer) error {
 			return err
 		}
 		defer c.Close()
-		c.SetReadBuffer(1 << 20) //nolint:errcheck // what is lost is lost
+		c.SetReadBuffer(1 << 20) //nolint:errcheck // loss does not affect the measurement
 		addrs = append(addrs, c.LocalAddr().String())
 		go func() {
 			for b := make([]byte, 2048); ; {
@@ -59,12 +59,11 @@ func sinksMain(sinks int, stdin io.Reader, stdout io.Writer) error {
 	return err
 }
 
-// onlyWriter hides that io.Discard reads with small buffers.
+// onlyWriter hides io.Discard's ReadFrom, which uses small buffers.
 type onlyWriter struct{ io.Writer }
 
-// bareMain writes the same bytes to all: to each address of a list by UDP, which the
-// kernel cuts into packets, or by TCP to one address as often as sinks says. It ends
-// with its standard input.
+// baselineMain writes the same bursts to every sink: with UDP GSO to each address in to, or over that many TCP
+// connections to one address. It returns when stdin is closed.
 func baselineMain(transport, to string, sinks int, stdin io.Reader, stdout io.Writer) error {
 	burst := make([]byte, baselinePacket*baselineBurst*envFactor("BARE_TIMES"))
 	send, err := baselineTCP(to, sinks, burst)
@@ -107,7 +106,7 @@ func baselineTCP(to string, sinks int, burst []byte) (send func(), err error) {
 	}
 	return func() {
 		for _, c := range conns {
-			c.Write(burst) //nolint:errcheck // the benchmark counts time only
+			c.Write(burst) //nolint:errcheck // only CPU time is measured
 		}
 	}, nil
 }
@@ -117,7 +116,7 @@ func baselineUDP(to []string, burst []byte) (send func(), err error) {
 	if err != nil {
 		return nil, os.NewSyscallError("socket", err)
 	}
-	unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUF, 8<<20) //nolint:errcheck // less will do
+	unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUF, 8<<20) //nolint:errcheck // a smaller buffer works too
 	if err := unix.SetsockoptInt(fd, unix.SOL_UDP, unix.UDP_SEGMENT, baselinePacket); err != nil {
 		return nil, os.NewSyscallError("setsockopt UDP_SEGMENT", err)
 	}
@@ -131,7 +130,7 @@ func baselineUDP(to []string, burst []byte) (send func(), err error) {
 	}
 	return func() {
 		for _, a := range addrs {
-			unix.Sendto(fd, burst, 0, a) //nolint:errcheck // the benchmark counts time only
+			unix.Sendto(fd, burst, 0, a) //nolint:errcheck // only CPU time is measured
 		}
 	}, nil
 }

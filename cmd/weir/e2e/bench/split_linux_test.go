@@ -19,17 +19,15 @@ import (
 
 const (
 	splitViewers  = 150
-	splitArrivals = 300 // viewers who come 5 ms after one another
+	splitArrivals = 300 // viewers that arrive 5 ms apart
 	splitRounds   = 3
-	splitDuration = 6 * time.Second // of a round, measured
+	splitDuration = 6 * time.Second // measured part of a round
 )
 
-// BenchmarkSplit measures what it costs to split a stream of 4 Mbit/s (see source):
-// the CPU time of the edge's process alone for each packet delivered to 150 viewers.
-// A bare writer, which sends bursts of as many bytes to as many sockets and knows
-// nothing of RTSP, has its turn in the same run, round by round, since machines are
-// noisy; the medians are reported. Before that 300 viewers arrive, 5 ms apart: how the
-// edge grows by each, and when each has its first key frame.
+// BenchmarkSplit measures the edge's CPU time per packet delivered to 150 viewers of a 4 Mbit/s stream (see
+// rtspSource). It alternates with a baseline that only writes as many bytes to as many sockets, because machines are
+// noisy, and reports medians. First, 300 viewers arrive 5 ms apart, to measure memory per viewer and time to first
+// keyframe.
 func BenchmarkSplit(b *testing.B) {
 	source := startHelper(b, "source")
 	addr := source.line(b)
@@ -42,12 +40,13 @@ func BenchmarkSplit(b *testing.B) {
 func splitBy(b *testing.B, binary, source, transport string) {
 	e := &splitEdge{binary: binary, transport: transport, admin: proxytest.ClosedAddr(b)}
 	rtsp := proxytest.ClosedAddr(b)
-	host, _, _ := net.SplitHostPort(rtsp) // viewers take no datagrams of another one
+	host, _, _ := net.SplitHostPort(rtsp) // viewers drop datagrams from any other address
 	e.process = startMeasured(b, "weir", rtsp, exec.Command(binary, "-mode", "splitter", "-origin", "rtsp://"+source, "-rtsp", rtsp, "-http", "",
 		"-admin", e.admin, "-splitter.udp", host+":0", "-log.level", "warn"))
 	sinks := startHelper(b, "sinks")
 	to := map[string]string{"tcp": sinks.line(b), "udp": sinks.line(b)}[transport]
-	e.load(b, 5, 12*time.Second, func() {}) // a first viewer is not like the others, and a stream keeps more of its past at first
+	// warm-up: the first viewer allocates shared state, and a new stream buffers more at first
+	e.load(b, 5, 12*time.Second, func() {})
 	before := e.resident(b)
 	var after int
 	arrived := e.load(b, splitArrivals, 8*time.Second, func() { after = e.resident(b) })
@@ -58,7 +57,7 @@ func splitBy(b *testing.B, binary, source, transport string) {
 			baseline = append(baseline, baselineRound(b, transport, to))
 		}
 	}
-	b.ReportMetric(0, "ns/op") // it is the length of the rounds, and nobody's speed
+	b.ReportMetric(0, "ns/op") // ns/op would only be the length of the rounds
 	b.ReportMetric(harness.Median(e.process.costs), "µs/packet")
 	b.ReportMetric(harness.Median(baseline), "bare-µs/packet")
 	b.ReportMetric(harness.Median(e.process.costs)/harness.Median(baseline), "weir/bare")
@@ -66,20 +65,20 @@ func splitBy(b *testing.B, binary, source, transport string) {
 	b.ReportMetric(arrived.FirstKeyFrame.P99, "ms-key-frame-p99")
 }
 
-// A splitEdge is the edge that is measured.
+// A splitEdge is the edge under measurement.
 type splitEdge struct {
 	process                  *measuredProcess
 	binary, transport, admin string
 }
 
-// splitSeen is what `weir load` says.
+// A loadReport is the JSON output of weir load.
 type loadReport struct {
 	Viewers, Alive       int
 	Packets, Bytes, Lost int64
 	FirstKeyFrame        struct{ P99 float64 } `json:"first_key_frame_ms"`
 }
 
-// load has viewers play for a while, and calls halfway when most of that is over.
+// load runs weir load, and calls halfway after three quarters of length.
 func (e *splitEdge) load(b *testing.B, viewers int, length time.Duration, halfway func()) (seen loadReport) {
 	cmd := exec.Command(e.binary, "load", "-url", "rtsp://"+e.process.addr+"/live", "-viewers", strconv.Itoa(viewers),
 		"-every", "5ms", "-transport", e.transport, "-for", length.String(), "-json")
@@ -99,7 +98,7 @@ func (e *splitEdge) load(b *testing.B, viewers int, length time.Duration, halfwa
 	return seen
 }
 
-// round measures while viewers play.
+// round starts the viewers and takes one measurement.
 func (e *splitEdge) round(b *testing.B) {
 	const warmUp = 4 * time.Second
 	var cpu time.Duration
@@ -120,7 +119,7 @@ func (e *splitEdge) round(b *testing.B) {
 	e.process.costs = append(e.process.costs, cost)
 }
 
-// sent is how many bytes of media the edge has sent so far.
+// sent returns the media bytes that the edge has sent so far.
 func (e *splitEdge) sent(b *testing.B) float64 {
 	res, err := http.Get("http://" + e.admin + "/metrics")
 	if err != nil {
@@ -138,7 +137,7 @@ func (e *splitEdge) sent(b *testing.B) float64 {
 	return 0
 }
 
-// resident is the edge's resident memory, in KB (proc(5): VmRSS).
+// resident returns the edge's RSS in KB (VmRSS in proc(5)).
 func (e *splitEdge) resident(b *testing.B) int {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", e.process.pid))
 	if err != nil {
@@ -150,7 +149,7 @@ func (e *splitEdge) resident(b *testing.B) int {
 	return n
 }
 
-// bareRound measures the bare writer.
+// baselineRound returns the baseline writer's CPU time per packet in µs.
 func baselineRound(b *testing.B, transport, to string) float64 {
 	h := startHelper(b, "bare", "BARE_TRANSPORT="+transport, "BARE_TO="+to)
 	defer h.end(b)

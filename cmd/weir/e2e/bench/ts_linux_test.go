@@ -12,8 +12,8 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// BenchmarkTransport measures what 150 viewers of a transport stream over HTTP cost, 8 Mbit/s each: the CPU time of the
-// edge's process for each MB. A bare writer sends bursts of as many bytes to as many sockets in the same run, round by round.
+// BenchmarkProgressiveTS measures the edge's CPU time per MB for 150 viewers of an 8 Mbit/s MPEG-TS over HTTP. It
+// alternates with a baseline that only writes as many bytes to as many sockets.
 func BenchmarkProgressiveTS(b *testing.B) {
 	source := startHelper(b, "source", "SOURCE_TIMES=2")
 	e := &splitEdge{binary: harness.ReleaseBinary(b), admin: proxytest.ClosedAddr(b)}
@@ -30,7 +30,7 @@ func BenchmarkProgressiveTS(b *testing.B) {
 			baseline = append(baseline, baselineTSRound(b, to))
 		}
 	}
-	b.ReportMetric(0, "ns/op") // it is the length of the rounds, and nobody's speed
+	b.ReportMetric(0, "ns/op") // ns/op would only be the length of the rounds
 	b.ReportMetric(harness.Median(edge), "µs/MB")
 	b.ReportMetric(harness.Median(baseline), "bare-µs/MB")
 	b.ReportMetric(harness.Median(edge)/harness.Median(baseline), "weir/bare")
@@ -60,17 +60,17 @@ func baselineTSRound(b *testing.B, to string) float64 {
 	return cost
 }
 
-// watchersMain has so many viewers take what an address gives, and ends with its standard input.
+// httpViewersMain reads url with many viewers, and returns when stdin is closed.
 func httpViewersMain(url string, viewers int, stdin io.Reader, stdout io.Writer) error {
 	for range viewers {
-		res, err := http.Get(url) //nolint:noctx // it ends with the process
+		res, err := http.Get(url) //nolint:noctx // ends with the process
 		if err != nil {
 			return err
 		}
 		if res.StatusCode != http.StatusOK {
 			return fmt.Errorf("GET %s: %s", url, res.Status)
 		}
-		go io.Copy(onlyWriter{io.Discard}, res.Body) //nolint:errcheck // until the end
+		go io.Copy(onlyWriter{io.Discard}, res.Body) //nolint:errcheck // runs until the process exits
 	}
 	fmt.Fprintln(stdout, "watching")
 	_, err := io.Copy(io.Discard, stdin)

@@ -17,22 +17,20 @@ import (
 	"weir/proxy/wire"
 )
 
-// loadEvery is how often the viewers of BenchmarkRelayTCP read. They do not wait
-// for data: on one machine the relay that sends would be charged for waking them,
-// as it is not where there is a network between.
+// readInterval is how often BenchmarkRelayTCP's viewers poll their sockets. They do not block in read, because on one
+// machine the relay would be charged for waking them, which it is not across a network.
 const readInterval = 10 * time.Millisecond
 
-// loadBuffer holds what comes in that time, with a key frame in it.
+// loadBuffer holds one readInterval of data, including a keyframe.
 const loadBuffer = 256 << 10
 
-// A relayLoad is what all viewers together got so far.
+// receiveStats sums what all viewers have received.
 type receiveStats struct {
 	Packets, Bytes, Lost int
-	Delay                time.Duration // of all packets, added up: from the source's write until they were read
+	Delay                time.Duration // sum over all packets of the time from the source's write to the read
 }
 
-// A loadViewer reads one session and looks at nothing but the frames' headers and
-// the packets' numbers.
+// A pollingViewer is a minimal RTSP/TCP client that parses only interleaved headers and sequence numbers.
 type pollingViewer struct {
 	conn *net.TCPConn
 	buf  []byte
@@ -41,7 +39,7 @@ type pollingViewer struct {
 	got  *receiveStats
 }
 
-// openLoad goes as far as PLAY.
+// openLoad connects and sends DESCRIBE, SETUP and PLAY.
 func openLoad(url string, got *receiveStats) (*pollingViewer, error) {
 	host, _, _ := strings.Cut(strings.TrimPrefix(url, "rtsp://"), "/")
 	c, err := net.DialTimeout("tcp", host, 5*time.Second)
@@ -79,7 +77,7 @@ func (v *pollingViewer) open(url string) error {
 		return nil
 	}
 	if err := errors.Join(
-		v.conn.SetReadBuffer(loadBuffer), // or the window would close while nobody reads
+		v.conn.SetReadBuffer(loadBuffer), // otherwise the TCP window closes between two reads
 		f("DESCRIBE", url, ""),
 		f("SETUP", url+"/trackID=0", "RTP/AVP/TCP;unicast;interleaved=0-1"),
 		f("SETUP", url+"/trackID=1", "RTP/AVP/TCP;unicast;interleaved=2-3"),
@@ -92,7 +90,7 @@ func (v *pollingViewer) open(url string) error {
 	return nil
 }
 
-// read reads what there is, and no more.
+// read consumes the available data without blocking.
 func (v *pollingViewer) read() error {
 	raw, err := v.conn.SyscallConn()
 	if err != nil {
@@ -115,7 +113,7 @@ func (v *pollingViewer) read() error {
 	return v.scan()
 }
 
-// scan counts the whole frames in the buffer.
+// scan counts the complete interleaved frames in the buffer.
 func (v *pollingViewer) scan() error {
 	b := v.buf[:v.have]
 	now := time.Now().UnixNano()
@@ -147,11 +145,10 @@ func (v *pollingViewer) count(track byte, frame []byte, now int64) {
 	v.got.Delay += time.Duration(now - int64(binary.BigEndian.Uint64(frame[sendTimeOffset:])))
 }
 
-// loadMain is many viewers of one URL as a process. It prints "playing" when all
-// have begun, then answers each line of its standard input with a relayLoad, and ends
-// with it.
+// loadMain runs many viewers of url. It prints "playing" once all have started, then prints receiveStats for each line
+// on stdin, and returns when stdin is closed.
 func loadMain(url string, viewers int, stdin io.Reader, stdout io.Writer) error {
-	var mu sync.Mutex // over got, and who reads
+	var mu sync.Mutex // guards got and the viewers
 	var got receiveStats
 	var all []*pollingViewer
 	for range viewers {
@@ -183,6 +180,6 @@ func loadMain(url string, viewers int, stdin io.Reader, stdout io.Writer) error 
 			return err
 		}
 	}
-	mu.Lock() // for good: nobody reads what is about to be closed
+	mu.Lock() // never unlocked, so that the reader does not touch closed connections
 	return nil
 }

@@ -24,13 +24,13 @@ import (
 
 const (
 	churnClients  = 200
-	churnInterval = 500 * time.Millisecond // each of them comes
+	churnInterval = 500 * time.Millisecond // between two sessions of one client
 	churnRounds   = 3
 )
 
-// BenchmarkVisits measures what it costs that viewers come and go: the CPU time of the server's process for each visit. 200 viewers
-// come twice a second each, play until they are live, and leave. The program of an older commit has its turn in the same run, round by
-// round, and so has a bare server: that answers with as many bytes, and knows nothing of RTSP. The medians are reported.
+// BenchmarkViewerChurn measures the server's CPU time per short session. 200 clients each connect twice a second, play
+// until they reach the live edge, and leave. It alternates with an older release and with a baseline that sends canned
+// responses of the same size, and reports medians.
 func BenchmarkViewerChurn(b *testing.B) {
 	source, baseline := startHelper(b, "source"), startHelper(b, "visited")
 	origin := "rtsp://" + source.line(b)
@@ -47,14 +47,14 @@ func BenchmarkViewerChurn(b *testing.B) {
 			}
 		}
 	}
-	b.ReportMetric(0, "ns/op") // it is the length of the rounds, and nobody's speed
+	b.ReportMetric(0, "ns/op") // ns/op would only be the length of the rounds
 	for _, r := range all {
 		b.ReportMetric(harness.Median(r.costs), r.name+"-µs/visit")
 	}
 	b.ReportMetric(harness.Median(all[1].costs)/harness.Median(all[0].costs), "weir/older")
 }
 
-// visits measures a round.
+// churnRound takes one measurement.
 func (r *measuredProcess) churnRound(b *testing.B) {
 	h := startHelper(b, "visitors", "VISITED="+r.addr)
 	defer h.end(b)
@@ -76,8 +76,8 @@ func (r *measuredProcess) churnRound(b *testing.B) {
 	r.costs = append(r.costs, cost)
 }
 
-// visitorsMain has viewers come and go. It answers each line of its standard input with the number of visits so far, and ends
-// with it.
+// churnClientsMain runs the clients. It prints the number of completed sessions for each line on stdin, and returns
+// when stdin is closed.
 func churnClientsMain(addr string, stdin io.Reader, stdout io.Writer) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	var visits atomic.Int64
@@ -111,7 +111,7 @@ func churnClientsMain(addr string, stdin io.Reader, stdout io.Writer) error {
 
 const churnBufferSize = 64 << 10
 
-// A visitor is a viewer who comes again and again.
+// A churnClient is an RTSP client that repeatedly connects, plays briefly and leaves.
 type churnClient struct {
 	addr string
 	conn net.Conn
@@ -119,13 +119,13 @@ type churnClient struct {
 	in   *wire.Reader
 }
 
-// visit lasts until the visitor has been shown what was taken after they asked for it.
+// visit runs one session, until it receives video that the source sent after the PLAY request.
 func (v *churnClient) visit() (err error) {
 	if v.conn, err = net.Dial("tcp", v.addr); err != nil {
 		return err
 	}
 	defer v.conn.Close()
-	v.conn.SetDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the reads say it
+	v.conn.SetDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the reads fail too
 	v.br.Reset(v.conn)
 	v.in = wire.NewReader(v.br)
 	session := ""
@@ -150,7 +150,7 @@ func (v *churnClient) visit() (err error) {
 	return err
 }
 
-// ask reads media until the answer comes, and returns the session that it names.
+// request sends a request, skips media until the response arrives, and returns the session ID.
 func (v *churnClient) request(method, track, transport, session string) (string, error) {
 	req := wire.Request{Method: method, URL: "rtsp://" + v.addr + "/live" + track, Header: wire.Header{{Name: "CSeq", Value: "1"}, {Name: "User-Agent", Value: "visitor"}}}
 	if session != "" {
@@ -177,7 +177,7 @@ func (v *churnClient) request(method, track, transport, session string) (string,
 	}
 }
 
-// visitedMain is the bare server. It prints its address, and ends with its standard input.
+// baselineRTSPMain runs the baseline server. It prints its address, and returns when stdin is closed.
 func baselineRTSPMain(stdin io.Reader, stdout io.Writer) error {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -203,7 +203,7 @@ func baselineRTSPMain(stdin io.Reader, stdout io.Writer) error {
 	return err
 }
 
-// beVisited answers requests, which come whole and one at a time.
+// serveCanned sends a prebuilt response to each request. It assumes that each read returns exactly one request.
 func serveCanned(c net.Conn, responses map[string][]byte) {
 	defer c.Close()
 	for buf := make([]byte, 512); ; {
@@ -212,12 +212,12 @@ func serveCanned(c net.Conn, responses map[string][]byte) {
 			return
 		}
 		method, _, _ := bytes.Cut(buf[:n], []byte(" "))
-		c.Write(responses[string(method)]) //nolint:errcheck // the read says it
+		c.Write(responses[string(method)]) //nolint:errcheck // the next read or write fails too
 	}
 }
 
-// usualBurst is half a group of pictures with its sound: as much as a new viewer gets on average. It ends with what was taken
-// after whoever gets it has asked.
+// averageGOPBurst returns half a GOP with its audio, which is what a new viewer gets on average. The last packet's send
+// time is in the future, so that the client considers itself live.
 func averageGOPBurst() (b []byte) {
 	media := newSource().media
 	for _, u := range media[:len(media)/2] {

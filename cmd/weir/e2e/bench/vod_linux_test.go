@@ -14,14 +14,14 @@ import (
 	"weir/proxy/rtspclient"
 )
 
-// BenchmarkFilmgoers measures what 150 viewers of a film over RTSP cost, beside as many of a live stream with the same media of 4 Mbit/s:
-// the CPU time of the edge's process for each packet. Near on demand there are those who have just come, and those who have gone elsewhere
-// since: their numbers are their own. All have their turn in the same run, round by round, and the medians are reported.
+// BenchmarkVODOverRTSP measures the edge's CPU time per packet for 150 RTSP viewers of a 4 Mbit/s VOD asset, next to a
+// live stream of the same media. NVOD is measured both before and after a seek, which makes the edge rewrite sequence
+// numbers per viewer. The scenarios alternate, and medians are reported.
 func BenchmarkVODOverRTSP(b *testing.B) {
 	binary, asset := harness.ReleaseBinary(b), startNoiseOrigin(b)
 	edge := func(name string, flags ...string) *measuredProcess {
 		addr := proxytest.ClosedAddr(b)
-		host, _, _ := net.SplitHostPort(addr) // viewers take no datagrams of another one
+		host, _, _ := net.SplitHostPort(addr) // viewers drop datagrams from any other address
 		return startMeasured(b, name, addr, exec.Command(binary, append([]string{"-rtsp", addr, "-http", "127.0.0.1:0", "-admin", "127.0.0.1:0",
 			"-splitter.udp", host + ":0", "-splitter.linger", "0s", "-log.level", "warn"}, flags...)...))
 	}
@@ -37,7 +37,7 @@ func BenchmarkVODOverRTSP(b *testing.B) {
 					}
 				}
 			}
-			b.ReportMetric(0, "ns/op") // it is the length of the rounds, and nobody's speed
+			b.ReportMetric(0, "ns/op") // ns/op would only be the length of the rounds
 			for _, f := range all {
 				b.ReportMetric(harness.Median(f.costs), f.name+"-µs/packet")
 			}
@@ -48,7 +48,7 @@ func BenchmarkVODOverRTSP(b *testing.B) {
 	}
 }
 
-// filmOfFourMegabits is two minutes of noise at an origin, with a key frame every 2 s.
+// startNoiseOrigin serves two minutes of 4 Mbit/s noise with a keyframe every 2 s, and returns the file's URL.
 func startNoiseOrigin(b *testing.B) (url string) {
 	dir := b.TempDir()
 	harness.RunFFmpeg(b, dir, "-f", "lavfi", "-i", "testsrc2=s=640x360:r=25:d=20,noise=alls=40:allf=t", "-f", "lavfi", "-i", "sine=r=48000:d=20",
@@ -59,14 +59,14 @@ func startNoiseOrigin(b *testing.B) (url string) {
 	return origin.URL + "/film.mp4"
 }
 
-// filmgoers are 150 viewers who are measured.
+// A vodScenario is one measured configuration of 150 viewers.
 type vodScenario struct {
 	name, path string
-	seeks      bool      // they go elsewhere before that
+	seeks      bool      // the viewers seek before the measurement
 	costs      []float64 // µs per packet, by round
 }
 
-// round measures while viewers play.
+// round starts the viewers and takes one measurement.
 func (f *vodScenario) round(b *testing.B, edge *measuredProcess, transport string) {
 	ctx, leave := context.WithCancel(b.Context())
 	var playing sync.WaitGroup

@@ -14,8 +14,8 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// BenchmarkFilmFirstSegment is how long a player waits for the first segment of a film of two hours that nobody has asked for yet: it
-// asks for both playlists, the header and the segment.
+// BenchmarkVODFirstSegment measures the time to the first segment of a two-hour asset that is not yet open: both
+// playlists, the init segment and one media segment.
 func BenchmarkVODFirstSegment(b *testing.B) {
 	dir := b.TempDir()
 	harness.RunFFmpeg(b, dir, "-i", harness.ClipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "clip.mp4")
@@ -24,7 +24,7 @@ func BenchmarkVODFirstSegment(b *testing.B) {
 	files := &harness.FileOrigin{Dir: dir}
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ranges.Add(1)
-		r.URL.Path = "/film.mp4" // whatever it is called
+		r.URL.Path = "/film.mp4" // every name maps to the same file
 		files.ServeHTTP(w, r)
 	}))
 	b.Cleanup(origin.Close)

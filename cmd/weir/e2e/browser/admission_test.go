@@ -15,9 +15,8 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestGateBrowser plays HLS in Chromium from a signed prefix. In one the page is
-// below it, its address has the token, and a cookie carries that on; in the other
-// the page is of another origin, and playlists carry it.
+// Chromium plays HLS with a token for a prefix. A page below that prefix passes the token on in a cookie; for a
+// cross-origin page, the playlists carry it.
 func TestSignedHLSPlays(t *testing.T) {
 	needBrowser(t)
 	t.Parallel()
@@ -37,7 +36,7 @@ func TestSignedHLSPlays(t *testing.T) {
 				http.ServeFile(w, r, filepath.Join(playerDir, name))
 			})
 		}
-		var request harness.RequestLog // with a token
+		var request harness.RequestLog // requests that contain a token
 		mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 			if strings.Contains(fmt.Sprint(r.URL, r.Header), "token") {
 				request.ServeHTTP(httptest.NewRecorder(), r)

@@ -14,12 +14,11 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// chromium is Chromium without a window: it begins with a quarter of the work.
+// chromium is the headless build, which starts with a quarter of the CPU time.
 const chromium = "chromium-headless-shell"
 
-// needBrowser skips a test where Chromium or the players of pages are missing. In
-// CI a missing Chromium is a failure; the players come from npm, which there need
-// not be. More of them are what only some tests need.
+// needBrowser skips the test if Chromium, hls.js, dash.js or one of the files in more is missing. In CI a missing
+// Chromium fails the test, but the players are optional, because they need npm.
 func needBrowser(t testing.TB, more ...string) {
 	t.Helper()
 	proxytest.Need(t, chromium, chromium)
@@ -30,36 +29,36 @@ func needBrowser(t testing.TB, more ...string) {
 	}
 }
 
-// browse shows a page in Chromium until the test ends, and returns where that keeps its files.
+// startChromium opens url in Chromium until the test ends, and returns the profile directory.
 func startChromium(t testing.TB, url string, flags ...string) (profile string) {
 	t.Helper()
-	profile, err := os.MkdirTemp("", "weir-chromium-") // t.TempDir would not wait for it
+	profile, err := os.MkdirTemp("", "weir-chromium-") // t.TempDir would not retry the removal
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		// Its helpers may still write for a moment.
+		// Chromium's child processes may still be writing.
 		proxytest.WaitFor(t, "remove "+profile, func() bool { return os.RemoveAll(profile) == nil })
 	})
 	args := []string{"--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
 		"--disable-component-update", "--disable-sync", "--disable-dev-shm-usage", "--mute-audio",
 		"--autoplay-policy=no-user-gesture-required", "--window-size=1024,700", "--user-data-dir=" + profile}
 	if os.Getuid() == 0 {
-		args = append(args, "--no-sandbox") // root has none
+		args = append(args, "--no-sandbox") // the sandbox does not work as root
 	}
 	spawnProgram(t, profile, chromium, append(append(args, flags...), url)...)
 	return profile
 }
 
-// spawnProgram runs a program in a folder until the test ends, and ends it and
-// what it has started after ten minutes in any case.
+// spawnProgram runs a program in dir until the test ends. The program and its children are killed after ten minutes at
+// the latest.
 func spawnProgram(t testing.TB, dir, program string, args ...string) {
 	t.Helper()
 	bound := strconv.Itoa(int((10 * time.Minute).Seconds()))
 	ctx, cancel := context.WithCancel(context.Background())
 	cmd := exec.CommandContext(ctx, "timeout", append([]string{"--kill-after=5", bound, program}, args...)...)
 	cmd.Dir = dir
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // handed on to all
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // timeout forwards it to the process group
 	cmd.WaitDelay = proxytest.Timeout
 	said, err := os.Create(filepath.Join(t.TempDir(), "said"))
 	if err != nil {

@@ -19,8 +19,8 @@ import (
 	"weir/proxy/proxytest/edgetest"
 )
 
-// TestLiveDASHPlays: dash.js and Shaka play a camera of RTSP with their defaults. They go on when the source is replaced,
-// and when another edge answers in place of the first one. The token in the address is enough: the page is of another site.
+// dash.js and Shaka play an RTSP camera with default settings, across an origin failover and a switch to another edge.
+// The page is cross-origin, and authenticates only by the token in the URL.
 func TestLiveDASHPlays(t *testing.T) {
 	needBrowser(t, "shaka-player.compiled.js")
 	t.Parallel()
@@ -45,7 +45,7 @@ func TestLiveDASHPlays(t *testing.T) {
 		manifest := balancer.URL + harness.LivePath + "/manifest.mpd?token=" + token
 		page := openLivePlayers(t, "dash "+manifest, "shaka "+manifest)
 		var now []liveReport
-		// Times in a manifest are those of the clock: what is shown then was taken after a moment.
+		// DASH media times are wall-clock times, so this waits for video captured after the given time.
 		shows := func(what string, after time.Time) error {
 			t.Helper()
 			err := page.awaitPlayers(what, &now, func() bool {

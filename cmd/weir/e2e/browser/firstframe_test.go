@@ -16,7 +16,7 @@ import (
 	"weir/proxy/proxytest/edgetest"
 )
 
-// pictureClip makes a clip for origintest in a folder: pictures of a size, a rate in bits per second, and a key frame each so many.
+// encodeClip encodes a clip for origintest in dir, with the given resolution, bit rate and keyframe interval in frames.
 func encodeClip(t testing.TB, dir, size, rate string, keys int) []byte {
 	t.Helper()
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
@@ -28,7 +28,7 @@ func encodeClip(t testing.TB, dir, size, rate string, keys int) []byte {
 	return b
 }
 
-// noteFirst has each page note when its video shows the first picture, in ms since the page was opened.
+// firstFrameScript sets window.first to the milliseconds from page load to the first rendered frame.
 const firstFrameScript = `(() => {
 	const look = setInterval(() => {
 		const v = document.querySelector('video');
@@ -38,7 +38,7 @@ const firstFrameScript = `(() => {
 	}, 4);
 })()`
 
-// firstPages are what the edge's page is measured beside: a file that is ready, and hls.js from when it is made.
+// baselinePages are compared with the edge's page: a static MP4, and hls.js timed from its creation.
 var baselinePages = map[string]string{
 	"/ready": `<!DOCTYPE html><video muted autoplay src=pictures.mp4></video>`,
 	"/hls": `<!DOCTYPE html><video muted></video><script src=hls.min.js></script><script>
@@ -50,8 +50,8 @@ var baselinePages = map[string]string{
 	</script>`,
 }
 
-// BenchmarkFirstPicture measures how soon Chromium shows a picture of a feed of 4 Mbit/s that is up: on the edge's page, and with
-// hls.js. A video element with a file that is ready has its turn in the same run. The medians of ten are reported.
+// BenchmarkFirstFrame measures Chromium's time to first frame for a running 4 Mbit/s feed, on the edge's page and with
+// hls.js. A video element with a static file is the baseline. It reports medians of ten.
 func BenchmarkFirstFrame(b *testing.B) {
 	needBrowser(b)
 	for _, seconds := range []int{2, 8} {
@@ -73,7 +73,7 @@ func BenchmarkFirstFrame(b *testing.B) {
 			n := harness.StartNode(b, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin", origin.URL())
 			edge := "http://" + n.Front.HTTPAddr().String() + harness.LivePath
 			edgetest.Watch(b, "rtsp://"+n.Front.RTSPAddr().String()+harness.LivePath, "tcp")
-			<-time.After(2 * time.Duration(seconds) * time.Second) // there is a past
+			<-time.After(2 * time.Duration(seconds) * time.Second) // fills the GOP cache
 			tab := openTab(b, baseline.URL+"/none")
 			tab.call("Page.enable", nil, &struct{}{})
 			tab.call("Page.addScriptToEvaluateOnNewDocument", map[string]any{"source": firstFrameScript}, &struct{}{})
@@ -93,7 +93,7 @@ func BenchmarkFirstFrame(b *testing.B) {
 	}
 }
 
-// first opens a page, and returns when it shows its first picture.
+// timeToFirstFrame opens url and returns the time until it renders a frame.
 func (b *tab) timeToFirstFrame(url string) (ms float64) {
 	b.t.Helper()
 	b.call("Page.navigate", map[string]any{"url": url}, &struct{}{})

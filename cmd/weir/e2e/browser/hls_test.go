@@ -16,7 +16,7 @@ import (
 	"weir/proxy/proxytest/edgetest"
 )
 
-// TestLiveHLSPlays: hls.js plays a camera of RTSP, with low latency and without. The source is replaced, and both go on.
+// hls.js plays an RTSP camera as LL-HLS and as plain HLS, and both continue after an origin failover.
 func TestLiveHLSPlays(t *testing.T) {
 	needBrowser(t)
 	t.Parallel()
@@ -65,7 +65,7 @@ func TestLiveHLSPlays(t *testing.T) {
 	})
 }
 
-// TestHLSOutlivesEdge: hls.js plays at one edge what another one packages. That one is killed, and the player goes on by itself.
+// hls.js plays from one edge a stream that another edge packages, and continues when that edge is killed.
 func TestHLSSurvivesPackagingEdgeCrash(t *testing.T) {
 	needBrowser(t)
 	t.Parallel()
@@ -80,13 +80,13 @@ func TestHLSSurvivesPackagingEdgeCrash(t *testing.T) {
 				"-splitter.udp", "", "-passthrough.udp", "", "-cluster.name", fmt.Sprint("edge", i), "-cluster.key-file", key,
 				"-cluster.listen", host+harness.GossipPort, "-cluster.join", hosts[1-i]+harness.GossipPort, "-splitter.lag", "1m", "-drain.notice", "0s")))
 		}
-		for _, host := range hosts { // its own state, and that of each node
-			proxytest.WaitFor(t, host+" sees both", func() bool { return strings.Count(said(host, "/status.json"), `"alive"`) == 3 })
+		for _, host := range hosts { // "alive" appears once for the edge's own state and once per node
+			proxytest.WaitFor(t, host+" sees both", func() bool { return strings.Count(fetchText(host, "/status.json"), `"alive"`) == 3 })
 		}
-		// The one that pulls from the origin packages, whoever is asked.
-		proxytest.WaitFor(t, "a playlist", func() bool { return strings.Contains(said(hosts[0], ""), "#EXTINF") })
+		// The edge that pulls from the origin packages, regardless of which edge gets the request.
+		proxytest.WaitFor(t, "a playlist", func() bool { return strings.Contains(fetchText(hosts[0], ""), "#EXTINF") })
 		packager, plays := 0, 1
-		if strings.Contains(said(hosts[0], "/status.json"), `"origin":"edge edge1"`) {
+		if strings.Contains(fetchText(hosts[0], "/status.json"), `"origin":"edge edge1"`) {
 			packager, plays = 1, 0
 		}
 		page := openLivePlayers(t, "hls http://"+hosts[plays]+harness.HTTPPort+harness.LivePath+"/index.m3u8")
@@ -105,12 +105,13 @@ func TestHLSSurvivesPackagingEdgeCrash(t *testing.T) {
 			return err
 		}
 		edges[packager].Kill()
-		return more("goes on", 250) // more than it has in its buffer
+		return more("goes on", 250) // more than the player has buffered
 	})
 }
 
-// said is what an edge answers: a page of the operators' door, or else the playlist of the live stream.
-func said(host, page string) string {
+// fetchText returns the body of an admin API page, or the live LL-HLS playlist if page is empty. It returns "" on
+// failure.
+func fetchText(host, page string) string {
 	url := "http://" + host + harness.AdminPort + page
 	if page == "" {
 		url = "http://" + host + harness.HTTPPort + harness.LivePath + "/weir_low.m3u8"

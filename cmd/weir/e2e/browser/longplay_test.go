@@ -18,10 +18,10 @@ import (
 	"weir/proxy/proxytest/edgetest"
 )
 
-// playFor is a minute where the bar is measured.
+// playDuration is one minute in make soak.
 var playDuration = flag.Duration("play", 0, "TestPlaysOn: for `how long` the players of browsers play; 0: not at all")
 
-// watchPage has a page of the edge count as live.html does.
+// playbackStatsScript adds the statistics of live.html to the edge's own player page.
 const playbackStatsScript = `(() => {
 	const v = document.querySelector('video');
 	if (!v) return false; // it is being loaded
@@ -38,7 +38,7 @@ const playbackStatsScript = `(() => {
 	return true;
 })()`
 
-// loadOf is how many programs want to run, on average of the last minutes, where the system tells.
+// loadAverage describes the system's load average, for failure messages.
 func loadAverage() string {
 	b, err := os.ReadFile("/proc/loadavg")
 	if err != nil {
@@ -47,7 +47,7 @@ func loadAverage() string {
 	return fmt.Sprintf("%s on %d processors", strings.Join(strings.Fields(string(b))[:2], ", "), runtime.NumCPU())
 }
 
-// TestPlaysOn: the page, hls.js, Shaka, dash.js and ffmpeg play a live stream for a while, one after another, and never stand still.
+// The edge's page, hls.js, Shaka, dash.js and ffmpeg each play a live stream for -play without stalling.
 func TestLongPlayback(t *testing.T) {
 	if *playDuration == 0 {
 		t.Skip("it takes -play 1m, and a machine that does nothing else")
@@ -85,7 +85,7 @@ func TestLongPlayback(t *testing.T) {
 	})
 	for _, p := range []struct {
 		name, src string
-		behind    float64 // s, at most
+		behind    float64 // maximum latency in seconds
 	}{{"hls", "/index.m3u8", 1.5}, {"shaka", "/plain.m3u8", 12}, {"dash", "/manifest.mpd", 8}} {
 		f(p.name, p.behind, func(t *testing.T) *tab { return openLivePlayers(t, p.name+" "+base+p.src) })
 	}
@@ -98,7 +98,7 @@ func TestLongPlayback(t *testing.T) {
 	})
 }
 
-// TestWallPlaysOn: twenty players in one browser go on by themselves when their only origin was away.
+// Twenty players in one browser recover on their own after their only origin was down.
 func TestLongPlaybackWallSurvivesOutage(t *testing.T) {
 	if *playDuration == 0 {
 		t.Skip("twenty players need a machine that does nothing else, and -play")

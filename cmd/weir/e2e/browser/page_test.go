@@ -21,9 +21,9 @@ import (
 
 var screenshotDir = flag.String("photos", "", "`folder` for pictures of the edge's own pages")
 
-// A pageReport is what the page's player tells of itself.
+// A pageReport is the state of the player on the edge's page.
 type pageReport struct {
-	Time, Behind  float64 // s
+	Time, Behind  float64 // in seconds
 	Frames, Width int
 	Message       string
 }
@@ -34,8 +34,8 @@ const pageReportScript = `(() => {
 		Frames: v.getVideoPlaybackQuality().totalVideoFrames, Width: v.videoWidth, Message: document.getElementById('message').textContent };
 })()`
 
-// TestPagePlays: somebody who opens a stream of an edge in a browser sees moving pictures, within half a second of
-// what has come, with nothing but the token in the address. The source is replaced, and they go on.
+// The edge's page plays a stream with under half a second of buffer, authenticated only by the token in its URL, and
+// continues after an origin failover.
 func TestPagePlays(t *testing.T) {
 	proxytest.Need(t, chromium, chromium)
 	t.Parallel()
@@ -79,7 +79,7 @@ func TestPagePlays(t *testing.T) {
 	})
 }
 
-// openWall shows a page of an edge that has an origin's stream so many times, in frames.
+// openWall opens a page that embeds the origin's stream in the given number of iframes.
 func openWall(t testing.TB, origin *origintest.Origin, frames int) (page *tab, edge string) {
 	t.Helper()
 	wall := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -96,8 +96,8 @@ func openWall(t testing.TB, origin *origintest.Origin, frames int) (page *tab, e
 	return openTab(t, edge+"/wall.html"), edge
 }
 
-// TestPageWall: eight streams play on one page, in frames, though a browser has six connections to a host. The list
-// of streams has a picture of what runs.
+// Eight streams play on one page, although a browser opens only six HTTP connections per host. The stream index shows a
+// preview of a running stream.
 func TestPageWall(t *testing.T) {
 	proxytest.Need(t, chromium, chromium)
 	t.Parallel()
@@ -111,7 +111,7 @@ func TestPageWall(t *testing.T) {
 		return playing == frames
 	})
 	page.screenshot("wall")
-	res, err := http.Get(edge + harness.LivePath + "/live.mp4") // somebody watches on
+	res, err := http.Get(edge + harness.LivePath + "/live.mp4") // keeps the feed running
 	proxytest.Must(t, err)
 	defer res.Body.Close()
 	page.call("Page.navigate", map[string]any{"url": edge + "/"}, &struct{}{})
@@ -123,8 +123,8 @@ func TestPageWall(t *testing.T) {
 	page.screenshot("list")
 }
 
-// breaks has a page keep its sockets where a test finds them, and believe that nobody looks at it while away is true. What it does after 45 s
-// of silence is done by late.
+// faultScript exposes a page's WebSockets as window.sockets, makes document.hidden follow window.away, and exposes the
+// callback of the 45 s idle timeout as window.late.
 const faultScript = `
 	window.away = true;
 	Object.defineProperty(document, 'hidden', { get: () => window.away });
@@ -133,8 +133,8 @@ const faultScript = `
 	const wait = window.setTimeout;
 	window.setTimeout = (done, ms) => { if (ms === 45000) window.late = done; return wait(done, ms); };`
 
-// TestPageComesBack: a page that nobody has looked at yet asks for nothing. One that is heard in the background goes on after a break, and
-// behind a connection that is dead.
+// A player page that has never been visible opens no stream. One that plays audio in the background reconnects after a
+// closed connection and after a silently dead one.
 func TestPageReconnects(t *testing.T) {
 	proxytest.Need(t, chromium, chromium)
 	t.Parallel()
@@ -168,7 +168,7 @@ func TestPageReconnects(t *testing.T) {
 	plays("another connection behind a dead one", 3)
 }
 
-// TestPageSaysWhySilent: a broadcast whose sound no browser plays beside pictures shows its pictures, and the page names the sound.
+// If browsers cannot decode a stream's audio, the page plays the video and names the audio codec.
 func TestPageNamesUnsupportedAudioCodec(t *testing.T) {
 	proxytest.Need(t, chromium, chromium)
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
@@ -177,7 +177,7 @@ func TestPageNamesUnsupportedAudioCodec(t *testing.T) {
 		cmd := exec.CommandContext(r.Context(), "ffmpeg", "-v", "error", "-re", "-f", "lavfi", "-i", "testsrc=size=320x240:rate=25", "-f", "lavfi", "-i", "sine",
 			"-c:v", "libx264", "-preset", "ultrafast", "-tune", "zerolatency", "-g", "25", "-c:a", "ac3", "-f", "mpegts", "-flush_packets", "1", "-")
 		cmd.Stdout = w
-		cmd.Run() //nolint:errcheck // it ends with the request
+		cmd.Run() //nolint:errcheck // killed when the request ends
 	}))
 	t.Cleanup(tv.Close)
 	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.source", "/tv="+tv.URL+"/#program=1")

@@ -19,15 +19,13 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// players is where make deps puts the players that pages use.
+// playerDir is where make deps puts hls.js, dash.js and Shaka.
 var playerDir = harness.RepoPath("build/players")
 
-// browserPatience is how long a browser may take to start, and to play.
+// browserTimeout is how long a browser may take to start and play.
 const browserTimeout = 2 * proxytest.Timeout
 
-// TestBrowsers plays live and stored streams through a whole edge with hls.js and
-// dash.js in Chromium, all at once. The page is of another origin than the edge,
-// in the sense that browsers give the word.
+// hls.js and dash.js play live and VOD streams through the cache, all at once, from a cross-origin page.
 func TestBrowsers(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	needBrowser(t)
@@ -62,29 +60,29 @@ func TestBrowsers(t *testing.T) {
 	})
 }
 
-// A browserReport is what testdata/browser/player.js tells.
+// A playerReport is what testdata/player.js posts.
 type playerReport struct {
 	Done             bool
-	Errors, Warnings []string // of the player; those it did not get over, and others
-	Stalls           int      // that were none of seeking
-	At, Duration     float64  // s
-	First            float64  // where it began, s
-	Played, Took     float64  // from there, s: of the stream, and by the clock
-	Target           float64  // where it was told to seek to, s
-	Had              bool     // it had that loaded before
-	Landed           float64  // where it played on, s
+	Errors, Warnings []string // the player's fatal and non-fatal errors
+	Stalls           int      // excluding those caused by seeking
+	At, Duration     float64  // in seconds
+	First            float64  // start position in seconds
+	Played, Took     float64  // media time and wall-clock time since then, in seconds
+	Target           float64  // seek target in seconds
+	Had              bool     // the target was already buffered
+	Landed           float64  // position after the seek, in seconds
 	Frames, Dropped  int
 }
 
-// A wall is a page with several players on it.
+// A playerGrid is a page with several players.
 type playerGrid struct {
-	tasks []playerTask // all, before it is served
+	tasks []playerTask // complete before serve is called
 
 	reports chan namedReport
 	latest  map[string]*playerReport // by name
 }
 
-// A play is one player's task.
+// A playerTask is what one player of a playerGrid is to play.
 type playerTask struct {
 	name, query string
 	seek        bool
@@ -95,7 +93,7 @@ type namedReport struct {
 	playerReport
 }
 
-// serve serves the page until the test ends.
+// serve serves the page until the test ends, and returns its URL.
 func (w *playerGrid) serve(t testing.TB) (url string) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", w.page)
@@ -111,8 +109,7 @@ func (w *playerGrid) serve(t testing.TB) (url string) {
 	return server.URL
 }
 
-// add hangs up one more player. seek is the part of the whole to seek to, 0 for
-// none.
+// add adds a player. seek is the fraction of the duration to seek to, or 0 for no seek.
 func (w *playerGrid) add(name, kind, src string, seek float64) {
 	q := url.Values{"name": {name}, "kind": {kind}, "src": {src}}
 	if seek > 0 {
@@ -136,7 +133,7 @@ func (w *playerGrid) receive(rw http.ResponseWriter, r *http.Request) {
 	}
 	select {
 	case w.reports <- report:
-	default: // the test is over
+	default: // the test has stopped reading
 	}
 }
 
@@ -190,11 +187,11 @@ func (p *playerTask) check(r *playerReport) error {
 	return nil
 }
 
-// storedStreams makes a minute of HLS and DASH, with a file for each segment, and
-// with segments that are ranges of one file.
+// makeVODStreams creates one minute of HLS and DASH, once with a file per segment and once with byte ranges.
 func makeVODStreams(t testing.TB, dir string) {
 	t.Helper()
-	harness.RunFFmpeg(t, dir, "-i", harness.ClipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "clip.mp4") // a form that both can be made of
+	// both muxers accept this input
+	harness.RunFFmpeg(t, dir, "-i", harness.ClipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "clip.mp4")
 	f := func(name string, hls, dash []string) {
 		mkdir(t, dir, name)
 		harness.RunFFmpeg(t, filepath.Join(dir, name), slices.Concat([]string{"-stream_loop", "-1", "-i", "../clip.mp4",
@@ -207,8 +204,7 @@ func makeVODStreams(t testing.TB, dir string) {
 		[]string{"-single_file", "1", "-single_file_name", "dash$RepresentationID$.mp4"})
 }
 
-// liveStreams makes HLS and DASH in real time until the test ends, and returns
-// when there is something to play.
+// startLiveStreams packages HLS and DASH in real time until the test ends. It returns once they are playable.
 func startLiveStreams(t testing.TB, dir string) {
 	t.Helper()
 	mkdir(t, dir, "live")

@@ -11,7 +11,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestStationPlays: a radio station in MP3 plays with hls.js, and on the edge's page, which shows what is on the air.
+// An MP3 radio stream plays in hls.js and on the edge's page, which also shows the ICY titles.
 func TestRadioPlays(t *testing.T) {
 	needBrowser(t)
 	t.Parallel()
@@ -43,7 +43,7 @@ func TestRadioPlays(t *testing.T) {
 	})
 }
 
-// hears waits until the first player of a page has played for so many seconds, and tells how often it stalled.
+// waitForAudio waits until the page's first player has played for the given time. With -strict, a stall fails the test.
 func (b *tab) waitForAudio(t testing.TB, player string, seconds float64) {
 	t.Helper()
 	const listen = `(() => {
@@ -56,7 +56,7 @@ func (b *tab) waitForAudio(t testing.TB, player string, seconds float64) {
 		return { Played: v.currentTime - v.heard.From, Took: (performance.now() - v.heard.Began) / 1000, Stalls: v.heard.Stalls };
 	})()`
 	var now struct {
-		Played, Took float64 // s
+		Played, Took float64 // in seconds
 		Stalls       int
 	}
 	proxytest.WaitFor(t, player+" plays", func() bool {

@@ -11,8 +11,8 @@ import (
 	"weir/proxy/proxytest/edgetest"
 )
 
-// TestStatusPageActs: an operator sees a stream, throws out its viewer, drains an origin and the
-// node, and sets the log's level, all on the page.
+// On the status page, an operator can preview a stream, kick a viewer, drain an origin and the edge, and set the log
+// level.
 func TestStatusPageControls(t *testing.T) {
 	proxytest.Need(t, chromium, chromium)
 	t.Parallel()
@@ -20,7 +20,7 @@ func TestStatusPageControls(t *testing.T) {
 	n := harness.StartNode(t, "-rtsp", "127.0.0.1:0", "-splitter.udp", "", "-origin", origin.URL())
 	viewer := edgetest.Watch(t, "rtsp://"+n.Front.RTSPAddr().String()+harness.LivePath, "tcp")
 	page := openTab(t, "http://"+n.Admin.Addr().String()+"/")
-	// press presses the button with this label as soon as it is there, and waits until it has done its work.
+	// press waits for the button with this label, clicks it, and waits until the expression then is true.
 	press := func(label, then string) {
 		t.Helper()
 		proxytest.WaitFor(t, label, func() (done bool) {

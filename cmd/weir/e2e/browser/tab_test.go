@@ -19,14 +19,14 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// A tab is a page in Chromium that a test looks into, by the DevTools protocol.
+// A tab is a Chromium page that a test controls through the DevTools protocol.
 type tab struct {
 	t      testing.TB
 	conn   *websocket.Conn
 	lastID int
 }
 
-// openTab shows a page until the test ends.
+// openTab opens url until the test ends.
 func openTab(t testing.TB, url string) *tab {
 	t.Helper()
 	profile := startChromium(t, url, "--remote-debugging-port=0")
@@ -43,7 +43,7 @@ func openTab(t testing.TB, url string) *tab {
 	if res.Body != nil {
 		res.Body.Close()
 	}
-	conn.SetReadLimit(64 << 20) // pictures
+	conn.SetReadLimit(64 << 20) // for screenshots
 	t.Cleanup(func() { conn.CloseNow() })
 	return &tab{t: t, conn: conn}
 }
@@ -66,7 +66,7 @@ func findTab(port, url string) (target string, err error) {
 	return "", errors.New("no such page")
 }
 
-// call sends a command and reads its result.
+// call sends a DevTools command and decodes its result.
 func (b *tab) call(method string, params, result any) {
 	b.t.Helper()
 	ctx, cancel := context.WithTimeout(b.t.Context(), proxytest.Timeout)
@@ -90,7 +90,7 @@ func (b *tab) call(method string, params, result any) {
 	}
 }
 
-// eval runs a script in the page; what it returns goes into result.
+// eval runs JavaScript in the page and decodes its value into result.
 func (b *tab) eval(script string, result any) {
 	b.t.Helper()
 	var res struct {
@@ -104,7 +104,7 @@ func (b *tab) eval(script string, result any) {
 	proxytest.Must(b.t, json.Unmarshal(res.Result.Value, result))
 }
 
-// photograph saves what the page looks like, if -photos names a folder.
+// screenshot saves a PNG of the page if -photos is set.
 func (b *tab) screenshot(name string) {
 	b.t.Helper()
 	if *screenshotDir == "" {
@@ -115,15 +115,15 @@ func (b *tab) screenshot(name string) {
 	proxytest.Must(b.t, os.WriteFile(filepath.Join(*screenshotDir, name+".png"), res.Data, 0o644))
 }
 
-// A liveReport is what a viewer has seen.
+// A liveReport is the state of one player in testdata/live.html.
 type liveReport struct {
-	First, Behind, Time   float64 // ms, s, s
-	Gap                   float64 // the longest time without another picture, in ms, but for the first 5 s
+	First, Behind, Time   float64 // time to first frame in ms; latency and position in s
+	Gap                   float64 // longest time between two frames in ms, after the first 5 s
 	Stalls, Frames, Width int
 	Errors                []string
 }
 
-// liveTab opens a page that plays live streams. Each is the name of a player and an address.
+// openLivePlayers opens a page with one player per element of plays, which is a player's name and a URL.
 func openLivePlayers(t testing.TB, plays ...string) *tab {
 	query := url.Values{"src": plays}
 	mux := http.NewServeMux()

@@ -8,7 +8,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestFilmPageSeeks: who goes elsewhere in a film and back at once sees it go on there.
+// The VOD page resumes buffering after a seek forward that is immediately followed by a seek back.
 func TestVODPageSeeksBack(t *testing.T) {
 	proxytest.Need(t, chromium, chromium)
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
@@ -36,7 +36,7 @@ func TestVODPageSeeksBack(t *testing.T) {
 	loaded(45)
 }
 
-// filmOf is an edge that has it. at ends with a slash.
+// startVODEdge runs an edge in front of an MP4 origin. at is the asset's URL, with a trailing slash.
 func startVODEdge(t testing.TB) (origin *harness.CountingOrigin, at string) {
 	t.Helper()
 	origin, title := harness.MP4Origin(t)
@@ -44,8 +44,7 @@ func startVODEdge(t testing.TB) (origin *harness.CountingOrigin, at string) {
 	return origin, "http://" + n.Front.HTTPAddr().String() + "/cinema/film/"
 }
 
-// TestFilmPlays: a stored MP4 plays in browsers as HLS and as DASH, from the beginning and from elsewhere. Its origin is
-// asked for each slice once.
+// An MP4 file plays and seeks in hls.js and dash.js, and the origin gets one request per slice.
 func TestVODPlaysAsHLSAndDASH(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	needBrowser(t)
@@ -65,7 +64,6 @@ func TestVODPlaysAsHLSAndDASH(t *testing.T) {
 	})
 }
 
-// TestFilmPage: the page of a film plays it, and goes to where the viewer wants.
 func TestVODPagePlaysAndSeeks(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	proxytest.Need(t, chromium, chromium)
@@ -92,8 +90,8 @@ func TestVODPagePlaysAndSeeks(t *testing.T) {
 	page.screenshot("film")
 }
 
-// TestFilmsOfPlaylists: what a packager or a recorder has stored plays in browsers as an MP4 does, on the film's page as well, and its
-// origin is asked for each file and each slice once.
+// VOD from an HLS playlist or an MPEG-TS file plays in hls.js, dash.js and the edge's page, and the origin gets one
+// request per file or slice.
 func TestVODFromHLSAndTS(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	needBrowser(t)
@@ -113,7 +111,7 @@ func TestVODFromHLSAndTS(t *testing.T) {
 			page := openTab(t, edge+asset)
 			for _, position := range []float64{0, 40} {
 				var ok bool
-				if position > 0 { // the browser has no room for more, and the edge is away for a moment
+				if position > 0 { // simulates a full SourceBuffer and a brief outage of the edge
 					page.eval("(add => { SourceBuffer.prototype.appendBuffer = function (data) { const b = this.buffered; if (b.length && b.end(b.length - 1) - b.start(0) > 12) throw new DOMException('full', 'QuotaExceededError'); return add.call(this, data) }; return true })(SourceBuffer.prototype.appendBuffer)", &ok)
 					page.eval("(get => { const until = Date.now() + 500; window.fetch = name => Date.now() < until ? Promise.reject() : get(name); return true })(window.fetch)", &ok)
 				}
@@ -129,13 +127,13 @@ func TestVODFromHLSAndTS(t *testing.T) {
 	})
 }
 
-// TestNearOnDemand: a film runs on a channel as a live stream, which hls.js plays on when the film begins anew.
+// hls.js keeps playing an NVOD channel when the asset loops.
 func TestNVODLoops(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	needBrowser(t)
 	t.Parallel()
 	proxytest.Retry(t, func(t testing.TB) error {
-		dir := t.TempDir() // its sound ends after one loop, at 8 s
+		dir := t.TempDir() // the asset's audio ends at 8 s, before its video
 		harness.RunFFmpeg(t, dir, "-stream_loop", "-1", "-i", harness.ClipPath(), "-t", "10", "-c", "copy", "-bsf:a", "aac_adtstoasc", "film.mp4")
 		origin := harness.StartCountingOrigin(t, &harness.FileOrigin{Dir: dir})
 		n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.title", "/film="+origin.URL+"/film.mp4")

@@ -16,19 +16,18 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// The bar is -bigfile 10GiB -bigmemory 1GiB.
+// The documented figure uses -bigfile 10GiB -bigmemory 1GiB.
 var (
 	bigFile   = flag.String("bigfile", "200MiB", "TestCacheBigFile: the `size` of the file")
 	bigMemory = flag.String("bigmemory", "16MiB", "TestCacheBigFile: -cache.memory, a `size`")
 )
 
-// bigBase is what an edge takes without a cache, and its garbage between two
-// collections; 1 GiB and a quarter of it and this are 1.3 GiB.
+// baseMemory is the edge's RSS without a cache, including garbage between two collections. With a 1 GiB cache and 25%
+// headroom, the limit is 1.3 GiB.
 const baseMemory = 48 << 20
 
-// TestCacheBigFile: a file that is far larger than the cache goes through whole, to two
-// viewers of whom one is slow, and memory stays in its bounds. The edge is the one that
-// is shipped, whatever the test was built with.
+// A file much larger than the cache reaches a fast and a slow client intact, and memory stays bounded. The test uses
+// the release binary, because the race detector inflates RSS.
 func TestLargeFileStaysWithinMemory(t *testing.T) {
 	proxytest.Slow(t)
 	t.Parallel()
@@ -76,7 +75,7 @@ func TestLargeFileStaysWithinMemory(t *testing.T) {
 	a.want(t, "a range in the middle, later", http.StatusPartialContent, harness.PatternBytes("big", size/2, size/2+100_000))
 }
 
-// highest is the most memory that a process has until ctx ends.
+// peakRSS samples a process's RSS until ctx is done, and returns the maximum.
 func peakRSS(ctx context.Context, t testing.TB, cmd *exec.Cmd) (most int64) {
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
@@ -90,7 +89,7 @@ func peakRSS(ctx context.Context, t testing.TB, cmd *exec.Cmd) (most int64) {
 	}
 }
 
-// checkBig reads the file and compares it, with a pause after each MiB until ctx ends.
+// checkBig downloads and verifies the file, pausing after each MiB, until ctx is done.
 func (e *cacheEdge) checkBig(ctx context.Context, size int64, pause time.Duration) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, e.url+"/big.mp4", nil)
 	if err != nil {

@@ -15,27 +15,25 @@ import (
 	"weir/cmd/weir/internal/harness"
 )
 
-// A shifting is an origin whose objects change all the time. What is in one is a
-// function of its path and its version, and the ETag says which version that is: of
-// any answer it can be told whether it is whole, of one piece, and how old.
+// A changingOrigin serves objects that keep getting new versions. Content is a function of path and version, and the
+// ETag names the version, so every response can be checked for completeness, consistency and age.
 type changingOrigin struct {
 	*harness.CacheOrigin
 	items []changingItem
 	start time.Time
 
 	mu        sync.Mutex
-	validated map[string]time.Time // by path and version: when the origin last said that this is it
+	validated map[string]time.Time // when the origin last served or validated each path and version
 }
 
 type changingItem struct {
 	path           string
-	size           int64         // about
-	maxAge         time.Duration // max-age
+	size           int64 // approximate
+	maxAge         time.Duration
 	changeInterval time.Duration // between two versions
 }
 
-// newShifting has 200 objects of 4 KiB to 3 MiB, small ones rather, which are good
-// for 1 s to 10 min.
+// newChangingOrigin serves 200 objects of 4 KiB to 3 MiB, mostly small ones, with a max-age of 1 s to 10 min.
 func newChangingOrigin(t testing.TB) *changingOrigin {
 	s := &changingOrigin{start: time.Now(), validated: map[string]time.Time{}}
 	random := rand.New(rand.NewPCG(4, 2))
@@ -52,7 +50,7 @@ func newChangingOrigin(t testing.TB) *changingOrigin {
 	return s
 }
 
-// sizeOf is another one for each version, so that a mixture has a wrong length, too.
+// sizeOf returns a size that differs between versions, so that a mix of versions also has the wrong length.
 func (it *changingItem) sizeOf(version int) int64 { return it.size + int64(version%16) }
 
 func (it *changingItem) id(version int) string { return fmt.Sprintf("%s v%d", it.path, version) }
@@ -82,25 +80,22 @@ func (s *changingOrigin) version(it *changingItem, at time.Time) int {
 	return int(at.Sub(s.start) / it.changeInterval)
 }
 
-// outdated reports whether an answer that began is of another version than the
-// origin has now.
+// isOutdated reports whether a response has a version other than the origin's current one.
 func (s *changingOrigin) isOutdated(it *changingItem, a response) bool {
 	return a.header.Get("Etag") != "" && a.header.Get("Etag") != fmt.Sprintf(`"v%d"`, s.version(it, time.Now()))
 }
 
-// vouchedFor is when the origin last said that a version is the object.
+// lastValidated returns when the origin last served or validated the version.
 func (s *changingOrigin) lastValidated(it *changingItem, version int) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.validated[it.id(version)]
 }
 
-// clockSlack is what a second's resolution of dates, and a busy machine, may make an
-// answer too old.
+// clockSlack allows for the one-second resolution of HTTP dates and for a busy machine.
 const clockSlack = 2 * time.Second
 
-// wrong says what is wrong with an answer, "" if nothing is. version is that of a
-// good one.
+// verify returns the version of a response, and a description of what is wrong with it, or "".
 func (s *changingOrigin) verify(it *changingItem, a response) (version int, problem string) {
 	if a.status != http.StatusOK && a.status != http.StatusPartialContent {
 		return 0, fmt.Sprintf("status %d: %.80q", a.status, a.body)

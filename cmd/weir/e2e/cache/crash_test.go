@@ -16,17 +16,16 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// kills is 20 where the bar is measured.
+// kills is 20 in make soak.
 var kills = flag.Int("kills", 2, "TestCacheKill: how `often` the edge is killed")
 
-// strictKills reports whether the bar is measured: what was finished a second before the kill has outlived it. Else the
-// edge says that it has written all, however long the machine takes for that.
+// isFullRun reports whether the test requires every object completed one second before a kill to survive it. Shorter
+// runs wait until the edge reports that all is written, however long that takes.
 func isFullRun() bool { return *kills >= 20 }
 
-// TestCacheKill: an edge with a folder on the disk is killed under load at any moment and
-// started again, over and over. Whatever it serves then is whole, of one version, that
-// of its ETag, and not older than it may be; and what was finished a second before it was killed
-// is still there. Every fourth life ends while it has hardly begun.
+// An edge with a disk cache is repeatedly killed under load and restarted. Every response must be complete, match its
+// ETag's version, and be fresh, and objects completed before a kill must still be hits. Every fourth kill comes right
+// after the start.
 func TestDiskCacheSurvivesCrashes(t *testing.T) {
 	proxytest.Slow(t)
 	t.Parallel()
@@ -58,25 +57,24 @@ func TestDiskCacheSurvivesCrashes(t *testing.T) {
 	}
 }
 
-// A killCrowd are the viewers, over all lives of the edge.
+// crashClients generates load across all restarts of the edge, and remembers which objects it completed.
 type crashClients struct {
 	t       testing.TB
 	origin  *changingOrigin
-	killed  time.Time // last
-	written time.Time // what was finished before must outlive that kill
+	killed  time.Time // time of the latest kill
+	written time.Time // objects completed before this must survive that kill
 
 	mu       sync.Mutex
 	finished map[*changingItem]completedItem
 }
 
-// A finishedItem is what a viewer has got whole.
+// A completedItem is an object that a client has received in full.
 type completedItem struct {
 	version   int
-	at, fresh time.Time // when, and until when it is a hit without the origin
+	at, fresh time.Time // when it was completed, and until when it is fresh
 }
 
-// visit has the edge under load until it is killed, and returns how many answers
-// were right.
+// loadUntilKill loads the edge, kills it, and returns the number of correct responses.
 func (c *crashClients) loadUntilKill(e *cacheEdge, duration time.Duration) (right int) {
 	viewers := 32
 	if !isFullRun() {
@@ -94,11 +92,12 @@ func (c *crashClients) loadUntilKill(e *cacheEdge, duration time.Duration) (righ
 		}
 		e.Kill()
 	})
-	maps.DeleteFunc(c.finished, func(_ *changingItem, was completedItem) bool { return !was.at.Before(c.written) }) // some may have died with it
+	// these may have been lost
+	maps.DeleteFunc(c.finished, func(_ *changingItem, was completedItem) bool { return !was.at.Before(c.written) })
 	return right
 }
 
-// load has viewers ask for a while, and then does what ends it.
+// load sends requests for the given time, calls end, and returns the number of correct responses.
 func (c *crashClients) load(e *cacheEdge, viewers int, lasts time.Duration, end func()) int {
 	var dying atomic.Bool
 	var right atomic.Int64
@@ -120,13 +119,12 @@ func (c *crashClients) load(e *cacheEdge, viewers int, lasts time.Duration, end 
 	return int(right.Load())
 }
 
-// watch asks for something and looks at what comes. Answers that break off are to be
-// expected of an edge that is dying, and of an object of which the rest cannot be had
-// any more, as the origin has another one by now.
+// request fetches a random object and reports whether the response was correct. Truncation is tolerated while the edge
+// is being killed, and when the origin has replaced the version in mid-response.
 func (c *crashClients) request(e *cacheEdge, dying *atomic.Bool) bool {
 	it := &c.origin.items[rand.IntN(len(c.origin.items))]
 	var headers []string
-	if from := rand.Int64N(4 * it.size); from < it.size { // a quarter are ranges
+	if from := rand.Int64N(4 * it.size); from < it.size { // a quarter are range requests
 		headers = []string{"Range", fmt.Sprintf("bytes=%d-%d", from, from+rand.Int64N(1<<20))}
 	}
 	a := e.get(c.t.Context(), it.path, headers...)
@@ -147,8 +145,7 @@ func (c *crashClients) request(e *cacheEdge, dying *atomic.Bool) bool {
 	return true
 }
 
-// finish notes that there is all of a version. What is noted already counts for as
-// long as it is fresh: it was there before.
+// finish records a complete version. An earlier record stays as long as it is fresh.
 func (c *crashClients) finish(it *changingItem, version int, a response) {
 	age, err := strconv.Atoi(a.header.Get("Age"))
 	if err != nil && *serverUnderTest == "weir" {
@@ -161,13 +158,12 @@ func (c *crashClients) finish(it *changingItem, version int, a response) {
 	}
 }
 
-// remembered asks for what must be there, and only if it is there: the origin shall not
-// help. It returns how many those are.
+// checkPersisted requests every object that must have survived, with only-if-cached, and returns their number.
 func (c *crashClients) checkPersisted(e *cacheEdge) (n int) {
 	c.t.Helper()
 	deadline := time.Now().Add(proxytest.Timeout)
 	for it, was := range c.finished {
-		for time.Until(was.fresh) > time.Second { // what is stale need not be there
+		for time.Until(was.fresh) > time.Second { // a stale object need not be a hit
 			a := e.get(c.t.Context(), it.path, "Cache-Control", "only-if-cached")
 			version, problem := c.origin.verify(it, a)
 			if a.err == nil && problem == "" && a.isHit() {

@@ -18,19 +18,18 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// cacheSubject lets the tests of the cache try another server: it shows what others
-// do, and that the tests see it.
+// serverUnderTest runs the tests against another cache, for comparison and to show that the tests detect differences.
 var serverUnderTest = flag.String("cache", "weir", "TestCache…: the `server` that is tested: weir, nginx or varnish")
 
-// A cacheEdge is a process that caches what an origin has.
+// A cacheEdge is a running cache process: Weir, nginx or Varnish.
 type cacheEdge struct {
 	url    string // http://host:port
-	admin  string // host:port; Weir's only
+	admin  string // host:port; only for Weir
 	client *http.Client
 	*proxytest.Process
 }
 
-// startCache runs the edge in front of an origin's URL until the test ends.
+// startCache runs the server under test in front of the origin URL until the test ends.
 func startCache(t testing.TB, origin string, flags ...string) *cacheEdge {
 	t.Helper()
 	addr, admin := proxytest.ClosedAddr(t), proxytest.ClosedAddr(t)
@@ -43,7 +42,7 @@ func startCache(t testing.TB, origin string, flags ...string) *cacheEdge {
 	return e
 }
 
-// runCache starts the process and waits until it answers.
+// runCache starts cmd and waits until the URL ready responds.
 func runCache(t testing.TB, addr string, cmd *exec.Cmd, ready string) *cacheEdge {
 	t.Helper()
 	e := &cacheEdge{url: "http://" + addr, Process: proxytest.Start(t, cmd), client: &http.Client{
@@ -67,23 +66,23 @@ func runCache(t testing.TB, addr string, cmd *exec.Cmd, ready string) *cacheEdge
 	return e
 }
 
-// A cacheAnswer is what a viewer got, and when.
+// A response is what a client received, with timings.
 type response struct {
 	status      int
 	header      http.Header
 	body        []byte
-	err         error         // it broke off, or there was none
-	start       time.Time     // when the viewer began to ask
-	first, last time.Duration // since then, of the body
+	err         error         // the request failed or the body was truncated
+	start       time.Time     // when the request began
+	first, last time.Duration // from start to the first and last byte of the body
 }
 
-// hit reports whether the edge says that it did not ask the origin (RFC 9211 §2.1).
-// Others than Weir do not say.
+// isHit reports whether Cache-Status indicates a hit (RFC 9211 §2.1). It is always true for other servers, which do not
+// send that header.
 func (a response) isHit() bool {
 	return *serverUnderTest != "weir" || strings.Contains(a.header.Get("Cache-Status"), "; hit")
 }
 
-// is fails the test unless the answer is whole and exactly this.
+// want fails the test unless the response is complete and has this status and body.
 func (a response) want(t testing.TB, what string, status int, body []byte) {
 	t.Helper()
 	if a.err != nil || a.status != status || !bytes.Equal(a.body, body) {
@@ -92,8 +91,7 @@ func (a response) want(t testing.TB, what string, status int, body []byte) {
 	}
 }
 
-// get asks for a path; fields are names and values of the request's header. Any
-// goroutine may call it.
+// get sends a GET request. headers are pairs of name and value. It is safe for concurrent use.
 func (e *cacheEdge) get(ctx context.Context, path string, headers ...string) response {
 	return e.do(ctx, http.MethodGet, path, headers...)
 }
@@ -102,7 +100,7 @@ func (e *cacheEdge) do(ctx context.Context, method, path string, headers ...stri
 	return e.begin(ctx, method, path, headers...)()
 }
 
-// begin asks, and returns when the first byte of the body has come, or none will. rest reads on.
+// begin sends a request, and returns after the first byte of the body or a failure. rest reads the remainder.
 func (e *cacheEdge) begin(ctx context.Context, method, path string, headers ...string) (rest func() response) {
 	ctx, cancel := context.WithTimeout(ctx, proxytest.Timeout)
 	a := response{start: time.Now()}
@@ -132,7 +130,7 @@ func (e *cacheEdge) begin(ctx context.Context, method, path string, headers ...s
 			a.body = append(one[:n:n], a.body...)
 		}
 		a.last = time.Since(a.start)
-		if !errors.Is(err, io.EOF) { // an empty body is whole, too
+		if !errors.Is(err, io.EOF) { // EOF means an empty body, which is complete
 			a.err = err
 		}
 		return a

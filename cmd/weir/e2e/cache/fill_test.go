@@ -13,8 +13,8 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestCacheBarsLateJoiners: who comes while an object is being fetched gets what is
-// there at once and the rest as it comes, and the origin is asked once.
+// A client that arrives during a fill gets the available bytes at once and the rest as they arrive. The origin gets one
+// request.
 func TestFillServesLateJoiners(t *testing.T) {
 	t.Parallel()
 	object := newSlowObject("late")
@@ -29,7 +29,7 @@ func TestFillServesLateJoiners(t *testing.T) {
 	f := func(path string, h *pausePoint) {
 		t.Helper()
 		first := startFill(t, e, path, h)
-		late := joinFill(t, e, 4, path) // before there is the rest
+		late := joinFill(t, e, 4, path) // while the origin is still paused
 		close(h.resume)
 		responses := late()
 		logLatencies(t, path+", first byte of late joiners", "10 ms", responses, firstByte)
@@ -48,8 +48,8 @@ func TestFillServesLateJoiners(t *testing.T) {
 	f("/chunked.bin", inChunks.pause)
 }
 
-// TestCacheBarsRangesOfAFill: a range that is there already is answered from the
-// fill; one that is far ahead by a slice of its own, fetched once whoever asks.
+// A range that the fill has passed is served from it. A range far ahead gets its own slice, fetched once for all
+// clients.
 func TestFillServesRanges(t *testing.T) {
 	t.Parallel()
 	object := newSlowObject("ranges")
@@ -76,21 +76,20 @@ func TestFillServesRanges(t *testing.T) {
 	origin.WantRequests(t, "/r.bin", 2)
 	if requests := origin.Requests("/r.bin"); len(requests) == 2 {
 		var from, to int64
-		fmt.Sscanf(requests[1].Header.Get("Range"), "bytes=%d-%d", &from, &to) //nolint:errcheck // then they are 0
+		fmt.Sscanf(requests[1].Header.Get("Range"), "bytes=%d-%d", &from, &to) //nolint:errcheck // on failure they stay 0
 		if from > 600000 || to < 600099 || to-from >= slowSlice {
 			t.Errorf("the origin was asked for %q, want the slice of %d bytes that it is in", requests[1].Header.Get("Range"), slowSlice)
 		}
 	}
 	close(object.pause.resume)
 	whole().want(t, "the whole of it", http.StatusOK, object.body)
-	// What is there of it by now, from a fill and a slice, is one object.
+	// The data from the fill and from the slice now form one object.
 	e.get(t.Context(), "/r.bin", "Range", "bytes=500000-620000").want(t, "a range over both", http.StatusPartialContent, object.body[500000:620001])
 	if n := len(origin.Requests("/r.bin")); n != 2 {
 		t.Errorf("%d requests at the origin, want 2: what was fetched is there", n)
 	}
 }
 
-// TestCacheBarsFirstLeaves: the viewer who began a fill is nobody special.
 func TestFillOutlivesFirstClient(t *testing.T) {
 	t.Parallel()
 	object, sent := newSlowObject("leaves"), make(chan struct{}, 10)
@@ -120,8 +119,8 @@ func TestFillOutlivesFirstClient(t *testing.T) {
 	}
 }
 
-// TestCacheBarsAbortedFill: when the origin breaks off, everybody sees that, and
-// nothing is kept: what comes later is all of one piece.
+// When the origin aborts a fill, every client sees an error and nothing is stored, so a later response does not mix
+// versions.
 func TestFillAbortedIsNotStored(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
@@ -137,7 +136,7 @@ func TestFillAbortedIsNotStored(t *testing.T) {
 		set(func() {
 			now = object
 			if object.resetAfter > 0 {
-				object.resetAfter = 1 // also who asks for the rest gets none
+				object.resetAfter = 1 // attempts to resume fail too
 			}
 		})
 		now.ServeHTTP(w, r)
@@ -174,14 +173,14 @@ func TestFillAbortedIsNotStored(t *testing.T) {
 	f("/chunked.bin", true)
 }
 
-// TestCacheBarsManyAtOnce: before there is a header, too, the origin is asked once.
+// Requests that arrive before the origin's response header also share one fill.
 func TestFillCollapsesConcurrentMisses(t *testing.T) {
 	t.Parallel()
 	object := newSlowObject("many")
 	origin := harness.NewCacheOrigin(t, func(w http.ResponseWriter, r *http.Request) {
 		<-time.After(400 * time.Millisecond)
 		w.Header().Set("Cache-Control", "max-age=60")
-		w.Write(object.body) //nolint:errcheck // the viewer says it
+		w.Write(object.body) //nolint:errcheck // the client sees the failure
 	})
 	e := startCache(t, origin.URL, "-cache.memory", "64MiB")
 	for _, a := range concurrently(6, func() response { return e.get(t.Context(), "/m.bin") }) {

@@ -24,12 +24,11 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// sites are whose pages viewers watch on.
+// sites are the values of the viewers' Origin headers.
 var sites = []string{"https://one.example", "https://two.example", "https://three.example:8443"}
 
-// TestHLSViewersCostOnePlaylist: whoever watches a live stream, however many, the
-// origin is asked for its playlist twice in a target duration, and for each
-// segment once; every viewer gets every segment, whole and in time.
+// For any number of live viewers, the origin gets two playlist requests per target duration and one request per
+// segment. Every viewer gets every segment intact and on time.
 func TestHLSViewersCostOnePlaylist(t *testing.T) {
 	f := func(name, control string, viewers int) {
 		t.Run(name, func(t *testing.T) {
@@ -40,8 +39,7 @@ func TestHLSViewersCostOnePlaylist(t *testing.T) {
 	f("no-cache", "no-cache", 25) // on the playlist, as many packagers send it
 }
 
-// TestHLSViewersAtOnce: viewers of a whole edge who ask for a segment while the origin still has
-// them wait cost it one request, too, and all get it.
+// Requests for a segment that arrive over real sockets while the origin is still responding share one fill.
 func TestConcurrentSegmentRequestsCollapse(t *testing.T) {
 	const viewers = 50
 	var requesting sync.WaitGroup
@@ -50,7 +48,7 @@ func TestConcurrentSegmentRequestsCollapse(t *testing.T) {
 	origin := harness.StartCountingOrigin(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		requesting.Wait()
 		w.Header().Set("Content-Type", "video/mp2t")
-		w.Write(segment) //nolint:errcheck // the viewers see it
+		w.Write(segment) //nolint:errcheck // the clients see the failure
 	}))
 	edge := harness.StartCacheEdge(t, origin.URL)
 	got := make([]error, viewers)
@@ -71,7 +69,7 @@ func TestConcurrentSegmentRequestsCollapse(t *testing.T) {
 	}
 }
 
-// takes returns an error unless the answer to url is want.
+// getExactly returns an error unless url responds with 200 and the body want.
 func getExactly(ctx context.Context, url string, want []byte) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
@@ -100,7 +98,8 @@ func runHLSViewers(t testing.TB, control string, viewers int) {
 	var wg sync.WaitGroup
 	for i := range all {
 		all[i] = &hlsViewer{browserClient: newBrowserClient(client, i), stream: s, last: -1}
-		join := start.Add(time.Millisecond + time.Duration(i)*target/time.Duration(viewers)) // not as a segment appears
+		// offset from the moment when a segment appears
+		join := start.Add(time.Millisecond + time.Duration(i)*target/time.Duration(viewers))
 		wg.Go(func() { all[i].watch(t.Context(), join, end) })
 	}
 	wg.Wait()
@@ -115,11 +114,10 @@ func runHLSViewers(t testing.TB, control string, viewers int) {
 	t.Logf("%d viewers in %v: %d playlists and %d segments asked of the origin; stalest playlist %v", viewers, took, playlists, segments, stalest)
 }
 
-// check asserts that every viewer got all, and in time, and returns how stale the
-// stalest playlist was.
+// checkViewers checks that every viewer got all segments on time, and returns the greatest playlist staleness.
 func checkViewers(t testing.TB, s *harness.LiveHLSOrigin, viewers []*hlsViewer, end time.Time) (stalest time.Duration) {
 	t.Helper()
-	want := s.Newest(end.Add(-s.Target - s.Target/4)) // seen at the last reload, at the latest
+	want := s.Newest(end.Add(-s.Target - s.Target/4)) // the last reload must have listed this segment
 	var problems []string
 	for i, v := range viewers {
 		if v.err != nil || v.next <= want {
@@ -134,7 +132,7 @@ func checkViewers(t testing.TB, s *harness.LiveHLSOrigin, viewers []*hlsViewer, 
 	return stalest
 }
 
-// A surfer asks an edge for things as the page of a site does.
+// A browserClient sends cross-origin requests with a per-viewer token, like a player on a web page.
 type browserClient struct {
 	client *http.Client
 	token  string
@@ -145,8 +143,7 @@ func newBrowserClient(client *http.Client, i int) browserClient {
 	return browserClient{client: client, token: fmt.Sprintf("viewer-%d", i), site: sites[i%len(sites)]}
 }
 
-// get returns the body of what is there. ref is relative to path; the token is
-// the viewer's own, whatever ref has.
+// get fetches ref, resolved against path, with the client's own token. It checks the status and the CORS header.
 func (s *browserClient) get(ctx context.Context, path, ref string) (body []byte, sum harness.Hash, at *url.URL, err error) {
 	u, err := url.Parse("http://edge.example" + path)
 	if err == nil {
@@ -180,7 +177,7 @@ func (s *browserClient) get(ctx context.Context, path, ref string) (body []byte,
 	return body, sum, u, nil
 }
 
-// media returns a media playlist. No other viewer's token may be in it.
+// media fetches a media playlist, which must not contain another viewer's token.
 func (s *browserClient) media(ctx context.Context, path, ref string) (*playlist.Media, error) {
 	body, _, u, err := s.get(ctx, path, ref)
 	if err != nil {
@@ -200,19 +197,18 @@ func (s *browserClient) media(ctx context.Context, path, ref string) (*playlist.
 	return m, nil
 }
 
-// An hlsViewer loads a sliding stream as RFC 8216 §6.3 asks of players, and
-// checks what comes.
+// An hlsViewer plays a LiveHLSOrigin as RFC 8216 §6.3 requires, and verifies the segments.
 type hlsViewer struct {
 	browserClient
 	stream *harness.LiveHLSOrigin
 
-	last       int // newest segment of the playlist before, -1 at first
-	from, next int // segments: the first fetched, and the one to fetch next
+	last       int // newest segment of the previous playlist; -1 at first
+	from, next int // the first segment fetched, and the next one to fetch
 	stale      time.Duration
 	err        error
 }
 
-// watch begins at join and begins nothing after end.
+// watch plays from the time join, and starts no request after end.
 func (v *hlsViewer) watch(ctx context.Context, join, end time.Time) {
 	for at := join; at.Before(end) && v.err == nil; {
 		if !harness.SleepUntil(ctx, at) {
@@ -222,7 +218,7 @@ func (v *hlsViewer) watch(ctx context.Context, join, end time.Time) {
 		start := time.Now()
 		changed, err := v.reload(ctx)
 		v.err = err
-		// §6.3.4: the target duration after a change, half of it after none.
+		// RFC 8216 §6.3.4: reload after one target duration if the playlist changed, and otherwise after half of one.
 		at = start.Add(v.stream.Target)
 		if !changed {
 			at = start.Add(v.stream.Target / 2)
@@ -230,18 +226,18 @@ func (v *hlsViewer) watch(ctx context.Context, join, end time.Time) {
 	}
 }
 
-// reload loads the playlist and the segments that are new.
+// reload fetches the playlist and its new segments.
 func (v *hlsViewer) reload(ctx context.Context) (changed bool, err error) {
 	m, err := v.media(ctx, "/live/index.m3u8", "")
 	if err != nil {
 		return false, err
 	}
-	// Behind the newest is one that has been there for so long.
+	// Staleness is the time since the origin published the segment after the last listed one.
 	last := m.MediaSequence + len(m.Segments) - 1
 	v.stale = max(v.stale, time.Since(v.stream.Published(last+1)))
 	switch {
 	case v.last < 0:
-		v.from = max(last-2, m.MediaSequence) // §6.3.3: not nearer to the end
+		v.from = max(last-2, m.MediaSequence) // RFC 8216 §6.3.3: at least three segments from the end
 		v.next = v.from
 	case last < v.last:
 		return false, fmt.Errorf("playlist went back from segment %d to %d", v.last, last)
@@ -258,7 +254,7 @@ func (v *hlsViewer) reload(ctx context.Context) (changed bool, err error) {
 	return changed, nil
 }
 
-// fetch gets the next segment.
+// fetch fetches and verifies the next segment.
 func (v *hlsViewer) fetch(ctx context.Context, ref string) error {
 	_, got, u, err := v.get(ctx, "/live/index.m3u8", ref)
 	if err == nil && got != sha256.Sum256(v.stream.Segments[v.next]) {
@@ -267,12 +263,12 @@ func (v *hlsViewer) fetch(ctx context.Context, ref string) error {
 	return err
 }
 
-// A handled is a http.RoundTripper to a handler without a socket, so that time can be made up
-// (testing/synctest).
+// A handlerTransport is an http.RoundTripper that calls a handler without a socket, so that it works under
+// testing/synctest.
 type handlerTransport struct{ http.Handler }
 
-// RoundTrip implements http.RoundTripper. The answer is there when all of it is, with its length and
-// its time, as a server has it.
+// RoundTrip implements http.RoundTripper. It buffers the whole response, and adds Date and Content-Length as a server
+// would.
 func (h handlerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	in := r.Clone(proxy.WithViewer(r.Context(), &proxy.Viewer{Protocol: "http", Path: r.URL.Path, Query: r.URL.RawQuery}))
 	in.RequestURI = r.URL.RequestURI()
@@ -288,8 +284,8 @@ func (h handlerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return res, nil
 }
 
-// cached returns a client of an edge's cache that stands before an origin, all without sockets:
-// with -direct, of the origin itself.
+// cachingClient returns a client whose requests go through the cache to origin, without sockets. With -direct, they go
+// straight to origin.
 func cachingClient(t testing.TB, origin http.Handler) *http.Client {
 	t.Helper()
 	if *harness.Direct {
@@ -300,7 +296,7 @@ func cachingClient(t testing.TB, origin http.Handler) *http.Client {
 	return &http.Client{Transport: handlerTransport{harness.StartCacheMode(t, env)}}
 }
 
-// readAll reads a body and tells its hash.
+// readAll returns a body and its hash.
 func readAll(r io.Reader) ([]byte, harness.Hash, error) {
 	b, err := io.ReadAll(r)
 	return b, sha256.Sum256(b), err

@@ -16,9 +16,8 @@ import (
 	"weir/cmd/weir/internal/harness"
 )
 
-// TestLowLatencyHLSViewersCostOneRequest: viewers who wait at the origin for
-// each next part of a live stream cost it one request for each part and one for
-// each playlist that has it, however many they are.
+// Any number of LL-HLS viewers with blocking requests cost the origin one request per part and one per playlist
+// version.
 func TestLowLatencyHLSViewersCostOneRequest(t *testing.T) {
 	synctest.Test(t, runLLHLSViewers)
 }
@@ -33,12 +32,13 @@ func runLLHLSViewers(t *testing.T) {
 	var wg sync.WaitGroup
 	for i := range all {
 		all[i] = &llhlsViewer{browserClient: newBrowserClient(client, i), bodies: map[string]harness.Hash{}}
-		join := start.Add(time.Millisecond + time.Duration(i)*2*time.Second/time.Duration(viewers)) // not as a part appears
+		// offset from the moment when a part appears
+		join := start.Add(time.Millisecond + time.Duration(i)*2*time.Second/time.Duration(viewers))
 		wg.Go(func() { all[i].watch(t.Context(), join, end) })
 	}
 	wg.Wait()
 	took := time.Since(start)
-	checkLLHLSViewers(t, origin, all, length-2*time.Second) // the last one came that late
+	checkLLHLSViewers(t, origin, all, length-2*time.Second) // the last viewer joined 2 s late
 
 	origin.WantNoViewerData(t)
 	media := origin.WantEachOnce(t, "media", func(requests string) bool { return strings.Contains(requests, ".mp4") })
@@ -50,7 +50,7 @@ func runLLHLSViewers(t *testing.T) {
 	t.Logf("%d viewers in %v: %d parts and segments, %d playlists that had to be waited for, and %d others asked of the origin", viewers, took, media, waited, plain)
 }
 
-// checkLow asserts that every viewer got what the origin sent, and for how long.
+// checkLLHLSViewers checks that every viewer received the origin's bytes, for about length.
 func checkLLHLSViewers(t testing.TB, origin *harness.CountingOrigin, viewers []*llhlsViewer, length time.Duration) {
 	t.Helper()
 	want := int(length / harness.LLHLSPart * 9 / 10)
@@ -68,19 +68,19 @@ func checkLLHLSViewers(t testing.TB, origin *harness.CountingOrigin, viewers []*
 	harness.ReportErrors(t, problems)
 }
 
-// A lowViewer follows parts and preload hints (draft-pantos-hls-rfc8216bis §6.3
-// and §6.2.6), and keeps what it got.
+// An llhlsViewer follows parts and preload hints (draft-pantos-hls-rfc8216bis §6.3 and §6.2.6), and records a hash of
+// each body.
 type llhlsViewer struct {
 	browserClient
 	list string // path of the media playlist
 
 	mu     sync.Mutex
 	bodies map[string]harness.Hash // by path, without the query
-	part   int                     // number of the newest part, 0 before the first
+	part   int                     // number of the newest part; 0 before the first
 	err    error
 }
 
-// watch begins at join and begins nothing after end.
+// watch plays from the time join, and starts no request after end.
 func (v *llhlsViewer) watch(ctx context.Context, join, end time.Time) {
 	if !harness.SleepUntil(ctx, join) {
 		v.err = ctx.Err()
@@ -93,7 +93,7 @@ func (v *llhlsViewer) watch(ctx context.Context, join, end time.Time) {
 	v.err = err
 }
 
-// begin finds the media playlist, and fetches what it has near the end.
+// begin loads the multivariant and media playlists, and the media near the live edge.
 func (v *llhlsViewer) begin(ctx context.Context) (*playlist.Media, error) {
 	body, _, _, err := v.get(ctx, "/cam/index.m3u8", "")
 	if err != nil {
@@ -117,15 +117,14 @@ func (v *llhlsViewer) begin(ctx context.Context) (*playlist.Media, error) {
 		return nil, err
 	}
 	for _, s := range m.Segments {
-		if len(s.Parts) == 0 && !s.Gap { // of those nearest to the end it takes the parts
+		if len(s.Parts) == 0 && !s.Gap { // the newest segments are fetched as parts
 			err = errors.Join(err, v.fetch(ctx, s.URI))
 		}
 	}
 	return m, errors.Join(err, v.takeParts(ctx, m))
 }
 
-// next waits for the part that comes next and for the playlist that has it, both
-// at once.
+// next concurrently requests the hinted part and the playlist that will list it.
 func (v *llhlsViewer) next(ctx context.Context, m *playlist.Media) (*playlist.Media, error) {
 	hinted := make(chan error, 1)
 	go func() { hinted <- v.fetch(ctx, m.PreloadHint.URI) }()
@@ -141,12 +140,12 @@ func (v *llhlsViewer) next(ctx context.Context, m *playlist.Media) (*playlist.Me
 	return newer, v.takeParts(ctx, newer)
 }
 
-// lacks is what a playlist does not yet have: the segment and the part of it.
+// nextPart returns the media sequence number and part index that follow the playlist's last part.
 func nextPart(m *playlist.Media) (msn, part int) {
 	return m.MediaSequence + len(m.Segments), len(m.Parts)
 }
 
-// takeParts fetches the parts that are new. None may be left out.
+// takeParts fetches the new parts, and fails if one was skipped.
 func (v *llhlsViewer) takeParts(ctx context.Context, m *playlist.Media) error {
 	var parts []*playlist.MediaPart
 	for _, s := range m.Segments {
@@ -172,7 +171,7 @@ func (v *llhlsViewer) takeParts(ctx context.Context, m *playlist.Media) error {
 	return nil
 }
 
-// fetch gets a part, a segment or the init segment, once.
+// fetch fetches a part, segment or init segment, unless it already has it.
 func (v *llhlsViewer) fetch(ctx context.Context, ref string) error {
 	path, _, _ := strings.Cut("/cam/"+ref, "?")
 	v.mu.Lock()

@@ -18,19 +18,19 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// A badCase is an answer of an origin, and what is right then.
+// A malformedCase is an invalid origin response and the edge's expected reaction.
 type malformedCase struct {
 	path, ranges string
-	stalls       bool // the origin stops to speak, and the edge has to notice
+	stalls       bool // the origin stops sending, so the edge must time out
 	origin       func(net.Conn)
-	// right tells whether the viewer has got what he should.
+	// isCorrect reports whether the client got an acceptable response.
 	isCorrect func(response) bool
-	// is says what that is.
+	// want describes that response.
 	want string
 }
 
-// cut reports whether the edge has broken an answer off, be it before its first byte. A
-// viewer who lost his patience was not told anything.
+// isTruncated reports whether the edge aborted the response, possibly before its first byte. A client timeout does not
+// count.
 func (a response) isTruncated() bool {
 	return a.err != nil && !errors.Is(a.err, context.DeadlineExceeded) && (a.status == http.StatusOK || a.status == 0)
 }
@@ -39,14 +39,14 @@ func (a response) hasStatus(code int) bool { return a.err == nil && a.status == 
 
 func isBadGateway(a response) bool { return a.hasStatus(http.StatusBadGateway) }
 
-// lame are answers that cannot be right as they stand, whatever they were meant to be. The
-// viewer learns that it is not his fault (502, 504: RFC 9110 §15.6.3, §15.6.5), or, if he
-// has got some of it already, by a connection that ends too early (RFC 9112 §8).
+// malformedCases are responses that are invalid under any reading. The client must get 502 or 504 (RFC 9110 §15.6.3,
+// §15.6.5) or, if part of the body was already sent, a prematurely closed connection (RFC 9112 §8).
 var malformedCases = []malformedCase{
-	{path: "/long.ts", origin: respond(cacheableHeader+"\nContent-Length: 1000", "half of it"), // closed then
+	{path: "/long.ts", origin: respond(cacheableHeader+"\nContent-Length: 1000", "half of it"), // then closes
 		isCorrect: func(a response) bool { return a.isTruncated() || isBadGateway(a) },
 		want:      "cut off, or 502: it is less than it says"},
-	{path: "/chunk.ts", origin: respond(cacheableHeader+"\nTransfer-Encoding: chunked", "5\r\nwhole\r\n"), // no last chunk
+	// no terminating chunk
+	{path: "/chunk.ts", origin: respond(cacheableHeader+"\nTransfer-Encoding: chunked", "5\r\nwhole\r\n"),
 		isCorrect: func(a response) bool { return a.isTruncated() || isBadGateway(a) },
 		want:      "cut off, or 502: it has no end"},
 	{path: "/chunks.ts", origin: respond(cacheableHeader+"\nTransfer-Encoding: chunked", "5\r\nwhole\r\nbanana\r\n"),
@@ -80,7 +80,7 @@ var malformedCases = []malformedCase{
 		want: "cut off, or 504: the origin says no more for -cache.timeout"},
 }
 
-// endlessBytes is what origins were let say in headers that never end.
+// infiniteHeaderBytes counts the bytes that writeInfiniteHeader was able to send.
 var infiniteHeaderBytes atomic.Int64
 
 func writeInfiniteHeader(c net.Conn) {
@@ -92,8 +92,7 @@ func writeInfiniteHeader(c net.Conn) {
 	}
 }
 
-// TestCacheBarsLameOrigins: an origin that answers what cannot be. The viewer is told, soon,
-// and nothing of it is stored: whoever comes next has the origin asked again.
+// A malformed origin response fails promptly and is not stored: the next request reaches the origin again.
 func TestMalformedResponsesAreNotStored(t *testing.T) {
 	t.Parallel()
 	responses := map[string]func(net.Conn){}
@@ -133,12 +132,9 @@ func TestMalformedResponsesAreNotStored(t *testing.T) {
 	}
 }
 
-// TestCacheBarsSmuggledAnswer: what an origin sends behind the end of an answer belongs
-// to no answer. The one before it is whole (RFC 9112 §6.3) and may well be stored: who says
-// five bytes and sends five more has said five. It comes in one piece, and the connection
-// is given up before the next request: what an origin sends when there is another request
-// on it, nobody can tell from the answer to that (net/http looks for it as soon as the
-// connection is idle).
+// Bytes after the end of a response belong to no response. The response before them is complete (RFC 9112 §6.3) and may
+// be stored, but the edge must drop the connection before reusing it. net/http detects such bytes as soon as the
+// connection is idle. Bytes that arrive only after the next request cannot be distinguished from its response.
 func TestSmuggledResponseIsDiscarded(t *testing.T) {
 	t.Parallel()
 	dropped := make(chan struct{}, 10)
@@ -146,7 +142,7 @@ func TestSmuggledResponseIsDiscarded(t *testing.T) {
 	origin := startRawOrigin(t, map[string]func(net.Conn){
 		"/short.ts": func(c net.Conn) {
 			respond(cacheableHeader+"\nContent-Length: 5", "whole"+more)(c)
-			stall(c) // the connection stays, and looks like a good one
+			stall(c) // keeps the connection open, so that it looks reusable
 			dropped <- struct{}{}
 		},
 		"/next.ts": respond(cacheableHeader+"\nContent-Length: 4", "next"),
@@ -163,9 +159,8 @@ func TestSmuggledResponseIsDiscarded(t *testing.T) {
 	}
 }
 
-// TestCacheBarsHeaderInjection: a CR, LF or NUL in a field is refused, or made a
-// blank (RFC 9110 §5.5): never is it passed on for somebody else to read as the end
-// of a line. It is looked for in the answer as it stands on the wire.
+// A CR, LF or NUL in an origin's header must be rejected or replaced with a space (RFC 9110 §5.5), never forwarded. The
+// test inspects the raw bytes.
 func TestHeaderInjectionIsNotForwarded(t *testing.T) {
 	t.Parallel()
 	bad := map[string]string{
@@ -178,7 +173,7 @@ func TestHeaderInjectionIsNotForwarded(t *testing.T) {
 	for path, header := range bad {
 		responses[path] = func(c net.Conn) {
 			head := strings.ReplaceAll(cacheableHeader, "\n", "\r\n") + "\r\n" + header + "\r\nContent-Length: 5\r\n\r\n"
-			io.WriteString(c, head+"whole") //nolint:errcheck // the viewer says it
+			io.WriteString(c, head+"whole") //nolint:errcheck // the client sees the failure
 		}
 	}
 	origin := startRawOrigin(t, responses)
@@ -197,7 +192,7 @@ func TestHeaderInjectionIsNotForwarded(t *testing.T) {
 	}
 }
 
-// rawHead returns the header of an answer, byte by byte as it comes.
+// rawHeader returns the header section of a response exactly as received.
 func rawHeader(t testing.TB, addr, path string) string {
 	t.Helper()
 	c, err := net.Dial("tcp", addr)
@@ -211,8 +206,7 @@ func rawHeader(t testing.TB, addr, path string) string {
 	return string(head)
 }
 
-// TestCacheBarsRedirect: a redirect is the viewer's to follow. Without a lifetime of
-// its own it is not stored either (RFC 9110 §15.4.3).
+// The client follows a redirect, not the edge. Without explicit freshness it is not stored (RFC 9110 §15.4.3).
 func TestRedirectIsNotFollowed(t *testing.T) {
 	t.Parallel()
 	origin := harness.NewCacheOrigin(t, func(w http.ResponseWriter, r *http.Request) {
@@ -237,8 +231,7 @@ func TestRedirectIsNotFollowed(t *testing.T) {
 	f("/far.ts", "http://elsewhere.invalid/x?y")
 }
 
-// TestCacheBarsGzipBomb: what is encoded passes as it is. It is a good answer, and may be
-// stored; but it is never decoded, so that its size is what came over the wire.
+// A compressed response is forwarded and may be stored, but is never decompressed, so it costs only its wire size.
 func TestGzipBombIsNotDecoded(t *testing.T) {
 	t.Parallel()
 	var bomb bytes.Buffer
@@ -248,10 +241,10 @@ func TestGzipBombIsNotDecoded(t *testing.T) {
 	proxytest.Must(t, z.Close())
 	origin := harness.NewCacheOrigin(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Encoding", "gzip")
-		w.Header().Set("Content-Type", "application/dash+xml") // which the edge would like to read
+		w.Header().Set("Content-Type", "application/dash+xml") // a type that the edge normally parses
 		w.Header().Set("Cache-Control", "max-age=3600")
 		w.Header().Set("Vary", "Accept-Encoding")
-		w.Write(bomb.Bytes()) //nolint:errcheck // the viewer says it
+		w.Write(bomb.Bytes()) //nolint:errcheck // the client sees the failure
 	})
 	e := startCache(t, origin.URL, "-cache.memory", "64MiB")
 	f := func(headers ...string) {
@@ -264,10 +257,10 @@ func TestGzipBombIsNotDecoded(t *testing.T) {
 	}
 	f("Accept-Encoding", "gzip")
 	f("Accept-Encoding", "gzip")
-	f() // not asked for, and the origin sends it all the same
+	f() // without Accept-Encoding, the origin still sends gzip
 }
 
-// zeros are without end.
+// zeros is an infinite reader of zero bytes.
 type zeros struct{}
 
 func (zeros) Read(b []byte) (int, error) {

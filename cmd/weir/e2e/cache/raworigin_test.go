@@ -12,8 +12,8 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// A badOrigin answers by what a test writes on the connection, by path. Nothing
-// stands between that would put it right. After an answer the connection is closed.
+// A rawOrigin writes arbitrary bytes in response to each path, without an HTTP server that would correct them. It
+// closes the connection afterwards.
 type rawOrigin struct {
 	l        net.Listener
 	handlers map[string]func(net.Conn)
@@ -21,7 +21,7 @@ type rawOrigin struct {
 
 	mu    sync.Mutex
 	conns []net.Conn
-	count map[string]int // requests, by path
+	count map[string]int // requests by path
 }
 
 func startRawOrigin(t testing.TB, responses map[string]func(net.Conn)) *rawOrigin {
@@ -52,7 +52,7 @@ func (o *rawOrigin) serve(c net.Conn) {
 	defer c.Close()
 	req, err := http.ReadRequest(bufio.NewReader(c))
 	if err != nil {
-		return // a probe, or the end
+		return // a health check, or the connection closed
 	}
 	o.mu.Lock()
 	o.count[req.URL.Path]++
@@ -80,15 +80,15 @@ func (o *rawOrigin) close() {
 	o.wg.Wait()
 }
 
-// says answers with a text, in which \n is the end of a line of the header.
+// respond returns a handler that writes a response. It converts \n in head to CRLF.
 func respond(head, body string) func(net.Conn) {
 	return func(c net.Conn) {
-		io.WriteString(c, strings.ReplaceAll(head, "\n", "\r\n")+"\r\n\r\n"+body) //nolint:errcheck // the viewer says it
+		io.WriteString(c, strings.ReplaceAll(head, "\n", "\r\n")+"\r\n\r\n"+body) //nolint:errcheck // the client sees the failure
 	}
 }
 
-// cacheable is the beginning of answers that would be stored if they were right.
+// cacheableHeader starts a response that would be stored if it were valid.
 const cacheableHeader = "HTTP/1.1 200 OK\nContent-Type: video/mp2t\nCache-Control: max-age=3600\nEtag: \"bad\""
 
-// silent waits until the edge hangs up.
-func stall(c net.Conn) { io.Copy(io.Discard, c) } //nolint:errcheck // that is what it waits for
+// stall sends nothing until the edge closes the connection.
+func stall(c net.Conn) { io.Copy(io.Discard, c) } //nolint:errcheck // any error means that it closed

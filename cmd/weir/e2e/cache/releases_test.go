@@ -17,8 +17,7 @@ import (
 	"weir/proxy/proxytest/edgetest"
 )
 
-// TestOlderDisk: what an older commit has stored on the disk is there for this one, whole, and the
-// origin is not asked for it.
+// Objects that a release stored on disk are intact cache hits for the current binary.
 func TestReadsOlderDiskCache(t *testing.T) { harness.ForEachRelease(t, readsOlderDiskCache) }
 
 func readsOlderDiskCache(t *testing.T, older string) {
@@ -53,12 +52,13 @@ func readsOlderDiskCache(t *testing.T, older string) {
 	}
 }
 
-// storedIn is how many bytes of bodies a folder of the cache has: a file is 4096 bytes longer. Others are beside the folders.
+// storedBytes returns the total body size of the objects in a cache directory. Each file has a 4096-byte header.
 func storedBytes(t *testing.T, dir string) (n int64) {
 	files, err := filepath.Glob(filepath.Join(dir, "??", "*"))
 	proxytest.Must(t, err)
 	for _, name := range files {
-		if info, err := os.Stat(name); err == nil && filepath.Ext(name) != ".tmp" { // it may just have got its name
+		// it may have been renamed since the glob
+		if info, err := os.Stat(name); err == nil && filepath.Ext(name) != ".tmp" {
 			n += info.Size() - 4096
 		}
 	}

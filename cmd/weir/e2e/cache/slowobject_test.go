@@ -15,33 +15,31 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// The object of which the bars of a fill speak: a segment as an encoder makes it,
-// 640 KB in 20 pieces, one every 100 ms.
+// The fill tests use a segment as an encoder delivers it: 640 KB in 20 chunks, one every 100 ms.
 const (
 	slowChunk    = 32 << 10
 	slowSize     = 20 * slowChunk
 	slowInterval = 100 * time.Millisecond
-	slowSlice    = 64 << 10 // what the edge is told
+	slowSlice    = 64 << 10 // -cache.slice
 )
 
-// A slowObject is sent at the pace at which it is made, from wherever the range that
-// was asked for begins.
+// A slowObject is an origin handler that sends its body, or the requested range, at an encoder's pace.
 type slowObject struct {
 	body       []byte
 	etag       string
 	chunked    bool
-	resetAfter int         // pieces after which the connection is reset; 0 is never
-	pause      *pausePoint // nil: it is made without a stop
+	resetAfter int         // chunks before a TCP reset; 0 means never
+	pause      *pausePoint // nil for no pause
 }
 
-// halfPieces are there of an object that is half made.
+// chunksBeforePause is how many chunks a slowObject sends before its pausePoint.
 const chunksBeforePause = 5
 
-// A half keeps an object half made. Whoever is served meanwhile does not wait for the rest.
+// A pausePoint holds a slowObject in the middle of its body, so that a test can act during a fill.
 type pausePoint struct {
-	reached chan struct{} // closed when there is half of it
-	resume  chan struct{} // to be closed when it may go on
-	once    sync.Once     // closes made
+	reached chan struct{} // closed when the origin has paused
+	resume  chan struct{} // closed by the test to continue
+	once    sync.Once     // closes reached
 }
 
 func newPausePoint() *pausePoint {
@@ -59,7 +57,7 @@ func (o slowObject) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	http.ServeContent(&slowWriter{ResponseWriter: w, slowObject: o, viewer: r.Context()}, r, "", time.Time{}, bytes.NewReader(o.body))
 }
 
-// A slowWriter is given pieces of 32 KB by http.ServeContent.
+// A slowWriter paces the 32 KB writes of http.ServeContent.
 type slowWriter struct {
 	http.ResponseWriter
 	slowObject
@@ -105,11 +103,11 @@ func (w *slowWriter) reset() error {
 	if err != nil {
 		return err
 	}
-	c.(*net.TCPConn).SetLinger(0) //nolint:errcheck // then it is closed less rudely
+	c.(*net.TCPConn).SetLinger(0) //nolint:errcheck // on failure, the close is merely graceful
 	return c.Close()
 }
 
-// several asks for the same at once.
+// concurrently runs n requests at once.
 func concurrently(n int, request func() response) []response {
 	responses := make([]response, n)
 	var all sync.WaitGroup
@@ -120,7 +118,7 @@ func concurrently(n int, request func() response) []response {
 	return responses
 }
 
-// slowest tells all times of answers and returns the longest.
+// logLatencies logs one timing of each response next to its target, and returns the longest.
 func logLatencies(t testing.TB, what, target string, responses []response, took func(response) time.Duration) (longest time.Duration) {
 	t.Helper()
 	var times []string
@@ -135,8 +133,7 @@ func logLatencies(t testing.TB, what, target string, responses []response, took 
 func firstByte(a response) time.Duration { return a.first }
 func lastByte(a response) time.Duration  { return a.last }
 
-// began asks for a path in the background and returns when half of it is made. wait waits for
-// the answer.
+// startFill requests path in the background, and returns when the origin has paused. wait returns the response.
 func startFill(t testing.TB, e *cacheEdge, path string, h *pausePoint) (wait func() response) {
 	t.Helper()
 	res := make(chan response, 1)
@@ -149,7 +146,7 @@ func startFill(t testing.TB, e *cacheEdge, path string, h *pausePoint) (wait fun
 	return func() response { return <-res }
 }
 
-// joined asks for a path n times at once, and returns when all have the first byte.
+// joinFill starts n concurrent requests for path, and returns when each has its first byte.
 func joinFill(t testing.TB, e *cacheEdge, n int, path string, headers ...string) (wait func() []response) {
 	rests := make([]func() response, n)
 	var all sync.WaitGroup

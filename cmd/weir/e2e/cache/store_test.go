@@ -15,9 +15,8 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestCacheBarsNoStore: what cannot be stored is nobody's to wait for. The first
-// five that come at once may wait for one header, to see that it is so; after that
-// all are at the origin together.
+// Uncacheable responses are not serialized. The first five concurrent requests may wait for one response header to
+// learn that; after it, requests reach the origin in parallel.
 func TestNoStoreRequestsAreNotQueued(t *testing.T) {
 	t.Parallel()
 	var number atomic.Int64
@@ -26,14 +25,14 @@ func TestNoStoreRequestsAreNotQueued(t *testing.T) {
 		n, met := number.Add(1), true
 		switch {
 		case n == 1:
-			<-time.After(300 * time.Millisecond) // in which the others come
+			<-time.After(300 * time.Millisecond) // lets the other requests arrive
 		case n <= 5:
 			met = others()
 		default:
 			met = again()
 		}
 		if !met {
-			w.WriteHeader(http.StatusTeapot) // they were queued
+			w.WriteHeader(http.StatusTeapot) // the requests were serialized
 		}
 		w.Header().Set("Cache-Control", "no-store")
 		fmt.Fprintf(w, "answer %d", n)
@@ -56,7 +55,7 @@ func TestNoStoreRequestsAreNotQueued(t *testing.T) {
 	origin.WantRequests(t, "/n.bin", 10)
 }
 
-// meeting returns what n goroutines call to wait for each other. It is false if some do not come.
+// newBarrier returns a function that blocks until n goroutines have called it. It returns false on a timeout.
 func newBarrier(n int64) (wait func() bool) {
 	var present atomic.Int64
 	all := make(chan struct{})
@@ -67,14 +66,13 @@ func newBarrier(n int64) (wait func() bool) {
 		select {
 		case <-all:
 			return true
-		case <-time.After(proxytest.Timeout / 2): // before the viewers give up
+		case <-time.After(proxytest.Timeout / 2): // before the clients time out
 			return false
 		}
 	}
 }
 
-// TestCacheBarsExpired: those who come at once when an object has expired wait for
-// one validation, and what is still good is not sent again.
+// Concurrent requests for an expired object share one conditional request.
 func TestExpiredObjectIsRevalidatedOnce(t *testing.T) {
 	t.Parallel()
 	body := harness.PatternBytes("expired", 0, 100_000)
@@ -83,11 +81,11 @@ func TestExpiredObjectIsRevalidatedOnce(t *testing.T) {
 		w.Header().Set("Cache-Control", "max-age=1")
 		if r.Header.Get("If-None-Match") == `"e"` {
 			<-time.After(200 * time.Millisecond)
-			w.Header().Set("Cache-Control", "max-age=3600") // for who is late
+			w.Header().Set("Cache-Control", "max-age=3600") // so that a late request is a hit
 			w.WriteHeader(http.StatusNotModified)
 			return
 		}
-		w.Write(body) //nolint:errcheck // the viewer says it
+		w.Write(body) //nolint:errcheck // the client sees the failure
 	})
 	e := startCache(t, origin.URL, "-cache.memory", "64MiB")
 	e.get(t.Context(), "/e.bin").want(t, "the first", http.StatusOK, body)
@@ -103,7 +101,7 @@ func TestExpiredObjectIsRevalidatedOnce(t *testing.T) {
 	}
 }
 
-// fixed is an origin of one small object, which is good for a minute.
+// staticOrigin serves one small object that is fresh for a minute.
 func staticOrigin(t testing.TB, body []byte) *harness.CacheOrigin {
 	return harness.NewCacheOrigin(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Etag", `"f"`)
@@ -112,13 +110,12 @@ func staticOrigin(t testing.TB, body []byte) *harness.CacheOrigin {
 		w.Header().Set("Accept-Ranges", "bytes")
 		w.Header().Set("Content-Length", fmt.Sprint(len(body)))
 		if r.Method != http.MethodHead {
-			w.Write(body) //nolint:errcheck // the viewer says it
+			w.Write(body) //nolint:errcheck // the client sees the failure
 		}
 	})
 }
 
-// TestCacheBarsHead: a stored object answers HEAD. A HEAD that comes first may ask
-// the origin in whatever way, but what comes then is right.
+// A stored object serves HEAD. A HEAD miss may reach the origin with either method, but must not corrupt a later GET.
 func TestHEADIsServedFromCache(t *testing.T) {
 	t.Parallel()
 	body := harness.PatternBytes("head", 0, 70_000)
@@ -148,8 +145,7 @@ func TestHEADIsServedFromCache(t *testing.T) {
 	origin.WantRequests(t, "/cold.bin", before)
 }
 
-// TestCacheBarsNotFound: that there is nothing is an answer, too, for as long as the
-// origin says.
+// A 404 is cached for its max-age.
 func TestNotFoundIsCached(t *testing.T) {
 	t.Parallel()
 	origin := harness.NewCacheOrigin(t, func(w http.ResponseWriter, r *http.Request) {
@@ -168,13 +164,13 @@ func TestNotFoundIsCached(t *testing.T) {
 	origin.WantRequests(t, "/long.bin", 1)
 }
 
-// TestCacheBarsQuery: the order of parameters says nothing, and those that only
-// track viewers are not asked for either.
+// Tracking parameters are dropped from the cache key and from the origin request. The order of the other parameters is
+// kept.
 func TestTrackingParametersAreIgnored(t *testing.T) {
 	t.Parallel()
 	origin := harness.NewCacheOrigin(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "max-age=60")
-		io.WriteString(w, r.URL.RawQuery) //nolint:errcheck // the viewer says it
+		io.WriteString(w, r.URL.RawQuery) //nolint:errcheck // the client sees the failure
 	})
 	e := startCache(t, origin.URL, "-cache.memory", "64MiB")
 	f := func(query, want string, requests int) {
@@ -185,11 +181,10 @@ func TestTrackingParametersAreIgnored(t *testing.T) {
 	f("b=2&a=1", "b=2&a=1", 1)
 	f("b=2&a=1", "b=2&a=1", 1)
 	f("utm_source=mail&b=2&utm_medium=x&a=1", "b=2&a=1", 1)
-	f("a=1&b=2", "a=1&b=2", 2) // the order may be signed
+	f("a=1&b=2", "a=1&b=2", 2) // a signature may cover the order
 	f("a=1", "a=1", 3)
 }
 
-// TestCacheBarsRanges: of what is stored, any range is answered without the origin.
 func TestRangesAreServedFromCache(t *testing.T) {
 	t.Parallel()
 	body := harness.PatternBytes("stored", 0, slowSize)
@@ -205,22 +200,23 @@ func TestRangesAreServedFromCache(t *testing.T) {
 		}
 	}
 	f("bytes=0-0", 0, 1)
-	f("bytes=65535-65536", 65535, 65537) // of two slices
+	f("bytes=65535-65536", 65535, 65537) // spans two slices
 	f("bytes=65536-131071", 65536, 131072)
 	f("bytes=100-", 100, slowSize)
 	f("bytes=-100", slowSize-100, slowSize)
-	f("bytes=65000-9007199254740991", 65000, slowSize) // RFC 8673, and LL-HLS players
+	f("bytes=65000-9007199254740991", 65000, slowSize) // as in RFC 8673, used by LL-HLS players
 
 	wantRanges(t, e.get(t.Context(), "/s.bin", "Range", "bytes=0-99,600000-600099"), body, [][2]int{{0, 100}, {600000, 600100}})
 	origin.WantRequests(t, "/s.bin", 1)
 
-	past := e.get(t.Context(), "/s.bin", "Range", "bytes=655360-") // the origin may have more by now
+	// may reach the origin, where the object could have grown
+	past := e.get(t.Context(), "/s.bin", "Range", "bytes=655360-")
 	if past.status != http.StatusRequestedRangeNotSatisfiable || past.header.Get("Content-Range") != "bytes */655360" {
 		t.Errorf("behind the end: %d, %q", past.status, past.header)
 	}
 }
 
-// wantRanges reads an answer of several ranges (RFC 9110 §14.6).
+// wantRanges checks a multipart/byteranges response (RFC 9110 §14.6).
 func wantRanges(t testing.TB, a response, body []byte, spans [][2]int) {
 	t.Helper()
 	kind, params, err := mime.ParseMediaType(a.header.Get("Content-Type"))
@@ -249,8 +245,7 @@ func wantRanges(t testing.TB, a response, body []byte, spans [][2]int) {
 	}
 }
 
-// TestCacheBarsGrowingRange: an open range of what is still being made, of a size that
-// nobody knows yet, gets what there is and what comes (RFC 8673).
+// An open-ended range of an object of unknown length gets the available bytes and then the rest (RFC 8673).
 func TestFillServesOpenRange(t *testing.T) {
 	t.Parallel()
 	object := newSlowObject("growing")
@@ -258,11 +253,12 @@ func TestFillServesOpenRange(t *testing.T) {
 	origin := harness.NewCacheOrigin(t, object.ServeHTTP)
 	e := startCache(t, origin.URL, "-cache.memory", "64MiB")
 	whole := startFill(t, e, "/g.bin", object.pause)
-	rest := e.begin(t.Context(), http.MethodGet, "/g.bin", "Range", "bytes=65000-9007199254740991") // does not wait for the fill
+	// returns while the fill is paused
+	rest := e.begin(t.Context(), http.MethodGet, "/g.bin", "Range", "bytes=65000-9007199254740991")
 	close(object.pause.resume)
 	a := rest()
 	t.Logf("an open range of a growing object: %d, %q, first byte after %v (bar: 5 ms)", a.status, a.header["Content-Range"], a.first)
-	if a.status == http.StatusOK { // a range may always be ignored (RFC 9110 §14.2)
+	if a.status == http.StatusOK { // a server may ignore Range (RFC 9110 §14.2)
 		a.want(t, "all of it", http.StatusOK, object.body)
 	} else {
 		a.want(t, "the rest of it", http.StatusPartialContent, object.body[65000:])

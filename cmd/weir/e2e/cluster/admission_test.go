@@ -18,14 +18,14 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// A clusterGate is the gate of one edge of several.
+// A clusterAdmission is the admission control of one edge in a cluster.
 type clusterAdmission struct {
 	*admission.Gate
 	t       testing.TB
 	tickets []proxy.Ticket
 }
 
-// clusterGates run until the test ends.
+// startAdmissions runs admission control on each peer until the test ends.
 func startAdmissions(t testing.TB, peers []*gossipPeer, flags ...string) (all []*clusterAdmission) {
 	t.Helper()
 	for _, p := range peers {
@@ -40,7 +40,7 @@ func startAdmissions(t testing.TB, peers []*gossipPeer, flags ...string) (all []
 	return all
 }
 
-// comes reports whether a viewer is let in.
+// admit reports whether viewer number n gets a slot.
 func (g *clusterAdmission) admit(n int) bool {
 	v := &proxy.Viewer{Addr: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, byte(n >> 8), byte(n)}), 5000), Protocol: "rtsp", Path: "/cam", Method: "SETUP"}
 	ticket, err := g.Admit(g.t.Context(), v)
@@ -54,7 +54,7 @@ func (g *clusterAdmission) admit(n int) bool {
 	return true
 }
 
-// leave lets the first n viewers go.
+// leave releases the first n slots.
 func (g *clusterAdmission) leave(n int) {
 	for _, ticket := range g.tickets[:n] {
 		ticket.Close()
@@ -62,8 +62,7 @@ func (g *clusterAdmission) leave(n int) {
 	g.tickets = g.tickets[n:]
 }
 
-// counts are how many viewers an edge has, and knows of on others, and how many of
-// those there are.
+// counts returns the edge's own viewers, the viewers it knows of on other edges, and the number of those edges.
 func (g *clusterAdmission) counts() (own, others, edges int) {
 	b, err := json.Marshal(g.Status())
 	proxytest.Must(g.t, err)
@@ -75,7 +74,7 @@ func (g *clusterAdmission) counts() (own, others, edges int) {
 	return s.Viewers, s.Others.Viewers, s.Others.Edges
 }
 
-// agree waits until all edges know of exactly as many viewers as there are.
+// waitForCounts waits until every edge knows the exact number of viewers in the cluster, and returns it.
 func waitForCounts(t testing.TB, gates []*clusterAdmission) (in int) {
 	t.Helper()
 	for _, g := range gates {
@@ -90,9 +89,8 @@ func waitForCounts(t testing.TB, gates []*clusterAdmission) (in int) {
 	return in
 }
 
-// TestClusterCapOverGossip has three edges with 90 places together, to each of which 20 viewers
-// come between one piece of news and the next. By no more than came on the two others meanwhile
-// it may be exceeded, and is not any more once it has settled.
+// Three edges share a limit of 90 viewers, and each admits up to 20 between two gossip updates. The limit may be
+// exceeded only by what the other two admitted in that time, and holds once gossip has converged.
 func TestViewerLimitOverGossip(t *testing.T) {
 	t.Parallel()
 	const limit, meanwhile, rate = 90, 20, 30
@@ -111,7 +109,7 @@ func TestViewerLimitOverGossip(t *testing.T) {
 		return waitForCounts(t, gates)
 	}
 	in, more := waitForCounts(t, gates), 2*meanwhile
-	if *harness.Strict { // news takes two seconds at most
+	if *harness.Strict { // gossip converges within two seconds
 		in, more = come(4*rate, time.Second/rate), 2*2*rate
 	}
 	for in < limit {
@@ -123,7 +121,7 @@ func TestViewerLimitOverGossip(t *testing.T) {
 	}
 	wantAllRejected(t, gates, "it has settled")
 
-	gates[0].leave(len(gates[0].tickets)) // and what is free then is what is below the limit
+	gates[0].leave(len(gates[0].tickets)) // afterwards, exactly the slots below the limit are free
 	gates[1].leave(len(gates[1].tickets))
 	waitForCounts(t, gates)
 	free := limit - len(gates[2].tickets)
@@ -140,7 +138,7 @@ func TestViewerLimitOverGossip(t *testing.T) {
 	waitForCounts(t, gates)
 }
 
-// refuse fails unless nobody comes in anywhere.
+// wantAllRejected fails the test if any edge admits another viewer.
 func wantAllRejected(t testing.TB, gates []*clusterAdmission, when string) {
 	t.Helper()
 	for i, g := range gates {
@@ -152,7 +150,7 @@ func wantAllRejected(t testing.TB, gates []*clusterAdmission, when string) {
 	}
 }
 
-// TestBansOverGossip: what one edge has banned the others ban after half as much.
+// After one edge bans an address, the others ban it at half the threshold.
 func TestBansOverGossip(t *testing.T) {
 	t.Parallel()
 	gates := startAdmissions(t, startPeers(t, 3), "-admission.ban=10")

@@ -12,10 +12,9 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestOriginsComeAndGo: origins that agents tell of appear, drain, die and return, and
-// edges that know of none but these follow.
+// Edges that know origins only through agents follow them as they join, drain, crash and return.
 func TestAgentsAnnounceOrigins(t *testing.T) {
-	t.Parallel() // it mostly waits
+	t.Parallel() // mostly idle
 	l := harness.NewLAN(t, "origin1", "origin2", "edge1", "edge2", "viewers")
 	o1, o2, viewers := l.Hosts["origin1"], l.Hosts["origin2"], l.Hosts["viewers"]
 	edges := []*harness.Host{l.Hosts["edge1"], l.Hosts["edge2"]}
@@ -25,7 +24,7 @@ func TestAgentsAnnounceOrigins(t *testing.T) {
 	for _, e := range edges {
 		e.WaitForNodes("edge1:alive edge2:alive")
 	}
-	// know waits until all edges see that. With -strict it fails if it takes longer than it may.
+	// waitForState waits until every edge reports these origins. With -strict, exceeding within fails the test.
 	waitForState := func(what, want string, within time.Duration, since time.Time) {
 		t.Helper()
 		for _, e := range edges {
@@ -74,7 +73,7 @@ func TestAgentsAnnounceOrigins(t *testing.T) {
 	runAgent("-ready")
 	waitForState("the first is back in rotation", both, 2*time.Second, start)
 
-	// The one that has the pull is killed, and the data path says so before anybody.
+	// Kill the origin that serves the pull. The broken connection reveals that before gossip does.
 	for _, w := range all {
 		w.ResetGaps()
 	}
@@ -101,7 +100,7 @@ func TestAgentsAnnounceOrigins(t *testing.T) {
 	harness.LongestGap(t, all)
 }
 
-// pulledFrom is where the edges' only pull comes from.
+// pullOrigin returns the origin of the cluster's only pull.
 func pullOrigin(edges []*harness.Host) string {
 	var from []string
 	for _, e := range edges {

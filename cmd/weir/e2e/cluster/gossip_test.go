@@ -18,8 +18,8 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// A gossiper is an edge's way to the others: a real node of a cluster, on loopback. It
-// may be away for a while, while the edge goes on, as when its network is broken.
+// A gossipPeer is a proxy.Peers backed by a real gossip node on loopback. It can leave and rejoin while its edge keeps
+// running, which simulates a network failure.
 type gossipPeer struct {
 	t    testing.TB
 	name string
@@ -30,7 +30,7 @@ type gossipPeer struct {
 
 var _ proxy.Peers = (*gossipPeer)(nil)
 
-// gossipers are edges that know each other.
+// startPeers starts n peers and waits until they have joined.
 func startPeers(t testing.TB, n int) (all []*gossipPeer) {
 	t.Helper()
 	for i := range n {
@@ -43,7 +43,7 @@ func startPeers(t testing.TB, n int) (all []*gossipPeer) {
 	return all
 }
 
-// join starts a node that looks for others.
+// join starts a new gossip node that joins others.
 func (g *gossipPeer) join(others ...*gossipPeer) {
 	g.t.Helper()
 	o := cluster.Options{Listen: "127.0.0.1:0", Name: g.name, Label: "test"}
@@ -65,7 +65,7 @@ func (g *gossipPeer) join(others ...*gossipPeer) {
 	g.node.Store(node)
 }
 
-// leave ends the node; the edge hears nothing any more of what is told from now on.
+// leave stops the gossip node, so that its edge receives no further updates.
 func (g *gossipPeer) leave() {
 	g.stop()
 	<-g.done
@@ -80,7 +80,7 @@ func (g *gossipPeer) self() (self cluster.Node) {
 	return self
 }
 
-// meet waits until all see that exactly they are alive.
+// waitForPeers waits until each peer sees exactly these peers alive.
 func waitForPeers(t testing.TB, all ...*gossipPeer) {
 	t.Helper()
 	var want []string

@@ -14,10 +14,10 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// partition is 60s where the bar is measured.
+// partition is 60s for the documented figures.
 var partition = flag.Duration("partition", 4*time.Second, "Partition: for `how long` gossip does not pass")
 
-// An edgeGroup is an origin and edges of it that see each other.
+// A testCluster is one origin and a cluster of edges, each in its own network namespace.
 type testCluster struct {
 	*harness.LAN
 	t         testing.TB
@@ -25,7 +25,7 @@ type testCluster struct {
 	running   []*proxytest.Process
 	origin    *origintest.Origin
 	web       *harness.SlowFileOrigin
-	wasPaused bool // the machine stood still for a moment: see standstill
+	wasPaused bool // viewers saw a gap longer than failoverGap
 }
 
 func newTestCluster(t testing.TB, n int) *testCluster {
@@ -40,7 +40,7 @@ func newTestCluster(t testing.TB, n int) *testCluster {
 	for _, name := range names[2:] {
 		h := g.Hosts[name]
 		g.edges = append(g.edges, h)
-		// The origin never dies here: a slow machine shall not make it look so.
+		// The origin never fails here, so a slow machine must not trigger its timeouts.
 		g.running = append(g.running, h.StartEdge(g.edges[0], "-origin", "rtsp://"+from.Addr, "-origin", "http://"+from.Addr,
 			"-origin.timeout", "1m", "-splitter.timeout", "1m"))
 	}
@@ -48,7 +48,7 @@ func newTestCluster(t testing.TB, n int) *testCluster {
 	return g
 }
 
-// seeEachOther waits until all edges see that all are alive.
+// waitForMembership waits until every edge sees all edges alive.
 func (g *testCluster) waitForMembership() {
 	g.t.Helper()
 	var want []string
@@ -60,10 +60,10 @@ func (g *testCluster) waitForMembership() {
 	}
 }
 
-// TestOneForAllPartitionOwnerDies: what four edges of a cluster do for each other, one after the
-// other.
+// Four edges share one pull, one fill and one HLS packager, through a gossip partition and the crash of the stream's
+// owner.
 func TestSharedPullSurvivesPartitionAndOwnerCrash(t *testing.T) {
-	t.Parallel() // it mostly waits
+	t.Parallel() // mostly idle
 	g := newTestCluster(t, 4)
 	all := g.checkOnePullAndFill()
 	before := g.checkOnePackager(g.edges, false)
@@ -75,7 +75,8 @@ func TestSharedPullSurvivesPartitionAndOwnerCrash(t *testing.T) {
 	}
 }
 
-// onePackager: players of HLS see the same names at all edges, unless there may be several pulls. It returns the number of a segment.
+// checkOnePackager checks that all edges list the same HLS segment names, unless several pulls are allowed. It returns
+// a segment's sequence number.
 func (g *testCluster) checkOnePackager(edges []*harness.Host, several bool) (number string) {
 	g.t.Helper()
 	packagers := map[string]bool{}
@@ -94,7 +95,7 @@ func (g *testCluster) checkOnePackager(edges []*harness.Host, several bool) (num
 	return number
 }
 
-// oneForAll: many viewers of four edges are one pull and one fill for the origin.
+// checkOnePullAndFill checks that many viewers on all edges cause one pull and one fill. It returns the RTSP viewers.
 func (g *testCluster) checkOnePullAndFill() (all []*harness.Viewer) {
 	t, viewers := g.t, g.Hosts["viewers"]
 	t.Helper()
@@ -131,7 +132,7 @@ func (g *testCluster) checkOnePullAndFill() (all []*harness.Viewer) {
 	return all
 }
 
-// parted: gossip between two edges and two others does not pass for a while, and media does.
+// checkPartition splits gossip into two halves for a while. The media network stays connected.
 func (g *testCluster) checkPartition(all []*harness.Viewer) {
 	t := g.t
 	t.Helper()
@@ -166,11 +167,12 @@ func (g *testCluster) checkPartition(all []*harness.Viewer) {
 	g.wasPaused = gap > failoverGap
 }
 
-// standstill is a gap after which edges rightly look for other sources: then one pull for all may
-// become several.
+// failoverGap is the gap after which edges legitimately look for another source, so that one shared pull may become
+// several.
 const failoverGap = 900 * time.Millisecond
 
-// owner is the edge that has the pull, or one of them if there may be several, and the others.
+// findOwner returns the edge that pulls from the origin, and the other edges. More than one such edge fails the test
+// unless several is set.
 func findOwner(t testing.TB, edges []*harness.Host, several bool) (has *harness.Host, others []*harness.Host) {
 	t.Helper()
 	for _, e := range edges {
@@ -189,8 +191,8 @@ func findOwner(t testing.TB, edges []*harness.Host, several bool) (has *harness.
 	return has, slices.DeleteFunc(slices.Clone(edges), func(e *harness.Host) bool { return e == has })
 }
 
-// ownerDies: the edge that pulls for all is killed; the viewers of the others go on,
-// and one of these pulls for all then.
+// checkOwnerCrash kills the edge that pulls from the origin. Viewers on the other edges must continue, and one of those
+// edges must take over the pull.
 func (g *testCluster) checkOwnerCrash(all []*harness.Viewer) (dying *harness.Host) {
 	t := g.t
 	t.Helper()
@@ -208,7 +210,7 @@ func (g *testCluster) checkOwnerCrash(all []*harness.Viewer) (dying *harness.Hos
 			return len(feeds) != 1 || feeds[0].State != "up" || feeds[0].Origin == "edge "+dying.Name
 		})
 	})
-	const bar = 500*time.Millisecond + time.Second // and one group of pictures, of 1 s
+	const bar = 500*time.Millisecond + time.Second // failover plus one GOP of 1 s
 	gap := harness.LongestGap(t, left)
 	several := g.wasPaused || gap > bar+failoverGap
 	findOwner(t, others, several)
@@ -223,10 +225,10 @@ func (g *testCluster) checkOwnerCrash(all []*harness.Viewer) (dying *harness.Hos
 	return dying
 }
 
-// TestOwnerHangs: the edge that pulls for all stops without a word, as a machine does that is out of
-// memory. The viewers of the others go on, with -strict after a second and a group of pictures.
+// The edge that pulls for the cluster freezes, like a machine out of memory. Viewers on the other edges continue, with
+// -strict within one second plus one GOP.
 func TestSharedPullSurvivesFrozenOwner(t *testing.T) {
-	t.Parallel() // it mostly waits
+	t.Parallel() // mostly idle
 	g := newTestCluster(t, 3)
 	var all []*harness.Viewer
 	for _, e := range g.edges {

@@ -16,15 +16,15 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// A clusterCache is the cache of one edge of several.
+// A clusterCache is the cache of one edge in a cluster.
 type clusterCache struct {
 	proxy.Mode
 	t              testing.TB
-	originRequests atomic.Int64 // to the origin
+	originRequests atomic.Int64
 }
 
-// clusterCaches run until the test ends. All that the origin has may be kept for an
-// hour, and has its path as a tag.
+// startCaches runs a cache on each peer until the test ends. Every origin response is fresh for an hour and tagged with
+// its path.
 func startCaches(t testing.TB, peers []*gossipPeer) (all []*clusterCache) {
 	t.Helper()
 	for _, p := range peers {
@@ -51,7 +51,7 @@ func (c *clusterCache) origin(req *http.Request) (*http.Response, error) {
 	}, nil
 }
 
-// gets reports whether the origin was asked for a path.
+// isMiss requests path, and reports whether that reached the origin.
 func (c *clusterCache) isMiss(path string) bool {
 	c.t.Helper()
 	before := c.originRequests.Load()
@@ -64,13 +64,13 @@ func (c *clusterCache) isMiss(path string) bool {
 	return c.originRequests.Load() != before
 }
 
-// stores fetches a path until it is stored.
+// warm requests path until it is a hit.
 func (c *clusterCache) warm(path string) {
 	c.t.Helper()
 	proxytest.WaitFor(c.t, path+" is stored", func() bool { return !c.isMiss(path) })
 }
 
-// purge is an operator's call.
+// purge calls the admin API's purge endpoint.
 func (c *clusterCache) purge(what, value string) {
 	c.t.Helper()
 	w := httptest.NewRecorder()
@@ -80,8 +80,8 @@ func (c *clusterCache) purge(what, value string) {
 	}
 }
 
-// purges are one of each kind, of what is in a folder: at the first of some edges, so
-// that all of them, and no others, ask the origin for it again.
+// checkPurges warms all caches, and purges a URL, a prefix and a tag below folder on the first cache of among. Every
+// cache in among must then miss.
 func checkPurges(t testing.TB, folder string, all, among []*clusterCache) {
 	t.Helper()
 	for _, c := range all {
@@ -98,12 +98,12 @@ func checkPurges(t testing.TB, folder string, all, among []*clusterCache) {
 	t.Logf("purges are with all after %v", time.Since(start).Round(time.Millisecond))
 }
 
-// purged are the paths that are purged of a folder. Below /kept they are not.
+// purgedPaths returns the paths that checkPurges purges. Their copies below /kept must stay cached.
 func purgedPaths(folder string) []string {
 	return []string{folder + "/url", folder + "/pre/fix", folder + "/tag"}
 }
 
-// areGone waits until what is purged of a folder is nowhere stored any more.
+// waitForPurge waits until every cache misses the purged paths, and checks that it keeps the others.
 func waitForPurge(t testing.TB, folder string, caches []*clusterCache) {
 	t.Helper()
 	for i, c := range caches {
@@ -116,8 +116,7 @@ func waitForPurge(t testing.TB, folder string, caches []*clusterCache) {
 	}
 }
 
-// TestPurgesOverGossip: what is purged at one edge, by URL, prefix or tag, is purged at
-// all, also at one that was away, and nothing else is.
+// A purge by URL, prefix or tag reaches every edge, including one that rejoins later, and removes nothing else.
 func TestPurgesOverGossip(t *testing.T) {
 	t.Parallel()
 	peers := startPeers(t, 3)

@@ -20,15 +20,15 @@ import (
 	"weir/proxy/rtspclient"
 )
 
-// mixedPaths is how many streams and files the edges share: of so many each owns some. Who owns what goes by
-// the edges' names.
+// mixedPaths is the number of streams and of files in the test. Ownership is hashed from the edges' names, and with
+// this many each edge owns some.
 const mixedPaths = 6
 
-// mixedBan is how many offences shut an address out. If another edge has banned it, half are enough.
+// banThreshold is the number of offenses that bans an address. Half as many suffice if another edge has banned it.
 const banThreshold = 4
 
-// A mixedEdge is one of two of a cluster, and has origins of its own with the same streams and
-// files as the other's. So each origin tells what its edge has fetched.
+// A mixedEdge is one of two edges in a cluster. Each has its own origins with identical content, so an origin's
+// counters show what its edge fetched.
 type mixedEdge struct {
 	t      testing.TB
 	name   string
@@ -37,13 +37,13 @@ type mixedEdge struct {
 	files  *countingOrigin
 }
 
-// countedFiles are all files that can be asked for.
+// A countingOrigin is an HTTP origin that serves any path and counts requests.
 type countingOrigin struct {
 	requests atomic.Int64
 	shared   *requestCounts
 }
 
-// askedFiles is how often both edges together have asked for each file.
+// requestCounts counts the requests of both edges together for each file.
 type requestCounts struct {
 	mu    sync.Mutex
 	times map[string]int // by path
@@ -56,16 +56,15 @@ func (a *requestCounts) increment(path string) int {
 	return a.times[path]
 }
 
-// ServeHTTP answers with a text that tells how often the file was asked for.
+// ServeHTTP responds with the path and the number of requests for it so far.
 func (f *countingOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	f.requests.Add(1)
 	w.Header().Set("Cache-Control", "max-age=3600")
 	w.Header().Set("Surrogate-Key", "tag"+strings.ReplaceAll(r.URL.Path, "/", "-"))
-	fmt.Fprintf(w, "%s for the %d. time", r.URL.Path, f.shared.increment(r.URL.Path)) //nolint:errcheck // the edge finds out
+	fmt.Fprintf(w, "%s for the %d. time", r.URL.Path, f.shared.increment(r.URL.Path)) //nolint:errcheck // the edge sees the failure
 }
 
-// TestMixedCluster: an edge of an older commit and one of today do for each other what edges of one
-// version do.
+// An edge of each release and a current edge share pulls, fills, purges and bans like edges of one version.
 func TestMixedCluster(t *testing.T) { harness.ForEachRelease(t, runMixedCluster) }
 
 func runMixedCluster(t *testing.T, older string) {
@@ -76,7 +75,7 @@ func runMixedCluster(t *testing.T, older string) {
 	checkBansPropagate(t, edges)
 }
 
-// newMixedCluster starts two edges of two programs, which see each other.
+// newMixedCluster starts one edge per binary, and waits until they have joined.
 func newMixedCluster(t testing.TB, programs ...string) (edges []*mixedEdge) {
 	t.Helper()
 	key := filepath.Join(t.TempDir(), "keys")
@@ -112,7 +111,7 @@ func newMixedCluster(t testing.TB, programs ...string) (edges []*mixedEdge) {
 	return edges
 }
 
-// A mixedStatus is what the test wants to know of a node's.
+// A mixedStatus is the part of /status.json that the test reads.
 type mixedStatus struct {
 	Cluster struct {
 		Nodes []struct{ Name, State string }
@@ -126,14 +125,14 @@ type mixedStatus struct {
 func (e *mixedEdge) status() (s mixedStatus) {
 	res, err := http.Get("http://" + e.host + harness.AdminPort + "/status.json")
 	if err != nil {
-		return s // it has not begun
+		return s // not started yet
 	}
 	defer res.Body.Close()
-	json.NewDecoder(res.Body).Decode(&struct{ Parts *mixedStatus }{&s}) //nolint:errcheck // it is asked again
+	json.NewDecoder(res.Body).Decode(&struct{ Parts *mixedStatus }{&s}) //nolint:errcheck // the caller polls
 	return s
 }
 
-// get returns what a viewer of an edge gets.
+// get returns the body that the edge serves for path.
 func (e *mixedEdge) get(path string) string {
 	e.t.Helper()
 	res, err := http.Get("http://" + e.host + harness.HTTPPort + path)
@@ -145,7 +144,7 @@ func (e *mixedEdge) get(path string) string {
 	return proxytest.ReadAll(e.t, res.Body)
 }
 
-// onePull: viewers of a live path at both edges are one pull, whichever edge it is that pulls.
+// checkOnePull checks that viewers on both edges cause one pull per path, and that each edge pulls some paths.
 func checkOnePull(t testing.TB, edges []*mixedEdge) {
 	t.Helper()
 	var all sync.WaitGroup
@@ -175,7 +174,7 @@ func checkOnePull(t testing.TB, edges []*mixedEdge) {
 	}
 }
 
-// oneFill: what both edges are asked for is fetched once, whichever edge it is that fetches.
+// checkOneFill checks that requests to both edges cause one fill per file, and that each edge fills some files.
 func checkOneFill(t testing.TB, edges []*mixedEdge) {
 	t.Helper()
 	for i := range mixedPaths {
@@ -193,13 +192,13 @@ func checkOneFill(t testing.TB, edges []*mixedEdge) {
 	}
 }
 
-// A mixedFile is one of an edge, with what it gives for it.
+// A cachedFile is a path and the body that an edge has cached for it.
 type cachedFile struct {
 	edge       *mixedEdge
 	path, text string
 }
 
-// purgesAreTold: what is purged at one edge is purged at the other, by URL, prefix and tag, and nothing else is.
+// checkPurgesPropagate checks that purges by URL, prefix and tag reach the other edge, and remove nothing else.
 func checkPurgesPropagate(t testing.TB, edges []*mixedEdge) {
 	t.Helper()
 	var purged, kept []cachedFile
@@ -227,7 +226,7 @@ func checkPurgesPropagate(t testing.TB, edges []*mixedEdge) {
 	}
 }
 
-// purge is an operator's call.
+// purge calls the admin API's purge endpoint.
 func (e *mixedEdge) purge(runAgent string) {
 	e.t.Helper()
 	res, err := http.Post("http://"+e.host+harness.AdminPort+"/cache/purge", "application/json", strings.NewReader(runAgent))
@@ -238,7 +237,7 @@ func (e *mixedEdge) purge(runAgent string) {
 	}
 }
 
-// bansAreTold: an address that one edge has banned is banned by the other after half as many offences.
+// checkBansPropagate checks that after one edge bans an address, the other bans it at half the threshold.
 func checkBansPropagate(t testing.TB, edges []*mixedEdge) {
 	t.Helper()
 	offenders := []string{proxytest.Host(), proxytest.Host()}
@@ -257,7 +256,7 @@ func checkBansPropagate(t testing.TB, edges []*mixedEdge) {
 	}
 }
 
-// offended sends malformed requests from an address.
+// sendMalformed sends malformed RTSP requests from the given source address.
 func (e *mixedEdge) sendMalformed(from string, times int) {
 	e.t.Helper()
 	for range times {

@@ -14,7 +14,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestFilmInCluster: each edge gives the same bytes, and the film is fetched once for both.
+// Both edges of a cluster serve identical bytes for a VOD asset, and fetch it from the origin only once.
 func TestVODIsIdenticalOnAllEdges(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	t.Parallel()

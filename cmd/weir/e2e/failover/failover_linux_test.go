@@ -7,11 +7,10 @@ import (
 	"weir/cmd/weir/internal/harness"
 )
 
-// TestOriginsAreKilled: of two origins one is killed, or stops, or is cut off, over and
-// over; viewers of all kinds go on. With -originkills 20 there are as many viewers as the
-// promise speaks of, and it is strict about time.
+// One of two origins is repeatedly killed, frozen or disconnected, and viewers of every kind continue. With
+// -originkills 20, the test uses the documented number of viewers and enforces wall-clock limits.
 func TestViewersSurviveOriginFailures(t *testing.T) {
-	t.Parallel() // it mostly waits
+	t.Parallel() // mostly idle
 	c := viewerMix{splitTCP: 4, splitUDP: 2, relayTCP: 3, relayUDP: 3, vod: 6, downloads: 4, hls: 4, from: 2, size: 2 << 20}
 	if *originKills > 2 {
 		c = viewerMix{splitTCP: 40, splitUDP: 10, relayTCP: 25, relayUDP: 25, vod: 20, downloads: 20, hls: 20, from: 1, size: 5 << 20, strict: true}
@@ -26,7 +25,7 @@ func TestViewersSurviveOriginFailures(t *testing.T) {
 	}
 }
 
-// bears injects a fault into origin i, and fails the test if viewers notice too much of it. Wall-clock limits apply
+// checkFault injects a fault into origin i, and fails the test if viewers notice too much of it. Wall-clock limits apply
 // only in strict mode.
 func (r *testbed) checkFault(f fault, i int) {
 	r.T.Helper()
@@ -45,7 +44,7 @@ func (r *testbed) checkFault(f fault, i int) {
 func (r *testbed) applyLimits(f fault, n *viewerImpact) {
 	n.limitToGOP("content stepped forward by", n.forward)
 	n.limitToGOP("content is away from where PLAY says by", n.offsetAfterResume)
-	n.limitToGOP("content is missing at the end:", n.missing) // over UDP a busy machine loses some
+	n.limitToGOP("content is missing at the end:", n.missing) // a busy machine loses some UDP packets
 	if !r.strict {
 		return
 	}
@@ -65,5 +64,5 @@ func (r *testbed) applyLimits(f fault, n *viewerImpact) {
 	}
 }
 
-// originKills is 20 where the bar is measured, with as many viewers as it speaks of.
+// originKills is 20 in make soak, which also selects the documented number of viewers.
 var originKills = flag.Int("originkills", 2, "TestOriginsAreKilled: how `often` an origin is killed")

@@ -16,19 +16,19 @@ import (
 	"weir/cmd/weir/internal/harness"
 )
 
-// A download is one file on its way.
+// A download fetches and verifies one file from a replica origin.
 type download struct {
 	client *http.Client
-	url    string // ends in replica's path
+	url    string // of the edge, without a path
 	path   string
 	size   int64
 
 	mu   sync.Mutex
-	gaps harness.GapMeter // of pieces
+	gaps harness.GapMeter // between reads
 	err  error
 }
 
-// run downloads.
+// run downloads the file and stores the result in d.err.
 func (d *download) run(ctx context.Context) {
 	err := d.fetch(ctx)
 	d.mu.Lock()
@@ -50,11 +50,11 @@ func (d *download) fetch(ctx context.Context) error {
 	sum, buf := sha256.New(), make([]byte, 64<<10)
 	for n := 0; err == nil; {
 		n, err = res.Body.Read(buf)
-		sum.Write(buf[:n]) //nolint:errcheck // a hash
+		sum.Write(buf[:n]) //nolint:errcheck // a hash never fails
 		d.note()
 	}
 	want := sha256.New()
-	io.Copy(want, harness.NewPattern(d.path, d.size)) //nolint:errcheck // a hash
+	io.Copy(want, harness.NewPattern(d.path, d.size)) //nolint:errcheck // a hash never fails
 	switch {
 	case err != io.EOF:
 		return err
@@ -72,21 +72,20 @@ func (d *download) note() {
 	d.gaps.Record(time.Now())
 }
 
-// An hlsWatcher plays a live stream as players do: three target durations behind the
-// newest segment, with what it has fetched as its buffer.
+// An hlsViewer plays live HLS three target durations behind the live edge, and simulates a playback buffer.
 type hlsViewer struct {
 	client *http.Client
 	url    string // of the playlist
 
 	mu      sync.Mutex
 	began   bool
-	first   int       // MEDIA-SEQUENCE of the playlist before
-	next    int       // segment to be fetched next
-	end     int       // behind the last one of the playlist before
-	due     time.Time // when what was fetched will have been played
+	first   int       // EXT-X-MEDIA-SEQUENCE of the previous playlist
+	next    int       // segment to fetch next
+	end     int       // number after the previous playlist's last segment
+	due     time.Time // when the buffer runs empty
 	stalled time.Duration
-	slowest time.Duration // request, to its end
-	worst   string        // which that was
+	slowest time.Duration // longest request, to its last byte
+	worst   string        // path of that request
 	errs    []error
 }
 
@@ -108,14 +107,14 @@ func (p *hlsViewer) run(ctx context.Context) {
 	}
 }
 
-// fetched is the number of the segment that comes next.
+// fetched returns the number of the next segment to fetch.
 func (p *hlsViewer) fetched() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.next
 }
 
-// load loads the playlist, and then the segments that are new.
+// load fetches the playlist and its new segments.
 func (p *hlsViewer) load(ctx context.Context) (changed bool, err error) {
 	text, err := p.get(ctx, "")
 	if err != nil {
@@ -137,7 +136,8 @@ func (p *hlsViewer) load(ctx context.Context) (changed bool, err error) {
 	return changed, err
 }
 
-// follows takes note of a playlist of the segments from first to before end.
+// checkSequence records a playlist of the segments [first, end). It fails if the playlist went backwards or dropped an
+// unfetched segment.
 func (p *hlsViewer) checkSequence(first, end int) (changed bool, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -155,7 +155,7 @@ func (p *hlsViewer) checkSequence(first, end int) (changed bool, err error) {
 	return changed, err
 }
 
-// segment fetches one and plays it.
+// segment fetches and verifies a segment, and adds it to the buffer.
 func (p *hlsViewer) segment(ctx context.Context, ref string) error {
 	body, err := p.get(ctx, ref)
 	if err != nil {
@@ -178,7 +178,7 @@ func (p *hlsViewer) segment(ctx context.Context, ref string) error {
 	return nil
 }
 
-// get returns what is there, relative to the playlist.
+// get fetches ref, resolved against the playlist's URL.
 func (p *hlsViewer) get(ctx context.Context, ref string) ([]byte, error) {
 	u, err := url.Parse(p.url)
 	if err == nil {

@@ -10,18 +10,18 @@ import (
 	"weir/cmd/weir/internal/harness"
 )
 
-// A figure is what viewers of one kind noticed of a fault.
+// A viewerImpact is the worst that viewers of one kind experienced during a fault.
 type viewerImpact struct {
 	viewers    int
-	packetGap  time.Duration // the longest without a packet; over HLS, until something asked for was there
-	worst      string        // what that was
-	videoGap   time.Duration // the longest without a picture
-	brokenGOPs int           // times that pictures went on with something else than a key frame
-	step       time.Duration // see watcher
-	stalled    time.Duration // over HLS: how long nothing was left to play
-	late       int           // stored streams that were nearly over before it: they do not count
+	packetGap  time.Duration // longest time without a packet; for HLS, the slowest request
+	worst      string        // path of that request
+	videoGap   time.Duration // longest time without video
+	brokenGOPs int           // times that video resumed without a keyframe
+	step       time.Duration // largest disagreement between two RTCP sender reports
+	stalled    time.Duration // for HLS, the time with an empty buffer
+	late       int           // VOD viewers that were nearly finished before the fault, and are excluded
 
-	// Of stored streams, in seconds: see storedResult.
+	// For VOD, in seconds; see vodResult.
 	offset, offsetAfterResume, back, forward, missing float64
 
 	problems []string
@@ -31,7 +31,7 @@ func (f *viewerImpact) addProblem(format string, args ...any) {
 	f.problems = append(f.problems, fmt.Sprintf(format, args...))
 }
 
-// watched is what those noticed who stay, since it was asked before.
+// liveImpacts returns and resets the statistics of the live viewers, by kind.
 func (r *testbed) liveImpacts() map[string]*viewerImpact {
 	impacts := map[string]*viewerImpact{}
 	for kind, all := range r.live {
@@ -66,7 +66,7 @@ func (r *testbed) liveImpacts() map[string]*viewerImpact {
 	return impacts
 }
 
-// passed adds what those noticed who came for this.
+// addTransientImpacts adds the results of the VOD viewers and downloads that were started for one fault.
 func (r *testbed) addTransientImpacts(impacts map[string]*viewerImpact, vod map[string][]*vodViewer, downloads map[string][]*download) {
 	for kind, all := range vod {
 		f := &viewerImpact{viewers: len(all)}
@@ -97,7 +97,7 @@ func (r *testbed) addTransientImpacts(impacts map[string]*viewerImpact, vod map[
 	}
 }
 
-// table is the figures as text.
+// formatImpacts formats one line per kind of viewer.
 func formatImpacts(impacts map[string]*viewerImpact) string {
 	var b strings.Builder
 	for _, kind := range slices.Sorted(maps.Keys(impacts)) {
@@ -111,8 +111,8 @@ func formatImpacts(impacts map[string]*viewerImpact) string {
 	return b.String()
 }
 
-// reportStep is less than a frame of sound: players that go by reports would see time go
-// back otherwise.
+// maxReportStep is less than one audio frame. With a larger step, players that synchronize by RTCP sender reports would
+// see time go backwards.
 const maxReportStep = 20 * time.Millisecond
 
 func (f *viewerImpact) limitDuration(what string, got, want time.Duration) {

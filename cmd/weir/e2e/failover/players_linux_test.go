@@ -15,16 +15,15 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestPlayersSurviveKilledOrigins: what ffmpeg records plays, and its time never goes
-// back; GStreamer goes on over UDP. It is long, and real players get confused on a busy machine:
-// make soak runs it.
+// Through origin failures, ffmpeg's recordings stay playable with monotonic timestamps, and GStreamer over UDP
+// continues. Only make soak runs this, because it is long and real players fail on a busy machine.
 func TestPlayersSurviveKilledOrigins(t *testing.T) {
 	if !*harness.Strict {
 		t.Skip("only with -strict")
 	}
 	harness.NeedPlayer(t, "ffmpeg")
 	harness.NeedPlayer(t, "gst-launch-1.0")
-	t.Parallel() // it mostly waits
+	t.Parallel() // mostly idle
 	r := newTestbed(t, viewerMix{})
 	recordings := []*recording{r.record(r.split, "tcp", "mkv"), r.record(r.split, "udp", "mp4"), r.record(r.relay, "tcp", "mp4"), r.record(r.relay, "udp", "mkv")}
 	players := []*gstPlayer{r.startGStreamer(r.split), r.startGStreamer(r.relay)}
@@ -51,7 +50,7 @@ func TestPlayersSurviveKilledOrigins(t *testing.T) {
 	}
 }
 
-// A recording is what ffmpeg makes of a live stream as it comes.
+// A recording is an ffmpeg process that records a live stream to a file.
 type recording struct {
 	*proxytest.Process
 	t    testing.TB
@@ -74,14 +73,14 @@ func (rec *recording) size() int64 {
 	return info.Size()
 }
 
-// more waits until it has recorded some more.
+// waitForGrowth waits until the file has grown by 50 KiB.
 func (rec *recording) waitForGrowth() {
 	rec.t.Helper()
 	before := rec.size()
 	proxytest.WaitFor(rec.t, "ffmpeg records on", func() bool { return rec.size() > before+50<<10 || rec.HasExited() })
 }
 
-// wentBack is what ffmpeg says of time stamps that do not go on.
+// nonMonotonicPattern matches ffmpeg's warning about non-monotonic DTS.
 var nonMonotonicPattern = regexp.MustCompile(`previous: (\d+), current: (\d+)`)
 
 func (rec *recording) check() {
@@ -93,8 +92,8 @@ func (rec *recording) check() {
 		return
 	}
 	rec.Signal(os.Interrupt)
-	rec.Wait() //nolint:errcheck // it is told to end
-	// Of a burst at the start it says that time stamps are unset, or the same, with no edge failing.
+	rec.Wait() //nolint:errcheck // it was interrupted
+	// ffmpeg also warns of equal timestamps in the initial burst, which is not a fault.
 	for _, m := range nonMonotonicPattern.FindAllStringSubmatch(rec.Output(), -1) {
 		before, _ := strconv.Atoi(m[1])
 		if now, _ := strconv.Atoi(m[2]); now < before {
@@ -103,7 +102,8 @@ func (rec *recording) check() {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
 	defer cancel()
-	if out, err := exec.CommandContext(ctx, "ffmpeg", "-nostdin", "-v", "error", "-i", rec.name, "-vsync", "passthrough", "-enc_time_base", "-1", "-f", "null", "-").CombinedOutput(); err != nil || *harness.Strict && len(out) > 0 { // over UDP a busy machine loses some
+	// a busy machine loses some UDP packets
+	if out, err := exec.CommandContext(ctx, "ffmpeg", "-nostdin", "-v", "error", "-i", rec.name, "-vsync", "passthrough", "-enc_time_base", "-1", "-f", "null", "-").CombinedOutput(); err != nil || *harness.Strict && len(out) > 0 {
 		t.Errorf("%s does not play: %v\n%s", rec.name, err, harness.Tail(string(out)))
 	}
 	for _, stream := range []string{"v", "a"} {
@@ -121,7 +121,7 @@ func (rec *recording) check() {
 	}
 }
 
-// A showing is GStreamer at a live stream, over UDP.
+// A gstPlayer is a GStreamer process that plays a live stream over UDP.
 type gstPlayer struct {
 	*proxytest.Process
 	t testing.TB
@@ -132,15 +132,15 @@ func (r *testbed) startGStreamer(h *harness.Host) *gstPlayer {
 		"video-sink=fakesink name=video sync=true silent=false", "audio-sink=fakesink name=audio sync=true silent=false"), r.T}
 }
 
-// presented is the time stamp of a picture or a piece of sound that was shown.
+// renderedPattern matches the PTS of a rendered video or audio buffer.
 var renderedPattern = regexp.MustCompile(`GstFakeSink:(video|audio): last-message = chain.*? pts: (\d+):(\d+):([\d.]+)`)
 
-// at returns the time stamps of what was shown last, in seconds, ten times a second at most.
+// positions returns the latest rendered video and audio PTS in seconds. It sleeps 100 ms to limit polling.
 func (s *gstPlayer) positions() (video, audio float64) {
 	<-time.After(100 * time.Millisecond)
 	for _, m := range renderedPattern.FindAllStringSubmatch(harness.Tail(s.Output()), -1) {
 		var hours, minutes, seconds float64
-		fmt.Sscan(m[2]+" "+m[3]+" "+m[4], &hours, &minutes, &seconds) //nolint:errcheck // they are numbers
+		fmt.Sscan(m[2]+" "+m[3]+" "+m[4], &hours, &minutes, &seconds) //nolint:errcheck // the pattern matched digits
 		if at := hours*3600 + minutes*60 + seconds; m[1] == "video" {
 			video = at
 		} else {
@@ -150,7 +150,7 @@ func (s *gstPlayer) positions() (video, audio float64) {
 	return video, audio
 }
 
-// more waits until it has shown so many pictures more, and the sound of that time.
+// waitForFrames waits until n more video frames, and as much audio, have been rendered.
 func (s *gstPlayer) waitForFrames(n int) {
 	s.t.Helper()
 	v, a := s.positions()

@@ -16,11 +16,11 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// soakFor is what make soak sets.
+// soakDuration is set by make soak.
 var soakDuration = flag.Duration("soak", 0, "TestSoak: for `how long` viewers watch while all kinds of things happen; 0 skips it")
 
-// TestSoak: viewers of all kinds watch, load and record while origins die, content is purged and
-// configuration changes, again and again. It costs the edges nothing that they do not give back.
+// Viewers of every kind play, download and record while origins fail, content is purged and the configuration changes,
+// over and over. The edges must not leak memory, goroutines or file descriptors.
 func TestSoak(t *testing.T) {
 	if *soakDuration <= 0 {
 		t.Skip("only with -soak")
@@ -50,13 +50,13 @@ func TestSoak(t *testing.T) {
 	}
 }
 
-// denies writes a list of addresses that may not come in: another one each time, and nobody's.
+// writeDenyList writes a deny list that differs for each n and matches no viewer.
 func writeDenyList(t testing.TB, name string, n int) {
 	t.Helper()
 	proxytest.Must(t, os.WriteFile(name, fmt.Appendf(nil, "192.0.2.%d\n", n%256), 0o600))
 }
 
-// purge has the caching edge forget what is below a prefix.
+// purge purges a prefix on the caching edge.
 func (r *testbed) purge(prefix string) {
 	r.T.Helper()
 	if out, err := exec.Command("ip", "netns", "exec", r.split.Namespace, harness.Binary(r.T), "purge", "-prefix", prefix).CombinedOutput(); err != nil {
@@ -64,12 +64,12 @@ func (r *testbed) purge(prefix string) {
 	}
 }
 
-// A holding is something that a process may take and not give back.
+// A resource is something that a process can leak, and the metric that measures it.
 type resource struct {
 	name      string
 	metric    string
 	unit      float64
-	tolerance float64 // by how much it may differ from time to time, besides a quarter
+	tolerance float64 // allowed growth, on top of 25%
 }
 
 var resources = []resource{
@@ -79,10 +79,10 @@ var resources = []resource{
 	{"descriptors", "process_open_fds", 1, 30},
 }
 
-// A soaking is what edges hold after each round, and what their viewers complained of.
+// soakStats holds the edges' resource usage after each round, and the viewers' errors.
 type soakStats struct {
 	edges   []*harness.Host
-	samples map[string][]float64 // by edge and holding
+	samples map[string][]float64 // by edge and resource
 	rounds  int
 	errors  map[string][]string // by kind of viewer
 }
@@ -91,14 +91,14 @@ func newSoakStats(edges ...*harness.Host) *soakStats {
 	return &soakStats{edges: edges, samples: map[string][]float64{}, errors: map[string][]string{}}
 }
 
-// note adds a round, in which viewers noticed that.
+// addRound records the viewers' errors of one round, and samples the edges' resources.
 func (s *soakStats) addRound(impacts map[string]*viewerImpact) {
 	s.rounds++
 	for kind, f := range impacts {
 		s.errors[kind] = append(s.errors[kind], f.problems...)
 	}
 	for _, e := range s.edges {
-		e.Get("http://127.0.0.1:9090/debug/pprof/heap?gc=1") //nolint:errcheck // it collects garbage, and is asked for what is left next
+		e.Get("http://127.0.0.1:9090/debug/pprof/heap?gc=1") //nolint:errcheck // only forces a garbage collection
 		_, text, err := e.Get("http://127.0.0.1:9090/metrics")
 		if err != nil {
 			s.errors[e.Name+" itself"] = append(s.errors[e.Name+" itself"], err.Error())
@@ -111,25 +111,24 @@ func (s *soakStats) addRound(impacts map[string]*viewerImpact) {
 	}
 }
 
-// metricOf is the value of a metric without labels, 0 if there is none.
+// metricValue returns the value of an unlabeled metric in text, or 0.
 func metricValue(text, name string) (v float64) {
 	for line := range strings.Lines(text) {
 		if value, ok := strings.CutPrefix(line, name+" "); ok {
-			fmt.Sscan(value, &v) //nolint:errcheck // it is a number
+			fmt.Sscan(value, &v) //nolint:errcheck // always a plain number
 		}
 	}
 	return v
 }
 
-// grown reports whether there is more at the end: the median of the last third of the rounds
-// counts, against that of the first.
+// hasGrown compares the median of the last third of the samples with that of the first third.
 func hasGrown(all []float64, room float64) (first, last float64, more bool) {
 	third := max(1, len(all)/3)
 	first, last = harness.Median(all[:third]), harness.Median(all[len(all)-third:])
 	return first, last, last > first*1.25+room
 }
 
-// judge prints a table, and fails the test if anything in it has grown.
+// check prints a summary, and fails the test if a resource has grown or a viewer had an error.
 func (s *soakStats) check(t testing.TB) {
 	t.Helper()
 	var b strings.Builder
@@ -154,7 +153,7 @@ func (s *soakStats) check(t testing.TB) {
 			t.Errorf("%s: %d errors, the first: %s", kind, len(errs), errs[0])
 		}
 	}
-	fmt.Println(b.String()) // also where nothing is wrong
+	fmt.Println(b.String()) // also when the test passes
 }
 
 func TestHasGrown(t *testing.T) {

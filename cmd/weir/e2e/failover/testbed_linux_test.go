@@ -16,24 +16,23 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// A crowding says how many viewers of each kind there are.
+// A viewerMix is the number of viewers of each kind.
 type viewerMix struct {
 	splitTCP, splitUDP, relayTCP, relayUDP int
 	vod, downloads, hls                    int
-	from                                   float64 // s, where the first stored stream begins
-	size                                   int64   // of a download, bytes
-	strict                                 bool    // faults take as long as the promise of silence says
+	from                                   float64 // start position of the first VOD viewer, in seconds
+	size                                   int64   // bytes per download
+	strict                                 bool    // faults last for their whole maxGap, and wall-clock limits apply
 }
 
-// A rig is two origins, an edge that has the whole ladder, an edge that only passes
-// through, and viewers of all kinds.
+// A testbed is two origins, an edge with all modes, a passthrough-only edge, and viewers of every kind.
 type testbed struct {
 	*harness.LAN
 	viewerMix
 	origins []*harness.Host
 	running []*proxytest.Process
-	split   *harness.Host // the whole ladder
-	relay   *harness.Host // passes through
+	split   *harness.Host // the edge with all modes
+	relay   *harness.Host // the passthrough-only edge
 	viewers *harness.Host
 	http    *http.Client
 	clip    *clipIndex
@@ -43,7 +42,7 @@ type testbed struct {
 	rounds  int
 }
 
-// newRig returns when all that watch live see something.
+// newTestbed starts a testbed, and returns once every live viewer receives media.
 func newTestbed(t testing.TB, c viewerMix, flags ...string) *testbed {
 	t.Helper()
 	r := &testbed{LAN: harness.NewLAN(t, "origin1", "origin2", "split", "relay", "viewers"), viewerMix: c,
@@ -52,7 +51,7 @@ func newTestbed(t testing.TB, c viewerMix, flags ...string) *testbed {
 		r.clip = indexClip(t)
 	}
 	if !c.strict {
-		flags = append(flags, "-origin.check", "1s") // origins that are back are seen sooner
+		flags = append(flags, "-origin.check", "1s") // detects recovered origins sooner
 	}
 	r.split, r.relay, r.viewers = r.Hosts["split"], r.Hosts["relay"], r.Hosts["viewers"]
 	r.origins = []*harness.Host{r.Hosts["origin1"], r.Hosts["origin2"]}
@@ -70,11 +69,11 @@ func newTestbed(t testing.TB, c viewerMix, flags ...string) *testbed {
 		})
 	}
 	r.startLiveViewers()
-	r.liveImpacts() // what came before does not count
+	r.liveImpacts() // discards the startup statistics
 	return r
 }
 
-// fill lets the viewers come who watch live.
+// startLiveViewers starts the RTSP and HLS viewers that stay for the whole test.
 func (r *testbed) startLiveViewers() {
 	var wg sync.WaitGroup
 	var mu sync.Mutex
@@ -102,23 +101,23 @@ func (r *testbed) startLiveViewers() {
 	wg.Wait()
 }
 
-// door is one of the edges.
+// edge alternates between the two edges.
 func (r *testbed) edge(i int) *harness.Host { return []*harness.Host{r.split, r.relay}[i%2] }
 
-// serve starts an origin; the second one is behind the first with its live stream.
+// startOrigin starts origin i. The second origin's live HLS lags the first by one second.
 func (r *testbed) startOrigin(i int) *proxytest.Process {
 	h := r.origins[i]
 	window := harness.ReplicaWindow
 	if r.strict {
-		window = 6 // who waits too long has missed something
+		window = 6 // a player that waits too long misses a segment
 	}
 	p := h.Start("origin", "-addr", h.Addr+":554", "-replica", h.Addr+":80", "-lag", fmt.Sprint(time.Duration(i)*time.Second), "-window", fmt.Sprint(window))
 	r.viewers.WaitForListeners(h.Addr+":554", h.Addr+":80")
 	return p
 }
 
-// healed waits until both edges know that both origins are there again. For what
-// viewers met there one may still be left alone.
+// waitForRecovery waits until both edges report both origins as up. An origin may still be in backoff for errors that
+// viewers met there.
 func (r *testbed) waitForRecovery() {
 	for _, h := range []*harness.Host{r.split, r.relay} {
 		proxytest.WaitFor(r.T, h.Name+" sees both origins: "+h.OriginStates(), func() bool {
@@ -128,10 +127,10 @@ func (r *testbed) waitForRecovery() {
 	}
 }
 
-// A fault is what happens to an origin, and is then undone.
+// A fault is a failure that is injected into an origin and then reverted.
 type fault struct {
 	name   string
-	maxGap time.Duration // that viewers may see
+	maxGap time.Duration // the longest gap that viewers may see
 	begin  func(r *testbed, i int)
 	end    func(r *testbed, i int)
 }
@@ -146,8 +145,7 @@ func (r *testbed) link(i int, state string) {
 	r.IP("-n", r.origins[i].Namespace, "link", "set", "media", state)
 }
 
-// suffer has an origin fail while viewers of all kinds watch, and come back, and tells
-// what they noticed of it, by kind.
+// injectFault applies f to origin i while viewers play, reverts it, and returns the impact by kind of viewer.
 func (r *testbed) injectFault(f fault, i int) map[string]*viewerImpact {
 	r.T.Helper()
 	r.rounds++
@@ -166,9 +164,9 @@ func (r *testbed) injectFault(f fault, i int) map[string]*viewerImpact {
 	}
 	close(after)
 	if r.strict {
-		<-time.After(time.Second) // until it shows
+		<-time.After(time.Second) // lets the effects show
 	}
-	r.waitForProgress("while there is " + f.name) // from the other
+	r.waitForProgress("while there is " + f.name) // from the other origin
 	f.end(r, i)
 	passing.Wait()
 	r.waitForRecovery()
@@ -177,7 +175,7 @@ func (r *testbed) injectFault(f fault, i int) map[string]*viewerImpact {
 	return impacts
 }
 
-// goOn waits until all that watch live have got more.
+// waitForProgress waits until every live viewer has received more media.
 func (r *testbed) waitForProgress(when string) {
 	r.T.Helper()
 	before := map[*hlsViewer]int{}
@@ -192,7 +190,8 @@ func (r *testbed) waitForProgress(when string) {
 	}
 }
 
-// pass lets those come who do not stay, and waits until they are served.
+// startTransientViewers starts the VOD viewers and downloads for one fault, and waits until the VOD viewers play
+// steadily.
 func (r *testbed) startTransientViewers(ctx context.Context, after <-chan struct{}) (vod map[string][]*vodViewer, downloads map[string][]*download, all *sync.WaitGroup) {
 	vod, downloads, all = map[string][]*vodViewer{}, map[string][]*download{}, new(sync.WaitGroup)
 	for i := range r.vod {

@@ -18,17 +18,17 @@ import (
 	"weir/proxy/rtspclient"
 )
 
-// A clipIndex tells a picture's position in the origins' clip by what is in its
-// packets. It is learnt by watching the clip from an origin to which nothing happens.
+// A clipIndex maps the payload of a video packet to its position in the origins' clip. It is built by playing the clip
+// from a healthy origin.
 type clipIndex struct {
 	seed  maphash.Seed
-	ready chan struct{} // closed when at and end are there
+	ready chan struct{} // closed when at and end are complete
 
-	at  map[uint64]float64 // s; NaN for a packet that there is twice
-	end float64            // position of the last picture
+	at  map[uint64]float64 // seconds, by payload hash; NaN if the payload is not unique
+	end float64            // position of the last frame
 }
 
-// learnClip watches in the background; it takes as long as the clip.
+// indexClip builds a clipIndex in the background, which takes as long as the clip.
 func indexClip(t testing.TB) *clipIndex {
 	t.Helper()
 	o := edgetest.Origin(t, origintest.Options{})
@@ -41,7 +41,7 @@ func indexClip(t testing.TB) *clipIndex {
 			return err
 		}
 		if err := v.Run(ctx); !errors.Is(err, rtspclient.ErrBye) {
-			return err // nil if the test has ended before
+			return err // nil if the test ended first
 		}
 		x.learn(s.received, *v.Tracks()[0].RTPTime)
 		return nil
@@ -60,29 +60,29 @@ func (x *clipIndex) learn(came []vodPacket, base uint32) {
 	}
 }
 
-// A storedViewer watches the clip from a position on to its end.
+// A vodViewer plays the clip over RTSP from a position to its end.
 type vodViewer struct {
 	index *clipIndex
 	from  float64
 
-	pauses <-chan struct{} // when it pauses and plays on; nil for never
-	fault  time.Time       // when the origin fails
+	pauses <-chan struct{} // closed to make it pause and resume; nil for never
+	fault  time.Time       // when the fault was injected
 
 	mu       sync.Mutex
-	received []vodPacket // of the pictures
+	received []vodPacket // video packets
 	gaps     harness.GapMeter
 	plays    []playResponse
-	err      error // why it ended
+	err      error // why playback ended
 }
 
-// A storedPlay is an answer to PLAY.
+// A playResponse records a response to PLAY.
 type playResponse struct {
 	at       time.Time
-	position float64 // the position,
-	base     uint32  // and the time stamp there
+	position float64 // from the Range header
+	base     uint32  // RTP timestamp of that position
 }
 
-// A storedPacket is what is remembered of a packet.
+// A vodPacket is the payload hash, timestamp and arrival time of a video packet.
 type vodPacket struct {
 	hash      uint64
 	timestamp uint32
@@ -99,7 +99,7 @@ func (s *vodViewer) packet(track int, pkt []byte) {
 	}
 }
 
-// watch plays from the position on, until the clip is over.
+// watch plays from s.from to the end of the clip.
 func (s *vodViewer) watch(ctx context.Context, h *harness.Host, transport, url string) {
 	err := s.play(ctx, h, transport, url)
 	s.mu.Lock()
@@ -130,8 +130,7 @@ func (s *vodViewer) play(ctx context.Context, h *harness.Host, transport, url st
 	return <-done
 }
 
-// seek pauses before it plays, as players do: else a PLAY might have to wait for its
-// turn (RFC 2326 §10.5).
+// seek sends PAUSE before PLAY, as players do, because a server may otherwise queue the PLAY (RFC 2326 §10.5).
 func (s *vodViewer) seek(ctx context.Context, v *rtspclient.Client, to string) error {
 	if err := v.Pause(ctx); err != nil {
 		return fmt.Errorf("pause: %w", err)
@@ -152,15 +151,14 @@ func (s *vodViewer) seek(ctx context.Context, v *rtspclient.Client, to string) e
 	return nil
 }
 
-// steady reports whether it has played for a while since it sought.
+// isSteady reports whether the viewer has played for a while since its first seek, or has failed.
 func (s *vodViewer) isSteady() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.err != nil || len(s.plays) > 0 && time.Since(s.plays[0].at) > 700*time.Millisecond && time.Since(s.gaps.Last) < harness.MaxFrameGap
 }
 
-// nearlyOver reports whether less than a second was left to play when the origin failed, as on a
-// machine that is slow to begin.
+// wasNearlyOver reports whether less than a second was left to play at the fault, as happens after a slow start.
 func (s *vodViewer) wasNearlyOver() bool {
 	<-s.index.ready
 	at := 0.0
@@ -172,18 +170,18 @@ func (s *vodViewer) wasNearlyOver() bool {
 	return at > s.index.end-1
 }
 
-// A storedResult is what was wrong with the time of a viewer, in seconds.
+// A vodResult is a VOD viewer's timing errors, in seconds.
 type vodResult struct {
-	off      float64 // the most that a picture was away from where its time stamp says
-	offAgain float64 // and after another PLAY
-	repeated float64 // the longest step back
-	skipped  float64 // and forward, beyond one picture
+	off      float64 // largest difference between a frame's position and its timestamp
+	offAgain float64 // the same after the second PLAY
+	repeated float64 // longest jump backwards
+	skipped  float64 // longest jump forwards, beyond one frame
 	missing  float64 // at the end
 	silence  time.Duration
 	err      error
 }
 
-// result is to be asked when watch has returned.
+// result evaluates the received packets. Call it after watch has returned.
 func (s *vodViewer) result() (r vodResult) {
 	<-s.index.ready
 	last, r := math.NaN(), vodResult{silence: s.gaps.Gap, err: s.err}
@@ -202,7 +200,7 @@ func (s *vodViewer) result() (r vodResult) {
 		}
 		off := math.Abs(at - s.plays[n].position - float64(int32(p.timestamp-s.plays[n].base))/90000)
 		if p.received.Before(s.plays[n].at.Add(settleDelay)) {
-			off = 0 // it may be of before the answer
+			off = 0 // the packet may predate the response
 		}
 		if n == 0 {
 			r.off = max(r.off, off)
@@ -223,10 +221,10 @@ func (s *vodViewer) result() (r vodResult) {
 	return r
 }
 
-// settles is how long after an answer packets of before it may come.
+// settleDelay is how long after a PLAY response packets from before it may still arrive.
 const settleDelay = 300 * time.Millisecond
 
-// playOf is which PLAY a packet is of; -1 for what came before the first has settled.
+// playOf returns the index of the PLAY that p belongs to, or -1 if p arrived before the first one settled.
 func (s *vodViewer) playOf(p vodPacket) int {
 	n := -1
 	for i, play := range s.plays {

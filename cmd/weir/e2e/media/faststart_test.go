@@ -14,15 +14,15 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestStartIsLive: a player that shows every picture at its time gets the last key
-// frame at once, and is at the live edge when it has shown what followed.
+// A new viewer gets the current GOP with compressed timestamps, so a player that honors them starts at once and is then
+// at the live edge.
 func TestFastStartReachesLiveEdge(t *testing.T) {
 	harness.NeedPlayer(t, "gst-launch-1.0")
 	t.Parallel()
 	proxytest.Retry(t, func(t testing.TB) error {
 		n, _ := harness.StartEdge(t)
 		url := "rtsp://" + n.Front.RTSPAddr().String() + harness.LivePath
-		for i := range 10 { // it may hit upon the next key frame; 7 pictures more, and the next one comes at another time
+		for i := range 10 { // retry if it joined right at a keyframe; 7 more frames shift the next join within the GOP
 			frames := 40 + 7*i
 			times := presentationTimes(t, url, frames)
 			burst := 0
@@ -44,8 +44,8 @@ func TestFastStartReachesLiveEdge(t *testing.T) {
 	})
 }
 
-// shownAt plays a while, and returns when each picture is to be shown, from the first one on. It
-// goes by the stream's clock alone: how busy this machine is does not matter.
+// presentationTimes plays some frames with GStreamer, and returns their PTS relative to the first. It uses only the
+// stream's clock, so machine load does not matter.
 func presentationTimes(t testing.TB, url string, frames int) (at []time.Duration) {
 	t.Helper()
 	defer harness.AcquirePlayerSlot()()

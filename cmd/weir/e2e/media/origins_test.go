@@ -19,25 +19,24 @@ import (
 	"weir/proxy/proxytest/edgetest"
 )
 
-// A playedOrigin is an origin of some make, for players: what it has, and what it
-// sees of them.
+// A testOrigin is an RTSP server under real players: its URLs, and its view of the sessions.
 type testOrigin struct {
 	name      string
 	url       string // rtsp://host:port
 	live, vod string // paths
-	seek      int    // s: where a key frame and a piece of sound begin at once, so that servers agree on it
+	seek      int    // a position in seconds where a keyframe and an audio frame coincide, so that servers agree on it
 	stats     func() originStats
-	players   atomic.Int32 // that have played
+	players   atomic.Int32 // number that have played
 }
 
-// seen is what an origin saw of its viewers.
+// originStats counts an origin's sessions, connections and requests.
 type originStats struct {
-	Sessions    int            `json:"sessions"`    // now
-	Connections int            `json:"connections"` // now
-	Requests    map[string]int `json:"requests"`    // by method, ever
+	Sessions    int            `json:"sessions"`    // currently open
+	Connections int            `json:"connections"` // currently open
+	Requests    map[string]int `json:"requests"`    // total, by method
 }
 
-// ownOrigin runs an origin of ours until the test ends.
+// startOrigintest runs package origintest's server until the test ends.
 func startOrigintest(t *testing.T) *testOrigin {
 	t.Helper()
 	o := edgetest.Origin(t, origintest.Options{UDP: true})
@@ -47,7 +46,7 @@ func startOrigintest(t *testing.T) *testOrigin {
 	}}
 }
 
-// gstOrigin runs testdata/gstorigin.py until the test ends.
+// startGstOrigin runs gst-rtsp-server, through the harness's gstorigin.py, until the test ends.
 func startGstOrigin(t *testing.T) *testOrigin {
 	t.Helper()
 	harness.NeedGStreamer(t)
@@ -72,18 +71,17 @@ func startGstOrigin(t *testing.T) *testOrigin {
 	}}
 }
 
-// endGst ends the process as the end of its test would.
+// stopGst closes the script's standard input and waits for it to exit.
 func stopGst(t testing.TB, cmd *exec.Cmd, stdin io.Closer) {
 	stdin.Close()
-	late := time.AfterFunc(proxytest.Timeout, func() { cmd.Process.Kill() }) //nolint:errcheck // Wait tells
+	late := time.AfterFunc(proxytest.Timeout, func() { cmd.Process.Kill() }) //nolint:errcheck // Wait returns the result
 	defer late.Stop()
 	if err := cmd.Wait(); err != nil {
 		t.Errorf("gstorigin.py: %v", err)
 	}
 }
 
-// longClip makes 24 s of origintest's clip: long enough that a seek is not near
-// its end.
+// longClip loops origintest's clip to 24 s, so that a seek does not land near the end.
 func longClip(t testing.TB) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "clip.mp4")
@@ -97,7 +95,7 @@ func longClip(t testing.TB) string {
 
 // A gstProcess is a running gstorigin.py.
 type gstProcess struct {
-	mu     sync.Mutex // over a question and its answer
+	mu     sync.Mutex // held across a request and its response
 	stdin  io.Writer
 	stdout *bufio.Scanner
 }

@@ -22,8 +22,7 @@ import (
 	"weir/proxy/proxytest/edgetest"
 )
 
-// TestEndlessSurvivesOutage: a camera and a radio station are away for 3 s, and ffmpeg plays on what it gets of them as endless
-// MPEG-TS and MP3.
+// ffmpeg plays progressive MPEG-TS and MP3 through a 3 s outage of the camera and the radio station.
 func TestProgressiveSurvivesOutage(t *testing.T) {
 	harness.NeedPlayer(t, "ffmpeg")
 	t.Parallel()
@@ -64,8 +63,8 @@ func TestProgressiveSurvivesOutage(t *testing.T) {
 	}
 }
 
-// TestRecordingThroughOutage: ffmpeg records while the source is away for three
-// seconds. It is not disconnected, the recording plays, and its time never goes back.
+// ffmpeg records through a 3 s outage of the origin. It stays connected, the file plays, and its timestamps are
+// monotonic.
 func TestRecordingSurvivesOutage(t *testing.T) {
 	harness.NeedPlayer(t, "ffmpeg")
 	t.Parallel()
@@ -95,7 +94,7 @@ func TestRecordingSurvivesOutage(t *testing.T) {
 	}
 }
 
-// An ffmpegRecording is ffmpeg that writes to a file.
+// An ffmpegRecording is an ffmpeg process that records to a file and reports its progress.
 type ffmpegRecording struct {
 	cmd      *exec.Cmd
 	stdin    io.Writer
@@ -115,7 +114,7 @@ func record(t testing.TB, ctx context.Context, url, name string) *ffmpegRecordin
 	return r
 }
 
-// reaches waits until so much is recorded, and returns how much it is.
+// waitForDuration waits until at least want is recorded, and returns the recorded duration.
 func (r *ffmpegRecording) waitForDuration(t testing.TB, want time.Duration) time.Duration {
 	t.Helper()
 	for r.progress.Scan() {
@@ -128,12 +127,12 @@ func (r *ffmpegRecording) waitForDuration(t testing.TB, want time.Duration) time
 	return 0
 }
 
-// end ends the recording as a person would.
+// end stops the recording cleanly with the q key.
 func (r *ffmpegRecording) end(t testing.TB) {
 	t.Helper()
 	_, err := io.WriteString(r.stdin, "q")
 	proxytest.Must(t, err)
-	for r.progress.Scan() { // until it has closed it
+	for r.progress.Scan() { // until ffmpeg closes the pipe
 	}
 	if err := r.cmd.Wait(); err != nil || r.stderr.Len() > 0 {
 		t.Errorf("ffmpeg records: %v\n%s", err, r.stderr.String())

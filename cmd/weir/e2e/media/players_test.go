@@ -11,7 +11,7 @@ import (
 	"weir/splitter"
 )
 
-// TestPlayers plays live through a whole edge with the players that people use.
+// ffmpeg and GStreamer play a live stream over RTSP with TCP, UDP and HTTP tunneling.
 func TestPlayers(t *testing.T) {
 	t.Parallel()
 	n, _ := harness.StartEdge(t)
@@ -28,14 +28,13 @@ func TestPlayers(t *testing.T) {
 	}
 }
 
-// TestPlayerSurvivesOutage: the source is away for a second and a half, and
-// GStreamer over UDP goes on as if nothing had been.
+// GStreamer over UDP plays through a 1.5 s outage of the origin.
 func TestPlayerSurvivesOutage(t *testing.T) {
 	t.Parallel()
 	proxytest.Retry(t, func(t testing.TB) error {
 		n, origin := harness.StartEdge(t)
 		url := "rtsp://" + n.Front.RTSPAddr().String() + harness.LivePath
-		// It holds back 2 s: 50 of the pictures are from before.
+		// GStreamer buffers 2 s, so 50 of the frames predate the outage.
 		return harness.PlayGStreamer(t, url, "udp", 125, 230, func(rendered func() int) {
 			proxytest.WaitFor(t, "a second was shown", func() bool { return rendered() >= 25 })
 			interruptOrigin(t, n, origin, 1500*time.Millisecond)
@@ -43,7 +42,7 @@ func TestPlayerSurvivesOutage(t *testing.T) {
 	})
 }
 
-// outage kills the origin of a feed for a time, and waits until the feed goes on.
+// interruptOrigin stops the origin for length, and waits until the edge has reconnected.
 func interruptOrigin(t testing.TB, n *edge.Node, origin *origintest.Origin, length time.Duration) {
 	t.Helper()
 	feed := func() splitter.FeedStatus {

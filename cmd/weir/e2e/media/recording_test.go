@@ -7,8 +7,8 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestRecordingsOfGStreamer: viewers share what GStreamer's server plays. The second one has the beginning from memory, and no gap where the
-// next session goes on.
+// Viewers share a VOD asset that gst-rtsp-server plays. The second viewer gets the beginning from memory, and sees no
+// gap where a new origin session continues.
 func TestRTSPVODIsSharedWithoutGaps(t *testing.T) {
 	proxytest.Slow(t)
 	t.Parallel()

@@ -17,12 +17,11 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// gop is the longest time between two key frames that the origins have.
-const gopSeconds = 1.0 // s
+// gopSeconds is the origins' longest keyframe interval.
+const gopSeconds = 1.0 // in seconds
 
-// TestRelayPlayers plays live and on demand through a whole edge that relays,
-// from our origin and from one of another make, with the players that people use.
-// Those who can pause and seek do. Nothing may be left at the origin afterwards.
+// Real players play live and VOD streams, with pauses and seeks, through a passthrough edge, from origintest and from
+// gst-rtsp-server. No session may remain at the origin afterwards.
 func TestRelayPlayers(t *testing.T) {
 	proxytest.Slow(t)
 	t.Parallel()
@@ -42,14 +41,14 @@ func TestRelayPlayers(t *testing.T) {
 	f("gst-rtsp-server", startGstOrigin)
 }
 
-// playAll runs every player over every transport.
+// playAll runs every player over TCP and UDP.
 func playAll(t *testing.T, o *testOrigin, url string) {
 	f := func(name string, play func(t *testing.T, transport string)) {
 		for _, transport := range []string{"tcp", "udp"} {
 			t.Run(name+"/"+transport, func(t *testing.T) {
 				t.Parallel()
 				play(t, transport)
-				o.players.Add(1) // not if it was skipped
+				o.players.Add(1) // not reached if the subtest was skipped
 			})
 		}
 	}
@@ -62,14 +61,14 @@ func playAll(t *testing.T, o *testOrigin, url string) {
 	})
 }
 
-// noneLeft asserts that every player was seen to leave, whether or not it said
-// so to the edge.
+// wantNoSessions checks that the origin got a TEARDOWN for every player, whether or not the player sent one to the
+// edge.
 func wantNoSessions(t testing.TB, o *testOrigin) {
 	t.Helper()
 	if t.Failed() {
-		return // who failed may have left any way
+		return // a failed player may have left in any state
 	}
-	// A session over UDP outlives its player for a minute, if he was cut off while he did not play.
+	// A UDP session lingers for a minute if its player disconnected while paused.
 	left := func() bool { s := o.stats(); return s.Sessions > 0 || s.Connections > 0 }
 	for began := time.Now(); left() && time.Since(began) < proxytest.Timeout; {
 		<-time.After(20 * time.Millisecond)
@@ -80,7 +79,7 @@ func wantNoSessions(t testing.TB, o *testOrigin) {
 	}
 }
 
-// ffmpegLive decodes 3 s. Pictures begin with a key frame.
+// ffmpegLive decodes 3 s of a live stream, starting at a keyframe.
 func ffmpegLive(t testing.TB, url, transport string) {
 	proxytest.Retry(t, func(t testing.TB) error { return tryFFmpegLive(t, url, transport) })
 }
@@ -97,27 +96,26 @@ func tryFFmpegLive(t testing.TB, url, transport string) error {
 	return nil
 }
 
-// ffmpegSeeks decodes 1.5 s from the position on: it plays from the begin, reads
-// what there is, and seeks by PAUSE and PLAY with Range.
+// ffmpegSeeks decodes 1.5 s from the position to. ffmpeg first plays from the start to probe the stream, and then seeks
+// with PAUSE and PLAY.
 func ffmpegSeeks(t testing.TB, url, transport string, to int) {
-	// What has come over UDP before it seeks, ffmpeg takes for what it sought. On a busy machine
-	// that may be all that it looks at. Over TCP it was seen to miss pictures after a pause.
+	// Over UDP, ffmpeg mistakes packets from before the seek for the target, and on a busy machine it may see no
+	// others. Over TCP it can miss frames after the machine pauses.
 	proxytest.Retry(t, func(t testing.TB) error { return tryFFmpegSeek(t, url, transport, to) })
 }
 
 func tryFFmpegSeek(t testing.TB, url, transport string, to int) error {
 	t.Helper()
 	from, end := float64(to), float64(to)+1.5
-	// Without -noaccurate_seek it would throw away what comes too early, and a
-	// server that does not seek would go unnoticed.
+	// Without -noaccurate_seek, ffmpeg would discard early frames and hide a server that does not seek.
 	f := framecrc(t, "-noaccurate_seek", "-ss", strconv.Itoa(to), "-rtsp_transport", transport, "-i", url, "-copyts", "-to", fmt.Sprint(end))
-	// Over UDP, ffmpeg sorts packets from before and after into one queue, and
-	// complains of what is not there. So it does with no edge between.
+	// Over UDP, ffmpeg reorders packets from before and after the seek in one queue, and warns of gaps even without an
+	// edge.
 	if f.warnings != "" && transport == "tcp" {
 		return fmt.Errorf("ffmpeg: %s", f.warnings)
 	}
 	inside := slices.DeleteFunc(slices.Clone(f.pts[0]), func(at float64) bool { return at < from-0.001 || at > end })
-	// The first picture after the seek has no time of its own.
+	// The first frame after the seek has no PTS of its own.
 	if len(inside) < 33 || len(f.pts[0])-len(inside) > 2 || len(f.pts[1]) < 63 {
 		return fmt.Errorf("ffmpeg decoded %d pictures of %v s to %v s, %d others, and %d pieces of sound; want 37, at most 2, and 70",
 			len(inside), from, end, len(f.pts[0])-len(inside), len(f.pts[1]))
@@ -125,13 +123,13 @@ func tryFFmpegSeek(t testing.TB, url, transport string, to int) error {
 	return nil
 }
 
-// frames is what ffmpeg decoded.
+// decodedFrames is the result of an ffmpeg run.
 type decodedFrames struct {
-	pts      map[int][]float64 // s, by stream
+	pts      map[int][]float64 // seconds, by stream index
 	warnings string
 }
 
-// framecrc decodes.
+// framecrc decodes with ffmpeg and returns the time of each frame.
 func framecrc(t testing.TB, args ...string) decodedFrames {
 	t.Helper()
 	harness.NeedPlayer(t, "ffmpeg")
@@ -146,7 +144,7 @@ func framecrc(t testing.TB, args ...string) decodedFrames {
 		t.Fatalf("ffmpeg: %v\n%s", err, harness.Tail(stderr.String()))
 	}
 	f := decodedFrames{pts: map[int][]float64{}, warnings: harness.Tail(stderr.String())}
-	tick := map[int]float64{} // s, by stream
+	tick := map[int]float64{} // seconds, by stream index
 	for line := range strings.Lines(string(out)) {
 		var stream, timestamp, num, den int
 		if n, _ := fmt.Sscanf(line, "#tb %d: %d/%d", &stream, &num, &den); n == 3 {
@@ -159,15 +157,15 @@ func framecrc(t testing.TB, args ...string) decodedFrames {
 	return f
 }
 
-// A gstPlay is what testdata/gstplayer.py tells of one step of playing.
+// A gstPlay is gstplayer.py's report of one play step.
 type gstPlay struct {
-	First, Last float64 // position of a picture, s
-	Gap         float64 // the longest between two pictures, s
-	Lost        int     // RTP packets, by then
-	Luma        float64 // of the first pixels of the last picture, on average
+	First, Last float64 // positions of the first and last frame, in seconds
+	Gap         float64 // longest time between two frames, in seconds
+	Lost        int     // RTP packets lost so far
+	Luma        float64 // mean luma of the first pixels of the last frame
 }
 
-// gstSteps has playbin do some steps.
+// gstSteps runs gstplayer.py with steps such as "play=2" and "seek=40".
 func gstSteps(t testing.TB, url, transport string, steps ...string) ([]gstPlay, error) {
 	t.Helper()
 	harness.NeedGStreamer(t)
@@ -189,7 +187,7 @@ func gstSteps(t testing.TB, url, transport string, steps ...string) ([]gstPlay, 
 	return plays, nil
 }
 
-// gstLive plays, pauses, and plays on.
+// gstLive plays a live stream with GStreamer, pauses and resumes.
 func gstLive(t testing.TB, url, transport string) {
 	proxytest.Retry(t, func(t testing.TB) error {
 		p, err := gstSteps(t, url, transport, "play=2", "pause=1", "play=1")
@@ -200,10 +198,9 @@ func gstLive(t testing.TB, url, transport string) {
 	})
 }
 
-// gstSeeks plays from the begin, pauses, plays on, and seeks while it plays. Over
-// UDP its jitter buffer counts the numbers that a seek leaves out as lost, as many
-// with no edge between (1.22). It reckons positions by when packets come, and does not come to
-// rest when it has none in stock: both happen on a busy machine.
+// gstSeeks plays a VOD asset with GStreamer, pauses, resumes, and seeks while playing. Over UDP, the jitter buffer of
+// GStreamer 1.22 counts the sequence numbers that a seek skips as lost, even without an edge. It also derives positions
+// from arrival times, and fails to pause with an empty buffer; a busy machine triggers both.
 func gstSeeks(t testing.TB, url, transport string, to int) {
 	proxytest.Retry(t, func(t testing.TB) error { return tryGstSeek(t, url, transport, to) })
 }

@@ -15,14 +15,14 @@ import (
 	"weir/proxy/rtspclient"
 )
 
-// A seeker is a viewer of a stored stream that knows where it is.
+// A seekingViewer is an RTSP client that tracks its position in a VOD asset.
 type seekingViewer struct {
 	*rtspclient.Client
 	mu      sync.Mutex
 	packets []videoPacket
 }
 
-// A picture is an RTP packet of the first track.
+// A videoPacket is the sequence number and timestamp of an RTP video packet.
 type videoPacket struct {
 	seq       uint16
 	timestamp uint32
@@ -36,8 +36,8 @@ func (s *seekingViewer) onPacket(track int, pkt []byte) {
 	}
 }
 
-// since returns the packets that belong to the latest PLAY, by RTP-Info: over UDP, older ones may
-// come after its answer.
+// sinceLastPlay returns the packets that belong to the latest PLAY according to RTP-Info. Over UDP, older packets may
+// arrive after the response.
 func (s *seekingViewer) sinceLastPlay(t testing.TB) (new []videoPacket) {
 	t.Helper()
 	first := s.Tracks()[0].Seq
@@ -54,7 +54,7 @@ func (s *seekingViewer) sinceLastPlay(t testing.TB) (new []videoPacket) {
 	return new
 }
 
-// at returns the position of a picture in seconds, by Range and RTP-Info.
+// position returns a packet's position in seconds, from Range and RTP-Info.
 func (s *seekingViewer) position(t testing.TB, p videoPacket) (at float64) {
 	t.Helper()
 	r, base := s.PlayResponse().Header.Get("Range"), s.Tracks()[0].RTPTime
@@ -64,7 +64,7 @@ func (s *seekingViewer) position(t testing.TB, p videoPacket) (at float64) {
 	return at + float64(int32(p.timestamp-*base))/90000
 }
 
-// plays waits until that many seconds have been played since the position, and returns where it is.
+// waitForPlayback waits until the given seconds have played since the position from, and returns the position reached.
 func (s *seekingViewer) waitForPlayback(t testing.TB, from, seconds float64) (now float64) {
 	t.Helper()
 	proxytest.WaitFor(t, fmt.Sprintf("%v s played", seconds), func() bool {
@@ -79,7 +79,7 @@ func (s *seekingViewer) waitForPlayback(t testing.TB, from, seconds float64) (no
 	return now
 }
 
-// rests waits until nothing comes any more, and returns where it is.
+// waitForSilence waits until packets stop arriving, and returns the position of the last one.
 func (s *seekingViewer) waitForSilence(t testing.TB) float64 {
 	t.Helper()
 	last, since := videoPacket{}, time.Now()
@@ -94,9 +94,8 @@ func (s *seekingViewer) waitForSilence(t testing.TB) float64 {
 	return s.position(t, last)
 }
 
-// viewerSeeks plays, pauses, plays on, and seeks with and without a pause before,
-// and knows at any time where it is by what it was told. Nothing is lost, but for
-// what a server leaves out when it is not paused before it is sought.
+// viewerSeeks plays, pauses, resumes, and seeks with and without a preceding PAUSE, checking the position at each step.
+// No packet may be lost, except those that a server skips when it seeks while playing.
 func viewerSeeks(t testing.TB, url, transport string, to int) {
 	s := &seekingViewer{}
 	ctx, cancel := context.WithTimeout(t.Context(), harness.PlayerTimeout)

@@ -10,7 +10,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestPlayersUnderTLS: a real player, and what the edge says is rtsps all along.
+// ffmpeg plays over RTSPS, and every URL in the edge's responses uses the rtsps scheme.
 func TestRTSPS(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -27,7 +27,7 @@ func TestRTSPS(t *testing.T) {
 	})
 }
 
-// signalsUnderTLS plays by hand.
+// checkRTSPSSignaling checks the headers of an RTSPS session.
 func checkRTSPSSignaling(t testing.TB, addr string) {
 	c, err := tls.Dial("tcp", addr, harness.InsecureTLS())
 	proxytest.Must(t, err)
@@ -36,7 +36,8 @@ func checkRTSPSSignaling(t testing.TB, addr string) {
 	if got := p.Request(200, "DESCRIBE", "").Header.Get("Content-Base"); got != url+"/" {
 		t.Errorf("Content-Base %s, want %s/", got, url)
 	}
-	p.Request(461, "SETUP", "/trackID=0", "Transport", "RTP/AVP;unicast;client_port=50000-50001") // it would leave in the clear
+	// UDP media would be unencrypted
+	p.Request(461, "SETUP", "/trackID=0", "Transport", "RTP/AVP;unicast;client_port=50000-50001")
 	setup := p.SaveSession(p.Request(200, "SETUP", "/trackID=0", "Transport", proxytest.OverTCP)).Header
 	if got := setup.Get("Transport"); !strings.HasPrefix(got, "RTP/AVP/TCP;unicast;interleaved=0-1;ssrc=") {
 		t.Errorf("Transport %s", got)

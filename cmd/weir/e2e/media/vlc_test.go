@@ -11,7 +11,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestVLC plays live over HTTP with VLC, as Debian has it: without RTSP.
+// VLC plays live HLS, DASH and MPEG-TS. Debian builds it without RTSP.
 func TestVLC(t *testing.T) {
 	t.Parallel()
 	proxytest.Need(t, "cvlc", "vlc-bin vlc-plugin-base")
@@ -27,14 +27,14 @@ func TestVLC(t *testing.T) {
 	}
 }
 
-// vlcPlays has ffmpeg decode two seconds of what VLC gives on, as it would to its decoders.
+// playVLC remuxes url with VLC and decodes 2 s of the result with ffmpeg. It returns the players' failure.
 func playVLC(t testing.TB, url string) error {
 	t.Helper()
 	defer harness.AcquirePlayerSlot()()
 	ctx, cancel := context.WithTimeout(context.Background(), harness.PlayerTimeout)
 	defer cancel()
 	args := []string{"cvlc", "--quiet", url, "--sout", "#std{access=file,mux=ts,dst=-}", "vlc://quit"}
-	if os.Getuid() == 0 { // with whom VLC does not play
+	if os.Getuid() == 0 { // VLC refuses to run as root
 		args = append([]string{"setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "env", "HOME=/nonexistent"}, args...)
 	}
 	vlc := exec.CommandContext(ctx, args[0], args[1:]...)

@@ -14,10 +14,11 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// One frame of the film, in seconds, and a little for what its encoder has changed.
+// frameDuration is one frame at 25 fps in seconds, plus a tolerance for encoding error.
 const frameDuration = 0.045
 
-// tellingFilm is an origin with a minute of film that becomes brighter: its luma is four times the second that it shows.
+// lumaClockOrigin serves a one-minute asset whose luma is four times its media time in seconds, so that a decoded frame
+// reveals its position.
 func lumaClockOrigin(t testing.TB) (url string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -28,8 +29,8 @@ func lumaClockOrigin(t testing.TB) (url string) {
 	return harness.StartCountingOrigin(t, &harness.FileOrigin{Dir: dir}).URL + "/film.mp4"
 }
 
-// TestFilmsOverRTSP: real players go to a place in a film, and show each picture at its time: on demand at that place, and near on
-// demand at that of the closest channel.
+// ffmpeg and GStreamer seek in a VOD asset and present every frame at the right time: at the target for on-demand
+// playback, and on the closest channel for NVOD.
 func TestVODSeeksOverRTSP(t *testing.T) {
 	proxytest.Slow(t)
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
@@ -39,7 +40,7 @@ func TestVODSeeksOverRTSP(t *testing.T) {
 		"-splitter.title", "/packaged="+strings.Replace(origin, ".mp4", ".m3u8", 1), "-splitter.title", "/recorded="+strings.Replace(origin, ".mp4", ".ts", 1))
 	url := "rtsp://" + n.Front.RTSPAddr().String()
 	second := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.lag", "1m", "-splitter.title", "/film="+url+"/film", "-splitter.title", "/near="+url+"/film#mode=near,every=15s")
-	again := "rtsp://" + second.Front.RTSPAddr().String() // what the first node plays, it plays to all its viewers
+	again := "rtsp://" + second.Front.RTSPAddr().String() // an edge whose VOD origin is the first edge, over RTSP
 	for path, within := range map[string]float64{"/film": 1.1, "/near": 16} {
 		for _, transport := range []string{"tcp", "udp"} {
 			t.Run("ffmpeg"+path+"/"+transport, func(t *testing.T) {
@@ -67,7 +68,7 @@ func TestVODSeeksOverRTSP(t *testing.T) {
 			proxytest.Retry(t, func(t testing.TB) error { return checkSeekFFmpeg(t, url+path, "tcp", 1.1) })
 		})
 	}
-	t.Run("browsers", func(t *testing.T) { // a channel is a live stream, with all that these have
+	t.Run("browsers", func(t *testing.T) { // an NVOD channel has all outputs of a live stream
 		t.Parallel()
 		for _, name := range []string{"live.mp4", "index.m3u8"} {
 			f := framecrc(t, "-i", "http://"+n.Front.HTTPAddr().String()+"/near/near/1/"+name, "-t", "2")
@@ -87,7 +88,7 @@ func TestVODSeeksOverRTSP(t *testing.T) {
 
 var lumaPattern = regexp.MustCompile(`pts_time:([0-9.]+)\s+lavfi.signalstats.YAVG=([0-9.]+)`)
 
-// ffmpegTells seeks to second 40, and compares when pictures are shown with what they show.
+// checkSeekFFmpeg seeks to 40 s, and compares each frame's PTS with the position encoded in its luma.
 func checkSeekFFmpeg(t testing.TB, url, transport string, within float64) error {
 	t.Helper()
 	defer harness.AcquirePlayerSlot()()
@@ -108,13 +109,14 @@ func checkSeekFFmpeg(t testing.TB, url, transport string, within float64) error 
 			wrong += fmt.Sprintf(" %.3f at %.3f", luma/4, at)
 		}
 	}
-	if right < 70 { // up to 25 are what a channel has shown since its last key frame; over UDP some may be from before the seek
+	if right < 70 { // up to 25 frames precede the live point in a channel's GOP, and over UDP some may predate the seek
 		return fmt.Errorf("%d of 100 pictures are right, and wrong are:%s", right, wrong)
 	}
 	return nil
 }
 
-// gstTells plays, seeks, pauses and plays on, and compares likewise. What is shown first after the pause has come before: GStreamer keeps 2 s.
+// checkSeekGStreamer plays, seeks, pauses and resumes, and compares positions with luma. GStreamer buffers 2 s, so the
+// first frames after the pause arrived before it.
 func checkSeekGStreamer(t testing.TB, url, transport string, within float64) error {
 	plays, err := gstSteps(t, url, transport, "play=0.3", "seek=40", "play=0.3", "pause=0.5", "play=2.5")
 	if err != nil {
@@ -122,7 +124,7 @@ func checkSeekGStreamer(t testing.TB, url, transport string, within float64) err
 	}
 	off := frameDuration
 	if !*harness.Strict {
-		off = 0.3 // its clock follows when packets come, and a busy machine sends some late
+		off = 0.3 // GStreamer's clock follows packet arrival, which a busy machine delays
 	}
 	for i, p := range plays {
 		if math.Abs(p.Last-p.Luma/4) > off {

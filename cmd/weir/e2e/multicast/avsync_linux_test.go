@@ -14,8 +14,8 @@ import (
 	"weir/cmd/weir/internal/harness"
 )
 
-// TestFlashAndTone: a flash and a tone that begin at the same moment are within 20 ms of each other in each output, whether they come from a
-// group, a playlist, an endless answer or another edge.
+// A flash and a tone that start together stay within 20 ms of each other in every output, for multicast, HLS,
+// progressive TS and RTSP sources.
 func TestAVSync(t *testing.T) {
 	if !*harness.Strict {
 		t.Skip("only with -strict")
@@ -53,7 +53,7 @@ var (
 	silenceEndPattern = regexp.MustCompile(`silence_end: ([0-9.]+)`)
 )
 
-// seesAndHears fails if a flash and its tone do not begin together.
+// checkAVSync plays url on host h, and fails the test if a flash and its tone start more than 20 ms apart.
 func checkAVSync(h *harness.Host, url string) {
 	out, err := exec.Command("ip", "netns", "exec", h.Namespace, "ffmpeg", "-nostdin", "-i", url, "-t", "6", "-filter_complex",
 		"[0:v]signalstats,metadata=print:key=lavfi.signalstats.YAVG:file=-[v];[0:a]silencedetect=n=-30dB:d=0.2[a]", "-map", "[v]", "-map", "[a]", "-f", "null", "-").CombinedOutput()

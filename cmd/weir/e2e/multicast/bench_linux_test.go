@@ -15,8 +15,8 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// BenchmarkGroupFirstPicture measures when GStreamer has the first picture of a group that others watch already, from PLAY on. Key frames
-// are four seconds apart.
+// BenchmarkMulticastFirstFrame measures GStreamer's time from PLAY to the first frame when it joins a running multicast
+// with a keyframe every 4 s.
 func BenchmarkMulticastFirstFrame(b *testing.B) {
 	harness.NeedGStreamer(b)
 	l := harness.NewLAN(b, "sender", "edge", "first", "late")
@@ -39,17 +39,17 @@ func BenchmarkMulticastFirstFrame(b *testing.B) {
 				b.Fatalf("GStreamer: %v, %s", err, out)
 			}
 			all = append(all, ms)
-			<-time.After(700 * time.Millisecond) // the next one comes at another place between key frames
+			<-time.After(700 * time.Millisecond) // so that the next viewer joins at another point in the GOP
 		}
 	}
 	slices.Sort(all)
-	b.ReportMetric(0, "ns/op") // it is the length of the rounds, and nobody's speed
+	b.ReportMetric(0, "ns/op") // ns/op would only be the length of the rounds
 	b.ReportMetric(all[len(all)/2], "ms-median")
 	b.ReportMetric(all[len(all)*9/10], "ms-p90")
 }
 
-// BenchmarkGroupViewers counts what an edge sends in ten seconds to a group that one viewer has joined, and then a hundred: system calls, and
-// bytes on its line for media.
+// BenchmarkMulticastViewers counts the edge's send calls and bytes in 10 s, with 1 and with 100 viewers of one
+// multicast group.
 func BenchmarkMulticastViewers(b *testing.B) {
 	proxytest.Need(b, "strace", "strace")
 	l := harness.NewLAN(b, "origin", "edge", "first", "second")
@@ -81,5 +81,5 @@ func BenchmarkMulticastViewers(b *testing.B) {
 		measure(1)
 		measure(100)
 	}
-	b.ReportMetric(0, "ns/op") // it is the length of the rounds, and nobody's speed
+	b.ReportMetric(0, "ns/op") // ns/op would only be the length of the rounds
 }

@@ -8,10 +8,10 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestOneSender: of two edges whose viewers want the same group one sends it, and a push as well. When it dies the other one
-// takes over, and those who listen go on.
+// When two edges have viewers of the same multicast group or the same push target, only one of them sends. When it is
+// killed, the other takes over and receivers continue.
 func TestOneSenderPerGroup(t *testing.T) {
-	t.Parallel() // it mostly waits
+	t.Parallel() // mostly idle
 	harness.NeedPlayer(t, "ffmpeg")
 	proxytest.Retry(t, runOneSender)
 }
@@ -36,7 +36,7 @@ func runOneSender(t testing.TB) (ffmpegErr error) {
 	if group != again {
 		t.Errorf("two edges have groups %s and %s for a stream", group, again)
 	}
-	// An edge whose word comes late is taken for gone, and then both send for a moment.
+	// If gossip is late, both edges send for a moment.
 	proxytest.WaitFor(t, "one edge alone sending the group", func() bool { return b.countSenders(t) == 1 })
 	tv := make(chan struct{}, 1)
 	done := make(chan error, 1)
@@ -47,7 +47,7 @@ func runOneSender(t testing.TB) (ffmpegErr error) {
 	if b.from == edges[1].Addr {
 		sender, left = edges[1], a
 	}
-	left.countSenders(t) // reads what has waited in its socket
+	left.countSenders(t) // drains the socket's backlog
 	died := time.Now()
 	processes[sender].Kill()
 	last := *left
@@ -65,7 +65,7 @@ func runOneSender(t testing.TB) (ffmpegErr error) {
 	return nil
 }
 
-// senders is how many addresses a group comes from within a second and a half.
+// countSenders returns the number of source addresses that send to the group within 1.5 s.
 func (v *multicastViewer) countSenders(t testing.TB) int {
 	t.Helper()
 	from := map[string]bool{}
@@ -73,7 +73,7 @@ func (v *multicastViewer) countSenders(t testing.TB) int {
 		if !v.receive() {
 			t.Fatal("nothing comes")
 		}
-		if time.Since(began) > 500*time.Millisecond { // else it may have waited in the socket
+		if time.Since(began) > 500*time.Millisecond { // earlier packets may be backlog
 			from[v.from] = true
 		}
 	}

@@ -16,20 +16,20 @@ import (
 	"weir/proxy/wire"
 )
 
-// A groupViewer is a viewer over RTSP who takes pictures by multicast.
+// A multicastViewer is an RTSP client that receives the video track by multicast.
 type multicastViewer struct {
 	*proxytest.Player
 	media *net.UDPConn
 
-	from      string // where the last packet came from
-	ssrc      uint32 // that it had
+	from      string // source address of the last packet
+	ssrc      uint32 // of the last packet, as are seq and timestamp
 	seq       uint16
-	timestamp uint32 // its time stamp
+	timestamp uint32
 }
 
 var transportPattern = regexp.MustCompile(`^RTP/AVP;multicast;destination=([0-9.]+);source=([0-9.]+);port=(\d+)-(\d+);ttl=1;ssrc=`)
 
-// joins has a viewer on a host ask for the pictures of a stream, join their group, and play.
+// joinMulticast sets up the video track of path for multicast from host h, joins the group, and sends PLAY.
 func joinMulticast(h *harness.Host, edge *harness.Host, path string) (v *multicastViewer, group string) {
 	t := h.LAN.T
 	t.Helper()
@@ -56,7 +56,8 @@ func joinMulticast(h *harness.Host, edge *harness.Host, path string) (v *multica
 	return v, m[1]
 }
 
-// ask asks as ffmpeg does, which hears only the group.
+// request sends a request with ffmpeg's User-Agent. ffmpeg reads only the multicast socket, so nothing may precede the
+// response.
 func (v *multicastViewer) request(method, track string, header ...string) *wire.Response {
 	v.T.Helper()
 	v.Send(method, track, append(header, "User-Agent", "Lavf")...)
@@ -67,10 +68,10 @@ func (v *multicastViewer) request(method, track string, header ...string) *wire.
 	return res
 }
 
-// hears reports whether packets of RTP come.
+// receive waits for one RTP packet, and reports whether it arrived.
 func (v *multicastViewer) receive() bool {
 	b := make([]byte, 2000)
-	v.media.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
+	v.media.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the next read or write fails too
 	n, from, err := v.media.ReadFromUDPAddrPort(b)
 	if err != nil || !rtp.Valid(b[:n]) {
 		return false
@@ -79,10 +80,10 @@ func (v *multicastViewer) receive() bool {
 	return true
 }
 
-// TestMulticast: a stream is sent once to its group, however many viewers over RTSP have asked for it so, while one of them
-// is there, and to nobody else's line. Players play it.
+// The edge sends one copy of a stream to its multicast group for any number of RTSP viewers, only to members, and only
+// while there is a viewer. ffmpeg and GStreamer play it.
 func TestMulticast(t *testing.T) {
-	t.Parallel() // it mostly waits
+	t.Parallel() // mostly idle
 	proxytest.Retry(t, runMulticast)
 }
 
@@ -96,7 +97,7 @@ func runMulticast(t testing.TB) error {
 
 	v, group := joinMulticast(first, edge, "/live/clock")
 	all := []*multicastViewer{v}
-	copies := func() float64 { // that leave, of what comes
+	copies := func() float64 { // ratio of bytes sent to bytes received
 		inBytes := 0
 		received := func(more int) bool {
 			feeds := edge.Status().Splitter.Feeds
@@ -142,12 +143,13 @@ func runMulticast(t testing.TB) error {
 	proxytest.WaitFor(t, "nothing is sent", func() bool {
 		before := edge.SentBytes()
 		<-time.After(time.Second)
-		return edge.SentBytes()-before < 10_000 // a sixth of the stream
+		return edge.SentBytes()-before < 10_000 // a sixth of the stream's rate
 	})
 	return playMulticast(t, l.Hosts["origin"], first, second, origin, "rtsp://"+edge.Addr+":8554/live/clock")
 }
 
-// playMulticast has ffmpeg and GStreamer play at once, on two hosts. They go on when the origin was away for 3 s.
+// playMulticast plays url with ffmpeg and GStreamer on two hosts, through a 3 s outage of the origin. It returns the
+// players' failure.
 func playMulticast(t testing.TB, origin, first, second *harness.Host, source *origintest.Origin, url string) error {
 	t.Helper()
 	harness.NeedPlayer(t, "ffmpeg")

@@ -12,8 +12,8 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestFormsPlayOn: VLC and GStreamer play a stream for 20 s in each form that they know, and go on when its origin was away for 3 s. That
-// ffmpeg does is shown by tests that take less of the machine.
+// VLC and GStreamer play every output that they support for 20 s, through a 3 s outage of the origin. Cheaper tests
+// cover ffmpeg.
 func TestAllOutputsSurviveOutage(t *testing.T) {
 	if !*harness.Strict {
 		t.Skip("only with -strict")
@@ -33,10 +33,10 @@ func TestAllOutputsSurviveOutage(t *testing.T) {
 		return len(feeds) == 1 && feeds[0].State == "up"
 	})
 
-	dir, err := os.MkdirTemp("", "vlc") // that VLC can write to, which is nobody
+	dir, err := os.MkdirTemp("", "vlc") // writable for VLC, which runs as an unprivileged user
 	proxytest.Must(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	proxytest.Must(t, os.Chmod(dir, 0o777)) //nolint:gosec // see above
+	proxytest.Must(t, os.Chmod(dir, 0o777)) //nolint:gosec // intended
 	players := map[string]*proxytest.Process{}
 	for name, url := range vlc {
 		players[name] = l.Hosts[name].Start("setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "env", "HOME=/nonexistent",
@@ -54,7 +54,7 @@ func TestAllOutputsSurviveOutage(t *testing.T) {
 			t.Errorf("GStreamer, %s: %v, %s", url, err, players[name].Output())
 		}
 	}
-	<-time.After(5 * time.Second) // VLC begins later, and is behind
+	<-time.After(5 * time.Second) // VLC starts later and lags
 	for name, url := range vlc {
 		if players[name].HasExited() {
 			t.Errorf("VLC, %s: it has ended", url)

@@ -15,9 +15,9 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestPush: a stream goes where -splitter.push says, in each form, and players that hear it go on when its source was away.
+// -splitter.push sends a stream in each of its formats, and receivers continue through an outage of the origin.
 func TestPush(t *testing.T) {
-	t.Parallel() // it mostly waits
+	t.Parallel() // mostly idle
 	harness.NeedPlayer(t, "ffmpeg")
 	l := harness.NewLAN(t, "origin", "edge", "one", "two", "three", "four")
 	l.EnableMulticast()
@@ -67,10 +67,10 @@ func TestPush(t *testing.T) {
 	}
 }
 
-// announces fails if groups are not announced to players, each with a line of its description.
+// wantSAP waits for SAP announcements until each of lines has appeared in an SDP.
 func wantSAP(t *testing.T, to *net.UDPConn, lines ...string) {
 	t.Helper()
-	to.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
+	to.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the next read or write fails too
 	for b := make([]byte, 2000); len(lines) > 0; {
 		n, err := to.Read(b)
 		if err != nil {
@@ -80,14 +80,15 @@ func wantSAP(t *testing.T, to *net.UDPConn, lines ...string) {
 	}
 }
 
-// hearsGroup has ffmpeg decode 8 s of what is sent to a host, with options for what it reads, and says when it has begun.
+// decodeWithFFmpeg decodes 8 s of url on host h, with the given input options, and returns ffmpeg's failure. It sends
+// on started once frames arrive or ffmpeg has exited.
 func decodeWithFFmpeg(h *harness.Host, url string, started chan<- struct{}, options ...string) error {
 	args := slices.Concat([]string{"netns", "exec", h.Namespace, "ffmpeg", "-nostdin", "-v", "error", "-protocol_whitelist", "http,tcp,rtp,udp"}, options,
 		[]string{"-i", url, "-t", "8", "-f", "framecrc", "-"})
 	cmd := exec.Command("ip", args...)
 	out, output := &frameCRCWriter{started: started}, &bytes.Buffer{}
 	cmd.Stdout, cmd.Stderr = out, output
-	late := time.AfterFunc(harness.PlayerTimeout, func() { cmd.Process.Kill() }) //nolint:errcheck // Wait tells
+	late := time.AfterFunc(harness.PlayerTimeout, func() { cmd.Process.Kill() }) //nolint:errcheck // Wait returns the result
 	defer late.Stop()
 	err := cmd.Start()
 	if err == nil {
@@ -97,13 +98,14 @@ func decodeWithFFmpeg(h *harness.Host, url string, started chan<- struct{}, opti
 		started <- struct{}{}
 	}
 	text := out.text.String()
-	if v, a := strings.Count(text, "\n0,"), strings.Count(text, "\n1,"); err != nil || v < 50 || a < 100 || *harness.Strict && (v < 100 || a < 200) { // a machine that is too busy loses packets
+	// a busy machine loses packets
+	if v, a := strings.Count(text, "\n0,"), strings.Count(text, "\n1,"); err != nil || v < 50 || a < 100 || *harness.Strict && (v < 100 || a < 200) {
 		return fmt.Errorf("%s: %v, %d pictures and %d pieces of sound\n%.2000s", url, err, v, a, output)
 	}
 	return nil
 }
 
-// crcs is what ffmpeg has decoded.
+// A frameCRCWriter collects ffmpeg's framecrc output, and signals once after the first few video frames.
 type frameCRCWriter struct {
 	text        bytes.Buffer
 	started     chan<- struct{}

@@ -10,7 +10,8 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// watches has a host take some of an endless answer, and then go on with it until leave is called.
+// streamHTTP reads the first bytes of a progressive stream from host h, and keeps reading in the background until leave
+// is called.
 func streamHTTP(h *harness.Host, url string, some int64) (leave func()) {
 	t := h.LAN.T
 	t.Helper()
@@ -18,7 +19,7 @@ func streamHTTP(h *harness.Host, url string, some int64) (leave func()) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	proxytest.Must(t, err)
 	var res *http.Response
-	proxytest.WaitFor(t, url+" is there", func() bool { // the sender may have just begun
+	proxytest.WaitFor(t, url+" is there", func() bool { // the sender may have only just started
 		res, err = (&http.Client{Transport: h.HTTP.Transport}).Do(req)
 		proxytest.Must(t, err)
 		if res.StatusCode != http.StatusOK {
@@ -30,13 +31,14 @@ func streamHTTP(h *harness.Host, url string, some int64) (leave func()) {
 	if _, err := io.CopyN(io.Discard, res.Body, some); err != nil {
 		t.Fatalf("%s: %v", url, err)
 	}
-	go io.Copy(io.Discard, res.Body) //nolint:errcheck // until it is left
+	go io.Copy(io.Discard, res.Body) //nolint:errcheck // ends with leave
 	return leave
 }
 
-// TestGroupAsSource: a group is joined, for one sender, by one edge of a cluster while somebody watches on any, and left afterwards.
+// Exactly one edge of a cluster joins a source-specific multicast group while any edge has a viewer, and leaves it
+// afterwards.
 func TestMulticastSourceIsJoinedOnce(t *testing.T) {
-	t.Parallel() // it mostly waits
+	t.Parallel() // mostly idle
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	l := harness.NewLAN(t, "sender", "one", "two", "viewer")
 	l.EnableMulticast()
@@ -51,7 +53,7 @@ func TestMulticastSourceIsJoinedOnce(t *testing.T) {
 	if members := l.GroupMembers(group); members != "" {
 		t.Errorf("%s joined the group though nobody watches", members)
 	}
-	// An edge that has nothing to tell of a source in time is passed by, and then both join.
+	// If the owner cannot describe the source in time, the other edge bypasses it and both join.
 	proxytest.WaitFor(t, "the sender sending", func() bool { return l.Hosts["sender"].SentBytes() > 100_000 })
 	leave := []func(){streamHTTP(viewer, "http://"+a.Addr+":8080/tv/one.ts", 100_000), streamHTTP(viewer, "http://"+b.Addr+":8080/tv/one.ts", 100_000)}
 	if members := l.GroupMembers(group); members != "one" && members != "two" {
@@ -62,7 +64,7 @@ func TestMulticastSourceIsJoinedOnce(t *testing.T) {
 	}
 	proxytest.WaitFor(t, "the group is left", func() bool { return l.GroupMembers(group) == "" })
 
-	// Players of udpxy's name the group, and get no other one than is allowed.
+	// udpxy-style URLs name the group, which must be an allowed one.
 	defer streamHTTP(viewer, "http://"+b.Addr+":8080/rtp/"+group+":5004", 100_000)()
 	if members := l.GroupMembers(group); members != "one" && members != "two" {
 		t.Errorf("%q have joined the group that a viewer names, want one edge", members)

@@ -7,10 +7,10 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestFilmByMulticast: a channel of a film goes to a group, as any live stream does. Two hosts watch one flow, and stay with it when one of
-// them asks for another place in the film. That players play what comes so is TestMulticast's.
+// An NVOD channel can be multicast like any live stream. Two hosts receive the same packets, even after one of them
+// tries to seek. TestMulticast covers real players.
 func TestNVODOverMulticast(t *testing.T) {
-	t.Parallel() // it mostly waits
+	t.Parallel() // mostly idle
 	l := harness.NewLAN(t, "origin", "edge", "first", "second")
 	l.EnableMulticast()
 	dir := t.TempDir()
@@ -56,7 +56,7 @@ func TestNVODOverMulticast(t *testing.T) {
 	}
 	oneFlow()
 
-	// Who asks for the film itself is on one of its channels, too, and stays there.
+	// A multicast viewer of the asset's own path is put on a channel too, and stays there.
 	viewer, _ := joinMulticast(l.Hosts["first"], edge, "/film")
 	if res := viewer.request("PLAY", "", "Range", "npt=50-"); res.Code != 200 || !viewer.receive() {
 		t.Errorf("the film by multicast: %d", res.Code)

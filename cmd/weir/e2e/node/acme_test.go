@@ -17,8 +17,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestACME: an edge gets a certificate by itself, shows it to viewers, and renews it before its end.
-// The authority is Pebble, whose certificates last for some seconds here.
+// An edge obtains a certificate, serves it, and renews it before it expires. The CA is Pebble, with a validity of 15 s.
 func TestACME(t *testing.T) {
 	t.Parallel()
 	proxytest.Slow(t)
@@ -48,7 +47,7 @@ func TestACME(t *testing.T) {
 	})
 }
 
-// authority runs Pebble, and the DNS in which all names are host's.
+// startPebble runs the ACME test CA, and a DNS server that resolves every name to host.
 func startPebble(t *testing.T, host, dir string, validity time.Duration) {
 	t.Helper()
 	build := exec.Command("go", "build", "-modfile=deploy/pebble.mod", "-o", dir+"/",
@@ -77,7 +76,7 @@ func startPebble(t *testing.T, host, dir string, validity time.Duration) {
 	proxytest.WaitFor(t, "the authority answers", func() bool { return harness.Connect(host+":14000") == nil && harness.Connect(host+":8055") == nil })
 }
 
-// shownFor is the certificate that a viewer is shown who asks for a name; nil for none.
+// servedCertificate returns the certificate that addr serves for the SNI name, or nil.
 func servedCertificate(name, addr string) *x509.Certificate {
 	c, err := tls.Dial("tcp", addr, &tls.Config{ServerName: name, InsecureSkipVerify: true})
 	if err != nil {
@@ -87,7 +86,7 @@ func servedCertificate(name, addr string) *x509.Certificate {
 	return c.ConnectionState().PeerCertificates[0]
 }
 
-// rootOf is the certificate of the authority itself.
+// issuerCertificate returns Pebble's intermediate certificate in PEM.
 func issuerCertificate(t *testing.T, host string) []byte {
 	t.Helper()
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: harness.InsecureTLS(), DisableKeepAlives: true}}

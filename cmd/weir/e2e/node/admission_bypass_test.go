@@ -13,8 +13,8 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestGateBypass is what people try who have a token for /a and want /b, or have
-// none. Each is refused with its code, and the origin hears of none of them.
+// Clients with a token for /a, or with none, try to reach /b. Each attempt gets the expected status, and none reaches
+// the origin.
 func TestAdmissionCannotBeBypassed(t *testing.T) {
 	t.Parallel()
 	g := startSecuredEdge(t, "", "-admission.keys", "DIR/keys", "-admission.jwt", "DIR/jwt.pem", "-admission.jwt-algorithms", "RS256")
@@ -53,9 +53,9 @@ func TestAdmissionCannotBeBypassed(t *testing.T) {
 		f("/%61b/cam", 403, 403)
 		f("/a/%00/cam", 400, 400)
 		f("/b%00/a/cam", 400, 400)
-		f("/a/%c0%ae%c0%ae/b/cam", 400, 400) // overlong ".."
+		f("/a/%c0%ae%c0%ae/b/cam", 400, 400) // overlong UTF-8 for ".."
 		f("/a/%e0%80%ae./b/cam", 400, 400)
-		f("/a/%252e%252e/b/cam", 200, 404) // "%2e%2e", a name like others, below /a
+		f("/a/%252e%252e/b/cam", 200, 404) // decodes to "%2e%2e", an ordinary name below /a
 		f("/a/"+strings.Repeat("x", 1100), 400, 400)
 	})
 	if s := g.upstream.String(); !strings.HasPrefix(s, "GET /a/%252e%252e/b/cam ") || g.upstream.Count.Swap(0) != 1 {
@@ -136,8 +136,8 @@ func TestAdmissionCannotBeBypassed(t *testing.T) {
 	}
 }
 
-// TestGateBindsConnections: what a connection was let in for is not good for
-// another path, and a session is its own connection's.
+// An RTSP connection that was admitted for one path cannot use another, and a session cannot be used from another
+// connection.
 func TestGrantIsBoundToPathAndConnection(t *testing.T) {
 	t.Parallel()
 	g := startSecuredEdge(t, "", "-admission.keys", "DIR/keys")
@@ -178,7 +178,7 @@ func TestGrantIsBoundToPathAndConnection(t *testing.T) {
 	}
 }
 
-// TestGateAddresses: who claims another address is believed only if he may say so.
+// PROXY protocol and forwarding headers are honored only from trusted proxies.
 func TestForwardedAddressNeedsTrustedProxy(t *testing.T) {
 	t.Parallel()
 	const get = "GET /x HTTP/1.1\nHost: edge\n"
@@ -205,10 +205,10 @@ func TestForwardedAddressNeedsTrustedProxy(t *testing.T) {
 	f(byPROXY, 403, 403, "PROXY TCP4 11.1.2.3 10.0.0.1 4000 80\r\n", "X-Forwarded-For: 10.1.2.3")
 	f(byHeader, 200, 403, "", "X-Forwarded-For: 10.1.2.3")
 	f(byHeader, 200, 403, "", "Forwarded: for=10.1.2.3")
-	f(byHeader, 403, 403, "", "X-Forwarded-For: 10.1.2.3, 11.1.2.3") // the one who came to the proxy, not what he said
+	f(byHeader, 403, 403, "", "X-Forwarded-For: 10.1.2.3, 11.1.2.3") // the last address, added by the proxy, counts
 	f(byHeader, 403, 403, "", "X-Forwarded-For: 10.1.2.3", "X-Forwarded-For: 11.1.2.3")
 	f(byHeader, 400, 400, proxied)
-	// A viewer can forge the field that the proxy does not write.
+	// A client can forge whichever header the proxy does not set.
 	f(byHeader, 403, 403, "", "X-Forwarded-For: 10.1.2.3", "Forwarded: for=11.1.2.3")
 	f(byHeader, 403, 403, "", "X-Forwarded-For: 11.1.2.3", "Forwarded: for=10.1.2.3")
 	f(byHeader, 200, 403, "", "X-Forwarded-For: 10.1.2.3", "Forwarded: for=10.4.5.6")
@@ -218,7 +218,7 @@ func TestForwardedAddressNeedsTrustedProxy(t *testing.T) {
 	f(byName, 403, 403, "", "X-Forwarded-For: 10.1.2.3")
 }
 
-// TestGateSaysWhy is what curl and players show for each reason.
+// A viewer that finds no free slot gets a reason phrase and Retry-After, and can retry on the same connection.
 func TestRejectionNamesReason(t *testing.T) {
 	t.Parallel()
 	g := startSecuredEdge(t, "", "-admission.viewers=1")

@@ -19,8 +19,8 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// digestUser and basicUser are lines of files: where all can use Digest, it is
-// offered.
+// digestUser returns a line of a users file in htdigest format. The edge offers Digest only if every user has such a
+// line.
 func digestUser() string {
 	return fmt.Sprintf("ann:Weir:%x path=/a path=/live class=gold\n", md5.Sum([]byte("ann:Weir:annssecret")))
 }
@@ -32,15 +32,15 @@ func basicUser(t testing.TB) string {
 	return fmt.Sprintf("bob:%s path=/b path=/live\n", hashed)
 }
 
-// TestGatePlayers plays with Basic, Digest and a token through a gate, over TCP
-// and UDP, and is refused without.
+// ffmpeg and GStreamer play with Basic, Digest and token authentication, over TCP and UDP, and are rejected without
+// credentials.
 func TestPlayersAuthenticate(t *testing.T) {
 	proxytest.Slow(t)
 	t.Parallel()
 	g := startSecuredEdge(t, digestUser(), "-admission.users", "DIR/users", "-admission.keys", "DIR/keys")
 	basic := startSecuredEdge(t, basicUser(t)+digestUser(), "-admission.users", "DIR/users")
 	token := g.sign(t, admission.Claim{Path: "/live"})
-	// Each player meets each way and each transport, and each way meets both transports.
+	// Each player uses every method and both transports, and each method is used with both transports.
 	f := func(how, url, ffmpegBy, gstreamerBy string) {
 		t.Run("ffmpeg/"+how+"/"+ffmpegBy, func(t *testing.T) {
 			t.Parallel()
@@ -81,7 +81,7 @@ func TestPlayersAuthenticate(t *testing.T) {
 	})
 }
 
-// TestGateCurl asks with curl in every way it knows.
+// curl authenticates with Basic, Digest, a query token, a bearer token and a cookie. No credential reaches the origin.
 func TestCurlAuthenticates(t *testing.T) {
 	proxytest.Need(t, "curl", "curl")
 	t.Parallel()
@@ -116,7 +116,7 @@ func TestCurlAuthenticates(t *testing.T) {
 	}
 }
 
-// TestGateHook has a server of somebody's own decide.
+// An external HTTP hook decides on admission. Its decisions are cached, also while it is down.
 func TestAdmissionHook(t *testing.T) {
 	t.Parallel()
 	requests := make(chan string, 100)
@@ -127,11 +127,12 @@ func TestAdmissionHook(t *testing.T) {
 			w.WriteHeader(http.StatusForbidden)
 			return
 		}
-		w.Header().Set("X-Admit-TTL", "3600") // for as long as the test takes
+		w.Header().Set("X-Admit-TTL", "3600") // longer than the test
 	}))
 	hook.Listener.Close()
 	var err error
-	hook.Listener, err = net.Listen("tcp", proxytest.Host()+":0") // nobody else takes its port when it has closed
+	// a private address, so that no other test takes the port after Close
+	hook.Listener, err = net.Listen("tcp", proxytest.Host()+":0")
 	proxytest.Must(t, err)
 	hook.Start()
 	defer hook.Close()

@@ -14,13 +14,13 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// token is good for an hour.
+// token returns a JWT with one claim that is valid for an hour.
 func (g *securedEdge) token(t testing.TB, name string, claim any) string {
 	t.Helper()
 	return g.jwt(t, jwt.SigningMethodRS256, g.rsa, jwt.MapClaims{"exp": time.Now().Add(time.Hour).Unix(), name: claim})
 }
 
-// opens reports whether a token lets its viewer have a URL, by its answer.
+// isAllowed reports whether the token grants url, which is "http:" or "rtsp:" followed by a path.
 func (g *securedEdge) isAllowed(t testing.TB, token, url string) bool {
 	t.Helper()
 	var code int
@@ -35,8 +35,7 @@ func (g *securedEdge) isAllowed(t testing.TB, token, url string) bool {
 	return code == 200
 }
 
-// A viewer with the permission to play back gets recordings, and nothing live, whichever
-// mode would serve it.
+// MediaMTX's playback permission grants recordings but no live stream, in any mode.
 func TestPlaybackPermissionExcludesLive(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []string{"splitter,cache,passthrough", "passthrough"} {
@@ -66,13 +65,13 @@ func TestPlaybackPermissionExcludesLive(t *testing.T) {
 	}
 }
 
-// A viewer who is refused what may be live is told so, whichever mode has the answer.
+// With only the playback permission, a response of unknown length may be live, and gets 403 in any mode.
 func TestPlaybackPermissionRejectsGrowingFile(t *testing.T) {
 	t.Parallel()
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		fmt.Fprint(w, strings.Repeat("film", 10_000)) //nolint:errcheck // the viewer counts
+		fmt.Fprint(w, strings.Repeat("film", 10_000)) //nolint:errcheck // the client sees the failure
 		w.(http.Flusher).Flush()
-		<-r.Context().Done() // there may be more
+		<-r.Context().Done() // keeps the response open
 	}))
 	t.Cleanup(origin.Close)
 	for _, mode := range []string{"cache", "passthrough"} {
@@ -87,14 +86,14 @@ func TestPlaybackPermissionRejectsGrowingFile(t *testing.T) {
 			continue
 		}
 		body, err := io.ReadAll(res.Body)
-		res.Body.Close() //nolint:errcheck // it was read
+		res.Body.Close() //nolint:errcheck // the body was read
 		if res.StatusCode != 403 || err != nil || strings.TrimSpace(string(body)) != "Forbidden" {
 			t.Errorf("-mode %s: answered %d %.40q, %v", mode, res.StatusCode, body, err)
 		}
 	}
 }
 
-// The log says what tokens open without naming it, and flags close that.
+// By default, a JWT without a path claim grants every path. The edge warns of that, and flags can forbid it.
 func TestJWTWithoutPathClaim(t *testing.T) {
 	t.Parallel()
 	f := func(opens bool, output []string, flags ...string) {

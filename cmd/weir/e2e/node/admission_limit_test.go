@@ -10,12 +10,13 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestGateExactly has a thousand viewers come to a whole edge at once that has a
-// hundred places, and then 200. Those who got in leave by TEARDOWN and by closing.
+// 1000 viewers, and then 200, compete at once for 100 slots. Half of the admitted ones leave with TEARDOWN, and half
+// just close.
 func TestViewerLimitIsExact(t *testing.T) {
 	t.Parallel()
 	const slots = 100
-	g := startSecuredEdge(t, "", "-admission.viewers", fmt.Sprint(slots), "-front.idle", "1h", "-front.first-byte", "1h") // however slow the machine is
+	// no timeouts on a slow machine
+	g := startSecuredEdge(t, "", "-admission.viewers", fmt.Sprint(slots), "-front.idle", "1h", "-front.first-byte", "1h")
 	url := g.waitForStream(t)
 	for _, viewers := range []int64{1000, 200} {
 		var in, out atomic.Int64
@@ -55,19 +56,18 @@ func TestViewerLimitIsExact(t *testing.T) {
 	}
 }
 
-// TestGateSilent: the place of a viewer who says nothing more is free again.
 func TestIdleViewerFreesSlot(t *testing.T) {
 	t.Parallel()
 	g := startSecuredEdge(t, "", "-admission.viewers=1", "-front.idle", "1s")
 	url := g.waitForStream(t)
-	proxytest.WaitFor(t, "a place", func() bool { // a slow machine may be silent, too
+	proxytest.WaitFor(t, "a place", func() bool { // on a slow machine, the 1 s idle timeout may hit the SETUP too
 		res := g.dialRTSP(t).Try("SETUP", url+"/trackID=0", "Transport", proxytest.OverTCP)
 		return res != nil && res.Code == 200
 	})
 	proxytest.WaitFor(t, "the place is free", func() bool { return g.slotsInUse(t) == 0 })
 }
 
-// feeds returns the URL of a live stream when there is one.
+// waitForStream waits until the edge can describe its live stream, and returns the URL.
 func (g *securedEdge) waitForStream(t testing.TB) (url string) {
 	t.Helper()
 	url = "rtsp://" + g.rtsp + "/a/cam"
@@ -78,7 +78,7 @@ func (g *securedEdge) waitForStream(t testing.TB) (url string) {
 	return url
 }
 
-// taken is how many places are.
+// slotsInUse returns the number of admitted viewers.
 func (g *securedEdge) slotsInUse(t testing.TB) int {
 	t.Helper()
 	for _, p := range g.n.Parts {

@@ -29,19 +29,19 @@ import (
 	"weir/proxy/proxytest/edgetest"
 )
 
-// A guarded is an edge with a gate in front of origins for RTSP and HTTP.
+// A securedEdge is an in-process edge with admission control, and an RTSP and an HTTP origin.
 type securedEdge struct {
 	n          *edge.Node
 	rtsp, http string // host:port
 	log        *logBuffer
-	upstream   harness.RequestLog // what the HTTP origin was asked
+	upstream   harness.RequestLog // requests to the HTTP origin
 
-	keys []byte          // for signed URLs
-	rsa  *rsa.PrivateKey // for JSON Web Tokens
-	pem  []byte          // its public part
+	keys []byte          // key file for signed URLs
+	rsa  *rsa.PrivateKey // signs JWTs
+	pem  []byte          // the public key of rsa
 }
 
-// A logged is all that a node says, from its start: tests look for secrets in it.
+// A logBuffer keeps an edge's whole log, so that tests can search it for secrets.
 type logBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -59,7 +59,7 @@ func (l *logBuffer) String() string {
 	return l.b.String()
 }
 
-// gateKey is dear to make.
+// rsaKey is generated once, because that is slow.
 var rsaKey = sync.OnceValue(func() *rsa.PrivateKey {
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {
@@ -68,8 +68,8 @@ var rsaKey = sync.OnceValue(func() *rsa.PrivateKey {
 	return key
 })
 
-// guard runs such an edge until the test ends. Flags may name files in the folder
-// that it makes: keys, jwt.pem, users.
+// startSecuredEdge runs a securedEdge until the test ends. In flags, DIR stands for a directory with the files keys,
+// jwt.pem and users.
 func startSecuredEdge(t testing.TB, users string, flags ...string) *securedEdge {
 	t.Helper()
 	g := &securedEdge{log: &logBuffer{}, keys: []byte("k1 " + strings.Repeat("0123456789abcdef", 3) + "\nk2 " + strings.Repeat("fedcba9876543210", 3) + "\n")}
@@ -85,7 +85,7 @@ func startSecuredEdge(t testing.TB, users string, flags ...string) *securedEdge 
 	files := httptest.NewServer(&g.upstream)
 	t.Cleanup(files.Close)
 	args := []string{"-rtsp", "127.0.0.1:0", "-http", "127.0.0.1:0", "-admin", "127.0.0.1:0", "-splitter.udp", "127.0.0.1:0", "-drain.notice", "0s", "-splitter.lag", "1m",
-		"-splitter.timeout", "1m", "-origin.timeout", "1m", "-front.first-byte", "10m", // a slow machine is no fault
+		"-splitter.timeout", "1m", "-origin.timeout", "1m", "-front.first-byte", "10m", // no timeouts on a slow machine
 		"-origin", origin.URL(), "-origin", files.URL}
 	for _, f := range flags {
 		args = append(args, strings.ReplaceAll(f, "DIR", dir))
@@ -101,7 +101,7 @@ func startSecuredEdge(t testing.TB, users string, flags ...string) *securedEdge 
 	return g
 }
 
-// sign mints a token of the first key.
+// sign returns a URL token signed with the first key.
 func (g *securedEdge) sign(t testing.TB, c admission.Claim) string {
 	t.Helper()
 	if c.Until.IsZero() {
@@ -112,7 +112,7 @@ func (g *securedEdge) sign(t testing.TB, c admission.Claim) string {
 	return token
 }
 
-// jwt mints a JSON Web Token.
+// jwt returns a signed JWT.
 func (g *securedEdge) jwt(t testing.TB, method jwt.SigningMethod, key any, claims jwt.MapClaims) string {
 	t.Helper()
 	token, err := jwt.NewWithClaims(method, claims).SignedString(key)
@@ -120,14 +120,13 @@ func (g *securedEdge) jwt(t testing.TB, method jwt.SigningMethod, key any, claim
 	return token
 }
 
-// askHTTP sends a request as it stands, on a connection of its own, and returns
-// the answer's code and header block.
+// sendHTTP sends a raw HTTP request on a new connection, and returns the response's status and header section.
 func (g *securedEdge) sendHTTP(t testing.TB, request string) (code int, header string) {
 	t.Helper()
 	return sendRaw(t, g.http, strings.ReplaceAll(request, "\n", "\r\n")+"Connection: close\r\n\r\n")
 }
 
-// askRTSP sends one request likewise.
+// sendRTSP is like sendHTTP for one RTSP request.
 func (g *securedEdge) sendRTSP(t testing.TB, method, url string, headers ...string) (code int, header string) {
 	t.Helper()
 	return sendRaw(t, g.rtsp, method+" "+url+" RTSP/1.0\r\nCSeq: 1\r\n"+strings.Join(append(headers, ""), "\r\n")+"\r\n")
@@ -141,10 +140,10 @@ func sendRaw(t testing.TB, addr, text string) (code int, header string) {
 	return exchangeText(t, c, text)
 }
 
-// exchangeText sends text and reads the head of what is answered.
+// exchangeText writes text to c, and reads the status and header section of the response.
 func exchangeText(t testing.TB, c net.Conn, text string) (code int, header string) {
 	t.Helper()
-	c.SetDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
+	c.SetDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the next read or write fails too
 	_, err := c.Write([]byte(text))
 	proxytest.Must(t, err)
 	r := bufio.NewReaderSize(c, 64<<10)
@@ -161,7 +160,7 @@ func exchangeText(t testing.TB, c net.Conn, text string) (code int, header strin
 	return code, header
 }
 
-// talk is a player on a connection of its own.
+// dialRTSP opens a new RTSP connection to the edge.
 func (g *securedEdge) dialRTSP(t testing.TB) *proxytest.Player {
 	t.Helper()
 	return proxytest.Dial(t, "rtsp://"+g.rtsp+"/a/cam")

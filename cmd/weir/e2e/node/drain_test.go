@@ -15,7 +15,7 @@ import (
 	"weir/proxy/proxytest/edgetest"
 )
 
-// Viewers who stay until the drain's time-out are closed one after another, so that they do not all come back at once.
+// Viewers that stay until the drain timeout are disconnected one by one, so that they do not all reconnect at once.
 func TestDrainStaggersDisconnects(t *testing.T) {
 	t.Parallel()
 	proxytest.Slow(t)

@@ -14,7 +14,7 @@ import (
 	"weir/proxy/rtspclient"
 )
 
-// An edge whose viewers have something without an origin is ready without one.
+// An edge with only multicast groups or VOD assets is ready without an origin.
 func TestReadyWithoutOrigin(t *testing.T) {
 	f := func(flags ...string) {
 		t.Helper()
@@ -28,7 +28,7 @@ func TestReadyWithoutOrigin(t *testing.T) {
 	f("-splitter.title", "/film=http://127.0.0.1:1/film.mp4")
 }
 
-// The access log of an edge has a viewer who has watched, with the bytes they got, and a request that found nothing.
+// The access log has a line for an RTSP session, with its byte count, and one for a 404. Tokens are not logged.
 func TestAccessLog(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "access.log")

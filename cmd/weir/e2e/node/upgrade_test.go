@@ -29,16 +29,16 @@ import (
 	"weir/proxy/proxytest/edgetest"
 )
 
-// An upgradeRig is a node that is replaced while viewers of all kinds are there.
+// An upgradeTestbed is an edge under a fake systemd, with origins for every kind of viewer.
 type upgradeTestbed struct {
 	t        *testing.T
 	host     string
-	program  string // a link to the program
+	program  string // symbolic link to the binary
 	log      string
 	camera   *origintest.Origin
 	edge     *proxytest.Process
 	systemd  *net.UnixConn
-	finished chan struct{} // closed: the slow download comes to its end
+	finished chan struct{} // closed to let the slow download finish
 	finish   func()
 }
 
@@ -51,7 +51,7 @@ func newUpgradeTestbed(t *testing.T) *upgradeTestbed {
 	r.camera = edgetest.Origin(t, origintest.Options{})
 	files := http.NewServeMux()
 	stream := harness.NewLiveHLSOrigin(time.Second, 20*time.Minute)
-	stream.Window = 60 // what a player misses, it did not miss by being slow
+	stream.Window = 60 // so large that a slow player misses no segment
 	files.Handle("/live/", stream)
 	files.HandleFunc("/slow", r.serveSlowFile)
 	server := httptest.NewServer(files)
@@ -79,13 +79,13 @@ func newUpgradeTestbed(t *testing.T) *upgradeTestbed {
 	return r
 }
 
-// install has the program be another one, as a package manager does.
+// install atomically replaces the edge's executable, as a package manager does.
 func (r *upgradeTestbed) install(target string) {
 	proxytest.Must(r.t, os.Symlink(target, r.program+".new"))
 	proxytest.Must(r.t, os.Rename(r.program+".new", r.program))
 }
 
-// read shows what the processes have said if the test has failed, and fails it if one had a fault.
+// checkLog fails the test if a process logged a data race or a panic, and prints the log if the test has failed.
 func (r *upgradeTestbed) checkLog() {
 	b, err := os.ReadFile(r.log)
 	proxytest.Must(r.t, err)
@@ -97,34 +97,34 @@ func (r *upgradeTestbed) checkLog() {
 	}
 }
 
-// told is what systemd hears next.
+// nextNotification returns the next message sent to systemd.
 func (r *upgradeTestbed) nextNotification() string {
 	r.t.Helper()
-	r.systemd.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
+	r.systemd.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the next read or write fails too
 	b := make([]byte, 200)
 	n, err := r.systemd.Read(b)
 	proxytest.Must(r.t, err)
 	return string(b[:n])
 }
 
-// slow sends half of a file, and the rest when the test says so.
+// serveSlowFile sends half of a file, and the rest after finish is called.
 func (r *upgradeTestbed) serveSlowFile(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Length", "2000")
-	w.Write(bytes.Repeat([]byte("a"), 1000)) //nolint:errcheck // who asked finds out
+	w.Write(bytes.Repeat([]byte("a"), 1000)) //nolint:errcheck // the client sees the failure
 	w.(http.Flusher).Flush()
 	<-r.finished
-	w.Write(bytes.Repeat([]byte("b"), 1000)) //nolint:errcheck // likewise
+	w.Write(bytes.Repeat([]byte("b"), 1000)) //nolint:errcheck // the client sees the failure
 }
 
-// ends ends a process that is not the test's child, after the test.
+// stopAtCleanup stops a process that is not the test's child when the test ends.
 func (r *upgradeTestbed) stopAtCleanup(pid int) {
 	r.t.Cleanup(func() {
-		syscall.Kill(pid, syscall.SIGINT) //nolint:errcheck // it may have ended
+		syscall.Kill(pid, syscall.SIGINT) //nolint:errcheck // it may have exited
 		proxytest.WaitFor(r.t, "the end of the last process", func() bool { return syscall.Kill(pid, 0) != nil })
 	})
 }
 
-// watch is a viewer who plays until they are told to leave.
+// watch starts an RTSP viewer and waits for media.
 func (r *upgradeTestbed) watch(transport string) *edgetest.Watcher {
 	r.t.Helper()
 	w := edgetest.Watch(r.t, "rtsp://"+r.host+harness.RTSPPort+"/live/clock", transport)
@@ -132,13 +132,13 @@ func (r *upgradeTestbed) watch(transport string) *edgetest.Watcher {
 	return w
 }
 
-// goOn waits for more packets than could have been on their way.
+// waitForPackets waits for more packets than could have been in flight.
 func (r *upgradeTestbed) waitForPackets(all ...*edgetest.Watcher) {
 	r.t.Helper()
 	edgetest.WaitForPackets(r.t, all, 0, 100)
 }
 
-// leave ends viewers, who have had no fault and have lost nothing.
+// leave disconnects viewers, and checks that they saw no error and lost no packet.
 func (r *upgradeTestbed) leave(all ...*edgetest.Watcher) {
 	r.t.Helper()
 	for i, w := range all {
@@ -149,13 +149,13 @@ func (r *upgradeTestbed) leave(all ...*edgetest.Watcher) {
 	}
 }
 
-// A callers' loop asks again and again until the test has seen enough.
+// A requestLoop repeats a request in the background, and counts the successes.
 type requestLoop struct {
 	n    atomic.Int64
 	stop func()
 }
 
-// again calls ask until stop, which ends its context; an error fails the test.
+// startLoop calls request repeatedly until stop is called. An error fails the test.
 func startLoop(t *testing.T, what string, request func(context.Context) error) *requestLoop {
 	c := &requestLoop{}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -180,13 +180,13 @@ func (c *requestLoop) waitFor(t *testing.T, what string, n int64) {
 	proxytest.WaitFor(t, what, func() bool { return t.Failed() || c.n.Load() >= until })
 }
 
-// upgrade is the command.
+// upgrade runs weir upgrade.
 func (r *upgradeTestbed) upgrade() (output string, err error) {
 	out, err := exec.Command(harness.Binary(r.t), "upgrade", "-admin", r.host+harness.AdminPort).CombinedOutput()
 	return string(out), err
 }
 
-// comes is one new viewer over HTTP and one over RTSP.
+// connectOnce makes one HTTP and one RTSP request, each on a new connection.
 func (r *upgradeTestbed) connectOnce() error {
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: proxytest.Timeout}
 	res, err := client.Get("http://" + r.host + harness.HTTPPort + "/live/index.m3u8")
@@ -202,7 +202,7 @@ func (r *upgradeTestbed) connectOnce() error {
 		return err
 	}
 	defer c.Close()
-	c.SetDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
+	c.SetDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the next read or write fails too
 	fmt.Fprintf(c, "DESCRIBE rtsp://%s/live/clock RTSP/1.0\r\nCSeq: 1\r\n\r\n", r.host+harness.RTSPPort)
 	b := make([]byte, 12)
 	if _, err := io.ReadFull(c, b); err != nil || string(b) != "RTSP/1.0 200" {
@@ -211,7 +211,7 @@ func (r *upgradeTestbed) connectOnce() error {
 	return nil
 }
 
-// playsHLS returns a player's next step: the segments that are new in the playlist, none of which it may have missed.
+// hlsPlayer returns a function that waits for the next HLS segment and fetches it. It fails if a segment was skipped.
 func (r *upgradeTestbed) hlsPlayer() func(context.Context) error {
 	next := 0
 	get := func(name string) (string, error) {
@@ -244,14 +244,14 @@ func (r *upgradeTestbed) hlsPlayer() func(context.Context) error {
 				_, err = get(strings.TrimSpace(line))
 				return err
 			}
-			time.Sleep(100 * time.Millisecond) // as players do
+			time.Sleep(100 * time.Millisecond) // playlist reload interval
 		}
 		return nil
 	}
 }
 
-// A new process takes the place of the old one while an RTSP viewer over TCP and one over UDP, a player of HLS and a
-// download go on, and new viewers are served at each moment. One that fails changes nothing, and says why.
+// An upgrade does not disturb RTSP viewers over TCP and UDP, an HLS player or a download, and new viewers are served
+// throughout. A failed upgrade changes nothing and reports its cause.
 func TestUpgrade(t *testing.T) {
 	t.Parallel()
 	defer harness.AcquirePlayerSlot()()
@@ -279,7 +279,7 @@ func TestUpgrade(t *testing.T) {
 	}
 	newcomers.waitFor(t, "new viewers after that", 2)
 
-	// Under systemd a reload has a new process bring what it cannot.
+	// Under systemd, SIGHUP upgrades if a changed flag needs a restart.
 	proxytest.Must(t, os.WriteFile(config, []byte("splitter.linger: 11s\n"), 0o600))
 	r.edge.Signal(syscall.SIGHUP)
 	pid := 0
@@ -316,7 +316,7 @@ func TestUpgrade(t *testing.T) {
 	}
 	r.leave(late)
 
-	// The new one can be replaced as well.
+	// The new process can be upgraded in turn.
 	out, err := r.upgrade()
 	if _, scanErr := fmt.Sscanf(out, "process %d serves", &pid); err != nil || scanErr != nil {
 		t.Fatalf("the next process: %v, %s", err, out)
@@ -328,8 +328,8 @@ func TestUpgrade(t *testing.T) {
 	hls.stop()
 }
 
-// If the new process dies while the old one has viewers, another one starts. Signals for a node that serves do not end
-// the old one.
+// If the new process crashes while the old one still has viewers, the old one starts another. SIGHUP and SIGUSR2 do not
+// kill the old process.
 func TestUpgradeRestartsCrashedSuccessor(t *testing.T) {
 	t.Parallel()
 	defer harness.AcquirePlayerSlot()()

@@ -21,16 +21,15 @@ import (
 )
 
 const (
-	// agentDoor is another than an edge's, which may live on the same machine.
+	// defaultAdminAddr differs from an edge's, because both may run on one machine.
 	defaultAdminAddr = "127.0.0.1:9091"
-	// agentGossip is where an agent listens that joins somebody and does not say where.
+	// defaultGossipAddr is used when -cluster.join is set without -cluster.listen.
 	defaultGossipAddr = ":7946"
-	// agentSuffix makes an agent's name another than that of an edge on the machine.
+	// nodeNameSuffix keeps the agent's default node name apart from that of an edge on the same machine.
 	nodeNameSuffix = "-origin"
 )
 
-// An agentConfig is what an agent's flags say. Of config it has what reads flags and
-// makes the log, the door and the cluster.
+// Config holds the flags of weir agent.
 type Config struct {
 	*cli.Config
 	admin        *admin.Options
@@ -40,7 +39,7 @@ type Config struct {
 	drain, ready bool
 }
 
-// agentCommand is the process beside an origin that knows nothing of it.
+// Command runs weir agent.
 func Command(ctx context.Context, in cli.Invocation) error {
 	c := NewConfig()
 	c.Version = in.Version
@@ -77,7 +76,6 @@ func NewConfig() *Config {
 	return c
 }
 
-// agentText says what an agent is for.
 const description = `Stands beside an origin, which needs no change. It tells edges how the origin is, and
 load balancers of other kinds as well. For example:
 
@@ -87,7 +85,7 @@ load balancers of other kinds as well. For example:
 
 A signal takes the origin out of rotation and ends the agent. The origin itself is never touched.`
 
-// complete works out what was not said, and reports all mistakes together.
+// validate fills in defaults that depend on other flags, and returns all flag errors together.
 func (c *Config) validate() error {
 	if len(c.cluster.Join) > 0 && c.cluster.Listen == "" {
 		c.cluster.Listen = defaultGossipAddr
@@ -108,7 +106,7 @@ func (c *Config) validate() error {
 	return errors.Join(errs...)
 }
 
-// identity is what the agent says of its origin.
+// identity returns the description of the origin that the agent gossips.
 func (c *Config) identity() cluster.Identity {
 	id := cluster.Identity{Role: cluster.Origin, Weight: c.Origin.Weight, Capacity: c.Origin.Capacity, Paths: c.Origin.Paths}
 	for _, s := range c.Origin.Services() {
@@ -117,16 +115,16 @@ func (c *Config) identity() cluster.Identity {
 	return id
 }
 
-// An agentNode is a running agent: its parts in the order in which they start.
+// A node is a running agent.
 type node struct {
 	log         *zap.Logger
 	admin       *admin.Admin
-	parts       []admin.NamedPart // without the admin door
-	peers       *cluster.Cluster  // nil without
+	parts       []admin.NamedPart // in start order, without the admin API
+	peers       *cluster.Cluster  // nil without a cluster
 	drainNotice time.Duration
 }
 
-// newAgentNode builds all parts and binds their sockets. Nothing runs yet.
+// newNode builds all parts and binds their sockets, but starts nothing.
 func newNode(c *Config, log *zap.Logger, level zap.AtomicLevel) (*node, error) {
 	reg := service.NewRegistry()
 	n := &node{log: log, drainNotice: c.drainNotice}

@@ -25,7 +25,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// runAgentCommand runs it, and returns what it prints.
+// runAgentCommand runs weir agent and returns its output.
 func runAgentCommand(t testing.TB, args ...string) (string, error) {
 	t.Helper()
 	var out bytes.Buffer
@@ -33,7 +33,6 @@ func runAgentCommand(t testing.TB, args ...string) (string, error) {
 	return out.String(), err
 }
 
-// TestAgentCommandMistakes: all are told together, each with its flag.
 func TestAgentReportsAllFlagErrors(t *testing.T) {
 	f := func(line string, want ...string) {
 		t.Helper()
@@ -71,7 +70,7 @@ func TestAgentIdentity(t *testing.T) {
 	}
 }
 
-// TestAgentOrders: the agent that runs is asked through its door, with its token.
+// The flags -drain and -ready call the running agent's admin API, with the token.
 func TestAgentDrainAndReady(t *testing.T) {
 	f := func(status int, response, args, path, out, failure string) {
 		t.Helper()
@@ -79,7 +78,7 @@ func TestAgentDrainAndReady(t *testing.T) {
 		d := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			request, token = r.Method+" "+r.URL.Path, r.Header.Get("Authorization")
 			w.WriteHeader(status)
-			io.WriteString(w, response) //nolint:errcheck // the command says it
+			io.WriteString(w, response) //nolint:errcheck // the command sees the failure
 		}))
 		defer d.Close()
 		got, err := runAgentCommand(t, append(strings.Fields(args), "-admin", d.Listener.Addr().String())...)
@@ -107,7 +106,7 @@ func TestAgentDrainAndReady(t *testing.T) {
 	}
 }
 
-// TestAgentLeavesWithASignal: it says so until the notice is over.
+// After SIGTERM, the agent reports that it is draining for the whole notice.
 func TestAgentDrainsOnSIGTERM(t *testing.T) {
 	t.Parallel()
 	c := NewConfig()
@@ -134,7 +133,7 @@ func TestAgentDrainsOnSIGTERM(t *testing.T) {
 	}
 }
 
-// newListener is another node of the agent's cluster.
+// newEdgePeer returns a gossip node in the role of an edge.
 func newEdgePeer(t testing.TB) *cluster.Cluster {
 	t.Helper()
 	edge, err := cluster.New(cluster.Config{
@@ -147,7 +146,7 @@ func newEdgePeer(t testing.TB) *cluster.Cluster {
 	return edge
 }
 
-// newHeardAgent is an agent that joins edge.
+// newJoinedAgent returns an agent for origin that joins edge.
 func newJoinedAgent(t testing.TB, origin net.Listener, edge *cluster.Cluster) *node {
 	t.Helper()
 	c := NewConfig()
@@ -166,8 +165,7 @@ func newJoinedAgent(t testing.TB, origin net.Listener, edge *cluster.Cluster) *n
 	return n
 }
 
-// TestAgentIsHeard: by real gossip another node learns of the origin, of what is
-// reported of it, and that it is out of rotation and back.
+// Over real gossip, an edge learns the origin's address, its health, and when it drains and returns.
 func TestEdgeReceivesAgentReports(t *testing.T) {
 	t.Parallel()
 	origin, err := net.Listen("tcp", "127.0.0.1:0")
@@ -179,8 +177,8 @@ func TestEdgeReceivesAgentReports(t *testing.T) {
 	n := newJoinedAgent(t, origin, edge)
 	ctx, stop := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
-	wg.Go(func() { edge.Run(ctx) })   //nolint:errcheck // what it does is looked at
-	wg.Go(func() { n.run(ctx, nil) }) //nolint:errcheck // likewise
+	wg.Go(func() { edge.Run(ctx) })   //nolint:errcheck // the test checks its effects
+	wg.Go(func() { n.run(ctx, nil) }) //nolint:errcheck // the client sees the failure
 	defer wg.Wait()
 	defer stop()
 

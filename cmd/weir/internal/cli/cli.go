@@ -9,21 +9,21 @@ import (
 	"runtime/debug"
 )
 
-// An invocation is what a command is given.
+// An Invocation is the input and output of one run of a command.
 type Invocation struct {
 	Args           []string
 	Signals        <-chan os.Signal
 	Stdout, Stderr io.Writer
-	Version        string // of the program
+	Version        string // the program's version
 }
 
-// errUsage is wrapped by errors of a command line that cannot be read.
+// ErrUsage is wrapped by errors in the command line, the environment or the configuration file.
 var ErrUsage = errors.New("-h tells the flags")
 
-// errTwice says that a second signal came: everything ends at once.
+// ErrAborted reports that a second signal ended the process without waiting for the drain.
 var ErrAborted = errors.New("second signal")
 
-// versionLine returns the output of weir version: the release, the commit and the Go version.
+// VersionLine returns the output of weir version: the release, the commit and the Go version.
 func VersionLine(release string) string {
 	line := "weir " + release
 	info, ok := debug.ReadBuildInfo()

@@ -13,10 +13,10 @@ import (
 	"sync"
 )
 
-// parseTool parses the command line of a command that speaks to a node: then the
-// environment and -config, as the node itself does, of which the file may be.
+// ParseCommand parses the flags of a subcommand from its arguments, the environment and -config, as the edge does. The
+// file may be the edge's own.
 func ParseCommand(fs *flag.FlagSet, in Invocation, synopsis, text string) error {
-	fs.SetOutput(io.Discard) // mistakes are reported once, by main
+	fs.SetOutput(io.Discard) // main prints the errors
 	fs.String("config", "", "`file` in YAML with the flags' names as keys, the node's for instance; command line and environment override it")
 	rest, err := ParseArgs(fs, in.Args)
 	if errors.As(err, new(HelpFlagError)) {
@@ -42,7 +42,7 @@ func ParseCommand(fs *flag.FlagSet, in Invocation, synopsis, text string) error 
 	return nil
 }
 
-// serverURL reads host:port as well as a URL without a path.
+// ParseServerURL parses host:port, or an HTTP URL without a path. flag names the source of s in errors.
 func ParseServerURL(flag, s string) (*url.URL, error) {
 	full := s
 	if !strings.Contains(s, "://") {
@@ -56,13 +56,13 @@ func ParseServerURL(flag, s string) (*url.URL, error) {
 	return u, nil
 }
 
-// hinted returns why ctx ended, if it has; else it adds a hint to an error if the server was not even reached.
+// WithDialHint returns the cause of ctx if it is done. Otherwise it returns err, with hint appended if dialing failed.
 func WithDialHint(ctx context.Context, err error, hint string) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
 	if u, ok := errors.AsType[*url.Error](err); ok {
-		err = u.Err // what was asked for has been said
+		err = u.Err // the caller names the URL
 	}
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" {
 		return fmt.Errorf("%w: %s", err, hint)
@@ -70,11 +70,10 @@ func WithDialHint(ctx context.Context, err error, hint string) error {
 	return err
 }
 
-// errInterrupted says that a signal came before a command was done.
+// ErrInterrupted reports that a signal stopped a command early.
 var ErrInterrupted = errors.New("stopped before the end")
 
-// untilSignal returns a context that ends with the first signal. stop frees what
-// it holds.
+// CancelOnSignal returns a context that the first signal cancels. The caller must call stop.
 func CancelOnSignal(ctx context.Context, signals <-chan os.Signal) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	unwatch := Spawn(ctx, func(ctx context.Context) {
@@ -87,7 +86,7 @@ func CancelOnSignal(ctx context.Context, signals <-chan os.Signal) (_ context.Co
 	return ctx, func() { unwatch(); cancel(nil) }
 }
 
-// counted is a number with its noun.
+// Plural returns n followed by noun, in the plural unless n is 1.
 func Plural(n int, noun string) string {
 	if n == 1 {
 		return "1 " + noun
@@ -95,8 +94,7 @@ func Plural(n int, noun string) string {
 	return fmt.Sprintf("%d %ss", n, noun)
 }
 
-// spawn runs a function in the background; stop asks it to end and waits for it,
-// and may be called again.
+// Spawn calls run in a new goroutine. stop cancels its context and waits for it, and may be called repeatedly.
 func Spawn(ctx context.Context, run func(context.Context)) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup

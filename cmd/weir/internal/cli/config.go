@@ -12,7 +12,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// A commonConfig holds the flags of an edge or an agent, and records where their values came from.
+// A Config holds the flags of an edge or an agent, and records where their values came from.
 type Config struct {
 	Flags               *flag.FlagSet
 	LogLevel, logFormat string
@@ -23,7 +23,7 @@ type Config struct {
 	parsedFile
 }
 
-// newCommonConfig declares -config and the log flags in a new flag set.
+// NewConfig declares -config and the log flags in a new flag set.
 func NewConfig(name string) *Config {
 	c := &Config{Flags: flag.NewFlagSet(name, flag.ContinueOnError)}
 	c.Flags.SetOutput(io.Discard) // main prints the errors
@@ -33,7 +33,7 @@ func NewConfig(name string) *Config {
 	return c
 }
 
-// validateLog checks the log flags.
+// ValidateLog checks the log flags.
 func (c *Config) ValidateLog() error {
 	var errs []error
 	if _, err := zap.ParseAtomicLevel(c.LogLevel); err != nil {
@@ -45,7 +45,7 @@ func (c *Config) ValidateLog() error {
 	return errors.Join(errs...)
 }
 
-// set changes a flag's default.
+// SetDefault changes the default of a flag.
 func (c *Config) SetDefault(name, value string) {
 	if err := c.Flags.Set(name, value); err != nil {
 		panic(fmt.Sprintf("BUG: default of -%s: %v", name, err))
@@ -53,8 +53,8 @@ func (c *Config) SetDefault(name, value string) {
 	c.Flags.Lookup(name).DefValue = value
 }
 
-// parse reads the command line, then the environment (WEIR_SPLITTER_LINGER for
-// -splitter.linger), then the file; what comes first wins.
+// Parse reads the command line, the environment (WEIR_SPLITTER_LINGER for -splitter.linger) and the configuration file,
+// in that order of precedence.
 func (c *Config) Parse(args []string) error {
 	rest, err := ParseArgs(c.Flags, args)
 	if help, ok := errors.AsType[HelpFlagError](err); ok {
@@ -76,20 +76,20 @@ func (c *Config) Parse(args []string) error {
 	return nil
 }
 
-// envName is what a flag is called in the environment.
+// envName returns the name of a flag's environment variable.
 func envName(flag string) string {
 	return "WEIR_" + strings.ToUpper(strings.NewReplacer("-", "_", ".", "_").Replace(flag))
 }
 
-// warn tells of what stands in -config in vain.
+// WarnIgnored logs the parts of the configuration file that have no effect.
 func (c *Config) WarnIgnored(log *zap.Logger) {
 	if len(c.Ignored) > 0 {
 		log.Warn("not all of the configuration file counts", zap.Strings("passed_over", c.Ignored))
 	}
 }
 
-// strays are the variables of an environment that look like flags and are none. Those
-// that Kubernetes sets for a service named weir are not meant as such.
+// UnknownEnvVars returns the WEIR_ variables in environ that match no flag. It skips those that Kubernetes sets for a
+// service named weir.
 func (c *Config) UnknownEnvVars(environ []string) (names []string) {
 	known := map[string]bool{}
 	c.Flags.VisitAll(func(f *flag.Flag) { known[envName(f.Name)] = true })
@@ -102,7 +102,7 @@ func (c *Config) UnknownEnvVars(environ []string) (names []string) {
 	return names
 }
 
-// only returns some of the flags, for the manual of a command that shares the edge's.
+// Subset returns a flag set with only the named flags, for the help of a command that also accepts the edge's.
 func (c *Config) Subset(names ...string) *flag.FlagSet {
 	fs := flag.NewFlagSet("", flag.ContinueOnError)
 	for _, name := range names {
@@ -112,7 +112,7 @@ func (c *Config) Subset(names ...string) *flag.FlagSet {
 	return fs
 }
 
-// source is where the value of a flag comes from; "" for its default.
+// Source describes where a flag's value comes from. It returns "" for the default.
 func (c *Config) Source(name string) string {
 	if slices.Contains(c.onCommandLine, name) {
 		return "command line"

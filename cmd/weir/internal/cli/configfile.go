@@ -13,24 +13,24 @@ import (
 	"weir/proxy/textfile"
 )
 
-// commaLists are the flags whose one value is a list between commas. Flags that may be
-// repeated are not among them: each value adds to those before.
+// CommaListFlags are the flags whose single value is a comma-separated list, so a YAML list must be joined for them.
+// Repeatable flags are not listed here.
 var CommaListFlags = []string{"admission.class", "admission.jwt-algorithms", "cache.ignore-query", "mode", "origin.failover", "splitter.groups", "splitter.window", "tls.acme"}
 
-// keyForm is what flags and variables are called like.
+// keyPattern matches the names of flags and environment variables.
 var keyPattern = regexp.MustCompile(`^[\w.-]+$`)
 
-// A fileReading is what is known of -config besides the flags' values.
+// A parsedFile is what reading the configuration file yields besides flag values.
 type parsedFile struct {
 	Settings []*Setting
-	Ignored  []string // what it says and nobody heeds
+	Ignored  []string // descriptions of the parts that have no effect
 	Errors   []LineError
 }
 
-// A mistake is one in a line of the file.
+// A LineError is an error in one line of the configuration file.
 type LineError struct {
-	Line int    // 0 for none
-	Flag string // whose value cannot be read; "" for another mistake
+	Line int    // 0 if unknown
+	Flag string // the flag whose value is invalid; empty for other errors
 	Err  error
 }
 
@@ -41,7 +41,7 @@ func (m LineError) Error() string {
 	return fmt.Sprintf("line %d: %v", m.Line, m.Err)
 }
 
-// A fileError reports that the configuration file is unreadable or invalid.
+// A FileError reports that the configuration file is unreadable or invalid.
 type FileError struct{ error }
 
 // readFile sets the flags that are not set yet from the file that -config names, and returns all its errors together.
@@ -73,9 +73,9 @@ func (r *parsedFile) readFile(fs *flag.FlagSet, isShared bool) error {
 // topLevelKey matches the start of a line that begins a top-level YAML key.
 var topLevelKey = regexp.MustCompile(`(?m)^[\w"']`)
 
-// salvageFile applies those top-level keys of an invalid configuration file that are valid on their own.
+// SalvageFile applies those top-level keys of an invalid configuration file that are valid on their own.
 func SalvageFile(fs *flag.FlagSet) {
-	text, _ := textfile.ReadFile(fs.Lookup("config").Value.String(), textfile.SmallLimit) // readFile has reported the error
+	text, _ := textfile.ReadFile(fs.Lookup("config").Value.String(), textfile.SmallLimit) // readFile reported the error
 	text = textfile.Clean(text)
 	for _, key := range slices.Backward(topLevelKey.FindAllIndex(text, -1)) { // backwards, because the last value wins
 		new(parsedFile).read(fs, text[key[0]:], true) //nolint:errcheck // invalid keys are skipped
@@ -87,7 +87,7 @@ func (r *parsedFile) read(fs *flag.FlagSet, text []byte, isShared bool) error {
 	if n := textfile.FirstInvalidLine(text); n > 0 {
 		return fmt.Errorf("line %d is not in UTF-8: save the file in that encoding", n)
 	}
-	names := map[string]string{} // a key may be written as the environment has it
+	names := map[string]string{} // a key may also be spelled like the environment variable
 	fs.VisitAll(func(f *flag.Flag) { names[envName(f.Name)] = f.Name })
 	settings, more, err := readSettings(text, names)
 	if err != nil {
@@ -121,7 +121,7 @@ func (r *parsedFile) read(fs *flag.FlagSet, text []byte, isShared bool) error {
 	return nil
 }
 
-// choose leaves the values that a flag takes, and reports whether others are passed over.
+// selectValues reduces the values to those that f takes, and reports whether it dropped a different one.
 func (s *Setting) selectValues(f *flag.Flag) (hasIgnored bool) {
 	switch {
 	case slices.Contains(CommaListFlags, f.Name):
@@ -134,7 +134,7 @@ func (s *Setting) selectValues(f *flag.Flag) (hasIgnored bool) {
 	return hasIgnored
 }
 
-// noSuchKey says what a key that is no flag's may have been meant as.
+// unknownKey returns the error for a key that matches no flag, with suggestions.
 func unknownKey(fs *flag.FlagSet, key string) error {
 	if !isSafeToPrint(fs, key) {
 		return errors.New("no flag is named like what stands before the colon")
@@ -142,22 +142,23 @@ func unknownKey(fs *flag.FlagSet, key string) error {
 	return fmt.Errorf("%q not defined%s", key, DidYouMean(Suggest(key, flagNames(fs))))
 }
 
-// tellable reports whether a key that is no flag's can be told. One that looks like no
-// name, or stands below a flag, may be a value in the wrong place, with a secret in it.
+// isSafeToPrint reports whether an unknown key may appear in an error. A key that does not look like a name, or is
+// nested under a flag, may be a misplaced value that holds a secret.
 func isSafeToPrint(fs *flag.FlagSet, key string) bool {
 	below := false
 	fs.VisitAll(func(f *flag.Flag) {
-		below = below || strings.Contains(f.Name, ".") && strings.HasPrefix(key, f.Name+".") // -admin is one, and a section, too
+		// -admin is both a flag and a section
+		below = below || strings.Contains(f.Name, ".") && strings.HasPrefix(key, f.Name+".")
 	})
 	return !below && keyPattern.MatchString(key)
 }
 
-// collects reports whether a flag may be repeated, as its help says.
+// IsRepeatable reports whether f's help says that it may be repeated.
 func IsRepeatable(f *flag.Flag) bool {
 	return strings.Contains(f.Usage, "repeatable") || strings.Contains(f.Usage, "more than once")
 }
 
-// join makes one value of all.
+// join merges the values into one comma-separated value.
 func (s *Setting) join() {
 	if len(s.Values) < 2 {
 		return
@@ -171,8 +172,8 @@ func (s *Setting) join() {
 	s.Values = []yamlValue{{Text: strings.Join(words, ","), Line: s.Values[0].Line}}
 }
 
-// give tries a value as it is written. What a switch or a number does not understand may
-// be understood as YAML reads it, such as yes, or 8_000.
+// apply passes the literal text to set. If that fails for an unquoted value, it tries YAML's interpretation, so that
+// boolean and numeric flags accept yes or 8_000.
 func (v yamlValue) apply(set func(string) error) error {
 	err := set(v.Text)
 	if err == nil || !v.isPlain {
@@ -184,7 +185,7 @@ func (v yamlValue) apply(set func(string) error) error {
 	return err
 }
 
-// asYAML is a plain word as YAML 1.1 reads it.
+// parseYAMLScalar returns the value of an unquoted scalar according to YAML 1.1.
 func parseYAMLScalar(word string) (value string) {
 	err := ffyaml.Parser(strings.NewReader("word: "+word), func(_, v string) error {
 		value = v

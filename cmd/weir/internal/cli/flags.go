@@ -11,13 +11,13 @@ import (
 	"time"
 )
 
-// errHelp is returned by readFlags when the command line asks for help.
+// HelpFlagError is returned by ParseArgs for -h and -help.
 type HelpFlagError struct{ topic string }
 
 func (HelpFlagError) Error() string { return "help was asked for" }
 
-// readFlags sets fs by a command line, as package flag does, and returns what stands behind the
-// flags. It goes on after a mistake, and reports all of them together.
+// ParseArgs parses args like [flag.FlagSet.Parse], and returns the arguments after the flags. It continues after an
+// error, and returns all errors together.
 func ParseArgs(fs *flag.FlagSet, args []string) (rest []string, err error) {
 	var errs []error
 	for len(args) > 0 && len(args[0]) > 1 && args[0][0] == '-' {
@@ -51,7 +51,7 @@ func ParseArgs(fs *flag.FlagSet, args []string) (rest []string, err error) {
 	return args, errors.Join(errs...)
 }
 
-// topicOf is what stands behind -h.
+// HelpTopic returns the topic in the arguments that follow -h, or "".
 func HelpTopic(args []string) string {
 	if len(args) == 0 {
 		return ""
@@ -59,13 +59,14 @@ func HelpTopic(args []string) string {
 	return strings.TrimLeft(args[0], "-")
 }
 
-// switches reports whether a flag needs no value.
+// IsBoolFlag reports whether f can stand without a value.
 func IsBoolFlag(f *flag.Flag) bool {
 	b, ok := f.Value.(interface{ IsBoolFlag() bool })
 	return ok && b.IsBoolFlag()
 }
 
-// badValue says what a flag's value should look like. It repeats numbers only: others may be secret.
+// invalidValue returns an error that describes a valid value of f. It quotes the value only if it is a number, because
+// any other may be a secret.
 func invalidValue(f *flag.Flag, value string, err error) error {
 	_, notNumber := strconv.ParseFloat(value, 64)
 	if v, ok := f.Value.(flag.Getter); ok {
@@ -106,8 +107,8 @@ func DidYouMean(words []string) string {
 	return ": did you mean " + strings.Join(words, " or ") + "?"
 }
 
-// nearest returns the known words that a mistyped one may stand for, at most three. Of a word with
-// dots the last part is enough.
+// Suggest returns up to three known words that word may be a misspelling of. A dotted name also matches by its last
+// element.
 func Suggest(word string, known []string) (suggestions []string) {
 	plain := func(s string) string {
 		return strings.ToLower(strings.NewReplacer(".", "", "-", "", "_", "").Replace(s))
@@ -126,19 +127,19 @@ func Suggest(word string, known []string) (suggestions []string) {
 		}
 	}
 	if len(suggestions) > 3 {
-		return nil // a word that fits everywhere says nothing
+		return nil // too ambiguous to help
 	}
 	return suggestions
 }
 
-// distance is how many letters must be added, taken out or replaced to make b of a.
+// editDistance returns the Levenshtein distance between a and b.
 func editDistance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {
 		row[j] = j
 	}
 	for i := range len(a) {
-		before := row[0] // of the row above, one to the left
+		before := row[0] // the cell above and to the left
 		row[0] = i + 1
 		for j := range len(b) {
 			d := before

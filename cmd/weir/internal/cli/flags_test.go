@@ -17,7 +17,7 @@ func TestSuggest(t *testing.T) {
 	f("cacheDir", "cache.dir")
 	f("disk", "cache.disk")
 	f("Origin", "origin")
-	f("timeout") // of too many
+	f("timeout") // too many matches
 	f("pigeon")
 	f("x")
 }

@@ -8,26 +8,25 @@ import (
 	"strings"
 )
 
-// A manual says what a command does and which flags it has. -h prints it, and the man page and the
-// completions are made from it.
+// Help describes a command and its flags. It is the source of -h, the man page and the shell completions.
 type Help struct {
-	Command  string // as in "weir agent"; empty for the edge
+	Command  string // such as "agent"; empty for the edge
 	Synopsis string
 	Text     []string // paragraphs; examples are indented
 	Options  []FlagHelp
 }
 
-// An option is a flag for people.
+// FlagHelp describes one flag.
 type FlagHelp struct {
-	Name  string // without the hyphen
-	Value string // the placeholder of its value; empty for a switch
+	Name  string // without the leading hyphen
+	Value string // placeholder for the value; empty for a boolean flag
 	Text  string
 }
 
-// helpWanted is the error of a command that was asked for its manual.
+// HelpRequest is the error that a command returns for -h, so that main prints its help.
 type HelpRequest struct {
 	Help
-	Topic string // what stands behind -h
+	Topic string // the argument after -h
 }
 
 func (HelpRequest) Error() string { return "help was asked for" }
@@ -35,7 +34,7 @@ func (HelpRequest) Error() string { return "help was asked for" }
 func NewHelp(fs *flag.FlagSet, synopsis, text string) Help {
 	m := Help{Synopsis: synopsis, Text: strings.Split(text, "\n\n")}
 	fs.VisitAll(func(f *flag.Flag) {
-		if f.Usage == "" { // taken, and not heeded
+		if f.Usage == "" { // accepted but ignored
 			return
 		}
 		value, text := flag.UnquoteUsage(f)
@@ -47,7 +46,7 @@ func NewHelp(fs *flag.FlagSet, synopsis, text string) Help {
 	return m
 }
 
-// brief is the beginning of a text, for lists.
+// Summary returns the first clause of a help text, for lists.
 func Summary(text string) string {
 	for _, end := range []string{"\n", "; ", ": ", ". ", " ("} {
 		text, _, _ = strings.Cut(text, end)
@@ -55,7 +54,7 @@ func Summary(text string) string {
 	return strings.TrimSuffix(text, ".")
 }
 
-// choices are the values of a flag whose placeholder lists them, as in tcp|udp; else nil.
+// Choices returns the values that the placeholder lists, as in tcp|udp, or nil.
 func (o FlagHelp) Choices() []string {
 	if !strings.Contains(o.Value, "|") {
 		return nil
@@ -63,7 +62,8 @@ func (o FlagHelp) Choices() []string {
 	return strings.Split(o.Value, "|")
 }
 
-// words completes a command: its flags, or for a command without flags the choices in its synopsis.
+// Completions returns the words that a shell offers after the command: its flags or, if it has none, the choices in its
+// synopsis.
 func (m Help) Completions() []string {
 	if len(m.Options) == 0 {
 		return FlagHelp{Value: m.Synopsis[strings.LastIndex(m.Synopsis, " ")+1:]}.Choices()
@@ -75,8 +75,7 @@ func (m Help) Completions() []string {
 	return flags
 }
 
-// parsePrinter parses the command line of a command without flags. The command line must have as
-// many words as usage.
+// ParseOperands parses the arguments of a command without flags. Their number must match usage.
 func ParseOperands(in Invocation, usage, text string) (words []string, err error) {
 	fs := flag.NewFlagSet(usage, flag.ContinueOnError)
 	words, err = ParseArgs(fs, in.Args)

@@ -10,12 +10,11 @@ import (
 	"golang.org/x/term"
 )
 
-// logger makes the node's log on w, and the level that can be changed while it
-// runs. What Go's standard log is told goes there, too.
+// NewLogger returns a logger that writes to w, and its adjustable level. It also redirects Go's standard logger there.
 func (c *Config) NewLogger(w io.Writer) (*zap.Logger, zap.AtomicLevel) {
 	level, err := zap.ParseAtomicLevel(c.LogLevel)
 	if err != nil {
-		level = zap.NewAtomicLevel() // validate reports it
+		level = zap.NewAtomicLevel() // ValidateLog reports the error
 	}
 	enc := zap.NewProductionEncoderConfig()
 	enc.EncodeTime = zapcore.ISO8601TimeEncoder

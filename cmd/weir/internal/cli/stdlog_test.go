@@ -9,8 +9,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 )
 
-// What net/http says of an origin is one short line of the node's log, and has nothing in it that
-// the origin has sent.
+// A message from net/http becomes one short, rate-limited log line without the origin's bytes.
 func TestStandardLogIsRedirected(t *testing.T) {
 	core, logs := observer.New(zap.DebugLevel)
 	std := log.New(newStdLogWriter(zap.New(core)), "", 0)

@@ -12,18 +12,18 @@ import (
 	"golang.org/x/term"
 )
 
-// A listing is what a command prints for people.
+// A Table is text in aligned columns for a terminal.
 type Table struct {
 	Header         []string
 	Rows           [][]string
-	TruncateColumn int    // the column that is cut if the terminal is too narrow
-	Footer         string // a line for what is not in the rows; may be empty
+	TruncateColumn int    // the column to shorten if the terminal is too narrow
+	Footer         string // optional line below the rows
 }
 
-// columnGap stands between two columns.
+// columnGap separates two columns.
 const columnGap = "  "
 
-// print writes a table that is at most width characters wide, if that can be; 0 is any width.
+// Print writes the table, in at most width characters per line if possible. A width of 0 means no limit.
 func (t *Table) Print(w io.Writer, width int) {
 	all := append([][]string{t.Header}, t.Rows...)
 	for _, row := range all {
@@ -54,7 +54,7 @@ func (t *Table) Print(w io.Writer, width int) {
 	}
 }
 
-// VisibleRune keeps what viewers and origins say from writing on the terminal as it likes.
+// SanitizeRune keeps what viewers and origins say from writing on the terminal as it likes.
 func SanitizeRune(r rune) rune {
 	if unicode.IsPrint(r) {
 		return r
@@ -62,7 +62,7 @@ func SanitizeRune(r rune) rune {
 	return utf8.RuneError
 }
 
-// cut shortens a text in its middle: of a path both ends say most.
+// truncateMiddle shortens s to width runes. It drops the middle, because the ends of a path matter most.
 func truncateMiddle(s string, width int) string {
 	runes := []rune(s)
 	if len(runes) <= width {
@@ -72,7 +72,7 @@ func truncateMiddle(s string, width int) string {
 	return string(runes[:width-1-end]) + "…" + string(runes[len(runes)-end:])
 }
 
-// widthOf is how many characters fit into a line; 0 for what is no terminal.
+// TerminalWidth returns the number of columns of w, or 0 if w is not a terminal.
 func TerminalWidth(w io.Writer) int {
 	f, ok := w.(*os.File)
 	if !ok {
@@ -85,7 +85,7 @@ func TerminalWidth(w io.Writer) int {
 	return width
 }
 
-// ago is a time for people: 4s, 12m, 3h, 5d.
+// FormatAge formats d in one unit: 4s, 12m, 3h, 5d.
 func FormatAge(d time.Duration) string {
 	switch {
 	case d < time.Minute:
@@ -98,7 +98,7 @@ func FormatAge(d time.Duration) string {
 	return fmt.Sprintf("%dd", int(d.Hours()/24))
 }
 
-// short is a length of time for people: 5m, 2h, 1h30m, where a Duration has 5m0s.
+// FormatDuration formats d without trailing zero units: 5m, 2h, 1h30m.
 func FormatDuration(d time.Duration) string {
 	s := d.String()
 	for _, none := range []string{"m0s", "h0m"} {
@@ -109,7 +109,7 @@ func FormatDuration(d time.Duration) string {
 	return s
 }
 
-// size is a number of bytes for people, with three digits: 1.25 GB.
+// FormatBytes formats n with three significant digits: 1.25 GB.
 func FormatBytes(n float64) string {
 	units := []string{"B", "kB", "MB", "GB", "TB", "PB"}
 	i := 0

@@ -12,45 +12,44 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// maxScalars is how many values a file may have, maxKey how long a key may be, in bytes:
-// aliases can multiply both.
+// Limits on the number of values in a file and on the length of a key in bytes. YAML aliases can multiply both.
 const (
 	maxValues    = 100_000
 	maxKeyLength = 1000
 )
 
-// tags are those of YAML's own that a value may have. Any other is a value that lacks quotes.
+// standardTags are the YAML tags that a value may have. Any other tag is taken for an unquoted value that starts with
+// "!".
 var standardTags = []string{"!!str", "!!int", "!!float", "!!bool", "!!null", "!!timestamp", "!!binary"}
 
 var errNotKeyValue = errors.New("must be KEY: VALUE, with a blank behind the colon, as in origin: rtsp://10.0.0.1")
 
-// A setting is a key of the configuration and all values that it has there.
+// A Setting is a key of the configuration file with all its values.
 type Setting struct {
 	Name   string
 	Values []yamlValue
 }
 
-// A scalar is a value as it is written.
+// A yamlValue is a YAML scalar as written in the file.
 type yamlValue struct {
 	Text     string
 	Line     int
-	isPlain  bool // without quotes: YAML may take it for a number or the like
-	isNull   bool // nothing, ~ or null: text is empty then
-	isMerged bool // merged from elsewhere (<<): what is written itself comes first
+	isPlain  bool // unquoted, so YAML may read it as a number or a boolean
+	isNull   bool // empty, ~ or null; text is then empty
+	isMerged bool // comes from a merge key (<<), so an explicit value overrides it
 }
 
-// A settingsReader flattens YAML. Sections are parts of their keys' names, between dots.
+// A yamlFlattener turns nested YAML mappings into dotted keys.
 type yamlFlattener struct {
-	aliases    map[string]string // of keys that have another one
+	aliases    map[string]string // flag names by their alternative spellings
 	all        []*Setting
-	byName     map[string]*Setting // all by name
-	remaining  int                 // scalars that there is room for
-	mergeDepth int                 // how deep in merged sections it is
+	byName     map[string]*Setting
+	remaining  int // values that may still be read
+	mergeDepth int // nesting depth of merge keys
 }
 
-// readSettings reads a file of YAML, in the order of its keys. Names say what keys are
-// called that go by another name. Only the first document counts; more reports whether
-// there is anything behind it.
+// readSettings returns the keys of the first YAML document in text, in order. names maps alternative spellings to flag
+// names. more reports whether anything follows that document.
 func readSettings(text []byte, names map[string]string) (all []*Setting, more bool, err error) {
 	var root, next yaml.Node
 	dec := yaml.NewDecoder(bytes.NewReader(text))
@@ -68,8 +67,8 @@ func readSettings(text []byte, names map[string]string) (all []*Setting, more bo
 	return r.all, more, nil
 }
 
-// explained is an error of YAML's without the words that it quotes, for there are secrets
-// among them. Those that begin with * or ! mean something else in YAML.
+// redactYAMLError removes from a YAML error the words that it quotes, which may be secrets. Such errors come from
+// unquoted values that start with * or !.
 func redactYAMLError(err error, text []byte) error {
 	word := "!"
 	if _, name, ok := strings.Cut(err.Error(), "unknown anchor '"); ok {
@@ -83,7 +82,7 @@ func redactYAMLError(err error, text []byte) error {
 	return fmt.Errorf("line %d: %w", 1+bytes.Count(text[:at[1]], []byte("\n")), missingQuotes(word))
 }
 
-// lacksQuotes says what is wrong with a word, of which it tells the first character.
+// missingQuotes returns the error for a value that needs quotes. It reveals only the first character.
 func missingQuotes(word string) error {
 	return fmt.Errorf("a value that begins with %c must stand in quotes", word[0])
 }
@@ -128,8 +127,7 @@ func (r *yamlFlattener) section(name string, n *yaml.Node) error {
 	return nil
 }
 
-// merge reads one section or several that are merged into another. What the first of them
-// says counts, so it is read last.
+// merge reads the mappings of a merge key. The first one takes precedence, so it is read last.
 func (r *yamlFlattener) merge(name string, n *yaml.Node) error {
 	r.mergeDepth++
 	defer func() { r.mergeDepth-- }()
@@ -160,7 +158,7 @@ func (r *yamlFlattener) scalar(name string, n *yaml.Node) error {
 	}
 	s := r.byName[name]
 	switch {
-	case name == "" && v.isNull: // a file of comments, or of nothing
+	case name == "" && v.isNull: // the file is empty or has only comments
 	case name == "":
 		return fmt.Errorf("line %d: %w", n.Line, errNotKeyValue)
 	case s == nil:

@@ -7,8 +7,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// FuzzReadSettings: each key comes once, with its values, and written out flat they are
-// read as the same.
+// FuzzReadSettings checks that settings survive a round trip through flat, quoted YAML.
 func FuzzReadSettings(f *testing.F) {
 	f.Add("a: [b, c]\na: {d: e}")
 	f.Add("a: &x {b: 1}\nc: {<<: *x}")
@@ -29,7 +28,7 @@ func FuzzReadSettings(f *testing.F) {
 	})
 }
 
-// written is a file that says the same with a list for each key, and with quotes.
+// marshalSettings returns a YAML mapping with a list of quoted values for each key.
 func marshalSettings(all []*Setting) *yaml.Node {
 	quoted := func(s string) *yaml.Node {
 		return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: s, Style: yaml.DoubleQuotedStyle}

@@ -10,7 +10,7 @@ import (
 	"weir/proxy/admin"
 )
 
-// drainOrigin makes the running agent take its origin out of rotation, or put it back if drain is false.
+// DrainOrigin makes the running agent take its origin out of rotation, or put it back if drain is false.
 func DrainOrigin(ctx context.Context, in cli.Invocation, agent *admin.Options, drain bool) error {
 	r := adminRequest{method: http.MethodPost, path: "agent/ready", notFound: "this is not an agent: is -admin right?"}
 	done := "the origin is in rotation"
@@ -30,7 +30,7 @@ func DrainOrigin(ctx context.Context, in cli.Invocation, agent *admin.Options, d
 	return nil
 }
 
-// drainCommand has load balancers send nobody to a running node.
+// DrainCommand runs weir drain, which makes an edge fail its readiness check, or pass it again.
 func DrainCommand(ctx context.Context, in cli.Invocation) error {
 	fs := flag.NewFlagSet("weir drain", flag.ContinueOnError)
 	b := &listCommand{adminClient: newAdminClient(fs), in: in}

@@ -11,13 +11,13 @@ import (
 	"weir/cmd/weir/internal/cli"
 )
 
-// watchEvery is how often -watch looks.
+// watchInterval is how often -watch refreshes.
 const watchInterval = 2 * time.Second
 
-// clearScreen is for terminals: ECMA-48 CUP and ED.
+// clearScreen is the ECMA-48 sequences CUP and ED.
 const clearScreen = "\x1b[H\x1b[2J"
 
-// A board is a command that shows what a running node has, once or again and again.
+// A listCommand prints a list from the admin API as a table or as JSON, once or repeatedly.
 type listCommand struct {
 	*adminClient
 	in          cli.Invocation
@@ -31,7 +31,7 @@ func newListCommand(fs *flag.FlagSet, in cli.Invocation) *listCommand {
 	return b
 }
 
-// parse reads the command line. Nothing may stand behind the flags.
+// parse parses the command line, which must have only flags.
 func (b *listCommand) parse(fs *flag.FlagSet, text string) error {
 	if err := cli.ParseCommand(fs, b.in, "[flags]", text); err != nil {
 		return err
@@ -42,7 +42,7 @@ func (b *listCommand) parse(fs *flag.FlagSet, text string) error {
 	return nil
 }
 
-// show prints what look returns: an answer for programs, and a table for people.
+// show prints the result of fetch: the response with -json, and otherwise the table.
 func (b *listCommand) show(ctx context.Context, fetch func(context.Context) (response any, t *cli.Table, err error)) error {
 	if !b.watch {
 		return b.printOnce(ctx, fetch)
@@ -58,7 +58,7 @@ func (b *listCommand) show(ctx context.Context, fetch func(context.Context) (res
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			return nil // Ctrl-C is how one stops watching
+			return nil // Ctrl-C is the normal way to end -watch
 		}
 	}
 }
@@ -72,7 +72,7 @@ func (b *listCommand) printOnce(ctx context.Context, fetch func(context.Context)
 		return json.NewEncoder(b.in.Stdout).Encode(response)
 	}
 	if b.watch && cli.IsTerminal(b.in.Stdout) {
-		io.WriteString(b.in.Stdout, clearScreen) //nolint:errcheck // the next write says it
+		io.WriteString(b.in.Stdout, clearScreen) //nolint:errcheck // the next write fails too
 	}
 	t.Print(b.in.Stdout, cli.TerminalWidth(b.in.Stdout))
 	return nil

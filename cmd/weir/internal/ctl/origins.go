@@ -13,7 +13,7 @@ import (
 	"weir/passthrough/origin"
 )
 
-// originsCommand lists the origins of a running node, and takes them out of rotation.
+// OriginsCommand runs weir origins, which lists an edge's origins and drains or resumes one.
 func OriginsCommand(ctx context.Context, in cli.Invocation) error {
 	fs := flag.NewFlagSet("weir origins", flag.ContinueOnError)
 	b := newListCommand(fs, in)
@@ -65,7 +65,7 @@ func (b *listCommand) fetchOrigins(ctx context.Context) (any, *cli.Table, error)
 	return s, t, nil
 }
 
-// first is the first of some, with a sign that there are others.
+// firstOf returns the first path, followed by an ellipsis if there are more.
 func firstOf(all []string) string {
 	switch len(all) {
 	case 0:

@@ -12,20 +12,20 @@ import (
 )
 
 const (
-	// purgePatience bounds a call: a node looks through all it has stored.
+	// purgeTimeout limits one request. The edge may have to scan its whole cache.
 	purgeTimeout = time.Minute
-	// The door takes 1000 URLs and 64 KiB at a time; JSON may double a URL.
+	// The admin API accepts 1000 URLs and 64 KiB per request, and JSON escaping can double a URL's size.
 	maxBatchURLs, maxBatchBytes = 1000, 24 << 10
 )
 
-// A purging is what weir purge is asked for, and of whom.
+// A purgeCommand is one run of weir purge.
 type purgeCommand struct {
 	request purgeRequest
 	urls    []string
 	client  *adminClient
 }
 
-// A purgeOrder is a call of POST /cache/purge.
+// A purgeRequest is the body of POST /cache/purge.
 type purgeRequest struct {
 	URLs   []string `json:"urls,omitempty"`
 	Prefix string   `json:"prefix,omitempty"`
@@ -33,8 +33,7 @@ type purgeRequest struct {
 	Soft   bool     `json:"soft,omitempty"`
 }
 
-// purgeCommand has a running node, and with it its cluster, forget what it has
-// stored.
+// PurgeCommand runs weir purge, which removes objects from the cache of an edge and its cluster.
 func PurgeCommand(ctx context.Context, in cli.Invocation) error {
 	p := &purgeCommand{}
 	if err := p.parse(in); err != nil {
@@ -82,7 +81,7 @@ func (p *purgeCommand) parse(in cli.Invocation) (err error) {
 	return nil
 }
 
-// all makes as many calls as are needed, and returns how many objects were purged.
+// purgeAll sends as many requests as the URLs need, and returns the number of purged objects.
 func (p *purgeCommand) purgeAll(ctx context.Context) (n int, err error) {
 	for first := true; first || len(p.urls) > 0; first = false {
 		p.request.URLs, p.urls = nextBatch(p.urls)
@@ -95,7 +94,7 @@ func (p *purgeCommand) purgeAll(ctx context.Context) (n int, err error) {
 	return n, nil
 }
 
-// batch splits off what one call can hold, at least one.
+// nextBatch splits off the URLs that fit in one request, at least one.
 func nextBatch(urls []string) (now, later []string) {
 	size := 0
 	for i, u := range urls {

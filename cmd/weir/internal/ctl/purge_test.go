@@ -19,7 +19,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// A fakeDoor is a node's, with a cache that has three of everything.
+// A fakeAdminAPI records purge requests, and reports three purged objects for each URL, prefix or tag.
 type fakeAdminAPI struct {
 	*httptest.Server
 	requests []purgeRequest
@@ -49,7 +49,7 @@ func (d *fakeAdminAPI) purge(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintf(w, `{"purged":%d}`, 3*max(1, len(o.URLs)))
 }
 
-// runPurge runs the command, and returns what it prints.
+// runPurge runs weir purge and returns its output.
 func runPurge(t testing.TB, args ...string) (string, error) {
 	t.Helper()
 	var out bytes.Buffer
@@ -72,7 +72,7 @@ func TestPurgeCommand(t *testing.T) {
 	f("-soft -tag title", `[{"tag":"title","soft":true}]`, "3 objects to be validated before use\n")
 }
 
-// TestPurgeCommandBatches: the door takes only so much at once.
+// URLs are sent in batches that fit the admin API's limits.
 func TestPurgeCommandBatches(t *testing.T) {
 	f := func(n int, url string, calls int) {
 		t.Helper()
@@ -101,8 +101,7 @@ func TestPurgeCommandEnvironment(t *testing.T) {
 	}
 }
 
-// TestPurgeCommandFile: the file may be the node's, with flags that the command
-// does not have.
+// The command can read the edge's configuration file, which has keys that it does not know.
 func TestPurgeCommandFile(t *testing.T) {
 	d := newFakeAdminAPI(t, "secret")
 	file := filepath.Join(t.TempDir(), "weir.yaml")
@@ -147,11 +146,10 @@ func TestPurgeCommandErrors(t *testing.T) {
 	}
 }
 
-// TestPurgeCommandStops at a signal, though the node does not answer.
 func TestPurgeCommandStopsOnSignal(t *testing.T) {
 	signals := make(chan os.Signal, 1)
 	silent := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		io.Copy(io.Discard, r.Body) //nolint:errcheck // or the server would not see it go
+		io.Copy(io.Discard, r.Body) //nolint:errcheck // the server detects a disconnect only after the body is read
 		signals <- syscall.SIGINT
 		<-r.Context().Done()
 	}))

@@ -12,7 +12,7 @@ import (
 	"weir/cmd/weir/internal/cli"
 )
 
-// A streamList is what /admission/streams answers.
+// A streamList is the response of GET /admission/streams.
 type streamList struct {
 	Streams []struct {
 		Path    string `json:"path"`
@@ -23,7 +23,7 @@ type streamList struct {
 	More  bool `json:"more"`
 }
 
-// streamsCommand lists what is watched on a running node.
+// StreamsCommand runs weir streams, which lists the streams that have viewers.
 func StreamsCommand(ctx context.Context, in cli.Invocation) error {
 	fs := flag.NewFlagSet("weir streams", flag.ContinueOnError)
 	b := newListCommand(fs, in)

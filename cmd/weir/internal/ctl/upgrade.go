@@ -11,10 +11,10 @@ import (
 	"weir/proxy/admin"
 )
 
-// upgradePatience is longer than a node waits for its new process.
+// upgradeTimeout exceeds the time that an edge waits for its new process.
 const upgradeTimeout = 2 * time.Minute
 
-// upgradeCommand has a new process take the place of a running one.
+// UpgradeCommand runs weir upgrade, which replaces a running edge with a new process.
 func UpgradeCommand(ctx context.Context, in cli.Invocation) error {
 	fs := flag.NewFlagSet("weir upgrade", flag.ContinueOnError)
 	client := &adminClient{admin.Flags(fs), upgradeTimeout}

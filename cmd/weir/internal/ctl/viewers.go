@@ -13,7 +13,7 @@ import (
 	"weir/cmd/weir/internal/cli"
 )
 
-// A viewerList is what /admission/viewers answers.
+// A viewerList is the response of GET /admission/viewers.
 type viewerList struct {
 	Viewers []struct {
 		ID       string    `json:"id"`
@@ -28,7 +28,7 @@ type viewerList struct {
 	More  bool `json:"more"`
 }
 
-// A viewing is what weir viewers is asked for.
+// A viewersCommand is one run of weir viewers.
 type viewersCommand struct {
 	*listCommand
 	kick, ban, unban    string
@@ -37,7 +37,7 @@ type viewersCommand struct {
 	duration            time.Duration
 }
 
-// viewersCommand lists the viewers of a running node, and throws them out.
+// ViewersCommand runs weir viewers, which lists, kicks and bans viewers.
 func ViewersCommand(ctx context.Context, in cli.Invocation) error {
 	fs := flag.NewFlagSet("weir viewers", flag.ContinueOnError)
 	v := &viewersCommand{listCommand: newListCommand(fs, in)}
@@ -64,7 +64,7 @@ func ViewersCommand(ctx context.Context, in cli.Invocation) error {
 	return v.show(ctx, v.fetch)
 }
 
-// act has the node do something, and says that it is done.
+// modify sends a kick, ban or unban request, and prints done if it succeeds.
 func (v *viewersCommand) modify(ctx context.Context, method, path, done string) error {
 	query := url.Values{}
 	if v.duration != 0 {

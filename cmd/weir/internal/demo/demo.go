@@ -23,15 +23,14 @@ import (
 
 const (
 	streamPath      = "/live/clock"
-	viewerInterval  = 500 * time.Millisecond // between two of the demo's own viewers
-	minKillInterval = time.Second            // within which one origin can be back before the other goes
+	viewerInterval  = 500 * time.Millisecond // between the starts of two built-in viewers
+	minKillInterval = time.Second            // lets one origin come back before the other is killed
 )
 
 const description = `Runs the whole product on this machine: two origins with real media, an edge, and a few viewers.
 It also takes all flags of the edge: see weir -h all.`
 
-// demo runs the whole product on this machine: two embedded origins, an edge in
-// front of them, and a few viewers so that there is something to see.
+// Command runs weir demo: two embedded origins, an edge in front of them, and a few viewers.
 func Command(ctx context.Context, in cli.Invocation) error {
 	c := edge.NewConfig("weir demo")
 	c.Version = in.Version
@@ -59,16 +58,15 @@ func Command(ctx context.Context, in cli.Invocation) error {
 	return d.run(ctx, c, in)
 }
 
-// asksCredentials reports whether everybody needs some to come in. A hook may let in
-// those who have none.
+// requiresCredentials reports whether every viewer must authenticate. A hook may admit anonymous viewers.
 func requiresCredentials(c *edge.Config) bool {
 	return c.Admission.Hook == "" && c.Admission.Keys+c.Admission.JWT+c.Admission.Users+c.Front.ClientCA != ""
 }
 
-// A demonstration is one run of the demo.
+// A demo is one run of weir demo.
 type demo struct {
 	duration     time.Duration
-	killInterval time.Duration // between two
+	killInterval time.Duration // 0 means never
 	viewers      int
 	json         bool
 	stdout       io.Writer
@@ -81,8 +79,8 @@ type demo struct {
 	killed atomic.Int64
 
 	mu         sync.Mutex
-	clients    []*rtspclient.Client // the demo's own, that played
-	longestGap time.Duration        // the longest pause after a kill
+	clients    []*rtspclient.Client // the built-in viewers that connected
+	longestGap time.Duration        // between two packets, after a kill
 }
 
 func (d *demo) run(ctx context.Context, c *edge.Config, in cli.Invocation) error {
@@ -97,7 +95,7 @@ func (d *demo) run(ctx context.Context, c *edge.Config, in cli.Invocation) error
 	}
 	d.start = time.Now()
 	d.printf("%s", d.welcome())
-	// The origins outlive the node, and the viewers end before it.
+	// The origins stop after the edge, and the viewers before it.
 	base := context.WithoutCancel(ctx)
 	stopOrigins := cli.Spawn(base, func(ctx context.Context) { d.runOrigins(ctx, log) })
 	defer stopOrigins()
@@ -107,7 +105,7 @@ func (d *demo) run(ctx context.Context, c *edge.Config, in cli.Invocation) error
 		defer cli.Spawn(ctx, func(ctx context.Context) { d.killOrigins(ctx, log) })()
 	}
 	var nodeErr error
-	signals := make(chan os.Signal, 2) // the node's: it is to know of the second one
+	signals := make(chan os.Signal, 2) // forwarded to the edge, which must also see a second signal
 	nodeDone := make(chan struct{})
 	stopNode := cli.Spawn(base, func(ctx context.Context) {
 		defer close(nodeDone)
@@ -126,7 +124,7 @@ func (d *demo) run(ctx context.Context, c *edge.Config, in cli.Invocation) error
 	return errors.Join(nodeErr, d.printReport(report))
 }
 
-// build makes the origins, and the node that has them.
+// build creates the origins and the edge.
 func (d *demo) build(c *edge.Config, log *zap.Logger, level zap.AtomicLevel) (err error) {
 	for range 2 {
 		o, err := origintest.New(origintest.Options{Addr: "127.0.0.1:0", HTTP: "127.0.0.1:0", Log: log})
@@ -141,7 +139,7 @@ func (d *demo) build(c *edge.Config, log *zap.Logger, level zap.AtomicLevel) (er
 	return err
 }
 
-// forward hands on signals until done.
+// forwardSignals copies signals until done is closed.
 func forwardSignals(from <-chan os.Signal, to chan<- os.Signal, done <-chan struct{}) {
 	for {
 		select {
@@ -153,7 +151,7 @@ func forwardSignals(from <-chan os.Signal, to chan<- os.Signal, done <-chan stru
 	}
 }
 
-// serve runs the origins.
+// runOrigins runs the embedded origins until ctx is done.
 func (d *demo) runOrigins(ctx context.Context, log *zap.Logger) {
 	var wg sync.WaitGroup
 	for _, o := range d.origins {
@@ -166,7 +164,7 @@ func (d *demo) runOrigins(ctx context.Context, log *zap.Logger) {
 	wg.Wait()
 }
 
-// welcome says what to open.
+// welcome returns the text that lists the URLs to open.
 func (d *demo) welcome() string {
 	rtsp := "rtsp://" + d.node.Front.RTSPAddr().String()
 	until := "until Ctrl-C"
@@ -188,7 +186,7 @@ func (d *demo) welcome() string {
 `, until, d.viewers, rtsp, streamPath, d.node.Admin.Addr(), file, page)
 }
 
-// watch runs the demo's viewers, who come one after another.
+// runViewers starts the built-in viewers one after another, and waits for them.
 func (d *demo) runViewers(ctx context.Context, log *zap.Logger) {
 	url := "rtsp://" + d.node.Front.RTSPAddr().String() + streamPath
 	var wg sync.WaitGroup
@@ -229,7 +227,7 @@ func (d *demo) view(ctx context.Context, url string, i int) error {
 	return v.Run(ctx)
 }
 
-// fetch reads the clip over HTTP, as it is stored.
+// fetch downloads the clip over HTTP, through the cache.
 func (d *demo) fetch(ctx context.Context, c *http.Client) error {
 	a := d.node.Front.HTTPAddr()
 	if a == nil {
@@ -248,7 +246,7 @@ func (d *demo) fetch(ctx context.Context, c *http.Client) error {
 	return err
 }
 
-// say prints for people.
+// printf prints to standard output, unless -json is set.
 func (d *demo) printf(format string, args ...any) {
 	if !d.json {
 		fmt.Fprintf(d.stdout, format, args...)

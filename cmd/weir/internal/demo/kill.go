@@ -8,15 +8,14 @@ import (
 	"go.uber.org/zap"
 )
 
-// A pauses keeps the longest time that any viewer had no packet, each from his first one
-// on. The zero value is ready.
+// A gapTracker measures the longest gap between two packets of any viewer. The zero value is ready to use.
 type gapTracker struct {
 	mu      sync.Mutex
-	last    map[int]time.Time // when each viewer who is there had a packet last
+	last    map[int]time.Time // arrival of the latest packet, by viewer
 	longest time.Duration
 }
 
-// saw tells of a packet of a viewer.
+// record notes that a viewer received a packet.
 func (p *gapTracker) record(viewer int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -29,15 +28,14 @@ func (p *gapTracker) record(viewer int) {
 	p.last[viewer] = now
 }
 
-// left tells that a viewer has gone.
+// remove stops tracking a viewer.
 func (p *gapTracker) remove(viewer int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.last, viewer)
 }
 
-// take returns the longest pause since it was called last, those that go on among them,
-// and how many viewers there are.
+// take returns the longest gap since the previous call, counting gaps still in progress, and the number of viewers.
 func (p *gapTracker) take() (longest time.Duration, viewers int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -49,8 +47,8 @@ func (p *gapTracker) take() (longest time.Duration, viewers int) {
 	return longest, len(p.last)
 }
 
-// killOrigins kills the origin in use every d.kill, as kill -9 does, has it come back
-// half of that later, and says what the viewers saw.
+// killOrigins crashes the active origin every killInterval, restarts it half an interval later, and prints the effect
+// on the viewers.
 func (d *demo) killOrigins(ctx context.Context, log *zap.Logger) {
 	tick := time.NewTicker(d.killInterval)
 	defer tick.Stop()
@@ -82,7 +80,7 @@ func (d *demo) killOrigins(ctx context.Context, log *zap.Logger) {
 	}
 }
 
-// inUse is the origin from which a stream is pulled, -1 if there is none.
+// activeOrigin returns the index of the origin that the edge pulls from, or -1.
 func (d *demo) activeOrigin() int {
 	for i, o := range d.origins {
 		if o.Counts().Playing > 0 {

@@ -10,16 +10,16 @@ import (
 	"weir/splitter"
 )
 
-// A demoReport is what happened. Milliseconds are from a viewer's dial.
+// A summary is the result of a demo run. Latencies count from the viewer's dial.
 type summary struct {
 	Seconds         float64 `json:"seconds"`
-	Viewers         int     `json:"viewers"` // of the demo's own that played
+	Viewers         int     `json:"viewers"` // built-in viewers that received media
 	LivePulls       int     `json:"live_pulls"`
 	OriginConns     int     `json:"origin_connections"`
 	BytesFromOrigin uint64  `json:"bytes_from_origin"`
-	BytesToViewers  uint64  `json:"bytes_to_viewers"` // strangers' included
+	BytesToViewers  uint64  `json:"bytes_to_viewers"` // including external viewers
 	PacketsLost     uint64  `json:"packets_lost"`
-	HTTPResponses   uint64  `json:"http_answers"` // by the cache
+	HTTPResponses   uint64  `json:"http_answers"` // served by the cache
 	HTTPFills       uint64  `json:"http_origin_requests"`
 	Killed          int64   `json:"origins_killed"`
 	Watching        int     `json:"viewers_at_the_end"`
@@ -71,7 +71,7 @@ func (d *demo) report() *summary {
 
 func milliseconds(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
 
-// survived says what the viewers saw of the kills.
+// failoverLine describes the effect of the kills on the viewers, or returns "" if there were none.
 func (r *summary) failoverLine() string {
 	if r.Killed == 0 {
 		return ""
@@ -80,7 +80,7 @@ func (r *summary) failoverLine() string {
 		r.Killed, r.Watching, r.LongestPause)
 }
 
-// tell prints the report.
+// printReport prints r as text or JSON.
 func (d *demo) printReport(r *summary) error {
 	if d.json {
 		return json.NewEncoder(d.stdout).Encode(r)

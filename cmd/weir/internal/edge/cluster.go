@@ -11,7 +11,7 @@ import (
 	"weir/proxy/cluster"
 )
 
-// addCluster makes the node one of a cluster, if it is to be.
+// addCluster adds gossip to the node if a cluster is configured.
 func (n *Node) addCluster(c *Config, env *proxy.Env) (err error) {
 	if c.cluster.Off() {
 		return nil
@@ -26,8 +26,7 @@ func (n *Node) addCluster(c *Config, env *proxy.Env) (err error) {
 	return nil
 }
 
-// peer tells the front which requests come from edges of the cluster; nil if there is
-// none.
+// peerVerifier returns the function that authenticates requests from other edges, or nil without a cluster.
 func (n *Node) peerVerifier() func(mark, path string) bool {
 	if n.Peers == nil {
 		return nil
@@ -35,7 +34,7 @@ func (n *Node) peerVerifier() func(mark, path string) bool {
 	return n.Peers.VerifyPeerToken
 }
 
-// edge tells the gate which addresses are nodes' of the cluster; nil if there are none.
+// peerAddrMatcher returns a function that reports whether an address is another edge's, or nil without a cluster.
 func (n *Node) peerAddrMatcher() func(netip.Addr) bool {
 	if n.Peers == nil {
 		return nil
@@ -61,7 +60,7 @@ func (n *Node) peerAddrMatcher() func(netip.Addr) bool {
 	return func(a netip.Addr) bool { return (*known.Load())[a] }
 }
 
-// serve tells the cluster where this node serves viewers, and so its peers.
+// advertiseListeners announces the node's viewer listeners to the cluster. Other edges connect to them too.
 func (n *Node) advertiseListeners() error {
 	if n.Peers == nil {
 		return nil
@@ -81,7 +80,7 @@ func (n *Node) advertiseListeners() error {
 	return nil
 }
 
-// service is a listener as others reach it; ok is false if they cannot, since it is on
+// advertisedService describes a listener for other nodes. ok is false if they cannot reach it, because it is on
 // loopback and gossip is not.
 func advertisedService(proto string, l net.Addr, gossip netip.Addr) (s cluster.Service, ok bool) {
 	tcp, ok := l.(*net.TCPAddr)

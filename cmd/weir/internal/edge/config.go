@@ -22,7 +22,7 @@ import (
 	"weir/splitter"
 )
 
-// modes are the rungs there are. To add one: a folder, and a line here.
+// modes returns the modes that -mode can name. A new mode needs one line here.
 func modes() map[string]proxy.ModeRegistrar {
 	return map[string]proxy.ModeRegistrar{
 		"splitter":    splitter.Flags,
@@ -31,10 +31,10 @@ func modes() map[string]proxy.ModeRegistrar {
 	}
 }
 
-// defaultLadder is the ladder of all modes, in the order in which it makes sense.
+// defaultModes is the default order of the handler chain.
 var defaultModes = []string{"splitter", "cache", "passthrough"}
 
-// A config is all that flags, environment and file say.
+// Config holds the flags of an edge.
 type Config struct {
 	*cli.Config
 	Front        *front.Options
@@ -49,14 +49,14 @@ type Config struct {
 	mode          string
 	printVersion  bool
 	sourceFile    string
-	storedSources sourceStore                      // in sourceFile, once validate has read it
-	inherited     *inherit.State                   // of the process before this one, for the next one
-	parseErr      error                            // of the command line, for newNode
-	reread        func() (*Config, error)          // reads all of it anew; nil where that is not to be
+	storedSources sourceStore                      // read from sourceFile by validate
+	inherited     *inherit.State                   // sockets and state that pass from process to process in an upgrade
+	parseErr      error                            // from Parse; New reports it with the other errors
+	reread        func() (*Config, error)          // reads the configuration again; nil if it cannot be reloaded
 	isolated      map[*cli.Setting][]isolatedValue // memoizes lineOfValue
 }
 
-// newConfig declares the edge's flags.
+// NewConfig declares the flags of an edge.
 func NewConfig(name string) *Config {
 	common := cli.NewConfig(name)
 	fs := common.Flags
@@ -71,15 +71,14 @@ func NewConfig(name string) *Config {
 	return c
 }
 
-// untouched reports whether no flag was set, in any way.
+// isEmpty reports whether no flag was given anywhere.
 func (c *Config) isEmpty() bool {
 	touched := c.parseErr != nil
 	c.Flags.Visit(func(*flag.Flag) { touched = true })
 	return !touched
 }
 
-// validate reports all mistakes together, but for those of the modes, which
-// their builds report.
+// validate returns all flag errors together, except those of the modes, which their builders report.
 func (c *Config) validate() error {
 	var err error
 	c.storedSources, err = readSources(c.sourceFile)
@@ -99,7 +98,7 @@ func (c *Config) validate() error {
 	return errors.Join(errs...)
 }
 
-// ladder is the modes in order.
+// modeChain returns the modes in -mode, in order and without duplicates.
 func (c *Config) modeChain() []string {
 	var l []string
 	for m := range strings.SplitSeq(c.mode, ",") {

@@ -9,7 +9,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// configured is what flags are with a file.
+// parseConfigText parses an edge's configuration from YAML text and further flags.
 func parseConfigText(t testing.TB, text string, args ...string) (*Config, error) {
 	t.Helper()
 	name := filepath.Join(t.TempDir(), "weir.yaml")
@@ -20,7 +20,7 @@ func parseConfigText(t testing.TB, text string, args ...string) (*Config, error)
 	return c, c.Parse(append([]string{"-config", name}, args...))
 }
 
-// A value arrives as it is written, whatever YAML would take it for.
+// A flag gets the literal text of a value, even if YAML would read it as a number or a boolean.
 func TestConfigKeepsValuesVerbatim(t *testing.T) {
 	f := func(text, flag, want string) {
 		t.Helper()
@@ -61,7 +61,7 @@ func TestConfigKeepsValuesVerbatim(t *testing.T) {
 	f("WEIR_HTTP: :1", "http", ":1")
 }
 
-// All values of a key count, whether it stands there twice or has a list.
+// A repeatable flag gets every value, from repeated keys and from lists.
 func TestConfigCollectsRepeatedKeys(t *testing.T) {
 	f := func(text, flag, want string) {
 		t.Helper()
@@ -97,8 +97,8 @@ func TestConfigCollectsRepeatedKeys(t *testing.T) {
 	f("admission: {<<: [{viewers: 3}, {viewers: 4}]}", "admission.viewers", "3")
 }
 
-// Of a flag that takes one value the last one counts, and of documents the first. The
-// start's log says so, without telling values.
+// A single-valued flag takes the last value, and only the first YAML document is read. The warning about that reveals
+// no value.
 func TestConfigWarnsOfIgnoredValues(t *testing.T) {
 	f := func(text, flag, want, warning string) {
 		t.Helper()
@@ -160,7 +160,7 @@ func TestConfigErrorsHideSecrets(t *testing.T) {
 	f("origin: http://a\n#"+strings.Repeat("x", 4<<20), "more than the 4 MiB")
 }
 
-// However an editor saves the file, it says the same.
+// The file parses the same with any byte order mark, encoding and line ending that editors produce.
 func TestConfigEncodings(t *testing.T) {
 	for as, text := range proxytest.TextEncodings("http: :1\nadmission.realm: Café\n") {
 		c, err := parseConfigText(t, string(text))
@@ -170,7 +170,7 @@ func TestConfigEncodings(t *testing.T) {
 	}
 }
 
-// The command line counts before the file, of a flag that may be repeated as well.
+// The command line replaces the file's values, even for a repeatable flag.
 func TestCommandLineOverridesFile(t *testing.T) {
 	c, err := parseConfigText(t, "origin: [http://a, http://b]\nhttp: :1", "-origin", "http://c")
 	if got := c.Flags.Lookup("origin").Value.String(); err != nil || got != "http://c" || c.Front.HTTP != ":1" {

@@ -14,7 +14,7 @@ import (
 	"weir/cmd/weir/internal/cli"
 )
 
-// The configuration begins with the one line that an edge needs.
+// The sample configuration starts with the only setting that an edge needs.
 const (
 	configHeader = `# The configuration of weir. After a change: systemctl reload weir
 
@@ -28,13 +28,13 @@ const (
 `
 )
 
-// configColumns is how wide comments in the configuration are.
+// configColumns is the width of comments in the sample configuration.
 const configColumns = 96
 
-// notListed are flags that make no sense in a file, and -origin, with which the file begins.
+// unlistedFlags are left out of the sample's list: two make no sense in a file, and origin is at its top.
 var unlistedFlags = []string{"config", "version", "origin"}
 
-// configCommand prints a configuration in which everything is a comment, or tests one.
+// ConfigCommand runs weir config, which prints a commented-out sample configuration or checks a file.
 func ConfigCommand(_ context.Context, in cli.Invocation) error {
 	fs := flag.NewFlagSet("weir config", flag.ContinueOnError)
 	file := fs.String("test", "", "`file` to be tested: each mistake is told with its line. Nothing is bound, and a running node notices nothing")
@@ -72,7 +72,7 @@ func CommentedConfig(fs *flag.FlagSet) string {
 	return b.String()
 }
 
-// commented wraps a text into lines of comments.
+// wrapComment wraps text into YAML comment lines.
 func wrapComment(text string) string {
 	var b strings.Builder
 	column := 0
@@ -90,7 +90,7 @@ func wrapComment(text string) string {
 	return b.String() + "\n"
 }
 
-// plainYAML matches values that need no quotes.
+// plainYAML matches values that need no quotes in YAML.
 var plainYAML = regexp.MustCompile(`^[A-Za-z0-9/]([\w./,:%+-]*[\w/%])?$`)
 
 func yamlDefault(f *flag.Flag) string { return yamlValue(f, f.DefValue) }

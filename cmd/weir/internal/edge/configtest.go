@@ -17,7 +17,7 @@ import (
 	"weir/proxy"
 )
 
-// testConfig tells all that a start with this file would complain of. It binds nothing.
+// testConfig reports every error that starting with the configuration file would cause. It binds no socket.
 func testConfig(file string, w io.Writer) error {
 	c := NewConfig("weir")
 	errs := c.allErrors(c.Parse([]string{"-config", file}))
@@ -31,8 +31,8 @@ func testConfig(file string, w io.Writer) error {
 	return nil
 }
 
-// complaints are all mistakes, in the order of the file's lines; those that the file does not
-// make come first. It is given what parse has said, and reads the files that flags name.
+// allErrors returns the message of every configuration error, sorted by line; errors without a line come first. parsed
+// is the result of Parse. It reads the files that flags name.
 func (c *Config) allErrors(parsed error) (texts []string) {
 	if parsed != nil && len(c.Errors) == 0 {
 		return []string{parsed.Error()}
@@ -58,7 +58,7 @@ func (c *Config) allErrors(parsed error) (texts []string) {
 	return texts
 }
 
-// validateModes reports what is wrong with the flags of the modes.
+// validateModes checks the flags of the modes with a dry run of their builders.
 func (c *Config) validateModes() error {
 	var errs []error
 	for _, m := range c.modeChain() {
@@ -70,7 +70,7 @@ func (c *Config) validateModes() error {
 	return errors.Join(errs...)
 }
 
-// validateGate reads the files of the gate.
+// validateAdmission reads and checks the files that the admission flags name.
 func (c *Config) validateAdmission() error {
 	_, err := admission.New(admission.Config{Options: *c.Admission, Trusted: c.Front.Trusted(), Certificates: c.Front.ClientCA != "",
 		Peers: proxy.Alone, Metrics: prometheus.NewRegistry(), Log: zap.NewNop()})
@@ -79,7 +79,7 @@ func (c *Config) validateAdmission() error {
 
 var flagPattern = regexp.MustCompile(`(?:^|\s)-([a-z][\w.-]*\w)`)
 
-// flagsIn returns the flags that a message names.
+// flagsIn returns the flags that an error message mentions.
 func (c *Config) flagsIn(text string) (names []string) {
 	for _, m := range flagPattern.FindAllStringSubmatch(text, -1) {
 		if c.Flags.Lookup(m[1]) != nil {
@@ -89,7 +89,7 @@ func (c *Config) flagsIn(text string) (names []string) {
 	return names
 }
 
-// lineOf is the line that a message is about: where the first flag stands that it names. 0 is none.
+// lineOf returns the line of the configuration file that sets the first of the named flags, or 0.
 func (c *Config) lineOf(text string, named []string) int {
 	for _, name := range named {
 		for _, s := range c.Settings {
@@ -101,8 +101,8 @@ func (c *Config) lineOf(text string, named []string) int {
 	return 0
 }
 
-// lineOf is the line of the value that causes the message by itself, or else of the last one that
-// the message shows.
+// lineOfValue returns the line of the value of s that causes the error message text on its own, or else of the last
+// value that the message quotes.
 func (c *Config) lineOfValue(s *cli.Setting, text string) int {
 	line := s.Values[0].Line
 	if len(s.Values) == 1 {
@@ -124,10 +124,10 @@ func (c *Config) lineOfValue(s *cli.Setting, text string) int {
 	return line
 }
 
-// An alone is one value of several, as if it were the only one.
+// An isolatedValue is the result of validating one value of a repeatable flag without the others.
 type isolatedValue struct {
 	err      string
-	redacted []string // how messages show it, without secrets
+	redacted []string // the value as error messages quote it, without secrets
 }
 
 func validateIsolated(flag, value string) isolatedValue {

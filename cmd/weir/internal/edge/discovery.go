@@ -11,24 +11,24 @@ import (
 	"weir/proxy/inherit"
 )
 
-// discovery tells the balancer which origins the cluster knows of: a goroutine of its
-// own, since gossip may not wait.
+// originDiscovery passes the origins that agents announce by gossip to the balancer. It has its own goroutine, because
+// gossip callbacks must not block.
 type originDiscovery struct {
 	cluster  *cluster.Cluster
 	balancer *passthrough.Balancer
-	changed  chan struct{} // of one
+	changed  chan struct{} // capacity 1
 
-	inherited      []passthrough.DiscoveredOrigin // what the process before this one had found
-	inheritedUntil time.Time                      // until then gossip may not have told of those
+	inherited      []passthrough.DiscoveredOrigin // the origins that the old process knew at an upgrade
+	inheritedUntil time.Time                      // when gossip alone starts to count
 
 	mu      sync.Mutex
 	origins []passthrough.DiscoveredOrigin
 }
 
-// hopeFor is how long gossip may take to tell a process of what the one before knew.
+// inheritedOriginTTL is how long inherited origins stay in use without being confirmed by gossip.
 const inheritedOriginTTL = 30 * time.Second
 
-// inherit takes over what the process before this one has found. It is called before Run.
+// inherit adopts the origins that the old process had discovered. Call it before Run.
 func (d *originDiscovery) inherit(inherited *inherit.State) error {
 	var l upgradeState
 	if err := inherited.DecodeNote(&l); err != nil || len(l.Found) == 0 {
@@ -39,15 +39,14 @@ func (d *originDiscovery) inherit(inherited *inherit.State) error {
 	return nil
 }
 
-// known is what was found last.
+// snapshot returns the origins of the latest refresh.
 func (d *originDiscovery) snapshot() []passthrough.DiscoveredOrigin {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.origins
 }
 
-// discoverEvery is how often reports are looked at. Nodes that come, go or drain are
-// told at once.
+// discoveryInterval is how often agents' reports are polled. Joins, leaves and drains take effect at once.
 const discoveryInterval = time.Second
 
 func newOriginDiscovery(c *cluster.Cluster, to *passthrough.Balancer) *originDiscovery {
@@ -76,7 +75,7 @@ func (d *originDiscovery) Run(ctx context.Context) error {
 	}
 }
 
-// look asks gossip, and tells the balancer.
+// refresh reads the origins from gossip and passes them to the balancer.
 func (d *originDiscovery) refresh() {
 	reports := map[string]*passthrough.Report{}
 	for node, b := range d.cluster.Told(passthrough.ReportTopic) {
@@ -99,8 +98,9 @@ func (d *originDiscovery) refresh() {
 	d.origins = found
 }
 
-// findings are the services of origins that have an agent. One that is gone without a
-// word need not mean anything, but what an operator has said of the origin counts on.
+// discoveredOrigins returns one entry per service of each origin that has an agent. If an agent disappears without
+// leaving, its health report is dropped, because the origin may be fine. A drain that an operator ordered still
+// applies.
 func discoveredOrigins(nodes []cluster.Node, reports map[string]*passthrough.Report) (all []passthrough.DiscoveredOrigin) {
 	for _, n := range nodes {
 		if n.Role != cluster.Origin {
@@ -120,7 +120,7 @@ func discoveredOrigins(nodes []cluster.Node, reports map[string]*passthrough.Rep
 	return all
 }
 
-// Status implements proxy.Part: what was found is in the status of the origins.
+// Status implements proxy.Part. It only counts the origins; the balancer's status lists them.
 func (d *originDiscovery) Status() any {
 	d.mu.Lock()
 	defer d.mu.Unlock()

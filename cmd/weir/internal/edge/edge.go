@@ -15,7 +15,7 @@ import (
 	"weir/proxy/inherit"
 )
 
-// serve is the edge node.
+// Serve runs an edge. It is the default command.
 func Serve(ctx context.Context, in cli.Invocation) (err error) {
 	c := NewConfig("weir")
 	c.Version = in.Version
@@ -28,7 +28,7 @@ func Serve(ctx context.Context, in cli.Invocation) (err error) {
 		}
 	}()
 	if err := c.Parse(in.Args); errors.Is(err, cli.ErrUsage) {
-		c.parseErr = err // newNode reports it with all others
+		c.parseErr = err // New reports it with the other errors
 	} else if err != nil {
 		return err
 	}
@@ -57,7 +57,7 @@ func Serve(ctx context.Context, in cli.Invocation) (err error) {
 	return n.Run(ctx, in.Signals)
 }
 
-// firstSteps is for a person who types weir and nothing else.
+// gettingStarted is printed when weir runs on a terminal without any configuration.
 const gettingStarted = `weir stands between viewers and origin servers. Begin with one of these:
 
   weir demo                              see it all on this machine
@@ -66,7 +66,7 @@ const gettingStarted = `weir stands between viewers and origin servers. Begin wi
   weir -h                                the most important flags
 `
 
-// edgeManual is the manual of the edge.
+// Help returns the help of the edge.
 func Help(fs *flag.FlagSet) cli.Help {
 	return cli.NewHelp(fs, "weir [flags]", `Stands between viewers and origins, for example:
 

@@ -21,32 +21,32 @@ import (
 	"weir/proxy/wire"
 )
 
-// Live streams that the old process pulls go on from there to the new one, over RTSP on loopback, so that no camera is
-// asked twice. The new process first names a secret and a path in a line, and is told in a byte whether there is such a
-// stream: if not, it asks for it elsewhere at once.
+// During an upgrade, the new process pulls live streams from the old one over RTSP on loopback, so that no camera gets
+// a second connection. It first sends a line with a secret and a path. The old process replies with one byte that says
+// whether it has the stream; if not, the new process goes to an origin at once.
 
-// A loan says where the old process lends its streams.
+// A handoffEndpoint is where the old process serves its live streams to the new one.
 type handoffEndpoint struct{ Addr, Secret string }
 
 const (
 	replyAvailable   = '+'
 	replyUnavailable = '-'
-	// loanPatience is for how long the new process waits for the old one's first word, as for another edge's. If
-	// that hangs, there is time left to ask an origin.
+	// handoffDialTimeout is how long the new process waits for the old one's reply, as long as for another edge. It
+	// leaves time to try an origin.
 	handoffDialTimeout = 3 * time.Second
-	// lendPatience is for how long the old one waits for a request. It holds up nobody.
+	// handoffRequestTimeout is how long the old process waits for a request. No viewer waits on it.
 	handoffRequestTimeout = 10 * time.Second
 	maxHandoffLine        = 8 << 10 // bytes
 )
 
-// A feeder is a mode that has live streams.
+// A liveMode is a mode that pulls live streams.
 type liveMode interface {
 	proxy.Handler
-	// Feeds reports whether a stream of that path is pulled from an origin now.
+	// Feeds reports whether the stream at path is being pulled from an origin.
 	Feeds(path string) bool
 }
 
-// A lender is the old process' side.
+// A handoffServer serves the old process's live streams to the new process.
 type handoffServer struct {
 	handoffEndpoint
 	net.Listener
@@ -54,7 +54,7 @@ type handoffServer struct {
 	log  *zap.Logger
 }
 
-// newLender returns nil where nothing can be lent.
+// newHandoffServer returns nil if no mode has live streams, or if it cannot listen.
 func (n *Node) newHandoffServer() *handoffServer {
 	for _, p := range n.Parts {
 		f, ok := p.Part.(liveMode)
@@ -68,14 +68,14 @@ func (n *Node) newHandoffServer() *handoffServer {
 	return nil
 }
 
-// serve ends when the listener is closed.
+// serve accepts connections until the listener is closed.
 func (l *handoffServer) serve(ctx context.Context) {
 	for {
 		c, err := l.Accept()
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
-		if err != nil { // there may be too many open files
+		if err != nil { // probably out of file descriptors
 			time.Sleep(100 * time.Millisecond)
 			continue
 		}
@@ -83,11 +83,11 @@ func (l *handoffServer) serve(ctx context.Context) {
 	}
 }
 
-// lend serves one connection, which it closes.
+// serveConn serves one connection and closes it.
 func (l *handoffServer) serveConn(ctx context.Context, c *net.TCPConn) {
 	defer proxy.Recover(l.log, proxy.ScopeRTSP, nil)
-	defer c.Close()                                      //nolint:errcheck // nothing is left to be said
-	c.SetDeadline(time.Now().Add(handoffRequestTimeout)) //nolint:errcheck // the read says it
+	defer c.Close()                                      //nolint:errcheck // nothing is left to send
+	c.SetDeadline(time.Now().Add(handoffRequestTimeout)) //nolint:errcheck // the next read or write fails too
 	in := bufio.NewReaderSize(c, maxHandoffLine)
 	line, err := in.ReadSlice('\n')
 	secret, path, _ := strings.Cut(strings.TrimSuffix(string(line), "\n"), " ")
@@ -95,7 +95,7 @@ func (l *handoffServer) serveConn(ctx context.Context, c *net.TCPConn) {
 		return
 	}
 	if !l.mode.Feeds(path) {
-		c.Write([]byte{replyUnavailable}) //nolint:errcheck // who asked finds out
+		c.Write([]byte{replyUnavailable}) //nolint:errcheck // the client sees the failure
 		return
 	}
 	if _, err := c.Write([]byte{replyAvailable}); err != nil {
@@ -106,7 +106,7 @@ func (l *handoffServer) serveConn(ctx context.Context, c *net.TCPConn) {
 	if err != nil || !ok {
 		return
 	}
-	c.SetDeadline(time.Time{}) //nolint:errcheck // the read says it
+	c.SetDeadline(time.Time{}) //nolint:errcheck // the next read or write fails too
 	v, err := (&proxy.Viewer{Addr: c.RemoteAddr().(*net.TCPAddr).AddrPort(), Protocol: "rtsp", Peer: true, Path: path}).ForRequest(first)
 	if err != nil {
 		return
@@ -115,7 +115,7 @@ func (l *handoffServer) serveConn(ctx context.Context, c *net.TCPConn) {
 	l.mode.ServeRTSP(ctx, proxy.NewRTSPConn(again, first, v, c, nil))
 }
 
-// A lentConn reads what was read before, and then the rest.
+// A replayConn is a connection whose reads start with bytes that were already consumed.
 type replayConn struct {
 	*net.TCPConn
 	in io.Reader
@@ -123,16 +123,16 @@ type replayConn struct {
 
 func (c replayConn) Read(b []byte) (int, error) { return c.in.Read(b) }
 
-// A borrower is the new process' way to live streams: from the old one, and else as usual.
+// A handoffUpstream dials the old process for a live stream first, and then the wrapped Upstream.
 type handoffUpstream struct {
 	proxy.Upstream
 	handoffEndpoint
-	isGone atomic.Bool // the old process has ended
+	isGone atomic.Bool // the old process has exited
 }
 
 var _ proxy.UpstreamWrapper = (*handoffUpstream)(nil)
 
-// borrows returns an Upstream that asks the process before this one first, if there is one that lends.
+// withHandoff wraps u in a handoffUpstream if an old process offers its streams.
 func (n *Node) withHandoff(u proxy.Upstream) (proxy.Upstream, error) {
 	var l upgradeState
 	if err := n.inherited.DecodeNote(&l); err != nil || l.Streams == nil {
@@ -144,7 +144,7 @@ func (n *Node) withHandoff(u proxy.Upstream) (proxy.Upstream, error) {
 // Unwrap implements proxy.Wrapper.
 func (b *handoffUpstream) Unwrap() proxy.Upstream { return b.Upstream }
 
-// oldProcess is what links to it are called.
+// oldProcessOrigin is the origin name of a link to the old process.
 const oldProcessOrigin = "the process before"
 
 // DialRTSP implements proxy.Upstream.
@@ -157,20 +157,20 @@ func (b *handoffUpstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*p
 	return b.Upstream.DialRTSP(ctx, w)
 }
 
-// borrow returns a connection over which the old process serves a path, nil if it does not.
+// dialOldProcess returns a connection on which the old process serves path, or nil.
 func (b *handoffUpstream) dialOldProcess(ctx context.Context, path string) net.Conn {
 	c, err := (&net.Dialer{Timeout: handoffDialTimeout}).DialContext(ctx, "tcp", b.Addr)
 	if err != nil {
 		b.isGone.Store(b.isGone.Load() || errors.Is(err, syscall.ECONNREFUSED))
 		return nil
 	}
-	c.SetDeadline(time.Now().Add(handoffDialTimeout)) //nolint:errcheck // the read says it
+	c.SetDeadline(time.Now().Add(handoffDialTimeout)) //nolint:errcheck // the next read or write fails too
 	answer := []byte{replyUnavailable}
 	if _, err = io.WriteString(c, b.Secret+" "+path+"\n"); err == nil {
 		_, err = io.ReadFull(c, answer)
 	}
 	if err != nil || answer[0] != replyAvailable || c.SetDeadline(time.Time{}) != nil {
-		c.Close() //nolint:errcheck // nothing was sent
+		c.Close() //nolint:errcheck // the connection is unusable
 		return nil
 	}
 	return c

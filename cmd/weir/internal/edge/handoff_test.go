@@ -9,7 +9,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// A panickingMode has every stream. It panics when asked for /panic, and when it is to serve a connection.
+// A panickingMode has every stream. It panics on a lookup of /panic, and in ServeRTSP.
 type panickingMode struct{ proxy.Handler }
 
 func (panickingMode) Feeds(path string) bool {

@@ -24,36 +24,33 @@ import (
 	"weir/splitter"
 )
 
-// quickDrain is how long viewers may stay when a person at a terminal ends the
-// node.
+// interruptDrainTimeout is how long viewers may stay after Ctrl-C.
 const interruptDrainTimeout = 3 * time.Second
 
-// A node is one edge: its parts in the order in which they start. They end in
-// the opposite order.
+// A Node is an edge: its parts, and what reloads and upgrades them.
 type Node struct {
 	log                       *zap.Logger
 	Admin                     *admin.Admin
 	Front                     *front.Front
 	admission                 *admission.Gate
-	Peers                     *cluster.Cluster  // nil: this node is alone
-	peerUpstream              proxy.Upstream    // through the peers; nil likewise
-	Parts                     []admin.NamedPart // front last; without the admin door
+	Peers                     *cluster.Cluster  // nil without a cluster
+	peerUpstream              proxy.Upstream    // fetches through the edge that owns a path; nil without a cluster
+	Parts                     []admin.NamedPart // in start order, without the admin API
 	reloader                  *reloader
-	discovery                 *originDiscovery // nil: this node is alone
-	drainNotice, drainTimeout time.Duration    // of a drain
+	discovery                 *originDiscovery // nil without a cluster
+	drainNotice, drainTimeout time.Duration
 	Metrics                   *prometheus.Registry
 	*upgrader
 }
 
-// newNode builds all parts and binds their sockets. Nothing runs yet. It reports
-// all mistakes in the configuration together.
+// New builds all parts and binds their sockets, but starts nothing. It returns all configuration errors together.
 func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 	reg := service.NewRegistry()
 	reg.MustRegister(proxy.PanicMetrics())
 	n := &Node{log: log, drainNotice: c.Front.DrainNotice, drainTimeout: c.Front.DrainTimeout, Metrics: reg, upgrader: newUpgrader(c.inherited)}
 	env := proxy.Env{Next: proxy.Refuse, Gate: proxy.Open, Peers: proxy.Alone, Log: log, Metrics: reg, Estate: c.inherited}
 	if err := c.validate(); err != nil || c.parseErr != nil {
-		_, modeErr := n.addModes(c, env) // what is built here never runs
+		_, modeErr := n.addModes(c, env) // only to collect the modes' errors
 		return nil, errors.Join(err, modeErr, c.parseErr)
 	}
 	if err := n.addCluster(c, &env); err != nil {
@@ -121,16 +118,16 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 	return n, nil
 }
 
-// addModes builds the ladder from the right and returns its first rung.
+// addModes builds the handler chain from its end, and returns its first handler.
 func (n *Node) addModes(c *Config, env proxy.Env) (proxy.Handler, error) {
 	var errs []error
 	for _, name := range slices.Backward(c.modeChain()) {
 		build := c.modeBuilders[name]
 		if build == nil {
-			continue // validate says so
+			continue // validate reports the unknown mode
 		}
 		given := env
-		if name != "passthrough" && n.peerUpstream != nil { // what it relays never goes through a peer
+		if name != "passthrough" && n.peerUpstream != nil { // relayed sessions never go through another edge
 			given.Upstream = n.peerUpstream
 		}
 		if name == "splitter" {
@@ -150,7 +147,7 @@ func (n *Node) addModes(c *Config, env proxy.Env) (proxy.Handler, error) {
 	return env.Next, errors.Join(errs...)
 }
 
-// run runs the edge until a signal arrives, ctx is done, a part fails or a new process takes over. Only SIGTERM leaves
+// Run runs the edge until a signal arrives, ctx is done, a part fails or a new process takes over. Only SIGTERM leaves
 // time for load balancers to notice and for viewers to finish. A second signal returns [cli.ErrAborted] at once, with
 // parts still running.
 func (n *Node) Run(ctx context.Context, signals <-chan os.Signal) error {
@@ -193,8 +190,8 @@ func (n *Node) Run(ctx context.Context, signals <-chan os.Signal) error {
 	return errors.Join(err, parts.Shutdown(notice, signals))
 }
 
-// addAccessLog stands a log around the gate and around the ladder, if there is to be one. It starts before
-// the parts that have viewers, and so ends after them: the last viewers have their lines, too.
+// addAccessLog wraps admission and the handler chain in the access log, if one is configured. The log starts before the
+// parts that serve viewers and so stops after them, which lets it record the last viewers.
 func (n *Node) addAccessLog(c *Config, gate *admission.Gate) (admitter proxy.Admitter, wrap func(proxy.Handler) proxy.Handler, err error) {
 	if c.access.File == "" {
 		return gate, gate.Wrap, nil

@@ -18,7 +18,7 @@ import (
 	"weir/proxy/cluster"
 )
 
-// changeable reports whether a flag counts without a restart.
+// isReloadable reports whether a change of the flag takes effect without a restart.
 func isReloadable(name string) bool {
 	switch name {
 	case "origin", "splitter.source", "log.level", "cache.media", "cache.frozen", "cache.prefetch", "cache.cookies":
@@ -29,53 +29,53 @@ func isReloadable(name string) bool {
 	return strings.HasPrefix(name, "admission.")
 }
 
-// A reloader takes over a changed configuration while viewers play.
+// A reloader applies a changed configuration to a running edge.
 type reloader struct {
 	log       *zap.Logger
 	level     zap.AtomicLevel
-	peers     *cluster.Cluster // nil: this node is alone
+	peers     *cluster.Cluster // nil without a cluster
 	admission *admission.Gate
 	origins   *passthrough.Balancer
 	modes     []reloadableMode
 
-	mu            sync.Mutex // held by a change: there is one at a time
+	mu            sync.Mutex // serializes changes, including their file I/O; viewers and metrics never wait for it
 	reread        func() (*Config, error)
 	effective     map[string]effectiveFlag
 	configured    passthrough.OriginOptions
 	storedSources sourceStore
 }
 
-// A changer is a mode of whose flags some count without a restart.
+// A reloadableMode is a mode that can apply some of its flags without a restart.
 type reloadableMode interface{ Change(*flag.FlagSet) }
 
-// An inForce is the value of a flag that counts now.
+// An effectiveFlag is a flag with the value that the edge is using.
 type effectiveFlag struct {
 	flag         *flag.Flag
 	source       string
-	needsRestart bool // the configuration has another value, for the next start
+	needsRestart bool // the configuration has a newer value, which needs a restart
 }
 
-// A reloaded is what a reload has done.
+// A reloadResult is the response of POST /config/reload.
 type reloadResult struct {
 	Changed  []string `json:"changed"`
-	Restart  []string `json:"need_restart"`       // changed, and not in force yet
-	Mistakes []string `json:"mistakes,omitempty"` // if there are any, nothing has changed
+	Restart  []string `json:"need_restart"`       // changed, but not yet in effect
+	Mistakes []string `json:"mistakes,omitempty"` // if there are any, nothing was applied
 }
 
-// errMistakes is returned by a reload that has changed nothing.
+// errInvalidConfig is returned by a reload that applied nothing.
 var errInvalidConfig = errors.New("the configuration has mistakes, the one before goes on")
 
-// reload reads the command line, the environment and the file again.
+// reload rereads the command line, the environment and the configuration file, and applies the changes.
 func (r *reloader) reload() (done reloadResult, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	keys := service.ReloadClusterKeys(r.peers) // whatever else is wrong
+	keys := service.ReloadClusterKeys(r.peers) // even if the configuration is invalid
 	defer func() {
 		if err = errors.Join(err, keys); err != nil {
 			r.log.Warn("configuration not taken over", zap.Error(err), zap.Strings("mistakes", done.Mistakes))
 		}
 	}()
-	if r.reread == nil { // a demonstration
+	if r.reread == nil { // weir demo
 		return done, nil
 	}
 	next, err := r.reread()
@@ -95,12 +95,12 @@ func (r *reloader) reload() (done reloadResult, err error) {
 	return done, nil
 }
 
-// compare returns the flags that are not as they were.
+// compare returns the changed flags: those that a reload applies, and those that need a restart.
 func (r *reloader) compare(next *Config) (changed, restart []string) {
 	changed, restart = []string{}, []string{}
 	next.Flags.VisitAll(func(f *flag.Flag) {
 		switch {
-		case reflect.DeepEqual(r.effective[f.Name].flag.Value, f.Value): // their text may hide passwords and options
+		case reflect.DeepEqual(r.effective[f.Name].flag.Value, f.Value): // String would hide passwords and options
 		case isReloadable(f.Name):
 			changed = append(changed, f.Name)
 		default:
@@ -116,7 +116,7 @@ func (r *reloader) apply(next *Config, changed []string) error {
 	}
 	kept := r.storedSources
 	if next.storedSources.file == kept.file {
-		kept = next.storedSources // somebody may have edited the file
+		kept = next.storedSources // the file may have been edited
 	}
 	if err := r.origins.Configure(kept.mergeInto(*next.Origins)); err != nil {
 		return err
@@ -125,13 +125,13 @@ func (r *reloader) apply(next *Config, changed []string) error {
 	for _, m := range r.modes {
 		m.Change(next.Flags)
 	}
-	if slices.Contains(changed, "log.level") { // else an operator's word counts
+	if slices.Contains(changed, "log.level") { // otherwise a level set through the admin API stays
 		return r.level.UnmarshalText([]byte(next.LogLevel))
 	}
 	return nil
 }
 
-// keep notes what is in force now.
+// recordEffective stores the values that are in effect after a reload.
 func (r *reloader) recordEffective(next *Config, done reloadResult) {
 	next.Flags.VisitAll(func(f *flag.Flag) {
 		if slices.Contains(done.Restart, f.Name) {
@@ -143,7 +143,7 @@ func (r *reloader) recordEffective(next *Config, done reloadResult) {
 	})
 }
 
-// changes makes what takes over a changed configuration, and returns its routes.
+// initReloader creates the node's reloader, and returns the admin routes for reloads, sources and upgrades.
 func (n *Node) initReloader(c *Config, gate *admission.Gate, origins *passthrough.Balancer, level zap.AtomicLevel) map[string]http.HandlerFunc {
 	r := &reloader{log: n.log, level: level, peers: n.Peers, admission: gate, origins: origins, reread: c.reread, effective: map[string]effectiveFlag{}, configured: *c.Origins, storedSources: c.storedSources}
 	for _, p := range n.Parts {
@@ -158,11 +158,12 @@ func (n *Node) initReloader(c *Config, gate *admission.Gate, origins *passthroug
 	return routes
 }
 
-// reloads is for SIGHUP. Under systemd, which knows which process counts, a new one brings what a reload does not.
+// handleHangup reloads the configuration. Under systemd, which can follow a change of the main process, it also
+// upgrades if the executable or a flag that needs a restart has changed.
 func (n *Node) handleHangup() error {
 	done, err := n.reloader.reload()
 	if err == nil && os.Getenv("NOTIFY_SOCKET") != "" && (len(done.Restart) > 0 || n.hasNewExecutable()) {
-		n.upgrade() //nolint:errcheck // it has been logged, as what is wrong with a reload
+		n.upgrade() //nolint:errcheck // upgrade logs its errors, as does reload
 	}
 	return nil
 }

@@ -16,7 +16,7 @@ import (
 	"weir/proxy"
 )
 
-// routes are the reloader's at the operators' door.
+// routes returns the admin API routes for the configuration and the sources.
 func (r *reloader) routes() map[string]http.HandlerFunc {
 	return map[string]http.HandlerFunc{
 		"GET /config":               r.serveConfig,
@@ -28,7 +28,7 @@ func (r *reloader) routes() map[string]http.HandlerFunc {
 	}
 }
 
-// serveReload answers 422 where the configuration has mistakes.
+// serveReload handles POST /config/reload. It responds with 422 if the configuration is invalid.
 func (r *reloader) serveReload(w http.ResponseWriter, _ *http.Request) {
 	done, err := r.reload()
 	w.Header().Set("Content-Type", "application/json")
@@ -46,10 +46,11 @@ func writeJSON(w io.Writer, v any) {
 	enc := json.NewEncoder(w)
 	enc.SetEscapeHTML(false)
 	enc.SetIndent("", "  ")
-	enc.Encode(v) //nolint:errcheck // who asked has gone
+	enc.Encode(v) //nolint:errcheck // the client has gone
 }
 
-// show prints what is in force, in YAML: first what was set, then the defaults.
+// serveConfig handles GET /config. It lists the effective flags in YAML, first those that were set and then the
+// defaults.
 func (r *reloader) serveConfig(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	io.WriteString(w, r.effectiveConfig()) //nolint:errcheck // the client has gone
@@ -74,7 +75,7 @@ func (r *reloader) effectiveConfig() string {
 	return set.String() + "\n# Defaults:\n" + defaults.String()
 }
 
-// visible is a flag's value in YAML, without secrets.
+// redactedValue returns a flag's value in YAML, without secrets.
 func redactedValue(f *flag.Flag) string {
 	value := f.Value.String()
 	if placeholder, _ := flag.UnquoteUsage(f); placeholder == "secret" && value != "" {

@@ -14,7 +14,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// reloadable is a node that does not run, and has a file for its configuration.
+// newTestReloader builds an edge from a configuration file, without starting it. write replaces the file.
 func newTestReloader(t testing.TB, text string) (r *reloader, write func(string)) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "weir.yaml")
@@ -32,8 +32,8 @@ func newTestReloader(t testing.TB, text string) (r *reloader, write func(string)
 	return n.reloader, write
 }
 
-// Another password in a URL is a change, though no list of flags shows it, and the log's level
-// stays as an operator has set it until the file has another.
+// A reload detects a changed password in a URL. A log level set through the admin API stays until the file's level
+// changes.
 func TestReloadAppliesOnlyChanges(t *testing.T) {
 	r, write := newTestReloader(t, "origin: rtsp://me:a@10.0.0.1")
 	f := func(text string, want ...string) {
@@ -57,12 +57,12 @@ func TestReloadAppliesOnlyChanges(t *testing.T) {
 	f("", "cache.prefetch", "log.level", "origin")
 }
 
-// A reload sees a change of each flag, also of what the flag's text hides, such as passwords.
+// A reload detects a change in every flag, even in a part that the flag's String method hides, such as a password.
 func TestReloadDetectsHiddenChanges(t *testing.T) {
 	NewConfig("weir").Flags.VisitAll(func(f *flag.Flag) {
 		before, next := NewConfig("weir"), NewConfig("weir")
 		if before.Flags.Set(f.Name, "/a=http://me:one@10.0.0.1/a") != nil || next.Flags.Set(f.Name, "/a=http://me:two@10.0.0.1/a") != nil {
-			return // it takes no URL
+			return // the flag takes no URL
 		}
 		r := &reloader{effective: map[string]effectiveFlag{}}
 		r.recordEffective(before, reloadResult{})

@@ -4,5 +4,5 @@ package main
 
 import "os"
 
-// replaceSignals have a node start a new process in its place: there are none.
+// upgradeSignals is empty, because this system has no SIGUSR2.
 var upgradeSignals []os.Signal

@@ -7,5 +7,5 @@ import (
 	"syscall"
 )
 
-// replaceSignals have a node start a new process in its place.
+// upgradeSignals start an upgrade.
 var upgradeSignals = []os.Signal{syscall.SIGUSR2}

@@ -20,11 +20,11 @@ import (
 	"weir/proxy/textfile"
 )
 
-// savedSources are those that come by request at the operators' door. Their file has a line
-// PATH=URL#options for each, as -splitter.source does.
+// A sourceStore holds the sources that were added through the admin API. Its file has one line PATH=URL#options per
+// source, in the syntax of -splitter.source.
 type sourceStore struct {
-	file   string            // "" if none is kept
-	byPath map[string]string // URL and options, by the canonical path
+	file   string            // empty if sources cannot be added
+	byPath map[string]string // URL with options, by canonical path
 }
 
 // sourceFileHeader is the first line of the source file. removeTempFiles also recognizes older releases' files by it.
@@ -33,7 +33,7 @@ const sourceFileHeader = "# Sources that came by request. Weir writes this file.
 // errSourceFileFull rejects a change after which the next start could not read the source file.
 var errSourceFileFull = errors.New("-splitter.source-file would exceed its limit of 4 MiB; delete other sources first")
 
-// readSources reads the file, which need not be there yet.
+// readSources reads the source file, which need not exist yet.
 func readSources(file string) (sourceStore, error) {
 	k := sourceStore{file, map[string]string{}}
 	if file == "" {
@@ -65,7 +65,7 @@ func readSources(file string) (sourceStore, error) {
 	return k, nil
 }
 
-// write replaces the file as a whole. It has passwords.
+// write replaces the source file atomically.
 func (k sourceStore) write() error {
 	var b strings.Builder
 	b.WriteString(sourceFileHeader)
@@ -75,11 +75,11 @@ func (k sourceStore) write() error {
 	if b.Len() > textfile.SmallLimit {
 		return errSourceFileFull
 	}
-	f, err := os.CreateTemp(filepath.Dir(k.file), filepath.Base(k.file)+".tmp*") // which only its owner can read
+	f, err := os.CreateTemp(filepath.Dir(k.file), filepath.Base(k.file)+".tmp*") // mode 0600, for the passwords
 	if err != nil {
 		return err
 	}
-	defer os.Remove(f.Name()) //nolint:errcheck // it is gone if all went well
+	defer os.Remove(f.Name()) //nolint:errcheck // fails after a successful rename
 	_, err = f.WriteString(b.String())
 	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return err
@@ -87,7 +87,7 @@ func (k sourceStore) write() error {
 	return os.Rename(f.Name(), k.file)
 }
 
-// with returns a copy in which a path has a target, or none for "".
+// with returns a copy in which path has the given target. An empty target removes the path.
 func (k sourceStore) with(path, target string) sourceStore {
 	k.byPath = maps.Clone(k.byPath)
 	if k.byPath[path] = target; target == "" {
@@ -96,7 +96,8 @@ func (k sourceStore) with(path, target string) sourceStore {
 	return k
 }
 
-// beside returns the options with these sources, but for those whose path is configured.
+// mergeInto returns o with the stored sources added. A source in the configuration wins over a stored one with the same
+// path.
 func (k sourceStore) mergeInto(o passthrough.OriginOptions) passthrough.OriginOptions {
 	configured := configuredSources(o)
 	o.Sources = slices.Clone(o.Sources)
@@ -119,7 +120,7 @@ func configuredSources(o passthrough.OriginOptions) map[string]bool {
 	return paths
 }
 
-// sourceFlag is a source as -splitter.source has it.
+// sourceFlag formats a source as a value of -splitter.source.
 func sourceFlag(path, target string) string {
 	return strings.ReplaceAll((&url.URL{Path: path}).EscapedPath(), "=", "%3D") + "=" + target
 }

@@ -13,13 +13,13 @@ import (
 	"weir/proxy"
 )
 
-// maxSource is the longest URL of a source with its options, in bytes.
+// maxSourceLength limits a source URL with its options, in bytes.
 const maxSourceLength = 8 << 10
 
-// A sourceStatus is what operators are told of a source: no password, and not the path of its URL,
-// which may be one.
+// A sourceStatus describes a source in the admin API. It omits the password and the URL's path, which may also be a
+// secret.
 type sourceStatus struct {
-	Kept bool `json:"kept"` // it came by request, and can be changed so
+	Kept bool `json:"kept"` // added through the admin API, which may therefore change it
 	passthrough.OriginStatus
 }
 
@@ -28,7 +28,7 @@ func (r *reloader) listSources(w http.ResponseWriter, _ *http.Request) {
 	writeJSON(w, r.sources(""))
 }
 
-// sources are those of a path, or all of them for "".
+// sources returns the source of path, or all sources if path is empty.
 func (r *reloader) sources(path string) []sourceStatus {
 	r.mu.Lock()
 	configured := configuredSources(r.configured)
@@ -42,7 +42,7 @@ func (r *reloader) sources(path string) []sourceStatus {
 	return all
 }
 
-// forPath gives a handler the path that stands behind /sources.
+// withSourcePath calls h with the canonical stream path that follows /sources.
 func withSourcePath(h func(w http.ResponseWriter, req *http.Request, path string)) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
 		path, err := proxy.CleanPath(strings.TrimPrefix(req.URL.EscapedPath(), "/sources"))
@@ -69,8 +69,7 @@ func (r *reloader) writeSource(w http.ResponseWriter, code int, path string) {
 	writeJSON(w, all[0])
 }
 
-// putSource sets the source of a path. The body is its URL with options, as behind PATH= in
-// -splitter.source.
+// putSource handles PUT /sources/PATH. The body is the source's URL with options, as in -splitter.source.
 func (r *reloader) putSource(w http.ResponseWriter, req *http.Request, path string) {
 	body, err := io.ReadAll(http.MaxBytesReader(w, req.Body, maxSourceLength))
 	target := strings.TrimSpace(string(body))
@@ -97,16 +96,16 @@ func (r *reloader) deleteSource(w http.ResponseWriter, _ *http.Request, path str
 	}
 }
 
-// errConfigured and errNotKept are answered by 409: the request is good, but not here.
+// These errors map to 409: the request is valid, but conflicts with the edge's configuration.
 var (
 	errSourceInConfig = errors.New("this path has its source from the configuration, and is changed there")
 	errNoSourceFile   = errors.New("no file is named to keep sources in: set -splitter.source-file")
 )
 
-// errMistaken is wrapped by what is wrong with a URL.
+// errInvalidSource is wrapped by errors in a source URL.
 var errInvalidSource = errors.New("not a source")
 
-// refuseSource answers for an error, if there is one.
+// writeSourceError responds with err unless it is nil, and reports whether it did.
 func writeSourceError(w http.ResponseWriter, err error) bool {
 	code := http.StatusInternalServerError
 	switch {
@@ -121,7 +120,7 @@ func writeSourceError(w http.ResponseWriter, err error) bool {
 	return true
 }
 
-// setSource sets the source of a path, or removes it for "", and keeps that before it counts.
+// setSource sets the source of path, or removes it if target is empty. It writes the file before it applies the change.
 func (r *reloader) setSource(path, target string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()

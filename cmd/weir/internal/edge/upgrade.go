@@ -26,19 +26,22 @@ import (
 	"weir/proxy/inherit"
 )
 
-// A succession is how a new process takes the place of this one. Until it serves, nothing changes here.
+// An upgrader holds the state for replacing this process with a new one. This process continues unchanged until the new
+// one serves.
 type upgrader struct {
-	inherited  *inherit.State
-	mu         sync.Mutex              // held while a process starts, and for good once one serves
-	successors chan *inherit.Successor // of one, to run
-	executable os.FileInfo             // as it was at the start; nil: not known
+	inherited *inherit.State
+	// held while a new process starts, and forever once it serves; only ever taken with TryLock
+	mu         sync.Mutex
+	successors chan *inherit.Successor // capacity 1; received by Run
+	executable os.FileInfo             // at startup; nil if unknown
 }
 
-// A legacy is what the new process is told.
+// An upgradeState is what the old process passes to the new one. Its JSON form is shared with other releases.
 type upgradeState struct {
-	Found   []passthrough.DiscoveredOrigin // origins of which agents tell: it need not wait for gossip
-	Streams *handoffEndpoint               // nil: none are lent
-	Orders  admission.AdminState           // of the operators
+	// origins announced by agents, so that the new process need not wait for gossip
+	Found   []passthrough.DiscoveredOrigin
+	Streams *handoffEndpoint     // nil if there is no handoff
+	Orders  admission.AdminState // bans and the drain state that operators have set
 }
 
 var (
@@ -50,12 +53,12 @@ var (
 func newUpgrader(inherited *inherit.State) *upgrader {
 	s := &upgrader{inherited: inherited, successors: make(chan *inherit.Successor, 1)}
 	if program, err := executablePath(); err == nil {
-		s.executable, _ = os.Stat(program) //nolint:errcheck // then it is not known
+		s.executable, _ = os.Stat(program) //nolint:errcheck // nil means unknown
 	}
 	return s
 }
 
-// replace starts the program anew, with the same command line, and returns the new process once that serves.
+// upgrade starts the executable again with the same arguments, and returns the new process once it serves.
 func (n *Node) upgrade() (*inherit.Successor, error) {
 	switch {
 	case n.inherited == nil:
@@ -66,7 +69,7 @@ func (n *Node) upgrade() (*inherit.Successor, error) {
 	if !n.mu.TryLock() {
 		return nil, errUpgradeInProgress
 	}
-	<-n.inherited.Released() // by the process before this one
+	<-n.inherited.Released() // wait for the upgrade that started this process
 	successor, err := n.startSuccessor()
 	if err != nil {
 		n.mu.Unlock()
@@ -84,7 +87,8 @@ func (n *Node) startSuccessor() (*inherit.Successor, error) {
 	}
 	cmd := exec.Command(program, os.Args[1:]...)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
-	cmd.Env = slices.DeleteFunc(os.Environ(), isWatchdogPID) // systemd means whoever is its main process
+	// the watchdog applies to whichever process is the main one
+	cmd.Env = slices.DeleteFunc(os.Environ(), isWatchdogPID)
 	var l upgradeState
 	if n.discovery != nil {
 		l.Found = n.discovery.snapshot()
@@ -96,32 +100,32 @@ func (n *Node) startSuccessor() (*inherit.Successor, error) {
 		return n.inherited.Start(cmd, l)
 	}
 	l.Streams = &handoff.handoffEndpoint
-	go handoff.serve(context.Background()) // until this process ends, or the new one does not serve
+	go handoff.serve(context.Background()) // until this process exits or the upgrade fails
 	successor, err := n.inherited.Start(cmd, l)
 	if err != nil {
-		handoff.Close() //nolint:errcheck // nobody asks any more
+		handoff.Close() //nolint:errcheck // it has no client
 	}
 	return successor, err
 }
 
 func isWatchdogPID(variable string) bool { return strings.HasPrefix(variable, "WATCHDOG_PID=") }
 
-// renew is replace after a reload: the new process borrows live streams from this one, and means them by the new
-// configuration.
+// reloadAndUpgrade reloads before it upgrades. The new process requests live streams from this one by path, so both
+// must map paths to the same sources.
 func (n *Node) reloadAndUpgrade() (*inherit.Successor, error) {
-	n.reloader.reload() //nolint:errcheck // it is logged, and the new process says what is wrong
+	n.reloader.reload() //nolint:errcheck // reload logs its errors, and the new process reports them too
 	return n.upgrade()
 }
 
-// replaces is for a signal: what went wrong has been logged.
-func (n *Node) handleUpgradeSignal() { n.reloadAndUpgrade() } //nolint:errcheck // see above
+// handleUpgradeSignal upgrades on SIGUSR2.
+func (n *Node) handleUpgradeSignal() { n.reloadAndUpgrade() } //nolint:errcheck // intended
 
-// A successor is the answer to POST /upgrade.
+// An upgradeResponse is the response of POST /upgrade.
 type upgradeResponse struct {
 	PID int `json:"pid"`
 }
 
-// serveReplace answers when the new process serves, or says why it does not.
+// serveUpgrade handles POST /upgrade. It responds once the new process serves or has failed.
 func (n *Node) serveUpgrade(w http.ResponseWriter, _ *http.Request) {
 	successor, err := n.reloadAndUpgrade()
 	if err != nil {
@@ -132,8 +136,8 @@ func (n *Node) serveUpgrade(w http.ResponseWriter, _ *http.Request) {
 	writeJSON(w, upgradeResponse{successor.PID})
 }
 
-// resign leaves everything to the new process but the viewers who are here, and returns when the last of them has gone.
-// A signal gives them the time that they have when a node ends.
+// handOver leaves everything except the connected viewers to the new process, and returns when the last of them has
+// left. A signal starts the usual drain timeout.
 func (n *Node) handOver(successor *inherit.Successor, parts *service.Group, signals <-chan os.Signal) error {
 	n.announce(successor)
 	n.Front.HandOver()
@@ -148,8 +152,8 @@ func (n *Node) handOver(successor *inherit.Successor, parts *service.Group, sign
 		case err := <-down:
 			return err
 		case err := <-successor.Ended:
-			successor = &inherit.Successor{} // of which nothing is heard
-			if err != nil {                  // else an operator has ended it, or it has left its place to another one
+			successor = &inherit.Successor{} // its nil channel blocks from now on
+			if err != nil {                  // a clean exit means that it was stopped or upgraded in turn
 				n.log.Error("the new process has died, another one starts", zap.Error(err))
 				go n.restartSuccessor(others)
 			}
@@ -170,7 +174,8 @@ func (n *Node) handOver(successor *inherit.Successor, parts *service.Group, sign
 	}
 }
 
-// announce tells people and systemd which process serves.
+// announce logs the new main process and reports it to systemd. After a restart by restartSuccessor, systemd accepts
+// that only with NotifyAccess=all.
 func (n *Node) announce(successor *inherit.Successor) {
 	n.log.Info("a new process serves, this one ends with its last viewer", zap.Int("pid", successor.PID))
 	if _, err := daemon.SdNotify(false, fmt.Sprintf("MAINPID=%d\n%s", successor.PID, daemon.SdNotifyWatchdog)); err != nil {
@@ -178,9 +183,10 @@ func (n *Node) announce(successor *inherit.Successor) {
 	}
 }
 
-// startAnother starts a process after one that has died. It tries once: another one may serve already.
+// restartSuccessor starts a process in place of a new one that crashed. It tries only once, because a supervisor may
+// have started another.
 func (n *Node) restartSuccessor(started chan<- *inherit.Successor) {
-	time.Sleep(time.Second) // it may die each time
+	time.Sleep(time.Second) // avoids a tight crash loop
 	successor, err := n.startSuccessor()
 	if err != nil {
 		n.log.Error("no new process takes over, and this one accepts nobody", zap.Error(err))
@@ -189,7 +195,7 @@ func (n *Node) restartSuccessor(started chan<- *inherit.Successor) {
 	started <- successor
 }
 
-// refuseHeir ends a new process that begins to serve while the node ends, until ctx is done.
+// stopLateSuccessor stops a new process that starts serving during this node's shutdown. It returns when ctx is done.
 func (n *Node) stopLateSuccessor(ctx context.Context) {
 	select {
 	case <-ctx.Done():
@@ -199,7 +205,7 @@ func (n *Node) stopLateSuccessor(ctx context.Context) {
 	}
 }
 
-// release gives the new process what only one can have: the operators' door, gossip, and the folder of the cache.
+// releaseResources gives up what only one process can hold: the admin API, gossip and the cache directory.
 func (n *Node) releaseResources(successor *inherit.Successor, parts *service.Group) {
 	defer successor.Release()
 	var wg sync.WaitGroup
@@ -213,13 +219,14 @@ func (n *Node) releaseResources(successor *inherit.Successor, parts *service.Gro
 	}
 }
 
-// catchUp reads the configuration again once the process before changes it no more: sources may have come by its door.
+// reloadWhenReleased reloads once the old process has closed its admin API, through which sources may have been added
+// until then.
 func (n *Node) reloadWhenReleased(ctx context.Context) {
 	select {
 	case <-ctx.Done():
 	case <-n.inherited.Released():
 		n.reloader.removeTempFiles()
-		n.reloader.reload() //nolint:errcheck // it is logged
+		n.reloader.reload() //nolint:errcheck // reload logs its errors
 	}
 }
 
@@ -234,7 +241,7 @@ func (n *Node) deferGossip(parts []admin.NamedPart) []admin.NamedPart {
 	return parts
 }
 
-// A latecomer runs once something is free.
+// A deferredCluster is a cluster that starts only after a channel is closed.
 type deferredCluster struct {
 	*cluster.Cluster
 	released <-chan struct{}
@@ -250,7 +257,7 @@ func (l deferredCluster) Run(ctx context.Context) error {
 	}
 }
 
-// outdated reports whether the program is another one than at the start.
+// hasNewExecutable reports whether the executable has been replaced since startup.
 func (s *upgrader) hasNewExecutable() bool {
 	program, err := executablePath()
 	if err != nil || s.executable == nil {
@@ -260,7 +267,8 @@ func (s *upgrader) hasNewExecutable() bool {
 	return err == nil && !(os.SameFile(now, s.executable) && now.ModTime().Equal(s.executable.ModTime()))
 }
 
-// program is where the program of the next process stands: a link may lead to another version by now.
+// executablePath returns the executable for the next process. It does not resolve symbolic links, which may point to a
+// new version by now.
 func executablePath() (string, error) {
 	program, err := exec.LookPath(os.Args[0])
 	if err != nil {

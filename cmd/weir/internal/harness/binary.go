@@ -36,14 +36,14 @@ var moduleRoot = sync.OnceValue(func() string {
 	return dir
 })
 
-// repoPath returns the absolute path of a file in the repository.
+// RepoPath returns the absolute path of a file in the repository.
 func RepoPath(name string) string {
 	path := filepath.Join(moduleRoot(), filepath.FromSlash(name))
 	os.Stat(path) //nolint:errcheck // makes the test cache depend on the file, even if only a subprocess reads it
 	return path
 }
 
-// script returns the path of a Python script in the harness's testdata.
+// Script returns the path of a Python script in the harness's testdata.
 func Script(name string) string { return RepoPath("cmd/weir/internal/harness/testdata/" + name) }
 
 var (
@@ -51,7 +51,7 @@ var (
 	raceBinary  = sync.OnceValues(func() (string, error) { return buildBinary(true) })
 )
 
-// weir returns the path of the weir binary. It has the race detector if the test has.
+// Binary returns the path of the weir binary. It has the race detector if the test has.
 func Binary(t testing.TB) string {
 	t.Helper()
 	info, ok := debug.ReadBuildInfo()
@@ -63,7 +63,7 @@ func Binary(t testing.TB) string {
 	return path
 }
 
-// buildWeir returns the path of the weir binary as it is shipped, without cgo and the race detector.
+// ReleaseBinary returns the path of the weir binary as it is shipped, without cgo and the race detector.
 func ReleaseBinary(t testing.TB) string {
 	t.Helper()
 	path, err := plainBinary()

@@ -17,22 +17,22 @@ import (
 	"weir/splitter"
 )
 
-// startEdge runs an edge, with more flags, and its origin in this process until
-// the test ends. Viewers who are slow on a busy machine stay.
+// StartEdge runs an RTSP origin and an edge with further flags in the test process, until the test ends. A long
+// -splitter.lag keeps slow viewers connected.
 func StartEdge(t testing.TB, more ...string) (*edge.Node, *origintest.Origin) {
 	t.Helper()
 	origin := edgetest.Origin(t, origintest.Options{})
 	return StartNode(t, append([]string{"-splitter.lag", "1m", "-origin", origin.URL()}, more...)...), origin
 }
 
-// startNode runs a node for RTSP until the test ends, on free ports.
+// StartNode runs an edge in the test process until the test ends. By default it serves only RTSP, on free ports.
 func StartNode(t testing.TB, flags ...string) *edge.Node {
 	t.Helper()
 	ports := []string{"-rtsp", "127.0.0.1:0", "-splitter.udp", "127.0.0.1:0", "-http", "", "-admin", "127.0.0.1:0"}
 	return RunNode(t, proxytest.Logger(t), append(ports, flags...)...)
 }
 
-// runNode runs a node with these flags alone, in this process, until the test ends.
+// RunNode is like StartNode with exactly the given flags and logger.
 func RunNode(t testing.TB, log *zap.Logger, flags ...string) *edge.Node {
 	t.Helper()
 	c := edge.NewConfig("weir")
@@ -43,8 +43,8 @@ func RunNode(t testing.TB, log *zap.Logger, flags ...string) *edge.Node {
 	return n
 }
 
-// edgeOf runs an edge that caches what an HTTP origin has until the test ends,
-// and returns its URL: with -direct, the origin's own.
+// StartCacheEdge runs a caching edge in front of an HTTP origin until the test ends, and returns its URL. With -direct,
+// it returns the origin's URL.
 func StartCacheEdge(t testing.TB, origin string, more ...string) (url string) {
 	t.Helper()
 	if *Direct {
@@ -56,7 +56,7 @@ func StartCacheEdge(t testing.TB, origin string, more ...string) (url string) {
 	return "http://" + n.Front.HTTPAddr().String()
 }
 
-// cacheMode runs the cache until the test ends, with no sockets of its own.
+// StartCacheMode runs the cache mode, without listeners, until the test ends.
 func StartCacheMode(t testing.TB, env proxy.Env, flags ...string) proxy.Mode {
 	t.Helper()
 	fs := flag.NewFlagSet("cache", flag.ContinueOnError)
@@ -68,7 +68,7 @@ func StartCacheMode(t testing.TB, env proxy.Env, flags ...string) proxy.Mode {
 	return m
 }
 
-// feedOf is what a node's status says of the demo's stream.
+// OnlyFeed returns the status of the edge's feed, or the zero value unless there is exactly one.
 func OnlyFeed(n *edge.Node) (f splitter.FeedStatus) {
 	for _, p := range n.Parts {
 		if st, ok := p.Part.Status().(splitter.Status); ok && len(st.Feeds) == 1 {

@@ -27,7 +27,7 @@ import (
 
 func Tail(s string) string { return s[max(0, len(s)-2000):] }
 
-// few fails the test if there are complaints, and tells the first ones.
+// ReportErrors fails the test if there are problems, and prints the first three.
 func ReportErrors(t testing.TB, problems []string) {
 	t.Helper()
 	if n := len(problems); n > 0 {
@@ -35,7 +35,7 @@ func ReportErrors(t testing.TB, problems []string) {
 	}
 }
 
-// waitUntil returns false if ctx ended first.
+// SleepUntil sleeps until the time at. It returns false if ctx is done first.
 func SleepUntil(ctx context.Context, at time.Time) bool {
 	timer := time.NewTimer(time.Until(at))
 	defer timer.Stop()
@@ -55,7 +55,7 @@ func Connect(addr string) error {
 	return err
 }
 
-// metric is one of a node's.
+// Metric returns the value of a metric from the admin API at the address admin.
 func Metric(admin, name string) (float64, error) {
 	res, err := http.Get("http://" + admin + "/metrics")
 	if err != nil {
@@ -91,12 +91,11 @@ func EvenUDP(host string) (net.PacketConn, error) {
 		if err != nil || c.LocalAddr().(*net.UDPAddr).Port%2 == 0 {
 			return c, err
 		}
-		defer c.Close() // not before: the same one would come again
+		defer c.Close() // deferred, or the same port would come again
 	}
 }
 
-// strangers is how clients of tests come in under TLS: what the certificate says
-// is looked at by those who care.
+// InsecureTLS returns a client configuration that accepts any certificate.
 func InsecureTLS() *tls.Config { return &tls.Config{InsecureSkipVerify: true} }
 
 func WriteKeyPair(dir, name string) error {
@@ -114,7 +113,7 @@ func WriteKeyPair(dir, name string) error {
 	return errors.Join(certErr, keyErr, write("cert.pem", "CERTIFICATE", cert), write("key.pem", "PRIVATE KEY", key))
 }
 
-// common is the length of what two begin with alike.
+// CommonPrefixLen returns the length of the common prefix of a and b.
 func CommonPrefixLen(a, b []byte) int {
 	n := min(len(a), len(b))
 	for i := range n {
@@ -125,7 +124,7 @@ func CommonPrefixLen(a, b []byte) int {
 	return n
 }
 
-// rssOf is the memory of a process that is in RAM, in bytes.
+// RSS returns a process's resident memory in bytes.
 func RSS(t testing.TB, pid int) int64 {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", pid))
 	if err != nil {

@@ -24,29 +24,29 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// A lan is two networks of hosts, each a namespace of its own: one for media and one
-// for gossip. It is made and removed by a test, and reaches nothing else.
+// A LAN is a set of hosts in network namespaces, connected by one bridge for media and one for gossip. It has no route
+// to the outside, and is removed when the test ends.
 type LAN struct {
 	T       testing.TB
-	hub     string // the namespace of the bridges
+	hub     string // namespace of the bridges
 	Hosts   map[string]*Host
-	keyFile string // a file with a key of the cluster
+	keyFile string // the cluster's key
 }
 
-// A host is one of a lan.
+// A Host is one network namespace of a LAN.
 type Host struct {
 	LAN        *LAN
 	Name       string
-	Namespace  string // of network
-	Addr       string // its IP address
-	gossipAddr string // the one for gossip
+	Namespace  string
+	Addr       string // IP address on the media network
+	gossipAddr string // IP address on the gossip network
 	HTTP       *http.Client
 }
 
 var lanCount atomic.Int64
 
-// newLAN makes hosts of these names, 10.77.0.1 and 10.78.0.1 and so on. It skips where that cannot
-// be done.
+// NewLAN creates the named hosts. Host n has the addresses 10.77.0.n and 10.78.0.n. It skips the test if namespaces are
+// unavailable.
 func NewLAN(t testing.TB, names ...string) *LAN {
 	t.Helper()
 	proxytest.Slow(t)
@@ -91,12 +91,12 @@ func (l *LAN) add(name string, i int) {
 	l.Hosts[name] = h
 }
 
-// plug writes what gives a host a line to a bridge.
+// addVeth appends the ip(8) commands that connect a namespace to a bridge.
 func addVeth(script *strings.Builder, line, bridge, namespace string) {
 	fmt.Fprintf(script, "link add %s type veth peer name %s netns %s\nlink set %[1]s master %[2]s up\n", line, bridge, namespace)
 }
 
-// batch runs commands of ip(8) in a namespace, all in one process.
+// Batch runs ip(8) commands in a namespace, all in one process.
 func (l *LAN) Batch(namespace, lines string) {
 	l.T.Helper()
 	cmd := exec.Command("ip", "-n", namespace, "-batch", "-")
@@ -113,17 +113,17 @@ func (l *LAN) IP(args ...string) {
 	}
 }
 
-// hears puts a host's line for gossip into another network, "gossip" or "apart".
+// MoveGossipTo connects the host's gossip interface to the bridge "gossip" or "apart", to heal or create a partition.
 func (h *Host) MoveGossipTo(bridge string) {
 	h.LAN.IP("-n", h.LAN.hub, "link", "set", h.Name+"-talk", "master", bridge)
 }
 
-// in runs f where sockets that it makes are this host's.
+// Run calls f on a thread in the host's namespace, so that the sockets it creates are the host's.
 func (h *Host) Run(f func()) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		runtime.LockOSThread() // and not unlocked: the thread ends with the goroutine
+		runtime.LockOSThread() // never unlocked, so that the thread exits with the goroutine
 		file, err := os.Open("/var/run/netns/" + h.Namespace)
 		if err == nil {
 			defer file.Close()
@@ -138,13 +138,13 @@ func (h *Host) Run(f func()) {
 	<-done
 }
 
-// dial is a net.Dialer's DialContext from this host.
+// Dial is like net.Dialer.DialContext, from the host.
 func (h *Host) Dial(ctx context.Context, network, addr string) (c net.Conn, err error) {
 	h.Run(func() { c, err = (&net.Dialer{}).DialContext(ctx, network, addr) })
 	return c, err
 }
 
-// awaits waits until addresses can be dialled from this host.
+// WaitForListeners waits until the host can connect to every address.
 func (h *Host) WaitForListeners(addrs ...string) {
 	t := h.LAN.T
 	t.Helper()
@@ -159,16 +159,19 @@ func (h *Host) WaitForListeners(addrs ...string) {
 	}
 }
 
-// start runs a command until it is killed, or the test ends.
+// Start runs a command on the host until it is killed or the test ends.
 func (h *Host) Start(args ...string) *proxytest.Process {
 	t := h.LAN.T
 	t.Helper()
-	p := proxytest.Start(t, exec.Command("ip", append([]string{"netns", "exec", h.Namespace}, args...)...)) // becomes the command
-	t.Cleanup(p.Kill)                                                                                       // it need not say goodbye
+	// ip execs the command
+	p := proxytest.Start(t, exec.Command("ip", append([]string{"netns", "exec", h.Namespace}, args...)...))
+	// skips the drain
+	t.Cleanup(p.Kill)
 	return p
 }
 
-// edge starts an edge of the cluster on a host. Viewers who are slow on a busy machine stay.
+// StartEdge starts a cluster edge on the host, which joins join unless that is nil. Without -strict, long timeouts keep
+// a busy machine from disconnecting viewers.
 func (h *Host) StartEdge(join *Host, flags ...string) *proxytest.Process {
 	args := []string{Binary(h.LAN.T), "-cluster.listen", h.gossipAddr + ":7946", "-cluster.name", h.Name, "-cluster.key-file", h.LAN.keyFile,
 		"-admin", "127.0.0.1:9090", "-rtsp", h.Addr + ":8554", "-http", h.Addr + ":8080", "-splitter.udp", "", "-passthrough.udp", ""}
@@ -181,13 +184,13 @@ func (h *Host) StartEdge(join *Host, flags ...string) *proxytest.Process {
 	return h.Start(append(args, flags...)...)
 }
 
-// agent starts an agent beside the RTSP server of a host.
+// StartAgent starts an agent for the host's RTSP origin.
 func (h *Host) StartAgent(join *Host, flags ...string) *proxytest.Process {
 	return h.Start(append([]string{Binary(h.LAN.T), "agent", "-rtsp", h.Addr + ":554", "-probe", "rtsp=describe:/live/clock", "-cluster.listen", h.gossipAddr + ":7946",
 		"-cluster.name", h.Name, "-cluster.key-file", h.LAN.keyFile, "-cluster.join", join.gossipAddr + ":7946", "-drain.notice", "2s"}, flags...)...)
 }
 
-// origins are the origins as an edge sees them, "10.77.0.1:554 up ready".
+// OriginStates returns the origins as the host's edge sees them, such as "10.77.0.1:554 up ready".
 func (h *Host) OriginStates() string {
 	var s []string
 	for _, o := range h.Status().Origins.Origins {
@@ -197,7 +200,7 @@ func (h *Host) OriginStates() string {
 	return strings.Join(s, ", ")
 }
 
-// ask gets a URL and reads the answer.
+// Get fetches url from the host.
 func (h *Host) Get(url string) (code int, body []byte, err error) {
 	res, err := h.HTTP.Get(url)
 	if err != nil {
@@ -208,7 +211,7 @@ func (h *Host) Get(url string) (code int, body []byte, err error) {
 	return res.StatusCode, body, err
 }
 
-// A clusterView is what a node's status says of the cluster and more.
+// A nodeStatus is the part of /status.json that tests read.
 type nodeStatus struct {
 	Cluster struct {
 		Nodes []struct{ Name, Role, State string }
@@ -232,7 +235,7 @@ type feedStatus struct {
 	InBytes             int `json:"in_bytes"`
 }
 
-// view is a node's status, ten times a second at most: tests ask for it until it has changed.
+// Status returns the status of the host's node. It sleeps 100 ms first, because tests poll it.
 func (h *Host) Status() (v nodeStatus) {
 	<-time.After(100 * time.Millisecond)
 	_, b, err := h.Get("http://127.0.0.1:9090/status.json")
@@ -241,12 +244,12 @@ func (h *Host) Status() (v nodeStatus) {
 		err = json.Unmarshal(b, &whole)
 	}
 	if err != nil {
-		v = nodeStatus{} // not there yet, or any more
+		v = nodeStatus{} // not running
 	}
 	return v
 }
 
-// states are the nodes as a node sees them, "a:alive b:draining".
+// NodeStates returns the cluster as the host's node sees it, such as "a:alive b:draining".
 func (h *Host) NodeStates() string {
 	var s []string
 	for _, n := range h.Status().Cluster.Nodes {
@@ -255,29 +258,30 @@ func (h *Host) NodeStates() string {
 	return strings.Join(s, " ")
 }
 
-// sees waits until a node sees exactly these.
+// WaitForNodes waits until NodeStates returns want.
 func (h *Host) WaitForNodes(want string) {
 	h.LAN.T.Helper()
 	proxytest.WaitFor(h.LAN.T, h.Name+" sees "+want, func() bool { return h.NodeStates() == want })
 }
 
-// browse returns a client whose connections are a host's.
+// NewHTTPClient returns a client without a timeout that dials from the host.
 func (h *Host) NewHTTPClient() *http.Client {
 	transport := &http.Transport{DialContext: h.Dial, MaxIdleConnsPerHost: 100, DisableCompression: true}
 	h.LAN.T.Cleanup(transport.CloseIdleConnections)
 	return &http.Client{Transport: transport}
 }
 
-// multicasts has a lan's bridge send groups to their members only, and its hosts know the way to them.
+// EnableMulticast turns on IGMP snooping on the media bridge, and adds a multicast route to every host.
 func (l *LAN) EnableMulticast() {
 	l.IP("-n", l.hub, "link", "set", "media", "type", "bridge", "mcast_snooping", "1", "mcast_querier", "1", "mcast_query_interval", "100",
-		"mcast_startup_query_interval", "100", "mcast_igmp_version", "3") // with version 2 a host is silent when it hears another one's report
+		// with IGMPv2, a host suppresses its report when it sees another's
+		"mcast_startup_query_interval", "100", "mcast_igmp_version", "3")
 	for _, h := range l.Hosts {
 		l.IP("-n", h.Namespace, "route", "add", "224.0.0.0/4", "dev", "media")
 	}
 }
 
-// members are the hosts whose lines a group is sent to.
+// GroupMembers returns the sorted names of the hosts that have joined group, separated by spaces.
 func (l *LAN) GroupMembers(group string) string {
 	out, err := exec.Command("bridge", "-n", l.hub, "mdb", "show").Output()
 	if err != nil {
@@ -293,7 +297,7 @@ func (l *LAN) GroupMembers(group string) string {
 	return strings.Join(all, " ")
 }
 
-// sent is how many bytes have left a host by its line for media.
+// SentBytes returns the number of bytes that the host has sent on the media network.
 func (h *Host) SentBytes() int {
 	out, err := exec.Command("ip", "netns", "exec", h.Namespace, "cat", "/sys/class/net/media/statistics/tx_bytes").Output()
 	n, aerr := strconv.Atoi(strings.TrimSpace(string(out)))
@@ -303,7 +307,7 @@ func (h *Host) SentBytes() int {
 	return n
 }
 
-// sends has a host send pictures and sound to a group, as MPEG-TS, with the format and target that ffmpeg knows.
+// StartEncoder runs ffmpeg on the host to send live H.264 and AAC to target, in the given ffmpeg format.
 func (h *Host) StartEncoder(format, target string) *proxytest.Process {
 	return h.Start("ffmpeg", "-loglevel", "error", "-re", "-f", "lavfi", "-i", "testsrc=size=320x240:rate=25", "-f", "lavfi", "-i", "sine",
 		"-c:v", "libx264", "-preset", "ultrafast", "-tune", "zerolatency", "-g", "25", "-c:a", "aac", "-f", format, target)

@@ -9,7 +9,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// ffmpegMakes runs ffmpeg in a folder until it is done.
+// RunFFmpeg runs ffmpeg in dir, and fails the test if it fails.
 func RunFFmpeg(t testing.TB, dir string, args ...string) {
 	t.Helper()
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
@@ -22,10 +22,10 @@ func RunFFmpeg(t testing.TB, dir string, args ...string) {
 	}
 }
 
-// clipPath returns the path of 8 s of H.264 and AAC that loop seamlessly, with a keyframe every second.
+// ClipPath returns the path of 8 s of H.264 and AAC that loop seamlessly, with a keyframe every second.
 func ClipPath() string { return RepoPath("proxy/origintest/clip.ts") }
 
-// filmOrigin has a minute of film. title is that as the edge's flag has it.
+// MP4Origin serves a one-minute MP4. asset is the matching value of -splitter.title.
 func MP4Origin(t testing.TB) (origin *CountingOrigin, asset string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -35,7 +35,8 @@ func MP4Origin(t testing.TB) (origin *CountingOrigin, asset string) {
 	return origin, "/cinema/*=" + origin.URL + "/*.mp4"
 }
 
-// otherFilms is an origin with that minute as a packager has it, with its sound apart, and as a recorder has it.
+// PackagedVODOrigin serves one minute of media as HLS with a separate audio rendition, and as a plain MPEG-TS file.
+// assets is the matching value of -splitter.title.
 func PackagedVODOrigin(t testing.TB) (origin *CountingOrigin, assets string) {
 	t.Helper()
 	dir := t.TempDir()

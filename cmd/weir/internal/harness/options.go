@@ -7,11 +7,11 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// livePath is the live stream of origintest: H.264 and AAC with a keyframe every second.
+// LivePath is the live stream of origintest: H.264 and AAC with a keyframe every second.
 const LivePath = "/live/clock"
 
-// Ports for edges on an address from proxytest.Host. The usual ones would not do: the demo, an edge or
-// Prometheus may have those on all addresses of this machine.
+// Ports for edges on an address from proxytest.Host. They differ from the defaults, which a demo, an edge or Prometheus
+// may have bound on all addresses of the machine.
 const (
 	RTSPPort   = ":18554"
 	HTTPPort   = ":18080"
@@ -19,21 +19,19 @@ const (
 	GossipPort = ":17946"
 )
 
-// strict is for a machine that has nothing else to do.
+// Strict enables wall-clock limits, which hold only on an otherwise idle machine.
 var Strict = flag.Bool("strict", false, "tests of clusters and of origins that die fail also by how long it took, and how long viewers saw nothing")
 
-// direct shows what players do without an edge: where a test fails then too, the
-// edge has no part in it.
+// Direct makes tests bypass the edge. A test that still fails then is not failing because of Weir.
 var Direct = flag.Bool("direct", false, "TestRelayPlayers: ask the origins themselves, with no edge between")
 
-// playersHave is how long real players may take for seconds of pictures and sound.
+// PlayerTimeout is how long a real player may take to play a few seconds.
 const PlayerTimeout = 2 * proxytest.Timeout
 
-// playing are those who decode now. Real players lose what they come to too late, and each has to
-// have its part of the machine.
+// playerSlots limits how many real players decode at once. They drop frames when they get too little CPU.
 var playerSlots = make(chan struct{}, 3*runtime.NumCPU())
 
-// takeSeat waits until another real player may play.
+// AcquirePlayerSlot blocks until another real player may run, and returns the function that frees the slot.
 func AcquirePlayerSlot() (leave func()) {
 	playerSlots <- struct{}{}
 	return func() { <-playerSlots }

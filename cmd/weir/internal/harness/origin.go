@@ -20,7 +20,7 @@ import (
 	"weir/proxy/origintest"
 )
 
-// originMain is an origin as a process.
+// OriginMain is the main function of the "origin" command, an origin in a process that tests can kill.
 func OriginMain() {
 	fs := flag.NewFlagSet("origin", flag.ExitOnError)
 	addr := fs.String("addr", "127.0.0.1:0", "")
@@ -33,12 +33,12 @@ func OriginMain() {
 	radio := fs.String("radio", "", "")
 	lag := fs.Duration("lag", 0, "")
 	window := fs.Int64("window", ReplicaWindow, "")
-	fs.Parse(os.Args[1:]) //nolint:errcheck // exits
+	fs.Parse(os.Args[1:]) //nolint:errcheck // exits on error
 	if *web != "" {
-		go (&replicaOrigin{lag: *lag, window: *window}).serve(*web) //nolint:errcheck // who asks it finds out
+		go (&replicaOrigin{lag: *lag, window: *window}).serve(*web) //nolint:errcheck // clients see the failure
 	}
 	if *radio != "" {
-		go http.ListenAndServe(*radio, http.HandlerFunc(ServeSilentRadio)) //nolint:errcheck,gosec // likewise
+		go http.ListenAndServe(*radio, http.HandlerFunc(ServeSilentRadio)) //nolint:errcheck,gosec // the client sees the failure
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
@@ -59,13 +59,13 @@ func OriginMain() {
 	}
 }
 
-// playSilence is a radio station with nothing to say, in MP3 of 128 kbit/s. Whoever wants to know hears each second how long
-// it has been silent.
+// ServeSilentRadio serves an Icecast stream of silent MP3 at 128 kbit/s. With Icy-Metadata: 1, it sends a new title
+// every second.
 func ServeSilentRadio(w http.ResponseWriter, r *http.Request) {
 	frame := append([]byte{0xff, 0xfb, 0x90, 0xc4}, make([]byte, 413)...)
 	w.Header().Set("Content-Type", "audio/mpeg")
 	w.Header().Set("Icy-Name", "Silence")
-	const second = 38 // frames
+	const second = 38 // MP3 frames
 	assets := r.Header.Get("Icy-Metadata") == "1"
 	if assets {
 		w.Header().Set("Icy-Metaint", strconv.Itoa(second*len(frame)))
@@ -73,21 +73,21 @@ func ServeSilentRadio(w http.ResponseWriter, r *http.Request) {
 	tick := time.NewTicker(26 * time.Millisecond)
 	defer tick.Stop()
 	for n := 1; r.Context().Err() == nil; n++ {
-		w.Write(frame) //nolint:errcheck // the listener may have gone
+		w.Write(frame) //nolint:errcheck // the loop ends with the request
 		if assets && n%second == 0 {
 			asset := make([]byte, 1+32)
 			asset[0] = 2
 			copy(asset[1:], fmt.Sprintf("StreamTitle='Silence %d';", n/second))
-			w.Write(asset) //nolint:errcheck // likewise
+			w.Write(asset) //nolint:errcheck // the client sees the failure
 		}
-		if n > 100 { // these come at once
-			w.(http.Flusher).Flush() //nolint:errcheck // likewise
+		if n > 100 { // the first 100 frames are the initial burst
+			w.(http.Flusher).Flush() //nolint:errcheck // the client sees the failure
 			<-tick.C
 		}
 	}
 }
 
-// A fileOrigin serves a folder as nginx does.
+// A FileOrigin serves a directory with the headers that nginx sends.
 type FileOrigin struct{ Dir string }
 
 func (o *FileOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -107,7 +107,7 @@ func (o *FileOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	http.ServeFile(w, r, name)
 }
 
-// seenRequests are requests as they reached an origin, in full.
+// A RequestLog is an HTTP origin that records every request line and header.
 type RequestLog struct {
 	Count atomic.Int64
 	mu    sync.Mutex

@@ -14,18 +14,18 @@ import (
 	"testing"
 )
 
-// A cacheOrigin remembers what it was asked.
+// A CacheOrigin is an HTTP origin that records its requests.
 type CacheOrigin struct {
 	*httptest.Server
 	mu       sync.Mutex
 	requests []*http.Request
 }
 
-// newCacheOrigin serves until the test ends.
+// NewCacheOrigin serves h until the test ends.
 func NewCacheOrigin(t testing.TB, h http.HandlerFunc) *CacheOrigin {
 	o := &CacheOrigin{}
 	o.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/ready" { // rivals are asked for it until they answer
+		if r.URL.Path == "/ready" { // the readiness probe for nginx and Varnish
 			http.NotFound(w, r)
 			return
 		}
@@ -38,7 +38,7 @@ func NewCacheOrigin(t testing.TB, h http.HandlerFunc) *CacheOrigin {
 	return o
 }
 
-// asked returns the requests for a path so far.
+// Requests returns the requests for path so far.
 func (o *CacheOrigin) Requests(path string) (got []*http.Request) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -50,7 +50,7 @@ func (o *CacheOrigin) Requests(path string) (got []*http.Request) {
 	return got
 }
 
-// wasAsked fails the test unless that path was asked for so often.
+// WantRequests fails the test unless path was requested exactly want times.
 func (o *CacheOrigin) WantRequests(t testing.TB, path string, want int) {
 	t.Helper()
 	got := o.Requests(path)
@@ -64,14 +64,13 @@ func (o *CacheOrigin) WantRequests(t testing.TB, path string, want int) {
 	t.Errorf("%s: %d requests at the origin, want %d: %q", path, len(got), want, what)
 }
 
-// A pattern is content of which no two pieces are alike, and none is like any of
-// another seed: what is cut, mixed or misplaced shows. It costs nearly nothing, and
-// nothing is stored.
+// A patternReader generates seekable pseudo-random content from a seed, so that truncated, mixed or misplaced bytes are
+// detected. It is cheap and stores nothing.
 type patternReader struct {
 	size   int64
 	at     int64
 	key    cipher.Block
-	stream cipher.Stream // nil: after a Seek
+	stream cipher.Stream // nil after a Seek
 }
 
 func NewPattern(seed string, size int64) *patternReader {
@@ -83,11 +82,11 @@ func NewPattern(seed string, size int64) *patternReader {
 	return &patternReader{size: size, key: key}
 }
 
-// patternOf is a pattern from one byte up to another.
+// PatternBytes returns the bytes [from, to) of the pattern for seed.
 func PatternBytes(seed string, from, to int64) []byte {
 	p, b := NewPattern(seed, to), make([]byte, to-from)
 	p.at = from
-	p.Read(b) //nolint:errcheck // there is so much
+	p.Read(b) //nolint:errcheck // the pattern is long enough
 	return b
 }
 

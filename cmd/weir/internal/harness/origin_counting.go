@@ -11,27 +11,26 @@ import (
 	"testing"
 )
 
-// A hash tells whether a body came whole.
+// A Hash is the SHA-256 of a response body.
 type Hash [sha256.Size]byte
 
-// A talliedOrigin is an HTTP origin that remembers what it was asked for, and
-// what it answered with 200.
+// A CountingOrigin wraps an HTTP handler, counts its requests, and records a hash of each 200 response.
 type CountingOrigin struct {
 	URL     string
 	handler http.Handler
 
 	mu     sync.Mutex
-	counts map[string]int    // by path?query, and the range after a space
-	bodies map[string][]Hash // by path: the different ones
-	leaked []string          // requests that must not reach an origin
+	counts map[string]int    // by request URI, followed by a space and the Range header
+	bodies map[string][]Hash // by path
+	leaked []string          // requests with viewer-specific data that the edge should have removed
 }
 
-// tally is such an origin without a socket.
+// NewCountingOrigin returns a CountingOrigin without a listener.
 func NewCountingOrigin(h http.Handler) *CountingOrigin {
 	return &CountingOrigin{handler: h, counts: map[string]int{}, bodies: map[string][]Hash{}}
 }
 
-// tallied serves until the test ends, and then waits for who is being served.
+// StartCountingOrigin serves h through a CountingOrigin until the test ends.
 func StartCountingOrigin(t testing.TB, h http.Handler) *CountingOrigin {
 	t.Helper()
 	o := NewCountingOrigin(h)
@@ -44,7 +43,7 @@ func StartCountingOrigin(t testing.TB, h http.Handler) *CountingOrigin {
 func (o *CountingOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	o.mu.Lock()
 	o.counts[strings.TrimSpace(r.URL.RequestURI()+" "+r.Header.Get("Range"))]++
-	// What makes no difference to the answer is not sent: it would be one viewer's.
+	// A token or an Origin header belongs to one viewer, and must not be part of a shared fill.
 	if r.URL.Query().Has("token") || r.Header.Get("Origin") != "" {
 		o.leaked = append(o.leaked, fmt.Sprintf("%s %s of %q", r.Method, r.URL, r.Header.Get("Origin")))
 	}
@@ -58,7 +57,7 @@ func (o *CountingOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// A recorder keeps what a handler answers.
+// A ResponseRecorder is an http.ResponseWriter that also keeps the status and body.
 type ResponseRecorder struct {
 	http.ResponseWriter
 	Status int
@@ -75,7 +74,7 @@ func (r *ResponseRecorder) Write(b []byte) (int, error) {
 	return r.ResponseWriter.Write(b)
 }
 
-// asks returns how often that was asked for of which is says yes.
+// Requests returns the count of each request for which is returns true.
 func (o *CountingOrigin) Requests(is func(request string) bool) map[string]int {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -88,8 +87,7 @@ func (o *CountingOrigin) Requests(is func(request string) bool) map[string]int {
 	return m
 }
 
-// onlyOnce asserts that nothing of its kind was asked for twice, and returns how
-// much was.
+// WantEachOnce checks that no matching request was made twice, and returns the number of distinct ones.
 func (o *CountingOrigin) WantEachOnce(t testing.TB, kind string, is func(request string) bool) int {
 	t.Helper()
 	request := o.Requests(is)
@@ -103,7 +101,7 @@ func (o *CountingOrigin) WantEachOnce(t testing.TB, kind string, is func(request
 	return len(request)
 }
 
-// total is how many requests there were for a path, with any query or none.
+// Total returns the number of requests for path, with any query.
 func (o *CountingOrigin) Total(path string) (n int) {
 	for _, times := range o.Requests(func(request string) bool { return request == path || strings.HasPrefix(request, path+"?") }) {
 		n += times
@@ -111,7 +109,7 @@ func (o *CountingOrigin) Total(path string) (n int) {
 	return n
 }
 
-// sent reports whether a body was ever sent for a path.
+// HasSent reports whether the origin ever sent this body for path.
 func (o *CountingOrigin) HasSent(path string, body Hash) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -123,7 +121,7 @@ func (o *CountingOrigin) HasSent(path string, body Hash) bool {
 	return false
 }
 
-// noneOdd asserts that nothing of a viewer's own has reached the origin.
+// WantNoViewerData checks that no token or Origin header has reached the origin.
 func (o *CountingOrigin) WantNoViewerData(t testing.TB) {
 	t.Helper()
 	o.mu.Lock()

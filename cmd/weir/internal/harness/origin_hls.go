@@ -7,17 +7,16 @@ import (
 	"time"
 )
 
-// A slidingStream is a live HLS stream: of the segments that there are, one more
-// is published each target duration, and the playlist has the newest few.
+// A LiveHLSOrigin serves a sliding-window HLS playlist that gains one segment per target duration.
 type LiveHLSOrigin struct {
 	Segments     [][]byte
 	Target       time.Duration
-	Window       int       // segments in the playlist; so many are there at the begin
-	start        time.Time // when the handler was made
-	CacheControl string    // Cache-Control of the playlist, "" for none
+	Window       int // segments in the playlist, also at the start
+	start        time.Time
+	CacheControl string // of the playlist; empty for none
 }
 
-// newSlidingStream begins a stream that lasts for a time. To the edge segments are bytes.
+// NewLiveHLSOrigin starts a stream that lasts for length. Its segments are arbitrary bytes.
 func NewLiveHLSOrigin(target, length time.Duration) *LiveHLSOrigin {
 	s := &LiveHLSOrigin{Target: target, Window: 5, start: time.Now()}
 	for i := range s.Window + int(length/target) + 1 {
@@ -26,17 +25,17 @@ func NewLiveHLSOrigin(target, length time.Duration) *LiveHLSOrigin {
 	return s
 }
 
-// published is when the playlist got a segment.
+// Published returns when a segment enters the playlist.
 func (s *LiveHLSOrigin) Published(segment int) time.Time {
 	return s.start.Add(time.Duration(segment-s.Window+1) * s.Target)
 }
 
-// newest is the last segment in the playlist.
+// Newest returns the last segment in the playlist at the time now.
 func (s *LiveHLSOrigin) Newest(now time.Time) int {
 	return min(s.Window-1+int(now.Sub(s.start)/s.Target), len(s.Segments)-1)
 }
 
-// ServeHTTP answers /live/index.m3u8 and /live/N.ts as nginx does with files.
+// ServeHTTP serves /live/index.m3u8 and /live/N.ts with the headers that nginx sends for files.
 func (s *LiveHLSOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if *Direct {
 		w.Header().Set("Access-Control-Allow-Origin", "*")

@@ -20,12 +20,12 @@ import (
 )
 
 const (
-	LLHLSSegment = 2 * time.Second        // of the low-latency origin
-	LLHLSPart    = 500 * time.Millisecond // of a segment
+	LLHLSSegment = 2 * time.Second        // segment duration of LowLatencyOrigin
+	LLHLSPart    = 500 * time.Millisecond // its part duration
 )
 
-// lowLatencyOrigin is a live stream, video only, of the maker of MediaMTX, until
-// the test ends. It has its first segment when it is returned.
+// LowLatencyOrigin returns a video-only LL-HLS origin built on gohlslib, MediaMTX's muxer, which runs until the test
+// ends. It returns once the first segment exists.
 func LowLatencyOrigin(t testing.TB) http.Handler {
 	t.Helper()
 	frames, sps, pps := clipAccessUnits(t)
@@ -35,13 +35,13 @@ func LowLatencyOrigin(t testing.TB) http.Handler {
 	if err := m.Start(); err != nil {
 		t.Fatal(err)
 	}
-	// It is fed until nobody asks any more: closed, it would forget who waits for
-	// a part.
+	// The muxer runs until all clients have stopped, because closing it would leave blocked part requests hanging.
 	proxytest.Background(t, func(ctx context.Context) error {
 		defer m.Close()
 		return writeFrames(ctx, m, track, frames)
 	})
-	m.Handle(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/index.m3u8", nil)) // waits
+	// blocks until there is a segment
+	m.Handle(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/index.m3u8", nil))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if *Direct {
 			w.Header().Set("Access-Control-Allow-Origin", "*")
@@ -50,7 +50,7 @@ func LowLatencyOrigin(t testing.TB) http.Handler {
 	})
 }
 
-// feedPictures writes the clip's pictures in real time, again and again.
+// writeFrames loops the access units into the muxer in real time.
 func writeFrames(ctx context.Context, m *gohlslib.Muxer, track *gohlslib.Track, frames [][][]byte) error {
 	const step = 40 * time.Millisecond
 	start := time.Now()
@@ -63,7 +63,7 @@ func writeFrames(ctx context.Context, m *gohlslib.Muxer, track *gohlslib.Track, 
 	return nil
 }
 
-// clipPictures are the clip's access units, and its last parameter sets.
+// clipAccessUnits returns the clip's H.264 access units and its last SPS and PPS.
 func clipAccessUnits(t testing.TB) (frames [][][]byte, sps, pps []byte) {
 	t.Helper()
 	f, err := os.Open(ClipPath())

@@ -8,25 +8,24 @@ import (
 	"time"
 )
 
-// What replicas have.
+// Parameters of replicaOrigin.
 const (
-	ReplicaTarget  = 2 * time.Second       // of the live stream
-	ReplicaWindow  = 60                    // segments in its playlist, if nothing else is said: nobody falls behind it
+	ReplicaTarget  = 2 * time.Second       // target duration of the live stream
+	ReplicaWindow  = 60                    // default playlist length, so large that no player falls behind
 	ReplicaSegment = 96 << 10              // bytes
-	replicaChunk   = 16 << 10              // bytes of a file that go out at once,
-	replicaPause   = 25 * time.Millisecond // and what then passes
-	replicaEpoch   = 1_700_000_000         // Unix time of the live stream's segment 0
+	replicaChunk   = 16 << 10              // bytes per write of a file
+	replicaPause   = 25 * time.Millisecond // pause after each write
+	replicaEpoch   = 1_700_000_000         // Unix time of live segment 0
 )
 
-// A replica is an HTTP origin that has the same as any other: a live stream whose
-// segments are numbered by the clock, at /live/index.m3u8, and files, at
-// /files/BYTES/NAME, which it sends slowly.
+// A replicaOrigin is an HTTP origin whose content is the same in every process. It serves a live stream, with segments
+// numbered by the wall clock, at /live/index.m3u8, and slowly sent files at /files/BYTES/NAME.
 type replicaOrigin struct {
-	lag    time.Duration // how far it is behind with the live stream
-	window int64         // segments in its playlist
+	lag    time.Duration // delay of the live stream
+	window int64         // segments in the playlist
 }
 
-// serve returns when the address cannot be had.
+// serve listens on addr, and returns only on failure.
 func (o *replicaOrigin) serve(addr string) error {
 	l, err := net.Listen("tcp", addr)
 	if err != nil {
@@ -42,7 +41,7 @@ func (o *replicaOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch path := r.URL.Path; {
 	case path == "/live/index.m3u8":
 		w.Header().Set("Content-Type", "application/vnd.apple.mpegurl")
-		w.Write(o.playlist(o.newest(time.Now()))) //nolint:errcheck // whoever has gone has gone
+		w.Write(o.playlist(o.newest(time.Now()))) //nolint:errcheck // the client may have gone
 	case matchPath(path, "/live/%d.ts", &n) && n <= o.newest(time.Now()):
 		o.send(w, r, "video/mp2t", path, ReplicaSegment)
 	case matchPath(path, "/files/%d/%s", &n, &name):
@@ -63,7 +62,7 @@ func (o *replicaOrigin) send(w http.ResponseWriter, r *http.Request, kind, path 
 	http.ServeContent(w, r, "", time.Time{}, NewPattern(path, size))
 }
 
-// newest is the number of the last segment in the playlist.
+// newest returns the number of the playlist's last segment.
 func (o *replicaOrigin) newest(now time.Time) int64 {
 	return int64(now.Add(-o.lag).Sub(time.Unix(replicaEpoch, 0)) / ReplicaTarget)
 }
@@ -78,7 +77,7 @@ func (o *replicaOrigin) playlist(last int64) []byte {
 	return b.Bytes()
 }
 
-// A paced answer goes out in pieces.
+// A pacedWriter sends a response in chunks, with a pause after each.
 type pacedWriter struct{ http.ResponseWriter }
 
 // Write implements io.Writer.

@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// cacheRival prepares another cache to stand in front of an origin's URL. A server
-// that is not installed skips the test.
+// OtherCache returns the command that runs nginx or Varnish in front of the origin URL. It skips the test if that
+// server is not installed.
 func OtherCache(t testing.TB, name, addr, origin string, flags []string) *exec.Cmd {
 	t.Helper()
 	switch name {
@@ -26,17 +26,15 @@ func OtherCache(t testing.TB, name, addr, origin string, flags []string) *exec.C
 }
 
 type NginxOptions struct {
-	Origin string // its URL
-	Dir    string // of the cache
-	// noPush is tcp_nopush: "on" is what Debian's configuration says. On a loopback it
-	// makes small answers a fifth cheaper and those of 200 KB dearer by two thirds
-	// (measured November 2026, nginx 1.22).
+	Origin string // URL
+	Dir    string // cache directory
+	// NoPush is the value of tcp_nopush, which is "on" in Debian's configuration. On loopback with nginx 1.22, that
+	// makes small responses 20% cheaper and 200 KB responses 67% more expensive.
 	NoPush string
 }
 
-// nginxCache is nginx as its users set it up for media, with what makes it quick:
-// sendfile, known files, connections that stay. One process alone costs no more for a
-// request than one of several workers (11 and 12 µs at 2 KB), and can be killed.
+// NginxCache returns the command for nginx tuned as a media cache, with sendfile, open_file_cache and keep-alive. It
+// runs as a single process, which is easy to kill and costs no more per request than a worker (11 and 12 µs at 2 KB).
 func NginxCache(t testing.TB, addr string, o NginxOptions) *exec.Cmd {
 	t.Helper()
 	program := FindProgram(t, "nginx", "nginx")
@@ -81,17 +79,16 @@ http {
 	return exec.Command(program, "-p", run, "-c", config)
 }
 
-// varnishCache is Varnish with its default rules. Its manager ends the process that
-// serves when it ends itself.
+// VarnishCache returns the command for Varnish with its default VCL. The manager process stops its child when it exits.
 func VarnishCache(t testing.TB, addr, origin string) *exec.Cmd {
 	t.Helper()
 	program := FindProgram(t, "varnishd", "varnish")
-	FindProgram(t, "gcc", "gcc") // it compiles its rules
+	FindProgram(t, "gcc", "gcc") // Varnish compiles its VCL
 	return exec.Command(program, "-F", "-n", t.TempDir(), "-j", "none", "-a", addr, "-b", strings.TrimPrefix(origin, "http://"),
 		"-s", "malloc,512m", "-T", "none")
 }
 
-// cacheProgram finds a program, or skips the test.
+// FindProgram returns the path of a program, or skips the test and names the Debian package.
 func FindProgram(t testing.TB, name, debian string) string {
 	t.Helper()
 	for _, path := range []string{name, "/usr/sbin/" + name} {
@@ -103,8 +100,7 @@ func FindProgram(t testing.TB, name, debian string) string {
 	return ""
 }
 
-// cacheFlag returns the value of one of Weir's flags, for servers that know it by
-// another name.
+// flagValue returns the value of a Weir flag in flags, or otherwise if it is absent.
 func flagValue(flags []string, name, otherwise string) string {
 	if i := slices.Index(flags, name); i >= 0 {
 		return cmp.Or(flags[i+1], otherwise)

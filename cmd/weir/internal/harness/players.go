@@ -17,10 +17,10 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// playersFrom are Debian's packages of real players.
+// playerPackages are the Debian packages of the real players.
 const playerPackages = "ffmpeg gstreamer1.0-tools gstreamer1.0-plugins-good gstreamer1.0-plugins-bad gstreamer1.0-libav"
 
-// gstElements looks for what gst-launch-1.0 plays with.
+// gstElements checks for the GStreamer elements that the tests use.
 var gstElements = sync.OnceValue(func() (err error) {
 	for _, element := range []string{"playbin", "rtspsrc", "rtph264depay", "rtpmp4gdepay", "h264parse", "avdec_h264", "avdec_aac"} {
 		err = errors.Join(err, exec.Command("gst-inspect-1.0", "--exists", element).Run())
@@ -28,7 +28,7 @@ var gstElements = sync.OnceValue(func() (err error) {
 	return err
 })
 
-// need is proxytest.Need for real players, with all that they play with.
+// NeedPlayer is like proxytest.Need, and also checks GStreamer's elements.
 func NeedPlayer(t testing.TB, program string) {
 	t.Helper()
 	proxytest.Need(t, program, playerPackages)
@@ -37,7 +37,7 @@ func NeedPlayer(t testing.TB, program string) {
 	}
 }
 
-// ffmpegPlays decodes 3 s, and counts what it was.
+// PlayFFmpeg decodes 3 s of an RTSP stream with ffmpeg. It returns an error for a warning or too few frames.
 func PlayFFmpeg(t testing.TB, url, transport string) error {
 	t.Helper()
 	NeedPlayer(t, "ffmpeg")
@@ -59,7 +59,7 @@ func PlayFFmpeg(t testing.TB, url, transport string) error {
 	return nil
 }
 
-// decoded counts frames by the number of their track, in what ffmpeg says of each.
+// CountFrames counts the frames in ffmpeg's framecrc output, by stream index.
 func CountFrames(framecrc []byte) map[string]int {
 	frames := map[string]int{}
 	for line := range strings.Lines(string(framecrc)) {
@@ -69,16 +69,17 @@ func CountFrames(framecrc []byte) map[string]int {
 	return frames
 }
 
-// gstreamer decodes and presents in time until it has shown that many pictures and
-// pieces of sound; meanwhile runs beside it, and can ask how many pictures it has shown.
+// PlayGStreamer plays an RTSP stream in real time until it has rendered the given numbers of video and audio frames,
+// and returns the player's failure. If meanwhile is not nil, it runs during playback with a function that returns the
+// video frames so far.
 func PlayGStreamer(t testing.TB, url, transport string, frames, audioFrames int, meanwhile func(rendered func() int)) error {
 	t.Helper()
 	NeedPlayer(t, "gst-launch-1.0")
 	defer AcquirePlayerSlot()()
 	ctx, cancel := context.WithTimeout(context.Background(), PlayerTimeout)
 	defer cancel()
-	// playbin links what rtspsrc brings as it comes; gst-launch's own linking of two
-	// branches loses a race now and then. rtspt, rtspu and rtsph name the transport.
+	// playbin links rtspsrc's pads as they appear; gst-launch's own linking of two branches is racy. The schemes rtspt,
+	// rtspu and rtsph select the transport.
 	cmd := exec.CommandContext(ctx, "gst-launch-1.0", "-v", "playbin",
 		"uri="+strings.Replace(url, "rtsp:", "rtsp"+transport[:1]+":", 1),
 		"video-sink=fakesink name=video sync=true silent=false", "audio-sink=fakesink name=audio sync=true silent=false")
@@ -105,7 +106,7 @@ func PlayGStreamer(t testing.TB, url, transport string, frames, audioFrames int,
 	return nil
 }
 
-// What GStreamer says of each.
+// What gst-launch-1.0 -v prints for each rendered buffer.
 const (
 	renderedVideo = "GstFakeSink:video: last-message = chain"
 	renderedAudio = "GstFakeSink:audio: last-message = chain"
@@ -113,18 +114,18 @@ const (
 
 var renderedLine = regexp.MustCompile(`.*last-message = chain.*\n`)
 
-// shown is what a player says, until it has shown enough.
+// A renderCounter collects gst-launch-1.0's output, and calls stop once enough frames have been rendered.
 type renderCounter struct {
 	wantVideo, wantAudio int
 	stop                 func()
 
 	mu           sync.Mutex
 	text         bytes.Buffer
-	counted      int // bytes of text, in whole lines
+	counted      int // length of the prefix of text that has been counted
 	video, audio int
 }
 
-// count returns the pictures so far.
+// count returns the number of video frames so far.
 func (s *renderCounter) count() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -146,16 +147,16 @@ func (s *renderCounter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// lacksTrack reports whether one track has played for long without the other. On a busy machine playbin
-// may begin with one, and take the other some seconds later or never.
+// lacksTrack reports whether one track has played for a long time without the other. On a busy machine, playbin may
+// link the second track seconds late or never.
 func (s *renderCounter) lacksTrack() bool {
 	return s.video == 0 && s.audio > 5*s.wantAudio || s.audio == 0 && s.video > 5*s.wantVideo
 }
 
-// python is Debian's: another one has no bindings of GStreamer.
+// Python is Debian's interpreter, because others lack the GStreamer bindings.
 const Python = "/usr/bin/python3"
 
-// gstForPython looks for what Python scripts play and serve with.
+// gstForPython checks for the Python bindings and the GStreamer elements that the scripts use.
 var gstForPython = sync.OnceValues(func() ([]byte, error) {
 	return exec.Command(Python, "-c", `
 import gi
@@ -167,7 +168,7 @@ assert all(map(Gst.ElementFactory.find, "openh264enc avenc_aac qtdemux rtph264pa
 `).CombinedOutput()
 })
 
-// needGst is need for them.
+// NeedGStreamer skips the test, or fails it in CI, if the Python scripts cannot run.
 func NeedGStreamer(t testing.TB) {
 	t.Helper()
 	proxytest.Slow(t)
@@ -177,7 +178,7 @@ func NeedGStreamer(t testing.TB) {
 	}
 }
 
-// packetTimes are those at which a stream of a file is decoded.
+// PacketTimes returns the DTS of each packet of a stream in a file.
 func PacketTimes(t testing.TB, ctx context.Context, name, stream string) (times []time.Duration) {
 	t.Helper()
 	out, err := exec.CommandContext(ctx, "ffprobe", "-v", "error", "-select_streams", stream, "-show_entries", "packet=dts_time", "-of", "csv=p=0", name).Output()

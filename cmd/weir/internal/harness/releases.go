@@ -12,10 +12,10 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// releases are the commits that users run. Their stored files and cluster protocol must keep working.
+// Releases are the commits that users run. Their stored files and cluster protocol must keep working.
 var Releases = []string{"255d6a9", "041f2c9"}
 
-// forEachRelease runs test as a parallel subtest with the binary of each release.
+// ForEachRelease runs test as a parallel subtest with the binary of each release.
 func ForEachRelease(t *testing.T, test func(t *testing.T, older string)) {
 	t.Parallel()
 	for _, commit := range Releases {
@@ -26,7 +26,7 @@ func ForEachRelease(t *testing.T, test func(t *testing.T, older string)) {
 	}
 }
 
-// olderWeir returns the program of that commit. It is built once, and stays in build/.
+// OlderBinary returns the path of the weir binary of a released commit. It is built once and kept in build/.
 func OlderBinary(t testing.TB, commit string) string {
 	t.Helper()
 	proxytest.Slow(t)
@@ -57,8 +57,8 @@ func OlderBinary(t testing.TB, commit string) string {
 	proxytest.Must(t, err)
 	defer archive.Close()
 	proxytest.Must(t, os.CopyFS(source, archive))
-	// With today's golang.org/x, on which most libraries build, and without its folder's name in it, Go's cache has what was
-	// compiled before.
+	// Using the current golang.org/x modules, on which most libraries depend, and -trimpath lets the build reuse Go's
+	// cache.
 	modules, err := os.ReadFile(filepath.Join(root, "go.mod"))
 	proxytest.Must(t, err)
 	edit := []string{"mod", "edit"}
@@ -67,7 +67,7 @@ func OlderBinary(t testing.TB, commit string) string {
 	}
 	proxytest.Must(t, run(source, "go", edit...))
 	proxytest.Must(t, run(root, "sh", "-c", `cat go.sum deploy/lint/go.sum >>"$0"`, filepath.Join(source, "go.sum")))
-	quick := "-gcflags=weir/...=-l -dwarf=false" // to compile, not to run
+	quick := "-gcflags=weir/...=-l -dwarf=false" // compiles faster, runs slower
 	if run(source, "go", "build", quick, "-trimpath", "-buildvcs=false", "-mod=mod", "-o", made, "./cmd/weir") != nil {
 		skip := t.Skipf
 		if os.Getenv("CI") != "" {
@@ -80,7 +80,7 @@ func OlderBinary(t testing.TB, commit string) string {
 	return program
 }
 
-// install has a program be there whole or not at all: other tests may look for it.
+// install copies a binary atomically, so that an interrupted test leaves no partial file.
 func install(made, program string) error {
 	b, err := os.ReadFile(made)
 	if err != nil {
@@ -90,7 +90,7 @@ func install(made, program string) error {
 	if err != nil {
 		return err
 	}
-	defer os.Remove(f.Name()) // it has another name then
+	defer os.Remove(f.Name()) // fails after a successful rename
 	if _, err = f.Write(b); err == nil {
 		err = f.Chmod(0o755)
 	}

@@ -19,29 +19,29 @@ import (
 	"weir/proxy/rtspclient"
 )
 
-// A watcher is a viewer of one stream who notes what a person would notice.
+// A Viewer is an RTSP client on a Host that measures gaps and timestamp errors.
 type Viewer struct {
 	h             *Host
 	URL           string
-	transport     string // the transport, "" for TCP
+	transport     string // "tcp" or "udp"
 	mu            sync.Mutex
 	err           error
 	ended         bool
-	packets       GapMeter // of packets
-	video         GapMeter // of packets of the first track
-	frames        int      // pictures
-	brokenGOPs    int      // times that the first track went on with something other than a key frame
-	backwardSteps int      // time stamps that went back
+	packets       GapMeter // gaps on any track
+	video         GapMeter // gaps on the video track
+	frames        int      // video frames received
+	brokenGOPs    int      // times that video resumed without a keyframe
+	backwardSteps int      // times that a timestamp went backwards
 	reports       [8]senderReport
-	reportStep    time.Duration // the most by which a report's time differed from what the one before made of it
+	reportStep    time.Duration // largest disagreement between two consecutive sender reports
 	timestamps    [8]uint32
 	started       [8]bool
 }
 
-// lull is how long a stream of pictures is not silent.
+// MaxFrameGap is the longest gap between video packets that does not count as an interruption.
 const MaxFrameGap = 300 * time.Millisecond
 
-// A pause is the longest time in which something did not come.
+// A GapMeter measures the longest time between two events.
 type GapMeter struct {
 	Last time.Time
 	Gap  time.Duration
@@ -54,14 +54,13 @@ func (p *GapMeter) Record(now time.Time) {
 	p.Last = now
 }
 
-// longest counts the pause that has not ended.
+// longest returns the longest gap, counting the one in progress.
 func (p *GapMeter) longest() time.Duration { return max(p.Gap, time.Since(p.Last)) }
 
-// watch lets n viewers on a host watch over TCP until the test ends, and waits until
-// they see something.
+// Watch starts n RTSP viewers over TCP that run until the test ends, and waits until each receives media.
 func (h *Host) Watch(url string, n int) (all []*Viewer) { return h.WatchOver("tcp", url, n) }
 
-// watchBy does so over "tcp" or "udp".
+// WatchOver is like Watch with the transport "tcp" or "udp".
 func (h *Host) WatchOver(transport, url string, n int) (all []*Viewer) {
 	t := h.LAN.T
 	t.Helper()
@@ -95,10 +94,10 @@ func (w *Viewer) run(ctx context.Context) {
 	}
 }
 
-// open is rtspclient.Open on a host.
+// OpenViewer opens an RTSP client whose sockets are in the host's namespace.
 func (h *Host) OpenViewer(ctx context.Context, opt rtspclient.Options) (v *rtspclient.Client, err error) {
 	opt.Dial, opt.Timeout = (&net.Dialer{}).DialContext, proxytest.Timeout
-	h.Run(func() { v, err = rtspclient.Open(ctx, opt) }) // its sockets are made while it opens
+	h.Run(func() { v, err = rtspclient.Open(ctx, opt) }) // Open creates all the sockets
 	return v, err
 }
 
@@ -113,7 +112,7 @@ func (w *Viewer) packet(track int, pkt []byte) {
 			w.brokenGOPs++
 		}
 		w.video.Record(now)
-		if pkt[1]&0x80 != 0 { // the last packet of a picture
+		if pkt[1]&0x80 != 0 { // the marker bit ends a frame
 			w.frames++
 		}
 	}
@@ -124,9 +123,9 @@ func (w *Viewer) packet(track int, pkt []byte) {
 	w.started[track], w.timestamps[track] = true, ts
 }
 
-// A senderReport relates a track's time stamps to the time of day (RFC 3550 §6.4.1).
+// A senderReport maps a track's RTP timestamp to wall-clock time (RFC 3550 §6.4.1).
 type senderReport struct {
-	ntp       time.Duration // since the begin of its era
+	ntp       time.Duration // since the start of the NTP era
 	timestamp uint32
 }
 
@@ -139,7 +138,7 @@ func (w *Viewer) report(track int, pkt []byte) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if before := w.reports[track]; before.ntp != 0 {
-		clock := []time.Duration{90000, 48000}[track] // the clip's
+		clock := []time.Duration{90000, 48000}[track] // the clip's clock rates
 		d := now.ntp - before.ntp - time.Duration(int32(now.timestamp-before.timestamp))*time.Second/clock
 		w.reportStep = max(w.reportStep, d.Abs())
 	}
@@ -158,15 +157,15 @@ func (w *Viewer) failed() error {
 	return w.err
 }
 
-// forget begins to look for gaps anew.
+// ResetGaps discards the gaps measured so far.
 func (w *Viewer) ResetGaps() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.packets.Gap, w.video.Gap = 0, 0
 }
 
-// content reports what viewers noticed since forget: the longest gap of all. It fails
-// the test for those who were let go or saw time go back.
+// LongestGap returns the viewers' longest gap since ResetGaps. It fails the test if a viewer was disconnected or saw a
+// timestamp go backwards.
 func LongestGap(t testing.TB, all []*Viewer) (longest time.Duration) {
 	t.Helper()
 	for _, w := range all {
@@ -180,7 +179,8 @@ func LongestGap(t testing.TB, all []*Viewer) (longest time.Duration) {
 	return longest
 }
 
-// goOn waits until all have seen another second of pictures, or are cut: content tells.
+// WaitForVideo waits until every viewer has received another second of video or was disconnected. LongestGap reports
+// disconnects.
 func WaitForVideo(t testing.TB, when string, all []*Viewer) {
 	t.Helper()
 	frames := func(w *Viewer) (shown int, ended bool) {
@@ -200,7 +200,8 @@ func WaitForVideo(t testing.TB, when string, all []*Viewer) {
 	}
 }
 
-// origin is an origin in this process, on a host's sockets: it counts.
+// StartOrigin runs an RTSP origin in the test process, listening in the host's namespace, so that the test can read its
+// counters.
 func (h *Host) StartOrigin() *origintest.Origin {
 	t := h.LAN.T
 	t.Helper()
@@ -222,13 +223,13 @@ func (h *Host) StartOrigin() *origintest.Origin {
 	return o
 }
 
-// A files is an origin of one file of 128 KiB, which it sends over half a second.
+// A SlowFileOrigin serves one 128 KiB file over half a second.
 type SlowFileOrigin struct {
 	Requests atomic.Int64
 	Body     string
 }
 
-// files serves on a host's port 80.
+// StartFileOrigin runs a SlowFileOrigin on the host's port 80.
 func (h *Host) StartFileOrigin() *SlowFileOrigin {
 	t := h.LAN.T
 	t.Helper()
@@ -240,7 +241,7 @@ func (h *Host) StartFileOrigin() *SlowFileOrigin {
 		t.Fatal(err)
 	}
 	srv := &http.Server{Handler: f}
-	go srv.Serve(l) //nolint:errcheck // ends with Close
+	go srv.Serve(l) //nolint:errcheck // returns after Close
 	t.Cleanup(func() { srv.Close() })
 	return f
 }
@@ -252,24 +253,24 @@ func (f *SlowFileOrigin) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "video/mp2t")
 	for i := range 8 {
 		n := len(f.Body) / 8
-		io.WriteString(w, f.Body[i*n:(i+1)*n]) //nolint:errcheck // whoever has gone has gone
+		io.WriteString(w, f.Body[i*n:(i+1)*n]) //nolint:errcheck // the client may have gone
 		w.(http.Flusher).Flush()
 		<-time.After(60 * time.Millisecond)
 	}
 }
 
-// gopTime is gop, and what a picture takes.
+// GOPDuration is one GOP of the test clip plus one frame.
 const GOPDuration = 1040 * time.Millisecond
 
 // playbackStats is what a watcher has noticed since the statistics were last taken.
 type playbackStats struct {
-	PacketGap, VideoGap time.Duration // the longest
+	PacketGap, VideoGap time.Duration // the longest gap on any track, and on video
 	BrokenGOPs          int           // times that video resumed without a keyframe
 	ReportStep          time.Duration // the largest disagreement between two RTCP sender reports
 	Err                 error         // the session ended, or timestamps went backwards
 }
 
-// takeStats returns the statistics and resets them.
+// TakeStats returns the statistics and resets them.
 func (w *Viewer) TakeStats() playbackStats {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -19,14 +19,14 @@ import (
 	"weir/proxy/admin"
 )
 
-// A partGroup is the running parts of a process.
+// A Group is the running parts of a process.
 type Group struct {
 	log    *zap.Logger
 	parts  []*runningPart // in start order
 	failed chan error     // holds the first failure
 }
 
-// A runner is what a partGroup needs of a part. It may also be a [proxy.Drainer].
+// A runner is what a Group needs of a part. It may also be a [proxy.Drainer].
 type runner interface{ Run(context.Context) error }
 
 // A runningPart is a part and the goroutine that runs it.
@@ -37,7 +37,7 @@ type runningPart struct {
 	done   chan error // receives the result of Run, and is then closed
 }
 
-// startParts starts the admin API and then the parts. The admin API stops last, so that it reports the drain to the
+// Start starts the admin API and then the parts. The admin API stops last, so that it reports the drain to the
 // end. Canceling ctx does not stop the parts, because they must stop in order.
 func Start(ctx context.Context, api *admin.Admin, parts []admin.NamedPart, log *zap.Logger) *Group {
 	g := &Group{log: log, failed: make(chan error, 1)}
@@ -119,7 +119,7 @@ func (g *Group) Shutdown(notice time.Duration, signals <-chan os.Signal) error {
 	}
 }
 
-// newRegistry returns a metrics registry with the collectors of the Go runtime and the process.
+// NewRegistry returns a metrics registry with the collectors of the Go runtime and the process.
 func NewRegistry() *prometheus.Registry {
 	r := prometheus.NewRegistry()
 	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))

@@ -11,9 +11,9 @@ import (
 	"weir/proxy/cluster"
 )
 
-// heed calls f at each of some signals, until ctx is done. There may be none.
+// OnSignal calls f for each of the signals that arrives, until ctx is done. Without signals it returns at once.
 func OnSignal(ctx context.Context, f func(), signals ...os.Signal) {
-	if len(signals) == 0 { // Notify would take all
+	if len(signals) == 0 { // Notify would relay every signal
 		return
 	}
 	received := make(chan os.Signal, 1)
@@ -29,8 +29,8 @@ func OnSignal(ctx context.Context, f func(), signals ...os.Signal) {
 	}
 }
 
-// heedHangups reloads at SIGHUP, until ctx is done. What is in files of their own (certificates,
-// users, keys, lists) is read again when it changes, without a signal.
+// OnHangup calls reload for each SIGHUP until ctx is done. Certificates, users, keys and address lists need no signal:
+// their files are watched.
 func OnHangup(ctx context.Context, reload func() error, log *zap.Logger) {
 	OnSignal(ctx, func() {
 		if err := reload(); err != nil {
@@ -39,7 +39,7 @@ func OnHangup(ctx context.Context, reload func() error, log *zap.Logger) {
 	}, syscall.SIGHUP)
 }
 
-// reloadKeys has the keys of the cluster read again. c is nil for a node that is alone.
+// ReloadClusterKeys rereads the cluster's key file. c may be nil.
 func ReloadClusterKeys(c *cluster.Cluster) error {
 	if c == nil {
 		return nil

@@ -8,7 +8,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// tellSystemd reports that the service is ready, then keeps its watchdog fed until ctx is done.
+// NotifySystemd reports that the service is ready, then keeps its watchdog fed until ctx is done.
 // Without systemd it does nothing. The watchdog is not fed while live returns an error, which it does only for a
 // deadlock, because a restart disconnects all viewers. /readyz reports lesser trouble.
 func NotifySystemd(ctx context.Context, live func() error, log *zap.Logger) {
@@ -18,7 +18,7 @@ func NotifySystemd(ctx context.Context, live func() error, log *zap.Logger) {
 	FeedWatchdog(ctx, live, log)
 }
 
-// feedWatchdog is all that a process does that has taken the place of another: the service was ready before.
+// FeedWatchdog is NotifySystemd without the readiness message, for a process that an upgrade started.
 func FeedWatchdog(ctx context.Context, live func() error, log *zap.Logger) {
 	timeout, err := daemon.SdWatchdogEnabled(false)
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	"weir/proxy/admin"
 )
 
-// check runs weir check, the health check for containers and keepalived. Every failure exits with 1, because Docker
+// CheckCommand runs weir check, the health check for containers and keepalived. Every failure exits with 1, because Docker
 // reserves 2.
 func CheckCommand(ctx context.Context, in cli.Invocation) error {
 	err := checkReadiness(ctx, in)
@@ -50,7 +50,7 @@ func checkReadiness(ctx context.Context, in cli.Invocation) error {
 	return nil
 }
 
-// An unheeded flag takes any value. It is true for one that needs none.
+// An ignoredFlag is a flag.Value that accepts and discards any value. It is true for a boolean flag.
 type ignoredFlag bool
 
 // Set implements flag.Value.
@@ -59,5 +59,5 @@ func (ignoredFlag) Set(string) error { return nil }
 // String implements flag.Value.
 func (ignoredFlag) String() string { return "" }
 
-// IsBoolFlag is what package flag asks.
+// IsBoolFlag reports to the flag parser whether the flag can stand without a value.
 func (u ignoredFlag) IsBoolFlag() bool { return bool(u) }

@@ -12,16 +12,16 @@ import (
 	"weir/splitter"
 )
 
-// An audience is what weir group is asked about: viewers of one film, each of whom wants to see it from the beginning.
+// A vodWorkload is the input of weir group: viewers of one VOD asset, who all start at its beginning.
 type vodWorkload struct {
-	arrivals        int           // who begin within the film's length: about as many watch at a time
-	length          time.Duration // of the film
-	window          time.Duration // how far behind another viewer one may follow
-	channelInterval time.Duration // between two channels
-	rate            proxy.BitRate // of the film
+	arrivals        int           // viewers per asset duration, which is also the mean number of concurrent viewers
+	length          time.Duration // of the asset
+	window          time.Duration // how far a viewer may trail another and still share the stream
+	channelInterval time.Duration // between the starts of two NVOD channels
+	rate            proxy.BitRate // of the asset
 }
 
-// groupCommand tells what the ways to bring a film to many viewers cost. It asks nobody.
+// GroupCommand runs weir group, which computes the cost of several ways to deliver a VOD asset. It works offline.
 func GroupCommand(_ context.Context, in cli.Invocation) error {
 	a, err := parseWorkload(in)
 	if err != nil {
@@ -73,7 +73,7 @@ func (a *vodWorkload) validate() error {
 	return nil
 }
 
-// compare has a row for each way.
+// compare returns a table with one row per delivery method.
 func (a *vodWorkload) compare() *cli.Table {
 	t := &cli.Table{Header: []string{"WAY", "STREAMS", "EDGE KEEPS", "VIEWERS MISS"},
 		Footer: "Films at HTTP origins are stored, whichever way viewers watch them. Recordings\nat RTSP origins are grouped and patched if they are titles (-splitter.title),\nor else relayed with one stream each."}

@@ -12,7 +12,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// The manual shows what the command says.
+// The example in the manual matches the command's output.
 func TestGroupInManual(t *testing.T) {
 	page, err := os.ReadFile("../../../../docs/titles.md")
 	proxytest.Must(t, err)
@@ -25,12 +25,12 @@ func TestGroupInManual(t *testing.T) {
 	}
 }
 
-// TestGroupStreams compares the formulas with 20,000 viewers who come at random. With 100 viewers in each length of the film that is
-// an average over 200 lengths. With one viewer in each it is one over 20,000: 200 would be off by 7 % by chance.
+// The formulas are compared with a simulation of 20,000 random arrivals. That averages over 200 asset durations at 100
+// viewers per duration, and over 20,000 at one viewer, where 200 would be off by 7% by chance.
 func TestGroupFormulasMatchSimulation(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	for _, viewers := range []float64{1, 10, 100} {
-		at := make([]float64, 20_000) // when each comes, in lengths of the film
+		at := make([]float64, 20_000) // arrival times, in asset durations
 		for i := 1; i < len(at); i++ {
 			at[i] = at[i-1] + random.ExpFloat64()/viewers
 		}
@@ -52,8 +52,8 @@ func TestGroupFormulasMatchSimulation(t *testing.T) {
 	}
 }
 
-// runChannels returns for how long channels run in all. A viewer joins the channel that has begun the film last. It runs until the
-// film ends there.
+// simulateChannels returns the total running time of all NVOD channels. A viewer joins the channel that started last,
+// which then runs to the end of the asset.
 func simulateChannels(at []float64, channels float64) (streams float64) {
 	last := -1.0
 	for _, now := range at {
@@ -65,12 +65,12 @@ func simulateChannels(at []float64, channels float64) (streams float64) {
 	return streams
 }
 
-// runWindow returns for how long streams run in all, and the same for films that are kept.
+// simulateWindow returns the total running time of all streams, and the buffered media integrated over time.
 func simulateWindow(at []float64, window float64) (streams, kept float64) {
 	before := math.Inf(-1)
 	for _, now := range at {
 		if gap := now - before; gap <= window {
-			kept += gap // all along the film
+			kept += gap // held for the whole duration
 		} else {
 			streams++
 		}
@@ -79,9 +79,10 @@ func simulateWindow(at []float64, window float64) (streams, kept float64) {
 	return streams, kept
 }
 
-// runPatching is runWindow for patching. The edge keeps each place of the film until the last viewer is there who waits for it.
+// simulatePatching is like simulateWindow for patching. The edge buffers each position until the last viewer that needs
+// it gets there.
 func simulatePatching(at []float64, window float64) (streams, kept float64) {
-	whole, behind := at[0], 0.0 // when the whole stream began, and how far behind it the last viewer is
+	whole, behind := at[0], 0.0 // start of the full stream, and the lag of its last viewer
 	streams = 1
 	for _, now := range at[1:] {
 		if patch := now - whole; patch <= window {

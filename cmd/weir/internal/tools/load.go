@@ -10,8 +10,7 @@ import (
 	"weir/cmd/weir/load"
 )
 
-// loadCommand views a URL many times over and tells what came. It fails if not
-// all viewers saw the end.
+// LoadCommand runs weir load. It fails unless every viewer plays to the end.
 func LoadCommand(ctx context.Context, in cli.Invocation) error {
 	l, asJSON, err := parseLoad(in)
 	if err != nil {
@@ -48,7 +47,7 @@ func parseLoad(in cli.Invocation) (l *load.Options, asJSON bool, err error) {
 	return l, asJSON, nil
 }
 
-// progressOn is w where somebody looks at it, else nil.
+// progressWriter returns w if it is a terminal, and otherwise nil.
 func progressWriter(w io.Writer) io.Writer {
 	if cli.IsTerminal(w) {
 		return w

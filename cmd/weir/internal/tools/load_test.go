@@ -9,7 +9,6 @@ import (
 	"weir/cmd/weir/internal/cli"
 )
 
-// TestLoadMistakes: all of a command line are told together.
 func TestLoadReportsAllFlagErrors(t *testing.T) {
 	f := func(args string, want ...string) {
 		t.Helper()

@@ -16,8 +16,8 @@ import (
 	"weir/cmd/weir/internal/cli"
 )
 
-// passwdCommand prints a line for -admission.users. The password comes from standard input: command
-// lines show in process lists.
+// PasswdCommand runs weir passwd, which prints a line for -admission.users. It reads the password from standard input,
+// because arguments show in the process list.
 func PasswdCommand(_ context.Context, in cli.Invocation) error {
 	fs := flag.NewFlagSet("weir passwd", flag.ContinueOnError)
 	err := cli.ParseCommand(fs, in, "NAME", "Asks for a password, and prints a line for the file of -admission.users:\n\n  weir passwd anna >> users.txt")
@@ -40,19 +40,19 @@ func PasswdCommand(_ context.Context, in cli.Invocation) error {
 	return nil
 }
 
-// readPassword shows nothing of what is typed at a terminal. A signal ends it, and the terminal is as it was.
+// readPassword reads a line, without echo on a terminal. A signal aborts it and restores the terminal.
 func readPassword(in cli.Invocation) ([]byte, error) {
 	read := readLine
 	stdin := int(os.Stdin.Fd())
 	if before, err := term.GetState(stdin); err == nil {
 		fmt.Fprint(in.Stderr, "Password: ")
 		defer fmt.Fprintln(in.Stderr)
-		defer term.Restore(stdin, before) //nolint:errcheck // there is nobody else to tell
+		defer term.Restore(stdin, before) //nolint:errcheck // nothing can be done about it
 		read = func() ([]byte, error) { return term.ReadPassword(stdin) }
 	}
 	var password []byte
 	typed := make(chan error, 1)
-	go func() { // it cannot be called off, and ends with the process
+	go func() { // the read cannot be canceled, and ends with the process
 		var err error
 		password, err = read()
 		typed <- err
@@ -64,11 +64,11 @@ func readPassword(in cli.Invocation) ([]byte, error) {
 		}
 		return password, err
 	case <-in.Signals:
-		return nil, cli.ErrAborted // there is nothing to take down: the first signal is enough
+		return nil, cli.ErrAborted // there is nothing to drain, so the first signal aborts
 	}
 }
 
-// readLine reads from what is no terminal.
+// readLine reads a line from standard input.
 func readLine() ([]byte, error) {
 	line, err := bufio.NewReader(os.Stdin).ReadString('\n')
 	if errors.Is(err, io.EOF) {

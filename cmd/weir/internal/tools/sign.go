@@ -18,11 +18,11 @@ import (
 	"weir/proxy/textfile"
 )
 
-// signedFor is how long a token is good for if nothing is said: longer than a
-// film with its pauses, for segments are asked for until its end.
+// defaultValidity is the default lifetime of a token. It exceeds a movie with pauses, because players request segments
+// until the end.
 const defaultValidity = 6 * time.Hour
 
-// A signing is what weir sign is asked for.
+// signOptions holds the flags of weir sign.
 type signOptions struct {
 	keys, kid string
 	validity  time.Duration
@@ -31,8 +31,7 @@ type signOptions struct {
 	url       string
 }
 
-// signCommand makes tokens for signed URLs. It asks nobody: the nodes have the
-// same file of keys.
+// SignCommand runs weir sign, which creates a token for a signed URL. It works offline, from the edges' key file.
 func SignCommand(_ context.Context, in cli.Invocation) error {
 	s, err := parseSignOptions(in)
 	if err != nil {
@@ -85,7 +84,7 @@ func parseSignOptions(in cli.Invocation) (*signOptions, error) {
 	return s, nil
 }
 
-// complete checks what was given, and works out the rest of the claim.
+// validate checks the flags and completes the claim.
 func (s *signOptions) validate() (err error) {
 	switch {
 	case s.keys == "":
@@ -104,7 +103,7 @@ func (s *signOptions) validate() (err error) {
 	return nil
 }
 
-// folder is a hint: what -path might be for the URL.
+// pathHint suggests a value of -path for the URL.
 func (s *signOptions) pathHint() string {
 	if u, err := url.Parse(s.url); err == nil && strings.HasPrefix(u.Path, "/") {
 		return fmt.Sprintf(", such as %s", path.Dir(u.Path))
@@ -112,7 +111,7 @@ func (s *signOptions) pathHint() string {
 	return ", such as /vod/film"
 }
 
-// parseFrom reads a prefix, or an address as the prefix that has only it.
+// parseAddrOrPrefix parses a CIDR prefix, or an address as a single-host prefix.
 func parseAddrOrPrefix(s string) (netip.Prefix, error) {
 	if a, err := netip.ParseAddr(s); err == nil {
 		return netip.PrefixFrom(a, a.BitLen()), nil
@@ -124,7 +123,7 @@ func parseAddrOrPrefix(s string) (netip.Prefix, error) {
 	return p, nil
 }
 
-// signedURL adds the token to the URL, which must be one that it is good for.
+// signedURL adds the token to -url, which must be a URL that the token grants.
 func (s *signOptions) signedURL(token string) (string, error) {
 	u, err := url.Parse(s.url)
 	if err != nil || u.Opaque != "" || !strings.HasPrefix(u.Path, "/") {

@@ -17,7 +17,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// runSign runs the command with a file of two keys, and returns what it prints.
+// runSign runs weir sign with a file of two keys, and returns its output.
 func runSign(t testing.TB, args ...string) (string, error) {
 	t.Helper()
 	name := filepath.Join(t.TempDir(), "keys")
@@ -28,7 +28,7 @@ func runSign(t testing.TB, args ...string) (string, error) {
 	return strings.TrimSuffix(out.String(), "\n"), err
 }
 
-// claimed are the lines of a token's payload.
+// tokenClaims returns the lines of a token's payload.
 func tokenClaims(t testing.TB, token string) []string {
 	t.Helper()
 	payload, _, _ := strings.Cut(token, ".")

@@ -23,16 +23,15 @@ import (
 )
 
 const (
-	// warmAhead is how many URLs of the lists are read ahead, so that it can be said
-	// how far it is.
+	// maxQueuedURLs is how many URLs are read ahead of the requests, so that the progress bar has a total.
 	maxQueuedURLs = 10_000
-	// warmTold is how many failures are told one by one.
+	// maxListedFailures is how many failures are printed individually.
 	maxListedFailures = 5
-	// warmParallel is the most requests at once.
+	// maxParallel is the upper limit of -parallel.
 	maxParallel = 256
 )
 
-// A warmer asks an edge for URLs, as a viewer would, so that they are stored.
+// A warmer requests URLs from an edge like a viewer, so that the edge caches them.
 type warmer struct {
 	edge     *url.URL
 	parallel int
@@ -40,22 +39,22 @@ type warmer struct {
 	limiter  answer.RateLimiter
 	client   *http.Client
 
-	listed atomic.Int64 // URLs read from the lists
+	listed atomic.Int64 // URLs read from the arguments and lists
 	bar    *progressbar.ProgressBar
-	stats  warmStats // the dispatcher's
+	stats  warmStats // used only by dispatch
 }
 
-// A warmTally is what has come of it.
+// warmStats counts the results of a run.
 type warmStats struct {
-	found    int // URLs in playlists
+	found    int // URLs found in playlists
 	done     int
 	failed   int
-	failures []string // the first ones
-	byStatus [4]int   // the others, by stock
+	failures []string // the first few
+	byStatus [4]int   // successful requests, indexed by cacheStatus
 	bytes    int64
 }
 
-// warmCommand has a node store what it will be asked for.
+// WarmCommand runs weir warm, which preloads an edge's cache.
 func WarmCommand(ctx context.Context, in cli.Invocation) error {
 	return warm(ctx, in, os.Stdin)
 }
@@ -83,10 +82,10 @@ func warm(ctx context.Context, in cli.Invocation, stdin io.Reader) error {
 	defer stop()
 	start := time.Now()
 	list := make(chan warmJob, maxQueuedURLs)
-	// It ends with ctx, but for a read of standard input that nothing ends: it is not waited for.
+	// This goroutine is not waited for, because a read from standard input cannot be canceled.
 	go w.read(ctx, fs.Args(), stdin, list)
 	w.dispatch(ctx, list)
-	w.bar.Clear() //nolint:errcheck // it is for show
+	w.bar.Clear() //nolint:errcheck // the bar is cosmetic
 	return w.report(ctx, in, time.Since(start))
 }
 
@@ -102,14 +101,13 @@ func (w *warmer) validate(edge string, args int) (err error) {
 	return errors.Join(err, edgeErr)
 }
 
-// newWarmBar shows on terminals only; nothing is written elsewhere.
+// newWarmBar returns a progress bar that is visible only on a terminal.
 func newWarmBar(stderr io.Writer) *progressbar.ProgressBar {
 	return progressbar.NewOptions64(1, progressbar.OptionSetWriter(stderr), progressbar.OptionSetVisibility(cli.IsTerminal(stderr)),
 		progressbar.OptionShowCount(), progressbar.OptionThrottle(100*time.Millisecond), progressbar.OptionSetWidth(30))
 }
 
-// read reads what is to be asked for, from arguments and the lists they name, and
-// closes list.
+// read sends the URLs in args, and in the files that args name, to list. It then closes list.
 func (w *warmer) read(ctx context.Context, args []string, stdin io.Reader, list chan<- warmJob) {
 	defer close(list)
 	for _, arg := range args {
@@ -162,7 +160,7 @@ func (w *warmer) send(ctx context.Context, e warmJob, list chan<- warmJob) error
 	}
 }
 
-// errand reads a URL of a list.
+// newJob resolves a URL or path from a list against the edge's URL.
 func (w *warmer) newJob(s string) warmJob {
 	u, err := w.edge.Parse(s)
 	if err == nil && (u.Host == "" || u.Scheme != "http" && u.Scheme != "https") {
@@ -174,7 +172,7 @@ func (w *warmer) newJob(s string) warmJob {
 	return warmJob{name: proxy.Redact(u), url: u}
 }
 
-// report tells how it went; the error is for what failed.
+// report prints the summary, and returns an error if any request failed.
 func (w *warmer) report(ctx context.Context, in cli.Invocation, took time.Duration) error {
 	t := &w.stats
 	fmt.Fprintf(in.Stdout, "%s: %d stored now, %d before, %d not, %d failed; %.1f MB in %.1f s\n", cli.Plural(t.done, "URL"),

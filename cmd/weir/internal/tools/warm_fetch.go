@@ -19,15 +19,15 @@ import (
 	"weir/proxy/playlist"
 )
 
-// An errand is one URL to be asked for.
+// A warmJob is one URL to request.
 type warmJob struct {
-	name  string   // as it is told
-	url   *url.URL // as a viewer of the edge would have it
-	depth int      // 0 from a list, 1 from a multivariant playlist, 2 from a media playlist
-	err   error    // there is nothing to be asked for
+	name  string   // for messages, without credentials
+	url   *url.URL // as a viewer would request it
+	depth int      // 0 for an argument or list, 1 from a multivariant playlist, 2 from a media playlist
+	err   error    // set if the URL is invalid
 }
 
-// A fetched errand.
+// A warmResult is the outcome of a warmJob.
 type warmResult struct {
 	warmJob
 	bytes  int64
@@ -35,19 +35,18 @@ type warmResult struct {
 	found  []warmJob
 }
 
-// A stock is what the cache next to the viewer says it did.
+// A cacheStatus is what the cache closest to the viewer reports in the Cache-Status header.
 type cacheStatus uint8
 
 const (
-	statusUnknown   cacheStatus = iota // there is no cache
-	statusHit                          // it had it
-	statusStored                       // it stores it
-	statusNotStored                    // it does not
+	statusUnknown   cacheStatus = iota // no Cache-Status header
+	statusHit                          // already cached
+	statusStored                       // stored by this request
+	statusNotStored                    // not cacheable
 )
 
-// dispatch has all errands done, and those they lead to, which come first: so few
-// wait at a time, those of one playlist for each request under way. It returns when
-// all are done, or soon after ctx is.
+// dispatch runs all jobs, and the jobs that playlists lead to. Those go first, which bounds the backlog to one playlist
+// per request in flight. It returns when all jobs are done, or soon after ctx is.
 func (w *warmer) dispatch(ctx context.Context, list <-chan warmJob) {
 	jobs, done := make(chan warmJob), make(chan warmResult)
 	var wg sync.WaitGroup
@@ -56,7 +55,7 @@ func (w *warmer) dispatch(ctx context.Context, list <-chan warmJob) {
 	}
 	defer wg.Wait()
 	defer close(jobs)
-	var waiting []warmJob // the next one last
+	var waiting []warmJob // a stack
 	busy := 0
 	for list != nil || len(waiting) > 0 || busy > 0 {
 		in, out, next := list, (chan<- warmJob)(nil), warmJob{}
@@ -95,8 +94,8 @@ func (w *warmer) work(ctx context.Context, jobs <-chan warmJob, done chan<- warm
 	}
 }
 
-// record counts an errand and moves the bar, which is never full before the end:
-// it would not move any more.
+// record counts a result and advances the progress bar. The bar's total stays one ahead until the end, because a full
+// bar stops updating.
 func (w *warmer) record(f warmResult, listed bool) {
 	t := &w.stats
 	t.done++
@@ -115,10 +114,10 @@ func (w *warmer) record(f warmResult, listed bool) {
 		all++
 	}
 	w.bar.ChangeMax64(max(all, 1))
-	w.bar.Set(t.done) //nolint:errcheck // it is for show
+	w.bar.Set(t.done) //nolint:errcheck // the bar is cosmetic
 }
 
-// fetch asks for one URL.
+// fetch runs one job.
 func (w *warmer) fetch(ctx context.Context, e warmJob) (f warmResult) {
 	f.warmJob = e
 	if e.err != nil {
@@ -140,7 +139,7 @@ func (w *warmer) fetch(ctx context.Context, e warmJob) (f warmResult) {
 	return f
 }
 
-// request asks the edge by the path, query and host name of a URL.
+// request returns a request to the edge with the path, query and Host of u.
 func (w *warmer) request(ctx context.Context, u *url.URL) *http.Request {
 	at := *u
 	at.Scheme, at.Host, at.User, at.Fragment = w.edge.Scheme, w.edge.Host, nil, ""
@@ -148,7 +147,7 @@ func (w *warmer) request(ctx context.Context, u *url.URL) *http.Request {
 		Header: http.Header{"User-Agent": {"weir warm"}}}).WithContext(ctx)
 }
 
-// take reads an answer, and what is to be followed.
+// consume reads a response to its end and, with -follow, collects the links of a playlist.
 func (w *warmer) consume(f *warmResult, res *http.Response, body io.Reader) (err error) {
 	if res.StatusCode != http.StatusOK {
 		return errors.New(res.Status)
@@ -170,7 +169,7 @@ func (w *warmer) consume(f *warmResult, res *http.Response, body io.Reader) (err
 	return err
 }
 
-// stockOf reads what the cache next to the viewer says (RFC 9211 §2).
+// parseCacheStatus reads the last member of Cache-Status, which is the cache closest to the viewer (RFC 9211 §2).
 func parseCacheStatus(h http.Header) cacheStatus {
 	list, err := httpsfv.UnmarshalList(h["Cache-Status"])
 	if err != nil || len(list) == 0 {
@@ -193,8 +192,8 @@ func parseCacheStatus(h http.Header) cacheStatus {
 	return statusNotStored
 }
 
-// newWarmClient takes answers as they are: a redirect may lead to another server,
-// and what is stored is what a viewer gets who takes no coding.
+// newWarmClient returns a client that follows no redirect, which could lead to another server. It requests no
+// compression, so that the edge caches the identity encoding.
 func newWarmClient(parallel int) *http.Client {
 	return &http.Client{
 		Transport:     &http.Transport{MaxIdleConnsPerHost: parallel, DisableCompression: true},

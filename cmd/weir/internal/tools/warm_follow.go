@@ -9,10 +9,9 @@ import (
 	"weir/proxy/playlist"
 )
 
-// links returns what a playlist leads to, each once and in its order: of a
-// multivariant one the media playlists, but those of I-frames, whose segments are the
-// others'; of a media playlist the segments, and what they are initialised with. What
-// lies on another host is not the edge's and left out; parts and keys are, too.
+// playlistLinks returns the URLs in an HLS playlist, in order and without duplicates. For a multivariant playlist these
+// are the media playlists, except I-frame playlists, which reuse other segments. For a media playlist they are the
+// segments and init segments. Parts, keys and URLs on other hosts are skipped.
 func playlistLinks(body []byte, parent warmJob) ([]warmJob, error) {
 	h, err := playlist.ReadHLS(body)
 	if err != nil {
@@ -40,7 +39,7 @@ func playlistLinks(body []byte, parent warmJob) ([]warmJob, error) {
 	return l.found, nil
 }
 
-// linked collects what a playlist leads to.
+// A linkCollector gathers the distinct URLs of one playlist.
 type linkCollector struct {
 	parent warmJob
 	seen   map[string]bool

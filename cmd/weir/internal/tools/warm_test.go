@@ -21,15 +21,15 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// A fakeEdge answers what it has, and stores what it has answered.
+// A fakeEdge serves fixed bodies, and reports a hit in Cache-Status from the second request on.
 type fakeEdge struct {
 	*httptest.Server
-	bodies           map[string]string // by path?query
-	omitsCacheStatus bool              // of its cache
+	bodies           map[string]string // by request URI
+	omitsCacheStatus bool
 
 	mu       sync.Mutex
 	stored   map[string]bool
-	requests []string // host and path?query, in order
+	requests []string // host and request URI, in order
 }
 
 func newFakeEdge(t testing.TB, has map[string]string) *fakeEdge {
@@ -59,10 +59,10 @@ func (e *fakeEdge) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if !e.omitsCacheStatus {
 		w.Header().Set("Cache-Status", "origin-shield; hit, weir-x; "+state)
 	}
-	io.WriteString(w, body) //nolint:errcheck // the test sees it
+	io.WriteString(w, body) //nolint:errcheck // the command sees the failure
 }
 
-// runWarm runs the command, and returns what it prints without how long it took.
+// runWarm runs weir warm, and returns its output without the elapsed time.
 func runWarm(t testing.TB, stdin string, args ...string) (stdout, stderr string, err error) {
 	t.Helper()
 	var out, errs bytes.Buffer
@@ -71,8 +71,7 @@ func runWarm(t testing.TB, stdin string, args ...string) (stdout, stderr string,
 	return stdout, errs.String(), err
 }
 
-// check compares what was asked for, in any order, by the edge's own name where
-// there is no other.
+// check compares the requests with want, in any order. The edge's own host name is omitted.
 func (e *fakeEdge) check(t testing.TB, want ...string) {
 	t.Helper()
 	got := []string{}
@@ -86,7 +85,7 @@ func (e *fakeEdge) check(t testing.TB, want ...string) {
 	}
 }
 
-// TestWarm: URLs from everywhere, under the names that viewers use.
+// URLs come from arguments, files and standard input, and keep their Host header.
 func TestWarm(t *testing.T) {
 	e := newFakeEdge(t, map[string]string{"/a.ts": "12345", "/b.ts?x=1": "123", "/c%20d": "1", "/e": "", "/private/f": "12"})
 	list := filepath.Join(t.TempDir(), "list")
@@ -98,7 +97,6 @@ func TestWarm(t *testing.T) {
 	e.check(t, "/a.ts", "/a.ts", "/private/f", "cdn.example/b.ts?x=1", "/c%20d", "/e")
 }
 
-// Lists of URLs are read however they were saved.
 func TestWarmReadsListEncodings(t *testing.T) {
 	for as, text := range proxytest.TextEncodings("/vod/café.mp4\n# later\n/vod/b.mp4\n") {
 		e := newFakeEdge(t, map[string]string{"/vod/caf%C3%A9.mp4": "a", "/vod/b.mp4": "b"})
@@ -110,13 +108,12 @@ func TestWarmReadsListEncodings(t *testing.T) {
 	}
 }
 
-// TestWarmFollows: from a multivariant playlist to all segments of its renditions,
-// each once, but not to what is none of the edge's.
+// -follow goes from a multivariant playlist to each segment of each rendition once, but not to other hosts.
 func TestWarmFollows(t *testing.T) {
 	t.Parallel()
 	var long strings.Builder
 	var segments []string
-	for i := range 1100 { // more than the parser makes room for
+	for i := range 1100 { // more than the parser preallocates
 		fmt.Fprintf(&long, "#EXTINF:4,\nlong/%d.ts\n", i)
 		segments = append(segments, fmt.Sprintf("cdn.example/vod/long/%d.ts", i))
 	}
@@ -146,14 +143,14 @@ func TestWarmFollows(t *testing.T) {
 	has["/vod/a1.mp4"] = "media"
 	e := newFakeEdge(t, has)
 	out, _, err := runWarm(t, "", "-edge", e.URL, "-follow", "http://cdn.example/vod/main.m3u8")
-	// The playlist that lists itself is the one failure.
+	// The only failure is the playlist that lists itself.
 	if !strings.HasPrefix(out, "1112 URLs: ") || !strings.Contains(out, " 1 failed") || !strings.Contains(fmt.Sprint(err), "lists another") {
 		t.Errorf("%q %v", out, err)
 	}
 	e.check(t, append(append(want, segments...), "CDN.example/vod/a1.mp4")...)
 }
 
-// TestWarmDoesNotFollow unless it is told to.
+// Playlists are followed only with -follow.
 func TestWarmDoesNotFollow(t *testing.T) {
 	e := newFakeEdge(t, map[string]string{"/a.m3u8": "#EXTM3U\n#EXTINF:4,\na.ts\n"})
 	if out, _, err := runWarm(t, "", "-edge", e.URL, "/a.m3u8"); err != nil || !strings.HasPrefix(out, "1 URL: 1 stored now") {
@@ -181,7 +178,7 @@ func TestWarmFailures(t *testing.T) {
 
 	cut := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Length", "10")
-		io.WriteString(w, "short") //nolint:errcheck // the test sees it
+		io.WriteString(w, "short") //nolint:errcheck // the command sees the failure
 	}))
 	defer cut.Close()
 	f("unexpected EOF", "-edge", cut.URL, "/a")
@@ -204,7 +201,7 @@ func TestWarmUsage(t *testing.T) {
 	f("-follow must stand before", "/a", "-follow")
 }
 
-// TestWarmWithoutCache: it is said when no cache answers.
+// The command warns if no response came through a cache.
 func TestWarmWithoutCache(t *testing.T) {
 	e := newFakeEdge(t, map[string]string{"/a": "1"})
 	e.omitsCacheStatus = true
@@ -214,13 +211,13 @@ func TestWarmWithoutCache(t *testing.T) {
 	}
 }
 
-// TestWarmStops at a signal, in the middle of an answer and of its standard input.
+// A signal stops the command in the middle of a response and of a read from standard input.
 func TestWarmStopsOnSignal(t *testing.T) {
 	signals := make(chan os.Signal, 1)
 	continuous := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		signals <- syscall.SIGINT
 		for r.Context().Err() == nil {
-			w.Write(make([]byte, 1<<10)) //nolint:errcheck // the loop ends by itself
+			w.Write(make([]byte, 1<<10)) //nolint:errcheck // the loop ends with the request
 		}
 	}))
 	defer continuous.Close()
@@ -233,8 +230,7 @@ func TestWarmStopsOnSignal(t *testing.T) {
 	}
 }
 
-// FuzzLinks: whatever a playlist says, nothing but the edge is asked, and no deeper
-// than to segments.
+// FuzzLinks checks that no playlist leads to another host, or deeper than segments.
 func FuzzLinks(f *testing.F) {
 	f.Add([]byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\na.m3u8\n"))
 	f.Add([]byte("#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXT-X-MAP:URI=\"i\"\n#EXTINF:4,\nhttp://x/a.ts\n#EXTINF:4,\n//y/b\n#EXT-X-KEY:METHOD=NONE\nx\n"))

@@ -1,5 +1,4 @@
-// Command hlspeer serves made-up media as live HLS with low latency by gohlslib, the muxer of MediaMTX: BenchmarkHLS
-// measures Weir beside it.
+// Command hlspeer serves synthetic media as LL-HLS with gohlslib, MediaMTX's muxer. BenchmarkHLS compares Weir with it.
 package main
 
 import (
@@ -18,7 +17,7 @@ import (
 )
 
 const (
-	every     = 40 * time.Millisecond // a picture
+	every     = 40 * time.Millisecond // frame duration
 	soundRate = 48000
 )
 
@@ -57,7 +56,7 @@ func main() {
 	go func() { log.Fatal(http.Serve(l, http.HandlerFunc(mux.Handle))) }()
 
 	other, key := make([]byte, *picture), make([]byte, 5**picture)
-	other[0], key[0] = 0x61, 0x65 // a slice, and one of an IDR picture
+	other[0], key[0] = 0x61, 0x65 // NAL headers of a non-IDR and an IDR slice
 	began, heard := time.Now(), int64(0)
 	for n := 0; ; n++ {
 		at := time.Duration(n) * every
