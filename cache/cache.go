@@ -126,7 +126,7 @@ func (c *Cache) openDisk() (err error) {
 		return fmt.Errorf("-cache.dir: %w", err)
 	}
 	if c.purges.bans, err = loadBanList(c, filepath.Join(c.store.tiers.Disk.Dir(), "purges")); err != nil {
-		c.store.tiers.Disk.ReportError(fmt.Errorf("read what was purged: %w", err))
+		c.store.tiers.Disk.ReportError(fmt.Errorf("load pending purges: %w", err))
 	}
 	return nil
 }
@@ -184,14 +184,14 @@ func (c *Cache) maintain(ctx context.Context) {
 func (c *Cache) Ready() error {
 	if c.store.tiers.Disk != nil {
 		if c.store.tiers.Disk.Paused() {
-			return proxy.Degraded("nothing can be written to " + c.opt.Dir)
+			return proxy.Degraded("cannot write to the cache directory " + c.opt.Dir)
 		}
 	}
 	if err := proxy.OriginsOf(c.env.Upstream).Usable(); err != nil {
 		return proxy.Degraded(err.Error())
 	}
 	if names := c.live.frozenPlaylists(time.Now()); len(names) > 0 {
-		return proxy.Degraded(fmt.Sprintf("%d live playlist(s) in use stand still, %s among them",
+		return proxy.Degraded(fmt.Sprintf("%d live playlist(s) stopped advancing, including %s; check the encoder",
 			len(names), names[0]))
 	}
 	return nil

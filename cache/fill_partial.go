@@ -21,7 +21,7 @@ func (t *fillResponse) handleSlice() {
 		return
 	case !ok, s.From != requested.From, t.res.ContentLength >= 0 && t.res.ContentLength != s.To-s.From:
 		t.failOrServeStale(&proxy.Refusal{
-			Reason: proxy.OriginBad, Err: fmt.Errorf("asked for %s, got Content-Range %q", rangeHeader(*t.slice),
+			Reason: proxy.OriginBad, Err: fmt.Errorf("requested %s, got Content-Range %q", rangeHeader(*t.slice),
 				t.res.Header.Get("Content-Range")),
 		})
 		return

@@ -162,7 +162,7 @@ func (c *Cache) roundTrip(req *http.Request) (*http.Response, error) {
 func (c *Cache) warnDroppedQuery(now time.Time) {
 	last := c.hints.lastWarning.Load()
 	if now.Unix()-last >= 60 && c.hints.lastWarning.CompareAndSwap(last, now.Unix()) {
-		c.log.Warn("origin refuses a request whose query was left out; if it checks tokens by itself, set " +
+		c.log.Warn("origin denied a request whose query parameters were removed; if it checks tokens, set " +
 			"-cache.ignore-query=''")
 	}
 }

@@ -42,7 +42,7 @@ func (t *fillResponse) handle() {
 		t.handleNotModified()
 	case code == http.StatusNotModified, code < 200:
 		t.failOrServeStale(&proxy.Refusal{
-			Reason: proxy.OriginBad, Err: fmt.Errorf("%s was not asked for", t.res.Status),
+			Reason: proxy.OriginBad, Err: fmt.Errorf("unexpected status %s", t.res.Status),
 		})
 	case (code == http.StatusOK || code == http.StatusPartialContent) && t.isUnchanged():
 		t.handleNotModified()
@@ -342,7 +342,7 @@ func (t *fillResponse) fillObject(m *meta, b *store.Fill) bool {
 	t.endBody(b, err)
 	if err != nil && !errors.Is(err, store.ErrAbandoned) {
 		t.c.metrics.failures.inc()
-		t.c.log.Debug("fill ended", zap.String("path", t.request.path), zap.Error(err))
+		t.c.log.Debug("fill failed", zap.String("path", t.request.path), zap.Error(err))
 	}
 	return true
 }

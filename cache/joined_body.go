@@ -96,7 +96,7 @@ const maxUnrequestedPartial = 4 << 20
 func parseLeadingRange(res *http.Response) (to, size int64, err error) {
 	s, size, ok := rules.ParseContentRange(res.Header.Get("Content-Range"))
 	if !ok || s.From != 0 || size < s.To {
-		return 0, 0, fmt.Errorf("%s was not asked for, with Content-Range %q", res.Status,
+		return 0, 0, fmt.Errorf("unexpected %s with Content-Range %q", res.Status,
 			res.Header.Get("Content-Range"))
 	}
 	return s.To, size, nil
@@ -119,7 +119,7 @@ func (c *Cache) completePartial(
 ) error {
 	to, size, err := parseLeadingRange(res)
 	if err == nil && to > maxUnrequestedPartial {
-		err = fmt.Errorf("%d bytes of %d were not asked for", to, size)
+		err = fmt.Errorf("unexpected partial response with %d of %d bytes", to, size)
 	}
 	if err != nil {
 		return err
@@ -169,7 +169,7 @@ func (v objectVersion) checkPartial(res *http.Response, requested rules.ByteRang
 	case http.StatusPartialContent:
 		s, size, ok := rules.ParseContentRange(res.Header.Get("Content-Range"))
 		if !ok || s.From != requested.From || s.To <= s.From {
-			return 0, fmt.Errorf("asked for bytes %d to %d, got Content-Range %q", requested.From, requested.To-1,
+			return 0, fmt.Errorf("requested bytes %d to %d, got Content-Range %q", requested.From, requested.To-1,
 				res.Header.Get("Content-Range"))
 		}
 		if size != v.size || rules.HeaderDiffers(res.Header, v.header, "Etag") ||
@@ -180,7 +180,7 @@ func (v objectVersion) checkPartial(res *http.Response, requested rules.ByteRang
 	case http.StatusOK, http.StatusRequestedRangeNotSatisfiable, http.StatusNotFound, http.StatusGone:
 		return 0, store.ErrChanged
 	}
-	return 0, fmt.Errorf("asked for a slice, got %s", res.Status)
+	return 0, fmt.Errorf("requested a slice, got %s", res.Status)
 }
 
 // isRecoded reports whether a 206 has a different Content-Encoding from this version. The response to a request with

@@ -88,7 +88,7 @@ func (c *Cache) onPlaylist(o *object, info *media.Playlist, was *object) {
 	}
 	if ch.Restarted {
 		c.metrics.restarts.inc()
-		c.log.Info("stream has begun anew", zap.String("path", m.Path))
+		c.log.Info("stream restarted; its cached segments will be revalidated", zap.String("path", m.Path))
 	}
 	c.markStale(ch.Stale, host, now)
 	c.prefetch(ch.Next[max(0, len(ch.Next)-c.options().Prefetch):], host)

@@ -357,7 +357,7 @@ func TestPlaylistIsProcessedBeforeItIsPublished(t *testing.T) {
 		before, _ := r.store.table.find("/live/i.m3u8", nil)
 		drawn := 0
 		r.log = r.log.WithOptions(zap.Hooks(func(e zapcore.Entry) error {
-			if e.Message != "stream has begun anew" {
+			if e.Message != "stream restarted; its cached segments will be revalidated" {
 				return nil
 			}
 			drawn++

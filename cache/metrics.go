@@ -23,52 +23,44 @@ func (n *counter) inc()        { n.Add(1) }
 func (n *counter) add(k int64) { n.Add(uint64(max(0, k))) }
 
 func (m *metrics) registerWith(reg prometheus.Registerer, c *Cache) {
-	count := func(name, help string, n func() uint64) {
-		reg.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "weir_cache_" + name + "_total",
-			Help: help},
-			func() float64 { return float64(n()) }))
+	count := func(name string, n func() uint64, help string) {
+		opts := prometheus.CounterOpts{Name: "weir_cache_" + name + "_total", Help: help}
+		reg.MustRegister(prometheus.NewCounterFunc(opts, func() float64 { return float64(n()) }))
 	}
-	expose := func(n *counter, name, help string) { count(name, help, n.Load) }
-	gauge := func(name, help string, value func() float64) {
-		reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "weir_cache_" + name, Help: help}, value))
+	gauge := func(name string, n func() int64, help string) {
+		opts := prometheus.GaugeOpts{Name: "weir_cache_" + name, Help: help}
+		reg.MustRegister(prometheus.NewGaugeFunc(opts, func() float64 { return float64(n()) }))
 	}
-	expose(&m.hits, "hits", "Requests answered from what was stored, fresh.")
-	expose(&m.stale, "stale", "Requests answered from what was stored and not fresh any more.")
-	expose(&m.misses, "misses",
-		"Requests answered by what was fetched or validated for them, alone or together with others.")
-	expose(&m.passed, "passed", "Requests that went on for one viewer only.")
-	expose(&m.originRequests, "origin_requests", "Requests to the origins.")
-	expose(&m.failures, "origin_failures", "Requests to the origins that brought no answer, a bad one, or half of one.")
-	expose(&m.aborted, "broken", "Answers that broke off: the viewer went, or the origin failed halfway.")
-	expose(&m.stored, "stored", "Objects stored, or the first slices of such, that came whole.")
-	expose(&m.validated, "validated", "Objects that the origin said are still good.")
-	expose(&m.prefetched, "prefetched", "Objects fetched ahead of viewers.")
-	expose(&m.purged, "purged", "Objects purged.")
-	expose(&m.restarts, "stream_restarts", "Live streams that began anew under the same names.")
-	expose(&m.fromRAM, "ram_bytes", "Bytes sent to viewers from RAM, those that were just being fetched included.")
-	expose(&m.fromDisk, "disk_bytes", "Bytes sent to viewers from disk.")
-	expose(&m.filled, "filled_bytes", "Bytes of bodies that came from the origins to be stored.")
-	gauge("ram_used_bytes", "What of -cache.memory is in use.", func() float64 {
-		return float64(c.store.tiers.RAM.Used())
-	})
-	gauge("frozen_streams", "Live playlists in use that have not moved for three target durations.", func() float64 {
-		return float64(len(c.live.frozenPlaylists(time.Now())))
-	})
-	gauge("disk_failing", "1 while nothing can be written to -cache.dir.", func() float64 {
-		if c.store.tiers.Disk != nil && c.store.tiers.Disk.Paused() {
+	count("hits", m.hits.Load, "Requests served from a fresh cached object.")
+	count("stale", m.stale.Load, "Requests served from a stale cached object.")
+	count("misses", m.misses.Load, "Requests that waited for a fill or a revalidation, including coalesced ones.")
+	count("passed", m.passed.Load, "Requests proxied without caching.")
+	count("origin_requests", m.originRequests.Load, "Requests sent to origins.")
+	count("origin_failures", m.failures.Load, "Fills that got no response, or an invalid or truncated one.")
+	count("broken", m.aborted.Load, "Responses aborted because the viewer disconnected or the origin failed.")
+	count("stored", m.stored.Load, "Objects, or first slices of objects, that were fetched completely and stored.")
+	count("validated", m.validated.Load, "Revalidations that found the object unchanged.")
+	count("prefetched", m.prefetched.Load, "Segments prefetched.")
+	count("purged", m.purged.Load, "Objects purged.")
+	count("stream_restarts", m.restarts.Load, "Stream restarts detected in playlists and MPDs.")
+	count("ram_bytes", m.fromRAM.Load, "Bytes sent to viewers from RAM, including those of running fills.")
+	count("disk_bytes", m.fromDisk.Load, "Bytes sent to viewers from disk.")
+	count("filled_bytes", m.filled.Load, "Body bytes fetched from origins into the cache.")
+	gauge("ram_used_bytes", c.store.tiers.RAM.Used, "Bytes of -cache.memory in use.")
+	gauge("frozen_streams", func() int64 { return int64(len(c.live.frozenPlaylists(time.Now()))) },
+		"Live playlists in use that have not advanced for three target durations.")
+	disk := c.store.tiers.Disk
+	gauge("disk_failing", func() int64 {
+		if disk != nil && disk.Paused() {
 			return 1
 		}
 		return 0
-	})
-	if c.store.tiers.Disk != nil {
-		count("disk_postponed", "Chunks that the disk was too busy to take, or could not: they are written later, "+
-			"as long as RAM has them.", c.store.tiers.Disk.Postponed)
-		gauge("disk_unwritten", "What -cache.dir does not have yet and a crash would lose: chunks of objects, and "+
-			"newer dates of them.", func() float64 { return float64(c.store.tiers.Disk.Unwritten()) })
-		gauge("disk_used_bytes", "What of -cache.disk is in use.", func() float64 {
-			return float64(c.store.tiers.Disk.Used())
-		})
-		count("disk_failures", "What went wrong on the disk: hits lost, no answers.", c.store.tiers.Disk.Failures)
+	}, "1 while writes to -cache.dir are paused after an error.")
+	if disk != nil {
+		count("disk_postponed", disk.Postponed, "Chunk writes postponed because the disk was busy or failing.")
+		gauge("disk_unwritten", disk.Unwritten, "Chunks and metadata updates not yet written to -cache.dir.")
+		gauge("disk_used_bytes", disk.Used, "Bytes of -cache.disk in use.")
+		count("disk_failures", disk.Failures, "Disk errors. They cause cache misses, not failed responses.")
 	}
 }
 

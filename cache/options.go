@@ -56,34 +56,31 @@ type Options struct {
 // Flags defines the cache's flags. It is the mode's proxy.Register function.
 func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 	o := &Options{Memory: 512 << 20, Slice: 1 << 20}
-	fs.Var(&o.Memory, "cache.memory", "`size` of the RAM tier. Too little makes hits rare, too much takes RAM from "+
-		"everything else. It is cut to what the machine or the container has room for. 0: nothing is stored")
-	fs.StringVar(&o.Dir, "cache.dir", "", "`folder` of the disk tier, for this process only. Empty: no disk tier")
-	fs.Var(&o.Disk, "cache.disk", "`size` of the disk tier, 16MiB or more. It is needed with -cache.dir")
-	fs.Var(&o.Slice, "cache.slice", "`size` of the pieces in which a file is fetched if its first request has a "+
-		"range: a power of two from 64KiB to 16MiB. Small pieces make many requests to the origin. Large ones "+
-		"fetch more than viewers want")
-	fs.StringVar(&o.Policy, "cache.policy", "2q", "`2q|lru`: what leaves when a tier is full. 2q keeps what is "+
-		"asked for repeatedly when many things are asked for once")
-	fs.StringVar(&o.Media, "cache.media", mediaAware, "`hls-aware|origin`: who decides how long playlists, MPDs "+
-		"and segments live. hls-aware goes by what players need: a live playlist or MPD lives for half a target "+
-		"duration, 250ms to 3s, unless the origin says no-store or private. Nothing else lives longer than the "+
-		"origin says. origin goes by its header alone")
+	fs.Var(&o.Memory, "cache.memory",
+		"`size` of the RAM cache, reduced if it does not fit the machine or container. 0 disables caching")
+	fs.StringVar(&o.Dir, "cache.dir", "",
+		"`directory` of the disk cache, not shared with other processes. Requires -cache.disk")
+	fs.Var(&o.Disk, "cache.disk", "`size` of the disk cache in -cache.dir, at least 16MiB")
+	fs.Var(&o.Slice, "cache.slice",
+		"`size` of the slices fetched from the origin for range requests: a power of two from 64KiB to 16MiB")
+	fs.StringVar(&o.Policy, "cache.policy", "2q",
+		"eviction policy, `2q|lru`. 2q keeps popular objects when many others are requested only once")
+	fs.StringVar(&o.Media, "cache.media", mediaAware, "caching rules for HLS and DASH, `hls-aware|origin`. "+
+		"hls-aware gives media default lifetimes and caches live playlists for half a target duration, even with "+
+		"no-cache; origin follows only the response headers")
 	fs.StringVar(&o.Ignore, "cache.ignore-query", strings.Join(keys.DefaultIgnore, ","),
-		"query `parameters` that make no difference, between commas (utm_* is a prefix). They are no part of the "+
-			"key, and the origin does not see them. +name adds to the default. Empty: none, for origins that check "+
-			"tokens by themselves")
+		"comma-separated query `parameters` to remove from the cache key and from origin requests; utm_* matches "+
+			"a prefix, and +name adds to the default. Set it to empty if the origin checks tokens")
 	fs.BoolVar(&o.Cookies, "cache.cookies", false,
-		"leave Set-Cookie in playlists and segments. Such answers are stored only if the origin says public")
+		"keep Set-Cookie in playlist and segment responses. They are then cached only if marked public")
 	fs.IntVar(&o.Prefetch, "cache.prefetch", 1,
-		"`segments` to fetch ahead of the viewers of a stream. Many fetch what nobody may want. 0: none")
-	fs.StringVar(&o.Frozen, "cache.frozen", "serve", "`serve|404`: the answer for a live playlist that has not "+
-		"moved for three target durations. 404 makes players look for another source")
-	fs.DurationVar(&o.Timeout, "cache.timeout", 30*time.Second, "how long an origin may be silent. Low-latency "+
-		"playlists wait for up to three target durations, and a shorter time refuses them")
-	fs.DurationVar(&o.Lag, "cache.lag", 30*time.Second, "how long a viewer may take for a piece of up to 1 MiB "+
-		"before the connection is closed. Too little cuts viewers on bad lines, too much lets dead ones hold "+
-		"memory. For small objects out of RAM it is always 30s without taking any of it")
+		"number of `segments` to fetch ahead of a stream's viewers, up to 8. 0 disables prefetching")
+	fs.StringVar(&o.Frozen, "cache.frozen", "serve", "response, `serve|404`, for a live playlist that has not "+
+		"advanced for three target durations. 404 lets players fail over to another source")
+	fs.DurationVar(&o.Timeout, "cache.timeout", 30*time.Second, "timeout for an origin's response header and "+
+		"between reads of its body. For LL-HLS, it must exceed three target durations")
+	fs.DurationVar(&o.Lag, "cache.lag", 30*time.Second, "write timeout: a viewer that takes longer to receive "+
+		"1 MiB is disconnected. Small objects served from RAM always use 30s without progress")
 	return func(env proxy.Env) (proxy.Mode, error) {
 		if env.Dry {
 			return nil, o.Validate()
@@ -104,7 +101,7 @@ func (o *Options) Validate() error {
 	bad(o.Slice < 64<<10 || o.Slice > 16<<20 || o.Slice&(o.Slice-1) != 0,
 		"-cache.slice %v: must be 64KiB to 16MiB, a power of two", o.Slice)
 	bad(o.Dir != "" && o.Disk < 16<<20, "-cache.disk %v: -cache.dir needs it to be 16MiB or more", o.Disk)
-	bad(o.Dir == "" && o.Disk != 0, "-cache.disk %v: there is no -cache.dir", o.Disk)
+	bad(o.Dir == "" && o.Disk != 0, "-cache.disk %v: requires -cache.dir", o.Disk)
 	bad(o.Policy != "2q" && o.Policy != "lru", "-cache.policy %s: must be 2q or lru", o.Policy)
 	bad(o.Media != mediaAware && o.Media != mediaOrigin, "-cache.media %s: must be hls-aware or origin", o.Media)
 	bad(o.Frozen != "serve" && o.Frozen != "404", "-cache.frozen %s: must be serve or 404", o.Frozen)
@@ -138,7 +135,7 @@ func (o *Options) capMemory(have int64, log *zap.Logger) {
 	}
 	requested := o.Memory
 	o.Memory = proxy.Bytes(maxRAMTier(have) &^ (1<<20 - 1))
-	log.Warn("-cache.memory is more than there is room for, and has been cut",
+	log.Warn("-cache.memory does not fit in the available memory and was reduced",
 		zap.Stringer("asked", requested), zap.Stringer("memory", o.Memory), zap.Stringer("machine", proxy.Bytes(have)))
 }
 

@@ -209,7 +209,7 @@ func (c *Cache) ban(p purge.Order) {
 		return
 	}
 	if err := c.purges.bans.add(p); err != nil {
-		c.store.tiers.Disk.ReportError(fmt.Errorf("write what was purged: %w", err))
+		c.store.tiers.Disk.ReportError(fmt.Errorf("save pending purges: %w", err))
 	}
 }
 

@@ -99,7 +99,7 @@ func (v *viewerRequest) tryServe(q *lookupRequest) (served bool) {
 	case f.usability != rules.MustValidate:
 		return v.serveHit(o, m, f.usability, now)
 	case d.OnlyIfCached:
-		v.respondError(http.StatusGatewayTimeout, "Not Stored")
+		v.respondError(http.StatusGatewayTimeout, "Not Cached")
 		return true
 	}
 	why := forwardReason(o, m, c.store.table.variants(q.key.ID))
@@ -182,7 +182,7 @@ func (v *viewerRequest) respondFromFill(f *fill, a *fillRequest, res *http.Respo
 		// the origin is failing, and a request per waiter would add to its load
 		case f.result.status >= http.StatusInternalServerError && !a.viewer.hasUnknown:
 			v.fail(&proxy.Refusal{
-				Reason: proxy.OriginBad, Err: fmt.Errorf("it has said %d", f.result.status), RetryAfter: time.Second,
+				Reason: proxy.OriginBad, Err: fmt.Errorf("origin returned status %d", f.result.status), RetryAfter: time.Second,
 			})
 			return true
 		}

@@ -38,7 +38,7 @@ func (v *viewerRequest) respond(o *object, m *meta, now time.Time) (done bool) {
 		return false
 	}
 	if v.c.isRejectedAsFrozen(m, now) {
-		v.respondError(http.StatusNotFound, "Stream Stands Still")
+		v.respondError(http.StatusNotFound, "Live Playlist Has Stopped Advancing")
 		return true
 	}
 	b := responseBody{o: o, code: m.Status, length: m.Size, ranges: []rules.ByteRange{{To: m.Size}}}
@@ -67,7 +67,7 @@ func (v *viewerRequest) respond(o *object, m *meta, now time.Time) (done bool) {
 	if v.isOnlyIfCached() && slices.ContainsFunc(b.ranges, func(s rules.ByteRange) bool {
 		return o.HasGap(s.From, s.To)
 	}) {
-		v.respondError(http.StatusGatewayTimeout, "Not Stored")
+		v.respondError(http.StatusGatewayTimeout, "Not Cached")
 		return true
 	}
 	return v.send(m, &b, now)

@@ -64,7 +64,7 @@ func newDiskLifetime() *diskLifetime {
 func (s *storage) runDisk(found func(store.Record, int), log *zap.Logger) {
 	defer close(s.diskLifetime.done)
 	if err := s.tiers.Disk.Run(s.diskLifetime.ctx, found); err != nil {
-		log.Warn("disk tier ended", zap.Error(err))
+		log.Warn("cannot release the lock of the cache directory", zap.Error(err))
 	}
 }
 

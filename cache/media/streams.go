@@ -49,7 +49,7 @@ func NewStreamTracker(max int, limit int64) *StreamTracker {
 		s.weight -= t.weight
 	})
 	if err != nil {
-		panic("BUG: a table of streams needs room for one")
+		panic("BUG: the stream tracker needs a positive size")
 	}
 	s.streams = known
 	return s

@@ -61,7 +61,7 @@ type topicID struct {
 func NewBroadcaster(peers proxy.Peers, apply func(Order)) *Broadcaster {
 	cursors, err := simplelru.NewLRU[topicID, uint64](maxCursors, nil)
 	if err != nil {
-		panic("BUG: room for no marks: " + err.Error())
+		panic("BUG: invalid size of the cursor table: " + err.Error())
 	}
 	return &Broadcaster{peers: peers, apply: apply, epoch: rand.Uint64(), cursors: cursors}
 }

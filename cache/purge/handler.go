@@ -83,17 +83,20 @@ func NewHandler(s Store, broadcast func(Order)) http.Handler {
 
 // help lists the routes. The status page links to it.
 func help(w http.ResponseWriter, _ *http.Request) {
+	const text = `GET objects?prefix=/live/&limit=100   list cached objects
+POST purge with url, prefix or tag    remove objects; soft=true marks them stale instead
+
+To purge from the command line, run weir purge.
+`
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	io.WriteString(w, "GET objects?prefix=/live/&limit=100   what is stored\n"+ //nolint:errcheck // fails only if the client has disconnected
-		"POST purge with url, prefix or tag    forget it; soft=true validates it instead\n"+
-		"\nweir purge does the latter from the command line.\n")
+	io.WriteString(w, text) //nolint:errcheck // fails only if the client has disconnected
 }
 
 // purge applies a purge request locally and sends it to the other nodes.
 func (d *handler) purge(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBodySize))
 	if _, large := errors.AsType[*http.MaxBytesError](err); large {
-		http.Error(w, fmt.Sprintf("One call has at most %d bytes.", maxBodySize), http.StatusRequestEntityTooLarge)
+		http.Error(w, fmt.Sprintf("the request body may have at most %d bytes", maxBodySize), http.StatusRequestEntityTooLarge)
 		return
 	}
 	var purges []Order
@@ -123,7 +126,7 @@ func (d *handler) objects(w http.ResponseWriter, r *http.Request) {
 	}
 	if l := q.Get("limit"); l != "" && err == nil {
 		if limit, err = strconv.Atoi(l); err != nil || limit < 1 || limit > maxListLimit {
-			err = fmt.Errorf("a limit is a number from 1 to %d", maxListLimit)
+			err = fmt.Errorf("limit must be a number from 1 to %d", maxListLimit)
 		}
 	}
 	if err != nil {

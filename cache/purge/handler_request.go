@@ -46,10 +46,10 @@ func (c *purgeRequest) parseJSON(body []byte) error {
 	dec := json.NewDecoder(bytes.NewReader(body))
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(c); err != nil {
-		return fmt.Errorf("not understood: %w", err)
+		return fmt.Errorf("invalid request: %w", err)
 	}
 	if _, err := dec.Token(); err != io.EOF {
-		return errors.New("not understood: something stands behind the JSON object")
+		return errors.New("invalid request: unexpected data after the JSON object")
 	}
 	return nil
 }
@@ -57,11 +57,11 @@ func (c *purgeRequest) parseJSON(body []byte) error {
 func (c *purgeRequest) parseForm(s string) error {
 	values, err := url.ParseQuery(s)
 	if err != nil {
-		return fmt.Errorf("not understood: %w", err)
+		return fmt.Errorf("invalid request: %w", err)
 	}
 	for name, vs := range values {
 		if len(vs) > 1 && name != "url" && name != "urls" {
-			return fmt.Errorf("%q stands there twice", name)
+			return fmt.Errorf("parameter %q is given twice", name)
 		}
 		switch name {
 		case "url", "urls":
@@ -72,10 +72,10 @@ func (c *purgeRequest) parseForm(s string) error {
 			c.Tag = vs[0]
 		case "soft":
 			if c.Soft, err = strconv.ParseBool(vs[0]); err != nil {
-				return fmt.Errorf("soft is true or false, not %.40q", vs[0])
+				return fmt.Errorf("soft must be true or false, not %.40q", vs[0])
 			}
 		default:
-			return fmt.Errorf("%.40q is not known: there are url, prefix, tag and soft", name)
+			return fmt.Errorf("unknown parameter %.40q; use url, prefix, tag or soft", name)
 		}
 	}
 	return nil
@@ -94,11 +94,11 @@ func (c *purgeRequest) orders() ([]Order, error) {
 	}
 	switch {
 	case kinds != 1:
-		return nil, errors.New("say what to purge by one of url, urls, prefix and tag")
+		return nil, errors.New("specify exactly one of url, urls, prefix and tag")
 	case len(c.URLs) > maxURLs:
-		return nil, fmt.Errorf("one call purges at most %d URLs", maxURLs)
+		return nil, fmt.Errorf("a request can purge at most %d URLs", maxURLs)
 	case len(c.Tag) > maxTag || strings.ContainsFunc(c.Tag, isTagSeparator):
-		return nil, fmt.Errorf("a tag has at most %d bytes, and no blanks, commas or controls", maxTag)
+		return nil, fmt.Errorf("a tag has at most %d bytes, and no spaces, commas or control characters", maxTag)
 	case c.Tag != "":
 		return []Order{{Tag: c.Tag, Soft: c.Soft}}, nil
 	case c.Prefix != "":
@@ -126,7 +126,7 @@ func (c *purgeRequest) urlOrders() ([]Order, error) {
 func parsePrefix(s string) (string, error) {
 	t, err := parseTarget(s)
 	if err == nil && t.Query != "" {
-		err = fmt.Errorf("%.200q: a prefix is one of paths, it has no query", s)
+		err = fmt.Errorf("%.200q: a prefix must be a path with no query", s)
 	}
 	return t.String(), err
 }
@@ -138,11 +138,11 @@ func parseTarget(s string) (keys.Target, error) {
 		return keys.Target{}, fmt.Errorf("%.200q is neither a path, which begins with /, nor a URL", s)
 	}
 	if u.Scheme != "" && u.Scheme != "http" && u.Scheme != "https" {
-		return keys.Target{}, fmt.Errorf("%.200q: only what is asked for by http or https is cached", s)
+		return keys.Target{}, fmt.Errorf("%.200q: only http or https URLs are cached", s)
 	}
 	path, err := proxy.CleanHTTPPath(u.EscapedPath())
 	if err != nil {
-		return keys.Target{}, fmt.Errorf("%.200q: no viewer can ask for such a path", s)
+		return keys.Target{}, fmt.Errorf("%.200q: invalid path; the edge rejects requests for it", s)
 	}
 	return keys.Target{Path: path, Query: u.RawQuery}, nil
 }

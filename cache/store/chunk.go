@@ -45,7 +45,7 @@ func (c *Chunk) UnpinAhead() {
 func (c *Chunk) Unpin() {
 	n := c.refs.Add(-1)
 	if n < 0 || n%attachedRef == attachedRef-1 {
-		panic("BUG: a chunk dropped twice")
+		panic("BUG: chunk unpinned twice")
 	}
 	if n%attachedRef == 0 {
 		c.ram.pinned.Add(-c.weight)
@@ -163,7 +163,7 @@ func (r *RAM) Remove(id uint64, c *Chunk) {
 }
 
 // ErrNoMemory means that no chunk could be allocated, because too much of the RAM tier is pinned.
-var ErrNoMemory = errors.New("no memory: viewers hold all of it")
+var ErrNoMemory = errors.New("the RAM tier is full of chunks that viewers are reading")
 
 // Alloc returns an empty, pinned chunk of n bytes for an object of the given size, and charges extra bytes of overhead
 // to it. It evicts other chunks as needed, and waits if all are pinned. It returns nil if stop is closed, if r.Patience

@@ -25,9 +25,9 @@ const (
 )
 
 var (
-	errNotOnDisk  = errors.New("not on the disk")
-	ErrUnverified = errors.New("not verified since the start") // Read or Verify must come first
-	errDirInUse   = errors.New("it is in use by another process")
+	errNotOnDisk  = errors.New("chunk is not on disk")
+	ErrUnverified = errors.New("checksum not verified since startup") // Read or Verify must come first
+	errDirInUse   = errors.New("in use by another process; give each process its own directory")
 )
 
 // A Disk is the on-disk cache tier. Each chunk is one file that also holds its object's metadata, so there is no
@@ -119,7 +119,7 @@ type DiskOptions struct {
 func OpenDisk(o DiskOptions) (*Disk, error) {
 	dir, err := filepath.Abs(o.Dir)
 	if err != nil {
-		return nil, fmt.Errorf("cache folder %s: %w", o.Dir, err)
+		return nil, fmt.Errorf("cache directory %s: %w", o.Dir, err)
 	}
 	o.Dir = dir
 	if o.Queue <= 0 || o.Queue > diskQueueBytes {
@@ -137,7 +137,7 @@ func OpenDisk(o DiskOptions) (*Disk, error) {
 	d.backoff.log = o.Log
 	d.changed.L = &d.mu
 	if err := d.lockDir(); err != nil {
-		return nil, fmt.Errorf("cache folder %s: %w", o.Dir, err)
+		return nil, fmt.Errorf("cache directory %s: %w", o.Dir, err)
 	}
 	return d, nil
 }

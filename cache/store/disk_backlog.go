@@ -12,7 +12,7 @@ const (
 )
 
 // errTooSlow reports a chunk that was dropped from the backlog without being written.
-var errTooSlow = errors.New("the disk is too slow for what comes: some of it is in RAM only")
+var errTooSlow = errors.New("the disk cannot keep up with fills; some chunks were not written")
 
 // A writeBacklog lists the chunks that the write queue has rejected. They are retried later if they are still in RAM;
 // the backlog does not pin them.

@@ -32,7 +32,7 @@ const (
 )
 
 // errCorrupt reports a file that fails a format or checksum check.
-var errCorrupt = errors.New("broken")
+var errCorrupt = errors.New("corrupt cache file")
 
 // A fileHeader is the decoded header of a cache file.
 type fileHeader struct {
@@ -77,7 +77,7 @@ func headerChecksum(fixed, meta []byte) uint64 {
 // It checks the lengths, but no checksum.
 func parseFixed(b []byte, size int64) (h fileHeader, meta int, err error) {
 	if len(b) < fixedHeaderSize || string(b[:8]) != diskMagic {
-		return h, 0, fmt.Errorf("%w: not a file of this version", errCorrupt)
+		return h, 0, fmt.Errorf("%w: unknown format or version", errCorrupt)
 	}
 	le := binary.LittleEndian
 	h.id, h.n, h.revision = le.Uint64(b[8:]), int(le.Uint32(b[16:])), le.Uint32(b[20:])
@@ -85,9 +85,9 @@ func parseFixed(b []byte, size int64) (h fileHeader, meta int, err error) {
 	h.bodyOffset, h.length, h.sum = int64(le.Uint32(b[28:])), int64(le.Uint64(b[32:])), le.Uint64(b[40:])
 	switch {
 	case m > maxMetaSize, h.bodyOffset != diskBlocks(fixedHeaderSize+m):
-		return h, 0, fmt.Errorf("%w: a head of impossible lengths", errCorrupt)
+		return h, 0, fmt.Errorf("%w: invalid lengths in the header", errCorrupt)
 	case h.length < 0, size-h.bodyOffset != h.length:
-		return h, 0, fmt.Errorf("%w: %d bytes of file for a body of %d", errCorrupt, size, h.length)
+		return h, 0, fmt.Errorf("%w: file size %d does not match body length %d", errCorrupt, size, h.length)
 	}
 	return h, int(m), nil
 }
@@ -111,7 +111,7 @@ func readHeader(r io.ReaderAt, size int64, buf []byte) (fileHeader, error) {
 	}
 	h.meta = first[fixedHeaderSize : fixedHeaderSize+m]
 	if binary.LittleEndian.Uint64(first[48:]) != headerChecksum(first[:48], h.meta) {
-		return h, fmt.Errorf("%w: checksum of the head", errCorrupt)
+		return h, fmt.Errorf("%w: header checksum mismatch", errCorrupt)
 	}
 	return h, nil
 }

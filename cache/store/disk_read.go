@@ -37,7 +37,7 @@ func (d *Disk) Read(id uint64, n int, b []byte) (int, error) {
 		return 0, err
 	}
 	if int64(len(b)) < c.length {
-		return 0, fmt.Errorf("read %s into %d bytes: it has %d", c.name(), len(b), c.length)
+		return 0, fmt.Errorf("read %s: a buffer of %d bytes is too small for %d", c.name(), len(b), c.length)
 	}
 	b = b[:c.length]
 	if err := d.readFile(c, b); err != nil {
@@ -58,7 +58,7 @@ func (d *Disk) readFile(c *diskFile, b []byte) error {
 		return err
 	}
 	if xxhash.Sum64(b) != c.sum {
-		return fmt.Errorf("%w: checksum of %s", errCorrupt, f.Name())
+		return fmt.Errorf("%w: checksum mismatch in %s", errCorrupt, f.Name())
 	}
 	return nil
 }
@@ -87,7 +87,7 @@ func (d *Disk) verifyFile(c *diskFile) error {
 		return err
 	}
 	if sum.Sum64() != c.sum {
-		return fmt.Errorf("%w: checksum of %s", errCorrupt, f.Name())
+		return fmt.Errorf("%w: checksum mismatch in %s", errCorrupt, f.Name())
 	}
 	return nil
 }
@@ -101,7 +101,7 @@ func (d *Disk) openFile(c *diskFile) (*os.File, int64, error) {
 	}
 	h, err := readFixedHeader(f)
 	if err == nil && (h.id != c.id || h.n != c.n || h.length != c.length) {
-		err = fmt.Errorf("%w: %s is another chunk", errCorrupt, f.Name())
+		err = fmt.Errorf("%w: %s holds a different chunk", errCorrupt, f.Name())
 	}
 	if err != nil {
 		f.Close() //nolint:errcheck // read-only
@@ -117,7 +117,7 @@ func readFixedHeader(f *os.File) (fileHeader, error) {
 		return fileHeader{}, err
 	}
 	if !info.Mode().IsRegular() {
-		return fileHeader{}, fmt.Errorf("%w: %s is no file", errCorrupt, f.Name())
+		return fileHeader{}, fmt.Errorf("%w: %s is not a regular file", errCorrupt, f.Name())
 	}
 	var b [fixedHeaderSize]byte
 	if _, err := f.ReadAt(b[:], 0); err != nil && !errors.Is(err, io.EOF) {

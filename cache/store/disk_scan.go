@@ -165,7 +165,7 @@ func (d *Disk) readObject(names []chunkName, buf []byte, bad func(chunkName, int
 	switch {
 	case err != nil:
 	case m.Stored().ID != names[0].id:
-		err = fmt.Errorf("%w: the meta of another object", errCorrupt)
+		err = fmt.Errorf("%w: metadata of a different object", errCorrupt)
 	case !m.Stored().isUsable(len(o.files)):
 		err = errIncomplete
 	}
@@ -199,14 +199,14 @@ func (d *Disk) readFileHeader(c chunkName, buf []byte) (h fileHeader, size int64
 	}
 	h, err = readHeader(f, info.Size(), buf)
 	if err == nil && (chunkName{h.id, h.n}) != c {
-		err = fmt.Errorf("%w: %s is another chunk", errCorrupt, f.Name())
+		err = fmt.Errorf("%w: %s holds a different chunk", errCorrupt, f.Name())
 	}
 	return h, diskBlocks(info.Size()), err
 }
 
 // errIncomplete reports the files of an object whose fill was interrupted by a crash, and which cannot be completed
 // with slices.
-var errIncomplete = errors.New("a part of what cannot be fetched in parts")
+var errIncomplete = errors.New("incomplete object that cannot be fetched in slices")
 
 // reject deletes a file that the scan found corrupt or unusable. It keeps the file if the error may be transient.
 func (d *Disk) reject(c chunkName, size int64, err error) {

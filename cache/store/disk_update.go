@@ -6,8 +6,8 @@ import (
 )
 
 var (
-	errUnwritable = errors.New("no room for what is known of an object") // permanent, unlike errRetryLater
-	errRetryLater = errors.New("not now")
+	errUnwritable = errors.New("cannot update the metadata of a cache file") // permanent, unlike errRetryLater
+	errRetryLater = errors.New("metadata update postponed")
 )
 
 // updateMeta writes an object's current metadata into its first idle file. If that is impossible, it removes the file

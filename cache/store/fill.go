@@ -125,7 +125,7 @@ func (b *Fill) checkEOF(body io.Reader) error {
 	}
 	// The size is known, so an HTTP body must return EOF now.
 	if k, err := body.Read(make([]byte, 1)); k > 0 || err != nil && err != io.EOF {
-		return fmt.Errorf("body is not of %d bytes as announced: %w", b.o.size(), ErrChanged)
+		return fmt.Errorf("body does not end at its Content-Length of %d: %w", b.o.size(), ErrChanged)
 	}
 	return b.finish()
 }

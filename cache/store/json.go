@@ -15,7 +15,7 @@ import (
 func encode(r Record) ([]byte, error) {
 	b, err := toJSON(r)
 	if err == nil && len(b) > maxMetaSize {
-		err = fmt.Errorf("%d bytes of meta", len(b))
+		err = fmt.Errorf("metadata of %d bytes is too large", len(b))
 	}
 	return b, err
 }
@@ -23,10 +23,10 @@ func encode(r Record) ([]byte, error) {
 // decode decodes metadata into the empty record r, and returns r.
 func decode(b []byte, r Record) (Record, error) {
 	if err := fromJSON(b, r); err != nil {
-		return nil, fmt.Errorf("%w: meta: %w", errCorrupt, err)
+		return nil, fmt.Errorf("%w: metadata: %w", errCorrupt, err)
 	}
 	if chunk := r.Stored().Chunk; chunk <= 0 {
-		return nil, fmt.Errorf("%w: meta: chunks of %d bytes", errCorrupt, chunk)
+		return nil, fmt.Errorf("%w: invalid chunk size %d", errCorrupt, chunk)
 	}
 	return r, nil
 }

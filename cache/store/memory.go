@@ -67,7 +67,7 @@ func (m *blockAllocator) free(b []byte) { m.classOfBlock(b).free(b) }
 func (m *blockAllocator) classOfBlock(b []byte) *sizeClass {
 	i := classOf(int64(cap(b)))
 	if i >= len(m.classes) || int64(cap(b)) != minBlock<<i {
-		panic("BUG: not a block of this memory")
+		panic("BUG: block is not from this allocator")
 	}
 	return m.classes[i]
 }

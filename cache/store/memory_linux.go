@@ -37,14 +37,14 @@ type sizeClass struct {
 func newSizeClass(size, slots int64, keep int) (*sizeClass, error) {
 	if slots > math.MaxUint32 || slots > math.MaxInt64/size {
 		return nil,
-			fmt.Errorf("reserve address space for %d blocks of %s: more than there is; -cache.memory must be smaller",
+			fmt.Errorf("reserve address space for %d blocks of %s: exceeds the address space; reduce -cache.memory",
 				slots, proxy.Bytes(size))
 	}
 	b, err := unix.Mmap(-1, 0, int(slots*size), unix.PROT_READ|unix.PROT_WRITE,
 		unix.MAP_PRIVATE|unix.MAP_ANON|unix.MAP_NORESERVE)
 	if err != nil {
-		return nil, fmt.Errorf("reserve %d MiB of address space for blocks of %s: %w; lift its limit (ulimit -v, "+
-			"systemd's LimitAS), set vm.overcommit_memory to 0 or 1, or make -cache.memory smaller",
+		return nil, fmt.Errorf("reserve %d MiB of address space for blocks of %s: %w; raise the limit (ulimit -v, "+
+			"systemd's LimitAS), set vm.overcommit_memory to 0 or 1, or reduce -cache.memory",
 			slots*size>>20, proxy.Bytes(size), err)
 	}
 	unix.Madvise(b, unix.MADV_NOHUGEPAGE) // fails harmlessly on kernels without huge pages
@@ -133,10 +133,10 @@ func (c *sizeClass) slotOf(b []byte) uint32 {
 	offset := uintptr(unsafe.Pointer(unsafe.SliceData(b))) - c.base // wraps to a huge value below base
 	slot := offset / uintptr(c.size)
 	if slot >= uintptr(len(c.inUse)) || offset%uintptr(c.size) != 0 {
-		panic("BUG: not a block of this memory")
+		panic("BUG: block is not from this allocator")
 	}
 	if !c.inUse[slot] {
-		panic("BUG: a block that is free already")
+		panic("BUG: block is already free")
 	}
 	return uint32(slot)
 }

@@ -154,5 +154,5 @@ func TestMemoryRefused(t *testing.T) {
 	}
 	f(8<<40-4<<30, "cannot allocate memory") // 16 TiB for each of 19 classes
 	f(8<<40-4<<30, "ulimit -v")
-	f(1<<62, "more than there is")
+	f(1<<62, "exceeds the address space")
 }

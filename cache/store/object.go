@@ -15,8 +15,8 @@ import (
 // Errors that end the reading or filling of an object.
 var (
 	ErrChanged   = errors.New("the object has changed at the origin")
-	ErrGone      = errors.New("the object is no longer there")
-	ErrAbandoned = errors.New("nobody reads it any more")
+	ErrGone      = errors.New("the object is no longer cached")
+	ErrAbandoned = errors.New("the fill has no readers left")
 )
 
 // An Object is a cached body, split into chunks that are each in RAM, on disk, being filled or missing. It is meant to

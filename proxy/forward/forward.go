@@ -148,7 +148,7 @@ func restoreRequest(p *httputil.ProxyRequest) {
 
 // handleError sends the error response when the upstream returns no response.
 func (h *Handler) handleError(w http.ResponseWriter, req *http.Request, err error) {
-	h.log.Debug("no answer to pass on", zap.String("path", req.URL.Path), zap.Error(err))
+	h.log.Debug("upstream request failed", zap.String("path", req.URL.Path), zap.Error(err))
 	var refused *proxy.Refusal
 	if errors.Is(req.Context().Err(), context.Canceled) && !errors.As(err, &refused) {
 		panic(http.ErrAbortHandler) // the viewer has disconnected or is being disconnected

@@ -18,7 +18,7 @@ const maxDrain = 256 << 10
 // not stop a client that sends an occasional byte.
 const minUploadRate = 1 << 10
 
-var errSlowUpload = errors.New("body comes too slowly")
+var errSlowUpload = errors.New("request body is slower than 1 KiB/s")
 
 // A requestBody enforces a deadline on each read of a request body, and a minimum rate. The transport may still be
 // reading it when the handler returns.

@@ -102,7 +102,7 @@ func (h *HLS) AudioURI(of *Variant) string {
 
 // ErrNotHLS means that the text is not an HLS playlist. M3U lists of radio stations and IPTV channels have the same
 // extension and first line.
-var ErrNotHLS = errors.New("not a playlist of HLS")
+var ErrNotHLS = errors.New("not an HLS playlist")
 
 // ReadHLS parses an HLS playlist. It fails with ErrNotHLS for other text, and for sequence numbers above MaxSequence.
 func ReadHLS(text []byte) (*HLS, error) {
@@ -300,7 +300,7 @@ func (r *hlsParser) number(tag, s string) uint64 {
 	}
 	n, err := strconv.ParseUint(s[:digits], 10, 64)
 	if r.err == nil && (err != nil || n > MaxSequence) {
-		r.err = fmt.Errorf("%s: %.40q is beyond all numbers of segments", tag, s)
+		r.err = fmt.Errorf("%s: %.40q is out of range", tag, s)
 	}
 	return n
 }

@@ -223,7 +223,7 @@ func TestLoadRetriesThenGivesUp(t *testing.T) {
 	}
 	one := "#EXTM3U\n#EXT-X-TARGETDURATION:60\n#EXTINF:60,\n1.ts\n#EXT-X-ENDLIST\n"
 	f("/none.m3u8", "404 Not Found", 1, 0, always("404 Not Found"))
-	f("/a.m3u8", "not a playlist of HLS", 1, 0, always("<html>"))
+	f("/a.m3u8", "not an HLS playlist", 1, 0, always("<html>"))
 	f("/a.m3u8", "a playlist without segments", 1, 0, always("#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXT-X-ENDLIST\n"))
 	f("/a.m3u8", "a playlist names what cannot be asked for", 1, 0, always(strings.Replace(one, "1.ts", "ftp://x/1", 1)))
 	f("/a.m3u8", "a multivariant playlist lists another", 4, 3, always("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\na.m3u8\n"))

@@ -172,7 +172,7 @@ func TestWarmFailures(t *testing.T) {
 	f("\n  and others", "/1", "/2", "/3", "/4", "/5", "/6")
 	f("neither a path nor a URL", "rtsp://cdn.example/a")
 	f("no such file", "@/no/such/file")
-	f("not a playlist of HLS", "/bad.m3u8")
+	f("not an HLS playlist", "/bad.m3u8")
 	f("too large a playlist", "/large.m3u8")
 	f("is the edge running, and is -edge right?", "-edge", proxytest.ClosedAddr(t), "/a")
 
