@@ -56,7 +56,7 @@ func TestLateBroadcastViewerStartsAtLiveEdge(t *testing.T) {
 					at, leave := r.joinBroadcast(path)
 					defer leave()
 					if behind := time.Since(start) - at; behind > maxJoinDelay {
-						t.Errorf("%s: a listener hears what was on %v ago", path, behind)
+						t.Errorf("%s: a viewer is %v behind the live edge", path, behind)
 					}
 				}
 			}

@@ -74,25 +74,26 @@ func TestFastPathMatchesServeHTTP(t *testing.T) {
 				want := r.do(method, path)
 				var got *http.Response
 				var body string
-				proxytest.WaitFor(t, method+" "+path+" is at hand", func() bool { // the fill may not have ended yet
+				// the fill may not have ended yet
+				proxytest.WaitFor(t, method+" "+path+" is on the fast path", func() bool {
 					got, body = r.fastHit(path, head)
 					return got != nil
 				})
 				if got.StatusCode != want.StatusCode || body != want.body || got.ContentLength != want.ContentLength {
-					t.Errorf("%s %s: %d, %d of %d bytes; the usual answer is %d, %d of %d", method, path,
+					t.Errorf("%s %s: %d, %d of %d bytes; ServeHTTP gives %d, %d of %d", method, path,
 						got.StatusCode, len(body), got.ContentLength, want.StatusCode, len(want.body),
 						want.ContentLength)
 				}
 				for name := range want.Header {
 					if name != "Connection" && name != "Age" &&
 						strings.Join(got.Header[name], ", ") != strings.Join(want.Header[name], ", ") {
-						t.Errorf("%s %s: %s: %q, the usual answer has %q", method, path, name, got.Header[name],
+						t.Errorf("%s %s: %s: %q, ServeHTTP gives %q", method, path, name, got.Header[name],
 							want.Header[name])
 					}
 				}
 				for name := range got.Header {
 					if want.Header[name] == nil {
-						t.Errorf("%s %s: %s is too much", method, path, name)
+						t.Errorf("%s %s: unexpected header %s", method, path, name)
 					}
 				}
 			}
@@ -125,7 +126,7 @@ func TestFastPathDeclines(t *testing.T) {
 				r.get(path)
 			}
 			if res, body := r.fastHit(path, false); res != nil {
-				t.Errorf("%s: %d %q is at hand", path, res.StatusCode, body)
+				t.Errorf("%s: %d %q is on the fast path", path, res.StatusCode, body)
 			}
 		}
 	})

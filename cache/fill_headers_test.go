@@ -126,11 +126,11 @@ func TestViewerHeadersAreWithheldByDefault(t *testing.T) {
 		h := r.origin.requests("")[0].Header
 		for _, name := range []string{"Referer", "Origin", "Cookie", "X-Api-Key"} {
 			if h[name] != nil {
-				t.Errorf("the origin was told %s %q", name, h[name])
+				t.Errorf("the origin got %s %q", name, h[name])
 			}
 		}
 		if h.Get("User-Agent") == "VLC/3" {
-			t.Error("the origin was told the player's name")
+			t.Error("the origin got the viewer's User-Agent")
 		}
 	})
 }
@@ -154,7 +154,7 @@ func TestSlicesCarryRequiredHeader(t *testing.T) {
 		r.expect(r.get("/film.mp4", "Range", "bytes=100-199"), 403, "", "")
 		for _, req := range r.origin.requests("") {
 			if req.Header.Get("Range") == "" {
-				t.Error("all of it was asked for")
+				t.Error("the whole file was requested")
 			}
 		}
 	})
@@ -211,7 +211,7 @@ func TestNotFoundIsNotRetriedPerViewer(t *testing.T) {
 			r.get(fmt.Sprintf("/made/up/%d.ts", n), "Referer", "https://site.example/")
 		}
 		if n := len(r.origin.requests("")) - before; n > 20+2*maxFailedRetries {
-			t.Errorf("asked %d times for 20 names that somebody made up", n)
+			t.Errorf("%d origin requests for 20 missing files", n)
 		}
 	})
 }
@@ -288,7 +288,7 @@ func TestRetriesKeepNoCache(t *testing.T) {
 		r.expect(r.get("/film.mp4", "Cookie", "id=1", "Cache-Control", "no-cache"), 200, "media for id=1", "")
 		for n, req := range r.origin.requests("") {
 			if req.Header.Get("Cache-Control") != "no-cache" {
-				t.Errorf("request %d has lost it", n+1)
+				t.Errorf("request %d lacks no-cache", n+1)
 			}
 		}
 	})
@@ -307,7 +307,7 @@ func TestRefererIsTruncatedToOrigin(t *testing.T) {
 		r.expectOriginRequests("", 2)
 		for _, req := range r.origin.requests("") {
 			if from := req.Header.Get("Referer"); strings.Contains(from, "watch") {
-				t.Errorf("the origin was told of %s", from)
+				t.Errorf("the origin got the full Referer %s", from)
 			}
 		}
 	})

@@ -93,7 +93,8 @@ func TestOtherTextPassesUnchanged(t *testing.T) {
 func TestAbsoluteURIsOfOwnHostArePrefetched(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
-			serveText("#EXTM3U\n#EXT-X-TARGETDURATION:6\n#EXTINF:6,\nhttps://tv.example/live/1.ts\n#EXTINF:6,\nhttps://tv.example/live/2.ts\n#EXTINF:6,\nhttps://cdn.example/live/3.ts\n")(w, req)
+			serveText("#EXTM3U\n#EXT-X-TARGETDURATION:6\n#EXTINF:6,\nhttps://tv.example/live/1.ts\n#EXTINF:6,\n"+
+				"https://tv.example/live/2.ts\n#EXTINF:6,\nhttps://cdn.example/live/3.ts\n")(w, req)
 		})
 		r.get("/live/i.m3u8", "Host", "tv.example")
 		for n := 1; n < 3; n++ {
@@ -103,7 +104,7 @@ func TestAbsoluteURIsOfOwnHostArePrefetched(t *testing.T) {
 		r.expectOriginRequests("/live/2.ts", 1)
 		r.expectOriginRequests("/live/3.ts", 0)
 		if of := r.live.streams.Lookup("/live/2.ts"); of == nil {
-			t.Error("a segment is of no stream")
+			t.Error("the segment is not tracked")
 		}
 	})
 }
@@ -123,7 +124,7 @@ func TestBlockingReloadOfAnyName(t *testing.T) {
 			wake.Broadcast()
 		})
 		if got := r.get("/live/ll.php?_HLS_msn=2&_HLS_part=1"); !strings.Contains(got.body, "part5.mp4") {
-			t.Errorf("answered without what was waited for:\n%s", got.body)
+			t.Errorf("the playlist lacks the requested part:\n%s", got.body)
 		}
 		if got := r.get("/live/ll.php"); !strings.Contains(got.body, "part5.mp4") {
 			t.Errorf("an older playlist than others have:\n%s", got.body)
@@ -225,7 +226,7 @@ func TestLongPlaylistIsCompressed(t *testing.T) {
 			}
 			if h := got.Header; h.Get("Content-Encoding") != "gzip" || h.Get("Vary") != "Accept-Encoding" ||
 				h.Get("Etag") != `W/"a"` {
-				t.Errorf("fields: %v", h)
+				t.Errorf("headers: %v", h)
 			}
 			info := r.store.table.variants("/film.m3u8")[0].Gzipped(t.Context())
 			info.Unpin()
@@ -239,10 +240,10 @@ func TestLongPlaylistIsCompressed(t *testing.T) {
 		got := r.get("/film.m3u8")
 		r.expect(got, 200, text, "; hit")
 		if got.Header.Get("Vary") != "Accept-Encoding" || got.Header.Get("Etag") != `"a"` {
-			t.Errorf("fields of the text: %v", got.Header)
+			t.Errorf("headers of the uncompressed response: %v", got.Header)
 		}
 		if res, _ := r.fastHit("/film.m3u8", false); res != nil {
-			t.Error("it is at hand, though nobody knows who takes gzip")
+			t.Error("served on the fast path, which ignores Accept-Encoding")
 		}
 		r.expectOriginRequests("", 1)
 

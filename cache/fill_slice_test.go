@@ -155,7 +155,7 @@ func TestIfRangeOnMiss(t *testing.T) {
 			body[3000000:3000010], "stored")
 		r.expect(r.get("/a.mp4", "Range", "bytes=3000000-3000009", "If-Range", `"b"`), 200, body, "fwd=partial")
 		if got := r.origin.requests("")[0].Header.Get("Range"); got != "bytes=2097152-3145727" {
-			t.Errorf("the origin was asked for %q", got)
+			t.Errorf("the origin got a request for %q", got)
 		}
 	})
 }
@@ -343,7 +343,7 @@ func TestOriginRequestContextsAreCanceled(t *testing.T) {
 		r.expect(r.get("/a.mp4", "Range", byteRange(from, from+10)), 206, body[from:from+10], "stored")
 	}
 	r.expectOriginRequests("", 2)
-	proxytest.WaitFor(t, "both are over", func() bool {
+	proxytest.WaitFor(t, "both contexts are canceled", func() bool {
 		mu.Lock()
 		defer mu.Unlock()
 		return !slices.ContainsFunc(requested, func(ctx context.Context) bool { return ctx.Err() == nil })

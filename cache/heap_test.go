@@ -89,7 +89,7 @@ func BenchmarkStoredHeap(b *testing.B) {
 		before := liveHeap()
 		b.StartTimer()
 		r := startCache(b, http.NotFound, func(o *Options) { o.Dir, o.Disk, o.maxLoaded = dir, 4<<30, 1 })
-		proxytest.WaitFor(b, "the folder is read", func() bool { return r.Status().(Status).Objects == objects })
+		proxytest.WaitFor(b, "the scan is complete", func() bool { return r.Status().(Status).Objects == objects })
 		b.StopTimer()
 		b.ReportMetric(float64(liveHeap()-before)/objects, "heap-B/object")
 		b.StartTimer()

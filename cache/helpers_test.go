@@ -143,7 +143,7 @@ func (r *testCache) start(change ...func(*Options)) {
 func (r *testCache) emptyRAM() {
 	r.t.Helper()
 	ram := r.store.tiers.RAM
-	proxytest.WaitFor(r.t, "all that is stored can go", func() bool {
+	proxytest.WaitFor(r.t, "the RAM tier is empty", func() bool {
 		ram.Yield(ram.Limit())
 		ram.Yield(0)
 		return ram.Used() == 0
@@ -210,6 +210,6 @@ func (r *testCache) expect(got testResponse, code int, body, status string) {
 func (r *testCache) expectOriginRequests(path string, want int) {
 	r.t.Helper()
 	if got := len(r.origin.requests(path)); got != want {
-		r.t.Errorf("the origin was asked %d times for %q, want %d", got, path, want)
+		r.t.Errorf("%d origin requests for %q, want %d", got, path, want)
 	}
 }

@@ -58,7 +58,7 @@ func TestShortPartialResponsesAreJoined(t *testing.T) {
 			}
 			if got := r.get("/film.mp4", "Range", "bytes=1500000-1500009"); !strings.HasPrefix(got.body,
 				body[1500000:1500010]) {
-				t.Errorf("%s: a range in its midst: %d, %d bytes", what, got.StatusCode, len(got.body))
+				t.Errorf("%s: a range in the middle: %d, %d bytes", what, got.StatusCode, len(got.body))
 			}
 		}
 		refuse := func(w http.ResponseWriter, _ *http.Request) {
@@ -101,7 +101,7 @@ func TestPartialsOfTwoVersionsAreNotJoined(t *testing.T) {
 		})
 		if got := r.get("/film.mp4"); got.err == nil && got.StatusCode == http.StatusOK &&
 			strings.Count(got.body, got.body[:1]) != len(got.body) {
-			t.Errorf("%d bytes of several versions, and a clean end", len(got.body))
+			t.Errorf("%d bytes from several versions, without an error", len(got.body))
 		}
 	})
 }

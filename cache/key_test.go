@@ -29,7 +29,7 @@ func TestPathSpellingsAreSeparateKeys(t *testing.T) {
 			r.expect(r.get(target), 200, want, "stored")
 			r.expect(r.get(target), 200, want, "; hit")
 			if requested := r.origin.requests(""); requested[len(requested)-1].RequestURI != target {
-				t.Errorf("the origin was asked for %s, the viewer wrote %s",
+				t.Errorf("the origin got a request for %s, the viewer wrote %s",
 					requested[len(requested)-1].RequestURI, target)
 			}
 		}
@@ -65,7 +65,7 @@ func TestPurgeCoversAllSpellings(t *testing.T) {
 		}
 		r.expect(r.get("/a+c.mp4?x=1&y=2"), 200, other.body, "; hit")
 		if n := len(r.origin.requests("")) - before; n < len(spellings) {
-			t.Errorf("%s: %d of %d are asked for again", what, n, len(spellings))
+			t.Errorf("%s: %d of %d were refetched", what, n, len(spellings))
 		}
 	}
 	f("purge", func() {
@@ -96,7 +96,7 @@ func TestPlaylistURIsMatchRequestKeys(t *testing.T) {
 		name, err := keys.NameFromURL(u)
 		m := media.Parse(base, media.LivePlaylist, []byte("#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXTINF:4,\n"+uri+"\n"))
 		if err != nil || m == nil || m.Segments[0] != (keys.Target{Path: name, Query: u.RawQuery}) {
-			t.Errorf("%q in %q: %+v, and players ask for %s: %q", uri, base, m, requested, name)
+			t.Errorf("%q in %q: %+v, but players request %s: %q", uri, base, m, requested, name)
 		}
 	}
 	f("/a/i.m3u8", "seg 1(2).ts", "/a/seg%201(2).ts")

@@ -27,7 +27,7 @@ func testLegacyFiles(t *testing.T, known int) {
 				r := startCache(t, serve, disk)
 				<-r.store.tiers.Disk.Scanned()
 				if known == 0 && !(r.isOnDisk(there) && r.isOnDisk("/a+b.mp4")) {
-					t.Error("not all is known")
+					t.Error("not all objects were loaded")
 				}
 				ask(t, r)
 			})

@@ -58,7 +58,7 @@ func (l *liveOrigin) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		http.NotFound(w, req)
 		return
 	}
-	fmt.Fprintf(w, "segment %d of life %s", n, l.epoch.Load())
+	fmt.Fprintf(w, "segment %d of epoch %s", n, l.epoch.Load())
 }
 
 // A live playlist is fetched once per half target duration despite no-cache. Segments without caching headers are
@@ -69,7 +69,7 @@ func TestLivePlaylist(t *testing.T) {
 		r := startCache(t, l.ServeHTTP, func(o *Options) { o.Prefetch = 0 })
 		for range 5 {
 			r.expect(r.get("/live/index.m3u8?token=abc"), 200, "*", "")
-			r.expect(r.get("/live/seg12.ts?token=xyz"), 200, "segment 12 of life one", "")
+			r.expect(r.get("/live/seg12.ts?token=xyz"), 200, "segment 12 of epoch one", "")
 		}
 		r.expectOriginRequests("/live/index.m3u8", 1)
 		r.expectOriginRequests("/live/seg12.ts", 1)
@@ -79,7 +79,7 @@ func TestLivePlaylist(t *testing.T) {
 		r.expectOriginRequests("/live/index.m3u8", 2)
 		for _, req := range r.origin.requests("") {
 			if req.URL.RawQuery != "" {
-				t.Errorf("%s: a token goes to the origin, and is in no key", req.URL)
+				t.Errorf("%s: an ignored parameter reached the origin", req.URL)
 			}
 		}
 	})
@@ -101,7 +101,7 @@ func TestCached404EndsWhenSegmentIsListed(t *testing.T) {
 		proxytest.WaitFor(t, "the new playlist is there", func() bool {
 			return strings.Contains(r.get("/live/index.m3u8").body, "seg13")
 		})
-		r.expect(r.get("/live/seg13.ts"), 200, "segment 13 of life one", "")
+		r.expect(r.get("/live/seg13.ts"), 200, "segment 13 of epoch one", "")
 	})
 }
 
@@ -114,11 +114,11 @@ func TestNewestSegmentIsPrefetched(t *testing.T) {
 		r.get("/live/seg12.ts")
 		l.first.Store(11)
 		time.Sleep(playlistExpiry)
-		proxytest.WaitFor(t, "segment 13 is there before anybody asks", func() bool {
+		proxytest.WaitFor(t, "segment 13 is there before it is requested", func() bool {
 			r.get("/live/index.m3u8")
 			return len(r.origin.requests("/live/seg13.ts")) == 1
 		})
-		r.expect(r.get("/live/seg13.ts"), 200, "segment 13 of life one", "")
+		r.expect(r.get("/live/seg13.ts"), 200, "segment 13 of epoch one", "")
 		r.expectOriginRequests("/live/seg13.ts", 1)
 	})
 }
@@ -163,14 +163,14 @@ func TestPrefetchKeepsHost(t *testing.T) {
 		r.get("/live/seg12.ts", "Host", host)
 		l.first.Store(11)
 		time.Sleep(playlistExpiry)
-		proxytest.WaitFor(t, "segment 13 is there before anybody asks", func() bool {
+		proxytest.WaitFor(t, "segment 13 is there before it is requested", func() bool {
 			r.get("/live/index.m3u8", "Host", host)
 			return len(r.origin.requests("/live/seg13.ts")) == 1
 		})
-		r.expect(r.get("/live/seg13.ts", "Host", host), 200, "segment 13 of life one", "")
+		r.expect(r.get("/live/seg13.ts", "Host", host), 200, "segment 13 of epoch one", "")
 		r.expectOriginRequests("/live/seg13.ts", 1)
 		if got := r.origin.requests("/live/seg13.ts")[0].Host; got != host {
-			t.Errorf("the origin was asked for host %q, want %q", got, host)
+			t.Errorf("the origin got a request for host %q, want %q", got, host)
 		}
 	})
 }
@@ -187,14 +187,14 @@ func TestStreamsOfTwoHosts(t *testing.T) {
 			for host, l := range lives {
 				first := l.first.Add(1)
 				time.Sleep(playlistExpiry)
-				proxytest.WaitFor(t, "the playlist has moved", func() bool {
+				proxytest.WaitFor(t, "the playlist has advanced", func() bool {
 					return strings.Contains(r.get("/live/index.m3u8", "Host", host).body,
 						fmt.Sprintf("seg%d.ts", first+2))
 				})
 			}
 		}
 		if n := r.metrics.restarts.Load(); n != 0 {
-			t.Errorf("%d streams have begun anew, want none", n)
+			t.Errorf("%d stream restarts, want none", n)
 		}
 	})
 }
@@ -216,7 +216,7 @@ func TestEndedStreamResumes(t *testing.T) {
 			})
 			l.ended.Store(false)
 			time.Sleep(playlistExpiry)
-			proxytest.WaitFor(t, "it goes on", func() bool {
+			proxytest.WaitFor(t, "the stream resumes", func() bool {
 				return !strings.Contains(r.get("/live/index.m3u8").body, "ENDLIST")
 			})
 		}
@@ -252,7 +252,7 @@ func TestRestart(t *testing.T) {
 			return strings.Contains(r.get("/live/index.m3u8").body, "seg0.ts")
 		})
 		l.first.Store(5)
-		r.expect(r.get("/live/seg5.ts"), 200, "segment 5 of life two", "")
+		r.expect(r.get("/live/seg5.ts"), 200, "segment 5 of epoch two", "")
 	})
 }
 
@@ -261,7 +261,7 @@ func TestFrozenStream(t *testing.T) {
 		l := newLiveOrigin(0)
 		r := startCache(t, l.ServeHTTP, func(o *Options) { o.Frozen = "404" })
 		r.expect(r.get("/live/index.m3u8"), 200, "*", "")
-		proxytest.WaitFor(t, "a stream that stands still is refused", func() bool {
+		proxytest.WaitFor(t, "the frozen playlist gets a 404", func() bool {
 			time.Sleep(playlistExpiry)
 			return r.get("/live/index.m3u8").StatusCode == 404
 		})
@@ -312,11 +312,11 @@ func TestBlockingReload(t *testing.T) {
 				got := r.get(fmt.Sprintf("/live/ll.m3u8?session=%d&_HLS_msn=2&_HLS_part=1", i))
 				r.expect(got, 200, "*", "")
 				if !strings.Contains(got.body, "part5.mp4") {
-					t.Errorf("answered without what was waited for:\n%s", got.body)
+					t.Errorf("the playlist lacks the requested part:\n%s", got.body)
 				}
 			})
 		}
-		proxytest.WaitFor(t, "the origin is asked", func() bool { return len(r.origin.requests("")) == 2 })
+		proxytest.WaitFor(t, "the origin gets a request", func() bool { return len(r.origin.requests("")) == 2 })
 		wake.L.Lock()
 		parts.Store(7)
 		wake.L.Unlock()
@@ -327,7 +327,7 @@ func TestBlockingReload(t *testing.T) {
 		r.expect(r.get("/live/ll.m3u8?_HLS_msn=2&_HLS_part=0"), 200, "*", "hit")
 		r.expectOriginRequests("", 2)
 		if got := r.origin.requests("")[1].URL.RawQuery; got != "_HLS_msn=2&_HLS_part=1" {
-			t.Errorf("the origin was asked %q", got)
+			t.Errorf("the origin got %q", got)
 		}
 	})
 }
@@ -372,7 +372,7 @@ func TestPlaylistIsProcessedBeforeItIsPublished(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		r.get("/live/i.m3u8")
 		if drawn != 1 {
-			t.Errorf("it has begun anew %d times", drawn)
+			t.Errorf("%d restarts were logged, want 1", drawn)
 		}
 	})
 }
@@ -395,6 +395,6 @@ func TestMarkStaleScansTableOnce(t *testing.T) {
 		return testing.AllocsPerRun(5, func() { c.markStale(of, "", time.Now()) })
 	}
 	if one, all := cost(dirs[:1]), cost(dirs); all > 2*one {
-		t.Errorf("%v allocations for a folder, %v for %d", one, all, len(dirs))
+		t.Errorf("%v allocations for one directory, %v for %d", one, all, len(dirs))
 	}
 }

@@ -41,7 +41,7 @@ func fillValue(v reflect.Value) {
 	case reflect.Int, reflect.Int64:
 		v.SetInt(-1)
 	default:
-		panic(fmt.Sprintf("BUG: what is a %v in a meta?", v.Type()))
+		panic(fmt.Sprintf("BUG: unsupported field type %v in meta", v.Type()))
 	}
 }
 

@@ -31,15 +31,15 @@ func TestStubsAreServed(t *testing.T) {
 	populateDisk(t, dir, 50)
 	r := startCacheWithStubs(t, dir, http.NotFound)
 	if known, notes := r.store.tiers.Disk.NumLoaded(), r.store.tiers.Disk.NumStubs(); known > 2 || known+notes != 50 {
-		t.Errorf("%d objects are known whole, and there are %d notes, want 1 or 2, and 50 together", known, notes)
+		t.Errorf("%d loaded objects and %d stubs, want at most 2 loaded and 50 in total", known, notes)
 	}
 	if n := r.Status().(Status).Objects; n != 50 {
 		t.Errorf("%d objects, want 50", n)
 	}
-	proxytest.WaitFor(t, "operators see all", func() bool { // on a busy machine, the listing may time out
+	proxytest.WaitFor(t, "the listing is complete", func() bool { // on a busy machine, the listing may time out
 		objects, more := r.listObjects("/site/", 100)
 		if !more && (len(objects) != 50 || objects[49].Disk != 4) {
-			t.Fatalf("operators see %d objects, the last one %+v", len(objects), objects[len(objects)-1])
+			t.Fatalf("the listing has %d objects, the last one %+v", len(objects), objects[len(objects)-1])
 		}
 		return !more
 	})
@@ -50,7 +50,7 @@ func TestStubsAreServed(t *testing.T) {
 	viewers.Wait()
 	r.expectOriginRequests("", 0)
 	if notes := r.store.tiers.Disk.NumStubs(); notes != 0 {
-		t.Errorf("there are still %d notes of what has been asked for", notes)
+		t.Errorf("%d stubs remain after all objects were requested", notes)
 	}
 }
 
@@ -72,7 +72,7 @@ func TestObjectsUnloadAndReload(t *testing.T) {
 		for range 3 {
 			r.expect(r.get("/long.mp4"), 200, long, "")
 			r.expect(r.get("/long.mp4?b=2&a=1"), 200, long, "")
-			proxytest.WaitFor(t, "all is a note", func() bool {
+			proxytest.WaitFor(t, "all objects are unloaded", func() bool {
 				r.unloadAll()
 				return r.store.tiers.Disk.NumLoaded() == 0 && r.store.tiers.Disk.NumStubs() == 2
 			})
@@ -128,7 +128,7 @@ func TestConcurrentUnloadKeepsDiskConsistent(t *testing.T) {
 func (r *testCache) expectDiskConsistent() {
 	r.t.Helper()
 	d := r.store.tiers.Disk
-	proxytest.WaitFor(r.t, "the disk has what it counts", func() bool {
+	proxytest.WaitFor(r.t, "the counts match the files", func() bool {
 		files, err := filepath.Glob(filepath.Join(d.Dir(), "??", "*"))
 		// one file per object
 		return err == nil && d.Used() == int64(len(files))*8<<10 && d.NumLoaded()+d.NumStubs() == len(files)
@@ -154,7 +154,7 @@ func TestPurgeCoversStubs(t *testing.T) {
 	r.expect(r.get(pathOfStored(18)), 200, "new!", "fwd=stale")
 	r.expect(r.get(pathOfStored(9)), 200, "body", "; hit")
 	r.purge(purge.Order{Tag: "site"})
-	proxytest.WaitFor(t, "all has gone, and the bans with it", func() bool {
+	proxytest.WaitFor(t, "the stubs and the ban file are removed", func() bool {
 		_, err := os.Stat(filepath.Join(dir, "purges"))
 		return r.store.tiers.Disk.NumStubs() == 0 && os.IsNotExist(err)
 	})

@@ -130,7 +130,7 @@ func TestPanicInPrefetch(t *testing.T) {
 		r.expect(r.get("/live/seg10.ts"), 200, "*", "; hit")
 		panics.Expect("panicAfterDelay")
 		u.armed.Store(false)
-		r.expect(r.get("/live/seg11.ts"), 200, "segment 11 of life one", "stored")
+		r.expect(r.get("/live/seg11.ts"), 200, "segment 11 of epoch one", "stored")
 	})
 }
 

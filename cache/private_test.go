@@ -86,7 +86,7 @@ func TestCompressedWithoutVary(t *testing.T) {
 			z.Close()                  //nolint:errcheck // the cache sees a failed write
 		})
 		if got := r.get("/a.txt", "Accept-Encoding", "gzip"); got.Header.Get("Content-Encoding") != "gzip" {
-			t.Errorf("who takes gzip gets %q", got.body)
+			t.Errorf("a client that accepts gzip got %q", got.body)
 		}
 		r.expect(r.get("/a.txt"), 200, "hello", "")
 		r.expect(r.get("/a.txt", "Accept-Encoding", "gzip"), 200, "*", "; hit")

@@ -17,7 +17,7 @@ func TestSweepRemovesBans(t *testing.T) {
 	proxytest.Must(t, err)
 	proxytest.Must(t, b.add(purge.Order{Prefix: "/live/", Soft: true}))
 	if len(b.added) > 0 {
-		t.Error("all notes are gone through at once for what is only to be validated")
+		t.Error("a soft ban started a sweep immediately")
 	}
 	for _, prefix := range []string{"/a/", "/b/"} {
 		proxytest.Must(t, b.add(purge.Order{Prefix: prefix}))

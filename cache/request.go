@@ -182,7 +182,8 @@ func (v *viewerRequest) respondFromFill(f *fill, a *fillRequest, res *http.Respo
 		// the origin is failing, and a request per waiter would add to its load
 		case f.result.status >= http.StatusInternalServerError && !a.viewer.hasUnknown:
 			v.fail(&proxy.Refusal{
-				Reason: proxy.OriginBad, Err: fmt.Errorf("origin returned status %d", f.result.status), RetryAfter: time.Second,
+				Reason: proxy.OriginBad, Err: fmt.Errorf("origin returned status %d", f.result.status),
+				RetryAfter: time.Second,
 			})
 			return true
 		}
@@ -209,8 +210,9 @@ func (v *viewerRequest) respondFromFill(f *fill, a *fillRequest, res *http.Respo
 
 // servePrivate sends a fill's uncacheable response to its leader.
 func (v *viewerRequest) servePrivate(res *http.Response) {
-	defer res.Body.Close()                                                  //nolint:errcheck // the fill waits for this
-	stop := context.AfterFunc(v.req.Context(), func() { res.Body.Close() }) //nolint:errcheck // unblocks a read from an idle origin
+	defer res.Body.Close() //nolint:errcheck // the fill waits for this
+	// Closing the body ends the fill, which unblocks a read from an idle origin.
+	stop := context.AfterFunc(v.req.Context(), func() { _ = res.Body.Close() })
 	defer stop()
 	v.forward(v.status.fwd, res)
 }

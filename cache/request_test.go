@@ -42,7 +42,7 @@ func TestStoredIsServedAgain(t *testing.T) {
 		r.expect(got, 200, "hello", "; hit; ttl=")
 		if got.Header.Get("Age") == "" || got.Header.Get("X-Own") != "1" || got.ContentLength != 5 ||
 			got.Header.Get("Date") == "" {
-			t.Errorf("fields of a hit: %v", got.Header)
+			t.Errorf("headers of a hit: %v", got.Header)
 		}
 		r.expect(r.do("HEAD", "/a.txt"), 200, "", "; hit")
 		r.expect(r.get("/a.txt", "If-None-Match", `"a"`), 304, "", "; hit")
@@ -73,14 +73,14 @@ func TestValidation(t *testing.T) {
 		for i := range replies {
 			wg.Go(func() { replies[i] = r.get("/a.txt") })
 		}
-		proxytest.WaitFor(t, "the origin is asked", func() bool { return len(r.origin.requests("")) == 2 })
+		proxytest.WaitFor(t, "the origin gets a request", func() bool { return len(r.origin.requests("")) == 2 })
 		synctest.Wait() // until all five have joined the fill
 		close(release)
 		wg.Wait()
 		for _, got := range replies {
 			r.expect(got, 200, "hello", "fwd=stale; fwd-status=304")
 			if got.Header.Get("X-Turn") != "2" {
-				t.Errorf("X-Turn = %s: a 304's fields replace those stored", got.Header.Get("X-Turn"))
+				t.Errorf("X-Turn = %s: a 304's headers replace those stored", got.Header.Get("X-Turn"))
 			}
 		}
 		r.expectOriginRequests("", 2)
@@ -103,7 +103,7 @@ func TestConcurrentMissesShareOneFill(t *testing.T) {
 		for range 20 {
 			wg.Go(func() { r.expect(r.get("/a.ts"), 200, body, "") })
 		}
-		proxytest.WaitFor(t, "the origin is asked", func() bool { return len(r.origin.requests("")) > 0 })
+		proxytest.WaitFor(t, "the origin gets a request", func() bool { return len(r.origin.requests("")) > 0 })
 		close(release)
 		wg.Wait()
 		r.expectOriginRequests("", 1)
@@ -125,7 +125,7 @@ func TestNotStored(t *testing.T) {
 				select {
 				case <-together:
 				case <-time.After(proxytest.Timeout):
-					t.Error("they queue")
+					t.Error("uncacheable requests were serialized")
 				}
 			}
 			serveText(fmt.Sprint(n.Add(1)), "Cache-Control", "no-store")(w, req)
@@ -141,7 +141,7 @@ func TestNotStored(t *testing.T) {
 					mu.Lock()
 					defer mu.Unlock()
 					if seen[got.body] {
-						t.Errorf("two viewers got the answer %q, which was for one", got.body)
+						t.Errorf("two viewers got the private response %q", got.body)
 					}
 					seen[got.body] = true
 				})
@@ -164,7 +164,7 @@ func TestForwardedIsNoHit(t *testing.T) {
 			t.Helper()
 			r.expect(got, 200, body, want)
 			if status := got.Header.Get("Cache-Status"); strings.Contains(status, "hit") {
-				t.Errorf("Cache-Status of what the origin answered: %q", status)
+				t.Errorf("Cache-Status of a proxied response = %q, want no hit", status)
 			}
 		}
 		f(r.do("HEAD", "/a.txt"), "", "fwd=stale; fwd-status=200")
@@ -286,11 +286,11 @@ func TestBrokenFill(t *testing.T) {
 			for range 3 {
 				wg.Go(func() {
 					if got := r.get("/a.ts"); got.err == nil || got.body != "half" {
-						t.Errorf("length %q: read %q and a clean end", length, got.body)
+						t.Errorf("length %q: read %q without an error", length, got.body)
 					}
 				})
 			}
-			proxytest.WaitFor(t, "three read", func() bool {
+			proxytest.WaitFor(t, "three readers are open", func() bool {
 				o, _, _ := r.find(keys.Key{ID: "/a.ts"}, &http.Request{URL: r.newInternalRequest(
 					keys.Target{Path: "/a.ts"}, "").httpRequest(t.Context()).URL}, noDirectives, time.Now())
 				return o != nil && o.Usage().Readers == 3
@@ -511,7 +511,7 @@ func TestCookies(t *testing.T) {
 		got = r.get("/a.txt", "Cookie", "b=2")
 		r.expect(got, 200, "hello", "fwd=uri-miss; fwd-status=200")
 		if got.Header.Get("Set-Cookie") != "a=1" || r.origin.requests("/a.txt")[0].Header.Get("Cookie") != "b=2" {
-			t.Error("other things keep their cookies")
+			t.Error("cookies were removed for a non-media file")
 		}
 		r.expect(r.get("/a.txt"), 200, "hello", "fwd=")
 		r = startCache(t, serveText("hello", "Cache-Control", "max-age=600", "Set-Cookie", "a=1"), func(o *Options) {
@@ -535,7 +535,7 @@ func TestCORS(t *testing.T) {
 			got := r.get("/a.ts", "Origin", site)
 			r.expect(got, 200, "hello", "")
 			if got.Header.Get("Access-Control-Allow-Origin") != "*" || got.Header.Get("Vary") != "" {
-				t.Errorf("fields: %v", got.Header)
+				t.Errorf("headers: %v", got.Header)
 			}
 		}
 		r.expectOriginRequests("", 1)
@@ -584,7 +584,7 @@ func TestUnusedResponseIsClosed(t *testing.T) {
 			select {
 			case <-closed:
 			case <-time.After(time.Minute):
-				t.Error("the first answer is still open")
+				t.Error("the first response is still open")
 			}
 			servePartial("film", nil)(w, req)
 		})

@@ -221,10 +221,10 @@ func TestHitIsSubjectToAdmission(t *testing.T) {
 		r.get("/a.txt")
 		r.env.Gate.(*proxytest.Gate).RefuseAdmit = &proxy.Refusal{Reason: proxy.Full}
 		if a := r.Hit(&proxy.FastRequest{Path: "/a.txt", Viewer: &proxy.Viewer{}}); a != nil {
-			t.Error("a viewer who is not admitted is answered")
+			t.Error("a rejected viewer was served on the fast path")
 		}
 		if got := r.get("/a.txt"); got.StatusCode != 503 {
-			t.Errorf("a viewer who is not admitted gets %d", got.StatusCode)
+			t.Errorf("a rejected viewer got %d, want 503", got.StatusCode)
 		}
 	})
 }
@@ -258,7 +258,7 @@ func TestDiskHitsUseSendfile(t *testing.T) {
 		req, _ := http.NewRequest("GET", "/a.mp4", nil)
 		r.ServeHTTP(w, req)
 		if w.files != 3 {
-			t.Errorf("%d chunks went as files, want 3", w.files)
+			t.Errorf("%d chunks were sent as files, want 3", w.files)
 		}
 	})
 }
@@ -368,7 +368,7 @@ func TestResponseWithoutLifetimeIsCoalesced(t *testing.T) {
 			}
 			time.Sleep(time.Minute)
 			if left := r.store.table.variants("/a.txt"); len(left) > 0 {
-				t.Errorf("%d: %d objects are left that nobody can use", code, len(left))
+				t.Errorf("%d: %d unusable objects remain", code, len(left))
 			}
 		})
 	}

@@ -186,7 +186,7 @@ func TestFastPathPinsAreBounded(t *testing.T) {
 		for i := range 30 {
 			p := fmt.Sprintf("/f%d.mp4", i)
 			if got := r.get(p); got.StatusCode != 200 || got.err != nil {
-				t.Fatalf("with %d quick answers held: %d %v", len(hits), got.StatusCode, got.err)
+				t.Fatalf("with %d fast-path hits pending: %d %v", len(hits), got.StatusCode, got.err)
 			}
 			if h := r.Hit(&proxy.FastRequest{Path: p, Viewer: &proxy.Viewer{Protocol: "http", Path: p}}); h != nil {
 				hits = append(hits, h)
@@ -194,14 +194,14 @@ func TestFastPathPinsAreBounded(t *testing.T) {
 			}
 		}
 		if len(hits) == 0 || held > 2<<20 {
-			t.Errorf("%d quick answers hold %d bytes of 16 MiB", len(hits), held)
+			t.Errorf("%d fast-path hits pin %d bytes of 16 MiB", len(hits), held)
 		}
 		for _, h := range hits {
 			h.Done(0)
 		}
 		if h := r.Hit(&proxy.FastRequest{Path: "/f29.mp4",
 			Viewer: &proxy.Viewer{Protocol: "http", Path: "/f29.mp4"}}); h == nil {
-			t.Error("no quick answer although nothing is held any more")
+			t.Error("no fast-path hit although nothing is pinned")
 		} else {
 			h.Done(0)
 		}
@@ -298,7 +298,7 @@ func TestErrorsAreReportedToAdmission(t *testing.T) {
 		get := func(path string, headers ...string) func() { return func() { r.get(path, headers...) } }
 		hit := func(path string) func() {
 			return func() {
-				proxytest.WaitFor(t, path+" is at hand", func() bool { // the fill may not have ended yet
+				proxytest.WaitFor(t, path+" is on the fast path", func() bool { // the fill may not have ended yet
 					h := r.Hit(&proxy.FastRequest{Path: path, Viewer: &proxy.Viewer{Protocol: "http", Path: path}})
 					if h != nil {
 						h.Done(0)

@@ -59,8 +59,9 @@ func (o *restartingOrigin) expectRevalidated(t *testing.T, what, playlist string
 }
 
 const (
-	twoSegments = "#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXT-X-MAP:URI=\"init.mp4\"\n%s#EXTINF:4,\n1.m4s\n#EXTINF:%s,\n2.m4s\n%s"
-	endList     = "#EXT-X-ENDLIST\n"
+	twoSegments = "#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXT-X-MAP:URI=\"init.mp4\"\n%s#EXTINF:4,\n1.m4s\n" +
+		"#EXTINF:%s,\n2.m4s\n%s"
+	endList = "#EXT-X-ENDLIST\n"
 )
 
 // Changes in an HLS playlist reveal an encoder restart or a re-encoded VOD asset, whose segments reuse their names.
@@ -73,9 +74,9 @@ func TestHLSRestartRevalidatesSegments(t *testing.T) {
 	at := func(clock string) string { return "#EXT-X-PROGRAM-DATE-TIME:2026-01-02T" + clock + "Z\n" }
 	f("program time", fmt.Sprintf(twoSegments, at("03:00:00"), "4", ""),
 		fmt.Sprintf(twoSegments, at("04:00:00"), "4", ""), all...)
-	f("a film of another length", fmt.Sprintf(twoSegments, "", "3.2", endList),
+	f("VOD with another duration", fmt.Sprintf(twoSegments, "", "3.2", endList),
 		fmt.Sprintf(twoSegments, "", "2.8", endList), all...)
-	f("a film, and then live", fmt.Sprintf(twoSegments, "#EXT-X-PLAYLIST-TYPE:VOD\n", "4", endList),
+	f("VOD, then live", fmt.Sprintf(twoSegments, "#EXT-X-PLAYLIST-TYPE:VOD\n", "4", endList),
 		fmt.Sprintf(twoSegments, "", "4", ""), all...)
 	f("a discontinuity", fmt.Sprintf(twoSegments, "", "4", ""),
 		fmt.Sprintf(twoSegments, "", "4", "#EXT-X-DISCONTINUITY\n#EXTINF:4,\n3.m4s\n"), all[0])
@@ -85,16 +86,21 @@ func TestHLSRestartRevalidatesSegments(t *testing.T) {
 	same := fmt.Sprintf(twoSegments, "", "4", endList)
 	(&restartingOrigin{playlists: [2]string{same, same}, headers: [2][]string{
 		{"Last-Modified", "Fri, 02 Jan 1998 15:04:05 GMT"}, {"Last-Modified", "Sat, 02 Jan 1999 15:04:05 GMT"},
-	}}).expectRevalidated(t, "a film whose playlist was written again", "/live/i.m3u8", all...)
+	}}).expectRevalidated(t, "VOD with a rewritten playlist", "/live/i.m3u8", all...)
 }
 
 const (
-	liveMPDText = `<?xml version="1.0"?><MPD type="dynamic" availabilityStartTime="%s" minimumUpdatePeriod="PT2S"><Period id="%v"><AdaptationSet>` +
-		`<SegmentTemplate media="$RepresentationID$/$Number$.m4s" initialization="init-$RepresentationID$.mp4" duration="2"/><Representation id="v"/></AdaptationSet></Period></MPD>`
-	absoluteMPDText = `<MPD type="dynamic" availabilityStartTime="%s"><BaseURL>http://tv.example/dash/</BaseURL><Period id="0"><AdaptationSet>` +
-		`<SegmentTemplate media="$RepresentationID$/$Number$.m4s" initialization="init-v.mp4"/><Representation id="v"/></AdaptationSet></Period></MPD>`
+	liveMPDText = `<?xml version="1.0"?>` +
+		`<MPD type="dynamic" availabilityStartTime="%s" minimumUpdatePeriod="PT2S"><Period id="%v"><AdaptationSet>` +
+		`<SegmentTemplate media="$RepresentationID$/$Number$.m4s" initialization="init-$RepresentationID$.mp4" ` +
+		`duration="2"/><Representation id="v"/></AdaptationSet></Period></MPD>`
+	absoluteMPDText = `<MPD type="dynamic" availabilityStartTime="%s"><BaseURL>http://tv.example/dash/</BaseURL>` +
+		`<Period id="0"><AdaptationSet>` +
+		`<SegmentTemplate media="$RepresentationID$/$Number$.m4s" initialization="init-v.mp4"/>` +
+		`<Representation id="v"/></AdaptationSet></Period></MPD>`
 	staticMPDText = `<MPD mediaPresentationDuration="%s"><Period><AdaptationSet>` +
-		`<SegmentTemplate media="v/$Number$.m4s?token=%s" initialization="init-v.mp4" duration="2"/><Representation id="v"/></AdaptationSet></Period></MPD>`
+		`<SegmentTemplate media="v/$Number$.m4s?token=%s" initialization="init-v.mp4" duration="2"/>` +
+		`<Representation id="v"/></AdaptationSet></Period></MPD>`
 )
 
 // Changes in an MPD reveal an encoder restart or a re-encoded VOD asset, whose segments reuse their names.
@@ -108,8 +114,8 @@ func TestDASHRestartRevalidatesSegments(t *testing.T) {
 	f("availabilityStartTime", fmt.Sprintf(liveMPDText, born, "0"), fmt.Sprintf(liveMPDText, later, "0"))
 	f("the same, with the name of a host", fmt.Sprintf(absoluteMPDText, born), fmt.Sprintf(absoluteMPDText, later))
 	f("another Period", fmt.Sprintf(liveMPDText, born, "0"), fmt.Sprintf(liveMPDText, born, "1"))
-	f("a film of another length", fmt.Sprintf(staticMPDText, "PT60S", "a"), fmt.Sprintf(staticMPDText, "PT61S", "a"))
-	f("a film, and then live", fmt.Sprintf(staticMPDText, "PT60S", "a"), fmt.Sprintf(liveMPDText, born, "0"))
+	f("VOD with another duration", fmt.Sprintf(staticMPDText, "PT60S", "a"), fmt.Sprintf(staticMPDText, "PT61S", "a"))
+	f("VOD, then live", fmt.Sprintf(staticMPDText, "PT60S", "a"), fmt.Sprintf(liveMPDText, born, "0"))
 }
 
 // A segment that was cached before its stream began is revalidated, even if no earlier playlist was seen.
@@ -129,7 +135,7 @@ func TestSegmentOlderThanStreamIsRevalidated(t *testing.T) {
 	}
 	const halfPast = "Sat, 01 Jan 2000 00:30:00 GMT" // the synctest clock starts at midnight
 	f("live in HLS", "/live/i.m3u8", "/live/1.m4s", fmt.Sprintf(twoSegments, "", "4", ""))
-	f("a film in HLS", "/live/i.m3u8", "/live/1.m4s", fmt.Sprintf(twoSegments, "", "4", endList),
+	f("VOD in HLS", "/live/i.m3u8", "/live/1.m4s", fmt.Sprintf(twoSegments, "", "4", endList),
 		"Last-Modified", halfPast)
 	f("live in DASH", "/dash/i.mpd", "/dash/v/1.m4s", fmt.Sprintf(liveMPDText, "2000-01-01T00:30:00Z", "0"))
 }
@@ -167,7 +173,7 @@ func TestFrequentRestartSignsAreIgnored(t *testing.T) {
 			}
 		}
 		if stale > 3 {
-			t.Errorf("%s: all was validated %d times in two minutes", what, stale)
+			t.Errorf("%s: segments were marked stale %d times in two minutes", what, stale)
 		}
 	}
 	f("availabilityStartTime", liveMPDText, func(n int) []any {

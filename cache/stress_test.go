@@ -90,10 +90,10 @@ func TestStress(t *testing.T) {
 			}
 			close(visits)
 			wg.Wait()
-			t.Logf("%d answers right, %d broken, %d requests at the origin", right.Load(), broken.Load(),
+			t.Logf("%d correct responses, %d failed, %d requests at the origin", right.Load(), broken.Load(),
 				l.requests.Load())
 			if right.Load() < 50 || broken.Load() > right.Load()/3 {
-				t.Errorf("%d answers right, %d broken", right.Load(), broken.Load())
+				t.Errorf("%d correct responses, %d failed", right.Load(), broken.Load())
 			}
 		})
 	}

@@ -49,7 +49,7 @@ func TestDiskSurvivesRestart(t *testing.T) {
 		proxytest.WaitFor(t, "all is on disk", func() bool { return allOnDisk(r) })
 	})
 	r := startCache(t, serve, disk)
-	proxytest.WaitFor(t, "the folder has been read", func() bool { return allOnDisk(r) })
+	proxytest.WaitFor(t, "the scan is complete", func() bool { return allOnDisk(r) })
 	r.expect(r.get("/long.mp4"), 200, long, "; hit")
 	r.expect(r.get("/long.mp4", "Range", "bytes=1048570-1048580"), 206, long[1048570:1048581], "; hit")
 	r.expect(r.get("/short.txt"), 200, short, "; hit")
@@ -136,11 +136,11 @@ func TestPurgeCoversFillInFlight(t *testing.T) {
 		})
 		got := make(chan testResponse)
 		go func() { got <- r.get("/a.txt") }()
-		proxytest.WaitFor(t, "the origin is asked", func() bool { return n.Load() == 1 })
+		proxytest.WaitFor(t, "the origin gets a request", func() bool { return n.Load() == 1 })
 		r.purge(purge.Order{Prefix: "/"})
 		close(release)
 		if first := <-got; first.StatusCode != 200 || first.err != nil { // either version is correct for this request
-			t.Errorf("who had asked before the purge gets %d, %v", first.StatusCode, first.err)
+			t.Errorf("the request from before the purge got %d, %v", first.StatusCode, first.err)
 		}
 		r.expect(r.get("/a.txt"), 200, "new", "")
 	})
@@ -163,7 +163,7 @@ func TestPassThroughWhileRAMIsPinned(t *testing.T) {
 		})
 		r.store.tiers.RAM.Patience = time.Millisecond
 		r.get("/long.mp4", "Range", "bytes=1048570-1048575") // the end of the slice, so that its fill has finished
-		proxytest.WaitFor(t, "nobody reads it any more", func() bool {
+		proxytest.WaitFor(t, "the RAM tier is empty", func() bool {
 			r.store.tiers.RAM.Yield(2 * r.store.tiers.RAM.Limit())
 			return r.store.tiers.RAM.Used() == 0
 		})
@@ -251,7 +251,9 @@ func TestTiersAreCounted(t *testing.T) {
 			r.get(name)
 			proxytest.WaitFor(t, name+" is on disk", func() bool { return r.isOnDisk(name) })
 		}
-		proxytest.WaitFor(t, "all is counted, as RAM's", func() bool { return r.metrics.fromRAM.Load() == 5+(1<<20) })
+		proxytest.WaitFor(t, "all bytes are counted as served from RAM", func() bool {
+			return r.metrics.fromRAM.Load() == 5+(1<<20)
+		})
 		if d, n := r.metrics.fromDisk.Load(), r.metrics.stored.Load(); d != 0 || n != 2 {
 			t.Errorf("%d bytes of disk, %d stored", d, n)
 		}
@@ -259,7 +261,7 @@ func TestTiersAreCounted(t *testing.T) {
 	r := startCache(t, serve, disk)
 	f := func(name string, disk, ram uint64) {
 		t.Helper()
-		proxytest.WaitFor(t, name+" is known", func() bool { return r.isOnDisk(name) })
+		proxytest.WaitFor(t, name+" is loaded", func() bool { return r.isOnDisk(name) })
 		d, m := r.metrics.fromDisk.Load(), r.metrics.fromRAM.Load()
 		r.get(name)
 		proxytest.WaitFor(t, fmt.Sprintf("%s: %d bytes of disk and %d of RAM", name, disk, ram), func() bool {

@@ -18,7 +18,7 @@ type Key struct {
 
 // Rules configure how keys are computed.
 type Rules struct {
-	Host   bool             // the Host header is part of the key and is sent upstream
+	Host   bool              // the Host header is part of the key and is sent upstream
 	Ignore proxy.QueryFilter // query parameters to remove
 }
 

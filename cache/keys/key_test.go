@@ -41,7 +41,7 @@ func TestNormalizeQuery(t *testing.T) {
 	f := func(query, want string) {
 		t.Helper()
 		if got := NormalizeQuery(query); got != want {
-			t.Errorf("meaning(%q) = %q, want %q", query, got, want)
+			t.Errorf("NormalizeQuery(%q) = %q, want %q", query, got, want)
 		}
 	}
 	f("c=2&b=1", "b=1&c=2")
@@ -64,7 +64,7 @@ func TestEquivalent(t *testing.T) {
 	f := func(a, b string, want bool) {
 		t.Helper()
 		if got := Equivalent(a, b); got != want {
-			t.Errorf("alike(%q, %q) = %v", a, b, got)
+			t.Errorf("Equivalent(%q, %q) = %v", a, b, got)
 		}
 	}
 	f("/a+b?c&d", "%/a%2Bb?d&c", true)
@@ -98,7 +98,8 @@ func TestKeyIgnore(t *testing.T) {
 
 	// The defaults drop per-viewer parameters, and keep those that select content.
 	all := strings.Join(DefaultIgnore, " ")
-	f(all, "Policy=x&Signature=y&Key-Pair-Id=z&hdnea=st=1~exp=2&CMCD=br%3D1&_=17&gclid=1&utm_medium=m&wowzatokenhash=h", "")
+	f(all, "Policy=x&Signature=y&Key-Pair-Id=z&hdnea=st=1~exp=2&CMCD=br%3D1&_=17&gclid=1&utm_medium=m&"+
+		"wowzatokenhash=h", "")
 	f(all, "v=1&t=2&start=3&end=4&id=5&key=6&st=7&q=8&_t=9&hash=0",
 		"v=1&t=2&start=3&end=4&id=5&key=6&st=7&q=8&_t=9&hash=0")
 }

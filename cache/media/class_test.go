@@ -9,7 +9,7 @@ func TestClassOfPath(t *testing.T) {
 	f := func(path string, want Class) {
 		t.Helper()
 		if got := ClassOfPath(path); got != want {
-			t.Errorf("guess(%q) = %v, want %v", path, got, want)
+			t.Errorf("ClassOfPath(%q) = %v, want %v", path, got, want)
 		}
 	}
 	f("/live/index.m3u8", LivePlaylist)
@@ -76,7 +76,7 @@ func TestParseBlockingReload(t *testing.T) {
 		t.Helper()
 		gotMSN, gotPart, gotSkip, gotOK := ParseBlockingReload(query)
 		if gotMSN != msn || gotPart != part || gotSkip != skip || gotOK != ok {
-			t.Errorf("blocking(%q) = %d, %d, %q, %v, want %d, %d, %q, %v",
+			t.Errorf("ParseBlockingReload(%q) = %d, %d, %q, %v, want %d, %d, %q, %v",
 				query, gotMSN, gotPart, gotSkip, gotOK, msn, part, skip, ok)
 		}
 	}
@@ -100,7 +100,7 @@ func FuzzParseBlockingReload(f *testing.F) {
 	f.Fuzz(func(t *testing.T, query string) {
 		msn, part, _, ok := ParseBlockingReload(query)
 		if ok && (msn < 0 || part < -1) || !ok && (msn != 0 || part != -1) {
-			t.Errorf("blocking(%q) = %d, %d, %v", query, msn, part, ok)
+			t.Errorf("ParseBlockingReload(%q) = %d, %d, %v", query, msn, part, ok)
 		}
 	})
 }

@@ -125,7 +125,8 @@ func TestParseUnusualPlaylists(t *testing.T) {
 		"#EXT-X-PART:DURATION=1,URI=\"1.mp4\",BYTERANGE=\"10\"\n#EXT-X-PART:DURATION=1,URI=\"2.mp4\",GAP=YES\n",
 		3, nil, []string{"/live/i.mp4", "/live/1.mp4"})
 
-	f(head+"#EXT-X-DEFINE:NAME=\"d\",VALUE=\"hd\"\n#EXT-X-DEFINE:QUERYPARAM=\"q\"\n#EXTINF:4,\n{$d}/1.ts\n#EXTINF:4,\n{$q}/2.ts\n",
+	f(head+"#EXT-X-DEFINE:NAME=\"d\",VALUE=\"hd\"\n#EXT-X-DEFINE:QUERYPARAM=\"q\"\n#EXTINF:4,\n{$d}/1.ts\n"+
+		"#EXTINF:4,\n{$q}/2.ts\n",
 		0, []string{"/live/hd/1.ts", ""}, nil)
 }
 
@@ -203,8 +204,10 @@ func TestParseMPD(t *testing.T) {
 
 	f([]byte(`<MPD type="dynamic" minimumUpdatePeriod="P0Y0M0DT0H0M2.5S" maxSegmentDuration="PT4S"><Period/></MPD>`),
 		LiveMPD, 2500*time.Millisecond, 4*s)
-	f([]byte(`<MPD><Period><AdaptationSet><SegmentTemplate timescale="0" duration="6"/></AdaptationSet></Period></MPD>`), StaticMPD, 0, 6*s)
-	f([]byte(`<?xml version="1.0" encoding="ISO-8859-1"?><d:MPD xmlns:d="urn:mpeg:dash:schema:mpd:2011" maxSegmentDuration="PT4S">
+	f([]byte(`<MPD><Period><AdaptationSet><SegmentTemplate timescale="0" duration="6"/></AdaptationSet></Period>`+
+		`</MPD>`), StaticMPD, 0, 6*s)
+	f([]byte(`<?xml version="1.0" encoding="ISO-8859-1"?>`+
+		`<d:MPD xmlns:d="urn:mpeg:dash:schema:mpd:2011" maxSegmentDuration="PT4S">
 		<d:ProgramInformation><d:Title>a > b &nbsp;</d:Title></d:ProgramInformation></d:MPD>`), StaticMPD, 0, 4*s)
 	f([]byte(`<MPD type="dynamic" minimumUpdatePeriod="P9000D"/>`), LiveMPD, time.Hour, 0)
 }
@@ -213,7 +216,7 @@ func TestContains(t *testing.T) {
 	f := func(m *Playlist, msn int64, part int, want bool) {
 		t.Helper()
 		if got := m.Contains(msn, part); got != want {
-			t.Errorf("holds(%d, %d) = %v, want %v", msn, part, got, want)
+			t.Errorf("Contains(%d, %d) = %v, want %v", msn, part, got, want)
 		}
 	}
 	m := &Playlist{Class: LivePlaylist, First: 5, Last: 8, Parts: 2}

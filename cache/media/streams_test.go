@@ -82,7 +82,7 @@ func TestStreamsParts(t *testing.T) {
 	wantChange(t, s.Update(livePath, liveWindow(t, "s", 2, 4, hint(2)), atSecond(2)),
 		segmentNames("s", 4, 4), segmentNames("s", 4, 4), false, nil)
 	if m := s.Lookup("/live/p0"); m == nil || m.Last != 4 {
-		t.Errorf("a part of before: of = %+v", m)
+		t.Errorf("an earlier part: Lookup = %+v", m)
 	}
 	// A version with fewer parts is a late response.
 	s.Update(livePath, liveWindow(t, "s", 2, 4, part(2), hint(3)), atSecond(3))
@@ -107,7 +107,7 @@ func TestStreamsLateVersion(t *testing.T) {
 	s.Update(livePath, liveWindow(t, "s", 4, 9, "#EXT-X-ENDLIST"), atSecond(9))
 	wantChange(t, s.Update(livePath, liveWindow(t, "s", 4, 9), atSecond(10)), nil, nil, false, nil)
 	if m := s.Lookup(livePath); m.Class != VODPlaylist {
-		t.Error("an ended playlist goes on")
+		t.Error("a late version revived an ended playlist")
 	}
 }
 
@@ -136,7 +136,7 @@ func TestStreamsRestart(t *testing.T) {
 	f("another init segment", liveWindow(t, "s", 5, 9, `#EXT-X-MAP:URI="i1.mp4"`),
 		liveWindow(t, "s", 6, 10, `#EXT-X-MAP:URI="i2.mp4"`),
 		append(segmentNames("s", 5, 10), "/live/i1.mp4", "/live/i2.mp4"))
-	f("the end, and then anew", liveWindow(t, "a", 0, 9, "#EXT-X-ENDLIST"), liveWindow(t, "b", 0, 0),
+	f("ended, then restarted", liveWindow(t, "a", 0, 9, "#EXT-X-ENDLIST"), liveWindow(t, "b", 0, 0),
 		append(segmentNames("a", 0, 9), segmentNames("b", 0, 0)...))
 }
 
@@ -148,7 +148,7 @@ func TestStreamsNoRestart(t *testing.T) {
 		t.Log(what)
 		wantChange(t, s.Update(livePath, after, atSecond(60)), listed, nil, false, nil)
 	}
-	f("nobody asked for long", liveWindow(t, "s", 0, 5), liveWindow(t, "s", 90, 95), segmentNames("s", 90, 95))
+	f("not fetched for a long time", liveWindow(t, "s", 0, 5), liveWindow(t, "s", 90, 95), segmentNames("s", 90, 95))
 	f("another init segment for an advertisement", liveWindow(t, "s", 0, 2, `#EXT-X-MAP:URI="i1.mp4"`),
 		liveWindow(t, "s", 1, 3, `#EXT-X-MAP:URI="i1.mp4"`, `#EXT-X-MAP:URI="i2.mp4"`),
 		append(segmentNames("s", 3, 3), "/live/i2.mp4"))
@@ -276,7 +276,7 @@ func TestStreamsNextSegments(t *testing.T) {
 		t.Helper()
 		s.Touch(path, atSecond(1))
 		if got := targetStrings(s.NextSegments(path, 2)); !slices.Equal(got, want) {
-			t.Errorf("after(%q) = %q, want %q", path, got, want)
+			t.Errorf("NextSegments(%q) = %q, want %q", path, got, want)
 		}
 	}
 	f("/live/s0.ts") // no preceding request
@@ -307,10 +307,10 @@ func TestStreamsBounded(t *testing.T) {
 	}
 	if s.Lookup("/live/0.m3u8") == nil || s.Lookup("/live/18-0.ts") == nil || s.Lookup("/live/3-0.ts") != nil ||
 		s.Lookup("/live/3.m3u8") != nil {
-		t.Error("the wrong playlists went")
+		t.Error("the wrong playlists were evicted")
 	}
 	if len(s.segments) != 3*5 {
-		t.Errorf("%d places, want 15", len(s.segments))
+		t.Errorf("%d indexed segments, want 15", len(s.segments))
 	}
 
 	s = NewStreamTracker(1, 1<<20)
@@ -320,7 +320,7 @@ func TestStreamsBounded(t *testing.T) {
 	}
 	tt, _ := s.streams.Peek(livePath)
 	if len(s.segments) > 70 || len(tt.segments) != 30 || len(tt.unnumbered) != 30 {
-		t.Errorf("%d places, %d numbers, %d pieces", len(s.segments), len(tt.segments), len(tt.unnumbered))
+		t.Errorf("%d indexed segments, %d numbers, %d pieces", len(s.segments), len(tt.segments), len(tt.unnumbered))
 	}
 	if s.Lookup("/live/s980.ts") == nil {
 		t.Error("a segment that has just left the playlist is not known")
@@ -384,7 +384,7 @@ func TestStreamsWeight(t *testing.T) {
 		s.streams.RemoveOldest()
 	}
 	if s.weight != 0 || len(s.segments) != 0 {
-		t.Errorf("of nothing %d bytes and %d places are left", s.weight, len(s.segments))
+		t.Errorf("an empty tracker has %d bytes and %d indexed segments", s.weight, len(s.segments))
 	}
 }
 

@@ -48,10 +48,11 @@ func TestOfflineNodeCatchesUp(t *testing.T) {
 	slices.SortFunc(got, byText)
 	slices.SortFunc(want, byText)
 	if !reflect.DeepEqual(got, want) {
-		t.Errorf("who was away was told %v, want %v", got, want)
+		t.Errorf("the offline node received %v, want %v", got, want)
 	}
 	if !slices.Contains(c.nodes["a"].store, own) || !slices.Contains(c.nodes["b"].store, own) {
-		t.Errorf("what was asked of him meanwhile: told %v and %v", c.nodes["a"].store, c.nodes["b"].store)
+		t.Errorf("the offline node's purge is missing: others received %v and %v", c.nodes["a"].store,
+			c.nodes["b"].store)
 	}
 }
 
@@ -101,7 +102,7 @@ func TestPurgeBurst(t *testing.T) {
 		for _, n := range []*fakeNode{c.nodes["b"], c.nodes["c"]} {
 			for _, p := range all {
 				if !isCovered(p, n.store) {
-					t.Fatalf("%s: %s was not told of %+v", what, n.name, p)
+					t.Fatalf("%s: %s did not receive %+v", what, n.name, p)
 				}
 			}
 			if got := isCovered(Order{Prefix: "/", Soft: true}, n.store); got != everything {

@@ -59,7 +59,7 @@ func (n *fakeNode) Owner(string) (string, bool) { return "", true }
 
 func (n *fakeNode) Tell(topic string, b []byte, ttl time.Duration) {
 	if len(b) > 1000 {
-		panic(fmt.Sprintf("%d bytes told", len(b)))
+		panic(fmt.Sprintf("message of %d bytes", len(b)))
 	}
 	now := n.cluster.now
 	n.messages[[2]string{topic, n.name}] = fakeMessage{slices.Clone(b), now, now.Add(ttl)}
@@ -107,6 +107,6 @@ var _ proxy.Peers = (*fakeNode)(nil)
 func (n *fakeNode) check(t *testing.T, want ...Order) {
 	t.Helper()
 	if !reflect.DeepEqual(n.store, want) {
-		t.Errorf("%s was told %+v, want %+v", n.name, n.store, want)
+		t.Errorf("%s received %+v, want %+v", n.name, n.store, want)
 	}
 }

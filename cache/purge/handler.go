@@ -96,7 +96,8 @@ To purge from the command line, run weir purge.
 func (d *handler) purge(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBodySize))
 	if _, large := errors.AsType[*http.MaxBytesError](err); large {
-		http.Error(w, fmt.Sprintf("the request body may have at most %d bytes", maxBodySize), http.StatusRequestEntityTooLarge)
+		http.Error(w, fmt.Sprintf("the request body may have at most %d bytes", maxBodySize),
+			http.StatusRequestEntityTooLarge)
 		return
 	}
 	var purges []Order

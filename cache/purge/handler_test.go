@@ -39,7 +39,7 @@ func request(t *testing.T, method, target, body string) (res *http.Response, res
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequest(method, target, strings.NewReader(body)))
 	if !reflect.DeepEqual(broadcast, s.purges) {
-		t.Errorf("%s %s %s: spread %v, purged %v", method, target, body, broadcast, s.purges)
+		t.Errorf("%s %s %s: broadcast %v, purged %v", method, target, body, broadcast, s.purges)
 	}
 	for _, p := range s.purges {
 		if time.Since(p.At) > time.Minute {
@@ -60,7 +60,7 @@ func TestHandlerPurges(t *testing.T) {
 		}
 		var n struct{ Purged int }
 		if err := json.Unmarshal([]byte(response), &n); err != nil || n.Purged != 2*len(want) {
-			t.Errorf("%s %s %s: answered %s", method, target, body, response)
+			t.Errorf("%s %s %s: response %s", method, target, body, response)
 		}
 	}
 	f("POST", "/purge", `{"url":"/live/a.m3u8"}`, Order{URL: "/live/a.m3u8"})
@@ -148,7 +148,8 @@ func TestHandlerListsObjects(t *testing.T) {
 	w := httptest.NewRecorder()
 	NewHandler(s, func(Order) {}).ServeHTTP(w, httptest.NewRequest("GET", "/objects", nil))
 	got, err := io.ReadAll(w.Result().Body)
-	want := `{"objects":[{"key":"/a?b=1&c=2","status":200,"type":"video/mp2t","tags":["x"],"size_bytes":-1,"memory_bytes":5,"disk_bytes":0,"age_s":0,"fresh_s":-0.5}],"more":true}` + "\n"
+	want := `{"objects":[{"key":"/a?b=1&c=2","status":200,"type":"video/mp2t","tags":["x"],"size_bytes":-1,` +
+		`"memory_bytes":5,"disk_bytes":0,"age_s":0,"fresh_s":-0.5}],"more":true}` + "\n"
 	if err != nil || string(got) != want || w.Header().Get("Content-Type") != "application/json" {
 		t.Errorf("%s %v, want %s", got, err, want)
 	}

@@ -23,7 +23,7 @@ func TestPurgeRepeated(t *testing.T) {
 		t.Errorf("%d purges: %+v", len(l.Purges), l.Purges)
 	}
 	if b := l.message(1, now.Add(2*messageTTL)); len(b) != 9 {
-		t.Errorf("what is over is told: %q", b)
+		t.Errorf("the message has expired purges: %q", b)
 	}
 }
 
@@ -32,7 +32,7 @@ func TestLongPurgeBecomesPrefix(t *testing.T) {
 	f := func(in, want Order) {
 		t.Helper()
 		if got := in.truncate(); got != want {
-			t.Errorf("fit(%+v) = %+v, want %+v", in, got, want)
+			t.Errorf("truncate(%+v) = %+v, want %+v", in, got, want)
 		}
 	}
 	f(Order{URL: "/a?b", Soft: true}, Order{URL: "/a?b", Soft: true})
@@ -79,7 +79,7 @@ func FuzzPurgeLog(f *testing.F) {
 		}
 		for _, p := range all {
 			if !isCovered(p, got) {
-				t.Fatalf("%+v is not told: %+v", p, got)
+				t.Fatalf("%+v is not covered: %+v", p, got)
 			}
 		}
 	})

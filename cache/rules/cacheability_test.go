@@ -96,7 +96,7 @@ func TestRFC9111Section5_2_1_5(t *testing.T) {
 	f := func(request string, want noStoreReason) {
 		t.Helper()
 		if v := evaluate(headerOf(request), 200, "Cache-Control: max-age=9"); v.Why != want {
-			t.Errorf("asked %q: why %q, want %q", request, v.Why, want)
+			t.Errorf("request %q: why %q, want %q", request, v.Why, want)
 		}
 	}
 	f("Cache-Control: no-store", "request no-store")

@@ -181,7 +181,7 @@ func TestRFC9111Section4_3_1(t *testing.T) {
 	f := func(want http.Header, lines ...string) {
 		t.Helper()
 		if got := ConditionalHeader(headerOf(lines...)); !reflect.DeepEqual(got, want) {
-			t.Errorf("validation(%q) = %v, want %v", lines, got, want)
+			t.Errorf("ConditionalHeader(%q) = %v, want %v", lines, got, want)
 		}
 	}
 	date := dateAt(-time.Hour)

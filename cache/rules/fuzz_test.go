@@ -99,16 +99,16 @@ func FuzzDate(f *testing.F) {
 				found = found || strings.EqualFold(date.Format(layout), s)
 			}
 			if !found || date.Nanosecond() != 0 {
-				t.Fatalf("httpDate(%q) = %v", s, date)
+				t.Fatalf("parseHTTPDate(%q) = %v", s, date)
 			}
 		}
 		age := parseAge(http.Header{"Age": {s}})
 		if age < 0 || age > forever || age%time.Second != 0 {
-			t.Fatalf("ageIn(%q) = %v", s, age)
+			t.Fatalf("parseAge(%q) = %v", s, age)
 		}
 		first, _, _ := strings.Cut(s, ",")
 		if age > 0 && strings.Trim(first, "0123456789 \t") != "" {
-			t.Fatalf("ageIn(%q) = %v", s, age)
+			t.Fatalf("parseAge(%q) = %v", s, age)
 		}
 		h := http.Header{"Expires": {s}}
 		if ttl := expiresLifetime(h, testTime); ttl < 0 || ttl > forever {

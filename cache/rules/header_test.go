@@ -115,7 +115,7 @@ func TestRFC9110Section12_5_3(t *testing.T) { // Accept-Encoding
 	f := func(want string, values ...string) {
 		t.Helper()
 		if got := NormalizeAcceptEncoding(http.Header{"Accept-Encoding": values}); got != want {
-			t.Errorf("codings(%q) = %q, want %q", values, got, want)
+			t.Errorf("NormalizeAcceptEncoding(%q) = %q, want %q", values, got, want)
 		}
 	}
 	f("")

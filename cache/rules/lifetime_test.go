@@ -121,7 +121,7 @@ func TestRFC9111Section5_1(t *testing.T) { // Age
 	f := func(want time.Duration, values ...string) {
 		t.Helper()
 		if got := parseAge(http.Header{"Age": values}); got != want*time.Second {
-			t.Errorf("ageIn(%q) = %v, want %v s", values, got, int64(want))
+			t.Errorf("parseAge(%q) = %v, want %v s", values, got, int64(want))
 		}
 	}
 	f(0)

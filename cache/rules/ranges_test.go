@@ -208,7 +208,7 @@ func checkPart(t *testing.T, r *mimepart.Reader, contentType, contentRange strin
 func TestMultipartBoundaries(t *testing.T) {
 	spans := []ByteRange{{0, 1}, {2, 3}}
 	if a, b := NewMultipart(spans, 9, ""), NewMultipart(spans, 9, ""); a.ContentType == b.ContentType {
-		t.Errorf("two answers have the same boundary: %q", a.ContentType)
+		t.Errorf("two responses have the same boundary: %q", a.ContentType)
 	}
 }
 

@@ -11,7 +11,7 @@ func TestUsability(t *testing.T) {
 		t.Helper()
 		v := evaluate(nil, 200, "Cache-Control: "+cacheControl)
 		if got := v.Usability(age, DirectivesOf(headerOf(request))); got != want {
-			t.Errorf("%q of %v, asked with %q: %v, want %v", cacheControl, age, request, got, want)
+			t.Errorf("%q of %v, request %q: %v, want %v", cacheControl, age, request, got, want)
 		}
 	}
 	const s = time.Second
@@ -122,10 +122,10 @@ func TestLongDirectives(t *testing.T) {
 	long := "Cache-Control: max-age=9, no-cache, " + strings.Repeat(`a="",`, 1<<20/5)
 	if d, want := DirectivesOf(headerOf(long)),
 		(Directives{NoCache: true, MaxAge: -1, MinFresh: -1, MaxStale: -1}); d != want {
-		t.Errorf("of a request: %+v, want %+v", d, want)
+		t.Errorf("request: %+v, want %+v", d, want)
 	}
 	if v := evaluate(nil, 200, long); !v.Store || v.Fresh != 0 || !v.Explicit || !v.NoCache {
-		t.Errorf("of an answer: %+v, want it stale at once, and no-cache found", v)
+		t.Errorf("response: %+v, want it stale at once, and no-cache found", v)
 	}
 	if v := evaluate(nil, 200, long, "Cache-Control: no-store"); v.Store {
 		t.Error("no-store at its end is not found")
@@ -168,7 +168,7 @@ func TestHitDecisionDoesNotAllocate(t *testing.T) {
 			NormalizeAcceptEncoding(request)
 		})
 		if n != 0 {
-			t.Errorf("asked with %q: %v allocations, want none", lines, n)
+			t.Errorf("request %q: %v allocations, want none", lines, n)
 		}
 	}
 	f()

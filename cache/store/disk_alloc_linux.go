@@ -23,5 +23,6 @@ func freeSpace(dir string) (free, total int64) {
 	if syscall.Statfs(dir, &s) != nil {
 		return math.MaxInt64 / 2, 0
 	}
-	return int64(s.Bavail) * int64(s.Bsize), int64(s.Blocks) * int64(s.Bsize) //nolint:unconvert // the types differ between architectures
+	block := int64(s.Bsize) //nolint:unconvert // the type differs between architectures
+	return int64(s.Bavail) * block, int64(s.Blocks) * block
 }

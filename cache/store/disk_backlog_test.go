@@ -58,7 +58,7 @@ func TestBusyDiskCatchesUp(t *testing.T) {
 	})
 	all := r.writeObjects(20)
 	if r.Postponed() == 0 {
-		t.Error("the disk has refused none")
+		t.Error("no write was postponed")
 	}
 	close(resume)
 	for _, p := range all {

@@ -79,7 +79,7 @@ func TestDiskReportsEvictions(t *testing.T) {
 	for n := range 40 {
 		_, _, err := r.Open(m.ID, n)
 		if evicted := r.goneCount(chunkName{m.ID, n}); evicted > 1 || (evicted == 1) != errors.Is(err, errNotOnDisk) {
-			t.Errorf("chunk %d: gone was told %d times, open: %v", n, evicted, err)
+			t.Errorf("chunk %d: Gone was called %d times, open: %v", n, evicted, err)
 		}
 	}
 }
@@ -100,7 +100,7 @@ func TestDiskSmallerLimit(t *testing.T) {
 	for c := range r.found {
 		_, _, err := r.Open(c.id, c.n)
 		if evicted := r.goneCount(c); evicted > 1 || (evicted == 1) != errors.Is(err, errNotOnDisk) {
-			t.Errorf("chunk %v: gone was told %d times, open: %v", c, evicted, err)
+			t.Errorf("chunk %v: Gone was called %d times, open: %v", c, evicted, err)
 		}
 	}
 	if got := len(r.found) - len(r.gone); got != len(dirFiles(t, dir)) {

@@ -56,18 +56,18 @@ func TestDiskCorruptHeader(t *testing.T) {
 	f("number", flip(16))
 	f("revision", flip(20))
 	f("length of the meta", flip(24))
-	f("place of the body", flip(29))
+	f("body offset", flip(29))
 	f("length of the body", flip(32))
 	f("checksum of the body", flip(40))
-	f("checksum of the head", flip(48))
+	f("checksum of the header", flip(48))
 	f("meta", flip(60))
 	f("empty", func(b []byte) []byte { return nil })
-	f("less than a head", func(b []byte) []byte { return b[:50] })
+	f("less than a header", func(b []byte) []byte { return b[:50] })
 	f("half a meta", func(b []byte) []byte { return b[:100] })
 	f("no body", func(b []byte) []byte { return b[:diskBlock] })
 	f("truncated", func(b []byte) []byte { return b[:len(b)-1] })
 	f("longer", func(b []byte) []byte { return append(b, 0) })
-	f("torn head", func(b []byte) []byte { clear(b[100:diskBlock]); return b })
+	f("torn header", func(b []byte) []byte { clear(b[100:diskBlock]); return b })
 }
 
 func rewriteFile(t *testing.T, file string, change func([]byte) []byte) {
@@ -96,7 +96,7 @@ func TestDiskCorruptBody(t *testing.T) {
 		if _, err := r.Read(bad.id, bad.n, make([]byte, 1<<20)); !errors.Is(err, errCorrupt) {
 			t.Errorf("%s: read: %v", what, err)
 		}
-		r.eventually("Gone is told", func() bool { return r.goneCount(bad) == 1 })
+		r.eventually("Gone is called", func() bool { return r.goneCount(bad) == 1 })
 		if _, err := r.Read(bad.id, bad.n, make([]byte, 1<<20)); !errors.Is(err, errNotOnDisk) {
 			t.Errorf("%s: read again: %v", what, err)
 		}
@@ -123,7 +123,7 @@ func TestDiskChangedWhileRunning(t *testing.T) {
 		if _, _, err := r.Open(c.id, 0); err == nil {
 			t.Errorf("%s: opened", what)
 		}
-		r.eventually("Gone is told", func() bool { return r.goneCount(c) == 1 })
+		r.eventually("Gone is called", func() bool { return r.goneCount(c) == 1 })
 		if got := r.Used(); got != 0 {
 			t.Errorf("%s: used = %d", what, got)
 		}
@@ -132,7 +132,7 @@ func TestDiskChangedWhileRunning(t *testing.T) {
 	f("removed", os.Remove)
 	f("truncated", func(file string) error { return os.Truncate(file, 2*diskBlock) })
 	f("emptied", func(file string) error { return os.Truncate(file, 0) })
-	f("a folder", func(file string) error {
+	f("a directory", func(file string) error {
 		return errors.Join(os.Remove(file), os.MkdirAll(filepath.Join(file, "x"), 0o700))
 	})
 }
@@ -165,7 +165,7 @@ func TestDiskForeignFiles(t *testing.T) {
 	}
 	for _, f := range append(owned, elsewhere) {
 		if _, err := os.Stat(f); err != nil {
-			t.Errorf("what is not the cache's: %v", err)
+			t.Errorf("a foreign file was removed: %v", err)
 		}
 	}
 	for _, f := range notMine {
@@ -178,7 +178,7 @@ func TestDiskForeignFiles(t *testing.T) {
 	}
 	r.mustWrite(diskMetaOf(0xab<<56), 0, nil)
 	if r.write(diskMetaOf(0xcd<<56), 0, nil) {
-		t.Error("written to a folder that is a file")
+		t.Error("written to a subdirectory that is a file")
 	}
 }
 

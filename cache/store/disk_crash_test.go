@@ -118,7 +118,7 @@ func crash(t *testing.T, dir string, after int, acknowledged map[chunkName]bool)
 	lines := bufio.NewReader(out)
 	for first := ""; first != "ready\n"; {
 		if first, err = lines.ReadString('\n'); err != nil {
-			t.Fatalf("the process that writes: %v", err)
+			t.Fatalf("the child process: %v", err)
 		}
 	}
 	for n := 0; ; n++ {
@@ -135,7 +135,7 @@ func crash(t *testing.T, dir string, after int, acknowledged map[chunkName]bool)
 		id, err1 := strconv.ParseUint(hex, 16, 64)
 		chunk, err2 := strconv.Atoi(n)
 		if err1 != nil || err2 != nil {
-			t.Errorf("the process that writes said %q", line)
+			t.Errorf("the child process printed %q", line)
 			continue
 		}
 		acknowledged[chunkName{id, chunk}] = true

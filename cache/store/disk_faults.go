@@ -35,7 +35,8 @@ func (f *diskBackoff) count(err error) {
 	}
 	f.mu.Unlock()
 	if due {
-		f.log.Warn("cache disk error; check the device, free space and permissions of -cache.dir", zap.Error(err), zap.Uint64("failures", n))
+		f.log.Warn("cache disk error; check the device, free space and permissions of -cache.dir", zap.Error(err),
+			zap.Uint64("failures", n))
 	}
 }
 

@@ -149,7 +149,7 @@ func TestDiskRemoveFails(t *testing.T) {
 		if got := dirSize(t, dir); got > 1<<20 || got != r.Used() {
 			t.Errorf("files take %d, used = %d", got, r.Used())
 		}
-		r.eventually("Gone is told", func() bool { return r.goneCount(chunkName{m.ID, 0}) == 1 })
+		r.eventually("Gone is called", func() bool { return r.goneCount(chunkName{m.ID, 0}) == 1 })
 		if _, _, err := r.Open(m.ID, 0); !errors.Is(err, errNotOnDisk) {
 			t.Errorf("open what was evicted: %v", err)
 		}
@@ -204,9 +204,9 @@ func TestDiskDirectoryRemoved(t *testing.T) {
 		if _, _, err := r.Open(m.ID, 0); err == nil {
 			t.Error("opened what was removed")
 		}
-		r.eventually("Gone is told", func() bool { return r.goneCount(chunkName{m.ID, 0}) == 1 })
+		r.eventually("Gone is called", func() bool { return r.goneCount(chunkName{m.ID, 0}) == 1 })
 		if _, err := OpenDisk(DiskOptions{Dir: dir, Limit: 1 << 20, Policy: "lru"}); !errors.Is(err, errDirInUse) {
-			t.Errorf("open the new folder: %v, want that it is in use", err)
+			t.Errorf("open the new directory: %v, want that it is in use", err)
 		}
 	})
 }

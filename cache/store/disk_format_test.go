@@ -15,10 +15,10 @@ func TestFileHeaderRoundTrip(t *testing.T) {
 		b := h.append(nil)
 		got, err := readHeader(bytes.NewReader(b), h.bodyOffset+h.length, make([]byte, diskBlock))
 		if err != nil || !reflect.DeepEqual(got, h) {
-			t.Errorf("readHead(%+v) = %+v, %v", h, got, err)
+			t.Errorf("readHeader(%+v) = %+v, %v", h, got, err)
 		}
 		if h.bodyOffset < int64(len(b)) || h.bodyOffset%diskBlock != 0 {
-			t.Errorf("a head of %d bytes and the body at %d", len(b), h.bodyOffset)
+			t.Errorf("a header of %d bytes and the body at %d", len(b), h.bodyOffset)
 		}
 	}
 	f(fileHeader{meta: []byte{}})
@@ -53,7 +53,7 @@ func TestDiskNames(t *testing.T) {
 	f(".tmp", chunkName{}, "", false)
 	f("", chunkName{}, "", false)
 	if got := c.subdir(); got != "01" {
-		t.Errorf("folder of %v = %q", c, got)
+		t.Errorf("subdirectory of %v = %q", c, got)
 	}
 }
 
@@ -70,15 +70,15 @@ func FuzzFileHeader(f *testing.F) {
 		h, err := readHeader(bytes.NewReader(b), size, make([]byte, diskBlock))
 		if err != nil {
 			if !errors.Is(err, errCorrupt) {
-				t.Errorf("readHead: %v", err)
+				t.Errorf("readHeader: %v", err)
 			}
 			return
 		}
 		if h.bodyOffset+h.length != size || h.bodyOffset%diskBlock != 0 || h.bodyOffset < fixedHeaderSize {
-			t.Errorf("readHead of a file of %d: %+v", size, h)
+			t.Errorf("readHeader of a file of %d: %+v", size, h)
 		}
 		if again := h.append(nil); !bytes.HasPrefix(b, again) {
-			t.Errorf("readHead(%q) = %+v, which is %q", b, h, again)
+			t.Errorf("readHeader(%q) = %+v, which is %q", b, h, again)
 		}
 		if m, err := decode(h.meta, newTestRecord()); err == nil {
 			if _, err := encode(m); err != nil && len(h.meta) < maxMetaSize/4 {

@@ -17,13 +17,13 @@ func TestClosedDiskIsReadOnly(t *testing.T) {
 	old.mustRead(a.ID, 0, []byte("a"))
 	old.mustOpen(b.ID, 0, []byte("b"))
 	if old.write(a, 1, []byte("more")) {
-		t.Error("it writes to a folder that it has left")
+		t.Error("a closed disk accepted a write")
 	}
 	old.removeStubFile(chunkName{a.ID, 0}, diskBlock)
 	next.mustRead(a.ID, 0, []byte("a"))
 	next.Remove(b.ID)
 	next.eventually("the chunk is gone", func() bool { return len(dirFiles(t, dir)) == 1 })
 	if _, err := old.Read(b.ID, 0, make([]byte, 10)); err == nil {
-		t.Error("it reads what is gone")
+		t.Error("read a deleted chunk")
 	}
 }

@@ -61,7 +61,7 @@ func startDisk(t testing.TB, o DiskOptions, prepare ...func(*Disk)) *testDisk {
 	}()
 	r.stop = sync.OnceFunc(func() { cancel(); <-done })
 	t.Cleanup(r.stop)
-	r.eventually("the folder is read", func() bool {
+	r.eventually("the scan is complete", func() bool {
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		return d.files.addedDuringScan == nil

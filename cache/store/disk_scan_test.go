@@ -153,7 +153,7 @@ func TestDiskScanOfFullDisk(t *testing.T) {
 			defer close(ended)
 			d.Run(ctx, func(Record, int) { //nolint:errcheck // only fails to close the lock file
 				if got := dirSize(t, dir); got > full {
-					t.Errorf("files take %d while the folder is read, the limit is %d", got, o.Limit)
+					t.Errorf("files take %d during the scan, the limit is %d", got, o.Limit)
 				}
 			})
 		}()

@@ -82,7 +82,7 @@ func TestDiskRemove(t *testing.T) {
 	r.Remove(m.ID)
 	r.eventually("all files go", func() bool { return len(dirFiles(t, dir)) == 0 && r.Used() == 0 })
 	if len(r.gone) > 0 {
-		t.Errorf("Gone was told of %v", r.gone)
+		t.Errorf("Gone was called for %v", r.gone)
 	}
 	r.mustWrite(m, 1, []byte("again"))
 	r.mustOpen(m.ID, 1, []byte("again"))
@@ -165,7 +165,7 @@ func TestDiskDirectoryInUse(t *testing.T) {
 	o := DiskOptions{Dir: dir, Limit: 1 << 20, Policy: "lru"}
 	_, err := OpenDisk(o)
 	if err == nil || !strings.Contains(err.Error(), dir) || !errors.Is(err, errDirInUse) {
-		t.Errorf("open a folder in use: %v", err)
+		t.Errorf("open a directory in use: %v", err)
 	}
 	r.stop()
 	r = startDisk(t, o)
@@ -180,6 +180,6 @@ func TestDiskDirectoryIsAFile(t *testing.T) {
 	}
 	if _, err := OpenDisk(DiskOptions{Dir: file, Limit: 1 << 20, Policy: "lru"}); err == nil ||
 		!strings.Contains(err.Error(), file) {
-		t.Errorf("open a file as a folder: %v", err)
+		t.Errorf("open a file as a directory: %v", err)
 	}
 }

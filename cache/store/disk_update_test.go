@@ -177,7 +177,7 @@ func TestDiskUpdateImpossible(t *testing.T) {
 	}
 	r.Update(changedMeta(m, "too long", maxMetaSize))
 	for n := range 3 {
-		r.eventually("Gone is told", func() bool { return r.goneCount(chunkName{m.ID, n}) == 1 })
+		r.eventually("Gone is called", func() bool { return r.goneCount(chunkName{m.ID, n}) == 1 })
 	}
 	if files := dirFiles(t, dir); len(files) > 0 {
 		t.Errorf("%v is left", files)

@@ -79,7 +79,7 @@ func TestLateReadDoesNotPromoteChunk(t *testing.T) {
 		}
 		shard := ram.index.shardOf(video.indexID(0))
 		if _, popular := shard.frequent.lru.Peek(video.indexID(0)); popular != want {
-			t.Errorf("asked for again: %v, then popular: %v", again, popular)
+			t.Errorf("requested again: %v, promoted: %v", again, popular)
 		}
 	}
 	f(false, false)

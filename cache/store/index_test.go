@@ -25,7 +25,7 @@ func (m *indexModel) add(id uint64, weight int64) []uint64 {
 	evicted := m.x.add(id, weight, id)
 	m.sum, m.in[id] = m.sum+weight-m.in[id], weight
 	if i := slices.Index(evicted, id); i >= 0 {
-		m.t.Errorf("add(%d) says that it is gone itself", id)
+		m.t.Errorf("add(%d) evicted the new item", id)
 	}
 	m.checkEvicted(evicted)
 	return evicted
@@ -35,7 +35,7 @@ func (m *indexModel) checkEvicted(evicted []uint64) {
 	m.t.Helper()
 	for _, id := range evicted {
 		if _, ok := m.in[id]; !ok {
-			m.t.Errorf("gone is %d, which was not there", id)
+			m.t.Errorf("evicted %d, which was not present", id)
 		}
 		m.sum -= m.in[id]
 		delete(m.in, id)
@@ -157,7 +157,7 @@ func TestIndex2QPromotesFrequentItems(t *testing.T) {
 	}
 	m.hits(100, 50, 10)
 	if got := m.hits(0, 2, 10); got != 1 {
-		t.Errorf("%v of what was touched often is there, want all", got)
+		t.Errorf("hit ratio of frequent items = %v, want 1", got)
 	}
 }
 

@@ -17,7 +17,7 @@ func TestSaveIsAtomic(t *testing.T) {
 		t.Error("a value is saved on a full disk")
 	}
 	if at, err := os.Lstat(file); err != nil || !at.Mode().IsRegular() {
-		t.Fatalf("what has come in the place of the file is none: %v", err)
+		t.Fatalf("the file was replaced by a non-regular one: %v", err)
 	}
 	var v string
 	if err := Load(file, &v); err != nil || v != "first" {

@@ -68,12 +68,12 @@ func TestWarmBlocksAreBounded(t *testing.T) {
 		var sum int64
 		for _, c := range m.classes {
 			if c.maxWarm != want {
-				t.Errorf("limit %d MiB: %d of %d are kept ready, want %d", limit>>20, c.maxWarm, c.size, want)
+				t.Errorf("limit %d MiB: %d of %d are kept warm, want %d", limit>>20, c.maxWarm, c.size, want)
 			}
 			sum += int64(c.maxWarm) * int64(c.size)
 		}
 		if sum > limit/100 || sum > 8<<20 {
-			t.Errorf("limit %d MiB: %d bytes are kept ready", limit>>20, sum)
+			t.Errorf("limit %d MiB: %d bytes are kept warm", limit>>20, sum)
 		}
 	}
 	f(16<<20, 1<<20, 0)
@@ -126,7 +126,7 @@ func TestMemoryIsGivenBack(t *testing.T) {
 func TestAllocatorMisusePanics(t *testing.T) {
 	m, other := newTestMemory(t, 1<<20, 64<<10), newTestMemory(t, 1<<20, 64<<10)
 	b, foreign := m.block(10), other.block(10)
-	wantBug(t, "a block of another memory", func() { m.free(foreign) })
+	wantBug(t, "a block of another allocator", func() { m.free(foreign) })
 	wantBug(t, "a block of the heap", func() { m.free(make([]byte, 4096)) })
 	wantBug(t, "a slice of no block's size", func() { m.free(b[:5:5]) })
 	wantBug(t, "nil", func() { m.free(nil) })
@@ -146,10 +146,10 @@ func TestMemoryRefused(t *testing.T) {
 		m, err := newBlockAllocator(limit, 1<<30)
 		if err == nil {
 			m.close()
-			t.Fatalf("newMemory(%d) = nil, want an error", limit)
+			t.Fatalf("newBlockAllocator(%d) = nil, want an error", limit)
 		}
 		if !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "-cache.memory") {
-			t.Errorf("newMemory(%d) = %q, want %q in it", limit, err, want)
+			t.Errorf("newBlockAllocator(%d) = %q, want %q in it", limit, err, want)
 		}
 	}
 	f(8<<40-4<<30, "cannot allocate memory") // 16 TiB for each of 19 classes

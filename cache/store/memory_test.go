@@ -105,11 +105,11 @@ func (m *blockAllocator) useAtRandom(t *testing.T, tag byte) {
 		c := m.block(1)
 		c[0] = ^tag
 		if b[0] != tag || b[len(b)-1] != tag || c[0] != ^tag {
-			t.Errorf("somebody else wrote into a block")
+			t.Errorf("a block was overwritten")
 		}
 		m.trim(b[:1])
 		if b[0] != tag {
-			t.Errorf("what was to stay was trimmed")
+			t.Errorf("trim discarded data")
 		}
 		m.free(b[:1])
 		m.free(c)
@@ -129,7 +129,7 @@ func TestPages(t *testing.T) {
 func TestMemoryTooLarge(t *testing.T) {
 	m := newTestMemory(t, 1<<20, 64<<10)
 	wantBug(t, "a larger block than the largest", func() { m.block(64<<10 + 1) })
-	wantBug(t, "a block of less than nothing", func() { m.block(-1) })
+	wantBug(t, "a block of negative size", func() { m.block(-1) })
 }
 
 // wantBug checks that do panics with a message that starts with "BUG: ".

@@ -155,12 +155,12 @@ func TestHeadersPass(t *testing.T) {
 	res := e.do(t, "HEAD", "/x%20y?a;b=%zz&c", nil, "User-Agent", "", "Connection", "close")
 	want := "HEAD" + e.Listener.Addr().String() + "/x%20y?a;b=%zz&c"
 	if got := res.Header.Get("Asked"); got != want {
-		t.Errorf("the origin was asked %q, want %q", got, want)
+		t.Errorf("the origin got %q, want %q", got, want)
 	}
 	if h := res.Header; h.Get("Date") != "Mon, 02 Jan 2006 15:04:05 GMT" || h.Get("Server") != "origin/1" ||
 		res.ContentLength != 1234 ||
 		len(h["Set-Cookie"]) != 2 || h["Content-Type"] != nil || h.Get("Via") != "1.1 weir-a" {
-		t.Errorf("answer = %d bytes, %v", res.ContentLength, h)
+		t.Errorf("response = %d bytes, %v", res.ContentLength, h)
 	}
 }
 
@@ -253,7 +253,7 @@ func TestHTTP2Viewer(t *testing.T) {
 
 func TestLoopEnds(t *testing.T) {
 	t.Parallel()
-	e := newTestProxy(t, func(http.ResponseWriter, *http.Request) { t.Error("the origin was asked") })
+	e := newTestProxy(t, func(http.ResponseWriter, *http.Request) { t.Error("the origin got a request") })
 	if res := e.do(t, "GET", "/x", nil, "Via", "1.1 weir-a, 1.1 weir-b"); res.StatusCode != http.StatusLoopDetected {
 		t.Errorf("status = %s, want 508", res.Status)
 	}
@@ -309,7 +309,7 @@ func TestTruncatedResponseIsAborted(t *testing.T) {
 		for _, http2 := range []bool{false, true} {
 			res := startProxy(t, f, http2).do(t, "GET", "/x", nil)
 			if b, err := io.ReadAll(res.Body); err == nil || string(b) != "half" {
-				t.Errorf("length %q, HTTP/2 %v: read %q and a clean end", length, http2, b)
+				t.Errorf("length %q, HTTP/2 %v: read %q without an error", length, http2, b)
 			}
 		}
 		res, err := proxy.Fetch(httpOnlyHandler{f}).RoundTrip(httptest.NewRequest("GET", "/x", nil))
@@ -317,7 +317,7 @@ func TestTruncatedResponseIsAborted(t *testing.T) {
 			t.Fatal(err)
 		}
 		if b, err := io.ReadAll(res.Body); err == nil {
-			t.Errorf("length %q, in process: read %q and a clean end", length, b)
+			t.Errorf("length %q, in process: read %q without an error", length, b)
 		}
 	}
 	f("")

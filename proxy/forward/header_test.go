@@ -122,7 +122,7 @@ func TestIsLoop(t *testing.T) {
 	f := func(via string, want bool) {
 		t.Helper()
 		if got := forward.IsLoop(http.Header{"Via": {"1.1 first", via}}, "me"); got != want {
-			t.Errorf("Looped(%q) = %v, want %v", via, got, want)
+			t.Errorf("IsLoop(%q) = %v, want %v", via, got, want)
 		}
 	}
 	f("", false)

@@ -25,6 +25,6 @@ func TestRawPathIsPreserved(t *testing.T) {
 	req.URL = &url.URL{Path: "/a/b+c", RawPath: "/a//b%2Bc", RawQuery: "b=%zz&&a"}
 	forward.New(forward.Options{Upstream: up, ID: "edge", Log: zap.NewNop()}).ServeHTTP(httptest.NewRecorder(), req)
 	if proxy.OriginalPath(&requested) != "/a//b%2Bc" || requested.Path != "/a/b+c" || requested.RawQuery != "b=%zz&&a" {
-		t.Errorf("the upstream was asked for %#v", requested)
+		t.Errorf("the upstream got %#v", requested)
 	}
 }

@@ -113,7 +113,7 @@ func TestUploadThatTricklesIsClosed(t *testing.T) {
 		_, err = c.Write([]byte("x"))
 	}
 	if proxytest.TimedOut(err) {
-		t.Error("a byte now and then was taken for ever")
+		t.Error("a body below the minimum rate was not aborted")
 	}
 }
 

@@ -29,7 +29,8 @@ func TestStatsRecorder(t *testing.T) {
 		rec := httptest.NewRecorder()
 		h.Serve(rec, req, &o)
 		if o.failed.Load() != failed || int(o.sent.Load()) != rec.Body.Len() && rec.Code < 400 {
-			t.Errorf("%d: %d failures and %d bytes are told, want %d and %d", rec.Code, o.failed.Load(), o.sent.Load(),
+			t.Errorf("%d: %d failures and %d bytes were recorded, want %d and %d", rec.Code,
+				o.failed.Load(), o.sent.Load(),
 				failed, rec.Body.Len())
 		}
 	}

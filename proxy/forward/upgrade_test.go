@@ -27,7 +27,7 @@ func (httpOnlyHandler) ServeRTSP(context.Context, *proxy.RTSPConn) {}
 func upgradeHandler(t *testing.T, f func(net.Conn, *bufio.Reader)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Upgrade") != "websocket" || r.Header.Get("Connection") != "Upgrade" {
-			t.Errorf("the origin was asked with %v", r.Header)
+			t.Errorf("the origin got the headers %v", r.Header)
 			return
 		}
 		c, buf, err := http.NewResponseController(w).Hijack()
@@ -54,7 +54,7 @@ func upgrade(t *testing.T, e *testProxy, more string) (*net.TCPConn, *bufio.Read
 	}
 	if res.StatusCode != 101 || res.Header.Get("Upgrade") != "websocket" ||
 		res.Header.Get("Sec-Websocket-Accept") != "yes" {
-		t.Fatalf("answer = %s %v", res.Status, res.Header)
+		t.Fatalf("response = %s %v", res.Status, res.Header)
 	}
 	expect(t, br, "early")
 	return c, br

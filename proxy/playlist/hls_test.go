@@ -47,7 +47,8 @@ func TestReadMediaPlaylist(t *testing.T) {
 		EncryptionKey{"SAMPLE-AES", "com.example", "x:1", ""}
 	encrypted, open := seg("1.ts", 4), seg("2.ts", 4)
 	encrypted.Locks, encrypted.Init, open.Init = []EncryptionKey{plain, drm}, 0, 0
-	f(mediaPlaylist(`#EXT-X-MAP:URI="i"|#EXT-X-KEY:METHOD=AES-128,URI="old"|#EXT-X-KEY:METHOD=AES-128,URI="k",IV=0x7|#EXT-X-KEY:METHOD=SAMPLE-AES,URI="x:1",KEYFORMAT="com.example"|`+
+	f(mediaPlaylist(`#EXT-X-MAP:URI="i"|#EXT-X-KEY:METHOD=AES-128,URI="old"|`+
+		`#EXT-X-KEY:METHOD=AES-128,URI="k",IV=0x7|#EXT-X-KEY:METHOD=SAMPLE-AES,URI="x:1",KEYFORMAT="com.example"|`+
 		`#EXTINF:4,|1.ts|#EXT-X-KEY:METHOD=NONE|#EXTINF:4,|2.ts`), HLS{
 		Target: 4 * time.Second, Segments: []MediaSegment{encrypted, open}, Inits: []Range{{URI: "i"}},
 	})
@@ -61,7 +62,8 @@ func TestReadMediaPlaylist(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 600e6, time.UTC)
 	begun, going := seg("2.ts", 4), seg("3.ts", 4)
 	begun.Time, begun.Break = at, true
-	f(mediaPlaylist("#EXTINF:4,|1.ts|#EXT-X-DISCONTINUITY|#EXT-X-PROGRAM-DATE-TIME:2026-01-02T03:04:05.6Z|#EXTINF:4,|2.ts|#EXTINF:4,|3.ts|#EXT-X-DISCONTINUITY"),
+	f(mediaPlaylist("#EXTINF:4,|1.ts|#EXT-X-DISCONTINUITY|#EXT-X-PROGRAM-DATE-TIME:2026-01-02T03:04:05.6Z|"+
+		"#EXTINF:4,|2.ts|#EXTINF:4,|3.ts|#EXT-X-DISCONTINUITY"),
 		HLS{Target: 4 * time.Second, Segments: []MediaSegment{seg("1.ts", 4), begun, going}, Break: true})
 	f(mediaPlaylist(`#EXT-X-MAP:URI="i"|#EXT-X-MAP:URI="j"`), HLS{
 		Target: 4 * time.Second, Inits: []Range{{URI: "i"}, {URI: "j"}},
@@ -71,7 +73,8 @@ func TestReadMediaPlaylist(t *testing.T) {
 	})
 
 	// a byte range without an offset follows the previous one
-	f(mediaPlaylist("#EXT-X-MAP:URI=\"f\",BYTERANGE=\"10@0\"|#EXTINF:4,|#EXT-X-BYTERANGE:20@10|f|#EXTINF:4,|#EXT-X-BYTERANGE:30|f|#EXT-X-GAP|#EXTINF:4,|g"), HLS{
+	f(mediaPlaylist("#EXT-X-MAP:URI=\"f\",BYTERANGE=\"10@0\"|#EXTINF:4,|#EXT-X-BYTERANGE:20@10|f|#EXTINF:4,|"+
+		"#EXT-X-BYTERANGE:30|f|#EXT-X-GAP|#EXTINF:4,|g"), HLS{
 		Target: 4 * time.Second, Inits: []Range{{"f", 0, 10}},
 		Segments: []MediaSegment{
 			{Range: Range{"f", 10, 20}, Length: 4 * time.Second}, {Range: Range{"f", 30, 30}, Length: 4 * time.Second},
@@ -80,8 +83,11 @@ func TestReadMediaPlaylist(t *testing.T) {
 	})
 
 	// LL-HLS tags, and variables that only the player can expand
-	f(mediaPlaylist(`#EXT-X-SERVER-CONTROL:CAN-BLOCK-RELOAD=YES,PART-HOLD-BACK=1|#EXT-X-PART-INF:PART-TARGET=0.2|#EXT-X-SKIP:SKIPPED-SEGMENTS=10|#EXT-X-DEFINE:NAME="d",VALUE="hd"|#EXT-X-DEFINE:QUERYPARAM="q"|`+
-		`#EXT-X-PART:DURATION=1,URI="{$d}/1.0"|#EXTINF:4,|{$q}/1|#EXT-X-PART:DURATION=1,URI="2.0",GAP=YES|#EXT-X-PRELOAD-HINT:TYPE=PART,URI="2,1"|#EXT-X-PRELOAD-HINT:TYPE=MAP,URI="i"`), HLS{
+	f(mediaPlaylist(`#EXT-X-SERVER-CONTROL:CAN-BLOCK-RELOAD=YES,PART-HOLD-BACK=1|`+
+		`#EXT-X-PART-INF:PART-TARGET=0.2|#EXT-X-SKIP:SKIPPED-SEGMENTS=10|#EXT-X-DEFINE:NAME="d",VALUE="hd"|`+
+		`#EXT-X-DEFINE:QUERYPARAM="q"|`+
+		`#EXT-X-PART:DURATION=1,URI="{$d}/1.0"|#EXTINF:4,|{$q}/1|#EXT-X-PART:DURATION=1,URI="2.0",GAP=YES|`+
+		`#EXT-X-PRELOAD-HINT:TYPE=PART,URI="2,1"|#EXT-X-PRELOAD-HINT:TYPE=MAP,URI="i"`), HLS{
 		Target: 4 * time.Second, PartTarget: 200 * time.Millisecond, Blocks: true, Skipped: 10,
 		Segments: []MediaSegment{seg("{$q}/1", 4)},
 		Parts:    []PartialSegment{{"hd/1.0", false, time.Second}, {"2.0", true, time.Second}}, Open: 1, Hint: "2,1",
@@ -118,7 +124,7 @@ func TestTextEncodingsAndLineEndings(t *testing.T) {
 			t.Errorf("%s: %+v, %v, want %+v", how, got, err, want)
 		}
 		if !IsHLS(saved[:HeadSize]) {
-			t.Errorf("%s: its first %d bytes do not tell what it is", how, HeadSize)
+			t.Errorf("%s: not recognized from its first %d bytes", how, HeadSize)
 		}
 	}
 }
@@ -176,7 +182,8 @@ func TestAttributes(t *testing.T) {
 
 func FuzzReadHLS(f *testing.F) {
 	f.Add(mediaPlaylist(
-		`#EXT-X-MAP:URI="f",BYTERANGE="10@0"|#EXTINF:4,|#EXT-X-BYTERANGE:20@10|f|#EXT-X-PART:URI="p"|#EXT-X-DEFINE:NAME="d",VALUE="{$d}"|{$d}`))
+		`#EXT-X-MAP:URI="f",BYTERANGE="10@0"|#EXTINF:4,|#EXT-X-BYTERANGE:20@10|f|#EXT-X-PART:URI="p"|` +
+			`#EXT-X-DEFINE:NAME="d",VALUE="{$d}"|{$d}`))
 	f.Add([]byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\nlow.m3u8\n"))
 	f.Fuzz(func(t *testing.T, text []byte) {
 		h, err := ReadHLS(text)

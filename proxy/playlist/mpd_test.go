@@ -22,22 +22,27 @@ func TestReadMPD(t *testing.T) {
 	f(`<MPD type="dynamic" minimumUpdatePeriod="P0Y0M0DT0H0M2.5S" maxSegmentDuration="PT4S"><Period/></MPD>`,
 		DASH{Live: true, Update: 2500 * time.Millisecond, Segment: 4 * s})
 	f(`<MPD type="dynamic" minimumUpdatePeriod="P9000D"/>`, DASH{Live: true, Update: MaxDuration})
-	f(`<?xml version="1.0" encoding="ISO-8859-1"?><d:MPD xmlns:d="urn:mpeg:dash:schema:mpd:2011" maxSegmentDuration="PT4S">
+	f(`<?xml version="1.0" encoding="ISO-8859-1"?>`+
+		`<d:MPD xmlns:d="urn:mpeg:dash:schema:mpd:2011" maxSegmentDuration="PT4S">
 		<d:ProgramInformation><d:Title>a > b &nbsp;</d:Title></d:ProgramInformation></d:MPD>`, DASH{Segment: 4 * s})
 	f(`<MPD><Period><AdaptationSet><SegmentTemplate timescale="0" duration="6"/></AdaptationSet></Period></MPD>`,
 		DASH{Segment: 6 * s})
 	f(`<MPD><Period><SegmentTemplate timescale="10"/><AdaptationSet><Representation><SegmentTemplate><SegmentTimeline>
-		<S d="x"/><S t="0" d="40" r="3"/><S d="25"/></SegmentTimeline></SegmentTemplate></Representation></AdaptationSet></Period></MPD>`, DASH{Segment: 4 * s})
+		<S d="x"/><S t="0" d="40" r="3"/><S d="25"/></SegmentTimeline></SegmentTemplate></Representation>
+		</AdaptationSet></Period></MPD>`, DASH{Segment: 4 * s})
 
 	// Bandwidth sums the best Representation per content type, and takes the highest Period. Folders lists the segment
 	// directories.
 	f(`<MPD><BaseURL> dash/ </BaseURL><BaseURL>http://elsewhere/</BaseURL><Period>
 		<AdaptationSet contentType="video"><SegmentTemplate media="v/$RepresentationID$/$Number$.m4s"/>
 			<Representation id="lo" bandwidth="100"/><Representation id="hi" bandwidth="900"/></AdaptationSet>
-		<AdaptationSet mimeType="audio/mp4"><Representation bandwidth="50"><BaseURL>a/all.mp4</BaseURL></Representation></AdaptationSet></Period>
-		<Period><AdaptationSet><Representation bandwidth="300"><SegmentList><SegmentURL media="/l/1.m4s"/><SegmentURL media="/l/2.m4s"/></SegmentList></Representation></AdaptationSet></Period></MPD>`,
+		<AdaptationSet mimeType="audio/mp4"><Representation bandwidth="50"><BaseURL>a/all.mp4</BaseURL>
+		</Representation></AdaptationSet></Period>
+		<Period><AdaptationSet><Representation bandwidth="300"><SegmentList><SegmentURL media="/l/1.m4s"/>
+		<SegmentURL media="/l/2.m4s"/></SegmentList></Representation></AdaptationSet></Period></MPD>`,
 		DASH{Bandwidth: 950, Folders: []string{"dash/v/lo/", "dash/v/hi/", "dash/a/", "/l/"}})
-	f(`<MPD><Period><AdaptationSet><SegmentTemplate media="$Time$/x"/><Representation bandwidth="9223372036854775807"/></AdaptationSet></Period></MPD>`, DASH{})
+	f(`<MPD><Period><AdaptationSet><SegmentTemplate media="$Time$/x"/>`+
+		`<Representation bandwidth="9223372036854775807"/></AdaptationSet></Period></MPD>`, DASH{})
 
 	// A truncated MPD yields the part before the error.
 	f(`<MPD type="dynamic"><Period><AdaptationSet><Representation bandwidth="5"/></Adap`,
@@ -77,7 +82,8 @@ func TestNotMPD(t *testing.T) {
 }
 
 func FuzzReadMPD(f *testing.F) {
-	f.Add([]byte(`<MPD><Period/><BaseURL>/a/$</BaseURL><Representation bandwidth='9223372036854775807'><SegmentTemplate media='$RepresentationID$/x' duration="3"/>`))
+	f.Add([]byte(`<MPD><Period/><BaseURL>/a/$</BaseURL><Representation bandwidth='9223372036854775807'>` +
+		`<SegmentTemplate media='$RepresentationID$/x' duration="3"/>`))
 	f.Fuzz(func(t *testing.T, text []byte) {
 		d, err := ReadMPD(text)
 		if err != nil {
@@ -102,7 +108,7 @@ func TestHostileMPD(t *testing.T) {
 	}
 	for _, f := range d.Folders {
 		if len(f) > maxURI {
-			t.Errorf("a folder of %d bytes", len(f))
+			t.Errorf("a directory of %d bytes", len(f))
 		}
 	}
 }

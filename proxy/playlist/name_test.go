@@ -30,7 +30,7 @@ func TestOf(t *testing.T) {
 	f(Asset, "app.js", "a.woff2", "poster.jpeg")
 	f(Unknown, "film", "a.", "a.xyz", "a.longer-than-any")
 	if got := Of(""); got != Unknown {
-		t.Errorf("Of of nothing = %d", got)
+		t.Errorf(`Of("") = %d`, got)
 	}
 }
 
@@ -46,7 +46,7 @@ func TestMayBeContinuous(t *testing.T) {
 		t.Helper()
 		for _, name := range names {
 			if got := MayBeContinuous(name); got != want {
-				t.Errorf("Endless(%q) = %v", name, got)
+				t.Errorf("MayBeContinuous(%q) = %v", name, got)
 			}
 		}
 	}
@@ -80,7 +80,7 @@ func FuzzOf(f *testing.F) {
 			t.Errorf("Of(%q) = %d", path, k)
 		}
 		if MayBeContinuous(path) && Of(path) == Page {
-			t.Errorf("%q is endless, and a page", path)
+			t.Errorf("%q is both continuous and a page", path)
 		}
 	})
 }
@@ -89,7 +89,7 @@ func TestMayBeManifestAndIsSegmentName(t *testing.T) {
 	f := func(path string, mayList, piece bool) {
 		t.Helper()
 		if a, b := MayBeManifest(path), IsSegmentName(path); a != mayList || b != piece {
-			t.Errorf("%s: may list %v, a piece %v; want %v, %v", path, a, b, mayList, piece)
+			t.Errorf("%s: MayBeManifest = %v, IsSegmentName = %v, want %v, %v", path, a, b, mayList, piece)
 		}
 	}
 	f("/live/7/playlist", true, false)
