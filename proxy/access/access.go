@@ -43,11 +43,11 @@ type Options struct {
 // Flags defines the access log's flags on fs.
 func Flags(fs *flag.FlagSet) *Options {
 	o := &Options{}
-	fs.StringVar(&o.File, "log.access", "", "`file` that gets a line for each HTTP request and each RTSP session "+
-		"that has ended. - is the standard output. It is opened anew at SIGHUP, and when it has been moved away. "+
-		"Empty: no access log")
-	fs.StringVar(&o.Format, "log.access-format", "json", "`json|common`: how lines of -log.access are written. "+
-		"common is the Common Log Format, which has no durations and no cache results")
+	fs.StringVar(&o.File, "log.access", "",
+		"access log `file`, with one line per HTTP request and RTSP session; - is standard output, and empty "+
+			"disables it. It is reopened on SIGHUP and after rotation")
+	fs.StringVar(&o.Format, "log.access-format", "json",
+		"format of the access log: `json|common`. The Common Log Format has no durations or cache results")
 	return o
 }
 
@@ -167,9 +167,9 @@ func (l *Log) recordResult(err error) {
 	l.mu.Unlock()
 	switch {
 	case changed && err != nil:
-		l.log.Warn("access log not written", zap.Error(err))
+		l.log.Warn("cannot write the access log", zap.Error(err))
 	case changed:
-		l.log.Info("access log written again")
+		l.log.Info("access log writes have recovered")
 	}
 }
 
@@ -210,7 +210,7 @@ func (l *Log) Ready() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.lastErr != nil {
-		return proxy.Degraded("the access log is not written: " + l.lastErr.Error())
+		return proxy.Degraded("cannot write the access log: " + l.lastErr.Error())
 	}
 	return nil
 }

@@ -48,11 +48,12 @@ type Options struct {
 // Flags defines the admin API's flags on fs. The Options are valid once fs is parsed.
 func Flags(fs *flag.FlagSet) *Options {
 	o := &Options{}
-	fs.StringVar(&o.Addr, "admin", "127.0.0.1:9090", "`host:port` of the operators' door: health, metrics, status "+
-		"page. Off loopback everything but health needs -admin.token")
-	fs.StringVar(&o.Token, "admin.token", "", "`secret` that operators send as a bearer token, or as the password "+
-		"of Basic. Without one the door is open on loopback, and has only health elsewhere. Set it as "+
-		"WEIR_ADMIN_TOKEN: command lines show in process lists")
+	fs.StringVar(&o.Addr, "admin", "127.0.0.1:9090",
+		"listen `host:port` of the admin API: health checks, metrics and the status page. On a non-loopback "+
+			"address, everything but health checks needs -admin.token")
+	fs.StringVar(&o.Token, "admin.token", "",
+		"`secret` for the admin API, sent as a bearer token or as the password of Basic authentication. Set it "+
+			"with WEIR_ADMIN_TOKEN, because command lines are visible to other users")
 	return o
 }
 
@@ -117,7 +118,7 @@ func checkNames(parts []NamedPart) error {
 	seen := map[string]bool{}
 	for _, p := range parts {
 		if !partName.MatchString(p.Name) || seen[p.Name] {
-			return fmt.Errorf("admin: part name %q is not usable or used twice", p.Name)
+			return fmt.Errorf("admin: part name %q is invalid or a duplicate", p.Name)
 		}
 		seen[p.Name] = true
 	}
@@ -203,7 +204,7 @@ func (a *Admin) waitForConns(conns *sync.WaitGroup) {
 	select {
 	case <-ended:
 	case <-time.After(a.shutdownTimeout):
-		a.log.Warn("a request does not end")
+		a.log.Warn("a request is still running at shutdown")
 	}
 }
 

@@ -60,16 +60,17 @@ func (g *authorizer) protect(next http.Handler) http.Handler {
 func (g *authorizer) authorize(r *http.Request) (code int, reason string) {
 	switch {
 	case g.tokenHash == nil && !g.loopback:
-		return http.StatusForbidden, "This door is bound off loopback without a token: only health is told here. " +
-			"Set -admin.token, or bind -admin to 127.0.0.1."
+		return http.StatusForbidden,
+			"Without a token, the admin API serves only health checks on a non-loopback address. " +
+				"Set -admin.token, or bind -admin to 127.0.0.1."
 	case g.tokenHash != nil && !g.hasToken(r):
-		return http.StatusUnauthorized, "The token set with -admin.token is needed: as a bearer token, " +
+		return http.StatusUnauthorized, "Authentication required: send the value of -admin.token as a bearer token, " +
 			"or as the password with any user name."
 	case g.tokenHash == nil && !g.isLocalHost(r.Host):
 		return http.StatusForbidden,
-			"This door answers to its address, to localhost and to the host name in -admin only."
+			"Unknown Host header: use an IP address, localhost or the host name in -admin, or set -admin.token."
 	case g.crossOrigin.Check(r) != nil:
-		return http.StatusForbidden, "Nothing is changed here from another site's page."
+		return http.StatusForbidden, "Cross-origin requests may not change anything."
 	}
 	return 0, ""
 }

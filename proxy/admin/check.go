@@ -44,7 +44,7 @@ func Check(ctx context.Context, base, token string) error {
 	case code == http.StatusServiceUnavailable:
 		return fmt.Errorf("node at %s is not ready: %s", proxy.Redact(u), failedChecks(body))
 	default:
-		return fmt.Errorf("check %s: status %d: is this the door of a node?", proxy.Redact(u), code)
+		return fmt.Errorf("check %s: status %d: is this the address of Weir's admin API?", proxy.Redact(u), code)
 	}
 }
 
@@ -82,7 +82,7 @@ func failedChecks(body string) string {
 		}
 	}
 	if len(lines) == 0 {
-		return "it does not say why"
+		return "no reason given"
 	}
 	return strings.Join(lines, "; ")
 }

@@ -81,7 +81,8 @@ func TestCheck(t *testing.T) {
 	down := start(t, Options{Token: "s3cret"}, config(parts...)).Addr().String()
 	f(down, "", "node at http://"+down+" is not ready: passthrough")
 	f(down, "s3cret", "node at http://"+down+" is not ready: passthrough: no origin is up")
-	f("http://"+addr+"/elsewhere", "", "check http://"+addr+"/elsewhere: status 404: is this the door of a node?")
+	f("http://"+addr+"/elsewhere", "",
+		"check http://"+addr+"/elsewhere: status 404: is this the address of Weir's admin API?")
 	f("http://", "", `check: "http://" is neither host:port nor a URL`)
 }
 

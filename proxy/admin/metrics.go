@@ -3,9 +3,9 @@ package admin
 import "github.com/prometheus/client_golang/prometheus"
 
 var (
-	readyDesc   = prometheus.NewDesc("weir_admin_ready", "1 while the node wants viewers, as /readyz says.", nil, nil)
+	readyDesc   = prometheus.NewDesc("weir_admin_ready", "1 if the node is ready for viewers, as in /readyz.", nil, nil)
 	healthyDesc = prometheus.NewDesc("weir_admin_part_well",
-		"1 while nothing is wrong with a part, as /readyz?verbose says; 0 while it is degraded, too.",
+		"1 if a component is healthy, and 0 if it is degraded or failed, as in /readyz?verbose.",
 		[]string{"part"}, nil)
 )
 

@@ -142,9 +142,12 @@ func (a *Admin) pageData(search string) *pageData {
 		},
 	}
 	v.Viewers, v.Bans = a.viewersAndBans(search)
-	v.Drain = action{"drain this node", http.MethodPut, "admission/drain", "Have load balancers send nobody here?"}
+	v.Drain = action{
+		"drain this node", http.MethodPut, "admission/drain",
+		"Fail health checks, so that load balancers stop sending viewers?",
+	}
 	if a.isDrainRequested() {
-		v.Drain = action{"take viewers again", http.MethodDelete, "admission/drain", ""}
+		v.Drain = action{"undrain this node", http.MethodDelete, "admission/drain", ""}
 	}
 	v.Levels, v.Level = []string{"debug", "info", "warn", "error"}, a.conf.Level.String()
 	for _, n := range snap.Admission.Refused {
@@ -158,9 +161,9 @@ func (a *Admin) pageData(search string) *pageData {
 	case !ready:
 		v.State = "not ready"
 	case n == 1:
-		v.State = "1 thing is wrong"
+		v.State = "1 problem"
 	case n > 1:
-		v.State = fmt.Sprintf("%d things are wrong", n)
+		v.State = fmt.Sprintf("%d problems", n)
 	}
 	if v.MoreProblems = len(v.Problems) - maxProblems; v.MoreProblems > 0 {
 		v.Problems = v.Problems[:maxProblems]
@@ -186,8 +189,8 @@ func (c *cacheStatus) view() cacheView {
 func (a *Admin) servePage(w http.ResponseWriter, r *http.Request) {
 	b, err := a.renderPage(truncate(r.URL.Query().Get("q")))
 	if err != nil {
-		a.log.Error("status page", zap.Error(err))
-		http.Error(w, "The page cannot be shown; /status.json may.", http.StatusInternalServerError)
+		a.log.Error("cannot render the status page", zap.Error(err))
+		http.Error(w, "Cannot render the status page; try /status.json.", http.StatusInternalServerError)
 		return
 	}
 	w.Header().Set("Content-Security-Policy", a.page.policy)

@@ -53,7 +53,7 @@ const act = async ({ method, path, sure }, body) => {
     const res = await fetch(base + path, { method, body });
     said.textContent = res.ok ? "Done." : await res.text();
   } catch {
-    said.textContent = "This node does not answer.";
+    said.textContent = "This node is not responding.";
   }
   refresh(true);
 };

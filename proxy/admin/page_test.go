@@ -19,15 +19,19 @@ import (
 // Sample statuses, limited to the fields that the status page reads.
 const (
 	splitterJSON = `{"feeds": [
-		{"path": "/live/clock", "state": "up", "since_s": 10, "origin": "10.0.0.1:554", "tracks": "H264", "in_bytes": 5000000, "watching": 12},
-		{"path": "/film/near/2", "state": "up", "since_s": 10, "origin": "films", "tracks": "H264", "in_bytes": 1000000, "watching": 3, "position_s": 754.2, "saved": 2},
+		{"path": "/live/clock", "state": "up", "since_s": 10, "origin": "10.0.0.1:554",
+			"tracks": "H264", "in_bytes": 5000000, "watching": 12},
+		{"path": "/film/near/2", "state": "up", "since_s": 10, "origin": "films",
+			"tracks": "H264", "in_bytes": 1000000, "watching": 3, "position_s": 754.2, "saved": 2},
 		{"path": "/live/door", "state": "away", "since_s": 3, "in_bytes": 7, "watching": 1}]}`
 	originsJSON = `{"origins": [
 		{"name": "10.0.0.1:554", "scheme": "rtsp", "state": "up", "sessions": 1},
 		{"name": "10.0.0.2:80", "scheme": "http", "state": "down", "reason": "connection refused"},
-		{"name": "10.0.0.7:554", "scheme": "rtsp", "path": "/cam/7", "state": "up", "trouble": "refuses the password", "trouble_since": %q}]}`
-	admissionJSON = `{"viewers": 13, "viewers_rtsp": 11, "viewers_http": 2, "sent_bits_per_second": 52000000, "refused_total": {"full": 3, "forbidden": 4}}`
-	cacheJSON     = `{"hits": 90, "stale": 3, "misses": 7, "objects": 5, "ram_used": 1048576, "ram_limit": 536870912}`
+		{"name": "10.0.0.7:554", "scheme": "rtsp", "path": "/cam/7", "state": "up",
+			"trouble": "refuses the password", "trouble_since": %q}]}`
+	admissionJSON = `{"viewers": 13, "viewers_rtsp": 11, "viewers_http": 2,
+			"sent_bits_per_second": 52000000, "refused_total": {"full": 3, "forbidden": 4}}`
+	cacheJSON = `{"hits": 90, "stale": 3, "misses": 7, "objects": 5, "ram_used": 1048576, "ram_limit": 536870912}`
 )
 
 func fetchPage(t *testing.T, query string, parts ...NamedPart) string {
@@ -75,22 +79,26 @@ func TestPage(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	expectInOrder(t, body, `<title>weir: 3 things are wrong</title>`, `>3 things are wrong</span>`,
+	expectInOrder(t, body, `<title>weir: 3 problems</title>`, `>3 problems</span>`,
 		`<li>cache: nothing can be written to /disk.</li>`,
 		`<li>Origin 10.0.0.2:80 is down: connection refused.</li>`,
 		`<li>Camera /cam/7 refuses the password since `+since.Format("15:04")+`.</li>`,
 		`type="search"`, `Streams <small>4</small>`,
 		`<tr class="bad"><th scope="row">/live/door<small>away for 3 s</small></th><td class="number">1</td>`,
 		`<tr class="bad"><th scope="row">/cam/7<small>refuses the password`,
-		`<tr><th scope="row"><video data-src="splitter/picture/live/clock" muted autoplay playsinline aria-hidden="true"></video>/live/clock<small>from 10.0.0.1:554, H264</small></th><td class="number">12</td><td class="number">4 Mbit/s</td>`,
-		`/film/near/2<small>from films, H264, 12m 34s into the film, upstream streams saved: 2</small></th><td class="number">3</td>`,
+		`<tr><th scope="row"><video data-src="splitter/picture/live/clock" `+
+			`muted autoplay playsinline aria-hidden="true">`+
+			`</video>/live/clock<small>from 10.0.0.1:554, H264</small></th>`+
+			`<td class="number">12</td><td class="number">4 Mbit/s</td>`,
+		`/film/near/2<small>from films, H264, 12m 34s into the video, upstream streams saved: 2</small></th>`+
+			`<td class="number">3</td>`,
 		`Origins <small>2</small>`, `10.0.0.2:80<small>is down: connection refused`,
 		`93 % of requests`, `Memory: 1 MiB of 512 MiB.`,
-		`13 viewers are in, 11 over RTSP and 2 over HTTP. They are sent 52 Mbit/s.`, `7 requests were refused`)
+		`13 viewers are connected, 11 over RTSP and 2 over HTTP. Egress: 52 Mbit/s.`, `7 requests were refused`)
 	if strings.Contains(body, "cache: no origin") || strings.Contains(body, "origins: no origin") {
 		t.Error("an origin's problem is listed twice")
 	}
-	if all := fetchPage(t, "", NamedPart{"splitter", fakePart{}}); !strings.Contains(all, "Nothing is wrong.") ||
+	if all := fetchPage(t, "", NamedPart{"splitter", fakePart{}}); !strings.Contains(all, "No problems.") ||
 		!strings.Contains(all, "<title>weir: ready</title>") {
 		t.Error("the page does not show a healthy node")
 	}
@@ -229,9 +237,10 @@ func TestFormatting(t *testing.T) {
 // The page has buttons for viewers, bans, origins and the node itself.
 func TestPageActions(t *testing.T) {
 	responses := map[string]string{
-		"/viewers": `{"viewers": [{"id": "7f", "address": "192.0.2.7", "user": "ann", "path": "/live/door", "protocol": "rtsp"}], "total": 70}`,
-		"/bans":    `{"bans": [{"address": "2001:db8::/64", "left_s": 60, "by": "operator"}]}`,
-		"/drain":   `{"draining": true}`,
+		"/viewers": `{"viewers": [{"id": "7f", "address": "192.0.2.7", "user": "ann",
+			"path": "/live/door", "protocol": "rtsp"}], "total": 70}`,
+		"/bans":  `{"bans": [{"address": "2001:db8::/64", "left_s": 60, "by": "operator"}]}`,
+		"/drain": `{"draining": true}`,
 	}
 	gate := adminerPart{pages: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		io.WriteString(w, responses[r.URL.Path])
@@ -239,13 +248,13 @@ func TestPageActions(t *testing.T) {
 	origins := fakePart{status: json.RawMessage(
 		`{"origins": [{"name": "a b:80", "state": "up"}, {"name": "c:80", "state": "up", "word": "draining"}]}`)}
 	expectInOrder(t, fetchPage(t, "", NamedPart{"admission", gate}, NamedPart{"origins", origins}),
-		`data-method="PUT" data-path="origins/drain/a%20b:80" data-sure="Send nobody new to a b:80?">drain<`,
-		`data-method="DELETE" data-path="origins/drain/c:80" data-sure="">bring back<`,
+		`data-method="PUT" data-path="origins/drain/a%20b:80" data-sure="Stop sending new viewers to a b:80?">drain<`,
+		`data-method="DELETE" data-path="origins/drain/c:80" data-sure="">undrain<`,
 		`Viewers <small>70</small>`, `/live/door<small>192.0.2.7, ann over rtsp`,
-		`data-method="DELETE" data-path="admission/viewers/7f" data-sure="Throw out 192.0.2.7, ann?">throw out<`,
+		`data-method="DELETE" data-path="admission/viewers/7f" data-sure="Disconnect 192.0.2.7, ann?">disconnect<`,
 		`data-method="PUT" data-path="admission/bans/192.0.2.7"`, `69 more`,
 		`2001:db8::/64<small>by an operator, for another 1m 0s`,
-		`data-path="admission/bans/2001:db8::/64" data-sure="">let in<`,
-		`data-path="admission/drain" data-sure="">take viewers again<`,
+		`data-path="admission/bans/2001:db8::/64" data-sure="">unban<`,
+		`data-path="admission/drain" data-sure="">undrain this node<`,
 		`data-path="cache/purge"`, `<option selected>info</option>`)
 }

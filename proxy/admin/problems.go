@@ -14,9 +14,9 @@ func (o *originStatus) problem() string {
 	case o.State == "down":
 		return "is down" + sinceSuffix(o.Since) + reasonSuffix(o.Reason)
 	case o.State == "ejected":
-		return "has let viewers down, and gets no new ones for a while" + reasonSuffix(o.Reason)
+		return "is temporarily ejected after failed requests" + reasonSuffix(o.Reason)
 	case o.AgentState == "unwell":
-		return "is unwell, its agent says"
+		return "is reported unhealthy by its agent"
 	}
 	return ""
 }
@@ -43,7 +43,7 @@ func sinceSuffix(t time.Time) string {
 // problems returns one sentence per problem, the most severe first.
 func (a *Admin) problems(snap *snapshot, checks []checkResult) (all []string) {
 	if a.draining.Load() {
-		all = append(all, "This edge is ending, and takes no new viewers.")
+		all = append(all, "This edge is shutting down, and accepts no new viewers.")
 	}
 	originsReason := ""
 	for _, c := range checks {

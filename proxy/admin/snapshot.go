@@ -161,7 +161,7 @@ func (snap *snapshot) streamRows(rates map[string]float64) (rows []row) {
 			note += ", " + f.Tracks
 		}
 		if f.Position != nil {
-			note += ", " + formatDuration(float64(int(*f.Position))) + " into the film"
+			note += ", " + formatDuration(float64(int(*f.Position))) + " into the video"
 		}
 		if f.Saved > 0 {
 			note += fmt.Sprintf(", upstream streams saved: %d", f.Saved)
@@ -187,7 +187,7 @@ func (snap *snapshot) streamRows(rates map[string]float64) (rows []row) {
 		if o.Path == "" || seen[o.Path] {
 			continue
 		}
-		note, bad := "nobody watches, from "+o.Name, o.problem() != ""
+		note, bad := "idle, from "+o.Name, o.problem() != ""
 		if bad {
 			note = o.problem()
 		}
@@ -207,16 +207,17 @@ func (snap *snapshot) originRows() (rows []row) {
 		case bad:
 			note = o.problem()
 		case o.State == "idle":
-			note = o.Scheme + ", not tried yet"
+			note = o.Scheme + ", not contacted yet"
 		case o.AgentState != "" && o.AgentState != "ready":
 			note += ", " + o.AgentState
 		}
 		r := newRow(o.Name, note, bad, o.Sessions, "")
 		r.Actions = []action{{
-			"drain", http.MethodPut, escapedPath("origins/drain", o.Name), "Send nobody new to " + o.Name + "?",
+			"drain", http.MethodPut, escapedPath("origins/drain", o.Name),
+			"Stop sending new viewers to " + o.Name + "?",
 		}}
 		if o.AgentState == "draining" {
-			r.Actions = []action{{"bring back", http.MethodDelete, escapedPath("origins/drain", o.Name), ""}}
+			r.Actions = []action{{"undrain", http.MethodDelete, escapedPath("origins/drain", o.Name), ""}}
 		}
 		rows = append(rows, r)
 	}

@@ -34,7 +34,7 @@ func (a *Admin) status() status {
 func (a *Admin) partStatus(p NamedPart) json.RawMessage {
 	b, err := json.Marshal(p.Part.Status())
 	if err != nil {
-		a.log.Warn("status cannot be shown", zap.String("part", p.Name), zap.Error(err))
+		a.log.Warn("cannot marshal a component's status", zap.String("part", p.Name), zap.Error(err))
 		b, _ = json.Marshal(map[string]string{"error": err.Error()}) // strings always marshal
 	}
 	return b

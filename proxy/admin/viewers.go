@@ -65,18 +65,18 @@ func (a *Admin) viewersAndBans(search string) (viewers, bans table) {
 		}
 		r := newRow(v.Path, fmt.Sprintf("%s over %s%s", client, v.Protocol, sinceSuffix(v.Since)), false, 0, "")
 		r.Actions = []action{
-			{"throw out", http.MethodDelete, escapedPath("admission/viewers", v.ID), "Throw out " + client + "?"},
+			{"disconnect", http.MethodDelete, escapedPath("admission/viewers", v.ID), "Disconnect " + client + "?"},
 			{"ban", http.MethodPut, escapedPath("admission/bans", v.Address), "Ban " + v.Address + " for a day?"},
 		}
 		in = append(in, r)
 	}
 	for _, b := range l.Bans {
-		note := "by the gate"
+		note := "automatic"
 		if b.By != "" {
 			note = "by an " + b.By
 		}
 		r := newRow(b.Address, fmt.Sprintf("%s, for another %s", note, formatDuration(b.Left)), false, 0, "")
-		r.Actions = []action{{"let in", http.MethodDelete, escapedPath("admission/bans", b.Address), ""}}
+		r.Actions = []action{{"unban", http.MethodDelete, escapedPath("admission/bans", b.Address), ""}}
 		out = append(out, r)
 	}
 	viewers = newTable(in, search, "viewer", "", "")

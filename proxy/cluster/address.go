@@ -18,7 +18,7 @@ func (o *Options) advertise(listen netip.AddrPort) (netip.AddrPort, error) {
 	all, err := net.InterfaceAddrs()
 	if err != nil {
 		return netip.AddrPort{},
-			fmt.Errorf("-cluster.advertise: must be given, this machine's addresses are not known: %w", err)
+			fmt.Errorf("-cluster.advertise: required, because the host's addresses cannot be listed: %w", err)
 	}
 	addr, err := soleAddr(all, listen.Addr())
 	return netip.AddrPortFrom(addr, 0), err
@@ -66,7 +66,7 @@ func soleAddr(all []net.Addr, listen netip.Addr) (netip.Addr, error) {
 	}
 	if len(usable) != 1 {
 		return netip.Addr{},
-			fmt.Errorf("-cluster.advertise: must be given, this machine has %d addresses that others could reach %v",
+			fmt.Errorf("-cluster.advertise: required, because the host has %d reachable addresses %v",
 				len(usable), usable)
 	}
 	return usable[0], nil

@@ -87,7 +87,7 @@ func newCluster(cfg Config, t tuning) (*Cluster, error) {
 		return nil, err
 	}
 	if cfg.Options.Off() {
-		return nil, errors.New("-cluster.listen: needed for a cluster")
+		return nil, errors.New("-cluster.listen: required for a cluster")
 	}
 	now := time.Now()
 	c := &Cluster{
@@ -197,8 +197,7 @@ func (c *Cluster) maintenanceLoop(ctx context.Context) {
 func (c *Cluster) maintain(now time.Time) {
 	defer proxy.Recover(c.log, proxy.ScopeCluster, nil)
 	for _, at := range c.expire(now) {
-		c.log.Error("another node has this node's name, give one of them another -cluster.name",
-			zap.Stringer("address", at))
+		c.log.Error("another node has the same name; give each a unique -cluster.name", zap.Stringer("address", at))
 	}
 }
 
@@ -240,7 +239,7 @@ func (c *Cluster) leave(list *memberlist.Memberlist) {
 	if c.members.alive.Load() > 1 {
 		c.flush()
 		if err := list.Leave(c.tuning.leaveTimeout); err != nil {
-			c.log.Debug("left without being sure that others heard", zap.Error(err))
+			c.log.Debug("the leave message may not have been delivered", zap.Error(err))
 		}
 		// Keep responding to nodes that have not received the leave message yet.
 		<-time.After(c.tuning.leaveDelay)

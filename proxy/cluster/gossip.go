@@ -24,7 +24,7 @@ const settleDelay = 3 * time.Second
 func (c *Cluster) Tell(topic string, b []byte, ttl time.Duration) {
 	if !isValidTopic(topic) || len(b) > maxBody || ttl < time.Millisecond {
 		c.reject(rejectOversize)
-		c.log.Error("not told: it has no topic, or is too long or over at once",
+		c.log.Error("gossip message not sent: invalid topic, size or TTL",
 			zap.String("topic", topic[:min(len(topic), maxTopic)]), zap.Int("bytes", len(b)), zap.Duration("ttl", ttl))
 		return
 	}

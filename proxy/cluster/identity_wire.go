@@ -64,13 +64,13 @@ func (i *Identity) encode() ([]byte, error) {
 	}
 	if len(b) > maxIdentity {
 		return nil, fmt.Errorf(
-			"what this node says of itself needs %d bytes, %d are allowed: shorter names, hosts and paths",
+			"node metadata needs %d bytes, but the limit is %d: shorten the name, hosts or paths",
 			len(b), maxIdentity)
 	}
 	return b, nil
 }
 
-var errIdentity = errors.New("not the identity of a node")
+var errIdentity = errors.New("invalid node metadata")
 
 // decodeIdentity parses an identity's wire format. It rejects one without a role, name, ID or epoch, or with a value
 // that encode would not write.

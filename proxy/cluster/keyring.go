@@ -55,7 +55,7 @@ func (c *Cluster) Reload() error {
 	if err := installKeys(c.keyring.ring, keys); err != nil {
 		return err
 	}
-	c.log.Info("keys read", zap.Int("keys", len(keys)))
+	c.log.Info("cluster keys reloaded", zap.Int("keys", len(keys)))
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.keyring.keys = keys
@@ -80,7 +80,7 @@ func (c *Cluster) reloadKeysIfChanged() {
 		return
 	}
 	if err := c.Reload(); err != nil {
-		c.log.Warn("keys not read, the last ones go on", zap.Error(err))
+		c.log.Warn("cannot reload the cluster keys; keeping the previous ones", zap.Error(err))
 	}
 }
 

@@ -45,18 +45,18 @@ func parseKeys(text []byte) (keys [][]byte, err error) {
 		}
 		k := parseKey(s)
 		if memberlist.ValidateKey(k) != nil {
-			return nil, fmt.Errorf("line %d is no key: 16, 24 or 32 bytes in hex or base64", n)
+			return nil, fmt.Errorf("line %d is not a key: want 16, 24 or 32 bytes in hex or base64", n)
 		}
 		if slices.ContainsFunc(keys, func(x []byte) bool { return bytes.Equal(x, k) }) {
-			return nil, fmt.Errorf("line %d: that key is there twice", n)
+			return nil, fmt.Errorf("line %d: duplicate key", n)
 		}
 		keys = append(keys, k)
 	}
 	switch {
 	case len(keys) == 0:
-		return nil, errors.New("no key in it: 16, 24 or 32 bytes in hex or base64, one key a line")
+		return nil, errors.New("no keys: want one per line, of 16, 24 or 32 bytes in hex or base64")
 	case len(keys) > maxKeys:
-		return nil, fmt.Errorf("%d keys in it: at most %d", len(keys), maxKeys)
+		return nil, fmt.Errorf("%d keys, but the limit is %d", len(keys), maxKeys)
 	}
 	return keys, nil
 }

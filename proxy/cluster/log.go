@@ -40,7 +40,7 @@ func (m *memberlistLogger) Write(b []byte) (int, error) {
 	if strings.Contains(text, "crypt") { // logged on both sides for every packet with another key
 		level = zap.DebugLevel
 		m.keyWarning.Do(func() {
-			m.log.Warn("a node has other keys than this one, give both the same -cluster.key-file",
+			m.log.Warn("a node uses different keys; give all nodes the same -cluster.key-file",
 				zap.String("said", text))
 		})
 	}

@@ -74,7 +74,7 @@ var (
 	_ memberlist.ConflictDelegate = eventDelegate{}
 )
 
-var errInvalidNode = errors.New("does not say who it is, or there are too many")
+var errInvalidNode = errors.New("invalid node metadata, or too many nodes")
 
 // NotifyAlive implements [memberlist.AliveDelegate]. It rejects invalid nodes before memberlist stores them.
 func (e eventDelegate) NotifyAlive(n *memberlist.Node) (err error) {

@@ -14,17 +14,17 @@ func desc(name, help string, labels ...string) *prometheus.Desc {
 }
 
 var (
-	nodesDesc     = desc("nodes", "Nodes of the cluster that this one knows, itself included.", "role", "state")
-	recordsDesc   = desc("records", "Records of all nodes that are live.")
-	bytesDesc     = desc("records_bytes", "What the records of all nodes take.")
-	queuedDesc    = desc("queued_records", "Records that wait to be gossiped.")
-	healthDesc    = desc("health_score", "How far behind this node is with gossip: 0 is best.")
-	rejectedDesc  = desc("rejected_total", "Messages of other nodes that were not taken.", "reason")
-	pullsDesc     = desc("pulls_total", "Live streams that were pulled from the edge that owns them.")
-	fillsDesc     = desc("fills_total", "Requests that the edge which owns an object has answered.")
-	fallbacksDesc = desc("fallbacks_total", "Pulls and fills for which an origin was asked because an edge failed.")
-	sentDesc      = desc("sent_bytes_total", "Gossip sent.", "transport")
-	receivedDesc  = desc("received_bytes_total", "Gossip received.", "transport")
+	nodesDesc     = desc("nodes", "Known cluster nodes, including this one.", "role", "state")
+	recordsDesc   = desc("records", "Unexpired gossip records of all nodes.")
+	bytesDesc     = desc("records_bytes", "Size of the gossip records of all nodes.")
+	queuedDesc    = desc("queued_records", "Gossip records queued for sending.")
+	healthDesc    = desc("health_score", "Gossip health score of this node, from 0 (best) to 7.")
+	rejectedDesc  = desc("rejected_total", "Rejected gossip messages.", "reason")
+	pullsDesc     = desc("pulls_total", "Live streams pulled from the owning edge.")
+	fillsDesc     = desc("fills_total", "Cache fills served by the owning edge.")
+	fallbacksDesc = desc("fallbacks_total", "Pulls and fills sent to an origin because the owning edge failed.")
+	sentDesc      = desc("sent_bytes_total", "Gossip bytes sent.", "transport")
+	receivedDesc  = desc("received_bytes_total", "Gossip bytes received.", "transport")
 )
 
 // Describe implements prometheus.Collector.

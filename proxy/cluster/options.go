@@ -46,20 +46,22 @@ type Options struct {
 func Flags(fs *flag.FlagSet) *Options {
 	o := &Options{}
 	fs.StringVar(&o.Listen, "cluster.listen", "",
-		"`host:port` for gossip with the other nodes, over UDP and TCP, such as :7946. Empty: this node is alone")
-	fs.Var(&o.Join, "cluster.join", "`host[:port]` of a node to find the others by (default port 7946); "+
-		"repeatable. It is asked until it answers, and its name is looked up each time")
-	fs.StringVar(&o.Advertise, "cluster.advertise", "", "`IP[:port]` at which the other nodes reach this one. It "+
-		"is needed if -cluster.listen does not tell it: with several addresses, or behind NAT")
+		"listen `host:port` for cluster gossip over UDP and TCP, such as :7946. Empty disables clustering")
+	fs.Var(&o.Join, "cluster.join",
+		"`host[:port]` of a seed node (default port 7946); repeatable. It is resolved and retried until it "+
+			"responds")
+	fs.StringVar(&o.Advertise, "cluster.advertise", "",
+		"`IP[:port]` at which other nodes reach this one. It is required behind NAT, or if the host has several "+
+			"addresses")
 	fs.StringVar(&o.Name, "cluster.name", "",
-		"`name` of this node. It stays the same after each start, and no other node has it. Empty: the host's name")
-	fs.StringVar(&o.KeyFile, "cluster.key-file", "", "`file` of keys, one a line in hex or base64, of 16, 24 or 32 "+
-		"bytes (head -c 32 /dev/urandom | base64). The first encrypts, all decrypt. It is read again when it "+
-		"changes, and needed off loopback. To change keys without a gap, do each step on all nodes: add the new "+
-		"key behind the old one, move it to the front, take the old one out")
-	fs.StringVar(&o.Label, "cluster.label", "weir", "`label` of the cluster. Nodes with another one are not heard")
-	fs.StringVar(&o.Share, "cluster.share", "on", "`on|off`: whether the edges share pulls and fills, one for all "+
-		"of them. off saves a hop between edges, and each edge asks the origins by itself")
+		"unique `name` of this node, which must stay the same across restarts. The default is the host name")
+	fs.StringVar(&o.KeyFile, "cluster.key-file", "",
+		"`file` of cluster keys, one per line (head -c 32 /dev/urandom | base64); required on non-loopback "+
+			"addresses. The first key encrypts, all decrypt, and the file is reloaded when it changes")
+	fs.StringVar(&o.Label, "cluster.label", "weir", "`label` of the cluster. Nodes with a different label are ignored")
+	fs.StringVar(&o.Share, "cluster.share", "on",
+		"whether edges share pulls and cache fills, so that the origin serves each only once: `on|off`. With off, "+
+			"each edge contacts the origins itself")
 	return o
 }
 
@@ -92,7 +94,7 @@ func (o *Options) Validate() error {
 		errs = append(errs, err)
 	case bad == nil && !listen.Addr().IsLoopback():
 		errs = append(errs, errors.New(
-			"-cluster.key-file: needed off loopback, since whoever reaches a cluster without keys is part of it"))
+			"-cluster.key-file: required on a non-loopback address, because anyone can join a cluster without keys"))
 	}
 	return errors.Join(errs...)
 }
@@ -105,7 +107,7 @@ func (o *Options) validateDisabled() error {
 		set  bool
 	}{{"join", len(o.Join) > 0}, {"advertise", o.Advertise != ""}, {"key-file", o.KeyFile != ""}} {
 		if f.set {
-			errs = append(errs, fmt.Errorf("-cluster.%s: does nothing without -cluster.listen", f.flag))
+			errs = append(errs, fmt.Errorf("-cluster.%s: has no effect without -cluster.listen", f.flag))
 		}
 	}
 	return errors.Join(errs...)
@@ -116,7 +118,7 @@ func (o *Options) validateNames() (errs []error) {
 		errs = append(errs, err)
 	}
 	if len(o.Label) > maxLabel || !isPrintable(o.Label) {
-		errs = append(errs, fmt.Errorf("-cluster.label %q: must be at most %d printable characters without blanks",
+		errs = append(errs, fmt.Errorf("-cluster.label %q: must be at most %d printable characters without spaces",
 			o.Label, maxLabel))
 	}
 	return errs
@@ -128,7 +130,7 @@ func (o *Options) name() (string, error) {
 	if name == "" {
 		host, err := os.Hostname()
 		if err != nil {
-			return "", fmt.Errorf("-cluster.name: must be given, the host's is not known: %w", err)
+			return "", fmt.Errorf("-cluster.name: required, because the host name is unknown: %w", err)
 		}
 		name = host
 	}

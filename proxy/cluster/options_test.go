@@ -47,12 +47,12 @@ func TestOptions(t *testing.T) {
 		}
 	}
 	local := []string{"-cluster.listen", "127.0.0.1:7946", "-cluster.name", "a"}
-	bad("-cluster.join: does nothing without -cluster.listen", "-cluster.join", "a")
+	bad("-cluster.join: has no effect without -cluster.listen", "-cluster.join", "a")
 	bad("-cluster.listen edge:7946", "-cluster.listen", "edge:7946")
 	bad("-cluster.listen 127.0.0.1", "-cluster.listen", "127.0.0.1")
 	bad("-cluster.listen :http", "-cluster.listen", ":http")
-	bad("-cluster.key-file: needed off loopback", "-cluster.listen", "192.0.2.1:7946")
-	bad("-cluster.key-file: needed off loopback", "-cluster.listen", ":7946", "-cluster.advertise", "127.0.0.1")
+	bad("-cluster.key-file: required on a non-loopback", "-cluster.listen", "192.0.2.1:7946")
+	bad("-cluster.key-file: required on a non-loopback", "-cluster.listen", ":7946", "-cluster.advertise", "127.0.0.1")
 	bad("-cluster.key-file: open", append(local, "-cluster.key-file", "/nonexistent")...)
 	bad("-cluster.name", "-cluster.listen", "127.0.0.1:1", "-cluster.name", "a b")
 	bad("-cluster.label", append(local, "-cluster.label", strings.Repeat("x", maxLabel+1))...)

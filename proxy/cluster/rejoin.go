@@ -29,7 +29,7 @@ const (
 	lookupTimeout = 3 * time.Second
 )
 
-var errJoining = errors.New("none of -cluster.join has answered yet")
+var errJoining = errors.New("no node of -cluster.join has responded yet")
 
 // seedState is the outcome of contacting the seed nodes of -cluster.join.
 type seedState struct {
@@ -56,9 +56,9 @@ func (s *seedState) setResolved(name string, ok bool) (changed bool) {
 func (s *seedState) ready() error {
 	switch {
 	case s.joined.Load():
-		return proxy.Degraded("no other node of the cluster is there")
+		return proxy.Degraded("no other cluster node is reachable")
 	case s.timedOut.Load():
-		return proxy.Degraded("none of -cluster.join has answered yet")
+		return proxy.Degraded("no node of -cluster.join has responded yet")
 	}
 	return errJoining
 }
@@ -151,9 +151,9 @@ func (c *Cluster) logResolution(s string, err error) {
 	switch {
 	case !changed:
 	case err != nil:
-		c.log.Warn("node to join not found, asking on", zap.String("join", s), zap.Error(err))
+		c.log.Warn("cannot resolve a -cluster.join name; retrying", zap.String("join", s), zap.Error(err))
 	default:
-		c.log.Info("node to join found", zap.String("join", s))
+		c.log.Info("resolved a -cluster.join name", zap.String("join", s))
 	}
 }
 

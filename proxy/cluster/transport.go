@@ -206,7 +206,7 @@ func (t *transport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, e
 // DialTimeout implements memberlist.Transport.
 func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
 	if t.isBlocked != nil && t.isBlocked(addr) {
-		return nil, fmt.Errorf("dial %s: the line is cut", addr)
+		return nil, fmt.Errorf("dial %s: simulated partition", addr)
 	}
 	ctx, cancel := context.WithTimeout(t.conns.dialCtx, timeout)
 	defer cancel()

@@ -115,7 +115,7 @@ func (u *Upstream) dialLink(ctx context.Context, n *Node, path string) (*proxy.L
 	}, nil
 }
 
-var errNoListener = errors.New("the edge has no listener in the clear for it")
+var errNoListener = errors.New("the edge has no unencrypted listener for this protocol")
 
 func dialPeer(ctx context.Context, network, addr string) (net.Conn, error) {
 	return (&net.Dialer{Timeout: peerDialTimeout, KeepAlive: keepAliveInterval}).DialContext(ctx, network, addr)
@@ -161,7 +161,7 @@ func (u *Upstream) exclude(n *Node, err error) {
 	u.excluded[n.ID] = now.Add(exclusionTTL)
 	u.mu.Unlock()
 	if fresh {
-		u.c.log.Warn("edge failed, others are asked", zap.String("edge", n.Name), zap.Error(err))
+		u.c.log.Warn("peer edge failed; excluding it until it responds", zap.String("edge", n.Name), zap.Error(err))
 	}
 }
 

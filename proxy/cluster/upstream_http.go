@@ -81,7 +81,7 @@ func (u *Upstream) AskEdge(edge string, req *http.Request) (*http.Response, erro
 	return res, err
 }
 
-var errNoEdge = errors.New("there is no such edge any more")
+var errNoEdge = errors.New("the edge has left the cluster")
 
 // isOriginStatus reports whether a peer's status code must have come from the origin, rather than from the peer itself.
 func isOriginStatus(code int) bool {
@@ -141,7 +141,7 @@ func (u *Upstream) roundTripPeer(n *Node, req *http.Request, timeout time.Durati
 	return res, nil
 }
 
-var errPeerTimeout = errors.New("no answer in time")
+var errPeerTimeout = errors.New("timeout awaiting the response header")
 
 // A peerBody is a peer's response body that resumes at the origin if the peer fails.
 type peerBody struct {

@@ -24,7 +24,7 @@ const (
 	probeResultTTL = 100 * time.Millisecond
 )
 
-var errHung = errors.New("hangs: it takes connections and says nothing")
+var errHung = errors.New("not responding: it accepts connections but sends nothing")
 
 // A hangDetector watches a peer while a read waits for it. Silence alone is no failure, because the peer's origin may
 // be slow. A peer that also fails a probe is hung: its process is stopped, or its host is gone.

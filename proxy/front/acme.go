@@ -48,12 +48,12 @@ func (o *Options) validateACME() error {
 	}
 	for _, name := range o.acmeNames() {
 		bad(!strings.Contains(strings.Trim(name, "."), ".") || strings.ContainsAny(name, ":/*"),
-			"-tls.acme %s: must be the full name of a host, as in edge.example.org", name)
+			"-tls.acme %s: must be a fully qualified host name, such as edge.example.org", name)
 	}
-	bad(o.HTTPS == "", "-tls.acme needs -https: the authority asks at port 443 whose name it is")
-	bad(o.Cert != "" || o.Key != "", "-tls.acme: there is -tls.cert or -tls.key as well; only one of them counts")
+	bad(o.HTTPS == "", "-tls.acme needs -https: the CA validates each name on port 443")
+	bad(o.Cert != "" || o.Key != "", "-tls.acme cannot be combined with -tls.cert or -tls.key")
 	_, err := o.acmeDir()
-	bad(err != nil, "-tls.acme-dir is empty, and there is no folder for it: %v", err)
+	bad(err != nil, "-tls.acme-dir must be set, because there is no default directory: %v", err)
 	return errors.Join(errs...)
 }
 
@@ -97,7 +97,7 @@ func (p *certStore) renewLoop(ctx context.Context) {
 			wait = min(acmeRetryDelay<<failures, maxACMERetryDelay)
 			failures = min(failures+1, 10)
 			p.acmeErr.Store(&err)
-			p.log.Warn("no certificate from the authority", zap.Error(err), zap.Duration("again_in", wait))
+			p.log.Warn("cannot obtain an ACME certificate", zap.Error(err), zap.Duration("again_in", wait))
 		} else {
 			failures = 0
 			p.acmeErr.Store(nil)
@@ -143,7 +143,7 @@ func (p *certStore) install(all map[string]*tls.Certificate) {
 			p.issued.Store(&all)
 			p.current.Store(cert)
 			if before == nil || !cert.Leaf.Equal(before.Leaf) {
-				p.log.Info("certificate received", zap.String("name", name), p.expiry())
+				p.log.Info("ACME certificate installed", zap.String("name", name), p.expiry())
 			}
 			return
 		}
@@ -157,7 +157,7 @@ func (p *certStore) acmeCertificate(hello *tls.ClientHelloInfo) (*tls.Certificat
 	}
 	all := p.issued.Load()
 	if all == nil {
-		return nil, errors.New("there is no certificate yet")
+		return nil, errors.New("no ACME certificate has been issued yet")
 	}
 	return cmp.Or((*all)[strings.ToLower(hello.ServerName)], p.current.Load()), nil
 }

@@ -23,11 +23,11 @@ func TestValidateACME(t *testing.T) {
 		}
 	}
 	f(Options{ACME: "edge.example.org,www.example.org", HTTPS: ":443"}, "")
-	f(Options{ACME: "edge", HTTPS: ":443"}, "-tls.acme edge: must be the full name")
-	f(Options{ACME: "*.example.org", HTTPS: ":443"}, "must be the full name")
-	f(Options{ACME: "https://edge.example.org", HTTPS: ":443"}, "must be the full name")
+	f(Options{ACME: "edge", HTTPS: ":443"}, "-tls.acme edge: must be a fully qualified")
+	f(Options{ACME: "*.example.org", HTTPS: ":443"}, "must be a fully qualified")
+	f(Options{ACME: "https://edge.example.org", HTTPS: ":443"}, "must be a fully qualified")
 	f(Options{ACME: "edge.example.org"}, "needs -https")
-	f(Options{ACME: "edge.example.org", HTTPS: ":443", Cert: "cert.pem"}, "only one of them counts")
+	f(Options{ACME: "edge.example.org", HTTPS: ":443", Cert: "cert.pem"}, "cannot be combined")
 }
 
 // Until a certificate is issued, handshakes fail at once and do not trigger an order. On the RTSPS port, an ACME

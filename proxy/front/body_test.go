@@ -77,8 +77,7 @@ func TestBodyBeforeLongAnswer(t *testing.T) {
 			w).Flush()
 	}) //nolint:errcheck
 	f("read", func(_ http.ResponseWriter, r *http.Request) {
-		io.Copy(io.Discard,
-			r.Body)
+		io.Copy(io.Discard, r.Body)
 	}) //nolint:errcheck
 }
 

@@ -62,7 +62,7 @@ func loadCertStore(certFile, keyFile, clientFile string, log *zap.Logger) (*cert
 	if err := p.load(); err != nil {
 		return nil, err
 	}
-	p.log.Info("certificate read", p.expiry())
+	p.log.Info("certificate loaded", p.expiry())
 	return p, nil
 }
 
@@ -79,7 +79,7 @@ func (p *certStore) register(reg prometheus.Registerer) {
 	reg.MustRegister(prometheus.NewGaugeFunc(
 		prometheus.GaugeOpts{
 			Name: "weir_front_certificate_expiry_timestamp_seconds",
-			Help: "When the certificate in use expires, in Unix time.",
+			Help: "Expiry time of the TLS certificate in use, in Unix time.",
 		},
 		func() float64 { return float64(p.notAfter().Unix()) }))
 }
@@ -121,7 +121,7 @@ func (p *certStore) loadClientCAs() error {
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(textfile.Clean(text)) {
-		return fmt.Errorf("read -tls.client-ca %s: no certificate in PEM in it", p.clientCAFile)
+		return fmt.Errorf("read -tls.client-ca %s: no PEM certificate found", p.clientCAFile)
 	}
 	p.clientCAs.Store(pool)
 	return nil
@@ -154,11 +154,11 @@ func (p *certStore) reloadIfChanged() {
 	p.fileInfos = now
 	if err := p.load(); err != nil {
 		p.fileErr.Store(&err)
-		p.log.Warn("changed certificate cannot be used, the one before goes on", zap.Error(err), p.expiry())
+		p.log.Warn("cannot reload the certificate; keeping the previous one", zap.Error(err), p.expiry())
 		return
 	}
 	p.fileErr.Store(nil)
-	p.log.Info("certificate changed", p.expiry())
+	p.log.Info("certificate reloaded", p.expiry())
 }
 
 // stat returns the state of the files. It follows symbolic links, because Kubernetes updates a secret by swapping one.
@@ -198,14 +198,14 @@ func (p *certStore) expiry() zap.Field { return zap.Time("not_after", p.notAfter
 
 func (p *certStore) ready() error {
 	if p.current.Load() == nil {
-		return proxy.Degraded(strings.TrimSuffix("there is no certificate from the authority of -tls.acme yet: "+
+		return proxy.Degraded(strings.TrimSuffix("no ACME certificate has been issued yet: "+
 			p.errorText(), ": "))
 	}
 	if end := p.notAfter(); time.Now().After(end) {
-		return proxy.Degraded(fmt.Sprintf("the certificate has expired at %s", end.UTC().Format(time.RFC3339)))
+		return proxy.Degraded(fmt.Sprintf("the certificate expired at %s", end.UTC().Format(time.RFC3339)))
 	}
 	if problem := p.errorText(); problem != "" {
-		return proxy.Degraded("the one before goes on: " + problem)
+		return proxy.Degraded("still using the previous certificate: " + problem)
 	}
 	return nil
 }

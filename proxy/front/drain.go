@@ -105,7 +105,7 @@ func (f *Front) drainViewers(ctx context.Context, span time.Duration) {
 	if len(left) == 0 {
 		return
 	}
-	f.log.Info("closing the last viewers", zap.Int("connections", len(left)), zap.Duration("within", span))
+	f.log.Info("disconnecting the remaining viewers", zap.Int("connections", len(left)), zap.Duration("within", span))
 	for _, cancel := range left {
 		cancel()
 		if !sleepUnless(span/time.Duration(len(left)), empty) {

@@ -41,8 +41,8 @@ func (p parseState) advance(b []byte) parseState {
 	return p
 }
 
-// A fastRequest is a parsed GET or HEAD that qualifies for the fast path; see [proxy.FastRequest]. Its strings share one copy
-// of the header block.
+// A fastRequest is a parsed GET or HEAD that qualifies for the fast path; see [proxy.FastRequest]. Its strings share
+// one copy of the header block.
 type fastRequest struct {
 	head                    bool
 	target                  string // as received

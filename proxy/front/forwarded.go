@@ -127,7 +127,7 @@ func (f forwardedFlag) Set(s string) error {
 			return err
 		}
 		if len(one) != 1 {
-			return fmt.Errorf("%q names no address", word)
+			return fmt.Errorf("%q has no address before #", word)
 		}
 		*f.proxies = append(*f.proxies, one...)
 		if !named {
@@ -135,7 +135,7 @@ func (f forwardedFlag) Set(s string) error {
 		}
 		header = http.CanonicalHeaderKey(header)
 		if header != xForwardedFor && header != forwarded {
-			return fmt.Errorf("%q: behind # stands forwarded or x-forwarded-for", word)
+			return fmt.Errorf("%q: the header after # must be forwarded or x-forwarded-for", word)
 		}
 		*f.headers = append(*f.headers, ForwardingProxy{one[0], header})
 	}

@@ -96,7 +96,7 @@ func (f *Front) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case r.Method == http.MethodConnect:
 		w.Header().Set("Allow", "GET, HEAD, POST, OPTIONS") // RFC 9110 §15.5.6
-		http.Error(w, "no tunnels here", http.StatusMethodNotAllowed)
+		http.Error(w, "CONNECT is not supported", http.StatusMethodNotAllowed)
 		return
 	case r.Method == http.MethodOptions && r.RequestURI == "*": // a load balancer's health check
 		if r := f.notReady(); r != nil {

@@ -73,19 +73,18 @@ func (l *listener) register(protocol string, reg prometheus.Registerer) {
 			func() float64 { return float64(v.Load()) }))
 	}
 	counter("weir_front_connections_total", "Connections accepted.", &l.total)
-	counter("weir_front_refused_total", "Connections that the gate refused.", &l.refused)
-	counter("weir_front_received_bytes_total", "Bytes from viewers.", &l.in)
-	counter("weir_front_sent_bytes_total", "Bytes to viewers.", &l.out)
+	counter("weir_front_refused_total", "Connections refused by admission control.", &l.refused)
+	counter("weir_front_received_bytes_total", "Bytes received from viewers.", &l.in)
+	counter("weir_front_sent_bytes_total", "Bytes sent to viewers.", &l.out)
 	if l.tls != nil {
-		counter("weir_front_handshake_failures_total", "Connections with which TLS was not agreed on.",
-			&l.handshakeFailures)
+		counter("weir_front_handshake_failures_total", "Failed TLS handshakes.", &l.handshakeFailures)
 	}
 	if len(l.proxies) > 0 {
 		counter("weir_front_broken_proxy_headers_total",
-			"Connections closed because their PROXY header could not be read.", &l.badProxyHeaders)
+			"Connections closed because of an invalid PROXY protocol header.", &l.badProxyHeaders)
 	}
 	reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "weir_front_connections",
-		Help: "Connections open."},
+		Help: "Open viewer connections."},
 		func() float64 { return float64(l.open.Load()) }))
 }
 
@@ -189,7 +188,8 @@ func (l *listener) acceptOne() (net.Conn, error) {
 		case errors.Is(err, net.ErrClosed):
 			return nil, err
 		case err != nil:
-			l.log.Warn("accept", zap.Error(err), zap.Duration("retry", pause))
+			l.log.Warn("cannot accept a connection; check the limit on open files", zap.Error(err),
+				zap.Duration("retry", pause))
 			time.Sleep(pause)
 			pause = min(2*pause, time.Second)
 			continue

@@ -46,43 +46,46 @@ type Options struct {
 // Flags defines the front's flags on fs.
 func Flags(fs *flag.FlagSet) *Options {
 	o := &Options{}
-	fs.StringVar(&o.HTTP, "http", ":8080", "`address` for viewers over HTTP. Empty: none")
-	fs.StringVar(&o.RTSP, "rtsp", ":8554", "`address` for viewers over RTSP. Empty: none")
-	fs.StringVar(&o.HTTPS, "https", "", "`address` for viewers over HTTP under TLS, with HTTP/2. Empty: none")
-	fs.StringVar(&o.RTSPS, "rtsps", "", "`address` for viewers over RTSP under TLS, by custom port 8322. Empty: none")
-	fs.StringVar(&o.Cert, "tls.cert", "", "`file` in PEM with the certificate for -https and -rtsps, and with what "+
-		"links it to its authority. Some players refuse it without that link. It is read again when it changes")
-	fs.StringVar(&o.Key, "tls.key", "", "`file` in PEM with the private key of -tls.cert. It is read again when it "+
-		"changes. Anybody who can read it can pass for this node")
-	fs.StringVar(&o.ACME, "tls.acme", "", "`names` of this host, between commas, for which the node gets "+
-		"certificates and renews them, instead of -tls.cert. It is a yes to the authority's terms. Port 443 of "+
-		"each name must lead to -https")
-	fs.StringVar(&o.ACMEDir, "tls.acme-dir", "", "`folder` that keeps what -tls.acme gets, with its private keys. "+
-		"Empty: /var/lib/weir as a service, else weir in the user's folder for caches")
-	fs.StringVar(&o.ACMEURL, "tls.acme-url", "",
-		"`URL` of the directory of the authority for -tls.acme. Empty: that of Let's Encrypt")
-	fs.StringVar(&o.ClientCA, "tls.client-ca", "", "`file` in PEM with the authorities of viewers' certificates on "+
-		"-https and -rtsps. It is read again when it changes. Viewers on -http and -rtsp then need other credentials")
-	fs.StringVar(&o.ClientAuth, "tls.client-auth", "require", "`require|optional`: whether viewers must show a "+
-		"certificate of -tls.client-ca. optional lets in those without one, if they have other credentials")
-	fs.Var(&o.ProxyProtocol, "front.proxy-protocol", "`prefix` of load balancers' addresses whose connections may "+
-		"begin with a PROXY header (v1 or v2), such as 10.0.0.5 or 10.0.0.0/24; repeatable. Anybody who can "+
-		"connect from there can pass for any viewer")
+	fs.StringVar(&o.HTTP, "http", ":8080", "listen `address` for HTTP viewers. Empty disables it")
+	fs.StringVar(&o.RTSP, "rtsp", ":8554", "listen `address` for RTSP viewers. Empty disables it")
+	fs.StringVar(&o.HTTPS, "https", "", "listen `address` for HTTPS viewers, with HTTP/2. Empty disables it")
+	fs.StringVar(&o.RTSPS, "rtsps", "",
+		"listen `address` for RTSPS (RTSP over TLS) viewers, usually :8322. Empty disables it")
+	fs.StringVar(&o.Cert, "tls.cert", "",
+		"PEM `file` with the certificate for -https and -rtsps, followed by its intermediates. It is reloaded "+
+			"when it changes")
+	fs.StringVar(&o.Key, "tls.key", "", "PEM `file` with the private key of -tls.cert. It is reloaded when it changes")
+	fs.StringVar(&o.ACME, "tls.acme", "",
+		"comma-separated host `names` for automatic certificates (ACME), instead of -tls.cert. This accepts the "+
+			"CA's terms of service, and port 443 of each name must reach -https")
+	fs.StringVar(&o.ACMEDir, "tls.acme-dir", "",
+		"`directory` for ACME certificates and private keys. The default is /var/lib/weir under systemd, and "+
+			"otherwise weir in the user's cache directory")
+	fs.StringVar(&o.ACMEURL, "tls.acme-url", "", "directory `URL` of the ACME CA. The default is Let's Encrypt")
+	fs.StringVar(&o.ClientCA, "tls.client-ca", "",
+		"PEM `file` with the CAs for client certificates (mutual TLS) on -https and -rtsps, reloaded when it "+
+			"changes. Viewers on -http and -rtsp then need other credentials")
+	fs.StringVar(&o.ClientAuth, "tls.client-auth", "require",
+		"whether viewers must present a client certificate: `require|optional`. With optional, other credentials "+
+			"are also accepted")
+	fs.Var(&o.ProxyProtocol, "front.proxy-protocol",
+		"IP `prefix` of load balancers trusted to send a PROXY protocol header (v1 or v2), such as 10.0.0.0/24; "+
+			"repeatable. These hosts can claim any client address")
 	fs.Var(forwardedFlag{&o.Forwarded, &o.Writers}, "front.forwarded",
-		"`prefix` of proxies' addresses whose X-Forwarded-For, or else Forwarded, says who the viewer is; "+
-			"repeatable. #forwarded or #x-forwarded-for behind it names the field that the proxy writes, because "+
-			"viewers can forge the other. Anybody who can send from there can pass for any viewer")
-	fs.DurationVar(&o.FirstByte, "front.first-byte", 10*time.Second, "how long a new connection may take to agree "+
-		"on TLS and to send its first request. Too little refuses viewers on bad lines, too much lets silent "+
-		"connections pile up")
-	fs.DurationVar(&o.Idle, "front.idle", 2*time.Minute, "how long an RTSP connection may carry nothing in either "+
-		"direction, and how long an HTTP one may wait for its next request. Less than 2m cuts paused players "+
-		"between keep-alives, much more keeps those who have gone silently")
-	fs.DurationVar(&o.DrainNotice, "drain.notice", 5*time.Second, "how long the node says that it is going, after "+
-		"SIGTERM, before it stops accepting. Less than a load balancer's check interval loses viewers, more makes "+
-		"restarts slow")
-	fs.DurationVar(&o.DrainTimeout, "drain.timeout", 5*time.Minute, "how long viewers may stay after the notice. "+
-		"Too little cuts them, too much keeps the old node. In the last tenth the remaining ones are closed one by one")
+		"IP `prefix` of reverse proxies trusted to set X-Forwarded-For or Forwarded; repeatable. Append "+
+			"#x-forwarded-for or #forwarded to name the header that the proxy sets, because clients can forge the "+
+			"other")
+	fs.DurationVar(&o.FirstByte, "front.first-byte", 10*time.Second,
+		"timeout for a new connection's TLS handshake and first request")
+	fs.DurationVar(&o.Idle, "front.idle", 2*time.Minute,
+		"timeout for idle RTSP and HTTP connections, and for clients that stop reading. Less than 2m disconnects "+
+			"paused players between keep-alives")
+	fs.DurationVar(&o.DrainNotice, "drain.notice", 5*time.Second,
+		"how long health checks fail after SIGTERM before the listeners close. Set it above the time that your "+
+			"load balancer needs to mark a node as down")
+	fs.DurationVar(&o.DrainTimeout, "drain.timeout", 5*time.Minute,
+		"how long viewers may stay after -drain.notice. During the last tenth, the remaining ones are "+
+			"disconnected one by one")
 	return o
 }
 
@@ -90,13 +93,14 @@ func Flags(fs *flag.FlagSet) *Options {
 func (o *Options) Validate() error {
 	var errs []error
 	if o.HTTP == "" && o.RTSP == "" && !o.hasTLS() {
-		errs = append(errs, errors.New("-http, -rtsp, -https and -rtsps are all empty: nobody could come in"))
+		errs = append(errs, errors.New("-http, -rtsp, -https and -rtsps are all empty: set at least one"))
 	}
 	for _, a := range []struct{ name, addr string }{
 		{"-http", o.HTTP}, {"-rtsp", o.RTSP}, {"-https", o.HTTPS}, {"-rtsps", o.RTSPS},
 	} {
 		if a.addr != "" && !strings.Contains(a.addr, ":") {
-			errs = append(errs, fmt.Errorf("%s %s: a colon is missing, as in :8080 or 10.0.0.1:8080", a.name, a.addr))
+			errs = append(errs, fmt.Errorf("%s %s: missing port; use a form such as :8080 or 10.0.0.1:8080",
+				a.name, a.addr))
 		}
 	}
 	missing := func(name, file string) {
@@ -108,10 +112,10 @@ func (o *Options) Validate() error {
 	missing("-tls.key", o.Key)
 	errs = append(errs, o.validateACME())
 	if o.ClientCA != "" && !o.hasTLS() {
-		errs = append(errs, errors.New("-tls.client-ca: neither -https nor -rtsps is on"))
+		errs = append(errs, errors.New("-tls.client-ca: needs -https or -rtsps"))
 	}
 	if o.ClientAuth == "optional" && o.ClientCA == "" {
-		errs = append(errs, errors.New("-tls.client-auth optional: -tls.client-ca is empty"))
+		errs = append(errs, errors.New("-tls.client-auth optional: needs -tls.client-ca"))
 	}
 	if o.ClientAuth != "" && o.ClientAuth != "require" && o.ClientAuth != "optional" {
 		errs = append(errs, fmt.Errorf("-tls.client-auth %q: must be require or optional", o.ClientAuth))

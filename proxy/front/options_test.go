@@ -42,12 +42,12 @@ func TestFlags(t *testing.T) {
 			FirstByte: 10 * time.Second, Idle: 2 * time.Minute, DrainTimeout: 5 * time.Minute})
 }
 
-func TestUsage(t *testing.T) {
+func TestFlagHelpIsShort(t *testing.T) {
 	fs := flag.NewFlagSet("weir", flag.ContinueOnError)
 	Flags(fs)
 	fs.VisitAll(func(f *flag.Flag) {
-		if strings.Contains(f.Name, ".") && !strings.Contains(f.Usage, ". ") {
-			t.Errorf("-%s does not say what too little does: %q", f.Name, f.Usage)
+		if f.Usage == "" || strings.Count(f.Usage, ". ") > 1 {
+			t.Errorf("the help of -%s is not one or two sentences: %q", f.Name, f.Usage)
 		}
 	})
 }
@@ -77,9 +77,9 @@ func TestValidate(t *testing.T) {
 		"-front.first-byte 0s: must be more than 0",
 		"-front.idle 0s: must be more than 0",
 	}, "\n"))
-	f(Options{FirstByte: 1, Idle: 1}, "-http, -rtsp, -https and -rtsps are all empty: nobody could come in")
+	f(Options{FirstByte: 1, Idle: 1}, "-http, -rtsp, -https and -rtsps are all empty: set at least one")
 	f(Options{FirstByte: -1, DrainNotice: -2, DrainTimeout: -3 * time.Second}, strings.Join([]string{
-		"-http, -rtsp, -https and -rtsps are all empty: nobody could come in",
+		"-http, -rtsp, -https and -rtsps are all empty: set at least one",
 		"-front.first-byte -1ns: must be more than 0",
 		"-front.idle 0s: must be more than 0",
 		"-drain.notice -2ns: must not be negative",

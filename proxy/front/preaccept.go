@@ -120,7 +120,7 @@ func (l *listener) dropBadProxyHeader(c net.Conn, silent bool, err error) {
 	c.Close()
 	if !silent {
 		l.badProxyHeaders.Add(1)
-		l.log.Debug("no PROXY header to be read", zap.Stringer("from", c.RemoteAddr()), zap.Error(err))
+		l.log.Debug("invalid PROXY protocol header", zap.Stringer("from", c.RemoteAddr()), zap.Error(err))
 	}
 }
 

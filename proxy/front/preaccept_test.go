@@ -386,13 +386,15 @@ func TestPrefixes(t *testing.T) {
 	f("-front.forwarded 10.0.0.5#forwarded,10.0.0.6 -front.forwarded 10.1.0.0/16#x-forwarded-for",
 		"10.0.0.5/32,10.0.0.6/32,10.1.0.0/16")
 	f("-front.forwarded 10.0.0.5#x-real-ip",
-		`invalid value "10.0.0.5#x-real-ip" for flag -front.forwarded: "10.0.0.5#x-real-ip": behind # stands forwarded or x-forwarded-for`)
+		`invalid value "10.0.0.5#x-real-ip" for flag -front.forwarded: `+
+			`"10.0.0.5#x-real-ip": the header after # must be forwarded or x-forwarded-for`)
 	f("-front.forwarded #forwarded",
-		`invalid value "#forwarded" for flag -front.forwarded: "#forwarded" names no address`)
+		`invalid value "#forwarded" for flag -front.forwarded: "#forwarded" has no address before #`)
 	f("-front.forwarded here",
 		`invalid value "here" for flag -front.forwarded: "here" is neither an address nor a prefix like 10.0.0.0/8`)
 	f("-front.proxy-protocol 10.0.0.0/33",
-		`invalid value "10.0.0.0/33" for flag -front.proxy-protocol: "10.0.0.0/33" is neither an address nor a prefix like 10.0.0.0/8`)
+		`invalid value "10.0.0.0/33" for flag -front.proxy-protocol: `+
+			`"10.0.0.0/33" is neither an address nor a prefix like 10.0.0.0/8`)
 }
 
 // For any forwarding chain, the result is a valid address, and entries before the first untrusted hop are ignored.

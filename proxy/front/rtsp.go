@@ -162,7 +162,7 @@ func (f *Front) isPeer(token, path string) (bool, error) {
 	now := time.Now().Unix()
 	if last := f.lastTokenWarning.Load(); now-last >= 60 && f.lastTokenWarning.CompareAndSwap(last, now) {
 		f.log.Warn(
-			"a request claims to be from an edge, and its mark is not good: other keys, or clocks that are apart?")
+			"invalid Weir-Peer token; check that all edges have the same keys and synchronized clocks")
 	}
 	return false, &proxy.Refusal{Reason: proxy.PeerChain}
 }

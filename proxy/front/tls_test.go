@@ -173,12 +173,10 @@ func TestBytesUnderTLS(t *testing.T) {
 	configure, clientTLS := tlsFixture(t)
 	d := startFront(t, fakeHandler{
 		rtsp: func(_ context.Context, c *proxy.RTSPConn) {
-			io.WriteString(c,
-				strings.Repeat("x", 50<<10))
+			io.WriteString(c, strings.Repeat("x", 50<<10))
 		}, //nolint:errcheck // the counters are checked
 		http: func(w http.ResponseWriter, _ *http.Request) {
-			io.WriteString(w,
-				strings.Repeat("x", 50<<10))
+			io.WriteString(w, strings.Repeat("x", 50<<10))
 		}, //nolint:errcheck // the counters are checked
 	}, configure)
 	f := func(l *listener, request string) {

@@ -25,7 +25,7 @@ type tunnelLeg struct {
 }
 
 // Error lets firstRequest return a tunnelLeg in place of an RTSP request.
-func (*tunnelLeg) Error() string { return "half of a tunnel" }
+func (*tunnelLeg) Error() string { return "HTTP request for an RTSP tunnel" }
 
 // parseTunnelLeg returns nil unless r belongs to an RTSP tunnel.
 func parseTunnelLeg(r *http.Request) *tunnelLeg {

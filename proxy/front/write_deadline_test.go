@@ -224,8 +224,7 @@ func TestStuckHTTP2Connection(t *testing.T) {
 		ended := make(chan error, 1)
 		d := startFrontOnPipes(t,
 			fakeHandler{http: func(w http.ResponseWriter, _ *http.Request) {
-				ended <- writeForever(w,
-					100*testIdleTimeout)
+				ended <- writeForever(w, 100*testIdleTimeout)
 			}}, configure)
 		c := requestWithWindow(t, d, clientTLS, "\x7f\xff\xff\xff")
 		io.CopyN(io.Discard, c, 1<<20) //nolint:errcheck // the timing is checked

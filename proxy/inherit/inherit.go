@@ -68,7 +68,7 @@ func Claim() (*State, error) {
 	e.toParent = inheritedFile(fdToParent, "serving")
 	var t handoffMessage
 	if err := json.NewDecoder(down).Decode(&t); err != nil {
-		return e, fmt.Errorf("read what this process inherits: %w", err)
+		return e, fmt.Errorf("read the state inherited from the old process: %w", err)
 	}
 	e.note = t.Note
 	for i, name := range t.Names {

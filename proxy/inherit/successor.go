@@ -81,7 +81,7 @@ func (h *Successor) waitReady(t handoffMessage, fromChild *os.File) error {
 	json.NewEncoder(h.toChild).Encode(t) //nolint:errcheck // a failed child is detected below
 	switch b, err := io.ReadAll(fromChild); {
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return fmt.Errorf("the new process does not serve within %v", readyTimeout)
+		return fmt.Errorf("the new process was not ready within %v", readyTimeout)
 	case string(b) != readyMessage && len(b) > 0:
 		return errors.New(string(b))
 	case string(b) != readyMessage:
@@ -90,7 +90,7 @@ func (h *Successor) waitReady(t handoffMessage, fromChild *os.File) error {
 	return nil
 }
 
-var errExitedEarly = errors.New("the new process has ended before it served, and its log may say why")
+var errExitedEarly = errors.New("the new process exited before it was ready; see its log")
 
 // Release signals the new process that this one has given up its exclusive resources. It may be called more than once.
 func (h *Successor) Release() { h.toChild.Close() } //nolint:errcheck // closing is the signal

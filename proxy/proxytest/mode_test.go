@@ -69,8 +69,7 @@ func TestBadModesFail(t *testing.T) {
 		respondWith(notFound)(c)
 		panic("oops")
 	}})
-	f("garbage ends a connection", "garbage got",
-		faults{onReject: respondWith(notFound + "RTSP/1.0 200 OK\r\n\r\n")})
+	f("garbage ends a connection", "garbage got", faults{onReject: respondWith(notFound + "RTSP/1.0 200 OK\r\n\r\n")})
 	f("a connection ends with its viewer", "but the connection is open", faults{keepConn: true})
 
 	const play = "a playing viewer has a ticket"

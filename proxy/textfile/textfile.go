@@ -40,7 +40,7 @@ func ReadFile(name string, limit int64) ([]byte, error) {
 }
 
 func errTooLarge(limit int64) error {
-	return fmt.Errorf("too large: more than the %d MiB that are read", limit>>20)
+	return fmt.Errorf("too large: more than the limit of %d MiB", limit>>20)
 }
 
 // Read returns the raw contents of r, or an error if there are more than limit bytes.

@@ -46,12 +46,12 @@ func TestStatusPageControls(t *testing.T) {
 		return done
 	})
 	page.screenshot("status")
-	press("throw out", "true")
+	press("disconnect", "true")
 	proxytest.WaitFor(t, "the viewer is out", func() bool { return viewer.Err() != nil })
-	press("drain", shown("bring back"))
-	press("bring back", "!"+shown("bring back"))
-	press("drain this node", shown("take viewers again"))
-	press("take viewers again", shown("drain this node"))
+	press("drain", shown("undrain"))
+	press("undrain", "!"+shown("undrain"))
+	press("drain this node", shown("undrain this node"))
+	press("undrain this node", "!"+shown("undrain this node"))
 	page.eval(`document.getElementById('level').value = 'debug'`, new(string))
 	press("set", "true")
 	var level string

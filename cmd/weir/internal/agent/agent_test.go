@@ -44,10 +44,10 @@ func TestAgentReportsAllFlagErrors(t *testing.T) {
 		}
 	}
 	f("", "-rtsp, -rtsps, -http and -https: at least one", "-cluster.join, -cluster.listen or -agent-check: one is needed")
-	f("-rtsp h:1 -cluster.join edge1", "-cluster.key-file: needed off loopback")
+	f("-rtsp h:1 -cluster.join edge1", "-cluster.key-file: required on a non-loopback")
 	f("-rtsp h:1 -cluster.listen nowhere -weight 0 -drain.notice -1s", "-cluster.listen nowhere", "-weight 0", "-drain.notice -1s")
 	f("-rtsp h:1 -agent-check :0 -log.level loud -log.format xml", "-log.level", `-log.format "xml"`)
-	f("-rtsp h:1 -agent-check :0 -cluster.key-file k", "-cluster.key-file: does nothing without -cluster.listen")
+	f("-rtsp h:1 -agent-check :0 -cluster.key-file k", "-cluster.key-file: has no effect without -cluster.listen")
 	f("-drain -ready", "-drain and -ready: one or the other")
 	f("-drain extra", `"extra" is not a flag`)
 	f("-no-such", "no-such")
