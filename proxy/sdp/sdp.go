@@ -303,3 +303,17 @@ func sameTime(start, end string) bool {
 func (s *Session) BackChannel() bool {
 	return slices.ContainsFunc(s.Media, func(m Media) bool { return m.BackChannel })
 }
+
+// Range is the value of a=range, the session's or else the first track's that has
+// one; "" if nothing is said (RFC 2326 §C.1.5).
+func (s *Session) Range() string {
+	if v, ok := attribute(s.lines, "range"); ok {
+		return v
+	}
+	for _, m := range s.Media {
+		if v, ok := attribute(m.lines, "range"); ok {
+			return v
+		}
+	}
+	return ""
+}

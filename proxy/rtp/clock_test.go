@@ -39,3 +39,14 @@ func TestFollow(t *testing.T) {
 	f(10*ms, 30*ms, 10800)
 	f(-time.Second, 1040*ms, 10800)
 }
+
+// A year of a fast clock is no more than one of its ticks off.
+func TestTicks(t *testing.T) {
+	for _, d := range []time.Duration{0, 40 * time.Millisecond, -time.Second / 3, 365*24*time.Hour + time.Second/7} {
+		for _, rate := range []int{8000, 44100, 90000} {
+			if off := (Duration(Ticks(d, rate), rate) - d).Abs(); off > time.Second/time.Duration(rate)+1 { // a nanosecond is cut off as well
+				t.Errorf("%v at %d Hz is %v off", d, rate, off)
+			}
+		}
+	}
+}
