@@ -123,28 +123,28 @@ func (t *ConsumedCredentials) StripCookie(cookie string) string {
 }
 
 func strip(s, sep string, names []string) string {
-	if !in(s, sep, names) {
+	if !containsAny(s, sep, names) {
 		return s
 	}
 	var kept []string
 	for p := range strings.SplitSeq(s, sep) {
-		if !named(p, names) {
+		if !hasName(p, names) {
 			kept = append(kept, p)
 		}
 	}
 	return strings.TrimLeft(strings.Join(kept, sep), " ")
 }
 
-func in(s, sep string, names []string) bool {
+func containsAny(s, sep string, names []string) bool {
 	for p := range strings.SplitSeq(s, sep) {
-		if named(p, names) {
+		if hasName(p, names) {
 			return true
 		}
 	}
 	return false
 }
 
-func named(pair string, names []string) bool {
+func hasName(pair string, names []string) bool {
 	name, _, _ := strings.Cut(strings.TrimLeft(pair, " "), "=")
 	return slices.Contains(names, name)
 }
@@ -155,14 +155,14 @@ func (t *ConsumedCredentials) StripRequest(req *wire.Request) {
 	if t == nil {
 		return
 	}
-	req.Header = slices.DeleteFunc(req.Header, t.takes)
+	req.Header = slices.DeleteFunc(req.Header, t.consumesHeader)
 	for i, f := range req.Header {
 		if strings.EqualFold(f.Name, "Referer") {
 			req.Header[i].Value, _, _ = strings.Cut(f.Value, "?")
 		}
 	}
 	base, query, _ := strings.Cut(req.URL, "?")
-	if !in(query, "&", t.Parameters) {
+	if !containsAny(query, "&", t.Parameters) {
 		return
 	}
 	control := ""
@@ -179,7 +179,7 @@ func (t *ConsumedCredentials) StripRequest(req *wire.Request) {
 
 // takes also takes a token that comes in a later request than the one that was
 // looked at.
-func (t *ConsumedCredentials) takes(f wire.Field) bool {
+func (t *ConsumedCredentials) consumesHeader(f wire.Field) bool {
 	if !strings.EqualFold(f.Name, "Authorization") {
 		return false
 	}
@@ -188,21 +188,21 @@ func (t *ConsumedCredentials) takes(f wire.Field) bool {
 }
 
 // Open admits everybody.
-var Open Admitter = open{}
+var Open Admitter = admitAll{}
 
-type open struct{}
+type admitAll struct{}
 
-func (open) Accept(netip.Addr) (func(), error)              { return func() {}, nil }
-func (open) Check(context.Context, *Viewer) error           { return nil }
-func (open) Admit(context.Context, *Viewer) (Ticket, error) { return openTicket{}, nil }
-func (open) Offend(netip.Addr, Reason)                      {}
+func (admitAll) Accept(netip.Addr) (func(), error)              { return func() {}, nil }
+func (admitAll) Check(context.Context, *Viewer) error           { return nil }
+func (admitAll) Admit(context.Context, *Viewer) (Ticket, error) { return freeTicket{}, nil }
+func (admitAll) Offend(netip.Addr, Reason)                      {}
 
-type openTicket struct{}
+type freeTicket struct{}
 
-func (openTicket) Declare(BitRate) error { return nil }
-func (openTicket) Sent(int)              {}
-func (openTicket) Failed()               {}
-func (openTicket) Close()                {}
+func (freeTicket) Declare(BitRate) error { return nil }
+func (freeTicket) Sent(int)              {}
+func (freeTicket) Failed()               {}
+func (freeTicket) Close()                {}
 
 type viewerKey struct{}
 
@@ -228,15 +228,15 @@ type Stopper interface {
 	End()
 }
 
-type servedKey struct{}
+type stopperKey struct{}
 
 // WithServed returns a context that carries s.
 func WithStopper(ctx context.Context, s Stopper) context.Context {
-	return context.WithValue(ctx, servedKey{}, s)
+	return context.WithValue(ctx, stopperKey{}, s)
 }
 
 // ServedFrom returns what ctx carries; nil if that is over before anybody could end it.
 func StopperFrom(ctx context.Context) Stopper {
-	s, _ := ctx.Value(servedKey{}).(Stopper)
+	s, _ := ctx.Value(stopperKey{}).(Stopper)
 	return s
 }

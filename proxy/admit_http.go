@@ -19,18 +19,18 @@ func AdmitHTTP(g Admitter, w http.ResponseWriter, r *http.Request) (t Ticket, re
 
 // AdmitPlain is AdmitHTTP for a Hit; lasts says that its answer may take so long that the gate must be able to end it.
 // A viewer without a place is not told: their request goes the usual way, where AdmitHTTP says why.
-func AdmitFast(g Admitter, p *FastRequest, lasts bool) (Ticket, error) {
-	ctx := untold
-	if lasts && p.Served != nil {
+func AdmitFast(g Admitter, p *FastRequest, isLongLived bool) (Ticket, error) {
+	ctx := trialContext
+	if isLongLived && p.Served != nil {
 		ctx = WithStopper(ctx, p.Served)
 	}
 	return g.Admit(ctx, p.Viewer)
 }
 
-type untoldKey struct{}
+type trialKey struct{}
 
-var untold = context.WithValue(context.Background(), untoldKey{}, true)
+var trialContext = context.WithValue(context.Background(), trialKey{}, true)
 
 // IsUntold reports whether a refusal of Admit reaches nobody, by its context: the same request is going to ask again,
 // and counts then.
-func IsTrialAdmit(ctx context.Context) bool { return ctx.Value(untoldKey{}) != nil }
+func IsTrialAdmit(ctx context.Context) bool { return ctx.Value(trialKey{}) != nil }

@@ -26,15 +26,15 @@ func TestAdmitHTTP(t *testing.T) {
 }
 
 // A gate can end an answer that may take long, and need not know of one that cannot.
-func TestAdmitPlain(t *testing.T) {
-	p := &proxy.FastRequest{Viewer: &proxy.Viewer{}, Served: endless{}}
-	for _, lasts := range []bool{false, true} {
+func TestAdmitFast(t *testing.T) {
+	p := &proxy.FastRequest{Viewer: &proxy.Viewer{}, Served: nopStopper{}}
+	for _, isLongLived := range []bool{false, true} {
 		g := &contextGate{Admitter: proxy.Open}
-		if _, err := proxy.AdmitFast(g, p, lasts); err != nil {
+		if _, err := proxy.AdmitFast(g, p, isLongLived); err != nil {
 			t.Fatal(err)
 		}
-		if got := proxy.StopperFrom(g.ctx) != nil; got != lasts {
-			t.Errorf("an answer that lasts: %v; the gate can end it: %v", lasts, got)
+		if got := proxy.StopperFrom(g.ctx) != nil; got != isLongLived {
+			t.Errorf("an answer that lasts: %v; the gate can end it: %v", isLongLived, got)
 		}
 	}
 }
@@ -50,6 +50,6 @@ func (g *contextGate) Admit(ctx context.Context, v *proxy.Viewer) (proxy.Ticket,
 	return g.Admitter.Admit(ctx, v)
 }
 
-type endless struct{}
+type nopStopper struct{}
 
-func (endless) End() {}
+func (nopStopper) End() {}

@@ -8,7 +8,7 @@ import (
 )
 
 // A mark is good for the path that it was made for.
-func TestPeerAsksForOnePath(t *testing.T) {
+func TestPeerStatusIsPerPath(t *testing.T) {
 	v := proxy.Viewer{Path: "/cam", Peer: true}
 	f := func(method, url string, want bool) {
 		t.Helper()

@@ -58,7 +58,7 @@ func TestRefuse(t *testing.T) {
 	}
 }
 
-func TestViewerOfContext(t *testing.T) {
+func TestViewerFromContext(t *testing.T) {
 	v := &proxy.Viewer{Path: "/cam"}
 	if got := proxy.ViewerFrom(proxy.WithViewer(t.Context(), v)); got != v {
 		t.Errorf("ViewerFrom = %+v, want %+v", got, v)

@@ -29,15 +29,15 @@ type Hit = FastResponse
 type Hitter = FastHandler
 
 // Deprecated: Use [AdmitFast].
-func AdmitPlain(g Admitter, p *FastRequest, lasts bool) (Ticket, error) {
-	return AdmitFast(g, p, lasts)
+func AdmitPlain(g Admitter, p *FastRequest, isLongLived bool) (Ticket, error) {
+	return AdmitFast(g, p, isLongLived)
 }
 
 // Deprecated: Use [IsTrialAdmit].
 func IsUntold(ctx context.Context) bool { return IsTrialAdmit(ctx) }
 
 // Deprecated: Use [As].
-func Face[T any](u Upstream) (face T, ok bool) { return As[T](u) }
+func Face[T any](u Upstream) (found T, ok bool) { return As[T](u) }
 
 // Deprecated: Use [ConsumedCredentials].
 type Taken = ConsumedCredentials
@@ -91,7 +91,7 @@ type Register = ModeRegistrar
 type Parameters = QueryFilter
 
 // Deprecated: Use [ParseQueryFilter].
-func ParseParameters(list, usual string) (p QueryFilter) { return ParseQueryFilter(list, usual) }
+func ParseParameters(list, defaults string) (p QueryFilter) { return ParseQueryFilter(list, defaults) }
 
 // Deprecated: Use [OriginalPath].
 func WrittenPath(u *url.URL) string { return OriginalPath(u) }

@@ -36,8 +36,8 @@ func (p *FastRequest) RawPath() string {
 	if !p.Raw {
 		return ""
 	}
-	written, _, _ := strings.Cut(p.Viewer.Target, "?")
-	return RawPath(&url.URL{RawPath: written}, p.Path)
+	original, _, _ := strings.Cut(p.Viewer.Target, "?")
+	return RawPath(&url.URL{RawPath: original}, p.Path)
 }
 
 // A Hit is an answer. Whoever was given it writes Header and Body, and then calls

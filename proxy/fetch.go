@@ -36,7 +36,7 @@ func (f fetcher) RoundTrip(req *http.Request) (*http.Response, error) {
 		return nil, ctx.Err()
 	}
 	return &http.Response{
-		Status: fmt.Sprintf("%d %s", w.code, http.StatusText(w.code)), StatusCode: w.code, Header: w.sent,
+		Status: fmt.Sprintf("%d %s", w.code, http.StatusText(w.code)), StatusCode: w.code, Header: w.sentHeader,
 		Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
 		ContentLength: -1, Body: &pipeBody{pr, cancel, stop}, Request: req,
 	}, nil
@@ -65,19 +65,19 @@ func (f fetcher) serve(w *pipeWriter, req *http.Request) {
 // pipeWriter is used by the handler's goroutine only; sent and code are read by
 // the asker after started is closed.
 type pipeWriter struct {
-	header, sent http.Header
-	code         int
-	body         *io.PipeWriter
-	started      chan struct{}
+	header, sentHeader http.Header
+	code               int
+	body               *io.PipeWriter
+	started            chan struct{}
 }
 
 func (w *pipeWriter) Header() http.Header { return w.header }
 
 func (w *pipeWriter) WriteHeader(code int) {
-	if w.sent != nil || code < 200 { // 1xx are for the wire only
+	if w.sentHeader != nil || code < 200 { // 1xx are for the wire only
 		return
 	}
-	w.code, w.sent = code, w.header.Clone()
+	w.code, w.sentHeader = code, w.header.Clone()
 	close(w.started)
 }
 

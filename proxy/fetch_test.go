@@ -40,7 +40,7 @@ func get(t *testing.T, h http.HandlerFunc) *http.Response {
 	return res
 }
 
-func TestFetchAnswers(t *testing.T) {
+func TestFetchReturnsResponse(t *testing.T) {
 	f := func(code int, status, body string, h http.HandlerFunc) {
 		t.Helper()
 		res := get(t, h)
@@ -78,7 +78,7 @@ func TestFetchStreams(t *testing.T) {
 	}
 }
 
-func TestFetchFlushBeginsTheAnswer(t *testing.T) {
+func TestFetchFlushSendsHeader(t *testing.T) {
 	release := make(chan struct{})
 	res := get(t, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("A", "1")
@@ -124,7 +124,7 @@ func TestFetchCloseEndsTheHandler(t *testing.T) {
 	}
 }
 
-func TestFetchAskerLeaves(t *testing.T) {
+func TestFetchCanceledBeforeResponse(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
 	_, err := fetch(t, ctx, http.MethodGet, nil, func(w http.ResponseWriter, r *http.Request) {
@@ -140,7 +140,7 @@ func TestFetchAskerLeaves(t *testing.T) {
 }
 
 // Who leaves while an answer comes need not close it for the handler to end.
-func TestFetchAskerLeavesTheAnswer(t *testing.T) {
+func TestFetchCanceledDuringBody(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error)
 	res, err := fetch(t, ctx, http.MethodGet, nil, func(w http.ResponseWriter, _ *http.Request) {

@@ -15,8 +15,8 @@ const OverflowLabel = "(other)"
 // order in which they come, up to MaxNames, and keep it, or a graph would end while its stream goes on.
 // The zero value is ready, and any goroutine may use it.
 type LabelValues struct {
-	mu    sync.Mutex
-	given map[string]bool
+	mu       sync.Mutex
+	assigned map[string]bool
 }
 
 // Of returns the label of a name that nobody configured, a path or an origin.
@@ -25,14 +25,14 @@ func (n *LabelValues) Label(name string) string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	switch {
-	case n.given[name]:
+	case n.assigned[name]:
 		return name
-	case len(n.given) >= MaxLabelValues:
+	case len(n.assigned) >= MaxLabelValues:
 		return OverflowLabel
-	case n.given == nil:
-		n.given = map[string]bool{}
+	case n.assigned == nil:
+		n.assigned = map[string]bool{}
 	}
-	n.given[name] = true
+	n.assigned[name] = true
 	return name
 }
 

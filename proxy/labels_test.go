@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestNamesAreBounded(t *testing.T) {
+func TestLabelValuesAreBounded(t *testing.T) {
 	var n LabelValues
 	for i := range MaxLabelValues {
 		if got, want := n.Label(fmt.Sprintf("/live/%d", i)), fmt.Sprintf("/live/%d", i); got != want {

@@ -34,7 +34,7 @@ func CleanPath(escaped string) (string, error) {
 	if err != nil || len(p) > maxPath || strings.Contains(p, `\`) || strings.ContainsFunc(p, isControl) {
 		return "", errPath
 	}
-	if climbs(p) || !utf8.ValidString(p) && misleads(p) {
+	if hasDotDot(p) || !utf8.ValidString(p) && hasOverlongDelimiter(p) {
 		return "", errPath
 	}
 	return path.Clean(p), nil
@@ -43,14 +43,14 @@ func CleanPath(escaped string) (string, error) {
 // IsCleanPath reports whether a decoded path is in the form that CleanPath returns. Removing a file extension from a
 // clean path can leave a dot segment behind.
 func IsCleanPath(p string) bool {
-	return strings.HasPrefix(p, "/") && path.Clean(p) == p && !climbs(p) && (utf8.ValidString(p) || !misleads(p))
+	return strings.HasPrefix(p, "/") && path.Clean(p) == p && !hasDotDot(p) && (utf8.ValidString(p) || !hasOverlongDelimiter(p))
 }
 
 func isControl(r rune) bool { return r < ' ' || r == 0x7f }
 
 // climbs reports whether a segment leads upwards, also for servers that take what stands
 // behind a semicolon for a parameter.
-func climbs(p string) bool {
+func hasDotDot(p string) bool {
 	for s := range strings.SplitSeq(p, "/") {
 		if name, _, _ := strings.Cut(s, ";"); name == ".." {
 			return true
@@ -61,15 +61,15 @@ func climbs(p string) bool {
 
 // overlong are a slash, a backslash and a dot in more bytes than they need, which no
 // decoder may accept (RFC 3629 §10) and some do.
-var overlong = strings.NewReplacer("\xc0\xaf", "/", "\xe0\x80\xaf", "/", "\xf0\x80\x80\xaf", "/",
+var overlongDecoder = strings.NewReplacer("\xc0\xaf", "/", "\xe0\x80\xaf", "/", "\xf0\x80\x80\xaf", "/",
 	"\xc1\x9c", "/", "\xe0\x81\x9c", "/", "\xf0\x80\x81\x9c", "/",
 	"\xc0\xae", ".", "\xe0\x80\xae", ".", "\xf0\x80\x80\xae", ".")
 
 // misleads reports whether such a decoder would find other segments in a path, or some that
 // mean something.
-func misleads(p string) bool {
-	q := overlong.Replace(p)
-	return q != p && (strings.Count(q, "/") != strings.Count(p, "/") || climbs(q) || strings.Contains(q+"/", "/./"))
+func hasOverlongDelimiter(p string) bool {
+	q := overlongDecoder.Replace(p)
+	return q != p && (strings.Count(q, "/") != strings.Count(p, "/") || hasDotDot(q) || strings.Contains(q+"/", "/./"))
 }
 
 // CleanHTTPPath is CleanPath for what is asked for over HTTP. A slash at the end stays:

@@ -48,7 +48,7 @@ func TestCleanPath(t *testing.T) {
 	f(strings.Repeat("%61", 1023), "/"+strings.Repeat("a", 1023))
 }
 
-func TestCleanPathRefuses(t *testing.T) {
+func TestCleanPathRejects(t *testing.T) {
 	f := func(escaped string) {
 		t.Helper()
 		if got, err := proxy.CleanPath(escaped); err == nil {

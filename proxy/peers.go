@@ -17,10 +17,10 @@ type Peers interface {
 }
 
 // Alone is a cluster of this node only.
-var Alone Peers = alone{}
+var Alone Peers = noPeers{}
 
-type alone struct{}
+type noPeers struct{}
 
-func (alone) Owner(string) (string, bool)           { return "", true }
-func (alone) Tell(string, []byte, time.Duration)    {}
-func (alone) Told(string) iter.Seq2[string, []byte] { return func(func(string, []byte) bool) {} }
+func (noPeers) Owner(string) (string, bool)           { return "", true }
+func (noPeers) Tell(string, []byte, time.Duration)    {}
+func (noPeers) Told(string) iter.Seq2[string, []byte] { return func(func(string, []byte) bool) {} }

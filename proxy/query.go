@@ -12,16 +12,16 @@ type QueryFilter []string
 
 // ParseParameters reads names with commas between them. If each has a "+" in front they are added to the
 // usual ones.
-func ParseQueryFilter(list, usual string) (p QueryFilter) {
-	adds := list != ""
+func ParseQueryFilter(list, defaults string) (p QueryFilter) {
+	isAdditive := list != ""
 	for name := range strings.SplitSeq(list, ",") {
 		name, more := strings.CutPrefix(strings.ToLower(strings.TrimSpace(name)), "+")
-		if adds = adds && more; name != "" {
+		if isAdditive = isAdditive && more; name != "" {
 			p = append(p, name)
 		}
 	}
-	if adds {
-		p = append(p, ParseQueryFilter(usual, "")...)
+	if isAdditive {
+		p = append(p, ParseQueryFilter(defaults, "")...)
 	}
 	return p
 }
@@ -32,8 +32,8 @@ func (p QueryFilter) Strip(query string) string {
 	if query == "" || len(p) == 0 {
 		return query
 	}
-	for piece := range strings.SplitSeq(query, "&") {
-		if p.Has(piece) {
+	for param := range strings.SplitSeq(query, "&") {
+		if p.Has(param) {
 			return strings.Join(slices.DeleteFunc(strings.Split(query, "&"), p.Has), "&")
 		}
 	}
@@ -41,8 +41,8 @@ func (p QueryFilter) Strip(query string) string {
 }
 
 // Has reports whether a piece of a query, "name" or "name=value", is one of them.
-func (p QueryFilter) Has(piece string) bool {
-	name, _, _ := strings.Cut(piece, "=")
+func (p QueryFilter) Has(param string) bool {
+	name, _, _ := strings.Cut(param, "=")
 	if strings.ContainsAny(name, "%+") {
 		if plain, err := url.QueryUnescape(name); err == nil {
 			name = plain
@@ -50,7 +50,7 @@ func (p QueryFilter) Has(piece string) bool {
 	}
 	name = strings.ToLower(name)
 	return name != "" && slices.ContainsFunc(p, func(pattern string) bool {
-		prefix, wild := strings.CutSuffix(pattern, "*")
-		return name == pattern || wild && strings.HasPrefix(name, prefix)
+		prefix, isWildcard := strings.CutSuffix(pattern, "*")
+		return name == pattern || isWildcard && strings.HasPrefix(name, prefix)
 	})
 }

@@ -2,7 +2,7 @@ package proxy
 
 import "testing"
 
-func TestParameters(t *testing.T) {
+func TestQueryFilter(t *testing.T) {
 	f := func(list, query, want string) {
 		t.Helper()
 		if got := ParseQueryFilter(list, "token,utm_*").Strip(query); got != want {

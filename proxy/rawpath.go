@@ -26,38 +26,38 @@ func OriginalPath(u *url.URL) string {
 // RawPath returns what URL.RawPath is to be for a viewer's request: its path as it came,
 // and "" if clean, the canonical one, is written like that anyway. What has no place in a URL
 // is escaped (RFC 3986 §2): behind a bare "#" some servers read nothing more.
-func RawPath(came *url.URL, clean string) string {
-	written := came.RawPath
-	if written == "" {
-		written = came.EscapedPath()
+func RawPath(received *url.URL, clean string) string {
+	original := received.RawPath
+	if original == "" {
+		original = received.EscapedPath()
 	}
-	if strings.ContainsFunc(written, unfit) {
+	if strings.ContainsFunc(original, needsEscape) {
 		var b strings.Builder
-		for i := range len(written) {
-			if unfit(rune(written[i])) {
-				fmt.Fprintf(&b, "%%%02X", written[i])
+		for i := range len(original) {
+			if needsEscape(rune(original[i])) {
+				fmt.Fprintf(&b, "%%%02X", original[i])
 			} else {
-				b.WriteByte(written[i])
+				b.WriteByte(original[i])
 			}
 		}
-		written = b.String()
+		original = b.String()
 	}
-	if written == "" || written == (&url.URL{Path: clean}).EscapedPath() {
+	if original == "" || original == (&url.URL{Path: clean}).EscapedPath() {
 		return ""
 	}
-	return written
+	return original
 }
 
-func unfit(r rune) bool { return r <= ' ' || r == '#' || r >= 0x7f }
+func needsEscape(r rune) bool { return r <= ' ' || r == '#' || r >= 0x7f }
 
 // SetPath makes u the URL of a path exactly as it is written, for an http.Transport. Only
 // where two slashes begin it, what url.URL would escape is escaped.
-func SetPath(u *url.URL, written string) {
-	u.Path, u.RawPath, u.Opaque = written, written, ""
-	if p, err := url.PathUnescape(written); err == nil {
+func SetPath(u *url.URL, original string) {
+	u.Path, u.RawPath, u.Opaque = original, original, ""
+	if p, err := url.PathUnescape(original); err == nil {
 		u.Path = p
 	}
-	if u.EscapedPath() != written && !strings.HasPrefix(written, "//") { // which would name a host in Opaque
-		u.Opaque = written
+	if u.EscapedPath() != original && !strings.HasPrefix(original, "//") { // which would name a host in Opaque
+		u.Opaque = original
 	}
 }

@@ -12,18 +12,18 @@ import (
 )
 
 // passed returns the path that an origin is asked for when a viewer asks for one.
-func passed(t *testing.T, target string) string {
+func upstreamPath(t *testing.T, target string) string {
 	t.Helper()
-	came, err := http.ReadRequest(bufio.NewReader(strings.NewReader("GET " + target + " HTTP/1.1\r\nHost: edge\r\n\r\n")))
+	received, err := http.ReadRequest(bufio.NewReader(strings.NewReader("GET " + target + " HTTP/1.1\r\nHost: edge\r\n\r\n")))
 	if err != nil {
 		t.Fatal(err)
 	}
-	clean, err := proxy.CleanHTTPPath(came.URL.EscapedPath())
+	clean, err := proxy.CleanHTTPPath(received.URL.EscapedPath())
 	if err != nil {
 		t.Fatalf("%s: %v", target, err)
 	}
 	out := &http.Request{URL: &url.URL{Scheme: "http", Host: "origin"}}
-	proxy.SetPath(out.URL, proxy.OriginalPath(&url.URL{Path: clean, RawPath: proxy.RawPath(came.URL, clean)}))
+	proxy.SetPath(out.URL, proxy.OriginalPath(&url.URL{Path: clean, RawPath: proxy.RawPath(received.URL, clean)}))
 	var wire bytes.Buffer
 	if err := out.Write(&wire); err != nil {
 		t.Fatalf("%s: %v", target, err)
@@ -33,10 +33,10 @@ func passed(t *testing.T, target string) string {
 }
 
 // An origin is asked for a path as the viewer wrote it, byte for byte.
-func TestPathsPassAsWritten(t *testing.T) {
+func TestPathIsForwardedVerbatim(t *testing.T) {
 	f := func(target string) {
 		t.Helper()
-		if got := passed(t, target); got != target {
+		if got := upstreamPath(t, target); got != target {
 			t.Errorf("the origin is asked for %s, the viewer wrote %s", got, target)
 		}
 	}
@@ -58,10 +58,10 @@ func TestPathsPassAsWritten(t *testing.T) {
 }
 
 // What is no part of a URL is escaped, lest a server stops to read there.
-func TestPathsThatAreNone(t *testing.T) {
+func TestInvalidPathBytesAreEscaped(t *testing.T) {
 	f := func(target, want string) {
 		t.Helper()
-		if got := passed(t, target); got != want {
+		if got := upstreamPath(t, target); got != want {
 			t.Errorf("%s goes upstream as %s, want %s", target, got, want)
 		}
 	}
@@ -75,17 +75,17 @@ func FuzzRawPath(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, target string) {
-		came, err := url.ParseRequestURI(target)
-		if err != nil || came.Scheme != "" || came.RawQuery != "" {
+		received, err := url.ParseRequestURI(target)
+		if err != nil || received.Scheme != "" || received.RawQuery != "" {
 			return
 		}
-		clean, err := proxy.CleanHTTPPath(came.EscapedPath())
+		clean, err := proxy.CleanHTTPPath(received.EscapedPath())
 		if err != nil {
 			return
 		}
-		written := proxy.OriginalPath(&url.URL{Path: clean, RawPath: proxy.RawPath(came, clean)})
-		if again, err := proxy.CleanHTTPPath(written); err != nil || again != clean {
-			t.Errorf("%q was checked as %q, and goes upstream as %q, which is %q, %v", target, clean, written, again, err)
+		original := proxy.OriginalPath(&url.URL{Path: clean, RawPath: proxy.RawPath(received, clean)})
+		if again, err := proxy.CleanHTTPPath(original); err != nil || again != clean {
+			t.Errorf("%q was checked as %q, and goes upstream as %q, which is %q, %v", target, clean, original, again, err)
 		}
 	})
 }

@@ -9,7 +9,7 @@ import (
 
 // TestWorst: what only could be better does not hide what is not there, which
 // whoever looks for a Degraded among joined errors would find first.
-func TestWorst(t *testing.T) {
+func TestJoinReadiness(t *testing.T) {
 	down, slow := errors.New("down"), proxy.Degraded("slow")
 	f := func(want string, degraded bool, errs ...error) {
 		t.Helper()

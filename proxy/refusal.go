@@ -57,7 +57,7 @@ const (
 
 // codes is the one table from a reason to each protocol's answer. The sentence
 // is the reason phrase: ffmpeg and others show it to their user.
-var codes = map[Reason]struct {
+var statusByReason = map[Reason]struct {
 	rtsp, http int
 	phrase     string
 	means      string // for operators, in the manual
@@ -114,10 +114,10 @@ func (r *Refusal) Error() string {
 }
 
 // Reasons returns all reasons that there are, sorted.
-func Reasons() []Reason { return slices.Sorted(maps.Keys(codes)) }
+func Reasons() []Reason { return slices.Sorted(maps.Keys(statusByReason)) }
 
 // Means says what has happened, for people who run a node.
-func (r Reason) Description() string { return codes[r].means }
+func (r Reason) Description() string { return statusByReason[r].means }
 
 // Unwrap returns Err.
 func (r *Refusal) Unwrap() error { return r.Err }
@@ -125,7 +125,7 @@ func (r *Refusal) Unwrap() error { return r.Err }
 // RTSP returns the status code and reason phrase for an RTSP viewer. A reason
 // that is not in the table is 500.
 func (r *Refusal) RTSP() (code int, phrase string) {
-	if c, ok := codes[r.Reason]; ok {
+	if c, ok := statusByReason[r.Reason]; ok {
 		return c.rtsp, c.phrase
 	}
 	return http.StatusInternalServerError, "Internal Error"
@@ -133,7 +133,7 @@ func (r *Refusal) RTSP() (code int, phrase string) {
 
 // HTTP returns the status code and a sentence for an HTTP viewer; 500 as above.
 func (r *Refusal) HTTP() (code int, phrase string) {
-	if c, ok := codes[r.Reason]; ok {
+	if c, ok := statusByReason[r.Reason]; ok {
 		return c.http, c.phrase
 	}
 	return http.StatusInternalServerError, "Internal Error"
@@ -161,7 +161,7 @@ func (r *Refusal) Response(req *wire.Request) *wire.Response {
 		res.Header.Add("CSeq", req.Header.Get("CSeq"))
 	}
 	if r.RetryAfter > 0 {
-		res.Header.Add("Retry-After", seconds(r.RetryAfter))
+		res.Header.Add("Retry-After", formatSeconds(r.RetryAfter))
 	}
 	for _, c := range r.Challenges {
 		res.Header.Add("WWW-Authenticate", c)
@@ -180,7 +180,7 @@ func (r *Refusal) Response(req *wire.Request) *wire.Response {
 func (r *Refusal) WriteHTTP(w http.ResponseWriter) {
 	code, phrase := r.HTTP()
 	if r.RetryAfter > 0 {
-		w.Header().Set("Retry-After", seconds(r.RetryAfter))
+		w.Header().Set("Retry-After", formatSeconds(r.RetryAfter))
 	}
 	for _, c := range r.Challenges {
 		w.Header().Add("WWW-Authenticate", c)
@@ -192,23 +192,23 @@ func (r *Refusal) WriteHTTP(w http.ResponseWriter) {
 }
 
 // seconds rounds up, so that nobody comes back too early.
-func seconds(d time.Duration) string {
+func formatSeconds(d time.Duration) string {
 	return strconv.Itoa(int((d + time.Second - 1) / time.Second))
 }
 
 // Refuse stands below the last rung: it answers everything with 404.
-var Refuse Handler = refuse{}
+var Refuse Handler = notFoundHandler{}
 
-type refuse struct{}
+type notFoundHandler struct{}
 
 // refuseTimeout bounds the write of the RTSP response.
 const refuseTimeout = 10 * time.Second
 
-func (refuse) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
+func (notFoundHandler) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	(&Refusal{Reason: NotFound}).WriteHTTP(w)
 }
 
-func (refuse) ServeRTSP(_ context.Context, c *RTSPConn) {
+func (notFoundHandler) ServeRTSP(_ context.Context, c *RTSPConn) {
 	defer c.Close()
 	c.SetWriteDeadline(time.Now().Add(refuseTimeout)) //nolint:errcheck // Write reports it
 	// The viewer may have gone already; there is nobody else to tell.

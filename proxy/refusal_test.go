@@ -17,7 +17,7 @@ import (
 )
 
 // reasons reads the list of constants from the source.
-func reasons(t *testing.T) (all []proxy.Reason) {
+func declaredReasons(t *testing.T) (all []proxy.Reason) {
 	t.Helper()
 	file, err := parser.ParseFile(token.NewFileSet(), "refusal.go", nil, 0)
 	if err != nil {
@@ -47,7 +47,7 @@ func reasons(t *testing.T) (all []proxy.Reason) {
 
 func TestEveryReasonHasCodes(t *testing.T) {
 	seen := map[proxy.Reason]bool{}
-	for _, reason := range reasons(t) {
+	for _, reason := range declaredReasons(t) {
 		if seen[reason] {
 			t.Errorf("%s is there twice", reason)
 		}

@@ -20,9 +20,9 @@ type RTSPConn struct {
 	First  *wire.Request
 	Viewer *Viewer
 
-	tcp   *net.TCPConn
-	count func(n int)
-	found *atomic.Pointer[DescribeResult] // a pointer, because Close has a value receiver; nil without NewRTSPConn
+	tcp       *net.TCPConn
+	onSent    func(n int)
+	described *atomic.Pointer[DescribeResult] // a pointer, because Close has a value receiver; nil without NewRTSPConn
 }
 
 // A Found is what a rung has found out about a stream that it leaves to the next one: an origin that has it, and
@@ -45,18 +45,18 @@ func (f *DescribeResult) Close() {
 
 // Leave notes what was found, for the next rung. It is closed with the viewer's connection if nobody takes it.
 func (c *RTSPConn) SetDescribeResult(f *DescribeResult) {
-	if c.found == nil {
-		c.found = new(atomic.Pointer[DescribeResult])
+	if c.described == nil {
+		c.described = new(atomic.Pointer[DescribeResult])
 	}
-	c.found.Swap(f).Close()
+	c.described.Swap(f).Close()
 }
 
 // Found returns what an earlier rung has left, once; nil for nothing.
 func (c *RTSPConn) TakeDescribeResult() *DescribeResult {
-	if c.found == nil {
+	if c.described == nil {
 		return nil
 	}
-	return c.found.Swap(nil)
+	return c.described.Swap(nil)
 }
 
 // Close implements net.Conn.
@@ -72,7 +72,7 @@ func NewRTSPConn(c net.Conn, first *wire.Request, v *Viewer, tcp *net.TCPConn, c
 	if count == nil {
 		count = func(int) {}
 	}
-	return &RTSPConn{Conn: c, First: first, Viewer: v, tcp: tcp, count: count, found: new(atomic.Pointer[DescribeResult])}
+	return &RTSPConn{Conn: c, First: first, Viewer: v, tcp: tcp, onSent: count, described: new(atomic.Pointer[DescribeResult])}
 }
 
 // TCP returns the socket below the connection, for raw writes; nil under TLS.
@@ -92,4 +92,4 @@ func (c *RTSPConn) DialedAddr() netip.Addr {
 // Sent reports n bytes written past Conn: by TCP, or by UDP for a session of
 // this connection. They are counted as the connection's, and keep it from being
 // closed as idle.
-func (c *RTSPConn) Sent(n int) { c.count(n) }
+func (c *RTSPConn) Sent(n int) { c.onSent(n) }

@@ -6,7 +6,7 @@ import (
 )
 
 // Sleep waits for a time, or until ctx is done. It reports whether ctx goes on.
-func Sleep(ctx context.Context, d time.Duration) (goesOn bool) {
+func Sleep(ctx context.Context, d time.Duration) (isActive bool) {
 	if d <= 0 {
 		return ctx.Err() == nil
 	}

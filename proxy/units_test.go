@@ -61,7 +61,7 @@ func TestBitRate(t *testing.T) {
 	f("1234567", 1234567, "1234567bit/s")
 }
 
-func TestUnitsRefuse(t *testing.T) {
+func TestUnitsRejectInvalid(t *testing.T) {
 	f := func(in string) {
 		t.Helper()
 		var b proxy.Bytes
@@ -89,7 +89,7 @@ func TestUnitsRefuse(t *testing.T) {
 }
 
 // TestUnitsReadBack: a value printed as a default is read as the same.
-func TestUnitsReadBack(t *testing.T) {
+func TestUnitsRoundTrip(t *testing.T) {
 	f := func(n int64) {
 		t.Helper()
 		b, r := proxy.Bytes(n), proxy.BitRate(n)

@@ -105,10 +105,10 @@ func OriginsOf(u Upstream) Origins {
 
 // Face returns an Upstream, or the first one behind it, as T. A T whose methods nobody has is never
 // found and no compiler says so: use OriginsOf.
-func As[T any](u Upstream) (face T, ok bool) {
+func As[T any](u Upstream) (found T, ok bool) {
 	for u != nil {
-		if face, ok = u.(T); ok {
-			return face, true
+		if found, ok = u.(T); ok {
+			return found, true
 		}
 		w, wraps := u.(UpstreamWrapper)
 		if !wraps {
@@ -116,7 +116,7 @@ func As[T any](u Upstream) (face T, ok bool) {
 		}
 		u = w.Unwrap()
 	}
-	return face, false
+	return found, false
 }
 
 type sharedKey struct{}

@@ -17,7 +17,7 @@ type challenge struct {
 	qop                  bool // "auth" is offered
 }
 
-func (ch *challenge) digest() bool { return ch.hash != nil }
+func (ch *challenge) isDigest() bool { return ch.hash != nil }
 
 // hashes are those that we know, by name. RFC 2069 knows one, and names none.
 var hashes = map[string]func(string) string{
@@ -38,13 +38,13 @@ func parseChallenges(s string) (all []*challenge) {
 	}
 	for s != "" {
 		var part string
-		part, s = element(s)
-		if word, rest := firstWord(part); word != "" { // another one begins
+		part, s = cutElement(s)
+		if word, rest := cutScheme(part); word != "" { // another one begins
 			take()
 			scheme, params, part = word, map[string]string{}, rest
 		}
 		if name, value, ok := strings.Cut(part, "="); ok {
-			params[strings.ToLower(strings.TrimSpace(name))] = unquoted(strings.TrimSpace(value))
+			params[strings.ToLower(strings.TrimSpace(name))] = unquote(strings.TrimSpace(value))
 		}
 	}
 	take()
@@ -72,7 +72,7 @@ func newChallenge(scheme string, p map[string]string) *challenge {
 
 // element cuts the first element off a list; commas between quotes are part of it. Behind a quoted value
 // another one may follow without a comma: some cameras write it so.
-func element(s string) (first, rest string) {
+func cutElement(s string) (first, rest string) {
 	quoted := false
 	for i := 0; i < len(s); i++ {
 		switch {
@@ -90,7 +90,7 @@ func element(s string) (first, rest string) {
 }
 
 // firstWord is the scheme that an element begins with, "" for one that is a parameter only.
-func firstWord(s string) (word, rest string) {
+func cutScheme(s string) (word, rest string) {
 	word, rest, _ = strings.Cut(s, " ")
 	rest = strings.TrimSpace(rest)
 	if strings.Contains(word, "=") || strings.HasPrefix(rest, "=") {
@@ -101,7 +101,7 @@ func firstWord(s string) (word, rest string) {
 
 // unquoted is a value without its quotes; what is escaped in them is left so, since it is said again
 // between quotes.
-func unquoted(s string) string {
+func unquote(s string) string {
 	v, ok := strings.CutPrefix(s, `"`)
 	if !ok {
 		return s

@@ -18,9 +18,9 @@ import (
 type Client struct {
 	User, Password string
 
-	mu    sync.Mutex
-	asked *challenge // nil before the server has asked
-	uses  int        // of its nonce
+	mu         sync.Mutex
+	challenge  *challenge // nil before the server has asked
+	nonceCount int        // of its nonce
 }
 
 // Learn takes the challenges of a 401, and reports whether it is worth while to ask again. A server may
@@ -29,22 +29,22 @@ func (c *Client) HandleChallenge(h wire.Header) bool {
 	if c.User == "" && c.Password == "" {
 		return false
 	}
-	best := preferred(h)
+	best := bestChallenge(h)
 	if best == nil {
 		return false
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.asked, c.uses = best, 0
+	c.challenge, c.nonceCount = best, 0
 	return true
 }
 
 // preferred is the first Digest that can be answered, since servers name first what they like best
 // (RFC 7616 §3.7), or else Basic; nil where there is neither.
-func preferred(h wire.Header) (best *challenge) {
+func bestChallenge(h wire.Header) (best *challenge) {
 	for _, field := range h.Values("WWW-Authenticate") {
 		for _, ch := range parseChallenges(field) {
-			if ch.digest() {
+			if ch.isDigest() {
 				return ch
 			}
 			best = ch
@@ -59,18 +59,18 @@ func (c *Client) Authorization(method, uri string) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
-	case c.asked == nil:
+	case c.challenge == nil:
 		return ""
-	case !c.asked.digest():
+	case !c.challenge.isDigest():
 		return "Basic " + base64.StdEncoding.EncodeToString([]byte(c.User+":"+c.Password))
 	}
-	c.uses++
-	return c.answer(method, uri, rand.Text())
+	c.nonceCount++
+	return c.digestResponse(method, uri, rand.Text())
 }
 
 // answer is RFC 7616 §3.4; without qop it is RFC 2069's.
-func (c *Client) answer(method, uri, cnonce string) string {
-	ch := c.asked
+func (c *Client) digestResponse(method, uri, cnonce string) string {
+	ch := c.challenge
 	ha1 := ch.hash(c.User + ":" + ch.realm + ":" + c.Password)
 	if ch.session {
 		ha1 = ch.hash(ha1 + ":" + ch.nonce + ":" + cnonce)
@@ -79,8 +79,8 @@ func (c *Client) answer(method, uri, cnonce string) string {
 	quoted := strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(c.User)
 	s := fmt.Sprintf(`Digest username="%s", realm="%s", nonce="%s", uri="%s"`, quoted, ch.realm, ch.nonce, uri)
 	if ch.qop {
-		response := ch.hash(fmt.Sprintf("%s:%s:%08x:%s:auth:%s", ha1, ch.nonce, c.uses, cnonce, ha2))
-		s += fmt.Sprintf(`, response="%s", qop=auth, nc=%08x, cnonce="%s"`, response, c.uses, cnonce)
+		response := ch.hash(fmt.Sprintf("%s:%s:%08x:%s:auth:%s", ha1, ch.nonce, c.nonceCount, cnonce, ha2))
+		s += fmt.Sprintf(`, response="%s", qop=auth, nc=%08x, cnonce="%s"`, response, c.nonceCount, cnonce)
 	} else {
 		s += fmt.Sprintf(`, response="%s"`, ch.hash(ha1+":"+ch.nonce+":"+ha2))
 		if ch.session {

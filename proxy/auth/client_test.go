@@ -18,8 +18,8 @@ func TestDigest(t *testing.T) {
 		if len(all) != 1 {
 			t.Fatalf("challenge %q not read", header)
 		}
-		c := Client{User: "Mufasa", Password: "Circle Of Life", asked: all[0], uses: 1}
-		got := c.answer("GET", "/dir/index.html", "0a4f113b")
+		c := Client{User: "Mufasa", Password: "Circle Of Life", challenge: all[0], nonceCount: 1}
+		got := c.digestResponse("GET", "/dir/index.html", "0a4f113b")
 		if !strings.Contains(got, `response="`+response+`"`) || !strings.Contains(got, `opaque="5ccc069c403ebaf9f0171e9517f40e41"`) {
 			t.Errorf("%q answered %q, want response %s", header, got, response)
 		}
@@ -29,7 +29,7 @@ func TestDigest(t *testing.T) {
 	f(`digest `+common+`, algorithm=MD5`, "670fd8c2df070c60b045671b8b24ff02")
 }
 
-func TestLearn(t *testing.T) {
+func TestHandleChallenge(t *testing.T) {
 	f := func(want string, headers ...string) {
 		t.Helper()
 		var h wire.Header
@@ -60,11 +60,11 @@ func TestLearn(t *testing.T) {
 func TestHashes(t *testing.T) {
 	f := func(algorithm, response string) {
 		t.Helper()
-		c := Client{User: "Mufasa", Password: "Circle of Life", uses: 1}
+		c := Client{User: "Mufasa", Password: "Circle of Life", nonceCount: 1}
 		all := parseChallenges(`Digest realm="http-auth@example.org", qop="auth, auth-int", algorithm=` + algorithm +
 			`, nonce="7ypf/xlj9XXwfDPEoM4URrv/xwf94BcCAzFZH4GiTo0v", opaque="FQhe/qaU925kfnzjCev0ciny7QMkPqMAFRtzCUYo5tdS"`)
-		c.asked = all[0]
-		got := c.answer("GET", "/dir/index.html", "f2/wE4q74E6zIJEtWaHKaf5wv/H5QzzpXusqGemxURZJ")
+		c.challenge = all[0]
+		got := c.digestResponse("GET", "/dir/index.html", "f2/wE4q74E6zIJEtWaHKaf5wv/H5QzzpXusqGemxURZJ")
 		if !strings.Contains(got, `response="`+response+`"`) || !strings.Contains(got, "algorithm="+algorithm) {
 			t.Errorf("%s: %q, want response %s", algorithm, got, response)
 		}
@@ -75,7 +75,7 @@ func TestHashes(t *testing.T) {
 
 // Whatever a server writes, nothing of it makes the client panic or break the
 // line that its answer stands in.
-func FuzzLearn(f *testing.F) {
+func FuzzHandleChallenge(f *testing.F) {
 	f.Add(`Digest realm="a, b\"",nonce="n",qop="auth"`)
 	f.Add(`Basic realm="x"`)
 	f.Add(`Digest nonce=n,opaque=",="`)

@@ -106,7 +106,7 @@ func (c *clip) readVideo(r *mpegts.Reader, t *mpegts.Track) error {
 		return err
 	}
 	c.formats[video] = f
-	s := source{track: video, clock: videoClock, step: videoStep, encoder: enc}
+	s := trackReader{track: video, clock: videoClock, step: videoStep, encoder: enc}
 	r.OnDataH264(t, func(_, _ int64, units [][]byte) error {
 		for _, u := range units {
 			switch h264.NALUType(u[0] & 0x1f) {
@@ -129,7 +129,7 @@ func (c *clip) readAudio(r *mpegts.Reader, t *mpegts.Track, codec *mpegts.CodecM
 		return err
 	}
 	c.formats[audio] = f
-	s := source{track: audio, clock: audioClock, step: audioStep, encoder: enc}
+	s := trackReader{track: audio, clock: audioClock, step: audioStep, encoder: enc}
 	r.OnDataMPEG4Audio(t, func(_ int64, frames [][]byte) error {
 		for _, frame := range frames {
 			if err := c.add(&s, [][]byte{frame}, false); err != nil {
@@ -143,7 +143,7 @@ func (c *clip) readAudio(r *mpegts.Reader, t *mpegts.Track, codec *mpegts.CodecM
 
 // A source is a track while it is read. Times follow from the number of the
 // sample; the container's are of another clock.
-type source struct {
+type trackReader struct {
 	track       int
 	clock, step uint32
 	encoder     interface {
@@ -152,7 +152,7 @@ type source struct {
 	next uint32 // time stamp of the next sample
 }
 
-func (c *clip) add(s *source, units [][]byte, key bool) error {
+func (c *clip) add(s *trackReader, units [][]byte, key bool) error {
 	packets, err := s.encoder.Encode(units)
 	if err != nil {
 		return err
@@ -169,7 +169,7 @@ func (c *clip) add(s *source, units [][]byte, key bool) error {
 
 // endless returns the n-th sample of the clip repeated for ever, when it is due
 // after the begin, and its time stamp counted from there.
-func (c *clip) endless(n int) (s *sample, due time.Duration, stamp uint32) {
+func (c *clip) looped(n int) (s *sample, due time.Duration, timestamp uint32) {
 	s = &c.samples[n%len(c.samples)]
 	begin := time.Duration(n/len(c.samples)) * clipLength
 	return s, begin + s.at, ticks(begin, c.formats[s.track].ClockRate()) + s.ticks

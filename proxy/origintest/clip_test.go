@@ -52,14 +52,14 @@ func TestClip(t *testing.T) {
 // with its parameters, and numbers go on.
 func TestPackets(t *testing.T) {
 	c := testClip(t)
-	nums := number(c)
-	want := nums[video].seq
+	packetizers := newPacketizers(c)
+	want := packetizers[video].seq
 	for n := range len(c.samples) {
-		s, _, stamp := c.endless(n)
+		s, _, timestamp := c.looped(n)
 		if s.track != video {
 			continue
 		}
-		packets := nums[video].wrap(s, stamp)
+		packets := packetizers[video].packetize(s, timestamp)
 		for i, p := range packets {
 			if p.SequenceNumber != want || p.Marker != (i == len(packets)-1) || p.MarshalSize() > 1472 {
 				t.Fatalf("at %v: packet %d of %d is %v", s.at, i, len(packets), p)
@@ -72,15 +72,15 @@ func TestPackets(t *testing.T) {
 	}
 }
 
-func TestNoSeam(t *testing.T) {
+func TestClipLoopsWithoutGap(t *testing.T) {
 	c := testClip(t)
 	step := [tracks]uint32{videoStep, audioStep}
 	var next [tracks]uint32
 	last := time.Duration(0)
 	for n := range 3 * len(c.samples) {
-		s, due, stamp := c.endless(n)
-		if stamp != next[s.track] {
-			t.Fatalf("sample %d of track %d has time stamp %d, want %d", n, s.track, stamp, next[s.track])
+		s, due, timestamp := c.looped(n)
+		if timestamp != next[s.track] {
+			t.Fatalf("sample %d of track %d has time stamp %d, want %d", n, s.track, timestamp, next[s.track])
 		}
 		if due < last {
 			t.Fatalf("sample %d is due at %v, the one before at %v", n, due, last)
@@ -120,9 +120,9 @@ func TestTicks(t *testing.T) {
 // A report relates the wall clock to time stamps, fraction included.
 func TestReport(t *testing.T) {
 	c := testClip(t)
-	nums := number(c)
+	packetizers := newPacketizers(c)
 	now := time.Unix(1_700_000_000, 500_000_000)
-	for i, n := range nums {
+	for i, n := range packetizers {
 		pkt, err := n.report(7, now, 2500*time.Millisecond).Marshal()
 		if err != nil {
 			t.Fatal(err)

@@ -19,32 +19,32 @@ type Counts struct {
 
 // Counts returns a snapshot.
 func (o *Origin) Counts() Counts {
-	c := o.seen.snapshot()
-	if l := o.alive(); l != nil {
+	c := o.counters.snapshot()
+	if l := o.running(); l != nil {
 		c.Open = l.rtsp.open()
-		c.Playing = int(l.signalling.playing.Load())
+		c.Playing = int(l.handler.playing.Load())
 	}
 	return c
 }
 
-type tally struct {
+type counters struct {
 	mu sync.Mutex
 	c  Counts
 }
 
-func (t *tally) connection() {
+func (t *counters) connection() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.c.Connections++
 }
 
-func (t *tally) httpRequest() {
+func (t *counters) httpRequest() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.c.HTTPRequests++
 }
 
-func (t *tally) request(method string) {
+func (t *counters) request(method string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.c.Requests == nil {
@@ -53,7 +53,7 @@ func (t *tally) request(method string) {
 	t.c.Requests[method]++
 }
 
-func (t *tally) pull(path string) {
+func (t *counters) pull(path string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.c.PullsOf == nil {
@@ -63,7 +63,7 @@ func (t *tally) pull(path string) {
 	t.c.PullsOf[path]++
 }
 
-func (t *tally) snapshot() Counts {
+func (t *counters) snapshot() Counts {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c := t.c

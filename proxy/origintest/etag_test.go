@@ -8,9 +8,9 @@ import (
 
 // TestOriginsAgreeOnFiles: two origins give the same file the same strong
 // validator, so that a download can go on at the other; other files have another.
-func TestOriginsAgreeOnFiles(t *testing.T) {
+func TestETagIsSameAcrossOrigins(t *testing.T) {
 	t.Parallel()
-	one, two := run(t, Options{HTTP: proxytest.Host() + ":0"}), run(t, Options{HTTP: proxytest.Host() + ":0"})
+	one, two := startOrigin(t, Options{HTTP: proxytest.Host() + ":0"}), startOrigin(t, Options{HTTP: proxytest.Host() + ":0"})
 	tag := func(url string) (etag, kind string) {
 		t.Helper()
 		res, err := http.Head(url)

@@ -9,7 +9,7 @@ import (
 
 // portWithin is how long an origin that revives waits for its ports: a program that this process is
 // just starting holds a copy of all sockets, closed ones too, until it runs.
-const portWithin = 10 * time.Second
+const rebindTimeout = 10 * time.Second
 
 // faults are those that last until they are switched off, over Die and Revive.
 type faults struct {
@@ -34,11 +34,11 @@ func (o *Origin) Lose(every int) { o.faults.lose.Store(int64(every)) }
 func (o *Origin) Die() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.life == nil {
+	if o.current == nil {
 		return
 	}
-	o.life.kill()
-	o.life = nil
+	o.current.kill()
+	o.current = nil
 	o.opt.Log.Info("origin died")
 }
 
@@ -48,11 +48,11 @@ func (o *Origin) Die() {
 func (o *Origin) Revive() error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.life != nil || o.ended {
+	if o.current != nil || o.ended {
 		return errors.New("only a dead origin revives, while it runs")
 	}
-	err := o.bear()
-	for end := time.Now().Add(portWithin); errors.Is(err, syscall.EADDRINUSE) && time.Now().Before(end); err = o.bear() {
+	err := o.startInstance()
+	for end := time.Now().Add(rebindTimeout); errors.Is(err, syscall.EADDRINUSE) && time.Now().Before(end); err = o.startInstance() {
 		time.Sleep(10 * time.Millisecond)
 	}
 	return err
@@ -62,7 +62,7 @@ func (o *Origin) Revive() error {
 // from other sequence numbers and time stamps, as if an encoder behind the
 // origin was replaced. Over UDP the SSRCs stay.
 func (o *Origin) ChangeSSRC() {
-	if l := o.alive(); l != nil {
-		l.live.replace()
+	if l := o.running(); l != nil {
+		l.live.changeSSRC()
 	}
 }

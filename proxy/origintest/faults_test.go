@@ -21,7 +21,7 @@ import (
 
 // quiet fails unless nothing comes for a while, that of several packets, once those on their way
 // have arrived.
-func quiet(t *testing.T, v *viewer, pause time.Duration) {
+func expectSilence(t *testing.T, v *viewer, pause time.Duration) {
 	t.Helper()
 	defer v.Conn.SetReadDeadline(time.Now().Add(proxytest.Timeout))
 	for end := time.Now().Add(proxytest.Timeout); time.Now().Before(end); {
@@ -37,13 +37,13 @@ func quiet(t *testing.T, v *viewer, pause time.Duration) {
 
 func TestStall(t *testing.T) {
 	t.Parallel()
-	o := run(t, Options{})
+	o := startOrigin(t, Options{})
 	v := dial(t, o, "/live/radio")
 	v.setup(1)
 	v.ok("PLAY", v.URL)
 	v.rtp(0)
 	o.Stall(true)
-	quiet(t, v, 200*time.Millisecond)
+	expectSilence(t, v, 200*time.Millisecond)
 	v.ok("GET_PARAMETER", v.URL)
 	o.Stall(false)
 	v.rtp(0)
@@ -51,7 +51,7 @@ func TestStall(t *testing.T) {
 
 func TestMute(t *testing.T) {
 	t.Parallel()
-	o := run(t, Options{HTTP: proxytest.Host() + ":0"})
+	o := startOrigin(t, Options{HTTP: proxytest.Host() + ":0"})
 	proxytest.RetryWithLongerLimit(t, 200*time.Millisecond, func(pause time.Duration) error {
 		v := dial(t, o, "/live/clock")
 		v.ok("OPTIONS", v.URL)
@@ -62,7 +62,7 @@ func TestMute(t *testing.T) {
 			res.Body.Close()
 			t.Errorf("HTTP answers %s", res.Status)
 		}
-		quiet(t, v, pause)
+		expectSilence(t, v, pause)
 		o.Mute(false)
 		if res := v.ok("OPTIONS", v.URL); res.Header.Get("CSeq") != "3" { // or the origin has read it only now
 			return fmt.Errorf("answer to CSeq %s, want only the one after", res.Header.Get("CSeq"))
@@ -73,7 +73,7 @@ func TestMute(t *testing.T) {
 
 func TestDieAndRevive(t *testing.T) {
 	t.Parallel()
-	o := run(t, Options{HTTP: proxytest.Host() + ":0", UDP: true})
+	o := startOrigin(t, Options{HTTP: proxytest.Host() + ":0", UDP: true})
 	v := dial(t, o, "/live/clock")
 	before := v.setup(2)
 	v.ok("PLAY", v.URL)
@@ -125,7 +125,7 @@ func TestDieAndRevive(t *testing.T) {
 // Dying before Run is dying, and Run lives on after that.
 func TestDieEarly(t *testing.T) {
 	t.Parallel()
-	o := run(t, Options{})
+	o := startOrigin(t, Options{})
 	o.Die()
 	if err := o.Revive(); err != nil {
 		t.Fatal(err)
@@ -141,7 +141,7 @@ func TestDieEarly(t *testing.T) {
 // A port that somebody still has for a moment is waited for.
 func TestReviveWaitsForItsPort(t *testing.T) {
 	t.Parallel()
-	o := run(t, Options{})
+	o := startOrigin(t, Options{})
 	o.Die()
 	l, err := net.Listen("tcp", strings.TrimPrefix(o.URL(), "rtsp://"))
 	if err != nil {
@@ -156,9 +156,9 @@ func TestReviveWaitsForItsPort(t *testing.T) {
 }
 
 // Everything may be called by any goroutine at any time.
-func TestFaultsAtOnce(t *testing.T) {
+func TestConcurrentFaults(t *testing.T) {
 	t.Parallel()
-	o := run(t, Options{UDP: true, HTTP: proxytest.Host() + ":0"})
+	o := startOrigin(t, Options{UDP: true, HTTP: proxytest.Host() + ":0"})
 	var work sync.WaitGroup
 	for i := range 30 {
 		v := dial(t, o, "/live/clock")
@@ -181,7 +181,7 @@ func TestFaultsAtOnce(t *testing.T) {
 
 func TestChangeSSRC(t *testing.T) {
 	t.Parallel()
-	o := run(t, Options{})
+	o := startOrigin(t, Options{})
 	stored := dial(t, o, "/vod/clip")
 	storedSSRC := stored.setup(1)[0]
 	stored.ok("PLAY", stored.URL)
@@ -215,7 +215,7 @@ func TestChangeSSRC(t *testing.T) {
 
 func TestLose(t *testing.T) {
 	t.Parallel()
-	o := run(t, Options{})
+	o := startOrigin(t, Options{})
 	v := dial(t, o, "/live/radio")
 	v.setup(1)
 	v.ok("PLAY", v.URL)
@@ -246,7 +246,7 @@ func TestFiles(t *testing.T) {
 	f := func(opt Options, path, want string) {
 		t.Helper()
 		opt.HTTP = proxytest.Host() + ":0"
-		o := run(t, opt)
+		o := startOrigin(t, opt)
 		res, err := http.Get(o.HTTPURL() + path)
 		if err != nil {
 			t.Fatal(err)
@@ -264,7 +264,7 @@ func TestFiles(t *testing.T) {
 	f(Options{}, "/hello.txt", "Hello")
 	f(Options{}, "/clip.ts", "G")
 	f(Options{Files: fstest.MapFS{"a/b": {Data: []byte("own")}}}, "/a/b", "own")
-	if o := run(t, Options{}); o.HTTPURL() != "" {
+	if o := startOrigin(t, Options{}); o.HTTPURL() != "" {
 		t.Errorf("HTTPURL = %s without files", o.HTTPURL())
 	}
 }
@@ -283,12 +283,12 @@ func TestBadOptions(t *testing.T) {
 }
 
 // What waits to be written while SSRCs change keeps its own, whose numbers it has.
-func TestPacketsOfBeforeAChange(t *testing.T) {
+func TestQueuedPacketsKeepOldSSRC(t *testing.T) {
 	t.Parallel()
 	const ssrc = 7
-	c, s := testClip(t), &ssrcs{}
+	c, s := testClip(t), &ssrcPatcher{}
 	s.live[video] = []uint32{ssrc}
-	n := number(c)[video]
+	n := newPacketizers(c)[video]
 	var waiting [][]byte
 	for range 3 {
 		b := make([]byte, 4+wrtp.HeaderLen)
@@ -297,7 +297,7 @@ func TestPacketsOfBeforeAChange(t *testing.T) {
 		binary.BigEndian.PutUint32(b[8:], n.last)
 		binary.BigEndian.PutUint32(b[12:], ssrc)
 		waiting = append(waiting, b)
-		s.change([tracks]uint32{video: n.renew()})
+		s.change([tracks]uint32{video: n.jump()})
 	}
 	seen := map[uint32]bool{}
 	for _, b := range waiting {

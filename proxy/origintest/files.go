@@ -15,7 +15,7 @@ import (
 )
 
 // files is the handler of HTTP.
-func files(opt *Options, seen *tally) http.Handler {
+func fileHandler(opt *Options, seen *counters) http.Handler {
 	from, embedded := opt.Files, opt.Files == nil
 	if embedded {
 		from = content
@@ -41,7 +41,7 @@ func files(opt *Options, seen *tally) http.Handler {
 
 // serveFiles serves HTTP until its listener is closed, and then waits for the
 // goroutines of its connections.
-func (l *life) serveFiles() {
+func (l *instance) serveFiles() {
 	if l.http == nil {
 		return
 	}

@@ -10,8 +10,8 @@ import (
 
 // Paths that are told apart from others.
 const (
-	clockPath  = "/live/clock"
-	storedPath = "/vod/clip"
+	clockPath = "/live/clock"
+	vodPath   = "/vod/clip"
 )
 
 // rtpInfo carries a handler's own RTP-Info past gortsplib, which would overwrite
@@ -19,12 +19,12 @@ const (
 const rtpInfo = "X-Rtp-Info"
 
 // signalling answers RTSP requests.
-type signalling struct {
+type rtspHandler struct {
 	opt     *Options
 	clip    *clip
-	seen    *tally
+	seen    *counters
 	faults  *faults
-	ssrcs   *ssrcs
+	ssrcs   *ssrcPatcher
 	streams map[string]*stream // by path; filled in before the first connection
 
 	playing atomic.Int32 // sessions
@@ -34,31 +34,31 @@ type signalling struct {
 // touches it.
 type session struct {
 	playing bool
-	player  *player // of the stored stream; nil before its first PLAY
+	player  *vodPlayer // of the stored stream; nil before its first PLAY
 }
 
 // gortsplib takes any handler and would not complain about a typo.
 var (
-	_ gortsplib.ServerHandlerOnRequest          = (*signalling)(nil)
-	_ gortsplib.ServerHandlerOnResponse         = (*signalling)(nil)
-	_ gortsplib.ServerHandlerOnDescribe         = (*signalling)(nil)
-	_ gortsplib.ServerHandlerOnSessionOpen      = (*signalling)(nil)
-	_ gortsplib.ServerHandlerOnSetup            = (*signalling)(nil)
-	_ gortsplib.ServerHandlerOnPlay             = (*signalling)(nil)
-	_ gortsplib.ServerHandlerOnPause            = (*signalling)(nil)
-	_ gortsplib.ServerHandlerOnSessionClose     = (*signalling)(nil)
-	_ gortsplib.ServerHandlerOnStreamWriteError = (*signalling)(nil)
-	_ gortsplib.ServerHandlerOnDecodeError      = (*signalling)(nil)
+	_ gortsplib.ServerHandlerOnRequest          = (*rtspHandler)(nil)
+	_ gortsplib.ServerHandlerOnResponse         = (*rtspHandler)(nil)
+	_ gortsplib.ServerHandlerOnDescribe         = (*rtspHandler)(nil)
+	_ gortsplib.ServerHandlerOnSessionOpen      = (*rtspHandler)(nil)
+	_ gortsplib.ServerHandlerOnSetup            = (*rtspHandler)(nil)
+	_ gortsplib.ServerHandlerOnPlay             = (*rtspHandler)(nil)
+	_ gortsplib.ServerHandlerOnPause            = (*rtspHandler)(nil)
+	_ gortsplib.ServerHandlerOnSessionClose     = (*rtspHandler)(nil)
+	_ gortsplib.ServerHandlerOnStreamWriteError = (*rtspHandler)(nil)
+	_ gortsplib.ServerHandlerOnDecodeError      = (*rtspHandler)(nil)
 )
 
 // OnRequest counts.
-func (g *signalling) OnRequest(_ *gortsplib.ServerConn, req *base.Request) {
+func (g *rtspHandler) OnRequest(_ *gortsplib.ServerConn, req *base.Request) {
 	g.seen.request(string(req.Method))
 }
 
 // OnResponse corrects what gortsplib wrote into an answer.
-func (g *signalling) OnResponse(_ *gortsplib.ServerConn, res *base.Response) {
-	g.ssrcs.announce(res)
+func (g *rtspHandler) OnResponse(_ *gortsplib.ServerConn, res *base.Response) {
+	g.ssrcs.patchTransport(res)
 	if v, given := res.Header[rtpInfo]; given {
 		res.Header["RTP-Info"] = v
 		delete(res.Header, rtpInfo)
@@ -66,20 +66,20 @@ func (g *signalling) OnResponse(_ *gortsplib.ServerConn, res *base.Response) {
 }
 
 // OnDescribe answers with the description of a stream, if there is one.
-func (g *signalling) OnDescribe(ctx *gortsplib.ServerHandlerOnDescribeCtx) (*base.Response, *gortsplib.ServerStream, error) {
+func (g *rtspHandler) OnDescribe(ctx *gortsplib.ServerHandlerOnDescribeCtx) (*base.Response, *gortsplib.ServerStream, error) {
 	res, s, err := g.find(ctx.Conn, ctx.Request, ctx.Path)
 	if s == nil {
 		return res, nil, err
 	}
-	if s.stored != nil {
-		res.Body = s.stored
+	if s.vodSDP != nil {
+		res.Body = s.vodSDP
 		return res, nil, nil
 	}
 	return res, s.ServerStream, nil
 }
 
 // OnSetup answers with a stream, if there is one; gortsplib does the rest.
-func (g *signalling) OnSetup(ctx *gortsplib.ServerHandlerOnSetupCtx) (*base.Response, *gortsplib.ServerStream, error) {
+func (g *rtspHandler) OnSetup(ctx *gortsplib.ServerHandlerOnSetupCtx) (*base.Response, *gortsplib.ServerStream, error) {
 	res, s, err := g.find(ctx.Conn, ctx.Request, ctx.Path)
 	if s == nil {
 		return res, nil, err
@@ -88,7 +88,7 @@ func (g *signalling) OnSetup(ctx *gortsplib.ServerHandlerOnSetupCtx) (*base.Resp
 }
 
 // find returns a path's stream, or nil and the answer that says why not.
-func (g *signalling) find(c *gortsplib.ServerConn, req *base.Request, path string) (*base.Response, *stream, error) {
+func (g *rtspHandler) find(c *gortsplib.ServerConn, req *base.Request, path string) (*base.Response, *stream, error) {
 	if g.opt.User != "" && !c.VerifyCredentials(req, g.opt.User, g.opt.Password) {
 		return &base.Response{StatusCode: base.StatusUnauthorized}, nil, liberrors.ErrServerAuth{}
 	}
@@ -96,60 +96,60 @@ func (g *signalling) find(c *gortsplib.ServerConn, req *base.Request, path strin
 	if s == nil {
 		return &base.Response{StatusCode: base.StatusNotFound}, nil, nil
 	}
-	return ok(), s, nil
+	return okResponse(), s, nil
 }
 
 // OnSessionOpen makes the session's own data.
-func (g *signalling) OnSessionOpen(ctx *gortsplib.ServerHandlerOnSessionOpenCtx) {
+func (g *rtspHandler) OnSessionOpen(ctx *gortsplib.ServerHandlerOnSessionOpenCtx) {
 	ctx.Session.SetUserData(&session{})
 }
 
 // OnPlay begins or goes on with playing.
-func (g *signalling) OnPlay(ctx *gortsplib.ServerHandlerOnPlayCtx) (*base.Response, error) {
-	own := ctx.Session.UserData().(*session)
-	path, res := ctx.Session.SetuppedPath(), ok()
-	if s := g.streams[path]; s.stored != nil {
-		if own.player == nil {
-			own.player = newPlayer(ctx.Session, s, g)
+func (g *rtspHandler) OnPlay(ctx *gortsplib.ServerHandlerOnPlayCtx) (*base.Response, error) {
+	state := ctx.Session.UserData().(*session)
+	path, res := ctx.Session.SetuppedPath(), okResponse()
+	if s := g.streams[path]; s.vodSDP != nil {
+		if state.player == nil {
+			state.player = newVODPlayer(ctx.Session, s, g)
 		}
-		res = own.player.play(ctx.Request)
+		res = state.player.play(ctx.Request)
 	}
 	if res.StatusCode != base.StatusOK {
 		return res, nil
 	}
 	g.seen.pull(path)
-	if !own.playing {
-		own.playing = true
+	if !state.playing {
+		state.playing = true
 		g.playing.Add(1)
 	}
 	return res, nil
 }
 
 // OnPause stops; stored streams keep their position.
-func (g *signalling) OnPause(ctx *gortsplib.ServerHandlerOnPauseCtx) (*base.Response, error) {
+func (g *rtspHandler) OnPause(ctx *gortsplib.ServerHandlerOnPauseCtx) (*base.Response, error) {
 	g.stop(ctx.Session)
-	return ok(), nil
+	return okResponse(), nil
 }
 
 // OnSessionClose ends what the session began.
-func (g *signalling) OnSessionClose(ctx *gortsplib.ServerHandlerOnSessionCloseCtx) {
+func (g *rtspHandler) OnSessionClose(ctx *gortsplib.ServerHandlerOnSessionCloseCtx) {
 	g.stop(ctx.Session)
 }
 
-func (g *signalling) stop(s *gortsplib.ServerSession) {
-	own := s.UserData().(*session)
-	if own.player != nil {
-		own.player.stop()
+func (g *rtspHandler) stop(s *gortsplib.ServerSession) {
+	state := s.UserData().(*session)
+	if state.player != nil {
+		state.player.stop()
 	}
-	if own.playing {
-		own.playing = false
+	if state.playing {
+		state.playing = false
 		g.playing.Add(-1)
 	}
 }
 
 // OnStreamWriteError says nothing about each packet that a slow viewer loses;
 // without it, gortsplib would.
-func (g *signalling) OnStreamWriteError(*gortsplib.ServerHandlerOnStreamWriteErrorCtx) {}
+func (g *rtspHandler) OnStreamWriteError(*gortsplib.ServerHandlerOnStreamWriteErrorCtx) {}
 
 // OnDecodeError says nothing about each RTCP packet that makes no sense, likewise.
-func (g *signalling) OnDecodeError(*gortsplib.ServerHandlerOnDecodeErrorCtx) {}
+func (g *rtspHandler) OnDecodeError(*gortsplib.ServerHandlerOnDecodeErrorCtx) {}

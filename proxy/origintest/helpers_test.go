@@ -14,7 +14,7 @@ import (
 func TestMain(m *testing.M) { proxytest.Main(m) }
 
 // run starts an origin, and waits for its end when the test is over.
-func run(t testing.TB, opt Options) *Origin {
+func startOrigin(t testing.TB, opt Options) *Origin {
 	t.Helper()
 	opt.Addr = proxytest.Host() + ":0"
 	o, err := New(opt)

@@ -14,33 +14,33 @@ import (
 
 // A life is what a process would be: from bound sockets to the end of all
 // connections. An origin that died and was revived is in its second.
-type life struct {
+type instance struct {
 	rtsp, http *listener // http is nil if there are no files
-	udp        *pair     // nil without UDP
+	udp        *udpPair  // nil without UDP
 	server     *gortsplib.Server
 	streams    []*stream
-	signalling *signalling
-	live       *live
+	handler    *rtspHandler
+	live       *liveSource
 	files      http.Handler
 	log        *zap.Logger
 }
 
 // newLife binds the sockets.
-func newLife(o *Origin) (*life, error) {
-	names := &ssrcs{}
-	l := &life{
-		live: &live{clip: o.clip, faults: &o.faults, ssrcs: names, nums: number(o.clip)},
-		signalling: &signalling{opt: &o.opt, clip: o.clip, seen: &o.seen, faults: &o.faults, ssrcs: names,
+func newInstance(o *Origin) (*instance, error) {
+	names := &ssrcPatcher{}
+	l := &instance{
+		live: &liveSource{clip: o.clip, faults: &o.faults, ssrcs: names, packetizers: newPacketizers(o.clip)},
+		handler: &rtspHandler{opt: &o.opt, clip: o.clip, seen: &o.counters, faults: &o.faults, ssrcs: names,
 			streams: map[string]*stream{}},
-		files: files(&o.opt, &o.seen),
+		files: fileHandler(&o.opt, &o.counters),
 		log:   o.opt.Log,
 	}
 	if err := l.bind(o); err != nil {
-		l.shut()
+		l.closeListeners()
 		return nil, err
 	}
 	l.server = &gortsplib.Server{
-		Handler:                  l.signalling,
+		Handler:                  l.handler,
 		RTSPAddress:              l.rtsp.Addr().String(),
 		Listen:                   l.listen,
 		DisableRTCPSenderReports: true,
@@ -54,13 +54,13 @@ func newLife(o *Origin) (*life, error) {
 	return l, nil
 }
 
-func (l *life) bind(o *Origin) (err error) {
+func (l *instance) bind(o *Origin) (err error) {
 	if l.rtsp, err = listen(o.opt.Addr); err != nil {
 		return fmt.Errorf("bind RTSP: %w", err)
 	}
 	// TLS ends in the listener, not in gortsplib: there it would mean SRTP too.
 	l.rtsp.tls, l.rtsp.muted = o.opt.TLS, &o.faults.muted
-	l.rtsp.accepted, l.rtsp.patch = o.seen.connection, l.live.ssrcs.patch
+	l.rtsp.accepted, l.rtsp.patch = o.counters.connection, l.live.ssrcs.patch
 	if o.opt.HTTP != "" {
 		if l.http, err = listen(o.opt.HTTP); err != nil {
 			return fmt.Errorf("bind HTTP: %w", err)
@@ -75,7 +75,7 @@ func (l *life) bind(o *Origin) (err error) {
 
 // listen is gortsplib's hook. Streams need a server that has come this far in
 // its start, and must be there before the first connection.
-func (l *life) listen(_, _ string) (net.Listener, error) {
+func (l *instance) listen(_, _ string) (net.Listener, error) {
 	if err := l.addStreams(); err != nil {
 		l.closeStreams()
 		return nil, err
@@ -83,19 +83,19 @@ func (l *life) listen(_, _ string) (net.Listener, error) {
 	return l.rtsp, nil
 }
 
-func (l *life) addStreams() error {
+func (l *instance) addStreams() error {
 	for path, which := range map[string][]int{
 		clockPath: {video, audio}, "/live/video": {video}, "/live/radio": {audio},
-		storedPath: {video, audio},
+		vodPath: {video, audio},
 	} {
 		s, err := newStream(l.server, l.live.clip, which...)
 		if err != nil {
 			return err
 		}
 		l.streams = append(l.streams, s)
-		l.signalling.streams[path] = s
-		if path == storedPath {
-			err = s.store()
+		l.handler.streams[path] = s
+		if path == vodPath {
+			err = s.makeVOD()
 		} else {
 			l.live.add(s)
 		}
@@ -103,28 +103,28 @@ func (l *life) addStreams() error {
 			return err
 		}
 	}
-	for _, path := range l.signalling.opt.Live {
-		l.signalling.streams[path] = l.signalling.streams[clockPath]
+	for _, path := range l.handler.opt.Live {
+		l.handler.streams[path] = l.handler.streams[clockPath]
 	}
 	return nil
 }
 
-func (l *life) closeStreams() {
+func (l *instance) closeStreams() {
 	for _, s := range l.streams {
 		s.Close()
 	}
 }
 
 // run serves until ctx is done or the life is killed.
-func (l *life) run(ctx context.Context) error {
+func (l *instance) run(ctx context.Context) error {
 	if err := l.server.Start(); err != nil {
-		l.shut()
+		l.closeListeners()
 		return fmt.Errorf("start RTSP: %w", err)
 	}
 	l.log.Info("origin serves", zap.Stringer("addr", l.rtsp.Addr()))
 	ctx, cancel := context.WithCancel(ctx)
 	var work sync.WaitGroup
-	work.Go(func() { l.shutAfter(ctx) })
+	work.Go(func() { l.closeListenersAfter(ctx) })
 	work.Go(func() { l.live.pace(ctx) })
 	work.Go(l.serveFiles)
 
@@ -138,13 +138,13 @@ func (l *life) run(ctx context.Context) error {
 	return err
 }
 
-func (l *life) shutAfter(ctx context.Context) {
+func (l *instance) closeListenersAfter(ctx context.Context) {
 	<-ctx.Done()
-	l.shut()
+	l.closeListeners()
 }
 
 // shut closes what was bound; connections are closed by their servers then.
-func (l *life) shut() {
+func (l *instance) closeListeners() {
 	for _, s := range []*listener{l.rtsp, l.http} {
 		if s != nil {
 			s.Close()
@@ -156,11 +156,11 @@ func (l *life) shut() {
 }
 
 // kill resets all connections before it shuts.
-func (l *life) kill() {
+func (l *instance) kill() {
 	for _, s := range []*listener{l.rtsp, l.http} {
 		if s != nil {
 			s.kill()
 		}
 	}
-	l.shut()
+	l.closeListeners()
 }

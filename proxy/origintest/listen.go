@@ -119,10 +119,10 @@ func (c *conn) Close() error {
 
 // A pair is two UDP sockets with neighbouring ports, the even one first, as RTP
 // wants them (RFC 3550 §11).
-type pair [2]*net.UDPConn
+type udpPair [2]*net.UDPConn
 
 // listenPair finds a free pair by trying.
-func listenPair(ip net.IP) (*pair, error) {
+func listenPair(ip net.IP) (*udpPair, error) {
 	var last error
 	for range 100 {
 		p, err := tryPair(ip)
@@ -134,7 +134,7 @@ func listenPair(ip net.IP) (*pair, error) {
 	return nil, fmt.Errorf("find a pair of UDP ports: %w", last)
 }
 
-func tryPair(ip net.IP) (*pair, error) {
+func tryPair(ip net.IP) (*udpPair, error) {
 	rtp, err := net.ListenUDP("udp", &net.UDPAddr{IP: ip})
 	if err != nil {
 		return nil, err
@@ -149,11 +149,11 @@ func tryPair(ip net.IP) (*pair, error) {
 		rtp.Close()
 		return nil, err
 	}
-	return &pair{rtp, rtcp}, nil
+	return &udpPair{rtp, rtcp}, nil
 }
 
 // listen is gortsplib's hook: it is asked for both sockets by their address.
-func (p *pair) listen(_, addr string) (net.PacketConn, error) {
+func (p *udpPair) listen(_, addr string) (net.PacketConn, error) {
 	for _, c := range p {
 		if c.LocalAddr().String() == addr {
 			return c, nil
@@ -162,7 +162,7 @@ func (p *pair) listen(_, addr string) (net.PacketConn, error) {
 	return nil, fmt.Errorf("listen on %s: not bound", addr)
 }
 
-func (p *pair) close() {
+func (p *udpPair) close() {
 	for _, c := range p {
 		c.Close()
 	}

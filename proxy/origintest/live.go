@@ -9,21 +9,21 @@ import (
 )
 
 // reportEvery is how often sender reports go out, the first one at once.
-const reportEvery = 2 * time.Second
+const reportInterval = 2 * time.Second
 
 // live sends the clip round and round, to all live streams at once.
-type live struct {
+type liveSource struct {
 	clip   *clip
 	faults *faults
-	ssrcs  *ssrcs
+	ssrcs  *ssrcPatcher
 
-	mu      sync.Mutex
-	streams []*stream
-	nums    [tracks]numbering
-	count   int // packets so far, for Lose
+	mu          sync.Mutex
+	streams     []*stream
+	packetizers [tracks]packetizer
+	count       int // packets so far, for Lose
 }
 
-func (l *live) add(s *stream) {
+func (l *liveSource) add(s *stream) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.streams = append(l.streams, s)
@@ -35,29 +35,29 @@ func (l *live) add(s *stream) {
 }
 
 // pace sends each sample when it is due, until ctx is done.
-func (l *live) pace(ctx context.Context) {
+func (l *liveSource) pace(ctx context.Context) {
 	begin := time.Now()
 	report := time.Duration(0)
 	for n := 0; ; n++ {
-		s, due, stamp := l.clip.endless(n)
+		s, due, timestamp := l.clip.looped(n)
 		if !proxy.Sleep(ctx, time.Until(begin.Add(due))) {
 			return
 		}
 		if l.faults.stalled.Load() {
 			continue
 		}
-		l.send(s, stamp)
+		l.send(s, timestamp)
 		if due >= report {
 			l.report(begin)
-			report = due + reportEvery
+			report = due + reportInterval
 		}
 	}
 }
 
-func (l *live) send(s *sample, stamp uint32) {
+func (l *liveSource) send(s *sample, timestamp uint32) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, p := range l.nums[s.track].wrap(s, stamp) {
+	for _, p := range l.packetizers[s.track].packetize(s, timestamp) {
 		l.count++
 		if n := int(l.faults.lose.Load()); n > 0 && l.count%n == 0 {
 			continue
@@ -70,26 +70,26 @@ func (l *live) send(s *sample, stamp uint32) {
 	}
 }
 
-func (l *live) report(begin time.Time) {
+func (l *liveSource) report(begin time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := time.Now()
 	for _, st := range l.streams {
 		for i, m := range st.medias {
 			if m != nil {
-				st.WritePacketRTCP(m, l.nums[i].report(st.ssrcs[i], now, now.Sub(begin))) //nolint:errcheck // as above
+				st.WritePacketRTCP(m, l.packetizers[i].report(st.ssrcs[i], now, now.Sub(begin))) //nolint:errcheck // as above
 			}
 		}
 	}
 }
 
 // replace goes on under other names and numbers.
-func (l *live) replace() {
+func (l *liveSource) changeSSRC() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var from [tracks]uint32
-	for i := range l.nums {
-		from[i] = l.nums[i].renew()
+	for i := range l.packetizers {
+		from[i] = l.packetizers[i].jump()
 	}
 	l.ssrcs.change(from)
 }

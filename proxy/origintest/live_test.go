@@ -108,7 +108,7 @@ func expectLive(t *testing.T, from <-chan received) {
 
 func TestLiveTCP(t *testing.T) {
 	t.Parallel()
-	o := run(t, Options{Live: []string{"/live/cam1"}})
+	o := startOrigin(t, Options{Live: []string{"/live/cam1"}})
 	a, b := watch(t, o.URL()+"/live/clock", gortsplib.TransportTCP), watch(t, o.URL()+"/live/cam1", gortsplib.TransportTCP)
 	expectLive(t, a)
 	expectLive(t, b)
@@ -123,7 +123,7 @@ func TestLiveTCP(t *testing.T) {
 func TestLiveReports(t *testing.T) {
 	t.Parallel()
 	begin := time.Now()
-	o := run(t, Options{})
+	o := startOrigin(t, Options{})
 	got := watch(t, o.URL()+"/live/clock", gortsplib.TransportTCP)
 	var seen [2]*rtcp.SenderReport
 	for seen[0] == nil || seen[1] == nil {
@@ -146,13 +146,13 @@ func TestLiveReports(t *testing.T) {
 
 func TestLiveUDP(t *testing.T) {
 	t.Parallel()
-	o := run(t, Options{UDP: true})
+	o := startOrigin(t, Options{UDP: true})
 	expectLive(t, watch(t, o.URL()+"/live/clock", gortsplib.TransportUDP))
 }
 
 func TestLiveTLS(t *testing.T) {
 	t.Parallel()
-	o := run(t, Options{TLS: &tls.Config{Certificates: []tls.Certificate{certificate(t)}}})
+	o := startOrigin(t, Options{TLS: &tls.Config{Certificates: []tls.Certificate{certificate(t)}}})
 	if !strings.HasPrefix(o.URL(), "rtsps://127.") {
 		t.Errorf("URL = %s", o.URL())
 	}
@@ -176,21 +176,21 @@ func certificate(t *testing.T) tls.Certificate {
 // Audio only and video only; a key frame comes each second.
 func TestLiveOneTrack(t *testing.T) {
 	t.Parallel()
-	o := run(t, Options{})
+	o := startOrigin(t, Options{})
 	radio := watch(t, o.URL()+"/live/radio", gortsplib.TransportTCP)
-	pictures := watch(t, o.URL()+"/live/video", gortsplib.TransportTCP)
+	frames := watch(t, o.URL()+"/live/video", gortsplib.TransportTCP)
 	if r := next(t, radio); r.video {
 		t.Error("a picture on the radio")
 	}
 	for { // until parameters, in one packet, that a key frame follows
-		r := next(t, pictures)
+		r := next(t, frames)
 		if !r.video {
 			t.Fatal("sound on the video")
 		}
 		if r.rtp == nil || r.rtp.Payload[0]&0x1f != 24 {
 			continue
 		}
-		if r = next(t, pictures); r.rtp == nil || !wrtp.H264.IsKey(r.rtp.Payload) {
+		if r = next(t, frames); r.rtp == nil || !wrtp.H264.IsKey(r.rtp.Payload) {
 			t.Error("no key frame follows its parameters")
 		}
 		return
@@ -199,7 +199,7 @@ func TestLiveOneTrack(t *testing.T) {
 
 func TestPaths(t *testing.T) {
 	t.Parallel()
-	o := run(t, Options{Live: []string{"/live/a"}})
+	o := startOrigin(t, Options{Live: []string{"/live/a"}})
 	f := func(path string, want int) {
 		t.Helper()
 		v := dial(t, o, path)
@@ -226,7 +226,7 @@ func basic(user, password string) string {
 
 func TestAuth(t *testing.T) {
 	t.Parallel()
-	o := run(t, Options{User: "ann", Password: "secret"})
+	o := startOrigin(t, Options{User: "ann", Password: "secret"})
 	v := dial(t, o, "/live/clock")
 	res := v.do("DESCRIBE", v.URL)
 	if res.Code != 401 || !strings.Contains(string(res.Raw), "Basic realm") || !strings.Contains(string(res.Raw), "Digest realm") {

@@ -41,16 +41,16 @@ type Options struct {
 // An Origin is one origin. Its methods may be called by any goroutine at any
 // time; Run is called once.
 type Origin struct {
-	opt    Options
-	clip   *clip
-	seen   tally
-	faults faults
-	born   chan struct{} // tells Run that there is a new life
+	opt      Options
+	clip     *clip
+	counters counters
+	faults   faults
+	started  chan struct{} // tells Run that there is a new life
 
-	mu    sync.Mutex
-	life  *life // nil while dead
-	taken *life // the last one that Run took
-	ended bool  // Run has returned
+	mu      sync.Mutex
+	current *instance // nil while dead
+	lastRun *instance // the last one that Run took
+	ended   bool      // Run has returned
 }
 
 // New checks the options and binds the sockets; Run serves them. Without a Run
@@ -66,13 +66,13 @@ func New(opt Options) (*Origin, error) {
 	if err != nil {
 		return nil, fmt.Errorf("load clip: %w", err)
 	}
-	o := &Origin{opt: opt, clip: c, born: make(chan struct{}, 1)}
-	if err := o.bear(); err != nil {
+	o := &Origin{opt: opt, clip: c, started: make(chan struct{}, 1)}
+	if err := o.startInstance(); err != nil {
 		return nil, err
 	}
-	o.opt.Addr = o.life.rtsp.Addr().String()
-	if o.life.http != nil {
-		o.opt.HTTP = o.life.http.Addr().String()
+	o.opt.Addr = o.current.rtsp.Addr().String()
+	if o.current.http != nil {
+		o.opt.HTTP = o.current.http.Addr().String()
 	}
 	return o, nil
 }
@@ -97,9 +97,9 @@ func (o *Origin) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-o.born:
+		case <-o.started:
 		}
-		if l := o.take(); l != nil {
+		if l := o.nextInstance(); l != nil {
 			if err := l.run(ctx); err != nil {
 				return err
 			}
@@ -125,14 +125,14 @@ func (o *Origin) HTTPURL() string {
 }
 
 // bear begins a life; mu is held, or nobody else knows o yet.
-func (o *Origin) bear() error {
-	l, err := newLife(o)
+func (o *Origin) startInstance() error {
+	l, err := newInstance(o)
 	if err != nil {
 		return err
 	}
-	o.life = l
+	o.current = l
 	select {
-	case o.born <- struct{}{}:
+	case o.started <- struct{}{}:
 	default: // Run has not yet seen the one before
 	}
 	return nil
@@ -140,28 +140,28 @@ func (o *Origin) bear() error {
 
 // take returns the life to be run: nil if the one that was announced has died, or
 // was taken already because Run was told late of the one before.
-func (o *Origin) take() *life {
+func (o *Origin) nextInstance() *instance {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.life == o.taken {
+	if o.current == o.lastRun {
 		return nil
 	}
-	o.taken = o.life
-	return o.taken
+	o.lastRun = o.current
+	return o.lastRun
 }
 
-func (o *Origin) alive() *life {
+func (o *Origin) running() *instance {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.life
+	return o.current
 }
 
 func (o *Origin) end() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.ended = true
-	if o.life != nil {
-		o.life.shut()
-		o.life = nil
+	if o.current != nil {
+		o.current.closeListeners()
+		o.current = nil
 	}
 }

@@ -23,7 +23,7 @@ type stream struct {
 	*gortsplib.ServerStream
 	medias [tracks]*description.Media // nil where it has not that track
 	ssrcs  [tracks]uint32
-	stored []byte // description of a stream with an end; nil for a live one
+	vodSDP []byte // description of a stream with an end; nil for a live one
 }
 
 // newStream makes a stream of a server that has begun to start.
@@ -53,18 +53,18 @@ func newStream(server *gortsplib.Server, c *clip, which ...int) (*stream, error)
 
 // store makes the stream one with an end: it is described with its length, which
 // gortsplib cannot say, and each session is sent its own packets.
-func (s *stream) store() error {
+func (s *stream) makeVOD() error {
 	body, err := s.Desc.Marshal(false)
 	if err != nil {
 		return err
 	}
 	length := fmt.Sprintf("a=range:npt=0-%.3f\r\nm=", clipLength.Seconds())
-	s.stored = bytes.Replace(body, []byte("m="), []byte(length), 1)
+	s.vodSDP = bytes.Replace(body, []byte("m="), []byte(length), 1)
 	return nil
 }
 
 // A numbering gives the packets of one track their numbers.
-type numbering struct {
+type packetizer struct {
 	payloadType uint8
 	clock       int    // ticks per second
 	seq         uint16 // of the next packet
@@ -75,9 +75,9 @@ type numbering struct {
 }
 
 // number returns new numberings, which begin anywhere.
-func number(c *clip) (n [tracks]numbering) {
+func newPacketizers(c *clip) (n [tracks]packetizer) {
 	for i, f := range c.formats {
-		n[i] = numbering{payloadType: f.PayloadType(), clock: f.ClockRate(),
+		n[i] = packetizer{payloadType: f.PayloadType(), clock: f.ClockRate(),
 			seq: uint16(rand.Uint32()), offset: rand.Uint32()}
 		n[i].last = n[i].offset
 	}
@@ -85,7 +85,7 @@ func number(c *clip) (n [tracks]numbering) {
 }
 
 // renew goes on with other numbers, and returns a time stamp that is between the old and the new ones.
-func (n *numbering) renew() (between uint32) {
+func (n *packetizer) jump() (between uint32) {
 	between = n.last + 1<<27
 	n.seq, n.offset, n.last = uint16(rand.Uint32()), n.offset+1<<28, n.last+1<<28
 	n.packets, n.octets = 0, 0
@@ -93,14 +93,14 @@ func (n *numbering) renew() (between uint32) {
 }
 
 // wrap returns a sample's packets; stamp counts from the begin.
-func (n *numbering) wrap(s *sample, stamp uint32) []*rtp.Packet {
-	n.last = n.offset + stamp
+func (n *packetizer) packetize(s *sample, timestamp uint32) []*rtp.Packet {
+	n.last = n.offset + timestamp
 	packets := make([]*rtp.Packet, len(s.payloads))
 	for i, payload := range s.payloads {
 		packets[i] = &rtp.Packet{
 			Header: rtp.Header{
 				Version: 2, Marker: i == len(s.payloads)-1, PayloadType: n.payloadType,
-				SequenceNumber: n.seq, Timestamp: n.offset + stamp,
+				SequenceNumber: n.seq, Timestamp: n.offset + timestamp,
 			},
 			Payload: payload,
 		}
@@ -113,7 +113,7 @@ func (n *numbering) wrap(s *sample, stamp uint32) []*rtp.Packet {
 
 // report is a sender report that says that it is now position after the begin.
 // gortsplib's own have a wrong fraction of a second.
-func (n *numbering) report(ssrc uint32, now time.Time, position time.Duration) rtcp.Packet {
+func (n *packetizer) report(ssrc uint32, now time.Time, position time.Duration) rtcp.Packet {
 	r := wrtp.SenderReport{SSRC: ssrc, Time: now, RTP: n.offset + ticks(position, n.clock),
 		Packets: n.packets, Octets: n.octets}
 	raw := rtcp.RawPacket(r.Append(nil, cname))
@@ -122,13 +122,13 @@ func (n *numbering) report(ssrc uint32, now time.Time, position time.Duration) r
 
 // bye is a report that says that there is no more (RFC 3550 §6.6). Alone the last word would
 // be passed over: ffmpeg takes nothing that short for RTCP.
-func (n *numbering) bye(ssrc uint32, now time.Time, position time.Duration) rtcp.Packet {
+func (n *packetizer) bye(ssrc uint32, now time.Time, position time.Duration) rtcp.Packet {
 	raw := *n.report(ssrc, now, position).(*rtcp.RawPacket)
 	raw = wrtp.AppendBye(raw, ssrc)
 	return &raw
 }
 
 // ok is an answer that a handler can add to.
-func ok() *base.Response {
+func okResponse() *base.Response {
 	return &base.Response{StatusCode: base.StatusOK, Header: base.Header{}}
 }

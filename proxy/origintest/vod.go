@@ -15,16 +15,16 @@ import (
 )
 
 // stallPoll is how often a stalled player looks whether it may go on.
-const stallPoll = 10 * time.Millisecond
+const stallPollInterval = 10 * time.Millisecond
 
 // standstill is how late a sample may be and still go out at once. Where it is more, the origin has stood still, and goes on from
 // there: a PAUSE would drop all that waits to be sent, and the viewer miss it.
-const standstill = 500 * time.Millisecond
+const maxLateness = 500 * time.Millisecond
 
 // A player sends the clip to one session, from where the viewer wants it. Its
 // time stamps are those of the position, its sequence numbers go on over PAUSE
 // and seeking. Its methods are for the session's goroutine.
-type player struct {
+type vodPlayer struct {
 	session *gortsplib.ServerSession
 	stream  *stream
 	clip    *clip
@@ -32,25 +32,25 @@ type player struct {
 	medias  [tracks]*description.Media // nil for a track that was not set up
 
 	// While it sends these belong to send's goroutine, else to the session's.
-	nums [tracks]numbering
-	next int           // number of the sample to send
-	end  time.Duration // where to stop
+	packetizers [tracks]packetizer
+	next        int           // number of the sample to send
+	end         time.Duration // where to stop
 
 	cancel context.CancelFunc // nil before the first start
 	done   chan struct{}      // closed when send has returned
 }
 
-func newPlayer(s *gortsplib.ServerSession, st *stream, g *signalling) *player {
-	return &player{session: s, stream: st, clip: g.clip, faults: g.faults,
-		nums: number(g.clip), end: clipLength}
+func newVODPlayer(s *gortsplib.ServerSession, st *stream, g *rtspHandler) *vodPlayer {
+	return &vodPlayer{session: s, stream: st, clip: g.clip, faults: g.faults,
+		packetizers: newPacketizers(g.clip), end: clipLength}
 }
 
 // play answers PLAY. Without Range it goes on from where it is; with one it
 // begins at the key frame before the asked position (RFC 2326 §10.5).
-func (p *player) play(req *base.Request) *base.Response {
+func (p *vodPlayer) play(req *base.Request) *base.Response {
 	want, given := req.Header["Range"]
-	if !given && p.sending() {
-		return ok()
+	if !given && p.isSending() {
+		return okResponse()
 	}
 	var start, end time.Duration
 	if given {
@@ -63,8 +63,8 @@ func (p *player) play(req *base.Request) *base.Response {
 	if given {
 		p.next, p.end = p.clip.keyAt(start), end
 	}
-	res := ok()
-	p.locate(req.URL, res)
+	res := okResponse()
+	p.addPosition(req.URL, res)
 	p.start()
 	return res
 }
@@ -91,7 +91,7 @@ func parseRange(v base.HeaderValue) (start, end time.Duration, err error) {
 
 // locate says in the answer where the next packets belong. The position is cut
 // to what the header can say, and time stamps are given for just that.
-func (p *player) locate(u *base.URL, res *base.Response) {
+func (p *vodPlayer) addPosition(u *base.URL, res *base.Response) {
 	at := p.clip.samples[p.next].at.Truncate(time.Millisecond)
 	res.Header["Range"] = base.HeaderValue{fmt.Sprintf("npt=%.3f-%.3f", at.Seconds(), p.end.Seconds())}
 	var info headers.RTPInfo
@@ -99,35 +99,35 @@ func (p *player) locate(u *base.URL, res *base.Response) {
 		for i := range tracks {
 			if p.stream.medias[i] == m {
 				p.medias[i] = m
-				info = append(info, p.nums[i].info(u, p.session.SetuppedPath(), i, at))
+				info = append(info, p.packetizers[i].info(u, p.session.SetuppedPath(), i, at))
 			}
 		}
 	}
 	res.Header[rtpInfo] = info.Marshal()
 }
 
-func (n *numbering) info(u *base.URL, path string, track int, at time.Duration) *headers.RTPInfoEntry {
-	seq, stamp := n.seq, n.offset+ticks(at, n.clock)
+func (n *packetizer) info(u *base.URL, path string, track int, at time.Duration) *headers.RTPInfoEntry {
+	seq, timestamp := n.seq, n.offset+ticks(at, n.clock)
 	control := base.URL{Scheme: u.Scheme, Host: u.Host, Path: path + "/trackID=" + strconv.Itoa(track)}
-	return &headers.RTPInfoEntry{URL: control.String(), SequenceNumber: &seq, Timestamp: &stamp}
+	return &headers.RTPInfoEntry{URL: control.String(), SequenceNumber: &seq, Timestamp: &timestamp}
 }
 
 // start begins to send. What ends it is stop, which the end of the session calls.
-func (p *player) start() {
+func (p *vodPlayer) start() {
 	ctx, cancel := context.WithCancel(context.Background())
 	p.cancel, p.done = cancel, make(chan struct{})
 	go p.send(ctx)
 }
 
 // stop returns when nothing is sent any more.
-func (p *player) stop() {
+func (p *vodPlayer) stop() {
 	if p.cancel != nil {
 		p.cancel()
 		<-p.done
 	}
 }
 
-func (p *player) sending() bool {
+func (p *vodPlayer) isSending() bool {
 	if p.cancel == nil {
 		return false
 	}
@@ -140,7 +140,7 @@ func (p *player) sending() bool {
 }
 
 // send paces the clip to its end; the next PLAY begins anew then.
-func (p *player) send(ctx context.Context) {
+func (p *vodPlayer) send(ctx context.Context) {
 	defer close(p.done)
 	begin := time.Now().Add(-p.clip.samples[p.next].at) // when position 0 would have been
 	report := time.Time{}
@@ -150,18 +150,18 @@ func (p *player) send(ctx context.Context) {
 			return
 		}
 		for p.faults.stalled.Load() {
-			if !proxy.Sleep(ctx, stallPoll) {
+			if !proxy.Sleep(ctx, stallPollInterval) {
 				return
 			}
 			begin = time.Now().Add(-s.at)
 		}
-		if late := time.Since(begin.Add(s.at)); late > standstill {
+		if late := time.Since(begin.Add(s.at)); late > maxLateness {
 			begin = begin.Add(late)
 		}
 		p.write(s)
 		if now := time.Now(); now.After(report) {
 			p.report(now, now.Sub(begin))
-			report = now.Add(reportEvery)
+			report = now.Add(reportInterval)
 		}
 	}
 	p.bye(time.Now(), p.end)
@@ -171,26 +171,26 @@ func (p *player) send(ctx context.Context) {
 // Errors of these three are of a session that is about to end, or of a viewer so
 // slow that its queue is full.
 
-func (p *player) write(s *sample) {
+func (p *vodPlayer) write(s *sample) {
 	if m := p.medias[s.track]; m != nil {
-		for _, pkt := range p.nums[s.track].wrap(s, s.ticks) {
+		for _, pkt := range p.packetizers[s.track].packetize(s, s.ticks) {
 			p.session.WritePacketRTP(m, pkt) //nolint:errcheck // see above
 		}
 	}
 }
 
-func (p *player) report(now time.Time, position time.Duration) {
+func (p *vodPlayer) report(now time.Time, position time.Duration) {
 	for i, m := range p.medias {
 		if m != nil {
-			p.session.WritePacketRTCP(m, p.nums[i].report(p.stream.ssrcs[i], now, position)) //nolint:errcheck // see above
+			p.session.WritePacketRTCP(m, p.packetizers[i].report(p.stream.ssrcs[i], now, position)) //nolint:errcheck // see above
 		}
 	}
 }
 
-func (p *player) bye(now time.Time, position time.Duration) {
+func (p *vodPlayer) bye(now time.Time, position time.Duration) {
 	for i, m := range p.medias {
 		if m != nil {
-			p.session.WritePacketRTCP(m, p.nums[i].bye(p.stream.ssrcs[i], now, position)) //nolint:errcheck // see above
+			p.session.WritePacketRTCP(m, p.packetizers[i].bye(p.stream.ssrcs[i], now, position)) //nolint:errcheck // see above
 		}
 	}
 }

@@ -15,9 +15,9 @@ import (
 	wrtp "weir/proxy/rtp"
 )
 
-func TestStoredDescription(t *testing.T) {
+func TestVODSDP(t *testing.T) {
 	t.Parallel()
-	o := run(t, Options{})
+	o := startOrigin(t, Options{})
 	f := func(path string, want bool) {
 		t.Helper()
 		v := dial(t, o, path)
@@ -35,19 +35,19 @@ func TestStoredDescription(t *testing.T) {
 }
 
 // place is what RTP-Info says of a track.
-type place struct {
+type rtpPosition struct {
 	seq   uint16
 	stamp uint32
 }
 
-func places(t testing.TB, res *wire.Response) (p []place) {
+func rtpPositions(t testing.TB, res *wire.Response) (p []rtpPosition) {
 	t.Helper()
 	for i, e := range strings.Split(res.Header.Get("RTP-Info"), ",") {
 		if !strings.Contains(e, "/vod/clip/trackID="+strconv.Itoa(i)+";") {
 			t.Errorf("RTP-Info: %s", e)
 		}
 		_, e, _ = strings.Cut(e, ";")
-		var one place
+		var one rtpPosition
 		if _, err := fmt.Sscanf(e, "seq=%d;rtptime=%d", &one.seq, &one.stamp); err != nil {
 			t.Fatalf("RTP-Info: %s: %v", e, err)
 		}
@@ -61,7 +61,7 @@ func places(t testing.TB, res *wire.Response) (p []place) {
 
 // expectPlaces checks that the first packets are those that RTP-Info announced:
 // the picture at the very place, the sound within a frame.
-func expectPlaces(t testing.TB, v *viewer, p []place, slack [2]uint32) {
+func expectPositions(t testing.TB, v *viewer, p []rtpPosition, slack [2]uint32) {
 	t.Helper()
 	var seen [2]bool
 	for !seen[0] || !seen[1] {
@@ -77,13 +77,13 @@ func expectPlaces(t testing.TB, v *viewer, p []place, slack [2]uint32) {
 	}
 }
 
-func TestStoredRange(t *testing.T) {
+func TestVODRange(t *testing.T) {
 	t.Parallel()
 	proxytest.Tries(t, 3, storedRange) // what is stored ends while a busy machine stands still
 }
 
 func storedRange(t testing.TB) {
-	o := run(t, Options{})
+	o := startOrigin(t, Options{})
 	v := dial(t, o, "/vod/clip")
 	v.setup(2)
 	begin := time.Now()
@@ -91,8 +91,8 @@ func storedRange(t testing.TB) {
 	if got := res.Header.Get("Range"); got != "npt=2.000-7.500" {
 		t.Errorf("Range = %s", got)
 	}
-	at2 := places(t, res)
-	expectPlaces(t, v, at2, [2]uint32{0, audioStep})
+	at2 := rtpPositions(t, res)
+	expectPositions(t, v, at2, [2]uint32{0, audioStep})
 
 	v.ok("PAUSE", v.URL)
 	played := time.Since(begin).Seconds()
@@ -104,15 +104,15 @@ func storedRange(t testing.TB) {
 	if _, err := fmt.Sscanf(res.Header.Get("Range"), "npt=%f-%f", &from, &to); err != nil || from <= 2 || from > 2.1+played || to != 7.5 {
 		t.Errorf("Range = %s", res.Header.Get("Range"))
 	}
-	resumed := places(t, res)
+	resumed := rtpPositions(t, res)
 	ms := uint32(from*1000 + 0.5)
 	if resumed[0].stamp-at2[0].stamp != (ms-2000)*90 || resumed[1].stamp-at2[1].stamp != (ms-2000)*48 {
 		t.Errorf("at %d ms RTP-Info is %v; at 2 s it was %v", ms, resumed, at2)
 	}
-	expectPlaces(t, v, resumed, [2]uint32{videoStep, audioStep})
+	expectPositions(t, v, resumed, [2]uint32{videoStep, audioStep})
 
 	res = v.ok("PLAY", v.URL, "Range", "npt=5-") // seek without PAUSE
-	if p := places(t, res); p[0].stamp-at2[0].stamp != 3*videoClock || p[1].stamp-at2[1].stamp != 3*audioClock {
+	if p := rtpPositions(t, res); p[0].stamp-at2[0].stamp != 3*videoClock || p[1].stamp-at2[1].stamp != 3*audioClock {
 		t.Errorf("at 5 s RTP-Info is %v; at 2 s it was %v", p, at2)
 	}
 	f := func(header string) {
@@ -128,14 +128,14 @@ func storedRange(t testing.TB) {
 	f("clock=20200101T000000Z-")
 }
 
-func TestStoredEnd(t *testing.T) {
+func TestVODEnd(t *testing.T) {
 	t.Parallel()
-	o := run(t, Options{})
+	o := startOrigin(t, Options{})
 	v := dial(t, o, "/vod/clip")
 	v.setup(2)
 	begin := time.Now()
-	p := places(t, v.ok("PLAY", v.URL, "Range", "npt=7.9-"))
-	pictures, reports, byes := 0, 0, 0
+	p := rtpPositions(t, v.ok("PLAY", v.URL, "Range", "npt=7.9-"))
+	frames, reports, byes := 0, 0, 0
 	last := uint32(0)
 	for byes < 2 {
 		c, pkt := v.Frame()
@@ -147,13 +147,13 @@ func TestStoredEnd(t *testing.T) {
 		case c == 0:
 			last = wrtp.Timestamp(pkt)
 			if wrtp.Marker(pkt) {
-				pictures++
+				frames++
 			}
 		}
 	}
 	took := time.Since(begin)
-	if pictures != 25 || last-p[0].stamp != 24*videoStep || reports < 2 || reports > 2 && took < reportEvery {
-		t.Errorf("the last second had %d pictures and %d reports; it ended at %d", pictures, reports, last-p[0].stamp)
+	if frames != 25 || last-p[0].stamp != 24*videoStep || reports < 2 || reports > 2 && took < reportInterval {
+		t.Errorf("the last second had %d pictures and %d reports; it ended at %d", frames, reports, last-p[0].stamp)
 	}
 	if took < 900*time.Millisecond {
 		t.Errorf("the last second took %v", took)
@@ -163,7 +163,7 @@ func TestStoredEnd(t *testing.T) {
 	if got := res.Header.Get("Range"); got != "npt=0.000-8.000" {
 		t.Errorf("Range = %s", got)
 	}
-	again := places(t, res)
+	again := rtpPositions(t, res)
 	if again[0].stamp != p[0].stamp-7*videoClock || again[0].seq == p[0].seq {
 		t.Errorf("RTP-Info is %v; it was %v", again, p)
 	}
@@ -171,15 +171,15 @@ func TestStoredEnd(t *testing.T) {
 	proxytest.WaitFor(t, "nobody plays", func() bool { return o.Counts().Playing == 0 })
 }
 
-func TestStoredStall(t *testing.T) {
+func TestVODStall(t *testing.T) {
 	t.Parallel()
-	o := run(t, Options{})
+	o := startOrigin(t, Options{})
 	v := dial(t, o, "/vod/clip")
 	v.setup(1)
 	v.ok("PLAY", v.URL)
 	v.rtp(0)
 	o.Stall(true)
-	quiet(t, v, 200*time.Millisecond)
+	expectSilence(t, v, 200*time.Millisecond)
 	o.Stall(false)
 	v.rtp(0)
 }

@@ -3,7 +3,7 @@ package rtp
 import "bytes"
 
 // maxPrelude bounds what stands before one picture, in packets.
-const maxPrelude = 16
+const maxFramePrefix = 16
 
 // A Prelude keeps the packets that stand before a picture until that one comes, and says whether
 // a decoder can begin there. The zero value is ready. It is for one goroutine.
@@ -14,7 +14,7 @@ func (p *FramePrefixBuffer) Hold(c Codec, pkt []byte) {
 	switch {
 	case !c.IsFramePrefix(Payload(pkt)):
 		p.held = nil
-	case len(p.held) < maxPrelude:
+	case len(p.held) < maxFramePrefix:
 		p.held = append(p.held, bytes.Clone(pkt))
 	}
 }
@@ -32,19 +32,19 @@ type AccessUnitTracker struct {
 	Begins bool // the packet followed last is the first of one
 	Sets   bool // the unit has parameter sets, or has been given some
 
-	known bool
-	bare  bool // nothing of the picture itself has come
-	ts    uint32
+	known      bool
+	prefixOnly bool // nothing of the picture itself has come
+	ts         uint32
 }
 
 // Follow takes the next packet. Some sources give what stands before a picture a time of its own.
 func (u *AccessUnitTracker) Observe(c Codec, pkt []byte) {
 	ts, payload := Timestamp(pkt), Payload(pkt)
-	u.Begins = !u.known || ts != u.ts && !u.bare
+	u.Begins = !u.known || ts != u.ts && !u.prefixOnly
 	if u.Begins {
-		u.known, u.bare, u.Sets = true, true, false
+		u.known, u.prefixOnly, u.Sets = true, true, false
 	}
 	u.ts = ts
-	u.bare = u.bare && c.IsFramePrefix(payload)
+	u.prefixOnly = u.prefixOnly && c.IsFramePrefix(payload)
 	u.Sets = u.Sets || c.HasParameterSets(payload)
 }

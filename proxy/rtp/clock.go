@@ -33,9 +33,9 @@ func (s *ClockMapping) Timestamp(at time.Time) uint32 {
 // Follow has another source go on where the last one has ended. Its first packet stands at the given time,
 // but not before the last one is over. It returns by how much later it stands for that: the other tracks
 // must be as late.
-func (n *Rewriter) Splice(s *ClockMapping, pace *TimestampTracker, inSeq uint16, inTS uint32, at time.Time) (later time.Duration) {
+func (n *Rewriter) Splice(s *ClockMapping, tracker *TimestampTracker, inSeq uint16, inTS uint32, at time.Time) (later time.Duration) {
 	ts := s.Timestamp(at)
-	next := n.lastTS + min(pace.Step(), uint32(s.Rate/2)) // steps of text and other data are no lengths
+	next := n.lastTS + min(tracker.Step(), uint32(s.Rate/2)) // steps of text and other data are no lengths
 	if d := next - ts; int32(d) > 0 {
 		ts, later = next, s.Duration(d)
 	}

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestScale(t *testing.T) {
+func TestClockMapping(t *testing.T) {
 	at := time.Unix(1000, 0)
 	s := ClockMapping{Rate: 90000, At: at, TS: 1<<32 - 90000}
 	for ts, want := range map[uint32]time.Duration{1<<32 - 90000: 0, 0: time.Second, 45000: 1500 * ms, 1<<32 - 180000: -time.Second} {
@@ -19,18 +19,18 @@ func TestScale(t *testing.T) {
 }
 
 // Another source goes on after as much time as has passed, but not before the last packet is over.
-func TestFollow(t *testing.T) {
+func TestSplice(t *testing.T) {
 	f := func(after, later time.Duration, ts uint32) {
 		t.Helper()
-		var pace TimestampTracker
+		var tracker TimestampTracker
 		var n Rewriter
 		n.Begin(7, 0, 0)
 		for _, ts := range []uint32{0, 3600, 7200} {
-			pace.Observe(ts)
+			tracker.Observe(ts)
 			n.lastTS = ts
 		}
 		s := &ClockMapping{Rate: 90000, At: time.Unix(1000, 0), TS: 7200}
-		if got := n.Splice(s, &pace, 500, 77, s.At.Add(after)); got != later || n.MapTimestamp(77) != ts {
+		if got := n.Splice(s, &tracker, 500, 77, s.At.Add(after)); got != later || n.MapTimestamp(77) != ts {
 			t.Errorf("after %v it stands at %d, %v later, want %d, %v", after, n.MapTimestamp(77), got, ts, later)
 		}
 	}

@@ -24,8 +24,8 @@ func (p *StallDetector) Forgive(pause time.Duration) { p.TolerateGap(pause) }
 type Order = ReorderBuffer
 
 // Deprecated: Use [ReorderBuffer.Push].
-func (o *ReorderBuffer) Take(pkt []byte, now time.Time, give func(pkt []byte)) (lost int) {
-	return o.Push(pkt, now, give)
+func (o *ReorderBuffer) Take(pkt []byte, now time.Time, deliver func(pkt []byte)) (lost int) {
+	return o.Push(pkt, now, deliver)
 }
 
 // Deprecated: Use [Rewriter].
@@ -38,8 +38,8 @@ func (n *Rewriter) Late(ts uint32) { n.SetLastTimestamp(ts) }
 func (n *Rewriter) Out(inTS uint32) uint32 { return n.MapTimestamp(inTS) }
 
 // Deprecated: Use [Rewriter.Splice].
-func (n *Rewriter) Follow(s *ClockMapping, pace *TimestampTracker, inSeq uint16, inTS uint32, at time.Time) (later time.Duration) {
-	return n.Splice(s, pace, inSeq, inTS, at)
+func (n *Rewriter) Follow(s *ClockMapping, tracker *TimestampTracker, inSeq uint16, inTS uint32, at time.Time) (later time.Duration) {
+	return n.Splice(s, tracker, inSeq, inTS, at)
 }
 
 // Deprecated: Use [Rewriter.RTCPRewriter].

@@ -53,23 +53,23 @@ func CodecOf(encoding string) Codec {
 func (c Codec) IsKey(payload []byte) bool {
 	switch c { // not a table of functions: payload would escape
 	case H264:
-		return h264Any(payload, h264Start)
+		return h264Any(payload, isH264IDR)
 	case H265:
-		return h265Any(payload, h265Start)
+		return h265Any(payload, isH265IRAP)
 	case AV1:
-		return av1Key(payload)
+		return isAV1Keyframe(payload)
 	case VP8:
-		return vp8Key(payload)
+		return isVP8Keyframe(payload)
 	case VP9:
-		return vp9Key(payload)
+		return isVP9Keyframe(payload)
 	case JPEG:
-		return jpegKey(payload)
+		return isJPEGStart(payload)
 	case MPEG4:
-		return mpeg4Key(payload)
+		return isMPEG4Keyframe(payload)
 	case MPEG:
-		return mpegKey(payload)
+		return hasMPEGSequenceHeader(payload)
 	case MP2T:
-		return tsKey(payload)
+		return hasTSKeyframe(payload)
 	}
 	return false
 }
@@ -80,9 +80,9 @@ func (c Codec) IsKey(payload []byte) bool {
 func (c Codec) IsRecoveryPoint(payload []byte) bool {
 	switch c {
 	case H264:
-		return h264Any(payload, func(t byte, unit []byte) bool { return t == 6 && recovers(unit) })
+		return h264Any(payload, func(t byte, unit []byte) bool { return t == 6 && hasRecoveryPoint(unit) })
 	case H265:
-		return h265Any(payload, func(t byte, unit []byte) bool { return t == 39 && recovers(unit) })
+		return h265Any(payload, func(t byte, unit []byte) bool { return t == 39 && hasRecoveryPoint(unit) })
 	}
 	return false
 }
@@ -95,7 +95,7 @@ func (c Codec) IsRandomAccess(payload []byte) bool {
 
 // recovers looks for a recovery point among the messages of supplemental information (H.264
 // §7.3.2.3.1): type and length are sums of bytes, all but the last 255.
-func recovers(sei []byte) bool {
+func hasRecoveryPoint(sei []byte) bool {
 	number := func() (n int) {
 		for len(sei) > 0 {
 			b := sei[0]
@@ -150,7 +150,7 @@ func h264Any(p []byte, is func(t byte, unit []byte) bool) bool {
 	}
 	switch t := p[0] & 31; t {
 	case 24: // STAP-A
-		return anyUnit(p[1:], func(u []byte) bool { return is(u[0]&31, u[1:]) })
+		return anyAggregatedNAL(p[1:], func(u []byte) bool { return is(u[0]&31, u[1:]) })
 	case 28, 29: // FU-A, FU-B; only the fragment that starts the unit
 		return p[1]&0x80 != 0 && is(p[1]&31, p[2:])
 	default:
@@ -159,7 +159,7 @@ func h264Any(p []byte, is func(t byte, unit []byte) bool) bool {
 }
 
 // h264Start: an IDR slice.
-func h264Start(t byte, _ []byte) bool { return t == 5 }
+func isH264IDR(t byte, _ []byte) bool { return t == 5 }
 
 // h265Any is h264Any for H.265 (RFC 7798 §4.4).
 func h265Any(p []byte, is func(t byte, unit []byte) bool) bool {
@@ -168,7 +168,7 @@ func h265Any(p []byte, is func(t byte, unit []byte) bool) bool {
 	}
 	switch t := p[0] >> 1 & 63; t {
 	case 48: // aggregation packet
-		return anyUnit(p[2:], func(u []byte) bool { return is(u[0]>>1&63, u[min(2, len(u)):]) })
+		return anyAggregatedNAL(p[2:], func(u []byte) bool { return is(u[0]>>1&63, u[min(2, len(u)):]) })
 	case 49: // fragmentation unit
 		return p[2]&0x80 != 0 && is(p[2]&63, p[3:])
 	default:
@@ -177,10 +177,10 @@ func h265Any(p []byte, is func(t byte, unit []byte) bool) bool {
 }
 
 // h265Start: BLA, IDR and CRA pictures.
-func h265Start(t byte, _ []byte) bool { return t >= 16 && t <= 21 }
+func isH265IRAP(t byte, _ []byte) bool { return t >= 16 && t <= 21 }
 
 // anyUnit walks units that each stand behind a 16-bit size.
-func anyUnit(p []byte, is func(unit []byte) bool) bool {
+func anyAggregatedNAL(p []byte, is func(unit []byte) bool) bool {
 	for len(p) > 2 {
 		n := int(binary.BigEndian.Uint16(p))
 		if n == 0 || len(p) < 2+n {

@@ -4,7 +4,7 @@ import "bytes"
 
 // av1Key: RTP payload format for AV1 §4.4. A packet that begins a coded video
 // sequence says so; some senders forget, but then a sequence header comes first.
-func av1Key(p []byte) bool {
+func isAV1Keyframe(p []byte) bool {
 	if len(p) < 2 || p[0]&0x80 != 0 { // goes on with a unit of the packet before
 		return false
 	}
@@ -22,7 +22,7 @@ func av1Key(p []byte) bool {
 }
 
 // vp8Key: RFC 7741 §4.2, §4.3: the first packet of a frame that refers to none.
-func vp8Key(p []byte) bool {
+func isVP8Keyframe(p []byte) bool {
 	if len(p) < 2 || p[0]&0x17 != 0x10 { // start of a partition, the first one
 		return false
 	}
@@ -31,7 +31,7 @@ func vp8Key(p []byte) bool {
 		ext := p[1]
 		n = 2
 		if ext&0x80 != 0 {
-			n += pictureID(p[n:])
+			n += pictureIDLen(p[n:])
 		}
 		if ext&0x40 != 0 {
 			n++
@@ -46,13 +46,13 @@ func vp8Key(p []byte) bool {
 // vp9Key: RFC 9628 §4.2: the beginning of a frame of the lowest spatial layer that
 // refers to none. Some senders say so of all frames, so the frame's own header has
 // to say it too.
-func vp9Key(p []byte) bool {
+func isVP9Keyframe(p []byte) bool {
 	if len(p) < 2 || p[0]&0x48 != 0x08 {
 		return false
 	}
 	n := 1
 	if p[0]&0x80 != 0 {
-		n += pictureID(p[n:])
+		n += pictureIDLen(p[n:])
 	}
 	if p[0]&0x20 != 0 {
 		if n >= len(p) || p[n]>>1&7 != 0 {
@@ -64,13 +64,13 @@ func vp9Key(p []byte) bool {
 		}
 	}
 	if p[0]&0x02 != 0 {
-		n += vp9Structure(p[min(n, len(p)):])
+		n += vp9StructureLen(p[min(n, len(p)):])
 	}
-	return n < len(p) && vp9Intra(p[n])
+	return n < len(p) && isVP9KeyHeader(p[n])
 }
 
 // vp9Structure is the length of the description of layers (RFC 9628 §4.2.1).
-func vp9Structure(p []byte) int {
+func vp9StructureLen(p []byte) int {
 	if len(p) == 0 {
 		return 0
 	}
@@ -90,7 +90,7 @@ func vp9Structure(p []byte) int {
 
 // vp9Intra reads the first byte of a frame: marker, profile, whether it only
 // repeats another frame, and its type (VP9 bitstream specification §6.2).
-func vp9Intra(b byte) bool {
+func isVP9KeyHeader(b byte) bool {
 	if b>>6 != 2 {
 		return false
 	}
@@ -101,7 +101,7 @@ func vp9Intra(b byte) bool {
 }
 
 // pictureID is the length of a picture's number, in VP8's and VP9's descriptors.
-func pictureID(p []byte) int {
+func pictureIDLen(p []byte) int {
 	if len(p) > 0 && p[0]&0x80 != 0 {
 		return 2
 	}
@@ -109,11 +109,11 @@ func pictureID(p []byte) int {
 }
 
 // jpegKey: RFC 2435 §3.1: every picture stands alone; its first fragment is at 0.
-func jpegKey(p []byte) bool { return len(p) >= 8 && p[1]|p[2]|p[3] == 0 }
+func isJPEGStart(p []byte) bool { return len(p) >= 8 && p[1]|p[2]|p[3] == 0 }
 
 // mpeg4Key: RFC 6416 §5.1, ISO 14496-2 §6.2: a header of a sequence, an object, a
 // layer or a group, or a picture of its own.
-func mpeg4Key(p []byte) bool {
+func isMPEG4Keyframe(p []byte) bool {
 	if len(p) < 5 || !bytes.HasPrefix(p, []byte{0, 0, 1}) {
 		return false
 	}
@@ -127,7 +127,7 @@ func mpeg4Key(p []byte) bool {
 
 // mpegKey: RFC 2250 §3.4: a packet with a sequence header, without which decoders
 // cannot begin; a picture of its own does not do.
-func mpegKey(p []byte) bool { return len(p) >= 4 && p[2]&0x20 != 0 }
+func hasMPEGSequenceHeader(p []byte) bool { return len(p) >= 4 && p[2]&0x20 != 0 }
 
 // Lengths of a transport packet and its header (ISO 13818-1 §2.4.3).
 const (
@@ -137,7 +137,7 @@ const (
 
 // tsKey: RFC 2250 §2: a picture begins whose transport packet says that decoding
 // may begin there. Sound says that of all its packets.
-func tsKey(p []byte) bool {
+func hasTSKeyframe(p []byte) bool {
 	for ; len(p) >= tsLen && p[0] == 0x47; p = p[tsLen:] {
 		if p[1]&0x40 == 0 || p[3]&0x30 != 0x30 || p[4] == 0 || p[5]&0x40 == 0 {
 			continue

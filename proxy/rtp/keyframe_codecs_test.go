@@ -41,7 +41,7 @@ func unhex(s string) []byte {
 }
 
 // transport makes a payload of whole transport packets out of samples.
-func transport(names ...string) (p []byte) {
+func tsPayload(names ...string) (p []byte) {
 	for _, n := range names {
 		b := unhex(samples["MP2T "+n])
 		p = append(append(p, b...), slices.Repeat([]byte{0xff}, tsLen-len(b))...)
@@ -51,7 +51,7 @@ func transport(names ...string) (p []byte) {
 
 // only checks that a codec takes these samples for key frames, and no others of
 // its own; and that no payload does so when it is cut to nothing.
-func only(t *testing.T, c Codec, prefix string, keys ...string) {
+func checkSamples(t *testing.T, c Codec, prefix string, keys ...string) {
 	t.Helper()
 	for name, s := range samples {
 		if !strings.HasPrefix(name, prefix+" ") {
@@ -69,13 +69,13 @@ func only(t *testing.T, c Codec, prefix string, keys ...string) {
 }
 
 func TestIsKeySamples(t *testing.T) {
-	only(t, VP8, "VP8", "VP8 key")
-	only(t, MPEG4, "MP4V-ES", "MP4V-ES key", "MP4V-ES intra")
-	only(t, MPEG, "MPV", "MPV key", "MPV 1 key")
+	checkSamples(t, VP8, "VP8", "VP8 key")
+	checkSamples(t, MPEG4, "MP4V-ES", "MP4V-ES key", "MP4V-ES intra")
+	checkSamples(t, MPEG, "MPV", "MPV key", "MPV 1 key")
 }
 
 // is is a test of one codec.
-func is(t *testing.T, c Codec) func(what string, want bool, payload ...byte) {
+func keyframeChecker(t *testing.T, c Codec) func(what string, want bool, payload ...byte) {
 	return func(what string, want bool, payload ...byte) {
 		t.Helper()
 		if got := c.IsKey(payload); got != want {
@@ -85,7 +85,7 @@ func is(t *testing.T, c Codec) func(what string, want bool, payload ...byte) {
 }
 
 func TestIsKeyAV1(t *testing.T) {
-	f := is(t, AV1)
+	f := keyframeChecker(t, AV1)
 	f("a sequence begins", true, 0x18, 0x0a, 0x0b)
 	f("a sequence begins, first unit goes on in the next packet", true, 0x58, 0x0a)
 	f("a unit goes on", false, 0x98, 0x0a)
@@ -111,7 +111,7 @@ func TestIsKeyAV1(t *testing.T) {
 }
 
 func TestIsKeyVP8(t *testing.T) {
-	f := is(t, VP8)
+	f := keyframeChecker(t, VP8)
 	f("bare", true, 0x10, 0x10, 2)
 	f("bare inter", false, 0x10, 0x11, 2)
 	f("goes on", false, 0x00, 0x10, 2)
@@ -128,7 +128,7 @@ func TestIsKeyVP8(t *testing.T) {
 
 func TestIsKeyVP9(t *testing.T) {
 	const key, inter, repeat = 0x82, 0x86, 0x8a
-	f := is(t, VP9)
+	f := keyframeChecker(t, VP9)
 	f("bare", true, 0x08, key)
 	f("a frame that says it refers to none, and does", false, 0x08, inter)
 	f("a frame shown again", false, 0x08, repeat)
@@ -168,7 +168,7 @@ func TestIsKeyVP9(t *testing.T) {
 }
 
 func TestIsKeyJPEG(t *testing.T) {
-	f := is(t, JPEG)
+	f := keyframeChecker(t, JPEG)
 	f("first fragment", true, 0, 0, 0, 0, 1, 80, 12, 12, 0xff)
 	f("second fragment", false, 0, 0, 5, 0x60, 1, 80, 12, 12, 0xff)
 	f("far fragment", false, 0, 1, 0, 0, 1, 80, 12, 12, 0xff)
@@ -176,7 +176,7 @@ func TestIsKeyJPEG(t *testing.T) {
 }
 
 func TestIsKeyMPEG4(t *testing.T) {
-	f := is(t, MPEG4)
+	f := keyframeChecker(t, MPEG4)
 	f("intra", true, 0, 0, 1, 0xb6, 0x10)
 	f("predicted", false, 0, 0, 1, 0xb6, 0x50)
 	f("between", false, 0, 0, 1, 0xb6, 0x90)
@@ -188,22 +188,22 @@ func TestIsKeyMPEG4(t *testing.T) {
 }
 
 func TestIsKeyMP2T(t *testing.T) {
-	f := is(t, MP2T)
-	f("a key frame behind the tables", true, transport("tables", "key", "middle")...)
-	f("last of seven", true, transport("middle", "middle", "middle", "middle", "middle", "middle", "key")...)
-	f("a picture", false, transport("tables", "picture", "middle")...)
-	f("sound", false, transport("sound")...)
-	f("cut", false, transport("key")[:187]...)
-	f("out of step", false, append([]byte{0}, transport("key", "key")...)...)
-	odd := transport("key")
+	f := keyframeChecker(t, MP2T)
+	f("a key frame behind the tables", true, tsPayload("tables", "key", "middle")...)
+	f("last of seven", true, tsPayload("middle", "middle", "middle", "middle", "middle", "middle", "key")...)
+	f("a picture", false, tsPayload("tables", "picture", "middle")...)
+	f("sound", false, tsPayload("sound")...)
+	f("cut", false, tsPayload("key")[:187]...)
+	f("out of step", false, append([]byte{0}, tsPayload("key", "key")...)...)
+	odd := tsPayload("key")
 	odd[4] = 255 // an extension longer than the packet
 	f("too long an extension", false, odd...)
 	for name, want := range map[string]bool{"tables": true, "key": false, "sound": false, "middle": false} {
-		if got := MP2T.HasPAT(transport("middle", name)); got != want {
+		if got := MP2T.HasPAT(tsPayload("middle", name)); got != want {
 			t.Errorf("%s: prelude %v, want %v", name, got, want)
 		}
 	}
-	if H264.HasPAT(transport("tables")) {
+	if H264.HasPAT(tsPayload("tables")) {
 		t.Error("H.264 has tables")
 	}
 }

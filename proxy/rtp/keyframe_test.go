@@ -28,7 +28,7 @@ func TestCodecOf(t *testing.T) {
 }
 
 // A set that begins a run of them is one, alone, aggregated or in fragments.
-func TestHasSets(t *testing.T) {
+func TestHasParameterSets(t *testing.T) {
 	f := func(c Codec, want bool, payload ...byte) {
 		t.Helper()
 		if got := c.HasParameterSets(payload); got != want {
@@ -50,7 +50,7 @@ func TestHasSets(t *testing.T) {
 }
 
 // What stands before a picture is neither a part of one nor a place to begin.
-func TestPrecedes(t *testing.T) {
+func TestIsFramePrefix(t *testing.T) {
 	f := func(c Codec, want bool, payload ...byte) {
 		t.Helper()
 		if got := c.IsFramePrefix(payload); got != want {
@@ -73,7 +73,7 @@ func TestPrecedes(t *testing.T) {
 	f(VP8, false, 0x67, 0x42, 0)
 }
 
-func TestRecovers(t *testing.T) {
+func TestIsRecoveryPoint(t *testing.T) {
 	f := func(c Codec, want bool, payload ...byte) {
 		t.Helper()
 		if got := c.IsRecoveryPoint(payload); got != want {

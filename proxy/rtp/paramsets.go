@@ -11,8 +11,8 @@ import (
 
 // Bounds of the parameter sets of one description.
 const (
-	maxSets = 16
-	maxSet  = 1400 // bytes: one goes into one packet, also over UDP
+	maxParameterSets    = 16
+	maxParameterSetSize = 1400 // bytes: one goes into one packet, also over UDP
 )
 
 // Sets are the parameter sets that the fmtp of a track has (RFC 6184 §8.1, RFC
@@ -27,7 +27,7 @@ func ParseParameterSets(fmtp string) (sets [][]byte) {
 			}
 			for s := range strings.SplitSeq(v, ",") {
 				b, err := base64.StdEncoding.DecodeString(strings.TrimSpace(s))
-				if err == nil && len(b) > 0 && len(b) <= maxSet && len(sets) < maxSets {
+				if err == nil && len(b) > 0 && len(b) <= maxParameterSetSize && len(sets) < maxParameterSets {
 					sets = append(sets, b)
 				}
 			}
@@ -41,17 +41,17 @@ func ParseParameterSets(fmtp string) (sets [][]byte) {
 // so is what comes in fragments.
 func (c Codec) UpdateParameterSets(sets [][]byte, payload []byte) [][]byte {
 	learn := func(unit []byte) bool {
-		if t, _ := c.set(unit); t != 0 && len(unit) <= maxSet {
-			sets = c.with(sets, unit)
+		if t, _ := c.parameterSetID(unit); t != 0 && len(unit) <= maxParameterSetSize {
+			sets = c.withParameterSet(sets, unit)
 		}
 		return false // all of them
 	}
 	switch {
 	case len(payload) < 2:
 	case c == H264 && payload[0]&31 == 24: // STAP-A
-		anyUnit(payload[1:], learn)
+		anyAggregatedNAL(payload[1:], learn)
 	case c == H265 && payload[0]>>1&63 == 48: // aggregation packet
-		anyUnit(payload[2:], learn)
+		anyAggregatedNAL(payload[2:], learn)
 	case c == H264, c == H265:
 		learn(payload)
 	}
@@ -59,10 +59,10 @@ func (c Codec) UpdateParameterSets(sets [][]byte, payload []byte) [][]byte {
 }
 
 // with has a set take the place of an older one, if that was another.
-func (c Codec) with(sets [][]byte, unit []byte) [][]byte {
-	kind, id := c.set(unit)
+func (c Codec) withParameterSet(sets [][]byte, unit []byte) [][]byte {
+	kind, id := c.parameterSetID(unit)
 	i := slices.IndexFunc(sets, func(s []byte) bool {
-		k, n := c.set(s)
+		k, n := c.parameterSetID(s)
 		return k == kind && n == id
 	})
 	switch {
@@ -71,11 +71,11 @@ func (c Codec) with(sets [][]byte, unit []byte) [][]byte {
 	case i >= 0:
 		sets = slices.Clone(sets)
 		sets[i] = bytes.Clone(unit)
-	case len(sets) < maxSets:
+	case len(sets) < maxParameterSets:
 		sets = append(slices.Clone(sets), bytes.Clone(unit))
 		slices.SortStableFunc(sets, func(a, b []byte) int {
-			x, _ := c.set(a)
-			y, _ := c.set(b)
+			x, _ := c.parameterSetID(a)
+			y, _ := c.parameterSetID(b)
 			return cmp.Compare(x, y)
 		})
 	}
@@ -84,16 +84,16 @@ func (c Codec) with(sets [][]byte, unit []byte) [][]byte {
 
 // set is the type of a parameter set, and its number among those of its type; 0 for any other unit. Of
 // H.265's sequence parameter sets streams have one.
-func (c Codec) set(unit []byte) (kind byte, id int) {
+func (c Codec) parameterSetID(unit []byte) (kind byte, id int) {
 	if len(unit) < 6 && (c == H265 || len(unit) < 2) {
 		return 0, 0
 	}
 	if c == H264 {
 		switch kind = unit[0] & 31; kind {
 		case 7:
-			return kind, golomb(unit[min(4, len(unit)):]) // behind profile and level
+			return kind, expGolomb(unit[min(4, len(unit)):]) // behind profile and level
 		case 8:
-			return kind, golomb(unit[1:])
+			return kind, expGolomb(unit[1:])
 		}
 		return 0, 0
 	}
@@ -103,14 +103,14 @@ func (c Codec) set(unit []byte) (kind byte, id int) {
 	case 33:
 		return kind, 0
 	case 34:
-		return kind, golomb(unit[2:])
+		return kind, expGolomb(unit[2:])
 	}
 	return 0, 0
 }
 
 // golomb reads the number that begins a row of bits (H.264 §9.1); of what is too long for the number of
 // a set, nothing.
-func golomb(b []byte) int {
+func expGolomb(b []byte) int {
 	var row uint32
 	for i := range min(4, len(b)) {
 		row |= uint32(b[i]) << (24 - 8*i)

@@ -6,7 +6,7 @@ import (
 )
 
 // TestLearn: what a decoder knows after some payloads.
-func TestLearn(t *testing.T) {
+func TestUpdateParameterSets(t *testing.T) {
 	f := func(c Codec, want string, payloads ...[]byte) {
 		t.Helper()
 		var sets [][]byte

@@ -59,7 +59,7 @@ const blockLen = 24
 func ReportBlocks(pkt []byte) iter.Seq[ReportBlock] {
 	return func(yield func(ReportBlock) bool) {
 		for p := range RTCPPackets(pkt) {
-			for b := blocks(p); len(b) >= blockLen; b = b[blockLen:] {
+			for b := blockBytes(p); len(b) >= blockLen; b = b[blockLen:] {
 				if !yield(readBlock(b)) {
 					return
 				}
@@ -70,7 +70,7 @@ func ReportBlocks(pkt []byte) iter.Seq[ReportBlock] {
 
 // blocks is where the report blocks of one packet stand; nil if it has none, or
 // is too short for as many as it says.
-func blocks(p []byte) []byte {
+func blockBytes(p []byte) []byte {
 	from, n := 8, int(p[0]&31)*blockLen
 	switch p[1] {
 	case typeRR:

@@ -18,7 +18,7 @@ func receiverReport(t testing.TB, pkts ...rtcp.Packet) []byte {
 	return b
 }
 
-func TestReceptions(t *testing.T) {
+func TestReportBlocks(t *testing.T) {
 	f := func(what string, pkt []byte, want ...ReportBlock) {
 		t.Helper()
 		if got := slices.Collect(ReportBlocks(pkt)); !slices.Equal(got, want) {
@@ -52,7 +52,7 @@ func TestReceptions(t *testing.T) {
 	f("another version", other)
 }
 
-func TestSince(t *testing.T) {
+func TestSinceCompactNTP(t *testing.T) {
 	now := time.Now()
 	for _, d := range []time.Duration{0, time.Millisecond, 5 * time.Second, -time.Second, 8 * time.Hour} {
 		if got := SinceCompactNTP(CompactNTP(NTP(now)), now.Add(d)); (got - d).Abs() > 20*time.Microsecond {
@@ -61,7 +61,7 @@ func TestSince(t *testing.T) {
 	}
 }
 
-func FuzzReceptions(f *testing.F) {
+func FuzzReportBlocks(f *testing.F) {
 	f.Add(receiverReport(f, &rtcp.ReceiverReport{SSRC: 1, Reports: []rtcp.ReceptionReport{{SSRC: 7, Delay: 5}}}, rtcp.NewCNAMESourceDescription(1, "a")))
 	f.Add(receiverReport(f, &rtcp.SenderReport{SSRC: 1, Reports: []rtcp.ReceptionReport{{SSRC: 7}, {SSRC: 8}}}))
 	f.Add(AppendBye(SenderReport{SSRC: 1, Time: time.Now()}.Append(nil, "weir"), 1))
@@ -104,7 +104,7 @@ func FuzzReceptions(f *testing.F) {
 	})
 }
 
-func TestReceptionsAllocateNothing(t *testing.T) {
+func TestReportBlocksAllocateNothing(t *testing.T) {
 	b := receiverReport(t, &rtcp.ReceiverReport{SSRC: 1, Reports: []rtcp.ReceptionReport{{SSRC: 7}, {SSRC: 8}}})
 	var sum uint32
 	if n := testing.AllocsPerRun(100, func() {

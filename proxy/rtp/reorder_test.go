@@ -9,15 +9,15 @@ import (
 )
 
 // TestOrder: numbers as they come, each 10 ms after the one before, and as they are given on.
-func TestOrder(t *testing.T) {
+func TestReorderBuffer(t *testing.T) {
 	lost := 0
-	f := func(what string, come []uint16, want ...uint16) {
+	f := func(what string, arrivals []uint16, want ...uint16) {
 		t.Helper()
 		var o ReorderBuffer
 		var got []uint16
 		pkt := make([]byte, HeaderLen)
 		pkt[0] = 0x80
-		for i, seq := range come {
+		for i, seq := range arrivals {
 			binary.BigEndian.PutUint16(pkt[2:], seq)
 			lost += o.Push(pkt, time.Unix(0, int64(i)*int64(10*time.Millisecond)), func(p []byte) { got = append(got, Seq(p)) })
 		}
@@ -38,7 +38,7 @@ func TestOrder(t *testing.T) {
 	f("backwards", []uint16{30000, 30001, 5, 6}, 30000, 30001, 5, 6)
 }
 
-func BenchmarkOrder(b *testing.B) {
+func BenchmarkReorderBuffer(b *testing.B) {
 	var o ReorderBuffer
 	pkt := make([]byte, 1400)
 	b.ReportAllocs()
@@ -50,9 +50,9 @@ func BenchmarkOrder(b *testing.B) {
 
 // FuzzOrder checks that each delivered packet is intact and was received, and that the buffer stays within its bound.
 // Each three bytes of input are a step of the sequence number and a delay.
-func FuzzOrder(f *testing.F) {
+func FuzzReorderBuffer(f *testing.F) {
 	f.Add([]byte{0, 1, 0, 0, 2, 10, 0xff, 0xff, 10, 0, 0, 200, 0x80, 0, 0})
-	f.Add(append([]byte{0, 0, 0, 0, 2, 0}, slices.Repeat([]byte{0, 1, 0}, 2*orderRoom)...))
+	f.Add(append([]byte{0, 0, 0, 0, 2, 0}, slices.Repeat([]byte{0, 1, 0}, 2*reorderSlots)...))
 	f.Fuzz(func(t *testing.T, steps []byte) {
 		var o ReorderBuffer
 		var seq uint16
@@ -74,12 +74,12 @@ func FuzzOrder(f *testing.F) {
 			for i, has := range o.has {
 				if has {
 					held++
-					if ahead := Seq(o.held[i]) - o.next; ahead == 0 || ahead >= orderRoom {
+					if ahead := Seq(o.held[i]) - o.next; ahead == 0 || ahead >= reorderSlots {
 						t.Fatalf("packet %d is held while %d is due", Seq(o.held[i]), o.next)
 					}
 				}
 			}
-			if held != o.count || lost < 0 || lost > newNumbering+orderRoom {
+			if held != o.count || lost < 0 || lost > maxLossGap+reorderSlots {
 				t.Fatalf("%d packets held, count %d, %d lost", held, o.count, lost)
 			}
 		}

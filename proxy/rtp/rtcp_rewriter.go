@@ -7,10 +7,10 @@ import (
 
 // Types of RTCP packets that only receivers and RFC 3611 have.
 const (
-	typeApp      = 204
-	typeFeedback = 205 // on transport (RFC 4585 §6.2)
-	typePicture  = 206 // on pictures (RFC 4585 §6.3)
-	typeXR       = 207
+	typeApp   = 204
+	typeRTPFB = 205 // on transport (RFC 4585 §6.2)
+	typePSFB  = 206 // on pictures (RFC 4585 §6.3)
+	typeXR    = 207
 )
 
 // A Shift is by how much what receivers get of a source differs from what it
@@ -32,7 +32,7 @@ func (n *Rewriter) RTCPRewriter(in uint32) RTCPRewriter {
 // is malformed stays.
 func (s RTCPRewriter) ToReceiver(pkt []byte) {
 	for n := packetLen(pkt); n > 0; n = packetLen(pkt) {
-		s.forth(pkt[:n])
+		s.packetToReceiver(pkt[:n])
 		pkt = pkt[n:]
 	}
 }
@@ -79,34 +79,34 @@ func packetLen(b []byte) int {
 }
 
 // forth changes one packet.
-func (s RTCPRewriter) forth(p []byte) {
+func (s RTCPRewriter) packetToReceiver(p []byte) {
 	switch p[1] {
 	case typeSR:
 		if len(p) >= 28 && binary.BigEndian.Uint32(p[4:]) == s.In {
 			binary.BigEndian.PutUint32(p[16:], binary.BigEndian.Uint32(p[16:])+s.TS)
-			s.forthWall(p[8:])
+			s.shiftNTP(p[8:])
 		}
-		s.rename(p[4:])
+		s.mapSSRC(p[4:])
 	case typeSDES:
-		s.chunks(p)
+		s.rewriteSDES(p)
 	case typeBye:
 		for i := 0; i < int(p[0]&31) && len(p) >= 8+4*i; i++ {
-			s.rename(p[4+4*i:])
+			s.mapSSRC(p[4+4*i:])
 		}
-	case typeRR, typeApp, typeFeedback, typePicture, typeXR:
-		s.rename(p[4:])
+	case typeRR, typeApp, typeRTPFB, typePSFB, typeXR:
+		s.mapSSRC(p[4:])
 	}
 }
 
 // forthWall moves a 64-bit NTP time, if its sender knows one.
-func (s RTCPRewriter) forthWall(b []byte) {
+func (s RTCPRewriter) shiftNTP(b []byte) {
 	if n := binary.BigEndian.Uint64(b); n != 0 && s.Wall != 0 {
 		binary.BigEndian.PutUint64(b, NTP(FromNTP(n).Add(s.Wall)))
 	}
 }
 
 // backWall moves the middle of one back, by which a receiver names a report.
-func (s RTCPRewriter) backWall(b []byte) {
+func (s RTCPRewriter) unshiftLSR(b []byte) {
 	if n := binary.BigEndian.Uint32(b); n != 0 && s.Wall != 0 {
 		whole, rest := s.Wall/time.Second, s.Wall%time.Second
 		binary.BigEndian.PutUint32(b, n-uint32(whole<<16)-uint32(rest<<16/time.Second))
@@ -114,13 +114,13 @@ func (s RTCPRewriter) backWall(b []byte) {
 }
 
 // chunks renames in a source description (RFC 3550 §6.5).
-func (s RTCPRewriter) chunks(p []byte) {
+func (s RTCPRewriter) rewriteSDES(p []byte) {
 	b := p[4:]
 	for range p[0] & 31 {
 		if len(b) < 4 {
 			return
 		}
-		s.rename(b)
+		s.mapSSRC(b)
 		n := 4
 		for n < len(b) && b[n] != 0 { // items: type, length, text
 			if n+2 > len(b) {
@@ -136,7 +136,7 @@ func (s RTCPRewriter) chunks(p []byte) {
 	}
 }
 
-func (s RTCPRewriter) rename(b []byte) {
+func (s RTCPRewriter) mapSSRC(b []byte) {
 	if binary.BigEndian.Uint32(b) == s.In {
 		binary.BigEndian.PutUint32(b, s.Out)
 	}
@@ -150,39 +150,39 @@ func (s RTCPRewriter) ToSender(pkt []byte) {
 		p := pkt[:n]
 		switch pkt = pkt[n:]; p[1] {
 		case typeSR, typeRR:
-			for b := blocks(p); len(b) >= blockLen; b = b[blockLen:] {
-				if s.backName(b) {
-					s.backSeq(b[10:])
-					s.backWall(b[16:])
+			for b := blockBytes(p); len(b) >= blockLen; b = b[blockLen:] {
+				if s.unmapSSRC(b) {
+					s.unshiftSeq(b[10:])
+					s.unshiftLSR(b[16:])
 				}
 			}
-		case typeFeedback, typePicture:
-			s.feedback(p)
+		case typeRTPFB, typePSFB:
+			s.rewriteFeedback(p)
 		}
 	}
 }
 
 // feedback changes what a receiver asks of the source (RFC 4585 §6.1, RFC 5104
 // §4.3.1).
-func (s RTCPRewriter) feedback(p []byte) {
+func (s RTCPRewriter) rewriteFeedback(p []byte) {
 	if len(p) < 12 {
 		return
 	}
-	ours := s.backName(p[8:])
+	ours := s.unmapSSRC(p[8:])
 	kind := p[0] & 31
 	switch {
-	case p[1] == typeFeedback && kind == 1 && ours: // packets that are missing
+	case p[1] == typeRTPFB && kind == 1 && ours: // packets that are missing
 		for b := p[12:]; len(b) >= 4; b = b[4:] {
-			s.backSeq(b)
+			s.unshiftSeq(b)
 		}
-	case p[1] == typePicture && kind == 4: // a picture that decoders can begin with
+	case p[1] == typePSFB && kind == 4: // a picture that decoders can begin with
 		for b := p[12:]; len(b) >= 8; b = b[8:] {
-			s.backName(b)
+			s.unmapSSRC(b)
 		}
 	}
 }
 
-func (s RTCPRewriter) backName(b []byte) bool {
+func (s RTCPRewriter) unmapSSRC(b []byte) bool {
 	if binary.BigEndian.Uint32(b) != s.Out {
 		return false
 	}
@@ -190,7 +190,7 @@ func (s RTCPRewriter) backName(b []byte) bool {
 	return true
 }
 
-func (s RTCPRewriter) backSeq(b []byte) {
+func (s RTCPRewriter) unshiftSeq(b []byte) {
 	binary.BigEndian.PutUint16(b, binary.BigEndian.Uint16(b)-s.Seq)
 }
 

@@ -13,7 +13,7 @@ import (
 var shift = RTCPRewriter{In: 0x11111111, Out: 0x22222222, Seq: 1000, TS: 90000}
 
 // TestShiftForth: the receivers' SSRC and time stamps, the source's wall clock.
-func TestShiftForth(t *testing.T) {
+func TestRTCPToReceiver(t *testing.T) {
 	at := time.Unix(1_700_000_000, 0)
 	in := SenderReport{SSRC: shift.In, Time: at, RTP: 5, Packets: 7, Octets: 9}.Append(nil, "name")
 	in = AppendBye(in, shift.In)
@@ -46,7 +46,7 @@ func TestShiftForth(t *testing.T) {
 
 // TestCutBye: what says that the source has ended goes, wherever it stands; the
 // rest stays.
-func TestCutBye(t *testing.T) {
+func TestRemoveBye(t *testing.T) {
 	report := SenderReport{SSRC: 1, Time: time.Unix(0, 0)}.Append(nil, "n")
 	bye := AppendBye(nil, 1)
 	f := func(want []byte, parts ...[]byte) {
@@ -70,17 +70,17 @@ func TestCutBye(t *testing.T) {
 }
 
 // TestShiftBack: what a receiver says of the source, in the source's numbers.
-func TestShiftBack(t *testing.T) {
+func TestRTCPToSender(t *testing.T) {
 	be := binary.BigEndian
 	rr := []byte{0x82, typeRR, 0, 13, 0, 0, 0, 1}
 	for _, of := range []uint32{shift.Out, 7} {
 		rr = be.AppendUint32(rr, of)
 		rr = append(rr, 0, 0, 0, 0, 0, 3, 3, 0xe9, 0, 0, 0, 0, 0, 0, 0, 42, 0, 0, 0, 0) // 3 times round, 1001
 	}
-	nack := be.AppendUint32([]byte{0x81, typeFeedback, 0, 3, 0, 0, 0, 1}, shift.Out)
+	nack := be.AppendUint32([]byte{0x81, typeRTPFB, 0, 3, 0, 0, 0, 1}, shift.Out)
 	nack = append(nack, 0x03, 0xe9, 0, 1)
-	pli := be.AppendUint32([]byte{0x81, typePicture, 0, 2, 0, 0, 0, 1}, shift.Out)
-	fir := be.AppendUint32([]byte{0x84, typePicture, 0, 4, 0, 0, 0, 1, 0, 0, 0, 0}, shift.Out)
+	pli := be.AppendUint32([]byte{0x81, typePSFB, 0, 2, 0, 0, 0, 1}, shift.Out)
+	fir := be.AppendUint32([]byte{0x84, typePSFB, 0, 4, 0, 0, 0, 1, 0, 0, 0, 0}, shift.Out)
 	fir = append(fir, 1, 0, 0, 0)
 	got := slices.Concat(rr, nack, pli, fir)
 	shift.ToSender(got)
@@ -92,7 +92,7 @@ func TestShiftBack(t *testing.T) {
 	}
 }
 
-func TestReport(t *testing.T) {
+func TestParseSenderReport(t *testing.T) {
 	at := time.Unix(1_700_000_000, 5e8)
 	ssrc, ntp, ts, ok := ParseSenderReport(SenderReport{SSRC: 3, Time: at, RTP: 4}.Append(nil, ""))
 	if !ok || ssrc != 3 || ntp != NTP(at) || ts != 4 {
@@ -106,20 +106,20 @@ func TestReport(t *testing.T) {
 }
 
 // A receiver names a report by the middle of its time, however far that was moved.
-func TestShiftBackWall(t *testing.T) {
+func TestUnshiftLSR(t *testing.T) {
 	sent := time.Date(1970, 1, 2, 3, 4, 5, 678e6, time.UTC)
 	for _, wall := range []time.Duration{time.Millisecond, -time.Millisecond, time.Hour, -time.Hour, 50 * 365 * 24 * time.Hour, -50 * 365 * 24 * time.Hour} {
 		s := RTCPRewriter{In: 1, Out: 2, Wall: wall}
 		var b [4]byte
 		binary.BigEndian.PutUint32(b[:], uint32(NTP(sent.Add(wall))>>16))
-		s.backWall(b[:])
+		s.unshiftLSR(b[:])
 		if got, want := binary.BigEndian.Uint32(b[:]), uint32(NTP(sent)>>16); got-want+2 > 4 {
 			t.Errorf("moved by %v: %08x, want %08x", wall, got, want)
 		}
 	}
 }
 
-func TestNumberingShift(t *testing.T) {
+func TestRTCPRewriterOfRewriter(t *testing.T) {
 	n := Rewriter{SSRC: 9}
 	n.Begin(100, 1000, 5000)
 	n.Begin(50, 10, 6000)
@@ -128,7 +128,7 @@ func TestNumberingShift(t *testing.T) {
 	}
 }
 
-func TestSets(t *testing.T) {
+func TestParseParameterSets(t *testing.T) {
 	f := func(fmtp string, want ...string) {
 		t.Helper()
 		got := ParseParameterSets(fmtp)
@@ -140,15 +140,15 @@ func TestSets(t *testing.T) {
 	f("packetization-mode=1; sprop-parameter-sets=YQ==,Yg==; profile-level-id=42", "a", "b")
 	f("sprop-pps=Yw==;sprop-vps=YQ==;SPROP-SPS=Yg==", "a", "b", "c")
 	f("sprop-parameter-sets=!,YQ==,", "a")
-	f("sprop-parameter-sets="+base64.StdEncoding.EncodeToString(make([]byte, maxSet+1))+",Yg==", "b")
-	f("sprop-parameter-sets="+strings.Repeat("QQ==,", 100), slices.Repeat([]string{"A"}, maxSets)...)
+	f("sprop-parameter-sets="+base64.StdEncoding.EncodeToString(make([]byte, maxParameterSetSize+1))+",Yg==", "b")
+	f("sprop-parameter-sets="+strings.Repeat("QQ==,", 100), slices.Repeat([]string{"A"}, maxParameterSets)...)
 }
 
-func FuzzShift(f *testing.F) {
+func FuzzRTCPRewriter(f *testing.F) {
 	f.Add(AppendBye(SenderReport{SSRC: shift.In}.Append(nil, "name"), shift.In))
 	f.Add([]byte{0x81, typeSDES, 0, 1, 0x11, 0x11, 0x11, 0x11})
 	f.Add([]byte{0x9f, typeBye, 0, 1, 0x11, 0x11, 0x11, 0x11})
-	f.Add([]byte{0x84, typePicture, 0, 2, 0, 0, 0, 1, 0x22, 0x22, 0x22, 0x22})
+	f.Add([]byte{0x84, typePSFB, 0, 2, 0, 0, 0, 1, 0x22, 0x22, 0x22, 0x22})
 	f.Fuzz(func(t *testing.T, in []byte) {
 		pkt := bytes.Clone(in)
 		shift.ToReceiver(pkt)

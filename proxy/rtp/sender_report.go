@@ -31,7 +31,7 @@ func (r SenderReport) Append(b []byte, cname string) []byte {
 	b = binary.BigEndian.AppendUint32(b, r.Packets)
 	b = binary.BigEndian.AppendUint32(b, r.Octets)
 
-	return appendDescription(b, r.SSRC, cname, r.Note)
+	return appendSDES(b, r.SSRC, cname, r.Note)
 }
 
 // Items of a source description (RFC 3550 §6.5).
@@ -42,7 +42,7 @@ const (
 )
 
 // appendDescription appends a source description.
-func appendDescription(b []byte, ssrc uint32, cname string, note *string) []byte {
+func appendSDES(b []byte, ssrc uint32, cname string, note *string) []byte {
 	at := len(b)
 	b = append(b, 0x81, typeSDES, 0, 0)
 	b = binary.BigEndian.AppendUint32(b, ssrc)
@@ -63,16 +63,16 @@ func appendDescription(b []byte, ssrc uint32, cname string, note *string) []byte
 }
 
 // Note is that of a report. ok is false if there is none.
-func SDESNote(pkt []byte) (note string, ok bool) { return described(pkt, itemNote) }
+func SDESNote(pkt []byte) (note string, ok bool) { return sdesItem(pkt, itemNote) }
 
 // Name is the canonical name of who has sent a report; "" if it has none. What has the same name has one clock.
 func CNAME(pkt []byte) string {
-	name, _ := described(pkt, itemCNAME)
+	name, _ := sdesItem(pkt, itemCNAME)
 	return name
 }
 
 // described is an item of the first source description in a compound packet.
-func described(pkt []byte, item byte) (text string, ok bool) {
+func sdesItem(pkt []byte, item byte) (text string, ok bool) {
 	for n := packetLen(pkt); n > 0; n = packetLen(pkt) {
 		if pkt[1] == typeSDES && pkt[0]&31 > 0 {
 			for b := pkt[8:n]; len(b) >= 2 && b[0] != itemEnd && len(b) >= 2+int(b[1]); b = b[2+int(b[1]):] {

@@ -44,7 +44,7 @@ func TestSenderReport(t *testing.T) {
 }
 
 // A report says of whose clock it is, if it has a description.
-func TestName(t *testing.T) {
+func TestCNAME(t *testing.T) {
 	r := SenderReport{SSRC: 1, Time: time.Unix(1, 0)}
 	if got := CNAME(r.Append(nil, "studio")); got != "studio" {
 		t.Errorf("the name is %q", got)
@@ -55,7 +55,7 @@ func TestName(t *testing.T) {
 }
 
 // What is on the air goes along, also when it is nothing, and as much of it as there is room for.
-func TestNote(t *testing.T) {
+func TestSDESNote(t *testing.T) {
 	f := func(note, want string) {
 		t.Helper()
 		b := SenderReport{SSRC: 1, Note: &note}.Append(nil, "name")
@@ -112,7 +112,7 @@ func TestNTP(t *testing.T) {
 	f(time.Unix(0, 999_999_999), 2208988800<<32|0xfffffffb)
 }
 
-func TestNTPAndBack(t *testing.T) {
+func TestNTPRoundTrip(t *testing.T) {
 	f := func(t0 time.Time) {
 		t.Helper()
 		if got := FromNTP(NTP(t0)); !got.Equal(t0) {

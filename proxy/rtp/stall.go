@@ -12,19 +12,19 @@ import (
 const (
 	// silentLeast is the least pause that counts, and silentTimes how much longer than the longest usual
 	// pause it must be. That is half forgotten after silentForget.
-	silentLeast  = time.Second
-	silentTimes  = 5
-	silentForget = 30 * time.Second
+	minStall    = time.Second
+	stallFactor = 5
+	gapHalfLife = 30 * time.Second
 	// goneLeast and goneTimes are that for a source that is believed to be dead: probes and agents may be
 	// wrong, as silence may be, but hardly both.
-	goneLeast = 200 * time.Millisecond
-	goneTimes = 2
+	minDeadStall    = 200 * time.Millisecond
+	deadStallFactor = 2
 	// knownAfter is how long packets must have come for the usual pause to be known: many sources send
 	// several at once, and then nothing for seconds. Before that a pause counts from unknownLeast on.
 	// Who paces what he sends is known sooner.
-	knownAfter   = 3 * time.Second
-	pacedAfter   = 400 * time.Millisecond
-	unknownLeast = 5 * time.Second
+	learnTime      = 3 * time.Second
+	pacedLearnTime = 400 * time.Millisecond
+	initialStall   = 5 * time.Second
 )
 
 // A Pulse is how regularly packets come from a source, on any track. It tells a source that has gone
@@ -33,7 +33,7 @@ type StallDetector struct {
 	Paced bool // packets come when they are due, not many at once; set before use
 
 	first, last moment.Time  // of the present source; zero: nothing came yet
-	usual       atomic.Int64 // the longest pause lately, ns
+	typicalGap  atomic.Int64 // the longest pause lately, ns
 	known       atomic.Bool  // it was watched for long enough to know what is usual
 }
 
@@ -58,17 +58,17 @@ func (p *StallDetector) Observe(now time.Time) {
 		p.first.Store(now)
 		return
 	}
-	after := knownAfter
+	after := learnTime
 	if p.Paced {
-		after = pacedAfter
+		after = pacedLearnTime
 	}
 	if !p.known.Load() && now.Sub(first) >= after {
 		p.known.Store(true)
 	}
 	gap := int64(now.Sub(last))
-	usual := p.usual.Load()
-	usual -= int64(float64(usual) * min(1, float64(gap)/float64(silentForget)*0.69)) // ln 2
-	p.usual.Store(max(gap, usual))
+	typical := p.typicalGap.Load()
+	typical -= int64(float64(typical) * min(1, float64(gap)/float64(gapHalfLife)*0.69)) // ln 2
+	p.typicalGap.Store(max(gap, typical))
 }
 
 // Plays reports whether the present source has sent anything, and for how long.
@@ -82,21 +82,21 @@ func (p *StallDetector) ActiveFor() (d time.Duration, ok bool) {
 
 // Silence returns for how long nothing has come, and from when on that is too long: limit, or gone for a
 // source that is believed to be dead. Where nothing is expected, it lasts 0.
-func (p *StallDetector) Silence(now time.Time) (lasts, limit, gone time.Duration) {
-	last, usual := p.last.Load(), time.Duration(p.usual.Load())
+func (p *StallDetector) Silence(now time.Time) (silence, limit, deadLimit time.Duration) {
+	last, typical := p.last.Load(), time.Duration(p.typicalGap.Load())
 	if !last.IsZero() {
-		lasts = now.Sub(last)
+		silence = now.Sub(last)
 	}
 	if !p.known.Load() || p.first.Load().IsZero() {
-		return lasts, max(unknownLeast, 2*usual), max(silentLeast, goneTimes*usual)
+		return silence, max(initialStall, 2*typical), max(minStall, deadStallFactor*typical)
 	}
-	return lasts, max(silentLeast, silentTimes*usual), max(goneLeast, goneTimes*usual)
+	return silence, max(minStall, stallFactor*typical), max(minDeadStall, deadStallFactor*typical)
 }
 
 // Forgive is told that a source was left for a pause. If the usual one is not known yet, the next must be
 // twice as long: all sources of a stream may pause like that.
 func (p *StallDetector) TolerateGap(pause time.Duration) {
 	if !p.known.Load() {
-		p.usual.Store(int64(pause))
+		p.typicalGap.Store(int64(pause))
 	}
 }

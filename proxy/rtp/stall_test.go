@@ -7,8 +7,8 @@ import (
 
 const ms = time.Millisecond
 
-func TestPulse(t *testing.T) {
-	f := func(what string, every []time.Duration, times int, limit, gone time.Duration) {
+func TestStallLimits(t *testing.T) {
+	f := func(what string, every []time.Duration, times int, limit, deadLimit time.Duration) {
 		t.Helper()
 		var p StallDetector
 		now := time.Unix(1000, 0)
@@ -18,8 +18,8 @@ func TestPulse(t *testing.T) {
 				p.Observe(now)
 			}
 		}
-		if d, l, g := p.Silence(now.Add(time.Minute)); d != time.Minute || l != limit || g != gone {
-			t.Errorf("%s: silent for %v, too long after %v, or %v if it is believed to be dead; want %v, %v", what, d, l, g, limit, gone)
+		if d, l, g := p.Silence(now.Add(time.Minute)); d != time.Minute || l != limit || g != deadLimit {
+			t.Errorf("%s: silent for %v, too long after %v, or %v if it is believed to be dead; want %v, %v", what, d, l, g, limit, deadLimit)
 		}
 	}
 	f("25 pictures a second", []time.Duration{40 * ms}, 1000, time.Second, 200*ms)
@@ -30,7 +30,7 @@ func TestPulse(t *testing.T) {
 }
 
 // What is usual of a source that paces is known after less than half a second, and a burst still says nothing.
-func TestPulseOfPaced(t *testing.T) {
+func TestStallLimitsOfPacedSource(t *testing.T) {
 	f := func(what string, every time.Duration, times int, limit time.Duration) {
 		t.Helper()
 		p := StallDetector{Paced: true}
@@ -50,7 +50,7 @@ func TestPulseOfPaced(t *testing.T) {
 	f("many packets at once", 0, 100, 5*time.Second)
 }
 
-func TestPulseBegins(t *testing.T) {
+func TestStallDetectorReset(t *testing.T) {
 	var p StallDetector
 	now := time.Unix(1000, 0)
 	for range 100 {
@@ -78,7 +78,7 @@ func TestPulseBegins(t *testing.T) {
 }
 
 // A long pause is forgotten, by half in half a minute.
-func TestPulseForgets(t *testing.T) {
+func TestTypicalGapDecays(t *testing.T) {
 	var p StallDetector
 	now := time.Unix(1000, 0)
 	beat := func(after time.Duration) {
@@ -90,12 +90,12 @@ func TestPulseForgets(t *testing.T) {
 	for range 30 * 25 {
 		beat(40 * ms)
 	}
-	if _, _, gone := p.Silence(now); gone < 3800*ms || gone > 4200*ms {
-		t.Errorf("a pause of 4 s counts for %v after half a minute, want 2 s", gone/goneTimes)
+	if _, _, deadLimit := p.Silence(now); deadLimit < 3800*ms || deadLimit > 4200*ms {
+		t.Errorf("a pause of 4 s counts for %v after half a minute, want 2 s", deadLimit/deadStallFactor)
 	}
 }
 
-func TestPulseForgives(t *testing.T) {
+func TestTolerateGap(t *testing.T) {
 	var p StallDetector
 	now := time.Unix(1000, 0)
 	p.Observe(now)

@@ -19,11 +19,11 @@ type TimestampTracker struct {
 // Note takes the time stamp of a packet.
 func (p *TimestampTracker) Observe(ts uint32) {
 	if ts != p.last || !p.known {
-		p.note(ts)
+		p.observe(ts)
 	}
 }
 
-func (p *TimestampTracker) note(ts uint32) {
+func (p *TimestampTracker) observe(ts uint32) {
 	step := int32(ts - p.last)
 	if step < 0 {
 		step = -step

@@ -2,7 +2,7 @@ package rtp
 
 import "testing"
 
-func TestPace(t *testing.T) {
+func TestTimestampTracker(t *testing.T) {
 	f := func(what string, high, step uint32, stamps ...uint32) {
 		t.Helper()
 		var p TimestampTracker
@@ -28,7 +28,7 @@ func TestPace(t *testing.T) {
 	f("half the numbers away", 1<<31, 1, 0, 1<<31)
 }
 
-func BenchmarkPace(b *testing.B) {
+func BenchmarkTimestampTracker(b *testing.B) {
 	var p TimestampTracker
 	for i := range b.N {
 		p.Observe(uint32(i/8) * 3600)

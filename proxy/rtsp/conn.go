@@ -20,30 +20,30 @@ import (
 var ErrOtherMode = errors.New("path belongs to another rung")
 
 // errGuesses ends the connection of a viewer who goes on guessing.
-var errGuesses = errors.New("too many requests were refused")
+var errTooManyFailures = errors.New("too many requests were refused")
 
 // maxGuesses is how many requests of a connection may be refused for what they show
 // or for how they are written: players try a handful of credentials, as they may
 // before the first rung, and not for ever.
-const maxGuesses = 8
+const maxFailures = 8
 
 // A Conn is a viewer's connection.
 type Conn struct {
 	*proxy.RTSPConn // as the front has handed it on
 	Out             ResponseWriter
 
-	server  *Server
-	in      Reader
-	viewer  *proxy.Viewer // as the gate has checked him last; of the present path
-	guesses int           // requests that were refused for what they show, up to maxGuesses
-	last    *Session      // that the last good SETUP was for, until its TEARDOWN
+	server    *Server
+	in        Reader
+	viewer    *proxy.Viewer // as the gate has checked him last; of the present path
+	failures  int           // requests that were refused for what they show, up to maxGuesses
+	lastSetup *Session      // that the last good SETUP was for, until its TEARDOWN
 
 	// Guarded by Server.mu.
-	speaks []*Session    // which the viewer has named on it
-	made   []*Session    // made on it, and not ended
-	shut   bool          // End was called: what is still read from it makes no sessions
-	gone   bool          // nothing is read from it any more
-	over   chan struct{} // closed when it has gone and none is left; nil if none was left when it went
+	attached     []*Session    // which the viewer has named on it
+	owned        []*Session    // made on it, and not ended
+	closing      bool          // End was called: what is still read from it makes no sessions
+	disconnected bool          // nothing is read from it any more
+	drained      chan struct{} // closed when it has gone and none is left; nil if none was left when it went
 }
 
 // NewConn returns a Conn whose answers go to out. It is served by Serve.
@@ -57,25 +57,25 @@ func (c *Conn) Viewer() *proxy.Viewer { return c.viewer }
 // Serve answers requests, and returns when the connection and the sessions made on it have ended. ctx is for
 // what the user waits for; to end the connection there is End.
 func (c *Conn) Serve(ctx context.Context) {
-	if !c.server.enter(c) {
+	if !c.server.addConn(c) {
 		c.Out.Close() //nolint:errcheck // nothing was sent
 		return
 	}
-	defer c.server.leave(c)
+	defer c.server.removeConn(c)
 	defer proxy.Recover(c.server.Log, proxy.ScopeRTSP, c.abort)
 	err := c.serveFirst(ctx)
 	for err == nil {
 		if err = c.in.Wait(); err == nil {
-			err = c.next(ctx)
+			err = c.handleNext(ctx)
 		}
 	}
-	c.ended(err)
+	c.finish(err)
 }
 
 // abort ends the connection and its sessions after a panic.
 func (c *Conn) abort(err error) {
 	c.End(err.Error())
-	c.leave(err.Error())
+	c.detachSessions(err.Error())
 }
 
 // serveFirst answers the request that the front has read.
@@ -88,37 +88,37 @@ func (c *Conn) serveFirst(ctx context.Context) error {
 	if _, err := io.CopyN(io.Discard, c.RTSPConn, int64(len(first.Raw))); err != nil {
 		return err
 	}
-	return c.request(ctx, first)
+	return c.handleRequest(ctx, first)
 }
 
 // ended closes a connection that is read no more, and returns when its sessions have ended.
-func (c *Conn) ended(err error) {
-	if errors.Is(err, ErrOtherMode) || errors.Is(err, errGuesses) {
+func (c *Conn) finish(err error) {
+	if errors.Is(err, ErrOtherMode) || errors.Is(err, errTooManyFailures) {
 		c.debug("connection closed", zap.Error(err))
 	}
-	c.leave(unquoted(err)) // first, so that no more media is queued
-	c.Out.Finish()         // a client that has half-closed still waits for the last response
-	c.Out.Close()          //nolint:errcheck // nothing more can be sent
-	c.outlive()
+	c.detachSessions(redactError(err)) // first, so that no more media is queued
+	c.Out.Finish()                     // a client that has half-closed still waits for the last response
+	c.Out.Close()                      //nolint:errcheck // nothing more can be sent
+	c.waitOrphans()
 }
 
 // debug writes a line to the log. Most viewers never cause any: a logger for each would be kept for nothing.
-func (c *Conn) debug(message string, fields ...zap.Field) {
+func (c *Conn) debug(message string, headers ...zap.Field) {
 	if e := c.server.Log.Check(zap.DebugLevel, message); e != nil {
-		e.Write(append(fields, zap.Stringer("viewer", c.RemoteAddr()))...)
+		e.Write(append(headers, zap.Stringer("viewer", c.RemoteAddr()))...)
 	}
 }
 
 // next reads a message, and answers it if it is a request.
-func (c *Conn) next(ctx context.Context) error {
+func (c *Conn) handleNext(ctx context.Context) error {
 	m, err := c.in.Next()
 	if err != nil {
-		c.complain(err)
+		c.rejectMalformed(err)
 		return err
 	}
 	switch m := m.(type) {
 	case *wire.Request:
-		return c.request(ctx, m)
+		return c.handleRequest(ctx, m)
 	case *wire.Frame:
 		c.Out.Frame(m)
 	}
@@ -126,24 +126,24 @@ func (c *Conn) next(ctx context.Context) error {
 }
 
 // complain tells a viewer that nobody can read what they say.
-func (c *Conn) complain(err error) {
+func (c *Conn) rejectMalformed(err error) {
 	if !errors.Is(err, wire.ErrMalformed) {
 		return
 	}
-	c.debug("malformed request", zap.String("error", unquoted(err)))
-	c.offend()
+	c.debug("malformed request", zap.String("error", redactError(err)))
+	c.reportBadRequest()
 	code, phrase := wire.Code(err)
 	c.write(&wire.Response{Code: code, Phrase: phrase})
 }
 
 // unquoted is an error without what it quotes: credentials may stand anywhere in a
 // malformed request.
-func unquoted(err error) string {
+func redactError(err error) string {
 	text, _, _ := strings.Cut(err.Error(), `"`)
 	return strings.TrimSpace(text)
 }
 
-func (c *Conn) request(ctx context.Context, req *wire.Request) error {
+func (c *Conn) handleRequest(ctx context.Context, req *wire.Request) error {
 	res, err := c.respond(ctx, req)
 	switch {
 	case errors.Is(err, ErrOtherMode):
@@ -167,27 +167,27 @@ func (c *Conn) refuse(req *wire.Request, r *proxy.Refusal) error {
 	c.write(res)
 	switch r.Reason {
 	case proxy.Unauthorized, proxy.Forbidden, proxy.BadRequest:
-		c.guesses++
+		c.failures++
 	}
-	if c.guesses < maxGuesses {
+	if c.failures < maxFailures {
 		return nil
 	}
-	return errGuesses
+	return errTooManyFailures
 }
 
 // offend tells the gate of what nobody can make sense of.
-func (c *Conn) offend() { c.server.Gate.Offend(c.viewer.Addr.Addr(), proxy.BadRequest) }
+func (c *Conn) reportBadRequest() { c.server.Gate.Offend(c.viewer.Addr.Addr(), proxy.BadRequest) }
 
 // write answers. A dead connection shows at the next read.
 func (c *Conn) write(res *wire.Response) {
-	b := answers.Get().(*[]byte)
+	b := responseBuffers.Get().(*[]byte)
 	*b = encode((*b)[:0], res)
 	c.Out.Write(*b) //nolint:errcheck // see above
-	answers.Put(b)
+	responseBuffers.Put(b)
 }
 
 // answers has room for one answer each.
-var answers = sync.Pool{New: func() any { return new([]byte) }}
+var responseBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 func encode(b []byte, res *wire.Response) []byte {
 	res.Header.Add("Server", "Weir")
@@ -197,7 +197,7 @@ func encode(b []byte, res *wire.Response) []byte {
 // End ends the connection and the sessions made on it.
 func (c *Conn) End(reason string) {
 	c.server.mu.Lock()
-	c.shut = true
+	c.closing = true
 	c.server.mu.Unlock()
 	for _, s := range c.Sessions() {
 		s.Close(reason)
@@ -209,47 +209,47 @@ func (c *Conn) End(reason string) {
 func (c *Conn) Sessions() []*Session {
 	c.server.mu.Lock()
 	defer c.server.mu.Unlock()
-	return slices.Clone(c.made)
+	return slices.Clone(c.owned)
 }
 
 // leave takes note that nothing is read any more. With the connection end the sessions whose media it
 // carried, and those that do not play.
-func (c *Conn) leave(reason string) {
+func (c *Conn) detachSessions(reason string) {
 	now := time.Now()
 	c.server.mu.Lock()
-	c.gone = true
-	for _, s := range c.speaks {
-		s.over = slices.DeleteFunc(s.over, func(o *Conn) bool { return o == c })
-		s.word(now)
+	c.disconnected = true
+	for _, s := range c.attached {
+		s.conns = slices.DeleteFunc(s.conns, func(o *Conn) bool { return o == c })
+		s.touch(now)
 	}
-	spoke := c.speaks
-	c.speaks = nil
-	if len(c.made) > 0 {
-		c.over = make(chan struct{})
+	sessions := c.attached
+	c.attached = nil
+	if len(c.owned) > 0 {
+		c.drained = make(chan struct{})
 	}
-	spoke = slices.DeleteFunc(spoke, func(s *Session) bool { return len(s.over) > 0 || s.udp && s.playing.Load() })
+	sessions = slices.DeleteFunc(sessions, func(s *Session) bool { return len(s.conns) > 0 || s.udp && s.playing.Load() })
 	c.server.mu.Unlock()
-	for _, s := range spoke {
+	for _, s := range sessions {
 		s.end(reason)
 	}
 }
 
 // lost takes note that a session made on the connection has ended.
-func (c *Conn) lost(s *Session) {
+func (c *Conn) removeSession(s *Session) {
 	c.server.mu.Lock()
 	defer c.server.mu.Unlock()
-	c.made = slices.DeleteFunc(c.made, func(o *Session) bool { return o == s })
-	if c.over != nil && len(c.made) == 0 {
-		close(c.over)
-		c.over = nil
+	c.owned = slices.DeleteFunc(c.owned, func(o *Session) bool { return o == s })
+	if c.drained != nil && len(c.owned) == 0 {
+		close(c.drained)
+		c.drained = nil
 	}
 }
 
 // outlive returns when the last session has ended that was made on a connection that has gone. One whose
 // viewer gives no word for the grace it ends, unless another connection carries that on.
-func (c *Conn) outlive() {
+func (c *Conn) waitOrphans() {
 	c.server.mu.Lock()
-	over := c.over
+	over := c.drained
 	c.server.mu.Unlock()
 	if over == nil {
 		return
@@ -268,20 +268,20 @@ func (c *Conn) outlive() {
 
 // endOrphans ends those of which nothing was heard for too long, and returns when to look again.
 func (c *Conn) endOrphans(now time.Time) time.Duration {
-	next := look
-	var silent []*Session
+	next := sweepInterval
+	var expired []*Session
 	c.server.mu.Lock()
-	for _, s := range c.made {
-		switch left := s.until.Load().Sub(now); {
-		case len(s.over) > 0:
+	for _, s := range c.owned {
+		switch left := s.orphanDeadline.Load().Sub(now); {
+		case len(s.conns) > 0:
 		case left <= 0:
-			silent = append(silent, s)
+			expired = append(expired, s)
 		default:
 			next = min(next, left)
 		}
 	}
 	c.server.mu.Unlock()
-	for _, s := range silent {
+	for _, s := range expired {
 		s.Close("gone without a word")
 	}
 	return next

@@ -22,52 +22,52 @@ func asTimeout(err error, ne *net.Error) bool { return errors.As(err, ne) && (*n
 
 // What is refused is answered, and the connection goes on.
 func TestRefusedRequests(t *testing.T) {
-	f := func(request string, code int, fields ...string) {
+	f := func(request string, code int, headers ...string) {
 		t.Helper()
-		d := usual(t)
-		res := d.asks(request)
+		d := connectedClient(t)
+		res := d.roundTrip(request)
 		if res.Code != code || res.Header.Get("Server") != "Weir" {
 			t.Errorf("%q was answered %q", request, res.Raw)
 		}
-		for _, want := range fields {
+		for _, want := range headers {
 			if !strings.Contains(string(res.Raw), want+"\r\n") {
 				t.Errorf("%q was answered %q, want %s", request, res.Raw, want)
 			}
 		}
-		if res := d.asks(numbered(99, "DESCRIBE", cam)); res.Code != 200 || res.Header.Get("CSeq") != "99" {
+		if res := d.roundTrip(numberedRequest(99, "DESCRIBE", cam)); res.Code != 200 || res.Header.Get("CSeq") != "99" {
 			t.Errorf("DESCRIBE after %q was answered %q", request, res.Raw)
 		}
 	}
-	f(ask("DESCRIBE", cam), 400)
-	f(ask("PLAY", cam, "Session: 1"), 400)
-	f(ask("DESCRIBE", cam, "CSeq: 2", "Require: play.scale"), 551, "CSeq: 2", "Unsupported: play.scale")
-	f(ask("SETUP", cam+"/trackID=0", "CSeq: 2", "Proxy-Require: gates"), 551, "Unsupported: gates")
-	f(ask("PLAY", cam, "CSeq: 2", "require: play.basic"), 551, "Unsupported: play.basic")
-	f(ask("PLAY", cam, "CSeq: 2", "Require: a, b", "Proxy-Require: c"), 551, "Unsupported: a, b, c")
-	f(ask("DESCRIBE", "rtsp://edge/a%2fb", "CSeq: 2"), 400)
-	f(ask("DESCRIBE", "rtsp://edge/../cam", "CSeq: 2"), 400)
-	f(ask("SETUP", "rtsp://edge/%00/trackID=0", "CSeq: 2"), 400)
-	f(ask("DESCRIBE", "rtsp://[edge/cam", "CSeq: 2"), 400)
-	f(ask("ANNOUNCE", cam, "CSeq: 2"), 405, "Allow: "+proxy.RTSPMethods)
-	f(ask("RECORD", cam, "CSeq: 2"), 405, "Allow: "+proxy.RTSPMethods)
-	f(ask("DESCRIBE", cam, "CSeq: 2", "Accept: text/html"), 406)
-	f(ask("DESCRIBE", cam, "CSeq: 2", "Accept: application/sdp;q=0, text/html"), 406)
+	f(formatRequest("DESCRIBE", cam), 400)
+	f(formatRequest("PLAY", cam, "Session: 1"), 400)
+	f(formatRequest("DESCRIBE", cam, "CSeq: 2", "Require: play.scale"), 551, "CSeq: 2", "Unsupported: play.scale")
+	f(formatRequest("SETUP", cam+"/trackID=0", "CSeq: 2", "Proxy-Require: gates"), 551, "Unsupported: gates")
+	f(formatRequest("PLAY", cam, "CSeq: 2", "require: play.basic"), 551, "Unsupported: play.basic")
+	f(formatRequest("PLAY", cam, "CSeq: 2", "Require: a, b", "Proxy-Require: c"), 551, "Unsupported: a, b, c")
+	f(formatRequest("DESCRIBE", "rtsp://edge/a%2fb", "CSeq: 2"), 400)
+	f(formatRequest("DESCRIBE", "rtsp://edge/../cam", "CSeq: 2"), 400)
+	f(formatRequest("SETUP", "rtsp://edge/%00/trackID=0", "CSeq: 2"), 400)
+	f(formatRequest("DESCRIBE", "rtsp://[edge/cam", "CSeq: 2"), 400)
+	f(formatRequest("ANNOUNCE", cam, "CSeq: 2"), 405, "Allow: "+proxy.RTSPMethods)
+	f(formatRequest("RECORD", cam, "CSeq: 2"), 405, "Allow: "+proxy.RTSPMethods)
+	f(formatRequest("DESCRIBE", cam, "CSeq: 2", "Accept: text/html"), 406)
+	f(formatRequest("DESCRIBE", cam, "CSeq: 2", "Accept: application/sdp;q=0, text/html"), 406)
 	for _, size := range []string{"0", "-1", "1.5", "x", ""} {
-		f(ask("SETUP", cam+"/trackID=0", "CSeq: 2", overTCP, "Blocksize: "+size), 416)
+		f(formatRequest("SETUP", cam+"/trackID=0", "CSeq: 2", overTCP, "Blocksize: "+size), 416)
 	}
 }
 
 // Fields that ask for what is so anyway, or for what an edge is free to leave, refuse nobody.
-func TestFieldsThatMayBeThere(t *testing.T) {
-	d := usual(t)
+func TestOptionalHeadersAreAccepted(t *testing.T) {
+	d := connectedClient(t)
 	for n, accept := range []string{"application/sdp", "", "*/*", "application/*;q=0.5", "application/rtsl, Application/SDP;level=-2", "nonsense;;="} {
-		if res := d.asks(numbered(n, "DESCRIBE", cam, "Accept: "+accept)); res.Code != 200 {
+		if res := d.roundTrip(numberedRequest(n, "DESCRIBE", cam, "Accept: "+accept)); res.Code != 200 {
 			t.Errorf("Accept: %s: answered %d", accept, res.Code)
 		}
 	}
-	res := d.asks(numbered(10, "SETUP", cam+"/trackID=0", overTCP, "Blocksize: 1400"))
+	res := d.roundTrip(numberedRequest(10, "SETUP", cam+"/trackID=0", overTCP, "Blocksize: 1400"))
 	session := "Session: " + res.Header.Get("Session")
-	if res = d.asks(numbered(11, "PLAY", cam, session, "Speed: 2.0", "Scale: 4", "Range: npt=now-", "Blocksize: 512")); res.Code != 200 ||
+	if res = d.roundTrip(numberedRequest(11, "PLAY", cam, session, "Speed: 2.0", "Scale: 4", "Range: npt=now-", "Blocksize: 512")); res.Code != 200 ||
 		res.Header.Get("Speed") != "1.0" || res.Header.Get("Scale") != "1.0" || res.Header.Get("Range") != "npt=now-" ||
 		res.Header.Get("RTP-Info") != "url="+cam+"/trackID=0;seq=7;rtptime=9" {
 		t.Errorf("PLAY was answered %q", res.Raw)
@@ -75,39 +75,39 @@ func TestFieldsThatMayBeThere(t *testing.T) {
 }
 
 // The gate is asked once for each path, and again for another.
-func TestGateIsAskedAboutEachPath(t *testing.T) {
-	d := usual(t)
+func TestEachPathIsAuthorized(t *testing.T) {
+	d := connectedClient(t)
 	f := func(request string, code, checks int) {
 		t.Helper()
-		if res := d.asks(request); res.Code != code || d.gate.Count().Checks != checks {
+		if res := d.roundTrip(request); res.Code != code || d.gate.Count().Checks != checks {
 			t.Errorf("%q: answered %d, the gate was asked %d times, want %d and %d", request, res.Code, d.gate.Count().Checks, code, checks)
 		}
 	}
-	d.user.films["/second"] = d.user.films["/cam"]
-	f(numbered(1, "DESCRIBE", cam), 200, 0) // the front has asked about that path
-	f(numbered(2, "SETUP", cam+"/trackID=1", overTCP), 200, 0)
-	f(numbered(3, "DESCRIBE", cam+"/"), 200, 0)
-	f(numbered(4, "DESCRIBE", "rtsp://edge/second"), 200, 1)
-	f(numbered(5, "SETUP", "rtsp://edge/second/trackID=0", "Transport: RTP/AVP/TCP"), 200, 1)
+	d.backend.streams["/second"] = d.backend.streams["/cam"]
+	f(numberedRequest(1, "DESCRIBE", cam), 200, 0) // the front has asked about that path
+	f(numberedRequest(2, "SETUP", cam+"/trackID=1", overTCP), 200, 0)
+	f(numberedRequest(3, "DESCRIBE", cam+"/"), 200, 0)
+	f(numberedRequest(4, "DESCRIBE", "rtsp://edge/second"), 200, 1)
+	f(numberedRequest(5, "SETUP", "rtsp://edge/second/trackID=0", "Transport: RTP/AVP/TCP"), 200, 1)
 	d.gate.RefuseCheck = &proxy.Refusal{Reason: proxy.Forbidden}
-	asked := d.user.described.Load()
-	f(numbered(6, "DESCRIBE", "rtsp://edge/other"), 403, 2)
-	f(numbered(7, "GET_PARAMETER", cam), 200, 2)
-	if n := d.user.described.Load(); n != asked {
+	asked := d.backend.described.Load()
+	f(numberedRequest(6, "DESCRIBE", "rtsp://edge/other"), 403, 2)
+	f(numberedRequest(7, "GET_PARAMETER", cam), 200, 2)
+	if n := d.backend.described.Load(); n != asked {
 		t.Errorf("the user was asked %d times about what the gate refuses", n-asked)
 	}
 }
 
 // Who guesses credentials is answered eight times, the last time included, and then
 // his connection ends; so does that of who sends what cannot be read.
-func TestGuessesAreCounted(t *testing.T) {
+func TestRepeatedFailuresCloseConnection(t *testing.T) {
 	t.Parallel()
 	f := func(reason proxy.Reason, code int, url string, want int) {
 		t.Helper()
-		d := usual(t)
+		d := connectedClient(t)
 		d.gate.RefuseCheck = &proxy.Refusal{Reason: reason}
 		for n := range 100 {
-			res := d.asks(numbered(n, "DESCRIBE", url, fmt.Sprint("Authorization: Basic ", n)))
+			res := d.roundTrip(numberedRequest(n, "DESCRIBE", url, fmt.Sprint("Authorization: Basic ", n)))
 			if res.Code == 0 && n == want {
 				return
 			}
@@ -117,43 +117,43 @@ func TestGuessesAreCounted(t *testing.T) {
 		}
 		t.Errorf("%s: more than %d answers", reason, want)
 	}
-	f(proxy.Unauthorized, 401, "rtsp://edge/other", maxGuesses)
-	f(proxy.Forbidden, 403, "rtsp://edge/other", maxGuesses)
-	f("", 400, "rtsp://edge/../other", maxGuesses)
+	f(proxy.Unauthorized, 401, "rtsp://edge/other", maxFailures)
+	f(proxy.Forbidden, 403, "rtsp://edge/other", maxFailures)
+	f("", 400, "rtsp://edge/../other", maxFailures)
 }
 
 // Who is refused because there is no room has guessed nothing.
-func TestBusyIsNoGuess(t *testing.T) {
-	d := usual(t)
+func TestRateLimitIsNotCountedAsFailure(t *testing.T) {
+	d := connectedClient(t)
 	d.gate.RefuseCheck = &proxy.Refusal{Reason: proxy.TooFast}
-	for range 3 * maxGuesses {
-		if res := d.asks(numbered(2, "DESCRIBE", "rtsp://edge/other")); res.Code != 503 {
+	for range 3 * maxFailures {
+		if res := d.roundTrip(numberedRequest(2, "DESCRIBE", "rtsp://edge/other")); res.Code != 503 {
 			t.Fatalf("answered %d", res.Code)
 		}
 	}
-	if res := d.asks(numbered(3, "GET_PARAMETER", cam)); res.Code != 200 {
+	if res := d.roundTrip(numberedRequest(3, "GET_PARAMETER", cam)); res.Code != 200 {
 		t.Errorf("answered %d", res.Code)
 	}
 }
 
 // What cannot be read is an offence, as it is to the front; what is refused is not.
-func TestOffences(t *testing.T) {
+func TestMalformedRequestsAreReported(t *testing.T) {
 	t.Parallel()
 	f := func(request string, want int) {
 		t.Helper()
-		d := usual(t)
+		d := connectedClient(t)
 		d.gate.RefuseCheck = &proxy.Refusal{Reason: proxy.Unauthorized}
-		d.asks(request)
+		d.roundTrip(request)
 		if n := d.gate.Count().Offences; n != want {
 			t.Errorf("%q: %d offences, want %d", request, n, want)
 		}
 	}
 	f("nonsense\r\n\r\n", 1)
-	f(ask("DESCRIBE", cam), 1)
-	f(ask("DESCRIBE", "rtsp://edge/../cam", "CSeq: 2"), 1)
-	f(ask("DESCRIBE", "rtsp://edge/other", "CSeq: 2"), 0) // the gate knows
-	f(ask("DESCRIBE", cam, "CSeq: 2", "Require: x"), 0)
-	f(ask("PLAY", cam, "CSeq: 2", "Session: 1"), 0)
+	f(formatRequest("DESCRIBE", cam), 1)
+	f(formatRequest("DESCRIBE", "rtsp://edge/../cam", "CSeq: 2"), 1)
+	f(formatRequest("DESCRIBE", "rtsp://edge/other", "CSeq: 2"), 0) // the gate knows
+	f(formatRequest("DESCRIBE", cam, "CSeq: 2", "Require: x"), 0)
+	f(formatRequest("PLAY", cam, "CSeq: 2", "Session: 1"), 0)
 }
 
 // What breaks the protocol is answered and ends the connection.
@@ -161,27 +161,27 @@ func TestMalformedRequests(t *testing.T) {
 	t.Parallel()
 	f := func(bytes string, code int) {
 		t.Helper()
-		d := usual(t)
-		if res := d.asks(bytes); res.Code != code {
+		d := connectedClient(t)
+		if res := d.roundTrip(bytes); res.Code != code {
 			t.Errorf("%q was answered %d, want %d", bytes, res.Code, code)
 		}
-		if res := d.asks(ask("DESCRIBE", cam, "CSeq: 2")); res.Code != 0 {
+		if res := d.roundTrip(formatRequest("DESCRIBE", cam, "CSeq: 2")); res.Code != 0 {
 			t.Errorf("after %q comes %q", bytes, res.Raw)
 		}
 	}
 	f("nonsense\r\n\r\n", 400)
 	f("DESCRIBE rtsp://edge/cam RTSP/2.0\r\nCSeq: 2\r\n\r\n", 505)
-	f(ask("PLAY", cam, "CSeq: 2", "Content-Length: 4", "Content-Length: 5"), 400)
+	f(formatRequest("PLAY", cam, "CSeq: 2", "Content-Length: 4", "Content-Length: 5"), 400)
 }
 
 // A connection may end anywhere.
-func TestCutConnections(t *testing.T) {
+func TestTruncatedInput(t *testing.T) {
 	t.Parallel()
-	for _, rest := range []string{"", "\r\n", "$", "$\x00\x01\x00abc", "GET_PARAMETER", ask("GET_PARAMETER", cam, "CSeq: 1", "Content-Length: 9") + "abc"} {
-		d := usual(t)
+	for _, rest := range []string{"", "\r\n", "$", "$\x00\x01\x00abc", "GET_PARAMETER", formatRequest("GET_PARAMETER", cam, "CSeq: 1", "Content-Length: 9") + "abc"} {
+		d := connectedClient(t)
 		io.WriteString(d.client, rest)       //nolint:errcheck // the read says it
 		d.client.(*net.TCPConn).CloseWrite() //nolint:errcheck // likewise
-		if res := d.answer(); res.Code != 0 {
+		if res := d.readResponse(); res.Code != 0 {
 			t.Errorf("after %q comes %q", rest, res.Raw)
 		}
 	}
@@ -189,13 +189,13 @@ func TestCutConnections(t *testing.T) {
 
 // Each request that is refused, and each connection that ends for what came on it, is
 // one line of the log, without what may be credentials.
-func TestOneLineEach(t *testing.T) {
+func TestFailuresAreLoggedOnceWithoutSecrets(t *testing.T) {
 	f := func(request, message string) {
 		t.Helper()
 		core, lines := observer.New(zap.DebugLevel)
-		d := newDoor(t, zap.New(core), ask("OPTIONS", cam, "CSeq: 1"))
-		d.answer()
-		d.asks(request)
+		d := newTestClient(t, zap.New(core), formatRequest("OPTIONS", cam, "CSeq: 1"))
+		d.readResponse()
+		d.roundTrip(request)
 		all := lines.All()
 		if len(all) != 1 || all[0].Message != message || all[0].Level != zap.DebugLevel || strings.Contains(fmt.Sprint(all[0].ContextMap()), "secret") {
 			t.Errorf("%q: the log has %v", request, all)
@@ -203,73 +203,73 @@ func TestOneLineEach(t *testing.T) {
 	}
 	f("secret secret secret\r\n\r\n", "malformed request")
 	f("RTSP/1.0 secret\r\n\r\n", "malformed request")
-	f(ask("PLAY", cam, "CSeq: 2", "Content-Length: secret"), "malformed request")
-	f(ask("DESCRIBE", "rtsp://u:secret@edge/../x?token=secret", "CSeq: 2"), "request refused")
-	f(ask("DESCRIBE", "rtsp://edge:secret/cam", "CSeq: 2"), "request refused")
-	f(ask("PLAY", cam, "CSeq: 2", "Session: secret"), "request refused")
-	f(ask("SETUP", cam+"/trackID=0", "CSeq: 2", "Transport: RTP/AVP;client_port=secret"), "request refused")
-	f(ask("SETUP", cam+"/trackID=0?secret", "CSeq: 2", "Authorization: secret"), "request refused")
+	f(formatRequest("PLAY", cam, "CSeq: 2", "Content-Length: secret"), "malformed request")
+	f(formatRequest("DESCRIBE", "rtsp://u:secret@edge/../x?token=secret", "CSeq: 2"), "request refused")
+	f(formatRequest("DESCRIBE", "rtsp://edge:secret/cam", "CSeq: 2"), "request refused")
+	f(formatRequest("PLAY", cam, "CSeq: 2", "Session: secret"), "request refused")
+	f(formatRequest("SETUP", cam+"/trackID=0", "CSeq: 2", "Transport: RTP/AVP;client_port=secret"), "request refused")
+	f(formatRequest("SETUP", cam+"/trackID=0?secret", "CSeq: 2", "Authorization: secret"), "request refused")
 }
 
 // What viewers send between requests is not answered: frames are the user's, and answers to nothing nobody's.
-func TestWhatComesBetweenRequests(t *testing.T) {
-	d := usual(t)
-	if res := d.asks("$\x01\x00\x04abcdRTSP/1.0 200 OK\r\nCSeq: 7\r\n\r\n$\x00\x00\x00\r\n\r\n" + ask("GET_PARAMETER", cam, "CSeq: 2")); res.Code != 200 || res.Header.Get("CSeq") != "2" {
+func TestFramesAndResponsesBetweenRequests(t *testing.T) {
+	d := connectedClient(t)
+	if res := d.roundTrip("$\x01\x00\x04abcdRTSP/1.0 200 OK\r\nCSeq: 7\r\n\r\n$\x00\x00\x00\r\n\r\n" + formatRequest("GET_PARAMETER", cam, "CSeq: 2")); res.Code != 200 || res.Header.Get("CSeq") != "2" {
 		t.Errorf("first comes %q", res.Raw)
 	}
 	if n := d.out.frames.Load(); n != 2 {
 		t.Errorf("%d frames, want 2", n)
 	}
 	d.client.(*net.TCPConn).CloseWrite() //nolint:errcheck // the read says it
-	if res := d.answer(); res.Code != 0 {
+	if res := d.readResponse(); res.Code != 0 {
 		t.Errorf("at the end comes %q", res.Raw)
 	}
 }
 
 // A path of another rung ends the connection, so that the player dials again.
-func TestPathOfAnotherRung(t *testing.T) {
-	d := usual(t)
-	if res := d.asks(ask("DESCRIBE", "rtsp://edge/film", "CSeq: 2")); res.Code != 0 {
+func TestPathOfOtherModeClosesConnection(t *testing.T) {
+	d := connectedClient(t)
+	if res := d.roundTrip(formatRequest("DESCRIBE", "rtsp://edge/film", "CSeq: 2")); res.Code != 0 {
 		t.Errorf("a stored stream is answered %q", res.Raw)
 	}
 }
 
 // A request may come in pieces, and several may come in one.
-func TestReadInPieces(t *testing.T) {
-	d := usual(t)
-	text := []byte(ask("GET_PARAMETER", cam, "CSeq: 1", "X-Long: "+strings.Repeat("x", 300)))
+func TestFragmentedAndPipelinedRequests(t *testing.T) {
+	d := connectedClient(t)
+	text := []byte(formatRequest("GET_PARAMETER", cam, "CSeq: 1", "X-Long: "+strings.Repeat("x", 300)))
 	for len(text) > 0 {
 		n := min(7, len(text))
 		d.client.Write(text[:n]) //nolint:errcheck // the answer shows it
 		text = text[n:]
 	}
-	if res := d.answer(); res.Code != 200 {
+	if res := d.readResponse(); res.Code != 200 {
 		t.Errorf("answered %d", res.Code)
 	}
-	d.client.Write([]byte(numbered(2, "OPTIONS", cam) + numbered(3, "DESCRIBE", cam) + numbered(4, "OPTIONS", cam))) //nolint:errcheck // likewise
+	d.client.Write([]byte(numberedRequest(2, "OPTIONS", cam) + numberedRequest(3, "DESCRIBE", cam) + numberedRequest(4, "OPTIONS", cam))) //nolint:errcheck // likewise
 	for _, want := range []string{"2", "3", "4"} {
-		if res := d.answer(); res.Code != 200 || res.Header.Get("CSeq") != want {
+		if res := d.readResponse(); res.Code != 200 || res.Header.Get("CSeq") != want {
 			t.Errorf("answered %q, want number %s", res.Raw, want)
 		}
 	}
 }
 
 // However requests are written, they are answered in one form.
-func TestFormOfAnswers(t *testing.T) {
-	f := func(request, field, want string) {
+func TestResponsesAreNormalized(t *testing.T) {
+	f := func(request, header, want string) {
 		t.Helper()
-		d := newDoor(t, zap.NewNop(), request)
-		if res := d.answer(); res.Code != 200 || res.Header.Get(field) != want {
-			t.Errorf("%.200q is answered %q, want %s: %s", request, res.Raw, field, want)
+		d := newTestClient(t, zap.NewNop(), request)
+		if res := d.readResponse(); res.Code != 200 || res.Header.Get(header) != want {
+			t.Errorf("%.200q is answered %q, want %s: %s", request, res.Raw, header, want)
 		}
 	}
 	long := "X-Long: " + strings.Repeat("x", 3000)
-	f(ask("OPTIONS", "*", "cseq:  7 ", long), "CSeq", "7")
-	f(ask("DESCRIBE", cam+"?token=secret", "CSeq: 1", "User-Agent: GStreamer/1.24"), "Content-Base", cam+"/")
-	f(ask("DESCRIBE", "rtsp://edge//cam/./?"+strings.Repeat("x", 3000), "CSeq: 1"), "Content-Base", "rtsp://edge//cam/./")
-	f(ask("SETUP", cam+"/trackID=1", "CSeq: 1", "User-Agent: GStreamer/1.24", "Transport: RTP/AVP/TCP;unicast", "Content-Length: 3")+"abc",
+	f(formatRequest("OPTIONS", "*", "cseq:  7 ", long), "CSeq", "7")
+	f(formatRequest("DESCRIBE", cam+"?token=secret", "CSeq: 1", "User-Agent: GStreamer/1.24"), "Content-Base", cam+"/")
+	f(formatRequest("DESCRIBE", "rtsp://edge//cam/./?"+strings.Repeat("x", 3000), "CSeq: 1"), "Content-Base", "rtsp://edge//cam/./")
+	f(formatRequest("SETUP", cam+"/trackID=1", "CSeq: 1", "User-Agent: GStreamer/1.24", "Transport: RTP/AVP/TCP;unicast", "Content-Length: 3")+"abc",
 		"Transport", "RTP/AVP/TCP;unicast;interleaved=0-1;ssrc=00000001")
-	f(ask("SETUP", cam+"?token=x/trackID=0", "CSeq: 1", "Transport: RTP/SAVP;unicast", "transport: RTP/AVP/TCP;source=evil.example;interleaved=8"),
+	f(formatRequest("SETUP", cam+"?token=x/trackID=0", "CSeq: 1", "Transport: RTP/SAVP;unicast", "transport: RTP/AVP/TCP;source=evil.example;interleaved=8"),
 		"Transport", "RTP/AVP/TCP;unicast;interleaved=8-9;ssrc=00000000")
 }
 
@@ -278,7 +278,7 @@ func TestIdleReaderHasNoBuffer(t *testing.T) {
 	near, far := net.Pipe()
 	defer near.Close()
 	r := NewReader(far)
-	go near.Write([]byte(numbered(1, "OPTIONS", cam) + numbered(2, "OPTIONS", cam) + "$\x00\x00\x01x")) //nolint:errcheck // the reads show it
+	go near.Write([]byte(numberedRequest(1, "OPTIONS", cam) + numberedRequest(2, "OPTIONS", cam) + "$\x00\x00\x01x")) //nolint:errcheck // the reads show it
 	for n := range 3 {
 		m, err := r.Next()
 		if err != nil {
@@ -289,14 +289,14 @@ func TestIdleReaderHasNoBuffer(t *testing.T) {
 		}
 	}
 	go near.Close()
-	if _, err := r.Next(); err == nil || r.lent != nil {
-		t.Errorf("at the end %v, a buffer %v", err, r.lent)
+	if _, err := r.Next(); err == nil || r.pooled != nil {
+		t.Errorf("at the end %v, a buffer %v", err, r.pooled)
 	}
 }
 
 // A usual request is one read, also of a connection that ends with it, as TLS may say at once.
-func TestUsualRequestIsOneRead(t *testing.T) {
-	from := &reads{Reader: iotest.DataErrReader(strings.NewReader(numbered(1, "OPTIONS", cam, "User-Agent: a player")))}
+func TestSmallRequestTakesOneRead(t *testing.T) {
+	from := &countingReader{Reader: iotest.DataErrReader(strings.NewReader(numberedRequest(1, "OPTIONS", cam, "User-Agent: a player")))}
 	r := NewReader(from)
 	if _, err := r.Next(); err != nil || from.n != 1 {
 		t.Errorf("%v after %d reads", err, from.n)
@@ -307,19 +307,19 @@ func TestUsualRequestIsOneRead(t *testing.T) {
 }
 
 // reads counts them.
-type reads struct {
+type countingReader struct {
 	io.Reader
 	n int
 }
 
-func (r *reads) Read(b []byte) (int, error) {
+func (r *countingReader) Read(b []byte) (int, error) {
 	r.n++
 	return r.Reader.Read(b)
 }
 
 // bufferedWriter holds responses back until Finish, as an asynchronous writer under TLS may.
 type bufferedWriter struct {
-	outlet
+	connWriter
 	pending bytes.Buffer
 }
 
@@ -330,13 +330,13 @@ func TestLastResponseIsSentBeforeClose(t *testing.T) {
 	for name, last := range map[string]string{
 		"half-close":        "",
 		"truncated request": "GET_PARA",
-		"another mode":      numbered(2, "DESCRIBE", "rtsp://edge/film"),
+		"another mode":      numberedRequest(2, "DESCRIBE", "rtsp://edge/film"),
 	} {
-		d := usual(t)
-		client, rc := proxytest.RTSPConn(t, numbered(1, "DESCRIBE", cam))
+		d := connectedClient(t)
+		client, rc := proxytest.RTSPConn(t, numberedRequest(1, "DESCRIBE", cam))
 		io.WriteString(client, last) //nolint:errcheck // the read reports it
 		proxytest.Must(t, client.(*net.TCPConn).CloseWrite())
-		d.server.NewConn(rc, &bufferedWriter{outlet: outlet{Conn: rc}}).Serve(t.Context())
+		d.server.NewConn(rc, &bufferedWriter{connWriter: connWriter{Conn: rc}}).Serve(t.Context())
 		if got := proxytest.ReadAll(t, client); !strings.HasPrefix(got, "RTSP/1.0 200") {
 			t.Errorf("%s: received %q, want the response to DESCRIBE", name, got)
 		}

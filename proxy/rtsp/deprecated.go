@@ -25,11 +25,11 @@ type Group = MulticastGroup
 type Span = NPTRange
 
 // Deprecated: Use [ParseNPTRange].
-func ParseSpan(field string) (s NPTRange, err error) { return ParseNPTRange(field) }
+func ParseSpan(header string) (s NPTRange, err error) { return ParseNPTRange(header) }
 
 // Deprecated: Use [PlayPosition].
-func From(req *wire.Request, lasts time.Duration) (time.Duration, error) {
-	return PlayPosition(req, lasts)
+func From(req *wire.Request, duration time.Duration) (time.Duration, error) {
+	return PlayPosition(req, duration)
 }
 
 // Deprecated: Use [ResumePosition].

@@ -21,7 +21,7 @@ func FuzzTransportHeader(f *testing.F) {
 	f.Add("RTP/AVP;x=\";\"destination=127.0.0.1,RTP/AVP/TCP; source=127.0.0.1", false)
 	f.Add("RTP/AVP/TCP;;;=,=\",\";source=;interleaved=255", false)
 	f.Fuzz(func(t *testing.T, v string, udp bool) {
-		o, err := choice{udp: udp, tcp: !udp, used: []int{0, 7}}.take(v)
+		o, err := transportPolicy{udp: udp, tcp: !udp, used: []int{0, 7}}.choose(v)
 		if err != nil {
 			if r := proxy.Refused(err).Reason; r != proxy.BadRequest && r != proxy.BadTransport {
 				t.Fatalf("%q: %v", v, err)
@@ -57,7 +57,7 @@ func FuzzURL(f *testing.F) {
 	f.Fuzz(func(t *testing.T, url string) {
 		req := &wire.Request{Method: "DESCRIBE", URL: url}
 		path, _, err := proxy.RequestTarget(req)
-		if err != nil || !absolute(req) {
+		if err != nil || !isAbsolute(req) {
 			return
 		}
 		base := contentBase(url)

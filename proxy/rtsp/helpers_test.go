@@ -21,42 +21,42 @@ import (
 )
 
 // A film is a stream of two tracks.
-type film struct {
+type fakeStream struct {
 	path string
 	sdp  *sdp.Session
 }
 
-func (f *film) Path() string                                     { return f.path }
-func (f *film) Media() []sdp.Media                               { return f.sdp.Media }
-func (f *film) Describe(*proxy.Viewer) (b []byte, h wire.Header) { return []byte("v=0\r\n"), h }
-func (f *film) SSRC(track int) uint32                            { return uint32(track) }
-func (f *film) Datagrams() bool                                  { return true }
+func (f *fakeStream) Path() string                                     { return f.path }
+func (f *fakeStream) Media() []sdp.Media                               { return f.sdp.Media }
+func (f *fakeStream) Describe(*proxy.Viewer) (b []byte, h wire.Header) { return []byte("v=0\r\n"), h }
+func (f *fakeStream) SSRC(track int) uint32                            { return uint32(track) }
+func (f *fakeStream) Datagrams() bool                                  { return true }
 
 // A cinema has films, by path.
-type cinema struct {
-	films     map[string]*film
+type fakeBackend struct {
+	streams   map[string]*fakeStream
 	described atomic.Int64 // how often it was asked for one
 }
 
 const twoTracks = "v=0\r\nm=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\nm=audio 0 RTP/AVP 0\r\n"
 
-func newCinema(t testing.TB, paths ...string) *cinema {
+func newFakeBackend(t testing.TB, paths ...string) *fakeBackend {
 	t.Helper()
 	s, err := sdp.Parse([]byte(twoTracks))
 	if err != nil {
 		t.Fatal(err)
 	}
-	u := &cinema{films: map[string]*film{}}
+	u := &fakeBackend{streams: map[string]*fakeStream{}}
 	for _, p := range paths {
-		u.films[p] = &film{p, s}
+		u.streams[p] = &fakeStream{p, s}
 	}
 	return u
 }
 
 // Describe implements User.
-func (u *cinema) Describe(_ context.Context, _ *Conn, v *proxy.Viewer) (Stream, error) {
+func (u *fakeBackend) Describe(_ context.Context, _ *Conn, v *proxy.Viewer) (Stream, error) {
 	u.described.Add(1)
-	f := u.films[v.Path]
+	f := u.streams[v.Path]
 	if f == nil {
 		return nil, ErrOtherMode
 	}
@@ -64,69 +64,69 @@ func (u *cinema) Describe(_ context.Context, _ *Conn, v *proxy.Viewer) (Stream, 
 }
 
 // SetUp implements User.
-func (u *cinema) SetUp(_ context.Context, s *Session, _ Track) error {
+func (u *fakeBackend) SetUp(_ context.Context, s *Session, _ Track) error {
 	if s.Player == nil {
-		s.Player = &projector{}
+		s.Player = &fakePlayer{}
 	}
 	return nil
 }
 
 // A projector plays nothing, and remembers how it ended.
-type projector struct {
-	mu   sync.Mutex
-	over string
+type fakePlayer struct {
+	mu     sync.Mutex
+	reason string
 }
 
-func (p *projector) Play(_ context.Context, c *Conn, _ *wire.Request, ok func(NPTRange, []TrackStart) []byte) error {
+func (p *fakePlayer) Play(_ context.Context, c *Conn, _ *wire.Request, ok func(NPTRange, []TrackStart) []byte) error {
 	c.Out.Write(ok(NPTRange{}, []TrackStart{{Known: true, Seq: 7, Timestamp: 9}, {}})) //nolint:errcheck // the viewer finds out
 	return nil
 }
-func (*projector) Pause()            {}
-func (*projector) Heard([]byte) bool { return true }
-func (p *projector) End(reason string) {
+func (*fakePlayer) Pause()            {}
+func (*fakePlayer) Heard([]byte) bool { return true }
+func (p *fakePlayer) End(reason string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.over += reason
+	p.reason += reason
 }
 
 // ended is why it was ended, "" if it was not.
-func (p *projector) ended() string {
+func (p *fakePlayer) endReason() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.over
+	return p.reason
 }
 
 // An outlet writes to a connection, and counts frames.
-type outlet struct {
+type connWriter struct {
 	net.Conn
 	frames atomic.Int64
 }
 
 // Finish implements Out.
-func (*outlet) Finish() {}
+func (*connWriter) Finish() {}
 
 // Frame implements Out.
-func (o *outlet) Frame(*wire.Frame) { o.frames.Add(1) }
+func (o *connWriter) Frame(*wire.Frame) { o.frames.Add(1) }
 
 // A door is a viewer's connection to a server that has /cam.
-type door struct {
-	t      *testing.T
-	server *Server
-	user   *cinema
-	gate   *proxytest.Gate
-	out    *outlet
-	client net.Conn
-	in     *wire.Reader
+type testClient struct {
+	t       *testing.T
+	server  *Server
+	backend *fakeBackend
+	gate    *proxytest.Gate
+	out     *connWriter
+	client  net.Conn
+	in      *wire.Reader
 }
 
 // newDoor lets a viewer in who has sent a request, whose answer comes first.
-func newDoor(t *testing.T, log *zap.Logger, first string) *door {
+func newTestClient(t *testing.T, log *zap.Logger, first string) *testClient {
 	t.Helper()
-	d := &door{t: t, server: New(), user: newCinema(t, "/cam"), gate: &proxytest.Gate{}}
-	d.server.User, d.server.Gate, d.server.Log = d.user, d.gate, log
+	d := &testClient{t: t, server: New(), backend: newFakeBackend(t, "/cam"), gate: &proxytest.Gate{}}
+	d.server.User, d.server.Gate, d.server.Log = d.backend, d.gate, log
 	d.server.Refused, d.server.Garbled = func(proxy.Reason) {}, func() {}
 	client, rc := proxytest.RTSPConn(t, first)
-	d.client, d.in, d.out = client, wire.NewReader(bufio.NewReader(client)), &outlet{Conn: rc}
+	d.client, d.in, d.out = client, wire.NewReader(bufio.NewReader(client)), &connWriter{Conn: rc}
 	var served sync.WaitGroup
 	served.Go(func() { d.server.NewConn(rc, d.out).Serve(t.Context()) })
 	t.Cleanup(func() { client.Close(); served.Wait() })
@@ -134,15 +134,15 @@ func newDoor(t *testing.T, log *zap.Logger, first string) *door {
 }
 
 // usual is a door that has answered OPTIONS.
-func usual(t *testing.T) *door {
+func connectedClient(t *testing.T) *testClient {
 	t.Helper()
-	d := newDoor(t, zap.NewNop(), ask("OPTIONS", cam, "CSeq: 1"))
-	d.answer()
+	d := newTestClient(t, zap.NewNop(), formatRequest("OPTIONS", cam, "CSeq: 1"))
+	d.readResponse()
 	return d
 }
 
 // answer reads an answer; one of code 0 if the connection has ended instead.
-func (d *door) answer() *wire.Response {
+func (d *testClient) readResponse() *wire.Response {
 	d.t.Helper()
 	d.client.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
 	m, err := d.in.Next()
@@ -156,20 +156,20 @@ func (d *door) answer() *wire.Response {
 }
 
 // asks sends requests in text and returns the answer to the first.
-func (d *door) asks(request string) *wire.Response {
+func (d *testClient) roundTrip(request string) *wire.Response {
 	d.t.Helper()
 	io.WriteString(d.client, request) //nolint:errcheck // the answer shows it
-	return d.answer()
+	return d.readResponse()
 }
 
 // ask is a request in text.
-func ask(method, url string, fields ...string) string {
-	return method + " " + url + " RTSP/1.0\r\n" + strings.Join(append(fields, "\r\n"), "\r\n")
+func formatRequest(method, url string, headers ...string) string {
+	return method + " " + url + " RTSP/1.0\r\n" + strings.Join(append(headers, "\r\n"), "\r\n")
 }
 
 // numbered is ask with a CSeq.
-func numbered(n int, method, url string, fields ...string) string {
-	return ask(method, url, append([]string{fmt.Sprint("CSeq: ", n)}, fields...)...)
+func numberedRequest(n int, method, url string, headers ...string) string {
+	return formatRequest(method, url, append([]string{fmt.Sprint("CSeq: ", n)}, headers...)...)
 }
 
 const (

@@ -30,7 +30,7 @@ type MulticastGroup struct {
 }
 
 // join completes a transport by the group of a track, and returns what that is a track of. All tracks of a session are of one.
-func join(ctx context.Context, s *Session, st MulticastSource, track int, t *Transport) (cast MulticastStream, err error) {
+func joinGroup(ctx context.Context, s *Session, st MulticastSource, track int, t *Transport) (cast MulticastStream, err error) {
 	if s != nil {
 		cast = s.Stream.(MulticastStream)
 	} else if cast, err = st.Cast(ctx); err != nil {

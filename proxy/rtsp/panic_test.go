@@ -14,18 +14,18 @@ import (
 )
 
 // panickingBackend panics at the SETUP of track 1.
-type panickingBackend struct{ *cinema }
+type panickingBackend struct{ *fakeBackend }
 
 func (b panickingBackend) SetUp(ctx context.Context, s *Session, t Track) error {
 	if t.Number == 1 {
 		panic("bad track")
 	}
-	return b.cinema.SetUp(ctx, s, t)
+	return b.fakeBackend.SetUp(ctx, s, t)
 }
 
 // panickingPlayer panics in End, and on every RTCP packet that begins with 0.
 type panickingPlayer struct {
-	projector
+	fakePlayer
 	received atomic.Int64
 }
 
@@ -41,19 +41,19 @@ func (p *panickingPlayer) Heard(pkt []byte) bool {
 
 func TestPanicEndsConnectionAndSessions(t *testing.T) {
 	panics := proxytest.WatchPanics(t, proxy.ScopeRTSP)
-	d := newDoor(t, panics.Log, numbered(1, "OPTIONS", cam))
-	d.answer()
-	d.server.User = panickingBackend{d.user}
-	id, _, _ := strings.Cut(d.asks(numbered(2, "SETUP", cam+"/trackID=0", overTCP)).Header.Get("Session"), ";")
+	d := newTestClient(t, panics.Log, numberedRequest(1, "OPTIONS", cam))
+	d.readResponse()
+	d.server.User = panickingBackend{d.backend}
+	id, _, _ := strings.Cut(d.roundTrip(numberedRequest(2, "SETUP", cam+"/trackID=0", overTCP)).Header.Get("Session"), ";")
 	d.server.mu.Lock()
-	player := d.server.sessions[id].Player.(*projector)
+	player := d.server.sessions[id].Player.(*fakePlayer)
 	d.server.mu.Unlock()
-	if res := d.asks(numbered(3, "SETUP", cam+"/trackID=1", "Transport: RTP/AVP/TCP")); res.Code != 0 {
+	if res := d.roundTrip(numberedRequest(3, "SETUP", cam+"/trackID=1", "Transport: RTP/AVP/TCP")); res.Code != 0 {
 		t.Errorf("got %q, want a closed connection", res.Raw)
 	}
 	panics.Expect("panickingBackend")
-	if !strings.Contains(player.ended(), "bad track") {
-		t.Errorf("the session ended with reason %q, want the panic", player.ended())
+	if !strings.Contains(player.endReason(), "bad track") {
+		t.Errorf("the session ended with reason %q, want the panic", player.endReason())
 	}
 }
 
@@ -67,10 +67,10 @@ func TestPanicInPlayerSparesServer(t *testing.T) {
 	client, err := net.DialUDP("udp", nil, pair.RTCP.LocalAddr().(*net.UDPAddr))
 	proxytest.Must(t, err)
 	defer client.Close()
-	s, _ := playingOn(connOf(server, "/cam", "", "127.0.0.1:1"))
+	s, _ := playingSession(fakeConn(server, "/cam", "", "127.0.0.1:1"))
 	player := &panickingPlayer{}
 	s.Player = player
-	server.claim(s, addrPort(client.LocalAddr().(*net.UDPAddr)))
+	server.claimPorts(s, addrPort(client.LocalAddr().(*net.UDPAddr)))
 
 	var running sync.WaitGroup
 	defer running.Wait()

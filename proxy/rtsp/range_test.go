@@ -9,15 +9,15 @@ import (
 )
 
 // Players write places in many ways, and some that make no sense.
-func TestFrom(t *testing.T) {
-	f := func(field string, want time.Duration) {
+func TestPlayPosition(t *testing.T) {
+	f := func(header string, want time.Duration) {
 		t.Helper()
 		req := &wire.Request{Method: "PLAY"}
-		if field != "" {
-			req.Header.Add("Range", field)
+		if header != "" {
+			req.Header.Add("Range", header)
 		}
 		if got, err := PlayPosition(req, time.Hour); err != nil || got != want {
-			t.Errorf("%s: %v, %v, want %v", field, got, err, want)
+			t.Errorf("%s: %v, %v, want %v", header, got, err, want)
 		}
 	}
 	f("", ResumePosition)
@@ -29,17 +29,17 @@ func TestFrom(t *testing.T) {
 	f("npt=-20", time.Hour-20*time.Second)
 	f("npt=3600-", time.Hour)
 	f("npt=3600.0005-", time.Hour) // the end as a description has rounded it
-	for _, field := range []string{"npt=3601-", "npt=", "npt=-", "npt=x-", "npt=1e99-", "npt=NaN-", "clock=19961108T143720.25Z-", "smpte=10:07:33-", "nonsense"} {
+	for _, header := range []string{"npt=3601-", "npt=", "npt=-", "npt=x-", "npt=1e99-", "npt=NaN-", "clock=19961108T143720.25Z-", "smpte=10:07:33-", "nonsense"} {
 		req := &wire.Request{Method: "PLAY"}
-		req.Header.Add("Range", field)
+		req.Header.Add("Range", header)
 		if got, err := PlayPosition(req, time.Hour); err == nil || proxy.Refused(err).Reason != proxy.BadRange {
-			t.Errorf("%s: %v, %v, want a refusal", field, got, err)
+			t.Errorf("%s: %v, %v, want a refusal", header, got, err)
 		}
 	}
 }
 
 // A Span reads as RFC 2326 has it.
-func TestSpan(t *testing.T) {
+func TestNPTRangeString(t *testing.T) {
 	for span, want := range map[NPTRange]string{{}: "npt=now-", {0, time.Minute}: "npt=0-60", {1500 * time.Millisecond, time.Hour}: "npt=1.5-3600"} {
 		if got := span.String(); got != want {
 			t.Errorf("%#v reads %s, want %s", span, got, want)
@@ -47,11 +47,11 @@ func TestSpan(t *testing.T) {
 	}
 }
 
-func TestParseSpan(t *testing.T) {
-	f := func(field string, want NPTRange, ok bool) {
+func TestParseNPTRange(t *testing.T) {
+	f := func(header string, want NPTRange, ok bool) {
 		t.Helper()
-		if got, err := ParseNPTRange(field); got != want && ok || (err == nil) != ok {
-			t.Errorf("%q is %+v (%v), want %+v", field, got, err, want)
+		if got, err := ParseNPTRange(header); got != want && ok || (err == nil) != ok {
+			t.Errorf("%q is %+v (%v), want %+v", header, got, err, want)
 		}
 	}
 	f("npt=0-60.5", NPTRange{0, 60500 * time.Millisecond}, true)

@@ -23,10 +23,10 @@ var methods = strings.Split(proxy.RTSPMethods, ", ")
 
 // respond returns the answer to a request; nil if the user has written it.
 func (c *Conn) respond(ctx context.Context, req *wire.Request) (*wire.Response, error) {
-	if err := c.vet(req); err != nil {
+	if err := c.validate(req); err != nil {
 		return nil, err
 	}
-	s, err := c.server.named(c, sessionID(req))
+	s, err := c.server.lookupSession(c, sessionID(req))
 	if err != nil {
 		return nil, err
 	}
@@ -48,7 +48,7 @@ func (c *Conn) respond(ctx context.Context, req *wire.Request) (*wire.Response, 
 	case "TEARDOWN":
 		return c.tearDown(req, s), nil
 	}
-	res := ok(req, s) // the others ask whether we are there (RFC 2326 §10.8); some keep their session alive by it
+	res := okResponse(req, s) // the others ask whether we are there (RFC 2326 §10.8); some keep their session alive by it
 	if req.Method == "OPTIONS" {
 		res.Header.Add("Public", proxy.RTSPMethods)
 	}
@@ -56,9 +56,9 @@ func (c *Conn) respond(ctx context.Context, req *wire.Request) (*wire.Response, 
 }
 
 // vet refuses what makes no sense, whatever it is about.
-func (c *Conn) vet(req *wire.Request) error {
+func (c *Conn) validate(req *wire.Request) error {
 	if n := len(req.Header.Get("CSeq")); req.Header.Count("CSeq") != 1 || n == 0 || n > maxCSeq || req.Header.Count("Session") > 1 {
-		return c.unreadable(nil)
+		return c.badRequest(nil)
 	}
 	switch {
 	case req.Method == "ANNOUNCE" || req.Method == "RECORD":
@@ -88,8 +88,8 @@ func isBlocksize(h wire.Header) bool {
 // acceptsSDP reports whether a viewer can be told what a stream is (RFC 2326 §12.1). Where that cannot be
 // read he is.
 func acceptsSDP(h wire.Header) bool {
-	field := strings.Join(h.Values("Accept"), ",")
-	for one := range SplitQuoted(field, ',') {
+	header := strings.Join(h.Values("Accept"), ",")
+	for one := range SplitQuoted(header, ',') {
 		kind, parameters, err := mime.ParseMediaType(one)
 		if q, qerr := strconv.ParseFloat(parameters["q"], 64); qerr == nil && q == 0 {
 			continue
@@ -98,17 +98,17 @@ func acceptsSDP(h wire.Header) bool {
 			return true
 		}
 	}
-	return strings.TrimSpace(field) == ""
+	return strings.TrimSpace(header) == ""
 }
 
 // unreadable refuses what nobody can make sense of, and tells the gate.
-func (c *Conn) unreadable(err error) error {
-	c.offend()
+func (c *Conn) badRequest(err error) error {
+	c.reportBadRequest()
 	return &proxy.Refusal{Reason: proxy.BadRequest, Err: err}
 }
 
 // ok is the answer to a request that went well; s may be nil.
-func ok(req *wire.Request, s *Session) *wire.Response {
+func okResponse(req *wire.Request, s *Session) *wire.Response {
 	res := &wire.Response{Code: 200, Phrase: "OK", Header: make(wire.Header, 0, 8)}
 	res.Header.Add("CSeq", req.Header.Get("CSeq"))
 	if s != nil {
@@ -119,16 +119,16 @@ func ok(req *wire.Request, s *Session) *wire.Response {
 
 // find finds the stream that a DESCRIBE or SETUP is about. It asks the gate about what that has not been asked
 // about.
-func (c *Conn) find(ctx context.Context, req *wire.Request) (Stream, error) {
-	if !absolute(req) {
-		return nil, c.unreadable(errURL)
+func (c *Conn) findStream(ctx context.Context, req *wire.Request) (Stream, error) {
+	if !isAbsolute(req) {
+		return nil, c.badRequest(errURL)
 	}
 	v, err := c.RTSPConn.Viewer.ForRequest(req)
 	if err != nil {
-		c.offend()
+		c.reportBadRequest()
 		return nil, err
 	}
-	if v.Path != c.viewer.Path || c.asksAnew(v) {
+	if v.Path != c.viewer.Path || c.hasNewQuery(v) {
 		if err := c.server.Gate.Check(ctx, v); err != nil {
 			return nil, err
 		}
@@ -138,85 +138,85 @@ func (c *Conn) find(ctx context.Context, req *wire.Request) (Stream, error) {
 }
 
 // asksAnew reports whether a request is about another query than the gate has been asked about.
-func (c *Conn) asksAnew(v *proxy.Viewer) bool {
+func (c *Conn) hasNewQuery(v *proxy.Viewer) bool {
 	query := c.viewer.Taken.Strip(v.Query)
 	return query != "" && query != c.viewer.Taken.Strip(c.viewer.Query)
 }
 
 func (c *Conn) describe(ctx context.Context, req *wire.Request) (*wire.Response, error) {
-	st, err := c.find(ctx, req)
+	st, err := c.findStream(ctx, req)
 	if err != nil {
 		return nil, err
 	}
-	res := ok(req, nil)
+	res := okResponse(req, nil)
 	res.Header.Add("Content-Base", contentBase(req.URL))
 	res.Header.Add("Content-Type", "application/sdp")
-	text, besides := st.Describe(c.viewer)
-	res.Header, res.Body = append(res.Header, besides...), sdp.WithAddressFamily(text, c.viewer.Addr.Addr())
+	text, extra := st.Describe(c.viewer)
+	res.Header, res.Body = append(res.Header, extra...), sdp.WithAddressFamily(text, c.viewer.Addr.Addr())
 	return res, nil
 }
 
 // setUp adds a track to a session. One that is not named is the last one of the connection, or a new one.
 func (c *Conn) setUp(ctx context.Context, req *wire.Request, s *Session) (*wire.Response, error) {
-	st, err := c.find(ctx, req)
+	st, err := c.findStream(ctx, req)
 	if err != nil {
 		return nil, err
 	}
-	number, err := trackIn(st, req)
+	number, err := setupTrack(st, req)
 	if err != nil {
 		return nil, err
 	}
 	if s == nil {
-		s = c.last
+		s = c.lastSetup
 	}
-	t, err := c.choose(st, number, s, req)
+	t, err := c.chooseTransport(st, number, s, req)
 	if err != nil {
 		return nil, err
 	}
 	if s, err = c.sessionFor(ctx, s, st, number, t); err != nil {
 		return nil, err
 	}
-	if err := s.add(ctx, c.track(number, t, req.URL)); err != nil {
+	if err := s.addTrack(ctx, c.newTrack(number, t, req.URL)); err != nil {
 		return nil, err
 	}
-	c.last = s
-	res := ok(req, s)
-	res.Header.Add("Transport", fmt.Sprintf("%s;ssrc=%08X", c.granted(t), s.Stream.SSRC(number)))
+	c.lastSetup = s
+	res := okResponse(req, s)
+	res.Header.Add("Transport", fmt.Sprintf("%s;ssrc=%08X", c.transportHeader(t), s.Stream.SSRC(number)))
 	return res, nil
 }
 
 // choose takes the first transport of a SETUP that a viewer can have for a track; s is nil for a new session.
-func (c *Conn) choose(st Stream, number int, s *Session, req *wire.Request) (*Transport, error) {
-	clear := !c.viewer.Secure && st.Datagrams() // under TLS no media leaves in the clear
-	caster, casts := st.(MulticastSource)
-	can := choice{tcp: true, udp: clear && c.server.UDP != nil, cast: clear && casts && caster.Casts()}
+func (c *Conn) chooseTransport(st Stream, number int, s *Session, req *wire.Request) (*Transport, error) {
+	allowUDP := !c.viewer.Secure && st.Datagrams() // under TLS no media leaves in the clear
+	caster, isMulticastSource := st.(MulticastSource)
+	policy := transportPolicy{tcp: true, udp: allowUDP && c.server.UDP != nil, multicast: allowUDP && isMulticastSource && caster.Casts()}
 	if s != nil {
-		if err := s.takes(c, st, number, &can); err != nil {
+		if err := s.checkNewTrack(c, st, number, &policy); err != nil {
 			return nil, err
 		}
 	}
-	return can.take(strings.Join(req.Header.Values("Transport"), ","))
+	return policy.choose(strings.Join(req.Header.Values("Transport"), ","))
 }
 
 // sessionFor is the session that a track is for: s, or a new one if that is nil.
 func (c *Conn) sessionFor(ctx context.Context, s *Session, st Stream, number int, t *Transport) (_ *Session, err error) {
 	var cast MulticastStream
 	if t.Multicast {
-		if cast, err = join(ctx, s, st.(MulticastSource), number, t); err != nil {
+		if cast, err = joinGroup(ctx, s, st.(MulticastSource), number, t); err != nil {
 			return nil, err
 		}
 	}
 	if s == nil {
 		s = newSession(c, st, !t.TCP)
 		if t.Multicast {
-			s.cast, s.Stream = true, cast
+			s.multicast, s.Stream = true, cast
 		}
 	}
 	return s, nil
 }
 
 // granted is a transport as the answer has it.
-func (c *Conn) granted(t *Transport) string {
+func (c *Conn) transportHeader(t *Transport) string {
 	if t.TCP || t.Group != nil {
 		return t.String()
 	}
@@ -225,25 +225,25 @@ func (c *Conn) granted(t *Transport) string {
 }
 
 // takes reports why a session does not take another track, nil if it does, and what transport that can have.
-func (s *Session) takes(c *Conn, st Stream, number int, can *choice) error {
-	s.asking.Lock()
-	defer s.asking.Unlock()
+func (s *Session) checkNewTrack(c *Conn, st Stream, number int, policy *transportPolicy) error {
+	s.backendMu.Lock()
+	defer s.backendMu.Unlock()
 	_, has := s.track(number)
 	switch {
-	case s.named != st:
+	case s.requested != st:
 		return &proxy.Refusal{Reason: proxy.NotFound} // or its stream has ended and begun anew
 	case s.conn != c, s.playing.Load(), has:
 		return &proxy.Refusal{Reason: proxy.WrongState}
 	}
-	can.tcp, can.udp, can.cast = !s.udp, can.udp && s.udp && !s.cast, can.cast && s.cast
+	policy.tcp, policy.udp, policy.multicast = !s.udp, policy.udp && s.udp && !s.multicast, policy.multicast && s.multicast
 	for _, t := range s.tracks {
-		can.used = append(can.used, t.Channel)
+		policy.used = append(policy.used, t.Channel)
 	}
 	return nil
 }
 
 // track is what a SETUP has asked for.
-func (c *Conn) track(number int, t *Transport, url string) Track {
+func (c *Conn) newTrack(number int, t *Transport, url string) Track {
 	track := Track{Number: number, Channel: t.Channels[0], Group: t.Group, url: trackURL(url, number)}
 	if !t.TCP {
 		a := c.RemoteAddr().(*net.TCPAddr)
@@ -255,25 +255,25 @@ func (c *Conn) track(number int, t *Transport, url string) Track {
 }
 
 // add has the user take a track, and makes a session known with its first one.
-func (s *Session) add(ctx context.Context, t Track) error {
+func (s *Session) addTrack(ctx context.Context, t Track) error {
 	first, err := s.setUp(ctx, t)
 	if err != nil {
 		return err
 	}
-	if first && !s.server.add(s) {
+	if first && !s.server.addSession(s) {
 		s.end("ended while it was set up")
-		return &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: look}
+		return &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: sweepInterval}
 	}
-	if s.udp && !s.cast { // several players of one machine may be in a group
-		s.server.claim(s, addrPort(t.RTP), addrPort(t.RTCP))
+	if s.udp && !s.multicast { // several players of one machine may be in a group
+		s.server.claimPorts(s, addrPort(t.RTP), addrPort(t.RTCP))
 	}
 	return nil
 }
 
 // setUp passes a track to the backend, and reports whether it is the session's first.
 func (s *Session) setUp(ctx context.Context, t Track) (first bool, err error) {
-	s.asking.Lock()
-	defer s.asking.Unlock()
+	s.backendMu.Lock()
+	defer s.backendMu.Unlock()
 	if err := s.server.User.SetUp(ctx, s, t); err != nil {
 		return false, err
 	}
@@ -289,31 +289,31 @@ func addrPort(a *net.UDPAddr) netip.AddrPort {
 // play answers PLAY. Live is where everybody is: any Range plays from there, and a second PLAY changes
 // nothing. What is stored goes on elsewhere if the second one has a Range.
 func (c *Conn) play(ctx context.Context, req *wire.Request, s *Session) error {
-	if err := c.about(req, s); err != nil {
+	if err := c.checkTarget(req, s); err != nil {
 		return err
 	}
-	s.asking.Lock()
-	defer s.asking.Unlock()
-	seeks := s.span != (NPTRange{}) && req.Header.Count("Range") > 0
+	s.backendMu.Lock()
+	defer s.backendMu.Unlock()
+	seeks := s.playRange != (NPTRange{}) && req.Header.Count("Range") > 0
 	switch {
 	case s.hasEnded(): // since it was named
 		return &proxy.Refusal{Reason: proxy.NoSession}
 	case s.playing.Load() && !seeks:
-		c.write(s.plays(req))
+		c.write(s.playResponse(req))
 		return nil
 	}
 	return s.Player.Play(ctx, c, req, func(span NPTRange, at []TrackStart) []byte {
 		s.playing.Store(true)
-		s.span, s.info = span, s.rtpInfo(at)
-		return encode(make([]byte, 0, 512), s.plays(req)) // few are longer
+		s.playRange, s.lastRTPInfo = span, s.rtpInfo(at)
+		return encode(make([]byte, 0, 512), s.playResponse(req)) // few are longer
 	})
 }
 
 // plays says where and how fast it plays, whatever was asked.
-func (s *Session) plays(req *wire.Request) *wire.Response {
-	res := ok(req, s)
-	res.Header.Add("Range", s.span.String())
-	res.Header.Add("RTP-Info", s.info)
+func (s *Session) playResponse(req *wire.Request) *wire.Response {
+	res := okResponse(req, s)
+	res.Header.Add("Range", s.playRange.String())
+	res.Header.Add("RTP-Info", s.lastRTPInfo)
 	for _, name := range []string{"Scale", "Speed"} { // RFC 2326 §12.34, §12.35
 		if req.Header.Count(name) > 0 {
 			res.Header.Add(name, "1.0")
@@ -343,43 +343,43 @@ func (s *Session) rtpInfo(at []TrackStart) string {
 
 // pause stops the media. The next PLAY begins anew.
 func (c *Conn) pause(req *wire.Request, s *Session) (*wire.Response, error) {
-	if err := c.about(req, s); err != nil {
+	if err := c.checkTarget(req, s); err != nil {
 		return nil, err
 	}
-	s.asking.Lock()
-	defer s.asking.Unlock()
-	if s.cast {
+	s.backendMu.Lock()
+	defer s.backendMu.Unlock()
+	if s.multicast {
 		return nil, &proxy.Refusal{Reason: proxy.MulticastPause}
 	}
 	s.playing.Store(false)
 	s.Player.Pause()
-	return ok(req, s), nil
+	return okResponse(req, s), nil
 }
 
 func (c *Conn) tearDown(req *wire.Request, s *Session) *wire.Response {
-	if c.last == s {
-		c.last = nil
+	if c.lastSetup == s {
+		c.lastSetup = nil
 	}
-	s.closeBut(c, "TEARDOWN")
-	return ok(req, nil)
+	s.closeExcept(c, "TEARDOWN")
+	return okResponse(req, nil)
 }
 
 // about refuses a PLAY or PAUSE that is about another presentation than the session's, or about
 // one of its tracks only (RFC 2326 §10.5, §10.6).
-func (c *Conn) about(req *wire.Request, s *Session) error {
+func (c *Conn) checkTarget(req *wire.Request, s *Session) error {
 	path, _, err := proxy.RequestTarget(&wire.Request{Method: "SETUP", URL: req.URL}) // without a track's name
 	if err != nil {
-		return c.unreadable(err)
+		return c.badRequest(err)
 	}
 	number, named, err := trackOf(req)
 	if err != nil {
 		return err
 	}
-	s.asking.Lock()
-	defer s.asking.Unlock()
+	s.backendMu.Lock()
+	defer s.backendMu.Unlock()
 	_, has := s.track(number)
 	switch {
-	case path != s.named.Path(), named && !has:
+	case path != s.requested.Path(), named && !has:
 		return &proxy.Refusal{Reason: proxy.NotFound}
 	case named && len(s.tracks) > 1:
 		return &proxy.Refusal{Reason: proxy.OnlyAggregate}

@@ -48,9 +48,9 @@ type Backend interface {
 
 // A Stream is what viewers set up and play. Streams are compared by ==.
 type Stream interface {
-	Path() string                                                // canonical
-	Media() []sdp.Media                                          // by track
-	Describe(v *proxy.Viewer) (text []byte, besides wire.Header) // for the answer
+	Path() string                                              // canonical
+	Media() []sdp.Media                                        // by track
+	Describe(v *proxy.Viewer) (text []byte, extra wire.Header) // for the answer
 	SSRC(track int) uint32
 	Datagrams() bool // may it go over UDP?
 }
@@ -93,7 +93,7 @@ const (
 )
 
 // look is how often sessions are looked at whose viewers may have gone.
-const look = time.Second
+const sweepInterval = time.Second
 
 // A Server serves viewers' connections. Its fields are set before the first one.
 type Server struct {
@@ -104,7 +104,7 @@ type Server struct {
 	Garbled func()             // is told of each datagram that makes no sense
 	UDP     *udp.Pair          // that media leaves from, and viewers report to; nil: no UDP
 
-	grace atomic.Int64 // ns
+	orphanTimeout atomic.Int64 // ns
 
 	mu       sync.Mutex
 	closed   bool
@@ -122,14 +122,14 @@ func New() *Server {
 }
 
 // SetGrace changes the Grace for those who give a word from here on.
-func (s *Server) SetOrphanTimeout(d time.Duration) { s.grace.Store(int64(d)) }
+func (s *Server) SetOrphanTimeout(d time.Duration) { s.orphanTimeout.Store(int64(d)) }
 
 // Orphans is how many sessions have lost the connection that made them.
 func (s *Server) Orphans() (n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, ss := range s.sessions {
-		if ss.conn.gone {
+		if ss.conn.disconnected {
 			n++
 		}
 	}
@@ -139,17 +139,17 @@ func (s *Server) Orphans() (n int) {
 // Run hears viewers over UDP, and ends sessions of those who say nothing. When ctx is done it ends all
 // connections and returns when they have ended.
 func (s *Server) Run(ctx context.Context) {
-	var hearing sync.WaitGroup
+	var readers sync.WaitGroup
 	if s.UDP != nil {
-		hearing.Go(func() { s.hear(s.UDP.RTP, false) })
-		hearing.Go(func() { s.hear(s.UDP.RTCP, true) })
+		readers.Go(func() { s.readUDP(s.UDP.RTP, false) })
+		readers.Go(func() { s.readUDP(s.UDP.RTCP, true) })
 	}
-	tick := time.NewTicker(look)
+	tick := time.NewTicker(sweepInterval)
 	defer tick.Stop()
 	for ctx.Err() == nil {
 		select {
 		case now := <-tick.C:
-			s.endSilent(now)
+			s.expireIdle(now)
 		case <-ctx.Done():
 		}
 	}
@@ -158,7 +158,7 @@ func (s *Server) Run(ctx context.Context) {
 		s.UDP.RTP.SetReadDeadline(time.Unix(1, 0))  //nolint:errcheck // closed is as good
 		s.UDP.RTCP.SetReadDeadline(time.Unix(1, 0)) //nolint:errcheck // likewise
 	}
-	hearing.Wait()
+	readers.Wait()
 }
 
 func (s *Server) close() {
@@ -176,22 +176,22 @@ func (s *Server) close() {
 }
 
 // endSilent ends sessions over UDP whose viewers are connected and have said nothing for the time-out.
-func (s *Server) endSilent(now time.Time) {
+func (s *Server) expireIdle(now time.Time) {
 	s.mu.Lock()
-	var silent []*Session
+	var expired []*Session
 	for _, ss := range s.sessions {
-		if ss.udp && len(ss.over) > 0 && ss.playing.Load() && now.Sub(ss.heard.Load()) >= SessionTimeout {
-			silent = append(silent, ss)
+		if ss.udp && len(ss.conns) > 0 && ss.playing.Load() && now.Sub(ss.lastSeen.Load()) >= SessionTimeout {
+			expired = append(expired, ss)
 		}
 	}
 	s.mu.Unlock()
-	for _, ss := range silent {
+	for _, ss := range expired {
 		ss.Close("no word for the time-out")
 	}
 }
 
 // enter takes a connection; false when the server has stopped.
-func (s *Server) enter(c *Conn) bool {
+func (s *Server) addConn(c *Conn) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
@@ -202,7 +202,7 @@ func (s *Server) enter(c *Conn) bool {
 	return true
 }
 
-func (s *Server) leave(c *Conn) {
+func (s *Server) removeConn(c *Conn) {
 	s.mu.Lock()
 	delete(s.conns, c)
 	s.mu.Unlock()
@@ -211,49 +211,49 @@ func (s *Server) leave(c *Conn) {
 
 // named returns the session that a connection names in a request, nil for "". One that there is not, or that
 // is somebody else's, is refused alike: behind one address there may be many viewers.
-func (s *Server) named(c *Conn, id string) (*Session, error) {
+func (s *Server) lookupSession(c *Conn, id string) (*Session, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if id == "" {
-		for _, ss := range c.speaks { // some players ask whether we are there, and name no session
-			ss.word(time.Now())
+		for _, ss := range c.attached { // some players ask whether we are there, and name no session
+			ss.touch(time.Now())
 		}
 		return nil, nil
 	}
 	ss := s.sessions[id]
-	if ss == nil || ss.conn != c && !(ss.conn.gone && ss.udp && c.viewer.Same(ss.viewer)) { // over TCP it is about to end
+	if ss == nil || ss.conn != c && !(ss.conn.disconnected && ss.udp && c.viewer.Same(ss.viewer)) { // over TCP it is about to end
 		return nil, &proxy.Refusal{Reason: proxy.NoSession}
 	}
-	if !slices.Contains(ss.over, c) { // the viewer goes on over another connection
-		ss.over = append(ss.over, c)
-		c.speaks = append(c.speaks, ss)
+	if !slices.Contains(ss.conns, c) { // the viewer goes on over another connection
+		ss.conns = append(ss.conns, c)
+		c.attached = append(c.attached, ss)
 	}
-	ss.word(time.Now())
+	ss.touch(time.Now())
 	return ss, nil
 }
 
 // add takes a session that has its first track; false if it has ended meanwhile.
-func (s *Server) add(ss *Session) bool {
+func (s *Server) addSession(ss *Session) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if ss.ended || ss.conn.shut || ss.conn.gone {
+	if ss.ended || ss.conn.closing || ss.conn.disconnected {
 		return false
 	}
 	s.sessions[ss.id] = ss
-	ss.conn.made = append(ss.conn.made, ss)
-	ss.over = []*Conn{ss.conn}
-	ss.conn.speaks = append(ss.conn.speaks, ss)
+	ss.conn.owned = append(ss.conn.owned, ss)
+	ss.conns = []*Conn{ss.conn}
+	ss.conn.attached = append(ss.conn.attached, ss)
 	return true
 }
 
 // claim gives a viewer's UDP addresses to a session. Another one that has them is of a viewer who has gone
 // without a word, or has begun anew: two cannot receive there.
-func (s *Server) claim(to *Session, addrs ...netip.AddrPort) {
+func (s *Server) claimPorts(to *Session, addrs ...netip.AddrPort) {
 	var old []*Session
 	s.mu.Lock()
 	for _, a := range addrs {
-		if had := s.ports[a]; had != nil && had != to {
-			old = append(old, had)
+		if previous := s.ports[a]; previous != nil && previous != to {
+			old = append(old, previous)
 		}
 		if !to.ended {
 			s.ports[a] = to
@@ -262,6 +262,6 @@ func (s *Server) claim(to *Session, addrs ...netip.AddrPort) {
 	}
 	s.mu.Unlock()
 	for _, ss := range old {
-		ss.closeBut(to.conn, "its port was taken over")
+		ss.closeExcept(to.conn, "its port was taken over")
 	}
 }

@@ -18,25 +18,25 @@ type Session struct {
 	Stream Stream
 	Player Player // the user's, from its first SetUp on
 
-	named  Stream // by the viewer: by multicast, Stream may be made of it
-	id     string
-	server *Server
-	conn   *Conn         // that made it; over TCP its media goes there
-	viewer *proxy.Viewer // as the gate has let him in
-	udp    bool
-	cast   bool // by multicast, which is UDP as well
+	requested Stream // by the viewer: by multicast, Stream may be made of it
+	id        string
+	server    *Server
+	conn      *Conn         // that made it; over TCP its media goes there
+	viewer    *proxy.Viewer // as the gate has let him in
+	udp       bool
+	multicast bool // by multicast, which is UDP as well
 
-	playing atomic.Bool
-	heard   moment.Time // the viewer's last word
-	until   moment.Time // how long that lasts once his connection has gone
+	playing        atomic.Bool
+	lastSeen       moment.Time // the viewer's last word
+	orphanDeadline moment.Time // how long that lasts once his connection has gone
 
-	asking sync.Mutex // held while the user is asked; guards what follows
-	tracks []Track
-	span   NPTRange // what the last PLAY plays
-	info   string   // its RTP-Info
+	backendMu   sync.Mutex // held while the user is asked; guards what follows
+	tracks      []Track
+	playRange   NPTRange // what the last PLAY plays
+	lastRTPInfo string   // its RTP-Info
 
 	// Guarded by Server.mu.
-	over  []*Conn          // open ones on which its viewer speaks of it
+	conns []*Conn          // open ones on which its viewer speaks of it
 	ports []netip.AddrPort // the viewer's, that it has claimed
 	ended bool
 }
@@ -52,8 +52,8 @@ type Track struct {
 }
 
 func newSession(c *Conn, st Stream, udp bool) *Session {
-	s := &Session{Stream: st, named: st, id: rand.Text(), server: c.server, conn: c, viewer: c.viewer, udp: udp}
-	s.word(time.Now())
+	s := &Session{Stream: st, requested: st, id: rand.Text(), server: c.server, conn: c, viewer: c.viewer, udp: udp}
+	s.touch(time.Now())
 	return s
 }
 
@@ -64,25 +64,25 @@ func (s *Session) Conn() *Conn { return s.conn }
 func (s *Session) Viewer() *proxy.Viewer { return s.viewer }
 
 // Casts reports whether the viewer is in a group.
-func (s *Session) IsMulticast() bool { return s.cast }
+func (s *Session) IsMulticast() bool { return s.multicast }
 
 // Connected reports whether there is a connection on which its viewer speaks of it.
 func (s *Session) Connected() bool {
 	s.server.mu.Lock()
 	defer s.server.mu.Unlock()
-	return len(s.over) > 0
+	return len(s.conns) > 0
 }
 
 // word notes that the viewer lives.
-func (s *Session) word(now time.Time) {
-	s.heard.Store(now)
-	s.until.Store(now.Add(time.Duration(s.server.grace.Load())))
+func (s *Session) touch(now time.Time) {
+	s.lastSeen.Store(now)
+	s.orphanDeadline.Store(now.Add(time.Duration(s.server.orphanTimeout.Load())))
 }
 
 // Hear takes what the viewer has sent to a group, as Server does what comes over UDP.
 func (s *Session) ReceiveRTCP(pkt []byte) {
 	defer proxy.Recover(s.server.Log, proxy.ScopeRTSP, nil)
-	s.word(time.Now())
+	s.touch(time.Now())
 	if !s.Player.Heard(pkt) {
 		s.server.Garbled()
 	}
@@ -92,10 +92,10 @@ func (s *Session) ReceiveRTCP(pkt []byte) {
 func (s *Session) MarkStopped() { s.playing.Store(false) }
 
 // Close ends a session from the edge's side, and the connections on which its viewer speaks of it.
-func (s *Session) Close(reason string) { s.closeBut(nil, reason) }
+func (s *Session) Close(reason string) { s.closeExcept(nil, reason) }
 
 // closeBut is Close, and leaves one connection open.
-func (s *Session) closeBut(open *Conn, reason string) {
+func (s *Session) closeExcept(open *Conn, reason string) {
 	for _, c := range s.end(reason) {
 		if c != open {
 			c.Out.Close() //nolint:errcheck // its reader finds out
@@ -112,10 +112,10 @@ func (s *Session) end(reason string) []*Conn {
 		return nil
 	}
 	s.ended = true
-	over := s.over
-	s.over = nil
+	over := s.conns
+	s.conns = nil
 	for _, c := range over {
-		c.speaks = slices.DeleteFunc(c.speaks, func(o *Session) bool { return o == s })
+		c.attached = slices.DeleteFunc(c.attached, func(o *Session) bool { return o == s })
 	}
 	delete(srv.sessions, s.id)
 	for _, a := range s.ports {
@@ -124,11 +124,11 @@ func (s *Session) end(reason string) []*Conn {
 		}
 	}
 	srv.mu.Unlock()
-	s.asking.Lock()
-	defer s.asking.Unlock()
+	s.backendMu.Lock()
+	defer s.backendMu.Unlock()
 	s.playing.Store(false)
 	s.endPlayer(reason)
-	s.conn.lost(s)
+	s.conn.removeSession(s)
 	return over
 }
 

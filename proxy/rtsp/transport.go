@@ -37,13 +37,13 @@ type Transport struct {
 
 // between are parameters that are true between two neighbours only. The last
 // two are RFC 7826's.
-var between = []string{"unicast", "multicast", "destination", "source", "interleaved", "client_port",
+var hopByHopParams = []string{"unicast", "multicast", "destination", "source", "interleaved", "client_port",
 	"server_port", "port", "ttl", "layers", "dest_addr", "src_addr"}
 
 // ParseTransports returns the transports of a field in order of preference. What is none is left
 // out.
-func ParseTransports(field string) (all []Transport) {
-	for text := range SplitQuoted(field, ',') {
+func ParseTransports(header string) (all []Transport) {
+	for text := range SplitQuoted(header, ',') {
 		all = append(all, Transport{Ports: NoPair, Channels: NoPair})
 		if last := len(all) - 1; !all[last].parse(text) {
 			all = all[:last]
@@ -55,7 +55,7 @@ func ParseTransports(field string) (all []Transport) {
 // parse reads one offer into t; false for what is none.
 func (t *Transport) parse(text string) bool {
 	spec, parameters, _ := strings.Cut(text, ";") // nothing is quoted in what spec takes
-	if !t.spec(strings.Trim(spec, " \t")) {
+	if !t.parseSpec(strings.Trim(spec, " \t")) {
 		return false
 	}
 	ports, channels := true, true
@@ -70,12 +70,12 @@ func (t *Transport) parse(text string) bool {
 		case "mode":
 			t.Publishes = !strings.Contains(strings.ToUpper(v), "PLAY")
 		case "client_port":
-			t.Ports, ports = pair(v, 1, 65535)
+			t.Ports, ports = parsePair(v, 1, 65535)
 		case "interleaved":
-			t.Channels, channels = pair(v, 0, 255)
+			t.Channels, channels = parsePair(v, 0, 255)
 			channels = channels && t.Channels[0] != t.Channels[1]
 		}
-		if p != "" && !slices.Contains(between, name) && plain(p) {
+		if p != "" && !slices.Contains(hopByHopParams, name) && isUnambiguous(p) {
 			t.Kept = append(t.Kept, p)
 		}
 	}
@@ -87,12 +87,12 @@ func (t *Transport) parse(text string) bool {
 
 // plain reports whether every reader sees one parameter where we do, whatever he
 // makes of quotes.
-func plain(p string) bool {
+func isUnambiguous(p string) bool {
 	return !strings.ContainsAny(p, ";,") && strings.Count(p, `"`)%2 == 0
 }
 
 // spec reads "RTP/AVP/TCP".
-func (t *Transport) spec(s string) bool {
+func (t *Transport) parseSpec(s string) bool {
 	p := strings.Split(s, "/")
 	if len(p) < 2 || len(p) > 3 || slices.Contains(p, "") || strings.ContainsAny(s, " \t\"=") {
 		return false
@@ -104,7 +104,7 @@ func (t *Transport) spec(s string) bool {
 }
 
 // pair reads "4-5"; "4" stands for the same.
-func pair(s string, least, most int) ([2]int, bool) {
+func parsePair(s string, least, most int) ([2]int, bool) {
 	first, second, two := strings.Cut(s, "-")
 	a, err := strconv.ParseUint(strings.TrimSpace(first), 10, 16)
 	b := a + 1
@@ -151,16 +151,16 @@ func (t Transport) String() string {
 }
 
 // A choice is what offers can be taken.
-type choice struct {
-	udp, tcp, cast bool
-	used           []int // the first interleaved channels of the session's other tracks
+type transportPolicy struct {
+	udp, tcp, multicast bool
+	used                []int // the first interleaved channels of the session's other tracks
 }
 
 // take returns the first offer of a field that can be had. The refusal says whether there is none, or
 // only such as make no sense.
-func (c choice) take(field string) (*Transport, error) {
+func (c transportPolicy) choose(header string) (*Transport, error) {
 	n := 0
-	for text := range SplitQuoted(field, ',') {
+	for text := range SplitQuoted(header, ',') {
 		if text != "" {
 			n++
 		}
@@ -169,13 +169,13 @@ func (c choice) take(field string) (*Transport, error) {
 		return nil, &proxy.Refusal{Reason: proxy.BadRequest, Err: errOffer}
 	}
 	refusal := &proxy.Refusal{Reason: proxy.BadTransport}
-	all := ParseTransports(field)
+	all := ParseTransports(header)
 	for i := range all {
 		t := &all[i]
-		if t.Publishes || !strings.EqualFold(t.Profile, "RTP/AVP") || !c.has(t) {
+		if t.Publishes || !strings.EqualFold(t.Profile, "RTP/AVP") || !c.allows(t) {
 			continue
 		}
-		if c.settle(t) {
+		if c.assignNumbers(t) {
 			return t, nil
 		}
 		refusal = &proxy.Refusal{Reason: proxy.BadRequest, Err: errOffer}
@@ -184,10 +184,10 @@ func (c choice) take(field string) (*Transport, error) {
 }
 
 // has reports whether there is such a transport.
-func (c choice) has(t *Transport) bool {
+func (c transportPolicy) allows(t *Transport) bool {
 	switch {
 	case t.Multicast:
-		return c.cast && !t.TCP
+		return c.multicast && !t.TCP
 	case t.TCP:
 		return c.tcp
 	}
@@ -195,7 +195,7 @@ func (c choice) has(t *Transport) bool {
 }
 
 // settle checks the numbers of an offer, and chooses them where the viewer has not.
-func (c choice) settle(t *Transport) bool {
+func (c transportPolicy) assignNumbers(t *Transport) bool {
 	switch {
 	case t.Multicast: // the stream has its group and ports, whatever the viewer names
 		return true
@@ -205,15 +205,15 @@ func (c choice) settle(t *Transport) bool {
 		return min(t.Ports[0], t.Ports[1]) >= 1024 && t.Ports[0] != t.Ports[1]
 	case t.Channels == NoPair:
 		first := 0
-		for c.taken(first) {
+		for c.isChannelUsed(first) {
 			first += 2
 		}
 		t.Channels = [2]int{first, first + 1}
 	}
-	return t.Channels[1] == t.Channels[0]+1 && t.Channels[1] <= 255 && !c.taken(t.Channels[0])
+	return t.Channels[1] == t.Channels[0]+1 && t.Channels[1] <= 255 && !c.isChannelUsed(t.Channels[0])
 }
 
 // taken reports whether a channel or the next one is another track's.
-func (c choice) taken(ch int) bool {
+func (c transportPolicy) isChannelUsed(ch int) bool {
 	return slices.ContainsFunc(c.used, func(used int) bool { return used-ch <= 1 && ch-used <= 1 })
 }

@@ -9,19 +9,19 @@ import (
 	"weir/proxy/wire"
 )
 
-func TestTake(t *testing.T) {
-	f := func(c choice, field, want string) {
+func TestChooseTransport(t *testing.T) {
+	f := func(c transportPolicy, header, want string) {
 		t.Helper()
-		o, err := c.take(field)
+		o, err := c.choose(header)
 		got := fmt.Sprint(o)
 		if err != nil {
 			got = string(proxy.Refused(err).Reason)
 		}
 		if got != want {
-			t.Errorf("%+v take %q: %s, want %s", c, field, got, want)
+			t.Errorf("%+v take %q: %s, want %s", c, header, got, want)
 		}
 	}
-	both, tcp, udp := choice{udp: true, tcp: true}, choice{tcp: true}, choice{udp: true}
+	both, tcp, udp := transportPolicy{udp: true, tcp: true}, transportPolicy{tcp: true}, transportPolicy{udp: true}
 	const overUDP = "RTP/AVP;unicast;client_port=4000-4001"
 	f(both, "RTP/AVP/TCP;unicast;interleaved=0-1", "RTP/AVP/TCP;unicast;interleaved=0-1")
 	f(both, "RTP/AVP;unicast;client_port=4000-4001;mode=play", overUDP)
@@ -44,11 +44,11 @@ func TestTake(t *testing.T) {
 	f(both, ",,", "bad-request")
 	f(both, strings.Repeat("x,", maxOffers)+"RTP/AVP/TCP", "bad-request")
 	f(both, strings.Repeat("x,", maxOffers-1)+"RTP/AVP/TCP", "RTP/AVP/TCP;unicast;interleaved=0-1")
-	f(choice{tcp: true, used: []int{0, 3}}, "RTP/AVP/TCP", "RTP/AVP/TCP;unicast;interleaved=6-7")
-	f(choice{tcp: true, used: []int{0, 3}}, "RTP/AVP/TCP;interleaved=2-3", "bad-request")
-	f(choice{tcp: true, used: []int{0, 3}}, "RTP/AVP/TCP;interleaved=4-5", "bad-request")
-	f(choice{tcp: true, used: []int{0, 3}}, "RTP/AVP/TCP;interleaved=5", "RTP/AVP/TCP;unicast;interleaved=5-6")
-	f(choice{tcp: true, used: []int{0, 3}}, "RTP/AVP/TCP;interleaved=1-2", "bad-request")
+	f(transportPolicy{tcp: true, used: []int{0, 3}}, "RTP/AVP/TCP", "RTP/AVP/TCP;unicast;interleaved=6-7")
+	f(transportPolicy{tcp: true, used: []int{0, 3}}, "RTP/AVP/TCP;interleaved=2-3", "bad-request")
+	f(transportPolicy{tcp: true, used: []int{0, 3}}, "RTP/AVP/TCP;interleaved=4-5", "bad-request")
+	f(transportPolicy{tcp: true, used: []int{0, 3}}, "RTP/AVP/TCP;interleaved=5", "RTP/AVP/TCP;unicast;interleaved=5-6")
+	f(transportPolicy{tcp: true, used: []int{0, 3}}, "RTP/AVP/TCP;interleaved=1-2", "bad-request")
 }
 
 func TestURLs(t *testing.T) {

@@ -27,11 +27,11 @@ var errNoTunnel = errors.New("no such half of a tunnel")
 // connection, in base64. Both name the same cookie.
 type TunnelRegistry struct {
 	mu   sync.Mutex
-	open map[tunnelName]*Tunnel
+	open map[tunnelKey]*Tunnel
 }
 
 // A tunnelName is of one viewer: cookies of others may be the same.
-type tunnelName struct {
+type tunnelKey struct {
 	from   netip.Addr
 	cookie string
 }
@@ -41,14 +41,14 @@ type tunnelName struct {
 func (ts *TunnelRegistry) Open(from netip.Addr, cookie string, get net.Conn) (*Tunnel, error) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
-	n := tunnelName{from, cookie}
+	n := tunnelKey{from, cookie}
 	if ts.open[n] != nil {
 		return nil, errNoTunnel
 	}
 	if ts.open == nil {
-		ts.open = map[tunnelName]*Tunnel{}
+		ts.open = map[tunnelKey]*Tunnel{}
 	}
-	t := &Tunnel{Conn: get, all: ts, name: n}
+	t := &Tunnel{Conn: get, registry: ts, key: n}
 	ts.open[n] = t
 	return t, nil
 }
@@ -57,9 +57,9 @@ func (ts *TunnelRegistry) Open(from netip.Addr, cookie string, get net.Conn) (*T
 // its header. Players may end one POST and begin another, which is read when the one before has said all.
 func (ts *TunnelRegistry) Join(from netip.Addr, cookie string, post net.Conn, body io.Reader) error {
 	ts.mu.Lock()
-	t := ts.open[tunnelName{from, cookie}]
+	t := ts.open[tunnelKey{from, cookie}]
 	ts.mu.Unlock()
-	if t == nil || !t.take(&upload{Conn: post, body: body}) {
+	if t == nil || !t.addPost(&postBody{Conn: post, body: body}) {
 		return errNoTunnel
 	}
 	return nil
@@ -68,13 +68,13 @@ func (ts *TunnelRegistry) Join(from netip.Addr, cookie string, post net.Conn, bo
 // A Tunnel is a connection over HTTP. It is written to by its GET, and read from by its POSTs.
 type Tunnel struct {
 	net.Conn // the GET's
-	all      *TunnelRegistry
-	name     tunnelName
+	registry *TunnelRegistry
+	key      tunnelKey
 
-	mu     sync.Mutex
-	posts  []*upload // in the order in which they came; the first one is read from
-	by     time.Time // the read deadline
-	closed bool
+	mu       sync.Mutex
+	posts    []*postBody // in the order in which they came; the first one is read from
+	deadline time.Time   // the read deadline
+	closed   bool
 }
 
 const (
@@ -82,43 +82,43 @@ const (
 	maxPosts = 4
 	// lastWords is how long a POST may be silent that has a successor. One that has ended is read to its end at
 	// once; a network that has gone may have left it open.
-	lastWords = time.Second
+	stalePostTimeout = time.Second
 )
 
 // Read implements net.Conn.
 func (t *Tunnel) Read(b []byte) (int, error) {
 	for {
-		post, err := t.upload()
+		post, err := t.currentPost()
 		if err != nil {
 			return 0, err
 		}
 		n, err := post.Read(b)
-		if n > 0 || errors.Is(err, errBase64) || errors.Is(err, os.ErrDeadlineExceeded) && !t.succeeded() {
+		if n > 0 || errors.Is(err, errBase64) || errors.Is(err, os.ErrDeadlineExceeded) && !t.hasNextPost() {
 			return n, err
 		}
-		t.drop(post)
+		t.dropPost(post)
 	}
 }
 
 // upload returns what is read from. While there is none it waits for the next one, or the end of the GET, on
 // which nothing else is to come.
-func (t *Tunnel) upload() (*upload, error) {
+func (t *Tunnel) currentPost() (*postBody, error) {
 	var ignored [64]byte
 	for {
-		if post := t.first(); post != nil {
+		if post := t.firstPost(); post != nil {
 			return post, nil
 		}
-		if _, err := t.Conn.Read(ignored[:]); err != nil && !t.woken(err) {
+		if _, err := t.Conn.Read(ignored[:]); err != nil && !t.isWakeup(err) {
 			return nil, err
 		}
 	}
 }
 
 // first is the POST to be read from, nil for none.
-func (t *Tunnel) first() *upload {
+func (t *Tunnel) firstPost() *postBody {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.arm() //nolint:errcheck // the read says it
+	t.applyDeadline() //nolint:errcheck // the read says it
 	if len(t.posts) == 0 {
 		return nil
 	}
@@ -126,45 +126,45 @@ func (t *Tunnel) first() *upload {
 }
 
 // arm sets the deadline of what is read from; mu is held.
-func (t *Tunnel) arm() error {
+func (t *Tunnel) applyDeadline() error {
 	switch len(t.posts) {
 	case 0:
-		return t.Conn.SetReadDeadline(t.by)
+		return t.Conn.SetReadDeadline(t.deadline)
 	case 1:
-		return t.posts[0].SetReadDeadline(t.by)
+		return t.posts[0].SetReadDeadline(t.deadline)
 	}
-	return t.posts[0].SetReadDeadline(time.Now().Add(lastWords))
+	return t.posts[0].SetReadDeadline(time.Now().Add(stalePostTimeout))
 }
 
 // succeeded reports whether another POST has come behind the one that is read from.
-func (t *Tunnel) succeeded() bool {
+func (t *Tunnel) hasNextPost() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return len(t.posts) > 1
 }
 
 // woken reports whether a read of the GET has ended because a POST has come.
-func (t *Tunnel) woken(err error) bool {
+func (t *Tunnel) isWakeup(err error) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return errors.Is(err, os.ErrDeadlineExceeded) && len(t.posts) > 0
 }
 
 // take adds a POST; false if the tunnel is closed, or has too many.
-func (t *Tunnel) take(post *upload) bool {
+func (t *Tunnel) addPost(post *postBody) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.closed || len(t.posts) == maxPosts {
 		return false
 	}
 	t.posts = append(t.posts, post)
-	t.arm()                                 //nolint:errcheck // the read says it
+	t.applyDeadline()                       //nolint:errcheck // the read says it
 	t.Conn.SetReadDeadline(time.Unix(1, 0)) //nolint:errcheck // who waits there looks again
 	return true
 }
 
 // drop ends the POST that was read from.
-func (t *Tunnel) drop(post *upload) {
+func (t *Tunnel) dropPost(post *postBody) {
 	post.Close() //nolint:errcheck // it has ended
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -172,25 +172,25 @@ func (t *Tunnel) drop(post *upload) {
 }
 
 // SetReadDeadline implements net.Conn.
-func (t *Tunnel) SetReadDeadline(by time.Time) error {
+func (t *Tunnel) SetReadDeadline(deadline time.Time) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.by = by
-	return t.arm()
+	t.deadline = deadline
+	return t.applyDeadline()
 }
 
 // SetDeadline implements net.Conn.
-func (t *Tunnel) SetDeadline(by time.Time) error {
-	return errors.Join(t.SetReadDeadline(by), t.SetWriteDeadline(by))
+func (t *Tunnel) SetDeadline(deadline time.Time) error {
+	return errors.Join(t.SetReadDeadline(deadline), t.SetWriteDeadline(deadline))
 }
 
 // Close implements net.Conn.
 func (t *Tunnel) Close() error {
-	t.all.mu.Lock()
-	if t.all.open[t.name] == t {
-		delete(t.all.open, t.name)
+	t.registry.mu.Lock()
+	if t.registry.open[t.key] == t {
+		delete(t.registry.open, t.key)
 	}
-	t.all.mu.Unlock()
+	t.registry.mu.Unlock()
 	t.mu.Lock()
 	t.closed = true
 	posts := slices.Clone(t.posts)
@@ -206,17 +206,17 @@ var errBase64 = errors.New("tunnel: not base64")
 
 // An upload is a POST's connection, whose body is read in the clear. Each message in it may be encoded by
 // itself: there may be padding anywhere.
-type upload struct {
+type postBody struct {
 	net.Conn
-	body  io.Reader
-	group [4]byte // of base64
-	n     int     // how much of it has come
-	clear [3]byte // what a group holds, and is not read yet
-	left  []byte  // of clear
+	body    io.Reader
+	quantum [4]byte // of base64
+	n       int     // how much of it has come
+	decoded [3]byte // what a group holds, and is not read yet
+	left    []byte  // of clear
 }
 
 // Read implements io.Reader.
-func (u *upload) Read(b []byte) (int, error) {
+func (u *postBody) Read(b []byte) (int, error) {
 	if len(b) == 0 {
 		return 0, nil
 	}
@@ -229,18 +229,18 @@ func (u *upload) Read(b []byte) (int, error) {
 			if x == '\r' || x == '\n' {
 				continue
 			}
-			u.group[u.n] = x
-			if u.n++; u.n < len(u.group) {
+			u.quantum[u.n] = x
+			if u.n++; u.n < len(u.quantum) {
 				continue
 			}
 			u.n = 0
-			size, bad := base64.StdEncoding.Decode(u.clear[:], u.group[:])
+			size, bad := base64.StdEncoding.Decode(u.decoded[:], u.quantum[:])
 			if bad != nil {
 				return total, errBase64
 			}
-			done := copy(b[total:], u.clear[:size])
+			done := copy(b[total:], u.decoded[:size])
 			total += done
-			u.left = u.clear[done:size]
+			u.left = u.decoded[done:size]
 		}
 		if err != nil && total == 0 { // else it comes again
 			return 0, err

@@ -18,7 +18,7 @@ import (
 
 // A viewer's POSTs are read in turn, each to its end, however soon the next one comes. One that a network has left open
 // holds nobody up for long, and the deadline is that of the tunnel whatever is read from.
-func TestPostsInTurn(t *testing.T) {
+func TestTunnelReadsPostsInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var all TunnelRegistry
 		get, _ := net.Pipe()
@@ -41,8 +41,8 @@ func TestPostsInTurn(t *testing.T) {
 		if _, err := io.ReadFull(tunnel, got); err != nil || string(got) != "onetwothree" {
 			t.Errorf("read %q, %v", got, err)
 		}
-		if took := time.Since(began); took != lastWords {
-			t.Errorf("took %v, want %v", took, lastWords)
+		if took := time.Since(began); took != stalePostTimeout {
+			t.Errorf("took %v, want %v", took, stalePostTimeout)
 		}
 		time.AfterFunc(time.Second, func() { tunnel.SetReadDeadline(time.Now().Add(2 * time.Second)) }) //nolint:errcheck // the read says it
 		time.AfterFunc(2*time.Second, func() { last.Close() })
@@ -54,7 +54,7 @@ func TestPostsInTurn(t *testing.T) {
 }
 
 // What was encoded comes out, whatever the pieces in which it comes and is read, and wherever there is padding.
-func FuzzUpload(f *testing.F) {
+func FuzzPostBody(f *testing.F) {
 	f.Add("OPTIONS * RTSP/1.0\r\n", "CSeq: 1\r\n\r\n", uint16(1))
 	f.Add("", "\x00", uint16(700))
 	f.Add("ab", "abc", uint16(2))
@@ -62,7 +62,7 @@ func FuzzUpload(f *testing.F) {
 	f.Fuzz(func(t *testing.T, a, b string, size uint16) {
 		text := base64.StdEncoding.EncodeToString([]byte(a)) + "\r\n" + base64.StdEncoding.EncodeToString([]byte(b))
 		for _, from := range []io.Reader{strings.NewReader(text), iotest.OneByteReader(strings.NewReader(text)), iotest.DataErrReader(strings.NewReader(text))} {
-			u := &upload{body: from}
+			u := &postBody{body: from}
 			var got []byte
 			buf := make([]byte, int(size)+1)
 			for {
@@ -79,7 +79,7 @@ func FuzzUpload(f *testing.F) {
 				t.Fatalf("%q in pieces of %d is read as %q", text, len(buf), got)
 			}
 		}
-		u := &upload{body: strings.NewReader(a)}
+		u := &postBody{body: strings.NewReader(a)}
 		if _, err := io.Copy(io.Discard, u); err != nil && !errors.Is(err, errBase64) {
 			t.Fatalf("%q: %v", a, err)
 		}

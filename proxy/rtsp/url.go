@@ -14,7 +14,7 @@ import (
 var errURL = errors.New("not a URL for RTSP")
 
 // absolute reports whether a request names what it wants in full (RFC 2326 §3.2).
-func absolute(req *wire.Request) bool {
+func isAbsolute(req *wire.Request) bool {
 	u, err := req.Target()
 	return err == nil && (u.Scheme == "rtsp" || u.Scheme == "rtsps") && u.Host != "" && !strings.Contains(req.URL, "#")
 }
@@ -39,7 +39,7 @@ func trackOf(req *wire.Request) (track int, named bool, err error) {
 
 // trackIn is the track of a stream that a SETUP is about. It need not name the only one that there is for
 // viewers. Where there are several they are not set up as one (RFC 2326 §11.3.9).
-func trackIn(st Stream, req *wire.Request) (track int, err error) {
+func setupTrack(st Stream, req *wire.Request) (track int, err error) {
 	track, named, err := trackOf(req)
 	if err != nil {
 		return 0, err
@@ -65,7 +65,7 @@ func trackIn(st Stream, req *wire.Request) (track int, err error) {
 
 // bare is a URL without credentials and query: a query may hold a token, and neither
 // is said again.
-func bare(url string) string {
+func stripSecrets(url string) string {
 	url, _, _ = strings.Cut(url, "?")
 	scheme, rest, _ := strings.Cut(url, "://")
 	host, path, _ := strings.Cut(rest, "/")
@@ -73,7 +73,7 @@ func bare(url string) string {
 }
 
 // contentBase is what tracks are relative to.
-func contentBase(url string) string { return strings.TrimRight(bare(url), "/") + "/" }
+func contentBase(url string) string { return strings.TrimRight(stripSecrets(url), "/") + "/" }
 
 // trackURL is the URL of a SETUP as RTP-Info names the track: as it came, or in full
 // where the name stood behind the query.
@@ -81,7 +81,7 @@ func trackURL(url string, track int) string {
 	if _, query, _ := strings.Cut(url, "?"); strings.Contains(query, "/trackID=") {
 		return contentBase(url) + "trackID=" + strconv.Itoa(track)
 	}
-	return bare(url)
+	return stripSecrets(url)
 }
 
 // sessionID is what a request's Session field names (RFC 2326 §12.37), "" for nothing.

@@ -92,68 +92,68 @@ type Track struct {
 // A Viewer is one session. Open makes it, Run works and closes it; who does not
 // call Run calls Close. All methods may be called by any number of goroutines.
 type Client struct {
-	o       Options
+	opts    Options
 	start   time.Time
 	conn    connection
 	creds   auth.Client
-	pending requests
+	pending pendingRequests
 	session session
 
 	// Set by Describe and SetUp, not changed after.
-	sdp         *sdp.Session
-	answer      *wire.Response // to DESCRIBE
-	tracks      []*track
-	route       [256]uint8 // by interleaved channel: 0 unknown, else 1 + 2*track, and 1 more for RTCP
-	keyed       bool       // some track's key frames are known
-	ssrc        uint32     // ours, in reports
-	reportEvery time.Duration
+	sdp              *sdp.Session
+	describeResponse *wire.Response // to DESCRIBE
+	tracks           []*track
+	route            [256]uint8 // by interleaved channel: 0 unknown, else 1 + 2*track, and 1 more for RTCP
+	detectsKeyframes bool       // some track's key frames are known
+	ssrc             uint32     // ours, in reports
+	reportInterval   time.Duration
 
-	allBye  chan struct{} // has a token when every track's source has said goodbye
-	playing playing
+	allBye   chan struct{} // has a token when every track's source has said goodbye
+	progress playProgress
 }
 
 // playing is how far a viewer has come since its start.
-type playing struct {
-	plays                        atomic.Uint32 // counts PLAYs and their answers: at each, numbering may begin anew
-	answer                       atomic.Pointer[wire.Response]
-	after, firstPacket, firstKey atomic.Int64 // ns since the viewer's start
+type playProgress struct {
+	plays                            atomic.Uint32 // counts PLAYs and their answers: at each, numbering may begin anew
+	response                         atomic.Pointer[wire.Response]
+	playAfter, firstPacket, firstKey atomic.Int64 // ns since the viewer's start
 }
 
 // granted takes the answer to a PLAY.
-func (p *playing) granted(res *wire.Response, now time.Duration) {
-	p.after.CompareAndSwap(0, int64(now))
-	p.answer.Store(res)
+func (p *playProgress) recordPlay(res *wire.Response, now time.Duration) {
+	p.playAfter.CompareAndSwap(0, int64(now))
+	p.response.Store(res)
 	p.plays.Add(1)
 }
 
 // Stats returns a snapshot.
 func (v *Client) Stats() Stats {
 	s := Stats{
-		PlayAfter:        time.Duration(v.playing.after.Load()),
-		FirstPacketAfter: time.Duration(v.playing.firstPacket.Load()),
-		FirstKeyAfter:    time.Duration(v.playing.firstKey.Load()),
+		PlayAfter:        time.Duration(v.progress.playAfter.Load()),
+		FirstPacketAfter: time.Duration(v.progress.firstPacket.Load()),
+		FirstKeyAfter:    time.Duration(v.progress.firstKey.Load()),
 	}
 	for _, t := range v.tracks {
-		s.Bytes += t.came.bytes.Load()
-		s.Packets += t.came.packets.Load()
-		s.Lost += t.came.lost.Load()
-		s.Reordered += t.came.reordered.Load()
+		s.Bytes += t.stats.bytes.Load()
+		s.Packets += t.stats.packets.Load()
+		s.Lost += t.stats.lost.Load()
+		s.Reordered += t.stats.reordered.Load()
 	}
 	return s
 }
 
 // Keyed reports whether key frames of some track are known: for others,
 // Stats.FirstKeyAfter is the first packet.
-func (v *Client) DetectsKeyframes() bool { return v.keyed }
+func (v *Client) DetectsKeyframes() bool { return v.detectsKeyframes }
 
 // SDP returns the description as the server gave it.
 func (v *Client) SDP() *sdp.Session { return v.sdp }
 
 // Header returns that of the answer to DESCRIBE.
-func (v *Client) Header() wire.Header { return v.answer.Header }
+func (v *Client) Header() wire.Header { return v.describeResponse.Header }
 
 // PlayResponse returns the answer to the latest PLAY that was granted.
-func (v *Client) PlayResponse() *wire.Response { return v.playing.answer.Load() }
+func (v *Client) PlayResponse() *wire.Response { return v.progress.response.Load() }
 
 // Session returns the session's id.
 func (v *Client) Session() string { return v.session.id }
@@ -164,13 +164,13 @@ func (v *Client) URL() string { return v.session.url }
 // Tracks returns what was set up, in the order of the description.
 func (v *Client) Tracks() []Track {
 	var infos []wire.RTPInfo
-	if played := v.playing.answer.Load(); played != nil {
+	if played := v.progress.response.Load(); played != nil {
 		infos = rtpInfos(played.Header)
 	}
 	tracks := make([]Track, len(v.tracks))
 	for i, t := range v.tracks {
-		tracks[i] = Track{Control: t.url, Media: t.media, SSRC: t.announced, Refused: t.refused}
-		info := infoOf(infos, t, i, len(v.tracks))
+		tracks[i] = Track{Control: t.url, Media: t.media, SSRC: t.announcedSSRC, Refused: t.refused}
+		info := findRTPInfo(infos, t, i, len(v.tracks))
 		if info != nil && info.HasSeq {
 			tracks[i].Seq = &info.Seq
 		}

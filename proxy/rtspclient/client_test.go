@@ -19,10 +19,10 @@ import (
 
 // byBoth runs a test over TCP and over UDP, at a pace that a busy machine keeps up with: datagrams
 // that nobody reads in time are lost. It is tried again, more slowly, after an error.
-func byBoth(t *testing.T, try func(l *live, transport string) error) {
+func overTCPAndUDP(t *testing.T, try func(l *realServer, transport string) error) {
 	for _, transport := range []string{"tcp", "udp"} {
 		proxytest.RetryWithLongerLimit(t, 4*time.Millisecond, func(every time.Duration) error {
-			if err := try(serve(t, func(l *live) { l.every = every }), transport); err != nil {
+			if err := try(newRealServer(t, func(l *realServer) { l.interval = every }), transport); err != nil {
 				return fmt.Errorf("%s: %w", transport, err)
 			}
 			return nil
@@ -31,19 +31,19 @@ func byBoth(t *testing.T, try func(l *live, transport string) error) {
 }
 
 // A viewer gets every packet of both tracks, in order, and says when.
-func TestViews(t *testing.T) {
+func TestReceivesAllPackets(t *testing.T) {
 	t.Parallel()
-	byBoth(t, func(l *live, transport string) error {
+	overTCPAndUDP(t, func(l *realServer, transport string) error {
 		proxytest.WaitFor(t, "something to tell in RTP-Info", func() bool { return l.sent.Load() > 0 })
 		last, gaps := [2]int{-1, -1}, 0
-		v := open1(t, Options{URL: l.url("/cam"), Transport: transport, OnPacket: func(track int, pkt []byte) {
+		v := mustOpen(t, Options{URL: l.url("/cam"), Transport: transport, OnPacket: func(track int, pkt []byte) {
 			seq := int(rtp.Seq(pkt))
 			if last[track] >= 0 && seq != (last[track]+1)&0xffff {
 				gaps++
 			}
 			last[track] = seq
 		}})
-		stop := running(t, v)
+		stop := startRun(t, v)
 		proxytest.WaitFor(t, "200 packets", func() bool { return v.Stats().Packets >= 200 }) // the numbers wrap
 		if err := stop(); err != nil {
 			t.Errorf("%s: Run = %v, want nil", transport, err)
@@ -56,12 +56,12 @@ func TestViews(t *testing.T) {
 			t.Errorf("%s: times %+v", transport, s)
 		}
 		checkTracks(t, l, v)
-		proxytest.WaitFor(t, "TEARDOWN", func() bool { return l.heard(base.Teardown) && l.sessions() == 0 })
+		proxytest.WaitFor(t, "TEARDOWN", func() bool { return l.hasReceived(base.Teardown) && l.sessions() == 0 })
 		return nil
 	})
 }
 
-func checkTracks(t *testing.T, l *live, v *Client) {
+func checkTracks(t *testing.T, l *realServer, v *Client) {
 	t.Helper()
 	tracks := v.Tracks()
 	if len(tracks) != 2 || v.Session() == "" || len(v.SDP().Media) != 2 || v.PlayResponse().Code != 200 {
@@ -87,7 +87,7 @@ func TestCredentials(t *testing.T) {
 	t.Parallel()
 	f := func(userinfo string, methods []auth.VerifyMethod, want int) {
 		t.Helper()
-		l := serve(t, func(l *live) { l.user, l.server.AuthMethods = "joe", methods })
+		l := newRealServer(t, func(l *realServer) { l.user, l.server.AuthMethods = "joe", methods })
 		v, err := Open(t.Context(), Options{URL: "rtsp://" + userinfo + l.addr + "/cam", Timeout: proxytest.Timeout})
 		var s *StatusError
 		switch {
@@ -110,7 +110,7 @@ func TestCredentials(t *testing.T) {
 
 func TestRefused(t *testing.T) {
 	t.Parallel()
-	l := serve(t, nil)
+	l := newRealServer(t, nil)
 	_, err := Open(t.Context(), Options{URL: l.url("/none?token=secret"), Timeout: proxytest.Timeout})
 	var s *StatusError
 	if !errors.As(err, &s) || s.Method != "DESCRIBE" || s.Code != 404 || s.RetryAfter != 0 {
@@ -121,12 +121,12 @@ func TestRefused(t *testing.T) {
 	}
 }
 
-func TestServerDies(t *testing.T) {
+func TestServerCloseEndsRun(t *testing.T) {
 	t.Parallel()
 	f := func(transport string) {
 		t.Helper()
-		l := serve(t, nil)
-		v := open1(t, Options{URL: l.url("/cam"), Transport: transport})
+		l := newRealServer(t, nil)
+		v := mustOpen(t, Options{URL: l.url("/cam"), Transport: transport})
 		done := make(chan error, 1)
 		go func() { done <- v.Run(context.Background()) }()
 		proxytest.WaitFor(t, "packets", func() bool { return v.Stats().Packets > 10 })
@@ -145,9 +145,9 @@ func TestServerDies(t *testing.T) {
 // Resuming a live stream skips what was sent meanwhile; that is no loss.
 func TestPauseAndPlay(t *testing.T) {
 	t.Parallel()
-	byBoth(t, func(l *live, transport string) error {
-		v := open1(t, Options{URL: l.url("/cam"), Transport: transport})
-		stop := running(t, v)
+	overTCPAndUDP(t, func(l *realServer, transport string) error {
+		v := mustOpen(t, Options{URL: l.url("/cam"), Transport: transport})
+		stop := startRun(t, v)
 		more := func(n uint64) func() bool {
 			from := v.Stats().Packets
 			return func() bool { return v.Stats().Packets >= from+n }
@@ -172,24 +172,24 @@ func TestPauseAndPlay(t *testing.T) {
 // Close works from anywhere, even from the callback.
 func TestClose(t *testing.T) {
 	t.Parallel()
-	l := serve(t, nil)
+	l := newRealServer(t, nil)
 	var v *Client
-	v = open1(t, Options{URL: l.url("/cam"), OnPacket: func(int, []byte) { v.Close() }})
+	v = mustOpen(t, Options{URL: l.url("/cam"), OnPacket: func(int, []byte) { v.Close() }})
 	if err := v.Run(t.Context()); !errors.Is(err, net.ErrClosed) {
 		t.Errorf("Run = %v, want that it was closed", err)
 	}
 }
 
 // Receiver reports reach the server, with what was received.
-func TestReports(t *testing.T) {
+func TestServerReceivesReports(t *testing.T) {
 	t.Parallel()
 	for _, transport := range []string{"udp", "tcp"} {
-		l := serve(t, nil)
-		v := open1(t, Options{URL: l.url("/cam"), Transport: transport})
-		v.reportEvery = 10 * time.Millisecond
-		running(t, v)
-		proxytest.WaitFor(t, "a report over "+transport, func() bool { return l.reported() != nil })
-		r := l.reported()
+		l := newRealServer(t, nil)
+		v := mustOpen(t, Options{URL: l.url("/cam"), Transport: transport})
+		v.reportInterval = 10 * time.Millisecond
+		startRun(t, v)
+		proxytest.WaitFor(t, "a report over "+transport, func() bool { return l.lastReport() != nil })
+		r := l.lastReport()
 		if b := r.Reports[0]; b.TotalLost != 0 || b.FractionLost != 0 || b.LastSequenceNumber == 0 || r.SSRC != v.ssrc {
 			t.Errorf("report %+v", r)
 		}
@@ -220,14 +220,14 @@ func TestPanicEndsRun(t *testing.T) {
 	t.Parallel()
 	for _, transport := range []string{"tcp", "udp"} {
 		panics := proxytest.WatchPanics(t, proxy.ScopeSource)
-		o := Options{URL: serve(t, nil).url("/cam"), Transport: transport, Log: panics.Log}
+		o := Options{URL: newRealServer(t, nil).url("/cam"), Transport: transport, Log: panics.Log}
 		var isRunning atomic.Bool
 		o.OnPacket = func(int, []byte) {
 			if isRunning.Load() {
 				panic("bad packet")
 			}
 		}
-		v := open1(t, o)
+		v := mustOpen(t, o)
 		isRunning.Store(true)
 		if err := v.Run(t.Context()); !contains(err, "bad packet") {
 			t.Errorf("%s: Run = %v, want the panic", transport, err)

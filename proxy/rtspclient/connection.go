@@ -47,7 +47,7 @@ func (c *connection) fail(cause error) {
 }
 
 // release is fail for who hands the connection on: it is nil if that has ended, or something has come that nobody would read.
-func (c *connection) release() (conn net.Conn) {
+func (c *connection) hijack() (conn net.Conn) {
 	c.once.Do(func() {
 		c.cause = net.ErrClosed
 		close(c.dead)

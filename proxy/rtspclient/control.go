@@ -11,20 +11,20 @@ import (
 // tracks are relative to, from the answer to DESCRIBE of asked (RFC 2326
 // §C.1.1). As with ffmpeg and live555, an absolute control of the session
 // counts for its tracks too.
-func bases(asked string, res *wire.Response) (session, tracks string) {
-	base := asked
+func baseURLs(requestURL string, res *wire.Response) (session, tracks string) {
+	base := requestURL
 	for _, name := range []string{"Content-Base", "Content-Location"} {
 		if b := res.Header.Get(name); b != "" {
 			base = b
 			break
 		}
 	}
-	if !absolute(base) {
-		base = against(asked, base)
+	if !isAbsolute(base) {
+		base = resolveReference(requestURL, base)
 	}
 	control := sessionControl(res.Body)
-	session = resolve(base, control)
-	if absolute(control) {
+	session = resolveControl(base, control)
+	if isAbsolute(control) {
 		return session, session
 	}
 	return session, base
@@ -33,31 +33,31 @@ func bases(asked string, res *wire.Response) (session, tracks string) {
 // resolve returns the URL of a control. Relative ones go behind the base with
 // one slash between, behind its query even: that is what players do, and what
 // servers expect.
-func resolve(base, control string) string {
+func resolveControl(base, control string) string {
 	switch {
 	case control == "" || control == "*":
 		return base
-	case absolute(control):
+	case isAbsolute(control):
 		return control
 	}
 	return strings.TrimRight(base, "/") + "/" + strings.TrimLeft(control, "/")
 }
 
-func absolute(s string) bool {
+func isAbsolute(s string) bool {
 	scheme, _, ok := strings.Cut(s, "://")
 	return ok && (strings.EqualFold(scheme, "rtsp") || strings.EqualFold(scheme, "rtsps"))
 }
 
 // against resolves a relative Content-Base as URLs are resolved; asked if it
 // cannot be read.
-func against(asked, ref string) string {
-	a, err := url.Parse(asked)
+func resolveReference(requestURL, ref string) string {
+	a, err := url.Parse(requestURL)
 	if err != nil {
-		return asked
+		return requestURL
 	}
 	r, err := url.Parse(ref)
 	if err != nil {
-		return asked
+		return requestURL
 	}
 	return a.ResolveReference(r).String()
 }
@@ -77,6 +77,6 @@ func sessionControl(body []byte) string {
 }
 
 // sendable reports whether a URL fits into a first line.
-func sendable(u string) bool {
+func isSendable(u string) bool {
 	return !strings.ContainsFunc(u, func(r rune) bool { return r <= ' ' || r == 0x7f })
 }

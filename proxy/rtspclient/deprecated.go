@@ -13,4 +13,4 @@ func (v *Client) Leave() { v.Teardown() }
 func (v *Client) Keyed() bool { return v.DetectsKeyframes() }
 
 // Deprecated: Use [Client.Hijack].
-func (v *Client) Release() (conn net.Conn, answer *wire.Response, cseq int) { return v.Hijack() }
+func (v *Client) Release() (conn net.Conn, response *wire.Response, cseq int) { return v.Hijack() }

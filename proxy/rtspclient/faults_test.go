@@ -18,7 +18,7 @@ func TestSilentServer(t *testing.T) {
 	t.Parallel()
 	f := func(method string) {
 		t.Helper()
-		s := fakeServer(t, func(_ net.Conn, req *wire.Request, res *wire.Response) *wire.Response {
+		s := newScriptedServer(t, func(_ net.Conn, req *wire.Request, res *wire.Response) *wire.Response {
 			if req.Method == method {
 				return nil
 			}
@@ -44,17 +44,17 @@ func TestSilentServer(t *testing.T) {
 
 // While Run reads, an unanswered request leaves the viewer as it is; a server
 // that ignores TEARDOWN cannot hold it.
-func TestUnanswered(t *testing.T) {
+func TestUnansweredRequestKeepsSession(t *testing.T) {
 	t.Parallel()
 	proxytest.RetryWithLongerLimit(t, 50*time.Millisecond, func(limit time.Duration) error {
-		s := fakeServer(t, func(c net.Conn, req *wire.Request, res *wire.Response) *wire.Response {
+		s := newScriptedServer(t, func(c net.Conn, req *wire.Request, res *wire.Response) *wire.Response {
 			if req.Method == "PAUSE" || req.Method == "TEARDOWN" {
 				return nil
 			}
 			return res
 		})
-		v := open1(t, Options{URL: "rtsp://" + s.addr + "/cam"})
-		stop := running(t, v)
+		v := mustOpen(t, Options{URL: "rtsp://" + s.addr + "/cam"})
+		stop := startRun(t, v)
 		proxytest.WaitFor(t, "Run reading", func() bool { return len(v.conn.reading) == 1 })
 		ctx, cancel := context.WithTimeout(t.Context(), limit)
 		defer cancel()
@@ -76,7 +76,7 @@ func TestUnanswered(t *testing.T) {
 
 func TestStatusError(t *testing.T) {
 	t.Parallel()
-	s := fakeServer(t, func(_ net.Conn, req *wire.Request, res *wire.Response) *wire.Response {
+	s := newScriptedServer(t, func(_ net.Conn, req *wire.Request, res *wire.Response) *wire.Response {
 		if req.Method == "SETUP" {
 			res.Code, res.Phrase = 453, "No Place Left"
 			res.Header = wire.Header{{Name: "Retry-After", Value: "7"}} // and no CSeq
@@ -95,8 +95,8 @@ func TestStatusError(t *testing.T) {
 
 func TestRedirect(t *testing.T) {
 	t.Parallel()
-	to := func(location string) *fake { return fakeServer(t, movedTo(location)) }
-	last := fakeServer(t, func(_ net.Conn, req *wire.Request, res *wire.Response) *wire.Response {
+	to := func(location string) *scriptedServer { return newScriptedServer(t, movedTo(location)) }
+	last := newScriptedServer(t, func(_ net.Conn, req *wire.Request, res *wire.Response) *wire.Response {
 		if req.Method == "DESCRIBE" && req.Header.Get("Authorization") == "" {
 			res.Code = 401
 			res.Header.Add("WWW-Authenticate", `Basic realm="x"`)
@@ -110,7 +110,7 @@ func TestRedirect(t *testing.T) {
 	if !errors.As(err, &e) || e.Code != 401 {
 		t.Errorf("redirected to another host: %v, want 401 as credentials stay behind", err)
 	}
-	v := open1(t, Options{URL: "rtsp://" + to("rtsp://joe:pass@"+last.addr+"/cam").addr + "/x"})
+	v := mustOpen(t, Options{URL: "rtsp://" + to("rtsp://joe:pass@"+last.addr+"/cam").addr + "/x"})
 	if want := "rtsp://" + last.addr + "/cam"; v.URL() != want {
 		t.Errorf("URL() = %q, want %q", v.URL(), want)
 	}
@@ -127,13 +127,13 @@ func TestRedirect(t *testing.T) {
 // TLS is spoken with whom the viewer trusts, and never given up for a redirect.
 func TestTLS(t *testing.T) {
 	t.Parallel()
-	s, trusting := secureServer(t, afterPlay(frames(1, 2)))
-	v := open1(t, Options{URL: "rtsps://" + s.addr + "/cam", TLS: trusting})
-	running(t, v)
+	s, tlsConfig := newScriptedTLSServer(t, afterPlay(frames(1, 2)))
+	v := mustOpen(t, Options{URL: "rtsps://" + s.addr + "/cam", TLS: tlsConfig})
+	startRun(t, v)
 	proxytest.WaitFor(t, "2 packets", func() bool { return v.Stats().Packets == 2 })
 
-	plain := fakeServer(t, nil)
-	away, _ := secureServer(t, movedTo("rtsp://"+plain.addr+"/cam"))
+	plain := newScriptedServer(t, nil)
+	away, _ := newScriptedTLSServer(t, movedTo("rtsp://"+plain.addr+"/cam"))
 	f := func(o Options, want string) {
 		t.Helper()
 		v, err := Open(t.Context(), o)
@@ -151,13 +151,13 @@ func TestTLS(t *testing.T) {
 	}
 	defer silent.Close()
 	f(Options{URL: "rtsps://" + silent.Addr().String() + "/cam", Timeout: 50 * time.Millisecond}, "deadline exceeded")
-	f(Options{URL: "rtsps://" + away.addr + "/cam", TLS: trusting}, "DESCRIBE: 302 Moved, to rtsp")
-	to := fakeServer(t, movedTo("rtsps://"+s.addr+"/cam"))
-	f(Options{URL: "rtsp://" + to.addr + "/cam", TLS: trusting}, "<nil>")
-	f(Options{URL: "rtsp://" + to.addr + "/cam", TLS: trusting, Transport: "udp"}, "DESCRIBE: 302 Moved, to rtsps")
+	f(Options{URL: "rtsps://" + away.addr + "/cam", TLS: tlsConfig}, "DESCRIBE: 302 Moved, to rtsp")
+	to := newScriptedServer(t, movedTo("rtsps://"+s.addr+"/cam"))
+	f(Options{URL: "rtsp://" + to.addr + "/cam", TLS: tlsConfig}, "<nil>")
+	f(Options{URL: "rtsp://" + to.addr + "/cam", TLS: tlsConfig, Transport: "udp"}, "DESCRIBE: 302 Moved, to rtsps")
 }
 
-func movedTo(location string) answerFunc {
+func movedTo(location string) respondFunc {
 	return func(_ net.Conn, _ *wire.Request, res *wire.Response) *wire.Response {
 		res.Code, res.Phrase = 302, "Moved"
 		res.Header.Add("Location", location)
@@ -173,9 +173,9 @@ func TestLoss(t *testing.T) {
 	b = append(b, frame(9, packet(77))...)
 	b = append(b, frame(0, append(packet(6), make([]byte, 65535-16)...))...)
 	b = append(b, frame(0, []byte{0x80, 96})...) // no RTP
-	s := fakeServer(t, afterPlay(b))
-	v := open1(t, Options{URL: "rtsp://" + s.addr + "/cam"})
-	running(t, v)
+	s := newScriptedServer(t, afterPlay(b))
+	v := mustOpen(t, Options{URL: "rtsp://" + s.addr + "/cam"})
+	startRun(t, v)
 	proxytest.WaitFor(t, "8 packets", func() bool { return v.Stats().Packets == 8 })
 	if s := v.Stats(); s.Lost != 3 || s.Reordered != 1 || s.Bytes != 7*16+65535 || s.FirstKeyAfter != 0 {
 		t.Errorf("stats %+v, want 3 lost, 1 reordered, no key frame", s)
@@ -186,7 +186,7 @@ func TestLoss(t *testing.T) {
 func TestKeepAlive(t *testing.T) {
 	t.Parallel()
 	alive := 0
-	s := fakeServer(t, func(_ net.Conn, req *wire.Request, res *wire.Response) *wire.Response {
+	s := newScriptedServer(t, func(_ net.Conn, req *wire.Request, res *wire.Response) *wire.Response {
 		if req.Method == "OPTIONS" {
 			if alive++; alive == 2 {
 				res.Code, res.Phrase = 454, "Session Not Found"
@@ -194,7 +194,7 @@ func TestKeepAlive(t *testing.T) {
 		}
 		return res
 	})
-	v := open1(t, Options{URL: "rtsp://" + s.addr + "/cam"})
+	v := mustOpen(t, Options{URL: "rtsp://" + s.addr + "/cam"})
 	var e *StatusError
 	if err := v.Run(t.Context()); !errors.As(err, &e) || e.Code != 454 {
 		t.Errorf("Run = %v, want 454", err)
@@ -206,11 +206,11 @@ func TestKeepAlive(t *testing.T) {
 	}
 }
 
-func TestServerAsks(t *testing.T) {
+func TestRespondsToServerRequests(t *testing.T) {
 	t.Parallel()
-	s := fakeServer(t, afterPlay([]byte("OPTIONS * RTSP/1.0\r\nCSeq: 70\r\n\r\nRECORD * RTSP/1.0\r\nCSeq: 71\r\n\r\n")))
-	v := open1(t, Options{URL: "rtsp://" + s.addr + "/cam"})
-	running(t, v)
+	s := newScriptedServer(t, afterPlay([]byte("OPTIONS * RTSP/1.0\r\nCSeq: 70\r\n\r\nRECORD * RTSP/1.0\r\nCSeq: 71\r\n\r\n")))
+	v := mustOpen(t, Options{URL: "rtsp://" + s.addr + "/cam"})
+	startRun(t, v)
 	proxytest.WaitFor(t, "two answers", func() bool { return len(s.responses()) == 2 })
 	for i, want := range []int{200, 501} {
 		if r := s.responses()[i]; r.Code != want || r.Header.Get("CSeq") != []string{"70", "71"}[i] {
@@ -224,9 +224,9 @@ func TestBye(t *testing.T) {
 	b := append(frames(1, 2), frame(1, []byte{0x81, 203, 0, 1, 0, 0, 0, 9})...) // of another source
 	b = append(b, frames(3)...)
 	b = append(b, frame(1, []byte{0x81, 203, 0, 1, 0, 0, 0, 7})...)
-	s := fakeServer(t, afterPlay(b))
+	s := newScriptedServer(t, afterPlay(b))
 	reports := 0
-	v := open1(t, Options{URL: "rtsp://" + s.addr + "/cam", OnRTCP: func(int, []byte) { reports++ }})
+	v := mustOpen(t, Options{URL: "rtsp://" + s.addr + "/cam", OnRTCP: func(int, []byte) { reports++ }})
 	if err := v.Run(t.Context()); !errors.Is(err, ErrBye) || v.Stats().Packets != 3 || reports != 2 {
 		t.Errorf("Run = %v after %d packets and %d reports", err, v.Stats().Packets, reports)
 	}
@@ -234,9 +234,9 @@ func TestBye(t *testing.T) {
 
 func TestBadServers(t *testing.T) {
 	t.Parallel()
-	f := func(what, want string, change answerFunc) {
+	f := func(what, want string, change respondFunc) {
 		t.Helper()
-		s := fakeServer(t, change)
+		s := newScriptedServer(t, change)
 		v, err := Open(t.Context(), Options{URL: "rtsp://" + s.addr + "/cam", Timeout: proxytest.Timeout})
 		if err == nil {
 			err = v.Run(t.Context())
@@ -245,7 +245,7 @@ func TestBadServers(t *testing.T) {
 			t.Errorf("%s: %v, want %q", what, err, want)
 		}
 	}
-	body := func(b string) answerFunc {
+	body := func(b string) respondFunc {
 		return func(_ net.Conn, req *wire.Request, res *wire.Response) *wire.Response {
 			if req.Method == "DESCRIBE" {
 				res.Body = []byte(b)

@@ -19,26 +19,26 @@ import (
 )
 
 // A live is a real server with one stream of video and audio, /cam.
-type live struct {
+type realServer struct {
 	server       *gortsplib.Server
 	stream       *gortsplib.ServerStream
 	video, audio *description.Media
 	addr         string
 	user         string        // "" lets everybody in; the password is p@ss
 	sent         atomic.Uint64 // pictures
-	every        time.Duration // between two; 0 is 4 ms
+	interval     time.Duration // between two; 0 is 4 ms
 
 	mu      sync.Mutex
-	asked   []base.Method
+	methods []base.Method
 	reports []*rtcp.ReceiverReport
 	open    int // sessions
 }
 
 // serve starts a server that sends a picture and a piece of audio at a time;
 // each tenth picture is a key frame. change may set it up before that.
-func serve(t *testing.T, change func(*live)) *live {
+func newRealServer(t *testing.T, change func(*realServer)) *realServer {
 	t.Helper()
-	l := &live{
+	l := &realServer{
 		video: &description.Media{Type: description.MediaTypeVideo,
 			Formats: []format.Format{&format.H264{PayloadTyp: 96, PacketizationMode: 1}}},
 		audio: &description.Media{Type: description.MediaTypeAudio,
@@ -56,11 +56,11 @@ func serve(t *testing.T, change func(*live)) *live {
 		t.Fatal(err)
 	}
 	stop := make(chan struct{})
-	var owned sync.WaitGroup
-	owned.Go(func() { l.send(stop) })
+	var wg sync.WaitGroup
+	wg.Go(func() { l.send(stop) })
 	t.Cleanup(func() {
 		close(stop)
-		owned.Wait()
+		wg.Wait()
 		l.stream.Close()
 		l.server.Close()
 	})
@@ -68,7 +68,7 @@ func serve(t *testing.T, change func(*live)) *live {
 }
 
 // newServer binds the UDP ports, whose numbers a Server wants to know before.
-func (l *live) newServer(t *testing.T) *gortsplib.Server {
+func (l *realServer) newServer(t *testing.T) *gortsplib.Server {
 	t.Helper()
 	even, odd, err := listenPair(net.IPv4(127, 0, 0, 1), "")
 	if err != nil {
@@ -89,8 +89,8 @@ func (l *live) newServer(t *testing.T) *gortsplib.Server {
 	}
 }
 
-func (l *live) send(stop <-chan struct{}) {
-	tick := time.NewTicker(cmp.Or(l.every, 4*time.Millisecond))
+func (l *realServer) send(stop <-chan struct{}) {
+	tick := time.NewTicker(cmp.Or(l.interval, 4*time.Millisecond))
 	defer tick.Stop()
 	for n := 0; ; n++ {
 		select {
@@ -112,24 +112,24 @@ func (l *live) send(stop <-chan struct{}) {
 	}
 }
 
-func (l *live) url(path string) string { return "rtsp://" + l.addr + path }
+func (l *realServer) url(path string) string { return "rtsp://" + l.addr + path }
 
 // sessions returns how many there are.
-func (l *live) sessions() int {
+func (l *realServer) sessions() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.open
 }
 
-func (l *live) heard(m base.Method) bool {
+func (l *realServer) hasReceived(m base.Method) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.Contains(l.asked, m)
+	return slices.Contains(l.methods, m)
 }
 
 // reported returns the latest receiver report that has a block, nil if none has
 // come.
-func (l *live) reported() *rtcp.ReceiverReport {
+func (l *realServer) lastReport() *rtcp.ReceiverReport {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, r := range slices.Backward(l.reports) {
@@ -140,25 +140,25 @@ func (l *live) reported() *rtcp.ReceiverReport {
 	return nil
 }
 
-func (l *live) OnRequest(_ *gortsplib.ServerConn, req *base.Request) {
+func (l *realServer) OnRequest(_ *gortsplib.ServerConn, req *base.Request) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.asked = append(l.asked, req.Method)
+	l.methods = append(l.methods, req.Method)
 }
 
-func (l *live) OnSessionOpen(*gortsplib.ServerHandlerOnSessionOpenCtx) {
+func (l *realServer) OnSessionOpen(*gortsplib.ServerHandlerOnSessionOpenCtx) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.open++
 }
 
-func (l *live) OnSessionClose(*gortsplib.ServerHandlerOnSessionCloseCtx) {
+func (l *realServer) OnSessionClose(*gortsplib.ServerHandlerOnSessionCloseCtx) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.open--
 }
 
-func (l *live) OnDescribe(c *gortsplib.ServerHandlerOnDescribeCtx) (*base.Response, *gortsplib.ServerStream, error) {
+func (l *realServer) OnDescribe(c *gortsplib.ServerHandlerOnDescribeCtx) (*base.Response, *gortsplib.ServerStream, error) {
 	switch {
 	case c.Path != "/cam":
 		return &base.Response{StatusCode: base.StatusNotFound}, nil, nil
@@ -168,14 +168,14 @@ func (l *live) OnDescribe(c *gortsplib.ServerHandlerOnDescribeCtx) (*base.Respon
 	return &base.Response{StatusCode: base.StatusOK}, l.stream, nil
 }
 
-func (l *live) OnSetup(c *gortsplib.ServerHandlerOnSetupCtx) (*base.Response, *gortsplib.ServerStream, error) {
+func (l *realServer) OnSetup(c *gortsplib.ServerHandlerOnSetupCtx) (*base.Response, *gortsplib.ServerStream, error) {
 	if l.user != "" && !c.Conn.VerifyCredentials(c.Request, l.user, "p@ss") {
 		return &base.Response{StatusCode: base.StatusUnauthorized}, nil, liberrors.ErrServerAuth{}
 	}
 	return &base.Response{StatusCode: base.StatusOK}, l.stream, nil
 }
 
-func (l *live) OnPlay(c *gortsplib.ServerHandlerOnPlayCtx) (*base.Response, error) {
+func (l *realServer) OnPlay(c *gortsplib.ServerHandlerOnPlayCtx) (*base.Response, error) {
 	c.Session.OnPacketRTCPAny(func(_ *description.Media, p rtcp.Packet) {
 		if r, ok := p.(*rtcp.ReceiverReport); ok {
 			l.mu.Lock()
@@ -186,16 +186,16 @@ func (l *live) OnPlay(c *gortsplib.ServerHandlerOnPlayCtx) (*base.Response, erro
 	return &base.Response{StatusCode: base.StatusOK}, nil
 }
 
-func (l *live) OnPause(*gortsplib.ServerHandlerOnPauseCtx) (*base.Response, error) {
+func (l *realServer) OnPause(*gortsplib.ServerHandlerOnPauseCtx) (*base.Response, error) {
 	return &base.Response{StatusCode: base.StatusOK}, nil
 }
 
 var (
-	_ gortsplib.ServerHandlerOnRequest      = (*live)(nil)
-	_ gortsplib.ServerHandlerOnSessionOpen  = (*live)(nil)
-	_ gortsplib.ServerHandlerOnSessionClose = (*live)(nil)
-	_ gortsplib.ServerHandlerOnDescribe     = (*live)(nil)
-	_ gortsplib.ServerHandlerOnSetup        = (*live)(nil)
-	_ gortsplib.ServerHandlerOnPlay         = (*live)(nil)
-	_ gortsplib.ServerHandlerOnPause        = (*live)(nil)
+	_ gortsplib.ServerHandlerOnRequest      = (*realServer)(nil)
+	_ gortsplib.ServerHandlerOnSessionOpen  = (*realServer)(nil)
+	_ gortsplib.ServerHandlerOnSessionClose = (*realServer)(nil)
+	_ gortsplib.ServerHandlerOnDescribe     = (*realServer)(nil)
+	_ gortsplib.ServerHandlerOnSetup        = (*realServer)(nil)
+	_ gortsplib.ServerHandlerOnPlay         = (*realServer)(nil)
+	_ gortsplib.ServerHandlerOnPause        = (*realServer)(nil)
 )

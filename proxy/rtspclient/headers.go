@@ -19,42 +19,42 @@ func parseSession(s string) (id string, timeout time.Duration) {
 }
 
 // A transport is what matters to us in a Transport header of an answer.
-type transport struct {
-	tcp        bool
-	channelled bool       // it names channels
-	rtp, rtcp  int        // channels (-1 for none) or server's ports (0 for none)
-	source     netip.Addr // invalid if it names none, or one by name
-	ssrc       *uint32
+type transportReply struct {
+	tcp         bool
+	hasChannels bool       // it names channels
+	rtp, rtcp   int        // channels (-1 for none) or server's ports (0 for none)
+	source      netip.Addr // invalid if it names none, or one by name
+	ssrc        *uint32
 }
 
-func parseTransport(s string) (t transport) {
+func parseTransport(s string) (t transportReply) {
 	s, _, _ = strings.Cut(s, ",")
 	for k, v := range wire.Params(s) {
 		switch k {
 		case "rtp/avp/tcp", "rtp/savp/tcp":
 			t.tcp = true
 		case "interleaved":
-			t.rtp, t.rtcp = pair(v, 255, -1)
-			t.channelled = t.rtp >= 0
+			t.rtp, t.rtcp = parsePair(v, 255, -1)
+			t.hasChannels = t.rtp >= 0
 		case "server_port":
-			t.rtp, t.rtcp = pair(v, 65535, 0)
+			t.rtp, t.rtcp = parsePair(v, 65535, 0)
 		case "source":
 			if a, err := netip.ParseAddr(v); err == nil {
 				t.source = a.Unmap()
 			}
 		case "ssrc":
-			t.ssrc = number(v, 16)
+			t.ssrc = parseUint32(v, 16)
 		}
 	}
 	return t
 }
 
 // pair reads "4-5" or "4", none standing for what is not there.
-func pair(s string, most uint64, none int) (a, b int) {
+func parsePair(s string, limit uint64, none int) (a, b int) {
 	first, second, _ := strings.Cut(s, "-")
 	read := func(s string) int {
 		n, err := strconv.ParseUint(s, 10, 16)
-		if err != nil || n > most {
+		if err != nil || n > limit {
 			return none
 		}
 		return int(n)
@@ -63,7 +63,7 @@ func pair(s string, most uint64, none int) (a, b int) {
 }
 
 // number reads up to 32 bits, nil for anything else.
-func number(s string, base int) *uint32 {
+func parseUint32(s string, base int) *uint32 {
 	n, err := strconv.ParseUint(s, base, 32)
 	if err != nil {
 		return nil
@@ -83,7 +83,7 @@ func rtpInfos(h wire.Header) []wire.RTPInfo {
 
 // infoOf finds the n-th of all tracks: by its URL, by the end of it, or, since
 // servers differ there, by its place if every track has one.
-func infoOf(infos []wire.RTPInfo, t *track, n, all int) *wire.RTPInfo {
+func findRTPInfo(infos []wire.RTPInfo, t *track, n, all int) *wire.RTPInfo {
 	control := strings.TrimLeft(t.media.Control, "/")
 	for i := range infos {
 		u := infos[i].URL

@@ -24,31 +24,31 @@ const oneVideo = "v=0\r\no=- 1 1 IN IP4 127.0.0.1\r\ns=-\r\nt=0 0\r\n" +
 
 // A fake is a server that does what a test wants: for faults that a real one
 // does not have.
-type fake struct {
+type scriptedServer struct {
 	addr string
 	sdp  string
 	// answer may change the answer to a request (nil for none), or write to the
 	// connection itself. It runs on the connection's goroutine.
-	answer func(c net.Conn, req *wire.Request, res *wire.Response) *wire.Response
+	respond func(c net.Conn, req *wire.Request, res *wire.Response) *wire.Response
 
 	mu   sync.Mutex
 	reqs []*wire.Request
 	ress []*wire.Response // of the viewer
 }
 
-type answerFunc = func(net.Conn, *wire.Request, *wire.Response) *wire.Response
+type respondFunc = func(net.Conn, *wire.Request, *wire.Response) *wire.Response
 
-func fakeServer(t *testing.T, answer answerFunc) *fake {
+func newScriptedServer(t *testing.T, response respondFunc) *scriptedServer {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	return fakeOn(t, ln, answer)
+	return serveScripted(t, ln, response)
 }
 
 // secureServer is a fakeServer under TLS, and who trusts it.
-func secureServer(t *testing.T, answer answerFunc) (*fake, *tls.Config) {
+func newScriptedTLSServer(t *testing.T, response respondFunc) (*scriptedServer, *tls.Config) {
 	t.Helper()
 	pair := httptest.NewTLSServer(nil) // it has a certificate
 	defer pair.Close()
@@ -56,32 +56,32 @@ func secureServer(t *testing.T, answer answerFunc) (*fake, *tls.Config) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return fakeOn(t, ln, answer), pair.Client().Transport.(*http.Transport).TLSClientConfig
+	return serveScripted(t, ln, response), pair.Client().Transport.(*http.Transport).TLSClientConfig
 }
 
-func fakeOn(t *testing.T, ln net.Listener, answer answerFunc) *fake {
+func serveScripted(t *testing.T, ln net.Listener, response respondFunc) *scriptedServer {
 	t.Helper()
-	f := &fake{addr: ln.Addr().String(), sdp: oneVideo, answer: answer}
+	f := &scriptedServer{addr: ln.Addr().String(), sdp: oneVideo, respond: response}
 	ctx, cancel := context.WithCancel(t.Context())
-	var owned sync.WaitGroup
-	owned.Go(func() {
+	var wg sync.WaitGroup
+	wg.Go(func() {
 		for {
 			c, err := ln.Accept()
 			if err != nil {
 				return
 			}
-			owned.Go(func() { f.serve(ctx, c) })
+			wg.Go(func() { f.serve(ctx, c) })
 		}
 	})
 	t.Cleanup(func() {
 		cancel()
 		ln.Close()
-		owned.Wait()
+		wg.Wait()
 	})
 	return f
 }
 
-func (f *fake) serve(ctx context.Context, c net.Conn) {
+func (f *scriptedServer) serve(ctx context.Context, c net.Conn) {
 	defer c.Close()
 	defer context.AfterFunc(ctx, func() { c.Close() })()
 	r := wire.NewReader(bufio.NewReader(c))
@@ -90,14 +90,14 @@ func (f *fake) serve(ctx context.Context, c net.Conn) {
 		if err != nil {
 			return
 		}
-		f.note(msg)
+		f.record(msg)
 		req, ok := msg.(*wire.Request)
 		if !ok {
 			continue
 		}
-		res := f.usual(req)
-		if f.answer != nil {
-			res = f.answer(c, req, res)
+		res := f.defaultResponse(req)
+		if f.respond != nil {
+			res = f.respond(c, req, res)
 		}
 		if res == nil {
 			continue
@@ -108,7 +108,7 @@ func (f *fake) serve(ctx context.Context, c net.Conn) {
 	}
 }
 
-func (f *fake) note(msg any) {
+func (f *scriptedServer) record(msg any) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch m := msg.(type) {
@@ -119,7 +119,7 @@ func (f *fake) note(msg any) {
 	}
 }
 
-func (f *fake) usual(req *wire.Request) *wire.Response {
+func (f *scriptedServer) defaultResponse(req *wire.Request) *wire.Response {
 	res := &wire.Response{Code: 200, Phrase: "OK"}
 	res.Header.Add("CSeq", req.Header.Get("CSeq"))
 	switch req.Method {
@@ -133,20 +133,20 @@ func (f *fake) usual(req *wire.Request) *wire.Response {
 }
 
 // requests returns those of a method.
-func (f *fake) requests(method string) []*wire.Request {
+func (f *scriptedServer) requests(method string) []*wire.Request {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(f.reqs), func(r *wire.Request) bool { return r.Method != method })
 }
 
-func (f *fake) responses() []*wire.Response {
+func (f *scriptedServer) responses() []*wire.Response {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Clone(f.ress)
 }
 
 // afterPlay answers PLAY and then writes b.
-func afterPlay(b []byte) answerFunc {
+func afterPlay(b []byte) respondFunc {
 	return func(c net.Conn, req *wire.Request, res *wire.Response) *wire.Response {
 		if req.Method != "PLAY" {
 			return res
@@ -175,7 +175,7 @@ func frame(channel byte, pkt []byte) []byte {
 }
 
 // open1 gives the server all the time that a test takes, unless there is a timeout.
-func open1(t *testing.T, o Options) *Client {
+func mustOpen(t *testing.T, o Options) *Client {
 	t.Helper()
 	o.Timeout = cmp.Or(o.Timeout, proxytest.Timeout)
 	v, err := Open(t.Context(), o)
@@ -187,7 +187,7 @@ func open1(t *testing.T, o Options) *Client {
 }
 
 // running runs v until the test, or stop, stops it; stop returns what Run did.
-func running(t *testing.T, v *Client) (stop func() error) {
+func startRun(t *testing.T, v *Client) (stop func() error) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)

@@ -20,10 +20,10 @@ import (
 )
 
 const (
-	maxRedirects = 3
-	bufferSize   = 64 << 10        // no datagram is larger, and frames that are go another way
-	smallBuffer  = 4 << 10         // where no media is expected
-	reportEvery  = 5 * time.Second // RFC 3550 §6.2: the least there is for two participants
+	maxRedirects   = 3
+	bufferSize     = 64 << 10        // no datagram is larger, and frames that are go another way
+	smallBuffer    = 4 << 10         // where no media is expected
+	reportInterval = 5 * time.Second // RFC 3550 §6.2: the least there is for two participants
 )
 
 // Open dials the server and goes as far as a granted PLAY from the beginning
@@ -31,7 +31,7 @@ const (
 // one that does not answer in time context.DeadlineExceeded. Media waits in
 // buffers from here on, so call Run soon.
 func Open(ctx context.Context, o Options) (*Client, error) {
-	o.fill()
+	o.setDefaults()
 	u, err := parseURL(o.URL)
 	if err != nil {
 		return nil, err
@@ -57,7 +57,7 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 	return nil, fmt.Errorf("view %s: over %d redirects", proxy.Redact(u), maxRedirects)
 }
 
-func (o *Options) fill() {
+func (o *Options) setDefaults() {
 	if o.Transport == "" {
 		o.Transport = "tcp"
 	}
@@ -134,7 +134,7 @@ func open(ctx context.Context, o Options, u *url.URL, start time.Time) (*Client,
 // Play are the others. It follows no redirect: StatusError.Location says where one points. Who gets a
 // Viewer closes it.
 func Describe(ctx context.Context, o Options) (*Client, error) {
-	o.fill()
+	o.setDefaults()
 	u, err := parseURL(o.URL)
 	if err != nil {
 		return nil, err
@@ -147,7 +147,7 @@ func describe(ctx context.Context, o Options, u *url.URL, start time.Time) (*Cli
 	if err != nil {
 		return nil, err
 	}
-	v := newViewer(o, conn, u, start)
+	v := newClient(o, conn, u, start)
 	if err := v.describe(ctx); err != nil {
 		v.Close()
 		return nil, err
@@ -157,8 +157,8 @@ func describe(ctx context.Context, o Options, u *url.URL, start time.Time) (*Cli
 
 // Release ends a viewer that has done no more than Describe, and hands over its connection: to who goes on there
 // with requests behind number cseq. It is nil if that has ended, or something has come on it that nobody would read.
-func (v *Client) Hijack() (conn net.Conn, answer *wire.Response, cseq int) {
-	return v.conn.release(), v.answer, int(v.pending.cseq.Load())
+func (v *Client) Hijack() (conn net.Conn, response *wire.Response, cseq int) {
+	return v.conn.hijack(), v.describeResponse, int(v.pending.cseq.Load())
 }
 
 func (o *Options) dial(ctx context.Context, u *url.URL) (net.Conn, error) {
@@ -179,19 +179,19 @@ func (o *Options) dial(ctx context.Context, u *url.URL) (net.Conn, error) {
 	return secure.DialContext(ctx, "tcp", net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "322")))
 }
 
-func newViewer(o Options, conn net.Conn, u *url.URL, start time.Time) *Client {
+func newClient(o Options, conn net.Conn, u *url.URL, start time.Time) *Client {
 	size := bufferSize
 	if o.Transport == "udp" {
 		size = smallBuffer
 	}
 	v := &Client{
-		o: o, start: start, ssrc: rand.Uint32(), reportEvery: reportEvery, allBye: make(chan struct{}, 1),
+		opts: o, start: start, ssrc: rand.Uint32(), reportInterval: reportInterval, allBye: make(chan struct{}, 1),
 		conn: connection{
 			Conn: conn, secure: u.Scheme == "rtsps", br: bufio.NewReaderSize(conn, size),
 			reading: make(chan struct{}, 1), dead: make(chan struct{}),
 		},
-		pending: requests{waiting: map[int]request{}},
-		session: session{alive: "OPTIONS"},
+		pending: pendingRequests{waiting: map[int]pendingRequest{}},
+		session: session{keepAliveMethod: "OPTIONS"},
 	}
 	v.conn.msgs = wire.NewLenientReader(v.conn.br)
 	v.creds.User = u.User.Username()
@@ -205,12 +205,12 @@ func newViewer(o Options, conn net.Conn, u *url.URL, start time.Time) *Client {
 // SetUp sets up all tracks over a transport, "tcp" or "udp". Where that is refused, the other one may be
 // tried.
 func (v *Client) SetUp(ctx context.Context, transport string) error {
-	v.o.Transport = transport
+	v.opts.Transport = transport
 	if err := v.setUpAll(ctx); err != nil {
 		return err
 	}
 	for _, t := range v.tracks {
-		t.udp.punch(v.ssrc)
+		t.udp.punchNAT(v.ssrc)
 	}
 	return nil
 }
@@ -226,7 +226,7 @@ func (v *Client) setUpAll(ctx context.Context) (refused error) {
 		}
 		t.udp.close()
 		refused = cmp.Or(refused, err)
-		if left--; !v.o.Partial || !errors.As(err, new(*StatusError)) {
+		if left--; !v.opts.Partial || !errors.As(err, new(*StatusError)) {
 			return err
 		}
 	}
@@ -238,30 +238,30 @@ func (v *Client) setUpAll(ctx context.Context) (refused error) {
 
 // describe fills in the URL of the session and its tracks.
 func (v *Client) describe(ctx context.Context) error {
-	res, err := v.must(ctx, "DESCRIBE", v.session.url, wire.Header{{Name: "Accept", Value: "application/sdp"}})
+	res, err := v.do(ctx, "DESCRIBE", v.session.url, wire.Header{{Name: "Accept", Value: "application/sdp"}})
 	if err != nil {
 		return err
 	}
 	if v.sdp, err = sdp.Parse(res.Body); err != nil {
 		return fmt.Errorf("DESCRIBE: %w: %w", ErrBadResponse, err)
 	}
-	v.answer = res
-	session, base := bases(v.session.url, res)
+	v.describeResponse = res
+	session, base := baseURLs(v.session.url, res)
 	for _, m := range v.sdp.Media {
 		if m.BackChannel {
 			continue
 		}
-		t := &track{url: resolve(base, m.Control), media: m, codec: rtp.CodecOf(m.Encoding), index: len(v.tracks)}
-		if !sendable(t.url) {
+		t := &track{url: resolveControl(base, m.Control), media: m, codec: rtp.CodecOf(m.Encoding), index: len(v.tracks)}
+		if !isSendable(t.url) {
 			return fmt.Errorf("DESCRIBE: %w: a control that is no URL", ErrBadResponse)
 		}
 		v.tracks = append(v.tracks, t)
-		v.keyed = v.keyed || t.codec != rtp.Other
+		v.detectsKeyframes = v.detectsKeyframes || t.codec != rtp.Other
 	}
 	if len(v.tracks) == 0 {
 		return fmt.Errorf("DESCRIBE: %w: no track towards viewers", ErrBadResponse)
 	}
-	if !sendable(session) {
+	if !isSendable(session) {
 		return fmt.Errorf("DESCRIBE: %w: a control that is no URL", ErrBadResponse)
 	}
 	v.session.url = session
@@ -280,46 +280,46 @@ func (v *Client) setup(ctx context.Context, t *track) error {
 		more = wire.Header{{Name: "KeyMgmt", Value: t.cipher.offer(t.url)}}
 	}
 	offer := fmt.Sprintf("%s/TCP;unicast;interleaved=%d-%d", profile, 2*t.index, 2*t.index+1)
-	if v.o.Transport == "udp" {
+	if v.opts.Transport == "udp" {
 		if err := t.udp.listen(v.conn.Conn); err != nil {
 			return err
 		}
 		port := portOf(t.udp.rtp)
 		offer = fmt.Sprintf("%s;unicast;client_port=%d-%d", profile, port, port+1)
 	}
-	res, err := v.must(ctx, "SETUP", t.url, append(wire.Header{{Name: "Transport", Value: offer}}, more...))
+	res, err := v.do(ctx, "SETUP", t.url, append(wire.Header{{Name: "Transport", Value: offer}}, more...))
 	if err != nil {
 		return err
 	}
 	if s := res.Header.Get("Session"); s != "" || v.session.id == "" {
-		v.session.id, v.session.idle = parseSession(s)
+		v.session.id, v.session.timeout = parseSession(s)
 	}
 	if t.cipher != nil {
 		if err := t.cipher.accept(res.Header.Get("KeyMgmt"), t.media.Attribute("key-mgmt"), v.sdp.Attribute("key-mgmt")); err != nil {
 			return fmt.Errorf("SETUP: %w: %w", ErrBadResponse, err)
 		}
 	}
-	return v.agree(t, res.Header.Get("Transport"))
+	return v.applyTransport(t, res.Header.Get("Transport"))
 }
 
 // agree notes the transport that the server has chosen.
-func (v *Client) agree(t *track, chosen string) error {
+func (v *Client) applyTransport(t *track, chosen string) error {
 	tr := parseTransport(chosen)
-	if tr.tcp != (v.o.Transport == "tcp") {
-		return fmt.Errorf("SETUP: %w: asked for %s, was given another transport", ErrBadResponse, v.o.Transport)
+	if tr.tcp != (v.opts.Transport == "tcp") {
+		return fmt.Errorf("SETUP: %w: asked for %s, was given another transport", ErrBadResponse, v.opts.Transport)
 	}
-	t.announced = tr.ssrc
-	if v.o.Transport == "tcp" {
-		v.routes(t, tr)
+	t.announcedSSRC = tr.ssrc
+	if v.opts.Transport == "tcp" {
+		v.routeChannels(t, tr)
 		return nil
 	}
-	t.udp.address(v.conn.Conn, tr)
+	t.udp.setPeer(v.conn.Conn, tr)
 	return nil
 }
 
 // routes notes the channels that the server chose; without a word, it took ours.
-func (v *Client) routes(t *track, tr transport) {
-	if !tr.channelled {
+func (v *Client) routeChannels(t *track, tr transportReply) {
+	if !tr.hasChannels {
 		tr.rtp, tr.rtcp = 2*t.index, 2*t.index+1
 	}
 	if t.reports.channel = tr.rtcp; tr.rtp >= 0 {

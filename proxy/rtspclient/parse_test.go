@@ -10,10 +10,10 @@ import (
 	"weir/proxy/wire"
 )
 
-func TestResolve(t *testing.T) {
+func TestResolveControl(t *testing.T) {
 	f := func(base, control, want string) {
 		t.Helper()
-		if got := resolve(base, control); got != want {
+		if got := resolveControl(base, control); got != want {
 			t.Errorf("resolve(%q, %q) = %q, want %q", base, control, got, want)
 		}
 	}
@@ -26,11 +26,11 @@ func TestResolve(t *testing.T) {
 	f("rtsp://h/cam", "RTSP://other/x", "RTSP://other/x")
 }
 
-func TestBases(t *testing.T) {
+func TestBaseURLs(t *testing.T) {
 	f := func(header wire.Header, control, session, tracks string) {
 		t.Helper()
 		res := &wire.Response{Header: header, Body: []byte("v=0\r\n" + control + "m=video 0 RTP/AVP 96\r\na=control:x\r\n")}
-		if s, b := bases("rtsp://h/cam?q", res); s != session || b != tracks {
+		if s, b := baseURLs("rtsp://h/cam?q", res); s != session || b != tracks {
 			t.Errorf("bases(%v, %q) = %q, %q, want %q, %q", header, control, s, b, session, tracks)
 		}
 	}
@@ -44,7 +44,7 @@ func TestBases(t *testing.T) {
 	f(wire.Header{{Name: "Content-Base", Value: "/rel/"}}, "", "rtsp://h/rel/", "rtsp://h/rel/")
 }
 
-func TestSession(t *testing.T) {
+func TestParseSession(t *testing.T) {
 	f := func(s, id string, timeout time.Duration) {
 		t.Helper()
 		if i, d := parseSession(s); i != id || d != timeout {
@@ -65,7 +65,7 @@ func TestParseTransport(t *testing.T) {
 		if tr.ssrc != nil {
 			ssrc = fmt.Sprint(*tr.ssrc)
 		}
-		if got := fmt.Sprintf("%v %v %d %d %v %s", tr.tcp, tr.channelled, tr.rtp, tr.rtcp, tr.source, ssrc); got != want {
+		if got := fmt.Sprintf("%v %v %d %d %v %s", tr.tcp, tr.hasChannels, tr.rtp, tr.rtcp, tr.source, ssrc); got != want {
 			t.Errorf("parseTransport(%q) = %s, want %s", s, got, want)
 		}
 	}
@@ -84,7 +84,7 @@ func TestRTPInfo(t *testing.T) {
 		var got []string
 		for i, control := range []string{"trackID=0", "trackID=1"} {
 			line := "-"
-			if i := infoOf(infos, &track{url: "rtsp://h/cam/" + control, media: sdp.Media{Control: control}}, i, 2); i != nil {
+			if i := findRTPInfo(infos, &track{url: "rtsp://h/cam/" + control, media: sdp.Media{Control: control}}, i, 2); i != nil {
 				line = i.URL
 				if i.HasSeq && i.HasTimestamp {
 					line = fmt.Sprint(i.Seq, "/", i.Timestamp)
@@ -111,12 +111,12 @@ func FuzzHeaders(f *testing.F) {
 	f.Add("abc;timeout=30")
 	f.Fuzz(func(t *testing.T, s string) {
 		rtpInfos(wire.Header{{Name: "RTP-Info", Value: s}})
-		if tr := parseTransport(s); tr.channelled && (tr.rtp < 0 || tr.rtp > 255 || tr.rtcp > 255) {
+		if tr := parseTransport(s); tr.hasChannels && (tr.rtp < 0 || tr.rtp > 255 || tr.rtcp > 255) {
 			t.Errorf("parseTransport(%q) = %+v", s, tr)
 		}
 		if _, d := parseSession(s); d <= 0 {
 			t.Errorf("parseSession(%q) times out after %v", s, d)
 		}
-		bases("rtsp://h/", &wire.Response{Header: wire.Header{{Name: "Content-Base", Value: s}}, Body: []byte(s)})
+		baseURLs("rtsp://h/", &wire.Response{Header: wire.Header{{Name: "Content-Base", Value: s}}, Body: []byte(s)})
 	})
 }

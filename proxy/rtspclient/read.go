@@ -12,14 +12,14 @@ import (
 )
 
 // read reads the connection until it ends.
-func (v *Client) read() {
+func (v *Client) readLoop() {
 	select {
 	case v.conn.reading <- struct{}{}: // never given back: Run is the last to read
 	case <-v.conn.dead:
 		return
 	}
 	for {
-		if err := v.next(); err != nil {
+		if err := v.readMessage(); err != nil {
 			v.conn.fail(err)
 			return
 		}
@@ -27,13 +27,13 @@ func (v *Client) read() {
 }
 
 // next reads one frame or message and deals with it.
-func (v *Client) next() error {
+func (v *Client) readMessage() error {
 	b, err := v.conn.br.Peek(1)
 	if err != nil {
 		return fmt.Errorf("connection ended: %w", err)
 	}
 	if b[0] == '$' {
-		done, err := v.frame()
+		done, err := v.readFrame()
 		if err != nil {
 			return fmt.Errorf("connection ended in a frame: %w", noEOF(err))
 		}
@@ -47,11 +47,11 @@ func (v *Client) next() error {
 	}
 	switch m := msg.(type) {
 	case *wire.Frame:
-		v.interleaved(m.Channel, m.Payload)
+		v.handleFrame(m.Channel, m.Payload)
 	case *wire.Response:
 		v.deliver(m)
 	case *wire.Request:
-		return v.serve(m)
+		return v.handleRequest(m)
 	}
 	return nil
 }
@@ -59,7 +59,7 @@ func (v *Client) next() error {
 // frame deals with a frame where it stands in the buffer, which spares
 // wire.Reader's copy and allocation. It is not done if the frame is larger than
 // the buffer.
-func (v *Client) frame() (done bool, err error) {
+func (v *Client) readFrame() (done bool, err error) {
 	head, err := v.conn.br.Peek(4)
 	if err != nil {
 		return false, err
@@ -72,61 +72,61 @@ func (v *Client) frame() (done bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	v.interleaved(b[1], b[4:])
+	v.handleFrame(b[1], b[4:])
 	_, err = v.conn.br.Discard(n)
 	return true, err
 }
 
 // interleaved drops what comes on channels that were not agreed.
-func (v *Client) interleaved(channel byte, pkt []byte) {
+func (v *Client) handleFrame(channel byte, pkt []byte) {
 	r := v.route[channel]
 	if r == 0 {
 		return
 	}
 	t := v.tracks[(r-1)/2]
 	if r%2 == 1 {
-		v.packet(t, pkt)
+		v.handleRTP(t, pkt)
 		return
 	}
-	v.control(t, pkt)
+	v.handleRTCP(t, pkt)
 }
 
 // packet takes an RTP packet; for the goroutine that reads the track.
-func (v *Client) packet(t *track, pkt []byte) {
+func (v *Client) handleRTP(t *track, pkt []byte) {
 	if t.cipher != nil {
-		pkt = t.cipher.open(pkt)
+		pkt = t.cipher.decryptRTP(pkt)
 	}
 	if !rtp.Valid(pkt) {
 		return
 	}
-	t.came.count(pkt, v.playing.plays.Load())
-	if v.playing.firstKey.Load() == 0 {
+	t.stats.observe(pkt, v.progress.plays.Load())
+	if v.progress.firstKey.Load() == 0 {
 		now := int64(time.Since(v.start))
-		v.playing.firstPacket.CompareAndSwap(0, now)
-		if !v.keyed || t.codec.IsRandomAccess(rtp.Payload(pkt)) {
-			v.playing.firstKey.CompareAndSwap(0, now)
+		v.progress.firstPacket.CompareAndSwap(0, now)
+		if !v.detectsKeyframes || t.codec.IsRandomAccess(rtp.Payload(pkt)) {
+			v.progress.firstKey.CompareAndSwap(0, now)
 		}
 	}
-	if v.o.OnPacket != nil {
-		v.o.OnPacket(t.index, pkt)
+	if v.opts.OnPacket != nil {
+		v.opts.OnPacket(t.index, pkt)
 	}
 }
 
 // control takes a compound RTCP packet.
-func (v *Client) control(t *track, pkt []byte) {
+func (v *Client) handleRTCP(t *track, pkt []byte) {
 	if t.cipher != nil {
-		pkt = t.cipher.openReport(pkt)
+		pkt = t.cipher.decryptRTCP(pkt)
 	}
-	if t.note(pkt, time.Since(v.start)) {
+	if t.observeRTCP(pkt, time.Since(v.start)) {
 		v.checkBye()
 	}
-	if v.o.OnRTCP != nil {
-		v.o.OnRTCP(t.index, pkt)
+	if v.opts.OnRTCP != nil {
+		v.opts.OnRTCP(t.index, pkt)
 	}
 }
 
 func (v *Client) checkBye() {
-	if v.saidBye() {
+	if v.allSentBye() {
 		select {
 		case v.allBye <- struct{}{}:
 		default:
@@ -135,10 +135,10 @@ func (v *Client) checkBye() {
 }
 
 // saidBye reports whether all sources that have sent anything have said goodbye.
-func (v *Client) saidBye() (all bool) {
+func (v *Client) allSentBye() (all bool) {
 	for _, t := range v.tracks {
-		if t.came.packets.Load() > 0 {
-			if all = t.came.bye.Load(); !all {
+		if t.stats.packets.Load() > 0 {
+			if all = t.stats.bye.Load(); !all {
 				return false
 			}
 		}
@@ -147,10 +147,10 @@ func (v *Client) saidBye() (all bool) {
 }
 
 // readUDP reads one socket until it is closed.
-func (v *Client) readUDP(t *track, sock *net.UDPConn, size int, take func(*track, []byte)) {
+func (v *Client) readUDP(t *track, sock *net.UDPConn, size int, handle func(*track, []byte)) {
 	buf := make([]byte, size)
 	for {
-		if err := t.datagram(sock, buf, take); err != nil {
+		if err := t.readDatagram(sock, buf, handle); err != nil {
 			v.conn.fail(fmt.Errorf("read UDP: %w", err))
 			return
 		}
@@ -159,13 +159,13 @@ func (v *Client) readUDP(t *track, sock *net.UDPConn, size int, take func(*track
 
 // datagram reads one. Those of other hosts are not ours; other ports of the same
 // one may be: translators change them.
-func (t *track) datagram(sock *net.UDPConn, buf []byte, take func(*track, []byte)) error {
+func (t *track) readDatagram(sock *net.UDPConn, buf []byte, handle func(*track, []byte)) error {
 	n, from, err := sock.ReadFromUDPAddrPort(buf)
 	if err != nil {
 		return err
 	}
 	if a := from.Addr().Unmap(); a == t.udp.peer || a == t.udp.source {
-		take(t, buf[:n])
+		handle(t, buf[:n])
 	}
 	return nil
 }

@@ -32,23 +32,23 @@ func (e *StatusError) Error() string {
 
 // Pause sends PAUSE. An answer other than 2xx is a *StatusError.
 func (v *Client) Pause(ctx context.Context) error {
-	_, err := v.must(ctx, "PAUSE", v.session.url, nil)
+	_, err := v.do(ctx, "PAUSE", v.session.url, nil)
 	return err
 }
 
 // Play sends PLAY with a Range, "" for none: go on where it was paused. The
 // gap in numbering that the answer brings about is not counted as loss.
-func (v *Client) Play(ctx context.Context, rang string) error {
+func (v *Client) Play(ctx context.Context, playRange string) error {
 	var h wire.Header
-	if rang != "" {
-		h.Add("Range", rang)
+	if playRange != "" {
+		h.Add("Range", playRange)
 	}
-	_, err := v.must(ctx, "PLAY", v.session.url, h)
+	_, err := v.do(ctx, "PLAY", v.session.url, h)
 	return err
 }
 
 // must is Request for answers other than 2xx being errors.
-func (v *Client) must(ctx context.Context, method, uri string, h wire.Header) (*wire.Response, error) {
+func (v *Client) do(ctx context.Context, method, uri string, h wire.Header) (*wire.Response, error) {
 	res, err := v.Request(ctx, method, uri, h, nil)
 	if err != nil {
 		return nil, err
@@ -89,51 +89,51 @@ func (v *Client) Request(ctx context.Context, method, uri string, h wire.Header,
 
 // exchange sends one request and waits for its answer.
 func (v *Client) exchange(ctx context.Context, req *wire.Request) (*wire.Response, error) {
-	ctx, cancel := context.WithTimeout(ctx, v.o.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, v.opts.Timeout)
 	defer cancel()
-	cseq, answer := v.pending.add(req.Method)
-	defer v.pending.forget(cseq)
+	cseq, response := v.pending.add(req.Method)
+	defer v.pending.remove(cseq)
 
 	if req.Method == "PLAY" {
-		v.playing.plays.Add(1) // over UDP, media may come before the answer
+		v.progress.plays.Add(1) // over UDP, media may come before the answer
 	}
 	deadline, _ := ctx.Deadline()
-	if err := v.conn.write(v.dress(req, cseq).Append(nil), deadline); err != nil {
+	if err := v.conn.write(v.withHeaders(req, cseq).Append(nil), deadline); err != nil {
 		return nil, err
 	}
-	return v.await(ctx, answer)
+	return v.await(ctx, response)
 }
 
 // dress returns req as it goes out.
-func (v *Client) dress(req *wire.Request, cseq int) *wire.Request {
-	h := wire.Header{{Name: "CSeq", Value: strconv.Itoa(cseq)}, {Name: "User-Agent", Value: v.o.UserAgent}}
+func (v *Client) withHeaders(req *wire.Request, cseq int) *wire.Request {
+	h := wire.Header{{Name: "CSeq", Value: strconv.Itoa(cseq)}, {Name: "User-Agent", Value: v.opts.UserAgent}}
 	if v.session.id != "" && req.Header.Count("Session") == 0 {
 		h.Add("Session", v.session.id)
 	}
 	if a := v.creds.Authorization(req.Method, req.URL); a != "" {
 		h.Add("Authorization", a)
 	}
-	if v.o.Header != nil {
-		h = append(h, v.o.Header(req.Method)...)
+	if v.opts.Header != nil {
+		h = append(h, v.opts.Header(req.Method)...)
 	}
 	return &wire.Request{Method: req.Method, URL: req.URL, Header: append(h, req.Header...), Body: req.Body}
 }
 
 // await waits for the answer. If nobody reads the connection, which is so
 // before Run, it reads.
-func (v *Client) await(ctx context.Context, answer <-chan *wire.Response) (*wire.Response, error) {
+func (v *Client) await(ctx context.Context, response <-chan *wire.Response) (*wire.Response, error) {
 	select {
-	case res := <-answer:
+	case res := <-response:
 		return res, nil
 	case <-ctx.Done():
 		return nil, fmt.Errorf("no answer: %w", context.Cause(ctx))
 	case <-v.conn.dead:
 	case v.conn.reading <- struct{}{}:
 		defer func() { <-v.conn.reading }()
-		v.readUntil(ctx, answer)
+		v.readUntil(ctx, response)
 	}
 	select {
-	case res := <-answer: // the last word before the connection ended
+	case res := <-response: // the last word before the connection ended
 		return res, nil
 	default:
 		return nil, v.conn.cause
@@ -142,11 +142,11 @@ func (v *Client) await(ctx context.Context, answer <-chan *wire.Response) (*wire
 
 // readUntil returns when there is an answer, or the connection has ended. Time
 // running out ends it: half a message read is of no use to the next reader.
-func (v *Client) readUntil(ctx context.Context, answer <-chan *wire.Response) {
+func (v *Client) readUntil(ctx context.Context, response <-chan *wire.Response) {
 	stop := context.AfterFunc(ctx, func() { v.conn.fail(fmt.Errorf("no answer: %w", context.Cause(ctx))) })
 	defer stop()
-	for len(answer) == 0 {
-		if err := v.next(); err != nil {
+	for len(response) == 0 {
+		if err := v.readMessage(); err != nil {
 			v.conn.fail(err)
 			return
 		}
@@ -164,16 +164,16 @@ func (v *Client) deliver(res *wire.Response) {
 		return
 	}
 	if p.method == "PLAY" && res.Code < 300 {
-		v.playing.granted(res, time.Since(v.start))
+		v.progress.recordPlay(res, time.Since(v.start))
 	}
-	p.answer <- res
+	p.response <- res
 }
 
 // serve answers a server's request: it may ask what we can do or whether we are still there, or
 // tell what has changed.
-func (v *Client) serve(req *wire.Request) error {
-	if v.o.Asked != nil {
-		v.o.Asked(req.Method)
+func (v *Client) handleRequest(req *wire.Request) error {
+	if v.opts.Asked != nil {
+		v.opts.Asked(req.Method)
 	}
 	res := &wire.Response{Code: 501, Phrase: "Not Implemented"}
 	switch req.Method {
@@ -184,34 +184,34 @@ func (v *Client) serve(req *wire.Request) error {
 	if s := req.Header.Get("Session"); s != "" {
 		res.Header.Add("Session", s)
 	}
-	return v.conn.write(res.Append(nil), time.Now().Add(v.o.Timeout))
+	return v.conn.write(res.Append(nil), time.Now().Add(v.opts.Timeout))
 }
 
 // A request is one that waits for its answer.
-type request struct {
-	method string
-	answer chan *wire.Response // buffered: who waited may have left
+type pendingRequest struct {
+	method   string
+	response chan *wire.Response // buffered: who waited may have left
 }
 
 // requests are those that wait.
-type requests struct {
+type pendingRequests struct {
 	cseq atomic.Int64 // of the latest
 
 	mu      sync.Mutex
-	waiting map[int]request // by CSeq
+	waiting map[int]pendingRequest // by CSeq
 }
 
 // add makes a request wait, until it is forgotten.
-func (r *requests) add(method string) (cseq int, answer <-chan *wire.Response) {
+func (r *pendingRequests) add(method string) (cseq int, response <-chan *wire.Response) {
 	cseq = int(r.cseq.Add(1))
-	p := request{method, make(chan *wire.Response, 1)}
+	p := pendingRequest{method, make(chan *wire.Response, 1)}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.waiting[cseq] = p
-	return cseq, p.answer
+	return cseq, p.response
 }
 
-func (r *requests) forget(cseq int) {
+func (r *pendingRequests) remove(cseq int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.waiting, cseq)
@@ -219,7 +219,7 @@ func (r *requests) forget(cseq int) {
 
 // claim takes the request that an answer belongs to. Some servers forget CSeq
 // when they refuse; that is no riddle while one request waits.
-func (r *requests) claim(cseq string) (request, bool) {
+func (r *pendingRequests) claim(cseq string) (pendingRequest, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	n, err := strconv.Atoi(cseq)
@@ -230,7 +230,7 @@ func (r *requests) claim(cseq string) (request, bool) {
 	}
 	p, ok := r.waiting[n]
 	if err != nil || !ok {
-		return request{}, false
+		return pendingRequest{}, false
 	}
 	delete(r.waiting, n)
 	return p, true

@@ -17,7 +17,7 @@ const (
 func be32(b []byte) uint32 { return binary.BigEndian.Uint32(b) }
 
 // names reports whether a BYE is for this source (RFC 3550 §6.6).
-func names(bye []byte, ssrc uint32) bool {
+func byeNamesSource(bye []byte, ssrc uint32) bool {
 	for i := range int(bye[0] & 31) {
 		if p := bye[4:]; len(p) >= 4*i+4 && be32(p[4*i:]) == ssrc {
 			return true
@@ -28,7 +28,7 @@ func names(bye []byte, ssrc uint32) bool {
 
 // A reception is one block of a receiver report (RFC 3550 §6.4.1). Jitter is
 // not measured and told as 0.
-type reception struct {
+type reportBlock struct {
 	ssrc     uint32
 	fraction byte // lost since the report before, in 1/256
 	lost     uint64
@@ -39,13 +39,13 @@ type reception struct {
 
 // appendReport appends a receiver report, empty if r is nil, and the source
 // description that has to go with it.
-func appendReport(b []byte, ours uint32, r *reception) []byte {
+func appendReport(b []byte, ownSSRC uint32, r *reportBlock) []byte {
 	if r == nil {
 		b = append(b, 0x80, typeRR, 0, 1)
-		b = binary.BigEndian.AppendUint32(b, ours)
+		b = binary.BigEndian.AppendUint32(b, ownSSRC)
 	} else {
 		b = append(b, 0x81, typeRR, 0, 7)
-		b = binary.BigEndian.AppendUint32(b, ours)
+		b = binary.BigEndian.AppendUint32(b, ownSSRC)
 		b = binary.BigEndian.AppendUint32(b, r.ssrc)
 		b = binary.BigEndian.AppendUint32(b, uint32(r.fraction)<<24|uint32(min(r.lost, 1<<23-1)))
 		b = binary.BigEndian.AppendUint32(b, r.highest)
@@ -54,12 +54,12 @@ func appendReport(b []byte, ours uint32, r *reception) []byte {
 		b = binary.BigEndian.AppendUint32(b, uint32(r.sinceSR*65536/time.Second))
 	}
 	b = append(b, 0x81, typeSDES, 0, 3)
-	b = binary.BigEndian.AppendUint32(b, ours)
+	b = binary.BigEndian.AppendUint32(b, ownSSRC)
 	return append(b, 1, 4, 'w', 'e', 'i', 'r', 0, 0)
 }
 
 // A reporter has what receiver reports on a track need besides its arrivals.
-type reporter struct {
+type reportState struct {
 	channel int // the interleaved one for ours; -1 for none
 
 	lastSR   atomic.Uint32 // middle of its NTP time
@@ -70,7 +70,7 @@ type reporter struct {
 }
 
 // hear takes a sender report.
-func (r *reporter) hear(sr []byte, at time.Duration) {
+func (r *reportState) observeSR(sr []byte, at time.Duration) {
 	if len(sr) >= 20 {
 		r.lastSR.Store(be32(sr[10:]))
 		r.lastSRAt.Store(int64(at))
@@ -78,8 +78,8 @@ func (r *reporter) hear(sr []byte, at time.Duration) {
 }
 
 // on is what the next report says of a track.
-func (r *reporter) on(came *arrivals, now time.Duration) reception {
-	next := reception{ssrc: came.ssrc.Load(), highest: came.highest.Load(), lost: came.lost.Load(), lastSR: r.lastSR.Load()}
+func (r *reportState) nextBlock(stats *receiveStats, now time.Duration) reportBlock {
+	next := reportBlock{ssrc: stats.ssrc.Load(), highest: stats.highest.Load(), lost: stats.lost.Load(), lastSR: r.lastSR.Load()}
 	if next.lastSR != 0 {
 		next.sinceSR = now - time.Duration(r.lastSRAt.Load())
 	}

@@ -9,27 +9,27 @@ import (
 
 // A session is what the server knows ours by, and what keeps it alive there.
 type session struct {
-	url  string // of all tracks
-	id   string
-	idle time.Duration // after which the server forgets it
+	url     string // of all tracks
+	id      string
+	timeout time.Duration // after which the server forgets it
 
 	// For Run.
-	alive   string // the method that is a sign of life
-	settled bool   // it stays that one
+	keepAliveMethod string // the method that is a sign of life
+	methodFixed     bool   // it stays that one
 }
 
 // learn reports whether an answer to OPTIONS names a better sign of life, which is the one from here on.
-func (s *session) learn(h wire.Header) bool {
-	if s.settled || s.alive != "OPTIONS" || !strings.Contains(strings.Join(h.Values("Public"), ","), "GET_PARAMETER") {
+func (s *session) upgradeKeepAlive(h wire.Header) bool {
+	if s.methodFixed || s.keepAliveMethod != "OPTIONS" || !strings.Contains(strings.Join(h.Values("Public"), ","), "GET_PARAMETER") {
 		return false
 	}
-	s.alive = "GET_PARAMETER"
+	s.keepAliveMethod = "GET_PARAMETER"
 	return true
 }
 
 // unlearn goes back to OPTIONS for good if the server refuses a method that it claims to know.
-func (s *session) unlearn(code int) {
-	if s.alive != "OPTIONS" && (code == 501 || code == 405 || code == 451) {
-		s.alive, s.settled = "OPTIONS", true
+func (s *session) downgradeKeepAlive(code int) {
+	if s.keepAliveMethod != "OPTIONS" && (code == 501 || code == 405 || code == 451) {
+		s.keepAliveMethod, s.methodFixed = "OPTIONS", true
 	}
 }

@@ -25,30 +25,30 @@ const (
 
 // A cipher has the keys of a track that is encrypted under TLS as well (RFC 3711), which the two
 // sides give each other by MIKEY (RFC 3830, RFC 7826 §C.1.4.1). Reading and writing do not meet.
-type cipher struct {
+type srtpCipher struct {
 	ssrc    uint32
 	key     []byte
 	in, out *srtp.Context
-	head    pion.Header // of the last packet, for whoever reads media
-	plain   []byte      // likewise
-	report  []byte      // the same of RTCP
+	header  pion.Header // of the last packet, for whoever reads media
+	rtpBuf  []byte      // likewise
+	rtcpBuf []byte      // the same of RTCP
 }
 
-func newCipher(ssrc uint32) (*cipher, error) {
-	c := &cipher{ssrc: ssrc, key: make([]byte, keyLen+saltLen)}
+func newCipher(ssrc uint32) (*srtpCipher, error) {
+	c := &srtpCipher{ssrc: ssrc, key: make([]byte, keyLen+saltLen)}
 	rand.Read(c.key) //nolint:errcheck // never fails
 	var err error
-	c.out, err = contextOf(c.key)
+	c.out, err = newSRTPContext(c.key)
 	return c, err
 }
 
-func contextOf(key []byte) (*srtp.Context, error) {
+func newSRTPContext(key []byte) (*srtp.Context, error) {
 	return srtp.CreateContext(key[:keyLen], key[keyLen:], srtp.ProtectionProfileAes128CmHmacSha1_80)
 }
 
 // policy is what both sides do with packets: AES-CM with 128 bits and HMAC-SHA1 with 80, all on
 // (RFC 3830 §6.10.1).
-var policy = []mikey.PayloadSPPolicyParam{
+var srtpPolicy = []mikey.PayloadSPPolicyParam{
 	{Type: mikey.PayloadSPPolicyParamTypeEncrAlg, Value: []byte{1}},
 	{Type: mikey.PayloadSPPolicyParamTypeSessionEncrKeyLen, Value: []byte{keyLen}},
 	{Type: mikey.PayloadSPPolicyParamTypeAuthAlg, Value: []byte{1}},
@@ -59,7 +59,7 @@ var policy = []mikey.PayloadSPPolicyParam{
 }
 
 // offer is the KeyMgmt field with our key.
-func (c *cipher) offer(url string) string {
+func (c *srtpCipher) offer(url string) string {
 	var id [4]byte
 	nonce := make([]byte, 16)
 	rand.Read(id[:]) //nolint:errcheck // never fails
@@ -69,7 +69,7 @@ func (c *cipher) offer(url string) string {
 		Payloads: []mikey.Payload{
 			&mikey.PayloadT{TSValue: rtp.NTP(time.Now())},
 			&mikey.PayloadRAND{Data: nonce},
-			&mikey.PayloadSP{PolicyParams: policy},
+			&mikey.PayloadSP{PolicyParams: srtpPolicy},
 			&mikey.PayloadKEMAC{SubPayloads: []*mikey.SubPayloadKeyData{{Type: mikey.SubPayloadKeyDataKeyTypeTEK, KeyData: c.key}}},
 		},
 	}
@@ -82,9 +82,9 @@ func (c *cipher) offer(url string) string {
 
 // accept takes the server's key: out of its answer, or else the description of the track or of
 // the session.
-func (c *cipher) accept(field string, descriptions ...string) error {
+func (c *srtpCipher) accept(header string, descriptions ...string) error {
 	data := ""
-	for k, v := range wire.Params(field) {
+	for k, v := range wire.Params(header) {
 		if k == "data" {
 			data = v
 		}
@@ -102,16 +102,16 @@ func (c *cipher) accept(field string, descriptions ...string) error {
 	if err := m.Unmarshal(b); err != nil {
 		return fmt.Errorf("key of an encrypted track: %w", err)
 	}
-	return c.take(&m)
+	return c.useKey(&m)
 }
 
-func (c *cipher) take(m *mikey.Message) (err error) {
+func (c *srtpCipher) useKey(m *mikey.Message) (err error) {
 	for _, p := range m.Payloads {
 		k, ok := p.(*mikey.PayloadKEMAC)
 		if !ok || len(k.SubPayloads) == 0 || len(k.SubPayloads[0].KeyData) != keyLen+saltLen {
 			continue
 		}
-		if c.in, err = contextOf(k.SubPayloads[0].KeyData); err != nil {
+		if c.in, err = newSRTPContext(k.SubPayloads[0].KeyData); err != nil {
 			return err
 		}
 		for _, e := range m.Header.CSIDMapInfo {
@@ -123,28 +123,28 @@ func (c *cipher) take(m *mikey.Message) (err error) {
 }
 
 // open decrypts a packet; nil if that is not possible. It is valid until the next one.
-func (c *cipher) open(pkt []byte) []byte {
-	if _, err := c.head.Unmarshal(pkt); err != nil {
+func (c *srtpCipher) decryptRTP(pkt []byte) []byte {
+	if _, err := c.header.Unmarshal(pkt); err != nil {
 		return nil
 	}
 	var err error
-	if c.plain, err = c.in.DecryptRTP(c.plain[:0], pkt, &c.head); err != nil {
+	if c.rtpBuf, err = c.in.DecryptRTP(c.rtpBuf[:0], pkt, &c.header); err != nil {
 		return nil
 	}
-	return c.plain
+	return c.rtpBuf
 }
 
 // openReport is open for RTCP.
-func (c *cipher) openReport(pkt []byte) []byte {
+func (c *srtpCipher) decryptRTCP(pkt []byte) []byte {
 	var err error
-	if c.report, err = c.in.DecryptRTCP(c.report[:0], pkt, nil); err != nil {
+	if c.rtcpBuf, err = c.in.DecryptRTCP(c.rtcpBuf[:0], pkt, nil); err != nil {
 		return nil
 	}
-	return c.report
+	return c.rtcpBuf
 }
 
 // seal encrypts a report of ours that stands behind some room, which stays.
-func (c *cipher) seal(b []byte, room int) ([]byte, error) {
-	sealed, err := c.out.EncryptRTCP(nil, b[room:], nil)
-	return append(b[:room], sealed...), err
+func (c *srtpCipher) encryptRTCP(b []byte, headerLen int) ([]byte, error) {
+	sealed, err := c.out.EncryptRTCP(nil, b[headerLen:], nil)
+	return append(b[:headerLen], sealed...), err
 }

@@ -14,13 +14,13 @@ import (
 func TestEncryptedMedia(t *testing.T) {
 	t.Parallel()
 	cert := proxytest.Certificate(t)
-	l := serve(t, func(l *live) { l.server.TLSConfig = &tls.Config{Certificates: []tls.Certificate{cert}} })
+	l := newRealServer(t, func(l *realServer) { l.server.TLSConfig = &tls.Config{Certificates: []tls.Certificate{cert}} })
 	pool := x509.NewCertPool()
 	leaf, err := x509.ParseCertificate(cert.Certificate[0])
 	proxytest.Must(t, err)
 	pool.AddCert(leaf)
 	keys := make(chan struct{}, 100)
-	v := open1(t, Options{URL: "rtsps://" + l.addr + "/cam", TLS: &tls.Config{RootCAs: pool, ServerName: "127.0.0.1"}, OnPacket: func(track int, pkt []byte) {
+	v := mustOpen(t, Options{URL: "rtsps://" + l.addr + "/cam", TLS: &tls.Config{RootCAs: pool, ServerName: "127.0.0.1"}, OnPacket: func(track int, pkt []byte) {
 		if track == 0 && rtp.H264.IsKey(rtp.Payload(pkt)) {
 			select {
 			case keys <- struct{}{}:
@@ -31,8 +31,8 @@ func TestEncryptedMedia(t *testing.T) {
 	if !v.tracks[0].media.Encrypted() {
 		t.Fatal("the server does not encrypt")
 	}
-	v.reportEvery = v.o.Timeout / 1000
-	running(t, v)
+	v.reportInterval = v.opts.Timeout / 1000
+	startRun(t, v)
 	for range 3 {
 		<-keys
 	}

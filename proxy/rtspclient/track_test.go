@@ -16,14 +16,14 @@ import (
 	"weir/proxy/wire"
 )
 
-func TestCount(t *testing.T) {
+func TestLossAndReorderCounts(t *testing.T) {
 	f := func(lost, reordered uint64, highest uint32, seqs ...uint16) {
 		t.Helper()
 		var tr track
 		for _, s := range seqs {
-			tr.came.count(packet(s), 1)
+			tr.stats.observe(packet(s), 1)
 		}
-		if l, r, h := tr.came.lost.Load(), tr.came.reordered.Load(), tr.came.highest.Load(); l != lost || r != reordered || h != highest {
+		if l, r, h := tr.stats.lost.Load(), tr.stats.reordered.Load(), tr.stats.highest.Load(); l != lost || r != reordered || h != highest {
 			t.Errorf("%v: %d lost, %d reordered, highest %#x, want %d, %d, %#x", seqs, l, r, h, lost, reordered, highest)
 		}
 	}
@@ -44,21 +44,21 @@ func TestCount(t *testing.T) {
 }
 
 // A new PLAY begins a new numbering, from which on loss counts again.
-func TestCountOverPlays(t *testing.T) {
+func TestPlayResetsSequence(t *testing.T) {
 	var tr track
-	tr.came.count(packet(1), 1)
-	tr.came.count(packet(100), 2)
-	tr.came.count(packet(102), 2)
-	if got := tr.came.lost.Load(); got != 1 {
+	tr.stats.observe(packet(1), 1)
+	tr.stats.observe(packet(100), 2)
+	tr.stats.observe(packet(102), 2)
+	if got := tr.stats.lost.Load(); got != 1 {
 		t.Errorf("lost = %d, want 1", got)
 	}
 }
 
-func TestReport(t *testing.T) {
+func TestReceiverReport(t *testing.T) {
 	var tr track
 	read := func(now time.Duration) *rtcp.ReceiverReport {
 		t.Helper()
-		ps, err := rtcp.Unmarshal(tr.report(nil, 5, now))
+		ps, err := rtcp.Unmarshal(tr.appendReport(nil, 5, now))
 		if err != nil || len(ps) != 2 {
 			t.Fatalf("report is %v, %v", ps, err)
 		}
@@ -70,10 +70,10 @@ func TestReport(t *testing.T) {
 	if r := read(0); r.SSRC != 5 || len(r.Reports) != 0 {
 		t.Errorf("before the first packet: %+v", r)
 	}
-	tr.came.count(packet(65535), 1)
-	tr.note(rtp.SenderReport{SSRC: 7, Time: time.Unix(1, 1<<29)}.Append(nil, "x"), time.Second)
+	tr.stats.observe(packet(65535), 1)
+	tr.observeRTCP(rtp.SenderReport{SSRC: 7, Time: time.Unix(1, 1<<29)}.Append(nil, "x"), time.Second)
 	read(time.Second)
-	tr.came.count(packet(3), 1)
+	tr.stats.observe(packet(3), 1)
 	b := read(1500 * time.Millisecond).Reports[0]
 	want := rtcp.ReceptionReport{SSRC: 7, FractionLost: 3 * 256 / 4, TotalLost: 3, LastSequenceNumber: 0x10003,
 		LastSenderReport: uint32(rtp.NTP(time.Unix(1, 1<<29)) >> 16), Delay: 1 << 15}
@@ -90,12 +90,12 @@ func FuzzRTCP(f *testing.F) {
 	f.Add([]byte{0x9f, 203, 0, 1, 0, 0, 0, 7})
 	f.Fuzz(func(_ *testing.T, b []byte) {
 		var tr track
-		tr.note(b, 0)
+		tr.observeRTCP(b, 0)
 	})
 }
 
 // stream is bytes without end: a key frame, nine other pictures, and so on.
-func stream() *Client {
+func endlessClient() *Client {
 	var once []byte
 	for i := range uint16(10) {
 		p := packet(i)
@@ -104,19 +104,19 @@ func stream() *Client {
 		}
 		once = append(once, frame(0, append(p, make([]byte, 1200)...))...)
 	}
-	v := &Client{start: time.Now(), keyed: true, tracks: []*track{{codec: rtp.H264, media: sdp.Media{Format: sdp.Format{Encoding: "H264"}}}}}
-	v.conn.br = bufio.NewReaderSize(&endless{once: once}, bufferSize)
+	v := &Client{start: time.Now(), detectsKeyframes: true, tracks: []*track{{codec: rtp.H264, media: sdp.Media{Format: sdp.Format{Encoding: "H264"}}}}}
+	v.conn.br = bufio.NewReaderSize(&loopReader{once: once}, bufferSize)
 	v.conn.msgs = wire.NewReader(v.conn.br)
 	v.route[0] = 1
 	return v
 }
 
-type endless struct {
+type loopReader struct {
 	once []byte
 	rest bytes.Reader
 }
 
-func (e *endless) Read(b []byte) (int, error) {
+func (e *loopReader) Read(b []byte) (int, error) {
 	if e.rest.Len() == 0 {
 		e.rest.Reset(e.once)
 	}
@@ -124,10 +124,10 @@ func (e *endless) Read(b []byte) (int, error) {
 }
 
 func TestReadingAllocatesNothing(t *testing.T) {
-	v := stream()
-	v.o.OnPacket = func(int, []byte) {}
+	v := endlessClient()
+	v.opts.OnPacket = func(int, []byte) {}
 	if n := testing.AllocsPerRun(1000, func() {
-		if err := v.next(); err != nil {
+		if err := v.readMessage(); err != nil {
 			t.Fatal(err)
 		}
 	}); n != 0 {
@@ -137,14 +137,14 @@ func TestReadingAllocatesNothing(t *testing.T) {
 
 // datagrams sends the packets of stream over a socket of its own, one for each call
 // of next, which reads it.
-func datagrams(t testing.TB) (next func()) {
-	v := stream()
+func datagramLoop(t testing.TB) (next func()) {
+	v := endlessClient()
 	sock, other, err := listenPair(net.IPv4(127, 0, 0, 1), "")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { sock.Close(); other.Close() })
-	tr, take := v.tracks[0], v.packet
+	tr, handle := v.tracks[0], v.handleRTP
 	tr.udp.peer = netip.MustParseAddr("127.0.0.1")
 	to, pkt, buf := sock.LocalAddr().(*net.UDPAddr).AddrPort(), append(packet(0), make([]byte, 1200)...), make([]byte, bufferSize)
 	var seq uint16
@@ -154,21 +154,21 @@ func datagrams(t testing.TB) (next func()) {
 		if _, err := other.WriteToUDPAddrPort(pkt, to); err != nil {
 			t.Fatal(err)
 		}
-		if err := tr.datagram(sock, buf, take); err != nil {
+		if err := tr.readDatagram(sock, buf, handle); err != nil {
 			t.Fatal(err)
 		}
 	}
 }
 
 func TestReadingUDPAllocatesNothing(t *testing.T) {
-	if n := testing.AllocsPerRun(1000, datagrams(t)); n != 0 {
+	if n := testing.AllocsPerRun(1000, datagramLoop(t)); n != 0 {
 		t.Errorf("%v allocations per datagram, want 0", n)
 	}
 }
 
 // BenchmarkDatagram is what a packet over UDP costs, its sending included.
 func BenchmarkDatagram(b *testing.B) {
-	next := datagrams(b)
+	next := datagramLoop(b)
 	b.ReportAllocs()
 	for b.Loop() {
 		next()
@@ -179,11 +179,11 @@ func BenchmarkDatagram(b *testing.B) {
 func BenchmarkFrame(b *testing.B) {
 	f := func(name string, codec rtp.Codec) {
 		b.Run(name, func(b *testing.B) {
-			v := stream()
+			v := endlessClient()
 			v.tracks[0].codec = codec
 			b.ReportAllocs()
 			for b.Loop() {
-				if err := v.next(); err != nil {
+				if err := v.readMessage(); err != nil {
 					b.Fatal(err)
 				}
 			}

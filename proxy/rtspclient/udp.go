@@ -57,7 +57,7 @@ func listenPair(ip net.IP, zone string) (even, odd *net.UDPConn, err error) {
 func portOf(c *net.UDPConn) int { return c.LocalAddr().(*net.UDPAddr).Port }
 
 // address notes where packets come from and where reports go to.
-func (p *udpPair) address(conn net.Conn, tr transport) {
+func (p *udpPair) setPeer(conn net.Conn, tr transportReply) {
 	p.peer = conn.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap()
 	p.source = p.peer
 	if tr.source.IsValid() {
@@ -73,11 +73,11 @@ func (p *udpPair) address(conn net.Conn, tr transport) {
 
 // punch sends packets that say nothing, so that firewalls and translators on
 // the way let the server's through.
-func (p *udpPair) punch(ours uint32) {
+func (p *udpPair) punchNAT(ownSSRC uint32) {
 	empty := make([]byte, rtp.HeaderLen)
 	empty[0] = 0x80
 	p.send(p.rtp, empty, p.rtpTo)
-	p.send(p.rtcp, appendReport(nil, ours, nil), p.rtcpTo)
+	p.send(p.rtcp, appendReport(nil, ownSSRC, nil), p.rtcpTo)
 }
 
 // send sends one datagram, if there is somewhere to send it to. Nothing hangs

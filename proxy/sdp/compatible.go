@@ -12,14 +12,14 @@ import (
 // made, may differ, for they can be repeated in band; not if strict.
 func Compatible(a, b *Session, strict bool) bool {
 	return slices.EqualFunc(a.Media, b.Media, func(x, y Media) bool {
-		return x.Type == y.Type && x.BackChannel == y.BackChannel && x.Encrypted() == y.Encrypted() && x.alike(&y.Format) &&
-			maps.Equal(parameters(x.Fmtp, layout), parameters(y.Fmtp, layout)) &&
-			(!strict || maps.Equal(parameters(x.Fmtp, nil), parameters(y.Fmtp, nil)))
+		return x.Type == y.Type && x.BackChannel == y.BackChannel && x.Encrypted() == y.Encrypted() && x.hasSameCodec(&y.Format) &&
+			maps.Equal(fmtpParams(x.Fmtp, layoutParams), fmtpParams(y.Fmtp, layoutParams)) &&
+			(!strict || maps.Equal(fmtpParams(x.Fmtp, nil), fmtpParams(y.Fmtp, nil)))
 	})
 }
 
 // alike reports whether two payload types are of the same codec and clock.
-func (f *Format) alike(o *Format) bool {
+func (f *Format) hasSameCodec(o *Format) bool {
 	channels := func(f *Format) string {
 		if f.Channels == "" {
 			return "1"
@@ -30,15 +30,15 @@ func (f *Format) alike(o *Format) bool {
 }
 
 // layout is the parameters that change how payloads are read.
-var layout = []string{"packetization-mode", "mode", "config", "sizelength", "indexlength", "indexdeltalength"}
+var layoutParams = []string{"packetization-mode", "mode", "config", "sizelength", "indexlength", "indexdeltalength"}
 
 // parameters are those of a fmtp, by their names in lower case; all, or only some.
-func parameters(fmtp string, only []string) map[string]string {
+func fmtpParams(fmtp string, only []string) map[string]string {
 	all := map[string]string{}
 	for p := range strings.SplitSeq(fmtp, ";") {
 		name, v, _ := strings.Cut(strings.TrimSpace(p), "=")
 		name = strings.ToLower(name)
-		if slices.Contains(layout, name) {
+		if slices.Contains(layoutParams, name) {
 			v = strings.ToLower(v)
 		}
 		if name != "" && (only == nil || slices.Contains(only, name)) {
@@ -52,32 +52,32 @@ func parameters(fmtp string, only []string) map[string]string {
 type PayloadTypeMap [128]uint8
 
 // untold stands for a payload type that the other description does not have.
-const untold = 0xff
+const unmapped = 0xff
 
 // Of returns the number of a payload type (0 to 127) in the other description; false if
 // it has none, and its readers know nothing of such packets.
 func (t *PayloadTypeMap) Lookup(payloadType uint8) (uint8, bool) {
 	n := t[payloadType&0x7f]
-	return n, n != untold
+	return n, n != unmapped
 }
 
 // Translate returns how readers who were told of a track are to have the payload types
 // of what has; nil: as they are. The two are the same by Same.
-func MapPayloadTypes(told, has *Media) *PayloadTypeMap {
-	t, alike := &PayloadTypeMap{}, true
+func MapPayloadTypes(announced, actual *Media) *PayloadTypeMap {
+	t, isIdentity := &PayloadTypeMap{}, true
 	for i := range t {
 		t[i] = uint8(i) // what no description names is nothing that it could speak of
 	}
-	left := told.formats()
-	for _, f := range has.formats() {
-		t[f.PayloadType] = untold
-		if i := slices.IndexFunc(left, func(o Format) bool { return f.alike(&o) }); i >= 0 {
+	left := announced.formats()
+	for _, f := range actual.formats() {
+		t[f.PayloadType] = unmapped
+		if i := slices.IndexFunc(left, func(o Format) bool { return f.hasSameCodec(&o) }); i >= 0 {
 			t[f.PayloadType] = uint8(left[i].PayloadType)
 			left = slices.Delete(left, i, i+1)
 		}
-		alike = alike && int(t[f.PayloadType]) == f.PayloadType
+		isIdentity = isIdentity && int(t[f.PayloadType]) == f.PayloadType
 	}
-	if alike {
+	if isIdentity {
 		return nil
 	}
 	return t
@@ -87,11 +87,11 @@ func MapPayloadTypes(told, has *Media) *PayloadTypeMap {
 func (m *Media) formats() []Format { return append([]Format{m.Format}, m.others...) }
 
 // repairs are formats that only make good what is missing of another one (RFC 4588, RFC 5109, RFC 8627).
-var repairs = []string{"rtx", "ulpfec", "flexfec", "flexfec-03", "parityfec", "1d-interleaved-parityfec"}
+var repairFormats = []string{"rtx", "ulpfec", "flexfec", "flexfec-03", "parityfec", "1d-interleaved-parityfec"}
 
 // Carries reports whether a payload type is one that the medium names, and brings media by itself.
 func (m *Media) CarriesMedia(payloadType uint8) bool {
 	return slices.ContainsFunc(m.formats(), func(f Format) bool {
-		return f.PayloadType == int(payloadType) && !slices.Contains(repairs, strings.ToLower(f.Encoding))
+		return f.PayloadType == int(payloadType) && !slices.Contains(repairFormats, strings.ToLower(f.Encoding))
 	})
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestSame(t *testing.T) {
+func TestCompatible(t *testing.T) {
 	const base = "m=video 0 RTP/AVP 96\na=rtpmap:96 H264/90000\na=fmtp:96 packetization-mode=1;sprop-parameter-sets=AAAA\n" +
 		"m=audio 0 RTP/AVP 97\na=rtpmap:97 MPEG4-GENERIC/48000/2\na=fmtp:97 mode=AAC-hbr;config=1190;sizelength=13;indexlength=3;indexdeltalength=3\n" +
 		"m=audio 0 RTP/AVP 0\n"
@@ -53,24 +53,24 @@ func TestSame(t *testing.T) {
 	strict("packetization-mode=1;", "packetization-mode=1;profile-level-id=42c01e;", false)
 }
 
-func TestTranslate(t *testing.T) {
-	const told = "m=video 0 RTP/AVP 96 97 98\na=rtpmap:96 H264/90000\na=rtpmap:97 rtx/90000\na=fmtp:97 apt=96\na=rtpmap:98 ulpfec/90000\n"
-	f := func(has string, want map[uint8]int) { // -1: none
+func TestMapPayloadTypes(t *testing.T) {
+	const announced = "m=video 0 RTP/AVP 96 97 98\na=rtpmap:96 H264/90000\na=rtpmap:97 rtx/90000\na=fmtp:97 apt=96\na=rtpmap:98 ulpfec/90000\n"
+	f := func(actual string, want map[uint8]int) { // -1: none
 		t.Helper()
-		types := MapPayloadTypes(&parse(t, told).Media[0], &parse(t, has).Media[0])
+		types := MapPayloadTypes(&parse(t, announced).Media[0], &parse(t, actual).Media[0])
 		if types == nil || want == nil {
 			if types != nil || want != nil {
-				t.Errorf("%q: %v, want %v", has, types, want)
+				t.Errorf("%q: %v, want %v", actual, types, want)
 			}
 			return
 		}
 		for from, to := range want {
 			if got, ok := types.Lookup(from); ok != (to >= 0) || ok && int(got) != to {
-				t.Errorf("%q: %d is %d, %v, want %d", has, from, got, ok, to)
+				t.Errorf("%q: %d is %d, %v, want %d", actual, from, got, ok, to)
 			}
 		}
 	}
-	f(told, nil)
+	f(announced, nil)
 	f("m=video 0 RTP/AVP 96\na=rtpmap:96 h264/90000\n", nil)
 	f("m=video 0 RTP/AVP 100\na=rtpmap:100 H264/90000\n", map[uint8]int{100: 96, 101: 101, 127: 127})
 	f("m=video 0 RTP/AVP 97 96 100\na=rtpmap:97 H264/90000\na=rtpmap:96 rtx/90000\na=rtpmap:100 flexfec/90000\n", map[uint8]int{97: 96, 96: 97, 100: -1, 98: 98})

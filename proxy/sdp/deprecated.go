@@ -15,7 +15,7 @@ func Facing(text []byte, viewer netip.Addr) []byte { return WithAddressFamily(te
 func Telling(host string) bool { return IsRevealingHost(host) }
 
 // Deprecated: Use [Reveals].
-func Tells(line string, far []string) bool { return Reveals(line, far) }
+func Tells(line string, originAddrs []string) bool { return Reveals(line, originAddrs) }
 
 // Deprecated: Use [Compatible].
 func Same(a, b *Session, strict bool) bool { return Compatible(a, b, strict) }
@@ -27,7 +27,7 @@ type Types = PayloadTypeMap
 func (t *PayloadTypeMap) Of(payloadType uint8) (uint8, bool) { return t.Lookup(payloadType) }
 
 // Deprecated: Use [MapPayloadTypes].
-func Translate(told, has *Media) *PayloadTypeMap { return MapPayloadTypes(told, has) }
+func Translate(announced, actual *Media) *PayloadTypeMap { return MapPayloadTypes(announced, actual) }
 
 // Deprecated: Use [Session.IsVOD].
 func (s *Session) Stored() bool { return s.IsVOD() }

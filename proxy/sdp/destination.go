@@ -45,12 +45,12 @@ func (s *Session) Destination(i int) (p Destination, err error) {
 			}
 		}
 	}
-	p.From = s.sender(m)
+	p.From = s.sourceFilter(m)
 	return p, nil
 }
 
 // sender is that of a=source-filter: incl IN IP4 239.1.1.1 10.0.0.5.
-func (s *Session) sender(m *Media) netip.Addr {
+func (s *Session) sourceFilter(m *Media) netip.Addr {
 	v, ok := attribute(m.lines, "source-filter")
 	if !ok {
 		v = s.Attribute("source-filter")

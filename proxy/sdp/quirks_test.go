@@ -6,7 +6,7 @@ import (
 )
 
 // TestOddDescriptions: lines that cameras get wrong cost nobody the picture.
-func TestOddDescriptions(t *testing.T) {
+func TestParseToleratesCameraQuirks(t *testing.T) {
 	const good = "v=0\r\no=- 1 1 IN IP4 127.0.0.1\r\ns=cam\r\nt=0 0\r\nm=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\na=control:trackID=0\r\n"
 	want := "video H264 96 90000/ 0 trackID=0\n"
 	f := func(old, odd string) {
@@ -14,7 +14,7 @@ func TestOddDescriptions(t *testing.T) {
 		if !strings.Contains(good, old) {
 			t.Fatalf("%q is not there", old)
 		}
-		if got := show(parse(t, strings.Replace(good, old, odd, 1))); got != want {
+		if got := formatMedia(parse(t, strings.Replace(good, old, odd, 1))); got != want {
 			t.Errorf("%q for %q: %s", odd, old, got)
 		}
 	}
@@ -27,7 +27,7 @@ func TestOddDescriptions(t *testing.T) {
 	f("a=control:trackID=0\r\n", "a=control:trackID=0 \r")
 	f("m=video", "m=image 0 RTP/AVP 101\r\na=control:trackID=7\r\nm=video")
 	f("a=control:trackID=0\r\n", "a=control:trackID=0\r\nm=audio 0\r\nm=audio 0 RTP/AVP x\r\n")
-	if got := show(parse(t, strings.ReplaceAll(good, "\r\n", "\r"))); got != want {
+	if got := formatMedia(parse(t, strings.ReplaceAll(good, "\r\n", "\r"))); got != want {
 		t.Errorf("with the line ends of an old Mac: %s", got)
 	}
 }
@@ -55,7 +55,7 @@ func TestBackChannel(t *testing.T) {
 }
 
 // TestCarries: what only repairs other media is none.
-func TestCarries(t *testing.T) {
+func TestCarriesMedia(t *testing.T) {
 	m := parse(t, "m=video 0 RTP/AVP 96 97 98\na=rtpmap:96 H264/90000\na=rtpmap:97 rtx/90000\na=rtpmap:98 H264/90000\n").Media[0]
 	for pt, want := range map[uint8]bool{96: true, 97: false, 98: true, 99: false} {
 		if got := m.CarriesMedia(pt); got != want {

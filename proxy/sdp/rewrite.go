@@ -10,7 +10,7 @@ import (
 
 // dropped are attributes that are true between the origin and the edge only:
 // addresses, sources, keys, and what Edge writes anew.
-var dropped = []string{"control", "range", "source-filter", "rtcp", "ssrc", "ssrc-group", "candidate",
+var hopByHopAttributes = []string{"control", "range", "source-filter", "rtcp", "ssrc", "ssrc-group", "candidate",
 	"ice-ufrag", "ice-pwd", "ice-options", "fingerprint", "setup", "key-mgmt", "crypto", "alt", "etag", "mtag", "extmap-allow-mixed", "sendonly"}
 
 // Edge returns the description that an edge gives its viewers of a live stream:
@@ -19,21 +19,21 @@ var dropped = []string{"control", "range", "source-filter", "rtcp", "ssrc", "ssr
 // end, and no back channels.
 func (s *Session) ForViewers() []byte {
 	var b strings.Builder
-	far := s.addresses()
+	originAddrs := s.addresses()
 	put := func(line string) { b.WriteString(line); b.WriteString("\r\n") }
 	pass := func(line string) { // what is the origin's
-		if !Reveals(line, far) {
+		if !Reveals(line, originAddrs) {
 			put(line)
 		}
 	}
 	put("v=0")
-	put(origin(s.lines))
-	put("s=" + name(s.lines, far))
-	keep(s.lines, "i", pass)
+	put(originLine(s.lines))
+	put("s=" + sessionName(s.lines, originAddrs))
+	copyLinesOfType(s.lines, "i", pass)
 	put("c=IN IP4 0.0.0.0")
-	keep(s.lines, "b", pass)
+	copyLinesOfType(s.lines, "b", pass)
 	put("t=0 0")
-	attributes(s.lines, pass)
+	copyAttributes(s.lines, pass)
 	put("a=control:*")
 	put("a=range:npt=now-")
 	for i, m := range s.Media {
@@ -41,7 +41,7 @@ func (s *Session) ForViewers() []byte {
 			continue
 		}
 		put(mediaLine(m.lines[0], 0))
-		m.about(pass)
+		m.copyLines(pass)
 		put("a=control:trackID=" + strconv.Itoa(i))
 	}
 	return []byte(b.String())
@@ -57,22 +57,22 @@ func WithAddressFamily(text []byte, viewer netip.Addr) []byte {
 }
 
 // about passes what the lines below a media line say, but for the control.
-func (m *Media) about(pass func(string)) {
-	keep(m.lines, "i", pass)
-	keep(m.lines, "b", pass)
-	attributes(m.lines, pass)
+func (m *Media) copyLines(pass func(string)) {
+	copyLinesOfType(m.lines, "i", pass)
+	copyLinesOfType(m.lines, "b", pass)
+	copyAttributes(m.lines, pass)
 }
 
 // Sections are the media that viewers are told of, in lines, where nobody sets them up: each next one has the next two
 // ports.
 func (s *Session) MediaSections(port int) string {
 	var b strings.Builder
-	far := s.addresses()
+	originAddrs := s.addresses()
 	for i, m := range s.Media {
 		if m.IsPlayable() {
 			b.WriteString(mediaLine(m.lines[0], port+2*i) + "\r\n")
-			m.about(func(line string) {
-				if !Reveals(line, far) {
+			m.copyLines(func(line string) {
+				if !Reveals(line, originAddrs) {
 					b.WriteString(line + "\r\n")
 				}
 			})
@@ -82,21 +82,21 @@ func (s *Session) MediaSections(port int) string {
 }
 
 // origin keeps the session's id and version, and says nothing of where it is.
-func origin(lines []string) string {
+func originLine(lines []string) string {
 	for _, l := range lines {
-		if f := strings.Fields(l); strings.HasPrefix(l, "o=") && len(f) >= 3 && digits(f[1]) && digits(f[2]) {
+		if f := strings.Fields(l); strings.HasPrefix(l, "o=") && len(f) >= 3 && isDigits(f[1]) && isDigits(f[2]) {
 			return "o=- " + f[1] + " " + f[2] + " IN IP4 127.0.0.1"
 		}
 	}
 	return "o=- 0 0 IN IP4 127.0.0.1"
 }
 
-func digits(s string) bool { return s != "" && strings.Trim(s, "0123456789") == "" }
+func isDigits(s string) bool { return s != "" && strings.Trim(s, "0123456789") == "" }
 
 // name is the session's name; RFC 8866 §5.3 wants a blank where there is none.
-func name(lines, far []string) string {
+func sessionName(lines, originAddrs []string) string {
 	for _, l := range lines {
-		if v, ok := strings.CutPrefix(l, "s="); ok && v != "" && !strings.Contains(v, "://") && !Reveals(v, far) {
+		if v, ok := strings.CutPrefix(l, "s="); ok && v != "" && !strings.Contains(v, "://") && !Reveals(v, originAddrs) {
 			return v
 		}
 	}
@@ -114,7 +114,7 @@ func (s *Session) addresses() []string {
 
 // Addresses are those that the lines of a description give for where it is from, in lower case, without
 // those that say nothing of that.
-func Addresses(lines []string) (far []string) {
+func Addresses(lines []string) (originAddrs []string) {
 	for _, l := range lines {
 		f := strings.Fields(l)
 		if len(f) == 0 || !strings.HasPrefix(l, "o=") && !strings.HasPrefix(l, "c=") {
@@ -122,10 +122,10 @@ func Addresses(lines []string) (far []string) {
 		}
 		a, _, _ := strings.Cut(f[len(f)-1], "/") // of a group: /ttl/number
 		if IsRevealingHost(a) {
-			far = append(far, strings.ToLower(a))
+			originAddrs = append(originAddrs, strings.ToLower(a))
 		}
 	}
-	return far
+	return originAddrs
 }
 
 // Telling reports whether an address or a name says where a machine is.
@@ -135,9 +135,9 @@ func IsRevealingHost(host string) bool {
 }
 
 // Tells reports whether a line names one of the addresses, or can be read as two.
-func Reveals(line string, far []string) bool {
+func Reveals(line string, originAddrs []string) bool {
 	low := strings.ToLower(line)
-	return strings.ContainsAny(line, "\r\x00") || slices.ContainsFunc(far, func(a string) bool { return strings.Contains(low, a) })
+	return strings.ContainsAny(line, "\r\x00") || slices.ContainsFunc(originAddrs, func(a string) bool { return strings.Contains(low, a) })
 }
 
 // mediaLine is a media line with another port than the origin's. RTSP servers write 0: it is agreed in SETUP. The
@@ -153,7 +153,7 @@ func mediaLine(line string, port int) string {
 	return strings.Join(f, " ")
 }
 
-func keep(lines []string, kind string, put func(string)) {
+func copyLinesOfType(lines []string, kind string, put func(string)) {
 	for _, l := range lines {
 		if strings.HasPrefix(l, kind+"=") && !strings.Contains(l, "://") {
 			put(l)
@@ -161,9 +161,9 @@ func keep(lines []string, kind string, put func(string)) {
 	}
 }
 
-func attributes(lines []string, put func(string)) {
+func copyAttributes(lines []string, put func(string)) {
 	for _, l := range lines {
-		if a, ok := strings.CutPrefix(l, "a="); ok && !drops(a) {
+		if a, ok := strings.CutPrefix(l, "a="); ok && !isHopByHop(a) {
 			put(l)
 		}
 	}
@@ -171,9 +171,9 @@ func attributes(lines []string, put func(string)) {
 
 // drops reports whether an attribute stays between origin and edge. A URL in a
 // value would tell viewers where the origin is.
-func drops(a string) bool {
+func isHopByHop(a string) bool {
 	key, _, _ := strings.Cut(a, ":")
-	for _, d := range dropped {
+	for _, d := range hopByHopAttributes {
 		if strings.EqualFold(strings.TrimSpace(key), d) {
 			return true
 		}

@@ -10,12 +10,15 @@ import (
 	gosdp "github.com/bluenviron/gortsplib/v4/pkg/sdp"
 )
 
-func edge(t testing.TB, body string) string { t.Helper(); return string(parse(t, body).ForViewers()) }
+func rewritten(t testing.TB, body string) string {
+	t.Helper()
+	return string(parse(t, body).ForViewers())
+}
 
-func TestEdge(t *testing.T) {
+func TestForViewers(t *testing.T) {
 	f := func(name, want string) {
 		t.Helper()
-		if got := edge(t, samples[name]); got != crlf(want) {
+		if got := rewritten(t, samples[name]); got != crlf(want) {
 			t.Errorf("%s:\n%swant\n%s", name, got, want)
 		}
 	}
@@ -81,7 +84,7 @@ a=control:trackID=0
 `)
 }
 
-func TestFacing(t *testing.T) {
+func TestWithAddressFamily(t *testing.T) {
 	f := func(viewer, family string) {
 		t.Helper()
 		for _, text := range []string{"s=x\r\nc=IN IP4 0.0.0.0\r\nt=0 0\r\n", "s=x\r\nc=IN IP6 ::\r\nt=0 0\r\n"} {
@@ -95,9 +98,9 @@ func TestFacing(t *testing.T) {
 	f("2001:db8::1", "IP6 ::")
 }
 
-func TestEdgeSaysNothingOfTheOrigin(t *testing.T) {
+func TestForViewersHidesOrigin(t *testing.T) {
 	for name, body := range samples {
-		got := edge(t, body)
+		got := rewritten(t, body)
 		for _, secret := range []string{"198.51.100.7", "2001:db8", "s3cret", "admin", "root", "rtsp://", "npt=0-"} {
 			if strings.Contains(strings.ToLower(got), secret) {
 				t.Errorf("%s: %q is in\n%s", name, secret, got)
@@ -108,14 +111,14 @@ func TestEdgeSaysNothingOfTheOrigin(t *testing.T) {
 
 // TestEdgeDropsAddresses: wherever the description has the addresses that it gives for
 // its origin, and lines that hide others.
-func TestEdgeDropsAddresses(t *testing.T) {
+func TestForViewersDropsAddresses(t *testing.T) {
 	f := func(line string, kept bool) {
 		t.Helper()
 		for _, body := range []string{
 			"v=0\r\no=- 1 1 IN IP4 198.51.100.7\r\ns=x\r\nc=IN IP6 2001:DB8::7\r\nt=0 0\r\n" + line + "\r\nm=video 0 RTP/AVP 26\r\nc=IN IP4 cam.example.com/127\r\n",
 			"v=0\r\no=- 1 1 IN IP4 198.51.100.7\r\ns=x\r\nc=IN IP6 2001:DB8::7\r\nt=0 0\r\nm=video 0 RTP/AVP 26\r\nc=IN IP4 cam.example.com/127\r\n" + line + "\r\n",
 		} {
-			if got := strings.Contains(edge(t, body), line); got != kept {
+			if got := strings.Contains(rewritten(t, body), line); got != kept {
 				t.Errorf("%q is kept: %v in %q", line, got, body)
 			}
 		}
@@ -134,29 +137,29 @@ func TestEdgeDropsAddresses(t *testing.T) {
 	f("a=mediaclk:direct=963214424", false)
 	f("a=mediaclk:sender", true)
 	f("a=source:rtsp://203.0.113.5/", false)
-	if got := edge(t, "v=0\no=- 1 1 IN IP4 198.51.100.7\ns=cam 198.51.100.7\nm=video 0 RTP/AVP 26\n"); !strings.Contains(got, "s= \r\n") {
+	if got := rewritten(t, "v=0\no=- 1 1 IN IP4 198.51.100.7\ns=cam 198.51.100.7\nm=video 0 RTP/AVP 26\n"); !strings.Contains(got, "s= \r\n") {
 		t.Errorf("the name is in %q", got)
 	}
 	for _, addr := range []string{"0.0.0.0", "127.0.0.1", "::1", "localhost", "-"} { // say nothing
-		if got := edge(t, "v=0\no=- 1 1 IN IP4 "+addr+"\ns=x\na=y:"+addr+"\nm=video 0 RTP/AVP 26\n"); !strings.Contains(got, "a=y:"+addr) {
+		if got := rewritten(t, "v=0\no=- 1 1 IN IP4 "+addr+"\ns=x\na=y:"+addr+"\nm=video 0 RTP/AVP 26\n"); !strings.Contains(got, "a=y:"+addr) {
 			t.Errorf("%s hides %q", addr, got)
 		}
 	}
 }
 
 // TestEdgeProfile: viewers ask for the profile that they read, and there is one.
-func TestEdgeProfile(t *testing.T) {
+func TestForViewersUsesAVP(t *testing.T) {
 	for _, profile := range []string{"RTP/AVP", "RTP/AVPF", "RTP/SAVP", "RTP/SAVPF"} {
-		if got := edge(t, "v=0\nm=video 5000 "+profile+" 96\na=rtpmap:96 H264/90000\n"); !strings.Contains(got, "m=video 0 RTP/AVP 96\r\n") {
+		if got := rewritten(t, "v=0\nm=video 5000 "+profile+" 96\na=rtpmap:96 H264/90000\n"); !strings.Contains(got, "m=video 0 RTP/AVP 96\r\n") {
 			t.Errorf("%s: %q", profile, got)
 		}
 	}
 }
 
 // TestEdgeKeeps: what an edge does not know is not its to drop.
-func TestEdgeKeeps(t *testing.T) {
+func TestForViewersKeepsUnknownLines(t *testing.T) {
 	for name, body := range samples {
-		got := edge(t, body)
+		got := rewritten(t, body)
 		for line := range strings.Lines(body) {
 			line = strings.TrimSpace(line)
 			for _, kept := range []string{"b=", "a=fmtp", "a=rtpmap", "a=x-dim", "a=x-qt", "a=tool", "a=type", "a=framerate", "a=ts-refclk", "a=rtcp-fb"} {
@@ -170,7 +173,7 @@ func TestEdgeKeeps(t *testing.T) {
 
 // TestEdgeIsReadByGortsplib: it is what signals towards viewers, and players are
 // no stricter.
-func TestEdgeIsReadByGortsplib(t *testing.T) {
+func TestForViewersParsesWithGortsplib(t *testing.T) {
 	for name, body := range samples {
 		s := parse(t, body)
 		var d gosdp.SessionDescription
@@ -196,14 +199,14 @@ func TestEdgeIsReadByGortsplib(t *testing.T) {
 }
 
 // TestEdgeOfEdge: a splitter may be fed by a splitter.
-func TestEdgeOfEdge(t *testing.T) {
+func TestForViewersIsIdempotent(t *testing.T) {
 	for name, body := range samples {
-		once := edge(t, body)
-		twice := edge(t, once)
+		once := rewritten(t, body)
+		twice := rewritten(t, once)
 		if name != "onvif back channel" && once != twice {
 			t.Errorf("%s: once\n%stwice\n%s", name, once, twice)
 		}
-		if thrice := edge(t, twice); thrice != twice {
+		if thrice := rewritten(t, twice); thrice != twice {
 			t.Errorf("%s: twice\n%sthrice\n%s", name, twice, thrice)
 		}
 		if parse(t, once).IsVOD() {

@@ -86,34 +86,34 @@ func Parse(body []byte) (*Session, error) {
 		return nil, fmt.Errorf("sdp: over %d media", maxTracks)
 	}
 	err := errors.New("sdp: no media")
-	s.Media = slices.DeleteFunc(s.Media, func(m Media) bool { return m.check(&err) })
+	s.Media = slices.DeleteFunc(s.Media, func(m Media) bool { return m.isUnusable(&err) })
 	if len(s.Media) == 0 {
 		return nil, err
 	}
 	for i := range s.Media {
-		s.Media[i].fill()
+		s.Media[i].parseLines()
 	}
-	s.direct()
+	s.markBackChannels()
 	return s, nil
 }
 
 // direct finds the back channels: sound that only the viewer sends, beside media that come to them.
 // Servers that send only, and say so of all they have, have none.
-func (s *Session) direct() {
-	receives := slices.ContainsFunc(s.Media, func(m Media) bool { return !m.sendOnly() })
+func (s *Session) markBackChannels() {
+	receives := slices.ContainsFunc(s.Media, func(m Media) bool { return !m.isSendOnly() })
 	for i := range s.Media {
 		m := &s.Media[i]
-		m.BackChannel = receives && m.Type == "audio" && m.sendOnly()
+		m.BackChannel = receives && m.Type == "audio" && m.isSendOnly()
 	}
 }
 
-func (m *Media) sendOnly() bool {
+func (m *Media) isSendOnly() bool {
 	_, ok := attribute(m.lines, "sendonly")
 	return ok
 }
 
 // check says whether the first line of a medium is of no use, and why.
-func (m *Media) check(why *error) (useless bool) {
+func (m *Media) isUnusable(why *error) (useless bool) {
 	f := strings.Fields(m.lines[0][2:])
 	if len(f) < 4 {
 		*why = fmt.Errorf("sdp: short media line %.60q", m.lines[0])
@@ -132,7 +132,7 @@ func (m *Media) check(why *error) (useless bool) {
 }
 
 // fill reads the fields out of the lines.
-func (m *Media) fill() {
+func (m *Media) parseLines() {
 	f := strings.Fields(m.lines[0][2:])
 	m.Type = f[0]
 	pt, _ := payloadType(f[3])
@@ -158,7 +158,7 @@ func (m *Media) format(pt int) Format {
 	number := strconv.Itoa(pt) + " "
 	for _, l := range m.lines {
 		if v, ok := strings.CutPrefix(l, "a=rtpmap:"+number); ok {
-			f.rtpmap(v)
+			f.parseRTPMap(v)
 		}
 		if v, ok := strings.CutPrefix(l, "a=fmtp:"+number); ok {
 			f.Fmtp = strings.TrimSpace(v)
@@ -168,7 +168,7 @@ func (m *Media) format(pt int) Format {
 }
 
 // rtpmap reads "H264/90000" or "MPEG4-GENERIC/48000/2".
-func (f *Format) rtpmap(v string) {
+func (f *Format) parseRTPMap(v string) {
 	p := strings.Split(strings.TrimSpace(v), "/")
 	f.Encoding = p[0]
 	if len(p) > 1 {
@@ -239,7 +239,7 @@ func (s *Session) Attribute(name string) string {
 }
 
 // Name is what the session is called, "" if it is not said.
-func (s *Session) Name() string { return strings.TrimSpace(name(s.lines, s.addresses())) }
+func (s *Session) Name() string { return strings.TrimSpace(sessionName(s.lines, s.addresses())) }
 
 // Attribute is Session.Attribute for a medium's own.
 func (m *Media) Attribute(name string) string {
@@ -262,18 +262,18 @@ func (s *Session) BitRate() int {
 // Stored reports whether the description is of a stream with an end: a=range
 // with one, for the session or for a track (RFC 2326 §C.1.5).
 func (s *Session) IsVOD() bool {
-	if finite(s.lines) {
+	if hasFiniteRange(s.lines) {
 		return true
 	}
 	for _, m := range s.Media {
-		if finite(m.lines) {
+		if hasFiniteRange(m.lines) {
 			return true
 		}
 	}
 	return false
 }
 
-func finite(lines []string) bool {
+func hasFiniteRange(lines []string) bool {
 	v, ok := attribute(lines, "range")
 	if !ok {
 		return false
@@ -288,12 +288,12 @@ func finite(lines []string) bool {
 		return false
 	}
 	start, end := strings.TrimSpace(span[:i]), strings.TrimSpace(span[i+1:])
-	return end != "" && end != "now" && !sameTime(start, end)
+	return end != "" && end != "now" && !isEmptyRange(start, end)
 }
 
 // sameTime reports whether a range has no length: then it has no end to seek to either, and is what
 // some cameras say of live pictures.
-func sameTime(start, end string) bool {
+func isEmptyRange(start, end string) bool {
 	a, err := strconv.ParseFloat(cmp.Or(start, "0"), 64)
 	b, err2 := strconv.ParseFloat(end, 64)
 	return start == end || err == nil && err2 == nil && b <= a

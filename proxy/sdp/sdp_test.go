@@ -16,7 +16,7 @@ func parse(t testing.TB, body string) *Session {
 }
 
 // show is the tracks on one line each.
-func show(s *Session) string {
+func formatMedia(s *Session) string {
 	var b strings.Builder
 	for _, m := range s.Media {
 		fmt.Fprintf(&b, "%s %s %d %d/%s %d %s", m.Type, m.Encoding, m.PayloadType, m.ClockRate, m.Channels, m.BitRate, m.Control)
@@ -31,7 +31,7 @@ func show(s *Session) string {
 func TestParseSamples(t *testing.T) {
 	f := func(name, want string) {
 		t.Helper()
-		if got := show(parse(t, samples[name])); got != want {
+		if got := formatMedia(parse(t, samples[name])); got != want {
 			t.Errorf("%s:\n%swant\n%s", name, got, want)
 		}
 	}
@@ -75,7 +75,7 @@ func TestStaticTypes(t *testing.T) {
 	f(96, "/0")
 }
 
-func TestParseRefuses(t *testing.T) {
+func TestParseRejectsInvalid(t *testing.T) {
 	f := func(body string) {
 		t.Helper()
 		if s, err := Parse([]byte(body)); err == nil {
@@ -101,7 +101,7 @@ func TestParseBounds(t *testing.T) {
 	}
 }
 
-func TestStored(t *testing.T) {
+func TestIsVOD(t *testing.T) {
 	f := func(ranges string, want bool) {
 		t.Helper()
 		const media = "m=video 0 RTP/AVP 96\na=rtpmap:96 H264/90000\n"
@@ -138,7 +138,7 @@ func TestStored(t *testing.T) {
 	f("a=rangefinder:npt=0-12.3", false)
 }
 
-func TestStoredSamples(t *testing.T) {
+func TestIsVODSamples(t *testing.T) {
 	for name, body := range samples {
 		if got, want := parse(t, body).IsVOD(), name == "live555"; got != want {
 			t.Errorf("%s: stored %v, want %v", name, got, want)

@@ -14,8 +14,8 @@ import (
 
 // Bounds of one write.
 const (
-	maxPiece  = 256 << 10 // bytes: some 50 µs
-	maxPieces = 8
+	maxWriteSize = 256 << 10 // bytes: some 50 µs
+	maxIovecs    = 8
 )
 
 type conn struct {
@@ -25,47 +25,47 @@ type conn struct {
 
 // Of returns c, at less cost if it is a connection of TCP.
 func Of(c net.Conn) net.Conn {
-	below, ok := c.(*net.TCPConn)
+	tcpConn, ok := c.(*net.TCPConn)
 	if !ok {
 		return c
 	}
-	raw, err := below.SyscallConn()
+	raw, err := tcpConn.SyscallConn()
 	if err != nil {
 		return c // closed already: it will say so
 	}
-	return &conn{below, raw}
+	return &conn{tcpConn, raw}
 }
 
 // A call is one that a connection makes when its socket is ready.
-type call struct {
-	number uintptr // of the system call
-	at     unsafe.Pointer
-	size   int  // of what is there, as the call counts it
-	waits  bool // until the socket is ready
+type rawCall struct {
+	trap     uintptr // of the system call
+	ptr      unsafe.Pointer
+	size     int  // of what is there, as the call counts it
+	blocking bool // until the socket is ready
 
 	n     int
 	errno syscall.Errno
-	iovs  [maxPieces]syscall.Iovec
+	iovs  [maxIovecs]syscall.Iovec
 	try   func(fd uintptr) bool // c.once, made once
 }
 
-var calls = sync.Pool{New: func() any {
-	c := &call{}
-	c.try = c.once
+var callPool = sync.Pool{New: func() any {
+	c := &rawCall{}
+	c.try = c.attempt
 	return c
 }}
 
 // once makes the call, and reports whether that was all: else it is called again when the socket is ready.
-func (c *call) once(fd uintptr) (done bool) {
+func (c *rawCall) attempt(fd uintptr) (done bool) {
 	c.n, c.errno = 0, syscall.EINTR
 	for c.errno == syscall.EINTR {
-		n, _, errno := syscall.RawSyscall(c.number, fd, uintptr(c.at), uintptr(c.size))
+		n, _, errno := syscall.RawSyscall(c.trap, fd, uintptr(c.ptr), uintptr(c.size))
 		c.n, c.errno = int(n), errno
 	}
 	if c.errno != 0 {
 		c.n = 0
 	}
-	return !c.waits || c.errno != syscall.EAGAIN
+	return !c.blocking || c.errno != syscall.EAGAIN
 }
 
 // Read implements net.Conn.
@@ -73,11 +73,11 @@ func (c *conn) Read(b []byte) (int, error) {
 	if len(b) == 0 {
 		return c.TCPConn.Read(b)
 	}
-	x := calls.Get().(*call)
-	defer calls.Put(x)
-	x.number, x.at, x.size, x.waits = syscall.SYS_READ, unsafe.Pointer(&b[0]), len(b), true
+	x := callPool.Get().(*rawCall)
+	defer callPool.Put(x)
+	x.trap, x.ptr, x.size, x.blocking = syscall.SYS_READ, unsafe.Pointer(&b[0]), len(b), true
 	err := c.raw.Read(x.try)
-	x.at = nil
+	x.ptr = nil
 	var failed *net.OpError
 	switch {
 	case errors.As(err, &failed):
@@ -95,9 +95,9 @@ func (c *conn) Read(b []byte) (int, error) {
 
 // Write implements net.Conn.
 func (c *conn) Write(b []byte) (n int, err error) {
-	if len(b) > 0 && len(b) <= maxPiece {
-		x := calls.Get().(*call)
-		x.number, x.at, x.size = syscall.SYS_WRITE, unsafe.Pointer(&b[0]), len(b)
+	if len(b) > 0 && len(b) <= maxWriteSize {
+		x := callPool.Get().(*rawCall)
+		x.trap, x.ptr, x.size = syscall.SYS_WRITE, unsafe.Pointer(&b[0]), len(b)
 		if n = c.write(x); n == len(b) {
 			return n, nil
 		}
@@ -107,11 +107,11 @@ func (c *conn) Write(b []byte) (n int, err error) {
 }
 
 // write makes a call once, and returns how many bytes the socket has taken.
-func (c *conn) write(x *call) int {
-	defer calls.Put(x)
-	x.waits = false
+func (c *conn) write(x *rawCall) int {
+	defer callPool.Put(x)
+	x.blocking = false
 	err := c.raw.Write(x.try)
-	x.at = nil
+	x.ptr = nil
 	clear(x.iovs[:]) // they keep what was written
 	if err != nil {  // closed, or too late
 		return 0
@@ -121,7 +121,7 @@ func (c *conn) write(x *call) int {
 
 // WriteBuffers writes v to c, and takes out of v what is written.
 func WriteBuffers(c net.Conn, v *net.Buffers) (n int64, err error) {
-	if c, ok := c.(*conn); ok && len(*v) <= maxPieces {
+	if c, ok := c.(*conn); ok && len(*v) <= maxIovecs {
 		n = c.writev(v)
 	}
 	if len(*v) == 0 {
@@ -137,11 +137,11 @@ func (c *conn) writev(v *net.Buffers) (taken int64) {
 	for _, b := range *v {
 		size += len(b)
 	}
-	if size == 0 || size > maxPiece {
+	if size == 0 || size > maxWriteSize {
 		return 0
 	}
-	x := calls.Get().(*call)
-	x.number, x.at, x.size = syscall.SYS_WRITEV, unsafe.Pointer(&x.iovs[0]), 0
+	x := callPool.Get().(*rawCall)
+	x.trap, x.ptr, x.size = syscall.SYS_WRITEV, unsafe.Pointer(&x.iovs[0]), 0
 	for _, b := range *v {
 		if len(b) > 0 {
 			x.iovs[x.size].Base = &b[0]

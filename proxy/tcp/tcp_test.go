@@ -15,7 +15,7 @@ import (
 func TestMain(m *testing.M) { proxytest.Main(m) }
 
 // pair returns both ends of a connection, of which this package has the first.
-func pair(t *testing.T) (ours, other net.Conn) {
+func connPair(t *testing.T) (ours, other net.Conn) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	proxytest.Must(t, err)
@@ -35,7 +35,7 @@ func TestWrite(t *testing.T) {
 	media := bytes.Repeat([]byte("media"), 2<<20) // more than any socket takes
 	f := func(what string, size int, write func(net.Conn, []byte) (int64, error)) {
 		t.Helper()
-		ours, other := pair(t)
+		ours, other := connPair(t)
 		got := make(chan []byte, 1)
 		go func() {
 			b, _ := io.ReadAll(other) // what is missing shows
@@ -75,12 +75,12 @@ func TestWrite(t *testing.T) {
 }
 
 // Errors are those that package net has: net/http looks at them.
-func TestErrors(t *testing.T) {
+func TestErrorsMatchPackageNet(t *testing.T) {
 	t.Parallel()
-	f := func(what string, want error, spoil func(ours, other net.Conn)) {
+	f := func(what string, want error, disrupt func(ours, other net.Conn)) {
 		t.Helper()
-		ours, other := pair(t)
-		spoil(ours, other)
+		ours, other := connPair(t)
+		disrupt(ours, other)
 		_, err := ours.Read(make([]byte, 9))
 		if !errors.Is(err, want) {
 			t.Errorf("%s: %v, want %v", what, err, want)
@@ -93,7 +93,7 @@ func TestErrors(t *testing.T) {
 	f("closed", net.ErrClosed, func(ours, _ net.Conn) { ours.Close() })
 	f("too late", os.ErrDeadlineExceeded, func(ours, _ net.Conn) { ours.SetDeadline(time.Unix(1, 0)) })
 
-	ours, _ := pair(t)
+	ours, _ := connPair(t)
 	ours.SetWriteDeadline(time.Unix(1, 0)) //nolint:errcheck // the write says it
 	if n, err := ours.Write([]byte("late")); n != 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("a write that is too late: %d, %v", n, err)

@@ -58,7 +58,7 @@ type hostQueue struct {
 
 // A queuedMessage is a copy of a message in a backlog.
 type queuedMessage struct {
-	part
+	message
 	bytes   int // charged to the backlog
 	expires time.Time
 }
@@ -71,30 +71,30 @@ func newBacklog(limit int, v6 bool, sockets ...syscall.Conn) *backlog {
 	return b
 }
 
-func hostOf(p *part) netip.Addr { return p.to.AddrPort().Addr().Unmap() }
+func hostOf(p *message) netip.Addr { return p.to.AddrPort().Addr().Unmap() }
 
 // divert queues the messages for hosts that already have a queue, so that they keep their order, and returns the
 // others. It reorders parts.
-func (b *backlog) divert(parts []part) (direct []part) {
+func (b *backlog) divert(msgs []message) (direct []message) {
 	if b.hosts.Load() == 0 {
-		return parts
+		return msgs
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	n := 0
-	for i := range parts {
-		if q := b.queues[hostOf(&parts[i])]; q != nil {
-			b.push(q, &parts[i])
+	for i := range msgs {
+		if q := b.queues[hostOf(&msgs[i])]; q != nil {
+			b.push(q, &msgs[i])
 			continue
 		}
-		parts[n], parts[i] = parts[i], parts[n] // swapped, because each part reuses its bufs
+		msgs[n], msgs[i] = msgs[i], msgs[n] // swapped, because each part reuses its bufs
 		n++
 	}
-	return parts[:n]
+	return msgs[:n]
 }
 
 // add queues copies of parts.
-func (b *backlog) add(parts []part) {
+func (b *backlog) add(msgs []message) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.closed {
@@ -103,8 +103,8 @@ func (b *backlog) add(parts []part) {
 	if b.queues == nil {
 		b.queues = map[netip.Addr]*hostQueue{}
 	}
-	for i := range parts {
-		host := hostOf(&parts[i])
+	for i := range msgs {
+		host := hostOf(&msgs[i])
 		q := b.queues[host]
 		if q == nil {
 			q = &hostQueue{host: host}
@@ -112,19 +112,19 @@ func (b *backlog) add(parts []part) {
 			b.hosts.Add(1)
 			b.drains.Go(func() { b.drain(q) })
 		}
-		b.push(q, &parts[i])
+		b.push(q, &msgs[i])
 	}
 }
 
 // push appends a copy of p to q. It drops p if q would then hold more than remains free, so that long queues leave
 // room for short ones. b.mu must be held.
-func (b *backlog) push(q *hostQueue, p *part) {
+func (b *backlog) push(q *hostQueue, p *message) {
 	size := p.length + len(p.bufs)*datagramOverhead
 	if q.bytes+size > b.limit-b.bytes-size {
 		b.lost.Add(int64(len(p.bufs)))
 		return
 	}
-	m := queuedMessage{part: *p, bytes: size, expires: time.Now().Add(maxDelay)}
+	m := queuedMessage{message: *p, bytes: size, expires: time.Now().Add(maxDelay)}
 	m.bufs = make([][]byte, len(p.bufs))
 	data := make([]byte, 0, p.length)
 	for i, pkt := range p.bufs {
@@ -162,14 +162,14 @@ func (w *writer) writeQueued(queued []queuedMessage) (n int) {
 	for now := time.Now(); n < len(queued) && now.After(queued[n].expires); n++ {
 		w.lost += len(queued[n].bufs)
 	}
-	parts := make([]part, min(len(queued)-n, batchSize))
-	for i := range parts {
-		parts[i] = queued[n+i].part
+	msgs := make([]message, min(len(queued)-n, batchSize))
+	for i := range msgs {
+		msgs[i] = queued[n+i].message
 	}
-	rest := w.write(parts)
-	n += len(parts) - len(rest)
+	rest := w.write(msgs)
+	n += len(msgs) - len(rest)
 	if len(rest) > 0 {
-		queued[n].part = rest[0] // it may have been sent in part
+		queued[n].message = rest[0] // it may have been sent in part
 	}
 	return n
 }

@@ -26,7 +26,7 @@ type fakeSocket struct {
 	isFull bool
 }
 
-func (s *fakeSocket) send(parts []part) (int, error) {
+func (s *fakeSocket) send(msgs []message) (int, error) {
 	s.net.mu.Lock()
 	defer s.net.mu.Unlock()
 	select {
@@ -35,10 +35,10 @@ func (s *fakeSocket) send(parts []part) (int, error) {
 		if s.isFull {
 			return 0, syscall.EAGAIN
 		}
-		s.isFull = slices.ContainsFunc(s.net.stalled, parts[0].to.IP.Equal)
+		s.isFull = slices.ContainsFunc(s.net.stalled, msgs[0].to.IP.Equal)
 	}
-	host := parts[0].to.IP.String()
-	for _, pkt := range parts[0].bufs {
+	host := msgs[0].to.IP.String()
+	for _, pkt := range msgs[0].bufs {
 		s.net.received[host] = append(s.net.received[host], binary.BigEndian.Uint32(pkt))
 	}
 	return 1, nil
@@ -51,7 +51,7 @@ func (s *fakeSocket) wait() {
 }
 
 // newFakeLane returns a Lane with two spare sockets on a network where the given hosts are stalled.
-func newFakeLane(limit int, stalled ...net.IP) (*Batch, *fakeNetwork) {
+func newFakeBatch(limit int, stalled ...net.IP) (*Batch, *fakeNetwork) {
 	n := &fakeNetwork{stalled: stalled, resumed: make(chan struct{}), received: map[string][]uint32{}}
 	b := &backlog{limit: limit, pool: make(chan *pooledSocket, 2)}
 	for range cap(b.pool) {
@@ -90,7 +90,7 @@ var slowHost, fastHost = &net.UDPAddr{IP: net.IPv4(192, 0, 2, 1)}, &net.UDPAddr{
 
 func TestStalledHostDoesNotDelayOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, n := newFakeLane(smallBacklog, slowHost.IP)
+		l, n := newFakeBatch(smallBacklog, slowHost.IP)
 		lost := sendNumbered(l, 500, slowHost, fastHost)
 		synctest.Wait()
 		checkNumbered(t, n.received["192.0.2.2"], 500)
@@ -105,7 +105,7 @@ func TestStalledHostDoesNotDelayOthers(t *testing.T) {
 func TestBacklogIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const limit = 100_000
-		l, n := newFakeLane(limit, slowHost.IP)
+		l, n := newFakeBatch(limit, slowHost.IP)
 		lost := sendNumbered(l, 500, slowHost)
 		synctest.Wait()
 		if got := l.backlog.bytes; got > limit/2 || got < limit/3 {
@@ -123,7 +123,7 @@ func TestBacklogIsBounded(t *testing.T) {
 
 func TestBacklogDropsStaleDatagrams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, n := newFakeLane(smallBacklog, slowHost.IP)
+		l, n := newFakeBatch(smallBacklog, slowHost.IP)
 		sendNumbered(l, 100, slowHost)
 		time.Sleep(maxDelay + time.Millisecond)
 		n.resume()

@@ -16,7 +16,7 @@ const (
 	maxMessage  = 65000
 	// recent is how many messages are searched for one with the same destination. A viewer's video and audio packets
 	// alternate.
-	recent = 3
+	coalesceWindow = 3
 )
 
 // A Lane collects datagrams for one socket and sends them with few system calls. It never blocks: datagrams that do
@@ -29,34 +29,34 @@ type Batch struct {
 	writer
 	backlog  *backlog
 	wildcard bool // the socket is bound to the unspecified address, so each datagram can choose its source
-	parts    [batchSize]part
+	messages [batchSize]message
 	n        int
 }
 
 // A part is one message: a datagram, or several that the kernel separates (GSO).
-type part struct {
-	to     *net.UDPAddr
-	from   netip.Addr // zero: the routing table chooses
-	bufs   [][]byte
-	size   int  // of each datagram; the last one may be shorter
-	length int  // of all datagrams
-	closed bool // no datagram may be added
+type message struct {
+	to          *net.UDPAddr
+	from        netip.Addr // zero: the routing table chooses
+	bufs        [][]byte
+	segmentSize int  // of each datagram; the last one may be shorter
+	length      int  // of all datagrams
+	sealed      bool // no datagram may be added
 }
 
 // A sender is the platform's interface to one socket.
 type sender interface {
 	// send sends up to batchSize messages without blocking, and returns how many it sent. If it sent none, err may
 	// give the reason.
-	send(parts []part) (n int, err error)
+	send(msgs []message) (n int, err error)
 	// wait blocks until the send buffer has room or the socket is closed.
 	wait()
 }
 
 // NewLane returns a Lane for c. The caller still owns c; closing it discards the backlog.
-func NewBatch(c *net.UDPConn) *Batch { return newLane(c, c, newBacklog(smallBacklog, isIPv6(c), c)) }
+func NewBatch(c *net.UDPConn) *Batch { return newBatch(c, c, newBacklog(smallBacklog, isIPv6(c), c)) }
 
 // newLane returns a Lane that sends through out, which is bound to the same address as c.
-func newLane(c *net.UDPConn, out syscall.Conn, b *backlog) *Batch {
+func newBatch(c *net.UDPConn, out syscall.Conn, b *backlog) *Batch {
 	ip := c.LocalAddr().(*net.UDPAddr).IP
 	return &Batch{writer: newWriter(out, isIPv6(c)), backlog: b, wildcard: ip.IsUnspecified()}
 }
@@ -70,11 +70,11 @@ func (l *Batch) Add(pkt []byte, to *net.UDPAddr) { l.AddFrom(pkt, to, netip.Addr
 // AddFrom is like Add, but sets the source address, which must be the same for all datagrams with the same to. It
 // ignores from if that is zero or if the socket is bound to a specific address.
 func (l *Batch) AddFrom(pkt []byte, to *net.UDPAddr, from netip.Addr) {
-	if !l.whole && l.join(pkt, to) {
+	if !l.noGSO && l.coalesce(pkt, to) {
 		return
 	}
-	p := &l.parts[l.n]
-	*p = part{to: to, bufs: append(p.bufs[:0], pkt), size: len(pkt), length: len(pkt)}
+	p := &l.messages[l.n]
+	*p = message{to: to, bufs: append(p.bufs[:0], pkt), segmentSize: len(pkt), length: len(pkt)}
 	if l.wildcard {
 		p.from = from
 	}
@@ -85,17 +85,17 @@ func (l *Batch) AddFrom(pkt []byte, to *net.UDPAddr, from netip.Addr) {
 
 // join appends pkt to the last message for its destination, if GSO allows: no datagram may be longer than the first,
 // and none may follow a shorter one.
-func (l *Batch) join(pkt []byte, to *net.UDPAddr) bool {
-	for i := l.n - 1; i >= max(0, l.n-recent); i-- {
-		p := &l.parts[i]
+func (l *Batch) coalesce(pkt []byte, to *net.UDPAddr) bool {
+	for i := l.n - 1; i >= max(0, l.n-coalesceWindow); i-- {
+		p := &l.messages[i]
 		if p.to != to {
 			continue
 		}
-		isFull := p.closed || len(p.bufs) == maxSegments || p.length+len(pkt) > maxMessage
-		if isFull || len(pkt) > p.size || len(pkt) == 0 {
+		isFull := p.sealed || len(p.bufs) == maxSegments || p.length+len(pkt) > maxMessage
+		if isFull || len(pkt) > p.segmentSize || len(pkt) == 0 {
 			return false
 		}
-		p.bufs, p.length, p.closed = append(p.bufs, pkt), p.length+len(pkt), len(pkt) < p.size
+		p.bufs, p.length, p.sealed = append(p.bufs, pkt), p.length+len(pkt), len(pkt) < p.segmentSize
 		return true
 	}
 	return false
@@ -110,12 +110,12 @@ func (l *Batch) Send() (lost int) {
 }
 
 func (l *Batch) flush() {
-	if rest := l.write(l.backlog.divert(l.parts[:l.n])); len(rest) > 0 {
+	if rest := l.write(l.backlog.divert(l.messages[:l.n])); len(rest) > 0 {
 		l.backlog.add(rest)
 	}
 	for i := range l.n { // an idle Lane must not keep the packets' buffers alive
-		clear(l.parts[i].bufs)
-		l.parts[i].to = nil
+		clear(l.messages[i].bufs)
+		l.messages[i].to = nil
 	}
 	l.n = 0
 }
@@ -124,41 +124,43 @@ func (l *Batch) flush() {
 type writer struct {
 	out   sender
 	lost  int  // datagrams that the kernel rejected
-	whole bool // GSO is not available
+	noGSO bool // GSO is not available
 }
 
-func newWriter(c syscall.Conn, v6 bool) writer { return writer{out: newSender(c, v6), whole: !cuts(c)} }
+func newWriter(c syscall.Conn, v6 bool) writer {
+	return writer{out: newSender(c, v6), noGSO: !hasGSO(c)}
+}
 
 // write sends messages in order until the send buffer is full, and returns the rest.
-func (w *writer) write(parts []part) (rest []part) {
-	for len(parts) > 0 {
-		n, err := w.out.send(parts[:min(len(parts), batchSize)])
+func (w *writer) write(msgs []message) (rest []message) {
+	for len(msgs) > 0 {
+		n, err := w.out.send(msgs[:min(len(msgs), batchSize)])
 		if n == 0 {
-			if errors.Is(err, syscall.EAGAIN) || !w.retry(&parts[0], err) {
+			if errors.Is(err, syscall.EAGAIN) || !w.retry(&msgs[0], err) {
 				break
 			}
 			n = 1
 		}
-		parts = parts[n:]
+		msgs = msgs[n:]
 	}
-	return parts
+	return msgs
 }
 
 // retry resends a rejected message datagram by datagram. GSO fails with EIO on a NIC without checksum offload, and
 // with EINVAL if the segments exceed the route's MTU. A source address fails once the host no longer has it. If the
 // send buffer fills up, retry leaves the unsent datagrams in p and returns false.
-func (w *writer) retry(p *part, err error) (done bool) {
+func (w *writer) retry(p *message, err error) (done bool) {
 	if len(p.bufs) == 1 && !p.from.IsValid() {
 		w.lost++
 		return true
 	}
-	w.whole = w.whole || errors.Is(err, syscall.EIO)
+	w.noGSO = w.noGSO || errors.Is(err, syscall.EIO)
 	for i := range p.bufs {
-		one := []part{{to: p.to, from: p.from, bufs: p.bufs[i : i+1]}}
-		n, err := w.out.send(one)
+		canonical := []message{{to: p.to, from: p.from, bufs: p.bufs[i : i+1]}}
+		n, err := w.out.send(canonical)
 		if n == 0 && p.from.IsValid() && !errors.Is(err, syscall.EAGAIN) {
-			p.from, one[0].from = netip.Addr{}, netip.Addr{}
-			n, err = w.out.send(one)
+			p.from, canonical[0].from = netip.Addr{}, netip.Addr{}
+			n, err = w.out.send(canonical)
 		}
 		if errors.Is(err, syscall.EAGAIN) {
 			p.bufs = slices.Delete(p.bufs, 0, i)

@@ -18,7 +18,7 @@ func (p *Pair) Quiet() { p.OpenSendSockets() }
 type Intake = ListenConfig
 
 // Deprecated: Use [ParseListenURL].
-func ParseIntake(rawURL string) (in ListenConfig, err error) { return ParseListenURL(rawURL) }
+func ParseIntake(rawURL string) (lc ListenConfig, err error) { return ParseListenURL(rawURL) }
 
 // Deprecated: Use [ParseUDPXYPath].
-func GroupPath(path string) (one string, in ListenConfig, ok bool) { return ParseUDPXYPath(path) }
+func GroupPath(path string) (canonical string, lc ListenConfig, ok bool) { return ParseUDPXYPath(path) }

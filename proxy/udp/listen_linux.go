@@ -10,18 +10,18 @@ import (
 
 // bind binds to the very address: package net would take any for a group, and with it what others on this machine have
 // joined, and what is sent to the port alone.
-func (in ListenConfig) bind() (*net.UDPConn, error) {
-	on, err := findInterface(in.Interface)
+func (lc ListenConfig) bind() (*net.UDPConn, error) {
+	iface, err := findInterface(lc.Interface)
 	if err != nil {
 		return nil, err
 	}
 	family, sa := unix.AF_INET, unix.Sockaddr(nil)
-	if addr := in.At.Addr(); addr.Is4() {
-		sa = &unix.SockaddrInet4{Port: int(in.At.Port()), Addr: addr.As4()}
+	if addr := lc.At.Addr(); addr.Is4() {
+		sa = &unix.SockaddrInet4{Port: int(lc.At.Port()), Addr: addr.As4()}
 	} else {
-		to := &unix.SockaddrInet6{Port: int(in.At.Port()), Addr: addr.As16()}
-		if on != nil {
-			to.ZoneId = uint32(on.Index) // groups of a link are there once for each interface
+		to := &unix.SockaddrInet6{Port: int(lc.At.Port()), Addr: addr.As16()}
+		if iface != nil {
+			to.ZoneId = uint32(iface.Index) // groups of a link are there once for each interface
 		}
 		family, sa = unix.AF_INET6, to
 	}
@@ -35,8 +35,8 @@ func (in ListenConfig) bind() (*net.UDPConn, error) {
 	if family == unix.AF_INET {
 		err = errors.Join(err, unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_MULTICAST_ALL, 0)) // else other interfaces' too
 	}
-	if on != nil && !in.At.Addr().IsMulticast() {
-		err = errors.Join(err, unix.BindToDevice(fd, on.Name))
+	if iface != nil && !lc.At.Addr().IsMulticast() {
+		err = errors.Join(err, unix.BindToDevice(fd, iface.Name))
 	}
 	if err = errors.Join(err, unix.Bind(fd, sa)); err != nil {
 		return nil, err

@@ -7,17 +7,17 @@ import (
 )
 
 // A group of a link is bound to where it is meant, whichever way that is said. Nothing is joined here.
-func TestGroupOfLink(t *testing.T) {
+func TestBindLinkLocalGroup(t *testing.T) {
 	for _, url := range []string{"udp://[ff12::1%lo]:5004", "udp://@[ff12::1%25lo]:5004", "udp://lo@[ff12::1]:5004", "udp://[ff12::1]:5004?localaddr=::1"} {
-		in, err := ParseListenURL(url)
+		lc, err := ParseListenURL(url)
 		if err != nil {
 			t.Errorf("%s: %v", url, err)
 			continue
 		}
-		if in, err = ParseListenURL(in.URL("udp").String()); err != nil || in.Interface == "" {
-			t.Errorf("%s becomes %v, %v", url, in, err)
+		if lc, err = ParseListenURL(lc.URL("udp").String()); err != nil || lc.Interface == "" {
+			t.Errorf("%s becomes %v, %v", url, lc, err)
 		}
-		c, err := in.bind()
+		c, err := lc.bind()
 		if errors.Is(err, syscall.EADDRNOTAVAIL) || errors.Is(err, syscall.EAFNOSUPPORT) {
 			t.Skip("this machine has no IPv6")
 		}

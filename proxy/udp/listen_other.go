@@ -5,11 +5,11 @@ package udp
 import "net"
 
 // bind lets package net choose: of a group's port it takes all addresses, but no group that only others have joined.
-func (in ListenConfig) bind() (*net.UDPConn, error) {
-	at := net.UDPAddrFromAddrPort(in.At)
-	if on, err := findInterface(in.Interface); err != nil {
+func (lc ListenConfig) bind() (*net.UDPConn, error) {
+	at := net.UDPAddrFromAddrPort(lc.At)
+	if on, err := findInterface(lc.Interface); err != nil {
 		return nil, err
-	} else if on != nil && in.At.Addr().Is6() {
+	} else if on != nil && lc.At.Addr().Is6() {
 		at.Zone = on.Name
 	}
 	return net.ListenUDP("udp", at)

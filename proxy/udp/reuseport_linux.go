@@ -15,20 +15,20 @@ import (
 // Both sockets are of one group (SO_REUSEPORT), whose program gives all that
 // comes in to the first one. c was bound without the option: a port in use was
 // refused.
-func quiet(c *net.UDPConn, buffer int, polled bool) (*os.File, error) {
+func openSendSocket(c *net.UDPConn, buffer int, polled bool) (*os.File, error) {
 	rc, err := c.SyscallConn()
 	if err != nil {
 		return nil, err
 	}
 	var f *os.File
-	controlErr := rc.Control(func(fd uintptr) { f, err = sibling(int(fd), buffer, polled) })
+	controlErr := rc.Control(func(fd uintptr) { f, err = bindSibling(int(fd), buffer, polled) })
 	if controlErr != nil {
 		return nil, controlErr
 	}
 	return f, err
 }
 
-func sibling(first, buffer int, polled bool) (*os.File, error) {
+func bindSibling(first, buffer int, polled bool) (*os.File, error) {
 	to, err := unix.Getsockname(first)
 	if err != nil {
 		return nil, os.NewSyscallError("getsockname", err)
@@ -45,7 +45,7 @@ func sibling(first, buffer int, polled bool) (*os.File, error) {
 	if err != nil {
 		return nil, os.NewSyscallError("socket", err)
 	}
-	if err := join(first, fd, family, to); err != nil {
+	if err := joinReusePort(first, fd, family, to); err != nil {
 		unix.Close(fd) //nolint:errcheck // it was never used
 		return nil, err
 	}
@@ -54,7 +54,7 @@ func sibling(first, buffer int, polled bool) (*os.File, error) {
 }
 
 // join binds fd beside first. Where it cannot, first shares its port with nobody.
-func join(first, fd, family int, to unix.Sockaddr) (err error) {
+func joinReusePort(first, fd, family int, to unix.Sockaddr) (err error) {
 	wasShared, _ := unix.GetsockoptInt(first, unix.SOL_SOCKET, unix.SO_REUSEPORT)
 	defer func() {
 		if err != nil && wasShared == 0 {
@@ -78,11 +78,11 @@ func join(first, fd, family int, to unix.Sockaddr) (err error) {
 	if err := unix.Bind(fd, to); err != nil {
 		return os.NewSyscallError("bind", err)
 	}
-	return allToFirst(fd)
+	return steerToFirst(fd)
 }
 
 // allToFirst gives all that comes in for the group of fd to its first socket.
-func allToFirst(fd int) error {
+func steerToFirst(fd int) error {
 	program := unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: 0}}
 	err := unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_REUSEPORT_CBPF, &program)
 	return os.NewSyscallError("setsockopt SO_ATTACH_REUSEPORT_CBPF", err) // nil for nil

@@ -12,7 +12,7 @@ import (
 
 // All that is sent to a pair comes in at the sockets that are read from, whatever
 // else has the port; and what a lane sends has that port.
-func TestQuiet(t *testing.T) {
+func TestSendSocketsShareThePort(t *testing.T) {
 	f := func(at, from net.IP) {
 		t.Helper()
 		p, err := Listen(net.UDPAddr{IP: at})
@@ -21,14 +21,14 @@ func TestQuiet(t *testing.T) {
 		}
 		defer p.Close()
 		p.OpenSendSockets()
-		if p.quiet == nil {
+		if p.sendOnly == nil {
 			t.Fatalf("%v: no quiet socket", at)
 		}
 		if other, err := Listen(net.UDPAddr{IP: at, Port: p.Port()}); err == nil {
 			other.Close()
 			t.Errorf("%v: the pair is free for others", at)
 		}
-		lane, _ := p.Batches()
+		batch, _ := p.Batches()
 		b := make([]byte, 100)
 		for i := range byte(50) {
 			c, err := net.ListenUDP("udp", &net.UDPAddr{IP: from})
@@ -46,8 +46,8 @@ func TestQuiet(t *testing.T) {
 			if err != nil || n != 1 || b[0] != i {
 				t.Fatalf("%v: datagram %d came as % x, %v", at, i, b[:n], err)
 			}
-			lane.Add([]byte{i, i}, viewer)
-			if lost := lane.Send(); lost != 0 {
+			batch.Add([]byte{i, i}, viewer)
+			if lost := batch.Send(); lost != 0 {
 				t.Errorf("%v: %d lost", at, lost)
 			}
 			n, edge, err := c.ReadFromUDP(b)
@@ -65,7 +65,7 @@ func TestQuiet(t *testing.T) {
 }
 
 // A socket that could not be given a sibling shares its port with nobody.
-func TestJoinRefused(t *testing.T) {
+func TestFailedJoinClearsReusePort(t *testing.T) {
 	c, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
 		t.Fatal(err)
@@ -87,7 +87,7 @@ func TestJoinRefused(t *testing.T) {
 	defer another.Close()
 	taken := &unix.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}, Port: another.LocalAddr().(*net.UDPAddr).Port}
 	err = rc.Control(func(fd uintptr) {
-		if err := join(int(fd), other, unix.AF_INET, taken); err == nil {
+		if err := joinReusePort(int(fd), other, unix.AF_INET, taken); err == nil {
 			t.Error("bound to a port in use")
 		}
 		if shares, err := unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_REUSEPORT); err != nil || shares != 0 {

@@ -12,10 +12,10 @@ import (
 )
 
 // A socket sends messages by system calls of its own.
-type socket struct {
+type mmsgSender struct {
 	raw  syscall.RawConn
 	v6   bool
-	zone zone
+	zone zoneCache
 	ms   [batchSize]mmsghdr
 	to   [batchSize]unix.RawSockaddrInet6 // or, for an IPv4 socket, the shorter one in its place
 	iovs []unix.Iovec
@@ -33,7 +33,7 @@ type mmsghdr struct {
 }
 
 // A zone is the interface that was named last, with its index: looking one up is a system call.
-type zone struct {
+type zoneCache struct {
 	name  string
 	index uint32
 }
@@ -41,37 +41,37 @@ type zone struct {
 func newSender(c syscall.Conn, v6 bool) sender {
 	raw, err := c.SyscallConn()
 	if err != nil {
-		return broken{err}
+		return failedSender{err}
 	}
-	s := &socket{raw: raw, v6: v6}
+	s := &mmsgSender{raw: raw, v6: v6}
 	s.call = s.sendmmsg
 	return s
 }
 
 // A broken sender sends nothing.
-type broken struct{ err error }
+type failedSender struct{ err error }
 
-func (b broken) send([]part) (int, error) { return 0, b.err }
-func (broken) wait()                      {}
+func (b failedSender) send([]message) (int, error) { return 0, b.err }
+func (failedSender) wait()                         {}
 
 // send implements sender.
-func (s *socket) send(parts []part) (int, error) {
+func (s *mmsgSender) send(msgs []message) (int, error) {
 	s.iovs = s.iovs[:0]
-	for i := range parts {
-		for _, b := range parts[i].bufs {
+	for i := range msgs {
+		for _, b := range msgs[i].bufs {
 			s.iovs = append(s.iovs, iovec(b))
 		}
 	}
 	at := 0
-	for i := range parts {
-		p := &parts[i]
+	for i := range msgs {
+		p := &msgs[i]
 		h := &s.ms[i].hdr
-		*h = unix.Msghdr{Name: (*byte)(unsafe.Pointer(&s.to[i])), Namelen: s.address(i, p.to), Iov: &s.iovs[at]}
+		*h = unix.Msghdr{Name: (*byte)(unsafe.Pointer(&s.to[i])), Namelen: s.putAddress(i, p.to), Iov: &s.iovs[at]}
 		h.SetIovlen(len(p.bufs))
 		at += len(p.bufs)
 		oob, n := s.oobs[i][:], 0
 		if len(p.bufs) > 1 {
-			n = cut(oob, p.size)
+			n = putSegmentSize(oob, p.segmentSize)
 		}
 		if p.from.IsValid() {
 			n += s.putSource(oob[n:], p.from)
@@ -81,10 +81,10 @@ func (s *socket) send(parts []part) (int, error) {
 			h.SetControllen(n)
 		}
 	}
-	s.n, s.errno = len(parts), 0
+	s.n, s.errno = len(msgs), 0
 	err := s.raw.Control(s.call)
 	clear(s.iovs) // they keep packets alive
-	for i := range parts {
+	for i := range msgs {
 		s.ms[i].hdr.Iov = nil // and may be others the next time
 	}
 	if err != nil {
@@ -97,7 +97,7 @@ func (s *socket) send(parts []part) (int, error) {
 }
 
 // sendmmsg sends the first n messages without waiting, and sets n and errno.
-func (s *socket) sendmmsg(fd uintptr) {
+func (s *mmsgSender) sendmmsg(fd uintptr) {
 	for {
 		n, _, errno := unix.Syscall6(unix.SYS_SENDMMSG, fd, uintptr(unsafe.Pointer(&s.ms[0])), uintptr(s.n), unix.MSG_DONTWAIT, 0, 0)
 		if errno != unix.EINTR {
@@ -108,7 +108,7 @@ func (s *socket) sendmmsg(fd uintptr) {
 }
 
 // wait implements sender. Linux reports a socket as writable while its send buffer is less than half full.
-func (s *socket) wait() {
+func (s *mmsgSender) wait() {
 	s.raw.Write(func(fd uintptr) bool { //nolint:errcheck // the next send reports a closed socket
 		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLOUT}}, 0)
 		return n > 0 || err != nil
@@ -123,7 +123,7 @@ func iovec(b []byte) unix.Iovec {
 
 // address writes an address in place i, as the socket's family has it, and
 // returns its length; 0 for one of another family, which the kernel refuses.
-func (s *socket) address(i int, to *net.UDPAddr) uint32 {
+func (s *mmsgSender) putAddress(i int, to *net.UDPAddr) uint32 {
 	if to == nil {
 		return 0
 	}
@@ -137,7 +137,7 @@ func (s *socket) address(i int, to *net.UDPAddr) uint32 {
 		*a4 = unix.RawSockaddrInet4{Family: unix.AF_INET, Port: bigEndian(to.Port), Addr: [4]byte(ip)}
 		return unix.SizeofSockaddrInet4
 	}
-	*a = unix.RawSockaddrInet6{Family: unix.AF_INET6, Port: bigEndian(to.Port), Scope_id: s.zone.of(to.Zone)}
+	*a = unix.RawSockaddrInet6{Family: unix.AF_INET6, Port: bigEndian(to.Port), Scope_id: s.zone.indexOf(to.Zone)}
 	copy(a.Addr[:], to.IP.To16())
 	return unix.SizeofSockaddrInet6
 }
@@ -147,12 +147,12 @@ func bigEndian(port int) (n uint16) {
 	return n
 }
 
-func (z *zone) of(name string) uint32 {
+func (z *zoneCache) indexOf(name string) uint32 {
 	if name == "" {
 		return 0
 	}
 	if name != z.name {
-		*z = zone{name: name}
+		*z = zoneCache{name: name}
 		if i, err := net.InterfaceByName(name); err == nil {
 			z.index = uint32(i.Index)
 		}
@@ -161,7 +161,7 @@ func (z *zone) of(name string) uint32 {
 }
 
 // cuts reports whether the kernel cuts messages into datagrams (Linux 4.18).
-func cuts(c syscall.Conn) bool {
+func hasGSO(c syscall.Conn) bool {
 	rc, err := c.SyscallConn()
 	if err != nil {
 		return false
@@ -173,21 +173,21 @@ func cuts(c syscall.Conn) bool {
 
 // cut writes the control message that says how long the datagrams of a message
 // are (udp(7)), and returns its length.
-func cut(oob []byte, size int) int {
+func putSegmentSize(oob []byte, size int) int {
 	*(*uint16)(putControl(oob, unix.SOL_UDP, unix.UDP_SEGMENT, 2)) = uint16(size)
 	return unix.CmsgSpace(2)
 }
 
 // putSource writes the control message that sets the source address (ip(7), RFC 3542 §6), and returns its length.
 // A dual-stack socket accepts IP_PKTINFO for IPv4 destinations.
-func (s *socket) putSource(oob []byte, from netip.Addr) int {
+func (s *mmsgSender) putSource(oob []byte, from netip.Addr) int {
 	if from.Is4() {
 		data := putControl(oob, unix.IPPROTO_IP, unix.IP_PKTINFO, unix.SizeofInet4Pktinfo)
 		*(*unix.Inet4Pktinfo)(data) = unix.Inet4Pktinfo{Spec_dst: from.As4()}
 		return unix.CmsgSpace(unix.SizeofInet4Pktinfo)
 	}
 	data := putControl(oob, unix.IPPROTO_IPV6, unix.IPV6_PKTINFO, unix.SizeofInet6Pktinfo)
-	*(*unix.Inet6Pktinfo)(data) = unix.Inet6Pktinfo{Addr: from.As16(), Ifindex: s.zone.of(from.Zone())}
+	*(*unix.Inet6Pktinfo)(data) = unix.Inet6Pktinfo{Addr: from.As16(), Ifindex: s.zone.indexOf(from.Zone())}
 	return unix.CmsgSpace(unix.SizeofInet6Pktinfo)
 }
 

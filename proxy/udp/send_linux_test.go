@@ -8,20 +8,20 @@ import (
 )
 
 // What was sent is not kept alive by a lane that rests, whether it went out or not.
-func TestSentIsLetGo(t *testing.T) {
+func TestSenderReleasesBuffers(t *testing.T) {
 	c, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := newSender(c, false).(*socket)
+	s := newSender(c, false).(*mmsgSender)
 	to := c.LocalAddr().(*net.UDPAddr)
-	parts := make([]part, batchSize)
-	for i := range parts {
-		parts[i] = part{to: to, bufs: [][]byte{{byte(i)}}, size: 1, length: 1}
+	msgs := make([]message, batchSize)
+	for i := range msgs {
+		msgs[i] = message{to: to, bufs: [][]byte{{byte(i)}}, segmentSize: 1, length: 1}
 	}
 	f := func(what string, want int) {
 		t.Helper()
-		if n, err := s.send(parts); n != want {
+		if n, err := s.send(msgs); n != want {
 			t.Fatalf("%s: %d messages sent, %v, want %d", what, n, err, want)
 		}
 		for i := range s.ms {

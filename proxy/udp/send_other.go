@@ -15,7 +15,7 @@ import (
 )
 
 // A socket sends messages by x/net.
-type socket struct {
+type batchSender struct {
 	pc interface {
 		WriteBatch([]ipv4.Message, int) (int, error)
 	}
@@ -23,7 +23,7 @@ type socket struct {
 }
 
 func newSender(c syscall.Conn, v6 bool) sender {
-	s := &socket{}
+	s := &batchSender{}
 	if u := c.(*net.UDPConn); v6 {
 		s.pc = ipv6.NewPacketConn(u)
 	} else {
@@ -33,9 +33,9 @@ func newSender(c syscall.Conn, v6 bool) sender {
 }
 
 // send implements sender.
-func (s *socket) send(parts []part) (int, error) {
+func (s *batchSender) send(msgs []message) (int, error) {
 	s.ms = s.ms[:0]
-	for _, p := range parts {
+	for _, p := range msgs {
 		s.ms = append(s.ms, ipv4.Message{Buffers: p.bufs, Addr: p.to, OOB: sourceControl(p.from)})
 	}
 	defer clear(s.ms) // they keep packets alive
@@ -44,7 +44,7 @@ func (s *socket) send(parts []part) (int, error) {
 }
 
 // wait implements sender.
-func (*socket) wait() { time.Sleep(time.Millisecond) }
+func (*batchSender) wait() { time.Sleep(time.Millisecond) }
 
 // sourceControl returns the control message that sets the source address, or nil if the system has none.
 func sourceControl(from netip.Addr) []byte {
@@ -58,7 +58,7 @@ func sourceControl(from netip.Addr) []byte {
 }
 
 // cuts: no other system is known to cut messages into datagrams.
-func cuts(syscall.Conn) bool { return false }
+func hasGSO(syscall.Conn) bool { return false }
 
 // quiet: no other system is known to need one.
-func quiet(*net.UDPConn, int, bool) (*os.File, error) { return nil, errors.ErrUnsupported }
+func openSendSocket(*net.UDPConn, int, bool) (*os.File, error) { return nil, errors.ErrUnsupported }

@@ -28,8 +28,8 @@ const (
 type Pair struct {
 	RTP, RTCP *net.UDPConn
 
-	quiet  *os.File   // sends in place of RTP; may be nil
-	spares []*os.File // drain the RTP backlog; without any, RTP does
+	sendOnly *os.File   // sends in place of RTP; may be nil
+	spares   []*os.File // drain the RTP backlog; without any, RTP does
 
 	once                    sync.Once
 	rtpBacklog, rtcpBacklog *backlog
@@ -39,17 +39,17 @@ type Pair struct {
 func Listen(addr net.UDPAddr) (*Pair, error) { return ListenIn(nil, addr) }
 
 // ListenIn is Listen for a pair that the next process of the node inherits.
-func ListenIn(estate *inherit.State, addr net.UDPAddr) (*Pair, error) {
+func ListenIn(inherited *inherit.State, addr net.UDPAddr) (*Pair, error) {
 	for try := 0; ; try++ {
-		p, err := listenPair(estate, addr)
+		p, err := listenPair(inherited, addr)
 		if err == nil || addr.Port != 0 || try == 20 {
 			return p, err
 		}
 	}
 }
 
-func listenPair(estate *inherit.State, a net.UDPAddr) (*Pair, error) {
-	first, err := listenOne(estate, a)
+func listenPair(inherited *inherit.State, a net.UDPAddr) (*Pair, error) {
+	first, err := listenOne(inherited, a)
 	if err != nil {
 		return nil, err
 	}
@@ -59,7 +59,7 @@ func listenPair(estate *inherit.State, a net.UDPAddr) (*Pair, error) {
 		return nil, fmt.Errorf("port %d for RTP is not even", a.Port)
 	}
 	a.Port++
-	second, err := listenOne(estate, a)
+	second, err := listenOne(inherited, a)
 	if err != nil {
 		first.Close()
 		return nil, err
@@ -67,8 +67,8 @@ func listenPair(estate *inherit.State, a net.UDPAddr) (*Pair, error) {
 	return &Pair{RTP: first, RTCP: second}, nil
 }
 
-func listenOne(estate *inherit.State, a net.UDPAddr) (*net.UDPConn, error) {
-	c, err := estate.ListenUDP(&a)
+func listenOne(inherited *inherit.State, a net.UDPAddr) (*net.UDPConn, error) {
+	c, err := inherited.ListenUDP(&a)
 	if err != nil {
 		return nil, fmt.Errorf("listen for UDP on %s: %w", a.String(), errors.Unwrap(err))
 	}
@@ -79,9 +79,9 @@ func listenOne(estate *inherit.State, a net.UDPAddr) (*net.UDPConn, error) {
 // Quiet prepares a pair that serves many viewers. On Linux it opens send-only sockets on the RTP port: one that costs
 // less per datagram than RTP, and spares that keep a slow destination from delaying the others. Call it before Lanes.
 func (p *Pair) OpenSendSockets() {
-	p.quiet, _ = quiet(p.RTP, BufferSize, false) // without it, RTP sends
-	for p.quiet != nil && len(p.spares) < spareSockets {
-		f, err := quiet(p.RTP, spareBuffer, true)
+	p.sendOnly, _ = openSendSocket(p.RTP, BufferSize, false) // without it, RTP sends
+	for p.sendOnly != nil && len(p.spares) < spareSockets {
+		f, err := openSendSocket(p.RTP, spareBuffer, true)
 		if err != nil {
 			break
 		}
@@ -109,10 +109,10 @@ func (p *Pair) makeBacklogs(limit int) {
 func (p *Pair) Batches() (rtp, rtcp *Batch) {
 	p.once.Do(func() { p.makeBacklogs(smallBacklog) })
 	var out syscall.Conn = p.RTP
-	if p.quiet != nil {
-		out = p.quiet
+	if p.sendOnly != nil {
+		out = p.sendOnly
 	}
-	return newLane(p.RTP, out, p.rtpBacklog), newLane(p.RTCP, p.RTCP, p.rtcpBacklog)
+	return newBatch(p.RTP, out, p.rtpBacklog), newBatch(p.RTCP, p.RTCP, p.rtcpBacklog)
 }
 
 // Port is that of RTP.
@@ -125,7 +125,7 @@ func (p *Pair) Close() {
 	}
 	p.RTP.Close()
 	p.RTCP.Close()
-	for _, f := range append([]*os.File{p.quiet}, p.spares...) {
+	for _, f := range append([]*os.File{p.sendOnly}, p.spares...) {
 		f.Close() //nolint:errcheck // send-only, or nil
 	}
 	p.once.Do(func() { p.makeBacklogs(0) })

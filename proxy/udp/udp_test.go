@@ -39,7 +39,7 @@ func TestListen(t *testing.T) {
 }
 
 // One datagram that cannot be sent does not stop the others.
-func TestOneBadAddress(t *testing.T) {
+func TestBadAddressDoesNotStopBatch(t *testing.T) {
 	f := func(from, to net.IP) {
 		t.Helper()
 		p, err := Listen(net.UDPAddr{IP: from})
@@ -79,7 +79,7 @@ func TestOneBadAddress(t *testing.T) {
 
 // TestCutMessages sends pictures and sound of several lengths to two viewers, and
 // checks that each datagram arrives as it was added, in order.
-func TestCutMessages(t *testing.T) {
+func TestGSOPreservesDatagrams(t *testing.T) {
 	f := func(name string, change func(*Batch)) {
 		t.Helper()
 		p, err := Listen(net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
@@ -137,28 +137,28 @@ func TestCutMessages(t *testing.T) {
 		}
 	}
 	f("as the kernel can", func(*Batch) {})
-	f("whole", func(l *Batch) { l.whole = true })
-	f("where the card cannot", func(l *Batch) { l.out = &noChecksums{sender: l.out} })
+	f("whole", func(l *Batch) { l.noGSO = true })
+	f("where the card cannot", func(l *Batch) { l.out = &noGSOSender{sender: l.out} })
 }
 
 // noChecksums is a network card that does not cut.
-type noChecksums struct {
+type noGSOSender struct {
 	sender
 	refused int
 }
 
-func (c *noChecksums) send(parts []part) (int, error) {
-	for i, p := range parts {
+func (c *noGSOSender) send(msgs []message) (int, error) {
+	for i, p := range msgs {
 		if len(p.bufs) == 1 {
 			continue
 		}
 		if i > 0 {
-			return c.sender.send(parts[:i])
+			return c.sender.send(msgs[:i])
 		}
 		if c.refused++; c.refused > batchSize {
 			return 0, errors.New("asked again and again to cut")
 		}
 		return 0, os.NewSyscallError("sendmmsg", syscall.EIO)
 	}
-	return c.sender.send(parts)
+	return c.sender.send(msgs)
 }

@@ -2,16 +2,16 @@ package udp
 
 import "testing"
 
-func TestGroupPath(t *testing.T) {
+func TestParseUDPXYPath(t *testing.T) {
 	f := func(path, want string) {
 		t.Helper()
 		if got, _, ok := ParseUDPXYPath(path); got != want || ok != (want != "") {
 			t.Errorf("GroupPath(%q) = %q, %v, want %q", path, got, ok, want)
 		}
 	}
-	const one = "/udp/239.1.1.1:5004"
-	for _, same := range []string{one, one + "/", "/rtp/239.1.1.1:5004", "/udp/@239.1.1.1:5004", "/udp/239.1.1.1^5004", "/udp/239.1.1.1-5004", "/rtp/239.1.1.1~5004", "/udp/239.1.1.1+5004"} {
-		f(same, one)
+	const canonical = "/udp/239.1.1.1:5004"
+	for _, same := range []string{canonical, canonical + "/", "/rtp/239.1.1.1:5004", "/udp/@239.1.1.1:5004", "/udp/239.1.1.1^5004", "/udp/239.1.1.1-5004", "/rtp/239.1.1.1~5004", "/udp/239.1.1.1+5004"} {
+		f(same, canonical)
 	}
 	f("/udp/10.0.0.5@232.1.1.1:5004", "/udp/10.0.0.5@232.1.1.1:5004")
 	f("/udp/[ff15::1]:5004", "/udp/[ff15::1]:5004")

@@ -42,7 +42,7 @@ func FuzzReader(f *testing.F) {
 				t.Fatalf("%q was read as %q", data[at:end], raw)
 			}
 			at = end
-			sameAgain(t, m)
+			checkRoundTrip(t, m)
 		}
 	})
 }
@@ -60,7 +60,7 @@ func rawOf(m any) string {
 	return ""
 }
 
-func sameAgain(t *testing.T, m any) {
+func checkRoundTrip(t *testing.T, m any) {
 	t.Helper()
 	var b []byte
 	switch m := m.(type) {
@@ -78,8 +78,8 @@ func sameAgain(t *testing.T, m any) {
 	if err != nil {
 		t.Fatalf("%q, written as %q: %v", rawOf(m), b, err)
 	}
-	if show(again) != show(m) {
-		t.Errorf("%q, written as %q, is read as %q", show(m), b, show(again))
+	if formatMessage(again) != formatMessage(m) {
+		t.Errorf("%q, written as %q, is read as %q", formatMessage(m), b, formatMessage(again))
 	}
 }
 

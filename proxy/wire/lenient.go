@@ -20,7 +20,7 @@ func NewLenientReader(br *bufio.Reader) *Reader { return &Reader{br: br, lenient
 func (r *Reader) Resume(begun bool) { r.begun = begun }
 
 // looseStatus reads a status line for its code alone.
-func looseStatus(s string) (msg any, h *Header, body *[]byte, err error) {
+func parseStatusLenient(s string) (msg any, h *Header, body *[]byte, err error) {
 	proto, rest, _ := strings.Cut(s, " ")
 	rest = strings.TrimLeft(rest, " \t")
 	digits := leadingDigits(rest)
@@ -28,27 +28,27 @@ func looseStatus(s string) (msg any, h *Header, body *[]byte, err error) {
 	if err != nil || code < 100 || code > 999 {
 		return nil, nil, nil, fmt.Errorf("%w: status line %.40q", ErrMalformed, s)
 	}
-	res := &Response{Proto: proto, Code: code, Phrase: printable(rest[len(digits):])}
+	res := &Response{Proto: proto, Code: code, Phrase: stripControl(rest[len(digits):])}
 	return res, &res.Header, &res.Body, nil
 }
 
 // addLoosely adds a line of a header, or makes the field before it longer.
-func (h *Header) addLoosely(line []byte) {
+func (h *Header) addLenient(line []byte) {
 	name, value, ok := bytes.Cut(line, []byte(":"))
 	switch key := trim(name); {
 	case line[0] == ' ' || line[0] == '\t':
-		if text := printable(string(line)); len(*h) > 0 && text != "" {
+		if text := stripControl(string(line)); len(*h) > 0 && text != "" {
 			last := &(*h)[len(*h)-1]
 			last.Value = strings.TrimLeft(last.Value+" "+text, " ")
 		}
 	case ok && isToken(key):
-		h.Add(key, printable(string(value)))
+		h.Add(key, stripControl(string(value)))
 	}
 }
 
 // settleLength leaves one Content-Length, as it should be written. Where two of them differ nobody
 // knows where the message ends.
-func (h *Header) settleLength() error {
+func (h *Header) normalizeContentLength() error {
 	found := ""
 	for i := 0; i < len(*h); i++ {
 		f := &(*h)[i]
@@ -75,7 +75,7 @@ func leadingDigits(s string) string {
 
 // printable is text without control bytes, which would break the line that it is repeated in. All other
 // bytes stay: a URL need not be UTF-8.
-func printable(s string) string {
+func stripControl(s string) string {
 	control := func(c byte) bool { return c < ' ' && c != '\t' || c == 0x7f }
 	return strings.Trim(string(slices.DeleteFunc([]byte(s), control)), " \t")
 }

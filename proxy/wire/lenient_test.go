@@ -8,13 +8,13 @@ import (
 )
 
 // TestLenient: what servers write, and how players read it.
-func TestLenient(t *testing.T) {
+func TestLenientReader(t *testing.T) {
 	f := func(in string, want ...string) {
 		t.Helper()
 		r := NewLenientReader(bufio.NewReader(strings.NewReader(in)))
 		for _, w := range want {
 			m, err := r.Next()
-			if got := show(m); err != nil || got != w {
+			if got := formatMessage(m); err != nil || got != w {
 				t.Errorf("%.90q: %q, %v, want %q", in, got, err, w)
 			}
 		}
@@ -36,7 +36,7 @@ func TestLenient(t *testing.T) {
 	f("OPTIONS * RTSP/1.0\r\nCSeq: 1\r\n\r\n", "OPTIONS * RTSP/1.0|CSeq=1")
 }
 
-func TestLenientRefuses(t *testing.T) {
+func TestLenientReaderRejectsMalformed(t *testing.T) {
 	f := func(in string) {
 		t.Helper()
 		r := NewLenientReader(bufio.NewReader(strings.NewReader(in)))
@@ -53,5 +53,5 @@ func TestLenientRefuses(t *testing.T) {
 	f("RTSP/1.0 OK\r\n\r\n")
 	f("RTSP/1.0 200 OK\r\nContent-Length: 2\r\nContent-Length: 3\r\n\r\nabc")
 	f("RTSP/1.0 200 OK\r\nContent-Length: 99999999\r\n\r\n")
-	f("RTSP/1.0 200 OK\r\n\r\n" + strings.Repeat("noise\r\n", maxPassed))
+	f("RTSP/1.0 200 OK\r\n\r\n" + strings.Repeat("noise\r\n", maxSkippedLines))
 }

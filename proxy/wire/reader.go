@@ -18,7 +18,7 @@ const (
 )
 
 // maxPassed is how many lines between two messages a lenient Reader passes over.
-const maxPassed = 100
+const maxSkippedLines = 100
 
 // ErrMalformed is wrapped by every error that says that the other side broke
 // the protocol. After it the place of the next message is unknown: answer 400
@@ -53,17 +53,17 @@ func NewReader(br *bufio.Reader) *Reader { return &Reader{br: br} }
 // Next reads a message: a *Request, a *Response or a *Frame. At the end between
 // two messages the error is io.EOF, inside one io.ErrUnexpectedEOF.
 func (r *Reader) Next() (any, error) {
-	for range maxPassed {
+	for range maxSkippedLines {
 		if msg, err := r.next(); msg != nil || err != nil {
 			return msg, err
 		}
 	}
-	return nil, fmt.Errorf("%w: %d lines in a row", ErrMalformed, maxPassed)
+	return nil, fmt.Errorf("%w: %d lines in a row", ErrMalformed, maxSkippedLines)
 }
 
 // next returns nothing at all for a line that a lenient Reader passes over.
 func (r *Reader) next() (any, error) {
-	c, err := r.first()
+	c, err := r.peekStart()
 	if err != nil {
 		return nil, err
 	}
@@ -72,11 +72,11 @@ func (r *Reader) next() (any, error) {
 		return r.readFrame()
 	}
 	r.raw = make([]byte, 0, r.br.Buffered()) // mostly the whole message
-	line, err := r.line()
+	line, err := r.readLine()
 	if err != nil {
 		return nil, noEOF(err)
 	}
-	msg, header, body, err := r.startLine(line)
+	msg, header, body, err := r.parseStartLine(line)
 	switch {
 	case err != nil && r.lenient && r.begun: // what is left of the message before
 		return nil, nil
@@ -84,15 +84,15 @@ func (r *Reader) next() (any, error) {
 		return nil, err
 	}
 	r.begun = true
-	if *header, err = r.header(); err != nil {
+	if *header, err = r.readHeader(); err != nil {
 		return nil, noEOF(err)
 	}
 	if r.lenient {
-		if err := header.settleLength(); err != nil {
+		if err := header.normalizeContentLength(); err != nil {
 			return nil, err
 		}
 	}
-	if *body, err = r.body(*header); err != nil {
+	if *body, err = r.readBody(*header); err != nil {
 		return nil, noEOF(err)
 	}
 	switch m := msg.(type) {
@@ -106,7 +106,7 @@ func (r *Reader) next() (any, error) {
 
 // first skips blank lines before a message and peeks at its first byte. They
 // are bounded by what may be in one header.
-func (r *Reader) first() (byte, error) {
+func (r *Reader) peekStart() (byte, error) {
 	for range MaxHeader {
 		b, err := r.br.Peek(1)
 		if err != nil {
@@ -138,7 +138,7 @@ func (r *Reader) readFrame() (*Frame, error) {
 }
 
 // line reads up to LF and returns it without the line end.
-func (r *Reader) line() ([]byte, error) {
+func (r *Reader) readLine() ([]byte, error) {
 	start := len(r.raw)
 	for {
 		part, err := r.br.ReadSlice('\n')
@@ -155,16 +155,16 @@ func (r *Reader) line() ([]byte, error) {
 	}
 }
 
-func (r *Reader) startLine(line []byte) (msg any, h *Header, body *[]byte, err error) {
+func (r *Reader) parseStartLine(line []byte) (msg any, h *Header, body *[]byte, err error) {
 	s := string(line)
 	if r.lenient && strings.HasPrefix(s, "RTSP/") {
-		return looseStatus(s)
+		return parseStatusLenient(s)
 	}
 	if strings.ContainsFunc(s, func(c rune) bool { return c < ' ' || c == 0x7f }) {
 		return nil, nil, nil, fmt.Errorf("%w: control byte in first line", ErrMalformed)
 	}
 	if strings.HasPrefix(s, "RTSP/") {
-		return statusLine(s)
+		return parseStatusLine(s)
 	}
 	method, rest, ok := strings.Cut(s, " ")
 	i := strings.LastIndexByte(rest, ' ')
@@ -172,7 +172,7 @@ func (r *Reader) startLine(line []byte) (msg any, h *Header, body *[]byte, err e
 		return nil, nil, nil, fmt.Errorf("%w: first line", ErrMalformed)
 	}
 	req := &Request{Method: method, URL: rest[:i], Proto: rest[i+1:]}
-	if err := version(req.Proto); err != nil {
+	if err := checkVersion(req.Proto); err != nil {
 		return nil, nil, nil, err
 	}
 	if strings.Contains(req.URL, " ") {
@@ -181,21 +181,21 @@ func (r *Reader) startLine(line []byte) (msg any, h *Header, body *[]byte, err e
 	return req, &req.Header, &req.Body, nil
 }
 
-func statusLine(s string) (msg any, h *Header, body *[]byte, err error) {
+func parseStatusLine(s string) (msg any, h *Header, body *[]byte, err error) {
 	proto, rest, _ := strings.Cut(s, " ")
 	digits, phrase, _ := strings.Cut(rest, " ")
 	code, err := strconv.ParseUint(digits, 10, 16)
 	if err != nil || code < 100 || code > 999 {
 		return nil, nil, nil, fmt.Errorf("%w: status line %.40q", ErrMalformed, s)
 	}
-	if err := version(proto); err != nil {
+	if err := checkVersion(proto); err != nil {
 		return nil, nil, nil, err
 	}
 	res := &Response{Proto: proto, Code: int(code), Phrase: phrase}
 	return res, &res.Header, &res.Body, nil
 }
 
-func version(proto string) error {
+func checkVersion(proto string) error {
 	switch {
 	case proto == "RTSP/1.0":
 		return nil
@@ -208,11 +208,11 @@ func version(proto string) error {
 
 // header reads up to and including the empty line. A line that begins with a
 // blank continues the one before (RFC 2326 §4.2 by way of RFC 2068 §4.2).
-func (r *Reader) header() (Header, error) {
+func (r *Reader) readHeader() (Header, error) {
 	h := make(Header, 0, 8) // most have as many
 	start := len(r.raw)
 	for {
-		line, err := r.line()
+		line, err := r.readLine()
 		switch {
 		case err != nil:
 			return nil, err
@@ -221,7 +221,7 @@ func (r *Reader) header() (Header, error) {
 		case len(r.raw)-start > MaxHeader:
 			return nil, fmt.Errorf("%w: header over %d bytes", ErrMalformed, MaxHeader)
 		case r.lenient:
-			h.addLoosely(line)
+			h.addLenient(line)
 			continue
 		case bytes.IndexByte(line, 0) >= 0 || bytes.IndexByte(line, '\r') >= 0:
 			return nil, fmt.Errorf("%w: control byte in header", ErrMalformed)
@@ -244,7 +244,7 @@ func (r *Reader) header() (Header, error) {
 
 // body reads what Content-Length says. No field means no body; two of them, or a
 // Transfer-Encoding, would let two readers see two different messages.
-func (r *Reader) body(h Header) ([]byte, error) {
+func (r *Reader) readBody(h Header) ([]byte, error) {
 	if h.Count("Transfer-Encoding") > 0 {
 		return nil, fmt.Errorf("%w: Transfer-Encoding", ErrMalformed)
 	}
@@ -260,10 +260,10 @@ func (r *Reader) body(h Header) ([]byte, error) {
 	if err != nil || s[0] == '+' {
 		return nil, fmt.Errorf("%w: Content-Length %.20q", ErrMalformed, s)
 	}
-	return r.read(n)
+	return r.readBytes(n)
 }
 
-func (r *Reader) read(n uint64) ([]byte, error) {
+func (r *Reader) readBytes(n uint64) ([]byte, error) {
 	if n == 0 {
 		return nil, nil
 	}

@@ -13,7 +13,7 @@ import (
 func reader(in string) *Reader { return NewReader(bufio.NewReader(strings.NewReader(in))) }
 
 // show is a message on one line: what was read, not how it stood on the wire.
-func show(m any) string {
+func formatMessage(m any) string {
 	var first string
 	var h Header
 	var body []byte
@@ -39,7 +39,7 @@ func TestReaderAccepts(t *testing.T) {
 		t.Helper()
 		for name, r := range map[string]io.Reader{"whole": strings.NewReader(in), "byte by byte": iotest.OneByteReader(strings.NewReader(in))} {
 			m, err := NewReader(bufio.NewReaderSize(r, 16)).Next()
-			if got := show(m); err != nil || got != want {
+			if got := formatMessage(m); err != nil || got != want {
 				t.Errorf("%.80q, %s: %q, %v, want %q", in, name, got, err, want)
 			}
 		}
@@ -73,12 +73,12 @@ func TestReaderAccepts(t *testing.T) {
 	f("\r\n$\x01\x00\x01$", `$1 "$"`)
 }
 
-func TestReaderRefuses(t *testing.T) {
+func TestReaderRejectsMalformed(t *testing.T) {
 	f := func(in string) {
 		t.Helper()
 		m, err := reader(in).Next()
 		if !errors.Is(err, ErrMalformed) || m != nil {
-			t.Errorf("%.80q: %q, %v, want ErrMalformed", in, show(m), err)
+			t.Errorf("%.80q: %q, %v, want ErrMalformed", in, formatMessage(m), err)
 		}
 	}
 	f("GET / HTTP/1.1\r\nHost: h\r\n\r\n")
@@ -140,7 +140,7 @@ func TestReaderRefuses(t *testing.T) {
 	f(strings.Repeat("A", 2*MaxLine)) // no line end at all
 }
 
-func TestReaderEnds(t *testing.T) {
+func TestReaderEOF(t *testing.T) {
 	f := func(in string, want error) {
 		t.Helper()
 		r := reader("OPTIONS * RTSP/1.0\r\n\r\n" + in)
@@ -148,7 +148,7 @@ func TestReaderEnds(t *testing.T) {
 			t.Fatal(err)
 		}
 		if m, err := r.Next(); err != want {
-			t.Errorf("end after %q: %q, %v, want %v", in, show(m), err, want)
+			t.Errorf("end after %q: %q, %v, want %v", in, formatMessage(m), err, want)
 		}
 	}
 	f("", io.EOF)
@@ -175,8 +175,8 @@ func TestReaderPassesOnErrors(t *testing.T) {
 func TestReaderMixedMessages(t *testing.T) {
 	r := reader("PLAY * RTSP/1.0\r\nCSeq: 4\r\n\r\n$\x00\x00\x04long$\x01\x00\x01s\r\nRTSP/1.0 200 OK\r\nContent-Length: 1\r\n\r\n$$\x02\x00\x00")
 	for _, want := range []string{"PLAY * RTSP/1.0|CSeq=4", `$0 "long"`, `$1 "s"`, `RTSP/1.0 200 OK|Content-Length=1|"$"`, `$2 ""`} {
-		if m, err := r.Next(); err != nil || show(m) != want {
-			t.Errorf("message = %q, %v, want %q", show(m), err, want)
+		if m, err := r.Next(); err != nil || formatMessage(m) != want {
+			t.Errorf("message = %q, %v, want %q", formatMessage(m), err, want)
 		}
 	}
 	if _, err := r.Next(); err != io.EOF {
@@ -184,7 +184,7 @@ func TestReaderMixedMessages(t *testing.T) {
 	}
 }
 
-func TestReaderLeavesTheRest(t *testing.T) {
+func TestReaderLeavesUnreadBytes(t *testing.T) {
 	br := bufio.NewReader(strings.NewReader("OPTIONS * RTSP/1.0\r\n\r\nrest"))
 	if _, err := NewReader(br).Next(); err != nil {
 		t.Fatal(err)
