@@ -24,10 +24,10 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// nearFolder has the live streams of a film: /cinema/film/near/3.
+// channelDir is the path element before the number of a near-VOD channel, as in /cinema/alien/near/3.
 const channelDir = "near"
 
-// splitChannel takes the path of a film's channel apart.
+// splitChannelPath splits the path of a near-VOD channel into the asset's path and the channel number.
 func splitChannelPath(at string) (item string, number int, ok bool) {
 	dir, name := path.Split(at)
 	item, ok = strings.CutSuffix(dir, "/"+channelDir+"/")
@@ -35,8 +35,9 @@ func splitChannelPath(at string) (item string, number int, ok bool) {
 	return item, number, ok && err == nil && number >= 0 && strconv.Itoa(number) == name
 }
 
-// Channel returns the way to a live stream that is made of films, and what all channels have in common that viewers may go between: the
-// path of their film. It is nil if a path is none. Each edge makes the same by itself.
+// Channel returns the upstream of the near-VOD or linear channel at a path, or nil if the path names none. The result
+// of is the same for all channels that a viewer may switch between: for near-VOD, it is the asset's path. Every edge
+// generates its channels locally.
 func (l *Library) Channel(at string) (of string, upstream proxy.Upstream) {
 	if file := l.channelFiles[at]; file != "" {
 		return at, &channelUpstream{path: at, open: func(ctx context.Context) (*schedule, error) { return l.linearSchedule(ctx, file) }}
@@ -48,7 +49,7 @@ func (l *Library) Channel(at string) (of string, upstream proxy.Upstream) {
 	return item, &channelUpstream{path: at, open: func(ctx context.Context) (*schedule, error) { return l.nvodSchedule(ctx, item, number) }}
 }
 
-// staggered is a channel of a film near on demand.
+// nvodSchedule returns the schedule of one near-VOD channel of an asset.
 func (l *Library) nvodSchedule(ctx context.Context, item string, number int) (*schedule, error) {
 	s, err := l.OpenPresentation(ctx, item)
 	if err != nil {
@@ -57,7 +58,7 @@ func (l *Library) nvodSchedule(ctx context.Context, item string, number int) (*s
 	if s == nil || int64(number) >= s.carousel.count || !s.carousel.canLoop() {
 		return nil, &proxy.Refusal{Reason: proxy.NotFound, Err: fmt.Errorf("the film has no channel %d", number)}
 	}
-	if s.recording != nil { // the beginning comes while the end is played
+	if s.recording != nil { // two readers: the start is fetched while the end plays
 		s.recording.resetDelay(number)
 		p := newSchedule([]*Presentation{s.forChannel(), s.forChannel()}, s.carousel.lead(number))
 		p.onDelay = func(by time.Duration) { s.recording.addDelay(number, by) }
@@ -66,7 +67,7 @@ func (l *Library) nvodSchedule(ctx context.Context, item string, number int) (*s
 	return newSchedule([]*Presentation{s}, s.carousel.lead(number)), nil
 }
 
-// listed is a channel of the films that a file lists. Those that cannot follow the first one are left out.
+// linearSchedule returns the schedule of a channel file. It skips assets that cannot follow the first one.
 func (l *Library) linearSchedule(ctx context.Context, file string) (*schedule, error) {
 	paths, err := readChannelFile(file)
 	if err != nil {
@@ -93,7 +94,7 @@ func (l *Library) linearSchedule(ctx context.Context, file string) (*schedule, e
 	return newSchedule(all, 0), nil
 }
 
-// follows reports why a film, nil if there is none, cannot be on a channel behind others.
+// checkSchedulable returns an error if an asset cannot follow others on a linear channel. A nil asset was not found.
 func checkSchedulable(others []*Presentation, p *Presentation) error {
 	switch {
 	case p == nil:
@@ -106,10 +107,10 @@ func checkSchedulable(others []*Presentation, p *Presentation) error {
 	return nil
 }
 
-// alike reports whether viewers of one film can go on with the other. Some encoders of AAC add that it has no second layer (SBR), which
-// others leave out.
+// haveSameTracks reports whether a player can continue from one asset to the other. It ignores the explicit "no SBR"
+// signal that only some AAC encoders append to the AudioSpecificConfig.
 func haveSameTracks(a, b *sdp.Session) bool {
-	const noLayer = "56e500" // sync word 0x2b7, extension 5, and that it is not there
+	const noLayer = "56e500" // sync word 0x2b7, object type 5, sbrPresentFlag 0
 	plain := func(s *sdp.Session) *sdp.Session {
 		all := slices.Clone(s.Media)
 		for i := range all {
@@ -124,7 +125,7 @@ func describeTracks(p *Presentation) string {
 	var all []string
 	for _, m := range p.Session.Media {
 		name := strings.TrimSuffix(fmt.Sprintf("%s/%d/%s", m.Encoding, m.ClockRate, m.Channels), "/")
-		if _, config, ok := strings.Cut(m.Fmtp, "config="); ok { // AAC may differ in nothing else
+		if _, config, ok := strings.Cut(m.Fmtp, "config="); ok { // two AAC tracks may differ only in this
 			name += " " + config
 		}
 		all = append(all, name)
@@ -134,7 +135,7 @@ func describeTracks(p *Presentation) string {
 
 var errNotAList = errors.New("it must have a line for each film, such as - /cinema/film")
 
-// readList reads a list in YAML of the paths of titles. YAML knows no tabs, but editors do.
+// readChannelFile reads a YAML list of asset paths. It accepts tabs, which YAML forbids but editors insert.
 func readChannelFile(file string) (paths []string, err error) {
 	text, err := textfile.ReadFile(file, textfile.SmallLimit)
 	if err != nil {
@@ -148,7 +149,7 @@ func readChannelFile(file string) (paths []string, err error) {
 		return nil, errNotAList
 	}
 	for _, n := range page.Content[0].Content {
-		if n.Tag == "!!null" { // nothing stands behind the dash
+		if n.Tag == "!!null" { // an empty list item
 			continue
 		}
 		at, err := proxy.CleanPath((&url.URL{Path: n.Value}).EscapedPath())
@@ -163,17 +164,17 @@ func readChannelFile(file string) (paths []string, err error) {
 	return paths, nil
 }
 
-// A channelWay is an Upstream that has one live stream.
+// A channelUpstream is a proxy.Upstream whose only stream is one channel.
 type channelUpstream struct {
 	path    string
 	open    func(context.Context) (*schedule, error)
-	current atomic.Pointer[schedule] // that was opened last
+	current atomic.Pointer[schedule] // the most recently opened schedule
 }
 
-// Origin is what stands for the origin of films in the status.
+// ChannelOrigin is the origin that the status shows for VOD assets and their channels.
 const ChannelOrigin = "films"
 
-// Place is where the channel is in the film that it shows; 0 before it was opened.
+// Offset returns the channel's position in the asset that is playing, or 0 if the channel was never opened.
 func (u *channelUpstream) Offset(now time.Time) time.Duration {
 	p := u.current.Load()
 	if p == nil {
@@ -193,7 +194,7 @@ func (u *channelUpstream) DialRTSP(context.Context, proxy.DialRequest) (*proxy.L
 	return &proxy.Link{Conn: channelConn{upstream: u}, URL: &url.URL{Scheme: "film", Path: u.path}, Origin: ChannelOrigin, Fail: func(error) {}}, nil
 }
 
-// A channelConn opens a channel, and can do nothing else but be closed.
+// A channelConn is a placeholder net.Conn that opens a channel as a source. Its only usable net.Conn method is Close.
 type channelConn struct {
 	net.Conn
 	upstream *channelUpstream

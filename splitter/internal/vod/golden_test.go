@@ -40,10 +40,10 @@ func (o memoryOrigin) RoundTrip(req *http.Request) (*http.Response, error) {
 }
 
 func serveContent(req *http.Request, content io.ReaderAt, size int64) *http.Response {
-	entry := httptest.NewRecorder()
-	entry.Header().Set("Content-Type", "application/octet-stream")
-	http.ServeContent(entry, req, "", time.Time{}, io.NewSectionReader(content, 0, size))
-	return entry.Result()
+	w := httptest.NewRecorder()
+	w.Header().Set("Content-Type", "application/octet-stream")
+	http.ServeContent(w, req, "", time.Time{}, io.NewSectionReader(content, 0, size))
+	return w.Result()
 }
 
 // testMedia returns an origin with the files in testdata/media.
@@ -69,9 +69,9 @@ func libraryOver(t testing.TB, origin http.RoundTripper, log *zap.Logger) *Libra
 }
 
 func httpGet(ctx context.Context, l *Library, path string) (status int, body string) {
-	entry := httptest.NewRecorder()
-	passthroughMode{l}.ServeHTTP(entry, httptest.NewRequestWithContext(ctx, http.MethodGet, path, nil))
-	return entry.Code, entry.Body.String()
+	w := httptest.NewRecorder()
+	passthroughMode{l}.ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodGet, path, nil))
+	return w.Code, w.Body.String()
 }
 
 // packetDigest hashes RTP packets with their track and the time at which they are sent.
@@ -91,7 +91,7 @@ func (d *packetDigest) Flush(context.Context) error { return nil }
 var segmentURI = regexp.MustCompile(`film_\w+\.(mp4|m4s)`)
 
 // writeOutputs writes every output of the asset at dir to w: text as it is, and media as a digest.
-func writeOutputs(t *testing.T, entry io.Writer, l *Library, dir string) {
+func writeOutputs(t *testing.T, w io.Writer, l *Library, dir string) {
 	get := func(name string) string {
 		status, body := httpGet(t.Context(), l, dir+"/"+name)
 		if status != http.StatusOK {
@@ -105,10 +105,10 @@ func writeOutputs(t *testing.T, entry io.Writer, l *Library, dir string) {
 	}
 	for _, name := range names {
 		text := get(name)
-		fmt.Fprintf(entry, "--- %s/%s\n%s", dir, name, text)
+		fmt.Fprintf(w, "--- %s/%s\n%s", dir, name, text)
 		for _, uri := range segmentURI.FindAllString(strings.ReplaceAll(text, "$Number$", "0"), -1) {
 			body := get(uri)
-			fmt.Fprintf(entry, "> %s: %d bytes, %.8x\n", uri, len(body), sha256.Sum256([]byte(body)))
+			fmt.Fprintf(w, "> %s: %d bytes, %.8x\n", uri, len(body), sha256.Sum256([]byte(body)))
 		}
 	}
 	s, err := l.OpenPresentation(t.Context(), dir)
@@ -117,7 +117,7 @@ func writeOutputs(t *testing.T, entry io.Writer, l *Library, dir string) {
 	_, err = s.Run(t.Context(), playout.Position{}, s.StartTime(d.start, 0), d)
 	proxytest.Must(t, err)
 	sdp := bytes.ReplaceAll(s.Description(), []byte("\r\n"), []byte("\n"))
-	fmt.Fprintf(entry, "--- %s over RTSP\n%s> %d RTP packets, %.8x\n", dir, sdp, d.packets, d.Sum(nil))
+	fmt.Fprintf(w, "--- %s over RTSP\n%s> %d RTP packets, %.8x\n", dir, sdp, d.packets, d.Sum(nil))
 }
 
 // Output bytes must not change between releases. Caches keep a segment for a year under a name that does not depend

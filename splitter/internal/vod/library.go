@@ -1,20 +1,19 @@
-// Package title has stored films as HLS, DASH and RTSP. It stands where an origin would, behind the cache:
+// Package vod serves stored files as HLS, DASH and RTSP. A [Library] takes the place of an origin, behind the cache:
 //
-//	viewer ──► cache ──► Titles ──► playlists, and segments that are cut when somebody asks (package film)
+//	viewer ──► cache ──► Library ──► playlists, and segments muxed on request (package asset)
 //	             ▲          │
-//	             └──────────┘ ranges of the film ──► cache ──► Titles ──► its origin
+//	             └──────────┘ ranges of the file ──► cache ──► Library ──► origin
 //
-// So a film is fetched once, in slices, and each segment is cut once. In a cluster the edge that owns the film's folder does both:
-// all that is in a folder is named as pieces of a stream are. Names of segments have the film's version: the same name is the same bytes,
-// on every edge and for ever.
+// Each range of a file is therefore fetched once, and each segment is muxed once. In a cluster, the edge that owns the
+// asset's directory does both. Segment names contain the asset's version, so a name denotes the same bytes on every
+// edge and at any time.
 //
-// Over RTSP a film is a Show, of which each viewer has a place of their own (package reel). Near on demand it has channels, too, which are
-// live streams (Channel).
+// Over RTSP an asset is a [Presentation], in which each viewer has its own position (package playout). It also has
+// near-VOD channels, which are live streams; see [Channel]. A recording at an RTSP origin is a Presentation too, and is
+// not available over HTTP (package rtspcache).
 //
-// A recording that its origin plays over RTSP is a Show, too, and nothing over HTTP (package tape).
-//
-// What the films of a title lack is asked of the origins, as if there were no title. No goroutine outlives the request that
-// started it, but for those of recordings (Run).
+// Requests that match no asset go to the next upstream. No goroutine outlives the request that started it, except the
+// sessions that [Library.Run] owns.
 package vod
 
 import (
@@ -34,37 +33,37 @@ import (
 	"weir/splitter/internal/vod/rtspcache"
 )
 
-// Titles is an Upstream that has films besides what is behind it.
+// A Library is a proxy.Upstream that serves VOD assets and passes other requests to the embedded Upstream.
 type Library struct {
 	proxy.Upstream
 	mounts         []*mount
 	log            *zap.Logger
-	transport      http.RoundTripper               // of films that are named with their host
-	cache          http.RoundTripper               // the way of an edge to what it has itself
-	assets         *loadingCache[*openAsset]       // by the path of the file, and the variant
-	inUse          sync.Map                        // weak pointers to all films that somebody has, likewise
-	uriTables      *loadingCache[*uriTable]        // by the path of the playlist
-	packets        *loadingCache[*playout.Segment] // that are played over RTSP
-	playoutBudget  *playout.Budget                 // for films that somebody plays
-	join           string                          // see Options
-	channelFiles   map[string]string               // files that list the films of a channel, by its path
-	downOrigins    sync.Map                        // hosts of origins that do not answer, which the log has been told
-	loggedErrors   *lru.Cache[string, string]      // why films cannot be played, by their path, likewise
-	recordings     *loadingCache[*recording]       // recordings, by path
+	transport      http.RoundTripper               // for source URLs with a host
+	cache          http.RoundTripper               // this edge's own handler chain
+	assets         *loadingCache[*openAsset]       // the index cache, by variantRef.cacheKey
+	inUse          sync.Map                        // weak pointers to all live assets, by the same key
+	uriTables      *loadingCache[*uriTable]        // by the playlist's cache path
+	packets        *loadingCache[*playout.Segment] // segments packetized for RTSP
+	playoutBudget  *playout.Budget                 // bounds the packets that are being played
+	join           string                          // see Options.Join
+	channelFiles   map[string]string               // by the linear channel's path
+	downOrigins    sync.Map                        // set of hosts that were logged as down
+	loggedErrors   *lru.Cache[string, string]      // the last logged error, by asset path
+	recordings     *loadingCache[*recording]       // by asset path
 	recordingCache *rtspcache.Cache
 	limiter        *openLimiter
 }
 
 var _ proxy.UpstreamWrapper = (*Library)(nil)
 
-// New returns titles of options that Validate has passed, before an Upstream. ReadThrough is to be called before anybody asks.
+// New returns a library in front of another upstream. Call ReadThrough before the first request.
 func New(o Options, next proxy.Upstream, log *zap.Logger) (*Library, error) {
 	all, err := o.parseMounts()
 	files, cause := o.parseChannels()
 	if err = errors.Join(err, cause); err != nil {
 		return nil, err
 	}
-	logged, _ := lru.New[string, string](1000) // errs on a size below 1 only
+	logged, _ := lru.New[string, string](1000) // fails only for a size below 1
 	log = log.Named("title")
 	window := o.Window
 	if window == (RecordingWindow{}) {
@@ -79,43 +78,43 @@ func New(o Options, next proxy.Upstream, log *zap.Logger) (*Library, error) {
 	}, nil
 }
 
-// ReadThrough has films read by way of the first rung, for the cache to keep them.
+// ReadThrough makes the library read source files through the first mode, so that the cache stores them.
 func (l *Library) ReadThrough(first proxy.Handler) { l.cache = proxy.FetchWithLog(first, l.log) }
 
 // Unwrap implements proxy.Wrapper.
 func (l *Library) Unwrap() proxy.Upstream { return l.Upstream }
 
-// Has reports whether a path over HTTP may be about a film.
+// HasHTTPPath reports whether an HTTP path can belong to an asset. It does not contact the origin.
 func (l *Library) HasHTTPPath(path string) bool {
 	entry, _ := l.find(path)
 	return entry != nil && !entry.isRecording()
 }
 
-// Shows reports whether a path over RTSP may be that of a film.
+// HasRTSPPath reports whether an RTSP path can be that of an asset. It does not contact the origin.
 func (l *Library) HasRTSPPath(path string) bool {
 	entry, _ := l.find(path + "/")
 	return entry != nil
 }
 
-// Held is how many bytes of films are kept because somebody plays them over RTSP.
+// PlayoutBytes returns the size of the packets that RTSP viewers are playing.
 func (l *Library) PlayoutBytes() int64 { return l.playoutBudget.Held() }
 
-// A work is what a path below a title means: one film, in variants.
+// A catalogEntry is the asset that a path selects within a mount.
 type catalogEntry struct {
-	path    string        // that of the title, without a slash at the end
-	urls    []string      // URLs
+	path    string        // without a trailing slash
+	urls    []string      // one per source file
 	origin  string        // see mount.origin
-	stagger time.Duration // between channels
-	isNVOD  bool          // viewers over RTSP share them
+	stagger time.Duration // between near-VOD channels
+	isNVOD  bool          // RTSP viewers share near-VOD channels
 }
 
-// find returns the work that a path is about, and what it names there.
+// find returns the entry that a path belongs to, and the file name within its directory.
 func (l *Library) find(at string) (*catalogEntry, string) {
 	dir, name := path.Split(at)
 	if dir = strings.TrimSuffix(dir, "/"); !isAssetName(name) || dir == "" {
 		return nil, ""
 	}
-	if _, _, isChannel := splitChannelPath(dir); isChannel { // that is a live stream
+	if _, _, isChannel := splitChannelPath(dir); isChannel { // a live stream, not an asset
 		return nil, ""
 	}
 	for _, x := range l.mounts {
@@ -166,14 +165,14 @@ func (l *Library) serve(req *http.Request, entry *catalogEntry, name string) (re
 	return nil, err
 }
 
-// tellMissing says where a film was looked for: a mistake in -splitter.title shows so.
+// logMissing logs the URL that was not found, which reveals a mistake in -splitter.title.
 func (l *Library) logMissing(entry *catalogEntry) {
 	if e := l.log.Check(zap.DebugLevel, "no such film"); e != nil {
 		e.Write(zap.String("path", entry.path), zap.String("url", redact("=" + entry.urls[0])[1:]))
 	}
 }
 
-// tellBroken says in the log why a film cannot be played: once, since players ask again and again.
+// logUnplayable logs why an asset is unplayable. Repeats are logged at debug level, because players keep retrying.
 func (l *Library) logUnplayable(e *catalogEntry, cause error) {
 	level := zap.WarnLevel
 	if message, _ := l.loggedErrors.Get(e.path); message == cause.Error() {
@@ -183,7 +182,7 @@ func (l *Library) logUnplayable(e *catalogEntry, cause error) {
 	l.log.Log(level, "a film cannot be played", zap.String("path", e.path), zap.Error(cause))
 }
 
-// answer makes what a name stands for.
+// respond generates the response for a name in an entry's directory.
 func (l *Library) respond(ctx context.Context, e *catalogEntry, name, query string) (*response, error) {
 	switch name {
 	case "":

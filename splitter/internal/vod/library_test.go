@@ -21,12 +21,12 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// An origin has films in memory.
+// testOrigin is an HTTP server with files in memory.
 type testOrigin struct {
 	*httptest.Server
 	mu           sync.Mutex
 	files        map[string][]byte
-	ignoresRange bool // it knows no ranges
+	ignoresRange bool
 }
 
 func (o *testOrigin) put(name string, b []byte) {
@@ -41,41 +41,42 @@ func (o *testOrigin) drop(name string) {
 	delete(o.files, name)
 }
 
-func (o *testOrigin) ServeHTTP(entry http.ResponseWriter, r *http.Request) {
+func (o *testOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	o.mu.Lock()
 	b, ok := o.files[r.URL.Path]
 	whole := o.ignoresRange
 	o.mu.Unlock()
 	switch {
 	case !ok:
-		http.NotFound(entry, r)
+		http.NotFound(w, r)
 	case whole:
-		entry.Header().Set("Content-Length", fmt.Sprint(len(b)))
-		entry.Write(b) //nolint:errcheck // the reader may have enough
+		w.Header().Set("Content-Length", fmt.Sprint(len(b)))
+		w.Write(b) //nolint:errcheck // the client may stop reading
 	default:
-		entry.Header().Set("Etag", fmt.Sprintf(`"%d"`, len(b)))
-		http.ServeContent(entry, r, r.URL.Path, time.Time{}, bytes.NewReader(b))
+		w.Header().Set("Etag", fmt.Sprintf(`"%d"`, len(b)))
+		http.ServeContent(w, r, r.URL.Path, time.Time{}, bytes.NewReader(b))
 	}
 }
 
-// A rung stands for the ladder: it stores nothing.
+// passthroughMode stands in for the handler chain. It caches nothing.
 type passthroughMode struct{ http.RoundTripper }
 
 func (r passthroughMode) ServeRTSP(context.Context, *proxy.RTSPConn) {}
 
-func (r passthroughMode) ServeHTTP(entry http.ResponseWriter, req *http.Request) {
+func (r passthroughMode) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	res, err := r.RoundTrip(req)
 	if err != nil {
-		proxy.Refused(err).WriteHTTP(entry)
+		proxy.Refused(err).WriteHTTP(w)
 		return
 	}
 	defer res.Body.Close()
-	maps.Copy(entry.Header(), res.Header)
-	entry.WriteHeader(res.StatusCode)
-	io.Copy(entry, res.Body) //nolint:errcheck // the asker may have enough
+	maps.Copy(w.Header(), res.Header)
+	w.WriteHeader(res.StatusCode)
+	io.Copy(w, res.Body) //nolint:errcheck // the client may stop reading
 }
 
-// rig has titles of an origin with /film.mp4, of 10 s.
+// startOrigin starts an origin with a 10 s /film.mp4, and a library with the given mounts. It returns the origin and a
+// function that requests a path from the library.
 func startOrigin(t *testing.T, flags ...string) (*testOrigin, func(path string) (int, string)) {
 	t.Helper()
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
@@ -102,15 +103,15 @@ func startOrigin(t *testing.T, flags ...string) (*testOrigin, func(path string) 
 	x.ReadThrough(passthroughMode{x})
 	return o, func(path string) (int, string) {
 		t.Helper()
-		entry := httptest.NewRecorder()
-		passthroughMode{x}.ServeHTTP(entry, httptest.NewRequest("GET", path, nil))
-		return entry.Code, entry.Body.String()
+		w := httptest.NewRecorder()
+		passthroughMode{x}.ServeHTTP(w, httptest.NewRequest("GET", path, nil))
+		return w.Code, w.Body.String()
 	}
 }
 
 var secondSegment = regexp.MustCompile(`film_\S*_1\.m4s`)
 
-// A film that is replaced has other names from then on. Players of the old one are told.
+// A replaced file gets new segment names, and the old names return 404 with an explanation.
 func TestReplacedFileGetsNewSegmentNames(t *testing.T) {
 	t.Parallel()
 	o, get := startOrigin(t, "/film=ORIGIN/film.mp4")
@@ -132,7 +133,7 @@ func TestReplacedFileGetsNewSegmentNames(t *testing.T) {
 	}
 }
 
-// Who asks for a film that cannot be played is told why.
+// The 502 response for an unplayable file gives the reason.
 func TestUnplayableFileReportsWhy(t *testing.T) {
 	t.Parallel()
 	o, get := startOrigin(t, "/*=ORIGIN/*.mp4")
@@ -161,7 +162,7 @@ func zeroBox(kind string, size int) []byte {
 	return append([]byte{byte(size >> 24), byte(size >> 16), byte(size >> 8), byte(size)}, append([]byte(kind), make([]byte, size-8)...)...)
 }
 
-// Variants are in one playlist. One that is missing is left out.
+// The multivariant playlist and the MPD list the variants that exist.
 func TestMissingVariantIsOmitted(t *testing.T) {
 	t.Parallel()
 	o, get := startOrigin(t, "/film=ORIGIN/film-{360,720,1080}.mp4")
@@ -176,7 +177,7 @@ func TestMissingVariantIsOmitted(t *testing.T) {
 	}
 }
 
-// What titles lack is asked of the origins, as ever.
+// Requests that match no asset go to the next upstream.
 func TestOtherPathsGoUpstream(t *testing.T) {
 	t.Parallel()
 	_, get := startOrigin(t, "/cinema/*=ORIGIN/*.mp4")

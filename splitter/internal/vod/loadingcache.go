@@ -10,8 +10,8 @@ import (
 	"go.uber.org/zap"
 )
 
-// A shelf has what was asked for lately: once for all who ask, and so many bytes together. The newest thing always finds a
-// place.
+// A loadingCache is an LRU cache bounded in bytes, in which concurrent requests for a key share one load. The newest
+// entry is kept even if it alone exceeds the capacity.
 type loadingCache[T comparable] struct {
 	capacity int64
 	log      *zap.Logger
@@ -21,26 +21,27 @@ type loadingCache[T comparable] struct {
 	size    int64
 }
 
-const maxCacheEntries = 10000 // things
+const maxCacheEntries = 10000
 
 func newLoadingCache[T comparable](capacity int64, log *zap.Logger) *loadingCache[T] {
 	l := &loadingCache[T]{capacity: capacity, log: log}
-	l.entries, _ = lru.NewLRU(maxCacheEntries, func(_ string, x *cacheEntry[T]) { l.size -= x.size }) // errs on a size below 1 only
+	// fails only for a size below 1
+	l.entries, _ = lru.NewLRU(maxCacheEntries, func(_ string, x *cacheEntry[T]) { l.size -= x.size })
 	return l
 }
 
-// A thing is there, or on its way.
+// A cacheEntry is a value that is loaded or being loaded.
 type cacheEntry[T comparable] struct {
-	done        chan struct{} // closed when the rest is there
+	done        chan struct{} // closed when value and err are set
 	value       T
 	err         error
-	isAbandoned bool // who fetched it has gone meanwhile
+	isAbandoned bool // the loading caller's context ended
 
-	size int64 // what it counts for on the shelf, whose lock guards it; 0 until it is there
+	size int64 // 0 until loaded; guarded by loadingCache.mu
 }
 
-// get returns what has a name. The first one who asks fetches it, with its weight in bytes. If they leave meanwhile, the next one
-// who waits begins anew.
+// get returns the value for a key. The first caller runs fetch, which also returns the value's size in bytes. If that
+// caller's context ends, a waiting caller starts the load again.
 func (c *loadingCache[T]) get(ctx context.Context, name string, fetch func(context.Context) (T, int64, error)) (T, error) {
 	for {
 		x, revalidate := c.entry(name)
@@ -58,7 +59,7 @@ func (c *loadingCache[T]) get(ctx context.Context, name string, fetch func(conte
 	}
 }
 
-// take returns what is there or on its way, or a fresh thing that is yet to be made.
+// entry returns the entry for a key. If it had to create the entry, the caller must load it.
 func (c *loadingCache[T]) entry(name string) (x *cacheEntry[T], revalidate bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -92,7 +93,7 @@ func (c *loadingCache[T]) load(ctx context.Context, name string, x *cacheEntry[T
 	}
 }
 
-// drop forgets a thing, if it is still that one.
+// removeIf removes a key if it still has the given value.
 func (c *loadingCache[T]) removeIf(name string, value T) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -101,7 +102,7 @@ func (c *loadingCache[T]) removeIf(name string, value T) {
 	}
 }
 
-// remove forgets whatever has a name.
+// remove removes a key.
 func (c *loadingCache[T]) remove(name string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Whoever waits gets a thing though the patience of the one who fetched it was over.
+// A waiting caller gets the value even if the caller that started the load times out.
 func TestLoadSurvivesFirstCallersTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLoadingCache[int](100, nil)
@@ -22,7 +22,7 @@ func TestLoadSurvivesFirstCallersTimeout(t *testing.T) {
 		go func() {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
-			l.get(ctx, "film", fetch) //nolint:errcheck // it is too late
+			l.get(ctx, "film", fetch) //nolint:errcheck // it times out
 		}()
 		synctest.Wait()
 		if got, err := l.get(t.Context(), "film", fetch); got != 7 || err != nil {

@@ -13,8 +13,8 @@ import (
 // maxManifestSize bounds an MPD, which lists every segment of every variant.
 const maxManifestSize = 16 << 20
 
-// manifest lists the same segments for players of DASH (ISO/IEC 23009-1), by their tracks. Sound is that of the first variant
-// that has some.
+// manifest returns the DASH MPD (ISO/IEC 23009-1). It lists the same segments as HLS, one track at a time. The audio
+// comes from the first variant that has any.
 func (l *Library) manifest(ctx context.Context, e *catalogEntry) (*response, error) {
 	all, err := l.openVariants(ctx, e)
 	if err != nil {
@@ -52,7 +52,8 @@ func (l *Library) manifest(ctx context.Context, e *catalogEntry) (*response, err
 	return playlistResponse("application/dash+xml", b.String()), nil
 }
 
-// represent lists one track of a film. Its time is that of the pictures, in milliseconds, for sound as well.
+// writeRepresentation writes the Representation of one track. Audio and video share the video timeline, in
+// milliseconds.
 func writeRepresentation(b *strings.Builder, v variant, i int, track mp4.Track) {
 	peak, _ := v.Bitrates()
 	name := segmentName{variant: v.number, version: v.Version, track: i, number: -1}

@@ -10,7 +10,7 @@ import (
 	"weir/splitter/internal/vod/asset"
 )
 
-// What is in the folder of a title.
+// File names in an asset's directory.
 const (
 	indexName    = "index.m3u8"
 	manifestName = "manifest.mpd"
@@ -18,17 +18,18 @@ const (
 	namePrefix   = "film_" // of all other names
 )
 
-// ours reports whether a name in a folder may be that of a title's; "" is the folder itself.
+// isAssetName reports whether name can be in an asset's directory. The empty name is the player page.
 func isAssetName(name string) bool {
 	return name == "" || name == indexName || name == manifestName || name == nvodName || strings.HasPrefix(name, namePrefix)
 }
 
-// fileName is what a film itself is called. By the extension it belongs to its folder, so that one edge owns both.
+// fileName returns the local name of a source file. The .m4s extension makes the cluster assign it to the edge that
+// owns the directory.
 func fileName(variant int) string { return fmt.Sprintf("%s%d.m4s", namePrefix, variant) }
 
 func playlistName(variant int) string { return fmt.Sprintf("%s%d.m3u8", namePrefix, variant) }
 
-// channelName is what the playlist of a channel is called.
+// channelPlaylistName returns the name of a near-VOD channel's media playlist.
 func channelPlaylistName(channel, variant int) string {
 	return fmt.Sprintf("%snear_%d_%d.m3u8", namePrefix, channel, variant)
 }
@@ -41,15 +42,15 @@ func parseChannelPlaylistName(name string) (channel, variant int, ok bool) {
 	return channel, variant, near && channel >= 0 && variant >= 0 && channelPlaylistName(channel, variant) == name
 }
 
-// namedName is what a file is called that another one names, a playlist: by that, and by what it says. So it has another name when the
-// playlist is another one.
+// referencedName returns the local name of the file that playlist in references by uri. The name includes the
+// playlist's validator, so it changes when the playlist is replaced.
 func referencedName(in, validator, uri string) string {
 	h := fnv.New64a()
-	io.WriteString(h, validator+"\x00"+uri) //nolint:errcheck // never fails
+	io.WriteString(h, validator+"\x00"+uri) //nolint:errcheck // a hash never fails
 	return fmt.Sprintf("%s.%016x.m4s", strings.TrimSuffix(in, ".m4s"), h.Sum64())
 }
 
-// namedIn is what the playlist is called that names a file; "" for the film's own.
+// parentPlaylistName returns the local name of the playlist that references a file, or "" for a source file.
 func parentPlaylistName(name string) string {
 	stem := strings.TrimSuffix(name, ".m4s")
 	if dot := strings.LastIndexByte(stem, '.'); dot >= 0 {
@@ -65,16 +66,16 @@ func parseVariantName(name, ext string) (variant int, ok bool) {
 	return int(n), hasPrefix && hasSuffix && err == nil
 }
 
-// A pieceName names a segment, or what players read before the first one (number -1), of one track or of all.
+// A segmentName identifies a media segment, or the init segment if number is -1.
 type segmentName struct {
 	variant int
 	version string
 	track   int // asset.All, or which
 	number  int
-	loop    int64 // how often the film has been shown before, on a channel
+	loop    int64 // on a near-VOD channel, the number of completed loops
 }
 
-// head is what all names of a track begin with.
+// prefix returns the part of the name that all segments of the track share.
 func (n segmentName) prefix() string {
 	track := "all"
 	if n.track != asset.AllTracks {
@@ -83,7 +84,7 @@ func (n segmentName) prefix() string {
 	return fmt.Sprintf("%s%d_%s_%s_", namePrefix, n.variant, n.version, track)
 }
 
-// String is the name. Only strings that it has made are parsed: each piece has one name.
+// String returns the file name. parseSegmentName accepts only this form, so each segment has one cache key.
 func (n segmentName) String() string {
 	if n.number < 0 {
 		return n.prefix() + "init.mp4"

@@ -13,74 +13,74 @@ import (
 	"weir/splitter/internal/vod/asset"
 )
 
-// Near on demand, a film runs on several channels, each a while behind the one before, over and over. Viewers join the channel that
-// is closest to what they want to see, and so ask for the same segments at the same time.
+// In near-VOD, an asset loops on several channels with staggered start times. A viewer joins the channel closest to the
+// wanted position, so many viewers request the same segments at the same time.
 //
-// Where a channel is the clock says: all edges say the same. Nothing runs while nobody watches. Time stamps go on when the film begins
-// anew, so that players notice nothing.
+// A channel's position is a function of the wall clock. All edges therefore agree, and nothing runs without viewers.
+// Timestamps continue across loops, so players see no discontinuity.
 //
-// Over RTSP each channel that somebody watches is a live stream (channel.go).
+// Over RTSP, each watched channel is a live stream; see channel.go.
 
-// stagger is how far apart channels are if nobody says otherwise.
+// The default and the minimum time between two near-VOD channels.
 const (
 	defaultStagger = 5 * time.Minute
 	minStagger     = 10 * time.Second
 )
 
-// channels are those of a film.
+// A carousel is the set of near-VOD channels of one asset.
 type carousel struct {
 	*asset.Asset
 	count     int64
-	recording *recording // nil of a film
+	recording *recording // nil for a file
 }
 
-// channelsOf are about so far apart: they share the film evenly.
+// newCarousel spreads channels evenly over the asset, about stagger apart.
 func newCarousel(f *asset.Asset, stagger time.Duration) carousel {
 	return carousel{Asset: f, count: int64(ChannelCount(f.Loop, stagger))}
 }
 
-// few is how many channels a short film has all the same, where they are not too close together for that. With one alone, viewers who want
-// the beginning might get the end.
+// minChannels is the number of channels of a short asset, unless they would be less than minStagger apart. With a
+// single channel, a viewer that wants the start might get the end.
 const minChannels = 4
 
-// Channels is on how many channels a film runs that lasts so long, if they are to be so far apart.
+// ChannelCount returns the number of near-VOD channels for an asset of the given duration.
 func ChannelCount(duration, stagger time.Duration) int {
 	stagger = min(stagger, max(duration/minChannels, minStagger))
 	return max(1, int(math.Round(float64(duration)/float64(stagger))))
 }
 
-// leastLoop is how long a film has to be for channels: one picture would be sent again a thousand times per second.
+// minLoopDuration is the shortest asset that has channels. A single frame would loop a thousand times per second.
 const minLoopDuration = 2 * time.Second
 
 func (c carousel) canLoop() bool { return c.Loop >= minLoopDuration }
 
-// at is how often a channel has shown the film since 1970, and where it is now.
+// position returns the number of loops that a channel has completed since the Unix epoch, and its offset in the asset.
 func (c carousel) position(channel int, now time.Time) (loops int64, offset time.Duration) {
 	since := time.Duration(now.UnixNano()) + c.lead(channel)
 	return int64(since / c.Loop), since % c.Loop
 }
 
-// ahead is how much further on a channel is than the first one.
+// lead returns how far a channel is ahead of channel 0.
 func (c carousel) lead(channel int) time.Duration {
 	return time.Duration(int64(c.Loop)/c.count*int64(channel)) - c.recording.delay(channel)
 }
 
-// shows reports whether a channel shows the film for the so-manieth time about now, or has within the hour. All other numbers are
-// made up, and would have caches store the same bytes without end.
+// isCurrentLoop reports whether a loop number is about to play, or has played within the last hour. Serving arbitrary
+// numbers would let a client fill caches with copies of the same media.
 func (c carousel) isCurrentLoop(loop int64, now time.Time) bool {
 	first, _ := c.position(0, now)
 	return loop <= first+3+int64(4*c.MaxSegmentDuration()/c.Loop) && loop >= first-2-int64(time.Hour/c.Loop)
 }
 
-// Ways to join a channel.
+// Values of -splitter.join.
 const (
 	joinClosest = "closest"
-	joinNext    = "next"  // of those that are there or further on in the film
-	joinPrior   = "prior" // of those that are there or not yet
+	joinNext    = "next"  // the closest channel at or after the position
+	joinPrior   = "prior" // the closest channel at or before the position
 )
 
-// join is the channel that shows what is closest to a place in the film. Of two it is the earlier one. A channel on the wrong side is
-// taken only if there is no other one.
+// pickChannel returns the channel closest to an offset in the asset, and the earlier one in a tie. It picks a channel
+// on the wrong side of the offset only if the policy leaves no other.
 func (c carousel) pickChannel(policy string, to time.Duration, now time.Time) (best int) {
 	bestDistance := time.Duration(math.MaxInt64)
 	for k := range int(c.count) {
@@ -96,13 +96,13 @@ func (c carousel) pickChannel(policy string, to time.Duration, now time.Time) (b
 	return best
 }
 
-// near is the playlist of the closest channel, in all variants.
+// nvodPlaylist returns the multivariant playlist of the channel closest to the query parameter t.
 func (l *Library) nvodPlaylist(ctx context.Context, e *catalogEntry, query string) (*response, error) {
 	all, err := l.openVariants(ctx, e)
 	if err != nil {
 		return nil, err
 	}
-	q, _ := url.ParseQuery(query) // what cannot be read was not meant for this
+	q, _ := url.ParseQuery(query) // malformed parameters are not ours
 	seconds, err := strconv.ParseFloat(q.Get("t"), 64)
 	if q.Get("t") != "" && (err != nil || !(seconds >= 0 && seconds < 1e6)) {
 		return errorResponse(http.StatusBadRequest, "t is a place in the film, in seconds."), nil
@@ -113,7 +113,7 @@ func (l *Library) nvodPlaylist(ctx context.Context, e *catalogEntry, query strin
 	return a, nil
 }
 
-// channel is one variant of what a channel shows.
+// channelPlaylist returns the media playlist of one variant of a near-VOD channel.
 func (l *Library) channelPlaylist(ctx context.Context, e *catalogEntry, channel, variant int) (*response, error) {
 	o, _, err := l.open(ctx, e, variant, true)
 	if err != nil {
@@ -131,8 +131,8 @@ func (l *Library) channelPlaylist(ctx context.Context, e *catalogEntry, channel,
 // maxChannelSegments bounds a channel's playlist, for assets whose segments are far shorter than the target duration.
 const maxChannelSegments = 4096
 
-// playlist lists what a channel shows soon and has shown a moment ago. Players begin three target durations before the end: that is where
-// the channel is.
+// playlist returns a channel's live media playlist. It extends three target durations into the future, because players
+// start that far before the end (RFC 8216 §6.3.3).
 func (c carousel) playlist(channel, variant int, now time.Time) string {
 	last := c.Loop - c.Segments[len(c.Segments)-1].Begins + c.Segments[0].Begins
 	target := targetDuration(max(c.MaxSegmentDuration(), last))

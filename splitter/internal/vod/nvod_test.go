@@ -11,7 +11,7 @@ import (
 	"weir/splitter/internal/vod/asset"
 )
 
-// filmOf is a film of segments that last for so many seconds.
+// assetWithSegments returns an asset whose segments have the given durations in seconds.
 func assetWithSegments(duration ...float64) *asset.Asset {
 	f := &asset.Asset{Version: "ab"}
 	at := 80 * time.Millisecond
@@ -24,13 +24,13 @@ func assetWithSegments(duration ...float64) *asset.Asset {
 	return f
 }
 
-// Viewers join the channel that is closest to what they want to see.
+// Each -splitter.join policy picks the closest channel on its side of the wanted position.
 func TestPickChannel(t *testing.T) {
-	c := newCarousel(assetWithSegments(slices.Repeat([]float64{4}, 900)...), defaultStagger) // an hour
+	c := newCarousel(assetWithSegments(slices.Repeat([]float64{4}, 900)...), defaultStagger) // one hour
 	if c.count != 12 {
 		t.Fatalf("%d channels, want 12", c.count)
 	}
-	now := time.Unix(7*3600+60, 0) // the first channel is in the film's second minute, the next one 5 minutes on
+	now := time.Unix(7*3600+60, 0) // channel 0 is at 1:00, and channel 1 at 6:00
 	f := func(policy string, seconds, want int) {
 		t.Helper()
 		if got := c.pickChannel(policy, time.Duration(seconds)*time.Second, now); got != want {
@@ -45,13 +45,13 @@ func TestPickChannel(t *testing.T) {
 	f("closest", 3599, 11)
 	f("next", 61, 1)
 	f("next", 360, 1)
-	f("next", 3599, 11) // there is none further on
+	f("next", 3599, 11) // no channel is later
 	f("prior", 359, 0)
 	f("prior", 3599, 11)
-	f("prior", 0, 0) // there is none before
+	f("prior", 0, 0) // no channel is earlier
 }
 
-// Channels are as far apart as they are to be, but viewers of a short film can begin with its first quarter, too.
+// Channels follow the stagger, but a short asset still gets four if they can be 10 s apart.
 func TestChannelCount(t *testing.T) {
 	f := func(duration, stagger time.Duration, want int) {
 		t.Helper()
@@ -70,7 +70,7 @@ func TestChannelCount(t *testing.T) {
 
 var datedSegment = regexp.MustCompile(`#EXT-X-PROGRAM-DATE-TIME:(\S+)\n#EXTINF:([0-9.]+),\n(\S+)`)
 
-// A channel's playlist goes on for ever: numbers, dates and names follow each other, also where the film begins anew.
+// In a channel's playlist, sequence numbers, dates and names stay consistent across reloads and loops.
 func TestChannelPlaylistIsContinuous(t *testing.T) {
 	c := newCarousel(assetWithSegments(4, 5, 4, 1.5), defaultStagger)
 	now := time.Unix(1800000000, 123456789)

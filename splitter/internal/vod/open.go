@@ -18,31 +18,31 @@ const (
 	recordingCacheSize = 64 << 20
 	packetCacheSize    = 64 << 20
 	uriCacheSize       = 16 << 20
-	readTimeout        = 25 * time.Second // for an origin, until a film is open
+	readTimeout        = 25 * time.Second // for opening an asset, or reading a segment for RTSP
 )
 
-// An opened is a film that is open.
+// An openAsset is a parsed asset with the versions of the files that it was read from.
 type openAsset struct {
 	variantRef
 	asset    *asset.Asset
-	versions fileVersions // of its own file, and of the playlists that it names
+	versions fileVersions // of the source file and the playlists that it references
 }
 
-// A which says which film is meant of a work.
+// A variantRef identifies one variant of a catalog entry.
 type variantRef struct {
-	path    string // of its file, as the cache has it
-	url     string // of that at its origin
+	path    string // of the source file in the cache
+	url     string // of the source file at the origin
 	origin  string // see mount.origin
-	variant int    // of those that the file stands for
+	variant int    // index in the file's multivariant playlist
 }
 
-// name is what the film has on its shelf.
+// cacheKey returns the variant's key in the index cache.
 func (v *variantRef) cacheKey() string { return fmt.Sprint(v.path, " ", v.variant) }
 
-// An unplayable is an error that viewers are told of.
+// An unplayableError is a defect of a source file. Its text is safe to show to viewers.
 type unplayableError struct{ asset.FormatError }
 
-// which is the film that has a number. Those of one file are maxVariants apart.
+// variantRef resolves a variant number, which is file + maxVariants*(index within that file).
 func (e *catalogEntry) variantRef(number int) (*variantRef, error) {
 	file := number % maxVariants
 	if file >= len(e.urls) {
@@ -51,8 +51,8 @@ func (e *catalogEntry) variantRef(number int) (*variantRef, error) {
 	return &variantRef{e.path + "/" + fileName(file), e.urls[file], e.origin, number / maxVariants}, nil
 }
 
-// open returns a variant of a work. Fresh says that it is to be
-// looked whether the film is still that one: its origin is asked once in keepLists.
+// open returns a variant of an entry, and its source file. With revalidate, it checks that the file has not been
+// replaced, which reaches the origin at most once per playlistTTL.
 func (l *Library) open(ctx context.Context, e *catalogEntry, variant int, revalidate bool) (*openAsset, *cachedFile, error) {
 	ref, err := e.variantRef(variant)
 	if err != nil {
@@ -73,7 +73,7 @@ func (l *Library) open(ctx context.Context, e *catalogEntry, variant int, revali
 	return o, l.fileOf(o), nil
 }
 
-// forget drops a film that has changed, and what its playlists named.
+// evict removes a replaced asset and the URI tables of its playlists.
 func (l *Library) evict(o *openAsset) {
 	l.assets.removeIf(o.cacheKey(), o)
 	for path := range o.versions {
@@ -81,7 +81,8 @@ func (l *Library) evict(o *openAsset) {
 	}
 }
 
-// check asks whether a film is still as it was. One that is broken by now is another one: opening it tells what is wrong.
+// revalidate returns errChanged if one of an asset's files was replaced. A file that has become unreadable counts as
+// replaced, so that reopening it reports the reason.
 func (l *Library) revalidate(ctx context.Context, o *openAsset) error {
 	for path, e := range o.versions {
 		s := &cachedFile{library: l, path: path, fileVersion: e, mustRevalidate: true}
@@ -96,17 +97,18 @@ func (l *Library) revalidate(ctx context.Context, o *openAsset) error {
 	return nil
 }
 
-// take returns a film that is open, or opens it.
+// getAsset returns an asset from the index cache, opening it if necessary.
 func (l *Library) getAsset(ctx context.Context, v *variantRef) (*openAsset, error) {
 	return l.assets.get(ctx, v.cacheKey(), func(ctx context.Context) (*openAsset, int64, error) { return l.loadAsset(ctx, v) })
 }
 
-// source reads the version of a film that is open.
+// fileOf returns a reader for the version of the source file that o was parsed from.
 func (l *Library) fileOf(o *openAsset) *cachedFile {
-	return &cachedFile{library: l, path: o.path, url: o.url, fileVersion: o.versions[o.path], versions: maps.Clone(o.versions)} // which it may add to
+	// the reader may add to it
+	return &cachedFile{library: l, path: o.path, url: o.url, fileVersion: o.versions[o.path], versions: maps.Clone(o.versions)}
 }
 
-// read opens a film.
+// loadAsset opens an asset within the memory limit, and returns the size of its index.
 func (l *Library) loadAsset(ctx context.Context, v *variantRef) (*openAsset, int64, error) {
 	var s *cachedFile
 	var f *asset.Asset
@@ -130,8 +132,8 @@ func (l *Library) loadAsset(ctx context.Context, v *variantRef) (*openAsset, int
 	return &openAsset{*v, l.intern(v.cacheKey(), f), s.versions}, f.Weight, nil
 }
 
-// shared returns the film that somebody watches already, if it is the same: the shelf may have had no room for it any more, or
-// its file was stored anew. A second copy of its tables would take megabytes.
+// intern returns the copy of an asset that viewers still use, if it has the same version. An asset is reopened after an
+// eviction or a re-upload, and a second copy of its index would take megabytes.
 func (l *Library) intern(name string, f *asset.Asset) *asset.Asset {
 	if held, ok := l.inUse.Load(name); ok {
 		if old := held.(weak.Pointer[asset.Asset]).Value(); old != nil && old.Version == f.Version {

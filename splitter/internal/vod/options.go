@@ -13,25 +13,26 @@ import (
 	"weir/proxy"
 )
 
-// Options are the flags of titles.
+// Options configures a Library.
 type Options struct {
-	// Titles are PATH=URL#option,option. A * in both stands for any name, {a,b} in the URL for variants of the same film.
+	// Titles are mounts of the form PATH=URL#option,option. A * in both PATH and URL matches any name, and {a,b} in the
+	// URL lists variants of the same asset.
 	Titles []string
-	// Join says which channel a viewer near on demand gets: closest, next or prior.
+	// Join selects the channel that a near-VOD viewer joins: closest, next or prior.
 	Join string // default closest
-	// Window bounds what is kept of recordings that origins play over RTSP.
+	// Window bounds the buffer for recordings at RTSP origins.
 	Window RecordingWindow // default 1m,256MiB
-	// Channels are PATH=FILE: live streams of the films that a file lists.
+	// Channels are linear channels of the form PATH=FILE, where FILE lists the assets to play.
 	Channels []string
-	// Memory bounds what is kept of films because viewers over RTSP play it. A viewer with a place of their own takes one or two segments,
-	// those who watch the same share them. Too little refuses viewers, too much takes RAM from everything else. Zero is no bound.
+	// Memory bounds the packets that RTSP viewers are playing. An on-demand viewer holds one or two segments, which
+	// viewers at the same position share. Zero means no limit.
 	Memory proxy.Bytes // default 0
 	// MemoryBudget scales the index cache and the memory for concurrent opens. It has no flag of its own: the weir
 	// command derives it from -cache.memory. Zero selects the minimum sizes.
 	MemoryBudget proxy.Bytes
 }
 
-// Flags declares them on fs.
+// Flags declares the VOD flags on fs.
 func Flags(fs *flag.FlagSet) *Options {
 	o := &Options{}
 	fs.Var((*mountsFlag)(&o.Titles), "splitter.title", "`PATH=URL`: a stored film that viewers get over RTSP, and as HLS and DASH: an MP4, a playlist of HLS with an end, or MPEG-TS, such as /cinema/film=http://10.0.0.7/film.mp4; or a recording at an RTSP origin, whose viewers share what it plays, such as /cinema/film=rtsp://10.0.0.7/vod/film; repeatable, or several between blanks. With * in both it is a library: /cinema/*=http://10.0.0.7/films/*.mp4. film-{720,1080}.mp4 are variants of one film. A URL without a host, /films/*.mp4, is asked of -origin. #mode=near behind the URL: viewers over RTSP share channels. #every=2m: how far apart these and those of near.m3u8 are, 5m by default")
@@ -43,7 +44,7 @@ func Flags(fs *flag.FlagSet) *Options {
 	return o
 }
 
-// Validate reports all mistakes at once, without credentials.
+// Validate reports all invalid options. The error contains no credentials.
 func (o *Options) Validate() error {
 	_, err := o.parseMounts()
 	_, cause := o.parseChannels()
@@ -55,7 +56,8 @@ func (o *Options) Validate() error {
 	return errors.Join(err, cause, fmt.Errorf("-splitter.join %s: must be closest, next or prior", o.Join))
 }
 
-// channels are the files of channels by their paths. They are read when somebody watches, too.
+// parseChannels returns the channel files by path, and checks that they can be read. Each is read again when its
+// channel starts.
 func (o *Options) parseChannels() (map[string]string, error) {
 	files := map[string]string{}
 	var errs []error
@@ -75,7 +77,7 @@ func (o *Options) parseChannels() (map[string]string, error) {
 	return files, errors.Join(errs...)
 }
 
-// A list is a flag that may be given more than once, or hold several titles between blanks.
+// mountsFlag is a repeatable flag whose values may hold several space-separated mounts.
 type mountsFlag []string
 
 // Set implements flag.Value.
@@ -84,7 +86,7 @@ func (f *mountsFlag) Set(s string) error {
 	return nil
 }
 
-// A plainList is a list without credentials.
+// channelsFlag is like mountsFlag, for values that contain no credentials.
 type channelsFlag []string
 
 // Set implements flag.Value.
@@ -93,7 +95,7 @@ func (f *channelsFlag) Set(s string) error { return (*mountsFlag)(f).Set(s) }
 // String implements flag.Value.
 func (f *channelsFlag) String() string { return strings.Join(*f, " ") }
 
-// String implements flag.Value, without credentials.
+// String implements flag.Value. It redacts credentials.
 func (f *mountsFlag) String() string {
 	if f == nil {
 		return ""
@@ -105,7 +107,7 @@ func (f *mountsFlag) String() string {
 	return strings.Join(all, " ")
 }
 
-// redact leaves of PATH=URL what is before the host out, and what is behind the path.
+// redact removes the userinfo and the query from a PATH=URL value.
 func redact(s string) string {
 	at, target, _ := strings.Cut(s, "=")
 	u, err := url.Parse(target)
@@ -115,12 +117,12 @@ func redact(s string) string {
 	return at + "=" + strings.ReplaceAll(proxy.Redact(u), "%2A", "*")
 }
 
-// A title is one of Titles.
+// A mount maps a path, or a path pattern, to source URLs. It is one value of -splitter.title.
 type mount struct {
-	pathPrefix, pathSuffix string // of the path; the star is between them
-	hasWildcard            bool   // there is a star
+	pathPrefix, pathSuffix string // the path before and after the *
+	hasWildcard            bool
 	stagger                time.Duration
-	isNVOD                 bool // viewers over RTSP share them
+	isNVOD                 bool // RTSP viewers share near-VOD channels
 	urls                   []string
 	// origin identifies the server for the openLimiter. It is the host or, for a URL without one, the first path
 	// element, by which -origin may select a pool.
@@ -139,7 +141,7 @@ func (o *Options) parseMounts() (all []*mount, err error) {
 	return all, errors.Join(errs...)
 }
 
-// maxVariants is of how many files a film may have.
+// maxVariants is the maximum number of source files of one asset.
 const maxVariants = 16
 
 func parseMount(s string) (*mount, error) {
@@ -175,7 +177,7 @@ func parseMount(s string) (*mount, error) {
 	return t, nil
 }
 
-// read reads the options that stand behind a URL.
+// parseOptions parses the options after the # of a mount.
 func (m *mount) parseOptions(options string) (err error) {
 	for option := range strings.SplitSeq(options, ",") {
 		name, value, _ := strings.Cut(option, "=")
@@ -197,7 +199,7 @@ func (m *mount) parseOptions(options string) (err error) {
 
 var errOptions = errors.New("the options are mode=near, and every, of 10s or more, as in #mode=near,every=5m (a # in a name is written %23)")
 
-// variants are the URLs that one with {a,b} stands for.
+// expandBraces returns the URLs that a URL with {a,b} stands for.
 func expandBraces(s string) (all []string) {
 	before, rest, ok := strings.Cut(s, "{")
 	choice, after, closed := strings.Cut(rest, "}")
@@ -212,18 +214,19 @@ func expandBraces(s string) (all []string) {
 
 var errScheme = errors.New("the URL must begin with http://, https:// or rtsp://, or be a path for -origin")
 
-// checkURL quotes nothing: what cannot be parsed may have a password anywhere.
+// checkURL validates a source URL. Its errors never quote the URL: a malformed one may have a password anywhere.
 func checkURL(s string) error {
 	u, err := url.Parse(s)
 	switch {
 	case s == "":
 		return errors.New("it has no URL. In one, a blank is written %20")
-	case err != nil && !strings.Contains(s, "://"): // Go takes the host of 10.0.0.7:80/film.mp4 for a scheme
+	case err != nil && !strings.Contains(s, "://"): // url.Parse takes the host of 10.0.0.7:80/a.mp4 for a scheme
 		return errScheme
 	case err != nil || strings.ContainsAny(s, "{}"):
 		return errors.New("not a URL")
 	case u.Host == "" && u.Scheme == "" && strings.HasPrefix(u.Path, "/") && u.RawQuery == "":
-	case isRTSPURL(s) && strings.HasPrefix(u.Path, "/") && (u.Host != "" || u.RawQuery == ""): // without a host it is asked of -origin
+	// without a host, it goes to -origin
+	case isRTSPURL(s) && strings.HasPrefix(u.Path, "/") && (u.Host != "" || u.RawQuery == ""):
 	case u.Scheme != "http" && u.Scheme != "https" || u.Host == "":
 		return errScheme
 	}
@@ -233,7 +236,7 @@ func checkURL(s string) error {
 	return nil
 }
 
-// films are the URLs that a path stands for; nil if it is not that of the title.
+// resolve returns the source URLs for a path, or nil if the path does not match the mount.
 func (m *mount) resolve(path string) []string {
 	if !m.hasWildcard {
 		if path == m.pathPrefix {

@@ -53,14 +53,14 @@ func TestInvalidMounts(t *testing.T) {
 	f("/a=film.mp4", "http://")
 	f("/a=10.0.0.7:80/film.mp4", "must begin with http://")
 	f("/a=u:secret@o:80/film.mp4", "must begin with http://")
-	f("/a", "a blank is written %20") // what is left of /a b=http://o/a b.mp4
+	f("/a", "a blank is written %20") // the first field of "/a b=http://o/a b.mp4"
 	f("/a=http://u:secret@o/film.mp4#mode=live", "the options are mode=near")
 	f("/a=http://u:secret@o/film.mp4#mode=near,every=5", "and every, of 10s or more")
 	f("/a=http://u:secret@o/film.mp4#every=1s", "and every, of 10s or more")
 	f("/a=http://u:secret@o/{a,b}{c,d}.mp4", "not a URL")
 }
 
-// People write lists in many ways.
+// A channel file may have comments, a BOM, tabs and CRLF. Anything but a list of paths is an error.
 func TestReadChannelFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "one.yaml")
 	f := func(text, want string) {
@@ -83,7 +83,7 @@ func TestReadChannelFile(t *testing.T) {
 	f("- '/a\n", "yaml: ")
 }
 
-// A piece has one name, and what is called alike is none.
+// A segment name survives a round trip, and no other spelling of it is accepted.
 func TestSegmentNamesAreCanonical(t *testing.T) {
 	for _, p := range []segmentName{{0, "ab12", asset.AllTracks, -1, 0}, {3, "ab12", asset.AllTracks, 700, 0}, {0, "ab12", 1, 0, 0}, {0, "ab12", 0, -1, 0}, {0, "ab12", asset.AllTracks, 3, 70000}} {
 		if got, ok := parseSegmentName(p.String()); !ok || got != p {
@@ -100,18 +100,18 @@ func TestSegmentNamesAreCanonical(t *testing.T) {
 func TestRecordingWindowFlag(t *testing.T) {
 	f := func(s string, want RecordingWindow, text string) {
 		t.Helper()
-		entry := defaultWindow
-		if err := entry.Set(s); err != nil || entry != want || entry.String() != text {
-			t.Errorf("%s is %v (%v), want %s", s, entry, err, text)
+		w := defaultWindow
+		if err := w.Set(s); err != nil || w != want || w.String() != text {
+			t.Errorf("%s is %v (%v), want %s", s, w, err, text)
 		}
 	}
 	f("30s", RecordingWindow{30 * time.Second, 256 << 20}, "30s,256MiB")
 	f("1GiB", RecordingWindow{time.Minute, 1 << 30}, "1m0s,1GiB")
 	f("2m, 512MiB", RecordingWindow{2 * time.Minute, 512 << 20}, "2m0s,512MiB")
 	for _, s := range []string{"", "soon", "1m,2m", "1MiB", "-5s"} {
-		entry := defaultWindow
-		if err := errors.Join(entry.Set(s), entry.validate()); err == nil {
-			t.Errorf("%q is %v", s, entry)
+		w := defaultWindow
+		if err := errors.Join(w.Set(s), w.validate()); err == nil {
+			t.Errorf("%q is %v", s, w)
 		}
 	}
 }

@@ -7,7 +7,8 @@ import (
 	"weir/splitter/page"
 )
 
-// page is for browsers. They play the file itself, and get of it what they need; or its segments, if they do not know such files.
+// playerPage returns the HTML player. It plays the source file by range requests if browsers support its container, and
+// HLS otherwise.
 func (l *Library) playerPage(ctx context.Context, e *catalogEntry) (*response, error) {
 	v, err := l.openFirstVariant(ctx, e)
 	if err != nil {

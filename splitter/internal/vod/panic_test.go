@@ -25,8 +25,8 @@ func (c panickingCache) RoundTrip(req *http.Request) (*http.Response, error) {
 
 // A panic while an asset is opened or read fails one request, and the next one succeeds.
 func TestPanicFailsOneRequest(t *testing.T) {
-	entry := proxytest.WatchPanics(t, proxy.ScopeVOD)
-	l := libraryOver(t, testMedia(t), entry.Log)
+	w := proxytest.WatchPanics(t, proxy.ScopeVOD)
+	l := libraryOver(t, testMedia(t), w.Log)
 	var isArmed atomic.Bool
 	l.cache = panickingCache{l, func(*http.Request) bool { return isArmed.Swap(false) }}
 	f := func(name, recoveredIn string) (body string) {
@@ -35,7 +35,7 @@ func TestPanicFailsOneRequest(t *testing.T) {
 		if status, _ := httpGet(t.Context(), l, "/vod/mfra.mp4/"+name); status != http.StatusBadGateway {
 			t.Errorf("%s: status %d after a panic, want 502", name, status)
 		}
-		entry.Expect(recoveredIn)
+		w.Expect(recoveredIn)
 		status, body := httpGet(t.Context(), l, "/vod/mfra.mp4/"+name)
 		if status != http.StatusOK {
 			t.Errorf("%s: status %d for the next request, want 200", name, status)
@@ -53,8 +53,8 @@ func TestPanicFailsOneRequest(t *testing.T) {
 func TestPanicOmitsOneVariant(t *testing.T) {
 	origin := testMedia(t)
 	origin["all.m3u8"] = []byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\nts.m3u8\n#EXT-X-STREAM-INF:BANDWIDTH=2\nfmp4.m3u8\n")
-	entry := proxytest.WatchPanics(t, proxy.ScopeVOD)
-	l := libraryOver(t, origin, entry.Log)
+	w := proxytest.WatchPanics(t, proxy.ScopeVOD)
+	l := libraryOver(t, origin, w.Log)
 	var checks atomic.Int32
 	l.cache = panickingCache{l, func(req *http.Request) bool { // the first variant checks its two playlists
 		return req.Header.Get("Range") == "bytes=0-0" && checks.Add(1) > 2
@@ -63,5 +63,5 @@ func TestPanicOmitsOneVariant(t *testing.T) {
 	if status != http.StatusOK || strings.Count(body, "#EXT-X-STREAM-INF") != 1 {
 		t.Errorf("got %d, want 200 and one variant:\n%s", status, body)
 	}
-	entry.Expect("errgroup")
+	w.Expect("errgroup")
 }

@@ -17,13 +17,13 @@ import (
 
 const playlistType = "application/vnd.apple.mpegurl"
 
-// A variant is a film of a work that can be played.
+// A variant is a playable asset of a catalog entry, with the number that names it in URLs.
 type variant struct {
 	*asset.Asset
 	number int
 }
 
-// variants opens all films of a work. Those that are missing or broken are left out while there is another.
+// openVariants opens all variants of an entry. It omits missing and unplayable ones, and fails if none is left.
 func (l *Library) openVariants(ctx context.Context, e *catalogEntry) (all []variant, err error) {
 	for file := range e.urls {
 		o, _, cause := l.open(ctx, e, file, true)
@@ -46,7 +46,8 @@ func (l *Library) openVariants(ctx context.Context, e *catalogEntry) (all []vari
 	return all, nil
 }
 
-// others opens what a file stands for besides its first film, some at once: each takes some requests, and two segments in memory.
+// openOtherVariants opens the variants of a multivariant playlist after the first. It opens a few at a time, because
+// each takes several requests and holds two segments in memory.
 func (l *Library) openOtherVariants(ctx context.Context, e *catalogEntry, file, count int) (all []variant, err error) {
 	urls := make([]*openAsset, count)
 	var g errgroup.Group
@@ -78,7 +79,7 @@ func isInterrupted(ctx context.Context, err error) bool {
 	return errors.Is(err, errBusy) || err != nil && ctx.Err() != nil
 }
 
-// first opens the first film of a work that can be played.
+// openFirstVariant opens the first playable variant of an entry.
 func (l *Library) openFirstVariant(ctx context.Context, e *catalogEntry) (v variant, err error) {
 	for file := range e.urls {
 		o, _, cause := l.open(ctx, e, file, true)
@@ -93,7 +94,7 @@ func (l *Library) openFirstVariant(ctx context.Context, e *catalogEntry) (v vari
 	return v, err
 }
 
-// telling is the error of two that says more.
+// moreInformative returns the earlier of two errors, unless it only says that a file is missing.
 func moreInformative(before, now error) error {
 	if before == nil || errors.Is(before, errNoAsset) {
 		return now
@@ -101,7 +102,7 @@ func moreInformative(before, now error) error {
 	return before
 }
 
-// index is the playlist that viewers are told of.
+// indexPlaylist returns index.m3u8.
 func (l *Library) indexPlaylist(ctx context.Context, e *catalogEntry) (*response, error) {
 	all, err := l.openVariants(ctx, e)
 	if err != nil {
@@ -110,7 +111,7 @@ func (l *Library) indexPlaylist(ctx context.Context, e *catalogEntry) (*response
 	return multivariantPlaylist(all, playlistName), nil
 }
 
-// multivariant says what each variant needs, and where its playlist is.
+// multivariantPlaylist returns an HLS multivariant playlist. name gives the URI of each media playlist.
 func multivariantPlaylist(all []variant, name func(variant int) string) *response {
 	var b strings.Builder
 	b.WriteString("#EXTM3U\n#EXT-X-VERSION:6\n")
@@ -123,7 +124,7 @@ func multivariantPlaylist(all []variant, name func(variant int) string) *respons
 		if v.Head.Width > 0 {
 			fmt.Fprintf(&b, ",RESOLUTION=%dx%d", v.Head.Width, v.Head.Height)
 		}
-		if v.Rate >= 0.001 { // else it is one picture
+		if v.Rate >= 0.001 { // otherwise it is a still image
 			fmt.Fprintf(&b, ",FRAME-RATE=%.3f", v.Rate)
 		}
 		b.WriteString("\n" + name(v.number) + "\n")
@@ -140,19 +141,19 @@ func hasIndependentSegments(all []variant) bool {
 	return true
 }
 
-// listed is an answer that changes with the film.
+// playlistResponse returns a response that changes when the asset is replaced.
 func playlistResponse(kind, text string) *response {
 	h := fnv.New64a()
-	h.Write([]byte(text)) //nolint:errcheck // never fails
+	h.Write([]byte(text)) //nolint:errcheck // a hash never fails
 	return &response{status: 200, contentType: kind, body: []byte(text), maxAge: playlistTTL, etag: fmt.Sprintf("%016x", h.Sum64())}
 }
 
-// targetOf is the target duration of segments that last so long at most, in whole seconds.
+// targetDuration returns the EXT-X-TARGETDURATION for the duration of the longest segment.
 func targetDuration(longest time.Duration) time.Duration {
 	return max(1, time.Duration(math.Round(longest.Seconds()+0.001))) * time.Second
 }
 
-// playlist lists the segments of a film.
+// mediaPlaylist returns the on-demand HLS media playlist of a variant.
 func mediaPlaylist(f *asset.Asset, number int) *response {
 	name := segmentName{variant: number, version: f.Version, track: asset.AllTracks, number: -1}
 	var b strings.Builder
@@ -167,7 +168,7 @@ func mediaPlaylist(f *asset.Asset, number int) *response {
 	return playlistResponse(playlistType, b.String())
 }
 
-// piece answers for the names that playlists have.
+// mediaResponse returns the media playlist, init segment or media segment with the given name.
 func (l *Library) mediaResponse(ctx context.Context, e *catalogEntry, name string) (*response, error) {
 	if n, ok := parseVariantName(name, ".m3u8"); ok {
 		o, _, err := l.open(ctx, e, n, true)
@@ -178,10 +179,10 @@ func (l *Library) mediaResponse(ctx context.Context, e *catalogEntry, name strin
 	}
 	p, ok := parseSegmentName(name)
 	if !ok {
-		return nil, errNoAsset // another's file, that is called alike
+		return nil, errNoAsset // an unrelated file with a similar name
 	}
 	o, from, err := l.open(ctx, e, p.variant, false)
-	if err == nil && o.asset.Version != p.version { // it was replaced, or this edge has not seen that yet
+	if err == nil && o.asset.Version != p.version { // the file was replaced, perhaps unnoticed by this edge
 		o, from, err = l.open(ctx, e, p.variant, true)
 	}
 	if err != nil {
@@ -219,5 +220,5 @@ func muxSegment(ctx context.Context, o *openAsset, from *cachedFile, n segmentNa
 	return nil, asset.ErrNotFound
 }
 
-// milliseconds are those of a time, rounded.
+// milliseconds rounds d to whole milliseconds.
 func milliseconds(d time.Duration) int64 { return d.Round(time.Millisecond).Milliseconds() }

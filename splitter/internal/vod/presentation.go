@@ -18,20 +18,20 @@ import (
 // Reel is the field name under which a Presentation embeds its program. It is part of the released API.
 type Reel = playout.Program
 
-// A Show is a film for viewers over RTSP.
+// A Presentation is a VOD asset as an RTSP viewer sees it.
 type Presentation struct {
 	*Reel
-	Path    string // that of the title
-	Version string // of the film
-	Near    bool   // viewers share channels; else each of them is where they want to be
+	Path    string // of the asset on this edge
+	Version string // changes when the asset is replaced
+	Near    bool   // viewers share near-VOD channels instead of playing on demand
 
 	carousel  carousel
 	join      string
-	recording *recording // nil of a film
+	recording *recording // nil for a file
 	reader    *rtspcache.Reader
 }
 
-// Sessions is how often the origin plays the film now: for films that are files that is once for all.
+// Sessions returns the number of sessions at the asset's RTSP origin. It is 1 for a file, which is fetched once.
 func (p *Presentation) Sessions() int {
 	if p.recording == nil {
 		return 1
@@ -39,7 +39,7 @@ func (p *Presentation) Sessions() int {
 	return p.recording.Sessions()
 }
 
-// Show opens the film of a path. It is nil where there is none. Errors are *proxy.Refusal.
+// OpenPresentation opens the asset at an RTSP path. It returns nil if there is none. Errors are *proxy.Refusal.
 func (l *Library) OpenPresentation(ctx context.Context, at string) (*Presentation, error) {
 	entry, _ := l.find(at + "/")
 	if entry == nil {
@@ -63,7 +63,7 @@ func (l *Library) OpenPresentation(ctx context.Context, at string) (*Presentatio
 	return s, nil
 }
 
-// show is of the first variant that can be played: a viewer over RTSP stays with it.
+// presentAsset presents the first playable variant of a file. RTSP viewers do not switch variants.
 func (l *Library) presentAsset(ctx context.Context, e *catalogEntry) (*Presentation, error) {
 	v, err := l.openFirstVariant(ctx, e)
 	if err != nil {
@@ -87,8 +87,8 @@ func (l *Library) presentAsset(ctx context.Context, e *catalogEntry) (*Presentat
 	return s, nil
 }
 
-// pack reads a segment of a film, and makes packets of it. It goes on with a file that was stored anew as it was: origins name
-// its versions by when that was.
+// packetize reads a segment and converts it to RTP. It continues with a re-uploaded file of the same content, whose
+// ETag differs because origins derive it from the modification time.
 func (l *Library) packetize(ctx context.Context, r *playout.Program, o *openAsset, segment int) (*playout.Segment, int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
@@ -108,23 +108,24 @@ func (l *Library) packetize(ctx context.Context, r *playout.Program, o *openAsse
 	return p, p.MemorySize(), nil
 }
 
-// Join is the channel that somebody joins who wants to be at a place now.
+// Join returns the near-VOD channel for a viewer that wants the given offset now.
 func (p *Presentation) Join(offset time.Duration, now time.Time) Channel {
 	return Channel{p, p.carousel.pickChannel(p.join, offset, now)}
 }
 
-// A Channel is a live stream of a film, which begins anew when it has ended.
+// A Channel is a near-VOD channel: a live stream that loops one asset.
 type Channel struct {
 	presentation *Presentation
 	number       int
 }
 
-// Path is where everybody can watch it.
+// Path returns the path at which the channel is a live stream.
 func (c Channel) Path() string {
 	return fmt.Sprintf("%s/%s/%d", c.presentation.Path, channelDir, c.number)
 }
 
-// Place is where in the film the channel is at a moment. Of a packet that is the moment that its time stamp means, which is rounded.
+// Offset returns the channel's position in the asset at a given time. It allows for the rounding in a time that was
+// derived from an RTP timestamp.
 func (c Channel) Offset(at time.Time) time.Duration {
 	const rounded = time.Millisecond / 4
 	_, offset := c.presentation.carousel.position(c.number, at.Add(rounded))

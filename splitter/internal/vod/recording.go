@@ -17,30 +17,30 @@ import (
 	"weir/splitter/internal/vod/rtspcache"
 )
 
-// A Window bounds what is kept of recordings.
+// A RecordingWindow bounds the buffer for recordings at RTSP origins.
 type RecordingWindow struct {
-	Time  time.Duration // behind each viewer
-	Bytes proxy.Bytes   // of all recordings together
+	Time  time.Duration // how long media stays after a viewer has played it
+	Bytes proxy.Bytes   // for all recordings together
 }
 
 var defaultWindow = RecordingWindow{time.Minute, 256 << 20}
 
-// leastWindow has room for what a few viewers need at the moment.
+// minWindowBytes is the smallest buffer that holds what a few viewers need at once.
 const minWindowBytes = 16 << 20
 
 // String implements flag.Value.
-func (entry *RecordingWindow) String() string {
-	if entry == nil || *entry == (RecordingWindow{}) {
+func (w *RecordingWindow) String() string {
+	if w == nil || *w == (RecordingWindow{}) {
 		return ""
 	}
-	return fmt.Sprint(entry.Time, ",", entry.Bytes)
+	return fmt.Sprint(w.Time, ",", w.Bytes)
 }
 
-// Set implements flag.Value. What is not said stays.
-func (entry *RecordingWindow) Set(s string) error {
+// Set implements flag.Value. An omitted part keeps its value.
+func (w *RecordingWindow) Set(s string) error {
 	first, second, both := strings.Cut(s, ",")
 	if d, err := time.ParseDuration(strings.TrimSpace(first)); err == nil {
-		entry.Time = d
+		w.Time = d
 		if !both {
 			return nil
 		}
@@ -48,7 +48,7 @@ func (entry *RecordingWindow) Set(s string) error {
 	} else if both {
 		return errWindow
 	}
-	if entry.Bytes.Set(first) != nil {
+	if w.Bytes.Set(first) != nil {
 		return errWindow
 	}
 	return nil
@@ -56,33 +56,33 @@ func (entry *RecordingWindow) Set(s string) error {
 
 var errWindow = errors.New("must be a time, a size, or both, as in 1m,256MiB")
 
-func (entry *RecordingWindow) validate() error {
-	if *entry != (RecordingWindow{}) && (entry.Time < 0 || entry.Bytes < minWindowBytes) {
-		return fmt.Errorf("-splitter.window %v: the time must be 0 or more, the size 16MiB or more, as in 2m,1GiB", entry)
+func (w *RecordingWindow) validate() error {
+	if *w != (RecordingWindow{}) && (w.Time < 0 || w.Bytes < minWindowBytes) {
+		return fmt.Errorf("-splitter.window %v: the time must be 0 or more, the size 16MiB or more, as in 2m,1GiB", w)
 	}
 	return nil
 }
 
-// isRecording reports whether a URL is that of something that its origin plays over RTSP.
+// isRTSPURL reports whether s is an rtsp or rtsps URL.
 func isRTSPURL(s string) bool {
 	return strings.HasPrefix(s, "rtsp://") || strings.HasPrefix(s, "rtsps://")
 }
 
-// A recording is a tape that may run on channels.
+// A recording is an asset at an RTSP origin, with the delays of its near-VOD channels.
 type recording struct {
 	*rtspcache.Recording
-	delays sync.Map // time.Duration by channel: how far it is behind the clock
+	delays sync.Map // channel number to time.Duration behind the wall clock
 }
 
-// punctual has a channel begin anew, with the clock.
+// resetDelay aligns a channel with the wall clock again.
 func (r *recording) resetDelay(channel int) { r.delays.Delete(channel) }
 
-// later has a channel be further behind.
+// addDelay moves a channel further behind the wall clock.
 func (r *recording) addDelay(channel int, by time.Duration) {
 	r.delays.Store(channel, r.delay(channel)+by)
 }
 
-// behind is how far a channel is behind the clock. Films that are files are not.
+// delay returns how far a channel is behind the wall clock. It is 0 for a nil recording, that is, for a file.
 func (r *recording) delay(channel int) time.Duration {
 	if r == nil {
 		return 0
@@ -94,10 +94,10 @@ func (r *recording) delay(channel int) time.Duration {
 
 func (e *catalogEntry) isRecording() bool { return isRTSPURL(e.urls[0]) }
 
-// Run plays recordings until ctx is done.
+// Run runs the sessions to RTSP origins until ctx is done.
 func (l *Library) Run(ctx context.Context) { l.recordingCache.Run(ctx) }
 
-// record opens a recording for a viewer. It is nil where there is none.
+// openRecording opens a recording for one viewer. It returns nil if the origin has none at that URL.
 func (l *Library) openRecording(ctx context.Context, e *catalogEntry) (*Presentation, error) {
 	for {
 		r, err := l.recordings.get(ctx, e.path, func(ctx context.Context) (*recording, int64, error) {
@@ -125,7 +125,8 @@ func (l *Library) openRecording(ctx context.Context, e *catalogEntry) (*Presenta
 			l.log.Debug("no such recording", zap.String("path", e.path), zap.String("url", redact("=" + e.urls[0])[1:]))
 			return nil, nil
 		}
-		if u, cause := url.Parse(e.urls[0]); cause == nil && u.Host != "" && ctx.Err() == nil { // -origin tells of its own
+		// the balancer logs its own origins
+		if u, cause := url.Parse(e.urls[0]); cause == nil && u.Host != "" && ctx.Err() == nil {
 			l.noteOriginHealth(u.Host, err)
 		}
 		if err != nil {
@@ -137,7 +138,7 @@ func (l *Library) openRecording(ctx context.Context, e *catalogEntry) (*Presenta
 	}
 }
 
-// dial reaches the origin of a recording: the one that is named, or those of -origin.
+// dial returns the client options for a recording. A URL without a host is dialed through -origin.
 func (l *Library) dial(ctx context.Context, at string) (rtspclient.Options, error) {
 	if u, err := url.Parse(at); err == nil && u.Host != "" {
 		return rtspclient.Options{URL: at, Log: l.log}, nil
@@ -153,13 +154,14 @@ func (l *Library) dial(ctx context.Context, at string) (rtspclient.Options, erro
 	}
 	conn, err := link.Secure(ctx)
 	if err != nil {
-		link.Close() //nolint:errcheck // it is of no use
+		link.Close() //nolint:errcheck // the handshake error is the one to report
 		return rtspclient.Options{}, err
 	}
 	return rtspclient.Options{URL: link.URL.String(), Conn: conn, Log: l.log}, nil
 }
 
-// onChannel is the same film for a channel: that goes on by the clock, and several may have other places in a recording.
+// forChannel returns a copy of p for use in a schedule. For a recording, the copy has its own reader, which does not
+// stall because a channel follows the clock.
 func (p *Presentation) forChannel() *Presentation {
 	if p.recording == nil {
 		return p
@@ -170,7 +172,7 @@ func (p *Presentation) forChannel() *Presentation {
 	return &c
 }
 
-// prepareFor is how long before it begins on a channel a recording is asked for.
+// prefetchLead is how long before its start on a channel a recording is requested from its origin.
 const prefetchLead = 4 * time.Second
 
 func (p *Presentation) prefetch() {
@@ -179,7 +181,7 @@ func (p *Presentation) prefetch() {
 	}
 }
 
-// Opens is how long a channel takes at most until it shows something.
+// ChannelStartTimeout returns how long one of the asset's channels may take to deliver its first packet.
 func (p *Presentation) ChannelStartTimeout() time.Duration {
 	if p.recording == nil {
 		return time.Second

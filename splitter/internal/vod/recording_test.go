@@ -10,7 +10,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// The log names the origin of a recording that does not answer, once for all viewers.
+// An unreachable RTSP origin is logged once for all viewers, by host and without credentials.
 func TestDownRTSPOriginIsLoggedOnce(t *testing.T) {
 	t.Parallel()
 	origin := proxytest.ClosedAddr(t)

@@ -10,17 +10,17 @@ import (
 	"weir/splitter/internal/vod/asset"
 )
 
-// A playlist names files, which have names of the film's folder here, so that the cache keeps them as pieces of it. Whoever is
-// asked for one reads the playlist to find out which it is: so an edge gives what a playlist names, and nothing else of its
-// server.
+// The files that an origin's HLS playlist references get names in the asset's directory, so that the cache treats them
+// as part of the asset. A request for such a name is resolved by reading the playlist. An edge therefore serves only
+// what the playlist references, and nothing else from its server.
 
-// names are the URIs of a playlist, by what the files are called here.
+// A uriTable maps the local names of the files that a playlist references to their URIs in the playlist.
 type uriTable struct {
 	uris    map[string]string
 	fetched time.Time
 }
 
-// locate is the URL of a file of a film; errNoFilm if the name is not that of one.
+// resolveFile returns the origin URL of one of an asset's files, or errNoAsset if name does not denote one.
 func (l *Library) resolveFile(ctx context.Context, e *catalogEntry, name string) (string, error) {
 	in := parentPlaylistName(name)
 	switch {
@@ -43,7 +43,8 @@ func (l *Library) resolveFile(ctx context.Context, e *catalogEntry, name string)
 	return resolveSameOrigin(at, uri)
 }
 
-// uri is what a playlist calls a file. One that it does not know may be new there.
+// lookupURI returns the URI under which the playlist at path in references file. It reloads the playlist for an unknown
+// file, at most once per second.
 func (l *Library) lookupURI(ctx context.Context, in, file string) (string, error) {
 	get := func(mustRevalidate bool) (*uriTable, error) {
 		return l.uriTables.get(ctx, in, func(ctx context.Context) (*uriTable, int64, error) { return l.loadURITable(ctx, in, mustRevalidate) })
@@ -62,7 +63,7 @@ func (l *Library) lookupURI(ctx context.Context, in, file string) (string, error
 	return "", errNoAsset
 }
 
-// names reads a playlist.
+// loadURITable reads a playlist and returns its table, with the table's size in bytes.
 func (l *Library) loadURITable(ctx context.Context, at string, mustRevalidate bool) (*uriTable, int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()

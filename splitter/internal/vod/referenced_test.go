@@ -15,7 +15,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// putList gives an origin /hls/all.m3u8, a playlist of /film.mp4 in two variants that share their sound.
+// putHLS stores /hls/all.m3u8 at the origin: /film.mp4 in two variants that share an audio rendition.
 func putHLS(t *testing.T, o *testOrigin) {
 	t.Helper()
 	dir := t.TempDir()
@@ -37,7 +37,7 @@ func putHLS(t *testing.T, o *testOrigin) {
 	}))
 }
 
-// A playlist at the origin is a title with all its variants. What it names has names here, and nothing else has.
+// An HLS source is served with all its variants. Only the files that it references are reachable.
 func TestHLSSourceWithVariants(t *testing.T) {
 	t.Parallel()
 	o, get := startOrigin(t, "/list=ORIGIN/hls/all.m3u8")
@@ -66,7 +66,7 @@ func TestHLSSourceWithVariants(t *testing.T) {
 	}
 }
 
-// A playlist that is replaced has another film from then on, and so has one that it leads to. Its files may have other names by then.
+// Replacing a media playlist or the multivariant playlist changes the asset, even if its files have moved.
 func TestReplacedHLSSourceIsReopened(t *testing.T) {
 	t.Parallel()
 	o, get := startOrigin(t, "/list=ORIGIN/hls/all.m3u8")
@@ -92,7 +92,7 @@ func TestReplacedHLSSourceIsReopened(t *testing.T) {
 	}
 }
 
-// Who asks for a film of files that are not to be had is told which. Files of another server are not asked for.
+// The error names a missing segment without its query. Segments on another server are never requested.
 func TestHLSSourceWithUnreachableSegments(t *testing.T) {
 	t.Parallel()
 	wasRequested := false

@@ -8,17 +8,17 @@ import (
 	"time"
 )
 
-// An answer is what an origin would say.
+// A response is an HTTP response that the library generates in place of an origin.
 type response struct {
 	status      int
-	contentType string // media type
+	contentType string
 	body        []byte
-	maxAge      time.Duration // 0: caches ask again each time
-	etag        string        // what is the same as long as the body is; "" for none
+	maxAge      time.Duration // 0 means no-cache
+	etag        string        // without quotes; empty for none
 	header      http.Header
 }
 
-// How long caches keep answers. What has a version in its name never changes.
+// Cache lifetimes of responses. Segment names contain the asset's version, so a segment never changes.
 const (
 	playlistTTL = time.Minute
 	segmentTTL  = 365 * 24 * time.Hour
@@ -28,7 +28,7 @@ func errorResponse(code int, text string) *response {
 	return &response{status: code, contentType: "text/plain; charset=utf-8", body: []byte(text + "\n"), maxAge: time.Second}
 }
 
-// response is the answer to a request, or that it is what the asker has.
+// toHTTP returns the response to req, which is 304 Not Modified if its If-None-Match header matches.
 func (r *response) toHTTP(req *http.Request) *http.Response {
 	cacheControl := "no-cache"
 	if r.maxAge > 0 {

@@ -13,19 +13,19 @@ import (
 	"weir/splitter/internal/vod/playout"
 )
 
-// A programme shows films one after another, over and over, by the clock. It is a source of a flow.
+// A schedule is a live source that plays a list of assets in a loop. Its position follows the wall clock.
 type schedule struct {
 	items   []*Presentation
-	lead    atomic.Int64           // ns, of a programme that has begun in 1970
-	onDelay func(by time.Duration) // is told when it goes back; may be nil
+	lead    atomic.Int64           // nanoseconds ahead of a loop started at the Unix epoch
+	onDelay func(by time.Duration) // called when the schedule falls behind; may be nil
 
 	sink       live.Sink
 	current    *Presentation
-	upcoming   *Presentation // what comes then
-	end        time.Time     // what is shown now
-	prefetched time.Time     // when the one behind was told last to prepare
-	start      time.Time     // see reel.Began
-	seq        []uint16      // sequence numbers, by track
+	upcoming   *Presentation
+	end        time.Time // of the current item
+	prefetched time.Time // when the upcoming item was last prefetched
+	start      time.Time // see playout.Program.StartTime
+	seq        []uint16  // next RTP sequence number, by track
 	pkt        []byte
 }
 
@@ -35,7 +35,7 @@ func newSchedule(items []*Presentation, ahead time.Duration) *schedule {
 	return p
 }
 
-// at is which film is on, and the place in it.
+// position returns the item that plays at a given time, and the offset in it.
 func (s *schedule) position(now time.Time) (item int, offset time.Duration) {
 	var all time.Duration
 	for _, presentation := range s.items {
@@ -55,7 +55,7 @@ func (s *schedule) Description() *sdp.Session { return s.items[0].Session }
 // Close implements sources.Source.
 func (*schedule) Close() {}
 
-// Run implements sources.Source. It begins with the last key frame, whose time has passed.
+// Run implements sources.Source. It starts at the last keyframe before the current position.
 func (s *schedule) Run(ctx context.Context, to live.Sink) error {
 	now := time.Now()
 	item, offset := s.position(now)
@@ -85,8 +85,8 @@ func (s *schedule) Run(ctx context.Context, to live.Sink) error {
 	}
 }
 
-// enter finds where to begin with a film that has begun at a time. An origin plays a recording no faster than it lasts, so what
-// was due before would come too late for ever: the channel goes back to what is there.
+// seek finds the start position in an item that began at the given time. An RTSP origin sends a recording only in real
+// time, so a late start can never be made up. The schedule is delayed instead.
 func (s *schedule) seek(ctx context.Context, item int, itemStart time.Time) (playout.Position, time.Time, error) {
 	const tolerance = 20 * time.Millisecond
 	presentation := s.items[item]
@@ -101,10 +101,10 @@ func (s *schedule) seek(ctx context.Context, item int, itemStart time.Time) (pla
 	return pos, itemStart, err
 }
 
-// rate is that of time stamps.
+// clockRate returns the RTP clock rate of a track.
 func (s *schedule) clockRate(track int) int { return s.items[0].Session.Media[track].ClockRate }
 
-// Packet implements reel.Taker.
+// Packet implements playout.PacketSink.
 func (s *schedule) Packet(track int, pkt []byte) {
 	s.pkt = append(s.pkt[:0], pkt...)
 	binary.BigEndian.PutUint16(s.pkt[2:], s.seq[track])
@@ -113,7 +113,7 @@ func (s *schedule) Packet(track int, pkt []byte) {
 	s.sink.Packet(track, s.pkt, time.Now())
 }
 
-// Flush implements reel.Taker.
+// Flush implements playout.PacketSink.
 func (s *schedule) Flush(context.Context) error {
 	if now := time.Now(); s.end.Sub(now) < prefetchLead && now.Sub(s.prefetched) > time.Second {
 		s.prefetched = now

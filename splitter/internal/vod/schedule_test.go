@@ -27,22 +27,22 @@ import (
 	"weir/splitter/internal/vod/vodtest"
 )
 
-// A library has films in memory, by the folder of their titles.
+// fakeCache stands in for the cache. It serves one file per asset directory.
 type fakeCache map[string][]byte
 
 func (c fakeCache) ServeRTSP(context.Context, *proxy.RTSPConn) {}
 
-func (c fakeCache) ServeHTTP(entry http.ResponseWriter, r *http.Request) {
+func (c fakeCache) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	dir, _, _ := strings.Cut(r.URL.Path[1:], "/")
 	if c[dir] == nil {
-		http.NotFound(entry, r)
+		http.NotFound(w, r)
 		return
 	}
-	entry.Header().Set("Etag", `"`+dir+`"`)
-	http.ServeContent(entry, r, "", time.Time{}, bytes.NewReader(c[dir]))
+	w.Header().Set("Etag", `"`+dir+`"`)
+	http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(c[dir]))
 }
 
-// open has titles of all that there is, whatever their files are called.
+// newLibrary returns a library with one mount for each file, with the given mount options.
 func (c fakeCache) newLibrary(t *testing.T, option string) *Library {
 	t.Helper()
 	var o Options
@@ -55,20 +55,19 @@ func (c fakeCache) newLibrary(t *testing.T, option string) *Library {
 	return x
 }
 
-// A restorer stores a film anew now and then.
+// reuploadingCache serves one file, with an ETag that changes on every upload.
 type reuploadingCache struct {
 	fakeCache
 	file    []byte
 	uploads int
 }
 
-func (s *reuploadingCache) ServeHTTP(entry http.ResponseWriter, r *http.Request) {
-	entry.Header().Set("Etag", fmt.Sprintf(`"%d"`, s.uploads))
-	http.ServeContent(entry, r, "", time.Time{}, bytes.NewReader(s.file))
+func (s *reuploadingCache) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("Etag", fmt.Sprintf(`"%d"`, s.uploads))
+	http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(s.file))
 }
 
-// All viewers of a film share its tables, though it was read again for some of them: others had to have its place on the shelf,
-// or its file was stored anew.
+// All viewers of an asset share one index, even if it was reopened after an eviction or a re-upload.
 func TestViewersShareOneIndex(t *testing.T) {
 	all := fakeCache{"one": vodtest.FragmentedMP4(8), "two": vodtest.FragmentedMP4(9)}
 	x := all.newLibrary(t, "")
@@ -98,7 +97,7 @@ func TestViewersShareOneIndex(t *testing.T) {
 	}
 }
 
-// A screen is a sink that checks that each picture comes when the clock says so.
+// clockCheckingSink checks that every video frame arrives when the schedule says it should.
 type clockCheckingSink struct {
 	t        *testing.T
 	schedule *schedule
@@ -130,7 +129,7 @@ func (s *clockCheckingSink) Packet(track int, pkt []byte, now time.Time) {
 	s.frames++
 }
 
-// A channel of several films shows each picture at its time, and begins anew behind the last one.
+// A linear channel plays each frame on time, skips missing assets, and loops after the last one.
 func TestLinearChannelFollowsTheClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x := fakeCache{"a": vodtest.FragmentedMP4(8), "b": vodtest.FragmentedMP4(13)}.newLibrary(t, "")
@@ -150,7 +149,7 @@ func TestLinearChannelFollowsTheClock(t *testing.T) {
 	})
 }
 
-// Whoever lists a film that cannot be shown is told why.
+// An asset that cannot be on a linear channel gets an error with the reason.
 func TestCheckSchedulable(t *testing.T) {
 	x := fakeCache{"a": vodtest.FragmentedMP4(8), "moment": vodtest.FragmentedMP4(1)}.newLibrary(t, "")
 	first, err := x.OpenPresentation(t.Context(), "/a")
@@ -172,7 +171,7 @@ func TestCheckSchedulable(t *testing.T) {
 	f(&other, "H265/90000 and opus/48000/2 instead of H264/90000 and")
 }
 
-// Encoders describe the same AAC in two ways.
+// An AudioSpecificConfig that signals "no SBR" matches the same one without the signal.
 func TestEquivalentAACConfigs(t *testing.T) {
 	f := func(a, b string, want bool) {
 		t.Helper()
@@ -187,10 +186,10 @@ func TestEquivalentAACConfigs(t *testing.T) {
 	}
 	f("1188", "118856e500", true)
 	f("1188", "1190", false)
-	f("1310", "131056e59d4800", false) // it has the layer
+	f("1310", "131056e59d4800", false) // SBR is present
 }
 
-// All channels of a film have the same time stamps at any moment.
+// All near-VOD channels of an asset have the same RTP timestamps at any time.
 func TestChannelsShareTheirClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x := fakeCache{"a": vodtest.FragmentedMP4(40)}.newLibrary(t, "#mode=near,every=10s")
@@ -205,7 +204,7 @@ func TestChannelsShareTheirClock(t *testing.T) {
 			proxytest.Must(t, err)
 			s := &clockCheckingSink{t: t, schedule: source.(*schedule), seq: map[int]uint16{}}
 			ctx, cancel := context.WithTimeout(t.Context(), 45*time.Second)
-			source.Run(ctx, s) //nolint:errcheck // it was told to end
+			source.Run(ctx, s) //nolint:errcheck // it ends with the context
 			cancel()
 			if s.frames < 45*vodtest.VideoFrameRate {
 				t.Errorf("%s: %d pictures were shown", at, s.frames)
@@ -219,7 +218,7 @@ func TestChannelsShareTheirClock(t *testing.T) {
 	})
 }
 
-// A film of a moment has no channels: they would do nothing but begin.
+// An asset shorter than minLoopDuration has no channels.
 func TestShortAssetHasNoChannels(t *testing.T) {
 	x := fakeCache{"a": vodtest.FragmentedMP4(1)}.newLibrary(t, "#mode=near")
 	if s, err := x.OpenPresentation(t.Context(), "/a"); err != nil || s.Near {
@@ -230,7 +229,7 @@ func TestShortAssetHasNoChannels(t *testing.T) {
 	}
 }
 
-// The log says once why a film cannot be played, however often players ask.
+// The reason why an asset is unplayable is logged once, however often players retry.
 func TestUnplayableAssetIsLoggedOnce(t *testing.T) {
 	x := fakeCache{"a": vodtest.FragmentedMP4(4)[:500]}.newLibrary(t, "")
 	core, message := observer.New(zap.WarnLevel)

@@ -20,26 +20,27 @@ import (
 	"weir/splitter/internal/vod/asset"
 )
 
-// Why there is nothing of a film.
+// Errors for missing content.
 var (
 	errNoAsset   = errors.New("there is no such film")
 	errNoSegment = errors.New("the film has no such piece")
 	errChanged   = errors.New("the film has changed")
 )
 
-// newTransport is for origins that only titles name.
+// newTransport returns the transport for source URLs that have a host, and so bypass the balancer.
 func newTransport() *http.Transport {
 	return &http.Transport{
 		DialContext:           (&net.Dialer{Timeout: 3 * time.Second, KeepAlive: 15 * time.Second}).DialContext,
 		TLSHandshakeTimeout:   3 * time.Second,
 		ResponseHeaderTimeout: 10 * time.Second,
-		DisableCompression:    true, // ranges are of the file as it is
+		DisableCompression:    true, // ranges must refer to the stored bytes
 		MaxIdleConnsPerHost:   64,
 		IdleConnTimeout:       time.Minute,
 	}
 }
 
-// fromOrigin asks for a file of a film. A playlist is not for players, of which the cache would think: they get another one.
+// proxyFile forwards a request for a source file to its origin. It hides the HLS content type, so that the cache does
+// not treat a source playlist as one for players.
 func (l *Library) proxyFile(req *http.Request, at string) (*http.Response, error) {
 	res, err := l.requestOrigin(req, at)
 	if err == nil && strings.Contains(strings.ToLower(res.Header.Get("Content-Type")), "mpegurl") {
@@ -55,7 +56,7 @@ func (l *Library) requestOrigin(req *http.Request, at string) (*http.Response, e
 	}
 	out := req.Clone(req.Context())
 	out.URL, out.Host, out.RequestURI = u, "", ""
-	out.Header.Del("Accept-Encoding") // places are those in the file as it is
+	out.Header.Del("Accept-Encoding") // ranges must refer to the stored bytes
 	if u.Host == "" {
 		return l.Upstream.RoundTrip(out)
 	}
@@ -73,13 +74,13 @@ func (l *Library) requestOrigin(req *http.Request, at string) (*http.Response, e
 	}
 	l.noteOriginHealth(u.Host, nil)
 	if c := res.StatusCode; c >= 300 && c < 400 && c != http.StatusNotModified {
-		res.Body.Close() //nolint:errcheck // nobody reads it
+		res.Body.Close() //nolint:errcheck // the body is not needed
 		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf("%s: it leads elsewhere: %s", proxy.Redact(u), res.Status)}
 	}
 	return res, nil
 }
 
-// heard notes whether an origin answers. The log is told once when it does not any more.
+// noteOriginHealth records the result of a request to a host, and logs once when the host goes down.
 func (l *Library) noteOriginHealth(host string, err error) {
 	if err == nil {
 		l.downOrigins.Delete(host)
@@ -90,22 +91,23 @@ func (l *Library) noteOriginHealth(host string, err error) {
 	}
 }
 
-// An edition is one version of a file.
+// A fileVersion identifies one version of a file at an origin.
 type fileVersion struct {
-	validator string // what the origin says of it; "" before the first answer
+	validator string // ETag, Last-Modified and size; empty before the first response
 	size      int64  // in bytes
 }
 
-// editions are those of the files of a film that may be replaced, by their paths: its own, and playlists.
+// fileVersions holds the versions of an asset's source file and playlists, by cache path.
 type fileVersions map[string]fileVersion
 
-// A source reads one edition of a file as it is in the cache. It implements film.Folder for one goroutine.
+// A cachedFile reads one version of a file through the cache. It implements asset.PlaylistFile, and is not safe for
+// concurrent use.
 type cachedFile struct {
 	library        *Library
 	path           string
 	url            string // at the origin
-	uri            string // what a playlist calls it; "" for the film's own file
-	mustRevalidate bool   // what the cache has is good enough only if it was heard of lately
+	uri            string // as a playlist references it; empty for the source file
+	mustRevalidate bool   // accept only a cached copy younger than playlistTTL
 	versions       fileVersions
 	memory         *reservation // set while the asset is being opened
 	fileVersion
@@ -113,11 +115,11 @@ type cachedFile struct {
 
 var _ asset.PlaylistFile = (*cachedFile)(nil)
 
-// Size implements film.File.
+// Size implements asset.File.
 func (f *cachedFile) Size() int64 { return f.size }
 
-// Beside implements film.Folder. Which files a playlist names is the business of its own server alone: it must not lead this
-// edge to others, which trust it.
+// Beside implements asset.PlaylistFile. A playlist may reference only files on its own server, or it could direct the
+// edge to other servers that trust it.
 func (f *cachedFile) Beside(uri string) (asset.File, error) {
 	at, err := resolveSameOrigin(f.url, uri)
 	if err != nil {
@@ -130,7 +132,7 @@ func (f *cachedFile) Beside(uri string) (asset.File, error) {
 	return &cachedFile{library: f.library, path: path, url: at, uri: uri, versions: f.versions, fileVersion: f.versions[path], memory: f.memory}, nil
 }
 
-// besides is the URL that a file names at the same server.
+// resolveSameOrigin resolves uri against the URL at, and fails if the result has another scheme or host.
 func resolveSameOrigin(at, uri string) (string, error) {
 	base, err := url.Parse(at)
 	if err != nil {
@@ -147,7 +149,7 @@ func resolveSameOrigin(at, uri string) (string, error) {
 	return to.String(), nil
 }
 
-// Range implements film.File.
+// Range implements asset.File.
 func (f *cachedFile) Range(ctx context.Context, from, to int64) ([]byte, error) {
 	whole := f.uri != "" && from == 0 && to == asset.WholeFile
 	if f.validator != "" && !whole {
@@ -156,7 +158,7 @@ func (f *cachedFile) Range(ctx context.Context, from, to int64) ([]byte, error) 
 	if from >= to {
 		return nil, nil
 	}
-	// It comes as another edge would: that has been let in, and takes no place.
+	// The request counts as a peer's, which is already admitted and takes no viewer slot.
 	ctx = proxy.WithViewer(ctx, &proxy.Viewer{Peer: true, Protocol: "http", Method: http.MethodGet, Path: f.path})
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, (&url.URL{Path: f.path}).String(), http.NoBody)
 	if err != nil {
@@ -172,7 +174,7 @@ func (f *cachedFile) Range(ctx context.Context, from, to int64) ([]byte, error) 
 	if err != nil {
 		return nil, proxy.Refused(err)
 	}
-	defer res.Body.Close() //nolint:errcheck // read from only
+	defer res.Body.Close() //nolint:errcheck // only read
 	if whole && res.StatusCode == http.StatusOK {
 		return f.readAll(res)
 	}
@@ -194,7 +196,7 @@ func (f *cachedFile) Range(ctx context.Context, from, to int64) ([]byte, error) 
 	return data, nil
 }
 
-// all reads a whole file. Its server need not say how long it is.
+// readAll reads a complete file, which need not have a Content-Length.
 func (f *cachedFile) readAll(res *http.Response) ([]byte, error) {
 	var b bytes.Buffer
 	if n := res.ContentLength; n > 0 {
@@ -214,11 +216,11 @@ func (f *cachedFile) readAll(res *http.Response) ([]byte, error) {
 	return b.Bytes(), err
 }
 
-// maxSkip is how much is read in vain where an origin gives no ranges.
+// maxSkip is the number of bytes that may be discarded to reach an offset, if the origin ignores Range.
 const maxSkip = 4 << 20
 
-// look learns from an answer how large the film is, and whether it is still the same. It returns how much comes before what was
-// asked for.
+// checkResponse maps a response's status to an error, and checks the file's size and version. It returns the number of
+// body bytes before the requested offset.
 func (f *cachedFile) checkResponse(res *http.Response, from int64) (skip int64, err error) {
 	size, at := res.ContentLength, int64(0)
 	switch res.StatusCode {
@@ -254,7 +256,7 @@ func (f *cachedFile) checkResponse(res *http.Response, from int64) (skip int64, 
 	return skip, f.checkVersion(res, size)
 }
 
-// keep remembers which edition an answer is of. It must be the same each time.
+// checkVersion records the file's version from the first response, and returns errChanged if a later one differs.
 func (f *cachedFile) checkVersion(res *http.Response, size int64) error {
 	validator := fmt.Sprint(res.Header.Get("Etag"), " ", res.Header.Get("Last-Modified"), " ", size)
 	if f.validator != "" && f.validator != validator {

@@ -17,7 +17,7 @@ import (
 	"weir/splitter/mpegts"
 )
 
-// film is a flow as fragmented MP4.
+// muxClip muxes an RTP clip into an init segment and one media segment.
 func muxClip(t testing.TB, clip *cliptest.Clip) (head, segment []byte) {
 	t.Helper()
 	p, err := mp4.New(clip, clip.Media)
@@ -50,7 +50,7 @@ func parse(t testing.TB, head, segment []byte) (*Init, []Sample) {
 	return h, samples
 }
 
-// What is read of a film makes the same film again.
+// Samples survive a round trip through RTP and the MP4 muxer.
 func TestSamplesRoundTrip(t *testing.T) {
 	head, segment := sampleClip(t)
 	h, samples := parse(t, head, segment)
@@ -83,7 +83,7 @@ func TestSamplesRoundTrip(t *testing.T) {
 	}
 	head, segment = muxClip(t, again)
 	_, twice := parse(t, head, segment)
-	for track, least := range []int{190, 300} { // of 8 s
+	for track, least := range []int{190, 300} { // in 8 s
 		a, b := of(samples, track), of(twice, track)
 		if len(a) < least || len(b) < len(a)-3 {
 			t.Fatalf("track %d has %d samples, and then %d", track, len(a), len(b))
@@ -96,7 +96,7 @@ func TestSamplesRoundTrip(t *testing.T) {
 	}
 }
 
-// A key frame gets the parameter sets that stand in the header only.
+// A keyframe without parameter sets gets those of the init segment.
 func TestKeyframeGetsParameterSets(t *testing.T) {
 	track := &Track{codec: rtp.H264, sets: [][]byte{{0x67, 1}, {0x68, 2}}}
 	f := func(frame, want string) {
@@ -115,7 +115,7 @@ func TestKeyframeGetsParameterSets(t *testing.T) {
 	f("\x67set \x65key", "\x67set \x65key")
 }
 
-// What is protected is refused with a word about it.
+// An encrypted track is refused with an error that mentions DRM.
 func TestDRMIsRefused(t *testing.T) {
 	head, _ := sampleClip(t)
 	_, err := ReadInit(bytes.Replace(head, []byte("avc1"), []byte("encv"), -1))
@@ -124,7 +124,7 @@ func TestDRMIsRefused(t *testing.T) {
 	}
 }
 
-// A segment that claims more samples than it can have is not given the memory for them.
+// A segment that declares too many samples is refused before they are allocated.
 func TestSampleCountIsBounded(t *testing.T) {
 	head, _ := sampleClip(t)
 	h, err := ReadInit(head)
@@ -136,7 +136,7 @@ func TestSampleCountIsBounded(t *testing.T) {
 	f := func(runs int, want bool) {
 		t.Helper()
 		track := binary.BigEndian.AppendUint32([]byte{0, 2, 0, 0}, h.Tracks[0].id)
-		run := atom("trun", []byte{0, 0, 0, 0, 0, 0, 4, 0}) // 1024 samples of which it says nothing
+		run := atom("trun", []byte{0, 0, 0, 0, 0, 0, 4, 0}) // 1024 samples with default values
 		segment := atom("moof", atom("mfhd", make([]byte, 8)), atom("traf", atom("tfhd", track), bytes.Repeat(run, runs)))
 		segment = append(segment, atom("mdat")...)
 		if samples, err := h.Samples(segment); (err == nil) != want || len(samples) > maxSamples {
@@ -159,7 +159,7 @@ func FuzzSamples(f *testing.F) {
 		if err != nil {
 			return
 		}
-		samples, _ := h.Samples(segment) //nolint:errcheck // it may be broken
+		samples, _ := h.Samples(segment) //nolint:errcheck // errors are expected
 		for _, s := range samples {
 			track := h.Tracks[s.Track]
 			track.Packetize(track.NewPacketizer(0), &s, func([]byte) {})

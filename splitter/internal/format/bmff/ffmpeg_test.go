@@ -11,7 +11,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// Segments of another muxer are understood, with pictures in any order. Sound and pictures that begin together are shown together.
+// ffmpeg's segments are parsed, also with B-frames, and audio and video stay in sync.
 func TestFFmpegSegments(t *testing.T) {
 	t.Parallel()
 	proxytest.Need(t, "ffmpeg", "ffmpeg")

@@ -1,11 +1,11 @@
-// Package fmp4 reads fragmented MP4 as live playlists of HLS have it (ISO/IEC 14496-12 §8.8): a header, and segments that go
-// with it.
+// Package bmff reads the ISO base media file format (ISO/IEC 14496-12). It has the box, edit list and fragment parsers
+// that live and stored MP4 share, on top of mp4ff. For live HLS, it also converts fragmented MP4 to RTP:
 //
-//	header  ──► Header: the tracks, as a description has them
-//	segment ──► samples, in the order in which they are decoded ──► packets of RTP
+//	init segment  ──► Init: the tracks, and their SDP
+//	media segment ──► samples in DTS order ──► RTP packets
 //
-// It takes the first track of pictures and the first one of sound that a flow can carry: H.264 and H.265; AAC, MPEG audio,
-// AC-3 and Opus. It decodes nothing and dials nobody. Segments are read whole.
+// An Init has the first video track in H.264 or H.265, and the first audio track in AAC, MPEG audio, AC-3 or Opus. The
+// package does no I/O and decodes no media.
 package bmff
 
 import (
@@ -17,9 +17,9 @@ import (
 	"weir/proxy/sdp"
 )
 
-// A Header says what segments have.
+// An Init is a parsed init segment.
 type Init struct {
-	Tracks []*Track // pictures first; one at least
+	Tracks []*Track // at least one; video first
 
 	defaults TrackDefaults
 }
@@ -41,7 +41,7 @@ func ReadInit(b []byte) (*Init, error) {
 	return selectTracks(moov)
 }
 
-// choose takes the first track of pictures and the first one of sound that are of use.
+// selectTracks selects the first supported video track and the first supported audio track.
 func selectTracks(moov *box.MoovBox) (*Init, error) {
 	h, others := &Init{defaults: ReadTrackDefaults(moov)}, []string(nil)
 	for _, kind := range []string{"vide", "soun"} {
@@ -80,7 +80,7 @@ func selectTracks(moov *box.MoovBox) (*Init, error) {
 	return h, nil
 }
 
-// Describe makes a description of tracks, which may be of several headers.
+// Describe returns the SDP for some tracks, which may come from several init segments.
 func Describe(tracks []*Track) (*sdp.Session, error) {
 	text := "v=0\r\no=- 0 0 IN IP4 0.0.0.0\r\ns=-\r\nt=0 0\r\n"
 	for i, t := range tracks {

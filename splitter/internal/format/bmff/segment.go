@@ -9,14 +9,14 @@ import (
 	"weir/proxy/rtp"
 )
 
-// A Sample is a picture or a frame of sound. Its times are since the zero of the encoder's clock, which all tracks share.
+// A Sample is a video or audio frame, with its DTS, PTS and duration on the timeline that all tracks share.
 type Sample struct {
-	Track                 int // its place in Header.Tracks
+	Track                 int // index in Init.Tracks
 	Decoded, Shown, Lasts time.Duration
-	Data                  []byte // of the segment
+	Data                  []byte // a slice of the segment
 }
 
-// maxSamples is more than any segment has. Each takes memory, and a few bytes can claim a thousand of them.
+// maxSamples bounds the samples of a live segment. Each takes memory, and a few bytes can declare a thousand.
 const maxSamples = 1 << 17
 
 // Samples returns the samples of a media segment in DTS order. After an error, it returns those that it has read.

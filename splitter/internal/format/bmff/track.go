@@ -17,23 +17,24 @@ import (
 	"weir/splitter/frames"
 )
 
-// A Track is one that a flow can carry.
+// A Track is a track of an init segment that can be sent over RTP.
 type Track struct {
 	Type  string // "video" or "audio"
-	About string // as rtpmap has it
+	About string // the value of a=rtpmap
 	Fmtp  string
-	Rate  int // ticks a second of RTP
+	Rate  int // RTP clock rate
 
-	codec      rtp.Codec         // of pictures
-	sets       [][]byte          // their parameter sets, in the order in which a decoder wants them
-	audioCodec frames.AudioCodec // of sound
+	codec      rtp.Codec // for video
+	sets       [][]byte  // parameter sets, in decoding order
+	audioCodec frames.AudioCodec
 
 	id        uint32
-	timescale int64 // ticks a second in the file
-	dtsOffset int64 // is added to times in the file
+	timescale int64 // ticks per second in the file
+	dtsOffset int64 // from the edit list, in ticks
 }
 
-// trackOf reads a sample entry. It is nil for what a flow does not carry, and an error for what is locked.
+// parseSampleEntry returns the track for a sample entry. It returns nil for an unsupported codec, and an error for an
+// encrypted track.
 func parseSampleEntry(entry box.Box) (*Track, error) {
 	switch x := entry.(type) {
 	case *box.VisualSampleEntryBox:
@@ -50,7 +51,7 @@ func parseSampleEntry(entry box.Box) (*Track, error) {
 	return nil, nil
 }
 
-// locked says that somebody sells the keys.
+// drmError returns the error for an encrypted track.
 func drmError(kind string, config *box.SinfBox) error {
 	scheme := "an unknown scheme"
 	if config != nil && config.Schm != nil {
@@ -110,7 +111,8 @@ func audioTrack(x *box.AudioSampleEntryBox) *Track {
 	return t
 }
 
-// elementary reads what is said of AAC and MPEG audio (ISO/IEC 14496-1 §7.2.6.6).
+// withESDS completes an AAC or MPEG audio track from its decoder configuration (ISO/IEC 14496-1 §7.2.6.6). It returns
+// nil if the configuration is invalid.
 func (t *Track) withESDS(d *box.DecoderConfigDescriptor) *Track {
 	if d.ObjectType == 0x69 || d.ObjectType == 0x6b {
 		t.audioCodec, t.Rate, t.About = frames.MPEG, 90000, "MPA/90000"
@@ -126,29 +128,30 @@ func (t *Track) withESDS(d *box.DecoderConfigDescriptor) *Track {
 	return t
 }
 
-// payloadType is that of the track with a number in a description.
+// payloadType returns the RTP payload type of the track with the given index in the SDP.
 func payloadType(number int) int { return 96 + number }
 
-// Writer makes packets of the track with a number in a description, which fit datagrams.
+// NewPacketizer returns a packetizer for the track, given its index in the SDP.
 func (t *Track) NewPacketizer(number int) *frames.Packetizer {
 	return &frames.Packetizer{Type: uint8(payloadType(number)), SSRC: uint32(number) + 1, Most: maxPayload}
 }
 
-// maxPayload is what fits a datagram on all usual ways, in bytes.
+// maxPayload is the RTP payload size that fits in the MTU of all common paths.
 const maxPayload = 1400
 
-// Like reports whether players of a track can go on with another one. Parameter sets may be others: they come with the pictures.
+// IsCompatible reports whether a player can continue from t to o. Video parameter sets may differ, because they are
+// sent in band.
 func (t *Track) IsCompatible(o *Track) bool {
 	return t.About == o.About && (t.Type == "video" || t.Fmtp == o.Fmtp)
 }
 
-// Stamp is the time stamp of RTP for a time of the encoder's clock.
+// Timestamp converts a sample's time to an RTP timestamp.
 func (t *Track) Timestamp(at time.Duration) uint32 {
 	rate := int64(t.Rate)
 	return uint32(int64(at/time.Second)*rate + (int64(at%time.Second)*rate+int64(time.Second)/2)/int64(time.Second))
 }
 
-// Write gives the packets of a sample.
+// Packetize passes the RTP packets of a sample to emit.
 func (t *Track) Packetize(w *frames.Packetizer, s *Sample, emit func(pkt []byte)) {
 	ts := t.Timestamp(s.Shown)
 	if t.Type == "audio" {
@@ -161,7 +164,7 @@ func (t *Track) Packetize(w *frames.Packetizer, s *Sample, emit func(pkt []byte)
 	}
 }
 
-// units are those of a picture. A key frame has parameter sets before it.
+// nalUnits splits a video sample into NAL units. It inserts the parameter sets before a keyframe that lacks them.
 func (t *Track) nalUnits(data []byte) (all [][]byte) {
 	key, sets := false, false
 	for len(data) > 4 {
@@ -177,7 +180,7 @@ func (t *Track) nalUnits(data []byte) (all [][]byte) {
 	if key && !sets {
 		at := 0
 		if k := frames.NALType(t.codec, all[0][0]); t.codec == rtp.H264 && k == 9 || t.codec == rtp.H265 && k == 35 {
-			at = 1 // what says that a picture begins has to be first
+			at = 1 // the access unit delimiter must stay first
 		}
 		return slices.Insert(all, at, t.sets...)
 	}

@@ -13,23 +13,24 @@ import (
 	"weir/splitter/frames"
 )
 
-// A format is what players have to know before the first frame. MP3 may change its rate from frame to frame.
+// An audioFormat is what a decoder needs before the first frame. MPEG audio needs nothing, and may change its sample
+// rate between frames.
 type audioFormat struct {
 	codec    audioCodec
-	rate     int // samples per second, of AAC
-	channels int // of AAC
-	profile  int // of AAC: its object type
+	rate     int // AAC sample rate
+	channels int // AAC only
+	profile  int // AAC audio object type
 }
 
 type audioCodec byte
 
 const (
-	mpeg audioCodec = iota // MP3 and its older layers
+	mpeg audioCodec = iota // MPEG audio, layers I to III
 	aac
 	opus
 )
 
-// payloadType is that of RTP.
+// payloadType returns the RTP payload type.
 func (f audioFormat) payloadType() int {
 	if f.codec == mpeg {
 		return 14 // RFC 3551
@@ -37,7 +38,7 @@ func (f audioFormat) payloadType() int {
 	return 96
 }
 
-// clock is that of time stamps, in ticks per second.
+// clockRate returns the RTP clock rate.
 func (f audioFormat) clockRate() int {
 	switch f.codec {
 	case mpeg:
@@ -48,12 +49,12 @@ func (f audioFormat) clockRate() int {
 	return f.rate
 }
 
-// voice is how frames of the format go into packets.
+// frameCodec returns the codec for the packetizer.
 func (f audioFormat) frameCodec() frames.AudioCodec {
 	return [...]frames.AudioCodec{mpeg: frames.MPEG, aac: frames.AAC, opus: frames.Opus}[f.codec]
 }
 
-// coding is how a format is called in a description, and what is said of it.
+// rtpmap returns the values of a=rtpmap and a=fmtp.
 func (f audioFormat) rtpmap() (name, parameters string, err error) {
 	switch f.codec {
 	case mpeg:
@@ -67,7 +68,7 @@ func (f audioFormat) rtpmap() (name, parameters string, err error) {
 		"streamtype=5;profile-level-id=1;mode=AAC-hbr;sizelength=13;indexlength=3;indexdeltalength=3;config=" + hex.EncodeToString(config), err
 }
 
-// describe is for players, with what the station says of itself.
+// describe returns the SDP, with the name, description, genre and bitrate from the ICY headers.
 func (f audioFormat) describe(h http.Header) (*sdp.Session, error) {
 	name, parameters, err := f.rtpmap()
 	if err != nil {
@@ -93,7 +94,7 @@ func (f audioFormat) describe(h http.Header) (*sdp.Session, error) {
 	return sdp.Parse([]byte(b.String()))
 }
 
-// said is what a station says of itself, on one line.
+// icyHeader returns the value of an Icy- or Ice- header as one line of UTF-8.
 func icyHeader(h http.Header, field string) string {
 	for _, before := range []string{"Icy-", "Ice-"} {
 		if v := strings.Join(strings.Fields(decodeText([]byte(h.Get(before+field)))), " "); v != "" {
@@ -103,7 +104,8 @@ func icyHeader(h http.Header, field string) string {
 	return ""
 }
 
-// bitRate is in kbit/s. Some servers say it twice, or more behind it.
+// bitRate returns the Icy-Br header in kbit/s, or "" if it is implausible. Some servers repeat the number, or append
+// text.
 func bitRate(h http.Header) string {
 	v := icyHeader(h, "Br")
 	if end := strings.IndexFunc(v, func(r rune) bool { return r < '0' || r > '9' }); end >= 0 {

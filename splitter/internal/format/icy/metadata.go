@@ -11,14 +11,14 @@ import (
 	"golang.org/x/text/encoding/charmap"
 )
 
-// titled is sound that has titles in between, every so many bytes (ICY). It reads as the sound alone.
+// metadataReader removes the ICY metadata blocks that a server inserts after every interval bytes of audio.
 type metadataReader struct {
 	io.Reader
 	interval, remaining int
 	onTitle             func(string)
 }
 
-// newTitled returns the sound of an answer.
+// newMetadataReader returns a reader of the audio in body. It is body itself if there is no Icy-Metaint header.
 func newMetadataReader(h http.Header, body io.Reader, onTitle func(string)) io.Reader {
 	interval, err := strconv.Atoi(strings.TrimSpace(h.Get("Icy-Metaint")))
 	if err != nil || interval <= 0 {
@@ -40,7 +40,7 @@ func (m *metadataReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// title reads what comes between the sound. No bytes mean that nothing has changed.
+// readMetadata reads one metadata block. An empty block means that the title has not changed.
 func (m *metadataReader) readMetadata() error {
 	var block [1 + 255*16]byte
 	if _, err := io.ReadFull(m.Reader, block[:1]); err != nil {
@@ -56,7 +56,7 @@ func (m *metadataReader) readMetadata() error {
 	return nil
 }
 
-// streamTitle reads "StreamTitle='…';StreamUrl='…';". There is no rule for quotes within.
+// parseStreamTitle extracts the title from "StreamTitle='…';StreamUrl='…';". Quotes in the title are not escaped.
 func parseStreamTitle(b []byte) (title string, ok bool) {
 	_, b, ok = bytes.Cut(b, []byte("StreamTitle="))
 	if !ok {
@@ -71,8 +71,8 @@ func parseStreamTitle(b []byte) (title string, ok bool) {
 	return strings.TrimSpace(decodeText(b)), true
 }
 
-// decode returns text whose encoding nobody names: UTF-8 if it can be that, else that of Windows, which is Cyrillic where most
-// letters are none of ours.
+// decodeText converts text in an undeclared encoding to UTF-8. Invalid UTF-8 is read as Windows-1251 if most letters
+// are not ASCII, and as Windows-1252 otherwise.
 func decodeText(b []byte) string {
 	if utf8.Valid(b) {
 		return string(b)

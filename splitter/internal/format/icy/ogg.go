@@ -13,13 +13,14 @@ import (
 	"weir/splitter/frames"
 )
 
-// An oggReader takes packets of Opus out of pages (RFC 3533, RFC 7845). Stations begin another stream with each title.
+// An oggReader extracts Opus packets from Ogg pages (RFC 3533, RFC 7845). Servers chain a new logical stream for each
+// title.
 type oggReader struct {
 	in      *bufio.Reader
 	onTitle func(string)
 
-	lacing      []byte // of the page's segments that have not been read
-	isFirstPage bool   // the page begins a stream
+	lacing      []byte // the unread lacing values of the current page
+	isFirstPage bool   // the page starts a logical stream
 	packet      []byte
 	f           frame
 }
@@ -49,7 +50,7 @@ func (o *oggReader) next() (*frame, error) {
 	}
 }
 
-// read reads the next packet. first says that a stream begins with it.
+// readPacket reads the next packet into o.packet, and reports whether it is the first of a logical stream.
 func (o *oggReader) readPacket() (first bool, err error) {
 	o.packet = o.packet[:0]
 	for {
@@ -75,10 +76,10 @@ func (o *oggReader) readPacket() (first bool, err error) {
 	}
 }
 
-// maxTags is how long a packet may be: tags have pictures.
+// maxOggPacketSize bounds a packet. It is large because comment headers may contain cover art.
 const maxOggPacketSize = 16 << 20
 
-// page reads the header of the next page.
+// readPageHeader reads the header and the segment table of the next page.
 func (o *oggReader) readPageHeader() error {
 	var h [27]byte
 	if _, err := io.ReadFull(o.in, h[:]); err != nil {
@@ -92,13 +93,13 @@ func (o *oggReader) readPageHeader() error {
 		return err
 	}
 	if h[5]&1 == 0 {
-		o.packet = o.packet[:0] // what it would go on with is lost
+		o.packet = o.packet[:0] // not a continued page, so a partial packet is lost
 	}
 	o.isFirstPage = h[5]&2 != 0
 	return nil
 }
 
-// comments reads what is on the air out of the tags of a file, "" if they do not say.
+// titleFromComments returns "artist - title" from a Vorbis comment header, or whichever of the two it has.
 func titleFromComments(b []byte) string {
 	take := func() (text []byte) {
 		if len(b) < 4 {
@@ -108,7 +109,7 @@ func titleFromComments(b []byte) string {
 		text, b = b[4:4+n], b[4+n:]
 		return text
 	}
-	take() // who has made the file
+	take() // the vendor string
 	if len(b) < 4 {
 		return ""
 	}

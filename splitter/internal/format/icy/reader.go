@@ -1,9 +1,8 @@
-// Package station reads endless sound as Icecast and SHOUTcast servers send it, and writes packets of it for a flow.
+// Package icy converts an Icecast or SHOUTcast audio stream to RTP.
 //
-//	answer over HTTP ──► without titles (ICY) ──► frames of MP3 or AAC, or Opus in Ogg ──► RTP
+//	HTTP response body ──► ICY metadata removed ──► MP3 or AAC frames, or Opus in Ogg ──► RTP
 //
-// It dials nobody: whoever has an answer opens a station with it. It decodes nothing. What is not sound, such as tags and the
-// headers of files that are played, is left out.
+// The caller makes the HTTP request. The package decodes no audio, and drops ID3 tags and VBR headers.
 package icy
 
 import (
@@ -18,42 +17,42 @@ import (
 	"weir/splitter/frames"
 )
 
-// ErrFormat says that a station sends something that a flow does not carry.
+// ErrFormat is returned for a stream in an unsupported format.
 var ErrFormat = errors.New("neither MP3, AAC nor Opus")
 
-// errOther says that a station has gone over to another format. Whoever listens has to begin anew.
+// errFormatChanged ends a stream whose format changes, because players then need a new SDP.
 var errFormatChanged = errors.New("the station sends another format now")
 
-// A Station is an answer that is being read, by one goroutine.
+// A Reader reads one Icecast or SHOUTcast response. It is not safe for concurrent use.
 type Reader struct {
-	About *sdp.Session // for viewers
+	About *sdp.Session // the stream's SDP
 
 	frames     frameReader
-	audio      *bufio.Reader // that in reads
-	raw        *bufio.Reader // with titles
+	audio      *bufio.Reader // the body without ICY metadata
+	raw        *bufio.Reader // the body with ICY metadata
 	body       *blockDetector
-	first      *frame // that About was made of, until Run gives it away
+	first      *frame // read by Open; nil once it is delivered
 	format     audioFormat
 	packetizer frames.Packetizer
-	played     time.Duration // sound so far
-	title      string        // the last one
+	played     time.Duration // duration of the audio delivered so far
+	title      string        // the current one
 	onTitle    func(title string)
 }
 
-// A frame is some sound that is decoded as one.
+// A frame is one audio frame.
 type frame struct {
-	data     []byte // good until the next frame is read
+	data     []byte // valid until the next frame is read
 	duration time.Duration
 	format   audioFormat
 }
 
-// A frameReader finds frames in what a station sends.
+// A frameReader returns the successive frames of a stream.
 type frameReader interface{ next() (*frame, error) }
 
-// maxFrame is more than any frame has, in bytes.
+// maxFrameSize is the size of the read buffers, which is larger than any frame.
 const maxFrameSize = 64 << 10
 
-// Open reads of an answer until it knows what there is to hear.
+// Open reads a response body up to its first frame, which determines the format.
 func Open(h http.Header, body io.Reader) (*Reader, error) {
 	s := &Reader{onTitle: func(string) {}, body: &blockDetector{Reader: body}}
 	s.raw = bufio.NewReaderSize(s.body, maxFrameSize)
@@ -79,7 +78,7 @@ func Open(h http.Header, body io.Reader) (*Reader, error) {
 // maxTitleSize bounds a title in bytes. An Ogg comment can have megabytes.
 const maxTitleSize = 4 << 10
 
-// tell passes a title on.
+// setTitle reports a changed title to the sink.
 func (r *Reader) setTitle(title string) {
 	if len(title) > maxTitleSize {
 		title = strings.Clone(strings.ToValidUTF8(title[:maxTitleSize], ""))
@@ -90,7 +89,7 @@ func (r *Reader) setTitle(title string) {
 	}
 }
 
-// next is the next frame.
+// next returns the next frame, or errFormatChanged.
 func (r *Reader) next() (*frame, error) {
 	f, err := r.first, error(nil)
 	if r.first = nil; f == nil {
@@ -104,11 +103,11 @@ func (r *Reader) next() (*frame, error) {
 	return f, nil
 }
 
-// exhausted reports, once, that all which had come has been read, and that more had to be waited for.
+// isDrained reports whether less than a frame is buffered, and a read has blocked since it last returned true.
 func (r *Reader) isDrained(f *frame) bool {
 	left := r.audio.Buffered() + r.raw.Buffered()
 	if scan, ok := r.frames.(*frameScanner); ok {
-		left -= scan.size // it is read when the next frame is
+		left -= scan.size // the current frame is still buffered
 	}
 	if !r.body.hasBlocked || left >= len(f.data) {
 		return false
@@ -117,7 +116,7 @@ func (r *Reader) isDrained(f *frame) bool {
 	return true
 }
 
-// awaited is an answer that knows whether somebody had to wait for what came of it.
+// blockDetector is a reader that records whether a Read had to wait for data.
 type blockDetector struct {
 	io.Reader
 	hasBlocked bool
@@ -133,10 +132,10 @@ func (d *blockDetector) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// maxPayload is what fits a datagram on all usual ways, in bytes.
+// maxPayload is the RTP payload size that fits in the MTU of all common paths.
 const maxPayload = 1400
 
-// give passes a frame on as RTP.
+// emit sends a frame to sink as RTP.
 func (r *Reader) emit(f *frame, now time.Time, sink Sink) {
 	clock := time.Duration(f.format.clockRate())
 	ts := uint32(r.played/time.Second*clock + r.played%time.Second*clock/time.Second)

@@ -18,7 +18,7 @@ import (
 	"weir/proxy/rtp"
 )
 
-// mp3 is a frame of 128 kbit/s that can be told from others.
+// mp3 returns a 128 kbit/s MP3 frame that carries the number n.
 func mp3(n int) []byte {
 	f := make([]byte, 417)
 	copy(f, "\xff\xfb\x90\xc4")
@@ -26,7 +26,7 @@ func mp3(n int) []byte {
 	return f
 }
 
-// adts is a frame of AAC, 48 kHz stereo, with its header.
+// adts returns a 48 kHz stereo ADTS frame that carries the number n.
 func adts(n int) []byte {
 	f := make([]byte, 200)
 	copy(f, []byte{0xff, 0xf1, 0x4c, 0x80, 200 >> 3, 0x1f, 0xfc})
@@ -34,7 +34,7 @@ func adts(n int) []byte {
 	return f
 }
 
-// ogg is a page with one packet.
+// ogg returns an Ogg page with one packet.
 func ogg(kind byte, packet string) []byte {
 	h := make([]byte, 27)
 	copy(h, "OggS")
@@ -56,7 +56,7 @@ func tags(values ...string) string {
 	return string(b)
 }
 
-// A taker is a Listener.
+// testSink is a Sink that records titles and passes packets to a function.
 type testSink struct {
 	packet func(pkt []byte, now time.Time)
 	titles []string
@@ -65,7 +65,7 @@ type testSink struct {
 func (l *testSink) Packet(_ int, pkt []byte, now time.Time) { l.packet(pkt, now) }
 func (l *testSink) Title(title string)                      { l.titles = append(l.titles, title) }
 
-// hear opens a station and returns the payloads, titles and error that it gives until its end.
+// readStream reads a stream to its end, and returns its RTP payloads, its titles and the final error.
 func readStream(t *testing.T, h http.Header, sent []byte, state *ResumeState) (s *Reader, audio [][]byte, titles []string, err error) {
 	t.Helper()
 	s, err = Open(h, bytes.NewReader(sent))
@@ -77,8 +77,8 @@ func readStream(t *testing.T, h http.Header, sent []byte, state *ResumeState) (s
 	return s, audio, l.titles, err
 }
 
-// A radio that plays files sends their tags and headers, too, and begins anywhere. Only sound gets through, with the titles in
-// between.
+// A stream may start mid-frame, and contain ID3 tags and VBR headers. Only the audio frames and the ICY titles come
+// out.
 func TestMP3(t *testing.T) {
 	info := mp3(0)
 	copy(info[36:], "Xing")
@@ -120,13 +120,13 @@ func TestAAC(t *testing.T) {
 		t.Errorf("%+v", m)
 	}
 	low := adts(4)
-	low[2] = 0x58 // 22.05 kHz: players would have to begin anew
+	low[2] = 0x58 // 22.05 kHz, which needs a new SDP
 	if _, got, _, err := readStream(t, http.Header{}, slices.Concat(adts(1), adts(2), low, low), &ResumeState{}); !errors.Is(err, errFormatChanged) || len(got) != 2 {
 		t.Errorf("another rate: %d packets, %v", len(got), err)
 	}
 }
 
-// A station in Ogg begins another stream with each title. Vorbis is refused with a word about it.
+// Chained Ogg streams yield their titles. Vorbis is refused with an error that names it.
 func TestOpus(t *testing.T) {
 	long := "\x78" + strings.Repeat("x", 600)
 	sent := slices.Concat(ogg(2, "OpusHead"), ogg(0, tags("ARTIST=A", "title=B")), ogg(0, "\x78one"), ogg(0, long),
@@ -149,7 +149,7 @@ func TestOpus(t *testing.T) {
 	}
 }
 
-// A connection that is lost and made again costs no frame, and repeats none, as long as the server still has them.
+// A reconnect neither loses nor repeats a frame, as long as the server's burst covers the outage.
 func TestResumeAfterReconnect(t *testing.T) {
 	f := func(name string, lost time.Duration, from, sink int, want ...int) {
 		t.Run(name, func(t *testing.T) {
@@ -164,17 +164,17 @@ func TestResumeAfterReconnect(t *testing.T) {
 				in, out := io.Pipe()
 				go func() {
 					for i := from; i < sink; i++ {
-						out.Write(mp3(i)) //nolint:errcheck // the test sees it
+						out.Write(mp3(i)) //nolint:errcheck // a failure shows as missing frames
 					}
 					time.Sleep(time.Second)
-					out.Write(append(mp3(sink), mp3(sink+1)...)) //nolint:errcheck // likewise
+					out.Write(append(mp3(sink), mp3(sink+1)...)) //nolint:errcheck // a failure shows as missing frames
 					out.Close()
 				}()
 				s, err := Open(http.Header{}, in)
 				proxytest.Must(t, err)
 				var got []int
 				last := state.lastFrameAt
-				s.Run(context.Background(), state, &testSink{packet: func(pkt []byte, now time.Time) { //nolint:errcheck // it ends
+				s.Run(context.Background(), state, &testSink{packet: func(pkt []byte, now time.Time) { //nolint:errcheck // it ends with EOF
 					if got = append(got, int(binary.BigEndian.Uint32(rtp.Payload(pkt)[104:]))); now.Before(last) {
 						t.Errorf("frame %d came %v before the last one", got[len(got)-1], last.Sub(now))
 					}
@@ -187,7 +187,8 @@ func TestResumeAfterReconnect(t *testing.T) {
 		})
 	}
 	f("the server still has it", 3*time.Second, 50, 215, 100)
-	f("the server has begun anew", time.Second, 1000, 1100, 1024) // 2 s: until the next frame came
+	// 2 s of frames: the outage and the wait for the burst to end
+	f("the server has begun anew", time.Second, 1000, 1100, 1024)
 }
 
 func TestDecodeText(t *testing.T) {
@@ -209,7 +210,7 @@ func FuzzOpen(f *testing.F) {
 	f.Fuzz(func(t *testing.T, interval string, sent []byte) {
 		s, err := Open(http.Header{"Icy-Metaint": {interval}}, bytes.NewReader(sent))
 		if err == nil {
-			s.Run(t.Context(), &ResumeState{}, &testSink{packet: func(pkt []byte, _ time.Time) { //nolint:errcheck // it ends
+			s.Run(t.Context(), &ResumeState{}, &testSink{packet: func(pkt []byte, _ time.Time) { //nolint:errcheck // it ends with EOF
 				if len(rtp.Payload(pkt)) == 0 {
 					t.Error("a packet without sound")
 				}

@@ -10,23 +10,24 @@ import (
 	"weir/proxy"
 )
 
-// A Seam is where the sound of a station has been cut off, for the next answer to go on behind it. The zero value is ready: nothing
-// has been heard.
+// ResumeState remembers the last frames of a connection, so that the next connection continues without a gap or a
+// repeat. The zero value is ready to use.
 type ResumeState struct {
-	hashes      []uint64  // the newest frames, oldest first
-	lastFrameAt time.Time // when the newest one came
+	hashes      []uint64 // of the last frames, oldest first
+	lastFrameAt time.Time
 }
 
 const (
-	// certain is how many frames have to be the same for two answers to be of one station.
+	// resumeFrames is the number of consecutive frames that must match to find the resume point.
 	resumeFrames = 8
-	// settles is how long the sound that a server sends at once, as it begins, is waited for.
+	// burstDuration is how long to collect the burst of buffered audio that a server sends on connect.
 	burstDuration = 300 * time.Millisecond
 	// maxBurstSize bounds the buffered burst in bytes. Icecast sends 64 KiB by default.
 	maxBurstSize = 4 << 20
-	// rest is between two looks at what has come. Servers send each frame by itself, and to wake up for it costs more than to read it.
+	// pollInterval is the pause after the input is drained. Servers send each frame separately, and waking for each one
+	// costs more than reading it.
 	pollInterval = 500 * time.Millisecond
-	// ahead is by how much a server may be ahead of time. One that sends a file is read as it plays.
+	// maxLead is how far a stream may run ahead of real time. It paces a server that sends a file at full speed.
 	maxLead = 30 * time.Second
 )
 
@@ -39,19 +40,19 @@ func (s *ResumeState) record(f *frame, now time.Time) {
 	s.hashes = append(s.hashes, maphash.Bytes(seed, f.data))
 }
 
-// A Listener takes what a station sends. It must not wait.
+// A Sink receives the output of a Reader. Its methods must not block.
 type Sink interface {
-	// Packet takes a packet of RTP, which is valid during the call, and when it came.
+	// Packet receives an RTP packet and its arrival time. The packet is valid only during the call.
 	Packet(medium int, pkt []byte, now time.Time)
-	// Title is told what is on the air from the next packet on.
+	// Title receives the now-playing title, which applies from the next packet.
 	Title(title string)
 }
 
-// Run gives packets away until the station ends or ctx is done. Servers begin with sound that has been on the air already. Whoever
-// has heard the station before gets only what is missing.
+// Run passes packets to sink until the stream ends or ctx is done. Servers start with a burst of past audio. After a
+// reconnect, Run skips the part of it that was already delivered.
 func (r *Reader) Run(ctx context.Context, state *ResumeState, sink Sink) error {
 	r.onTitle = sink.Title
-	if r.title != "" || len(state.hashes) == 0 { // what was on the air before a broken line still is, until the station says more
+	if r.title != "" || len(state.hashes) == 0 { // after a reconnect, the old title holds until a new one arrives
 		sink.Title(r.title)
 	}
 	if len(state.hashes) > 0 {
@@ -77,7 +78,7 @@ func (r *Reader) Run(ctx context.Context, state *ResumeState, sink Sink) error {
 	return ctx.Err()
 }
 
-// resume gives away what has been on the air since the seam.
+// resume reads the initial burst, and delivers the frames that follow the resume point.
 func (r *Reader) resume(state *ResumeState, sink Sink) error {
 	var burst []*frame
 	for start, size := time.Now(), 0; time.Since(start) < burstDuration && size < maxBurstSize; {
@@ -101,7 +102,8 @@ func (r *Reader) resume(state *ResumeState, sink Sink) error {
 	return nil
 }
 
-// missing is what of some frames has not been heard. Where that cannot be told it is the newest, as many as were missed.
+// unplayed returns the frames of a burst after those with the given hashes. Without a match, it returns as many of the
+// newest frames as cover the outage.
 func unplayed(burst []*frame, hashes []uint64, outage time.Duration) []*frame {
 	sums := make([]uint64, len(burst))
 	for i, f := range burst {

@@ -8,19 +8,19 @@ import (
 	"weir/splitter/frames"
 )
 
-// A scanner finds frames of MPEG audio, and of AAC with headers (ADTS), between whatever else there is.
+// A frameScanner finds MPEG audio and ADTS frames in a byte stream, and skips everything else.
 type frameScanner struct {
 	in       *bufio.Reader
-	size     int  // of the frame that was returned last, which is still in the buffer
-	isSynced bool // the frame before the next one was whole: it needs no other to prove it
+	size     int  // of the last returned frame, which is still buffered
+	isSynced bool // a valid frame came last, so the next needs no confirmation
 	f        frame
 }
 
-// maxNoise is how many bytes without a frame are enough to say that a station sends something else.
+// maxGarbageSize is the number of bytes without a frame after which the format counts as unsupported.
 const maxGarbageSize = 256 << 10
 
 func (s *frameScanner) next() (*frame, error) {
-	s.in.Discard(s.size) //nolint:errcheck // it was there
+	s.in.Discard(s.size) //nolint:errcheck // the bytes are buffered
 	s.size = 0
 	for skipped := 0; skipped < maxGarbageSize; skipped++ {
 		b, err := s.in.Peek(10)
@@ -40,12 +40,12 @@ func (s *frameScanner) next() (*frame, error) {
 			continue
 		}
 		s.isSynced = false
-		s.in.Discard(1) //nolint:errcheck // it was there
+		s.in.Discard(1) //nolint:errcheck // the bytes are buffered
 	}
 	return nil, ErrFormat
 }
 
-// read takes the frame that begins with b, if one does. It leaves out the one that tells of the file that it begins.
+// tryFrame reports whether a frame starts at b, and makes it the current frame. It discards a VBR header frame.
 func (s *frameScanner) tryFrame(b []byte) (is bool) {
 	size, head, format, duration := parseFrameHeader(b)
 	if size == 0 {
@@ -63,15 +63,15 @@ func (s *frameScanner) tryFrame(b []byte) (is bool) {
 	}
 	s.isSynced = true
 	if format.codec == mpeg && isVBRHeader(data) {
-		s.in.Discard(size) //nolint:errcheck // it was there
+		s.in.Discard(size) //nolint:errcheck // the bytes are buffered
 		return true
 	}
 	s.f, s.size = frame{data: data[head:], duration: duration, format: format}, size
 	return true
 }
 
-// look reads the header of a frame: its size, how much of that is not given to players, its format and length. The size is 0 if
-// it is none.
+// parseFrameHeader returns a frame's size, the length of the header to strip for RTP, and its format and duration. The
+// size is 0 if b does not start a frame.
 func parseFrameHeader(b []byte) (size, head int, format audioFormat, duration time.Duration) {
 	if h, ok := frames.MPEGHeader(b); ok {
 		return h.Size, 0, audioFormat{codec: mpeg}, time.Duration(h.Samples) * time.Second / time.Duration(h.Rate)
@@ -97,11 +97,11 @@ func parseFrameHeader(b []byte) (size, head int, format audioFormat, duration ti
 // adtsRates are in the order of their numbers (ISO/IEC 14496-3 table 1.18).
 var adtsRates = []int{96000, 88200, 64000, 48000, 44100, 32000, 24000, 22050, 16000, 12000, 11025, 8000, 7350}
 
-// sameKind reports whether two headers can be of one stream: their first bytes, but for the padding and the bit rate.
+// isSameStream reports whether two frame headers match, apart from the bitrate and the padding.
 func isSameStream(a, b []byte) bool { return a[0] == b[0] && a[1] == b[1] && a[2]&0x0c == b[2]&0x0c }
 
-// tagged is how long a tag (ID3) is that begins with b; 0: none does. Stations send them in between with the files that they
-// play.
+// id3Size returns the size of the ID3v1 or ID3v2 tag that starts at b, or 0. Servers pass on the tags of the files that
+// they play.
 func id3Size(b []byte) int {
 	switch {
 	case bytes.HasPrefix(b, []byte("ID3")) && b[6]|b[7]|b[8]|b[9] < 0x80:
@@ -116,9 +116,10 @@ func id3Size(b []byte) int {
 	return 0
 }
 
-// tellsOfFile reports whether a frame is no sound but says how long a file is: players would take that for the stream's.
+// isVBRHeader reports whether a frame is a Xing, Info or VBRI header. Players would take the file length in it for the
+// length of the stream.
 func isVBRHeader(f []byte) bool {
-	for _, at := range []int{13, 21, 36} { // behind what Layer III says of one or two channels
+	for _, at := range []int{13, 21, 36} { // the possible ends of the Layer III side information
 		if len(f) < at+4 {
 			return false
 		}

@@ -1,16 +1,17 @@
-// Package film cuts stored films into segments as live HLS has them (ISO/IEC 14496-12). A film is read by ranges:
+// Package asset indexes a stored media file and muxes fragmented MP4 segments from it (ISO/IEC 14496-12). It reads the
+// file by byte ranges:
 //
-//	MP4 ─────────► tables, fragments ─┐
-//	playlist ────► list of strips ────┼──► Film: where each segment's samples are ──► Cut: the segment, when somebody asks
-//	MPEG-TS ─────► recording ─────────┘
+//	MP4 ───────────► packedIndex, fragmentReader ─┐
+//	HLS playlist ──► hlsReader ───────────────────┼──► Asset ──► MuxSegment, Samples
+//	MPEG-TS ───────► tsReader ────────────────────┘
 //
-// An MP4 may have its header first or last, 64-bit offsets, edit lists, pictures that are shown in another order than
-// they are decoded, and any frame rate. It may be fragmented, too, if it has an index of its fragments, or few of them.
-// A playlist is one of HLS with an end. Its segments are shots, in fragmented MP4 or MPEG-TS. A recording has no index at all.
-// Of each kind the first track counts that most players know. Nothing is decoded.
+// An MP4 may have its moov box first or last, 64-bit offsets, edit lists, B-frames and a variable frame rate. It may be
+// fragmented if it has an index of its fragments, or few of them. An HLS playlist must have EXT-X-ENDLIST, and its
+// segments may be fragmented MP4 or MPEG-TS. An MPEG-TS file has no index, and is searched by timestamp. One video and
+// one audio track are used, preferring widely supported codecs. Nothing is decoded.
 //
-// The package knows no HTTP, keeps no media and starts no goroutine. A Film never changes: any goroutine may use it. Of a film
-// of two hours it takes 4 to 8 MB. The same file gives the same segments everywhere.
+// The package does no HTTP, keeps no media and starts no goroutine. An Asset is safe for concurrent use. The same file
+// yields the same segments on every edge. Everything that a file declares is validated; see limits.go.
 package asset
 
 import (
@@ -23,25 +24,26 @@ import (
 	"weir/splitter/mp4"
 )
 
-// A File is one version of a stored file.
+// A File gives random access to one version of a stored file.
 type File interface {
-	// Range returns the bytes from one place up to another, and fewer where the file ends.
+	// Range returns the bytes in [from, to), or fewer at the end of the file.
 	Range(ctx context.Context, from, to int64) ([]byte, error)
-	// Size is that of the file in bytes. It is asked for after the first Range only.
+	// Size returns the file's size in bytes. It is called only after the first Range.
 	Size() int64
 }
 
-// A Folder is a File that names others, as a playlist does.
+// A PlaylistFile is a File that can open the files that it references.
 type PlaylistFile interface {
 	File
-	// Beside returns a file that this one has by a URI.
+	// Beside returns the file at a URI relative to this one.
 	Beside(uri string) (File, error)
 }
 
-// Whole is how long files are at most that a playlist names, in bytes. A Range from 0 up to it wants all of such a file.
+// WholeFile is the maximum size in bytes of a file that a playlist references. Range(0, WholeFile) requests all of such
+// a file.
 const WholeFile = 64 << 20
 
-// A Broken is an error that says what is wrong with a file. All others are about reading it.
+// A FormatError describes why a file is malformed or unsupported. All other errors come from reading the file.
 type FormatError string
 
 // Error implements error.
@@ -49,55 +51,55 @@ func (b FormatError) Error() string { return string(b) }
 
 func malformed(format string, args ...any) error { return FormatError(fmt.Sprintf(format, args...)) }
 
-// A Film is where everything is in a file.
+// An Asset is the index of a stored file: its tracks, its segments, and where their samples are.
 type Asset struct {
 	Head     *mp4.InitSegment
 	Segments []Segment
-	Version  string  // the same for the same file, whoever has read it
-	Rate     float64 // pictures per second, on average; 0 without pictures
-	Keyed    bool    // each segment begins with a key frame
-	Variants int     // films of the same content that the file stands for, see OpenVariant
-	Plays    bool    // browsers play the file itself
+	Version  string  // a content hash, the same on every edge
+	Rate     float64 // average frames per second; 0 without video
+	Keyed    bool    // every segment starts with a keyframe
+	Variants int     // number of variants in the file; see OpenVariant
+	Plays    bool    // browsers can play the source file directly
 
-	// Loop is how much later the film can begin anew. It is a little longer than the film: in no track may a sample be decoded
-	// before the last one has ended, or browsers drop pictures until the next key frame.
+	// Loop is the period at which the asset can repeat. It is slightly longer than the asset, so that the DTS of no
+	// track goes backward. Otherwise browsers drop video until the next keyframe.
 	Loop time.Duration
 
-	Weight int64 // in memory, in bytes
+	Weight int64 // memory used by the index, in bytes
 
 	tracks []track
 	reader segmentReader
 }
 
-// A Segment is a piece of a film.
+// A Segment describes one media segment by its start time, duration and size.
 type Segment struct {
 	Begins, Lasts time.Duration
-	Size          int64 // in bytes, about
+	Size          int64 // estimated, in bytes
 }
 
-// A track is one that is played.
+// A track is a track that was selected for playback.
 type track struct {
 	mp4.TrackInfo
 	config    DecoderConfig
-	id        uint32  // in the file
-	dtsOffset int64   // what is added to the file's time stamps, in ticks
-	silence   silence // of a list; tables have their own
+	id        uint32  // in the source file
+	dtsOffset int64   // added to the file's timestamps, in ticks
+	silence   silence // used for HLS and TS sources; a sampleTable has its own
 }
 
-// media has the samples of segments.
+// A segmentReader reads the samples of segments from one kind of container.
 type segmentReader interface {
-	// gather adds the samples that a segment has of some tracks, by their places in Film.tracks.
+	// readSegment passes the samples of segment n to sink. tracks holds indexes into Asset.tracks.
 	readSegment(ctx context.Context, f File, n int, tracks []int, sink SampleSink) error
 }
 
-// ErrNone says that there is no such segment or track.
+// ErrNotFound is returned for a segment, track or variant that the asset does not have.
 var ErrNotFound = errors.New("the film has no such part")
 
-// All stands for all tracks.
+// AllTracks selects all tracks in MuxSegment.
 const AllTracks = -1
 
-// Cut is a segment, of all tracks or only one, that is shown so much later than in the film. A track that is alone has the number 1,
-// as Track.Head has it.
+// MuxSegment returns segment n as fragmented MP4, with shift added to its timestamps. It contains one track or
+// AllTracks. A single track gets track ID 1, as in its own init segment.
 func (a *Asset) MuxSegment(ctx context.Context, from File, n, trackIndex int, shift time.Duration) (segment []byte, err error) {
 	if trackIndex < AllTracks || trackIndex >= len(a.tracks) {
 		return nil, ErrNotFound
@@ -116,13 +118,13 @@ func (a *Asset) MuxSegment(ctx context.Context, from File, n, trackIndex int, sh
 	return sink.Fragment(int64(n) + 1), nil
 }
 
-// Lasts is the length of the film.
+// Duration returns the length of the asset.
 func (a *Asset) Duration() time.Duration {
 	last := a.Segments[len(a.Segments)-1]
 	return last.Begins + last.Lasts - a.Segments[0].Begins
 }
 
-// Longest is the length of the longest segment.
+// MaxSegmentDuration returns the duration of the longest segment.
 func (a *Asset) MaxSegmentDuration() (d time.Duration) {
 	for _, s := range a.Segments {
 		d = max(d, s.Lasts)
@@ -130,7 +132,8 @@ func (a *Asset) MaxSegmentDuration() (d time.Duration) {
 	return d
 }
 
-// Bits are per second, at most and on average. The most is that of a segment that is no mere rest.
+// Bitrates returns the peak and the average bitrate in bits per second. The peak ignores segments shorter than half of
+// the longest, whose keyframe would inflate it.
 func (a *Asset) Bitrates() (peak, average int64) {
 	var size int64
 	var duration time.Duration
@@ -149,8 +152,8 @@ func bitrate(size int64, in time.Duration) int64 {
 	return int64(float64(8*size) / max(in, time.Millisecond).Seconds())
 }
 
-// Segments end before the first key frame after shortest. Where none comes for longest they end without one: a player that begins
-// there shows nothing until the next key frame.
+// A segment ends at the first keyframe after minSegmentDuration. If there is none within maxKeyframeWait, it ends
+// anyway, and a player that starts at the next segment shows nothing until a keyframe.
 const (
 	minSegmentDuration = 4 * time.Second
 	maxKeyframeWait    = 20 * time.Second

@@ -16,7 +16,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// A disk is a file on it, that counts how often it is read.
+// diskFile is a File on disk that counts its reads.
 type diskFile struct {
 	*os.File
 	reads int
@@ -42,7 +42,7 @@ func (d *diskFile) Range(_ context.Context, from, to int64) ([]byte, error) {
 	return b, err
 }
 
-// ffmpeg makes a file in a folder and returns its path.
+// ffmpeg runs ffmpeg in dir, and returns the path of the output file.
 func ffmpeg(t testing.TB, dir string, args ...string) string {
 	t.Helper()
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
@@ -54,7 +54,7 @@ func ffmpeg(t testing.TB, dir string, args ...string) string {
 	return filepath.Join(dir, args[len(args)-1])
 }
 
-// clip is a film of 20 s with B-frames, sound, and a key frame each 2 s, once for all tests.
+// clip returns a 20 s MP4 with B-frames, AAC and a keyframe every 2 s. It is encoded once for all tests.
 var clip = sync.OnceValues(func() ([]byte, error) {
 	dir, err := os.MkdirTemp("", "weir-film-")
 	if err != nil {
@@ -70,7 +70,7 @@ var clip = sync.OnceValues(func() ([]byte, error) {
 	return os.ReadFile(at)
 })
 
-// folder has clip.mp4, whose header is last.
+// clipDir returns a directory that contains clip.mp4, whose moov box is last.
 func clipDir(t testing.TB) string {
 	t.Helper()
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
@@ -81,7 +81,7 @@ func clipDir(t testing.TB) string {
 	return dir
 }
 
-// all is a film and all its segments.
+// muxFile opens a file, and returns the asset and its concatenated segments.
 func muxFile(t testing.TB, path string) (f *Asset, b []byte) {
 	t.Helper()
 	d := openFile(t, path)
@@ -99,13 +99,13 @@ func muxFile(t testing.TB, path string) (f *Asset, b []byte) {
 	return f, b
 }
 
-// A packet is one of a file as ffprobe sees it.
+// A probedPacket is a packet as ffprobe reports it.
 type probedPacket struct {
 	pts  float64
 	size string
 }
 
-// packets are those of pictures and of sound.
+// probePackets returns the packets of a file by codec type.
 func probePackets(t testing.TB, path string) map[string][]probedPacket {
 	t.Helper()
 	out, err := exec.Command("ffprobe", "-v", "error", "-show_entries", "packet=codec_type,pts_time,size", "-of", "csv=p=0", path).Output()
@@ -113,7 +113,7 @@ func probePackets(t testing.TB, path string) map[string][]probedPacket {
 	all := map[string][]probedPacket{}
 	for line := range strings.Lines(string(out)) {
 		fields := strings.Split(strings.TrimSpace(line), ",")
-		if len(fields) < 3 { // what else ffprobe has to say
+		if len(fields) < 3 { // side data
 			continue
 		}
 		at, err := strconv.ParseFloat(fields[1], 64)
@@ -123,7 +123,7 @@ func probePackets(t testing.TB, path string) map[string][]probedPacket {
 	return all
 }
 
-// Sound and pictures of all segments together are those of the file, and are shown together as there.
+// The segments together contain the source's packets, with the same audio and video sync.
 func TestSegmentsMatchSource(t *testing.T) {
 	t.Parallel()
 	dir := clipDir(t)
@@ -156,12 +156,12 @@ func TestSegmentsMatchSource(t *testing.T) {
 	f("noedits.mp4", "-c", "copy", "-use_editlist", "0")
 	f("fragments.mp4", "-c", "copy", "-movflags", "frag_keyframe+empty_moov")
 	f("rates.mp4", "-vf", "select='not(mod(n,7))+gt(mod(n,50),20)'", "-fps_mode", "vfr", "-c:v", "libx264", "-preset", "ultrafast", "-bf", "3", "-c:a", "copy")
-	f("headed.mp4", "-c", "copy", "-movflags", "frag_keyframe") // the first samples are the header's own
+	f("headed.mp4", "-c", "copy", "-movflags", "frag_keyframe") // the first samples are in the moov box
 	f("group.mp4", "-an", "-t", "1.5", "-c", "copy", "-movflags", "frag_keyframe")
 	f("late.mp4", "-itsoffset", "0.5", "-i", "clip.mp4", "-map", "0:v", "-map", "1:a", "-c", "copy")
 }
 
-// Where a file has its header, how it is cut up, and what else is in it makes no difference.
+// The position of the moov box, the kind of fragment index and unused tracks do not affect the segments.
 func TestLayoutDoesNotChangeSegments(t *testing.T) {
 	t.Parallel()
 	dir := clipDir(t)
@@ -182,13 +182,14 @@ func TestLayoutDoesNotChangeSegments(t *testing.T) {
 	f("clip.mp4", "first.mp4", "-c", "copy", "-movflags", "+faststart")
 	f("clip.mp4", "quicktime.mov", "-c", "copy")
 	f("clip.mp4", "three.mp4", "-map", "0:v", "-map", "0:v", "-map", "0:v", "-map", "0:a", "-c", "copy")
-	ffmpeg(t, dir, "-i", "clip.mp4", "-c", "copy", "-movflags", "frag_keyframe+empty_moov", "frames.mp4") // lists its key frames at its end
+	// has an mfra box
+	ffmpeg(t, dir, "-i", "clip.mp4", "-c", "copy", "-movflags", "frag_keyframe+empty_moov", "frames.mp4")
 	f("frames.mp4", "none.mp4", "-c", "copy", "-movflags", "frag_keyframe+empty_moov+skip_trailer")
 	f("frames.mp4", "bases.mp4", "-c", "copy", "-movflags", "frag_keyframe+empty_moov+default_base_moof")
 	f("frames.mp4", "segments.mp4", "-c", "copy", "-movflags", "frag_keyframe+empty_moov+dash+global_sidx")
 }
 
-// A film is opened by two ranges, however long it is, and a segment takes one more.
+// A long MP4 is opened with two reads, and a segment takes one more.
 func TestOpenTakesTwoReads(t *testing.T) {
 	t.Parallel()
 	d := openFile(t, ffmpeg(t, clipDir(t), "-stream_loop", "120", "-i", "clip.mp4", "-c", "copy", "-movflags", "+faststart", "long.mp4"))
@@ -202,7 +203,7 @@ func TestOpenTakesTwoReads(t *testing.T) {
 	}
 }
 
-// Where the sound ends before the pictures, silence goes on: players would stand still.
+// Audio that ends before the video is padded with silence, so that players do not stall.
 func TestShortAudioIsPadded(t *testing.T) {
 	t.Parallel()
 	dir := clipDir(t)
@@ -220,7 +221,7 @@ func TestShortAudioIsPadded(t *testing.T) {
 	}
 }
 
-// Where a film begins anew, each track goes on behind its end: browsers drop pictures if only the sound goes back.
+// Across a loop, every track continues after its own end. Browsers drop video if the audio DTS goes backward.
 func TestLoopKeepsDTSIncreasing(t *testing.T) {
 	t.Parallel()
 	dir := clipDir(t)
@@ -242,7 +243,7 @@ func TestLoopKeepsDTSIncreasing(t *testing.T) {
 	}
 }
 
-// Phones hold their pictures as the chip has them, and say how to turn them.
+// Phones store video in sensor orientation with a rotation matrix, which the init segments must keep.
 func TestRotationMatrixIsKept(t *testing.T) {
 	t.Parallel()
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
@@ -258,7 +259,7 @@ func TestRotationMatrixIsKept(t *testing.T) {
 	}
 }
 
-// Sound that goes on behind the pictures leaves the length of a fragmented film as it is.
+// Audio that outlasts the video does not extend a fragmented MP4.
 func TestTrailingAudioKeepsDuration(t *testing.T) {
 	t.Parallel()
 	asset, _ := muxFile(t, ffmpeg(t, clipDir(t), "-t", "9", "-i", "clip.mp4", "-i", "clip.mp4", "-map", "0:v", "-map", "1:a", "-c", "copy",
@@ -268,7 +269,7 @@ func TestTrailingAudioKeepsDuration(t *testing.T) {
 	}
 }
 
-// Of several tracks of sound that is played which most players know, wherever it is.
+// AAC is selected over AC-3 and E-AC-3, whatever the track order.
 func TestCommonAudioCodecIsPreferred(t *testing.T) {
 	t.Parallel()
 	dir := clipDir(t)

@@ -10,15 +10,15 @@ import (
 	"weir/splitter/mpegts"
 )
 
-// A stream is pieces of transport stream, or of sound alone.
+// tsDemuxer is the demuxer of MPEG-TS and of packed audio.
 type tsDemuxer struct {
 	read            func(near int64, pieces ...[]byte) ([]mpegts.ElementaryStream, error)
 	tracks          []track
-	streams         []mpegts.ElementaryStream // without frames, by track
-	hasUnusedTracks bool                      // there are more
+	streams         []mpegts.ElementaryStream // the codec of each track, without frames
+	hasUnusedTracks bool
 }
 
-// openStream takes the first track of pictures and the first one of sound that players know, AAC and Opus before others.
+// newTSDemuxer selects the first supported video and audio streams, preferring AAC and Opus.
 func newTSDemuxer(read func(int64, ...[]byte) ([]mpegts.ElementaryStream, error), pieces ...[]byte) (*tsDemuxer, error) {
 	m := &tsDemuxer{read: read}
 	all, err := read(0, pieces...)
@@ -41,7 +41,7 @@ func newTSDemuxer(read func(int64, ...[]byte) ([]mpegts.ElementaryStream, error)
 	return m, nil
 }
 
-// seldom is 1 for sound that many players do not know: that of broadcasts.
+// broadcastAudioRank returns 1 for MPEG audio and AC-3, which many players lack, and 0 otherwise.
 func broadcastAudioRank(x *mpegts.ElementaryStream) int {
 	if x.Sound == nil || x.Sound.Voice == frames.AAC || x.Sound.Voice == frames.Opus {
 		return 0
@@ -49,7 +49,7 @@ func broadcastAudioRank(x *mpegts.ElementaryStream) int {
 	return 1
 }
 
-// strands implements container.
+// demux implements demuxer.
 func (d *tsDemuxer) demux(p *fileRange, near time.Duration) ([]sampleRun, error) {
 	found, err := d.frames(near, p.data)
 	if err != nil {
@@ -66,7 +66,7 @@ func (d *tsDemuxer) demux(p *fileRange, near time.Duration) ([]sampleRun, error)
 	return all, nil
 }
 
-// frames are those of each track. There may be none.
+// frames returns the frames of each selected track. There may be none.
 func (d *tsDemuxer) frames(near time.Duration, pieces ...[]byte) ([]mpegts.ElementaryStream, error) {
 	found, err := d.read(rtp.Ticks(near, 90000), pieces...)
 	if err != nil && !errors.Is(err, mpegts.ErrNoSupportedTracks) {
@@ -83,7 +83,7 @@ func (d *tsDemuxer) frames(near time.Duration, pieces ...[]byte) ([]mpegts.Eleme
 	return all, nil
 }
 
-// alike reports whether players of a track can go on with another one.
+// isSameCodec reports whether one decoder can continue from stream a to stream b.
 func isSameCodec(a, b *mpegts.ElementaryStream) bool {
 	if a.Sound == nil || b.Sound == nil {
 		return a.Sound == b.Sound && a.Codec == b.Codec

@@ -12,20 +12,20 @@ import (
 	"weir/proxy/rtp"
 )
 
-// fragments are the media of a fragmented file.
+// fragmentReader is the segmentReader of a fragmented MP4, and the demuxer of fragmented MP4 HLS segments.
 type fragmentReader struct {
 	tracks     []track
-	defaults   bmff.TrackDefaults // what fragments of a track need not say
-	points     []accessPoint      // where segments begin, and the end of the last one
-	firstDTS   time.Duration      // when the first sample of all is decoded
-	moovTables []*sampleTable     // samples before the first fragment, by tracks; nil: there are none
+	defaults   bmff.TrackDefaults
+	points     []accessPoint  // the start of each segment, and the end of the last
+	firstDTS   time.Duration  // the earliest DTS of all tracks
+	moovTables []*sampleTable // samples in the moov box, by track; nil if there are none
 }
 
 func newFragmentReader(moov *box.MoovBox, tracks []track) *fragmentReader {
 	return &fragmentReader{tracks: tracks, defaults: bmff.ReadTrackDefaults(moov)}
 }
 
-// fragmented plans the segments of a file whose fragments say where their samples are.
+// openFragmented plans the segments of a fragmented MP4.
 func (a *Asset) openFragmented(s *boxScanner, moovBox boxRange, moov *box.MoovBox, selected []selectedTrak) error {
 	a.align(selected, make([]int64, len(selected)))
 	m := newFragmentReader(moov, a.tracks)
@@ -71,7 +71,7 @@ func (a *Asset) openFragmented(s *boxScanner, moovBox boxRange, moov *box.MoovBo
 	return err
 }
 
-// readHeader reads the tables of a header that has samples itself.
+// readMoovTables reads the sample tables of a fragmented MP4 whose first samples are described in the moov box.
 func (r *fragmentReader) readMoovTables(selected []selectedTrak, size int64) error {
 	for i, e := range selected {
 		if e.sampleCount() > maxSegmentSamples {
@@ -89,7 +89,7 @@ func (r *fragmentReader) readMoovTables(selected []selectedTrak, size int64) err
 	return nil
 }
 
-// first is when the first sample of the first fragment is decoded.
+// readFirstDTS returns the earliest DTS in the first fragment.
 func (r *fragmentReader) readFirstDTS(s *boxScanner) (first time.Duration, err error) {
 	s.next = r.points[0].offset
 	p, err := s.find("moof")
@@ -109,7 +109,7 @@ func (r *fragmentReader) readFirstDTS(s *boxScanner) (first time.Duration, err e
 	return first, nil
 }
 
-// loop is Film.Loop, by the fragments of the last segment.
+// loopDuration computes Asset.Loop from the fragments of the last segment. The result is at least loop.
 func (r *fragmentReader) loopDuration(s *boxScanner, loop time.Duration) (time.Duration, error) {
 	end := r.points[len(r.points)-1].offset
 	for s.next = r.points[len(r.points)-2].offset; s.next < end; {
@@ -129,7 +129,7 @@ func (r *fragmentReader) loopDuration(s *boxScanner, loop time.Duration) (time.D
 			for _, s := range samples {
 				at += int64(s.Dur)
 			}
-			loop = max(loop, rtp.Duration(at, t.Rate)-r.firstDTS+time.Millisecond) // for what is rounded
+			loop = max(loop, rtp.Duration(at, t.Rate)-r.firstDTS+time.Millisecond) // covers rounding
 		}
 	}
 	return loop, nil
@@ -151,7 +151,8 @@ func (r *fragmentReader) readMoof(s *boxScanner, p boxRange, maxSamples int) (*b
 	return x, nil
 }
 
-// lasts is when the first track of a fragment begins and ends, and whether it begins with a key frame. Both are 0 where it has none.
+// fragmentTimes returns the PTS range of the first track in a fragment, and whether it starts with a keyframe. Both
+// times are 0 if the fragment lacks that track.
 func (r *fragmentReader) fragmentTimes(s *boxScanner, p boxRange) (from, to time.Duration, key bool, err error) {
 	x, err := r.readMoof(s, p, maxSegmentSamples)
 	if err != nil {
@@ -170,7 +171,7 @@ func (r *fragmentReader) fragmentTimes(s *boxScanner, p boxRange) (from, to time
 	return rtp.Duration(at+shift, t.Rate), rtp.Duration(end+shift, t.Rate), isSyncSample(samples[0].Flags), nil
 }
 
-// rate is that of the pictures in the first fragment.
+// frameRate returns the video frame rate of the first fragment at or after a file offset.
 func (r *fragmentReader) frameRate(s *boxScanner, at int64) (float64, error) {
 	s.next = at
 	p, err := s.find("moof")
@@ -189,7 +190,7 @@ func (r *fragmentReader) frameRate(s *boxScanner, at int64) (float64, error) {
 	return roundFrameRate(float64(len(samples)) / (to - from).Seconds()), nil
 }
 
-// gather implements media.
+// readSegment implements segmentReader.
 func (r *fragmentReader) readSegment(ctx context.Context, f File, n int, tracks []int, sink SampleSink) error {
 	p := fileRange{from: r.points[n].offset, to: r.points[n+1].offset}
 	if err := p.read(ctx, f); err != nil {
@@ -205,7 +206,7 @@ func (r *fragmentReader) readSegment(ctx context.Context, f File, n int, tracks 
 	return nil
 }
 
-// strands implements container, for a piece of whole fragments.
+// demux implements demuxer. The range must consist of complete fragments.
 func (r *fragmentReader) demux(p *fileRange, _ time.Duration) ([]sampleRun, error) {
 	s := &boxScanner{file: p, from: p.from, data: p.data, next: p.from}
 	all := make([]sampleRun, len(r.tracks))
@@ -242,7 +243,7 @@ func (r *fragmentReader) demux(p *fileRange, _ time.Duration) ([]sampleRun, erro
 	return all, nil
 }
 
-// add adds the samples that a track has in a fragment.
+// appendSamples appends the samples that a track has in a fragment to a run.
 func (r *fragmentReader) appendSamples(to *sampleRun, p *fileRange, x *bmff.Fragment, track uint32) error {
 	samples, at := x.Samples(track)
 	if len(to.samples) == 0 {
@@ -258,5 +259,6 @@ func (r *fragmentReader) appendSamples(to *sampleRun, p *fileRange, x *bmff.Frag
 	return nil
 }
 
-// keyed reports whether the flags of a sample leave open that a player begins there: some say no more of sound.
+// isSyncSample reports whether sample flags lack the non-sync bit. It ignores the dependency bits, which some muxers do
+// not set for audio.
 func isSyncSample(flags uint32) bool { return flags&box.NonSyncSampleFlags == 0 }

@@ -10,24 +10,25 @@ import (
 	"weir/proxy/rtp"
 )
 
-// A point is where a fragment begins that a player can begin with.
+// An accessPoint is a fragment that starts with a keyframe.
 type accessPoint struct {
-	offset int64         // in the file
-	pts    time.Duration // in that of the first track
+	offset int64         // in the source file
+	pts    time.Duration // of the first track
 }
 
-// maxWalk is in how many fragments it is looked for key frames where a file has no index of them.
+// maxScannedFragments is the number of fragments that are scanned for keyframes in a file without an index.
 const maxScannedFragments = 200
 
-// tooMany reports whether a walk would come to its limit for sure, after some fragments. Each takes a request to the origin if they are far
-// apart. If they are not, the walk goes on: a film may begin with a picture that stands still.
+// exceedsScanLimit reports whether a scan has reached maxScannedFragments, or clearly will. It gives up early only if
+// the fragments are far apart, so that each costs a request to the origin. Small fragments say little, since a file may
+// start with a still image.
 func exceedsScanLimit(scanned int, bytes, size int64) bool {
 	const probeCount = 10
 	return scanned == maxScannedFragments || scanned == probeCount && bytes/probeCount >= peekSize && size/(bytes/probeCount) > 4*maxScannedFragments
 }
 
-// index lists where players can begin, and the end. The boxes behind the header may tell, or those at the end of the file, or
-// the fragments themselves.
+// accessPoints returns the access points followed by the end of the file. It uses a sidx box, else an mfra box, else it
+// scans the fragments.
 func (r *fragmentReader) accessPoints(s *boxScanner) ([]accessPoint, error) {
 	var first boxRange
 	for first.typ != "moof" {
@@ -46,7 +47,7 @@ func (r *fragmentReader) accessPoints(s *boxScanner) ([]accessPoint, error) {
 		return points, err
 	}
 	var points []accessPoint
-	var end time.Duration // the last fragments may have sound alone
+	var end time.Duration // the last fragments may have only audio
 	for n, p := 0, first; ; n++ {
 		if exceedsScanLimit(n, p.offset-first.offset, s.size()) {
 			return nil, malformed("it has more than %d fragments and no index of them (sidx or mfra)", maxScannedFragments)
@@ -76,7 +77,7 @@ func (r *fragmentReader) accessPoints(s *boxScanner) ([]accessPoint, error) {
 	}
 }
 
-// bySegments reads a sidx, if it is about the whole file.
+// readSidx returns the access points in a sidx box, or nil if the box does not cover the whole file.
 func (r *fragmentReader) readSidx(s *boxScanner, p boxRange) ([]accessPoint, error) {
 	x, _, err := decodeBox[*box.SidxBox](s, p, maxIndexSize)
 	if err != nil || x.Timescale == 0 {
@@ -86,7 +87,7 @@ func (r *fragmentReader) readSidx(s *boxScanner, p boxRange) ([]accessPoint, err
 	var points []accessPoint
 	for _, ref := range x.SidxRefs {
 		if ref.ReferenceType != 0 {
-			return nil, nil // of other lists
+			return nil, nil // a hierarchical index
 		}
 		points = append(points, accessPoint{at, rtp.Duration(time, int(x.Timescale))})
 		at, time = at+int64(ref.ReferencedSize), time+int64(ref.SubSegmentDuration)
@@ -94,15 +95,15 @@ func (r *fragmentReader) readSidx(s *boxScanner, p boxRange) ([]accessPoint, err
 	switch size := s.size(); {
 	case at > size:
 		return nil, truncated(at, size)
-	case len(points) == 0 || size-at > size/10: // each fragment has one of its own
+	case len(points) == 0 || size-at > size/10: // each fragment has its own sidx
 		return nil, nil
 	}
 	return append(points, accessPoint{at, rtp.Duration(time, int(x.Timescale))}), nil
 }
 
-// byFrames reads the list of key frames at the end of a file, if there is one.
+// readMfra returns the access points in the mfra box at the end of the file, or nil if there is none.
 func (r *fragmentReader) readMfra(s *boxScanner) ([]accessPoint, error) {
-	const size = 16 // of the box that says how long the list is
+	const size = 16 // of the mfro box, which gives the size of mfra
 	b, err := s.peek(s.size()-size, size)
 	if err != nil || len(b) < size || string(b[4:8]) != "mfro" {
 		return nil, err

@@ -8,19 +8,20 @@ import (
 	"weir/proxy/rtp"
 )
 
-// A list is the media of a film whose segments are files, as playlists of HLS name them. The clock of these need not begin at
-// 0, and may begin anew. What the film's own says of a shot is its place by the playlist, corrected by what the last one says.
+// hlsReader is the segmentReader of an HLS playlist. Timestamps in the segments need not start at 0, and may restart
+// after a discontinuity. The asset's timeline follows the EXTINF durations, corrected by the timestamps of the last
+// segment.
 type hlsReader struct {
-	video    *mediaPlaylist // whose shots are the segments; they may have sound, too, or nothing else
-	startDTS time.Duration  // what the clock says when the film begins
+	video    *mediaPlaylist // defines the segments; may also, or only, contain audio
+	startDTS time.Duration  // the source timestamp at the start of the asset
 
-	// Sound need not be cut where the pictures are: it may have a playlist of its own, or come later in the same shots.
-	audio      *mediaPlaylist // nil: it is cut alike
-	audioIndex int            // which track it is in that
-	audioTrack int            // and which one of the film
+	// Audio may have other segment boundaries than video: it can have its own playlist, or be muxed later.
+	audio      *mediaPlaylist // nil if the boundaries are the same
+	audioIndex int            // index in audio.tracks
+	audioTrack int            // index in Asset.tracks
 }
 
-// gather implements media.
+// readSegment implements segmentReader.
 func (r *hlsReader) readSegment(ctx context.Context, f File, n int, tracks []int, sink SampleSink) error {
 	at := r.video.segments[n]
 	base, err := r.epochBase(ctx, f, at.epoch)
@@ -48,7 +49,7 @@ func (r *hlsReader) readSegment(ctx context.Context, f File, n int, tracks []int
 	return nil
 }
 
-// base is what the clock of a life says when the film begins, or would say if it had run then.
+// epochBase returns the source timestamp that corresponds to the start of the asset, for the segments of an epoch.
 func (r *hlsReader) epochBase(ctx context.Context, f File, epoch int) (time.Duration, error) {
 	if epoch == 0 {
 		return r.startDTS, nil
@@ -61,11 +62,11 @@ func (r *hlsReader) epochBase(ctx context.Context, f File, epoch int) (time.Dura
 	return r.video.firstPTS(runs) - r.video.segments[n].start, nil
 }
 
-// late is by how much a shot of sound may begin earlier or later than its playlist says.
+// audioTolerance is how far the start of an audio segment may differ from its time in the playlist.
 const audioTolerance = time.Second / 2
 
-// hear gives the sound that belongs to a segment, out of shots that are cut elsewhere. own is what the segment's shot has, if
-// that was read.
+// readAudio passes the audio that plays during video segment n to sink, from source segments with other boundaries.
+// videoRuns holds the contents of the video segment, if it was already read.
 func (r *hlsReader) readAudio(ctx context.Context, f File, n int, videoRuns []sampleRun, number int, sink SampleSink) error {
 	from, to := time.Duration(math.MinInt64/2), time.Duration(math.MaxInt64/2)
 	if n > 0 {
@@ -104,7 +105,7 @@ func (r *hlsReader) readAudio(ctx context.Context, f File, n int, videoRuns []sa
 	return nil
 }
 
-// sounds reports whether a shot may have sound of a segment, which is heard from one time up to another.
+// mayHaveAudio reports whether source segment i can contain audio for the video segment that plays in [from, to).
 func (r *hlsReader) mayHaveAudio(i, segment int, from, to time.Duration) bool {
 	if r.audio == r.video {
 		return i == segment || i == segment+1
@@ -112,12 +113,13 @@ func (r *hlsReader) mayHaveAudio(i, segment int, from, to time.Duration) bool {
 	return r.audio.segments[i].start < to+audioTolerance && r.audio.segmentEnd(i) > from-audioTolerance
 }
 
-// fill has silence where a piece of the film lacks more sound than may come with the next one: players would stand still.
+// padWithSilence fills a run with silence up to time to, if more audio is missing than the next segment could bring.
+// Players stall when one track runs out.
 func (t *track) padWithSilence(s *sampleRun, from, to, more time.Duration) {
 	t.silence.pad(s, rtp.Ticks(from, t.Rate), rtp.Ticks(to, t.Rate), rtp.Ticks(more, t.Rate))
 }
 
-// begins is when the first picture of a shot is shown, or its sound is heard, by its clock.
+// firstPTS returns the source PTS of the first sample of the first track that has any.
 func (m *mediaPlaylist) firstPTS(runs []sampleRun) time.Duration {
 	for i, x := range runs {
 		if len(x.samples) > 0 {
@@ -127,7 +129,7 @@ func (m *mediaPlaylist) firstPTS(runs []sampleRun) time.Duration {
 	return 0
 }
 
-// decodes is when the first sample of a shot is decoded, by its clock.
+// firstDTS returns the earliest source DTS of all tracks.
 func (m *mediaPlaylist) firstDTS(runs []sampleRun) time.Duration {
 	at := time.Duration(math.MaxInt64)
 	for i, x := range runs {
@@ -138,7 +140,7 @@ func (m *mediaPlaylist) firstDTS(runs []sampleRun) time.Duration {
 	return at
 }
 
-// ends is when a shot does.
+// segmentEnd returns the end of segment n on the asset's timeline.
 func (m *mediaPlaylist) segmentEnd(n int) time.Duration {
 	if n+1 < len(m.segments) {
 		return m.segments[n+1].start
@@ -146,7 +148,7 @@ func (m *mediaPlaylist) segmentEnd(n int) time.Duration {
 	return m.end
 }
 
-// move has all shots later.
+// shift delays all segments.
 func (m *mediaPlaylist) shift(by time.Duration) {
 	for i := range m.segments {
 		m.segments[i].start += by
@@ -154,11 +156,11 @@ func (m *mediaPlaylist) shift(by time.Duration) {
 	m.end += by
 }
 
-// stretch has the last shot begin so much later, and those before by their share: a playlist may round each length.
+// stretch delays the last segment, and the earlier ones in proportion. It corrects rounded EXTINF durations.
 func (m *mediaPlaylist) stretch(by time.Duration) {
 	first, last := m.segments[0].start, m.segments[len(m.segments)-1].start
 	if last == first {
-		return // the playlist says no lengths
+		return // the durations are all 0
 	}
 	share := float64(by) / float64(last-first)
 	for i := range m.segments {

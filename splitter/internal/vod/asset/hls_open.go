@@ -11,22 +11,22 @@ import (
 	"weir/splitter/mp4"
 )
 
-// A listing is a film of playlists that is being opened.
+// hlsOpener holds the state of opening one variant of an HLS playlist.
 type hlsOpener struct {
 	ctx       context.Context
 	root      File
 	asset     *Asset
 	reader    hlsReader
-	texts     []byte // of all playlists
-	bandwidth int64  // per second at most; 0: nobody says it
+	texts     []byte // all playlists, for the version hash
+	bandwidth int64  // peak bits per second; 0 if undeclared
 
-	endDTS, endPTS time.Duration // when the last sample is, of all tracks
+	endDTS, endPTS time.Duration // the latest of all tracks
 }
 
-// maxVariants is how many films a playlist stands for at most.
+// maxVariants is the number of variants of a multivariant playlist that are served.
 const maxVariants = 16
 
-// listed opens a film that a playlist names, or one of its variants.
+// openHLS opens a media playlist, or variant n of a multivariant playlist.
 func (a *Asset) openHLS(s *boxScanner, n int) error {
 	text, err := s.readAll()
 	if err != nil {
@@ -60,7 +60,7 @@ func (a *Asset) openHLS(s *boxScanner, n int) error {
 	return l.open(v.URI, one, h.AudioURI(&v))
 }
 
-// text is the whole file.
+// readAll returns the whole file, which must be small enough for a playlist.
 func (s *boxScanner) readAll() ([]byte, error) {
 	have, size := int64(len(s.data)), s.size()
 	switch {
@@ -73,7 +73,7 @@ func (s *boxScanner) readAll() ([]byte, error) {
 	return append(slices.Clip(s.data), rest...), err
 }
 
-// Names are the URIs of the files that a playlist names. Of any other file there are none.
+// ReferencedURIs returns the URIs in an HLS playlist, sorted. It returns none for any other file.
 func ReferencedURIs(ctx context.Context, f File) (all []string, err error) {
 	s := boxScanner{ctx: ctx, file: f}
 	if head, err := s.peek(0, int64(playlist.HeadSize)); err != nil || !playlist.IsHLS(head) {
@@ -100,7 +100,7 @@ func ReferencedURIs(ctx context.Context, f File) (all []string, err error) {
 	return slices.Compact(all), nil
 }
 
-// variantsOf are those that a playlist names, those without pictures last.
+// playableVariants returns the distinct variants of a multivariant playlist, with audio-only variants last.
 func playableVariants(h *playlist.HLS) (all []playlist.Variant) {
 	seen := map[string]bool{}
 	for _, v := range h.Variants {
@@ -112,7 +112,7 @@ func playableVariants(h *playlist.HLS) (all []playlist.Variant) {
 	return all[:min(len(all), maxVariants)]
 }
 
-// blind is 1 if codecs are said, all of them of sound.
+// audioOnlyRank returns 1 if a CODECS attribute lists only audio codecs, and 0 otherwise.
 func audioOnlyRank(codecs string) int {
 	for sink := range strings.SplitSeq(codecs, ",") {
 		name, _, _ := strings.Cut(strings.TrimSpace(sink), ".")
@@ -123,7 +123,7 @@ func audioOnlyRank(codecs string) int {
 	return 1
 }
 
-// read gets a playlist that the film's file names.
+// readPlaylist fetches and parses a playlist that the multivariant playlist references.
 func (o *hlsOpener) readPlaylist(uri string) (*playlist.HLS, error) {
 	f, err := resolve(o.root, uri)
 	if err != nil {
@@ -147,7 +147,7 @@ func (o *hlsOpener) parse(text []byte) (*playlist.HLS, error) {
 	return h, nil
 }
 
-// open opens what a playlist has, and its sound if that has another one.
+// open opens a media playlist and, if it has no audio, the audio rendition at audioURI.
 func (o *hlsOpener) open(uri string, h *playlist.HLS, audioURI string) error {
 	first, err := o.openMediaPlaylist(&o.reader.video, uri, h)
 	if err != nil {
@@ -176,7 +176,7 @@ func (o *hlsOpener) open(uri string, h *playlist.HLS, audioURI string) error {
 	return nil
 }
 
-// strip opens the shots of a playlist, and returns what the first one has.
+// openMediaPlaylist opens a media playlist into *s, and returns the samples of its first segment.
 func (o *hlsOpener) openMediaPlaylist(m **mediaPlaylist, uri string, h *playlist.HLS) (first []sampleRun, err error) {
 	if *m, err = newMediaPlaylist(uri, h); err != nil {
 		return nil, withFileName(uri, err)
@@ -192,15 +192,15 @@ func (o *hlsOpener) openMediaPlaylist(m **mediaPlaylist, uri string, h *playlist
 
 func (t track) isAudio() bool { return t.Width == 0 }
 
-// lags reports whether the sound of a shot ends so much earlier than its pictures that the rest is in the next one. Over RTSP it would
-// come too late.
+// isAudioLagging reports whether a segment's audio ends so long before its video that the rest must be in the next
+// segment. Over RTSP, that audio would be sent too late.
 func (o *hlsOpener) isAudioLagging(first []sampleRun, audio int) bool {
 	tracks := o.reader.video.tracks
 	end := rtp.Duration(first[audio].endDTS(), tracks[audio].Rate)
 	return len(o.reader.video.segments) > 1 && rtp.Duration(first[0].endDTS(), tracks[0].Rate)-end > audioTolerance/2
 }
 
-// hear opens the playlist of the sound.
+// openAudio opens an audio rendition, and returns the samples of its first segment.
 func (o *hlsOpener) openAudio(uri string) ([]sampleRun, error) {
 	h, err := o.readPlaylist(uri)
 	if err != nil {
@@ -219,7 +219,7 @@ func (o *hlsOpener) openAudio(uri string) ([]sampleRun, error) {
 	return first, nil
 }
 
-// begin has the film begin with the first sample that is decoded, of all tracks.
+// alignStart makes the earliest DTS of all tracks the asset's time 0.
 func (o *hlsOpener) alignStart(first, audio []sampleRun) {
 	x := &o.reader
 	pts := x.video.firstPTS(first)
@@ -231,7 +231,8 @@ func (o *hlsOpener) alignStart(first, audio []sampleRun) {
 	x.video.shift(pts - x.startDTS)
 }
 
-// end reads the last shot, if that is not the first, and corrects by it when the others begin.
+// alignEnd reads the last segment and corrects the segment start times by its timestamps. For a playlist with one
+// segment, the caller passes its samples.
 func (o *hlsOpener) alignEnd(m *mediaPlaylist, last []sampleRun) error {
 	n, base := len(m.segments)-1, o.reader.startDTS
 	if n > 0 {
@@ -258,7 +259,7 @@ func (o *hlsOpener) alignEnd(m *mediaPlaylist, last []sampleRun) error {
 	return nil
 }
 
-// finish fills in what the film says of itself.
+// finish fills in the exported fields of the asset.
 func (o *hlsOpener) finish(h *playlist.HLS, first, audio []sampleRun) {
 	f, refs := o.asset, o.reader.video.segments
 	o.reader.video.end = max(o.endPTS, refs[len(refs)-1].start) // EXTINF durations may be rounded up
@@ -276,7 +277,7 @@ func (o *hlsOpener) finish(h *playlist.HLS, first, audio []sampleRun) {
 	for i := range f.Segments {
 		f.Segments[i].Size = int64(float64(o.bandwidth) / 8 * f.Segments[i].Lasts.Seconds())
 	}
-	f.Loop = max(f.Duration(), o.endDTS+time.Millisecond) // for what is rounded
+	f.Loop = max(f.Duration(), o.endDTS+time.Millisecond) // covers rounding
 	if video := &first[0]; f.tracks[0].Width > 0 {
 		f.Rate = video.frameRate(f.tracks[0].Rate)
 	}

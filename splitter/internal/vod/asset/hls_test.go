@@ -16,7 +16,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// A site has files in a folder, that name each other. It counts how often they are read.
+// dirFile is a PlaylistFile in a directory. It counts the reads of all files opened through it.
 type dirFile struct {
 	path  string
 	reads *int
@@ -41,7 +41,7 @@ func (s *dirFile) Beside(uri string) (File, error) {
 	return &dirFile{path: filepath.Join(filepath.Dir(s.path), uri), reads: s.reads}, nil
 }
 
-// segments are all that a film is cut into, of one variant.
+// muxAll returns the concatenated segments of an asset.
 func muxAll(t testing.TB, a *Asset, from File) (b []byte) {
 	t.Helper()
 	for n := range a.Segments {
@@ -54,7 +54,8 @@ func muxAll(t testing.TB, a *Asset, from File) (b []byte) {
 	return b
 }
 
-// hls makes a playlist of clip.mp4 in a folder of its own, and returns its path. The name of one that leads to others is all.m3u8.
+// makeHLS packages clip.mp4 as HLS in a new subdirectory, and returns the path of the playlist. The multivariant
+// playlist, if any, is all.m3u8.
 func makeHLS(t testing.TB, dir, name, playlist string, args ...string) string {
 	t.Helper()
 	proxytest.Must(t, os.Mkdir(filepath.Join(dir, name), 0o700))
@@ -66,7 +67,7 @@ func makeHLS(t testing.TB, dir, name, playlist string, args ...string) string {
 	return filepath.Join(dir, name, playlist)
 }
 
-// same reports whether a film has the packets that are wanted, so many seconds off at most, in a file of its segments.
+// checkPackets checks that an asset's segments contain the wanted packets, with a PTS error of at most within seconds.
 func checkPackets(t testing.TB, asset *Asset, from File, want map[string][]probedPacket, within float64) {
 	t.Helper()
 	cut := filepath.Join(t.TempDir(), "cut.mp4")
@@ -93,7 +94,7 @@ func checkPackets(t testing.TB, asset *Asset, from File, want map[string][]probe
 
 var separateAudio = []string{"-map", "0:v", "-map", "0:a", "-var_stream_map", "v:0,agroup:sound a:0,agroup:sound", "-master_pl_name", "all.m3u8"}
 
-// Sound and pictures of a playlist are those of the film that it was made of, however its segments are stored.
+// An HLS source yields the packets of the file that it was made from, however its segments are stored.
 func TestHLSMatchesSource(t *testing.T) {
 	t.Parallel()
 	dir := clipDir(t)
@@ -110,13 +111,13 @@ func TestHLSMatchesSource(t *testing.T) {
 			}
 		})
 	}
-	f("ts", "film.m3u8", "-output_ts_offset", "95435") // the clock goes round after 8 s
+	f("ts", "film.m3u8", "-output_ts_offset", "95435") // the PTS wraps after 8 s
 	f("fmp4", "film.m3u8", "-hls_segment_type", "fmp4", "-hls_flags", "single_file")
 	f("apart", "all.m3u8", separateAudio...)
 	f("rounded", "all.m3u8", append(separateAudio, "-hls_segment_type", "fmp4", "-hls_flags", "round_durations")...)
 }
 
-// A playlist may put films together whose clocks have nothing to do with each other, each with a header of its own.
+// A playlist may concatenate streams with unrelated timestamps, each with its own init segment.
 func TestHLSDiscontinuity(t *testing.T) {
 	t.Parallel()
 	dir := clipDir(t)
@@ -136,7 +137,7 @@ func TestHLSDiscontinuity(t *testing.T) {
 		from := newDirFile(at)
 		asset, err := Open(t.Context(), from)
 		proxytest.Must(t, err)
-		checkPackets(t, asset, from, want, 0.02) // sound ends later than its playlist says
+		checkPackets(t, asset, from, want, 0.02) // the audio outlasts the EXTINF durations
 		if len(asset.Segments) != 10 {
 			t.Errorf("%s: %d segments, want 10", name, len(asset.Segments))
 		}
@@ -145,7 +146,7 @@ func TestHLSDiscontinuity(t *testing.T) {
 	f("fmp4", "#EXT-X-MAP:URI=\"again.mp4\"\n", "-hls_segment_type", "fmp4")
 }
 
-// Codecs of transport streams are told to players as those of MP4 are.
+// Codecs in MPEG-TS get the same codec strings as in MP4, and the segments decode.
 func TestTSCodecStrings(t *testing.T) {
 	proxytest.Slow(t)
 	t.Parallel()
@@ -176,7 +177,7 @@ func TestTSCodecStrings(t *testing.T) {
 	f("opus", "avc1.4D400A,Opus", "-c:v", "copy", "-c:a", "libopus")
 }
 
-// Who has a playlist that cannot be played is told what is wrong with it.
+// A malformed or unsupported playlist yields a FormatError that names the defect.
 func TestMalformedHLS(t *testing.T) {
 	t.Parallel()
 	dir := clipDir(t)
@@ -230,11 +231,11 @@ func TestMalformedHLS(t *testing.T) {
 	f("other clocks", strings.Replace(whole, "film4.ts", "film0.ts", 1)+"", "earlier or later than the playlist says")
 }
 
-// scrambled says of each packet behind the tables that it is encrypted.
+// scrambled sets the scrambling bit on all media packets of a transport stream.
 func scrambled(ts string) string {
 	b := []byte(ts)
 	for p := b; len(p) >= 188; p = p[188:] {
-		if p[1]&0x1f == 1 { // where ffmpeg has its tracks
+		if p[1]&0x1f == 1 { // ffmpeg's PIDs start at 0x100
 			p[3] |= 0x80
 		}
 	}

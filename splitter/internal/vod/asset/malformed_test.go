@@ -20,7 +20,7 @@ import (
 	"weir/splitter/internal/vod/vodtest"
 )
 
-// Memory is a file that is there already.
+// memoryFile is a File in memory.
 type memoryFile []byte
 
 func (m memoryFile) Size() int64 { return int64(len(m)) }
@@ -29,7 +29,7 @@ func (m memoryFile) Range(_ context.Context, from, to int64) ([]byte, error) {
 	return m[min(from, m.Size()):min(to, m.Size())], nil
 }
 
-// Who has a film that cannot be played is told what is wrong with it.
+// A malformed MP4 yields a FormatError that names the defect.
 func TestMalformedMP4(t *testing.T) {
 	t.Parallel()
 	dir := clipDir(t)
@@ -61,7 +61,7 @@ func TestMalformedMP4(t *testing.T) {
 	f("sound without pictures' tables", bytes.Replace(last, []byte("stsz"), []byte("xtsz"), 1), "lacks a table")
 }
 
-// unkeyed is a film whose list of key frames is empty.
+// withoutKeyframes returns a copy of an MP4 with an empty stss box.
 func withoutKeyframes(asset []byte) []byte {
 	b := bytes.Clone(asset)
 	at := bytes.Index(b, []byte("stss")) - 4
@@ -73,8 +73,8 @@ func withoutKeyframes(asset []byte) []byte {
 	return b
 }
 
-// joined is a film with two descriptions of its pictures, as if films of two encoders were joined: one is that of the first
-// pictures, and one that of the last.
+// withTwoSampleEntries returns an MP4 with a second video sample entry, as if the output of two encoders had been
+// concatenated. first and last select the entries of the first and the last chunks.
 func withTwoSampleEntries(t *testing.T, asset []byte, first, last uint32) []byte {
 	at := bytes.LastIndex(asset, []byte("moov")) - 4
 	decoded, err := bmff.Decode[*box.MoovBox](asset[at:], 0)
@@ -101,7 +101,7 @@ func withTwoSampleEntries(t *testing.T, asset []byte, first, last uint32) []byte
 	return b.Bytes()
 }
 
-// What was cut out of a film that was joined may have the last description alone.
+// A clip cut from a concatenated file may use only the last sample entry, which then goes in the init segment.
 func TestUsedSampleEntryIsSelected(t *testing.T) {
 	t.Parallel()
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
@@ -116,7 +116,7 @@ func TestUsedSampleEntryIsSelected(t *testing.T) {
 	}
 }
 
-// A film with one key frame is played from its beginning.
+// A file with a single keyframe is divided into segments of maxKeyframeWait.
 func TestSingleKeyframe(t *testing.T) {
 	t.Parallel()
 	asset, _ := muxFile(t, ffmpeg(t, clipDir(t), "-f", "lavfi", "-i", "testsrc2=s=96x64:r=10:d=50", "-c:v", "libx264", "-preset", "ultrafast", "-g", "9999", "-sc_threshold", "0", "one.mp4"))
@@ -125,14 +125,14 @@ func TestSingleKeyframe(t *testing.T) {
 	}
 }
 
-// A last picture that lasts for days, as a damaged film may say, costs no more silence than has room.
+// Video that lasts for days, as in a corrupt file, gets a bounded amount of silence, in total and per segment.
 func TestSilenceIsBounded(t *testing.T) {
 	t.Parallel()
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	b, err := clip()
 	proxytest.Must(t, err)
-	b = bytes.ReplaceAll(b, []byte("edts"), []byte("free")) // what they show would end earlier
-	at := bytes.Index(b, []byte("stts")) + 12               // that of the pictures: one entry, for all of them
+	b = bytes.ReplaceAll(b, []byte("edts"), []byte("free")) // the edit lists would end the tracks earlier
+	at := bytes.Index(b, []byte("stts")) + 12               // the video track's only entry
 	binary.BigEndian.PutUint32(b[at+4:], 1<<31/500)
 	asset, err := Open(t.Context(), memoryFile(b))
 	proxytest.Must(t, err)
@@ -145,7 +145,7 @@ func TestSilenceIsBounded(t *testing.T) {
 	}
 }
 
-// The media of a film may be behind the first 4 GB of its file.
+// A file with 64-bit chunk offsets yields the same segments as a small one.
 func TestOffsetsBeyond4GB(t *testing.T) {
 	t.Parallel()
 	const before = 10 << 30
@@ -183,7 +183,7 @@ func TestOffsetsBeyond4GB(t *testing.T) {
 	}
 }
 
-// Whatever a file says, it is read or refused.
+// Any file is either opened or refused, without a panic.
 func FuzzOpen(f *testing.F) {
 	f.Add([]byte("\x00\x00\x00\x10ftypisom\x00\x00\x02\x00\x00\x00\x00\x08moov"))
 	if b, err := clip(); err == nil {
@@ -195,12 +195,12 @@ func FuzzOpen(f *testing.F) {
 			return
 		}
 		for n := range min(len(asset.Segments), 20) {
-			asset.MuxSegment(t.Context(), memoryFile(file), n, AllTracks, 0) //nolint:errcheck // it need not be right
+			asset.MuxSegment(t.Context(), memoryFile(file), n, AllTracks, 0) //nolint:errcheck // errors are expected
 		}
 	})
 }
 
-// A wide file has fragments that lie far apart.
+// sparseFragments is a file of identical fragments that lie far apart.
 type sparseFragments struct {
 	head, fragment []byte
 	stride, count  int64
@@ -224,7 +224,7 @@ func (w *sparseFragments) Range(_ context.Context, from, to int64) ([]byte, erro
 	return b, nil
 }
 
-// Who has a file of many fragments without an index is told so soon, whatever its size.
+// A large file with many fragments and no index is refused after a few reads.
 func TestUnindexedFragmentsAreRefusedEarly(t *testing.T) {
 	b := vodtest.FragmentedMP4(1)
 	moof, mdat := bytes.Index(b, []byte("moof"))-4, bytes.Index(b, []byte("mdat"))-4

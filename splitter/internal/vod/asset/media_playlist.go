@@ -15,36 +15,36 @@ import (
 	"weir/splitter/mpegts"
 )
 
-// A strip is what one playlist names: shots that follow each other.
+// A mediaPlaylist is the list of source segments in one HLS media playlist.
 type mediaPlaylist struct {
-	uri      string // of the playlist, as the film's file has it; "": it is that file
+	uri      string // relative to the source file; empty if it is that file
 	segments []segmentRef
-	end      time.Duration    // of the last shot
-	epochs   []int            // the shots with which the clock begins anew
-	inits    []playlist.Range // what shots begin with, each once
-	demuxers []demuxer        // by heads; one if there are none
+	end      time.Duration    // of the last segment
+	epochs   []int            // the first segment after each discontinuity, starting with 0
+	inits    []playlist.Range // the distinct EXT-X-MAP entries
+	demuxers []demuxer        // one per init segment, or one for MPEG-TS
 	tracks   []track
 }
 
-// maxHeads is how many headers the segments of a playlist have at most: all are read first.
+// maxInitSegments bounds the EXT-X-MAP entries of a playlist, all of which are read when it is opened.
 const maxInitSegments = 32
 
-// A shot is the file of a segment, or the part of a file that has it.
+// A segmentRef is one source segment: a file, or a byte range of one.
 type segmentRef struct {
 	playlist.Range
-	start time.Duration // when it begins, in the time of the film
+	start time.Duration // on the asset's timeline
 	epoch int
-	init  int // of strip.heads
+	init  int // index in mediaPlaylist.inits
 }
 
-// A container has samples in shots.
+// A demuxer extracts the samples from a source segment.
 type demuxer interface {
-	// strands are those of each track, with times as its edit list has them. near is about when the shot begins, by its own clock; 0: that
-	// is not known.
+	// demux returns one run per track, with edit lists applied. near is the segment's approximate source timestamp, for
+	// unwrapping, or 0 if it is unknown.
 	demux(p *fileRange, near time.Duration) ([]sampleRun, error)
 }
 
-// newStrip takes a playlist over that has an end, and nothing that is missing or locked.
+// newMediaPlaylist converts a parsed playlist. It must have ended, and have no gaps and no encryption.
 func newMediaPlaylist(uri string, h *playlist.HLS) (*mediaPlaylist, error) {
 	s := &mediaPlaylist{uri: uri, epochs: []int{0}}
 	switch {
@@ -81,7 +81,7 @@ func newMediaPlaylist(uri string, h *playlist.HLS) (*mediaPlaylist, error) {
 	return s, nil
 }
 
-// head notes what a segment begins with, and returns which of heads that is.
+// addInit records a segment's EXT-X-MAP, and returns its index in inits.
 func (m *mediaPlaylist) addInit(h *playlist.HLS, init int) int {
 	if init < 0 {
 		return 0
@@ -93,7 +93,7 @@ func (m *mediaPlaylist) addInit(h *playlist.HLS, init int) int {
 	return i
 }
 
-// open reads the first shot, and the headers of all. It returns what that shot has.
+// open reads all init segments and the first media segment, and returns the samples of that segment.
 func (m *mediaPlaylist) open(ctx context.Context, root File) ([]sampleRun, error) {
 	p, err := m.fetch(ctx, root, m.segments[0].Range)
 	if err != nil {
@@ -118,7 +118,7 @@ func (m *mediaPlaylist) open(ctx context.Context, root File) ([]sampleRun, error
 	return m.demuxSegment(p, 0, 0)
 }
 
-// begin reads a header. Players know the first one only: others must say the same of the tracks.
+// readInit reads an init segment. Players get only the first one, so the others must describe compatible tracks.
 func (m *mediaPlaylist) readInit(ctx context.Context, root File, r playlist.Range) error {
 	h, err := m.fetch(ctx, root, r)
 	if err != nil {
@@ -138,12 +138,12 @@ func (m *mediaPlaylist) readInit(ctx context.Context, root File, r playlist.Rang
 	return nil
 }
 
-// like reports whether a player of one track can go on with the other.
+// isCompatible reports whether a decoder that was set up for t can also decode o.
 func (t track) isCompatible(o track) bool {
 	return t.Codec == o.Codec && t.Rate == o.Rate && t.Width == o.Width && t.Height == o.Height && reflect.DeepEqual(t.config, o.config)
 }
 
-// read returns what a shot has. near is about when it begins, by its own clock; 0: that is not known.
+// read returns the samples of segment n. For near, see demuxer.
 func (m *mediaPlaylist) read(ctx context.Context, root File, n int, near time.Duration) ([]sampleRun, error) {
 	p, err := m.fetch(ctx, root, m.segments[n].Range)
 	if err != nil {
@@ -157,7 +157,7 @@ func (m *mediaPlaylist) demuxSegment(p *fileRange, n int, near time.Duration) ([
 	return all, withFileName(m.segments[n].URI, err)
 }
 
-// fetch reads a file that the playlist names, or a part of one.
+// fetch reads a file or a byte range that the playlist references.
 func (m *mediaPlaylist) fetch(ctx context.Context, root File, r playlist.Range) (*fileRange, error) {
 	f, err := resolve(root, m.uri)
 	if err == nil {
@@ -189,7 +189,7 @@ func (m *mediaPlaylist) fetch(ctx context.Context, root File, r playlist.Range) 
 	return p, nil
 }
 
-// beside returns a file that a playlist names; "" is itself.
+// resolve returns the file that playlist f references by uri, or f itself for an empty uri.
 func resolve(f File, uri string) (File, error) {
 	if uri == "" {
 		return f, nil
@@ -201,7 +201,7 @@ func resolve(f File, uri string) (File, error) {
 	return x.Beside(uri)
 }
 
-// about says which file is broken.
+// withFileName prefixes a FormatError with the name of the file that it is about.
 func withFileName(uri string, err error) error {
 	if formatErr := FormatError(""); uri != "" && errors.As(err, &formatErr) {
 		return malformed("%s: %s", DisplayName(uri), formatErr)
@@ -209,13 +209,13 @@ func withFileName(uri string, err error) error {
 	return err
 }
 
-// NameOf is the name of a file as everybody may read it: what else a URI has may be secret.
+// DisplayName returns the base name of a URI for use in errors. The rest of a URI may contain secrets.
 func DisplayName(uri string) string {
 	at, _, _ := strings.Cut(uri, "?")
 	return fmt.Sprintf("%.100s", at[strings.LastIndexByte(at, '/')+1:])
 }
 
-// openFragments reads the header of fragmented MP4.
+// parseInitSegment returns the tracks in a fragmented MP4 init segment, and a demuxer for its media segments.
 func parseInitSegment(moovBox *fileRange) ([]track, demuxer, error) {
 	s := &boxScanner{file: moovBox, data: moovBox.data, from: moovBox.from, next: moovBox.from}
 	at, err := s.find("moov")

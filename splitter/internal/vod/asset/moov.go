@@ -15,10 +15,11 @@ func trackMatrix(moov []byte, n int) []byte {
 	return nonIdentity(tkhd[len(tkhd)-fromEnd:][:size])
 }
 
-// turned is nil for a matrix that leaves pictures upright, and for an empty one: players would turn them by it.
+// nonIdentity returns a copy of a tkhd matrix, or nil if it neither rotates nor scales. An all-zero matrix also yields
+// nil, because players would apply it.
 func nonIdentity(matrix []byte) []byte {
 	var m [9]int32
-	binary.Decode(matrix, binary.BigEndian, &m) //nolint:errcheck // it is long enough
+	binary.Decode(matrix, binary.BigEndian, &m) //nolint:errcheck // the caller passes 36 bytes
 	if x := [4]int32{m[0], m[1], m[3], m[4]}; x == [4]int32{1 << 16, 0, 0, 1 << 16} || x == [4]int32{} {
 		return nil
 	}

@@ -16,16 +16,16 @@ import (
 )
 
 const (
-	peekSize    = 1 << 20   // bytes that are read to see what is there
-	maxTailSize = 8 << 20   // bytes: what is behind the media is read at once up to that
-	maxMoovSize = 256 << 20 // bytes of a header: more than a day of film
+	peekSize    = 1 << 20   // bytes per read while scanning boxes
+	maxTailSize = 8 << 20   // bytes before the end of the file that are read in one request
+	maxMoovSize = 256 << 20 // bytes; enough for more than a day of video
 )
 
-// Open reads what a file says of itself. Of an MP4 that takes two ranges mostly: the beginning, and the header's rest or the header. Of
-// a playlist with variants it is the first one.
+// Open indexes a file. An MP4 usually takes two reads: the start of the file, and the moov box or its remainder. For a
+// multivariant playlist, Open returns the first variant.
 func Open(ctx context.Context, f File) (*Asset, error) { return OpenVariant(ctx, f, 0) }
 
-// OpenVariant is Open for one of Film.Variants.
+// OpenVariant is like Open for variant n, which is less than Asset.Variants.
 func OpenVariant(ctx context.Context, f File, n int) (asset *Asset, err error) {
 	s := boxScanner{ctx: ctx, file: f}
 	head, err := s.peek(0, 2<<10)
@@ -52,7 +52,7 @@ func OpenVariant(ctx context.Context, f File, n int) (asset *Asset, err error) {
 	return asset, nil
 }
 
-// mp4 reads the header of an MP4.
+// openMP4 indexes a progressive or fragmented MP4.
 func (a *Asset) openMP4(s *boxScanner) error {
 	moovBox, err := s.find("moov")
 	if err != nil {
@@ -72,7 +72,7 @@ func (a *Asset) openMP4(s *boxScanner) error {
 	}
 	a.Version, a.Plays = versionHash(s.size(), b, a.tracks[0].Matrix, []byte(audio)), true
 	fragments := moov.Mvex != nil
-	if fragments && entries[0].sampleCount() > 0 { // its first ones, or all
+	if fragments && entries[0].sampleCount() > 0 { // the moov box has the first samples, or all
 		if fragments, err = s.has("moof"); err != nil {
 			return err
 		}
@@ -83,8 +83,8 @@ func (a *Asset) openMP4(s *boxScanner) error {
 	return a.openProgressive(s.size(), moov, entries)
 }
 
-// version is a name for a film by its file's size and its header, which says where each sample is. More is what else makes its segments
-// others than a cache may have.
+// versionHash derives Asset.Version from the file's size and its index. The other arguments are further inputs that
+// affect the segments, so that a cache never mixes segments that differ.
 func versionHash(size int64, moovBox []byte, more ...[]byte) string {
 	h := fnv.New64a()
 	for _, b := range append([][]byte{moovBox}, more...) {
@@ -105,7 +105,7 @@ func decodeBox[B box.Box](s *boxScanner, p boxRange, limit int64) (decoded B, b 
 	return decoded, b, nil
 }
 
-// A place is where a box is.
+// A boxRange is the type of a box and its position in the file.
 type boxRange struct {
 	typ          string
 	offset, size int64
@@ -113,16 +113,16 @@ type boxRange struct {
 
 func (p boxRange) end() int64 { return p.offset + p.size }
 
-// A scanner goes from box to box. It keeps what it has read last.
+// A boxScanner iterates over the top-level boxes of a file. It buffers the last range that it read.
 type boxScanner struct {
 	ctx  context.Context
 	file File
 	from int64
 	data []byte
-	next int64 // box
+	next int64 // offset of the next box
 }
 
-// find goes on to a box of a kind.
+// find advances to the next box of a type.
 func (s *boxScanner) find(typ string) (boxRange, error) {
 	for {
 		p, err := s.nextBox()
@@ -132,7 +132,7 @@ func (s *boxScanner) find(typ string) (boxRange, error) {
 	}
 }
 
-// has reports whether there is a box of a kind further on.
+// has reports whether a box of a type follows, and advances past it.
 func (s *boxScanner) has(typ string) (bool, error) {
 	for s.next < s.size() {
 		if p, err := s.nextBox(); err != nil || p.typ == typ {
@@ -142,7 +142,7 @@ func (s *boxScanner) has(typ string) (bool, error) {
 	return false, nil
 }
 
-// box is the next one.
+// nextBox returns the position of the next box, and advances past it.
 func (s *boxScanner) nextBox() (p boxRange, err error) {
 	head, err := s.peek(s.next, 16)
 	if err != nil {
@@ -175,10 +175,10 @@ func truncated(want, have int64) error {
 	return malformed("the file is truncated: it has %d bytes, and should have %d or more", have, want)
 }
 
-// beginnings are the boxes that a file may have first.
+// firstBoxTypes are the boxes with which an MP4 may start.
 var firstBoxTypes = []string{"ftyp", "moov", "mdat", "free", "skip", "wide", "styp", "pnot", "uuid", "sidx", "emsg", "prft", "moof"}
 
-// peek returns n bytes, fewer at the end of the file.
+// peek returns n bytes at an offset, or fewer at the end of the file.
 func (s *boxScanner) peek(at, n int64) ([]byte, error) {
 	if at < s.from || at+n > s.from+int64(len(s.data)) && s.from+int64(len(s.data)) < s.size() {
 		to := at + peekSize
@@ -195,7 +195,7 @@ func (s *boxScanner) peek(at, n int64) ([]byte, error) {
 	return b[:min(n, int64(len(b)))], nil
 }
 
-// size is not known before something was read.
+// size returns the file's size, or 1 before the first read, when it is still unknown.
 func (s *boxScanner) size() int64 {
 	if s.data == nil {
 		return 1
@@ -203,7 +203,7 @@ func (s *boxScanner) size() int64 {
 	return s.file.Size()
 }
 
-// whole returns all of a box. What was read before is not read again.
+// readBox returns the bytes of a box of up to limit bytes. It reads only the part that is not buffered.
 func (s *boxScanner) readBox(p boxRange, limit int64) ([]byte, error) {
 	if p.size > limit {
 		return nil, malformed("the %s box has %d bytes; the limit is %d", p.typ, p.size, limit)

@@ -10,7 +10,7 @@ import (
 	"weir/proxy/rtp"
 )
 
-// progressive plans the segments of a file whose header says where each sample is.
+// openProgressive plans the segments of an MP4 whose moov box describes all samples, and packs its tables.
 func (a *Asset) openProgressive(size int64, moov *box.MoovBox, selected []selectedTrak) error {
 	m := &segmentPlan{}
 	for i := range selected {
@@ -35,7 +35,8 @@ func (a *Asset) openProgressive(size int64, moov *box.MoovBox, selected []select
 	a.Loop = a.Duration()
 	for i, t := range m.tracks {
 		at, ticks := t.dts(t.to + t.silence.frames - 1)
-		a.Loop = max(a.Loop, rtp.Duration(at+int64(ticks)-first[i], a.tracks[i].Rate)+time.Millisecond) // for what is rounded
+		// covers rounding
+		a.Loop = max(a.Loop, rtp.Duration(at+int64(ticks)-first[i], a.tracks[i].Rate)+time.Millisecond)
 	}
 	if video && lead.to-lead.from > 1 {
 		last, _ := lead.dts(lead.to - 1)
@@ -50,8 +51,8 @@ func (a *Asset) openProgressive(size int64, moov *box.MoovBox, selected []select
 	return nil
 }
 
-// trim leaves out what edit lists do not show, and returns when the rest of each track begins. Their time 0 is the same for all. What is
-// before it was needed to decode the first picture: the sound of that time stays as well.
+// trim applies the edit lists, and returns the DTS of the first remaining sample of each track. Video before the edit
+// stays if it is needed to decode the first frame, and so does the audio of that time.
 func (p *segmentPlan) trim(selected []selectedTrak, tracks []track) (first []int64, err error) {
 	var from time.Duration
 	for i, t := range p.tracks {
@@ -72,14 +73,15 @@ func (p *segmentPlan) trim(selected []selectedTrak, tracks []track) (first []int
 	return first, nil
 }
 
-// cut says with which samples segments begin: by the first track, and in the others by what is heard then. keyed is as in Film.
+// planBoundaries chooses the first sample of each segment: by keyframes in the first track, and by time in the others.
+// It returns Asset.Keyed.
 func (p *segmentPlan) planBoundaries(tracks []track) (isKeyed bool) {
 	p.starts = make([][]int, len(p.tracks))
 	lead, rate := p.tracks[0], tracks[0].Rate
 	p.starts[0], isKeyed = lead.segmentStarts(rate, tracks[0].Width > 0)
 	for i := 1; i < len(p.tracks); i++ {
 		t := p.tracks[i]
-		when := func(n int) int64 { // a sample of the first track is shown, by the clock of this one
+		when := func(n int) int64 { // the PTS of video sample n, in this track's ticks
 			return rtp.Ticks(rtp.Duration(lead.ptsOrEnd(n)+p.dtsOffsets[0], rate), tracks[i].Rate) - p.dtsOffsets[i]
 		}
 		t.extendWithSilence(when(lead.to))
@@ -93,7 +95,7 @@ func (p *segmentPlan) planBoundaries(tracks []track) (isKeyed bool) {
 	return isKeyed
 }
 
-// segments says when each is shown, by the first track. The last one lasts until all tracks have ended.
+// segments returns the timeline of the first track. The last segment lasts until all tracks have ended.
 func (p *segmentPlan) segments(tracks []track) (all []Segment) {
 	var end time.Duration
 	for i, t := range p.tracks {
@@ -109,22 +111,22 @@ func (p *segmentPlan) segments(tracks []track) (all []Segment) {
 		}
 		for i, t := range p.tracks {
 			from, to := p.starts[i][n], p.starts[i][n+1]
-			s.Size += t.totalSize(from, to) + 16*int64(to-from) + 72 // with what the fragment says of each sample
+			s.Size += t.totalSize(from, to) + 16*int64(to-from) + 72 // includes the moof box
 		}
 		all = append(all, s)
 	}
 	return all
 }
 
-// align relates the tracks as their edit lists do, and moves all by the same time so that nothing is decoded before 0. first is
-// when the first sample of each is decoded. It returns what is added to the time stamps of each.
+// align offsets the tracks as their edit lists require, and delays all of them equally so that no DTS is negative.
+// first has the first DTS of each track. It returns the offset of each track.
 func (a *Asset) align(selected []selectedTrak, first []int64) (shift []int64) {
 	var early time.Duration
 	for i, e := range selected {
 		early = max(early, rtp.Duration(e.MediaTime-e.Delay-first[i], a.tracks[i].Rate))
 	}
 	rate := int64(a.tracks[0].Rate)
-	whole := rtp.Ticks(early, int(rate)) // by whole ticks of the pictures: those of sound are finer
+	whole := rtp.Ticks(early, int(rate)) // whole video ticks, since audio ticks are finer
 	if rtp.Duration(whole, int(rate)) < early {
 		whole++
 	}
@@ -136,7 +138,7 @@ func (a *Asset) align(selected []selectedTrak, first []int64) (shift []int64) {
 	return shift
 }
 
-// trim leaves out what the edit list does not show: up to a time, as far as a decoder can do without, and behind the end.
+// trim drops the samples after the end of the edit, and those before time from that the decoder does not need.
 func (t *sampleTable) trim(e *selectedTrak, from int64) error {
 	if from > 0 {
 		n := min(t.sampleAt(from), t.to-1)
@@ -144,7 +146,7 @@ func (t *sampleTable) trim(e *selectedTrak, from int64) error {
 			n--
 		}
 		if t.keyframes == nil && n > 0 {
-			n-- // a decoder of sound needs the frame before
+			n-- // an audio decoder needs the previous frame
 		}
 		t.from = n
 	}
@@ -159,7 +161,8 @@ func (t *sampleTable) trim(e *selectedTrak, from int64) error {
 	return nil
 }
 
-// playing is the sample that is decoded at a time: the first one before all of them, and none behind them.
+// sampleAt returns the sample that is being decoded at a time. It returns the first sample for an earlier time, and the
+// end index for a later one.
 func (t *sampleTable) sampleAt(at int64) int {
 	if end := t.endDTS(); at >= end {
 		if t.silence.frames == 0 {
@@ -174,27 +177,27 @@ func (t *sampleTable) sampleAt(at int64) int {
 	return max(n-1, t.from)
 }
 
-// shownAt is shown, also for the end of all samples.
+// ptsOrEnd is like pts, but returns the end of the presentation for the index after the last sample.
 func (t *sampleTable) ptsOrEnd(n int) int64 {
 	if n < t.to {
 		return t.pts(n)
 	}
 	var end int64
-	for k := max(t.from, t.to-16); k < t.to; k++ { // the last one decoded need not be the last one shown
+	for k := max(t.from, t.to-16); k < t.to; k++ { // with B-frames, the last sample need not have the highest PTS
 		_, ticks := t.dts(k)
 		end = max(end, t.pts(k)+int64(ticks))
 	}
 	return end
 }
 
-// cuts are the first samples of all segments, and the end. keyed says that each is a key frame.
+// segmentStarts returns the first sample of each segment followed by the end index, and whether all are keyframes.
 func (t *sampleTable) segmentStarts(rate int, video bool) (starts []int, isKeyed bool) {
 	starts, isKeyed = []int{t.from}, true
 	minTicks, maxTicks := rtp.Ticks(minSegmentDuration, rate), rtp.Ticks(maxKeyframeWait, rate)
 	start, _ := t.dts(t.from)
 	for n := t.from + 1; n < t.to; n++ {
 		at, _ := t.dts(n)
-		if at-start < minTicks { // of most it need not be known whether they are key frames
+		if at-start < minTicks { // saves the keyframe lookup for most samples
 			continue
 		}
 		key := t.isKeyframe(n)
@@ -206,7 +209,7 @@ func (t *sampleTable) segmentStarts(rate int, video bool) (starts []int, isKeyed
 	return append(starts, t.to), isKeyed || !video
 }
 
-// rounded is a rate that is meant to be whole, such as 24.999. 29.97 is not.
+// roundFrameRate rounds a rate such as 24.999 to an integer. It leaves 29.97 as it is.
 func roundFrameRate(rate float64) float64 {
 	if whole := math.Round(rate); math.Abs(rate-whole) < whole/2000 {
 		return whole

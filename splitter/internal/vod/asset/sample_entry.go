@@ -9,7 +9,7 @@ import (
 	"weir/splitter/mpegts"
 )
 
-// declared is a track of a transport stream as an MP4 would have it. It is an error if a player could not begin with what has come.
+// tsTrack describes an elementary stream as an MP4 track. It fails if the frames do not suffice to start a decoder.
 func tsTrack(s *mpegts.ElementaryStream) (t track, err error) {
 	entry, err := tsSampleEntry(s)
 	if err != nil {
@@ -49,7 +49,8 @@ func tsSampleEntry(s *mpegts.ElementaryStream) (box.Box, error) {
 	return nil, malformed("no track is of a codec that players know: it has %q", s.Sound.Voice)
 }
 
-// soundEntry has no rate beyond 65535 Hz: decoders go by what the configuration says.
+// audioEntry returns an audio sample entry. Its rate field has 16 bits, so higher rates are written as 0; decoders use
+// the codec configuration.
 func audioEntry(typ string, channels, rate int, config box.Box) box.Box {
 	if rate > 0xffff {
 		rate = 0
@@ -74,7 +75,7 @@ func ac3Entry(frame []byte) (box.Box, error) {
 	return audioEntry("ac-3", h.Channels, h.Rate, d), nil
 }
 
-// pictureEntry goes by the parameter sets of the first key frame.
+// videoEntry builds a sample entry from the parameter sets of the first keyframe.
 func videoEntry(s *mpegts.ElementaryStream) (box.Box, error) {
 	params, err := videoParams(s)
 	if err != nil {

@@ -8,20 +8,20 @@ import (
 	"weir/splitter/mpegts"
 )
 
-// A strand is what a track has in a piece of media. The first sample is decoded at a time in ticks.
+// A sampleRun is a sequence of consecutive samples of one track, with the DTS of the first in ticks.
 type sampleRun struct {
 	dts     int64
 	samples []sample
 }
 
-// A sample is one as a Taker gets it.
+// A sample holds the arguments of SampleSink.Add.
 type sample struct {
 	data                []byte
 	duration, ptsOffset int
 	isKey               bool
 }
 
-// give passes the samples on.
+// writeTo passes the run to sink, as the given track.
 func (s *sampleRun) writeTo(sink SampleSink, number int) {
 	if len(s.samples) == 0 {
 		return
@@ -32,7 +32,7 @@ func (s *sampleRun) writeTo(sink SampleSink, number int) {
 	}
 }
 
-// end is when the last sample has been decoded.
+// endDTS returns the DTS at which the last sample ends.
 func (s *sampleRun) endDTS() int64 {
 	at := s.dts
 	for _, x := range s.samples {
@@ -41,7 +41,7 @@ func (s *sampleRun) endDTS() int64 {
 	return at
 }
 
-// shown is when the last sample has been. The last one decoded need not be that.
+// endPTS returns the time at which presentation ends. With B-frames, the last sample does not determine it.
 func (s *sampleRun) endPTS() (end int64) {
 	at := s.dts
 	for _, x := range s.samples {
@@ -51,12 +51,12 @@ func (s *sampleRun) endPTS() (end int64) {
 	return end
 }
 
-// rate is how many samples there are per second.
+// frameRate returns the number of samples per second, given the timescale.
 func (s *sampleRun) frameRate(ticks int) float64 {
 	return roundFrameRate(float64(len(s.samples)) / rtp.Duration(max(s.endDTS()-s.dts, 1), ticks).Seconds())
 }
 
-// weigh is how many bytes some have.
+// dataSize returns the total size of the samples in some runs.
 func dataSize(all []sampleRun) (size int64) {
 	for _, s := range all {
 		for _, x := range s.samples {
@@ -66,7 +66,7 @@ func dataSize(all []sampleRun) (size int64) {
 	return size
 }
 
-// join adds what comes after, where that is another piece of the same. A sample lasts until the next one if there is a step.
+// extend appends the next run of the same track. The last sample's duration absorbs any gap or overlap.
 func (s *sampleRun) extend(next sampleRun) {
 	n := len(s.samples)
 	if n == 0 || len(next.samples) == 0 {
@@ -80,7 +80,7 @@ func (s *sampleRun) extend(next sampleRun) {
 	s.samples = append(s.samples, next.samples...)
 }
 
-// between leaves the samples that are decoded from one time up to another.
+// clip keeps only the samples with a DTS in [from, to).
 func (s *sampleRun) clip(from, to int64) {
 	var some []sample
 	at, first := s.dts, int64(0)
@@ -96,8 +96,8 @@ func (s *sampleRun) clip(from, to int64) {
 	s.dts, s.samples = first, some
 }
 
-// strandOf is that of a transport stream, which says when frames come. A small step is none: times are rounded. One of more than most is
-// another clock.
+// newSampleRun converts the frames of an elementary stream to samples with durations. It ignores small deviations in
+// audio timestamps, which are rounding, and treats a step of maxGap or more as a discontinuity.
 func newSampleRun(x *mpegts.ElementaryStream, maxGap time.Duration) (s sampleRun) {
 	typical, small := x.Rate/25, int64(0)
 	if x.Sound != nil {
@@ -126,10 +126,10 @@ func newSampleRun(x *mpegts.ElementaryStream, maxGap time.Duration) (s sampleRun
 	return s
 }
 
-// hole is for how many seconds a transport stream may have nothing of a track. After more its clock has jumped.
+// maxGapSeconds is the longest gap in an elementary stream that is not a timestamp discontinuity.
 const maxGapSeconds = 10
 
-// during is what of a transport stream is decoded from one time up to another. What comes then tells how long the last sample lasts.
+// clipFrames returns the frames with a DTS in [from, to) as a run. The next frame gives the last one's duration.
 func clipFrames(x *mpegts.ElementaryStream, from, to int64, maxGap time.Duration) sampleRun {
 	some := *x
 	some.Frames = x.Frames[framesBefore(x, from):]
@@ -140,7 +140,7 @@ func clipFrames(x *mpegts.ElementaryStream, from, to int64, maxGap time.Duration
 	return s
 }
 
-// countTo is how many frames are decoded before a time.
+// framesBefore returns the number of frames with a DTS before at.
 func framesBefore(x *mpegts.ElementaryStream, at int64) int {
 	if i := slices.IndexFunc(x.Frames, func(f mpegts.Frame) bool { return f.Decoded >= at }); i >= 0 {
 		return i

@@ -12,17 +12,15 @@ import (
 	"weir/proxy/rtp"
 )
 
-// A Taker gets samples, those of one track after those of another. mp4.Cut is one.
+// A SampleSink receives samples, one track after another.
 type SampleSink interface {
-	// Track begins with the samples of a track, which are numbered from 1 on. The first one is decoded at a time in ticks.
+	// Track starts the samples of a track. Tracks are numbered from 1, and at is the first DTS in ticks.
 	Track(number int, at int64)
-	// Add takes a sample of that track: how long it lasts, and how much later than decoded it is shown, in ticks. Its data
-	// never changes.
+	// Add receives a sample with its duration and its PTS minus DTS, in ticks. The data is never modified.
 	Add(data []byte, ticks, shift int, key bool)
 }
 
-// Samples gives those of a segment as they are in the file: units of H.264 and H.265 have their length in four bytes before
-// each.
+// Samples passes the samples of segment n to a sink. H.264 and H.265 NAL units have four-byte length prefixes.
 func (a *Asset) Samples(ctx context.Context, from File, n int, to SampleSink) error {
 	return a.readLimited(ctx, from, n, a.allTracks(), to)
 }
@@ -40,7 +38,7 @@ func (a *Asset) readLimited(ctx context.Context, from File, n int, tracks []int,
 	return err
 }
 
-// every is all tracks.
+// allTracks returns the indexes of all tracks.
 func (a *Asset) allTracks() (all []int) {
 	for i := range a.tracks {
 		all = append(all, i)
@@ -48,28 +46,28 @@ func (a *Asset) allTracks() (all []int) {
 	return all
 }
 
-// Needs are what a decoder has to know before the first sample.
+// DecoderConfig is what a decoder needs before the first sample.
 type DecoderConfig struct {
-	Sets     [][]byte // parameter sets of H.264 and H.265, in the order in which decoders want them
-	Config   []byte   // of AAC: its AudioSpecificConfig (ISO/IEC 14496-3 §1.6)
-	Hertz    int      // samples of sound per second
+	Sets     [][]byte // H.264 or H.265 parameter sets, in decoding order
+	Config   []byte   // the AAC AudioSpecificConfig (ISO/IEC 14496-3 §1.6)
+	Hertz    int      // audio sample rate
 	Channels int
 }
 
 // Needs is the field name under which a Track embeds its DecoderConfig. It is part of the released API.
 type Needs = DecoderConfig
 
-// A Track is one that is played.
+// A Track describes a track that was selected for playback.
 type Track struct {
 	Needs
-	Codec string // as RFC 6381 has it
-	Rate  int    // ticks per second
+	Codec string // RFC 6381 codec string
+	Rate  int    // timescale, in ticks per second
 }
 
-// Time is that of ticks.
+// Time converts ticks of the track to a duration.
 func (t *Track) Time(ticks int64) time.Duration { return rtp.Duration(ticks, t.Rate) }
 
-// Tracks are those that Samples gives, pictures first.
+// Tracks returns the tracks that Samples delivers, video first.
 func (a *Asset) Tracks() (all []Track) {
 	for _, t := range a.tracks {
 		all = append(all, Track{t.config, t.Codec, t.Rate})
@@ -77,7 +75,8 @@ func (a *Asset) Tracks() (all []Track) {
 	return all
 }
 
-// needsOf copies what it takes, or all of the file's header would stay in memory.
+// decoderConfig returns the configuration in the first sample entry. It copies the bytes, which would otherwise keep
+// the whole moov box in memory.
 func decoderConfig(stsd *box.StsdBox) (n DecoderConfig) {
 	switch x := stsd.Children[0].(type) {
 	case *box.VisualSampleEntryBox:

@@ -10,26 +10,26 @@ import (
 	box "github.com/Eyevinn/mp4ff/mp4"
 )
 
-// A table says where the samples of a track are, which are counted from 0. It has what the file's tables have, in a form
-// in which any sample is found at once.
+// A sampleTable holds the stbl box of a track in a form that finds any sample by binary search. Samples are numbered
+// from 0.
 type sampleTable struct {
-	from, to int // the samples that are played
+	from, to int // the samples that remain after the edit list
 
-	sizes        []uint32 // empty: all have the same
+	sizes        []uint32 // empty if all samples have uniformSize
 	uniformSize  int64
-	stts         []sttsRun // how long samples last
-	ctts         []cttsRun // how much later than decoded they are shown; empty: not at all
-	keyframes    []uint32  // key frames; nil: all samples are
+	stts         []sttsRun
+	ctts         []cttsRun // empty if PTS equals DTS
+	keyframes    []uint32  // nil if every sample is a keyframe
 	chunkStarts  []uint32  // the first sample of each chunk
-	chunkOffsets []int64   // of the chunks in the file
-	silence      silence   // has the numbers behind the last sample
+	chunkOffsets []int64
+	silence      silence // its frames are numbered after the last sample
 }
 
-// steps are samples that last for the same time.
+// An sttsRun is a sequence of samples with the same duration.
 type sttsRun struct {
 	first    uint32
 	duration uint32
-	dts      int64 // when the first one is decoded
+	dts      int64 // of the first sample
 }
 
 type cttsRun struct {
@@ -37,15 +37,15 @@ type cttsRun struct {
 	ptsOffset int32
 }
 
-// weight is in bytes of memory.
+// memorySize returns the memory used, in bytes.
 func (t *sampleTable) memorySize() int64 {
 	return int64(4*len(t.sizes) + 16*len(t.stts) + 8*len(t.ctts) + 4*len(t.keyframes) + 12*len(t.chunkStarts))
 }
 
-// maxSamples is more than two days of sound have.
+// maxSamples bounds a track. It is more than two days of AAC.
 const maxSamples = 10e6
 
-// newTable reads the tables of a track. They must agree with each other, and with the size of the file.
+// newSampleTable reads an stbl box, and checks its tables against each other and against the file's size.
 func newSampleTable(b *box.StblBox, size int64, timescale int) (*sampleTable, error) {
 	if b.Stsz == nil || b.Stts == nil || b.Stsc == nil || b.Stco == nil && b.Co64 == nil {
 		return nil, malformed("the header lacks a table of samples")
@@ -108,7 +108,7 @@ func (t *sampleTable) readChunks(b *box.StblBox, size int64) error {
 	}
 	t.chunkOffsets = t.chunkOffsets[:len(t.chunkStarts)]
 	var end int64
-	for i, first := range t.chunkStarts { // the last one need not be the last in the file
+	for i, first := range t.chunkStarts { // chunks need not be in file order
 		next := t.to
 		if i+1 < len(t.chunkStarts) {
 			next = int(t.chunkStarts[i+1])
@@ -129,7 +129,7 @@ func toOffsets[T uint32 | uint64](offsets []T) []int64 {
 	return all
 }
 
-// size is that of a sample in bytes.
+// sampleSize returns the size of sample n in bytes.
 func (t *sampleTable) sampleSize(n int) int64 {
 	if len(t.sizes) == 0 {
 		return t.uniformSize
@@ -137,7 +137,7 @@ func (t *sampleTable) sampleSize(n int) int64 {
 	return int64(t.sizes[n])
 }
 
-// bytes are those of some samples together, without silence.
+// totalSize returns the size of the samples in [from, to), without inserted silence.
 func (t *sampleTable) totalSize(from, to int) (size int64) {
 	from, to = min(from, t.to), min(to, t.to)
 	if len(t.sizes) == 0 {
@@ -149,7 +149,7 @@ func (t *sampleTable) totalSize(from, to int) (size int64) {
 	return size
 }
 
-// decoded is when a sample is, and for how long it lasts.
+// dts returns the DTS and the duration of sample n.
 func (t *sampleTable) dts(n int) (at int64, ticks int) {
 	if n >= t.to && t.silence.frames > 0 {
 		return t.endDTS() + int64(n-t.to)*t.silence.duration, int(t.silence.duration)
@@ -159,7 +159,7 @@ func (t *sampleTable) dts(n int) (at int64, ticks int) {
 	return s.dts + int64(n-int(s.first))*int64(s.duration), int(s.duration)
 }
 
-// later is how much later than decoded a sample is shown.
+// ptsOffset returns the PTS minus the DTS of sample n.
 func (t *sampleTable) ptsOffset(n int) int {
 	if len(t.ctts) == 0 {
 		return 0
@@ -168,13 +168,13 @@ func (t *sampleTable) ptsOffset(n int) int {
 	return int(t.ctts[max(i, 0)].ptsOffset)
 }
 
-// shown is when a sample is.
+// pts returns the PTS of sample n.
 func (t *sampleTable) pts(n int) int64 {
 	at, _ := t.dts(n)
 	return at + int64(t.ptsOffset(n))
 }
 
-// key reports whether a player can begin with a sample.
+// isKeyframe reports whether sample n is a sync sample.
 func (t *sampleTable) isKeyframe(n int) bool {
 	if t.keyframes == nil {
 		return true
@@ -232,23 +232,23 @@ func (t *sampleTable) run(p *fileRange) (s sampleRun, err error) {
 	return s, err
 }
 
-// tables are the media of a progressive file.
+// A segmentPlan divides the sample tables of a progressive MP4 into segments. It is discarded after the open.
 type segmentPlan struct {
 	tracks     []*sampleTable
 	dtsOffsets []int64
-	starts     [][]int // of each track, the first sample of each segment, and the end of the last one
+	starts     [][]int // by track: the first sample of each segment, then the end
 }
 
-// maxPiece bounds what is read for one segment, in bytes.
+// maxSegmentSize bounds the bytes that are read for one segment, and the size of its samples.
 const maxSegmentSize = 256 << 20
 
-// A piece is some of a file.
+// A fileRange is a byte range of a file, with its data once it has been read.
 type fileRange struct {
 	from, to int64
 	data     []byte
 }
 
-// Size implements File: nothing is behind the piece.
+// Size implements File, for a file that ends with the range.
 func (p *fileRange) Size() int64 { return p.to }
 
 // Range implements File.
@@ -256,7 +256,7 @@ func (p *fileRange) Range(_ context.Context, from, to int64) ([]byte, error) {
 	return p.data[min(from, p.to)-p.from : min(to, p.to)-p.from], nil
 }
 
-// read has the data come, if it is not there.
+// read fetches the range's data, unless it is already present.
 func (p *fileRange) read(ctx context.Context, f File) (err error) {
 	if p.data != nil || p.to <= p.from {
 		return nil

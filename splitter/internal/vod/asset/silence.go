@@ -6,15 +6,15 @@ import (
 	"weir/splitter/mp4"
 )
 
-// A quiet is what a film has instead of sound where that ends before the pictures: players stand still without, unless nothing
-// follows. The zero quiet is none.
+// silence describes the silent frames that pad an audio track that ends before the video. Players stall when one track
+// runs out before the end. The zero value adds none.
 type silence struct {
 	frame    []byte
 	duration int64
-	frames   int // behind the last sample
+	frames   int // number of frames after the last sample
 }
 
-// quietOf is none for codecs of which no silent frame is known here.
+// silenceFor returns the silent frame for a sample entry, or the zero value if none is known for its codec.
 func silenceFor(stsd *box.StsdBox, rate int64) (q silence) {
 	x, ok := stsd.Children[0].(*box.AudioSampleEntryBox)
 	if !ok || x.SampleRate == 0 {
@@ -31,24 +31,24 @@ func silenceFor(stsd *box.StsdBox, rate int64) (q silence) {
 	return q
 }
 
-// last is the end of the samples in the file, in ticks.
+// endDTS returns the DTS at which the last real sample ends.
 func (t *sampleTable) endDTS() int64 {
 	at, ticks := t.dts(t.to - 1)
 	return at + int64(ticks)
 }
 
-// maxQuiet is six hours of silence: a damaged film may say that its last picture lasts for days.
+// maxSilentFrames is about six hours of silence. A corrupt file may declare that its last frame lasts for days.
 const maxSilentFrames = 1_000_000
 
-// hush has silence until a time.
+// extendWithSilence pads the track with silent frames up to a DTS.
 func (t *sampleTable) extendWithSilence(until int64) {
 	if t.silence.duration > 0 {
 		t.silence.frames = int(min(max(0, until-t.endDTS())/t.silence.duration, maxSilentFrames))
 	}
 }
 
-// fill has silence in a strand from one time up to another, as far as nothing else is there and it is worth it: pieces of sound need
-// not end where the pictures do.
+// pad appends silent frames to a run that should span [from, to). It leaves a gap of up to minGap, because audio and
+// video segments need not end together.
 func (s *silence) pad(run *sampleRun, from, to, minGap int64) {
 	if len(run.samples) == 0 {
 		run.dts = from

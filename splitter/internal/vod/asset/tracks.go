@@ -14,13 +14,13 @@ import (
 	"weir/splitter/mp4"
 )
 
-// An entry is a track that was chosen, as the file has it.
+// A selectedTrak is the trak box of a selected track, with its edit list.
 type selectedTrak struct {
 	*box.TrakBox
 	bmff.EditList
 }
 
-// samples is how many the header has itself. Those of fragments come behind them.
+// sampleCount returns the number of samples in the moov box. Samples in fragments follow them.
 func (t *selectedTrak) sampleCount() int {
 	if stsz := t.Mdia.Minf.Stbl.Stsz; stsz != nil {
 		return int(stsz.SampleNumber)
@@ -28,8 +28,8 @@ func (t *selectedTrak) sampleCount() int {
 	return 0
 }
 
-// choose takes the first track of pictures and the first one of sound that players know: what most of them know, and then what is enabled.
-// The header is that which was decoded.
+// selectTracks selects one video and one audio track with supported codecs. It prefers common audio codecs, then
+// enabled tracks, then file order. The byte slice is the moov box before decoding.
 func (a *Asset) selectTracks(moov *box.MoovBox, moovBox []byte) (selected []selectedTrak, err error) {
 	traks := slices.Clone(moov.Traks)
 	slices.SortStableFunc(traks, func(x, y *box.TrakBox) int {
@@ -75,7 +75,8 @@ func (a *Asset) selectTracks(moov *box.MoovBox, moovBox []byte) (selected []sele
 	return selected, nil
 }
 
-// inUse leaves the descriptions that the header's samples have: several, where films were joined. Fragments have the first one.
+// dropUnusedEntries keeps only the sample entries that the moov box's samples use. Concatenated files have several.
+// Fragments use the first one.
 func dropUnusedEntries(b *box.StblBox) {
 	if b.Stsd == nil || b.Stsc == nil || len(b.Stsd.Children) < 2 {
 		return
@@ -90,7 +91,7 @@ func dropUnusedEntries(b *box.StblBox) {
 	b.Stsd.Children = append(used, b.Stsd.Children[0])[:max(len(used), 1)]
 }
 
-// lasts reports whether a player can go on with the track through all of its descriptions: it is told the first one only.
+// hasUniformEntries reports whether all sample entries are compatible with the first, which alone goes to players.
 func (t track) hasUniformEntries(stsd *box.StsdBox) bool {
 	for i := range stsd.Children[1:] {
 		next := &box.StsdBox{Children: stsd.Children[i+1:]}
@@ -106,7 +107,8 @@ func (t track) hasUniformEntries(stsd *box.StsdBox) bool {
 	return true
 }
 
-// rare is 1 for sound that many players do not know: with it, some refuse the pictures as well.
+// rareAudioRank returns 1 for audio codecs that many players lack, and 0 otherwise. Some of these players then refuse
+// the video too.
 func rareAudioRank(t *box.TrakBox) int {
 	if t.Mdia == nil || t.Mdia.Minf == nil || t.Mdia.Minf.Stbl == nil || t.Mdia.Minf.Stbl.Stsd == nil {
 		return 0
@@ -126,7 +128,7 @@ func disabledRank(t *box.TrakBox) int {
 	return 0
 }
 
-// storedAs is what players are told of a sample entry; nil if they do not know the codec.
+// trackInfo describes the first sample entry, and returns its type. The description is nil for an unsupported codec.
 func trackInfo(stsd *box.StsdBox) (s *mp4.TrackInfo, name string) {
 	if stsd == nil || len(stsd.Children) == 0 {
 		return nil, "nothing"
@@ -149,7 +151,7 @@ func trackInfo(stsd *box.StsdBox) (s *mp4.TrackInfo, name string) {
 	return s, name
 }
 
-// pictureCodec names a codec as RFC 6381 does, and the specifications that it leads to; "" for one that no browser knows.
+// videoCodec returns the RFC 6381 codec string of a sample entry, or "" if no browser supports the codec.
 func videoCodec(x *box.VisualSampleEntryBox) string {
 	switch {
 	case x.AvcC != nil:
@@ -163,7 +165,7 @@ func videoCodec(x *box.VisualSampleEntryBox) string {
 		if err != nil {
 			return ""
 		}
-		x.SetType("hvc1") // AVPlayer takes no hev1, and the sets are all here
+		x.SetType("hvc1") // AVPlayer rejects hev1, and all parameter sets are in the entry
 		return hevc.CodecString("hvc1", sps)
 	case x.Av1C != nil:
 		depth, tier := 8, "M"
@@ -180,7 +182,7 @@ func videoCodec(x *box.VisualSampleEntryBox) string {
 	return ""
 }
 
-// soundCodec is pictureCodec for sound.
+// audioCodec is like videoCodec for audio.
 func audioCodec(x *box.AudioSampleEntryBox) string {
 	switch x.Type() {
 	case "Opus", "ac-3", "ec-3", "fLaC":

@@ -9,35 +9,36 @@ import (
 	"weir/splitter/mpegts"
 )
 
-// A recording is the media of a transport stream in one file, as recorders write it. Nothing in it says where a picture is.
-// Segments are wanted at even steps of time, and begin with the last key frame before. So they are the same for everybody,
-// wherever the search for them began.
+// tsReader is the segmentReader of an MPEG-TS file, which has no index. Segments are nominally of equal duration, and
+// each starts at the last keyframe before its nominal time. Their contents therefore do not depend on where the search
+// for them started.
 type tsReader struct {
 	*tsDemuxer
-	psi       []byte // packets that say which tracks there are
-	tsFraming        // of packets
-	size      int64  // of the file
+	psi []byte // the packets with the PAT and the PMT
+	tsFraming
+	size int64 // of the file, without trailing zeros
 
-	segmentDuration time.Duration   // a segment
+	segmentDuration time.Duration   // nominal
 	count           int             // of segments
-	ptsDelay        time.Duration   // how much later than decoded the first picture is shown
-	startDTS        int64           // what the clock says when the film begins, in ticks of 90 kHz
-	discontinuities []discontinuity // of the clock; the first one is none
+	ptsDelay        time.Duration   // PTS minus DTS of the first frame
+	startDTS        int64           // source DTS of the first frame, at 90 kHz
+	discontinuities []discontinuity // starts with a zero entry for offset 0
 	index           seekIndex
 }
 
 const (
-	// behind is how much later than a picture its sound may stand in the file.
+	// maxAudioLag is how much later than its video the audio may be muxed.
 	maxAudioLag = 2 * time.Second
-	// ahead is how much earlier than a picture it may stand there.
+	// maxAudioLead is how much earlier than its video the audio may be muxed.
 	maxAudioLead = time.Second
-	// before is where a key frame is looked for first.
+	// keyframeLookback is how far before a boundary the search for a keyframe starts.
 	keyframeLookback = 3 * time.Second
-	// slack is by how much sound may seem to come earlier than it does. At a border it has to be on the same side for all.
+	// audioRounding is the rounding error of audio timestamps. Boundaries are moved by it, so that every read puts an
+	// audio frame on the same side.
 	audioRounding = time.Millisecond / 2
 )
 
-// gather implements media.
+// readSegment implements segmentReader.
 func (r *tsReader) readSegment(ctx context.Context, f File, n int, tracks []int, sink SampleSink) error {
 	from, to := time.Duration(n)*r.segmentDuration, time.Duration(n+1)*r.segmentDuration
 	if n+1 == r.count {
@@ -51,7 +52,7 @@ func (r *tsReader) readSegment(ctx context.Context, f File, n int, tracks []int,
 	end, _ := r.boundary(&all[0], to)
 	for k, i := range tracks {
 		rate, first, last := r.tracks[i].Rate, start, end
-		if i > 0 { // sound goes with the pictures that are shown then
+		if i > 0 { // audio boundaries follow the video PTS
 			first, last = first+r.ptsDelay-audioRounding, last+r.ptsDelay-audioRounding
 		}
 		if n == 0 {
@@ -69,14 +70,15 @@ func (r *tsReader) readSegment(ctx context.Context, f File, n int, tracks []int,
 	return nil
 }
 
-// stand has the last key frame before a time stand still for a segment: the sender had nothing else then. That is looked for in
-// steps, for there may be hours of sound, or packets that say nothing.
+// freezeFrame returns the last keyframe before a time, lasting one segment, to fill a gap in the video. It searches
+// backward in steps, because the gap may hold hours of audio or null packets.
 func (r *tsReader) freezeFrame(ctx context.Context, f File, at time.Duration) (s sampleRun, err error) {
 	rate := r.tracks[0].Rate
 	to := min(r.index.offsetAt(at)+discontinuityPrecision, r.size)
 	for step := 0; step < maxFreezeSteps && to > 0; step++ {
 		from := max(0, to-freezeStepSize)
-		all, err := r.read(ctx, f, from, min(to+discontinuityPrecision, r.size)) // with the end of what begins before
+		// includes the end of a frame that starts earlier
+		all, err := r.read(ctx, f, from, min(to+discontinuityPrecision, r.size))
 		if err != nil {
 			return s, err
 		}
@@ -93,7 +95,7 @@ const (
 	maxFreezeSteps = 32
 )
 
-// lastKey is the last key frame up to a time, nil if there is none.
+// lastKeyframe returns the last keyframe with a DTS at or before at, or nil.
 func lastKeyframe(s *mpegts.ElementaryStream, at int64) (last *mpegts.Frame) {
 	for i, x := range s.Frames {
 		if x.Key && x.Decoded <= at {
@@ -103,8 +105,8 @@ func lastKeyframe(s *mpegts.ElementaryStream, at int64) (last *mpegts.Frame) {
 	return last
 }
 
-// border is when a segment begins that is wanted at a time: with the last key frame before. If there is none for longest, it
-// begins then, and ok is false.
+// boundary returns the DTS of the last keyframe before a nominal segment start. If there is none within
+// maxKeyframeWait, it returns the nominal time and false.
 func (r *tsReader) boundary(s *mpegts.ElementaryStream, at time.Duration) (start time.Duration, ok bool) {
 	if at <= 0 || at >= r.duration() {
 		return at, true
@@ -115,7 +117,8 @@ func (r *tsReader) boundary(s *mpegts.ElementaryStream, at time.Duration) (start
 	return at, false
 }
 
-// around reads what is needed for a segment: from the key frame before it up to the sound that belongs to its last picture.
+// readAround reads a segment's frames, from the keyframe before it to the audio that belongs to its last frame. It
+// widens the range until both are covered.
 func (r *tsReader) readAround(ctx context.Context, f File, from, to time.Duration) ([]mpegts.ElementaryStream, error) {
 	early, late := keyframeLookback, maxAudioLag
 	for {
@@ -142,7 +145,7 @@ func (r *tsReader) readAround(ctx context.Context, f File, from, to time.Duratio
 	}
 }
 
-// covers reports whether all tracks go on at a time.
+// covers reports whether every stream has frames up to the given time.
 func covers(all []mpegts.ElementaryStream, at time.Duration) bool {
 	for _, s := range all {
 		if n := len(s.Frames); n == 0 || s.Frames[n-1].Decoded < rtp.Ticks(at, s.Rate) {
@@ -152,8 +155,8 @@ func covers(all []mpegts.ElementaryStream, at time.Duration) bool {
 	return true
 }
 
-// seek finds a place in the file a little before something is shown there. What it looks for is found by whoever reads there:
-// it need not be exact. A guess is rather too early than too late: then the next one is good enough.
+// seek returns a file offset shortly before a given time, by interpolation search. The caller reads on from there, so
+// it need not be exact. Guesses lean early, because an early one is often good enough.
 func (r *tsReader) seek(ctx context.Context, f File, to time.Duration) (int64, error) {
 	for n := 1; ; n++ {
 		a, b := r.index.bracket(func(m seekPoint) bool { return m.time > to })
@@ -165,7 +168,7 @@ func (r *tsReader) seek(ctx context.Context, f File, to time.Duration) (int64, e
 			return max(a.offset, at), nil
 		}
 		at = r.index.offsetAt(to - keyframeLookback/4 - min(to-a.time, b.time-to)/16)
-		if n%4 == 0 { // the rate changes too much for guesses
+		if n%4 == 0 { // bisect, in case the bitrate varies too much to interpolate
 			at = (a.offset + b.offset) / 2
 		}
 		if err := r.probe(ctx, f, min(max(at, a.offset+probeSize), b.offset-probeSize)); err != nil {
@@ -175,12 +178,12 @@ func (r *tsReader) seek(ctx context.Context, f File, to time.Duration) (int64, e
 }
 
 const (
-	probeSize    = 256 << 10 // bytes that tell what is shown somewhere
+	probeSize    = 256 << 10 // bytes read to find the timestamp at an offset
 	maxProbeSize = 16 << 20
 	maxProbes    = 40
 )
 
-// look finds out what is shown at a place.
+// probe adds the time at a file offset to the seek index.
 func (r *tsReader) probe(ctx context.Context, f File, at int64) error {
 	clock, err := r.dtsAt(ctx, f, at)
 	if err != nil {
@@ -192,7 +195,7 @@ func (r *tsReader) probe(ctx context.Context, f File, at int64) error {
 	return nil
 }
 
-// clock is what that says at a place, in ticks of 90 kHz.
+// dtsAt returns the source DTS of the first frame after a file offset, at 90 kHz.
 func (r *tsReader) dtsAt(ctx context.Context, f File, at int64) (int64, error) {
 	for size := int64(probeSize); ; size *= 4 {
 		all, err := r.readRaw(ctx, f, at, at+size)
@@ -208,7 +211,7 @@ func (r *tsReader) dtsAt(ctx context.Context, f File, at int64) (int64, error) {
 	}
 }
 
-// read returns what is between two places in the file, in the time of the film.
+// read returns the frames between two file offsets, on the asset's timeline.
 func (r *tsReader) read(ctx context.Context, f File, from, to int64) ([]mpegts.ElementaryStream, error) {
 	all, err := r.readRaw(ctx, f, from, to)
 	if err != nil {
@@ -222,15 +225,15 @@ func (r *tsReader) read(ctx context.Context, f File, from, to int64) ([]mpegts.E
 	return all, nil
 }
 
-// lasts is how long the film is, about.
+// duration returns the approximate length of the asset.
 func (r *tsReader) duration() time.Duration { return r.index.end().time }
 
-// clockOf is what the clock says when the first frame is decoded, in ticks of 90 kHz.
+// firstDTS90k returns the DTS of a stream's first frame, at 90 kHz.
 func firstDTS90k(s *mpegts.ElementaryStream) int64 {
 	return s.Frames[0].Decoded * 90000 / int64(s.Rate)
 }
 
-// raw are frames by the clock of the stream. There may be none.
+// readRaw returns the frames between two file offsets, with their source timestamps. There may be none.
 func (r *tsReader) readRaw(ctx context.Context, f File, from, to int64) ([]mpegts.ElementaryStream, error) {
 	p := fileRange{from: r.align(from), to: min(to, r.size)}
 	if p.to-p.from > maxSegmentSize {
@@ -246,13 +249,13 @@ func (r *tsReader) parse(b []byte) ([]mpegts.ElementaryStream, error) {
 	return r.tsDemuxer.frames(0, r.psi, r.strip(b))
 }
 
-// A jump is a place behind which something is added to the clock, in ticks of 90 kHz. The place is exact to blur.
+// A discontinuity is a file offset after which correction, at 90 kHz, is added to the source timestamps.
 type discontinuity struct{ offset, correction int64 }
 
-// blur is how exactly it is known where the clock jumps, in bytes.
+// discontinuityPrecision is the accuracy of a discontinuity's offset, in bytes.
 const discontinuityPrecision = 1 << 20
 
-// date has frames come in the time of the film that were read between two places.
+// retime converts frames that were read between two file offsets to the asset's timeline.
 func (r *tsReader) retime(all []mpegts.ElementaryStream, from, to int64) {
 	if len(all[0].Frames) == 0 {
 		return
@@ -274,8 +277,8 @@ func (r *tsReader) retime(all []mpegts.ElementaryStream, from, to int64) {
 	}
 }
 
-// life says behind which jump of the clock a place is that is shown about when it is expected, and by how much it is off. Near
-// a jump that is not known by the place.
+// epochAt returns the discontinuity that precedes source DTS at, and how far the corrected DTS is from the expected
+// time. Near a discontinuity the file offset is ambiguous, so the better match wins.
 func (r *tsReader) epochAt(at, expected, from int64) (jump int, off int64) {
 	off = math.MaxInt64
 	for i, j := range r.discontinuities {

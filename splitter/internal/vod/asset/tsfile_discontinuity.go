@@ -9,22 +9,23 @@ import (
 	"weir/splitter/mpegts"
 )
 
-// The clock of a recording may jump: where two of them were joined, or the sender began anew. That is looked for where a part of the file
-// seems to last much longer than others.
+// Timestamps in a TS file jump where two recordings were concatenated or the encoder restarted. Such discontinuities
+// are found by bisecting the parts of the file whose duration does not match their size.
 
 const (
-	surveyParts        = 4       // of a file that are compared
+	surveyParts        = 4       // parts of the file whose rates are compared
 	minSurveyPartSize  = 4 << 20 // bytes
 	maxDiscontinuities = 32
-	// uneven is by how much what a part lasts may be off, in ticks of 90 kHz, besides its share: rates change.
+	// surveyTolerance is the error allowed in a part's duration, at 90 kHz, in addition to a proportional error for
+	// variable bitrates.
 	surveyTolerance = 60 * 90000
 )
 
-// A reading is what the clock says at a place, in ticks of 90 kHz.
+// A clockSample is the source DTS at a file offset, at 90 kHz.
 type clockSample struct{ offset, dts int64 }
 
-// survey finds out where the clock has jumped, and returns when the film ends. last is when it would if it had not, and usual how many
-// bytes come in a tick at first.
+// findDiscontinuities locates the discontinuities, and returns the asset's duration. last is the duration without
+// correction, and typical is the byte rate per tick at the start of the file.
 func (r *tsReader) findDiscontinuities(ctx context.Context, f File, last time.Duration, typical float64) (time.Duration, error) {
 	all := []clockSample{{0, r.startDTS}}
 	for i := int64(1); i < surveyParts && r.size/surveyParts >= minSurveyPartSize; i++ {
@@ -50,10 +51,10 @@ func (r *tsReader) findDiscontinuities(ctx context.Context, f File, last time.Du
 	return r.index.end().time, nil
 }
 
-// after is by how much a clock has gone on, which goes round.
+// elapsedTicks returns the difference of two 33-bit timestamps, allowing for wraparound.
 func elapsedTicks(from, to int64) int64 { return (to - from) & (1<<33 - 1) }
 
-// middle is the rate of which as many parts have more as have less.
+// medianByteRate returns the median of first and the byte rates between consecutive samples.
 func medianByteRate(all []clockSample, first float64) float64 {
 	rates := []float64{first}
 	for i, x := range all[1:] {
@@ -63,7 +64,7 @@ func medianByteRate(all []clockSample, first float64) float64 {
 	return rates[len(rates)/2]
 }
 
-// compare looks for jumps between two places, if what is between lasts much longer or shorter than its size says.
+// bisect searches for discontinuities between a and b if the time between them does not match their distance.
 func (r *tsReader) bisect(ctx context.Context, f File, a, b clockSample, typical float64) error {
 	size, duration := b.offset-a.offset, float64(elapsedTicks(a.dts, b.dts))
 	expected := float64(size) / typical
@@ -78,7 +79,7 @@ func (r *tsReader) bisect(ctx context.Context, f File, a, b clockSample, typical
 		return err
 	}
 	middle := clockSample{(a.offset + b.offset) / 2, clock}
-	if duration > expected { // the half without a jump tells the rate here
+	if duration > expected { // the half without the jump gives the local rate
 		typical = max(byteRate(a, middle), byteRate(middle, b))
 	}
 	if err := r.bisect(ctx, f, a, middle, typical); err != nil {
@@ -87,12 +88,12 @@ func (r *tsReader) bisect(ctx context.Context, f File, a, b clockSample, typical
 	return r.bisect(ctx, f, middle, b, typical)
 }
 
-// rate is how many bytes come in a tick between two places.
+// byteRate returns the number of bytes per tick between two samples.
 func byteRate(a, b clockSample) float64 {
 	return float64(b.offset-a.offset) / float64(max(elapsedTicks(a.dts, b.dts), 1))
 }
 
-// jump learns by how much the clock jumps between two places.
+// addDiscontinuity records the timestamp jump between two nearby offsets, if there is one.
 func (r *tsReader) addDiscontinuity(ctx context.Context, f File, from, to int64) error {
 	if len(r.discontinuities) == maxDiscontinuities {
 		return malformed("its clock jumps more than %d times", maxDiscontinuities)
@@ -107,7 +108,8 @@ func (r *tsReader) addDiscontinuity(ctx context.Context, f File, from, to int64)
 	return nil
 }
 
-// leap is what makes a picture follow the one before that has another clock, in ticks of 90 kHz; 0: there is none.
+// jumpCorrection returns the correction, at 90 kHz, that makes the frame after a timestamp jump follow the previous
+// frame. It returns 0 if the stream has no jump.
 func jumpCorrection(s *mpegts.ElementaryStream) int64 {
 	rate := int64(s.Rate)
 	typical := rate / 25
@@ -121,5 +123,5 @@ func jumpCorrection(s *mpegts.ElementaryStream) int64 {
 	return 0
 }
 
-// jumps reports whether there is another clock behind a step, in ticks.
+// isJump reports whether a DTS step, in ticks of the given rate, is a discontinuity.
 func isJump(step, rate int64) bool { return step < -rate || step > maxGapSeconds*rate }

@@ -6,23 +6,23 @@ import (
 	"time"
 )
 
-// A route says about when a film comes to a place in its file. It learns from all that is read, and knows the beginning and the
-// end from the first on.
+// A seekIndex maps between file offsets and times in a TS file by interpolation. It starts with both ends of the file,
+// and gains points with every read.
 type seekIndex struct {
 	mu     sync.Mutex
-	points []seekPoint // by place, which is by time as well
+	points []seekPoint // sorted by offset, and therefore by time
 }
 
-// A mark is a place in the file, in bytes, and what the film shows about there.
+// A seekPoint is a file offset and the approximate time there.
 type seekPoint struct {
 	offset int64
 	time   time.Duration
 }
 
-// maxMarks bounds what is kept: a day of segments has fewer.
+// maxSeekPoints bounds the index. A day has fewer segments.
 const maxSeekPoints = 1 << 14
 
-// add learns a mark, if it is between those that are around.
+// add inserts a point, unless the index is full or the point's time is out of order.
 func (x *seekIndex) add(at int64, time time.Duration) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -33,7 +33,7 @@ func (x *seekIndex) add(at int64, time time.Duration) {
 	x.points = slices.Insert(x.points, i, seekPoint{at, time})
 }
 
-// around are the marks before and after a place that by compares with.
+// bracket returns the first point for which after is true, and the point before it.
 func (x *seekIndex) bracket(after func(m seekPoint) bool) (a, b seekPoint) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -45,20 +45,20 @@ func (x *seekIndex) bracket(after func(m seekPoint) bool) (a, b seekPoint) {
 	return x.points[i-1], x.points[i]
 }
 
-// end is the last mark.
+// end returns the last point.
 func (x *seekIndex) end() seekPoint {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.points[len(x.points)-1]
 }
 
-// time is about what is shown at a place.
+// timeAt estimates the time at a file offset.
 func (x *seekIndex) timeAt(at int64) time.Duration {
 	a, b := x.bracket(func(m seekPoint) bool { return m.offset > at })
 	return a.time + time.Duration(float64(b.time-a.time)*float64(at-a.offset)/float64(b.offset-a.offset))
 }
 
-// place is about where something is shown.
+// offsetAt estimates the file offset of a time.
 func (x *seekIndex) offsetAt(at time.Duration) int64 {
 	a, b := x.bracket(func(m seekPoint) bool { return m.time > at })
 	return a.offset + int64(float64(b.offset-a.offset)*float64(at-a.time)/float64(b.time-a.time))

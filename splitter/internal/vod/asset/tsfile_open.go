@@ -11,10 +11,10 @@ import (
 	"weir/splitter/mpegts"
 )
 
-// maxHead is how much of a recording may come before its first key frame, in bytes.
+// maxLeadInSize is the number of bytes of a TS file that may precede its first keyframe.
 const maxLeadInSize = 16 << 20
 
-// recorded opens a transport stream in one file, by its beginning and its end.
+// openTS opens an MPEG-TS file by reading its start and its end, and searching for discontinuities.
 func (a *Asset) openTS(s *boxScanner, f tsFraming) error {
 	r := &tsReader{tsFraming: f, size: s.size(), discontinuities: []discontinuity{{}}}
 	first, err := r.readHead(s)
@@ -23,7 +23,8 @@ func (a *Asset) openTS(s *boxScanner, f tsFraming) error {
 	}
 	last, err := r.readTail(s)
 	if err == nil {
-		typical := float64(len(s.data)) / float64(max(first.endDTS()-first.dts, 1)) * float64(r.tracks[0].Rate) / 90000 // bytes in a tick
+		// bytes per 90 kHz tick
+		typical := float64(len(s.data)) / float64(max(first.endDTS()-first.dts, 1)) * float64(r.tracks[0].Rate) / 90000
 		last, err = r.findDiscontinuities(s.ctx, s.file, last, typical)
 	}
 	if err != nil {
@@ -44,7 +45,7 @@ func (a *Asset) openTS(s *boxScanner, f tsFraming) error {
 		x.Size = int64(float64(r.size) * x.Lasts.Seconds() / last.Seconds())
 		a.Segments = append(a.Segments, x)
 	}
-	a.Loop = last + time.Millisecond // for what is rounded
+	a.Loop = last + time.Millisecond // covers rounding
 	if a.tracks[0].Width > 0 {
 		a.Rate = first.frameRate(a.tracks[0].Rate)
 	}
@@ -57,7 +58,7 @@ func (a *Asset) openTS(s *boxScanner, f tsFraming) error {
 	return nil
 }
 
-// open reads the tables and the first key frame, with which the film begins.
+// readHead reads the PAT, the PMT and the first keyframe. It returns the first track's samples from that keyframe.
 func (r *tsReader) readHead(s *boxScanner) (*sampleRun, error) {
 	head, err := s.data, error(nil)
 	for {
@@ -91,8 +92,8 @@ func (r *tsReader) readHead(s *boxScanner) (*sampleRun, error) {
 	return &start, nil
 }
 
-// last reads the end of the file, and returns when the film ends if the clock has not jumped. Some recorders make a file larger than what
-// they write.
+// readTail reads the end of the file, and returns the duration assuming no discontinuities. It ignores trailing zeros,
+// because some recorders preallocate their files.
 func (r *tsReader) readTail(s *boxScanner) (time.Duration, error) {
 	r.index.points = []seekPoint{{0, 0}, {r.size, halfPTSRange}}
 	for size := int64(peekSize); ; size *= 4 {
@@ -116,10 +117,10 @@ func (r *tsReader) readTail(s *boxScanner) (time.Duration, error) {
 	}
 }
 
-// mostEmpty is how much at the end of a file may have nothing to play, in bytes.
+// maxEmptyTailSize is the number of bytes at the end of a TS file that may contain no frames.
 const maxEmptyTailSize = 64 << 20
 
-// ends is when the last frame has been decoded, of all tracks.
+// endDTS returns the time at which the last frame of any track ends.
 func (r *tsReader) endDTS(all []mpegts.ElementaryStream) (end time.Duration) {
 	for i := range all {
 		s := newSampleRun(&all[i], maxGapSeconds*time.Second)
@@ -128,10 +129,11 @@ func (r *tsReader) endDTS(all []mpegts.ElementaryStream) (end time.Duration) {
 	return end
 }
 
-// halfRound is when half of all times have passed that the clock has. A film may last twice as long.
+// halfPTSRange is half of the range of a 33-bit PTS. As the first guess of the duration, it lets any duration up to the
+// full range be unwrapped.
 const halfPTSRange = 1 << 32 / 90000 * time.Second
 
-// divide says how long segments are. Those of a high rate are shorter, for the sake of memory.
+// planSegments sets the segment duration and count. Files with a high bitrate get shorter segments, to save memory.
 func (r *tsReader) planSegments(duration time.Duration) {
 	const typical, targetSize = 8 * time.Second, 24 << 20
 	for r.segmentDuration = typical; r.segmentDuration > typical/4 && float64(r.size)/duration.Seconds()*r.segmentDuration.Seconds() > targetSize; {

@@ -19,7 +19,7 @@ import (
 	"weir/splitter/internal/vod/vodtest"
 )
 
-// A recording is cut into the film that it was made of, whatever is around its packets. It is opened by two ranges.
+// A TS file with 188- or 192-byte packets yields the packets of its source, and is opened with two reads.
 func TestTSMatchesSource(t *testing.T) {
 	t.Parallel()
 	dir := clipDir(t)
@@ -37,14 +37,14 @@ func TestTSMatchesSource(t *testing.T) {
 			}
 		})
 	}
-	f("plain.ts", "-output_ts_offset", "95425") // the clock goes round after 18 s
+	f("plain.ts", "-output_ts_offset", "95425") // the PTS wraps after 18 s
 	f("times.m2ts", "-mpegts_m2ts_mode", "1")
 }
 
-// samples are those of a segment, by their numbers.
+// frameNumbers is a SampleSink that records the numbers of vodtest frames.
 type frameNumbers struct {
-	numbers [2][]int // of pictures, and of sounds
-	dts     [2]int64 // when the first one is decoded
+	numbers [2][]int // video, then audio
+	dts     [2]int64 // of the first sample
 	track   int
 }
 
@@ -55,7 +55,7 @@ func (s *frameNumbers) Track(number int, at int64) {
 
 func (s *frameNumbers) Add(data []byte, _, _ int, _ bool) {
 	n := vodtest.TSFrameNumber
-	if len(data) < 5 { // silence
+	if len(data) < 5 { // inserted silence
 		return
 	}
 	if s.track == 1 {
@@ -73,8 +73,8 @@ func segmentFrames(t *testing.T, a *Asset, from File, n int) *frameNumbers {
 	return &s
 }
 
-// Where a segment is in 4 GB is found by a few looks, however much the rate changes, and it is the same for all who look. A
-// clock that jumps makes no difference.
+// A segment of a 4 GB TS file is found in a few reads, despite a variable bitrate and discontinuities. Its contents do
+// not depend on earlier seeks.
 func TestSeekInLongTS(t *testing.T) {
 	t.Parallel()
 	f := func(name string, maxReads int, clock func(n int) int64) {
@@ -109,7 +109,8 @@ func TestSeekInLongTS(t *testing.T) {
 			}
 		}
 	}
-	f("even", 5, func(n int) int64 { return int64(n+90000) * 90000 & (1<<33 - 1) }) // it goes round after an hour and a half
+	// wraps after about an hour and a half
+	f("even", 5, func(n int) int64 { return int64(n+90000) * 90000 & (1<<33 - 1) })
 	f("jumps", 70, func(n int) int64 {
 		switch {
 		case n < 7201:
@@ -121,7 +122,7 @@ func TestSeekInLongTS(t *testing.T) {
 	})
 }
 
-// Where a recorder had nothing for some minutes, the last picture stands still: players would stop without any.
+// A gap of minutes in a TS file is filled with the last keyframe, because players stall without video.
 func TestGapInTSFreezesVideo(t *testing.T) {
 	t.Parallel()
 	file := &vodtest.TSFile{Seconds: 3600, Packets: func(n int) int { return 1000 + n%100 }, Clock: func(n int) int64 { return int64(n+n/2005*100) * 90000 }}
@@ -135,11 +136,11 @@ func TestGapInTSFreezesVideo(t *testing.T) {
 		}
 	}
 	f(249, 1992, 8*vodtest.VideoFrameRate)
-	f(255, 2004, 1) // in the middle of the hole
+	f(255, 2004, 1) // in the middle of the gap
 	f(264, 2012, 8*vodtest.VideoFrameRate)
 }
 
-// Who has a recording that cannot be played is told what is wrong with it. One that breaks off is played up to there.
+// An unplayable TS file yields a FormatError that names the defect. A truncated one plays up to its end.
 func TestMalformedTS(t *testing.T) {
 	t.Parallel()
 	dir := clipDir(t)
@@ -160,7 +161,7 @@ func TestMalformedTS(t *testing.T) {
 	f("without key frames", read("-bsf:v", "h264_mp4toannexb,filter_units=remove_types=5", "unkeyed.ts"), "the pictures have no key frame")
 	f("scrambled", []byte(scrambled(string(whole))), "no track of the transport stream is known here, or they are encrypted")
 	f("an empty end", append(bytes.Clone(whole), bytes.Repeat([]byte{9}, 100<<20)...), "there is nothing to play in its last")
-	half := append(memoryFile(whole[:len(whole)/2/188*188+100]), make([]byte, 4<<20)...) // the recorder wanted more
+	half := append(memoryFile(whole[:len(whole)/2/188*188+100]), make([]byte, 4<<20)...) // preallocated by the recorder
 	asset, err := Open(t.Context(), half)
 	proxytest.Must(t, err)
 	muxAll(t, asset, half)
@@ -169,12 +170,12 @@ func TestMalformedTS(t *testing.T) {
 	}
 }
 
-// A packaged tape is a playlist of it, with a file for each two seconds.
+// packagedTS presents a TSFile as an HLS playlist with two-second segments.
 type packagedTS struct {
 	*vodtest.TSFile
 	text  string
 	reads *int
-	first int // second
+	first int // the segment's first second
 }
 
 func (p *packagedTS) Size() int64 {
@@ -198,8 +199,8 @@ func (p *packagedTS) Beside(uri string) (File, error) {
 	return &packagedTS{p.TSFile, "", p.reads, n}, err
 }
 
-// A playlist of four hours is opened by its text, its first segment and its last one. Sound that stands behind the pictures of
-// its time, as senders have it, comes with them.
+// A four-hour playlist is opened by reading only its text and its first and last segments. Audio that is muxed late, as
+// broadcasters do, ends up in the segment of its video.
 func TestLongPlaylist(t *testing.T) {
 	t.Parallel()
 	file := &vodtest.TSFile{Seconds: 4 * 3600, Late: 1, Packets: func(int) int { return 1000 }, Clock: func(n int) int64 { return int64(n+90000) * 90000 & (1<<33 - 1) }}
@@ -218,7 +219,8 @@ func TestLongPlaylist(t *testing.T) {
 	if video := got.numbers[0]; video[0] != 10000*vodtest.VideoFrameRate || len(video) != 2*vodtest.VideoFrameRate || got.dts[0] != int64(video[0])*3600 {
 		t.Errorf("segment 5000 has %d pictures from %d on, decoded at %d", len(video), video[0], got.dts[0])
 	}
-	if audioFrames, first := got.numbers[1], 10000*vodtest.AudioFrameRate+2; audioFrames[0] != first || len(audioFrames) != 2*vodtest.AudioFrameRate { // the key frame is shown 40 ms late
+	// the keyframe's PTS is 40 ms after its DTS
+	if audioFrames, first := got.numbers[1], 10000*vodtest.AudioFrameRate+2; audioFrames[0] != first || len(audioFrames) != 2*vodtest.AudioFrameRate {
 		t.Errorf("segment 5000 has %d sounds from %d on, want %d from %d on", len(audioFrames), audioFrames[0], 2*vodtest.AudioFrameRate, first)
 	}
 }

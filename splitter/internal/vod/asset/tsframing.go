@@ -1,14 +1,15 @@
 package asset
 
-// A grid is where the packets of a transport stream are in a file. There may be more around each: a time before, or a checksum behind.
+// tsFraming locates the TS packets in a file. Packets may have a timestamp before them (192 bytes) or Reed-Solomon
+// parity after them (204 bytes).
 type tsFraming struct{ offset, stride int }
 
 const (
-	tsPacketSize   = 188 // bytes of a packet
-	minSyncPackets = 5   // packets in a row are no accident
+	tsPacketSize   = 188
+	minSyncPackets = 5 // consecutive sync bytes that identify MPEG-TS
 )
 
-// gridOf is that of a file which begins so; without a size it is none.
+// detectFraming returns the framing of a file that starts with head. Its stride is 0 if the file is not MPEG-TS.
 func detectFraming(head []byte) tsFraming {
 	for _, size := range []int{tsPacketSize, 192, 204} {
 		for first := range min(size, len(head)) {
@@ -24,12 +25,12 @@ func detectFraming(head []byte) tsFraming {
 	return tsFraming{}
 }
 
-// align is where the packet begins that has a place, or that before the first one.
+// align rounds a file offset down to the start of a packet, or to 0 before the first packet.
 func (f tsFraming) align(at int64) int64 {
 	return max(0, at-(at-int64(f.offset)+int64(f.stride))%int64(f.stride))
 }
 
-// bare returns packets without what is around them.
+// strip returns the 188-byte packets in b without the bytes between them.
 func (f tsFraming) strip(b []byte) []byte {
 	if b = f.resync(b); f.stride == tsPacketSize {
 		return b
@@ -41,7 +42,7 @@ func (f tsFraming) strip(b []byte) []byte {
 	return all
 }
 
-// next goes on to the next packet: some of a file may be missing.
+// resync skips to the next packet boundary, because parts of a file may be missing.
 func (f tsFraming) resync(b []byte) []byte {
 	for len(b) >= tsPacketSize && (b[0] != 0x47 || len(b) > f.stride && b[f.stride] != 0x47) {
 		b = b[1:]

@@ -5,20 +5,20 @@ import (
 	"sync/atomic"
 )
 
-// A Room bounds what is kept of films because somebody plays it, in bytes of packets. What several play counts once. A nil Room
-// has no bound.
+// A Budget bounds the total size of the segments that are being played. A segment counts once, however many viewers
+// play it. A nil Budget has no limit.
 type Budget struct {
-	limit int64 // 0: there is no bound
+	limit int64 // in bytes; 0 means no limit
 	held  atomic.Int64
 }
 
-// NewRoom makes a room for so many bytes; 0 is no bound.
+// NewBudget returns a budget of limit bytes. Zero means no limit.
 func NewBudget(limit int64) *Budget { return &Budget{limit: limit} }
 
-// Held is how many bytes are played.
+// Held returns the size in bytes of the segments that are being played.
 func (b *Budget) Held() int64 { return b.held.Load() }
 
-// A share is how many play a piece. It does not keep the piece in memory.
+// segmentUsage counts the viewers of a segment, without keeping the segment in memory.
 type segmentUsage struct {
 	size    int64
 	players atomic.Int64
@@ -36,8 +36,8 @@ func (b *Budget) release(s *segmentUsage) {
 	}
 }
 
-// fits reports whether there is room for one more who plays a piece. Somebody new leaves an eighth to those who are there, and
-// who pause or go elsewhere. One piece always fits.
+// canFit reports whether one more viewer can play a segment. A new viewer must leave an eighth of the budget for
+// existing viewers that resume or seek. One segment always fits.
 func (b *Budget) canFit(s *segmentUsage, isNew bool) bool {
 	if s.players.Load() > 0 {
 		return true
@@ -49,7 +49,7 @@ func (b *Budget) canFit(s *segmentUsage, isNew bool) bool {
 	return held == 0 || held+s.size <= limit
 }
 
-// Fits reports whether there is room for one more who plays from a spot on. isNew says that they have not played yet.
+// HasBudget reports whether one more viewer can play from a position. isNew says that the viewer has not played yet.
 func (p *Program) HasBudget(ctx context.Context, at Position, isNew bool) (bool, error) {
 	if p.Room == nil || p.Room.limit == 0 {
 		return true, nil

@@ -11,24 +11,24 @@ import (
 	"weir/splitter/internal/vod/asset"
 )
 
-// A payload is how a codec goes over RTP.
+// A payloadFormat is the RTP payload format of a codec.
 type payloadFormat struct {
 	mediaType   string // "video" or "audio"
-	payloadType int    // its number
-	clockRate   int    // ticks per second of its time stamps
-	rtpmap      string // as rtpmap has it
-	fmtp        string // as fmtp has it
-	setsMarker  bool   // the last packet of a frame says that it is that
+	payloadType int
+	clockRate   int
+	rtpmap      string // the value of a=rtpmap
+	fmtp        string // the value of a=fmtp
+	setsMarker  bool   // the last packet of a frame has the marker bit
 	packetize   func(frame []byte, isKey bool, emit emitFunc)
 }
 
-// give takes a payload in two parts, which are copied.
+// emitFunc receives an RTP payload as a header and a body. It copies both.
 type emitFunc func(head, body []byte)
 
-// maxPayload leaves room for the headers of tunnels.
+// maxPayload leaves room for tunnel headers in an MTU of 1500 bytes.
 const maxPayload = 1400
 
-// payloadOf is nil for what RTP does not have.
+// formatOf returns the payload format of a track, or nil if its codec is not supported over RTP.
 func formatOf(t *asset.Track) *payloadFormat {
 	name, _, _ := strings.Cut(t.Codec, ".")
 	switch name {
@@ -53,7 +53,7 @@ func formatOf(t *asset.Track) *payloadFormat {
 	return nil
 }
 
-// mp4Sound is AAC, or MP3.
+// mp4aFormat returns the payload format for an mp4a sample entry, which is AAC or MPEG audio.
 func mp4aFormat(t *asset.Track) *payloadFormat {
 	if t.Codec == "mp4a.69" || t.Codec == "mp4a.6B" {
 		return &payloadFormat{"audio", 14, 90000, "MPA/90000", "", false, packetizeMPEGAudio}
@@ -97,17 +97,18 @@ func inText(sets [][]byte, takes func([]byte) bool) string {
 	return strings.Join(all, ",")
 }
 
-// maxWhole is the longest frame of Opus: 48 parts of 1275 bytes, and what stands before them (RFC 6716 §3.4).
+// maxOpusFrameSize is the size of the largest Opus packet: 48 frames of 1275 bytes and a header (RFC 6716 §3.4).
 const maxOpusFrameSize = 62000
 
-// cutWhole is for frames that have to fit into a packet. What is longer is none, and would not fit between others over TCP.
+// packetizeOpus emits a frame as one packet. It drops an oversized frame, which is invalid and could overflow the
+// length field of interleaved RTP.
 func packetizeOpus(frame []byte, _ bool, emit emitFunc) {
 	if len(frame) <= maxOpusFrameSize {
 		emit(nil, frame)
 	}
 }
 
-// pieces gives a frame in as many parts as it needs, each with a number and the place where it begins.
+// fragment splits a frame into parts of up to maxPayload bytes, and passes each with its offset.
 func fragment(frame []byte, do func(n, at int, part []byte)) {
 	for n, at := 0, 0; at < len(frame); n++ {
 		part := frame[at:min(at+maxPayload, len(frame))]
@@ -116,18 +117,18 @@ func fragment(frame []byte, do func(n, at int, part []byte)) {
 	}
 }
 
-// cutAAC follows RFC 3640 §3.3.6: each part says how long the whole frame is.
+// packetizeAAC follows RFC 3640 §3.3.6: every fragment carries the size of the whole frame.
 func packetizeAAC(frame []byte, _ bool, emit emitFunc) {
 	head := []byte{0, 16, byte(len(frame) >> 5), byte(len(frame) << 3)}
 	fragment(frame, func(_, _ int, part []byte) { emit(head, part) })
 }
 
-// cutMPEG follows RFC 2250 §3.5.
+// packetizeMPEGAudio follows RFC 2250 §3.5.
 func packetizeMPEGAudio(frame []byte, _ bool, emit emitFunc) {
 	fragment(frame, func(_, at int, part []byte) { emit([]byte{0, 0, byte(at >> 8), byte(at)}, part) })
 }
 
-// cutAC3 follows RFC 4184 §4.1: the first part of several says whether it has five eighths of the frame, with which decoders can begin.
+// packetizeAC3 follows RFC 4184 §4.1.
 func packetizeAC3(frame []byte, _ bool, emit emitFunc) {
 	parts := (len(frame) + maxPayload - 1) / maxPayload
 	fragment(frame, func(n, _ int, part []byte) {
@@ -144,7 +145,7 @@ func packetizeAC3(frame []byte, _ bool, emit emitFunc) {
 	})
 }
 
-// cutVP9 follows RFC 9628 §4.2, without numbers of pictures.
+// packetizeVP9 follows RFC 9628 §4.2, without picture IDs.
 func packetizeVP9(frame []byte, isKey bool, emit emitFunc) {
 	fragment(frame, func(_, at int, part []byte) {
 		descriptor := byte(0)

@@ -18,14 +18,14 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// filled is n bytes that begin with some.
+// filled returns n bytes that start with the given ones.
 func filled(n int, first ...byte) []byte {
 	b := bytes.Repeat([]byte{0xa5}, n)
 	copy(b, first)
 	return b
 }
 
-// lengths are units as films have them.
+// lengthPrefixed joins NAL units into an MP4 sample.
 func lengthPrefixed(units ...[]byte) (frame []byte) {
 	for _, u := range units {
 		frame = append(binary.BigEndian.AppendUint32(frame, uint32(len(u))), u...)
@@ -33,12 +33,12 @@ func lengthPrefixed(units ...[]byte) (frame []byte) {
 	return frame
 }
 
-// What is longer than any frame of Opus would break the frames around it over TCP.
+// An oversized Opus frame is dropped, because it would corrupt the framing of interleaved RTP.
 func TestOversizedOpusFrameIsDropped(t *testing.T) {
 	packetizeOpus(make([]byte, 70000), true, func(_, body []byte) { t.Errorf("a packet of %d bytes", len(body)) })
 }
 
-// A decoder of another make puts frames of any length together again.
+// gortsplib's depacketizers reassemble frames of any size.
 func TestPacketizersRoundTrip(t *testing.T) {
 	f := func(name string, packetize func([]byte, bool, emitFunc), frame []byte, decode func(*rtp.Packet) ([][]byte, error), want ...[]byte) {
 		t.Helper()
@@ -89,7 +89,8 @@ func TestPacketizersRoundTrip(t *testing.T) {
 	proxytest.Must(t, aac.Init())
 	f("AAC", packetizeAAC, filled(400), aac.Decode, filled(400))
 	var parts []byte
-	f("AAC of many channels", packetizeAAC, filled(3000), func(p *rtp.Packet) ([][]byte, error) { // that decoder wants the length of each part (RFC 3640 §3.2.1.1)
+	// gortsplib expects the size of each fragment, unlike RFC 3640 §3.2.1.1
+	f("AAC of many channels", packetizeAAC, filled(3000), func(p *rtp.Packet) ([][]byte, error) {
 		if size := binary.BigEndian.Uint16(p.Payload[2:]) >> 3; size != 3000 {
 			t.Errorf("a part of a frame of 3000 bytes says %d", size)
 		}
@@ -100,6 +101,6 @@ func TestPacketizersRoundTrip(t *testing.T) {
 	}, filled(3000))
 	ac3 := &rtpac3.Decoder{}
 	proxytest.Must(t, ac3.Init())
-	// 48 kHz, 448 kbit/s: 1792 bytes.
+	// An AC-3 frame at 48 kHz and 448 kbit/s has 1792 bytes.
 	f("AC-3", packetizeAC3, filled(1792, 0x0b, 0x77, 0, 0, 0x1e), ac3.Decode, filled(1792, 0x0b, 0x77, 0, 0, 0x1e))
 }

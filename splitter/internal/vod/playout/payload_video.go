@@ -70,13 +70,13 @@ func (c coding) unit(unit []byte, emit emitFunc) {
 	})
 }
 
-// Units of AV1 that RTP leaves out: delimiters, and lists of tiles.
+// AV1 OBU types that are not sent over RTP.
 const (
 	av1TemporalDelimiter = 2
 	av1TileList          = 8
 )
 
-// cutAV1 gives each unit by itself, without its length (RTP payload format for AV1 §4.4).
+// packetizeAV1 sends each OBU in its own packets, without its size field (RTP payload format for AV1, §4.4).
 func packetizeAV1(frame []byte, isKey bool, emit emitFunc) {
 	first := byte(0)
 	if isKey {

@@ -1,14 +1,15 @@
-// Package reel has stored films as packets of RTP.
+// Package playout sends VOD assets as paced RTP.
 //
-//	film ──► Piece: the packets of a segment, made once for all who play it ──► Run: gives them when they are due
+//	asset ──► Segment: packetized once for all viewers ──► Run: delivers each packet at its send time
 //
-// Whoever plays a reel has only a place in it, and numbers of their own. Time stamps run with a clock, whatever is played (Stamp): so they
-// go on when somebody goes elsewhere in a film. For channels that is the wall clock, so that those of all edges belong together.
+// A viewer has only a [Position] and its own sequence numbers. The RTP timestamps that viewers get follow a clock
+// ([TimestampAt]), so they continue across seeks. Channels use the wall clock, which makes them consistent between
+// edges.
 //
-// Recordings that come as packets are reels, too (Recorded): whoever has the packets binds them into pieces.
+// A recording that arrives as RTP is played the same way; see [NewRecording].
 //
-// The package knows no viewers and keeps no pieces: who opens a reel says where they come from. A Run has one goroutine, which
-// reads ahead. Codecs that RTP does not have here are left out: FLAC and E-AC-3.
+// The package caches nothing: the caller supplies a [SegmentLoader]. Each Run has one extra goroutine, which
+// prefetches. FLAC and E-AC-3 tracks are omitted.
 package playout
 
 import (
@@ -26,23 +27,23 @@ import (
 	"weir/splitter/internal/vod/asset"
 )
 
-// A Reel is a film that goes out as RTP. Any goroutine may use it.
+// A Program is a VOD asset that can be played as RTP. It is safe for concurrent use.
 type Program struct {
-	Session *sdp.Session  // the tracks, as those of a live stream
-	Lasts   time.Duration // from the first picture on, as all places that are asked for
-	Room    *Budget       // for what is played of it and of others
+	Session *sdp.Session  // the SDP, without a range, as for a live stream
+	Lasts   time.Duration // the duration; it and all offsets count from the first PTS
+	Room    *Budget       // shared with other programs; may be nil
 	Log     *zap.Logger   // for recovered panics; may be nil
 
 	timeline timeline
-	asset    *asset.Asset // nil of a recording
-	tracks   []*track     // by those of the film; nil: left out
+	asset    *asset.Asset // nil for a recording
+	tracks   []*track     // by the asset's track index; nil if omitted
 	loader   SegmentLoader
-	loadTime atomic.Int64    // ns: how long a piece takes to come, with a little memory for worse times
-	source   RecordingSource // of a recording
-	canStall bool            // see Recorded
+	loadTime atomic.Int64    // decaying maximum of a segment's load time, in ns
+	source   RecordingSource // nil for a file
+	canStall bool            // see NewRecording
 }
 
-// parts is how a film is cut into segments.
+// A timeline divides a program into segments.
 type timeline interface {
 	count() int
 	segment(n int) asset.Segment
@@ -53,10 +54,10 @@ type assetTimeline []asset.Segment
 func (s assetTimeline) count() int                  { return len(s) }
 func (s assetTimeline) segment(n int) asset.Segment { return s[n] }
 
-// Pieces returns the packets of a segment, which Pack has made. Many may want the same at once.
+// A SegmentLoader returns a segment made by Program.Packetize, usually from a cache. It is called concurrently.
 type SegmentLoader func(ctx context.Context, segment int) (*Segment, error)
 
-// piece returns the packets of a segment, and notes how long that takes.
+// loadSegment loads a segment and updates loadTime.
 func (p *Program) loadSegment(ctx context.Context, segment int) (*Segment, error) {
 	start := time.Now()
 	seg, err := p.loader(ctx, segment)
@@ -64,17 +65,17 @@ func (p *Program) loadSegment(ctx context.Context, segment int) (*Segment, error
 	return seg, err
 }
 
-// A track is one that goes out.
+// A track is an asset's track that is sent over RTP.
 type track struct {
 	asset.Track
 	*payloadFormat
-	number int // in the description
+	number int // index in the SDP
 }
 
-// ErrSilent says that no track of a film can go out.
+// ErrNoTracks is returned for an asset with no track that can be sent over RTP.
 var ErrNoTracks = errors.New("no track of the film is of a codec that RTP has")
 
-// New makes a reel. Its name is for players.
+// New returns the program of an asset. The name becomes the SDP session name.
 func New(f *asset.Asset, name string, loader SegmentLoader) (*Program, error) {
 	r := &Program{Lasts: f.Duration(), timeline: assetTimeline(f.Segments), asset: f, loader: loader}
 	limit, _ := f.Bitrates()
@@ -109,22 +110,23 @@ func printable(r rune) rune {
 	return r
 }
 
-// Description is for viewers who may go to any place.
+// Description returns the SDP for on-demand viewers, which includes the seekable range.
 func (p *Program) Description() []byte {
 	return []byte(strings.Replace(string(p.Session.ForViewers()), "a=range:npt=now-", fmt.Sprintf("a=range:npt=0-%.3f", p.Lasts.Seconds()), 1))
 }
 
-// first is when the first picture is shown, in the time of the film.
+// firstPTS returns the start of the first segment on the asset's timeline.
 func (p *Program) firstPTS() time.Duration { return p.timeline.segment(0).Begins }
 
-// A Spot is between two packets. The zero Spot is the beginning.
+// A Position identifies the next packet to send. The zero value is the start of the program.
 type Position struct{ segment, packet int }
 
-// mostBack is in how many segments before a place a key frame is looked for. They have none if it is rarer than 20 s.
+// maxSeekBack is the number of earlier segments that Seek searches for a keyframe. Segments lack one if the GOP is
+// longer than 20 s.
 const maxSeekBack = 3
 
-// Seek finds the last place from where a player can begin up to a time, and when what is there is shown. If no key frame is near, it
-// is the beginning of a segment. A place before the beginning, of a film that begins soon, is the beginning.
+// Seek returns the position and the offset of the last keyframe at or before an offset. If none is near, it returns the
+// start of the segment. A negative offset, as for a channel item that is about to start, means 0.
 func (p *Program) Seek(ctx context.Context, to time.Duration) (Position, time.Duration, error) {
 	to = min(max(0, to), p.Lasts)
 	if p.source != nil {
@@ -143,7 +145,8 @@ func (p *Program) Seek(ctx context.Context, to time.Duration) (Position, time.Du
 	return Position{last, 0}, p.timeline.segment(last).Begins - p.firstPTS(), nil
 }
 
-// Find finds what is due at a time, for players who know what was before.
+// Find returns the position of the first packet due at or after an offset. It need not be a keyframe, so it suits only
+// a player that resumes.
 func (p *Program) Find(ctx context.Context, to time.Duration) (Position, error) {
 	at, n := p.segmentAt(to)
 	seg, err := p.loadSegment(ctx, n)
@@ -157,13 +160,13 @@ func (p *Program) Find(ctx context.Context, to time.Duration) (Position, error) 
 	return Position{n, i}, nil
 }
 
-// Load reads what is at a spot. Run does so by itself: this tells whether it can.
+// Load loads the segment at a position, to check that Run can continue there.
 func (p *Program) Load(ctx context.Context, at Position) error {
 	_, err := p.loadSegment(ctx, at.segment)
 	return err
 }
 
-// segment is the one that has a place, which at is in the time of the film.
+// segmentAt converts an offset to the asset's timeline, and returns the segment that contains it.
 func (p *Program) segmentAt(to time.Duration) (at time.Duration, n int) {
 	at = min(to, p.Lasts) + p.firstPTS()
 	return at, sort.Search(p.timeline.count()-1, func(i int) bool { return p.timeline.segment(i+1).Begins > at })

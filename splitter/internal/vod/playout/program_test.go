@@ -18,7 +18,7 @@ import (
 	"weir/splitter/internal/vod/vodtest"
 )
 
-// open makes a reel of a film that lasts for so many seconds, and says how often each segment was packed.
+// openProgram returns a program of the given length, and a map that counts how often each segment is packetized.
 func openProgram(t *testing.T, seconds int) (r *Program, packetizedSize map[int]int) {
 	t.Helper()
 	file := vodtest.MemoryFile(vodtest.FragmentedMP4(seconds))
@@ -33,18 +33,18 @@ func openProgram(t *testing.T, seconds int) (r *Program, packetizedSize map[int]
 	return r, packetizedSize
 }
 
-// A came is the first packet of a picture or sound.
+// An arrival records the first packet of a frame.
 type arrival struct {
 	number int
 	at     time.Duration // since the start
 	ts     uint32
 }
 
-// A recorder takes what comes.
+// recorder is a PacketSink that records when frames arrive.
 type recorder struct {
 	start    time.Time
 	frames   [2][]arrival // by track
-	maxBurst int          // packets between two flushes
+	maxBurst int          // most packets between two flushes
 	n        int
 }
 
@@ -61,7 +61,7 @@ func (r *recorder) Flush(context.Context) error {
 	return nil
 }
 
-// Each picture and each sound comes once, with its time, and not before it is shown.
+// After a seek, every frame is sent once, with the right timestamp, and not before its PTS.
 func TestRunPacesEveryFrame(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, packetizedSize := openProgram(t, 20)
@@ -88,7 +88,7 @@ func TestRunPacesEveryFrame(t *testing.T) {
 				if track == 0 {
 					at, ticks, deadline = at+r.firstPTS(), 90000, 0
 				} else {
-					n += 2 // the key frame is shown 40 ms after it is decoded
+					n += 2 // the keyframe's PTS is 40 ms after its DTS
 					at += 40 * time.Millisecond
 				}
 				due := at - r.firstPTS() - pts
@@ -100,13 +100,14 @@ func TestRunPacesEveryFrame(t *testing.T) {
 		if got.maxBurst > MaxBurst {
 			t.Errorf("%d packets come at once", got.maxBurst)
 		}
-		if want := map[int]int{1: 2, 2: 1, 3: 1, 4: 1}; !maps.Equal(packetizedSize, want) { // Seek wanted one, too: the test keeps none
+		// Seek loaded segment 1 too, and the test has no cache
+		if want := map[int]int{1: 2, 2: 1, 3: 1, 4: 1}; !maps.Equal(packetizedSize, want) {
 			t.Errorf("segments were packed %v times, want %v", packetizedSize, want)
 		}
 	})
 }
 
-// Where segments have no key frame, players begin with the last one before, or else where they want to be.
+// Seek goes back to a keyframe in an earlier segment, or stays at the segment's start if none is near.
 func TestSeekWithSparseKeyframes(t *testing.T) {
 	r, _ := openProgram(t, 40)
 	all, isKeyframe := r.loader, map[int]bool{0: true, 3: true}
@@ -124,7 +125,7 @@ func TestSeekWithSparseKeyframes(t *testing.T) {
 	}
 }
 
-// A viewer who has paused gets the very next packet.
+// After a pause, playback continues with the very next packet.
 func TestRunResumesAtNextPacket(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, _ := openProgram(t, 12)
@@ -154,7 +155,7 @@ func TestRunResumesAtNextPacket(t *testing.T) {
 	})
 }
 
-// Who plays a segment holds what is yet to come of it. What they have had may go.
+// Run keeps the unsent chunks of a segment in memory, and releases the sent ones.
 func TestRunReleasesSentChunks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, _ := openProgram(t, 12)
@@ -166,7 +167,7 @@ func TestRunReleasesSentChunks(t *testing.T) {
 			}
 			return p, err
 		}
-		go r.Run(t.Context(), Position{}, r.StartTime(time.Now(), 0), &recorder{start: time.Now()}) //nolint:errcheck // it is told to end
+		go r.Run(t.Context(), Position{}, r.StartTime(time.Now(), 0), &recorder{start: time.Now()}) //nolint:errcheck // it ends with the test
 		isHeld := func() bool {
 			synctest.Wait()
 			runtime.GC()
@@ -181,7 +182,7 @@ func TestRunReleasesSentChunks(t *testing.T) {
 	})
 }
 
-// The next segment is asked for no sooner than it has to be, and soon enough where each takes long to come.
+// The next segment is requested as late as possible, but early enough for a slow loader.
 func TestRunPrefetchesInTime(t *testing.T) {
 	for takes, limit := range map[time.Duration]time.Duration{50 * time.Millisecond: 1500 * time.Millisecond, 3 * time.Second: 4 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
@@ -189,7 +190,7 @@ func TestRunPrefetchesInTime(t *testing.T) {
 			all, requested := r.loader, map[int]time.Time{}
 			r.loader = func(ctx context.Context, n int) (*Segment, error) {
 				requested[n] = time.Now()
-				if n > 0 { // where the player begins is there already
+				if n > 0 { // the first segment is already cached
 					time.Sleep(takes)
 				}
 				return all(ctx, n)
@@ -214,7 +215,7 @@ func TestRunPrefetchesInTime(t *testing.T) {
 	}
 }
 
-// Players are told how long the film is, and what they need to decode it.
+// The SDP has the asset's duration and its decoder configuration.
 func TestDescription(t *testing.T) {
 	r, _ := openProgram(t, 8)
 	text := string(r.Description())
@@ -228,7 +229,7 @@ func TestDescription(t *testing.T) {
 	}
 }
 
-// Time stamps belong to moments, whoever asks.
+// TimeOfTimestamp inverts TimestampAt to within one tick.
 func TestTimestampRoundTrip(t *testing.T) {
 	now := time.Unix(1_800_000_000, 123456789)
 	for _, rate := range []int{90000, 48000, 44100, 8000} {

@@ -13,31 +13,31 @@ import (
 	"weir/splitter/internal/vod/asset"
 )
 
-// Each is how long the pieces of a recording are: a viewer gets one when it is whole.
+// RecordingSegmentDuration is the length of a recording's segments. It is short, because a segment can be played only
+// when it is complete.
 const RecordingSegmentDuration = 250 * time.Millisecond
 
-// grace is how late a piece of a recording may be. A film that stands still then is better than one that jumps.
+// maxLateness is how late a recording's segment may arrive before playback stalls. Stalling is better than skipping.
 const maxLateness = 50 * time.Millisecond
 
-// ErrEnd says that a recording has ended, which may be earlier than its origin has said.
+// ErrEnd reports the end of a recording, which may come earlier than its SDP declared.
 var ErrEnd = errors.New("the recording has ended")
 
-// A Source has what is played of a recording.
+// A RecordingSource supplies the packets of a recording at an RTSP origin.
 type RecordingSource interface {
-	// Piece returns one that lasts for Each, or less at the end; ErrEnd behind it. The deadline of the context is when
-	// it is needed.
+	// Piece returns segment n, or ErrEnd after the last one. The context's deadline is when the segment is needed.
 	Piece(ctx context.Context, n int) (*Segment, error)
-	// Seek finds the last place from where a player can begin up to a time, and when what is there is shown.
+	// Seek returns the position and the PTS of the last keyframe at or before a time.
 	Seek(ctx context.Context, to time.Duration) (Position, time.Duration, error)
 }
 
-// Recorded makes a reel of a recording that its origin plays. Where its viewers can stand still, Run ends with an error when a
-// piece does not come in time. A channel goes on by the clock.
+// NewRecording returns a program that plays a recording. If canStall is set, Run returns an error when a segment is
+// late, so that the caller can pause. Channels follow the clock and cannot.
 func NewRecording(s *sdp.Session, duration time.Duration, from RecordingSource, canStall bool) *Program {
 	return &Program{Session: s, Lasts: duration, timeline: uniformTimeline(duration), loader: from.Piece, source: from, canStall: canStall}
 }
 
-// even parts are those of something that lasts so long.
+// A uniformTimeline divides a duration into segments of RecordingSegmentDuration.
 type uniformTimeline time.Duration
 
 func (e uniformTimeline) count() int { return RecordingSegmentCount(time.Duration(e)) }
@@ -47,21 +47,21 @@ func (e uniformTimeline) segment(n int) asset.Segment {
 	return asset.Segment{Begins: begins, Lasts: min(RecordingSegmentDuration, time.Duration(e)-begins)}
 }
 
-// Count is how many pieces a recording has.
+// RecordingSegmentCount returns the number of segments in a recording of the given duration.
 func RecordingSegmentCount(duration time.Duration) int {
 	return max(1, int((duration+RecordingSegmentDuration-1)/RecordingSegmentDuration))
 }
 
-// A Loose packet is in no piece yet.
+// A TimedPacket is an RTP packet with its send time, before it is added to a Segment.
 type TimedPacket struct {
-	Track int           // in the description
-	Data  []byte        // its time stamp is that of the recording
-	Due   time.Duration // when it may leave; never earlier than the one before of the track
-	Shown time.Duration // when what it has is shown
-	Key   bool          // a player can begin with it
+	Track int           // index in the SDP
+	Data  []byte        // with a timestamp on the recording's timeline
+	Due   time.Duration // send time; never decreases within a track
+	Shown time.Duration // PTS
+	Key   bool          // a player can start at this packet
 }
 
-// Bind makes a piece of packets, which it sorts. Pictures says that the first track has them.
+// NewSegment sorts packets by send time and copies them into a segment. hasVideo says that track 0 is video.
 func NewSegment(all []TimedPacket, hasVideo bool) *Segment {
 	slices.SortStableFunc(all, func(a, b TimedPacket) int { return cmp.Compare(a.Due, b.Due) })
 	size := 0
@@ -83,7 +83,8 @@ func NewSegment(all []TimedPacket, hasVideo bool) *Segment {
 	return p
 }
 
-// Span is when the first and the last packet of a track are due, and when the one after is, if it goes on like that.
+// SendTimes returns the send times of a track's first and last packets, and extrapolates that of the next one. It
+// returns false if the segment has no packet of the track.
 func (s *Segment) SendTimes(track int) (first, last, next time.Duration, ok bool) {
 	step := time.Duration(0)
 	if s.first == nil {
@@ -103,8 +104,8 @@ func (s *Segment) SendTimes(track int) (first, last, next time.Duration, ok bool
 	return first, last, last + step, ok
 }
 
-// Begin is the last place in a piece from where a player can begin up to a time. With a time before all of them it is the first
-// packet.
+// StartPosition returns the position and the PTS of the last keyframe at or before a time, given the segment's number.
+// If there is none, it returns the first packet and false.
 func (s *Segment) StartPosition(number int, to time.Duration) (at Position, pts time.Duration, isKeyframe bool) {
 	b, isKeyframe := s.keyframeAt(to)
 	if !isKeyframe {
@@ -116,5 +117,5 @@ func (s *Segment) StartPosition(number int, to time.Duration) (at Position, pts 
 	return Position{number, b.packet}, b.pts, isKeyframe
 }
 
-// Restamp writes the time stamp of a packet.
+// SetTimestamp overwrites the timestamp of an RTP packet.
 func SetTimestamp(pkt []byte, ticks uint32) { binary.BigEndian.PutUint32(pkt[4:rtp.HeaderLen], ticks) }

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Packets of a piece leave in the order of their times, those of a track in the order in which they came.
+// A segment's packets are ordered by send time, and keep their order within a track.
 func TestNewSegmentOrdersPackets(t *testing.T) {
 	at := func(track, ms int, data string, isKey bool) TimedPacket {
 		due := time.Duration(ms) * time.Millisecond

@@ -9,41 +9,42 @@ import (
 	"weir/proxy"
 )
 
-// A Taker gets packets when they are due.
+// A PacketSink receives RTP packets at their send time.
 type PacketSink interface {
-	// Packet takes one of a track, as the description counts. It has no number and no SSRC, and its time stamp is that of the
-	// film. It must not be changed.
+	// Packet receives a packet, which it must not modify. The packet has no sequence number or SSRC, and its timestamp
+	// is on the asset's timeline. track is the index in the SDP.
 	Packet(track int, pkt []byte)
-	// Flush comes when no more are due, and after Most at the latest. It may wait: what is late by then comes at once.
+	// Flush is called when no more packets are due, or after MaxBurst packets. It may block; packets that become due
+	// meanwhile follow at once.
 	Flush(ctx context.Context) error
 }
 
-// Most is how many packets come between two calls of Flush.
+// MaxBurst is the maximum number of packets between two calls of Flush.
 const MaxBurst = 64
 
 const (
-	// hold is how long sound waits for the next picture at most: only the number of writes costs.
+	// maxAudioDelay is how long audio waits to be sent with the next video frame. The cost of sending is per write.
 	maxAudioDelay = 50 * time.Millisecond
-	// beat is how far apart moments are at which packets leave, of all films that play.
+	// tick is the granularity of send times, across all programs.
 	tick = 5 * time.Millisecond
-	// leastAhead and mostAhead are how long before the end of a piece the next one is asked for: not sooner than it has to be, for
-	// viewers hold it from then on, and many have gone elsewhere by the end.
+	// minPrefetchLead and maxPrefetchLead bound how long before the end of a segment the next one is requested. Later
+	// is better: a viewer holds the segment from then on, and many seek away before they need it.
 	minPrefetchLead = time.Second
 	maxPrefetchLead = 4 * time.Second
 )
 
-// Began is when a film has begun, by the clock that Run goes by, that is at a place now.
+// StartTime returns the start argument of Run for a program that is at the given offset now.
 func (p *Program) StartTime(now time.Time, offset time.Duration) time.Time {
 	return now.Add(-offset - p.firstPTS())
 }
 
-// Place is the inverse: where a film is now.
+// Offset is the inverse of StartTime: it returns the program's offset at time now.
 func (p *Program) Offset(start, now time.Time) time.Duration {
 	return min(max(0, now.Sub(start)-p.firstPTS()), p.Lasts)
 }
 
-// Run plays the film from a place on, and returns at its end, or where it had to stop and why. What was due before now comes
-// at once.
+// Run plays the program from a position until its end or an error, and returns the position reached. Packets that are
+// already overdue are sent at once.
 func (p *Program) Run(ctx context.Context, at Position, start time.Time, to PacketSink) (Position, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	next := p.startPrefetch(ctx, at.segment, start)
@@ -53,7 +54,7 @@ func (p *Program) Run(ctx context.Context, at Position, start time.Time, to Pack
 	for {
 		<-next.done
 		switch {
-		case errors.Is(next.err, ErrEnd): // it is shorter than it was said to be
+		case errors.Is(next.err, ErrEnd): // the recording is shorter than declared
 			return at, nil
 		case next.err != nil:
 			return at, next.err
@@ -62,7 +63,7 @@ func (p *Program) Run(ctx context.Context, at Position, start time.Time, to Pack
 		p.Room.release(usage)
 		usage = next.segment.usage
 		p.Room.acquire(usage)
-		next.segment = nil // or all of it would be held
+		next.segment = nil // lets the sent chunks be collected
 		end := s.Begins + s.Lasts
 		n, err := cur.play(ctx, end-p.prefetchLead(), start, to)
 		if at.packet += n; err != nil {
@@ -84,12 +85,12 @@ func (p *Program) Run(ctx context.Context, at Position, start time.Time, to Pack
 	}
 }
 
-// ahead is how long before the end of a piece the next one is asked for.
+// prefetchLead returns how long before the end of a segment the next one is requested.
 func (p *Program) prefetchLead() time.Duration {
 	return min(minPrefetchLead+2*time.Duration(p.loadTime.Load()), maxPrefetchLead)
 }
 
-// play gives the packets that are due before a time, and returns how many.
+// play sends the packets that are due before a time, and returns their number.
 func (c *cursor) play(ctx context.Context, before time.Duration, start time.Time, to PacketSink) (sent int, err error) {
 	for c.chunk != nil && c.due() < before {
 		if !proxy.Sleep(ctx, time.Until(roundUpToTick(start.Add(c.nextSendTime())))) {
@@ -107,7 +108,8 @@ func (c *cursor) play(ctx context.Context, before time.Duration, start time.Time
 	return sent, nil
 }
 
-// onBeat is when somebody wakes up for what is due at a time: together with others, which spares most of what it costs.
+// roundUpToTick rounds a send time up to a multiple of tick. Viewers then wake together, which saves most of the cost
+// of waking.
 func roundUpToTick(due time.Time) time.Time {
 	if early := due.Sub(due.Truncate(tick)); early > 0 {
 		return due.Add(tick - early)
@@ -115,7 +117,7 @@ func roundUpToTick(due time.Time) time.Time {
 	return due
 }
 
-// leaves is when the next packet does: with the next picture.
+// nextSendTime returns the time of the next write: that of the next video frame, or after maxAudioDelay.
 func (c cursor) nextSendTime() time.Duration {
 	deadline := c.due() + maxAudioDelay
 	for ; c.chunk != nil; c.skip() {
@@ -126,7 +128,7 @@ func (c cursor) nextSendTime() time.Duration {
 	return deadline
 }
 
-// An order is a piece that is on its way.
+// A prefetch is a segment that is being loaded in the background.
 type prefetch struct {
 	done    chan struct{}
 	segment *Segment

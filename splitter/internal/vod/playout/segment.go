@@ -10,39 +10,39 @@ import (
 	"weir/splitter/internal/vod/asset"
 )
 
-// A Piece is the packets of a segment, in the order in which they leave. It never changes.
+// A Segment holds the RTP packets of one media segment in sending order. It is immutable.
 type Segment struct {
-	first     *chunk // nil: there are no packets
+	first     *chunk // nil if there are no packets
 	keyframes []keyframe
-	hasVideo  bool          // the first track has them
-	usage     *segmentUsage // nil: it takes no room
+	hasVideo  bool          // track 0 is video
+	usage     *segmentUsage // nil if it does not count against a Budget
 }
 
-// A part is some of a piece, which may have megabytes: whoever plays it holds what is yet to come, and no more.
+// A chunk is part of a Segment. Chunks are linked forward only, so a viewer keeps just the unsent ones in memory.
 type chunk struct {
-	data    []byte // without numbers: each viewer has their own
+	data    []byte // packets without sequence number and SSRC
 	packets []packetRef
-	next    *chunk // nil: it is the last one
+	next    *chunk
 }
 
-// partSize is how many bytes of data a part has, or those of one picture that is larger.
+// chunkSize is the size of a chunk in bytes, unless a single frame is larger.
 const chunkSize = 64 << 10
 
-// A packet is where one is in the data of its part, and when it may leave, in the time of the film. That is not before what it
-// has is shown: players take a packet that comes too early for a sign that their clock is slow.
+// A packetRef locates a packet in its chunk, and gives its send time on the asset's timeline. That time is never before
+// the PTS, because players take an early packet as a sign that their clock is slow.
 type packetRef struct {
 	due   time.Duration
 	end   int32
-	track int32 // as the description counts
+	track int32 // index in the SDP
 }
 
-// A begin is a packet with which a player can begin, and when what it has is shown.
+// A keyframe is the index of a packet at which a player can start, with its PTS.
 type keyframe struct {
 	packet int
 	pts    time.Duration
 }
 
-// Weight is in bytes of memory.
+// MemorySize returns the memory that the segment uses, in bytes.
 func (s *Segment) MemorySize() (n int64) {
 	for x := s.first; x != nil; x = x.next {
 		n += int64(cap(x.data) + 16*cap(x.packets))
@@ -50,21 +50,21 @@ func (s *Segment) MemorySize() (n int64) {
 	return n
 }
 
-// A rest is what is yet to come of a piece. It is over when it has no part.
+// A cursor points to the next unsent packet of a segment. Its chunk is nil at the end.
 type cursor struct {
 	*chunk
-	i        int // the next packet, in the part
+	i        int // index in chunk.packets
 	hasVideo bool
 }
 
-// behind is the rest behind so many packets.
+// cursorAt returns a cursor that has skipped the given number of packets.
 func (s *Segment) cursorAt(packets int) cursor {
 	r := cursor{s.first, packets, s.hasVideo}
 	r.normalize()
 	return r
 }
 
-// settle goes on to the part that has the next packet.
+// normalize advances to the chunk that contains the next packet.
 func (c *cursor) normalize() {
 	for c.chunk != nil && c.i >= len(c.packets) {
 		c.i -= len(c.packets)
@@ -77,10 +77,10 @@ func (c *cursor) skip() {
 	c.normalize()
 }
 
-// due is when the next packet may leave.
+// due returns the send time of the next packet.
 func (c *cursor) due() time.Duration { return c.packets[c.i].due }
 
-// take returns the next packet, behind its track.
+// pop returns the next packet with its track, and advances.
 func (c *cursor) pop() (int, []byte) {
 	from, p := int32(0), c.packets[c.i]
 	if c.i > 0 {
@@ -91,7 +91,7 @@ func (c *cursor) pop() (int, []byte) {
 	return int(p.track), pkt
 }
 
-// before is the last begin up to a time, if there is one.
+// keyframeAt returns the last keyframe with a PTS at or before a time, if there is one.
 func (s *Segment) keyframeAt(at time.Duration) (b keyframe, ok bool) {
 	for _, next := range s.keyframes {
 		if next.pts > at {
@@ -102,7 +102,7 @@ func (s *Segment) keyframeAt(at time.Duration) (b keyframe, ok bool) {
 	return b, ok
 }
 
-// A frame is a picture or some sound on its way into packets.
+// A frame is a video or audio sample that is waiting to be packetized.
 type frame struct {
 	*track
 	due, pts time.Duration
@@ -110,22 +110,22 @@ type frame struct {
 	isKey    bool
 }
 
-// frames takes those that a segment has.
+// frameCollector is an asset.SampleSink that collects the frames of a segment.
 type frameCollector struct {
 	tracks  []*track
 	current *track
-	dts     int64         // when the next one is decoded
-	maxPTS  time.Duration // when the last one is shown of all pictures so far
+	dts     int64         // of the next sample, in ticks
+	maxPTS  time.Duration // of the current track so far
 	frames  []frame
 	size    int
 }
 
-// Track implements film.Taker.
+// Track implements asset.SampleSink.
 func (c *frameCollector) Track(number int, at int64) {
 	c.current, c.dts, c.maxPTS = c.tracks[number-1], at, 0
 }
 
-// Add implements film.Taker.
+// Add implements asset.SampleSink.
 func (c *frameCollector) Add(data []byte, ticks, shift int, isKey bool) {
 	if c.current != nil && len(data) > 0 {
 		pts := c.current.Time(c.dts + int64(shift))
@@ -147,13 +147,14 @@ const (
 
 const errSegmentTooLarge = asset.FormatError("a segment is too large to send over RTP")
 
-// Pack makes the packets of a segment, which is read from the film's file.
+// Packetize reads a segment from the asset's file and converts it to RTP packets.
 func (p *Program) Packetize(ctx context.Context, from asset.File, segment int) (*Segment, error) {
 	f := frameCollector{tracks: p.tracks}
 	if err := p.asset.Samples(ctx, from, segment, &f); err != nil {
 		return nil, err
 	}
-	slices.SortStableFunc(f.frames, func(a, b frame) int { return cmp.Compare(a.due, b.due) }) // pictures first
+	// stable, so video stays first
+	slices.SortStableFunc(f.frames, func(a, b frame) int { return cmp.Compare(a.due, b.due) })
 	seg := segmentBuilder{Segment: &Segment{hasVideo: p.Session.Media[0].Type == "video"}, remaining: f.size}
 	s := p.timeline.segment(segment)
 	for i := range f.frames {
@@ -166,13 +167,13 @@ func (p *Program) Packetize(ctx context.Context, from asset.File, segment int) (
 	return seg.Segment, nil
 }
 
-// A packer makes a piece.
+// A segmentBuilder appends packetized frames to a Segment.
 type segmentBuilder struct {
 	*Segment
 	last      *chunk
 	size      int // bytes of the packets so far, with their index
-	count     int // packets
-	remaining int // bytes of frames that are yet to come
+	count     int // packets so far
+	remaining int // bytes of frames still to be added
 }
 
 // add appends the packets of a frame.
@@ -195,9 +196,9 @@ func (b *segmentBuilder) add(f *frame) {
 	}
 }
 
-// room returns the part that has room for a frame.
+// chunkFor returns a chunk with room for a frame of the given size.
 func (b *segmentBuilder) chunkFor(size int) *chunk {
-	packetizedSize := func(size int) int { return size + size/32 + 128 } // with headers and parameter sets
+	packetizedSize := func(size int) int { return size + size/32 + 128 } // allows for headers and parameter sets
 	if b.last == nil || len(b.last.data)+packetizedSize(size) > cap(b.last.data) {
 		x := &chunk{data: make([]byte, 0, packetizedSize(max(size, min(b.remaining, chunkSize))))}
 		if b.last == nil {

@@ -15,27 +15,27 @@ import (
 	"weir/splitter/internal/vod/playout"
 )
 
-// A Room is the memory that all tapes share, and the life of their sessions.
+// A Cache holds the segments of all recordings in bounded memory, and runs their sessions.
 type Cache struct {
-	Size   proxy.Bytes   // of all pieces together; the newest one always finds a place
-	Window time.Duration // how long a piece stays after a viewer has had it
+	Size   proxy.Bytes   // bounds all segments; the newest one is always stored
+	Window time.Duration // how long a segment stays after its last read
 	Log    *zap.Logger
 
-	starts chan *session // to Run, whose context sessions live in
+	starts chan *session // to Run, whose context the sessions use
 	closed chan struct{}
 
 	mu         sync.Mutex
 	used       int64
-	recordings map[*Recording]struct{} // that have something in memory
-	lastFull   time.Time               // when there was no room last but for what viewers need at once
+	recordings map[*Recording]struct{} // those with cached segments
+	lastFull   time.Time               // when eviction last found only segments needed at once
 }
 
-// NewRoom returns a room that is yet to run.
+// New returns a cache. Sessions start only while Run is running.
 func New(size proxy.Bytes, window time.Duration, log *zap.Logger) *Cache {
 	return &Cache{Size: size, Window: window, Log: log, starts: make(chan *session), closed: make(chan struct{}), recordings: map[*Recording]struct{}{}}
 }
 
-// Run plays what viewers ask for until ctx is done.
+// Run runs sessions and expires segments until ctx is done.
 func (c *Cache) Run(ctx context.Context) {
 	var playing sync.WaitGroup
 	defer playing.Wait()
@@ -54,7 +54,7 @@ func (c *Cache) Run(ctx context.Context) {
 	}
 }
 
-// begin starts a session, nil for none.
+// startSession hands a session to Run. It does nothing for nil.
 func (c *Cache) startSession(s *session) {
 	if s == nil {
 		return
@@ -68,10 +68,10 @@ func (c *Cache) startSession(s *session) {
 
 const (
 	sweepInterval = 10 * time.Second
-	fullBackoff   = 5 * time.Second // so long a full room takes nobody who needs more of it
+	fullBackoff   = 5 * time.Second // how long a full cache refuses seeks that need a new session
 )
 
-// tidy sweeps tapes that nobody plays: others do so by themselves.
+// sweepAll sweeps every recording. Those with a session also sweep themselves.
 func (c *Cache) sweepAll(now time.Time) {
 	c.mu.Lock()
 	all := slices.Collect(maps.Keys(c.recordings))
@@ -86,14 +86,14 @@ func (c *Cache) sweepAll(now time.Time) {
 	}
 }
 
-// Used is how much memory pieces take, in bytes.
+// Used returns the memory that the cached segments use, in bytes.
 func (c *Cache) Used() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.used
 }
 
-// put has a piece take a place, and makes room for it. The lock is held, as for all that follows.
+// put stores segment n, and evicts others if the cache is full. Cache.mu must be held, as for all functions below.
 func (r *Recording) put(n int, e *cacheEntry) {
 	r.drop(n)
 	r.entries[n] = e
@@ -119,7 +119,7 @@ func (r *Recording) drop(n int) {
 	}
 }
 
-// sweep forgets what was not needed for a while, and viewers who have left.
+// sweep removes idle readers, and expired segments that no reader is heading for.
 func (r *Recording) sweep(now time.Time) {
 	r.swept = now
 	maps.DeleteFunc(r.readers, func(v *Reader, _ struct{}) bool { return v.isIdle(now) })
@@ -130,15 +130,15 @@ func (r *Recording) sweep(now time.Time) {
 	})
 }
 
-// left reports whether a viewer has left, or pauses.
+// isIdle reports whether a reader has left or paused.
 func (r *Reader) isIdle(now time.Time) bool {
 	return !r.isWaiting && now.Sub(r.lastActive) > idleTimeout
 }
 
-// nobody is how far a piece is ahead of the next viewer if there is none behind it.
+// noReader is the distance to the next reader for a segment that no reader is heading for.
 const noReader = math.MaxInt
 
-// each visits what is in memory, and says how far ahead of the next viewer it is.
+// each visits the cached segments, with the distance in segments to the closest reader at or before each.
 func (r *Recording) each(do func(n, ahead int, c *cacheEntry)) {
 	positions := r.readerPositions()
 	readerAt := -1
@@ -159,7 +159,7 @@ func (r *Recording) each(do func(n, ahead int, c *cacheEntry)) {
 	}
 }
 
-// places are where viewers are, in order.
+// readerPositions returns the segment numbers of the active readers, sorted.
 func (r *Recording) readerPositions() []int {
 	now := time.Now()
 	all := make([]int, 0, len(r.readers))
@@ -172,10 +172,10 @@ func (r *Recording) readerPositions() []int {
 	return all
 }
 
-// evict makes room: first goes what no viewer comes to, the oldest first, and then what takes them the longest to come to. It
-// spares one piece, and what viewers need at once: nobody is to stand still because others have come. An eighth more than
-// needed goes, so that it is not looked for each time. Where there was no room, that is not looked for again before viewers
-// have had a piece.
+// evict frees memory. It first drops the segments that no reader is heading for, oldest first, and then those furthest
+// ahead of a reader. It spares keep and the segments that readers need at once, so that new viewers never stall
+// existing ones. It frees an eighth of the cache, so that it runs rarely. If it cannot, put waits for one segment
+// duration before it tries again.
 func (c *Cache) evict(keep *cacheEntry) {
 	type offset struct {
 		t        *Recording

@@ -16,14 +16,15 @@ import (
 	"weir/splitter/internal/vod/playout"
 )
 
-// Dial says how the origin of a recording is reached. What it returns has a connection, or is dialled.
+// A DialFunc returns the client options for reaching a recording's origin. They hold either a connection, or a URL for
+// the client to dial.
 type DialFunc func(ctx context.Context) (rtspclient.Options, error)
 
-// Why there is no recording, or no more of it.
+// Errors for a recording that is unavailable.
 var (
-	// ErrNone says that there is nothing, or a live stream.
+	// ErrNotFound means that the origin has nothing at the URL, or a live stream.
 	ErrNotFound = errors.New("there is no such recording")
-	// ErrChanged says that the origin has another recording there now.
+	// ErrChanged means that the origin now has a different recording at the URL.
 	ErrChanged = errors.New("the recording has changed")
 
 	errNotSeekable = &proxy.Refusal{Reason: proxy.BadRange, Err: errors.New("the origin plays the recording from its beginning only")}
@@ -35,13 +36,13 @@ var (
 	errBye         = errors.New("the origin has come to the end")
 )
 
-// longest is how long a recording may be: an origin that promises more does not know.
+// maxDuration is the longest recording. A longer range in an SDP is taken for a placeholder.
 const maxDuration = 48 * time.Hour
 
-// answerTime is for each answer of an origin.
+// responseTimeout bounds the wait for each RTSP response.
 const responseTimeout = 5 * time.Second
 
-// Open asks an origin what it has. Errors are *proxy.Refusal or ErrNone.
+// Open describes a recording at its origin. Errors are *proxy.Refusal or ErrNotFound.
 func (c *Cache) Open(ctx context.Context, dial DialFunc) (*Recording, error) {
 	now := time.Now()
 	t := &Recording{cache: c, dial: dial, log: c.Log, readers: map[*Reader]struct{}{}, changed: make(chan struct{}), opened: now, checked: now}
@@ -66,7 +67,8 @@ func (c *Cache) Open(ctx context.Context, dial DialFunc) (*Recording, error) {
 	return t, nil
 }
 
-// lasts is the length of a recording; 0 if it has no end, or not one in normal play time. GStreamer's server says npt=now-60.
+// sdpDuration returns the duration of a recording, or 0 if its range is open or not in normal play time. GStreamer's
+// server writes npt=now-60.
 func sdpDuration(s *sdp.Session) time.Duration {
 	span, err := rtsp.ParseNPTRange(strings.Replace(s.Range(), "=now-", "=0-", 1))
 	if err != nil || !s.IsVOD() {
@@ -75,8 +77,8 @@ func sdpDuration(s *sdp.Session) time.Duration {
 	return span.To
 }
 
-// Check asks the origin whether it still has the same recording, unless it was heard of within a while. If not, the error is ErrChanged or
-// ErrNone. An origin that does not answer leaves viewers with what is in memory.
+// Check verifies that the origin still has the same recording, unless that was confirmed within the given time. It
+// returns ErrChanged or ErrNotFound if not. If the origin is unreachable, viewers may still play what is cached.
 func (r *Recording) Check(ctx context.Context, within time.Duration) error {
 	isNew, isCached := r.claimCheck(within)
 	if !isNew {
@@ -95,7 +97,8 @@ func (r *Recording) Check(ctx context.Context, within time.Duration) error {
 	return nil
 }
 
-// due reports whether the recording was heard of lately, and whether some of it is in memory. If not, one viewer asks for all.
+// claimCheck reports whether the recording was checked recently, and whether any of it is cached. If a check is due,
+// only one caller gets false.
 func (r *Recording) claimCheck(within time.Duration) (isNew, isCached bool) {
 	r.cache.mu.Lock()
 	defer r.cache.mu.Unlock()
@@ -105,25 +108,25 @@ func (r *Recording) claimCheck(within time.Duration) (isNew, isCached bool) {
 	return isNew, r.count > 0
 }
 
-// trust forgets what a session has found to be wrong with the recording: it may have been the server that was about to end.
+// resetLimits forgets an early end or a refused seek, which a server that was shutting down may have caused.
 func (r *Recording) resetLimits() {
 	r.cache.mu.Lock()
 	defer r.cache.mu.Unlock()
 	r.length, r.isUnseekable = len(r.entries), false
 }
 
-// outdated reports whether new viewers are better off with another tape. That of a recording that grows lasts for a while: all who come
-// meanwhile share it.
+// isOutdated reports whether new viewers should open the recording again. One that is still growing is reused for the
+// given time, so that the viewers who arrive meanwhile share it.
 func (r *Recording) isOutdated(within time.Duration) bool {
 	r.cache.mu.Lock()
 	defer r.cache.mu.Unlock()
 	return r.isStale || r.hasGrown && time.Since(r.opened) >= within
 }
 
-// rounding is by how much an origin may be wrong about how long a recording is.
+// durationTolerance is how much the duration in the SDP may vary for the same recording.
 const durationTolerance = time.Second
 
-// describe connects to the origin, and makes sure that it still has the same recording.
+// describe connects to the origin, and returns ErrChanged if its SDP no longer matches.
 func (r *Recording) describe(ctx context.Context, packet func(track int, pkt []byte)) (*rtspclient.Client, error) {
 	client, err := r.connect(ctx, packet)
 	if err != nil {
@@ -154,7 +157,7 @@ func (r *Recording) connect(ctx context.Context, packet func(track int, pkt []by
 	return client, nil
 }
 
-// refusal is what an origin's no means to a viewer.
+// toRefusal maps an RTSP client error to the error for viewers.
 func toRefusal(err error) error {
 	var status *rtspclient.StatusError
 	var slow net.Error
@@ -181,7 +184,7 @@ func toRefusal(err error) error {
 	return r
 }
 
-// late is why somebody has waited in vain.
+// waitError returns the error for a wait that ctx has ended.
 func waitError(ctx context.Context) error {
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return errTimeout

@@ -22,31 +22,31 @@ import (
 	"weir/splitter/internal/vod/playout"
 )
 
-// Of a recording that an origin has. A picture is one packet with its number.
+// Properties of the fake recording. Each frame is one packet that carries its number.
 const (
 	frameRate  = 20 // per second
-	gopSeconds = 2  // seconds
+	gopSeconds = 2
 )
 
-// An origin plays a recording in made-up time.
+// fakeOrigin is an RTSP server that plays one recording over net.Pipe, for use in a synctest bubble.
 type fakeOrigin struct {
 	t       testing.TB
 	seconds int
 
 	mu            sync.Mutex
-	actualSeconds int // seconds that there really are; 0: all
-	maxSessions   int // sessions; 0: any number
+	actualSeconds int // if not 0, the real length, unlike the SDP
+	maxSessions   int // 0 means no limit
 	playing       int
-	seekStatus    int  // answer to PLAY from anywhere but the beginning; 0: it plays
-	isDown        bool // nobody answers
-	sessions      int  // that were played so far
+	seekStatus    int // if not 0, the status for a PLAY with an offset
+	isDown        bool
+	sessions      int // total so far
 	from          []string
-	nextStall     time.Duration // before the next picture
-	frameOffset   time.Duration // by so much pictures are
-	startDelay    time.Duration // so long it takes to begin
-	omitsBye      bool          // it says no goodbye
-	isGStreamer   bool          // after a seek it tells the time stamp of the beginning, as GStreamer's server does
-	step          int           // it has only every so-manieth picture; 0: all
+	nextStall     time.Duration // a pause before the next frame
+	frameOffset   time.Duration // added to the time of every frame
+	startDelay    time.Duration // before the first frame
+	omitsBye      bool
+	isGStreamer   bool // after a seek, sends the rtptime of offset 0
+	step          int  // if not 0, sends only every nth frame
 	conns         map[net.Conn]struct{}
 }
 
@@ -56,7 +56,7 @@ func (o *fakeOrigin) set(how func()) {
 	how()
 }
 
-// played is how many sessions there were, plays how many there are.
+// totalSessions returns the number of sessions so far, including those that have ended.
 func (o *fakeOrigin) totalSessions() (n int) {
 	o.set(func() { n = o.sessions })
 	return n
@@ -67,12 +67,12 @@ func (o *fakeOrigin) activeSessions() (n int) {
 	return n
 }
 
-// die cuts all connections.
+// disconnect closes all connections and refuses new ones.
 func (o *fakeOrigin) disconnect() {
 	o.set(func() {
 		o.isDown = true
 		for c := range o.conns {
-			c.Close() //nolint:errcheck // it is a pipe
+			c.Close() //nolint:errcheck // closing a pipe cannot fail
 		}
 	})
 }
@@ -97,7 +97,7 @@ func (o *fakeOrigin) serve(c net.Conn) {
 	var sending sync.WaitGroup
 	defer sending.Wait()
 	defer o.set(func() { delete(o.conns, c) })
-	defer c.Close() //nolint:errcheck // it is a pipe
+	defer c.Close() //nolint:errcheck // closing a pipe cannot fail
 	defer cancel()
 	var lock sync.Mutex
 	write := func(b []byte) error {
@@ -154,18 +154,18 @@ func (o *fakeOrigin) respond(req *wire.Request) (res *wire.Response, from int) {
 			rtptime -= uint32(from * 90000)
 		}
 		res.Header.Add("RTP-Info", fmt.Sprintf("url=rtsp://origin/film;seq=1;rtptime=%d", rtptime))
-		from = from<<32 | 1000*o.sessions - (o.sessions-1)%2*44 // it rounds times
+		from = from<<32 | 1000*o.sessions - (o.sessions-1)%2*44 // every other session rounds differently
 	}
 	return res, from
 }
 
-// stall is how long an origin sends nothing, once.
+// stall returns and clears the pending pause.
 func (o *fakeOrigin) stall() (d time.Duration) {
 	o.set(func() { d, o.nextStall = o.nextStall, 0 })
 	return d
 }
 
-// play sends a second of pictures after the other, each when it is due.
+// play sends frames in real time. from holds the start second in its upper half, and the RTP timestamp below.
 func (o *fakeOrigin) play(ctx context.Context, from int, write func([]byte) error) {
 	from, timestamp := from>>32, uint32(from)
 	following := time.Duration(0)
@@ -192,7 +192,7 @@ func (o *fakeOrigin) play(ctx context.Context, from int, write func([]byte) erro
 		}
 	}
 	if !silent {
-		write(interleaved(1, rtp.AppendBye(rtp.SenderReport{SSRC: 7}.Append(nil, "origin"), 7))) //nolint:errcheck // it is over
+		write(interleaved(1, rtp.AppendBye(rtp.SenderReport{SSRC: 7}.Append(nil, "origin"), 7))) //nolint:errcheck // the session is over anyway
 	}
 }
 
@@ -212,7 +212,7 @@ func interleaved(channel byte, pkt []byte) []byte {
 	return append([]byte{'$', channel, byte(len(pkt) >> 8), byte(len(pkt))}, pkt...)
 }
 
-// A cinema has a recording in memory.
+// A fixture is a fake origin with a cache and an open recording.
 type fixture struct {
 	*fakeOrigin
 	*Cache
@@ -229,15 +229,15 @@ func newFixture(t *testing.T, seconds int, size proxy.Bytes, window time.Duratio
 	return c
 }
 
-// A player takes what is played of a recording, and checks that all of it comes in time.
+// A player plays a recording, and checks the order and the timestamps of its frames.
 type player struct {
 	t            testing.TB
 	program      *playout.Program
 	pos          playout.Position
 	start        time.Time
-	next         int       // picture
-	frames       int       // that have come
-	firstFrameAt time.Time // the first one
+	next         int // the expected frame number
+	frames       int // received so far
+	firstFrameAt time.Time
 	stalled      time.Duration
 }
 
@@ -245,7 +245,7 @@ func (c *fixture) newPlayer(t testing.TB) *player {
 	return &player{t: t, program: c.NewReader().Program(true)}
 }
 
-// watch plays from a place, for a while, or to the end if that is 0.
+// watch seeks and plays for a duration, or to the end if that is 0.
 func (p *player) watch(from, duration time.Duration) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -261,7 +261,7 @@ func (p *player) watch(from, duration time.Duration) error {
 	return p.run(ctx)
 }
 
-// run plays on, and stands still when nothing comes, as viewers do.
+// run plays from the current position. Like an RTSP viewer, it pauses while a segment is late.
 func (p *player) run(ctx context.Context) error {
 	for {
 		var err error
@@ -283,7 +283,7 @@ func (p *player) run(ctx context.Context) error {
 	}
 }
 
-// Packet implements reel.Taker.
+// Packet implements playout.PacketSink.
 func (p *player) Packet(_ int, pkt []byte) {
 	if p.frames == 0 {
 		p.firstFrameAt = time.Now()
@@ -299,5 +299,5 @@ func (p *player) Packet(_ int, pkt []byte) {
 	}
 }
 
-// Flush implements reel.Taker.
+// Flush implements playout.PacketSink.
 func (p *player) Flush(context.Context) error { return nil }

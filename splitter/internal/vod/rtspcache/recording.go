@@ -1,16 +1,15 @@
-// Package tape has recordings that origins play over RTSP, in pieces that all viewers share.
+// Package rtspcache buffers recordings from RTSP origins, so that viewers share origin sessions.
 //
-//	origin ──► pull: one session, which plays in real time ──► pieces in memory ──► viewers (package reel), each at a place of their own
-//	                                                             bounded together (Room)
+//	origin ──► session, in real time ──► segments in a Cache ──► a Reader per viewer (package playout)
 //
-// A viewer who asks for a piece that is there costs the origin nothing. For one that is not, a session begins at that place.
-// It ends where it meets what is in memory already. So a viewer who comes soon after another one follows them. A session belongs
-// to nobody: when the first viewer leaves, the next one goes on with it. It ends when nobody comes behind.
+// A cached segment costs the origin nothing. For a missing one, a session starts at that offset, and ends when it
+// reaches cached segments. A viewer that starts soon after another therefore follows it through the cache. Sessions are
+// not tied to viewers: one continues as long as any reader follows it.
 //
-// Pieces stay for a while after somebody has had them (Room.Window), as long as a viewer comes behind, and those of the beginning until
-// there is no room.
+// A segment stays for Cache.Window after its last read, and for as long as a reader is heading for it. The first
+// segments of a recording stay until the cache is full.
 //
-// One lock, that of the Room, guards all that changes. It is never held over a call that waits.
+// Cache.mu guards all mutable state, and is never held across a blocking call.
 package rtspcache
 
 import (
@@ -25,95 +24,100 @@ import (
 )
 
 const (
-	lookaheadSegments = int(12 * time.Second / playout.RecordingSegmentDuration) // a session is opened so long before a viewer needs it: origins begin with a key frame before
-	nearbySegments    = int(2 * time.Second / playout.RecordingSegmentDuration)  // what comes so soon is waited for
-	prebufferSegments = 2                                                        // pieces that are there besides the first one before a viewer begins: origins are not punctual
-	pinnedSegments    = int(10 * time.Second / playout.RecordingSegmentDuration) // the beginning
-	idleTimeout       = 3 * time.Second                                          // a viewer who has asked for nothing for so long has left, or pauses
-	retryDelay        = time.Second                                              // after an origin has failed
+	// a session opens this early, since origins start at an earlier keyframe
+	lookaheadSegments = int(12 * time.Second / playout.RecordingSegmentDuration)
+	// a segment this close is waited for, without a new session
+	nearbySegments = int(2 * time.Second / playout.RecordingSegmentDuration)
+	// buffered after the first one before playing, against jitter
+	prebufferSegments = 2
+	// the start of a recording, which does not expire
+	pinnedSegments = int(10 * time.Second / playout.RecordingSegmentDuration)
+	// a reader without requests for this long has left or paused
+	idleTimeout = 3 * time.Second
+	retryDelay  = time.Second // before a new session after a failure
 )
 
-// A Tape is a recording.
+// A Recording is a seekable stream at an RTSP origin, with its cached segments.
 type Recording struct {
-	Session *sdp.Session // the tracks, as those of a live stream
+	Session *sdp.Session // the SDP, without a range, as for a live stream
 	Lasts   time.Duration
 
-	originSDP *sdp.Session // by the origin
+	originSDP *sdp.Session
 	cache     *Cache
 	dial      DialFunc
 	log       *zap.Logger
 
-	// Guarded by Room.mu.
-	entries      []*cacheEntry // nil: not in memory
-	count        int           // of those that are
+	// Guarded by Cache.mu.
+	entries      []*cacheEntry // by segment number; nil if not cached
+	count        int           // of non-nil entries
 	sessions     []*session
 	readers      map[*Reader]struct{}
-	changed      chan struct{} // closed when something has changed
-	length       int           // cells that there are, as far as is known
-	isUnseekable bool          // the origin cannot begin anywhere but at the beginning
-	hasSeeked    bool          // it has begun elsewhere
-	failure      error         // of the last pull that brought nothing
+	changed      chan struct{} // closed and replaced on every change
+	length       int           // number of segments, less if the recording ended early
+	isUnseekable bool          // the origin plays only from the start
+	hasSeeked    bool          // the origin has accepted a seek
+	failure      error         // of the last failed session
 	failed       time.Time
 	opened       time.Time
-	checked      time.Time // when the origin has described it last
-	isStale      bool      // it has another one now
-	hasGrown     bool      // it has more of it now
+	checked      time.Time // when the origin last confirmed the recording
+	isStale      bool      // the origin now has a different recording
+	hasGrown     bool      // the origin now declares a longer duration
 	swept        time.Time
 }
 
-// A cell is a piece in memory, which may be empty.
+// A cacheEntry is a cached segment, which may have no packets.
 type cacheEntry struct {
 	*playout.Segment
 	source    *session
-	isPartial bool      // it lacks the beginning: who brought it has begun there
-	used      time.Time // by a viewer, or when it came
+	isPartial bool      // its session started in the middle of it
+	used      time.Time // when it was stored or last read
 }
 
-// weight is in bytes of memory.
+// memorySize returns the memory used, in bytes.
 func (e *cacheEntry) memorySize() int64 { return e.MemorySize() + 200 }
 
-// A Viewer is at one place of a tape. It implements reel.Source.
+// A Reader is one viewer's position in a Recording. It implements playout.RecordingSource.
 type Reader struct {
 	recording  *Recording
-	segment    int       // the piece that was asked for last
-	first      int       // where the viewer has begun
-	lastActive time.Time // when
-	isWaiting  bool      // for it
+	segment    int // the last one requested
+	first      int // the segment at which it started
+	lastActive time.Time
+	isWaiting  bool // blocked until its segment arrives
 }
 
 var _ playout.RecordingSource = (*Reader)(nil)
 
-// Enter returns a new viewer.
+// NewReader returns a new reader of the recording.
 func (r *Recording) NewReader() *Reader { return &Reader{recording: r} }
 
-// Reel is the recording as the viewer plays it. See reel.Recorded for those who can stand still.
+// Program returns a program that plays through the reader. For canStall, see playout.NewRecording.
 func (r *Reader) Program(canStall bool) *playout.Program {
 	p := playout.NewRecording(r.recording.Session, r.recording.Lasts, r, canStall)
 	p.Log = r.recording.log
 	return p
 }
 
-// Prepare has the beginning come, for a viewer who needs it soon, and says so again each second.
+// Prefetch starts fetching the beginning of the recording. Call it every second until playback starts.
 func (r *Reader) Prefetch() {
 	_, _, isNew, _ := r.poll(0)
 	r.recording.cache.startSession(isNew)
 	r.stopWaiting()
 }
 
-// Weight is in bytes of memory, about, without what is kept of the recording: the Room counts that.
+// MemorySize estimates the memory that the recording uses apart from its segments, which the Cache counts.
 func (r *Recording) MemorySize() int64 { return 16<<10 + r.tableSize() }
 
-// table is what it takes to know where pieces are, in bytes. That of a day of sound is larger than its beginning.
+// tableSize returns the size of entries in bytes. For a day of audio it exceeds that of the pinned segments.
 func (r *Recording) tableSize() int64 { return int64(8 * len(r.entries)) }
 
-// Sessions is how many the origin plays now.
+// Sessions returns the number of open sessions at the origin.
 func (r *Recording) Sessions() int {
 	r.cache.mu.Lock()
 	defer r.cache.mu.Unlock()
 	return len(r.sessions)
 }
 
-// Piece implements reel.Source.
+// Piece implements playout.RecordingSource.
 func (r *Reader) Piece(ctx context.Context, n int) (*playout.Segment, error) {
 	for {
 		p, changed, isNew, err := r.poll(n)
@@ -127,7 +131,8 @@ func (r *Reader) Piece(ctx context.Context, n int) (*playout.Segment, error) {
 	}
 }
 
-// take returns a piece, or what to wait for. A session that is to begin for it is fresh.
+// poll returns segment n if it is cached, or else a channel to wait on. It may also return a new session, which the
+// caller must start.
 func (r *Reader) poll(n int) (p *playout.Segment, changed <-chan struct{}, isNew *session, err error) {
 	t, now := r.recording, time.Now()
 	t.cache.mu.Lock()
@@ -157,13 +162,13 @@ func (r *Reader) poll(n int) (p *playout.Segment, changed <-chan struct{}, isNew
 	return p, t.changed, isNew, nil
 }
 
-// moves notes where a viewer is.
+// moveTo records that the reader is active at segment n.
 func (r *Reader) moveTo(n int, now time.Time) {
 	r.segment, r.lastActive, r.isWaiting = n, now, false
 	r.recording.readers[r] = struct{}{}
 }
 
-// has returns a piece if it is all that the viewer needs there.
+// usableEntry returns segment n if it is cached. A partial segment serves only a reader that started in it.
 func (r *Reader) usableEntry(n int) *cacheEntry {
 	if c := r.recording.entries[n]; c != nil && (!c.isPartial || n == r.first) {
 		return c
@@ -171,18 +176,18 @@ func (r *Reader) usableEntry(n int) *cacheEntry {
 	return nil
 }
 
-// comes reports whether some session brings a piece in time to a viewer who is at another one.
+// isOnItsWay reports whether a session will deliver segment n in time for a reader at segment at.
 func (r *Recording) isOnItsWay(n, at int) bool {
 	return slices.ContainsFunc(r.sessions, func(p *session) bool { return !p.isDone && p.next <= n && max(p.next, p.target) >= at-nearbySegments })
 }
 
-// changed wakes up all who wait.
+// notify wakes all waiting readers.
 func (r *Recording) notify() {
 	close(r.changed)
 	r.changed = make(chan struct{})
 }
 
-// wait returns when there is something new, or false when the viewer waits no more.
+// wait blocks until the recording changes. It returns false if ctx ends first.
 func (r *Reader) wait(ctx context.Context, changed <-chan struct{}) bool {
 	select {
 	case <-changed:
@@ -193,7 +198,7 @@ func (r *Reader) wait(ctx context.Context, changed <-chan struct{}) bool {
 	}
 }
 
-// rest notes that the viewer waits for nothing.
+// stopWaiting records that the reader is no longer blocked.
 func (r *Reader) stopWaiting() {
 	r.recording.cache.mu.Lock()
 	defer r.recording.cache.mu.Unlock()

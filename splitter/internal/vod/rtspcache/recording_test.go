@@ -18,13 +18,13 @@ import (
 	"weir/splitter/internal/vod/playout"
 )
 
-// Viewers who come within the window share one session, and each sees all of it from the beginning.
+// Readers that start within the window share one session, and each gets every frame.
 func TestFollowersShareOneSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFixture(t, 60, 1<<30, 20*time.Second)
 		var playing sync.WaitGroup
 		for range 10 {
-			for range 2 { // at once
+			for range 2 { // two at the same time
 				playing.Go(func() {
 					p := c.newPlayer(t)
 					start := time.Now()
@@ -43,8 +43,8 @@ func TestFollowersShareOneSession(t *testing.T) {
 	})
 }
 
-// Viewers come at random, 1, 10 or 100 of them in each length of the film. Who comes too long after the one before costs a
-// session, and nobody else does.
+// Readers arrive at random, at 1, 10 or 100 per length of the recording. Only one that arrives too long after the
+// previous reader costs a session.
 func TestSessionCountWithRandomArrivals(t *testing.T) {
 	f := func(each, viewers int) {
 		t.Run(fmt.Sprint(each), func(t *testing.T) {
@@ -56,8 +56,7 @@ func TestSessionCountWithRandomArrivals(t *testing.T) {
 	f(100, 1000)
 }
 
-// gaps are the times between arrivals at random, in random order. Their lengths are as even as chance has them on average, so
-// that few will do.
+// arrivalGaps returns shuffled quantiles of an exponential distribution, which match it closely even for a small n.
 func arrivalGaps(n int, average time.Duration) []time.Duration {
 	all := make([]time.Duration, n)
 	for i := range all {
@@ -71,7 +70,8 @@ func testArrivals(t *testing.T, each, viewers int) {
 	const (
 		duration = 420 * time.Second
 		window   = 2 * time.Second
-		shares   = window + time.Duration(pinnedSegments)*playout.RecordingSegmentDuration // the beginning stays, so that one may begin later by as much
+		// the pinned segments extend the window
+		shares = window + time.Duration(pinnedSegments)*playout.RecordingSegmentDuration
 	)
 	c := newFixture(t, int(duration/time.Second), 1<<30, window)
 	c.step, c.log = frameRate, zap.NewNop()
@@ -86,7 +86,7 @@ func testArrivals(t *testing.T, each, viewers int) {
 	}
 	watching.Wait()
 	cost := 0
-	for _, from := range c.from { // all leave early, and the next one may go on there with another session
+	for _, from := range c.from { // ignores sessions that resume after a reader has left early
 		if from == "0" || from == "8" {
 			cost++
 		}
@@ -98,7 +98,7 @@ func testArrivals(t *testing.T, each, viewers int) {
 	}
 }
 
-// glance reads the beginning as fast as it is played, two seconds at a time.
+// readStart reads the start of the recording in real time, two seconds at a time.
 func (c *fixture) readStart(t *testing.T, duration time.Duration) {
 	v := c.NewReader()
 	_, _, err := v.Seek(t.Context(), 0)
@@ -106,7 +106,7 @@ func (c *fixture) readStart(t *testing.T, duration time.Duration) {
 	for n := 0; n < int(duration/playout.RecordingSegmentDuration) && err == nil; n++ {
 		if n%int(2*time.Second/playout.RecordingSegmentDuration) == 0 {
 			time.Sleep(time.Until(start.Add(time.Duration(n) * playout.RecordingSegmentDuration)))
-		} else if n < pinnedSegments { // it stays anyway
+		} else if n < pinnedSegments { // pinned anyway
 			continue
 		}
 		_, err = v.Piece(t.Context(), n)

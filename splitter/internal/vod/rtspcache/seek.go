@@ -7,7 +7,8 @@ import (
 	"weir/splitter/internal/vod/playout"
 )
 
-// Seek implements reel.Source. What is not in memory is asked of the origin, which says where it begins.
+// Seek implements playout.RecordingSource. If the keyframe is not cached, a new session requests the offset, and the
+// origin picks the keyframe.
 func (r *Reader) Seek(ctx context.Context, to time.Duration) (playout.Position, time.Duration, error) {
 	s := seekState{reader: r, to: to}
 	for {
@@ -22,23 +23,23 @@ func (r *Reader) Seek(ctx context.Context, to time.Duration) (playout.Position, 
 	}
 }
 
-// seeking is a viewer's way to a place.
+// seekState is the state of one call of Seek.
 type seekState struct {
 	reader  *Reader
 	to      time.Duration
-	segment int      // the piece that has it
-	session *session // that was opened for that place
+	segment int      // contains the wanted offset
+	session *session // opened for the wanted offset; may be nil
 	pos     playout.Position
 	pts     time.Duration
 }
 
-// look finds the place, or returns what to wait for.
+// poll tries to complete the seek. Otherwise it returns a channel to wait on, and possibly a session to start.
 func (s *seekState) poll() (changed <-chan struct{}, isNew *session, err error) {
 	t, now := s.reader.recording, time.Now()
 	t.cache.mu.Lock()
 	defer t.cache.mu.Unlock()
 	defer func() { s.reader.isWaiting = changed != nil }()
-	if s.session == nil { // else all who wait would sweep for each piece that comes
+	if s.session == nil { // or every waiting reader would sweep on every new segment
 		t.sweep(now)
 	}
 	s.segment = min(segmentAt(s.to), t.length-1)
@@ -69,7 +70,7 @@ func (s *seekState) poll() (changed <-chan struct{}, isNew *session, err error) 
 		return nil, nil, p.err
 	case p.next > p.first:
 		segment := &playout.Segment{}
-		if c := t.entries[p.first]; c != nil { // there may be no room for it any more
+		if c := t.entries[p.first]; c != nil { // it may have been evicted
 			segment = c.Segment
 		}
 		s.pos, s.pts, _ = segment.StartPosition(p.first, s.to)
@@ -78,7 +79,7 @@ func (s *seekState) poll() (changed <-chan struct{}, isNew *session, err error) 
 	return t.changed, nil, nil
 }
 
-// inMemory looks back from a place for the last key frame, as far as all is there.
+// findCachedKeyframe searches backward from the wanted offset, through consecutive cached segments.
 func (s *seekState) findCachedKeyframe() (ok bool) {
 	t := s.reader.recording
 	for n := s.segment; n >= 0 && t.entries[n] != nil; n-- {
@@ -93,7 +94,7 @@ func (s *seekState) findCachedKeyframe() (ok bool) {
 	return false
 }
 
-// once returns nil when enough is there behind a piece to begin with it, or else what to wait for.
+// awaitPrebuffer returns nil if enough is cached after segment n to start playing, or else a channel to wait on.
 func (s *seekState) awaitPrebuffer(n int) <-chan struct{} {
 	t := s.reader.recording
 	s.reader.first, s.reader.segment = n, n
@@ -105,7 +106,7 @@ func (s *seekState) awaitPrebuffer(n int) <-chan struct{} {
 	return nil
 }
 
-// openedFor returns the session that was opened for a place and is to begin there.
+// sessionFor returns a session that was opened for segment n and has barely started, or nil.
 func (r *Recording) sessionFor(n int) *session {
 	for _, p := range r.sessions {
 		if !p.isDone && p.target == n && p.next <= p.first+prebufferSegments {
@@ -115,7 +116,7 @@ func (r *Recording) sessionFor(n int) *session {
 	return nil
 }
 
-// soon reports whether some session brings a piece soon, behind others that are there.
+// isImminent reports whether a playing session will deliver segment n within nearbySegments.
 func (r *Recording) isImminent(n int) bool {
 	for _, p := range r.sessions {
 		if !p.isDone && p.isPlaying && p.next <= n && n-p.next < nearbySegments {

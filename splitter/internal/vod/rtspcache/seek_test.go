@@ -15,7 +15,7 @@ import (
 	"weir/splitter/internal/vod/playout"
 )
 
-// Viewers are exactly where they want to be: at the key frame before. What is in memory costs the origin nothing.
+// A seek starts at the preceding keyframe, and opens no session for what is cached.
 func TestSeekStartsAtKeyframe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFixture(t, 60, 1<<30, 20*time.Second)
@@ -35,12 +35,12 @@ func TestSeekStartsAtKeyframe(t *testing.T) {
 		f(5*time.Second, time.Second, 4, 1)
 		f(12900*time.Millisecond, 4*time.Second, 12, 1)
 		f(41*time.Second, 3*time.Second, 40, 2)
-		f(13*time.Second, time.Second, 12, 3) // the first session has ended, and another one is to go on with it
+		f(13*time.Second, time.Second, 12, 3) // the first session has ended, so a new one continues it
 		f(43*time.Second, 17500*time.Millisecond, 42, 4)
 	})
 }
 
-// An origin may tell a wrong time stamp after a seek. The pictures are where they belong all the same, near the beginning, too.
+// Frames get the right times despite a wrong RTP-Info after a seek, even near the start of the recording.
 func TestWrongRTPInfoAfterSeek(t *testing.T) {
 	for _, to := range []int{2, 4, 6, 30} {
 		synctest.Test(t, func(t *testing.T) {
@@ -55,7 +55,7 @@ func TestWrongRTPInfoAfterSeek(t *testing.T) {
 	}
 }
 
-// When who came first leaves, those behind them go on with their session.
+// When the first reader leaves, those that follow keep its session.
 func TestSessionOutlivesFirstReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFixture(t, 60, 1<<30, 20*time.Second)
@@ -85,8 +85,8 @@ func TestSessionOutlivesFirstReader(t *testing.T) {
 	})
 }
 
-// Who comes late begins at once with the beginning, which is kept, however slow the origin is. A session brings what follows, up to
-// where the others are. No picture is lost or comes twice where sessions meet, though they do not tell its time alike.
+// A late reader starts at once from the pinned segments, however slow the origin is. A second session fills the gap up
+// to the cached part. No frame is lost or repeated where the sessions meet, although their timestamps differ.
 func TestLateReaderIsPatched(t *testing.T) {
 	for _, following := range []time.Duration{0, time.Millisecond, 47 * time.Millisecond, 48 * time.Millisecond, 49 * time.Millisecond} {
 		synctest.Test(t, func(t *testing.T) { testPatching(t, following) })
@@ -124,10 +124,10 @@ func testPatching(t *testing.T, following time.Duration) {
 	}
 }
 
-// Memory is bounded. Who does not find what they need has a session of their own.
+// The cache stays within its size. A reader whose segments were evicted gets its own session.
 func TestCacheSizeIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const size = 40 * 2500 // bytes; a second has 20 pictures of 117 bytes
+		const size = 40 * 2500 // bytes; a second has 20 frames of 117 bytes
 		c := newFixture(t, 120, size, 20*time.Second)
 		var playing sync.WaitGroup
 		for range 6 {
@@ -152,11 +152,11 @@ func TestCacheSizeIsBounded(t *testing.T) {
 	})
 }
 
-// Where memory has no room for what viewers need at once, nobody gets a place that needs more. Who has one is not disturbed.
+// When the cache holds only what readers need at once, new positions are refused, and existing readers never stall.
 func TestFullCacheRefusesNewPositions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const table = 700 * 4 * 8
-		const size = 15*3500 + table // bytes; a second has 20 packets in 4 pieces
+		const size = 15*3500 + table // bytes; a second has 20 packets in 4 segments
 		c := newFixture(t, 700, size, 20*time.Second)
 		var playing sync.WaitGroup
 		var refused atomic.Int32
@@ -189,7 +189,7 @@ func TestFullCacheRefusesNewPositions(t *testing.T) {
 	})
 }
 
-// What an origin does that is not quite as it should be.
+// Readers cope with origins that are limited, that misreport a recording, or that fail.
 func TestOriginFaults(t *testing.T) {
 	f := func(what string, do func(t *testing.T, c *fixture, p *player)) {
 		t.Run(what, func(t *testing.T) {
@@ -224,7 +224,7 @@ func TestOriginFaults(t *testing.T) {
 			proxytest.Must(t, p.watch(0, 15*time.Second))
 			time.Sleep(time.Minute)
 			refused(t, p.watch(40*time.Second, time.Second), proxy.BadRange)
-			p = c.newPlayer(t) // the beginning is there; what follows is played from the beginning
+			p = c.newPlayer(t) // the start is cached, and the rest is played from 0
 			proxytest.Must(t, p.watch(0, 0))
 			if p.frames != 60*frameRate || p.stalled > 2*time.Second {
 				t.Errorf("%d pictures have come, with stops of %v", p.frames, p.stalled)
@@ -237,7 +237,7 @@ func TestOriginFaults(t *testing.T) {
 		time.Sleep(time.Minute)
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
-		p.run(ctx) //nolint:errcheck // it waits
+		p.run(ctx) //nolint:errcheck // it times out while waiting
 		if c.activeSessions() != 1 {
 			t.Errorf("%d sessions play for somebody who goes on", c.activeSessions())
 		}
@@ -251,7 +251,7 @@ func TestOriginFaults(t *testing.T) {
 			c.set(func() { c.seekStatus = 457 })
 			refused(t, p.watch(end, time.Second), proxy.BadRange)
 			c.set(func() { c.seekStatus = 0 })
-			proxytest.Must(t, p.watch(end-20*time.Second, time.Second)) // others go where they want
+			proxytest.Must(t, p.watch(end-20*time.Second, time.Second)) // other seeks still work
 		}
 	})
 	f("a channel begins with it before its time", func(t *testing.T, c *fixture, p *player) {
@@ -286,7 +286,7 @@ func TestOriginFaults(t *testing.T) {
 	f("it has another recording, which no viewer has found out", func(t *testing.T, c *fixture, p *player) {
 		proxytest.Must(t, p.watch(0, 5*time.Second))
 		c.set(func() { c.seconds = 50 })
-		proxytest.Must(t, c.Check(t.Context(), time.Minute)) // it was heard of lately
+		proxytest.Must(t, c.Check(t.Context(), time.Minute)) // the last check is still fresh
 		time.Sleep(time.Minute)
 		if err := c.Check(t.Context(), time.Minute); !errors.Is(err, ErrChanged) {
 			t.Errorf("a new viewer is told %v", err)
@@ -314,7 +314,7 @@ func TestOriginFaults(t *testing.T) {
 	})
 	f("it ends a session at once, and plays the next one", func(t *testing.T, c *fixture, p *player) {
 		c.set(func() { c.actualSeconds = 1 })
-		p.watch(30*time.Second, 0) //nolint:errcheck // as it is
+		p.watch(30*time.Second, 0) //nolint:errcheck // either result is fine
 		c.set(func() { c.actualSeconds = 0 })
 		time.Sleep(time.Minute)
 		proxytest.Must(t, c.Check(t.Context(), time.Minute))

@@ -11,51 +11,52 @@ import (
 	"weir/splitter/internal/vod/playout"
 )
 
-// A cutter cuts what a session brings into pieces, by the time of the recording. A piece is whole when all tracks have gone past its
-// end.
+// A segmenter divides the packets of a session into segments on the recording's timeline. A segment is complete when
+// all tracks have passed its end.
 type segmenter struct {
 	session  *session
-	tracks   []*trackState // those towards viewers, as they count on both sides
+	tracks   []*trackState // by index in the SDP
 	early    []earlyPacket
-	pending  [][]playout.TimedPacket // pieces that are not whole, from pull.next on
-	next     int                     // the first of them
-	buffered int                     // bytes that are in none yet, or in one that is not whole
-	hasStart bool                    // the first one has its beginning
-	previous []playout.TimedPacket   // the piece before
+	pending  [][]playout.TimedPacket // incomplete segments, starting at next
+	next     int                     // number of the first pending segment
+	buffered int                     // bytes in early and pending
+	hasStart bool                    // the first pending segment has its beginning
+	previous []playout.TimedPacket   // the last completed segment
 }
 
-// An earlyPacket came before the answer to PLAY.
+// An earlyPacket is a packet that arrived before the PLAY response.
 type earlyPacket struct {
 	track int
 	pkt   []byte
 }
 
 const (
-	maxBufferedSize   = 16 << 20               // bytes: that is a second of 128 Mbit/s
+	maxBufferedSize   = 16 << 20               // bytes; one second at 128 Mbit/s
 	packetOverhead    = 64                     // bytes of bookkeeping counted for each buffered packet
-	maxTrackSkew      = 400 * time.Millisecond // a track may be behind the others by so much
-	maxTimestampError = 5 * time.Second        // no packet is so far from where it belongs
+	maxTrackSkew      = 400 * time.Millisecond // how far one track may lag behind the others
+	maxTimestampError = 5 * time.Second        // a timestamp that is further off has jumped
 )
 
-// A cutTrack is a track on its way into pieces.
+// trackState maps the RTP timestamps of one track to the recording's timeline.
 type trackState struct {
 	clockRate     int
 	codec         rtp.Codec
-	types         *sdp.PayloadTypeMap // payload types that viewers were told; nil: as they are
-	isPrimary     bool                // players begin with its key frames
-	isAbsent      bool                // nothing comes of it
-	hasRTPInfo    bool                // last is from the answer to PLAY, and of the place where it begins
-	lastTimestamp uint32              // time stamp of the origin
-	pts           int64               // the same in ticks of the recording
-	due           time.Duration       // the latest time
-	frame         struct {            // the first packet of the picture that is on its way
+	types         *sdp.PayloadTypeMap // maps payload types to those in the viewers' SDP; may be nil
+	isPrimary     bool                // players start at this track's keyframes
+	isAbsent      bool                // the origin sends nothing on it
+	hasRTPInfo    bool                // lastTimestamp was initialized from RTP-Info
+	lastTimestamp uint32              // as the origin sent it
+	pts           int64               // lastTimestamp on the recording's timeline, in ticks
+	due           time.Duration       // the highest PTS so far
+	frame         struct {            // locates the first packet of the current frame
 		segment, packet     int
 		isKnown, isKeyframe bool
 	}
 }
 
-// begin is told what the answer to PLAY says: time stamps of a place in the recording. Where the origin has nothing to begin
-// with before, the first piece lacks nothing.
+// start initializes the tracks from the PLAY response, which relates RTP timestamps to the offset from. The first
+// segment counts as complete if the session starts at its beginning, or after the requested segment, because the origin
+// then has nothing earlier.
 func (s *segmenter) start(p *session, from time.Duration, tracks []rtspclient.Track) {
 	s.session, s.next = p, p.first
 	s.hasStart = from <= time.Duration(p.first)*playout.RecordingSegmentDuration+spliceTolerance || p.first > p.target
@@ -77,7 +78,7 @@ func (s *segmenter) start(p *session, from time.Duration, tracks []rtspclient.Tr
 	s.early = nil
 }
 
-// take takes a packet.
+// write adds a packet, and stores the segments that it completes.
 func (s *segmenter) write(track int, pkt []byte) {
 	if s.buffered += len(pkt) + packetOverhead; s.buffered > maxBufferedSize {
 		if s.session != nil {
@@ -89,7 +90,7 @@ func (s *segmenter) write(track int, pkt []byte) {
 		s.early = append(s.early, earlyPacket{track, slices.Clone(pkt)})
 		return
 	}
-	if s.next >= len(s.session.recording.entries) { // the recording is longer than it was said to be
+	if s.next >= len(s.session.recording.entries) { // the recording is longer than declared
 		s.buffered = 0
 		return
 	}
@@ -101,7 +102,7 @@ func (s *segmenter) write(track int, pkt []byte) {
 	}
 }
 
-// date has a track come to the time stamp of a packet, and reports whether that begins a picture.
+// advance moves a track to a packet's timestamp, and reports whether the packet starts a frame.
 func (s *segmenter) advance(t *trackState, ts uint32) (isNew bool) {
 	if !t.frame.isKnown && !t.isRTPInfoValid(ts) {
 		t.lastTimestamp = ts
@@ -114,7 +115,7 @@ func (s *segmenter) advance(t *trackState, ts uint32) (isNew bool) {
 	return isNew
 }
 
-// stored is a packet as viewers are told of its track, in the time of the recording.
+// rewrite returns a copy of a packet with the recording's timestamp and the viewers' payload type.
 func (t *trackState) rewrite(pkt []byte) []byte {
 	own := slices.Clone(pkt)
 	playout.SetTimestamp(own, uint32(t.pts))
@@ -125,7 +126,7 @@ func (t *trackState) rewrite(pkt []byte) []byte {
 	return own
 }
 
-// add puts a packet into the piece in which it is due. With a key frame, players begin with the first packet of the picture.
+// add appends a packet to the segment in which it is due. For a keyframe, it marks the frame's first packet.
 func (s *segmenter) add(t *trackState, x playout.TimedPacket, isNew bool) {
 	segment := min(max(s.next, segmentAt(x.Due)), len(s.session.recording.entries)-1)
 	for len(s.pending) <= segment-s.next {
@@ -142,7 +143,7 @@ func (s *segmenter) add(t *trackState, x playout.TimedPacket, isNew bool) {
 	}
 }
 
-// follow has a track go on where the recording is if its time stamps have jumped: back, or behind the end.
+// correctJump continues a track at the current position if its timestamps jump backward or past the end.
 func (s *segmenter) correctJump(t *trackState) {
 	now := s.latest()
 	if t.pts < rtp.Ticks(now-maxTimestampError, t.clockRate) || t.pts > rtp.Ticks(s.session.recording.Lasts+maxTimestampError, t.clockRate) {
@@ -150,7 +151,7 @@ func (s *segmenter) correctJump(t *trackState) {
 	}
 }
 
-// newest is how far the recording has come.
+// latest returns the position of the track that is furthest ahead.
 func (s *segmenter) latest() (latest time.Duration) {
 	for _, t := range s.tracks {
 		latest = max(latest, t.due)
@@ -158,15 +159,15 @@ func (s *segmenter) latest() (latest time.Duration) {
 	return latest
 }
 
-// begins reports whether the answer to PLAY has told the right time stamp, as far as the first packet can say. After a seek, GStreamer's
-// server tells that of the beginning of the recording.
+// isRTPInfoValid reports whether the rtptime in RTP-Info is plausible, given the first packet's timestamp. After a
+// seek, GStreamer's server sends the rtptime of the start of the recording.
 func (t *trackState) isRTPInfoValid(first uint32) bool {
 	ahead := time.Duration(int32(first-t.lastTimestamp)) * time.Second / time.Duration(t.clockRate)
 	ofBeginning := ahead > spliceTolerance && (ahead-t.due).Abs() <= spliceTolerance
 	return t.hasRTPInfo && ahead.Abs() <= maxTimestampError && !ofBeginning
 }
 
-// past reports whether all tracks have gone past a time, or one of them long ago.
+// isPast reports whether all tracks have passed a time, or one has passed it by maxTrackSkew.
 func (s *segmenter) isPast(end time.Duration) bool {
 	earliest, latest := time.Duration(math.MaxInt64), s.latest()
 	for _, t := range s.tracks {
@@ -177,7 +178,7 @@ func (s *segmenter) isPast(end time.Duration) bool {
 	return earliest >= end && earliest <= latest || latest >= end+maxTrackSkew
 }
 
-// seal gives the next piece away.
+// closeSegment stores the first pending segment.
 func (s *segmenter) closeSegment() {
 	all, isPartial := s.pending[0], !s.hasStart
 	var following []playout.TimedPacket
@@ -191,7 +192,7 @@ func (s *segmenter) closeSegment() {
 	s.pending, s.next, s.hasStart, s.previous = s.pending[1:], s.next+1, true, all
 }
 
-// finish gives away what there is at the end.
+// flush stores all pending segments at the end of a session.
 func (s *segmenter) flush() {
 	for len(s.pending) > 0 {
 		s.closeSegment()

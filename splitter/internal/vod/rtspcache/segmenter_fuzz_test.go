@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Whatever an origin sends, pieces are in order, and no packet is before the time of its piece.
+// For any timestamps, each segment's packets are in order, and none is due after the segment's end.
 func FuzzSegmenter(f *testing.F) {
 	add := func(timestamps ...uint32) {
 		var b []byte
@@ -17,7 +17,7 @@ func FuzzSegmenter(f *testing.F) {
 	}
 	add(0, 0, 3600, 1920, 90000, 48000)
 	add(0, 0, 900000, 480000, 3600, 0, 1<<31, 1<<31)             // to the end, and back
-	add(1<<32-1, 5, 1<<32-90000, 1<<31, 890000, 479000, 1, 2, 3) // before the beginning
+	add(1<<32-1, 5, 1<<32-90000, 1<<31, 890000, 479000, 1, 2, 3) // before the start
 	f.Fuzz(func(t *testing.T, b []byte) {
 		const length = 40
 		p := newTestSession(t, length)

@@ -14,18 +14,18 @@ import (
 	"weir/splitter/internal/vod/playout"
 )
 
-// cutting returns a session that somebody has opened for a tape of so many pieces, and that nobody runs.
+// newTestSession returns an unstarted session of a recording with the given number of segments.
 func newTestSession(t testing.TB, segments int) *session {
 	r := New(1<<20, time.Minute, zap.NewNop())
 	x := &Recording{Session: proxytest.ParseSDP(t, proxytest.SDPVideoAudio), Lasts: time.Duration(segments) * playout.RecordingSegmentDuration, cache: r, log: r.Log, entries: make([]*cacheEntry, segments), length: segments, readers: map[*Reader]struct{}{}, changed: make(chan struct{})}
-	x.NewReader().poll(0) //nolint:errcheck // it has a session begin
+	x.NewReader().poll(0) //nolint:errcheck // called for the session that it creates
 	p := x.sessions[0]
 	p.stop, p.stallTimer = func(error) {}, time.AfterFunc(time.Hour, func() {})
 	t.Cleanup(func() { p.stallTimer.Stop() })
 	return p
 }
 
-// begins has media come.
+// startAtZero simulates a PLAY response for offset 0.
 func (s *session) startAtZero() { s.startAt(0) }
 
 func (s *session) startAt(from time.Duration) {
@@ -33,7 +33,7 @@ func (s *session) startAt(from time.Duration) {
 	s.segmenter.start(s, from, []rtspclient.Track{{Media: m[0]}, {Media: m[1]}})
 }
 
-// sends has packets of both tracks come for a while, whose time stamps begin anywhere.
+// sendPackets feeds both tracks for a duration, with RTP timestamps that start at the given value.
 func (s *session) sendPackets(duration time.Duration, timestamp uint32) {
 	for at := time.Duration(0); at < duration; at += 50 * time.Millisecond {
 		for i, m := range s.recording.Session.Media {
@@ -43,7 +43,7 @@ func (s *session) sendPackets(duration time.Duration, timestamp uint32) {
 	}
 }
 
-// Where an origin has nothing to begin with at a place, but only behind it, it is not asked for that again and again.
+// If the origin starts after the requested segment, the skipped segments are not requested again.
 func TestOriginStartsAfterTarget(t *testing.T) {
 	p := newTestSession(t, 40)
 	p.setStart(5)
@@ -57,7 +57,7 @@ func TestOriginStartsAfterTarget(t *testing.T) {
 	}
 }
 
-// A recording goes on where its time stamps jump, as those of files do that were joined.
+// A recording continues across timestamp jumps, as in concatenated files.
 func TestTimestampJump(t *testing.T) {
 	for _, timestamp := range []uint32{1 << 31, 1 << 30, 1<<32 - 1<<30} {
 		p := newTestSession(t, 40)
@@ -70,7 +70,8 @@ func TestTimestampJump(t *testing.T) {
 	}
 }
 
-// An origin that sends without end what is all due at once is left, before PLAY is answered and after that.
+// Packets whose timestamps never advance fill only a bounded buffer, before and after the PLAY response. Then the
+// session stops.
 func TestSegmenterBufferIsBounded(t *testing.T) {
 	const size = 50_000
 	p := newTestSession(t, 40)

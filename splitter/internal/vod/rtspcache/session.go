@@ -15,30 +15,30 @@ import (
 	"weir/splitter/internal/vod/playout"
 )
 
-// A pull is one session at the origin, which plays from one place on.
+// A session is one RTSP session at the origin, which plays forward from one offset.
 type session struct {
 	recording  *Recording
-	target     int           // the piece that it was opened for
-	offset     time.Duration // that is asked for
-	segmenter  segmenter     // for the goroutine that reads packets
+	target     int           // the segment that it was opened for
+	offset     time.Duration // the start of the Range in PLAY
+	segmenter  segmenter     // used only by the goroutine that reads packets
 	stop       context.CancelCauseFunc
-	stallTimer *time.Timer // ends it when nothing comes
+	stallTimer *time.Timer // stops the session when no segment completes
 
-	// Guarded by Room.mu.
+	// Guarded by Cache.mu.
 	isPlaying   bool
-	first, next int // pieces: with which it has begun, and that comes next
+	first, next int // numbers of the first and the next segment
 	isDone      bool
-	err         error // why it has brought nothing
+	err         error // set if it ended without delivering a segment
 }
 
 const (
-	stallTimeout      = 10 * time.Second // an origin that sends nothing for so long is left
-	finalSegments     = 4                // pieces before the end: an origin that sends nothing more there has come to it, whether it says so or not
-	finalStallTimeout = 2 * time.Second  // so long it may take for them
-	maxSeekError      = 30 * time.Second // key frames are closer together: an origin that begins so far from where it was asked to cannot seek
+	stallTimeout      = 10 * time.Second // ends a session that delivers nothing
+	finalSegments     = 4                // this close to the end, silence counts as the end, even without BYE
+	finalStallTimeout = 2 * time.Second  // replaces stallTimeout in the final segments
+	maxSeekError      = 30 * time.Second // longer than any GOP; an origin that starts further off cannot seek
 )
 
-// open makes a session for a piece, which Room.begin starts. The lock is held.
+// newSession registers a session, which the caller starts with Cache.startSession. Cache.mu must be held.
 func (r *Recording) newSession(target int, offset time.Duration) *session {
 	p := &session{recording: r, target: target, offset: offset, first: target, next: target}
 	if r.isUnseekable {
@@ -50,7 +50,7 @@ func (r *Recording) newSession(target int, offset time.Duration) *session {
 
 var errNotNeeded = errors.New("what follows is in memory, or nobody comes for it")
 
-// run plays until what follows is in memory, nobody comes behind, or the origin ends it.
+// run plays until the session reaches cached segments, no reader follows it, or the origin ends it.
 func (s *session) run(ctx context.Context) {
 	ctx, s.stop = context.WithCancelCause(ctx)
 	defer s.stop(nil)
@@ -90,14 +90,14 @@ func (s *session) play(ctx context.Context) (err error) {
 	return toRefusal(err)
 }
 
-// closes reports whether a session that is wanted has come to the end of the recording.
+// isNearEnd reports whether a session that is still needed has reached the final segments.
 func (s *session) isNearEnd() bool {
 	s.recording.cache.mu.Lock()
 	defer s.recording.cache.mu.Unlock()
 	return !s.isDone && s.next > s.first && s.next >= s.recording.length-finalSegments
 }
 
-// begin reads where the origin has begun.
+// handlePlayResponse reads the actual start offset from the PLAY response, and starts the segmenter.
 func (s *session) handlePlayResponse(client *rtspclient.Client) error {
 	from := s.offset
 	if value := client.PlayResponse().Header.Get("Range"); value != "" {
@@ -119,12 +119,12 @@ func (s *session) setStart(first int) {
 	defer t.cache.mu.Unlock()
 	t.checked, t.hasSeeked = time.Now(), t.hasSeeked || s.offset > 0
 	s.isPlaying, s.first, s.next = true, first, first
-	for n := s.target; n < first; n++ { // the origin has nothing to begin with before
+	for n := s.target; n < first; n++ { // the origin has no keyframe before first
 		if t.entries[n] == nil {
 			t.put(n, &cacheEntry{Segment: playout.NewSegment(nil, false), source: s, used: time.Now()})
 		}
 	}
-	for v := range t.readers { // who goes there begins where the origin does
+	for v := range t.readers { // readers of the target start where the origin does
 		if v.isWaiting && v.segment == s.target {
 			v.segment = min(v.segment, first)
 		}
@@ -132,13 +132,14 @@ func (s *session) setStart(first int) {
 	t.notify()
 }
 
-// packet takes one of a track, as the viewer counts.
+// handlePacket receives an RTP packet from the origin.
 func (s *session) handlePacket(track int, pkt []byte) {
 	defer proxy.Recover(s.recording.log, proxy.ScopeVOD, s.stop)
 	s.segmenter.write(track, pkt)
 }
 
-// bring takes the next piece, and what is before and behind it. It ends the session if that was the last one that is needed.
+// store caches the next segment, given its packets and those around it. It stops the session if no more segments are
+// needed.
 func (s *session) store(all, last, following []playout.TimedPacket, isPartial bool) {
 	s.stallTimer.Reset(stallTimeout)
 	t := s.recording
@@ -170,7 +171,7 @@ func (s *session) store(all, last, following []playout.TimedPacket, isPartial bo
 	t.notify()
 }
 
-// lacks reports whether the next piece is not in memory yet, and what it has.
+// spliceIfMissing returns the spliced packets of the next segment, or false if that segment is already cached.
 func (s *session) spliceIfMissing(all, last, following []playout.TimedPacket, isPartial bool) ([]playout.TimedPacket, bool) {
 	s.recording.cache.mu.Lock()
 	defer s.recording.cache.mu.Unlock()
@@ -183,14 +184,14 @@ func (s *session) spliceIfMissing(all, last, following []playout.TimedPacket, is
 	return s.splice(all, last, following), true
 }
 
-// joins reports whether what follows is in memory, or another session brings it.
+// hasReachedCached reports whether the following segments are cached, or another session is delivering them.
 func (s *session) hasReachedCached() bool {
 	t, n := s.recording, s.next
 	for n < min(s.next+lookaheadSegments, t.length) && t.entries[n] != nil && !t.entries[n].isPartial {
 		n++
 	}
 	switch n {
-	case s.next: // two sessions that have come to the same place: the older one goes on
+	case s.next: // of two sessions at the same segment, the older one continues
 		i := slices.IndexFunc(t.sessions, func(o *session) bool { return o == s || !o.isDone && o.isPlaying && o.next == n })
 		return t.sessions[i] != s
 	case min(s.next+lookaheadSegments, t.length):
@@ -199,14 +200,14 @@ func (s *session) hasReachedCached() bool {
 	return slices.ContainsFunc(t.sessions, func(o *session) bool { return o != s && !o.isDone && o.next == n })
 }
 
-// wanted reports whether a viewer is still there for whom a session is on its way to its goal. An origin that cannot seek takes
-// long for that.
+// isTargetWanted reports whether a reader still waits for the session to reach its target. That takes long if the
+// origin cannot seek.
 func (s *session) isTargetWanted() bool {
 	from := min(s.first, s.target-lookaheadSegments)
 	return slices.ContainsFunc(s.recording.readerPositions(), func(at int) bool { return at >= from && at <= s.target+nearbySegments })
 }
 
-// awaited reports whether a viewer comes behind who finds everything up to here.
+// hasFollower reports whether a reader can reach the session's position through cached segments alone.
 func (s *session) hasFollower() bool {
 	positions := s.recording.readerPositions()
 	i, isCovered := slices.BinarySearch(positions, s.next)
@@ -224,7 +225,7 @@ func (s *session) hasFollower() bool {
 	return true
 }
 
-// end notes how a session has ended.
+// finish unregisters the session, and records what its error says about the recording.
 func (s *session) finish(err error) {
 	t := s.recording
 	t.log.Debug("session for a recording has ended", zap.Duration("from", s.offset), zap.Duration("to", time.Duration(s.next)*playout.RecordingSegmentDuration), zap.Error(err))
@@ -234,9 +235,10 @@ func (s *session) finish(err error) {
 	t.sessions = slices.DeleteFunc(t.sessions, func(o *session) bool { return o == s })
 	switch isPastTarget := s.next > s.target; {
 	case errors.Is(err, errNotNeeded):
-	case errors.Is(err, errNotSeekable) && s.offset > 0 && (t.hasSeeked || s.target >= t.length-finalSegments): // there is nothing any more
+	// the recording ends before the target
+	case errors.Is(err, errNotSeekable) && s.offset > 0 && (t.hasSeeked || s.target >= t.length-finalSegments):
 		t.length = min(t.length, max(1, s.target))
-	case errors.Is(err, errBye) && (!isPastTarget || s.next >= t.length-1): // else it may have been the server that has ended
+	case errors.Is(err, errBye) && (!isPastTarget || s.next >= t.length-1): // otherwise the server may have shut down
 		t.length = min(t.length, max(1, s.next, s.target))
 	case errors.Is(err, errBye):
 	case errors.Is(err, errNotSeekable) && s.offset > 0:

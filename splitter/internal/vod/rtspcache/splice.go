@@ -8,20 +8,20 @@ import (
 	"weir/splitter/internal/vod/playout"
 )
 
-// Sessions do not tell the time of a picture quite alike, as origins round it. So where a piece meets one that another session
-// has brought, a picture could be in both, or in none.
+// Origins round timestamps, so two sessions give the same frame slightly different times. Where segments from different
+// sessions meet, a frame could be in both or in neither.
 const (
-	spliceTolerance = time.Millisecond     // by so much they differ at most
-	boundaryLead    = 2 * time.Millisecond // pieces begin so long before their time: many pictures are due just then
+	spliceTolerance = time.Millisecond     // the largest difference between two sessions
+	boundaryLead    = 2 * time.Millisecond // moves boundaries off the round times that many frames have
 )
 
-// pieceAt is the piece that has what is due at a time.
+// segmentAt returns the number of the segment that contains a send time.
 func segmentAt(due time.Duration) int {
 	return int((due + boundaryLead) / playout.RecordingSegmentDuration)
 }
 
-// fit has the next piece begin where the one before ends, and end where the one behind begins. Last and later are what the
-// session has brought before and behind it. The lock is held.
+// splice adjusts the next segment to its neighbors from other sessions, so that no frame is lost or repeated. last and
+// following are this session's packets before and after the segment. Cache.mu must be held.
 func (s *session) splice(all, last, following []playout.TimedPacket) []playout.TimedPacket {
 	start := time.Duration(s.next)*playout.RecordingSegmentDuration - boundaryLead
 	if c := s.foreignEntry(s.next - 1); c != nil {
@@ -46,18 +46,18 @@ func (s *session) splice(all, last, following []playout.TimedPacket) []playout.T
 	return all
 }
 
-// entrance is where a session begins that is to go on with a piece: with the last key frame that is there. From any other place some
-// origins, as GStreamer's, send the pictures since then as if all were shown at once.
+// resumeOffset returns the offset at which a session should start to deliver segment n: the last cached keyframe. From
+// any other offset, some origins, such as GStreamer's, send the frames since the keyframe with one timestamp.
 func (r *Recording) resumeOffset(n int) time.Duration {
 	for last := n - 1; last >= max(0, n-lookaheadSegments) && r.entries[last] != nil; last-- {
 		if _, pts, isKeyframe := r.entries[last].StartPosition(last, time.Duration(n)*playout.RecordingSegmentDuration); isKeyframe {
-			return pts + spliceTolerance // before it, the origin would begin with the one before
+			return pts + spliceTolerance // any earlier, and the origin would pick the previous keyframe
 		}
 	}
 	return r.nextSendTime(n - 1)
 }
 
-// follows is when the first packet is due that belongs behind a piece.
+// nextSendTime estimates the send time of the first packet after segment n.
 func (r *Recording) nextSendTime(n int) time.Duration {
 	at := time.Duration(n+1) * playout.RecordingSegmentDuration
 	if n < 0 || r.entries[n] == nil {
@@ -71,7 +71,7 @@ func (r *Recording) nextSendTime(n int) time.Duration {
 	return at
 }
 
-// foreign is a piece that another session has brought.
+// foreignEntry returns segment n if another session has stored it, and otherwise nil.
 func (s *session) foreignEntry(n int) *cacheEntry {
 	if n < 0 || n >= len(s.recording.entries) || s.recording.entries[n] == nil || s.recording.entries[n].source == s {
 		return nil

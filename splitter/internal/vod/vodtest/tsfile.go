@@ -7,15 +7,16 @@ import (
 	"sort"
 )
 
-// A Recording is a transport stream as recorders write it, of any size: it is made where it is read. It has the pictures and the sounds of File.
+// TSFile is an MPEG-TS file with the tracks of FragmentedMP4. It can have any size, because each range is generated
+// when it is read.
 type TSFile struct {
 	Seconds int
-	Packets func(second int) int   // how many there are in a second: those that are left say nothing
-	Clock   func(second int) int64 // what the clock says then, of 90000 ticks a second
-	Late    int                    // by how many seconds sound stands behind the pictures of its time
+	Packets func(second int) int   // TS packets in a second, padded with null packets
+	Clock   func(second int) int64 // the DTS at the start of a second, at 90 kHz
+	Late    int                    // seconds by which audio is muxed after its video
 
-	starts []int64 // of seconds, in packets
-	Reads  []int64 // where it was read
+	starts []int64 // index of the first packet of each second
+	Reads  []int64 // offsets of all reads so far
 }
 
 const (
@@ -25,10 +26,10 @@ const (
 	audioPID   = 0x101
 )
 
-// Size implements film.File.
+// Size implements asset.File.
 func (r *TSFile) Size() int64 { return r.firstPacket(r.Seconds) * packetSize }
 
-// begins is the packet with which a second does.
+// firstPacket returns the index of the first packet of a second.
 func (r *TSFile) firstPacket(second int) int64 {
 	for len(r.starts) <= r.Seconds {
 		n := len(r.starts)
@@ -41,7 +42,7 @@ func (r *TSFile) firstPacket(second int) int64 {
 	return r.starts[second]
 }
 
-// Range implements film.File.
+// Range implements asset.File.
 func (r *TSFile) Range(ctx context.Context, from, to int64) ([]byte, error) {
 	r.Reads = append(r.Reads, from)
 	to = min(to, r.Size())
@@ -57,7 +58,7 @@ func (r *TSFile) Range(ctx context.Context, from, to int64) ([]byte, error) {
 	return b[skip : skip+to-from], ctx.Err()
 }
 
-// second appends all packets of a second.
+// appendSecond appends the packets of second n to b.
 func (r *TSFile) appendSecond(b []byte, n int) []byte {
 	x := make(tsPackets, 0, packetSize*(r.Packets(n)+VideoFrameRate))
 	x.appendPSI(0, 0, []byte{0, 1, 0xe0 | pmtPID>>8, pmtPID & 0xff})
@@ -80,7 +81,7 @@ func (r *TSFile) appendSecond(b []byte, n int) []byte {
 
 var nullPacket = append([]byte{0x47, 0x1f, 0xff, 0x10}, make([]byte, packetSize-4)...)
 
-// stream is a picture as a byte stream has it, a key frame behind its parameter sets.
+// annexBFrame returns frame n in Annex B format. A keyframe has the SPS and PPS before it.
 func annexBFrame(n int) []byte {
 	b, size := []byte("\x00\x00\x00\x01\x09\xf0"), frameSize
 	head := byte(0x41)
@@ -89,13 +90,13 @@ func annexBFrame(n int) []byte {
 		head, size = 0x65, keyframeSize
 	}
 	b = append(b, 0, 0, 0, 1, head)
-	for shift := 28; shift >= 0; shift -= 7 { // nothing may look like the beginning of a unit
+	for shift := 28; shift >= 0; shift -= 7 { // the high bit avoids start codes
 		b = append(b, 0x80|byte(n>>shift))
 	}
 	return append(b, bytes.Repeat([]byte{0xa5}, size)...)
 }
 
-// Picture says which one a sample of a Recording is.
+// TSFrameNumber returns the number of a video sample that was read from a TSFile, or -1 if it has no slice.
 func TSFrameNumber(sample []byte) (n int) {
 	for len(sample) > 4 {
 		size := 4 + int(binary.BigEndian.Uint32(sample))
@@ -110,10 +111,10 @@ func TSFrameNumber(sample []byte) (n int) {
 	return -1
 }
 
-// packets are those of a second.
+// tsPackets accumulates the TS packets of one second.
 type tsPackets []byte
 
-// unit appends a picture or a sound.
+// appendPES appends one frame as a PES packet.
 func (x *tsPackets) appendPES(pid uint16, id byte, pts, dts int64, data []byte) {
 	head := []byte{0, 0, 1, id, 0, 0, 0x84, 0xc0, 10}
 	for i, at := range []int64{pts, dts} {
@@ -132,7 +133,7 @@ func (x *tsPackets) appendPES(pid uint16, id byte, pts, dts int64, data []byte) 
 	}
 }
 
-// table appends one that has a packet of its own.
+// appendPSI appends a PSI section that fits in one packet.
 func (x *tsPackets) appendPSI(pid uint16, id byte, body []byte) {
 	t := append([]byte{id, 0xb0, byte(len(body) + 9), 0, 1, 0xc1, 0, 0}, body...)
 	sum := ^uint32(0)
@@ -146,7 +147,7 @@ func (x *tsPackets) appendPSI(pid uint16, id byte, body []byte) {
 	*x = append(append(*x, p...), bytes.Repeat([]byte{0xff}, packetSize-len(p))...)
 }
 
-// count numbers the packets of each track, of which each second has as many.
+// setContinuityCounters numbers the packets of each PID, assuming that every second has as many.
 func (x tsPackets) setContinuityCounters(second int) {
 	all, next := map[uint16]int{}, map[uint16]int{}
 	each := func(do func(pid uint16, p []byte)) {
@@ -163,7 +164,7 @@ func (x tsPackets) setContinuityCounters(second int) {
 	})
 }
 
-// fill appends packets that say nothing, up to a size.
+// pad appends null packets up to size bytes.
 func (x *tsPackets) pad(size int) {
 	for len(*x) < size {
 		*x = append(*x, nullPacket...)

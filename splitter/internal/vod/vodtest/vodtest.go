@@ -1,4 +1,4 @@
-// Package filmtest makes films for tests, whose pictures and sounds say which ones they are. No decoder can show them.
+// Package vodtest generates assets for tests. Their frames carry frame numbers and cannot be decoded.
 package vodtest
 
 import (
@@ -9,20 +9,20 @@ import (
 	"weir/splitter/mp4"
 )
 
-// What a film has. Pictures are shown one later than they are decoded, as if there were B-frames.
+// Frame rates of the generated assets. Video PTS is one frame after DTS, as with B-frames.
 const (
-	VideoFrameRate = 25 // per second, of which the first one is a key frame
+	VideoFrameRate = 25 // per second; each second starts with a keyframe
 	AudioFrameRate = 50 // per second
 )
 
 const (
 	videoTimescale = 12800
 	audioTimescale = 48000
-	keyframeSize   = 3000 // bytes: that takes several packets
+	keyframeSize   = 3000 // bytes, which takes several RTP packets
 	frameSize      = 200
 )
 
-// File is a film that lasts for so many seconds, as a fragmented MP4 with H.264 and Opus.
+// FragmentedMP4 returns a fragmented MP4 with H.264 and Opus, and one fragment per second.
 func FragmentedMP4(seconds int) []byte {
 	tracks := []mp4.TrackInfo{
 		{Codec: "avc1.42C01E", Rate: videoTimescale, Width: 96, Height: 64, Entry: videoEntry()},
@@ -44,7 +44,7 @@ func FragmentedMP4(seconds int) []byte {
 	return b
 }
 
-// picture is one unit, behind its length.
+// videoSample returns frame n as one length-prefixed NAL unit.
 func videoSample(n int) []byte {
 	nal := numberedFrame(0x41, n, frameSize)
 	if n%VideoFrameRate == 0 {
@@ -60,10 +60,11 @@ func numberedFrame(first byte, n, size int) []byte {
 	return b
 }
 
-// Number says which picture or sound begins in the payload of a packet. It is false for parameter sets, and for what goes on with one.
+// FrameNumber returns the number of the frame that starts in an RTP payload. It returns false for parameter sets and
+// for fragments other than the first.
 func FrameNumber(payload []byte) (n int, ok bool) {
 	switch {
-	case payload[0]&31 == 28 && payload[0] != 0xfc: // a part of a unit: its header is in two bytes
+	case payload[0]&31 == 28 && payload[0] != 0xfc: // an FU-A, whose header has two bytes
 		if payload[1]&0x80 == 0 {
 			return 0, false
 		}
@@ -96,13 +97,13 @@ func audioEntry() []byte {
 	return box("Opus", entry, box("dOps", []byte{0, 2, 1, 0x38, 0, 0, 0xbb, 0x80, 0, 0, 0}))
 }
 
-// Memory is a film.File.
+// MemoryFile is an asset.File in memory.
 type MemoryFile []byte
 
-// Size implements film.File.
+// Size implements asset.File.
 func (m MemoryFile) Size() int64 { return int64(len(m)) }
 
-// Range implements film.File.
+// Range implements asset.File.
 func (m MemoryFile) Range(ctx context.Context, from, to int64) ([]byte, error) {
 	return m[min(from, m.Size()):min(to, m.Size())], ctx.Err()
 }
