@@ -18,17 +18,16 @@ import (
 	"weir/proxy/textfile"
 )
 
-// lists say from where viewers may come. Nil lists let all in.
+// An acl holds the allow and deny lists of client addresses. A nil acl allows every address.
 type acl struct {
 	allow, deny  prefixSet
-	hasAllowList bool // some Allow is configured, though its file may be empty
-	// What check returns; shared, so never to be changed.
+	hasAllowList bool // an allow list is configured, even if its file is empty
+	// Preallocated results of check. They are read-only.
 	denied, unlisted *proxy.Refusal
 }
 
-// newLists reads the words of Options.Allow and Options.Deny. Each is a prefix,
-// an address or, if it is neither, the name of a file of them. It returns nil if
-// there are none.
+// newACL parses Options.Allow and Options.Deny. An entry that is neither a prefix nor an address is a file name. It
+// returns nil if both are empty.
 func newACL(o *Options, log *zap.Logger) (*acl, error) {
 	if len(o.Allow) == 0 && len(o.Deny) == 0 {
 		return nil, nil
@@ -45,7 +44,7 @@ func newACL(o *Options, log *zap.Logger) (*acl, error) {
 	}, nil
 }
 
-// check is nil for an address that may come in. It allocates nothing.
+// check returns a refusal if the address is not allowed. It does not allocate.
 func (l *acl) check(a netip.Addr) error {
 	if l == nil {
 		return nil
@@ -60,7 +59,7 @@ func (l *acl) check(a netip.Addr) error {
 	return nil
 }
 
-// run reads files again when they change, until ctx is done.
+// run reloads the list files when they change, until ctx is done.
 func (l *acl) run(ctx context.Context) {
 	if l == nil {
 		return
@@ -74,7 +73,7 @@ func (l *acl) run(ctx context.Context) {
 	}
 }
 
-// ready tells of files that cannot be read any more.
+// ready returns proxy.Degraded if a list file cannot be reloaded.
 func (l *acl) ready() error {
 	if l == nil {
 		return nil
@@ -88,7 +87,7 @@ func (l *acl) ready() error {
 	return proxy.JoinReadiness(errs...)
 }
 
-// len is how many prefixes allow and deny have now.
+// len returns the number of prefixes in the allow and deny lists.
 func (l *acl) len() (allow, deny int) {
 	if l == nil {
 		return 0, 0
@@ -96,8 +95,7 @@ func (l *acl) len() (allow, deny int) {
 	return l.allow.len(), l.deny.len()
 }
 
-// A list is a set of prefixes. Every file has a table of its own, so that one
-// that changes is swapped without the others; a lookup asks all of them.
+// A prefixSet is a set of IP prefixes. Each file has its own table, so that it can be reloaded independently.
 type prefixSet struct {
 	fixed *bart.Lite
 	files []*reload.File[*bart.Lite]
@@ -121,7 +119,7 @@ func newPrefixSet(flag string, words []string, log *zap.Logger) (prefixSet, erro
 	return l, errors.Join(errs...)
 }
 
-// contains takes an address that is not 4-in-6; its zone does not matter.
+// contains reports whether the set contains a, which must be unmapped. Its zone is ignored.
 func (l prefixSet) contains(a netip.Addr) bool {
 	if l.fixed.Contains(a) {
 		return true
@@ -142,8 +140,7 @@ func (l prefixSet) len() int {
 	return n
 }
 
-// parseList reads a prefix or an address a line. Empty lines and what follows #
-// are skipped. A file in which nothing is left is an empty list, not a mistake.
+// parsePrefixFile parses one prefix or address per line, skipping blank lines and # comments. An empty list is valid.
 func parsePrefixFile(text []byte) (*bart.Lite, error) {
 	t, n := &bart.Lite{}, 0
 	for line := range strings.Lines(string(textfile.Clean(text))) {
@@ -161,8 +158,8 @@ func parsePrefixFile(text []byte) (*bart.Lite, error) {
 	return t, nil
 }
 
-// parsePrefix reads a prefix, or an address, whose zone is dropped. 4-in-6 is
-// IPv4. Bits behind the prefix are cut off: 10.1.2.3/8 is 10.0.0.0/8.
+// parsePrefix parses a prefix or an address. It drops the zone, converts IPv4-mapped addresses to IPv4, and clears host
+// bits: 10.1.2.3/8 becomes 10.0.0.0/8.
 func parsePrefix(s string) (netip.Prefix, error) {
 	if p, err := netip.ParsePrefix(s); err == nil {
 		return addresses.Unmapped(p), nil

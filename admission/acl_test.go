@@ -19,7 +19,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// wantReason fails unless err is a refusal for that reason; "" is for none.
+// wantReason checks that err is a refusal with the given reason, or nil if want is empty.
 func wantReason(t *testing.T, what string, err error, want proxy.Reason) *proxy.Refusal {
 	t.Helper()
 	if err == nil && want == "" {
@@ -54,20 +54,20 @@ func TestACL(t *testing.T) {
 	f("10.0.0.0/8", "", "10.0.0.1", "")
 	f("10.0.0.0/8", "", "11.0.0.1", proxy.Forbidden)
 	f("10.0.0.0/8", "", "::1", proxy.Forbidden)
-	f("10.1.2.3/8", "", "10.9.9.9", "") // bits behind the prefix
+	f("10.1.2.3/8", "", "10.9.9.9", "") // host bits are ignored
 	f("10.0.0.1", "", "10.0.0.1", "")
 	f("10.0.0.1", "", "10.0.0.2", proxy.Forbidden)
 	f("", "10.0.0.0/8", "10.0.0.1", proxy.Forbidden)
 	f("", "10.0.0.0/8", "11.0.0.1", "")
 	f("10.0.0.0/8", "10.1.0.0/16", "10.1.0.1", proxy.Forbidden)
-	f("10.1.0.0/16", "10.0.0.0/8", "10.1.0.1", proxy.Forbidden) // even by the longer prefix
+	f("10.1.0.0/16", "10.0.0.0/8", "10.1.0.1", proxy.Forbidden) // deny wins even over a longer allowed prefix
 	f("0.0.0.0/0", "", "1.2.3.4", "")
 	f("0.0.0.0/0", "", "::1", proxy.Forbidden)
 	f("::/0", "", "2001:db8::1", "")
 	f("::/0", "", "1.2.3.4", proxy.Forbidden)
 	f("2001:db8::/32", "", "2001:db8:ffff::1", "")
 
-	// One address in many forms.
+	// IPv4-mapped and zoned forms match the plain address.
 	f("", "10.0.0.0/8", "::ffff:10.0.0.1", proxy.Forbidden)
 	f("", "::ffff:10.0.0.0/104", "10.0.0.1", proxy.Forbidden)
 	f("", "::ffff:10.0.0.0/104", "11.0.0.1", "")
@@ -109,7 +109,7 @@ func TestACLFile(t *testing.T) {
 	}
 }
 
-// A list of which nothing is left is still one: nobody is in it.
+// An empty allow file refuses every address, and an empty deny file refuses none.
 func TestACLEmptyFile(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "nobody")
 	writeFile(t, name, "# later\n")
@@ -144,14 +144,15 @@ func TestACLErrors(t *testing.T) {
 	f(&Options{Deny: StringList{bad}}, "-admission.deny", bad, "line 4", `"10.0.0.0/33"`)
 	f(&Options{Allow: StringList{"10.0.0.0/33"}}, "-admission.allow", "10.0.0.0/33", "no address or prefix")
 	f(&Options{Allow: StringList{"10.0.0.256"}}, "-admission.allow", "10.0.0.256", "no address or prefix")
-	f(&Options{Allow: StringList{"nowhere"}, Deny: StringList{bad}}, "-admission.allow", "nowhere", "line 4") // all at once
+	// both errors are reported together
+	f(&Options{Allow: StringList{"nowhere"}, Deny: StringList{bad}}, "-admission.allow", "nowhere", "line 4")
 	writeFile(t, bad, strings.Repeat("x", 1<<16))
 	if _, err := newACL(&Options{Deny: StringList{bad}}, zap.NewNop()); err == nil || len(err.Error()) > 400 {
 		t.Errorf("a long line: %.500v, want a short error", err)
 	}
 }
 
-// A file is read again when it changes; one with a mistake leaves the last.
+// A list file is reloaded when it changes. An invalid version is ignored.
 func TestACLReloadsFile(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "deny")
 	writeFile(t, name, "10.0.0.1\n")
@@ -193,7 +194,7 @@ func TestACLNil(t *testing.T) {
 	}
 }
 
-// What is read is what the lines say, and nothing else.
+// The parsed table contains an address exactly if one of the lines does.
 func FuzzParsePrefixFile(f *testing.F) {
 	f.Add("10.0.0.0/8\n# no\n\n::1 # yes\r\n::ffff:1.2.3.4\n", uint32(0x0a000001))
 	f.Add("0.0.0.0/0", uint32(0))
@@ -222,7 +223,8 @@ func FuzzParsePrefixFile(f *testing.F) {
 	})
 }
 
-// mappedContains compares bit by bit, as netip keeps 4-in-6 out of all prefixes.
+// mappedContains reports whether an IPv4-mapped prefix contains a. It compares bits, because netip.Prefix.Contains is
+// always false for such prefixes.
 func mappedContains(p netip.Prefix, a netip.Addr) bool {
 	if !p.IsValid() || !p.Addr().Is4In6() || p.Bits() < 96 {
 		return false
@@ -236,7 +238,7 @@ func mappedContains(p netip.Prefix, a netip.Addr) bool {
 	return true
 }
 
-// Promise: at most 200 ns at 100 000 prefixes, nothing allocated.
+// A lookup in 100,000 prefixes should take at most 200 ns, without allocation.
 func BenchmarkACL(b *testing.B) {
 	var text strings.Builder
 	for i := range uint32(50_000) {
@@ -282,7 +284,7 @@ func TestACLAllocatesNothing(t *testing.T) {
 	}
 }
 
-// A list is read alike however it was saved.
+// A list file parses the same in every text encoding and line ending.
 func TestACLFileEncodings(t *testing.T) {
 	for as, saved := range proxytest.TextEncodings("10.0.0.0/8\n192.0.2.7 # café\n") {
 		if l, err := parsePrefixFile(saved); err != nil || l.Size() != 2 || !l.Contains(proxytest.Addr(1).Addr()) {

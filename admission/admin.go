@@ -18,37 +18,34 @@ import (
 )
 
 const (
-	defaultListLimit = 100    // listed if nobody says how many
-	maxListLimit     = 10_000 // listed at most
+	defaultListLimit = 100    // entries in an admin API list without ?limit
+	maxListLimit     = 10_000 // highest value of ?limit
 )
 
 var _ proxy.AdminProvider = (*Gate)(nil)
 
-// Admin implements proxy.Adminer: the operators' way to the bans of this node. It is
-// mounted behind the guard of proxy/admin, which asks for the token and turns away
-// what another site's page sends. What it answers:
+// Admin implements proxy.Adminer. Package proxy/admin authenticates the requests and rejects cross-site ones. The ban
+// routes are:
 //
-//	GET /bans           ?limit=N: {"bans": […], "more": true|false, "elsewhere": N}, the latest first.
-//	                    In each ban "elsewhere" is how many other edges have banned it too; outside of
-//	                    them, how many addresses they have banned: of those half the offences are enough
-//	DELETE /bans/ADDR   lifts the ban of an address, and forgets what it has done: {"lifted": ADDR};
-//	                    404 if it has none. ADDR may be a prefix, as bans are listed
+//	GET /bans           ?limit=N: {"bans": […], "more": true|false, "elsewhere": N}, newest first
+//	DELETE /bans/ADDR   lifts a ban and clears its history: {"lifted": ADDR}; 404 if there is none
 //
-// and what routeViewers tells.
+// ADDR may be a prefix, as listed. Within a ban, "elsewhere" is the number of other edges that have banned the address
+// too. At the top level it is the number of addresses banned by other edges. See routeViewers for the remaining routes.
 func (g *Gate) Admin() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", adminHelp)
 	mux.HandleFunc("GET /bans", g.listBans)
 	mux.HandleFunc("DELETE /bans/{addr...}", g.liftBan)
-	mux.HandleFunc("DELETE /bans", g.liftBan) // or it would be redirected, without the prefix that the door has
+	mux.HandleFunc("DELETE /bans", g.liftBan) // avoids a redirect, which would lose the mount prefix
 	g.routeViewers(mux)
 	return mux
 }
 
-// adminHelp is for who comes here from the status page.
+// adminHelp serves a plain-text list of the routes. The status page links to it.
 func adminHelp(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	io.WriteString(w, "GET bans?limit=100     who is banned on this node, see -admission.ban\n"+ //nolint:errcheck // the operator has left
+	io.WriteString(w, "GET bans?limit=100     who is banned on this node, see -admission.ban\n"+ //nolint:errcheck // the client has disconnected
 		"PUT bans/192.0.2.1     shuts it out, with ?for=24h\n"+
 		"DELETE bans/192.0.2.1  lets an address in again; of IPv6 its /64\n"+
 		"GET viewers            who is in, with ?limit=100&address=10.0.0.0/8&user=ann&path=/live\n"+
@@ -80,7 +77,7 @@ func (g *Gate) listBans(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, list)
 }
 
-// limitOf is how many things a list is to have.
+// parseLimit returns the ?limit parameter of a list request, or its default.
 func parseLimit(r *http.Request) (int, error) {
 	l := r.URL.Query().Get("limit")
 	if l == "" {
@@ -117,10 +114,10 @@ func (g *Gate) liftBan(w http.ResponseWriter, r *http.Request) {
 
 func writeJSON(w http.ResponseWriter, v any) {
 	w.Header().Set("Content-Type", "application/json")
-	json.NewEncoder(w).Encode(v) //nolint:errcheck // the operator has left
+	json.NewEncoder(w).Encode(v) //nolint:errcheck // the client has disconnected
 }
 
-// bannedClient reads an address, or what shownClient writes.
+// parseBanClient parses an IP address or the output of formatClient.
 func parseBanClient(s string) (netip.Addr, error) {
 	if a, err := netip.ParseAddr(s); err == nil {
 		return addresses.Client(a), nil
@@ -132,7 +129,7 @@ func parseBanClient(s string) (netip.Addr, error) {
 	return addresses.Client(p.Addr()), nil
 }
 
-// shownClient is a client as operators see it.
+// formatClient formats a client address for display. An IPv6 client is shown as its /64.
 func formatClient(c netip.Addr) string {
 	if c.Is4() {
 		return c.String()
@@ -140,18 +137,17 @@ func formatClient(c netip.Addr) string {
 	return netip.PrefixFrom(c, 64).String()
 }
 
-// A banStatus is what operators see of a ban.
+// A banStatus is a ban as listed by the admin API.
 type banStatus struct {
-	Address string  `json:"address"` // or a /64 of IPv6
+	Address string  `json:"address"` // an IP address or a prefix
 	Left    float64 `json:"left_s"`
-	Times   int     `json:"times"`        // bans without a day between them, with this one
-	By      string  `json:"by,omitempty"` // operator; "" for the gate itself
+	Times   int     `json:"times"`        // consecutive bans less than a day apart, including this one
+	By      string  `json:"by,omitempty"` // "operator", or empty for an automatic ban
 
-	Elsewhere int `json:"elsewhere,omitempty"` // other edges that have banned it
+	Elsewhere int `json:"elsewhere,omitempty"` // number of other edges that have banned the address
 }
 
-// list has the latest bans first, at most limit of them; more says that there are
-// others. It is never nil.
+// list returns up to limit active bans, newest first, and reports whether there are more. The slice is never nil.
 func (b *banTable) list(limit int, now time.Time) (list []banStatus, more bool) {
 	list = []banStatus{}
 	if b == nil {
@@ -172,8 +168,7 @@ func (b *banTable) list(limit int, now time.Time) (list []banStatus, more bool) 
 	return list, false
 }
 
-// lift ends a client's ban, the next of which is a first one again, and reports
-// whether there was one.
+// lift removes the ban of a client along with its history, and reports whether the client was banned.
 func (b *banTable) lift(c netip.Addr, now time.Time) bool {
 	if b == nil {
 		return false

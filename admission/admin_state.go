@@ -5,13 +5,13 @@ import (
 	"time"
 )
 
-// Orders are what operators have ordered a gate, for the one of a new process that takes its place.
+// AdminState is the state set through the admin API. An upgrade hands it to the new process.
 type AdminState struct {
-	Bans   map[netip.Prefix]time.Time // until when
+	Bans   map[netip.Prefix]time.Time // expiry times
 	Drains bool
 }
 
-// Orders returns those that hold now.
+// AdminState returns the current manual bans and drain state.
 func (g *Gate) AdminState() AdminState {
 	o := AdminState{map[netip.Prefix]time.Time{}, g.draining.Load()}
 	if t := g.manualBans.table.Load(); t != nil {
@@ -22,12 +22,12 @@ func (g *Gate) AdminState() AdminState {
 	return o
 }
 
-// Obey takes over the orders of another gate.
+// RestoreAdminState applies the manual bans and drain state of a previous process.
 func (g *Gate) RestoreAdminState(o AdminState) {
 	now := time.Now()
 	for p, until := range o.Bans {
 		if until.After(now) {
-			g.manualBans.add(p, until.Sub(now), now) //nolint:errcheck // there are as many as the other gate had
+			g.manualBans.add(p, until.Sub(now), now) //nolint:errcheck // the previous process had the same bound
 		}
 	}
 	g.draining.Store(o.Drains)

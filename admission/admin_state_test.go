@@ -9,7 +9,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// What operators have ordered holds in a new process, too.
+// Manual bans and the drain state survive the JSON handoff to a new process.
 func TestAdminStateSurvivesUpgrade(t *testing.T) {
 	old, next := newTestGate(t), newTestGate(t)
 	v := proxytest.NewViewer("http", "/x", 1)

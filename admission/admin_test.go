@@ -11,7 +11,8 @@ import (
 	"weir/proxy"
 )
 
-// adminOf asks the door of g, and wants an answer of a status with something in it.
+// adminChecker returns a function that sends an admin API request to g, and checks the status code and a substring of
+// the body.
 func adminChecker(t *testing.T, g *Gate) func(method, target string, code int, want string) {
 	api := g.Admin()
 	return func(method, target string, code int, want string) {
@@ -24,8 +25,7 @@ func adminChecker(t *testing.T, g *Gate) func(method, target string, code int, w
 	}
 }
 
-// TestAdminBans: bans are listed, the latest first, and lifted; who was let in again
-// begins anew.
+// Bans are listed newest first and can be lifted. Lifting a ban also resets its escalation.
 func TestAdminBans(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newTestGate(t, "-admission.ban=3")
@@ -58,7 +58,7 @@ func TestAdminBans(t *testing.T) {
 		f("DELETE", "/bans/192.0.2.2", 404, "192.0.2.2 is not banned")
 		f("GET", "/bans", 200, `{"bans":[`+first+`],"more":false}`)
 		time.Sleep(time.Minute)
-		f("GET", "/bans", 200, `{"bans":[],"more":false}`) // it is over, and remembered
+		f("GET", "/bans", 200, `{"bans":[],"more":false}`) // expired bans are kept but not listed
 		f("DELETE", "/bans/192.0.2.1", 404, "not banned")
 		ban("192.0.2.2")
 		ban("192.0.2.1")
@@ -66,7 +66,7 @@ func TestAdminBans(t *testing.T) {
 	})
 }
 
-// TestAdminListIsBounded, however many are banned.
+// The ban list is truncated to the requested limit.
 func TestAdminListIsBounded(t *testing.T) {
 	g := newTestGate(t, "-admission.ban=1")
 	f := adminChecker(t, g)
@@ -84,7 +84,7 @@ func TestAdminListIsBounded(t *testing.T) {
 }
 
 func TestAdminBansInvalidRequests(t *testing.T) {
-	f := adminChecker(t, newTestGate(t)) // nobody is ever banned
+	f := adminChecker(t, newTestGate(t)) // automatic bans are off
 	f("GET", "/", 200, "bans")
 	f("GET", "/bans", 200, `{"bans":[],"more":false}`)
 	f("DELETE", "/bans/192.0.2.1", 404, "not banned")

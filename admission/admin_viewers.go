@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	defaultBanDuration  = 24 * time.Hour // unless the operator says for how long
-	defaultKickDuration = time.Minute    // likewise
+	defaultBanDuration  = 24 * time.Hour
+	defaultKickDuration = time.Minute
 )
 
 var (
@@ -25,14 +25,16 @@ var (
 	errDraining = errors.New("draining, as an operator has ordered")
 )
 
-// routeViewers adds what acts on viewers. Durations are as in 90s or 24h.
+// routeViewers registers the admin routes that list and disconnect viewers. Durations are written as 90s or 24h.
 //
-//	GET /viewers         ?limit=N&address=PREFIX&user=NAME&path=PATH: {"viewers": […], "total": N, "more": …}, the newest first
-//	DELETE /viewers/ID   throws one out: {"expelled": {…}}. They may not come back to that stream within ?for=1m
-//	PUT /bans/ADDR       ?for=24h: {"banned": ADDR}. All viewers of an address or prefix are out, and stay out
-//	GET /streams         ?limit=N: {"streams": […], "total": N, "more": …}, those with most viewers first
+//	GET /viewers         ?limit=N&address=PREFIX&user=NAME&path=PATH: {"viewers": […], "total": N, "more": …}
+//	DELETE /viewers/ID   disconnects a viewer and blocks it from that stream for ?for=1m: {"expelled": {…}}
+//	PUT /bans/ADDR       bans an address or prefix for ?for=24h and disconnects its viewers: {"banned": ADDR}
+//	GET /streams         ?limit=N: {"streams": […], "total": N, "more": …}
 //	GET /drain           {"draining": …}
-//	PUT, DELETE /drain   tells load balancers to send nobody here, or that all is as before
+//	PUT, DELETE /drain   starts or stops failing the readiness check
+//
+// Viewers are listed newest first, and streams by their number of viewers.
 func (g *Gate) routeViewers(mux *http.ServeMux) {
 	mux.HandleFunc("GET /viewers", g.listViewers)
 	mux.HandleFunc("DELETE /viewers/{id}", g.kickViewer)
@@ -105,7 +107,7 @@ func (g *Gate) addBan(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, map[string]string{"banned": formatPrefix(p)})
 }
 
-// bannedPrefix reads a prefix, or an address, which in IPv6 stands for its /64.
+// parseBanPrefix parses a prefix or an IP address. An IPv6 address stands for its /64.
 func parseBanPrefix(s string) (netip.Prefix, error) {
 	if a, err := netip.ParseAddr(s); err == nil {
 		c := addresses.Client(a)
@@ -118,7 +120,7 @@ func parseBanPrefix(s string) (netip.Prefix, error) {
 	return p, nil
 }
 
-// spanOf reads how long something is to hold.
+// parseForDuration returns the ?for parameter of a request, or otherwise if it is absent.
 func parseForDuration(r *http.Request, otherwise time.Duration) (time.Duration, error) {
 	s := r.URL.Query().Get("for")
 	if s == "" {
@@ -131,11 +133,11 @@ func parseForDuration(r *http.Request, otherwise time.Duration) (time.Duration, 
 	return d, nil
 }
 
-// A streamStatus is what operators see of a stream that is being watched.
+// A streamStatus is a stream with viewers, as listed by the admin API.
 type streamStatus struct {
 	Path    string        `json:"path"`
 	Viewers int           `json:"viewers"`
-	Rate    proxy.BitRate `json:"viewer_bits_per_second,omitempty"` // that a viewer was measured to need
+	Rate    proxy.BitRate `json:"viewer_bits_per_second,omitempty"` // measured bitrate per viewer
 }
 
 func (g *Gate) listStreams(w http.ResponseWriter, r *http.Request) {
@@ -163,8 +165,8 @@ func (l *slotTable) streamStatuses() []streamStatus {
 	return all
 }
 
-// drain changes what load balancers are told. Nobody is refused, and nobody has to leave: viewers who come all the
-// same would only see an error.
+// setDrain starts or stops failing the readiness check. New viewers are still admitted while the node drains, because
+// refusing one that reaches it anyway would only cause a playback error.
 func (g *Gate) setDrain(w http.ResponseWriter, r *http.Request) {
 	on := r.Method == http.MethodPut
 	if g.draining.Swap(on) != on {
@@ -177,5 +179,5 @@ func (g *Gate) getDrain(w http.ResponseWriter, _ *http.Request) {
 	writeJSON(w, map[string]bool{"draining": g.draining.Load()})
 }
 
-// Drains reports whether an operator has ordered that nobody new is to be sent here.
+// IsDraining reports whether an operator has drained the node through the admin API.
 func (g *Gate) IsDraining() bool { return g.draining.Load() }

@@ -14,7 +14,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// orders asks the operators' door of a gate for something, and reads the answer.
+// adminJSON sends an admin API request to g, checks the status code, and decodes the JSON response.
 func adminJSON[T any](t *testing.T, g *Gate, method, target string, code int) (answer T) {
 	t.Helper()
 	w := httptest.NewRecorder()
@@ -36,8 +36,7 @@ type viewerList struct {
 	More    bool
 }
 
-// TestThrowOut: an operator finds a viewer in the list and throws them out. A player that comes back at
-// once stays outside for a minute; others, and other streams, are not concerned.
+// A kicked viewer is disconnected and blocked from that stream for a minute. Other viewers and streams are unaffected.
 func TestKickViewer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newTestGate(t)
@@ -77,7 +76,7 @@ func TestKickViewer(t *testing.T) {
 	})
 }
 
-// TestOrderedBan: who is banned by an operator is out at once, and stays out until the ban is over or lifted.
+// A manual ban disconnects viewers immediately, and lasts until it expires or is lifted.
 func TestManualBan(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newTestGate(t) // without -admission.ban
@@ -109,7 +108,6 @@ func TestManualBan(t *testing.T) {
 	})
 }
 
-// TestOrdersWithMistakes change nothing.
 func TestInvalidAdminRequestsChangeNothing(t *testing.T) {
 	g := newClusterGate(t)
 	f := func(method, target string, code int) {
@@ -121,7 +119,7 @@ func TestInvalidAdminRequestsChangeNothing(t *testing.T) {
 	f("PUT", "/bans/cam.example", 400)
 	f("PUT", "/bans/10.0.0.1?for=0s", 400)
 	f("PUT", "/bans/10.0.0.1?for=long", 400)
-	f("PUT", "/bans/192.0.2.1", 409) // an edge
+	f("PUT", "/bans/192.0.2.1", 409) // an edge cannot be banned
 	f("DELETE", "/viewers/x?for=-1m", 400)
 	f("DELETE", "/viewers/../1", 307)
 	f("GET", "/viewers?limit=100000", 400)
@@ -132,7 +130,7 @@ func TestInvalidAdminRequestsChangeNothing(t *testing.T) {
 	}
 }
 
-// TestDrainOrder: load balancers see that the node drains, and viewers who come all the same are let in.
+// A drained node fails its readiness check, but still admits viewers.
 func TestAdminDrain(t *testing.T) {
 	g := newTestGate(t)
 	adminJSON[any](t, g, "PUT", "/drain", 200)
@@ -148,7 +146,7 @@ func TestAdminDrain(t *testing.T) {
 	}
 }
 
-// TestManyViewersListed: of 100,000 viewers the list has the newest, and is short.
+// With 100,000 viewers, the list stays short and shows the newest.
 func TestManyViewersListed(t *testing.T) {
 	g := newTestGate(t, "-admission.shed-cpu=0", "-admission.shed-memory=0", "-admission.shed-files=0")
 	for n := range 100_000 {

@@ -26,7 +26,7 @@ func TestDeclaredBandwidth(t *testing.T) {
 		}
 		return ticket
 	}
-	first := take(4*mbit, "") // and a tenth
+	first := take(4*mbit, "") // plus 10% overhead
 	take(4*mbit, "")
 	take(4*mbit, proxy.NoBandwidth)
 	if s := g.slots.status(); s.Needed != 8800000 || s.Viewers != 2 {
@@ -36,10 +36,10 @@ func TestDeclaredBandwidth(t *testing.T) {
 	first.Close()
 	take(4*mbit, "")
 	take(mbit, proxy.NoBandwidth)
-	take(0, proxy.NoBandwidth) // nobody knows: what is assumed does not fit
+	take(0, proxy.NoBandwidth) // unknown bitrate: the estimate does not fit
 }
 
-// TestAssumedBandwidth has viewers come at once of whom nothing is known.
+// Viewers of a stream with an unknown bitrate each reserve Options.Assume.
 func TestAssumedBandwidth(t *testing.T) {
 	for _, protocol := range []string{"rtsp", "http"} {
 		g := newTestGate(t, "-admission.bandwidth=10Mbit/s", "-admission.assume=2Mbit/s")
@@ -56,8 +56,7 @@ func TestAssumedBandwidth(t *testing.T) {
 	}
 }
 
-// TestLearnedBandwidth: the first viewer asks for the playlist that says what the
-// stream needs, and counts with that from the next request on.
+// Once the multivariant playlist has been parsed, the viewer's next request reserves the declared bitrate.
 func TestPlaylistBandwidth(t *testing.T) {
 	g := newTestGate(t)
 	ask := func(path string, want proxy.BitRate) {
@@ -89,9 +88,8 @@ func TestBandwidthOfClasses(t *testing.T) {
 	}
 }
 
-// TestMeasuredBandwidth has a viewer who declares 1 Mbit/s and takes 8: after ten
-// seconds that is what others find taken, and what the next one on the stream
-// is taken to need.
+// A viewer declares 1 Mbit/s but receives 8. After ten seconds, 8 Mbit/s are reserved for it and for the stream's next
+// viewer.
 func TestMeasuredBandwidth(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newTestGate(t, "-admission.bandwidth=20Mbit/s")
@@ -127,7 +125,7 @@ func TestMeasuredBandwidth(t *testing.T) {
 		if s := g.slots.status(); s.Needed != 16*mbit {
 			t.Errorf("with another one: %v needed, want 16 Mbit/s", s.Needed)
 		}
-		second(2e9) // more than an int64 has room for in nanobits
+		second(2e9) // would overflow an int64 if scaled to nanoseconds
 		if s := g.slots.status(); s.Sent < 5e9 {
 			t.Errorf("2 GB in a second: %v sent", s.Sent)
 		}
@@ -139,8 +137,7 @@ func TestMeasuredBandwidth(t *testing.T) {
 	})
 }
 
-// TestSegmentsAreMeasuredOverTheirLength: six seconds of 4 Mbit/s that come in
-// one are not 24 Mbit/s.
+// A six-second segment of 4 Mbit/s that is fetched in one second does not count as 24 Mbit/s.
 func TestSegmentsAreMeasuredOverTheirLength(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newTestGate(t)

@@ -15,43 +15,42 @@ import (
 )
 
 const (
-	offenseWindow    = time.Minute    // within which offences add up
-	firstBanDuration = time.Minute    // each further one is twice as long
-	maxBanDuration   = time.Hour      // of all bans
-	banHistoryTTL    = 24 * time.Hour // without another: the next is a first one again
+	offenseWindow    = time.Minute // period over which offenses add up
+	firstBanDuration = time.Minute // doubles with each repeated ban
+	maxBanDuration   = time.Hour
+	banHistoryTTL    = 24 * time.Hour // after this long without a ban, the next one counts as the first
 	retryAfterStep   = 10 * time.Second
-	maxBans          = 1 << 16 // and as many addresses that are watched: 26 MB together at most
+	maxBans          = 1 << 16 // size of each of the two LRU tables; 26 MB in total
 )
 
-// bans shut out addresses that offend too often. Nil bans nobody.
+// A banTable bans addresses that commit too many offenses, such as failed logins. A nil table bans no address.
 //
-// Those who are or were banned have a table apart from those who are watched:
-// otherwise whoever has many addresses could wash a ban away with them.
+// Bans and offense counts are kept in separate LRU tables. Otherwise an attacker with many addresses could evict a ban
+// by offending once from each.
 type banTable struct {
 	limit  float64
 	exempt *exemptAddrs
 	log    *zap.Logger
-	// What check returns, by how long the ban still lasts; shared, so never to
-	// be changed.
+	// refusals are the preallocated results of check, indexed by the remaining ban time. They are read-only.
 	refusals [maxBanDuration / retryAfterStep]proxy.Refusal
 
 	mu        sync.Mutex
 	offenders *simplelru.LRU[netip.Addr, offenseCounter]
 	banned    *simplelru.LRU[netip.Addr, ban]
-	changed   bool // what is to be told of it
+	changed   bool // bans have changed since they were last gossiped
 
-	remote atomic.Pointer[remoteBans] // what other edges have told; never nil
+	remote atomic.Pointer[remoteBans] // bans reported by other edges; never nil
 }
 
-// A ban stays in its table after its end, for the length of the next.
+// A ban is the latest ban of an address. It is kept after it expires, to determine the duration of the next one.
 type ban struct {
 	until      time.Time
 	times      int
-	fromRemote bool // it would not have come about but for another edge's word
+	fromRemote bool // triggered at the halved threshold, because another edge had banned the address
 }
 
-// newBans bans after limit offences within a minute, and nobody if it is zero; never
-// the spared.
+// newBans returns a table that bans an address after limit offenses within a minute, or nil if limit is 0. Exempt
+// addresses are never banned.
 func newBans(limit int, exempt *exemptAddrs, log *zap.Logger) *banTable {
 	if limit == 0 {
 		return nil
@@ -62,25 +61,25 @@ func newBans(limit int, exempt *exemptAddrs, log *zap.Logger) *banTable {
 	for i := range b.refusals {
 		b.refusals[i] = proxy.Refusal{Reason: proxy.Banned, RetryAfter: time.Duration(i+1) * retryAfterStep, Err: msg}
 	}
-	b.offenders, _ = simplelru.NewLRU[netip.Addr, offenseCounter](maxBans, nil) // fails only for a size of 0
+	b.offenders, _ = simplelru.NewLRU[netip.Addr, offenseCounter](maxBans, nil) // fails only for size 0
 	b.banned, _ = simplelru.NewLRU[netip.Addr, ban](maxBans, nil)
 	return b
 }
 
-// check is nil for an address that is not banned. It allocates nothing.
+// check returns a refusal if the address is banned. It does not allocate.
 func (b *banTable) check(a netip.Addr, now time.Time) error {
 	if b == nil {
 		return nil
 	}
 	left := b.remaining(addresses.Client(a), now)
-	if left <= 0 || b.exempt.contains(a) { // somebody else in its /64 may be banned
+	if left <= 0 || b.exempt.contains(a) { // an exempt address may share its /64 with a banned one
 		return nil
 	}
 	i := min(int((left-1)/retryAfterStep), len(b.refusals)-1)
 	return &b.refusals[i]
 }
 
-// left is how long the ban of c still lasts.
+// remaining returns the time until the ban of client c expires. It is zero or negative if c is not banned.
 func (b *banTable) remaining(c netip.Addr, now time.Time) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -90,9 +89,9 @@ func (b *banTable) remaining(c netip.Addr, now time.Time) time.Duration {
 	return 0
 }
 
-// offend counts bad credentials and malformed requests; other reasons for a no
-// are not the viewer's fault. What is done while banned does not count: it comes
-// over connections that were open before.
+// recordOffense counts a refusal against an address. Only invalid credentials and malformed requests count, because
+// other refusals are not the client's fault. Offenses during a ban are ignored: they arrive on connections that were
+// already open.
 func (b *banTable) recordOffense(a netip.Addr, r proxy.Reason, now time.Time) {
 	if b == nil || r != proxy.Unauthorized && r != proxy.BadRequest || !a.IsValid() || b.exempt.contains(a) {
 		return
@@ -107,8 +106,8 @@ func (b *banTable) recordOffense(a netip.Addr, r proxy.Reason, now time.Time) {
 		zap.Int("times", ban.times), zap.String("last", string(r)), zap.Int("elsewhere", b.remoteBanCount(c, now)))
 }
 
-// count counts an offence, and returns the ban if that was the last straw. Of who
-// is banned elsewhere half as much is enough.
+// countOffense counts one offense and returns the ban that it triggers, or nil. The threshold is halved for a client
+// that another edge has banned.
 func (b *banTable) countOffense(c netip.Addr, now time.Time) *ban {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -131,20 +130,19 @@ func (b *banTable) countOffense(c netip.Addr, now time.Time) *ban {
 	return &next
 }
 
-// next is the ban after b, which is the zero ban if there was none.
+// next returns the ban that follows b. The zero ban stands for no previous ban.
 func (b ban) next(now time.Time) ban {
 	if now.Sub(b.until) >= banHistoryTTL {
 		b.times = 0
 	}
 	d := maxBanDuration
-	if b.times < 6 { // 64 minutes are more than the longest
+	if b.times < 6 { // 1<<6 minutes would exceed maxBanDuration
 		d = firstBanDuration << b.times
 	}
 	return ban{until: now.Add(d), times: b.times + 1}
 }
 
-// len is how many addresses are banned now, and how many others are remembered
-// for what they did.
+// len returns the number of addresses that are only being tracked, and the number that are currently banned.
 func (b *banTable) len() (watched, banned int) {
 	if b == nil {
 		return 0, 0
@@ -160,10 +158,8 @@ func (b *banTable) len() (watched, banned int) {
 	return b.offenders.Len() + b.banned.Len() - banned, banned
 }
 
-// A score counts offences. It decays over a minute: those of the minute before
-// the one that start begins count less and less while it passes. The first
-// minute counts in full, so that limit offences within it are a ban however
-// they are spread.
+// An offenseCounter is a sliding-window counter. Offenses in the current one-minute window count in full, so a burst
+// always reaches the limit. The weight of the previous window falls linearly to zero.
 type offenseCounter struct {
 	start             time.Time
 	current, previous int32

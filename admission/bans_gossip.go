@@ -11,28 +11,25 @@ import (
 	"weir/proxy"
 )
 
-// Edges tell each other whom they have banned. It is a hint and no more: an edge that
-// has gone mad must not shut out the world. Who is banned elsewhere and nowhere else
-// seen offending comes in as before; if he offends here too, half as much of it gets
-// him banned. The spared are never banned, whatever is told.
+// Edges gossip their bans. A remote ban is only a hint, so that one faulty edge cannot lock out every client: it halves
+// the number of offenses that lead to a local ban. Exempt addresses are never banned.
 const (
 	bansTopic           = "admission.bans"
 	bansTTL             = 90 * time.Second
-	bansRefreshInterval = 30 * time.Second // if there are any
-	bansMinInterval     = 5 * time.Second  // after the last time, if there are others: who is attacked by many should not fill the gossip
-	maxRemoteBans       = 1 << 16          // 8 MB at most, twice that while they are replaced; what more is told is not heard
+	bansRefreshInterval = 30 * time.Second // republish interval while any ban is active
+	bansMinInterval     = 5 * time.Second  // minimum time between messages, so that an attack cannot flood the gossip
+	maxRemoteBans       = 1 << 16          // 8 MB, or twice that during a swap; further remote bans are ignored
 )
 
-// hints are the clients that other edges have banned. They are replaced, never
-// changed.
+// remoteBans maps clients to their bans on other edges. The map is immutable and replaced as a whole.
 type remoteBans map[netip.Addr]remoteBan
 
 type remoteBan struct {
-	until time.Time // the last of their bans
+	until time.Time // latest expiry among those edges
 	edges int
 }
 
-// elsewhere is how many other edges have banned a client.
+// remoteBanCount returns the number of other edges that have banned client c.
 func (b *banTable) remoteBanCount(c netip.Addr, now time.Time) int {
 	if h := (*b.remote.Load())[c]; now.Before(h.until) {
 		return h.edges
@@ -40,7 +37,7 @@ func (b *banTable) remoteBanCount(c netip.Addr, now time.Time) int {
 	return 0
 }
 
-// hinted is how many clients other edges have banned.
+// remoteLen returns the number of clients that other edges have banned.
 func (b *banTable) remoteLen(now time.Time) (n int) {
 	if b == nil {
 		return 0
@@ -53,7 +50,7 @@ func (b *banTable) remoteLen(now time.Time) (n int) {
 	return n
 }
 
-// share tells and listens once a second until ctx is done.
+// gossip publishes local bans and receives remote ones once a second, until ctx is done.
 func (b *banTable) gossip(ctx context.Context, peers proxy.Peers, boot uint64) {
 	if b == nil {
 		return
@@ -73,18 +70,18 @@ func (b *banTable) gossip(ctx context.Context, peers proxy.Peers, boot uint64) {
 	}
 }
 
-// A banSharer is what share remembers; one goroutine's.
+// A banGossiper holds the state of banTable.gossip. It is used by one goroutine.
 type banGossiper struct {
 	bans        *banTable
 	peers       proxy.Peers
 	boot        uint64
-	publishedAt time.Time // when it told last
-	hadBans     bool      // it told of any then
+	publishedAt time.Time
+	hadBans     bool // the last message listed at least one ban
 	received    map[string]receivedBans
 }
 
-// heardBans are what a node told last. What is left of a ban is as of when it was
-// heard: clocks need not agree.
+// receivedBans is the last ban message of one node. Remaining times are relative to its arrival, so clocks need not be
+// synchronized.
 type receivedBans struct {
 	body string
 	at   time.Time
@@ -107,8 +104,8 @@ func (b *banTable) hasChanged() bool {
 	return b.changed
 }
 
-// listen takes what is new, and forgets what is told no more. The peers bound how
-// much that may be.
+// receive decodes changed messages and drops those of nodes that have stopped publishing. The cluster layer bounds
+// their number.
 func (s *banGossiper) receive(now time.Time) {
 	all, changed := map[string]receivedBans{}, false
 	for name, b := range s.peers.Told(bansTopic) {
@@ -128,7 +125,7 @@ func (s *banGossiper) receive(now time.Time) {
 	}
 }
 
-// hear makes the hints what has been heard.
+// setRemote merges the messages of all nodes into b.remote.
 func (b *banTable) setRemote(all map[string]receivedBans) {
 	now := remoteBans{}
 	for _, h := range all {
@@ -147,10 +144,9 @@ func (b *banTable) setRemote(all map[string]receivedBans) {
 	b.remote.Store(&now)
 }
 
-// A message of bans on the wire, all big endian: version, boot, how many of IPv4, and
-// then for each of those four bytes of address, for each /64 of IPv6 the first eight,
-// and behind each the seconds that are left. The order is by what is left, the
-// longest first, in each of both.
+// A ban message is big-endian. Its header has the version, the sender's boot ID and the number of IPv4 entries. IPv4
+// entries (4 address bytes) come first, then IPv6 entries (the 8 bytes of a /64). Each is followed by the remaining
+// seconds in 2 bytes. Both groups are sorted by remaining time, longest first.
 const (
 	bansVersion   = 1
 	bansHeaderLen = 1 + 8 + 1
@@ -159,18 +155,17 @@ const (
 	maxGossipBans = (maxGossipSize - bansHeaderLen) / ban4Len
 )
 
-// The number of those of IPv4 fits into its byte.
+// Compile-time check that the number of IPv4 entries fits in one byte.
 const _ = uint(255 - maxGossipBans)
 
-// A toldBan is one as it is told.
+// A gossipBan is one entry of a ban message.
 type gossipBan struct {
 	client    netip.Addr
-	remaining uint16 // in seconds
+	remaining uint16 // seconds
 }
 
-// told are the bans that others are to hear of, the longest first, as many as fit. It
-// is not those that came about by what others had told: two edges would keep each
-// other's alive.
+// snapshot returns the longest-lasting bans that fit in one message. It omits bans triggered by a remote ban, or two
+// edges would keep each other's bans alive.
 func (b *banTable) snapshot(now time.Time) []gossipBan {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -188,7 +183,7 @@ func (b *banTable) snapshot(now time.Time) []gossipBan {
 
 func compareRemaining(a, b gossipBan) int { return cmp.Compare(b.remaining, a.remaining) }
 
-// encodeBans leaves out what does not fit.
+// encodeBans returns a ban message, dropping the entries that do not fit.
 func encodeBans(boot uint64, bans []gossipBan) []byte {
 	var four, six []byte
 	for _, t := range bans {
@@ -205,8 +200,7 @@ func encodeBans(boot uint64, bans []gossipBan) []byte {
 	return append(append(b, four...), six...)
 }
 
-// decodeBans reads a message, all of it or nothing: no edge tells of bans that are
-// over, or longer than any, or twice of one.
+// decodeBans parses a ban message. It rejects the whole message if an entry is expired, too long or duplicated.
 func decodeBans(b []byte) (boot uint64, bans []gossipBan, ok bool) {
 	if len(b) < bansHeaderLen || len(b) > maxGossipSize || b[0] != bansVersion {
 		return 0, nil, false

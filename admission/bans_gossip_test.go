@@ -18,14 +18,14 @@ import (
 	"weir/proxy"
 )
 
-// A banning is an edge with bans in a cluster.
+// A banEdge is a Gate in a simulated cluster that gossips bans.
 type banEdge struct {
 	*Gate
 	fakePeer
 	stop context.CancelFunc
 }
 
-// bannings run f with edges that are one cluster.
+// withBanCluster runs f under synctest. f can add edges to one simulated cluster.
 func withBanCluster(t *testing.T, flags []string, f func(edge func(name string, trusted ...string) banEdge)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -38,7 +38,7 @@ func withBanCluster(t *testing.T, flags []string, f func(edge func(name string, 
 				g.bans.exempt.trusted.Insert(netip.MustParsePrefix(p))
 			}
 			ctx, stop := context.WithCancel(ctx)
-			go g.Run(ctx) //nolint:errcheck // ends with ctx
+			go g.Run(ctx) //nolint:errcheck // returns nil when ctx is done
 			synctest.Wait()
 			return banEdge{g, fakePeer{all, name}, stop}
 		})
@@ -62,14 +62,13 @@ func (b banEdge) expectAccept(t *testing.T, what, address string, want proxy.Rea
 	wantReason(t, what+": "+address, err, want)
 }
 
-// pass lets gossip go round.
+// advance moves the synctest clock forward by d, and waits until all goroutines are idle.
 func advance(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
 }
 
-// TestBanElsewhere: what another edge has banned is let in here until it offends half
-// as much as others may; who is trusted here never is.
+// An address that another edge has banned is banned here after half as many offenses. Trusted addresses never are.
 func TestRemoteBanHalvesThreshold(t *testing.T) {
 	f := func(limit, want int) {
 		t.Helper()
@@ -80,7 +79,7 @@ func TestRemoteBanHalvesThreshold(t *testing.T) {
 				a.expectAccept(t, "banned there", bad, proxy.Banned)
 			}
 			advance(bansMinInterval + 2*time.Second)
-			for _, bad := range []string{"192.0.2.1", "2001:db8::7"} { // of the same /64
+			for _, bad := range []string{"192.0.2.1", "2001:db8::7"} { // in the banned /64
 				b.offend(bad, want-1)
 				b.expectAccept(t, "not yet enough", bad, "")
 				b.offend(bad, 1)
@@ -98,7 +97,7 @@ func TestRemoteBanHalvesThreshold(t *testing.T) {
 	f(1, 1)
 }
 
-// TestBanElsewhereIsForgotten when it is over, lifted, or its edge has died.
+// A remote ban is dropped when it expires, when it is lifted, or when its edge stops.
 func TestRemoteBanExpires(t *testing.T) {
 	f := func(what string, after time.Duration, do func(a banEdge)) {
 		t.Helper()
@@ -125,7 +124,7 @@ func TestRemoteBanExpires(t *testing.T) {
 			t.Error("not lifted")
 		}
 	})
-	long := func(a banEdge) { // for an hour, so that it is not over before
+	long := func(a banEdge) { // a one-hour ban, which outlasts the edge
 		a.bans.ban(0xc0000201, maxBanDuration)
 		advance(bansMinInterval + 2*time.Second)
 		a.stop()
@@ -133,12 +132,12 @@ func TestRemoteBanExpires(t *testing.T) {
 	f("its edge has died", bansTTL+2*time.Second, long)
 }
 
-// TestBanIsToldAgain for as long as it lasts, also to who comes later, and no longer.
+// A ban is republished for as long as it lasts, so that edges that join later receive it.
 func TestBanIsRepublished(t *testing.T) {
 	withBanCluster(t, []string{"-admission.ban=2"}, func(edge func(string, ...string) banEdge) {
 		a := edge("a")
 		a.offend("192.0.2.1", 2)
-		for range 5 { // 31 minutes of bans
+		for range 5 { // 1+2+4+8+16 minutes of bans
 			for a.bans.check(addr4(0xc0000201), time.Now()) != nil {
 				advance(10 * time.Second)
 			}
@@ -157,7 +156,7 @@ func TestBanIsRepublished(t *testing.T) {
 	})
 }
 
-// hears is what another node tells now of its bans, if anything.
+// receivedFrom returns the bans in the current message of node, and whether there is such a message.
 func (b banEdge) receivedFrom(node string) (bans []gossipBan, any bool) {
 	for name, m := range b.Told(bansTopic) {
 		if name == node {
@@ -167,8 +166,7 @@ func (b banEdge) receivedFrom(node string) (bans []gossipBan, any bool) {
 	return bans, any
 }
 
-// TestHintedBansAreNotTold: what came about by another edge's word is not told on, or
-// two edges would keep each other's bans alive for ever.
+// A ban that was triggered by a remote ban is not gossiped, or two edges would keep each other's bans alive.
 func TestRemoteTriggeredBansAreNotPublished(t *testing.T) {
 	withBanCluster(t, []string{"-admission.ban=4"}, func(edge func(string, ...string) banEdge) {
 		a, b := edge("a"), edge("b")
@@ -184,8 +182,7 @@ func TestRemoteTriggeredBansAreNotPublished(t *testing.T) {
 	})
 }
 
-// TestBansAreToldSeldom: however many are banned each second, one message goes out in
-// bansSoon, and of bans that do not change one in bansAgain.
+// Changed bans are published at most once per bansMinInterval, and unchanged ones once per bansRefreshInterval.
 func TestBanGossipIsRateLimited(t *testing.T) {
 	withBanCluster(t, []string{"-admission.ban=1"}, func(edge func(string, ...string) banEdge) {
 		a := edge("a")
@@ -212,7 +209,7 @@ func TestBanGossipIsRateLimited(t *testing.T) {
 	})
 }
 
-// ban bans an address for a time.
+// ban bans the IPv4 address n for d.
 func (b *banTable) ban(n uint32, d time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -220,8 +217,7 @@ func (b *banTable) ban(n uint32, d time.Duration) {
 	b.changed = true
 }
 
-// TestRogueBans: whatever one node tells, nobody is banned by it alone, memory is
-// bounded, and what is garbled changes nothing.
+// Gossip alone never bans an address, its memory use is bounded, and malformed messages are ignored.
 func TestRogueBanGossipIsBounded(t *testing.T) {
 	withBanCluster(t, []string{"-admission.ban=4"}, func(edge func(string, ...string) banEdge) {
 		b := edge("b")
@@ -229,7 +225,7 @@ func TestRogueBanGossipIsBounded(t *testing.T) {
 		for n := range uint32(maxGossipBans) {
 			all = append(all, gossipBan{addr4(n), 3600})
 		}
-		for n := range 500 { // more than there is room for, were they all others
+		for n := range 500 { // more entries than maxRemoteBans
 			for i := range all {
 				all[i].client = addr4(uint32(n*len(all) + i))
 			}
@@ -252,7 +248,7 @@ func TestRogueBanGossipIsBounded(t *testing.T) {
 	})
 }
 
-// TestAdminBansElsewhere: operators see what other edges have banned.
+// The admin API shows the bans of other edges.
 func TestAdminListsRemoteBans(t *testing.T) {
 	withBanCluster(t, []string{"-admission.ban=2"}, func(edge func(string, ...string) banEdge) {
 		a, b, c := edge("a"), edge("b"), edge("c")
@@ -267,10 +263,10 @@ func TestAdminListsRemoteBans(t *testing.T) {
 	})
 }
 
-// TestBansWithoutCluster tell nothing and hear nothing.
+// A standalone node has no remote bans.
 func TestBansWithoutCluster(t *testing.T) {
 	var none *banTable
-	none.gossip(t.Context(), proxy.Alone, 1) // returns
+	none.gossip(t.Context(), proxy.Alone, 1) // must return immediately
 	if n := none.remoteLen(testTime); n != 0 {
 		t.Errorf("nil bans have %d hints", n)
 	}
@@ -293,7 +289,7 @@ func TestBanMessageEncoding(t *testing.T) {
 	}
 }
 
-// What is not exactly a message is none at all.
+// A ban message with any defect is rejected as a whole.
 func TestMalformedBanMessages(t *testing.T) {
 	f := func(what, message string) {
 		t.Helper()
@@ -323,7 +319,7 @@ func TestMalformedBanMessages(t *testing.T) {
 	f("too long", long)
 }
 
-// A message has those with the longest to go, as many as fit, whatever they are.
+// A ban message holds as many of the longest bans as fit, for IPv4 and for IPv6.
 func TestBanMessageKeepsLongestBans(t *testing.T) {
 	f := func(address func(n uint32) netip.Addr, want int) {
 		t.Helper()
@@ -350,8 +346,7 @@ func TestBanMessageKeepsLongestBans(t *testing.T) {
 	}, 99)
 }
 
-// FuzzBansTold gives an edge what others might tell it: it is read as it is meant, or
-// not at all.
+// A ban message is either rejected, or decodes to bans that encode to the same bytes.
 func FuzzDecodeBans(f *testing.F) {
 	f.Add(encodeBans(7, []gossipBan{{addr4(1), 60}, {netip.MustParseAddr("2001:db8::"), 3600}}))
 	f.Add(encodeBans(7, nil))

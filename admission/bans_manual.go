@@ -13,28 +13,27 @@ import (
 )
 
 const (
-	// maxOrdered is how many bans an operator may order: more belong in a file for Options.Deny.
-	maxManualBans = 10_000
-	// longestOrdered is for how long, at most.
+	// maxManualBans bounds the bans added through the admin API. Longer lists belong in an Options.Deny file.
+	maxManualBans        = 10_000
 	maxManualBanDuration = 365 * 24 * time.Hour
 )
 
-// ordered are the bans that an operator has ordered, of addresses and networks. They are
-// apart from bans, since they need no -admission.ban, and end those who are in.
+// manualBans holds the addresses and prefixes that an operator has banned through the admin API. Unlike automatic bans,
+// they work without -admission.ban and also disconnect admitted viewers.
 type manualBans struct {
 	exempt *exemptAddrs
-	table  atomic.Pointer[bart.Table[*manualBan]] // never changed; nil: there are none, which costs nothing
+	table  atomic.Pointer[bart.Table[*manualBan]] // copy-on-write; nil when empty
 
-	mu sync.Mutex // held to replace it
+	mu sync.Mutex // serializes updates of table
 }
 
-// An order is never changed.
+// A manualBan is one entry of manualBans. It is immutable.
 type manualBan struct {
 	until   time.Time
 	refusal *proxy.Refusal
 }
 
-// check is nil for an address that no operator has banned. It allocates nothing.
+// check returns a refusal if an operator has banned the address. It does not allocate.
 func (b *manualBans) check(a netip.Addr) error {
 	t := b.table.Load()
 	if t == nil {
@@ -46,7 +45,7 @@ func (b *manualBans) check(a netip.Addr) error {
 	return nil
 }
 
-// add bans a prefix, or changes for how long.
+// add bans a prefix for d, replacing any existing ban of it.
 func (b *manualBans) add(p netip.Prefix, d time.Duration, now time.Time) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -62,17 +61,17 @@ func (b *manualBans) add(p netip.Prefix, d time.Duration, now time.Time) error {
 	return nil
 }
 
-// lift ends the ban of a prefix, and reports whether there was one.
+// lift removes the ban of a prefix, and reports whether there was one.
 func (b *manualBans) lift(p netip.Prefix) bool {
 	return b.deleteFunc(func(q netip.Prefix, _ *manualBan) bool { return p == q }) > 0
 }
 
-// expire takes out the bans that are over.
+// expire removes the bans that have expired.
 func (b *manualBans) expire(now time.Time) {
 	b.deleteFunc(func(_ netip.Prefix, o *manualBan) bool { return !now.Before(o.until) })
 }
 
-// drop takes out the bans that does says yes to, and returns how many those were.
+// deleteFunc removes the bans for which does returns true, and returns their number.
 func (b *manualBans) deleteFunc(does func(netip.Prefix, *manualBan) bool) int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -100,7 +99,7 @@ func (b *manualBans) deleteFunc(does func(netip.Prefix, *manualBan) bool) int {
 	return len(over)
 }
 
-// list returns at most limit of them, by address.
+// list returns up to limit bans, sorted by address, and reports whether there are more.
 func (b *manualBans) list(limit int, now time.Time) (list []banStatus, more bool) {
 	t := b.table.Load()
 	if t == nil {
@@ -115,7 +114,7 @@ func (b *manualBans) list(limit int, now time.Time) (list []banStatus, more bool
 	return list, false
 }
 
-// shownPrefix is a prefix as operators write it.
+// formatPrefix formats a prefix for display, without the length if it is a single address.
 func formatPrefix(p netip.Prefix) string {
 	if p.IsSingleIP() {
 		return p.Addr().String()

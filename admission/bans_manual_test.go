@@ -11,7 +11,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// With as many bans as there may be, those that stand can be made longer, and there is room once some are over.
+// At maxManualBans, existing bans can still be extended, and new ones fit once others have expired.
 func TestManualBansAreBounded(t *testing.T) {
 	start := time.Unix(1e9, 0)
 	address := func(n int) netip.Prefix {

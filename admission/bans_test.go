@@ -37,7 +37,7 @@ func TestClientAddress(t *testing.T) {
 	}
 }
 
-// Limit offences within a minute are a ban, however they are spread; fewer are not.
+// Reaching the limit within a minute triggers a ban, however the offenses are spread. A lower rate never does.
 func TestBansLimit(t *testing.T) {
 	f := func(limit int, every time.Duration, want int) {
 		t.Helper()
@@ -54,7 +54,7 @@ func TestBansLimit(t *testing.T) {
 	f(1, time.Hour, 1)
 	f(5, 0, 5)
 	f(5, time.Second, 5)
-	f(5, 14*time.Second, 5) // the fifth after 56 s
+	f(5, 14*time.Second, 5) // the fifth offense comes after 56 s
 	f(5, 16*time.Second, 1000)
 	f(5, time.Hour, 1000)
 }
@@ -73,7 +73,7 @@ func TestBansDecay(t *testing.T) {
 	f(59*time.Second, proxy.Banned)
 	f(70*time.Second, "")
 	f(3*time.Minute, "")
-	f(-time.Second, proxy.Banned) // two goroutines may look at the clock in turn and come in another
+	f(-time.Second, proxy.Banned) // concurrent callers may pass timestamps out of order
 }
 
 func TestBansReasons(t *testing.T) {
@@ -95,7 +95,7 @@ func TestBansReasons(t *testing.T) {
 	}
 }
 
-// Each ban is twice as long as the last, up to an hour; a quiet day forgets.
+// Each ban lasts twice as long as the previous one, up to an hour. A day without a ban resets that.
 func TestBansDouble(t *testing.T) {
 	b, a, now := newBans(2, nil, zap.NewNop()), addr4(1), testTime
 	f := func(want time.Duration) {
@@ -156,7 +156,7 @@ func TestBansApplyPerClient(t *testing.T) {
 	wantReason(t, "no address", b.check(netip.Addr{}, testTime), "")
 }
 
-// A balancer is never banned, not even by a neighbour in its /64.
+// A trusted proxy is never banned, even if another address in its /64 is.
 func TestExemptAddrsAreNotBanned(t *testing.T) {
 	exempt := []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("2001:db8::1/128")}
 	b := newBans(1, newExemptAddrs(exempt, nil), zap.NewNop())
@@ -171,12 +171,12 @@ func TestExemptAddrsAreNotBanned(t *testing.T) {
 	f("2001:db8::1", "2001:db8::2", "")
 	f("2001:db8::2", "2001:db8::2", proxy.Banned)
 	f("2001:db8::2", "2001:db8::1", "")
-	if watched, banned := b.len(); watched != 1 || banned != 0 { // noon is long ago
+	if watched, banned := b.len(); watched != 1 || banned != 0 { // the ban at testTime has long expired
 		t.Errorf("%d remembered and %d banned, want 1 and 0", watched, banned)
 	}
 }
 
-// However many addresses come, the tables are bounded and who is banned stays so.
+// A flood of offending addresses neither exceeds the table sizes nor evicts an existing ban.
 func TestBanTablesAreBounded(t *testing.T) {
 	b, now := newBans(2, nil, zap.NewNop()), time.Now()
 	bad := netip.MustParseAddr("192.0.2.1")
@@ -198,7 +198,7 @@ func TestBanTablesAreBounded(t *testing.T) {
 	}
 }
 
-// One line per ban; none per offence or refused connection. Many at once are one ban.
+// Concurrent offenses cause one ban and one log line.
 func TestBansLog(t *testing.T) {
 	core, logs := observer.New(zap.DebugLevel)
 	b := newBans(10, nil, zap.New(core))
@@ -245,7 +245,7 @@ func TestBansAllocateNothing(t *testing.T) {
 	}
 }
 
-// Promise: check allocates nothing, with all tables full.
+// check should not allocate, even with full tables.
 func BenchmarkBans(b *testing.B) {
 	bans, now := newBans(2, nil, zap.NewNop()), time.Now()
 	for i := range uint32(maxBans) {

@@ -10,47 +10,47 @@ import (
 	"weir/proxy"
 )
 
-// A gauge on the wire: version, boot, viewers, need, and counts, those with the most
-// viewers first; all big endian.
+// A usage report is big-endian: the version, the sender's boot ID, its viewer count, its reserved bandwidth, and then
+// per-stream and per-user viewer counts, largest first.
 const (
 	reportVersion   = 1
 	reportHeaderLen = 1 + 8 + 4 + 8
 	reportCountLen  = 1 + 8 + 4
 	maxReportCounts = (maxGossipSize - reportHeaderLen) / reportCountLen
-	// allGauges is how many bytes the gauges of all edges together may have, since each
-	// of them goes through each edge; leastCounts there are in any case.
+	// clusterReportBudget is the combined size in bytes of all edges' reports, each of which passes through every edge.
+	// A report has room for at least minReportCounts counts regardless.
 	clusterReportBudget = 4000
 	minReportCounts     = 8
 )
 
-// countsAmong is how many counts each of so many edges tells: 75 of up to four, 13 of
-// twenty, and 8 of thirty or more.
+// countsPerReport returns how many counts a report may have in a cluster of the given size: 75 for up to 4 edges, 13
+// for 20, and 8 for 30 or more.
 func countsPerReport(edges int) int {
 	return min(maxReportCounts, max(minReportCounts, (clusterReportBudget/edges-reportHeaderLen)/reportCountLen))
 }
 
-// A gauge is what an edge tells of its viewers.
+// A usageReport is the viewer and bandwidth usage that an edge gossips to the others.
 type usageReport struct {
 	viewers int
 	need    proxy.BitRate
-	counts  []viewerCount // the largest, in the order of larger; with the room there was
+	counts  []viewerCount // the largest counts, sorted by compareCounts; the capacity is the report's limit
 }
 
-// tellable is a count that may go into a gauge.
+// A viewerCount is the number of viewers of one stream or one user.
 type viewerCount struct {
 	kind    byte
 	name    string
 	viewers int
 }
 
-// larger compares so that those with more viewers come first. Among equals the same
-// ones do each time, or a gauge would change while nothing does.
+// compareCounts sorts by descending number of viewers. Ties are broken by name, so that a report is stable while usage
+// does not change.
 func compareCounts(a, b viewerCount) int {
 	return cmp.Or(cmp.Compare(b.viewers, a.viewers), cmp.Compare(a.kind, b.kind), strings.Compare(a.name, b.name))
 }
 
-// among puts c among the first, which are sorted, if it is one of them. Most are not,
-// and cost a comparison: whoever calls it holds a lock.
+// insertTop inserts c into the sorted slice top, keeping at most cap(top) elements. Callers hold a lock, so the common
+// case of an element that does not qualify costs only one comparison.
 func insertTop[T any](top []T, c T, order func(a, b T) int) []T {
 	if n := len(top); n == cap(top) {
 		if order(c, top[n-1]) >= 0 {
@@ -62,8 +62,8 @@ func insertTop[T any](top []T, c T, order func(a, b T) int) []T {
 	return slices.Insert(top, at, c)
 }
 
-// gauge is how things are, with at most so many counts: only what some limit is on
-// is worth telling.
+// report returns the current usage with at most the given number of counts. It includes only the kinds of counts that
+// have a limit.
 func (l *slotTable) report(counts int) *usageReport {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -81,7 +81,7 @@ func (l *slotTable) report(counts int) *usageReport {
 	return g
 }
 
-// limit is the least there is on counts of a kind, 0 for none. It needs mu.
+// limit returns the lowest limit on a kind of count, or 0 if there is none. l.mu must be held.
 func (l *slotTable) limit(of byte) int {
 	switch {
 	case of == countByStream:
@@ -92,14 +92,13 @@ func (l *slotTable) limit(of byte) int {
 	return l.minSubjectLimit
 }
 
-// far reports whether what was told is too far from what is, so that others have to
-// know soon: by more than a twentieth, or one, and in any case by more than a
-// twentieth of the limit, of small ones by anything. Without a limit nothing is.
+// hasDrifted reports whether a value has moved far enough from its published value to be republished early: by more
+// than 5% of that value and more than one unit, or by more than 5% of the limit. It is false if there is no limit.
 func hasDrifted[T int | proxy.BitRate](bans, is, one, limit T) bool {
 	return max(bans-is, is-bans) > min(max(one, bans/20), limit/20) && limit > 0
 }
 
-// far reports whether anything in g, which was told, is too far from what is.
+// hasDrifted reports whether any value of the published report g has drifted from the current report.
 func (l *slotTable) hasDrifted(g, is *usageReport) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -110,7 +109,7 @@ func (l *slotTable) hasDrifted(g, is *usageReport) bool {
 		slices.ContainsFunc(is.counts, func(c viewerCount) bool { return hasDrifted(g.count(c), c.viewers, 1, l.limit(c.kind)) })
 }
 
-// counting is how many viewers a stream or subject has now. It needs mu.
+// currentCount returns the current number of viewers of the stream or user of c. l.mu must be held.
 func (l *slotTable) currentCount(c viewerCount) int {
 	if c.kind == countByStream {
 		return l.streamViewers(c.name)
@@ -118,9 +117,9 @@ func (l *slotTable) currentCount(c viewerCount) int {
 	return l.subjects[c.name]
 }
 
-// count is what g tells of a stream or subject. Of one that had no room it is as if
-// it told the most that it may have had, or those that are no larger than the ones in
-// it would change g for ever.
+// count returns what the report says about the stream or user of c. If a full report omits it, the result is the
+// highest count that it could have had. Otherwise ties with the smallest reported count would always appear to have
+// drifted.
 func (g *usageReport) count(c viewerCount) int {
 	for _, t := range g.counts {
 		if t.kind == c.kind && t.name == c.name {
@@ -133,7 +132,7 @@ func (g *usageReport) count(c viewerCount) int {
 	return 0
 }
 
-// encode is what is told. boot tells this edge from others.
+// encode returns the report as a gossip message. boot lets the sender recognize its own messages.
 func (g *usageReport) encode(boot uint64) []byte {
 	b := append(make([]byte, 0, maxGossipSize), reportVersion)
 	b = binary.BigEndian.AppendUint64(b, boot)
@@ -147,19 +146,18 @@ func (g *usageReport) encode(boot uint64) []byte {
 	return b
 }
 
-// A teller tells what has changed, and anything now and then. It is one goroutine's.
+// A usagePublisher gossips usage reports, periodically and after significant changes. It is used by one goroutine.
 type usagePublisher struct {
 	slots       *slotTable
 	peers       proxy.Peers
 	boot        uint64
-	changed     bool         // somebody has come or gone since it looked
-	checkedAt   time.Time    // when it did last
-	publishedAt time.Time    // when it told last
-	last        *usageReport // and what
+	changed     bool // a viewer has joined or left since checkedAt
+	checkedAt   time.Time
+	publishedAt time.Time
+	last        *usageReport // the last published report
 }
 
-// turn tells if it is time to: after tellAgain in any case, and of what is too far
-// from what was told as soon as it is tellEvery ago.
+// publishIfDue publishes a report every refreshInterval, or after publishInterval if usage has drifted.
 func (t *usagePublisher) publishIfDue(now time.Time) {
 	due := t.last == nil || now.Sub(t.publishedAt) >= refreshInterval
 	if !due && (!t.changed || now.Sub(t.checkedAt) < publishInterval) {
@@ -176,7 +174,7 @@ func (t *usagePublisher) publish(g *usageReport) {
 	t.peers.Tell(usageTopic, g.encode(t.boot), reportTTL)
 }
 
-// edges is how many edges tell, this one included.
+// edges returns the number of edges that publish reports, including this one.
 func (l *slotTable) edges() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()

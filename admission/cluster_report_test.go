@@ -13,8 +13,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// edges runs f with n edges of a cluster in which gossip takes a while. They do not all
-// look at the same time.
+// withCluster runs f under synctest with n edges and the given gossip latency. The edges' timers are staggered.
 func withCluster(t *testing.T, n int, gossip time.Duration, flags []string, f func([]testEdge)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -24,7 +23,7 @@ func withCluster(t *testing.T, n int, gossip time.Duration, flags []string, f fu
 		for i := range n {
 			e := testEdge{newTestGate(t, append(flags, "-admission.cluster=sum")...), fakePeer{g, fmt.Sprint("edge", i)}, t}
 			e.Gate.peers = e.fakePeer
-			go e.Run(ctx) //nolint:errcheck // ends with ctx
+			go e.Run(ctx) //nolint:errcheck // returns nil when ctx is done
 			all = append(all, e)
 			advance(370 * time.Millisecond)
 		}
@@ -34,14 +33,14 @@ func withCluster(t *testing.T, n int, gossip time.Duration, flags []string, f fu
 	})
 }
 
-// An edge is one of them.
+// A testEdge is a Gate in a simulated cluster.
 type testEdge struct {
 	*Gate
 	fakePeer
 	t *testing.T
 }
 
-// comes is a viewer of a stream; nil if he is refused.
+// join admits RTSP viewer number n to a stream. It returns nil if the viewer is refused.
 func (e testEdge) join(stream string, n int) proxy.Ticket {
 	ticket, err := e.Admit(e.t.Context(), proxytest.NewViewer("rtsp", stream, n))
 	if err != nil {
@@ -50,7 +49,7 @@ func (e testEdge) join(stream string, n int) proxy.Ticket {
 	return ticket
 }
 
-// tells fails unless the edge has told from least to most times since began.
+// expectReports checks that the edge has published between low and high reports since began.
 func (e testEdge) expectReports(what string, began time.Time, low, high int) {
 	e.t.Helper()
 	if n := len(e.sentSince(usageTopic, began)); n < low || n > high {
@@ -58,7 +57,7 @@ func (e testEdge) expectReports(what string, began time.Time, low, high int) {
 	}
 }
 
-// next waits until the edge tells again, and says when that was.
+// waitForReport waits for the edge's next usage report, and returns the time of its publication.
 func (e testEdge) waitForReport() time.Time {
 	began := time.Now()
 	for len(e.sentSince(usageTopic, began)) == 0 {
@@ -67,8 +66,7 @@ func (e testEdge) waitForReport() time.Time {
 	return e.sentSince(usageTopic, began)[0].at
 }
 
-// TestQuietEdgesTellLess: once in two and a half seconds, though viewers come and go one by one;
-// each second when it matters, and never more often.
+// An edge reports every 2.5 s while its usage changes little, and at most once a second when it changes a lot.
 func TestReportRateFollowsChanges(t *testing.T) {
 	withCluster(t, 1, 0, []string{"-admission.viewers=10000"}, func(all []testEdge) {
 		e, began := all[0], time.Now()
@@ -101,9 +99,7 @@ func TestReportRateFollowsChanges(t *testing.T) {
 	})
 }
 
-// TestNewsIsToldSoon: at once what the first who comes after a quiet second makes, in
-// a second and a quarter what those behind him do; what matters little only as often as
-// anything is told.
+// A significant change is published within 1.25 s. A small one waits for the periodic report.
 func TestSignificantChangesArePublishedEarly(t *testing.T) {
 	f := func(flag string, prev, more int, low, high time.Duration) {
 		t.Helper()
@@ -129,7 +125,7 @@ func TestSignificantChangesArePublishedEarly(t *testing.T) {
 		t.Helper()
 		f(flag, prev, more, refreshInterval-1100*time.Millisecond, refreshInterval-1100*time.Millisecond)
 	}
-	f("-admission.viewers=10", 0, 1, 0, 0) // of which each one counts
+	f("-admission.viewers=10", 0, 1, 0, 0) // with a small limit, every viewer is significant
 	soon("-admission.viewers=1000", 0, 2)
 	late("-admission.viewers=1000", 0, 1)
 	late("-admission.viewers=1000", 100, 5)
@@ -140,10 +136,10 @@ func TestSignificantChangesArePublishedEarly(t *testing.T) {
 	soon("-admission.viewers=40", 30, 2)
 	late("-admission.per-stream=1000", 100, 5)
 	soon("-admission.per-stream=1000", 100, 6)
-	late("-admission.per-client=1000", 100, 50) // no other edge minds
+	late("-admission.per-client=1000", 100, 50) // per-client limits are local to an edge
 }
 
-// TestGaugesGoDown: of those who leave others hear as soon.
+// Slots that are freed on one edge become available on the others within maxStaleness.
 func TestDeparturesArePublishedEarly(t *testing.T) {
 	f := func(flag string) {
 		t.Helper()
@@ -172,8 +168,7 @@ func TestDeparturesArePublishedEarly(t *testing.T) {
 	f("-admission.per-stream=50")
 }
 
-// TestOverAdmission: at a limit of all edges together, too many get in by no more than
-// begin on the others within staleness and what gossip takes; then nobody does.
+// A cluster-wide limit is exceeded by at most the viewers that other edges admit while reports are in transit.
 func TestOverAdmission(t *testing.T) {
 	const gossip = time.Second
 	f := func(n, limit int, rate float64, stale time.Duration) {
@@ -203,11 +198,11 @@ func TestOverAdmission(t *testing.T) {
 	f(3, 90, 30, maxStaleness+gossip)
 	f(3, 300, 30, maxStaleness+gossip)
 	f(20, 1000, 10, maxStaleness+gossip)
-	f(3, 90, 1, refreshInterval+2*receiveInterval+gossip) // a trickle
+	f(3, 90, 1, refreshInterval+2*receiveInterval+gossip) // slow arrivals wait for the periodic report
 	f(20, 400, 0.5, refreshInterval+2*receiveInterval+gossip)
 }
 
-// TestGaugesOfMany: the more edges there are, the fewer counts each of them tells.
+// The more edges a cluster has, the fewer counts each report contains.
 func TestReportsShrinkWithClusterSize(t *testing.T) {
 	f := func(edges, counts int) {
 		t.Helper()
@@ -242,8 +237,7 @@ func TestReportsShrinkWithClusterSize(t *testing.T) {
 	})
 }
 
-// TestGaugeStaysTheSame while nothing changes, however many streams have as many
-// viewers.
+// The report does not change while usage is constant, even if many streams have the same number of viewers.
 func TestReportIsStable(t *testing.T) {
 	g := newTestGate(t, "-admission.per-stream=1000")
 	for n := range 600 {
@@ -259,7 +253,7 @@ func TestReportIsStable(t *testing.T) {
 			t.Fatal("nothing has changed, and is to be told")
 		}
 	}
-	for n := range 2 { // as many as the least of those that are told: it comes in their place
+	for n := range 2 { // ties with the smallest reported count, and displaces it by name
 		g.Admit(t.Context(), proxytest.NewViewer("rtsp", "/!", n)) //nolint:errcheck // no limit is reached
 	}
 	if other := g.slots.report(8); other.counts[0].name != "/!" || g.slots.hasDrifted(first, other) {
@@ -270,7 +264,7 @@ func TestReportIsStable(t *testing.T) {
 	}
 }
 
-// TestSubjectsAreTold where any are limited: by the flag, or by what credentials say.
+// Per-user counts are reported only if a flag or a grant limits viewers per user.
 func TestLimitedSubjectsAreReported(t *testing.T) {
 	f := func(max, want int, flags ...string) {
 		t.Helper()
@@ -289,14 +283,13 @@ func TestLimitedSubjectsAreReported(t *testing.T) {
 	f(0, 1, "-admission.per-subject=7")
 }
 
-// TestLastWord: who ends has no viewers any more, and others need not wait until it is
-// forgotten.
+// An edge that shuts down publishes an empty report, so that the others need not wait for its last one to expire.
 func TestShutdownPublishesEmptyReport(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, others := newTestGate(t, "-admission.cluster=sum"), fakePeer{newFakeGossip(0), "a"}
 		g.peers = others
 		ctx, stop := context.WithCancel(t.Context())
-		go g.Run(ctx) //nolint:errcheck // ends with ctx
+		go g.Run(ctx) //nolint:errcheck // returns nil when ctx is done
 		g.Admit(ctx, proxytest.NewViewer("rtsp", "/a", 1))
 		advance(5 * time.Second)
 		a := &clusterUsage{}

@@ -9,51 +9,46 @@ import (
 	"weir/proxy"
 )
 
-// Edges tell each other how many viewers they have, each its own: gauges of one
-// writer that whoever reads adds up. There is nothing to be merged, a node that
-// has died is forgotten after gaugeTTL, and one that has begun anew just tells
-// anew.
+// Each edge gossips its own usage, and every edge adds up the reports of the others. Reports have a single writer, so
+// nothing needs merging, and the report of a dead node expires after reportTTL.
 //
-// Until it is told and heard of, all edges may let in viewers for the same place:
-// too many by at most those who begin on the other edges within staleness and the
-// time gossip takes, which is a half second or one. Of changes that are too small to
-// be told at once (see far) it is tellAgain instead of tellEvery. So it is what begins
-// on the others in about two seconds, or, where that is a trickle, in about four.
-// What an edge that starts has not heard yet counts for nothing.
+// Limits can be exceeded by the viewers that other edges admit while their reports are in transit. That takes
+// maxStaleness plus up to a second of gossip, about two seconds in total. Changes too small for early publication (see
+// hasDrifted) wait for refreshInterval, about four seconds in total. A starting edge assumes no remote usage until it
+// has received reports.
 const (
 	usageTopic      = "admission"
-	publishInterval = time.Second // at most so often
-	// tellAgain is less than the three seconds after which package cluster would take it
-	// for news, and send it twice as often.
+	publishInterval = time.Second // minimum time between reports
+	// refreshInterval is the maximum time between reports. It stays below the three seconds after which package cluster
+	// would treat a report as new and transmit it twice as often.
 	refreshInterval = 2500 * time.Millisecond
 	receiveInterval = time.Second / 4
 	reportTTL       = 10 * time.Second
-	maxGossipSize   = 1000 // bytes, see proxy.Peers
+	maxGossipSize   = 1000 // bytes; the limit of proxy.Peers
 
-	// staleness is from somebody's coming on one edge until another has added him up,
-	// but for the time gossip takes: tellEvery, and both look that often.
+	// maxStaleness is the longest time, without gossip latency, until other edges count a new viewer: publishInterval,
+	// plus one polling interval on each side.
 	maxStaleness = publishInterval + 2*receiveInterval
 )
 
-// What a count is of.
+// The kinds of viewer counts in a usage report.
 const (
 	countByStream byte = iota
 	countBySubject
 )
 
-// A counted is a stream or a subject, by the first bytes of its SHA-256: names
-// may be long, and are nobody else's business.
+// A countKey identifies a stream or user in a usage report by a truncated SHA-256 hash. That keeps long names out of
+// the message, and user names private.
 type countKey struct {
 	kind byte
 	hash uint64
 }
 
-// otherEdges is what all other edges have told, added up. The zero otherEdges is a node
-// that is alone.
+// A clusterUsage is the sum of the usage reports of all other edges. The zero value describes a standalone node.
 type clusterUsage struct {
 	edges, viewers int
 	need           proxy.BitRate
-	counts         map[countKey]int // of the ones with most viewers on each edge
+	counts         map[countKey]int // only the busiest streams and users of each edge
 }
 
 func (a *clusterUsage) count(of byte, name string) int {
@@ -68,9 +63,8 @@ func hash(name string) uint64 {
 	return binary.BigEndian.Uint64(sum[:])
 }
 
-// add takes another edge's gauge; what it cannot read, and its own, it leaves
-// out. Numbers that no edge has are cut: another edge's mistake shall not close
-// this one for good.
+// add adds one usage report, unless it is malformed or this node's own. Implausible numbers are capped, to limit the
+// damage that a faulty edge can do.
 func (a *clusterUsage) add(b []byte, boot uint64) {
 	if len(b) < reportHeaderLen || b[0] != reportVersion || binary.BigEndian.Uint64(b[1:]) == boot {
 		return
@@ -86,7 +80,7 @@ func (a *clusterUsage) add(b []byte, boot uint64) {
 	}
 }
 
-// share tells and listens until ctx is done. In the end there is nobody here.
+// gossip publishes and receives usage reports until ctx is done. It then publishes an empty report.
 func (l *slotTable) gossip(ctx context.Context, peers proxy.Peers, boot uint64) {
 	t := &usagePublisher{slots: l, peers: peers, boot: boot}
 	defer t.publish(&usageReport{})
@@ -106,7 +100,7 @@ func (l *slotTable) gossip(ctx context.Context, peers proxy.Peers, boot uint64) 
 	}
 }
 
-// listen adds up what others tell.
+// receive replaces l.remote with the sum of the other edges' current reports.
 func (l *slotTable) receive(peers proxy.Peers, boot uint64) {
 	others := &clusterUsage{}
 	for _, b := range peers.Told(usageTopic) {

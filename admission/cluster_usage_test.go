@@ -15,11 +15,11 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// A gossip is all that the edges of a cluster have told; each hears of it after delay.
+// A fakeGossip simulates cluster gossip. Each message becomes visible to all edges after delay.
 type fakeGossip struct {
 	delay    time.Duration
 	mu       sync.Mutex
-	messages map[[2]string][]gossipMessage // by node and topic, the last one last
+	messages map[[2]string][]gossipMessage // by node and topic, oldest first
 }
 
 type gossipMessage struct {
@@ -31,7 +31,7 @@ func newFakeGossip(delay time.Duration) *fakeGossip {
 	return &fakeGossip{delay: delay, messages: map[[2]string][]gossipMessage{}}
 }
 
-// A peer is how one of them sees it.
+// A fakePeer is one node's proxy.Peers view of a fakeGossip.
 type fakePeer struct {
 	*fakeGossip
 	name string
@@ -69,7 +69,7 @@ func (p fakePeer) Told(topic string) iter.Seq2[string, []byte] {
 	return maps.All(received)
 }
 
-// said are the messages of this peer since a time.
+// sentSince returns the messages that the node has published on topic since the given time.
 func (p fakePeer) sentSince(topic string, since time.Time) []gossipMessage {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -81,8 +81,7 @@ func (p fakePeer) sentSince(topic string, since time.Time) []gossipMessage {
 	return slices.Clone(all[i:])
 }
 
-// TestClusterCounts has two edges with one limit of each kind. What one lets in
-// the other knows two seconds later, and forgets when it hears no more.
+// Each kind of limit applies across two edges within two seconds, and is released when the other edge stops.
 func TestClusterCounts(t *testing.T) {
 	f := func(flag string, one func(n int) *proxy.Viewer, want proxy.Reason) {
 		t.Helper()
@@ -93,7 +92,7 @@ func TestClusterCounts(t *testing.T) {
 				g := newTestGate(t, flag, "-admission.cluster=sum")
 				g.peers = fakePeer{others, name}
 				ctx, stop := context.WithCancel(ctx)
-				go g.Run(ctx) //nolint:errcheck // ends with ctx
+				go g.Run(ctx) //nolint:errcheck // returns nil when ctx is done
 				return g, stop
 			}
 			a, stopA := edge("a")
@@ -147,7 +146,7 @@ func TestReportFitsMessage(t *testing.T) {
 	}
 }
 
-// FuzzGauge gives an edge what others might tell it.
+// An arbitrary usage report cannot produce negative or unbounded totals.
 func FuzzUsageReport(f *testing.F) {
 	g := newTestGate(f, "-admission.per-stream=9")
 	g.Admit(f.Context(), proxytest.NewViewer("rtsp", "/a", 1)) //nolint:errcheck // no limit is reached

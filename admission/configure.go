@@ -16,7 +16,7 @@ import (
 	"weir/proxy"
 )
 
-// rules are what of the gate changes as a whole with its options.
+// A policy is the part of a Gate that Configure replaces atomically.
 type policy struct {
 	o           *Options
 	acl         *acl
@@ -24,7 +24,8 @@ type policy struct {
 	rates       *rateLimiter
 }
 
-// newRules keeps what the options leave as it was, and with it what is remembered.
+// newPolicy builds the policy for o. Components whose options are unchanged are taken from before, which may be nil, so
+// that their caches survive a reload.
 func newPolicy(o *Options, before *policy, log *zap.Logger) (*policy, error) {
 	r := &policy{o: o}
 	var listErr, credErr error
@@ -49,14 +50,14 @@ func newPolicy(o *Options, before *policy, log *zap.Logger) (*policy, error) {
 	return r, nil
 }
 
-// listing are the options of lists.
+// aclOptions returns the options that the address lists depend on, for comparison.
 func (o *Options) aclOptions() any { return [...]StringList{o.Allow, o.Deny} }
 
-// rules are those that hold now.
+// policy returns the current policy.
 func (g *Gate) policy() *policy { return g.current.Load() }
 
-// Configure takes over other options while viewers are in: those stay, whatever the new limits
-// are. Ban and Cluster stay as they were. It reads files, and an error changes nothing.
+// Configure applies new options to a running Gate. Admitted viewers stay even if they exceed the new limits. Ban and
+// Cluster cannot be changed. Configure reads the files that o names, and changes nothing if it returns an error.
 func (g *Gate) Configure(o Options) error {
 	o.certificates, o.trusted, o.Ban, o.Cluster = g.o.certificates, g.o.trusted, g.o.Ban, g.o.Cluster
 	r, err := newPolicy(&o, g.policy(), g.log)
@@ -72,7 +73,7 @@ func (g *Gate) Configure(o Options) error {
 	}
 	select {
 	case g.changed <- struct{}{}:
-	default: // it has been told
+	default: // a signal is already pending
 	}
 	return nil
 }
@@ -83,10 +84,11 @@ func (l *slotTable) configure(o *Options) {
 	l.o = o
 }
 
-// outlive is how long old rules go on for viewers who are being looked at, longer than a hook takes.
+// policyGracePeriod is how long a replaced policy keeps running, so that checks in progress can finish. It exceeds the
+// usual auth hook timeout.
 const policyGracePeriod = 10 * time.Second
 
-// runRules has the files of the rules read again that hold now.
+// runPolicy runs the file watchers and credential sources of the current policy until ctx is done.
 func (g *Gate) runPolicy(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -102,14 +104,14 @@ func (g *Gate) runPolicy(ctx context.Context) {
 	}
 }
 
-// A runningRule is one of the rules at work. It runs once for as long as options leave it as it is: a hook
-// that ends takes no more questions.
+// A policyRunner runs one component of the policy. A component that survives a reload must not be restarted, because an
+// auth hook accepts no requests after it has been stopped.
 type policyRunner struct {
 	component any
-	stop      context.CancelFunc // nil before the first
+	stop      context.CancelFunc // nil until the first component starts
 }
 
-// become has a rule run in the place of the one before, which goes on for a while, unless it is the same.
+// switchTo starts rule unless it is already running. The previous component is stopped after policyGracePeriod.
 func (p *policyRunner) switchTo(ctx context.Context, wg *sync.WaitGroup, rule any, run func(context.Context)) {
 	if p.stop != nil {
 		if p.component == rule {
@@ -133,7 +135,7 @@ func stopLater(ctx context.Context, stop func()) {
 	stop()
 }
 
-// A changing handler is what Wrap returns: the wrapper of the options that hold now.
+// A reloadableHandler is the handler that Wrap returns. It delegates to the middleware for the current options.
 type reloadableHandler struct {
 	current atomic.Pointer[proxy.Handler]
 	// disconnected is called when a client has closed a response that has no length.
@@ -161,7 +163,7 @@ func (c *reloadableHandler) ServeRTSP(ctx context.Context, conn *proxy.RTSPConn)
 	(*c.current.Load()).ServeRTSP(ctx, conn)
 }
 
-// A changingHitter is one around a proxy.Hitter.
+// A reloadableHitter is a reloadableHandler that also offers the proxy.Hitter fast path.
 type reloadableHitter struct{ *reloadableHandler }
 
 var _ proxy.FastHandler = reloadableHitter{}

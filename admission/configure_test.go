@@ -17,13 +17,13 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// configured is a gate whose options change to those of args.
+// reconfigure applies the flags in args to a running Gate.
 func reconfigure(t testing.TB, g *Gate, args ...string) {
 	t.Helper()
 	proxytest.Must(t, g.Configure(newTestGate(t, args...).o))
 }
 
-// Limits and lists change while viewers are in, who stay.
+// Limits and lists can change at run time without disconnecting viewers.
 func TestConfigure(t *testing.T) {
 	g := newTestGate(t, "-admission.viewers=1")
 	f := func(n int, want proxy.Reason) {
@@ -57,14 +57,14 @@ func TestConfigure(t *testing.T) {
 	proxytest.Must(t, err)
 	defer leave()
 	reconfigure(t, g, "-admission.client-connections=1", "-admission.connections=2")
-	for _, want := range []proxy.Reason{"", proxy.Full} { // the one of before counts
+	for _, want := range []proxy.Reason{"", proxy.Full} { // the connection opened earlier counts
 		if _, err := g.Accept(netip.MustParseAddr("10.0.0.1")); proxytest.ReasonOf(err) != want {
 			t.Errorf("a connection: %v, want %q", err, want)
 		}
 	}
 }
 
-// What does not change keeps what it remembers, and a mistake changes nothing.
+// A reload keeps the components whose options are unchanged, and an invalid reload changes nothing.
 func TestConfigureKeepsUnchangedState(t *testing.T) {
 	users := filepath.Join(t.TempDir(), "deny")
 	proxytest.Must(t, os.WriteFile(users, nil, 0o600))
@@ -82,10 +82,10 @@ func TestConfigureKeepsUnchangedState(t *testing.T) {
 	}
 }
 
-// What a change of other options leaves as it was goes on, for ever.
+// The auth hook keeps working after reloads that change only other options.
 func TestConfigureKeepsHookRunning(t *testing.T) {
 	hook := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Connection", "close") // or the client's end would keep made-up time from passing
+		w.Header().Set("Connection", "close") // an idle connection would keep the synctest clock from advancing
 	}))
 	defer hook.Close()
 	synctest.Test(t, func(t *testing.T) {
@@ -106,7 +106,7 @@ func TestConfigureKeepsHookRunning(t *testing.T) {
 	})
 }
 
-// TestConfigureWrap: what is around the ladder changes, too.
+// A reload also applies to the HTTP middleware.
 func TestConfigureUpdatesMiddleware(t *testing.T) {
 	g := newTestGate(t)
 	h := g.Wrap(&proxytest.NextHandler{})

@@ -9,18 +9,18 @@ import (
 	"weir/proxy"
 )
 
-// connections counts those that are open, in all and of each client.
+// A connLimiter limits the number of open connections, in total and per client.
 type connLimiter struct {
 	exempt *exemptAddrs
 
 	mu                     sync.Mutex
-	maxTotal, maxPerClient int // 0 for no limit
+	maxTotal, maxPerClient int // 0 means no limit
 	open                   int
-	byClient               map[netip.Addr]int // clients with any; not the spared ones
+	byClient               map[netip.Addr]int // open connections per client, without exempt addresses
 }
 
-// newConnections limits connections to all together and to each of one client.
-// For the spared there is only the limit of all.
+// newConnLimiter returns a limiter for all connections in total and each per client. Exempt addresses count only toward
+// the total.
 func newConnLimiter(all, each int, exempt *exemptAddrs) *connLimiter {
 	return &connLimiter{maxTotal: all, maxPerClient: each, exempt: exempt, byClient: map[netip.Addr]int{}}
 }
@@ -31,8 +31,7 @@ func (c *connLimiter) configure(all, each int) {
 	c.maxTotal, c.maxPerClient = all, each
 }
 
-// enter counts a connection until leave is called; calling that again does
-// nothing.
+// acquire counts a connection until leave is called. Further calls of leave do nothing.
 func (c *connLimiter) acquire(a netip.Addr) (leave func(), err error) {
 	client := addresses.Client(a)
 	counted, err := c.add(client, a)
@@ -43,9 +42,9 @@ func (c *connLimiter) acquire(a netip.Addr) (leave func(), err error) {
 	return func() { once.Do(func() { c.remove(client, counted) }) }, nil
 }
 
-// add reports whether the connection is counted for its client.
+// add counts a connection, and reports whether it also counts toward its client's limit.
 func (c *connLimiter) add(client, a netip.Addr) (counted bool, err error) {
-	limited := c.hasClientLimit() && !c.exempt.contains(a) // which asks others
+	limited := c.hasClientLimit() && !c.exempt.contains(a) // calls into the cluster, so not under c.mu
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.maxTotal > 0 && c.open >= c.maxTotal {
@@ -62,7 +61,7 @@ func (c *connLimiter) add(client, a netip.Addr) (counted bool, err error) {
 	return limited, nil
 }
 
-// limited reports whether clients have a limit each.
+// hasClientLimit reports whether a per-client limit is set.
 func (c *connLimiter) hasClientLimit() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -81,7 +80,7 @@ func (c *connLimiter) remove(client netip.Addr, counted bool) {
 	}
 }
 
-// len is how many are open, and how many clients they are counted for.
+// len returns the number of open connections and the number of clients being tracked.
 func (c *connLimiter) len() (open, clients int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

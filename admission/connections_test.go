@@ -10,8 +10,7 @@ import (
 	"weir/proxy"
 )
 
-// 1000 at once at a limit of 100: exactly 100 are in, and when they have left
-// exactly 100 again.
+// Of 1000 concurrent connections, exactly the limit is accepted, and again after they have closed.
 func TestConnectionLimitsAreExact(t *testing.T) {
 	f := func(all, each, clients, want int) {
 		t.Helper()
@@ -34,7 +33,7 @@ func TestConnectionLimitsAreExact(t *testing.T) {
 				t.Errorf("all %d, each %d, %d clients: %d are in and %d counted, want %d", all, each, clients, in.Load(), open, want)
 			}
 			for leave := range leaves {
-				for range 3 { // more than once, at once
+				for range 3 { // repeated and concurrent calls are safe
 					wg.Go(leave)
 				}
 			}
@@ -73,7 +72,7 @@ func TestConnectionsReasons(t *testing.T) {
 	f("10.0.0.2", proxy.Full)
 }
 
-// A balancer may have more than one client may, but not more than all.
+// A trusted proxy may exceed the per-client connection limit, but not the total one.
 func TestExemptAddrsHaveNoClientConnectionLimit(t *testing.T) {
 	c := newConnLimiter(5, 1, newExemptAddrs([]netip.Prefix{netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("::ffff:11.0.0.0/104")}, nil))
 	f := func(address string, want proxy.Reason) {
@@ -92,7 +91,7 @@ func TestExemptAddrsHaveNoClientConnectionLimit(t *testing.T) {
 	}
 }
 
-// Promise: at most 300 ns to come and go.
+// Acquiring and releasing a connection should take at most 300 ns.
 func BenchmarkConnections(b *testing.B) {
 	c := newConnLimiter(100_000, 100, newExemptAddrs([]netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}, nil))
 	for i := range uint32(50_000) {

@@ -11,15 +11,14 @@ import (
 )
 
 const (
-	// maxCookie is the longest name and value, together, that browsers keep, and
-	// maxCookiePath the longest path (draft-ietf-httpbis-rfc6265bis §5.6), in bytes.
+	// Browsers limit a cookie's name plus value, and its path, to these sizes in bytes (draft-ietf-httpbis-rfc6265bis
+	// §5.6).
 	maxCookie     = 4096
 	maxCookiePath = 1024
 )
 
-// cookieFor returns the cookie in which a viewer is to keep the token that he
-// came with, for what players fetch without it; nil if none is due: he came with
-// none, has it already, or asks for something that no player begins with.
+// cookieFor returns a cookie that holds the viewer's token, so that the player sends it with segment requests. It
+// returns nil if there is no token, the viewer already has the cookie, or the request is not for a playlist or page.
 func cookieFor(name string, v *proxy.Viewer, k playlist.Kind) *http.Cookie {
 	if name == "" || !k.IsManifest() && k != playlist.Page {
 		return nil
@@ -29,7 +28,7 @@ func cookieFor(name string, v *proxy.Viewer, k playlist.Kind) *http.Cookie {
 		return nil
 	}
 	c := &http.Cookie{Name: name, Value: g.Token, Path: cookiePath(g.Path), Expires: g.Until, HttpOnly: true, SameSite: http.SameSiteLaxMode}
-	if v.Secure { // pages of other hosts may play it with credentials
+	if v.Secure { // allows playback with credentials from other sites
 		c.Secure, c.SameSite = true, http.SameSiteNoneMode
 	}
 	if len(name)+len(g.Token) > maxCookie || c.Valid() != nil {
@@ -38,9 +37,8 @@ func cookieFor(name string, v *proxy.Viewer, k playlist.Kind) *http.Cookie {
 	return c
 }
 
-// cookiePath writes a canonical path as browsers write it in requests: they
-// compare as text. It ends above a part that cannot stand in a cookie, as the
-// cookie is then only sent more widely than it need be.
+// cookiePath encodes a canonical path as browsers do in requests, because they match cookie paths as text. It stops
+// before a segment that a cookie cannot hold, which only widens the cookie's scope.
 func cookiePath(path string) string {
 	var b strings.Builder
 	for part := range strings.SplitSeq(strings.Trim(path, "/"), "/") {
@@ -56,8 +54,8 @@ func cookiePath(path string) string {
 	return b.String()
 }
 
-// percentEncoded encodes the path percent-encode set of the URL Standard §1.3;
-// the percent sign, as what is canonical is decoded; and what is in no URL.
+// percentEncode escapes the path percent-encode set of the URL Standard §1.3, characters that are invalid in URLs, and
+// the percent sign, since canonical paths are decoded.
 func percentEncode(s string) string {
 	const digits = "0123456789ABCDEF"
 	var b strings.Builder
@@ -71,25 +69,24 @@ func percentEncode(s string) string {
 	return b.String()
 }
 
-// setCookie adds a cookie to an answer, which no shared cache may then keep. The
-// values that are there may be others' too, such as the cache's: they are
-// copied.
+// setCookie adds a cookie to a response and marks it private. Existing header slices may be shared with the cache, so
+// they are copied instead of appended to.
 func setCookie(h http.Header, c *http.Cookie) {
 	h["Set-Cookie"] = append(slices.Clip(h["Set-Cookie"]), c.String())
 	markPrivate(h)
 }
 
-// keepPrivate keeps an answer that has somebody's token out of shared caches.
+// markPrivate keeps a response that contains a token out of shared caches.
 func markPrivate(h http.Header) {
-	h.Del("Cdn-Cache-Control") // which would win (RFC 9213 §2.1)
+	h.Del("Cdn-Cache-Control") // would override Cache-Control (RFC 9213 §2.1)
 	h.Del("Surrogate-Control")
 	if !isPrivate(h["Cache-Control"]) {
 		h["Cache-Control"] = append(slices.Clip(h["Cache-Control"]), "private")
 	}
 }
 
-// keptPrivate reports whether Cache-Control forbids shared caches to store (RFC
-// 9111 §5.2.2). Private with a list of fields covers only those.
+// isPrivate reports whether Cache-Control forbids storage in shared caches (RFC 9111 §5.2.2). A private directive with
+// a list of header names does not.
 func isPrivate(values []string) bool {
 	for _, v := range values {
 		for d := range strings.SplitSeq(v, ",") {

@@ -82,7 +82,7 @@ func FuzzCookie(f *testing.F) {
 	})
 }
 
-// What is in a header may be the cache's, and every viewer's.
+// setCookie must not write to header slices, which the cache may share between responses.
 func TestSetCookieCopies(t *testing.T) {
 	values := make([]string, 1, 4)
 	values[0] = "public, max-age=3"

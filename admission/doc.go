@@ -1,42 +1,30 @@
-// Package admission is the gate in front of every mode: who may come in, how
-// many, and for how much.
+// Package admission implements access control and admission control: which clients may connect, how many viewers there
+// may be, and how much bandwidth they may use.
 //
-// A Gate is a proxy.Admitter and a proxy.Part. What it asks of a viewer comes in
-// the order of what it costs: bans and connections (Accept); lists, rate and
-// credentials (Check); places and bandwidth (Admit). Who is in is never cut for
-// load: limits keep others out. Each no has one reason, and package proxy one
-// code for it in each protocol.
+// A [Gate] runs its checks in order of cost: bans and connection limits in Accept; address lists, rate limits and
+// credentials in Check; viewer slots and bandwidth in Admit. Limits only refuse new viewers. An admitted viewer is
+// disconnected only if its address is denied or banned, its user is deleted, or an operator removes it.
 //
-// Over RTSP a viewer is a session, from its first SETUP to its end. Over HTTP it
-// is one client on one stream that was seen within the last Options.Window: a
-// thousand requests for segments are one viewer.
+// An RTSP viewer is a session, from its first SETUP to its end. An HTTP viewer is one client on one stream with a
+// request in the last [Options.Window], so all segment requests of a player share one slot. The slot of a continuous
+// response is freed when the response ends.
 //
-// Other edges of the cluster are no viewers: whom front has verified as one (Viewer.Peer)
-// is let in unasked and counted nowhere, and their addresses (Config.Edge) have neither
-// a limit of connections nor bans; their viewers have been through a gate there.
+// Other edges of the cluster are not viewers, because their own viewers have been admitted there. Verified peer
+// requests (proxy.Viewer.Peer) are neither checked nor counted, and edge addresses ([Config.Edge]) are exempt from bans
+// and per-client connection limits. Edges gossip their usage, so limits apply to the whole cluster with a delay of two
+// to four seconds. They also gossip their bans: an address that is banned on another edge needs only half as many
+// offenses here.
 //
-// Edges tell each other what they have, so that limits hold for all of them together
-// but for what begins within two to four seconds, and whom they have banned, which is
-// a hint: who offends here too is banned here after half as much.
+// Bandwidth is reserved for each viewer at the declared bitrate of its stream, and later at the measured one. A
+// download takes whatever capacity is free, so its throughput says nothing about its needs and is left out of the
+// measured total. A client that has requested neither a playlist nor a segment counts as a download, and reserves
+// bandwidth only while a request is open: [Options.Pace], or else the bitrate that a playlist declares for the file, or
+// else [Options.Assume]. That is capped at a quarter of the limit, and lowered if ten seconds of measurement show less,
+// as for a radio stream. Single-file VOD with a higher bitrate, and streams whose URLs do not look like playlists or
+// segments, are therefore underestimated; raise Assume or set Pace for them. The first playlist or segment request
+// turns a download into a stream viewer, and needs the bandwidth for that.
 //
-// What is sent to a viewer of a stream is what it needs; a download takes what there
-// is, and less when others want some of it. Who has asked for no playlist and no
-// segment, but only for files, by whatever name, is taken to need something only while
-// a request of his is open: Options.Pace, or without one what a playlist declares for
-// the file or else Options.Assume, but never more than a quarter of the limit, so that
-// one who is quick does not fill it; and less if over ten seconds he was sent less, as
-// listeners of a radio are. What he was sent is left out of all sums. So films in one
-// file that need more than is assumed, and streams whose playlists and segments have
-// no names that say so, count for too little: raise Options.Assume, or set a pace.
-// The first playlist or segment that he asks for makes him a viewer of the stream,
-// for whom there must be bandwidth then.
+// Package credentials authenticates viewers. If no source of credentials is configured, all viewers are allowed.
 //
-// Credentials are looked for (package credentials) where a source of them is configured, and any one
-// that is good lets its viewer in; with no source, all are let in. What a source
-// found is a grant.
-//
-// Who is in stays, whatever has changed, but for two: a viewer whose address is denied, and
-// one whose user is not in the file any more. See Gate.review.
-//
-// Limits: every table is bounded, see Status. A token may have 4 KiB.
+// Every table is bounded; [Gate.Status] reports the sizes.
 package admission

@@ -10,7 +10,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// seconds lets time go by, with the gate's samples.
+// advanceSeconds advances the synctest clock by n seconds, and samples bandwidth after each.
 func (g *Gate) advanceSeconds(n int) {
 	for range n {
 		time.Sleep(time.Second)
@@ -18,8 +18,7 @@ func (g *Gate) advanceSeconds(n int) {
 	}
 }
 
-// TestQuickDownloadsNeedNothingAfterwards: what was sent at once to those who
-// loaded a file is nothing that they need, or that others have to wait for.
+// A fast download that has finished neither reserves bandwidth nor counts as measured egress.
 func TestFinishedDownloadsReserveNoBandwidth(t *testing.T) {
 	f := func(path string, viewers int) {
 		t.Helper()
@@ -50,8 +49,7 @@ func TestFinishedDownloadsReserveNoBandwidth(t *testing.T) {
 	}
 }
 
-// TestOpenDownloads: while it lasts, a download needs the pace, or what is assumed,
-// and no more than a quarter of the limit; less if it is slower than that.
+// An open download reserves Pace or Assume, at most a quarter of the limit, and less if it is measured to be slower.
 func TestDownloadReservation(t *testing.T) {
 	f := func(path string, perSecond int, begins, settles proxy.BitRate, flags ...string) {
 		t.Helper()
@@ -82,13 +80,12 @@ func TestDownloadReservation(t *testing.T) {
 		f(path, 10e6, mbit, mbit, "-admission.bandwidth=4Mbit/s")
 		f(path, 10e6, 5*mbit, 5*mbit, "-admission.bandwidth=100Mbit/s", "-admission.pace=5Mbit/s")
 		f(path, 10e6, 2500e3, 2500e3, "-admission.bandwidth=10Mbit/s", "-admission.pace=5Mbit/s")
-		f(path, 16e3, 2*mbit, 128e3, "-admission.bandwidth=10Mbit/s") // a radio
+		f(path, 16e3, 2*mbit, 128e3, "-admission.bandwidth=10Mbit/s") // a radio stream
 		f(path, 10e6, 2*mbit, 2*mbit)
 	}
 }
 
-// TestDownloadsAgain: the next file is taken to need as much as the first, though
-// that was slow, and it is let in though others have taken what there is.
+// A viewer's next download gets the full reservation again, and is admitted even if the bandwidth is used up.
 func TestNextDownloadResetsReservation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newTestGate(t, "-admission.bandwidth=10Mbit/s")
@@ -116,9 +113,8 @@ func TestNextDownloadResetsReservation(t *testing.T) {
 	})
 }
 
-// TestDownloadsThenStream: who asks for a playlist after a page is a viewer of a
-// stream from then on, if there is the bandwidth; the page's bytes are not the
-// stream's.
+// A playlist request after a page load turns the download slot into a stream slot, if there is enough bandwidth. The
+// bytes of the page do not count toward the stream's bitrate.
 func TestPlaylistPromotesDownloadSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newTestGate(t, "-admission.bandwidth=5Mbit/s", "-admission.assume=1Mbit/s")
@@ -143,7 +139,7 @@ func TestPlaylistPromotesDownloadSlot(t *testing.T) {
 		needed(0, 1)
 		ask("/cam/index.m3u8", 1, 0, "")
 		needed(mbit, 1)
-		ask("/cam/1", 1, 2500e3, "") // no file any more, whatever its name
+		ask("/cam/1", 1, 2500e3, "") // now counts as stream data, whatever its name
 		g.advanceSeconds(10)
 		if s := g.slots.status(); s.Needed != 2*mbit {
 			t.Errorf("%d needed after ten seconds, want what the stream took, 2 Mbit/s", s.Needed)
@@ -154,7 +150,7 @@ func TestPlaylistPromotesDownloadSlot(t *testing.T) {
 		}
 		ask("/third/index.m3u8", 3, 0, "")
 		ask("/other/index.m3u8", 2, 0, proxy.NoBandwidth)
-		ask("/other/player.js", 2, 0, "") // what is there is no stream
+		ask("/other/player.js", 2, 0, "") // still a download, which the existing slot allows
 		g.advanceSeconds(31)
 		needed(0, 0)
 		ask("/other/index.m3u8", 2, 0, "")

@@ -8,19 +8,18 @@ import (
 	"weir/admission/addresses"
 )
 
-// spared are the addresses that are not one client's: load balancers, behind which
-// are many viewers, and the edges of the cluster, each of which asks for what many
-// want. What they do is held against nobody. Nil spares nobody.
+// exemptAddrs is the set of addresses that carry many viewers' traffic: trusted proxies and other edges. They are
+// exempt from bans and per-client connection limits. A nil set is empty.
 type exemptAddrs struct {
 	trusted *bart.Lite
-	edge    func(netip.Addr) bool // nil: nobody
+	edge    func(netip.Addr) bool // may be nil
 }
 
 func newExemptAddrs(trusted []netip.Prefix, edge func(netip.Addr) bool) *exemptAddrs {
 	return &exemptAddrs{addresses.Table(trusted), edge}
 }
 
-// has reports whether an address is spared now: edges come and go.
+// contains reports whether an address is currently exempt. Cluster membership can change at any time.
 func (s *exemptAddrs) contains(a netip.Addr) bool {
 	if s == nil {
 		return false

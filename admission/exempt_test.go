@@ -13,8 +13,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// edgeGate is a Gate in a cluster whose other nodes are at addresses that begin with
-// 192.0.2 or 2001:db8:.
+// newClusterGate returns a Gate that treats 192.0.2.0/24 and 2001:db8::/32 as edge addresses.
 func newClusterGate(t *testing.T, flags ...string) *Gate {
 	t.Helper()
 	fs := flag.NewFlagSet("gate", flag.ContinueOnError)
@@ -36,8 +35,7 @@ func newClusterGate(t *testing.T, flags ...string) *Gate {
 	return g
 }
 
-// TestEdgeConnections: an edge may have any number of connections, up to what all may
-// have together.
+// An edge is subject only to the total connection limit.
 func TestEdgeConnections(t *testing.T) {
 	f := func(address string, want int, reason proxy.Reason) {
 		t.Helper()
@@ -60,8 +58,7 @@ func TestEdgeConnections(t *testing.T) {
 	f("2001:db8::1%eth0", 300, proxy.Full)
 }
 
-// TestEdgeComesAndGoes: what was counted is uncounted, though the address has become an
-// edge's meanwhile, or is none any more.
+// Connection counts stay correct when an address joins or leaves the cluster while it has connections open.
 func TestConnectionCountSurvivesMembershipChange(t *testing.T) {
 	is := false
 	c := newConnLimiter(0, 1, newExemptAddrs(nil, func(netip.Addr) bool { return is }))
@@ -86,7 +83,7 @@ func TestConnectionCountSurvivesMembershipChange(t *testing.T) {
 	}
 }
 
-// TestEdgeIsNeverBanned, not even if it was before it became one.
+// An edge is never banned, even if its address was banned before it joined the cluster.
 func TestEdgeIsNeverBanned(t *testing.T) {
 	f := func(address string, want proxy.Reason) {
 		t.Helper()
@@ -112,8 +109,7 @@ func TestEdgeIsNeverBanned(t *testing.T) {
 	wantReason(t, "an edge", b.check(addr4(1), testTime), "")
 }
 
-// TestPeersAreNoViewers: a request of another edge passes whatever is limited, and is
-// counted nowhere. The same of a viewer does not.
+// Peer requests pass every limit and are not counted, whereas the same requests from a viewer are refused.
 func TestPeersBypassLimits(t *testing.T) {
 	f := func(want proxy.Reason, flags ...string) {
 		t.Helper()
@@ -138,7 +134,7 @@ func TestPeersBypassLimits(t *testing.T) {
 				t.Errorf("%v: %s: peers are counted: %+v", flags, protocol, s)
 			}
 			var err error
-			for range 2 { // the first may find room
+			for range 2 { // the first request may still fit the limit
 				if err = declareIfAdmitted(g.admit(proxytest.NewViewer(protocol, "/v/"+protocol+".mp4", 2))); err != nil {
 					break
 				}
@@ -164,7 +160,7 @@ func declareIfAdmitted(ticket proxy.Ticket, err error) error {
 	return err
 }
 
-// TestPeersAreNotPaced, nor given what keeps a viewer's token.
+// Downloads by other edges are not paced.
 func TestPeersAreNotPaced(t *testing.T) {
 	f := func(peer, paced bool) {
 		t.Helper()

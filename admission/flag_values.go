@@ -7,8 +7,7 @@ import (
 	"strings"
 )
 
-// Words is a flag that collects words: repeated, or with blanks or commas
-// between them.
+// StringList is a repeatable flag whose values may also be separated by commas or spaces.
 type StringList []string
 
 // Set implements flag.Value.
@@ -21,10 +20,10 @@ func (w *StringList) Set(s string) error {
 // String implements flag.Value.
 func (w *StringList) String() string { return strings.Join(*w, ",") }
 
-// Classes are shares in percent, the highest first.
+// Classes is a flag that lists priority classes, sorted by descending share.
 type Classes []Class
 
-// A Class is one of them.
+// A Class is a priority class of viewers, and the share of the limits that it may use.
 type Class struct {
 	Name  string
 	Share int // percent, 1 to 100
@@ -61,8 +60,7 @@ func (c *Classes) String() string {
 	return strings.Join(s, ",")
 }
 
-// share is what a class may fill of n, rounded up: all of it where there are no
-// classes.
+// share returns the part of the limit n that a class may use, rounded up. Without classes it returns n.
 func (c Classes) share(name string, n int64) int64 {
 	if len(c) == 0 {
 		return n
@@ -70,7 +68,7 @@ func (c Classes) share(name string, n int64) int64 {
 	return (n*int64(c.find(name).Share) + 99) / 100
 }
 
-// of is the class that somebody with the given name is in; "" without classes.
+// nameOf returns the name of the class that applies to the given class name, or "" if there are no classes.
 func (c Classes) nameOf(name string) string {
 	if len(c) == 0 {
 		return ""
@@ -78,7 +76,7 @@ func (c Classes) nameOf(name string) string {
 	return c.find(name).Name
 }
 
-// find takes the lowest where there is none of that name.
+// find returns the class with the given name, or the lowest class if there is no such class.
 func (c Classes) find(name string) Class {
 	i := slices.IndexFunc(c, func(x Class) bool { return x.Name == name })
 	if i < 0 {

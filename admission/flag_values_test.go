@@ -9,7 +9,6 @@ import (
 	"weir/admission/credentials"
 )
 
-// TestClassMistakes: what is wrong is said.
 func TestClassErrors(t *testing.T) {
 	f := func(s, want string) {
 		t.Helper()
@@ -56,14 +55,14 @@ func TestShare(t *testing.T) {
 	f("bronze", 10, 7)
 	f("", 10, 7)
 	f("silver", 10, 7)
-	f("bronze", 1, 1) // a limit of one is for everybody
-	f("bronze", 0, 0) // none
+	f("bronze", 1, 1) // rounding up leaves every class at least one slot
+	f("bronze", 0, 0) // no limit
 	if n := (Classes{}).share("any", 10); n != 10 {
 		t.Errorf("without classes: %d", n)
 	}
 }
 
-// TestMistakesAreToldTogether gives every flag that can be wrong something wrong.
+// Validate names every invalid flag in one error.
 func TestValidateReportsAllErrors(t *testing.T) {
 	fs := flag.NewFlagSet("gate", flag.ContinueOnError)
 	fs.SetOutput(io.Discard)

@@ -21,39 +21,36 @@ import (
 	"weir/proxy/playlist"
 )
 
-// Config is what a Gate is made of.
+// Config holds the options and dependencies of a [Gate].
 type Config struct {
 	Options
-	// Certificates says that the front verifies viewers' certificates: they are
-	// credentials then, and who has none needs others.
+	// Certificates reports that the listener verifies client certificates. A verified certificate then counts as a
+	// credential, and clients without one need another.
 	Certificates bool
-	Trusted      []netip.Prefix // load balancers and proxies, whose connections are many viewers': not limited one by one, never banned
-	// Edge reports whether an address is one of the cluster's nodes; nil: none is. They
-	// come with requests of many viewers, over many connections from one address: those
-	// are neither limited one by one nor ever banned, only -admission.connections holds
-	// for them too. It is asked of each connection that would be limited, so it must be
-	// quick; what it is asked has no zone and is not 4-in-6. Viewers who share an address
-	// with a node, by NAT or on its host, are spared with it.
+	Trusted      []netip.Prefix // load balancers and proxies; exempt from bans and per-client connection limits
+	// Edge reports whether an address belongs to a node of the cluster. It may be nil. Like Trusted addresses, those
+	// are exempt from bans and per-client connection limits, as are viewers that share an address with a node. Edge is
+	// called for each connection and must be fast. Its argument is unmapped and has no zone.
 	Edge    func(netip.Addr) bool
 	Peers   proxy.Peers
 	Metrics prometheus.Registerer
 	Log     *zap.Logger
 }
 
-// A Gate is a proxy.Admitter, and a proxy.Part.
+// A Gate performs admission control for a node. It implements proxy.Admitter and proxy.Part.
 type Gate struct {
 	o           Options
 	log         *zap.Logger
 	peers       proxy.Peers
-	current     atomic.Pointer[policy] // see Configure
-	changed     chan struct{}          // of one: the rules have
+	current     atomic.Pointer[policy] // replaced by Configure
+	changed     chan struct{}          // signals a new policy; capacity 1
 	bans        *banTable
 	manualBans  manualBans
-	draining    atomic.Bool // an operator has ordered it
+	draining    atomic.Bool // set through the admin API
 	connections *connLimiter
 	overload    *loadShedder
-	next        proxy.Handler      // what Wrap was given
-	handler     *reloadableHandler // and what it has returned; nil before
+	next        proxy.Handler      // the argument of Wrap
+	handler     *reloadableHandler // the result of Wrap; nil before it is called
 	resolver    proxy.Resolver     // next, if it is one
 	streams     *streamIndex
 	slots       *slotTable
@@ -67,8 +64,8 @@ var (
 	_ proxy.Pinger         = (*Gate)(nil)
 )
 
-// New reads the files that the options name, and starts nothing. Its errors are
-// all mistakes, each with its flag.
+// New returns a Gate. It reads the files that the options name, and starts nothing. The error lists every invalid
+// option with its flag.
 func New(cfg Config) (*Gate, error) {
 	g := &Gate{o: cfg.Options, log: cfg.Log.Named("admission"), peers: cfg.Peers, streams: newStreamIndex(), changed: make(chan struct{}, 1)}
 	g.o.certificates, g.o.trusted = cfg.Certificates, cfg.Trusted
@@ -90,10 +87,9 @@ func New(cfg Config) (*Gate, error) {
 	return g, nil
 }
 
-// Wrap puts around a ladder what of the gate has to do with answers: the cookie
-// that keeps a token, the pace of downloads, a look at playlists, which say what
-// belongs together, and a refusal of what may be live to viewers who may have
-// recordings only.
+// Wrap returns next with the admission middleware around it. The middleware passes tokens on to segment requests, paces
+// downloads, parses playlists to group their URLs into streams, and refuses live content to viewers that may only play
+// recordings. If next is a proxy.Resolver, Check uses it to identify the stream of each HTTP request.
 func (g *Gate) Wrap(next proxy.Handler) proxy.Handler {
 	g.next, g.handler = next, &reloadableHandler{disconnected: g.releaseContinuous}
 	g.resolver, _ = next.(proxy.Resolver)
@@ -153,8 +149,8 @@ func (g *Gate) Ping() {
 	r.credentials.CacheSize()
 }
 
-// Ready implements proxy.Part. A hook that failed the last time, and files that
-// cannot be read any more, are Degraded; a hook that is down is for a while more than that.
+// Ready implements proxy.Part. It returns proxy.Degraded after a failed auth hook request or for a file that cannot be
+// reloaded. The node is unready while it drains, is overloaded, or cannot authenticate viewers.
 func (g *Gate) Ready() error {
 	if g.IsDraining() {
 		return errDraining
@@ -163,7 +159,7 @@ func (g *Gate) Ready() error {
 	return proxy.JoinReadiness(g.overload.ready(), r.acl.ready(), r.credentials.Ready())
 }
 
-// banned is nil for an address that neither the gate nor an operator has banned.
+// checkBans returns a refusal if the address is banned, manually or automatically.
 func (g *Gate) checkBans(a netip.Addr, now time.Time) error {
 	return cmp.Or(g.manualBans.check(a), g.bans.check(a, now))
 }
@@ -186,7 +182,7 @@ func (g *Gate) Check(ctx context.Context, v *proxy.Viewer) error {
 	return g.logRefusal(v, err)
 }
 
-// refused is counted, with a line for the log; what is in err has nothing secret.
+// logRefusal logs and counts err if it is not nil, and returns it. err must not contain credentials.
 func (g *Gate) logRefusal(v *proxy.Viewer, err error) error {
 	if err != nil {
 		g.log.Debug("refused", zap.Stringer("viewer", v.Addr), zap.String("protocol", v.Protocol), zap.String("path", v.Path), zap.Error(err))
@@ -198,14 +194,15 @@ func (g *Gate) check(ctx context.Context, v *proxy.Viewer, now time.Time) error 
 	if v.Peer {
 		return nil
 	}
-	if err := g.checkBans(v.Addr.Addr(), now); err != nil { // by its own address, behind a load balancer
+	// behind a load balancer, Accept saw only the balancer's address
+	if err := g.checkBans(v.Addr.Addr(), now); err != nil {
 		return err
 	}
 	r := g.policy()
 	if err := r.acl.check(v.Addr.Addr()); err != nil {
 		return err
 	}
-	if a := v.Otherwise; a != nil { // one of the two may be forged
+	if a := v.Otherwise; a != nil { // either address may be forged, so both must pass
 		if err := cmp.Or(g.checkBans(*a, now), r.acl.check(*a)); err != nil {
 			return err
 		}
@@ -243,7 +240,7 @@ func (g *Gate) Admit(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, error)
 
 func (g *Gate) takeSlot(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, error) {
 	now, client := time.Now(), newRequester(ctx, v)
-	if c, ok := v.Grant.(*credentials.Grant); ok && v.Protocol == "rtsp" { // it may be long since they were looked at
+	if c, ok := v.Grant.(*credentials.Grant); ok && v.Protocol == "rtsp" { // the grant may have expired since Check
 		if err := c.Authorize(v, now); err != nil {
 			return nil, g.logRefusal(v, err)
 		}
@@ -270,7 +267,7 @@ func (g *Gate) takeSlot(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, err
 	return p.ticket(client), nil
 }
 
-// begins is asked of each viewer for whom there is room, once.
+// checkNewViewer applies load shedding and rate limits. It is called once for each new viewer that fits the limits.
 func (g *Gate) checkNewViewer(a netip.Addr) error {
 	if err := g.overload.check(); err != nil {
 		return err
@@ -290,7 +287,7 @@ func (g *Gate) releaseContinuous(v *proxy.Viewer) {
 	}
 }
 
-// May implements proxy.Chooser. Of other paths a hook has said nothing.
+// May implements proxy.Chooser. It is always false with an auth hook, which approves one stream at a time.
 func (g *Gate) May(v *proxy.Viewer, path string) bool {
 	return g.policy().credentials.CanAccess(v, path, time.Now())
 }
@@ -298,10 +295,10 @@ func (g *Gate) May(v *proxy.Viewer, path string) bool {
 // Offend implements proxy.Admitter.
 func (g *Gate) Offend(a netip.Addr, r proxy.Reason) {
 	g.bans.recordOffense(a, r, time.Now())
-	g.countRefusal(refuse(r, "said elsewhere")) //nolint:errcheck // it was said
+	g.countRefusal(refuse(r, "said elsewhere")) //nolint:errcheck // the caller has already refused the client
 }
 
-// identify says what a viewer is counted by.
+// identify returns the client, user and stream that a viewer counts toward.
 func (g *Gate) identify(v *proxy.Viewer) viewerIdentity {
 	id := viewerIdentity{client: addresses.Client(v.Addr.Addr()), stream: v.Path, subject: v.Subject, class: v.Class}
 	if c, ok := v.Grant.(*credentials.Grant); ok {
@@ -328,11 +325,11 @@ func (g *Gate) identify(v *proxy.Viewer) viewerIdentity {
 	return id
 }
 
-// around is a viewer over HTTP at the stream of the folder in which a file is. Whoever watches it takes
-// the file for a part of it, whatever it is called.
+// folderKey returns the key of the slot that v would hold for the stream in the folder of the requested file. If it
+// holds that slot, the file counts as part of the stream regardless of its name.
 func (g *Gate) folderKey(v *proxy.Viewer) httpSlotKey {
 	return httpSlotKey{subject: v.Subject, addr: addresses.Client(v.Addr.Addr()), stream: g.streams.folderStream(v.Path)}
 }
 
-// plays reports whether a viewer has asked for more of that stream than a page or a picture.
+// isPlaying reports whether v has requested a playlist or segment of the stream in the folder of the requested file.
 func (g *Gate) isPlaying(v *proxy.Viewer) bool { return g.slots.isPlaying(g.folderKey(v)) }

@@ -20,8 +20,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestExactly has a thousand viewers come at once where there are a hundred
-// places, again and again, and give them back in every way there is.
+// Of 1000 concurrent RTSP and HTTP viewers, exactly 100 get a slot, and every slot is freed afterward.
 func TestViewerLimitIsExact(t *testing.T) {
 	g := newTestGate(t, "-admission.viewers=100", "-admission.window=1s")
 	for round := range 5 {
@@ -52,12 +51,12 @@ func TestViewerLimitIsExact(t *testing.T) {
 				t.Fatalf("round %d: %d in and %d refused, want 100 and 900", round, in.Load(), out.Load())
 			}
 			close(tickets)
-			for ticket := range tickets { // all at once, some by two who both notice that the viewer has gone
+			for ticket := range tickets { // close concurrently, and twice each
 				wg.Go(ticket.Close)
 				wg.Go(ticket.Close)
 			}
 			wg.Wait()
-			time.Sleep(time.Second) // those over HTTP have gone when they have not been seen for the window
+			time.Sleep(time.Second) // HTTP slots expire after the window
 			g.slots.sample(time.Now())
 			if s := g.slots.status(); s.Viewers != 0 || s.Clients != 0 || s.Streams != 0 || s.Needed != 0 {
 				t.Fatalf("round %d: left behind: %+v", round, s)
@@ -66,7 +65,7 @@ func TestViewerLimitIsExact(t *testing.T) {
 	}
 }
 
-// TestManyRequestsAreOneViewer is a player of HLS with a thousand segments.
+// An HLS player that fetches 1000 segments holds one slot.
 func TestManyRequestsAreOneViewer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newTestGate(t, "-admission.viewers=2", "-admission.window=30s")
@@ -87,7 +86,7 @@ func TestManyRequestsAreOneViewer(t *testing.T) {
 		f("/cam/index.m3u8", 2, "")
 		f("/cam/index.m3u8", 3, proxy.Full)
 		f("/other/index.m3u8", 2, proxy.Full)
-		f("/cam/film.mp4", 1, "") // of a stream that is being watched
+		f("/cam/film.mp4", 1, "") // counts as part of the stream in the same folder
 		time.Sleep(30 * time.Second)
 		f("/other/index.m3u8", 2, "")
 		f("/cam/index.m3u8", 3, "")
@@ -95,8 +94,7 @@ func TestManyRequestsAreOneViewer(t *testing.T) {
 	})
 }
 
-// TestOpenRequestKeepsItsViewer is a playlist that is held back for longer than
-// the window, or a player that has paused a download.
+// A slot does not expire while a request is open, such as a blocking playlist reload or a paused download.
 func TestOpenRequestKeepsItsSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newTestGate(t, "-admission.viewers=1")
@@ -137,7 +135,7 @@ func TestLimits(t *testing.T) {
 	f([]string{"-admission.per-client=2"},
 		ask{"rtsp", "/a", 1, "", "", ""}, ask{"http", "/a/x.m3u8", 1, "", "", ""}, ask{"http", "/a/y.ts", 1, "", "", ""},
 		ask{"rtsp", "/a", 1, "", "", proxy.TooMany}, ask{"http", "/b/x.m3u8", 1, "", "", proxy.TooMany}, ask{"rtsp", "/a", 2, "", "", ""})
-	f([]string{"-admission.per-stream=2"}, // a stream is one over RTSP and HTTP
+	f([]string{"-admission.per-stream=2"}, // RTSP and HTTP viewers count toward the same stream
 		ask{"rtsp", "/a", 1, "", "", ""}, ask{"http", "/a/x.m3u8", 2, "", "", ""}, ask{"rtsp", "/a", 3, "", "", proxy.Full},
 		ask{"rtsp", "/b", 3, "", "", ""})
 	f([]string{"-admission.per-subject=2"},
@@ -183,9 +181,9 @@ func TestPeersAreNotCounted(t *testing.T) {
 	}
 }
 
-// TestTableOfViewersIsBounded fills it with viewers who come once.
+// One-time visitors cannot grow the slot table beyond maxHTTPSlots.
 func TestHTTPSlotsAreBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // where no time passes, and nobody leaves
+	synctest.Test(t, func(t *testing.T) { // the clock stands still, so no slot expires
 		g := newTestGate(t)
 		for n := range maxHTTPSlots + 1000 {
 			ticket, err := g.Admit(t.Context(), proxytest.NewViewer("http", "/x/index.m3u8", n))
@@ -203,30 +201,29 @@ func TestHTTPSlotsAreBounded(t *testing.T) {
 func TestRefusalsAreCounted(t *testing.T) {
 	g := newTestGate(t, "-admission.viewers=1")
 	for n := range 3 {
-		g.Admit(t.Context(), proxytest.NewViewer("rtsp", "/a", n)) //nolint:errcheck // counted
+		g.Admit(t.Context(), proxytest.NewViewer("rtsp", "/a", n)) //nolint:errcheck // only the counter matters
 	}
 	if n := g.Status().(gateStatus).Refused[proxy.Full]; n != 2 {
 		t.Errorf("%d refused, want 2", n)
 	}
-	// A plain request asks a second time, where it can be told why.
+	// A refusal on the fast path is not counted, because the request is retried through net/http.
 	v := proxytest.NewViewer("http", "/a/index.m3u8", 3)
 	if _, err := proxy.AdmitFast(g, &proxy.FastRequest{Viewer: v}, false); err == nil {
 		t.Fatal("there was room")
 	}
-	g.Admit(t.Context(), v) //nolint:errcheck // counted
+	g.Admit(t.Context(), v) //nolint:errcheck // only the counter matters
 	if n := g.Status().(gateStatus).Refused[proxy.Full]; n != 3 {
 		t.Errorf("%d refused after a plain request, want 3", n)
 	}
 }
 
-// TestFirstRequestsAreCountedApart: who shows nothing is asked for credentials, as
-// players expect, and has done nothing wrong.
+// A request without credentials is counted as a challenge, and is no offense.
 func TestChallengesAreCountedSeparately(t *testing.T) {
 	f := func(v *proxy.Viewer, challenged, unauthorized int, offends bool) {
 		t.Helper()
 		g := newTestGate(t, "-admission.keys="+proxytest.File(t, "keys", keysText), "-admission.users="+proxytest.File(t, "keys", []byte(userLine("bob", "secret"))), "-admission.ban=2")
 		for range 3 {
-			asks := *v // anew: a check takes out what is the gate's
+			asks := *v // copy, because Check strips the credentials
 			if err := g.Check(t.Context(), &asks); proxytest.ReasonOf(err) != proxy.Unauthorized && proxytest.ReasonOf(err) != proxy.Banned {
 				t.Errorf("%+v: %v", v, err)
 			}
@@ -253,7 +250,7 @@ func TestChallengesAreCountedSeparately(t *testing.T) {
 	f(shows("rtsp", "", proxytest.BasicAuth("bob", "wrong")), 0, 2, true)
 }
 
-// counterValue is what c has counted with a label.
+// counterValue returns the value of the counter in c that has the given label value.
 func counterValue(t *testing.T, c *prometheus.CounterVec, label string) float64 {
 	t.Helper()
 	reg := prometheus.NewRegistry()
@@ -272,8 +269,7 @@ func counterValue(t *testing.T, c *prometheus.CounterVec, label string) float64 
 	return 0
 }
 
-// TestCertificatesAreCredentials: where certificates are asked for, who comes in
-// without TLS needs something else.
+// If client certificates are verified, a viewer without one needs other credentials.
 func TestCertificatesAreCredentials(t *testing.T) {
 	g, err := New(Config{Options: Options{Window: time.Second, Cluster: "off", Carry: "cookie", Cookie: "c", Realm: "Weir"}, Certificates: true,
 		Peers: proxy.Alone, Metrics: prometheus.NewRegistry(), Log: zap.NewNop()})
@@ -290,7 +286,7 @@ func TestCertificatesAreCredentials(t *testing.T) {
 	}
 }
 
-// TestSubjectLimit: the limit of credentials holds for all who have shown them.
+// The viewer limit in a grant applies across all clients with the same subject.
 func TestSubjectLimit(t *testing.T) {
 	g := newTestGate(t)
 	for n, want := range []proxy.Reason{"", proxy.TooMany} {
@@ -302,8 +298,7 @@ func TestSubjectLimit(t *testing.T) {
 	}
 }
 
-// TestExpiredMeanwhile: a connection of RTSP that was let in begins nothing when
-// its credentials are over.
+// An authenticated RTSP connection cannot start a session after its credentials have expired.
 func TestExpiredGrantStartsNoRTSPSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newTestGate(t)
@@ -319,7 +314,6 @@ func TestExpiredGrantStartsNoRTSPSession(t *testing.T) {
 	})
 }
 
-// TestOptionsTakeNoPlace: they bring nothing that would need one.
 func TestOptionsRequestsTakeNoSlot(t *testing.T) {
 	g := newTestGate(t, "-admission.viewers=1")
 	for n := range 3 {
@@ -331,8 +325,7 @@ func TestOptionsRequestsTakeNoSlot(t *testing.T) {
 	}
 }
 
-// TestErrorsTakeNoPlace: who asks for what is not there is a viewer while he asks,
-// and no longer.
+// A client that receives only error responses holds a slot only while a request is open.
 func TestErrorResponsesKeepNoSlot(t *testing.T) {
 	g := newTestGate(t, "-admission.viewers=1")
 	admit := func(path string, n int) proxy.Ticket {
@@ -362,7 +355,7 @@ func TestErrorResponsesKeepNoSlot(t *testing.T) {
 	other.Failed()
 	other.Close()
 
-	// One good answer makes a viewer, whatever comes before and after it, and whichever ends first.
+	// One successful response keeps the slot, regardless of the order in which requests end.
 	good, bad := admit("/cam/a.ts", 1), admit("/cam/b.ts", 1)
 	bad.Failed()
 	good.Close()
@@ -374,7 +367,7 @@ func TestErrorResponsesKeepNoSlot(t *testing.T) {
 	full("a viewer has got an error")
 }
 
-// among keeps the largest, whatever comes in which order.
+// insertTop keeps the largest elements in order, regardless of insertion order.
 func TestInsertTop(t *testing.T) {
 	top := make([]viewerCount, 0, 5)
 	for i := range 100 {

@@ -16,7 +16,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// gateOf is a Gate with the given flags, as "-admission.viewers=2".
+// newTestGate returns a Gate configured with flags such as "-admission.viewers=2".
 func newTestGate(t testing.TB, flags ...string) *Gate {
 	t.Helper()
 	fs := flag.NewFlagSet("gate", flag.ContinueOnError)
@@ -29,11 +29,12 @@ func newTestGate(t testing.TB, flags ...string) *Gate {
 	if err != nil {
 		t.Fatal(err)
 	}
-	g.overload.measure = func(time.Time) resourceUsage { return resourceUsage{unknown, unknown, unknown} } // this machine is not what is tested
+	// ignore the load of the test machine
+	g.overload.measure = func(time.Time) resourceUsage { return resourceUsage{unknown, unknown, unknown} }
 	return g
 }
 
-// admit checks and admits, as front and modes do.
+// admit calls Check and then Admit, as a listener and a mode do.
 func (g *Gate) admit(v *proxy.Viewer) (proxy.Ticket, error) {
 	if err := g.Check(context.Background(), v); err != nil {
 		return nil, err
@@ -41,12 +42,12 @@ func (g *Gate) admit(v *proxy.Viewer) (proxy.Ticket, error) {
 	return g.Admit(context.Background(), v)
 }
 
-// userLine is a line of a file of users.
+// userLine returns an htdigest line for the users file.
 func userLine(name, password string) string {
 	return fmt.Sprintf("%s:Weir:%x\n", name, md5.Sum([]byte(name+":Weir:"+password)))
 }
 
-// keysText is a file of keys of tests.
+// keysText is the content of a signing key file for tests.
 var keysText = []byte("k1 a1b2a1b2a1b2a1b2a1b2a1b2a1b2a1b2\n")
 
 func TestMain(m *testing.M) { proxytest.Main(m) }

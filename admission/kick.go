@@ -13,21 +13,21 @@ import (
 	"weir/proxy"
 )
 
-// maxExpelled is how many viewers are kept out at once who were thrown out; the first ones are forgotten.
+// maxKicked bounds the list of disconnected viewers that may not reconnect yet. The oldest entry is evicted first.
 const maxKicked = 10_000
 
-// A viewerStatus is what operators see of a viewer.
+// A viewerStatus is a viewer as listed by the admin API.
 type viewerStatus struct {
-	ID       string    `json:"id"` // of this node, and never used again
+	ID       string    `json:"id"` // unique on this node, and never reused
 	Address  string    `json:"address"`
 	User     string    `json:"user,omitempty"`
-	Path     string    `json:"path"`     // over HTTP the folder of a stream, or a file
-	Protocol string    `json:"protocol"` // rtsp or http
+	Path     string    `json:"path"`     // the stream; for an HTTP origin, a playlist's folder or a file
+	Protocol string    `json:"protocol"` // "rtsp" or "http"
 	Since    time.Time `json:"since"`
 	Bytes    int64     `json:"sent_bytes"`
 }
 
-// status needs the ledger's mutex.
+// status returns the admin API entry for the slot. The slot table's mutex must be held.
 func (p *slot) status() viewerStatus {
 	s := viewerStatus{ID: formatID(p.id), Address: p.addr.String(), User: p.subject, Path: p.stream, Protocol: "rtsp",
 		Since: p.since, Bytes: p.total + p.sent.Load()}
@@ -39,15 +39,15 @@ func (p *slot) status() viewerStatus {
 
 func formatID(id uint64) string { return strconv.FormatUint(id, 36) }
 
-// firstID is where the viewers of a process begin to be numbered. An ID of the process before is nobody's,
-// unless a thousand viewers a second had come.
+// firstID returns the first viewer ID of a process. IDs do not collide with those of the previous process unless it
+// admitted more than 1000 viewers per second on average.
 func firstID(now time.Time) uint64 { return uint64(now.UnixMilli()) }
 
-// A wish says which viewers an operator wants to see. Its zero value is all.
+// A viewerFilter selects the viewers that the admin API lists. The zero value matches all.
 type viewerFilter struct {
-	prefix netip.Prefix // the zero Prefix for everywhere
+	prefix netip.Prefix // the zero Prefix matches any address
 	user   string
-	path   string // this one, and all below it
+	path   string // matches this path and everything below it
 }
 
 func (w *viewerFilter) matches(p *slot) bool {
@@ -55,12 +55,12 @@ func (w *viewerFilter) matches(p *slot) bool {
 		(w.path == "" || credentials.PathPrefixes{w.path}.Allows(p.stream))
 }
 
-// list returns the newest viewers of a wish, at most limit of them, and how many there are.
+// list returns up to limit viewers that match w, newest first, and the total number of matches.
 func (l *slotTable) list(w viewerFilter, limit int) (list []viewerStatus, total int) {
 	l.mu.Lock()
 	all := slices.Clone(l.slots)
 	l.mu.Unlock()
-	all = slices.DeleteFunc(all, func(p *slot) bool { return !w.matches(p) }) // what it looks at does not change
+	all = slices.DeleteFunc(all, func(p *slot) bool { return !w.matches(p) }) // reads only immutable fields
 	slices.SortFunc(all, func(a, b *slot) int { return cmp.Compare(b.id, a.id) })
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -71,8 +71,8 @@ func (l *slotTable) list(w viewerFilter, limit int) (list []viewerStatus, total 
 	return list, len(all)
 }
 
-// expel takes a viewer's place, and keeps them out of the stream until a time: players come back at once. It
-// returns what is to be ended.
+// kick frees the slot with the given ID and blocks its viewer from that stream until the given time, because players
+// reconnect immediately. It returns the connections and responses that the caller must end.
 func (l *slotTable) kick(id string, until time.Time) (client viewerStatus, served []proxy.Stopper, ok bool) {
 	n, err := strconv.ParseUint(id, 36, 64)
 	l.mu.Lock()
@@ -89,7 +89,7 @@ func (l *slotTable) kick(id string, until time.Time) (client viewerStatus, serve
 		served = append(served, v.served)
 	}
 	if l.kicked == nil {
-		l.kicked, _ = simplelru.NewLRU[httpSlotKey, time.Time](maxKicked, nil) // fails only for a size of 0
+		l.kicked, _ = simplelru.NewLRU[httpSlotKey, time.Time](maxKicked, nil) // fails only for size 0
 	}
 	l.kicked.Add(p.kickKey(), until)
 	client = p.status()
@@ -97,12 +97,12 @@ func (l *slotTable) kick(id string, until time.Time) (client viewerStatus, serve
 	return client, served, true
 }
 
-// seat is what a viewer is known by who comes back, over RTSP, too.
+// kickKey returns the key that identifies a kicked viewer when it reconnects, over HTTP or RTSP.
 func (id *viewerIdentity) kickKey() httpSlotKey {
 	return httpSlotKey{addr: id.client, subject: id.subject, stream: id.stream}
 }
 
-// keptOut needs mu. It says no to those who were thrown out a moment ago.
+// checkKicked returns a refusal if the viewer was kicked and is still blocked. l.mu must be held.
 func (l *slotTable) checkKicked(id *viewerIdentity, now time.Time) error {
 	if l.kicked == nil {
 		return nil

@@ -8,23 +8,20 @@ import (
 	"weir/proxy/playlist"
 )
 
-// A wrapper is what the gate does around the ladder: it learns from playlists
-// that go by, has viewers keep their token, in a cookie or in what playlists
-// name, paces downloads, and refuses what may be live to viewers who may have
-// recordings only.
-// What needs none of that passes untouched.
+// A middleware is the part of admission control that works on HTTP responses; see Gate.Wrap. Requests that need none of
+// it reach the next handler with their original ResponseWriter.
 type middleware struct {
 	next        proxy.Handler
 	streams     *streamIndex
-	isPlaying   func(*proxy.Viewer) bool // the stream of a file's folder
-	pace        proxy.BitRate            // 0 for none
+	isPlaying   func(*proxy.Viewer) bool // reports whether the viewer plays the stream of the file's folder
+	pace        proxy.BitRate            // 0 disables pacing
 	burst       proxy.Bytes
-	cookie      string   // its name; "" for none
-	tokenParams []string // of parameters that carry a token
-	tokenParam  string   // name of the parameter that URIs in playlists get; "" for none
+	cookie      string   // name of the token cookie; empty disables it
+	tokenParams []string // query parameters that may carry a token
+	tokenParam  string   // query parameter added to playlist URIs; empty disables that
 }
 
-// newWrap returns a proxy.Hitter if next is one.
+// newMiddleware wraps next. The result is a proxy.Hitter if next is one.
 func newMiddleware(next proxy.Handler, o *Options, s *streamIndex, watches func(*proxy.Viewer) bool) proxy.Handler {
 	w := &middleware{next: next, streams: s, isPlaying: watches, pace: o.Pace, burst: o.Burst, tokenParams: o.credentials().TokenParameters()}
 	switch o.Carry {
@@ -39,7 +36,7 @@ func newMiddleware(next proxy.Handler, o *Options, s *streamIndex, watches func(
 	return w
 }
 
-// ServeRTSP implements proxy.Handler: nothing of RTSP is to be done here.
+// ServeRTSP implements proxy.Handler. RTSP connections pass through unchanged.
 func (w *middleware) ServeRTSP(ctx context.Context, c *proxy.RTSPConn) { w.next.ServeRTSP(ctx, c) }
 
 // ServeHTTP implements proxy.Handler.
@@ -62,11 +59,11 @@ func (w *middleware) serve(rw http.ResponseWriter, r *http.Request) {
 		w.next.ServeHTTP(rw, r)
 		return
 	}
-	w.next.ServeHTTP(a, r) // a panic is an answer that breaks off: there is nothing to learn from it
+	w.next.ServeHTTP(a, r) // a panic skips finish, so that a truncated playlist is not parsed
 	a.finish()
 }
 
-// answer returns nil for a request that needs none.
+// newWriter returns a responseWriter for the request, or nil if the response needs no processing.
 func (w *middleware) newWriter(rw http.ResponseWriter, r *http.Request) *responseWriter {
 	k := playlist.Of(r.URL.Path)
 	if k.IsStreamResource() || k == playlist.Asset {
@@ -83,14 +80,13 @@ func (w *middleware) newWriter(rw http.ResponseWriter, r *http.Request) *respons
 	}
 }
 
-// paces reports whether answers may be paced. If the name does not tell, that depends on their
-// header. Numbered media is a segment for viewers who watch the stream beside it. Peers have viewers
-// of their own, and pace those.
+// canPace reports whether the response may be a download to pace; its header decides in the end. A numbered media file
+// is a segment if the viewer plays the stream of its folder. Peers pace their own viewers.
 func (w *middleware) canPace(v *proxy.Viewer, k playlist.Kind) bool {
 	return w.pace > 0 && (isStandalone(k) || k == playlist.Unknown) && !v.Peer && !(k == playlist.Numbered && w.isPlaying(v))
 }
 
-// A hitWrapper is a wrapper around a proxy.Hitter.
+// A hitMiddleware is a middleware that also offers the proxy.Hitter fast path.
 type hitMiddleware struct {
 	*middleware
 	hitter proxy.FastHandler
@@ -98,8 +94,8 @@ type hitMiddleware struct {
 
 var _ proxy.FastHandler = (*hitMiddleware)(nil)
 
-// Hit implements proxy.Hitter. It leaves to ServeHTTP what may have to be paced,
-// what a cookie is due with, and what has to be a recording. A playlist at hand has gone by before.
+// Hit implements proxy.Hitter. It declines responses that need pacing, a cookie, a token or a check for live content. A
+// cached playlist needs no parsing, because it went through ServeHTTP when it was fetched.
 func (w *hitMiddleware) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	k := playlist.Of(p.Path)
 	if p.Viewer.Recorded || !p.Head && w.canPace(p.Viewer, k) || cookieFor(w.cookie, p.Viewer, k) != nil || w.playlistToken(p.Viewer, p.Path) != "" {

@@ -20,8 +20,7 @@ import (
 
 const wrapMaster = "#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=7\nv/x.m3u8\n"
 
-// What of a playlist's answers is learned from: all that are whole and can be
-// read.
+// The middleware parses a playlist response only if it is complete and uncompressed.
 func TestWrapParsesPlaylists(t *testing.T) {
 	f := func(what string, want bool, method, path string, h http.HandlerFunc) {
 		t.Helper()
@@ -29,7 +28,7 @@ func TestWrapParsesPlaylists(t *testing.T) {
 		url := serveTCP(t, newMiddleware(handlerFunc{h}, &Options{}, s, neverPlaying))
 		req, _ := http.NewRequest(method, url+path, nil)
 		if res, err := http.DefaultClient.Do(req); err == nil {
-			io.Copy(io.Discard, res.Body) //nolint:errcheck // some break off
+			io.Copy(io.Discard, res.Body) //nolint:errcheck // some responses are aborted
 			res.Body.Close()
 		}
 		http.DefaultClient.CloseIdleConnections()
@@ -46,7 +45,7 @@ func TestWrapParsesPlaylists(t *testing.T) {
 				w.Header().Set(fields[i], fields[i+1])
 			}
 			w.WriteHeader(code)
-			io.WriteString(w, body) //nolint:errcheck // the viewer counts
+			io.WriteString(w, body) //nolint:errcheck // the test checks what the client receives
 		}
 	}
 	n := strconv.Itoa(len(wrapMaster))
@@ -82,7 +81,7 @@ func TestWrapParsesPlaylists(t *testing.T) {
 	})
 }
 
-// The cookie comes with what was given, with a refusal to be stored by others.
+// The token cookie is set on successful playlist and page responses, which are then marked private.
 func TestWrapCookie(t *testing.T) {
 	g := &credentials.Grant{Token: "a.b", Path: "/live"}
 	f := func(what, path string, v proxy.Viewer, wantCookie bool, wantControl string, h http.HandlerFunc) {
@@ -121,7 +120,7 @@ func TestWrapCookie(t *testing.T) {
 		if w.Header()["Set-Cookie"] != nil {
 			t.Error("set before the answer")
 		}
-		w.Write(nil) //nolint:errcheck // nothing
+		w.Write(nil) //nolint:errcheck // empty body
 	})
 	f("not found", "/live/x.m3u8", v, false, "", answer(404, ""))
 	f("elsewhere", "/live/x.m3u8", v, false, "", answer(302, ""))
@@ -130,7 +129,7 @@ func TestWrapCookie(t *testing.T) {
 	f("nobody", "/live/x.m3u8", proxy.Viewer{}, false, "", answer(200, ""))
 }
 
-// The fast path has neither cookies nor pace.
+// The fast path is declined for responses that need a cookie or pacing.
 func TestWrapHit(t *testing.T) {
 	hits := &fakeHitter{}
 	g := &credentials.Grant{Token: "a.b", Path: "/live"}
@@ -182,8 +181,7 @@ func TestWrapRTSP(t *testing.T) {
 	}
 }
 
-// What needs nothing is given the writer as it is; what is wrapped can still be
-// hijacked.
+// The ResponseWriter is wrapped only when necessary, and a wrapped one can still be hijacked.
 func TestWrapWriters(t *testing.T) {
 	f := func(path string, wantWrapped bool, o Options) {
 		t.Helper()
@@ -208,7 +206,7 @@ func TestWrapWriters(t *testing.T) {
 			t.Error(err)
 			return
 		}
-		io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\nhi") //nolint:errcheck // the viewer counts
+		io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\nhi") //nolint:errcheck // the test checks what the client receives
 		c.Close()
 	}, Options{Pace: 1}))
 	res, err := http.Get(url + "/a/x.mp4")
@@ -221,7 +219,7 @@ func TestWrapWriters(t *testing.T) {
 	}
 }
 
-// script is a handler that does what the bytes of the request's body say.
+// scriptedHandler interprets the request body as a sequence of ResponseWriter operations.
 func scriptedHandler(w http.ResponseWriter, r *http.Request) {
 	b, _ := io.ReadAll(r.Body)
 	next := func() int {
@@ -236,7 +234,7 @@ func scriptedHandler(w http.ResponseWriter, r *http.Request) {
 	fill := bytes.Repeat([]byte("0123456789abcde\n"), 5000)
 	h := w.Header()
 	h.Set("Content-Type", []string{"video/mp4", "text/plain", "application/octet-stream"}[next()%3])
-	left := len(fill) // no more than was said: net/http itself is of two minds about that
+	left := len(fill) // stay within Content-Length; net/http handles an excess inconsistently
 	if n := next(); n%2 == 0 {
 		left = n * next()
 		h.Set("Content-Length", strconv.Itoa(left))
@@ -252,7 +250,7 @@ func scriptedHandler(w http.ResponseWriter, r *http.Request) {
 		}
 		switch op {
 		case 0:
-			w.Write(fill[:n]) //nolint:errcheck // what arrives counts
+			w.Write(fill[:n]) //nolint:errcheck // the test compares the responses
 		case 1:
 			io.Copy(w, io.LimitReader(bytes.NewReader(fill), int64(n))) //nolint:errcheck // as above
 		case 2:
@@ -271,7 +269,7 @@ func scriptedHandler(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// With and without, viewers get the same.
+// The client receives the same response with and without the middleware.
 func FuzzWrapIsTransparent(f *testing.F) {
 	h := wrapFunc(scriptedHandler, Options{Pace: 1e13, Burst: 1000})
 	bare, wrap := serveQuietly(f, http.HandlerFunc(scriptedHandler)), serveQuietly(f, h)
@@ -303,7 +301,7 @@ func FuzzWrapIsTransparent(f *testing.F) {
 	})
 }
 
-// serveQuietly is for handlers that do what net/http logs.
+// serveQuietly is serveTCP for handlers that may panic, which net/http would otherwise log.
 func serveQuietly(t testing.TB, h http.Handler) (url string) {
 	t.Helper()
 	return serveTCP(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -316,7 +314,7 @@ func serveQuietly(t testing.TB, h http.Handler) (url string) {
 	}))
 }
 
-// A handler learns of a viewer's end as before.
+// Write errors reach the wrapped handler unchanged.
 func TestWrapPassesErrors(t *testing.T) {
 	broken := errors.New("broken")
 	h := wrapFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -342,7 +340,7 @@ func (w *brokenWriter) Header() http.Header       { return w.header }
 func (w *brokenWriter) WriteHeader(int)           {}
 func (w *brokenWriter) Write([]byte) (int, error) { return 0, w.err }
 
-// A segment costs no more with a gate around the ladder than without.
+// The middleware should add no measurable cost to a segment request.
 func BenchmarkWrapPassthrough(b *testing.B) {
 	next := &fakeHitter{handlerFunc: handlerFunc{func(http.ResponseWriter, *http.Request) {}}}
 	w := newMiddleware(next, &Options{Pace: 1e6, Cookie: "tok"}, newStreamIndex(), neverPlaying)
@@ -374,5 +372,5 @@ func BenchmarkWrapPassthrough(b *testing.B) {
 	hit("playlist", "/live/cam/index.m3u8", w.(proxy.FastHandler))
 }
 
-// watchesNothing is a viewer of whom no stream is known.
+// neverPlaying is an isPlaying function that is false for every viewer.
 func neverPlaying(*proxy.Viewer) bool { return false }

@@ -10,33 +10,32 @@ import (
 	"weir/proxy/playlist"
 )
 
-// An answer is what the ladder writes to where the gate has something to do with
-// it. Like all of its kind it is used by one goroutine at a time. What it does
-// not have itself, http.ResponseController finds below it.
+// A responseWriter sets the token cookie on a response, paces its body, or copies it for playlist parsing. It is not
+// safe for concurrent use.
 type responseWriter struct {
 	http.ResponseWriter
 	middleware *middleware
-	rc         *http.ResponseController // below
-	req        *http.Request            // its context ends with it
+	rc         *http.ResponseController // controls the underlying writer
+	req        *http.Request
 	kind       playlist.Kind
 	path       string
 
-	parsePlaylist bool         // from this playlist, if the header allows it
-	canPace       bool         // the same
-	cookie        *http.Cookie // to be set; nil for none
+	parsePlaylist bool // the body is a playlist to index, if the header allows that
+	canPace       bool
+	cookie        *http.Cookie // cookie to set; may be nil
 
-	wroteHeader bool // the final header is there
+	wroteHeader bool
 	length      int64
-	playlistBuf []byte // of the playlist, while learns
+	playlistBuf []byte // body so far, while parsePlaylist is true
 
-	pacer    *pacer    // nil for full speed
-	deadline time.Time // of writes, set by the ladder; zero for none
+	pacer    *pacer    // nil if the response is not paced
+	deadline time.Time // write deadline set by the next handler; zero if none
 }
 
-// Unwrap is for http.ResponseController.
+// Unwrap lets http.ResponseController reach the underlying writer.
 func (a *responseWriter) Unwrap() http.ResponseWriter { return a.ResponseWriter }
 
-// WriteHeader implements http.ResponseWriter. 1xx pass.
+// WriteHeader implements http.ResponseWriter. Informational (1xx) responses pass through.
 func (a *responseWriter) WriteHeader(code int) {
 	if code >= http.StatusOK {
 		a.inspectHeader(code)
@@ -44,7 +43,7 @@ func (a *responseWriter) WriteHeader(code int) {
 	a.ResponseWriter.WriteHeader(code)
 }
 
-// begin looks at the header and completes it, once.
+// inspectHeader adds the cookie to the final header, and decides on parsing and pacing. Later calls do nothing.
 func (a *responseWriter) inspectHeader(code int) {
 	if a.wroteHeader {
 		return
@@ -60,9 +59,8 @@ func (a *responseWriter) inspectHeader(code int) {
 	}
 }
 
-// readable reports whether a body can be learned from, and notes how long it is
-// to be: -1 if that is not said. Some players ask for playlists, too, by a range
-// that is all of them.
+// isParsable reports whether the body is a complete, uncompressed playlist of acceptable size, and sets a.length (-1 if
+// unknown). Some players request playlists with a range that covers the whole file.
 func (a *responseWriter) isParsable(code int, h http.Header) bool {
 	a.length = -1
 	if s := h.Get("Content-Length"); s != "" {
@@ -94,7 +92,7 @@ func (a *responseWriter) Write(b []byte) (n int, err error) {
 	return n, err
 }
 
-// copy keeps a playlist; one that is too long or breaks off is not learned from.
+// bufferPlaylist appends b to the playlist copy. It gives up on a playlist that is too large or fails to send.
 func (a *responseWriter) bufferPlaylist(b []byte, err error) {
 	if !a.parsePlaylist {
 		return
@@ -106,7 +104,7 @@ func (a *responseWriter) bufferPlaylist(b []byte, err error) {
 	a.playlistBuf = append(a.playlistBuf, b...)
 }
 
-// A copier is where a body that is read goes, too.
+// A playlistTee is an io.Writer that appends to the playlist copy of a responseWriter.
 type playlistTee responseWriter
 
 // Write implements io.Writer.
@@ -115,16 +113,15 @@ func (c *playlistTee) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// end is called when the answer is complete.
+// finish indexes the playlist, if any, once the response is complete.
 func (a *responseWriter) finish() {
-	a.inspectHeader(http.StatusOK) // as net/http does for a handler that said nothing
+	a.inspectHeader(http.StatusOK) // as net/http does for a handler that wrote nothing
 	if a.parsePlaylist && (a.length < 0 || a.length == int64(len(a.playlistBuf))) {
 		a.middleware.streams.addPlaylist(a.path, a.playlistBuf)
 	}
 }
 
-// ReadFrom implements io.ReaderFrom, so that files still go from disk to socket
-// without a copy (net/http's own ReadFrom); paced ones in pieces.
+// ReadFrom implements io.ReaderFrom, so that net/http can still use sendfile. Paced files are sent in chunks.
 func (a *responseWriter) ReadFrom(src io.Reader) (n int64, err error) {
 	a.inspectHeader(http.StatusOK)
 	switch {
@@ -138,8 +135,8 @@ func (a *responseWriter) ReadFrom(src io.Reader) (n int64, err error) {
 	return a.readPaced(src)
 }
 
-// readPieces takes a limit on src apart and puts its own in the place: net looks
-// for a file below one limit, not below two.
+// readPaced copies src in paced chunks. It unwraps an io.LimitedReader before applying its own, because package net
+// uses sendfile only for a file inside a single LimitedReader.
 func (a *responseWriter) readPaced(src io.Reader) (n int64, err error) {
 	limit, ok := src.(*io.LimitedReader)
 	if !ok {
@@ -161,16 +158,16 @@ func (a *responseWriter) readPaced(src io.Reader) (n int64, err error) {
 }
 
 // Flush implements http.Flusher.
-func (a *responseWriter) Flush() { _ = a.FlushError() } // what went wrong is said by the next write
+func (a *responseWriter) Flush() { _ = a.FlushError() } // the next write reports the error
 
-// FlushError is for http.ResponseController.
+// FlushError flushes the response. http.ResponseController calls it.
 func (a *responseWriter) FlushError() error {
 	a.inspectHeader(http.StatusOK)
 	return a.rc.Flush()
 }
 
-// SetWriteDeadline is for http.ResponseController: time that pacing takes is not
-// the viewer's.
+// SetWriteDeadline sets the write deadline and records it, so that pacing delays can extend it. http.ResponseController
+// calls it.
 func (a *responseWriter) SetWriteDeadline(t time.Time) error {
 	a.deadline = t
 	return a.rc.SetWriteDeadline(t)

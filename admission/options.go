@@ -12,74 +12,68 @@ import (
 	"weir/proxy"
 )
 
-// Options are the flags of the gate. A limit of zero is none.
+// Options holds the -admission.* flags. A limit of 0 means no limit.
 type Options struct {
-	// Viewers is how many there may be at once, PerClient from one address (of IPv6: one
-	// /64), PerStream of one stream, PerSubject with the same name in their credentials.
+	// Limits on concurrent viewers: in total, per client (an IPv4 address or an IPv6 /64), per stream, and per
+	// authenticated user.
 	Viewers, PerClient, PerStream, PerSubject int
-	// Rate is how many viewers may begin in a second, ClientRate of one address. Short
-	// bursts of as many as come in a second pass.
+	// Limits on new viewers per second, in total and per client. The burst size is one second's worth.
 	Rate, ClientRate float64
-	// Bandwidth is what all viewers together may need.
+	// Bandwidth limits the total bitrate reserved for viewers.
 	Bandwidth proxy.BitRate
-	// Assume is what somebody is taken to need of whom nothing is known yet, and of
-	// downloads for as long as they last; these at most a quarter of Bandwidth.
+	// Assume is the bitrate reserved for a viewer of a stream whose bitrate is unknown, and for a download.
 	Assume proxy.BitRate // default 2Mbit/s
-	// Classes give the share of Viewers and Bandwidth, in percent, that each class may
-	// fill: "gold=100,silver=85". Who has none of them is in the lowest; credentials that
-	// name another are told of in the log, once a minute.
+	// Classes gives the percentage of Viewers, PerStream and Bandwidth that each priority class may use, as in
+	// "gold=100,silver=85". Viewers without a known class are in the lowest one.
 	Classes Classes
-	// Window is how long a viewer over HTTP is one after it was last seen. Less
-	// than the length of two segments counts a viewer more than once.
+	// Window is how long an HTTP viewer keeps its slot after its last request. It should span at least two segments.
 	Window time.Duration // default 30s
-	// Connections is how many there may be at once, ClientConnections from one address
-	// that is no edge's.
+	// Limits on open connections, in total and per client. Edges and trusted proxies have no per-client limit.
 	Connections, ClientConnections int
-	// ShedCPU, ShedMemory and ShedFiles are the percentages of this process's CPUs, memory
-	// and file descriptors from which on no new viewers are let in.
+	// ShedCPU, ShedMemory and ShedFiles are the percentages of CPU, memory and file descriptors in use at which new
+	// viewers are refused.
 	ShedCPU, ShedMemory, ShedFiles int // default 95, 90, 90
 
-	// Allow and Deny are prefixes of addresses, or files of them. Deny wins; if
-	// there is any Allow, others are refused.
+	// Allow and Deny list IP prefixes, or files of prefixes. Deny takes precedence. If Allow is not empty, all other
+	// addresses are refused.
 	Allow, Deny StringList
-	// Ban is how many refusals for bad credentials or malformed input within a minute
-	// shut an address out; half as many if another edge tells that it has banned it.
-	Ban int // default 0: never
+	// Ban is the number of failed logins or malformed requests within a minute that gets an address banned. Half as
+	// many suffice if another edge has banned it.
+	Ban int // default 0, no automatic bans
 
-	// Keys is a file of keys for signed URLs.
+	// Keys is the path of the key file for signed URLs.
 	Keys string
-	// JWT is the URL of a JWKS, or a file with one, or with a key in PEM; JWTAlgorithms are
-	// the ones accepted (RFC 7518 §3.1); JWTIssuer and JWTAudience what iss and aud must be.
+	// JWT is the URL of a JWKS, or a file that holds a JWKS, PEM keys or an HMAC secret. JWTAlgorithms lists the
+	// accepted algorithms (RFC 7518 §3.1). JWTIssuer and JWTAudience are the required iss and aud claims.
 	JWT, JWTAlgorithms, JWTIssuer, JWTAudience string
-	// JWTPaths is "required" if tokens must have a claim about paths, or "optional".
-	JWTPaths string // default optional: a token without one opens every path
-	// Users is a file of names and passwords, Realm what viewers are told that they are for.
+	// JWTPaths is "required" if a JWT must have a path claim, or "optional".
+	JWTPaths string // default "optional": a token without a path claim covers every path
+	// Users is the path of the password file. Realm is the realm of Basic and Digest challenges.
 	Users, Realm string
-	// Hook is the URL that is asked with MediaMTX's fields, HookTimeout how long it may
-	// take, HookOpen whether viewers come in while it is down.
+	// Hook is the URL of a MediaMTX-compatible external authentication server, and HookTimeout its request timeout.
+	// HookOpen allows all viewers while that server is down.
 	Hook        string
 	HookTimeout time.Duration
 	HookOpen    bool
-	// Tokens are the names of parameters that carry a token.
-	Tokens StringList // none: token and jwt
-	// Carry is how the token of a playlist's or page's URL comes with what is asked for
-	// next: "cookie", "query" (in the URIs of playlists of HLS), or "off".
+	// Tokens lists the query parameters that may carry a token.
+	Tokens StringList // default: token and jwt
+	// Carry selects how a token in the URL of a playlist or page reaches segment requests: "cookie", "query" (added to
+	// the URIs in playlists and manifests), or "off".
 	Carry string // default cookie
 	// Cookie is the name of the cookie that carries a token.
 	Cookie string // default weir-token
 
-	// Cluster is "sum" to count the viewers of all edges and to tell of bans, or "off".
+	// Cluster is "sum" to apply limits across all edges and to share bans, or "off".
 	Cluster string
-	// Pace is the rate of each download that is neither live nor in segments, once Burst bytes
-	// have gone at full speed.
+	// Pace limits the bitrate of each file download after its first Burst bytes. Live streams and segments are exempt.
 	Pace  proxy.BitRate
 	Burst proxy.Bytes // default 8MiB
 
-	certificates bool           // Config.Certificates
-	trusted      []netip.Prefix // Config.Trusted
+	certificates bool           // copied from Config.Certificates
+	trusted      []netip.Prefix // copied from Config.Trusted
 }
 
-// Flags declares the gate's flags.
+// Flags declares the -admission.* flags on fs.
 func Flags(fs *flag.FlagSet) *Options {
 	o := &Options{}
 	fs.IntVar(&o.Viewers, "admission.viewers", 0, "how many viewers there may be at once. 0: no limit")
@@ -122,8 +116,7 @@ func Flags(fs *flag.FlagSet) *Options {
 	return o
 }
 
-// Validate reports all mistakes at once, each with its flag. What is wrong with
-// files, New says.
+// Validate reports every invalid option with its flag. It does not read files; New does.
 func (o *Options) Validate() error {
 	var errs []error
 	bad := func(is bool, format string, args ...any) {
@@ -159,7 +152,7 @@ func (o *Options) Validate() error {
 	return errors.Join(errs...)
 }
 
-// credentials are the options of the sources of credentials.
+// credentials returns the subset of the options that package credentials needs.
 func (o *Options) credentials() *credentials.Options {
 	c := &credentials.Options{
 		Keys: o.Keys, JWT: o.JWT, JWTAlgorithms: o.JWTAlgorithms, JWTIssuer: o.JWTIssuer, JWTAudience: o.JWTAudience, JWTPaths: o.JWTPaths,

@@ -13,42 +13,41 @@ import (
 )
 
 const (
-	shedHysteresis = 5                // percentage points below its limit at which shedding ends
-	unreadyDelay   = 10 * time.Second // of shedding, before balancers are told: they must not flap
-	unknown        = -1.0             // of a load: it cannot be measured here, or not yet
+	shedHysteresis = 5                // percentage points below the limit at which shedding stops
+	unreadyDelay   = 10 * time.Second // shedding must last this long to fail readiness, to avoid flapping
+	unknown        = -1.0             // a resourceUsage value that has not been or cannot be measured
 )
 
-// A load is what this process uses of what it may, in percent.
+// A resourceUsage is the process's use of each resource, as a percentage of what is available to it.
 type resourceUsage struct{ cpu, memory, files float64 }
 
-// pressure sheds new viewers while this node is short of something. Those who
-// are in stay.
+// A loadShedder refuses new viewers while the node is short of CPU, memory or file descriptors.
 type loadShedder struct {
 	limits  []*watermark
-	measure func(now time.Time) resourceUsage // called each second
+	measure func(now time.Time) resourceUsage // called once a second
 	log     *zap.Logger
 
-	newOptions atomic.Pointer[Options] // other limits, for the next look; nil for none
+	newOptions atomic.Pointer[Options] // limits for the next update to apply; nil if unchanged
 	last       atomic.Pointer[resourceUsage]
-	state      atomic.Pointer[overloadState] // nil while nobody is
+	state      atomic.Pointer[overloadState] // nil while not overloaded
 }
 
-// A shedding is why and since when new viewers are refused.
+// An overloadState records why and since when new viewers are refused.
 type overloadState struct {
 	since  time.Time
 	reason string
 }
 
-// A watermark is crossed upwards at its limit and downwards some points below,
-// or viewers would be let in and refused in turns. It is run's alone.
+// A watermark is an overload threshold with hysteresis, which keeps the node from flapping around its limit. Only
+// loadShedder.run uses it.
 type watermark struct {
 	resource string
-	limit    float64 // percent; 0 for none
+	limit    float64 // percent; 0 disables it
 	usage    func(resourceUsage) float64
 	over     bool
 }
 
-// newPressure sheds nobody before run.
+// newLoadShedder returns a shedder that refuses no viewer until run has measured an overload.
 func newLoadShedder(o *Options, log *zap.Logger) *loadShedder {
 	return &loadShedder{
 		limits: []*watermark{
@@ -61,7 +60,7 @@ func newLoadShedder(o *Options, log *zap.Logger) *loadShedder {
 	}
 }
 
-// run measures each second until ctx is done.
+// run samples resource usage once a second until ctx is done.
 func (p *loadShedder) run(ctx context.Context) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
@@ -97,7 +96,7 @@ func (p *loadShedder) update(now time.Time) {
 	p.set(msg, now)
 }
 
-// cross reports whether w is crossed, one way or the other.
+// cross updates w with a new measurement, and reports whether its state has changed.
 func (w *watermark) cross(percent float64) bool {
 	prev := w.over
 	switch {
@@ -131,7 +130,7 @@ func (p *loadShedder) set(msg string, now time.Time) {
 	p.state.Store(&overloadState{since, msg})
 }
 
-// check is nil while new viewers may come.
+// check returns a refusal while the node is overloaded.
 func (p *loadShedder) check() error {
 	s := p.state.Load()
 	if s == nil {
@@ -140,7 +139,7 @@ func (p *loadShedder) check() error {
 	return refuseWithRetry(proxy.Overloaded, s.reason, 5*time.Second, 10*time.Second)
 }
 
-// ready is why not, once new viewers have been refused for over ten seconds.
+// ready returns an error once the node has been overloaded for unreadyDelay.
 func (p *loadShedder) ready() error {
 	if s := p.state.Load(); s != nil && time.Since(s.since) > unreadyDelay {
 		return fmt.Errorf("overloaded: %s", s.reason)
@@ -148,10 +147,10 @@ func (p *loadShedder) ready() error {
 	return nil
 }
 
-// pressureStatus is pressure in the status page. What is not known is left out.
+// An overloadStatus is the load shedder's part of the status JSON. Unknown values are omitted.
 type overloadStatus struct {
-	CPU      *float64 `json:"cpu_percent,omitempty"`    // of GOMAXPROCS, over five seconds
-	Memory   *float64 `json:"memory_percent,omitempty"` // of the control group's, or else of the machine's
+	CPU      *float64 `json:"cpu_percent,omitempty"`    // of GOMAXPROCS, averaged over five seconds
+	Memory   *float64 `json:"memory_percent,omitempty"` // of the cgroup limit, or else of physical memory
 	Files    *float64 `json:"files_percent,omitempty"`  // of RLIMIT_NOFILE
 	Shedding bool     `json:"shedding"`
 	Why      string   `json:"why,omitempty"`
@@ -168,7 +167,7 @@ func (p *loadShedder) status() overloadStatus {
 	return st
 }
 
-// known is a percentage to one decimal place, nil for unknown.
+// roundPercent rounds a percentage to one decimal place. It returns nil for unknown.
 func roundPercent(percent float64) *float64 {
 	if percent < 0 {
 		return nil

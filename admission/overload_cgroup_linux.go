@@ -9,10 +9,10 @@ import (
 	"weir/proxy/cgroup"
 )
 
-// A group is a control group, and what its files say.
+// cgroupStats reads the CPU and memory files of a Linux cgroup, v1 or v2.
 type cgroupStats struct{ cgroup.Group }
 
-// processors is how many this group may use, infinite without a quota.
+// cpuQuota returns the number of CPUs that the cgroup may use, or +Inf if it has no quota.
 func (g cgroupStats) cpuQuota() float64 {
 	n := math.Inf(1)
 	for dir := range g.Dirs() {
@@ -22,15 +22,15 @@ func (g cgroupStats) cpuQuota() float64 {
 		} else if f := strings.Fields(readFile(dir + "/cpu.max")); len(f) == 2 {
 			quota, period = parseNumber(f[0]), parseNumber(f[1])
 		}
-		if quota > 0 && period > 0 { // "max" and -1 are no number
+		if quota > 0 && period > 0 { // "max" and -1 parse as 0
 			n = min(n, quota/period)
 		}
 	}
 	return n
 }
 
-// memory is the percentage used of the nearest limit, of this group or one that
-// it is in; unknown if there is none, or none below what the machine has.
+// memory returns the usage as a percentage of the nearest memory limit, of this cgroup or an ancestor. It returns
+// unknown if no limit is below the machine's memory.
 func (g cgroupStats) memory(machine float64) float64 {
 	name := "/memory.max"
 	if g.V1 {
@@ -45,9 +45,8 @@ func (g cgroupStats) memory(machine float64) float64 {
 	return unknown
 }
 
-// used is without the pages of files, which the kernel drops when it needs
-// memory. Those that were read more than once are no different: a cache that
-// sends from disk would look full for ever.
+// used returns the cgroup's memory usage without the page cache, which the kernel can reclaim. Active file pages are
+// excluded too, or a node that serves from its disk cache would always look full.
 func (g cgroupStats) used(dir string) float64 {
 	name, prefix := "/memory.current", ""
 	if g.V1 {
@@ -58,7 +57,7 @@ func (g cgroupStats) used(dir string) float64 {
 	return max(readNumber(dir+name)-files, 0)
 }
 
-// content is what a file holds; one that cannot be read holds nothing.
+// readFile returns the contents of a file, or "" if it cannot be read.
 func readFile(name string) string {
 	text, _ := os.ReadFile(name)
 	return string(text)
@@ -66,7 +65,7 @@ func readFile(name string) string {
 
 func readNumber(name string) float64 { return parseNumber(strings.TrimSpace(readFile(name))) }
 
-// field is the number behind a name at the beginning of a line, 0 if it is not there.
+// fieldValue returns the number on the line of text that begins with name, or 0.
 func fieldValue(text, name string) float64 {
 	for line := range strings.Lines(text) {
 		if f := strings.Fields(line); len(f) > 1 && f[0] == name {
@@ -76,8 +75,7 @@ func fieldValue(text, name string) float64 {
 	return 0
 }
 
-// number reads a count, 0 for what is none. A float64 is exact enough for all
-// that are there.
+// parseNumber parses an unsigned integer, and returns 0 on error. A float64 is precise enough for percentages.
 func parseNumber(s string) float64 {
 	n, err := strconv.ParseUint(s, 10, 64)
 	if err != nil {

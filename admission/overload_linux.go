@@ -11,18 +11,17 @@ import (
 	"weir/proxy/cgroup"
 )
 
-// manyFiles is how many open ones are counted name by name only so often: 10 000
-// names take some 10 ms.
+// Above manyFiles open files, they are counted only every manyFilesInterval. Listing 10,000 takes about 10 ms.
 const (
 	manyFiles         = 1000
 	manyFilesInterval = 5 * time.Second
 )
 
-// A sampler measures this process. It is used by one goroutine.
+// A usageSampler measures the resource usage of this process. It is not safe for concurrent use.
 type usageSampler struct {
 	cpu         cpuWindow
-	totalMemory float64 // bytes of memory; 0 if not known
-	open        int     // files, as counted last
+	totalMemory float64 // bytes; 0 if unknown
+	open        int     // open files at the last count
 	counted     time.Time
 }
 
@@ -34,8 +33,8 @@ func newSampler() func(time.Time) resourceUsage {
 	}
 }
 
-// processors is of GOMAXPROCS, or of the control group's quota where that is
-// less: the runtime rounds it up, and to 2 at least.
+// cpuPercent returns the CPU usage relative to GOMAXPROCS, or to the cgroup quota if that is lower. The runtime rounds
+// the quota up, and to at least 2.
 func (m *usageSampler) cpuPercent(g cgroupStats, now time.Time) float64 {
 	var u unix.Rusage
 	if err := unix.Getrusage(unix.RUSAGE_SELF, &u); err != nil {
@@ -45,21 +44,21 @@ func (m *usageSampler) cpuPercent(g cgroupStats, now time.Time) float64 {
 	return m.cpu.add(cpuTime{now, used}, min(float64(runtime.GOMAXPROCS(0)), g.cpuQuota()))
 }
 
-// A cpuWindow holds the samples of the last five seconds and one before them.
+// A cpuWindow holds the CPU time samples of the last five seconds, plus the one before.
 type cpuWindow []cpuTime
 
 type cpuTime struct {
 	at   time.Time
-	used time.Duration // since the process began
+	used time.Duration // CPU time since the process started
 }
 
 const cpuSpan = 5 * time.Second
 
-// add returns the percentage of procs processors that were used over the last
-// five seconds, unknown while there are fewer: beginning takes much.
+// add records a sample and returns the usage of procs CPUs over the last five seconds, in percent. It returns unknown
+// during the first five seconds, when startup work would look like overload.
 func (w *cpuWindow) add(t cpuTime, procs float64) float64 {
 	*w = append(*w, t)
-	// Ticks come a little early and late, and the window is about five of them.
+	// Allow 5% for timer jitter, so that the window spans five ticks.
 	for len(*w) > 1 && t.at.Sub((*w)[1].at) >= cpuSpan-cpuSpan/20 {
 		*w = append((*w)[:0], (*w)[1:]...)
 	}
@@ -71,13 +70,12 @@ func (w *cpuWindow) add(t cpuTime, procs float64) float64 {
 	return 100 * float64(t.used-first.used) / (float64(span) * procs)
 }
 
-// memory is the control group's, and without a limit there this process's share
-// of the machine's.
+// memory returns the memory usage in percent: of the cgroup limit, or without one, RSS relative to physical memory.
 func (m *usageSampler) memory(g cgroupStats) float64 {
 	if percent := g.memory(m.totalMemory); percent >= 0 {
 		return percent
 	}
-	f := strings.Fields(readFile("/proc/self/statm")) // proc_pid_statm(5): the second is what is resident, in pages
+	f := strings.Fields(readFile("/proc/self/statm")) // the second field is RSS in pages; see proc_pid_statm(5)
 	if len(f) < 2 || m.totalMemory == 0 {
 		return unknown
 	}
@@ -98,8 +96,8 @@ func (m *usageSampler) files(now time.Time) float64 {
 	return 100 * float64(m.open) / float64(limit.Cur)
 }
 
-// openFiles counts them, 0 for not known. Since Linux 6.2 their number is the
-// size of the directory; before that it is 0, and the names are counted.
+// openFiles returns the number of open file descriptors, or 0 if unknown. Since Linux 6.2 that is the size of
+// /proc/self/fd. Older kernels report 0, so the directory is listed.
 func openFiles() int {
 	if i, err := os.Stat("/proc/self/fd"); err == nil && i.Size() > 0 {
 		return int(i.Size())
@@ -113,7 +111,7 @@ func countFiles() int {
 		return 0
 	}
 	defer d.Close()
-	n := -1 // the one that is reading
+	n := -1 // do not count d itself
 	for {
 		names, err := d.Readdirnames(1000)
 		n += len(names)

@@ -25,7 +25,7 @@ func TestCPUWindow(t *testing.T) {
 	}
 	s := time.Second
 	f(0, 0, 2, unknown)
-	f(1*s, 2*s, 2, unknown) // beginning takes all there is
+	f(1*s, 2*s, 2, unknown) // startup uses all CPUs
 	f(2*s, 4*s, 2, unknown)
 	f(3*s, 4*s, 2, unknown)
 	f(4*s, 4*s, 2, unknown)
@@ -33,14 +33,14 @@ func TestCPUWindow(t *testing.T) {
 	f(6*s, 5*s, 2, 30)
 	f(7*s, 5*s, 2, 10)
 	f(8*s, 6*s, 0.5, 80)
-	f(20*s, 6*s, 1, 0)    // the machine had no time for the gate
-	f(21*s, 19*s, 1, 100) // over 13 s: never over less than five
+	f(20*s, 6*s, 1, 0)    // a late sample after a stall
+	f(21*s, 19*s, 1, 100) // averaged over 13 s, because the window is never shorter than five
 	if len(w) > 6 {
 		t.Errorf("%d samples are kept", len(w))
 	}
 }
 
-// writeGroup writes a file of a control group.
+// writeGroup writes a file in a fake cgroup hierarchy.
 func writeGroup(t *testing.T, name, text string) {
 	t.Helper()
 	if err := os.MkdirAll(filepath.Dir(name), 0o700); err != nil {
@@ -60,7 +60,7 @@ func TestCgroupMemory(t *testing.T) {
 		}
 	}
 	f(false, "/none", unknown)
-	f(false, "", unknown) // no group
+	f(false, "", unknown) // not in a cgroup
 	writeGroup(t, root+"/a/memory.max", "400\n")
 	writeGroup(t, root+"/a/memory.current", "300\n")
 	writeGroup(t, root+"/a/memory.stat", "anon 7\nfile 140\ninactive_file 100\nactive_file 40\n")
@@ -70,9 +70,9 @@ func TestCgroupMemory(t *testing.T) {
 	f(false, "/a/b", 40)
 	f(false, "/a/b/gone", 40)
 	writeGroup(t, root+"/a/b/memory.max", "100\n")
-	f(false, "/a/b", 1) // the nearest, not the tightest
+	f(false, "/a/b", 1) // the nearest limit applies, not the tightest
 	writeGroup(t, root+"/a/memory.max", "1000\n")
-	f(false, "/a", unknown) // as much as the machine has is no limit
+	f(false, "/a", unknown) // a limit equal to physical memory is ignored
 
 	writeGroup(t, root+"/memory/memory.limit_in_bytes", "500\n")
 	writeGroup(t, root+"/memory/memory.usage_in_bytes", "300\n")
@@ -99,7 +99,7 @@ func TestCgroupCPUQuota(t *testing.T) {
 	writeGroup(t, root+"/a/c/cpu.max", "200000 100000\n")
 	f(false, "/a", 0.5)
 	f(false, "/a/b", 0.5)
-	f(false, "/a/c", 0.5) // the tightest
+	f(false, "/a/c", 0.5) // the tightest quota applies
 	writeGroup(t, root+"/cpu/x/cpu.cfs_quota_us", "150000\n")
 	writeGroup(t, root+"/cpu/x/cpu.cfs_period_us", "100000\n")
 	writeGroup(t, root+"/cpu/y/cpu.cfs_quota_us", "-1\n")
@@ -108,11 +108,11 @@ func TestCgroupCPUQuota(t *testing.T) {
 	f(true, "/y", math.Inf(1))
 }
 
-// What is measured here is this process.
+// The sampler reflects CPU time, open files and memory that this process adds.
 func TestSamplerMeasuresProcess(t *testing.T) {
-	debug.FreeOSMemory() // or what is allocated below may be resident already
+	debug.FreeOSMemory() // otherwise the allocation below may reuse resident pages
 	measure, now := newSampler(), time.Now()
-	own := func() float64 { // of a control group others may have freed some meanwhile
+	own := func() float64 { // measure RSS, since other processes affect the cgroup
 		m := usageSampler{totalMemory: 1024 * fieldValue(readFile("/proc/meminfo"), "MemTotal:")}
 		return m.memory(cgroupStats{})
 	}
@@ -146,7 +146,7 @@ func TestSamplerMeasuresProcess(t *testing.T) {
 	runtime.KeepAlive(held)
 }
 
-// burn uses a processor for d, as the kernel counts it.
+// burnCPU spins until the process has used d of CPU time.
 func burnCPU(t *testing.T, d time.Duration) {
 	t.Helper()
 	used := func() time.Duration {
@@ -163,7 +163,7 @@ func burnCPU(t *testing.T, d time.Duration) {
 
 var sink uint64
 
-// Both ways of counting files agree.
+// The size of /proc/self/fd agrees with the number of its entries.
 func TestOpenFileCountsAgree(t *testing.T) {
 	for range 1500 {
 		f, err := os.Open(os.DevNull)
@@ -178,7 +178,7 @@ func TestOpenFileCountsAgree(t *testing.T) {
 	}
 }
 
-// Many files are not counted each second.
+// Above manyFiles, open files are counted only every manyFilesInterval.
 func TestManyFilesAreCountedLessOften(t *testing.T) {
 	m := &usageSampler{open: manyFiles, counted: testTime}
 	m.files(testTime.Add(4 * time.Second))

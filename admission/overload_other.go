@@ -4,7 +4,7 @@ package admission
 
 import "time"
 
-// newSampler measures nothing: elsewhere nobody is shed.
+// newSampler returns a sampler that measures nothing. Load shedding works only on Linux.
 func newSampler() func(time.Time) resourceUsage {
 	return func(time.Time) resourceUsage { return resourceUsage{unknown, unknown, unknown} }
 }

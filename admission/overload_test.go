@@ -14,7 +14,7 @@ import (
 	"weir/proxy"
 )
 
-// newTestPressure measures what it is told.
+// newTestShedder returns a loadShedder whose measurements are read from *now.
 func newTestShedder(o *Options, log *zap.Logger) (p *loadShedder, now *resourceUsage) {
 	now = &resourceUsage{unknown, unknown, unknown}
 	p = newLoadShedder(o, log)
@@ -46,13 +46,13 @@ func TestShedderWatermarks(t *testing.T) {
 	f(95, 0, 0, "cpu at 95 % of at most 95")
 	f(90.1, 0, 0, "cpu at 90 %")
 	f(90, 0, 0, "")
-	f(94, 0, 0, "") // not before the limit again
+	f(94, 0, 0, "") // shedding resumes only at the limit
 	f(0, 97, 0, "memory at 97 % of at most 90")
 	f(0, 86, 81, "memory")
 	f(0, 85, 81, "files at 81 %")
 	f(0, 0, 75, "")
 	f(250, 0, 0, "cpu")
-	f(unknown, unknown, unknown, "") // what is not known any more sheds nobody
+	f(unknown, unknown, unknown, "") // unknown usage ends shedding
 }
 
 func TestShedderSmallLimits(t *testing.T) {
@@ -60,7 +60,7 @@ func TestShedderSmallLimits(t *testing.T) {
 	*now = resourceUsage{100, 100, 100}
 	p.update(testTime)
 	wantReason(t, "limits of 0", p.check(), "")
-	// Shedding ends even where the limit is less than the step.
+	// Shedding also ends if the limit is below shedHysteresis.
 	p, now = newTestShedder(&Options{ShedCPU: 2}, zap.NewNop())
 	f := func(cpu float64, want proxy.Reason) {
 		t.Helper()
@@ -73,7 +73,7 @@ func TestShedderSmallLimits(t *testing.T) {
 	f(1, "")
 }
 
-// Balancers are told of shedding that lasts, not of a peak.
+// Sustained overload fails the readiness check, but a short peak does not.
 func TestShedderReadiness(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var now atomic.Pointer[resourceUsage]
@@ -87,7 +87,7 @@ func TestShedderReadiness(t *testing.T) {
 		synctest.Wait()
 		f := func(l resourceUsage, after time.Duration, want bool) {
 			t.Helper()
-			time.Sleep(100 * time.Millisecond) // between two ticks
+			time.Sleep(100 * time.Millisecond) // change the usage between two ticks
 			now.Store(&l)
 			time.Sleep(after)
 			synctest.Wait()
@@ -99,7 +99,7 @@ func TestShedderReadiness(t *testing.T) {
 		f(resourceUsage{99, 0, 0}, 8*time.Second, true)
 		f(resourceUsage{0, 0, 0}, 2*time.Second, true)
 		f(resourceUsage{99, 0, 0}, 9*time.Second, true)
-		f(resourceUsage{0, 95, 0}, 4*time.Second, false) // another reason, and no pause
+		f(resourceUsage{0, 95, 0}, 4*time.Second, false) // another resource continues the same overload
 		f(resourceUsage{0, 0, 0}, 1500*time.Millisecond, true)
 	})
 }
@@ -148,7 +148,7 @@ func TestShedderStatus(t *testing.T) {
 	f(`{"cpu_percent":97,"memory_percent":3,"files_percent":1,"shedding":true,"why":"cpu at 97 % of at most 95"}`)
 }
 
-// Promise: one atomic load for each new viewer.
+// The check should cost one atomic load.
 func BenchmarkShedderCheck(b *testing.B) {
 	p, _ := newTestShedder(&Options{ShedCPU: 95}, zap.NewNop())
 	p.update(testTime)

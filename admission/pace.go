@@ -13,16 +13,15 @@ import (
 )
 
 const (
-	// minPiece and maxPiece bound what a paced download is sent at once, in bytes.
-	// Between them it is what the rate brings in paceBeat.
+	// A paced download is written in chunks of paceInterval at the configured rate, within these bounds in bytes.
 	minChunk, maxChunk = 4 << 10, 64 << 10
-	// paceBeat is how much may be made up for when a timer was late or the viewer
-	// slow: more would be another burst, less would not reach the rate.
+	// paceInterval is also how much lost time a download may make up after a late timer or a slow client. More would
+	// allow a second burst, and less would not sustain the rate.
 	paceInterval = time.Second / 20
 )
 
-// pacerFor returns nil for what is not a download of more than burst bytes. What
-// is live has no length, and segments have names of their own.
+// pacerFor returns a pacer for a response, or nil unless it is a download of more than burst bytes. Live streams have
+// no Content-Length, and segments are recognized by name.
 func pacerFor(k playlist.Kind, code int, h http.Header, r proxy.BitRate, burst proxy.Bytes) *pacer {
 	length, err := strconv.ParseInt(h.Get("Content-Length"), 10, 64)
 	switch {
@@ -34,19 +33,18 @@ func pacerFor(k playlist.Kind, code int, h http.Header, r proxy.BitRate, burst p
 	return nil
 }
 
-// isMedia also takes the type of what has none.
+// isMedia reports whether a Content-Type is audio, video or application/octet-stream.
 func isMedia(contentType string) bool {
 	t, _, _ := strings.Cut(contentType, ";")
 	t = strings.ToLower(strings.TrimSpace(t))
 	return strings.HasPrefix(t, "video/") || strings.HasPrefix(t, "audio/") || t == "application/octet-stream"
 }
 
-// A pacer holds one download to a rate once a burst has gone. It is used by one
-// goroutine at a time.
+// A pacer limits the rate of one download after an initial burst. It is not safe for concurrent use.
 type pacer struct {
-	burst, length int64 // what is left of them, in bytes
+	burst, length int64 // remaining bytes
 	chunk         int64
-	limiter       *rate.Limiter // in bytes
+	limiter       *rate.Limiter // one token per byte
 }
 
 func newPacer(r proxy.BitRate, burst proxy.Bytes, length int64) *pacer {
@@ -56,8 +54,8 @@ func newPacer(r proxy.BitRate, burst proxy.Bytes, length int64) *pacer {
 	return &pacer{int64(burst), length, chunk, rate.NewLimiter(rate.Limit(perSecond), int(max(perInterval, chunk)))}
 }
 
-// take returns how many of n bytes may be sent, and in how long. What is too
-// much for the length is net/http's to refuse, at once.
+// take returns how many of n bytes may be written, and after what delay. Bytes beyond Content-Length are not delayed,
+// so that net/http rejects them immediately.
 func (p *pacer) take(n int64) (int64, time.Duration) {
 	if p.length == 0 {
 		return n, 0
@@ -74,10 +72,9 @@ func (p *pacer) take(n int64) (int64, time.Duration) {
 	return n, p.limiter.ReserveN(time.Now(), int(n)).Delay()
 }
 
-// next waits until some of n bytes may be sent and returns how many; it fails
-// when the viewer has gone. The write deadline stands still meanwhile: it is the
-// viewer's time, and this is ours. (Over HTTP/2 it would end the stream even
-// while nothing is written.)
+// waitForChunk waits until some of n bytes may be written, and returns how many. It fails if the client disconnects.
+// The write deadline is suspended meanwhile, because the delay is not the client's fault, and because an HTTP/2
+// deadline ends the stream even between writes.
 func (a *responseWriter) waitForChunk(n int64) (int64, error) {
 	n, wait := a.pacer.take(n)
 	if wait <= 0 {
@@ -96,7 +93,7 @@ func (a *responseWriter) waitForChunk(n int64) (int64, error) {
 
 func (a *responseWriter) setDeadline(t time.Time) {
 	if !a.deadline.IsZero() {
-		// Not supported in process, where no viewer is slow.
+		// In-process requests do not support deadlines, and need none.
 		_ = a.rc.SetWriteDeadline(t)
 	}
 }

@@ -24,7 +24,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// passTime lets time go by.
+// sleep blocks for d, on the synctest clock.
 func sleep(d time.Duration) { <-time.After(d) }
 
 func TestPacerFor(t *testing.T) {
@@ -41,7 +41,7 @@ func TestPacerFor(t *testing.T) {
 	f("/a.mp4", 200, "1001", "", true)
 	f("/a.mp4", 206, "1001", "multipart/byteranges", true)
 	f("/a.mp4", 200, "1000", "video/mp4", false)
-	f("/a.mp4", 200, "", "video/mp4", false) // live
+	f("/a.mp4", 200, "", "video/mp4", false) // no length, so a live stream
 	f("/a.mp4", 200, "x", "video/mp4", false)
 	f("/a.mp4", 404, "1001", "video/mp4", false)
 	f("/film", 200, "1001", "Video/MP4; codecs=x", true)
@@ -58,7 +58,7 @@ func TestPacerFor(t *testing.T) {
 	f("/a.js", 200, "1001", "application/octet-stream", false)
 }
 
-// Numbered media is paced as a film is, but not for those who watch the stream beside it.
+// A numbered media file is paced as a download, unless the viewer plays the stream of its folder.
 func TestPaceNumbered(t *testing.T) {
 	f := func(path string, watches, want bool) {
 		t.Helper()
@@ -73,7 +73,7 @@ func TestPaceNumbered(t *testing.T) {
 	f("/live/index.m3u8", false, false)
 }
 
-// The rate holds within 5 % over two seconds, whatever it is.
+// The pacer holds any rate to within 5% over ten seconds.
 func TestPacerRate(t *testing.T) {
 	f := func(r proxy.BitRate, write int64) {
 		t.Helper()
@@ -87,7 +87,7 @@ func TestPacerRate(t *testing.T) {
 					t.Fatalf("a piece of %d bytes", n)
 				}
 				if wait > 0 {
-					sleep(wait + 100*time.Microsecond) // timers are late
+					sleep(wait + 100*time.Microsecond) // simulate timer latency
 				}
 				sent += n
 			}
@@ -105,7 +105,7 @@ func TestPacerRate(t *testing.T) {
 	f(2e9, 64<<10)
 }
 
-// onPipes serves h in memory until the test ends.
+// pipeClient serves h over in-memory pipes until the test ends, and returns a client for it.
 func pipeClient(t *testing.T, h http.Handler, http2 bool) *http.Client {
 	l := proxytest.NewPipeListener()
 	p := new(http.Protocols)
@@ -114,7 +114,7 @@ func pipeClient(t *testing.T, h http.Handler, http2 bool) *http.Client {
 	srv := &http.Server{Handler: h, Protocols: p}
 	tr := &http.Transport{Protocols: p, DisableCompression: true, DialContext: l.DialContext}
 	var wg sync.WaitGroup
-	wg.Go(func() { srv.Serve(l) }) //nolint:errcheck // it is closed
+	wg.Go(func() { srv.Serve(l) }) //nolint:errcheck // returns when the server is closed
 	t.Cleanup(func() {
 		tr.CloseIdleConnections()
 		srv.Close()
@@ -123,7 +123,7 @@ func pipeClient(t *testing.T, h http.Handler, http2 bool) *http.Client {
 	return &http.Client{Transport: tr}
 }
 
-// wrapped is newWrap around a function.
+// wrapFunc returns f with the admission middleware around it.
 func wrapFunc(f http.HandlerFunc, o Options) proxy.Handler {
 	return newMiddleware(handlerFunc{f}, &o, newStreamIndex(), neverPlaying)
 }
@@ -132,8 +132,8 @@ type handlerFunc struct{ http.HandlerFunc }
 
 func (handlerFunc) ServeRTSP(context.Context, *proxy.RTSPConn) {}
 
-// film serves n bytes in writes of a size, each of which the viewer has lag to
-// take; how it ended goes to done.
+// downloadHandler serves n bytes in writes of the given size, each with a deadline of lag. It sends the final write
+// error to done.
 func downloadHandler(n, write int, lag time.Duration, done chan<- error) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "video/mp4")
@@ -141,7 +141,7 @@ func downloadHandler(n, write int, lag time.Duration, done chan<- error) http.Ha
 		rc, b := http.NewResponseController(w), make([]byte, write)
 		var err error
 		for sent := 0; sent < n && err == nil; sent += write {
-			rc.SetWriteDeadline(time.Now().Add(lag)) //nolint:errcheck // as rungs do
+			rc.SetWriteDeadline(time.Now().Add(lag)) //nolint:errcheck // as the modes do before each write
 			_, err = w.Write(b[:min(write, n-sent)])
 		}
 		done <- err
@@ -158,8 +158,8 @@ func getFrom(t *testing.T, c *http.Client, path string) *http.Response {
 	return res
 }
 
-// A download takes the time that it should, and the pauses are not the viewer's:
-// writes here take up to five seconds of pace and have 10 ms to be taken.
+// A paced download takes the expected time, and pacing does not use up the write deadline: here a write takes up to
+// five seconds and has a deadline of 10 ms.
 func TestPaceDownload(t *testing.T) {
 	f := func(http2 bool, burst, write int) {
 		t.Helper()
@@ -185,12 +185,12 @@ func TestPaceDownload(t *testing.T) {
 	}
 }
 
-// The limits of the ladder hold as before: through proxy/forward, which arms
-// every write of up to 64 KiB and, over HTTP/2, disarms it.
+// Pacing works with the write deadlines of proxy/forward, which sets one for every write of up to 64 KiB, and clears it
+// afterward on HTTP/2.
 func TestPaceThroughForward(t *testing.T) {
 	proxytest.Slow(t)
-	// In real time: net/http/httputil holds a lock while it writes, for which made-up time waits.
-	// One write takes 5 s of pace, and the viewer has 4 s.
+	// This test runs in real time, because net/http/httputil holds a mutex while writing, which stalls the synctest
+	// clock. One write takes 5 s of pacing, and its deadline is 4 s.
 	const size, perSecond, lag = 60_000, 10_000, 4 * time.Second
 	up := roundTripper(func(r *http.Request) (*http.Response, error) {
 		h := http.Header{"Content-Length": {strconv.Itoa(size)}, "Content-Type": {"video/mp4"}}
@@ -217,8 +217,7 @@ type roundTripper func(*http.Request) (*http.Response, error)
 
 func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
-// Who pauses gets no second burst afterwards, and who takes nothing at all is
-// still cut.
+// A client that pauses gets no second burst, and one that stops reading still hits the write deadline.
 func TestPacePausedViewer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const perSecond = 1_000_000
@@ -247,7 +246,7 @@ func TestPacePausedViewer(t *testing.T) {
 	})
 }
 
-// Who leaves ends the wait.
+// A client disconnect interrupts the pacing delay.
 func TestPaceViewerLeaves(t *testing.T) {
 	f := func(http2 bool) {
 		t.Helper()
@@ -269,7 +268,7 @@ func TestPaceViewerLeaves(t *testing.T) {
 	f(true)
 }
 
-// What is not a download of a viewer's has full speed.
+// Live streams, segments, playlists, page assets and peer requests are not paced.
 func TestOnlyDownloadsArePaced(t *testing.T) {
 	f := func(what, method, path string, length int, peer bool) {
 		t.Helper()
@@ -279,7 +278,7 @@ func TestOnlyDownloadsArePaced(t *testing.T) {
 				if length > 0 {
 					w.Header().Set("Content-Length", strconv.Itoa(length))
 				}
-				w.Write(make([]byte, 1_000_000)) //nolint:errcheck // the viewer counts
+				w.Write(make([]byte, 1_000_000)) //nolint:errcheck // the test checks what the client receives
 			}, Options{Pace: 8000, Burst: 1000})
 			c := pipeClient(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				h.ServeHTTP(w, r.WithContext(proxy.WithViewer(r.Context(), &proxy.Viewer{Peer: peer})))
@@ -306,8 +305,7 @@ func TestOnlyDownloadsArePaced(t *testing.T) {
 	f("peer", "GET", "/x.mp4", 1_000_000, true)
 }
 
-// Files over TCP, whole and in ranges: what arrives is what was asked for, in
-// about the time that it should take.
+// Whole files and ranges arrive intact over TCP, and no faster than the pace.
 func TestPaceFile(t *testing.T) {
 	t.Parallel()
 	const size, burst, perSecond = 3 << 20, 1 << 20, 4 << 20
@@ -355,7 +353,7 @@ func serveTCP(t testing.TB, h http.Handler) (url string) {
 	}
 	srv := &http.Server{Handler: h}
 	var wg sync.WaitGroup
-	wg.Go(func() { srv.Serve(l) }) //nolint:errcheck // it is closed
+	wg.Go(func() { srv.Serve(l) }) //nolint:errcheck // returns when the server is closed
 	t.Cleanup(func() {
 		srv.Close()
 		wg.Wait()
@@ -363,7 +361,7 @@ func serveTCP(t testing.TB, h http.Handler) (url string) {
 	return "http://" + l.Addr().String()
 }
 
-// net sends a file from disk to socket only if it finds it below one limit.
+// Pacing must keep the file inside a single io.LimitedReader, or package net cannot use sendfile.
 func TestPaceKeepsSendfile(t *testing.T) {
 	f, err := os.CreateTemp(t.TempDir(), "film")
 	if err != nil {
@@ -387,7 +385,7 @@ func TestPaceKeepsSendfile(t *testing.T) {
 	}
 }
 
-// files is a ResponseWriter that notes what it is given to send.
+// A sendfileRecorder is an http.ResponseWriter that counts calls of Write and ReadFrom.
 type sendfileRecorder struct {
 	header         http.Header
 	pieces, writes int

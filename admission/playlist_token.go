@@ -13,10 +13,9 @@ import (
 	"weir/proxy"
 )
 
-// carry returns a playlist (RFC 8216) in which every URI that is the edge's own
-// has the token of who asked for the playlist, as the parameter of the given
-// name: players resolve URIs against the playlist's without its query. URIs that
-// name a host are left alone, whoever that is shall not have the token.
+// addTokenToHLS adds the query parameter name=token to every relative URI in an HLS playlist (RFC 8216). Players drop
+// the query of the playlist URL when they resolve those URIs. URIs with a host are left unchanged, so that the token
+// does not leak to another server.
 func addTokenToHLS(playlist []byte, name, token string) []byte {
 	var b bytes.Buffer
 	b.Grow(len(playlist) + len(playlist)/2)
@@ -48,8 +47,7 @@ func addTokenToLine(line, name, token string) string {
 	return line[:begin] + withToken(line[begin:begin+length], name, token) + line[begin+length:]
 }
 
-// attribute is where the quoted value of an attribute begins; -1 if there is none
-// of that name (RFC 8216 §4.2).
+// attributeIndex returns the offset of the quoted value of an attribute in a playlist tag (RFC 8216 §4.2), or -1.
 func attributeIndex(line, name string) int {
 	quoted := false
 	for i := range len(line) {
@@ -64,7 +62,7 @@ func attributeIndex(line, name string) int {
 	return -1
 }
 
-// withToken leaves alone what has a scheme or a host, or the parameter already.
+// withToken appends name=token to the query of uri, unless uri may name another host or already has the parameter.
 func withToken(uri, name, token string) string {
 	if uri == "" || strings.HasPrefix(uri, "//") || strings.Contains(uri, "{$") || strings.ContainsFunc(uri, isUnsafeInURI) || hasScheme(uri) {
 		return uri
@@ -86,19 +84,17 @@ func withToken(uri, name, token string) string {
 	return base + sep + name + "=" + url.QueryEscape(token) + fragment
 }
 
-// hasScheme is RFC 3986 §3.1, and generous: a colon before anything that ends a
-// first segment.
+// hasScheme reports whether uri may begin with a scheme (RFC 3986 §3.1). Any colon in the first segment counts.
 func hasScheme(uri string) bool {
 	i := strings.IndexAny(uri, ":/?#")
 	return i >= 0 && uri[i] == ':'
 }
 
-// odd are characters that some players take for a slash, or leave out, and then
-// find a host.
+// isUnsafeInURI reports whether some players drop r or treat it as a slash, which could turn a path into a host name.
 func isUnsafeInURI(r rune) bool { return r <= ' ' || r == '\\' }
 
-// carryMPD is carry for a manifest of DASH (ISO/IEC 23009-1 §5.3.9). One that may resolve its URIs against another host is left
-// alone as a whole.
+// addTokenToMPD is addTokenToHLS for a DASH manifest (ISO/IEC 23009-1 §5.3.9). A manifest that might resolve its URIs
+// against another host is returned unchanged.
 func addTokenToMPD(manifest []byte, name, token string) []byte {
 	text := string(manifest)
 	for _, elsewhere := range []string{"BaseURL", "xml:base", "<!DOCTYPE"} {
@@ -113,15 +109,14 @@ func addTokenToMPD(manifest []byte, name, token string) []byte {
 	}))
 }
 
-// mpdURI is an attribute that names files.
+// mpdURI matches the MPD attributes that hold segment URLs or URL templates.
 var mpdURI = regexp.MustCompile(`\s(?:media|initialization|sourceURL|index)\s*=\s*(?:"[^"]*"|'[^']*')`)
 
-// maxCarried is how long a playlist may be, in bytes, whose URIs are given a token:
-// it is held until it is whole.
+// maxRewriteSize is the largest playlist, in bytes, that is buffered in order to add a token to its URIs.
 const maxRewriteSize = 1 << 20
 
-// carries returns the token that the URIs of a playlist are to have, "" for none:
-// the viewer came with it in the playlist's own URL.
+// playlistToken returns the token to add to the URIs of the requested playlist, or "". A token is added only if it came
+// in the playlist's own URL.
 func (w *middleware) playlistToken(v *proxy.Viewer, path string) string {
 	if w.tokenParam == "" || !strings.HasSuffix(strings.ToLower(path), ".m3u8") && !isMPD(path) {
 		return ""
@@ -137,8 +132,7 @@ func (w *middleware) playlistToken(v *proxy.Viewer, path string) string {
 
 func isMPD(path string) bool { return strings.HasSuffix(strings.ToLower(path), ".mpd") }
 
-// serveCarried has the playlist answered in full and in the clear, and hands it on
-// with the token.
+// serveWithToken requests the playlist whole and uncompressed from the next handler, and adds token to its URIs.
 func (w *middleware) serveWithToken(rw http.ResponseWriter, r *http.Request, token string) {
 	r = r.Clone(r.Context())
 	for _, name := range []string{"Accept-Encoding", "Range", "If-Range"} {
@@ -152,23 +146,23 @@ func (w *middleware) serveWithToken(rw http.ResponseWriter, r *http.Request, tok
 	c.finish()
 }
 
-// A carrier holds a playlist until it is whole. Anything else passes.
+// A tokenRewriter is an http.ResponseWriter that buffers a playlist and adds a token to its URIs. Error responses and
+// compressed bodies pass through.
 type tokenRewriter struct {
 	http.ResponseWriter
 	name, token   string
 	rewrite       func(text []byte, name, token string) []byte
-	passOversized bool // one that is too long passes as it is
+	passOversized bool // send an oversized body unchanged instead of failing
 	head          bool
 
 	wroteHeader, buffering bool
 	buf                    []byte
 }
 
-// Unwrap is for http.ResponseController.
+// Unwrap lets http.ResponseController reach the underlying writer.
 func (c *tokenRewriter) Unwrap() http.ResponseWriter { return c.ResponseWriter }
 
-// WriteHeader implements http.ResponseWriter. What is said of the body as the
-// origin has it is not true of this one.
+// WriteHeader implements http.ResponseWriter. It removes the validators and length of a body that will be rewritten.
 func (c *tokenRewriter) WriteHeader(code int) {
 	if code < http.StatusOK || c.wroteHeader {
 		c.ResponseWriter.WriteHeader(code)
@@ -207,13 +201,13 @@ func (c *tokenRewriter) Write(b []byte) (int, error) {
 		}
 		return c.ResponseWriter.Write(b)
 	case len(c.buf)+len(b) > maxRewriteSize:
-		return 0, http.ErrContentLength // it had said less, or nothing: the viewer sees that it breaks off
+		return 0, http.ErrContentLength // Content-Length was missing or too small; the response is aborted
 	}
 	c.buf = append(c.buf, b...)
 	return len(b), nil
 }
 
-// FlushError implements what http.ResponseController looks for.
+// FlushError flushes the response unless it is being buffered. http.ResponseController calls it.
 func (c *tokenRewriter) FlushError() error {
 	if c.buffering {
 		return nil
@@ -228,5 +222,5 @@ func (c *tokenRewriter) finish() {
 	text := c.rewrite(c.buf, c.name, c.token)
 	c.Header().Set("Content-Length", strconv.Itoa(len(text)))
 	c.ResponseWriter.WriteHeader(http.StatusOK)
-	c.ResponseWriter.Write(text) //nolint:errcheck // the viewer has gone
+	c.ResponseWriter.Write(text) //nolint:errcheck // the client has disconnected
 }

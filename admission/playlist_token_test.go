@@ -29,11 +29,11 @@ func TestAddTokenToHLS(t *testing.T) {
 	f("../up.ts\n", "../up.ts?token=x.y\n")
 	f("b.ts?token=other\n", "b.ts?token=other\n")
 	f("b.ts?mytoken=other\n", "b.ts?mytoken=other&token=x.y\n")
-	f("https://cdn.example/b.ts\n", "https://cdn.example/b.ts\n") // others' hosts
+	f("https://cdn.example/b.ts\n", "https://cdn.example/b.ts\n") // other hosts must not get the token
 	f("//cdn.example/b.ts\n", "//cdn.example/b.ts\n")
 	f("HTTP://cdn.example/b.ts\n", "HTTP://cdn.example/b.ts\n")
 	f("/\\\\cdn.example/b.ts\n", "/\\\\cdn.example/b.ts\n")
-	f("{$cdn}/b.ts\n", "{$cdn}/b.ts\n") // EXT-X-DEFINE may say anything
+	f("{$cdn}/b.ts\n", "{$cdn}/b.ts\n") // an EXT-X-DEFINE variable may expand to another host
 	f(" //cdn.example/b.ts\n", " //cdn.example/b.ts\n")
 	f("/\r/cdn.example/b.ts\n", "/\r/cdn.example/b.ts\n")
 	f("# a comment, URI=\"x\"\n", "# a comment, URI=\"x\"\n")
@@ -41,7 +41,8 @@ func TestAddTokenToHLS(t *testing.T) {
 	f("#EXT-X-PART:DURATION=0.3,URI=\"p1.mp4\",INDEPENDENT=YES\n", "#EXT-X-PART:DURATION=0.3,URI=\"p1.mp4?token=x.y\",INDEPENDENT=YES\n")
 	f("#EXT-X-KEY:METHOD=SAMPLE-AES,URI=\"skd://key\"\n", "#EXT-X-KEY:METHOD=SAMPLE-AES,URI=\"skd://key\"\n")
 	f("#EXT-X-KEY:METHOD=AES-128,URI=\"data:text/plain;base64,AA==\"\n", "#EXT-X-KEY:METHOD=AES-128,URI=\"data:text/plain;base64,AA==\"\n")
-	f("#EXT-X-MEDIA:NAME=\"a,URI=\\\"\",URI=\"a.m3u8\"\n", "#EXT-X-MEDIA:NAME=\"a,URI=\\\"\",URI=\"a.m3u8\"\n") // a quote has no escape: the name ends at it
+	// HLS has no escapes, so the quote ends NAME
+	f("#EXT-X-MEDIA:NAME=\"a,URI=\\\"\",URI=\"a.m3u8\"\n", "#EXT-X-MEDIA:NAME=\"a,URI=\\\"\",URI=\"a.m3u8\"\n")
 	f("#EXT-X-MEDIA:NAME=\"a,URI=b\",URI=\"a.m3u8\"\n", "#EXT-X-MEDIA:NAME=\"a,URI=b\",URI=\"a.m3u8?token=x.y\"\n")
 	f("#EXT-X-MEDIA:X-URI=\"b\",URI=\"a.m3u8\"\n", "#EXT-X-MEDIA:X-URI=\"b\",URI=\"a.m3u8?token=x.y\"\n")
 	f("#EXT-X-MAP:URI=\"open\n", "#EXT-X-MAP:URI=\"open\n")
@@ -50,7 +51,7 @@ func TestAddTokenToHLS(t *testing.T) {
 	}
 }
 
-// A manifest that has its files beside it names them with the token. One that may have them elsewhere stays as it is.
+// Relative segment URLs in an MPD get the token. URLs that may resolve to another host do not.
 func TestAddTokenToMPD(t *testing.T) {
 	f := func(in, want string) {
 		t.Helper()
@@ -71,7 +72,7 @@ func TestAddTokenToMPD(t *testing.T) {
 	}
 }
 
-// A manifest that is too long to hold passes as it is.
+// An MPD larger than maxRewriteSize is sent unchanged.
 func TestLongMPDIsNotRewritten(t *testing.T) {
 	long := strings.Repeat("<S media=\"a\"/>\n", 100_000)
 	w := newMiddleware(modeFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -87,8 +88,7 @@ func TestLongMPDIsNotRewritten(t *testing.T) {
 	}
 }
 
-// FuzzCarry checks that nothing else of a playlist changes, and that no URI with
-// a host gets the token.
+// Adding the token changes nothing else in a playlist, and no absolute URL gets it.
 func FuzzAddTokenToHLS(f *testing.F) {
 	f.Add([]byte("#EXTM3U\n#EXT-X-MAP:URI=\"init.mp4\"\nhttp://a/b.ts\nc.ts#d\n"))
 	f.Fuzz(func(t *testing.T, in []byte) {
@@ -108,8 +108,7 @@ func FuzzAddTokenToHLS(f *testing.F) {
 	})
 }
 
-// TestCarriedPlaylist asks through a Wrap as players do: only the playlist that
-// was asked for with a token in its URL has it in what it names.
+// The middleware adds the token to a playlist's URIs only if the token came in that playlist's URL.
 func TestPlaylistTokenRewriting(t *testing.T) {
 	const text = "#EXTM3U\n#EXTINF:4,\nseg0.ts\n"
 	chain := modeFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -133,7 +132,7 @@ func TestPlaylistTokenRewriting(t *testing.T) {
 		r.Header.Set("Accept-Encoding", "gzip")
 		r.Header.Set("Range", "bytes=0-")
 		if want == text || code != 200 && query == "" {
-			r.Header = http.Header{} // goes on as it came
+			r.Header = http.Header{} // this request is passed on unmodified
 		}
 		rec := httptest.NewRecorder()
 		w.ServeHTTP(rec, r)
@@ -150,7 +149,7 @@ func TestPlaylistTokenRewriting(t *testing.T) {
 	f("GET", "/a/index.m3u8", "?token=x.y", 200, "#EXTM3U\n#EXTINF:4,\nseg0.ts?token=x.y\n")
 	f("HEAD", "/a/index.m3u8", "?token=x.y", 200, "")
 	f("GET", "/a/none.m3u8", "?token=x.y", 404, "")
-	f("GET", "/a/index.m3u8", "", 200, text) // by a cookie or header
+	f("GET", "/a/index.m3u8", "", 200, text) // the token came in a cookie or header
 	f("GET", "/a/page.html", "?token=x.y", 200, text)
 }
 

@@ -14,21 +14,21 @@ import (
 	"weir/proxy"
 )
 
-// maxRates bounds how many clients have a bucket: 20 MB at most. Who is
-// forgotten has a full one again, which matters only to who has more addresses.
+// maxRateBuckets bounds the per-client token buckets to 20 MB. An evicted client starts with a full bucket, which only
+// helps an attacker with even more addresses.
 const maxRateBuckets = 1 << 16
 
-// rates limit how many viewers begin in a second, in all and of each client.
-// Nil rates limit nothing.
+// A rateLimiter limits new viewers per second with token buckets, in total and per client. A nil rateLimiter has no
+// limits.
 type rateLimiter struct {
-	perClient float64 // 0 for no limit
+	perClient float64 // 0 means no limit
 
-	mu      sync.Mutex    // both buckets are asked before either is taken from
-	total   *rate.Limiter // nil for no limit
+	mu      sync.Mutex    // makes checking and taking from both buckets atomic
+	total   *rate.Limiter // nil means no limit
 	clients *simplelru.LRU[netip.Addr, *rate.Limiter]
 }
 
-// newRates returns nil if neither Options.Rate nor Options.ClientRate is set.
+// newRateLimiter returns nil if neither Options.Rate nor Options.ClientRate is set.
 func newRateLimiter(o *Options) *rateLimiter {
 	if o.Rate <= 0 && o.ClientRate <= 0 {
 		return nil
@@ -37,18 +37,18 @@ func newRateLimiter(o *Options) *rateLimiter {
 	if o.Rate > 0 {
 		r.total = newBucket(o.Rate)
 	}
-	r.clients, _ = simplelru.NewLRU[netip.Addr, *rate.Limiter](maxRateBuckets, nil) // fails only for a size of 0
+	r.clients, _ = simplelru.NewLRU[netip.Addr, *rate.Limiter](maxRateBuckets, nil) // fails only for size 0
 	return r
 }
 
-// bucket has room for what comes in a second.
+// newBucket returns a token bucket whose burst size is one second's worth.
 func newBucket(perSecond float64) *rate.Limiter {
-	perSecond = min(perSecond, 1e9) // "Inf" is a number to package flag
+	perSecond = min(perSecond, 1e9) // package flag accepts "Inf"
 	return rate.NewLimiter(rate.Limit(perSecond), max(1, int(perSecond)))
 }
 
-// take counts a new viewer. Who is refused has taken nothing, and gets no
-// bucket: a crowd outside does not drive out the memory of those inside.
+// take takes a token from both buckets for a new viewer. A refused viewer takes none and gets no bucket, so that
+// refused clients cannot evict the buckets of admitted ones.
 func (r *rateLimiter) take(a netip.Addr, now time.Time) error {
 	if r == nil {
 		return nil
@@ -72,7 +72,7 @@ func (r *rateLimiter) take(a netip.Addr, now time.Time) error {
 	return nil
 }
 
-// full is what take would return, and takes nothing.
+// check returns the error that take would, without taking a token.
 func (r *rateLimiter) check(a netip.Addr, now time.Time) error {
 	if r == nil {
 		return nil
@@ -82,7 +82,7 @@ func (r *rateLimiter) check(a netip.Addr, now time.Time) error {
 	return r.checkBuckets(r.clientBucket(addresses.Client(a)), now)
 }
 
-// of is a client's bucket, nil for a full one. The caller holds mu.
+// clientBucket returns the bucket of a client. Nil stands for a full bucket. r.mu must be held.
 func (r *rateLimiter) clientBucket(c netip.Addr) *rate.Limiter {
 	l, _ := r.clients.Get(c)
 	return l
@@ -97,12 +97,12 @@ func (r *rateLimiter) checkBuckets(clientBucket *rate.Limiter, now time.Time) er
 	if wait <= 0 {
 		return nil
 	}
-	// They come back spread over half of the time again, or they would be one herd.
+	// Up to 50% jitter keeps refused clients from retrying all at once.
 	return &proxy.Refusal{Reason: proxy.TooFast, RetryAfter: wait + rand.N(wait/2+1),
 		Err: fmt.Errorf("%s, next one in %v", msg, wait)}
 }
 
-// until is how long there is no token in l.
+// tokenDelay returns the time until l has a token. It is zero or negative if one is available.
 func tokenDelay(l *rate.Limiter, now time.Time) time.Duration {
 	if l == nil {
 		return 0
@@ -111,7 +111,7 @@ func tokenDelay(l *rate.Limiter, now time.Time) time.Duration {
 	return time.Duration(missing / float64(l.Limit()) * float64(time.Second))
 }
 
-// len is how many clients have a bucket.
+// len returns the number of per-client buckets.
 func (r *rateLimiter) len() int {
 	if r == nil {
 		return 0

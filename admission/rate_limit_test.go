@@ -11,7 +11,7 @@ import (
 	"weir/proxy"
 )
 
-// taken is how many of n viewers may begin now.
+// countAllowed returns how many of n new viewers from address a the limiter allows at time now.
 func countAllowed(r *rateLimiter, a netip.Addr, n int, now time.Time) int {
 	got := 0
 	for range n {
@@ -61,7 +61,7 @@ func TestRatesClients(t *testing.T) {
 	f("2001:db8:0:1::1", 2)
 }
 
-// A refusal by one bucket leaves the other as it was.
+// A refusal by one bucket takes no token from the other.
 func TestRatesRefusalTakesNothing(t *testing.T) {
 	r := newRateLimiter(&Options{Rate: 10, ClientRate: 2})
 	if got := countAllowed(r, addr4(1), 100, testTime); got != 2 {
@@ -74,7 +74,7 @@ func TestRatesRefusalTakesNothing(t *testing.T) {
 	if got := countAllowed(r, addr4(2), 100, testTime); got != 0 {
 		t.Errorf("%d viewers over the rate of all", got)
 	}
-	now := testTime.Add(100 * time.Millisecond) // one token for all; the client's bucket has one and a bit
+	now := testTime.Add(100 * time.Millisecond) // the total bucket gains one token, and the client has one left
 	if got := countAllowed(r, addr4(2), 100, now); got != 1 {
 		t.Errorf("%d viewers after a tenth of a second, want 1", got)
 	}
@@ -93,7 +93,7 @@ func TestRateCheckTakesNoToken(t *testing.T) {
 	wantReason(t, "a second later", r.check(addr4(1), testTime.Add(time.Second)), "")
 }
 
-// Retry-After is when there is a token again, and up to half as much later.
+// Retry-After is the time until the next token, plus up to 50% jitter.
 func TestRatesRetryAfter(t *testing.T) {
 	f := func(all, each float64, want time.Duration) {
 		t.Helper()
@@ -138,7 +138,7 @@ func TestRatesAreBounded(t *testing.T) {
 	if n := r.len(); n != maxRateBuckets {
 		t.Errorf("%d buckets, want %d", n, maxRateBuckets)
 	}
-	// Who is refused by the rate of all gets none.
+	// A client that the total rate refuses gets no bucket.
 	r = newRateLimiter(&Options{Rate: 5, ClientRate: 1})
 	for i := range uint32(1000) {
 		r.take(addr4(i), testTime)
@@ -160,7 +160,7 @@ func TestRatesNil(t *testing.T) {
 	}
 }
 
-// Promise: nothing is allocated for a client that is known.
+// take should not allocate for a client that has a bucket.
 func BenchmarkRates(b *testing.B) {
 	r := newRateLimiter(&Options{Rate: 1e9, ClientRate: 1e9})
 	for i := range uint32(maxRateBuckets) {

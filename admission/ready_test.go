@@ -19,8 +19,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestReadyTellsOfTheHook: from the first question without an answer to the next
-// with one, at once and however long it is ago.
+// Ready reports a hook failure from the first failed request on, without the credentials in its URL.
 func TestReadyReportsHookFailure(t *testing.T) {
 	addr := proxytest.ClosedAddr(t)
 	g := newTestGate(t, "-admission.hook=http://me:hush@"+addr+"/auth?key=hush")
@@ -36,8 +35,7 @@ func TestReadyReportsHookFailure(t *testing.T) {
 	}
 }
 
-// TestReadyTellsOfFiles: of any that cannot be read, or is missing, until it is
-// there again and good.
+// Ready reports each kind of file as degraded while it is missing or invalid.
 func TestReadyReportsBadFiles(t *testing.T) {
 	f := func(flag, good, bad string) {
 		t.Helper()
@@ -54,7 +52,7 @@ func TestReadyReportsBadFiles(t *testing.T) {
 			}
 			write(good)
 			g := newTestGate(t, "-"+flag+"="+name, "-admission.shed-cpu=0", "-admission.shed-memory=0", "-admission.shed-files=0")
-			proxytest.Go(t, func(ctx context.Context) { g.Run(ctx) }) //nolint:errcheck // it has none
+			proxytest.Go(t, func(ctx context.Context) { g.Run(ctx) }) //nolint:errcheck // Run always returns nil
 			looks := func() { time.Sleep(10*reload.PollInterval + reload.PollInterval/2); synctest.Wait() }
 			fine := func(when string) {
 				t.Helper()
@@ -91,7 +89,7 @@ func TestReadyReportsBadFiles(t *testing.T) {
 	f("admission.jwt", publicKey(t), "no key")
 }
 
-// publicKey is one for JSON Web Tokens, as files have it.
+// publicKey returns a new Ed25519 public key in PEM.
 func publicKey(t *testing.T) string {
 	t.Helper()
 	key, _, err := ed25519.GenerateKey(nil)

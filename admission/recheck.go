@@ -13,19 +13,19 @@ import (
 )
 
 const (
-	// reviewEvery is how often those who are in are looked at. What an operator has changed is known
-	// a second later, and a viewer who was about to come in is found the next time: 7 s together.
+	// recheckInterval is how often admitted viewers are checked against the deny list and the users file. A file change
+	// takes effect within 7 s: one for the reload, and two rounds if the viewer was just being admitted.
 	recheckInterval = 3 * time.Second
-	// reviewed is how many are looked at without letting others to the ledger. It takes 0.2 ms.
+	// recheckBatchSize is the number of slots checked per acquisition of the table's mutex. A batch takes 0.2 ms.
 	recheckBatchSize = 1024
 )
 
-// A guest is who asked, and what they are served.
+// A requester holds what is needed to recheck an admitted viewer and to disconnect it.
 type requester struct {
-	addr        netip.Addr    // as it is, where identity.client may be a network
-	altAddr     *netip.Addr   // proxy.Viewer.Otherwise
-	inUsersFile bool          // grant.listed
-	served      proxy.Stopper // nil for what is over at once, and for a place over HTTP
+	addr        netip.Addr    // the full address; viewerIdentity.client may be a /64
+	altAddr     *netip.Addr   // from proxy.Viewer.Otherwise
+	inUsersFile bool          // from credentials.Grant.Listed
+	served      proxy.Stopper // nil for responses that complete immediately, and in an HTTP slot itself
 }
 
 func newRequester(ctx context.Context, v *proxy.Viewer) requester {
@@ -33,8 +33,8 @@ func newRequester(ctx context.Context, v *proxy.Viewer) requester {
 	return requester{addr: v.Addr.Addr(), altAddr: v.Otherwise, inUsersFile: ok && c.Listed, served: proxy.StopperFrom(ctx)}
 }
 
-// stays reports whether a guest may go on: an address that is denied may not, nor one that an operator has
-// banned, nor a user who is not in the file any more. Limits, and credentials that are over, are asked about only when something begins.
+// isStillAllowed reports whether an admitted viewer may stay: its address is neither denied nor manually banned, and
+// its user still exists. Limits and token expiry apply only at admission.
 func (g *Gate) isStillAllowed(w *requester, subject string) bool {
 	r := g.policy()
 	for _, a := range []*netip.Addr{&w.addr, w.altAddr} {
@@ -45,7 +45,7 @@ func (g *Gate) isStillAllowed(w *requester, subject string) bool {
 	return !w.inUsersFile || r.credentials.HasUser(subject)
 }
 
-// review ends what is served to those who may not stay. What is still there the next time is ended again.
+// recheckViewers disconnects the viewers that are no longer allowed. Any that remain are ended again in the next round.
 func (g *Gate) recheckViewers() {
 	n := 0
 	for left := g.slots.len(); left > 0; left -= recheckBatchSize {
@@ -66,8 +66,9 @@ func (l *slotTable) len() int {
 	return len(l.slots)
 }
 
-// leaving looks at the last of the first n places. Those without an open request it takes out, for the others it returns
-// what is to be ended. Places that go are filled from the end, which was looked at before.
+// recheckBatch checks the last recheckBatchSize of the first n slots. It frees idle HTTP slots that are no longer
+// allowed, and returns the sessions and responses that the caller must end. Iterating backward is safe because a
+// removed slot is replaced by the last one, which has been checked.
 func (l *slotTable) recheckBatch(n int, isAllowed func(w *requester, subject string) bool) (served []proxy.Stopper) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

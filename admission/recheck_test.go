@@ -14,12 +14,12 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// A fakeServed counts how often it was ended.
+// A fakeServed is a proxy.Served that counts calls of End.
 type fakeServed struct{ ends atomic.Int64 }
 
 func (s *fakeServed) End() { s.ends.Add(1) }
 
-// rewrite changes a file. Files are told apart by length and time, which in made-up time may be the same.
+// replaceFile replaces a file by renaming. Under synctest, size and mtime alone might not reveal the change.
 func replaceFile(t *testing.T, name, text string) {
 	t.Helper()
 	if err := os.WriteFile(name+".new", []byte(text), 0o600); err != nil {
@@ -30,7 +30,7 @@ func replaceFile(t *testing.T, name, text string) {
 	}
 }
 
-// served has a viewer admitted who is served something that lasts.
+// admitServed admits v with a fakeServed as its connection.
 func admitServed(t *testing.T, g *Gate, v *proxy.Viewer) (*fakeServed, proxy.Ticket) {
 	t.Helper()
 	if err := g.Check(context.Background(), v); err != nil {
@@ -44,15 +44,15 @@ func admitServed(t *testing.T, g *Gate, v *proxy.Viewer) (*fakeServed, proxy.Tic
 	return s, ticket
 }
 
-// running runs a gate in made-up time until the test ends it.
+// startGate runs g under synctest until stop is called.
 func startGate(g *Gate) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
-	go g.Run(ctx) //nolint:errcheck // it has none
+	go g.Run(ctx) //nolint:errcheck // Run always returns nil
 	return func() { cancel(); synctest.Wait() }
 }
 
-// TestDeniedViewersEnd: ten seconds after an address was written into the file, nobody of it is served
-// anything. A file with a mistake changes nothing, nor does it for others.
+// Viewers are disconnected within seconds after their address is added to the deny file. An invalid file changes
+// nothing, and other viewers stay.
 func TestDeniedViewersAreDisconnected(t *testing.T) {
 	deny := filepath.Join(t.TempDir(), "deny")
 	replaceFile(t, deny, "# nobody\n")
@@ -88,7 +88,7 @@ func TestDeniedViewersAreDisconnected(t *testing.T) {
 	})
 }
 
-// TestDeletedUsersEnd: so are users who are not in the file any more. Another password ends nobody.
+// Deleting a user disconnects its viewers. Changing its password does not.
 func TestDeletedUsersAreDisconnected(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "users")
 	replaceFile(t, file, userLine("ann", "a")+userLine("bob", "b"))

@@ -8,21 +8,20 @@ import (
 	"weir/proxy"
 )
 
-// refuse is a refusal with what the log is to say, which must not have anything
-// secret in it.
+// refuse returns a refusal whose cause is msg. The cause is logged, so it must not contain credentials.
 func refuse(reason proxy.Reason, msg string) *proxy.Refusal {
 	return &proxy.Refusal{Reason: reason, Err: errors.New(msg)}
 }
 
-// later is a refusal that asks to come back after a time between two, so that
-// those who are refused together do not come back together.
+// refuseWithRetry returns a refusal with a random Retry-After between low and high, so that refused clients do not
+// retry all at once.
 func refuseWithRetry(reason proxy.Reason, msg string, low, high time.Duration) *proxy.Refusal {
 	r := refuse(reason, msg)
 	r.RetryAfter = low + rand.N(high-low)
 	return r
 }
 
-// noRoom is one of those that say that somebody else has to leave first.
+// refuseAtLimit returns the refusal for a limit that has been reached, with a Retry-After of 2 to 10 seconds.
 func refuseAtLimit(reason proxy.Reason, msg string) *proxy.Refusal {
 	return refuseWithRetry(reason, msg, 2*time.Second, 10*time.Second)
 }

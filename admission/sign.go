@@ -2,10 +2,10 @@ package admission
 
 import "weir/admission/credentials"
 
-// A Claim is what a signed URL is good for.
+// A Claim describes what a signed URL grants.
 type Claim = credentials.Claim
 
-// Sign makes the token that stands in a signed URL: see credentials.Sign.
+// Sign returns the token for a signed URL. See [credentials.Sign].
 func Sign(keys []byte, kid string, c Claim) (token string, err error) {
 	return credentials.Sign(keys, kid, c)
 }

@@ -8,48 +8,48 @@ import (
 	"weir/proxy"
 )
 
-// A place is one viewer who is in: a session over RTSP, or over HTTP a client on
-// a stream, whose requests share it. It is their proxy.Ticket.
+// A slot is one admitted viewer: an RTSP session, or all HTTP requests of one client for one stream. It implements
+// proxy.Ticket.
 type slot struct {
 	table *slotTable
 	viewerIdentity
-	requester // over HTTP the one who came first
+	requester // for HTTP, that of the first request
 	id        uint64
 	since     time.Time
 	sent      atomic.Int64 // bytes since the last sample
 
-	// The ledger's mutex guards the rest.
+	// table.mu guards the fields below.
 	released   bool
-	total      int64         // bytes until the last sample
-	reserved   proxy.BitRate // what is set aside for it
-	estimated  bool          // which is not known, but what others need, or assumed
+	total      int64 // bytes sent up to the last sample
+	reserved   proxy.BitRate
+	estimated  bool // reserved is neither declared nor measured
 	meter      bitrateMeter
-	requests   *requestTicket // of the requests over HTTP that last; the others are only counted
-	open       int            // requests over HTTP being answered
-	failed     int            // of them, with an error
-	succeeded  bool           // one was answered well
-	seen       time.Time      // when the last of them ended
-	prev, next *slot          // of the ledger's list of idle ones, the one seen last first; nil while requests are open
-	index      int            // in the ledger's places
+	requests   *requestTicket // open HTTP requests that can be aborted; the others are only counted
+	open       int            // number of open HTTP requests
+	failed     int            // number of those that have failed
+	succeeded  bool           // at least one request has succeeded
+	seen       time.Time      // end of the last request
+	prev, next *slot          // links in the idle list; nil while a request is open
+	index      int            // position in table.slots
 }
 
-// An identity is what a viewer is counted by.
+// A viewerIdentity holds the client, user and stream that a viewer counts toward.
 type viewerIdentity struct {
-	// download says that over HTTP no playlist and no segment was asked for yet, only
-	// files; in a place, the ledger's mutex guards it and rate.
+	// download reports that an HTTP viewer has requested only files so far, no playlist or segment. In a slot, table.mu
+	// guards download and rate.
 	download bool
 	playlist bool        // a playlist or manifest has been requested; guarded like download
-	key      httpSlotKey // over HTTP; zero over RTSP
-	client   netip.Addr  // as client makes it
+	key      httpSlotKey // zero for RTSP
+	client   netip.Addr  // see addresses.Client
 	stream   string
 	subject,
 	class string
-	max  int           // places that the subject may have by its credentials; 0 for no limit
-	rate proxy.BitRate // what the stream is known to need; 0 if it is not
+	max  int           // the user's limit on concurrent viewers, from its credentials; 0 means none
+	rate proxy.BitRate // declared bitrate of the stream; 0 if unknown
 }
 
-// A webKey tells viewers over HTTP apart: by their address, and their subject if
-// they have one, as many may share either.
+// An httpSlotKey identifies an HTTP viewer of a stream by both address and user, since many viewers may share either
+// one.
 type httpSlotKey struct {
 	addr            netip.Addr
 	subject, stream string
@@ -58,8 +58,7 @@ type httpSlotKey struct {
 
 var _ proxy.Ticket = (*slot)(nil)
 
-// Declare implements proxy.Ticket. What is not known, 0, is taken to be what
-// others on the stream need.
+// Declare implements proxy.Ticket. A rate of 0 reserves the bitrate measured for other viewers of the stream.
 func (p *slot) Declare(rate proxy.BitRate) error { return p.table.declare(p, rate) }
 
 // Sent implements proxy.Ticket.
@@ -72,8 +71,8 @@ func (p *slot) Failed() {
 	p.failed++
 }
 
-// Close implements proxy.Ticket. A session has gone then; a viewer over HTTP is
-// one for a while longer, if he ever got an answer that was no error.
+// Close implements proxy.Ticket. An RTSP slot is freed immediately. An HTTP slot is kept for Options.Window if any of
+// its requests has succeeded.
 func (p *slot) Close() {
 	if p.key != (httpSlotKey{}) {
 		p.table.endRequest(p)
@@ -93,7 +92,7 @@ func (t continuousTicket) Close() {
 	t.Ticket.Close()
 }
 
-// free is the ticket of those who are not counted.
+// An unlimitedTicket is the ticket of a request that takes no slot.
 type unlimitedTicket struct{}
 
 func (unlimitedTicket) Declare(proxy.BitRate) error { return nil }
@@ -101,18 +100,18 @@ func (unlimitedTicket) Sent(int)                    {}
 func (unlimitedTicket) Failed()                     {}
 func (unlimitedTicket) Close()                      {}
 
-// A visit is the ticket of a request over HTTP that may last. The place knows it by that, and can end
-// it; others share the place itself, which costs less.
+// A requestTicket is the ticket of a long-lived HTTP request. Its slot links to it, so that the request can be aborted.
+// Short requests use the slot itself as their ticket, which avoids an allocation.
 type requestTicket struct {
 	*slot
 	requester
-	prev, next *requestTicket // of the place's, guarded by the ledger's mutex
-	closed     bool           // likewise
+	prev, next *requestTicket // links in slot.requests; guarded by the slot table's mutex, like closed
+	closed     bool
 }
 
 var _ proxy.Ticket = (*requestTicket)(nil)
 
-// ticket is what a viewer holds who has this place.
+// ticket returns the ticket for one session or request on the slot.
 func (p *slot) ticket(client requester) proxy.Ticket {
 	if client.served == nil || p.key == (httpSlotKey{}) {
 		return p

@@ -8,12 +8,11 @@ import (
 	"weir/proxy"
 )
 
-// egressFade is by how much the measured rate of all viewers moves towards the
-// last sample: HLS viewers load in bursts, and three seconds even them out.
+// The measured egress moves 1/egressSmoothing of the way toward each sample. HLS players fetch in bursts, which about
+// three seconds of smoothing evens out.
 const egressSmoothing = 3
 
-// sample measures what was sent since it was last called, sampleEvery ago, and
-// forgets who has left.
+// sample measures the bytes sent during the last sampleInterval, and frees expired HTTP slots.
 func (l *slotTable) sample(now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -34,7 +33,8 @@ func (l *slotTable) sample(now time.Time) {
 	l.egress += (proxy.BitRate(float64(bytes*8)/sampleInterval.Seconds()) - l.egress) / egressSmoothing
 }
 
-// measured replaces what was declared by what was seen. It needs mu.
+// setMeasured replaces a slot's reservation with its measured bitrate, and updates the average of its stream. l.mu must
+// be held.
 func (l *slotTable) setMeasured(p *slot, rate proxy.BitRate) {
 	l.reserve(p, rate)
 	s := l.streams[p.stream]
@@ -44,11 +44,11 @@ func (l *slotTable) setMeasured(p *slot, rate proxy.BitRate) {
 	s.rate += (rate - s.rate) / 4
 }
 
-// downloadShare is the part of the limit that a download counts at most.
+// A download reserves at most 1/downloadShare of the bandwidth limit.
 const downloadShare = 4
 
-// aside is what is set aside for a viewer over HTTP with an open request. It needs
-// mu. Of downloads, what others were seen to need says nothing.
+// requestRate returns the bandwidth to reserve for an HTTP viewer with an open request. Downloads ignore the measured
+// bitrate of the stream. l.mu must be held.
 func (l *slotTable) requestRate(id *viewerIdentity) proxy.BitRate {
 	if !id.download {
 		return l.estimateRate(id.stream, id.rate)
@@ -60,16 +60,15 @@ func (l *slotTable) requestRate(id *viewerIdentity) proxy.BitRate {
 	return rate
 }
 
-// sampleDownload measures what was sent for files, to find out who needs less than
-// was set aside. It needs mu.
+// sampleDownload lowers the reservation of a download that turns out to be slower than reserved. l.mu must be held.
 func (l *slotTable) sampleDownload(p *slot, bytes int64) {
 	if p.open > 0 && p.meter.add(bytes, true) {
 		l.reserve(p, min(p.meter.rate(), l.requestRate(&p.viewerIdentity)))
 	}
 }
 
-// watch makes a viewer who is in for files only one of a stream, if that is what he
-// asks for now and there is the bandwidth. It needs mu.
+// promote turns a download slot into a stream slot when its viewer requests a playlist or segment, provided that there
+// is enough bandwidth. l.mu must be held.
 func (l *slotTable) promote(p *slot, id *viewerIdentity) error {
 	if !p.download || id.download {
 		return nil
@@ -79,7 +78,7 @@ func (l *slotTable) promote(p *slot, id *viewerIdentity) error {
 		return err
 	}
 	p.download, p.rate, p.meter = false, id.rate, bitrateMeter{}
-	p.total += p.sent.Swap(0) // what was sent before were files
+	p.total += p.sent.Swap(0) // earlier bytes were downloads and must not be measured
 	l.reserve(p, rate)
 	p.estimated = id.rate == 0
 	l.notify()
@@ -88,25 +87,23 @@ func (l *slotTable) promote(p *slot, id *viewerIdentity) error {
 
 const (
 	sampleInterval = time.Second
-	// webSamples is how many of these make one over HTTP, where segments come in
-	// bursts: a mean over less than a segment says nothing.
+	// httpSampleSpan is the number of sample intervals that form one HTTP sample. Segments are fetched in bursts, so an
+	// average over less than a segment duration is meaningless.
 	httpSampleSpan = 10
-	// settled is after how much media what was measured counts, and how often it is
-	// looked at.
+	// measureInterval is the playback time between updates of a viewer's measured bitrate.
 	measureInterval = 10 * time.Second
 )
 
-// A meter finds out what a viewer needs: the 95th percentile of what was sent to
-// it. Time in which nothing was, in a pause, does not count.
+// A bitrateMeter measures a viewer's bitrate as the 95th percentile of recent samples. It ignores time in which nothing
+// was sent, such as a pause.
 type bitrateMeter struct {
-	rates   [30]proxy.BitRate // the last ones, in a ring
-	n       int               // ever
-	pending int64             // bytes of a sample that is not complete
-	ticks   int               // of that
+	rates   [30]proxy.BitRate // ring of the latest samples
+	n       int               // total number of samples
+	pending int64             // bytes of the incomplete sample
+	ticks   int               // intervals in the incomplete sample
 }
 
-// add takes what was sent in the last sampleEvery. It reports whether there is
-// something new to be had from rate.
+// add records the bytes sent in the last sampleInterval, and reports whether a new measurement is due.
 func (m *bitrateMeter) add(bytes int64, isHTTP bool) bool {
 	span := 1
 	if isHTTP {
@@ -126,7 +123,7 @@ func (m *bitrateMeter) add(bytes int64, isHTTP bool) bool {
 	return m.n%max(every, 1) == 0
 }
 
-// rate is the 95th percentile of the samples there are, of which there is one.
+// rate returns the 95th percentile of the samples. There must be at least one.
 func (m *bitrateMeter) rate() proxy.BitRate {
 	n := min(m.n, len(m.rates))
 	last := m.rates

@@ -11,36 +11,36 @@ import (
 	"weir/proxy"
 )
 
-// maxWeb bounds the viewers over HTTP that are remembered, whatever the limits: 60
-// MB of them, and 240 MB if all their paths are as long as a path may be.
+// maxHTTPSlots bounds the number of HTTP viewer slots regardless of the configured limits. They take 60 MB, or 240 MB
+// if every path has the maximum length.
 const maxHTTPSlots = 1 << 17
 
-// A ledger counts who is in. All of it is under one mutex: whether there is room
-// and to take it is one step, and no two viewers take the last place.
+// A slotTable tracks admitted viewers and enforces the viewer and bandwidth limits. One mutex guards everything, so
+// checking for a free slot and taking it is atomic.
 type slotTable struct {
 	o        *Options
-	checkNew func(netip.Addr) error // is asked last of those for whom there is room; may be nil
-	changes  chan struct{}          // of one: somebody has come or gone. Nil if nobody wants to know
+	checkNew func(netip.Addr) error // final check of a new viewer that fits the limits; may be nil
+	changes  chan struct{}          // signals that usage has changed; capacity 1; nil if usage is not gossiped
 
 	mu              sync.Mutex
-	slots           []*slot                                // in no order
-	lastID          uint64                                 // place.id
-	kicked          *simplelru.LRU[httpSlotKey, time.Time] // by identity.seat, until when; nil before the first
+	slots           []*slot // unordered
+	lastID          uint64
+	kicked          *simplelru.LRU[httpSlotKey, time.Time] // end of the block by kickKey; nil until the first kick
 	clients         map[netip.Addr]int
 	streams         map[string]*streamUsage
 	subjects        map[string]int
 	http            map[httpSlotKey]*slot
-	idle            slot          // the ends of the list of viewers over HTTP without an open request
-	reserved        proxy.BitRate // of all places
-	egress          proxy.BitRate // measured, of all places
-	minSubjectLimit int           // of all identity.max so far; 0 for none
-	remote          *clusterUsage // on other edges
+	idle            slot          // sentinel of the circular list of idle HTTP slots
+	reserved        proxy.BitRate // sum of slot.reserved
+	egress          proxy.BitRate // measured total, without downloads
+	minSubjectLimit int           // lowest viewerIdentity.max seen so far; 0 if none
+	remote          *clusterUsage // usage reported by other edges
 }
 
-// A streamCount is a stream somebody watches.
+// A streamUsage is the viewer count and bitrate of one stream.
 type streamUsage struct {
 	viewers int
-	rate    proxy.BitRate // that viewers were measured to need; 0 before that
+	rate    proxy.BitRate // measured bitrate per viewer; 0 until the first measurement
 }
 
 func newSlotTable(o *Options, begin func(netip.Addr) error) *slotTable {
@@ -53,8 +53,8 @@ func newSlotTable(o *Options, begin func(netip.Addr) error) *slotTable {
 	return l
 }
 
-// known is the place of a viewer over HTTP who is in, for what is asked now; nil for
-// none. It is vague if what it needs is only assumed.
+// reuse starts a request on the existing slot of an HTTP viewer, and reports whether its reservation is only an
+// estimate. It returns nil if there is no slot, or if a download slot must first be promoted.
 func (l *slotTable) reuse(id *viewerIdentity) (p *slot, estimated bool) {
 	if id.key == (httpSlotKey{}) {
 		return nil, false
@@ -69,8 +69,8 @@ func (l *slotTable) reuse(id *viewerIdentity) (p *slot, estimated bool) {
 	return p, p.estimated
 }
 
-// correct replaces what was assumed of a viewer who is in. That may be more than
-// there is: it keeps others out, not him.
+// correctEstimate replaces a slot's estimated reservation with a declared bitrate. That may exceed the bandwidth limit,
+// which then refuses new viewers but not this one.
 func (l *slotTable) correctEstimate(p *slot, rate proxy.BitRate) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -79,13 +79,13 @@ func (l *slotTable) correctEstimate(p *slot, rate proxy.BitRate) {
 	}
 }
 
-// set changes what is set aside for a viewer, known by now. mu is held.
+// reserve sets the bandwidth reserved for a slot. l.mu must be held.
 func (l *slotTable) reserve(p *slot, rate proxy.BitRate) {
 	l.reserved += rate - p.reserved
 	p.reserved, p.estimated = rate, false
 }
 
-// admit finds a viewer's place, or takes one.
+// admit returns the viewer's existing slot, or takes a new one.
 func (l *slotTable) admit(id *viewerIdentity, client requester, now time.Time) (*slot, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -118,14 +118,14 @@ func (l *slotTable) admit(id *viewerIdentity, client requester, now time.Time) (
 	return l.add(*id, client, now), nil
 }
 
-// watches reports whether a viewer over HTTP is in. l.mu is not held.
+// hasSlot reports whether an HTTP viewer holds a slot.
 func (l *slotTable) hasSlot(k httpSlotKey) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.http[k] != nil
 }
 
-// plays reports the same of one who has asked for a playlist or a segment.
+// isPlaying reports whether an HTTP viewer holds a slot and has requested a playlist or segment.
 func (l *slotTable) isPlaying(k httpSlotKey) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -133,15 +133,15 @@ func (l *slotTable) isPlaying(k httpSlotKey) bool {
 	return p != nil && !p.download
 }
 
-// knows reports whether any viewer of a client is in.
+// hasClient reports whether a client holds any slot.
 func (l *slotTable) hasClient(client netip.Addr) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.clients[client] > 0
 }
 
-// room needs mu. It says why there is none, cheap to tell or not: the viewer's
-// own limits first, so that he hears what he can do something about.
+// checkLimits returns a refusal if a new viewer would exceed a limit. The viewer's own limits come first, because it
+// can act on those. l.mu must be held.
 func (l *slotTable) checkLimits(id *viewerIdentity) error {
 	o, a := l.o, l.remote
 	subject := l.subjects[id.subject] + a.count(countBySubject, id.subject)
@@ -157,16 +157,16 @@ func (l *slotTable) checkLimits(id *viewerIdentity) error {
 		return refuseAtLimit(proxy.Full, "too many viewers")
 	}
 	if id.key == (httpSlotKey{}) {
-		return l.checkBandwidth(id.class, 0, 0) // it is going to be declared
+		return l.checkBandwidth(id.class, 0, 0) // an RTSP session declares its bitrate later
 	}
 	return l.checkBandwidth(id.class, 0, l.requestRate(id))
 }
 
-// over reports whether one more than n is too many; a limit of zero is none.
+// isAtLimit reports whether n has reached limit. A limit of 0 means none.
 func isAtLimit(n, limit int) bool { return limit > 0 && n >= limit }
 
-// bandwidth needs mu. It says whether what a viewer needs may change. Nothing
-// fits any more where all is in use, though the viewer's need is not known.
+// checkBandwidth returns a refusal if a reservation cannot change from prev to next. When the limit is used up, it
+// refuses even a viewer whose bitrate is still unknown. l.mu must be held.
 func (l *slotTable) checkBandwidth(class string, prev, next proxy.BitRate) error {
 	limit := l.bandwidthLimit(class)
 	if limit == 0 {
@@ -179,12 +179,12 @@ func (l *slotTable) checkBandwidth(class string, prev, next proxy.BitRate) error
 	return nil
 }
 
-// limitOf is the bandwidth that a class may fill; 0 for no limit.
+// bandwidthLimit returns the bandwidth that a class may use, or 0 if there is no limit.
 func (l *slotTable) bandwidthLimit(class string) proxy.BitRate {
 	return proxy.BitRate(l.o.Classes.share(class, int64(l.o.Bandwidth)))
 }
 
-// watching needs mu: how many watch a stream.
+// streamViewers returns the number of local viewers of a stream. l.mu must be held.
 func (l *slotTable) streamViewers(stream string) int {
 	if s := l.streams[stream]; s != nil {
 		return s.viewers
@@ -192,8 +192,8 @@ func (l *slotTable) streamViewers(stream string) int {
 	return 0
 }
 
-// guess is a rate, or if that is 0 what others on the stream were measured to need,
-// or what is assumed. mu is held.
+// estimateRate returns rate if it is known, or else the measured bitrate of the stream, or else Options.Assume. l.mu
+// must be held.
 func (l *slotTable) estimateRate(stream string, rate proxy.BitRate) proxy.BitRate {
 	if rate > 0 {
 		return rate
@@ -204,7 +204,8 @@ func (l *slotTable) estimateRate(stream string, rate proxy.BitRate) proxy.BitRat
 	return l.o.Assume
 }
 
-// enter needs mu. What it keeps of a request is copied: it would keep all of it.
+// add creates a slot. It clones the strings that it keeps, which would otherwise pin the whole request in memory. l.mu
+// must be held.
 func (l *slotTable) add(id viewerIdentity, client requester, now time.Time) *slot {
 	l.lastID++
 	id.stream, id.subject = strings.Clone(id.stream), strings.Clone(id.subject)
@@ -223,7 +224,7 @@ func (l *slotTable) add(id viewerIdentity, client requester, now time.Time) *slo
 		l.subjects[p.subject]++
 	}
 	if p.key != (httpSlotKey{}) {
-		p.served = nil // each request has its visit
+		p.served = nil // an HTTP slot tracks this per request, in requestTicket
 		p.key.stream = p.stream
 		if p.key.subject != "" {
 			p.key.subject = p.subject
@@ -237,7 +238,7 @@ func (l *slotTable) add(id viewerIdentity, client requester, now time.Time) *slo
 	return p
 }
 
-// changed is to be called when counts have. It never blocks.
+// notify signals the usage publisher that counts have changed. It never blocks.
 func (l *slotTable) notify() {
 	select {
 	case l.changes <- struct{}{}:
@@ -245,14 +246,14 @@ func (l *slotTable) notify() {
 	}
 }
 
-// leave gives a place back, once.
+// release frees a slot. Releasing it again does nothing.
 func (l *slotTable) release(p *slot) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.remove(p)
 }
 
-// remove needs mu.
+// remove is release with l.mu held.
 func (l *slotTable) remove(p *slot) {
 	if p.released {
 		return
@@ -281,13 +282,13 @@ func (l *slotTable) remove(p *slot) {
 	l.notify()
 }
 
-// declare says what a viewer is going to need.
+// declare reserves the bitrate that a stream declares, or an estimate if rate is 0.
 func (l *slotTable) declare(p *slot, rate proxy.BitRate) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	declared := withOverhead(rate)
 	rate = l.estimateRate(p.stream, declared)
-	if p.released || p.meter.n > 0 { // what was measured is better
+	if p.released || p.meter.n > 0 { // a measurement takes precedence
 		return nil
 	}
 	if err := l.checkBandwidth(p.class, p.reserved, rate); err != nil {
@@ -299,13 +300,13 @@ func (l *slotTable) declare(p *slot, rate proxy.BitRate) error {
 	return nil
 }
 
-// withOverhead adds what stands around media on the wire.
+// withOverhead adds 10% for packet and container overhead to a media bitrate.
 func withOverhead(rate proxy.BitRate) proxy.BitRate { return rate + rate/10 }
 
-// The list of idle viewers over HTTP begins and ends at ledger.idle; the one seen
-// last is first. All here but rest needs the ledger's mutex.
+// Idle HTTP slots form a circular list through slotTable.idle, most recently used first. The methods below require
+// l.mu, except for endRequest.
 
-// wake notes a request of a viewer who is in.
+// beginRequest counts an open request on an HTTP slot.
 func (l *slotTable) beginRequest(p *slot) {
 	if p.open++; p.open > 1 {
 		return
@@ -317,8 +318,7 @@ func (l *slotTable) beginRequest(p *slot) {
 	}
 }
 
-// rest notes that a request has been answered. One too many does no harm: the
-// viewer is forgotten earlier.
+// endRequest counts the end of a request on an HTTP slot. A surplus call only makes the slot expire earlier.
 func (l *slotTable) endRequest(p *slot) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -329,7 +329,7 @@ func (l *slotTable) endRequestLocked(p *slot) {
 	if p.released || p.open == 0 {
 		return
 	}
-	if p.failed > 0 { // this one or another that is open: which, makes no difference in the end
+	if p.failed > 0 { // which of the open requests failed does not matter
 		p.failed--
 	} else {
 		p.succeeded = true
@@ -337,11 +337,11 @@ func (l *slotTable) endRequestLocked(p *slot) {
 	if p.open--; p.open > 0 {
 		return
 	}
-	if !p.succeeded { // who asks for what is not there takes no place from others
+	if !p.succeeded { // a client that has only received errors must not keep a slot
 		l.remove(p)
 		return
 	}
-	if p.download { // it is over: the next one may be slower
+	if p.download { // the download is over, and the next one may have another bitrate
 		l.reserve(p, 0)
 		p.meter = bitrateMeter{}
 		l.notify()
@@ -358,14 +358,14 @@ func (p *slot) unlink() {
 	}
 }
 
-// forget takes out those who have not been seen for too long.
+// expireIdle frees the HTTP slots that have been idle for Options.Window.
 func (l *slotTable) expireIdle(now time.Time) {
 	for p := l.idle.prev; p != &l.idle && now.Sub(p.seen) >= l.o.Window; p = l.idle.prev {
 		l.remove(p)
 	}
 }
 
-// forgetOldest is false if there is nobody to be forgotten.
+// evictOldest frees the longest-idle HTTP slot, and reports whether there was one.
 func (l *slotTable) evictOldest() bool {
 	if l.idle.prev == &l.idle {
 		return false

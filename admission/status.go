@@ -11,19 +11,18 @@ import (
 	"weir/proxy"
 )
 
-// refusals counts what was said no to, by reason, of which there are few.
+// A refusalCounter counts refusals by reason, for both the metric and the status JSON.
 type refusalCounter struct {
 	metric *prometheus.CounterVec
 
 	mu       sync.Mutex
-	byReason map[proxy.Reason]uint64 // challenged among them
+	byReason map[proxy.Reason]uint64 // includes the pseudo-reason challenged
 }
 
-// challenged is what Unauthorized is counted as for those who are only asked for
-// credentials. Viewers are told no such reason.
+// challenged is the reason counted for a 401 sent to a request without credentials. It is never sent to clients.
 const challenged proxy.Reason = "challenged"
 
-// counted counts err, if it is one, and returns it.
+// countRefusal counts err if it is not nil, and returns it as a *proxy.Refusal.
 func (g *Gate) countRefusal(err error) error {
 	if err == nil {
 		return nil
@@ -58,7 +57,7 @@ func (g *Gate) registerMetrics(reg prometheus.Registerer) {
 	)
 }
 
-// A status is the gate's for the status page.
+// A gateStatus is the admission section of the status JSON.
 type gateStatus struct {
 	Viewers     int                     `json:"viewers"`
 	RTSP        int                     `json:"viewers_rtsp"`
@@ -77,13 +76,13 @@ type gateStatus struct {
 	Others      *clusterStatus          `json:"other_edges,omitempty"`
 }
 
-// A table is one that viewers can make grow, and how far.
+// A tableStatus is the current and maximum size of a table that clients can grow.
 type tableStatus struct {
 	Entries int `json:"entries"`
 	Max     int `json:"most"`
 }
 
-// others is what the other edges of the cluster have.
+// A clusterStatus is the combined usage of the other edges, in the status JSON.
 type clusterStatus struct {
 	Edges   int           `json:"edges"`
 	Viewers int           `json:"viewers"`

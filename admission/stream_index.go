@@ -11,47 +11,42 @@ import (
 )
 
 const (
-	// maxFolders and maxVariants bound what is remembered of playlists: some 300 bytes
-	// each, 3 KiB where paths are as long as they may be. What was of no use for
-	// longest goes first.
+	// maxFolders and maxVariants bound the LRU tables of streamIndex. An entry takes about 300 bytes, or 3 KiB with
+	// paths of the maximum length.
 	maxFolders  = 1 << 14
 	maxVariants = 1 << 14
-	// maxPlaylist is the longest playlist that is learned from, in bytes.
+	// maxPlaylist is the size in bytes of the largest playlist that is parsed.
 	maxPlaylist = 64 << 10
-	// maxParts is how many folders, and how many variants, one playlist may bring:
-	// it must not push all others out.
+	// maxPlaylistEntries is how many folders, and how many variants, one playlist may add. It keeps one playlist from
+	// evicting all others.
 	maxPlaylistEntries = 128
-	// ofVariants is the rate of a rendition: a variant's BANDWIDTH covers those that
-	// are played with it (RFC 8216 §4.3.4.2).
+	// renditionRate marks an alternative rendition, whose bitrate is included in the BANDWIDTH of its variants (RFC
+	// 8216 §4.3.4.2).
 	renditionRate proxy.BitRate = -1
 )
 
-// Streams know what belongs together over HTTP. A stream is the folder of its
-// playlist, and takes in the folders below it that the playlist names: those of
-// variants and renditions, and of segments. It may be used by any number of
-// goroutines at once.
+// A streamIndex groups the URLs of an HTTP origin into streams. A stream is the folder of its playlist, together with
+// the subfolders that the playlist references for variants, renditions and segments. It is safe for concurrent use.
 type streamIndex struct {
 	mu       sync.Mutex
 	folders  *simplelru.LRU[string, folderEntry]
-	variants *simplelru.LRU[string, proxy.BitRate] // by the path of their playlist
+	variants *simplelru.LRU[string, proxy.BitRate] // keyed by the path of the variant playlist
 }
 
-// A part is where a folder belongs.
+// A folderEntry assigns a folder to a stream.
 type folderEntry struct {
-	stream   string        // a folder above it, or the same
-	rate     proxy.BitRate // declared for what is in it; 0 for that of stream, or ofVariants
-	playlist string        // the playlist that says so
+	stream   string        // the folder itself or an ancestor
+	rate     proxy.BitRate // declared bitrate; 0 to inherit that of stream; or renditionRate
+	playlist string        // path of the playlist that references the folder
 }
 
-// newStreams returns empty tables.
 func newStreamIndex() *streamIndex {
-	folders, _ := simplelru.NewLRU[string, folderEntry](maxFolders, nil)     // fails for no size only
-	variants, _ := simplelru.NewLRU[string, proxy.BitRate](maxVariants, nil) // the same
+	folders, _ := simplelru.NewLRU[string, folderEntry](maxFolders, nil) // fails only for size 0
+	variants, _ := simplelru.NewLRU[string, proxy.BitRate](maxVariants, nil)
 	return &streamIndex{folders: folders, variants: variants}
 }
 
-// of returns the stream that a path is part of: a folder, or the path itself if
-// it is single, which is to say a download by itself.
+// streamOf returns the stream that path belongs to. That is a folder, or path itself if it is a standalone file.
 func (s *streamIndex) streamOf(path string) (stream string, single bool) {
 	if isStandalone(playlist.Of(path)) {
 		return path, true
@@ -59,8 +54,8 @@ func (s *streamIndex) streamOf(path string) (stream string, single bool) {
 	return s.folderStream(path), false
 }
 
-// around returns the stream of the folder in which path is, for what is single
-// too: a player takes a whole stream out of one file, by ranges.
+// folderStream returns the stream of the folder that contains path, even if path is a standalone file. Players may
+// fetch a whole stream from one file with range requests.
 func (s *streamIndex) folderStream(path string) string {
 	folder := folderOf(path)
 	s.mu.Lock()
@@ -74,9 +69,8 @@ func (s *streamIndex) folderStream(path string) string {
 	}
 }
 
-// rate returns what a playlist declares for a path of a stream: the rate of the
-// variant that it is part of, else the highest of the stream. It is 0 if nothing
-// is known, and for renditions, which variants include.
+// rate returns the declared bitrate for a path of a stream: that of its variant, or else the stream's highest. It
+// returns 0 if the bitrate is unknown, and for renditions, which their variants include.
 func (s *streamIndex) rate(stream, path string) proxy.BitRate {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -90,7 +84,7 @@ func (s *streamIndex) rate(stream, path string) proxy.BitRate {
 	return max(r, 0)
 }
 
-// rateOf is what is declared for a folder, or above it. mu is held.
+// folderRate returns the bitrate declared for a folder or its nearest ancestor in the stream. s.mu must be held.
 func (s *streamIndex) folderRate(folder string) proxy.BitRate {
 	for {
 		p, ok := s.folders.Get(folder)
@@ -101,12 +95,12 @@ func (s *streamIndex) folderRate(folder string) proxy.BitRate {
 	}
 }
 
-// learn takes in what a playlist names; see lesson.
+// addPlaylist parses the playlist or manifest at path, and indexes the folders and variants that it references.
 func (s *streamIndex) addPlaylist(path string, text []byte) {
 	if len(text) > maxPlaylist {
 		return
 	}
-	path = strings.Clone(path) // part of a request otherwise
+	path = strings.Clone(path) // do not pin the request in memory
 	l := playlistInfo{folder: folderOf(path), folders: map[string]proxy.BitRate{}, variants: map[string]proxy.BitRate{}}
 	if playlist.Of(path) == playlist.MPD {
 		if d, err := playlist.ReadMPD(text); err == nil {
@@ -117,7 +111,7 @@ func (s *streamIndex) addPlaylist(path string, text []byte) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	own, _ := s.variants.Get(path) // path may be the playlist of a variant itself
+	own, _ := s.variants.Get(path) // path may itself be a variant playlist
 	for folder, rate := range l.folders {
 		if rate == 0 {
 			rate = own
@@ -132,9 +126,8 @@ func (s *streamIndex) addPlaylist(path string, text []byte) {
 	}
 }
 
-// put keeps the outermost stream that claims a folder, and of several playlists
-// in that stream the one that declares most: they would else take turns. mu is
-// held.
+// put assigns a folder to a stream. The outermost stream that claims it wins, and within that stream the playlist with
+// the highest bitrate, so that the entry does not alternate. s.mu must be held.
 func (s *streamIndex) put(folder string, p folderEntry) {
 	old, ok := s.folders.Get(folder)
 	switch {
@@ -147,21 +140,20 @@ func (s *streamIndex) put(folder string, p folderEntry) {
 	s.folders.Add(folder, p)
 }
 
-// size is how many folders and variants are known, of maxFolders and maxVariants.
+// size returns the number of indexed folders and variants.
 func (s *streamIndex) size() (folders, variants int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.folders.Len(), s.variants.Len()
 }
 
-// isSingle reports whether a file is watched by itself, unless its viewer watches the stream of its
-// folder.
+// isStandalone reports whether a kind of file counts as a stream of its own, unless the viewer already plays the stream
+// of its folder.
 func isStandalone(k playlist.Kind) bool {
 	return k == playlist.Numbered || k == playlist.Download || k == playlist.Archive
 }
 
-// folderOf returns the folder that a path is in, without a slash at its end; "/"
-// is its own.
+// folderOf returns the parent folder of path, without a trailing slash unless it is "/".
 func folderOf(path string) string {
 	if i := strings.LastIndexByte(path, '/'); i > 0 {
 		return path[:i]
@@ -169,18 +161,16 @@ func folderOf(path string) string {
 	return "/"
 }
 
-// A lesson is what one playlist says about the stream that it is part of. Only
-// what is below the playlist's folder counts: nobody is to draw the viewers of
-// other streams to his own, and other hosts are none of ours.
+// A playlistInfo holds the folders and variant bitrates that one playlist references. Only URIs on this host and below
+// the playlist's folder count, so that a playlist cannot claim the viewers of another stream.
 type playlistInfo struct {
-	folder   string                   // the playlist's
-	folders  map[string]proxy.BitRate // below it; at most maxParts, as are variants
-	variants map[string]proxy.BitRate // by the path of their playlist
-	highest  proxy.BitRate            // of all variants
+	folder   string                   // folder of the playlist
+	folders  map[string]proxy.BitRate // referenced subfolders; at most maxPlaylistEntries, like variants
+	variants map[string]proxy.BitRate // keyed by the path of the variant playlist
+	highest  proxy.BitRate            // highest variant bitrate
 }
 
-// hls learns from a playlist of HLS: variants, renditions, or the segments of one that is a media
-// playlist.
+// addHLS adds the variants, renditions and segments of an HLS playlist.
 func (l *playlistInfo) addHLS(h *playlist.HLS) {
 	for _, v := range h.Variants {
 		if v.Rendition {
@@ -194,7 +184,7 @@ func (l *playlistInfo) addHLS(h *playlist.HLS) {
 	}
 }
 
-// mpd learns from an MPD.
+// addMPD adds the folders and bandwidth of a DASH manifest.
 func (l *playlistInfo) addMPD(d *playlist.DASH) {
 	l.highest = max(l.highest, proxy.BitRate(d.Bandwidth))
 	for _, folder := range d.Folders {
@@ -202,11 +192,11 @@ func (l *playlistInfo) addMPD(d *playlist.DASH) {
 	}
 }
 
-// add takes in one URI, and the rate that is declared for it.
+// add adds one URI with its declared bitrate.
 func (l *playlistInfo) add(uri string, rate proxy.BitRate) {
 	l.highest = max(l.highest, rate)
 	if rate == 0 && !strings.Contains(uri, "/") {
-		return // a segment beside its playlist, as nearly all are
+		return // the common case: a segment in the playlist's own folder
 	}
 	path, ok := l.resolve(uri)
 	if !ok {
@@ -220,7 +210,7 @@ func (l *playlistInfo) add(uri string, rate proxy.BitRate) {
 	}
 }
 
-// raise leaves m alone if it has enough already.
+// setMax raises m[key] to rate. It adds no key once m has maxPlaylistEntries.
 func setMax(m map[string]proxy.BitRate, key string, rate proxy.BitRate) {
 	old, ok := m[key]
 	if !ok && len(m) < maxPlaylistEntries || ok && rate > old {
@@ -228,9 +218,8 @@ func setMax(m map[string]proxy.BitRate, key string, rate proxy.BitRate) {
 	}
 }
 
-// resolve returns the canonical path that a URI means; false for other hosts and
-// for what is not below the playlist's folder. ".." is not followed: CleanPath
-// takes none.
+// resolve returns the canonical path of a URI, or false if it is on another host or outside the playlist's folder. URIs
+// that contain ".." are rejected.
 func (l *playlistInfo) resolve(uri string) (path string, ok bool) {
 	if i := strings.IndexAny(uri, "?#"); i >= 0 {
 		uri = uri[:i]

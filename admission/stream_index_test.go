@@ -101,7 +101,7 @@ func TestStreamRate(t *testing.T) {
 	f("/show", "/show/360p/1.ts", 8e5)
 	f("/show", "/show/360p/segs/1.ts", 8e5)
 	f("/show", "/show/trick/1.ts", 9e4)
-	f("/show", "/show/audio/en/1.aac", 0) // the variants' include it
+	f("/show", "/show/audio/en/1.aac", 0) // included in the variants' bitrates
 	f("/show", "/show/720p/x.mp4", 3e6)
 	f("/show", "/elsewhere/1.ts", 3e6)
 	f("/", "/1.ts", 0)
@@ -114,8 +114,7 @@ func TestStreamRate(t *testing.T) {
 	f("/dash", "/dash/video/sd/s-1.m4s", 5201000)
 }
 
-// Several variants in one folder: the playlist's own path tells them apart, the
-// segments' do not.
+// With several variants in one folder, each playlist has its own bitrate, and segments get the highest.
 func TestStreamRateOfFlatFolder(t *testing.T) {
 	s := newStreamIndex()
 	s.addPlaylist("/a/m.m3u8", []byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=100\nlo.m3u8\n#EXT-X-STREAM-INF:BANDWIDTH=900\nhi.m3u8\n"))
@@ -127,7 +126,7 @@ func TestStreamRateOfFlatFolder(t *testing.T) {
 	}
 }
 
-// Nobody takes viewers of another stream into his own.
+// A playlist cannot pull a folder outside its own into its stream.
 func TestPlaylistCannotClaimOtherFolders(t *testing.T) {
 	s := newStreamIndex()
 	uris := []string{"../b/x.m3u8", "/b/x.m3u8", "//b/b/x.m3u8", "https://h/a/b/x.m3u8", "x/../../b/x.m3u8", "%2e%2e/b/x.m3u8",
@@ -141,8 +140,8 @@ func TestPlaylistCannotClaimOtherFolders(t *testing.T) {
 	}
 }
 
-// Which of two playlists is seen last does not matter: viewers would be counted
-// twice.
+// A folder that two playlists reference belongs to the outer one in any parsing order. Otherwise viewers would be
+// counted twice.
 func TestOutermostPlaylistWins(t *testing.T) {
 	outer := func(s *streamIndex) {
 		s.addPlaylist("/m.m3u8", []byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\na/b/x.m3u8\n#EXT-X-STREAM-INF:BANDWIDTH=2\na/x.m3u8"))
@@ -206,7 +205,7 @@ func TestStreamIndexConcurrency(t *testing.T) {
 	wg.Wait()
 }
 
-// A viewer's segment is counted for the right stream in 300 ns.
+// Finding the stream of a segment should take at most 300 ns.
 func BenchmarkStreamOf(b *testing.B) {
 	s := newStreamIndex()
 	s.addPlaylist("/show/master.m3u8", []byte(showMaster))
@@ -231,7 +230,7 @@ func BenchmarkStreamOf(b *testing.B) {
 	})
 }
 
-// Whatever a playlist says, it stays with its own folder and within its bounds.
+// No playlist can claim folders outside its own, or exceed the table bounds.
 func FuzzAddPlaylist(f *testing.F) {
 	f.Add("/show/master.m3u8", []byte(showMaster))
 	f.Add("/dash/x.mpd", []byte(showMPD))

@@ -9,22 +9,20 @@ import (
 	"weir/proxy/playlist"
 )
 
-// fresh is how new a file may be that is still being written, or a segment of a live
-// stream.
+// liveFileAge is the age below which a numbered media file may be a live segment, or still being written.
 const liveFileAge = time.Minute
 
 var errLive = errors.New("it may be live, and the viewer may have recordings only")
 
-// A recorded answer is for viewers who may have recordings only. What may be live is
-// refused when its header comes: a body without a length, and a numbered file that is new
-// or of unknown age, as segments are.
+// A vodOnlyWriter is an http.ResponseWriter for viewers that may only play recordings. It replaces the response with
+// 403 if the header suggests live content: no Content-Length, or a numbered file that is new or has no Last-Modified.
 type vodOnlyWriter struct {
 	http.ResponseWriter
 	req                  *http.Request
 	wroteHeader, refused bool
 }
 
-// Unwrap is for http.ResponseController.
+// Unwrap lets http.ResponseController reach the underlying writer.
 func (a *vodOnlyWriter) Unwrap() http.ResponseWriter { return a.ResponseWriter }
 
 // WriteHeader implements http.ResponseWriter.
@@ -54,8 +52,8 @@ func (a *vodOnlyWriter) mayBeLive(code int) bool {
 	return playlist.Of(a.req.URL.Path) == playlist.Numbered && (err != nil || time.Since(written) < liveFileAge)
 }
 
-// end lets a refusal go out whole. Modes take the error that Write gives them for a viewer
-// who has left, and panic to break the answer off.
+// recoverAbort lets the 403 response complete. Handlers treat the error from Write as a disconnect, and panic with
+// http.ErrAbortHandler. It must be deferred directly.
 func (a *vodOnlyWriter) recoverAbort() {
 	if !a.refused {
 		return
@@ -76,7 +74,7 @@ func (a *vodOnlyWriter) Write(b []byte) (int, error) {
 	return a.ResponseWriter.Write(b)
 }
 
-// FlushError is for http.ResponseController.
+// FlushError flushes the response. http.ResponseController calls it.
 func (a *vodOnlyWriter) FlushError() error {
 	if !a.wroteHeader {
 		a.WriteHeader(http.StatusOK)

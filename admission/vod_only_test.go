@@ -12,8 +12,7 @@ import (
 	"weir/proxy"
 )
 
-// Viewers who may have recordings only get files that have an end, and that nobody writes
-// any more.
+// A viewer that may only play recordings gets only files that have a length and are no longer being written.
 func TestVODOnlyViewers(t *testing.T) {
 	f := func(path string, code, want int, fields ...string) {
 		t.Helper()
@@ -22,7 +21,7 @@ func TestVODOnlyViewers(t *testing.T) {
 				w.Header().Set(fields[i], fields[i+1])
 			}
 			w.WriteHeader(code)
-			fmt.Fprint(w, "film") //nolint:errcheck // the viewer counts
+			fmt.Fprint(w, "film") //nolint:errcheck // the test checks what the client receives
 		}}, &Options{}, newStreamIndex(), neverPlaying)
 		r := httptest.NewRequest("GET", path, nil)
 		w := httptest.NewRecorder()

@@ -1,4 +1,4 @@
-// Package addresses has the gate's notion of addresses: what is counted as one client, and sets of prefixes.
+// Package addresses maps IP addresses to clients for admission control, and builds sets of prefixes.
 package addresses
 
 import (
@@ -7,19 +7,20 @@ import (
 	"github.com/gaissmai/bart"
 )
 
-// Client is the unit in which addresses are counted: one of IPv4, or a /64 of
-// IPv6, as any host there has all of it. 4-in-6 is IPv4; zones are dropped.
+// Client returns the address that identifies a client for limits and bans: the IPv4 address, or the first address of
+// the IPv6 /64, since one host usually controls a whole /64. IPv4-mapped addresses count as IPv4, and zones are
+// dropped.
 func Client(a netip.Addr) netip.Addr {
 	a = a.Unmap()
 	if !a.Is6() {
 		return a
 	}
-	p, _ := a.WithZone("").Prefix(64) // fails only for more bits than there are
+	p, _ := a.WithZone("").Prefix(64) // cannot fail for an IPv6 address
 	return p.Addr()
 }
 
-// Unmapped is a prefix of 4-in-6 as one of IPv4: ::ffff:10.0.0.0/104 is
-// 10.0.0.0/8. Others stay as they are.
+// Unmapped converts an IPv4-mapped prefix to IPv4, such as ::ffff:10.0.0.0/104 to 10.0.0.0/8. It clears the host bits
+// of any prefix.
 func Unmapped(p netip.Prefix) netip.Prefix {
 	if p.Addr().Is4In6() && p.Bits() >= 96 {
 		p = netip.PrefixFrom(p.Addr().Unmap(), p.Bits()-96)
@@ -27,7 +28,7 @@ func Unmapped(p netip.Prefix) netip.Prefix {
 	return p.Masked()
 }
 
-// Table is for addresses that are not 4-in-6.
+// Table returns a lookup table of the prefixes. Addresses must be unmapped before they are looked up in it.
 func Table(prefixes []netip.Prefix) *bart.Lite {
 	t := &bart.Lite{}
 	for _, p := range prefixes {

@@ -1,12 +1,11 @@
-// Package credentials finds out who a viewer is and what they may watch, from what they show: a token of a signed URL
-// (Sign), a JSON Web Token, a name and a password, a certificate, or anything that a hook says yes to.
+// Package credentials authenticates viewers and determines which paths they may play. It supports signed URLs (see
+// [Sign]), JSON Web Tokens, Basic and Digest passwords, client certificates, and an external HTTP auth hook.
 //
-//	Viewer ──► Sources.Check ──► look ──► verdict: keys, jwt, users, hook ──► Grant
+// [Authenticator.Check] extracts the credentials from a request, tries the configured sources in order of cost, and
+// stores the resulting [Grant] in the viewer. Package admission enforces the limits in that grant.
 //
-// How many viewers may come in, from where, and what is done with a Grant afterwards is the gate's business: see package
-// admission, whose flags the Options are.
-//
-// Limits: a token of 4 KiB, 4096 remembered credentials for five minutes each, 64 questions to the hook at once.
+// A token may have 4 KiB. Up to 4096 verified tokens are cached for five minutes, and up to 64 hook requests run at
+// once.
 package credentials
 
 import (
@@ -26,37 +25,37 @@ import (
 	"weir/proxy"
 )
 
-// Sources asks the sources that are configured, the cheap ones first, whether
-// what a viewer shows is good. One that says yes is enough. A nil *Sources has
-// no sources, and lets everybody in.
+// An Authenticator checks a viewer's credentials against the configured sources, cheapest first, until one accepts
+// them. A nil Authenticator allows every viewer.
 type Authenticator struct {
-	tokenParams []string // of parameters that carry a token
+	tokenParams []string // query parameters that may carry a token
 	cookie      string
 	realm       string
 
-	keys  *reload.File[keyring] // nil for none, as all sources
+	keys  *reload.File[keyring] // nil if not configured, like the three below
 	jwt   tokenSource
 	users passwordSource
 	hook  hookSource
-	cache *grantCache // tokens and certificates
+	cache *grantCache // verified tokens and certificates
 	class *unknownClassLogger
 
-	keepHeader, consumeHeader *proxy.ConsumedCredentials // of each viewer: the Authorization header is left, or taken
+	// values for Viewer.Taken, without and with the Authorization header
+	keepHeader, consumeHeader *proxy.ConsumedCredentials
 }
 
-// A source knows credentials.
+// A credentialSource is the lifecycle that all sources of credentials share.
 type credentialSource interface {
 	run(ctx context.Context)
-	ready() error // Degraded for one that can answer, but not as it should
+	ready() error // proxy.Degraded if the source is impaired but usable
 }
 
-// A tokenSource knows tokens of two dots. Its errors here and below are *proxy.Refusal.
+// A tokenSource verifies JWTs. Like the other sources, it returns *proxy.Refusal errors.
 type tokenSource interface {
 	credentialSource
 	verify(token string, now time.Time) (*Grant, error)
 }
 
-// A passwordSource knows names and passwords.
+// A passwordSource verifies Basic and Digest credentials.
 type passwordSource interface {
 	credentialSource
 	basic(ctx context.Context, l basicLogin) (*Grant, error)
@@ -65,14 +64,14 @@ type passwordSource interface {
 	has(name string) bool
 }
 
-// A hookSource knows somebody who knows.
+// A hookSource delegates the decision to an external server.
 type hookSource interface {
 	credentialSource
 	query(ctx context.Context, q hookRequest) (*Grant, error)
 }
 
-// New reads all files and reports all that is wrong with them. It
-// starts nothing, and returns nil if no source is configured.
+// New returns an Authenticator, or nil if no source is configured. It reads all files, reports all their errors, and
+// starts nothing.
 func New(o *Options, log *zap.Logger) (*Authenticator, error) {
 	if !o.hasSource() {
 		return nil, nil
@@ -119,8 +118,7 @@ func (c *Authenticator) newTokens(o *Options, log *zap.Logger) (tokenSource, err
 	return j, nil
 }
 
-// Run reads files again that change, and runs the sources, until ctx is done and
-// all of them have ended.
+// Run reloads changed files and refreshes remote keys. It returns when ctx is done and all sources have stopped.
 func (c *Authenticator) Run(ctx context.Context) {
 	if c == nil {
 		return
@@ -139,7 +137,7 @@ func (c *Authenticator) Run(ctx context.Context) {
 	wg.Wait()
 }
 
-// Ready is nil, or says which sources cannot answer now, or not as they should.
+// Ready returns an error that describes the sources that are unavailable or degraded, or nil.
 func (c *Authenticator) Ready() error {
 	if c == nil {
 		return nil
@@ -157,12 +155,13 @@ func (c *Authenticator) Ready() error {
 	return proxy.JoinReadiness(errs[:]...)
 }
 
-// Has reports whether a user is still in the file; true if there is none.
+// HasUser reports whether a user is still in the users file. It is true if no such file is configured.
 func (c *Authenticator) HasUser(user string) bool {
 	return c == nil || c.users == nil || c.users.has(user)
 }
 
-// May reports whether what v was granted is good for another path, too. A hook has said nothing of that.
+// CanAccess reports whether the grant of v also covers the stream at path. It is always false with an auth hook, which
+// approves one stream at a time.
 func (c *Authenticator) CanAccess(v *proxy.Viewer, path string, now time.Time) bool {
 	if c == nil {
 		return true
@@ -177,7 +176,7 @@ func (c *Authenticator) CanAccess(v *proxy.Viewer, path string, now time.Time) b
 	return err == nil && a.stream
 }
 
-// Remembered is how many credentials are known to be good, and how many may be at most.
+// CacheSize returns the current and maximum number of cached tokens and certificates.
 func (c *Authenticator) CacheSize() (n, limit int) {
 	if c == nil {
 		return 0, maxCachedGrants
@@ -185,8 +184,8 @@ func (c *Authenticator) CacheSize() (n, limit int) {
 	return c.cache.len(), maxCachedGrants
 }
 
-// Check finds out who v is, and takes from it what is the gate's, also when it is
-// refused. Its errors are *proxy.Refusal.
+// Check authenticates and authorizes v. It removes Weir's credentials from v even if it refuses the request. Errors are
+// *proxy.Refusal.
 func (c *Authenticator) Check(ctx context.Context, v *proxy.Viewer, now time.Time) error {
 	if c == nil {
 		v.Subject = v.Certificate
@@ -200,7 +199,7 @@ func (c *Authenticator) Check(ctx context.Context, v *proxy.Viewer, now time.Tim
 	v.Query = v.Taken.Strip(query)
 	err := c.authenticate(ctx, v, query, now)
 	if v.Taken.Authorization {
-		v.Authorization = "" // not before: it has been read now
+		v.Authorization = "" // only now, because authenticate needs it
 	}
 	if err != nil {
 		return c.withChallenges(err, v, now)
@@ -208,7 +207,7 @@ func (c *Authenticator) Check(ctx context.Context, v *proxy.Viewer, now time.Tim
 	return nil
 }
 
-// examine looks at what v shows, with the query as it came.
+// authenticate parses and checks the credentials of v. query is the original query, including tokens.
 func (c *Authenticator) authenticate(ctx context.Context, v *proxy.Viewer, query string, now time.Time) error {
 	if v.Peer {
 		return nil
@@ -230,15 +229,15 @@ func (c *Authenticator) authenticate(ctx context.Context, v *proxy.Viewer, query
 }
 
 var (
-	// ErrBad is wrapped by refusals of those who have shown something that is
-	// not good for anything.
+	// ErrBad is wrapped by the refusal of a request with invalid credentials.
 	ErrBad = errors.New("bad credentials")
-	// ErrChallenged is wrapped by those of viewers who have shown nothing, as players do
-	// until they are asked, and have done nothing yet.
+	// ErrChallenged is wrapped by the refusal of a request without credentials. Players normally send none until they
+	// are challenged, so this is not an offense.
 	ErrChallenged = errors.New("asked for credentials")
 )
 
-// marked marks such refusals. A nonce that is only too old is nobody's fault.
+// classifyRefusal wraps ErrBad or ErrChallenged into an Unauthorized refusal. A stale Digest nonce counts as a
+// challenge.
 func classifyRefusal(err error, shown bool) error {
 	r := *proxy.Refused(err)
 	if r.Reason != proxy.Unauthorized {
@@ -255,8 +254,8 @@ func classifyRefusal(err error, shown bool) error {
 	return &r
 }
 
-// writes reports whether a method changes what is at the origin: no credentials
-// here are for that. What POST does, licences and reports, is not known.
+// isWriteMethod reports whether an HTTP method modifies the origin, which viewer credentials never allow. POST is
+// permitted, because players use it for DRM licenses and analytics.
 func isWriteMethod(method string) bool {
 	switch method {
 	case http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodPost:

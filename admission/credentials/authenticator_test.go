@@ -18,7 +18,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// withKeys are credentials of which keysText is the only source.
+// withKeys returns an Authenticator whose only source is keysText.
 func withKeys(t testing.TB) *Authenticator {
 	t.Helper()
 	name := filepath.Join(t.TempDir(), "keys")
@@ -32,7 +32,7 @@ func withKeys(t testing.TB) *Authenticator {
 	return c
 }
 
-// askingFor is a viewer over HTTP.
+// httpViewer returns the viewer of an HTTP GET request.
 func httpViewer(path, query string) proxy.Viewer {
 	return proxy.Viewer{
 		Addr: netip.MustParseAddrPort("10.1.2.3:40000"), Protocol: "http", Method: "GET",
@@ -65,8 +65,7 @@ func TestCredentialsSigned(t *testing.T) {
 	f(Claim{Path: "/a", Addr: netip.MustParsePrefix("2001:db8::/32")}, "/a", proxy.Forbidden)
 }
 
-// TestCredentialsKnown: that a token is known opens nothing more than it did
-// when it came first, and not for longer.
+// The path, address and expiry of a token are still checked when its grant comes from the cache.
 func TestCachedTokenIsStillRestricted(t *testing.T) {
 	c := withKeys(t)
 	token := signedToken(t, Claim{Path: "/a", Until: signedAt.Add(time.Minute), Addr: netip.MustParsePrefix("10.0.0.0/8")})
@@ -88,8 +87,7 @@ func TestCachedTokenIsStillRestricted(t *testing.T) {
 	}
 }
 
-// TestCredentialsTaken: what is the gate's is taken, whatever becomes of the
-// viewer, and nothing else is.
+// Weir's credentials are stripped from accepted and refused requests alike, and nothing else is.
 func TestCredentialsAreStripped(t *testing.T) {
 	token := signedToken(t, Claim{Path: "/a"})
 	f := func(v proxy.Viewer, query string, authorization bool, want proxy.Reason) {
@@ -129,7 +127,7 @@ func TestCredentialsAreStripped(t *testing.T) {
 	peer.Peer = true
 	f(peer, "z=1", false, "")
 	options := httpViewer("/a", "z=1")
-	options.Method = "OPTIONS" // a tunnel may begin with it
+	options.Method = "OPTIONS" // may be the first request of an RTSP tunnel
 	if err := withKeys(t).Check(t.Context(), &options, signedAt); reasonOf(err) != proxy.Unauthorized {
 		t.Errorf("OPTIONS: %v", err)
 	}
@@ -139,7 +137,7 @@ func TestCredentialsAreStripped(t *testing.T) {
 	}
 }
 
-// TestCredentialsOnce: a token is verified once, until the sources change.
+// A valid token is verified again only after its cache entry has expired or been cleared.
 func TestTokenIsVerifiedOnce(t *testing.T) {
 	c := withKeys(t)
 	j := &fakeTokens{token: "x.y.z", grant: &Grant{}}
@@ -147,7 +145,7 @@ func TestTokenIsVerifiedOnce(t *testing.T) {
 	f := func(query string, now time.Time, asked int) {
 		t.Helper()
 		v := httpViewer("/a", query)
-		c.Check(t.Context(), &v, now) //nolint:errcheck // the count tells
+		c.Check(t.Context(), &v, now) //nolint:errcheck // only the call count matters
 		if j.calls != asked {
 			t.Errorf("%s: asked %d times, want %d", query, j.calls, asked)
 		}
@@ -156,7 +154,7 @@ func TestTokenIsVerifiedOnce(t *testing.T) {
 	f("token=x.y.z", signedAt, 1)
 	f("jwt=x.y.z&a=1", signedAt, 1)
 	f("token=x.y.q", signedAt, 2)
-	f("token=x.y.q", signedAt, 3) // only what is good is remembered
+	f("token=x.y.q", signedAt, 3) // invalid tokens are not cached
 	f("token=x.y.z", signedAt.Add(grantCacheTTL), 4)
 	c.cache.clear()
 	f("token=x.y.z", signedAt.Add(grantCacheTTL), 5)
@@ -183,8 +181,7 @@ func TestCredentialsReady(t *testing.T) {
 	}
 }
 
-// TestCredentialsRotation: a key that is taken out of the file is good for nothing
-// any more, known tokens included, and all that runs ends.
+// Removing a key from the file also invalidates its cached tokens.
 func TestCredentialsRotation(t *testing.T) {
 	c := withKeys(t)
 	token := signedToken(t, Claim{Path: "/a"})
@@ -212,7 +209,7 @@ func TestCredentialsRotation(t *testing.T) {
 	})
 }
 
-// What somebody may see besides is what their credentials say, and nothing that a hook would have to be asked for.
+// CanAccess follows the scope of the grant, and is false whenever the hook would have to be queried.
 func TestCanAccess(t *testing.T) {
 	f := func(name string, c *Authenticator, granted *Grant, path string, want bool) {
 		t.Helper()

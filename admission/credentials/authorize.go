@@ -14,8 +14,8 @@ import (
 	"weir/proxy/playlist"
 )
 
-// verdict asks the sources one after the other, and sets in v what the first that
-// says yes has granted. The query is as the viewer sent it.
+// authorize tries each source in turn, and stores in v the grant of the first one that covers the request. query is the
+// original query, including tokens.
 func (c *Authenticator) authorize(ctx context.Context, v *proxy.Viewer, s *requestCredentials, query string, now time.Time) error {
 	t := authResult{v: v, now: now}
 	switch {
@@ -99,8 +99,8 @@ func (streamDenier) CheckStream(context.Context, *proxy.Viewer) error {
 	return refuse(proxy.Forbidden, "credentials are for another stream")
 }
 
-// nameless is the subject of a grant that has none, but a limit for it: what was
-// shown, or if that was no token, where it came from.
+// anonymousSubject returns a subject for an anonymous grant that has a viewer limit. It is derived from the token, or
+// without one from the client's address.
 func anonymousSubject(g *Grant, v *proxy.Viewer) string {
 	if g.Token != "" {
 		sum := sha256.Sum256([]byte(g.Token))
@@ -109,16 +109,16 @@ func anonymousSubject(g *Grant, v *proxy.Viewer) string {
 	return "address-" + addresses.Client(v.Addr.Addr()).String()
 }
 
-// A trial is what the sources have said so far.
+// An authResult accumulates the results of the credential sources for one request.
 type authResult struct {
 	v       *proxy.Viewer
 	now     time.Time
 	grant   *Grant
 	access  requestAccess
-	refusal error // the one that says most; nil before the first
+	refusal error // the most informative refusal so far
 }
 
-// good reports whether a source has said yes, to what v asks for.
+// accept records the result of one source, and reports whether its grant covers the request.
 func (t *authResult) accept(g *Grant, err error) bool {
 	if err == nil {
 		t.access, err = g.access(t.v, t.now)
@@ -133,8 +133,8 @@ func (t *authResult) accept(g *Grant, err error) bool {
 	return false
 }
 
-// refusalWeight orders refusals: credentials that are real but not for this, then a
-// source that cannot say now, then credentials that nobody knows.
+// refusalWeight ranks refusals by how informative they are: valid credentials without permission first, then an
+// unavailable source, then invalid credentials.
 func refusalWeight(err error) int {
 	switch proxy.Refused(err).Reason {
 	case proxy.Forbidden:
@@ -145,7 +145,7 @@ func refusalWeight(err error) int {
 	return 1
 }
 
-// token verifies one, unless that was done before.
+// token returns the grant of a signed-URL token or JWT, from the cache if possible.
 func (c *Authenticator) token(text string, now time.Time) (*Grant, error) {
 	id := credentialHash(kindToken, text)
 	g, epoch := c.cache.get(id, now)
@@ -169,7 +169,7 @@ func (c *Authenticator) verify(token string, now time.Time) (*Grant, error) {
 	return nil, refuse(proxy.Unauthorized, "token of a kind that is not configured")
 }
 
-// certificate is the grant of a name that TLS has verified.
+// certificate returns the grant for the common name of a client certificate that TLS has verified.
 func (c *Authenticator) certificate(name string, now time.Time) (*Grant, error) {
 	if len(name) > maxToken {
 		return nil, refuse(proxy.Unauthorized, "name in the certificate too long")
@@ -183,8 +183,8 @@ func (c *Authenticator) certificate(name string, now time.Time) (*Grant, error) 
 	return g, nil
 }
 
-// watched is the path of the stream that a playlist or segment belongs to: the
-// folder, unless that is the root.
+// streamOfFile returns the folder of a playlist or segment, which is the path of its stream. Other paths, and files in
+// the root folder, are returned unchanged.
 func streamOfFile(p string) string {
 	if dir, _ := path.Split(p); isStreamFile(p) && dir != "/" {
 		return strings.TrimSuffix(dir, "/")
@@ -192,9 +192,8 @@ func streamOfFile(p string) string {
 	return p
 }
 
-// isPiece reports whether a file is part of the stream of its folder, which is to say that who may see
-// the stream may have the file. A file that may be a film as well is one only if it is an MP4 that is
-// named as packagers do.
+// isStreamFile reports whether a file belongs to the stream of its folder, so that access to the stream includes it. A
+// media file that could also be a standalone VOD asset qualifies only if it is an MP4 named like a packager's segment.
 func isStreamFile(p string) bool {
 	if !playlist.IsMediaFile(p) {
 		k := playlist.Of(p)
@@ -205,8 +204,7 @@ func isStreamFile(p string) bool {
 		strings.Contains(name, "_init") || strings.Contains(name, "_seg") || strings.Contains(name, "_part"))
 }
 
-// refusal adds to a refusal how the viewer may show credentials, unless the
-// source has done so.
+// withChallenges adds WWW-Authenticate challenges to an Unauthorized refusal that has none.
 func (c *Authenticator) withChallenges(err error, v *proxy.Viewer, now time.Time) error {
 	r := *proxy.Refused(err)
 	if r.Reason == proxy.Unauthorized && len(r.Challenges) == 0 {
@@ -215,8 +213,8 @@ func (c *Authenticator) withChallenges(err error, v *proxy.Viewer, now time.Time
 	return &r
 }
 
-// challenges ask for Basic over RTSP where there are only tokens: as a password is
-// the one way in which its players show them when they are asked.
+// challenges returns the WWW-Authenticate values for v. RTSP clients get Basic even if only tokens are configured,
+// because a password is the only way in which they can respond with a token.
 func (c *Authenticator) challenges(v *proxy.Viewer, now time.Time) []string {
 	switch {
 	case c.users != nil:
@@ -224,11 +222,10 @@ func (c *Authenticator) challenges(v *proxy.Viewer, now time.Time) []string {
 	case c.hook != nil, v.Protocol == "rtsp":
 		return []string{`Basic realm="` + c.realm + `"`}
 	}
-	return []string{`Bearer realm="` + c.realm + `"`} // RFC 6750 §3: at least one parameter
+	return []string{`Bearer realm="` + c.realm + `"`} // RFC 6750 §3 requires at least one parameter
 }
 
-// refuse is a refusal with what the log is to say, which must not have anything
-// secret in it.
+// refuse returns a refusal whose cause is msg. The cause is logged, so it must not contain credentials.
 func refuse(reason proxy.Reason, msg string) *proxy.Refusal {
 	return &proxy.Refusal{Reason: reason, Err: errors.New(msg)}
 }

@@ -66,8 +66,7 @@ func TestCredentialsSources(t *testing.T) {
 	f(&fakeHook{refusal: slow}, query("token="+signed), "signed", "")
 }
 
-// TestCredentialsHook: it is not asked when somebody nearer has said yes, and is
-// told what MediaMTX would tell it.
+// The hook gets the request that MediaMTX would send, and only if no local source has accepted the viewer.
 func TestCredentialsHook(t *testing.T) {
 	f := func(protocol, path, query, authorization string, want hookRequest) {
 		t.Helper()
@@ -133,7 +132,7 @@ func TestCredentialsChallenges(t *testing.T) {
 	}
 }
 
-// TestCredentialsDigest: the header is still there when Digest is asked.
+// The Authorization header is removed only after the Digest check has read it.
 func TestCredentialsDigest(t *testing.T) {
 	c, u := withKeys(t), &fakeUsers{}
 	c.users = u
@@ -144,7 +143,7 @@ func TestCredentialsDigest(t *testing.T) {
 	}
 }
 
-// TestNameless: credentials without a name are counted by their token, or by where they come from.
+// Anonymous grants with a viewer limit are counted by token, or else by client address.
 func TestAnonymousSubject(t *testing.T) {
 	f := func(g *Grant, sameAddress, same bool) {
 		t.Helper()
@@ -161,7 +160,7 @@ func TestAnonymousSubject(t *testing.T) {
 	f(&Grant{Max: 1}, false, false)
 }
 
-// TestStaleNonce: who uses one for too long has done nothing wrong.
+// A stale nonce counts as a challenge, not as invalid credentials.
 func TestStaleNonce(t *testing.T) {
 	c := withKeys(t)
 	c.users = &fakeUsers{}

@@ -4,7 +4,6 @@ import (
 	"testing"
 )
 
-// TestCheckKnownAllocates nothing.
 func TestCachedTokenAllocatesNothing(t *testing.T) {
 	c := withKeys(t)
 	query := "token=" + signedToken(t, Claim{Path: "/vod/film", Class: "gold"})
@@ -22,7 +21,7 @@ func TestCachedTokenAllocatesNothing(t *testing.T) {
 
 func BenchmarkCheckSigned(b *testing.B) {
 	c := withKeys(b)
-	queries := make([]string, 2*maxCachedGrants) // each is forgotten before it comes again
+	queries := make([]string, 2*maxCachedGrants) // each token is evicted before it is used again
 	for i := range queries {
 		queries[i] = "token=" + signedToken(b, Claim{Path: "/vod/film", Class: "gold", Max: i})
 	}

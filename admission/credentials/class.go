@@ -10,16 +10,15 @@ import (
 )
 
 const (
-	// classTold is the least time between two lines about classes that are not configured.
+	// classWarnInterval is the minimum time between warnings about unknown classes.
 	classWarnInterval = time.Minute
-	// maxClassTold is how much of its name is logged, in bytes.
+	// maxLoggedClass is the number of bytes of a class name that are logged.
 	maxLoggedClass = 64
 )
 
-// unknownClasses tells operators of viewers who are in the lowest class because
-// their credentials, which are good, name one that -admission.class has not: a
-// typing error there or where tokens are made. Such viewers are not refused, so
-// that classes can be renamed while tokens are about.
+// An unknownClassLogger warns when valid credentials name a class that is missing from -admission.class, which is
+// usually a typo. Such viewers get the lowest class instead of a refusal, so that classes can be renamed while tokens
+// are in circulation.
 type unknownClassLogger struct {
 	classes []string
 	log     *zap.Logger
@@ -28,7 +27,7 @@ type unknownClassLogger struct {
 	lastWarned time.Time
 }
 
-// look is given the class of each grant; "" is none.
+// check logs a rate-limited warning if class is neither empty nor configured.
 func (u *unknownClassLogger) check(class string, now time.Time) {
 	if class == "" || u == nil || len(u.classes) == 0 || slices.Contains(u.classes, class) {
 		return

@@ -12,8 +12,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestUnknownClass: good credentials that name a class which is not configured let
-// their viewer in, and are told of once a minute.
+// Valid credentials with an unknown class are accepted, and logged at most once a minute.
 func TestUnknownClass(t *testing.T) {
 	core, logs := observer.New(zap.DebugLevel)
 	at := time.Unix(1e9, 0)
@@ -44,6 +43,6 @@ func TestUnknownClass(t *testing.T) {
 	if class, _ := line["class"].(string); len(class) != maxLoggedClass || line["lowest"] != "bronze" {
 		t.Errorf("log has %v", line)
 	}
-	c.class.classes = nil // then names mean nothing
+	c.class.classes = nil // without configured classes, every name is accepted
 	f("silver", time.Hour, 2)
 }

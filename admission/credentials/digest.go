@@ -10,12 +10,11 @@ import (
 	"weir/proxy/wire"
 )
 
-// digest verifies v.Authorization, which is for Digest. Its refusals carry their
-// challenges: a nonce that is ours and right but too old is said to be only that
-// (RFC 2617 §3.2.1, stale), so that players ask again without asking their user.
+// digest verifies the Digest credentials in v.Authorization. Its refusals include new challenges. A correct response
+// with an expired nonce gets stale=true (RFC 2617 §3.2.1), so that the player retries without prompting its user.
 //
-// Within a nonce's life whoever hears it may send the same request again from the
-// same address: counting uses would need memory for each nonce.
+// Nonce counts are not tracked, since that would need state per nonce. A captured request can therefore be replayed
+// from the same address until its nonce expires.
 func (u *userStore) digest(v *proxy.Viewer, now time.Time) (*Grant, error) {
 	g, stale, msg := u.verifyDigest(v, now)
 	if msg == "" {
@@ -30,7 +29,7 @@ func (u *userStore) digest(v *proxy.Viewer, now time.Time) (*Grant, error) {
 	return nil, r
 }
 
-// proven is whose digest it is, or why it is nobody's.
+// verifyDigest returns the grant of the user whose Digest response is in v, or the reason for rejecting it.
 func (u *userStore) verifyDigest(v *proxy.Viewer, now time.Time) (g *Grant, stale bool, msg string) {
 	list := u.file.Get()
 	if !list.anyDigest {
@@ -50,7 +49,7 @@ func (u *userStore) verifyDigest(v *proxy.Viewer, now time.Time) (g *Grant, stal
 		return nil, false, "digest for another path"
 	}
 	entry := list.byName[d["username"]]
-	ha1 := strings.Repeat("0", 32) // for names that are not there, so that they take as long
+	ha1 := strings.Repeat("0", 32) // dummy HA1, so that unknown users take the same time
 	if entry != nil && entry.ha1 != "" {
 		ha1 = entry.ha1
 	}
@@ -64,9 +63,8 @@ func (u *userStore) verifyDigest(v *proxy.Viewer, now time.Time) (g *Grant, stal
 	return entry.grant, false, ""
 }
 
-// digestNames reports whether a digest's uri is for what v asks for. It may be a
-// path or a whole URL, of whatever host, and in SETUP that of the track or of what
-// it belongs to, as VLC has it: all of these have one canonical path.
+// digestURIMatches reports whether the uri parameter of a Digest header has the canonical path of the request. It may
+// be a path or an absolute URL with any host. In SETUP it may name the track or, as VLC does, the whole stream.
 func digestURIMatches(uri string, v *proxy.Viewer) bool {
 	if uri == "" || uri == "*" {
 		return false
@@ -75,7 +73,7 @@ func digestURIMatches(uri string, v *proxy.Viewer) bool {
 		path, _, err := proxy.RequestTarget(&wire.Request{Method: v.Method, URL: uri})
 		return err == nil && path == v.Path
 	}
-	u, err := url.ParseRequestURI(uri) // as net/http does: "//a/b" is a path here
+	u, err := url.ParseRequestURI(uri) // as in net/http, "//a/b" is a path
 	if err != nil || u.Opaque != "" {
 		return false
 	}

@@ -14,7 +14,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestDigestCurl has curl ask, with a query, as it likes.
+// curl can authenticate with Basic and Digest, also for a URL with escapes and a query.
 func TestDigestCurl(t *testing.T) {
 	proxytest.Need(t, "curl", "curl")
 	t.Parallel()
@@ -46,7 +46,7 @@ func TestDigestCurl(t *testing.T) {
 	}
 }
 
-// usersDoor lets users in.
+// usersHandler returns an HTTP handler that requires a login from u.
 func usersHandler(u *userStore) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		path, err := proxy.CleanPath(r.URL.EscapedPath())

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// maxDigest bounds the header, in bytes.
+// maxDigest is the maximum size of a Digest Authorization header in bytes.
 const maxDigest = 2 << 10
 
 var (
@@ -14,11 +14,10 @@ var (
 	errDigestUnsupported = errors.New("digest of a kind that was not asked for")
 )
 
-// A digestHeader is the parameters of Authorization for Digest (RFC 2617 §3.2.2),
-// named in small letters.
+// A digestHeader holds the parameters of a Digest Authorization header (RFC 2617 §3.2.2), with lower-case names.
 type digestHeader map[string]string
 
-// response is what RFC 2617 §3.2.2.1 has, without qop as RFC 2069 §2.1.2.
+// response computes the expected request digest (RFC 2617 §3.2.2.1, or RFC 2069 §2.1.2 without qop).
 func (d digestHeader) response(ha1, method string) string {
 	ha2 := md5Hex(method + ":" + d["uri"])
 	if d["qop"] == "" {
@@ -27,7 +26,7 @@ func (d digestHeader) response(ha1, method string) string {
 	return md5Hex(strings.Join([]string{ha1, d["nonce"], d["nc"], d["cnonce"], d["qop"], ha2}, ":"))
 }
 
-// vet reports whether all is there that is needed to verify it.
+// validate checks that the required parameters are present, and that the algorithm and qop are supported.
 func (d digestHeader) validate() error {
 	if d["username"] == "" || d["nonce"] == "" || d["uri"] == "" || !isHA1(d["response"]) {
 		return errDigestMalformed
@@ -46,8 +45,8 @@ func (d digestHeader) validate() error {
 	return nil
 }
 
-// parseDigest is strict: what two readers could take for two things it refuses. Of
-// commas there may be several (RFC 9110 §5.6.1.2).
+// parseDigest parses a Digest Authorization header. It rejects anything ambiguous, such as duplicate parameters, but
+// accepts empty list elements (RFC 9110 §5.6.1.2).
 func parseDigest(s string) (digestHeader, error) {
 	if len(s) > maxDigest {
 		return nil, errDigestLong
@@ -72,8 +71,8 @@ func parseDigest(s string) (digestHeader, error) {
 	return d, d.validate()
 }
 
-// digestParameter reads one, with a token or a quoted string as value (RFC 9110
-// §5.6.2 and §5.6.4); blanks around the equals sign are old but allowed.
+// parseDigestParam parses one parameter whose value is a token or a quoted string (RFC 9110 §5.6.2, §5.6.4). Whitespace
+// around the equals sign is obsolete but accepted.
 func parseDigestParam(s string) (name, value, rest string, ok bool) {
 	name, s, ok = strings.Cut(s, "=")
 	name = strings.ToLower(strings.TrimRight(name, " \t"))
@@ -92,7 +91,7 @@ func parseDigestParam(s string) (name, value, rest string, ok bool) {
 	return name, s[:i], s[i:], isToken(s[:i])
 }
 
-// digestQuoted reads up to the closing quote, and takes the backslashes out.
+// parseQuoted parses a quoted string after its opening quote, and removes backslash escapes.
 func parseQuoted(s string) (value, rest string, ok bool) {
 	var b strings.Builder
 	for i := 0; i < len(s); i++ {

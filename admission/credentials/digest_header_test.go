@@ -5,8 +5,7 @@ import (
 	"testing"
 )
 
-// TestDigestVector is the example of RFC 2617 §3.5; without qop that of §3.1 in
-// RFC 2069 with its erratum.
+// The vectors are the example of RFC 2617 §3.5 and, without qop, that of RFC 2069 §3.1 with its erratum.
 func TestDigestVector(t *testing.T) {
 	f := func(ha1, header, method, want string) {
 		t.Helper()
@@ -86,7 +85,7 @@ func FuzzDigest(f *testing.F) {
 		if err != nil {
 			return
 		}
-		var again strings.Builder // what was read, in the one form that everybody writes
+		var again strings.Builder // the parsed parameters, encoded again in canonical form
 		for name, value := range d {
 			if name != strings.ToLower(name) || name == "" {
 				t.Errorf("%q: name %q", header, name)

@@ -12,7 +12,7 @@ import (
 	"weir/proxy/wire"
 )
 
-// digestOf is the header that a client would send when it was asked so.
+// digestAuthorization returns the Authorization header that a client sends in response to challenges.
 func digestAuthorization(challenges []string, user, password, method, uri string) string {
 	c := auth.Client{User: user, Password: password}
 	var h wire.Header
@@ -23,15 +23,14 @@ func digestAuthorization(challenges []string, user, password, method, uri string
 	return c.Authorization(method, uri)
 }
 
-// digestNow is when tests of Digest happen.
+// digestNow is the fixed current time of the Digest tests.
 var digestNow = time.Unix(1e9, 0)
 
 func digestViewer(protocol, method, path string) *proxy.Viewer {
 	return &proxy.Viewer{Addr: netip.AddrPortFrom(usersAddr, 5000), Protocol: protocol, Method: method, Path: path}
 }
 
-// TestDigestClients: our own client comes in as one of RTSP and of HTTP, which is
-// without and with qop; so does one whose name has to be quoted.
+// Weir's own Digest client can log in over RTSP (without qop) and HTTP (with qop), also with a name that needs quoting.
 func TestDigestClients(t *testing.T) {
 	u := newTestUsers(t, htdigestLine("ann", "sesame")+" class=gold", htdigestLine(`back\slash "q"`, "sesame"), htdigestLine("zoë", "пароль"))
 	f := func(protocol, user, password string, in bool) {
@@ -62,7 +61,7 @@ func TestDigestClients(t *testing.T) {
 	}
 }
 
-// refusedDigest returns the challenges of a refusal.
+// refusedDigest checks that err is Unauthorized, and returns its challenges.
 func refusedDigest(t *testing.T, err error) []string {
 	t.Helper()
 	if err == nil {
@@ -76,7 +75,7 @@ func refusedDigest(t *testing.T, err error) []string {
 	return r.Challenges
 }
 
-// TestDigestURI: the uri has to be for what is asked for, in whatever form.
+// The uri parameter must name the requested path, in any equivalent form.
 func TestDigestURI(t *testing.T) {
 	u := newTestUsers(t, htdigestLine("ann", "sesame"))
 	f := func(protocol, method, path, uri string, in bool) {
@@ -90,7 +89,7 @@ func TestDigestURI(t *testing.T) {
 	for _, uri := range []string{"/a/cam", "/a/cam/", "rtsp://edge/a/cam", "rtsp://edge:554/a/cam/", "RTSPS://other/a/cam", "/a//cam", "/a/./cam", "/a/%63am",
 		"rtsp://edge/a/cam?x=y", "rtsp://ann@edge/a/cam", "/a/cam?token=/b"} {
 		f("rtsp", "DESCRIBE", "/a/cam", uri, true)
-		f("rtsp", "SETUP", "/a/cam", uri, true) // VLC sends the base
+		f("rtsp", "SETUP", "/a/cam", uri, true) // VLC sends the stream URL instead of the track URL
 		f("rtsp", "PLAY", "/a/cam", uri, true)
 		f("http", "GET", "/a/cam", uri, true)
 	}
@@ -108,7 +107,7 @@ func TestDigestURI(t *testing.T) {
 	f("http", "GET", "/a/cam", "//a/cam", true)
 	f("http", "GET", "/a/cam", "/a%2Fcam", true)
 	f("rtsp", "DESCRIBE", "/a/cam", "/a%2Fcam", false)
-	f("http", "GET", "/a/cam", "//edge/a/cam", false) // a path, for net/http as well
+	f("http", "GET", "/a/cam", "//edge/a/cam", false) // net/http also reads this as a path
 	f("http", "SETUP", "/a/cam", "/a/cam/trackID=0", false)
 	f("http", "GET", "/", "/", true)
 	f("http", "GET", "/", "http://edge", true)
@@ -116,13 +115,14 @@ func TestDigestURI(t *testing.T) {
 	f("http", "GET", "/a b", "/a%20b?x", true)
 }
 
-// TestDigestBypass: what was good for one request is not for another.
+// A valid Digest header fails if it is altered, or replayed for another request.
 func TestDigestBypass(t *testing.T) {
 	u := newTestUsers(t, htdigestLine("ann", "sesame"), htdigestLine("bob", "secret"))
 	for _, protocol := range []string{"rtsp", "http"} {
 		v := digestViewer(protocol, "GET", "/a")
 		good := digestAuthorization(u.challenges(protocol, digestNow, usersAddr), "ann", "sesame", "GET", "/a")
-		good = strings.Replace(good, ", algorithm=MD5", "", 1) // players need not repeat it: see below
+		// the algorithm parameter is optional; cases below add it back
+		good = strings.Replace(good, ", algorithm=MD5", "", 1)
 		f := func(what string, in bool, change func(*proxy.Viewer)) {
 			t.Helper()
 			w := *v
@@ -180,8 +180,7 @@ func TestDigestBypass(t *testing.T) {
 	}
 }
 
-// TestDigestNobody: those without a line of htdigest cannot use Digest, whatever
-// they show, and a file without such lines does not ask for it.
+// Users without an htdigest entry cannot use Digest, and are offered only Basic.
 func TestDigestNeedsHtdigestEntry(t *testing.T) {
 	challenges := newTestUsers(t, htdigestLine("ann", "sesame")).challenges("rtsp", digestNow, usersAddr)
 	f := func(u *userStore, user, password string) {
@@ -198,7 +197,7 @@ func TestDigestNeedsHtdigestEntry(t *testing.T) {
 	mixed := newTestUsers(t, bcryptLine(t, "bea", "sesame"), htdigestLine("ann", "x"))
 	f(mixed, "bea", "sesame")
 	f(mixed, "eve", "sesame")
-	// The HA1 that stands for nobody's opens nothing.
+	// The dummy HA1 for unknown users must not authenticate.
 	d := digestHeader{"nonce": mixed.nonces.issue(digestNow, usersAddr), "uri": "/a"}
 	for _, name := range []string{"bea", "eve"} {
 		v := digestViewer("rtsp", "DESCRIBE", "/a")
@@ -209,8 +208,8 @@ func TestDigestNeedsHtdigestEntry(t *testing.T) {
 	}
 }
 
-// TestDigestStale: who is right with an old nonce of ours is told so, and comes in
-// with the next; with a nonce that is not ours, or a wrong password, he is not.
+// A correct response with an expired nonce gets stale=true, and succeeds with the new nonce. A foreign nonce or a wrong
+// password does not get stale=true.
 func TestDigestStale(t *testing.T) {
 	u := newTestUsers(t, htdigestLine("ann", "sesame"))
 	other := newTestUsers(t, htdigestLine("ann", "sesame"))

@@ -7,7 +7,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// Every file is read alike however it was saved.
+// Each kind of file parses the same in every text encoding and line ending.
 func TestFileEncodings(t *testing.T) {
 	f := func(what, text string, read func([]byte) (string, error)) {
 		t.Helper()
@@ -47,7 +47,7 @@ func TestFileEncodings(t *testing.T) {
 	f("a secret of words", "ein Geheimnis für alle Kameras am Tor\n", keys("HS256"))
 }
 
-// A secret of random bytes is not text, whatever it begins with.
+// A binary secret is used as it is, even if it starts with a byte order mark.
 func TestBinarySecret(t *testing.T) {
 	for _, begin := range []string{"\xff\xfe", "\xef\xbb\xbf", "a\x00", "\r\n"} {
 		secret := begin + "\x01\x90\xc3\r\x00" + string(make([]byte, 32)) + "\x07"

@@ -8,22 +8,22 @@ import (
 	"weir/proxy"
 )
 
-// A Grant is what somebody's credentials are good for. It is shared, and changed
-// by nobody.
+// A Grant is the identity and the permissions that valid credentials give a viewer. Grants are shared and must not be
+// modified.
 type Grant struct {
-	Subject      string               // "" for nobody in particular
-	class        string               // of Options.Classes; "" for the lowest
-	Listed       bool                 // the subject is one of Options.Users, for as long as they are in the file
-	Max          int                  // viewers at once with this subject; 0 for no limit of the credentials' own
-	scope        pathScope            // nil for every path
-	permissions  *mediaMTXPermissions // nil for all
-	clientPrefix netip.Prefix         // the zero Prefix for everywhere
-	Until        time.Time            // the zero Time for ever; it is asked when something begins, not while it lasts
-	Token        string               // that it was read from, for a cookie; "" if it was none. Never to be logged
-	Path         string               // what the cookie is for: this path and all below it; "" for no cookie
+	Subject      string               // user name; empty if anonymous
+	class        string               // one of Options.Classes; empty for the lowest
+	Listed       bool                 // Subject comes from the users file, and loses access when it is removed from it
+	Max          int                  // limit on concurrent viewers with this Subject; 0 means none
+	scope        pathScope            // nil covers every path
+	permissions  *mediaMTXPermissions // nil allows everything
+	clientPrefix netip.Prefix         // the zero Prefix matches any address
+	Until        time.Time            // expiry, checked only when a session or request starts; zero means never
+	Token        string               // the token that was presented, if any; must not be logged
+	Path         string               // path of the token cookie; empty for no cookie
 }
 
-// A scope is a set of paths in the form of proxy.CleanPath.
+// A pathScope is the set of canonical paths (see proxy.CleanPath) that a grant covers.
 type pathScope interface {
 	// Allows reports whether the scope covers the file at path.
 	Allows(path string) bool
@@ -31,11 +31,11 @@ type pathScope interface {
 	allowsStream(stream, path string) bool
 }
 
-// Under are the paths that are one of these or lie below it: "/a" has "/a" and
-// "/a/b", not "/ab"; "/" has all.
+// PathPrefixes is a set of paths that includes everything below them. "/a" matches "/a" and "/a/b" but not "/ab", and
+// "/" matches every path.
 type PathPrefixes []string
 
-// Allows reports whether a path is one of them.
+// Allows reports whether path equals one of the prefixes or lies below it.
 func (u PathPrefixes) Allows(path string) bool {
 	for _, p := range u {
 		if p == "/" || path == p || len(path) > len(p) && path[len(p)] == '/' && strings.HasPrefix(path, p) {
@@ -56,7 +56,7 @@ type requestAccess struct {
 	recorded     bool // the file only if it is a recording
 }
 
-// Admits is nil if g is good for what v asks for.
+// Authorize returns a refusal unless g covers the request of v, as a file or as a stream.
 func (g *Grant) Authorize(v *proxy.Viewer, now time.Time) error {
 	_, err := g.access(v, now)
 	return err

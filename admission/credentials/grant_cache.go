@@ -9,14 +9,14 @@ import (
 )
 
 const (
-	// maxVerified is how many credentials are remembered, the ones used last.
+	// maxCachedGrants is the size of the LRU table of a grantCache.
 	maxCachedGrants = 4096
-	// verifiedFor is how long they are at most: a key that was withdrawn by a server
-	// of keys goes on for as long.
+	// grantCacheTTL is the longest time that a grant is cached, and thus how long it can outlive a key that was removed
+	// from a JWKS.
 	grantCacheTTL = 5 * time.Minute
 )
 
-// A credentialKind keeps texts of different credentials apart.
+// A credentialKind separates the cache keys of different kinds of credentials.
 type credentialKind byte
 
 const (
@@ -24,12 +24,12 @@ const (
 	kindCertificate credentialKind = 'c'
 )
 
-// verified remembers credentials that were good, by a hash: it has no secrets.
-// Whether a grant is good for what is asked for now, its user has to ask.
+// A grantCache caches the grants of verified tokens and certificates, keyed by a hash. Callers must still check that a
+// cached grant covers the request.
 type grantCache struct {
 	mu    sync.Mutex
 	lru   *simplelru.LRU[[sha256.Size]byte, grantCacheEntry]
-	epoch uint64 // how often it was emptied
+	epoch uint64 // incremented by clear
 }
 
 type grantCacheEntry struct {
@@ -45,15 +45,14 @@ func newGrantCache() *grantCache {
 	return &grantCache{lru: lru}
 }
 
-// hashed is a hash of credentials of up to maxToken bytes, without allocation.
+// credentialHash returns the cache key of a credential of up to maxToken bytes. It does not allocate.
 func credentialHash(k credentialKind, text string) [sha256.Size]byte {
 	var b [1 + maxToken]byte
 	b[0] = byte(k)
 	return sha256.Sum256(b[:1+copy(b[1:], text)])
 }
 
-// get returns what is known of credentials, nil for nothing. What has to be
-// verified after all is added with the epoch that get returns.
+// get returns the cached grant, or nil. After a miss, the caller passes the returned epoch to add.
 func (t *grantCache) get(id [sha256.Size]byte, now time.Time) (g *Grant, epoch uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -68,8 +67,8 @@ func (t *grantCache) get(id [sha256.Size]byte, now time.Time) (g *Grant, epoch u
 	return r.grant, t.epoch
 }
 
-// add remembers what is good, unless the table was emptied since get: it may have
-// been verified with a key that is not one any more.
+// add caches a grant, unless the cache has been cleared since get returned epoch. In that case the grant may have been
+// verified with a revoked key.
 func (t *grantCache) add(id [sha256.Size]byte, g *Grant, now time.Time, epoch uint64) {
 	until := now.Add(grantCacheTTL)
 	if !g.Until.IsZero() && g.Until.Before(until) {
@@ -82,7 +81,7 @@ func (t *grantCache) add(id [sha256.Size]byte, g *Grant, now time.Time, epoch ui
 	}
 }
 
-// clear forgets all.
+// clear empties the cache.
 func (t *grantCache) clear() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -90,7 +89,7 @@ func (t *grantCache) clear() {
 	t.epoch++
 }
 
-// len is how many are remembered.
+// len returns the number of cached entries.
 func (t *grantCache) len() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -50,8 +50,7 @@ func TestGrantCacheIsBounded(t *testing.T) {
 	}
 }
 
-// TestVerifiedClear: what was being verified while the table was emptied is not
-// remembered, for the key may be one that has gone.
+// A grant that was being verified while the cache was cleared is not cached, because its key may have been revoked.
 func TestGrantCacheClear(t *testing.T) {
 	table, id := newGrantCache(), credentialHash(kindToken, "x")
 	_, epoch := table.get(id, signedAt)

@@ -9,7 +9,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// unready reports whether an error of ready keeps a node from being sent viewers.
+// isUnready reports whether a readiness error fails the health check, as opposed to being proxy.Degraded.
 func isUnready(err error) bool {
 	_, degraded := errors.AsType[proxy.Degraded](err)
 	return err != nil && !degraded

@@ -19,33 +19,33 @@ import (
 )
 
 const (
-	// hookPlaces is how many questions are asked at once; others wait.
+	// maxHookConcurrency is the maximum number of auth hook requests in flight. Others wait.
 	maxHookConcurrency = 64
-	// maxQuestion is what a question may have, in bytes.
+	// maxHookRequest is the maximum total size of the fields of a hook request, in bytes.
 	maxHookRequest = 32 << 10
-	// hookRetryAfter is told to viewers about whom the hook could not be asked.
+	// hookRetryAfter is the Retry-After for viewers that are refused because the hook is unavailable.
 	hookRetryAfter = 5 * time.Second
 )
 
-// A question is what a hook is asked, in the fields of MediaMTX.
+// A hookRequest is the JSON body that is posted to the auth hook. It has the fields that MediaMTX sends.
 type hookRequest struct {
 	IP        string `json:"ip"`
 	User      string `json:"user"`
 	Password  string `json:"password"`
 	Token     string `json:"token"`
 	Action    string `json:"action"`
-	Path      string `json:"path"` // without a slash at its beginning
+	Path      string `json:"path"` // without a leading slash
 	Protocol  string `json:"protocol"`
-	ID        string `json:"id"` // the session's; body sets it
+	ID        string `json:"id"` // session ID; set by authHook.body
 	Query     string `json:"query"`
 	UserAgent string `json:"userAgent"`
 
-	clientAddr netip.Addr // whose question it is; hooks are told all of IP
-	port       uint16     // theirs
-	grantPath  string     // the path that a yes is for; "" for Path
+	clientAddr netip.Addr // parsed form of IP
+	port       uint16     // the client's source port
+	grantPath  string     // the path that an approval covers; empty for Path
 }
 
-// texts are what tells questions apart: what the hook decides by, and what its yes is for.
+// keyFields returns the fields that the hook's decision and the resulting grant depend on.
 func (q *hookRequest) keyFields() [10]string {
 	return [...]string{q.IP, q.User, q.Password, q.Token, q.Action, q.Path, q.Protocol, q.Query, q.UserAgent, q.grantPath}
 }
@@ -57,8 +57,8 @@ func (q *hookRequest) size() (n int) {
 	return n
 }
 
-// sum tells questions apart. What players and campaigns add to a query makes no
-// other question, though the hook is told of it.
+// cacheKey returns the key under which the hook's result is cached. It ignores tracking parameters in the query,
+// although the hook receives them.
 func (q *hookRequest) cacheKey() [sha256.Size]byte {
 	var buf [1024]byte
 	b := buf[:0]
@@ -71,10 +71,10 @@ func (q *hookRequest) cacheKey() [sha256.Size]byte {
 	return sha256.Sum256(b)
 }
 
-// shows reports whether the viewer showed any credentials.
+// hasCredentials reports whether the viewer presented a user name, password or token.
 func (q *hookRequest) hasCredentials() bool { return q.User != "" || q.Password != "" || q.Token != "" }
 
-// grants is what a yes is good for: what was asked, and no other path.
+// grant returns the grant for an approved request. It covers only the requested path.
 func (q *hookRequest) grant() *Grant {
 	path := cmp.Or(q.grantPath, "/"+q.Path)
 	g := &Grant{scope: hookScope(path), Token: q.Token}
@@ -91,32 +91,33 @@ func (h hookScope) Allows(path string) bool { return PathPrefixes{string(h)}.All
 
 func (h hookScope) allowsStream(stream, _ string) bool { return stream == string(h) }
 
-// A hook is somebody over HTTP who knows who may come in.
+// An authHook delegates authorization to an external HTTP server, as MediaMTX's authHTTPAddress does.
 type authHook struct {
-	url      *url.URL // with credentials, never to be logged
+	url      *url.URL // may contain credentials; must not be logged
 	client   *http.Client
 	timeout  time.Duration
 	failOpen bool
 	log      *zap.Logger
-	seed     uuid.UUID // of what questions say is a session
+	seed     uuid.UUID // secret namespace of session IDs
 
 	flight   singleflight.Group
-	inFlight chan struct{} // one in it for each question that is being asked
+	inFlight chan struct{} // semaphore for requests to the hook
 	cache    *hookCache
 	health   hookBreaker
 }
 
-// newHook asks nothing yet. It is nil if no hook is configured.
+// newAuthHook returns the hook that o configures, or nil if there is none. It sends no request.
 func newAuthHook(o *Options, log *zap.Logger) (*authHook, error) {
 	if o.Hook == "" {
 		return nil, nil
 	}
 	u, err := url.Parse(o.Hook)
 	if err != nil || u.Hostname() == "" || u.Scheme != "http" && u.Scheme != "https" {
-		return nil, errors.New("-admission.hook: not a URL of http or https with a host") // err would show credentials
+		// err would reveal credentials in the URL
+		return nil, errors.New("-admission.hook: not a URL of http or https with a host")
 	}
 	client := &http.Client{
-		Transport: &http.Transport{ // no proxy: passwords are in what is asked
+		Transport: &http.Transport{ // ignores HTTP_PROXY, because requests contain passwords
 			MaxIdleConnsPerHost:    maxHookConcurrency,
 			IdleConnTimeout:        90 * time.Second,
 			DisableCompression:     true,
@@ -132,8 +133,8 @@ func newAuthHook(o *Options, log *zap.Logger) (*authHook, error) {
 	}, nil
 }
 
-// run ends when ctx is done and, at most twice the hook's timeout later, no question
-// is being asked any more; nobody is to ask after that.
+// run blocks until ctx is done and all requests in flight have finished, which takes at most twice the timeout. The
+// hook must not be queried afterward.
 func (h *authHook) run(ctx context.Context) {
 	if h == nil {
 		return
@@ -145,8 +146,8 @@ func (h *authHook) run(ctx context.Context) {
 	h.client.CloseIdleConnections()
 }
 
-// ready says since when the hook fails. That is Degraded, unless the hook is down
-// and viewers are refused for it.
+// ready reports since when the hook has been failing. The error is proxy.Degraded, unless the hook is down and viewers
+// are being refused because of it.
 func (h *authHook) ready() error {
 	if h == nil {
 		return nil
@@ -158,9 +159,8 @@ func (h *authHook) ready() error {
 	return h.health.degradedErr()
 }
 
-// ask is the hook's verdict, the remembered one if that is fresh. Equal questions
-// are asked once; the asking ends with the hook's timeout, once there is a place to
-// ask, and not with the viewer who happened to be the first. Its errors are *proxy.Refusal.
+// query returns the hook's decision, from the cache if possible. Identical concurrent queries share one request, which
+// continues even if the viewer that started it disconnects. Errors are *proxy.Refusal.
 func (h *authHook) query(ctx context.Context, q hookRequest) (*Grant, error) {
 	if q.size() > maxHookRequest {
 		return nil, refuse(proxy.BadRequest, "more than the hook may be asked")
@@ -185,8 +185,8 @@ func (h *authHook) queryShared(ctx context.Context, sum [sha256.Size]byte, q hoo
 	}
 }
 
-// settle asks, unless the answer has come since somebody looked. It is for all who
-// ask the same, so it ends with none of them.
+// fetch sends one request to the hook and caches the result, unless it has been cached meanwhile. Several viewers may
+// be waiting for it, so it uses none of their contexts.
 func (h *authHook) fetch(sum [sha256.Size]byte, q *hookRequest) *hookResult {
 	if a := h.cache.get(sum, time.Now()); a != nil {
 		return a
@@ -209,8 +209,8 @@ func (h *authHook) fetch(sum [sha256.Size]byte, q *hookRequest) *hookResult {
 	return a
 }
 
-// enter takes a place, and waits for it as long as for an answer: that has its
-// whole time then, and who takes too long is the hook.
+// acquire waits up to the hook timeout for the semaphore, and reports whether it succeeded. The request then gets a
+// full timeout of its own, so that queuing does not count as a hook failure.
 func (h *authHook) acquire() bool {
 	select {
 	case h.inFlight <- struct{}{}:
@@ -227,8 +227,8 @@ func (h *authHook) acquire() bool {
 	}
 }
 
-// without is the answer when there is none of the hook. Viewers come in for it only
-// while the hook is down: an error for one question may be of that viewer's making.
+// fallback returns the result when the hook has made no decision. Failing open applies only while the hook is down,
+// because a viewer might craft a single request that makes it fail.
 func (h *authHook) fallback(q *hookRequest, down bool, msg string) *hookResult {
 	if h.failOpen && down {
 		return &hookResult{grant: q.grant()}

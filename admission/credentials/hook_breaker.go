@@ -15,40 +15,37 @@ import (
 )
 
 const (
-	// hookFailures in a row, without an answer or to hookClients different clients, stop
-	// all questions for hookPause; then one is asked.
+	// The hook is down after hookFailures consecutive failures, if it was unreachable each time or hookClients
+	// different clients were affected. One request per hookProbeInterval is then let through.
 	hookFailures      = 5
 	hookClients       = 3
 	hookProbeInterval = 2 * time.Second
-	// hookUnready is how long after the last failure the hook counts as failing.
-	// Without viewers nobody finds out that it is back: who sends them here only
-	// when this node is ready must send some at last.
+	// hookUnreadyTTL is how long the node stays unready after the hook's last failure. Only viewer requests can detect
+	// a recovery, and a load balancer sends none to an unready node.
 	hookUnreadyTTL = 10 * time.Second
-	// hookTold is the least time between two lines about failures.
+	// hookWarnInterval is the minimum time between warnings about hook failures.
 	hookWarnInterval = time.Minute
 )
 
-// hookHealth keeps questions from a hook that fails, and logs when that begins
-// and ends. One viewer may know a question that makes a hook stumble: errors
-// count only when several clients get them, and else only what no question is to
-// blame for.
+// A hookBreaker is a circuit breaker for the auth hook. It also logs the start and end of an outage. One viewer might
+// craft requests that make the hook fail, so error responses open the breaker only if several clients get them.
 type hookBreaker struct {
 	log *zap.Logger
-	url string // for the log
+	url string // redacted, for logs
 
 	mu          sync.Mutex
-	failures    int          // failures in a row
-	unreachable int          // how many of them were errUnanswered
-	clients     []netip.Addr // who had them, up to hookClients of them
-	since       time.Time    // the first of them
-	last        time.Time    // the last of them
-	nextProbe   time.Time    // nobody asks before, while the hook is down
-	lastWarned  time.Time    // the last line about a failure
-	logRecovery bool         // that it is back
+	failures    int          // consecutive failures
+	unreachable int          // how many of those were errUnreachable
+	clients     []netip.Addr // clients affected by them; at most hookClients
+	since       time.Time    // time of the first of those failures
+	last        time.Time    // time of the latest failure
+	nextProbe   time.Time    // while the hook is down, no request is sent before this time
+	lastWarned  time.Time
+	logRecovery bool // a failure was logged, so log the next success
 }
 
-// mayAsk reports whether to ask now, which is then to be done: when the pause is
-// over, only the first is told so.
+// allowRequest reports whether a request may be sent now. While the hook is down it returns true once per
+// hookProbeInterval, and the caller must then send the request.
 func (h *hookBreaker) allowRequest(now time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -62,13 +59,12 @@ func (h *hookBreaker) allowRequest(now time.Time) bool {
 	return true
 }
 
-// down needs mu.
+// isDown reports whether the breaker is open. h.mu must be held.
 func (h *hookBreaker) isDown() bool {
 	return h.unreachable >= hookFailures || h.failures >= hookFailures && len(h.clients) == hookClients
 }
 
-// was tells how asking went on behalf of an address, and reports whether the hook
-// is down.
+// record records the outcome of a hook request for a client, and reports whether the hook is down.
 func (h *hookBreaker) record(err error, from netip.Addr, now time.Time) (down bool) {
 	var begins, ends bool
 	h.mu.Lock()
@@ -90,7 +86,7 @@ func (h *hookBreaker) record(err error, from netip.Addr, now time.Time) (down bo
 	return down
 }
 
-// fails counts a failure, and reports whether it is to be logged. It needs mu.
+// recordFailure counts a failure, and reports whether to log it. h.mu must be held.
 func (h *hookBreaker) recordFailure(err error, c netip.Addr, now time.Time) bool {
 	if h.failures++; h.failures == 1 {
 		h.since = now
@@ -109,7 +105,7 @@ func (h *hookBreaker) recordFailure(err error, c netip.Addr, now time.Time) bool
 	return true
 }
 
-// failing is nil while the hook is not down, or says since when.
+// outageErr returns an error if the hook is down and has failed within hookUnreadyTTL.
 func (h *hookBreaker) outageErr(now time.Time) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -119,7 +115,7 @@ func (h *hookBreaker) outageErr(now time.Time) error {
 	return errors.New(h.describe())
 }
 
-// failed is Degraded from a failure to the next answer, and says since when.
+// degradedErr returns proxy.Degraded if the latest hook request failed.
 func (h *hookBreaker) degradedErr() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -129,7 +125,7 @@ func (h *hookBreaker) degradedErr() error {
 	return proxy.Degraded(h.describe())
 }
 
-// fact needs mu.
+// describe returns the readiness message for a failing hook. h.mu must be held.
 func (h *hookBreaker) describe() string {
 	return fmt.Sprintf("-admission.hook %s fails since %s", h.url, h.since.Format(time.RFC3339))
 }

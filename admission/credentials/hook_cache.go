@@ -11,17 +11,17 @@ import (
 	"weir/proxy"
 )
 
-// maxHookAnswers is how many answers of each kind are remembered.
+// maxHookResults is the number of cached approvals, and the number of cached denials.
 const maxHookResults = 4096
 
-// A hookAnswer is shared, and changed by nobody.
+// A hookResult is a decision of the auth hook. It is shared and must not be modified.
 type hookResult struct {
 	grant   *Grant
-	refusal *proxy.Refusal // nil for a yes
-	expires time.Time      // as long as it is remembered
+	refusal *proxy.Refusal // nil for an approval
+	expires time.Time
 }
 
-// result copies a refusal, to which others may add challenges.
+// result returns the grant, or a copy of the refusal, to which callers may add challenges.
 func (a *hookResult) result() (*Grant, error) {
 	if a.refusal != nil {
 		no := *a.refusal
@@ -30,8 +30,8 @@ func (a *hookResult) result() (*Grant, error) {
 	return a.grant, nil
 }
 
-// hookAnswers are those that are remembered. Each kind has its table: who tries
-// out passwords does not make the hook forget whom it let in.
+// A hookCache caches hook results. Approvals and denials have separate LRU tables, so that password guessing cannot
+// evict admitted viewers.
 type hookCache struct {
 	mu              sync.Mutex
 	allowed, denied *simplelru.LRU[[sha256.Size]byte, *hookResult]
@@ -48,7 +48,7 @@ func newHookCache() *hookCache {
 	return &hookCache{allowed: table(), denied: table()}
 }
 
-// get is nil if there is no answer that is fresh.
+// get returns the cached result, or nil if there is none or it has expired.
 func (h *hookCache) get(sum [sha256.Size]byte, now time.Time) *hookResult {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -62,7 +62,7 @@ func (h *hookCache) get(sum [sha256.Size]byte, now time.Time) *hookResult {
 	return a
 }
 
-// add replaces what was answered to the same question before.
+// add caches a result, replacing any earlier one for the same key.
 func (h *hookCache) add(sum [sha256.Size]byte, a *hookResult) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -74,18 +74,16 @@ func (h *hookCache) add(sum [sha256.Size]byte, a *hookResult) {
 	to.Add(sum, a)
 }
 
-// trackingNames are parameters that say what a player has reached, or which
-// advertisement somebody followed: no hook decides by them, and some differ for each
-// segment. "utm_*" is a prefix. Names that tell viewers or streams apart never
-// belong here: a yes for one value would be a yes for all.
+// trackingParams are query parameters that report player state or track advertising campaigns. They do not affect
+// authorization, and some change with every segment. A trailing * matches any suffix. Never add a parameter that
+// identifies a viewer or stream: an approval for one value would apply to all.
 var trackingParams = [...]string{
-	"CMCD",   // CTA-5004
-	"_HLS_*", // RFC 8216bis §6.2.5: low-latency HLS
+	"CMCD",   // Common Media Client Data, CTA-5004
+	"_HLS_*", // LL-HLS delivery directives, RFC 8216bis §6.2.5
 	"utm_*", "fbclid", "gclid", "gclsrc", "dclid", "gbraid", "wbraid", "msclkid", "_ga", "_gl",
 }
 
-// withoutTracking is a query without the pairs of those names, as they stand there:
-// what is written in another way stays.
+// withoutTracking returns query without its trackingParams. Names are matched without decoding.
 func withoutTracking(query string) string {
 	if !hasTracking(query) {
 		return query
@@ -99,7 +97,7 @@ func withoutTracking(query string) string {
 	return strings.TrimPrefix(string(kept), "&")
 }
 
-// tracks reports whether there is any: mostly not.
+// hasTracking reports whether query contains any of the trackingParams.
 func hasTracking(query string) bool {
 	for pair := range strings.SplitSeq(query, "&") {
 		if isTracking(pair) {

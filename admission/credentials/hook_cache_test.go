@@ -28,13 +28,12 @@ func TestWithoutTracking(t *testing.T) {
 	f("utm_source=x&utm_=&utm=3&autm_x=4&fbclid=1&gclid=2&t=5", "utm=3&autm_x=4&t=5")
 	f("CMCD", "")
 	f("a=CMCD&CMCDX=1&XCMCD=2", "a=CMCD&CMCDX=1&XCMCD=2")
-	f("%43MCD=1", "%43MCD=1") // in another writing it is another question, no more
+	f("%43MCD=1", "%43MCD=1") // an escaped name only causes a cache miss
 	f("a=1&&b=2&", "a=1&&b=2&")
-	f("token=x&sid=2&v=3&_=4", "token=x&sid=2&v=3&_=4") // hooks may decide by these
+	f("token=x&sid=2&v=3&_=4", "token=x&sid=2&v=3&_=4") // a hook may base its decision on these
 }
 
-// Whatever is left out or stays, pairs that are no tracking stay as they are, in
-// their order.
+// withoutTracking is idempotent, and preserves all other parameters in their order.
 func FuzzWithoutTracking(f *testing.F) {
 	f.Add("a=1&CMCD=2&b=3")
 	f.Add("&&utm_x&=")
@@ -56,9 +55,7 @@ func FuzzWithoutTracking(f *testing.F) {
 	})
 }
 
-// TestHookTracking: segments whose query says each time what the player has
-// reached are one question in the time for which its answer is remembered, and the
-// hook sees the query as it is.
+// Segment requests that differ only in CMCD share one cached hook result, and the hook receives the original query.
 func TestHookTracking(t *testing.T) {
 	s := newHookServer(t, respondWith(http.StatusOK))
 	c, err := New(&Options{Hook: s.URL, HookTimeout: proxytest.Timeout, Cookie: "weir-token"}, zap.NewNop())

@@ -25,7 +25,7 @@ import (
 	"weir/proxy"
 )
 
-// asking is the question that a hook is asked, as MediaMTX would.
+// newHookRequest builds the request that MediaMTX would send for v.
 func newHookRequest(v *proxy.Viewer, s *requestCredentials, query string) hookRequest {
 	q := hookRequest{
 		IP: v.Addr.Addr().String(), UserAgent: v.UserAgent, clientAddr: v.Addr.Addr(), port: v.Addr.Port(),
@@ -34,7 +34,8 @@ func newHookRequest(v *proxy.Viewer, s *requestCredentials, query string) hookRe
 	}
 	if v.Protocol == "http" {
 		q.Protocol, q.Path = "hls", streamOfFile(v.Path)
-		if user, password, _ := strings.Cut(s.token, ":"); s.tokenInHeader && strings.Count(s.token, ":") == 1 { // where a player has room for a bearer token only
+		// "Bearer user:password", for players that can only send a token
+		if user, password, _ := strings.Cut(s.token, ":"); s.tokenInHeader && strings.Count(s.token, ":") == 1 {
 			q.User, q.Password, q.Token = user, password, ""
 		}
 	}
@@ -45,9 +46,8 @@ func newHookRequest(v *proxy.Viewer, s *requestCredentials, query string) hookRe
 	return q
 }
 
-// body is the question on the wire. A password is the token, too, if there is no other:
-// players without a place for tokens show them so. JSON has no room for a path in another
-// character set than UTF-8, which comes as it stands in a URL.
+// body encodes a hook request. If there is no token, the password is sent as the token too, because some players can
+// only pass a token that way. A path that is not valid UTF-8 is percent-encoded, since JSON cannot represent it.
 func (h *authHook) body(q hookRequest) ([]byte, error) {
 	q.ID = h.sessionID(&q)
 	if !utf8.ValidString(q.Path) {
@@ -59,9 +59,8 @@ func (h *authHook) body(q hookRequest) ([]byte, error) {
 	return json.Marshal(q)
 }
 
-// session names the session that a question is about. Over RTSP that is a connection, over
-// HTTP all that one viewer asks for of one stream. The name is a hash with a seed that only
-// this process knows: nobody can guess it, or read from it who the viewer is.
+// sessionID returns the id field of a hook request. It is constant for an RTSP connection, or for one viewer's HTTP
+// requests for one stream. It is a hash with a per-process secret, so it can be neither guessed nor traced to a viewer.
 func (h *authHook) sessionID(q *hookRequest) string {
 	parts := []string{q.IP, strconv.Itoa(int(q.port))}
 	if q.Protocol != "rtsp" {
@@ -71,27 +70,26 @@ func (h *authHook) sessionID(q *hookRequest) string {
 }
 
 const (
-	// hookYes and hookNo are how long answers are remembered, hookMaxYes the
-	// longest that a hook may ask for.
+	// How long hook results are cached. The hook can change the TTL of an approval with X-Admit-TTL, up to
+	// hookMaxAllowTTL.
 	hookAllowTTL    = 30 * time.Second
 	hookDenyTTL     = 2 * time.Second
 	hookMaxAllowTTL = time.Hour
-	// maxHookWord is the longest class or subject, in bytes.
+	// maxHookHeader is the maximum length of X-Admit-Class and X-Admit-Subject in bytes.
 	maxHookHeader = 256
-	// maxHookBody is what is read of an answer, hookSays what is logged of it.
+	// Up to maxHookBody bytes of a hook response are read, and up to maxLoggedHookBody are logged.
 	maxHookBody       = 16 << 10
 	maxLoggedHookBody = 200
 )
 
-// errUnanswered is wrapped by errors of questions that did not reach the hook, or
-// not in time. All others, a connection that it closes among them, are what it
-// says to this question.
+// errUnreachable marks a request that could not reach the hook or timed out. Any other failure, including a closed
+// connection, may have been caused by the request's content.
 var errUnreachable = errors.New("unanswered")
 
 func isUnreachable(err error) bool { return errors.Is(err, errUnreachable) }
 
-// post asks. Its errors mean that there is no answer, or none that can be
-// understood, and have neither credentials nor the URL in them.
+// post sends one request to the hook. An error means that no valid decision was received. It contains neither
+// credentials nor the URL.
 func (h *authHook) post(ctx context.Context, q *hookRequest) (*hookResult, error) {
 	body, err := h.body(*q)
 	if err != nil {
@@ -99,7 +97,7 @@ func (h *authHook) post(ctx context.Context, q *hookRequest) (*hookResult, error
 	}
 	var reached atomic.Bool
 	trace := &httptrace.ClientTrace{
-		GetConn: func(string) { reached.Store(false) }, // also when a kept one turns out dead
+		GetConn: func(string) { reached.Store(false) }, // called again if an idle connection turns out to be dead
 		GotConn: func(httptrace.GotConnInfo) { reached.Store(true) },
 	}
 	req, err := http.NewRequestWithContext(httptrace.WithClientTrace(ctx, trace), http.MethodPost, h.url.String(), bytes.NewReader(body))
@@ -107,7 +105,7 @@ func (h *authHook) post(ctx context.Context, q *hookRequest) (*hookResult, error
 		return nil, withoutURL(err)
 	}
 	req.Header.Set("Content-Type", "application/json")
-	req.Header["Idempotency-Key"] = []string{} // not sent: if an idle connection turns out dead, net/http asks on another
+	req.Header["Idempotency-Key"] = []string{} // not sent, but lets net/http retry after a dead idle connection
 	res, err := h.client.Do(req)
 	switch {
 	case err != nil && (!reached.Load() || ctx.Err() != nil):
@@ -116,8 +114,7 @@ func (h *authHook) post(ctx context.Context, q *hookRequest) (*hookResult, error
 		return nil, withoutURL(err)
 	}
 	defer res.Body.Close()
-	// The status is the answer; the body is for the log, and read so that the
-	// connection can be kept.
+	// The status code is the decision. The body is read for the log, and so that the connection can be reused.
 	respBody, _ := io.ReadAll(io.LimitReader(res.Body, maxHookBody))
 	switch class := res.StatusCode / 100; class {
 	case 2:
@@ -129,8 +126,8 @@ func (h *authHook) post(ctx context.Context, q *hookRequest) (*hookResult, error
 	return nil, fmt.Errorf("answers %d", res.StatusCode)
 }
 
-// hookAllows reads the headers of a yes. One that cannot be understood makes the
-// whole answer one: a limit that is not seen would be none.
+// parseHookAllow parses the X-Admit-* headers of an approval. An invalid header fails the whole response, because
+// ignoring it would remove a limit.
 func parseHookAllow(header http.Header, q *hookRequest) (*hookResult, error) {
 	g := q.grant()
 	g.class, g.Subject = header.Get("X-Admit-Class"), header.Get("X-Admit-Subject")
@@ -164,11 +161,10 @@ func hookDenial(status int, q *hookRequest) *hookResult {
 	return &hookResult{refusal: refuse(reason, "the hook says no"), expires: time.Now().Add(hookDenyTTL)}
 }
 
-// redact is what a hook said, for the log: a line of printable text, without the
-// credentials, which it may have repeated.
+// redact returns a hook response body as one printable line for the log, without any credentials that it echoes.
 func (q *hookRequest) redact(respBody []byte) string {
 	if len(respBody) == maxHookBody {
-		return "" // a secret could stand at the end, cut off and so not found
+		return "" // a secret cut off at the end would not be matched
 	}
 	text := printable(string(respBody))
 	for _, s := range q.secrets() {
@@ -186,9 +182,8 @@ func printable(s string) string {
 	}, s)
 }
 
-// secrets are what may not be logged, as it is and as it stands in JSON, the
-// longest first: one may be part of another. Values of the query are among them:
-// hooks may have tokens of their own there.
+// secrets returns the strings that must not be logged, raw and JSON-escaped. The longest come first, since one may
+// contain another. All query values are included, because a hook may use its own token parameters.
 func (q *hookRequest) secrets() []string {
 	secrets := []string{q.Password, q.Token}
 	for pair := range strings.SplitSeq(q.Query, "&") {

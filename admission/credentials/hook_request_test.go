@@ -14,7 +14,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// askedOf returns what a hook is asked about a viewer.
+// newHookProbe returns a function that checks a viewer and returns the JSON fields that the hook received.
 func newHookProbe(t *testing.T) func(proxy.Viewer) map[string]string {
 	s := newHookServer(t, respondWith(http.StatusOK, "X-Admit-TTL", "0"))
 	c, err := New(&Options{Hook: s.URL, HookTimeout: proxytest.Timeout, Cookie: "weir-token"}, zap.NewNop())
@@ -36,7 +36,7 @@ func newHookProbe(t *testing.T) func(proxy.Viewer) map[string]string {
 	}
 }
 
-// One connection over RTSP has one ID, and so has one viewer of a stream over HTTP.
+// The session ID is constant for an RTSP connection, and for one viewer's HTTP requests for one stream.
 func TestHookSession(t *testing.T) {
 	ask := newHookProbe(t)
 	id := func(protocol, path, from, authorization string) string {
@@ -62,7 +62,7 @@ func TestHookSession(t *testing.T) {
 	f("another node", id("rtsp", "/a", "10.0.0.1:1", ann), newHookProbe(t)(proxy.Viewer{Protocol: "rtsp", Path: "/a", Addr: netip.MustParseAddrPort("10.0.0.1:1")})["id"], false)
 }
 
-// A password is the token where there is no other, and nobody's cookie.
+// Without a token, the password is sent to the hook as the token. It never becomes a cookie.
 func TestHookToken(t *testing.T) {
 	ask := newHookProbe(t)
 	f := func(authorization, query, user, password, token string) {
@@ -83,7 +83,7 @@ func TestHookToken(t *testing.T) {
 	}
 }
 
-// A hook can tell names apart that are not in UTF-8.
+// Paths that are not valid UTF-8 reach the hook percent-encoded, so that they stay distinct.
 func TestHookPath(t *testing.T) {
 	ask := newHookProbe(t)
 	f := func(path, want string) {

@@ -20,7 +20,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// hookServer is a hook: it counts and keeps what it is asked.
+// A hookServer is a test auth hook that counts requests and records the last one.
 type hookServer struct {
 	*httptest.Server
 	requests atomic.Int64
@@ -49,7 +49,7 @@ func (s *hookServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.respond(w, r)
 }
 
-// hookSaying answers with a status and pairs of headers.
+// respondWith returns a handler that sends a status code and the given header name-value pairs.
 func respondWith(code int, header ...string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		for i := 0; i < len(header); i += 2 {
@@ -59,7 +59,7 @@ func respondWith(code int, header ...string) http.HandlerFunc {
 	}
 }
 
-// theHook asks url until the test ends.
+// startHook returns an authHook for url that runs until the test ends.
 func startHook(t testing.TB, url string, o Options, log *zap.Logger) *authHook {
 	t.Helper()
 	o.Hook = url
@@ -104,7 +104,7 @@ func TestHookURL(t *testing.T) {
 	f("http://me:hush@id.example:port/auth", false)
 }
 
-// TestHookFields are exactly those of MediaMTX.
+// The hook request has exactly the fields that MediaMTX sends.
 func TestHookFields(t *testing.T) {
 	s := newHookServer(t, respondWith(http.StatusOK))
 	h := startHook(t, strings.Replace(s.URL, "://", "://me:hush@", 1)+"/auth?x=1", Options{}, proxytest.Logger(t))
@@ -213,7 +213,7 @@ func TestHookCacheKey(t *testing.T) {
 	f(hookRequest{Query: "t=1&CMCD=bl%3D1000"}, hookRequest{Query: "t=2&CMCD=bl%3D1000"}, false)
 }
 
-// TestHookKnown: an answer is remembered, and made for one question.
+// A hook result is cached, and reused only for an equivalent request.
 func TestHookResultsAreCached(t *testing.T) {
 	s := newHookServer(t, respondWith(http.StatusOK))
 	h := startHook(t, s.URL, Options{}, zap.NewNop())
@@ -235,8 +235,7 @@ func TestHookResultsAreCached(t *testing.T) {
 	wantReason(t, "a long question", err, proxy.BadRequest)
 }
 
-// TestHookEqualQuestions: a thousand viewers with the same question are one
-// question, also when the one who asked first has left.
+// 1000 identical concurrent checks cause one hook request, even if the viewer that started it disconnects.
 func TestHookCoalescesRequests(t *testing.T) {
 	release, here := make(chan struct{}), make(chan struct{}, 1)
 	s := newHookServer(t, func(http.ResponseWriter, *http.Request) {
@@ -271,8 +270,7 @@ func TestHookCoalescesRequests(t *testing.T) {
 	}
 }
 
-// TestHookHangs: a hundred questions to a hook that hangs end with its timeout,
-// and no more than hookPlaces reach it.
+// With a hanging hook, 100 checks end after the timeout, and at most maxHookConcurrency requests are in flight.
 func TestHookConcurrencyIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var now, limit atomic.Int64
@@ -294,7 +292,7 @@ func TestHookConcurrencyIsBounded(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		// Who waits for a place may get one in the last moment, and then asks for as long.
+		// A queued check may start its request at the last moment, and then gets a full timeout.
 		if d := time.Since(began); d < timeout || d > 2*timeout {
 			t.Errorf("that took %v, with a timeout of %v", d, timeout)
 		}
@@ -307,7 +305,7 @@ func TestHookConcurrencyIsBounded(t *testing.T) {
 	})
 }
 
-// TestHookOneConnection: questions one after the other share a connection.
+// Sequential hook requests reuse one connection.
 func TestHookOneConnection(t *testing.T) {
 	var conns sync.Map
 	s := newHookServer(t, func(w http.ResponseWriter, r *http.Request) {
@@ -326,7 +324,7 @@ func TestHookOneConnection(t *testing.T) {
 	}
 }
 
-// TestHookUnreachable: fail-closed refuses for now, fail-open lets in.
+// An unreachable hook refuses viewers by default, and allows them with HookOpen.
 func TestHookUnreachable(t *testing.T) {
 	url := "http://" + proxytest.ClosedAddr(t)
 	closed := startHook(t, url, Options{}, zap.NewNop())
@@ -347,8 +345,7 @@ func TestHookUnreachable(t *testing.T) {
 	proxytest.WantDegraded(t, "open", open.ready(), url, "fails since")
 }
 
-// TestHookBreaksOff: a hook that closes the connection at one question, as one that
-// panics does, has not failed for others, and lets nobody in.
+// A hook that aborts the connection for one client's requests is not considered down, so HookOpen does not apply.
 func TestHookAbortDoesNotFailOpen(t *testing.T) {
 	s := newHookServer(t, func(_ http.ResponseWriter, r *http.Request) { panic(http.ErrAbortHandler) })
 	h := startHook(t, s.URL, Options{HookOpen: true}, zap.NewNop())
@@ -361,7 +358,7 @@ func TestHookAbortDoesNotFailOpen(t *testing.T) {
 	}
 }
 
-// TestHookGoes: a hook that has gone, and left connections behind, is down at once.
+// A hook that has shut down counts as unreachable immediately, despite idle connections to it.
 func TestStoppedHookFailsOpen(t *testing.T) {
 	s := newHookServer(t, respondWith(http.StatusForbidden))
 	h := startHook(t, s.URL, Options{HookOpen: true}, zap.NewNop())
@@ -372,7 +369,7 @@ func TestStoppedHookFailsOpen(t *testing.T) {
 	wantReason(t, "one that has gone", err, "")
 }
 
-// TestHookSlow: with -admission.hook-open who has waited for the whole time-out comes in.
+// With HookOpen, a viewer whose hook request times out is allowed.
 func TestHookSlow(t *testing.T) {
 	s := newHookServer(t, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
 	h := startHook(t, s.URL, Options{HookOpen: true, HookTimeout: 50 * time.Millisecond}, zap.NewNop())
@@ -380,7 +377,7 @@ func TestHookSlow(t *testing.T) {
 	wantReason(t, "a hook that hangs", err, "")
 }
 
-// BenchmarkHookKnown: a known question takes 2 µs at most.
+// A cached hook result should take at most 2 µs.
 func BenchmarkHookCached(b *testing.B) {
 	s := newHookServer(b, respondWith(http.StatusOK))
 	h := startHook(b, s.URL, Options{}, zap.NewNop())

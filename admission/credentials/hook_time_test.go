@@ -19,10 +19,10 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// timedHook is a hook in process, which answers what code says.
+// A fakeClockHook is an authHook with an in-process server, for use under synctest.
 type fakeClockHook struct {
 	*authHook
-	code     atomic.Int64 // 0: the connection breaks
+	code     atomic.Int64 // status code to respond with; 0 resets the connection
 	requests atomic.Int64
 	logs     *observer.ObservedLogs
 }
@@ -61,7 +61,7 @@ func (b breakingTransport) RoundTrip(req *http.Request) (*http.Response, error) 
 	return b.RoundTripper.RoundTrip(req)
 }
 
-// wantAsked asks a question, and checks how often the hook has been asked then.
+// expectRequests queries the hook, and checks the result and the total number of hook requests so far.
 func (h *fakeClockHook) expectRequests(t *testing.T, q hookRequest, want int64, reason proxy.Reason) {
 	t.Helper()
 	_, err := h.query(t.Context(), q)
@@ -71,7 +71,7 @@ func (h *fakeClockHook) expectRequests(t *testing.T, q hookRequest, want int64, 
 	}
 }
 
-// TestHookForgets a yes in 30 s and a no in 2 s.
+// An approval is cached for 30 s, and a denial for 2 s.
 func TestHookResultsExpire(t *testing.T) {
 	withFakeClockHook(t, Options{}, nil, func(t *testing.T, h *fakeClockHook) {
 		q := hookRequest{Path: "a", User: "ann"}
@@ -110,7 +110,7 @@ func TestHookTTL(t *testing.T) {
 	f("999999", hookMaxAllowTTL)
 }
 
-// TestHookBoundsWhatItKnows, and refusals do not push out those who are in.
+// The hook cache is bounded, and denials do not evict approvals.
 func TestHookCacheIsBounded(t *testing.T) {
 	known := newHookCache()
 	now := time.Now()
@@ -133,8 +133,8 @@ func TestHookCacheIsBounded(t *testing.T) {
 	}
 }
 
-// TestHookStumbles: a viewer whose questions make the hook fail is refused, with
-// -admission.hook-open, too; all others are asked about. Two are no more than one.
+// Error responses mark the hook as down only if at least hookClients clients get them. Until then they refuse the
+// viewer even with HookOpen.
 func TestHookErrorsNeedSeveralClients(t *testing.T) {
 	f := func(clients int, open bool, down bool) {
 		t.Helper()
@@ -143,7 +143,7 @@ func TestHookErrorsNeedSeveralClients(t *testing.T) {
 			want := proxy.AuthUnavailable
 			for n := range 20 {
 				if down && open && n == hookFailures-1 {
-					want = "" // from now on it is down
+					want = "" // the hook is down from here on
 				}
 				_, err := h.query(t.Context(), hookRequest{Path: fmt.Sprint(n), clientAddr: proxytest.Addr(n % clients).Addr()})
 				wantReason(t, fmt.Sprintf("%d clients, open %v: question %d", clients, open, n), err, want)
@@ -174,7 +174,7 @@ func TestHookErrorsNeedSeveralClients(t *testing.T) {
 	}
 }
 
-// TestHookStumblesOften: failures that others' answers interrupt are no row.
+// Failures that alternate with successes do not open the circuit breaker.
 func TestHookSuccessResetsFailures(t *testing.T) {
 	withFakeClockHook(t, Options{HookOpen: true}, nil, func(t *testing.T, h *fakeClockHook) {
 		for n := range 20 {
@@ -188,8 +188,8 @@ func TestHookSuccessResetsFailures(t *testing.T) {
 	})
 }
 
-// TestHookPlaces: who finds no place comes in only if the hook is down. Who waits
-// for one has the whole time for his answer after that.
+// A check that times out in the queue fails open only if the hook is down. One that leaves the queue in time gets a
+// full timeout for its request.
 func TestHookQueueTimeout(t *testing.T) {
 	withFakeClockHook(t, Options{HookOpen: true, HookTimeout: time.Second}, nil, func(t *testing.T, h *fakeClockHook) {
 		h.code.Store(200)
@@ -210,8 +210,8 @@ func TestHookQueueTimeout(t *testing.T) {
 	})
 }
 
-// TestHookFails: after five failures in a row nobody is asked for two seconds,
-// then one is; the log has one line when it begins and one when it is over.
+// After five consecutive failures, one probe is sent every two seconds. The outage and the recovery are each logged
+// once.
 func TestHookBreakerOpensAndRecovers(t *testing.T) {
 	withFakeClockHook(t, Options{}, nil, func(t *testing.T, h *fakeClockHook) {
 		n := 0
@@ -251,8 +251,7 @@ func TestHookBreakerOpensAndRecovers(t *testing.T) {
 	})
 }
 
-// TestHookFlaps: failures that come and go make at most a line a minute of each
-// kind, and one that lasts is always told.
+// Intermittent failures are logged at most once a minute, and a lasting outage is still logged.
 func TestHookWarningsAreRateLimited(t *testing.T) {
 	withFakeClockHook(t, Options{}, nil, func(t *testing.T, h *fakeClockHook) {
 		for i := range 100 {
@@ -274,8 +273,8 @@ func TestHookWarningsAreRateLimited(t *testing.T) {
 	})
 }
 
-// TestHookReadyAgain: without viewers nobody finds out that the hook is back, and
-// viewers may come only to those who are ready.
+// The node becomes ready again after hookUnreadyTTL, because only viewer requests can detect that the hook has
+// recovered.
 func TestHookReadyAgain(t *testing.T) {
 	withFakeClockHook(t, Options{}, nil, func(t *testing.T, h *fakeClockHook) {
 		for i := range hookFailures {
@@ -292,8 +291,7 @@ func TestHookReadyAgain(t *testing.T) {
 	})
 }
 
-// TestHookTriesOne: when the pause is over, one question is asked and not all
-// that are waiting.
+// After hookProbeInterval, only one of the waiting requests is let through.
 func TestHookBreakerSendsOneProbe(t *testing.T) {
 	h := hookBreaker{log: zap.NewNop()}
 	now := time.Now()
@@ -311,8 +309,7 @@ func TestHookBreakerSendsOneProbe(t *testing.T) {
 	}
 }
 
-// TestHookSays: of what a hook says with a no, the log has a line, without what
-// the viewer showed.
+// The body of a denial is logged as one line, without the viewer's credentials.
 func TestHookDenialIsLogged(t *testing.T) {
 	withFakeClockHook(t, Options{}, nil, func(t *testing.T, h *fakeClockHook) {
 		h.code.Store(403)

@@ -15,27 +15,26 @@ import (
 	"weir/proxy"
 )
 
-// maxJWT is the longest JSON Web Token, in bytes.
+// maxJWT is the maximum length of a JWT in bytes.
 const maxJWT = 4 << 10
 
 // jwtLeeway is how far the issuer's clock may be ahead, as seen in nbf (RFC 7519 §4.1.5). exp gets no leeway.
 const jwtLeeway = 30 * time.Second
 
-// A jwtSource verifies JSON Web Tokens (RFC 7519). The keys come from a URL or
-// from a file, one of the two; when they cannot be read again the last ones go
-// on, so that a key is withdrawn only by those who can be reached.
+// A jwtVerifier verifies JSON Web Tokens (RFC 7519) with keys from either a file or a JWKS URL. If the keys cannot be
+// reloaded, the last good ones stay in use.
 type jwtVerifier struct {
-	options      []jwt.ParserOption // all but the time
-	requirePaths bool               // tokens must say what may be watched
+	options      []jwt.ParserOption // all parser options except the clock
+	requirePaths bool               // reject tokens without a path claim
 
 	file   *reload.File[jwtKeys]
 	remote *jwksFetcher
 
-	changed func() // called when there are other keys; to be set before run; nil for nobody
+	changed func() // called when the keys change; may be nil; must be set before run
 }
 
-// newJWT reads a file of keys; those of a URL are fetched by run. It is nil if no
-// keys are configured.
+// newJWTVerifier returns the verifier that o configures, or nil if there is none. It reads a key file immediately,
+// whereas run fetches the keys of a URL.
 func newJWTVerifier(o *Options, log *zap.Logger) (*jwtVerifier, error) {
 	if o.JWT == "" {
 		return nil, nil
@@ -61,13 +60,13 @@ func newJWTVerifier(o *Options, log *zap.Logger) (*jwtVerifier, error) {
 	return j, nil
 }
 
-// isURL reports whether what may be a URL or the name of a file is the former.
+// isURL reports whether s is an HTTP or HTTPS URL rather than a file name.
 func isURL(s string) bool {
 	scheme, _, ok := strings.Cut(s, "://")
 	return ok && (strings.EqualFold(scheme, "http") || strings.EqualFold(scheme, "https"))
 }
 
-// jwtAlgorithms reads a list of algorithms. "none" is not one (RFC 8725 §3.2).
+// jwtAlgorithms parses a list of signature algorithms. It rejects "none" (RFC 8725 §3.2).
 func jwtAlgorithms(list string) ([]string, error) {
 	names := strings.FieldsFunc(list, func(r rune) bool { return r == ',' || r == ' ' })
 	for _, name := range names {
@@ -88,7 +87,7 @@ func jwtOptions(o *Options, algorithms []string) []jwt.ParserOption {
 		jwt.WithValidMethods(algorithms),
 		jwt.WithExpirationRequired(),
 		jwt.WithLeeway(jwtLeeway),
-		jwt.WithStrictDecoding(), // or one token could be written in several ways
+		jwt.WithStrictDecoding(), // so that each token has only one valid encoding
 	}
 	if o.JWTIssuer != "" {
 		options = append(options, jwt.WithIssuer(o.JWTIssuer))
@@ -96,10 +95,10 @@ func jwtOptions(o *Options, algorithms []string) []jwt.ParserOption {
 	if o.JWTAudience != "" {
 		options = append(options, jwt.WithAudience(o.JWTAudience))
 	}
-	return options[:len(options):len(options)] // each verification appends to it
+	return options[:len(options):len(options)] // clipped, because concurrent verifications append to it
 }
 
-// Open tells what tokens open that say little, for the log. It is empty for none.
+// Warnings describes the JWT settings that accept more tokens than an operator may expect, for the startup log.
 func (o *Options) Warnings() (what []string) {
 	if o.JWT == "" {
 		return nil
@@ -119,7 +118,7 @@ func (j *jwtVerifier) notifyChanged() {
 	}
 }
 
-// run keeps the keys fresh until ctx is done.
+// run reloads the keys until ctx is done.
 func (j *jwtVerifier) run(ctx context.Context) {
 	if j == nil {
 		return
@@ -128,8 +127,7 @@ func (j *jwtVerifier) run(ctx context.Context) {
 	j.remote.run(ctx)
 }
 
-// ready is nil if there are keys to verify with, and a file that they are from can
-// still be read.
+// ready returns an error if no keys have been fetched yet, or proxy.Degraded if the key file cannot be reloaded.
 func (j *jwtVerifier) ready() error {
 	switch {
 	case j == nil:
@@ -140,7 +138,7 @@ func (j *jwtVerifier) ready() error {
 	return j.file.Ready()
 }
 
-// keys are nil as long as they have not been fetched.
+// keys returns the current keys, or nil before the first successful fetch.
 func (j *jwtVerifier) keys() jwtKeys {
 	if j.file != nil {
 		return j.file.Get()
@@ -148,11 +146,9 @@ func (j *jwtVerifier) keys() jwtKeys {
 	return j.remote.get()
 }
 
-// verify returns what a token grants. It waits for keys to be fetched, at most
-// jwksPatience, if the token names one that is not known and that was not done
-// lately. Its errors are *proxy.Refusal, and hold nothing of the token:
-// Forbidden for one whose time is not now, NoVerdict as long as no keys could be
-// fetched, and else Unauthorized.
+// verify returns the grant of a token. If its key ID is unknown, verify may wait up to jwksWaitTimeout for a JWKS
+// refresh. Errors are *proxy.Refusal and contain no part of the token: Forbidden if it is expired or not yet valid,
+// NoVerdict while there are no keys, and otherwise Unauthorized.
 func (j *jwtVerifier) verify(token string, now time.Time) (*Grant, error) {
 	if len(token) > maxJWT {
 		return nil, refuse(proxy.Unauthorized, "JSON Web Token longer than 4096 bytes")
@@ -188,7 +184,7 @@ func (j *jwtVerifier) parse(token string, now time.Time) (*jwtClaims, error) {
 	return &c, err
 }
 
-// What can be wrong with the key of a token.
+// Errors from looking up the key of a token.
 var (
 	errJWTNoKeys     = errors.New("no keys yet")
 	errJWTKeyUnknown = errors.New("key unknown")
@@ -196,8 +192,8 @@ var (
 	errJWTHeader     = errors.New("header not understood")
 )
 
-// jwtRefusals say for the log what is wrong with a token, the first that is true:
-// what is expired is said only of a token that is good otherwise.
+// jwtRefusals maps verification errors to refusals. The first match wins, so a token is reported as expired only if it
+// is otherwise valid.
 var jwtRefusals = []struct {
 	err    error
 	reason proxy.Reason
@@ -230,8 +226,7 @@ func jwtRefusal(err error) *proxy.Refusal {
 	return refuse(proxy.Unauthorized, "JSON Web Token that cannot be verified")
 }
 
-// withoutURL is an error of an HTTP client without the URL, which may have
-// credentials in it.
+// withoutURL strips the URL, which may contain credentials, from an http.Client error.
 func withoutURL(err error) error {
 	if e, ok := errors.AsType[*url.Error](err); ok {
 		return e.Err

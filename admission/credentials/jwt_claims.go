@@ -10,8 +10,8 @@ import (
 	"weir/proxy"
 )
 
-// jwtClaims are those that are read. What is about paths is looked at after the
-// signature only; a claim of null is there, and allows nothing.
+// jwtClaims holds the claims that Weir uses. Path claims are parsed only after the signature has been verified. A null
+// path claim counts as present, and allows nothing.
 type jwtClaims struct {
 	jwt.RegisteredClaims
 	Class       string          `json:"class"`
@@ -20,13 +20,12 @@ type jwtClaims struct {
 	Paths       json.RawMessage `json:"paths"`
 	Permissions json.RawMessage `json:"mediamtx_permissions"`
 	IP          string          `json:"ip"`
-	Confirm     struct {        // RFC 7800 §3.1
+	Confirm     struct {        // confirmation claim, RFC 7800 §3.1
 		IP string `json:"ip"`
 	} `json:"cnf"`
 }
 
-// grant is what a token with these claims is good for. Its errors hold nothing
-// of them.
+// grant converts the claims to a Grant. Its errors contain no claim values.
 func (c *jwtClaims) grant(token string) (*Grant, error) {
 	if c.MaxSessions < 0 {
 		return nil, errors.New("max_sessions is negative")
@@ -46,7 +45,7 @@ func (c *jwtClaims) grant(token string) (*Grant, error) {
 	if prefixes != nil {
 		g.scope = prefixes
 	}
-	if c.Permissions != nil { // where there are claims of both kinds, both must allow a path
+	if c.Permissions != nil { // if there is a path claim too, both must allow the path
 		g.permissions = parsePermissions(c.Permissions)
 	}
 	if len(prefixes) == 1 {
@@ -55,12 +54,12 @@ func (c *jwtClaims) grant(token string) (*Grant, error) {
 	return g, nil
 }
 
-// names reports whether a token says what may be watched.
+// hasPathClaim reports whether the token restricts the paths that it covers.
 func (c *jwtClaims) hasPathClaim() bool {
 	return c.Path != nil || c.Paths != nil || c.Permissions != nil
 }
 
-// prefixes are nil if there is no claim of that kind.
+// prefixes returns the paths of the path and paths claims, or nil if both are absent.
 func (c *jwtClaims) prefixes() (PathPrefixes, error) {
 	if c.Path == nil && c.Paths == nil {
 		return nil, nil
@@ -87,7 +86,7 @@ func (c *jwtClaims) prefixes() (PathPrefixes, error) {
 	return prefixes, nil
 }
 
-// from is the address, or the prefix of addresses, that the token may come from.
+// clientPrefix returns the addresses that the ip or cnf.ip claim binds the token to, or the zero Prefix.
 func (c *jwtClaims) clientPrefix() (netip.Prefix, error) {
 	text := c.Confirm.IP
 	switch {

@@ -11,7 +11,7 @@ import (
 	"weir/proxy"
 )
 
-// claimsOf reads claims as a token has them, with an exp.
+// claimsOf parses JSON claims and adds an exp claim.
 func claimsOf(t testing.TB, text string) *jwtClaims {
 	t.Helper()
 	var c jwtClaims
@@ -22,7 +22,7 @@ func claimsOf(t testing.TB, text string) *jwtClaims {
 	return &c
 }
 
-// opens reports whether a grant is good for a path with its query.
+// isAuthorized reports whether g covers a request target, which may have a query.
 func isAuthorized(g *Grant, protocol, target string) bool {
 	path, query, _ := strings.Cut(target, "?")
 	return g.Authorize(&proxy.Viewer{Protocol: protocol, Path: path, Query: query}, time.Time{}) == nil
@@ -95,14 +95,14 @@ func TestJWTPermissions(t *testing.T) {
 	f(`[{"action":"read","path":"~^cam[0-9]+$"}]`, "/cam12/other", false)
 	f(`[{"action":"read","path":"~^cam[0-9]+$"}]`, "/x/cam12", false)
 	f(`[{"action":"read","path":"~^$"}]`, "/index.m3u8", false)
-	f(`[{"action":"read","path":"~cam"}]`, "/x/cam12", true) // not anchored: as MediaMTX does
+	f(`[{"action":"read","path":"~cam"}]`, "/x/cam12", true) // patterns are unanchored, as in MediaMTX
 	f(`[{"action":"read","path":"~^/cam"}]`, "/cam1", false)
 	f(`[{"action":"read","path":"~("}]`, "/(", false)
 	f(`[{"action":"read","path":"~`+strings.Repeat("a?", maxPermission/2)+`"}]`, "/a", true)
 	f(`[{"action":"read","path":"~`+strings.Repeat("a?", maxPermission/2)+`a"}]`, "/a", false)
 }
 
-// The permission to read is for live streams, the one to play back for recordings.
+// The read permission covers live streams, and the playback permission only recordings.
 func TestJWTPlayback(t *testing.T) {
 	const no, recorded, yes = "no", "if recorded", "yes"
 	f := func(action, protocol, target, want string) {
@@ -134,7 +134,7 @@ func TestJWTPlayback(t *testing.T) {
 	f("playback", "http", "/vod/cam.mp4", recorded)
 	f("playback", "http", "/vod/cam-2026-01-02.mp4", recorded)
 	f("playback", "http", "/vod/other.mp4", no)
-	// MediaMTX's playback server names the stream in the query.
+	// MediaMTX's playback server takes the stream name from the query.
 	f("playback", "http", "/get?path=cam1&start=2026-01-02T03:04:05Z&duration=60", yes)
 	f("playback", "http", "/list?path=cam1", yes)
 	f("playback", "http", "/get?path=door", no)

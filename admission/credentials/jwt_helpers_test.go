@@ -24,10 +24,10 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// jwtNow is the time of all tests that do not need timers.
+// jwtNow is the fixed current time of the JWT tests.
 var jwtNow = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 
-// Keys are made once: RSA takes its time.
+// Test keys are generated once, because RSA key generation is slow.
 var (
 	rsaKeys = sync.OnceValue(func() [2]*rsa.PrivateKey { return [2]*rsa.PrivateKey{newRSA(2048), newRSA(2048)} })
 	ecKey   = sync.OnceValue(func() *ecdsa.PrivateKey {
@@ -48,7 +48,7 @@ func newRSA(bits int) *rsa.PrivateKey {
 	return k
 }
 
-// jwkOf describes a public key; use and alg may be empty.
+// jwkOf returns the public half of key as a JWK. algorithm and use may be empty.
 func jwkOf(t testing.TB, key crypto.Signer, id, algorithm, use string) json.RawMessage {
 	t.Helper()
 	jwk, err := jwkset.NewJWKFromKey(key.Public(), jwkset.JWKOptions{Metadata: jwkset.JWKMetadataOptions{
@@ -73,7 +73,7 @@ func jwksOf(t testing.TB, keys ...json.RawMessage) []byte {
 	return text
 }
 
-// publicPEM is a public key as files have it.
+// publicPEM returns the public half of key in PEM.
 func publicPEM(t testing.TB, key crypto.Signer) []byte {
 	t.Helper()
 	der, err := x509.MarshalPKIXPublicKey(key.Public())
@@ -83,7 +83,7 @@ func publicPEM(t testing.TB, key crypto.Signer) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der})
 }
 
-// goodClaims are claims that a token needs, with more.
+// goodClaims returns a valid set of claims, overlaid with more.
 func goodClaims(more jwt.MapClaims) jwt.MapClaims {
 	c := jwt.MapClaims{"sub": "ann", "exp": jwtNow.Add(time.Hour).Unix()}
 	for k, v := range more {
@@ -105,7 +105,7 @@ func signedJWT(t testing.TB, m jwt.SigningMethod, key any, id string, c jwt.Clai
 	return text
 }
 
-// fileJWT verifies with the keys in a file.
+// fileJWT returns a verifier whose key file contains text.
 func fileJWT(t testing.TB, text []byte, o Options) *jwtVerifier {
 	t.Helper()
 	o.JWT = proxytest.File(t, "keys", text)
@@ -119,7 +119,7 @@ func fileJWT(t testing.TB, text []byte, o Options) *jwtVerifier {
 	return j
 }
 
-// wantVerdict checks the reason of an error; "" wants none.
+// wantReason checks that err is a refusal with the given reason, or nil if want is empty.
 func wantReason(t testing.TB, what string, err error, want proxy.Reason) {
 	t.Helper()
 	if err == nil {
@@ -140,9 +140,9 @@ func wantReason(t testing.TB, what string, err error, want proxy.Reason) {
 	}
 }
 
-// keyServer serves a JWKS that can be changed, and counts how often it is asked.
+// A keyServer serves a replaceable JWKS and counts requests.
 type keyServer struct {
-	text     atomic.Pointer[[]byte] // nil: 500
+	text     atomic.Pointer[[]byte] // nil causes status 500
 	requests atomic.Int64
 }
 

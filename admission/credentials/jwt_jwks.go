@@ -19,26 +19,23 @@ import (
 )
 
 const (
-	// jwksEvery is how often keys are fetched, jwksTimeout how long that may take.
+	// The JWKS is fetched every jwksInterval, with a timeout of jwksTimeout.
 	jwksInterval = 5 * time.Minute
 	jwksTimeout  = 10 * time.Second
-	// jwksRetryMin and jwksRetryMax bound the pause after a fetch that failed; it
-	// doubles from one to the next.
+	// jwksRetryMin and jwksRetryMax bound the exponential backoff after a failed fetch.
 	jwksRetryMin = time.Second
 	jwksRetryMax = time.Minute
-	// jwksUnknownEvery is the least time between the beginnings of two fetches when
-	// tokens name keys that are not known: anybody can make up such a token.
+	// jwksMinInterval is the minimum time between fetches triggered by an unknown key ID, which any client can make up.
 	jwksMinInterval = 10 * time.Second
-	// jwksPatience is how long such a token waits for the fetch.
+	// jwksWaitTimeout is how long a token with an unknown key ID waits for that fetch.
 	jwksWaitTimeout = 2 * time.Second
-	// jwksRetryAfter is told to viewers who come before there are keys.
+	// jwksRetryAfter is the Retry-After for viewers that arrive before the first successful fetch.
 	jwksRetryAfter = 5 * time.Second
 
 	maxJWKS = 1 << 20 // bytes
 )
 
-// A jwks are keys that are fetched from a URL. The last good ones go on while
-// that fails.
+// A jwksFetcher keeps a JSON Web Key Set up to date from a URL. The last good keys stay in use while fetches fail.
 type jwksFetcher struct {
 	url     *url.URL
 	client  *http.Client
@@ -46,21 +43,21 @@ type jwksFetcher struct {
 	changed func()
 
 	keys  atomic.Pointer[jwtKeys]
-	wake  chan struct{} // a token with an unknown key wakes run up
-	ended chan struct{} // closed when run has
+	wake  chan struct{} // requests an early fetch; capacity 1
+	ended chan struct{} // closed when run returns
 
 	mu    sync.Mutex
-	began time.Time     // of the last fetch
-	done  chan struct{} // closed at the end of the fetch that is asked for or in progress; nil for none
-	err   error         // of the last fetch
+	began time.Time     // of the latest fetch
+	done  chan struct{} // closed when the pending or running fetch ends; nil if there is none
+	err   error         // of the latest fetch
 
-	text []byte // of the last good fetch; for the goroutine of run
+	text []byte // body of the last successful fetch; used only by run
 }
 
 func newJWKSFetcher(text string, algorithms []string, log *zap.Logger) (*jwksFetcher, error) {
 	u, err := url.Parse(text)
 	if err != nil || u.Host == "" {
-		return nil, errors.New("-admission.jwt: not a URL with a host") // err would show credentials
+		return nil, errors.New("-admission.jwt: not a URL with a host") // err would reveal credentials in the URL
 	}
 	for _, a := range algorithms {
 		if strings.HasPrefix(a, "HS") {
@@ -68,13 +65,14 @@ func newJWKSFetcher(text string, algorithms []string, log *zap.Logger) (*jwksFet
 		}
 	}
 	client := &http.Client{
-		Transport:     &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}, // it is used too rarely
+		// fetches are too rare for keep-alive
+		Transport:     &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	return &jwksFetcher{url: u, client: client, log: log, wake: make(chan struct{}, 1), ended: make(chan struct{})}, nil
 }
 
-// get is nil before the first keys.
+// get returns the current keys, or nil before the first successful fetch.
 func (s *jwksFetcher) get() jwtKeys {
 	if keys := s.keys.Load(); keys != nil {
 		return *keys
@@ -82,7 +80,7 @@ func (s *jwksFetcher) get() jwtKeys {
 	return nil
 }
 
-// why says why there are no keys.
+// lastError returns the reason why no keys are available.
 func (s *jwksFetcher) lastError() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -92,7 +90,7 @@ func (s *jwksFetcher) lastError() error {
 	return errJWTNoKeys
 }
 
-// run fetches keys until ctx is done. A nil jwks is one that is not configured.
+// run fetches the keys periodically until ctx is done. It returns immediately if s is nil.
 func (s *jwksFetcher) run(ctx context.Context) {
 	if s == nil {
 		return
@@ -122,7 +120,7 @@ func (s *jwksFetcher) sleep(ctx context.Context, d time.Duration) {
 	}
 }
 
-// begin makes the fetch that is about to begin the one that everybody waits for.
+// begin marks the start of a fetch. Refresh requests that are pending or arrive meanwhile wait for this fetch.
 func (s *jwksFetcher) begin() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -131,14 +129,14 @@ func (s *jwksFetcher) begin() {
 		s.done = make(chan struct{})
 	}
 	select {
-	case <-s.wake: // the timer was quicker
+	case <-s.wake: // this fetch satisfies a pending request
 	default:
 	}
 }
 
 func (s *jwksFetcher) end(ctx context.Context, err error) {
 	if ctx.Err() != nil {
-		return // those who wait see that run ends
+		return // waiters return when s.ended is closed
 	}
 	s.mu.Lock()
 	before := s.err
@@ -154,8 +152,8 @@ func (s *jwksFetcher) end(ctx context.Context, err error) {
 	}
 }
 
-// renewed waits for a fetch, and reports whether one has ended. None is begun if
-// the last began less than jwksUnknownEvery ago.
+// refresh requests a fetch, waits for it, and reports whether it has finished. It starts no fetch within
+// jwksMinInterval of the previous one.
 func (s *jwksFetcher) refresh() bool {
 	if s == nil {
 		return false
@@ -191,7 +189,7 @@ func (s *jwksFetcher) requestFetch() <-chan struct{} {
 	return s.done
 }
 
-// fetch asks for the keys. What it returns has no credentials in it.
+// fetch downloads and installs the keys. Its errors contain no credentials.
 func (s *jwksFetcher) fetch(ctx context.Context) (err error) {
 	defer proxy.Recover(s.log, proxy.ScopeAuth, func(e error) { err = e })
 	ctx, cancel := context.WithTimeout(ctx, jwksTimeout)

@@ -22,7 +22,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestJWTFromURL fetches keys of each kind from a real server.
+// RSA, ECDSA and Ed25519 keys can be fetched from a real HTTP server.
 func TestJWTFromURL(t *testing.T) {
 	var s keyServer
 	s.set(threeKeys(t))
@@ -55,7 +55,7 @@ func TestJWTFromURL(t *testing.T) {
 	}
 }
 
-// clientOf is a client that asks a handler in process, for tests with timers.
+// inProcessClient returns an HTTP client that calls h directly, for use under synctest.
 func inProcessClient(h http.Handler) *http.Client {
 	return &http.Client{Transport: handlerTransport{h}}
 }
@@ -71,9 +71,9 @@ func (h handlerTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-// inJWKSBubble runs f in a synctest bubble, with keys that are fetched from s.
+// withFakeClockJWKS runs f under synctest with a verifier that fetches its keys from s. It returns the log.
 func withFakeClockJWKS(t *testing.T, s *keyServer, f func(t *testing.T, j *jwtVerifier)) *observer.ObservedLogs {
-	rsaKeys() // not in a bubble: they are for all tests
+	rsaKeys() // generate the shared keys outside the bubble
 	ecKey()
 	core, logs := observer.New(zap.DebugLevel)
 	synctest.Test(t, func(t *testing.T) {
@@ -94,8 +94,7 @@ func withFakeClockJWKS(t *testing.T, s *keyServer, f func(t *testing.T, j *jwtVe
 	return logs
 }
 
-// TestJWKSDownAtStart: until there are keys nobody is told no, and the fetch is
-// tried again soon, then less often.
+// Until the first fetch succeeds, tokens get NoVerdict, and the fetch is retried with backoff.
 func TestJWKSDownAtStart(t *testing.T) {
 	var s keyServer
 	token := signedJWT(t, jwt.SigningMethodEdDSA, edKey, "d", goodClaims(nil))
@@ -126,7 +125,7 @@ func TestJWKSDownAtStart(t *testing.T) {
 	}
 }
 
-// TestJWKSLastGoodGoesOn when the server fails, or sends nonsense.
+// The last good keys stay in use when the server fails or sends an invalid or oversized JWKS.
 func TestJWKSKeepsLastGoodKeys(t *testing.T) {
 	var s keyServer
 	s.set(threeKeys(t))
@@ -150,8 +149,7 @@ func TestJWKSKeepsLastGoodKeys(t *testing.T) {
 	})
 }
 
-// TestJWKSRotation: a key that is new is known to the first token that names it,
-// and one that is withdrawn is not.
+// The first token with a new key ID triggers a fetch and succeeds. The removed key then fails.
 func TestJWKSRotation(t *testing.T) {
 	var s keyServer
 	s.set(jwksOf(t, jwkOf(t, rsaKeys()[0], "old", "", "sig")))
@@ -183,8 +181,7 @@ func TestJWKSRotation(t *testing.T) {
 	})
 }
 
-// TestJWKSUnknownKey: whoever makes up names of keys makes the edge ask once in
-// jwksUnknownEvery.
+// Tokens with made-up key IDs cause at most one fetch per jwksMinInterval.
 func TestJWKSUnknownKey(t *testing.T) {
 	var s keyServer
 	s.set(threeKeys(t))
@@ -209,7 +206,7 @@ func TestJWKSUnknownKey(t *testing.T) {
 				t.Errorf("asked %d times, want %d", s.requests.Load(), want)
 			}
 		}
-		f(1) // that of the start was just now
+		f(1) // the initial fetch has just happened
 		time.Sleep(jwksMinInterval)
 		f(2)
 		f(2)
@@ -220,8 +217,8 @@ func TestJWKSUnknownKey(t *testing.T) {
 	})
 }
 
-// TestJWKSHangs: a token with an unknown key waits no longer than jwksPatience,
-// and run ends at once.
+// While the JWKS server hangs, a token with an unknown key ID waits at most jwksWaitTimeout, and known keys keep
+// working.
 func TestJWKSHangs(t *testing.T) {
 	var s keyServer
 	s.set(threeKeys(t))
@@ -247,7 +244,7 @@ func (hangingTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	return nil, req.Context().Err()
 }
 
-// TestJWKSRedirect is not followed: it could lead to where there is no TLS.
+// A JWKS redirect is not followed, because it could lead to plain HTTP.
 func TestJWKSRedirect(t *testing.T) {
 	elsewhere := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("followed") }))
 	defer elsewhere.Close()
@@ -262,7 +259,7 @@ func TestJWKSRedirect(t *testing.T) {
 	}
 }
 
-// TestJWTFileChanges: another key in the file is used, and rubbish is not.
+// A changed key file takes effect, and an invalid one is ignored.
 func TestJWTFileChanges(t *testing.T) {
 	one := signedJWT(t, jwt.SigningMethodRS256, rsaKeys()[0], "", goodClaims(nil))
 	two := signedJWT(t, jwt.SigningMethodRS256, rsaKeys()[1], "", goodClaims(nil))

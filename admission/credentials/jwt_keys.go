@@ -23,33 +23,32 @@ import (
 )
 
 const (
-	// maxJWTKeys is how many keys there may be: a token that names none is tried
-	// with each that fits its algorithm.
+	// maxJWTKeys bounds the number of keys, because a token without a key ID is tried against every key that supports
+	// its algorithm.
 	maxJWTKeys = 64
-	// minJWTSecret is the shortest secret in bytes, minRSA the shortest RSA key in
-	// bits (RFC 7518 §3.2, §3.3).
+	// Minimum key sizes: an HMAC secret in bytes, and an RSA key in bits (RFC 7518 §3.2, §3.3).
 	minJWTSecret = 32
 	minRSA       = 2048
 )
 
-// A jwtKey verifies signatures.
+// A jwtKey is a key that verifies JWT signatures.
 type jwtKey struct {
-	id        string // "" for a key without a name, which is tried whatever a token names
-	algorithm string // the only one it is for; "" for all that fit its kind
-	key       any    // *rsa.PublicKey, *ecdsa.PublicKey, ed25519.PublicKey, or []byte for a secret
+	id        string // kid; a key without one is tried for every token
+	algorithm string // alg; empty allows every algorithm of the key's type
+	key       any    // *rsa.PublicKey, *ecdsa.PublicKey, ed25519.PublicKey, or []byte for HMAC
 }
 
-// jwtKeys are either public keys or one secret: never both, or a public key that
-// everybody knows could pass for a secret (RFC 8725 §2.1).
+// jwtKeys holds either public keys or an HMAC secret. Mixing them would let an attacker use a public key as the secret
+// (RFC 8725 §2.1).
 type jwtKeys []jwtKey
 
-// find is a jwt.Keyfunc: the keys that a token may be signed with.
+// find is a jwt.Keyfunc that returns the candidate keys for a token.
 func (keys jwtKeys) find(t *jwt.Token) (any, error) {
 	id, named := t.Header["kid"].(string)
 	if _, ok := t.Header["kid"]; ok && !named {
 		return nil, errJWTHeader
 	}
-	if _, ok := t.Header["crit"]; ok { // RFC 7515 §4.1.11: no extension is understood
+	if _, ok := t.Header["crit"]; ok { // no critical extension is supported (RFC 7515 §4.1.11)
 		return nil, errJWTHeader
 	}
 	var set jwt.VerificationKeySet
@@ -69,7 +68,7 @@ func (keys jwtKeys) find(t *jwt.Token) (any, error) {
 	return set, nil
 }
 
-// fits reports whether a key is for an algorithm (RFC 7518 §3.1, RFC 8037 §3.1).
+// supports reports whether the key can verify signatures of an algorithm (RFC 7518 §3.1, RFC 8037 §3.1).
 func (k jwtKey) supports(algorithm string) bool {
 	if k.algorithm != "" && k.algorithm != algorithm {
 		return false
@@ -89,8 +88,8 @@ func (k jwtKey) supports(algorithm string) bool {
 	return false
 }
 
-// jwtFileParser returns the parser of a file with a JWKS, public keys in PEM, or
-// a secret. Algorithms that its keys are not for are a mistake.
+// jwtFileParser returns a parser for a file that holds a JWKS, PEM public keys, or an HMAC secret. The parser fails if
+// algorithms has HMAC for public keys, or anything else for a secret.
 func jwtFileParser(algorithms []string) func([]byte) (jwtKeys, error) {
 	return func(text []byte) (jwtKeys, error) {
 		parse := parseJWTSecret
@@ -121,8 +120,8 @@ func (keys jwtKeys) checkAlgorithms(algorithms []string) error {
 	return nil
 }
 
-// parseJWKS reads a JWK Set (RFC 7517 §5), or one key. As the RFC says, keys that
-// are not understood are passed over; there must be one that is.
+// parseJWKS parses a JWK Set (RFC 7517 §5) or a single JWK. Unusable keys are skipped, as the RFC recommends, but at
+// least one must remain.
 func parseJWKS(text []byte) (jwtKeys, error) {
 	var set struct {
 		Keys []json.RawMessage `json:"keys"`
@@ -179,7 +178,7 @@ func parseJWK(raw json.RawMessage) (jwtKey, error) {
 	return jwtKey{id: m.KID, algorithm: string(m.ALG), key: jwk.Key()}, checkPublicKey(jwk.Key())
 }
 
-// verifies is nil if a key is public, of a kind that is known, and not too weak.
+// checkPublicKey returns an error unless key is a public key of a supported type and sufficient size.
 func checkPublicKey(key any) error {
 	switch k := key.(type) {
 	case *rsa.PublicKey:
@@ -193,8 +192,7 @@ func checkPublicKey(key any) error {
 	return fmt.Errorf("a key is a %T", key)
 }
 
-// parsePEMKeys reads public keys and certificates; whether these are in date is
-// not asked.
+// parsePEMKeys parses PEM public keys and certificates. The validity period of a certificate is ignored.
 func parsePEMKeys(text []byte) (jwtKeys, error) {
 	var keys jwtKeys
 	for block, rest := pem.Decode(textfile.Clean(text)); block != nil; block, rest = pem.Decode(rest) {
@@ -231,9 +229,8 @@ func parsePEMKey(block *pem.Block) (any, error) {
 	return nil, fmt.Errorf("holds a %s; public keys and certificates are read", block.Type)
 }
 
-// parseJWTSecret reads a secret for HMAC, without the ends of lines behind it. One that
-// is text counts as it was typed, with blanks around it and without, and as it is in the
-// file: whoever makes the tokens may read it in any of these ways.
+// parseJWTSecret parses an HMAC secret, without trailing newlines. For a text secret it returns up to three variants
+// (trimmed, untrimmed, and the raw bytes), because the token issuer may read the same file in any of these ways.
 func parseJWTSecret(text []byte) (jwtKeys, error) {
 	raw := bytes.TrimRight(text, "\r\n")
 	if _, err := x509.ParsePKIXPublicKey(raw); err == nil {
@@ -259,8 +256,7 @@ func parseJWTSecret(text []byte) (jwtKeys, error) {
 	return keys, nil
 }
 
-// typable reports whether somebody may have typed a text: random bytes have controls in
-// them, or are no UTF-8.
+// isText reports whether text is printable UTF-8, as opposed to random bytes.
 func isText(text []byte) bool {
 	return !bytes.ContainsFunc(text, func(r rune) bool {
 		return r == unicode.ReplacementChar || !unicode.IsGraphic(r) && r != '\n' && r != '\t'

@@ -77,7 +77,7 @@ func TestJWTOfURLOptions(t *testing.T) {
 	f("https://me:hush@id.example:port/keys", "RS256", "not a URL")
 }
 
-// TestJWTFiles verifies with each form that a file of keys may have.
+// Tokens can be verified with every supported key file format.
 func TestJWTFiles(t *testing.T) {
 	f := func(what string, keys []byte, algorithms, token string, want proxy.Reason) {
 		t.Helper()
@@ -99,7 +99,7 @@ func TestJWTFiles(t *testing.T) {
 	f("HS384 where HS256 is listed", secret, "HS256", signedJWT(t, jwt.SigningMethodHS384, secret, "", goodClaims(nil)), proxy.Unauthorized)
 }
 
-// TestJWKSPassesOver keys that are not for signatures, or not understood.
+// Keys that are unsupported, weak or not meant for signatures are skipped.
 func TestJWKSSkipsUnusableKeys(t *testing.T) {
 	secret := base64.RawURLEncoding.EncodeToString(bytes.Repeat([]byte("s"), minJWTSecret))
 	keys, err := parseJWKS(jwksOf(t,

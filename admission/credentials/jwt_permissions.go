@@ -12,14 +12,14 @@ import (
 	"weir/proxy/playlist"
 )
 
-// maxPermission is the longest regular expression of a permission, in bytes.
+// maxPermission is the maximum length of a permission's regular expression in bytes.
 const maxPermission = 256
 
-// permissions are what MediaMTX's claim allows. read opens live streams, and any file that
-// may belong to one; playback opens recordings only.
+// mediaMTXPermissions holds the mediamtx_permissions claim of a JWT. read covers live streams and files; playback
+// covers only recordings.
 type mediaMTXPermissions struct{ read, playback scopeUnion }
 
-// scopes allow what any one of them allows.
+// A scopeUnion covers the paths that any of its scopes covers.
 type scopeUnion []pathScope
 
 func (s scopeUnion) Allows(path string) bool {
@@ -35,8 +35,8 @@ func (s scopeUnion) allowsStream(stream, path string) bool {
 	return slices.ContainsFunc(s, func(one pathScope) bool { return one.allowsStream(stream, path) })
 }
 
-// allow reports whether a viewer may have what they ask for, and whether only if it turns
-// out to be a recording. Nil permissions allow all.
+// allow reports whether the permissions cover v.Path, and whether they do so only if it turns out to be a recording.
+// Nil permissions allow everything.
 func (p *mediaMTXPermissions) allow(v *proxy.Viewer) (ok, recorded bool) {
 	if p == nil {
 		return true, false
@@ -56,14 +56,13 @@ func (p *mediaMTXPermissions) allow(v *proxy.Viewer) (ok, recorded bool) {
 	return recorded, recorded
 }
 
-// archived is the path whose recordings a request wants from MediaMTX's playback server;
-// is reports whether it is such a request. The path is "" if it is one that proxy.CleanPath
-// refuses: nobody may have that.
+// playbackPath reports whether v is a request for MediaMTX's playback server, and returns the stream that its query
+// names. The path is empty if it is invalid, and the request must then be refused.
 func playbackPath(v *proxy.Viewer) (path string, is bool) {
 	if v.Protocol != "http" || v.Path != "/get" && v.Path != "/list" {
 		return "", false
 	}
-	query, _ := url.ParseQuery(v.Query) // as that server does, which ignores what is malformed
+	query, _ := url.ParseQuery(v.Query) // ignore malformed pairs, as MediaMTX does
 	names := query["path"]
 	if len(names) == 0 {
 		return "", false
@@ -72,15 +71,14 @@ func playbackPath(v *proxy.Viewer) (path string, is bool) {
 	return path, true
 }
 
-// whole reports whether a path may be a recording in one file: it is no playlist, and no
-// piece of a stream. Whether it has an end, the answer tells.
+// isRecordingFile reports whether path may be a single-file recording, as opposed to a playlist or segment. Only the
+// response header shows whether it is finite.
 func isRecordingFile(path string) bool {
 	return playlist.IsMediaFile(path) && !playlist.IsSegmentName(path) && !isStreamFile(path)
 }
 
-// parsePermissions reads an array of {action, path}, or a string of JSON with
-// one. What cannot be read allows nothing: other actions than to watch, a path
-// or an expression that is not one.
+// parsePermissions parses an array of {action, path} objects, or a JSON string that contains one. Entries with other
+// actions than read and playback, or with invalid paths, allow nothing.
 func parsePermissions(raw json.RawMessage) *mediaMTXPermissions {
 	var text string
 	if json.Unmarshal(raw, &text) == nil {
@@ -104,8 +102,8 @@ func parsePermissions(raw json.RawMessage) *mediaMTXPermissions {
 	return allowed
 }
 
-// parsePermission reads a path as MediaMTX writes it, without the slash at its
-// beginning: "" for all, "~" and a regular expression, or the name of a stream.
+// parsePermission parses a MediaMTX permission path, which has no leading slash: empty for all paths, "~" followed by a
+// regular expression, or a stream name. It returns nil if name is invalid.
 func parsePermission(name string) pathScope {
 	if name == "" {
 		return PathPrefixes{"/"}
@@ -120,13 +118,13 @@ func parsePermission(name string) pathScope {
 		return nil
 	}
 	clean, err := proxy.CleanPath(name)
-	if err != nil || clean == "/" { // MediaMTX says "all" in one way only
+	if err != nil || clean == "/" { // in MediaMTX, only the empty path means all paths
 		return nil
 	}
 	return streamName(clean)
 }
 
-// A named stream is that path, and the files of its HLS.
+// A streamName is a scope that covers one stream, and the playlists and segments in its folder.
 type streamName string
 
 func (n streamName) Allows(p string) bool {
@@ -135,8 +133,8 @@ func (n streamName) Allows(p string) bool {
 
 func (n streamName) allowsStream(stream, _ string) bool { return stream == string(n) }
 
-// matching are the streams whose names without the first slash match, and the
-// files of their HLS.
+// A streamPattern is a scope that covers the streams whose names match a regular expression, and their playlists and
+// segments. Names are matched without the leading slash.
 type streamPattern struct{ *regexp.Regexp }
 
 func (m streamPattern) Allows(p string) bool {

@@ -19,13 +19,13 @@ func TestJWTNotConfigured(t *testing.T) {
 	if j != nil || err != nil {
 		t.Fatalf("newJWT without keys = %v, %v, want neither", j, err)
 	}
-	j.run(t.Context()) // returns at once
+	j.run(t.Context()) // must return immediately
 	if err := j.ready(); err != nil {
 		t.Errorf("ready() = %v", err)
 	}
 }
 
-// threeKeys are of each kind one.
+// threeKeys returns a JWKS with an RSA, an ECDSA and an Ed25519 key.
 func threeKeys(t testing.TB) []byte {
 	return jwksOf(t,
 		jwkOf(t, rsaKeys()[0], "r", "RS256", "sig"),
@@ -55,7 +55,7 @@ func TestJWTSignatures(t *testing.T) {
 	f("none without a name", signedJWT(t, jwt.SigningMethodNone, jwt.UnsafeAllowNoneSignatureType, "", goodClaims(nil)), proxy.Unauthorized)
 }
 
-// TestJWTForged is about what is no token, or not as it was signed.
+// Malformed and tampered tokens are rejected, and the error does not quote them.
 func TestJWTForged(t *testing.T) {
 	j := fileJWT(t, threeKeys(t), Options{})
 	f := func(what, token string) {
@@ -96,8 +96,7 @@ func TestJWTForged(t *testing.T) {
 	f("a name that is a number", text)
 }
 
-// TestJWTConfusion signs with what everybody knows, the public key, as if it were
-// a secret (RFC 8725 §2.1).
+// A token signed with the public key as an HMAC secret is rejected (RFC 8725 §2.1).
 func TestJWTConfusion(t *testing.T) {
 	public := publicPEM(t, rsaKeys()[0])
 	token := signedJWT(t, jwt.SigningMethodHS256, public, "", goodClaims(nil))

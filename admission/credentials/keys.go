@@ -14,26 +14,24 @@ import (
 )
 
 const (
-	// minSecret is the shortest secret, in characters: 32 of hexadecimal text are
-	// 128 bits.
+	// minSecret is the minimum length of a signing secret in characters. 32 hexadecimal digits are 128 bits.
 	minSecret = 32
-	// maxKeyID is the longest name of a key, in bytes.
+	// maxKeyID is the maximum length of a key ID in bytes.
 	maxKeyID = 32
 )
 
-// A signingKey makes and checks signed URLs.
+// A signingKey is an HMAC key for signed URLs.
 type signingKey struct {
 	id     string
 	secret []byte
 }
 
-// A keyring has keys with different ids: the first signs, all verify. To change
-// keys, a new one is added behind the first, moved before it once all edges have
-// it, and the old one is taken out when its last token has expired.
+// A keyring holds signing keys with distinct IDs. The first one signs, and all of them verify. To rotate keys, append
+// the new key, move it to the front once every edge has it, and remove the old one after its last token has expired.
 type keyring []signingKey
 
-// parseKeys reads a file of keys: a line each with an id and a secret. Errors
-// tell the line, never what is in it.
+// parseKeys parses a key file, which has an ID and a secret on each line. Errors give the line number, and never a
+// secret.
 func parseKeys(text []byte) (keyring, error) {
 	var all keyring
 	n := 0
@@ -78,7 +76,7 @@ func isKeyID(s string) bool {
 	})
 }
 
-// find looks a key up. Ids are no secret.
+// find returns the key with the given ID. IDs are public, so the comparison need not take constant time.
 func (k keyring) find(id string) (signingKey, bool) {
 	i := slices.IndexFunc(k, func(x signingKey) bool { return x.id == id })
 	if i < 0 {
@@ -87,7 +85,7 @@ func (k keyring) find(id string) (signingKey, bool) {
 	return k[i], true
 }
 
-// ids are the names of the keys, for errors.
+// ids returns a comma-separated list of the key IDs, for error messages.
 func (k keyring) ids() string {
 	var s []string
 	for _, x := range k {
@@ -96,7 +94,7 @@ func (k keyring) ids() string {
 	return strings.Join(s, ", ")
 }
 
-// mac is HMAC-SHA256 (RFC 2104).
+// mac returns the HMAC-SHA256 of text (RFC 2104).
 func (k signingKey) mac(text []byte) []byte {
 	h := hmac.New(sha256.New, k.secret)
 	h.Write(text)

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Secrets of tests, each of 32 characters.
+// Signing secrets for tests, 32 characters each.
 var (
 	secretA = strings.Repeat("a1b2", 8)
 	secretB = strings.Repeat("c3d4", 8)
@@ -38,8 +38,7 @@ func TestKeysParse(t *testing.T) {
 	f("k1 "+secretA+"\nk1 "+secretB, "", "line 2: key k1 is there twice")
 }
 
-// Keys that are taken can be used, and no mistake in the file shows a secret in a
-// log.
+// Parsed keys are valid, and parse errors never contain a secret.
 func FuzzParseKeys(f *testing.F) {
 	f.Add(string(keysText))
 	f.Add("k1 " + secretA[1:])

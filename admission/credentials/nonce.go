@@ -10,18 +10,19 @@ import (
 	"time"
 )
 
-// nonceAge is for how long a nonce may be used to begin something.
+// nonceTTL is how long a Digest nonce is valid for new requests.
 const nonceTTL = 5 * time.Minute
 
-// A nonce is, in hexadecimal, the time, something random, and a MAC over both and
-// the viewer's address; in bytes:
+// A Digest nonce is the hexadecimal form of a timestamp, random bytes, and an HMAC over both and the client's address.
+// These are the end offsets of the three parts.
 const (
 	nonceTime = 8
 	nonceBody = nonceTime + 8
 	nonceLen  = nonceBody + sha256.Size
 )
 
-// nonces are made and recognised without being remembered, by this process only.
+// A nonceIssuer issues and verifies Digest nonces without storing them. A nonce is valid only in the process that
+// issued it.
 type nonceIssuer struct{ secret []byte }
 
 func newNonceIssuer() nonceIssuer {
@@ -30,7 +31,7 @@ func newNonceIssuer() nonceIssuer {
 	return n
 }
 
-// mint makes one for an address.
+// issue returns a new nonce that is bound to addr.
 func (n nonceIssuer) issue(now time.Time, addr netip.Addr) string {
 	var b [nonceLen]byte
 	binary.BigEndian.PutUint64(b[:], uint64(now.Unix()))
@@ -39,8 +40,8 @@ func (n nonceIssuer) issue(now time.Time, addr netip.Addr) string {
 	return hex.EncodeToString(b[:])
 }
 
-// look reports whether a nonce was made here for an address, and not too long
-// ago. One from the future was made before the clock was set back.
+// verify reports whether this process issued the nonce for addr, and whether it is still fresh. A timestamp in the
+// future is tolerated, since the clock may have been set back.
 func (n nonceIssuer) verify(nonce string, now time.Time, addr netip.Addr) (valid, fresh bool) {
 	var b [nonceLen]byte
 	if len(nonce) != hex.EncodedLen(nonceLen) {
@@ -56,7 +57,7 @@ func (n nonceIssuer) verify(nonce string, now time.Time, addr netip.Addr) (valid
 func (n nonceIssuer) mac(body []byte, addr netip.Addr) []byte {
 	m := hmac.New(sha256.New, n.secret)
 	m.Write(body)
-	from := addr.As16() // an address of IPv4 is the same when it is written as one of IPv6
+	from := addr.As16() // the same for an IPv4 address and its IPv4-mapped form
 	m.Write(from[:])
 	return m.Sum(nil)
 }

@@ -5,34 +5,35 @@ import (
 	"time"
 )
 
-// Options say which sources there are, and where credentials are looked for. They are flags of the gate.
+// Options configures the sources of credentials. The fields mirror the -admission.* flags.
 type Options struct {
-	// Keys is a file of keys for signed URLs.
+	// Keys is the path of the key file for signed URLs.
 	Keys string
-	// JWT is the URL of a JWKS, or a file with one, or with a key in PEM; JWTAlgorithms are
-	// the ones accepted (RFC 7518 §3.1); JWTIssuer and JWTAudience what iss and aud must be.
+	// JWT is the URL of a JWKS, or a file that holds a JWKS, PEM keys or an HMAC secret. JWTAlgorithms lists the
+	// accepted algorithms (RFC 7518 §3.1). JWTIssuer and JWTAudience are the required iss and aud claims.
 	JWT, JWTAlgorithms, JWTIssuer, JWTAudience string
-	// JWTPaths is "required" if tokens must have a claim about paths.
+	// JWTPaths is "required" if a JWT must have a path claim.
 	JWTPaths string
-	// Users is a file of names and passwords, Realm what viewers are told that they are for.
+	// Users is the path of the password file. Realm is the realm of Basic and Digest challenges.
 	Users, Realm string
-	// Hook is the URL that is asked with MediaMTX's fields, HookTimeout how long it may
-	// take, HookOpen whether viewers come in while it is down.
+	// Hook is the URL of a MediaMTX-compatible external authentication server, and HookTimeout its request timeout.
+	// HookOpen allows all viewers while that server is down.
 	Hook        string
 	HookTimeout time.Duration
 	HookOpen    bool
-	// Certificates says that the front verifies viewers' certificates: they are credentials then.
+	// Certificates reports that the listener verifies client certificates, which then count as credentials.
 	Certificates bool
-	// Tokens are the names of parameters that carry a token, none for the usual ones; Cookie is that of a cookie.
+	// Tokens lists the query parameters that may carry a token; the default is token and jwt. Cookie is the name of the
+	// token cookie.
 	Tokens []string
 	Cookie string
-	// Classes are those that credentials may name, the lowest last. None: any.
+	// Classes lists the priority classes that credentials may name, lowest last. If it is empty, any name is accepted.
 	Classes []string
-	// Trusted are load balancers and proxies, from which many viewers come with their passwords.
+	// Trusted lists load balancers and proxies. They are exempt from the per-client limit on pending password checks.
 	Trusted []netip.Prefix
 }
 
-// Parameters are the names of those that carry a token.
+// TokenParameters returns the names of the query parameters that may carry a token.
 func (o *Options) TokenParameters() []string {
 	if len(o.Tokens) == 0 {
 		return []string{"token", "jwt"}
@@ -40,7 +41,7 @@ func (o *Options) TokenParameters() []string {
 	return o.Tokens
 }
 
-// asks reports whether there is a source.
+// hasSource reports whether any source of credentials is configured.
 func (o *Options) hasSource() bool {
 	return o.Certificates || o.Keys != "" || o.JWT != "" || o.Users != "" || o.Hook != ""
 }

@@ -15,23 +15,22 @@ import (
 )
 
 const (
-	// maxPassword is in bytes, as maxBcrypt, behind which bcrypt does not look.
+	// Password lengths in bytes: the maximum, and the prefix that bcrypt hashes.
 	maxPassword = 1024
 	maxBcrypt   = 72
-	// maxBcryptCost makes each password take 2 s or more.
+	// maxBcryptCost is the highest accepted bcrypt cost. At this cost a check takes 2 s or more.
 	maxBcryptCost = 15
-	// Bounds of argon2id: memory in KiB, which each that is computed at once takes, and
-	// rounds and lanes.
+	// The highest accepted argon2id parameters: memory in KiB per concurrent check, iterations, and parallelism.
 	maxArgonMemory, maxArgonTime, maxArgonLanes = 256 << 10, 16, 16
 )
 
-// A passwordHash is what is kept of a password.
+// A passwordHash is the stored hash of a user's password.
 type passwordHash interface {
 	matches(password string) bool
-	cost() int // roughly in µs; 0 if it is not worth while to wait for or to remember
+	cost() int // approximate µs per check; 0 if too cheap to queue or cache
 }
 
-// nobodys compares as another, and is never right.
+// A decoyHash takes as long as the hash that it wraps, but never matches. It hides whether a user exists.
 type decoyHash struct{ passwordHash }
 
 func (h decoyHash) matches(password string) bool {
@@ -39,11 +38,11 @@ func (h decoyHash) matches(password string) bool {
 	return false
 }
 
-// A bcryptHash is bcrypt's, of at most 72 bytes: a longer password that is right
-// so far is not right, and takes as long to say so.
+// A bcryptHash is a bcrypt password hash. bcrypt ignores everything after 72 bytes, so longer passwords are rejected,
+// after the same amount of work.
 type bcryptHash struct {
 	text   []byte
-	rounds int // 2 to this power
+	rounds int // the bcrypt cost: log2 of the iteration count
 }
 
 func (h *bcryptHash) matches(password string) bool {
@@ -53,7 +52,7 @@ func (h *bcryptHash) matches(password string) bool {
 
 func (h *bcryptHash) cost() int { return 50 << h.rounds }
 
-// An argonHash is argon2id's (RFC 9106).
+// An argonHash is an argon2id password hash (RFC 9106).
 type argonHash struct {
 	memory, time uint32
 	lanes        uint8
@@ -67,7 +66,7 @@ func (h *argonHash) matches(password string) bool {
 
 func (h *argonHash) cost() int { return 1 + int(h.memory*h.time) }
 
-// A digestHash is htdigest's: MD5 over what is before the password and that.
+// An htdigestHash is the HA1 of an htdigest line: the MD5 of "user:realm:password". prefix is "user:realm:".
 type htdigestHash struct{ prefix, ha1 string }
 
 func (h htdigestHash) matches(password string) bool {
@@ -81,7 +80,7 @@ func md5Hex(s string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// parsePasswordHash reads what htpasswd -B writes, or argon2id.
+// parsePasswordHash parses a bcrypt hash, as written by htpasswd -B, or an argon2id hash.
 func parsePasswordHash(s string) (passwordHash, error) {
 	var kind string
 	switch {
@@ -115,7 +114,7 @@ func parseBcrypt(s string) (passwordHash, error) {
 	return &bcryptHash{[]byte(s), cost}, nil
 }
 
-// parseArgon reads $argon2id$v=19$m=65536,t=3,p=4$salt$hash.
+// parseArgon parses a hash of the form $argon2id$v=19$m=65536,t=3,p=4$salt$hash.
 func parseArgon(s string) (passwordHash, error) {
 	f := strings.Split(s, "$")
 	if len(f) != 6 || f[2] != "v=19" {
@@ -139,7 +138,7 @@ func parseArgon(s string) (passwordHash, error) {
 	return &argonHash{uint32(memory), uint32(time), uint8(lanes), salt, sum}, nil
 }
 
-// argonNumber is from 1 to most.
+// argonNumber parses an argon2 parameter such as "t=3", and reports whether it is between 1 and limit.
 func argonNumber(s, name string, limit uint64) (uint64, bool) {
 	s, named := strings.CutPrefix(s, name)
 	n, err := strconv.ParseUint(s, 10, 32)

@@ -9,34 +9,34 @@ import (
 )
 
 const (
-	// maxKnownPasswords is how many of each kind are remembered, the ones used last.
+	// maxCachedPasswords is the size of each LRU table of a passwordCache.
 	maxCachedPasswords = 4096
-	// knownRight and knownWrong are for how long they are. Each use of a right one makes
-	// that anew, up to knownLongest since it was verified: who keeps coming does not wait
-	// behind those who try passwords out.
+	// How long password results are cached. Each use renews a correct password, up to maxPasswordTTL after its
+	// verification, so that active viewers do not queue behind a brute-force attack.
 	correctPasswordTTL, wrongPasswordTTL = 5 * time.Minute, 2 * time.Second
 	maxPasswordTTL                       = time.Hour
 )
 
-// knownPasswords remembers which were right and which were wrong. Each kind has
-// its table: who tries passwords out pushes nobody out.
+// A passwordCache caches the results of password checks. Correct and wrong passwords have separate LRU tables, so that
+// guessing cannot evict valid logins.
 type passwordCache struct {
 	mu      sync.Mutex
 	correct *simplelru.LRU[[sha256.Size]byte, *passwordCacheEntry]
-	wrong   *simplelru.LRU[[sha256.Size]byte, time.Time] // until when
+	wrong   *simplelru.LRU[[sha256.Size]byte, time.Time] // expiry times
 }
 
-// A rightPassword is known until a time, which moves, but not beyond last.
+// A passwordCacheEntry holds the sliding expiry of a correct password, and the deadline that it cannot pass.
 type passwordCacheEntry struct{ until, deadline time.Time }
 
 func newPasswordCache() *passwordCache {
 	k := &passwordCache{}
-	k.correct, _ = simplelru.NewLRU[[sha256.Size]byte, *passwordCacheEntry](maxCachedPasswords, nil) // fails only for a size of 0
+	// fails only for size 0
+	k.correct, _ = simplelru.NewLRU[[sha256.Size]byte, *passwordCacheEntry](maxCachedPasswords, nil)
 	k.wrong, _ = simplelru.NewLRU[[sha256.Size]byte, time.Time](maxCachedPasswords, nil)
 	return k
 }
 
-// get reports whether a password is right, if that is known.
+// get returns the cached result for a login. ok is false if there is none.
 func (k *passwordCache) get(id [sha256.Size]byte, now time.Time) (correct, ok bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -60,7 +60,7 @@ func (k *passwordCache) add(id [sha256.Size]byte, correct bool, now time.Time) {
 	k.wrong.Add(id, now.Add(wrongPasswordTTL))
 }
 
-// len is how many are remembered.
+// len returns the number of cached entries.
 func (k *passwordCache) len() int {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -16,25 +16,23 @@ import (
 )
 
 const (
-	// maxWaiting is how many hashes may wait to be computed, maxWaitingEach how many of
-	// them for one client: with wrong passwords he holds up himself, and the others
-	// for as long as that many take.
+	// Limits on queued password checks, in total and per client. A client that guesses passwords delays others by at
+	// most maxWaitingPerClient hash computations.
 	maxWaiting, maxWaitingPerClient = 64, 4
-	// maxWait is how long each waits, if its viewer does.
+	// maxWait is the longest time that a password check waits in the queue.
 	maxWait = 10 * time.Second
 )
 
-// hashing computes hashes that are dear on purpose, a few at a time, so that
-// passwords leave CPUs for the media. Who waits gets his turn in the order in
-// which they came.
+// A hashQueue limits concurrent password hashing to half of the CPUs, so that logins cannot starve media delivery.
+// Waiting checks run in FIFO order.
 type hashQueue struct {
 	slots  chan struct{}
 	log    *zap.Logger // for panics; may be nil
-	shared *bart.Lite  // addresses that many viewers have in common: they wait as many as there is room for
+	shared *bart.Lite  // trusted proxies; exempt from maxWaitingPerClient
 
 	mu       sync.Mutex
 	waiting  int
-	byClient map[netip.Addr]int // how many of them are of a client; nobody with none
+	byClient map[netip.Addr]int // waiting checks per client; no zero entries
 }
 
 func newHashQueue(shared []netip.Prefix) *hashQueue {
@@ -44,7 +42,7 @@ func newHashQueue(shared []netip.Prefix) *hashQueue {
 	}
 }
 
-// matches compares when it is its turn. Its errors are errLeft, crowdedError and
+// matches waits for a free worker slot and then checks the password. Errors are errCanceled, clientQueueFullError or
 // *proxy.Refusal.
 func (h *hashQueue) matches(ctx context.Context, hash passwordHash, l basicLogin) (bool, error) {
 	select {
@@ -58,7 +56,7 @@ func (h *hashQueue) matches(ctx context.Context, hash passwordHash, l basicLogin
 	return hash.matches(l.password), nil
 }
 
-// wait takes a slot.
+// wait blocks until it has acquired one of h.slots.
 func (h *hashQueue) wait(ctx context.Context, from netip.Addr) error {
 	if err := h.enqueue(from); err != nil {
 		return err
@@ -76,7 +74,7 @@ func (h *hashQueue) wait(ctx context.Context, from netip.Addr) error {
 	}
 }
 
-// queue counts one more who waits, until leave.
+// enqueue counts a waiting check until dequeue is called, or fails if the queue is full.
 func (h *hashQueue) enqueue(from netip.Addr) error {
 	c, shared := addresses.Client(from), h.shared.Contains(from.Unmap())
 	h.mu.Lock()
@@ -101,13 +99,13 @@ func (h *hashQueue) dequeue(c netip.Addr) {
 	}
 }
 
-// A crowdedError says that a client has enough of them waiting. It is no refusal
-// yet: others may have asked for the same.
+// A clientQueueFullError reports that a client has reached maxWaitingPerClient. It is not yet a refusal, because other
+// clients may be waiting for the same coalesced check.
 type clientQueueFullError struct{ client netip.Addr }
 
 func (clientQueueFullError) Error() string { return "too many passwords of one client to verify" }
 
-// busyHashing asks to come back, not all at the same time.
+// refuseBusy returns a refusal with a random Retry-After of 1 to 5 seconds.
 func refuseBusy(msg string) error {
 	r := refuse(proxy.TooFast, msg)
 	r.RetryAfter = time.Second + mathrand.N(4*time.Second)

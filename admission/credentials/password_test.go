@@ -15,8 +15,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestPasswordHashes has known vectors of bcrypt, those of Openwall. What a file
-// has of argon2id TestUsersBasic makes with the library that verifies it.
+// The vectors are Openwall's for bcrypt. TestUsersBasic covers argon2id.
 func TestPasswordHashes(t *testing.T) {
 	f := func(hash, password string, want bool) {
 		t.Helper()
@@ -36,12 +35,12 @@ func TestPasswordHashes(t *testing.T) {
 	f("$2a$05$CCCCCCCCCCCCCCCCCCCCC.7uG0VCzI2bS7j6ymqJi9CdcdxiRTWNy", "", true)
 }
 
-// A slowHash is as dear as can be: it waits.
+// A slowHash is a passwordHash whose checks block until end is closed.
 type slowHash struct {
-	began    chan struct{} // one for each that begins
-	end      chan struct{} // closed when all may end
+	began    chan struct{} // receives a value when a check starts
+	end      chan struct{}
 	password string
-	now, max atomic.Int32 // at once
+	now, max atomic.Int32 // current and peak number of concurrent checks
 	all      atomic.Int32
 }
 
@@ -62,10 +61,10 @@ func (h *slowHash) matches(password string) bool {
 
 func (h *slowHash) cost() int { return 1 }
 
-// asked is what verify says, later.
+// A verifyResult delivers the outcome of an asynchronous password check.
 type verifyResult chan error
 
-// ask is asked by the nth viewer, from the nth address.
+// verifyAsync starts a password check for user number n, from client address number n.
 func verifyAsync(ctx context.Context, p *passwordVerifier, n int, password string, h passwordHash) verifyResult {
 	return verifyAsyncAs(ctx, p, basicLogin{fmt.Sprint("name", n), password, proxytest.Addr(n).Addr()}, h)
 }
@@ -82,7 +81,7 @@ func verifyAsyncAs(ctx context.Context, p *passwordVerifier, l basicLogin, h pas
 	return a
 }
 
-// queued is how many wait, in all; -1 if those of each client do not make that.
+// queued returns the number of waiting checks, or -1 if the per-client counts do not add up to it.
 func (h *hashQueue) queued() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -96,8 +95,7 @@ func (h *hashQueue) queued() int {
 	return n
 }
 
-// TestPasswordTurns: hashes are computed a few at a time, 64 wait, and more are
-// told to come again.
+// Only a few hashes run at once. maxWaiting more are queued, and further ones are refused with Retry-After.
 func TestPasswordQueueIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, h := newPasswordVerifier(newHashQueue(nil)), newSlowHash("sesame")
@@ -129,8 +127,7 @@ func TestPasswordQueueIsBounded(t *testing.T) {
 	})
 }
 
-// TestPasswordWaits: who has gone waits no more and leaves his turn to others, and
-// nobody waits for longer than maxWait.
+// A viewer that disconnects leaves the queue, and no check waits longer than maxWait.
 func TestPasswordQueueTimeoutAndCancel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, h := newPasswordVerifier(newHashQueue(nil)), newSlowHash("sesame")
@@ -142,7 +139,7 @@ func TestPasswordQueueTimeoutAndCancel(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		gone := verifyAsync(ctx, p, 100, "sesame", h)
 		synctest.Wait()
-		same := verifyAsync(t.Context(), p, 100, "sesame", h) // with the one who is about to go
+		same := verifyAsync(t.Context(), p, 100, "sesame", h) // coalesced with the check that is about to be canceled
 		synctest.Wait()
 		cancel()
 		if r := proxy.Refused(<-gone); r.Reason != proxy.TooFast {
@@ -174,8 +171,7 @@ func TestPasswordQueueTimeoutAndCancel(t *testing.T) {
 	})
 }
 
-// TestPasswordCrowd: a hundred wrong passwords from one client keep nobody else's
-// right one from being verified: but a few of them are refused at once.
+// 100 wrong passwords from one client do not block another client's login, because most are refused without hashing.
 func TestPasswordQueuePerClientLimit(t *testing.T) {
 	f := func(clients int, from func(n int) netip.Addr, waiting int) {
 		t.Helper()
@@ -214,11 +210,11 @@ func TestPasswordQueuePerClientLimit(t *testing.T) {
 	f(1, func(int) netip.Addr { return netip.MustParseAddr("192.0.2.1") }, maxWaitingPerClient)
 	f(2, func(n int) netip.Addr { return proxytest.Addr(n % 2).Addr() }, 2*maxWaitingPerClient)
 	f(1, func(n int) netip.Addr { return netip.AddrFrom16([16]byte{0x20, 1, 0xd, 0xb8, 15: byte(n)}) }, maxWaitingPerClient)
-	f(1, func(int) netip.Addr { return netip.MustParseAddr("192.0.2.7") }, maxWaiting) // a balancer: it is many
+	// a trusted proxy has no per-client limit
+	f(1, func(int) netip.Addr { return netip.MustParseAddr("192.0.2.7") }, maxWaiting)
 }
 
-// TestPasswordOfAnotherCrowd: who asks for the same as a client of whom too many
-// wait already is not refused with him.
+// A check that is coalesced with that of a throttled client is retried instead of being refused with it.
 func TestPasswordSharedWithThrottledClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, h := newPasswordVerifier(newHashQueue(nil)), newSlowHash("sesame")
@@ -240,8 +236,7 @@ func TestPasswordSharedWithThrottledClient(t *testing.T) {
 	})
 }
 
-// TestPasswordKeepsComing: who comes again in time is verified once an hour, whatever
-// others try meanwhile; who stays away is verified anew.
+// A password in regular use is hashed once an hour. An unused one expires after correctPasswordTTL.
 func TestPasswordCacheSlidingTTL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPasswordVerifier(newHashQueue(nil))
@@ -267,8 +262,7 @@ func TestPasswordCacheSlidingTTL(t *testing.T) {
 	})
 }
 
-// TestPasswordLeft: who goes while his password is computed is not waited for, and
-// what comes out is remembered.
+// A check returns when its viewer disconnects, but the hash still completes and its result is cached.
 func TestPasswordResultIsCachedAfterCancel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, h := newPasswordVerifier(newHashQueue(nil)), newSlowHash("sesame")
@@ -287,7 +281,7 @@ func TestPasswordResultIsCachedAfterCancel(t *testing.T) {
 	})
 }
 
-// TestPasswordOnce: equal ones at the same time are computed once, right or wrong.
+// Concurrent checks of the same login compute one hash, whether the password is correct or not.
 func TestPasswordChecksAreCoalesced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, password := range []string{"sesame", "wrong"} {
@@ -310,7 +304,7 @@ func TestPasswordChecksAreCoalesced(t *testing.T) {
 	})
 }
 
-// TestPasswordBusyRace mixes everything; the race detector looks on.
+// This test mixes concurrent checks and cancellations for the race detector.
 func TestPasswordBusyRace(t *testing.T) {
 	p := newPasswordVerifier(newHashQueue(nil))
 	var hashes atomic.Int32
@@ -336,7 +330,7 @@ func TestPasswordBusyRace(t *testing.T) {
 	}
 }
 
-// TestPasswordKnown: the table is bounded, each kind for itself.
+// Correct and wrong passwords are bounded separately, and expire.
 func TestPasswordCacheIsBounded(t *testing.T) {
 	k, now := newPasswordCache(), time.Unix(1e9, 0)
 	id := func(n int) (id [32]byte) {
@@ -371,7 +365,7 @@ func TestPasswordCacheIsBounded(t *testing.T) {
 	}
 }
 
-// TestPasswordID: no two pairs are one, and no two readings have the same.
+// Cache keys differ between logins, and between verifiers.
 func TestPasswordCacheKey(t *testing.T) {
 	p := newPasswordVerifier(nil)
 	seen := map[[32]byte]bool{}

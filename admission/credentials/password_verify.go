@@ -15,8 +15,8 @@ import (
 	"weir/proxy"
 )
 
-// passwords verifies them against one reading of a file, and remembers what it
-// found out, by a keyed hash: it has no secrets but the key.
+// A passwordVerifier checks passwords against one version of the users file, and caches the results. The cache is keyed
+// by a keyed hash and stores no passwords.
 type passwordVerifier struct {
 	key    [32]byte
 	queue  *hashQueue
@@ -30,14 +30,13 @@ func newPasswordVerifier(queue *hashQueue) *passwordVerifier {
 	return p
 }
 
-// A login is what somebody shows for Basic.
+// A basicLogin is a user name and password from Basic authentication, with the client's address.
 type basicLogin struct {
 	name, password string
 	from           netip.Addr
 }
 
-// verify reports whether a password is right for a name that has a hash. Its
-// errors are *proxy.Refusal.
+// verify reports whether the password of l matches hash. Errors are *proxy.Refusal.
 func (p *passwordVerifier) verify(ctx context.Context, l basicLogin, hash passwordHash) (bool, error) {
 	if hash.cost() == 0 {
 		return hash.matches(l.password), nil
@@ -51,8 +50,8 @@ func (p *passwordVerifier) verify(ctx context.Context, l basicLogin, hash passwo
 		crowd, isFull := errors.AsType[clientQueueFullError](err)
 		switch {
 		case errors.Is(err, errCanceled) && ctx.Err() == nil, isFull && crowd.client != addresses.Client(l.from):
-			// Another viewer had asked for the same first, and has gone while waiting, or is
-			// one of too many at his address.
+			// The shared check belonged to another viewer, which has disconnected or has reached its per-client limit.
+			// Try again.
 		case errors.Is(err, errCanceled):
 			return false, refuseBusy("gone before a password was verified")
 		case isFull:
@@ -63,16 +62,16 @@ func (p *passwordVerifier) verify(ctx context.Context, l basicLogin, hash passwo
 	}
 }
 
-// errLeft is the error of those whose viewer has gone.
+// errCanceled reports that the viewer disconnected before its password was checked.
 var errCanceled = errors.New("left")
 
-// once computes what several ask for together one time. What has begun goes on
-// when they leave, for as long as one hash takes.
+// verifyShared coalesces concurrent checks of the same login. A hash computation that has started runs to completion
+// even if all callers leave.
 func (p *passwordVerifier) verifyShared(ctx context.Context, id [sha256.Size]byte, l basicLogin, hash passwordHash) (bool, error) {
 	done := p.flight.DoChan(string(id[:]), func() (result any, err error) {
 		defer proxy.Recover(p.queue.log, proxy.ScopeAuth, func(e error) { result, err = false, refuseUnavailable(e.Error()) })
 		if correct, ok := p.cache.get(id, time.Now()); ok {
-			return correct, nil // somebody was faster between the look and here
+			return correct, nil // another check finished after the caller's cache lookup
 		}
 		correct, err := p.queue.matches(ctx, hash, l)
 		if err == nil {
@@ -88,7 +87,7 @@ func (p *passwordVerifier) verifyShared(ctx context.Context, id [sha256.Size]byt
 	}
 }
 
-// id stands for a name and a password, which are bounded, without allocation.
+// cacheKey returns a keyed hash of a user name and password, both within their length limits. It does not allocate.
 func (p *passwordVerifier) cacheKey(name, password string) [sha256.Size]byte {
 	var b [32 + 4 + maxUserName + maxPassword]byte
 	n := copy(b[:], p.key[:])

@@ -10,26 +10,24 @@ import (
 )
 
 const (
-	// maxToken is the longest token, name or password, in bytes.
+	// maxToken is the maximum length of a token, user name or password in bytes.
 	maxToken = 4096
-	// maxAuthorization is the longest header of that name, in bytes: a password in
-	// base64, and more than any Digest.
+	// maxAuthorization is the maximum length of a Basic or Digest Authorization header in bytes.
 	maxAuthorization = 8192
 )
 
-// shown are the credentials of one request.
+// requestCredentials holds the credentials that one request presents.
 type requestCredentials struct {
-	token          string // "" for none
-	tokenInHeader  bool   // the token stood in Authorization
-	basic          bool   // user and password are those of Basic
+	token          string // empty if there is none
+	tokenInHeader  bool   // token came from the Authorization header
+	basic          bool   // user and password came from Basic authentication
 	user, password string
-	digest         bool // Authorization is for Digest
+	digest         bool // the Authorization header uses Digest
 }
 
-// look finds what a viewer shows, with the query as it came, in which names are
-// the parameters that carry a token. The cookie of that name counts only where
-// there is no other token. Its errors are Unauthorized for what is too long and
-// BadRequest for two tokens: which one did the viewer mean (RFC 6750 §2)?
+// parseCredentials extracts the credentials of a request. query is the original query, and names are its token
+// parameters. The cookie is used only if there is no other token. It returns Unauthorized for an invalid token, and
+// BadRequest for more than one (RFC 6750 §2).
 func parseCredentials(v *proxy.Viewer, query string, names []string, cookie string) (s requestCredentials, err error) {
 	queryToken, n := TokenFromQuery(query, names, v.Protocol == "rtsp")
 	s.parseAuthorization(v.Authorization)
@@ -47,15 +45,14 @@ func parseCredentials(v *proxy.Viewer, query string, names []string, cookie stri
 	return s, nil
 }
 
-// plainText reports whether a token is one that can stand in a header: it may
-// become a cookie.
+// isValidToken reports whether a token is short enough and consists of visible ASCII, so that it is safe in a
+// Set-Cookie header.
 func isValidToken(token string) bool {
 	return len(token) <= maxToken && !strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r >= 0x7f })
 }
 
-// TokenOfQuery returns the last token in a query and how many there are. One
-// without a value is none (RFC 6749 §3.1). Names are compared as they come, as
-// proxy.Taken does: what is not taken for a token is not taken out either.
+// TokenFromQuery returns the last token in a query, and the number of tokens. Empty values are ignored (RFC 6749 §3.1).
+// Parameter names are compared without decoding, exactly as when credentials are stripped from the query.
 func TokenFromQuery(query string, names []string, rtsp bool) (token string, n int) {
 	for more := query != ""; more; {
 		var pair string
@@ -64,7 +61,7 @@ func TokenFromQuery(query string, names []string, rtsp bool) (token string, n in
 		if !slices.Contains(names, name) {
 			continue
 		}
-		if rtsp { // some players append the control of a track: "?token=x/trackID=0"
+		if rtsp { // some players append the track control: "?token=x/trackID=0"
 			value, _, _ = strings.Cut(value, "/")
 		}
 		if value != "" {
@@ -75,8 +72,8 @@ func TokenFromQuery(query string, names []string, rtsp bool) (token string, n in
 	return token, n
 }
 
-// unescaped allocates only for what is escaped, which Weir's own tokens and JSON
-// Web Tokens never are.
+// unescape decodes a query value, or returns it unchanged if that fails. It does not allocate for signed-URL tokens and
+// JWTs, which need no escaping.
 func unescape(value string) string {
 	if !strings.ContainsAny(value, "%+") {
 		return value
@@ -87,8 +84,8 @@ func unescape(value string) string {
 	return value
 }
 
-// TokenOfCookie returns the first of that name, which is the one whose path says
-// most (RFC 6265 §5.4).
+// TokenFromCookie returns the value of the first cookie with the given name, which is the one with the most specific
+// path (RFC 6265 §5.4).
 func TokenFromCookie(header, name string) string {
 	for more := header != ""; more; {
 		var pair string
@@ -100,8 +97,7 @@ func TokenFromCookie(header, name string) string {
 	return ""
 }
 
-// authorization reads the header of that name (RFC 9110 §11.6.2). What cannot be
-// read shows nothing.
+// parseAuthorization parses an Authorization header (RFC 9110 §11.6.2). A malformed header counts as no credentials.
 func (s *requestCredentials) parseAuthorization(header string) {
 	scheme, text, _ := strings.Cut(header, " ")
 	text = strings.Trim(text, " ")
@@ -116,8 +112,8 @@ func (s *requestCredentials) parseAuthorization(header string) {
 	}
 }
 
-// readBasic reads user and password (RFC 7617 §2). Players that know no other
-// place for a token send it as one of these.
+// readBasic decodes Basic credentials (RFC 7617 §2). Players that cannot send a token any other way pass it as the user
+// name or password.
 func (s *requestCredentials) readBasic(text string) {
 	plain, err := base64.StdEncoding.DecodeString(text)
 	if err != nil {
@@ -136,8 +132,7 @@ func (s *requestCredentials) readBasic(text string) {
 	}
 }
 
-// likeToken reports whether a word has the form of a token of Sign or of a JSON
-// Web Token, which no password has by chance.
+// looksLikeToken reports whether s has the form of a signed-URL token or a JWT, which a password is unlikely to have.
 func looksLikeToken(s string) bool {
 	if strings.ContainsFunc(s, func(r rune) bool { return !isBase64URL(r) && r != '.' }) {
 		return false
@@ -147,7 +142,7 @@ func looksLikeToken(s string) bool {
 	case 0:
 		return first != "" && len(rest) == encodedMACLen
 	case 1:
-		return strings.HasPrefix(first, "ey") // {" in base64
+		return strings.HasPrefix(first, "ey") // the start of {" in base64
 	}
 	return false
 }

@@ -25,14 +25,14 @@ func TestParseToken(t *testing.T) {
 	query("http", "token=x.y", "x.y")
 	query("http", "jwt=x.y.z", "x.y.z")
 	query("http", "a=1&token=x.y&b=2", "x.y")
-	query("http", "token=&jwt=x", "x") // one without a value is none
+	query("http", "token=&jwt=x", "x") // an empty value is ignored
 	query("http", "token=x%2Ey", "x.y")
 	query("http", "token=x%zz", "x%zz")
 	query("http", "token=x/y", "x/y")
 	query("http", "token", "")
 	query("http", "", "")
 	query("http", "TOKEN=x", "")
-	query("http", "%74oken=x", "") // nor is it taken out
+	query("http", "%74oken=x", "") // an escaped name is neither used nor stripped
 	query("http", "mytoken=x&tokens=y", "")
 	query("http", "a=token=x", "")
 	query("rtsp", "token=x.y/trackID=0", "x.y")
@@ -84,7 +84,7 @@ func TestParseBasic(t *testing.T) {
 	f(proxytest.BasicAuth("bob", "a:b"), "bob", "a:b", true, false)
 	f("bAsIc  "+proxytest.BasicAuth("bob", "x")[6:], "bob", "x", true, false)
 	f(proxytest.BasicAuth("", ""), "", "", true, false)
-	f("Basic Ym9i", "", "", false, false) // bob, and no colon
+	f("Basic Ym9i", "", "", false, false) // "bob" without a colon
 	f("Basic", "", "", false, false)
 	f(proxytest.BasicAuth("bob", strings.Repeat("x", 4097)), "", "", false, false)
 	f(`Digest username="bob"`, "", "", false, true)
@@ -119,7 +119,7 @@ func TestParseCredentialsErrors(t *testing.T) {
 	f("token=%c3%a9", "", proxy.Unauthorized)
 }
 
-// Once the query has been stripped, no token is left in it.
+// Parsed credentials are within their limits, and stripping leaves no token in the query or cookie.
 func FuzzParseCredentials(f *testing.F) {
 	f.Add("a=1&token=x.y&b", proxytest.BasicAuth("bob", "secret"), "weir-token=x", true)
 	f.Add("token=x/trackID=0", "Bearer x", "", true)

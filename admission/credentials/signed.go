@@ -18,41 +18,38 @@ import (
 )
 
 const (
-	// signedVersion is the first line of every payload, so that a MAC over one
-	// means nothing to another version or to another use of the key.
+	// signedVersion is the first line of every signed payload. It keeps a MAC from being valid for another format
+	// version or another use of the key.
 	signedVersion = "weir1"
-	// signedLines is how many lines a payload has: version, key id, expiry in Unix
-	// seconds, path, addresses, class, viewers at once, subject.
+	// signedLines is the number of lines in a payload: version, key ID, expiry in Unix seconds, path, client prefix,
+	// class, viewer limit and subject.
 	signedLines = 8
-	// maxWord is the longest class or subject that is signed, in bytes.
+	// maxClaimText is the maximum length of Claim.Class and Claim.Subject in bytes.
 	maxClaimText = 256
-	// maxUntil is the last second of the year 9999.
+	// maxUntil is the latest expiry: the last second of the year 9999, in Unix time.
 	maxUntil = 253402300799
-	// maxViewers bounds Claim.Max.
+	// maxViewers is the highest value of Claim.Max.
 	maxViewers = 1_000_000
 )
 
-// signedText is how payload and MAC are written. Of several texts for the same
-// bytes it takes one only.
+// tokenEncoding encodes the payload and the MAC. It is strict, so that each token has only one valid form.
 var tokenEncoding = base64.RawURLEncoding.Strict()
 
-// macText is the length of a MAC as text.
+// encodedMACLen is the length of a MAC in base64.
 var encodedMACLen = tokenEncoding.EncodedLen(sha256.Size)
 
-// A Claim is what a signed URL is good for.
+// A Claim describes what a signed URL grants.
 type Claim struct {
-	Path    string       // this path and all below it; in the form of proxy.CleanPath, not percent-encoded
-	Until   time.Time    // to the second, rounded down; must be given
-	Addr    netip.Prefix // where viewers may come from; the zero Prefix is everywhere
-	Class   string       // "" is the lowest
-	Subject string       // who the viewers are; "" is nobody in particular
-	Max     int          // viewers at once with this subject, or with this token if there is none; 0 is no limit
+	Path    string       // path prefix, in the decoded form of proxy.CleanPath
+	Until   time.Time    // expiry, rounded down to a second; required
+	Addr    netip.Prefix // allowed client addresses; the zero Prefix allows all
+	Class   string       // priority class; empty for the lowest
+	Subject string       // user name; empty if anonymous
+	Max     int          // limit on concurrent viewers per Subject, or per token if anonymous; 0 means none
 }
 
-// Sign makes the token that stands in a signed URL: two words of base64url
-// (RFC 4648 §5, without padding) with a dot between them, the payload and its
-// HMAC-SHA256. keys is the text of a file of keys, kid the id of one of them, ""
-// for the first.
+// Sign returns the token for a signed URL: the payload and its HMAC-SHA256, each in unpadded base64url (RFC 4648 §5),
+// joined by a dot. keys is the content of a key file. kid selects a key, or the first one if it is empty.
 func Sign(keys []byte, kid string, c Claim) (token string, err error) {
 	ring, err := parseKeys(keys)
 	if err != nil {
@@ -72,7 +69,7 @@ func Sign(keys []byte, kid string, c Claim) (token string, err error) {
 	return tokenEncoding.EncodeToString(text) + "." + tokenEncoding.EncodeToString(k.mac(text)), nil
 }
 
-// check reports all that is wrong with a claim.
+// check returns all validation errors of the claim.
 func (c Claim) check() error {
 	errs := []error{checkClaimPath(c.Path)}
 	bad := func(is bool, format string, args ...any) {
@@ -90,9 +87,8 @@ func (c Claim) check() error {
 	return errors.Join(errs...)
 }
 
-// checkClaimPath refuses what no viewer's path is compared with: paths are signed
-// as they are once decoded. Names with a percent sign in them are taken for
-// encoded ones; the folder above them can be signed.
+// checkClaimPath rejects a path that is not canonical, because it would never match a request. A percent sign is
+// treated as an escape, so a name that contains one can only be covered by signing its parent folder.
 func checkClaimPath(p string) error {
 	clean, err := proxy.CleanPath(p)
 	switch {
@@ -108,7 +104,7 @@ func isClaimText(s string) bool {
 	return len(s) <= maxClaimText && utf8.ValidString(s) && !strings.ContainsFunc(s, unicode.IsControl)
 }
 
-// payload has a line for each of its parts: none of them has a line feed in it.
+// payload returns the text to sign, with one field per line. check ensures that no field contains a newline.
 func (c Claim) payload(kid string) []byte {
 	from := ""
 	if c.Addr.IsValid() {
@@ -119,8 +115,8 @@ func (c Claim) payload(kid string) []byte {
 	}, "\n"))
 }
 
-// verify reads a token of Sign. Its errors are Unauthorized for what is none and
-// Forbidden for one that has expired.
+// verify returns the grant of a signed-URL token. It returns Unauthorized if the token is invalid, and Forbidden if it
+// has expired.
 func (k keyring) verify(token string, now time.Time) (*Grant, error) {
 	text, mac := splitSigned(token)
 	if text == nil {
@@ -147,7 +143,7 @@ func (k keyring) verify(token string, now time.Time) (*Grant, error) {
 	return c.grant(token, mac), nil
 }
 
-// splitSigned returns the payload and the MAC of a token, nil if it is none.
+// splitSigned decodes a token into its payload and MAC. It returns nil if the token is malformed.
 func splitSigned(token string) (text, mac []byte) {
 	head, tail, _ := strings.Cut(token, ".")
 	if len(token) > maxToken || len(tail) != encodedMACLen {
@@ -155,7 +151,7 @@ func splitSigned(token string) (text, mac []byte) {
 	}
 	text, err := tokenEncoding.DecodeString(head)
 	if err != nil || tokenEncoding.EncodedLen(len(text)) != len(head) {
-		return nil, nil // the decoder passes over line feeds: the length tells
+		return nil, nil // the decoder skips newlines, which the length check detects
 	}
 	mac, err = tokenEncoding.DecodeString(tail)
 	if err != nil || len(mac) != sha256.Size {
@@ -164,7 +160,7 @@ func splitSigned(token string) (text, mac []byte) {
 	return text, mac
 }
 
-// parseClaim reads a payload.
+// parseClaim parses the payload of a signed-URL token.
 func parseClaim(text string) (c Claim, err error) {
 	line := strings.Split(text, "\n")
 	if len(line) != signedLines {

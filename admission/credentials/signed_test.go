@@ -12,13 +12,13 @@ import (
 	"weir/proxy"
 )
 
-// signedAt is when tests take place.
+// signedAt is the fixed current time of the signed-URL tests.
 var signedAt = time.Unix(1_800_000_000, 0)
 
-// keysText is a file of keys of tests.
+// keysText is the content of a signing key file for tests.
 var keysText = []byte("k1 " + secretA + "\nk2 " + secretB + "\n")
 
-// testRing are the keys of keysText.
+// testRing returns the parsed keys of keysText.
 func testRing(t testing.TB) keyring {
 	t.Helper()
 	k, err := parseKeys(keysText)
@@ -28,7 +28,7 @@ func testRing(t testing.TB) keyring {
 	return k
 }
 
-// signedToken is a token by the first key, good for an hour unless c says else.
+// signedToken signs c with the first test key. The token is valid for an hour unless c.Until is set.
 func signedToken(t testing.TB, c Claim) string {
 	t.Helper()
 	if c.Until.IsZero() {
@@ -41,13 +41,13 @@ func signedToken(t testing.TB, c Claim) string {
 	return token
 }
 
-// signedBy is a token with any payload at all.
+// signedBy signs an arbitrary payload, without validating it.
 func signedBy(secret, payload string) string {
 	return base64.RawURLEncoding.EncodeToString([]byte(payload)) + "." +
 		base64.RawURLEncoding.EncodeToString(signingKey{secret: []byte(secret)}.mac([]byte(payload)))
 }
 
-// refusedFor is why something was refused; "" if it was not.
+// reasonOf returns the reason of a refusal, or "" for any other error and for nil.
 func reasonOf(err error) proxy.Reason {
 	var r *proxy.Refusal
 	if errors.As(err, &r) {
@@ -156,15 +156,14 @@ func TestSignedRefusals(t *testing.T) {
 	f("other bits at the end", payload+"."+nonCanonicalBase64(mac), proxy.Unauthorized)
 }
 
-// looser is other text for the same bytes.
+// nonCanonicalBase64 returns another encoding of the same bytes, by setting an unused trailing bit.
 func nonCanonicalBase64(mac string) string {
 	const alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
 	last := strings.IndexByte(alphabet, mac[len(mac)-1])
 	return mac[:len(mac)-1] + alphabet[last|1:last|1+1]
 }
 
-// TestSignedNonsense: who has the key may still write what Sign would not, with
-// a program of his own.
+// A correctly signed but invalid payload is rejected. Third-party signing code could produce one.
 func TestSignedMalformedPayload(t *testing.T) {
 	f := func(payload string, want proxy.Reason) {
 		t.Helper()
@@ -221,7 +220,7 @@ func TestSignErrors(t *testing.T) {
 	}
 }
 
-// Whatever is verified is the one text that Sign makes of the same claim.
+// verify returns only refusals as errors, and only grants with a canonical path and a future expiry.
 func FuzzVerifySigned(f *testing.F) {
 	f.Add(signedToken(f, Claim{Path: "/a"}), "")
 	f.Add(signedToken(f, Claim{Path: "/a", Max: 2, Class: "gold", Subject: "bob", Addr: netip.MustParsePrefix("10.0.0.0/8")}), "")

@@ -13,22 +13,21 @@ import (
 	"weir/proxy"
 )
 
-// users knows names and passwords from a file, for Basic (RFC 7617) and Digest
-// (RFC 2617: players of RTSP know no newer one). A nil *users is not configured.
+// A userStore verifies Basic (RFC 7617) and Digest credentials against the users file. Digest follows RFC 2617, because
+// RTSP players support nothing newer.
 type userStore struct {
 	realm  string
 	file   *reload.File[*userList]
 	nonces nonceIssuer
-	seed   maphash.Seed // of this process: what strangers are compared with is the same in all readings
+	seed   maphash.Seed // picks the decoy hash for an unknown name; stable across reloads
 }
 
-// newUsers reads the file, and starts nothing; changed is called after the file
-// was read anew. Without a file it returns nil.
+// newUserStore reads the users file, or returns nil if none is configured. changed is called after each reload.
 func newUserStore(o *Options, changed func(), log *zap.Logger) (*userStore, error) {
 	if o.Users == "" {
 		return nil, nil
 	}
-	queue := newHashQueue(o.Trusted) // one for all readings: they share the CPUs
+	queue := newHashQueue(o.Trusted) // shared by all versions of the file
 	queue.log = log
 	parse := func(text []byte) (*userList, error) { return parseUsers(text, o.Realm, o.Classes, queue) }
 	f, err := reload.Open("admission.users", o.Users, parse, log)
@@ -39,19 +38,18 @@ func newUserStore(o *Options, changed func(), log *zap.Logger) (*userStore, erro
 	return &userStore{realm: o.Realm, file: f, nonces: newNonceIssuer(), seed: maphash.MakeSeed()}, nil
 }
 
-// run reads the file again when it changes, until ctx is done.
+// run reloads the users file when it changes, until ctx is done.
 func (u *userStore) run(ctx context.Context) {
 	if u != nil {
 		u.file.Watch(ctx)
 	}
 }
 
-// ready tells of a file that cannot be read any more.
+// ready returns proxy.Degraded if the users file cannot be reloaded.
 func (u *userStore) ready() error { return u.file.Ready() }
 
-// basic verifies a name and a password, which may wait for others. What a wrong
-// password costs says nothing of whether its name is there: see strangers. Errors
-// are *proxy.Refusal: Unauthorized, or TooFast if there are too many to verify.
+// basic verifies a user name and password, possibly after waiting in the hash queue. Its timing does not reveal whether
+// the user exists; see userList.decoy. It returns Unauthorized, or TooFast if the queue is full.
 func (u *userStore) basic(ctx context.Context, l basicLogin) (*Grant, error) {
 	if len(l.name) > maxUserName || len(l.password) > maxPassword {
 		return nil, refuse(proxy.Unauthorized, "name or password too long")
@@ -71,18 +69,17 @@ func (u *userStore) basic(ctx context.Context, l basicLogin) (*Grant, error) {
 	return entry.grant, nil
 }
 
-// has reports whether a name is in the file now.
+// has reports whether the users file currently lists name.
 func (u *userStore) has(name string) bool { return u.file.Get().byName[name] != nil }
 
-// challenges are the values of WWW-Authenticate for a viewer who has shown
-// nothing, the best first. Digest is offered only if all users can use it: ffmpeg
-// and GStreamer choose it wherever it is, and do not go back to Basic when it
-// fails. Over RTSP it is without qop and algorithm, which old players do not know.
+// challenges returns the WWW-Authenticate values, strongest first. Digest is offered only if every user supports it,
+// because ffmpeg and GStreamer always choose it and do not fall back to Basic. For RTSP it omits qop and algorithm,
+// which old players do not understand.
 func (u *userStore) challenges(protocol string, now time.Time, addr netip.Addr) []string {
 	return u.query(protocol, now, addr, "")
 }
 
-// ask is challenges with more behind that of Digest.
+// challengesWith is like challenges, but appends more to the Digest challenge.
 func (u *userStore) query(protocol string, now time.Time, addr netip.Addr, more string) []string {
 	basic := fmt.Sprintf(`Basic realm="%s"`, u.realm)
 	if protocol == "http" {

@@ -15,32 +15,30 @@ import (
 	"weir/proxy/textfile"
 )
 
-// maxUserName is in bytes.
+// maxUserName is the maximum length of a user name in bytes.
 const maxUserName = 255
 
-// A userList is one reading of the file, and what was verified with it: a new
-// reading knows nothing of passwords that the last one took.
+// A userList is one version of the users file with its own password cache, so that a reload invalidates cached
+// passwords.
 type userList struct {
 	byName    map[string]*user
-	decoys    []passwordHash // what passwords of names that are not there are compared with: a hash for each user, the cheap ones first
-	anyDigest bool           // somebody can use Digest
-	allDigest bool           // everybody can
+	decoys    []passwordHash // hashes to check for unknown names; one per user, cheapest first
+	anyDigest bool           // at least one user has an htdigest entry
+	allDigest bool           // every user has one
 	passwords *passwordVerifier
 }
 
-// A user is one line.
+// A user is one entry of the users file.
 type user struct {
 	grant *Grant
 	hash  passwordHash
-	ha1   string // RFC 2617 §3.2.2.2, in small hexadecimal; "" for those who cannot use Digest
+	ha1   string // lower-case hex HA1 (RFC 2617 §3.2.2.2); empty if the user cannot use Digest
 }
 
-// parseUsers reads a line each of "name:hash" or "name:realm:HA1", with options
-// behind it. Its errors name the line, and nothing that is in it: where somebody
-// made a mistake, a password may be anywhere.
+// parseUsers parses lines of the form "name:hash" or "name:realm:HA1", each followed by options. Errors give only the
+// line number, since a malformed line may contain a password anywhere.
 //
-// That there is nobody is an error, so that a file which is just being written
-// shuts nobody out.
+// A file without users is an error, so that reading a file while it is being rewritten does not lock out every user.
 func parseUsers(text []byte, realm string, classes []string, queue *hashQueue) (*userList, error) {
 	l := &userList{byName: map[string]*user{}, allDigest: true, passwords: newPasswordVerifier(queue)}
 	r := userParser{realm, classes}
@@ -69,17 +67,15 @@ func parseUsers(text []byte, realm string, classes []string, queue *hashQueue) (
 	return l, nil
 }
 
-// stranger is the hash for a name that is not there, which n stands for: each is
-// compared as one of the users is, as many with each kind of hash as there are users
-// who have it. With one kind for all of them, the dearest say, names with others
-// would tell by their time that they exist. When the file is read anew few change
-// their kind, as users do.
+// decoy returns the hash to check for an unknown user name whose hash value is n. Decoys have the same distribution of
+// costs as the real users. With a single decoy, timing would reveal the users whose hashes have another cost. A reload
+// changes the decoy of only a few names.
 func (l *userList) decoy(n uint64) passwordHash {
 	i, _ := bits.Mul64(n, uint64(len(l.decoys)))
 	return l.decoys[i]
 }
 
-// A userReader reads lines.
+// A userParser parses the lines of the users file.
 type userParser struct {
 	realm   string
 	classes []string
@@ -117,7 +113,7 @@ func (r userParser) user(line string) (name string, u *user, err error) {
 	return name, u, r.options(u.grant, options)
 }
 
-// otherRealm reports whether a line goes on as "realm:HA1".
+// isOtherRealm reports whether rest has the htdigest form "realm:HA1", with any realm.
 func isOtherRealm(rest string) bool {
 	if strings.HasPrefix(rest, "$") {
 		return false
@@ -135,7 +131,7 @@ func isHA1(s string) bool {
 	return err == nil && len(s) == 32
 }
 
-// cutBlank cuts s around its first blanks.
+// cutBlank splits s at its first space or tab.
 func cutBlank(s string) (before, after string) {
 	i := strings.IndexAny(s, " \t")
 	if i < 0 {
@@ -144,8 +140,8 @@ func cutBlank(s string) (before, after string) {
 	return s[:i], s[i:]
 }
 
-// options reads "class=gold max=2 path=/live path=/vod" into g. In a path a blank
-// is %20.
+// options parses user options such as "class=gold max=2 path=/live path=/vod" into g. A space in a path is written as
+// %20.
 func (r userParser) options(g *Grant, s string) error {
 	var paths PathPrefixes
 	for n, option := range strings.Fields(s) {
@@ -173,7 +169,7 @@ func (r userParser) options(g *Grant, s string) error {
 	return nil
 }
 
-// class takes one that is configured; any, if there are none.
+// class validates a class= option. Any name is accepted if no classes are configured.
 func (r userParser) class(was, value string) (string, error) {
 	if was != "" || value == "" {
 		return "", errors.New("is not the only class=, or has no name")

@@ -28,8 +28,7 @@ func TestUsersGrants(t *testing.T) {
 	f(" path=//a/./b%20c", Grant{scope: PathPrefixes{"/a/b c"}})
 }
 
-// TestUsersMistakes: each is named with its line and what to do, and nothing of
-// the line is repeated.
+// Errors in the users file give the line number and a remedy, and never quote the line.
 func TestUsersFileErrors(t *testing.T) {
 	hash := strings.TrimPrefix(bcryptLine(t, "x", "x"), "x:")
 	ha1 := md5Hex("swordfish")
@@ -103,7 +102,7 @@ func TestUsersFileErrors(t *testing.T) {
 	}
 }
 
-// TestUsersRealm: realms may have blanks and colons, as long as they are ours.
+// The configured realm may contain spaces and colons.
 func TestUsersRealm(t *testing.T) {
 	for _, realm := range []string{"", "A B", "a:b", "$2y$"} {
 		l, err := parseUsers([]byte("ann:"+realm+":"+md5Hex("ann:"+realm+":x")+" max=1"), realm, nil, newHashQueue(nil))
@@ -113,7 +112,7 @@ func TestUsersRealm(t *testing.T) {
 	}
 }
 
-// TestUsersStrangersKinds: there is a hash for each user, the cheap ones first.
+// There is one decoy hash per user, sorted by cost.
 func TestDecoyHashOrder(t *testing.T) {
 	f := func(want string, lines ...string) {
 		t.Helper()

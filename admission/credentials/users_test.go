@@ -22,7 +22,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// bcryptLine is what htpasswd -B would write.
+// bcryptLine returns a users file line as htpasswd -B writes it.
 func bcryptLine(t testing.TB, name, password string) string {
 	t.Helper()
 	hash, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.MinCost)
@@ -38,12 +38,12 @@ func argonLine(name, password string) string {
 	return fmt.Sprintf("%s:$argon2id$v=19$m=64,t=2,p=2$%s$%s", name, b64(salt), b64(argon2.IDKey([]byte(password), salt, 2, 64, 2, 32)))
 }
 
-// htdigestLine is what htdigest would write.
+// htdigestLine returns a users file line as htdigest writes it.
 func htdigestLine(name, password string) string {
 	return name + ":Weir:" + md5Hex(name+":Weir:"+password)
 }
 
-// usersOf has a file of these lines.
+// newTestUsers returns a userStore whose file has the given lines.
 func newTestUsers(t testing.TB, lines ...string) *userStore {
 	t.Helper()
 	name := filepath.Join(t.TempDir(), "users")
@@ -79,7 +79,7 @@ func TestUsersBasic(t *testing.T) {
 		htdigestLine("dee", "sesame"), htdigestLine("max", strings.Repeat("m", 1024)), bcryptLine(t, "zoë", "пароль"))
 	f := func(name, password string, in bool) {
 		t.Helper()
-		for range 2 { // computed, and remembered
+		for range 2 { // first computed, then cached
 			g, err := u.basic(t.Context(), basicLogin{name: name, password: password})
 			switch {
 			case in && (err != nil || g.Subject != name):
@@ -99,7 +99,7 @@ func TestUsersBasic(t *testing.T) {
 	f("zoë", "пароль", true)
 	f("lea", long, true)
 	f("lea", long[1:], false)
-	f("lea", long+"q", false) // bcrypt does not see the q
+	f("lea", long+"q", false) // bcrypt ignores bytes after the 72nd
 	f("len", long+"q", true)
 	f("len", long, false)
 	f("max", strings.Repeat("m", 1024), true)
@@ -107,12 +107,12 @@ func TestUsersBasic(t *testing.T) {
 	f("bea", strings.Repeat("p", 1<<20), false)
 	f(strings.Repeat("n", 1<<20), "sesame", false)
 	f("", "", false)
-	f("nobody", long, false) // right for the hash that nobody's is compared with, or another
+	f("nobody", long, false) // may match the hash that the decoy wraps
 	f("nobody", "sesame", false)
 	f("nobody", long+"q", false)
 }
 
-// A countedHash counts how often it is computed.
+// A countedHash is a passwordHash that counts its checks.
 type countedHash struct {
 	n        *atomic.Int32
 	password string
@@ -122,8 +122,7 @@ type countedHash struct {
 func (h countedHash) matches(password string) bool { h.n.Add(1); return password == h.password }
 func (h countedHash) cost() int                    { return h.weight }
 
-// TestUsersCost: a name that is not there costs as many hashes as a wrong
-// password, the first time and when it is known.
+// An unknown user costs as many hash computations as a wrong password, with and without the cache.
 func TestUsersCost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var cheap, costly atomic.Int32
@@ -164,9 +163,7 @@ func TestUsersCost(t *testing.T) {
 	})
 }
 
-// TestUsersStrangers: names that are not there are compared with the kinds of hashes
-// that there are, as often as these are there, and always with the same; also when
-// the file has been read anew.
+// Decoy hashes have the same distribution as the users' hashes, and few names change their decoy after a reload.
 func TestDecoyHashDistribution(t *testing.T) {
 	var lines []string
 	for n := range 60 {
@@ -228,16 +225,15 @@ func TestUsersChallenges(t *testing.T) {
 	f("http", `Digest realm="Weir", nonce="N", qop="auth", algorithm=MD5|Basic realm="Weir", charset="UTF-8"`, digest)
 	f("rtsp", `Basic realm="Weir"`, bcrypt)
 	f("http", `Basic realm="Weir", charset="UTF-8"`, bcrypt)
-	f("rtsp", `Basic realm="Weir"`, bcrypt, digest) // or bea could not come in
+	f("rtsp", `Basic realm="Weir"`, bcrypt, digest) // offering Digest would lock out the bcrypt user
 	f("http", `Basic realm="Weir", charset="UTF-8"`, digest, bcrypt)
 }
 
-// TestUsersReread: what the file says counts within a second, also against what
-// is remembered; a broken file changes nothing.
+// A change to the users file takes effect within a second, also for cached passwords. An invalid file is ignored.
 func TestUsersReload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		name := filepath.Join(t.TempDir(), "users")
-		age := time.Hour // so that each writing has another time
+		age := time.Hour // gives each version another mtime
 		write := func(lines ...string) {
 			age -= time.Minute
 			writeUsers(t, name, lines...)
@@ -290,8 +286,7 @@ func TestUsersReload(t *testing.T) {
 	})
 }
 
-// TestUsersRereadMeanwhile: a password that was withdrawn while it was computed is
-// not right for those who ask after that.
+// A password that is changed while its check is running is not accepted for later requests.
 func TestUsersReloadDuringCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		name := filepath.Join(t.TempDir(), "users")
@@ -325,7 +320,7 @@ func TestUsersReloadDuringCheck(t *testing.T) {
 	})
 }
 
-// BenchmarkBasicKnown: a password that is remembered takes 2 µs at most.
+// A cached password should take at most 2 µs.
 func BenchmarkBasicCached(b *testing.B) {
 	u := newTestUsers(b, bcryptLine(b, "ann", "correct horse battery staple"))
 	b.ReportAllocs()

@@ -1,4 +1,4 @@
-// Package reload keeps what was read from a file that people change while the program runs.
+// Package reload keeps the parsed contents of a configuration file up to date while the program runs.
 package reload
 
 import (
@@ -14,30 +14,29 @@ import (
 	"weir/proxy/textfile"
 )
 
-// Every is how often files are looked at.
+// PollInterval is how often a file is checked for changes.
 const PollInterval = time.Second
 
-// patientLooks is how many of them may find it missing before that is said.
+// maxMissingPolls is the number of consecutive polls after which a missing file is reported.
 const maxMissingPolls = 5
 
-// A File is something read from a file that is read again when that changes.
-// Whatever happens to the file, the last good reading goes on. parse is given the bytes
-// as they are.
+// A File holds the parsed contents of a file, and reloads them when the file changes. If a reload fails, the previous
+// value stays in use.
 type File[T any] struct {
 	flag, Name string
 	parse      func([]byte) (T, error)
-	Changed    func() // called after a new reading, unless nil
+	Changed    func() // called after each successful reload; may be nil
 	log        *zap.Logger
 
 	value   atomic.Pointer[T]
-	readErr atomic.Pointer[error] // with the last reading; nil if it was good
+	readErr atomic.Pointer[error] // error of the last reload; nil after a success
 	missing atomic.Bool
 
-	lastInfo     os.FileInfo // as it was read last, nil if missing; this and gone are for the goroutine of Watch
-	missingPolls int         // how often in a row it was missing
+	lastInfo     os.FileInfo // file metadata at the last read; used only by Watch, like missingPolls
+	missingPolls int         // consecutive polls that found no file
 }
 
-// Open reads a file for the first time; its errors name the flag.
+// Open reads and parses a file. flag is the name of the flag that configures it, for error messages.
 func Open[T any](flag, name string, parse func([]byte) (T, error), log *zap.Logger) (*File[T], error) {
 	f := &File[T]{flag: flag, Name: name, parse: parse, log: log}
 	f.lastInfo, _ = os.Stat(name)
@@ -47,10 +46,10 @@ func Open[T any](flag, name string, parse func([]byte) (T, error), log *zap.Logg
 	return f, nil
 }
 
-// Get is the last good reading.
+// Get returns the last value that was parsed successfully.
 func (f *File[T]) Get() T { return *f.value.Load() }
 
-// Read reads the file now. An error leaves the last good reading.
+// Read reloads the file now. After an error, the previous value stays in use.
 func (f *File[T]) Read() error {
 	text, err := textfile.ReadFile(f.Name, textfile.LargeLimit)
 	if err != nil {
@@ -64,8 +63,7 @@ func (f *File[T]) Read() error {
 	return nil
 }
 
-// Watch reads the file again when it changes, until ctx is done. A nil file is
-// one that is not configured.
+// Watch reloads the file whenever it changes, until ctx is done. It returns immediately if f is nil.
 func (f *File[T]) Watch(ctx context.Context) {
 	if f == nil {
 		return
@@ -82,8 +80,7 @@ func (f *File[T]) Watch(ctx context.Context) {
 	}
 }
 
-// Ready is Degraded while what is in use is not what is in the file. A nil file is
-// ready.
+// Ready returns proxy.Degraded while the file is missing or invalid. A nil File is ready.
 func (f *File[T]) Ready() error {
 	switch {
 	case f == nil:
@@ -98,7 +95,7 @@ func (f *File[T]) Ready() error {
 func (f *File[T]) poll() {
 	now, err := os.Stat(f.Name)
 	if err != nil {
-		if f.missingPolls++; f.missingPolls == maxMissingPolls { // one that is being replaced may be missing for a moment
+		if f.missingPolls++; f.missingPolls == maxMissingPolls { // a file that is being replaced may be missing briefly
 			f.missing.Store(true)
 			f.log.Warn("file missing, what was read last goes on", zap.String("file", f.Name))
 		}

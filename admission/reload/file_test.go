@@ -58,7 +58,7 @@ func TestFileIsReadAgain(t *testing.T) {
 	for range maxMissingPolls - 1 {
 		poll("two", 1, 2)
 	}
-	poll("two", 1, 3) // it is said, once
+	poll("two", 1, 3) // the missing file is logged once
 	poll("two", 1, 3)
 	write("three", 0)
 	poll("three", 2, 4)
