@@ -9,63 +9,60 @@ import (
 	"weir/proxy/wire"
 )
 
-// An Admitter decides who may watch what, and for how much. Open admits all.
-// It may be used by any number of goroutines at once. Errors are *Refusal.
+// An Admitter performs admission control: it decides which clients may watch which streams, within which limits. It is
+// safe for concurrent use. Its errors are *Refusal.
 type Admitter interface {
-	// Accept is asked of each connection: caps and bans. It never blocks; leave
-	// is called once when the connection has gone.
+	// Accept applies connection limits and bans to a new connection, without blocking. The caller calls leave once when
+	// the connection closes.
 	Accept(netip.Addr) (leave func(), err error)
-	// Check is asked of each request that names what it wants: lists, rate,
-	// credentials, hook. It may block, holds nothing, and what it finds is
-	// remembered in v.
+	// Check applies address lists, rate limits, credentials and the authorization hook to a request, and stores its
+	// findings in v. It may block, and reserves nothing.
 	Check(ctx context.Context, v *Viewer) error
-	// Admit reserves a place for a viewer that has passed Check; never blocks.
+	// Admit reserves a slot for a viewer that has passed Check. It never blocks.
 	Admit(ctx context.Context, v *Viewer) (Ticket, error)
-	// Offend tells of what was said no to elsewhere: who does too much of it may
-	// not be accepted any more. It never blocks.
+	// Offend reports a request that was refused elsewhere. Too many may get the address banned. It never blocks.
 	Offend(netip.Addr, Reason)
 }
 
-// A Chooser is an Admitter that tells what a viewer who has passed Check for one path may see besides, for
-// lists. It asks nobody, and says no where it would have to.
+// A PathAuthorizer is an Admitter that can tell whether a viewer that has passed Check may also see another path, to
+// filter listings. It does no I/O, and returns false if it would need any.
 type PathAuthorizer interface {
 	May(v *Viewer, path string) bool
 }
 
-// A Ticket is a viewer's place. Requests of HTTP that belong together, such as
-// those for the segments of a stream, may share one.
+// A Ticket is a viewer's admission slot. Related HTTP requests, such as those for the segments of one stream, may share
+// a slot.
 type Ticket interface {
-	Declare(BitRate) error // what the viewer is going to need, 0 if that is not known; over RTSP right after Admit. Refused: not enough bandwidth
-	Sent(n int)            // bytes that went to the viewer
-	Failed()               // an HTTP request was answered by an error (400 and above), or by a mere picture: that alone makes nobody a viewer. Before Close
-	Close()                // gives the place back; by each who was given it, once
+	Declare(BitRate) error // reserves bandwidth (0 if unknown) or refuses; RTSP calls it right after Admit
+	Sent(n int)            // counts n bytes sent to the viewer
+	Failed()               // before Close: the HTTP response was an error or a snapshot, and counts as no viewing
+	Close()                // releases the slot; call it once per Admit
 }
 
-// A Viewer is who asks, and for what. Front fills it in; Check adds what it
-// learns, and takes out of Query what is the gate's; after that nobody changes
-// it.
+// A Viewer describes a client and its request. Package front fills it in. Admitter.Check adds its findings and removes
+// its own parameters from Query. After that the Viewer is not modified.
 type Viewer struct {
 	Addr        netip.AddrPort
 	Protocol    string      // "rtsp" or "http"
-	Secure      bool        // came in under TLS: media may not leave in the clear
-	Peer        bool        // a verified edge of this cluster
-	Certificate string      // common name of the certificate that it has shown and that was verified; "" for none
-	Path        string      // canonical
-	Otherwise   *netip.Addr // who he may be instead, when proxies do not agree: lists must let in both; mostly nil
+	Secure      bool        // the request came over TLS, so media must not be sent unencrypted
+	Peer        bool        // the client is an authenticated edge of this cluster
+	Certificate string      // common name of the verified client certificate; empty if none
+	Path        string      // canonical; see CleanPath
+	Otherwise   *netip.Addr // alternative address if proxy headers disagree; both must pass the address lists
 
 	Method        string
-	Target        string // of the request, as it came: Digest covers it; never to be logged
-	Query         string // never to be logged before Check, with credentials in it
-	Authorization string // the header of that name, never to be logged
-	Cookie        string // the same
+	Target        string // request target as received, for Digest authentication; never log it
+	Query         string // may hold credentials before Check; do not log it until then
+	Authorization string // the Authorization header; never log it
+	Cookie        string // the Cookie header; never log it
 	UserAgent     string
 
-	Subject string               // who the credentials say it is; "" for nobody in particular
-	Class   string               // the share of the limits it may fill; "" for the lowest
-	Taken   *ConsumedCredentials // credentials that end here; nil for none
-	Grant   any                  // what else the gate has found, for its own use; nil for nothing
+	Subject string               // the authenticated identity; empty if anonymous
+	Class   string               // priority class, which sets the usable share of the limits; empty is the lowest
+	Taken   *ConsumedCredentials // credentials that must not be forwarded; nil if none
+	Grant   any                  // private data of the Admitter; may be nil
 
-	Recorded bool // may have recordings only: over RTSP modes refuse what is live, over HTTP the gate does
+	Recorded bool // restricted to recordings; enforced by the modes for RTSP, and by the Admitter for HTTP
 
 	// Route is the stream that an HTTP request reads. Check sets it if the handler is a Resolver.
 	Route Route
@@ -76,8 +73,8 @@ type Viewer struct {
 	StreamCheck StreamChecker
 }
 
-// Asking is v with another request of RTSP: the same viewer, who is to be
-// checked anew. Its errors are *Refusal.
+// ForRequest returns a Viewer for another RTSP request of the same client, which must pass Check again. Its errors are
+// *Refusal.
 func (v Viewer) ForRequest(req *wire.Request) (*Viewer, error) {
 	path, query, err := RequestTarget(req)
 	if err != nil {
@@ -85,28 +82,27 @@ func (v Viewer) ForRequest(req *wire.Request) (*Viewer, error) {
 	}
 	return &Viewer{
 		Addr: v.Addr, Protocol: v.Protocol, Secure: v.Secure, Certificate: v.Certificate, Otherwise: v.Otherwise, Cookie: v.Cookie,
-		Peer: v.Peer && path == v.Path, // its mark is for one path
+		Peer: v.Peer && path == v.Path, // a peer's token covers one path
 		Path: path, Query: query, Method: req.Method, Target: req.URL,
 		Authorization: req.Header.Get("Authorization"), UserAgent: req.Header.Get("User-Agent"),
 	}, nil
 }
 
-// Same reports whether v is the viewer w, as far as can be told of another
-// connection: the same address, name, and path.
+// Same reports whether v and w appear to be the same viewer on different connections: they have the same IP address,
+// subject and path.
 func (v *Viewer) Same(w *Viewer) bool {
 	return v.Addr.Addr() == w.Addr.Addr() && v.Subject == w.Subject && v.Path == w.Path
 }
 
-// Taken are the credentials that are the gate's own: what is sent upstream, goes
-// into a cache's key, or is echoed to the viewer has none of them. A nil *Taken
-// takes nothing.
+// ConsumedCredentials lists the credentials that admission control has used. They are removed from upstream requests,
+// from cache keys and from anything echoed to the viewer. A nil pointer lists none.
 type ConsumedCredentials struct {
-	Authorization bool     // the header of that name
-	Cookie        string   // a name; "" for none
-	Parameters    []string // names in the query
+	Authorization bool     // the Authorization header
+	Cookie        string   // cookie name; empty if none
+	Parameters    []string // query parameter names
 }
 
-// Strip returns a raw query without what is taken.
+// Strip returns a raw query without the consumed parameters.
 func (t *ConsumedCredentials) Strip(query string) string {
 	if t == nil {
 		return query
@@ -114,7 +110,7 @@ func (t *ConsumedCredentials) Strip(query string) string {
 	return strip(query, "&", t.Parameters)
 }
 
-// StripCookie returns a Cookie header without what is taken.
+// StripCookie returns a Cookie header without the consumed cookie.
 func (t *ConsumedCredentials) StripCookie(cookie string) string {
 	if t == nil || t.Cookie == "" {
 		return cookie
@@ -149,8 +145,8 @@ func hasName(pair string, names []string) bool {
 	return slices.Contains(names, name)
 }
 
-// StripRequest takes them out of a request of RTSP. The control of a track that
-// some players write behind the query of SETUP, "?token=x/trackID=0", stays.
+// StripRequest removes the consumed credentials from an RTSP request. It keeps the track control that some players
+// append to the query of a SETUP, as in "?token=x/trackID=0".
 func (t *ConsumedCredentials) StripRequest(req *wire.Request) {
 	if t == nil {
 		return
@@ -177,8 +173,8 @@ func (t *ConsumedCredentials) StripRequest(req *wire.Request) {
 	req.URL = base + query + control
 }
 
-// takes also takes a token that comes in a later request than the one that was
-// looked at.
+// consumesHeader reports whether f must be removed. That includes a bearer token in a later request, if the checked
+// request had its token in the query.
 func (t *ConsumedCredentials) consumesHeader(f wire.Field) bool {
 	if !strings.EqualFold(f.Name, "Authorization") {
 		return false
@@ -187,7 +183,7 @@ func (t *ConsumedCredentials) consumesHeader(f wire.Field) bool {
 	return t.Authorization || len(t.Parameters) > 0 && strings.EqualFold(scheme, "Bearer")
 }
 
-// Open admits everybody.
+// Open is an Admitter that admits every client.
 var Open Admitter = admitAll{}
 
 type admitAll struct{}
@@ -206,13 +202,12 @@ func (freeTicket) Close()                {}
 
 type viewerKey struct{}
 
-// WithViewer returns a context that carries v, for HTTP requests.
+// WithViewer returns a context that carries the Viewer of an HTTP request.
 func WithViewer(ctx context.Context, v *Viewer) context.Context {
 	return context.WithValue(ctx, viewerKey{}, v)
 }
 
-// ViewerFrom returns the viewer that ctx carries; a blank one if there is none,
-// as for a request made in process by Fetch.
+// ViewerFrom returns the Viewer in ctx. If there is none, as for a request made through Fetch, it returns an empty one.
 func ViewerFrom(ctx context.Context) *Viewer {
 	if v, ok := ctx.Value(viewerKey{}).(*Viewer); ok {
 		return v
@@ -220,22 +215,21 @@ func ViewerFrom(ctx context.Context) *Viewer {
 	return &Viewer{}
 }
 
-// Served is what a viewer is being served: over RTSP a connection with its sessions, over HTTP one
-// answer. The gate finds it in the context of Admit, and ends it when the viewer may not stay.
+// A Stopper ends what is being served to a viewer: an RTSP connection with its sessions, or one HTTP response. The
+// Admitter finds it in the context of Admit, and uses it to disconnect the viewer.
 type Stopper interface {
-	// End breaks it off, and does not wait until it has ended. Any goroutine may call it, at any
-	// time and again.
+	// End aborts the delivery without waiting for it to end. It is idempotent and safe for concurrent use.
 	End()
 }
 
 type stopperKey struct{}
 
-// WithServed returns a context that carries s.
+// WithStopper returns a context that carries s.
 func WithStopper(ctx context.Context, s Stopper) context.Context {
 	return context.WithValue(ctx, stopperKey{}, s)
 }
 
-// ServedFrom returns what ctx carries; nil if that is over before anybody could end it.
+// StopperFrom returns the Stopper in ctx. It returns nil for a response that is too short-lived to need one.
 func StopperFrom(ctx context.Context) Stopper {
 	s, _ := ctx.Value(stopperKey{}).(Stopper)
 	return s

@@ -5,8 +5,8 @@ import (
 	"net/http"
 )
 
-// AdmitHTTP takes a place for the viewer of a request over HTTP, whichever rung answers it. The ticket is to be
-// closed when the answer has ended. A viewer without a place has been answered already, and refused says why.
+// AdmitHTTP reserves a slot for an HTTP request, in any mode. The caller closes the ticket when the response ends. If
+// admission fails, AdmitHTTP writes the error response and returns the refusal.
 func AdmitHTTP(g Admitter, w http.ResponseWriter, r *http.Request) (t Ticket, refused *Refusal) {
 	t, err := g.Admit(r.Context(), ViewerFrom(r.Context()))
 	if err != nil {
@@ -17,8 +17,9 @@ func AdmitHTTP(g Admitter, w http.ResponseWriter, r *http.Request) (t Ticket, re
 	return t, nil
 }
 
-// AdmitPlain is AdmitHTTP for a Hit; lasts says that its answer may take so long that the gate must be able to end it.
-// A viewer without a place is not told: their request goes the usual way, where AdmitHTTP says why.
+// AdmitFast is like AdmitHTTP, for the fast path. isLongLived means that the response may last long enough that the
+// Admitter must be able to end it. On failure it writes nothing: the request then takes the regular path, where
+// AdmitHTTP responds.
 func AdmitFast(g Admitter, p *FastRequest, isLongLived bool) (Ticket, error) {
 	ctx := trialContext
 	if isLongLived && p.Served != nil {
@@ -31,6 +32,6 @@ type trialKey struct{}
 
 var trialContext = context.WithValue(context.Background(), trialKey{}, true)
 
-// IsUntold reports whether a refusal of Admit reaches nobody, by its context: the same request is going to ask again,
-// and counts then.
+// IsTrialAdmit reports whether ctx is that of an Admit call whose refusal does not reach the client. Such a refusal
+// must not be counted, because the request will be admitted again on the regular path.
 func IsTrialAdmit(ctx context.Context) bool { return ctx.Value(trialKey{}) != nil }

@@ -9,7 +9,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// A viewer over HTTP without a place is told why, once. All others get a ticket, and no answer yet.
+// AdmitHTTP writes a response only if admission fails.
 func TestAdmitHTTP(t *testing.T) {
 	g := &proxytest.Gate{}
 	w, r := httptest.NewRecorder(), httptest.NewRequest("GET", "/a.ts", nil)
@@ -25,7 +25,7 @@ func TestAdmitHTTP(t *testing.T) {
 	}
 }
 
-// A gate can end an answer that may take long, and need not know of one that cannot.
+// The Admitter gets a Stopper only for long-lived responses.
 func TestAdmitFast(t *testing.T) {
 	p := &proxy.FastRequest{Viewer: &proxy.Viewer{}, Served: nopStopper{}}
 	for _, isLongLived := range []bool{false, true} {
@@ -39,7 +39,7 @@ func TestAdmitFast(t *testing.T) {
 	}
 }
 
-// A contextGate remembers the context of Admit.
+// A contextGate records the context passed to Admit.
 type contextGate struct {
 	proxy.Admitter
 	ctx context.Context

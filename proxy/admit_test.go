@@ -7,7 +7,7 @@ import (
 	"weir/proxy/wire"
 )
 
-// A mark is good for the path that it was made for.
+// A peer's token authenticates it only for the path that it was issued for.
 func TestPeerStatusIsPerPath(t *testing.T) {
 	v := proxy.Viewer{Path: "/cam", Peer: true}
 	f := func(method, url string, want bool) {

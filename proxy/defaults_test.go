@@ -80,7 +80,7 @@ func TestRTSPConn(t *testing.T) {
 	if c.First != first || c.Viewer != v || c.TCP() != nil || sent != 7 {
 		t.Errorf("connection = %+v, %d bytes counted, want 7", c, sent)
 	}
-	proxy.NewRTSPConn(a, first, v, nil, nil).Sent(1) // nobody wants to know
+	proxy.NewRTSPConn(a, first, v, nil, nil).Sent(1) // a nil counter is allowed
 }
 
 func TestDegraded(t *testing.T) {

@@ -7,31 +7,27 @@ import (
 	"strings"
 )
 
-// A Hitter is a Handler that has some answers at hand. The front asks it before it
-// makes a plain GET or HEAD an http.Request: for small objects net/http costs more
-// than all the rest.
+// A FastHandler is a Handler that can serve some requests without net/http. Package front offers it each simple GET or
+// HEAD first, because for small objects net/http costs more than everything else.
 type FastHandler interface {
-	// Hit answers at once, or not at all: nil sends the request the usual way,
-	// which must come to the same answer. It never blocks: see Hit.Wait. Any goroutine
-	// may call it; it does not keep the Plain.
+	// Hit returns the response, or nil to send the request through ServeHTTP, which must produce the same response. It
+	// never blocks; see FastResponse.Wait. It is safe for concurrent use and does not retain the request.
 	Hit(*FastRequest) *FastResponse
 }
 
-// A Plain is a GET or HEAD of HTTP/1.1 without a body that wants to be answered
-// from a cache as everybody is: it has no condition, no range, no directives, no
-// Via, Expect, or Upgrade, and its connection is to stay.
+// A FastRequest is an HTTP/1.1 GET or HEAD on a keep-alive connection that a cache can answer with a stored response as
+// is. It has no body, conditions, range, cache directives, Via, Expect or Upgrade.
 type FastRequest struct {
 	Head   bool
-	Raw    bool // the path is written in another way than url.URL would: see RawPath
+	Raw    bool // the path is escaped differently than url.URL would; see RawPath
 	Host   string
-	Path   string  // as URL.Path would be: canonical, but for a slash at the end
-	Query  string  // as it came
+	Path   string  // like URL.Path: canonical, except for a trailing slash
+	Query  string  // as received
 	Viewer *Viewer // has passed Check
-	Served Stopper // for the viewer of an answer that may last; nil if the front cannot end it
+	Served Stopper // ends a long-lived response; nil if that is not possible
 }
 
-// RawPath is as URL.RawPath would be. It is read from the viewer's target only where there
-// is something to be read, since that is seldom.
+// RawPath returns the equivalent of URL.RawPath. It is rarely needed, and so is computed on demand.
 func (p *FastRequest) RawPath() string {
 	if !p.Raw {
 		return ""
@@ -40,16 +36,15 @@ func (p *FastRequest) RawPath() string {
 	return RawPath(&url.URL{RawPath: original}, p.Path)
 }
 
-// A Hit is an answer. Whoever was given it writes Header and Body, and then calls
-// Done once, after a write that failed as well: until then it holds memory of the
-// cache. Header and Body's list of slices are his until Done; the bytes of the body
-// are not to be changed.
+// A FastResponse is an encoded HTTP response. The receiver writes Header and Body, and then calls Done once, even after
+// a failed write, to release cache memory. Until then it may modify Header and the slice Body, but not the body's
+// bytes.
 type FastResponse struct {
-	Header []byte        // status line and fields, to the empty line
-	Body   net.Buffers   // of the length that the header says; none for HEAD
-	Done   func(n int64) // n bytes of the body were sent; header and body may be used anew
+	Header []byte        // status line and headers, including the empty line
+	Body   net.Buffers   // Content-Length bytes; empty for HEAD
+	Done   func(n int64) // reports n body bytes sent; Header and Body may then be reused
 
-	// Wait is for an answer that is about to come, as the next part of a live stream is. It
-	// returns when Header and Body are there, or soon after ctx is done. nil: they are there.
+	// Wait, if not nil, blocks until Header and Body are set or soon after ctx is done. It serves responses that are
+	// about to become available, such as the next LL-HLS part.
 	Wait func(ctx context.Context)
 }

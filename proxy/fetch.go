@@ -9,10 +9,9 @@ import (
 	"go.uber.org/zap"
 )
 
-// Fetch asks a rung in process, without front and gate: a part reads through the
-// cache as a viewer would. The body streams; closing it early ends the
-// handler's request context. When the asker's context is done, nothing more comes,
-// and the handler writes to nobody. One goroutine runs it per request and ends with it.
+// Fetch returns a RoundTripper that calls h in process, bypassing the listeners and admission control, so that a
+// component can read through the cache like a viewer. The response body is streamed. Closing it or canceling the
+// request cancels the handler's context and fails its writes. Each request runs h on its own goroutine.
 func Fetch(h Handler) http.RoundTripper { return FetchWithLog(h, nil) }
 
 // FetchWithLog is like Fetch, and logs panics of h to log.
@@ -44,7 +43,7 @@ func (f fetcher) RoundTrip(req *http.Request) (*http.Response, error) {
 
 func (f fetcher) serve(w *pipeWriter, req *http.Request) {
 	defer func() {
-		if p := recover(); p != nil { // net/http's rule: the answer is cut, visibly
+		if p := recover(); p != nil { // as in net/http, the client sees a truncated response
 			if p != http.ErrAbortHandler { //nolint:errorlint // net/http compares it the same way
 				ReportPanic(f.log, ScopeHTTP, p) //nolint:errcheck // the client sees a truncated body
 			}
@@ -56,14 +55,14 @@ func (f fetcher) serve(w *pipeWriter, req *http.Request) {
 		w.body.Close()
 	}()
 	if req.Body == nil {
-		req.Body = http.NoBody // as a server's requests have it
+		req.Body = http.NoBody // server requests always have a body
 	}
-	defer req.Body.Close() //nolint:errcheck // http.RoundTripper's duty
+	defer req.Body.Close() //nolint:errcheck // required of a RoundTripper
 	f.h.ServeHTTP(w, req)
 }
 
-// pipeWriter is used by the handler's goroutine only; sent and code are read by
-// the asker after started is closed.
+// A pipeWriter is the http.ResponseWriter of Fetch. Only the handler's goroutine writes to it. RoundTrip reads
+// sentHeader and code after started is closed.
 type pipeWriter struct {
 	header, sentHeader http.Header
 	code               int
@@ -74,7 +73,7 @@ type pipeWriter struct {
 func (w *pipeWriter) Header() http.Header { return w.header }
 
 func (w *pipeWriter) WriteHeader(code int) {
-	if w.sentHeader != nil || code < 200 { // 1xx are for the wire only
+	if w.sentHeader != nil || code < 200 { // informational responses are dropped
 		return
 	}
 	w.code, w.sentHeader = code, w.header.Clone()
@@ -86,7 +85,7 @@ func (w *pipeWriter) Write(b []byte) (int, error) {
 	return w.body.Write(b)
 }
 
-// Flush implements http.Flusher: a pipe holds nothing back.
+// Flush implements http.Flusher. The pipe is unbuffered, so only the header needs sending.
 func (w *pipeWriter) Flush() { w.WriteHeader(http.StatusOK) }
 
 type pipeBody struct {

@@ -16,7 +16,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// handler is a proxy.Handler of HTTP only.
+// handler is a proxy.Handler that serves only HTTP.
 type handler struct{ http.HandlerFunc }
 
 func (handler) ServeRTSP(context.Context, *proxy.RTSPConn) {}
@@ -52,9 +52,9 @@ func TestFetchReturnsResponse(t *testing.T) {
 	f(200, "200 OK", "hello", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "hello") })
 	f(404, "404 Not Found", "gone\n", func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "gone", 404) })
 	f(206, "206 Partial Content", "", func(w http.ResponseWriter, _ *http.Request) {
-		w.WriteHeader(http.StatusEarlyHints) // for the wire only
+		w.WriteHeader(http.StatusEarlyHints) // dropped
 		w.WriteHeader(206)
-		w.WriteHeader(500) // too late
+		w.WriteHeader(500) // ignored: the header has been sent
 	})
 }
 
@@ -71,7 +71,7 @@ func TestFetchStreams(t *testing.T) {
 		if _, err := io.ReadFull(res.Body, b); err != nil || string(b) != "part" {
 			t.Fatalf("read %q, %v", b, err)
 		}
-		next <- struct{}{} // the handler has not gone on before this
+		next <- struct{}{} // the handler waits, so the body cannot have been buffered
 	}
 	if rest := proxytest.ReadAll(t, res.Body); rest != "" {
 		t.Errorf("rest = %q", rest)
@@ -139,7 +139,7 @@ func TestFetchCanceledBeforeResponse(t *testing.T) {
 	<-ended
 }
 
-// Who leaves while an answer comes need not close it for the handler to end.
+// Canceling the request unblocks the handler even if the body is never closed.
 func TestFetchCanceledDuringBody(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error)
@@ -179,7 +179,7 @@ type body struct {
 
 func (b body) Close() error { close(b.closed); return nil }
 
-// A handler's request has a body, and a RoundTripper closes its own.
+// The handler always gets a non-nil request body, and Fetch closes it.
 func TestFetchRequestBody(t *testing.T) {
 	b := body{strings.NewReader("hello"), make(chan struct{})}
 	echo := func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) }

@@ -5,21 +5,21 @@ import (
 	"sync"
 )
 
-// MaxNames is how many streams or origins that nobody configured get a label of their own.
+// MaxLabelValues is the number of unconfigured streams or origins that get their own metric label value.
 const MaxLabelValues = 500
 
-// OtherNames is the label that the rest share. No path and no host reads like it.
+// OverflowLabel is the label value for all further names. It cannot be a path or a host.
 const OverflowLabel = "(other)"
 
-// Names bounds the values of a label. What is configured always has its name. Others get theirs in the
-// order in which they come, up to MaxNames, and keep it, or a graph would end while its stream goes on.
-// The zero value is ready, and any goroutine may use it.
+// LabelValues bounds the cardinality of a metric label. The first MaxLabelValues names keep their own value for good,
+// so that a time series does not end while its stream continues. Configured names bypass it. The zero value is ready to
+// use, and is safe for concurrent use.
 type LabelValues struct {
 	mu       sync.Mutex
 	assigned map[string]bool
 }
 
-// Of returns the label of a name that nobody configured, a path or an origin.
+// Label returns the label value for an unconfigured path or origin.
 func (n *LabelValues) Label(name string) string {
 	name = RedactPath(name)
 	n.mu.Lock()
@@ -36,8 +36,8 @@ func (n *LabelValues) Label(name string) string {
 	return name
 }
 
-// RedactPath returns a path for labels and logs, as valid UTF-8. Some cameras take a password in their
-// path, as in /user=admin_password=x_channel=1: what stands behind a "=" is left out of each segment.
+// RedactPath returns a path as valid UTF-8 for labels and logs. It removes everything after "=" in each segment,
+// because some cameras take a password in the path, as in /user=admin_password=x_channel=1.
 func RedactPath(path string) string {
 	path = strings.ToValidUTF8(path, "\uFFFD")
 	if !strings.Contains(path, "=") {

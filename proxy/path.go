@@ -11,20 +11,17 @@ import (
 	"weir/proxy/wire"
 )
 
-// maxPath bounds a path in bytes.
+// maxPath is the maximum length of a path in bytes.
 const maxPath = 1024
 
 var errPath = errors.New("path not acceptable")
 
-// CleanPath returns the one form of a viewer's path that everything compares
-// and asks for: decoded once, rooted, without empty or dot segments and without
-// a slash at the end ("/" itself aside). escaped is the path as it came, still
-// percent-encoded.
+// CleanPath returns the canonical form of a percent-encoded request path: decoded once, rooted, and without empty
+// segments, "." segments or a trailing slash. All of Weir compares and requests paths in this form.
 //
-// What two servers could read differently is refused rather than repaired: an
-// encoded slash or backslash, a path that climbs, NUL and other controls, more
-// than 1024 bytes. Names may be in any character set, but for what a careless decoder
-// of UTF-8 takes for one of these.
+// It rejects paths that two servers could interpret differently: those with an encoded slash, a backslash, a ".."
+// segment, control characters or more than 1024 bytes. Any character set is allowed, except for overlong UTF-8 that a
+// lax decoder would read as a delimiter.
 func CleanPath(escaped string) (string, error) {
 	low := strings.ToLower(escaped)
 	if strings.Contains(low, "%2f") || strings.Contains(low, "%5c") {
@@ -48,8 +45,7 @@ func IsCleanPath(p string) bool {
 
 func isControl(r rune) bool { return r < ' ' || r == 0x7f }
 
-// climbs reports whether a segment leads upwards, also for servers that take what stands
-// behind a semicolon for a parameter.
+// hasDotDot reports whether p has a ".." segment. That includes "..;x", because some servers strip path parameters.
 func hasDotDot(p string) bool {
 	for s := range strings.SplitSeq(p, "/") {
 		if name, _, _ := strings.Cut(s, ";"); name == ".." {
@@ -59,23 +55,20 @@ func hasDotDot(p string) bool {
 	return false
 }
 
-// overlong are a slash, a backslash and a dot in more bytes than they need, which no
-// decoder may accept (RFC 3629 §10) and some do.
+// overlongDecoder decodes the overlong UTF-8 forms of slash, backslash and dot. RFC 3629 §10 forbids them, but some
+// decoders accept them.
 var overlongDecoder = strings.NewReplacer("\xc0\xaf", "/", "\xe0\x80\xaf", "/", "\xf0\x80\x80\xaf", "/",
 	"\xc1\x9c", "/", "\xe0\x81\x9c", "/", "\xf0\x80\x81\x9c", "/",
 	"\xc0\xae", ".", "\xe0\x80\xae", ".", "\xf0\x80\x80\xae", ".")
 
-// misleads reports whether such a decoder would find other segments in a path, or some that
-// mean something.
+// hasOverlongDelimiter reports whether decoding overlong UTF-8 would add separators or dot segments to p.
 func hasOverlongDelimiter(p string) bool {
 	q := overlongDecoder.Replace(p)
 	return q != p && (strings.Count(q, "/") != strings.Count(p, "/") || hasDotDot(q) || strings.Contains(q+"/", "/./"))
 }
 
-// CleanHTTPPath is CleanPath for what is asked for over HTTP. A slash at the end stays:
-// origins tell a folder from a file by it. An encoded slash may be part of a name, as in
-// object stores. Such a path is checked as if it were a slash, whatever the origin makes
-// of it.
+// CleanHTTPPath is like CleanPath, for HTTP. It keeps a trailing slash, by which origins distinguish directories from
+// files. It accepts an encoded slash, which object stores allow in names, and treats it as a separator.
 func CleanHTTPPath(escaped string) (string, error) {
 	p, err := CleanPath(encodedSlash.Replace(escaped))
 	if err == nil && p != "/" && strings.HasSuffix(escaped, "/") {
@@ -86,12 +79,11 @@ func CleanHTTPPath(escaped string) (string, error) {
 
 var encodedSlash = strings.NewReplacer("%2F", "/", "%2f", "/")
 
-// RequestTarget is the canonical path and the query of what an RTSP request is
-// about. SETUP names a track of it, as sdp.Edge numbers them: that is cut off,
-// also behind the query, where ffmpeg puts it.
+// RequestTarget returns the canonical path and the query of an RTSP request. For SETUP it removes the trackID control
+// from the path, or from the query, where ffmpeg puts it.
 func RequestTarget(req *wire.Request) (path, query string, err error) {
 	u, err := req.Target()
-	if err != nil || u.Opaque != "" { // "rtsp:cam" has no path to be checked
+	if err != nil || u.Opaque != "" { // "rtsp:cam" has no path to check
 		return "", "", errPath
 	}
 	escaped, query := u.EscapedPath(), u.RawQuery
@@ -100,10 +92,10 @@ func RequestTarget(req *wire.Request) (path, query string, err error) {
 		query, _, _ = sdp.SplitTrack(query)
 	}
 	path, err = CleanPath(escaped)
-	return path, strings.TrimSuffix(query, "/"), err // ffmpeg appends one to the base
+	return path, strings.TrimSuffix(query, "/"), err // ffmpeg appends a slash to the base URL
 }
 
-// Redact returns u as text without its credentials and query, for logs.
+// Redact formats u without its userinfo and query, for logs.
 func Redact(u *url.URL) string {
 	if u == nil {
 		return ""

@@ -34,15 +34,15 @@ func TestCleanPath(t *testing.T) {
 	f("/a+b", "/a+b")
 	f("/a;b=c,d:80@e", "/a;b=c,d:80@e")
 	f("/a%3Fb%23c", "/a?b#c")
-	f("/%252e%252e", "/%2e%2e") // decoded once
+	f("/%252e%252e", "/%2e%2e") // decoded only once
 	f("/a%252fb", "/a%2fb")
 	f("/...", "/...")
 	f("/..a/b..", "/..a/b..")
 	f("/%F0%9F%8E%A5", "/🎥")
-	f("/caf%E9.mp3", "/caf\xe9.mp3") // names from before UTF-8
+	f("/caf%E9.mp3", "/caf\xe9.mp3") // Latin-1
 	f("/%C0la%FF", "/\xc0la\xff")
 	f("/%8e%a9.mp3", "/\x8e\xa9.mp3")
-	f("/na%C0%AEm", "/na\xc0\xaem") // two letters of GBK
+	f("/na%C0%AEm", "/na\xc0\xaem") // valid GBK
 	f("/a..;b/;c", "/a..;b/;c")
 	f("/"+strings.Repeat("a", 1023), "/"+strings.Repeat("a", 1023))
 	f(strings.Repeat("%61", 1023), "/"+strings.Repeat("a", 1023))
@@ -79,15 +79,15 @@ func TestCleanPathRejects(t *testing.T) {
 	f("/a/%c0%ae%c0%ae/b")
 	f("/a/.%e0%80%ae/b")
 	f("/a%c0%af")      // overlong slash
-	f("/%f0%80%80%af") // the same
+	f("/%f0%80%80%af") // overlong slash
 	f("/a%c1%9cb")     // overlong backslash
-	f("/a/..;/b")      // a parameter of ".." to some servers
+	f("/a/..;/b")      // some servers read this as ".."
 	f("/a/%2e%2e%3Bx/b")
 	f("/a%")
 	f("/a%2")
 	f("/a%zz")
 	f("/" + strings.Repeat("a", 1024))
-	f(strings.Repeat("a", 1024)) // the slash counts
+	f(strings.Repeat("a", 1024)) // the added leading slash counts
 	f(strings.Repeat("/", 1025))
 }
 

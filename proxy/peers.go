@@ -5,18 +5,18 @@ import (
 	"time"
 )
 
-// Peers is how parts of one cluster speak. Alone is the null cluster.
+// Peers is the cluster as the other components see it. Alone implements it for a single node.
 type Peers interface {
-	// Owner names the edge that is to fetch key; self when it is this one.
+	// Owner returns the edge that fetches key from the origin, and whether that is this node.
 	Owner(key string) (peer string, self bool)
-	// Tell spreads at most 1000 bytes; the newest per topic and node wins, and
-	// is forgotten after ttl.
+	// Tell publishes up to 1000 bytes by gossip. The message replaces this node's previous one on the topic, and
+	// expires after ttl.
 	Tell(topic string, b []byte, ttl time.Duration)
-	// Told yields what each node told last under a topic.
+	// Told yields each node's latest message on a topic.
 	Told(topic string) iter.Seq2[string, []byte]
 }
 
-// Alone is a cluster of this node only.
+// Alone is the Peers of a node without a cluster.
 var Alone Peers = noPeers{}
 
 type noPeers struct{}

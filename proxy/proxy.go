@@ -1,13 +1,11 @@
-// Package proxy is the contract between the parts of Weir.
+// Package proxy defines the interfaces between Weir's components.
 //
-// A mode answers viewers (Handler), works in the background (Part), leaves what
-// it does not want to the next rung (Env.Next) and fetches what it does not
-// have from an Upstream. Everything else in this tree knows the others only by
-// the types below; cmd/weir alone knows all names.
+// A Mode serves viewers (Handler) and works in the background (Part). It passes requests that it does not handle to the
+// next mode (Env.Next), and fetches media from an Upstream. Components know each other only through these types, and
+// cmd/weir wires them together.
 //
-// The package holds types, null objects (Open, Alone, Refuse) and the few pure
-// functions that must be the same everywhere (CleanPath, Redact). It opens no
-// socket, starts no goroutine but those of Fetch, and reads no flags.
+// The package also has no-op implementations (Open, Alone, Refuse) and the functions that must behave the same
+// everywhere, such as CleanPath and Redact. It opens no sockets, reads no flags, and starts goroutines only in Fetch.
 package proxy
 
 import (
@@ -21,41 +19,38 @@ import (
 	"weir/proxy/inherit"
 )
 
-// A Handler answers viewers. Both methods may be called by any number of
-// goroutines at once.
+// A Handler serves viewers over HTTP and RTSP. It is safe for concurrent use.
 type Handler interface {
-	// ServeHTTP answers one HTTP request: HLS, DASH, a file, endless audio.
-	// URL.Scheme and URL.Host are empty, URL.Path is canonical (CleanPath), URL.RawPath
-	// is what goes upstream instead if it is not empty (WrittenPath), and the viewer is
-	// in the request's context (ViewerFrom).
+	// ServeHTTP serves one HTTP request. URL.Scheme and URL.Host are empty, and URL.Path is canonical (CleanPath). If
+	// URL.RawPath is set, it is the path to send upstream (OriginalPath). The request's context carries the Viewer
+	// (ViewerFrom).
 	http.Handler
 
-	// ServeRTSP serves one RTSP connection and owns it: it returns, with the
-	// connection closed, when the connection and the sessions made on it have
-	// ended, at the latest soon after ctx is done.
+	// ServeRTSP takes ownership of an RTSP connection and serves it. It closes the connection, and returns when the
+	// sessions created on it have ended, or soon after ctx is done.
 	ServeRTSP(ctx context.Context, c *RTSPConn)
 }
 
-// A Part works in the background and can be asked how it is, by any goroutine
-// at any time.
+// A Part is a component with a background task, a status and a readiness check. Status and Ready are safe to call from
+// any goroutine at any time.
 type Part interface {
-	// Run works until ctx is done and then frees all the part holds. To be
-	// asked to stop is not an error. It is called once.
+	// Run blocks until ctx is done, and then releases the component's resources. Cancellation is not an error. Run is
+	// called once.
 	Run(ctx context.Context) error
-	// Status is for the status page; it marshals to JSON and is a snapshot.
+	// Status returns a snapshot for the status page that can be marshaled to JSON.
 	Status() any
-	// Ready is nil, or why not. A Degraded error counts as ready.
+	// Ready returns the reason why the component is not ready, or nil. A Degraded error counts as ready.
 	Ready() error
 }
 
-// A Mode is one rung of the ladder.
+// A Mode is one handler in the chain that -mode configures.
 type Mode interface {
 	Handler
 	Part
 }
 
-// An Adminer is a Part with pages of its own. They are mounted under /<name>/
-// of the admin door, with that prefix removed.
+// An AdminProvider is a Part with its own routes in the admin API. They are mounted under /<name>/, and the prefix is
+// stripped.
 type AdminProvider interface{ Admin() http.Handler }
 
 // A Pinger is a Part that can deadlock. /livez and the systemd watchdog fail while a call of Ping does not return.
@@ -64,39 +59,38 @@ type Pinger interface {
 	Ping()
 }
 
-// A Drainer is told when draining starts, before viewers are let go.
+// A Drainer is notified when graceful shutdown starts, before viewers are disconnected.
 type Drainer interface{ Drain() }
 
-// A Yielder is a Part that has something that no other process can use meanwhile, such as a folder.
+// An UpgradeReleaser is a Part with an exclusive resource, such as a cache directory, that the new process needs after
+// a binary upgrade.
 type UpgradeReleaser interface {
-	// Yield returns when the next process of this node can have it. The Part goes on without it, for the viewers
-	// that are left to it.
+	// Yield releases the resource, and returns once the new process can take it. The Part serves its remaining viewers
+	// without it.
 	Yield()
 }
 
-// Env is what every mode is given.
+// Env holds the dependencies of a Mode.
 type Env struct {
-	Next     Handler  // the rung to the right; Refuse below the last one
-	Upstream Upstream // the way towards the origin
+	Next     Handler  // the next mode in the chain; Refuse after the last
+	Upstream Upstream // connects to origins
 	Gate     Admitter
 	Peers    Peers
 	Log      *zap.Logger
 	Metrics  prometheus.Registerer
-	Estate   *inherit.State // what the node's process before has left, and the next one inherits; nil: nothing
-	Dry      bool           // Build only validates the flags: it binds nothing, and returns no mode
+	Estate   *inherit.State // sockets and locks that pass between processes in an upgrade; may be nil
+	Dry      bool           // only validate the flags: bind nothing, and return no Mode
 }
 
-// Build makes a mode from its flags. It validates, binds the sockets the mode
-// needs, and starts nothing; without a call of Run, those sockets are freed only
-// by the end of the process.
+// A ModeBuilder creates a Mode from its parsed flags. It validates them and binds the mode's sockets, but starts no
+// goroutines. Only Run, or the end of the process, releases the sockets.
 type ModeBuilder func(Env) (Mode, error)
 
-// Register declares a mode's flags on fs; the Build it returns is called after
-// fs has been parsed.
+// A ModeRegistrar declares a mode's flags on fs. Call the ModeBuilder that it returns after fs has been parsed.
 type ModeRegistrar func(fs *flag.FlagSet) ModeBuilder
 
-// Degraded is an error of Part.Ready that does not make the node unready: the
-// part works, but not as its operator would like.
+// Degraded is an error from Part.Ready that leaves the node ready. The component works, but needs the operator's
+// attention.
 type Degraded string
 
 // Error implements error.

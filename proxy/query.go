@@ -6,12 +6,11 @@ import (
 	"strings"
 )
 
-// Parameters are names of query parameters, in lower case; one that ends in "*" stands for all
-// that begin like it.
+// A QueryFilter is a list of lowercase query parameter names. A trailing "*" matches any suffix.
 type QueryFilter []string
 
-// ParseParameters reads names with commas between them. If each has a "+" in front they are added to the
-// usual ones.
+// ParseQueryFilter parses a comma-separated list of names. If every name starts with "+", the list extends defaults
+// instead of replacing it.
 func ParseQueryFilter(list, defaults string) (p QueryFilter) {
 	isAdditive := list != ""
 	for name := range strings.SplitSeq(list, ",") {
@@ -26,8 +25,8 @@ func ParseQueryFilter(list, defaults string) (p QueryFilter) {
 	return p
 }
 
-// Strip returns a query without them. What is left stays byte for byte as it came, and in its order:
-// both may be signed.
+// Strip returns query without the matching parameters. The others keep their bytes and their order, because the query
+// may be signed.
 func (p QueryFilter) Strip(query string) string {
 	if query == "" || len(p) == 0 {
 		return query
@@ -40,7 +39,7 @@ func (p QueryFilter) Strip(query string) string {
 	return query
 }
 
-// Has reports whether a piece of a query, "name" or "name=value", is one of them.
+// Has reports whether the filter matches a parameter, given as "name" or "name=value".
 func (p QueryFilter) Has(param string) bool {
 	name, _, _ := strings.Cut(param, "=")
 	if strings.ContainsAny(name, "%+") {

@@ -6,13 +6,11 @@ import (
 	"strings"
 )
 
-// WrittenField is the header in which an edge tells another for which path an answer is, as
-// WrittenPath has it.
+// PathHeader is the header in which an edge tells a peer the OriginalPath that a response belongs to.
 const PathHeader = "Weir-Path"
 
-// WrittenPath returns the path of a request over HTTP as it goes upstream: byte for byte as
-// its viewer wrote it. URL.RawPath has that where the path is not escaped as url.URL would do
-// it, whether or not it is a spelling of URL.Path: that one is canonical.
+// OriginalPath returns the path to send upstream, exactly as the viewer wrote it. Unlike url.URL.EscapedPath, it uses
+// u.RawPath even if that does not encode u.Path, which has been cleaned.
 func OriginalPath(u *url.URL) string {
 	if u.RawPath != "" {
 		return u.RawPath
@@ -23,9 +21,8 @@ func OriginalPath(u *url.URL) string {
 	return "/"
 }
 
-// RawPath returns what URL.RawPath is to be for a viewer's request: its path as it came,
-// and "" if clean, the canonical one, is written like that anyway. What has no place in a URL
-// is escaped (RFC 3986 §2): behind a bare "#" some servers read nothing more.
+// RawPath returns the URL.RawPath for a viewer's request: the path as received, or "" if that is the default encoding
+// of clean. It escapes bytes that are invalid in a URL (RFC 3986 §2), because some servers stop reading at a bare "#".
 func RawPath(received *url.URL, clean string) string {
 	original := received.RawPath
 	if original == "" {
@@ -50,14 +47,14 @@ func RawPath(received *url.URL, clean string) string {
 
 func needsEscape(r rune) bool { return r <= ' ' || r == '#' || r >= 0x7f }
 
-// SetPath makes u the URL of a path exactly as it is written, for an http.Transport. Only
-// where two slashes begin it, what url.URL would escape is escaped.
+// SetPath sets the path of u so that an http.Transport sends original byte for byte. Only a path that starts with two
+// slashes gets url.URL's escaping.
 func SetPath(u *url.URL, original string) {
 	u.Path, u.RawPath, u.Opaque = original, original, ""
 	if p, err := url.PathUnescape(original); err == nil {
 		u.Path = p
 	}
-	if u.EscapedPath() != original && !strings.HasPrefix(original, "//") { // which would name a host in Opaque
+	if u.EscapedPath() != original && !strings.HasPrefix(original, "//") { // in Opaque, "//" would start a host
 		u.Opaque = original
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"weir/proxy"
 )
 
-// passed returns the path that an origin is asked for when a viewer asks for one.
+// upstreamPath returns the path that an origin receives when a viewer requests target.
 func upstreamPath(t *testing.T, target string) string {
 	t.Helper()
 	received, err := http.ReadRequest(bufio.NewReader(strings.NewReader("GET " + target + " HTTP/1.1\r\nHost: edge\r\n\r\n")))
@@ -32,7 +32,7 @@ func upstreamPath(t *testing.T, target string) string {
 	return strings.TrimPrefix(line, "GET ")
 }
 
-// An origin is asked for a path as the viewer wrote it, byte for byte.
+// An origin receives the path exactly as the viewer wrote it.
 func TestPathIsForwardedVerbatim(t *testing.T) {
 	f := func(target string) {
 		t.Helper()
@@ -57,7 +57,7 @@ func TestPathIsForwardedVerbatim(t *testing.T) {
 	f("/a&b=c;d,e@f:g$h~")
 }
 
-// What is no part of a URL is escaped, lest a server stops to read there.
+// Bytes that are invalid in a URL are escaped, so that no server truncates the path there.
 func TestInvalidPathBytesAreEscaped(t *testing.T) {
 	f := func(target, want string) {
 		t.Helper()

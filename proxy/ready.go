@@ -5,9 +5,8 @@ import (
 	"strings"
 )
 
-// Worst joins those of some errors of Ready, or nils, that say most: as long as one
-// makes the node unready, those that do not are left out, since a Degraded among
-// joined errors would make all of them one.
+// JoinReadiness combines results of Part.Ready. If any is a real failure, it omits the Degraded errors, because
+// errors.As would find one of them and treat the whole result as ready.
 func JoinReadiness(errs ...error) error {
 	var failed []error
 	var degraded []string

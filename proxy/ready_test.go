@@ -7,8 +7,7 @@ import (
 	"weir/proxy"
 )
 
-// TestWorst: what only could be better does not hide what is not there, which
-// whoever looks for a Degraded among joined errors would find first.
+// A Degraded error must not mask a failure that makes the node unready.
 func TestJoinReadiness(t *testing.T) {
 	down, slow := errors.New("down"), proxy.Degraded("slow")
 	f := func(want string, degraded bool, errs ...error) {

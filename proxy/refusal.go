@@ -14,53 +14,53 @@ import (
 	"weir/proxy/wire"
 )
 
-// A Reason says why a viewer was refused. It is the label of counters and has
-// one code per protocol.
+// A Reason identifies why a request was refused. It is used as a metric label, and maps to one status code per
+// protocol.
 type Reason string
 
-// The reasons there are.
+// The reasons for refusing a request.
 const (
 	BadRequest      Reason = "bad-request"
-	Unauthorized    Reason = "unauthorized"     // no or bad credentials; may try again
-	Forbidden       Reason = "forbidden"        // not for this viewer
-	NotFound        Reason = "not-found"        // the origin says so, or no rung takes it
-	TooMany         Reason = "too-many"         // this viewer has enough sessions
-	TooFast         Reason = "too-fast"         // rate of requests
-	Full            Reason = "full"             // all places are taken
-	NoBandwidth     Reason = "no-bandwidth"     // -admission.bandwidth is used up
-	Draining        Reason = "draining"         // this node is about to go
-	NoOrigin        Reason = "no-origin"        // none is configured for this path
-	OriginDown      Reason = "origin-down"      // none answers
-	OriginBad       Reason = "origin-bad"       // it answered nonsense
-	OriginSlow      Reason = "origin-slow"      // it did not answer in time
-	OriginRefused   Reason = "origin-refused"   // it did not let the edge in
-	AuthUnavailable Reason = "no-verdict"       // who is to say whether the viewer may come in does not answer
-	Banned          Reason = "banned"           // this address has been refused too often
-	Overloaded      Reason = "overloaded"       // this node is short of CPU, memory or files
-	BadTransport    Reason = "bad-transport"    // RTSP transport not to be had
-	ReadOnly        Reason = "read-only"        // viewers do not publish
-	NoSession       Reason = "no-session"       // an RTSP session that is not known, or another viewer's
-	BadMethod       Reason = "bad-method"       // a request of a kind that nobody here knows
-	WrongState      Reason = "wrong-state"      // RTSP: not now, such as SETUP while playing
-	NotAggregate    Reason = "not-aggregate"    // RTSP: for one track, and the URL is that of several
-	OnlyAggregate   Reason = "only-aggregate"   // RTSP: for all tracks, and the URL is that of one
-	UnknownFeature  Reason = "unknown-feature"  // RTSP Require or Proxy-Require
-	MulticastPause  Reason = "for-all"          // RTSP: PAUSE of a multicast
-	NotAcceptable   Reason = "not-acceptable"   // RTSP Accept without SDP
-	BadBlocksize    Reason = "bad-blocksize"    // RTSP Blocksize that is no number
-	BadRange        Reason = "bad-range"        // RTSP Range that is not in the film
-	NotLive         Reason = "not-live-content" // a stored stream, and no rung for it
-	NeedsSplitter   Reason = "only-split"       // the source is no RTSP server, and is to be relayed
-	Loop            Reason = "loop"             // the request has been here before
-	PeerChain       Reason = "second-hand"      // a peer asks for what this edge itself has from a peer
+	Unauthorized    Reason = "unauthorized"     // missing or wrong credentials; the client may retry
+	Forbidden       Reason = "forbidden"        // the credentials do not cover the request
+	NotFound        Reason = "not-found"        // the origin has no such path, or no mode serves it
+	TooMany         Reason = "too-many"         // the client has reached its session limit
+	TooFast         Reason = "too-fast"         // the request rate limit is exceeded
+	Full            Reason = "full"             // all slots are in use
+	NoBandwidth     Reason = "no-bandwidth"     // -admission.bandwidth is exhausted
+	Draining        Reason = "draining"         // the node is shutting down
+	NoOrigin        Reason = "no-origin"        // no origin is configured for the path
+	OriginDown      Reason = "origin-down"      // no origin is reachable
+	OriginBad       Reason = "origin-bad"       // the origin sent an invalid response
+	OriginSlow      Reason = "origin-slow"      // the origin timed out
+	OriginRefused   Reason = "origin-refused"   // the origin rejected the edge's credentials
+	AuthUnavailable Reason = "no-verdict"       // the authorization service does not respond
+	Banned          Reason = "banned"           // the client's address is banned
+	Overloaded      Reason = "overloaded"       // the node is short of CPU, memory or file descriptors
+	BadTransport    Reason = "bad-transport"    // the RTSP transport is not supported
+	ReadOnly        Reason = "read-only"        // publishing is not supported
+	NoSession       Reason = "no-session"       // the RTSP session is unknown, or belongs to another client
+	BadMethod       Reason = "bad-method"       // the method is unknown
+	WrongState      Reason = "wrong-state"      // the RTSP method is invalid in this state
+	NotAggregate    Reason = "not-aggregate"    // the RTSP method needs a track URL
+	OnlyAggregate   Reason = "only-aggregate"   // the RTSP method needs the aggregate URL
+	UnknownFeature  Reason = "unknown-feature"  // unsupported RTSP Require or Proxy-Require
+	MulticastPause  Reason = "for-all"          // RTSP PAUSE of a multicast session
+	NotAcceptable   Reason = "not-acceptable"   // RTSP Accept excludes SDP
+	BadBlocksize    Reason = "bad-blocksize"    // RTSP Blocksize is not a positive number
+	BadRange        Reason = "bad-range"        // RTSP Range is invalid or outside the asset
+	NotLive         Reason = "not-live-content" // the stream is a recording, and no mode serves those
+	NeedsSplitter   Reason = "only-split"       // the source is not an RTSP server, and cannot be relayed
+	Loop            Reason = "loop"             // the request has already passed through this edge
+	PeerChain       Reason = "second-hand"      // a peer requested a stream that this edge pulls from a peer
 )
 
-// codes is the one table from a reason to each protocol's answer. The sentence
-// is the reason phrase: ffmpeg and others show it to their user.
+// statusByReason maps each Reason to its RTSP and HTTP status. ffmpeg and other players show the reason phrase to their
+// users.
 var statusByReason = map[Reason]struct {
 	rtsp, http int
 	phrase     string
-	means      string // for operators, in the manual
+	means      string // description for the manual
 }{
 	BadRequest:      {400, 400, "Bad Request", "The request cannot be read. Its sender is at fault."},
 	Unauthorized:    {401, 401, "Unauthorized", "Credentials are missing or wrong. The answer has a challenge."},
@@ -97,15 +97,15 @@ var statusByReason = map[Reason]struct {
 	Loop:            {502, 508, "Loop Detected", "The request has been here before: an origin leads back to this edge."},
 }
 
-// A Refusal is the error of everything that says no to a viewer.
+// A Refusal is an error that rejects a viewer's request with a status code.
 type Refusal struct {
 	Reason     Reason
-	RetryAfter time.Duration // when to come back; 0 says nothing about it
-	Challenges []string      // values of WWW-Authenticate (RFC 9110 §11.6.1), for Unauthorized
-	Err        error         // what happened, for the log; may be nil; never shown to the viewer
+	RetryAfter time.Duration // value of Retry-After; 0 omits the header
+	Challenges []string      // WWW-Authenticate values (RFC 9110 §11.6.1), for Unauthorized
+	Err        error         // the cause, for logs only; may be nil
 }
 
-// Error is for logs.
+// Error returns the reason and the cause. The text is for logs, not for viewers.
 func (r *Refusal) Error() string {
 	if r.Err != nil {
 		return fmt.Sprintf("%s: %v", r.Reason, r.Err)
@@ -113,17 +113,16 @@ func (r *Refusal) Error() string {
 	return string(r.Reason)
 }
 
-// Reasons returns all reasons that there are, sorted.
+// Reasons returns all reasons in sorted order.
 func Reasons() []Reason { return slices.Sorted(maps.Keys(statusByReason)) }
 
-// Means says what has happened, for people who run a node.
+// Description explains the reason to operators.
 func (r Reason) Description() string { return statusByReason[r].means }
 
-// Unwrap returns Err.
+// Unwrap returns r.Err.
 func (r *Refusal) Unwrap() error { return r.Err }
 
-// RTSP returns the status code and reason phrase for an RTSP viewer. A reason
-// that is not in the table is 500.
+// RTSP returns the RTSP status code and reason phrase. An unknown reason yields 500.
 func (r *Refusal) RTSP() (code int, phrase string) {
 	if c, ok := statusByReason[r.Reason]; ok {
 		return c.rtsp, c.phrase
@@ -131,7 +130,7 @@ func (r *Refusal) RTSP() (code int, phrase string) {
 	return http.StatusInternalServerError, "Internal Error"
 }
 
-// HTTP returns the status code and a sentence for an HTTP viewer; 500 as above.
+// HTTP returns the HTTP status code and the response body. An unknown reason yields 500.
 func (r *Refusal) HTTP() (code int, phrase string) {
 	if c, ok := statusByReason[r.Reason]; ok {
 		return c.http, c.phrase
@@ -139,8 +138,8 @@ func (r *Refusal) HTTP() (code int, phrase string) {
 	return http.StatusInternalServerError, "Internal Error"
 }
 
-// Refused returns err as a Refusal. What is none becomes OriginSlow if a
-// deadline ran out and OriginDown otherwise.
+// Refused returns the Refusal in err's chain. It wraps any other error as OriginSlow if a deadline was exceeded, and
+// otherwise as OriginDown.
 func Refused(err error) *Refusal {
 	var r *Refusal
 	switch {
@@ -153,7 +152,7 @@ func Refused(err error) *Refusal {
 	}
 }
 
-// Response returns the refusal as the answer to an RTSP request; req may be nil.
+// Response returns the RTSP response for the refusal. req may be nil.
 func (r *Refusal) Response(req *wire.Request) *wire.Response {
 	code, phrase := r.RTSP()
 	res := &wire.Response{Code: code, Phrase: phrase}
@@ -176,7 +175,7 @@ func (r *Refusal) Response(req *wire.Request) *wire.Response {
 	return res
 }
 
-// WriteHTTP answers an HTTP request with the refusal.
+// WriteHTTP writes the HTTP response for the refusal.
 func (r *Refusal) WriteHTTP(w http.ResponseWriter) {
 	code, phrase := r.HTTP()
 	if r.RetryAfter > 0 {
@@ -191,12 +190,12 @@ func (r *Refusal) WriteHTTP(w http.ResponseWriter) {
 	http.Error(w, phrase, code)
 }
 
-// seconds rounds up, so that nobody comes back too early.
+// formatSeconds formats d for Retry-After. It rounds up, so that clients do not retry too early.
 func formatSeconds(d time.Duration) string {
 	return strconv.Itoa(int((d + time.Second - 1) / time.Second))
 }
 
-// Refuse stands below the last rung: it answers everything with 404.
+// Refuse is the Handler after the last mode. It responds to every request with 404.
 var Refuse Handler = notFoundHandler{}
 
 type notFoundHandler struct{}
@@ -211,6 +210,6 @@ func (notFoundHandler) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 func (notFoundHandler) ServeRTSP(_ context.Context, c *RTSPConn) {
 	defer c.Close()
 	c.SetWriteDeadline(time.Now().Add(refuseTimeout)) //nolint:errcheck // Write reports it
-	// The viewer may have gone already; there is nobody else to tell.
+	// The client may have disconnected, and the connection is closed anyway.
 	_, _ = c.Write((&Refusal{Reason: NotFound}).Response(c.First).Append(nil))
 }

@@ -16,7 +16,7 @@ import (
 	"weir/proxy/wire"
 )
 
-// reasons reads the list of constants from the source.
+// declaredReasons returns the Reason constants that are declared in refusal.go.
 func declaredReasons(t *testing.T) (all []proxy.Reason) {
 	t.Helper()
 	file, err := parser.ParseFile(token.NewFileSet(), "refusal.go", nil, 0)
@@ -117,7 +117,7 @@ func TestRefusalResponse(t *testing.T) {
 	req := &wire.Request{Method: "DESCRIBE", URL: "*", Header: wire.Header{{Name: "cseq", Value: "7"}}}
 	f := func(r *proxy.Refusal, req *wire.Request, want string) {
 		t.Helper()
-		r.Err = errors.New("secret") // for the log only
+		r.Err = errors.New("secret") // must not appear in the response
 		if got := string(r.Response(req).Append(nil)); got != want {
 			t.Errorf("%+v: %q, want %q", r, got, want)
 		}

@@ -8,13 +8,12 @@ import (
 	"weir/proxy/wire"
 )
 
-// RTSPMethods is what Public says to those who ask with OPTIONS (RFC 2326 §12.28).
+// RTSPMethods is the Public header of a response to OPTIONS (RFC 2326 §12.28).
 const RTSPMethods = "OPTIONS, DESCRIBE, SETUP, PLAY, PAUSE, GET_PARAMETER, SET_PARAMETER, TEARDOWN"
 
-// An RTSPConn is a viewer's connection whose first request other than OPTIONS
-// has been read, and will be read again: Read returns the bytes of First and
-// then all that follows. RemoteAddr is a *net.TCPAddr, the viewer's. Whoever is
-// given an RTSPConn closes it.
+// An RTSPConn is a viewer's connection whose first request other than OPTIONS has been parsed into First. Read returns
+// the bytes of that request again, and then the rest. RemoteAddr returns the viewer's *net.TCPAddr. The receiver of an
+// RTSPConn must close it.
 type RTSPConn struct {
 	net.Conn
 	First  *wire.Request
@@ -25,17 +24,17 @@ type RTSPConn struct {
 	described *atomic.Pointer[DescribeResult] // a pointer, because Close has a value receiver; nil without NewRTSPConn
 }
 
-// A Found is what a rung has found out about a stream that it leaves to the next one: an origin that has it, and
-// the connection on which that was asked. Whoever takes it goes on there.
+// A DescribeResult is an origin's DESCRIBE response with its open connection. A mode that passes a stream to the next
+// mode attaches it to the RTSPConn, so that the next mode need not dial again.
 type DescribeResult struct {
 	Link   *Link
-	Conn   net.Conn       // the link, or TLS over it
-	Query  string         // of viewers, that the origin was asked with
-	Answer *wire.Response // to DESCRIBE
-	CSeq   int            // of the last request
+	Conn   net.Conn       // Link itself, or a TLS connection over it
+	Query  string         // the viewer's query that was sent to the origin
+	Answer *wire.Response // the response to DESCRIBE
+	CSeq   int            // last CSeq used
 }
 
-// Close closes the connection; a nil Found has none.
+// Close closes the origin connection. It does nothing on a nil DescribeResult.
 func (f *DescribeResult) Close() {
 	if f != nil {
 		f.Conn.Close()
@@ -43,7 +42,7 @@ func (f *DescribeResult) Close() {
 	}
 }
 
-// Leave notes what was found, for the next rung. It is closed with the viewer's connection if nobody takes it.
+// SetDescribeResult stores f for the next mode. Unless that takes it, it is closed with c.
 func (c *RTSPConn) SetDescribeResult(f *DescribeResult) {
 	if c.described == nil {
 		c.described = new(atomic.Pointer[DescribeResult])
@@ -51,7 +50,7 @@ func (c *RTSPConn) SetDescribeResult(f *DescribeResult) {
 	c.described.Swap(f).Close()
 }
 
-// Found returns what an earlier rung has left, once; nil for nothing.
+// TakeDescribeResult removes and returns the result that an earlier mode stored, or nil.
 func (c *RTSPConn) TakeDescribeResult() *DescribeResult {
 	if c.described == nil {
 		return nil
@@ -65,9 +64,8 @@ func (c RTSPConn) Close() error {
 	return c.Conn.Close()
 }
 
-// NewRTSPConn wraps c. tcp is the socket below c, nil where there is none to
-// write to directly (TLS); count is told of bytes written past c, nil if nobody
-// wants to know.
+// NewRTSPConn wraps c. tcp is the underlying socket, or nil if it cannot be written to directly, as under TLS. count,
+// which may be nil, receives the byte counts that are passed to Sent.
 func NewRTSPConn(c net.Conn, first *wire.Request, v *Viewer, tcp *net.TCPConn, count func(n int)) *RTSPConn {
 	if count == nil {
 		count = func(int) {}
@@ -75,8 +73,7 @@ func NewRTSPConn(c net.Conn, first *wire.Request, v *Viewer, tcp *net.TCPConn, c
 	return &RTSPConn{Conn: c, First: first, Viewer: v, tcp: tcp, onSent: count, described: new(atomic.Pointer[DescribeResult])}
 }
 
-// TCP returns the socket below the connection, for raw writes; nil under TLS.
-// Reading from it loses what Conn has buffered.
+// TCP returns the underlying socket for raw writes, or nil under TLS. Reading from it would skip buffered input.
 func (c *RTSPConn) TCP() *net.TCPConn { return c.tcp }
 
 // DialedAddr returns the local address that the client connected to. Clients drop UDP media from any other source.
@@ -89,7 +86,6 @@ func (c *RTSPConn) DialedAddr() netip.Addr {
 	return local.AddrPort().Addr().Unmap()
 }
 
-// Sent reports n bytes written past Conn: by TCP, or by UDP for a session of
-// this connection. They are counted as the connection's, and keep it from being
-// closed as idle.
+// Sent reports n bytes that bypassed c.Write, through the raw socket or over UDP. They count as the connection's
+// traffic, and reset its idle timeout.
 func (c *RTSPConn) Sent(n int) { c.onSent(n) }

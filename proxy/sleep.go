@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Sleep waits for a time, or until ctx is done. It reports whether ctx goes on.
+// Sleep waits for d or until ctx is done. It reports whether ctx is still active.
 func Sleep(ctx context.Context, d time.Duration) (isActive bool) {
 	if d <= 0 {
 		return ctx.Err() == nil

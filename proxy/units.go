@@ -6,12 +6,10 @@ import (
 	"strings"
 )
 
-// Bytes is a size. As a flag it reads "512MiB", "20GiB", "64k" (1000) or a
-// plain number.
+// Bytes is a size in bytes. As a flag it accepts "512MiB", "20GiB", "64k" (64,000) or a plain number.
 type Bytes int64
 
-// BitRate is in bits per second. As a flag it reads "8Gbit/s", "1Gbps", "500kbit/s",
-// "4M" or a plain number.
+// BitRate is a rate in bits per second. As a flag it accepts "8Gbit/s", "1Gbps", "500kbit/s", "4M" or a plain number.
 type BitRate int64
 
 var byteUnits = []unit{{"TiB", 1 << 40}, {"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10},
@@ -34,7 +32,7 @@ func (b *Bytes) Set(s string) error {
 	return err
 }
 
-// String implements flag.Value; the result is read back to the same value.
+// String implements flag.Value. Set parses the result back to the same value.
 func (b Bytes) String() string { return formatUnit(int64(b), byteUnits[:4], "") }
 
 // Set implements flag.Value.
@@ -47,7 +45,7 @@ func (r *BitRate) Set(s string) error {
 	return err
 }
 
-// String implements flag.Value; the result is read back to the same value.
+// String implements flag.Value. Set parses the result back to the same value.
 func (r BitRate) String() string { return formatUnit(int64(r), bitUnits[:4], "bit/s") }
 
 func parseUnit(s string, units []unit, want string) (int64, error) {
@@ -59,7 +57,7 @@ func parseUnit(s string, units []unit, want string) (int64, error) {
 		}
 	}
 	if n, err := strconv.ParseInt(num, 10, 64); err == nil && n >= 0 && n < 1<<62/int64(mul) {
-		return n * int64(mul), nil // exact, where a float64 is not
+		return n * int64(mul), nil // avoids the rounding of float64
 	}
 	f, err := strconv.ParseFloat(num, 64)
 	if v := f * mul; err == nil && v >= 0 && v < 1<<62 {
@@ -75,7 +73,7 @@ func cutSuffixFold(s, suffix string) (string, bool) {
 	return s, false
 }
 
-// formatUnit uses the largest unit that divides n.
+// formatUnit formats n in the largest unit that divides it.
 func formatUnit(n int64, units []unit, base string) string {
 	for _, u := range units {
 		if m := int64(u.n); n != 0 && n%m == 0 {

@@ -36,7 +36,7 @@ func TestBytes(t *testing.T) {
 	f("1.5GiB", 3<<29, "1536MiB")
 	f("2T", 2e12, "1953125000KiB")
 	f("1e3", 1000, "1000")
-	f("9007199254740993", 1<<53+1, "9007199254740993") // more than a float64 can tell apart
+	f("9007199254740993", 1<<53+1, "9007199254740993") // not representable as a float64
 }
 
 func TestBitRate(t *testing.T) {
@@ -88,7 +88,7 @@ func TestUnitsRejectInvalid(t *testing.T) {
 	f("1G1")
 }
 
-// TestUnitsReadBack: a value printed as a default is read as the same.
+// Parsing a printed value yields the same value.
 func TestUnitsRoundTrip(t *testing.T) {
 	f := func(n int64) {
 		t.Helper()

@@ -8,75 +8,69 @@ import (
 	"net/url"
 )
 
-// An Upstream reaches the next server towards the origin. It may be used by any
-// number of goroutines at once.
+// An Upstream connects to the next server toward the origin. It is safe for concurrent use.
 //
-// Errors of both methods are *Refusal where no server could be reached:
-// NoOrigin when none is configured for the path, OriginDown when none answers,
-// OriginSlow when the context's or the upstream's patience ended first.
+// If no server can be reached, both methods return a *Refusal: NoOrigin if none is configured for the path, OriginDown
+// if none responds, and OriginSlow if the context or the upstream's own timeout expires first.
 type Upstream interface {
-	// RoundTrip sends one HTTP request. URL.Host is empty for "any origin"; it is
-	// set only from configuration, never from a viewer. The request's context is
-	// the only deadline; nothing is buffered. What may be asked of the edge that
-	// owns it has a key in its context (Shared); everything else goes to an origin.
+	// RoundTrip sends one HTTP request and streams the response. An empty URL.Host means any origin; a host comes only
+	// from the configuration, never from a viewer. The request's context sets the only deadline. A request with a key
+	// from WithSharedKey may go to the edge that owns the key, and all others go to an origin.
 	http.RoundTripper
 
-	// DialRTSP connects to a server that has w.Path. The caller closes the Link.
+	// DialRTSP connects to a server that has w.Path. The caller must close the Link.
 	DialRTSP(ctx context.Context, w DialRequest) (*Link, error)
 }
 
-// Want says what an RTSP link is for.
+// A DialRequest specifies the server that Upstream.DialRTSP connects to.
 type DialRequest struct {
-	Path   string   // canonical
-	Direct bool     // ask no peer: a peer asks, or one has failed
-	Origin string   // stick to the origin of this name, or of this host:port; "" means any
-	Avoid  []string // origins that have just failed, by name: not to be tried
+	Path   string   // canonical; see CleanPath
+	Direct bool     // bypass peers, because the client is a peer or a peer has failed
+	Origin string   // use only the origin with this name or host:port; empty allows any
+	Avoid  []string // names of origins that have just failed and must be skipped
 
-	// AnySource is for callers who can read sources that are no RTSP servers (Link.RTSP). Others are refused those.
+	// AnySource also allows sources that are not RTSP servers; see Link.RTSP. Without it they are refused.
 	AnySource bool
 }
 
-// A Link is a connection to a server, or the way to a source that is none.
+// A Link is a connection to an upstream server, or the address of a source that needs none, such as a multicast group.
 type Link struct {
-	net.Conn                 // raw TCP, a *net.TCPConn or one embedded; the caller handshakes if TLS is set. See Dialed
-	URL      *url.URL        // what to ask for at the far end, credentials included; says how to read what speaks no RTSP
-	Header   http.Header     // to be sent along over HTTP; nil for none
-	TLS      *tls.Config     // nil for plain RTSP; the caller clones it before changing it
-	Origin   string          // the origin's name, for Want.Origin; no credentials in it
-	Mark     string          // what Weir-Peer is to say to the far end, which is another edge; "" if it is an origin
-	Own      bool            // the far end is another process of this node: what it has is as good as its origin has it
-	Leave    <-chan struct{} // closed when the origin wants its sessions to go elsewhere, this one's turn having come; nil: it never says
-	Fail     func(error)     // tells the upstream that this link went silent or bad, or with nil that it does well; never nil
+	net.Conn                 // a *net.TCPConn, possibly embedded, before any TLS handshake; see Dialed
+	URL      *url.URL        // the URL to request, with credentials; its scheme selects the protocol
+	Header   http.Header     // additional HTTP request headers; may be nil
+	TLS      *tls.Config     // nil for plaintext; clone it before modifying it
+	Origin   string          // the origin's name for DialRequest.Origin, without credentials
+	Mark     string          // the Weir-Peer header if the server is another edge; empty for an origin
+	Own      bool            // the server is another process of this node, and counts as the origin
+	Leave    <-chan struct{} // closed when a draining origin wants this session moved; may be nil
+	Fail     func(error)     // reports a stall or an error on this link, or success if passed nil; never nil
 }
 
-// Edges is an Upstream that can ask another edge over HTTP for what comes from there.
+// A PeerRequester is an Upstream that can send HTTP requests to a specific edge.
 type PeerRequester interface {
-	// AskEdge sends a GET without a body to the edge of a Link (Link.Origin). An error is that of the way there.
+	// AskEdge sends a GET without a body to the edge named by Link.Origin. An error means that no response arrived.
 	AskEdge(edge string, req *http.Request) (*http.Response, error)
 }
 
-// Origins is what an Upstream knows of the origins behind it, besides the way to them.
+// Origins exposes the configuration and the health of the origins behind an Upstream.
 type Origins interface {
-	// Usable is nil while some pool has an origin that may be asked.
+	// Usable returns nil if any pool has an available origin.
 	Usable() error
-	// KeepsHost reports whether origins are asked for the viewer's Host: what they have may then
-	// differ by it.
+	// KeepsHost reports whether the viewer's Host header is sent to origins, so that responses may vary by it.
 	KeepsHost() bool
-	// Source reports whether an RTSP path has a source of its own, whose URL says all that is to be
-	// asked for: a viewer's query makes no difference there.
+	// Source reports whether a path has its own configured source URL. The viewer's query is then ignored.
 	Source(path string) bool
-	// Sources are the paths that have a source of their own.
+	// Sources returns the paths that have their own source URL.
 	Sources() []string
-	// Always are the paths of live streams that are pulled though nobody watches.
+	// Always returns the paths of the live streams that are pulled even without viewers.
 	Always() []string
-	// Gone reports whether an origin (Link.Origin) is believed to be dead, by what others than
-	// its viewers say.
+	// Gone reports whether health checks or an agent consider the origin named by Link.Origin dead.
 	Gone(origin string) bool
-	// Others reports whether a path has an origin that is up besides those named.
+	// Others reports whether path has a healthy origin other than the named ones.
 	Others(path string, than ...string) bool
 }
 
-// NoOrigins are those of an Upstream that knows of none.
+// NoOrigins is the Origins of an Upstream that has none.
 type NoOrigins struct{}
 
 var _ Origins = NoOrigins{}
@@ -89,13 +83,13 @@ func (NoOrigins) Always() []string              { return nil }
 func (NoOrigins) Gone(string) bool              { return false }
 func (NoOrigins) Others(string, ...string) bool { return false }
 
-// A Wrapper is an Upstream that stands in front of another.
+// An UpstreamWrapper is an Upstream that delegates to another.
 type UpstreamWrapper interface {
 	Upstream
 	Unwrap() Upstream
 }
 
-// OriginsOf returns what an Upstream, or the one behind it, knows of its origins. It is never nil.
+// OriginsOf returns the Origins of u or of an Upstream that it wraps. It never returns nil.
 func OriginsOf(u Upstream) Origins {
 	if o, ok := As[Origins](u); ok {
 		return o
@@ -103,8 +97,8 @@ func OriginsOf(u Upstream) Origins {
 	return NoOrigins{}
 }
 
-// Face returns an Upstream, or the first one behind it, as T. A T whose methods nobody has is never
-// found and no compiler says so: use OriginsOf.
+// As returns the first Upstream in u's chain of wrappers that implements T. The compiler cannot detect a T that nothing
+// implements, so prefer OriginsOf where it suffices.
 func As[T any](u Upstream) (found T, ok bool) {
 	for u != nil {
 		if found, ok = u.(T); ok {
@@ -121,13 +115,13 @@ func As[T any](u Upstream) (found T, ok bool) {
 
 type sharedKey struct{}
 
-// Shared returns a context for a request of HTTP whose answer is for everybody: the
-// edge that owns the key (Peers.Owner) may be asked for it.
+// WithSharedKey marks an HTTP request whose response is the same for all viewers. It may be sent to the edge that owns
+// key; see Peers.Owner.
 func WithSharedKey(ctx context.Context, key string) context.Context {
 	return context.WithValue(ctx, sharedKey{}, key)
 }
 
-// SharedKey returns the key of Shared, "" if there is none.
+// SharedKey returns the key set by WithSharedKey, or "".
 func SharedKey(ctx context.Context) string {
 	key, _ := ctx.Value(sharedKey{}).(string)
 	return key

@@ -8,18 +8,18 @@ import (
 	"strings"
 )
 
-// A challenge is one that we can answer: Digest, or Basic if there is no hash.
+// A challenge is a supported WWW-Authenticate challenge: Digest, or Basic if hash is nil.
 type challenge struct {
 	hash                 func(string) string
-	algorithm            string // as the server writes it, "" if it does not
-	session              bool   // the hash of the password covers the nonces, too (RFC 7616 §3.4.2)
+	algorithm            string // as the server wrote it; empty if absent
+	session              bool   // a "-sess" algorithm: HA1 also covers the nonces (RFC 7616 §3.4.2)
 	realm, nonce, opaque string
-	qop                  bool // "auth" is offered
+	qop                  bool // the server offers qop "auth"
 }
 
 func (ch *challenge) isDigest() bool { return ch.hash != nil }
 
-// hashes are those that we know, by name. RFC 2069 knows one, and names none.
+// hashes maps the supported Digest algorithms to their functions. RFC 2069 has no algorithm parameter and uses MD5.
 var hashes = map[string]func(string) string{
 	"":            func(s string) string { sum := md5.Sum([]byte(s)); return hex.EncodeToString(sum[:]) },
 	"MD5":         func(s string) string { sum := md5.Sum([]byte(s)); return hex.EncodeToString(sum[:]) },
@@ -27,8 +27,8 @@ var hashes = map[string]func(string) string{
 	"SHA-512-256": func(s string) string { sum := sha512.Sum512_256([]byte(s)); return hex.EncodeToString(sum[:]) },
 }
 
-// parseChallenges reads one WWW-Authenticate, which may hold several (RFC 9110 §11.6.1). Those that
-// we cannot answer are left out.
+// parseChallenges parses a WWW-Authenticate header, which may hold several challenges (RFC 9110 §11.6.1). It skips
+// unsupported ones.
 func parseChallenges(s string) (all []*challenge) {
 	scheme, params := "", map[string]string{}
 	take := func() {
@@ -39,7 +39,7 @@ func parseChallenges(s string) (all []*challenge) {
 	for s != "" {
 		var part string
 		part, s = cutElement(s)
-		if word, rest := cutScheme(part); word != "" { // another one begins
+		if word, rest := cutScheme(part); word != "" { // a new challenge starts
 			take()
 			scheme, params, part = word, map[string]string{}, rest
 		}
@@ -65,13 +65,13 @@ func newChallenge(scheme string, p map[string]string) *challenge {
 		ch.qop = ch.qop || strings.EqualFold(strings.TrimSpace(q), "auth")
 	}
 	if p["qop"] != "" && !ch.qop {
-		return nil // auth-int only
+		return nil // only auth-int is offered
 	}
 	return ch
 }
 
-// element cuts the first element off a list; commas between quotes are part of it. Behind a quoted value
-// another one may follow without a comma: some cameras write it so.
+// cutElement splits the first element off a comma-separated list, honoring quotes. Some cameras omit the comma after a
+// quoted value, so a closing quote also ends an element.
 func cutElement(s string) (first, rest string) {
 	quoted := false
 	for i := 0; i < len(s); i++ {
@@ -89,7 +89,7 @@ func cutElement(s string) (first, rest string) {
 	return strings.TrimSpace(s), ""
 }
 
-// firstWord is the scheme that an element begins with, "" for one that is a parameter only.
+// cutScheme splits the authentication scheme off a list element. word is empty if the element is only a parameter.
 func cutScheme(s string) (word, rest string) {
 	word, rest, _ = strings.Cut(s, " ")
 	rest = strings.TrimSpace(rest)
@@ -99,8 +99,8 @@ func cutScheme(s string) (word, rest string) {
 	return word, rest
 }
 
-// unquoted is a value without its quotes; what is escaped in them is left so, since it is said again
-// between quotes.
+// unquote removes the quotes around a value. It keeps escapes, because the value is quoted again in the Authorization
+// header.
 func unquote(s string) string {
 	v, ok := strings.CutPrefix(s, `"`)
 	if !ok {

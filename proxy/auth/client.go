@@ -1,6 +1,5 @@
-// Package auth answers what an RTSP server asks before it lets somebody in: Basic (RFC 7617), and
-// Digest (RFC 7616, RFC 2617) with MD5, SHA-256 or SHA-512/256, with and without qop. It is the client's
-// side only, and opens no connection. Not there: qop "auth-int", which covers bodies.
+// Package auth implements the client side of RTSP authentication: Basic (RFC 7617), and Digest (RFC 7616, RFC 2617)
+// with MD5, SHA-256 or SHA-512/256, with and without qop. It does no I/O. The qop "auth-int" is not supported.
 package auth
 
 import (
@@ -13,18 +12,18 @@ import (
 	"weir/proxy/wire"
 )
 
-// A Client has credentials for one server. Its methods may be called by several
-// goroutines at once; the zero Client has none and answers nothing.
+// A Client holds the credentials for one server. It is safe for concurrent use. The zero Client has no credentials and
+// ignores all challenges.
 type Client struct {
 	User, Password string
 
 	mu         sync.Mutex
-	challenge  *challenge // nil before the server has asked
-	nonceCount int        // of its nonce
+	challenge  *challenge // nil until the server sends one
+	nonceCount int        // requests sent with the current nonce
 }
 
-// Learn takes the challenges of a 401, and reports whether it is worth while to ask again. A server may
-// have a new nonce for each request, or give up one in the middle of a session: then it says 401 again.
+// HandleChallenge stores the best challenge of a 401 response, and reports whether the request should be retried. It
+// may be called repeatedly: servers may issue a new nonce for each request, or expire one during a session.
 func (c *Client) HandleChallenge(h wire.Header) bool {
 	if c.User == "" && c.Password == "" {
 		return false
@@ -39,8 +38,8 @@ func (c *Client) HandleChallenge(h wire.Header) bool {
 	return true
 }
 
-// preferred is the first Digest that can be answered, since servers name first what they like best
-// (RFC 7616 §3.7), or else Basic; nil where there is neither.
+// bestChallenge returns the first supported Digest challenge, since servers list theirs by preference (RFC 7616 §3.7).
+// Otherwise it returns Basic, or nil.
 func bestChallenge(h wire.Header) (best *challenge) {
 	for _, field := range h.Values("WWW-Authenticate") {
 		for _, ch := range parseChallenges(field) {
@@ -53,8 +52,7 @@ func bestChallenge(h wire.Header) (best *challenge) {
 	return best
 }
 
-// Authorization returns the header's value for a request, "" if the server has
-// not asked for one.
+// Authorization returns the Authorization header for a request, or "" if the server has sent no challenge.
 func (c *Client) Authorization(method, uri string) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -68,7 +66,7 @@ func (c *Client) Authorization(method, uri string) string {
 	return c.digestResponse(method, uri, rand.Text())
 }
 
-// answer is RFC 7616 §3.4; without qop it is RFC 2069's.
+// digestResponse computes the Digest credentials of RFC 7616 §3.4, or those of RFC 2069 if there is no qop.
 func (c *Client) digestResponse(method, uri, cnonce string) string {
 	ch := c.challenge
 	ha1 := ch.hash(c.User + ":" + ch.realm + ":" + c.Password)

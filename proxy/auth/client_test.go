@@ -46,8 +46,10 @@ func TestHandleChallenge(t *testing.T) {
 	f(`Digest username="jo\"e", realm="a, b"`, `Basic realm="x"`, `Digest realm="a, b",nonce="n"`)
 	f(`Digest `, `Digest realm="x",nonce="n"`, `Basic realm="x"`)
 	f("Basic ", `Digest realm="x",nonce="n",algorithm=SHA-1`, `Basic realm="x"`)
-	f(`Digest username="jo\"e", realm="a"`, `Digest realm="a",nonce="n",algorithm="SHA-256"`, `Digest realm="b",nonce="m"`) // the server's order
-	f(`Digest username="jo\"e", realm="a"`, `Basic realm="x", Digest realm = "a", nonce="n", qop="auth-int,auth"`)          // in one field
+	// first one wins
+	f(`Digest username="jo\"e", realm="a"`, `Digest realm="a",nonce="n",algorithm="SHA-256"`, `Digest realm="b",nonce="m"`)
+	// in one header
+	f(`Digest username="jo\"e", realm="a"`, `Basic realm="x", Digest realm = "a", nonce="n", qop="auth-int,auth"`)
 	f("Basic ", `Negotiate, Basic realm="x, y"`)
 	f(`Digest username="jo\"e", realm="a", nonce="n"`, `Digest realm="a" nonce="n" stale="FALSE"`) // without commas
 	f("", `Digest realm="x",nonce="n",qop="auth-int"`)
@@ -56,7 +58,7 @@ func TestHandleChallenge(t *testing.T) {
 	f("")
 }
 
-// TestHashes: the examples of RFC 7616 §3.9.1.
+// The expected values are the examples of RFC 7616 §3.9.1.
 func TestHashes(t *testing.T) {
 	f := func(algorithm, response string) {
 		t.Helper()
@@ -73,8 +75,7 @@ func TestHashes(t *testing.T) {
 	f("SHA-256", "753927fa0e85d155564e2e272a28d1802ca10daf4496794697cf8db5856cb6c1")
 }
 
-// Whatever a server writes, nothing of it makes the client panic or break the
-// line that its answer stands in.
+// No challenge causes a panic, and HandleChallenge succeeds exactly when Authorization then returns a value.
 func FuzzHandleChallenge(f *testing.F) {
 	f.Add(`Digest realm="a, b\"",nonce="n",qop="auth"`)
 	f.Add(`Basic realm="x"`)

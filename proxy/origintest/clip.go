@@ -15,46 +15,45 @@ import (
 	"github.com/pion/rtp"
 )
 
-// content is the clip (see makeclip.sh), and what HTTP serves by default: the clip
-// once more as a playlist of byte ranges, one for each key frame.
+// content holds the clip (see makeclip.sh) and the default HTTP files. clip.m3u8 is an HLS playlist of the clip, with
+// one byte range per GOP.
 //
 //go:embed clip.ts clip.m3u8 hello.txt
 var content embed.FS
 
-// What makeclip.sh makes. A whole number of samples of both tracks fits into the
-// length, so that the clip can be repeated without a seam.
+// Properties of the clip that makeclip.sh generates. Both tracks have a whole number of samples, so that the clip loops
+// without a gap.
 const (
 	clipLength = 8 * time.Second
-	videoClock = 90000 // ticks per second
-	videoStep  = 3600  // ticks per picture
+	videoClock = 90000 // in Hz
+	videoStep  = 3600  // ticks per video frame
 	audioClock = 48000
 	audioStep  = 1024
 )
 
-// The tracks of the clip, in the order in which descriptions have them.
+// The tracks of the clip, in SDP order.
 const (
 	video = iota
 	audio
-	tracks // how many
+	tracks // number of tracks
 )
 
-// A clip is the media that an origin has, ready to be sent. Nobody changes it
-// after loadClip.
+// A clip holds the origin's media as RTP payloads. It is immutable after loadClip.
 type clip struct {
 	formats [tracks]format.Format
-	samples []sample // of both tracks, by time
+	samples []sample // of both tracks, sorted by time
 }
 
-// A sample is a picture, or a frame of audio.
+// A sample is one video or audio frame.
 type sample struct {
 	track    int
-	at       time.Duration // since the begin of the clip
-	ticks    uint32        // the same on the track's clock, exactly
-	key      bool          // a picture that a decoder can begin with
-	payloads [][]byte      // of RTP, in order; the last one ends the sample
+	at       time.Duration // offset from the start of the clip
+	ticks    uint32        // the exact offset, in ticks of the track's clock
+	key      bool          // a video keyframe
+	payloads [][]byte      // RTP payloads, in order
 }
 
-// loadClip reads a clip; nil: the embedded one.
+// loadClip parses an MPEG-TS clip. If ts is nil, it uses the embedded one.
 func loadClip(ts []byte) (*clip, error) {
 	var err error
 	if ts == nil {
@@ -141,15 +140,15 @@ func (c *clip) readAudio(r *mpegts.Reader, t *mpegts.Track, codec *mpegts.CodecM
 	return nil
 }
 
-// A source is a track while it is read. Times follow from the number of the
-// sample; the container's are of another clock.
+// A trackReader packetizes one track while the clip is loaded. It derives timestamps from the sample count, because the
+// container uses another clock.
 type trackReader struct {
 	track       int
 	clock, step uint32
 	encoder     interface {
 		Encode([][]byte) ([]*rtp.Packet, error)
 	}
-	next uint32 // time stamp of the next sample
+	next uint32 // timestamp of the next sample
 }
 
 func (c *clip) add(s *trackReader, units [][]byte, key bool) error {
@@ -167,15 +166,14 @@ func (c *clip) add(s *trackReader, units [][]byte, key bool) error {
 	return nil
 }
 
-// endless returns the n-th sample of the clip repeated for ever, when it is due
-// after the begin, and its time stamp counted from there.
+// looped returns sample n of the endlessly repeated clip, with its time and its timestamp relative to the start.
 func (c *clip) looped(n int) (s *sample, due time.Duration, timestamp uint32) {
 	s = &c.samples[n%len(c.samples)]
 	begin := time.Duration(n/len(c.samples)) * clipLength
 	return s, begin + s.at, ticks(begin, c.formats[s.track].ClockRate()) + s.ticks
 }
 
-// keyAt returns the number of the last key frame that is not after t.
+// keyAt returns the index of the last keyframe at or before t.
 func (c *clip) keyAt(t time.Duration) int {
 	key := 0
 	for i, s := range c.samples {
@@ -189,8 +187,8 @@ func (c *clip) keyAt(t time.Duration) int {
 	return key
 }
 
-// ticks is d on a clock of rate ticks per second, which wraps. Seconds apart, for
-// otherwise it would overflow after a day.
+// ticks converts d to a wrapping timestamp at the given clock rate. It handles whole seconds separately, because the
+// product would overflow after a day.
 func ticks(d time.Duration, rate int) uint32 {
 	r := time.Duration(rate)
 	return uint32(d/time.Second*r + d%time.Second*r/time.Second)

@@ -48,8 +48,8 @@ func TestClip(t *testing.T) {
 	}
 }
 
-// Packets fit into a datagram, a picture ends with the marker, a key frame begins
-// with its parameters, and numbers go on.
+// Packets fit in a datagram and have consecutive sequence numbers. The last packet of each frame has the marker bit,
+// and keyframes are detected as such.
 func TestPackets(t *testing.T) {
 	c := testClip(t)
 	packetizers := newPacketizers(c)
@@ -117,7 +117,7 @@ func TestTicks(t *testing.T) {
 	f(1000*time.Hour, 90000, uint32(1000*3600*90000%(1<<32)))
 }
 
-// A report relates the wall clock to time stamps, fraction included.
+// Sender reports have the right RTP timestamp and NTP time, including its fraction.
 func TestReport(t *testing.T) {
 	c := testClip(t)
 	packetizers := newPacketizers(c)

@@ -5,19 +5,18 @@ import (
 	"sync"
 )
 
-// Counts is what an origin saw. Those of now begin anew with each life, the
-// others with New.
+// Counts holds an origin's statistics. Open and Playing describe the present; the others are totals since New.
 type Counts struct {
-	Connections  int            // RTSP, in total
-	Open         int            // RTSP, now
+	Connections  int            // RTSP connections accepted
+	Open         int            // RTSP connections that are open
 	Requests     map[string]int // by RTSP method
 	HTTPRequests int
-	Pulls        int            // PLAYs answered 200
-	PullsOf      map[string]int // the same, by path
-	Playing      int            // sessions that have been told to play, now; still so after the end of a stored stream
+	Pulls        int            // successful PLAY requests
+	PullsOf      map[string]int // Pulls by path
+	Playing      int            // playing sessions, including VOD sessions that have reached the end
 }
 
-// Counts returns a snapshot.
+// Counts returns a snapshot of the statistics.
 func (o *Origin) Counts() Counts {
 	c := o.counters.snapshot()
 	if l := o.running(); l != nil {

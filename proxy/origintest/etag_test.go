@@ -6,8 +6,8 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// TestOriginsAgreeOnFiles: two origins give the same file the same strong
-// validator, so that a download can go on at the other; other files have another.
+// Two origins give the same file the same strong ETag, so that a download can resume at the other. Different files have
+// different ETags.
 func TestETagIsSameAcrossOrigins(t *testing.T) {
 	t.Parallel()
 	one, two := startOrigin(t, Options{HTTP: proxytest.Host() + ":0"}), startOrigin(t, Options{HTTP: proxytest.Host() + ":0"})

@@ -7,30 +7,29 @@ import (
 	"time"
 )
 
-// portWithin is how long an origin that revives waits for its ports: a program that this process is
-// just starting holds a copy of all sockets, closed ones too, until it runs.
+// rebindTimeout is how long Revive waits for its ports. A child process that is being started holds copies of all
+// sockets, even closed ones, until it calls exec.
 const rebindTimeout = 10 * time.Second
 
-// faults are those that last until they are switched off, over Die and Revive.
+// faults holds the injected faults. They persist across Die and Revive.
 type faults struct {
 	stalled, muted atomic.Bool
 	lose           atomic.Int64
 }
 
-// Stall keeps connections and answers requests, but sends no packets, live or
-// stored. Live time goes on meanwhile, without using up sequence numbers; stored
-// streams go on from where they were.
+// Stall stops or resumes sending packets, while requests are still handled. Live timestamps keep advancing, but
+// sequence numbers do not. VOD resumes where it stopped.
 func (o *Origin) Stall(on bool) { o.faults.stalled.Store(on) }
 
-// Mute reads requests, over RTSP and HTTP, and throws them away. Connections are
-// accepted, and packets go on where they are sent already.
+// Mute makes the origin discard RTSP and HTTP requests. It still accepts connections, and playing sessions still get
+// packets.
 func (o *Origin) Mute(on bool) { o.faults.muted.Store(on) }
 
-// Lose does not send every n-th packet of live RTP; 0 loses none, 1 all.
+// Lose drops every nth live RTP packet: 0 drops none, and 1 drops all.
 func (o *Origin) Lose(every int) { o.faults.lose.Store(int64(every)) }
 
-// Die is what kill -9 is to a process: when it returns, nothing listens and all
-// connections have been reset. Dying twice is dying once.
+// Die simulates kill -9. When it returns, the listeners are closed and all connections have been reset. It does nothing
+// if the origin is dead.
 func (o *Origin) Die() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -42,9 +41,8 @@ func (o *Origin) Die() {
 	o.opt.Log.Info("origin died")
 }
 
-// Revive listens again, on the same ports (UDP's aside), as a process that was
-// started anew: other SSRCs, sequence numbers and time stamps. It fails where
-// the origin is alive, Run has returned, or another process took the port.
+// Revive simulates a restart after Die. The origin listens on the same TCP ports, with new SSRCs, sequence numbers and
+// timestamps. Revive fails if the origin is alive, if Run has returned, or if another process has taken a port.
 func (o *Origin) Revive() error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -58,9 +56,8 @@ func (o *Origin) Revive() error {
 	return err
 }
 
-// ChangeSSRC goes on with live streams in the same sessions under other SSRCs,
-// from other sequence numbers and time stamps, as if an encoder behind the
-// origin was replaced. Over UDP the SSRCs stay.
+// ChangeSSRC switches the live streams to new SSRCs, sequence numbers and timestamps within the same sessions, as if
+// the encoder had been replaced. Over UDP the SSRCs do not change.
 func (o *Origin) ChangeSSRC() {
 	if l := o.running(); l != nil {
 		l.live.changeSSRC()

@@ -19,8 +19,7 @@ import (
 	wrtp "weir/proxy/rtp"
 )
 
-// quiet fails unless nothing comes for a while, that of several packets, once those on their way
-// have arrived.
+// expectSilence reads until nothing arrives for pause. It fails the test if packets keep coming.
 func expectSilence(t *testing.T, v *viewer, pause time.Duration) {
 	t.Helper()
 	defer v.Conn.SetReadDeadline(time.Now().Add(proxytest.Timeout))
@@ -64,7 +63,7 @@ func TestMute(t *testing.T) {
 		}
 		expectSilence(t, v, pause)
 		o.Mute(false)
-		if res := v.ok("OPTIONS", v.URL); res.Header.Get("CSeq") != "3" { // or the origin has read it only now
+		if res := v.ok("OPTIONS", v.URL); res.Header.Get("CSeq") != "3" { // the origin may have read request 2 late
 			return fmt.Errorf("answer to CSeq %s, want only the one after", res.Header.Get("CSeq"))
 		}
 		return nil
@@ -89,7 +88,7 @@ func TestDieAndRevive(t *testing.T) {
 	}
 	o.Die()
 	o.Die()
-	for err = nil; err == nil; { // what was on its way may come
+	for err = nil; err == nil; { // skip packets in flight
 		_, err = v.In.Next()
 	}
 	if !errors.Is(err, syscall.ECONNRESET) {
@@ -122,7 +121,7 @@ func TestDieAndRevive(t *testing.T) {
 	v.rtp(0)
 }
 
-// Dying before Run is dying, and Run lives on after that.
+// Die and Revive work even before Run has picked up the instance.
 func TestDieEarly(t *testing.T) {
 	t.Parallel()
 	o := startOrigin(t, Options{})
@@ -138,7 +137,7 @@ func TestDieEarly(t *testing.T) {
 	v.ok("DESCRIBE", v.URL)
 }
 
-// A port that somebody still has for a moment is waited for.
+// Revive retries while its port is briefly in use.
 func TestReviveWaitsForItsPort(t *testing.T) {
 	t.Parallel()
 	o := startOrigin(t, Options{})
@@ -155,7 +154,7 @@ func TestReviveWaitsForItsPort(t *testing.T) {
 	v.ok("DESCRIBE", v.URL)
 }
 
-// Everything may be called by any goroutine at any time.
+// The fault methods are safe for concurrent use.
 func TestConcurrentFaults(t *testing.T) {
 	t.Parallel()
 	o := startOrigin(t, Options{UDP: true, HTTP: proxytest.Host() + ":0"})
@@ -196,7 +195,7 @@ func TestChangeSSRC(t *testing.T) {
 	if after[0] == before[0] || after[1] == before[1] {
 		t.Fatalf("SETUP says %v, before it said %v", after, before)
 	}
-	seen := [4]bool{} // RTP and RTCP of both tracks under the new one
+	seen := [4]bool{} // by channel: the new SSRC has appeared
 	for seen != [4]bool{true, true, true, true} {
 		c, pkt := v.Frame()
 		got := fmt.Sprintf("%08X", ssrcOf(c, pkt))
@@ -219,7 +218,7 @@ func TestLose(t *testing.T) {
 	v := dial(t, o, "/live/radio")
 	v.setup(1)
 	v.ok("PLAY", v.URL)
-	// lost is how many of the next 20 packets do not come.
+	// lost receives 20 packets, and returns the number missing between them.
 	lost := func() (gaps int) {
 		last := wrtp.Seq(v.rtp(0))
 		for range 20 {
@@ -231,13 +230,13 @@ func TestLose(t *testing.T) {
 	}
 	o.Lose(5)
 	n := 0
-	for n = lost(); n == 0; n = lost() { // those before may be on their way
+	for n = lost(); n == 0; n = lost() { // earlier packets may still be in flight
 	}
 	if n > 15 {
 		t.Errorf("%d packets of 20 were lost", n)
 	}
 	o.Lose(0)
-	for lost() > 0 { // as above
+	for lost() > 0 { // skip packets in flight
 	}
 }
 
@@ -282,7 +281,7 @@ func TestBadOptions(t *testing.T) {
 	f(Options{Addr: "127.0.0.1:0", HTTP: "nonsense"})
 }
 
-// What waits to be written while SSRCs change keeps its own, whose numbers it has.
+// Packets that are queued during an SSRC change keep the SSRC that matches their timestamps.
 func TestQueuedPacketsKeepOldSSRC(t *testing.T) {
 	t.Parallel()
 	const ssrc = 7

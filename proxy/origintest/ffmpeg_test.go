@@ -10,7 +10,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// tool runs a program of ffmpeg's and returns what it said.
+// runFFmpegTool runs ffmpeg or ffprobe and returns its output.
 func runFFmpegTool(t *testing.T, name string, args ...string) string {
 	t.Helper()
 	proxytest.Need(t, name, "ffmpeg")
@@ -35,8 +35,7 @@ func TestFFprobe(t *testing.T) {
 	}
 }
 
-// ffmpeg decodes without complaint, over both transports; the stored stream from
-// where it was told to begin.
+// ffmpeg decodes VOD over TCP after a seek, and a live stream over UDP, without errors.
 func TestFFmpeg(t *testing.T) {
 	t.Parallel()
 	o := startOrigin(t, Options{UDP: true})

@@ -14,7 +14,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// files is the handler of HTTP.
+// fileHandler returns the origin's HTTP handler.
 func fileHandler(opt *Options, seen *counters) http.Handler {
 	from, embedded := opt.Files, opt.Files == nil
 	if embedded {
@@ -23,13 +23,13 @@ func fileHandler(opt *Options, seen *counters) http.Handler {
 	server := http.FileServerFS(from)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		seen.httpRequest()
-		switch path.Ext(r.URL.Path) { // some systems know neither, or take .ts for a translation
+		switch path.Ext(r.URL.Path) { // some systems lack these types, or map .ts to Qt translations
 		case ".ts":
 			w.Header().Set("Content-Type", "video/mp2t")
 		case ".m3u8":
 			w.Header().Set("Content-Type", "application/vnd.apple.mpegurl")
 		}
-		if embedded { // such files have no time of their own
+		if embedded { // embedded files have no modification time
 			w.Header().Set("Cache-Control", "max-age=60")
 			if b, err := fs.ReadFile(from, strings.TrimPrefix(r.URL.Path, "/")); err == nil {
 				w.Header().Set("Etag", fmt.Sprintf(`"%08x"`, crc32.ChecksumIEEE(b)))
@@ -39,8 +39,7 @@ func fileHandler(opt *Options, seen *counters) http.Handler {
 	})
 }
 
-// serveFiles serves HTTP until its listener is closed, and then waits for the
-// goroutines of its connections.
+// serveFiles serves HTTP until the listener is closed, and then waits for its connections.
 func (l *instance) serveFiles() {
 	if l.http == nil {
 		return

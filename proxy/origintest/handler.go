@@ -8,36 +8,34 @@ import (
 	"github.com/bluenviron/gortsplib/v4/pkg/liberrors"
 )
 
-// Paths that are told apart from others.
+// Paths that need special handling.
 const (
 	clockPath = "/live/clock"
 	vodPath   = "/vod/clip"
 )
 
-// rtpInfo carries a handler's own RTP-Info past gortsplib, which would overwrite
-// it, to OnResponse.
+// rtpInfo is a temporary header that carries RTP-Info to OnResponse, because gortsplib would overwrite the real one.
 const rtpInfo = "X-Rtp-Info"
 
-// signalling answers RTSP requests.
+// An rtspHandler implements gortsplib's server callbacks.
 type rtspHandler struct {
 	opt     *Options
 	clip    *clip
 	seen    *counters
 	faults  *faults
 	ssrcs   *ssrcPatcher
-	streams map[string]*stream // by path; filled in before the first connection
+	streams map[string]*stream // by path; complete before the first connection
 
-	playing atomic.Int32 // sessions
+	playing atomic.Int32 // playing sessions
 }
 
-// A session is what is kept with a gortsplib session. Only that one's goroutine
-// touches it.
+// A session is the user data of a gortsplib session. Only that session's goroutine uses it.
 type session struct {
 	playing bool
-	player  *vodPlayer // of the stored stream; nil before its first PLAY
+	player  *vodPlayer // nil until the first PLAY of the VOD stream
 }
 
-// gortsplib takes any handler and would not complain about a typo.
+// gortsplib accepts any handler, and would silently ignore a misspelled method.
 var (
 	_ gortsplib.ServerHandlerOnRequest          = (*rtspHandler)(nil)
 	_ gortsplib.ServerHandlerOnResponse         = (*rtspHandler)(nil)
@@ -51,12 +49,12 @@ var (
 	_ gortsplib.ServerHandlerOnDecodeError      = (*rtspHandler)(nil)
 )
 
-// OnRequest counts.
+// OnRequest counts the request.
 func (g *rtspHandler) OnRequest(_ *gortsplib.ServerConn, req *base.Request) {
 	g.seen.request(string(req.Method))
 }
 
-// OnResponse corrects what gortsplib wrote into an answer.
+// OnResponse corrects the SSRC and RTP-Info that gortsplib put in a response.
 func (g *rtspHandler) OnResponse(_ *gortsplib.ServerConn, res *base.Response) {
 	g.ssrcs.patchTransport(res)
 	if v, given := res.Header[rtpInfo]; given {
@@ -65,7 +63,7 @@ func (g *rtspHandler) OnResponse(_ *gortsplib.ServerConn, res *base.Response) {
 	}
 }
 
-// OnDescribe answers with the description of a stream, if there is one.
+// OnDescribe responds with the stream's SDP.
 func (g *rtspHandler) OnDescribe(ctx *gortsplib.ServerHandlerOnDescribeCtx) (*base.Response, *gortsplib.ServerStream, error) {
 	res, s, err := g.find(ctx.Conn, ctx.Request, ctx.Path)
 	if s == nil {
@@ -78,7 +76,7 @@ func (g *rtspHandler) OnDescribe(ctx *gortsplib.ServerHandlerOnDescribeCtx) (*ba
 	return res, s.ServerStream, nil
 }
 
-// OnSetup answers with a stream, if there is one; gortsplib does the rest.
+// OnSetup looks up the stream; gortsplib negotiates the transport.
 func (g *rtspHandler) OnSetup(ctx *gortsplib.ServerHandlerOnSetupCtx) (*base.Response, *gortsplib.ServerStream, error) {
 	res, s, err := g.find(ctx.Conn, ctx.Request, ctx.Path)
 	if s == nil {
@@ -87,7 +85,7 @@ func (g *rtspHandler) OnSetup(ctx *gortsplib.ServerHandlerOnSetupCtx) (*base.Res
 	return res, s.ServerStream, nil
 }
 
-// find returns a path's stream, or nil and the answer that says why not.
+// find authenticates the request and returns the stream at path, or nil and an error response.
 func (g *rtspHandler) find(c *gortsplib.ServerConn, req *base.Request, path string) (*base.Response, *stream, error) {
 	if g.opt.User != "" && !c.VerifyCredentials(req, g.opt.User, g.opt.Password) {
 		return &base.Response{StatusCode: base.StatusUnauthorized}, nil, liberrors.ErrServerAuth{}
@@ -99,12 +97,12 @@ func (g *rtspHandler) find(c *gortsplib.ServerConn, req *base.Request, path stri
 	return okResponse(), s, nil
 }
 
-// OnSessionOpen makes the session's own data.
+// OnSessionOpen creates the session's user data.
 func (g *rtspHandler) OnSessionOpen(ctx *gortsplib.ServerHandlerOnSessionOpenCtx) {
 	ctx.Session.SetUserData(&session{})
 }
 
-// OnPlay begins or goes on with playing.
+// OnPlay starts or resumes playback.
 func (g *rtspHandler) OnPlay(ctx *gortsplib.ServerHandlerOnPlayCtx) (*base.Response, error) {
 	state := ctx.Session.UserData().(*session)
 	path, res := ctx.Session.SetuppedPath(), okResponse()
@@ -125,13 +123,13 @@ func (g *rtspHandler) OnPlay(ctx *gortsplib.ServerHandlerOnPlayCtx) (*base.Respo
 	return res, nil
 }
 
-// OnPause stops; stored streams keep their position.
+// OnPause stops playback. A VOD session keeps its position.
 func (g *rtspHandler) OnPause(ctx *gortsplib.ServerHandlerOnPauseCtx) (*base.Response, error) {
 	g.stop(ctx.Session)
 	return okResponse(), nil
 }
 
-// OnSessionClose ends what the session began.
+// OnSessionClose stops the session's playback.
 func (g *rtspHandler) OnSessionClose(ctx *gortsplib.ServerHandlerOnSessionCloseCtx) {
 	g.stop(ctx.Session)
 }
@@ -147,9 +145,8 @@ func (g *rtspHandler) stop(s *gortsplib.ServerSession) {
 	}
 }
 
-// OnStreamWriteError says nothing about each packet that a slow viewer loses;
-// without it, gortsplib would.
+// OnStreamWriteError suppresses gortsplib's log line for each packet that a slow client loses.
 func (g *rtspHandler) OnStreamWriteError(*gortsplib.ServerHandlerOnStreamWriteErrorCtx) {}
 
-// OnDecodeError says nothing about each RTCP packet that makes no sense, likewise.
+// OnDecodeError suppresses gortsplib's log line for each invalid RTCP packet.
 func (g *rtspHandler) OnDecodeError(*gortsplib.ServerHandlerOnDecodeErrorCtx) {}

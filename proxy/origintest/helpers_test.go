@@ -13,7 +13,7 @@ import (
 
 func TestMain(m *testing.M) { proxytest.Main(m) }
 
-// run starts an origin, and waits for its end when the test is over.
+// startOrigin runs an origin until the test ends.
 func startOrigin(t testing.TB, opt Options) *Origin {
 	t.Helper()
 	opt.Addr = proxytest.Host() + ":0"
@@ -33,7 +33,7 @@ func startOrigin(t testing.TB, opt Options) *Origin {
 	return o
 }
 
-// A viewer plays by hand. What came before an answer is dropped.
+// A viewer is a scripted RTSP client that discards the frames received before each response.
 type viewer struct{ *proxytest.Player }
 
 func dial(t testing.TB, o *Origin, path string) *viewer {
@@ -41,7 +41,7 @@ func dial(t testing.TB, o *Origin, path string) *viewer {
 	return &viewer{proxytest.Dial(t, o.URL()+path)}
 }
 
-// do returns the answer, of whatever code.
+// do sends a request and returns the response, whatever its status.
 func (v *viewer) do(method, url string, header ...string) *wire.Response {
 	v.T.Helper()
 	v.Send(method, url, header...)
@@ -50,7 +50,7 @@ func (v *viewer) do(method, url string, header ...string) *wire.Response {
 	return res
 }
 
-// ok is do for what must be answered 200.
+// ok is like do, but fails the test unless the status is 200.
 func (v *viewer) ok(method, url string, header ...string) *wire.Response {
 	v.T.Helper()
 	res := v.do(method, url, header...)
@@ -60,7 +60,7 @@ func (v *viewer) ok(method, url string, header ...string) *wire.Response {
 	return res
 }
 
-// setup sets up tracks on channels 0, 2 … and returns the SSRCs announced.
+// setup sets up n tracks on channels 0, 2 and so on, and returns their announced SSRCs.
 func (v *viewer) setup(n int) (ssrcs []string) {
 	v.T.Helper()
 	for i := range n {
@@ -73,7 +73,7 @@ func (v *viewer) setup(n int) (ssrcs []string) {
 	return ssrcs
 }
 
-// rtp returns the next RTP packet of a channel.
+// rtp returns the next RTP packet on a channel.
 func (v *viewer) rtp(channel byte) []byte {
 	v.T.Helper()
 	for {

@@ -12,10 +12,10 @@ import (
 	"go.uber.org/zap"
 )
 
-// A life is what a process would be: from bound sockets to the end of all
-// connections. An origin that died and was revived is in its second.
+// An instance simulates one origin process, from binding its sockets until its connections have ended. Each Revive
+// creates a new one.
 type instance struct {
-	rtsp, http *listener // http is nil if there are no files
+	rtsp, http *listener // http is nil without Options.HTTP
 	udp        *udpPair  // nil without UDP
 	server     *gortsplib.Server
 	streams    []*stream
@@ -25,7 +25,7 @@ type instance struct {
 	log        *zap.Logger
 }
 
-// newLife binds the sockets.
+// newInstance creates an instance and binds its sockets.
 func newInstance(o *Origin) (*instance, error) {
 	names := &ssrcPatcher{}
 	l := &instance{
@@ -44,7 +44,7 @@ func newInstance(o *Origin) (*instance, error) {
 		RTSPAddress:              l.rtsp.Addr().String(),
 		Listen:                   l.listen,
 		DisableRTCPSenderReports: true,
-		WriteQueueSize:           4096, // a busy machine sends late, and drops nothing
+		WriteQueueSize:           4096, // large, so that a busy machine drops no packets
 	}
 	if l.udp != nil {
 		l.server.UDPRTPAddress = l.udp[0].LocalAddr().String()
@@ -58,7 +58,7 @@ func (l *instance) bind(o *Origin) (err error) {
 	if l.rtsp, err = listen(o.opt.Addr); err != nil {
 		return fmt.Errorf("bind RTSP: %w", err)
 	}
-	// TLS ends in the listener, not in gortsplib: there it would mean SRTP too.
+	// The listener terminates TLS, because gortsplib would also enable SRTP.
 	l.rtsp.tls, l.rtsp.muted = o.opt.TLS, &o.faults.muted
 	l.rtsp.accepted, l.rtsp.patch = o.counters.connection, l.live.ssrcs.patch
 	if o.opt.HTTP != "" {
@@ -73,8 +73,8 @@ func (l *instance) bind(o *Origin) (err error) {
 	return err
 }
 
-// listen is gortsplib's hook. Streams need a server that has come this far in
-// its start, and must be there before the first connection.
+// listen is gortsplib's Listen hook. It creates the streams, which need a partly started server and must exist before
+// the first connection.
 func (l *instance) listen(_, _ string) (net.Listener, error) {
 	if err := l.addStreams(); err != nil {
 		l.closeStreams()
@@ -115,7 +115,7 @@ func (l *instance) closeStreams() {
 	}
 }
 
-// run serves until ctx is done or the life is killed.
+// run serves until ctx is done or the instance is killed.
 func (l *instance) run(ctx context.Context) error {
 	if err := l.server.Start(); err != nil {
 		l.closeListeners()
@@ -128,7 +128,7 @@ func (l *instance) run(ctx context.Context) error {
 	work.Go(func() { l.live.pace(ctx) })
 	work.Go(l.serveFiles)
 
-	err := l.server.Wait() // it ends when its listener is closed, and closes its connections
+	err := l.server.Wait() // returns once the listener and all connections are closed
 	cancel()
 	work.Wait()
 	l.closeStreams()
@@ -143,7 +143,7 @@ func (l *instance) closeListenersAfter(ctx context.Context) {
 	l.closeListeners()
 }
 
-// shut closes what was bound; connections are closed by their servers then.
+// closeListeners closes the bound sockets, which makes the servers close their connections.
 func (l *instance) closeListeners() {
 	for _, s := range []*listener{l.rtsp, l.http} {
 		if s != nil {
@@ -155,7 +155,7 @@ func (l *instance) closeListeners() {
 	}
 }
 
-// kill resets all connections before it shuts.
+// kill resets all connections and then closes the listeners.
 func (l *instance) kill() {
 	for _, s := range []*listener{l.rtsp, l.http} {
 		if s != nil {

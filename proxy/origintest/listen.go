@@ -9,21 +9,21 @@ import (
 	"sync/atomic"
 )
 
-// A listener knows its connections, so that they can be counted and reset.
+// A listener tracks its connections, so that they can be counted and reset.
 type listener struct {
 	*net.TCPListener
-	tls   *tls.Config // nil for none
+	tls   *tls.Config // nil for plaintext
 	muted *atomic.Bool
 
-	accepted func()       // told of each connection; nil tells nobody
-	patch    func([]byte) // changes in place what is written; nil changes nothing
+	accepted func()       // called for each connection; may be nil
+	patch    func([]byte) // modifies written bytes in place; may be nil
 
 	mu    sync.Mutex
 	conns map[*conn]struct{}
 	dead  bool
 }
 
-// A conn is an accepted connection: TLS ended, inside.
+// A conn is an accepted connection, after TLS termination.
 type conn struct {
 	net.Conn
 	tcp *net.TCPConn
@@ -67,15 +67,15 @@ func (l *listener) add(c *conn) bool {
 	return !l.dead
 }
 
-// open is how many connections there are.
+// open returns the number of open connections.
 func (l *listener) open() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.conns)
 }
 
-// kill resets all connections. New ones are reset too, until the listener is
-// closed: closed first, its server would say good-bye to them.
+// kill resets all current and future connections. Call it before Close, after which the server would close them
+// gracefully.
 func (l *listener) kill() {
 	l.mu.Lock()
 	l.dead = true
@@ -87,13 +87,13 @@ func (l *listener) kill() {
 	}
 }
 
-// reset closes without a good-bye, neither TLS's nor TCP's.
+// reset closes c with a TCP RST, and without a TLS close_notify.
 func reset(c *net.TCPConn) {
-	c.SetLinger(0) //nolint:errcheck // it has gone already, then
+	c.SetLinger(0) //nolint:errcheck // already closed
 	c.Close()
 }
 
-// Read throws away what comes while the origin is mute.
+// Read discards input while the origin is muted.
 func (c *conn) Read(b []byte) (int, error) {
 	for {
 		n, err := c.Conn.Read(b)
@@ -117,11 +117,10 @@ func (c *conn) Close() error {
 	return c.Conn.Close()
 }
 
-// A pair is two UDP sockets with neighbouring ports, the even one first, as RTP
-// wants them (RFC 3550 §11).
+// A udpPair is the RTP and RTCP sockets, on an even port and the next (RFC 3550 §11).
 type udpPair [2]*net.UDPConn
 
-// listenPair finds a free pair by trying.
+// listenPair binds a free port pair.
 func listenPair(ip net.IP) (*udpPair, error) {
 	var last error
 	for range 100 {
@@ -152,7 +151,7 @@ func tryPair(ip net.IP) (*udpPair, error) {
 	return &udpPair{rtp, rtcp}, nil
 }
 
-// listen is gortsplib's hook: it is asked for both sockets by their address.
+// listen is gortsplib's ListenPacket hook. It returns the socket that is bound to addr.
 func (p *udpPair) listen(_, addr string) (net.PacketConn, error) {
 	for _, c := range p {
 		if c.LocalAddr().String() == addr {

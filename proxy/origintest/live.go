@@ -8,10 +8,10 @@ import (
 	"weir/proxy"
 )
 
-// reportEvery is how often sender reports go out, the first one at once.
+// reportInterval is the time between RTCP sender reports. The first is sent immediately.
 const reportInterval = 2 * time.Second
 
-// live sends the clip round and round, to all live streams at once.
+// A liveSource loops the clip to all live streams.
 type liveSource struct {
 	clip   *clip
 	faults *faults
@@ -20,7 +20,7 @@ type liveSource struct {
 	mu          sync.Mutex
 	streams     []*stream
 	packetizers [tracks]packetizer
-	count       int // packets so far, for Lose
+	count       int // packets so far, for Origin.Lose
 }
 
 func (l *liveSource) add(s *stream) {
@@ -34,7 +34,7 @@ func (l *liveSource) add(s *stream) {
 	}
 }
 
-// pace sends each sample when it is due, until ctx is done.
+// pace sends each sample at its time, until ctx is done.
 func (l *liveSource) pace(ctx context.Context) {
 	begin := time.Now()
 	report := time.Duration(0)
@@ -64,7 +64,7 @@ func (l *liveSource) send(s *sample, timestamp uint32) {
 		}
 		for _, st := range l.streams {
 			if m := st.medias[s.track]; m != nil {
-				st.WritePacketRTP(m, p) //nolint:errcheck // a closed stream is on its way out
+				st.WritePacketRTP(m, p) //nolint:errcheck // fails only for a closed stream
 			}
 		}
 	}
@@ -77,13 +77,13 @@ func (l *liveSource) report(begin time.Time) {
 	for _, st := range l.streams {
 		for i, m := range st.medias {
 			if m != nil {
-				st.WritePacketRTCP(m, l.packetizers[i].report(st.ssrcs[i], now, now.Sub(begin))) //nolint:errcheck // as above
+				st.WritePacketRTCP(m, l.packetizers[i].report(st.ssrcs[i], now, now.Sub(begin))) //nolint:errcheck // the stream is closed
 			}
 		}
 	}
 }
 
-// replace goes on under other names and numbers.
+// changeSSRC switches to new SSRCs, sequence numbers and timestamps.
 func (l *liveSource) changeSSRC() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

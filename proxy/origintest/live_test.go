@@ -33,7 +33,7 @@ func senderReport(t *testing.T, raw []byte) *rtcp.SenderReport {
 	return pkts[0].(*rtcp.SenderReport)
 }
 
-// received is what a library's client was given.
+// received is an RTP packet or a sender report from gortsplib's client.
 type received struct {
 	video bool
 	rtp   *rtp.Packet
@@ -86,7 +86,7 @@ func next(t *testing.T, from <-chan received) received {
 	}
 }
 
-// expectLive checks that packets of both tracks come in order.
+// expectLive checks that both tracks deliver packets in sequence.
 func expectLive(t *testing.T, from <-chan received) {
 	t.Helper()
 	var packets, last [2]int
@@ -119,7 +119,7 @@ func TestLiveTCP(t *testing.T) {
 	}
 }
 
-// Reports of both tracks are of one clock: that of the wall.
+// The sender reports of both tracks carry the same wall clock time.
 func TestLiveReports(t *testing.T) {
 	t.Parallel()
 	begin := time.Now()
@@ -173,7 +173,7 @@ func certificate(t *testing.T) tls.Certificate {
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}
 }
 
-// Audio only and video only; a key frame comes each second.
+// /live/radio has only audio, and /live/video only video, with parameter sets before each keyframe.
 func TestLiveOneTrack(t *testing.T) {
 	t.Parallel()
 	o := startOrigin(t, Options{})
@@ -182,7 +182,7 @@ func TestLiveOneTrack(t *testing.T) {
 	if r := next(t, radio); r.video {
 		t.Error("a picture on the radio")
 	}
-	for { // until parameters, in one packet, that a key frame follows
+	for { // find a STAP-A with the parameter sets
 		r := next(t, frames)
 		if !r.video {
 			t.Fatal("sound on the video")
@@ -244,5 +244,5 @@ func TestAuth(t *testing.T) {
 		t.Fatal(err)
 	}
 	u.User, u.Path = url.UserPassword("ann", "secret"), "/live/clock"
-	expectLive(t, watch(t, u.String(), gortsplib.TransportTCP)) // by Digest
+	expectLive(t, watch(t, u.String(), gortsplib.TransportTCP)) // uses Digest
 }

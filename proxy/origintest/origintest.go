@@ -1,13 +1,11 @@
-// Package origintest is a real little origin, in process: live and stored H.264
-// and AAC over RTSP (TCP, UDP, RTSPS) and files over HTTP, with faults that can
-// be switched on. It is for the demo, for tests and for benchmarks.
+// Package origintest is a small in-process origin for the demo, tests and benchmarks. It serves live and VOD H.264 and
+// AAC over RTSP (TCP, UDP, RTSPS) and files over HTTP, and can inject faults.
 //
-// It is not a media server: it holds one clip of 8 s, reads nothing that viewers
-// send but RTSP, and does nothing to be fast. Its RTSP is gortsplib's, so that
-// what is tested against it meets another implementation.
+// It has a single 8-second clip and is not optimized. It uses gortsplib, so that Weir is tested against an independent
+// RTSP implementation.
 //
-// Paths: /live/clock (video and audio), /live/video, /live/radio, those of
-// Options.Live, and /vod/clip, which has an end and can be paused and sought.
+// The live paths are /live/clock (video and audio), /live/video, /live/radio and those in Options.Live. /vod/clip
+// supports pausing and seeking.
 package origintest
 
 import (
@@ -23,38 +21,36 @@ import (
 	"go.uber.org/zap"
 )
 
-// Options says what an Origin serves and where.
+// Options configures an Origin.
 type Options struct {
-	Addr string // RTSP, host:port; port 0 picks a free one, which Revive keeps
-	HTTP string // files, host:port likewise; "" serves none
+	Addr string // RTSP listen address; port 0 picks a free one, which Revive keeps
+	HTTP string // HTTP listen address; empty disables HTTP
 
-	User, Password string      // RTSP wants these, by Basic or Digest, no colons in them; no User, no question
-	TLS            *tls.Config // RTSPS instead of RTSP, over TCP only; nil for RTSP
-	UDP            bool        // also send RTP over UDP, from a free pair of ports on Addr's host
+	User, Password string      // required for RTSP if User is set (Basic or Digest); no colons
+	TLS            *tls.Config // enables RTSPS, with interleaved transport only
+	UDP            bool        // also offer RTP over UDP, from a free port pair on Addr's host
 
-	Clip  []byte      // what live paths play instead of clip.ts, with the same length, codecs and rates; other pictures
-	Live  []string    // further live paths, beginning with a slash; they carry the clock
-	Files fs.FS       // what HTTP serves; nil for clip.ts, clip.m3u8 and hello.txt
-	Log   *zap.Logger // nil logs nothing
+	Clip  []byte      // replaces clip.ts; must have the same duration, codecs and rates
+	Live  []string    // additional paths for /live/clock, each starting with a slash
+	Files fs.FS       // files for HTTP; nil serves clip.ts, clip.m3u8 and hello.txt
+	Log   *zap.Logger // may be nil
 }
 
-// An Origin is one origin. Its methods may be called by any goroutine at any
-// time; Run is called once.
+// An Origin is a test origin server. Its methods are safe for concurrent use, but Run may be called only once.
 type Origin struct {
 	opt      Options
 	clip     *clip
 	counters counters
 	faults   faults
-	started  chan struct{} // tells Run that there is a new life
+	started  chan struct{} // signals a new instance to Run
 
 	mu      sync.Mutex
-	current *instance // nil while dead
-	lastRun *instance // the last one that Run took
+	current *instance // nil after Die
+	lastRun *instance // the instance that Run started last
 	ended   bool      // Run has returned
 }
 
-// New checks the options and binds the sockets; Run serves them. Without a Run
-// they are freed by Die.
+// New validates the options and binds the sockets. Call Run to serve them, or Die to release them.
 func New(opt Options) (*Origin, error) {
 	if err := opt.check(); err != nil {
 		return nil, err
@@ -89,8 +85,7 @@ func (o *Options) check() error {
 	return nil
 }
 
-// Run serves until ctx is done, then closes all and waits for all goroutines.
-// While the origin is dead it waits for Revive.
+// Run serves until ctx is done, and then waits for all its goroutines. After Die it waits for Revive.
 func (o *Origin) Run(ctx context.Context) error {
 	defer o.end()
 	for {
@@ -107,7 +102,7 @@ func (o *Origin) Run(ctx context.Context) error {
 	}
 }
 
-// URL is rtsp://host:port or rtsps://host:port, without credentials.
+// URL returns rtsp://host:port or rtsps://host:port, without credentials.
 func (o *Origin) URL() string {
 	u := url.URL{Scheme: "rtsp", Host: o.opt.Addr}
 	if o.opt.TLS != nil {
@@ -116,7 +111,7 @@ func (o *Origin) URL() string {
 	return u.String()
 }
 
-// HTTPURL is http://host:port, "" if there are no files.
+// HTTPURL returns http://host:port, or "" if HTTP is disabled.
 func (o *Origin) HTTPURL() string {
 	if o.opt.HTTP == "" {
 		return ""
@@ -124,7 +119,7 @@ func (o *Origin) HTTPURL() string {
 	return "http://" + o.opt.HTTP
 }
 
-// bear begins a life; mu is held, or nobody else knows o yet.
+// startInstance creates an instance and signals Run. o.mu must be held once o is shared.
 func (o *Origin) startInstance() error {
 	l, err := newInstance(o)
 	if err != nil {
@@ -133,13 +128,13 @@ func (o *Origin) startInstance() error {
 	o.current = l
 	select {
 	case o.started <- struct{}{}:
-	default: // Run has not yet seen the one before
+	default: // a signal is already pending
 	}
 	return nil
 }
 
-// take returns the life to be run: nil if the one that was announced has died, or
-// was taken already because Run was told late of the one before.
+// nextInstance returns the instance for Run to start. It returns nil if the signaled instance has died or has already
+// been started.
 func (o *Origin) nextInstance() *instance {
 	o.mu.Lock()
 	defer o.mu.Unlock()

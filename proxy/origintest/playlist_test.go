@@ -7,8 +7,7 @@ import (
 	"testing"
 )
 
-// The playlist's ranges are the clip's, one behind the other, and each begins
-// with the tables that a decoder needs.
+// The playlist's byte ranges cover the clip without gaps, and each starts with a PAT.
 func TestPlaylistOfRanges(t *testing.T) {
 	clip, err := content.ReadFile("clip.ts")
 	if err != nil {
@@ -26,7 +25,7 @@ func TestPlaylistOfRanges(t *testing.T) {
 		}
 		first := from
 		if from == 0 {
-			first = 188 // the SDT stands before it
+			first = 188 // the SDT comes first
 		}
 		if from != at || clip[first] != 0x47 || clip[first+1]&0x1f != 0 || clip[first+2] != 0 {
 			t.Errorf("range %d begins at %d, want %d, at a packet of the PAT", n, from, at)

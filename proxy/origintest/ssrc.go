@@ -11,21 +11,21 @@ import (
 	wrtp "weir/proxy/rtp"
 )
 
-// ssrcs gives live streams other SSRCs than gortsplib did, which fixes them for
-// the life of a stream: they are patched on their way into a TCP connection.
+// An ssrcPatcher changes the SSRCs of live streams, which gortsplib keeps constant, by rewriting interleaved packets as
+// they are written.
 type ssrcPatcher struct {
-	live    [tracks][]uint32 // as gortsplib has them, by track; guarded by live.mu, as is change
+	live    [tracks][]uint32 // gortsplib's SSRCs by track; liveSource.mu guards them and calls of change
 	aliases atomic.Pointer[map[uint32]*ssrcAlias]
 }
 
-// An alias is what an SSRC is called since a change.
+// An ssrcAlias replaces an SSRC from a given timestamp on.
 type ssrcAlias struct {
 	ssrc   uint32
-	from   uint32     // the least time stamp of packets that are called so: others have waited to be written
-	before *ssrcAlias // for those; nil: gortsplib's
+	from   uint32     // first timestamp that uses the alias; older packets may still be queued
+	before *ssrcAlias // alias for older packets; nil means gortsplib's SSRC
 }
 
-// change picks new ones for packets whose time stamps are not before from, by track.
+// change picks new SSRCs for the packets of each track whose timestamp is at least from[track].
 func (s *ssrcPatcher) change(from [tracks]uint32) {
 	m := map[uint32]*ssrcAlias{}
 	for i, all := range s.live {
@@ -36,7 +36,7 @@ func (s *ssrcPatcher) change(from [tracks]uint32) {
 	s.aliases.Store(&m)
 }
 
-// newest is the last alias of an SSRC; nil for none.
+// newest returns the latest alias of ssrc, or nil.
 func (s *ssrcPatcher) newest(ssrc uint32) *ssrcAlias {
 	if m := s.aliases.Load(); m != nil {
 		return (*m)[ssrc]
@@ -44,7 +44,7 @@ func (s *ssrcPatcher) newest(ssrc uint32) *ssrcAlias {
 	return nil
 }
 
-// of returns what an SSRC is called in a packet with a time stamp.
+// aliasAt returns the SSRC to send for a packet with the given timestamp.
 func (s *ssrcPatcher) aliasAt(ssrc, timestamp uint32) uint32 {
 	for a := s.newest(ssrc); a != nil; a = a.before {
 		if int32(timestamp-a.from) >= 0 {
@@ -54,8 +54,8 @@ func (s *ssrcPatcher) aliasAt(ssrc, timestamp uint32) uint32 {
 	return ssrc
 }
 
-// patch changes what a server writes, if it is an interleaved frame: gortsplib
-// writes each with one call, from a buffer that nobody else reads.
+// patch rewrites the SSRCs in b if it is an interleaved frame. gortsplib writes each frame in one call, from a private
+// buffer.
 func (s *ssrcPatcher) patch(b []byte) {
 	if len(b) < 16 || b[0] != '$' || s.aliases.Load() == nil {
 		return
@@ -65,8 +65,8 @@ func (s *ssrcPatcher) patch(b []byte) {
 		s.patchAt(p[8:], wrtp.Timestamp(p))
 		return
 	}
-	_, _, timestamp, _ := wrtp.ParseSenderReport(p) // those of live streams begin with a sender report
-	for len(p) >= 8 {                               // each packet of a compound begins with whom it is from, or about
+	_, _, timestamp, _ := wrtp.ParseSenderReport(p) // live RTCP always starts with a sender report
+	for len(p) >= 8 {                               // each packet of a compound starts with an SSRC
 		s.patchAt(p[4:], timestamp)
 		p = p[min(len(p), 4+4*int(binary.BigEndian.Uint16(p[2:]))):]
 	}
@@ -76,10 +76,10 @@ func (s *ssrcPatcher) patchAt(b []byte, timestamp uint32) {
 	binary.BigEndian.PutUint32(b, s.aliasAt(binary.BigEndian.Uint32(b), timestamp))
 }
 
-// isRTCP: RFC 5761 §4.
+// isRTCP distinguishes RTCP from RTP by the packet type (RFC 5761 §4).
 func isRTCP(p []byte) bool { return p[1] >= 192 && p[1] <= 223 }
 
-// announce corrects the SSRC in the answer to SETUP.
+// patchTransport replaces the SSRC in the Transport header of a SETUP response.
 func (s *ssrcPatcher) patchTransport(res *base.Response) {
 	var t headers.Transport
 	if err := t.Unmarshal(res.Header["Transport"]); err != nil || t.SSRC == nil {

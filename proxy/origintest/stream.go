@@ -15,18 +15,18 @@ import (
 	wrtp "weir/proxy/rtp"
 )
 
-// cname tells receivers that tracks belong together (RFC 3550 §6.5.1).
+// cname is the RTCP CNAME, by which receivers group the tracks (RFC 3550 §6.5.1).
 const cname = "origintest"
 
-// A stream is what a path carries: some tracks of the clip.
+// A stream is the subset of the clip's tracks that one path serves.
 type stream struct {
 	*gortsplib.ServerStream
-	medias [tracks]*description.Media // nil where it has not that track
+	medias [tracks]*description.Media // nil for tracks that the stream lacks
 	ssrcs  [tracks]uint32
-	vodSDP []byte // description of a stream with an end; nil for a live one
+	vodSDP []byte // SDP with a duration; nil for a live stream
 }
 
-// newStream makes a stream of a server that has begun to start.
+// newStream creates a stream with the given tracks. The server must have begun to start.
 func newStream(server *gortsplib.Server, c *clip, which ...int) (*stream, error) {
 	s := &stream{}
 	desc := &description.Session{Title: "clip"}
@@ -51,8 +51,8 @@ func newStream(server *gortsplib.Server, c *clip, which ...int) (*stream, error)
 	return s, nil
 }
 
-// store makes the stream one with an end: it is described with its length, which
-// gortsplib cannot say, and each session is sent its own packets.
+// makeVOD turns s into a VOD stream, whose sessions each get their own packets. It adds a=range to the SDP, which
+// gortsplib cannot do.
 func (s *stream) makeVOD() error {
 	body, err := s.Desc.Marshal(false)
 	if err != nil {
@@ -63,18 +63,18 @@ func (s *stream) makeVOD() error {
 	return nil
 }
 
-// A numbering gives the packets of one track their numbers.
+// A packetizer assigns the sequence numbers and timestamps of one track.
 type packetizer struct {
 	payloadType uint8
-	clock       int    // ticks per second
+	clock       int    // in Hz
 	seq         uint16 // of the next packet
-	offset      uint32 // time stamp of the begin
-	last        uint32 // … of the last packet
+	offset      uint32 // timestamp of position 0
+	last        uint32 // timestamp of the last packet
 
-	packets, octets uint32 // so far
+	packets, octets uint32 // totals for sender reports
 }
 
-// number returns new numberings, which begin anywhere.
+// newPacketizers returns a packetizer for each track, with random initial values.
 func newPacketizers(c *clip) (n [tracks]packetizer) {
 	for i, f := range c.formats {
 		n[i] = packetizer{payloadType: f.PayloadType(), clock: f.ClockRate(),
@@ -84,7 +84,7 @@ func newPacketizers(c *clip) (n [tracks]packetizer) {
 	return n
 }
 
-// renew goes on with other numbers, and returns a time stamp that is between the old and the new ones.
+// jump switches to unrelated sequence numbers and timestamps. It returns a timestamp between the old and the new ones.
 func (n *packetizer) jump() (between uint32) {
 	between = n.last + 1<<27
 	n.seq, n.offset, n.last = uint16(rand.Uint32()), n.offset+1<<28, n.last+1<<28
@@ -92,7 +92,7 @@ func (n *packetizer) jump() (between uint32) {
 	return between
 }
 
-// wrap returns a sample's packets; stamp counts from the begin.
+// packetize returns the RTP packets of a sample. timestamp is relative to position 0.
 func (n *packetizer) packetize(s *sample, timestamp uint32) []*rtp.Packet {
 	n.last = n.offset + timestamp
 	packets := make([]*rtp.Packet, len(s.payloads))
@@ -111,8 +111,7 @@ func (n *packetizer) packetize(s *sample, timestamp uint32) []*rtp.Packet {
 	return packets
 }
 
-// report is a sender report that says that it is now position after the begin.
-// gortsplib's own have a wrong fraction of a second.
+// report returns a sender report that maps now to position. gortsplib's own reports have a wrong NTP fraction.
 func (n *packetizer) report(ssrc uint32, now time.Time, position time.Duration) rtcp.Packet {
 	r := wrtp.SenderReport{SSRC: ssrc, Time: now, RTP: n.offset + ticks(position, n.clock),
 		Packets: n.packets, Octets: n.octets}
@@ -120,15 +119,14 @@ func (n *packetizer) report(ssrc uint32, now time.Time, position time.Duration) 
 	return &raw
 }
 
-// bye is a report that says that there is no more (RFC 3550 §6.6). Alone the last word would
-// be passed over: ffmpeg takes nothing that short for RTCP.
+// bye returns a sender report followed by a BYE (RFC 3550 §6.6). ffmpeg ignores a BYE alone as too short.
 func (n *packetizer) bye(ssrc uint32, now time.Time, position time.Duration) rtcp.Packet {
 	raw := *n.report(ssrc, now, position).(*rtcp.RawPacket)
 	raw = wrtp.AppendBye(raw, ssrc)
 	return &raw
 }
 
-// ok is an answer that a handler can add to.
+// okResponse returns a 200 response with an empty header.
 func okResponse() *base.Response {
 	return &base.Response{StatusCode: base.StatusOK, Header: base.Header{}}
 }

@@ -14,16 +14,15 @@ import (
 	"weir/proxy"
 )
 
-// stallPoll is how often a stalled player looks whether it may go on.
+// stallPollInterval is how often a stalled vodPlayer checks whether it may resume.
 const stallPollInterval = 10 * time.Millisecond
 
-// standstill is how late a sample may be and still go out at once. Where it is more, the origin has stood still, and goes on from
-// there: a PAUSE would drop all that waits to be sent, and the viewer miss it.
+// maxLateness is the largest delay that a vodPlayer catches up on. After a longer one it shifts its schedule, because a
+// PAUSE would drop the queued burst and the client would miss it.
 const maxLateness = 500 * time.Millisecond
 
-// A player sends the clip to one session, from where the viewer wants it. Its
-// time stamps are those of the position, its sequence numbers go on over PAUSE
-// and seeking. Its methods are for the session's goroutine.
+// A vodPlayer sends the clip to one session from a requested position. Timestamps follow the position, and sequence
+// numbers continue across pauses and seeks. Only the session's goroutine may call its methods.
 type vodPlayer struct {
 	session *gortsplib.ServerSession
 	stream  *stream
@@ -31,10 +30,10 @@ type vodPlayer struct {
 	faults  *faults
 	medias  [tracks]*description.Media // nil for a track that was not set up
 
-	// While it sends these belong to send's goroutine, else to the session's.
+	// These fields belong to the send goroutine while it runs, and otherwise to the session's goroutine.
 	packetizers [tracks]packetizer
-	next        int           // number of the sample to send
-	end         time.Duration // where to stop
+	next        int           // index of the next sample
+	end         time.Duration // position at which to stop
 
 	cancel context.CancelFunc // nil before the first start
 	done   chan struct{}      // closed when send has returned
@@ -45,8 +44,7 @@ func newVODPlayer(s *gortsplib.ServerSession, st *stream, g *rtspHandler) *vodPl
 		packetizers: newPacketizers(g.clip), end: clipLength}
 }
 
-// play answers PLAY. Without Range it goes on from where it is; with one it
-// begins at the key frame before the asked position (RFC 2326 §10.5).
+// play handles PLAY. Without a Range it resumes. With one it starts at the preceding keyframe (RFC 2326 §10.5).
 func (p *vodPlayer) play(req *base.Request) *base.Response {
 	want, given := req.Header["Range"]
 	if !given && p.isSending() {
@@ -69,7 +67,7 @@ func (p *vodPlayer) play(req *base.Request) *base.Response {
 	return res
 }
 
-// parseRange reads "npt=2.5-" or "npt=2.5-7".
+// parseRange parses a Range such as "npt=2.5-" or "npt=2.5-7".
 func parseRange(v base.HeaderValue) (start, end time.Duration, err error) {
 	var r headers.Range
 	if err := r.Unmarshal(v); err != nil {
@@ -89,8 +87,8 @@ func parseRange(v base.HeaderValue) (start, end time.Duration, err error) {
 	return start, end, nil
 }
 
-// locate says in the answer where the next packets belong. The position is cut
-// to what the header can say, and time stamps are given for just that.
+// addPosition adds Range and RTP-Info to res. The position is truncated to the milliseconds of Range, and rtptime
+// refers to exactly that position.
 func (p *vodPlayer) addPosition(u *base.URL, res *base.Response) {
 	at := p.clip.samples[p.next].at.Truncate(time.Millisecond)
 	res.Header["Range"] = base.HeaderValue{fmt.Sprintf("npt=%.3f-%.3f", at.Seconds(), p.end.Seconds())}
@@ -112,14 +110,14 @@ func (n *packetizer) info(u *base.URL, path string, track int, at time.Duration)
 	return &headers.RTPInfoEntry{URL: control.String(), SequenceNumber: &seq, Timestamp: &timestamp}
 }
 
-// start begins to send. What ends it is stop, which the end of the session calls.
+// start starts the send goroutine. It must be ended with stop.
 func (p *vodPlayer) start() {
 	ctx, cancel := context.WithCancel(context.Background())
 	p.cancel, p.done = cancel, make(chan struct{})
 	go p.send(ctx)
 }
 
-// stop returns when nothing is sent any more.
+// stop ends the send goroutine and waits for it.
 func (p *vodPlayer) stop() {
 	if p.cancel != nil {
 		p.cancel()
@@ -139,10 +137,10 @@ func (p *vodPlayer) isSending() bool {
 	}
 }
 
-// send paces the clip to its end; the next PLAY begins anew then.
+// send sends the clip in real time. At the end it sends BYE and rewinds.
 func (p *vodPlayer) send(ctx context.Context) {
 	defer close(p.done)
-	begin := time.Now().Add(-p.clip.samples[p.next].at) // when position 0 would have been
+	begin := time.Now().Add(-p.clip.samples[p.next].at) // wall clock time of position 0
 	report := time.Time{}
 	for ; p.next < len(p.clip.samples) && p.clip.samples[p.next].at < p.end; p.next++ {
 		s := &p.clip.samples[p.next]
@@ -168,8 +166,7 @@ func (p *vodPlayer) send(ctx context.Context) {
 	p.next, p.end = 0, clipLength
 }
 
-// Errors of these three are of a session that is about to end, or of a viewer so
-// slow that its queue is full.
+// The next three methods ignore write errors, which mean that the session is ending or that its queue is full.
 
 func (p *vodPlayer) write(s *sample) {
 	if m := p.medias[s.track]; m != nil {

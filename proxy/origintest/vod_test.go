@@ -34,7 +34,7 @@ func TestVODSDP(t *testing.T) {
 	f("/live/clock", false)
 }
 
-// place is what RTP-Info says of a track.
+// An rtpPosition is the seq and rtptime of one track in RTP-Info.
 type rtpPosition struct {
 	seq   uint16
 	stamp uint32
@@ -59,8 +59,7 @@ func rtpPositions(t testing.TB, res *wire.Response) (p []rtpPosition) {
 	return p
 }
 
-// expectPlaces checks that the first packets are those that RTP-Info announced:
-// the picture at the very place, the sound within a frame.
+// expectPositions checks that the first packet of each track matches RTP-Info, within slack ticks.
 func expectPositions(t testing.TB, v *viewer, p []rtpPosition, slack [2]uint32) {
 	t.Helper()
 	var seen [2]bool
@@ -79,7 +78,7 @@ func expectPositions(t testing.TB, v *viewer, p []rtpPosition, slack [2]uint32) 
 
 func TestVODRange(t *testing.T) {
 	t.Parallel()
-	proxytest.Tries(t, 3, storedRange) // what is stored ends while a busy machine stands still
+	proxytest.Tries(t, 3, storedRange)
 }
 
 func storedRange(t testing.TB) {
@@ -99,7 +98,7 @@ func storedRange(t testing.TB) {
 	if c := o.Counts(); c.Playing != 0 || c.Pulls != 1 {
 		t.Errorf("Counts after PAUSE = %+v", c)
 	}
-	res = v.ok("PLAY", v.URL) // goes on where it was, to the same end
+	res = v.ok("PLAY", v.URL) // resumes, and keeps the end of the range
 	var from, to float64
 	if _, err := fmt.Sscanf(res.Header.Get("Range"), "npt=%f-%f", &from, &to); err != nil || from <= 2 || from > 2.1+played || to != 7.5 {
 		t.Errorf("Range = %s", res.Header.Get("Range"))
@@ -158,7 +157,7 @@ func TestVODEnd(t *testing.T) {
 	if took < 900*time.Millisecond {
 		t.Errorf("the last second took %v", took)
 	}
-	// After the end, PLAY begins anew, and sequence numbers go on.
+	// After the end, PLAY restarts the clip, and sequence numbers continue.
 	res := v.ok("PLAY", v.URL)
 	if got := res.Header.Get("Range"); got != "npt=0.000-8.000" {
 		t.Errorf("Range = %s", got)
@@ -184,7 +183,7 @@ func TestVODStall(t *testing.T) {
 	v.rtp(0)
 }
 
-// ssrcOf is the sender's, of RTP or RTCP.
+// ssrcOf returns the sender's SSRC from an RTP or RTCP packet.
 func ssrcOf(channel byte, pkt []byte) uint32 {
 	if channel%2 == 1 {
 		return binary.BigEndian.Uint32(pkt[4:])

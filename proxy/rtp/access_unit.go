@@ -2,14 +2,14 @@ package rtp
 
 import "bytes"
 
-// maxPrelude bounds what stands before one picture, in packets.
+// maxFramePrefix is the number of packets that a FramePrefixBuffer holds at most.
 const maxFramePrefix = 16
 
-// A Prelude keeps the packets that stand before a picture until that one comes, and says whether
-// a decoder can begin there. The zero value is ready. It is for one goroutine.
+// A FramePrefixBuffer holds the packets with parameter sets, SEI and delimiters until the slices that follow show
+// whether the frame is a keyframe. The zero value is ready to use. It is not safe for concurrent use.
 type FramePrefixBuffer struct{ held [][]byte }
 
-// Hold takes a packet that is not to pass yet. One that is part of a picture ends what came before it.
+// Hold stores a copy of pkt if it is a frame prefix. Any other packet empties the buffer.
 func (p *FramePrefixBuffer) Hold(c Codec, pkt []byte) {
 	switch {
 	case !c.IsFramePrefix(Payload(pkt)):
@@ -19,25 +19,26 @@ func (p *FramePrefixBuffer) Hold(c Codec, pkt []byte) {
 	}
 }
 
-// Release returns what has been kept, oldest first, and forgets it.
+// Release returns the held packets, oldest first, and empties the buffer.
 func (p *FramePrefixBuffer) Release() [][]byte {
 	held := p.held
 	p.held = nil
 	return held
 }
 
-// A Unit follows the access units of a track of pictures: runs of packets that are one picture, and
-// what stands before it. The zero value is ready. It is for one goroutine.
+// An AccessUnitTracker finds the boundaries of access units in the RTP packets of a video track. The zero value is
+// ready to use. It is not safe for concurrent use.
 type AccessUnitTracker struct {
-	Begins bool // the packet followed last is the first of one
-	Sets   bool // the unit has parameter sets, or has been given some
+	Begins bool // the last observed packet starts an access unit
+	Sets   bool // the access unit has parameter sets, or the caller has inserted them
 
 	known      bool
-	prefixOnly bool // nothing of the picture itself has come
+	prefixOnly bool // no slice of this access unit has arrived yet
 	ts         uint32
 }
 
-// Follow takes the next packet. Some sources give what stands before a picture a time of its own.
+// Observe processes the next packet. A new timestamp does not start an access unit after a frame prefix, because some
+// sources give the prefix its own timestamp.
 func (u *AccessUnitTracker) Observe(c Codec, pkt []byte) {
 	ts, payload := Timestamp(pkt), Payload(pkt)
 	u.Begins = !u.known || ts != u.ts && !u.prefixOnly

@@ -18,7 +18,7 @@ func TestClockMapping(t *testing.T) {
 	}
 }
 
-// Another source goes on after as much time as has passed, but not before the last packet is over.
+// A new source continues after the elapsed time, but not before the end of the last packet.
 func TestSplice(t *testing.T) {
 	f := func(after, later time.Duration, ts uint32) {
 		t.Helper()
@@ -40,11 +40,12 @@ func TestSplice(t *testing.T) {
 	f(-time.Second, 1040*ms, 10800)
 }
 
-// A year of a fast clock is no more than one of its ticks off.
+// A round trip is off by at most one tick, even for a year.
 func TestTicks(t *testing.T) {
 	for _, d := range []time.Duration{0, 40 * time.Millisecond, -time.Second / 3, 365*24*time.Hour + time.Second/7} {
 		for _, rate := range []int{8000, 44100, 90000} {
-			if off := (Duration(Ticks(d, rate), rate) - d).Abs(); off > time.Second/time.Duration(rate)+1 { // a nanosecond is cut off as well
+			// plus 1 ns of truncation
+			if off := (Duration(Ticks(d, rate), rate) - d).Abs(); off > time.Second/time.Duration(rate)+1 {
 				t.Errorf("%v at %d Hz is %v off", d, rate, off)
 			}
 		}

@@ -5,10 +5,10 @@ import (
 	"strings"
 )
 
-// A Codec tells how a track's payloads are read.
+// A Codec identifies an RTP payload format.
 type Codec uint8
 
-// Codecs whose key frames are known. Other stands for the rest.
+// The codecs whose keyframes can be detected. Other stands for all others.
 const (
 	Other Codec = iota
 	H264
@@ -17,12 +17,12 @@ const (
 	VP8
 	VP9
 	JPEG
-	MPEG4 // part 2, "MP4V-ES"
+	MPEG4 // MPEG-4 Part 2, "MP4V-ES"
 	MPEG  // MPEG-1 and MPEG-2 video, "MPV"
-	MP2T  // a transport stream
+	MP2T  // MPEG-TS
 )
 
-// CodecOf returns the codec of an encoding name of SDP's rtpmap.
+// CodecOf returns the Codec for an encoding name from a=rtpmap.
 func CodecOf(encoding string) Codec {
 	switch strings.ToUpper(encoding) {
 	case "H264":
@@ -47,11 +47,10 @@ func CodecOf(encoding string) Codec {
 	return Other
 }
 
-// IsKey reports whether an RTP payload holds the start of a picture that a decoder can begin
-// with. Parameter sets are none: some encoders repeat them before ordinary pictures. It looks at the
-// first bytes only, of MPEG-TS at each packet's, and never panics, whatever it is given.
+// IsKey reports whether an RTP payload holds the start of a keyframe. Parameter sets do not count, because some
+// encoders repeat them before other frames. IsKey inspects only headers, and does not panic on any input.
 func (c Codec) IsKey(payload []byte) bool {
-	switch c { // not a table of functions: payload would escape
+	switch c { // a table of functions would make payload escape to the heap
 	case H264:
 		return h264Any(payload, isH264IDR)
 	case H265:
@@ -74,9 +73,8 @@ func (c Codec) IsKey(payload []byte) bool {
 	return false
 }
 
-// Recovers reports whether a payload says that from here on a decoder gets whole pictures in time,
-// without one that stands alone: encoders do that who refresh the picture bit by bit (H.264 §D.2.8,
-// H.265 §D.3.8).
+// IsRecoveryPoint reports whether a payload holds a recovery point SEI (H.264 §D.2.8, H.265 §D.3.8). Encoders with
+// intra refresh send these instead of keyframes.
 func (c Codec) IsRecoveryPoint(payload []byte) bool {
 	switch c {
 	case H264:
@@ -87,14 +85,13 @@ func (c Codec) IsRecoveryPoint(payload []byte) bool {
 	return false
 }
 
-// Starts reports whether a decoder that has had nothing yet does well to begin with a payload: with a key
-// frame, or where there may be none for long, with a recovery point.
+// IsRandomAccess reports whether a decoder can start at a payload: at a keyframe or at a recovery point.
 func (c Codec) IsRandomAccess(payload []byte) bool {
 	return c.IsKey(payload) || c.IsRecoveryPoint(payload)
 }
 
-// recovers looks for a recovery point among the messages of supplemental information (H.264
-// §7.3.2.3.1): type and length are sums of bytes, all but the last 255.
+// hasRecoveryPoint searches the messages of an SEI NAL unit for a recovery point. Type and size are each a sum of
+// bytes, all but the last of which are 255 (H.264 §7.3.2.3.1).
 func hasRecoveryPoint(sei []byte) bool {
 	number := func() (n int) {
 		for len(sei) > 0 {
@@ -106,7 +103,7 @@ func hasRecoveryPoint(sei []byte) bool {
 		}
 		return n
 	}
-	for len(sei) > 2 { // the last byte only ends the unit
+	for len(sei) > 2 { // the last byte is the RBSP trailing bits
 		kind, size := number(), number()
 		if kind == 6 {
 			return true
@@ -116,8 +113,8 @@ func hasRecoveryPoint(sei []byte) bool {
 	return false
 }
 
-// Precedes reports whether a payload has only what stands before a picture in its access unit, and no
-// part of that one: parameter sets, supplemental information, delimiters.
+// IsFramePrefix reports whether a payload holds only NAL units that precede the slices of an access unit: parameter
+// sets, SEI and delimiters.
 func (c Codec) IsFramePrefix(payload []byte) bool {
 	switch c {
 	case H264:
@@ -130,8 +127,8 @@ func (c Codec) IsFramePrefix(payload []byte) bool {
 	return false
 }
 
-// HasSets reports whether a payload holds a sequence parameter set, or that of
-// H.265's video, which comes before one; codecs other than H.264 and H.265 have none.
+// HasParameterSets reports whether a payload holds an SPS or, for H.265, a VPS. It returns false for codecs other than
+// H.264 and H.265.
 func (c Codec) HasParameterSets(p []byte) bool {
 	switch c {
 	case H264:
@@ -142,8 +139,8 @@ func (c Codec) HasParameterSets(p []byte) bool {
 	return false
 }
 
-// h264Any reports whether is holds for one of the units that begin in a payload (RFC 6184 §5.2 to
-// §5.8). It is given the type, and what follows the unit's header.
+// h264Any reports whether is returns true for any NAL unit that starts in a payload (RFC 6184 §5.2 to §5.8). It passes
+// the NAL type and the bytes after the NAL header.
 func h264Any(p []byte, is func(t byte, unit []byte) bool) bool {
 	if len(p) < 2 {
 		return false
@@ -151,17 +148,17 @@ func h264Any(p []byte, is func(t byte, unit []byte) bool) bool {
 	switch t := p[0] & 31; t {
 	case 24: // STAP-A
 		return anyAggregatedNAL(p[1:], func(u []byte) bool { return is(u[0]&31, u[1:]) })
-	case 28, 29: // FU-A, FU-B; only the fragment that starts the unit
+	case 28, 29: // FU-A, FU-B: only the first fragment counts
 		return p[1]&0x80 != 0 && is(p[1]&31, p[2:])
 	default:
 		return is(t, p[1:])
 	}
 }
 
-// h264Start: an IDR slice.
+// isH264IDR reports whether NAL type t is an IDR slice.
 func isH264IDR(t byte, _ []byte) bool { return t == 5 }
 
-// h265Any is h264Any for H.265 (RFC 7798 §4.4).
+// h265Any is like h264Any, for H.265 (RFC 7798 §4.4).
 func h265Any(p []byte, is func(t byte, unit []byte) bool) bool {
 	if len(p) < 3 {
 		return false
@@ -176,10 +173,11 @@ func h265Any(p []byte, is func(t byte, unit []byte) bool) bool {
 	}
 }
 
-// h265Start: BLA, IDR and CRA pictures.
+// isH265IRAP reports whether NAL type t is a BLA, IDR or CRA slice.
 func isH265IRAP(t byte, _ []byte) bool { return t >= 16 && t <= 21 }
 
-// anyUnit walks units that each stand behind a 16-bit size.
+// anyAggregatedNAL reports whether is returns true for any NAL unit of an aggregation packet. A 16-bit size precedes
+// each unit.
 func anyAggregatedNAL(p []byte, is func(unit []byte) bool) bool {
 	for len(p) > 2 {
 		n := int(binary.BigEndian.Uint16(p))

@@ -2,17 +2,17 @@ package rtp
 
 import "bytes"
 
-// av1Key: RTP payload format for AV1 §4.4. A packet that begins a coded video
-// sequence says so; some senders forget, but then a sequence header comes first.
+// isAV1Keyframe reports whether a payload starts a coded video sequence (RTP Payload Format for AV1 §4.4). Some senders
+// do not set the N bit, so a leading sequence header OBU counts too.
 func isAV1Keyframe(p []byte) bool {
-	if len(p) < 2 || p[0]&0x80 != 0 { // goes on with a unit of the packet before
+	if len(p) < 2 || p[0]&0x80 != 0 { // Z bit: continues an OBU of the previous packet
 		return false
 	}
 	if p[0]&0x08 != 0 {
 		return true
 	}
 	unit := p[1:]
-	if p[0]&0x30 != 0x10 { // each unit but the last of a counted few has its size in front
+	if p[0]&0x30 != 0x10 { // unless W is 1, a LEB128 size precedes the first OBU
 		for len(unit) > 0 && unit[0]&0x80 != 0 {
 			unit = unit[1:]
 		}
@@ -21,9 +21,9 @@ func isAV1Keyframe(p []byte) bool {
 	return len(unit) > 0 && unit[0]>>3&15 == 1
 }
 
-// vp8Key: RFC 7741 §4.2, §4.3: the first packet of a frame that refers to none.
+// isVP8Keyframe reports whether a payload is the first packet of a VP8 keyframe (RFC 7741 §4.2, §4.3).
 func isVP8Keyframe(p []byte) bool {
-	if len(p) < 2 || p[0]&0x17 != 0x10 { // start of a partition, the first one
+	if len(p) < 2 || p[0]&0x17 != 0x10 { // S bit set, and partition index 0
 		return false
 	}
 	n := 1
@@ -43,9 +43,8 @@ func isVP8Keyframe(p []byte) bool {
 	return n < len(p) && p[n]&1 == 0
 }
 
-// vp9Key: RFC 9628 §4.2: the beginning of a frame of the lowest spatial layer that
-// refers to none. Some senders say so of all frames, so the frame's own header has
-// to say it too.
+// isVP9Keyframe reports whether a payload starts a keyframe in the lowest spatial layer (RFC 9628 §4.2). Some senders
+// clear the P bit on all frames, so the frame header is checked too.
 func isVP9Keyframe(p []byte) bool {
 	if len(p) < 2 || p[0]&0x48 != 0x08 {
 		return false
@@ -60,7 +59,7 @@ func isVP9Keyframe(p []byte) bool {
 		}
 		n++
 		if p[0]&0x10 == 0 {
-			n++ // number of the picture in its lowest temporal layer
+			n++ // TL0PICIDX
 		}
 	}
 	if p[0]&0x02 != 0 {
@@ -69,7 +68,7 @@ func isVP9Keyframe(p []byte) bool {
 	return n < len(p) && isVP9KeyHeader(p[n])
 }
 
-// vp9Structure is the length of the description of layers (RFC 9628 §4.2.1).
+// vp9StructureLen returns the length of a scalability structure (RFC 9628 §4.2.1).
 func vp9StructureLen(p []byte) int {
 	if len(p) == 0 {
 		return 0
@@ -88,19 +87,19 @@ func vp9StructureLen(p []byte) int {
 	return n
 }
 
-// vp9Intra reads the first byte of a frame: marker, profile, whether it only
-// repeats another frame, and its type (VP9 bitstream specification §6.2).
+// isVP9KeyHeader checks the first byte of a frame: frame_marker, profile, show_existing_frame and frame_type (VP9
+// bitstream specification §6.2).
 func isVP9KeyHeader(b byte) bool {
 	if b>>6 != 2 {
 		return false
 	}
 	if b&0x30 == 0x30 {
-		b <<= 1 // a reserved bit behind profile 3
+		b <<= 1 // profile 3 is followed by a reserved bit
 	}
 	return b&0x0c == 0
 }
 
-// pictureID is the length of a picture's number, in VP8's and VP9's descriptors.
+// pictureIDLen returns the length of the PictureID field in a VP8 or VP9 payload descriptor.
 func pictureIDLen(p []byte) int {
 	if len(p) > 0 && p[0]&0x80 != 0 {
 		return 2
@@ -108,11 +107,11 @@ func pictureIDLen(p []byte) int {
 	return 1
 }
 
-// jpegKey: RFC 2435 §3.1: every picture stands alone; its first fragment is at 0.
+// isJPEGStart reports whether the fragment offset is 0 (RFC 2435 §3.1). Every JPEG frame is a keyframe.
 func isJPEGStart(p []byte) bool { return len(p) >= 8 && p[1]|p[2]|p[3] == 0 }
 
-// mpeg4Key: RFC 6416 §5.1, ISO 14496-2 §6.2: a header of a sequence, an object, a
-// layer or a group, or a picture of its own.
+// isMPEG4Keyframe reports whether a payload starts with a sequence, object, layer or GOV header, or with an I-VOP (RFC
+// 6416 §5.1, ISO 14496-2 §6.2).
 func isMPEG4Keyframe(p []byte) bool {
 	if len(p) < 5 || !bytes.HasPrefix(p, []byte{0, 0, 1}) {
 		return false
@@ -125,18 +124,18 @@ func isMPEG4Keyframe(p []byte) bool {
 	}
 }
 
-// mpegKey: RFC 2250 §3.4: a packet with a sequence header, without which decoders
-// cannot begin; a picture of its own does not do.
+// hasMPEGSequenceHeader reports whether the S bit is set (RFC 2250 §3.4). Decoders need a sequence header to start; an
+// I-frame alone is not enough.
 func hasMPEGSequenceHeader(p []byte) bool { return len(p) >= 4 && p[2]&0x20 != 0 }
 
-// Lengths of a transport packet and its header (ISO 13818-1 §2.4.3).
+// Lengths of an MPEG-TS packet and of its header (ISO 13818-1 §2.4.3).
 const (
 	tsLen    = 188
 	tsHeader = 4
 )
 
-// tsKey: RFC 2250 §2: a picture begins whose transport packet says that decoding
-// may begin there. Sound says that of all its packets.
+// hasTSKeyframe reports whether a video PES packet starts in a TS packet with random_access_indicator set (RFC 2250
+// §2). Audio does not count, because it sets that flag on every PES packet.
 func hasTSKeyframe(p []byte) bool {
 	for ; len(p) >= tsLen && p[0] == 0x47; p = p[tsLen:] {
 		if p[1]&0x40 == 0 || p[3]&0x30 != 0x30 || p[4] == 0 || p[5]&0x40 == 0 {
@@ -150,14 +149,14 @@ func hasTSKeyframe(p []byte) bool {
 	return false
 }
 
-// IsPrelude reports whether a payload holds what a decoder needs before the key
-// frame that follows in packets of other time stamps: the tables of MPEG-TS.
+// HasPAT reports whether an MPEG-TS payload holds the start of a PAT. Decoders need the PAT and PMT before a keyframe,
+// and these may come in an RTP packet with an earlier timestamp.
 func (c Codec) HasPAT(p []byte) bool {
 	if c != MP2T {
 		return false
 	}
 	for ; len(p) >= tsLen && p[0] == 0x47; p = p[tsLen:] {
-		if p[1]&0x5f == 0x40 && p[2] == 0 { // the start of a table, on the first table's channel
+		if p[1]&0x5f == 0x40 && p[2] == 0 { // payload_unit_start_indicator, on PID 0
 			return true
 		}
 	}

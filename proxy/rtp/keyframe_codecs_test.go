@@ -9,7 +9,7 @@ import (
 	"github.com/pion/rtp/codecs"
 )
 
-// samples are beginnings of payloads as FFmpeg sends them, by what they are.
+// samples holds the first bytes of RTP payloads that ffmpeg sent, in hex.
 var samples = map[string]string{
 	"VP8 key":       "90808000 102f009d012a60006000000708858858",
 	"VP8 key's end": "80808000 425c2cbce3f61723d518f92128b64e95",
@@ -40,7 +40,7 @@ func unhex(s string) []byte {
 	return b
 }
 
-// transport makes a payload of whole transport packets out of samples.
+// tsPayload pads the named samples to whole TS packets and concatenates them.
 func tsPayload(names ...string) (p []byte) {
 	for _, n := range names {
 		b := unhex(samples["MP2T "+n])
@@ -49,8 +49,8 @@ func tsPayload(names ...string) (p []byte) {
 	return p
 }
 
-// only checks that a codec takes these samples for key frames, and no others of
-// its own; and that no payload does so when it is cut to nothing.
+// checkSamples checks that, of the samples with the given prefix, c detects exactly keys as keyframes. It also checks
+// that very short payloads are not keyframes.
 func checkSamples(t *testing.T, c Codec, prefix string, keys ...string) {
 	t.Helper()
 	for name, s := range samples {
@@ -74,7 +74,7 @@ func TestIsKeySamples(t *testing.T) {
 	checkSamples(t, MPEG, "MPV", "MPV key", "MPV 1 key")
 }
 
-// is is a test of one codec.
+// keyframeChecker returns a function that checks c.IsKey for one payload.
 func keyframeChecker(t *testing.T, c Codec) func(what string, want bool, payload ...byte) {
 	return func(what string, want bool, payload ...byte) {
 		t.Helper()
@@ -98,8 +98,7 @@ func TestIsKeyAV1(t *testing.T) {
 	f("a size without an end", false, 0x20, 0x80, 0x80)
 	f("nothing", false, 0x18)
 
-	// As another writer sends them: a temporal unit with a sequence header, one
-	// without.
+	// Packets from pion's payloader: a temporal unit with a sequence header, then one without.
 	sequence, frame := []byte{0x0a, 0x0b, 0, 0, 0}, slices.Repeat([]byte{0x30}, 3000)
 	w := codecs.AV1Payloader{}
 	for i, p := range w.Payload(1400, slices.Concat([]byte{0x0a, 4}, sequence[1:], []byte{0x32, 0xb8, 0x17}, frame)) {
@@ -148,7 +147,7 @@ func TestIsKeyVP9(t *testing.T) {
 	f("cut", false, 0xa8, 0x05)
 	f("cut", false, 0x8a, 0x05)
 
-	// As another writer sends frames: the header of a key frame of 96 by 96.
+	// Packets from pion's payloader, for a keyframe of 96x96 pixels.
 	frame := append([]byte{0x82, 0x49, 0x83, 0x42, 0x00, 0x05, 0xf0, 0x05, 0xf0, 0x00}, make([]byte, 3000)...)
 	for _, flexible := range []bool{false, true} {
 		w := codecs.VP9Payloader{FlexibleMode: flexible}
@@ -196,7 +195,7 @@ func TestIsKeyMP2T(t *testing.T) {
 	f("cut", false, tsPayload("key")[:187]...)
 	f("out of step", false, append([]byte{0}, tsPayload("key", "key")...)...)
 	odd := tsPayload("key")
-	odd[4] = 255 // an extension longer than the packet
+	odd[4] = 255 // adaptation field longer than the packet
 	f("too long an extension", false, odd...)
 	for name, want := range map[string]bool{"tables": true, "key": false, "sound": false, "middle": false} {
 		if got := MP2T.HasPAT(tsPayload("middle", name)); got != want {

@@ -27,7 +27,7 @@ func TestCodecOf(t *testing.T) {
 	f("", Other)
 }
 
-// A set that begins a run of them is one, alone, aggregated or in fragments.
+// An SPS or VPS is detected in single, aggregated and fragmented packets.
 func TestHasParameterSets(t *testing.T) {
 	f := func(c Codec, want bool, payload ...byte) {
 		t.Helper()
@@ -49,7 +49,7 @@ func TestHasParameterSets(t *testing.T) {
 	f(VP8, false, 0x67, 0x42, 0)
 }
 
-// What stands before a picture is neither a part of one nor a place to begin.
+// Only payloads without any slice data count as a frame prefix.
 func TestIsFramePrefix(t *testing.T) {
 	f := func(c Codec, want bool, payload ...byte) {
 		t.Helper()
@@ -81,10 +81,10 @@ func TestIsRecoveryPoint(t *testing.T) {
 		}
 	}
 	f(H264, true, 0x06, 6, 1, 0xc4, 0x80)
-	f(H264, true, 0x06, 5, 2, 1, 2, 6, 1, 0xc4, 0x80) // behind another message
+	f(H264, true, 0x06, 5, 2, 1, 2, 6, 1, 0xc4, 0x80) // after another SEI message
 	f(H264, true, 24, 0, 5, 0x06, 6, 1, 0xc4, 0x80, 0, 2, 0x41, 0x9a)
 	f(H264, false, 0x06, 5, 2, 6, 6, 0x80)
-	f(H264, false, 0x06, 255, 6, 1, 0xc4, 0x80) // type 261
+	f(H264, false, 0x06, 255, 6, 1, 0xc4, 0x80) // SEI type 261
 	f(H264, false, 0x06, 5, 255, 255)
 	f(H264, false, 0x41, 6, 1, 0xc4, 0x80)
 	f(H265, true, 39<<1, 1, 6, 1, 0xc4, 0x80)

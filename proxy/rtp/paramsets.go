@@ -9,15 +9,14 @@ import (
 	"strings"
 )
 
-// Bounds of the parameter sets of one description.
+// Limits of the parameter sets of one track.
 const (
 	maxParameterSets    = 16
-	maxParameterSetSize = 1400 // bytes: one goes into one packet, also over UDP
+	maxParameterSetSize = 1400 // bytes; each must fit in one UDP packet
 )
 
-// Sets are the parameter sets that the fmtp of a track has (RFC 6184 §8.1, RFC
-// 7798 §7.1), in the order in which a decoder wants them. What is out of bounds is
-// left out.
+// ParseParameterSets returns the parameter sets in an fmtp line (RFC 6184 §8.1, RFC 7798 §7.1), in the order VPS, SPS,
+// PPS. It skips invalid ones and those that exceed the limits.
 func ParseParameterSets(fmtp string) (sets [][]byte) {
 	for _, name := range []string{"sprop-parameter-sets", "sprop-vps", "sprop-sps", "sprop-pps"} {
 		for p := range strings.SplitSeq(fmtp, ";") {
@@ -36,15 +35,14 @@ func ParseParameterSets(fmtp string) (sets [][]byte) {
 	return sets
 }
 
-// Learn returns the parameter sets that a decoder has that had others and then reads a payload, in
-// the order in which it wants them. sets is not changed. What is out of bounds is left out, and
-// so is what comes in fragments.
+// UpdateParameterSets returns sets updated with the parameter sets in payload, in the order VPS, SPS, PPS. It does not
+// modify sets. It ignores parameter sets that are fragmented or exceed the limits.
 func (c Codec) UpdateParameterSets(sets [][]byte, payload []byte) [][]byte {
 	learn := func(unit []byte) bool {
 		if t, _ := c.parameterSetID(unit); t != 0 && len(unit) <= maxParameterSetSize {
 			sets = c.withParameterSet(sets, unit)
 		}
-		return false // all of them
+		return false // continue with the next NAL unit
 	}
 	switch {
 	case len(payload) < 2:
@@ -58,7 +56,7 @@ func (c Codec) UpdateParameterSets(sets [][]byte, payload []byte) [][]byte {
 	return sets
 }
 
-// with has a set take the place of an older one, if that was another.
+// withParameterSet returns sets with unit added, replacing any parameter set of the same type and ID.
 func (c Codec) withParameterSet(sets [][]byte, unit []byte) [][]byte {
 	kind, id := c.parameterSetID(unit)
 	i := slices.IndexFunc(sets, func(s []byte) bool {
@@ -82,8 +80,8 @@ func (c Codec) withParameterSet(sets [][]byte, unit []byte) [][]byte {
 	return sets
 }
 
-// set is the type of a parameter set, and its number among those of its type; 0 for any other unit. Of
-// H.265's sequence parameter sets streams have one.
+// parameterSetID returns the NAL type and the ID of a parameter set, or type 0 for any other NAL unit. An H.265 stream
+// is assumed to have only one SPS.
 func (c Codec) parameterSetID(unit []byte) (kind byte, id int) {
 	if len(unit) < 6 && (c == H265 || len(unit) < 2) {
 		return 0, 0
@@ -91,7 +89,7 @@ func (c Codec) parameterSetID(unit []byte) (kind byte, id int) {
 	if c == H264 {
 		switch kind = unit[0] & 31; kind {
 		case 7:
-			return kind, expGolomb(unit[min(4, len(unit)):]) // behind profile and level
+			return kind, expGolomb(unit[min(4, len(unit)):]) // after profile and level
 		case 8:
 			return kind, expGolomb(unit[1:])
 		}
@@ -108,8 +106,8 @@ func (c Codec) parameterSetID(unit []byte) (kind byte, id int) {
 	return 0, 0
 }
 
-// golomb reads the number that begins a row of bits (H.264 §9.1); of what is too long for the number of
-// a set, nothing.
+// expGolomb decodes the unsigned Exp-Golomb code at the start of b (H.264 §9.1). It returns -1 if the code is too long
+// for a parameter set ID.
 func expGolomb(b []byte) int {
 	var row uint32
 	for i := range min(4, len(b)) {

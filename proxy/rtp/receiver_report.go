@@ -6,19 +6,18 @@ import (
 	"time"
 )
 
-// A Reception is what a receiver says of one source that it hears: a report
-// block of RFC 3550 §6.4.1.
+// A ReportBlock is a reception report block of an RTCP sender or receiver report (RFC 3550 §6.4.1).
 type ReportBlock struct {
-	SSRC   uint32  // of the source
-	Loss   float64 // share of packets lost since the report before, 0 to 1
-	Lost   int32   // packets lost since it began; negative if more came twice
-	Jitter uint32  // between arrivals, in ticks of the source's clock
+	SSRC   uint32  // the source that the block describes
+	Loss   float64 // fraction of packets lost since the previous report, 0 to 1
+	Lost   int32   // cumulative packets lost; duplicates can make it negative
+	Jitter uint32  // interarrival jitter, in timestamp units
 
-	Last  uint32        // the middle of the NTP time in the last report of the source; 0 for none
-	Delay time.Duration // from that report's arrival to this one
+	Last  uint32        // LSR: compact NTP time of the last sender report; 0 if none
+	Delay time.Duration // DLSR: delay since that report arrived
 }
 
-// Types of RTCP packets (RFC 3550 §12.1).
+// RTCP packet types (RFC 3550 §12.1).
 const (
 	typeSR   = 200
 	typeRR   = 201
@@ -26,7 +25,7 @@ const (
 	typeBye  = 203
 )
 
-// IsReport reports whether pkt is a compound packet of RTCP, whatever it says.
+// IsRTCP reports whether pkt is a well-formed compound RTCP packet.
 func IsRTCP(pkt []byte) bool {
 	n := 0
 	for p := range RTCPPackets(pkt) {
@@ -54,8 +53,8 @@ func RTCPPackets(b []byte) iter.Seq[[]byte] {
 // blockLen is the length of a report block in bytes.
 const blockLen = 24
 
-// Receptions yields the report blocks of a compound packet, sender reports'
-// included, until something in it is malformed. It allocates nothing.
+// ReportBlocks yields the report blocks of the sender and receiver reports in a compound RTCP packet, up to the first
+// malformed packet. It does not allocate.
 func ReportBlocks(pkt []byte) iter.Seq[ReportBlock] {
 	return func(yield func(ReportBlock) bool) {
 		for p := range RTCPPackets(pkt) {
@@ -68,8 +67,8 @@ func ReportBlocks(pkt []byte) iter.Seq[ReportBlock] {
 	}
 }
 
-// blocks is where the report blocks of one packet stand; nil if it has none, or
-// is too short for as many as it says.
+// blockBytes returns the report blocks of one RTCP packet. It returns nil if there are none, or if the packet is too
+// short for its report count.
 func blockBytes(p []byte) []byte {
 	from, n := 8, int(p[0]&31)*blockLen
 	switch p[1] {
@@ -90,25 +89,23 @@ func readBlock(b []byte) ReportBlock {
 	return ReportBlock{
 		SSRC:   be.Uint32(b),
 		Loss:   float64(b[4]) / 256,
-		Lost:   int32(be.Uint32(b[4:])<<8) >> 8, // 24 bits with a sign
+		Lost:   int32(be.Uint32(b[4:])<<8) >> 8, // signed 24-bit value
 		Jitter: be.Uint32(b[12:]),
 		Last:   be.Uint32(b[16:]),
 		Delay:  FromCompactNTP(be.Uint32(b[20:])),
 	}
 }
 
-// Short returns the middle 32 bits of an NTP time stamp, by which receivers name
-// reports: seconds modulo 65536 and 65536ths (RFC 3550 §4).
+// CompactNTP returns the middle 32 bits of an NTP timestamp, by which receivers refer to sender reports (RFC 3550 §4).
 func CompactNTP(ntp uint64) uint32 { return uint32(ntp >> 16) }
 
-// FromShort is the length of a time given in 65536ths of a second, as receivers
-// give their delay.
+// FromCompactNTP converts a duration in units of 1/65536 s, such as DLSR.
 func FromCompactNTP(n uint32) time.Duration {
 	return time.Duration(int64(n) * int64(time.Second) >> 16)
 }
 
-// Since is the time from a report that a receiver names by last to a moment, for
-// less than nine hours either way.
+// SinceCompactNTP returns the time from the compact NTP timestamp last to at. It is correct within nine hours in either
+// direction.
 func SinceCompactNTP(last uint32, at time.Time) time.Duration {
 	return time.Duration(int64(int32(CompactNTP(NTP(at))-last)) * int64(time.Second) >> 16)
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/pion/rtcp"
 )
 
-// receiverReport makes a receiver's compound packet with another writer than ours.
+// receiverReport encodes a compound RTCP packet with pion, as an independent implementation.
 func receiverReport(t testing.TB, pkts ...rtcp.Packet) []byte {
 	t.Helper()
 	b, err := rtcp.Marshal(pkts)
@@ -45,7 +45,7 @@ func TestReportBlocks(t *testing.T) {
 		f("cut", whole[:n])
 	}
 	short := slices.Clone(whole)
-	short[0] |= 31 // says it has more than fit
+	short[0] |= 31 // report count exceeds the length
 	f("more blocks than bytes", short)
 	other := slices.Clone(whole)
 	other[0] &^= 0x80
@@ -76,7 +76,7 @@ func FuzzReportBlocks(f *testing.F) {
 		if n*blockLen > len(pkt) {
 			t.Fatalf("%d blocks in %d bytes", n, len(pkt))
 		}
-		// What a strict reader takes is read alike.
+		// If pion's strict parser accepts the packet, both must find the same blocks.
 		var want []uint32
 		ps, err := rtcp.Unmarshal(pkt)
 		if err != nil {

@@ -3,42 +3,43 @@ package rtp
 import "time"
 
 const (
-	// orderRoom is how many packets may wait for one that is missing.
+	// reorderSlots is the number of packets that may wait for a missing one.
 	reorderSlots = 64
-	// orderTime is how long they do, at most: longer than packets overtake each other, and short
-	// enough that a lost packet of sound is not heard as a pause of all.
+	// reorderTimeout is how long they wait. It exceeds typical reordering, and is short enough that a lost audio packet
+	// causes no audible stall.
 	reorderTimeout = 100 * time.Millisecond
 )
 
-// An Order brings packets that came as datagrams back into the order of their numbers. One that is
-// missing is waited for, while others of its track come. The zero value is ready. It is for one
-// goroutine, and allocates nothing once its room is used.
+// A ReorderBuffer sorts the RTP packets of one track by sequence number. It checks for timeouts only when a packet
+// arrives. The zero value is ready to use. It is not safe for concurrent use, and does not allocate once each slot has
+// been used.
 type ReorderBuffer struct {
 	started bool
-	next    uint16 // the number that is due
+	next    uint16 // the next sequence number to deliver
 	held    [reorderSlots][]byte
 	has     [reorderSlots]bool
 	count   int
-	since   time.Time // when the first of those held came
-	lost    int       // packets that were given up in this call of Take
+	since   time.Time // when the wait for next began
+	lost    int       // packets given up during the current Push
 }
 
-// Take gives pkt, and what has waited for it, to give, in order. What comes twice, or too late, is dropped. It returns how
-// many packets are waited for no more.
+// Push adds pkt, and calls deliver for each packet that is now in order. It drops duplicates and late packets. It
+// returns the number of packets that it has given up as lost.
 func (o *ReorderBuffer) Push(pkt []byte, now time.Time, deliver func(pkt []byte)) (lost int) {
 	o.lost = 0
 	o.push(pkt, now, deliver)
 	return o.lost
 }
 
-// newNumbering is how many packets may be missing at once. Beyond that a source numbers anew.
+// maxLossGap is the largest gap that counts as loss. A larger one means that the source has restarted its sequence
+// numbers.
 const maxLossGap = 1 << 12
 
 func (o *ReorderBuffer) push(pkt []byte, now time.Time, deliver func(pkt []byte)) {
 	seq := Seq(pkt)
 	ahead := int16(seq - o.next)
 	switch {
-	case !o.started || ahead >= reorderSlots || ahead < -4*reorderSlots: // it numbers anew, or much is lost
+	case !o.started || ahead >= reorderSlots || ahead < -4*reorderSlots: // a restart, or heavy loss
 		o.flush(deliver)
 		if gap := seq - o.next; o.started && gap < maxLossGap {
 			o.lost += int(gap)
@@ -50,7 +51,7 @@ func (o *ReorderBuffer) push(pkt []byte, now time.Time, deliver func(pkt []byte)
 		o.hold(seq, pkt, now)
 		if now.Sub(o.since) > reorderTimeout {
 			o.skipGap(deliver)
-			o.since = now // the next one that is missing has its time, too
+			o.since = now // the next gap gets a full timeout
 		}
 		return
 	}
@@ -63,7 +64,7 @@ func (o *ReorderBuffer) push(pkt []byte, now time.Time, deliver func(pkt []byte)
 func (o *ReorderBuffer) hold(seq uint16, pkt []byte, now time.Time) {
 	i := seq % reorderSlots
 	if o.has[i] {
-		return // it came twice
+		return // duplicate
 	}
 	if o.count++; o.count == 1 {
 		o.since = now
@@ -71,7 +72,7 @@ func (o *ReorderBuffer) hold(seq uint16, pkt []byte, now time.Time) {
 	o.held[i], o.has[i] = append(o.held[i][:0], pkt...), true
 }
 
-// run gives what is due and there.
+// deliverReady delivers the held packets up to the next gap.
 func (o *ReorderBuffer) deliverReady(deliver func(pkt []byte)) {
 	for i := o.next % reorderSlots; o.has[i]; i = o.next % reorderSlots {
 		deliver(o.held[i])
@@ -81,7 +82,7 @@ func (o *ReorderBuffer) deliverReady(deliver func(pkt []byte)) {
 	}
 }
 
-// skip gives up what is missing before the next packet that is there.
+// skipGap gives up the missing packets before the next held one.
 func (o *ReorderBuffer) skipGap(deliver func(pkt []byte)) {
 	for o.count > 0 && !o.has[o.next%reorderSlots] {
 		o.next++

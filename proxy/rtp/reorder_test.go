@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// TestOrder: numbers as they come, each 10 ms after the one before, and as they are given on.
+// Each case lists the sequence numbers as they arrive, 10 ms apart, and then as they are delivered.
 func TestReorderBuffer(t *testing.T) {
 	lost := 0
 	f := func(what string, arrivals []uint16, want ...uint16) {
@@ -43,12 +43,12 @@ func BenchmarkReorderBuffer(b *testing.B) {
 	pkt := make([]byte, 1400)
 	b.ReportAllocs()
 	for i := 0; b.Loop(); i++ {
-		binary.BigEndian.PutUint16(pkt[2:], uint16(i^1)) // every two change places
+		binary.BigEndian.PutUint16(pkt[2:], uint16(i^1)) // swap each pair
 		o.Push(pkt, time.Time{}, func([]byte) {})
 	}
 }
 
-// FuzzOrder checks that each delivered packet is intact and was received, and that the buffer stays within its bound.
+// FuzzReorderBuffer checks that each delivered packet is intact and was received, and that the buffer stays within its bound.
 // Each three bytes of input are a step of the sequence number and a delay.
 func FuzzReorderBuffer(f *testing.F) {
 	f.Add([]byte{0, 1, 0, 0, 2, 10, 0xff, 0xff, 10, 0, 0, 200, 0x80, 0, 0})

@@ -2,23 +2,21 @@ package rtp
 
 import "encoding/binary"
 
-// A Numbering gives all packets of a track one SSRC, and sequence numbers and
-// time stamps that go on when the source is replaced. Within the life of one
-// source its offsets are constant, so loss upstream stays visible as gaps.
-// The zero value, its SSRC apart, is ready for Begin. It is for one goroutine.
+// A Rewriter gives all packets of a track one SSRC, and keeps sequence numbers and timestamps continuous when the
+// source changes. Its offsets are constant for each source, so upstream loss remains visible as gaps. Set SSRC and call
+// Begin before use. It is not safe for concurrent use.
 type Rewriter struct {
 	SSRC uint32
 
 	seqOff  uint16
 	tsOff   uint32
-	lastSeq uint16 // the furthest so far, outgoing
+	lastSeq uint16 // highest outgoing value so far
 	lastTS  uint32
 	started bool
 }
 
-// Begin tells that a source begins with a packet of this sequence number and
-// time stamp, and that the outgoing time stamp of that packet shall be ts. The
-// sequence goes on with the next number, or anywhere for the first source.
+// Begin starts a new source whose first packet has sequence number inSeq and timestamp inTS. That packet is sent with
+// timestamp ts and the next sequence number. The first source keeps its own sequence numbers.
 func (n *Rewriter) Begin(inSeq uint16, inTS, ts uint32) {
 	n.tsOff = ts - inTS
 	if n.started {
@@ -30,24 +28,24 @@ func (n *Rewriter) Begin(inSeq uint16, inTS, ts uint32) {
 	n.lastSeq, n.lastTS = inSeq-1, ts
 }
 
-// Insert makes room for n packets before the next one: their incoming numbers are
-// the n before its own.
+// Insert reserves sequence numbers for packets that the caller inserts before the next one. The caller gives them the
+// incoming numbers that precede that packet's own.
 func (n *Rewriter) Insert(packets uint16) { n.seqOff += packets }
 
-// Late tells that time stamps may have gone round since the last packet: what comes next has
-// the outgoing one ts.
+// SetLastTimestamp overrides the highest outgoing timestamp. Call it after a gap so long that timestamps may have
+// wrapped around.
 func (n *Rewriter) SetLastTimestamp(ts uint32) { n.lastTS = ts }
 
-// Started reports whether there was a Begin.
+// Started reports whether Begin has been called.
 func (n *Rewriter) Started() bool { return n.started }
 
-// Last returns the furthest sequence number and time stamp that went out.
+// Last returns the highest outgoing sequence number and timestamp.
 func (n *Rewriter) Last() (seq uint16, ts uint32) { return n.lastSeq, n.lastTS }
 
-// Out returns the outgoing time stamp for an incoming one.
+// MapTimestamp returns the outgoing timestamp for an incoming one.
 func (n *Rewriter) MapTimestamp(inTS uint32) uint32 { return inTS + n.tsOff }
 
-// Apply patches a valid packet in place.
+// Apply rewrites the header of a valid RTP packet in place.
 func (n *Rewriter) Apply(pkt []byte) {
 	seq, ts := Seq(pkt)+n.seqOff, Timestamp(pkt)+n.tsOff
 	binary.BigEndian.PutUint16(pkt[2:], seq)

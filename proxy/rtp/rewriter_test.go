@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// bare is a packet of which only the numbers matter.
+// headerOnly returns an RTP packet without payload.
 func headerOnly(seq uint16, ts uint32) []byte {
 	b := make([]byte, HeaderLen)
 	b[0] = 0x80
@@ -14,7 +14,7 @@ func headerOnly(seq uint16, ts uint32) []byte {
 	return b
 }
 
-// apply checks what goes out for one packet that comes in.
+// checkApply rewrites one packet and checks its outgoing header.
 func checkApply(t *testing.T, n *Rewriter, seq uint16, ts uint32, wantSeq uint16, wantTS uint32) {
 	t.Helper()
 	pkt := headerOnly(seq, ts)
@@ -46,8 +46,8 @@ func TestRewriterWithOneSource(t *testing.T) {
 	wantLast(t, &n, 99, 5000)
 	checkApply(t, &n, 100, 9000, 100, 5000)
 	checkApply(t, &n, 101, 12000, 101, 8000)
-	checkApply(t, &n, 104, 15000, 104, 11000) // loss upstream stays visible
-	checkApply(t, &n, 102, 12000, 102, 8000)  // late
+	checkApply(t, &n, 104, 15000, 104, 11000) // upstream loss stays visible
+	checkApply(t, &n, 102, 12000, 102, 8000)  // reordered
 	wantLast(t, &n, 104, 11000)
 }
 
@@ -56,7 +56,7 @@ func TestRewriterContinuesAcrossSources(t *testing.T) {
 	n.Begin(100, 9000, 5000)
 	checkApply(t, &n, 100, 9000, 100, 5000)
 	checkApply(t, &n, 103, 9300, 103, 5300)
-	checkApply(t, &n, 102, 9200, 102, 5200) // the last to come, not the furthest
+	checkApply(t, &n, 102, 9200, 102, 5200) // the last packet is not the highest
 
 	n.Begin(60000, 70, 8000)
 	checkApply(t, &n, 60000, 70, 104, 8000)
@@ -70,30 +70,30 @@ func TestRewriterContinuesAcrossSources(t *testing.T) {
 
 func TestRewriterWrapsAround(t *testing.T) {
 	n := Rewriter{SSRC: 1}
-	n.Begin(0, 0, 0xffffff00) // in: 16 bit at its begin; out: 32 bit near its end
+	n.Begin(0, 0, 0xffffff00) // the outgoing timestamp is about to wrap
 	checkApply(t, &n, 0, 0, 0, 0xffffff00)
 	checkApply(t, &n, 1, 0x200, 1, 0x100)
 	wantLast(t, &n, 1, 0x100)
-	checkApply(t, &n, 0, 0, 0, 0xffffff00) // late, from before the wrap
+	checkApply(t, &n, 0, 0, 0, 0xffffff00) // reordered across the wrap
 	wantLast(t, &n, 1, 0x100)
 
 	n.Begin(65535, 0xfffffff0, 0x200)
 	checkApply(t, &n, 65535, 0xfffffff0, 2, 0x200)
-	checkApply(t, &n, 0, 0x10, 3, 0x220) // both wrap on the way in
+	checkApply(t, &n, 0, 0x10, 3, 0x220) // both incoming values wrap
 	wantLast(t, &n, 3, 0x220)
 
 	m := Rewriter{SSRC: 1}
 	m.Begin(65534, 7, 7)
 	checkApply(t, &m, 65534, 7, 65534, 7)
 	checkApply(t, &m, 65535, 8, 65535, 8)
-	checkApply(t, &m, 0, 9, 0, 9) // on the way out
+	checkApply(t, &m, 0, 9, 0, 9) // the outgoing sequence number wraps
 	checkApply(t, &m, 65535, 8, 65535, 8)
 	wantLast(t, &m, 0, 9)
 	m.Begin(500, 7, 10)
 	checkApply(t, &m, 500, 7, 1, 10)
 }
 
-// A source that begins at 0 is no special case.
+// Sequence number 0 and timestamp 0 are not treated as unset.
 func TestRewriterStartsAtZero(t *testing.T) {
 	n := Rewriter{}
 	n.Begin(0, 0, 0)
@@ -102,8 +102,7 @@ func TestRewriterStartsAtZero(t *testing.T) {
 	wantLast(t, &n, 0, 0)
 }
 
-// Viewers see one stream over any number of sources: numbers without a gap and
-// time that does not go back.
+// Across many sources, sequence numbers have no gaps and timestamps never go back.
 func TestRewriterWithManySources(t *testing.T) {
 	n := Rewriter{SSRC: 1}
 	var seq uint16

@@ -5,31 +5,30 @@ import (
 	"time"
 )
 
-// Types of RTCP packets that only receivers and RFC 3611 have.
+// RTCP packet types for applications, feedback and extended reports (RFC 3611).
 const (
 	typeApp   = 204
-	typeRTPFB = 205 // on transport (RFC 4585 §6.2)
-	typePSFB  = 206 // on pictures (RFC 4585 §6.3)
+	typeRTPFB = 205 // transport-layer feedback (RFC 4585 §6.2)
+	typePSFB  = 206 // payload-specific feedback (RFC 4585 §6.3)
 	typeXR    = 207
 )
 
-// A Shift is by how much what receivers get of a source differs from what it
-// sends. The zero Shift differs in nothing.
+// An RTCPRewriter translates RTCP between a source and receivers that see its RTP with another SSRC, sequence numbers
+// and timestamps. The zero value changes nothing.
 type RTCPRewriter struct {
-	In, Out uint32        // SSRC, as sent and as received
+	In, Out uint32        // the SSRC at the source, and at the receivers
 	Seq     uint16        // added to sequence numbers
-	TS      uint32        // added to time stamps
-	Wall    time.Duration // added to the wall clock's times in sender reports
+	TS      uint32        // added to RTP timestamps
+	Wall    time.Duration // added to the NTP timestamps of sender reports
 }
 
-// Shift returns what Apply does to packets of an SSRC now.
+// RTCPRewriter returns the RTCP counterpart of what Apply currently does, for the source with SSRC in.
 func (n *Rewriter) RTCPRewriter(in uint32) RTCPRewriter {
 	return RTCPRewriter{In: in, Out: n.SSRC, Seq: n.seqOff, TS: n.tsOff}
 }
 
-// Forth changes a compound RTCP packet of the source in place, as its receivers
-// are to have it: the time stamps of sender reports and the SSRC move along; what
-// is malformed stays.
+// ToReceiver rewrites the SSRC and the sender report timestamps of a compound RTCP packet from the source, in place. It
+// leaves malformed data unchanged.
 func (s RTCPRewriter) ToReceiver(pkt []byte) {
 	for n := packetLen(pkt); n > 0; n = packetLen(pkt) {
 		s.packetToReceiver(pkt[:n])
@@ -37,7 +36,7 @@ func (s RTCPRewriter) ToReceiver(pkt []byte) {
 	}
 }
 
-// HasBye reports whether a compound RTCP packet says that a source has ended.
+// HasBye reports whether a compound RTCP packet contains a BYE.
 func HasBye(pkt []byte) bool {
 	for n := packetLen(pkt); n > 0; n = packetLen(pkt) {
 		if pkt[1] == typeBye {
@@ -48,8 +47,8 @@ func HasBye(pkt []byte) bool {
 	return false
 }
 
-// CutBye takes that out in place, and returns the length that is left. What is
-// malformed stays.
+// RemoveBye removes all BYE packets from a compound RTCP packet in place, and returns the new length. It keeps
+// malformed data.
 func RemoveBye(pkt []byte) (n int) {
 	for at := 0; at < len(pkt); {
 		size := packetLen(pkt[at:])
@@ -65,8 +64,8 @@ func RemoveBye(pkt []byte) (n int) {
 	return n
 }
 
-// packetLen is the length of the RTCP packet that b begins with, 0 if there is
-// none (RFC 3550 §6.4.1). Each has 8 bytes at least, a BYE without a name aside.
+// packetLen returns the length of the RTCP packet at the start of b, or 0 if there is none (RFC 3550 §6.4.1). It
+// requires 8 bytes, which every packet has except a BYE without sources.
 func packetLen(b []byte) int {
 	if len(b) < 8 || b[0]>>6 != 2 || b[1] < 192 || b[1] > 223 {
 		return 0
@@ -78,7 +77,7 @@ func packetLen(b []byte) int {
 	return n
 }
 
-// forth changes one packet.
+// packetToReceiver rewrites one packet of a compound.
 func (s RTCPRewriter) packetToReceiver(p []byte) {
 	switch p[1] {
 	case typeSR:
@@ -98,14 +97,14 @@ func (s RTCPRewriter) packetToReceiver(p []byte) {
 	}
 }
 
-// forthWall moves a 64-bit NTP time, if its sender knows one.
+// shiftNTP adds s.Wall to a 64-bit NTP timestamp. Zero means that the sender has no wall clock, and stays zero.
 func (s RTCPRewriter) shiftNTP(b []byte) {
 	if n := binary.BigEndian.Uint64(b); n != 0 && s.Wall != 0 {
 		binary.BigEndian.PutUint64(b, NTP(FromNTP(n).Add(s.Wall)))
 	}
 }
 
-// backWall moves the middle of one back, by which a receiver names a report.
+// unshiftLSR subtracts s.Wall from the LSR field of a report block, unless that is zero.
 func (s RTCPRewriter) unshiftLSR(b []byte) {
 	if n := binary.BigEndian.Uint32(b); n != 0 && s.Wall != 0 {
 		whole, rest := s.Wall/time.Second, s.Wall%time.Second
@@ -113,7 +112,7 @@ func (s RTCPRewriter) unshiftLSR(b []byte) {
 	}
 }
 
-// chunks renames in a source description (RFC 3550 §6.5).
+// rewriteSDES rewrites the SSRC of each SDES chunk (RFC 3550 §6.5).
 func (s RTCPRewriter) rewriteSDES(p []byte) {
 	b := p[4:]
 	for range p[0] & 31 {
@@ -128,7 +127,7 @@ func (s RTCPRewriter) rewriteSDES(p []byte) {
 			}
 			n += 2 + int(b[n+1])
 		}
-		n = (n/4 + 1) * 4 // at least one zero, and to the next word
+		n = (n/4 + 1) * 4 // a null terminator, padded to 32 bits
 		if n > len(b) {
 			return
 		}
@@ -142,9 +141,8 @@ func (s RTCPRewriter) mapSSRC(b []byte) {
 	}
 }
 
-// Back changes a compound RTCP packet of a receiver in place, as the source is to
-// have it: its SSRC, sequence numbers and times in report blocks and feedback. What a
-// receiver says of others stays, as does what is malformed.
+// ToSender rewrites a compound RTCP packet from a receiver for the source, in place: the SSRC, sequence numbers and LSR
+// in report blocks and feedback. It leaves reports on other sources and malformed data unchanged.
 func (s RTCPRewriter) ToSender(pkt []byte) {
 	for n := packetLen(pkt); n > 0; n = packetLen(pkt) {
 		p := pkt[:n]
@@ -162,8 +160,7 @@ func (s RTCPRewriter) ToSender(pkt []byte) {
 	}
 }
 
-// feedback changes what a receiver asks of the source (RFC 4585 §6.1, RFC 5104
-// §4.3.1).
+// rewriteFeedback rewrites an RTCP feedback message for the source (RFC 4585 §6.1, RFC 5104 §4.3.1).
 func (s RTCPRewriter) rewriteFeedback(p []byte) {
 	if len(p) < 12 {
 		return
@@ -171,11 +168,11 @@ func (s RTCPRewriter) rewriteFeedback(p []byte) {
 	ours := s.unmapSSRC(p[8:])
 	kind := p[0] & 31
 	switch {
-	case p[1] == typeRTPFB && kind == 1 && ours: // packets that are missing
+	case p[1] == typeRTPFB && kind == 1 && ours: // generic NACK
 		for b := p[12:]; len(b) >= 4; b = b[4:] {
 			s.unshiftSeq(b)
 		}
-	case p[1] == typePSFB && kind == 4: // a picture that decoders can begin with
+	case p[1] == typePSFB && kind == 4: // full intra request (FIR)
 		for b := p[12:]; len(b) >= 8; b = b[8:] {
 			s.unmapSSRC(b)
 		}
@@ -194,9 +191,8 @@ func (s RTCPRewriter) unshiftSeq(b []byte) {
 	binary.BigEndian.PutUint16(b, binary.BigEndian.Uint16(b)-s.Seq)
 }
 
-// Report is the sender report that a compound packet begins with: the wall clock
-// and the time stamp that belongs to it. ok is false if there is none, or its
-// sender has no wall clock.
+// ParseSenderReport returns the SSRC, NTP timestamp and RTP timestamp of the sender report that starts a compound
+// packet. ok is false if there is none, or if its NTP timestamp is zero.
 func ParseSenderReport(pkt []byte) (ssrc uint32, ntp uint64, ts uint32, ok bool) {
 	if packetLen(pkt) < 28 || pkt[1] != typeSR {
 		return 0, 0, 0, false

@@ -12,7 +12,7 @@ import (
 
 var shift = RTCPRewriter{In: 0x11111111, Out: 0x22222222, Seq: 1000, TS: 90000}
 
-// TestShiftForth: the receivers' SSRC and time stamps, the source's wall clock.
+// The SSRC and timestamps of the source's reports are rewritten, and those of other sources are not.
 func TestRTCPToReceiver(t *testing.T) {
 	at := time.Unix(1_700_000_000, 0)
 	in := SenderReport{SSRC: shift.In, Time: at, RTP: 5, Packets: 7, Octets: 9}.Append(nil, "name")
@@ -44,8 +44,7 @@ func TestRTCPToReceiver(t *testing.T) {
 	}
 }
 
-// TestCutBye: what says that the source has ended goes, wherever it stands; the
-// rest stays.
+// BYE packets are removed at any position, and everything else is kept.
 func TestRemoveBye(t *testing.T) {
 	report := SenderReport{SSRC: 1, Time: time.Unix(0, 0)}.Append(nil, "n")
 	bye := AppendBye(nil, 1)
@@ -69,13 +68,13 @@ func TestRemoveBye(t *testing.T) {
 	f(append(bytes.Clone(report), "rest"...), report, []byte("rest"))
 }
 
-// TestShiftBack: what a receiver says of the source, in the source's numbers.
+// Receiver reports, NACK, PLI and FIR are translated back to the source's SSRC and sequence numbers.
 func TestRTCPToSender(t *testing.T) {
 	be := binary.BigEndian
 	rr := []byte{0x82, typeRR, 0, 13, 0, 0, 0, 1}
 	for _, of := range []uint32{shift.Out, 7} {
 		rr = be.AppendUint32(rr, of)
-		rr = append(rr, 0, 0, 0, 0, 0, 3, 3, 0xe9, 0, 0, 0, 0, 0, 0, 0, 42, 0, 0, 0, 0) // 3 times round, 1001
+		rr = append(rr, 0, 0, 0, 0, 0, 3, 3, 0xe9, 0, 0, 0, 0, 0, 0, 0, 42, 0, 0, 0, 0) // cycle 3, 1001
 	}
 	nack := be.AppendUint32([]byte{0x81, typeRTPFB, 0, 3, 0, 0, 0, 1}, shift.Out)
 	nack = append(nack, 0x03, 0xe9, 0, 1)
@@ -105,7 +104,7 @@ func TestParseSenderReport(t *testing.T) {
 	}
 }
 
-// A receiver names a report by the middle of its time, however far that was moved.
+// LSR is restored for any offset of the wall clock.
 func TestUnshiftLSR(t *testing.T) {
 	sent := time.Date(1970, 1, 2, 3, 4, 5, 678e6, time.UTC)
 	for _, wall := range []time.Duration{time.Millisecond, -time.Millisecond, time.Hour, -time.Hour, 50 * 365 * 24 * time.Hour, -50 * 365 * 24 * time.Hour} {

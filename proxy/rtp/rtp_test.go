@@ -8,7 +8,7 @@ import (
 	pion "github.com/pion/rtp"
 )
 
-// packet is one as another library writes it.
+// packet encodes an RTP packet with pion, as an independent implementation.
 func packet(t testing.TB, p pion.Packet) []byte {
 	t.Helper()
 	p.Version = 2
@@ -91,8 +91,7 @@ func TestPayloadOfBrokenPackets(t *testing.T) {
 	f("padding over the header", header(0xa0, 2)...)
 }
 
-// FuzzPayload: it never panics, and agrees with another library where that
-// accepts a packet.
+// FuzzPayload checks that Payload never panics, and agrees with pion on every packet that pion accepts.
 func FuzzPayload(f *testing.F) {
 	f.Add([]byte(nil))
 	f.Add(make([]byte, 12))
@@ -110,7 +109,7 @@ func FuzzPayload(f *testing.F) {
 			return
 		}
 		if p.Padding && p.PaddingSize == 0 {
-			return // not to be (RFC 3550 §5.1), and there the two differ
+			return // a padding length of 0 is invalid (RFC 3550 §5.1), and the parsers differ on it
 		}
 		if !bytes.Equal(got, p.Payload) {
 			t.Errorf("payload of % x = % x, want % x", pkt, got, p.Payload)

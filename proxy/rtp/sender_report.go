@@ -6,23 +6,21 @@ import (
 	"time"
 )
 
-// ntpEpoch is 1 January 1900, seen from Unix time, in seconds.
+// ntpEpoch is the number of seconds from the NTP epoch (1900) to the Unix epoch.
 const ntpEpoch = 2208988800
 
-// A SenderReport relates a track's time stamps to the wall clock (RFC 3550
-// §6.4.1).
+// A SenderReport is an RTCP sender report, which relates a track's RTP timestamps to the wall clock (RFC 3550 §6.4.1).
 type SenderReport struct {
 	SSRC    uint32
 	Time    time.Time
-	RTP     uint32 // the time stamp that belongs to Time
+	RTP     uint32 // the RTP timestamp at Time
 	Packets uint32
-	Octets  uint32  // of payload
-	Note    *string // what is on the air; nil if nobody says
+	Octets  uint32  // payload bytes sent
+	Note    *string // now-playing title, sent as an SDES NOTE; nil if there is none
 }
 
-// Append appends a compound packet to b: the report, and a source description
-// with the canonical name by which receivers group tracks (RFC 3550 §6.1, §6.5).
-// Of cname and note at most 255 bytes count.
+// Append appends a compound packet to b: the sender report, and an SDES with the CNAME by which receivers group tracks
+// (RFC 3550 §6.1, §6.5). The CNAME and the note are truncated to 255 bytes.
 func (r SenderReport) Append(b []byte, cname string) []byte {
 	b = append(b, 0x80, typeSR, 0, 6)
 	b = binary.BigEndian.AppendUint32(b, r.SSRC)
@@ -34,14 +32,14 @@ func (r SenderReport) Append(b []byte, cname string) []byte {
 	return appendSDES(b, r.SSRC, cname, r.Note)
 }
 
-// Items of a source description (RFC 3550 §6.5).
+// SDES item types (RFC 3550 §6.5).
 const (
 	itemEnd   = 0
 	itemCNAME = 1
 	itemNote  = 7
 )
 
-// appendDescription appends a source description.
+// appendSDES appends an SDES packet with one chunk. note may be nil.
 func appendSDES(b []byte, ssrc uint32, cname string, note *string) []byte {
 	at := len(b)
 	b = append(b, 0x81, typeSDES, 0, 0)
@@ -62,16 +60,16 @@ func appendSDES(b []byte, ssrc uint32, cname string, note *string) []byte {
 	return b
 }
 
-// Note is that of a report. ok is false if there is none.
+// SDESNote returns the NOTE item of a compound RTCP packet. ok is false if there is none.
 func SDESNote(pkt []byte) (note string, ok bool) { return sdesItem(pkt, itemNote) }
 
-// Name is the canonical name of who has sent a report; "" if it has none. What has the same name has one clock.
+// CNAME returns the canonical name in a compound RTCP packet, or "". Tracks with the same CNAME share a clock.
 func CNAME(pkt []byte) string {
 	name, _ := sdesItem(pkt, itemCNAME)
 	return name
 }
 
-// described is an item of the first source description in a compound packet.
+// sdesItem returns an item from the first SDES chunk of a compound packet.
 func sdesItem(pkt []byte, item byte) (text string, ok bool) {
 	for n := packetLen(pkt); n > 0; n = packetLen(pkt) {
 		if pkt[1] == typeSDES && pkt[0]&31 > 0 {
@@ -86,19 +84,18 @@ func sdesItem(pkt []byte, item byte) (text string, ok bool) {
 	return "", false
 }
 
-// AppendBye appends a packet that says that the source has ended (RFC 3550 §6.6).
+// AppendBye appends an RTCP BYE packet for ssrc (RFC 3550 §6.6).
 func AppendBye(b []byte, ssrc uint32) []byte {
 	return binary.BigEndian.AppendUint32(append(b, 0x81, typeBye, 0, 1), ssrc)
 }
 
-// NTP returns t as a 64-bit NTP time stamp (RFC 3550 §4).
+// NTP returns t as a 64-bit NTP timestamp (RFC 3550 §4).
 func NTP(t time.Time) uint64 {
 	sec := uint64(t.Unix() + ntpEpoch)
 	return sec<<32 | uint64(t.Nanosecond())<<32/1e9
 }
 
-// FromNTP is the inverse of NTP, exact to a nanosecond, for times from 1968 to
-// 2036.
+// FromNTP is the inverse of NTP. It is exact to the nanosecond for times from 1968 to 2036.
 func FromNTP(n uint64) time.Time {
 	sec := int64(n>>32) - ntpEpoch
 	ns := (n&0xffffffff*1e9 + 1<<31) >> 32

@@ -35,7 +35,7 @@ func TestSenderReport(t *testing.T) {
 			t.Errorf("compound: %v", err)
 		}
 	}
-	for n := range 9 { // every padding
+	for n := range 9 { // cover every padding length
 		f(strings.Repeat("c", n), strings.Repeat("c", n))
 	}
 	f("weir@edge-1", "weir@edge-1")
@@ -43,18 +43,18 @@ func TestSenderReport(t *testing.T) {
 	f(strings.Repeat("c", 300), strings.Repeat("c", 255))
 }
 
-// A report says of whose clock it is, if it has a description.
+// CNAME returns the name only if the packet has an SDES.
 func TestCNAME(t *testing.T) {
 	r := SenderReport{SSRC: 1, Time: time.Unix(1, 0)}
 	if got := CNAME(r.Append(nil, "studio")); got != "studio" {
 		t.Errorf("the name is %q", got)
 	}
-	if got := CNAME(r.Append(nil, "studio")[:28]); got != "" { // ffmpeg sends no more than the report
+	if got := CNAME(r.Append(nil, "studio")[:28]); got != "" { // ffmpeg sends no SDES
 		t.Errorf("without a description the name is %q", got)
 	}
 }
 
-// What is on the air goes along, also when it is nothing, and as much of it as there is room for.
+// A note survives a round trip even if it is empty. A long one is truncated at a character boundary.
 func TestSDESNote(t *testing.T) {
 	f := func(note, want string) {
 		t.Helper()
@@ -70,7 +70,7 @@ func TestSDESNote(t *testing.T) {
 			t.Errorf("%.20q: %.20q, %t", note, got, ok)
 		}
 	}
-	for n := range 5 { // every padding
+	for n := range 5 { // cover every padding length
 		f(strings.Repeat("n", n), strings.Repeat("n", n))
 	}
 	f(strings.Repeat("ö", 200), strings.Repeat("ö", 127))
@@ -90,7 +90,7 @@ func TestBye(t *testing.T) {
 	if bye, ok := packets[0].(*rtcp.Goodbye); !ok || len(bye.Sources) != 1 || bye.Sources[0] != 0xcafebabe || bye.Reason != "" {
 		t.Errorf("goodbye = %+v", packets[0])
 	}
-	// Behind a report it is a valid compound.
+	// After a sender report, BYE forms a valid compound packet.
 	b := AppendBye(SenderReport{SSRC: 1, Time: time.Unix(1, 0)}.Append(nil, "c"), 1)
 	if packets, err = rtcp.Unmarshal(b); err != nil || len(packets) != 3 {
 		t.Errorf("report and goodbye = %v, %v", packets, err)
@@ -120,7 +120,7 @@ func TestNTPRoundTrip(t *testing.T) {
 		}
 	}
 	for _, ns := range []int64{0, 1, 2, 999, 1000, 123_456_789, 499_999_999, 500_000_000, 500_000_001, 999_999_998, 999_999_999} {
-		for _, sec := range []int64{-63072000, 0, 1, 1_795_000_000, 2_085_978_495} { // 1968 … 7 February 2036
+		for _, sec := range []int64{-63072000, 0, 1, 1_795_000_000, 2_085_978_495} { // 1968 to 7 February 2036
 			f(time.Unix(sec, ns))
 		}
 	}

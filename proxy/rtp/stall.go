@@ -7,50 +7,51 @@ import (
 	"weir/proxy/moment"
 )
 
-// A source that only pauses is waited for. One that pauses for much longer than it uses to may have a
-// machine that has stopped, or a line that was cut, and neither says a word.
+// A source counts as stalled when it is silent for much longer than its typical gap. A crashed host or a cut link
+// causes no other signal.
 const (
-	// silentLeast is the least pause that counts, and silentTimes how much longer than the longest usual
-	// pause it must be. That is half forgotten after silentForget.
+	// A stall lasts at least minStall, and stallFactor times the typical gap. The typical gap is the longest recent
+	// one, and decays with gapHalfLife.
 	minStall    = time.Second
 	stallFactor = 5
 	gapHalfLife = 30 * time.Second
-	// goneLeast and goneTimes are that for a source that is believed to be dead: probes and agents may be
-	// wrong, as silence may be, but hardly both.
+	// minDeadStall and deadStallFactor apply instead if health checks or agents report the source as dead. Either
+	// signal alone may be wrong, but hardly both.
 	minDeadStall    = 200 * time.Millisecond
 	deadStallFactor = 2
-	// knownAfter is how long packets must have come for the usual pause to be known: many sources send
-	// several at once, and then nothing for seconds. Before that a pause counts from unknownLeast on.
-	// Who paces what he sends is known sooner.
+	// learnTime is how long packets must arrive before the typical gap is trusted, because many sources send a burst
+	// and then nothing for seconds. Until then, a stall lasts at least initialStall. For a paced source, pacedLearnTime
+	// is enough.
 	learnTime      = 3 * time.Second
 	pacedLearnTime = 400 * time.Millisecond
 	initialStall   = 5 * time.Second
 )
 
-// A Pulse is how regularly packets come from a source, on any track. It tells a source that has gone
-// silent from one that only pauses. One goroutine at a time calls Begin, Expect and Beat; any may call the others.
+// A StallDetector learns the gaps between a source's packets, across all tracks, to distinguish a stall from a normal
+// pause. Only one goroutine at a time may call Reset, Expect and Observe. The other methods are safe for concurrent
+// use.
 type StallDetector struct {
-	Paced bool // packets come when they are due, not many at once; set before use
+	Paced bool // the source sends in real time, not in bursts; set before use
 
-	first, last moment.Time  // of the present source; zero: nothing came yet
-	typicalGap  atomic.Int64 // the longest pause lately, ns
-	known       atomic.Bool  // it was watched for long enough to know what is usual
+	first, last moment.Time  // arrival times from the current source; zero before any packet
+	typicalGap  atomic.Int64 // the longest recent gap, in nanoseconds
+	known       atomic.Bool  // the learning time has passed
 }
 
-// Begin tells that another source begins.
+// Reset prepares for a new source. It keeps the typical gap.
 func (p *StallDetector) Reset() {
 	p.first.Store(time.Time{})
 	p.last.Store(time.Time{})
 }
 
-// Expect is Begin for a source that must send from now on.
+// Expect is like Reset, but counts silence from now instead of from the first packet.
 func (p *StallDetector) Expect(now time.Time) {
 	p.first.Store(time.Time{})
 	p.last.Store(now)
 }
 
-// Beat is told of each packet, or of each burst. Tracks that come over UDP may tell at once: what is lost
-// then is a pause of no length.
+// Observe records the arrival of a packet or a burst. Concurrent calls from several UDP tracks are harmless: they can
+// lose only a gap of nearly zero.
 func (p *StallDetector) Observe(now time.Time) {
 	last := p.last.Swap(now)
 	first := p.first.Load()
@@ -71,7 +72,7 @@ func (p *StallDetector) Observe(now time.Time) {
 	p.typicalGap.Store(max(gap, typical))
 }
 
-// Plays reports whether the present source has sent anything, and for how long.
+// ActiveFor returns the time between the current source's first and last packet. ok is false if it has sent none.
 func (p *StallDetector) ActiveFor() (d time.Duration, ok bool) {
 	first := p.first.Load()
 	if first.IsZero() {
@@ -80,8 +81,8 @@ func (p *StallDetector) ActiveFor() (d time.Duration, ok bool) {
 	return p.last.Load().Sub(first), true
 }
 
-// Silence returns for how long nothing has come, and from when on that is too long: limit, or gone for a
-// source that is believed to be dead. Where nothing is expected, it lasts 0.
+// Silence returns the time since the last packet, or 0 if none is expected. The source is stalled if that exceeds
+// limit, or deadLimit if it is also reported as dead.
 func (p *StallDetector) Silence(now time.Time) (silence, limit, deadLimit time.Duration) {
 	last, typical := p.last.Load(), time.Duration(p.typicalGap.Load())
 	if !last.IsZero() {
@@ -93,8 +94,8 @@ func (p *StallDetector) Silence(now time.Time) (silence, limit, deadLimit time.D
 	return silence, max(minStall, stallFactor*typical), max(minDeadStall, deadStallFactor*typical)
 }
 
-// Forgive is told that a source was left for a pause. If the usual one is not known yet, the next must be
-// twice as long: all sources of a stream may pause like that.
+// TolerateGap records that a source was abandoned after the given pause. If the typical gap is still unknown, the next
+// source may pause twice as long, because all sources of the stream may behave that way.
 func (p *StallDetector) TolerateGap(pause time.Duration) {
 	if !p.known.Load() {
 		p.typicalGap.Store(int64(pause))

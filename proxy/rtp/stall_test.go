@@ -29,7 +29,7 @@ func TestStallLimits(t *testing.T) {
 	f("many packets at once say nothing of the pauses to come", make([]time.Duration, 100), 1, 5*time.Second, time.Second)
 }
 
-// What is usual of a source that paces is known after less than half a second, and a burst still says nothing.
+// The typical gap of a paced source is learned within half a second, but not from a single burst.
 func TestStallLimitsOfPacedSource(t *testing.T) {
 	f := func(what string, every time.Duration, times int, limit time.Duration) {
 		t.Helper()
@@ -77,7 +77,7 @@ func TestStallDetectorReset(t *testing.T) {
 	}
 }
 
-// A long pause is forgotten, by half in half a minute.
+// A long gap decays by half in 30 seconds.
 func TestTypicalGapDecays(t *testing.T) {
 	var p StallDetector
 	now := time.Unix(1000, 0)

@@ -1,22 +1,21 @@
 package rtp
 
-// maxStep is the longest step between two time stamps that is one, in ticks: 11 s of
-// video. More is another source, or another beginning.
+// maxStep is the largest timestamp difference that counts as a step, in ticks: 11 s of video. A larger one is a
+// discontinuity.
 const maxStep = 1 << 20
 
-// A Pace knows how far a track's time stamps have come, and by how much they go on: what
-// another source continues from. Pictures come in the order of decoding, so the last time
-// stamp need not be the furthest (RFC 6184 §5.1), and one packet of sound may hold more
-// than one frame (RFC 3640 §3.2.1), so what follows stands a whole packet later.
-// The zero value is ready. It is for one goroutine.
+// A TimestampTracker tracks the highest RTP timestamp of a track and its usual increment, so that a new source can
+// continue after it. Video arrives in decoding order, so the last timestamp need not be the highest (RFC 6184 §5.1). An
+// audio packet may hold several frames (RFC 3640 §3.2.1), so the increment is measured per packet. The zero value is
+// ready to use. It is not safe for concurrent use.
 type TimestampTracker struct {
 	last, high uint32
-	steps      [4]uint32 // the latest distances between two that came one after another
-	n          uint8     // of steps
+	steps      [4]uint32 // recent differences between consecutive timestamps
+	n          uint8     // next index in steps, modulo its length
 	known      bool
 }
 
-// Note takes the time stamp of a packet.
+// Observe records the timestamp of a packet.
 func (p *TimestampTracker) Observe(ts uint32) {
 	if ts != p.last || !p.known {
 		p.observe(ts)
@@ -40,11 +39,11 @@ func (p *TimestampTracker) observe(ts uint32) {
 	}
 }
 
-// High returns the furthest time stamp; ok is false before the first.
+// Highest returns the highest timestamp. ok is false before the first call of Observe.
 func (p *TimestampTracker) Highest() (ts uint32, ok bool) { return p.high, p.known }
 
-// Step returns the shortest of the latest distances between two time stamps, at least one
-// tick: that of neighbours in the order of playing.
+// Step returns the smallest recent timestamp difference, which is the frame duration even with B-frames. It is at least
+// 1.
 func (p *TimestampTracker) Step() uint32 {
 	least := uint32(0)
 	for _, s := range p.steps {

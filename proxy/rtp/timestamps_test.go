@@ -11,7 +11,7 @@ func TestTimestampTracker(t *testing.T) {
 		}
 		for _, ts := range stamps {
 			p.Observe(ts)
-			p.Observe(ts) // a picture has several packets
+			p.Observe(ts) // a frame spans several packets
 		}
 		if got, ok := p.Highest(); !ok || got != high || p.Step() != step {
 			t.Errorf("%s: %d, by %d; want %d, by %d", what, got, p.Step(), high, step)

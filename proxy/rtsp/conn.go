@@ -15,47 +15,46 @@ import (
 	"weir/proxy/wire"
 )
 
-// ErrElsewhere is a User's error for what another rung serves: a connection has one rung, and players dial
-// again when it is closed.
+// ErrOtherMode is a Backend's error for a path that another mode serves. A connection belongs to one mode, so the
+// server closes it, and the player reconnects.
 var ErrOtherMode = errors.New("path belongs to another rung")
 
-// errGuesses ends the connection of a viewer who goes on guessing.
+// errTooManyFailures closes a connection after maxFailures refused requests.
 var errTooManyFailures = errors.New("too many requests were refused")
 
-// maxGuesses is how many requests of a connection may be refused for what they show
-// or for how they are written: players try a handful of credentials, as they may
-// before the first rung, and not for ever.
+// maxFailures is the number of requests per connection that may fail with 400, 401 or 403. Players try a few
+// credentials, but not indefinitely.
 const maxFailures = 8
 
-// A Conn is a viewer's connection.
+// A Conn is a client's RTSP connection.
 type Conn struct {
-	*proxy.RTSPConn // as the front has handed it on
+	*proxy.RTSPConn // as accepted by package front
 	Out             ResponseWriter
 
 	server    *Server
 	in        Reader
-	viewer    *proxy.Viewer // as the gate has checked him last; of the present path
-	failures  int           // requests that were refused for what they show, up to maxGuesses
-	lastSetup *Session      // that the last good SETUP was for, until its TEARDOWN
+	viewer    *proxy.Viewer // result of the last admission check, for the current path
+	failures  int           // requests that failed with 400, 401 or 403
+	lastSetup *Session      // session of the last successful SETUP, until its TEARDOWN
 
 	// Guarded by Server.mu.
-	attached     []*Session    // which the viewer has named on it
-	owned        []*Session    // made on it, and not ended
-	closing      bool          // End was called: what is still read from it makes no sessions
-	disconnected bool          // nothing is read from it any more
-	drained      chan struct{} // closed when it has gone and none is left; nil if none was left when it went
+	attached     []*Session    // sessions that requests on this connection have referred to
+	owned        []*Session    // open sessions that were created on this connection
+	closing      bool          // End was called; no new session may be created
+	disconnected bool          // the read loop has ended
+	drained      chan struct{} // closed when the last owned session ends after the disconnect; nil if none was left
 }
 
-// NewConn returns a Conn whose answers go to out. It is served by Serve.
+// NewConn returns a Conn that writes its responses to out. Call Serve on it.
 func (s *Server) NewConn(rc *proxy.RTSPConn, out ResponseWriter) *Conn {
 	return &Conn{RTSPConn: rc, Out: out, server: s, in: Reader{from: rc}, viewer: rc.Viewer}
 }
 
-// Viewer is who speaks, as the gate has let him in for what was asked for last.
+// Viewer returns the client as admission control last checked it.
 func (c *Conn) Viewer() *proxy.Viewer { return c.viewer }
 
-// Serve answers requests, and returns when the connection and the sessions made on it have ended. ctx is for
-// what the user waits for; to end the connection there is End.
+// Serve handles requests, and returns when the connection and all sessions created on it have ended. ctx cancels calls
+// of the Backend; use End to close the connection.
 func (c *Conn) Serve(ctx context.Context) {
 	if !c.server.addConn(c) {
 		c.Out.Close() //nolint:errcheck // nothing was sent
@@ -78,20 +77,20 @@ func (c *Conn) abort(err error) {
 	c.detachSessions(err.Error())
 }
 
-// serveFirst answers the request that the front has read.
+// serveFirst handles the request that package front has already read.
 func (c *Conn) serveFirst(ctx context.Context) error {
 	first := c.First
 	if first == nil || len(first.Raw) == 0 {
 		return nil
 	}
-	c.First = nil // a connection may be kept for days
+	c.First = nil // free it, because a connection may last for days
 	if _, err := io.CopyN(io.Discard, c.RTSPConn, int64(len(first.Raw))); err != nil {
 		return err
 	}
 	return c.handleRequest(ctx, first)
 }
 
-// ended closes a connection that is read no more, and returns when its sessions have ended.
+// finish closes the connection after the read loop has ended, and waits for the sessions created on it.
 func (c *Conn) finish(err error) {
 	if errors.Is(err, ErrOtherMode) || errors.Is(err, errTooManyFailures) {
 		c.debug("connection closed", zap.Error(err))
@@ -102,14 +101,14 @@ func (c *Conn) finish(err error) {
 	c.waitOrphans()
 }
 
-// debug writes a line to the log. Most viewers never cause any: a logger for each would be kept for nothing.
+// debug logs a message with the client's address. It avoids a logger per connection, which most would never use.
 func (c *Conn) debug(message string, headers ...zap.Field) {
 	if e := c.server.Log.Check(zap.DebugLevel, message); e != nil {
 		e.Write(append(headers, zap.Stringer("viewer", c.RemoteAddr()))...)
 	}
 }
 
-// next reads a message, and answers it if it is a request.
+// handleNext reads and handles one message.
 func (c *Conn) handleNext(ctx context.Context) error {
 	m, err := c.in.Next()
 	if err != nil {
@@ -122,10 +121,10 @@ func (c *Conn) handleNext(ctx context.Context) error {
 	case *wire.Frame:
 		c.Out.Frame(m)
 	}
-	return nil // answers to nothing, too
+	return nil // responses are ignored
 }
 
-// complain tells a viewer that nobody can read what they say.
+// rejectMalformed sends an error response if err reports a malformed request.
 func (c *Conn) rejectMalformed(err error) {
 	if !errors.Is(err, wire.ErrMalformed) {
 		return
@@ -136,8 +135,7 @@ func (c *Conn) rejectMalformed(err error) {
 	c.write(&wire.Response{Code: code, Phrase: phrase})
 }
 
-// unquoted is an error without what it quotes: credentials may stand anywhere in a
-// malformed request.
+// redactError returns the text of err up to its first quote. The quoted input may contain credentials.
 func redactError(err error) string {
 	text, _, _ := strings.Cut(err.Error(), `"`)
 	return strings.TrimSpace(text)
@@ -156,7 +154,7 @@ func (c *Conn) handleRequest(ctx context.Context, req *wire.Request) error {
 	return nil
 }
 
-// refuse answers, and ends the connection of a viewer who goes on guessing.
+// refuse sends an error response. It returns errTooManyFailures if the connection should be closed.
 func (c *Conn) refuse(req *wire.Request, r *proxy.Refusal) error {
 	c.server.Refused(r.Reason)
 	c.debug("request refused", zap.String("method", req.Method), zap.Error(r))
@@ -175,18 +173,18 @@ func (c *Conn) refuse(req *wire.Request, r *proxy.Refusal) error {
 	return errTooManyFailures
 }
 
-// offend tells the gate of what nobody can make sense of.
+// reportBadRequest reports a malformed request to admission control, which may ban the client.
 func (c *Conn) reportBadRequest() { c.server.Gate.Offend(c.viewer.Addr.Addr(), proxy.BadRequest) }
 
-// write answers. A dead connection shows at the next read.
+// write sends a response.
 func (c *Conn) write(res *wire.Response) {
 	b := responseBuffers.Get().(*[]byte)
 	*b = encode((*b)[:0], res)
-	c.Out.Write(*b) //nolint:errcheck // see above
+	c.Out.Write(*b) //nolint:errcheck // a broken connection fails the next read
 	responseBuffers.Put(b)
 }
 
-// answers has room for one answer each.
+// responseBuffers pools the buffers in which responses are encoded.
 var responseBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 func encode(b []byte, res *wire.Response) []byte {
@@ -194,7 +192,7 @@ func encode(b []byte, res *wire.Response) []byte {
 	return res.Append(b)
 }
 
-// End ends the connection and the sessions made on it.
+// End closes the connection and ends the sessions that were created on it.
 func (c *Conn) End(reason string) {
 	c.server.mu.Lock()
 	c.closing = true
@@ -202,18 +200,18 @@ func (c *Conn) End(reason string) {
 	for _, s := range c.Sessions() {
 		s.Close(reason)
 	}
-	c.Out.Close() //nolint:errcheck // its reader finds out
+	c.Out.Close() //nolint:errcheck // the read loop handles the close
 }
 
-// Sessions are those that were made on the connection and have not ended.
+// Sessions returns the open sessions that were created on the connection.
 func (c *Conn) Sessions() []*Session {
 	c.server.mu.Lock()
 	defer c.server.mu.Unlock()
 	return slices.Clone(c.owned)
 }
 
-// leave takes note that nothing is read any more. With the connection end the sessions whose media it
-// carried, and those that do not play.
+// detachSessions marks the connection as disconnected, and ends the sessions that have no other connection. Only
+// sessions that are playing over UDP survive.
 func (c *Conn) detachSessions(reason string) {
 	now := time.Now()
 	c.server.mu.Lock()
@@ -234,7 +232,7 @@ func (c *Conn) detachSessions(reason string) {
 	}
 }
 
-// lost takes note that a session made on the connection has ended.
+// removeSession records that a session created on the connection has ended.
 func (c *Conn) removeSession(s *Session) {
 	c.server.mu.Lock()
 	defer c.server.mu.Unlock()
@@ -245,8 +243,8 @@ func (c *Conn) removeSession(s *Session) {
 	}
 }
 
-// outlive returns when the last session has ended that was made on a connection that has gone. One whose
-// viewer gives no word for the grace it ends, unless another connection carries that on.
+// waitOrphans blocks until all sessions created on a disconnected connection have ended. It ends those that have no
+// other connection and receive no RTCP for the orphan timeout.
 func (c *Conn) waitOrphans() {
 	c.server.mu.Lock()
 	over := c.drained
@@ -266,7 +264,7 @@ func (c *Conn) waitOrphans() {
 	}
 }
 
-// endOrphans ends those of which nothing was heard for too long, and returns when to look again.
+// endOrphans ends the orphaned sessions that have timed out, and returns the delay until the next check.
 func (c *Conn) endOrphans(now time.Time) time.Duration {
 	next := sweepInterval
 	var expired []*Session

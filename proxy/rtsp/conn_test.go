@@ -20,7 +20,7 @@ import (
 
 func asTimeout(err error, ne *net.Error) bool { return errors.As(err, ne) && (*ne).Timeout() }
 
-// What is refused is answered, and the connection goes on.
+// A refused request gets an error response, and the connection stays open.
 func TestRefusedRequests(t *testing.T) {
 	f := func(request string, code int, headers ...string) {
 		t.Helper()
@@ -57,7 +57,7 @@ func TestRefusedRequests(t *testing.T) {
 	}
 }
 
-// Fields that ask for what is so anyway, or for what an edge is free to leave, refuse nobody.
+// Headers that request the default, or that a server may ignore, cause no error.
 func TestOptionalHeadersAreAccepted(t *testing.T) {
 	d := connectedClient(t)
 	for n, accept := range []string{"application/sdp", "", "*/*", "application/*;q=0.5", "application/rtsl, Application/SDP;level=-2", "nonsense;;="} {
@@ -74,7 +74,7 @@ func TestOptionalHeadersAreAccepted(t *testing.T) {
 	}
 }
 
-// The gate is asked once for each path, and again for another.
+// Admission control checks a connection again only when the path changes.
 func TestEachPathIsAuthorized(t *testing.T) {
 	d := connectedClient(t)
 	f := func(request string, code, checks int) {
@@ -84,7 +84,7 @@ func TestEachPathIsAuthorized(t *testing.T) {
 		}
 	}
 	d.backend.streams["/second"] = d.backend.streams["/cam"]
-	f(numberedRequest(1, "DESCRIBE", cam), 200, 0) // the front has asked about that path
+	f(numberedRequest(1, "DESCRIBE", cam), 200, 0) // package front has checked this path
 	f(numberedRequest(2, "SETUP", cam+"/trackID=1", overTCP), 200, 0)
 	f(numberedRequest(3, "DESCRIBE", cam+"/"), 200, 0)
 	f(numberedRequest(4, "DESCRIBE", "rtsp://edge/second"), 200, 1)
@@ -98,8 +98,7 @@ func TestEachPathIsAuthorized(t *testing.T) {
 	}
 }
 
-// Who guesses credentials is answered eight times, the last time included, and then
-// his connection ends; so does that of who sends what cannot be read.
+// A client that keeps sending wrong credentials or bad requests gets maxFailures responses, and is then disconnected.
 func TestRepeatedFailuresCloseConnection(t *testing.T) {
 	t.Parallel()
 	f := func(reason proxy.Reason, code int, url string, want int) {
@@ -122,7 +121,7 @@ func TestRepeatedFailuresCloseConnection(t *testing.T) {
 	f("", 400, "rtsp://edge/../other", maxFailures)
 }
 
-// Who is refused because there is no room has guessed nothing.
+// A rate-limited request does not count toward maxFailures.
 func TestRateLimitIsNotCountedAsFailure(t *testing.T) {
 	d := connectedClient(t)
 	d.gate.RefuseCheck = &proxy.Refusal{Reason: proxy.TooFast}
@@ -136,7 +135,7 @@ func TestRateLimitIsNotCountedAsFailure(t *testing.T) {
 	}
 }
 
-// What cannot be read is an offence, as it is to the front; what is refused is not.
+// Malformed requests are reported to admission control. Well-formed requests that are refused are not.
 func TestMalformedRequestsAreReported(t *testing.T) {
 	t.Parallel()
 	f := func(request string, want int) {
@@ -151,12 +150,12 @@ func TestMalformedRequestsAreReported(t *testing.T) {
 	f("nonsense\r\n\r\n", 1)
 	f(formatRequest("DESCRIBE", cam), 1)
 	f(formatRequest("DESCRIBE", "rtsp://edge/../cam", "CSeq: 2"), 1)
-	f(formatRequest("DESCRIBE", "rtsp://edge/other", "CSeq: 2"), 0) // the gate knows
+	f(formatRequest("DESCRIBE", "rtsp://edge/other", "CSeq: 2"), 0) // counted by Check
 	f(formatRequest("DESCRIBE", cam, "CSeq: 2", "Require: x"), 0)
 	f(formatRequest("PLAY", cam, "CSeq: 2", "Session: 1"), 0)
 }
 
-// What breaks the protocol is answered and ends the connection.
+// A protocol violation gets an error response and closes the connection.
 func TestMalformedRequests(t *testing.T) {
 	t.Parallel()
 	f := func(bytes string, code int) {
@@ -174,21 +173,20 @@ func TestMalformedRequests(t *testing.T) {
 	f(formatRequest("PLAY", cam, "CSeq: 2", "Content-Length: 4", "Content-Length: 5"), 400)
 }
 
-// A connection may end anywhere.
+// The server closes the connection without a response if the input ends in the middle of a message.
 func TestTruncatedInput(t *testing.T) {
 	t.Parallel()
 	for _, rest := range []string{"", "\r\n", "$", "$\x00\x01\x00abc", "GET_PARAMETER", formatRequest("GET_PARAMETER", cam, "CSeq: 1", "Content-Length: 9") + "abc"} {
 		d := connectedClient(t)
-		io.WriteString(d.client, rest)       //nolint:errcheck // the read says it
-		d.client.(*net.TCPConn).CloseWrite() //nolint:errcheck // likewise
+		io.WriteString(d.client, rest)       //nolint:errcheck // the read reports it
+		d.client.(*net.TCPConn).CloseWrite() //nolint:errcheck // the next read reports it
 		if res := d.readResponse(); res.Code != 0 {
 			t.Errorf("after %q comes %q", rest, res.Raw)
 		}
 	}
 }
 
-// Each request that is refused, and each connection that ends for what came on it, is
-// one line of the log, without what may be credentials.
+// Each refused or malformed request causes one debug log entry, which contains no credentials.
 func TestFailuresAreLoggedOnceWithoutSecrets(t *testing.T) {
 	f := func(request, message string) {
 		t.Helper()
@@ -211,7 +209,7 @@ func TestFailuresAreLoggedOnceWithoutSecrets(t *testing.T) {
 	f(formatRequest("SETUP", cam+"/trackID=0?secret", "CSeq: 2", "Authorization: secret"), "request refused")
 }
 
-// What viewers send between requests is not answered: frames are the user's, and answers to nothing nobody's.
+// Interleaved frames go to the ResponseWriter, and stray responses are ignored. Neither gets a response.
 func TestFramesAndResponsesBetweenRequests(t *testing.T) {
 	d := connectedClient(t)
 	if res := d.roundTrip("$\x01\x00\x04abcdRTSP/1.0 200 OK\r\nCSeq: 7\r\n\r\n$\x00\x00\x00\r\n\r\n" + formatRequest("GET_PARAMETER", cam, "CSeq: 2")); res.Code != 200 || res.Header.Get("CSeq") != "2" {
@@ -220,13 +218,13 @@ func TestFramesAndResponsesBetweenRequests(t *testing.T) {
 	if n := d.out.frames.Load(); n != 2 {
 		t.Errorf("%d frames, want 2", n)
 	}
-	d.client.(*net.TCPConn).CloseWrite() //nolint:errcheck // the read says it
+	d.client.(*net.TCPConn).CloseWrite() //nolint:errcheck // the read reports it
 	if res := d.readResponse(); res.Code != 0 {
 		t.Errorf("at the end comes %q", res.Raw)
 	}
 }
 
-// A path of another rung ends the connection, so that the player dials again.
+// A path that another mode serves closes the connection, so that the player reconnects.
 func TestPathOfOtherModeClosesConnection(t *testing.T) {
 	d := connectedClient(t)
 	if res := d.roundTrip(formatRequest("DESCRIBE", "rtsp://edge/film", "CSeq: 2")); res.Code != 0 {
@@ -234,19 +232,19 @@ func TestPathOfOtherModeClosesConnection(t *testing.T) {
 	}
 }
 
-// A request may come in pieces, and several may come in one.
+// A request may span several reads, and one read may hold several requests.
 func TestFragmentedAndPipelinedRequests(t *testing.T) {
 	d := connectedClient(t)
 	text := []byte(formatRequest("GET_PARAMETER", cam, "CSeq: 1", "X-Long: "+strings.Repeat("x", 300)))
 	for len(text) > 0 {
 		n := min(7, len(text))
-		d.client.Write(text[:n]) //nolint:errcheck // the answer shows it
+		d.client.Write(text[:n]) //nolint:errcheck // the response shows it
 		text = text[n:]
 	}
 	if res := d.readResponse(); res.Code != 200 {
 		t.Errorf("answered %d", res.Code)
 	}
-	d.client.Write([]byte(numberedRequest(2, "OPTIONS", cam) + numberedRequest(3, "DESCRIBE", cam) + numberedRequest(4, "OPTIONS", cam))) //nolint:errcheck // likewise
+	d.client.Write([]byte(numberedRequest(2, "OPTIONS", cam) + numberedRequest(3, "DESCRIBE", cam) + numberedRequest(4, "OPTIONS", cam))) //nolint:errcheck // the next read reports it
 	for _, want := range []string{"2", "3", "4"} {
 		if res := d.readResponse(); res.Code != 200 || res.Header.Get("CSeq") != want {
 			t.Errorf("answered %q, want number %s", res.Raw, want)
@@ -254,7 +252,7 @@ func TestFragmentedAndPipelinedRequests(t *testing.T) {
 	}
 }
 
-// However requests are written, they are answered in one form.
+// Responses have one canonical form, however the request is spelled.
 func TestResponsesAreNormalized(t *testing.T) {
 	f := func(request, header, want string) {
 		t.Helper()
@@ -273,7 +271,7 @@ func TestResponsesAreNormalized(t *testing.T) {
 		"Transport", "RTP/AVP/TCP;unicast;interleaved=8-9;ssrc=00000000")
 }
 
-// A viewer who waits holds no buffer.
+// A Reader returns its buffer to the pool when no input is pending.
 func TestIdleReaderHasNoBuffer(t *testing.T) {
 	near, far := net.Pipe()
 	defer near.Close()
@@ -294,7 +292,7 @@ func TestIdleReaderHasNoBuffer(t *testing.T) {
 	}
 }
 
-// A usual request is one read, also of a connection that ends with it, as TLS may say at once.
+// A typical request takes one Read, even if that also returns io.EOF, as a TLS connection may.
 func TestSmallRequestTakesOneRead(t *testing.T) {
 	from := &countingReader{Reader: iotest.DataErrReader(strings.NewReader(numberedRequest(1, "OPTIONS", cam, "User-Agent: a player")))}
 	r := NewReader(from)
@@ -306,7 +304,7 @@ func TestSmallRequestTakesOneRead(t *testing.T) {
 	}
 }
 
-// reads counts them.
+// A countingReader counts calls of Read.
 type countingReader struct {
 	io.Reader
 	n int

@@ -11,9 +11,8 @@ import (
 	"weir/proxy/wire"
 )
 
-// FuzzTransportHeader: whatever a viewer offers, what is taken of it is what gortsplib
-// reads, with numbers that can be sent to, and without addresses: it would ask the
-// resolver about the one, and offer to send to the other.
+// FuzzTransportHeader checks that gortsplib parses every chosen transport the same way, and that its ports or channels
+// are valid. The reply must have no source or destination: gortsplib would resolve the former and send to the latter.
 func FuzzTransportHeader(f *testing.F) {
 	f.Add("RTP/AVP/TCP;unicast;interleaved=0-1,RTP/AVP;unicast;client_port=4000-4001;mode=\"PLAY\"", true)
 	f.Add("RTP/AVP;source=127.0.0.1;destination=127.0.0.2;unicast;client_port=4000", true)
@@ -46,8 +45,8 @@ func FuzzTransportHeader(f *testing.F) {
 	})
 }
 
-// FuzzURL: whatever URL is described, what its Content-Base makes of a track leads back
-// to the same path and that track, and holds nothing of a query or of credentials.
+// FuzzURL checks that Content-Base plus a track's control leads back to the same path and track, and that it contains
+// neither query nor credentials.
 func FuzzURL(f *testing.F) {
 	f.Add("rtsp://edge/cam?token=secret")
 	f.Add("rtsps://u:secret@[::1]:322//cam/./x/?secret/trackID=3/")

@@ -20,7 +20,7 @@ import (
 	"weir/proxy/wire"
 )
 
-// A film is a stream of two tracks.
+// A fakeStream is a Stream with a video and an audio track.
 type fakeStream struct {
 	path string
 	sdp  *sdp.Session
@@ -32,10 +32,10 @@ func (f *fakeStream) Describe(*proxy.Viewer) (b []byte, h wire.Header) { return 
 func (f *fakeStream) SSRC(track int) uint32                            { return uint32(track) }
 func (f *fakeStream) Datagrams() bool                                  { return true }
 
-// A cinema has films, by path.
+// A fakeBackend serves fakeStreams by path.
 type fakeBackend struct {
 	streams   map[string]*fakeStream
-	described atomic.Int64 // how often it was asked for one
+	described atomic.Int64 // calls of Describe
 }
 
 const twoTracks = "v=0\r\nm=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\nm=audio 0 RTP/AVP 0\r\n"
@@ -53,7 +53,7 @@ func newFakeBackend(t testing.TB, paths ...string) *fakeBackend {
 	return u
 }
 
-// Describe implements User.
+// Describe implements Backend.
 func (u *fakeBackend) Describe(_ context.Context, _ *Conn, v *proxy.Viewer) (Stream, error) {
 	u.described.Add(1)
 	f := u.streams[v.Path]
@@ -63,7 +63,7 @@ func (u *fakeBackend) Describe(_ context.Context, _ *Conn, v *proxy.Viewer) (Str
 	return f, nil
 }
 
-// SetUp implements User.
+// SetUp implements Backend.
 func (u *fakeBackend) SetUp(_ context.Context, s *Session, _ Track) error {
 	if s.Player == nil {
 		s.Player = &fakePlayer{}
@@ -71,14 +71,14 @@ func (u *fakeBackend) SetUp(_ context.Context, s *Session, _ Track) error {
 	return nil
 }
 
-// A projector plays nothing, and remembers how it ended.
+// A fakePlayer sends no media, and records the reason passed to End.
 type fakePlayer struct {
 	mu     sync.Mutex
 	reason string
 }
 
 func (p *fakePlayer) Play(_ context.Context, c *Conn, _ *wire.Request, ok func(NPTRange, []TrackStart) []byte) error {
-	c.Out.Write(ok(NPTRange{}, []TrackStart{{Known: true, Seq: 7, Timestamp: 9}, {}})) //nolint:errcheck // the viewer finds out
+	c.Out.Write(ok(NPTRange{}, []TrackStart{{Known: true, Seq: 7, Timestamp: 9}, {}})) //nolint:errcheck // the client's read reports it
 	return nil
 }
 func (*fakePlayer) Pause()            {}
@@ -89,26 +89,26 @@ func (p *fakePlayer) End(reason string) {
 	p.reason += reason
 }
 
-// ended is why it was ended, "" if it was not.
+// endReason returns the reason passed to End, or "" if End was not called.
 func (p *fakePlayer) endReason() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.reason
 }
 
-// An outlet writes to a connection, and counts frames.
+// A connWriter is a ResponseWriter that writes directly to a connection and counts interleaved frames.
 type connWriter struct {
 	net.Conn
 	frames atomic.Int64
 }
 
-// Finish implements Out.
+// Finish implements ResponseWriter.
 func (*connWriter) Finish() {}
 
-// Frame implements Out.
+// Frame implements ResponseWriter.
 func (o *connWriter) Frame(*wire.Frame) { o.frames.Add(1) }
 
-// A door is a viewer's connection to a server that has /cam.
+// A testClient is a client connected to a Server that serves /cam.
 type testClient struct {
 	t       *testing.T
 	server  *Server
@@ -119,7 +119,7 @@ type testClient struct {
 	in      *wire.Reader
 }
 
-// newDoor lets a viewer in who has sent a request, whose answer comes first.
+// newTestClient connects a client that has sent the request first. Its response is still unread.
 func newTestClient(t *testing.T, log *zap.Logger, first string) *testClient {
 	t.Helper()
 	d := &testClient{t: t, server: New(), backend: newFakeBackend(t, "/cam"), gate: &proxytest.Gate{}}
@@ -133,7 +133,7 @@ func newTestClient(t *testing.T, log *zap.Logger, first string) *testClient {
 	return d
 }
 
-// usual is a door that has answered OPTIONS.
+// connectedClient returns a testClient that has completed an OPTIONS request.
 func connectedClient(t *testing.T) *testClient {
 	t.Helper()
 	d := newTestClient(t, zap.NewNop(), formatRequest("OPTIONS", cam, "CSeq: 1"))
@@ -141,10 +141,10 @@ func connectedClient(t *testing.T) *testClient {
 	return d
 }
 
-// answer reads an answer; one of code 0 if the connection has ended instead.
+// readResponse reads the next response. Its Code is 0 if the connection was closed instead.
 func (d *testClient) readResponse() *wire.Response {
 	d.t.Helper()
-	d.client.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
+	d.client.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read reports it
 	m, err := d.in.Next()
 	if ne := net.Error(nil); err != nil && asTimeout(err, &ne) {
 		d.t.Fatalf("no answer: %v", err)
@@ -155,19 +155,19 @@ func (d *testClient) readResponse() *wire.Response {
 	return &wire.Response{}
 }
 
-// asks sends requests in text and returns the answer to the first.
+// roundTrip sends raw request text and returns the first response.
 func (d *testClient) roundTrip(request string) *wire.Response {
 	d.t.Helper()
-	io.WriteString(d.client, request) //nolint:errcheck // the answer shows it
+	io.WriteString(d.client, request) //nolint:errcheck // the response shows it
 	return d.readResponse()
 }
 
-// ask is a request in text.
+// formatRequest returns the text of a request.
 func formatRequest(method, url string, headers ...string) string {
 	return method + " " + url + " RTSP/1.0\r\n" + strings.Join(append(headers, "\r\n"), "\r\n")
 }
 
-// numbered is ask with a CSeq.
+// numberedRequest is like formatRequest, and adds CSeq n.
 func numberedRequest(n int, method, url string, headers ...string) string {
 	return formatRequest(method, url, append([]string{fmt.Sprint("CSeq: ", n)}, headers...)...)
 }

@@ -5,31 +5,33 @@ import (
 	"net/netip"
 )
 
-// A Caster is a Stream that viewers may have by multicast.
+// A MulticastSource is a Stream that clients can request by multicast.
 type MulticastSource interface {
 	Stream
-	// Casts reports whether it is to be had so now.
+	// Casts reports whether multicast is currently available.
 	Casts() bool
-	// Cast is what is sent for all: the stream itself, or a live one that is made of it. Errors are *proxy.Refusal.
+	// Cast returns the stream to multicast: the source itself, or a live channel made from it. Errors are
+	// *proxy.Refusal.
 	Cast(ctx context.Context) (MulticastStream, error)
 }
 
-// A Cast is a Stream that goes to groups.
+// A MulticastStream is a Stream whose tracks are sent to multicast groups.
 type MulticastStream interface {
 	Stream
-	// Group is where a track goes. Errors are *proxy.Refusal.
+	// Group returns the destination of a track. Errors are *proxy.Refusal.
 	Group(track int) (*MulticastGroup, error)
 }
 
-// A Group is where a track is sent for all who ask for multicast.
+// A MulticastGroup is the multicast destination of one track.
 type MulticastGroup struct {
 	Addr   netip.Addr
-	Port   int        // for RTP, an even one; the next one is for RTCP
-	Source netip.Addr // that it is sent from
+	Port   int        // even RTP port; RTCP uses the next one
+	Source netip.Addr // source address of the packets
 	TTL    int
 }
 
-// join completes a transport by the group of a track, and returns what that is a track of. All tracks of a session are of one.
+// joinGroup fills in the multicast group of a track in t, and returns the stream that the track belongs to. All tracks
+// of a session belong to the same stream.
 func joinGroup(ctx context.Context, s *Session, st MulticastSource, track int, t *Transport) (cast MulticastStream, err error) {
 	if s != nil {
 		cast = s.Stream.(MulticastStream)

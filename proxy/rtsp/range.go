@@ -11,18 +11,19 @@ import (
 	"weir/proxy/wire"
 )
 
-// A Span is a part of something stored, in time since its beginning. The zero Span stands for live.
+// An NPTRange is an interval of a VOD asset in normal play time. The zero value means live.
 type NPTRange struct{ From, To time.Duration }
 
-// Resumed is where a viewer goes on who names no place: where they have paused, or else the beginning.
+// ResumePosition is the result of PlayPosition for a PLAY without a position. Playback resumes where it was paused, or
+// else starts at the beginning.
 const ResumePosition time.Duration = -1
 
-// rounded is how exactly descriptions tell the length: players go to the end as they know it.
+// rangeTolerance is the precision of the duration in the SDP. Players may seek to that rounded end.
 const rangeTolerance = time.Millisecond
 
 var errRange = errors.New("the range makes no sense, or is outside")
 
-// String is the span in normal play time (RFC 2326 §3.6).
+// String formats the range as a Range header (RFC 2326 §3.6).
 func (s NPTRange) String() string {
 	if s == (NPTRange{}) {
 		return "npt=now-"
@@ -34,7 +35,7 @@ func formatSeconds(d time.Duration) string {
 	return strconv.FormatFloat(d.Round(time.Microsecond).Seconds(), 'f', -1, 64)
 }
 
-// ParseSpan reads what an origin says of something stored: "npt=2.5-60". To is 0 where it names no end.
+// ParseNPTRange parses a range such as "npt=2.5-60". To is 0 if the range has no end.
 func ParseNPTRange(header string) (s NPTRange, err error) {
 	unit, from, to, is := wire.SplitRange(strings.ReplaceAll(header, " ", ""))
 	if unit != "npt" || !is {
@@ -46,15 +47,15 @@ func ParseNPTRange(header string) (s NPTRange, err error) {
 	return s, err
 }
 
-// From is where a PLAY wants something to begin that lasts for a while, or Resumed. Where it is to end does not count: a player who
-// has enough says so. Errors are *proxy.Refusal.
+// PlayPosition returns the position at which a PLAY starts an asset of the given duration, or ResumePosition. It
+// ignores the end of the range, because players stop by themselves. Errors are *proxy.Refusal.
 func PlayPosition(req *wire.Request, duration time.Duration) (time.Duration, error) {
-	header, _, _ := strings.Cut(req.Header.Get("Range"), ";") // behind it stands when to begin
+	header, _, _ := strings.Cut(req.Header.Get("Range"), ";") // drop ";time=…"
 	unit, from, to, _ := wire.SplitRange(strings.ReplaceAll(header, " ", ""))
 	if header == "" || unit == "npt" && from == "now" {
 		return ResumePosition, nil
 	}
-	last := from == "" // so many seconds
+	last := from == "" // "npt=-20" means the last 20 seconds
 	if last {
 		from = to
 	}
@@ -68,7 +69,7 @@ func PlayPosition(req *wire.Request, duration time.Duration) (time.Duration, err
 	return min(at, duration), nil
 }
 
-// playTime reads "12.5" and "1:02:12.5".
+// parseNPT parses a normal play time such as "12.5" or "1:02:12.5".
 func parseNPT(s string) (time.Duration, error) {
 	var all float64
 	for header := range strings.SplitSeq(s, ":") {

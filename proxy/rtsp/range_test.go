@@ -8,7 +8,7 @@ import (
 	"weir/proxy/wire"
 )
 
-// Players write places in many ways, and some that make no sense.
+// PlayPosition accepts the Range forms that players send, and rejects invalid ones.
 func TestPlayPosition(t *testing.T) {
 	f := func(header string, want time.Duration) {
 		t.Helper()
@@ -28,7 +28,7 @@ func TestPlayPosition(t *testing.T) {
 	f("npt = 00:10:07.5 - ", 607500*time.Millisecond)
 	f("npt=-20", time.Hour-20*time.Second)
 	f("npt=3600-", time.Hour)
-	f("npt=3600.0005-", time.Hour) // the end as a description has rounded it
+	f("npt=3600.0005-", time.Hour) // the end, as rounded in the SDP
 	for _, header := range []string{"npt=3601-", "npt=", "npt=-", "npt=x-", "npt=1e99-", "npt=NaN-", "clock=19961108T143720.25Z-", "smpte=10:07:33-", "nonsense"} {
 		req := &wire.Request{Method: "PLAY"}
 		req.Header.Add("Range", header)
@@ -38,7 +38,7 @@ func TestPlayPosition(t *testing.T) {
 	}
 }
 
-// A Span reads as RFC 2326 has it.
+// The format is that of RFC 2326 §3.6.
 func TestNPTRangeString(t *testing.T) {
 	for span, want := range map[NPTRange]string{{}: "npt=now-", {0, time.Minute}: "npt=0-60", {1500 * time.Millisecond, time.Hour}: "npt=1.5-3600"} {
 		if got := span.String(); got != want {

@@ -8,19 +8,19 @@ import (
 	"weir/proxy/wire"
 )
 
-// A Reader reads what a viewer says. Most say something every few seconds or minutes: while it waits for that
-// it has room for a usual request or report only, which then costs one read. It is for one goroutine.
+// A Reader reads a client's messages. Most clients send one every few seconds or minutes, so an idle Reader keeps only
+// a small buffer, which fits a typical request or RTCP report. It is not safe for concurrent use.
 type Reader struct {
 	from    io.Reader
-	small   [256]byte     // what has come while it waited
-	pending int           // how much that is; 0 once it is read
-	pooled  *pooledReader // nil while nothing has come
+	small   [256]byte     // receives the first bytes after an idle period
+	pending int           // unread bytes in small
+	pooled  *pooledReader // nil while idle
 }
 
-// messages are what a Reader is lent.
+// A pooledReader is the buffer and parser that a Reader borrows while input is pending.
 type pooledReader struct {
 	from io.Reader
-	head []byte // comes before from
+	head []byte // bytes to return before reading from from
 	buf  *bufio.Reader
 	in   *wire.Reader
 }
@@ -32,11 +32,11 @@ var readerPool = sync.Pool{New: func() any {
 	return m
 }}
 
-// NewReader returns a Reader of from.
+// NewReader returns a Reader that reads from from.
 func NewReader(from io.Reader) *Reader { return &Reader{from: from} }
 
-// Wait returns when something has come. It is apart from Next because most of a viewer's life is spent in it:
-// the less stands on the stack meanwhile, the smaller that is.
+// Wait blocks until input is available. It is separate from Next so that the goroutine of an idle client has a shallow
+// stack.
 func (r *Reader) Wait() error {
 	if r.pooled != nil {
 		if !r.pooled.isEmpty() {
@@ -47,14 +47,14 @@ func (r *Reader) Wait() error {
 	for {
 		n, err := r.from.Read(r.small[:])
 		if r.pending = n; n > 0 {
-			return nil // what has come counts; an error comes again
+			return nil // the next Read returns any error again
 		} else if err != nil {
 			return err
 		}
 	}
 }
 
-// Next reads a message, as wire.Reader does. What it returns is valid until the next call.
+// Next reads a message like [wire.Reader.Next]. The result is valid until the next call.
 func (r *Reader) Next() (any, error) {
 	if r.pending == 0 {
 		if err := r.Wait(); err != nil {
@@ -90,5 +90,5 @@ func (m *pooledReader) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// empty reports whether nothing has come behind the last message.
+// isEmpty reports whether all buffered input has been consumed.
 func (m *pooledReader) isEmpty() bool { return m.buf.Buffered() == 0 && len(m.head) == 0 }

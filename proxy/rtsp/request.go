@@ -15,13 +15,13 @@ import (
 	"weir/proxy/wire"
 )
 
-// maxCSeq bounds what is said again in every answer, in bytes.
+// maxCSeq is the maximum length of the CSeq header in bytes. Every response repeats it.
 const maxCSeq = 64
 
-// methods are those that are answered.
+// methods lists the supported RTSP methods.
 var methods = strings.Split(proxy.RTSPMethods, ", ")
 
-// respond returns the answer to a request; nil if the user has written it.
+// respond returns the response to req, or nil if it has already been written.
 func (c *Conn) respond(ctx context.Context, req *wire.Request) (*wire.Response, error) {
 	if err := c.validate(req); err != nil {
 		return nil, err
@@ -48,14 +48,14 @@ func (c *Conn) respond(ctx context.Context, req *wire.Request) (*wire.Response, 
 	case "TEARDOWN":
 		return c.tearDown(req, s), nil
 	}
-	res := okResponse(req, s) // the others ask whether we are there (RFC 2326 §10.8); some keep their session alive by it
+	res := okResponse(req, s) // the remaining methods are keepalives (RFC 2326 §10.8)
 	if req.Method == "OPTIONS" {
 		res.Header.Add("Public", proxy.RTSPMethods)
 	}
 	return res, nil
 }
 
-// vet refuses what makes no sense, whatever it is about.
+// validate rejects requests that are invalid for any stream.
 func (c *Conn) validate(req *wire.Request) error {
 	if n := len(req.Header.Get("CSeq")); req.Header.Count("CSeq") != 1 || n == 0 || n > maxCSeq || req.Header.Count("Session") > 1 {
 		return c.badRequest(nil)
@@ -75,8 +75,8 @@ func (c *Conn) validate(req *wire.Request) error {
 	return nil
 }
 
-// isBlocksize reports whether packets are asked for of a size that there is (RFC 2326 §12.7), or of none.
-// Whatever it is, they stay as they are.
+// isBlocksize reports whether the Blocksize header is absent or a positive number (RFC 2326 §12.7). The server ignores
+// its value.
 func isBlocksize(h wire.Header) bool {
 	if h.Count("Blocksize") == 0 {
 		return true
@@ -85,8 +85,8 @@ func isBlocksize(h wire.Header) bool {
 	return err == nil && n > 0
 }
 
-// acceptsSDP reports whether a viewer can be told what a stream is (RFC 2326 §12.1). Where that cannot be
-// read he is.
+// acceptsSDP reports whether the Accept header allows application/sdp (RFC 2326 §12.1). A missing or unparsable header
+// does.
 func acceptsSDP(h wire.Header) bool {
 	header := strings.Join(h.Values("Accept"), ",")
 	for one := range SplitQuoted(header, ',') {
@@ -101,13 +101,13 @@ func acceptsSDP(h wire.Header) bool {
 	return strings.TrimSpace(header) == ""
 }
 
-// unreadable refuses what nobody can make sense of, and tells the gate.
+// badRequest reports a malformed request to admission control, and returns its refusal.
 func (c *Conn) badRequest(err error) error {
 	c.reportBadRequest()
 	return &proxy.Refusal{Reason: proxy.BadRequest, Err: err}
 }
 
-// ok is the answer to a request that went well; s may be nil.
+// okResponse returns a 200 response to req. s may be nil.
 func okResponse(req *wire.Request, s *Session) *wire.Response {
 	res := &wire.Response{Code: 200, Phrase: "OK", Header: make(wire.Header, 0, 8)}
 	res.Header.Add("CSeq", req.Header.Get("CSeq"))
@@ -117,8 +117,8 @@ func okResponse(req *wire.Request, s *Session) *wire.Response {
 	return res
 }
 
-// find finds the stream that a DESCRIBE or SETUP is about. It asks the gate about what that has not been asked
-// about.
+// findStream returns the stream of a DESCRIBE or SETUP. If the path or query has changed, it repeats the admission
+// check first.
 func (c *Conn) findStream(ctx context.Context, req *wire.Request) (Stream, error) {
 	if !isAbsolute(req) {
 		return nil, c.badRequest(errURL)
@@ -137,7 +137,7 @@ func (c *Conn) findStream(ctx context.Context, req *wire.Request) (Stream, error
 	return c.server.User.Describe(ctx, c, v)
 }
 
-// asksAnew reports whether a request is about another query than the gate has been asked about.
+// hasNewQuery reports whether v has a query that admission control has not checked, ignoring credentials.
 func (c *Conn) hasNewQuery(v *proxy.Viewer) bool {
 	query := c.viewer.Taken.Strip(v.Query)
 	return query != "" && query != c.viewer.Taken.Strip(c.viewer.Query)
@@ -156,7 +156,7 @@ func (c *Conn) describe(ctx context.Context, req *wire.Request) (*wire.Response,
 	return res, nil
 }
 
-// setUp adds a track to a session. One that is not named is the last one of the connection, or a new one.
+// setUp handles SETUP. Without a Session header, the track joins the connection's last session, or a new one.
 func (c *Conn) setUp(ctx context.Context, req *wire.Request, s *Session) (*wire.Response, error) {
 	st, err := c.findStream(ctx, req)
 	if err != nil {
@@ -185,9 +185,9 @@ func (c *Conn) setUp(ctx context.Context, req *wire.Request, s *Session) (*wire.
 	return res, nil
 }
 
-// choose takes the first transport of a SETUP that a viewer can have for a track; s is nil for a new session.
+// chooseTransport returns the first acceptable transport of a SETUP. s is nil for a new session.
 func (c *Conn) chooseTransport(st Stream, number int, s *Session, req *wire.Request) (*Transport, error) {
-	allowUDP := !c.viewer.Secure && st.Datagrams() // under TLS no media leaves in the clear
+	allowUDP := !c.viewer.Secure && st.Datagrams() // media of a TLS session must not leave unencrypted
 	caster, isMulticastSource := st.(MulticastSource)
 	policy := transportPolicy{tcp: true, udp: allowUDP && c.server.UDP != nil, multicast: allowUDP && isMulticastSource && caster.Casts()}
 	if s != nil {
@@ -198,7 +198,7 @@ func (c *Conn) chooseTransport(st Stream, number int, s *Session, req *wire.Requ
 	return policy.choose(strings.Join(req.Header.Values("Transport"), ","))
 }
 
-// sessionFor is the session that a track is for: s, or a new one if that is nil.
+// sessionFor returns s, or a new session if s is nil. For multicast it also fills in the track's group in t.
 func (c *Conn) sessionFor(ctx context.Context, s *Session, st Stream, number int, t *Transport) (_ *Session, err error) {
 	var cast MulticastStream
 	if t.Multicast {
@@ -215,7 +215,7 @@ func (c *Conn) sessionFor(ctx context.Context, s *Session, st Stream, number int
 	return s, nil
 }
 
-// granted is a transport as the answer has it.
+// transportHeader returns the Transport header of a SETUP response.
 func (c *Conn) transportHeader(t *Transport) string {
 	if t.TCP || t.Group != nil {
 		return t.String()
@@ -224,14 +224,15 @@ func (c *Conn) transportHeader(t *Transport) string {
 	return fmt.Sprintf("%s;server_port=%d-%d", t, port, port+1)
 }
 
-// takes reports why a session does not take another track, nil if it does, and what transport that can have.
+// checkNewTrack returns an error if the track cannot be added to the session. Otherwise it restricts policy to the
+// session's transport and its unused channels.
 func (s *Session) checkNewTrack(c *Conn, st Stream, number int, policy *transportPolicy) error {
 	s.backendMu.Lock()
 	defer s.backendMu.Unlock()
 	_, has := s.track(number)
 	switch {
 	case s.requested != st:
-		return &proxy.Refusal{Reason: proxy.NotFound} // or its stream has ended and begun anew
+		return &proxy.Refusal{Reason: proxy.NotFound} // or the stream has ended and restarted
 	case s.conn != c, s.playing.Load(), has:
 		return &proxy.Refusal{Reason: proxy.WrongState}
 	}
@@ -242,7 +243,7 @@ func (s *Session) checkNewTrack(c *Conn, st Stream, number int, policy *transpor
 	return nil
 }
 
-// track is what a SETUP has asked for.
+// newTrack returns the Track for a SETUP with the chosen transport.
 func (c *Conn) newTrack(number int, t *Transport, url string) Track {
 	track := Track{Number: number, Channel: t.Channels[0], Group: t.Group, url: trackURL(url, number)}
 	if !t.TCP {
@@ -254,7 +255,7 @@ func (c *Conn) newTrack(number int, t *Transport, url string) Track {
 	return track
 }
 
-// add has the user take a track, and makes a session known with its first one.
+// addTrack passes a track to the backend, and registers the session with its first track.
 func (s *Session) addTrack(ctx context.Context, t Track) error {
 	first, err := s.setUp(ctx, t)
 	if err != nil {
@@ -264,7 +265,7 @@ func (s *Session) addTrack(ctx context.Context, t Track) error {
 		s.end("ended while it was set up")
 		return &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: sweepInterval}
 	}
-	if s.udp && !s.multicast { // several players of one machine may be in a group
+	if s.udp && !s.multicast { // multicast clients on one host share the same ports
 		s.server.claimPorts(s, addrPort(t.RTP), addrPort(t.RTCP))
 	}
 	return nil
@@ -286,8 +287,8 @@ func addrPort(a *net.UDPAddr) netip.AddrPort {
 	return netip.AddrPortFrom(ap.Addr().Unmap(), ap.Port())
 }
 
-// play answers PLAY. Live is where everybody is: any Range plays from there, and a second PLAY changes
-// nothing. What is stored goes on elsewhere if the second one has a Range.
+// play handles PLAY. A live stream ignores Range, and a repeated PLAY changes nothing. For VOD, a repeated PLAY with a
+// Range seeks.
 func (c *Conn) play(ctx context.Context, req *wire.Request, s *Session) error {
 	if err := c.checkTarget(req, s); err != nil {
 		return err
@@ -296,7 +297,7 @@ func (c *Conn) play(ctx context.Context, req *wire.Request, s *Session) error {
 	defer s.backendMu.Unlock()
 	seeks := s.playRange != (NPTRange{}) && req.Header.Count("Range") > 0
 	switch {
-	case s.hasEnded(): // since it was named
+	case s.hasEnded(): // it ended after the lookup
 		return &proxy.Refusal{Reason: proxy.NoSession}
 	case s.playing.Load() && !seeks:
 		c.write(s.playResponse(req))
@@ -305,11 +306,12 @@ func (c *Conn) play(ctx context.Context, req *wire.Request, s *Session) error {
 	return s.Player.Play(ctx, c, req, func(span NPTRange, at []TrackStart) []byte {
 		s.playing.Store(true)
 		s.playRange, s.lastRTPInfo = span, s.rtpInfo(at)
-		return encode(make([]byte, 0, 512), s.playResponse(req)) // few are longer
+		return encode(make([]byte, 0, 512), s.playResponse(req)) // enough for most responses
 	})
 }
 
-// plays says where and how fast it plays, whatever was asked.
+// playResponse returns the response to PLAY. It states the actual range, and a scale and speed of 1.0, whatever the
+// client requested.
 func (s *Session) playResponse(req *wire.Request) *wire.Response {
 	res := okResponse(req, s)
 	res.Header.Add("Range", s.playRange.String())
@@ -322,9 +324,8 @@ func (s *Session) playResponse(req *wire.Request) *wire.Response {
 	return res
 }
 
-// rtpInfo tells the first sequence number of each track and the time stamps that
-// belong together (RFC 2326 §12.33). A track that has had no packet yet gets
-// none: players drop what is older than they were told.
+// rtpInfo returns the RTP-Info header (RFC 2326 §12.33). It omits seq and rtptime for a track without packets so far,
+// because players drop packets that precede the announced values.
 func (s *Session) rtpInfo(at []TrackStart) string {
 	var info []string
 	for i, start := range at {
@@ -341,7 +342,7 @@ func (s *Session) rtpInfo(at []TrackStart) string {
 	return strings.Join(info, ",")
 }
 
-// pause stops the media. The next PLAY begins anew.
+// pause handles PAUSE. Multicast sessions cannot be paused.
 func (c *Conn) pause(req *wire.Request, s *Session) (*wire.Response, error) {
 	if err := c.checkTarget(req, s); err != nil {
 		return nil, err
@@ -364,10 +365,10 @@ func (c *Conn) tearDown(req *wire.Request, s *Session) *wire.Response {
 	return okResponse(req, nil)
 }
 
-// about refuses a PLAY or PAUSE that is about another presentation than the session's, or about
-// one of its tracks only (RFC 2326 §10.5, §10.6).
+// checkTarget rejects a PLAY or PAUSE whose URL names another stream, or only one of the session's several tracks (RFC
+// 2326 §10.5, §10.6).
 func (c *Conn) checkTarget(req *wire.Request, s *Session) error {
-	path, _, err := proxy.RequestTarget(&wire.Request{Method: "SETUP", URL: req.URL}) // without a track's name
+	path, _, err := proxy.RequestTarget(&wire.Request{Method: "SETUP", URL: req.URL}) // strips the control
 	if err != nil {
 		return c.badRequest(err)
 	}

@@ -1,23 +1,21 @@
-// Package rtsp is the viewer's side of RTSP 1.0 (RFC 2326): it reads requests, knows sessions, chooses
-// transports and answers. What is played it asks its User, who also sends the media.
+// Package rtsp is an RTSP 1.0 server (RFC 2326). It parses requests, manages sessions, negotiates transports and
+// responds. A Backend provides the streams and sends their media.
 //
-//	front ──► Server.Serve ──► Conn ──► Session ──► User: Describe, SetUp; Player: Play, Pause, End
-//	               (the viewer's goroutine)             └── writes PLAY's 200, and media right behind it
+//	front ──► Conn.Serve ──► Session ──► Backend: Describe, SetUp
+//	     (one goroutine per client)      Player: Play, Pause, End
 //
-// A viewer who says nothing costs one goroutine, which waits for the next request with room for a usual one. All requests are
-// answered within 4 KB of stack, so large things such as a Transport go by pointer: Go would double the stack, and each
-// viewer have the larger one until the next garbage collection.
-// Nothing here waits for the viewer's socket: answers go to an Out.
+// An idle client costs one goroutine and a small read buffer. Every request is handled within 4 KB of stack, which is
+// why large values such as Transport are passed by pointer. A deeper call would double the goroutine's stack until the
+// next garbage collection. Responses go to a ResponseWriter, so handling a request never blocks on the client's socket.
 //
-// A session is its connection's. One over UDP outlives it, and may be named on another connection of the
-// same viewer; it ends when its viewer has given no word for a while.
+// A session belongs to the connection that created it. A session that plays over UDP outlives its connection, and the
+// same client may continue it on another. It ends when neither requests nor RTCP arrive for a timeout.
 //
-// It is not for publishing, nor for media: it knows channels and ports, and no packets but what viewers
-// send. Limits: 16 offers in a Transport field, 8 requests of a connection that are refused for what they
-// show.
+// The package does not support publishing. It accepts 16 transports in a Transport header, and closes a connection
+// after 8 requests that fail with 400, 401 or 403. A panic ends one connection or drops one datagram.
 //
-// Locks: Session.asking before Server.mu. The user is called with the first one held, and never with the
-// second one.
+// Lock order: Session.backendMu before Server.mu. The Backend and the Player may be called with the former held, but
+// never with the latter.
 package rtsp
 
 import (
@@ -37,94 +35,93 @@ import (
 	"weir/proxy/wire"
 )
 
-// A User knows what there is to be played. Errors are *proxy.Refusal, or ErrElsewhere.
+// A Backend provides the streams of a Server. Its errors are *proxy.Refusal or ErrOtherMode.
 type Backend interface {
-	// Describe finds what a DESCRIBE or SETUP is about. v is the viewer as that request has him, whom the gate
-	// has let in; what it has found is in c.Viewer: some may have nothing that is live. It may wait.
+	// Describe returns the stream for a DESCRIBE or SETUP, and may block. v describes that request, which admission
+	// control has allowed. c.Viewer holds the result of that check, such as a restriction to recordings.
 	Describe(ctx context.Context, c *Conn, v *proxy.Viewer) (Stream, error)
-	// SetUp takes another track of a session. With the first one it gives the session its Player.
+	// SetUp adds a track to a session. For the first track it must set s.Player.
 	SetUp(ctx context.Context, s *Session, t Track) error
 }
 
-// A Stream is what viewers set up and play. Streams are compared by ==.
+// A Stream is a live stream or VOD asset that clients can set up and play. Streams are compared with ==.
 type Stream interface {
-	Path() string                                              // canonical
-	Media() []sdp.Media                                        // by track
-	Describe(v *proxy.Viewer) (text []byte, extra wire.Header) // for the answer
+	Path() string                                              // canonical path
+	Media() []sdp.Media                                        // one per track
+	Describe(v *proxy.Viewer) (text []byte, extra wire.Header) // SDP, and extra response headers
 	SSRC(track int) uint32
-	Datagrams() bool // may it go over UDP?
+	Datagrams() bool // reports whether the stream may be sent over UDP
 }
 
-// A Player plays a session's media. It is asked one thing at a time, but for Heard.
+// A Player sends the media of one session. Calls are serialized, except for Heard.
 type Player interface {
-	// Play begins: what is live now, and what is stored where the viewer wants (From), or near there. What ok returns is the
-	// answer, which the Player writes to c, and the media behind it. It may wait. Without a call of ok it returns why, a
-	// *proxy.Refusal.
+	// Play starts a live stream at the present, or a VOD asset near PlayPosition. It may block. On success it calls ok,
+	// writes the response that ok returns to c, and then sends media. Otherwise it returns a *proxy.Refusal.
 	Play(ctx context.Context, c *Conn, req *wire.Request, ok func(NPTRange, []TrackStart) []byte) error
 	// Pause stops the media.
 	Pause()
-	// End gives back all that the session holds. It is called once, and does not wait for the viewer.
+	// End releases the session's resources. It is called once, and must not block on the client.
 	End(reason string)
-	// Heard takes RTCP that has come for the session over UDP, which is used until it returns. It is false
-	// for what makes no sense.
+	// Heard handles an RTCP packet that arrived over UDP, and reports whether it is valid. It must not retain pkt.
 	Heard(pkt []byte) bool
 }
 
-// An Out is where a connection's answers go, and the frames that come on it.
+// A ResponseWriter sends a connection's responses, and receives the interleaved frames from the client.
 type ResponseWriter interface {
-	io.WriteCloser // takes whole answers; neither waits for the viewer
-	// Finish returns when what was written has left, or the viewer has had a second to take it.
+	io.WriteCloser // Write takes one whole response; neither method blocks on the client
+	// Finish blocks until all written responses have been sent, for at most a second.
 	Finish()
 	Frame(*wire.Frame)
 }
 
-// A Start is where a track begins, for RTP-Info (RFC 2326 §12.33).
+// A TrackStart is the first sequence number and timestamp of a track, for RTP-Info (RFC 2326 §12.33).
 type TrackStart struct {
-	Known     bool // else nothing has come yet
+	Known     bool // false if the track has had no packet yet
 	Seq       uint16
 	Timestamp uint32
 }
 
 const (
-	// Timeout is how long a viewer over UDP may give no word while his connection is open.
+	// SessionTimeout ends a playing UDP session that receives neither requests nor RTCP while its connection is open.
 	SessionTimeout = 60 * time.Second
-	// Grace is how long once it has gone: receivers report every five seconds or so.
+	// OrphanTimeout replaces SessionTimeout once the connection is closed. Receivers send RTCP about every five
+	// seconds.
 	OrphanTimeout = 15 * time.Second
 )
 
-// look is how often sessions are looked at whose viewers may have gone.
+// sweepInterval is how often sessions are checked for timeouts.
 const sweepInterval = time.Second
 
-// A Server serves viewers' connections. Its fields are set before the first one.
+// A Server serves RTSP connections. Set its exported fields before the first connection.
 type Server struct {
 	User    Backend
 	Gate    proxy.Admitter
 	Log     *zap.Logger
-	Refused func(proxy.Reason) // is told of each request that is refused
-	Garbled func()             // is told of each datagram that makes no sense
-	UDP     *udp.Pair          // that media leaves from, and viewers report to; nil: no UDP
+	Refused func(proxy.Reason) // called for each refused request
+	Garbled func()             // called for each invalid RTCP datagram
+	UDP     *udp.Pair          // server ports for RTP and RTCP; nil disables UDP
 
-	orphanTimeout atomic.Int64 // ns
+	orphanTimeout atomic.Int64 // nanoseconds
 
 	mu       sync.Mutex
 	closed   bool
 	serving  sync.WaitGroup
 	conns    map[*Conn]struct{}
-	sessions map[string]*Session         // by id
-	ports    map[netip.AddrPort]*Session // by the viewer's address
+	sessions map[string]*Session         // by session ID
+	ports    map[netip.AddrPort]*Session // by the client's UDP address
 }
 
-// New returns a Server without its fields.
+// New returns a Server. The caller must set its exported fields.
 func New() *Server {
 	s := &Server{conns: map[*Conn]struct{}{}, sessions: map[string]*Session{}, ports: map[netip.AddrPort]*Session{}}
 	s.SetOrphanTimeout(OrphanTimeout)
 	return s
 }
 
-// SetGrace changes the Grace for those who give a word from here on.
+// SetOrphanTimeout overrides OrphanTimeout. It applies to each session from its next request or RTCP packet.
 func (s *Server) SetOrphanTimeout(d time.Duration) { s.orphanTimeout.Store(int64(d)) }
 
-// Orphans is how many sessions have lost the connection that made them.
+// Orphans returns the number of sessions whose original connection has closed.
 func (s *Server) Orphans() (n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -136,8 +133,8 @@ func (s *Server) Orphans() (n int) {
 	return n
 }
 
-// Run hears viewers over UDP, and ends sessions of those who say nothing. When ctx is done it ends all
-// connections and returns when they have ended.
+// Run reads the clients' UDP packets and expires idle sessions. When ctx is done, it closes all connections and waits
+// for them.
 func (s *Server) Run(ctx context.Context) {
 	var readers sync.WaitGroup
 	if s.UDP != nil {
@@ -155,8 +152,8 @@ func (s *Server) Run(ctx context.Context) {
 	}
 	s.close()
 	if s.UDP != nil {
-		s.UDP.RTP.SetReadDeadline(time.Unix(1, 0))  //nolint:errcheck // closed is as good
-		s.UDP.RTCP.SetReadDeadline(time.Unix(1, 0)) //nolint:errcheck // likewise
+		s.UDP.RTP.SetReadDeadline(time.Unix(1, 0))  //nolint:errcheck // a closed socket ends the reader too
+		s.UDP.RTCP.SetReadDeadline(time.Unix(1, 0)) //nolint:errcheck // a closed socket ends the reader too
 	}
 	readers.Wait()
 }
@@ -175,7 +172,7 @@ func (s *Server) close() {
 	s.serving.Wait()
 }
 
-// endSilent ends sessions over UDP whose viewers are connected and have said nothing for the time-out.
+// expireIdle ends playing UDP sessions that have a connection but have been idle for SessionTimeout.
 func (s *Server) expireIdle(now time.Time) {
 	s.mu.Lock()
 	var expired []*Session
@@ -190,7 +187,7 @@ func (s *Server) expireIdle(now time.Time) {
 	}
 }
 
-// enter takes a connection; false when the server has stopped.
+// addConn registers a connection. It returns false if the server has stopped.
 func (s *Server) addConn(c *Conn) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -209,22 +206,23 @@ func (s *Server) removeConn(c *Conn) {
 	s.serving.Done()
 }
 
-// named returns the session that a connection names in a request, nil for "". One that there is not, or that
-// is somebody else's, is refused alike: behind one address there may be many viewers.
+// lookupSession returns the session with the given ID and attaches c to it. It returns nil for an empty ID. An unknown
+// session and another client's session get the same error, because many clients may share one address.
 func (s *Server) lookupSession(c *Conn, id string) (*Session, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if id == "" {
-		for _, ss := range c.attached { // some players ask whether we are there, and name no session
+		for _, ss := range c.attached { // some players send keepalives without a Session header
 			ss.touch(time.Now())
 		}
 		return nil, nil
 	}
 	ss := s.sessions[id]
-	if ss == nil || ss.conn != c && !(ss.conn.disconnected && ss.udp && c.viewer.Same(ss.viewer)) { // over TCP it is about to end
+	// an orphaned TCP session is about to end
+	if ss == nil || ss.conn != c && !(ss.conn.disconnected && ss.udp && c.viewer.Same(ss.viewer)) {
 		return nil, &proxy.Refusal{Reason: proxy.NoSession}
 	}
-	if !slices.Contains(ss.conns, c) { // the viewer goes on over another connection
+	if !slices.Contains(ss.conns, c) { // the client continues the session on a new connection
 		ss.conns = append(ss.conns, c)
 		c.attached = append(c.attached, ss)
 	}
@@ -232,7 +230,7 @@ func (s *Server) lookupSession(c *Conn, id string) (*Session, error) {
 	return ss, nil
 }
 
-// add takes a session that has its first track; false if it has ended meanwhile.
+// addSession registers a session after its first SETUP. It returns false if the session or its connection has ended.
 func (s *Server) addSession(ss *Session) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -246,8 +244,8 @@ func (s *Server) addSession(ss *Session) bool {
 	return true
 }
 
-// claim gives a viewer's UDP addresses to a session. Another one that has them is of a viewer who has gone
-// without a word, or has begun anew: two cannot receive there.
+// claimPorts assigns a client's UDP addresses to a session. It ends any other session with one of these addresses,
+// because that client must have vanished or restarted.
 func (s *Server) claimPorts(to *Session, addrs ...netip.AddrPort) {
 	var old []*Session
 	s.mu.Lock()

@@ -13,42 +13,42 @@ import (
 	"weir/proxy/moment"
 )
 
-// A Session is an RTSP session: a viewer of one stream.
+// A Session is an RTSP session: one client playing one stream.
 type Session struct {
 	Stream Stream
-	Player Player // the user's, from its first SetUp on
+	Player Player // set by the Backend at the first SETUP
 
-	requested Stream // by the viewer: by multicast, Stream may be made of it
+	requested Stream // the stream in the request URL; for multicast, Stream may be derived from it
 	id        string
 	server    *Server
-	conn      *Conn         // that made it; over TCP its media goes there
-	viewer    *proxy.Viewer // as the gate has let him in
+	conn      *Conn         // created the session, and carries its media if it is interleaved
+	viewer    *proxy.Viewer // the client, as admission control checked it
 	udp       bool
-	multicast bool // by multicast, which is UDP as well
+	multicast bool // implies udp
 
 	playing        atomic.Bool
-	lastSeen       moment.Time // the viewer's last word
-	orphanDeadline moment.Time // how long that lasts once his connection has gone
+	lastSeen       moment.Time // time of the last request or UDP packet
+	orphanDeadline moment.Time // when the session expires if it has no connection
 
-	backendMu   sync.Mutex // held while the user is asked; guards what follows
+	backendMu   sync.Mutex // serializes calls of the Backend and the Player; guards the next three fields
 	tracks      []Track
-	playRange   NPTRange // what the last PLAY plays
-	lastRTPInfo string   // its RTP-Info
+	playRange   NPTRange // Range of the last PLAY response
+	lastRTPInfo string   // RTP-Info of the last PLAY response
 
 	// Guarded by Server.mu.
-	conns []*Conn          // open ones on which its viewer speaks of it
-	ports []netip.AddrPort // the viewer's, that it has claimed
+	conns []*Conn          // open connections that have referred to the session
+	ports []netip.AddrPort // the client's UDP addresses, as keys of Server.ports
 	ended bool
 }
 
-// A Track is a track that a viewer has set up.
+// A Track is a track that a client has set up.
 type Track struct {
-	Number    int             // in the order of the description
-	Channel   int             // interleaved, for RTP; the next one is for RTCP
-	RTP, RTCP *net.UDPAddr    // the viewer's; nil over TCP
-	Group     *MulticastGroup // that the viewer joins; nil without multicast
+	Number    int             // index in the SDP
+	Channel   int             // interleaved RTP channel; RTCP uses the next one
+	RTP, RTCP *net.UDPAddr    // the client's addresses; nil for TCP
+	Group     *MulticastGroup // nil for unicast
 
-	url string // as SETUP wrote it, for RTP-Info
+	url string // the SETUP URL, for RTP-Info
 }
 
 func newSession(c *Conn, st Stream, udp bool) *Session {
@@ -57,29 +57,30 @@ func newSession(c *Conn, st Stream, udp bool) *Session {
 	return s
 }
 
-// Conn is the connection that made the session.
+// Conn returns the connection that created the session.
 func (s *Session) Conn() *Conn { return s.conn }
 
-// Viewer is who the gate has let in.
+// Viewer returns the client, as admission control checked it.
 func (s *Session) Viewer() *proxy.Viewer { return s.viewer }
 
-// Casts reports whether the viewer is in a group.
+// IsMulticast reports whether the session uses multicast.
 func (s *Session) IsMulticast() bool { return s.multicast }
 
-// Connected reports whether there is a connection on which its viewer speaks of it.
+// Connected reports whether the session is attached to an open connection.
 func (s *Session) Connected() bool {
 	s.server.mu.Lock()
 	defer s.server.mu.Unlock()
 	return len(s.conns) > 0
 }
 
-// word notes that the viewer lives.
+// touch resets the session's timeouts.
 func (s *Session) touch(now time.Time) {
 	s.lastSeen.Store(now)
 	s.orphanDeadline.Store(now.Add(time.Duration(s.server.orphanTimeout.Load())))
 }
 
-// Hear takes what the viewer has sent to a group, as Server does what comes over UDP.
+// ReceiveRTCP handles an RTCP packet from the client, such as one sent to a multicast group. A panic in the Player
+// drops only that packet.
 func (s *Session) ReceiveRTCP(pkt []byte) {
 	defer proxy.Recover(s.server.Log, proxy.ScopeRTSP, nil)
 	s.touch(time.Now())
@@ -88,22 +89,22 @@ func (s *Session) ReceiveRTCP(pkt []byte) {
 	}
 }
 
-// Rest tells that what was played has come to its end: the next PLAY begins anew.
+// MarkStopped records that playback has reached its end, so that the next PLAY starts it again.
 func (s *Session) MarkStopped() { s.playing.Store(false) }
 
-// Close ends a session from the edge's side, and the connections on which its viewer speaks of it.
+// Close ends the session and closes the connections attached to it.
 func (s *Session) Close(reason string) { s.closeExcept(nil, reason) }
 
-// closeBut is Close, and leaves one connection open.
+// closeExcept is like Close, but leaves the connection open untouched.
 func (s *Session) closeExcept(open *Conn, reason string) {
 	for _, c := range s.end(reason) {
 		if c != open {
-			c.Out.Close() //nolint:errcheck // its reader finds out
+			c.Out.Close() //nolint:errcheck // the read loop handles the close
 		}
 	}
 }
 
-// end ends a session, once. It returns the connections on which its viewer speaks of it.
+// end ends the session and returns the connections that were attached to it. Later calls return nil.
 func (s *Session) end(reason string) []*Conn {
 	srv := s.server
 	srv.mu.Lock()
@@ -140,14 +141,14 @@ func (s *Session) endPlayer(reason string) {
 	}
 }
 
-// hasEnded reports whether the Player has been told of the end, or is about to be once it is asked nothing else.
+// hasEnded reports whether end has been called. Player.End may still be waiting for backendMu.
 func (s *Session) hasEnded() bool {
 	s.server.mu.Lock()
 	defer s.server.mu.Unlock()
 	return s.ended
 }
 
-// track returns a track that has been set up.
+// track returns the track with SDP index n, if it has been set up.
 func (s *Session) track(n int) (Track, bool) {
 	i := slices.IndexFunc(s.tracks, func(t Track) bool { return t.Number == n })
 	if i < 0 {

@@ -11,7 +11,7 @@ import (
 	"weir/proxy/wire"
 )
 
-// connOf is a connection of a viewer, by hand.
+// fakeConn returns a Conn for the given client that has no real connection.
 func fakeConn(s *Server, path, subject, addr string) *Conn {
 	v := &proxy.Viewer{Path: path, Subject: subject, Addr: netip.MustParseAddrPort(addr)}
 	near, far := net.Pipe()
@@ -19,7 +19,7 @@ func fakeConn(s *Server, path, subject, addr string) *Conn {
 	return &Conn{server: s, viewer: v, Out: &connWriter{Conn: far}}
 }
 
-// playingOn is a session over UDP that was made on a connection.
+// playingSession registers a session on c that plays over UDP.
 func playingSession(c *Conn) (*Session, *fakePlayer) {
 	p := &fakePlayer{}
 	s := newSession(c, nil, true)
@@ -29,8 +29,8 @@ func playingSession(c *Conn) (*Session, *fakePlayer) {
 	return s, p
 }
 
-// A session is its connection's, and then the same viewer's. What nobody has and what
-// is another's look the same.
+// Only the owning connection may use a session, or after its disconnect another connection of the same client. Unknown
+// sessions and those of other clients get the same error.
 func TestLookupSession(t *testing.T) {
 	server := New()
 	owner := fakeConn(server, "/cam", "ann", "10.0.0.1:1")
@@ -43,11 +43,11 @@ func TestLookupSession(t *testing.T) {
 	}
 	same := fakeConn(server, "/cam", "ann", "10.0.0.1:2")
 	f(owner, s.id, s, true)
-	f(same, s.id, nil, false) // the other one is there
+	f(same, s.id, nil, false) // the owner is still connected
 	f(same, "", nil, true)
 	f(same, "unknown", nil, false)
 	owner.detachSessions("gone")
-	s.udp = false // as if it had not been ended yet
+	s.udp = false // a TCP session that has not been ended yet
 	f(same, s.id, nil, false)
 	s.udp = true
 	f(same, s.id, s, true)
@@ -60,12 +60,13 @@ func TestLookupSession(t *testing.T) {
 	s.end("test")
 	s.end("again")
 	f(same, s.id, nil, false)
-	if server.addSession(s) || len(server.sessions) != 0 || p.endReason() != "test" { // answered when it had ended
+	// an ended session is not registered
+	if server.addSession(s) || len(server.sessions) != 0 || p.endReason() != "test" {
 		t.Errorf("%d left behind, ended by %q", len(server.sessions), p.endReason())
 	}
 }
 
-// A viewer's port is that of the last session who wants it.
+// A new session with the same client port ends the previous session.
 func TestNewSessionTakesOverPorts(t *testing.T) {
 	server := New()
 	port := netip.MustParseAddrPort("10.0.0.1:5000")
@@ -81,7 +82,7 @@ func TestNewSessionTakesOverPorts(t *testing.T) {
 	back := fakeConn(server, "/cam", "", "10.0.0.1:3")
 	_, out := net.Pipe()
 	back.Out = &connWriter{Conn: out}
-	server.lookupSession(back, next.id) //nolint:errcheck // who carries on may then begin anew
+	server.lookupSession(back, next.id) //nolint:errcheck // attaches the new connection
 	anew, _ := playingSession(back)
 	server.claimPorts(anew, port)
 	if err := out.SetDeadline(time.Time{}); stays.endReason() == "" || err != nil {
@@ -93,8 +94,8 @@ func TestNewSessionTakesOverPorts(t *testing.T) {
 	}
 }
 
-// A session over UDP outlives its connection as long as its viewer reports or goes on over
-// another connection, and then by the grace.
+// A UDP session outlives its connection while RTCP arrives or another connection is attached, and then ends after
+// OrphanTimeout.
 func TestOrphanLivesWhileClientReports(t *testing.T) {
 	f := func(what string, keepAlive func(s *Session)) {
 		t.Helper()
@@ -127,19 +128,19 @@ func TestOrphanLivesWhileClientReports(t *testing.T) {
 	})
 	f("another connection", func(s *Session) {
 		other := fakeConn(s.server, "/cam", "", "10.0.0.1:2")
-		s.server.lookupSession(other, s.id) //nolint:errcheck // it would end too soon
+		s.server.lookupSession(other, s.id) //nolint:errcheck // a failure ends the session too early
 		time.Sleep(100 * OrphanTimeout)
 		other.detachSessions("gone, too")
 	})
 }
 
-// A viewer who is connected and plays over UDP has the time-out; one who has paused may be silent.
+// A connected client that plays over UDP times out after SessionTimeout. A paused one does not.
 func TestIdleSessionTimesOut(t *testing.T) {
 	server := New()
 	c := fakeConn(server, "/cam", "", "10.0.0.1:1")
 	s, p := playingSession(c)
 	s.lastSeen.Store(time.Time{})
-	server.lookupSession(c, "") //nolint:errcheck // a request that names no session is a word, too
+	server.lookupSession(c, "") //nolint:errcheck // a request without a Session header counts as a keepalive
 	server.expireIdle(time.Now().Add(SessionTimeout - time.Second))
 	s.playing.Store(false)
 	server.expireIdle(time.Now().Add(2 * SessionTimeout))
@@ -153,7 +154,7 @@ func TestIdleSessionTimesOut(t *testing.T) {
 	}
 }
 
-// Requests that are read behind the end of a connection make no session, which could outlive it over UDP.
+// Requests that are read after End create no session, which over UDP could outlive the connection.
 func TestNoSessionAfterConnEnds(t *testing.T) {
 	c := fakeConn(New(), "/cam", "", "10.0.0.1:1")
 	_, before := playingSession(c)
@@ -163,7 +164,7 @@ func TestNoSessionAfterConnEnds(t *testing.T) {
 	}
 }
 
-// A PLAY that names a session just before it ends finds none.
+// A PLAY fails if its session ends between the lookup and the call of the Player.
 func TestNoPlayAfterSessionEnds(t *testing.T) {
 	c := fakeConn(New(), "/cam", "", "10.0.0.1:1")
 	s := newSession(c, newFakeBackend(t, "/cam").streams["/cam"], true)
@@ -176,7 +177,7 @@ func TestNoPlayAfterSessionEnds(t *testing.T) {
 	}
 }
 
-// What does not play over UDP ends with its connection.
+// Paused sessions and TCP sessions end with their connection.
 func TestSessionEndsWithConnection(t *testing.T) {
 	c := fakeConn(New(), "/cam", "", "10.0.0.1:1")
 	_, stays := playingSession(c)

@@ -11,37 +11,36 @@ import (
 	"weir/proxy"
 )
 
-// maxOffers bounds how many transports a viewer may offer.
+// maxOffers is the maximum number of transports in a Transport header.
 const maxOffers = 16
 
-// errOffer is a transport that is for us and cannot be read.
+// errOffer reports a missing transport, or a supported one with invalid parameters.
 var errOffer = errors.New("transport not understood")
 
-// None stands for ports or channels that nobody has named.
+// NoPair is the value of Transport.Ports and Transport.Channels if the parameter is absent.
 var NoPair = [2]int{-1, -1}
 
-// A Transport is one offer or answer of a Transport field (RFC 2326 §12.39).
+// A Transport is one transport specification of a Transport header (RFC 2326 §12.39).
 type Transport struct {
-	Profile     string // "RTP/AVP", "RTP/SAVPF" … as written, without the lower part
-	Lower       string // "/UDP", "/TCP" as written, or ""
+	Profile     string // protocol and profile as written, such as "RTP/AVP"
+	Lower       string // lower transport as written: "/UDP", "/TCP" or ""
 	TCP         bool
 	Multicast   bool
-	Publishes   bool            // its mode is not PLAY
-	Garbled     bool            // ports or channels make no sense
-	Ports       [2]int          // the viewer's, for RTP and RTCP
-	Channels    [2]int          // interleaved ones, likewise
-	Destination string          // "" if none is named
-	Group       *MulticastGroup // of a multicast that has been taken
-	Kept        []string        // parameters that a relay passes on as they came: mode, ssrc, unknown ones
+	Publishes   bool            // the mode is not PLAY
+	Garbled     bool            // the ports or channels are invalid
+	Ports       [2]int          // client_port, for RTP and RTCP
+	Channels    [2]int          // interleaved channels, for RTP and RTCP
+	Destination string          // empty if absent
+	Group       *MulticastGroup // set once multicast has been chosen
+	Kept        []string        // parameters that a relay forwards unchanged: mode, ssrc and unknown ones
 }
 
-// between are parameters that are true between two neighbours only. The last
-// two are RFC 7826's.
+// hopByHopParams are the Transport parameters that apply to one hop only. The last two are from RFC 7826.
 var hopByHopParams = []string{"unicast", "multicast", "destination", "source", "interleaved", "client_port",
 	"server_port", "port", "ttl", "layers", "dest_addr", "src_addr"}
 
-// ParseTransports returns the transports of a field in order of preference. What is none is left
-// out.
+// ParseTransports parses a Transport header into its specifications, in order of preference. It skips those with an
+// invalid protocol.
 func ParseTransports(header string) (all []Transport) {
 	for text := range SplitQuoted(header, ',') {
 		all = append(all, Transport{Ports: NoPair, Channels: NoPair})
@@ -52,9 +51,9 @@ func ParseTransports(header string) (all []Transport) {
 	return all
 }
 
-// parse reads one offer into t; false for what is none.
+// parse parses one transport specification into t, and reports whether its protocol is valid.
 func (t *Transport) parse(text string) bool {
-	spec, parameters, _ := strings.Cut(text, ";") // nothing is quoted in what spec takes
+	spec, parameters, _ := strings.Cut(text, ";") // the protocol contains no quotes
 	if !t.parseSpec(strings.Trim(spec, " \t")) {
 		return false
 	}
@@ -79,19 +78,18 @@ func (t *Transport) parse(text string) bool {
 			t.Kept = append(t.Kept, p)
 		}
 	}
-	// Some servers fill in ports of 0 where there are channels: what does not
-	// matter there may be wrong.
+	// Some servers send ports of 0 along with interleaved channels, so only the pair that the transport uses must be
+	// valid.
 	t.Garbled = t.TCP && !channels || !t.TCP && !ports
 	return true
 }
 
-// plain reports whether every reader sees one parameter where we do, whatever he
-// makes of quotes.
+// isUnambiguous reports whether every parser sees p as one parameter, however it handles quotes.
 func isUnambiguous(p string) bool {
 	return !strings.ContainsAny(p, ";,") && strings.Count(p, `"`)%2 == 0
 }
 
-// spec reads "RTP/AVP/TCP".
+// parseSpec parses a transport protocol such as "RTP/AVP/TCP".
 func (t *Transport) parseSpec(s string) bool {
 	p := strings.Split(s, "/")
 	if len(p) < 2 || len(p) > 3 || slices.Contains(p, "") || strings.ContainsAny(s, " \t\"=") {
@@ -103,7 +101,7 @@ func (t *Transport) parseSpec(s string) bool {
 	return t.TCP || t.Lower == "" || strings.EqualFold(t.Lower, "/UDP")
 }
 
-// pair reads "4-5"; "4" stands for the same.
+// parsePair parses a port or channel range such as "4-5". A single "4" means the same.
 func parsePair(s string, least, most int) ([2]int, bool) {
 	first, second, two := strings.Cut(s, "-")
 	a, err := strconv.ParseUint(strings.TrimSpace(first), 10, 16)
@@ -117,8 +115,8 @@ func parsePair(s string, least, most int) ([2]int, bool) {
 	return [2]int{int(a), int(b)}, true
 }
 
-// SplitQuoted yields what is between separators, trimmed. Quoted strings may
-// hold separators; one that does not end holds all that follows.
+// SplitQuoted yields the trimmed parts of s between separators. It ignores separators inside quotes, and an
+// unterminated quote extends to the end of s.
 func SplitQuoted(s string, sep byte) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		start, quoted := 0, false
@@ -139,7 +137,7 @@ func SplitQuoted(s string, sep byte) iter.Seq[string] {
 	}
 }
 
-// String is a transport that has been taken, as a field: a form that every player reads.
+// String formats a chosen transport as a Transport header, in a form that all players accept.
 func (t Transport) String() string {
 	if t.Group != nil {
 		return fmt.Sprintf("RTP/AVP;multicast;destination=%s;source=%s;port=%d-%d;ttl=%d", t.Group.Addr, t.Group.Source, t.Ports[0], t.Ports[1], t.Group.TTL)
@@ -150,14 +148,14 @@ func (t Transport) String() string {
 	return fmt.Sprintf("RTP/AVP;unicast;client_port=%d-%d", t.Ports[0], t.Ports[1])
 }
 
-// A choice is what offers can be taken.
+// A transportPolicy lists the transports that a SETUP may choose.
 type transportPolicy struct {
 	udp, tcp, multicast bool
-	used                []int // the first interleaved channels of the session's other tracks
+	used                []int // RTP channels of the session's other tracks
 }
 
-// take returns the first offer of a field that can be had. The refusal says whether there is none, or
-// only such as make no sense.
+// choose returns the first acceptable transport in a Transport header. It fails with 461 if none is supported, and with
+// 400 if the supported ones are invalid.
 func (c transportPolicy) choose(header string) (*Transport, error) {
 	n := 0
 	for text := range SplitQuoted(header, ',') {
@@ -183,7 +181,7 @@ func (c transportPolicy) choose(header string) (*Transport, error) {
 	return nil, refusal
 }
 
-// has reports whether there is such a transport.
+// allows reports whether the policy permits t's lower transport and delivery.
 func (c transportPolicy) allows(t *Transport) bool {
 	switch {
 	case t.Multicast:
@@ -194,10 +192,10 @@ func (c transportPolicy) allows(t *Transport) bool {
 	return c.udp
 }
 
-// settle checks the numbers of an offer, and chooses them where the viewer has not.
+// assignNumbers validates the ports or channels of t. If the client named no channels, it picks free ones.
 func (c transportPolicy) assignNumbers(t *Transport) bool {
 	switch {
-	case t.Multicast: // the stream has its group and ports, whatever the viewer names
+	case t.Multicast: // the server chooses the group and its ports
 		return true
 	case t.Garbled:
 		return false
@@ -213,7 +211,7 @@ func (c transportPolicy) assignNumbers(t *Transport) bool {
 	return t.Channels[1] == t.Channels[0]+1 && t.Channels[1] <= 255 && !c.isChannelUsed(t.Channels[0])
 }
 
-// taken reports whether a channel or the next one is another track's.
+// isChannelUsed reports whether another track uses channel ch or ch+1.
 func (c transportPolicy) isChannelUsed(ch int) bool {
 	return slices.ContainsFunc(c.used, func(used int) bool { return used-ch <= 1 && ch-used <= 1 })
 }

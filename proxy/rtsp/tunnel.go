@@ -12,32 +12,32 @@ import (
 	"time"
 )
 
-// TunnelType is what both halves of a tunnel say that they carry.
+// TunnelContentType is the content type of both legs of an RTSP-over-HTTP tunnel.
 const TunnelContentType = "application/x-rtsp-tunnelled"
 
-// TunnelHead is the answer to the GET of a tunnel. The other half is never answered.
+// TunnelResponse is the response header for a tunnel's GET. The POST gets no response.
 const TunnelResponse = "HTTP/1.0 200 OK\r\nServer: Weir\r\nConnection: close\r\nCache-Control: no-store\r\nPragma: no-cache\r\n" +
 	"Content-Type: " + TunnelContentType + "\r\n\r\n"
 
-// errNoTunnel is a POST without its GET, or a GET whose name another one has.
+// errNoTunnel reports a POST without a matching GET, or a GET whose cookie is in use.
 var errNoTunnel = errors.New("no such half of a tunnel")
 
-// Tunnels are the viewers who speak RTSP over HTTP, as QuickTime began it and players behind firewalls do: what
-// goes to them is the endless answer to a GET, and what they say comes in the body of a POST on another
-// connection, in base64. Both name the same cookie.
+// A TunnelRegistry pairs the legs of RTSP-over-HTTP tunnels, which QuickTime introduced for players behind firewalls.
+// The server sends in the response to a GET, and the client sends base64 in the body of a POST on another connection.
+// Both carry the same session cookie. The zero value is ready to use.
 type TunnelRegistry struct {
 	mu   sync.Mutex
 	open map[tunnelKey]*Tunnel
 }
 
-// A tunnelName is of one viewer: cookies of others may be the same.
+// A tunnelKey identifies a tunnel. It includes the address, because different clients may choose the same cookie.
 type tunnelKey struct {
 	from   netip.Addr
 	cookie string
 }
 
-// Open makes a tunnel of the connection of a GET. TunnelHead is to be written to it first, and not before: players
-// send their POST as soon as they have that.
+// Open registers a tunnel for the connection of a GET. The caller must write TunnelResponse only afterwards, because
+// players send their POST as soon as they receive it.
 func (ts *TunnelRegistry) Open(from netip.Addr, cookie string, get net.Conn) (*Tunnel, error) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
@@ -53,8 +53,8 @@ func (ts *TunnelRegistry) Open(from netip.Addr, cookie string, get net.Conn) (*T
 	return t, nil
 }
 
-// Join gives a tunnel the connection of a POST, which is the tunnel's from there on; body is what comes behind
-// its header. Players may end one POST and begin another, which is read when the one before has said all.
+// Join adds the connection of a POST to its tunnel, which then owns it. body reads what follows the request header.
+// Players may start further POSTs, which are read in order.
 func (ts *TunnelRegistry) Join(from netip.Addr, cookie string, post net.Conn, body io.Reader) error {
 	ts.mu.Lock()
 	t := ts.open[tunnelKey{from, cookie}]
@@ -65,23 +65,23 @@ func (ts *TunnelRegistry) Join(from netip.Addr, cookie string, post net.Conn, bo
 	return nil
 }
 
-// A Tunnel is a connection over HTTP. It is written to by its GET, and read from by its POSTs.
+// A Tunnel is a net.Conn for RTSP over HTTP. Writes go to the GET connection, and reads come from the POST connections.
 type Tunnel struct {
-	net.Conn // the GET's
+	net.Conn // the GET connection
 	registry *TunnelRegistry
 	key      tunnelKey
 
 	mu       sync.Mutex
-	posts    []*postBody // in the order in which they came; the first one is read from
-	deadline time.Time   // the read deadline
+	posts    []*postBody // oldest first; Read uses the first
+	deadline time.Time   // for reads
 	closed   bool
 }
 
 const (
-	// maxPosts is how many POSTs a tunnel has at once: the one that is read, and those that have come since.
+	// maxPosts is the maximum number of open POSTs per tunnel.
 	maxPosts = 4
-	// lastWords is how long a POST may be silent that has a successor. One that has ended is read to its end at
-	// once; a network that has gone may have left it open.
+	// stalePostTimeout is how long a POST may be idle while a newer one waits. A network failure may have left the old
+	// one open.
 	stalePostTimeout = time.Second
 )
 
@@ -100,8 +100,8 @@ func (t *Tunnel) Read(b []byte) (int, error) {
 	}
 }
 
-// upload returns what is read from. While there is none it waits for the next one, or the end of the GET, on
-// which nothing else is to come.
+// currentPost returns the POST to read from. If there is none, it blocks in a read of the GET connection, which ends
+// when that closes or when addPost interrupts it.
 func (t *Tunnel) currentPost() (*postBody, error) {
 	var ignored [64]byte
 	for {
@@ -114,18 +114,18 @@ func (t *Tunnel) currentPost() (*postBody, error) {
 	}
 }
 
-// first is the POST to be read from, nil for none.
+// firstPost returns the oldest POST, or nil, and applies the read deadline.
 func (t *Tunnel) firstPost() *postBody {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.applyDeadline() //nolint:errcheck // the read says it
+	t.applyDeadline() //nolint:errcheck // the read reports it
 	if len(t.posts) == 0 {
 		return nil
 	}
 	return t.posts[0]
 }
 
-// arm sets the deadline of what is read from; mu is held.
+// applyDeadline sets the read deadline on the connection that Read uses. t.mu must be held.
 func (t *Tunnel) applyDeadline() error {
 	switch len(t.posts) {
 	case 0:
@@ -136,21 +136,21 @@ func (t *Tunnel) applyDeadline() error {
 	return t.posts[0].SetReadDeadline(time.Now().Add(stalePostTimeout))
 }
 
-// succeeded reports whether another POST has come behind the one that is read from.
+// hasNextPost reports whether a newer POST is waiting.
 func (t *Tunnel) hasNextPost() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return len(t.posts) > 1
 }
 
-// woken reports whether a read of the GET has ended because a POST has come.
+// isWakeup reports whether a read of the GET connection failed because addPost interrupted it.
 func (t *Tunnel) isWakeup(err error) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return errors.Is(err, os.ErrDeadlineExceeded) && len(t.posts) > 0
 }
 
-// take adds a POST; false if the tunnel is closed, or has too many.
+// addPost queues a POST. It returns false if the tunnel is closed or has maxPosts already.
 func (t *Tunnel) addPost(post *postBody) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -158,12 +158,12 @@ func (t *Tunnel) addPost(post *postBody) bool {
 		return false
 	}
 	t.posts = append(t.posts, post)
-	t.applyDeadline()                       //nolint:errcheck // the read says it
-	t.Conn.SetReadDeadline(time.Unix(1, 0)) //nolint:errcheck // who waits there looks again
+	t.applyDeadline()                       //nolint:errcheck // the read reports it
+	t.Conn.SetReadDeadline(time.Unix(1, 0)) //nolint:errcheck // wakes currentPost
 	return true
 }
 
-// drop ends the POST that was read from.
+// dropPost closes and removes the oldest POST.
 func (t *Tunnel) dropPost(post *postBody) {
 	post.Close() //nolint:errcheck // it has ended
 	t.mu.Lock()
@@ -196,23 +196,23 @@ func (t *Tunnel) Close() error {
 	posts := slices.Clone(t.posts)
 	t.mu.Unlock() // closing a TLS connection may block
 	for _, post := range posts {
-		post.Close() //nolint:errcheck // it only brings requests
+		post.Close() //nolint:errcheck // it is only read from
 	}
 	return t.Conn.Close()
 }
 
-// errBase64 is wrapped in what a POST brings that cannot be read.
+// errBase64 reports a POST body that is not valid base64.
 var errBase64 = errors.New("tunnel: not base64")
 
-// An upload is a POST's connection, whose body is read in the clear. Each message in it may be encoded by
-// itself: there may be padding anywhere.
+// A postBody decodes the base64 body of a tunnel's POST. Clients may encode each message separately, so padding can
+// occur anywhere.
 type postBody struct {
 	net.Conn
 	body    io.Reader
-	quantum [4]byte // of base64
-	n       int     // how much of it has come
-	decoded [3]byte // what a group holds, and is not read yet
-	left    []byte  // of clear
+	quantum [4]byte // the current base64 quantum
+	n       int     // bytes in quantum
+	decoded [3]byte // the last decoded quantum
+	left    []byte  // unread part of decoded
 }
 
 // Read implements io.Reader.
@@ -223,7 +223,7 @@ func (u *postBody) Read(b []byte) (int, error) {
 	total := copy(b, u.left)
 	u.left = u.left[total:]
 	var raw [1024]byte
-	for total == 0 { // a group at least, and no more than there is room for
+	for total == 0 { // read at least one quantum, and no more than fits in b
 		n, err := u.body.Read(raw[:min(len(raw), 4*max(1, len(b)/3)-u.n)])
 		for _, x := range raw[:n] {
 			if x == '\r' || x == '\n' {
@@ -242,7 +242,7 @@ func (u *postBody) Read(b []byte) (int, error) {
 			total += done
 			u.left = u.decoded[done:size]
 		}
-		if err != nil && total == 0 { // else it comes again
+		if err != nil && total == 0 { // otherwise the next Read returns it again
 			return 0, err
 		}
 	}

@@ -16,8 +16,8 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// A viewer's POSTs are read in turn, each to its end, however soon the next one comes. One that a network has left open
-// holds nobody up for long, and the deadline is that of the tunnel whatever is read from.
+// POSTs are read in order, each to its end. One that stays open delays the next by only stalePostTimeout, and the
+// tunnel's read deadline applies to whichever connection is being read.
 func TestTunnelReadsPostsInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var all TunnelRegistry
@@ -44,7 +44,7 @@ func TestTunnelReadsPostsInOrder(t *testing.T) {
 		if took := time.Since(began); took != stalePostTimeout {
 			t.Errorf("took %v, want %v", took, stalePostTimeout)
 		}
-		time.AfterFunc(time.Second, func() { tunnel.SetReadDeadline(time.Now().Add(2 * time.Second)) }) //nolint:errcheck // the read says it
+		time.AfterFunc(time.Second, func() { tunnel.SetReadDeadline(time.Now().Add(2 * time.Second)) }) //nolint:errcheck // the read reports it
 		time.AfterFunc(2*time.Second, func() { last.Close() })
 		began = time.Now()
 		if n, err := tunnel.Read(got); !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(began) != 3*time.Second {
@@ -53,7 +53,7 @@ func TestTunnelReadsPostsInOrder(t *testing.T) {
 	})
 }
 
-// What was encoded comes out, whatever the pieces in which it comes and is read, and wherever there is padding.
+// FuzzPostBody checks that decoding is independent of read sizes and of padding between messages.
 func FuzzPostBody(f *testing.F) {
 	f.Add("OPTIONS * RTSP/1.0\r\n", "CSeq: 1\r\n\r\n", uint16(1))
 	f.Add("", "\x00", uint16(700))

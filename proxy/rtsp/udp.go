@@ -8,12 +8,11 @@ import (
 	"time"
 )
 
-// maxReport is the longest report of a viewer that is looked at, in bytes.
+// maxRTCPSize is the size in bytes at which a client's datagrams are truncated.
 const maxRTCPSize = 1500
 
-// hear reads what viewers send to a port that media leaves from, until it is closed or its time is over.
-// Whatever comes is a word of theirs: to the port for RTP they send packets that only open the way through
-// a router.
+// readUDP reads the clients' datagrams from a server port until it is closed or its deadline passes. Every datagram
+// counts as a keepalive, including the NAT hole-punching packets that clients send to the RTP port.
 func (s *Server) readUDP(port *net.UDPConn, reports bool) {
 	b := make([]byte, maxRTCPSize)
 	for {
@@ -21,7 +20,7 @@ func (s *Server) readUDP(port *net.UDPConn, reports bool) {
 		switch {
 		case errors.Is(err, net.ErrClosed), errors.Is(err, os.ErrDeadlineExceeded):
 			return
-		case err != nil: // what the last datagram met with
+		case err != nil: // such as an ICMP error for an earlier datagram
 			continue
 		}
 		switch ss := s.sessionAt(netip.AddrPortFrom(from.Addr().Unmap(), from.Port())); {
@@ -34,7 +33,7 @@ func (s *Server) readUDP(port *net.UDPConn, reports bool) {
 	}
 }
 
-// speaker is the session that a viewer's address is of; nil for none.
+// sessionAt returns the session that has claimed a client address, or nil.
 func (s *Server) sessionAt(from netip.AddrPort) *Session {
 	s.mu.Lock()
 	defer s.mu.Unlock()

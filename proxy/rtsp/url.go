@@ -10,21 +10,20 @@ import (
 	"weir/proxy/wire"
 )
 
-// errURL is a URL that is not absolute, or not for RTSP (RFC 2326 §3.2).
+// errURL reports a request URL that is not an absolute RTSP URL (RFC 2326 §3.2).
 var errURL = errors.New("not a URL for RTSP")
 
-// absolute reports whether a request names what it wants in full (RFC 2326 §3.2).
+// isAbsolute reports whether req has an absolute rtsp or rtsps URL without a fragment (RFC 2326 §3.2).
 func isAbsolute(req *wire.Request) bool {
 	u, err := req.Target()
 	return err == nil && (u.Scheme == "rtsp" || u.Scheme == "rtsps") && u.Host != "" && !strings.Contains(req.URL, "#")
 }
 
-// trackOf is the track that a URL names, at the end of its path or behind the query,
-// where ffmpeg puts it.
+// trackOf returns the track number at the end of a request's path, or at the end of its query, where ffmpeg puts it.
 func trackOf(req *wire.Request) (track int, named bool, err error) {
 	u, err := req.Target()
 	if err != nil {
-		return 0, false, &proxy.Refusal{Reason: proxy.BadRequest, Err: errURL} // err quotes it
+		return 0, false, &proxy.Refusal{Reason: proxy.BadRequest, Err: errURL} // err would quote the URL
 	}
 	where := u.EscapedPath()
 	if strings.Contains(u.RawQuery, "/trackID=") {
@@ -37,8 +36,8 @@ func trackOf(req *wire.Request) (track int, named bool, err error) {
 	return track, named, nil
 }
 
-// trackIn is the track of a stream that a SETUP is about. It need not name the only one that there is for
-// viewers. Where there are several they are not set up as one (RFC 2326 §11.3.9).
+// setupTrack returns the track number of a SETUP. The URL may omit it if the stream has only one playable track. An
+// aggregate SETUP of several tracks is refused (RFC 2326 §11.3.9).
 func setupTrack(st Stream, req *wire.Request) (track int, err error) {
 	track, named, err := trackOf(req)
 	if err != nil {
@@ -63,8 +62,7 @@ func setupTrack(st Stream, req *wire.Request) (track int, err error) {
 	return only, nil
 }
 
-// bare is a URL without credentials and query: a query may hold a token, and neither
-// is said again.
+// stripSecrets removes the userinfo and the query, which may hold a token, so that a response can repeat the URL.
 func stripSecrets(url string) string {
 	url, _, _ = strings.Cut(url, "?")
 	scheme, rest, _ := strings.Cut(url, "://")
@@ -72,11 +70,11 @@ func stripSecrets(url string) string {
 	return scheme + "://" + host[strings.LastIndexByte(host, '@')+1:] + "/" + path
 }
 
-// contentBase is what tracks are relative to.
+// contentBase returns the Content-Base header for the URL of a DESCRIBE.
 func contentBase(url string) string { return strings.TrimRight(stripSecrets(url), "/") + "/" }
 
-// trackURL is the URL of a SETUP as RTP-Info names the track: as it came, or in full
-// where the name stood behind the query.
+// trackURL returns a track's URL for RTP-Info. That is the SETUP URL without secrets, with the control moved to the
+// path if it followed the query.
 func trackURL(url string, track int) string {
 	if _, query, _ := strings.Cut(url, "?"); strings.Contains(query, "/trackID=") {
 		return contentBase(url) + "trackID=" + strconv.Itoa(track)
@@ -84,7 +82,7 @@ func trackURL(url string, track int) string {
 	return stripSecrets(url)
 }
 
-// sessionID is what a request's Session field names (RFC 2326 §12.37), "" for nothing.
+// sessionID returns the ID in the request's Session header, or "" (RFC 2326 §12.37).
 func sessionID(req *wire.Request) string {
 	id, _ := wire.ParseSession(req.Header.Get("Session"))
 	return id

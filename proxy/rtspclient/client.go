@@ -26,71 +26,66 @@ import (
 	"weir/proxy/wire"
 )
 
-// Options say what to view, and how.
+// Options configures a Client.
 type Options struct {
-	// URL is rtsp://[user:password@]host[:554]/path[?query], or rtsps:// likewise,
-	// with 322 for the port.
+	// URL is rtsp://[user:password@]host[:554]/path[?query], or the same with rtsps:// and default port 322.
 	URL string
-	// TLS is for rtsps; nil trusts whom the system trusts. Not changed.
+	// TLS configures rtsps connections, and is not modified. If nil, the system's roots are trusted.
 	TLS *tls.Config
-	// Transport is "tcp" (default), which carries media on the RTSP connection,
-	// or "udp".
+	// Transport is "tcp" (interleaved, the default) or "udp".
 	Transport string
-	// UserAgent is what the viewer calls itself. Default "weir-viewer".
+	// UserAgent is the User-Agent header. The default is "weir-viewer".
 	UserAgent string
-	// Timeout bounds the dial and each answer. Too little takes a busy server
-	// for a dead one. Default 10s.
+	// Timeout bounds the dial and the wait for each response. The default is 10s.
 	Timeout time.Duration
-	// Dial makes the connection of rtsp://; nil for the system's way.
+	// Dial opens rtsp:// connections. If nil, a net.Dialer is used.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
-	// Conn is a connection that is there already, under TLS if the URL is rtsps://. nil: one is dialled.
+	// Conn, if not nil, is used instead of dialing. For rtsps:// it must already use TLS.
 	Conn net.Conn
-	// Header gives more fields for requests of a method. May be nil.
+	// Header returns additional headers for requests with the given method. It may be nil.
 	Header func(method string) wire.Header
-	// Partial has SetUp go on without the tracks that the server refuses, unless it refuses all.
+	// Partial makes SetUp skip the tracks that the server refuses, unless it refuses all.
 	Partial bool
-	// Refused is told how the server refuses a sign of life; an error ends Run. nil: a session
-	// that the server does not know any more ends it.
+	// Refused is called when a keepalive gets an error response, and ends Run by returning an error. If Refused is nil,
+	// only status 454 ends Run.
 	Refused func(*StatusError) error
-	// Asked is told the method of each request that the server makes, and that is answered all the
-	// same. May be nil.
+	// Asked is called with the method of each request from the server, before the client responds. It may be nil.
 	Asked func(method string)
-	// OnPacket is called for each RTP packet, on the goroutine that reads the
-	// track: over UDP several tracks may call at once. track counts Tracks. pkt
-	// is valid during the call. It may call Close and Stats, but nothing that
-	// waits for an answer: none is read meanwhile. May be nil.
+	// OnPacket is called for each RTP packet on the track's reader goroutine, so over UDP calls for different tracks
+	// are concurrent. track is an index into Tracks, and pkt is valid only during the call. OnPacket may call Close and
+	// Stats, but must not wait for a response. It may be nil.
 	OnPacket func(track int, pkt []byte)
-	// OnRTCP is the same for RTCP packets. May be nil.
+	// OnRTCP is like OnPacket, for RTCP packets. It may be nil.
 	OnRTCP func(track int, pkt []byte)
 	// Log receives the stack of a panic in Run, including one in a callback. It may be nil.
 	Log *zap.Logger
 }
 
-// Stats is what a viewer has seen so far.
+// Stats holds the reception statistics of a Client.
 type Stats struct {
 	Bytes     uint64 // RTP headers and payloads
-	Packets   uint64 // of RTP
-	Lost      uint64 // sequence numbers that were skipped and have not come late
-	Reordered uint64 // packets that came after one with a higher number
+	Packets   uint64 // RTP packets
+	Lost      uint64 // missing sequence numbers that have not arrived late
+	Reordered uint64 // packets that arrived after one with a higher sequence number
 
-	// Time since the first dial; 0 means not yet.
-	PlayAfter        time.Duration // until the answer to PLAY
+	// The remaining fields are times since the first dial, or 0 if the event has not happened.
+	PlayAfter        time.Duration // the response to the first PLAY
 	FirstPacketAfter time.Duration
-	FirstKeyAfter    time.Duration // a key frame; the first packet if no track's codec has known ones
+	FirstKeyAfter    time.Duration // the first keyframe, or the first packet unless DetectsKeyframes
 }
 
-// A Track is one medium that was set up.
+// A Track describes a media track of the session.
 type Track struct {
-	Control string // the URL it was set up by
+	Control string // the SETUP URL
 	Media   sdp.Media
-	SSRC    *uint32 // as announced in Transport; nil if it was not
-	Seq     *uint16 // of the first packet, by RTP-Info of the latest PLAY; nil if not given
-	RTPTime *uint32 // of the position that Range names, by the same; nil if not given
-	Refused bool    // by the server: nothing comes of it (Options.Partial)
+	SSRC    *uint32 // from the Transport header; nil if absent
+	Seq     *uint16 // seq from RTP-Info of the latest PLAY; nil if absent
+	RTPTime *uint32 // rtptime from the same header; nil if absent
+	Refused bool    // the server refused its SETUP; see Options.Partial
 }
 
-// A Viewer is one session. Open makes it, Run works and closes it; who does not
-// call Run calls Close. All methods may be called by any number of goroutines.
+// A Client is one RTSP session. Create it with Open or Describe, and then call Run or Close. Its methods are safe for
+// concurrent use.
 type Client struct {
 	opts    Options
 	start   time.Time
@@ -99,34 +94,35 @@ type Client struct {
 	pending pendingRequests
 	session session
 
-	// Set by Describe and SetUp, not changed after.
+	// Set by Describe and SetUp, and constant afterwards.
 	sdp              *sdp.Session
-	describeResponse *wire.Response // to DESCRIBE
+	describeResponse *wire.Response
 	tracks           []*track
-	route            [256]uint8 // by interleaved channel: 0 unknown, else 1 + 2*track, and 1 more for RTCP
-	detectsKeyframes bool       // some track's key frames are known
-	ssrc             uint32     // ours, in reports
+	route            [256]uint8 // by interleaved channel: 0 if unknown, 1+2*track for RTP, 2+2*track for RTCP
+	detectsKeyframes bool       // some track has a codec with detectable keyframes
+	ssrc             uint32     // the client's own, for receiver reports
 	reportInterval   time.Duration
 
-	allBye   chan struct{} // has a token when every track's source has said goodbye
+	allBye   chan struct{} // signaled when all tracks have received an RTCP BYE
 	progress playProgress
 }
 
-// playing is how far a viewer has come since its start.
+// playProgress records the PLAY responses and the startup times of a Client.
 type playProgress struct {
-	plays                            atomic.Uint32 // counts PLAYs and their answers: at each, numbering may begin anew
+	// incremented by each PLAY and its response; either may restart the sequence
+	plays                            atomic.Uint32
 	response                         atomic.Pointer[wire.Response]
-	playAfter, firstPacket, firstKey atomic.Int64 // ns since the viewer's start
+	playAfter, firstPacket, firstKey atomic.Int64 // nanoseconds since Client.start
 }
 
-// granted takes the answer to a PLAY.
+// recordPlay records a successful response to PLAY.
 func (p *playProgress) recordPlay(res *wire.Response, now time.Duration) {
 	p.playAfter.CompareAndSwap(0, int64(now))
 	p.response.Store(res)
 	p.plays.Add(1)
 }
 
-// Stats returns a snapshot.
+// Stats returns a snapshot of the statistics, summed over all tracks.
 func (v *Client) Stats() Stats {
 	s := Stats{
 		PlayAfter:        time.Duration(v.progress.playAfter.Load()),
@@ -142,26 +138,26 @@ func (v *Client) Stats() Stats {
 	return s
 }
 
-// Keyed reports whether key frames of some track are known: for others,
-// Stats.FirstKeyAfter is the first packet.
+// DetectsKeyframes reports whether keyframes can be detected in any track. If not, Stats.FirstKeyAfter refers to the
+// first packet.
 func (v *Client) DetectsKeyframes() bool { return v.detectsKeyframes }
 
-// SDP returns the description as the server gave it.
+// SDP returns the server's session description.
 func (v *Client) SDP() *sdp.Session { return v.sdp }
 
-// Header returns that of the answer to DESCRIBE.
+// Header returns the headers of the DESCRIBE response.
 func (v *Client) Header() wire.Header { return v.describeResponse.Header }
 
-// PlayResponse returns the answer to the latest PLAY that was granted.
+// PlayResponse returns the response to the latest successful PLAY.
 func (v *Client) PlayResponse() *wire.Response { return v.progress.response.Load() }
 
-// Session returns the session's id.
+// Session returns the session ID.
 func (v *Client) Session() string { return v.session.id }
 
-// URL returns the URL of the session as a whole, without credentials.
+// URL returns the aggregate control URL, without credentials.
 func (v *Client) URL() string { return v.session.url }
 
-// Tracks returns what was set up, in the order of the description.
+// Tracks returns the tracks in SDP order, without back channels.
 func (v *Client) Tracks() []Track {
 	var infos []wire.RTPInfo
 	if played := v.progress.response.Load(); played != nil {
@@ -181,9 +177,8 @@ func (v *Client) Tracks() []Track {
 	return tracks
 }
 
-// Close ends the viewer at once, without TEARDOWN. If Run runs, it returns an
-// error that wraps net.ErrClosed when its goroutines have ended; Close does not
-// wait for that, so it may be called from OnPacket. It returns nil.
+// Close ends the session immediately, without TEARDOWN, and returns nil. An active Run returns an error that wraps
+// net.ErrClosed. Close does not wait for that, so OnPacket may call it.
 func (v *Client) Close() error {
 	v.conn.fail(net.ErrClosed)
 	for _, t := range v.tracks {

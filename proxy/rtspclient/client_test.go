@@ -17,8 +17,7 @@ import (
 	"weir/proxy/rtp"
 )
 
-// byBoth runs a test over TCP and over UDP, at a pace that a busy machine keeps up with: datagrams
-// that nobody reads in time are lost. It is tried again, more slowly, after an error.
+// overTCPAndUDP runs test once for each transport, with a new server.
 func overTCPAndUDP(t *testing.T, try func(l *realServer, transport string) error) {
 	for _, transport := range []string{"tcp", "udp"} {
 		proxytest.RetryWithLongerLimit(t, 4*time.Millisecond, func(every time.Duration) error {
@@ -30,7 +29,7 @@ func overTCPAndUDP(t *testing.T, try func(l *realServer, transport string) error
 	}
 }
 
-// A viewer gets every packet of both tracks, in order, and says when.
+// A Client receives every packet of both tracks in order, and records its startup times.
 func TestReceivesAllPackets(t *testing.T) {
 	t.Parallel()
 	overTCPAndUDP(t, func(l *realServer, transport string) error {
@@ -44,7 +43,7 @@ func TestReceivesAllPackets(t *testing.T) {
 			last[track] = seq
 		}})
 		stop := startRun(t, v)
-		proxytest.WaitFor(t, "200 packets", func() bool { return v.Stats().Packets >= 200 }) // the numbers wrap
+		proxytest.WaitFor(t, "200 packets", func() bool { return v.Stats().Packets >= 200 }) // enough to wrap around
 		if err := stop(); err != nil {
 			t.Errorf("%s: Run = %v, want nil", transport, err)
 		}
@@ -142,7 +141,7 @@ func TestServerCloseEndsRun(t *testing.T) {
 	f("udp")
 }
 
-// Resuming a live stream skips what was sent meanwhile; that is no loss.
+// Packets that a live stream skips during a pause do not count as lost.
 func TestPauseAndPlay(t *testing.T) {
 	t.Parallel()
 	overTCPAndUDP(t, func(l *realServer, transport string) error {
@@ -169,7 +168,7 @@ func TestPauseAndPlay(t *testing.T) {
 	})
 }
 
-// Close works from anywhere, even from the callback.
+// Close may be called from OnPacket.
 func TestClose(t *testing.T) {
 	t.Parallel()
 	l := newRealServer(t, nil)
@@ -180,7 +179,7 @@ func TestClose(t *testing.T) {
 	}
 }
 
-// Receiver reports reach the server, with what was received.
+// The server receives RTCP receiver reports with the client's statistics.
 func TestServerReceivesReports(t *testing.T) {
 	t.Parallel()
 	for _, transport := range []string{"udp", "tcp"} {

@@ -9,21 +9,22 @@ import (
 	"weir/proxy/wire"
 )
 
-// A connection is the one to the server, and its end. Whoever ends it calls fail, not Close, so that all hear of it.
+// A connection is the RTSP connection to the server. End it with fail instead of Close, so that all goroutines learn
+// the cause.
 type connection struct {
 	net.Conn
-	secure bool          // under TLS
-	br     *bufio.Reader // for whoever holds reading
-	msgs   *wire.Reader  // on br
+	secure bool          // uses TLS
+	br     *bufio.Reader // owned by the holder of reading
+	msgs   *wire.Reader  // reads from br
 
-	reading chan struct{} // holds a token while somebody reads
+	reading chan struct{} // a semaphore, held by the goroutine that reads
 	dead    chan struct{} // closed when the connection has ended
-	cause   error         // why; read it after dead or fail
-	once    sync.Once     // of fail
+	cause   error         // valid once dead is closed
+	once    sync.Once     // guards cause and dead
 }
 
-// write writes one message by one call, which net.Conn keeps in one piece. A
-// message cut short leaves the server out of step, so it ends the viewer.
+// write sends one message in a single Write, so that concurrent messages do not interleave. A failed write ends the
+// connection, because the server may have received part of the message.
 func (c *connection) write(b []byte, deadline time.Time) error {
 	err := c.SetWriteDeadline(deadline)
 	if err == nil {
@@ -36,8 +37,7 @@ func (c *connection) write(b []byte, deadline time.Time) error {
 	return nil
 }
 
-// fail closes the connection. The first cause is the one that counts, and may
-// be read when fail has returned.
+// fail closes the connection. Only the first cause is kept; c.cause is valid once fail returns.
 func (c *connection) fail(cause error) {
 	c.once.Do(func() {
 		c.cause = cause
@@ -46,7 +46,8 @@ func (c *connection) fail(cause error) {
 	})
 }
 
-// release is fail for who hands the connection on: it is nil if that has ended, or something has come that nobody would read.
+// hijack ends the client's use of the connection and returns it. It returns nil if the connection has ended, or if
+// unread input is buffered.
 func (c *connection) hijack() (conn net.Conn) {
 	c.once.Do(func() {
 		c.cause = net.ErrClosed

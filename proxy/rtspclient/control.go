@@ -7,10 +7,9 @@ import (
 	"weir/proxy/wire"
 )
 
-// bases returns the URL of the session as a whole and the one that controls of
-// tracks are relative to, from the answer to DESCRIBE of asked (RFC 2326
-// §C.1.1). As with ffmpeg and live555, an absolute control of the session
-// counts for its tracks too.
+// baseURLs returns the aggregate control URL and the base URL of the tracks, from the response to a DESCRIBE of
+// requestURL (RFC 2326 §C.1.1). As in ffmpeg and live555, an absolute session-level control is also the base of the
+// tracks.
 func baseURLs(requestURL string, res *wire.Response) (session, tracks string) {
 	base := requestURL
 	for _, name := range []string{"Content-Base", "Content-Location"} {
@@ -30,9 +29,8 @@ func baseURLs(requestURL string, res *wire.Response) (session, tracks string) {
 	return session, base
 }
 
-// resolve returns the URL of a control. Relative ones go behind the base with
-// one slash between, behind its query even: that is what players do, and what
-// servers expect.
+// resolveControl returns the URL for an a=control value. A relative control is appended to base after one slash, even
+// after a query. That is not RFC 3986, but players do it and servers expect it.
 func resolveControl(base, control string) string {
 	switch {
 	case control == "" || control == "*":
@@ -48,8 +46,7 @@ func isAbsolute(s string) bool {
 	return ok && (strings.EqualFold(scheme, "rtsp") || strings.EqualFold(scheme, "rtsps"))
 }
 
-// against resolves a relative Content-Base as URLs are resolved; asked if it
-// cannot be read.
+// resolveReference resolves a relative Content-Base against requestURL. It returns requestURL if either is invalid.
 func resolveReference(requestURL, ref string) string {
 	a, err := url.Parse(requestURL)
 	if err != nil {
@@ -62,7 +59,7 @@ func resolveReference(requestURL, ref string) string {
 	return a.ResolveReference(r).String()
 }
 
-// sessionControl returns the a=control before the first medium.
+// sessionControl returns the session-level a=control of an SDP.
 func sessionControl(body []byte) string {
 	for line := range strings.Lines(string(body)) {
 		line = strings.TrimSpace(line)
@@ -76,7 +73,7 @@ func sessionControl(body []byte) string {
 	return ""
 }
 
-// sendable reports whether a URL fits into a first line.
+// isSendable reports whether u can be used in a request line, which allows no spaces or control characters.
 func isSendable(u string) bool {
 	return !strings.ContainsFunc(u, func(r rune) bool { return r <= ' ' || r == 0x7f })
 }

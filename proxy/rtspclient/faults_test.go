@@ -13,7 +13,7 @@ import (
 	"weir/proxy/wire"
 )
 
-// A server that says nothing costs Timeout, not more.
+// Open fails with a timeout if the server does not respond to one of its requests.
 func TestSilentServer(t *testing.T) {
 	t.Parallel()
 	f := func(method string) {
@@ -42,8 +42,7 @@ func TestSilentServer(t *testing.T) {
 	f("PLAY")
 }
 
-// While Run reads, an unanswered request leaves the viewer as it is; a server
-// that ignores TEARDOWN cannot hold it.
+// During Run, a request without a response does not end the session, and an ignored TEARDOWN does not block Run.
 func TestUnansweredRequestKeepsSession(t *testing.T) {
 	t.Parallel()
 	proxytest.RetryWithLongerLimit(t, 50*time.Millisecond, func(limit time.Duration) error {
@@ -79,7 +78,7 @@ func TestStatusError(t *testing.T) {
 	s := newScriptedServer(t, func(_ net.Conn, req *wire.Request, res *wire.Response) *wire.Response {
 		if req.Method == "SETUP" {
 			res.Code, res.Phrase = 453, "No Place Left"
-			res.Header = wire.Header{{Name: "Retry-After", Value: "7"}} // and no CSeq
+			res.Header = wire.Header{{Name: "Retry-After", Value: "7"}} // also drops CSeq
 		}
 		return res
 	})
@@ -124,7 +123,7 @@ func TestRedirect(t *testing.T) {
 	}
 }
 
-// TLS is spoken with whom the viewer trusts, and never given up for a redirect.
+// The client verifies the server's certificate, and follows no redirect from TLS to plaintext.
 func TestTLS(t *testing.T) {
 	t.Parallel()
 	s, tlsConfig := newScriptedTLSServer(t, afterPlay(frames(1, 2)))
@@ -165,14 +164,14 @@ func movedTo(location string) respondFunc {
 	}
 }
 
-// What is missing is counted as lost until it comes late; frames of channels
-// that nobody agreed on, and frames larger than the buffer, do no harm.
+// Missing packets count as lost until they arrive late. Frames on unknown channels and frames larger than the read
+// buffer do no harm.
 func TestLoss(t *testing.T) {
 	t.Parallel()
-	b := frames(65533, 65534, 1, 65535, 2, 2, 5) // 0, 3 and 4 missing; 65535 late; 2 twice
+	b := frames(65533, 65534, 1, 65535, 2, 2, 5) // 0, 3 and 4 are lost, 65535 is late, 2 is a duplicate
 	b = append(b, frame(9, packet(77))...)
 	b = append(b, frame(0, append(packet(6), make([]byte, 65535-16)...))...)
-	b = append(b, frame(0, []byte{0x80, 96})...) // no RTP
+	b = append(b, frame(0, []byte{0x80, 96})...) // not RTP
 	s := newScriptedServer(t, afterPlay(b))
 	v := mustOpen(t, Options{URL: "rtsp://" + s.addr + "/cam"})
 	startRun(t, v)
@@ -182,7 +181,7 @@ func TestLoss(t *testing.T) {
 	}
 }
 
-// The session is kept alive; a server that has forgotten it ends the viewer.
+// The client sends keepalives, and Run fails when the server responds with 454.
 func TestKeepAlive(t *testing.T) {
 	t.Parallel()
 	alive := 0
@@ -221,7 +220,7 @@ func TestRespondsToServerRequests(t *testing.T) {
 
 func TestBye(t *testing.T) {
 	t.Parallel()
-	b := append(frames(1, 2), frame(1, []byte{0x81, 203, 0, 1, 0, 0, 0, 9})...) // of another source
+	b := append(frames(1, 2), frame(1, []byte{0x81, 203, 0, 1, 0, 0, 0, 9})...) // BYE of another SSRC
 	b = append(b, frames(3)...)
 	b = append(b, frame(1, []byte{0x81, 203, 0, 1, 0, 0, 0, 7})...)
 	s := newScriptedServer(t, afterPlay(b))
@@ -263,7 +262,7 @@ func TestBadServers(t *testing.T) {
 	})
 	f("cut in a frame", "unexpected EOF", func(c net.Conn, req *wire.Request, res *wire.Response) *wire.Response {
 		if req.Method == "PLAY" {
-			c.Write(append(res.Append(nil), '$', 0, 1, 0, 1, 2)) //nolint:errcheck // the viewer tells
+			c.Write(append(res.Append(nil), '$', 0, 1, 0, 1, 2)) //nolint:errcheck // Run reports it
 			c.(*net.TCPConn).CloseWrite()                        //nolint:errcheck
 			return nil
 		}

@@ -18,24 +18,24 @@ import (
 	"github.com/pion/rtp"
 )
 
-// A live is a real server with one stream of video and audio, /cam.
+// A realServer is a gortsplib server with one live stream, /cam, of video and audio.
 type realServer struct {
 	server       *gortsplib.Server
 	stream       *gortsplib.ServerStream
 	video, audio *description.Media
 	addr         string
-	user         string        // "" lets everybody in; the password is p@ss
-	sent         atomic.Uint64 // pictures
-	interval     time.Duration // between two; 0 is 4 ms
+	user         string        // empty disables authentication; the password is p@ss
+	sent         atomic.Uint64 // video frames sent
+	interval     time.Duration // between frames; 0 means 4 ms
 
 	mu      sync.Mutex
 	methods []base.Method
 	reports []*rtcp.ReceiverReport
-	open    int // sessions
+	open    int // open sessions
 }
 
-// serve starts a server that sends a picture and a piece of audio at a time;
-// each tenth picture is a key frame. change may set it up before that.
+// newRealServer starts a server that sends one video and one audio packet per interval. Every tenth frame is a
+// keyframe. change, if not nil, configures the server before it starts.
 func newRealServer(t *testing.T, change func(*realServer)) *realServer {
 	t.Helper()
 	l := &realServer{
@@ -67,7 +67,7 @@ func newRealServer(t *testing.T, change func(*realServer)) *realServer {
 	return l
 }
 
-// newServer binds the UDP ports, whose numbers a Server wants to know before.
+// newServer binds the UDP ports first, because gortsplib needs their numbers in advance.
 func (l *realServer) newServer(t *testing.T) *gortsplib.Server {
 	t.Helper()
 	even, odd, err := listenPair(net.IPv4(127, 0, 0, 1), "")
@@ -105,7 +105,7 @@ func (l *realServer) send(stop <-chan struct{}) {
 		}
 		video := &rtp.Packet{Header: h, Payload: append([]byte{unit}, make([]byte, 500)...)}
 		video.PayloadType = 96
-		// Both fail once a test has closed the server.
+		// Both writes fail once a test has closed the server.
 		_ = l.stream.WritePacketRTP(l.video, video)
 		_ = l.stream.WritePacketRTP(l.audio, &rtp.Packet{Header: h, Payload: make([]byte, 32)})
 		l.sent.Add(1)
@@ -114,7 +114,7 @@ func (l *realServer) send(stop <-chan struct{}) {
 
 func (l *realServer) url(path string) string { return "rtsp://" + l.addr + path }
 
-// sessions returns how many there are.
+// sessions returns the number of open sessions.
 func (l *realServer) sessions() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -127,8 +127,7 @@ func (l *realServer) hasReceived(m base.Method) bool {
 	return slices.Contains(l.methods, m)
 }
 
-// reported returns the latest receiver report that has a block, nil if none has
-// come.
+// lastReport returns the latest receiver report that has a report block, or nil.
 func (l *realServer) lastReport() *rtcp.ReceiverReport {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -11,19 +11,18 @@ import (
 	"weir/proxy/wire"
 )
 
-// parseSession reads "id;timeout=60". 60 s is what counts if nothing is said (RFC
-// 2326 §12.37).
+// parseSession parses a Session header. The timeout defaults to 60 s (RFC 2326 §12.37).
 func parseSession(s string) (id string, timeout time.Duration) {
 	id, timeout = wire.ParseSession(s)
 	return id, cmp.Or(timeout, time.Minute)
 }
 
-// A transport is what matters to us in a Transport header of an answer.
+// A transportReply holds the parameters of a SETUP response's Transport header that the client uses.
 type transportReply struct {
 	tcp         bool
-	hasChannels bool       // it names channels
-	rtp, rtcp   int        // channels (-1 for none) or server's ports (0 for none)
-	source      netip.Addr // invalid if it names none, or one by name
+	hasChannels bool       // the header has a valid interleaved parameter
+	rtp, rtcp   int        // channels (-1 if absent) or server ports (0 if absent)
+	source      netip.Addr // zero if absent or a host name
 	ssrc        *uint32
 }
 
@@ -49,7 +48,7 @@ func parseTransport(s string) (t transportReply) {
 	return t
 }
 
-// pair reads "4-5" or "4", none standing for what is not there.
+// parsePair parses "4-5" or "4". It returns none for a missing or invalid number.
 func parsePair(s string, limit uint64, none int) (a, b int) {
 	first, second, _ := strings.Cut(s, "-")
 	read := func(s string) int {
@@ -62,7 +61,7 @@ func parsePair(s string, limit uint64, none int) (a, b int) {
 	return read(first), read(second)
 }
 
-// number reads up to 32 bits, nil for anything else.
+// parseUint32 returns nil if s is not an unsigned 32-bit number.
 func parseUint32(s string, base int) *uint32 {
 	n, err := strconv.ParseUint(s, base, 32)
 	if err != nil {
@@ -81,8 +80,8 @@ func rtpInfos(h wire.Header) []wire.RTPInfo {
 	return slices.DeleteFunc(infos, func(i wire.RTPInfo) bool { return i.URL == "" })
 }
 
-// infoOf finds the n-th of all tracks: by its URL, by the end of it, or, since
-// servers differ there, by its place if every track has one.
+// findRTPInfo returns the RTP-Info entry for t, the nth of all tracks. Servers differ in the URLs that they send, so it
+// matches the URL, its suffix, or finally the position if every track has an entry.
 func findRTPInfo(infos []wire.RTPInfo, t *track, n, all int) *wire.RTPInfo {
 	control := strings.TrimLeft(t.media.Control, "/")
 	for i := range infos {

@@ -22,18 +22,17 @@ func TestMain(m *testing.M) { proxytest.Main(m) }
 const oneVideo = "v=0\r\no=- 1 1 IN IP4 127.0.0.1\r\ns=-\r\nt=0 0\r\n" +
 	"m=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\na=control:trackID=0\r\n"
 
-// A fake is a server that does what a test wants: for faults that a real one
-// does not have.
+// A scriptedServer is an RTSP server whose responses a test controls, to simulate faults.
 type scriptedServer struct {
 	addr string
 	sdp  string
-	// answer may change the answer to a request (nil for none), or write to the
-	// connection itself. It runs on the connection's goroutine.
+	// respond may change a response, return nil to send none, or write to the connection itself. It runs on the
+	// connection's goroutine.
 	respond func(c net.Conn, req *wire.Request, res *wire.Response) *wire.Response
 
 	mu   sync.Mutex
 	reqs []*wire.Request
-	ress []*wire.Response // of the viewer
+	ress []*wire.Response // responses from the client
 }
 
 type respondFunc = func(net.Conn, *wire.Request, *wire.Response) *wire.Response
@@ -47,10 +46,10 @@ func newScriptedServer(t *testing.T, response respondFunc) *scriptedServer {
 	return serveScripted(t, ln, response)
 }
 
-// secureServer is a fakeServer under TLS, and who trusts it.
+// newScriptedTLSServer returns a scriptedServer that uses TLS, and a client configuration that trusts it.
 func newScriptedTLSServer(t *testing.T, response respondFunc) (*scriptedServer, *tls.Config) {
 	t.Helper()
-	pair := httptest.NewTLSServer(nil) // it has a certificate
+	pair := httptest.NewTLSServer(nil) // only for its certificate
 	defer pair.Close()
 	ln, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: pair.TLS.Certificates})
 	if err != nil {
@@ -132,7 +131,7 @@ func (f *scriptedServer) defaultResponse(req *wire.Request) *wire.Response {
 	return res
 }
 
-// requests returns those of a method.
+// requests returns the received requests with the given method.
 func (f *scriptedServer) requests(method string) []*wire.Request {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -145,24 +144,24 @@ func (f *scriptedServer) responses() []*wire.Response {
 	return slices.Clone(f.ress)
 }
 
-// afterPlay answers PLAY and then writes b.
+// afterPlay returns a respondFunc that writes b after the response to PLAY.
 func afterPlay(b []byte) respondFunc {
 	return func(c net.Conn, req *wire.Request, res *wire.Response) *wire.Response {
 		if req.Method != "PLAY" {
 			return res
 		}
-		// A test that misses the bytes sees that.
+		// A write error shows as missing bytes in the test.
 		_, _ = c.Write(append(res.Append(nil), b...))
 		return nil
 	}
 }
 
-// packet is an RTP packet with a picture in it that is no key frame.
+// packet returns an RTP packet with an H.264 non-IDR slice.
 func packet(seq uint16) []byte {
 	return []byte{0x80, 96, byte(seq >> 8), byte(seq), 0, 0, 0, 0, 0, 0, 0, 7, 0x41, 1, 2, 3}
 }
 
-// frames puts packets on channel 0.
+// frames returns interleaved frames on channel 0 with the given sequence numbers.
 func frames(seqs ...uint16) (b []byte) {
 	for _, s := range seqs {
 		b = append(b, frame(0, packet(s))...)
@@ -174,7 +173,7 @@ func frame(channel byte, pkt []byte) []byte {
 	return append([]byte{'$', channel, byte(len(pkt) >> 8), byte(len(pkt))}, pkt...)
 }
 
-// open1 gives the server all the time that a test takes, unless there is a timeout.
+// mustOpen opens a Client that is closed with the test. The timeout defaults to that of tests.
 func mustOpen(t *testing.T, o Options) *Client {
 	t.Helper()
 	o.Timeout = cmp.Or(o.Timeout, proxytest.Timeout)
@@ -186,7 +185,7 @@ func mustOpen(t *testing.T, o Options) *Client {
 	return v
 }
 
-// running runs v until the test, or stop, stops it; stop returns what Run did.
+// startRun runs v until stop is called or the test ends. stop returns the result of Run.
 func startRun(t *testing.T, v *Client) (stop func() error) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())

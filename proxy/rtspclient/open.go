@@ -21,15 +21,14 @@ import (
 
 const (
 	maxRedirects   = 3
-	bufferSize     = 64 << 10        // no datagram is larger, and frames that are go another way
-	smallBuffer    = 4 << 10         // where no media is expected
-	reportInterval = 5 * time.Second // RFC 3550 §6.2: the least there is for two participants
+	bufferSize     = 64 << 10        // fits any datagram; a larger interleaved frame takes a slower path
+	smallBuffer    = 4 << 10         // for connections and sockets that carry no RTP
+	reportInterval = 5 * time.Second // the minimum RTCP interval (RFC 3550 §6.2)
 )
 
-// Open dials the server and goes as far as a granted PLAY from the beginning
-// (or from now, for a live stream). A server that says no makes a *StatusError;
-// one that does not answer in time context.DeadlineExceeded. Media waits in
-// buffers from here on, so call Run soon.
+// Open connects to the server and sends DESCRIBE, SETUP and PLAY, following redirects. An error response yields a
+// *StatusError, and a timeout wraps context.DeadlineExceeded. Media accumulates in socket buffers after Open, so call
+// Run soon.
 func Open(ctx context.Context, o Options) (*Client, error) {
 	o.setDefaults()
 	u, err := parseURL(o.URL)
@@ -69,7 +68,7 @@ func (o *Options) setDefaults() {
 	}
 }
 
-// parseURL's errors name no credentials.
+// parseURL parses and validates an RTSP URL. Its errors contain no credentials.
 func parseURL(s string) (*url.URL, error) {
 	u, err := url.Parse(s)
 	var bad *url.Error
@@ -87,9 +86,8 @@ func parseURL(s string) (*url.URL, error) {
 	return u, nil
 }
 
-// redirect returns where a server's refusal sends the viewer, or err as it is.
-// Credentials go on to the same host only, and nothing goes on from TLS to
-// plain text, or from UDP to TLS.
+// redirect returns the target if err is a redirect, and otherwise err. Credentials are kept only for the same host. It
+// refuses a redirect from TLS to plaintext, and one to TLS if the transport is UDP.
 func (o *Options) redirect(from *url.URL, err error) (*url.URL, error) {
 	var s *StatusError
 	if !errors.As(err, &s) || s.Location == "" {
@@ -112,7 +110,7 @@ func (o *Options) redirect(from *url.URL, err error) (*url.URL, error) {
 	return to, nil
 }
 
-// open is Open at one server.
+// open is like Open, without following redirects.
 func open(ctx context.Context, o Options, u *url.URL, start time.Time) (*Client, error) {
 	v, err := describe(ctx, o, u, start)
 	if err == nil {
@@ -130,9 +128,8 @@ func open(ctx context.Context, o Options, u *url.URL, start time.Time) (*Client,
 	return v, nil
 }
 
-// Describe is the first part of Open, for who wants to know what there is before it plays; SetUp and
-// Play are the others. It follows no redirect: StatusError.Location says where one points. Who gets a
-// Viewer closes it.
+// Describe connects to the server and sends only DESCRIBE. Continue with SetUp and Play, and close the Client when
+// done. Describe follows no redirect; the target is in StatusError.Location.
 func Describe(ctx context.Context, o Options) (*Client, error) {
 	o.setDefaults()
 	u, err := parseURL(o.URL)
@@ -155,8 +152,8 @@ func describe(ctx context.Context, o Options, u *url.URL, start time.Time) (*Cli
 	return v, nil
 }
 
-// Release ends a viewer that has done no more than Describe, and hands over its connection: to who goes on there
-// with requests behind number cseq. It is nil if that has ended, or something has come on it that nobody would read.
+// Hijack ends a Client that has sent only DESCRIBE, and returns its connection, the DESCRIBE response and the last CSeq
+// used. conn is nil if the connection has ended or has unread input.
 func (v *Client) Hijack() (conn net.Conn, response *wire.Response, cseq int) {
 	return v.conn.hijack(), v.describeResponse, int(v.pending.cseq.Load())
 }
@@ -173,7 +170,7 @@ func (o *Options) dial(ctx context.Context, u *url.URL) (net.Conn, error) {
 		}
 		return dial(ctx, "tcp", net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "554")))
 	}
-	ctx, cancel := context.WithTimeout(ctx, o.Timeout) // the handshake's, too
+	ctx, cancel := context.WithTimeout(ctx, o.Timeout) // also bounds the TLS handshake
 	defer cancel()
 	secure := &tls.Dialer{NetDialer: d, Config: o.TLS}
 	return secure.DialContext(ctx, "tcp", net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "322")))
@@ -202,8 +199,8 @@ func newClient(o Options, conn net.Conn, u *url.URL, start time.Time) *Client {
 	return v
 }
 
-// SetUp sets up all tracks over a transport, "tcp" or "udp". Where that is refused, the other one may be
-// tried.
+// SetUp sets up all tracks with transport "tcp" or "udp". If the server refuses, it may be called again with the other
+// transport.
 func (v *Client) SetUp(ctx context.Context, transport string) error {
 	v.opts.Transport = transport
 	if err := v.setUpAll(ctx); err != nil {
@@ -215,7 +212,7 @@ func (v *Client) SetUp(ctx context.Context, transport string) error {
 	return nil
 }
 
-// setUpAll returns the first refusal, if that is to end it.
+// setUpAll sends SETUP for each track. With Options.Partial, error responses are fatal only if all tracks get one.
 func (v *Client) setUpAll(ctx context.Context) (refused error) {
 	left := len(v.tracks)
 	for _, t := range v.tracks {
@@ -236,7 +233,7 @@ func (v *Client) setUpAll(ctx context.Context) (refused error) {
 	return nil
 }
 
-// describe fills in the URL of the session and its tracks.
+// describe sends DESCRIBE, and derives the session URL and the tracks from the response.
 func (v *Client) describe(ctx context.Context) error {
 	res, err := v.do(ctx, "DESCRIBE", v.session.url, wire.Header{{Name: "Accept", Value: "application/sdp"}})
 	if err != nil {
@@ -302,7 +299,7 @@ func (v *Client) setup(ctx context.Context, t *track) error {
 	return v.applyTransport(t, res.Header.Get("Transport"))
 }
 
-// agree notes the transport that the server has chosen.
+// applyTransport records the transport that the server chose for t.
 func (v *Client) applyTransport(t *track, chosen string) error {
 	tr := parseTransport(chosen)
 	if tr.tcp != (v.opts.Transport == "tcp") {
@@ -317,7 +314,7 @@ func (v *Client) applyTransport(t *track, chosen string) error {
 	return nil
 }
 
-// routes notes the channels that the server chose; without a word, it took ours.
+// routeChannels records the interleaved channels of t. If the server named none, it accepted those of the request.
 func (v *Client) routeChannels(t *track, tr transportReply) {
 	if !tr.hasChannels {
 		tr.rtp, tr.rtcp = 2*t.index, 2*t.index+1

@@ -104,7 +104,7 @@ func TestRTPInfo(t *testing.T) {
 	f("", "- -")
 }
 
-// Whatever a server writes, nothing of it makes the viewer panic.
+// FuzzHeaders checks that no header from a server causes a panic or an out-of-range value.
 func FuzzHeaders(f *testing.F) {
 	f.Add("url=rtsp://h/a,b;seq=1;rtptime=2,url=rtsp://h/c;seq=3;rtptime=4")
 	f.Add("RTP/AVP/TCP;unicast;interleaved=4-5;ssrc=0000000F")

@@ -11,10 +11,10 @@ import (
 	"weir/proxy/wire"
 )
 
-// read reads the connection until it ends.
+// readLoop reads from the connection until it ends.
 func (v *Client) readLoop() {
 	select {
-	case v.conn.reading <- struct{}{}: // never given back: Run is the last to read
+	case v.conn.reading <- struct{}{}: // never released, because Run is the last reader
 	case <-v.conn.dead:
 		return
 	}
@@ -26,7 +26,7 @@ func (v *Client) readLoop() {
 	}
 }
 
-// next reads one frame or message and deals with it.
+// readMessage reads and handles one interleaved frame, response or request.
 func (v *Client) readMessage() error {
 	b, err := v.conn.br.Peek(1)
 	if err != nil {
@@ -56,9 +56,8 @@ func (v *Client) readMessage() error {
 	return nil
 }
 
-// frame deals with a frame where it stands in the buffer, which spares
-// wire.Reader's copy and allocation. It is not done if the frame is larger than
-// the buffer.
+// readFrame handles an interleaved frame in place in the read buffer, which avoids wire.Reader's copy. It returns false
+// if the frame is larger than the buffer.
 func (v *Client) readFrame() (done bool, err error) {
 	head, err := v.conn.br.Peek(4)
 	if err != nil {
@@ -77,7 +76,7 @@ func (v *Client) readFrame() (done bool, err error) {
 	return true, err
 }
 
-// interleaved drops what comes on channels that were not agreed.
+// handleFrame dispatches an interleaved frame by its channel. It drops frames on unknown channels.
 func (v *Client) handleFrame(channel byte, pkt []byte) {
 	r := v.route[channel]
 	if r == 0 {
@@ -91,7 +90,7 @@ func (v *Client) handleFrame(channel byte, pkt []byte) {
 	v.handleRTCP(t, pkt)
 }
 
-// packet takes an RTP packet; for the goroutine that reads the track.
+// handleRTP handles an RTP packet. Only the track's reader goroutine may call it.
 func (v *Client) handleRTP(t *track, pkt []byte) {
 	if t.cipher != nil {
 		pkt = t.cipher.decryptRTP(pkt)
@@ -112,7 +111,7 @@ func (v *Client) handleRTP(t *track, pkt []byte) {
 	}
 }
 
-// control takes a compound RTCP packet.
+// handleRTCP handles a compound RTCP packet.
 func (v *Client) handleRTCP(t *track, pkt []byte) {
 	if t.cipher != nil {
 		pkt = t.cipher.decryptRTCP(pkt)
@@ -134,7 +133,7 @@ func (v *Client) checkBye() {
 	}
 }
 
-// saidBye reports whether all sources that have sent anything have said goodbye.
+// allSentBye reports whether every track that has received packets has also received an RTCP BYE.
 func (v *Client) allSentBye() (all bool) {
 	for _, t := range v.tracks {
 		if t.stats.packets.Load() > 0 {
@@ -146,7 +145,7 @@ func (v *Client) allSentBye() (all bool) {
 	return all
 }
 
-// readUDP reads one socket until it is closed.
+// readUDP reads from one socket until it is closed.
 func (v *Client) readUDP(t *track, sock *net.UDPConn, size int, handle func(*track, []byte)) {
 	buf := make([]byte, size)
 	for {
@@ -157,8 +156,8 @@ func (v *Client) readUDP(t *track, sock *net.UDPConn, size int, handle func(*tra
 	}
 }
 
-// datagram reads one. Those of other hosts are not ours; other ports of the same
-// one may be: translators change them.
+// readDatagram reads one datagram, and handles it if it comes from the server's address. The source port is not
+// checked, because a NAT may change it.
 func (t *track) readDatagram(sock *net.UDPConn, buf []byte, handle func(*track, []byte)) error {
 	n, from, err := sock.ReadFromUDPAddrPort(buf)
 	if err != nil {

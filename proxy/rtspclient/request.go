@@ -13,16 +13,16 @@ import (
 	"weir/proxy/wire"
 )
 
-// A StatusError is a server's no.
+// A StatusError is a response with a status code of 300 or higher.
 type StatusError struct {
-	Method     string // of the request
+	Method     string // the request's method
 	Code       int
 	Phrase     string
-	RetryAfter time.Duration // as the server says; 0 if it says nothing
-	Location   string        // where a redirect points; not to be logged
+	RetryAfter time.Duration // from the Retry-After header; 0 if absent
+	Location   string        // target of a redirect; may contain credentials, so do not log it
 }
 
-// ErrAnswer is wrapped where a server answers what makes no sense.
+// ErrBadResponse is wrapped by errors about a 2xx response that the client cannot use.
 var ErrBadResponse = errors.New("unusable answer")
 
 // Error implements error.
@@ -30,14 +30,14 @@ func (e *StatusError) Error() string {
 	return strings.TrimSpace(fmt.Sprintf("%s: %d %s", e.Method, e.Code, e.Phrase))
 }
 
-// Pause sends PAUSE. An answer other than 2xx is a *StatusError.
+// Pause sends PAUSE. A response other than 2xx yields a *StatusError.
 func (v *Client) Pause(ctx context.Context) error {
 	_, err := v.do(ctx, "PAUSE", v.session.url, nil)
 	return err
 }
 
-// Play sends PLAY with a Range, "" for none: go on where it was paused. The
-// gap in numbering that the answer brings about is not counted as loss.
+// Play sends PLAY with the given Range header. An empty range resumes after a pause. A resulting gap in sequence
+// numbers is not counted as loss.
 func (v *Client) Play(ctx context.Context, playRange string) error {
 	var h wire.Header
 	if playRange != "" {
@@ -47,7 +47,7 @@ func (v *Client) Play(ctx context.Context, playRange string) error {
 	return err
 }
 
-// must is Request for answers other than 2xx being errors.
+// do is like Request, but returns a *StatusError for a response other than 2xx.
 func (v *Client) do(ctx context.Context, method, uri string, h wire.Header) (*wire.Response, error) {
 	res, err := v.Request(ctx, method, uri, h, nil)
 	if err != nil {
@@ -66,12 +66,10 @@ func (v *Client) do(ctx context.Context, method, uri string, h wire.Header) (*wi
 	return nil, e
 }
 
-// Request sends any request in the session and returns its answer, whatever
-// that says. uri "" stands for URL. CSeq, User-Agent, Session and Authorization
-// are added to the header. After a 401 it tries once more, with credentials.
+// Request sends a request in the session and returns the response, whatever its status. An empty uri means the session
+// URL. Request adds CSeq, User-Agent, Session and Authorization, and retries once with credentials after a 401.
 //
-// While Run runs, a request that is not answered within Options.Timeout leaves
-// the viewer as it is. Before that it ends the viewer.
+// If no response arrives within Options.Timeout, the session continues if Run is active, and ends otherwise.
 func (v *Client) Request(ctx context.Context, method, uri string, h wire.Header, body []byte) (*wire.Response, error) {
 	if uri == "" {
 		uri = v.session.url
@@ -87,7 +85,7 @@ func (v *Client) Request(ctx context.Context, method, uri string, h wire.Header,
 	return res, nil
 }
 
-// exchange sends one request and waits for its answer.
+// exchange sends one request and waits for its response.
 func (v *Client) exchange(ctx context.Context, req *wire.Request) (*wire.Response, error) {
 	ctx, cancel := context.WithTimeout(ctx, v.opts.Timeout)
 	defer cancel()
@@ -95,7 +93,7 @@ func (v *Client) exchange(ctx context.Context, req *wire.Request) (*wire.Respons
 	defer v.pending.remove(cseq)
 
 	if req.Method == "PLAY" {
-		v.progress.plays.Add(1) // over UDP, media may come before the answer
+		v.progress.plays.Add(1) // over UDP, media may arrive before the response
 	}
 	deadline, _ := ctx.Deadline()
 	if err := v.conn.write(v.withHeaders(req, cseq).Append(nil), deadline); err != nil {
@@ -104,7 +102,7 @@ func (v *Client) exchange(ctx context.Context, req *wire.Request) (*wire.Respons
 	return v.await(ctx, response)
 }
 
-// dress returns req as it goes out.
+// withHeaders returns a copy of req with the client's standard headers added.
 func (v *Client) withHeaders(req *wire.Request, cseq int) *wire.Request {
 	h := wire.Header{{Name: "CSeq", Value: strconv.Itoa(cseq)}, {Name: "User-Agent", Value: v.opts.UserAgent}}
 	if v.session.id != "" && req.Header.Count("Session") == 0 {
@@ -119,8 +117,7 @@ func (v *Client) withHeaders(req *wire.Request, cseq int) *wire.Request {
 	return &wire.Request{Method: req.Method, URL: req.URL, Header: append(h, req.Header...), Body: req.Body}
 }
 
-// await waits for the answer. If nobody reads the connection, which is so
-// before Run, it reads.
+// await waits for a response. Before Run, no goroutine reads the connection, so await reads it itself.
 func (v *Client) await(ctx context.Context, response <-chan *wire.Response) (*wire.Response, error) {
 	select {
 	case res := <-response:
@@ -133,15 +130,15 @@ func (v *Client) await(ctx context.Context, response <-chan *wire.Response) (*wi
 		v.readUntil(ctx, response)
 	}
 	select {
-	case res := <-response: // the last word before the connection ended
+	case res := <-response: // it arrived just before the connection ended
 		return res, nil
 	default:
 		return nil, v.conn.cause
 	}
 }
 
-// readUntil returns when there is an answer, or the connection has ended. Time
-// running out ends it: half a message read is of no use to the next reader.
+// readUntil reads until the response has arrived or the connection has ended. A timeout ends the connection, because a
+// partly read message would corrupt the next read.
 func (v *Client) readUntil(ctx context.Context, response <-chan *wire.Response) {
 	stop := context.AfterFunc(ctx, func() { v.conn.fail(fmt.Errorf("no answer: %w", context.Cause(ctx))) })
 	defer stop()
@@ -153,11 +150,10 @@ func (v *Client) readUntil(ctx context.Context, response <-chan *wire.Response) 
 	}
 }
 
-// deliver hands an answer to who waits for it. Answers that came too late, or
-// that nobody asked for, are dropped.
+// deliver passes a response to the waiting request. It drops late and unsolicited responses.
 func (v *Client) deliver(res *wire.Response) {
 	if res.Code < 200 {
-		return // 100 Continue: the answer is yet to come
+		return // 100 Continue: the final response follows
 	}
 	p, ok := v.pending.claim(res.Header.Get("CSeq"))
 	if !ok {
@@ -169,8 +165,7 @@ func (v *Client) deliver(res *wire.Response) {
 	p.response <- res
 }
 
-// serve answers a server's request: it may ask what we can do or whether we are still there, or
-// tell what has changed.
+// handleRequest responds to a request from the server, such as a keepalive or an ANNOUNCE.
 func (v *Client) handleRequest(req *wire.Request) error {
 	if v.opts.Asked != nil {
 		v.opts.Asked(req.Method)
@@ -187,21 +182,21 @@ func (v *Client) handleRequest(req *wire.Request) error {
 	return v.conn.write(res.Append(nil), time.Now().Add(v.opts.Timeout))
 }
 
-// A request is one that waits for its answer.
+// A pendingRequest is a request that awaits its response.
 type pendingRequest struct {
 	method   string
-	response chan *wire.Response // buffered: who waited may have left
+	response chan *wire.Response // buffered, because the caller may have given up
 }
 
-// requests are those that wait.
+// pendingRequests matches responses to outstanding requests.
 type pendingRequests struct {
-	cseq atomic.Int64 // of the latest
+	cseq atomic.Int64 // last CSeq used
 
 	mu      sync.Mutex
 	waiting map[int]pendingRequest // by CSeq
 }
 
-// add makes a request wait, until it is forgotten.
+// add allocates a CSeq and registers a request under it. The caller must call remove.
 func (r *pendingRequests) add(method string) (cseq int, response <-chan *wire.Response) {
 	cseq = int(r.cseq.Add(1))
 	p := pendingRequest{method, make(chan *wire.Response, 1)}
@@ -217,8 +212,8 @@ func (r *pendingRequests) remove(cseq int) {
 	delete(r.waiting, cseq)
 }
 
-// claim takes the request that an answer belongs to. Some servers forget CSeq
-// when they refuse; that is no riddle while one request waits.
+// claim removes and returns the request with the given CSeq. Some servers omit CSeq from error responses, which is
+// unambiguous if only one request is outstanding.
 func (r *pendingRequests) claim(cseq string) (pendingRequest, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Types of RTCP packets (RFC 3550 §12.1).
+// RTCP packet types (RFC 3550 §12.1).
 const (
 	typeSR   = 200
 	typeRR   = 201
@@ -16,7 +16,7 @@ const (
 
 func be32(b []byte) uint32 { return binary.BigEndian.Uint32(b) }
 
-// names reports whether a BYE is for this source (RFC 3550 §6.6).
+// byeNamesSource reports whether an RTCP BYE lists ssrc (RFC 3550 §6.6).
 func byeNamesSource(bye []byte, ssrc uint32) bool {
 	for i := range int(bye[0] & 31) {
 		if p := bye[4:]; len(p) >= 4*i+4 && be32(p[4*i:]) == ssrc {
@@ -26,19 +26,17 @@ func byeNamesSource(bye []byte, ssrc uint32) bool {
 	return false
 }
 
-// A reception is one block of a receiver report (RFC 3550 §6.4.1). Jitter is
-// not measured and told as 0.
+// A reportBlock is a reception report block (RFC 3550 §6.4.1). Jitter is not measured and is sent as 0.
 type reportBlock struct {
 	ssrc     uint32
-	fraction byte // lost since the report before, in 1/256
+	fraction byte // fraction lost since the previous report, in units of 1/256
 	lost     uint64
 	highest  uint32
 	lastSR   uint32
 	sinceSR  time.Duration
 }
 
-// appendReport appends a receiver report, empty if r is nil, and the source
-// description that has to go with it.
+// appendReport appends a receiver report and the SDES that must accompany it. If r is nil, the report has no block.
 func appendReport(b []byte, ownSSRC uint32, r *reportBlock) []byte {
 	if r == nil {
 		b = append(b, 0x80, typeRR, 0, 1)
@@ -58,18 +56,18 @@ func appendReport(b []byte, ownSSRC uint32, r *reportBlock) []byte {
 	return append(b, 1, 4, 'w', 'e', 'i', 'r', 0, 0)
 }
 
-// A reporter has what receiver reports on a track need besides its arrivals.
+// reportState holds what a track's RTCP receiver reports need in addition to its receiveStats.
 type reportState struct {
-	channel int // the interleaved one for ours; -1 for none
+	channel int // interleaved channel for outgoing RTCP; -1 if none
 
-	lastSR   atomic.Uint32 // middle of its NTP time
-	lastSRAt atomic.Int64  // ns since the viewer's start
+	lastSR   atomic.Uint32 // compact NTP time of the last sender report
+	lastSRAt atomic.Int64  // nanoseconds since Client.start
 
-	highest uint32 // by the report before
-	lost    uint64 // likewise
+	highest uint32 // value in the previous report
+	lost    uint64
 }
 
-// hear takes a sender report.
+// observeSR records the arrival of a sender report.
 func (r *reportState) observeSR(sr []byte, at time.Duration) {
 	if len(sr) >= 20 {
 		r.lastSR.Store(be32(sr[10:]))
@@ -77,13 +75,13 @@ func (r *reportState) observeSR(sr []byte, at time.Duration) {
 	}
 }
 
-// on is what the next report says of a track.
+// nextBlock returns the report block for the next receiver report.
 func (r *reportState) nextBlock(stats *receiveStats, now time.Duration) reportBlock {
 	next := reportBlock{ssrc: stats.ssrc.Load(), highest: stats.highest.Load(), lost: stats.lost.Load(), lastSR: r.lastSR.Load()}
 	if next.lastSR != 0 {
 		next.sinceSR = now - time.Duration(r.lastSRAt.Load())
 	}
-	// Late packets and new numberings make either go backwards: then nothing is said.
+	// Late packets and restarts can make either difference negative. The fraction lost is then 0.
 	lost, expected := int64(next.lost-r.lost), int64(next.highest)-int64(r.highest)
 	if r.highest != 0 && lost > 0 && expected > 0 {
 		next.fraction = byte(min(lost*256/expected, 255))

@@ -11,19 +11,17 @@ import (
 )
 
 const (
-	maxKeepAlive    = 25 * time.Second       // many servers mean 30 s or 60 s and do not say so
-	teardownTimeout = 2 * time.Second        // a viewer that leaves waits no longer for the answer
-	byeDelay        = 100 * time.Millisecond // RTCP may overtake the last packets, or the first of another SSRC
+	maxKeepAlive    = 25 * time.Second       // many servers time out after 30 or 60 s without announcing it
+	teardownTimeout = 2 * time.Second        // how long to wait for the response to TEARDOWN
+	byeDelay        = 100 * time.Millisecond // BYE may overtake the last packets, or the first of a new SSRC
 )
 
-// ErrBye is how Run ends when every track's source has said that it is over
-// (RTCP BYE).
+// ErrBye is returned by Run when all tracks have ended with an RTCP BYE.
 var ErrBye = errors.New("stream ended: the source said goodbye")
 
-// Run counts packets and keeps the session alive, until ctx is done or the
-// stream ends. Asked to stop, it sends TEARDOWN, waits for the answer at most
-// 2 s and returns nil; else the error says how the stream ended. It closes the
-// viewer and is called once.
+// Run receives media and keeps the session alive until ctx is done or the stream ends. When ctx is done, it sends
+// TEARDOWN, waits up to 2 s for the response, and returns nil. Otherwise it returns the cause, which may be a recovered
+// panic. Run closes the Client and may be called only once.
 func (v *Client) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	spawn := func(f func()) {
@@ -72,9 +70,8 @@ func (v *Client) supervise(ctx context.Context) (err error) {
 	}
 }
 
-// keepAlive tells the server that we are still there: by GET_PARAMETER if it says that it knows
-// that, since to some OPTIONS is no sign of life. A server that does not answer is taken for dead only if
-// no media comes either.
+// keepAlive sends a keepalive request. It switches to GET_PARAMETER if the server supports that, because some servers
+// do not reset their timeout on OPTIONS. A missing response is an error only if no media arrives either.
 func (v *Client) keepAlive(ctx context.Context) error {
 	before := v.Stats().Packets
 	res, err := v.do(ctx, v.session.keepAliveMethod, v.session.url, nil)
@@ -90,13 +87,13 @@ func (v *Client) keepAlive(ctx context.Context) error {
 	return err
 }
 
-// refused says whether a sign of life that was not to the server's liking ends the stream.
+// keepAliveRefused handles an error response to a keepalive. A non-nil result ends Run.
 func (v *Client) keepAliveRefused(s *StatusError) error {
 	v.session.downgradeKeepAlive(s.Code)
 	switch {
 	case v.opts.Refused != nil:
 		return v.opts.Refused(s)
-	case s.Code == 454: // nothing will come any more
+	case s.Code == 454: // Session Not Found
 		return s
 	}
 	return nil
@@ -105,11 +102,11 @@ func (v *Client) keepAliveRefused(s *StatusError) error {
 func (v *Client) teardown(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), teardownTimeout)
 	defer cancel()
-	// The viewer leaves whatever the server says.
+	// The session ends regardless of the response.
 	_, _ = v.Request(ctx, "TEARDOWN", v.session.url, nil, nil)
 }
 
-// late waits for packets that BYE has overtaken.
+// awaitLatePackets waits for packets that an RTCP BYE may have overtaken.
 func (v *Client) awaitLatePackets(ctx context.Context) {
 	t := time.NewTimer(byeDelay)
 	defer t.Stop()
@@ -120,16 +117,16 @@ func (v *Client) awaitLatePackets(ctx context.Context) {
 	}
 }
 
-// Leave ends the viewer as Close does, and tells the server, for whose answer it does not wait.
+// Teardown sends TEARDOWN without waiting for the response, and closes the Client.
 func (v *Client) Teardown() {
 	if v.session.id != "" {
 		req := v.withHeaders(&wire.Request{Method: "TEARDOWN", URL: v.session.url}, int(v.pending.cseq.Add(1)))
-		v.conn.write(req.Append(nil), time.Now().Add(teardownTimeout)) //nolint:errcheck // it is over anyway
+		v.conn.write(req.Append(nil), time.Now().Add(teardownTimeout)) //nolint:errcheck // closing anyway
 	}
 	v.Close()
 }
 
-// report sends receiver reports: some servers take nothing else for a sign of life.
+// reportLoop sends RTCP receiver reports. Some servers accept no other keepalive.
 func (v *Client) reportLoop() {
 	tick := time.NewTicker(v.reportInterval)
 	defer tick.Stop()
@@ -148,7 +145,7 @@ func (v *Client) reportLoop() {
 }
 
 func (v *Client) sendReport(t *track) {
-	const headerLen = 4 // for the head of a frame
+	const headerLen = 4 // of an interleaved frame
 	b := t.appendReport(make([]byte, headerLen, 128), v.ssrc, time.Since(v.start))
 	if t.cipher != nil {
 		var err error
@@ -163,6 +160,6 @@ func (v *Client) sendReport(t *track) {
 	if t.reports.channel >= 0 {
 		n := len(b) - headerLen
 		b[0], b[1], b[2], b[3] = '$', byte(t.reports.channel), byte(n>>8), byte(n)
-		v.conn.write(b, time.Now().Add(v.opts.Timeout)) //nolint:errcheck // it has ended the viewer
+		v.conn.write(b, time.Now().Add(v.opts.Timeout)) //nolint:errcheck // write closes the connection on error
 	}
 }

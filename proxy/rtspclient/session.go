@@ -7,18 +7,18 @@ import (
 	"weir/proxy/wire"
 )
 
-// A session is what the server knows ours by, and what keeps it alive there.
+// A session holds the identity and the keepalive state of the RTSP session.
 type session struct {
-	url     string // of all tracks
+	url     string // aggregate control URL
 	id      string
-	timeout time.Duration // after which the server forgets it
+	timeout time.Duration // the server's session timeout
 
-	// For Run.
-	keepAliveMethod string // the method that is a sign of life
-	methodFixed     bool   // it stays that one
+	// Used only by Run.
+	keepAliveMethod string // OPTIONS or GET_PARAMETER
+	methodFixed     bool   // GET_PARAMETER has failed and is not tried again
 }
 
-// learn reports whether an answer to OPTIONS names a better sign of life, which is the one from here on.
+// upgradeKeepAlive switches to GET_PARAMETER if an OPTIONS response lists it, and reports whether it did.
 func (s *session) upgradeKeepAlive(h wire.Header) bool {
 	if s.methodFixed || s.keepAliveMethod != "OPTIONS" || !strings.Contains(strings.Join(h.Values("Public"), ","), "GET_PARAMETER") {
 		return false
@@ -27,7 +27,7 @@ func (s *session) upgradeKeepAlive(h wire.Header) bool {
 	return true
 }
 
-// unlearn goes back to OPTIONS for good if the server refuses a method that it claims to know.
+// downgradeKeepAlive permanently returns to OPTIONS if the server rejects GET_PARAMETER despite listing it.
 func (s *session) downgradeKeepAlive(code int) {
 	if s.keepAliveMethod != "OPTIONS" && (code == 501 || code == 405 || code == 451) {
 		s.keepAliveMethod, s.methodFixed = "OPTIONS", true

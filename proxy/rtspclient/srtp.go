@@ -17,21 +17,21 @@ import (
 	"weir/proxy/wire"
 )
 
-// Lengths of a master key and its salt with AES in counter mode (RFC 3711 §8.2).
+// Lengths of the SRTP master key and salt for AES-CM (RFC 3711 §8.2).
 const (
 	keyLen  = 16
 	saltLen = 14
 )
 
-// A cipher has the keys of a track that is encrypted under TLS as well (RFC 3711), which the two
-// sides give each other by MIKEY (RFC 3830, RFC 7826 §C.1.4.1). Reading and writing do not meet.
+// An srtpCipher holds the SRTP keys of a track (RFC 3711), which client and server exchange by MIKEY over RTSPS (RFC
+// 3830, RFC 7826 §C.1.4.1). Decryption and encryption share no state, and may run concurrently.
 type srtpCipher struct {
 	ssrc    uint32
 	key     []byte
 	in, out *srtp.Context
-	header  pion.Header // of the last packet, for whoever reads media
-	rtpBuf  []byte      // likewise
-	rtcpBuf []byte      // the same of RTCP
+	header  pion.Header // reused for each RTP packet
+	rtpBuf  []byte
+	rtcpBuf []byte // reused for each RTCP packet
 }
 
 func newCipher(ssrc uint32) (*srtpCipher, error) {
@@ -46,8 +46,7 @@ func newSRTPContext(key []byte) (*srtp.Context, error) {
 	return srtp.CreateContext(key[:keyLen], key[keyLen:], srtp.ProtectionProfileAes128CmHmacSha1_80)
 }
 
-// policy is what both sides do with packets: AES-CM with 128 bits and HMAC-SHA1 with 80, all on
-// (RFC 3830 §6.10.1).
+// srtpPolicy selects AES-CM with 128-bit keys and HMAC-SHA1 with 80-bit tags, for both RTP and RTCP (RFC 3830 §6.10.1).
 var srtpPolicy = []mikey.PayloadSPPolicyParam{
 	{Type: mikey.PayloadSPPolicyParamTypeEncrAlg, Value: []byte{1}},
 	{Type: mikey.PayloadSPPolicyParamTypeSessionEncrKeyLen, Value: []byte{keyLen}},
@@ -58,7 +57,7 @@ var srtpPolicy = []mikey.PayloadSPPolicyParam{
 	{Type: mikey.PayloadSPPolicyParamTypeSRTPAuthOffOn, Value: []byte{1}},
 }
 
-// offer is the KeyMgmt field with our key.
+// offer returns the KeyMgmt header that carries the client's key.
 func (c *srtpCipher) offer(url string) string {
 	var id [4]byte
 	nonce := make([]byte, 16)
@@ -75,13 +74,13 @@ func (c *srtpCipher) offer(url string) string {
 	}
 	b, err := m.Marshal()
 	if err != nil {
-		return "" // cannot be: all lengths are ours
+		return "" // unreachable: all lengths are fixed
 	}
 	return fmt.Sprintf(`prot=mikey;uri="%s";data="%s"`, url, base64.StdEncoding.EncodeToString(b))
 }
 
-// accept takes the server's key: out of its answer, or else the description of the track or of
-// the session.
+// accept reads the server's key from the KeyMgmt header of the SETUP response, or else from the first non-empty
+// a=key-mgmt value.
 func (c *srtpCipher) accept(header string, descriptions ...string) error {
 	data := ""
 	for k, v := range wire.Params(header) {
@@ -122,7 +121,7 @@ func (c *srtpCipher) useKey(m *mikey.Message) (err error) {
 	return errors.New("encrypted track: its key is of another kind")
 }
 
-// open decrypts a packet; nil if that is not possible. It is valid until the next one.
+// decryptRTP returns the decrypted packet, or nil on failure. The result is valid until the next call.
 func (c *srtpCipher) decryptRTP(pkt []byte) []byte {
 	if _, err := c.header.Unmarshal(pkt); err != nil {
 		return nil
@@ -134,7 +133,7 @@ func (c *srtpCipher) decryptRTP(pkt []byte) []byte {
 	return c.rtpBuf
 }
 
-// openReport is open for RTCP.
+// decryptRTCP is like decryptRTP, for RTCP.
 func (c *srtpCipher) decryptRTCP(pkt []byte) []byte {
 	var err error
 	if c.rtcpBuf, err = c.in.DecryptRTCP(c.rtcpBuf[:0], pkt, nil); err != nil {
@@ -143,7 +142,7 @@ func (c *srtpCipher) decryptRTCP(pkt []byte) []byte {
 	return c.rtcpBuf
 }
 
-// seal encrypts a report of ours that stands behind some room, which stays.
+// encryptRTCP encrypts the RTCP packet that follows the first headerLen bytes of b, and keeps those bytes.
 func (c *srtpCipher) encryptRTCP(b []byte, headerLen int) ([]byte, error) {
 	sealed, err := c.out.EncryptRTCP(nil, b[headerLen:], nil)
 	return append(b[:headerLen], sealed...), err

@@ -9,8 +9,7 @@ import (
 	"weir/proxy/rtp"
 )
 
-// TestEncryptedMedia: a server that encrypts media under TLS once more is understood, and
-// understands what it is told.
+// With a server that uses SRTP inside RTSPS, the client decrypts media and the server decrypts the client's reports.
 func TestEncryptedMedia(t *testing.T) {
 	t.Parallel()
 	cert := proxytest.Certificate(t)

@@ -6,29 +6,28 @@ import (
 	"weir/proxy/rtp"
 )
 
-// arrivals are what has come of a track, and what was missing.
+// receiveStats counts the received, lost and reordered packets of a track.
 type receiveStats struct {
 	bytes, packets, lost, reordered atomic.Uint64
-	highest                         atomic.Uint32 // sequence number, above it the count of cycles (RFC 3550 §6.4.1)
+	highest                         atomic.Uint32 // extended highest sequence number (RFC 3550 §6.4.1)
 	ssrc                            atomic.Uint32 // of the latest packet
 	bye                             atomic.Bool
 
-	// For the goroutine that reads RTP. window holds the numbers up to highest,
-	// bit 0 the highest; a cleared bit is one that has been counted as lost.
-	plays     uint32 // count of PLAYs when this numbering began
+	// The remaining fields belong to the goroutine that reads RTP. window is a bitmap of the sequence numbers up to
+	// highest, which is bit 0. A cleared bit has been counted as lost.
+	plays     uint32 // playProgress.plays when this sequence began
 	started   bool
 	window    uint64
-	resyncSeq int32 // the number that would make a new numbering out of a stray one; -1 for none
+	resyncSeq int32 // the sequence number that would confirm a restart; -1 if none
 }
 
-// count counts a valid packet. plays is the count of PLAYs: another one may move the
-// position, and with it the numbers.
+// observe counts a valid packet. A change of plays starts a new sequence, because a PLAY may seek.
 func (a *receiveStats) observe(pkt []byte, plays uint32) {
 	a.bytes.Add(uint64(len(pkt)))
 	a.packets.Add(1)
 	if ssrc := rtp.SSRC(pkt); a.ssrc.Load() != ssrc {
 		a.ssrc.Store(ssrc)
-		a.bye.Store(false) // the one that has said goodbye has a successor
+		a.bye.Store(false) // a BYE applied to the previous SSRC
 	}
 	seq := rtp.Seq(pkt)
 	if !a.started || a.plays != plays {
@@ -46,7 +45,7 @@ func (a *receiveStats) observe(pkt []byte, plays uint32) {
 	}
 }
 
-// restart begins a numbering. Nothing before seq is missed.
+// restart starts a new sequence at seq without counting loss.
 func (a *receiveStats) restart(seq uint16) {
 	a.highest.Store(a.highest.Load()&^0xffff | uint32(seq))
 	a.window = ^uint64(0)
@@ -62,8 +61,8 @@ func (a *receiveStats) advance(d uint64) {
 	}
 }
 
-// late takes a packet that is behind the highest: a number that was counted as
-// lost, or a duplicate, which counts as neither.
+// observeLate handles a packet shortly before the highest. It was either counted as lost, or is a duplicate and is
+// ignored.
 func (a *receiveStats) observeLate(behind uint) {
 	bit := uint64(1) << behind
 	if a.window&bit != 0 {
@@ -71,11 +70,11 @@ func (a *receiveStats) observeLate(behind uint) {
 	}
 	a.window |= bit
 	a.reordered.Add(1)
-	a.lost.Add(^uint64(0)) // one less
+	a.lost.Add(^uint64(0)) // decrement
 }
 
-// stray takes a packet from far behind. Two of them in sequence are a source
-// that numbers anew (RFC 3550 §A.1).
+// observeStray handles a packet far before the highest. Two in sequence mean that the source has restarted (RFC 3550
+// §A.1).
 func (a *receiveStats) observeStray(seq uint16) {
 	if int32(seq) == a.resyncSeq {
 		a.restart(seq)

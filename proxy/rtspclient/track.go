@@ -7,22 +7,22 @@ import (
 	"weir/proxy/sdp"
 )
 
-// A track is one medium: what it is, where it comes from, what came.
+// A track holds the description, transport and statistics of one media track.
 type track struct {
 	index         int
 	url           string
 	media         sdp.Media
 	codec         rtp.Codec
 	announcedSSRC *uint32
-	refused       bool        // by the server, which has the others
-	cipher        *srtpCipher // nil: nothing is encrypted but by TLS
-	udp           udpPair     // empty where media comes on the RTSP connection
+	refused       bool        // the server refused its SETUP
+	cipher        *srtpCipher // nil without SRTP
+	udp           udpPair     // unused for interleaved transport
 	stats         receiveStats
 	reports       reportState
 }
 
-// note reads what matters to us out of a compound RTCP packet: sender reports,
-// and whether the track's source has just said goodbye.
+// observeRTCP records the sender reports in a compound RTCP packet, and reports whether it has a BYE for the track's
+// SSRC.
 func (t *track) observeRTCP(pkt []byte, at time.Duration) (bye bool) {
 	for p := range rtp.RTCPPackets(pkt) {
 		switch p[1] {
@@ -38,7 +38,7 @@ func (t *track) observeRTCP(pkt []byte, at time.Duration) (bye bool) {
 	return bye
 }
 
-// report appends a receiver report to b.
+// appendReport appends the track's receiver report to b.
 func (t *track) appendReport(b []byte, ownSSRC uint32, now time.Duration) []byte {
 	if t.stats.packets.Load() == 0 {
 		return appendReport(b, ownSSRC, nil)

@@ -31,19 +31,19 @@ func TestLossAndReorderCounts(t *testing.T) {
 	f(2, 0, 4, 1, 4)
 	f(1, 1, 4, 1, 4, 3)
 	f(0, 2, 4, 1, 4, 3, 2)
-	f(1, 1, 4, 1, 4, 3, 3)                 // a duplicate
-	f(0, 0, 5, 5, 4)                       // sent before the first
-	f(1, 0, 0x10001, 65534, 65535, 1)      // a new cycle
-	f(0, 1, 0x10000, 65534, 0, 65535)      // back into the old one
-	f(99, 0, 101, 1, 101)                  // more than the window
-	f(98, 1, 101, 1, 101, 38)              // its last number
-	f(99, 1, 101, 1, 101, 37)              // too old to tell
-	f(0, 1, 702, 30000, 700, 701, 702)     // numbered anew
-	f(0, 2, 30001, 30000, 700, 900, 30001) // strays
-	f(19999, 0, 20001, 1, 20001)           // a jump is a loss
+	f(1, 1, 4, 1, 4, 3, 3)                 // duplicate
+	f(0, 0, 5, 5, 4)                       // older than the first packet
+	f(1, 0, 0x10001, 65534, 65535, 1)      // wraps around
+	f(0, 1, 0x10000, 65534, 0, 65535)      // late across the wrap
+	f(99, 0, 101, 1, 101)                  // gap larger than the window
+	f(98, 1, 101, 1, 101, 38)              // oldest number in the window
+	f(99, 1, 101, 1, 101, 37)              // older than the window
+	f(0, 1, 702, 30000, 700, 701, 702)     // the source restarted
+	f(0, 2, 30001, 30000, 700, 900, 30001) // stray packets
+	f(19999, 0, 20001, 1, 20001)           // a forward jump counts as loss
 }
 
-// A new PLAY begins a new numbering, from which on loss counts again.
+// A PLAY starts a new sequence, so only later gaps count as loss.
 func TestPlayResetsSequence(t *testing.T) {
 	var tr track
 	tr.stats.observe(packet(1), 1)
@@ -94,7 +94,7 @@ func FuzzRTCP(f *testing.F) {
 	})
 }
 
-// stream is bytes without end: a key frame, nine other pictures, and so on.
+// endlessClient returns a Client that reads a looping interleaved stream with a keyframe every ten frames.
 func endlessClient() *Client {
 	var once []byte
 	for i := range uint16(10) {
@@ -135,8 +135,7 @@ func TestReadingAllocatesNothing(t *testing.T) {
 	}
 }
 
-// datagrams sends the packets of stream over a socket of its own, one for each call
-// of next, which reads it.
+// datagramLoop returns a function that sends one RTP packet over loopback UDP and has a Client read it.
 func datagramLoop(t testing.TB) (next func()) {
 	v := endlessClient()
 	sock, other, err := listenPair(net.IPv4(127, 0, 0, 1), "")
@@ -166,7 +165,7 @@ func TestReadingUDPAllocatesNothing(t *testing.T) {
 	}
 }
 
-// BenchmarkDatagram is what a packet over UDP costs, its sending included.
+// BenchmarkDatagram measures the cost of receiving a packet over UDP, including sending it.
 func BenchmarkDatagram(b *testing.B) {
 	next := datagramLoop(b)
 	b.ReportAllocs()
@@ -175,7 +174,7 @@ func BenchmarkDatagram(b *testing.B) {
 	}
 }
 
-// BenchmarkFrame is what a packet over TCP costs, the kernel's part aside.
+// BenchmarkFrame measures the cost of receiving an interleaved packet, without the kernel.
 func BenchmarkFrame(b *testing.B) {
 	f := func(name string, codec rtp.Codec) {
 		b.Run(name, func(b *testing.B) {
@@ -190,5 +189,5 @@ func BenchmarkFrame(b *testing.B) {
 		})
 	}
 	f("playing", rtp.H264)
-	f("before-key-frame", rtp.Other) // each packet is looked at and timed
+	f("before-key-frame", rtp.Other) // every packet is checked for a keyframe
 }

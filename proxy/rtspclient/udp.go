@@ -12,14 +12,14 @@ import (
 
 const pairTries = 100
 
-// A udpPair is the two sockets of a track over UDP, and the far end of them.
+// A udpPair holds the RTP and RTCP sockets of a track, and the server's addresses.
 type udpPair struct {
 	rtp, rtcp     *net.UDPConn
-	rtpTo, rtcpTo netip.AddrPort // zero if the server names no ports
-	peer, source  netip.Addr     // datagrams come from either
+	rtpTo, rtcpTo netip.AddrPort // zero if the server sent no server_port
+	peer, source  netip.Addr     // datagrams are accepted from either
 }
 
-// listen binds the ports on the address that conn uses.
+// listen binds the port pair on the local address of conn.
 func (p *udpPair) listen(conn net.Conn) (err error) {
 	local := conn.LocalAddr().(*net.TCPAddr)
 	p.rtp, p.rtcp, err = listenPair(local.IP, local.Zone)
@@ -44,7 +44,7 @@ func listenPair(ip net.IP, zone string) (even, odd *net.UDPConn, err error) {
 		b, err := listen(port ^ 1)
 		switch {
 		case err != nil:
-			a.Close() // the neighbour is taken: once more
+			a.Close() // the adjacent port is in use; try again
 		case port%2 == 0:
 			return a, b, nil
 		default:
@@ -56,7 +56,7 @@ func listenPair(ip net.IP, zone string) (even, odd *net.UDPConn, err error) {
 
 func portOf(c *net.UDPConn) int { return c.LocalAddr().(*net.UDPAddr).Port }
 
-// address notes where packets come from and where reports go to.
+// setPeer records the server's addresses from the RTSP connection and the Transport header.
 func (p *udpPair) setPeer(conn net.Conn, tr transportReply) {
 	p.peer = conn.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap()
 	p.source = p.peer
@@ -71,8 +71,7 @@ func (p *udpPair) setPeer(conn net.Conn, tr transportReply) {
 	}
 }
 
-// punch sends packets that say nothing, so that firewalls and translators on
-// the way let the server's through.
+// punchNAT sends empty RTP and RTCP packets, so that firewalls and NATs let the server's packets through.
 func (p *udpPair) punchNAT(ownSSRC uint32) {
 	empty := make([]byte, rtp.HeaderLen)
 	empty[0] = 0x80
@@ -80,8 +79,7 @@ func (p *udpPair) punchNAT(ownSSRC uint32) {
 	p.send(p.rtcp, appendReport(nil, ownSSRC, nil), p.rtcpTo)
 }
 
-// send sends one datagram, if there is somewhere to send it to. Nothing hangs
-// on its arrival, so errors are dropped.
+// send sends one datagram if sock and to are set. It ignores errors, because delivery is best effort.
 func (p *udpPair) send(sock *net.UDPConn, b []byte, to netip.AddrPort) {
 	if sock != nil && to.IsValid() {
 		_, _ = sock.WriteToUDPAddrPort(b, to)

@@ -6,10 +6,9 @@ import (
 	"strings"
 )
 
-// Same reports whether viewers of one description can go on with the other: the same
-// tracks in the same order, with the same codecs, clocks and layouts. Payload types may
-// have other numbers (Translate). Parameter sets, and what else says how pictures are
-// made, may differ, for they can be repeated in band; not if strict.
+// Compatible reports whether viewers that received SDP a can continue with a stream described by b. The tracks must
+// have the same order, codecs, clock rates and payload layouts. Payload type numbers may differ; see MapPayloadTypes.
+// Unless strict is set, parameter sets and other fmtp parameters may differ too, because they can be repeated in band.
 func Compatible(a, b *Session, strict bool) bool {
 	return slices.EqualFunc(a.Media, b.Media, func(x, y Media) bool {
 		return x.Type == y.Type && x.BackChannel == y.BackChannel && x.Encrypted() == y.Encrypted() && x.hasSameCodec(&y.Format) &&
@@ -18,7 +17,7 @@ func Compatible(a, b *Session, strict bool) bool {
 	})
 }
 
-// alike reports whether two payload types are of the same codec and clock.
+// hasSameCodec reports whether two formats have the same encoding, clock rate and channel count.
 func (f *Format) hasSameCodec(o *Format) bool {
 	channels := func(f *Format) string {
 		if f.Channels == "" {
@@ -29,10 +28,10 @@ func (f *Format) hasSameCodec(o *Format) bool {
 	return strings.EqualFold(f.Encoding, o.Encoding) && f.ClockRate == o.ClockRate && channels(f) == channels(o)
 }
 
-// layout is the parameters that change how payloads are read.
+// layoutParams are the fmtp parameters that affect how payloads are depacketized.
 var layoutParams = []string{"packetization-mode", "mode", "config", "sizelength", "indexlength", "indexdeltalength"}
 
-// parameters are those of a fmtp, by their names in lower case; all, or only some.
+// fmtpParams returns the parameters of an fmtp line by lowercase name. If only is not nil, it returns only those.
 func fmtpParams(fmtp string, only []string) map[string]string {
 	all := map[string]string{}
 	for p := range strings.SplitSeq(fmtp, ";") {
@@ -48,25 +47,25 @@ func fmtpParams(fmtp string, only []string) map[string]string {
 	return all
 }
 
-// Types are the payload types of a track as another description numbers them.
+// A PayloadTypeMap maps the RTP payload types of a track to those of another SDP.
 type PayloadTypeMap [128]uint8
 
-// untold stands for a payload type that the other description does not have.
+// unmapped marks a payload type that the other SDP lacks.
 const unmapped = 0xff
 
-// Of returns the number of a payload type (0 to 127) in the other description; false if
-// it has none, and its readers know nothing of such packets.
+// Lookup returns the other SDP's number for a payload type from 0 to 127. It returns false if that SDP lacks the
+// format, in which case receivers cannot use the packet.
 func (t *PayloadTypeMap) Lookup(payloadType uint8) (uint8, bool) {
 	n := t[payloadType&0x7f]
 	return n, n != unmapped
 }
 
-// Translate returns how readers who were told of a track are to have the payload types
-// of what has; nil: as they are. The two are the same by Same.
+// MapPayloadTypes returns the mapping from the payload types of actual to those that viewers know from announced, or
+// nil if nothing changes. The tracks must be Compatible.
 func MapPayloadTypes(announced, actual *Media) *PayloadTypeMap {
 	t, isIdentity := &PayloadTypeMap{}, true
 	for i := range t {
-		t[i] = uint8(i) // what no description names is nothing that it could speak of
+		t[i] = uint8(i) // payload types that actual does not list pass unchanged
 	}
 	left := announced.formats()
 	for _, f := range actual.formats() {
@@ -83,13 +82,13 @@ func MapPayloadTypes(announced, actual *Media) *PayloadTypeMap {
 	return t
 }
 
-// formats are all payload types.
+// formats returns all formats of the track.
 func (m *Media) formats() []Format { return append([]Format{m.Format}, m.others...) }
 
-// repairs are formats that only make good what is missing of another one (RFC 4588, RFC 5109, RFC 8627).
+// repairFormats are the encodings for retransmission and FEC (RFC 4588, RFC 5109, RFC 8627).
 var repairFormats = []string{"rtx", "ulpfec", "flexfec", "flexfec-03", "parityfec", "1d-interleaved-parityfec"}
 
-// Carries reports whether a payload type is one that the medium names, and brings media by itself.
+// CarriesMedia reports whether the track lists payloadType, and it is not a retransmission or FEC format.
 func (m *Media) CarriesMedia(payloadType uint8) bool {
 	return slices.ContainsFunc(m.formats(), func(f Format) bool {
 		return f.PayloadType == int(payloadType) && !slices.Contains(repairFormats, strings.ToLower(f.Encoding))

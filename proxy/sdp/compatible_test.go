@@ -55,7 +55,7 @@ func TestCompatible(t *testing.T) {
 
 func TestMapPayloadTypes(t *testing.T) {
 	const announced = "m=video 0 RTP/AVP 96 97 98\na=rtpmap:96 H264/90000\na=rtpmap:97 rtx/90000\na=fmtp:97 apt=96\na=rtpmap:98 ulpfec/90000\n"
-	f := func(actual string, want map[uint8]int) { // -1: none
+	f := func(actual string, want map[uint8]int) { // -1 means unmapped
 		t.Helper()
 		types := MapPayloadTypes(&parse(t, announced).Media[0], &parse(t, actual).Media[0])
 		if types == nil || want == nil {

@@ -8,26 +8,26 @@ import (
 	"strings"
 )
 
-// A Place is where the packets of a medium come that nobody was asked for, as a description in a file has it.
+// A Destination is the address to which a track of an SDP file is sent.
 type Destination struct {
-	At   netip.AddrPort // a group, or the port alone: then the address is unspecified
-	RTCP uint16         // the port for reports; that of At if they come there, too
-	From netip.Addr     // the only sender (RFC 4570); zero: any
+	At   netip.AddrPort // a multicast group, or the unspecified address for unicast
+	RTCP uint16         // the RTCP port; equals the RTP port with rtcp-mux
+	From netip.Addr     // the only accepted source (RFC 4570); zero accepts any
 }
 
-// Where reads the place of a medium out of its lines (RFC 8866 §5.7, §5.14).
+// Destination returns the destination of track i, from its c= and m= lines (RFC 8866 §5.7, §5.14).
 func (s *Session) Destination(i int) (p Destination, err error) {
 	m := &s.Media[i]
 	field := strings.Fields(m.lines[0])[1]
-	field, _, _ = strings.Cut(field, "/") // so many ports
+	field, _, _ = strings.Cut(field, "/") // drop the port count
 	port, err := strconv.ParseUint(field, 10, 16)
 	if err != nil || port == 0 {
 		return p, fmt.Errorf("sdp: %.60q has no port: such a description is of an RTSP server, whose URL says more", m.lines[0])
 	}
 	group := netip.IPv4Unspecified()
-	for _, l := range append(s.lines[:len(s.lines):len(s.lines)], m.lines...) { // the medium's own counts
+	for _, l := range append(s.lines[:len(s.lines):len(s.lines)], m.lines...) { // the media-level c= wins
 		if f := strings.Fields(l); strings.HasPrefix(l, "c=") && len(f) > 2 {
-			addr, _, _ := strings.Cut(f[2], "/") // of a group: /ttl/number
+			addr, _, _ := strings.Cut(f[2], "/") // multicast addresses end in /ttl/count
 			if ip, err := netip.ParseAddr(addr); err == nil && ip.IsMulticast() {
 				group = ip
 			} else if err == nil && ip.Is6() {
@@ -49,7 +49,7 @@ func (s *Session) Destination(i int) (p Destination, err error) {
 	return p, nil
 }
 
-// sender is that of a=source-filter: incl IN IP4 239.1.1.1 10.0.0.5.
+// sourceFilter returns the source address in a line such as "a=source-filter: incl IN IP4 239.1.1.1 10.0.0.5".
 func (s *Session) sourceFilter(m *Media) netip.Addr {
 	v, ok := attribute(m.lines, "source-filter")
 	if !ok {
@@ -63,8 +63,8 @@ func (s *Session) sourceFilter(m *Media) netip.Addr {
 	return netip.Addr{}
 }
 
-// ParseSaved is Parse for a description that stands in a file, or that somebody publishes, and says where packets come
-// without being asked for. That makes it a live stream, whatever the server that it was saved from has said.
+// ParseFile is like Parse, for an SDP file that describes RTP pushed to fixed ports. Such a stream is live, so
+// ParseFile drops a=range and treats no track as a back channel.
 func ParseFile(text []byte) (*Session, error) {
 	s, err := Parse(text)
 	if err != nil {

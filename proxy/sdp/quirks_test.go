@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// TestOddDescriptions: lines that cameras get wrong cost nobody the picture.
+// Malformed lines that cameras send do not prevent playback.
 func TestParseToleratesCameraQuirks(t *testing.T) {
 	const good = "v=0\r\no=- 1 1 IN IP4 127.0.0.1\r\ns=cam\r\nt=0 0\r\nm=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\na=control:trackID=0\r\n"
 	want := "video H264 96 90000/ 0 trackID=0\n"
@@ -32,7 +32,7 @@ func TestParseToleratesCameraQuirks(t *testing.T) {
 	}
 }
 
-// TestBackChannel: sound that only the viewer sends, beside what comes to them.
+// A sendonly audio track is a back channel only if another track is not sendonly.
 func TestBackChannel(t *testing.T) {
 	f := func(body, want string) {
 		t.Helper()
@@ -48,13 +48,13 @@ func TestBackChannel(t *testing.T) {
 	}
 	const video, audio, only = "m=video 0 RTP/AVP 96\n", "m=audio 0 RTP/AVP 0\n", "a=sendonly\n"
 	f(video+audio+only, "va!")
-	f(video+only+audio+only, "va") // a server that says of all it has that it sends it
+	f(video+only+audio+only, "va") // the server marks all its tracks sendonly
 	f(video+only+audio, "va")
 	f(audio+only, "a")
 	f(audio+only+audio, "a!a")
 }
 
-// TestCarries: what only repairs other media is none.
+// Retransmission formats do not count as media.
 func TestCarriesMedia(t *testing.T) {
 	m := parse(t, "m=video 0 RTP/AVP 96 97 98\na=rtpmap:96 H264/90000\na=rtpmap:97 rtx/90000\na=rtpmap:98 H264/90000\n").Media[0]
 	for pt, want := range map[uint8]bool{96: true, 97: false, 98: true, 99: false} {

@@ -8,20 +8,19 @@ import (
 	"strings"
 )
 
-// dropped are attributes that are true between the origin and the edge only:
-// addresses, sources, keys, and what Edge writes anew.
+// hopByHopAttributes are the SDP attributes that apply only between the origin and the edge: addresses, sources, keys,
+// and those that ForViewers replaces.
 var hopByHopAttributes = []string{"control", "range", "source-filter", "rtcp", "ssrc", "ssrc-group", "candidate",
 	"ice-ufrag", "ice-pwd", "ice-options", "fingerprint", "setup", "key-mgmt", "crypto", "alt", "etag", "mtag", "extmap-allow-mixed", "sendonly"}
 
-// Edge returns the description that an edge gives its viewers of a live stream:
-// the origin's lines, without its addresses, with controls trackID=0, trackID=1
-// … in the order of the tracks (the same numbers as the origin's sections), no
-// end, and no back channels.
+// ForViewers returns the SDP that an edge gives to the viewers of a live stream. It keeps the origin's lines, except
+// for its addresses, its time range and back channels. Each track's control is trackID=N, where N is its index in
+// s.Media.
 func (s *Session) ForViewers() []byte {
 	var b strings.Builder
 	originAddrs := s.addresses()
 	put := func(line string) { b.WriteString(line); b.WriteString("\r\n") }
-	pass := func(line string) { // what is the origin's
+	pass := func(line string) { // filters lines copied from the origin
 		if !Reveals(line, originAddrs) {
 			put(line)
 		}
@@ -47,7 +46,8 @@ func (s *Session) ForViewers() []byte {
 	return []byte(b.String())
 }
 
-// Facing returns a description by which players open sockets of the family that a viewer has, as GStreamer does. It names no address.
+// WithAddressFamily sets the unspecified address in the c= lines to the viewer's address family. Some players, such as
+// GStreamer, choose the family of their UDP sockets from it.
 func WithAddressFamily(text []byte, viewer netip.Addr) []byte {
 	four, six := []byte("c=IN IP4 0.0.0.0"), []byte("c=IN IP6 ::")
 	if viewer.Unmap().Is6() {
@@ -56,15 +56,15 @@ func WithAddressFamily(text []byte, viewer netip.Addr) []byte {
 	return bytes.ReplaceAll(text, six, four)
 }
 
-// about passes what the lines below a media line say, but for the control.
+// copyLines passes the i=, b= and end-to-end a= lines of the media section to pass.
 func (m *Media) copyLines(pass func(string)) {
 	copyLinesOfType(m.lines, "i", pass)
 	copyLinesOfType(m.lines, "b", pass)
 	copyAttributes(m.lines, pass)
 }
 
-// Sections are the media that viewers are told of, in lines, where nobody sets them up: each next one has the next two
-// ports.
+// MediaSections returns the m= sections of the playable tracks, for an SDP file of a stream that is pushed without
+// RTSP. Track i uses port+2*i.
 func (s *Session) MediaSections(port int) string {
 	var b strings.Builder
 	originAddrs := s.addresses()
@@ -81,7 +81,7 @@ func (s *Session) MediaSections(port int) string {
 	return b.String()
 }
 
-// origin keeps the session's id and version, and says nothing of where it is.
+// originLine returns an o= line with the origin's session ID and version, but without its address.
 func originLine(lines []string) string {
 	for _, l := range lines {
 		if f := strings.Fields(l); strings.HasPrefix(l, "o=") && len(f) >= 3 && isDigits(f[1]) && isDigits(f[2]) {
@@ -93,7 +93,8 @@ func originLine(lines []string) string {
 
 func isDigits(s string) bool { return s != "" && strings.Trim(s, "0123456789") == "" }
 
-// name is the session's name; RFC 8866 §5.3 wants a blank where there is none.
+// sessionName returns the value of the s= line. If that is missing or reveals the origin, it returns a space, as RFC
+// 8866 §5.3 recommends.
 func sessionName(lines, originAddrs []string) string {
 	for _, l := range lines {
 		if v, ok := strings.CutPrefix(l, "s="); ok && v != "" && !strings.Contains(v, "://") && !Reveals(v, originAddrs) {
@@ -103,7 +104,7 @@ func sessionName(lines, originAddrs []string) string {
 	return " "
 }
 
-// addresses are those that the description gives for the origin.
+// addresses returns the origin's addresses from all sections of the SDP.
 func (s *Session) addresses() []string {
 	all := slices.Clone(s.lines)
 	for _, m := range s.Media {
@@ -112,15 +113,14 @@ func (s *Session) addresses() []string {
 	return Addresses(all)
 }
 
-// Addresses are those that the lines of a description give for where it is from, in lower case, without
-// those that say nothing of that.
+// Addresses returns the hosts in the o= and c= lines for which IsRevealingHost is true, in lowercase.
 func Addresses(lines []string) (originAddrs []string) {
 	for _, l := range lines {
 		f := strings.Fields(l)
 		if len(f) == 0 || !strings.HasPrefix(l, "o=") && !strings.HasPrefix(l, "c=") {
 			continue
 		}
-		a, _, _ := strings.Cut(f[len(f)-1], "/") // of a group: /ttl/number
+		a, _, _ := strings.Cut(f[len(f)-1], "/") // multicast addresses end in /ttl/count
 		if IsRevealingHost(a) {
 			originAddrs = append(originAddrs, strings.ToLower(a))
 		}
@@ -128,21 +128,21 @@ func Addresses(lines []string) (originAddrs []string) {
 	return originAddrs
 }
 
-// Telling reports whether an address or a name says where a machine is.
+// IsRevealingHost reports whether an IP address or host name identifies a machine, as loopback and unspecified
+// addresses do not.
 func IsRevealingHost(host string) bool {
 	ip, err := netip.ParseAddr(host)
 	return err == nil && !ip.IsUnspecified() && !ip.IsLoopback() || err != nil && strings.Contains(host, ".") && len(host) > 3
 }
 
-// Tells reports whether a line names one of the addresses, or can be read as two.
+// Reveals reports whether line contains one of the addresses, or a CR or NUL that could hide a second line.
 func Reveals(line string, originAddrs []string) bool {
 	low := strings.ToLower(line)
 	return strings.ContainsAny(line, "\r\x00") || slices.ContainsFunc(originAddrs, func(a string) bool { return strings.Contains(low, a) })
 }
 
-// mediaLine is a media line with another port than the origin's. RTSP servers write 0: it is agreed in SETUP. The
-// profile is the one that there is, whatever it is between the origin and the edge:
-// players ask for what they read here.
+// mediaLine returns an m= line with the given port. RTSP servers use 0, because SETUP negotiates the port. Secure and
+// feedback profiles become RTP/AVP: players request the profile that they read here, and the edge serves only that one.
 func mediaLine(line string, port int) string {
 	f := strings.Fields(line)
 	f[1] = strconv.Itoa(port)
@@ -169,8 +169,8 @@ func copyAttributes(lines []string, put func(string)) {
 	}
 }
 
-// drops reports whether an attribute stays between origin and edge. A URL in a
-// value would tell viewers where the origin is.
+// isHopByHop reports whether an attribute must not reach viewers. That includes any with an RTSP URL, which would
+// reveal the origin.
 func isHopByHop(a string) bool {
 	key, _, _ := strings.Cut(a, ":")
 	for _, d := range hopByHopAttributes {
@@ -181,13 +181,13 @@ func isHopByHop(a string) bool {
 	a = strings.ToLower(a)
 	switch key = strings.ToLower(strings.TrimSpace(key)); {
 	case key == "ts-refclk" && a != "ts-refclk:local", key == "mediaclk" && a != "mediaclk:sender":
-		return true // RFC 7273: of a clock and of time stamps that are not the edge's
+		return true // RFC 7273: these describe the origin's clock and timestamps, not the edge's
 	}
 	return HasURL(a)
 }
 
-// SplitTrack cuts the control of one of Edge's tracks off the end of a path or
-// query: "/cam/trackID=1" gives "/cam", 1, true. ffmpeg puts it behind the query.
+// SplitTrack removes a control of ForViewers from the end of a path or query: "/cam/trackID=1" yields "/cam", 1, true.
+// ffmpeg appends the control to the query.
 func SplitTrack(s string) (rest string, track int, ok bool) {
 	i := strings.LastIndex(s, "/trackID=")
 	if i < 0 {
@@ -200,7 +200,7 @@ func SplitTrack(s string) (rest string, track int, ok bool) {
 	return s[:i], int(n), true
 }
 
-// HasURL reports whether a line has a URL of RTSP in it: that is the origin's, and may hold a password.
+// HasURL reports whether line contains an RTSP URL. Such a URL points to the origin and may contain a password.
 func HasURL(line string) bool {
 	low := strings.ToLower(line)
 	return strings.Contains(low, "rtsp://") || strings.Contains(low, "rtsps://")

@@ -109,8 +109,7 @@ func TestForViewersHidesOrigin(t *testing.T) {
 	}
 }
 
-// TestEdgeDropsAddresses: wherever the description has the addresses that it gives for
-// its origin, and lines that hide others.
+// Lines that contain one of the origin's addresses, or that could hide another line, are dropped from every section.
 func TestForViewersDropsAddresses(t *testing.T) {
 	f := func(line string, kept bool) {
 		t.Helper()
@@ -126,7 +125,7 @@ func TestForViewersDropsAddresses(t *testing.T) {
 	f("a=x-server:198.51.100.7", false)
 	f("a=x-server:[2001:db8::7]:554", false)
 	f("a=tool:cam at CAM.example.COM", false)
-	f("a=x-server:198.51.100.77", false) // better one too many
+	f("a=x-server:198.51.100.77", false) // a harmless false positive
 	f("a=x-server:203.0.113.5", true)
 	f("i=the one at 198.51.100.7", false)
 	f("i=the one at the door", true)
@@ -140,14 +139,14 @@ func TestForViewersDropsAddresses(t *testing.T) {
 	if got := rewritten(t, "v=0\no=- 1 1 IN IP4 198.51.100.7\ns=cam 198.51.100.7\nm=video 0 RTP/AVP 26\n"); !strings.Contains(got, "s= \r\n") {
 		t.Errorf("the name is in %q", got)
 	}
-	for _, addr := range []string{"0.0.0.0", "127.0.0.1", "::1", "localhost", "-"} { // say nothing
+	for _, addr := range []string{"0.0.0.0", "127.0.0.1", "::1", "localhost", "-"} { // these identify no machine
 		if got := rewritten(t, "v=0\no=- 1 1 IN IP4 "+addr+"\ns=x\na=y:"+addr+"\nm=video 0 RTP/AVP 26\n"); !strings.Contains(got, "a=y:"+addr) {
 			t.Errorf("%s hides %q", addr, got)
 		}
 	}
 }
 
-// TestEdgeProfile: viewers ask for the profile that they read, and there is one.
+// Viewers request the profile that they read, so it must be the one that the edge serves.
 func TestForViewersUsesAVP(t *testing.T) {
 	for _, profile := range []string{"RTP/AVP", "RTP/AVPF", "RTP/SAVP", "RTP/SAVPF"} {
 		if got := rewritten(t, "v=0\nm=video 5000 "+profile+" 96\na=rtpmap:96 H264/90000\n"); !strings.Contains(got, "m=video 0 RTP/AVP 96\r\n") {
@@ -156,7 +155,7 @@ func TestForViewersUsesAVP(t *testing.T) {
 	}
 }
 
-// TestEdgeKeeps: what an edge does not know is not its to drop.
+// Lines that the edge does not interpret reach the viewers.
 func TestForViewersKeepsUnknownLines(t *testing.T) {
 	for name, body := range samples {
 		got := rewritten(t, body)
@@ -171,8 +170,7 @@ func TestForViewersKeepsUnknownLines(t *testing.T) {
 	}
 }
 
-// TestEdgeIsReadByGortsplib: it is what signals towards viewers, and players are
-// no stricter.
+// gortsplib's parser is at least as strict as those of players.
 func TestForViewersParsesWithGortsplib(t *testing.T) {
 	for name, body := range samples {
 		s := parse(t, body)
@@ -198,7 +196,7 @@ func TestForViewersParsesWithGortsplib(t *testing.T) {
 	}
 }
 
-// TestEdgeOfEdge: a splitter may be fed by a splitter.
+// One edge may pull from another, so rewriting twice must change nothing.
 func TestForViewersIsIdempotent(t *testing.T) {
 	for name, body := range samples {
 		once := rewritten(t, body)
@@ -265,7 +263,7 @@ func FuzzParse(f *testing.F) {
 		first, err := Parse(once)
 		if err != nil {
 			if !slices.ContainsFunc(s.Media, func(m Media) bool { return m.IsPlayable() }) {
-				return // nothing is left for viewers
+				return // no track is playable
 			}
 			t.Fatalf("Edge %q: %v", once, err)
 		}
@@ -276,7 +274,7 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			t.Fatalf("Edge of Edge %q: %v", first.ForViewers(), err)
 		}
-		// The numbers close up where something that viewers are not told of stood before another track.
+		// Track numbers shift if an unplayable track precedes a playable one.
 		if len(first.Media) == len(s.Media) && string(first.ForViewers()) != string(once) || string(second.ForViewers()) != string(first.ForViewers()) {
 			t.Errorf("Edge is not stable:\n%q\n%q\n%q", once, first.ForViewers(), second.ForViewers())
 		}

@@ -2,8 +2,7 @@ package sdp
 
 import "strings"
 
-// Descriptions as real servers write them, addresses and secrets changed.
-// 198.51.100.7 is the origin, s3cret what nobody is to see.
+// samples are SDPs of real servers. The origin's address is replaced by 198.51.100.7, and each secret by s3cret.
 var samples = map[string]string{
 	"ffmpeg": crlf(`v=0
 o=- 0 0 IN IP4 198.51.100.7
@@ -130,7 +129,7 @@ a=control:rtsp://198.51.100.7/metadata
 a=rtpmap:107 vnd.onvif.metadata/90000
 a=recvonly
 `),
-	// Bare line ends, upper-case URLs, keys, lines nobody knows.
+	// Bare LF, uppercase URLs, keys and unknown lines.
 	"odd": `v=0
 o=root@198.51.100.7 1 x IN IP6 2001:db8::7
 s=rtsp://198.51.100.7/s3cret

@@ -1,7 +1,5 @@
-// Package sdp is pure functions on session descriptions (RFC 8866, and RFC 2326
-// appendix C for RTSP): is it live or stored, what tracks has it, is another one
-// the same, and what does an edge tell its viewers. It works on lines, so that
-// what it does not know stays as it is.
+// Package sdp parses, compares and rewrites session descriptions (RFC 8866, and RFC 2326 appendix C for RTSP). It works
+// on lines, so that unknown ones pass through unchanged. It does no I/O.
 package sdp
 
 import (
@@ -14,44 +12,44 @@ import (
 	"strings"
 )
 
-// Bounds of what is accepted from an origin.
+// Limits of an SDP from an origin.
 const (
 	maxLines  = 4096
 	maxTracks = 32
 )
 
-// A Session is a description taken apart.
+// A Session is a parsed SDP.
 type Session struct {
-	lines []string // before the first m=
-	Media []Media  // in the order of the description, back channels included
+	lines []string // session-level lines, before the first m=
+	Media []Media  // in SDP order, including back channels
 }
 
-// A Media is one m= section: a track.
+// A Media is one m= section, which describes one track.
 type Media struct {
-	Type        string // "video", "audio", "application"
-	Format             // the first one
-	Control     string // as the origin wrote it
-	BitRate     int    // bits per second by b=TIAS, else b=AS; 0 where not said
-	BackChannel bool   // sound towards the origin (a=sendonly, ONVIF streaming §5.3)
-	Missing     bool   // described, but not to be had: set by who has asked
+	Type        string // "video", "audio", "application" or "text"
+	Format             // the first format of the m= line
+	Control     string // a=control, as the origin wrote it
+	BitRate     int    // bits per second, from b=TIAS or else b=AS; 0 if absent
+	BackChannel bool   // audio from the client to the origin (a=sendonly, ONVIF Streaming §5.3)
+	Missing     bool   // set by the caller if the track is described but cannot be set up
 
-	lines  []string // m= first
-	others []Format // beside the first, as what repairs it (RFC 4588)
+	lines  []string // starting with the m= line
+	others []Format // the other formats, such as retransmission (RFC 4588)
 }
 
-// A Format is one payload type of a track.
+// A Format is one RTP payload type of a track.
 type Format struct {
 	PayloadType int
-	Encoding    string // as in rtpmap: "H264", "MPEG4-GENERIC"
-	ClockRate   int    // ticks per second; 0 where the description does not say
-	Channels    string // "" where the description does not say
-	Fmtp        string // parameters
+	Encoding    string // from a=rtpmap, such as "H264" or "MPEG4-GENERIC"
+	ClockRate   int    // in Hz; 0 if unknown
+	Channels    string // audio channel count; empty if absent
+	Fmtp        string // the parameters of a=fmtp
 }
 
-// Watchable reports whether viewers are told of the medium.
+// IsPlayable reports whether the track is offered to viewers.
 func (m *Media) IsPlayable() bool { return !m.BackChannel && !m.Missing }
 
-// Encrypted reports whether the media is of a secure profile (RFC 3711 §12, RFC 5124).
+// Encrypted reports whether the track uses an SRTP profile (RFC 3711 §12, RFC 5124).
 func (m *Media) Encrypted() bool {
 	if len(m.lines) == 0 {
 		return false
@@ -60,8 +58,7 @@ func (m *Media) Encrypted() bool {
 	return len(fields) > 2 && strings.Contains(strings.ToUpper(fields[2]), "SAVP")
 }
 
-// Parse takes a description apart. It is lenient: line ends may be bare, unknown lines are kept, and
-// media that make no sense are left out.
+// Parse parses an SDP leniently. It accepts bare CR or LF, keeps unknown lines, and drops invalid media sections.
 func Parse(body []byte) (*Session, error) {
 	s := &Session{}
 	lines := bytes.FieldsFunc(body, func(c rune) bool { return c == '\r' || c == '\n' })
@@ -97,8 +94,8 @@ func Parse(body []byte) (*Session, error) {
 	return s, nil
 }
 
-// direct finds the back channels: sound that only the viewer sends, beside media that come to them.
-// Servers that send only, and say so of all they have, have none.
+// markBackChannels marks sendonly audio tracks as back channels. Some servers declare all their tracks sendonly, from
+// their own point of view; these have none.
 func (s *Session) markBackChannels() {
 	receives := slices.ContainsFunc(s.Media, func(m Media) bool { return !m.isSendOnly() })
 	for i := range s.Media {
@@ -112,7 +109,7 @@ func (m *Media) isSendOnly() bool {
 	return ok
 }
 
-// check says whether the first line of a medium is of no use, and why.
+// isUnusable reports whether the m= line is invalid or has an unknown media type. If so, it stores the reason in *why.
 func (m *Media) isUnusable(why *error) (useless bool) {
 	f := strings.Fields(m.lines[0][2:])
 	if len(f) < 4 {
@@ -131,7 +128,7 @@ func (m *Media) isUnusable(why *error) (useless bool) {
 	return true
 }
 
-// fill reads the fields out of the lines.
+// parseLines fills in the fields of m from its lines.
 func (m *Media) parseLines() {
 	f := strings.Fields(m.lines[0][2:])
 	m.Type = f[0]
@@ -151,7 +148,7 @@ func payloadType(s string) (pt int, ok bool) {
 	return pt, err == nil && pt >= 0 && pt <= 127
 }
 
-// format reads what the lines say of a payload type.
+// format returns the Format of payload type pt, from its a=rtpmap and a=fmtp lines.
 func (m *Media) format(pt int) Format {
 	f := Format{PayloadType: pt}
 	f.Encoding, f.ClockRate = staticType(pt)
@@ -167,19 +164,19 @@ func (m *Media) format(pt int) Format {
 	return f
 }
 
-// rtpmap reads "H264/90000" or "MPEG4-GENERIC/48000/2".
+// parseRTPMap parses an a=rtpmap value such as "H264/90000" or "MPEG4-GENERIC/48000/2".
 func (f *Format) parseRTPMap(v string) {
 	p := strings.Split(strings.TrimSpace(v), "/")
 	f.Encoding = p[0]
 	if len(p) > 1 {
-		f.ClockRate, _ = strconv.Atoi(p[1]) // 0 stands for "not said"
+		f.ClockRate, _ = strconv.Atoi(p[1]) // 0 means unknown
 	}
 	if len(p) > 2 {
 		f.Channels = p[2]
 	}
 }
 
-// staticType is the part of RFC 3551 §6 that is still met.
+// staticType returns the static payload types of RFC 3551 §6 that are still in use.
 func staticType(pt int) (encoding string, clock int) {
 	switch pt {
 	case 0:
@@ -232,23 +229,23 @@ func attribute(lines []string, name string) (string, bool) {
 	return "", false
 }
 
-// Attribute returns the value of the session's first a=name:value, "" if there is none.
+// Attribute returns the value of the first session-level a=name:value line, or "".
 func (s *Session) Attribute(name string) string {
 	v, _ := attribute(s.lines, name)
 	return v
 }
 
-// Name is what the session is called, "" if it is not said.
+// Name returns the session name. It is empty if the s= line is missing or reveals the origin's address.
 func (s *Session) Name() string { return strings.TrimSpace(sessionName(s.lines, s.addresses())) }
 
-// Attribute is Session.Attribute for a medium's own.
+// Attribute returns the value of the track's first a=name:value line, or "".
 func (m *Media) Attribute(name string) string {
 	v, _ := attribute(m.lines, name)
 	return v
 }
 
-// BitRate is the sum of what the tracks towards viewers say they need, or what
-// the session says; in bits per second, 0 where nothing is said.
+// BitRate returns the declared bit rate in bits per second: the sum over all tracks but back channels, or the
+// session-level value if that is higher. It returns 0 if none is declared.
 func (s *Session) BitRate() int {
 	sum := 0
 	for _, m := range s.Media {
@@ -259,8 +256,8 @@ func (s *Session) BitRate() int {
 	return max(sum, bitRate(s.lines))
 }
 
-// Stored reports whether the description is of a stream with an end: a=range
-// with one, for the session or for a track (RFC 2326 §C.1.5).
+// IsVOD reports whether the SDP describes a recording, that is, whether the session or a track has an a=range with an
+// end (RFC 2326 §C.1.5).
 func (s *Session) IsVOD() bool {
 	if hasFiniteRange(s.lines) {
 		return true
@@ -278,7 +275,7 @@ func hasFiniteRange(lines []string) bool {
 	if !ok {
 		return false
 	}
-	v, _, _ = strings.Cut(v, ";") // ;time=…
+	v, _, _ = strings.Cut(v, ";") // drop ";time=…"
 	_, span, ok := strings.Cut(v, "=")
 	if !ok {
 		return false
@@ -291,21 +288,19 @@ func hasFiniteRange(lines []string) bool {
 	return end != "" && end != "now" && !isEmptyRange(start, end)
 }
 
-// sameTime reports whether a range has no length: then it has no end to seek to either, and is what
-// some cameras say of live pictures.
+// isEmptyRange reports whether a range has no duration. Some cameras describe live video that way.
 func isEmptyRange(start, end string) bool {
 	a, err := strconv.ParseFloat(cmp.Or(start, "0"), 64)
 	b, err2 := strconv.ParseFloat(end, 64)
 	return start == end || err == nil && err2 == nil && b <= a
 }
 
-// BackChannel reports whether some medium goes from the viewer to the origin.
+// BackChannel reports whether any track goes from the client to the origin.
 func (s *Session) BackChannel() bool {
 	return slices.ContainsFunc(s.Media, func(m Media) bool { return m.BackChannel })
 }
 
-// Range is the value of a=range, the session's or else the first track's that has
-// one; "" if nothing is said (RFC 2326 §C.1.5).
+// Range returns the a=range attribute of the session, or else of the first track that has one, or "" (RFC 2326 §C.1.5).
 func (s *Session) Range() string {
 	if v, ok := attribute(s.lines, "range"); ok {
 		return v

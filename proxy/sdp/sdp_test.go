@@ -15,7 +15,7 @@ func parse(t testing.TB, body string) *Session {
 	return s
 }
 
-// show is the tracks on one line each.
+// formatMedia renders each track on one line.
 func formatMedia(s *Session) string {
 	var b strings.Builder
 	for _, m := range s.Media {
@@ -128,7 +128,7 @@ func TestIsVOD(t *testing.T) {
 	f("a=range:npt=now-now", false)
 	f("a=range:npt=0-now", false)
 	f("a=range:npt=0-;time=19970123T143720Z", false)
-	f("a=range:npt=0-0", false) // no length, no end
+	f("a=range:npt=0-0", false) // an empty range means live
 	f("a=range:npt=0.000000-0.000000", false)
 	f("a=range:npt=00:00:00.000-00:00:00.000", false)
 	f("a=range:clock=19961108T142300Z-", false)

@@ -12,9 +12,9 @@ import (
 	"unsafe"
 )
 
-// Bounds of one write.
+// Limits of one raw write.
 const (
-	maxWriteSize = 256 << 10 // bytes: some 50 µs
+	maxWriteSize = 256 << 10 // bytes; takes about 50 µs
 	maxIovecs    = 8
 )
 
@@ -23,7 +23,7 @@ type conn struct {
 	raw syscall.RawConn
 }
 
-// Of returns c, at less cost if it is a connection of TCP.
+// Of wraps a *net.TCPConn so that it uses raw system calls. It returns any other connection unchanged.
 func Of(c net.Conn) net.Conn {
 	tcpConn, ok := c.(*net.TCPConn)
 	if !ok {
@@ -31,22 +31,22 @@ func Of(c net.Conn) net.Conn {
 	}
 	raw, err := tcpConn.SyscallConn()
 	if err != nil {
-		return c // closed already: it will say so
+		return c // already closed, which the next call on c reports
 	}
 	return &conn{tcpConn, raw}
 }
 
-// A call is one that a connection makes when its socket is ready.
+// A rawCall holds the arguments and results of a read or write system call.
 type rawCall struct {
-	trap     uintptr // of the system call
+	trap     uintptr // system call number
 	ptr      unsafe.Pointer
-	size     int  // of what is there, as the call counts it
-	blocking bool // until the socket is ready
+	size     int  // bytes at ptr, or iovecs for writev
+	blocking bool // wait for the socket after EAGAIN
 
 	n     int
 	errno syscall.Errno
 	iovs  [maxIovecs]syscall.Iovec
-	try   func(fd uintptr) bool // c.once, made once
+	try   func(fd uintptr) bool // c.attempt, bound once to avoid an allocation per call
 }
 
 var callPool = sync.Pool{New: func() any {
@@ -55,7 +55,7 @@ var callPool = sync.Pool{New: func() any {
 	return c
 }}
 
-// once makes the call, and reports whether that was all: else it is called again when the socket is ready.
+// attempt makes the system call. If it returns false, the poller calls it again when the socket is ready.
 func (c *rawCall) attempt(fd uintptr) (done bool) {
 	c.n, c.errno = 0, syscall.EINTR
 	for c.errno == syscall.EINTR {
@@ -81,7 +81,7 @@ func (c *conn) Read(b []byte) (int, error) {
 	var failed *net.OpError
 	switch {
 	case errors.As(err, &failed):
-		failed.Op = "read" // net/http looks at that
+		failed.Op = "read" // net/http checks Op
 		return 0, err
 	case err != nil:
 		return 0, err
@@ -102,24 +102,24 @@ func (c *conn) Write(b []byte) (n int, err error) {
 			return n, nil
 		}
 	}
-	m, err := c.TCPConn.Write(b[n:]) // it waits, or says what is wrong
+	m, err := c.TCPConn.Write(b[n:]) // blocks, or reports the error
 	return n + m, err
 }
 
-// write makes a call once, and returns how many bytes the socket has taken.
+// write makes one non-blocking system call, and returns the number of bytes written.
 func (c *conn) write(x *rawCall) int {
 	defer callPool.Put(x)
 	x.blocking = false
 	err := c.raw.Write(x.try)
 	x.ptr = nil
-	clear(x.iovs[:]) // they keep what was written
-	if err != nil {  // closed, or too late
+	clear(x.iovs[:]) // do not keep the buffers alive
+	if err != nil {  // closed, or past the deadline
 		return 0
 	}
 	return x.n
 }
 
-// WriteBuffers writes v to c, and takes out of v what is written.
+// WriteBuffers writes v to c, and removes the written bytes from v.
 func WriteBuffers(c net.Conn, v *net.Buffers) (n int64, err error) {
 	if c, ok := c.(*conn); ok && len(*v) <= maxIovecs {
 		n = c.writev(v)
@@ -127,11 +127,11 @@ func WriteBuffers(c net.Conn, v *net.Buffers) (n int64, err error) {
 	if len(*v) == 0 {
 		return n, nil
 	}
-	m, err := v.WriteTo(c) // it waits, or says what is wrong
+	m, err := v.WriteTo(c) // blocks, or reports the error
 	return n + m, err
 }
 
-// writev writes what the socket takes at once, unless it is too much for one call.
+// writev writes as much of v as the socket accepts without blocking. It writes nothing if v exceeds maxWriteSize.
 func (c *conn) writev(v *net.Buffers) (taken int64) {
 	size := 0
 	for _, b := range *v {
@@ -162,7 +162,7 @@ func (c *conn) writev(v *net.Buffers) (taken int64) {
 	return taken
 }
 
-// Write writes to a socket that does not block.
+// Write writes b to the non-blocking socket fd.
 func Write(fd uintptr, b []byte) (int, error) {
 	if len(b) == 0 {
 		return 0, nil

@@ -4,8 +4,8 @@ package tcp
 
 import "net"
 
-// Of returns c. The race detector learns from package net that one end of a connection comes before the other.
+// Of returns c unchanged. The race detector relies on package net to order the two ends of a connection.
 func Of(c net.Conn) net.Conn { return c }
 
-// WriteBuffers writes v to c, and takes out of v what is written.
+// WriteBuffers writes v to c, and removes the written bytes from v.
 func WriteBuffers(c net.Conn, v *net.Buffers) (int64, error) { return v.WriteTo(c) }

@@ -1,10 +1,10 @@
-// Package tcp reads from and writes to connections at less cost than package net.
+// Package tcp reads and writes TCP connections with less CPU than package net.
 //
-// Go's scheduler is told of each system call, because any may take long. Its monitor then wakes up every 20 µs, and gives
-// the turn of a call that lasts longer to another thread. Calls on sockets that do not block never wait, so there is no need
-// to tell anybody. That saves a fifth of the CPU of an edge with 200 viewers (Dec 2026).
+// Package net notifies Go's scheduler of each system call, because any call may block. The scheduler's monitor then
+// wakes every 20 µs, and hands the processor of a longer call to another thread. Calls on non-blocking sockets never
+// wait, so this package makes them as raw system calls. That saves a fifth of the CPU of an edge with 200 viewers.
 //
-// Go can stop for its garbage collector only between such calls, so that none of them writes more than 256 KiB. It is all
-// package net's where the system is not Linux, and under the race detector, which learns from package net that one end of a
-// connection comes before the other.
+// The garbage collector cannot stop a goroutine during a raw call, so no call writes more than 256 KiB. The package
+// falls back to package net on systems other than Linux, and under the race detector, which relies on package net to
+// order the two ends of a connection.
 package tcp

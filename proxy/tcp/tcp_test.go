@@ -14,7 +14,7 @@ import (
 
 func TestMain(m *testing.M) { proxytest.Main(m) }
 
-// pair returns both ends of a connection, of which this package has the first.
+// connPair returns both ends of a TCP connection. The first is wrapped by Of.
 func connPair(t *testing.T) (ours, other net.Conn) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -29,16 +29,16 @@ func connPair(t *testing.T) (ours, other net.Conn) {
 	return ours, other
 }
 
-// All arrives, in one piece or many, and also where the socket is full meanwhile.
+// All bytes arrive from single and vectored writes, also when the send buffer fills up.
 func TestWrite(t *testing.T) {
 	t.Parallel()
-	media := bytes.Repeat([]byte("media"), 2<<20) // more than any socket takes
+	media := bytes.Repeat([]byte("media"), 2<<20) // larger than any send buffer
 	f := func(what string, size int, write func(net.Conn, []byte) (int64, error)) {
 		t.Helper()
 		ours, other := connPair(t)
 		got := make(chan []byte, 1)
 		go func() {
-			b, _ := io.ReadAll(other) // what is missing shows
+			b, _ := io.ReadAll(other) // an error shows as missing bytes
 			got <- b
 		}()
 		n, err := write(ours, media[:size])
@@ -74,7 +74,7 @@ func TestWrite(t *testing.T) {
 	f("many writes", len(media), again)
 }
 
-// Errors are those that package net has: net/http looks at them.
+// Errors have the same types as those of package net, because net/http inspects them.
 func TestErrorsMatchPackageNet(t *testing.T) {
 	t.Parallel()
 	f := func(what string, want error, disrupt func(ours, other net.Conn)) {
@@ -94,7 +94,7 @@ func TestErrorsMatchPackageNet(t *testing.T) {
 	f("too late", os.ErrDeadlineExceeded, func(ours, _ net.Conn) { ours.SetDeadline(time.Unix(1, 0)) })
 
 	ours, _ := connPair(t)
-	ours.SetWriteDeadline(time.Unix(1, 0)) //nolint:errcheck // the write says it
+	ours.SetWriteDeadline(time.Unix(1, 0)) //nolint:errcheck // the write reports it
 	if n, err := ours.Write([]byte("late")); n != 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("a write that is too late: %d, %v", n, err)
 	}

@@ -4,5 +4,5 @@ package tcp
 
 import "syscall"
 
-// Write writes to a socket that does not block.
+// Write writes b to the non-blocking socket fd.
 func Write(fd uintptr, b []byte) (int, error) { return syscall.Write(int(fd), b) }

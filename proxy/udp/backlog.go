@@ -74,7 +74,7 @@ func newBacklog(limit int, v6 bool, sockets ...syscall.Conn) *backlog {
 func hostOf(p *message) netip.Addr { return p.to.AddrPort().Addr().Unmap() }
 
 // divert queues the messages for hosts that already have a queue, so that they keep their order, and returns the
-// others. It reorders parts.
+// others. It reorders msgs.
 func (b *backlog) divert(msgs []message) (direct []message) {
 	if b.hosts.Load() == 0 {
 		return msgs
@@ -87,13 +87,13 @@ func (b *backlog) divert(msgs []message) (direct []message) {
 			b.push(q, &msgs[i])
 			continue
 		}
-		msgs[n], msgs[i] = msgs[i], msgs[n] // swapped, because each part reuses its bufs
+		msgs[n], msgs[i] = msgs[i], msgs[n] // swapped, because each message reuses its bufs
 		n++
 	}
 	return msgs[:n]
 }
 
-// add queues copies of parts.
+// add queues copies of msgs.
 func (b *backlog) add(msgs []message) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -50,7 +50,7 @@ func (s *fakeSocket) wait() {
 	}
 }
 
-// newFakeLane returns a Lane with two spare sockets on a network where the given hosts are stalled.
+// newFakeBatch returns a Batch with two spare sockets on a network where the given hosts are stalled.
 func newFakeBatch(limit int, stalled ...net.IP) (*Batch, *fakeNetwork) {
 	n := &fakeNetwork{stalled: stalled, resumed: make(chan struct{}), received: map[string][]uint32{}}
 	b := &backlog{limit: limit, pool: make(chan *pooledSocket, 2)}

@@ -14,12 +14,12 @@ const (
 	// maxSegments and maxMessage bound one GSO message: UDP_MAX_SEGMENTS, and the length of a datagram.
 	maxSegments = 64
 	maxMessage  = 65000
-	// recent is how many messages are searched for one with the same destination. A viewer's video and audio packets
+	// coalesceWindow is how many messages are searched for one with the same destination. A viewer's video and audio packets
 	// alternate.
 	coalesceWindow = 3
 )
 
-// A Lane collects datagrams for one socket and sends them with few system calls. It never blocks: datagrams that do
+// A Batch collects datagrams for one socket and sends them with few system calls. It never blocks: datagrams that do
 // not fit in the send buffer wait in a bounded backlog. It is not safe for concurrent use.
 //
 // With UDP GSO (UDP_SEGMENT on Linux), datagrams of equal length for one destination pass through the kernel as one
@@ -33,7 +33,7 @@ type Batch struct {
 	n        int
 }
 
-// A part is one message: a datagram, or several that the kernel separates (GSO).
+// A message is a datagram, or several that the kernel separates (GSO).
 type message struct {
 	to          *net.UDPAddr
 	from        netip.Addr // zero: the routing table chooses
@@ -52,10 +52,10 @@ type sender interface {
 	wait()
 }
 
-// NewLane returns a Lane for c. The caller still owns c; closing it discards the backlog.
+// NewBatch returns a Batch for c. The caller still owns c; closing it discards the backlog.
 func NewBatch(c *net.UDPConn) *Batch { return newBatch(c, c, newBacklog(smallBacklog, isIPv6(c), c)) }
 
-// newLane returns a Lane that sends through out, which is bound to the same address as c.
+// newBatch returns a Batch that sends through out, which is bound to the same address as c.
 func newBatch(c *net.UDPConn, out syscall.Conn, b *backlog) *Batch {
 	ip := c.LocalAddr().(*net.UDPAddr).IP
 	return &Batch{writer: newWriter(out, isIPv6(c)), backlog: b, wildcard: ip.IsUnspecified()}
@@ -83,7 +83,7 @@ func (l *Batch) AddFrom(pkt []byte, to *net.UDPAddr, from netip.Addr) {
 	}
 }
 
-// join appends pkt to the last message for its destination, if GSO allows: no datagram may be longer than the first,
+// coalesce appends pkt to the last message for its destination, if GSO allows: no datagram may be longer than the first,
 // and none may follow a shorter one.
 func (l *Batch) coalesce(pkt []byte, to *net.UDPAddr) bool {
 	for i := l.n - 1; i >= max(0, l.n-coalesceWindow); i-- {
@@ -113,7 +113,7 @@ func (l *Batch) flush() {
 	if rest := l.write(l.backlog.divert(l.messages[:l.n])); len(rest) > 0 {
 		l.backlog.add(rest)
 	}
-	for i := range l.n { // an idle Lane must not keep the packets' buffers alive
+	for i := range l.n { // an idle Batch must not keep the packets' buffers alive
 		clear(l.messages[i].bufs)
 		l.messages[i].to = nil
 	}

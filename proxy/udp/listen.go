@@ -12,17 +12,20 @@ import (
 	"golang.org/x/net/ipv6"
 )
 
-// An Intake is where datagrams are taken in that nobody was asked for: a group, a broadcast address, or one of this
-// machine's.
+// A ListenConfig describes where to receive a stream that is pushed over UDP: a multicast group, a broadcast address or
+// a local address.
 type ListenConfig struct {
-	At        netip.AddrPort // with the unspecified address: whatever comes to the port, but for groups
-	From      netip.Addr     // the only sender that counts (RFC 4607 for groups); zero: any
-	Interface string         // by its name or one of its addresses; "": as the system's routes say
+	At        netip.AddrPort // the unspecified address receives unicast and broadcast on the port
+	From      netip.Addr     // the only accepted source (RFC 4607 for groups); zero accepts any
+	Interface string         // interface name or address; empty uses the routing table
 }
 
-// ParseIntake reads the forms that players and other servers have for this, as udp://@239.1.1.1:5004,
-// udp://10.0.0.5@232.1.1.1:5004 with the sender, udp://eth1@239.1.1.1:5004 with the interface, and
-// udp://239.1.1.1:5004?localaddr=10.0.0.2&sources=10.0.0.5. Other parameters behind "?" are passed over.
+// ParseListenURL parses the UDP URLs of VLC, ffmpeg and other servers, and ignores unknown query parameters:
+//
+//	udp://@239.1.1.1:5004
+//	udp://10.0.0.5@232.1.1.1:5004 (source)
+//	udp://eth1@239.1.1.1:5004 (interface)
+//	udp://239.1.1.1:5004?localaddr=10.0.0.2&sources=10.0.0.5
 func ParseListenURL(rawURL string) (lc ListenConfig, err error) {
 	_, rest, _ := strings.Cut(rawURL, "://")
 	rest, query, _ := strings.Cut(rest, "?")
@@ -62,7 +65,7 @@ func parseListenAddr(addr string) (netip.AddrPort, error) {
 	return at, nil
 }
 
-// name sets what a parameter stands for; false if its value makes no sense.
+// setParameter applies a query parameter, and reports whether its value is valid.
 func (lc *ListenConfig) setParameter(parameter, value string) bool {
 	switch parameter {
 	case "from", "source", "sources":
@@ -75,7 +78,7 @@ func (lc *ListenConfig) setParameter(parameter, value string) bool {
 	return true
 }
 
-// URL returns what ParseIntake reads the same from, without a user.
+// URL returns a URL without userinfo that ParseListenURL parses back to lc.
 func (lc ListenConfig) URL(scheme string) *url.URL {
 	query := url.Values{}
 	if lc.From.IsValid() {
@@ -87,10 +90,11 @@ func (lc ListenConfig) URL(scheme string) *url.URL {
 	return &url.URL{Scheme: scheme, Host: lc.At.String(), RawQuery: query.Encode()}
 }
 
-// receiveBuffer is asked for each intake, in bytes: half a second of 40 Mbit/s.
+// receiveBuffer is the requested socket buffer in bytes: about half a second at 40 Mbit/s.
 const receiveBuffer = 2 << 20
 
-// Listen joins the group, if it is one, until the connection is closed. Others on this machine may listen to the same.
+// Listen opens the socket and, for a multicast address, joins the group until the socket is closed. Other sockets on
+// this host may listen on the same address.
 func (lc ListenConfig) Listen() (*net.UDPConn, error) {
 	c, err := lc.bind()
 	if err != nil {
@@ -101,7 +105,7 @@ func (lc ListenConfig) Listen() (*net.UDPConn, error) {
 		return c, nil
 	}
 	if err := lc.join(c); err != nil {
-		c.Close() //nolint:errcheck // nothing came
+		c.Close() //nolint:errcheck // unused
 		return nil, fmt.Errorf("join %s: %w", lc.At.Addr(), err)
 	}
 	return c, nil
@@ -131,7 +135,7 @@ func (lc ListenConfig) join(c *net.UDPConn) error {
 	return err
 }
 
-// findInterface returns that of a name or an address, nil for "".
+// findInterface returns the network interface with the given name or address, or nil if name is empty.
 func findInterface(name string) (*net.Interface, error) {
 	if name == "" {
 		return nil, nil
@@ -146,7 +150,7 @@ func findInterface(name string) (*net.Interface, error) {
 	}
 	all, err := net.Interfaces()
 	for _, iface := range all {
-		addrs, _ := iface.Addrs() // one that has just gone has none
+		addrs, _ := iface.Addrs() // an interface that has just been removed has no addresses
 		for _, a := range addrs {
 			if n, ok := a.(*net.IPNet); ok && n.IP.Equal(addr.AsSlice()) {
 				return &iface, nil

@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// bind binds to the very address: package net would take any for a group, and with it what others on this machine have
-// joined, and what is sent to the port alone.
+// bind binds to the exact address. For a multicast group, package net would bind to the wildcard address, and so also
+// receive unicast and the groups that other sockets have joined.
 func (lc ListenConfig) bind() (*net.UDPConn, error) {
 	iface, err := findInterface(lc.Interface)
 	if err != nil {
@@ -21,7 +21,7 @@ func (lc ListenConfig) bind() (*net.UDPConn, error) {
 	} else {
 		to := &unix.SockaddrInet6{Port: int(lc.At.Port()), Addr: addr.As16()}
 		if iface != nil {
-			to.ZoneId = uint32(iface.Index) // groups of a link are there once for each interface
+			to.ZoneId = uint32(iface.Index) // link-local groups are scoped to an interface
 		}
 		family, sa = unix.AF_INET6, to
 	}
@@ -30,10 +30,10 @@ func (lc ListenConfig) bind() (*net.UDPConn, error) {
 		return nil, err
 	}
 	f := os.NewFile(uintptr(fd), "intake")
-	defer f.Close() //nolint:errcheck // the connection has a socket of its own
+	defer f.Close() //nolint:errcheck // FilePacketConn duplicates the descriptor
 	err = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1)
 	if family == unix.AF_INET {
-		err = errors.Join(err, unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_MULTICAST_ALL, 0)) // else other interfaces' too
+		err = errors.Join(err, unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_MULTICAST_ALL, 0)) // ignore other joins
 	}
 	if iface != nil && !lc.At.Addr().IsMulticast() {
 		err = errors.Join(err, unix.BindToDevice(fd, iface.Name))

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// A group of a link is bound to where it is meant, whichever way that is said. Nothing is joined here.
+// Every way to name the interface of a link-local group results in a socket that can be bound. No group is joined.
 func TestBindLinkLocalGroup(t *testing.T) {
 	for _, url := range []string{"udp://[ff12::1%lo]:5004", "udp://@[ff12::1%25lo]:5004", "udp://lo@[ff12::1]:5004", "udp://[ff12::1]:5004?localaddr=::1"} {
 		lc, err := ParseListenURL(url)

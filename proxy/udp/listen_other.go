@@ -4,7 +4,8 @@ package udp
 
 import "net"
 
-// bind lets package net choose: of a group's port it takes all addresses, but no group that only others have joined.
+// bind uses package net, which binds a group's port on the wildcard address. Unlike Linux, these systems deliver only
+// the groups that the socket has joined.
 func (lc ListenConfig) bind() (*net.UDPConn, error) {
 	at := net.UDPAddrFromAddrPort(lc.At)
 	if on, err := findInterface(lc.Interface); err != nil {

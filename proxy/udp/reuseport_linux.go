@@ -7,14 +7,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// quiet returns a second socket on the port of c, which only sends. With the one
-// that is read from, each datagram that leaves it wakes Go's poller, because
-// there is room to write again: at thousands a second that costs as much as the
-// sending.
+// openSendSocket opens a send-only socket on the port of c. Unless polled is set, Go's poller does not know it. On a
+// polled socket, each transmitted datagram wakes the poller with a writability event, which at thousands per second
+// costs as much as the sending.
 //
-// Both sockets are of one group (SO_REUSEPORT), whose program gives all that
-// comes in to the first one. c was bound without the option: a port in use was
-// refused.
+// The sockets form an SO_REUSEPORT group whose BPF program steers all incoming datagrams to c. Because c was bound
+// without that option, binding it still failed if the port was in use.
 func openSendSocket(c *net.UDPConn, buffer int, polled bool) (*os.File, error) {
 	rc, err := c.SyscallConn()
 	if err != nil {
@@ -46,22 +44,22 @@ func bindSibling(first, buffer int, polled bool) (*os.File, error) {
 		return nil, os.NewSyscallError("socket", err)
 	}
 	if err := joinReusePort(first, fd, family, to); err != nil {
-		unix.Close(fd) //nolint:errcheck // it was never used
+		unix.Close(fd) //nolint:errcheck // unused
 		return nil, err
 	}
 	unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUF, buffer) //nolint:errcheck // a smaller buffer works too
 	return os.NewFile(uintptr(fd), "udp"), nil
 }
 
-// join binds fd beside first. Where it cannot, first shares its port with nobody.
+// joinReusePort binds fd to the port of first. If that fails, it restores the SO_REUSEPORT option of first.
 func joinReusePort(first, fd, family int, to unix.Sockaddr) (err error) {
 	wasShared, _ := unix.GetsockoptInt(first, unix.SOL_SOCKET, unix.SO_REUSEPORT)
 	defer func() {
 		if err != nil && wasShared == 0 {
-			unix.SetsockoptInt(first, unix.SOL_SOCKET, unix.SO_REUSEPORT, 0) //nolint:errcheck // it has none that it was not given here
+			unix.SetsockoptInt(first, unix.SOL_SOCKET, unix.SO_REUSEPORT, 0) //nolint:errcheck // best effort
 		}
 	}()
-	if family == unix.AF_INET6 { // one for all addresses takes IPv4, too, or not
+	if family == unix.AF_INET6 { // both sockets must agree on dual-stack mode
 		only, err := unix.GetsockoptInt(first, unix.IPPROTO_IPV6, unix.IPV6_V6ONLY)
 		if err != nil {
 			return os.NewSyscallError("getsockopt IPV6_V6ONLY", err)
@@ -81,9 +79,9 @@ func joinReusePort(first, fd, family int, to unix.Sockaddr) (err error) {
 	return steerToFirst(fd)
 }
 
-// allToFirst gives all that comes in for the group of fd to its first socket.
+// steerToFirst delivers all datagrams for the SO_REUSEPORT group of fd to the group's first socket.
 func steerToFirst(fd int) error {
 	program := unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: 0}}
 	err := unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_REUSEPORT_CBPF, &program)
-	return os.NewSyscallError("setsockopt SO_ATTACH_REUSEPORT_CBPF", err) // nil for nil
+	return os.NewSyscallError("setsockopt SO_ATTACH_REUSEPORT_CBPF", err) // nil if err is nil
 }

@@ -10,8 +10,8 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// All that is sent to a pair comes in at the sockets that are read from, whatever
-// else has the port; and what a lane sends has that port.
+// Incoming datagrams reach the RTP socket although the send-only sockets share its port, and outgoing datagrams have
+// that port as their source.
 func TestSendSocketsShareThePort(t *testing.T) {
 	f := func(at, from net.IP) {
 		t.Helper()
@@ -37,8 +37,8 @@ func TestSendSocketsShareThePort(t *testing.T) {
 			}
 			defer c.Close()
 			deadline := time.Now().Add(proxytest.Timeout)
-			c.SetReadDeadline(deadline)     //nolint:errcheck // the read says it
-			p.RTP.SetReadDeadline(deadline) //nolint:errcheck // the read says it
+			c.SetReadDeadline(deadline)     //nolint:errcheck // the read reports it
+			p.RTP.SetReadDeadline(deadline) //nolint:errcheck // the read reports it
 			if _, err := c.WriteToUDP([]byte{i}, &net.UDPAddr{IP: from, Port: p.Port()}); err != nil {
 				t.Fatal(err)
 			}
@@ -64,7 +64,7 @@ func TestSendSocketsShareThePort(t *testing.T) {
 	f(net.IPv6loopback, net.IPv6loopback)
 }
 
-// A socket that could not be given a sibling shares its port with nobody.
+// After a failed join, no other socket can bind to the port.
 func TestFailedJoinClearsReusePort(t *testing.T) {
 	c, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {

@@ -11,19 +11,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A socket sends messages by system calls of its own.
+// An mmsgSender sends messages with sendmmsg(2).
 type mmsgSender struct {
 	raw  syscall.RawConn
 	v6   bool
 	zone zoneCache
 	ms   [batchSize]mmsghdr
-	to   [batchSize]unix.RawSockaddrInet6 // or, for an IPv4 socket, the shorter one in its place
+	to   [batchSize]unix.RawSockaddrInet6 // holds a RawSockaddrInet4 for an IPv4 socket
 	iovs []unix.Iovec
 	oobs [batchSize][2*unix.SizeofCmsghdr + 8 + 24]byte // UDP_SEGMENT and IPV6_PKTINFO, with padding
 
-	n     int // of this call: messages to send, then those that were sent
+	n     int // messages to send; after the call, messages sent
 	errno syscall.Errno
-	call  func(fd uintptr) // sendmmsg, made once
+	call  func(fd uintptr) // s.sendmmsg, bound once to avoid an allocation per call
 }
 
 // mmsghdr is struct mmsghdr (sendmmsg(2)); the compiler pads it as C does.
@@ -32,7 +32,7 @@ type mmsghdr struct {
 	len uint32
 }
 
-// A zone is the interface that was named last, with its index: looking one up is a system call.
+// A zoneCache remembers the index of the last IPv6 zone, because a lookup costs a system call.
 type zoneCache struct {
 	name  string
 	index uint32
@@ -48,7 +48,7 @@ func newSender(c syscall.Conn, v6 bool) sender {
 	return s
 }
 
-// A broken sender sends nothing.
+// A failedSender stands in for a socket that is already closed.
 type failedSender struct{ err error }
 
 func (b failedSender) send([]message) (int, error) { return 0, b.err }
@@ -83,9 +83,9 @@ func (s *mmsgSender) send(msgs []message) (int, error) {
 	}
 	s.n, s.errno = len(msgs), 0
 	err := s.raw.Control(s.call)
-	clear(s.iovs) // they keep packets alive
+	clear(s.iovs) // do not keep the packets alive
 	for i := range msgs {
-		s.ms[i].hdr.Iov = nil // and may be others the next time
+		s.ms[i].hdr.Iov = nil // iovs may be reallocated, and this would keep the old array alive
 	}
 	if err != nil {
 		return 0, err
@@ -96,7 +96,7 @@ func (s *mmsgSender) send(msgs []message) (int, error) {
 	return s.n, nil
 }
 
-// sendmmsg sends the first n messages without waiting, and sets n and errno.
+// sendmmsg sends the first s.n messages without blocking, and sets s.n and s.errno.
 func (s *mmsgSender) sendmmsg(fd uintptr) {
 	for {
 		n, _, errno := unix.Syscall6(unix.SYS_SENDMMSG, fd, uintptr(unsafe.Pointer(&s.ms[0])), uintptr(s.n), unix.MSG_DONTWAIT, 0, 0)
@@ -121,8 +121,8 @@ func iovec(b []byte) unix.Iovec {
 	return v
 }
 
-// address writes an address in place i, as the socket's family has it, and
-// returns its length; 0 for one of another family, which the kernel refuses.
+// putAddress stores the destination of message i in the socket's address family, and returns its length. For an address
+// of another family it returns 0, which the kernel rejects.
 func (s *mmsgSender) putAddress(i int, to *net.UDPAddr) uint32 {
 	if to == nil {
 		return 0
@@ -160,7 +160,7 @@ func (z *zoneCache) indexOf(name string) uint32 {
 	return z.index
 }
 
-// cuts reports whether the kernel cuts messages into datagrams (Linux 4.18).
+// hasGSO reports whether the kernel supports UDP segmentation offload (Linux 4.18).
 func hasGSO(c syscall.Conn) bool {
 	rc, err := c.SyscallConn()
 	if err != nil {
@@ -171,8 +171,7 @@ func hasGSO(c syscall.Conn) bool {
 	return err == nil && getErr == nil
 }
 
-// cut writes the control message that says how long the datagrams of a message
-// are (udp(7)), and returns its length.
+// putSegmentSize writes the UDP_SEGMENT control message (udp(7)), and returns its length.
 func putSegmentSize(oob []byte, size int) int {
 	*(*uint16)(putControl(oob, unix.SOL_UDP, unix.UDP_SEGMENT, 2)) = uint16(size)
 	return unix.CmsgSpace(2)

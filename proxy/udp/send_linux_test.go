@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// What was sent is not kept alive by a lane that rests, whether it went out or not.
+// An idle sender holds no references to packets, whether or not sending them succeeded.
 func TestSenderReleasesBuffers(t *testing.T) {
 	c, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {

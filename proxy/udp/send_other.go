@@ -14,7 +14,7 @@ import (
 	"golang.org/x/net/ipv6"
 )
 
-// A socket sends messages by x/net.
+// A batchSender sends messages with golang.org/x/net.
 type batchSender struct {
 	pc interface {
 		WriteBatch([]ipv4.Message, int) (int, error)
@@ -38,7 +38,7 @@ func (s *batchSender) send(msgs []message) (int, error) {
 	for _, p := range msgs {
 		s.ms = append(s.ms, ipv4.Message{Buffers: p.bufs, Addr: p.to, OOB: sourceControl(p.from)})
 	}
-	defer clear(s.ms) // they keep packets alive
+	defer clear(s.ms) // do not keep the packets alive
 	n, err := s.pc.WriteBatch(s.ms, dontWait)
 	return max(n, 0), err
 }
@@ -57,8 +57,8 @@ func sourceControl(from netip.Addr) []byte {
 	return nil
 }
 
-// cuts: no other system is known to cut messages into datagrams.
+// hasGSO reports false: only Linux has UDP segmentation offload.
 func hasGSO(syscall.Conn) bool { return false }
 
-// quiet: no other system is known to need one.
+// openSendSocket fails: send-only sockets are a Linux optimization.
 func openSendSocket(*net.UDPConn, int, bool) (*os.File, error) { return nil, errors.ErrUnsupported }

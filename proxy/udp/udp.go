@@ -1,5 +1,5 @@
-// Package udp is what the parts that send media over UDP share: pairs of ports
-// for RTP and RTCP (RFC 3550 §11), and many datagrams with few system calls.
+// Package udp sends and receives media over UDP. It provides port pairs for RTP and RTCP (RFC 3550 §11), batched
+// sending that never blocks, and sockets for multicast sources.
 package udp
 
 import (
@@ -13,11 +13,10 @@ import (
 	"weir/proxy/inherit"
 )
 
-// MaxPayload is the largest payload that passes an Ethernet in one piece over
-// IPv4, in bytes.
+// MaxPayload is the largest UDP payload, in bytes, that crosses Ethernet over IPv4 without fragmentation.
 const MaxPayload = 1472
 
-// spareSockets is the number of sockets that drain the backlog of a Quiet pair, and spareBuffer the send buffer that
+// spareSockets is the number of sockets that OpenSendSockets opens to drain the backlog, and spareBuffer the send buffer that
 // each requests. Together they queue no more in the kernel than one socket of BufferSize.
 const (
 	spareSockets = 32
@@ -35,10 +34,10 @@ type Pair struct {
 	rtpBacklog, rtcpBacklog *backlog
 }
 
-// Listen binds a pair. Port 0 finds a free one; another must be even.
+// Listen binds a port pair. The port must be even; 0 picks a free pair.
 func Listen(addr net.UDPAddr) (*Pair, error) { return ListenIn(nil, addr) }
 
-// ListenIn is Listen for a pair that the next process of the node inherits.
+// ListenIn is like Listen, but the sockets are inherited across a binary upgrade.
 func ListenIn(inherited *inherit.State, addr net.UDPAddr) (*Pair, error) {
 	for try := 0; ; try++ {
 		p, err := listenPair(inherited, addr)
@@ -72,12 +71,12 @@ func listenOne(inherited *inherit.State, a net.UDPAddr) (*net.UDPConn, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listen for UDP on %s: %w", a.String(), errors.Unwrap(err))
 	}
-	c.SetWriteBuffer(BufferSize) //nolint:errcheck // less than that works too
+	c.SetWriteBuffer(BufferSize) //nolint:errcheck // a smaller buffer works too
 	return c, nil
 }
 
-// Quiet prepares a pair that serves many viewers. On Linux it opens send-only sockets on the RTP port: one that costs
-// less per datagram than RTP, and spares that keep a slow destination from delaying the others. Call it before Lanes.
+// OpenSendSockets prepares a pair that serves many viewers. On Linux it opens send-only sockets on the RTP port: one that costs
+// less per datagram than RTP, and spares that keep a slow destination from delaying the others. Call it before Batches.
 func (p *Pair) OpenSendSockets() {
 	p.sendOnly, _ = openSendSocket(p.RTP, BufferSize, false) // without it, RTP sends
 	for p.sendOnly != nil && len(p.spares) < spareSockets {
@@ -105,7 +104,7 @@ func (p *Pair) makeBacklogs(limit int) {
 	}
 }
 
-// Lanes returns a new Lane for each port. All lanes of a port share its backlog.
+// Batches returns a new Batch for each port. All batches of a port share its backlog.
 func (p *Pair) Batches() (rtp, rtcp *Batch) {
 	p.once.Do(func() { p.makeBacklogs(smallBacklog) })
 	var out syscall.Conn = p.RTP
@@ -115,7 +114,7 @@ func (p *Pair) Batches() (rtp, rtcp *Batch) {
 	return newBatch(p.RTP, out, p.rtpBacklog), newBatch(p.RTCP, p.RTCP, p.rtcpBacklog)
 }
 
-// Port is that of RTP.
+// Port returns the RTP port.
 func (p *Pair) Port() int { return p.RTP.LocalAddr().(*net.UDPAddr).Port }
 
 // Close closes the sockets and discards their backlogs. It does nothing on a nil Pair.

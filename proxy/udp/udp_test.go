@@ -15,7 +15,7 @@ import (
 
 func TestMain(m *testing.M) { proxytest.Main(m) }
 
-// The pair is an even port and the next.
+// Listen binds an even port and the next one, exclusively.
 func TestListen(t *testing.T) {
 	loopback := net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)}
 	for range 10 {
@@ -52,7 +52,7 @@ func TestBadAddressDoesNotStopBatch(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		good, bad := c.LocalAddr().(*net.UDPAddr), &net.UDPAddr{IP: to} // nobody can send to port 0
+		good, bad := c.LocalAddr().(*net.UDPAddr), &net.UDPAddr{IP: to} // port 0 is an invalid destination
 		const n = batchSize*2 + 5
 		l := NewBatch(p.RTP)
 		for i := range byte(n) {
@@ -66,19 +66,18 @@ func TestBadAddressDoesNotStopBatch(t *testing.T) {
 		}
 		b := make([]byte, 10)
 		for i := range n {
-			c.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
+			c.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read reports it
 			if size, err := c.Read(b); err != nil || size != 1 || int(b[0]) != i {
 				t.Fatalf("%v: datagram %d is % x, %v", from, i, b[:size], err)
 			}
 		}
 	}
 	f(net.IPv4(127, 0, 0, 1), net.IPv4(127, 0, 0, 1))
-	f(net.IPv4(127, 0, 0, 1), net.IPv6loopback) // another family
+	f(net.IPv4(127, 0, 0, 1), net.IPv6loopback) // wrong address family
 	f(net.IPv6unspecified, net.IPv4(127, 0, 0, 1))
 }
 
-// TestCutMessages sends pictures and sound of several lengths to two viewers, and
-// checks that each datagram arrives as it was added, in order.
+// Datagrams of mixed sizes for three destinations arrive unchanged and in order, with and without GSO.
 func TestGSOPreservesDatagrams(t *testing.T) {
 	f := func(name string, change func(*Batch)) {
 		t.Helper()
@@ -97,7 +96,7 @@ func TestGSOPreservesDatagrams(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer c.Close()
-			c.SetReadBuffer(4 << 20) //nolint:errcheck // a smaller one may do
+			c.SetReadBuffer(4 << 20) //nolint:errcheck // a smaller buffer may do
 			to, sinks = append(to, c.LocalAddr().(*net.UDPAddr)), append(sinks, c)
 		}
 		rnd := rand.New(rand.NewPCG(1, 2))
@@ -129,7 +128,7 @@ func TestGSOPreservesDatagrams(t *testing.T) {
 		b := make([]byte, 2000)
 		for n, c := range sinks {
 			for i, pkt := range want[n] {
-				c.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
+				c.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read reports it
 				if size, err := c.Read(b); err != nil || !bytes.Equal(b[:size], pkt) {
 					t.Fatalf("%s: datagram %d for %d has %d bytes, %v, want %d", name, i, n, size, err, len(pkt))
 				}
@@ -141,7 +140,7 @@ func TestGSOPreservesDatagrams(t *testing.T) {
 	f("where the card cannot", func(l *Batch) { l.out = &noGSOSender{sender: l.out} })
 }
 
-// noChecksums is a network card that does not cut.
+// A noGSOSender rejects GSO messages with EIO, as a NIC without checksum offload does.
 type noGSOSender struct {
 	sender
 	refused int

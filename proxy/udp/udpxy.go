@@ -5,9 +5,9 @@ import (
 	"strings"
 )
 
-// GroupPath reads the paths by which players ask a proxy of theirs for a group: /udp/239.1.1.1:5004 or /rtp/239.1.1.1:5004,
-// with @ or a sender and @ before the group, and another sign than the colon before the port. All that mean the same have
-// one path, which is returned. Ports below 1024 and what is no group are none of them.
+// ParseUDPXYPath parses a path by which udpxy clients request a multicast group: /udp/239.1.1.1:5004 or
+// /rtp/239.1.1.1:5004. The group may be preceded by "@" or "source@", and one of "~+-^" may replace the colon. It
+// returns one canonical path for all equivalent forms. It rejects unicast addresses and ports below 1024.
 func ParseUDPXYPath(path string) (canonical string, lc ListenConfig, ok bool) {
 	addr, ok := strings.CutPrefix(path, "/udp/")
 	if !ok {

@@ -2,5 +2,5 @@
 
 package udp
 
-// dontWait has no equal here: a full socket is waited for.
+// dontWait is 0 because these systems have no MSG_DONTWAIT: a send blocks while the buffer is full.
 const dontWait = 0

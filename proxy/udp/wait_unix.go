@@ -4,5 +4,5 @@ package udp
 
 import "syscall"
 
-// dontWait makes sending fail rather than wait for a full socket.
+// dontWait makes a send fail instead of blocking while the buffer is full.
 const dontWait = syscall.MSG_DONTWAIT

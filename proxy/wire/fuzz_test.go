@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// FuzzReader: nothing panics, every byte belongs to a message or is a line end
-// between two, and what is written as it was read is read the same.
+// FuzzReader checks that the readers never panic, that every input byte belongs to a message or to a line ending
+// between messages, and that a message survives a round trip.
 func FuzzReader(f *testing.F) {
 	for _, s := range []string{
 		"OPTIONS * RTSP/1.0\r\nCSeq: 1\r\nRequire: a\r\nRequire: b\r\n\r\n",
@@ -24,7 +24,7 @@ func FuzzReader(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) {
 		for lenient := NewLenientReader(bufio.NewReaderSize(strings.NewReader(string(data)), 64)); ; {
 			if _, err := lenient.Next(); err != nil {
-				break // it ends, and does not panic
+				break // the lenient reader only has to terminate without a panic
 			}
 		}
 		in := strings.NewReader(string(data))
@@ -73,7 +73,7 @@ func checkRoundTrip(t *testing.T, m any) {
 	}
 	again, err := reader(string(b)).Next()
 	if err != nil && len(b) > MaxLine {
-		return // what fits when folded may not fit one line
+		return // a folded header may exceed MaxLine once it is unfolded
 	}
 	if err != nil {
 		t.Fatalf("%q, written as %q: %v", rawOf(m), b, err)
@@ -100,7 +100,7 @@ func BenchmarkNext(b *testing.B) {
 	}
 }
 
-// BenchmarkNextFrame: interleaved data is the mass of what is read.
+// BenchmarkNextFrame measures interleaved frames, which make up most of the input.
 func BenchmarkNextFrame(b *testing.B) {
 	frame := "$\x00\x05\xac" + strings.Repeat("x", 1452)
 	in := strings.NewReader(frame)

@@ -9,17 +9,16 @@ import (
 	"strings"
 )
 
-// NewLenientReader returns a Reader for what a server sends. It reads as players do: a status line
-// may be of any version, lines that are no field are passed over, and so is what is left where a body
-// is longer than it says. Viewers' requests are not for it: a gate has to see the same message as
-// whoever is behind it.
+// NewLenientReader returns a Reader for messages from a server. Like players, it accepts any version in a status line,
+// skips invalid header lines, and skips the excess of a body that is longer than its Content-Length. Do not use it for
+// client requests: admission control must see the same message as the server behind it.
 func NewLenientReader(br *bufio.Reader) *Reader { return &Reader{br: br, lenient: true} }
 
-// Resume has a lenient Reader go on with another stream of bytes; begun tells whether a message has been
-// read from that before. What does not even begin with one is not RTSP.
+// Resume prepares a lenient Reader to continue another byte stream. begun reports whether a message has already been
+// read from that stream. If not, garbage is an error, because the peer probably does not speak RTSP.
 func (r *Reader) Resume(begun bool) { r.begun = begun }
 
-// looseStatus reads a status line for its code alone.
+// parseStatusLenient parses a status line in which only the status code must be valid.
 func parseStatusLenient(s string) (msg any, h *Header, body *[]byte, err error) {
 	proto, rest, _ := strings.Cut(s, " ")
 	rest = strings.TrimLeft(rest, " \t")
@@ -32,7 +31,7 @@ func parseStatusLenient(s string) (msg any, h *Header, body *[]byte, err error) 
 	return res, &res.Header, &res.Body, nil
 }
 
-// addLoosely adds a line of a header, or makes the field before it longer.
+// addLenient adds a header line, or appends a folded line to the previous field. It ignores invalid lines.
 func (h *Header) addLenient(line []byte) {
 	name, value, ok := bytes.Cut(line, []byte(":"))
 	switch key := trim(name); {
@@ -46,8 +45,8 @@ func (h *Header) addLenient(line []byte) {
 	}
 }
 
-// settleLength leaves one Content-Length, as it should be written. Where two of them differ nobody
-// knows where the message ends.
+// normalizeContentLength leaves at most one Content-Length, reduced to its digits. Two different values are an error,
+// because the end of the message is then ambiguous.
 func (h *Header) normalizeContentLength() error {
 	found := ""
 	for i := 0; i < len(*h); i++ {
@@ -73,8 +72,8 @@ func leadingDigits(s string) string {
 	return s[:len(s)-len(strings.TrimLeft(s, "0123456789"))]
 }
 
-// printable is text without control bytes, which would break the line that it is repeated in. All other
-// bytes stay: a URL need not be UTF-8.
+// stripControl removes control bytes, which would corrupt a header that repeats s. It keeps all other bytes, because a
+// URL need not be UTF-8.
 func stripControl(s string) string {
 	control := func(c byte) bool { return c < ' ' && c != '\t' || c == 0x7f }
 	return strings.Trim(string(slices.DeleteFunc([]byte(s), control)), " \t")

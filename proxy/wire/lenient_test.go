@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestLenient: what servers write, and how players read it.
+// The lenient reader accepts the malformed responses that real servers send and players tolerate.
 func TestLenientReader(t *testing.T) {
 	f := func(in string, want ...string) {
 		t.Helper()
@@ -30,7 +30,8 @@ func TestLenientReader(t *testing.T) {
 	f("RTSP/1.0 200 OK\r\nCSeq: 1\r\nA:\r\n b\r\n\r\n", ok+"|A=b")
 	f("RTSP/1.0 200 OK\r\nCSeq: 1\r\nContent-Length: 2 bytes\r\nContent-length: 2\r\n\r\nab", ok+`|Content-Length=2|"ab"`)
 	f("RTSP/1.0 200 OK\r\nCSeq: 1\r\nContent-Length:\r\n\r\n", ok)
-	f("RTSP/1.0 200 OK\r\nContent-Length: 2\r\n\r\nabcd\r\nRTSP/1.0 200 OK\r\nCSeq: 1\r\n\r\n$\x01\x00\x01x", // longer than it says
+	// long body
+	f("RTSP/1.0 200 OK\r\nContent-Length: 2\r\n\r\nabcd\r\nRTSP/1.0 200 OK\r\nCSeq: 1\r\n\r\n$\x01\x00\x01x",
 		`RTSP/1.0 200 OK|Content-Length=2|"ab"`, ok, `$1 "x"`)
 	f("RTSP/1.0 200 OK\r\nCSeq: 1\r\nA: caf\xe9\r\n\r\n", ok+"|A=caf\xe9")
 	f("OPTIONS * RTSP/1.0\r\nCSeq: 1\r\n\r\n", "OPTIONS * RTSP/1.0|CSeq=1")

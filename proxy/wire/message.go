@@ -1,10 +1,9 @@
-// Package wire reads and writes RTSP/1.0 messages as they stand on the wire
-// (RFC 2326 §4, §6, §7, §10.12): header order, case and unknown fields are kept.
+// Package wire reads and writes RTSP/1.0 messages (RFC 2326 §4, §6, §7, §10.12), and parses the headers that the
+// server, the client and the relay have in common. It preserves header order, case and unknown headers.
 //
-// It accepts what real players and cameras send (bare LF, folded lines, empty
-// reason phrases, blank lines between messages) and is strict about framing:
-// where two readers could disagree on where a message ends, it is an error.
-// It knows nothing of sessions, transports or connections.
+// The reader accepts what real players and cameras send: bare LF, folded lines, empty reason phrases and blank lines
+// between messages. It is strict about framing: input on whose message boundaries two parsers could disagree is an
+// error. The package has no session or connection state.
 package wire
 
 import (
@@ -13,14 +12,13 @@ import (
 	"strings"
 )
 
-// A Field is one header line, its value trimmed and unfolded.
+// A Field is one header line. Its value is trimmed and unfolded.
 type Field struct{ Name, Value string }
 
-// A Header is the fields in the order they came.
+// A Header is a message's header fields in their original order.
 type Header []Field
 
-// Get returns the first value of a field, "" if there is none. Names compare
-// without case (RFC 2326 §4.2 by way of RFC 2068).
+// Get returns the first value of the named field, or "". Names are case-insensitive (RFC 2326 §4.2, RFC 2068).
 func (h Header) Get(name string) string {
 	for _, f := range h {
 		if strings.EqualFold(f.Name, name) {
@@ -30,7 +28,7 @@ func (h Header) Get(name string) string {
 	return ""
 }
 
-// Count returns how many fields have that name.
+// Count returns the number of fields with the given name.
 func (h Header) Count(name string) (n int) {
 	for _, f := range h {
 		if strings.EqualFold(f.Name, name) {
@@ -40,7 +38,7 @@ func (h Header) Count(name string) (n int) {
 	return n
 }
 
-// Values returns all values of a field.
+// Values returns all values of the named field.
 func (h Header) Values(name string) (all []string) {
 	for _, f := range h {
 		if strings.EqualFold(f.Name, name) {
@@ -53,20 +51,20 @@ func (h Header) Values(name string) (all []string) {
 // Add appends a field.
 func (h *Header) Add(name, value string) { *h = append(*h, Field{name, value}) }
 
-// A Request is one request.
+// A Request is an RTSP request.
 type Request struct {
 	Method string
-	URL    string // as it came: absolute, a path, or "*"
+	URL    string // as received: an absolute URL, a path or "*"
 	Proto  string // "RTSP/1.0"
 	Header Header
 	Body   []byte
-	Raw    []byte // the whole message, byte by byte
+	Raw    []byte // the whole message as received
 
-	target   *url.URL // of targetOf, once somebody has asked
+	target   *url.URL // cached result of parsing targetOf
 	targetOf string
 }
 
-// Target parses the request's URL, which is not to be changed. "*" gives an empty URL.
+// Target returns the parsed request URL, which the caller must not modify. For "*" it returns an empty URL.
 func (r *Request) Target() (*url.URL, error) {
 	switch {
 	case r.URL == "*":
@@ -81,8 +79,8 @@ func (r *Request) Target() (*url.URL, error) {
 	return u, err
 }
 
-// withoutZone takes out of a URL which interface of the client's a link-local address is of, which ffmpeg
-// writes as in rtsp://[fe80::1%eth0]/cam.
+// withoutZone removes the IPv6 zone, which ffmpeg leaves unescaped, as in rtsp://[fe80::1%eth0]/cam. The zone names an
+// interface of the client, and means nothing here.
 func withoutZone(s string) string {
 	before, after, _ := strings.Cut(s, "://[")
 	address, rest, ok := strings.Cut(after, "]")
@@ -92,25 +90,23 @@ func withoutZone(s string) string {
 	return s
 }
 
-// A Response is one response.
+// A Response is an RTSP response.
 type Response struct {
 	Proto  string // "" means "RTSP/1.0"
 	Code   int
 	Phrase string // may be empty
 	Header Header
 	Body   []byte
-	Raw    []byte // the whole message, byte by byte, if it was read
+	Raw    []byte // the whole message as received; nil if it was not read
 }
 
-// A Frame is interleaved data (RFC 2326 §10.12). It is valid until the next
-// message is read.
+// A Frame is an interleaved RTP or RTCP packet (RFC 2326 §10.12). It is valid until the next message is read.
 type Frame struct {
 	Channel byte
 	Payload []byte // at most 65535 bytes
 }
 
-// Append appends the request to b as it goes on the wire. Content-Length is
-// added if there is a body and the header has none.
+// Append appends the encoded request to b. It adds Content-Length if there is a body and the header is missing.
 func (r *Request) Append(b []byte) []byte {
 	b = append(b, r.Method...)
 	b = append(b, ' ')
@@ -119,8 +115,7 @@ func (r *Request) Append(b []byte) []byte {
 	return appendRest(b, r.Header, r.Body)
 }
 
-// Append appends the response to b as it goes on the wire. Content-Length is
-// added if there is a body and the header has none.
+// Append appends the encoded response to b. It adds Content-Length if there is a body and the header is missing.
 func (r *Response) Append(b []byte) []byte {
 	b = append(b, "RTSP/1.0 "...)
 	b = strconv.AppendInt(b, int64(r.Code), 10)

@@ -10,26 +10,24 @@ import (
 	"strings"
 )
 
-// Bounds of one message, in bytes.
+// Size limits of one message, in bytes.
 const (
-	MaxLine   = 8 << 10 // one header line, or the first line
+	MaxLine   = 8 << 10 // a header line or the start line
 	MaxHeader = 32 << 10
 	MaxBody   = 256 << 10
 )
 
-// maxPassed is how many lines between two messages a lenient Reader passes over.
+// maxSkippedLines is the number of invalid lines between two messages that a lenient Reader skips.
 const maxSkippedLines = 100
 
-// ErrMalformed is wrapped by every error that says that the other side broke
-// the protocol. After it the place of the next message is unknown: answer 400
-// and close.
+// ErrMalformed is wrapped by all errors that report a protocol violation. The start of the next message is then
+// unknown, so a server should respond with 400 and close the connection.
 var ErrMalformed = errors.New("malformed RTSP")
 
-// errVersion is an RTSP version other than 1.0 (RFC 2326 §7.1.1, 505).
+// errVersion reports an RTSP version other than 1.0 (RFC 2326 §7.1.1, status 505).
 var errVersion = fmt.Errorf("%w: version not supported", ErrMalformed)
 
-// Code returns the status code that answers a reader's error: 400, or 505 for
-// another version of RTSP.
+// Code returns the status code and reason phrase for a Reader's error: 505 for another RTSP version, otherwise 400.
 func Code(err error) (int, string) {
 	if errors.Is(err, errVersion) {
 		return 505, "RTSP Version Not Supported"
@@ -37,21 +35,20 @@ func Code(err error) (int, string) {
 	return 400, "Bad Request"
 }
 
-// A Reader reads messages one after another. It is for one goroutine.
+// A Reader reads RTSP messages and interleaved frames. It is not safe for concurrent use.
 type Reader struct {
 	br      *bufio.Reader
-	raw     []byte // of the message being read
-	frame   Frame  // reused
+	raw     []byte // bytes of the current message
+	frame   Frame  // reused for every frame
 	lenient bool
-	begun   bool // a message has been read
+	begun   bool // at least one message has been read
 }
 
-// NewReader returns a Reader of br. Bytes behind the last message read stay in
-// br.
+// NewReader returns a strict Reader. Bytes after the last message that it returned remain in br.
 func NewReader(br *bufio.Reader) *Reader { return &Reader{br: br} }
 
-// Next reads a message: a *Request, a *Response or a *Frame. At the end between
-// two messages the error is io.EOF, inside one io.ErrUnexpectedEOF.
+// Next returns the next *Request, *Response or *Frame. If the input ends between messages, the error is io.EOF. If it
+// ends inside one, it is io.ErrUnexpectedEOF.
 func (r *Reader) Next() (any, error) {
 	for range maxSkippedLines {
 		if msg, err := r.next(); msg != nil || err != nil {
@@ -61,7 +58,7 @@ func (r *Reader) Next() (any, error) {
 	return nil, fmt.Errorf("%w: %d lines in a row", ErrMalformed, maxSkippedLines)
 }
 
-// next returns nothing at all for a line that a lenient Reader passes over.
+// next reads one message. It returns nil, nil if a lenient Reader has skipped a line.
 func (r *Reader) next() (any, error) {
 	c, err := r.peekStart()
 	if err != nil {
@@ -71,14 +68,14 @@ func (r *Reader) next() (any, error) {
 		r.begun = true
 		return r.readFrame()
 	}
-	r.raw = make([]byte, 0, r.br.Buffered()) // mostly the whole message
+	r.raw = make([]byte, 0, r.br.Buffered()) // usually the whole message
 	line, err := r.readLine()
 	if err != nil {
 		return nil, noEOF(err)
 	}
 	msg, header, body, err := r.parseStartLine(line)
 	switch {
-	case err != nil && r.lenient && r.begun: // what is left of the message before
+	case err != nil && r.lenient && r.begun: // excess bytes of the previous body
 		return nil, nil
 	case err != nil:
 		return nil, err
@@ -104,8 +101,7 @@ func (r *Reader) next() (any, error) {
 	return msg, nil
 }
 
-// first skips blank lines before a message and peeks at its first byte. They
-// are bounded by what may be in one header.
+// peekStart skips up to MaxHeader bytes of blank lines, and returns the first byte of the message without consuming it.
 func (r *Reader) peekStart() (byte, error) {
 	for range MaxHeader {
 		b, err := r.br.Peek(1)
@@ -115,7 +111,7 @@ func (r *Reader) peekStart() (byte, error) {
 		if b[0] != '\r' && b[0] != '\n' {
 			return b[0], nil
 		}
-		r.br.Discard(1) //nolint:errcheck // it has just been peeked
+		r.br.Discard(1) //nolint:errcheck // cannot fail after Peek
 	}
 	return 0, fmt.Errorf("%w: endless blank lines", ErrMalformed)
 }
@@ -126,7 +122,7 @@ func (r *Reader) readFrame() (*Frame, error) {
 		return nil, noEOF(err)
 	}
 	channel, n := h[1], int(h[2])<<8|int(h[3])
-	r.br.Discard(4) //nolint:errcheck // it has just been peeked
+	r.br.Discard(4) //nolint:errcheck // cannot fail after Peek
 	if cap(r.frame.Payload) < n {
 		r.frame.Payload = make([]byte, n)
 	}
@@ -137,7 +133,7 @@ func (r *Reader) readFrame() (*Frame, error) {
 	return &r.frame, nil
 }
 
-// line reads up to LF and returns it without the line end.
+// readLine reads through the next LF, and returns the line without its ending.
 func (r *Reader) readLine() ([]byte, error) {
 	start := len(r.raw)
 	for {
@@ -206,10 +202,10 @@ func checkVersion(proto string) error {
 	}
 }
 
-// header reads up to and including the empty line. A line that begins with a
-// blank continues the one before (RFC 2326 §4.2 by way of RFC 2068 §4.2).
+// readHeader reads the header lines and the empty line after them. A line that starts with whitespace continues the
+// previous one (RFC 2326 §4.2, RFC 2068 §4.2).
 func (r *Reader) readHeader() (Header, error) {
-	h := make(Header, 0, 8) // most have as many
+	h := make(Header, 0, 8) // enough for most messages
 	start := len(r.raw)
 	for {
 		line, err := r.readLine()
@@ -227,7 +223,7 @@ func (r *Reader) readHeader() (Header, error) {
 			return nil, fmt.Errorf("%w: control byte in header", ErrMalformed)
 		}
 		if line[0] == ' ' || line[0] == '\t' {
-			// To some readers a line of blanks ends the header, and a folded length is none.
+			// Some parsers end the header at a line of whitespace, or ignore a folded Content-Length.
 			if len(h) == 0 || trim(line) == "" || strings.EqualFold(h[len(h)-1].Name, "Content-Length") {
 				return nil, fmt.Errorf("%w: folded line", ErrMalformed)
 			}
@@ -242,8 +238,8 @@ func (r *Reader) readHeader() (Header, error) {
 	}
 }
 
-// body reads what Content-Length says. No field means no body; two of them, or a
-// Transfer-Encoding, would let two readers see two different messages.
+// readBody reads Content-Length bytes; without that header there is no body. It rejects a repeated Content-Length and
+// any Transfer-Encoding, which would allow request smuggling.
 func (r *Reader) readBody(h Header) ([]byte, error) {
 	if h.Count("Transfer-Encoding") > 0 {
 		return nil, fmt.Errorf("%w: Transfer-Encoding", ErrMalformed)
@@ -280,7 +276,7 @@ func (r *Reader) readBytes(n uint64) ([]byte, error) {
 
 func trim(b []byte) string { return strings.Trim(string(b), " \t") }
 
-// isToken is RFC 2326 §15.1's token, loosely: no separators that frame a line.
+// isToken reports whether s is a token (RFC 2326 §15.1): visible ASCII without separators.
 func isToken(s string) bool {
 	for _, c := range []byte(s) {
 		if c <= ' ' || c >= 0x7f || strings.IndexByte(`()<>@,;:\"/[]?={}`, c) >= 0 {

@@ -12,7 +12,7 @@ import (
 
 func reader(in string) *Reader { return NewReader(bufio.NewReader(strings.NewReader(in))) }
 
-// show is a message on one line: what was read, not how it stood on the wire.
+// formatMessage renders a parsed message on one line.
 func formatMessage(m any) string {
 	var first string
 	var h Header
@@ -49,20 +49,20 @@ func TestReaderAccepts(t *testing.T) {
 	f("DESCRIBE /a RTSP/1.0\r\n\r\n", "DESCRIBE /a RTSP/1.0")
 	f("DESCRIBE rtsp://h/tür RTSP/1.0\r\n\r\n", "DESCRIBE rtsp://h/tür RTSP/1.0")
 	f("X-MINE rtsp://h/a RTSP/1.0\r\n\r\n", "X-MINE rtsp://h/a RTSP/1.0")
-	f("\r\n\n\r\nOPTIONS * RTSP/1.0\r\n\r\n", "OPTIONS * RTSP/1.0")                        // blank lines between messages
+	f("\r\n\n\r\nOPTIONS * RTSP/1.0\r\n\r\n", "OPTIONS * RTSP/1.0")                        // leading blank lines
 	f("OPTIONS * RTSP/1.0\nCSeq: 1\n\n", "OPTIONS * RTSP/1.0|CSeq=1")                      // bare LF
-	f("OPTIONS * RTSP/1.0\r\nCSeq: 1\n\r\n", "OPTIONS * RTSP/1.0|CSeq=1")                  // mixed
-	f("OPTIONS * RTSP/1.0\r\nCSeq:1\r\n\r\n", "OPTIONS * RTSP/1.0|CSeq=1")                 // no blank
+	f("OPTIONS * RTSP/1.0\r\nCSeq: 1\n\r\n", "OPTIONS * RTSP/1.0|CSeq=1")                  // mixed line endings
+	f("OPTIONS * RTSP/1.0\r\nCSeq:1\r\n\r\n", "OPTIONS * RTSP/1.0|CSeq=1")                 // no space after the colon
 	f("OPTIONS * RTSP/1.0\r\ncSEQ: \t 1 \t\r\n\r\n", "OPTIONS * RTSP/1.0|cSEQ=1")          // case kept, value trimmed
-	f("OPTIONS * RTSP/1.0\r\nA: 1\r\nA: 2\r\nB:\r\n\r\n", "OPTIONS * RTSP/1.0|A=1|A=2|B=") // twice; empty
-	f("OPTIONS * RTSP/1.0\r\nA: 1,\r\n 2,\r\n\t3\r\n\r\n", "OPTIONS * RTSP/1.0|A=1, 2, 3") // folded
-	f("OPTIONS * RTSP/1.0\r\nA:\r\n 1\r\n\r\n", "OPTIONS * RTSP/1.0|A=1")                  // folded from the start
+	f("OPTIONS * RTSP/1.0\r\nA: 1\r\nA: 2\r\nB:\r\n\r\n", "OPTIONS * RTSP/1.0|A=1|A=2|B=") // repeated; empty
+	f("OPTIONS * RTSP/1.0\r\nA: 1,\r\n 2,\r\n\t3\r\n\r\n", "OPTIONS * RTSP/1.0|A=1, 2, 3") // folded lines
+	f("OPTIONS * RTSP/1.0\r\nA:\r\n 1\r\n\r\n", "OPTIONS * RTSP/1.0|A=1")                  // folded before the value
 	f("OPTIONS * RTSP/1.0\r\nA: b: c\r\n\r\n", "OPTIONS * RTSP/1.0|A=b: c")                // colon in a value
-	f("OPTIONS * RTSP/1.0\r\nA: \xff\x01\r\n\r\n", "OPTIONS * RTSP/1.0|A=\xff\x01")        // unknown bytes kept
-	f("RTSP/1.0 200 OK\r\nCSeq: 1\r\n\r\n", "RTSP/1.0 200 OK|CSeq=1")                      //
-	f("RTSP/1.0 200\r\n\r\n", "RTSP/1.0 200 ")                                             // no phrase
-	f("RTSP/1.0 200 \r\n\r\n", "RTSP/1.0 200 ")                                            // empty phrase
-	f("RTSP/1.0 453 Not Enough Bandwidth\r\n\r\n", "RTSP/1.0 453 Not Enough Bandwidth")    //
+	f("OPTIONS * RTSP/1.0\r\nA: \xff\x01\r\n\r\n", "OPTIONS * RTSP/1.0|A=\xff\x01")        // non-ASCII kept
+	f("RTSP/1.0 200 OK\r\nCSeq: 1\r\n\r\n", "RTSP/1.0 200 OK|CSeq=1")
+	f("RTSP/1.0 200\r\n\r\n", "RTSP/1.0 200 ")  // no reason phrase
+	f("RTSP/1.0 200 \r\n\r\n", "RTSP/1.0 200 ") // empty reason phrase
+	f("RTSP/1.0 453 Not Enough Bandwidth\r\n\r\n", "RTSP/1.0 453 Not Enough Bandwidth")
 	f("RTSP/1.0 200 OK\r\nContent-Length: 3\r\n\r\nabcd", `RTSP/1.0 200 OK|Content-Length=3|"abc"`)
 	f("ANNOUNCE * RTSP/1.0\r\ncontent-length: 2\r\n\r\n\r\n", `ANNOUNCE * RTSP/1.0|content-length=2|"\r\n"`)
 	f("OPTIONS * RTSP/1.0\r\nContent-Length: 0\r\n\r\n", "OPTIONS * RTSP/1.0|Content-Length=0")
@@ -105,8 +105,8 @@ func TestReaderRejectsMalformed(t *testing.T) {
 	f("RTSP/1.0 +200 OK\r\n\r\n")
 	f("RTSP/1.0 -200 OK\r\n\r\n")
 	f("RTSP/1.0  200 OK\r\n\r\n")
-	f("\x16\x03\x01\x02\x00\x01\x00\x01\xfc\r\n\r\n") // TLS on a plain port
-	// Fields.
+	f("\x16\x03\x01\x02\x00\x01\x00\x01\xfc\r\n\r\n") // TLS handshake on a plaintext port
+	// Invalid header lines.
 	f("OPTIONS * RTSP/1.0\r\nCSeq\r\n\r\n")
 	f("OPTIONS * RTSP/1.0\r\n: 1\r\n\r\n")
 	f("OPTIONS * RTSP/1.0\r\nC Seq: 1\r\n\r\n")
@@ -115,9 +115,9 @@ func TestReaderRejectsMalformed(t *testing.T) {
 	f("OPTIONS * RTSP/1.0\r\nA: 1\x00\r\n\r\n")
 	f("OPTIONS * RTSP/1.0\r\nA: 1\rB: 2\r\n\r\n")
 	f("OPTIONS * RTSP/1.0\r\nA: 1\r\r\n\r\n")
-	f("OPTIONS * RTSP/1.0\r\nA: 1\r\n \r\n\r\n") // for some readers the end of the header
+	f("OPTIONS * RTSP/1.0\r\nA: 1\r\n \r\n\r\n") // some parsers end the header here
 	f("OPTIONS * RTSP/1.0\r\nA: 1\r\n\t\r\n\r\n")
-	// Framing.
+	// Ambiguous message length.
 	f("OPTIONS * RTSP/1.0\r\nContent-Length: 3\r\nContent-Length: 3\r\n\r\nabc")
 	f("OPTIONS * RTSP/1.0\r\nContent-Length: 3\r\ncontent-length: 0\r\n\r\nabc")
 	f("OPTIONS * RTSP/1.0\r\nContent-Length: 3, 3\r\n\r\nabc")
@@ -132,12 +132,12 @@ func TestReaderRejectsMalformed(t *testing.T) {
 	f("OPTIONS * RTSP/1.0\r\nContent-Length: 99999999999999999999\r\n\r\n")
 	f("OPTIONS * RTSP/1.0\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n")
 	f("OPTIONS * RTSP/1.0\r\nContent-Length: 0\r\ntransfer-encoding: identity\r\n\r\n")
-	// Bounds.
+	// Size limits.
 	f("OPTIONS rtsp://h/" + strings.Repeat("a", MaxLine) + " RTSP/1.0\r\n\r\n")
 	f("OPTIONS * RTSP/1.0\r\nA: " + strings.Repeat("a", MaxLine) + "\r\n\r\n")
 	f("OPTIONS * RTSP/1.0\r\n" + strings.Repeat("A: "+strings.Repeat("a", 1000)+"\r\n", 33) + "\r\n")
 	f(strings.Repeat("\r\n", MaxHeader))
-	f(strings.Repeat("A", 2*MaxLine)) // no line end at all
+	f(strings.Repeat("A", 2*MaxLine)) // no line ending
 }
 
 func TestReaderEOF(t *testing.T) {
