@@ -81,9 +81,10 @@ func (v Viewer) ForRequest(req *wire.Request) (*Viewer, error) {
 		return nil, &Refusal{Reason: BadRequest, Err: err}
 	}
 	return &Viewer{
-		Addr: v.Addr, Protocol: v.Protocol, Secure: v.Secure, Certificate: v.Certificate, Otherwise: v.Otherwise, Cookie: v.Cookie,
-		Peer: v.Peer && path == v.Path, // a peer's token covers one path
-		Path: path, Query: query, Method: req.Method, Target: req.URL,
+		Addr: v.Addr, Protocol: v.Protocol, Secure: v.Secure, Certificate: v.Certificate, Otherwise: v.Otherwise,
+		Cookie: v.Cookie,
+		Peer:   v.Peer && path == v.Path, // a peer's token covers one path
+		Path:   path, Query: query, Method: req.Method, Target: req.URL,
 		Authorization: req.Header.Get("Authorization"), UserAgent: req.Header.Get("User-Agent"),
 	}, nil
 }

@@ -21,7 +21,9 @@ type handler struct{ http.HandlerFunc }
 
 func (handler) ServeRTSP(context.Context, *proxy.RTSPConn) {}
 
-func fetch(t *testing.T, ctx context.Context, method string, body io.Reader, h http.HandlerFunc) (*http.Response, error) {
+func fetch(
+	t *testing.T, ctx context.Context, method string, body io.Reader, h http.HandlerFunc,
+) (*http.Response, error) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(ctx, method, "/x", body)
 	if err != nil {
@@ -167,7 +169,8 @@ func TestFetchPanicIsVisible(t *testing.T) {
 		_, _ = io.WriteString(w, "half")
 		panic(http.ErrAbortHandler)
 	})
-	if b, err := io.ReadAll(res.Body); res.StatusCode != 200 || string(b) != "half" || !errors.Is(err, io.ErrUnexpectedEOF) {
+	if b, err := io.ReadAll(res.Body); res.StatusCode != 200 || string(b) != "half" ||
+		!errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Errorf("panic in the answer: %d, %q, %v, want 200, half and an unexpected end", res.StatusCode, b, err)
 	}
 }

@@ -32,7 +32,8 @@ var panics = func() *prometheus.CounterVec {
 		Help: "Recovered panics. Each is a bug that ended one stream or connection; the log has its stack.",
 	}, []string{"scope"})
 	for _, s := range []PanicScope{
-		ScopeSource, ScopeFanout, ScopePackager, ScopeVOD, ScopeFill, ScopeRelay, ScopeProbe, ScopeRTSP, ScopeHTTP, ScopeCluster,
+		ScopeSource, ScopeFanout, ScopePackager, ScopeVOD, ScopeFill, ScopeRelay, ScopeProbe, ScopeRTSP,
+		ScopeHTTP, ScopeCluster,
 		ScopeAuth,
 	} {
 		v.WithLabelValues(string(s))

@@ -40,7 +40,8 @@ func CleanPath(escaped string) (string, error) {
 // IsCleanPath reports whether a decoded path is in the form that CleanPath returns. Removing a file extension from a
 // clean path can leave a dot segment behind.
 func IsCleanPath(p string) bool {
-	return strings.HasPrefix(p, "/") && path.Clean(p) == p && !hasDotDot(p) && (utf8.ValidString(p) || !hasOverlongDelimiter(p))
+	return strings.HasPrefix(p, "/") && path.Clean(p) == p && !hasDotDot(p) &&
+		(utf8.ValidString(p) || !hasOverlongDelimiter(p))
 }
 
 func isControl(r rune) bool { return r < ' ' || r == 0x7f }

@@ -92,8 +92,10 @@ func TestCleanPathRejects(t *testing.T) {
 }
 
 func FuzzCleanPath(f *testing.F) {
-	for _, s := range []string{"", "/", "/cam/1", "//a/./b/", "/..", "/%2e%2e/x", "/a%2fb", "/a%5cb", "/%252f", "/%c0%ae%c0%ae",
-		"/\x00", "/%ff", "/tür/%F0%9F%8E%A5", "/a b;c=d?e#f", "%", "/...", strings.Repeat("a", 1024), strings.Repeat("/a", 600)} {
+	for _, s := range []string{"", "/", "/cam/1", "//a/./b/", "/..", "/%2e%2e/x", "/a%2fb", "/a%5cb", "/%252f",
+		"/%c0%ae%c0%ae",
+		"/\x00", "/%ff", "/tür/%F0%9F%8E%A5", "/a b;c=d?e#f", "%", "/...", strings.Repeat("a", 1024),
+		strings.Repeat("/a", 600)} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, escaped string) {

@@ -14,7 +14,8 @@ import (
 // upstreamPath returns the path that an origin receives when a viewer requests target.
 func upstreamPath(t *testing.T, target string) string {
 	t.Helper()
-	received, err := http.ReadRequest(bufio.NewReader(strings.NewReader("GET " + target + " HTTP/1.1\r\nHost: edge\r\n\r\n")))
+	received, err := http.ReadRequest(
+		bufio.NewReader(strings.NewReader("GET " + target + " HTTP/1.1\r\nHost: edge\r\n\r\n")))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,7 +86,8 @@ func FuzzRawPath(f *testing.F) {
 		}
 		original := proxy.OriginalPath(&url.URL{Path: clean, RawPath: proxy.RawPath(received, clean)})
 		if again, err := proxy.CleanHTTPPath(original); err != nil || again != clean {
-			t.Errorf("%q was checked as %q, and goes upstream as %q, which is %q, %v", target, clean, original, again, err)
+			t.Errorf("%q was checked as %q, and goes upstream as %q, which is %q, %v", target, clean,
+				original, again, err)
 		}
 	})
 }

@@ -62,39 +62,73 @@ var statusByReason = map[Reason]struct {
 	phrase     string
 	means      string // description for the manual
 }{
-	BadRequest:      {400, 400, "Bad Request", "The request cannot be read. Its sender is at fault."},
-	Unauthorized:    {401, 401, "Unauthorized", "Credentials are missing or wrong. The answer has a challenge."},
-	Forbidden:       {403, 403, "Forbidden", "The credentials are good for something else, or have expired."},
-	NotFound:        {404, 404, "Not Found", "The origin has no such stream or file, or no mode serves it."},
-	TooMany:         {453, 429, "Too Many Sessions", "This address or name has as many viewers as it may have."},
-	TooFast:         {503, 429, "Too Many Requests", "Too many viewers begin at once. Retry-After says when to come back."},
-	Full:            {453, 503, "No Place Left", "All places of -admission.viewers, of the stream, or of the origins are taken, films have no room in -splitter.title-memory or -splitter.window, or there are too many connections."},
-	NoBandwidth:     {453, 503, "Not Enough Bandwidth", "What the viewer needs does not fit into -admission.bandwidth."},
-	Draining:        {503, 503, "Going Away", "This node is about to stop. Another one takes the viewer."},
-	NoOrigin:        {404, 404, "No Origin For This Path", "No origin is configured for this path. If it names a group, that is not in -splitter.groups."},
-	OriginDown:      {503, 503, "Origin Down", "No origin for this path can be reached."},
-	PeerChain:       {503, 503, "Second Hand", "Another edge asked for what this edge itself has from an edge. It asks an origin then."},
-	OriginBad:       {502, 502, "Bad Origin", "The origin answered nonsense, or redirected to a server that is not configured."},
+	BadRequest:   {400, 400, "Bad Request", "The request cannot be read. Its sender is at fault."},
+	Unauthorized: {401, 401, "Unauthorized", "Credentials are missing or wrong. The answer has a challenge."},
+	Forbidden:    {403, 403, "Forbidden", "The credentials are good for something else, or have expired."},
+	NotFound:     {404, 404, "Not Found", "The origin has no such stream or file, or no mode serves it."},
+	TooMany:      {453, 429, "Too Many Sessions", "This address or name has as many viewers as it may have."},
+	TooFast: {
+		503, 429, "Too Many Requests", "Too many viewers begin at once. Retry-After says when to come back.",
+	},
+	Full: {
+		453, 503, "No Place Left", "All places of -admission.viewers, of the stream, or of the origins are taken, " +
+			"films have no room in -splitter.title-memory or -splitter.window, or there are too many connections.",
+	},
+	NoBandwidth: {
+		453, 503, "Not Enough Bandwidth", "What the viewer needs does not fit into -admission.bandwidth.",
+	},
+	Draining: {503, 503, "Going Away", "This node is about to stop. Another one takes the viewer."},
+	NoOrigin: {
+		404, 404, "No Origin For This Path",
+		"No origin is configured for this path. If it names a group, that is not in -splitter.groups.",
+	},
+	OriginDown: {503, 503, "Origin Down", "No origin for this path can be reached."},
+	PeerChain: {
+		503, 503, "Second Hand",
+		"Another edge asked for what this edge itself has from an edge. It asks an origin then.",
+	},
+	OriginBad: {
+		502, 502, "Bad Origin", "The origin answered nonsense, or redirected to a server that is not configured.",
+	},
 	OriginSlow:      {504, 504, "Origin Timed Out", "The origin did not answer in time."},
 	OriginRefused:   {502, 502, "Origin Refused", "The origin did not accept the edge's credentials."},
 	AuthUnavailable: {503, 503, "Authorization Unavailable", "The hook that decides about viewers does not answer."},
-	Banned:          {403, 403, "Forbidden For Now", "This address is shut out: an operator has banned it, or it sent too many bad passwords or requests."},
-	Overloaded:      {503, 503, "Overloaded", "This node is short of CPU, memory or file descriptors."},
-	BadTransport:    {461, 400, "Unsupported Transport", "The transport that the player wants is not to be had. Players try another one."},
-	ReadOnly:        {405, 405, "Method Not Allowed", "Viewers cannot publish."},
-	NoSession:       {454, 400, "Session Not Found", "The session has ended, or belongs to another viewer."},
-	BadMethod:       {501, 501, "Not Implemented", "Nobody here knows a request of this kind."},
-	WrongState:      {455, 400, "Method Not Valid In This State", "The request does not fit now, such as SETUP while playing."},
-	NotAggregate:    {459, 400, "Aggregate Operation Not Allowed", "The request is for one track, and its URL means several."},
-	OnlyAggregate:   {460, 400, "Only Aggregate Operation Allowed", "The request is for all tracks, and its URL means one."},
-	UnknownFeature:  {551, 501, "Option Not Supported", "The player requires an extension that Weir does not know."},
-	MulticastPause:  {405, 405, "Method Not Allowed", "A multicast is sent to all its viewers at once. Nobody can pause it."},
-	NotAcceptable:   {406, 406, "Not Acceptable", "The player takes no description in SDP, and there is no other."},
-	BadBlocksize:    {416, 400, "Blocksize Not Understood", "The player asks for packets of a size that is no number."},
-	BadRange:        {457, 416, "Invalid Range", "The player asks for a part that a film does not have."},
-	NotLive:         {404, 404, "Not A Live Stream", "The stream is a recording, and -mode has no passthrough."},
-	NeedsSplitter:   {501, 501, "Needs Mode Splitter", "The stream's source is no RTSP server. -mode needs splitter, which alone can serve it."},
-	Loop:            {502, 508, "Loop Detected", "The request has been here before: an origin leads back to this edge."},
+	Banned: {
+		403, 403, "Forbidden For Now",
+		"This address is shut out: an operator has banned it, or it sent too many bad passwords or requests.",
+	},
+	Overloaded: {503, 503, "Overloaded", "This node is short of CPU, memory or file descriptors."},
+	BadTransport: {
+		461, 400, "Unsupported Transport",
+		"The transport that the player wants is not to be had. Players try another one.",
+	},
+	ReadOnly:  {405, 405, "Method Not Allowed", "Viewers cannot publish."},
+	NoSession: {454, 400, "Session Not Found", "The session has ended, or belongs to another viewer."},
+	BadMethod: {501, 501, "Not Implemented", "Nobody here knows a request of this kind."},
+	WrongState: {
+		455, 400, "Method Not Valid In This State", "The request does not fit now, such as SETUP while playing.",
+	},
+	NotAggregate: {
+		459, 400, "Aggregate Operation Not Allowed", "The request is for one track, and its URL means several.",
+	},
+	OnlyAggregate: {
+		460, 400, "Only Aggregate Operation Allowed", "The request is for all tracks, and its URL means one.",
+	},
+	UnknownFeature: {551, 501, "Option Not Supported", "The player requires an extension that Weir does not know."},
+	MulticastPause: {
+		405, 405, "Method Not Allowed", "A multicast is sent to all its viewers at once. Nobody can pause it.",
+	},
+	NotAcceptable: {406, 406, "Not Acceptable", "The player takes no description in SDP, and there is no other."},
+	BadBlocksize:  {416, 400, "Blocksize Not Understood", "The player asks for packets of a size that is no number."},
+	BadRange:      {457, 416, "Invalid Range", "The player asks for a part that a film does not have."},
+	NotLive:       {404, 404, "Not A Live Stream", "The stream is a recording, and -mode has no passthrough."},
+	NeedsSplitter: {
+		501, 501, "Needs Mode Splitter",
+		"The stream's source is no RTSP server. -mode needs splitter, which alone can serve it.",
+	},
+	Loop: {
+		502, 508, "Loop Detected", "The request has been here before: an origin leads back to this edge.",
+	},
 }
 
 // A Refusal is an error that rejects a viewer's request with a status code.

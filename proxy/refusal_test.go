@@ -124,8 +124,10 @@ func TestRefusalResponse(t *testing.T) {
 	}
 	f(&proxy.Refusal{Reason: proxy.Full}, req, "RTSP/1.0 453 No Place Left\r\nCSeq: 7\r\n\r\n")
 	f(&proxy.Refusal{Reason: proxy.NotFound}, nil, "RTSP/1.0 404 Not Found\r\n\r\n")
-	f(&proxy.Refusal{Reason: proxy.Draining, RetryAfter: 5 * time.Second}, req, "RTSP/1.0 503 Going Away\r\nCSeq: 7\r\nRetry-After: 5\r\n\r\n")
-	f(&proxy.Refusal{Reason: proxy.TooFast, RetryAfter: 1}, req, "RTSP/1.0 503 Too Many Requests\r\nCSeq: 7\r\nRetry-After: 1\r\n\r\n")
+	f(&proxy.Refusal{Reason: proxy.Draining, RetryAfter: 5 * time.Second}, req,
+		"RTSP/1.0 503 Going Away\r\nCSeq: 7\r\nRetry-After: 5\r\n\r\n")
+	f(&proxy.Refusal{Reason: proxy.TooFast, RetryAfter: 1}, req,
+		"RTSP/1.0 503 Too Many Requests\r\nCSeq: 7\r\nRetry-After: 1\r\n\r\n")
 }
 
 func TestRefusalWriteHTTP(t *testing.T) {
@@ -135,7 +137,8 @@ func TestRefusalWriteHTTP(t *testing.T) {
 		w := httptest.NewRecorder()
 		r.WriteHTTP(w)
 		if w.Code != code || w.Header().Get("Retry-After") != retry || w.Body.String() != body {
-			t.Errorf("%+v: %d, Retry-After %q, %q, want %d, %q, %q", r, w.Code, w.Header().Get("Retry-After"), w.Body, code, retry, body)
+			t.Errorf("%+v: %d, Retry-After %q, %q, want %d, %q, %q", r, w.Code, w.Header().Get("Retry-After"), w.Body,
+				code, retry, body)
 		}
 	}
 	f(&proxy.Refusal{Reason: proxy.NotFound}, 404, "", "Not Found\n")

@@ -70,7 +70,9 @@ func NewRTSPConn(c net.Conn, first *wire.Request, v *Viewer, tcp *net.TCPConn, c
 	if count == nil {
 		count = func(int) {}
 	}
-	return &RTSPConn{Conn: c, First: first, Viewer: v, tcp: tcp, onSent: count, described: new(atomic.Pointer[DescribeResult])}
+	return &RTSPConn{
+		Conn: c, First: first, Viewer: v, tcp: tcp, onSent: count, described: new(atomic.Pointer[DescribeResult]),
+	}
 }
 
 // TCP returns the underlying socket for raw writes, or nil under TLS. Reading from it would skip buffered input.

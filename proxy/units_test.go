@@ -102,7 +102,9 @@ func TestUnitsRoundTrip(t *testing.T) {
 			t.Errorf("BitRate %d, printed %q, is read as %d, %v", r, r, r2, err)
 		}
 	}
-	for _, n := range []int64{0, 1, 999, 1000, 1023, 1024, 1025, 4e6, 512 << 20, 1<<40 + 1, 8e9, 1<<53 - 1, 1<<53 + 1, math.MaxInt64 / 4} {
+	for _, n := range []int64{
+		0, 1, 999, 1000, 1023, 1024, 1025, 4e6, 512 << 20, 1<<40 + 1, 8e9, 1<<53 - 1, 1<<53 + 1, math.MaxInt64 / 4,
+	} {
 		f(n)
 	}
 }

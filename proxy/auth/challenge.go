@@ -60,7 +60,10 @@ func newChallenge(scheme string, p map[string]string) *challenge {
 	if !strings.EqualFold(scheme, "Digest") || hash == nil || p["nonce"] == "" {
 		return nil
 	}
-	ch := &challenge{hash: hash, algorithm: p["algorithm"], session: session, realm: p["realm"], nonce: p["nonce"], opaque: p["opaque"]}
+	ch := &challenge{
+		hash: hash, algorithm: p["algorithm"], session: session, realm: p["realm"], nonce: p["nonce"],
+		opaque: p["opaque"],
+	}
 	for q := range strings.SplitSeq(p["qop"], ",") {
 		ch.qop = ch.qop || strings.EqualFold(strings.TrimSpace(q), "auth")
 	}

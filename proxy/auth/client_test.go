@@ -20,11 +20,13 @@ func TestDigest(t *testing.T) {
 		}
 		c := Client{User: "Mufasa", Password: "Circle Of Life", challenge: all[0], nonceCount: 1}
 		got := c.digestResponse("GET", "/dir/index.html", "0a4f113b")
-		if !strings.Contains(got, `response="`+response+`"`) || !strings.Contains(got, `opaque="5ccc069c403ebaf9f0171e9517f40e41"`) {
+		if !strings.Contains(got, `response="`+response+`"`) ||
+			!strings.Contains(got, `opaque="5ccc069c403ebaf9f0171e9517f40e41"`) {
 			t.Errorf("%q answered %q, want response %s", header, got, response)
 		}
 	}
-	common := `realm="testrealm@host.com", nonce="dcd98b7102dd2f0e8b11d0f600bfb0c093", opaque="5ccc069c403ebaf9f0171e9517f40e41"`
+	common := `realm="testrealm@host.com", nonce="dcd98b7102dd2f0e8b11d0f600bfb0c093", ` +
+		`opaque="5ccc069c403ebaf9f0171e9517f40e41"`
 	f(`Digest qop="auth,auth-int", `+common, "6629fae49393a05397450978507c4ef1") // RFC 2617 §3.5
 	f(`digest `+common+`, algorithm=MD5`, "670fd8c2df070c60b045671b8b24ff02")
 }
@@ -47,7 +49,8 @@ func TestHandleChallenge(t *testing.T) {
 	f(`Digest `, `Digest realm="x",nonce="n"`, `Basic realm="x"`)
 	f("Basic ", `Digest realm="x",nonce="n",algorithm=SHA-1`, `Basic realm="x"`)
 	// first one wins
-	f(`Digest username="jo\"e", realm="a"`, `Digest realm="a",nonce="n",algorithm="SHA-256"`, `Digest realm="b",nonce="m"`)
+	f(`Digest username="jo\"e", realm="a"`, `Digest realm="a",nonce="n",algorithm="SHA-256"`,
+		`Digest realm="b",nonce="m"`)
 	// in one header
 	f(`Digest username="jo\"e", realm="a"`, `Basic realm="x", Digest realm = "a", nonce="n", qop="auth-int,auth"`)
 	f("Basic ", `Negotiate, Basic realm="x, y"`)
@@ -64,7 +67,8 @@ func TestHashes(t *testing.T) {
 		t.Helper()
 		c := Client{User: "Mufasa", Password: "Circle of Life", nonceCount: 1}
 		all := parseChallenges(`Digest realm="http-auth@example.org", qop="auth, auth-int", algorithm=` + algorithm +
-			`, nonce="7ypf/xlj9XXwfDPEoM4URrv/xwf94BcCAzFZH4GiTo0v", opaque="FQhe/qaU925kfnzjCev0ciny7QMkPqMAFRtzCUYo5tdS"`)
+			`, nonce="7ypf/xlj9XXwfDPEoM4URrv/xwf94BcCAzFZH4GiTo0v", ` +
+			`opaque="FQhe/qaU925kfnzjCev0ciny7QMkPqMAFRtzCUYo5tdS"`)
 		c.challenge = all[0]
 		got := c.digestResponse("GET", "/dir/index.html", "f2/wE4q74E6zIJEtWaHKaf5wv/H5QzzpXusqGemxURZJ")
 		if !strings.Contains(got, `response="`+response+`"`) || !strings.Contains(got, "algorithm="+algorithm) {

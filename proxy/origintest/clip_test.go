@@ -66,7 +66,8 @@ func TestPackets(t *testing.T) {
 			}
 			want++
 		}
-		if key := slices.ContainsFunc(packets, func(p *rtp.Packet) bool { return wrtp.H264.IsKey(p.Payload) }); key != s.key {
+		if key := slices.ContainsFunc(packets,
+			func(p *rtp.Packet) bool { return wrtp.H264.IsKey(p.Payload) }); key != s.key {
 			t.Errorf("at %v: a key frame %v, want %v", s.at, key, s.key)
 		}
 	}

@@ -10,7 +10,8 @@ import (
 // different ETags.
 func TestETagIsSameAcrossOrigins(t *testing.T) {
 	t.Parallel()
-	one, two := startOrigin(t, Options{HTTP: proxytest.Host() + ":0"}), startOrigin(t, Options{HTTP: proxytest.Host() + ":0"})
+	one, two := startOrigin(t, Options{HTTP: proxytest.Host() + ":0"}),
+		startOrigin(t, Options{HTTP: proxytest.Host() + ":0"})
 	tag := func(url string) (etag, kind string) {
 		t.Helper()
 		res, err := http.Head(url)

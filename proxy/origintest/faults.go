@@ -50,7 +50,8 @@ func (o *Origin) Revive() error {
 		return errors.New("only a dead origin revives, while it runs")
 	}
 	err := o.startInstance()
-	for end := time.Now().Add(rebindTimeout); errors.Is(err, syscall.EADDRINUSE) && time.Now().Before(end); err = o.startInstance() {
+	for end := time.Now().Add(rebindTimeout); errors.Is(err, syscall.EADDRINUSE) &&
+		time.Now().Before(end); err = o.startInstance() {
 		time.Sleep(10 * time.Millisecond)
 	}
 	return err

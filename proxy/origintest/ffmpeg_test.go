@@ -27,8 +27,12 @@ func TestFFprobe(t *testing.T) {
 	t.Parallel()
 	o := startOrigin(t, Options{UDP: true})
 	got := runFFmpegTool(t, "ffprobe", "-rtsp_transport", "tcp", "-analyzeduration", "500k",
-		"-show_entries", "stream=codec_name,profile,width,sample_rate,channels:format=duration", "-of", "compact", o.URL()+"/vod/clip")
-	for _, want := range []string{"codec_name=h264|profile=Main|width=640", "codec_name=aac|profile=LC|sample_rate=48000|channels=2", "duration=8.000000"} {
+		"-show_entries", "stream=codec_name,profile,width,sample_rate,channels:format=duration", "-of", "compact",
+		o.URL()+"/vod/clip")
+	for _, want := range []string{
+		"codec_name=h264|profile=Main|width=640", "codec_name=aac|profile=LC|sample_rate=48000|channels=2",
+		"duration=8.000000",
+	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("ffprobe does not say %s:\n%s", want, got)
 		}
@@ -41,7 +45,8 @@ func TestFFmpeg(t *testing.T) {
 	o := startOrigin(t, Options{UDP: true})
 	f := func(transport, path string, more ...string) {
 		t.Helper()
-		args := append(append([]string{"-xerror"}, more...), "-rtsp_transport", transport, "-analyzeduration", "500k", "-i", o.URL()+path, "-t", "1", "-f", "null", "-")
+		args := append(append([]string{"-xerror"}, more...), "-rtsp_transport", transport, "-analyzeduration", "500k",
+			"-i", o.URL()+path, "-t", "1", "-f", "null", "-")
 		begin := time.Now()
 		if out := runFFmpegTool(t, "ffmpeg", args...); out != "" {
 			t.Errorf("%s over %s: %s", path, transport, out)

@@ -64,7 +64,9 @@ func (g *rtspHandler) OnResponse(_ *gortsplib.ServerConn, res *base.Response) {
 }
 
 // OnDescribe responds with the stream's SDP.
-func (g *rtspHandler) OnDescribe(ctx *gortsplib.ServerHandlerOnDescribeCtx) (*base.Response, *gortsplib.ServerStream, error) {
+func (g *rtspHandler) OnDescribe(
+	ctx *gortsplib.ServerHandlerOnDescribeCtx,
+) (*base.Response, *gortsplib.ServerStream, error) {
 	res, s, err := g.find(ctx.Conn, ctx.Request, ctx.Path)
 	if s == nil {
 		return res, nil, err
@@ -129,7 +131,7 @@ func (g *rtspHandler) OnPause(ctx *gortsplib.ServerHandlerOnPauseCtx) (*base.Res
 	return okResponse(), nil
 }
 
-// OnSessionClose stops the session's playback.
+// OnSessionClose stops playback when a session ends.
 func (g *rtspHandler) OnSessionClose(ctx *gortsplib.ServerHandlerOnSessionCloseCtx) {
 	g.stop(ctx.Session)
 }

@@ -77,7 +77,8 @@ func (l *liveSource) report(begin time.Time) {
 	for _, st := range l.streams {
 		for i, m := range st.medias {
 			if m != nil {
-				st.WritePacketRTCP(m, l.packetizers[i].report(st.ssrcs[i], now, now.Sub(begin))) //nolint:errcheck // the stream is closed
+				sr := l.packetizers[i].report(st.ssrcs[i], now, now.Sub(begin))
+				st.WritePacketRTCP(m, sr) //nolint:errcheck // the stream is closed
 			}
 		}
 	}

@@ -109,7 +109,8 @@ func expectLive(t *testing.T, from <-chan received) {
 func TestLiveTCP(t *testing.T) {
 	t.Parallel()
 	o := startOrigin(t, Options{Live: []string{"/live/cam1"}})
-	a, b := watch(t, o.URL()+"/live/clock", gortsplib.TransportTCP), watch(t, o.URL()+"/live/cam1", gortsplib.TransportTCP)
+	a, b := watch(t, o.URL()+"/live/clock", gortsplib.TransportTCP),
+		watch(t, o.URL()+"/live/cam1", gortsplib.TransportTCP)
 	expectLive(t, a)
 	expectLive(t, b)
 	c := o.Counts()
@@ -206,10 +207,12 @@ func TestPaths(t *testing.T) {
 		if res := v.do("DESCRIBE", v.URL); res.Code != want {
 			t.Errorf("DESCRIBE %s: %d, want %d", path, res.Code, want)
 		}
-		if res := v.do("SETUP", v.URL+"/trackID=0", "Transport", "RTP/AVP/TCP;unicast;interleaved=0-1"); res.Code != want {
+		if res := v.do("SETUP", v.URL+"/trackID=0", "Transport",
+			"RTP/AVP/TCP;unicast;interleaved=0-1"); res.Code != want {
 			t.Errorf("SETUP %s: %d, want %d", path, res.Code, want)
 		}
-		if res := v.do("SETUP", v.URL+"/trackID=0", "Transport", "RTP/AVP;unicast;client_port=5000-5001"); res.Code != 461 {
+		if res := v.do("SETUP", v.URL+"/trackID=0", "Transport",
+			"RTP/AVP;unicast;client_port=5000-5001"); res.Code != 461 {
 			t.Errorf("SETUP %s over UDP: %d, want 461", path, res.Code)
 		}
 	}
@@ -229,7 +232,8 @@ func TestAuth(t *testing.T) {
 	o := startOrigin(t, Options{User: "ann", Password: "secret"})
 	v := dial(t, o, "/live/clock")
 	res := v.do("DESCRIBE", v.URL)
-	if res.Code != 401 || !strings.Contains(string(res.Raw), "Basic realm") || !strings.Contains(string(res.Raw), "Digest realm") {
+	if res.Code != 401 || !strings.Contains(string(res.Raw), "Basic realm") ||
+		!strings.Contains(string(res.Raw), "Digest realm") {
 		t.Errorf("DESCRIBE without credentials: %s", res.Raw)
 	}
 	if res := v.do("SETUP", v.URL+"/trackID=0", "Transport", "RTP/AVP/TCP;unicast;interleaved=0-1"); res.Code != 401 {

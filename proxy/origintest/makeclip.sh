@@ -1,15 +1,14 @@
 #!/bin/sh
-# Makes clip.ts: 8 s that can be played round and round without a seam.
+# Generates clip.ts: 8 s of video and audio that loop without a gap.
 #
-# Video: 200 frames, 25 a second, H.264 main without B-frames, a closed group of
-# 25 frames each second, parameter sets before each key frame; the picture shows
-# its time. Audio: 375 AAC-LC frames of 1024 samples at 48 kHz, a beep each
-# second. The tone repeats every second, so the frames of the second 8 s of a
-# longer encoding fit onto each other at both ends; the first would begin with
-# the encoder's silence. One frame more is left out for the encoder's delay, so
-# that beeps begin with the second.
+# Video: 200 frames at 25 fps, H.264 Main without B-frames, in closed GOPs of 1 s with SPS and PPS before each keyframe.
+# The image shows its timestamp.
 #
-# Needs ffmpeg with libx264. Made with ffmpeg 5.1.
+# Audio: 375 AAC-LC frames of 1024 samples at 48 kHz, with a beep each second. They are cut from the second 8 s of a
+# longer encoding, because the first would start with the encoder's priming silence. The tone repeats every second, so
+# both ends match. One more frame is skipped for the encoder delay, so that each beep starts on the second.
+#
+# Requires ffmpeg with libx264. The committed clip was made with ffmpeg 5.1.
 set -eu
 cd "$(dirname "$0")"
 tmp=$(mktemp -d)

@@ -179,7 +179,8 @@ func (p *vodPlayer) write(s *sample) {
 func (p *vodPlayer) report(now time.Time, position time.Duration) {
 	for i, m := range p.medias {
 		if m != nil {
-			p.session.WritePacketRTCP(m, p.packetizers[i].report(p.stream.ssrcs[i], now, position)) //nolint:errcheck // see above
+			pkt := p.packetizers[i].report(p.stream.ssrcs[i], now, position)
+			p.session.WritePacketRTCP(m, pkt) //nolint:errcheck // see above
 		}
 	}
 }
@@ -187,7 +188,8 @@ func (p *vodPlayer) report(now time.Time, position time.Duration) {
 func (p *vodPlayer) bye(now time.Time, position time.Duration) {
 	for i, m := range p.medias {
 		if m != nil {
-			p.session.WritePacketRTCP(m, p.packetizers[i].bye(p.stream.ssrcs[i], now, position)) //nolint:errcheck // see above
+			pkt := p.packetizers[i].bye(p.stream.ssrcs[i], now, position)
+			p.session.WritePacketRTCP(m, pkt) //nolint:errcheck // see above
 		}
 	}
 }

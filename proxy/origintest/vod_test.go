@@ -78,10 +78,6 @@ func expectPositions(t testing.TB, v *viewer, p []rtpPosition, slack [2]uint32) 
 
 func TestVODRange(t *testing.T) {
 	t.Parallel()
-	proxytest.Tries(t, 3, storedRange)
-}
-
-func storedRange(t testing.TB) {
 	o := startOrigin(t, Options{})
 	v := dial(t, o, "/vod/clip")
 	v.setup(2)
@@ -100,7 +96,8 @@ func storedRange(t testing.TB) {
 	}
 	res = v.ok("PLAY", v.URL) // resumes, and keeps the end of the range
 	var from, to float64
-	if _, err := fmt.Sscanf(res.Header.Get("Range"), "npt=%f-%f", &from, &to); err != nil || from <= 2 || from > 2.1+played || to != 7.5 {
+	if _, err := fmt.Sscanf(res.Header.Get("Range"), "npt=%f-%f", &from, &to); err != nil || from <= 2 ||
+		from > 2.1+played || to != 7.5 {
 		t.Errorf("Range = %s", res.Header.Get("Range"))
 	}
 	resumed := rtpPositions(t, res)

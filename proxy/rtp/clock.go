@@ -33,7 +33,9 @@ func (s *ClockMapping) Timestamp(at time.Time) uint32 {
 
 // Splice continues the track with a new source. Its first packet is placed at time at, but not before the end of the
 // previous packet. Splice returns the delay that this adds, which the caller must apply to the other tracks too.
-func (n *Rewriter) Splice(s *ClockMapping, tracker *TimestampTracker, inSeq uint16, inTS uint32, at time.Time) (later time.Duration) {
+func (n *Rewriter) Splice(
+	s *ClockMapping, tracker *TimestampTracker, inSeq uint16, inTS uint32, at time.Time,
+) (later time.Duration) {
 	ts := s.Timestamp(at)
 	next := n.lastTS + min(tracker.Step(), uint32(s.Rate/2)) // gaps in sparse tracks are not frame durations
 	if d := next - ts; int32(d) > 0 {

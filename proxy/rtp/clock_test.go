@@ -8,7 +8,9 @@ import (
 func TestClockMapping(t *testing.T) {
 	at := time.Unix(1000, 0)
 	s := ClockMapping{Rate: 90000, At: at, TS: 1<<32 - 90000}
-	for ts, want := range map[uint32]time.Duration{1<<32 - 90000: 0, 0: time.Second, 45000: 1500 * ms, 1<<32 - 180000: -time.Second} {
+	for ts, want := range map[uint32]time.Duration{
+		1<<32 - 90000: 0, 0: time.Second, 45000: 1500 * ms, 1<<32 - 180000: -time.Second,
+	} {
 		if got := s.Time(ts).Sub(at); got != want {
 			t.Errorf("time stamp %d is after %v, want %v", ts, got, want)
 		}

@@ -38,7 +38,9 @@ func (n *Rewriter) Late(ts uint32) { n.SetLastTimestamp(ts) }
 func (n *Rewriter) Out(inTS uint32) uint32 { return n.MapTimestamp(inTS) }
 
 // Deprecated: Use [Rewriter.Splice].
-func (n *Rewriter) Follow(s *ClockMapping, tracker *TimestampTracker, inSeq uint16, inTS uint32, at time.Time) (later time.Duration) {
+func (n *Rewriter) Follow(
+	s *ClockMapping, tracker *TimestampTracker, inSeq uint16, inTS uint32, at time.Time,
+) (later time.Duration) {
 	return n.Splice(s, tracker, inSeq, inTS, at)
 }
 

@@ -25,14 +25,18 @@ func TestReportBlocks(t *testing.T) {
 			t.Errorf("%s: %+v, want %+v", what, got, want)
 		}
 	}
-	one := rtcp.ReceptionReport{SSRC: 7, FractionLost: 64, TotalLost: 1000, LastSequenceNumber: 99, Jitter: 900, LastSenderReport: 0xdeadbeef, Delay: 3 << 15}
+	one := rtcp.ReceptionReport{
+		SSRC: 7, FractionLost: 64, TotalLost: 1000, LastSequenceNumber: 99, Jitter: 900,
+		LastSenderReport: 0xdeadbeef, Delay: 3 << 15,
+	}
 	is := ReportBlock{SSRC: 7, Loss: 0.25, Lost: 1000, Jitter: 900, Last: 0xdeadbeef, Delay: 1500 * time.Millisecond}
 	two := rtcp.ReceptionReport{SSRC: 8, TotalLost: 0xffffff}
 	is2 := ReportBlock{SSRC: 8, Lost: -1}
 	name := rtcp.NewCNAMESourceDescription(1, "player")
 
 	f("one block", receiverReport(t, &rtcp.ReceiverReport{SSRC: 1, Reports: []rtcp.ReceptionReport{one}}, name), is)
-	f("two blocks", receiverReport(t, &rtcp.ReceiverReport{SSRC: 1, Reports: []rtcp.ReceptionReport{one, two}}, name), is, is2)
+	f("two blocks", receiverReport(t, &rtcp.ReceiverReport{SSRC: 1, Reports: []rtcp.ReceptionReport{one, two}}, name),
+		is, is2)
 	f("of a sender", receiverReport(t, &rtcp.SenderReport{SSRC: 1, Reports: []rtcp.ReceptionReport{two}}, name), is2)
 	f("two packets", receiverReport(t, &rtcp.ReceiverReport{SSRC: 1, Reports: []rtcp.ReceptionReport{one}}, name,
 		&rtcp.ReceiverReport{SSRC: 1, Reports: []rtcp.ReceptionReport{two}}), is, is2)
@@ -62,13 +66,15 @@ func TestSinceCompactNTP(t *testing.T) {
 }
 
 func FuzzReportBlocks(f *testing.F) {
-	f.Add(receiverReport(f, &rtcp.ReceiverReport{SSRC: 1, Reports: []rtcp.ReceptionReport{{SSRC: 7, Delay: 5}}}, rtcp.NewCNAMESourceDescription(1, "a")))
+	f.Add(receiverReport(f, &rtcp.ReceiverReport{SSRC: 1, Reports: []rtcp.ReceptionReport{{SSRC: 7, Delay: 5}}},
+		rtcp.NewCNAMESourceDescription(1, "a")))
 	f.Add(receiverReport(f, &rtcp.SenderReport{SSRC: 1, Reports: []rtcp.ReceptionReport{{SSRC: 7}, {SSRC: 8}}}))
 	f.Add(AppendBye(SenderReport{SSRC: 1, Time: time.Now()}.Append(nil, "weir"), 1))
 	f.Fuzz(func(t *testing.T, pkt []byte) {
 		n := 0
 		for r := range ReportBlocks(pkt) {
-			if r.Loss < 0 || r.Loss >= 1 || r.Lost < -1<<23 || r.Lost >= 1<<23 || r.Delay < 0 || r.Delay > 65536*time.Second {
+			if r.Loss < 0 || r.Loss >= 1 || r.Lost < -1<<23 || r.Lost >= 1<<23 || r.Delay < 0 ||
+				r.Delay > 65536*time.Second {
 				t.Fatalf("%+v", r)
 			}
 			n++

@@ -19,7 +19,9 @@ func TestReorderBuffer(t *testing.T) {
 		pkt[0] = 0x80
 		for i, seq := range arrivals {
 			binary.BigEndian.PutUint16(pkt[2:], seq)
-			lost += o.Push(pkt, time.Unix(0, int64(i)*int64(10*time.Millisecond)), func(p []byte) { got = append(got, Seq(p)) })
+			lost += o.Push(pkt, time.Unix(0, int64(i)*int64(10*time.Millisecond)), func(p []byte) {
+				got = append(got, Seq(p))
+			})
 		}
 		if !slices.Equal(got, want) {
 			t.Errorf("%s: %s", what, fmt.Sprint(got))
@@ -29,7 +31,8 @@ func TestReorderBuffer(t *testing.T) {
 	f("two change places", []uint16{1, 3, 2, 4}, 1, 2, 3, 4)
 	f("the last comes first", []uint16{1, 4, 3, 2, 5}, 1, 2, 3, 4, 5)
 	f("twice", []uint16{1, 2, 2, 4, 4, 3}, 1, 2, 3, 4)
-	f("lost", []uint16{1, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 2, 15}, 1, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15)
+	f("lost", []uint16{1, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 2, 15}, 1, 3, 4, 5, 6, 7, 8, 9, 10,
+		11, 12, 13, 14, 15)
 	f("much is lost", []uint16{1, 2, 103, 104}, 1, 2, 103, 104)
 	if lost != 101 {
 		t.Errorf("%d are lost, want 1 and 100", lost)
@@ -48,8 +51,8 @@ func BenchmarkReorderBuffer(b *testing.B) {
 	}
 }
 
-// FuzzReorderBuffer checks that each delivered packet is intact and was received, and that the buffer stays within its bound.
-// Each three bytes of input are a step of the sequence number and a delay.
+// FuzzReorderBuffer checks that each delivered packet is intact and was received, and that the buffer stays within its
+// bound. Each three bytes of input are a step of the sequence number and a delay.
 func FuzzReorderBuffer(f *testing.F) {
 	f.Add([]byte{0, 1, 0, 0, 2, 10, 0xff, 0xff, 10, 0, 0, 200, 0x80, 0, 0})
 	f.Add(append([]byte{0, 0, 0, 0, 2, 0}, slices.Repeat([]byte{0, 1, 0}, 2*reorderSlots)...))

@@ -20,7 +20,8 @@ func checkApply(t *testing.T, n *Rewriter, seq uint16, ts uint32, wantSeq uint16
 	pkt := headerOnly(seq, ts)
 	n.Apply(pkt)
 	if Seq(pkt) != wantSeq || Timestamp(pkt) != wantTS || SSRC(pkt) != n.SSRC {
-		t.Errorf("%d, %d goes out as %d, %d of %x, want %d, %d of %x", seq, ts, Seq(pkt), Timestamp(pkt), SSRC(pkt), wantSeq, wantTS, n.SSRC)
+		t.Errorf("%d, %d goes out as %d, %d of %x, want %d, %d of %x", seq, ts, Seq(pkt), Timestamp(pkt), SSRC(pkt),
+			wantSeq, wantTS, n.SSRC)
 	}
 	if n.MapTimestamp(ts) != wantTS {
 		t.Errorf("Out(%d) = %d, want %d", ts, n.MapTimestamp(ts), wantTS)

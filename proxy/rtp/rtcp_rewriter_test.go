@@ -26,7 +26,8 @@ func TestRTCPToReceiver(t *testing.T) {
 	}
 	early := shift
 	early.Wall = -90 * time.Second
-	want = SenderReport{SSRC: shift.Out, Time: at.Add(early.Wall), RTP: 90005, Packets: 7, Octets: 9}.Append(nil, "name")
+	want = SenderReport{SSRC: shift.Out, Time: at.Add(early.Wall), RTP: 90005, Packets: 7, Octets: 9}.Append(nil,
+		"name")
 	got = bytes.Clone(in[:len(want)])
 	if early.ToReceiver(got); !bytes.Equal(got, want) {
 		t.Errorf("% x\nwant % x", got, want)
@@ -107,7 +108,10 @@ func TestParseSenderReport(t *testing.T) {
 // LSR is restored for any offset of the wall clock.
 func TestUnshiftLSR(t *testing.T) {
 	sent := time.Date(1970, 1, 2, 3, 4, 5, 678e6, time.UTC)
-	for _, wall := range []time.Duration{time.Millisecond, -time.Millisecond, time.Hour, -time.Hour, 50 * 365 * 24 * time.Hour, -50 * 365 * 24 * time.Hour} {
+	for _, wall := range []time.Duration{
+		time.Millisecond, -time.Millisecond, time.Hour, -time.Hour, 50 * 365 * 24 * time.Hour,
+		-50 * 365 * 24 * time.Hour,
+	} {
 		s := RTCPRewriter{In: 1, Out: 2, Wall: wall}
 		var b [4]byte
 		binary.BigEndian.PutUint32(b[:], uint32(NTP(sent.Add(wall))>>16))

@@ -21,11 +21,14 @@ func packet(t testing.TB, p pion.Packet) []byte {
 
 func TestHeader(t *testing.T) {
 	pkt := packet(t, pion.Packet{
-		Header:  pion.Header{Marker: true, PayloadType: 96, SequenceNumber: 0xfffe, Timestamp: 0xfedcba98, SSRC: 0xcafebabe},
+		Header: pion.Header{
+			Marker: true, PayloadType: 96, SequenceNumber: 0xfffe, Timestamp: 0xfedcba98, SSRC: 0xcafebabe,
+		},
 		Payload: []byte("x"),
 	})
 	if !Valid(pkt) || !Marker(pkt) || Seq(pkt) != 0xfffe || Timestamp(pkt) != 0xfedcba98 || SSRC(pkt) != 0xcafebabe {
-		t.Errorf("valid %v, marker %v, sequence %x, time stamp %x, SSRC %x", Valid(pkt), Marker(pkt), Seq(pkt), Timestamp(pkt), SSRC(pkt))
+		t.Errorf("valid %v, marker %v, sequence %x, time stamp %x, SSRC %x", Valid(pkt), Marker(pkt), Seq(pkt),
+			Timestamp(pkt), SSRC(pkt))
 	}
 	pkt[1] &^= 0x80
 	binary.BigEndian.PutUint32(pkt[4:], 7)
@@ -96,7 +99,9 @@ func FuzzPayload(f *testing.F) {
 	f.Add([]byte(nil))
 	f.Add(make([]byte, 12))
 	f.Add(packet(f, pion.Packet{Payload: []byte("media")}))
-	f.Add(packet(f, pion.Packet{Header: pion.Header{CSRC: []uint32{1, 2}, Padding: true}, Payload: []byte("media"), PaddingSize: 4}))
+	f.Add(packet(f, pion.Packet{
+		Header: pion.Header{CSRC: []uint32{1, 2}, Padding: true}, Payload: []byte("media"), PaddingSize: 4,
+	}))
 	f.Add(append([]byte{0x9f}, bytes.Repeat([]byte{0xff}, 80)...))
 	f.Add(append([]byte{0xb0}, bytes.Repeat([]byte{0}, 30)...))
 	f.Fuzz(func(t *testing.T, pkt []byte) {

@@ -12,7 +12,8 @@ func TestSenderReport(t *testing.T) {
 	at := time.Date(2026, 11, 22, 16, 0, 0, 500_000_000, time.UTC)
 	f := func(cname, want string) {
 		t.Helper()
-		b := SenderReport{SSRC: 0xcafebabe, Time: at, RTP: 0xfedcba98, Packets: 1 << 31, Octets: 1<<32 - 1}.Append([]byte("x"), cname)
+		b := SenderReport{SSRC: 0xcafebabe, Time: at, RTP: 0xfedcba98, Packets: 1 << 31, Octets: 1<<32 - 1}.Append(
+			[]byte("x"), cname)
 		if b[0] != 'x' || (len(b)-1)%4 != 0 {
 			t.Fatalf("%d bytes, beginning with %q", len(b), b[0])
 		}
@@ -21,7 +22,8 @@ func TestSenderReport(t *testing.T) {
 			t.Fatalf("CNAME %.20q: %v, %v", cname, packets, err)
 		}
 		sr, ok := packets[0].(*rtcp.SenderReport)
-		if !ok || sr.SSRC != 0xcafebabe || sr.NTPTime != NTP(at) || sr.RTPTime != 0xfedcba98 || sr.PacketCount != 1<<31 || sr.OctetCount != 1<<32-1 || len(sr.Reports) != 0 {
+		if !ok || sr.SSRC != 0xcafebabe || sr.NTPTime != NTP(at) || sr.RTPTime != 0xfedcba98 ||
+			sr.PacketCount != 1<<31 || sr.OctetCount != 1<<32-1 || len(sr.Reports) != 0 {
 			t.Errorf("report = %+v", packets[0])
 		}
 		sdes, ok := packets[1].(*rtcp.SourceDescription)
@@ -29,7 +31,8 @@ func TestSenderReport(t *testing.T) {
 			t.Fatalf("description = %+v", packets[1])
 		}
 		if item := sdes.Chunks[0].Items[0]; item.Type != rtcp.SDESCNAME || item.Text != want {
-			t.Errorf("item = %v %.20q (%d bytes), want CNAME %.20q (%d)", item.Type, item.Text, len(item.Text), want, len(want))
+			t.Errorf("item = %v %.20q (%d bytes), want CNAME %.20q (%d)", item.Type, item.Text, len(item.Text),
+				want, len(want))
 		}
 		if err := rtcp.CompoundPacket(packets).Validate(); err != nil {
 			t.Errorf("compound: %v", err)
@@ -63,7 +66,8 @@ func TestSDESNote(t *testing.T) {
 		if err != nil || len(packets) != 2 {
 			t.Fatalf("%.20q: %v, %v", note, packets, err)
 		}
-		if items := packets[1].(*rtcp.SourceDescription).Chunks[0].Items; len(items) != 2 || items[0].Text != "name" || items[1].Type != rtcp.SDESNote {
+		if items := packets[1].(*rtcp.SourceDescription).Chunks[0].Items; len(items) != 2 || items[0].Text != "name" ||
+			items[1].Type != rtcp.SDESNote {
 			t.Errorf("%.20q: %+v", note, items)
 		}
 		if got, ok := SDESNote(b); !ok || got != want {
@@ -87,7 +91,8 @@ func TestBye(t *testing.T) {
 	if err != nil || len(packets) != 1 {
 		t.Fatalf("%v, %v", packets, err)
 	}
-	if bye, ok := packets[0].(*rtcp.Goodbye); !ok || len(bye.Sources) != 1 || bye.Sources[0] != 0xcafebabe || bye.Reason != "" {
+	if bye, ok := packets[0].(*rtcp.Goodbye); !ok || len(bye.Sources) != 1 || bye.Sources[0] != 0xcafebabe ||
+		bye.Reason != "" {
 		t.Errorf("goodbye = %+v", packets[0])
 	}
 	// After a sender report, BYE forms a valid compound packet.
@@ -119,7 +124,9 @@ func TestNTPRoundTrip(t *testing.T) {
 			t.Errorf("FromNTP(NTP(%v)) = %v", t0, got)
 		}
 	}
-	for _, ns := range []int64{0, 1, 2, 999, 1000, 123_456_789, 499_999_999, 500_000_000, 500_000_001, 999_999_998, 999_999_999} {
+	for _, ns := range []int64{
+		0, 1, 2, 999, 1000, 123_456_789, 499_999_999, 500_000_000, 500_000_001, 999_999_998, 999_999_999,
+	} {
 		for _, sec := range []int64{-63072000, 0, 1, 1_795_000_000, 2_085_978_495} { // 1968 to 7 February 2036
 			f(time.Unix(sec, ns))
 		}

@@ -19,14 +19,16 @@ func TestStallLimits(t *testing.T) {
 			}
 		}
 		if d, l, g := p.Silence(now.Add(time.Minute)); d != time.Minute || l != limit || g != deadLimit {
-			t.Errorf("%s: silent for %v, too long after %v, or %v if it is believed to be dead; want %v, %v", what, d, l, g, limit, deadLimit)
+			t.Errorf("%s: silent for %v, too long after %v, or %v if it is believed to be dead; want %v, %v", what, d,
+				l, g, limit, deadLimit)
 		}
 	}
 	f("25 pictures a second", []time.Duration{40 * ms}, 1000, time.Second, 200*ms)
 	f("one picture a second", []time.Duration{time.Second}, 100, 5*time.Second, 2*time.Second)
 	f("lumps", append(make([]time.Duration, 200), 900*ms), 20, 4500*ms, 1800*ms)
 	f("slides of several packets", append(make([]time.Duration, 20), 3*time.Second), 2, 15*time.Second, 6*time.Second)
-	f("many packets at once say nothing of the pauses to come", make([]time.Duration, 100), 1, 5*time.Second, time.Second)
+	f("many packets at once say nothing of the pauses to come", make([]time.Duration, 100), 1,
+		5*time.Second, time.Second)
 }
 
 // The typical gap of a paced source is learned within half a second, but not from a single burst.

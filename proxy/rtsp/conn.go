@@ -160,7 +160,8 @@ func (c *Conn) refuse(req *wire.Request, r *proxy.Refusal) error {
 	c.debug("request refused", zap.String("method", req.Method), zap.Error(r))
 	res := r.Response(req)
 	if r.Reason == proxy.UnknownFeature {
-		res.Header.Add("Unsupported", strings.Trim(req.Header.Get("Require")+", "+req.Header.Get("Proxy-Require"), ", "))
+		res.Header.Add("Unsupported",
+			strings.Trim(req.Header.Get("Require")+", "+req.Header.Get("Proxy-Require"), ", "))
 	}
 	c.write(res)
 	switch r.Reason {
@@ -225,7 +226,9 @@ func (c *Conn) detachSessions(reason string) {
 	if len(c.owned) > 0 {
 		c.drained = make(chan struct{})
 	}
-	sessions = slices.DeleteFunc(sessions, func(s *Session) bool { return len(s.conns) > 0 || s.udp && s.playing.Load() })
+	sessions = slices.DeleteFunc(sessions, func(s *Session) bool {
+		return len(s.conns) > 0 || s.udp && s.playing.Load()
+	})
 	c.server.mu.Unlock()
 	for _, s := range sessions {
 		s.end(reason)

@@ -60,14 +60,18 @@ func TestRefusedRequests(t *testing.T) {
 // Headers that request the default, or that a server may ignore, cause no error.
 func TestOptionalHeadersAreAccepted(t *testing.T) {
 	d := connectedClient(t)
-	for n, accept := range []string{"application/sdp", "", "*/*", "application/*;q=0.5", "application/rtsl, Application/SDP;level=-2", "nonsense;;="} {
+	for n, accept := range []string{
+		"application/sdp", "", "*/*", "application/*;q=0.5", "application/rtsl, Application/SDP;level=-2",
+		"nonsense;;=",
+	} {
 		if res := d.roundTrip(numberedRequest(n, "DESCRIBE", cam, "Accept: "+accept)); res.Code != 200 {
 			t.Errorf("Accept: %s: answered %d", accept, res.Code)
 		}
 	}
 	res := d.roundTrip(numberedRequest(10, "SETUP", cam+"/trackID=0", overTCP, "Blocksize: 1400"))
 	session := "Session: " + res.Header.Get("Session")
-	if res = d.roundTrip(numberedRequest(11, "PLAY", cam, session, "Speed: 2.0", "Scale: 4", "Range: npt=now-", "Blocksize: 512")); res.Code != 200 ||
+	if res = d.roundTrip(numberedRequest(11, "PLAY", cam, session, "Speed: 2.0", "Scale: 4", "Range: npt=now-",
+		"Blocksize: 512")); res.Code != 200 ||
 		res.Header.Get("Speed") != "1.0" || res.Header.Get("Scale") != "1.0" || res.Header.Get("Range") != "npt=now-" ||
 		res.Header.Get("RTP-Info") != "url="+cam+"/trackID=0;seq=7;rtptime=9" {
 		t.Errorf("PLAY was answered %q", res.Raw)
@@ -80,7 +84,8 @@ func TestEachPathIsAuthorized(t *testing.T) {
 	f := func(request string, code, checks int) {
 		t.Helper()
 		if res := d.roundTrip(request); res.Code != code || d.gate.Count().Checks != checks {
-			t.Errorf("%q: answered %d, the gate was asked %d times, want %d and %d", request, res.Code, d.gate.Count().Checks, code, checks)
+			t.Errorf("%q: answered %d, the gate was asked %d times, want %d and %d", request, res.Code,
+				d.gate.Count().Checks, code, checks)
 		}
 	}
 	d.backend.streams["/second"] = d.backend.streams["/cam"]
@@ -176,7 +181,10 @@ func TestMalformedRequests(t *testing.T) {
 // The server closes the connection without a response if the input ends in the middle of a message.
 func TestTruncatedInput(t *testing.T) {
 	t.Parallel()
-	for _, rest := range []string{"", "\r\n", "$", "$\x00\x01\x00abc", "GET_PARAMETER", formatRequest("GET_PARAMETER", cam, "CSeq: 1", "Content-Length: 9") + "abc"} {
+	for _, rest := range []string{
+		"", "\r\n", "$", "$\x00\x01\x00abc", "GET_PARAMETER",
+		formatRequest("GET_PARAMETER", cam, "CSeq: 1", "Content-Length: 9") + "abc",
+	} {
 		d := connectedClient(t)
 		io.WriteString(d.client, rest)       //nolint:errcheck // the read reports it
 		d.client.(*net.TCPConn).CloseWrite() //nolint:errcheck // the next read reports it
@@ -195,7 +203,8 @@ func TestFailuresAreLoggedOnceWithoutSecrets(t *testing.T) {
 		d.readResponse()
 		d.roundTrip(request)
 		all := lines.All()
-		if len(all) != 1 || all[0].Message != message || all[0].Level != zap.DebugLevel || strings.Contains(fmt.Sprint(all[0].ContextMap()), "secret") {
+		if len(all) != 1 || all[0].Message != message || all[0].Level != zap.DebugLevel ||
+			strings.Contains(fmt.Sprint(all[0].ContextMap()), "secret") {
 			t.Errorf("%q: the log has %v", request, all)
 		}
 	}
@@ -212,7 +221,8 @@ func TestFailuresAreLoggedOnceWithoutSecrets(t *testing.T) {
 // Interleaved frames go to the ResponseWriter, and stray responses are ignored. Neither gets a response.
 func TestFramesAndResponsesBetweenRequests(t *testing.T) {
 	d := connectedClient(t)
-	if res := d.roundTrip("$\x01\x00\x04abcdRTSP/1.0 200 OK\r\nCSeq: 7\r\n\r\n$\x00\x00\x00\r\n\r\n" + formatRequest("GET_PARAMETER", cam, "CSeq: 2")); res.Code != 200 || res.Header.Get("CSeq") != "2" {
+	if res := d.roundTrip("$\x01\x00\x04abcdRTSP/1.0 200 OK\r\nCSeq: 7\r\n\r\n$\x00\x00\x00\r\n\r\n" +
+		formatRequest("GET_PARAMETER", cam, "CSeq: 2")); res.Code != 200 || res.Header.Get("CSeq") != "2" {
 		t.Errorf("first comes %q", res.Raw)
 	}
 	if n := d.out.frames.Load(); n != 2 {
@@ -244,7 +254,8 @@ func TestFragmentedAndPipelinedRequests(t *testing.T) {
 	if res := d.readResponse(); res.Code != 200 {
 		t.Errorf("answered %d", res.Code)
 	}
-	d.client.Write([]byte(numberedRequest(2, "OPTIONS", cam) + numberedRequest(3, "DESCRIBE", cam) + numberedRequest(4, "OPTIONS", cam))) //nolint:errcheck // the next read reports it
+	d.client.Write([]byte(numberedRequest(2, "OPTIONS", cam) + numberedRequest(3, "DESCRIBE", cam) + numberedRequest(4,
+		"OPTIONS", cam))) //nolint:errcheck // the next read reports it
 	for _, want := range []string{"2", "3", "4"} {
 		if res := d.readResponse(); res.Code != 200 || res.Header.Get("CSeq") != want {
 			t.Errorf("answered %q, want number %s", res.Raw, want)
@@ -264,10 +275,13 @@ func TestResponsesAreNormalized(t *testing.T) {
 	long := "X-Long: " + strings.Repeat("x", 3000)
 	f(formatRequest("OPTIONS", "*", "cseq:  7 ", long), "CSeq", "7")
 	f(formatRequest("DESCRIBE", cam+"?token=secret", "CSeq: 1", "User-Agent: GStreamer/1.24"), "Content-Base", cam+"/")
-	f(formatRequest("DESCRIBE", "rtsp://edge//cam/./?"+strings.Repeat("x", 3000), "CSeq: 1"), "Content-Base", "rtsp://edge//cam/./")
-	f(formatRequest("SETUP", cam+"/trackID=1", "CSeq: 1", "User-Agent: GStreamer/1.24", "Transport: RTP/AVP/TCP;unicast", "Content-Length: 3")+"abc",
+	f(formatRequest("DESCRIBE", "rtsp://edge//cam/./?"+strings.Repeat("x", 3000), "CSeq: 1"), "Content-Base",
+		"rtsp://edge//cam/./")
+	f(formatRequest("SETUP", cam+"/trackID=1", "CSeq: 1", "User-Agent: GStreamer/1.24",
+		"Transport: RTP/AVP/TCP;unicast", "Content-Length: 3")+"abc",
 		"Transport", "RTP/AVP/TCP;unicast;interleaved=0-1;ssrc=00000001")
-	f(formatRequest("SETUP", cam+"?token=x/trackID=0", "CSeq: 1", "Transport: RTP/SAVP;unicast", "transport: RTP/AVP/TCP;source=evil.example;interleaved=8"),
+	f(formatRequest("SETUP", cam+"?token=x/trackID=0", "CSeq: 1", "Transport: RTP/SAVP;unicast",
+		"transport: RTP/AVP/TCP;source=evil.example;interleaved=8"),
 		"Transport", "RTP/AVP/TCP;unicast;interleaved=8-9;ssrc=00000000")
 }
 
@@ -276,7 +290,8 @@ func TestIdleReaderHasNoBuffer(t *testing.T) {
 	near, far := net.Pipe()
 	defer near.Close()
 	r := NewReader(far)
-	go near.Write([]byte(numberedRequest(1, "OPTIONS", cam) + numberedRequest(2, "OPTIONS", cam) + "$\x00\x00\x01x")) //nolint:errcheck // the reads show it
+	go near.Write([]byte(numberedRequest(1, "OPTIONS", cam) + numberedRequest(2, "OPTIONS", cam) +
+		"$\x00\x00\x01x")) //nolint:errcheck // Next reports it
 	for n := range 3 {
 		m, err := r.Next()
 		if err != nil {
@@ -294,7 +309,8 @@ func TestIdleReaderHasNoBuffer(t *testing.T) {
 
 // A typical request takes one Read, even if that also returns io.EOF, as a TLS connection may.
 func TestSmallRequestTakesOneRead(t *testing.T) {
-	from := &countingReader{Reader: iotest.DataErrReader(strings.NewReader(numberedRequest(1, "OPTIONS", cam, "User-Agent: a player")))}
+	from := &countingReader{Reader: iotest.DataErrReader(strings.NewReader(numberedRequest(1, "OPTIONS", cam,
+		"User-Agent: a player")))}
 	r := NewReader(from)
 	if _, err := r.Next(); err != nil || from.n != 1 {
 		t.Errorf("%v after %d reads", err, from.n)
@@ -322,7 +338,7 @@ type bufferedWriter struct {
 }
 
 func (w *bufferedWriter) Write(b []byte) (int, error) { return w.pending.Write(b) }
-func (w *bufferedWriter) Finish()                     { w.pending.WriteTo(w.Conn) } //nolint:errcheck // the client's read reports it
+func (w *bufferedWriter) Finish()                     { _, _ = w.pending.WriteTo(w.Conn) }
 
 func TestLastResponseIsSentBeforeClose(t *testing.T) {
 	for name, last := range map[string]string{

@@ -35,7 +35,8 @@ func FuzzTransportHeader(f *testing.F) {
 		if udp {
 			pair, taken, low, high = th.ClientPorts, o.Ports, 1024, 65535
 		}
-		if o.TCP == udp || (th.Protocol == headers.TransportProtocolUDP) != udp || th.Source != nil || th.Destination != nil || pair == nil ||
+		if o.TCP == udp || (th.Protocol == headers.TransportProtocolUDP) != udp || th.Source != nil ||
+			th.Destination != nil || pair == nil ||
 			*pair != taken || min(taken[0], taken[1]) < low || max(taken[0], taken[1]) > high || taken[0] == taken[1] {
 			t.Fatalf("%q: taken is %q", v, o)
 		}

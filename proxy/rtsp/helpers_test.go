@@ -78,7 +78,8 @@ type fakePlayer struct {
 }
 
 func (p *fakePlayer) Play(_ context.Context, c *Conn, _ *wire.Request, ok func(NPTRange, []TrackStart) []byte) error {
-	c.Out.Write(ok(NPTRange{}, []TrackStart{{Known: true, Seq: 7, Timestamp: 9}, {}})) //nolint:errcheck // the client's read reports it
+	res := ok(NPTRange{}, []TrackStart{{Known: true, Seq: 7, Timestamp: 9}, {}})
+	c.Out.Write(res) //nolint:errcheck // the client's read reports it
 	return nil
 }
 func (*fakePlayer) Pause()            {}

@@ -32,7 +32,9 @@ type MulticastGroup struct {
 
 // joinGroup fills in the multicast group of a track in t, and returns the stream that the track belongs to. All tracks
 // of a session belong to the same stream.
-func joinGroup(ctx context.Context, s *Session, st MulticastSource, track int, t *Transport) (cast MulticastStream, err error) {
+func joinGroup(
+	ctx context.Context, s *Session, st MulticastSource, track int, t *Transport,
+) (cast MulticastStream, err error) {
 	if s != nil {
 		cast = s.Stream.(MulticastStream)
 	} else if cast, err = st.Cast(ctx); err != nil {

@@ -44,7 +44,8 @@ func TestPanicEndsConnectionAndSessions(t *testing.T) {
 	d := newTestClient(t, panics.Log, numberedRequest(1, "OPTIONS", cam))
 	d.readResponse()
 	d.server.User = panickingBackend{d.backend}
-	id, _, _ := strings.Cut(d.roundTrip(numberedRequest(2, "SETUP", cam+"/trackID=0", overTCP)).Header.Get("Session"), ";")
+	id, _, _ := strings.Cut(d.roundTrip(numberedRequest(2, "SETUP", cam+"/trackID=0", overTCP)).Header.Get("Session"),
+		";")
 	d.server.mu.Lock()
 	player := d.server.sessions[id].Player.(*fakePlayer)
 	d.server.mu.Unlock()

@@ -29,7 +29,10 @@ func TestPlayPosition(t *testing.T) {
 	f("npt=-20", time.Hour-20*time.Second)
 	f("npt=3600-", time.Hour)
 	f("npt=3600.0005-", time.Hour) // the end, as rounded in the SDP
-	for _, header := range []string{"npt=3601-", "npt=", "npt=-", "npt=x-", "npt=1e99-", "npt=NaN-", "clock=19961108T143720.25Z-", "smpte=10:07:33-", "nonsense"} {
+	for _, header := range []string{
+		"npt=3601-", "npt=", "npt=-", "npt=x-", "npt=1e99-", "npt=NaN-", "clock=19961108T143720.25Z-",
+		"smpte=10:07:33-", "nonsense",
+	} {
 		req := &wire.Request{Method: "PLAY"}
 		req.Header.Add("Range", header)
 		if got, err := PlayPosition(req, time.Hour); err == nil || proxy.Refused(err).Reason != proxy.BadRange {
@@ -40,7 +43,9 @@ func TestPlayPosition(t *testing.T) {
 
 // The format is that of RFC 2326 §3.6.
 func TestNPTRangeString(t *testing.T) {
-	for span, want := range map[NPTRange]string{{}: "npt=now-", {0, time.Minute}: "npt=0-60", {1500 * time.Millisecond, time.Hour}: "npt=1.5-3600"} {
+	for span, want := range map[NPTRange]string{
+		{}: "npt=now-", {0, time.Minute}: "npt=0-60", {1500 * time.Millisecond, time.Hour}: "npt=1.5-3600",
+	} {
 		if got := span.String(); got != want {
 			t.Errorf("%#v reads %s, want %s", span, got, want)
 		}

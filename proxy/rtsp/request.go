@@ -57,7 +57,8 @@ func (c *Conn) respond(ctx context.Context, req *wire.Request) (*wire.Response, 
 
 // validate rejects requests that are invalid for any stream.
 func (c *Conn) validate(req *wire.Request) error {
-	if n := len(req.Header.Get("CSeq")); req.Header.Count("CSeq") != 1 || n == 0 || n > maxCSeq || req.Header.Count("Session") > 1 {
+	if n := len(req.Header.Get("CSeq")); req.Header.Count("CSeq") != 1 || n == 0 || n > maxCSeq ||
+		req.Header.Count("Session") > 1 {
 		return c.badRequest(nil)
 	}
 	switch {
@@ -189,7 +190,9 @@ func (c *Conn) setUp(ctx context.Context, req *wire.Request, s *Session) (*wire.
 func (c *Conn) chooseTransport(st Stream, number int, s *Session, req *wire.Request) (*Transport, error) {
 	allowUDP := !c.viewer.Secure && st.Datagrams() // media of a TLS session must not leave unencrypted
 	caster, isMulticastSource := st.(MulticastSource)
-	policy := transportPolicy{tcp: true, udp: allowUDP && c.server.UDP != nil, multicast: allowUDP && isMulticastSource && caster.Casts()}
+	policy := transportPolicy{
+		tcp: true, udp: allowUDP && c.server.UDP != nil, multicast: allowUDP && isMulticastSource && caster.Casts(),
+	}
 	if s != nil {
 		if err := s.checkNewTrack(c, st, number, &policy); err != nil {
 			return nil, err
@@ -199,7 +202,9 @@ func (c *Conn) chooseTransport(st Stream, number int, s *Session, req *wire.Requ
 }
 
 // sessionFor returns s, or a new session if s is nil. For multicast it also fills in the track's group in t.
-func (c *Conn) sessionFor(ctx context.Context, s *Session, st Stream, number int, t *Transport) (_ *Session, err error) {
+func (c *Conn) sessionFor(
+	ctx context.Context, s *Session, st Stream, number int, t *Transport,
+) (_ *Session, err error) {
 	var cast MulticastStream
 	if t.Multicast {
 		if cast, err = joinGroup(ctx, s, st.(MulticastSource), number, t); err != nil {
@@ -236,7 +241,8 @@ func (s *Session) checkNewTrack(c *Conn, st Stream, number int, policy *transpor
 	case s.conn != c, s.playing.Load(), has:
 		return &proxy.Refusal{Reason: proxy.WrongState}
 	}
-	policy.tcp, policy.udp, policy.multicast = !s.udp, policy.udp && s.udp && !s.multicast, policy.multicast && s.multicast
+	policy.tcp, policy.udp, policy.multicast = !s.udp, policy.udp && s.udp && !s.multicast,
+		policy.multicast && s.multicast
 	for _, t := range s.tracks {
 		policy.used = append(policy.used, t.Channel)
 	}

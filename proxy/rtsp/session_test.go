@@ -37,7 +37,8 @@ func TestLookupSession(t *testing.T) {
 	s, p := playingSession(owner)
 	f := func(c *Conn, id string, want *Session, ok bool) {
 		t.Helper()
-		if got, err := server.lookupSession(c, id); got != want || (err == nil) != ok || err != nil && proxy.Refused(err).Reason != proxy.NoSession {
+		if got, err := server.lookupSession(c, id); got != want || (err == nil) != ok ||
+			err != nil && proxy.Refused(err).Reason != proxy.NoSession {
 			t.Errorf("%+v names %q: %v, %v", c.viewer, id, got, err)
 		}
 	}
@@ -159,7 +160,8 @@ func TestNoSessionAfterConnEnds(t *testing.T) {
 	c := fakeConn(New(), "/cam", "", "10.0.0.1:1")
 	_, before := playingSession(c)
 	c.End("banned")
-	if after, _ := playingSession(c); before.endReason() != "banned" || len(c.Sessions()) != 0 || c.server.sessions[after.id] != nil {
+	if after, _ := playingSession(c); before.endReason() != "banned" || len(c.Sessions()) != 0 ||
+		c.server.sessions[after.id] != nil {
 		t.Errorf("the one before ended by %q, and there are %d", before.endReason(), len(c.server.sessions))
 	}
 }

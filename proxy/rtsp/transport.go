@@ -140,7 +140,8 @@ func SplitQuoted(s string, sep byte) iter.Seq[string] {
 // String formats a chosen transport as a Transport header, in a form that all players accept.
 func (t Transport) String() string {
 	if t.Group != nil {
-		return fmt.Sprintf("RTP/AVP;multicast;destination=%s;source=%s;port=%d-%d;ttl=%d", t.Group.Addr, t.Group.Source, t.Ports[0], t.Ports[1], t.Group.TTL)
+		return fmt.Sprintf("RTP/AVP;multicast;destination=%s;source=%s;port=%d-%d;ttl=%d", t.Group.Addr,
+			t.Group.Source, t.Ports[0], t.Ports[1], t.Group.TTL)
 	}
 	if t.TCP {
 		return fmt.Sprintf("RTP/AVP/TCP;unicast;interleaved=%d-%d", t.Channels[0], t.Channels[1])

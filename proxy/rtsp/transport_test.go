@@ -26,7 +26,8 @@ func TestChooseTransport(t *testing.T) {
 	f(both, "RTP/AVP/TCP;unicast;interleaved=0-1", "RTP/AVP/TCP;unicast;interleaved=0-1")
 	f(both, "RTP/AVP;unicast;client_port=4000-4001;mode=play", overUDP)
 	f(both, "RTP/AVP/UDP;unicast;client_port=4000-4001,RTP/AVP/TCP;interleaved=0-1", overUDP)
-	f(tcp, "RTP/AVP/UDP;unicast;client_port=4000-4001,RTP/AVP/TCP;interleaved=0-1", "RTP/AVP/TCP;unicast;interleaved=0-1")
+	f(tcp, "RTP/AVP/UDP;unicast;client_port=4000-4001,RTP/AVP/TCP;interleaved=0-1",
+		"RTP/AVP/TCP;unicast;interleaved=0-1")
 	f(tcp, "RTP/AVP;client_port=x,RTP/AVP/TCP", "RTP/AVP/TCP;unicast;interleaved=0-1")
 	f(udp, "RTP/AVP/TCP;interleaved=x,RTP/AVP;client_port=4000", overUDP)
 	f(tcp, "RTP/AVP;unicast;client_port=4000-4001", "bad-transport")
@@ -39,7 +40,8 @@ func TestChooseTransport(t *testing.T) {
 	f(both, "RTP/SAVP;client_port=4000-4001,RTP/AVPF;client_port=4000-4001,RAW/RAW/UDP,x", "bad-transport")
 	f(both, "RTP/AVP", "bad-request")
 	f(both, "RTP/AVP/TCP;interleaved=0-1;interleaved=7-9", "bad-request")
-	f(both, "RTP/AVP;unicast;client_port=80-81,RTP/AVP/TCP;interleaved=x,RTP/AVP/TCP;interleaved=2-3", "RTP/AVP/TCP;unicast;interleaved=2-3")
+	f(both, "RTP/AVP;unicast;client_port=80-81,RTP/AVP/TCP;interleaved=x,RTP/AVP/TCP;interleaved=2-3",
+		"RTP/AVP/TCP;unicast;interleaved=2-3")
 	f(both, "", "bad-request")
 	f(both, ",,", "bad-request")
 	f(both, strings.Repeat("x,", maxOffers)+"RTP/AVP/TCP", "bad-request")

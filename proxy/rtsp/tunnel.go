@@ -16,7 +16,8 @@ import (
 const TunnelContentType = "application/x-rtsp-tunnelled"
 
 // TunnelResponse is the response header for a tunnel's GET. The POST gets no response.
-const TunnelResponse = "HTTP/1.0 200 OK\r\nServer: Weir\r\nConnection: close\r\nCache-Control: no-store\r\nPragma: no-cache\r\n" +
+const TunnelResponse = "HTTP/1.0 200 OK\r\nServer: Weir\r\nConnection: close\r\nCache-Control: no-store\r\nPragma: " +
+	"no-cache\r\n" +
 	"Content-Type: " + TunnelContentType + "\r\n\r\n"
 
 // errNoTunnel reports a POST without a matching GET, or a GET whose cookie is in use.

@@ -29,7 +29,8 @@ func TestTunnelReadsPostsInOrder(t *testing.T) {
 		defer tunnel.Close()
 		post := func(text string) (far net.Conn) {
 			near, far := net.Pipe()
-			if err := all.Join(netip.Addr{}, "abc", near, io.MultiReader(strings.NewReader(base64.StdEncoding.EncodeToString([]byte(text))), near)); err != nil {
+			if err := all.Join(netip.Addr{}, "abc", near,
+				io.MultiReader(strings.NewReader(base64.StdEncoding.EncodeToString([]byte(text))), near)); err != nil {
 				t.Fatal(err)
 			}
 			return far
@@ -44,7 +45,8 @@ func TestTunnelReadsPostsInOrder(t *testing.T) {
 		if took := time.Since(began); took != stalePostTimeout {
 			t.Errorf("took %v, want %v", took, stalePostTimeout)
 		}
-		time.AfterFunc(time.Second, func() { tunnel.SetReadDeadline(time.Now().Add(2 * time.Second)) }) //nolint:errcheck // the read reports it
+		time.AfterFunc(time.Second,
+			func() { tunnel.SetReadDeadline(time.Now().Add(2 * time.Second)) }) //nolint:errcheck // the read reports it
 		time.AfterFunc(2*time.Second, func() { last.Close() })
 		began = time.Now()
 		if n, err := tunnel.Read(got); !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(began) != 3*time.Second {
@@ -61,7 +63,10 @@ func FuzzPostBody(f *testing.F) {
 	f.Add("0", "00", uint16(0))
 	f.Fuzz(func(t *testing.T, a, b string, size uint16) {
 		text := base64.StdEncoding.EncodeToString([]byte(a)) + "\r\n" + base64.StdEncoding.EncodeToString([]byte(b))
-		for _, from := range []io.Reader{strings.NewReader(text), iotest.OneByteReader(strings.NewReader(text)), iotest.DataErrReader(strings.NewReader(text))} {
+		for _, from := range []io.Reader{
+			strings.NewReader(text), iotest.OneByteReader(strings.NewReader(text)),
+			iotest.DataErrReader(strings.NewReader(text)),
+		} {
 			u := &postBody{body: from}
 			var got []byte
 			buf := make([]byte, int(size)+1)

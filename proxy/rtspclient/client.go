@@ -1,15 +1,13 @@
-// Package rtspclient is an RTSP client that takes a stream and decodes nothing: the splitter pulls
-// from cameras and origins with it, and the demo, load and tests view whatever serves RTSP. It reads
-// answers as players do, sets up every track, counts what arrives and tells how soon, how much and
-// what was missing. It allocates nothing per packet.
+// Package rtspclient is an RTSP client that receives RTP without decoding it. The splitter uses it to pull from cameras
+// and origins, and the demo, the load generator and tests use it as a viewer. It parses responses as leniently as
+// players do, sets up every track, and measures startup time and packet loss. It does not allocate per packet.
 //
-// Limits: RTSP/1.0, also under TLS (no HTTP tunnel, no multicast, no back channels); RTP over
-// the RTSP connection, encrypted by itself where the server wants that under TLS (SRTP), or without
-// TLS over unicast UDP, in the order in which datagrams come; at most 3 redirects.
+// It supports RTSP/1.0 and RTSPS, with up to 3 redirects. RTP is interleaved, with SRTP if an RTSPS server requires it,
+// or unicast UDP without TLS. UDP packets are not reordered. HTTP tunnels, multicast and back channels are not
+// supported.
 //
-// A viewer over TCP costs two goroutines besides that of Run and a buffer of 64 KiB; over UDP
-// two more goroutines per track, with a buffer each (64 and 4 KiB). OPTIONS is not asked before
-// DESCRIBE: it would cost a round trip and tell nothing that is needed.
+// A Client over TCP uses two goroutines besides that of Run, and a 64 KiB buffer. UDP adds two goroutines per track,
+// with buffers of 64 and 4 KiB. The client sends no OPTIONS before DESCRIBE, which saves a round trip.
 package rtspclient
 
 import (

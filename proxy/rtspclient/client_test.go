@@ -18,14 +18,12 @@ import (
 )
 
 // overTCPAndUDP runs test once for each transport, with a new server.
-func overTCPAndUDP(t *testing.T, try func(l *realServer, transport string) error) {
+func overTCPAndUDP(t *testing.T, test func(l *realServer, transport string) error) {
 	for _, transport := range []string{"tcp", "udp"} {
-		proxytest.RetryWithLongerLimit(t, 4*time.Millisecond, func(every time.Duration) error {
-			if err := try(newRealServer(t, func(l *realServer) { l.interval = every }), transport); err != nil {
-				return fmt.Errorf("%s: %w", transport, err)
-			}
-			return nil
-		})
+		if err := test(newRealServer(t, func(l *realServer) { l.interval = 10 * time.Millisecond }),
+			transport); err != nil {
+			t.Errorf("%s: %v", transport, err)
+		}
 	}
 }
 
@@ -64,7 +62,8 @@ func checkTracks(t *testing.T, l *realServer, v *Client) {
 	t.Helper()
 	tracks := v.Tracks()
 	if len(tracks) != 2 || v.Session() == "" || len(v.SDP().Media) != 2 || v.PlayResponse().Code != 200 {
-		t.Fatalf("%d tracks, session %q, %d media, PLAY %d", len(tracks), v.Session(), len(v.SDP().Media), v.PlayResponse().Code)
+		t.Fatalf("%d tracks, session %q, %d media, PLAY %d", len(tracks), v.Session(), len(v.SDP().Media),
+			v.PlayResponse().Code)
 	}
 	want := l.stream.Stats().Medias[l.video].Formats[l.video.Formats[0]].LocalSSRC
 	video := tracks[0]

@@ -84,7 +84,8 @@ func TestStatusError(t *testing.T) {
 	})
 	_, err := Open(t.Context(), Options{URL: "rtsp://" + s.addr + "/cam", Timeout: proxytest.Timeout})
 	var e *StatusError
-	if !errors.As(err, &e) || e.Method != "SETUP" || e.Code != 453 || e.Phrase != "No Place Left" || e.RetryAfter != 7*time.Second {
+	if !errors.As(err, &e) || e.Method != "SETUP" || e.Code != 453 || e.Phrase != "No Place Left" ||
+		e.RetryAfter != 7*time.Second {
 		t.Errorf("Open = %v (%+v)", err, e)
 	}
 	if want := "SETUP: 453 No Place Left"; e.Error() != want {
@@ -115,7 +116,8 @@ func TestRedirect(t *testing.T) {
 	}
 
 	loop := to("/again")
-	if _, err := Open(t.Context(), Options{URL: "rtsp://" + loop.addr + "/x", Timeout: proxytest.Timeout}); !contains(err, "over 3 redirects") {
+	if _, err := Open(t.Context(),
+		Options{URL: "rtsp://" + loop.addr + "/x", Timeout: proxytest.Timeout}); !contains(err, "over 3 redirects") {
 		t.Errorf("a loop: %v", err)
 	}
 	if n := len(loop.requests("DESCRIBE")); n != 4 {
@@ -207,7 +209,8 @@ func TestKeepAlive(t *testing.T) {
 
 func TestRespondsToServerRequests(t *testing.T) {
 	t.Parallel()
-	s := newScriptedServer(t, afterPlay([]byte("OPTIONS * RTSP/1.0\r\nCSeq: 70\r\n\r\nRECORD * RTSP/1.0\r\nCSeq: 71\r\n\r\n")))
+	s := newScriptedServer(t,
+		afterPlay([]byte("OPTIONS * RTSP/1.0\r\nCSeq: 70\r\n\r\nRECORD * RTSP/1.0\r\nCSeq: 71\r\n\r\n")))
 	v := mustOpen(t, Options{URL: "rtsp://" + s.addr + "/cam"})
 	startRun(t, v)
 	proxytest.WaitFor(t, "two answers", func() bool { return len(s.responses()) == 2 })
@@ -256,7 +259,9 @@ func TestBadServers(t *testing.T) {
 	f("a control with a blank", "unusable", body("v=0\r\nm=audio 0 RTP/AVP 0\r\na=control:a b\r\n"))
 	f("another transport", "another transport", func(_ net.Conn, req *wire.Request, res *wire.Response) *wire.Response {
 		if req.Method == "SETUP" {
-			res.Header = wire.Header{{Name: "CSeq", Value: req.Header.Get("CSeq")}, {Name: "Transport", Value: "RTP/AVP;multicast"}}
+			res.Header = wire.Header{
+				{Name: "CSeq", Value: req.Header.Get("CSeq")}, {Name: "Transport", Value: "RTP/AVP;multicast"},
+			}
 		}
 		return res
 	})

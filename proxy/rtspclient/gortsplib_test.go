@@ -45,7 +45,9 @@ func newRealServer(t *testing.T, change func(*realServer)) *realServer {
 			Formats: []format.Format{&format.G711{MULaw: true, SampleRate: 8000, ChannelCount: 1}}},
 	}
 	l.server = l.newServer(t)
-	l.stream = &gortsplib.ServerStream{Server: l.server, Desc: &description.Session{Medias: []*description.Media{l.video, l.audio}}}
+	l.stream = &gortsplib.ServerStream{
+		Server: l.server, Desc: &description.Session{Medias: []*description.Media{l.video, l.audio}},
+	}
 	if change != nil {
 		change(l)
 	}
@@ -76,7 +78,7 @@ func (l *realServer) newServer(t *testing.T) *gortsplib.Server {
 	}
 	socks := map[string]net.PacketConn{even.LocalAddr().String(): even, odd.LocalAddr().String(): odd}
 	return &gortsplib.Server{
-		Handler: l, RTSPAddress: "127.0.0.1:0", DisableRTCPSenderReports: true,
+		Handler: l, RTSPAddress: "127.0.0.1:0", DisableRTCPSenderReports: true, WriteQueueSize: 4096,
 		UDPRTPAddress: even.LocalAddr().String(), UDPRTCPAddress: odd.LocalAddr().String(),
 		ListenPacket: func(_, addr string) (net.PacketConn, error) { return socks[addr], nil },
 		Listen: func(network, addr string) (net.Listener, error) {
@@ -157,7 +159,9 @@ func (l *realServer) OnSessionClose(*gortsplib.ServerHandlerOnSessionCloseCtx) {
 	l.open--
 }
 
-func (l *realServer) OnDescribe(c *gortsplib.ServerHandlerOnDescribeCtx) (*base.Response, *gortsplib.ServerStream, error) {
+func (l *realServer) OnDescribe(
+	c *gortsplib.ServerHandlerOnDescribeCtx,
+) (*base.Response, *gortsplib.ServerStream, error) {
 	switch {
 	case c.Path != "/cam":
 		return &base.Response{StatusCode: base.StatusNotFound}, nil, nil

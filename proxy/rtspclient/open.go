@@ -248,7 +248,9 @@ func (v *Client) describe(ctx context.Context) error {
 		if m.BackChannel {
 			continue
 		}
-		t := &track{url: resolveControl(base, m.Control), media: m, codec: rtp.CodecOf(m.Encoding), index: len(v.tracks)}
+		t := &track{
+			url: resolveControl(base, m.Control), media: m, codec: rtp.CodecOf(m.Encoding), index: len(v.tracks),
+		}
 		if !isSendable(t.url) {
 			return fmt.Errorf("DESCRIBE: %w: a control that is no URL", ErrBadResponse)
 		}
@@ -292,7 +294,8 @@ func (v *Client) setup(ctx context.Context, t *track) error {
 		v.session.id, v.session.timeout = parseSession(s)
 	}
 	if t.cipher != nil {
-		if err := t.cipher.accept(res.Header.Get("KeyMgmt"), t.media.Attribute("key-mgmt"), v.sdp.Attribute("key-mgmt")); err != nil {
+		if err := t.cipher.accept(res.Header.Get("KeyMgmt"), t.media.Attribute("key-mgmt"),
+			v.sdp.Attribute("key-mgmt")); err != nil {
 			return fmt.Errorf("SETUP: %w: %w", ErrBadResponse, err)
 		}
 	}

@@ -29,7 +29,9 @@ func TestResolveControl(t *testing.T) {
 func TestBaseURLs(t *testing.T) {
 	f := func(header wire.Header, control, session, tracks string) {
 		t.Helper()
-		res := &wire.Response{Header: header, Body: []byte("v=0\r\n" + control + "m=video 0 RTP/AVP 96\r\na=control:x\r\n")}
+		res := &wire.Response{
+			Header: header, Body: []byte("v=0\r\n" + control + "m=video 0 RTP/AVP 96\r\na=control:x\r\n"),
+		}
 		if s, b := baseURLs("rtsp://h/cam?q", res); s != session || b != tracks {
 			t.Errorf("bases(%v, %q) = %q, %q, want %q, %q", header, control, s, b, session, tracks)
 		}
@@ -65,7 +67,8 @@ func TestParseTransport(t *testing.T) {
 		if tr.ssrc != nil {
 			ssrc = fmt.Sprint(*tr.ssrc)
 		}
-		if got := fmt.Sprintf("%v %v %d %d %v %s", tr.tcp, tr.hasChannels, tr.rtp, tr.rtcp, tr.source, ssrc); got != want {
+		if got := fmt.Sprintf("%v %v %d %d %v %s", tr.tcp, tr.hasChannels, tr.rtp, tr.rtcp, tr.source,
+			ssrc); got != want {
 			t.Errorf("parseTransport(%q) = %s, want %s", s, got, want)
 		}
 	}
@@ -84,7 +87,8 @@ func TestRTPInfo(t *testing.T) {
 		var got []string
 		for i, control := range []string{"trackID=0", "trackID=1"} {
 			line := "-"
-			if i := findRTPInfo(infos, &track{url: "rtsp://h/cam/" + control, media: sdp.Media{Control: control}}, i, 2); i != nil {
+			if i := findRTPInfo(infos, &track{url: "rtsp://h/cam/" + control, media: sdp.Media{Control: control}},
+				i, 2); i != nil {
 				line = i.URL
 				if i.HasSeq && i.HasTimestamp {
 					line = fmt.Sprint(i.Seq, "/", i.Timestamp)
@@ -96,7 +100,8 @@ func TestRTPInfo(t *testing.T) {
 			t.Errorf("RTP-Info %q = %q, want %q", s, got, want)
 		}
 	}
-	f("url=rtsp://h/cam/trackID=1;seq=5;rtptime=6, url=rtsp://h/cam/trackID=0;seq=7;rtptime=4294967295", "7/4294967295 5/6")
+	f("url=rtsp://h/cam/trackID=1;seq=5;rtptime=6, url=rtsp://h/cam/trackID=0;seq=7;rtptime=4294967295",
+		"7/4294967295 5/6")
 	f("url=trackID=1;seq=5;rtptime=6", "- 5/6")
 	f("url=rtsp://other/trackID=0;seq=1;rtptime=2", "1/2 -")
 	f("url=rtsp://h/a,b;seq=1;rtptime=2,url=rtsp://h/c;seq=3;rtptime=4", "1/2 3/4")

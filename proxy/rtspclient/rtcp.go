@@ -77,7 +77,9 @@ func (r *reportState) observeSR(sr []byte, at time.Duration) {
 
 // nextBlock returns the report block for the next receiver report.
 func (r *reportState) nextBlock(stats *receiveStats, now time.Duration) reportBlock {
-	next := reportBlock{ssrc: stats.ssrc.Load(), highest: stats.highest.Load(), lost: stats.lost.Load(), lastSR: r.lastSR.Load()}
+	next := reportBlock{
+		ssrc: stats.ssrc.Load(), highest: stats.highest.Load(), lost: stats.lost.Load(), lastSR: r.lastSR.Load(),
+	}
 	if next.lastSR != 0 {
 		next.sinceSR = now - time.Duration(r.lastSRAt.Load())
 	}

@@ -20,7 +20,8 @@ type session struct {
 
 // upgradeKeepAlive switches to GET_PARAMETER if an OPTIONS response lists it, and reports whether it did.
 func (s *session) upgradeKeepAlive(h wire.Header) bool {
-	if s.methodFixed || s.keepAliveMethod != "OPTIONS" || !strings.Contains(strings.Join(h.Values("Public"), ","), "GET_PARAMETER") {
+	if s.methodFixed || s.keepAliveMethod != "OPTIONS" ||
+		!strings.Contains(strings.Join(h.Values("Public"), ","), "GET_PARAMETER") {
 		return false
 	}
 	s.keepAliveMethod = "GET_PARAMETER"

@@ -64,12 +64,15 @@ func (c *srtpCipher) offer(url string) string {
 	rand.Read(id[:]) //nolint:errcheck // never fails
 	rand.Read(nonce) //nolint:errcheck // never fails
 	m := mikey.Message{
-		Header: mikey.Header{Version: 1, CSBID: binary.BigEndian.Uint32(id[:]), CSIDMapInfo: []mikey.SRTPIDEntry{{SSRC: c.ssrc}}},
+		Header: mikey.Header{
+			Version: 1, CSBID: binary.BigEndian.Uint32(id[:]), CSIDMapInfo: []mikey.SRTPIDEntry{{SSRC: c.ssrc}},
+		},
 		Payloads: []mikey.Payload{
 			&mikey.PayloadT{TSValue: rtp.NTP(time.Now())},
 			&mikey.PayloadRAND{Data: nonce},
 			&mikey.PayloadSP{PolicyParams: srtpPolicy},
-			&mikey.PayloadKEMAC{SubPayloads: []*mikey.SubPayloadKeyData{{Type: mikey.SubPayloadKeyDataKeyTypeTEK, KeyData: c.key}}},
+			&mikey.PayloadKEMAC{SubPayloads: []*mikey.SubPayloadKeyData{{Type: mikey.SubPayloadKeyDataKeyTypeTEK,
+				KeyData: c.key}}},
 		},
 	}
 	b, err := m.Marshal()

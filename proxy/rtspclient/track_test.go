@@ -23,8 +23,10 @@ func TestLossAndReorderCounts(t *testing.T) {
 		for _, s := range seqs {
 			tr.stats.observe(packet(s), 1)
 		}
-		if l, r, h := tr.stats.lost.Load(), tr.stats.reordered.Load(), tr.stats.highest.Load(); l != lost || r != reordered || h != highest {
-			t.Errorf("%v: %d lost, %d reordered, highest %#x, want %d, %d, %#x", seqs, l, r, h, lost, reordered, highest)
+		if l, r, h := tr.stats.lost.Load(), tr.stats.reordered.Load(),
+			tr.stats.highest.Load(); l != lost || r != reordered || h != highest {
+			t.Errorf("%v: %d lost, %d reordered, highest %#x, want %d, %d, %#x", seqs, l, r, h, lost,
+				reordered, highest)
 		}
 	}
 	f(0, 0, 3, 1, 2, 3)
@@ -104,7 +106,10 @@ func endlessClient() *Client {
 		}
 		once = append(once, frame(0, append(p, make([]byte, 1200)...))...)
 	}
-	v := &Client{start: time.Now(), detectsKeyframes: true, tracks: []*track{{codec: rtp.H264, media: sdp.Media{Format: sdp.Format{Encoding: "H264"}}}}}
+	v := &Client{
+		start: time.Now(), detectsKeyframes: true,
+		tracks: []*track{{codec: rtp.H264, media: sdp.Media{Format: sdp.Format{Encoding: "H264"}}}},
+	}
 	v.conn.br = bufio.NewReaderSize(&loopReader{once: once}, bufferSize)
 	v.conn.msgs = wire.NewReader(v.conn.br)
 	v.route[0] = 1
@@ -145,7 +150,8 @@ func datagramLoop(t testing.TB) (next func()) {
 	t.Cleanup(func() { sock.Close(); other.Close() })
 	tr, handle := v.tracks[0], v.handleRTP
 	tr.udp.peer = netip.MustParseAddr("127.0.0.1")
-	to, pkt, buf := sock.LocalAddr().(*net.UDPAddr).AddrPort(), append(packet(0), make([]byte, 1200)...), make([]byte, bufferSize)
+	to, pkt, buf := sock.LocalAddr().(*net.UDPAddr).AddrPort(), append(packet(0), make([]byte, 1200)...),
+		make([]byte, bufferSize)
 	var seq uint16
 	return func() {
 		binary.BigEndian.PutUint16(pkt[2:], seq)

@@ -11,7 +11,8 @@ import (
 // Unless strict is set, parameter sets and other fmtp parameters may differ too, because they can be repeated in band.
 func Compatible(a, b *Session, strict bool) bool {
 	return slices.EqualFunc(a.Media, b.Media, func(x, y Media) bool {
-		return x.Type == y.Type && x.BackChannel == y.BackChannel && x.Encrypted() == y.Encrypted() && x.hasSameCodec(&y.Format) &&
+		return x.Type == y.Type && x.BackChannel == y.BackChannel && x.Encrypted() == y.Encrypted() &&
+			x.hasSameCodec(&y.Format) &&
 			maps.Equal(fmtpParams(x.Fmtp, layoutParams), fmtpParams(y.Fmtp, layoutParams)) &&
 			(!strict || maps.Equal(fmtpParams(x.Fmtp, nil), fmtpParams(y.Fmtp, nil)))
 	})

@@ -7,7 +7,8 @@ import (
 
 // Malformed lines that cameras send do not prevent playback.
 func TestParseToleratesCameraQuirks(t *testing.T) {
-	const good = "v=0\r\no=- 1 1 IN IP4 127.0.0.1\r\ns=cam\r\nt=0 0\r\nm=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\na=control:trackID=0\r\n"
+	const good = "v=0\r\no=- 1 1 IN IP4 127.0.0.1\r\ns=cam\r\nt=0 0\r\nm=video 0 RTP/AVP 96\r\na=rtpmap:96 " +
+		"H264/90000\r\na=control:trackID=0\r\n"
 	want := "video H264 96 90000/ 0 trackID=0\n"
 	f := func(old, odd string) {
 		t.Helper()
@@ -56,7 +57,8 @@ func TestBackChannel(t *testing.T) {
 
 // Retransmission formats do not count as media.
 func TestCarriesMedia(t *testing.T) {
-	m := parse(t, "m=video 0 RTP/AVP 96 97 98\na=rtpmap:96 H264/90000\na=rtpmap:97 rtx/90000\na=rtpmap:98 H264/90000\n").Media[0]
+	m := parse(t,
+		"m=video 0 RTP/AVP 96 97 98\na=rtpmap:96 H264/90000\na=rtpmap:97 rtx/90000\na=rtpmap:98 H264/90000\n").Media[0]
 	for pt, want := range map[uint8]bool{96: true, 97: false, 98: true, 99: false} {
 		if got := m.CarriesMedia(pt); got != want {
 			t.Errorf("payload type %d: %v", pt, got)

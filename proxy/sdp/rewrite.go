@@ -11,7 +11,8 @@ import (
 // hopByHopAttributes are the SDP attributes that apply only between the origin and the edge: addresses, sources, keys,
 // and those that ForViewers replaces.
 var hopByHopAttributes = []string{"control", "range", "source-filter", "rtcp", "ssrc", "ssrc-group", "candidate",
-	"ice-ufrag", "ice-pwd", "ice-options", "fingerprint", "setup", "key-mgmt", "crypto", "alt", "etag", "mtag", "extmap-allow-mixed", "sendonly"}
+	"ice-ufrag", "ice-pwd", "ice-options", "fingerprint", "setup", "key-mgmt", "crypto", "alt", "etag", "mtag",
+	"extmap-allow-mixed", "sendonly"}
 
 // ForViewers returns the SDP that an edge gives to the viewers of a live stream. It keeps the origin's lines, except
 // for its addresses, its time range and back channels. Each track's control is trackID=N, where N is its index in
@@ -97,7 +98,8 @@ func isDigits(s string) bool { return s != "" && strings.Trim(s, "0123456789") =
 // 8866 §5.3 recommends.
 func sessionName(lines, originAddrs []string) string {
 	for _, l := range lines {
-		if v, ok := strings.CutPrefix(l, "s="); ok && v != "" && !strings.Contains(v, "://") && !Reveals(v, originAddrs) {
+		if v, ok := strings.CutPrefix(l, "s="); ok && v != "" && !strings.Contains(v, "://") &&
+			!Reveals(v, originAddrs) {
 			return v
 		}
 	}
@@ -132,13 +134,16 @@ func Addresses(lines []string) (originAddrs []string) {
 // addresses do not.
 func IsRevealingHost(host string) bool {
 	ip, err := netip.ParseAddr(host)
-	return err == nil && !ip.IsUnspecified() && !ip.IsLoopback() || err != nil && strings.Contains(host, ".") && len(host) > 3
+	return err == nil && !ip.IsUnspecified() && !ip.IsLoopback() ||
+		err != nil && strings.Contains(host, ".") && len(host) > 3
 }
 
 // Reveals reports whether line contains one of the addresses, or a CR or NUL that could hide a second line.
 func Reveals(line string, originAddrs []string) bool {
 	low := strings.ToLower(line)
-	return strings.ContainsAny(line, "\r\x00") || slices.ContainsFunc(originAddrs, func(a string) bool { return strings.Contains(low, a) })
+	return strings.ContainsAny(line, "\r\x00") || slices.ContainsFunc(originAddrs, func(a string) bool {
+		return strings.Contains(low, a)
+	})
 }
 
 // mediaLine returns an m= line with the given port. RTSP servers use 0, because SETUP negotiates the port. Secure and

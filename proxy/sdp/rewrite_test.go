@@ -88,7 +88,8 @@ func TestWithAddressFamily(t *testing.T) {
 	f := func(viewer, family string) {
 		t.Helper()
 		for _, text := range []string{"s=x\r\nc=IN IP4 0.0.0.0\r\nt=0 0\r\n", "s=x\r\nc=IN IP6 ::\r\nt=0 0\r\n"} {
-			if got := string(WithAddressFamily([]byte(text), netip.MustParseAddr(viewer))); got != "s=x\r\nc=IN "+family+"\r\nt=0 0\r\n" {
+			if got := string(WithAddressFamily([]byte(text),
+				netip.MustParseAddr(viewer))); got != "s=x\r\nc=IN "+family+"\r\nt=0 0\r\n" {
 				t.Errorf("%s is told %q", viewer, got)
 			}
 		}
@@ -114,8 +115,10 @@ func TestForViewersDropsAddresses(t *testing.T) {
 	f := func(line string, kept bool) {
 		t.Helper()
 		for _, body := range []string{
-			"v=0\r\no=- 1 1 IN IP4 198.51.100.7\r\ns=x\r\nc=IN IP6 2001:DB8::7\r\nt=0 0\r\n" + line + "\r\nm=video 0 RTP/AVP 26\r\nc=IN IP4 cam.example.com/127\r\n",
-			"v=0\r\no=- 1 1 IN IP4 198.51.100.7\r\ns=x\r\nc=IN IP6 2001:DB8::7\r\nt=0 0\r\nm=video 0 RTP/AVP 26\r\nc=IN IP4 cam.example.com/127\r\n" + line + "\r\n",
+			"v=0\r\no=- 1 1 IN IP4 198.51.100.7\r\ns=x\r\nc=IN IP6 2001:DB8::7\r\nt=0 0\r\n" + line +
+				"\r\nm=video 0 RTP/AVP 26\r\nc=IN IP4 cam.example.com/127\r\n",
+			"v=0\r\no=- 1 1 IN IP4 198.51.100.7\r\ns=x\r\nc=IN IP6 2001:DB8::7\r\nt=0 0\r\nm=video 0 RTP/AVP " +
+				"26\r\nc=IN IP4 cam.example.com/127\r\n" + line + "\r\n",
 		} {
 			if got := strings.Contains(rewritten(t, body), line); got != kept {
 				t.Errorf("%q is kept: %v in %q", line, got, body)
@@ -136,11 +139,14 @@ func TestForViewersDropsAddresses(t *testing.T) {
 	f("a=mediaclk:direct=963214424", false)
 	f("a=mediaclk:sender", true)
 	f("a=source:rtsp://203.0.113.5/", false)
-	if got := rewritten(t, "v=0\no=- 1 1 IN IP4 198.51.100.7\ns=cam 198.51.100.7\nm=video 0 RTP/AVP 26\n"); !strings.Contains(got, "s= \r\n") {
+	if got := rewritten(t,
+		"v=0\no=- 1 1 IN IP4 198.51.100.7\ns=cam 198.51.100.7\nm=video 0 RTP/AVP 26\n"); !strings.Contains(got,
+		"s= \r\n") {
 		t.Errorf("the name is in %q", got)
 	}
 	for _, addr := range []string{"0.0.0.0", "127.0.0.1", "::1", "localhost", "-"} { // these identify no machine
-		if got := rewritten(t, "v=0\no=- 1 1 IN IP4 "+addr+"\ns=x\na=y:"+addr+"\nm=video 0 RTP/AVP 26\n"); !strings.Contains(got, "a=y:"+addr) {
+		if got := rewritten(t, "v=0\no=- 1 1 IN IP4 "+addr+"\ns=x\na=y:"+addr+
+			"\nm=video 0 RTP/AVP 26\n"); !strings.Contains(got, "a=y:"+addr) {
 			t.Errorf("%s hides %q", addr, got)
 		}
 	}
@@ -149,7 +155,8 @@ func TestForViewersDropsAddresses(t *testing.T) {
 // Viewers request the profile that they read, so it must be the one that the edge serves.
 func TestForViewersUsesAVP(t *testing.T) {
 	for _, profile := range []string{"RTP/AVP", "RTP/AVPF", "RTP/SAVP", "RTP/SAVPF"} {
-		if got := rewritten(t, "v=0\nm=video 5000 "+profile+" 96\na=rtpmap:96 H264/90000\n"); !strings.Contains(got, "m=video 0 RTP/AVP 96\r\n") {
+		if got := rewritten(t, "v=0\nm=video 5000 "+profile+" 96\na=rtpmap:96 H264/90000\n"); !strings.Contains(got,
+			"m=video 0 RTP/AVP 96\r\n") {
 			t.Errorf("%s: %q", profile, got)
 		}
 	}
@@ -161,8 +168,12 @@ func TestForViewersKeepsUnknownLines(t *testing.T) {
 		got := rewritten(t, body)
 		for line := range strings.Lines(body) {
 			line = strings.TrimSpace(line)
-			for _, kept := range []string{"b=", "a=fmtp", "a=rtpmap", "a=x-dim", "a=x-qt", "a=tool", "a=type", "a=framerate", "a=ts-refclk", "a=rtcp-fb"} {
-				if strings.HasPrefix(line, kept) && name != "onvif back channel" && !strings.Contains(got, line+"\r\n") {
+			for _, kept := range []string{
+				"b=", "a=fmtp", "a=rtpmap", "a=x-dim", "a=x-qt", "a=tool", "a=type", "a=framerate",
+				"a=ts-refclk", "a=rtcp-fb",
+			} {
+				if strings.HasPrefix(line, kept) && name != "onvif back channel" &&
+					!strings.Contains(got, line+"\r\n") {
 					t.Errorf("%s: %q is not in\n%s", name, line, got)
 				}
 			}
@@ -242,8 +253,10 @@ func FuzzParse(f *testing.F) {
 	for _, body := range samples {
 		f.Add([]byte(body))
 	}
-	for _, body := range []string{"m=video 0 RTP/AVP 96", "m=", "m=a b c 1 2\nm=a b c 1\na=sendonly", "\x00=\r\nm=\xff 0 \xff 0\r\na=\r\na=:\r\no=",
-		"o=- 1 2\ns=\ns= \ns=x\nm=v\u00a01\u00852 3 a=range:npt=-\n", "m=a 0 b 0\ra=control:x\na= control:y\na=control :z"} {
+	for _, body := range []string{"m=video 0 RTP/AVP 96", "m=", "m=a b c 1 2\nm=a b c 1\na=sendonly",
+		"\x00=\r\nm=\xff 0 \xff 0\r\na=\r\na=:\r\no=",
+		"o=- 1 2\ns=\ns= \ns=x\nm=v\u00a01\u00852 3 a=range:npt=-\n",
+		"m=a 0 b 0\ra=control:x\na= control:y\na=control :z"} {
 		f.Add([]byte(body))
 	}
 	f.Fuzz(func(t *testing.T, body []byte) {
@@ -275,7 +288,8 @@ func FuzzParse(f *testing.F) {
 			t.Fatalf("Edge of Edge %q: %v", first.ForViewers(), err)
 		}
 		// Track numbers shift if an unplayable track precedes a playable one.
-		if len(first.Media) == len(s.Media) && string(first.ForViewers()) != string(once) || string(second.ForViewers()) != string(first.ForViewers()) {
+		if len(first.Media) == len(s.Media) && string(first.ForViewers()) != string(once) ||
+			string(second.ForViewers()) != string(first.ForViewers()) {
 			t.Errorf("Edge is not stable:\n%q\n%q\n%q", once, first.ForViewers(), second.ForViewers())
 		}
 	})

@@ -19,7 +19,8 @@ func parse(t testing.TB, body string) *Session {
 func formatMedia(s *Session) string {
 	var b strings.Builder
 	for _, m := range s.Media {
-		fmt.Fprintf(&b, "%s %s %d %d/%s %d %s", m.Type, m.Encoding, m.PayloadType, m.ClockRate, m.Channels, m.BitRate, m.Control)
+		fmt.Fprintf(&b, "%s %s %d %d/%s %d %s", m.Type, m.Encoding, m.PayloadType, m.ClockRate, m.Channels,
+			m.BitRate, m.Control)
 		if m.BackChannel {
 			b.WriteString(" back")
 		}
@@ -38,17 +39,22 @@ func TestParseSamples(t *testing.T) {
 	f("ffmpeg", "video H264 96 90000/ 2000000 streamid=0\naudio MPEG4-GENERIC 97 48000/2 128000 streamid=1\n")
 	f("gstreamer", "video H264 96 90000/ 4000000 stream=0\n")
 	f("live555", "video H265 96 90000/ 500000 track1\naudio OPUS 97 48000/2 96000 track2\n")
-	f("hikvision", "video H264 96 90000/ 5000000 rtsp://admin:s3cret@198.51.100.7:554/Streaming/Channels/101/trackID=1\n"+
-		"audio PCMA 8 8000/ 50000 rtsp://admin:s3cret@198.51.100.7:554/Streaming/Channels/101/trackID=2\n")
-	f("mediamtx", "video H264 96 90000/ 0 rtsp://198.51.100.7:8554/cam/trackID=0\naudio PCMU 0 8000/ 0 rtsp://198.51.100.7:8554/cam/trackID=1\n")
-	f("onvif back channel", "audio PCMU 0 8000/ 0 rtsp://198.51.100.7/audioback back\nvideo JPEG 26 90000/ 0 rtsp://198.51.100.7/video\n"+
-		"audio PCMU 0 8000/ 0 rtsp://198.51.100.7/audio\napplication vnd.onvif.metadata 107 90000/ 64000 rtsp://198.51.100.7/metadata\n")
+	f("hikvision",
+		"video H264 96 90000/ 5000000 rtsp://admin:s3cret@198.51.100.7:554/Streaming/Channels/101/trackID=1\n"+
+			"audio PCMA 8 8000/ 50000 rtsp://admin:s3cret@198.51.100.7:554/Streaming/Channels/101/trackID=2\n")
+	f("mediamtx", "video H264 96 90000/ 0 rtsp://198.51.100.7:8554/cam/trackID=0\naudio PCMU 0 8000/ 0 "+
+		"rtsp://198.51.100.7:8554/cam/trackID=1\n")
+	f("onvif back channel",
+		"audio PCMU 0 8000/ 0 rtsp://198.51.100.7/audioback back\nvideo JPEG 26 90000/ 0 rtsp://198.51.100.7/video\n"+
+			"audio PCMU 0 8000/ 0 rtsp://198.51.100.7/audio\napplication vnd.onvif.metadata 107 90000/ 64000 "+
+			"rtsp://198.51.100.7/metadata\n")
 	f("odd", "video JPEG2000 96 90000/ 0 \n")
 }
 
 func TestParseFmtp(t *testing.T) {
 	s := parse(t, samples["ffmpeg"])
-	if got, want := s.Media[0].Fmtp, "packetization-mode=1; sprop-parameter-sets=Z2QAH6zZQFAFuwEQAAADABAAAAMDIPGDGWA=,aOvjyyLA; profile-level-id=64001F"; got != want {
+	if got, want := s.Media[0].Fmtp, "packetization-mode=1; "+
+		"sprop-parameter-sets=Z2QAH6zZQFAFuwEQAAADABAAAAMDIPGDGWA=,aOvjyyLA; profile-level-id=64001F"; got != want {
 		t.Errorf("fmtp = %q, want %q", got, want)
 	}
 	s = parse(t, "m=video 0 RTP/AVP 96 97\na=fmtp:97 apt=96\na=fmtp:961 x\n")
@@ -198,5 +204,6 @@ func TestRange(t *testing.T) {
 	}
 	f("v=0\r\nm=video 0 RTP/AVP 96\r\n", "")
 	f("v=0\r\na=range:npt=0-8.5\r\nm=video 0 RTP/AVP 96\r\na=range:npt=0-9\r\n", "npt=0-8.5")
-	f("v=0\r\nm=audio 0 RTP/AVP 0\r\nm=video 0 RTP/AVP 96\r\na=range:clock=20261108T143720Z-\r\n", "clock=20261108T143720Z-")
+	f("v=0\r\nm=audio 0 RTP/AVP 0\r\nm=video 0 RTP/AVP 96\r\na=range:clock=20261108T143720Z-\r\n",
+		"clock=20261108T143720Z-")
 }

@@ -86,7 +86,10 @@ func (c *conn) Read(b []byte) (int, error) {
 	case err != nil:
 		return 0, err
 	case x.errno != 0:
-		return 0, &net.OpError{Op: "read", Net: "tcp", Source: c.LocalAddr(), Addr: c.RemoteAddr(), Err: os.NewSyscallError("read", x.errno)}
+		return 0, &net.OpError{
+			Op: "read", Net: "tcp", Source: c.LocalAddr(), Addr: c.RemoteAddr(),
+			Err: os.NewSyscallError("read", x.errno),
+		}
 	case x.n == 0:
 		return 0, io.EOF
 	}

@@ -14,8 +14,8 @@ const (
 	// maxSegments and maxMessage bound one GSO message: UDP_MAX_SEGMENTS, and the length of a datagram.
 	maxSegments = 64
 	maxMessage  = 65000
-	// coalesceWindow is how many messages are searched for one with the same destination. A viewer's video and audio packets
-	// alternate.
+	// coalesceWindow is how many messages are searched for one with the same destination. A viewer's video and
+	// audio packets alternate.
 	coalesceWindow = 3
 )
 
@@ -83,8 +83,8 @@ func (l *Batch) AddFrom(pkt []byte, to *net.UDPAddr, from netip.Addr) {
 	}
 }
 
-// coalesce appends pkt to the last message for its destination, if GSO allows: no datagram may be longer than the first,
-// and none may follow a shorter one.
+// coalesce appends pkt to the last message for its destination, if GSO allows: no datagram may be longer than the
+// first, and none may follow a shorter one.
 func (l *Batch) coalesce(pkt []byte, to *net.UDPAddr) bool {
 	for i := l.n - 1; i >= max(0, l.n-coalesceWindow); i-- {
 		p := &l.messages[i]

@@ -52,7 +52,8 @@ func ParseListenURL(rawURL string) (lc ListenConfig, err error) {
 	return lc, err
 }
 
-var errListenAddr = errors.New("must have the address of a group, or none, and a port, as in udp://@239.1.1.1:5004 and udp://@:5004")
+var errListenAddr = errors.New(
+	"must have the address of a group, or none, and a port, as in udp://@239.1.1.1:5004 and udp://@:5004")
 
 func parseListenAddr(addr string) (netip.AddrPort, error) {
 	if strings.HasPrefix(addr, ":") {

@@ -52,7 +52,9 @@ func (lc ListenConfig) bind() (*net.UDPConn, error) {
 func SetReceiveBuffer(c *net.UDPConn, size int) {
 	c.SetReadBuffer(size) //nolint:errcheck // a smaller buffer works too
 	if raw, err := c.SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, size) })
+		_ = raw.Control(func(fd uintptr) {
+			_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, size)
+		})
 	}
 }
 

@@ -8,7 +8,10 @@ import (
 
 // Every way to name the interface of a link-local group results in a socket that can be bound. No group is joined.
 func TestBindLinkLocalGroup(t *testing.T) {
-	for _, url := range []string{"udp://[ff12::1%lo]:5004", "udp://@[ff12::1%25lo]:5004", "udp://lo@[ff12::1]:5004", "udp://[ff12::1]:5004?localaddr=::1"} {
+	for _, url := range []string{
+		"udp://[ff12::1%lo]:5004", "udp://@[ff12::1%25lo]:5004", "udp://lo@[ff12::1]:5004",
+		"udp://[ff12::1]:5004?localaddr=::1",
+	} {
 		lc, err := ParseListenURL(url)
 		if err != nil {
 			t.Errorf("%s: %v", url, err)

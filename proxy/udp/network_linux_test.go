@@ -59,7 +59,7 @@ func TestBurstExceedsSendBuffer(t *testing.T) {
 		p.RTP.SetWriteBuffer(defaultMax) //nolint:errcheck // shrinking cannot fail
 		if isShared {
 			p.OpenSendSockets()
-			unix.SetsockoptInt(int(p.sendOnly.Fd()), unix.SOL_SOCKET, unix.SO_SNDBUF, defaultMax) //nolint:errcheck // shrinking cannot fail
+			proxytest.Must(t, unix.SetsockoptInt(int(p.sendOnly.Fd()), unix.SOL_SOCKET, unix.SO_SNDBUF, defaultMax))
 		}
 		c, to := listenReceiver(t, "127.0.0.1")
 		l, _ := p.Batches()

@@ -99,7 +99,8 @@ func (s *mmsgSender) send(msgs []message) (int, error) {
 // sendmmsg sends the first s.n messages without blocking, and sets s.n and s.errno.
 func (s *mmsgSender) sendmmsg(fd uintptr) {
 	for {
-		n, _, errno := unix.Syscall6(unix.SYS_SENDMMSG, fd, uintptr(unsafe.Pointer(&s.ms[0])), uintptr(s.n), unix.MSG_DONTWAIT, 0, 0)
+		n, _, errno := unix.Syscall6(unix.SYS_SENDMMSG, fd, uintptr(unsafe.Pointer(&s.ms[0])), uintptr(s.n),
+			unix.MSG_DONTWAIT, 0, 0)
 		if errno != unix.EINTR {
 			s.n, s.errno = int(n), errno
 			return

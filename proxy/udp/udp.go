@@ -16,8 +16,8 @@ import (
 // MaxPayload is the largest UDP payload, in bytes, that crosses Ethernet over IPv4 without fragmentation.
 const MaxPayload = 1472
 
-// spareSockets is the number of sockets that OpenSendSockets opens to drain the backlog, and spareBuffer the send buffer that
-// each requests. Together they queue no more in the kernel than one socket of BufferSize.
+// spareSockets is the number of sockets that OpenSendSockets opens to drain the backlog, and spareBuffer the send
+// buffer that each requests. Together they queue no more in the kernel than one socket of BufferSize.
 const (
 	spareSockets = 32
 	spareBuffer  = BufferSize / spareSockets
@@ -75,8 +75,9 @@ func listenOne(inherited *inherit.State, a net.UDPAddr) (*net.UDPConn, error) {
 	return c, nil
 }
 
-// OpenSendSockets prepares a pair that serves many viewers. On Linux it opens send-only sockets on the RTP port: one that costs
-// less per datagram than RTP, and spares that keep a slow destination from delaying the others. Call it before Batches.
+// OpenSendSockets prepares a pair that serves many viewers. On Linux it opens send-only sockets on the RTP port: one
+// that costs less per datagram than RTP, and spares that keep a slow destination from delaying the others. Call it
+// before Batches.
 func (p *Pair) OpenSendSockets() {
 	p.sendOnly, _ = openSendSocket(p.RTP, BufferSize, false) // without it, RTP sends
 	for p.sendOnly != nil && len(p.spares) < spareSockets {

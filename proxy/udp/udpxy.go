@@ -28,7 +28,8 @@ func ParseUDPXYPath(path string) (canonical string, lc ListenConfig, ok bool) {
 	}
 	canonical, lc.At = "/udp/"+at.String(), at
 	if from != "" {
-		if lc.From, err = netip.ParseAddr(from); err != nil || lc.From.Is4() != at.Addr().Is4() || lc.From.IsMulticast() || lc.From.Is4In6() || lc.From.Zone() != "" {
+		if lc.From, err = netip.ParseAddr(from); err != nil || lc.From.Is4() != at.Addr().Is4() ||
+			lc.From.IsMulticast() || lc.From.Is4In6() || lc.From.Zone() != "" {
 			return "", lc, false
 		}
 		canonical = "/udp/" + lc.From.String() + "@" + at.String()

@@ -38,7 +38,8 @@ func FuzzReader(f *testing.F) {
 			}
 			end := len(data) - in.Len() - br.Buffered()
 			raw := rawOf(m)
-			if skipped, _ := strings.CutSuffix(string(data[at:end]), raw); strings.Trim(skipped, "\r\n") != "" || len(skipped)+len(raw) != end-at {
+			if skipped, _ := strings.CutSuffix(string(data[at:end]), raw); strings.Trim(skipped, "\r\n") != "" ||
+				len(skipped)+len(raw) != end-at {
 				t.Fatalf("%q was read as %q", data[at:end], raw)
 			}
 			at = end

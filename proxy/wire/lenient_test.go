@@ -28,7 +28,8 @@ func TestLenientReader(t *testing.T) {
 	f("RTSP/1.0 200 OK\r\nCSeq : 1 \r\n\r\n", ok)
 	f("RTSP/1.0 200 OK\r\nCSeq: 1\r\nA: b\x00\x1b\r\n\r\n", ok+"|A=b")
 	f("RTSP/1.0 200 OK\r\nCSeq: 1\r\nA:\r\n b\r\n\r\n", ok+"|A=b")
-	f("RTSP/1.0 200 OK\r\nCSeq: 1\r\nContent-Length: 2 bytes\r\nContent-length: 2\r\n\r\nab", ok+`|Content-Length=2|"ab"`)
+	f("RTSP/1.0 200 OK\r\nCSeq: 1\r\nContent-Length: 2 bytes\r\nContent-length: 2\r\n\r\nab",
+		ok+`|Content-Length=2|"ab"`)
 	f("RTSP/1.0 200 OK\r\nCSeq: 1\r\nContent-Length:\r\n\r\n", ok)
 	// long body
 	f("RTSP/1.0 200 OK\r\nContent-Length: 2\r\n\r\nabcd\r\nRTSP/1.0 200 OK\r\nCSeq: 1\r\n\r\n$\x01\x00\x01x",

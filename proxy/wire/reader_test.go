@@ -37,7 +37,9 @@ func formatMessage(m any) string {
 func TestReaderAccepts(t *testing.T) {
 	f := func(in, want string) {
 		t.Helper()
-		for name, r := range map[string]io.Reader{"whole": strings.NewReader(in), "byte by byte": iotest.OneByteReader(strings.NewReader(in))} {
+		for name, r := range map[string]io.Reader{
+			"whole": strings.NewReader(in), "byte by byte": iotest.OneByteReader(strings.NewReader(in)),
+		} {
 			m, err := NewReader(bufio.NewReaderSize(r, 16)).Next()
 			if got := formatMessage(m); err != nil || got != want {
 				t.Errorf("%.80q, %s: %q, %v, want %q", in, name, got, err, want)
@@ -173,8 +175,11 @@ func TestReaderPassesOnErrors(t *testing.T) {
 }
 
 func TestReaderMixedMessages(t *testing.T) {
-	r := reader("PLAY * RTSP/1.0\r\nCSeq: 4\r\n\r\n$\x00\x00\x04long$\x01\x00\x01s\r\nRTSP/1.0 200 OK\r\nContent-Length: 1\r\n\r\n$$\x02\x00\x00")
-	for _, want := range []string{"PLAY * RTSP/1.0|CSeq=4", `$0 "long"`, `$1 "s"`, `RTSP/1.0 200 OK|Content-Length=1|"$"`, `$2 ""`} {
+	r := reader("PLAY * RTSP/1.0\r\nCSeq: 4\r\n\r\n$\x00\x00\x04long$\x01\x00\x01s\r\nRTSP/1.0 200 " +
+		"OK\r\nContent-Length: 1\r\n\r\n$$\x02\x00\x00")
+	for _, want := range []string{
+		"PLAY * RTSP/1.0|CSeq=4", `$0 "long"`, `$1 "s"`, `RTSP/1.0 200 OK|Content-Length=1|"$"`, `$2 ""`,
+	} {
 		if m, err := r.Next(); err != nil || formatMessage(m) != want {
 			t.Errorf("message = %q, %v, want %q", formatMessage(m), err, want)
 		}
