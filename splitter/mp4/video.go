@@ -2,81 +2,50 @@ package mp4
 
 import (
 	"fmt"
-	"math/bits"
-
-	"github.com/bluenviron/mediacommon/v2/pkg/codecs/h264"
 
 	"weir/splitter/frames"
 )
 
-// formOf is how pictures are declared of which parameter sets say something.
-func formOf(l *frames.VideoParams, rate int) *form {
-	f := &form{kind: "vide", rate: rate, width: l.Width, high: l.High}
-	if l.H265 != nil {
-		f.h265(l)
-	} else {
-		f.h264(l)
-	}
-	return f
+// pictures is the track of pictures.
+type pictures struct {
+	*frames.VideoDepacketizer
+	track int
+	look  *frames.VideoParams // what the head is of; nil before the first picture
 }
 
-// h264 writes an avcC (ISO/IEC 14496-15 §5.3.3).
-func (f *form) h264(l *frames.VideoParams) {
-	s, p := l.SetsOfType(7), l.SetsOfType(8)
-	about := s[0][1:4] // profile, constraints, level
-	f.codec = fmt.Sprintf("avc1.%X", about)
-	config := append([]byte{1, about[0], about[1], about[2], 0xff, 0xe0 | byte(len(s))}, lengths(s)...)
-	config = append(append(config, byte(len(p))), lengths(p)...)
-	if about[0] != 66 && about[0] != 77 && about[0] != 88 {
-		sps := l.H264
-		config = append(config, 0xfc|byte(sps.ChromaFormatIdc), 0xf8|byte(sps.BitDepthLumaMinus8), 0xf8|byte(sps.BitDepthChromaMinus8), 0)
+// picture takes a packet of pictures.
+func (p *Packager) picture(pkt []byte) {
+	v := p.video
+	f := v.Depacketize(pkt)
+	if f != nil {
+		p.show(f)
 	}
-	f.entry = f.picture("avc1", box("avcC", config))
+	if v.On && p.audio != nil && !p.audio.on {
+		p.audio.begin(v.At, v.Rate)
+	}
 }
 
-// h265 writes an hvcC (ISO/IEC 14496-15 §8.3.3).
-func (f *form) h265(l *frames.VideoParams) {
-	sps, plain := l.H265, h264.EmulationPreventionRemove(l.SetsOfType(33)[0])
-	about := plain[3:15] // profile, what it is compatible with, constraints, level
-	f.codec = h265Codec(about)
-	config := append([]byte{1}, about...)
-	config = append(config, 0xf0, 0, 0xfc, 0xfc|byte(sps.ChromaFormatIdc), 0xf8|byte(sps.BitDepthLumaMinus8), 0xf8|byte(sps.BitDepthChromaMinus8),
-		0, 0, (sps.MaxSubLayersMinus1+1)<<3|plain[2]&1<<2|3, 3)
-	for _, kind := range []byte{32, 33, 34} {
-		of := l.SetsOfType(kind)
-		config = append(be16(append(config, 0x80|kind), len(of)), lengths(of)...)
+// renew makes a head of the parameter sets that a picture comes with.
+func (p *Packager) renew(l *frames.VideoParams) {
+	p.video.look = l
+	forms := []*form{formOf(l, p.video.Rate)}
+	if p.audio != nil {
+		forms = append(forms, &p.audio.form)
 	}
-	f.entry = f.picture("hvc1", box("hvcC", config))
+	if p.head = newHead(forms); p.unheard != "" {
+		p.head.Type += fmt.Sprintf("; unheard=%q", p.unheard)
+	}
 }
 
-// h265Codec names a profile as browsers want it (ISO/IEC 14496-15 §E.3).
-func h265Codec(about []byte) string {
-	compatible := uint32(about[1])<<24 | uint32(about[2])<<16 | uint32(about[3])<<8 | uint32(about[4])
-	tier := "L"
-	if about[0]&0x20 != 0 {
-		tier = "H"
+// show makes a fragment of a picture.
+func (p *Packager) show(f *frames.AccessUnit) {
+	if f.Look != p.video.look {
+		p.renew(f.Look)
 	}
-	name := fmt.Sprintf("hvc1.%s%d.%X.%s%d", []string{"", "A", "B", "C"}[about[0]>>6], about[0]&31, bits.Reverse32(compatible), tier, about[11])
-	constraints := about[5:11]
-	for len(constraints) > 0 && constraints[len(constraints)-1] == 0 {
-		constraints = constraints[:len(constraints)-1]
+	runs := []run{{1, f.Decoded, []sample{{f.Data, int(f.Lasts), int(f.Shown - f.Decoded), f.Key}}}}
+	if a := p.audio; a != nil {
+		a.fill(f.Shown+f.Lasts, p.video.Rate)
+		runs = a.take(runs, 2)
 	}
-	for _, c := range constraints {
-		name += fmt.Sprintf(".%X", c)
-	}
-	return name
-}
-
-// picture is a sample entry (ISO/IEC 14496-12 §12.1.3).
-func (f *form) picture(kind string, config []byte) []byte {
-	return box(kind, halves(0, 0, 0, 1), make([]byte, 16), halves(f.width, f.high), words(72<<16, 72<<16, 0), halves(1),
-		make([]byte, 32), halves(24, 0xffff), config)
-}
-
-// lengths writes sets behind their lengths.
-func lengths(sets [][]byte) (b []byte) {
-	for _, s := range sets {
-		b = append(be16(b, len(s)), s...)
-	}
-	return b
+	p.append(runs, f.Key, f.Away)
 }

@@ -8,11 +8,11 @@ import (
 )
 
 var (
-	//go:embed film.html
+	//go:embed vod.html
 	filmHTML string
-	//go:embed film.js
+	//go:embed vod_file.js
 	filmJS string
-	//go:embed segments.js
+	//go:embed vod_playlist.js
 	segmentsJS string
 
 	filmPage = parse(filmHTML)
