@@ -6,15 +6,15 @@ import (
 	"testing/synctest"
 )
 
-type piece struct {
-	Link[piece]
+type item struct {
+	Link[item]
 	n int
 }
 
 // Whoever waits gets what comes, and all get the same, up to the end.
 func TestChain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		first := &piece{Link: New[piece]()}
+		first := &item{Link: New[item]()}
 		sums := make(chan int)
 		for range 3 {
 			go func() {
@@ -31,7 +31,7 @@ func TestChain(t *testing.T) {
 		}
 		tail := first
 		for n := range 5 {
-			next := &piece{New[piece](), n}
+			next := &item{New[item](), n}
 			tail.Add(next)
 			tail = next
 		}

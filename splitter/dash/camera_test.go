@@ -13,20 +13,20 @@ import (
 )
 
 const (
-	pictureSets = "Z0LAKNkAeAIn5YQAAAMABAAAAwDwPGDJIA==,aMuDyyA=" // 1920x1080
-	otherSets   = "Z2QADKw7ULBLQgAAAwACAAADAD0I,aO48gA=="         // 352x288
-	description = "v=0\r\nm=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\na=fmtp:96 sprop-parameter-sets=" + pictureSets + "\r\n" +
+	sets1080p   = "Z0LAKNkAeAIn5YQAAAMABAAAAwDwPGDJIA==,aMuDyyA=" // 1920x1080
+	setsCIF     = "Z2QADKw7ULBLQgAAAwACAAADAD0I,aO48gA=="         // 352x288
+	description = "v=0\r\nm=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\na=fmtp:96 sprop-parameter-sets=" + sets1080p + "\r\n" +
 		"m=audio 0 RTP/AVP 97\r\na=rtpmap:97 MPEG4-GENERIC/48000/2\r\na=fmtp:97 sizelength=13;indexlength=3;indexdeltalength=3;config=1190\r\n"
 )
 
 // A camera has a key frame each second, 25 pictures a second, and sound, by a clock that may be fast.
 type camera struct {
-	fast     float64 // clock of the camera
-	pictures int
-	frames   int // of sound
-	away     time.Duration
-	sets     [][]byte // go out with the next key frame
-	packets  []packet
+	skew        float64 // clock of the camera
+	videoFrames int
+	audioFrames int // of sound
+	outage      time.Duration
+	sets        [][]byte // go out with the next key frame
+	packets     []packet
 }
 
 type packet struct {
@@ -35,24 +35,24 @@ type packet struct {
 }
 
 // media is the time of the camera after so many seconds.
-func (c *camera) media(seconds float64, rate int) uint32 {
-	return uint32((seconds + c.away.Seconds()) * (1 + c.fast) * float64(rate))
+func (c *camera) timestamp(seconds float64, rate int) uint32 {
+	return uint32((seconds + c.outage.Seconds()) * (1 + c.skew) * float64(rate))
 }
 
 // next sends another picture, and the sound until then.
 func (c *camera) next() {
-	at := float64(c.pictures) / 25
+	at := float64(c.videoFrames) / 25
 	kind, marker := byte(0x41), byte(0x80)
-	if c.pictures%25 == 0 {
+	if c.videoFrames%25 == 0 {
 		kind = 0x65
 		for _, set := range c.sets {
-			c.send(0, 0, c.media(at, 90000), set)
+			c.send(0, 0, c.timestamp(at, 90000), set)
 		}
 		c.sets = nil
 	}
-	c.send(0, marker, c.media(at, 90000), append([]byte{kind, 0x88}, make([]byte, 5000)...))
-	for c.pictures++; float64(c.frames)*1024/48000 < at; c.frames++ {
-		c.send(1, marker, c.media(float64(c.frames)*1024/48000, 48000), append([]byte{0, 16, 100 >> 5, 100 << 3 & 0xff}, make([]byte, 100)...))
+	c.send(0, marker, c.timestamp(at, 90000), append([]byte{kind, 0x88}, make([]byte, 5000)...))
+	for c.videoFrames++; float64(c.audioFrames)*1024/48000 < at; c.audioFrames++ {
+		c.send(1, marker, c.timestamp(float64(c.audioFrames)*1024/48000, 48000), append([]byte{0, 16, 100 >> 5, 100 << 3 & 0xff}, make([]byte, 100)...))
 	}
 }
 
@@ -82,31 +82,31 @@ func (c *camera) Align(ts uint32, from, to int) uint32 {
 func (c *camera) Date(uint32, int) time.Time { return time.Unix(0, 0) }
 
 // A flow is what a camera sends, as it comes.
-type flow struct {
+type pipeline struct {
 	*camera
-	made *mp4.Packager
-	last *mp4.Fragment
-	list *hls.Muxer
+	packager *mp4.Packager
+	last     *mp4.Fragment
+	muxer    *hls.Muxer
 }
 
-func newFlow(t testing.TB, c *camera) *flow {
+func newPipeline(t testing.TB, c *camera) *pipeline {
 	t.Helper()
 	s, err := sdp.Parse([]byte(description))
 	proxytest.Must(t, err)
 	made, err := mp4.New(c, slices.Clone(s.Media))
 	proxytest.Must(t, err)
-	return &flow{c, made, made.Newest(), hls.New(hls.Options{Date: made.Date})}
+	return &pipeline{c, made, made.Newest(), hls.New(hls.Options{Date: made.Date})}
 }
 
 // run lets the time pass of so many pictures.
-func (f *flow) run(pictures int) {
+func (f *pipeline) run(pictures int) {
 	for range pictures {
 		f.next()
 		time.Sleep(40 * time.Millisecond)
-		f.made.Work(1 << 20)
+		f.packager.Work(1 << 20)
 		for next := f.last.After(); next != nil; next = next.After() {
 			f.last = next
-			f.list.Add(next)
+			f.muxer.Add(next)
 		}
 	}
 }

@@ -25,16 +25,16 @@ type mpd struct {
 	Depth  string `xml:"timeShiftBufferDepth,attr"`
 	Delay  string `xml:"suggestedPresentationDelay,attr"`
 	Period []struct {
-		ID    string `xml:"id,attr"`
-		Start string `xml:"start,attr"`
-		Sets  []set  `xml:"AdaptationSet"`
+		ID    string          `xml:"id,attr"`
+		Start string          `xml:"start,attr"`
+		Sets  []adaptationSet `xml:"AdaptationSet"`
 	}
 	UTCTiming struct {
 		Value time.Time `xml:"value,attr"`
 	}
 }
 
-type set struct {
+type adaptationSet struct {
 	Type     string `xml:"contentType,attr"`
 	Template struct {
 		Rate   int64  `xml:"timescale,attr"`
@@ -61,15 +61,15 @@ func seconds(t testing.TB, s string) time.Duration {
 
 // A player reads each manifest as strict ones do, and remembers the last one.
 type player struct {
-	t     testing.TB
-	l     *Muxer
-	seen  map[string]string // files that have been fetched
-	needs map[string]string // of each track, by its period
-	edge  time.Duration     // how far the newest picture is behind the clock
+	t       testing.TB
+	l       *Muxer
+	seen    map[string]string // files that have been fetched
+	attrs   map[string]string // of each track, by its period
+	latency time.Duration     // how far the newest picture is behind the clock
 }
 
-func newPlayer(t testing.TB, l *Muxer) *player {
-	return &player{t: t, l: l, seen: map[string]string{}, needs: map[string]string{}}
+func newPlayer(t testing.TB, mux *Muxer) *player {
+	return &player{t: t, l: mux, seen: map[string]string{}, attrs: map[string]string{}}
 }
 
 func (p *player) reload() (m mpd) {
@@ -84,10 +84,10 @@ func (p *player) reload() (m mpd) {
 	for _, period := range m.Period {
 		for _, s := range period.Sets {
 			key := period.ID + s.Type
-			if needs := fmt.Sprint(s.Needs, period.Start, s.Template.Init); p.needs[key] == "" {
-				p.needs[key] = needs
-			} else if p.needs[key] != needs {
-				t.Errorf("%s was %s, and is %s now", key, p.needs[key], needs)
+			if attrs := fmt.Sprint(s.Needs, period.Start, s.Template.Init); p.attrs[key] == "" {
+				p.attrs[key] = attrs
+			} else if p.attrs[key] != attrs {
+				t.Errorf("%s was %s, and is %s now", key, p.attrs[key], attrs)
 			}
 			if off := seconds(t, period.Start) - time.Duration(float64(s.Template.Offset)/float64(s.Template.Rate)*1e9); off.Abs() > time.Millisecond {
 				t.Errorf("the clock of %s is off by %v", key, off)
@@ -100,7 +100,7 @@ func (p *player) reload() (m mpd) {
 }
 
 // segments checks that each is where the manifest has it.
-func (p *player) segments(s *set) {
+func (p *player) segments(s *adaptationSet) {
 	p.t.Helper()
 	for _, at := range s.Template.S {
 		file := p.fetch(strings.Replace(s.Template.Media, "$Time$", fmt.Sprint(at.T), 1))
@@ -110,15 +110,15 @@ func (p *player) segments(s *set) {
 		var parts fmp4.Parts
 		proxytest.Must(p.t, parts.Unmarshal([]byte(file)))
 		track := parts[0].Tracks[0]
-		var lasts int64
+		var duration int64
 		for _, x := range track.Samples {
-			lasts += int64(x.Duration)
+			duration += int64(x.Duration)
 		}
-		if len(parts) != 1 || len(parts[0].Tracks) != 1 || int64(track.BaseTime) != at.T || lasts != at.D {
-			p.t.Errorf("%s at %d for %d has %d tracks, at %d for %d", s.Type, at.T, at.D, len(parts[0].Tracks), track.BaseTime, lasts)
+		if len(parts) != 1 || len(parts[0].Tracks) != 1 || int64(track.BaseTime) != at.T || duration != at.D {
+			p.t.Errorf("%s at %d for %d has %d tracks, at %d for %d", s.Type, at.T, at.D, len(parts[0].Tracks), track.BaseTime, duration)
 		}
 		end := time.Unix((at.T+at.D)/s.Template.Rate, (at.T+at.D)%s.Template.Rate*1e9/s.Template.Rate)
-		p.edge = time.Since(end)
+		p.latency = time.Since(end)
 	}
 }
 
@@ -145,8 +145,8 @@ func (p *player) fetch(name string) string {
 func TestManifest(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		f := newFlow(t, &camera{})
-		p := newPlayer(t, New(f.list, ""))
+		f := newPipeline(t, &camera{})
+		p := newPlayer(t, New(f.muxer, ""))
 		f.run(25*4 + 3)
 		m := p.reload()
 		video := fmt.Sprint(m.Period[0].Sets[0].Needs)
@@ -163,8 +163,8 @@ func TestManifest(t *testing.T) {
 		}
 		for range 60 {
 			f.run(17)
-			if m = p.reload(); p.edge < -50*time.Millisecond || p.edge > 2100*time.Millisecond {
-				t.Errorf("the last segment ended %v ago", p.edge)
+			if m = p.reload(); p.latency < -50*time.Millisecond || p.latency > 2100*time.Millisecond {
+				t.Errorf("the last segment ended %v ago", p.latency)
 			}
 		}
 		if n := len(m.Period[0].Sets[1].Template.S); n != 7 || len(m.Period) != 1 {
@@ -186,8 +186,8 @@ func TestManifest(t *testing.T) {
 			t.Error("nobody is told that the segment to come is there")
 		}
 
-		f.run(25 - f.pictures%25)
-		f.away += 5 * time.Second // the source is away
+		f.run(25 - f.videoFrames%25)
+		f.outage += 5 * time.Second // the source is away
 		time.Sleep(5 * time.Second)
 		f.run(25*3 + 3)
 		if m = p.reload(); len(m.Period) != 1 {
@@ -203,7 +203,7 @@ func TestManifest(t *testing.T) {
 			t.Errorf("%d gaps, want one", gaps)
 		}
 
-		for _, text := range strings.Split(otherSets, ",") { // another source
+		for _, text := range strings.Split(setsCIF, ",") { // another source
 			set, err := base64.StdEncoding.DecodeString(text)
 			proxytest.Must(t, err)
 			f.sets = append(f.sets, set)
@@ -220,16 +220,16 @@ func TestManifest(t *testing.T) {
 			t.Errorf("the period that has left the window: %+v", m.Period)
 		}
 
-		another := New(f.list, "a=1&b=$")
+		another := New(f.muxer, "a=1&b=$")
 		if a, err := another.Manifest(t.Context()); err != nil || !strings.Contains(string(a.Pieces[0]), "$Time$.m4s?a=1&amp;b=$$\"") {
 			t.Errorf("the query of the stream is missing:\n%s", a.Pieces[0])
 		}
-		for _, name := range []string{"weir_dash_0_0_init_0.mp4", p.l.name(2, "init") + "1.mp4", p.l.name(-1, "seg") + "1.m4s", p.l.name(0, "seg") + "x", p.l.name(0, "x") + "1"} {
+		for _, name := range []string{"weir_dash_0_0_init_0.mp4", p.l.filePrefix(2, "init") + "1.mp4", p.l.filePrefix(-1, "seg") + "1.m4s", p.l.filePrefix(0, "seg") + "x", p.l.filePrefix(0, "x") + "1"} {
 			if _, err := p.l.Get(t.Context(), name); !errors.Is(err, hls.ErrNotFound) {
 				t.Errorf("%s: %v, want %v", name, err, hls.ErrNotFound)
 			}
 		}
-		f.list.Close()
+		f.muxer.Close()
 	})
 }
 
@@ -238,17 +238,17 @@ func TestDrift(t *testing.T) {
 	t.Parallel()
 	for _, fast := range []float64{0.001, -0.001} {
 		synctest.Test(t, func(t *testing.T) {
-			f := newFlow(t, &camera{fast: fast})
-			p := newPlayer(t, New(f.list, ""))
+			f := newPipeline(t, &camera{skew: fast})
+			p := newPlayer(t, New(f.muxer, ""))
 			f.run(25 * 10)
 			p.reload()
-			for began, i := p.edge, 0; i < 20; i++ { // it is off by 200 ms then
+			for began, i := p.latency, 0; i < 20; i++ { // it is off by 200 ms then
 				f.run(25 * 10)
-				if p.reload(); (p.edge - began).Abs() > 50*time.Millisecond {
-					t.Fatalf("after %d s the last segment ended %v ago, and %v at first", f.pictures/25, p.edge, began)
+				if p.reload(); (p.latency - began).Abs() > 50*time.Millisecond {
+					t.Fatalf("after %d s the last segment ended %v ago, and %v at first", f.videoFrames/25, p.latency, began)
 				}
 			}
-			f.list.Close()
+			f.muxer.Close()
 		})
 	}
 }

@@ -15,15 +15,15 @@ import (
 
 // A period is the time of one head. What manifests say of it does not change.
 type period struct {
-	inits  int
-	id     string
-	start  time.Duration // since 1970
-	tracks []string      // what each needs, as attributes
+	initNumber int
+	id         string
+	start      time.Duration // since 1970
+	attributes []string      // what each needs, as attributes
 }
 
 // write makes a manifest of segments, up to what changes with each answer.
-func (l *Muxer) write(all []hls.Segment) []byte {
-	target := l.from.TargetDuration().Seconds()
+func (mux *Muxer) render(all []hls.Segment) []byte {
+	target := mux.source.TargetDuration().Seconds()
 	var window, longest time.Duration
 	for i := range all {
 		window += all[i].Lasts
@@ -35,68 +35,68 @@ func (l *Muxer) write(all []hls.Segment) []byte {
 	fmt.Fprintf(&b, `<MPD xmlns="urn:mpeg:dash:schema:mpd:2011" profiles="urn:mpeg:dash:profile:isoff-live:2011" type="dynamic"`+
 		` availabilityStartTime="1970-01-01T00:00:00Z" publishTime="%s" minimumUpdatePeriod="PT%.3gS" timeShiftBufferDepth="PT%.3fS"`+
 		` suggestedPresentationDelay="PT%.3gS" minBufferTime="PT%.3gS" maxSegmentDuration="PT%.3fS">`+"\n",
-		date(time.Now()), target/2, max(window.Seconds(), 7*target), 2*target+1, target, longest.Seconds())
-	var of []*period
+		formatTime(time.Now()), target/2, max(window.Seconds(), 7*target), 2*target+1, target, longest.Seconds())
+	var periods []*period
 	for from := 0; from < len(all); {
 		to := from + 1
 		for to < len(all) && all[to].Inits == all[from].Inits {
 			to++
 		}
-		p := l.period(all[from:to])
-		of = append(of, p)
-		l.list(&b, p, all[from:to])
+		p := mux.period(all[from:to])
+		periods = append(periods, p)
+		mux.writePeriod(&b, p, all[from:to])
 		from = to
 	}
-	l.periods = of
+	mux.periods = periods
 	return []byte(b.String())
 }
 
 // ending has the time for players whose clock is wrong.
-func ending() []byte {
-	return []byte(`<UTCTiming schemeIdUri="urn:mpeg:dash:utc:direct:2014" value="` + date(time.Now()) + "\"/>\n</MPD>\n")
+func manifestFooter() []byte {
+	return []byte(`<UTCTiming schemeIdUri="urn:mpeg:dash:utc:direct:2014" value="` + formatTime(time.Now()) + "\"/>\n</MPD>\n")
 }
 
-func date(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.000Z") }
+func formatTime(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.000Z") }
 
 // period returns the one that segments are of. The first one of all begins in 1970, so that another packager of the
 // same pictures says the same.
-func (l *Muxer) period(all []hls.Segment) *period {
-	for _, p := range l.periods {
-		if p.inits == all[0].Inits {
+func (mux *Muxer) period(all []hls.Segment) *period {
+	for _, p := range mux.periods {
+		if p.initNumber == all[0].Inits {
 			return p
 		}
 	}
-	p := &period{inits: all[0].Inits, id: fmt.Sprintf("%08x", crc32.ChecksumIEEE(all[0].Head.Bytes))}
-	if len(l.periods) > 0 {
-		at, _, _ := place(&all[0], 0)
+	p := &period{initNumber: all[0].Inits, id: fmt.Sprintf("%08x", crc32.ChecksumIEEE(all[0].Head.Bytes))}
+	if len(mux.periods) > 0 {
+		at, _, _ := trackSpan(&all[0], 0)
 		p.start = rtp.Duration(at, all[0].Head.Tracks()[0].Rate).Truncate(time.Millisecond)
 		p.id += fmt.Sprintf("-%d", p.start/time.Millisecond)
 	}
 	for i := range all[0].Head.Tracks() {
-		p.tracks = append(p.tracks, needs(all, i))
+		p.attributes = append(p.attributes, representationAttrs(all, i))
 	}
 	return p
 }
 
 // needs is what a track takes, by the segments that there are: a quarter more than the most of them.
-func needs(all []hls.Segment, track int) string {
+func representationAttrs(all []hls.Segment, track int) string {
 	t := all[0].Head.Tracks()[track]
-	var most float64 // bits per second
+	var peak float64 // bits per second
 	var samples int
 	var length float64
 	for i := range all {
-		if _, lasts, _ := place(&all[i], track); lasts > 0 {
+		if _, duration, _ := trackSpan(&all[i], track); duration > 0 {
 			n, size := all[i].Tracks()[track].Size()
-			seconds := float64(lasts) / float64(t.Rate)
-			most = max(most, float64(8*size)/seconds)
+			seconds := float64(duration) / float64(t.Rate)
+			peak = max(peak, float64(8*size)/seconds)
 			samples, length = samples+n, length+seconds
 		}
 	}
-	about := fmt.Sprintf(`bandwidth="%d" codecs="%s"`, max(1, int(most*5/4)), t.Codec)
+	attrs := fmt.Sprintf(`bandwidth="%d" codecs="%s"`, max(1, int(peak*5/4)), t.Codec)
 	if t.Width == 0 {
-		return about + fmt.Sprintf(` audioSamplingRate="%d"`, t.Hertz)
+		return attrs + fmt.Sprintf(` audioSamplingRate="%d"`, t.Hertz)
 	}
-	return about + fmt.Sprintf(` width="%d" height="%d" frameRate="%s"`, t.Width, t.Height, frameRate(float64(samples)/length))
+	return attrs + fmt.Sprintf(` width="%d" height="%d" frameRate="%s"`, t.Width, t.Height, frameRate(float64(samples)/length))
 }
 
 // frameRate is a whole number, or a fraction where it is none.
@@ -108,7 +108,7 @@ func frameRate(rate float64) string {
 }
 
 // list writes a period with what segments have of each track.
-func (l *Muxer) list(b *strings.Builder, p *period, all []hls.Segment) {
+func (mux *Muxer) writePeriod(b *strings.Builder, p *period, all []hls.Segment) {
 	fmt.Fprintf(b, "<Period id=\"%s\" start=\"PT%.3fS\">\n", p.id, p.start.Seconds())
 	for i, t := range all[0].Head.Tracks() {
 		kind, channels := "video", ""
@@ -118,23 +118,23 @@ func (l *Muxer) list(b *strings.Builder, p *period, all []hls.Segment) {
 		}
 		fmt.Fprintf(b, `<AdaptationSet id="%d" contentType="%s" mimeType="%s/mp4" segmentAlignment="true" startWithSAP="1">`+"\n", i, kind, kind)
 		fmt.Fprintf(b, `<SegmentTemplate timescale="%d" presentationTimeOffset="%d" initialization="%s%d.mp4%s" media="%s$Time$.m4s%s"><SegmentTimeline>`+"\n",
-			t.Rate, codec.Ticks(p.start, t.Rate), l.name(i, "init"), p.inits, l.more(), l.name(i, "seg"), l.more())
+			t.Rate, codec.Ticks(p.start, t.Rate), mux.filePrefix(i, "init"), p.initNumber, mux.escapedQuery(), mux.filePrefix(i, "seg"), mux.escapedQuery())
 		for k := range all {
-			if at, lasts, _ := place(&all[k], i); lasts > 0 {
-				fmt.Fprintf(b, "<S t=\"%d\" d=\"%d\"/>\n", at, lasts)
+			if at, duration, _ := trackSpan(&all[k], i); duration > 0 {
+				fmt.Fprintf(b, "<S t=\"%d\" d=\"%d\"/>\n", at, duration)
 			}
 		}
-		fmt.Fprintf(b, "</SegmentTimeline></SegmentTemplate>\n<Representation id=\"%s\" %s>%s</Representation>\n</AdaptationSet>\n", kind, p.tracks[i], channels)
+		fmt.Fprintf(b, "</SegmentTimeline></SegmentTemplate>\n<Representation id=\"%s\" %s>%s</Representation>\n</AdaptationSet>\n", kind, p.attributes[i], channels)
 	}
 	b.WriteString("</Period>\n")
 }
 
 // more is the query as it stands in an attribute of a template.
-func (l *Muxer) more() string {
-	if l.query == "" {
+func (mux *Muxer) escapedQuery() string {
+	if mux.query == "" {
 		return ""
 	}
 	var b strings.Builder
-	xml.EscapeText(&b, []byte("?"+strings.ReplaceAll(l.query, "$", "$$"))) //nolint:errcheck // it has room
+	xml.EscapeText(&b, []byte("?"+strings.ReplaceAll(mux.query, "$", "$$"))) //nolint:errcheck // it has room
 	return b.String()
 }

@@ -75,14 +75,14 @@ func TestFanoutAllocations(t *testing.T) {
 // A reader that falls behind a stream without keyframes gives up its position, so that the ring can be collected.
 func TestSlowReaderIsBoundedWithoutKeyframes(t *testing.T) {
 	c, now := newCamera(t, avSDP), time.Now()
-	c.source(now)
+	c.newEpoch(now)
 	c.Picture(true, 1, now)
 	r := c.NewReader()
 	r.Ready()
-	for range 2 * maxGroup / 50_000 {
+	for range 2 * maxGOPBytes / 50_000 {
 		c.Picture(false, 50, now)
-		if r.CatchUp(); r.Ready() && c.ring.head.Load().offset()-r.at.offset() > maxGroup {
-			t.Fatalf("the reader is over %d bytes behind", maxGroup)
+		if r.CatchUp(); r.Ready() && c.ring.head.Load().offset()-r.at.offset() > maxGOPBytes {
+			t.Fatalf("the reader is over %d bytes behind", maxGOPBytes)
 		}
 	}
 }

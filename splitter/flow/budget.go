@@ -3,7 +3,7 @@ package flow
 import "sync/atomic"
 
 // MinPast is the least bound of a budget, in bytes: twice what one ring may keep.
-const MinCacheBytes = 2 * maxGroup
+const MinCacheBytes = 2 * maxGOPBytes
 
 // A budget bounds what all rings of an edge keep for viewers who are yet to come.
 // A ring that nobody watches gives up what it keeps before one that is watched,
@@ -17,22 +17,22 @@ type budget struct {
 }
 
 // spend notes that a ring now keeps size bytes, and reports whether it may.
-func (b *budget) spend(r *ring, size int64) bool {
+func (b *budget) reserve(r *ring, size int64) bool {
 	if b == nil {
 		return true
 	}
 	switch {
-	case r.held == 0 && size > 0:
+	case r.reserved == 0 && size > 0:
 		b.rings.Add(1)
-	case r.held > 0 && size == 0:
+	case r.reserved > 0 && size == 0:
 		b.rings.Add(-1)
 	}
-	used := b.used.Add(size - r.held)
-	r.held = size
+	used := b.used.Add(size - r.reserved)
+	r.reserved = size
 	if b.max == 0 || size == 0 || used <= b.max-b.max/8 {
 		return true
 	}
-	if r.watched == nil || r.watched() {
+	if r.hasReceivers == nil || r.hasReceivers() {
 		// Those that are not watched are first, and come to it within a burst.
 		if used <= b.max || size < b.max/max(b.rings.Load(), 1) {
 			return true
@@ -43,6 +43,6 @@ func (b *budget) spend(r *ring, size int64) bool {
 }
 
 // affords reports whether a ring may keep size bytes of which it could do without some: a quarter is left to the others.
-func (b *budget) affords(r *ring, size int64) bool {
-	return b == nil || b.max == 0 || b.used.Load()-r.held+size <= b.max-b.max/4
+func (b *budget) canAfford(r *ring, size int64) bool {
+	return b == nil || b.max == 0 || b.used.Load()-r.reserved+size <= b.max-b.max/4
 }

@@ -9,48 +9,48 @@ import (
 // What ends a burst, besides the end of a leading picture. Every burst is one write for each viewer, and only the
 // number of writes matters.
 const (
-	maxBurst  = 64 << 10               // bytes
-	maxHold   = 100 * time.Millisecond // a packet waits at most
-	audioHold = 40 * time.Millisecond  // with no video to ride along with
-	firstHold = 50 * time.Millisecond  // before the frame interval is known
+	maxBurst       = 64 << 10               // bytes
+	maxHoldDelay   = 100 * time.Millisecond // a packet waits at most
+	audioHoldDelay = 40 * time.Millisecond  // with no video to ride along with
+	firstHoldDelay = 50 * time.Millisecond  // before the frame interval is known
 )
 
 // A rhythm says for how long packets may wait for the end of a picture.
-type rhythm struct {
-	ended    time.Time     // when the last picture did
-	interval time.Duration // between pictures, smoothed
-	timer    *time.Timer   // publishes what no picture has; nil until first used
-	armed    bool
+type burstTimer struct {
+	lastFrame time.Time     // when the last picture did
+	interval  time.Duration // between pictures, smoothed
+	timer     *time.Timer   // publishes what no picture has; nil until first used
+	armed     bool
 }
 
 // beat notes the end of a picture.
-func (r *rhythm) beat(now time.Time) {
-	if d := now.Sub(r.ended); !r.ended.IsZero() && d < time.Second {
+func (r *burstTimer) noteFrame(now time.Time) {
+	if d := now.Sub(r.lastFrame); !r.lastFrame.IsZero() && d < time.Second {
 		if r.interval == 0 {
 			r.interval = d
 		}
 		r.interval += (d - r.interval) / 8
 	}
-	r.ended = now
+	r.lastFrame = now
 }
 
 // hold is how long a packet may wait.
-func (r *rhythm) hold(pictures bool) time.Duration {
+func (r *burstTimer) holdDelay(frameCount bool) time.Duration {
 	switch {
-	case !pictures:
-		return audioHold
+	case !frameCount:
+		return audioHoldDelay
 	case r.interval == 0:
-		return firstHold
+		return firstHoldDelay
 	}
-	return min(max(r.interval*5/4, 5*time.Millisecond), maxHold)
+	return min(max(r.interval*5/4, 5*time.Millisecond), maxHoldDelay)
 }
 
 // maybeFlush publishes at the end of a picture and when enough has gathered;
 // else a timer will. Audio waits for the video's burst.
 func (f *Flow) maybeFlush(i int, marker bool, now time.Time) {
 	b := &f.bursts
-	if i == f.lead.track && marker {
-		b.beat(now)
+	if i == f.video.track && marker {
+		b.noteFrame(now)
 		f.flush(now)
 		return
 	}
@@ -62,7 +62,7 @@ func (f *Flow) maybeFlush(i int, marker bool, now time.Time) {
 		return
 	}
 	b.armed = true
-	if d := b.hold(f.lead.track >= 0); b.timer == nil {
+	if d := b.holdDelay(f.video.track >= 0); b.timer == nil {
 		b.timer = time.AfterFunc(d, f.expire)
 	} else {
 		b.timer.Reset(d)
@@ -91,5 +91,5 @@ func (f *Flow) flush(now time.Time) {
 	f.maybeReport(now)
 	f.ring.publish(now)
 	f.publish()
-	f.passMoment()
+	f.resetFastStart()
 }

@@ -10,15 +10,15 @@ import (
 
 // Data whose time stamps stand still, or come after hours, does not tell what time it is:
 // pictures go on after an outage by as much as it was long, and reports stay.
-func TestDataTellsNoTime(t *testing.T) {
+func TestDataTrackDoesNotDriveClock(t *testing.T) {
 	t.Parallel()
 	// f plays so many pictures, each some seconds behind the last one.
-	f := func(what string, pictures, apart int, data func(n int, c *camera, now time.Time)) {
+	f := func(what string, frameCount, apart int, data func(n int, c *camera, now time.Time)) {
 		t.Helper()
 		c := newCamera(t, silentSDP)
 		now := time.Now()
-		c.source(now)
-		for n := range pictures {
+		c.newEpoch(now)
+		for n := range frameCount {
 			now = now.Add(time.Duration(apart) * time.Second)
 			c.TS[0] += uint32(apart*90000 - 3600)
 			c.SendFrame(true, 1, now)
@@ -27,12 +27,12 @@ func TestDataTellsNoTime(t *testing.T) {
 			data(n, c, now.Add(time.Millisecond))
 		}
 		_, had := c.tracks[0].num.Last()
-		off := c.clock.ties[0].off
+		off := c.clock.offsets[0].off
 		if off.Abs() > time.Minute {
 			t.Errorf("%s: reports are %v off the clock", what, off)
 		}
 		const gap = 10 * time.Second
-		c.again(now)
+		c.reconnect(now)
 		now = now.Add(gap)
 		c.SendAudio(now)
 		c.SendFrame(true, 1, now)
@@ -54,22 +54,22 @@ func TestDataTellsNoTime(t *testing.T) {
 
 // Sound that begins when the source has played for a day is where the pictures are, though
 // its clock has gone another way than ours.
-func TestLateSound(t *testing.T) {
+func TestLateAudioIsInSync(t *testing.T) {
 	t.Parallel()
 	const wrong = 1 + 100e-6
 	for _, late := range []time.Duration{time.Hour, 24 * time.Hour} {
 		c := newCamera(t, avSDP)
 		start, zero := time.Now(), time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
-		c.source(start)
-		step := func(at time.Duration, sound bool) {
-			said := time.Duration(float64(at) * wrong)
+		c.newEpoch(start)
+		step := func(at time.Duration, audio bool) {
+			reported := time.Duration(float64(at) * wrong)
 			for track, rate := range []float64{90000, 48000} {
-				if track > 0 && !sound {
+				if track > 0 && !audio {
 					break
 				}
-				c.TS[track] = uint32(int64(said.Seconds() * rate))
+				c.TS[track] = uint32(int64(reported.Seconds() * rate))
 				if at%(5*time.Second) == 0 {
-					c.SenderReport(track, rtp.NTP(zero.Add(said)), c.TS[track])
+					c.SenderReport(track, rtp.NTP(zero.Add(reported)), c.TS[track])
 				}
 				c.Send(track, start.Add(at), true, 0x65, 1)
 			}
@@ -93,11 +93,11 @@ func TestLateSound(t *testing.T) {
 }
 
 // Cameras learn what time it is while they play. Pictures and sound go on together then, however far their time stamps jump.
-func TestClockIsSet(t *testing.T) {
+func TestSourceClockJump(t *testing.T) {
 	f := func(by time.Duration) {
 		t.Helper()
 		c, now := newCamera(t, avSDP), time.Now()
-		c.source(now)
+		c.newEpoch(now)
 		play := func() {
 			for range 50 {
 				now = now.Add(40 * time.Millisecond)
@@ -124,10 +124,10 @@ func TestClockIsSet(t *testing.T) {
 }
 
 // Sound that pauses is left as it is, whether its time stamps go on or stand still.
-func TestSoundPauses(t *testing.T) {
+func TestAudioPauseKeepsTimestamps(t *testing.T) {
 	for _, counts := range []time.Duration{0, 50 * time.Minute} {
 		c, now := newCamera(t, avSDP), time.Now()
-		c.source(now)
+		c.newEpoch(now)
 		c.SendFrame(true, 1, now)
 		c.SendAudio(now)
 		_, had := c.tracks[1].num.Last()
@@ -140,10 +140,10 @@ func TestSoundPauses(t *testing.T) {
 }
 
 // Each picture track waits for a picture of its own that can be decoded.
-func TestGateOfASecondPicture(t *testing.T) {
-	c := newCamera(t, head+h264+strings.Replace(h264, "trackID=0", "trackID=1", 1))
+func TestSecondVideoTrackWaitsForKeyframe(t *testing.T) {
+	c := newCamera(t, sdpHeader+h264+strings.Replace(h264, "trackID=0", "trackID=1", 1))
 	now := time.Now()
-	at := c.ring.here()
+	at := c.ring.writePosition()
 	both := func(first, second byte) {
 		now = now.Add(40 * time.Millisecond)
 		for track, unit := range []byte{first, second} {
@@ -151,16 +151,16 @@ func TestGateOfASecondPicture(t *testing.T) {
 			c.Send(track, now, true, unit, 1)
 		}
 	}
-	c.source(now)
+	c.newEpoch(now)
 	both(0x65, 0x65)
-	c.again(now)
+	c.reconnect(now)
 	both(0x41, 0x41)
 	both(0x65, 0x41)
 	both(0x41, 0x65)
 	both(0x41, 0x41)
 	c.flushNow(now)
 	var got strings.Builder
-	for _, p := range seen(&at, 0, 2) {
+	for _, p := range readPackets(&at, 0, 2) {
 		got.WriteString(map[byte]string{0x65: "K", 0x41: "p"}[p.bytes[12]])
 		got.WriteByte('0' + p.ch/2)
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // A lifeOf is one track of one life of a source, as its packets arrive.
-type lifeOf struct {
+type simulatedTrack struct {
 	c    *mediaClock
 	t    *track
 	seq  uint16
@@ -20,8 +20,8 @@ type lifeOf struct {
 }
 
 // newLife makes a life with numbers of its own; some wrap around soon.
-func newLife(c *mediaClock, t *track, zero time.Time) *lifeOf {
-	l := &lifeOf{c: c, t: t, seq: uint16(rand.Uint32()), ts: rand.Uint32(), zero: zero}
+func newSimulatedTrack(c *mediaClock, t *track, zero time.Time) *simulatedTrack {
+	l := &simulatedTrack{c: c, t: t, seq: uint16(rand.Uint32()), ts: rand.Uint32(), zero: zero}
 	if rand.IntN(2) == 0 {
 		l.seq, l.ts = 65530, math.MaxUint32-uint32(rand.IntN(1000))
 	}
@@ -30,14 +30,14 @@ func newLife(c *mediaClock, t *track, zero time.Time) *lifeOf {
 
 // packet arrives at a time, with the time stamp that belongs to it, and returns
 // the outgoing one. It does to the clock what ingest does.
-func (l *lifeOf) packet(now time.Time) uint32 {
+func (l *simulatedTrack) packet(now time.Time) uint32 {
 	ticks := uint32(int64(math.Round(now.Sub(l.zero).Seconds() * float64(l.t.Rate))))
 	b := binary.BigEndian.AppendUint16([]byte{0x80, 96}, l.seq)
 	b = binary.BigEndian.AppendUint32(b, l.ts+ticks)
 	b = append(b, 0, 0, 0, 0)
 	l.seq++
-	if !l.t.begun {
-		l.c.begin(l.t, b, now)
+	if !l.t.started {
+		l.c.startTrack(l.t, b, now)
 	}
 	l.t.num.Apply(b)
 	l.t.pace.Observe(rtp.Timestamp(b))
@@ -61,17 +61,17 @@ func near(ticks uint32, d time.Duration, rate, tolerance int) bool {
 
 // Intervals of two tracks: such as are a whole number of ticks, and others.
 var (
-	even = [2]time.Duration{40 * time.Millisecond, 20 * time.Millisecond}
-	odd  = [2]time.Duration{time.Second * 1001 / 30000, time.Second * 1024 / 44100}
+	wholeTickIntervals  = [2]time.Duration{40 * time.Millisecond, 20 * time.Millisecond}
+	fractionalIntervals = [2]time.Duration{time.Second * 1001 / 30000, time.Second * 1024 / 44100}
 )
 
 // play lets both tracks of a clock run for d, and returns when the last packet of
 // each came, and its time stamp.
 func play(c *mediaClock, from time.Time, d time.Duration, every [2]time.Duration) (last [2]time.Time, ts [2]uint32) {
 	next := [2]time.Time{from, from.Add(7 * time.Millisecond)}
-	var lives [2]*lifeOf
+	var lives [2]*simulatedTrack
 	for i := range lives {
-		lives[i] = newLife(c, c.tracks[i], next[i])
+		lives[i] = newSimulatedTrack(c, c.tracks[i], next[i])
 	}
 	for next[0].Before(from.Add(d)) {
 		i := 0
@@ -86,20 +86,20 @@ func play(c *mediaClock, from time.Time, d time.Duration, every [2]time.Duration
 
 // A source that is back at once begins where the last packet of each track ends, and its
 // tracks stay together.
-func TestNoTrackBeginsTooSoon(t *testing.T) {
+func TestImmediateReconnectDoesNotOverlap(t *testing.T) {
 	for range 50 {
 		c := newClock(90000, 48000)
-		last, ts := play(c, time.Now(), 3*time.Second, even)
+		last, ts := play(c, time.Now(), 3*time.Second, wholeTickIntervals)
 		now := last[0]
 		if last[1].After(now) {
 			now = last[1]
 		}
-		c.source()
+		c.newEpoch()
 		var moved [2]time.Duration // of what the clock says
 		for i, tr := range c.tracks {
-			first := newLife(c, tr, now).packet(now)
-			if !near(first-ts[i], max(even[i], now.Sub(last[i])), tr.Rate, 2) && i == 0 {
-				t.Errorf("track %d goes on after %d ticks, want %v at %d", i, int32(first-ts[i]), even[i], tr.Rate)
+			first := newSimulatedTrack(c, tr, now).packet(now)
+			if !near(first-ts[i], max(wholeTickIntervals[i], now.Sub(last[i])), tr.Rate, 2) && i == 0 {
+				t.Errorf("track %d goes on after %d ticks, want %v at %d", i, int32(first-ts[i]), wholeTickIntervals[i], tr.Rate)
 			}
 			moved[i] = tr.Duration(first-ts[i]) - now.Sub(last[i])
 		}
@@ -110,13 +110,13 @@ func TestNoTrackBeginsTooSoon(t *testing.T) {
 }
 
 // The gap between two lives is as long on every track's clock as on the wall's.
-func TestTracksGoOnAfterTheSameGap(t *testing.T) {
+func TestTracksResumeAfterSameGap(t *testing.T) {
 	f := func(gap time.Duration, every [2]time.Duration, unit time.Duration, tolerance int) {
 		t.Helper()
 		c := newClock(90000, 48000)
 		last, ts := play(c, time.Now(), 3*time.Second, every)
 		for range 4 { // more lives
-			c.source()
+			c.newEpoch()
 			from := last[rand.IntN(2)].Add(gap)
 			start := [2]time.Time{from.Add(time.Duration(rand.IntN(30)) * unit), from.Add(time.Duration(rand.IntN(30)) * unit)}
 			order := []int{0, 1} // either track may be the first to come
@@ -124,7 +124,7 @@ func TestTracksGoOnAfterTheSameGap(t *testing.T) {
 				order = []int{1, 0}
 			}
 			for _, i := range order {
-				first := newLife(c, c.tracks[i], start[i]).packet(start[i])
+				first := newSimulatedTrack(c, c.tracks[i], start[i]).packet(start[i])
 				rate, want := c.tracks[i].Rate, start[i].Sub(last[i])
 				if !near(first-ts[i], want, rate, tolerance) {
 					t.Errorf("gap of %v: track %d goes on after %d ticks, want %v at %d", gap, i, int32(first-ts[i]), want, rate)
@@ -135,19 +135,19 @@ func TestTracksGoOnAfterTheSameGap(t *testing.T) {
 	}
 	for range 50 {
 		for _, gap := range []time.Duration{90 * time.Millisecond, 301 * time.Millisecond, 7 * time.Second, 29 * time.Second, time.Hour} {
-			f(gap, even, time.Millisecond, 1)
-			f(gap, odd, 777*time.Microsecond, 4) // a tick of sound is two of video, and the test rounds too
+			f(gap, wholeTickIntervals, time.Millisecond, 1)
+			f(gap, fractionalIntervals, 777*time.Microsecond, 4) // a tick of sound is two of video, and the test rounds too
 		}
 	}
 }
 
 // Two packets that belong to one moment do so in the next life too.
-func TestTracksStayTogether(t *testing.T) {
+func TestTracksStayInSyncAcrossReconnects(t *testing.T) {
 	now := time.Now()
 	c := newClock(90000, 48000)
 	for life := range 5 {
-		c.source()
-		last, ts := play(c, now, 2*time.Second, odd)
+		c.newEpoch()
+		last, ts := play(c, now, 2*time.Second, fractionalIntervals)
 		v, a := c.tracks[0].Time(ts[0]), c.tracks[1].Time(ts[1])
 		if d := v.Sub(a) - last[0].Sub(last[1]); d.Abs() > 50*time.Microsecond {
 			t.Errorf("life %d: tracks are %v apart", life, d)
@@ -162,11 +162,11 @@ func TestTimeNeverGoesBack(t *testing.T) {
 	f := func(gap time.Duration) {
 		t.Helper()
 		c := newClock(90000, 48000)
-		last, ts := play(c, now, time.Second, odd)
-		c.source()
+		last, ts := play(c, now, time.Second, fractionalIntervals)
+		c.newEpoch()
 		for i, tr := range c.tracks {
 			seq, _ := tr.num.Last()
-			if got := newLife(c, tr, last[i].Add(gap)).packet(last[i].Add(gap)); int32(got-ts[i]) <= 0 {
+			if got := newSimulatedTrack(c, tr, last[i].Add(gap)).packet(last[i].Add(gap)); int32(got-ts[i]) <= 0 {
 				t.Errorf("gap %v, track %d: time stamp goes from %d to %d", gap, i, ts[i], got)
 			}
 			if next, _ := tr.num.Last(); next != seq+1 {
@@ -184,7 +184,7 @@ func TestTimeNeverGoesBack(t *testing.T) {
 func TestWrapAround(t *testing.T) {
 	now := time.Now()
 	c := newClock(90000)
-	l := &lifeOf{c: c, t: c.tracks[0], seq: 65000, ts: math.MaxUint32 - 90000, zero: now}
+	l := &simulatedTrack{c: c, t: c.tracks[0], seq: 65000, ts: math.MaxUint32 - 90000, zero: now}
 	before := l.packet(now)
 	at := c.tracks[0].Time(before)
 	for n := range 2000 {
@@ -200,7 +200,7 @@ func TestWrapAround(t *testing.T) {
 	}
 }
 
-func TestStampIsTheInverseOfMedia(t *testing.T) {
+func TestClockMappingRoundTrip(t *testing.T) {
 	for _, rate := range []int{90000, 48000, 44100, 8000, 1000} {
 		tr := newTrack(rate)
 		tr.At, tr.TS = time.Now(), rand.Uint32()
@@ -215,7 +215,7 @@ func TestStampIsTheInverseOfMedia(t *testing.T) {
 
 // reports sets the origin's reports of both tracks; the second one puts its track
 // off by this much.
-func reports(c *mediaClock, origin time.Time, off time.Duration) {
+func setOriginReports(c *mediaClock, origin time.Time, off time.Duration) {
 	for i, t := range c.tracks {
 		_, last := t.num.Last()
 		t.origin.ts = last - t.num.MapTimestamp(0)
@@ -231,7 +231,7 @@ func TestClockSettles(t *testing.T) {
 	f := func(what string, after time.Duration, reported func(*mediaClock), settled, theirs bool) {
 		t.Helper()
 		c := newClock(90000, 48000)
-		last, ts := play(c, zero, 400*time.Millisecond, odd)
+		last, ts := play(c, zero, 400*time.Millisecond, fractionalIntervals)
 		reported(c)
 		if got := c.settle(zero.Add(after)); got != settled {
 			t.Errorf("%s: settled %v, want %v", what, got, settled)
@@ -242,17 +242,17 @@ func TestClockSettles(t *testing.T) {
 		}
 	}
 	none := func(*mediaClock) {}
-	good := func(c *mediaClock) { reports(c, origin, 0) }
+	good := func(c *mediaClock) { setOriginReports(c, origin, 0) }
 	f("nothing reported", 500*time.Millisecond, none, false, false)
-	f("nothing reported for long", settleTime, none, true, false)
+	f("nothing reported for long", settleTimeout, none, true, false)
 	f("all reported", 500*time.Millisecond, good, true, true)
-	f("sound a bit late", 500*time.Millisecond, func(c *mediaClock) { reports(c, origin, 3*time.Second) }, true, true)
-	f("sound hours late", 500*time.Millisecond, func(c *mediaClock) { reports(c, origin, 3*time.Hour) }, false, false)
-	f("sound hours early", 500*time.Millisecond, func(c *mediaClock) { reports(c, origin, -3*time.Hour) }, false, false)
-	f("sound hours late for long", settleTime, func(c *mediaClock) { reports(c, origin, 3*time.Hour) }, true, false)
+	f("sound a bit late", 500*time.Millisecond, func(c *mediaClock) { setOriginReports(c, origin, 3*time.Second) }, true, true)
+	f("sound hours late", 500*time.Millisecond, func(c *mediaClock) { setOriginReports(c, origin, 3*time.Hour) }, false, false)
+	f("sound hours early", 500*time.Millisecond, func(c *mediaClock) { setOriginReports(c, origin, -3*time.Hour) }, false, false)
+	f("sound hours late for long", settleTimeout, func(c *mediaClock) { setOriginReports(c, origin, 3*time.Hour) }, true, false)
 	f("one track reported", 500*time.Millisecond, func(c *mediaClock) { good(c); c.tracks[1].origin.at = time.Time{} }, false, false)
-	f("one track silent", 500*time.Millisecond, func(c *mediaClock) { good(c); c.tracks[1].begun = false }, false, false)
-	f("the second life", 500*time.Millisecond, func(c *mediaClock) { good(c); c.lives = 2 }, true, false)
+	f("one track silent", 500*time.Millisecond, func(c *mediaClock) { good(c); c.tracks[1].started = false }, false, false)
+	f("the second life", 500*time.Millisecond, func(c *mediaClock) { good(c); c.epoch = 2 }, true, false)
 
 	c := newClock(90000)
 	if c.settle(zero.Add(time.Hour)) {
@@ -261,26 +261,26 @@ func TestClockSettles(t *testing.T) {
 }
 
 // Once settled, a clock never changes over, and a new source follows it.
-func TestClockStays(t *testing.T) {
+func TestClockSourceNeverChanges(t *testing.T) {
 	now := time.Now()
 	origin := now.Add(-1000 * time.Hour)
 	c := newClock(90000, 48000)
-	last, ts := play(c, now, 400*time.Millisecond, odd)
-	reports(c, origin, 0)
+	last, ts := play(c, now, 400*time.Millisecond, fractionalIntervals)
+	setOriginReports(c, origin, 0)
 	c.settle(last[0])
-	reports(c, now.Add(time.Hour), 0)
+	setOriginReports(c, now.Add(time.Hour), 0)
 	c.settle(last[0].Add(time.Minute))
 	if got := c.tracks[0].Time(ts[0]); !got.Equal(origin) {
 		t.Errorf("changed over to %v, want %v", got, origin)
 	}
 
-	c.source()
+	c.newEpoch()
 	if c.tracks[0].origin.at != (time.Time{}) || !c.settled {
 		t.Error("a new life keeps the old reports, or is not settled")
 	}
 	at := last[0].Add(3 * time.Second)
-	video := newLife(c, c.tracks[0], at).packet(at)
-	audio := newLife(c, c.tracks[1], at).packet(at)
+	video := newSimulatedTrack(c, c.tracks[0], at).packet(at)
+	audio := newSimulatedTrack(c, c.tracks[1], at).packet(at)
 	v, a := c.tracks[0].Time(video), c.tracks[1].Time(audio)
 	if d := v.Sub(a); d.Abs() > 30*time.Microsecond {
 		t.Errorf("packets of one moment are %v apart after a change of source", d)
@@ -294,7 +294,7 @@ func TestClockStays(t *testing.T) {
 func TestReport(t *testing.T) {
 	now := time.Now()
 	c := newClock(90000, 48000)
-	last, ts := play(c, now, 10*time.Second, even)
+	last, ts := play(c, now, 10*time.Second, wholeTickIntervals)
 	for i, tr := range c.tracks {
 		tr.octets = 12345
 		at := last[0].Add(13 * time.Millisecond)
@@ -319,16 +319,16 @@ func TestReport(t *testing.T) {
 // The anchor follows the time stamps for hours without losing time, also where a
 // viewer joins with every picture.
 func TestAnchorKeepsTime(t *testing.T) {
-	const pictures = 10 * 3600 * 30000 / 1001 // ten hours
+	const frameCount = 10 * 3600 * 30000 / 1001 // ten hours
 	start := time.Now()
 	c := newClock(90000)
 	tr := c.tracks[0]
-	l := &lifeOf{c: c, t: tr, ts: math.MaxUint32 - 1000, zero: start}
+	l := &simulatedTrack{c: c, t: tr, ts: math.MaxUint32 - 1000, zero: start}
 	l.packet(start)
 	tr.At, tr.TS = start, math.MaxUint32-1000
 	b := make([]byte, rtp.HeaderLen)
 	b[0] = 0x80
-	for n := uint32(1); n <= pictures; n++ {
+	for n := uint32(1); n <= frameCount; n++ {
 		binary.BigEndian.PutUint32(b[4:], l.ts+3003*n)
 		tr.num.Apply(b)
 		if n%3 == 0 {
@@ -336,7 +336,7 @@ func TestAnchorKeepsTime(t *testing.T) {
 		}
 	}
 	_, last := tr.num.Last()
-	want := time.Duration(pictures) * 3003 * time.Second / 90000
+	want := time.Duration(frameCount) * 3003 * time.Second / 90000
 	if d := tr.Time(last).Sub(start) - want; d.Abs() > time.Millisecond {
 		t.Errorf("after %v the clock is off by %v", want, d)
 	}

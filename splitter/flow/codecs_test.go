@@ -7,10 +7,10 @@ import (
 
 // H.265: a new viewer starts at the parameter sets before the key frame.
 func TestH265Start(t *testing.T) {
-	const h265SDP = head + "m=video 0 RTP/AVP 96\r\na=rtpmap:96 H265/90000\r\n"
+	const h265SDP = sdpHeader + "m=video 0 RTP/AVP 96\r\na=rtpmap:96 H265/90000\r\n"
 	c := newCamera(t, h265SDP)
 	now := time.Now()
-	c.source(now)
+	c.newEpoch(now)
 	nal := func(kind byte, marker bool) { c.Send(0, now, marker, kind<<1, 1, 0xaa, 0xbb) }
 	picture := func(kinds ...byte) {
 		now = now.Add(40 * time.Millisecond)
@@ -24,12 +24,12 @@ func TestH265Start(t *testing.T) {
 	picture(1)
 	picture(35, 21) // an access unit delimiter, and a clean random access picture
 	picture(1)
-	at := from(c.ring)
+	at := startCursor(c.ring)
 	pkt, _, _ := at.packet()
 	if pkt == nil || pkt[12]>>1 != 35 {
 		t.Fatalf("a new viewer starts at %x, want the access unit of the last key frame", pkt)
 	}
-	if n := len(seen(&at, 0)); n != 3 {
+	if n := len(readPackets(&at, 0)); n != 3 {
 		t.Errorf("%d packets behind the start, want 3", n)
 	}
 }
@@ -37,7 +37,7 @@ func TestH265Start(t *testing.T) {
 // A transport stream: a new viewer starts at the tables before the key frame,
 // though every packet has a time stamp of its own.
 func TestTransportStreamStart(t *testing.T) {
-	const tsSDP = head + "m=video 0 RTP/AVP 33\r\n"
+	const tsSDP = sdpHeader + "m=video 0 RTP/AVP 33\r\n"
 	ts := func(head ...byte) []byte { return append(head, make([]byte, 188-len(head))...) }
 	tables := ts(0x47, 0x40, 0, 0x10, 0, 0, 0xb0)
 	key := ts(0x47, 0x41, 0, 0x30, 7, 0x50, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0xe0)
@@ -46,19 +46,19 @@ func TestTransportStreamStart(t *testing.T) {
 		t.Helper()
 		c := newCamera(t, tsSDP)
 		now := time.Now()
-		c.source(now)
+		c.newEpoch(now)
 		for _, p := range packets {
 			now = now.Add(10 * time.Millisecond)
 			c.TS[0] += 900
 			c.Send(0, now, false, p...)
 		}
 		c.flushNow(now)
-		at, waits := c.ring.start()
-		if waits {
+		at, waiting := c.ring.start()
+		if waiting {
 			t.Errorf("%s: nothing to start with", what)
 			return
 		}
-		got := seen(&at, 0)
+		got := readPackets(&at, 0)
 		if len(got) != want {
 			t.Errorf("%s: %d packets behind the start, want %d", what, len(got), want)
 		}
@@ -77,15 +77,15 @@ func TestTransportStreamStart(t *testing.T) {
 
 // A transport stream passes from its first tables on, in each life, though it never
 // says where decoding may begin; new viewers start at the newest tables until it does.
-func TestTransportStreamWithoutKeyFrames(t *testing.T) {
+func TestTransportStreamWithoutKeyframes(t *testing.T) {
 	ts := func(head ...byte) []byte { return append(head, make([]byte, 188-len(head))...) }
 	tables := ts(0x47, 0x40, 0, 0x10, 0, 0, 0xb0)
 	f := func(what string, media []byte) {
 		t.Helper()
-		c := newCamera(t, head+"m=video 0 RTP/AVP 33\r\n")
+		c := newCamera(t, sdpHeader+"m=video 0 RTP/AVP 33\r\n")
 		now := time.Now()
-		c.source(now)
-		at := c.ring.here()
+		c.newEpoch(now)
+		at := c.ring.writePosition()
 		send := func(packets ...[]byte) {
 			for _, p := range packets {
 				now = now.Add(10 * time.Millisecond)
@@ -96,23 +96,23 @@ func TestTransportStreamWithoutKeyFrames(t *testing.T) {
 		}
 		for life := range 2 {
 			send(media, tables, media, media, tables, media)
-			if n := len(seen(&at, 0)); n != 5 {
+			if n := len(readPackets(&at, 0)); n != 5 {
 				t.Errorf("%s, life %d: %d packets pass, want the 5 from the first tables on", what, life, n)
 			}
-			start, waits := c.ring.start()
-			if waits {
+			start, waiting := c.ring.start()
+			if waiting {
 				t.Errorf("%s, life %d: nothing to start with", what, life)
-			} else if n := len(seen(&start, 0)); n != 2 {
+			} else if n := len(readPackets(&start, 0)); n != 2 {
 				t.Errorf("%s, life %d: a viewer starts %d packets back, want 2", what, life, n)
 			}
-			c.again(now)
+			c.reconnect(now)
 		}
 		key := ts(0x47, 0x41, 0, 0x30, 7, 0x50, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0xe0)
 		send(tables, media, tables, key, media, tables, media)
-		start, waits := c.ring.start()
-		if waits {
+		start, waiting := c.ring.start()
+		if waiting {
 			t.Errorf("%s: nothing to start with behind a key frame", what)
-		} else if n := len(seen(&start, 0)); n != 5 {
+		} else if n := len(readPackets(&start, 0)); n != 5 {
 			t.Errorf("%s: a viewer starts %d packets back, want the 5 from the tables before the key frame on", what, n)
 		}
 	}
@@ -129,13 +129,13 @@ func (c *camera) flushNow(now time.Time) {
 
 // What key frames are known of starts at the newest: a picture for MJPEG, and one
 // that refers to none for the others, behind the gate of the first.
-func TestKeyFrameStarts(t *testing.T) {
+func TestStartAtKeyframeForOtherCodecs(t *testing.T) {
 	f := func(rtpmap string, key, other []byte) {
 		t.Helper()
-		c := newCamera(t, head+"m=video 0 RTP/AVP 96\r\na=rtpmap:96 "+rtpmap+"/90000\r\n")
-		at := c.ring.here()
+		c := newCamera(t, sdpHeader+"m=video 0 RTP/AVP 96\r\na=rtpmap:96 "+rtpmap+"/90000\r\n")
+		at := c.ring.writePosition()
 		now := time.Now()
-		c.source(now)
+		c.newEpoch(now)
 		frame := func(p []byte) {
 			now = now.Add(40 * time.Millisecond)
 			c.TS[0] += 3600
@@ -145,12 +145,12 @@ func TestKeyFrameStarts(t *testing.T) {
 		for _, p := range [][]byte{other, key, other, key, other, other} {
 			frame(p)
 		}
-		if n := len(seen(&at, 0)); n != 10 {
+		if n := len(readPackets(&at, 0)); n != 10 {
 			t.Errorf("%s: %d packets passed the gate, want 10", rtpmap, n)
 		}
-		at, waits := c.ring.start()
-		if n := len(seen(&at, 0)); waits || n != 6 {
-			t.Errorf("%s: %d packets behind the start (waits %v), want 6", rtpmap, n, waits)
+		at, waiting := c.ring.start()
+		if n := len(readPackets(&at, 0)); waiting || n != 6 {
+			t.Errorf("%s: %d packets behind the start (waits %v), want 6", rtpmap, n, waiting)
 		}
 	}
 	f("AV1", []byte{0x18, 0x0a, 1}, []byte{0x10, 0x32, 0})

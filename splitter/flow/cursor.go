@@ -26,11 +26,11 @@ type slab struct {
 	base  int64    // bytes of the ring before this slab
 	first int64    // packets of the ring before this slab
 
-	n      int                  // packets written; the writer's
-	used   int                  // bytes written; the writer's
-	follow *slab                // the next slab; the writer's
-	ready  atomic.Int32         // packets published
-	next   atomic.Pointer[slab] // set after the last packet was published
+	n           int                  // packets written; the writer's
+	used        int                  // bytes written; the writer's
+	pendingNext *slab                // the next slab; the writer's
+	ready       atomic.Int32         // packets published
+	next        atomic.Pointer[slab] // set after the last packet was published
 }
 
 // fits reports whether there is room for a packet of size bytes.
@@ -69,7 +69,7 @@ func (c cursor) count() int64 { return c.s.first + int64(c.i) }
 
 // settle moves a cursor that stands at the end of a slab into the next one, and
 // returns it with the number of published packets of its slab.
-func (c cursor) settle() (cursor, int) {
+func (c cursor) normalize() (cursor, int) {
 	for {
 		n := int(c.s.ready.Load())
 		if c.i < n {
@@ -89,8 +89,8 @@ func (c cursor) settle() (cursor, int) {
 // run returns the published bytes behind c as far as they lie in one piece, at
 // most about limit (whole packets, one at least), and the cursor behind them.
 // Nothing there: no bytes.
-func (c cursor) run(limit int) ([]byte, cursor) {
-	c, n := c.settle()
+func (c cursor) contiguous(limit int) ([]byte, cursor) {
+	c, n := c.normalize()
 	if c.i >= n {
 		return nil, c
 	}
@@ -118,7 +118,7 @@ func (s *slab) find(off int) int {
 // packet returns the packet behind c without its interleaved header, its
 // channel, and the cursor behind it; nil if there is none.
 func (c cursor) packet() (pkt []byte, channel uint8, after cursor) {
-	c, n := c.settle()
+	c, n := c.normalize()
 	if c.i >= n {
 		return nil, 0, c
 	}

@@ -15,7 +15,7 @@ import (
 type Receiver interface {
 	// Flush writes what the flow has, without waiting for anybody, and reports
 	// whether it has left some for the next round. b is the worker's.
-	Flush(b Batch) (left bool)
+	Flush(b Batch) (more bool)
 }
 
 // An Aborter is a Receiver that can be ended after a panic in its Flush. The pool logs the panic, removes the receiver
@@ -37,11 +37,11 @@ type worker struct {
 	log  *zap.Logger   // for panics; may be nil
 
 	mu    sync.Mutex
-	queue []*share
+	queue []*shard
 }
 
 // A share is the part of a flow's receivers that one worker serves.
-type share struct {
+type shard struct {
 	w      *worker
 	queued atomic.Bool
 
@@ -60,22 +60,22 @@ func newWorkers(n int) []*worker {
 // run serves until ctx is done.
 func (w *worker) run(ctx context.Context, newBatch func() Batch) {
 	b := newBatch()
-	var turn []Receiver // of one share; kept for its room
+	var receivers []Receiver // of one share; kept for its room
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-w.wake:
 		}
-		for _, s := range w.take() {
+		for _, s := range w.dequeue() {
 			s.queued.Store(false) // before looking: what is published from here on queues it again
-			turn = s.all(turn)
-			left := s.flush(turn, b)
-			clear(turn) // who leaves is not to be kept
+			receivers = s.snapshot(receivers)
+			more := s.flush(receivers, b)
+			clear(receivers) // who leaves is not to be kept
 			if !w.send(b) {
 				b = newBatch()
 			}
-			if left {
+			if more {
 				s.enqueue() // behind the others
 			}
 		}
@@ -89,7 +89,7 @@ func (w *worker) send(b Batch) (ok bool) {
 	return true
 }
 
-func (w *worker) take() []*share {
+func (w *worker) dequeue() []*shard {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	q := w.queue
@@ -97,7 +97,7 @@ func (w *worker) take() []*share {
 	return q
 }
 
-func (w *worker) push(s *share) {
+func (w *worker) push(s *shard) {
 	w.mu.Lock()
 	w.queue = append(w.queue, s)
 	w.mu.Unlock()
@@ -109,7 +109,7 @@ func (w *worker) push(s *share) {
 
 // flush flushes receivers and reports whether any has more to write. A receiver that panics is aborted, and the rest
 // are still flushed. There is one deferred call per round, not per receiver, to keep it off the hot path.
-func (s *share) flush(receivers []Receiver, b Batch) (more bool) {
+func (s *shard) flush(receivers []Receiver, b Batch) (more bool) {
 	i := 0
 	defer func() {
 		if v := recover(); v != nil {
@@ -124,7 +124,7 @@ func (s *share) flush(receivers []Receiver, b Batch) (more bool) {
 }
 
 // abort removes and ends a receiver that has panicked.
-func (s *share) abort(r Receiver, err error) {
+func (s *shard) abort(r Receiver, err error) {
 	defer proxy.Recover(s.w.log, proxy.ScopeFanout, nil)
 	s.remove(r)
 	if a, ok := r.(Aborter); ok {
@@ -133,7 +133,7 @@ func (s *share) abort(r Receiver, err error) {
 }
 
 // enqueue has the worker serve the share, unless it is about to.
-func (s *share) enqueue() {
+func (s *shard) enqueue() {
 	if !s.queued.Swap(true) {
 		s.w.push(s)
 	}
@@ -141,13 +141,13 @@ func (s *share) enqueue() {
 
 // all copies the receivers into b. They come and go while they are served: one copy for each turn costs less than one
 // for each of them who does.
-func (s *share) all(b []Receiver) []Receiver {
+func (s *shard) snapshot(b []Receiver) []Receiver {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return append(b[:0], s.receivers...)
 }
 
-func (s *share) watched() bool {
+func (s *shard) hasReceivers() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.receivers) > 0
@@ -155,42 +155,42 @@ func (s *share) watched() bool {
 
 // A fanout is a flow's receivers, shared out among the workers.
 type fanout struct {
-	shares []*share
+	shards []*shard
 	next   atomic.Uint32
 }
 
 func newFanout(workers []*worker) *fanout {
 	f := &fanout{}
 	for _, w := range workers {
-		f.shares = append(f.shares, &share{w: w})
+		f.shards = append(f.shards, &shard{w: w})
 	}
 	return f
 }
 
 // publish wakes the workers that have receivers of the flow. It does not block.
 func (f *fanout) publish() {
-	for _, s := range f.shares {
-		if s.watched() {
+	for _, s := range f.shards {
+		if s.hasReceivers() {
 			s.enqueue()
 		}
 	}
 }
 
 // watched reports whether there are receivers.
-func (f *fanout) watched() bool {
-	return slices.ContainsFunc(f.shares, (*share).watched)
+func (f *fanout) hasReceivers() bool {
+	return slices.ContainsFunc(f.shards, (*shard).hasReceivers)
 }
 
 // add gives a receiver to the next worker and returns how to take it away again.
 func (f *fanout) add(r Receiver) (remove func()) {
-	s := f.shares[int(f.next.Add(1))%len(f.shares)]
+	s := f.shards[int(f.next.Add(1))%len(f.shards)]
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.receivers = append(s.receivers, r)
 	return func() { s.remove(r) }
 }
 
-func (s *share) remove(r Receiver) {
+func (s *shard) remove(r Receiver) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if i := slices.Index(s.receivers, r); i >= 0 {

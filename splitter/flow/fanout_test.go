@@ -13,26 +13,26 @@ import (
 )
 
 // A news is a receiver that remembers the newest of what was published.
-type news struct {
+type recordingReceiver struct {
 	published *atomic.Int64
 	seen      atomic.Int64
 	flushes   atomic.Int64
 	busy      atomic.Bool
 	overlap   atomic.Bool // two workers at once
-	told      chan struct{}
-	leaves    atomic.Int64 // how many flushes more shall leave something
+	notify    chan struct{}
+	pending   atomic.Int64 // how many flushes more shall leave something
 }
 
-func newNews(published *atomic.Int64) *news {
-	return &news{published: published, told: make(chan struct{}, 1)}
+func newRecordingReceiver(published *atomic.Int64) *recordingReceiver {
+	return &recordingReceiver{published: published, notify: make(chan struct{}, 1)}
 }
 
 // nothing is a batch that is never added to.
-type nothing struct{}
+type nopBatch struct{}
 
-func (nothing) Send() {}
+func (nopBatch) Send() {}
 
-func (n *news) Flush(Batch) (left bool) {
+func (n *recordingReceiver) Flush(Batch) (more bool) {
 	if n.busy.Swap(true) {
 		n.overlap.Store(true)
 	}
@@ -40,18 +40,18 @@ func (n *news) Flush(Batch) (left bool) {
 	n.seen.Store(n.published.Load())
 	n.busy.Store(false)
 	select {
-	case n.told <- struct{}{}:
+	case n.notify <- struct{}{}:
 	default:
 	}
-	return n.leaves.Add(-1) >= 0
+	return n.pending.Add(-1) >= 0
 }
 
 // wait returns when a publication has been seen.
-func (n *news) wait(t *testing.T, want int64) {
+func (n *recordingReceiver) wait(t *testing.T, want int64) {
 	late := time.After(proxytest.Timeout)
 	for n.seen.Load() < want {
 		select {
-		case <-n.told:
+		case <-n.notify:
 		case <-late:
 			t.Errorf("publication %d was not seen", want)
 			return
@@ -65,7 +65,7 @@ func runWorkers(t *testing.T, n int) []*worker {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	for _, w := range ws {
-		wg.Go(func() { w.run(ctx, func() Batch { return nothing{} }) })
+		wg.Go(func() { w.run(ctx, func() Batch { return nopBatch{} }) })
 	}
 	t.Cleanup(func() { cancel(); wg.Wait() })
 	return ws
@@ -73,13 +73,13 @@ func runWorkers(t *testing.T, n int) []*worker {
 
 // Every publication reaches every viewer at least once after it, while others
 // come and go.
-func TestEveryPublicationReachesEverybody(t *testing.T) {
+func TestEveryPublicationReachesEveryReceiver(t *testing.T) {
 	t.Parallel()
 	f := newFanout(runWorkers(t, 3))
 	var published atomic.Int64
-	stay := make([]*news, 20)
+	stay := make([]*recordingReceiver, 20)
 	for i := range stay {
-		stay[i] = newNews(&published)
+		stay[i] = newRecordingReceiver(&published)
 		f.add(stay[i])
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -87,7 +87,7 @@ func TestEveryPublicationReachesEverybody(t *testing.T) {
 	for range 3 {
 		wg.Go(func() {
 			for ctx.Err() == nil {
-				remove := f.add(newNews(&published))
+				remove := f.add(newRecordingReceiver(&published))
 				if rand.IntN(2) == 0 {
 					f.publish()
 				}
@@ -117,16 +117,16 @@ func TestEveryPublicationReachesEverybody(t *testing.T) {
 
 // What a flush has left goes out without another publication, and nobody is served
 // once more when nothing is left.
-func TestLeftoversAreServed(t *testing.T) {
+func TestReceiverWithMoreIsFlushedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ws := newWorkers(1)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		go ws[0].run(ctx, func() Batch { return nothing{} })
+		go ws[0].run(ctx, func() Batch { return nopBatch{} })
 		f := newFanout(ws)
-		r := newNews(new(atomic.Int64))
-		r.leaves.Store(5)
-		f.add(newNews(new(atomic.Int64)))
+		r := newRecordingReceiver(new(atomic.Int64))
+		r.pending.Store(5)
+		f.add(newRecordingReceiver(new(atomic.Int64)))
 		f.add(r)
 		f.publish()
 		synctest.Wait()
@@ -145,7 +145,7 @@ func TestManyFeeds(t *testing.T) {
 		wg.Go(func() {
 			f := newFanout(ws)
 			var published atomic.Int64
-			r := newNews(&published)
+			r := newRecordingReceiver(&published)
 			f.add(r)
 			for n := range int64(50) {
 				published.Store(n + 1)
@@ -162,38 +162,38 @@ func TestQueuedOnce(t *testing.T) {
 	ws := newWorkers(1) // not run
 	f := newFanout(ws)
 	f.publish()
-	if n := len(ws[0].take()); n != 0 {
+	if n := len(ws[0].dequeue()); n != 0 {
 		t.Errorf("%d shares without a viewer are queued", n)
 	}
-	remove := f.add(newNews(new(atomic.Int64)))
+	remove := f.add(newRecordingReceiver(new(atomic.Int64)))
 	for range 10 {
 		f.publish()
 	}
-	if n := len(ws[0].take()); n != 1 {
+	if n := len(ws[0].dequeue()); n != 1 {
 		t.Errorf("a share is queued %d times", n)
 	}
 	remove()
-	f.shares[0].queued.Store(false)
+	f.shards[0].queued.Store(false)
 	f.publish()
-	if n := len(ws[0].take()); n != 0 {
+	if n := len(ws[0].dequeue()); n != 0 {
 		t.Errorf("%d shares are queued after the last viewer has left", n)
 	}
 }
 
 // Viewers are shared out evenly, whoever leaves.
-func TestSharesAreEven(t *testing.T) {
+func TestShardsAreBalanced(t *testing.T) {
 	f := newFanout(newWorkers(4))
 	sizes := func() (smallest, largest, sum int) {
 		smallest = 1 << 30
-		for _, s := range f.shares {
-			n := len(s.all(nil))
+		for _, s := range f.shards {
+			n := len(s.snapshot(nil))
 			smallest, largest, sum = min(smallest, n), max(largest, n), sum+n
 		}
 		return smallest, largest, sum
 	}
 	var removes []func()
 	for range 1002 {
-		removes = append(removes, f.add(&news{}))
+		removes = append(removes, f.add(&recordingReceiver{}))
 	}
 	if a, b, sum := sizes(); b-a > 1 || sum != 1002 {
 		t.Errorf("shares of %d to %d, %d in all", a, b, sum)
@@ -209,14 +209,14 @@ func TestSharesAreEven(t *testing.T) {
 
 // Who reads a share sees all of its viewers or all of the next state, never a
 // list that changes.
-func TestShareIsCopied(t *testing.T) {
+func TestShardSnapshotIsStable(t *testing.T) {
 	f := newFanout(newWorkers(1))
-	a, b := &news{}, &news{}
+	a, b := &recordingReceiver{}, &recordingReceiver{}
 	removeA := f.add(a)
 	f.add(b)
-	before := f.shares[0].all(nil)
+	before := f.shards[0].snapshot(nil)
 	removeA()
-	f.add(&news{})
+	f.add(&recordingReceiver{})
 	if len(before) != 2 || before[0] != Receiver(a) || before[1] != Receiver(b) {
 		t.Error("a list that was handed out has changed")
 	}

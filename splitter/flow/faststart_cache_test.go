@@ -11,7 +11,7 @@ import (
 )
 
 // frames reads on as a viewer over TCP is served: frame by frame what is squeezed, else pieces of odd sizes.
-func frames(r *Reader, size int) (b []byte, pieces int) {
+func readInterleaved(r *Reader, size int) (b []byte, pieces int) {
 	for r.Ready() && r.More() {
 		if !r.NeedsRewrite() {
 			piece := r.Peek(size)
@@ -20,10 +20,10 @@ func frames(r *Reader, size int) (b []byte, pieces int) {
 			pieces++
 			continue
 		}
-		if pkt, ch, squeezed := r.Next(); pkt != nil {
+		if pkt, ch, rewrite := r.Next(); pkt != nil {
 			b = append(b, '$', ch, byte(len(pkt)>>8), byte(len(pkt)))
 			b = append(b, pkt...)
-			if squeezed {
+			if rewrite {
 				r.Restamp(b[len(b)-len(pkt):])
 			}
 		}
@@ -33,21 +33,21 @@ func frames(r *Reader, size int) (b []byte, pieces int) {
 
 // Viewers who begin at the same moment get the same as one who is alone, from copies that are made once. What there is no room for
 // each of them copies.
-func TestCopiesAreWhatOneAloneGets(t *testing.T) {
+func TestSharedFastStartMatchesSingleViewer(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	f := func(what string, past func(*camera)) {
 		t.Helper()
 		t.Run(what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { // or a timer publishes amid it
 				c := newCamera(t, avSDP)
-				c.source(now)
+				c.newEpoch(now)
 				past(c)
 				c.Send(0, now, false, 0x41, 1, 2) // half a picture, which nobody can read yet
-				copiesAndOneAlone(t, c, now)
+				compareSharedFastStart(t, c, now)
 			})
 		})
 	}
-	pictures := func(n, packets int) func(*camera) {
+	frameCount := func(n, packets int) func(*camera) {
 		return func(c *camera) {
 			for i := range n {
 				c.SendFrame(i == 0, packets, now)
@@ -55,8 +55,8 @@ func TestCopiesAreWhatOneAloneGets(t *testing.T) {
 			}
 		}
 	}
-	f("a usual group", pictures(40, 3))
-	f("more bytes than are copied", pictures(40, 50))
+	f("a usual group", frameCount(40, 3))
+	f("more bytes than are copied", frameCount(40, 50))
 	f("more packets", func(c *camera) {
 		c.SendFrame(true, 1, now)
 		for range slabPkts + 100 {
@@ -75,7 +75,7 @@ func TestCopiesAreWhatOneAloneGets(t *testing.T) {
 	})
 }
 
-func copiesAndOneAlone(t *testing.T, c *camera, now time.Time) {
+func compareSharedFastStart(t *testing.T, c *camera, now time.Time) {
 	begin := func() (*Reader, *StartPoint) {
 		o := c.FindStart(StartInstant, now)
 		r := c.NewReader()
@@ -102,9 +102,9 @@ func copiesAndOneAlone(t *testing.T, c *camera, now time.Time) {
 	}
 	late := viewers[2]
 	for round := range 3 {
-		want, _ := frames(alone, 1<<20)
+		want, _ := readInterleaved(alone, 1<<20)
 		for i, size := range []int{1 << 20, 333} {
-			got, pieces := frames(viewers[i], size)
+			got, pieces := readInterleaved(viewers[i], size)
 			if !bytes.Equal(got, want) {
 				t.Fatalf("round %d: %d bytes come in pieces of %d, other than the %d that one alone gets", round, len(got), size, len(want))
 			}
@@ -123,36 +123,36 @@ func copiesAndOneAlone(t *testing.T, c *camera, now time.Time) {
 	if !late.CatchUp() {
 		t.Fatal("a viewer who read nothing did not jump")
 	}
-	if pkt, _, squeezed := late.Next(); pkt == nil || squeezed || late.copied != nil {
+	if pkt, _, rewrite := late.Next(); pkt == nil || rewrite || late.shared != nil {
 		t.Error("behind the jump the viewer is still in the copies")
 	}
 }
 
 // Who begins a picture later gets what is newest then.
-func TestCopiesAreOfOneMoment(t *testing.T) { synctest.Test(t, copiesAreOfOneMoment) }
+func TestFastStartIsPerPublication(t *testing.T) { synctest.Test(t, checkFastStartPerPublication) }
 
-func copiesAreOfOneMoment(t *testing.T) {
+func checkFastStartPerPublication(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	c := newCamera(t, avSDP)
-	c.source(now)
+	c.newEpoch(now)
 	c.SendFrame(true, 3, now)
 	c.SendAudio(now)
 	before := c.FindStart(StartInstant, now)
 	c.SendFrame(false, 3, now)
 	after := c.FindStart(StartInstant, now)
-	if after.squeeze == before.squeeze {
+	if after.fastStart == before.fastStart {
 		t.Error("viewers who begin a picture apart have the same squeeze")
 	}
 	c.SendAudio(now) // nobody can read it yet
 	again := c.FindStart(StartInstant, now)
-	if again.squeeze != after.squeeze {
+	if again.fastStart != after.fastStart {
 		t.Error("viewers who begin between the same two pictures have another squeeze")
 	}
 	r := c.NewReader()
 	r.Start(again)
 	r.ShareFastStart()
 	c.flushNow(now)
-	b, _ := frames(&r, 1<<20)
+	b, _ := readInterleaved(&r, 1<<20)
 	for i, want := range again.Tracks {
 		for at := b; len(at) > 0; at = at[4+int(at[2])<<8+int(at[3]):] {
 			if int(at[1]) != 2*i {
@@ -167,9 +167,9 @@ func copiesAreOfOneMoment(t *testing.T) {
 }
 
 // Copies are lent again only when nobody reads them any more.
-func TestCopiesStayWhileTheyAreRead(t *testing.T) { synctest.Test(t, copiesStayWhileTheyAreRead) }
+func TestSharedFastStartOutlivesReaders(t *testing.T) { synctest.Test(t, checkSharedFastStartLifetime) }
 
-func copiesStayWhileTheyAreRead(t *testing.T) {
+func checkSharedFastStartLifetime(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	begin := func(c *camera) *Reader {
 		r := c.NewReader()
@@ -178,7 +178,7 @@ func copiesStayWhileTheyAreRead(t *testing.T) {
 	}
 	crowd := func(fill byte) (c *camera, alone, shares *Reader) {
 		c = newCamera(t, avSDP)
-		c.source(now)
+		c.newEpoch(now)
 		for n := range 20 {
 			c.TS[0] += 3600
 			c.Send(0, now, true, append([]byte{[]byte{0x65, 0x41}[min(n, 1)]}, bytes.Repeat([]byte{fill}, 1000)...)...)
@@ -189,22 +189,22 @@ func copiesStayWhileTheyAreRead(t *testing.T) {
 		return c, alone, shares
 	}
 	_, alone, slow := crowd(1)
-	want, _ := frames(alone, 1<<20)
+	want, _ := readInterleaved(alone, 1<<20)
 	b := slow.Peek(5000)
 	got := append(bytes.Clone(b), slow.Advance(len(b))...)
 	for fill := range byte(5) {
 		_, _, other := crowd(2 + fill)
-		frames(other, 1<<20)
+		readInterleaved(other, 1<<20)
 	}
-	if rest, _ := frames(slow, 1<<20); !bytes.Equal(append(got, rest...), want) {
+	if rest, _ := readInterleaved(slow, 1<<20); !bytes.Equal(append(got, rest...), want) {
 		t.Error("the copies were changed while somebody read them")
 	}
-	if slow.copied != nil {
+	if slow.shared != nil {
 		t.Error("the copies are not given back")
 	}
 	_, _, gone := crowd(9)
-	q := gone.copied
-	if gone.Stop(); q.copies.slab != nil {
+	q := gone.shared
+	if gone.Stop(); q.cache.slab != nil {
 		t.Error("who stops does not give the copies back")
 	}
 }

@@ -9,12 +9,12 @@ import (
 )
 
 // Pictures that are shown in another order than decoded stay in theirs.
-func TestSquash(t *testing.T) {
-	b := squeeze{last: 5000} // wraps
-	order := []uint32{b.last - 180000, b.last - 172800, b.last - 176400, b.last - 165600, b.last - 169200, b.last - 3600, b.last}
+func TestFastStartKeepsPTSOrder(t *testing.T) {
+	b := fastStart{lastPTS: 5000} // wraps
+	order := []uint32{b.lastPTS - 180000, b.lastPTS - 172800, b.lastPTS - 176400, b.lastPTS - 165600, b.lastPTS - 169200, b.lastPTS - 3600, b.lastPTS}
 	for _, x := range order {
 		for _, y := range order {
-			before, after := int32(x-y), int32(b.stamp(x)-b.stamp(y))
+			before, after := int32(x-y), int32(b.compress(x)-b.compress(y))
 			if (before < 0) != (after < 0) || (before == 0) != (after == 0) {
 				t.Errorf("pictures %d apart are %d apart in the burst", before, after)
 			}
@@ -24,10 +24,10 @@ func TestSquash(t *testing.T) {
 
 // A viewer who starts amid pictures that are shown in another order than decoded gets
 // them in theirs: those behind the live edge, too, and no picture has two time stamps.
-func TestInstantStartAmidReorderedPictures(t *testing.T) {
+func TestFastStartWithBFrames(t *testing.T) {
 	c := newCamera(t, avSDP)
 	now := time.Now()
-	c.source(now)
+	c.newEpoch(now)
 	const base = 1000000
 	picture := func(shown uint32, kind byte, end bool) {
 		c.TS[0] = base + 3600*shown
@@ -47,20 +47,20 @@ func TestInstantStartAmidReorderedPictures(t *testing.T) {
 	picture(4, 0x01, true)
 	c.flushNow(now)
 	var shown []uint32
-	sound := 0
-	for pkt, ch, squeezed := s.Next(); pkt != nil; pkt, ch, squeezed = s.Next() {
+	audio := 0
+	for pkt, ch, rewrite := s.Next(); pkt != nil; pkt, ch, rewrite = s.Next() {
 		if ch != 0 {
-			sound++
+			audio++
 			continue
 		}
 		ts := rtp.Timestamp(pkt)
-		if squeezed {
-			ts = s.squeeze.stamp(ts)
+		if rewrite {
+			ts = s.fastStart.compress(ts)
 		}
 		shown = append(shown, ts)
 	}
-	if len(shown) != 7 || sound != 2 {
-		t.Fatalf("%d packets of pictures and %d of sound came, want 7 and 2", len(shown), sound)
+	if len(shown) != 7 || audio != 2 {
+		t.Fatalf("%d packets of pictures and %d of sound came, want 7 and 2", len(shown), audio)
 	}
 	first, third, ahead, again := shown[2], shown[3], shown[1], shown[4]
 	if third != again || int32(third-first) <= 0 || int32(ahead-third) <= 0 {
@@ -72,32 +72,32 @@ func TestInstantStartAmidReorderedPictures(t *testing.T) {
 }
 
 // A clock that is set back at the live edge does not make the burst go on.
-func TestBurstEndsWithALeap(t *testing.T) {
-	b := squeeze{end: 100, last: 1 << 31}
+func TestFastStartEnd(t *testing.T) {
+	b := fastStart{end: 100, lastPTS: 1 << 31}
 	f := func(offset int64, channel uint8, ts uint32, want bool) {
 		t.Helper()
 		pkt := make([]byte, rtp.HeaderLen)
 		pkt[0] = 0x80
 		binary.BigEndian.PutUint32(pkt[4:], ts)
-		if got := b.over(offset, channel, pkt); got != want {
-			t.Errorf("over at %d, channel %d, %d ticks behind: %v", offset, channel, int32(ts-b.last), got)
+		if got := b.endsAt(offset, channel, pkt); got != want {
+			t.Errorf("over at %d, channel %d, %d ticks behind: %v", offset, channel, int32(ts-b.lastPTS), got)
 		}
 	}
-	f(99, 0, b.last+1, false)
-	f(100, 0, b.last, false)
-	f(100, 0, b.last-3600, false)
-	f(100, 0, b.last+1, true)
-	f(100, 1, b.last+1, false)
-	f(100, 2, b.last+1, false)
-	f(100, 0, b.last-maxReorder-1, true)
+	f(99, 0, b.lastPTS+1, false)
+	f(100, 0, b.lastPTS, false)
+	f(100, 0, b.lastPTS-3600, false)
+	f(100, 0, b.lastPTS+1, true)
+	f(100, 1, b.lastPTS+1, false)
+	f(100, 2, b.lastPTS+1, false)
+	f(100, 0, b.lastPTS-maxReorder-1, true)
 }
 
 // Where there are two video tracks, the second begins at its key frame as well.
-func TestInstantStartOfTwoVideos(t *testing.T) {
-	c := newCamera(t, head+h264+"m=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\na=control:trackID=1\r\n")
+func TestNoFastStartWithTwoVideoTracks(t *testing.T) {
+	c := newCamera(t, sdpHeader+h264+"m=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\na=control:trackID=1\r\n")
 	now := time.Now()
-	c.source(now)
-	pictures := func(n int, key bool) {
+	c.newEpoch(now)
+	frameCount := func(n int, key bool) {
 		for i := range n {
 			kind := byte(0x41)
 			if key && i == 0 {
@@ -108,19 +108,19 @@ func TestInstantStartOfTwoVideos(t *testing.T) {
 			c.Send(1, now, true, kind, 1, 2)
 		}
 	}
-	pictures(50, true)
+	frameCount(50, true)
 	o := c.FindStart(StartInstant, now)
 	s := c.NewReader()
 	s.Start(o)
-	pictures(10, false)
+	frameCount(10, false)
 	c.flushNow(now)
 	var n [2]int
-	for pkt, ch, squeezed := s.Next(); pkt != nil; pkt, ch, squeezed = s.Next() {
+	for pkt, ch, rewrite := s.Next(); pkt != nil; pkt, ch, rewrite = s.Next() {
 		if ch%2 == 1 {
 			continue
 		}
-		if track := ch / 2; n[track] == 0 && (rtp.Payload(pkt)[0] != 0x65 || squeezed) {
-			t.Errorf("track %d begins with % x, squeezed: %v", track, rtp.Payload(pkt)[:2], squeezed)
+		if track := ch / 2; n[track] == 0 && (rtp.Payload(pkt)[0] != 0x65 || rewrite) {
+			t.Errorf("track %d begins with % x, squeezed: %v", track, rtp.Payload(pkt)[:2], rewrite)
 		}
 		n[ch/2]++
 	}

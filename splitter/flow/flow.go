@@ -30,60 +30,60 @@ import (
 // A Flow is the media of one stream. It takes the packets of a source, of all its lives one after another,
 // numbers them, finds key frames, and publishes bursts.
 type Flow struct {
-	ring    *ring // written with mu held
-	fanout  *fanout
-	log     *zap.Logger            // for panics on timer goroutines; may be nil
-	publish func()                 // called after each publication, with mu held: must not block
-	long    atomic.Bool            // a packet has come that does not fit a datagram
-	title   atomic.Pointer[string] // what is on the air; nil if nobody says
+	ring         *ring // written with mu held
+	fanout       *fanout
+	log          *zap.Logger            // for panics on timer goroutines; may be nil
+	publish      func()                 // called after each publication, with mu held: must not block
+	largePackets atomic.Bool            // a packet has come that does not fit a datagram
+	title        atomic.Pointer[string] // what is on the air; nil if nobody says
 
-	mu      sync.Mutex
-	media   []sdp.Media // as viewers were told
-	tracks  []*track
-	clock   mediaClock
-	lead    leading
-	bursts  rhythm
-	reports reporting
-	moment  *squeeze // of those who begin now; nil: nobody has yet
-	over    bool     // nothing comes any more
-	bytes   uint64   // of RTP taken in
-	lost    uint64   // packets dropped here: too long for a frame, or malformed
+	mu        sync.Mutex
+	media     []sdp.Media // as viewers were told
+	tracks    []*track
+	clock     mediaClock
+	video     primaryVideo
+	bursts    burstTimer
+	reports   reportSchedule
+	fastStart *fastStart // of those who begin now; nil: nobody has yet
+	ended     bool       // nothing comes any more
+	bytes     uint64     // of RTP taken in
+	dropped   uint64     // packets dropped here: too long for a frame, or malformed
 }
 
 // newFlow prepares for the tracks of a description, back channels included
 // (they stay silent).
 func newFlow(s *sdp.Session, cname string, publish func()) *Flow {
-	f := &Flow{ring: newRing(), publish: publish, media: s.Media, lead: leading{track: -1}, reports: reporting{cname: cname}}
+	f := &Flow{ring: newRing(), publish: publish, media: s.Media, video: primaryVideo{track: -1}, reports: reportSchedule{cname: cname}}
 	for i, m := range s.Media {
 		t := newTrack(m.ClockRate)
-		t.data = data(m)
+		t.data = isData(m)
 		f.tracks = append(f.tracks, t)
 		if m.Type == "video" && m.IsPlayable() {
-			if f.lead.track < 0 {
-				f.lead.track, f.lead.codec = i, rtp.CodecOf(m.Encoding)
+			if f.video.track < 0 {
+				f.video.track, f.video.codec = i, rtp.CodecOf(m.Encoding)
 			} else {
-				f.lead.others, t.codec = true, rtp.CodecOf(m.Encoding)
+				f.video.hasOthers, t.codec = true, rtp.CodecOf(m.Encoding)
 			}
 		}
 	}
-	f.clock.tracks = leadersFirst(s.Media, f.tracks)
-	if f.lead.track >= 0 {
-		told := rtp.ParseParameterSets(s.Media[f.lead.track].Fmtp)
-		f.lead.sets = parameterSets{told: told, present: told}
+	f.clock.tracks = sortByClockPriority(s.Media, f.tracks)
+	if f.video.track >= 0 {
+		announced := rtp.ParseParameterSets(s.Media[f.video.track].Fmtp)
+		f.video.sets = parameterSets{announced: announced, current: announced}
 	}
-	f.ring.keyed.Store(f.lead.codec != rtp.Other)
-	f.ring.sound = f.lead.track < 0
+	f.ring.hasKeyframes.Store(f.video.codec != rtp.Other)
+	f.ring.audioOnly = f.video.track < 0
 	return f
 }
 
 // data reports whether a medium is neither pictures nor sound.
-func data(m sdp.Media) bool { return m.Type != "video" && m.Type != "audio" }
+func isData(m sdp.Media) bool { return m.Type != "video" && m.Type != "audio" }
 
 // leadersFirst are the tracks that come from the source, pictures before sound before data.
-func leadersFirst(media []sdp.Media, tracks []*track) (sorted []*track) {
+func sortByClockPriority(media []sdp.Media, tracks []*track) (sorted []*track) {
 	for _, kind := range []string{"video", "audio", ""} {
 		for i, m := range media {
-			if m.IsPlayable() && (m.Type == kind || kind == "" && data(m)) {
+			if m.IsPlayable() && (m.Type == kind || kind == "" && isData(m)) {
 				sorted = append(sorted, tracks[i])
 			}
 		}
@@ -93,13 +93,13 @@ func leadersFirst(media []sdp.Media, tracks []*track) (sorted []*track) {
 
 // Begin tells that the next packets come from another life of the source, and what that says of itself.
 func (f *Flow) Begin(s *sdp.Session, now time.Time) {
-	f.source(now)
-	f.described(s)
+	f.newEpoch(now)
+	f.setSourceSDP(s)
 }
 
 // End says goodbye to all readers. No packets may come any more.
 func (f *Flow) End(now time.Time) {
-	f.bye(now)
+	f.publishBye(now)
 	f.stop()
 }
 
@@ -107,16 +107,16 @@ func (f *Flow) End(now time.Time) {
 func (f *Flow) Join(r Receiver) (leave func()) { return f.fanout.add(r) }
 
 // Watched reports whether there are receivers.
-func (f *Flow) HasReceivers() bool { return f.fanout.watched() }
+func (f *Flow) HasReceivers() bool { return f.fanout.hasReceivers() }
 
 // source tells that the next packets come from another life of the source.
 // Viewers wait for its first key frame; the old picture is no place to start.
-func (f *Flow) source(now time.Time) {
+func (f *Flow) newEpoch(now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.flush(now)
-	f.clock.source()
-	f.shut(now)
+	f.clock.newEpoch()
+	f.closeGate(now)
 }
 
 // Away tells that the source is gone: nobody shall start at a picture that has
@@ -124,17 +124,17 @@ func (f *Flow) source(now time.Time) {
 func (f *Flow) SourceLost() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.ring.forget()
-	f.passMoment()
+	f.ring.dropCache()
+	f.resetFastStart()
 }
 
 // stop ends the timers; no packets may come any more.
 func (f *Flow) stop() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.over = true
-	f.ring.forget()
-	f.passMoment()
+	f.ended = true
+	f.ring.dropCache()
+	f.resetFastStart()
 	for _, t := range []*time.Timer{f.bursts.timer, f.reports.timer} {
 		if t != nil {
 			t.Stop()
@@ -144,7 +144,7 @@ func (f *Flow) stop() {
 }
 
 // Large reports whether a packet has come that does not fit a datagram.
-func (f *Flow) HasLargePackets() bool { return f.long.Load() }
+func (f *Flow) HasLargePackets() bool { return f.largePackets.Load() }
 
 // Received is how many bytes of RTP were taken in.
 func (f *Flow) BytesReceived() uint64 {
@@ -160,7 +160,7 @@ func (f *Flow) SetTitle(title string) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if now := time.Now(); !f.over && f.clock.settle(now) {
+	if now := time.Now(); !f.ended && f.clock.settle(now) {
 		f.report(now)
 	}
 }

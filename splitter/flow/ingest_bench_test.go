@@ -15,9 +15,9 @@ func BenchmarkIngest(b *testing.B) {
 	in := newFlow(parseSDP(b, avSDP), "weir", func() {})
 	b.Cleanup(in.stop)
 	now := time.Now()
-	in.source(now)
-	pkt := raw(&pion.Packet{Header: pion.Header{Version: 2, PayloadType: 96}, Payload: make([]byte, 1300)})
-	sound := raw(&pion.Packet{Header: pion.Header{Version: 2, PayloadType: 97}, Payload: make([]byte, 200)})
+	in.newEpoch(now)
+	pkt := marshalRTP(&pion.Packet{Header: pion.Header{Version: 2, PayloadType: 96}, Payload: make([]byte, 1300)})
+	audio := marshalRTP(&pion.Packet{Header: pion.Header{Version: 2, PayloadType: 97}, Payload: make([]byte, 200)})
 	seq, ts := [2]uint16{}, [2]uint32{}
 	send := func(i int, b []byte, marker bool) {
 		seq[i]++
@@ -34,7 +34,7 @@ func BenchmarkIngest(b *testing.B) {
 		switch n++; {
 		case n%9 == 0:
 			ts[1] += 960
-			send(1, sound, false)
+			send(1, audio, false)
 			continue
 		case n%18 == 1:
 			now = now.Add(40 * time.Millisecond)
@@ -53,7 +53,7 @@ func BenchmarkIngest(b *testing.B) {
 // next burst, and going on behind it.
 func BenchmarkRingRead(b *testing.B) {
 	r := newRing()
-	first := from(r)
+	first := startCursor(r)
 	for range 2000 {
 		for range 18 {
 			r.append(0, 1012)
@@ -64,7 +64,7 @@ func BenchmarkRingRead(b *testing.B) {
 		b.ReportAllocs()
 		at := first
 		for b.Loop() {
-			bytes, after := at.run(18 * (1012 + headerLen))
+			bytes, after := at.contiguous(18 * (1012 + headerLen))
 			if at = after; len(bytes) == 0 {
 				at = first
 			}

@@ -17,9 +17,9 @@ func FuzzIngest(f *testing.F) {
 	f.Add(slices.Repeat([]byte{0, 2, 200, 0x80, 224, 0, 1, 255, 255, 255, 255, 0, 0, 0, 0, 0x65, 6, 1, 1, 2, 3, 4, 5, 6, 7, 8}, 30))
 	f.Fuzz(func(t *testing.T, script []byte) {
 		c := newCamera(t, silentSDP)
-		first := from(c.ring)
+		first := startCursor(c.ring)
 		at, now := first, time.Now()
-		c.source(now)
+		c.newEpoch(now)
 		for len(script) >= 3 {
 			op, track, n := script[0]%8, int(script[1]%4), int(script[2])
 			script = script[3:]
@@ -27,7 +27,7 @@ func FuzzIngest(f *testing.F) {
 			script = script[len(arg):]
 			now = now.Add(time.Duration(n*n) * time.Millisecond)
 			fuzzStep(c, op, track, arg, now)
-			checkOpening(t, c, now)
+			checkStartPoint(t, c, now)
 		}
 		c.flush(now)
 		checkRing(t, c, first, at)
@@ -37,7 +37,7 @@ func FuzzIngest(f *testing.F) {
 func fuzzStep(c *camera, op byte, track int, arg []byte, now time.Time) {
 	switch op {
 	case 4:
-		c.again(now)
+		c.reconnect(now)
 	case 5:
 		c.SourceLost()
 	case 6:
@@ -55,10 +55,10 @@ func fuzzStep(c *camera, op byte, track int, arg []byte, now time.Time) {
 
 // checkOpening: a viewer starts within the ring, and is told the number of the
 // first packet that it gets.
-func checkOpening(t *testing.T, c *camera, now time.Time) {
+func checkStartPoint(t *testing.T, c *camera, now time.Time) {
 	t.Helper()
 	o := c.FindStart(StartBurst, now)
-	if o.waits {
+	if o.waiting {
 		if o.at != (cursor{}) {
 			t.Fatal("a viewer who waits is somewhere")
 		}
@@ -68,7 +68,7 @@ func checkOpening(t *testing.T, c *camera, now time.Time) {
 		t.Fatalf("a viewer starts at %d of %d", at, c.ring.head.Load().offset())
 	}
 	at := o.at
-	for _, p := range seen(&at) {
+	for _, p := range readPackets(&at) {
 		to := &o.Tracks[p.ch/2]
 		if p.ch%2 == 0 && to.Known {
 			if to.Seq != p.seq {
@@ -84,7 +84,7 @@ func checkRing(t *testing.T, c *camera, byRun, byPacket cursor) {
 	t.Helper()
 	var stream []byte
 	for {
-		b, after := byRun.run(1500)
+		b, after := byRun.contiguous(1500)
 		if byRun = after; len(b) == 0 {
 			break
 		}

@@ -25,7 +25,7 @@ func newCamera(t testing.TB, text string) *camera {
 	c := &camera{}
 	c.Flow = newFlow(parseSDP(t, text), "weir", func() { c.bursts = append(c.bursts, time.Now()) })
 	c.Camera = proxytest.NewCamera(c.Packet)
-	if c.lead.track < 0 {
+	if c.video.track < 0 {
 		c.Sound = 0
 	}
 	t.Cleanup(c.stop)
@@ -33,13 +33,13 @@ func newCamera(t testing.TB, text string) *camera {
 }
 
 // again begins another life, with other numbers.
-func (c *camera) again(now time.Time) {
-	c.Flow.source(now)
+func (c *camera) reconnect(now time.Time) {
+	c.Flow.newEpoch(now)
 	c.Renumber()
 }
 
 // raw is a packet as it comes, also one that says that it is padded and is not.
-func raw(p *pion.Packet) []byte {
+func marshalRTP(p *pion.Packet) []byte {
 	padded := p.Padding
 	p.Padding = false
 	b, err := p.Marshal()
@@ -53,7 +53,7 @@ func raw(p *pion.Packet) []byte {
 }
 
 // A packetSeen is what a reader of the ring finds.
-type packetSeen struct {
+type ringPacket struct {
 	ch     uint8
 	seq    uint16
 	ts     uint32
@@ -64,7 +64,7 @@ type packetSeen struct {
 
 // seen reads on from at and returns the packets of some channels, all if none is
 // named.
-func seen(at *cursor, channels ...uint8) (got []packetSeen) {
+func readPackets(at *cursor, channels ...uint8) (got []ringPacket) {
 	for {
 		pkt, ch, after := at.packet()
 		if pkt == nil {
@@ -72,22 +72,22 @@ func seen(at *cursor, channels ...uint8) (got []packetSeen) {
 		}
 		*at = after
 		if len(channels) == 0 || slices.Contains(channels, ch) {
-			got = append(got, packetSeen{ch, rtp.Seq(pkt), rtp.Timestamp(pkt), rtp.SSRC(pkt), rtp.Marker(pkt), pkt})
+			got = append(got, ringPacket{ch, rtp.Seq(pkt), rtp.Timestamp(pkt), rtp.SSRC(pkt), rtp.Marker(pkt), pkt})
 		}
 	}
 }
 
 // The gate of each life opens with its first key frame, or after gateLimit.
-func TestGate(t *testing.T) {
+func TestKeyframeGate(t *testing.T) {
 	now := time.Now()
 	f := func(what, text string, want int, play func(c *camera)) {
 		t.Helper()
 		c := newCamera(t, text)
-		at := from(c.ring)
-		c.source(now)
+		at := startCursor(c.ring)
+		c.newEpoch(now)
 		play(c)
 		c.flush(now)
-		if got := seen(&at, 0, 2); len(got) != want {
+		if got := readPackets(&at, 0, 2); len(got) != want {
 			t.Errorf("%s: %d packets pass, want %d", what, len(got), want)
 		}
 	}
@@ -98,11 +98,11 @@ func TestGate(t *testing.T) {
 		c.SendAudio(now)
 		c.SendFrame(false, 1, now)
 	})
-	f("for not quite too long", avSDP, 0, func(c *camera) { c.SendAudio(now.Add(gateLimit)); c.SendFrame(false, 1, now.Add(gateLimit)) })
-	f("for too long", avSDP, 2, func(c *camera) { c.SendAudio(now.Add(gateLimit + 1)); c.SendFrame(false, 1, now.Add(gateLimit+1)) })
+	f("for not quite too long", avSDP, 0, func(c *camera) { c.SendAudio(now.Add(gateTimeout)); c.SendFrame(false, 1, now.Add(gateTimeout)) })
+	f("for too long", avSDP, 2, func(c *camera) { c.SendAudio(now.Add(gateTimeout + 1)); c.SendFrame(false, 1, now.Add(gateTimeout+1)) })
 	f("the next life, where sound goes on at once", avSDP, 4, func(c *camera) {
 		c.SendFrame(true, 1, now)
-		c.again(now.Add(time.Second))
+		c.reconnect(now.Add(time.Second))
 		c.SendAudio(now.Add(time.Second))
 		c.SendFrame(false, 1, now.Add(2*time.Second))
 		c.SendFrame(true, 1, now.Add(3*time.Second))
@@ -117,7 +117,7 @@ func TestGate(t *testing.T) {
 func TestStartHasParameterSets(t *testing.T) {
 	now := time.Now()
 	c := newCamera(t, avSDP)
-	c.source(now)
+	c.newEpoch(now)
 	c.SendFrame(true, 3, now)
 	c.SendFrame(false, 3, now)
 	c.SendAudio(now)
@@ -130,41 +130,41 @@ func TestStartHasParameterSets(t *testing.T) {
 	c.Send(0, now, true, 0x65, 0x88)
 	c.SendFrame(false, 1, now)
 	at := c.FindStart(StartBurst, now).at
-	got := seen(&at)
+	got := readPackets(&at)
 	if len(got) != 6 || got[0].ch != 0 || got[0].seq != first {
 		t.Errorf("a viewer starts with packet %d of track %d (%d packets), want %d of 0 (6)", got[0].seq, got[0].ch, len(got), first)
 	}
 }
 
 // No viewer starts at a picture of a source that has gone.
-func TestAwayForgetsTheStart(t *testing.T) {
+func TestSourceLostDropsGOPCache(t *testing.T) {
 	now := time.Now()
 	c := newCamera(t, avSDP)
-	c.source(now)
+	c.newEpoch(now)
 	c.SendFrame(true, 1, now)
 	c.SendFrame(false, 1, now)
 	c.SourceLost()
-	if o := c.FindStart(StartBurst, now); !o.waits || o.at != (cursor{}) {
+	if o := c.FindStart(StartBurst, now); !o.waiting || o.at != (cursor{}) {
 		t.Error("a viewer starts at the old picture")
 	}
-	c.again(now)
+	c.reconnect(now)
 	c.SendFrame(true, 1, now)
 	at := c.FindStart(StartBurst, now).at
-	if got := seen(&at, 0); len(got) != 1 || got[0].bytes[12] != 0x65 {
+	if got := readPackets(&at, 0); len(got) != 1 || got[0].bytes[12] != 0x65 {
 		t.Errorf("a viewer starts with %d packets, want the new key frame", len(got))
 	}
 }
 
-func TestBurstEndsWith(t *testing.T) {
+func TestBurstBoundaries(t *testing.T) {
 	f := func(what string, want int, play func(c *camera, now time.Time)) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			c := newCamera(t, avSDP)
-			c.source(time.Now())
+			c.newEpoch(time.Now())
 			c.SendFrame(true, 1, time.Now())
-			before := c.count()
+			before := c.burstCount()
 			play(c, time.Now())
-			if got := c.count() - before; got != want {
+			if got := c.burstCount() - before; got != want {
 				t.Errorf("%s: %d bursts, want %d", what, got, want)
 			}
 		})
@@ -185,21 +185,21 @@ func TestBurstEndsWith(t *testing.T) {
 	f("64 KiB and the marker", 4, func(c *camera, now time.Time) { c.SendFrame(true, 200, now) })
 	f("the end of a source", 1, func(c *camera, now time.Time) {
 		c.Send(0, now, false, make([]byte, 1000)...)
-		c.again(now)
+		c.reconnect(now)
 	})
 }
 
 // count returns how often something was published.
-func (c *camera) count() int {
+func (c *camera) burstCount() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.bursts)
 }
 
 // after returns how long it takes until something more is published.
-func (c *camera) after(t *testing.T) time.Duration {
+func (c *camera) nextBurstDelay(t *testing.T) time.Duration {
 	t.Helper()
-	start, n := time.Now(), c.count()
+	start, n := time.Now(), c.burstCount()
 	<-time.After(200 * time.Millisecond)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -212,44 +212,44 @@ func (c *camera) after(t *testing.T) time.Duration {
 
 // What no marker publishes, a timer does: after 1.25 times what lies between two
 // pictures, or with no picture to wait for.
-func TestHold(t *testing.T) {
-	f := func(what, text string, between time.Duration, pictures int, want time.Duration) {
+func TestBurstHoldDelay(t *testing.T) {
+	f := func(what, text string, between time.Duration, frameCount int, want time.Duration) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			c := newCamera(t, text)
-			c.source(time.Now())
-			for range pictures {
+			c.newEpoch(time.Now())
+			for range frameCount {
 				c.SendFrame(true, 3, time.Now())
 				<-time.After(between)
 			}
 			synctest.Wait()
 			c.SendAudio(time.Now())
-			if got := c.after(t); (got - want).Abs() > want/50 {
+			if got := c.nextBurstDelay(t); (got - want).Abs() > want/50 {
 				t.Errorf("%s: published after %v, want %v", what, got, want)
 			}
 			c.SendAudio(time.Now())
-			if got := c.after(t); (got - want).Abs() > want/50 {
+			if got := c.nextBurstDelay(t); (got - want).Abs() > want/50 {
 				t.Errorf("%s, once more: published after %v, want %v", what, got, want)
 			}
 		})
 	}
-	f("the first picture", avSDP, 0, 1, firstHold)
+	f("the first picture", avSDP, 0, 1, firstHoldDelay)
 	f("25 pictures a second", avSDP, 40*time.Millisecond, 2, 50*time.Millisecond)
 	f("25 pictures a second for long", avSDP, 40*time.Millisecond, 250, 50*time.Millisecond)
 	f("50 pictures a second", avSDP, 20*time.Millisecond, 10, 25*time.Millisecond)
-	f("5 pictures a second", avSDP, 200*time.Millisecond, 10, maxHold)
-	f("a picture every two seconds", avSDP, 2*time.Second, 10, firstHold)
-	f("a radio", radioSDP, 0, 0, audioHold)
+	f("5 pictures a second", avSDP, 200*time.Millisecond, 10, maxHoldDelay)
+	f("a picture every two seconds", avSDP, 2*time.Second, 10, firstHoldDelay)
+	f("a radio", radioSDP, 0, 0, audioHoldDelay)
 }
 
 // Sound never costs a write of its own while pictures come.
-func TestSoundRidesAlong(t *testing.T) {
+func TestAudioSharesVideoBursts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCamera(t, avSDP)
-		c.source(time.Now())
-		at := from(c.ring)
-		const pictures = 250
-		for n := range pictures {
+		c.newEpoch(time.Now())
+		at := startCursor(c.ring)
+		const frameCount = 250
+		for n := range frameCount {
 			c.SendFrame(n%50 == 0, 5, time.Now())
 			for _, d := range []time.Duration{1, 20, 19} { // two packets of sound for each picture
 				<-time.After(d * time.Millisecond)
@@ -259,11 +259,11 @@ func TestSoundRidesAlong(t *testing.T) {
 				}
 			}
 		}
-		if n := c.count(); n != pictures {
-			t.Errorf("%d pictures went out in %d bursts", pictures, n)
+		if n := c.burstCount(); n != frameCount {
+			t.Errorf("%d pictures went out in %d bursts", frameCount, n)
 		}
-		if n := len(seen(&at, 2)); n != 2*pictures-2 {
-			t.Errorf("%d packets of sound are published, want all but the last two of %d", n, 2*pictures)
+		if n := len(readPackets(&at, 2)); n != 2*frameCount-2 {
+			t.Errorf("%d packets of sound are published, want all but the last two of %d", n, 2*frameCount)
 		}
 	})
 }
@@ -276,7 +276,7 @@ func TestStop(t *testing.T) {
 		c.stop()
 		<-time.After(time.Second)
 		synctest.Wait()
-		if c.count() != 0 {
+		if c.burstCount() != 0 {
 			t.Error("published after the end")
 		}
 	})
@@ -284,11 +284,11 @@ func TestStop(t *testing.T) {
 
 // Within one life loss upstream stays visible; over all lives the numbers go on,
 // and the SSRC is the same.
-func TestNumbersGoOn(t *testing.T) {
+func TestSequenceContinuesAcrossReconnects(t *testing.T) {
 	now := time.Now()
 	c := newCamera(t, avSDP)
-	at := from(c.ring)
-	c.source(now)
+	at := startCursor(c.ring)
+	c.newEpoch(now)
 	var want []uint16
 	for life := range 4 {
 		c.SendFrame(true, 1, now)
@@ -304,7 +304,7 @@ func TestNumbersGoOn(t *testing.T) {
 		n := want[len(want)-1]
 		want = append(want, n+8, n+9, n+60010)
 		now = now.Add(time.Second)
-		c.again(now)
+		c.reconnect(now)
 	}
 	// A jump of 60000 is one of 5536 back: late, and not the furthest.
 	want = want[:0]
@@ -313,7 +313,7 @@ func TestNumbersGoOn(t *testing.T) {
 		want = append(want, n, n+8, n+9, n+60010)
 	}
 	ssrc := c.tracks[0].num.SSRC
-	for i, p := range seen(&at, 0) {
+	for i, p := range readPackets(&at, 0) {
 		if p.seq != want[i] || p.ssrc != ssrc {
 			t.Errorf("packet %d has number %d, SSRC %x, want %d, %x", i, p.seq, p.ssrc, want[i], ssrc)
 		}
@@ -326,14 +326,14 @@ func TestUnusablePackets(t *testing.T) {
 	f := func(what string, track int, pkt *pion.Packet) {
 		t.Helper()
 		c := newCamera(t, avSDP)
-		at := from(c.ring)
-		c.source(now)
+		at := startCursor(c.ring)
+		c.newEpoch(now)
 		c.SendFrame(true, 1, now)
-		c.Packet(track, raw(pkt), now)
+		c.Packet(track, marshalRTP(pkt), now)
 		c.SendFrame(false, 1, now)
-		got := seen(&at)
-		if len(got) != 2 || got[1].seq != got[0].seq+1 || got[1].ts-got[0].ts != 3600 || c.lost != 1 {
-			t.Errorf("%s: %d packets pass, %d were dropped", what, len(got), c.lost)
+		got := readPackets(&at)
+		if len(got) != 2 || got[1].seq != got[0].seq+1 || got[1].ts-got[0].ts != 3600 || c.dropped != 1 {
+			t.Errorf("%s: %d packets pass, %d were dropped", what, len(got), c.dropped)
 		}
 	}
 	hdr := pion.Header{Version: 2, PayloadType: 96, SequenceNumber: 50000, Timestamp: 1 << 20}
@@ -350,26 +350,26 @@ func TestUnusablePackets(t *testing.T) {
 func TestLargestPacket(t *testing.T) {
 	now := time.Now()
 	c := newCamera(t, avSDP)
-	at := from(c.ring)
-	c.source(now)
+	at := startCursor(c.ring)
+	c.newEpoch(now)
 	c.Send(0, now, true, append([]byte{0x65}, make([]byte, 65535-12-1)...)...)
-	if got := seen(&at); len(got) != 1 || len(got[0].bytes) != 65535 || c.lost != 0 {
-		t.Errorf("%d packets pass, %d were dropped", len(got), c.lost)
+	if got := readPackets(&at); len(got) != 1 || len(got[0].bytes) != 65535 || c.dropped != 0 {
+		t.Errorf("%d packets pass, %d were dropped", len(got), c.dropped)
 	}
 }
 
 // Tracks towards the origin lead nothing, and nobody waits for their reports.
 func TestBackChannels(t *testing.T) {
 	now := time.Now()
-	c := newCamera(t, head+speaker+h264+speaker+opus)
-	if c.lead.track != 1 || len(c.tracks) != 4 || !slices.Equal(c.clock.tracks, []*track{c.tracks[1], c.tracks[3]}) {
-		t.Fatalf("the leading track is %d, the clock has %d of %d tracks", c.lead.track, len(c.clock.tracks), len(c.tracks))
+	c := newCamera(t, sdpHeader+backChannel+h264+backChannel+opus)
+	if c.video.track != 1 || len(c.tracks) != 4 || !slices.Equal(c.clock.tracks, []*track{c.tracks[1], c.tracks[3]}) {
+		t.Fatalf("the leading track is %d, the clock has %d of %d tracks", c.video.track, len(c.clock.tracks), len(c.tracks))
 	}
-	c.source(now)
+	c.newEpoch(now)
 	c.Seq[1], c.TS[1] = 7, 100
 	c.Send(1, now, false, 0x65, 1)
 	c.Sound = 3
-	c.Packet(3, raw(&pion.Packet{Header: pion.Header{Version: 2, SequenceNumber: 9}, Payload: []byte{1}}), now)
+	c.Packet(3, marshalRTP(&pion.Packet{Header: pion.Header{Version: 2, SequenceNumber: 9}, Payload: []byte{1}}), now)
 	for _, i := range []int{1, 3} {
 		c.SenderReport(i, rtp.NTP(now), 100)
 	}
@@ -386,26 +386,26 @@ func TestBackChannels(t *testing.T) {
 }
 
 // A picture that never ends must not keep the past alive.
-func TestEndlessPicture(t *testing.T) {
+func TestUnendingFrameIsNotRetained(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
 	c := newCamera(t, avSDP)
-	c.source(now)
+	c.newEpoch(now)
 	c.Send(0, now, true, 0x65, 1)
-	for range 3 * maxGroup / 10000 {
+	for range 3 * maxGOPBytes / 10000 {
 		c.Send(0, now, true, append([]byte{0x41}, make([]byte, 9999)...)...)
 	}
-	if behind := c.ring.here().offset() - c.lead.picture.at.offset(); behind > maxGroup+maxSlab {
+	if behind := c.ring.writePosition().offset() - c.video.frame.at.offset(); behind > maxGOPBytes+maxSlab {
 		t.Errorf("%d bytes are kept for a picture that has not ended", behind)
 	}
 }
 
 // Each track is told the number of its first packet, and the time stamps of all
 // tracks belong to one moment: that of the first packet there is.
-func TestOpens(t *testing.T) {
+func TestStartPointRTPInfo(t *testing.T) {
 	now := time.Now()
 	c := newCamera(t, silentSDP)
-	c.source(now)
+	c.newEpoch(now)
 	for n := range 60 { // ends with the 10th picture after a key frame
 		c.SendFrame(n%50 == 0, 4, now)
 		c.SendAudio(now.Add(time.Millisecond))
@@ -414,7 +414,7 @@ func TestOpens(t *testing.T) {
 	}
 	o := c.FindStart(StartBurst, now)
 	at := o.at
-	first := seen(&at, 0, 2)[0]
+	first := readPackets(&at, 0, 2)[0]
 	if first.ch != 0 || first.bytes[12] != 0x65 {
 		t.Fatalf("a viewer starts with channel %d, % x", first.ch, first.bytes[:16])
 	}
@@ -426,17 +426,17 @@ func TestOpens(t *testing.T) {
 			t.Errorf("track %d opens with %+v, want %+v", i, got, want)
 		}
 	}
-	video, sound := c.tracks[0].Time(o.Tracks[0].Timestamp), c.tracks[1].Time(o.Tracks[1].Timestamp)
-	if d := video.Sub(sound); o.Tracks[0].Timestamp != first.ts || d.Abs() > 30*time.Microsecond {
+	video, audio := c.tracks[0].Time(o.Tracks[0].Timestamp), c.tracks[1].Time(o.Tracks[1].Timestamp)
+	if d := video.Sub(audio); o.Tracks[0].Timestamp != first.ts || d.Abs() > 30*time.Microsecond {
 		t.Errorf("video opens at %d, sound %v away; want %d", o.Tracks[0].Timestamp, d, first.ts)
 	}
 }
 
 // A track that has nothing behind the start yet goes on with its next number.
-func TestOpensAtTheEdge(t *testing.T) {
+func TestStartPointAtLiveEdge(t *testing.T) {
 	now := time.Now()
 	c := newCamera(t, radioSDP)
-	c.source(now)
+	c.newEpoch(now)
 	if o := c.FindStart(StartBurst, now); o.Tracks[0].Known || o.Tracks[0].Report != nil {
 		t.Errorf("a track without a packet opens with %+v", o.Tracks[0])
 	}
@@ -459,13 +459,13 @@ func TestOpensAtTheEdge(t *testing.T) {
 }
 
 // In a new life a track is not known before it has come again.
-func TestOpensInANewLife(t *testing.T) {
+func TestStartPointAfterReconnect(t *testing.T) {
 	now := time.Now()
 	c := newCamera(t, avSDP)
-	c.source(now)
+	c.newEpoch(now)
 	c.SendFrame(true, 1, now)
 	c.SendAudio(now)
-	c.again(now)
+	c.reconnect(now)
 	c.SendFrame(true, 1, now)
 	if o := c.FindStart(StartBurst, now); !o.Tracks[0].Known || o.Tracks[1].Known {
 		t.Errorf("video %+v, sound %+v: want only video known", o.Tracks[0], o.Tracks[1])
@@ -473,7 +473,7 @@ func TestOpensInANewLife(t *testing.T) {
 }
 
 // srOf takes a sender report apart.
-func srOf(t *testing.T, b []byte) (ssrc uint32, at time.Time, ts uint32) {
+func parseSenderReport(t *testing.T, b []byte) (ssrc uint32, at time.Time, ts uint32) {
 	t.Helper()
 	if len(b) < 28 || b[1] != 200 {
 		t.Fatalf("no sender report: % x", b)
@@ -488,16 +488,16 @@ func TestSenderReports(t *testing.T) {
 	start := time.Now()
 	now := start
 	c := newCamera(t, avSDP)
-	at := from(c.ring)
-	c.source(now)
+	at := startCursor(c.ring)
+	c.newEpoch(now)
 	var times [2][]time.Duration
 	for n := range 400 { // 16 s
 		c.SendFrame(n%50 == 0, 1, now)
 		c.SendAudio(now)
 		c.SendAudio(now)
-		for _, p := range seen(&at, 1, 3) {
+		for _, p := range readPackets(&at, 1, 3) {
 			i := p.ch / 2
-			ssrc, wall, ts := srOf(t, p.bytes)
+			ssrc, wall, ts := parseSenderReport(t, p.bytes)
 			if d := wall.Sub(c.tracks[i].Time(ts)); ssrc != c.tracks[i].num.SSRC || d.Abs() > 30*time.Microsecond {
 				t.Errorf("track %d: report of %08x is %v off", i, ssrc, d)
 			}
@@ -505,10 +505,10 @@ func TestSenderReports(t *testing.T) {
 		}
 		o := c.FindStart(StartBurst, now)
 		for i, to := range o.Tracks {
-			if settled := now.Sub(start) >= settleTime; settled != (to.Report != nil) {
+			if settled := now.Sub(start) >= settleTimeout; settled != (to.Report != nil) {
 				t.Errorf("track %d opens with a report of %d bytes after %v", i, len(to.Report), now.Sub(start))
 			} else if settled {
-				if ssrc, wall, ts := srOf(t, to.Report); ssrc != c.tracks[i].num.SSRC || wall.Sub(c.tracks[i].Time(ts)).Abs() > 30*time.Microsecond {
+				if ssrc, wall, ts := parseSenderReport(t, to.Report); ssrc != c.tracks[i].num.SSRC || wall.Sub(c.tracks[i].Time(ts)).Abs() > 30*time.Microsecond {
 					t.Errorf("track %d opens with a report of %08x for %v", i, ssrc, wall)
 				}
 			}
@@ -530,27 +530,27 @@ func TestSenderReports(t *testing.T) {
 }
 
 // The origin's relation of the tracks reaches the viewers.
-func TestReportsOfTheOrigin(t *testing.T) {
+func TestOriginSyncReachesViewers(t *testing.T) {
 	now := time.Now()
 	theirs := time.Date(2005, 6, 7, 8, 9, 10, 0, time.UTC)
 	c := newCamera(t, avSDP)
-	at := from(c.ring)
-	c.source(now)
+	at := startCursor(c.ring)
+	c.newEpoch(now)
 	c.SendFrame(true, 1, now)
 	c.SendAudio(now) // belongs to 200 ms before the picture
 	c.SenderReport(0, rtp.NTP(theirs), c.TS[0])
 	c.SenderReport(1, rtp.NTP(theirs), c.TS[1]+9600)
 	c.SenderReport(1, 0, 77) // says nothing of the time
 	c.SendFrame(false, 1, now.Add(40*time.Millisecond))
-	got := seen(&at, 1, 3)
+	got := readPackets(&at, 1, 3)
 	if len(got) != 2 {
 		t.Fatalf("%d reports, want 2", len(got))
 	}
-	_, wall0, ts0 := srOf(t, got[0].bytes)
-	_, wall1, ts1 := srOf(t, got[1].bytes)
+	_, wall0, ts0 := parseSenderReport(t, got[0].bytes)
+	_, wall1, ts1 := parseSenderReport(t, got[1].bytes)
 	picture := wall0.Add(-time.Duration(ts0-(c.TS[0]-3600)) * time.Second / 90000)
-	sound := wall1.Add(-time.Duration(int32(ts1-c.TS[1])) * time.Second / 48000)
-	if !near(0, picture.Sub(theirs), 90000, 1) || !near(0, sound.Sub(theirs)+200*time.Millisecond, 48000, 1) {
-		t.Errorf("the picture is of %v, the sound of %v; want %v and 200ms before", picture, sound, theirs)
+	audio := wall1.Add(-time.Duration(int32(ts1-c.TS[1])) * time.Second / 48000)
+	if !near(0, picture.Sub(theirs), 90000, 1) || !near(0, audio.Sub(theirs)+200*time.Millisecond, 48000, 1) {
+		t.Errorf("the picture is of %v, the sound of %v; want %v and 200ms before", picture, audio, theirs)
 	}
 }

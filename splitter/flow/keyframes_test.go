@@ -8,15 +8,15 @@ import (
 // TestWhereViewersStart: at a picture that stands alone, with what belongs to it, or at a recovery point
 // where there is no such picture. The letters are units: (S)PS, (P)PS, (K)ey frame, (p)icture,
 // (r)ecovery point, and a blank is a new time stamp.
-func TestWhereViewersStart(t *testing.T) {
+func TestRandomAccessPoints(t *testing.T) {
 	payloads := map[rune][]byte{'S': {0x67, 0x42, 0, 30, 0x80}, 'P': {0x68, 0xce, 1}, 'K': {0x65, 0x88}, 'p': {0x41, 0x9a}, 'r': {0x06, 6, 1, 0xc4, 0x80}}
 	letters := map[byte]string{7: "S", 8: "P", 5: "K", 1: "p", 6: "r"}
 	f := func(what, sends, passes, start string) {
 		t.Helper()
 		now := time.Now()
 		c := newCamera(t, avSDP)
-		all := from(c.ring)
-		c.source(now)
+		all := startCursor(c.ring)
+		c.newEpoch(now)
 		for _, unit := range sends {
 			if unit == ' ' {
 				now = now.Add(40 * time.Millisecond)
@@ -27,7 +27,7 @@ func TestWhereViewersStart(t *testing.T) {
 		}
 		c.flushNow(now)
 		read := func(at cursor) (got string) {
-			for _, p := range seen(&at, 0) {
+			for _, p := range readPackets(&at, 0) {
 				got += letters[p.bytes[12]&31]
 			}
 			return got
@@ -35,9 +35,9 @@ func TestWhereViewersStart(t *testing.T) {
 		if got := read(all); got != passes {
 			t.Errorf("%s: %q passes, want %q", what, got, passes)
 		}
-		at, waits := c.ring.start()
-		if got := read(at); waits != (start == "") || got != start && !waits {
-			t.Errorf("%s: a viewer starts with %q, waits %v; want %q", what, got, waits, start)
+		at, waiting := c.ring.start()
+		if got := read(at); waiting != (start == "") || got != start && !waiting {
+			t.Errorf("%s: a viewer starts with %q, waits %v; want %q", what, got, waiting, start)
 		}
 	}
 	f("a group", "SPK p p", "SPKpp", "SPKpp")
@@ -54,14 +54,14 @@ func TestWhereViewersStart(t *testing.T) {
 func TestEncoderIsReplaced(t *testing.T) {
 	now := time.Now()
 	c := newCamera(t, avSDP)
-	at := from(c.ring)
-	c.source(now)
+	at := startCursor(c.ring)
+	c.newEpoch(now)
 	c.SendFrame(true, 1, now)
 	c.SendFrame(false, 1, now.Add(40*time.Millisecond))
 	c.ID, c.Seq[0], c.TS[0] = 77, 40000, 1<<30
 	c.SendFrame(false, 1, now.Add(time.Second)) // nobody can decode it
 	c.SendFrame(true, 1, now.Add(1040*time.Millisecond))
-	got := seen(&at, 0)
+	got := readPackets(&at, 0)
 	if len(got) != 3 {
 		t.Fatalf("%d packets, want 3", len(got))
 	}

@@ -13,16 +13,16 @@ import (
 )
 
 const (
-	setsSDP  = head + "m=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\na=fmtp:96 packetization-mode=1; sprop-parameter-sets=Z0IAHg==,aM4xsg==\r\n" + opus
-	otherSDP = head + "m=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\na=fmtp:96 sprop-parameter-sets=Z00AKA==,aO48gA==;packetization-mode=1\r\n" + opus
+	setsSDP  = sdpHeader + "m=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\na=fmtp:96 packetization-mode=1; sprop-parameter-sets=Z0IAHg==,aM4xsg==\r\n" + opus
+	otherSDP = sdpHeader + "m=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\na=fmtp:96 sprop-parameter-sets=Z00AKA==,aO48gA==;packetization-mode=1\r\n" + opus
 )
 
 // units are the first bytes of the pictures' packets, in the order of the ring,
 // which have to be numbered without a gap.
-func units(t *testing.T, at *cursor) (got string) {
+func describeNALs(t *testing.T, at *cursor) (got string) {
 	t.Helper()
-	var last *packetSeen
-	for _, p := range seen(at, 0) {
+	var last *ringPacket
+	for _, p := range readPackets(at, 0) {
 		if last != nil && (p.seq != last.seq+1 || p.ssrc != last.ssrc || int32(p.ts-last.ts) < 0) {
 			t.Errorf("number %d after %d, time %d after %d", p.seq, last.seq, p.ts, last.ts)
 		}
@@ -43,8 +43,8 @@ func TestParameterSetsOfANewSource(t *testing.T) {
 		now = now.Add(40 * time.Millisecond)
 		c.TS[0] += 3600
 		sps, pps := []byte{0x67, 0xaa, 0xbb, 0xcc}, []byte{0x68, 0xaa, 0xbb}
-		if len(c.lead.sets.present) == 2 { // as the source has described itself
-			sps, pps = c.lead.sets.present[0], c.lead.sets.present[1]
+		if len(c.video.sets.current) == 2 { // as the source has described itself
+			sps, pps = c.video.sets.current[0], c.video.sets.current[1]
 		}
 		payloads := map[byte][]byte{7: sps, 8: pps, 24: slices.Concat([]byte{24, 0, 4}, sps, []byte{0, 2, 0x65, 1})}
 		for i, k := range kinds {
@@ -67,23 +67,23 @@ func TestParameterSetsOfANewSource(t *testing.T) {
 	f := func(what, first, second, want string) {
 		t.Helper()
 		c := newCamera(t, first)
-		at := c.ring.here()
-		c.source(now)
-		c.described(parseSDP(t, first))
+		at := c.ring.writePosition()
+		c.newEpoch(now)
+		c.setSourceSDP(parseSDP(t, first))
 		play(c)
-		if got := units(t, &at); got != plain {
+		if got := describeNALs(t, &at); got != plain {
 			t.Errorf("%s: the first source: %q, want %q", what, got, plain)
 		}
-		c.again(now.Add(time.Second))
+		c.reconnect(now.Add(time.Second))
 		now = now.Add(time.Second)
-		c.described(parseSDP(t, second))
+		c.setSourceSDP(parseSDP(t, second))
 		play(c)
-		if got := units(t, &at); got != want {
+		if got := describeNALs(t, &at); got != want {
 			t.Errorf("%s: %q, want %q", what, got, want)
 		}
 		// A new viewer starts with them as well.
-		start := from(c.ring)
-		if got := units(t, &start); got != "A p" {
+		start := startCursor(c.ring)
+		if got := describeNALs(t, &start); got != "A p" {
 			t.Errorf("%s: starts with %q", what, got)
 		}
 	}
@@ -94,16 +94,16 @@ func TestParameterSetsOfANewSource(t *testing.T) {
 
 	// Back at the first one, whose sets viewers have long replaced.
 	c := newCamera(t, setsSDP)
-	at := c.ring.here()
-	c.source(now)
+	at := c.ring.writePosition()
+	c.newEpoch(now)
 	for _, text := range []string{setsSDP, otherSDP, setsSDP} {
-		c.described(parseSDP(t, text))
+		c.setSourceSDP(parseSDP(t, text))
 		unit(c, 5)
 		now = now.Add(time.Second)
-		c.again(now)
+		c.reconnect(now)
 	}
 	var sets []string
-	for _, p := range seen(&at, 0) {
+	for _, p := range readPackets(&at, 0) {
 		if rtp.H264.HasParameterSets(p.bytes[12:]) {
 			sets = append(sets, string(p.bytes[12:]))
 		}
@@ -116,12 +116,12 @@ func TestParameterSetsOfANewSource(t *testing.T) {
 // The same with H.265, whose sets are three and begin with that of the video.
 func TestH265ParameterSetsOfANewSource(t *testing.T) {
 	const (
-		first  = head + "m=video 0 RTP/AVP 96\r\na=rtpmap:96 H265/90000\r\na=fmtp:96 sprop-vps=QAE=; sprop-sps=QgE=; sprop-pps=RAE=\r\n"
-		second = head + "m=video 0 RTP/AVP 96\r\na=rtpmap:96 H265/90000\r\na=fmtp:96 sprop-pps=RAEC; sprop-sps=QgEC; sprop-vps=QAEC\r\n"
+		first  = sdpHeader + "m=video 0 RTP/AVP 96\r\na=rtpmap:96 H265/90000\r\na=fmtp:96 sprop-vps=QAE=; sprop-sps=QgE=; sprop-pps=RAE=\r\n"
+		second = sdpHeader + "m=video 0 RTP/AVP 96\r\na=rtpmap:96 H265/90000\r\na=fmtp:96 sprop-pps=RAEC; sprop-sps=QgEC; sprop-vps=QAEC\r\n"
 	)
 	now := time.Now()
 	c := newCamera(t, first)
-	at := c.ring.here()
+	at := c.ring.writePosition()
 	unit := func(packets ...[]byte) {
 		now = now.Add(40 * time.Millisecond)
 		c.TS[0] += 3600
@@ -140,7 +140,7 @@ func TestH265ParameterSetsOfANewSource(t *testing.T) {
 	}
 	kinds := func() (got string) {
 		names := map[byte]string{1: "p", 19: "K", 21: "K", 32: "V", 33: "S", 34: "P", 35: "d", 48: "A", 49: "F"}
-		for _, p := range seen(&at, 0) {
+		for _, p := range readPackets(&at, 0) {
 			got += names[p.bytes[12]>>1]
 			if d := len(p.bytes); d == 15 && p.bytes[12]>>1 >= 32 && p.bytes[12]>>1 <= 34 && p.bytes[14] == 2 {
 				got += "'" // of the second description
@@ -153,8 +153,8 @@ func TestH265ParameterSetsOfANewSource(t *testing.T) {
 	}
 	f := func(text, want string) {
 		t.Helper()
-		c.again(now)
-		c.described(parseSDP(t, text))
+		c.reconnect(now)
+		c.setSourceSDP(parseSDP(t, text))
 		play()
 		if got := kinds(); got != want {
 			t.Errorf("%q, want %q", got, want)
@@ -169,15 +169,15 @@ func TestH265ParameterSetsOfANewSource(t *testing.T) {
 func TestInsertKeepsGaps(t *testing.T) {
 	now := time.Now()
 	c := newCamera(t, setsSDP)
-	at := c.ring.here()
-	c.source(now)
+	at := c.ring.writePosition()
+	c.newEpoch(now)
 	c.SendFrame(true, 2, now)
-	c.again(now)
-	c.described(parseSDP(t, otherSDP))
+	c.reconnect(now)
+	c.setSourceSDP(parseSDP(t, otherSDP))
 	c.SendFrame(true, 2, now)
 	c.Seq[0] += 3 // lost
 	c.SendFrame(true, 1, now)
-	got := seen(&at, 0)
+	got := readPackets(&at, 0)
 	var gaps []uint16
 	for i, p := range got[1:] {
 		if d := p.seq - got[i].seq - 1; d != 0 {
@@ -193,16 +193,16 @@ func TestInsertKeepsGaps(t *testing.T) {
 // parameter sets that are sent for it; what viewers were not told of is left out.
 func TestPayloadTypesOfANewSource(t *testing.T) {
 	c := newCamera(t, setsSDP)
-	at := c.ring.here()
+	at := c.ring.writePosition()
 	now := time.Now()
-	c.source(now)
-	c.described(parseSDP(t, setsSDP))
+	c.newEpoch(now)
+	c.setSourceSDP(parseSDP(t, setsSDP))
 	c.SendFrame(true, 1, now)
-	c.again(now)
-	c.described(parseSDP(t, strings.NewReplacer("AVP 96", "AVP 100 101", ":96", ":100", "AVP 97", "AVP 96", ":97", ":96").Replace(otherSDP)))
+	c.reconnect(now)
+	c.setSourceSDP(parseSDP(t, strings.NewReplacer("AVP 96", "AVP 100 101", ":96", ":100", "AVP 97", "AVP 96", ":97", ":96").Replace(otherSDP)))
 	send := func(track int, pt uint8, payload ...byte) {
 		c.TS[track] += 3600
-		c.Packet(track, raw(&pion.Packet{Header: pion.Header{Version: 2, PayloadType: pt, Marker: true, SequenceNumber: c.Seq[track],
+		c.Packet(track, marshalRTP(&pion.Packet{Header: pion.Header{Version: 2, PayloadType: pt, Marker: true, SequenceNumber: c.Seq[track],
 			Timestamp: c.TS[track], SSRC: c.ID}, Payload: payload}), now.Add(time.Second))
 		c.Seq[track]++
 	}
@@ -212,7 +212,7 @@ func TestPayloadTypesOfANewSource(t *testing.T) {
 	send(0, 100, 0x41, 1)
 	c.flushNow(now.Add(time.Second))
 	var got []string
-	for _, p := range seen(&at, 0, 2) {
+	for _, p := range readPackets(&at, 0, 2) {
 		got = append(got, fmt.Sprintf("%d:%d", p.bytes[1]&0x7f, p.bytes[12]&31))
 	}
 	if want := "96:5 96:7 96:8 96:5 97:1 96:1"; strings.Join(got, " ") != want {

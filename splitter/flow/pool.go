@@ -13,14 +13,14 @@ import (
 // begin with.
 type Pool struct {
 	workers []*worker
-	past    budget
+	budget  budget
 	log     *zap.Logger
 }
 
 // NewPool makes some workers, which Run runs. All flows together keep no more of the past than some bytes; 0: each is
 // bounded by itself.
 func NewPool(workers int, past int64) *Pool {
-	return &Pool{workers: newWorkers(workers), past: budget{max: past}}
+	return &Pool{workers: newWorkers(workers), budget: budget{max: past}}
 }
 
 // SetLogger sets the logger for recovered panics. Call it before Run and New.
@@ -45,7 +45,7 @@ func (p *Pool) New(s *sdp.Session) *Flow {
 	out := newFanout(p.workers)
 	f := newFlow(s, newCNAME(), out.publish)
 	f.fanout, f.log = out, p.log
-	f.ring.budget, f.ring.watched = &p.past, out.watched
+	f.ring.budget, f.ring.hasReceivers = &p.budget, out.hasReceivers
 	return f
 }
 
@@ -63,10 +63,12 @@ func (c *ReceiverGroup) Publish() { c.out.publish() }
 
 // Flush serves all receivers at once, workers or not.
 func (c *ReceiverGroup) Flush() {
-	for _, s := range c.out.shares {
-		s.flush(s.all(nil), nil)
+	for _, s := range c.out.shards {
+		s.flush(s.snapshot(nil), nil)
 	}
 }
 
 // Past is how many bytes all flows keep for new readers, and how often one had to give up what it kept.
-func (p *Pool) CacheStats() (bytes, dropped int64) { return p.past.used.Load(), p.past.dropped.Load() }
+func (p *Pool) CacheStats() (bytes, dropped int64) {
+	return p.budget.used.Load(), p.budget.dropped.Load()
+}

@@ -3,58 +3,58 @@ package flow
 import "time"
 
 // maxBehind is how many bytes a reader may be behind before it jumps to a newer key frame.
-const maxBehind = 1 << 20
+const maxLagBytes = 1 << 20
 
 // A Reader is a viewer's place in a flow: where it goes on, or what it waits for. One goroutine at a
 // time uses it. What it returns lies in the ring: it must not be changed, and is kept alive by whoever keeps it. Only after Copied it
 // is good until the next Start, Stop, Ready or CatchUp, and no longer.
 // Only one that is Ready can be read.
 type Reader struct {
-	flow    *Flow
-	at      cursor
-	waits   bool     // for a key frame; at is nowhere meanwhile
-	after   int64    // bytes of the ring before a key frame that will not do; -1: any will
-	squeeze *squeeze // the viewer is in it; nil: no more
-	copied  *squeeze // the reader is in its copies; nil: in the ring
-	moved   *move    // of a viewer who comes from another flow; nil: none
-	channel uint8    // of the last packet
-	jumped  bool     // nothing was read since the last jump
+	flow      *Flow
+	at        cursor
+	waiting   bool       // for a key frame; at is nowhere meanwhile
+	after     int64      // bytes of the ring before a key frame that will not do; -1: any will
+	fastStart *fastStart // the viewer is in it; nil: no more
+	shared    *fastStart // the reader is in its copies; nil: in the ring
+	splice    *splice    // of a viewer who comes from another flow; nil: none
+	channel   uint8      // of the last packet
+	jumped    bool       // nothing was read since the last jump
 }
 
 // Read is a reader that begins at the last key frame, or with the next one if none is at hand.
-func (f *Flow) NewReader() Reader { return Reader{flow: f, waits: true, after: -1} }
+func (f *Flow) NewReader() Reader { return Reader{flow: f, waiting: true, after: -1} }
 
 // ReadPast is a reader that begins with more of the past, as far as that is kept.
 func (f *Flow) NewHistoryReader() Reader {
 	r := f.NewReader()
-	if past := f.ring.past.Load(); past != nil {
-		r.at, r.waits = *past, false
+	if past := f.ring.historyStart.Load(); past != nil {
+		r.at, r.waiting = *past, false
 	}
 	return r
 }
 
 // Start puts the reader where its viewer begins to play.
 func (r *Reader) Start(o *StartPoint) {
-	r.leaveCopies()
-	r.flow, r.at, r.waits, r.after, r.squeeze, r.moved = o.flow, o.at, o.waits, o.after, o.squeeze, o.moved
+	r.releaseShared()
+	r.flow, r.at, r.waiting, r.after, r.fastStart, r.splice = o.flow, o.at, o.waiting, o.after, o.fastStart, o.splice
 }
 
 // Stop leaves the ring. A place that is kept keeps all that follows alive.
 func (r *Reader) Stop() {
-	r.at, r.waits = cursor{}, false
-	r.leaveCopies()
+	r.at, r.waiting = cursor{}, false
+	r.releaseShared()
 }
 
 // Ready reports whether the reader has a place in the ring. One who waits for a
 // key frame gets it here.
 func (r *Reader) Ready() bool {
-	r.hop()
-	if r.waits {
-		at, waits := r.flow.ring.start()
-		if waits || at.offset() <= r.after {
+	r.maybeResumeRing()
+	if r.waiting {
+		at, waiting := r.flow.ring.start()
+		if waiting || at.offset() <= r.after {
 			return false
 		}
-		r.at, r.waits = at, false
+		r.at, r.waiting = at, false
 	}
 	return true
 }
@@ -64,29 +64,29 @@ func (r *Reader) Ready() bool {
 // the viewer sees a jump: two with nothing read between them are one.
 func (r *Reader) CatchUp() (jumps bool) {
 	ring := r.flow.ring
-	if r.waits || ring.head.Load().offset()-r.at.offset() <= maxBehind {
+	if r.waiting || ring.head.Load().offset()-r.at.offset() <= maxLagBytes {
 		return false
 	}
-	to, waits := ring.start()
-	if !waits && to.offset() <= r.at.offset() {
+	to, waiting := ring.start()
+	if !waiting && to.offset() <= r.at.offset() {
 		return false // it is in the newest group
 	}
 	jumps = !r.jumped
-	r.at, r.waits, r.squeeze, r.jumped = to, waits, nil, true
-	r.leaveCopies()
+	r.at, r.waiting, r.fastStart, r.jumped = to, waiting, nil, true
+	r.releaseShared()
 	return jumps
 }
 
 // More reports whether there is something to read.
 func (r *Reader) More() bool {
-	at, n := r.at.settle()
+	at, n := r.at.normalize()
 	return at.i < n
 }
 
 // Piece is the published bytes behind the reader as they stand in the ring, about limit at most: packets
 // with the interleaved header of RTSP before each (RFC 2326 §10.12). Advance goes past them.
 func (r *Reader) Peek(limit int) []byte {
-	b, _ := r.at.run(limit)
+	b, _ := r.at.contiguous(limit)
 	return b
 }
 
@@ -94,7 +94,7 @@ func (r *Reader) Peek(limit int) []byte {
 // which they end.
 func (r *Reader) Advance(n int) (rest []byte) {
 	r.jumped = r.jumped && n == 0
-	c, _ := r.at.settle()
+	c, _ := r.at.normalize()
 	off := c.s.start(c.i) + n
 	i := c.s.find(off) // packets that end at or before off
 	if start := c.s.start(i); start < off {
@@ -107,17 +107,17 @@ func (r *Reader) Advance(n int) (rest []byte) {
 
 // Next returns the next packet, its channel (twice the track's number, and 1 more for RTCP), and whether it
 // is squeezed: Restamp gives a copy of it other numbers then. Without a packet it returns nil.
-func (r *Reader) Next() (pkt []byte, channel uint8, squeezed bool) {
+func (r *Reader) Next() (pkt []byte, channel uint8, rewrite bool) {
 	for {
 		pkt, ch, after := r.at.packet()
 		if pkt == nil {
 			return nil, 0, false
 		}
-		r.maybeUnsqueeze(pkt, ch)
-		skip := r.squeeze != nil && r.squeeze.omits(ch, r.at.offset())
+		r.maybeEndFastStart(pkt, ch)
+		skip := r.fastStart != nil && r.fastStart.omits(ch, r.at.offset())
 		r.at, r.jumped, r.channel = after, false, ch
 		if !skip {
-			return pkt, ch, r.moved != nil || r.squeeze != nil && r.squeeze.has(ch)
+			return pkt, ch, r.splice != nil || r.fastStart != nil && r.fastStart.isVideo(ch)
 		}
 	}
 }
@@ -125,25 +125,25 @@ func (r *Reader) Next() (pkt []byte, channel uint8, squeezed bool) {
 // Squeezed reports whether the next packet is not to go out as it stands in the ring.
 func (r *Reader) NeedsRewrite() bool {
 	if pkt, ch, _ := r.at.packet(); pkt != nil {
-		r.maybeUnsqueeze(pkt, ch)
+		r.maybeEndFastStart(pkt, ch)
 	}
-	return r.squeeze != nil || r.moved != nil
+	return r.fastStart != nil || r.splice != nil
 }
 
 // maybeUnsqueeze ends the squeeze if it is over with the packet that comes next.
-func (r *Reader) maybeUnsqueeze(next []byte, channel uint8) {
-	if r.squeeze != nil && r.squeeze.over(r.at.offset(), channel, next) {
-		r.squeeze = nil
+func (r *Reader) maybeEndFastStart(next []byte, channel uint8) {
+	if r.fastStart != nil && r.fastStart.endsAt(r.at.offset(), channel, next) {
+		r.fastStart = nil
 	}
 }
 
 // Restamp gives a copy of the packet that was squeezed last its time stamp, and the numbers that go on from another flow.
 func (r *Reader) Restamp(pkt []byte) {
-	if r.squeeze != nil && r.squeeze.has(r.channel) {
-		r.squeeze.rewrite(pkt)
+	if r.fastStart != nil && r.fastStart.isVideo(r.channel) {
+		r.fastStart.rewrite(pkt)
 	}
-	if r.moved != nil {
-		r.moved.patch(r.channel, pkt)
+	if r.splice != nil {
+		r.splice.rewrite(r.channel, pkt)
 	}
 }
 

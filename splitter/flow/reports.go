@@ -14,12 +14,12 @@ import (
 
 // How often readers are told of the clocks.
 const (
-	reportTime = 4500 * time.Millisecond // between two sender reports, if media comes to ride along with
-	reportMax  = 5 * time.Second         // at most
+	reportInterval    = 4500 * time.Millisecond // between two sender reports, if media comes to ride along with
+	maxReportInterval = 5 * time.Second         // at most
 )
 
 // reporting is when readers were told of the clocks last, and what sees to it that they are.
-type reporting struct {
+type reportSchedule struct {
 	cname string // of all tracks
 	last  time.Time
 	timer *time.Timer // reports what no burst has; nil until the first burst
@@ -36,30 +36,30 @@ func newCNAME() string {
 // maybeReport reports when it is time, and sees to it that somebody does when no
 // burst comes: receivers of sparse media shall hear of us too.
 func (f *Flow) maybeReport(now time.Time) {
-	if f.over {
+	if f.ended {
 		return
 	}
-	if f.clock.settle(now) && now.Sub(f.reports.last) >= reportTime {
+	if f.clock.settle(now) && now.Sub(f.reports.last) >= reportInterval {
 		f.report(now)
 	}
 	if f.reports.timer == nil {
-		f.reports.timer = time.AfterFunc(settleTime+firstHold, f.reportAnyway)
+		f.reports.timer = time.AfterFunc(settleTimeout+firstHoldDelay, f.reportOnTimer)
 	}
 }
 
 // reportAnyway is the reporter's.
-func (f *Flow) reportAnyway() {
+func (f *Flow) reportOnTimer() {
 	defer proxy.Recover(f.log, proxy.ScopeSource, nil)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.over {
+	if f.ended {
 		return
 	}
 	now := time.Now()
 	if f.clock.settle(now) {
 		f.report(now)
 	}
-	f.reports.timer.Reset(reportMax)
+	f.reports.timer.Reset(maxReportInterval)
 	f.flush(now)
 }
 
@@ -67,36 +67,36 @@ func (f *Flow) reportAnyway() {
 func (f *Flow) report(now time.Time) {
 	f.reports.last = now
 	f.clock.slew(now)
-	f.clock.tie(now)
+	f.clock.recordOffset(now)
 	for i, t := range f.tracks {
 		if t.num.Started() {
-			f.put(i, f.reportOf(t, now))
+			f.appendRTCP(i, f.buildReport(t, now))
 		}
 	}
 	if f.reports.timer != nil {
-		f.reports.timer.Reset(reportMax)
+		f.reports.timer.Reset(maxReportInterval)
 	}
 }
 
 // reportOf is a track's report, with what is on the air.
-func (f *Flow) reportOf(t *track, now time.Time) []byte {
+func (f *Flow) buildReport(t *track, now time.Time) []byte {
 	r := f.clock.report(t, now)
 	r.Note = f.title.Load()
 	return r.Append(nil, f.reports.cname)
 }
 
 // put puts a packet of RTCP into the ring.
-func (f *Flow) put(i int, b []byte) { copy(f.ring.append(uint8(2*i+1), len(b)), b) }
+func (f *Flow) appendRTCP(i int, b []byte) { copy(f.ring.append(uint8(2*i+1), len(b)), b) }
 
 // bye is the last that viewers get: what has gathered, and for each track that
 // there was a goodbye.
-func (f *Flow) bye(now time.Time) {
+func (f *Flow) publishBye(now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.over = true
-	for i, bye := range f.byes(now) {
+	f.ended = true
+	for i, bye := range f.buildByes(now) {
 		if bye != nil {
-			f.put(i, bye)
+			f.appendRTCP(i, bye)
 		}
 	}
 	f.flush(now)
@@ -117,15 +117,15 @@ func (f *Flow) SenderReport(i int, ntp uint64, rtpTime uint32) {
 func (f *Flow) ByePackets(now time.Time) [][]byte {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.byes(now)
+	return f.buildByes(now)
 }
 
 // byes is goodbyes with mu held.
-func (f *Flow) byes(now time.Time) [][]byte {
+func (f *Flow) buildByes(now time.Time) [][]byte {
 	byes := make([][]byte, len(f.tracks))
 	for i, t := range f.tracks {
 		if t.num.Started() {
-			byes[i] = rtp.AppendBye(f.reportOf(t, now), t.num.SSRC)
+			byes[i] = rtp.AppendBye(f.buildReport(t, now), t.num.SSRC)
 		}
 	}
 	return byes
@@ -140,7 +140,7 @@ func (f *Flow) RoundTrip(r rtp.ReportBlock, since, now time.Time) time.Duration 
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	sent, ok := f.clock.sent(r.Last, now)
+	sent, ok := f.clock.reportSentAt(r.Last, now)
 	d := now.Sub(sent) - r.Delay
 	if !ok || sent.Before(since.Add(-time.Millisecond)) || d < -time.Millisecond {
 		return 0

@@ -11,7 +11,7 @@ import (
 // lastReport is the newest sender report of a track behind at, as a receiver names
 // it.
 func lastReport(at cursor, track int) (name uint32) {
-	for _, p := range seen(&at, uint8(2*track+1)) {
+	for _, p := range readPackets(&at, uint8(2*track+1)) {
 		name = rtp.CompactNTP(uint64(be32(p.bytes[8:]))<<32 | uint64(be32(p.bytes[12:])))
 	}
 	return name
@@ -23,7 +23,7 @@ func be32(b []byte) uint32 {
 
 // settled plays into the camera's ring until reports have gone out, and returns
 // when that was.
-func (c *camera) settled(from time.Time) (at time.Time) {
+func (c *camera) playUntilSettled(from time.Time) (at time.Time) {
 	for at = from; !c.clock.settled; at = at.Add(40 * time.Millisecond) {
 		c.SendFrame(at.Equal(from), 1, at)
 		c.SendAudio(at)
@@ -36,9 +36,9 @@ func (c *camera) settled(from time.Time) (at time.Time) {
 func TestRoundTrip(t *testing.T) {
 	start := time.Now()
 	c := newCamera(t, avSDP)
-	c.source(start)
-	ring := c.ring.here()
-	reported := c.settled(start)
+	c.newEpoch(start)
+	ring := c.ring.writePosition()
+	reported := c.playUntilSettled(start)
 	first := lastReport(ring, 0)
 	later := reported
 	for later.Sub(reported) < 20*time.Second { // four more reports
@@ -71,14 +71,14 @@ func TestReportsWithoutMedia(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCamera(t, avSDP)
 		start := time.Now()
-		c.source(start)
+		c.newEpoch(start)
 		c.SendFrame(true, 1, start)
-		at := c.ring.here()
+		at := c.ring.writePosition()
 		var times []time.Duration
 		for time.Since(start) < 30*time.Second {
 			<-time.After(10 * time.Millisecond)
 			synctest.Wait()
-			for range seen(&at, 1) {
+			for range readPackets(&at, 1) {
 				times = append(times, time.Since(start))
 			}
 			if time.Since(start) == 15*time.Second {
@@ -95,14 +95,14 @@ func TestReportsWithoutMedia(t *testing.T) {
 		if len(times) != 6 {
 			t.Errorf("reports after %v, want six", times)
 		}
-		c.bye(time.Now())
+		c.publishBye(time.Now())
 		c.stop()
-		if n := len(seen(&at, 1)); n != 1 {
+		if n := len(readPackets(&at, 1)); n != 1 {
 			t.Errorf("%d packets of RTCP at the end, want 1", n)
 		}
 		<-time.After(time.Minute)
 		synctest.Wait()
-		if n := len(seen(&at)); n != 0 {
+		if n := len(readPackets(&at)); n != 0 {
 			t.Errorf("%d packets after the end", n)
 		}
 	})

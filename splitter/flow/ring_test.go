@@ -13,9 +13,9 @@ import (
 )
 
 // from is where a reader of a ring begins who does not wait for a key frame.
-func from(r *ring) cursor {
-	at, waits := r.start()
-	if waits {
+func startCursor(r *ring) cursor {
+	at, waiting := r.start()
+	if waiting {
 		return *r.head.Load()
 	}
 	return at
@@ -23,17 +23,17 @@ func from(r *ring) cursor {
 
 // A reference is the simplest ring there is: all packets one behind the other,
 // with their interleaved headers.
-type reference struct {
+type modelRing struct {
 	*ring
-	rng    *rand.Rand
-	noise  []byte // packets are cut from it
-	stream []byte
-	ends   []int // of packets in stream
-	shown  int   // bytes published
+	rng            *rand.Rand
+	noise          []byte // packets are cut from it
+	stream         []byte
+	ends           []int // of packets in stream
+	publishedBytes int   // bytes published
 }
 
-func newReference(seed uint64) *reference {
-	r := &reference{ring: newRing(), rng: rand.New(rand.NewPCG(seed, 0)), noise: make([]byte, 65535+1009)}
+func newModelRing(seed uint64) *modelRing {
+	r := &modelRing{ring: newRing(), rng: rand.New(rand.NewPCG(seed, 0)), noise: make([]byte, 65535+1009)}
 	for i := range r.noise {
 		r.noise[i] = byte(r.rng.Uint32())
 	}
@@ -41,7 +41,7 @@ func newReference(seed uint64) *reference {
 }
 
 // put appends a packet to both rings.
-func (r *reference) put(channel uint8, size int) {
+func (r *modelRing) put(channel uint8, size int) {
 	at := len(r.stream)
 	r.stream = append(r.stream, '$', channel, byte(size>>8), byte(size))
 	r.stream = append(r.stream, r.noise[at%1009:at%1009+size]...)
@@ -49,13 +49,13 @@ func (r *reference) put(channel uint8, size int) {
 	copy(r.ring.append(channel, size), r.stream[at+headerLen:])
 }
 
-func (r *reference) show(now time.Time) {
+func (r *modelRing) publishAll(now time.Time) {
 	r.publish(now)
-	r.shown = len(r.stream)
+	r.publishedBytes = len(r.stream)
 }
 
 // burst puts some packets, of all sizes there are.
-func (r *reference) burst() {
+func (r *modelRing) burst() {
 	for range 1 + r.rng.IntN(30) {
 		size := r.rng.IntN(1460)
 		switch r.rng.IntN(150) {
@@ -71,21 +71,21 @@ func (r *reference) burst() {
 }
 
 // A refCursor reads both and compares.
-type refCursor struct {
+type modelCursor struct {
 	cursor
 	pos int // bytes of stream before it
 	n   int // packets before it
 }
 
 // byRun reads what is there piece by piece.
-func (c *refCursor) byRun(t *testing.T, r *reference, limit int) {
+func (c *modelCursor) byRun(t *testing.T, r *modelRing, limit int) {
 	for {
-		b, after := c.run(limit)
+		b, after := c.contiguous(limit)
 		if len(b) == 0 {
 			break
 		}
-		if end := c.pos + len(b); end > r.shown || !bytes.Equal(b, r.stream[c.pos:end]) {
-			t.Fatalf("run at %d: %d bytes are not what was published (%d)", c.pos, len(b), r.shown)
+		if end := c.pos + len(b); end > r.publishedBytes || !bytes.Equal(b, r.stream[c.pos:end]) {
+			t.Fatalf("run at %d: %d bytes are not what was published (%d)", c.pos, len(b), r.publishedBytes)
 		}
 		first := c.n
 		for c.pos += len(b); c.n < len(r.ends) && r.ends[c.n] <= c.pos; c.n++ {
@@ -105,13 +105,13 @@ func (c *refCursor) byRun(t *testing.T, r *reference, limit int) {
 }
 
 // byPacket reads what is there packet by packet.
-func (c *refCursor) byPacket(t *testing.T, r *reference) {
+func (c *modelCursor) byPacket(t *testing.T, r *modelRing) {
 	for {
 		pkt, ch, after := c.packet()
 		if pkt == nil {
 			break
 		}
-		if end := r.ends[c.n]; end > r.shown || r.stream[c.pos+1] != ch || !bytes.Equal(pkt, r.stream[c.pos+headerLen:end]) {
+		if end := r.ends[c.n]; end > r.publishedBytes || r.stream[c.pos+1] != ch || !bytes.Equal(pkt, r.stream[c.pos+headerLen:end]) {
 			t.Fatalf("packet %d at %d, channel %d, is not what was published", c.n, c.pos, ch)
 		}
 		c.pos = r.ends[c.n]
@@ -120,9 +120,9 @@ func (c *refCursor) byPacket(t *testing.T, r *reference) {
 	c.atEnd(t, r)
 }
 
-func (c *refCursor) atEnd(t *testing.T, r *reference) {
-	if c.pos != r.shown || c.offset() != int64(c.pos) || r.head.Load().offset() != int64(r.shown) {
-		t.Fatalf("read up to %d (offset %d) of %d published (offset %d)", c.pos, c.offset(), r.shown, r.head.Load().offset())
+func (c *modelCursor) atEnd(t *testing.T, r *modelRing) {
+	if c.pos != r.publishedBytes || c.offset() != int64(c.pos) || r.head.Load().offset() != int64(r.publishedBytes) {
+		t.Fatalf("read up to %d (offset %d) of %d published (offset %d)", c.pos, c.offset(), r.publishedBytes, r.head.Load().offset())
 	}
 }
 
@@ -131,17 +131,17 @@ func (c *refCursor) atEnd(t *testing.T, r *reference) {
 func TestRingIsAListOfPackets(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(3) {
-		r := newReference(seed)
+		r := newModelRing(seed)
 		start := *r.head.Load()
-		cursors := []*refCursor{{cursor: start}, {cursor: start}, {cursor: start}}
+		cursors := []*modelCursor{{cursor: start}, {cursor: start}, {cursor: start}}
 		limits := []int{1, 100, 1500, 9000, 1 << 20}
 		for range 60 {
 			r.burst()
 			if r.rng.IntN(3) > 0 {
-				r.show(time.Time{})
+				r.publishAll(time.Time{})
 			}
 			r.publish(time.Time{}) // of nothing, or late
-			r.shown = len(r.stream)
+			r.publishedBytes = len(r.stream)
 			for i, c := range cursors {
 				switch k := r.rng.IntN(3); {
 				case k == 0 || i == 2: // the last one sleeps until the end
@@ -162,11 +162,11 @@ func TestRingIsAListOfPackets(t *testing.T) {
 
 // The writer walks what is not yet published too, and as far as it likes.
 func TestWalk(t *testing.T) {
-	r := newReference(1)
-	from := r.here()
+	r := newModelRing(1)
+	from := r.writePosition()
 	for range 40 {
 		r.burst()
-		r.show(time.Time{})
+		r.publishAll(time.Time{})
 	}
 	r.burst()
 	var got []byte
@@ -189,15 +189,15 @@ func TestWalk(t *testing.T) {
 // ready and next.
 func TestRingWithManyReaders(t *testing.T) {
 	t.Parallel()
-	r := newReference(3)
+	r := newModelRing(3)
 	start := *r.head.Load()
-	plan := newReference(3) // the same packets, known beforehand
+	plan := newModelRing(3) // the same packets, known beforehand
 	for range 200 {
 		plan.burst()
 	}
 	var wg sync.WaitGroup
 	for reader := range 4 {
-		wg.Go(func() { follow(t, start, plan.stream, reader%2 == 0) })
+		wg.Go(func() { readAndCompare(t, start, plan.stream, reader%2 == 0) })
 	}
 	for range 200 {
 		r.burst()
@@ -207,9 +207,9 @@ func TestRingWithManyReaders(t *testing.T) {
 }
 
 // follow reads until it has seen all of want.
-func follow(t *testing.T, c cursor, want []byte, byRun bool) {
+func readAndCompare(t *testing.T, c cursor, want []byte, byRun bool) {
 	for len(want) > 0 {
-		b, after := c.run(5000)
+		b, after := c.contiguous(5000)
 		if !byRun {
 			var pkt []byte
 			if pkt, _, after = c.packet(); pkt != nil {
@@ -231,7 +231,7 @@ func follow(t *testing.T, c cursor, want []byte, byRun bool) {
 
 // A reader at the end of a slab never misses what is added to it by the burst
 // that begins the next one.
-func TestReadersAtBorders(t *testing.T) {
+func TestReadersAtSlabBoundaries(t *testing.T) {
 	t.Parallel()
 	const bursts, perBurst = 100, 6
 	r := newRing()
@@ -264,12 +264,12 @@ func TestReadersAtBorders(t *testing.T) {
 }
 
 func TestFind(t *testing.T) {
-	r := newReference(5)
+	r := newModelRing(5)
 	for range 12 {
 		r.put(0, r.rng.IntN(300))
 	}
-	r.show(time.Time{})
-	for off := range r.shown + 10 {
+	r.publishAll(time.Time{})
+	for off := range r.publishedBytes + 10 {
 		want := 0
 		for _, e := range r.ends {
 			if e <= off {
@@ -282,80 +282,80 @@ func TestFind(t *testing.T) {
 	}
 }
 
-func TestStartIsTheLastKeyFrame(t *testing.T) {
+func TestStartIsLastKeyframe(t *testing.T) {
 	now := time.Now()
-	r := newReference(7)
+	r := newModelRing(7)
 	f := func(what string, want cursor) {
 		t.Helper()
-		if got := from(r.ring); got.offset() != want.offset() {
-			t.Errorf("%s: a viewer starts at %d, want %d of %d", what, got.offset(), want.offset(), r.shown)
+		if got := startCursor(r.ring); got.offset() != want.offset() {
+			t.Errorf("%s: a viewer starts at %d, want %d of %d", what, got.offset(), want.offset(), r.publishedBytes)
 		}
 	}
 	put := func() (at cursor) {
-		at = r.here()
+		at = r.writePosition()
 		r.put(0, 1000)
 		return at
 	}
 	put()
-	r.show(now)
+	r.publishAll(now)
 	f("no key frame yet", *r.head.Load())
 
 	first := put()
-	r.mark(first, now)
+	r.markKeyframe(first, now)
 	f("key frame not published", *r.head.Load())
-	r.show(now)
+	r.publishAll(now)
 	f("key frame", first)
 	put()
-	r.show(now.Add(maxGroupAge))
+	r.publishAll(now.Add(maxGOPAge))
 	f("key frame as old as may be", first)
 
 	second := put()
-	r.mark(second, now.Add(maxGroupAge))
+	r.markKeyframe(second, now.Add(maxGOPAge))
 	f("next key frame not published", first)
-	r.show(now.Add(maxGroupAge))
+	r.publishAll(now.Add(maxGOPAge))
 	f("next key frame", second)
 	put()
-	r.show(now.Add(2*maxGroupAge + 1))
+	r.publishAll(now.Add(2*maxGOPAge + 1))
 	f("too old", *r.head.Load())
 
 	third := put()
-	r.mark(third, now)
-	r.show(now)
+	r.markKeyframe(third, now)
+	r.publishAll(now)
 	f("key frame again", third)
-	r.forget()
+	r.dropCache()
 	f("forgotten", *r.head.Load())
 	put()
-	r.show(now)
+	r.publishAll(now)
 	f("forgotten for good", *r.head.Load())
 }
 
 // A group of pictures that is too large is nowhere to start.
-func TestStartIsBounded(t *testing.T) {
+func TestGOPCacheIsBoundedInBytes(t *testing.T) {
 	now := time.Now()
 	r := newRing()
-	at := r.here()
-	r.mark(at, now)
-	for range maxGroup / (1000 + headerLen) {
+	at := r.writePosition()
+	r.markKeyframe(at, now)
+	for range maxGOPBytes / (1000 + headerLen) {
 		r.append(0, 1000)
 		r.publish(now)
 	}
-	if from(r) != at {
-		t.Errorf("a group of just %d bytes: starts at %d", maxGroup, from(r).offset())
+	if startCursor(r) != at {
+		t.Errorf("a group of just %d bytes: starts at %d", maxGOPBytes, startCursor(r).offset())
 	}
 	r.append(0, 1000)
 	r.publish(now)
-	if got, want := from(r).offset(), r.here().offset(); got != want {
-		t.Errorf("a group over %d bytes: starts at %d, want the head, %d", maxGroup, got, want)
+	if got, want := startCursor(r).offset(), r.writePosition().offset(); got != want {
+		t.Errorf("a group over %d bytes: starts at %d, want the head, %d", maxGOPBytes, got, want)
 	}
 }
 
 // Every burst in one piece is one write less for each viewer.
-func TestBurstsAreOnePiece(t *testing.T) {
+func TestBurstsAreContiguous(t *testing.T) {
 	t.Parallel()
 	f := func(packets, size int, swing int) {
 		t.Helper()
-		r := newReference(uint64(packets))
-		c := from(r.ring)
+		r := newModelRing(uint64(packets))
+		c := startCursor(r.ring)
 		cut := 0
 		const warm, bursts = 40, 250
 		for n := range warm + bursts {
@@ -363,9 +363,9 @@ func TestBurstsAreOnePiece(t *testing.T) {
 				r.ring.append(0, size)
 			}
 			r.publish(time.Time{})
-			_, c = c.run(1 << 20)
+			_, c = c.contiguous(1 << 20)
 			for more := 0; ; more++ {
-				b, after := c.run(1 << 20)
+				b, after := c.contiguous(1 << 20)
 				if c = after; len(b) == 0 {
 					if n >= warm {
 						cut += more
@@ -390,12 +390,12 @@ func TestBurstsAreOnePiece(t *testing.T) {
 // The garbage collector is the bound: what no cursor stands before goes.
 func TestSlabsAreCollected(t *testing.T) {
 	r := newRing()
-	behind := from(r)
+	behind := startCursor(r)
 	var slabs slabCount
 	for range 4000 {
 		r.append(0, 4000)
 		r.publish(time.Now())
-		slabs.look(r)
+		slabs.observe(r)
 	}
 	made := slabs.live.Load()
 	runtime.GC()
@@ -417,7 +417,7 @@ type slabCount struct {
 }
 
 // look is called by the writer, at least once per slab.
-func (c *slabCount) look(r *ring) {
+func (c *slabCount) observe(r *ring) {
 	if c.live == nil {
 		c.live = &atomic.Int64{}
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // A drifting is a source whose sound runs fast or slow against its picture.
-type drifting struct {
+type driftingSource struct {
 	*camera
 	start time.Time
 	off   float64 // of the clock of sound, as a share
@@ -21,7 +21,7 @@ type drifting struct {
 
 // run lets it play for d and returns how far apart in media time the reports put
 // packets of one moment at the end.
-func (s *drifting) run(from, d time.Duration) (apart time.Duration) {
+func (s *driftingSource) run(from, d time.Duration) (apart time.Duration) {
 	const every = 500 * time.Millisecond
 	for n, at := 0, from; at < from+d; n, at = n+1, at+every {
 		arrives := s.start.Add(at)
@@ -51,9 +51,9 @@ func TestReportsFollowDrift(t *testing.T) {
 	t.Parallel()
 	f := func(what string, off float64, sr bool, lag func(int) time.Duration) {
 		t.Helper()
-		s := &drifting{camera: newCamera(t, avSDP), start: time.Now(), off: off, sr: sr, lag: lag,
+		s := &driftingSource{camera: newCamera(t, avSDP), start: time.Now(), off: off, sr: sr, lag: lag,
 			zero: time.Date(2011, 1, 1, 0, 0, 0, 0, time.UTC)}
-		s.source(s.start)
+		s.newEpoch(s.start)
 		apart := s.run(0, 2*time.Second)
 		for d := 2 * time.Second; d < time.Hour; d += 5 * time.Second {
 			now := s.run(d, 5*time.Second)
@@ -64,13 +64,13 @@ func TestReportsFollowDrift(t *testing.T) {
 				t.Fatalf("%s: the tracks are %v apart after %v", what, apart, d)
 			}
 		}
-		if s.clock.theirs != sr {
-			t.Errorf("%s: the clock is the origin's: %v", what, s.clock.theirs)
+		if s.clock.fromOrigin != sr {
+			t.Errorf("%s: the clock is the origin's: %v", what, s.clock.fromOrigin)
 		}
 		// Reports stay near what is played: players drop those that do not.
 		o := s.FindStart(StartBurst, s.last)
 		for i, to := range o.Tracks {
-			_, _, ts := srOf(t, to.Report)
+			_, _, ts := parseSenderReport(t, to.Report)
 			_, last := s.tracks[i].num.Last()
 			if d := s.tracks[i].Duration(ts - last); d.Abs() > 500*time.Millisecond {
 				t.Errorf("%s: track %d: the report is %v from the last packet", what, i, d)
@@ -88,9 +88,9 @@ func TestReportsFollowDrift(t *testing.T) {
 
 // An origin whose clock is set in the middle, or whose reports make no sense, moves
 // nothing.
-func TestReportsIgnoreLeaps(t *testing.T) {
-	s := &drifting{camera: newCamera(t, avSDP), start: time.Now(), sr: true, zero: time.Unix(1e9, 0)}
-	s.source(s.start)
+func TestReportsIgnoreClockJumps(t *testing.T) {
+	s := &driftingSource{camera: newCamera(t, avSDP), start: time.Now(), sr: true, zero: time.Unix(1e9, 0)}
+	s.newEpoch(s.start)
 	s.run(0, 10*time.Second)
 	before := s.tracks[0].Time(s.tracks[0].num.MapTimestamp(0))
 	s.zero = time.Unix(15e8, 0)
@@ -103,12 +103,12 @@ func TestReportsIgnoreLeaps(t *testing.T) {
 }
 
 // A new life that reports another time of day goes on in the old one's.
-func TestReportsFollowInANewLife(t *testing.T) {
+func TestReportsFollowDriftAfterReconnect(t *testing.T) {
 	t.Parallel()
-	s := &drifting{camera: newCamera(t, avSDP), start: time.Now(), sr: true, zero: time.Unix(1e9, 0)}
-	s.source(s.start)
+	s := &driftingSource{camera: newCamera(t, avSDP), start: time.Now(), sr: true, zero: time.Unix(1e9, 0)}
+	s.newEpoch(s.start)
 	s.run(0, 10*time.Second)
-	s.source(s.start.Add(11 * time.Second))
+	s.newEpoch(s.start.Add(11 * time.Second))
 	s.zero, s.off = time.Unix(17e8, 0), 50e-6
 	var apart time.Duration
 	for d := 12 * time.Second; d < time.Hour; d += 5 * time.Second {
@@ -123,10 +123,10 @@ func TestReportsFollowInANewLife(t *testing.T) {
 
 // A report amid the past that a source begins with is no measure of what follows:
 // where nothing drifts, nothing moves.
-func TestReportAmidAStartBurst(t *testing.T) {
+func TestReportDuringStartBurst(t *testing.T) {
 	c := newCamera(t, avSDP)
 	now := time.Now()
-	c.source(now)
+	c.newEpoch(now)
 	live := func(d time.Duration) {
 		for end := now.Add(d); now.Before(end); now = now.Add(40 * time.Millisecond) {
 			c.SendFrame(false, 1, now)
@@ -137,14 +137,14 @@ func TestReportAmidAStartBurst(t *testing.T) {
 	apart := func() time.Duration {
 		v, a := c.tracks[0], c.tracks[1]
 		_, picture := v.num.Last()
-		_, sound := a.num.Last()
-		return v.Time(picture).Sub(a.Time(sound))
+		_, audio := a.num.Last()
+		return v.Time(picture).Sub(a.Time(audio))
 	}
 	c.SendFrame(true, 1, now)
 	live(10 * time.Second)
 	now = now.Add(2 * time.Second)
-	c.again(now)
-	c.reports.last = now.Add(-reportTime) // reports go on while it is away: one is due
+	c.reconnect(now)
+	c.reports.last = now.Add(-reportInterval) // reports go on while it is away: one is due
 	c.SendAudio(now)
 	for i := range 50 { // the past of pictures, not of sound
 		c.SendFrame(i == 0, 1, now)

@@ -35,7 +35,7 @@ func (r *Reader) Positions() []RTPPosition {
 		next[i] = NextPosition(seq, ts, t.Rate)
 	}
 	found, missing := make([]bool, len(next)), len(next)
-	look := func(from cursor, q *squeeze) {
+	look := func(from cursor, q *fastStart) {
 		at := from.offset()
 		f.ring.walk(from, func(ch uint8, pkt []byte) (more bool) {
 			omitted := q != nil && q.omits(ch, at)
@@ -47,12 +47,12 @@ func (r *Reader) Positions() []RTPPosition {
 			return missing > 0
 		})
 	}
-	look(r.at, r.squeeze)
-	if r.copied != nil {
-		look(r.copied.copies.edge, r.copied)
+	look(r.at, r.fastStart)
+	if r.shared != nil {
+		look(r.shared.cache.resume, r.shared)
 	}
-	if r.moved != nil {
-		for i, by := range r.moved.by {
+	if r.splice != nil {
+		for i, by := range r.splice.offsets {
 			next[i].Seq += by.Seq
 			next[i].Timestamp += by.Timestamp
 		}
@@ -69,24 +69,24 @@ func (o *StartPoint) ContinueFrom(next []RTPPosition) {
 			later = max(later, o.flow.tracks[i].Duration(next[i].Timestamp-t.Timestamp))
 		}
 	}
-	o.moved = &move{make([]RTPPosition, len(next))}
+	o.splice = &splice{make([]RTPPosition, len(next))}
 	for i := range o.Tracks {
-		t, m := &o.Tracks[i], &o.moved.by[i]
+		t, m := &o.Tracks[i], &o.splice.offsets[i]
 		*m = RTPPosition{next[i].Seq - t.Seq, uint32(int64(later) * int64(o.flow.tracks[i].Rate) / int64(time.Second))}
 		t.Seq += m.Seq
 		t.Timestamp += m.Timestamp
-		m.report(t.Report)
+		m.shiftReport(t.Report)
 	}
 }
 
 // A move is by how much the numbers that a viewer gets differ from those in the ring, by track.
-type move struct{ by []RTPPosition }
+type splice struct{ offsets []RTPPosition }
 
 // patch gives the copy of a packet of a channel the viewer's numbers.
-func (m *move) patch(channel uint8, pkt []byte) {
-	by := &m.by[channel/2]
+func (m *splice) rewrite(channel uint8, pkt []byte) {
+	by := &m.offsets[channel/2]
 	if channel%2 == 1 {
-		by.report(pkt)
+		by.shiftReport(pkt)
 		return
 	}
 	binary.BigEndian.PutUint16(pkt[2:], rtp.Seq(pkt)+by.Seq)
@@ -94,7 +94,7 @@ func (m *move) patch(channel uint8, pkt []byte) {
 }
 
 // report changes the time stamp of a sender report.
-func (n *RTPPosition) report(pkt []byte) {
+func (n *RTPPosition) shiftReport(pkt []byte) {
 	if _, _, ts, ok := rtp.ParseSenderReport(pkt); ok {
 		binary.BigEndian.PutUint32(pkt[16:], ts+n.Timestamp)
 	}

@@ -9,11 +9,11 @@ import (
 )
 
 // A viewer who goes from one flow to another gets numbers that go on, also in reports.
-func TestNumbersGoOnInAnotherFlow(t *testing.T) {
+func TestSpliceContinuesNumbering(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
-	one, other := newCamera(t, head+h264), newCamera(t, head+h264)
-	one.source(now)
-	other.source(now)
+	one, other := newCamera(t, sdpHeader+h264), newCamera(t, sdpHeader+h264)
+	one.newEpoch(now)
+	other.newEpoch(now)
 	for range 20 { // the other one has not come as far
 		one.SendFrame(true, 3, now)
 	}
@@ -49,24 +49,24 @@ func TestNumbersGoOnInAnotherFlow(t *testing.T) {
 		if ch%2 == 1 {
 			continue
 		}
-		if rtp.Seq(own) != want || rtp.Timestamp(own)-rtp.Timestamp(pkt) != o.moved.by[0].Timestamp {
+		if rtp.Seq(own) != want || rtp.Timestamp(own)-rtp.Timestamp(pkt) != o.splice.offsets[0].Timestamp {
 			t.Fatalf("number %d at %d, want %d", rtp.Seq(own), rtp.Timestamp(own), want)
 		}
 		want++
 	}
 	report := rtp.SenderReport{SSRC: 1, Time: now, RTP: 1000}.Append(nil, "x")
-	o.moved.patch(1, report)
-	if _, _, stamp, _ := rtp.ParseSenderReport(report); stamp != 1000+o.moved.by[0].Timestamp {
-		t.Errorf("a report names %d, want %d more than 1000", stamp, o.moved.by[0].Timestamp)
+	o.splice.rewrite(1, report)
+	if _, _, stamp, _ := rtp.ParseSenderReport(report); stamp != 1000+o.splice.offsets[0].Timestamp {
+		t.Errorf("a report names %d, want %d more than 1000", stamp, o.splice.offsets[0].Timestamp)
 	}
 }
 
 // Who goes on elsewhere before they have seen the pictures that they begin with has had no sound yet: the next one has the number that
 // they were told, and not that of what is left out.
-func TestNumbersOfWhoLeavesAtOnce(t *testing.T) {
+func TestPositionsDuringFastStart(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	c := newCamera(t, avSDP)
-	c.source(now)
+	c.newEpoch(now)
 	for n := range 3 {
 		c.SendFrame(n == 0, 2, now)
 		c.SendAudio(now)
@@ -75,10 +75,10 @@ func TestNumbersOfWhoLeavesAtOnce(t *testing.T) {
 	o := c.FindStart(StartInstant, now)
 	r := c.NewReader()
 	r.Start(o)
-	wants := func(picture, sound uint16) {
+	wants := func(picture, audio uint16) {
 		t.Helper()
-		if got := r.Positions(); got[0].Seq != picture || got[1].Seq != sound {
-			t.Errorf("pictures go on with number %d and sound with %d, want %d and %d", got[0].Seq, got[1].Seq, picture, sound)
+		if got := r.Positions(); got[0].Seq != picture || got[1].Seq != audio {
+			t.Errorf("pictures go on with number %d and sound with %d, want %d and %d", got[0].Seq, got[1].Seq, picture, audio)
 		}
 	}
 	wants(o.Tracks[0].Seq, o.Tracks[1].Seq)

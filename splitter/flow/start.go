@@ -17,14 +17,14 @@ const (
 // An Opening is how a viewer begins: where, and what they are told.
 // Drop it once the viewer has started: a cursor that is kept keeps all that follows alive.
 type StartPoint struct {
-	flow    *Flow
-	at      cursor
-	waits   bool         // for a key frame: at is nowhere
-	after   int64        // bytes of the ring before the last key frame, if it will not do; else -1
-	squeeze *squeeze     // nil: all as it stands in the ring
-	moved   *move        // see GoOn
-	Tracks  []TrackStart // by track
-	Newest  uint32       // time stamp of the newest picture that the viewer begins with, if there are any
+	flow      *Flow
+	at        cursor
+	waiting   bool         // for a key frame: at is nowhere
+	after     int64        // bytes of the ring before the last key frame, if it will not do; else -1
+	fastStart *fastStart   // nil: all as it stands in the ring
+	splice    *splice      // see GoOn
+	Tracks    []TrackStart // by track
+	Newest    uint32       // time stamp of the newest picture that the viewer begins with, if there are any
 }
 
 // A TrackOpening is for RTP-Info, and the report that relates the track's clock.
@@ -51,32 +51,32 @@ func (o *StartPoint) Reports() [][]byte {
 func (f *Flow) FindStart(start string, now time.Time) *StartPoint {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	o := &StartPoint{flow: f, after: -1, Tracks: make([]TrackStart, len(f.tracks)), Newest: f.lead.picture.newest}
-	o.at, o.waits = f.ring.start()
+	o := &StartPoint{flow: f, after: -1, Tracks: make([]TrackStart, len(f.tracks)), Newest: f.video.frame.maxPTS}
+	o.at, o.waiting = f.ring.start()
 	switch {
 	case start == StartInstant:
-		if o.squeeze = f.squeezed(); o.squeeze != nil {
-			copy(o.Tracks, o.squeeze.others)
-			o.Newest = o.squeeze.last
+		if o.fastStart = f.currentFastStart(); o.fastStart != nil {
+			copy(o.Tracks, o.fastStart.others)
+			o.Newest = o.fastStart.lastPTS
 		}
 	case start == StartKeyframe && f.ring.key.Load() != nil:
-		o.at, o.waits, o.after = cursor{}, true, o.at.offset()
-	case start == StartEdge && !o.waits:
-		o.at = f.ring.here()
+		o.at, o.waiting, o.after = cursor{}, true, o.at.offset()
+	case start == StartEdge && !o.waiting:
+		o.at = f.ring.writePosition()
 	}
-	first, leader := f.firsts(o)
+	first, leader := f.findFirstPackets(o)
 	if first.IsZero() {
 		first = f.clock.now(now)
 	}
 	for i, t := range f.tracks {
-		if !t.begun {
+		if !t.started {
 			continue
 		}
-		if !o.waits && (o.squeeze == nil || o.Tracks[i].Known) { // else it has begun since
+		if !o.waiting && (o.fastStart == nil || o.Tracks[i].Known) { // else it has begun since
 			o.Tracks[i].fill(t, first, i == leader)
 		}
 		if f.clock.settled {
-			o.Tracks[i].Report = f.reportOf(t, now)
+			o.Tracks[i].Report = f.buildReport(t, now)
 		}
 	}
 	return o
@@ -84,20 +84,20 @@ func (f *Flow) FindStart(start string, now time.Time) *StartPoint {
 
 // firsts finds each track's first packet behind the start, and tells when the first of
 // all is played (zero: there is none) and whose it is.
-func (f *Flow) firsts(o *StartPoint) (first time.Time, leader int) {
+func (f *Flow) findFirstPackets(o *StartPoint) (first time.Time, leader int) {
 	missing := 1 // how many tracks are not found yet
-	if o.squeeze == nil {
-		missing = f.clock.begun()
+	if o.fastStart == nil {
+		missing = f.clock.countStarted()
 	}
 	leader = -1
 	f.ring.walk(o.at, func(ch uint8, pkt []byte) (more bool) {
 		to := &o.Tracks[ch/2]
-		if ch%2 == 1 || to.Known || o.squeeze != nil && !o.squeeze.has(ch) {
+		if ch%2 == 1 || to.Known || o.fastStart != nil && !o.fastStart.isVideo(ch) {
 			return true
 		}
 		to.Known, to.Seq = true, rtp.Seq(pkt)
-		if to.Timestamp = rtp.Timestamp(pkt); o.squeeze != nil {
-			to.Timestamp = o.squeeze.stamp(to.Timestamp)
+		if to.Timestamp = rtp.Timestamp(pkt); o.fastStart != nil {
+			to.Timestamp = o.fastStart.compress(to.Timestamp)
 		}
 		if first.IsZero() {
 			first, leader = f.tracks[ch/2].Time(to.Timestamp), int(ch/2)

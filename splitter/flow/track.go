@@ -20,18 +20,18 @@ type track struct {
 	codec            rtp.Codec           // of pictures beside the leading ones
 	open             bool                // one that can be decoded has come of these, in the present life
 	types            *sdp.PayloadTypeMap // of the present source, for viewers; nil: as they are
-	takes            *[128]bool          // the payload types that pass; nil: all
+	accepted         *[128]bool          // the payload types that pass; nil: all
 
-	begun           bool      // in the present life of the source
-	came            arrival   // the last packet
-	arrived         time.Time // when that was
-	packets, octets uint32    // that went into the ring, as reports count
+	started         bool        // in the present life of the source
+	lastInput       inputHeader // the last packet
+	arrived         time.Time   // when that was
+	packets, octets uint32      // that went into the ring, as reports count
 	origin          originReport
-	late            lateness
+	delay           arrivalDelay
 }
 
 // An arrival is a packet as it came from the source.
-type arrival struct {
+type inputHeader struct {
 	known bool // there was one in this life
 	ssrc  uint32
 	seq   uint16
@@ -73,27 +73,27 @@ func SSRC(name string, track int) uint32 {
 
 // replaced notes a packet as it came, and reports whether it is of another encoder than the one
 // before. Another SSRC alone says nothing: some cameras take one for each group of pictures.
-func (t *track) replaced(pkt []byte) bool {
+func (t *track) detectNewEncoder(pkt []byte) bool {
 	ssrc, seq, ts := rtp.SSRC(pkt), rtp.Seq(pkt), rtp.Timestamp(pkt)
-	ahead := int16(seq - t.came.seq)
-	another := t.came.known && ssrc != t.came.ssrc && (ahead < -100 || ahead > 1000 || t.Duration(ts-t.came.ts).Abs() > 10*time.Second)
-	t.came = arrival{true, ssrc, seq, ts}
+	ahead := int16(seq - t.lastInput.seq)
+	another := t.lastInput.known && ssrc != t.lastInput.ssrc && (ahead < -100 || ahead > 1000 || t.Duration(ts-t.lastInput.ts).Abs() > 10*time.Second)
+	t.lastInput = inputHeader{true, ssrc, seq, ts}
 	return another
 }
 
 // set is by how much a source is taken to have set its clock. Less shows in all tracks alike.
-const set = time.Minute
+const clockJumpThreshold = time.Minute
 
 // jumps reports whether a source has set its clock in the time since the last packet. Time stamps that are made of it then say something
 // else in each track, for they go round after 13 hours at 90 kHz and after 149 at 8 kHz. Where a track pauses they may go on or stand still.
-func (t *track) jumps(inTS uint32, since time.Duration) bool {
+func (t *track) isClockJump(inTS uint32, since time.Duration) bool {
 	_, last := t.num.Last()
 	step := t.Duration(t.num.MapTimestamp(inTS) - last)
-	return !t.data && (step < -set || step > since+set)
+	return !t.data && (step < -clockJumpThreshold || step > since+clockJumpThreshold)
 }
 
 // goOn numbers a packet after such a jump: it is as much later than the last one as it has arrived.
-func (t *track) goOn(pkt []byte, since time.Duration) {
+func (t *track) bridgeJump(pkt []byte, since time.Duration) {
 	_, last := t.num.Last()
 	t.num.Begin(rtp.Seq(pkt), rtp.Timestamp(pkt), last+max(t.pace.Step(), uint32(rtp.Ticks(since, t.Rate))))
 	t.origin = originReport{}
@@ -107,10 +107,10 @@ func (t *track) anchor() {
 }
 
 // long is a silence after which time stamps may have gone round.
-const long = time.Hour
+const longSilence = time.Hour
 
 // breaks tells that a packet comes after a long silence: its time is the clock's.
-func (t *track) breaks(inTS uint32, at time.Time) {
+func (t *track) reanchor(inTS uint32, at time.Time) {
 	t.At, t.TS = at, t.num.MapTimestamp(inTS)
 	t.num.SetLastTimestamp(t.TS)
 }

@@ -33,13 +33,13 @@ type AudioDepacketizer struct {
 	Config []byte // of AAC: its AudioSpecificConfig
 	AAC    mpeg4audio.AudioSpecificConfig
 
-	units accessUnits
-	part  []byte // of a frame that comes in pieces
+	aac     aacDepacketizer
+	partial []byte // of a frame that comes in pieces
 }
 
 // SoundsOf is nil for a track without sound, or with such as the package does not know.
 func NewAudioDepacketizer(m *sdp.Media) *AudioDepacketizer {
-	s := &AudioDepacketizer{Voice: AudioCodec(strings.ToUpper(m.Encoding)), Rate: m.ClockRate, Channels: max(1, number(m.Channels))}
+	s := &AudioDepacketizer{Voice: AudioCodec(strings.ToUpper(m.Encoding)), Rate: m.ClockRate, Channels: max(1, atoi(m.Channels))}
 	if m.Type != "audio" {
 		return nil
 	}
@@ -47,7 +47,7 @@ func NewAudioDepacketizer(m *sdp.Media) *AudioDepacketizer {
 	case Opus: // always 48 kHz, and two channels for whoever decodes
 		s.Rate, s.Channels = 48000, 2
 	case AAC:
-		if !s.configure(m.Fmtp) {
+		if !s.configureAAC(m.Fmtp) {
 			return nil
 		}
 	case MPEG, AC3, Mulaw, Alaw:
@@ -65,23 +65,23 @@ func NewAudioDepacketizer(m *sdp.Media) *AudioDepacketizer {
 func isAudioRate(rate int) bool { return rate >= 1000 && rate <= 384000 }
 
 // configure reads what is said of AAC. Without a configuration it is the plain profile.
-func (s *AudioDepacketizer) configure(fmtp string) (ok bool) {
+func (s *AudioDepacketizer) configureAAC(fmtp string) (ok bool) {
 	var err error
-	s.units = accessUnits{size: number(parameter(fmtp, "sizelength")), index: number(parameter(fmtp, "indexlength"))}
-	if s.Config, err = hex.DecodeString(parameter(fmtp, "config")); err != nil || s.AAC.Unmarshal(s.Config) != nil {
+	s.aac = aacDepacketizer{sizeLength: atoi(fmtpValue(fmtp, "sizelength")), indexLength: atoi(fmtpValue(fmtp, "indexlength"))}
+	if s.Config, err = hex.DecodeString(fmtpValue(fmtp, "config")); err != nil || s.AAC.Unmarshal(s.Config) != nil {
 		s.AAC = mpeg4audio.AudioSpecificConfig{Type: mpeg4audio.ObjectTypeAACLC, SampleRate: s.Rate, ChannelCount: s.Channels}
 		if s.Config, err = s.AAC.Marshal(); err != nil {
 			return false
 		}
 	}
-	return isAudioRate(s.AAC.SampleRate) && s.units.size >= 0 && s.units.index >= 0
+	return isAudioRate(s.AAC.SampleRate) && s.aac.sizeLength >= 0 && s.aac.indexLength >= 0
 }
 
 // Take takes a packet, and puts each frame that is complete with its time stamp and how many ticks it lasts. A frame is
 // good until put returns.
 func (s *AudioDepacketizer) Depacketize(pkt []byte, put func(frame []byte, ts uint32, ticks int)) {
 	ts := rtp.Timestamp(pkt)
-	give := func(frame []byte, ticks int) {
+	emit := func(frame []byte, ticks int) {
 		if ticks > 0 && len(frame) > 0 && (s.Voice != AAC || len(frame) <= codec.MaxAACFrame) {
 			put(frame, ts, ticks)
 		}
@@ -90,26 +90,26 @@ func (s *AudioDepacketizer) Depacketize(pkt []byte, put func(frame []byte, ts ui
 	switch p := rtp.Payload(pkt); s.Voice {
 	case AAC:
 		ticks := 1024 * s.Rate / s.AAC.SampleRate
-		s.units.split(p, func(frame []byte) { give(frame, ticks) })
+		s.aac.split(p, func(frame []byte) { emit(frame, ticks) })
 	case Opus:
-		give(p, OpusTicks(p))
+		emit(p, OpusTicks(p))
 	case Mulaw, Alaw:
-		give(p, len(p)/s.Channels)
+		emit(p, len(p)/s.Channels)
 	case MPEG:
-		s.mpeg(p, give)
+		s.depacketizeMPEG(p, emit)
 	case AC3:
-		s.ac3(p, give)
+		s.depacketizeAC3(p, emit)
 	}
 }
 
 // accessUnits takes frames of AAC out of packets (RFC 3640 §3.2).
-type accessUnits struct {
-	size, index int // bits of a header; 0: there are no headers
-	part        []byte
+type aacDepacketizer struct {
+	sizeLength, indexLength int // bits of a header; 0: there are no headers
+	partial                 []byte
 }
 
-func (a *accessUnits) split(p []byte, put func(frame []byte)) {
-	bits := a.size + a.index
+func (a *aacDepacketizer) split(p []byte, put func(frame []byte)) {
+	bits := a.sizeLength + a.indexLength
 	if bits == 0 {
 		put(p)
 		return
@@ -127,23 +127,23 @@ func (a *accessUnits) split(p []byte, put func(frame []byte)) {
 		if bits == 16 {
 			size = size<<8 | int(headers[2*i+1])
 		}
-		if size >>= a.index; size > len(data) { // a frame of several packets
-			a.gather(data, size, put)
+		if size >>= a.indexLength; size > len(data) { // a frame of several packets
+			a.reassemble(data, size, put)
 			return
 		}
-		a.part = a.part[:0]
+		a.partial = a.partial[:0]
 		put(data[:size])
 		data = data[size:]
 	}
 }
 
 // gather joins the parts of a frame, each of which says the size of the whole.
-func (a *accessUnits) gather(part []byte, size int, put func(frame []byte)) {
-	if a.part = append(a.part, part...); len(a.part) >= size {
-		if len(a.part) == size {
-			put(a.part)
+func (a *aacDepacketizer) reassemble(part []byte, size int, put func(frame []byte)) {
+	if a.partial = append(a.partial, part...); len(a.partial) >= size {
+		if len(a.partial) == size {
+			put(a.partial)
 		}
-		a.part = a.part[:0]
+		a.partial = a.partial[:0]
 	}
 }
 

@@ -49,15 +49,15 @@ func MPEGHeader(b []byte) (h AudioHeader, ok bool) {
 	if b[3]>>6 == 3 {
 		h.Channels = 1
 	}
-	speed, padding := 1000*mpegBitRates[low][layer-1][bits], int(b[2]>>1&1)
+	bitRate, padding := 1000*mpegBitRates[low][layer-1][bits], int(b[2]>>1&1)
 	switch {
 	case layer == 1:
-		h.Samples, h.Size = 384, 4*(12*speed/h.Rate+padding)
+		h.Samples, h.Size = 384, 4*(12*bitRate/h.Rate+padding)
 		return h, true
 	case layer == 3 && low == 1:
 		h.Samples = 576
 	}
-	h.Size = h.Samples/8*speed/h.Rate + padding
+	h.Size = h.Samples/8*bitRate/h.Rate + padding
 	return h, true
 }
 
@@ -67,39 +67,39 @@ func AC3Header(b []byte) (h AudioHeader, ok bool) {
 	if len(b) < 8 || sync.Unmarshal(b) != nil || b[5]>>3 > 10 { // above is E-AC-3
 		return h, false
 	}
-	var about ac3.BSI
-	if about.Unmarshal(b[5:]) != nil {
+	var info ac3.BSI
+	if info.Unmarshal(b[5:]) != nil {
 		return h, false
 	}
-	return AudioHeader{Size: sync.FrameSize(), Rate: sync.SampleRate(), Samples: 1536, Channels: about.ChannelCount()}, true
+	return AudioHeader{Size: sync.FrameSize(), Rate: sync.SampleRate(), Samples: 1536, Channels: info.ChannelCount()}, true
 }
 
 // mpeg takes whole frames, or a piece of one, out of a packet (RFC 2250 §3.5).
-func (s *AudioDepacketizer) mpeg(p []byte, give func(frame []byte, ticks int)) {
+func (s *AudioDepacketizer) depacketizeMPEG(p []byte, emit func(frame []byte, ticks int)) {
 	if len(p) < 4 {
 		return
 	}
-	s.join(p[4:], p[2]|p[3] == 0, MPEGHeader, give)
+	s.reassemble(p[4:], p[2]|p[3] == 0, MPEGHeader, emit)
 }
 
 // ac3 takes whole frames, or a piece of one, out of a packet (RFC 4184 §4.1).
-func (s *AudioDepacketizer) ac3(p []byte, give func(frame []byte, ticks int)) {
+func (s *AudioDepacketizer) depacketizeAC3(p []byte, emit func(frame []byte, ticks int)) {
 	if len(p) < 2 {
 		return
 	}
-	s.join(p[2:], p[0]&3 != 3, AC3Header, give)
+	s.reassemble(p[2:], p[0]&3 != 3, AC3Header, emit)
 }
 
 // join cuts data into frames by their headers. begins says that a frame begins with it; else it goes on.
-func (s *AudioDepacketizer) join(data []byte, begins bool, read func([]byte) (AudioHeader, bool), give func(frame []byte, ticks int)) {
+func (s *AudioDepacketizer) reassemble(data []byte, begins bool, read func([]byte) (AudioHeader, bool), emit func(frame []byte, ticks int)) {
 	if begins {
-		s.part = s.part[:0]
-	} else if len(s.part) == 0 {
+		s.partial = s.partial[:0]
+	} else if len(s.partial) == 0 {
 		return // its beginning is lost
 	}
-	if len(s.part) > 0 {
-		s.part = append(s.part, data...)
-		data = s.part
+	if len(s.partial) > 0 {
+		s.partial = append(s.partial, data...)
+		data = s.partial
 	}
 	for len(data) > 0 {
 		h, ok := read(data)
@@ -107,11 +107,11 @@ func (s *AudioDepacketizer) join(data []byte, begins bool, read func([]byte) (Au
 			break
 		}
 		if len(data) < h.Size {
-			s.part = append(s.part[:0], data...)
+			s.partial = append(s.partial[:0], data...)
 			return
 		}
-		give(data[:h.Size], h.Ticks(s.Rate))
+		emit(data[:h.Size], h.Ticks(s.Rate))
 		data = data[h.Size:]
 	}
-	s.part = s.part[:0]
+	s.partial = s.partial[:0]
 }

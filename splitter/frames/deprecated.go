@@ -70,8 +70,8 @@ func (l *Timeline) Of(ts uint32) int64 { return l.Unwrap(ts) }
 // Move is the former name of Advance.
 //
 // Deprecated: Use [Timeline.Advance].
-func (l *Timeline) Move(ts uint32, rate int, most int64) (at int64, follows bool) {
-	return l.Advance(ts, rate, most)
+func (l *Timeline) Move(ts uint32, rate int, limit int64) (at int64, contiguous bool) {
+	return l.Advance(ts, rate, limit)
 }
 
 // Header is the former name of AudioHeader.
@@ -114,15 +114,15 @@ func (s *AudioDepacketizer) Take(pkt []byte, put func(frame []byte, ts uint32, t
 // Unit is the former name of WriteNAL.
 //
 // Deprecated: Use [Packetizer.WriteNAL].
-func (w *Packetizer) Unit(codec rtp.Codec, unit []byte, ts uint32, last bool, give func(pkt []byte)) {
-	w.WriteNAL(codec, unit, ts, last, give)
+func (w *Packetizer) Unit(codec rtp.Codec, unit []byte, ts uint32, last bool, emit func(pkt []byte)) {
+	w.WriteNAL(codec, unit, ts, last, emit)
 }
 
 // Frame is the former name of WriteAudio.
 //
 // Deprecated: Use [Packetizer.WriteAudio].
-func (w *Packetizer) Frame(voice AudioCodec, frame []byte, ts uint32, give func(pkt []byte)) {
-	w.WriteAudio(voice, frame, ts, give)
+func (w *Packetizer) Frame(audioCodec AudioCodec, frame []byte, ts uint32, emit func(pkt []byte)) {
+	w.WriteAudio(audioCodec, frame, ts, emit)
 }
 
 // Origin is the former name of TimelineStart.

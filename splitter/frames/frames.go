@@ -22,7 +22,7 @@ type Timeline struct {
 	Last uint32 // the time stamp of what is shown last
 	At   int64  // when that is, in ticks
 
-	begun bool
+	started bool
 }
 
 // Of is the time of a time stamp that is less than half a round away from the last one.
@@ -30,32 +30,32 @@ func (l *Timeline) Unwrap(ts uint32) int64 { return l.At + int64(int32(ts-l.Last
 
 // Move is Of for what comes next. It reports whether that follows what was before, most ticks later at most. A
 // clock that is set back goes on from where it was.
-func (l *Timeline) Advance(ts uint32, rate int, most int64) (at int64, follows bool) {
-	if !l.begun {
-		l.begun, l.Last, l.At = true, ts, TimelineStart
+func (l *Timeline) Advance(ts uint32, rate int, limit int64) (at int64, contiguous bool) {
+	if !l.started {
+		l.started, l.Last, l.At = true, ts, TimelineStart
 		return l.At, false
 	}
 	if at = l.Unwrap(ts); at < l.At-10*int64(rate) {
 		l.Last, l.At = ts, l.At+int64(rate)
 		return l.At, false
 	}
-	follows = at <= l.At+most
+	contiguous = at <= l.At+limit
 	if at > l.At {
 		l.Last, l.At = ts, at
 	}
-	return at, follows
+	return at, contiguous
 }
 
 // Line is the name under which [VideoDepacketizer] embeds its Timeline.
 type Line = Timeline
 
-func number(s string) int {
+func atoi(s string) int {
 	n, _ := strconv.Atoi(s) // 0 stands for what is not said
 	return n
 }
 
 // parameter is a value of an fmtp.
-func parameter(fmtp, name string) string {
+func fmtpValue(fmtp, name string) string {
 	for p := range strings.SplitSeq(fmtp, ";") {
 		if k, v, _ := strings.Cut(strings.TrimSpace(p), "="); strings.EqualFold(k, name) {
 			return v

@@ -9,21 +9,21 @@ import (
 )
 
 // An encoder that does not tell how many pictures it decodes ahead shows it with the first ones.
-func TestOrderThatIsNotTold(t *testing.T) {
-	var o order
-	o.begin(100, 0, 1)
+func TestDTSWithUnsignaledReorderDepth(t *testing.T) {
+	var o dtsEstimator
+	o.reset(100, 0, 1)
 	last := int64(0)
-	for i, shown := range []int64{100, 400, 200, 300, 700, 500, 600, 1000, 800, 900} {
-		at := o.next(shown)
-		if at <= last || i >= 4 && at > shown {
-			t.Errorf("picture %d is decoded at %d, after %d, and shown at %d", i, at, last, shown)
+	for i, pts := range []int64{100, 400, 200, 300, 700, 500, 600, 1000, 800, 900} {
+		at := o.next(pts)
+		if at <= last || i >= 4 && at > pts {
+			t.Errorf("picture %d is decoded at %d, after %d, and shown at %d", i, at, last, pts)
 		}
 		last = at
 	}
 }
 
 // Frames say how long they are: by that they are found again, whole or in pieces.
-func TestHeaders(t *testing.T) {
+func TestAudioHeaders(t *testing.T) {
 	f := func(name string, read func([]byte) (AudioHeader, bool), b []byte, want AudioHeader) {
 		t.Helper()
 		if got, ok := read(append(b, make([]byte, 8)...)); !ok || got != want {
@@ -43,7 +43,7 @@ func TestHeaders(t *testing.T) {
 }
 
 // A frame of MPEG audio that does not fit a packet comes out whole, and one that has lost its beginning not at all.
-func TestPieces(t *testing.T) {
+func TestFragmentedMPEGAudio(t *testing.T) {
 	s, err := sdp.Parse([]byte("v=0\r\nm=audio 0 RTP/AVP 14\r\n"))
 	if err != nil {
 		t.Fatal(err)
@@ -54,11 +54,11 @@ func TestPieces(t *testing.T) {
 	packet := func(offset int, data ...byte) []byte {
 		return append(append(header[:rtp.HeaderLen:rtp.HeaderLen], 0, 0, byte(offset>>8), byte(offset)), data...)
 	}
-	sounds, n := NewAudioDepacketizer(&s.Media[0]), 0
+	audio, n := NewAudioDepacketizer(&s.Media[0]), 0
 	take := func(pkt []byte, want int) {
 		t.Helper()
 		n = 0
-		sounds.Depacketize(pkt, func(got []byte, ts uint32, ticks int) {
+		audio.Depacketize(pkt, func(got []byte, ts uint32, ticks int) {
 			if len(got) != len(frame) || ticks != 2351 || ts != uint32(2351*n) {
 				t.Errorf("a frame of %d bytes at %d, %d ticks long", len(got), ts, ticks)
 			}
@@ -81,11 +81,11 @@ func FuzzPackets(f *testing.F) {
 	f.Add([]byte{0, 16, 0, 8, 1}, true)
 	f.Add([]byte{0, 0, 0, 0, 0xff, 0xfb, 0x90, 0x64}, true)
 	f.Add([]byte{0, 0, 0x0b, 0x77, 0, 0, 0x14, 0x40, 0x40}, true)
-	f.Fuzz(func(t *testing.T, payload []byte, follows bool) {
+	f.Fuzz(func(t *testing.T, payload []byte, contiguous bool) {
 		for _, codec := range []rtp.Codec{rtp.H264, rtp.H265} {
-			u := units{codec: codec, open: -1}
-			u.add(payload, follows)
-			u.add(payload, follows)
+			u := nalAssembler{codec: codec, fragmentStart: -1}
+			u.add(payload, contiguous)
+			u.add(payload, contiguous)
 			u.end()
 			for data := u.data; len(data) > 0; {
 				n := int(binary.BigEndian.Uint32(data))
@@ -96,7 +96,7 @@ func FuzzPackets(f *testing.F) {
 			}
 		}
 		put := func([]byte) {}
-		for _, a := range []*accessUnits{{size: 13, index: 3}, {size: 6, index: 2}, {}} {
+		for _, a := range []*aacDepacketizer{{sizeLength: 13, indexLength: 3}, {sizeLength: 6, indexLength: 2}, {}} {
 			a.split(payload, put)
 			a.split(payload, put)
 		}
@@ -112,25 +112,25 @@ func FuzzPackets(f *testing.F) {
 }
 
 // A camera whose clock stands still sends one picture that never ends. That takes no more memory than a picture may.
-func TestClockStandsStill(t *testing.T) {
+func TestUnendingFrameIsBounded(t *testing.T) {
 	s, err := sdp.Parse([]byte("v=0\r\nm=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\n"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	v, pkt := NewVideoDepacketizer(&s.Media[0]), make([]byte, 60000)
 	pkt[0], pkt[rtp.HeaderLen] = 0x80, 0x65
-	for range 2 * maxPicture / len(pkt) {
+	for range 2 * maxFrameSize / len(pkt) {
 		v.Depacketize(pkt)
 	}
-	if n := len(v.now.data); n > maxPicture+len(pkt) {
+	if n := len(v.current.data); n > maxFrameSize+len(pkt) {
 		t.Errorf("the picture has %d MiB", n>>20)
 	}
 }
 
 // Fragments of an audio frame that never completes are not kept beyond the size that the frame declares.
 func TestAudioReassemblyIsBounded(t *testing.T) {
-	aac := NewAudioDepacketizer(described(t, "audio", "MPEG4-GENERIC/48000/2", "sizelength=16;config=1190"))
-	mp3 := NewAudioDepacketizer(described(t, "audio", "MPA/90000", ""))
+	aac := NewAudioDepacketizer(parseMedia(t, "audio", "MPEG4-GENERIC/48000/2", "sizelength=16;config=1190"))
+	mp3 := NewAudioDepacketizer(parseMedia(t, "audio", "MPA/90000", ""))
 	send := func(d *AudioDepacketizer, header string) {
 		pkt := append(append([]byte{0x80}, make([]byte, rtp.HeaderLen-1)...), header...)
 		d.Depacketize(append(pkt, make([]byte, 100)...), func([]byte, uint32, int) {})
@@ -139,8 +139,8 @@ func TestAudioReassemblyIsBounded(t *testing.T) {
 	for range 5000 {
 		send(aac, "\x00\x10\xff\xff")
 		send(mp3, "\x00\x00\x00\x01")
-		if len(aac.units.part) > 0xffff || len(mp3.part) > 417 {
-			t.Fatalf("%d bytes of AAC and %d of MP3 are buffered", len(aac.units.part), len(mp3.part))
+		if len(aac.aac.partial) > 0xffff || len(mp3.partial) > 417 {
+			t.Fatalf("%d bytes of AAC and %d of MP3 are buffered", len(aac.aac.partial), len(mp3.partial))
 		}
 	}
 }

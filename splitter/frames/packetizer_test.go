@@ -9,9 +9,9 @@ import (
 )
 
 // described is the only track of a description.
-func described(t *testing.T, kind, about, fmtp string) *sdp.Media {
+func parseMedia(t *testing.T, kind, info, fmtp string) *sdp.Media {
 	t.Helper()
-	s, err := sdp.Parse([]byte("v=0\ns=-\nm=" + kind + " 0 RTP/AVP 96\na=rtpmap:96 " + about + "\na=fmtp:96 " + fmtp + "\n"))
+	s, err := sdp.Parse([]byte("v=0\ns=-\nm=" + kind + " 0 RTP/AVP 96\na=rtpmap:96 " + info + "\na=fmtp:96 " + fmtp + "\n"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -19,26 +19,26 @@ func described(t *testing.T, kind, about, fmtp string) *sdp.Media {
 }
 
 // What is written is read again, whole or in pieces.
-func TestWriteSound(t *testing.T) {
-	f := func(about, fmtp string, frame []byte, most, packets int) {
+func TestAudioRoundTrip(t *testing.T) {
+	f := func(info, fmtp string, frame []byte, limit, packets int) {
 		t.Helper()
-		s := NewAudioDepacketizer(described(t, "audio", about, fmtp))
-		w, n := Packetizer{Type: 96, SSRC: 7, Most: most}, 0
+		s := NewAudioDepacketizer(parseMedia(t, "audio", info, fmtp))
+		w, n := Packetizer{Type: 96, SSRC: 7, Most: limit}, 0
 		var got [][]byte
 		for range 2 {
 			w.WriteAudio(s.Voice, frame, 5, func(pkt []byte) {
-				if n++; len(rtp.Payload(pkt)) > most && s.Voice != Opus {
-					t.Errorf("%s: a payload has %d bytes, want %d at most", about, len(rtp.Payload(pkt)), most)
+				if n++; len(rtp.Payload(pkt)) > limit && s.Voice != Opus {
+					t.Errorf("%s: a payload has %d bytes, want %d at most", info, len(rtp.Payload(pkt)), limit)
 				}
 				s.Depacketize(pkt, func(frame []byte, ts uint32, _ int) {
 					if got = append(got, bytes.Clone(frame)); ts != 5 {
-						t.Errorf("%s: time stamp %d", about, ts)
+						t.Errorf("%s: time stamp %d", info, ts)
 					}
 				})
 			})
 		}
 		if n != 2*packets || len(got) != 2 || !bytes.Equal(got[0], frame) || !bytes.Equal(got[1], frame) {
-			t.Errorf("%s: %d packets, %d frames, want %d and 2", about, n, len(got), 2*packets)
+			t.Errorf("%s: %d packets, %d frames, want %d and 2", info, n, len(got), 2*packets)
 		}
 	}
 	aac := bytes.Repeat([]byte{1, 2, 3}, 500)
@@ -57,11 +57,11 @@ func TestWriteSound(t *testing.T) {
 }
 
 // Long units of pictures come in pieces, each of which fits.
-func TestWritePictures(t *testing.T) {
+func TestNALFragmentation(t *testing.T) {
 	f := func(codec rtp.Codec, head string) {
 		t.Helper()
 		whole := append([]byte(head), bytes.Repeat([]byte("picture"), 100)...)
-		w, n, u := Packetizer{Type: 96, Most: 100}, 0, units{codec: codec, open: -1}
+		w, n, u := Packetizer{Type: 96, Most: 100}, 0, nalAssembler{codec: codec, fragmentStart: -1}
 		w.WriteNAL(codec, whole, 5, true, func(pkt []byte) {
 			n++
 			if len(rtp.Payload(pkt)) > 100 || rtp.Marker(pkt) != (n == 8) || rtp.Timestamp(pkt) != 5 || int(rtp.Seq(pkt)) != n {

@@ -22,7 +22,7 @@ type VideoParams struct {
 	H264        *h264.SPS // nil if it is H.265
 	H265        *h265.SPS // nil if it is H.264
 
-	lag int // pictures that are decoded before one that is shown earlier
+	reorderDepth int // pictures that are decoded before one that is shown earlier
 }
 
 // LookOf reads parameter sets, in the order in which a decoder wants them.
@@ -30,15 +30,15 @@ func ParseVideoParams(codec rtp.Codec, sets [][]byte) (*VideoParams, error) {
 	l := &VideoParams{Codec: codec, Sets: sets}
 	switch codec {
 	case rtp.H265:
-		return l, l.h265()
+		return l, l.parseH265()
 	case rtp.MPEG: // says it all in its pictures
-		l.lag = 1
+		l.reorderDepth = 1
 		return l, nil
 	}
-	return l, l.h264()
+	return l, l.parseH264()
 }
 
-func (l *VideoParams) h264() error {
+func (l *VideoParams) parseH264() error {
 	s, p := l.SetsOfType(7), l.SetsOfType(8)
 	if len(s) == 0 || len(p) == 0 || len(s[0]) < 4 {
 		return ErrNoParameterSets
@@ -49,26 +49,26 @@ func (l *VideoParams) h264() error {
 	}
 	l.Width, l.High = l.H264.Width(), l.H264.Height()
 	if v := l.H264.VUI; v != nil && v.BitstreamRestriction != nil {
-		l.lag = min(int(v.BitstreamRestriction.MaxNumReorderFrames), MaxReorderDepth)
+		l.reorderDepth = min(int(v.BitstreamRestriction.MaxNumReorderFrames), MaxReorderDepth)
 	}
 	return nil
 }
 
 // h265About is where H.265's sequence parameter sets have said of which profile and level they are.
-const h265About = 15
+const h265ProfileEnd = 15
 
-func (l *VideoParams) h265() error {
+func (l *VideoParams) parseH265() error {
 	s := l.SetsOfType(33)
 	if len(s) == 0 || len(l.SetsOfType(32)) == 0 || len(l.SetsOfType(34)) == 0 {
 		return ErrNoParameterSets
 	}
 	l.H265 = &h265.SPS{}
-	if err := l.H265.Unmarshal(s[0]); err != nil || len(h264.EmulationPreventionRemove(s[0])) < h265About {
+	if err := l.H265.Unmarshal(s[0]); err != nil || len(h264.EmulationPreventionRemove(s[0])) < h265ProfileEnd {
 		return fmt.Errorf("sequence parameter set: %w", err)
 	}
 	l.Width, l.High = l.H265.Width(), l.H265.Height()
 	if n := len(l.H265.MaxNumReorderPics); n > 0 {
-		l.lag = min(int(l.H265.MaxNumReorderPics[n-1]), MaxReorderDepth)
+		l.reorderDepth = min(int(l.H265.MaxNumReorderPics[n-1]), MaxReorderDepth)
 	}
 	return nil
 }

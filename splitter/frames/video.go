@@ -19,20 +19,22 @@ type AccessUnit struct {
 }
 
 // A frame is a picture that is being gathered, or waits for the next one.
-type frame struct {
-	units
-	look           *VideoParams
-	shown, decoded int64
-	good           bool // it can be decoded, as far as is known
-	away           bool // the source was away before it
+type pendingFrame struct {
+	nalAssembler
+	params    *VideoParams
+	pts, dts  int64
+	decodable bool // it can be decoded, as far as is known
+	afterGap  bool // the source was away before it
 }
 
-func newFrame(codec rtp.Codec) *frame { return &frame{units: units{codec: codec, open: -1}} }
+func newPendingFrame(codec rtp.Codec) *pendingFrame {
+	return &pendingFrame{nalAssembler: nalAssembler{codec: codec, fragmentStart: -1}}
+}
 
 // begin has it gather another picture.
-func (f *frame) begin() {
+func (f *pendingFrame) clear() {
 	f.reset()
-	f.good = false
+	f.decodable = false
 }
 
 // Pictures are the pictures of a track.
@@ -41,22 +43,22 @@ type VideoDepacketizer struct {
 	On   bool // a key frame has come: there are pictures from here on
 	Line      // of when they are shown
 
-	codec  rtp.Codec
-	look   *VideoParams // nil: nothing can be decoded yet
-	sets   [][]byte     // that a decoder has by now
-	order  order
-	unit   rtp.AccessUnitTracker
-	number uint16 // of the last packet
-	now    *frame
-	before *frame
-	timed  bool  // it is known when now is shown
-	usual  int64 // how long a picture lasts
-	done   AccessUnit
-	fresh  bool // no picture has come yet that is decoded after the key frame and shown after it
+	codec           rtp.Codec
+	params          *VideoParams // nil: nothing can be decoded yet
+	sets            [][]byte     // that a decoder has by now
+	dts             dtsEstimator
+	unit            rtp.AccessUnitTracker
+	lastSeq         uint16 // of the last packet
+	current         *pendingFrame
+	previous        *pendingFrame
+	hasPTS          bool  // it is known when now is shown
+	frameDuration   int64 // how long a picture lasts
+	output          AccessUnit
+	inLeadingFrames bool // no picture has come yet that is decoded after the key frame and shown after it
 
-	keyed uint32 // time stamp of the last key frame, or of the first picture
-	known bool   // keyed is
-	lacks bool   // no key frame has come for long
+	lastKeyTS      uint32 // time stamp of the last key frame, or of the first picture
+	hasLastKeyTS   bool   // keyed is
+	lacksKeyframes bool   // no key frame has come for long
 }
 
 // maxVideoRate is the highest RTP clock rate that is believed. Higher ones overflow tick conversions.
@@ -72,7 +74,7 @@ func NewVideoDepacketizer(m *sdp.Media) *VideoDepacketizer {
 	if rate <= 0 || rate > maxVideoRate {
 		rate = 90000
 	}
-	return &VideoDepacketizer{Rate: rate, codec: codec, sets: rtp.ParseParameterSets(m.Fmtp), now: newFrame(codec), before: newFrame(codec)}
+	return &VideoDepacketizer{Rate: rate, codec: codec, sets: rtp.ParseParameterSets(m.Fmtp), current: newPendingFrame(codec), previous: newPendingFrame(codec)}
 }
 
 // Take takes a packet. It returns the picture before if that is complete: only when the next one begins it is known how
@@ -81,74 +83,74 @@ func (v *VideoDepacketizer) Depacketize(pkt []byte) (done *AccessUnit) {
 	payload := rtp.Payload(pkt)
 	v.sets = v.codec.UpdateParameterSets(v.sets, payload)
 	if v.unit.Observe(v.codec, pkt); v.unit.Begins {
-		v.now.end()
-		v.before, v.now, v.timed = v.now, v.before, false
-		v.now.begin()
+		v.current.end()
+		v.previous, v.current, v.hasPTS = v.current, v.previous, false
+		v.current.clear()
 	}
-	v.now.add(payload, rtp.Seq(pkt) == v.number+1)
-	v.number = rtp.Seq(pkt)
-	if !v.timed && v.now.drawn {
-		v.timed = true
-		return v.begin(rtp.Timestamp(pkt))
+	v.current.add(payload, rtp.Seq(pkt) == v.lastSeq+1)
+	v.lastSeq = rtp.Seq(pkt)
+	if !v.hasPTS && v.current.hasSlice {
+		v.hasPTS = true
+		return v.startFrame(rtp.Timestamp(pkt))
 	}
 	return nil
 }
 
 // begin says when the picture whose first packet has come is shown, and with that how long the one before lasts.
 // What comes more than half a second later, and later than usual, does not follow: the source was away.
-func (v *VideoDepacketizer) begin(ts uint32) (done *AccessUnit) {
-	v.recover(ts)
-	if v.now.key && (v.look == nil || !slices.EqualFunc(v.look.Sets, v.sets, slices.Equal[[]byte])) {
-		v.renew()
+func (v *VideoDepacketizer) startFrame(ts uint32) (done *AccessUnit) {
+	v.promoteRecoveryPoint(ts)
+	if v.current.key && (v.params == nil || !slices.EqualFunc(v.params.Sets, v.sets, slices.Equal[[]byte])) {
+		v.updateParams()
 	}
-	if v.now.good = v.look != nil && (v.On || v.now.key); !v.now.good {
+	if v.current.decodable = v.params != nil && (v.On || v.current.key); !v.current.decodable {
 		return nil
 	}
-	at, follows := v.Advance(ts, v.Rate, max(int64(v.Rate/2), 4*v.usual))
-	if !follows {
-		v.order.begin(at, v.look.lag, v.Rate/25)
+	at, contiguous := v.Advance(ts, v.Rate, max(int64(v.Rate/2), 4*v.frameDuration))
+	if !contiguous {
+		v.dts.reset(at, v.params.reorderDepth, v.Rate/25)
 	}
-	v.now.look, v.now.shown, v.now.decoded, v.now.away = v.look, at, v.order.next(at), !follows
-	if v.before.good {
-		done = v.finish(follows)
+	v.current.params, v.current.pts, v.current.dts, v.current.afterGap = v.params, at, v.dts.next(at), !contiguous
+	if v.previous.decodable {
+		done = v.finish(contiguous)
 	}
 	v.On = true
-	v.fresh = !follows || v.fresh && (v.now.key || v.now.skips)
-	v.now.good = !v.fresh || !v.now.skips
+	v.inLeadingFrames = !contiguous || v.inLeadingFrames && (v.current.key || v.current.isLeading)
+	v.current.decodable = !v.inLeadingFrames || !v.current.isLeading
 	return done
 }
 
 // rare is for how long no key frame has come when a recovery point does, in seconds. Most players begin with either, but Chromium with key
 // frames only (Dec 2026): where there are some they are waited for. x264 refreshes the picture in 250 frames.
-const rare = 8
+const keyframeTimeout = 8
 
 // recover takes a recovery point for a key frame where none come.
-func (v *VideoDepacketizer) recover(ts uint32) {
+func (v *VideoDepacketizer) promoteRecoveryPoint(ts uint32) {
 	switch {
-	case v.now.key || !v.known:
-		v.keyed, v.known, v.lacks = ts, true, false
-	case int(int32(ts-v.keyed)) > rare*v.Rate:
-		v.lacks = true
+	case v.current.key || !v.hasLastKeyTS:
+		v.lastKeyTS, v.hasLastKeyTS, v.lacksKeyframes = ts, true, false
+	case int(int32(ts-v.lastKeyTS)) > keyframeTimeout*v.Rate:
+		v.lacksKeyframes = true
 	}
-	v.now.key = v.now.key || v.lacks && v.now.soon
+	v.current.key = v.current.key || v.lacksKeyframes && v.current.recoveryPoint
 }
 
 // renew reads the parameter sets that a key frame comes with. What cannot be read changes nothing.
-func (v *VideoDepacketizer) renew() {
+func (v *VideoDepacketizer) updateParams() {
 	if l, err := ParseVideoParams(v.codec, v.sets); err == nil {
-		v.look = l
+		v.params = l
 	}
 }
 
 // finish is the picture before, which lasts until the next one is decoded if that follows it.
-func (v *VideoDepacketizer) finish(follows bool) *AccessUnit {
-	f := v.before
-	if follows || v.usual == 0 {
-		v.usual = v.now.decoded - f.decoded
+func (v *VideoDepacketizer) finish(contiguous bool) *AccessUnit {
+	f := v.previous
+	if contiguous || v.frameDuration == 0 {
+		v.frameDuration = v.current.dts - f.dts
 	}
-	v.done = AccessUnit{Data: f.data, Look: f.look, Key: f.key, Away: f.away, Shown: f.shown, Decoded: f.decoded, Lasts: v.usual}
-	return &v.done
+	v.output = AccessUnit{Data: f.data, Look: f.params, Key: f.key, Away: f.afterGap, Shown: f.pts, Decoded: f.dts, Lasts: v.frameDuration}
+	return &v.output
 }
 
 // Usual is how long a picture lasts, 0 before that is known.
-func (v *VideoDepacketizer) FrameDuration() int64 { return v.usual }
+func (v *VideoDepacketizer) FrameDuration() int64 { return v.frameDuration }

@@ -10,13 +10,13 @@ import (
 )
 
 // A picture whose last packets are lost, as when its source dies, has its whole units and nothing of the broken one.
-func TestPictureWithoutItsEnd(t *testing.T) {
+func TestIncompleteNALIsDropped(t *testing.T) {
 	f := func(encoding string, header ...byte) {
 		t.Helper()
 		m := &sdp.Media{Type: "video"}
 		m.Encoding = encoding
 		v := NewVideoDepacketizer(m)
-		v.look, v.On = &VideoParams{Codec: v.codec}, true
+		v.params, v.On = &VideoParams{Codec: v.codec}, true
 		whole := append(bytes.Clone(header), 0x80, 1, 2, 3)
 		broken := append(bytes.Clone(header), bytes.Repeat([]byte{0x41}, 300)...)
 		w := &Packetizer{Type: 96, Most: 100}

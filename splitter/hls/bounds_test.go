@@ -10,7 +10,7 @@ import (
 
 // heldBytes returns how much media a muxer holds.
 func heldBytes(m *Muxer) (n int64) {
-	for _, f := range append(m.early[:len(m.early):len(m.early)], m.gathered...) {
+	for _, f := range append(m.startup[:len(m.startup):len(m.startup)], m.pending...) {
 		n += int64(len(f.Bytes))
 	}
 	for _, g := range m.segments {
@@ -25,7 +25,7 @@ func heldBytes(m *Muxer) (n int64) {
 func TestWindowIsBoundedInBytes(t *testing.T) {
 	f := func(name string, maxBytes, want int64, frameSize int, frameDuration time.Duration, gop int) {
 		t.Helper()
-		m, camera := muxerOf(Options{MaxBytes: maxBytes, Window: 14 * time.Second}), newFlow(frameDuration, gop)
+		m, camera := newTestMuxer(Options{MaxBytes: maxBytes, Window: 14 * time.Second}), newFragmentSource(frameDuration, gop)
 		data, sequence := make([]byte, frameSize), 0.0
 		for range 2 * want / int64(frameSize) {
 			fragment := camera.next(1)[0]
@@ -54,7 +54,7 @@ func TestWindowIsBoundedInBytes(t *testing.T) {
 
 // At 100 Mbit/s the default limit leaves the segments as they are, so that each starts with a keyframe.
 func TestDefaultLimitFitsHighBitRate(t *testing.T) {
-	m := muxerOf(Options{})
+	m := newTestMuxer(Options{})
 	const segmentSize = 2 * 100e6 / 8
 	if m.segmentLimit(2*time.Second) < 2*segmentSize || m.windowLimit(18*time.Second) < 8*segmentSize {
 		t.Errorf("the limits are %d and %d bytes", m.segmentLimit(2*time.Second), m.windowLimit(18*time.Second))
@@ -63,14 +63,14 @@ func TestDefaultLimitFitsHighBitRate(t *testing.T) {
 
 // A stream in which every frame starts a segment has a bounded playlist, and so a bounded DASH timeline.
 func TestSegmentCountIsBounded(t *testing.T) {
-	m, camera := muxerOf(Options{Window: 14 * time.Second}), newFlow(40*time.Millisecond, 1)
+	m, camera := newTestMuxer(Options{Window: 14 * time.Second}), newFragmentSource(40*time.Millisecond, 1)
 	m.Add(camera.next(100)...)
-	camera.picture = time.Millisecond
+	camera.frameDuration = time.Millisecond
 	for range 500 {
-		camera.head = &mp4.InitSegment{}
+		camera.init = &mp4.InitSegment{}
 		m.Add(camera.next(1)...)
 	}
-	if all, listed, err := m.Segments(t.Context()); err != nil || listed != 28 || len(all) != listed+kept {
+	if all, listed, err := m.Segments(t.Context()); err != nil || listed != 28 || len(all) != listed+extraRetained {
 		t.Errorf("%d segments, %d listed, want 28 listed: %v", len(all), listed, err)
 	}
 }

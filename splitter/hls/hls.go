@@ -40,25 +40,25 @@ type Options struct {
 
 // A Muxer makes the playlists of one flow. Add and Close are for one goroutine at a time, all else for any.
 type Muxer struct {
-	opt   Options
-	terms Continuity
-	epoch string // in names: those of two muxers differ
+	opt        Options
+	continuity Continuity
+	id         string // in names: those of two muxers differ
 
-	early []*mp4.Fragment // before there is enough to begin with
-	date  time.Time       // of the time 0 of the flow
+	startup []*mp4.Fragment // before there is enough to begin with
+	date    time.Time       // of the time 0 of the flow
 
-	segments     []segment // the last one is open
-	listed       int       // number of complete segments in the playlist
-	gathered     []*mp4.Fragment
-	partDuration time.Duration // total of gathered
-	parts        int           // so far
-	key          time.Duration // when the last key frame began
-	room         int           // pictures that a part has room for
-	count        int           // pictures of the open segment
-	likely       int           // pictures that it will have, if it ends as the last one did
-	clock        clock
+	segments       []segment // the last one is open
+	listed         int       // number of complete segments in the playlist
+	pending        []*mp4.Fragment
+	partDuration   time.Duration // total of gathered
+	partCount      int           // so far
+	lastKey        time.Duration // when the last key frame began
+	framesPerPart  int           // pictures that a part has room for
+	frameCount     int           // pictures of the open segment
+	expectedFrames int           // pictures that it will have, if it ends as the last one did
+	clock          wallClock
 
-	now atomic.Pointer[state]
+	current atomic.Pointer[state]
 }
 
 // New makes a muxer that has nothing yet.
@@ -67,8 +67,8 @@ func New(o Options) *Muxer {
 	rand.Read(b[:]) //nolint:errcheck // never fails
 	o.Part = cmp.Or(o.Part, 300*time.Millisecond)
 	o.MaxBytes = cmp.Or(o.MaxBytes, max(256<<20, int64(o.Window/time.Second)*(2<<20)))
-	m := &Muxer{opt: o, terms: o.Terms, epoch: hex.EncodeToString(b[:])}
-	m.now.Store(&state{next: make(chan struct{})})
+	m := &Muxer{opt: o, continuity: o.Terms, id: hex.EncodeToString(b[:])}
+	m.current.Store(&state{next: make(chan struct{})})
 	return m
 }
 
@@ -77,27 +77,27 @@ func (m *Muxer) Add(fs ...*mp4.Fragment) {
 	if len(fs) == 0 {
 		return
 	}
-	before, last := m.parts, fs[len(fs)-1]
+	before, last := m.partCount, fs[len(fs)-1]
 	m.clock.note(time.Now().Add(-last.Begins - last.Lasts))
 	if m.segments != nil {
 		for _, f := range fs {
-			m.take(f, false)
+			m.addFragment(f, false)
 		}
-	} else if !m.begin(fs) {
+	} else if !m.maybeStart(fs) {
 		return
 	}
-	if m.parts > before {
-		m.show()
+	if m.partCount > before {
+		m.publish()
 	}
 }
 
 // Close ends all waiting, and lets go of the media.
 func (m *Muxer) Close() {
-	old := m.now.Swap(&state{over: true})
+	old := m.current.Swap(&state{ended: true})
 	if old.next != nil {
 		close(old.next)
 	}
-	m.early, m.segments, m.gathered = nil, nil, nil
+	m.startup, m.segments, m.pending = nil, nil, nil
 }
 
 // ErrOver says that the flow has ended, ErrLate that what was asked for has not come in time.
@@ -107,23 +107,23 @@ var (
 )
 
 // patience is how long a request waits for the first playlist.
-const patience = 25 * time.Second
+const startTimeout = 25 * time.Second
 
 // wait returns the first state that will do.
-func (m *Muxer) wait(ctx context.Context, limit time.Duration, will func(*state) bool) (*state, error) {
-	s := m.now.Load()
-	if s.segments != nil && will(s) {
+func (m *Muxer) wait(ctx context.Context, limit time.Duration, ready func(*state) bool) (*state, error) {
+	s := m.current.Load()
+	if s.segments != nil && ready(s) {
 		return s, nil
 	}
-	late := time.NewTimer(limit)
-	defer late.Stop()
-	for ; !s.over; s = m.now.Load() {
-		if s.segments != nil && will(s) {
+	timeout := time.NewTimer(limit)
+	defer timeout.Stop()
+	for ; !s.ended; s = m.current.Load() {
+		if s.segments != nil && ready(s) {
 			return s, nil
 		}
 		select {
 		case <-s.next:
-		case <-late.C:
+		case <-timeout.C:
 			return nil, ErrTimeout
 		case <-ctx.Done():
 			return nil, ErrTimeout
@@ -133,6 +133,6 @@ func (m *Muxer) wait(ctx context.Context, limit time.Duration, will func(*state)
 }
 
 // first is the state that there is, or the first one.
-func (m *Muxer) first(ctx context.Context) (*state, error) {
-	return m.wait(ctx, patience, func(*state) bool { return true })
+func (m *Muxer) waitReady(ctx context.Context) (*state, error) {
+	return m.wait(ctx, startTimeout, func(*state) bool { return true })
 }

@@ -13,14 +13,14 @@ import (
 )
 
 // Playlists keep the rules that strict players insist on, whatever the camera does: each reload is read as they do.
-func TestRules(t *testing.T) {
-	f := func(name string, picture time.Duration, group, past int, target string) {
+func TestPlaylistsFollowSpec(t *testing.T) {
+	f := func(name string, frame time.Duration, group, fragments int, target string) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			m, camera := muxerOf(Options{}), newFlow(picture, group)
-			m.Add(camera.next(past)...)
+			m, camera := newTestMuxer(Options{}), newFragmentSource(frame, group)
+			m.Add(camera.next(fragments)...)
 			p := newPlayer(t, m)
-			for range int(60 * time.Second / picture) {
+			for range int(60 * time.Second / frame) {
 				text := p.reload()
 				if got := tag(text, "TARGETDURATION"); got != target {
 					t.Fatalf("the target is %s, want %s", got, target)
@@ -42,9 +42,9 @@ func TestRules(t *testing.T) {
 }
 
 // What viewers are told of says what the stream needs.
-func TestIndex(t *testing.T) {
+func TestMultivariantPlaylist(t *testing.T) {
 	t.Parallel()
-	m, camera := muxerOf(Options{Query: "channel=2"}), newFlow(40*time.Millisecond, 50)
+	m, camera := newTestMuxer(Options{Query: "channel=2"}), newFragmentSource(40*time.Millisecond, 50)
 	for _, f := range camera.next(120) {
 		f.Bytes = make([]byte, 20_000) // 4 Mbit/s
 		m.Add(f)
@@ -71,24 +71,24 @@ func TestIndex(t *testing.T) {
 }
 
 // eighth makes parts of seven pictures, so that eight make a segment of fifty. The first one has what the others leave.
-const eighth = 250 * time.Millisecond
+const eighthOfSegment = 250 * time.Millisecond
 
 // The live edge begins with a key frame, however short the segment before it gets.
-func TestEdge(t *testing.T) {
+func TestOpenSegmentStartsAtNewestKeyframe(t *testing.T) {
 	t.Parallel()
-	m, camera := muxerOf(Options{}), newFlow(40*time.Millisecond, 15)
+	m, camera := newTestMuxer(Options{}), newFragmentSource(40*time.Millisecond, 15)
 	m.Add(camera.next(15*6 + 4)...) // 3.6 s of past: the first segment ends after 2.4 s
-	s := m.now.Load()
-	if n := len(s.segments); n != 3 || s.segments[1].lasts > 1300*time.Millisecond || m.key != s.segments[2].begins {
+	s := m.current.Load()
+	if n := len(s.segments); n != 3 || s.segments[1].duration > 1300*time.Millisecond || m.lastKey != s.segments[2].start {
 		t.Errorf("%d segments, the open one does not begin with the newest key frame", n)
 	}
 }
 
 // Each who waits for a part gets it, or whatever is later, and is told at once if it cannot come.
-func TestReload(t *testing.T) {
+func TestBlockingReload(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		m, camera := muxerOf(Options{Part: eighth, Terms: Continuity{Number: 99}}), newFlow(40*time.Millisecond, 52)
+		m, camera := newTestMuxer(Options{Part: eighthOfSegment, Terms: Continuity{Number: 99}}), newFragmentSource(40*time.Millisecond, 52)
 		m.Add(camera.next(2*52 + 3 + 7)...) // segments 99 and 100, and two parts of 101
 		ask := func(query string) <-chan error {
 			q, _ := url.ParseQuery(query)
@@ -150,10 +150,10 @@ func TestReload(t *testing.T) {
 }
 
 // The part that was announced is waited for, and no other.
-func TestHint(t *testing.T) {
+func TestPreloadHint(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		m, camera := muxerOf(Options{Part: eighth}), newFlow(40*time.Millisecond, 50)
+		m, camera := newTestMuxer(Options{Part: eighthOfSegment}), newFragmentSource(40*time.Millisecond, 50)
 		m.Add(camera.next(2*50 + 49)...)
 		p := newPlayer(t, m)
 		p.reload()
@@ -167,7 +167,7 @@ func TestHint(t *testing.T) {
 		if got := <-came; got != "[143][144][145][146][147][148][149]" {
 			t.Errorf("the part is %s, want the last seven pictures of the segment", got)
 		}
-		for _, name := range []string{strings.Replace(p.hint, "part", "part9", 1), Prefix + "0_seg0.m4s", Prefix + "x", Prefix + m.epoch + "_seg3.m4s", Prefix + m.epoch + "_part.m4s"} {
+		for _, name := range []string{strings.Replace(p.hint, "part", "part9", 1), Prefix + "0_seg0.m4s", Prefix + "x", Prefix + m.id + "_seg3.m4s", Prefix + m.id + "_part.m4s"} {
 			if _, err := m.Get(t.Context(), name, nil); !errors.Is(err, ErrNotFound) {
 				t.Errorf("%s: %v, want %v", name, err, ErrNotFound)
 			}
@@ -177,9 +177,9 @@ func TestHint(t *testing.T) {
 }
 
 // A source that was away leaves a gap, and one with other pictures gets a head of its own. Players are told of both.
-func TestBreaks(t *testing.T) {
+func TestDiscontinuities(t *testing.T) {
 	t.Parallel()
-	m, camera := muxerOf(Options{}), newFlow(40*time.Millisecond, 50)
+	m, camera := newTestMuxer(Options{}), newFragmentSource(40*time.Millisecond, 50)
 	m.Add(camera.next(120)...)
 	p := newPlayer(t, m)
 	before := number(t, tag(p.reload(), "DISCONTINUITY-SEQUENCE"))
@@ -188,23 +188,23 @@ func TestBreaks(t *testing.T) {
 	fs[0].Away = true
 	m.Add(fs...)
 	text := p.reload()
-	if p.breaks != 1 || strings.Count(text, "EXT-X-MAP") != 1 {
+	if p.discontinuities != 1 || strings.Count(text, "EXT-X-MAP") != 1 {
 		t.Errorf("after a gap, want one discontinuity and no other head:\n%s", text)
 	}
-	camera.n, camera.head = 300, &mp4.InitSegment{Codecs: "avc1.42001E", Bytes: []byte("other"), Width: 640, Height: 360}
+	camera.n, camera.init = 300, &mp4.InitSegment{Codecs: "avc1.42001E", Bytes: []byte("other"), Width: 640, Height: 360}
 	m.Add(camera.next(60)...)
-	if text = p.reload(); p.breaks != 2 || strings.Count(text, "EXT-X-MAP") != 2 || get(t, m, attribute(text[strings.LastIndex(text, "EXT-X-MAP"):], "URI")) != "other" {
+	if text = p.reload(); p.discontinuities != 2 || strings.Count(text, "EXT-X-MAP") != 2 || get(t, m, attribute(text[strings.LastIndex(text, "EXT-X-MAP"):], "URI")) != "other" {
 		t.Errorf("after another encoder, want two discontinuities and two heads:\n%s", text)
 	}
 	for range 500 {
 		m.Add(camera.next(1)...)
 		text = p.reload()
 	}
-	if got := number(t, tag(text, "DISCONTINUITY-SEQUENCE")); got != before+2 || p.breaks != 0 {
+	if got := number(t, tag(text, "DISCONTINUITY-SEQUENCE")); got != before+2 || p.discontinuities != 0 {
 		t.Errorf("when they have left the window: %v, want %v", got, before+2)
 	}
-	next := muxerOf(Options{Terms: m.Continuity()})
-	next.Add(newFlow(30*time.Millisecond, 60).next(200)...) // by itself it would take longer parts and segments
+	next := newTestMuxer(Options{Terms: m.Continuity()})
+	next.Add(newFragmentSource(30*time.Millisecond, 60).next(200)...) // by itself it would take longer parts and segments
 	p.m, p.hint = next, ""
 	text = p.reload()
 	if got := number(t, tag(text, "DISCONTINUITY-SEQUENCE")); got != before+3 {
@@ -213,23 +213,23 @@ func TestBreaks(t *testing.T) {
 }
 
 // A camera without further key frames plays nevertheless, and nothing grows for ever.
-func TestNoKeyFrames(t *testing.T) {
+func TestNoKeyframes(t *testing.T) {
 	t.Parallel()
-	m, camera := muxerOf(Options{}), newFlow(40*time.Millisecond, 1<<30)
+	m, camera := newTestMuxer(Options{}), newFragmentSource(40*time.Millisecond, 1<<30)
 	for range 25 * 300 {
 		m.Add(camera.next(1)...)
 	}
-	if s := m.now.Load(); len(s.segments) != listed+kept+1 || s.segments[3].lasts > 11*time.Second {
-		t.Errorf("%d segments, the fourth lasts %v", len(s.segments), s.segments[3].lasts)
+	if s := m.current.Load(); len(s.segments) != minListed+extraRetained+1 || s.segments[3].duration > 11*time.Second {
+		t.Errorf("%d segments, the fourth lasts %v", len(s.segments), s.segments[3].duration)
 	}
 }
 
 // Parts are about as long as they are to be, and few.
-func TestPictures(t *testing.T) {
-	f := func(part, picture, segment time.Duration, want int) {
+func TestPartFrames(t *testing.T) {
+	f := func(part, frame, segment time.Duration, want int) {
 		t.Helper()
-		if got := pictures(part, picture, segment); got != want {
-			t.Errorf("pictures(%v, %v, %v) = %d, want %d", part, picture, segment, got, want)
+		if got := partFrames(part, frame, segment); got != want {
+			t.Errorf("pictures(%v, %v, %v) = %d, want %d", part, frame, segment, got, want)
 		}
 	}
 	f(300*time.Millisecond, 40*time.Millisecond, 2*time.Second, 8) // with 7, an eighth part had one picture
@@ -242,19 +242,19 @@ func TestPictures(t *testing.T) {
 }
 
 // No segment ends with a short part, which hls.js may miss.
-func TestLastPart(t *testing.T) {
-	f := func(part, picture time.Duration, group int) {
+func TestLastPartIsNotShort(t *testing.T) {
+	f := func(part, frame time.Duration, group int) {
 		t.Helper()
-		m, camera := muxerOf(Options{Part: part}), newFlow(picture, group)
-		m.Add(camera.next(int(4*time.Second/picture) + group)...)
+		m, camera := newTestMuxer(Options{Part: part}), newFragmentSource(frame, group)
+		m.Add(camera.next(int(4*time.Second/frame) + group)...)
 		first := m.segments[len(m.segments)-1].number // those before it were cut for the players that begin
-		for range int(30 * time.Second / picture) {
+		for range int(30 * time.Second / frame) {
 			m.Add(camera.next(1)...)
 		}
 		checked := 0
 		for _, g := range m.segments[:len(m.segments)-1] {
-			if last := g.parts[len(g.parts)-1].lasts; g.number >= first && last < m.terms.Part*85/100 {
-				t.Errorf("parts of %v, pictures of %v, a key frame each %d: the last part of segment %d lasts %v", part, picture, group, g.number, last)
+			if last := g.parts[len(g.parts)-1].duration; g.number >= first && last < m.continuity.Part*85/100 {
+				t.Errorf("parts of %v, pictures of %v, a key frame each %d: the last part of segment %d lasts %v", part, frame, group, g.number, last)
 			}
 			checked++
 		}
@@ -264,7 +264,7 @@ func TestLastPart(t *testing.T) {
 	}
 	f(0, 40*time.Millisecond, 25)
 	f(0, 40*time.Millisecond, 50)
-	f(eighth, 40*time.Millisecond, 50)
+	f(eighthOfSegment, 40*time.Millisecond, 50)
 	f(0, 80*time.Millisecond, 25)
 	f(0, time.Second/30, 210)
 	f(time.Second, 40*time.Millisecond, 60)

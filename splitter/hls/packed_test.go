@@ -13,43 +13,43 @@ import (
 )
 
 // A station has numbered frames of MP3 in packets, 1152 samples each of 48000 a second.
-type station struct {
+type mp3Source struct {
 	sent, all int
 	packet    []byte
 }
 
-const stationTicks = 2160 // of 90000 a second
+const mp3FrameTicks = 2160 // of 90000 a second
 
-func stationFrame(n int) []byte {
+func mp3Frame(n int) []byte {
 	f := make([]byte, 384)
 	copy(f, "\xff\xfb\x94\xc4")
 	binary.BigEndian.PutUint32(f[100:], uint32(n))
 	return f
 }
 
-func (s *station) Packet() ([]byte, int) {
+func (s *mp3Source) Packet() ([]byte, int) {
 	if s.sent == s.all {
 		return nil, 0
 	}
 	s.packet = append([]byte{0x80, 14}, make([]byte, 14)...)
-	binary.BigEndian.PutUint32(s.packet[4:], uint32(s.sent*stationTicks))
-	s.packet = append(s.packet, stationFrame(s.sent)...)
+	binary.BigEndian.PutUint32(s.packet[4:], uint32(s.sent*mp3FrameTicks))
+	s.packet = append(s.packet, mp3Frame(s.sent)...)
 	s.sent++
 	return s.packet, 0
 }
 
-func (*station) Align(ts uint32, _, _ int) uint32 { return ts }
-func (*station) Date(ts uint32, _ int) time.Time {
+func (*mp3Source) Align(ts uint32, _, _ int) uint32 { return ts }
+func (*mp3Source) Date(ts uint32, _ int) time.Time {
 	return time.Unix(0, 0).Add(time.Duration(ts) * time.Second / 90000)
 }
 
 // Players of HLS get MP3 as it is, each frame once, behind the time of the first one. They are promised no parts.
-func TestMP3(t *testing.T) {
+func TestPackedMP3(t *testing.T) {
 	t.Parallel()
-	about, err := sdp.Parse([]byte("v=0\r\nm=audio 0 RTP/AVP 14\r\na=rtpmap:14 MPA/90000\r\n"))
+	attrs, err := sdp.Parse([]byte("v=0\r\nm=audio 0 RTP/AVP 14\r\na=rtpmap:14 MPA/90000\r\n"))
 	proxytest.Must(t, err)
-	from := &station{all: 500}
-	made, err := mp4.New(from, about.Media)
+	from := &mp3Source{all: 500}
+	made, err := mp4.New(from, attrs.Media)
 	proxytest.Must(t, err)
 	f := made.Newest()
 	for made.Work(1000) {
@@ -79,9 +79,9 @@ func TestMP3(t *testing.T) {
 		if !bytes.HasPrefix(tag, []byte("ID3\x04\x00\x00\x00\x00\x00\x3fPRIV")) {
 			t.Fatalf("%s begins with %q", line, tag)
 		}
-		times = append(times, binary.BigEndian.Uint64(tag[65:])-uint64(next*stationTicks))
+		times = append(times, binary.BigEndian.Uint64(tag[65:])-uint64(next*mp3FrameTicks))
 		for ; len(frames) > 0; next++ {
-			if !bytes.HasPrefix(frames, stationFrame(next)) {
+			if !bytes.HasPrefix(frames, mp3Frame(next)) {
 				t.Fatalf("%s does not go on with frame %d", line, next)
 			}
 			frames = frames[384:]

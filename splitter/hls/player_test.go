@@ -14,30 +14,30 @@ import (
 )
 
 // A flow makes fragments as a camera does.
-type flow struct {
-	head    *mp4.InitSegment
-	picture time.Duration
-	group   int // pictures from one key frame to the next
-	n       int
-	at      time.Duration
+type fragmentSource struct {
+	init          *mp4.InitSegment
+	frameDuration time.Duration
+	gop           int // pictures from one key frame to the next
+	n             int
+	at            time.Duration
 }
 
-func newFlow(picture time.Duration, group int) *flow {
-	return &flow{head: &mp4.InitSegment{Codecs: "avc1.64001F,mp4a.40.2", Bytes: []byte("head"), Width: 1280, Height: 720}, picture: picture, group: group}
+func newFragmentSource(frame time.Duration, group int) *fragmentSource {
+	return &fragmentSource{init: &mp4.InitSegment{Codecs: "avc1.64001F,mp4a.40.2", Bytes: []byte("head"), Width: 1280, Height: 720}, frameDuration: frame, gop: group}
 }
 
 // next is so many fragments. The length of pictures jitters by a hundredth.
-func (f *flow) next(n int) (fs []*mp4.Fragment) {
+func (f *fragmentSource) next(n int) (fs []*mp4.Fragment) {
 	for range n {
-		lasts := f.picture + f.picture/100*time.Duration(f.n%3-1)
-		fs = append(fs, &mp4.Fragment{Head: f.head, Key: f.n%f.group == 0, Bytes: fmt.Appendf(nil, "[%d]", f.n), Begins: f.at, Lasts: lasts})
-		f.at += lasts
+		elapsed := f.frameDuration + f.frameDuration/100*time.Duration(f.n%3-1)
+		fs = append(fs, &mp4.Fragment{Head: f.init, Key: f.n%f.gop == 0, Bytes: fmt.Appendf(nil, "[%d]", f.n), Begins: f.at, Lasts: elapsed})
+		f.at += elapsed
 		f.n++
 	}
 	return fs
 }
 
-func muxerOf(o Options) *Muxer {
+func newTestMuxer(o Options) *Muxer {
 	o.Date = func(f *mp4.Fragment) time.Time { return time.Unix(1_800_000_000, 0).Add(f.Begins) }
 	if o.Part == 0 {
 		o.Part = 300 * time.Millisecond
@@ -58,14 +58,14 @@ func get(t testing.TB, m *Muxer, name string) string {
 
 // A player reads each playlist as strict ones do, and remembers the last one.
 type player struct {
-	t        testing.TB
-	m        *Muxer
-	promises string            // that may not change
-	names    map[int64]string  // of segments by number
-	first    int64             // segment of the last playlist
-	hint     string            // the part that was to come next
-	seen     map[string]string // what each name is
-	breaks   int
+	t               testing.TB
+	m               *Muxer
+	targets         string            // that may not change
+	names           map[int64]string  // of segments by number
+	first           int64             // segment of the last playlist
+	hint            string            // the part that was to come next
+	seen            map[string]string // what each name is
+	discontinuities int
 }
 
 func newPlayer(t testing.TB, m *Muxer) *player {
@@ -109,11 +109,11 @@ func (p *player) reload() (text string) {
 	t := p.t
 	t.Helper()
 	text = get(t, p.m, LowLatencyPlaylist)
-	promises := tag(text, "TARGETDURATION") + " " + tag(text, "PART-INF") + " " + tag(text, "SERVER-CONTROL")
-	if p.promises != "" && promises != p.promises {
-		t.Errorf("promises were %s, and are %s now", p.promises, promises)
+	targets := tag(text, "TARGETDURATION") + " " + tag(text, "PART-INF") + " " + tag(text, "SERVER-CONTROL")
+	if p.targets != "" && targets != p.targets {
+		t.Errorf("promises were %s, and are %s now", p.targets, targets)
 	}
-	p.promises = promises
+	p.targets = targets
 	at := int64(number(t, tag(text, "MEDIA-SEQUENCE")))
 	if at < p.first {
 		t.Errorf("the first segment was %d, and is %d now", p.first, at)
@@ -122,7 +122,7 @@ func (p *player) reload() (text string) {
 	if p.hint != "" && !strings.Contains(text, p.hint) {
 		t.Errorf("%s was to come next, and is not there:\n%s", p.hint, text)
 	}
-	p.breaks = strings.Count(text, "#EXT-X-DISCONTINUITY\n")
+	p.discontinuities = strings.Count(text, "#EXT-X-DISCONTINUITY\n")
 	p.segments(text, at)
 	if next := attribute(tag(text, "PRELOAD-HINT"), "URI"); next != p.hint {
 		p.hint = next
@@ -134,27 +134,27 @@ func (p *player) reload() (text string) {
 func (p *player) segments(text string, at int64) {
 	t := p.t
 	t.Helper()
-	target, most := number(t, tag(text, "TARGETDURATION")), number(t, attribute(tag(text, "PART-INF"), "PART-TARGET"))
+	target, limit := number(t, tag(text, "TARGETDURATION")), number(t, attribute(tag(text, "PART-INF"), "PART-TARGET"))
 	var parts []string // of the segment
 	length, short := 0.0, false
 	for line := range strings.Lines(text) {
 		line = strings.TrimSpace(line)
 		switch {
 		case strings.HasPrefix(line, "#EXT-X-PART:"):
-			lasts := number(t, attribute(line, "DURATION"))
-			if lasts > most || short {
-				t.Errorf("%s: longer than %v, or behind one that is shorter than 85%% of it", line, most)
+			elapsed := number(t, attribute(line, "DURATION"))
+			if elapsed > limit || short {
+				t.Errorf("%s: longer than %v, or behind one that is shorter than 85%% of it", line, limit)
 			}
 			independent := attribute(line, "INDEPENDENT") == "YES"
 			if len(parts) == 0 && !independent {
 				t.Errorf("%s begins a segment without a key frame", line)
 			}
-			short = lasts < 0.85*most && !independent
-			length += lasts
+			short = elapsed < 0.85*limit && !independent
+			length += elapsed
 			parts = append(parts, p.fetch(attribute(line, "URI")))
 		case strings.HasPrefix(line, "#EXTINF:"):
-			lasts := number(t, strings.TrimSuffix(line[len("#EXTINF:"):], ","))
-			if math.Round(lasts) > target || len(parts) > 0 && math.Abs(lasts-length) > 0.001 {
+			elapsed := number(t, strings.TrimSuffix(line[len("#EXTINF:"):], ","))
+			if math.Round(elapsed) > target || len(parts) > 0 && math.Abs(elapsed-length) > 0.001 {
 				t.Errorf("%s: the target is %v, its parts last %v", line, target, length)
 			}
 		case line != "" && line[0] != '#':

@@ -16,15 +16,15 @@ const (
 // A state is what players may ask for at a time. It never changes.
 type state struct {
 	segments []segment // the last one is open
-	lists    int       // complete ones that are listed
+	listed   int       // complete ones that are listed
 	low      []byte
 	plain    []byte
-	over     bool          // nothing comes any more
+	ended    bool          // nothing comes any more
 	next     chan struct{} // closed when there is another one
 }
 
 // newest is the last part that is listed, by its segment and its place in that.
-func (s *state) newest() (number int64, place int) {
+func (s *state) newest() (number int64, partIndex int) {
 	open := &s.segments[len(s.segments)-1]
 	if len(open.parts) > 0 {
 		return open.number, len(open.parts) - 1
@@ -33,84 +33,84 @@ func (s *state) newest() (number int64, place int) {
 }
 
 // show lists what there is, and wakes those who wait for it.
-func (m *Muxer) show() {
-	old := m.now.Load()
-	s := &state{segments: append([]segment(nil), m.segments...), lists: m.listed, next: make(chan struct{})}
-	s.low = m.list(s, true)
+func (m *Muxer) publish() {
+	old := m.current.Load()
+	s := &state{segments: append([]segment(nil), m.segments...), listed: m.listed, next: make(chan struct{})}
+	s.low = m.renderPlaylist(s, true)
 	if n := len(old.segments); n > 0 && old.segments[n-1].number == m.segments[len(m.segments)-1].number {
 		s.plain = old.plain
 	} else {
-		s.plain = m.list(s, false)
+		s.plain = m.renderPlaylist(s, false)
 	}
-	m.now.Store(s)
+	m.current.Store(s)
 	close(old.next)
 }
 
 // list writes a media playlist.
-func (m *Muxer) list(s *state, low bool) []byte {
+func (m *Muxer) renderPlaylist(s *state, low bool) []byte {
 	n := len(s.segments) - 1
-	low = low && !packed(s.segments[n].head)
-	first := &s.segments[n-s.lists]
+	low = low && !isPacked(s.segments[n].init)
+	first := &s.segments[n-s.listed]
 	var b strings.Builder
-	fmt.Fprintf(&b, "#EXTM3U\n#EXT-X-VERSION:6\n#EXT-X-TARGETDURATION:%d\n", m.terms.Segment)
+	fmt.Fprintf(&b, "#EXTM3U\n#EXT-X-VERSION:6\n#EXT-X-TARGETDURATION:%d\n", m.continuity.Segment)
 	if low {
-		part := m.terms.Part.Seconds()
+		part := m.continuity.Part.Seconds()
 		fmt.Fprintf(&b, "#EXT-X-SERVER-CONTROL:CAN-BLOCK-RELOAD=YES,PART-HOLD-BACK=%.3f\n#EXT-X-PART-INF:PART-TARGET=%.3f\n", 3*part, part)
 	}
-	fmt.Fprintf(&b, "#EXT-X-MEDIA-SEQUENCE:%d\n#EXT-X-DISCONTINUITY-SEQUENCE:%d\n", first.number, first.breaks)
+	fmt.Fprintf(&b, "#EXT-X-MEDIA-SEQUENCE:%d\n#EXT-X-DISCONTINUITY-SEQUENCE:%d\n", first.number, first.discontinuities)
 	var length time.Duration
 	for i := range s.segments {
-		length += s.segments[i].lasts
+		length += s.segments[i].duration
 	}
 	for i := range s.segments {
 		g := &s.segments[i]
-		length -= g.lasts // from its end to the live edge
+		length -= g.duration // from its end to the live edge
 		if g.number < first.number || i == n && (!low || len(g.parts) == 0) {
 			continue
 		}
-		m.introduce(&b, g, first, i)
-		if low && length < 3*time.Duration(m.terms.Segment)*time.Second {
-			m.listParts(&b, g)
+		m.writeSegmentTags(&b, g, first, i)
+		if low && length < 3*time.Duration(m.continuity.Segment)*time.Second {
+			m.writeParts(&b, g)
 		}
 		if i < n {
-			fmt.Fprintf(&b, "#EXTINF:%.5f,\n%s\n", g.lasts.Seconds(), m.name("seg", g.number, g.ending()))
+			fmt.Fprintf(&b, "#EXTINF:%.5f,\n%s\n", g.duration.Seconds(), m.fileName("seg", g.number, g.extension()))
 		}
 	}
 	if low {
-		fmt.Fprintf(&b, "#EXT-X-PRELOAD-HINT:TYPE=PART,URI=\"%s\"\n", m.name("part", int64(m.parts), ".m4s"))
+		fmt.Fprintf(&b, "#EXT-X-PRELOAD-HINT:TYPE=PART,URI=\"%s\"\n", m.fileName("part", int64(m.partCount), ".m4s"))
 	}
 	return []byte(b.String())
 }
 
 // introduce writes what stands before a segment.
-func (m *Muxer) introduce(b *strings.Builder, g, first *segment, i int) {
+func (m *Muxer) writeSegmentTags(b *strings.Builder, g, first *segment, i int) {
 	var before segment
 	if g != first {
 		before = m.segments[i-1]
-		if g.breaks != before.breaks {
+		if g.discontinuities != before.discontinuities {
 			b.WriteString("#EXT-X-DISCONTINUITY\n")
 		}
 	}
-	if g.head != before.head && !packed(g.head) {
-		fmt.Fprintf(b, "#EXT-X-MAP:URI=\"%s\"\n", m.name("init", int64(g.inits), ".mp4"))
+	if g.init != before.init && !isPacked(g.init) {
+		fmt.Fprintf(b, "#EXT-X-MAP:URI=\"%s\"\n", m.fileName("init", int64(g.initNumber), ".mp4"))
 	}
-	fmt.Fprintf(b, "#EXT-X-PROGRAM-DATE-TIME:%s\n", m.date.Add(g.begins).UTC().Format("2006-01-02T15:04:05.000Z"))
+	fmt.Fprintf(b, "#EXT-X-PROGRAM-DATE-TIME:%s\n", m.date.Add(g.start).UTC().Format("2006-01-02T15:04:05.000Z"))
 }
 
-func (m *Muxer) listParts(b *strings.Builder, g *segment) {
+func (m *Muxer) writeParts(b *strings.Builder, g *segment) {
 	for i := range g.parts {
 		p := &g.parts[i]
 		key := ""
 		if p.key {
 			key = ",INDEPENDENT=YES"
 		}
-		fmt.Fprintf(b, "#EXT-X-PART:DURATION=%.5f,URI=\"%s\"%s\n", p.lasts.Seconds(), m.name("part", int64(p.number), ".m4s"), key)
+		fmt.Fprintf(b, "#EXT-X-PART:DURATION=%.5f,URI=\"%s\"%s\n", p.duration.Seconds(), m.fileName("part", int64(p.number), ".m4s"), key)
 	}
 }
 
 // name is what a file is called in playlists.
-func (m *Muxer) name(kind string, number int64, ending string) string {
-	return fmt.Sprintf("%s%s_%s%d%s%s", Prefix, m.epoch, kind, number, ending, m.query())
+func (m *Muxer) fileName(kind string, number int64, extension string) string {
+	return fmt.Sprintf("%s%s_%s%d%s%s", Prefix, m.id, kind, number, extension, m.query())
 }
 
 func (m *Muxer) query() string {
@@ -122,11 +122,11 @@ func (m *Muxer) query() string {
 
 // variant writes the playlist that viewers are told of, which says what the stream needs. Of it one is enough for the
 // life of the muxer.
-func (m *Muxer) variant(s *state, name string) []byte {
-	head := s.segments[len(s.segments)-1].head
-	about := fmt.Sprintf("BANDWIDTH=%d,AVERAGE-BANDWIDTH=%d,CODECS=\"%s\"", m.terms.bits, m.terms.usual, codecs(head))
+func (m *Muxer) renderMultivariant(s *state, name string) []byte {
+	head := s.segments[len(s.segments)-1].init
+	attrs := fmt.Sprintf("BANDWIDTH=%d,AVERAGE-BANDWIDTH=%d,CODECS=\"%s\"", m.continuity.peakBandwidth, m.continuity.averageBandwidth, codecString(head))
 	if head.Width > 0 {
-		about += fmt.Sprintf(",RESOLUTION=%dx%d,FRAME-RATE=%.3f", head.Width, head.Height, m.terms.rate)
+		attrs += fmt.Sprintf(",RESOLUTION=%dx%d,FRAME-RATE=%.3f", head.Width, head.Height, m.continuity.frameRate)
 	}
-	return []byte("#EXTM3U\n#EXT-X-VERSION:6\n#EXT-X-INDEPENDENT-SEGMENTS\n#EXT-X-STREAM-INF:" + about + "\n" + name + m.query() + "\n")
+	return []byte("#EXTM3U\n#EXT-X-VERSION:6\n#EXT-X-INDEPENDENT-SEGMENTS\n#EXT-X-STREAM-INF:" + attrs + "\n" + name + m.query() + "\n")
 }

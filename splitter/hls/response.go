@@ -34,16 +34,16 @@ const playlistType = "application/vnd.apple.mpegurl"
 
 // Index is the playlist that viewers are told of; the stream itself is in the one called name. It waits for the first state.
 func (m *Muxer) Index(ctx context.Context, name string) (*Response, error) {
-	s, err := m.first(ctx)
+	s, err := m.waitReady(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return &Response{Type: playlistType, Pieces: [][]byte{m.variant(s, name)}}, nil
+	return &Response{Type: playlistType, Pieces: [][]byte{m.renderMultivariant(s, name)}}, nil
 }
 
 // Get answers for the names that playlists have. Playlists with parts are waited for as their query says.
 func (m *Muxer) Get(ctx context.Context, name string, query url.Values) (*Response, error) {
-	s, err := m.first(ctx)
+	s, err := m.waitReady(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -51,11 +51,11 @@ func (m *Muxer) Get(ctx context.Context, name string, query url.Values) (*Respon
 	case StandardPlaylist:
 		return &Response{Type: playlistType, Pieces: [][]byte{s.plain}}, nil
 	case LowLatencyPlaylist:
-		return m.reload(ctx, s, query)
+		return m.blockingReload(ctx, s, query)
 	}
-	kind, number := m.parse(name)
-	if kind == "part" && number == s.parts() { // it was announced
-		if s, err = m.wait(ctx, m.limit(), func(s *state) bool { return s.parts() > number }); err != nil {
+	kind, number := m.parseFileName(name)
+	if kind == "part" && number == s.partCount() { // it was announced
+		if s, err = m.wait(ctx, m.blockTimeout(), func(s *state) bool { return s.partCount() > number }); err != nil {
 			return nil, err
 		}
 	}
@@ -66,8 +66,8 @@ func (m *Muxer) Get(ctx context.Context, name string, query url.Values) (*Respon
 }
 
 // parse returns what name makes names of; no kind if it did not.
-func (m *Muxer) parse(name string) (kind string, number int64) {
-	rest, ours := strings.CutPrefix(name, Prefix+m.epoch+"_")
+func (m *Muxer) parseFileName(name string) (kind string, number int64) {
+	rest, ours := strings.CutPrefix(name, Prefix+m.id+"_")
 	rest, _, _ = strings.Cut(rest, ".")
 	kind = strings.TrimRight(rest, "0123456789")
 	number, err := strconv.ParseInt(rest[len(kind):], 10, 64)
@@ -78,52 +78,54 @@ func (m *Muxer) parse(name string) (kind string, number int64) {
 }
 
 // reload waits for a playlist that has a part, or anything later (rfc8216bis §6.2.5.2).
-func (m *Muxer) reload(ctx context.Context, s *state, query url.Values) (*Response, error) {
+func (m *Muxer) blockingReload(ctx context.Context, s *state, query url.Values) (*Response, error) {
 	a := &Response{Type: playlistType}
-	segment, place := query.Get("_HLS_msn"), query.Get("_HLS_part")
-	if segment != "" || place != "" {
+	segment, partIndex := query.Get("_HLS_msn"), query.Get("_HLS_part")
+	if segment != "" || partIndex != "" {
 		number, err := strconv.ParseInt(segment, 10, 64)
 		if err != nil || number < 0 {
 			return nil, ErrDirectives
 		}
-		at, err := strconv.Atoi(place)
-		if place != "" && (err != nil || at < 0) {
+		at, err := strconv.Atoi(partIndex)
+		if partIndex != "" && (err != nil || at < 0) {
 			return nil, ErrDirectives
 		}
-		last, lastPlace := s.newest()
-		if number > last+2 || number == last && at > lastPlace+m.ahead() {
+		last, lastPart := s.newest()
+		if number > last+2 || number == last && at > lastPart+m.maxPartsAhead() {
 			return nil, ErrDirectives
 		}
-		s, err = m.wait(ctx, m.limit(), func(s *state) bool {
-			last, lastPlace := s.newest()
-			return last > number || last == number && lastPlace >= at
+		s, err = m.wait(ctx, m.blockTimeout(), func(s *state) bool {
+			last, lastPart := s.newest()
+			return last > number || last == number && lastPart >= at
 		})
 		if err != nil {
 			return nil, err
 		}
-		a.Keeps = 2 * m.limit()
+		a.Keeps = 2 * m.blockTimeout()
 	}
 	a.Pieces = [][]byte{s.low}
 	return a, nil
 }
 
 // ahead is for how many parts to come a player may ask: three seconds of them.
-func (m *Muxer) ahead() int { return max(3, int(3*time.Second/m.terms.Part)) }
+func (m *Muxer) maxPartsAhead() int { return max(3, int(3*time.Second/m.continuity.Part)) }
 
 // limit is how long a player waits for what is next.
-func (m *Muxer) limit() time.Duration { return 3 * m.TargetDuration() }
+func (m *Muxer) blockTimeout() time.Duration { return 3 * m.TargetDuration() }
 
 // Target is how long segments were promised to be at most: see Terms. It is known when there is an answer.
-func (m *Muxer) TargetDuration() time.Duration { return time.Duration(m.terms.Segment) * time.Second }
+func (m *Muxer) TargetDuration() time.Duration {
+	return time.Duration(m.continuity.Segment) * time.Second
+}
 
 // file finds what a playlist names.
 func (m *Muxer) file(s *state, kind string, number int64) *Response {
-	a := &Response{Type: "video/mp4", Keeps: 2 * m.limit()}
+	a := &Response{Type: "video/mp4", Keeps: 2 * m.blockTimeout()}
 	switch kind {
 	case "init":
 		a.Pieces = s.init(number)
 	case "seg":
-		if a.Pieces = s.segment(number); packed(s.segments[0].head) {
+		if a.Pieces = s.segment(number); isPacked(s.segments[0].init) {
 			a.Type = "audio/mpeg"
 		}
 	case "part":
@@ -137,8 +139,8 @@ func (m *Muxer) file(s *state, kind string, number int64) *Response {
 
 func (s *state) init(number int64) [][]byte {
 	for i := range s.segments {
-		if int64(s.segments[i].inits) == number {
-			return [][]byte{s.segments[i].head.Bytes}
+		if int64(s.segments[i].initNumber) == number {
+			return [][]byte{s.segments[i].init.Bytes}
 		}
 	}
 	return nil
@@ -151,7 +153,7 @@ func (s *state) segment(number int64) (pieces [][]byte) {
 		return nil
 	}
 	g := &s.segments[i]
-	if packed(g.head) {
+	if isPacked(g.init) {
 		return [][]byte{g.pack()}
 	}
 	for _, p := range g.parts {
@@ -161,7 +163,7 @@ func (s *state) segment(number int64) (pieces [][]byte) {
 }
 
 // parts is how many there have been.
-func (s *state) parts() int64 {
+func (s *state) partCount() int64 {
 	for i := len(s.segments) - 1; i >= 0; i-- {
 		if ps := s.segments[i].parts; len(ps) > 0 {
 			return int64(ps[len(ps)-1].number) + 1

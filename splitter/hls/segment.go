@@ -9,52 +9,52 @@ import (
 
 // A part is some pictures with their sound.
 type part struct {
-	number int // of all parts: the next one's name is known whatever segment it will be in
-	lasts  time.Duration
-	key    bool // it has a picture to begin with
-	bytes  []byte
+	number   int // of all parts: the next one's name is known whatever segment it will be in
+	duration time.Duration
+	key      bool // it has a picture to begin with
+	bytes    []byte
 }
 
 // A segment is a list of parts. It begins with a key frame, if they come at all.
 type segment struct {
-	number int64
-	breaks int64 // discontinuities before it
-	inits  int   // heads before its own
-	head   *mp4.InitSegment
-	begins time.Duration
-	lasts  time.Duration
-	size   int64  // bytes, including the part that is not closed yet
-	parts  []part // only ever appended to: states share it
-	zero   time.Time
-	apart  *apart
+	number          int64
+	discontinuities int64 // discontinuities before it
+	initNumber      int   // heads before its own
+	init            *mp4.InitSegment
+	start           time.Duration
+	duration        time.Duration
+	size            int64  // bytes, including the part that is not closed yet
+	parts           []part // only ever appended to: states share it
+	zero            time.Time
+	derived         *derivedForms
 }
 
 // take cuts what has come before a fragment if that is due, and gathers the fragment. edge has it begin a segment.
-func (m *Muxer) take(f *mp4.Fragment, edge bool) {
+func (m *Muxer) addFragment(f *mp4.Fragment, edge bool) {
 	open := &m.segments[len(m.segments)-1]
-	lasts := f.Begins - open.begins
-	another := f.Head != open.head
-	limit := m.segmentLimit(lasts)
+	elapsed := f.Begins - open.start
+	newInit := f.Head != open.init
+	limit := m.segmentLimit(elapsed)
 	full := open.size+int64(len(f.Bytes)) > limit || f.Key && open.size > limit/2 // cut at a keyframe if possible
 	switch {
-	case m.count == 0:
-	case another || f.Away && f.Key:
-		m.cut(f, true, another)
-	case edge || full || f.Key && (lasts >= shortest || lasts+f.Begins-m.key > m.TargetDuration()+slack) || lasts >= max(longest, m.TargetDuration()):
-		m.cut(f, false, false)
+	case m.frameCount == 0:
+	case newInit || f.Away && f.Key:
+		m.startSegment(f, true, newInit)
+	case edge || full || f.Key && (elapsed >= minSegmentDuration || elapsed+f.Begins-m.lastKey > m.TargetDuration()+targetTolerance) || elapsed >= max(maxSegmentDuration, m.TargetDuration()):
+		m.startSegment(f, false, false)
 	case f.Away:
 		m.closePart() // no part lasts as long as the source was away
 	}
-	if m.partDuration+f.Lasts > m.terms.Part {
+	if m.partDuration+f.Lasts > m.continuity.Part {
 		m.closePart()
 	}
-	if m.gathered = append(m.gathered, f); f.Key {
-		m.key = f.Begins
+	if m.pending = append(m.pending, f); f.Key {
+		m.lastKey = f.Begins
 	}
-	m.count++
+	m.frameCount++
 	m.partDuration += f.Lasts
 	m.segments[len(m.segments)-1].size += int64(len(f.Bytes))
-	if m.partDuration+f.Lasts > m.terms.Part || m.leavesWhole() { // no other picture has room: it need not be waited for
+	if m.partDuration+f.Lasts > m.continuity.Part || m.shouldEndFirstPart() { // no other picture has room: it need not be waited for
 		m.closePart()
 	}
 }
@@ -62,63 +62,63 @@ func (m *Muxer) take(f *mp4.Fragment, edge bool) {
 // leavesWhole reports whether whole parts follow to the end of the segment if the first one ends here. Only that one may be
 // short (rfc8216bis §4.4.4.9), and the last one must not: hls.js takes a segment for loaded without its last 0.2 s if it is
 // busy when they come, and then waits for seconds.
-func (m *Muxer) leavesWhole() bool {
-	return m.count == len(m.gathered) && m.gathered[0].Key && m.count == m.likely%m.room
+func (m *Muxer) shouldEndFirstPart() bool {
+	return m.frameCount == len(m.pending) && m.pending[0].Key && m.frameCount == m.expectedFrames%m.framesPerPart
 }
 
 // closePart adds what was gathered to the open segment, in one piece.
 func (m *Muxer) closePart() {
-	if len(m.gathered) == 0 {
+	if len(m.pending) == 0 {
 		return
 	}
-	p, size := part{number: m.parts, lasts: m.partDuration}, 0
-	for _, f := range m.gathered {
+	p, size := part{number: m.partCount, duration: m.partDuration}, 0
+	for _, f := range m.pending {
 		size += len(f.Bytes)
 	}
 	p.bytes = make([]byte, 0, size)
-	for _, f := range m.gathered {
+	for _, f := range m.pending {
 		p.bytes = append(p.bytes, f.Bytes...)
 		p.key = p.key || f.Key
 	}
-	clear(m.gathered) // they keep all that follow them
-	m.gathered, m.partDuration = m.gathered[:0], 0
-	m.parts++
+	clear(m.pending) // they keep all that follow them
+	m.pending, m.partDuration = m.pending[:0], 0
+	m.partCount++
 	open := &m.segments[len(m.segments)-1]
 	open.parts = append(open.parts, p)
-	open.lasts += p.lasts
+	open.duration += p.duration
 }
 
 // cut ends the open segment and begins another one with a fragment.
-func (m *Muxer) cut(f *mp4.Fragment, breaks, another bool) {
+func (m *Muxer) startSegment(f *mp4.Fragment, discontinuity, newInit bool) {
 	m.closePart()
 	last := m.segments[len(m.segments)-1]
-	if !breaks && last.lasts >= shortest {
-		m.likely = m.count
+	if !discontinuity && last.duration >= minSegmentDuration {
+		m.expectedFrames = m.frameCount
 	}
-	m.count = 0
-	s := segment{number: last.number + 1, breaks: last.breaks, inits: last.inits, head: f.Head, begins: f.Begins, zero: m.clock.next(), apart: &apart{}}
-	if breaks {
-		s.breaks++
+	m.frameCount = 0
+	s := segment{number: last.number + 1, discontinuities: last.discontinuities, initNumber: last.initNumber, init: f.Head, start: f.Begins, zero: m.clock.next(), derived: &derivedForms{}}
+	if discontinuity {
+		s.discontinuities++
 	}
-	if another {
-		s.inits++
+	if newInit {
+		s.initNumber++
 	}
 	m.segments = append(m.segments, s)
-	m.forget()
+	m.slideWindow()
 }
 
 // forget slides the playlist window after a segment is complete, and drops the segments that players can no longer
 // ask for. The window is bounded by duration, by count and in bytes.
-func (m *Muxer) forget() {
+func (m *Muxer) slideWindow() {
 	complete := m.segments[:len(m.segments)-1]
-	most := min(m.listed+1, max(listed, int(m.opt.Window/minAverageSegment))) // the media sequence never goes back
+	limit := min(m.listed+1, max(minListed, int(m.opt.Window/minAverageSegment))) // the media sequence never goes back
 	var length time.Duration
-	for m.listed = 0; m.listed < most && (m.listed < listed || length < m.opt.Window); m.listed++ {
-		length += complete[len(complete)-1-m.listed].lasts
+	for m.listed = 0; m.listed < limit && (m.listed < minListed || length < m.opt.Window); m.listed++ {
+		length += complete[len(complete)-1-m.listed].duration
 	}
-	retained := min(len(complete), m.listed+kept)
+	retained := min(len(complete), m.listed+extraRetained)
 	if n := m.countFitting(complete); n < retained {
-		retained, m.listed = n, min(m.listed, n, max(n-kept, minWindowSegments))
+		retained, m.listed = n, min(m.listed, n, max(n-extraRetained, minWindowSegments))
 	}
 	if old := len(complete) - retained; old > 0 {
 		m.segments = append([]segment(nil), m.segments[old:]...)
@@ -130,7 +130,7 @@ func (m *Muxer) countFitting(complete []segment) (n int) {
 	var size int64
 	var length time.Duration
 	for _, g := range slices.Backward(complete) {
-		if size, length = size+g.size, length+g.lasts; size > m.windowLimit(length) {
+		if size, length = size+g.size, length+g.duration; size > m.windowLimit(length) {
 			break
 		}
 		n++

@@ -18,30 +18,30 @@ type Segment struct {
 	// so little from one segment to the next that no player minds.
 	Zero time.Time
 
-	of *segment
+	source *segment
 }
 
 // Segments are the complete ones that can be fetched. The last listed of them stand in playlists. It waits for the first ones.
 func (m *Muxer) Segments(ctx context.Context) (all []Segment, listed int, err error) {
-	s, err := m.first(ctx)
+	s, err := m.waitReady(ctx)
 	if err != nil {
 		return nil, 0, err
 	}
 	for i := range s.segments[:len(s.segments)-1] {
 		g := &s.segments[i]
-		all = append(all, Segment{g.number, g.inits, g.head, g.lasts, g.zero, g})
+		all = append(all, Segment{g.number, g.initNumber, g.init, g.duration, g.zero, g})
 	}
-	return all, s.lists, nil
+	return all, s.listed, nil
 }
 
 // Follow waits until there is a complete segment behind a number.
 func (m *Muxer) WaitSegment(ctx context.Context, number int64) error {
-	_, err := m.wait(ctx, m.limit(), func(s *state) bool { return s.segments[len(s.segments)-1].number > number+1 })
+	_, err := m.wait(ctx, m.blockTimeout(), func(s *state) bool { return s.segments[len(s.segments)-1].number > number+1 })
 	return err
 }
 
 // An apart is a segment by its tracks, from when somebody asks.
-type apart struct {
+type derivedForms struct {
 	once   sync.Once
 	tracks []mp4.TrackRun
 
@@ -50,17 +50,17 @@ type apart struct {
 }
 
 // Tracks takes the segment apart, once for all who ask. The media stays where it is.
-func (s *Segment) Tracks() []mp4.TrackRun { return s.of.tracks() }
+func (s *Segment) Tracks() []mp4.TrackRun { return s.source.tracks() }
 
 func (g *segment) tracks() []mp4.TrackRun {
-	g.apart.once.Do(func() {
+	g.derived.once.Do(func() {
 		var pieces [][]byte
 		for _, p := range g.parts {
 			pieces = append(pieces, p.bytes)
 		}
-		g.apart.tracks = g.head.SplitTracks(pieces...)
+		g.derived.tracks = g.init.SplitTracks(pieces...)
 	})
-	return g.apart.tracks
+	return g.derived.tracks
 }
 
 // A segment's clock may be off that of the one before by maxDrift. Quartz needs a tenth of that. It is not moved for less than
@@ -71,24 +71,24 @@ const (
 )
 
 // A clock relates the time of a flow to that of this machine, by what came soonest: waiting on the way only adds to that.
-type clock struct{ zero, soonest time.Time }
+type wallClock struct{ zero, earliest time.Time }
 
 // note takes when time 0 was by what has just come.
-func (c *clock) note(zero time.Time) {
-	if c.soonest.IsZero() || zero.Before(c.soonest) {
-		c.soonest = zero
+func (c *wallClock) note(zero time.Time) {
+	if c.earliest.IsZero() || zero.Before(c.earliest) {
+		c.earliest = zero
 	}
 }
 
 // next is for another segment.
-func (c *clock) next() time.Time {
-	off := c.soonest.Sub(c.zero)
+func (c *wallClock) next() time.Time {
+	off := c.earliest.Sub(c.zero)
 	switch {
 	case c.zero.IsZero():
-		c.zero = c.soonest
-	case !c.soonest.IsZero() && off.Abs() > minDrift:
+		c.zero = c.earliest
+	case !c.earliest.IsZero() && off.Abs() > minDrift:
 		c.zero = c.zero.Add(min(max(off, -maxDrift), maxDrift))
 	}
-	c.soonest = time.Time{}
+	c.earliest = time.Time{}
 	return c.zero
 }

@@ -7,42 +7,44 @@ import (
 
 // sounds is the track of sound. Browsers show no picture for whose time there is no sound, if there is any
 // at all: what is missing is filled with silence.
-type sounds struct {
-	voice
+type audioTrack struct {
+	audioFormat
 	track           int
 	frames.Timeline       // where there are no pictures
-	on              bool  // there is something to go with
+	started         bool  // there is something to go with
 	end             int64 // of the sound so far
-	heard           int64 // the time of the pictures when sound came last
+	lastAudioAt     int64 // the time of the pictures when sound came last
 	silent          bool  // none comes
-	away            bool  // none came for a while before the samples
+	afterGap        bool  // none came for a while before the samples
 	samples         []sample
 	starts          []int64 // of samples
 	size            int     // bytes that samples take, overhead included
 }
 
 // begin lets sound go from a time of the pictures on.
-func (a *sounds) begin(at int64, rate int) { a.on, a.end, a.heard = true, a.ticksAt(at, rate), at }
+func (a *audioTrack) start(at int64, rate int) {
+	a.started, a.end, a.lastAudioAt = true, a.rescale(at, rate), at
+}
 
 // ticksAt is a time of another clock.
-func (a *sounds) ticksAt(at int64, rate int) int64 { return codec.Rescale(at, rate, a.Rate) }
+func (a *audioTrack) rescale(at int64, rate int) int64 { return codec.Rescale(at, rate, a.Rate) }
 
 // sound takes a packet of sound.
-func (p *Packager) sound(pkt []byte) {
+func (p *Packager) writeAudio(pkt []byte) {
 	a := p.audio
-	if !a.on {
+	if !a.started {
 		return
 	}
 	a.silent = false
 	a.Depacketize(pkt, func(frame []byte, ts uint32, ticks int) {
 		if a.Voice == frames.MPEG {
-			p.declareMPEG(frame)
+			p.updateMPEGInit(frame)
 		}
-		a.place(p.heardAt(ts), frame, ticks)
+		a.place(p.audioPTS(ts), frame, ticks)
 	})
 	switch full := a.size > maxPendingAudio; {
 	case p.video == nil && (full || len(a.starts) > 0 && a.end-a.starts[0] >= int64(a.Rate/10)):
-		p.appendSound()
+		p.publishAudio()
 	case full:
 		a.reset()
 	}
@@ -56,80 +58,80 @@ const (
 )
 
 // reset empties the list of pending samples.
-func (a *sounds) reset() { a.samples, a.starts, a.size = nil, a.starts[:0], 0 }
+func (a *audioTrack) reset() { a.samples, a.starts, a.size = nil, a.starts[:0], 0 }
 
 // appendSound makes a fragment of the sound that waits, where there are no pictures.
-func (p *Packager) appendSound() {
+func (p *Packager) publishAudio() {
 	a := p.audio
 	if len(a.samples) == 0 {
 		return
 	}
-	away := a.away
-	a.away = false
-	p.append(a.take(nil, 1), true, away)
+	afterGap := a.afterGap
+	a.afterGap = false
+	p.publish(a.drain(nil, 1), true, afterGap)
 }
 
 // heardAt is when a time stamp of the sound is played, in the sound's own ticks: by the clock of the pictures, where there
 // are any, for two clocks drift apart.
-func (p *Packager) heardAt(ts uint32) int64 {
+func (p *Packager) audioPTS(ts uint32) int64 {
 	a, v := p.audio, p.video
 	if v == nil {
 		at, _ := a.Advance(ts, a.Rate, 0)
 		return at
 	}
-	a.heard = v.At
-	return a.ticksAt(v.Unwrap(p.src.Align(ts, a.track, v.track)), v.Rate)
+	a.lastAudioAt = v.At
+	return a.rescale(v.Unwrap(p.src.Align(ts, a.track, v.track)), v.Rate)
 }
 
 // place puts a frame where it is heard. Small steps of the clock are not followed one by one.
-func (a *sounds) place(at int64, frame []byte, ticks int) {
+func (a *audioTrack) place(at int64, frame []byte, ticks int) {
 	switch off := at - a.end; {
 	case off <= -int64(ticks):
 		return // it has been filled in
 	case off > int64(a.Rate): // the source was away
 		a.reset()
-		a.away = true
+		a.afterGap = true
 	case off >= int64(ticks):
-		a.quiet(at - int64(ticks))
+		a.appendSilence(at - int64(ticks))
 	case off <= int64(a.Rate/100) && off >= -int64(a.Rate/100):
 		at = a.end
 	}
-	a.put(at, a.pack(frame), ticks)
+	a.enqueue(at, a.pack(frame), ticks)
 }
 
-func (a *sounds) put(at int64, frame []byte, ticks int) {
-	a.samples = append(a.samples, sample{data: frame, ticks: ticks, key: true})
+func (a *audioTrack) enqueue(at int64, frame []byte, ticks int) {
+	a.samples = append(a.samples, sample{data: frame, duration: ticks, key: true})
 	a.starts = append(a.starts, at)
 	a.end = at + int64(ticks)
 	a.size += len(frame) + sampleOverhead
 }
 
 // quiet fills with silence until a time, which is over less than a frame later.
-func (a *sounds) quiet(until int64) {
+func (a *audioTrack) appendSilence(until int64) {
 	for a.silence != nil && a.end <= until {
 		frame, ticks := a.silence()
-		a.put(a.end, frame, ticks)
+		a.enqueue(a.end, frame, ticks)
 	}
 }
 
 // fill gives pictures silence to go with when no sound has come for half a second of them, until it comes again.
-func (a *sounds) fill(until int64, rate int) {
-	if a.silent = a.silent || until-a.heard > int64(rate/2); a.silent {
-		to := a.ticksAt(until, rate)
+func (a *audioTrack) fillIfSilent(until int64, rate int) {
+	if a.silent = a.silent || until-a.lastAudioAt > int64(rate/2); a.silent {
+		to := a.rescale(until, rate)
 		a.end = max(a.end, to-int64(a.Rate))
-		a.quiet(to)
+		a.appendSilence(to)
 	}
 }
 
 // take adds what there is of the sound to a fragment, in which it has the given number.
-func (a *sounds) take(runs []run, track int) []run {
+func (a *audioTrack) drain(runs []sampleRun, track int) []sampleRun {
 	if len(a.samples) == 0 {
 		return runs
 	}
 	for i, next := range a.starts[1:] {
-		a.samples[i].ticks = int(next - a.starts[i])
+		a.samples[i].duration = int(next - a.starts[i])
 	}
-	runs = append(runs, run{track, a.starts[0], a.samples})
+	runs = append(runs, sampleRun{track, a.starts[0], a.samples})
 	a.reset()
 	return runs
 }

@@ -18,45 +18,45 @@ var (
 )
 
 // A voice is how a codec of sound goes into MP4.
-type voice struct {
-	form
+type audioFormat struct {
+	trackConfig
 	*frames.AudioDepacketizer
 	pack    func(frame []byte) []byte        // makes a sample of a frame
 	silence func() (frame []byte, ticks int) // nil: there is none to fill gaps with
 }
 
 // voiceOf is nil for what MP4 or browsers do not know.
-func voiceOf(m *sdp.Media) *voice {
+func newAudioFormat(m *sdp.Media) *audioFormat {
 	s := frames.NewAudioDepacketizer(m)
 	if s == nil {
 		return nil
 	}
-	v := &voice{AudioDepacketizer: s, pack: bytes.Clone}
+	v := &audioFormat{AudioDepacketizer: s, pack: bytes.Clone}
 	switch s.Voice {
 	case frames.AAC:
 		return v.aac()
 	case frames.Opus:
 		return v.opus()
 	case frames.Mulaw:
-		return v.telephone(func(b []byte) []byte { var c g711.Mulaw; c.Unmarshal(b); return c })
+		return v.g711(func(b []byte) []byte { var c g711.Mulaw; c.Unmarshal(b); return c })
 	case frames.Alaw:
-		return v.telephone(func(b []byte) []byte { var c g711.Alaw; c.Unmarshal(b); return c })
+		return v.g711(func(b []byte) []byte { var c g711.Alaw; c.Unmarshal(b); return c })
 	}
 	return nil
 }
 
 // declare fills in the form of sound.
-func (v *voice) declare(codec, kind string, channels int, config []byte) *voice {
-	v.form = form{codec: codec, kind: "soun", rate: v.Rate, hertz: v.Rate, parts: channels, entry: soundEntry(kind, channels, v.Rate, config)}
+func (v *audioFormat) setConfig(codec, kind string, channels int, config []byte) *audioFormat {
+	v.trackConfig = trackConfig{codec: codec, handler: "soun", timescale: v.Rate, sampleRate: v.Rate, channels: channels, entry: audioSampleEntry(kind, channels, v.Rate, config)}
 	return v
 }
 
 // soundEntry is a sample entry (ISO/IEC 14496-12 §12.2.3) that ends with config.
-func soundEntry(kind string, channels, rate int, config []byte) []byte {
-	return box(kind, halves(0, 0, 0, 1), words(0, 0), halves(channels, 16, 0, 0), words(rate&0xffff<<16), config)
+func audioSampleEntry(kind string, channels, rate int, config []byte) []byte {
+	return box(kind, uint16s(0, 0, 0, 1), uint32s(0, 0), uint16s(channels, 16, 0, 0), uint32s(rate&0xffff<<16), config)
 }
 
-func (v *voice) aac() *voice {
+func (v *audioFormat) aac() *audioFormat {
 	ticks := 1024 * v.Rate / v.AAC.SampleRate
 	switch v.AAC.ChannelCount {
 	case 1:
@@ -64,29 +64,29 @@ func (v *voice) aac() *voice {
 	case 2:
 		v.silence = func() ([]byte, int) { return SilentStereo, ticks }
 	}
-	return v.declare("mp4a.40."+strconv.Itoa(int(v.AAC.Type)), "mp4a", v.AAC.ChannelCount, elementary(0x40, v.Config))
+	return v.setConfig("mp4a.40."+strconv.Itoa(int(v.AAC.Type)), "mp4a", v.AAC.ChannelCount, esds(0x40, v.Config))
 }
 
 // elementary is an esds (ISO/IEC 14496-14 §5.6) of an object type. AAC has a configuration.
-func elementary(object byte, config []byte) []byte {
+func esds(object byte, config []byte) []byte {
 	descriptor := func(tag byte, body ...byte) []byte { return append([]byte{tag, byte(len(body))}, body...) }
-	decoder := append([]byte{object, 0x15, 0, 0, 0}, words(0, 0)...)
+	decoder := append([]byte{object, 0x15, 0, 0, 0}, uint32s(0, 0)...)
 	if config != nil {
 		decoder = append(decoder, descriptor(5, config...)...)
 	}
 	stream := append([]byte{0, 1, 0}, descriptor(4, decoder...)...)
-	return full("esds", 0, 0, descriptor(3, append(stream, descriptor(6, 2)...)...))
+	return fullBox("esds", 0, 0, descriptor(3, append(stream, descriptor(6, 2)...)...))
 }
 
 // opus has the box of "Encapsulation of Opus in ISO Base Media File Format" §4.3.2.
-func (v *voice) opus() *voice {
+func (v *audioFormat) opus() *audioFormat {
 	v.silence = func() ([]byte, int) { return SilentOpus, 960 }
-	about := append([]byte{0, 2}, halves(312)...) // samples that a decoder needs to settle
-	return v.declare("opus", "Opus", 2, box("dOps", about, words(48000), halves(0), []byte{0}))
+	info := append([]byte{0, 2}, uint16s(312)...) // samples that a decoder needs to settle
+	return v.setConfig("opus", "Opus", 2, box("dOps", info, uint32s(48000), uint16s(0), []byte{0}))
 }
 
 // telephone is G.711, which MP4 does not know, as FLAC, which needs no encoder.
-func (v *voice) telephone(decode func([]byte) []byte) *voice {
+func (v *audioFormat) g711(decode func([]byte) []byte) *audioFormat {
 	rate, channels := v.Rate, v.Channels
 	if channels > 2 {
 		return nil
@@ -94,11 +94,11 @@ func (v *voice) telephone(decode func([]byte) []byte) *voice {
 	at := 0
 	pack := func(samples []byte) []byte {
 		n := len(samples) / 2 / channels
-		frame := flac(at, channels, samples[:2*n*channels])
+		frame := flacFrame(at, channels, samples[:2*n*channels])
 		at += n
 		return frame
 	}
 	v.pack = func(frame []byte) []byte { return pack(decode(frame)) }
 	v.silence = func() ([]byte, int) { return pack(make([]byte, 2*channels*(rate/50))), rate / 50 }
-	return v.declare("flac", "fLaC", channels, full("dfLa", 0, 0, []byte{0x80, 0, 0, 34}, flacInfo(rate, channels)))
+	return v.setConfig("flac", "fLaC", channels, fullBox("dfLa", 0, 0, []byte{0x80, 0, 0, 34}, flacStreamInfo(rate, channels)))
 }

@@ -16,16 +16,16 @@ import (
 
 // Sound that stops, as that of a microphone that is switched off, does not stop the picture: silence takes its place,
 // up to the newest picture.
-func TestSoundStops(t *testing.T) {
+func TestSilenceFillsMissingAudio(t *testing.T) {
 	f := func(name, description string, args ...string) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := cliptest.Encode(t, h264SDP+description, append([]string{"-c:v", "libx264", "-bf", "0", "-g", "25"}, args...)...)
 			c.Packets = slices.DeleteFunc(c.Packets, func(p cliptest.Packet) bool { return p.Track == 1 && p.At > 0.5 })
-			file := film(t, c, c.Media)
-			pictures, _ := times(t, file, 1)
-			sound, _ := times(t, file, 2)
-			end, of := float64(sound[len(sound)-1])/float64(c.Media[1].ClockRate), float64(pictures[len(pictures)-1])/90000
+			file := packageAll(t, c, c.Media)
+			video, _ := sampleTimes(t, file, 1)
+			audio, _ := sampleTimes(t, file, 2)
+			end, of := float64(audio[len(audio)-1])/float64(c.Media[1].ClockRate), float64(video[len(video)-1])/90000
 			if end < of-0.03 {
 				t.Errorf("the sound ends at %.3f s, the pictures at %.3f s", end, of)
 			}
@@ -39,12 +39,12 @@ func TestSoundStops(t *testing.T) {
 }
 
 // MP3 is for players of radio stations. Browsers that do not know it in MP4 see the pictures beside it all the same.
-func TestStation(t *testing.T) {
+func TestMP3OnlyWithoutVideo(t *testing.T) {
 	t.Parallel()
 	const mp3SDP = "m=audio 0 RTP/AVP 14\r\na=rtpmap:14 MPA/90000\r\n"
 	c := cliptest.Encode(t, "v=0\r\n"+mp3SDP, "-vn", "-c:a", "libmp3lame")
-	if sound := decode(t, film(t, c, c.Media), "-f", "s16le", "-ac", "1", "-ar", "44100", "-"); len(sound) < 2*44100 {
-		t.Errorf("%d bytes of sound", len(sound))
+	if audio := decode(t, packageAll(t, c, c.Media), "-f", "s16le", "-ac", "1", "-ar", "44100", "-"); len(audio) < 2*44100 {
+		t.Errorf("%d bytes of sound", len(audio))
 	}
 	s, err := sdp.Parse([]byte(h264SDP + mp3SDP))
 	proxytest.Must(t, err)
@@ -56,8 +56,8 @@ func TestStation(t *testing.T) {
 }
 
 // G.711 comes out sample by sample as it went in.
-func TestTelephone(t *testing.T) {
-	f := func(encoding string, decoded func([]byte) []byte) {
+func TestG711IsLossless(t *testing.T) {
+	f := func(encoding string, dts func([]byte) []byte) {
 		t.Helper()
 		s, err := sdp.Parse([]byte("v=0\r\nm=audio 0 RTP/AVP 96\r\na=rtpmap:96 " + encoding + "/8000\r\n"))
 		proxytest.Must(t, err)
@@ -71,8 +71,8 @@ func TestTelephone(t *testing.T) {
 			}
 			c.Packets = append(c.Packets, cliptest.Packet{Raw: append(raw, sent[160*i:]...)})
 		}
-		got := decode(t, film(t, c, c.Media), "-f", "s16be", "-")
-		if want := decoded(sent); len(got) < len(want)*9/10 || !bytes.Equal(got, want[:len(got)]) {
+		got := decode(t, packageAll(t, c, c.Media), "-f", "s16be", "-")
+		if want := dts(sent); len(got) < len(want)*9/10 || !bytes.Equal(got, want[:len(got)]) {
 			t.Errorf("%s: %d bytes that differ from the %d of the source", encoding, len(got), len(want))
 		}
 	}
@@ -82,11 +82,11 @@ func TestTelephone(t *testing.T) {
 }
 
 // Sound stays within 20 ms of where it belongs though its clock drifts, either way.
-func TestSoundKeepsUp(t *testing.T) {
+func TestAudioFollowsDrift(t *testing.T) {
 	f := func(drift float64) {
 		t.Helper()
 		const rate, ticks = 48000, 1024
-		a := &sounds{voice: voice{AudioDepacketizer: &frames.AudioDepacketizer{Rate: rate}, pack: bytes.Clone}}
+		a := &audioTrack{audioFormat: audioFormat{AudioDepacketizer: &frames.AudioDepacketizer{Rate: rate}, pack: bytes.Clone}}
 		for i := range 60 * rate / ticks {
 			at := int64(float64(i*ticks) * drift)
 			a.place(at, []byte{1}, ticks)

@@ -17,12 +17,12 @@ func box(kind string, parts ...[]byte) []byte {
 }
 
 // full is a box that begins with a version and flags.
-func full(kind string, version, flags int, parts ...[]byte) []byte {
-	return box(kind, append([][]byte{words(version<<24 | flags)}, parts...)...)
+func fullBox(kind string, version, flags int, parts ...[]byte) []byte {
+	return box(kind, append([][]byte{uint32s(version<<24 | flags)}, parts...)...)
 }
 
 // words are numbers of 32 bits.
-func words(ns ...int) []byte {
+func uint32s(ns ...int) []byte {
 	b := make([]byte, 0, 4*len(ns))
 	for _, n := range ns {
 		b = be32(b, n)
@@ -31,7 +31,7 @@ func words(ns ...int) []byte {
 }
 
 // halves are numbers of 16 bits.
-func halves(ns ...int) []byte {
+func uint16s(ns ...int) []byte {
 	b := make([]byte, 0, 2*len(ns))
 	for _, n := range ns {
 		b = be16(b, n)

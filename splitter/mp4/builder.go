@@ -12,47 +12,47 @@ type TrackInfo struct {
 
 // StoredHead declares tracks of a file, which get the numbers 1, 2 …
 func NewInitSegment(tracks []TrackInfo) *InitSegment {
-	var forms []*form
+	var configs []*trackConfig
 	for _, t := range tracks {
-		f := &form{codec: t.Codec, kind: "soun", rate: t.Rate, hertz: t.Rate, parts: t.Channels, width: t.Width, high: t.Height, entry: t.Entry, matrix: t.Matrix}
+		f := &trackConfig{codec: t.Codec, handler: "soun", timescale: t.Rate, sampleRate: t.Rate, channels: t.Channels, width: t.Width, height: t.Height, entry: t.Entry, matrix: t.Matrix}
 		if t.Width > 0 {
-			f.kind = "vide"
+			f.handler = "vide"
 		}
-		forms = append(forms, f)
+		configs = append(configs, f)
 	}
-	return newHead(forms)
+	return newInitSegment(configs)
 }
 
 // A Cut gathers stored samples for a fragment. They are copied when that is made.
-type FragmentBuilder struct{ runs []run }
+type FragmentBuilder struct{ runs []sampleRun }
 
 // Track begins with the samples of another track, of which the first one is decoded at a time in ticks.
 func (c *FragmentBuilder) StartTrack(number int, at int64) {
-	c.runs = append(c.runs, run{track: number, at: at})
+	c.runs = append(c.runs, sampleRun{track: number, dts: at})
 }
 
 // Add takes a sample of that track: how long it lasts, and how much later than decoded it is shown, in ticks.
-func (c *FragmentBuilder) Add(data []byte, ticks, shift int, key bool) {
+func (c *FragmentBuilder) Add(data []byte, ticks, ptsOffset int, key bool) {
 	r := &c.runs[len(c.runs)-1]
-	r.samples = append(r.samples, sample{data, ticks, shift, key})
+	r.samples = append(r.samples, sample{data, ticks, ptsOffset, key})
 }
 
 // Move has a track decoded by so many ticks later.
 func (c *FragmentBuilder) Shift(number int, ticks int64) {
 	for i := range c.runs {
 		if c.runs[i].track == number {
-			c.runs[i].at += ticks
+			c.runs[i].dts += ticks
 		}
 	}
 }
 
 // Fragment is all of it. There is none of a track without samples.
 func (c *FragmentBuilder) Fragment(number int64) []byte {
-	var some []run
+	var some []sampleRun
 	for _, r := range c.runs {
 		if len(r.samples) > 0 {
 			some = append(some, r)
 		}
 	}
-	return fragment(number, some)
+	return marshalFragment(number, some)
 }

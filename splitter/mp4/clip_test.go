@@ -13,7 +13,7 @@ import (
 )
 
 // film is the file that a viewer gets of a source.
-func film(t testing.TB, src Source, media []sdp.Media) (file []byte) {
+func packageAll(t testing.TB, src Source, media []sdp.Media) (file []byte) {
 	t.Helper()
 	p, err := New(src, media)
 	proxytest.Must(t, err)
@@ -38,11 +38,11 @@ func decode(t testing.TB, file []byte, args ...string) []byte {
 	name := filepath.Join(t.TempDir(), "film.mp4")
 	proxytest.Must(t, os.WriteFile(name, file, 0o644))
 	cmd := exec.Command("ffmpeg", slices.Concat([]string{"-v", "warning", "-i", name}, args)...)
-	var said bytes.Buffer
-	cmd.Stderr = &said
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
-	if err != nil || said.Len() > 0 {
-		t.Errorf("ffmpeg: %v\n%s", err, said.Bytes())
+	if err != nil || stderr.Len() > 0 {
+		t.Errorf("ffmpeg: %v\n%s", err, stderr.Bytes())
 	}
 	return out
 }

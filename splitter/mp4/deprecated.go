@@ -33,7 +33,7 @@ func (h *InitSegment) Apart(fragments ...[]byte) []TrackRun { return h.SplitTrac
 // Shown is the former name of Span.
 //
 // Deprecated: Use [TrackRun.Span].
-func (s *TrackRun) Shown() (at, lasts int64) { return s.Span() }
+func (s *TrackRun) Shown() (at, length int64) { return s.Span() }
 
 // Track is the former name of StartTrack.
 //

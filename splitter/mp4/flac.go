@@ -3,19 +3,19 @@ package mp4
 import "encoding/binary"
 
 // flacInfo is what a stream says of itself (RFC 9639 §8.2): 16 bits a sample, frames of any length.
-func flacInfo(rate, channels int) []byte {
-	b := append(halves(16, 0xffff), make([]byte, 6)...)                                  // frames in samples, and in bytes: not known
+func flacStreamInfo(rate, channels int) []byte {
+	b := append(uint16s(16, 0xffff), make([]byte, 6)...)                                 // frames in samples, and in bytes: not known
 	b = binary.BigEndian.AppendUint64(b, uint64(rate)<<44|uint64(channels-1)<<41|15<<36) // of no known length
 	return append(b, make([]byte, 16)...)
 }
 
 // flac is a frame of samples as they are (RFC 9639 §9), big endian, which take turns by channel. It begins with the
 // at-th sample of the stream.
-func flac(at, channels int, samples []byte) []byte {
+func flacFrame(at, channels int, samples []byte) []byte {
 	n := len(samples) / 2 / channels
 	b := make([]byte, 0, len(samples)+24)
 	b = append(b, 0xff, 0xf9, 0x70, byte(channels-1)<<4|0x08)
-	b = be16(appendNumber(b, uint64(at)&(1<<36-1)), n-1)
+	b = be16(appendCodedNumber(b, uint64(at)&(1<<36-1)), n-1)
 	b = append(b, crc8(b))
 	for c := range channels {
 		b = append(b, 0x02) // not compressed
@@ -27,7 +27,7 @@ func flac(at, channels int, samples []byte) []byte {
 }
 
 // appendNumber writes a number as UTF-8 does, which FLAC takes up to 36 bits.
-func appendNumber(b []byte, n uint64) []byte {
+func appendCodedNumber(b []byte, n uint64) []byte {
 	if n < 0x80 {
 		return append(b, byte(n))
 	}

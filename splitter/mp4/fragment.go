@@ -24,46 +24,46 @@ type Fragment struct {
 
 // A sample is a picture, or a frame of sound.
 type sample struct {
-	data  []byte
-	ticks int // how long it lasts
-	shift int // how much later than decoded it is shown
-	key   bool
+	data      []byte
+	duration  int // how long it lasts
+	ptsOffset int // how much later than decoded it is shown
+	key       bool
 }
 
 // A run is the samples of one track in a fragment.
-type run struct {
+type sampleRun struct {
 	track   int
-	at      int64 // when the first one is decoded
+	dts     int64 // when the first one is decoded
 	samples []sample
 }
 
 // lasts is the time of all samples together.
-func (r *run) lasts() (ticks int64) {
+func (r *sampleRun) duration() (ticks int64) {
 	for _, s := range r.samples {
-		ticks += int64(s.ticks)
+		ticks += int64(s.duration)
 	}
 	return ticks
 }
 
 // Flags of ISO/IEC 14496-12 §8.8.
 const (
-	baseIsFragment = 0x020000
-	runHas         = 0x000f01 // where its data is, and of each sample length, size, flags, and when it is shown
-	isKey          = 0x02000000
-	isNoKey        = 0x01010000
+	defaultBaseIsMoof  = 0x020000
+	trunFlags          = 0x000f01 // where its data is, and of each sample length, size, flags, and when it is shown
+	syncSampleFlags    = 0x02000000
+	nonSyncSampleFlags = 0x01010000
 )
 
 // Sizes of boxes, in bytes. tracks have one run each.
 const (
-	sizeHeader = 8 + 16      // moof, mfhd
-	sizeTrack  = 8 + 16 + 20 // traf, tfhd, tfdt
-	sizeRun    = 20
-	sizeSample = 16
+	moofSize      = 8 + 16      // moof, mfhd
+	trafSize      = 8 + 16 + 20 // traf, tfhd, tfdt
+	trunSize      = 20
+	trunEntrySize = 16
 )
 
 // fragment writes moof and mdat into one piece of the right length.
-func fragment(number int64, runs []run) []byte {
-	b := header(number, runs, true)
+func marshalFragment(number int64, runs []sampleRun) []byte {
+	b := marshalHeader(number, runs, true)
 	for _, r := range runs {
 		for _, s := range r.samples {
 			b = append(b, s.data...)
@@ -73,16 +73,16 @@ func fragment(number int64, runs []run) []byte {
 }
 
 // header is a fragment up to its data. whole says that there is to be room for that.
-func header(number int64, runs []run, whole bool) []byte {
-	head, data := sizeHeader, 8
+func marshalHeader(number int64, runs []sampleRun, withData bool) []byte {
+	head, data := moofSize, 8
 	for _, r := range runs {
-		head += sizeTrack + sizeRun + sizeSample*len(r.samples)
+		head += trafSize + trunSize + trunEntrySize*len(r.samples)
 		for _, s := range r.samples {
 			data += len(s.data)
 		}
 	}
 	room := head + 8
-	if whole {
+	if withData {
 		room = head + data
 	}
 	b := make([]byte, 0, room)
@@ -91,27 +91,27 @@ func header(number int64, runs []run, whole bool) []byte {
 	b = be32(be32(b, 0), int(number))
 	offset := head + 8
 	for _, r := range runs {
-		b, offset = r.append(b, offset)
+		b, offset = r.appendTraf(b, offset)
 	}
 	return append(be32(b, data), "mdat"...)
 }
 
 // append writes what a fragment says of a track whose data is at an offset, and returns where the next one's is.
-func (r *run) append(b []byte, offset int) ([]byte, int) {
-	size := sizeRun + sizeSample*len(r.samples)
-	b = append(be32(b, sizeTrack+size), "traf"...)
+func (r *sampleRun) appendTraf(b []byte, offset int) ([]byte, int) {
+	size := trunSize + trunEntrySize*len(r.samples)
+	b = append(be32(b, trafSize+size), "traf"...)
 	b = append(be32(b, 16), "tfhd"...)
-	b = be32(be32(b, baseIsFragment), r.track)
+	b = be32(be32(b, defaultBaseIsMoof), r.track)
 	b = append(be32(b, 20), "tfdt"...)
-	b = binary.BigEndian.AppendUint64(be32(b, 1<<24), uint64(r.at))
+	b = binary.BigEndian.AppendUint64(be32(b, 1<<24), uint64(r.dts))
 	b = append(be32(b, size), "trun"...)
-	b = be32(be32(be32(b, 1<<24|runHas), len(r.samples)), offset)
+	b = be32(be32(be32(b, 1<<24|trunFlags), len(r.samples)), offset)
 	for _, s := range r.samples {
-		flags := isNoKey
+		flags := nonSyncSampleFlags
 		if s.key {
-			flags = isKey
+			flags = syncSampleFlags
 		}
-		b = be32(be32(be32(be32(b, s.ticks), len(s.data)), flags), s.shift)
+		b = be32(be32(be32(be32(b, s.duration), len(s.data)), flags), s.ptsOffset)
 		offset += len(s.data)
 	}
 	return b, offset

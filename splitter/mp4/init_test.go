@@ -8,7 +8,7 @@ import (
 )
 
 // Whatever parameter sets say, a head can be made of them if they can be read.
-func FuzzLook(f *testing.F) {
+func FuzzVideoParams(f *testing.F) {
 	f.Add([]byte{0x64, 0, 0x1f, 0xac})
 	f.Fuzz(func(t *testing.T, set []byte) {
 		for codec, sets := range map[rtp.Codec][][]byte{
@@ -16,7 +16,7 @@ func FuzzLook(f *testing.F) {
 			rtp.H265: {{0x40, 1}, append([]byte{0x42, 1}, set...), {0x44, 1}},
 		} {
 			if l, err := frames.ParseVideoParams(codec, sets); err == nil {
-				formOf(l, 90000)
+				videoConfig(l, 90000)
 			}
 		}
 	})

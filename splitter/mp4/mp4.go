@@ -40,11 +40,11 @@ var ErrTracks = errors.New("no track of H.264, H.265, AAC, MPEG audio, Opus or G
 // for any.
 type Packager struct {
 	src   Source
-	video *pictures    // nil: there is only sound
-	audio *sounds      // nil: there are only pictures
-	head  *InitSegment // nil: nothing can be shown yet
+	video *videoTrack  // nil: there is only sound
+	audio *audioTrack  // nil: there are only pictures
+	init  *InitSegment // nil: nothing can be shown yet
 
-	unheard string // the codec of sound that is left out; "" for none
+	omittedAudio string // the codec of sound that is left out; "" for none
 
 	tail    *Fragment
 	tracker *backlog.Tracker[Fragment]
@@ -60,29 +60,29 @@ func New(src Source, media []sdp.Media) (*Packager, error) {
 			continue
 		}
 		if v := frames.NewVideoDepacketizer(m); v != nil && p.video == nil {
-			p.video = &pictures{VideoDepacketizer: v, track: i}
+			p.video = &videoTrack{VideoDepacketizer: v, track: i}
 		}
-		if v := voiceOf(m); v != nil && p.audio == nil {
-			p.audio = &sounds{voice: *v, track: i}
+		if v := newAudioFormat(m); v != nil && p.audio == nil {
+			p.audio = &audioTrack{audioFormat: *v, track: i}
 		}
 	}
 	if p.video != nil {
 		if p.audio == nil {
-			p.unheard = unheardOf(media)
+			p.omittedAudio = omittedAudioName(media)
 		}
 		return p, nil
 	}
 	if p.audio != nil {
-		p.head = newHead([]*form{&p.audio.form})
-	} else if p.audio = stationOf(media); p.audio == nil {
+		p.init = newInitSegment([]*trackConfig{&p.audio.trackConfig})
+	} else if p.audio = findMPEGAudio(media); p.audio == nil {
 		return nil, ErrTracks
 	}
-	p.audio.on = true
+	p.audio.started = true
 	return p, nil
 }
 
 // Work packages what the source has, some limit bytes at most, and reports whether it has left some.
-func (p *Packager) Work(limit int) (left bool) {
+func (p *Packager) Work(limit int) (more bool) {
 	for n := 0; n < limit; {
 		pkt, track := p.src.Packet()
 		if pkt == nil {
@@ -91,9 +91,9 @@ func (p *Packager) Work(limit int) (left bool) {
 		n += len(pkt)
 		switch {
 		case p.video != nil && track == p.video.track:
-			p.picture(pkt)
+			p.writeVideo(pkt)
 		case p.audio != nil && track == p.audio.track:
-			p.sound(pkt)
+			p.writeAudio(pkt)
 		}
 	}
 	return true
@@ -110,11 +110,11 @@ func (p *Packager) Date(f *Fragment) time.Time {
 	} else {
 		track, l = p.audio.track, &p.audio.Timeline
 	}
-	return p.src.Date(l.Last, track).Add(f.Begins - p.time(l.At))
+	return p.src.Date(l.Last, track).Add(f.Begins - p.duration(l.At))
 }
 
 // time is that of ticks of the leading track.
-func (p *Packager) time(ticks int64) time.Duration { return rtp.Duration(ticks, p.rate()) }
+func (p *Packager) duration(ticks int64) time.Duration { return rtp.Duration(ticks, p.timescale()) }
 
 // Close ends the file for all who read it.
 func (p *Packager) Close() { p.tail.End() }
@@ -129,7 +129,7 @@ func (p *Packager) Start(ctx context.Context) *Fragment {
 func (p *Packager) Skip(f *Fragment) *Fragment { return p.tracker.Skip(f) }
 
 // rate is that of the leading track's clock.
-func (p *Packager) rate() int {
+func (p *Packager) timescale() int {
 	if p.video != nil {
 		return p.video.Rate
 	}
@@ -137,10 +137,10 @@ func (p *Packager) rate() int {
 }
 
 // append shows everybody another fragment.
-func (p *Packager) append(runs []run, key, away bool) {
-	f := &Fragment{Link: chain.New[Fragment](), Head: p.head, Key: key, Away: away, number: p.tail.number + 1}
-	f.Begins, f.Lasts = p.time(runs[0].at), p.time(runs[0].lasts())
-	f.Bytes = fragment(f.number, runs)
+func (p *Packager) publish(runs []sampleRun, key, afterGap bool) {
+	f := &Fragment{Link: chain.New[Fragment](), Head: p.init, Key: key, Away: afterGap, number: p.tail.number + 1}
+	f.Begins, f.Lasts = p.duration(runs[0].dts), p.duration(runs[0].duration())
+	f.Bytes = marshalFragment(f.number, runs)
 	f.offset = p.tail.offset + int64(len(p.tail.Bytes))
 	if key {
 		p.tracker.Add(f, f)

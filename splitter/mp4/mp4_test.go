@@ -23,23 +23,23 @@ const (
 
 // With B-frames pictures come in another order than they are shown in. Each is shown when the encoder meant it to be, and
 // all can be decoded.
-func TestPicturesInOrder(t *testing.T) {
+func TestPTSAndDTSWithBFrames(t *testing.T) {
 	f := func(name, description string, args ...string) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := cliptest.Encode(t, description, args...)
-			file := film(t, c, c.Media)
-			shown, decoded := times(t, file, 1)
+			file := packageAll(t, c, c.Media)
+			pts, dts := sampleTimes(t, file, 1)
 			want := c.Shown[:len(c.Shown)-1] // the last one lasts until another comes
 			for i, first := 0, c.Shown[0]; i < len(want); i++ {
 				want[i] += frames.TimelineStart - first
 			}
-			if !slices.Equal(shown, want) {
-				t.Errorf("pictures are shown at %v, want %v", shown, want)
+			if !slices.Equal(pts, want) {
+				t.Errorf("pictures are shown at %v, want %v", pts, want)
 			}
-			for i := 1; i < len(decoded); i++ {
-				if decoded[i] <= decoded[i-1] || decoded[i] > shown[i] {
-					t.Errorf("picture %d is decoded at %d, after %d, and shown at %d", i, decoded[i], decoded[i-1], shown[i])
+			for i := 1; i < len(dts); i++ {
+				if dts[i] <= dts[i-1] || dts[i] > pts[i] {
+					t.Errorf("picture %d is decoded at %d, after %d, and shown at %d", i, dts[i], dts[i-1], pts[i])
 				}
 			}
 			if n := bytes.Count(decode(t, file, "-map", "0:v", "-fps_mode", "passthrough", "-f", "framemd5", "-"), []byte("\n0,")); n != len(want) {
@@ -54,7 +54,7 @@ func TestPicturesInOrder(t *testing.T) {
 }
 
 // times reads when the samples of a track are shown and decoded.
-func times(t testing.TB, file []byte, track int) (shown, decoded []int64) {
+func sampleTimes(t testing.TB, file []byte, track int) (pts, dts []int64) {
 	t.Helper()
 	var parts fmp4.Parts
 	proxytest.Must(t, parts.Unmarshal(file[bytes.Index(file, []byte("moof"))-4:]))
@@ -62,41 +62,41 @@ func times(t testing.TB, file []byte, track int) (shown, decoded []int64) {
 		for _, tr := range p.Tracks {
 			if at := int64(tr.BaseTime); tr.ID == track {
 				for _, s := range tr.Samples {
-					decoded, shown = append(decoded, at), append(shown, at+int64(s.PTSOffset))
+					dts, pts = append(dts, at), append(pts, at+int64(s.PTSOffset))
 					at += int64(s.Duration)
 				}
 			}
 		}
 	}
-	return shown, decoded
+	return pts, dts
 }
 
 // A source that is away for four seconds leaves a gap, and no picture that lasts as long.
 func TestGap(t *testing.T) {
 	t.Parallel()
-	const away = 4 * 90000
+	const afterGap = 4 * 90000
 	c := cliptest.Encode(t, h264SDP, "-c:v", "libx264", "-bf", "2", "-g", "25", "-an")
 	for _, p := range c.Packets {
 		if p.At >= 1 {
 			ts := binary.BigEndian.Uint32(p.Raw[4:])
-			binary.BigEndian.PutUint32(p.Raw[4:], ts+away)
+			binary.BigEndian.PutUint32(p.Raw[4:], ts+afterGap)
 		}
 	}
-	file := film(t, c, c.Media)
-	_, decoded := times(t, file, 1)
-	for i := 1; i < len(decoded); i++ {
-		if step := decoded[i] - decoded[i-1]; i != 25 && step != 3600 || i == 25 && step < away {
+	file := packageAll(t, c, c.Media)
+	_, dts := sampleTimes(t, file, 1)
+	for i := 1; i < len(dts); i++ {
+		if step := dts[i] - dts[i-1]; i != 25 && step != 3600 || i == 25 && step < afterGap {
 			t.Errorf("picture %d is decoded %d ticks after the one before", i, step)
 		}
 	}
-	if last := lasts(t, file, 24); last != 3600 {
+	if last := videoDuration(t, file, 24); last != 3600 {
 		t.Errorf("the last picture before the gap lasts %d ticks, want 3600", last)
 	}
 	decode(t, file, "-f", "null", "-")
 }
 
 // lasts is how long a fragment's picture lasts.
-func lasts(t testing.TB, file []byte, i int) uint32 {
+func videoDuration(t testing.TB, file []byte, i int) uint32 {
 	t.Helper()
 	var parts fmp4.Parts
 	proxytest.Must(t, parts.Unmarshal(file[bytes.Index(file, []byte("moof"))-4:]))

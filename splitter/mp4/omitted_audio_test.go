@@ -11,7 +11,7 @@ import (
 )
 
 // The type of pictures names the sound that is left out beside them, so that a page can say why it is silent.
-func TestUnheard(t *testing.T) {
+func TestTypeNamesOmittedAudio(t *testing.T) {
 	file, err := os.ReadFile("../../proxy/origintest/clip.ts")
 	proxytest.Must(t, err)
 	r := &cliptest.Recorder{}

@@ -8,14 +8,14 @@ func (f *Fragment) Snapshot() []byte {
 	if !f.Key || f.Head.Width == 0 {
 		return nil
 	}
-	form, picture := f.Head.forms[0], f.Head.SplitTracks(f.Bytes)[0].samples[0]
-	const lasts = 1000 // ms: some players do not show what is over at once
-	ticks := lasts * form.rate / 1000
-	kind := box("ftyp", []byte("isom"), words(512), []byte("isomiso2mp41"))
+	form, frame := f.Head.configs[0], f.Head.SplitTracks(f.Bytes)[0].samples[0]
+	const length = 1000 // ms: some players do not show what is over at once
+	ticks := length * form.timescale / 1000
+	kind := box("ftyp", []byte("isom"), uint32s(512), []byte("isomiso2mp41"))
 	head := func(at int) []byte {
-		tables := slices.Concat(full("stts", 0, 0, words(1, 1, ticks)), full("stsc", 0, 0, words(1, 1, 1, 1)),
-			full("stsz", 0, 0, words(0, 1, len(picture.data))), full("stco", 0, 0, words(1, at)))
-		return box("moov", movie(lasts, 1), form.track(1, lasts, ticks, tables))
+		tables := slices.Concat(fullBox("stts", 0, 0, uint32s(1, 1, ticks)), fullBox("stsc", 0, 0, uint32s(1, 1, 1, 1)),
+			fullBox("stsz", 0, 0, uint32s(0, 1, len(frame.data))), fullBox("stco", 0, 0, uint32s(1, at)))
+		return box("moov", mvhd(length, 1), form.trak(1, length, ticks, tables))
 	}
-	return slices.Concat(kind, head(len(kind)+len(head(0))+8), box("mdat", picture.data))
+	return slices.Concat(kind, head(len(kind)+len(head(0))+8), box("mdat", frame.data))
 }

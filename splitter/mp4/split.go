@@ -19,8 +19,8 @@ type Track struct {
 // Tracks tells of each track, in the order in which Apart has them.
 func (h *InitSegment) Tracks() []Track {
 	h.once.Do(func() {
-		for _, f := range h.forms {
-			h.tracks = append(h.tracks, Track{f.codec, f.rate, f.hertz, f.width, f.high, f.parts, newHead([]*form{f}).Bytes})
+		for _, f := range h.configs {
+			h.tracks = append(h.tracks, Track{f.codec, f.timescale, f.sampleRate, f.width, f.height, f.channels, newInitSegment([]*trackConfig{f}).Bytes})
 		}
 	})
 	return h.tracks
@@ -28,48 +28,48 @@ func (h *InitSegment) Tracks() []Track {
 
 // A Strand is what one track has in fragments that follow each other.
 type TrackRun struct {
-	run
+	sampleRun
 	end int64 // of the last sample, in ticks
 }
 
 // Apart takes fragments apart that are to be read with the head. Their media is not copied.
 func (h *InitSegment) SplitTracks(fragments ...[]byte) []TrackRun {
-	ss := make([]TrackRun, len(h.forms))
+	ss := make([]TrackRun, len(h.configs))
 	for i := range ss {
 		ss[i].track = 1 // of a file that has no other
 	}
 	for _, b := range fragments {
 		for len(b) > 0 {
-			size := number32(b)
-			for t := b[sizeHeader:size]; len(t) > 0; t = t[number32(t):] {
-				ss[number32(t[20:])-1].add(t, b)
+			size := readUint32(b)
+			for t := b[moofSize:size]; len(t) > 0; t = t[readUint32(t):] {
+				ss[readUint32(t[20:])-1].add(t, b)
 			}
 			b = b[size:]
-			b = b[number32(b):]
+			b = b[readUint32(b):]
 		}
 	}
 	return ss
 }
 
-func number32(b []byte) int { return int(binary.BigEndian.Uint32(b)) }
+func readUint32(b []byte) int { return int(binary.BigEndian.Uint32(b)) }
 
 // add takes over what run.append has written into a fragment. A sample lasts until the next one, also where there was a
 // small step between two fragments.
 func (s *TrackRun) add(track, fragment []byte) {
 	at := int64(binary.BigEndian.Uint64(track[36:]))
 	if n := len(s.samples); n == 0 {
-		s.at, s.end = at, at
+		s.dts, s.end = at, at
 	} else {
 		last := &s.samples[n-1]
-		step := max(int(at-s.end), 1-last.ticks)
-		last.ticks += step
+		step := max(int(at-s.end), 1-last.duration)
+		last.duration += step
 		s.end += int64(step)
 	}
-	offset := number32(track[60:])
-	for b := track[sizeTrack+sizeRun:][:sizeSample*number32(track[56:])]; len(b) > 0; b = b[sizeSample:] {
-		size := number32(b[4:])
-		s.samples = append(s.samples, sample{data: fragment[offset:][:size], ticks: number32(b), key: number32(b[8:]) == isKey, shift: int(int32(number32(b[12:])))})
-		s.end += int64(number32(b))
+	offset := readUint32(track[60:])
+	for b := track[trafSize+trunSize:][:trunEntrySize*readUint32(track[56:])]; len(b) > 0; b = b[trunEntrySize:] {
+		size := readUint32(b[4:])
+		s.samples = append(s.samples, sample{data: fragment[offset:][:size], duration: readUint32(b), key: readUint32(b[8:]) == syncSampleFlags, ptsOffset: int(int32(readUint32(b[12:])))})
+		s.end += int64(readUint32(b))
 		offset += size
 	}
 }
@@ -91,25 +91,25 @@ func (s *TrackRun) Append(to []byte) []byte {
 }
 
 // Shown is when the first sample is shown, in ticks of the track, and for how long all are together.
-func (s *TrackRun) Span() (at, lasts int64) {
+func (s *TrackRun) Span() (at, length int64) {
 	if len(s.samples) == 0 {
 		return 0, 0
 	}
-	at = s.at + int64(s.samples[0].shift)
-	for when, i := s.at, 0; i < min(len(s.samples), frames.MaxReorderDepth+1); i++ {
-		at = min(at, when+int64(s.samples[i].shift))
-		when += int64(s.samples[i].ticks)
+	at = s.dts + int64(s.samples[0].ptsOffset)
+	for when, i := s.dts, 0; i < min(len(s.samples), frames.MaxReorderDepth+1); i++ {
+		at = min(at, when+int64(s.samples[i].ptsOffset))
+		when += int64(s.samples[i].duration)
 	}
-	return at, s.end - s.at
+	return at, s.end - s.dts
 }
 
 // Fragment is all of it as one fragment, so many ticks later. The media stays where it is.
-func (s *TrackRun) Fragment(number, later int64) [][]byte {
-	r := s.run
-	r.at += later
-	pieces := [][]byte{header(number, []run{r}, false)}
+func (s *TrackRun) Fragment(number, offset int64) [][]byte {
+	r := s.sampleRun
+	r.dts += offset
+	buffers := [][]byte{marshalHeader(number, []sampleRun{r}, false)}
 	for _, x := range s.samples {
-		pieces = append(pieces, x.data)
+		buffers = append(buffers, x.data)
 	}
-	return pieces
+	return buffers
 }

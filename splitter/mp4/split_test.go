@@ -11,7 +11,7 @@ import (
 )
 
 // Each track of a flow is a file of its own that can be decoded, with the same samples at the same times.
-func TestApart(t *testing.T) {
+func TestSplitTracks(t *testing.T) {
 	t.Parallel()
 	c := cliptest.Encode(t, h264SDP+aacSDP, "-c:v", "libx264", "-bf", "3", "-x264-params", "b-adapt=0", "-g", "25", "-c:a", "aac")
 	p, err := New(c, c.Media)
@@ -27,28 +27,28 @@ func TestApart(t *testing.T) {
 		file = append(file, f.Bytes...)
 	}
 	for i, s := range head.SplitTracks(fragments...) {
-		shown, decoded := times(t, file, i+1)
+		pts, dts := sampleTimes(t, file, i+1)
 		alone := bytes.Join(s.Fragment(7, 500), nil)
 		var parts fmp4.Parts
 		proxytest.Must(t, parts.Unmarshal(alone))
-		if len(parts) != 1 || len(parts[0].Tracks) != 1 || len(parts[0].Tracks[0].Samples) != len(shown) {
-			t.Fatalf("track %d: %d fragments, want one with %d samples", i, len(parts), len(shown))
+		if len(parts) != 1 || len(parts[0].Tracks) != 1 || len(parts[0].Tracks[0].Samples) != len(pts) {
+			t.Fatalf("track %d: %d fragments, want one with %d samples", i, len(parts), len(pts))
 		}
-		gotShown, gotDecoded := times(t, alone, 1)
-		for k := range shown {
-			if gotShown[k] != shown[k]+500 || gotDecoded[k] != decoded[k]+500 {
-				t.Errorf("sample %d of track %d: shown at %d, decoded at %d, want %d and %d", k, i, gotShown[k], gotDecoded[k], shown[k]+500, decoded[k]+500)
+		gotShown, gotDecoded := sampleTimes(t, alone, 1)
+		for k := range pts {
+			if gotShown[k] != pts[k]+500 || gotDecoded[k] != dts[k]+500 {
+				t.Errorf("sample %d of track %d: shown at %d, decoded at %d, want %d and %d", k, i, gotShown[k], gotDecoded[k], pts[k]+500, dts[k]+500)
 			}
 		}
-		if at, lasts := s.Span(); at != shown[0] || lasts < decoded[len(decoded)-1]-decoded[0] {
-			t.Errorf("track %d is shown at %d for %d, want %d", i, at, lasts, shown[0])
+		if at, length := s.Span(); at != pts[0] || length < dts[len(dts)-1]-dts[0] {
+			t.Errorf("track %d is shown at %d for %d, want %d", i, at, length, pts[0])
 		}
 		decode(t, append(head.Tracks()[i].Head, alone...), "-f", "null", "-")
 	}
 }
 
 // A still is one picture, which a decoder shows without more.
-func TestStill(t *testing.T) {
+func TestSnapshot(t *testing.T) {
 	f := func(name, description string, args ...string) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -10,54 +10,54 @@ import (
 )
 
 // formOf is how pictures are declared of which parameter sets say something.
-func formOf(l *frames.VideoParams, rate int) *form {
-	f := &form{kind: "vide", rate: rate, width: l.Width, high: l.High}
+func videoConfig(l *frames.VideoParams, rate int) *trackConfig {
+	f := &trackConfig{handler: "vide", timescale: rate, width: l.Width, height: l.High}
 	if l.H265 != nil {
-		f.h265(l)
+		f.setH265(l)
 	} else {
-		f.h264(l)
+		f.setH264(l)
 	}
 	return f
 }
 
 // h264 writes an avcC (ISO/IEC 14496-15 §5.3.3).
-func (f *form) h264(l *frames.VideoParams) {
+func (f *trackConfig) setH264(l *frames.VideoParams) {
 	s, p := l.SetsOfType(7), l.SetsOfType(8)
-	about := s[0][1:4] // profile, constraints, level
-	f.codec = fmt.Sprintf("avc1.%X", about)
-	config := append([]byte{1, about[0], about[1], about[2], 0xff, 0xe0 | byte(len(s))}, lengths(s)...)
-	config = append(append(config, byte(len(p))), lengths(p)...)
-	if about[0] != 66 && about[0] != 77 && about[0] != 88 {
+	info := s[0][1:4] // profile, constraints, level
+	f.codec = fmt.Sprintf("avc1.%X", info)
+	config := append([]byte{1, info[0], info[1], info[2], 0xff, 0xe0 | byte(len(s))}, lengthPrefixed(s)...)
+	config = append(append(config, byte(len(p))), lengthPrefixed(p)...)
+	if info[0] != 66 && info[0] != 77 && info[0] != 88 {
 		sps := l.H264
 		config = append(config, 0xfc|byte(sps.ChromaFormatIdc), 0xf8|byte(sps.BitDepthLumaMinus8), 0xf8|byte(sps.BitDepthChromaMinus8), 0)
 	}
-	f.entry = f.picture("avc1", box("avcC", config))
+	f.entry = f.visualSampleEntry("avc1", box("avcC", config))
 }
 
 // h265 writes an hvcC (ISO/IEC 14496-15 §8.3.3).
-func (f *form) h265(l *frames.VideoParams) {
+func (f *trackConfig) setH265(l *frames.VideoParams) {
 	sps, plain := l.H265, h264.EmulationPreventionRemove(l.SetsOfType(33)[0])
-	about := plain[3:15] // profile, what it is compatible with, constraints, level
-	f.codec = h265Codec(about)
-	config := append([]byte{1}, about...)
+	info := plain[3:15] // profile, what it is compatible with, constraints, level
+	f.codec = h265Codec(info)
+	config := append([]byte{1}, info...)
 	config = append(config, 0xf0, 0, 0xfc, 0xfc|byte(sps.ChromaFormatIdc), 0xf8|byte(sps.BitDepthLumaMinus8), 0xf8|byte(sps.BitDepthChromaMinus8),
 		0, 0, (sps.MaxSubLayersMinus1+1)<<3|plain[2]&1<<2|3, 3)
 	for _, kind := range []byte{32, 33, 34} {
 		of := l.SetsOfType(kind)
-		config = append(be16(append(config, 0x80|kind), len(of)), lengths(of)...)
+		config = append(be16(append(config, 0x80|kind), len(of)), lengthPrefixed(of)...)
 	}
-	f.entry = f.picture("hvc1", box("hvcC", config))
+	f.entry = f.visualSampleEntry("hvc1", box("hvcC", config))
 }
 
 // h265Codec names a profile as browsers want it (ISO/IEC 14496-15 §E.3).
-func h265Codec(about []byte) string {
-	compatible := uint32(about[1])<<24 | uint32(about[2])<<16 | uint32(about[3])<<8 | uint32(about[4])
+func h265Codec(info []byte) string {
+	compatible := uint32(info[1])<<24 | uint32(info[2])<<16 | uint32(info[3])<<8 | uint32(info[4])
 	tier := "L"
-	if about[0]&0x20 != 0 {
+	if info[0]&0x20 != 0 {
 		tier = "H"
 	}
-	name := fmt.Sprintf("hvc1.%s%d.%X.%s%d", []string{"", "A", "B", "C"}[about[0]>>6], about[0]&31, bits.Reverse32(compatible), tier, about[11])
-	constraints := about[5:11]
+	name := fmt.Sprintf("hvc1.%s%d.%X.%s%d", []string{"", "A", "B", "C"}[info[0]>>6], info[0]&31, bits.Reverse32(compatible), tier, info[11])
+	constraints := info[5:11]
 	for len(constraints) > 0 && constraints[len(constraints)-1] == 0 {
 		constraints = constraints[:len(constraints)-1]
 	}
@@ -68,13 +68,13 @@ func h265Codec(about []byte) string {
 }
 
 // picture is a sample entry (ISO/IEC 14496-12 §12.1.3).
-func (f *form) picture(kind string, config []byte) []byte {
-	return box(kind, halves(0, 0, 0, 1), make([]byte, 16), halves(f.width, f.high), words(72<<16, 72<<16, 0), halves(1),
-		make([]byte, 32), halves(24, 0xffff), config)
+func (f *trackConfig) visualSampleEntry(kind string, config []byte) []byte {
+	return box(kind, uint16s(0, 0, 0, 1), make([]byte, 16), uint16s(f.width, f.height), uint32s(72<<16, 72<<16, 0), uint16s(1),
+		make([]byte, 32), uint16s(24, 0xffff), config)
 }
 
 // lengths writes sets behind their lengths.
-func lengths(sets [][]byte) (b []byte) {
+func lengthPrefixed(sets [][]byte) (b []byte) {
 	for _, s := range sets {
 		b = append(be16(b, len(s)), s...)
 	}

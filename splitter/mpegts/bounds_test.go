@@ -13,20 +13,20 @@ import (
 // PES packets that never end, in more streams than the demuxer accepts, take bounded memory.
 func TestPESReassemblyIsBounded(t *testing.T) {
 	d := NewDemuxer(&cliptest.Recorder{})
-	d.stored = func(*track, []byte, int64, bool) {}
-	pat, pmt := channel{pid: programsPID}, channel{pid: programPID}
+	d.onPES = func(*demuxTrack, []byte, int64, bool) {}
+	pat, pmt := pidWriter{pid: patPID}, pidWriter{pid: pmtPID}
 	body := []byte{0xe1, 0, 0xf0, 0}
 	for i := range uint16(maxTracks + 1) {
-		body = declare(body, firstPID+i, kind{0x1b, nil})
+		body = appendPMTEntry(body, firstPID+i, streamType{0x1b, nil})
 	}
-	proxytest.Must(t, d.Demux(pmt.table(pat.table(nil, 0, 1, []byte{0, 1, 0xf0, 0}), 2, 1, body)))
+	proxytest.Must(t, d.Demux(pmt.appendSection(pat.appendSection(nil, 0, 1, []byte{0, 1, 0xf0, 0}), 2, 1, body)))
 	if len(d.tracks) != maxTracks {
 		t.Fatalf("%d tracks, want %d", len(d.tracks), maxTracks)
 	}
-	for i, limit := range []int{maxUnit, maxOtherUnit} {
-		w := channel{pid: firstPID + uint16(i)}
-		proxytest.Must(t, d.Demux(w.cut(nil, unit(nil, 0xe0, 0, 0, 0), make([]byte, limit+1<<20), start{})))
-		if n := len(d.tracks[i].unit); n < limit || n > limit+size {
+	for i, limit := range []int{maxVideoPES, maxOtherPES} {
+		w := pidWriter{pid: firstPID + uint16(i)}
+		proxytest.Must(t, d.Demux(w.appendPES(nil, appendPESHeader(nil, 0xe0, 0, 0, 0), make([]byte, limit+1<<20), startFlags{})))
+		if n := len(d.tracks[i].pes); n < limit || n > limit+packetSize {
 			t.Errorf("track %d buffers %d bytes, want %d", i, n, limit)
 		}
 	}
@@ -36,12 +36,12 @@ func TestPESReassemblyIsBounded(t *testing.T) {
 func TestProbingIsBounded(t *testing.T) {
 	r := &cliptest.Recorder{}
 	d := NewDemuxer(r)
-	pat, pmt, video := channel{pid: programsPID}, channel{pid: programPID}, channel{pid: firstPID}
-	body := declare(declare([]byte{0xe1, 0, 0xf0, 0}, firstPID, kind{0x1b, nil}), firstPID+1, kind{0x0f, nil})
-	proxytest.Must(t, d.Demux(pmt.table(pat.table(nil, 0, 1, []byte{0, 1, 0xf0, 0}), 2, 1, body)))
+	pat, pmt, video := pidWriter{pid: patPID}, pidWriter{pid: pmtPID}, pidWriter{pid: firstPID}
+	body := appendPMTEntry(appendPMTEntry([]byte{0xe1, 0, 0xf0, 0}, firstPID, streamType{0x1b, nil}), firstPID+1, streamType{0x0f, nil})
+	proxytest.Must(t, d.Demux(pmt.appendSection(pat.appendSection(nil, 0, 1, []byte{0, 1, 0xf0, 0}), 2, 1, body)))
 	frame := append([]byte{0, 0, 1}, bytes.Repeat([]byte{0x41}, 64<<10)...)
-	for range patience/len(frame) + 1 {
-		proxytest.Must(t, d.Demux(video.cut(nil, unit(nil, 0xe0, 0, 0, 0), frame, start{})))
+	for range probeSize/len(frame) + 1 {
+		proxytest.Must(t, d.Demux(video.appendPES(nil, appendPESHeader(nil, 0xe0, 0, 0, 0), frame, startFlags{})))
 	}
 	if len(d.held) > 0 || len(r.Packets) == 0 {
 		t.Errorf("%d packets are still held, and %d were released", len(d.held), len(r.Packets))
@@ -50,26 +50,26 @@ func TestProbingIsBounded(t *testing.T) {
 
 // The PSI parser tracks a bounded number of programs, and forgets those that leave the PAT.
 func TestPSIIsBounded(t *testing.T) {
-	var psi tables
-	pat := channel{pid: programsPID}
+	var psi psiParser
+	pat := pidWriter{pid: patPID}
 	for pid := uint16(firstPID); pid < 2000; pid++ {
-		pmt := channel{pid: pid}
-		psi.take(programsPID, true, pat.table(nil, 0, 1, binary.BigEndian.AppendUint16([]byte{0, 1}, pid))[header:])
-		psi.take(pid, true, pmt.table(nil, 2, 1, []byte{0xe1, 0, 0xf0, 0})[header:])
+		pmt := pidWriter{pid: pid}
+		psi.consume(patPID, true, pat.appendSection(nil, 0, 1, binary.BigEndian.AppendUint16([]byte{0, 1}, pid))[headerSize:])
+		psi.consume(pid, true, pmt.appendSection(nil, 2, 1, []byte{0xe1, 0, 0xf0, 0})[headerSize:])
 	}
-	if len(psi.parts) != 2 || len(psi.programs) != 1 || len(psi.clocks) != 1 {
-		t.Errorf("%d sections and %d programs are kept, want 2 and 1", len(psi.parts), len(psi.programs))
+	if len(psi.sections) != 2 || len(psi.programs) != 1 || len(psi.pcrPIDs) != 1 {
+		t.Errorf("%d sections and %d programs are kept, want 2 and 1", len(psi.sections), len(psi.programs))
 	}
-	if psi.list(bytes.Repeat([]byte{0, 1, 0xf0, 0}, 1000)); len(psi.order) != maxPrograms {
-		t.Errorf("%d programs, want %d", len(psi.order), maxPrograms)
+	if psi.parsePAT(bytes.Repeat([]byte{0, 1, 0xf0, 0}, 1000)); len(psi.pmtPIDs) != maxPrograms {
+		t.Errorf("%d programs, want %d", len(psi.pmtPIDs), maxPrograms)
 	}
 }
 
 // A PAT that never ends opens the start filter instead of filling memory.
 func TestStartFilterIsBounded(t *testing.T) {
 	var filter StartFilter
-	pat := channel{pid: programsPID}
-	out, err := filter.Filter(pat.cut(nil, nil, make([]byte, maxHeld), start{}), time.Now())
+	pat := pidWriter{pid: patPID}
+	out, err := filter.Filter(pat.appendPES(nil, nil, make([]byte, maxHeld), startFlags{}), time.Now())
 	if err != nil || len(out) < maxHeld || filter.held != nil {
 		t.Errorf("%d bytes passed, want all: %v", len(out), err)
 	}

@@ -13,42 +13,42 @@ import (
 
 // Codecs that outputs can show.
 var (
-	h264      = &voice{media: "video", about: "H264/90000", frames: pictures, codec: rtp.H264}
-	h265      = &voice{media: "video", about: "H265/90000", frames: pictures, codec: rtp.H265}
-	aacSound  = &voice{media: "audio", frames: sounds, read: readADTS, sound: frames.AAC}
-	latmSound = &voice{media: "audio", frames: sounds, read: readLATM, sound: frames.AAC}
-	mpegSound = &voice{media: "audio", frames: sounds, read: readMPEG, sound: frames.MPEG}
-	ac3Sound  = &voice{media: "audio", frames: sounds, read: readAC3, sound: frames.AC3}
-	opusSound = &voice{media: "audio", frames: sounds, read: readOpus, sound: frames.Opus}
+	h264Format      = &streamFormat{media: "video", rtpmap: "H264/90000", packetize: packetizeVideo, codec: rtp.H264}
+	h265Format      = &streamFormat{media: "video", rtpmap: "H265/90000", packetize: packetizeVideo, codec: rtp.H265}
+	adtsFormat      = &streamFormat{media: "audio", packetize: packetizeAudio, read: readADTS, audioCodec: frames.AAC}
+	latmFormat      = &streamFormat{media: "audio", packetize: packetizeAudio, read: readLATM, audioCodec: frames.AAC}
+	mpegAudioFormat = &streamFormat{media: "audio", packetize: packetizeAudio, read: readMPEG, audioCodec: frames.MPEG}
+	ac3Format       = &streamFormat{media: "audio", packetize: packetizeAudio, read: readAC3, audioCodec: frames.AC3}
+	opusFormat      = &streamFormat{media: "audio", packetize: packetizeAudio, read: readOpus, audioCodec: frames.Opus}
 )
 
 // A sound is a frame as it stands in a transport stream.
-type sound struct {
-	size  int // in bytes, all that belongs to it
-	ticks int // how long it lasts, of rate
-	rate  int
-	about string // as rtpmap has it
-	fmtp  string
-	data  []byte // nil: it is not whole yet
+type audioFrame struct {
+	size   int // in bytes, all that belongs to it
+	ticks  int // how long it lasts, of rate
+	rate   int
+	rtpmap string // as rtpmap has it
+	fmtp   string
+	data   []byte // nil: it is not whole yet
 }
 
 // sounds gives frames of sound as packets.
-func sounds(t *track, data []byte, at int64, dated bool, give func(*track, []byte)) {
-	t.hear(data, at, dated, func(s *sound) {
-		t.out.WriteAudio(t.voice.sound, s.data, uint32(t.now), func(pkt []byte) { give(t, pkt) })
+func packetizeAudio(t *demuxTrack, data []byte, at int64, hasPTS bool, emit func(*demuxTrack, []byte)) {
+	t.parseAudio(data, at, hasPTS, func(s *audioFrame) {
+		t.packetizer.WriteAudio(t.format.audioCodec, s.data, uint32(t.pts), func(pkt []byte) { emit(t, pkt) })
 	})
 }
 
 // hear puts frames of sound, which may go on in the next unit. Each is played now, as the track has it. The time of a unit is that
 // of the first frame that begins in it.
-func (t *track) hear(data []byte, at int64, dated bool, put func(*sound)) {
-	old := len(t.rest)
-	b := append(t.rest, data...)
+func (t *demuxTrack) parseAudio(data []byte, at int64, hasPTS bool, put func(*audioFrame)) {
+	old := len(t.partialFrame)
+	b := append(t.partialFrame, data...)
 	off, lost := 0, false
 	for off < len(b) {
-		s, ok := t.voice.read(t, b[off:])
+		s, ok := t.format.read(t, b[off:])
 		if ok && lost && off+s.size < len(b) { // the rest of a frame may look like one
-			_, ok = t.voice.read(t, b[off+s.size:])
+			_, ok = t.format.read(t, b[off+s.size:])
 		}
 		if lost = !ok; lost {
 			off++
@@ -57,51 +57,51 @@ func (t *track) hear(data []byte, at int64, dated bool, put func(*sound)) {
 		if s.data == nil {
 			break
 		}
-		if t.about == "" {
-			t.about, t.fmtp, t.rate = s.about, s.fmtp, int64(s.rate)
+		if t.rtpmap == "" {
+			t.rtpmap, t.fmtp, t.rate = s.rtpmap, s.fmtp, int64(s.rate)
 		}
-		if off >= old && dated {
-			t.now, t.dated, dated = at*t.rate/90000, true, false
+		if off >= old && hasPTS {
+			t.pts, t.hasPTS, hasPTS = at*t.rate/90000, true, false
 		}
-		if !t.strange(&s) && t.dated {
+		if !t.noteFormatChange(&s) && t.hasPTS {
 			put(&s)
 		}
-		t.now += int64(s.ticks)
+		t.pts += int64(s.ticks)
 		off += s.size
 	}
-	if t.rest = append(b[:0], b[min(off, len(b)):]...); t.holed || len(t.rest) > maxPayload {
-		t.rest = t.rest[:0]
+	if t.partialFrame = append(b[:0], b[min(off, len(b)):]...); t.truncated || len(t.partialFrame) > maxPayload {
+		t.partialFrame = t.partialFrame[:0]
 	}
 }
 
 // strange reports whether a frame is not as the track was described, and counts those in a row that are alike.
-func (t *track) strange(s *sound) bool {
-	if s.about == t.about && s.fmtp == t.fmtp {
-		t.others = 0
+func (t *demuxTrack) noteFormatChange(s *audioFrame) bool {
+	if s.rtpmap == t.rtpmap && s.fmtp == t.fmtp {
+		t.mismatches = 0
 		return false
 	}
-	if is := s.about + " " + s.fmtp; is != t.other {
-		t.other, t.others = is, 0
+	if is := s.rtpmap + " " + s.fmtp; is != t.mismatchFormat {
+		t.mismatchFormat, t.mismatches = is, 0
 	}
-	t.others++
+	t.mismatches++
 	return true
 }
 
 // whole is the part of b that a frame has behind its header, nil if not all of it is there.
-func whole(b []byte, header, size int) []byte {
+func frameBody(b []byte, header, size int) []byte {
 	if len(b) < size {
 		return nil
 	}
 	return b[header:size]
 }
 
-func aacAbout(rate, channels int, config []byte) (about, fmtp string) {
+func describeAAC(rate, channels int, config []byte) (info, fmtp string) {
 	return fmt.Sprintf("MPEG4-GENERIC/%d/%d", rate, channels),
 		"sizelength=13;indexlength=3;indexdeltalength=3;config=" + hex.EncodeToString(config)
 }
 
 // readADTS reads a frame of AAC with its header (ISO/IEC 13818-7 §6.2).
-func readADTS(_ *track, b []byte) (s sound, ok bool) {
+func readADTS(_ *demuxTrack, b []byte) (s audioFrame, ok bool) {
 	if b[0] != 0xff || len(b) > 1 && b[1]&0xf6 != 0xf0 {
 		return s, false
 	}
@@ -112,15 +112,15 @@ func readADTS(_ *track, b []byte) (s sound, ok bool) {
 	if size == 0 {
 		return s, false
 	}
-	s = sound{size: size, ticks: 1024, rate: adts.SampleRate(), data: whole(b, header, size)}
+	s = audioFrame{size: size, ticks: 1024, rate: adts.SampleRate(), data: frameBody(b, header, size)}
 	if s.data != nil {
-		s.about, s.fmtp = aacAbout(s.rate, adts.Channels(), adts.Config())
+		s.rtpmap, s.fmtp = describeAAC(s.rate, adts.Channels(), adts.Config())
 	}
 	return s, true
 }
 
 // readLATM reads a frame of AAC that says again and again what it is (ISO/IEC 14496-3 §1.7).
-func readLATM(t *track, b []byte) (s sound, ok bool) {
+func readLATM(t *demuxTrack, b []byte) (s audioFrame, ok bool) {
 	if b[0] != 0x56 || len(b) > 1 && b[1]&0xe0 != 0xe0 {
 		return s, false
 	}
@@ -129,29 +129,29 @@ func readLATM(t *track, b []byte) (s sound, ok bool) {
 	}
 	size := 3 + (int(b[1]&0x1f)<<8 | int(b[2]))
 	s.size = size
-	element := whole(b, 3, size)
+	element := frameBody(b, 3, size)
 	if element == nil {
 		return s, true
 	}
-	x := mpeg4audio.AudioMuxElement{MuxConfigPresent: true, StreamMuxConfig: t.mux}
+	x := mpeg4audio.AudioMuxElement{MuxConfigPresent: true, StreamMuxConfig: t.latmConfig}
 	if x.Unmarshal(element) != nil || len(x.Payloads) != 1 || len(x.Payloads[0]) != 1 || len(x.Payloads[0][0]) != 1 {
 		return s, false
 	}
-	t.mux = x.StreamMuxConfig
-	about := t.mux.Programs[0].Layers[0].AudioSpecificConfig
-	config, err := about.Marshal()
-	if s.data = x.Payloads[0][0][0]; err != nil || about.SampleRate <= 0 || len(s.data) == 0 || len(s.data) > maxFrame {
+	t.latmConfig = x.StreamMuxConfig
+	info := t.latmConfig.Programs[0].Layers[0].AudioSpecificConfig
+	config, err := info.Marshal()
+	if s.data = x.Payloads[0][0][0]; err != nil || info.SampleRate <= 0 || len(s.data) == 0 || len(s.data) > maxLATMFrame {
 		return s, false
 	}
-	s.ticks, s.rate = 1024, about.SampleRate
-	s.about, s.fmtp = aacAbout(s.rate, about.ChannelCount, config)
+	s.ticks, s.rate = 1024, info.SampleRate
+	s.rtpmap, s.fmtp = describeAAC(s.rate, info.ChannelCount, config)
 	return s, true
 }
 
 // maxFrame is how long a frame of AAC may be of which the length has 13 bits.
-const maxFrame = 1<<13 - 1
+const maxLATMFrame = 1<<13 - 1
 
-func readMPEG(_ *track, b []byte) (s sound, ok bool) {
+func readMPEG(_ *demuxTrack, b []byte) (s audioFrame, ok bool) {
 	if len(b) < 4 {
 		return s, b[0] == 0xff
 	}
@@ -159,10 +159,10 @@ func readMPEG(_ *track, b []byte) (s sound, ok bool) {
 	if !ok {
 		return s, false
 	}
-	return sound{size: h.Size, ticks: h.Ticks(90000), rate: 90000, about: "MPA/90000", data: whole(b, 0, h.Size)}, true
+	return audioFrame{size: h.Size, ticks: h.Ticks(90000), rate: 90000, rtpmap: "MPA/90000", data: frameBody(b, 0, h.Size)}, true
 }
 
-func readAC3(_ *track, b []byte) (s sound, ok bool) {
+func readAC3(_ *demuxTrack, b []byte) (s audioFrame, ok bool) {
 	if len(b) < 8 {
 		return s, b[0] == 0x0b
 	}
@@ -170,11 +170,11 @@ func readAC3(_ *track, b []byte) (s sound, ok bool) {
 	if !ok {
 		return s, false
 	}
-	return sound{size: h.Size, ticks: h.Samples, rate: h.Rate, about: fmt.Sprintf("AC3/%d/%d", h.Rate, h.Channels), data: whole(b, 0, h.Size)}, true
+	return audioFrame{size: h.Size, ticks: h.Samples, rate: h.Rate, rtpmap: fmt.Sprintf("AC3/%d/%d", h.Rate, h.Channels), data: frameBody(b, 0, h.Size)}, true
 }
 
 // readOpus reads a packet of Opus behind its control header.
-func readOpus(_ *track, b []byte) (s sound, ok bool) {
+func readOpus(_ *demuxTrack, b []byte) (s audioFrame, ok bool) {
 	if b[0] != 0x7f || len(b) > 1 && b[1]&0xe0 != 0xe0 {
 		return s, false
 	}
@@ -194,7 +194,7 @@ func readOpus(_ *track, b []byte) (s sound, ok bool) {
 			header += 2
 		}
 	}
-	s = sound{size: header + size, rate: 48000, about: "opus/48000/2", data: whole(b, header, header+size)}
+	s = audioFrame{size: header + size, rate: 48000, rtpmap: "opus/48000/2", data: frameBody(b, header, header+size)}
 	if size == 0 {
 		return s, false
 	}

@@ -19,13 +19,13 @@ import (
 )
 
 // apart is what a file is taken apart into.
-func apart(t testing.TB, name string) *cliptest.Clip {
+func demuxFile(t testing.TB, name string) *cliptest.Clip {
 	t.Helper()
 	file, err := os.ReadFile(name)
 	proxytest.Must(t, err)
 	r := &cliptest.Recorder{}
 	d := NewDemuxer(r)
-	for b := range slices.Chunk(file, 7*size) {
+	for b := range slices.Chunk(file, 7*packetSize) {
 		proxytest.Must(t, d.Demux(b))
 	}
 	if r.Lives != 1 {
@@ -35,7 +35,7 @@ func apart(t testing.TB, name string) *cliptest.Clip {
 }
 
 // Streams of other muxers are understood, with the codecs that broadcasters have.
-func TestForeignStreams(t *testing.T) {
+func TestDemuxFFmpegStreams(t *testing.T) {
 	t.Parallel()
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	f := func(encoding string, args ...string) {
@@ -46,15 +46,15 @@ func TestForeignStreams(t *testing.T) {
 		if out, err := exec.Command("ffmpeg", args...).CombinedOutput(); err != nil {
 			t.Fatalf("%v\n%s", err, out)
 		}
-		c := apart(t, name)
+		c := demuxFile(t, name)
 		if len(c.Media) != 2 || c.Media[1].Encoding != encoding {
 			t.Fatalf("%s: %+v", encoding, c.Media)
 		}
-		file := write(t, bursts(t, c))
-		pictures, _ := times(t, file, "v")
-		sounds, _ := times(t, file, "a")
-		if len(pictures) < 48 || len(sounds) < 35 {
-			t.Errorf("%s: %d pictures and %d frames of sound of 2 s", encoding, len(pictures), len(sounds))
+		file := writeFile(t, packageAll(t, c))
+		videoFrames, _ := probeTimes(t, file, "v")
+		audioFrames, _ := probeTimes(t, file, "a")
+		if len(videoFrames) < 48 || len(audioFrames) < 35 {
+			t.Errorf("%s: %d pictures and %d frames of sound of 2 s", encoding, len(videoFrames), len(audioFrames))
 		}
 		run(t, "ffmpeg", "-v", "warning", "-i", file, "-f", "null", "-")
 	}
@@ -69,30 +69,30 @@ func TestClockJumps(t *testing.T) {
 	t.Parallel()
 	clip, err := os.ReadFile("../../proxy/origintest/clip.ts")
 	proxytest.Must(t, err)
-	f := func(name string, stream []byte, lives int) {
+	f := func(name string, stream []byte, epochs int) {
 		t.Helper()
 		r := &cliptest.Recorder{}
 		proxytest.Must(t, NewDemuxer(r).Demux(stream))
-		if r.Lives != lives {
-			t.Errorf("%s: %d lives, want %d", name, r.Lives, lives)
+		if r.Lives != epochs {
+			t.Errorf("%s: %d lives, want %d", name, r.Lives, epochs)
 		}
-		pictures := map[uint32]bool{}
+		videoFrames := map[uint32]bool{}
 		for _, p := range r.Packets {
 			if p.Track == 0 {
-				pictures[binary.BigEndian.Uint32(p.Raw[4:])] = true
+				videoFrames[binary.BigEndian.Uint32(p.Raw[4:])] = true
 			}
 		}
-		if len(pictures) < 195 {
-			t.Errorf("%s: %d pictures, want about 200", name, len(pictures))
+		if len(videoFrames) < 195 {
+			t.Errorf("%s: %d pictures, want about 200", name, len(videoFrames))
 		}
 	}
 	f("8 s", clip, 1)
 	f("twice", append(bytes.Clone(clip), clip...), 2)
-	f("around the end", later(clip, 1<<33-4*90000-firstTime(clip)), 1)
+	f("around the end", shiftPTS(clip, 1<<33-4*90000-firstPTS(clip)), 1)
 	damaged := bytes.Clone(clip)
 	n := 0
-	for p := range slices.Chunk(damaged, size) {
-		if at := date(p); at != nil && p[3]&0x10 != 0 {
+	for p := range slices.Chunk(damaged, packetSize) {
+		if at := ptsField(p); at != nil && p[3]&0x10 != 0 {
 			if n++; n%50 == 0 {
 				at[1] ^= 0x80
 			}
@@ -102,34 +102,34 @@ func TestClockJumps(t *testing.T) {
 }
 
 // placed is a stream with other tables: its pictures, its sound, and what else there is to be stand in places of their own.
-func placed(stream []byte, pictures, sound uint16, more ...kind) (out []byte) {
-	program := channel{pid: programPID}
-	about := declare([]byte{0xe0 | byte(pictures>>8), byte(pictures), 0xf0, 0}, pictures, kind{0x1b, nil})
-	about = declare(about, sound, kind{0x0f, nil})
+func withPIDs(stream []byte, videoFrames, audio uint16, more ...streamType) (out []byte) {
+	program := pidWriter{pid: pmtPID}
+	info := appendPMTEntry([]byte{0xe0 | byte(videoFrames>>8), byte(videoFrames), 0xf0, 0}, videoFrames, streamType{0x1b, nil})
+	info = appendPMTEntry(info, audio, streamType{0x0f, nil})
 	for i, k := range more {
-		about = declare(about, 0x200+uint16(i), k)
+		info = appendPMTEntry(info, 0x200+uint16(i), k)
 	}
-	to := map[uint16]uint16{firstPID: pictures, firstPID + 1: sound}
-	for p := range slices.Chunk(stream, size) {
+	to := map[uint16]uint16{firstPID: videoFrames, firstPID + 1: audio}
+	for p := range slices.Chunk(stream, packetSize) {
 		pid := pidOf(p)
-		if pid == programPID {
-			out = program.table(out, 2, 1, about)
+		if pid == pmtPID {
+			out = program.appendSection(out, 2, 1, info)
 			continue
 		}
 		out = append(out, p...)
 		if at, is := to[pid]; is {
-			binary.BigEndian.PutUint16(out[len(out)-size+1:], binary.BigEndian.Uint16(p[1:])&^0x1fff|at)
+			binary.BigEndian.PutUint16(out[len(out)-packetSize+1:], binary.BigEndian.Uint16(p[1:])&^0x1fff|at)
 		}
 	}
 	return out
 }
 
 // A channel may move its tracks, and have a second language now and then: who watches it sees and hears nothing of that.
-func TestTablesChange(t *testing.T) {
+func TestPMTChanges(t *testing.T) {
 	t.Parallel()
 	clip := clipFile(t)
-	half := len(clip) / 2 / size * size
-	aac, ac3, mpeg := kind{0x0f, nil}, kind{0x81, nil}, kind{0x03, nil}
+	half := len(clip) / 2 / packetSize * packetSize
+	aac, ac3, mpeg := streamType{0x0f, nil}, streamType{0x81, nil}, streamType{0x03, nil}
 	f := func(name string, before, after []byte, want error) {
 		t.Helper()
 		r := &cliptest.Recorder{}
@@ -147,35 +147,35 @@ func TestTablesChange(t *testing.T) {
 			t.Errorf("%s: %d packets of pictures and %d of sound come in 4 s", name, n[0], n[1])
 		}
 	}
-	one := func(pictures, sound uint16, more ...kind) []byte {
-		return placed(clip[half:], pictures, sound, more...)
+	one := func(videoFrames, audio uint16, more ...streamType) []byte {
+		return withPIDs(clip[half:], videoFrames, audio, more...)
 	}
 	f("the same", clip[:half], one(firstPID, firstPID+1), nil)
 	f("one place on", clip[:half], one(firstPID+1, firstPID+2), nil)
 	f("swapped", clip[:half], one(firstPID+1, firstPID), nil)
 	f("a second language comes", clip[:half], one(firstPID, firstPID+1, aac), nil)
-	f("and goes", placed(clip[:half], firstPID, firstPID+1, aac), one(firstPID, firstPID+1), nil)
-	first := placed(clip[half:], firstPID, 0x300, aac)
-	for p := range slices.Chunk(first, size) {
+	f("and goes", withPIDs(clip[:half], firstPID, firstPID+1, aac), one(firstPID, firstPID+1), nil)
+	first := withPIDs(clip[half:], firstPID, 0x300, aac)
+	for p := range slices.Chunk(first, packetSize) {
 		if pidOf(p) == 0x300 {
 			binary.BigEndian.PutUint16(p[1:], binary.BigEndian.Uint16(p[1:])&^0x1fff|0x200)
 		}
 	}
-	f("one comes before the first", placed(clip[:half], firstPID, 0x200), first, nil)
+	f("one comes before the first", withPIDs(clip[:half], firstPID, 0x200), first, nil)
 	f("AC-3 comes", clip[:half], one(firstPID, firstPID+1, ac3), nil)
-	f("and goes", placed(clip[:half], firstPID, firstPID+1, ac3), one(firstPID, firstPID+1), nil)
+	f("and goes", withPIDs(clip[:half], firstPID, firstPID+1, ac3), one(firstPID, firstPID+1), nil)
 	f("MPEG audio comes", clip[:half], one(firstPID, firstPID+1, mpeg), ErrTracksChanged)
-	f("and goes", placed(clip[:half], firstPID, firstPID+1, mpeg), one(firstPID, firstPID+1), ErrTracksChanged)
+	f("and goes", withPIDs(clip[:half], firstPID, firstPID+1, mpeg), one(firstPID, firstPID+1), ErrTracksChanged)
 }
 
 // Receivers that let one programme pass may list others, which are not in the stream. It plays all the same, live and stored.
-func TestListedProgrammesAreMissing(t *testing.T) {
+func TestPATListsMissingPrograms(t *testing.T) {
 	t.Parallel()
-	clip, list := clipFile(t), channel{pid: programsPID}
+	clip, list := clipFile(t), pidWriter{pid: patPID}
 	var stream []byte
-	for p := range slices.Chunk(clip, size) {
-		if pidOf(p) == programsPID {
-			stream = list.table(stream, 0, 1, []byte{0, 1, 0xe2, 0, 0, 2, 0xe0 | programPID>>8, programPID & 0xff, 0, 3, 0xe2, 1})
+	for p := range slices.Chunk(clip, packetSize) {
+		if pidOf(p) == patPID {
+			stream = list.appendSection(stream, 0, 1, []byte{0, 1, 0xe2, 0, 0, 2, 0xe0 | pmtPID>>8, pmtPID & 0xff, 0, 3, 0xe2, 1})
 		} else {
 			stream = append(stream, p...)
 		}
@@ -186,8 +186,8 @@ func TestListedProgrammesAreMissing(t *testing.T) {
 	if len(r.Media) != 2 || len(r.Packets) < 300 {
 		t.Errorf("%d packets of %d tracks come in 8 s", len(r.Packets), len(r.Media))
 	}
-	late := channel{pid: 0x200}
-	if err := d.Demux(late.table(nil, 2, 1, declare([]byte{0xe3, 0, 0xf0, 0}, 0x300, kind{0x24, nil}))); err != nil {
+	late := pidWriter{pid: 0x200}
+	if err := d.Demux(late.appendSection(nil, 2, 1, appendPMTEntry([]byte{0xe3, 0, 0xf0, 0}, 0x300, streamType{0x24, nil}))); err != nil {
 		t.Errorf("another programme comes late: %v", err)
 	}
 	want, err := Read(0, clip)
@@ -201,11 +201,11 @@ func TestListedProgrammesAreMissing(t *testing.T) {
 }
 
 // Sound that becomes mono for good has outputs begin anew, or they would be silent. A few damaged frames do not.
-func TestSoundChanges(t *testing.T) {
-	list, program, sound := channel{pid: programsPID}, channel{pid: programPID}, channel{pid: firstPID}
+func TestAudioFormatChange(t *testing.T) {
+	list, program, audio := pidWriter{pid: patPID}, pidWriter{pid: pmtPID}, pidWriter{pid: firstPID}
 	d := NewDemuxer(&cliptest.Recorder{})
-	proxytest.Must(t, d.Demux(list.table(nil, 0, 1, []byte{0, 1, 0xe0 | programPID>>8, programPID & 0xff})))
-	proxytest.Must(t, d.Demux(program.table(nil, 2, 1, declare([]byte{0xe0 | firstPID>>8, firstPID & 0xff, 0xf0, 0}, firstPID, kind{0x0f, nil}))))
+	proxytest.Must(t, d.Demux(list.appendSection(nil, 0, 1, []byte{0, 1, 0xe0 | pmtPID>>8, pmtPID & 0xff})))
+	proxytest.Must(t, d.Demux(program.appendSection(nil, 2, 1, appendPMTEntry([]byte{0xe0 | firstPID>>8, firstPID & 0xff, 0xf0, 0}, firstPID, streamType{0x0f, nil}))))
 	at := int64(0)
 	f := func(frames int, config string, want error) {
 		t.Helper()
@@ -215,7 +215,7 @@ func TestSoundChanges(t *testing.T) {
 		for range frames {
 			frame := adts.AppendFrame(nil, make([]byte, 100))
 			at += 1920
-			err = cmp.Or(err, d.Demux(sound.cut(nil, unit(nil, 0xc0, len(frame), at, at), frame, start{})))
+			err = cmp.Or(err, d.Demux(audio.appendPES(nil, appendPESHeader(nil, 0xc0, len(frame), at, at), frame, startFlags{})))
 		}
 		if err != want {
 			t.Errorf("%d frames of %x: %v, want %v", frames, config, err, want)
@@ -229,44 +229,44 @@ func TestSoundChanges(t *testing.T) {
 }
 
 // date is where the time stands of a unit that begins with a packet, nil if none does.
-func date(p []byte) []byte {
-	i := bytes.Index(p[header:], startCode)
-	if p[1]&0x40 == 0 || i < 0 || len(p) < header+i+19 || p[header+i+7]&0x80 == 0 || p[1]&0x1f == 0x10 {
+func ptsField(p []byte) []byte {
+	i := bytes.Index(p[headerSize:], startCode)
+	if p[1]&0x40 == 0 || i < 0 || len(p) < headerSize+i+19 || p[headerSize+i+7]&0x80 == 0 || p[1]&0x1f == 0x10 {
 		return nil
 	}
-	return p[header+i+9:]
+	return p[headerSize+i+9:]
 }
 
-func firstTime(stream []byte) int64 {
-	for p := range slices.Chunk(stream, size) {
-		if b := date(p); b != nil {
-			return timeOf(b)
+func firstPTS(stream []byte) int64 {
+	for p := range slices.Chunk(stream, packetSize) {
+		if b := ptsField(p); b != nil {
+			return decodePTS(b)
 		}
 	}
 	return 0
 }
 
-func timeOf(b []byte) int64 {
+func decodePTS(b []byte) int64 {
 	return int64(b[0]>>1&7)<<30 | int64(b[1])<<22 | int64(b[2]>>1)<<15 | int64(b[3])<<7 | int64(b[4]>>1)
 }
 
 // later is a stream with other times.
-func later(stream []byte, ticks int64) []byte {
+func shiftPTS(stream []byte, ticks int64) []byte {
 	stream = bytes.Clone(stream)
-	for p := range slices.Chunk(stream, size) {
-		if b := date(p); b != nil {
-			copy(b, when(nil, b[0]&0xf0, (timeOf(b)+ticks)&(1<<33-1)))
+	for p := range slices.Chunk(stream, packetSize) {
+		if b := ptsField(p); b != nil {
+			copy(b, appendTimestamp(nil, b[0]&0xf0, (decodePTS(b)+ticks)&(1<<33-1)))
 		}
 	}
 	return stream
 }
 
 // fuzzed adds pieces of a stream, of which one byte is damaged.
-func fuzzed(f *testing.F, read func(t *testing.T, stream []byte)) {
+func fuzzDamagedClip(f *testing.F, read func(t *testing.T, stream []byte)) {
 	clip, err := os.ReadFile("../../proxy/origintest/clip.ts")
 	proxytest.Must(f, err)
 	for _, n := range []int{0, 20, 400} { // tables, and pictures or sound
-		f.Add(slices.Concat(clip[:3*size], clip[n*size:][:8*size]), 3, byte(7))
+		f.Add(slices.Concat(clip[:3*packetSize], clip[n*packetSize:][:8*packetSize]), 3, byte(7))
 	}
 	f.Fuzz(func(t *testing.T, stream []byte, at int, with byte) {
 		if len(stream) > 0 {
@@ -278,7 +278,7 @@ func fuzzed(f *testing.F, read func(t *testing.T, stream []byte)) {
 }
 
 func FuzzDemuxer(f *testing.F) {
-	fuzzed(f, func(_ *testing.T, stream []byte) {
+	fuzzDamagedClip(f, func(_ *testing.T, stream []byte) {
 		d := NewDemuxer(&cliptest.Recorder{})
 		if d.Demux(stream) == nil {
 			d.Demux(stream) //nolint:errcheck // it is to end
@@ -288,10 +288,10 @@ func FuzzDemuxer(f *testing.F) {
 
 // What is damaged in a stored stream is left out: the units that are left have something in them.
 func FuzzRead(f *testing.F) {
-	fuzzed(f, func(t *testing.T, stream []byte) {
+	fuzzDamagedClip(f, func(t *testing.T, stream []byte) {
 		all, _ := Read(0, PSIPackets(stream), stream)
-		sound, _ := ReadPackedAudio(0, stream)
-		for _, s := range append(all, sound...) {
+		audio, _ := ReadPackedAudio(0, stream)
+		for _, s := range append(all, audio...) {
 			for _, x := range s.Frames {
 				if s.Sound != nil {
 					continue
@@ -307,7 +307,7 @@ func FuzzRead(f *testing.F) {
 }
 
 // A unit that is damaged is no reason to leave out its picture.
-func TestEmptyUnit(t *testing.T) {
+func TestEmptyNALIsSkipped(t *testing.T) {
 	var f Frame
 	f.add(rtp.H264, []byte{0, 0, 1, 0, 0, 0, 1, 0x65, 1, 2}, false)
 	if !f.Key || string(f.Data) != "\x00\x00\x00\x03\x65\x01\x02" {

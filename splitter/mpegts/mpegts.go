@@ -54,7 +54,7 @@ type Packager struct {
 
 	src    Source
 	stream interface {
-		take(pkt []byte, track int)
+		consume(pkt []byte, track int)
 		flush() // there is nothing more for now
 	}
 
@@ -68,15 +68,15 @@ func New(src Source, media []sdp.Media) (*Packager, error) {
 	p.tracker = backlog.New(p.tail, func(b *Burst) (int64, time.Duration) { return b.offset, b.At })
 	for i := range media {
 		if m := &media[i]; m.IsPlayable() && rtp.CodecOf(m.Encoding) == rtp.MP2T {
-			p.stream = &verbatim{p: p, track: i}
+			p.stream = &passthrough{p: p, track: i}
 			return p, nil
 		}
 	}
-	made := newMuxer(p, media)
-	if made == nil {
+	mux := newMuxer(p, media)
+	if mux == nil {
 		return nil, ErrTracks
 	}
-	p.stream = made
+	p.stream = mux
 	return p, nil
 }
 
@@ -89,7 +89,7 @@ func (p *Packager) Work(limit int) (left bool) {
 			return false
 		}
 		n += len(pkt)
-		p.stream.take(pkt, track)
+		p.stream.consume(pkt, track)
 	}
 	return true
 }
@@ -110,12 +110,12 @@ func (p *Packager) Skip(b *Burst) *Burst {
 }
 
 // burst makes a burst, which show shows everybody.
-func (p *Packager) burst(packets []byte, at, lasts time.Duration) *Burst {
-	return &Burst{Link: chain.New[Burst](), Bytes: packets, At: at, Lasts: lasts, offset: p.tail.offset + int64(len(p.tail.Bytes))}
+func (p *Packager) newBurst(packets []byte, at, length time.Duration) *Burst {
+	return &Burst{Link: chain.New[Burst](), Bytes: packets, At: at, Lasts: length, offset: p.tail.offset + int64(len(p.tail.Bytes))}
 }
 
 // show adds a burst to the list. begins is where players begin from now on; nil: where they did.
-func (p *Packager) show(b, begins *Burst) {
+func (p *Packager) publish(b, begins *Burst) {
 	p.tracker.Add(b, begins)
 	p.tail.Add(b)
 	p.tail = b

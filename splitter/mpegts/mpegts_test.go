@@ -29,7 +29,7 @@ const (
 )
 
 // bursts are all that a flow becomes.
-func bursts(t testing.TB, c *cliptest.Clip) (all []*Burst) {
+func packageAll(t testing.TB, c *cliptest.Clip) (all []*Burst) {
 	t.Helper()
 	p, err := New(c, c.Media)
 	proxytest.Must(t, err)
@@ -43,7 +43,7 @@ func bursts(t testing.TB, c *cliptest.Clip) (all []*Burst) {
 	return all
 }
 
-func write(t testing.TB, all []*Burst) (name string) {
+func writeFile(t testing.TB, all []*Burst) (name string) {
 	t.Helper()
 	var file []byte
 	for _, b := range all {
@@ -59,17 +59,17 @@ func run(t testing.TB, args ...string) string {
 	t.Helper()
 	proxytest.Need(t, args[0], "ffmpeg")
 	cmd := exec.Command(args[0], args[1:]...)
-	var said bytes.Buffer
-	cmd.Stderr = &said
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
-	if err != nil || said.Len() > 0 {
-		t.Errorf("%s: %v\n%s", args[0], err, said.Bytes())
+	if err != nil || stderr.Len() > 0 {
+		t.Errorf("%s: %v\n%s", args[0], err, stderr.Bytes())
 	}
 	return string(out)
 }
 
 // times are when the packets of a track are shown and decoded, in seconds.
-func times(t testing.TB, file, track string) (shown, decoded []float64) {
+func probeTimes(t testing.TB, file, track string) (pts, dts []float64) {
 	t.Helper()
 	for line := range strings.Lines(run(t, "ffprobe", "-v", "warning", "-select_streams", track, "-show_entries", "packet=pts_time,dts_time", "-of", "csv=p=0", file)) {
 		f := strings.Split(strings.TrimSpace(line), ",")
@@ -80,9 +80,9 @@ func times(t testing.TB, file, track string) (shown, decoded []float64) {
 		proxytest.Must(t, err)
 		before, err := strconv.ParseFloat(f[1], 64)
 		proxytest.Must(t, err)
-		shown, decoded = append(shown, at), append(decoded, before)
+		pts, dts = append(pts, at), append(dts, before)
 	}
-	return shown, decoded
+	return pts, dts
 }
 
 // Players get pictures and sound as the encoder meant them: all can be decoded, each at its time, with B-frames too, and sound
@@ -92,9 +92,9 @@ func TestStream(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := cliptest.Encode(t, description, args...)
-			file := write(t, bursts(t, c))
-			t.Run("made", func(t *testing.T) { isWhole(t, c, file, 1) })
-			t.Run("taken apart", func(t *testing.T) { isWhole(t, c, write(t, bursts(t, apart(t, file))), 3) })
+			file := writeFile(t, packageAll(t, c))
+			t.Run("made", func(t *testing.T) { checkStream(t, c, file, 1) })
+			t.Run("taken apart", func(t *testing.T) { checkStream(t, c, writeFile(t, packageAll(t, demuxFile(t, file))), 3) })
 		})
 	}
 	f("H.264, AAC", h264SDP+aacSDP, "-c:v", "libx264", "-bf", "3", "-x264-params", "b-adapt=0", "-g", "25", "-c:a", "aac")
@@ -104,63 +104,63 @@ func TestStream(t *testing.T) {
 }
 
 // Some cameras refresh the picture bit by bit, and have no key frame but the first. Whoever comes later sees it all the same.
-func TestRefreshedBitByBit(t *testing.T) {
+func TestIntraRefresh(t *testing.T) {
 	t.Parallel()
 	c := cliptest.Encode(t, h264SDP, "-vf", "setpts=20*PTS", "-r", "2.5", "-c:v", "libx264", "-bf", "0", "-x264-params", "intra-refresh=1:keyint=10", "-an")
 	c.Next = slices.IndexFunc(c.Packets, func(p cliptest.Packet) bool { return rtp.H264.IsRecoveryPoint(rtp.Payload(p.Raw)) })
-	pictures := run(t, "ffmpeg", "-v", "warning", "-i", write(t, bursts(t, c)), "-map", "0", "-fps_mode", "passthrough", "-f", "framemd5", "-")
-	if n := strings.Count(pictures, "\n0,"); n < 40 {
+	videoFrames := run(t, "ffmpeg", "-v", "warning", "-i", writeFile(t, packageAll(t, c)), "-map", "0", "-fps_mode", "passthrough", "-f", "framemd5", "-")
+	if n := strings.Count(videoFrames, "\n0,"); n < 40 {
 		t.Errorf("%d of 100 pictures can be decoded", n)
 	}
 }
 
 // MPEG-2 video passes as it is, with B-frames too.
-func TestTelevision(t *testing.T) {
+func TestMPEG2Video(t *testing.T) {
 	t.Parallel()
 	c := cliptest.MPEG2Video(t)
-	isWhole(t, c, write(t, bursts(t, c)), 1)
+	checkStream(t, c, writeFile(t, packageAll(t, c)), 1)
 }
 
 // isWhole fails if a transport stream is not what a flow has but for the last pictures, which wait for others.
-func isWhole(t *testing.T, c *cliptest.Clip, file string, last int) {
+func checkStream(t *testing.T, c *cliptest.Clip, file string, last int) {
 	t.Helper()
-	shown, decoded := times(t, file, "v")
+	pts, dts := probeTimes(t, file, "v")
 	want := c.Shown[:len(c.Shown)-last]
-	if len(shown) != len(want) {
-		t.Fatalf("%d pictures, want %d", len(shown), len(want))
+	if len(pts) != len(want) {
+		t.Fatalf("%d pictures, want %d", len(pts), len(want))
 	}
-	begins := shown[0] - float64(want[0])/90000
-	for i, at := range shown {
+	begins := pts[0] - float64(want[0])/90000
+	for i, at := range pts {
 		if off := at - begins - float64(want[i])/90000; math.Abs(off) > 0.0001 {
 			t.Errorf("picture %d is shown %.4f s late", i, off)
 		}
-		if i > 0 && decoded[i] <= decoded[i-1] || decoded[i] > at {
-			t.Errorf("picture %d is decoded at %v and shown at %v", i, decoded[i], at)
+		if i > 0 && dts[i] <= dts[i-1] || dts[i] > at {
+			t.Errorf("picture %d is decoded at %v and shown at %v", i, dts[i], at)
 		}
 	}
 	if len(c.Media) > 1 {
-		heard(t, c, file, begins)
+		checkAudio(t, c, file, begins)
 	}
-	pictures := run(t, "ffmpeg", "-v", "warning", "-i", file, "-map", "0", "-fps_mode", "passthrough", "-f", "framemd5", "-")
-	if n := strings.Count(pictures, "\n0,"); n != len(want) {
+	videoFrames := run(t, "ffmpeg", "-v", "warning", "-i", file, "-map", "0", "-fps_mode", "passthrough", "-f", "framemd5", "-")
+	if n := strings.Count(videoFrames, "\n0,"); n != len(want) {
 		t.Errorf("%d pictures of %d can be decoded", n, len(want))
 	}
 }
 
 // heard fails if frames of sound are missing, or not heard within 20 ms of where they belong.
-func heard(t *testing.T, c *cliptest.Clip, file string, begins float64) {
+func checkAudio(t *testing.T, c *cliptest.Clip, file string, begins float64) {
 	t.Helper()
-	shown, _ := times(t, file, "a")
+	pts, _ := probeTimes(t, file, "a")
 	var want []float64
 	for _, p := range c.Packets {
 		if at := float64(int32(binary.BigEndian.Uint32(p.Raw[4:])-c.First[1])) / float64(c.Media[1].ClockRate); p.Track == 1 && (len(want) == 0 || at > want[len(want)-1]) {
 			want = append(want, at)
 		}
 	}
-	if len(shown) < len(want)*9/10 {
-		t.Errorf("%d frames of sound, want about %d", len(shown), len(want))
+	if len(pts) < len(want)*9/10 {
+		t.Errorf("%d frames of sound, want about %d", len(pts), len(want))
 	}
-	for _, at := range shown {
+	for _, at := range pts {
 		i, _ := slices.BinarySearch(want, at-begins-0.02)
 		if i == len(want) || want[i] > at-begins+0.02 {
 			t.Errorf("sound is heard at %.3f s, where there is none", at-begins)
@@ -169,16 +169,16 @@ func heard(t *testing.T, c *cliptest.Clip, file string, begins float64) {
 }
 
 // G.711 comes as samples that players know.
-func TestTelephone(t *testing.T) {
+func TestG711AsS302M(t *testing.T) {
 	t.Parallel()
 	c := cliptest.G711Tone(t, 100)
-	sound := run(t, "ffmpeg", "-v", "warning", "-i", write(t, bursts(t, c)), "-ar", "8000", "-ac", "1", "-f", "s16le", "-")
-	if n := len(sound) / 2; n < 100*160*9/10 {
+	audio := run(t, "ffmpeg", "-v", "warning", "-i", writeFile(t, packageAll(t, c)), "-ar", "8000", "-ac", "1", "-f", "s16le", "-")
+	if n := len(audio) / 2; n < 100*160*9/10 {
 		t.Errorf("%d samples, want about %d", n, 100*160)
 	}
 	loudest := 0
-	for i := 0; i+1 < len(sound); i += 2 {
-		loudest = max(loudest, int(int16(binary.LittleEndian.Uint16([]byte(sound[i:])))))
+	for i := 0; i+1 < len(audio); i += 2 {
+		loudest = max(loudest, int(int16(binary.LittleEndian.Uint16([]byte(audio[i:])))))
 	}
 	if loudest < 8000 || loudest > 12000 {
 		t.Errorf("a tone that reaches 10000 reaches %d", loudest)
@@ -186,16 +186,16 @@ func TestTelephone(t *testing.T) {
 }
 
 // Samples take thirty times the room of G.711. Where pictures are rare, a second of them gathers, in units that can say how long they are.
-func TestSamplesGather(t *testing.T) {
+func TestS302MFitsPES(t *testing.T) {
 	m := cliptest.G711Tone(t, 0).Media[0]
 	for _, n := range []int{160, 320, 1000} { // of a packet
-		a := audioOf(&m)
+		a := newAudioStream(&m)
 		for at := 0; at < 8000; at += n {
 			a.add(int64(at)*90000/8000, make([]byte, n), n)
 		}
 		all := 0
-		for _, c := range a.chunks {
-			if all += len(c.data); len(c.data) > maxChunk {
+		for _, c := range a.runs {
+			if all += len(c.data); len(c.data) > maxRunSize {
 				t.Errorf("packets of %d bytes: a unit has %d bytes", n, len(c.data))
 			}
 		}
@@ -212,12 +212,12 @@ func TestFirstTrackIsSilent(t *testing.T) {
 	for i := range c.Packets {
 		c.Packets[i].Track = 1
 	}
-	all := bursts(t, c)
+	all := packageAll(t, c)
 	if len(all) != 4 {
 		t.Fatalf("%d bursts of 4 s, want one a second", len(all))
 	}
 	for i, b := range all {
-		at := slices.IndexFunc(slices.Collect(slices.Chunk(b.Bytes, size)), hasPCR)
+		at := slices.IndexFunc(slices.Collect(slices.Chunk(b.Bytes, packetSize)), hasPCR)
 		if at < 0 || b.At < 0 || i > 0 && b.At-all[i-1].At != time.Second {
 			t.Errorf("burst %d leaves at %v; its clock is in packet %d", i, b.At, at)
 		}
@@ -226,19 +226,19 @@ func TestFirstTrackIsSilent(t *testing.T) {
 
 // The clock of the stream runs evenly: each reference says when its packet leaves. They are at most 100 ms apart
 // (§2.7.2).
-func TestClock(t *testing.T) {
+func TestPCR(t *testing.T) {
 	t.Parallel()
 	f := func(name, rate string) {
 		c := cliptest.Encode(t, h264SDP+aacSDP, "-c:v", "libx264", "-bf", "2", "-g", "25", "-c:a", "aac", "-r", rate)
 		last := time.Duration(-1)
-		for i, b := range bursts(t, c) {
-			n := len(b.Bytes) / size
+		for i, b := range packageAll(t, c) {
+			n := len(b.Bytes) / packetSize
 			for k := range n {
-				p := b.Bytes[k*size:][:size]
+				p := b.Bytes[k*packetSize:][:packetSize]
 				if !hasPCR(p) {
 					continue
 				}
-				at, due := clockOf(p), b.At+b.Lasts*time.Duration(k)/time.Duration(n)
+				at, due := readPCR(p), b.At+b.Lasts*time.Duration(k)/time.Duration(n)
 				if off := at - due; off.Abs() > time.Microsecond {
 					t.Errorf("%s: a reference in burst %d is %v off", name, i, off)
 				}
@@ -257,12 +257,12 @@ func TestClock(t *testing.T) {
 }
 
 // Players hold a picture for damaged if the packets of a track are not counted through. Clock references alone do not count.
-func TestPacketsAreCounted(t *testing.T) {
+func TestContinuityCounters(t *testing.T) {
 	t.Parallel()
 	c := cliptest.Encode(t, h264SDP, "-c:v", "libx264", "-bf", "0", "-r", "5", "-an") // small pictures, with clock references before them
 	last := map[uint16]byte{}
-	for i, b := range bursts(t, c) {
-		for p := range slices.Chunk(b.Bytes, size) {
+	for i, b := range packageAll(t, c) {
+		for p := range slices.Chunk(b.Bytes, packetSize) {
 			before, known := last[pidOf(p)]
 			if p[3]&0x10 != 0 {
 				before = (before + 1) & 15
@@ -275,7 +275,7 @@ func TestPacketsAreCounted(t *testing.T) {
 }
 
 // clockOf reads a clock reference.
-func clockOf(p []byte) time.Duration {
+func readPCR(p []byte) time.Duration {
 	steps := (uint64(binary.BigEndian.Uint32(p[6:]))<<1|uint64(p[10]>>7))*300 + uint64(binary.BigEndian.Uint16(p[10:])&0x1ff)
 	return time.Duration(steps) * 1000 / 27
 }
@@ -292,12 +292,12 @@ func TestStart(t *testing.T) {
 	}
 	first := <-early
 	for name, b := range map[string]*Burst{"early": first, "late": p.Start(t.Context())} {
-		if b == nil || !slices.Equal(b.Bytes[:3], []byte{0x47, 0x40, 0}) || b.Bytes[2*size+5]&0x40 == 0 {
+		if b == nil || !slices.Equal(b.Bytes[:3], []byte{0x47, 0x40, 0}) || b.Bytes[2*packetSize+5]&0x40 == 0 {
 			t.Errorf("one who comes %s does not begin with tables and a key frame", name)
 		}
 	}
 	late := p.Start(t.Context())
-	if got := (late.At - duration(frames.TimelineStart) + lead).Round(time.Millisecond); got != 1600*time.Millisecond {
+	if got := (late.At - duration(frames.TimelineStart) + muxDelay).Round(time.Millisecond); got != 1600*time.Millisecond {
 		t.Errorf("one who comes after 49 pictures begins at %v, want 1.6 s", got)
 	}
 	if b := p.Skip(late); b != late {
@@ -309,11 +309,11 @@ func TestStart(t *testing.T) {
 }
 
 // A flow that is a transport stream passes byte by byte, and players begin at the tables before its key frames.
-func TestVerbatim(t *testing.T) {
+func TestPassthrough(t *testing.T) {
 	t.Parallel()
-	made := bursts(t, cliptest.Encode(t, h264SDP+aacSDP, "-c:v", "libx264", "-bf", "0", "-g", "10", "-c:a", "aac"))
+	mux := packageAll(t, cliptest.Encode(t, h264SDP+aacSDP, "-c:v", "libx264", "-bf", "0", "-g", "10", "-c:a", "aac"))
 	var file []byte
-	for _, b := range made {
+	for _, b := range mux {
 		file = append(file, b.Bytes...)
 	}
 	c := cliptest.TransportStream(t, file)
@@ -331,7 +331,7 @@ func TestVerbatim(t *testing.T) {
 	if !bytes.Equal(got, file) {
 		t.Errorf("%d bytes come out as %d others", len(file), len(got))
 	}
-	if !slices.Equal(begins.Bytes[:3], []byte{0x47, 0x40, 0}) || begins.Bytes[2*size+5]&0x40 == 0 {
+	if !slices.Equal(begins.Bytes[:3], []byte{0x47, 0x40, 0}) || begins.Bytes[2*packetSize+5]&0x40 == 0 {
 		t.Error("a player does not begin with tables and a key frame")
 	}
 }
@@ -370,19 +370,19 @@ func TestGather(t *testing.T) {
 		}
 		p.Close()
 		for b := first.Next(t.Context()); b != nil; b = b.Next(t.Context()) {
-			if n++; bytes.HasPrefix(b.Bytes, []byte{0x47, 0x40, 0}) && b.Bytes[2*size+5]&0x40 != 0 {
+			if n++; bytes.HasPrefix(b.Bytes, []byte{0x47, 0x40, 0}) && b.Bytes[2*packetSize+5]&0x40 != 0 {
 				keys++
 			}
 			stream = append(stream, b.Bytes...)
 		}
 		return stream, n, keys
 	}
-	all, pictures, _ := f(0)
+	all, videoFrames, _ := f(0)
 	some, n, keys := f(200 * time.Millisecond)
 	if !bytes.HasPrefix(all, some) || len(some) < len(all)*8/10 {
 		t.Error("the stream is another one if pictures gather")
 	}
-	if n > pictures/3 || keys != 4 {
-		t.Errorf("%d bursts of %d pictures, %d of them with key frames, want 4", n, pictures, keys)
+	if n > videoFrames/3 || keys != 4 {
+		t.Errorf("%d bursts of %d pictures, %d of them with key frames, want 4", n, videoFrames, keys)
 	}
 }

@@ -7,56 +7,56 @@ import (
 )
 
 // audio is a track of sound. What comes between two pictures is one unit.
-type audio struct {
+type audioStream struct {
 	*frames.AudioDepacketizer
 	frames.Timeline // where there are no pictures
-	channel
-	track int
-	kind  kind
-	id    byte                         // of its units
-	wrap  func(b, frame []byte) []byte // appends a frame as transport streams have it
-	begin func(data []byte) []byte     // what stands before the frames of a unit; nil: nothing
+	pidWriter
+	track      int
+	streamType streamType
+	streamID   byte                         // of its units
+	wrap       func(b, frame []byte) []byte // appends a frame as transport streams have it
+	prefix     func(data []byte) []byte     // what stands before the frames of a unit; nil: nothing
 
-	chunks  []chunk
+	runs    []audioRun
 	pending int    // bytes that chunks hold, plus one packet for each
 	frame   []byte // the last one, as transport streams have it
 	end     int64  // of the sound so far, in ticks of 90 kHz
 }
 
 // A chunk is sound without a hole.
-type chunk struct {
+type audioRun struct {
 	at   int64
 	data []byte
 }
 
 // maxChunk is how long a unit of several frames may be: its length is said in 16 bits.
-const maxChunk = 60000
+const maxRunSize = 60000
 
 // maxPESAudio is the largest frame that fits a PES packet with a PTS and an SMPTE 302M header. Larger ones are dropped.
 const maxPESAudio = 0xffff - 12
 
 // audioOf is nil for what players of transport streams do not know.
-func audioOf(m *sdp.Media) *audio {
+func newAudioStream(m *sdp.Media) *audioStream {
 	s := frames.NewAudioDepacketizer(m)
 	if s == nil {
 		return nil
 	}
-	a := &audio{AudioDepacketizer: s, id: 0xc0, wrap: func(b, frame []byte) []byte { return append(b, frame...) }}
+	a := &audioStream{AudioDepacketizer: s, streamID: 0xc0, wrap: func(b, frame []byte) []byte { return append(b, frame...) }}
 	switch s.Voice {
 	case frames.AAC:
 		adts, ok := codec.NewADTS(&s.AAC)
 		if !ok {
 			return nil
 		}
-		a.kind, a.wrap = kind{0x0f, nil}, adts.AppendFrame
+		a.streamType, a.wrap = streamType{0x0f, nil}, adts.AppendFrame
 	case frames.MPEG:
-		a.kind = kind{0x03, nil}
+		a.streamType = streamType{0x03, nil}
 	case frames.AC3:
-		a.id, a.kind = 0xbd, kind{0x81, registration("AC-3")}
+		a.streamID, a.streamType = 0xbd, streamType{0x81, registration("AC-3")}
 	case frames.Opus:
-		a.id, a.kind, a.wrap = 0xbd, kind{0x06, append(registration("Opus"), 0x7f, 2, 0x80, byte(s.Channels))}, opus
+		a.streamID, a.streamType, a.wrap = 0xbd, streamType{0x06, append(registration("Opus"), 0x7f, 2, 0x80, byte(s.Channels))}, appendOpus
 	case frames.Mulaw, frames.Alaw:
-		a.id, a.kind, a.wrap, a.begin = 0xbd, kind{0x06, registration("BSSD")}, samples(s), samplesHeader
+		a.streamID, a.streamType, a.wrap, a.prefix = 0xbd, streamType{0x06, registration("BSSD")}, newS302MEncoder(s), s302mHeader
 	}
 	if a.wrap == nil {
 		return nil
@@ -65,7 +65,7 @@ func audioOf(m *sdp.Media) *audio {
 }
 
 // add takes a frame that is heard at a time. Small steps of the clock are not followed one by one.
-func (a *audio) add(at int64, frame []byte, ticks int) {
+func (a *audioStream) add(at int64, frame []byte, ticks int) {
 	const small = 90000 / 100
 	if off := at - a.end; off <= small && off >= -small {
 		at = a.end
@@ -76,42 +76,42 @@ func (a *audio) add(at int64, frame []byte, ticks int) {
 	if len(a.frame) > maxPESAudio {
 		return
 	}
-	if n := len(a.chunks); n == 0 || at != a.end || len(a.chunks[n-1].data)+len(a.frame) > maxChunk {
-		a.chunks = append(a.chunks[:n], chunk{at: at})
-		a.pending += size
+	if n := len(a.runs); n == 0 || at != a.end || len(a.runs[n-1].data)+len(a.frame) > maxRunSize {
+		a.runs = append(a.runs[:n], audioRun{at: at})
+		a.pending += packetSize
 	}
-	c := &a.chunks[len(a.chunks)-1]
+	c := &a.runs[len(a.runs)-1]
 	c.data = append(c.data, a.frame...)
 	a.pending += len(a.frame)
 	a.end = at + int64(ticks)*90000/int64(a.Rate)
 }
 
 // gathered is from when to when the sound goes that waits; the same if there is none.
-func (a *audio) gathered() (from, to int64) {
-	if len(a.chunks) == 0 {
+func (a *audioStream) pendingSpan() (from, to int64) {
+	if len(a.runs) == 0 {
 		return a.end, a.end
 	}
-	return a.chunks[0].at, a.end
+	return a.runs[0].at, a.end
 }
 
 // take appends what waits in packets. clock says that the first one has a clock reference.
-func (a *audio) take(b []byte, clock bool) []byte {
-	for _, c := range a.chunks {
+func (a *audioStream) appendPending(b []byte, clock bool) []byte {
+	for _, c := range a.runs {
 		var begin []byte
-		if a.begin != nil {
-			begin = a.begin(c.data)
+		if a.prefix != nil {
+			begin = a.prefix(c.data)
 		}
-		head := append(unit(nil, a.id, len(begin)+len(c.data), c.at, c.at), begin...)
-		b = a.cut(b, head, c.data, start{clock: clock, key: clock})
+		head := append(appendPESHeader(nil, a.streamID, len(begin)+len(c.data), c.at, c.at), begin...)
+		b = a.appendPES(b, head, c.data, startFlags{pcr: clock, key: clock})
 		clock = false
 	}
-	clear(a.chunks)
-	a.chunks, a.pending = a.chunks[:0], 0
+	clear(a.runs)
+	a.runs, a.pending = a.runs[:0], 0
 	return b
 }
 
 // opus writes the control header that stands before each packet of Opus.
-func opus(b, frame []byte) []byte {
+func appendOpus(b, frame []byte) []byte {
 	b = append(b, 0x7f, 0xe0)
 	n := len(frame)
 	for ; n >= 255; n -= 255 {

@@ -7,19 +7,19 @@ import (
 	"weir/splitter/internal/format/codec"
 )
 
-func pictureKind(m *sdp.Media) kind {
+func videoStreamType(m *sdp.Media) streamType {
 	switch rtp.CodecOf(m.Encoding) {
 	case rtp.H265:
-		return kind{0x24, registration("HEVC")}
+		return streamType{0x24, registration("HEVC")}
 	case rtp.MPEG:
-		return kind{0x02, nil}
+		return streamType{0x02, nil}
 	}
-	return kind{0x1b, nil}
+	return streamType{0x1b, nil}
 }
 
 // accessUnit appends a picture as a byte stream (H.264 annex B, H.265 annex B), behind a delimiter, and a key frame behind its
 // parameter sets. MPEG-2 video is a byte stream already.
-func accessUnit(b []byte, f *frames.AccessUnit) []byte {
+func appendAnnexB(b []byte, f *frames.AccessUnit) []byte {
 	c := f.Look.Codec
 	switch c {
 	case rtp.MPEG:

@@ -14,22 +14,22 @@ import (
 
 // Where the tables and the tracks are. Tracks follow each other.
 const (
-	programsPID = 0
-	programPID  = 0x1000
-	firstPID    = 0x100
+	patPID   = 0
+	pmtPID   = 0x1000
+	firstPID = 0x100
 )
 
 const (
 	// lead is how much later than it leaves a picture is decoded. Sound may come as much later than its picture.
-	lead = 400 * time.Millisecond
+	muxDelay = 400 * time.Millisecond
 	// spread is for how long a picture leaves at most.
-	spread = 200 * time.Millisecond
+	maxFrameSpread = 200 * time.Millisecond
 	// clockEvery is how far two clock references are to be apart while packets leave.
-	clockEvery = 40 * time.Millisecond
+	pcrInterval = 40 * time.Millisecond
 	// tablesEvery is how far two tables are apart at most, as televisions want it (ETSI TR 101 290 §5.2.1).
-	tablesEvery = 400 * time.Millisecond
+	psiInterval = 400 * time.Millisecond
 	// alone is how long sound waits for a picture that it can leave with.
-	alone = time.Second
+	audioWaitTimeout = time.Second
 	// maxGathered bounds, in bytes, both a burst that is still gathering frames and each track's pending audio. At the
 	// bound they are published, whatever the timestamps say.
 	maxGathered = 1 << 20
@@ -38,212 +38,212 @@ const (
 	// maxPMTEntry is the size of the longest stream entry that the muxer writes, that of Opus.
 	maxPMTEntry = 15
 	// maxPMTEntries is the room for stream entries in a PMT that fits one packet, in bytes.
-	maxPMTEntries = payload - 17
+	maxPMTEntries = payloadSize - 17
 )
 
 // A muxer makes a transport stream of tracks.
 type muxer struct {
 	p     *Packager
-	video *video   // nil: there is only sound
-	audio []*audio // by track of the stream
+	video *videoStream   // nil: there is only sound
+	audio []*audioStream // by track of the stream
 
-	programs, program channel
-	about             []byte // the body of the table of the program
-	clock             *channel
+	pat, pmt pidWriter
+	pmtBody  []byte // the body of the table of the program
+	pcr      *pidWriter
 
-	b       []byte        // the burst that is being made
-	from    int           // where its last picture begins
-	before  channel       // the clock's before that
-	at, end time.Duration // when b leaves
-	key     bool          // b begins with a key frame
-	unit    []byte        // the unit that is being made
-	tabled  time.Duration // when the last tables left
+	buf        []byte        // the burst that is being made
+	frameStart int           // where its last picture begins
+	pcrBefore  pidWriter     // the clock's before that
+	at, end    time.Duration // when b leaves
+	key        bool          // b begins with a key frame
+	pes        []byte        // the unit that is being made
+	lastPSI    time.Duration // when the last tables left
 }
 
 // video is the track of pictures.
-type video struct {
+type videoStream struct {
 	*frames.VideoDepacketizer
-	channel
+	pidWriter
 	track int
 }
 
 // newMuxer is nil if there is nothing to make a stream of.
 func newMuxer(p *Packager, media []sdp.Media) *muxer {
-	m := &muxer{p: p, programs: channel{pid: programsPID}, program: channel{pid: programPID}}
+	m := &muxer{p: p, pat: pidWriter{pid: patPID}, pmt: pidWriter{pid: pmtPID}}
 	pid := uint16(firstPID)
 	for i := range media {
 		if !media[i].IsPlayable() {
 			continue
 		}
-		if len(m.about)+maxPMTEntry > maxPMTEntries {
+		if len(m.pmtBody)+maxPMTEntry > maxPMTEntries {
 			break
 		}
 		if v := cmp.Or(frames.NewVideoDepacketizer(&media[i]), frames.NewMPEG2Depacketizer(&media[i])); v != nil && m.video == nil {
-			m.video = &video{v, channel{pid: pid}, i}
-			m.about = declare(m.about, pid, pictureKind(&media[i]))
-			m.clock = &m.video.channel
+			m.video = &videoStream{v, pidWriter{pid: pid}, i}
+			m.pmtBody = appendPMTEntry(m.pmtBody, pid, videoStreamType(&media[i]))
+			m.pcr = &m.video.pidWriter
 			pid++
 		}
-		if a := audioOf(&media[i]); a != nil {
+		if a := newAudioStream(&media[i]); a != nil {
 			a.pid, a.track = pid, i
 			m.audio = append(m.audio, a)
-			m.about = declare(m.about, pid, a.kind)
+			m.pmtBody = appendPMTEntry(m.pmtBody, pid, a.streamType)
 			pid++
 		}
 	}
 	if m.video == nil && len(m.audio) == 0 {
 		return nil
 	}
-	if m.clock == nil {
-		m.clock = &m.audio[0].channel
+	if m.pcr == nil {
+		m.pcr = &m.audio[0].pidWriter
 	}
-	m.about = append(binary.BigEndian.AppendUint16(nil, 0xe000|m.clock.pid), append([]byte{0xf0, 0}, m.about...)...)
+	m.pmtBody = append(binary.BigEndian.AppendUint16(nil, 0xe000|m.pcr.pid), append([]byte{0xf0, 0}, m.pmtBody...)...)
 	return m
 }
 
 // A kind is how a table declares a track: its type, and descriptors.
-type kind struct {
-	is    byte
-	about []byte
+type streamType struct {
+	id          byte
+	descriptors []byte
 }
 
-func declare(b []byte, pid uint16, k kind) []byte {
-	b = binary.BigEndian.AppendUint16(append(b, k.is), 0xe000|pid)
-	return append(binary.BigEndian.AppendUint16(b, 0xf000|uint16(len(k.about))), k.about...)
+func appendPMTEntry(b []byte, pid uint16, k streamType) []byte {
+	b = binary.BigEndian.AppendUint16(append(b, k.id), 0xe000|pid)
+	return append(binary.BigEndian.AppendUint16(b, 0xf000|uint16(len(k.descriptors))), k.descriptors...)
 }
 
 // registration is a descriptor that says by a name what a track has.
 func registration(name string) []byte { return append([]byte{5, byte(len(name))}, name...) }
 
-func (m *muxer) take(pkt []byte, track int) {
+func (m *muxer) consume(pkt []byte, track int) {
 	if v := m.video; v != nil && track == v.track {
 		if f := v.Depacketize(pkt); f != nil {
-			m.picture(f)
+			m.writeFrame(f)
 		}
 		return
 	}
-	i := slices.IndexFunc(m.audio, func(a *audio) bool { return a.track == track })
+	i := slices.IndexFunc(m.audio, func(a *audioStream) bool { return a.track == track })
 	if i < 0 || m.video != nil && !m.video.On {
 		return
 	}
 	a := m.audio[i]
-	a.Depacketize(pkt, func(frame []byte, ts uint32, ticks int) { a.add(m.heardAt(a, ts), frame, ticks) })
-	m.maybeAlone(a)
+	a.Depacketize(pkt, func(frame []byte, ts uint32, ticks int) { a.add(m.audioPTS(a, ts), frame, ticks) })
+	m.maybeFlushAudio(a)
 }
 
 func (m *muxer) flush() {}
 
 // heardAt is when a time stamp of sound is played, in ticks of 90 kHz: by the clock of the pictures, or else of the first track.
-func (m *muxer) heardAt(a *audio, ts uint32) int64 {
+func (m *muxer) audioPTS(a *audioStream, ts uint32) int64 {
 	if v := m.video; v != nil {
-		return ticks(v.Unwrap(m.p.src.Align(ts, a.track, v.track)), v.Rate)
+		return to90kHz(v.Unwrap(m.p.src.Align(ts, a.track, v.track)), v.Rate)
 	}
 	first := m.audio[0]
 	if a != first {
 		ts = m.p.src.Align(ts, a.track, first.track)
 	}
 	at, _ := first.Advance(ts, first.Rate, 0) // it may be silent itself
-	return ticks(at, first.Rate)
+	return to90kHz(at, first.Rate)
 }
 
 // ticks is a time of another clock in 90 kHz.
-func ticks(at int64, rate int) int64 { return codec.Rescale(at, rate, 90000) }
+func to90kHz(at int64, rate int) int64 { return codec.Rescale(at, rate, 90000) }
 
 func duration(ticks int64) time.Duration { return rtp.Duration(ticks, 90000) }
 
 // picture makes a burst of a picture and the sound that has come.
-func (m *muxer) picture(f *frames.AccessUnit) {
+func (m *muxer) writeFrame(f *frames.AccessUnit) {
 	v := m.video
-	shown, decoded := ticks(f.Shown, v.Rate), ticks(f.Decoded, v.Rate)
-	m.begin(f.Key, duration(decoded)-lead)
-	m.unit = accessUnit(unit(m.unit[:0], 0xe0, 0, shown, decoded), f)
-	m.b = v.cut(m.b, m.unit, nil, start{clock: true, key: f.Key})
-	m.finish(duration(decoded)-lead, min(duration(ticks(f.Lasts, v.Rate)), spread), f.Key)
+	pts, dts := to90kHz(f.Shown, v.Rate), to90kHz(f.Decoded, v.Rate)
+	m.beginFrame(f.Key, duration(dts)-muxDelay)
+	m.pes = appendAnnexB(appendPESHeader(m.pes[:0], 0xe0, 0, pts, dts), f)
+	m.buf = v.appendPES(m.buf, m.pes, nil, startFlags{pcr: true, key: f.Key})
+	m.finishFrame(duration(dts)-muxDelay, min(duration(to90kHz(f.Lasts, v.Rate)), maxFrameSpread), f.Key)
 }
 
 // maybeAlone makes a burst of sound alone: where there are no pictures, and when none has come for long. The first track has
 // the others go with it, which wait for longer: it may be silent.
-func (m *muxer) maybeAlone(a *audio) {
-	from, to := a.gathered()
+func (m *muxer) maybeFlushAudio(a *audioStream) {
+	from, to := a.pendingSpan()
 	wait := 100 * time.Millisecond
 	if m.video != nil {
-		wait = max(alone, 4*duration(ticks(m.video.FrameDuration(), m.video.Rate)))
+		wait = max(audioWaitTimeout, 4*duration(to90kHz(m.video.FrameDuration(), m.video.Rate)))
 	} else if a != m.audio[0] {
-		wait = alone
+		wait = audioWaitTimeout
 	}
 	if duration(to-from) < wait && a.pending < maxGathered {
 		return
 	}
-	at := max(duration(from)-lead, m.end)
-	m.begin(m.video == nil, at)
-	if m.video != nil || len(m.audio[0].chunks) == 0 { // nothing else has the clock
-		m.b = m.clock.tick(m.b)
+	at := max(duration(from)-muxDelay, m.end)
+	m.beginFrame(m.video == nil, at)
+	if m.video != nil || len(m.audio[0].runs) == 0 { // nothing else has the clock
+		m.buf = m.pcr.appendPCRPacket(m.buf)
 	}
-	m.finish(at, duration(min(max(to-from, 1), maxAudioBurst)), m.video == nil)
+	m.finishFrame(at, duration(min(max(to-from, 1), maxAudioBurst)), m.video == nil)
 }
 
 // begin begins a picture, or sound alone, with tables if it is time. A key frame begins a burst.
-func (m *muxer) begin(key bool, at time.Duration) {
+func (m *muxer) beginFrame(key bool, at time.Duration) {
 	if key {
-		m.show()
+		m.publish()
 	}
-	m.from, m.before = len(m.b), *m.clock
-	if !key && at-m.tabled < tablesEvery {
+	m.frameStart, m.pcrBefore = len(m.buf), *m.pcr
+	if !key && at-m.lastPSI < psiInterval {
 		return
 	}
-	m.tabled = at
-	m.b = m.programs.table(m.b, 0, 1, []byte{0, 1, 0xe0 | programPID>>8, programPID & 0xff})
-	m.b = m.program.table(m.b, 2, 1, m.about)
+	m.lastPSI = at
+	m.buf = m.pat.appendSection(m.buf, 0, 1, []byte{0, 1, 0xe0 | pmtPID>>8, pmtPID & 0xff})
+	m.buf = m.pmt.appendSection(m.buf, 2, 1, m.pmtBody)
 }
 
 // finish adds the sound, and says when each packet leaves. The clock never goes back.
-func (m *muxer) finish(at, lasts time.Duration, key bool) {
+func (m *muxer) finishFrame(at, length time.Duration, key bool) {
 	for i, a := range m.audio {
-		m.b = a.take(m.b, m.video == nil && i == 0)
+		m.buf = a.appendPending(m.buf, m.video == nil && i == 0)
 	}
-	if at = max(at, m.end); m.from == 0 {
+	if at = max(at, m.end); m.frameStart == 0 {
 		m.at, m.key = at, key
 	}
-	m.weave(int((lasts - 1) / clockEvery))
-	packets := m.b[m.from:]
-	n := len(packets) / size
+	m.insertPCRs(int((length - 1) / pcrInterval))
+	packets := m.buf[m.frameStart:]
+	n := len(packets) / packetSize
 	for i := range n {
-		Restamp(packets[i*size:][:size], at+lasts*time.Duration(i)/time.Duration(n))
+		Restamp(packets[i*packetSize:][:packetSize], at+length*time.Duration(i)/time.Duration(n))
 	}
-	if m.end = at + lasts; m.end-m.at >= m.p.Gather || len(m.b) >= maxGathered {
-		m.show()
+	if m.end = at + length; m.end-m.at >= m.p.Gather || len(m.buf) >= maxGathered {
+		m.publish()
 	}
 }
 
 // show makes a burst of what has gathered.
-func (m *muxer) show() {
-	if len(m.b) == 0 {
+func (m *muxer) publish() {
+	if len(m.buf) == 0 {
 		return
 	}
-	b, begins := m.p.burst(slices.Clone(m.b), m.at, m.end-m.at), (*Burst)(nil)
+	b, begins := m.p.newBurst(slices.Clone(m.buf), m.at, m.end-m.at), (*Burst)(nil)
 	if m.key {
 		begins = b
 	}
-	m.p.show(b, begins)
-	m.b = m.b[:0]
+	m.p.publish(b, begins)
+	m.buf = m.buf[:0]
 }
 
 // weave puts more clock references between the packets of a picture.
-func (m *muxer) weave(more int) {
+func (m *muxer) insertPCRs(more int) {
 	if more <= 0 {
 		return
 	}
-	packets, count := slices.Clone(m.b[m.from:]), m.before
-	n := len(packets) / size
-	m.b = m.b[:m.from]
+	packets, count := slices.Clone(m.buf[m.frameStart:]), m.pcrBefore
+	n := len(packets) / packetSize
+	m.buf = m.buf[:m.frameStart]
 	for i := range n {
-		p := packets[i*size:][:size]
-		m.b = append(m.b, p...)
-		if pid := binary.BigEndian.Uint16(p[1:]) & 0x1fff; pid == m.clock.pid && p[3]&0x10 != 0 {
-			count.count = p[3]&15 + 1
+		p := packets[i*packetSize:][:packetSize]
+		m.buf = append(m.buf, p...)
+		if pid := binary.BigEndian.Uint16(p[1:]) & 0x1fff; pid == m.pcr.pid && p[3]&0x10 != 0 {
+			count.continuity = p[3]&15 + 1
 		}
 		for k := i * more / n; k < (i+1)*more/n; k++ {
-			m.b = count.tick(m.b)
+			m.buf = count.appendPCRPacket(m.buf)
 		}
 	}
 }

@@ -9,28 +9,28 @@ import (
 func (d *Demuxer) DemuxPackedAudio(b []byte, near int64) error {
 	b, at := codec.CutTimestampTags(b, near)
 	if d.tracks == nil {
-		v := voiceOf(b)
+		v := sniffAudio(b)
 		if v == nil {
 			return ErrNoSupportedTracks
 		}
-		d.tracks = []*track{d.trackOf(v, 0)}
+		d.tracks = []*demuxTrack{d.newCodecTrack(v, 0)}
 	}
 	t := d.tracks[0]
-	if at, ok := d.date(t, at); ok {
-		t.voice.frames(t, b, at, true, d.give)
+	if at, ok := d.unwrapPTS(t, at); ok {
+		t.format.packetize(t, b, at, true, d.emit)
 	}
-	return d.same(t)
+	return d.checkAudioFormat(t)
 }
 
 // voiceOf is the codec of sound that begins with a frame, nil if it is none.
-func voiceOf(b []byte) *voice {
+func sniffAudio(b []byte) *streamFormat {
 	switch {
 	case len(b) < 2:
 		return nil
 	case b[0] == 0x0b:
-		return ac3Sound
+		return ac3Format
 	case b[1]&0xf6 == 0xf0:
-		return aacSound
+		return adtsFormat
 	}
-	return mpegSound
+	return mpegAudioFormat
 }

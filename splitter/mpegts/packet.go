@@ -7,15 +7,15 @@ import (
 
 // size is the length of a packet, and payload what is left of it behind the shortest header.
 const (
-	size    = 188
-	header  = 4
-	payload = size - header
+	packetSize  = 188
+	headerSize  = 4
+	payloadSize = packetSize - headerSize
 )
 
 // Null is a packet that says nothing: it fills a constant rate.
-var Null = func() (p [size]byte) {
+var Null = func() (p [packetSize]byte) {
 	copy(p[:], []byte{0x47, 0x1f, 0xff, 0x10})
-	for i := header; i < size; i++ {
+	for i := headerSize; i < packetSize; i++ {
 		p[i] = 0xff
 	}
 	return p
@@ -24,7 +24,7 @@ var Null = func() (p [size]byte) {
 // Restamp gives a packet the time at which it leaves, if it has a clock reference, which is then what at says.
 func Restamp(packet []byte, at time.Duration) {
 	if hasPCR(packet) {
-		stamp(packet, at)
+		putPCR(packet, at)
 	}
 }
 
@@ -32,7 +32,7 @@ func Restamp(packet []byte, at time.Duration) {
 func hasPCR(p []byte) bool { return p[3]&0x20 != 0 && p[4] >= 7 && p[5]&0x10 != 0 }
 
 // stamp writes a clock reference: 33 bits of 90 kHz, and 9 bits of the 300 steps between two of them.
-func stamp(p []byte, at time.Duration) {
+func putPCR(p []byte, at time.Duration) {
 	steps := uint64(at/time.Second)*27_000_000 + uint64(at%time.Second)*27/1000
 	base := steps / 300 & (1<<33 - 1)
 	binary.BigEndian.PutUint32(p[6:], uint32(base>>1))
@@ -40,30 +40,30 @@ func stamp(p []byte, at time.Duration) {
 }
 
 // A channel is what packets of one kind of content share (§2.4.3.3).
-type channel struct {
-	pid   uint16
-	count byte // of the next packet with a payload
+type pidWriter struct {
+	pid        uint16
+	continuity byte // of the next packet with a payload
 }
 
 // A start is what the first packet of a unit says of it besides.
-type start struct {
-	clock bool // it has a clock reference, which is stamped later
-	key   bool // decoding may begin with it
+type startFlags struct {
+	pcr bool // it has a clock reference, which is stamped later
+	key bool // decoding may begin with it
 }
 
 // cut appends a unit in packets: what is in head, and data after that. The last packet is filled up.
-func (c *channel) cut(b, head, data []byte, s start) []byte {
+func (c *pidWriter) appendPES(b, head, data []byte, s startFlags) []byte {
 	first := byte(0x40)
 	for left := len(head) + len(data); left > 0; {
-		at, room := len(b), payload
-		b = append(b, 0x47, first|byte(c.pid>>8), byte(c.pid), 0x10|c.count)
-		c.count = (c.count + 1) & 15
-		if first != 0 && (s.clock || s.key) {
-			b = s.fields(b)
-			room = size - (len(b) - at)
+		at, room := len(b), payloadSize
+		b = append(b, 0x47, first|byte(c.pid>>8), byte(c.pid), 0x10|c.continuity)
+		c.continuity = (c.continuity + 1) & 15
+		if first != 0 && (s.pcr || s.key) {
+			b = s.appendAdaptationField(b)
+			room = packetSize - (len(b) - at)
 		}
 		if left < room {
-			b = pad(b, at, room-left)
+			b = appendStuffing(b, at, room-left)
 			room = left
 		}
 		n := min(room, len(head))
@@ -76,20 +76,20 @@ func (c *channel) cut(b, head, data []byte, s start) []byte {
 }
 
 // fields are the adaptation field that s needs.
-func (s start) fields(b []byte) []byte {
+func (s startFlags) appendAdaptationField(b []byte) []byte {
 	b[len(b)-1] |= 0x20
 	flags := byte(0)
 	if s.key {
 		flags = 0x40
 	}
-	if s.clock {
+	if s.pcr {
 		return append(b, 7, flags|0x10, 0, 0, 0, 0, 0, 0)
 	}
 	return append(b, 1, flags)
 }
 
 // pad fills a packet that begins at an offset with n bytes before its payload, which has not come yet.
-func pad(b []byte, at, n int) []byte {
+func appendStuffing(b []byte, at, n int) []byte {
 	if b[at+3]&0x20 == 0 {
 		b[at+3] |= 0x20
 		b = append(b, byte(n-1))
@@ -99,7 +99,7 @@ func pad(b []byte, at, n int) []byte {
 		b = append(b, 0)
 		n--
 	} else {
-		b[at+header] += byte(n)
+		b[at+headerSize] += byte(n)
 	}
 	for range n {
 		b = append(b, 0xff)
@@ -108,9 +108,9 @@ func pad(b []byte, at, n int) []byte {
 }
 
 // tick appends a packet that has nothing but a clock reference.
-func (c *channel) tick(b []byte) []byte {
-	b = append(b, 0x47, byte(c.pid>>8), byte(c.pid), 0x20|(c.count-1)&15, size-header-1, 0x10)
-	for range size - header - 2 {
+func (c *pidWriter) appendPCRPacket(b []byte) []byte {
+	b = append(b, 0x47, byte(c.pid>>8), byte(c.pid), 0x20|(c.continuity-1)&15, packetSize-headerSize-1, 0x10)
+	for range packetSize - headerSize - 2 {
 		b = append(b, 0xff)
 	}
 	return b
@@ -118,44 +118,44 @@ func (c *channel) tick(b []byte) []byte {
 
 // unit appends the header of a unit of pictures or sound with its times, in ticks of 90 kHz (§2.4.3.6). n is the length of
 // what follows, 0 for pictures, which may be longer than can be said.
-func unit(b []byte, id byte, n int, shown, decoded int64) []byte {
+func appendPESHeader(b []byte, id byte, n int, pts, dts int64) []byte {
 	kinds, length := byte(0x80), 5
-	if decoded != shown {
+	if dts != pts {
 		kinds, length = 0xc0, 10
 	}
 	if n > 0 {
 		n += 3 + length
 	}
 	b = append(b, 0, 0, 1, id, byte(n>>8), byte(n), 0x84, kinds, byte(length))
-	b = when(b, kinds>>2, shown)
-	if decoded != shown {
-		b = when(b, 0x10, decoded)
+	b = appendTimestamp(b, kinds>>2, pts)
+	if dts != pts {
+		b = appendTimestamp(b, 0x10, dts)
 	}
 	return b
 }
 
-func when(b []byte, mark byte, at int64) []byte {
+func appendTimestamp(b []byte, mark byte, at int64) []byte {
 	return append(b, mark|byte(at>>29)&0x0e|1, byte(at>>22), byte(at>>14)|1, byte(at>>7), byte(at<<1)|1)
 }
 
 // table appends a packet with a table (§2.4.4).
-func (c *channel) table(b []byte, id byte, number uint16, body []byte) []byte {
+func (c *pidWriter) appendSection(b []byte, id byte, number uint16, body []byte) []byte {
 	t := binary.BigEndian.AppendUint16([]byte{0, id}, 0xb000|uint16(5+len(body)+4))
 	t = append(binary.BigEndian.AppendUint16(t, number), 0xc1, 0, 0)
 	t = append(t, body...)
-	t = binary.BigEndian.AppendUint32(t, checksum(t[1:]))
+	t = binary.BigEndian.AppendUint32(t, crc32MPEG(t[1:]))
 	at := len(b)
-	b = append(b, 0x47, 0x40|byte(c.pid>>8), byte(c.pid), 0x10|c.count)
-	c.count = (c.count + 1) & 15
+	b = append(b, 0x47, 0x40|byte(c.pid>>8), byte(c.pid), 0x10|c.continuity)
+	c.continuity = (c.continuity + 1) & 15
 	b = append(b, t...)
-	for len(b) < at+size {
+	for len(b) < at+packetSize {
 		b = append(b, 0xff)
 	}
 	return b
 }
 
 // checksum is that of tables (annex A).
-func checksum(b []byte) uint32 {
+func crc32MPEG(b []byte) uint32 {
 	sum := ^uint32(0)
 	for _, x := range b {
 		sum ^= uint32(x) << 24

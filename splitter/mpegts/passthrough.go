@@ -9,17 +9,17 @@ import (
 )
 
 // verbatim passes on a transport stream as it came.
-type verbatim struct {
-	p     *Packager
-	track int
-	line  frames.Timeline // of when packets were sent
+type passthrough struct {
+	p        *Packager
+	track    int
+	timeline frames.Timeline // of when packets were sent
 
-	b        []byte
-	from, to int64  // when the first and the last packet of b were sent
-	tables   *Burst // that begins with the newest tables; nil: there are none, or b does
-	begins   bool   // b begins with tables
-	key      bool   // b has a key frame
-	keyed    int64  // when there was one last
+	buf           []byte
+	from, to      int64  // when the first and the last packet of b were sent
+	lastPAT       *Burst // that begins with the newest tables; nil: there are none, or b does
+	startsWithPAT bool   // b begins with tables
+	key           bool   // b has a key frame
+	lastKey       int64  // when there was one last
 }
 
 const (
@@ -27,64 +27,64 @@ const (
 	maxBurst = 64 << 10
 	// keyless is how long a stream is without a key frame of which tables alone are a beginning: many never say where decoding
 	// may begin, and some have no pictures.
-	keyless = 3 * 90000
+	keylessTimeout = 3 * 90000
 )
 
-func (v *verbatim) take(pkt []byte, track int) {
+func (v *passthrough) consume(pkt []byte, track int) {
 	if track != v.track {
 		return
 	}
-	at, _ := v.line.Advance(rtp.Timestamp(pkt), 90000, 0)
-	if v.keyed == 0 {
-		v.keyed = at
+	at, _ := v.timeline.Advance(rtp.Timestamp(pkt), 90000, 0)
+	if v.lastKey == 0 {
+		v.lastKey = at
 	}
 	p := rtp.Payload(pkt)
-	p = p[:len(p)/size*size]
-	for len(p) >= size && rtp.MP2T.HasPAT(p) {
+	p = p[:len(p)/packetSize*packetSize]
+	for len(p) >= packetSize && rtp.MP2T.HasPAT(p) {
 		n := 0
-		for !rtp.MP2T.HasPAT(p[n:][:size]) {
-			n += size
+		for !rtp.MP2T.HasPAT(p[n:][:packetSize]) {
+			n += packetSize
 		}
 		v.add(p[:n], at)
 		v.flush()
-		v.begins = true
-		v.add(p[n:][:size], at)
-		p = p[n+size:]
+		v.startsWithPAT = true
+		v.add(p[n:][:packetSize], at)
+		p = p[n+packetSize:]
 	}
 	v.add(p, at)
-	if len(v.b) > maxBurst {
+	if len(v.buf) > maxBurst {
 		v.flush()
 	}
 }
 
-func (v *verbatim) add(p []byte, at int64) {
+func (v *passthrough) add(p []byte, at int64) {
 	if len(p) == 0 {
 		return
 	}
-	if len(v.b) == 0 {
+	if len(v.buf) == 0 {
 		v.from = at
 	}
-	v.b, v.to = append(v.b, p...), at
+	v.buf, v.to = append(v.buf, p...), at
 	if rtp.MP2T.IsKey(p) {
-		v.key, v.keyed = true, at
+		v.key, v.lastKey = true, at
 	}
 }
 
 // flush shows what has gathered. A key frame that begins in it makes the newest tables a place to begin.
-func (v *verbatim) flush() {
-	if len(v.b) == 0 {
+func (v *passthrough) flush() {
+	if len(v.buf) == 0 {
 		return
 	}
-	b := v.p.burst(append([]byte(nil), v.b...), duration(v.from), max(duration(v.to-v.from), time.Millisecond))
-	if v.begins {
-		v.tables = b
-	} else if v.tables != nil && b.offset-v.tables.offset > backlog.MaxGOPBytes {
-		v.tables = nil // it keeps all later bursts alive
+	b := v.p.newBurst(append([]byte(nil), v.buf...), duration(v.from), max(duration(v.to-v.from), time.Millisecond))
+	if v.startsWithPAT {
+		v.lastPAT = b
+	} else if v.lastPAT != nil && b.offset-v.lastPAT.offset > backlog.MaxGOPBytes {
+		v.lastPAT = nil // it keeps all later bursts alive
 	}
 	begins := (*Burst)(nil)
-	if v.key || v.begins && v.to-v.keyed > keyless {
-		begins = v.tables
+	if v.key || v.startsWithPAT && v.to-v.lastKey > keylessTimeout {
+		begins = v.lastPAT
 	}
-	v.p.show(b, begins)
-	v.b, v.begins, v.key = v.b[:0], false, false
+	v.p.publish(b, begins)
+	v.buf, v.startsWithPAT, v.key = v.buf[:0], false, false
 }

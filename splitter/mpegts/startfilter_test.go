@@ -22,10 +22,10 @@ func clipFile(t *testing.T) []byte {
 }
 
 // enters is what passes an entrance, in pieces as datagrams have them.
-func enters(t *testing.T, e *StartFilter, stream []byte) (passes []byte) {
+func filterAll(t *testing.T, e *StartFilter, stream []byte) (passes []byte) {
 	t.Helper()
 	now := time.Now()
-	for b := range slices.Chunk(stream, 7*size) {
+	for b := range slices.Chunk(stream, 7*packetSize) {
 		out, err := e.Filter(b, now)
 		proxytest.Must(t, err)
 		passes = append(passes, out...)
@@ -36,23 +36,23 @@ func enters(t *testing.T, e *StartFilter, stream []byte) (passes []byte) {
 func pidOf(p []byte) uint16 { return binary.BigEndian.Uint16(p[1:]) & 0x1fff }
 
 // keys counts the pictures, and the key frames that say that they are.
-func keys(stream []byte) (pictures, marked int) {
-	for p := range slices.Chunk(stream, size) {
+func countFrames(stream []byte) (videoFrames, marked int) {
+	for p := range slices.Chunk(stream, packetSize) {
 		if data := payloadOf(p); p[1]&0x40 != 0 && len(data) > 3 && data[3]>>4 == 0xe && bytes.HasPrefix(data, startCode) {
-			if pictures++; rtp.MP2T.IsKey(p) {
+			if videoFrames++; rtp.MP2T.IsKey(p) {
 				marked++
 			}
 		}
 	}
-	return pictures, marked
+	return videoFrames, marked
 }
 
 // Wherever somebody comes to a stream, its tables come first with a key frame behind them: also where the stream does not say
 // which pictures are such.
-func TestEntrance(t *testing.T) {
+func TestStartFilter(t *testing.T) {
 	clip := clipFile(t)
 	silent := bytes.Clone(clip)
-	for p := range slices.Chunk(silent, size) {
+	for p := range slices.Chunk(silent, packetSize) {
 		if p[3]&0x20 != 0 && p[4] > 0 {
 			p[5] &^= 0x40
 		}
@@ -60,19 +60,19 @@ func TestEntrance(t *testing.T) {
 	f := func(name string, stream []byte) {
 		t.Helper()
 		for _, from := range []int{0, 30, 1000} { // packets
-			passes := enters(t, &StartFilter{}, stream[from*size:])
+			passes := filterAll(t, &StartFilter{}, stream[from*packetSize:])
 			begins := 0
-			for begins < len(passes) && pidOf(passes[begins:]) != programsPID {
-				begins += size
+			for begins < len(passes) && pidOf(passes[begins:]) != patPID {
+				begins += packetSize
 			}
 			var first []byte
-			for p := range slices.Chunk(passes[begins:], size) {
+			for p := range slices.Chunk(passes[begins:], packetSize) {
 				if data := payloadOf(p); p[1]&0x40 != 0 && len(data) > 3 && data[3]>>4 == 0xe && bytes.HasPrefix(data, startCode) {
 					first = p
 					break
 				}
 			}
-			if first == nil || !hasSets(payloadOf(first)) {
+			if first == nil || !hasParameterSets(payloadOf(first)) {
 				t.Errorf("%s from packet %d: tables after %d of %d bytes, and no key frame behind them", name, from, begins, len(passes))
 			}
 		}
@@ -80,117 +80,117 @@ func TestEntrance(t *testing.T) {
 	f("a stream", clip)
 	f("one that does not say where to begin", silent)
 
-	pictures, want := keys(clip)
+	videoFrames, want := countFrames(clip)
 	var e StartFilter
-	for p := range slices.Chunk(silent, size) {
+	for p := range slices.Chunk(silent, packetSize) {
 		e.MarkRandomAccess(p)
 	}
-	if all, marked := keys(silent); all != pictures || marked != want || want < 8 {
-		t.Errorf("%d of %d pictures are marked as key frames, want %d of %d", marked, all, want, pictures)
+	if all, marked := countFrames(silent); all != videoFrames || marked != want || want < 8 {
+		t.Errorf("%d of %d pictures are marked as key frames, want %d of %d", marked, all, want, videoFrames)
 	}
 }
 
 // A stream without pictures begins at its tables, and one that has no tables passes as it is.
-func TestEntranceWithoutPictures(t *testing.T) {
-	var c, list, program channel
-	list.pid, program.pid, c.pid = programsPID, programPID, firstPID
-	sound := c.cut(nil, unit(nil, 0xc0, 100, 0, 0), make([]byte, 100), start{})
-	if got := enters(t, &StartFilter{}, sound); !bytes.Equal(got, sound) {
-		t.Errorf("%d bytes pass of %d", len(got), len(sound))
+func TestStartFilterWithoutVideo(t *testing.T) {
+	var c, list, program pidWriter
+	list.pid, program.pid, c.pid = patPID, pmtPID, firstPID
+	audio := c.appendPES(nil, appendPESHeader(nil, 0xc0, 100, 0, 0), make([]byte, 100), startFlags{})
+	if got := filterAll(t, &StartFilter{}, audio); !bytes.Equal(got, audio) {
+		t.Errorf("%d bytes pass of %d", len(got), len(audio))
 	}
-	about := append([]byte{0xe0 | firstPID>>8, firstPID & 0xff, 0xf0, 0}, declare(nil, firstPID, kind{0x0f, nil})...)
-	stream := program.table(list.table(nil, 0, 1, []byte{0, 1, 0xe0 | programPID>>8, programPID & 0xff}), 2, 1, about)
-	stream = append(stream, sound...)
-	if got := enters(t, &StartFilter{}, stream); !bytes.Equal(got, stream) {
+	info := append([]byte{0xe0 | firstPID>>8, firstPID & 0xff, 0xf0, 0}, appendPMTEntry(nil, firstPID, streamType{0x0f, nil})...)
+	stream := program.appendSection(list.appendSection(nil, 0, 1, []byte{0, 1, 0xe0 | pmtPID>>8, pmtPID & 0xff}), 2, 1, info)
+	stream = append(stream, audio...)
+	if got := filterAll(t, &StartFilter{}, stream); !bytes.Equal(got, stream) {
 		t.Errorf("with tables %d bytes pass of %d", len(got), len(stream))
 	}
 }
 
 // twins are two programmes in one stream, which have the same pictures and sound.
-func twins(t *testing.T) (stream []byte) {
+func twoPrograms(t *testing.T) (stream []byte) {
 	t.Helper()
 	const away = 0x200 // of the second one's numbers from the first one's
 	clip := clipFile(t)
-	var known tables
-	for p := range slices.Chunk(clip[:100*size], size) {
-		known.take(pidOf(p), p[1]&0x40 != 0, payloadOf(p))
+	var known psiParser
+	for p := range slices.Chunk(clip[:100*packetSize], packetSize) {
+		known.consume(pidOf(p), p[1]&0x40 != 0, payloadOf(p))
 	}
-	first := known.order[0]
-	about := binary.BigEndian.AppendUint16(nil, 0xe000|known.clocks[first]+away)
-	about = append(about, 0xf0, 0)
+	first := known.pmtPIDs[0]
+	info := binary.BigEndian.AppendUint16(nil, 0xe000|known.pcrPIDs[first]+away)
+	info = append(info, 0xf0, 0)
 	for _, x := range known.programs[first] {
-		about = declare(about, x.pid+away, kind{x.is, x.about})
+		info = appendPMTEntry(info, x.pid+away, streamType{x.streamType, x.descriptors})
 	}
-	list, program := channel{pid: programsPID}, channel{pid: first + away}
+	list, program := pidWriter{pid: patPID}, pidWriter{pid: first + away}
 	both := []byte{0, 1, 0xe0 | byte(first>>8), byte(first), 0, 2, 0xe0 | byte((first+away)>>8), byte(first + away)}
-	for p := range slices.Chunk(clip, size) {
+	for p := range slices.Chunk(clip, packetSize) {
 		switch pid := pidOf(p); {
-		case pid == programsPID:
-			stream = list.table(stream, 0, 1, both)
+		case pid == patPID:
+			stream = list.appendSection(stream, 0, 1, both)
 		case pid == first:
-			stream = program.table(append(stream, p...), 2, 2, about)
-		case pid < firstOwn:
+			stream = program.appendSection(append(stream, p...), 2, 2, info)
+		case pid < firstProgramPID:
 			stream = append(stream, p...)
 		default:
 			stream = append(append(stream, p...), p...)
-			binary.BigEndian.PutUint16(stream[len(stream)-size+1:], binary.BigEndian.Uint16(p[1:])+away)
+			binary.BigEndian.PutUint16(stream[len(stream)-packetSize+1:], binary.BigEndian.Uint16(p[1:])+away)
 		}
 	}
 	return stream
 }
 
 // One programme of several passes alone, and plays. One that is not there is refused with those that are.
-func TestProgram(t *testing.T) {
-	stream := twins(t)
+func TestProgramSelection(t *testing.T) {
+	stream := twoPrograms(t)
 	for n := range 2 {
-		passes := enters(t, &StartFilter{Program: n + 1}, stream)
+		passes := filterAll(t, &StartFilter{Program: n + 1}, stream)
 		channels := map[uint16]bool{}
-		for p := range slices.Chunk(passes, size) {
-			if pid := pidOf(p); pid >= firstOwn {
+		for p := range slices.Chunk(passes, packetSize) {
+			if pid := pidOf(p); pid >= firstProgramPID {
 				channels[pid] = true
 			}
 		}
 		r := &cliptest.Recorder{}
 		proxytest.Must(t, NewDemuxer(r).Demux(passes))
-		if pictures, _ := keys(passes); len(channels) != 3 || len(r.Media) != 2 || pictures < 190 || len(r.Packets) < 500 {
-			t.Errorf("programme %d has %d pictures on %d channels, and becomes %d packets of %d tracks", n+1, pictures, len(channels), len(r.Packets), len(r.Media))
+		if videoFrames, _ := countFrames(passes); len(channels) != 3 || len(r.Media) != 2 || videoFrames < 190 || len(r.Packets) < 500 {
+			t.Errorf("programme %d has %d pictures on %d channels, and becomes %d packets of %d tracks", n+1, videoFrames, len(channels), len(r.Packets), len(r.Media))
 		}
 	}
 	e := StartFilter{Program: 5}
-	if _, err := e.Filter(stream[:20*size], time.Now()); err == nil || !strings.Contains(err.Error(), "no programme 5: it has [1 2]") {
+	if _, err := e.Filter(stream[:20*packetSize], time.Now()); err == nil || !strings.Contains(err.Error(), "no programme 5: it has [1 2]") {
 		t.Errorf("%v", err)
 	}
-	e, list := StartFilter{Program: 1}, channel{pid: programsPID}
+	e, list := StartFilter{Program: 1}, pidWriter{pid: patPID}
 	for _, number := range []byte{1, 3} { // at the same place
-		_, err := e.Filter(list.table(nil, 0, 1, []byte{0, number, 0xe0 | programPID>>8, programPID & 0xff}), time.Now())
+		_, err := e.Filter(list.appendSection(nil, 0, 1, []byte{0, number, 0xe0 | pmtPID>>8, pmtPID & 0xff}), time.Now())
 		if (err == nil) != (number == 1) {
 			t.Errorf("with programme %d alone: %v", number, err)
 		}
 	}
 	// What has come together with the table that has it no more is taken, too.
-	if out, err := e.Filter(list.table(nil, 0, 1, []byte{0, 3, 0xe0 | programPID>>8, programPID & 0xff}), time.Now()); err != nil || len(out) > 0 {
+	if out, err := e.Filter(list.appendSection(nil, 0, 1, []byte{0, 3, 0xe0 | pmtPID>>8, pmtPID & 0xff}), time.Now()); err != nil || len(out) > 0 {
 		t.Errorf("%d bytes pass of a programme that has gone, %v", len(out), err)
 	}
 }
 
 // Tables may say anything, and another time something else.
-func FuzzEntrance(f *testing.F) {
-	one, other := []byte{0, 1, 0xe0 | programPID>>8, programPID & 0xff}, []byte{0, 3, 0xe0 | programPID>>8, programPID & 0xff}
-	about := append([]byte{0xe0 | firstPID>>8, firstPID & 0xff, 0xf0, 0}, declare(nil, firstPID, kind{0x1b, nil})...)
-	f.Add(one, about, other, 1)
-	f.Add(other, about, one, 0)
-	f.Fuzz(func(t *testing.T, before, about, after []byte, program int) {
+func FuzzStartFilter(f *testing.F) {
+	one, other := []byte{0, 1, 0xe0 | pmtPID>>8, pmtPID & 0xff}, []byte{0, 3, 0xe0 | pmtPID>>8, pmtPID & 0xff}
+	info := append([]byte{0xe0 | firstPID>>8, firstPID & 0xff, 0xf0, 0}, appendPMTEntry(nil, firstPID, streamType{0x1b, nil})...)
+	f.Add(one, info, other, 1)
+	f.Add(other, info, one, 0)
+	f.Fuzz(func(t *testing.T, before, info, after []byte, program int) {
 		const most = 150 // bytes, which fit a packet
-		if len(before) > most || len(about) > most || len(after) > most {
+		if len(before) > most || len(info) > most || len(after) > most {
 			return
 		}
-		list, programme, picture := channel{pid: programsPID}, channel{pid: programPID}, channel{pid: firstPID}
-		stream := programme.table(list.table(nil, 0, 1, before), 2, 1, about)
-		stream = picture.cut(stream, unit(nil, 0xe0, 100, 0, 0), []byte("\x00\x00\x01\x67"), start{})
-		stream = list.table(list.table(stream, 0, 1, after), 0, 1, after)
+		list, pmt, video := pidWriter{pid: patPID}, pidWriter{pid: pmtPID}, pidWriter{pid: firstPID}
+		stream := pmt.appendSection(list.appendSection(nil, 0, 1, before), 2, 1, info)
+		stream = video.appendPES(stream, appendPESHeader(nil, 0xe0, 100, 0, 0), []byte("\x00\x00\x01\x67"), startFlags{})
+		stream = list.appendSection(list.appendSection(stream, 0, 1, after), 0, 1, after)
 		e := StartFilter{Program: program}
-		for p := range slices.Chunk(append(stream, stream...), size) {
-			if out, _ := e.Filter(p, time.Now()); len(out)%size != 0 { //nolint:errcheck // there may be no such programme
+		for p := range slices.Chunk(append(stream, stream...), packetSize) {
+			if out, _ := e.Filter(p, time.Now()); len(out)%packetSize != 0 { //nolint:errcheck // there may be no such programme
 				t.Errorf("%d bytes are no whole packets", len(out))
 			}
 		}

@@ -4,5 +4,5 @@ package multicast
 
 import "net"
 
-// noBroadcast does nothing: what goes to everybody is only found by its address.
-func noBroadcast(*net.UDPConn) error { return nil }
+// disableBroadcast does nothing: what goes to everybody is only found by its address.
+func disableBroadcast(*net.UDPConn) error { return nil }

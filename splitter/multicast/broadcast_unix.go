@@ -9,7 +9,7 @@ import (
 )
 
 // noBroadcast has the kernel refuse what would go to everybody in a segment. Go allows it for each socket.
-func noBroadcast(c *net.UDPConn) error {
+func disableBroadcast(c *net.UDPConn) error {
 	raw, err := c.SyscallConn()
 	if err != nil {
 		return err

@@ -25,6 +25,6 @@ func (p *Push) Announced() netip.AddrPort { return p.SAPAddr() }
 // Announcement is the former name of SAPPacket.
 //
 // Deprecated: Use [SAPPacket].
-func Announcement(source netip.Addr, text string, over bool) []byte {
-	return SAPPacket(source, text, over)
+func Announcement(source netip.Addr, text string, deletion bool) []byte {
+	return SAPPacket(source, text, deletion)
 }

@@ -37,7 +37,7 @@ func ParseGroups(s string) (GroupRange, error) {
 }
 
 // Has reports whether a group is one of these.
-func (g GroupRange) Has(a netip.Addr) bool { return g.prefix.Contains(a) && !flooded(a) }
+func (g GroupRange) Has(a netip.Addr) bool { return g.prefix.Contains(a) && !isFlooded(a) }
 
 // size is how many addresses there are.
 func (g GroupRange) size() uint32 { return 1 << min(31, 32-g.prefix.Bits()) }
@@ -56,7 +56,7 @@ func (g GroupRange) Choose(name string, taken func(netip.Addr) bool) (netip.Addr
 	n := g.size()
 	first := h.Sum32() % n
 	for i := range min(n, maxTries) {
-		if a := g.at((first + i) % n); !flooded(a) && !taken(a) {
+		if a := g.at((first + i) % n); !isFlooded(a) && !taken(a) {
 			return a, true
 		}
 	}
@@ -68,7 +68,7 @@ const maxTries = 1 << 16
 
 // flooded reports whether a group has the hardware address of one in 224.0.0.0/24, which switches send to everybody:
 // that has the low 23 bits only (RFC 1112 §6.4, RFC 4541 §2.1.2).
-func flooded(a netip.Addr) bool {
+func isFlooded(a netip.Addr) bool {
 	b := a.As4()
 	return b[1]&0x7f == 0 && b[2] == 0
 }

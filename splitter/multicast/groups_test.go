@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func groups(t *testing.T, s string) GroupRange {
+func mustParseGroups(t *testing.T, s string) GroupRange {
 	t.Helper()
 	g, err := ParseGroups(s)
 	if err != nil {
@@ -16,8 +16,8 @@ func groups(t *testing.T, s string) GroupRange {
 }
 
 // No two names share a group, none of these is sent to everybody by switches, and a name gets the same one again.
-func TestGroupsAreApart(t *testing.T) {
-	g := groups(t, "239.128.0.0/22")
+func TestGroupsAreDistinct(t *testing.T) {
+	g := mustParseGroups(t, "239.128.0.0/22")
 	has := map[netip.Addr]string{}
 	taken := func(a netip.Addr) bool { return has[a] != "" }
 	for i := range 3 * 256 {
@@ -30,7 +30,7 @@ func TestGroupsAreApart(t *testing.T) {
 			t.Fatalf("%s gets %v, which %q has", name, a, has[a])
 		case free && a != again:
 			t.Errorf("%s gets %v, and alone %v", name, a, again)
-		case !g.prefix.Contains(a) || flooded(a):
+		case !g.prefix.Contains(a) || isFlooded(a):
 			t.Errorf("%s gets %v", name, a)
 		case Port(a)%2 != 0 || Port(a) < 1024 || Port(a)+blockPorts > 32768:
 			t.Errorf("%v has port %d", a, Port(a))

@@ -19,7 +19,7 @@ func (w SocketConfig) Listen(group netip.Addr, port int) (*Listener, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := onlyJoined(c); err != nil {
+	if err := restrictToJoined(c); err != nil {
 		c.Close()
 		return nil, err
 	}
@@ -27,7 +27,7 @@ func (w SocketConfig) Listen(group netip.Addr, port int) (*Listener, error) {
 }
 
 // Run calls heard for each datagram until the Ear is closed. pkt is used until it returns.
-func (e *Listener) Run(heard func(from netip.AddrPort, pkt []byte)) {
+func (e *Listener) Run(handle func(from netip.AddrPort, pkt []byte)) {
 	b := make([]byte, 1500)
 	for {
 		n, from, err := e.c.ReadFromUDPAddrPort(b)
@@ -35,7 +35,7 @@ func (e *Listener) Run(heard func(from netip.AddrPort, pkt []byte)) {
 		case errors.Is(err, net.ErrClosed):
 			return
 		case err == nil:
-			heard(netip.AddrPortFrom(from.Addr().Unmap(), from.Port()), b[:n])
+			handle(netip.AddrPortFrom(from.Addr().Unmap(), from.Port()), b[:n])
 		}
 	}
 }

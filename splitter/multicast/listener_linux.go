@@ -7,7 +7,7 @@ import (
 )
 
 // onlyJoined keeps groups away that other sockets of the machine have joined: Linux would give them to all on the port.
-func onlyJoined(c *net.UDPConn) error {
+func restrictToJoined(c *net.UDPConn) error {
 	raw, err := c.SyscallConn()
 	if err != nil {
 		return err

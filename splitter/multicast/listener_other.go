@@ -4,5 +4,5 @@ package multicast
 
 import "net"
 
-// onlyJoined does nothing: a socket hears the groups that it has joined.
-func onlyJoined(*net.UDPConn) error { return nil }
+// restrictToJoined does nothing: a socket hears the groups that it has joined.
+func restrictToJoined(*net.UDPConn) error { return nil }

@@ -59,7 +59,7 @@ func (w SocketConfig) Open(group netip.Addr) (*Sender, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !w.Broadcast && everybody(group) {
+	if !w.Broadcast && isLocalBroadcast(group) {
 		return nil, fmt.Errorf("%s is every machine of a segment: add #broadcast if that is meant", group)
 	}
 	source, err := w.source(dev, group)
@@ -85,7 +85,7 @@ func (w SocketConfig) Open(group netip.Addr) (*Sender, error) {
 		err = s.out.SetMulticastLoopback(false)
 	}
 	if err == nil && !w.Broadcast {
-		err = noBroadcast(c)
+		err = disableBroadcast(c)
 	}
 	if err != nil {
 		c.Close()
@@ -95,7 +95,7 @@ func (w SocketConfig) Open(group netip.Addr) (*Sender, error) {
 }
 
 // everybody reports whether an address is that of all machines of a segment that this one is in.
-func everybody(a netip.Addr) bool {
+func isLocalBroadcast(a netip.Addr) bool {
 	all, _ := net.InterfaceAddrs() // without them the kernel still refuses
 	return slices.ContainsFunc(all, func(own net.Addr) bool {
 		p, err := netip.ParsePrefix(own.String())
@@ -110,7 +110,7 @@ func everybody(a netip.Addr) bool {
 // source is the address that packets to a group come from.
 func (w SocketConfig) source(dev *net.Interface, group netip.Addr) (netip.Addr, error) {
 	if dev == nil {
-		c, err := net.DialUDP("udp4", nil, &net.UDPAddr{IP: group.AsSlice(), Port: announcePort}) // sends nothing
+		c, err := net.DialUDP("udp4", nil, &net.UDPAddr{IP: group.AsSlice(), Port: sapPort}) // sends nothing
 		if err != nil {
 			return netip.Addr{}, fmt.Errorf("no route leads to %s: add one, or name an interface: %w", group, err)
 		}

@@ -16,14 +16,14 @@ import (
 )
 
 // A film gives a packager a picture of some size every 40 ms.
-type film struct {
+type videoSource struct {
 	pkt  [][]byte
 	seq  uint16
 	size int
 }
 
 // shoot makes the next picture.
-func (f *film) shoot() {
+func (f *videoSource) addFrame() {
 	for left := f.size; left > 0; left -= 1200 {
 		f.seq++
 		p := make([]byte, 12+min(left, 1200))
@@ -37,7 +37,7 @@ func (f *film) shoot() {
 	}
 }
 
-func (f *film) Packet() ([]byte, int) {
+func (f *videoSource) Packet() ([]byte, int) {
 	if len(f.pkt) == 0 {
 		return nil, 0
 	}
@@ -46,33 +46,33 @@ func (f *film) Packet() ([]byte, int) {
 	return p, 0
 }
 
-func (f *film) Align(ts uint32, _, _ int) uint32 { return ts }
+func (f *videoSource) Align(ts uint32, _, _ int) uint32 { return ts }
 
-const filmSDP = "v=0\r\nm=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\na=fmtp:96 packetization-mode=1; sprop-parameter-sets=Z0LAKNkAeAIn5YQAAAMABAAAAwDwPGDJIA==,aMuDyyA=\r\n"
+const videoSDP = "v=0\r\nm=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\na=fmtp:96 packetization-mode=1; sprop-parameter-sets=Z0LAKNkAeAIn5YQAAAMABAAAAwDwPGDJIA==,aMuDyyA=\r\n"
 
 // A gram is a datagram that left.
-type gram struct {
-	at     time.Time
-	clocks []time.Duration // in it
-	b      []byte
+type sentDatagram struct {
+	at   time.Time
+	pcrs []time.Duration // in it
+	b    []byte
 }
 
 // paced is what leaves in some seconds of a film that pauses for three of them.
-func paced(t *testing.T, p *Pacer, seconds int) (all []gram) {
+func runPacer(t *testing.T, p *Pacer, seconds int) (all []sentDatagram) {
 	t.Helper()
-	about, err := sdp.Parse([]byte(filmSDP))
+	session, err := sdp.Parse([]byte(videoSDP))
 	proxytest.Must(t, err)
-	f := &film{}
-	made, err := mpegts.New(f, about.Media)
+	f := &videoSource{}
+	packager, err := mpegts.New(f, session.Media)
 	proxytest.Must(t, err)
 	p.Write = func(b []byte) {
-		g := gram{at: time.Now(), b: append([]byte(nil), b...)}
+		g := sentDatagram{at: time.Now(), b: append([]byte(nil), b...)}
 		if p.RTP {
-			b = b[rtpHeader:]
+			b = b[rtpHeaderLen:]
 		}
 		for ; len(b) > 0; b = b[packetSize:] {
 			if b[3]&0x20 != 0 && b[4] > 0 && b[5]&0x10 != 0 {
-				g.clocks = append(g.clocks, time.Duration(binary.BigEndian.Uint32(b[6:]))*time.Second/45000)
+				g.pcrs = append(g.pcrs, time.Duration(binary.BigEndian.Uint32(b[6:]))*time.Second/45000)
 			}
 		}
 		all = append(all, g)
@@ -81,34 +81,34 @@ func paced(t *testing.T, p *Pacer, seconds int) (all []gram) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		p.Run(ctx, made.Start(ctx))
+		p.Run(ctx, packager.Start(ctx))
 	}()
 	for i := range 25 * seconds {
 		if f.size = 5000; i%25 == 0 {
 			f.size = 40_000 // at 2 Mbit/s it takes as long as four pictures
 		}
 		if i < 50 || i >= 125 {
-			f.shoot()
-			made.Work(1 << 20)
+			f.addFrame()
+			packager.Work(1 << 20)
 		}
 		time.Sleep(40 * time.Millisecond)
 	}
 	cancel()
-	made.Close()
+	packager.Close()
 	<-done
 	return all
 }
 
 // Clock references say when they leave, before and after the source was away.
-func TestPacerKeepsTheClock(t *testing.T) {
+func TestPacerPCRMatchesSendTime(t *testing.T) {
 	f := func(p *Pacer) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			all := paced(t, p, 8)
+			all := runPacer(t, p, 8)
 			var zero time.Time
 			clocks := 0
 			for _, g := range all {
-				for _, c := range g.clocks {
+				for _, c := range g.pcrs {
 					clocks++
 					if zero.IsZero() {
 						zero = g.at.Add(-c)
@@ -130,12 +130,12 @@ func TestPacerKeepsTheClock(t *testing.T) {
 }
 
 // A constant rate is constant, also while the source is away.
-func TestPacerIsEven(t *testing.T) {
+func TestPacerConstantRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		all := paced(t, &Pacer{Rate: 4_000_000}, 8)
-		every := time.Duration(perGram * packetSize * 8 * 250)
+		all := runPacer(t, &Pacer{Rate: 4_000_000}, 8)
+		every := time.Duration(packetsPerDatagram * packetSize * 8 * 250)
 		for i, g := range all {
-			if i > 0 && g.at.Sub(all[i-1].at) != every || len(g.b) != perGram*packetSize {
+			if i > 0 && g.at.Sub(all[i-1].at) != every || len(g.b) != packetsPerDatagram*packetSize {
 				t.Fatalf("datagram %d of %d bytes leaves after %v, want %v", i, len(g.b), g.at.Sub(all[i-1].at), every)
 			}
 		}
@@ -148,13 +148,13 @@ func TestPacerIsEven(t *testing.T) {
 // Datagrams are numbered, and full but for the last before a pause.
 func TestPacerOverRTP(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		all := paced(t, &Pacer{RTP: true}, 2)
+		all := runPacer(t, &Pacer{RTP: true}, 2)
 		short := 0
 		for i, g := range all {
 			if !rtp.Valid(g.b) || g.b[1] != 33 || i > 0 && rtp.Seq(g.b) != rtp.Seq(all[i-1].b)+1 {
-				t.Fatalf("datagram %d: % x", i, g.b[:rtpHeader])
+				t.Fatalf("datagram %d: % x", i, g.b[:rtpHeaderLen])
 			}
-			if len(g.b) < rtpHeader+perGram*packetSize {
+			if len(g.b) < rtpHeaderLen+packetsPerDatagram*packetSize {
 				short++
 			}
 		}
@@ -165,24 +165,24 @@ func TestPacerOverRTP(t *testing.T) {
 }
 
 // A stream that needs more than its constant rate is not kept in memory for ever: the sender goes on at a newer picture.
-func TestPacerWithoutRoom(t *testing.T) {
+func TestPacerSkipsWhenRateIsTooLow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		about, err := sdp.Parse([]byte(filmSDP))
+		session, err := sdp.Parse([]byte(videoSDP))
 		proxytest.Must(t, err)
-		f := &film{size: 6000} // 1.2 Mbit/s
-		made, err := mpegts.New(f, about.Media)
+		f := &videoSource{size: 6000} // 1.2 Mbit/s
+		packager, err := mpegts.New(f, session.Media)
 		proxytest.Must(t, err)
 		ctx, cancel := context.WithCancel(t.Context())
-		p := &Pacer{Rate: 600_000, Skip: made.Skip, Write: func([]byte) {}}
+		p := &Pacer{Rate: 600_000, Skip: packager.Skip, Write: func([]byte) {}}
 		done := make(chan struct{})
-		go func() { defer close(done); p.Run(ctx, made.Start(ctx)) }()
+		go func() { defer close(done); p.Run(ctx, packager.Start(ctx)) }()
 		for range 25 * 60 {
-			f.shoot()
-			made.Work(1 << 20)
+			f.addFrame()
+			packager.Work(1 << 20)
 			time.Sleep(40 * time.Millisecond)
 		}
 		cancel()
-		made.Close()
+		packager.Close()
 		<-done
 		behind := 0
 		for b := p.burst; b.After() != nil; b = b.After() {
@@ -201,7 +201,7 @@ func TestPacerBoundsBurstDuration(t *testing.T) {
 		b.End()
 		start := time.Now()
 		(&Pacer{Write: func([]byte) {}}).Run(t.Context(), b)
-		if d := time.Since(start); d > maxSpread+slack {
+		if d := time.Since(start); d > maxSpread+jitterDelay {
 			t.Errorf("the burst took %v", d)
 		}
 	})

@@ -70,7 +70,7 @@ func parsePush(s string) (p Push, err error) {
 			return p, err
 		}
 	}
-	return p, p.check()
+	return p, p.validate()
 }
 
 // set takes an option.
@@ -105,7 +105,7 @@ func (p *Push) set(o string) (err error) {
 }
 
 // check reports what does not go together.
-func (p *Push) check() error {
+func (p *Push) validate() error {
 	a := p.To.Addr()
 	switch {
 	case p.Broadcast && a.IsMulticast():
@@ -116,7 +116,7 @@ func (p *Push) check() error {
 		return errors.New("goes to everybody in the segment: add #broadcast if that is meant")
 	}
 	switch {
-	case a.IsMulticast() && flooded(a):
+	case a.IsMulticast() && isFlooded(a):
 		return fmt.Errorf("switches send group %s to everybody, as they do 224.0.0.0/24", a)
 	case p.Plain && !p.RTP:
 		return errors.New("plain is for rtp://")

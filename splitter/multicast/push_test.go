@@ -37,10 +37,10 @@ func TestParsePushes(t *testing.T) {
 }
 
 // A segment's own address for everybody is only known from this machine's interfaces.
-func TestEverybody(t *testing.T) {
+func TestLocalBroadcast(t *testing.T) {
 	t.Parallel()
 	for addr, want := range map[string]bool{"127.255.255.255": true, "127.0.0.1": false, "239.1.1.1": false} {
-		if got := everybody(netip.MustParseAddr(addr)); got != want {
+		if got := isLocalBroadcast(netip.MustParseAddr(addr)); got != want {
 			t.Errorf("%s: %v, want %v", addr, got, want)
 		}
 	}

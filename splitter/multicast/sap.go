@@ -11,7 +11,7 @@ import (
 
 // Describe is what players read of a push. about is the description that viewers over RTSP get; it counts for plain RTP
 // only.
-func (p *Push) Describe(source netip.Addr, about *sdp.Session) string {
+func (p *Push) Describe(source netip.Addr, session *sdp.Session) string {
 	var b strings.Builder
 	id := p.id()
 	name := p.Name
@@ -35,7 +35,7 @@ func (p *Push) Describe(source netip.Addr, about *sdp.Session) string {
 	}
 	switch {
 	case p.Plain:
-		b.WriteString(about.MediaSections(int(p.To.Port())))
+		b.WriteString(session.MediaSections(int(p.To.Port())))
 	case p.RTP:
 		line("m=video %d RTP/AVP 33", p.To.Port())
 		line("a=rtpmap:33 MP2T/90000")
@@ -60,7 +60,7 @@ func printable(r rune) rune {
 }
 
 // announcePort is that of the protocol.
-const announcePort = 9875
+const sapPort = 9875
 
 // Announced is where players look for a push (RFC 2974 §3), by how far it goes. It is not valid for what goes to one
 // address.
@@ -75,15 +75,15 @@ func (p *Push) SAPAddr() netip.AddrPort {
 	case b[0] == 239:
 		to = netip.AddrFrom4([4]byte{239, 255, 255, 255})
 	}
-	return netip.AddrPortFrom(to, announcePort)
+	return netip.AddrPortFrom(to, sapPort)
 }
 
 // Announcement is a packet that announces a description (RFC 2974 §6), or takes that back.
-func SAPPacket(source netip.Addr, text string, over bool) []byte {
+func SAPPacket(source netip.Addr, text string, deletion bool) []byte {
 	h := fnv.New32a()
 	h.Write([]byte(text)) //nolint:errcheck // never fails
 	flags := byte(0x20)
-	if over {
+	if deletion {
 		flags = 0x24
 	}
 	a := source.As4()

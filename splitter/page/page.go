@@ -32,7 +32,7 @@ var (
 var PlayerParams = []string{"embed", "latency"}
 
 // A view is what templates are given.
-type view struct {
+type templateData struct {
 	Name    string
 	Streams []Stream
 	CSS     template.CSS
@@ -53,7 +53,7 @@ func hash(text string) string {
 
 // Player answers with a page that plays the stream of a path.
 func Player(w http.ResponseWriter, r *http.Request, path string) {
-	write(w, r, player, view{Name: strings.TrimPrefix(path, "/")})
+	write(w, r, player, templateData{Name: strings.TrimPrefix(path, "/")})
 }
 
 // A Stream is one of List's.
@@ -67,10 +67,10 @@ func (s Stream) Link() string { return (&url.URL{Path: "." + s.Path + "/"}).Stri
 
 // List answers with links to streams.
 func List(w http.ResponseWriter, r *http.Request, streams []Stream) {
-	write(w, r, list, view{Streams: streams})
+	write(w, r, list, templateData{Streams: streams})
 }
 
-func write(w http.ResponseWriter, r *http.Request, t *template.Template, v view) {
+func write(w http.ResponseWriter, r *http.Request, t *template.Template, v templateData) {
 	v.CSS, v.JS = template.CSS(css), template.JS(playerJS)
 	var b bytes.Buffer
 	if err := t.Execute(&b, v); err != nil {

@@ -35,7 +35,7 @@ type Source interface {
 // A Format is a kind of endless file.
 type Format struct {
 	Type  string // media type
-	voice frames.AudioCodec
+	codec frames.AudioCodec
 }
 
 // Formats are by what the name of a file ends with.
@@ -50,11 +50,11 @@ var ErrTracks = errors.New("no such sound")
 const (
 	// pieceLasts is how long a piece is. Each is a write for each viewer, and few writes cost less. Players hold more than that, since
 	// they begin with the burst.
-	pieceLasts = 4 * time.Second
+	chunkDuration = 4 * time.Second
 	// burst is how much sound a new viewer gets at once. Players go on for that long when the source is away.
-	burst = 8 * time.Second
+	burstDuration = 8 * time.Second
 	// maxBehind is by how much a viewer may be late who takes less than there is.
-	maxBehind = 3 * burst
+	maxLag = 3 * burstDuration
 )
 
 // The same bounds in bytes. They apply above 1 Mbit/s, which no valid stereo stream reaches.
@@ -66,16 +66,16 @@ const (
 
 // A Packager makes the pieces of one flow. New, Work and Close are for one goroutine at a time, Start and Skip for any.
 type Packager struct {
-	src    Source
-	sounds *frames.AudioDepacketizer
-	track  int
-	adts   codec.ADTS // only for AAC
+	src   Source
+	audio *frames.AudioDepacketizer
+	track int
+	adts  codec.ADTS // only for AAC
 
-	data  []byte        // of the piece that is being made
-	lasts time.Duration // so far
-	title *Title
-	tail  *Chunk
-	end   time.Duration // of the tail
+	data     []byte        // of the piece that is being made
+	duration time.Duration // so far
+	title    *Title
+	tail     *Chunk
+	end      time.Duration // of the tail
 
 	newest, start atomic.Pointer[Chunk]
 }
@@ -84,10 +84,10 @@ type Packager struct {
 func New(src Source, media []sdp.Media, f Format) (*Packager, error) {
 	for i := range media {
 		s := frames.NewAudioDepacketizer(&media[i])
-		if s == nil || s.Voice != f.voice || !media[i].IsPlayable() {
+		if s == nil || s.Voice != f.codec || !media[i].IsPlayable() {
 			continue
 		}
-		p := &Packager{src: src, sounds: s, track: i, title: &Title{}, tail: &Chunk{Link: chain.New[Chunk]()}}
+		p := &Packager{src: src, audio: s, track: i, title: &Title{}, tail: &Chunk{Link: chain.New[Chunk]()}}
 		if s.Voice == frames.AAC {
 			var ok bool
 			if p.adts, ok = codec.NewADTS(&s.AAC); !ok {
@@ -102,7 +102,7 @@ func New(src Source, media []sdp.Media, f Format) (*Packager, error) {
 }
 
 // Work packages what the source has, some limit bytes at most, and reports whether it has left some.
-func (p *Packager) Work(limit int) (left bool) {
+func (p *Packager) Work(limit int) (more bool) {
 	for n := 0; n < limit; {
 		pkt, track := p.src.Packet()
 		if pkt == nil {
@@ -110,48 +110,48 @@ func (p *Packager) Work(limit int) (left bool) {
 		}
 		n += len(pkt)
 		if track == p.track {
-			p.name(p.src.Title())
-			p.sounds.Depacketize(pkt, p.frame)
+			p.setTitle(p.src.Title())
+			p.audio.Depacketize(pkt, p.addFrame)
 		}
 	}
 	return true
 }
 
 // name begins another piece with another title.
-func (p *Packager) name(title string) {
+func (p *Packager) setTitle(title string) {
 	if title != p.title.Text {
-		p.cut()
+		p.publish()
 		p.title = newTitle(title)
 	}
 }
 
-func (p *Packager) frame(frame []byte, _ uint32, ticks int) {
-	if p.sounds.Voice == frames.AAC {
+func (p *Packager) addFrame(frame []byte, _ uint32, ticks int) {
+	if p.audio.Voice == frames.AAC {
 		p.data = p.adts.AppendFrame(p.data, frame)
 	} else {
 		p.data = append(p.data, frame...)
 	}
-	p.lasts += rtp.Duration(int64(ticks), p.sounds.Rate)
+	p.duration += rtp.Duration(int64(ticks), p.audio.Rate)
 	// The first pieces are short: where there is no past to begin with, sound comes at once all the same.
-	if p.lasts >= min(pieceLasts, p.end/4) || len(p.data) >= maxChunkSize {
-		p.cut()
+	if p.duration >= min(chunkDuration, p.end/4) || len(p.data) >= maxChunkSize {
+		p.publish()
 	}
 }
 
 // cut shows everybody the piece that is being made.
-func (p *Packager) cut() {
+func (p *Packager) publish() {
 	if len(p.data) == 0 {
 		return
 	}
 	next := &Chunk{Link: chain.New[Chunk](), Bytes: append([]byte(nil), p.data...), Title: p.title, at: p.end}
 	next.offset = p.tail.offset + int64(len(p.tail.Bytes))
-	p.end += p.lasts
-	p.data, p.lasts = p.data[:0], 0
+	p.end += p.duration
+	p.data, p.duration = p.data[:0], 0
 	p.newest.Store(next)
 	p.tail.Add(next)
 	p.tail = next
 	first := p.start.Load()
-	for first != next && (len(first.Bytes) == 0 || p.end-first.After().at >= burst ||
+	for first != next && (len(first.Bytes) == 0 || p.end-first.After().at >= burstDuration ||
 		next.offset-first.offset > maxBurstSize) {
 		first = first.After()
 	}
@@ -173,7 +173,7 @@ func (p *Packager) Start(ctx context.Context) *Chunk {
 
 // Skip returns where somebody goes on whose turn is x: there, or where a new viewer begins if that is far behind.
 func (p *Packager) Skip(x *Chunk) *Chunk {
-	if newest := p.newest.Load(); newest.at-x.at < maxBehind && newest.offset-x.offset <= maxBacklog {
+	if newest := p.newest.Load(); newest.at-x.at < maxLag && newest.offset-x.offset <= maxBacklog {
 		return x
 	}
 	return p.start.Load()

@@ -15,14 +15,14 @@ import (
 )
 
 // A station is a Source of MP3 of 128 kbit/s, a frame in each packet.
-type station struct {
-	sent, made int
-	title      string
+type mp3Source struct {
+	sent, available int
+	title           string
 }
 
 const (
-	frameSize = 417
-	second    = 44100.0 / 1152 // in frames
+	frameSize       = 417
+	framesPerSecond = 44100.0 / 1152 // in frames
 )
 
 // frame is one that can be told from others.
@@ -33,8 +33,8 @@ func frame(n int) []byte {
 	return f
 }
 
-func (s *station) Packet() ([]byte, int) {
-	if s.sent == s.made {
+func (s *mp3Source) Packet() ([]byte, int) {
+	if s.sent == s.available {
 		return nil, 0
 	}
 	pkt := append([]byte{0x80, 14}, make([]byte, 14)...) // headers of RTP and of RFC 2250
@@ -43,27 +43,27 @@ func (s *station) Packet() ([]byte, int) {
 	return append(pkt, frame(s.sent)...), 0
 }
 
-func (s *station) Title() string { return s.title }
+func (s *mp3Source) Title() string { return s.title }
 
 // plays has so many more seconds packaged.
-func (s *station) plays(p *Packager, seconds float64) {
-	s.made += int(seconds * second)
+func (s *mp3Source) advance(p *Packager, seconds float64) {
+	s.available += int(seconds * framesPerSecond)
 	for p.Work(1000) {
 	}
 }
 
-func newStation(t *testing.T) (*station, *Packager) {
+func newMP3Source(t *testing.T) (*mp3Source, *Packager) {
 	t.Helper()
-	about, err := sdp.Parse([]byte("v=0\r\nm=audio 0 RTP/AVP 14\r\n"))
+	session, err := sdp.Parse([]byte("v=0\r\nm=audio 0 RTP/AVP 14\r\n"))
 	proxytest.Must(t, err)
-	s := &station{}
-	p, err := New(s, about.Media, Formats[".mp3"])
+	s := &mp3Source{}
+	p, err := New(s, session.Media, Formats[".mp3"])
 	proxytest.Must(t, err)
 	return s, p
 }
 
 // gather is all there is from a piece on.
-func gather(p *Packager, x *Chunk) (all []byte, titles []string) {
+func readAll(p *Packager, x *Chunk) (all []byte, titles []string) {
 	for ; ; x = x.After() {
 		all, titles = append(all, x.Bytes...), append(titles, x.Title.Text)
 		if x == p.newest.Load() {
@@ -73,7 +73,7 @@ func gather(p *Packager, x *Chunk) (all []byte, titles []string) {
 }
 
 // first is the number of the first frame in some sound, which has to begin and to end with a whole one.
-func first(t *testing.T, b []byte) int {
+func firstFrameNumber(t *testing.T, b []byte) int {
 	t.Helper()
 	if h, ok := frames.MPEGHeader(b); !ok || h.Size != frameSize || len(b)%frameSize != 0 {
 		t.Fatalf("%d bytes that begin with % x", len(b), b[:4])
@@ -83,17 +83,17 @@ func first(t *testing.T, b []byte) int {
 
 // The first frame is there at once. Whoever comes later begins at a frame, some seconds ago, and misses none.
 func TestBurst(t *testing.T) {
-	s, p := newStation(t)
-	s.plays(p, 1.1/second)
-	b, _ := gather(p, p.Start(t.Context()))
-	if n := first(t, b); n != 1 {
+	s, p := newMP3Source(t)
+	s.advance(p, 1.1/framesPerSecond)
+	b, _ := readAll(p, p.Start(t.Context()))
+	if n := firstFrameNumber(t, b); n != 1 {
 		t.Errorf("the first viewer begins with frame %d", n)
 	}
-	s.plays(p, 60)
-	b, _ = gather(p, p.Start(t.Context()))
-	n, seconds := first(t, b), float64(len(b)/frameSize)/second
-	if seconds < burst.Seconds() || seconds > burst.Seconds()+pieceLasts.Seconds()+0.1 {
-		t.Errorf("a new viewer gets %.1f s at once, want %v", seconds, burst)
+	s.advance(p, 60)
+	b, _ = readAll(p, p.Start(t.Context()))
+	n, seconds := firstFrameNumber(t, b), float64(len(b)/frameSize)/framesPerSecond
+	if seconds < burstDuration.Seconds() || seconds > burstDuration.Seconds()+chunkDuration.Seconds()+0.1 {
+		t.Errorf("a new viewer gets %.1f s at once, want %v", seconds, burstDuration)
 	}
 	for i := range len(b) / frameSize {
 		if !bytes.Equal(b[i*frameSize:][:frameSize], frame(n+i)) {
@@ -104,16 +104,16 @@ func TestBurst(t *testing.T) {
 
 // Who falls behind goes on at a frame, a few seconds behind the newest one.
 func TestSkip(t *testing.T) {
-	s, p := newStation(t)
-	s.plays(p, 10)
+	s, p := newMP3Source(t)
+	s.advance(p, 10)
 	x := p.Start(t.Context())
-	s.plays(p, (maxBehind - burst - 2*time.Second).Seconds())
+	s.advance(p, (maxLag - burstDuration - 2*time.Second).Seconds())
 	if p.Skip(x) != x {
 		t.Error("who is not far behind is moved")
 	}
-	s.plays(p, 3+pieceLasts.Seconds())
-	b, _ := gather(p, p.Skip(x))
-	if first(t, b); float64(len(b))/frameSize/second > burst.Seconds()+pieceLasts.Seconds()+0.1 {
+	s.advance(p, 3+chunkDuration.Seconds())
+	b, _ := readAll(p, p.Skip(x))
+	if firstFrameNumber(t, b); float64(len(b))/frameSize/framesPerSecond > burstDuration.Seconds()+chunkDuration.Seconds()+0.1 {
 		t.Errorf("who was far behind still has %d frames to go", len(b)/frameSize)
 	}
 }
@@ -121,17 +121,17 @@ func TestSkip(t *testing.T) {
 // A title changes between the frames at which it does. Every viewer reads it after as many bytes of sound as it has asked for,
 // and gets the sound whole.
 func TestTitles(t *testing.T) {
-	s, p := newStation(t)
-	s.plays(p, 10)
+	s, p := newMP3Source(t)
+	s.advance(p, 10)
 	s.title = "Björk – It's Oh So Quiet"
-	s.plays(p, 10)
+	s.advance(p, 10)
 	s.title = ""
-	s.plays(p, 1+pieceLasts.Seconds())
+	s.advance(p, 1+chunkDuration.Seconds())
 	begin := p.start.Load()
 	f := func(every int) {
 		t.Helper()
 		m := ICYInterleaver{Every: every}
-		var got, sound []byte
+		var got, audio []byte
 		for x := begin; x != nil; x = x.After() {
 			if due := m.Due(len(x.Bytes)); !due {
 				got = append(got, m.Pass(x.Bytes)...)
@@ -139,20 +139,20 @@ func TestTitles(t *testing.T) {
 				got = m.Append(got, x.Bytes, x.Title)
 			}
 		}
-		var told []string
+		var titles []string
 		for len(got) > every {
-			sound, got = append(sound, got[:every]...), got[every:]
+			audio, got = append(audio, got[:every]...), got[every:]
 			n := 16 * int(got[0])
 			if n > 0 {
-				told = append(told, strings.TrimRight(string(got[1:1+n]), "\x00"))
+				titles = append(titles, strings.TrimRight(string(got[1:1+n]), "\x00"))
 			}
 			got = got[1+n:]
 		}
-		if want, _ := gather(p, begin); !bytes.Equal(append(sound, got...), want) {
+		if want, _ := readAll(p, begin); !bytes.Equal(append(audio, got...), want) {
 			t.Errorf("every %d bytes: the sound is another one", every)
 		}
-		if want := []string{"StreamTitle='Björk – It's Oh So Quiet';", "StreamTitle='';"}; !slices.Equal(told, want) {
-			t.Errorf("every %d bytes: told %q, want %q", every, told, want)
+		if want := []string{"StreamTitle='Björk – It's Oh So Quiet';", "StreamTitle='';"}; !slices.Equal(titles, want) {
+			t.Errorf("every %d bytes: told %q, want %q", every, titles, want)
 		}
 	}
 	f(16000)
@@ -162,8 +162,8 @@ func TestTitles(t *testing.T) {
 
 // A title that is too long ends with a whole letter.
 func TestLongTitle(t *testing.T) {
-	b := newTitle("-" + strings.Repeat("ö", maxText)).block[1:]
-	if !utf8.Valid(b) || len(b) < maxText {
+	b := newTitle("-" + strings.Repeat("ö", maxTitleBytes)).block[1:]
+	if !utf8.Valid(b) || len(b) < maxTitleBytes {
 		t.Errorf("the title is %q", b)
 	}
 }

@@ -29,7 +29,7 @@ type Decoder struct {
 	Patience time.Duration // for a picture; 5 s of New
 
 	program string // "" for none
-	turns   chan struct{}
+	slots   chan struct{}
 }
 
 // New looks for a program that takes the arguments of ffmpeg; "" is none.
@@ -42,13 +42,13 @@ func New(program string) *Decoder {
 }
 
 // JPEG decodes the first picture of an MP4, when it is its turn: the program never has more than half of the cores.
-func (d *Decoder) JPEG(ctx context.Context, film []byte) ([]byte, error) {
+func (d *Decoder) JPEG(ctx context.Context, mp4 []byte) ([]byte, error) {
 	if d.program == "" {
 		return nil, ErrNoDecoder
 	}
 	select {
-	case d.turns <- struct{}{}:
-		defer func() { <-d.turns }()
+	case d.slots <- struct{}{}:
+		defer func() { <-d.slots }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
@@ -57,28 +57,28 @@ func (d *Decoder) JPEG(ctx context.Context, film []byte) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, d.program, "-v", "error", "-nostdin", "-max_alloc", fmt.Sprint(maxMemory),
 		"-protocol_whitelist", "pipe", "-threads", "1", "-max_pixels", fmt.Sprint(maxPixels), "-f", "mov", "-i", "pipe:0",
 		"-an", "-frames:v", "1", "-threads", "1", "-c:v", "mjpeg", "-q:v", "4", "-f", "image2pipe", "pipe:1")
-	picture, said := &bounded{max: maxJPEG}, &bounded{max: 1000}
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(film), picture, said
+	jpeg, stderr := &limitedBuffer{max: maxJPEG}, &limitedBuffer{max: 1000}
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(mp4), jpeg, stderr
 	cmd.Env, cmd.WaitDelay = []string{}, time.Second
 	err := cmd.Run()
 	switch {
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
 	case err != nil:
-		return nil, fmt.Errorf("decode a key frame: %w: %s", err, strings.TrimSpace(string(said.b)))
-	case len(picture.b) == 0 || len(picture.b) == maxJPEG:
-		return nil, fmt.Errorf("decode a key frame: %d bytes of JPEG", len(picture.b))
+		return nil, fmt.Errorf("decode a key frame: %w: %s", err, strings.TrimSpace(string(stderr.b)))
+	case len(jpeg.b) == 0 || len(jpeg.b) == maxJPEG:
+		return nil, fmt.Errorf("decode a key frame: %d bytes of JPEG", len(jpeg.b))
 	}
-	return picture.b, nil
+	return jpeg.b, nil
 }
 
 // A bounded keeps what is written to it until it is full.
-type bounded struct {
+type limitedBuffer struct {
 	b   []byte
 	max int
 }
 
-func (w *bounded) Write(b []byte) (int, error) {
+func (w *limitedBuffer) Write(b []byte) (int, error) {
 	w.b = append(w.b, b[:min(len(b), w.max-len(w.b))]...)
 	return len(b), nil
 }
