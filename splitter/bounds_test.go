@@ -44,14 +44,14 @@ func TestPanicInPackagerEndsOneOutput(t *testing.T) {
 		read: (*flow.Flow).Read,
 		pack: func(*flow.Reader, []sdp.Media) (*buggyPackager, error) { return &buggyPackager{}, nil },
 	}}
-	first, err := out.hold()
+	first, err := out.Acquire()
 	proxytest.Must(t, err)
 	first.armed = true
 	cam.SendFrame(true, 1, time.Now())
 	panics.Expect("buggyPackager")
 	proxytest.WaitFor(t, "a new packager for the next viewer", func() bool {
-		next, err := out.hold()
-		defer out.release(next)
+		next, err := out.Acquire()
+		defer out.Release(next)
 		return err == nil && next != first
 	})
 	if !first.closed {

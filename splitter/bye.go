@@ -43,7 +43,7 @@ const (
 	byeEvery = 5 * time.Millisecond
 	// headStart is by how much a goodbye over UDP is ahead of the end of the connection, behind which players
 	// listen no more.
-	headStart = 50 * time.Millisecond
+	ByeLeadTime = 50 * time.Millisecond
 )
 
 // byeWait returns when viewers have got all that there is, as done says, as far as
@@ -56,7 +56,7 @@ func byeWait[V interface{ byUDP() bool }](ctx context.Context, left []V, done fu
 		}
 	}
 	if ctx.Err() == nil && slices.ContainsFunc(left, V.byUDP) {
-		proxy.Sleep(ctx, headStart)
+		proxy.Sleep(ctx, ByeLeadTime)
 	}
 }
 

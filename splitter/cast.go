@@ -28,8 +28,8 @@ type cast struct {
 	addr    netip.Addr        // the group's; none before somebody asks
 	out     *multicast.Sender // nil: nobody is there
 	members map[*session]bool // and whether they play
-	sends   *rtpOutput
-	turn    *turn                   // nil while nobody plays
+	sends   *RTPSender
+	turn    *Claim                  // nil while nobody plays
 	gone    chan struct{}           // closed when nobody is there any more
 	over    bool                    // the feed has ended
 	payer   atomic.Pointer[session] // who stands for what the group needs; written with mu held
@@ -97,7 +97,7 @@ func (c *cast) open() error {
 	all := &c.feed.s.casting
 	if !c.addr.IsValid() {
 		var ok bool
-		if c.addr, ok = all.take(c.feed.name, c.feed.s.turns.heard()); !ok {
+		if c.addr, ok = all.take(c.feed.name, c.feed.s.turns.Candidates()); !ok {
 			c.addr = netip.Addr{}
 			return errNoGroup
 		}
@@ -108,7 +108,7 @@ func (c *cast) open() error {
 	}
 	c.gone = make(chan struct{})
 	c.out, c.members, c.heard = out, map[*session]bool{}, map[netip.AddrPort]time.Time{}
-	c.sends = newRTPOutput(c.feed, out, netip.AddrPortFrom(c.addr, uint16(multicast.Port(c.addr))))
+	c.sends = NewRTPSender(c.feed, out, netip.AddrPortFrom(c.addr, uint16(multicast.Port(c.addr))))
 	c.sends.aborted = func(cause error) { c.spawn(func() { c.abort(cause) }) }
 	c.sends.sent = func(n int) {
 		if p := c.payer.Load(); p != nil {
@@ -137,10 +137,10 @@ func (c *cast) close() {
 	if c.out == nil {
 		return
 	}
-	c.feed.s.turns.leave(c.turn)
+	c.feed.s.turns.Leave(c.turn)
 	c.turn = nil
 	close(c.gone)
-	c.sends.stop()
+	c.sends.Stop()
 	for _, e := range c.ears {
 		e.Close()
 	}
@@ -223,10 +223,10 @@ func (c *cast) play(s *session, o *flow.StartPoint) {
 	c.members[s] = true
 	first := c.turn == nil
 	if first {
-		c.turn = &turn{key: turnKey(c.feed.whole()), path: c.feed.path, group: c.addr, source: c.out.Source}
-		c.feed.s.turns.enter(c.turn)
+		c.turn = &Claim{Key: ClaimKey(c.feed.whole()), Path: c.feed.path, Group: c.addr, Source: c.out.Source}
+		c.feed.s.turns.Enter(c.turn)
 	}
-	sends, _, news := c.feed.s.turns.look(c.turn)
+	sends, _, news := c.feed.s.turns.State(c.turn)
 	if first {
 		x, gone := c.turn, c.gone
 		c.spawn(func() { c.follow(x, news, gone) })
@@ -234,20 +234,20 @@ func (c *cast) play(s *session, o *flow.StartPoint) {
 	if !sends {
 		return
 	}
-	if c.sends.start(o) {
-		s.conn.spawn(c.sends.pace)
+	if c.sends.Start(o) {
+		s.conn.spawn(c.sends.Pace)
 	}
-	c.sends.tell(o.Reports()) // whoever hears the group only is in step at once, too
+	c.sends.SendReports(o.Reports()) // whoever hears the group only is in step at once, too
 }
 
 // batch is for what goes to a member alone: it has the same source as the group. It is nil when nobody is there any more.
-func (c *cast) batch() *batch {
+func (c *cast) batch() *Batch {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.out == nil {
 		return nil
 	}
-	b := newBatch(&udpSockets{c.out.Pair, &c.feed.s.losses})
+	b := NewBatch(&Sockets{c.out.Pair, &c.feed.s.losses})
 	b.heralds = heralds{}
 	return b
 }

@@ -28,7 +28,7 @@ func (u *udpTarget) lead(s *session, reports [][]byte, stop chan struct{}) {
 		return
 	}
 	u.report(b, reports)
-	tick := time.NewTicker(paceEvery)
+	tick := time.NewTicker(PaceInterval)
 	defer tick.Stop()
 	for began := time.Now(); ; {
 		caughtUp, stopped := u.leadOnce(b, stop)
@@ -46,14 +46,14 @@ func (u *udpTarget) lead(s *session, reports [][]byte, stop chan struct{}) {
 	}
 }
 
-func (u *udpTarget) leadOnce(b *batch, stop chan struct{}) (caughtUp, stopped bool) {
+func (u *udpTarget) leadOnce(b *Batch, stop chan struct{}) (caughtUp, stopped bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.stop != stop {
 		return false, true
 	}
 	defer b.Send()
-	return u.some(b, paceBurst), false
+	return u.some(b, PacePackets), false
 }
 
 // hearsLead reports whether the viewer's player takes what is not sent to the group. ffmpeg does not: it binds to the

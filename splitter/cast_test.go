@@ -134,8 +134,8 @@ func TestCastMoves(t *testing.T) {
 	if code := newCaster(t, f).ask(setUpCast).Code; code != 200 {
 		t.Fatalf("SETUP: %d", code)
 	}
-	f.s.turns.peers = villager{&village{said: map[string]map[string]word{turnTopic(0): {"b": {
-		b: candidate{key: 1, group: f.cast.addr, source: f.cast.addr}.append(make([]byte, 8)), until: time.Now().Add(time.Hour),
+	f.s.turns.peers = GossipPeer{&Gossip{said: map[string]map[string]gossipMessage{turnTopic(0): {"b": {
+		b: Candidate{Key: 1, Group: f.cast.addr, Source: f.cast.addr}.append(make([]byte, 8)), until: time.Now().Add(time.Hour),
 	}}}}, "a", "a"}
 	for _, s := range f.s.views() {
 		f.cast.play(s, f.flow.FindStart(flow.StartEdge, time.Now()))
@@ -151,16 +151,16 @@ func TestCastMoves(t *testing.T) {
 // A player that has heard a group before its own packets trusts these when two have come in a row. They are none that it needs.
 func TestHeralds(t *testing.T) {
 	t.Parallel()
-	u, err := listenUDP(nil, "127.0.0.1:0")
+	u, err := ListenUDP(nil, "127.0.0.1:0")
 	proxytest.Must(t, err)
 	t.Cleanup(func() { u.Close() })
 	player, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	proxytest.Must(t, err)
 	t.Cleanup(func() { player.Close() })
-	b, to := newBatch(u), player.LocalAddr().(*net.UDPAddr)
+	b, to := NewBatch(u), player.LocalAddr().(*net.UDPAddr)
 	b.heralds = heralds{}
 	for seq := range byte(3) {
-		b.add(append([]byte{0x80, 0xe0, 0, seq, 0, 0, 0, 1, 0, 0, 0, 2}, "picture"...), to, netip.Addr{})
+		b.AddRTP(append([]byte{0x80, 0xe0, 0, seq, 0, 0, 0, 1, 0, 0, 0, 2}, "picture"...), to, netip.Addr{})
 	}
 	b.Send()
 	for seq := uint16(0xfffe); seq != 3; seq++ {

@@ -30,19 +30,19 @@ func (c *casting) begin(o Options) (err error) {
 
 // take gives a feed a group that no other one has, in the whole cluster: the one that other edges have for it, if there
 // are any. told is what they say.
-func (c *casting) take(n name, told []candidate) (netip.Addr, bool) {
+func (c *casting) take(n name, told []Candidate) (netip.Addr, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	key := turnKey(n.whole())
+	key := ClaimKey(n.whole())
 	others := map[netip.Addr]bool{}
 	for _, o := range told {
-		others[o.group] = others[o.group] || o.key != key
+		others[o.Group] = others[o.Group] || o.Key != key
 	}
 	taken := func(a netip.Addr) bool { _, is := c.taken[a]; return is || others[a] }
 	for _, o := range told {
-		if o.key == key && c.groups.Has(o.group) && !taken(o.group) {
-			c.taken[o.group] = n
-			return o.group, true
+		if o.Key == key && c.groups.Has(o.Group) && !taken(o.Group) {
+			c.taken[o.Group] = n
+			return o.Group, true
 		}
 	}
 	a, ok := c.groups.Choose(n.whole(), taken)

@@ -55,7 +55,7 @@ type conn struct {
 func newConn(s *Splitter, rc *proxy.RTSPConn) *conn {
 	c := &conn{RTSPConn: rc, s: s, lag: s.opt.Lag}
 	c.wrote, c.waited = c.tryPump, c.waitPump
-	c.raw = rawConn(rc.TCP())
+	c.raw = RawConn(rc.TCP())
 	return c
 }
 

@@ -53,7 +53,7 @@ func (c *conn) pump(fd uintptr) (total int, done bool) {
 		if len(b) == 0 {
 			break
 		}
-		n, err := writeSocket(fd, b)
+		n, err := WriteSocket(fd, b)
 		if n > 0 {
 			total += n
 			c.Sent(n) // it has gone past the connection that counts

@@ -55,7 +55,7 @@ func (r *rider[P]) Flush(flow.Batch) (left bool) {
 		if next != none {
 			r.at, r.err = next, r.give(next)
 		}
-		if r.over = next == none || r.err != nil || r.out.direct.full(); r.over {
+		if r.over = next == none || r.err != nil || r.out.direct.HasBacklog(); r.over {
 			close(r.off)
 		}
 	}
@@ -81,7 +81,7 @@ func (o *reply) ride() {
 // walk has writes wait again, and sends what the viewer has not taken.
 func (o *reply) walk() error {
 	o.riding = false
-	if rest := o.direct.take(); len(rest) > 0 {
+	if rest := o.direct.TakeBacklog(); len(rest) > 0 {
 		return o.send(rest)
 	}
 	return nil

@@ -54,7 +54,7 @@ func TestRides(t *testing.T) {
 	conn := &counted{TCPConn: accepted.(*net.TCPConn)}
 
 	first := &block{chain.New[block](), []byte("first")}
-	out := &reply{conn: conn, direct: newDirect(conn), lag: proxytest.Timeout, leave: func() {}}
+	out := &reply{conn: conn, direct: NewNonblockingWriter(conn), lag: proxytest.Timeout, leave: func() {}}
 	met := newTestSplitter(t, Options{}).met
 	done := make(chan error, 1)
 	go func() {

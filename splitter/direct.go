@@ -7,7 +7,7 @@ import (
 )
 
 // A direct writes to a socket without waiting, and keeps what that does not take.
-type direct struct {
+type NonblockingWriter struct {
 	raw   syscall.RawConn
 	count func(n int) // what goes past the connection
 
@@ -20,7 +20,7 @@ type direct struct {
 }
 
 // newDirect returns nil for connections that can only wait.
-func newDirect(c net.Conn) *direct {
+func NewNonblockingWriter(c net.Conn) *NonblockingWriter {
 	open, ok := c.(interface {
 		TCP() *net.TCPConn
 		Sent(n int)
@@ -28,17 +28,17 @@ func newDirect(c net.Conn) *direct {
 	if !ok {
 		return nil
 	}
-	raw := rawConn(open.TCP())
+	raw := RawConn(open.TCP())
 	if raw == nil {
 		return nil
 	}
-	d := &direct{raw: raw, count: open.Sent}
+	d := &NonblockingWriter{raw: raw, count: open.Sent}
 	d.wrote = d.once
 	return d
 }
 
-func (d *direct) write(b []byte) error {
-	if d.full() {
+func (d *NonblockingWriter) Write(b []byte) error {
+	if d.HasBacklog() {
 		d.rest = append(d.rest, b...)
 		return nil
 	}
@@ -55,16 +55,16 @@ func (d *direct) write(b []byte) error {
 	return d.err
 }
 
-func (d *direct) once(fd uintptr) (done bool) {
-	d.n, d.err = writeSocket(fd, d.b)
+func (d *NonblockingWriter) once(fd uintptr) (done bool) {
+	d.n, d.err = WriteSocket(fd, d.b)
 	return true
 }
 
 // full reports whether something is left.
-func (d *direct) full() bool { return len(d.rest) > 0 }
+func (d *NonblockingWriter) HasBacklog() bool { return len(d.rest) > 0 }
 
 // take returns what is left, which is the caller's then.
-func (d *direct) take() []byte {
+func (d *NonblockingWriter) TakeBacklog() []byte {
 	rest := d.rest
 	d.rest = nil
 	return rest

@@ -64,7 +64,7 @@ func (w *interleaved) send() error {
 
 func (w *interleaved) taken(ctx context.Context) error {
 	for !w.c.told() {
-		if !proxy.Sleep(ctx, paceEvery) {
+		if !proxy.Sleep(ctx, PaceInterval) {
 			return ctx.Err()
 		}
 	}
@@ -97,13 +97,13 @@ type datagrams struct {
 	c         *conn
 	rtp, rtcp []*net.UDPAddr // by track
 	from      netip.Addr
-	b         *batch
+	b         *Batch
 	n         int // packets since taken
 }
 
 func (w *datagrams) packet(track int, pkt []byte) []byte {
 	own := w.copy(pkt)
-	w.b.add(own, w.rtp[track], w.from)
+	w.b.AddRTP(own, w.rtp[track], w.from)
 	w.n++
 	w.c.Sent(len(own))
 	return own
@@ -111,14 +111,14 @@ func (w *datagrams) packet(track int, pkt []byte) []byte {
 
 func (w *datagrams) report(track int, pkt []byte) {
 	own := w.copy(pkt)
-	w.b.report(own, w.rtcp[track], w.from)
+	w.b.AddRTCP(own, w.rtcp[track], w.from)
 }
 
 func (w *datagrams) copy(pkt []byte) []byte {
 	if w.b == nil {
-		w.b = w.c.s.batches.Get().(*batch)
+		w.b = w.c.s.batches.Get().(*Batch)
 	}
-	return w.b.copy(pkt)
+	return w.b.Copy(pkt)
 }
 
 func (w *datagrams) send() error {
@@ -133,7 +133,7 @@ func (w *datagrams) send() error {
 // taken goes by the pace of start bursts: nobody says what has come.
 func (w *datagrams) taken(ctx context.Context) error {
 	n := w.n
-	if w.n = 0; n >= playout.MaxBurst && !proxy.Sleep(ctx, paceEvery) {
+	if w.n = 0; n >= playout.MaxBurst && !proxy.Sleep(ctx, PaceInterval) {
 		return ctx.Err()
 	}
 	return nil

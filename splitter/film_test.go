@@ -429,8 +429,8 @@ func TestFilmGoodbyeOverUDP(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
 		letFilmsGo([]*filmViewer{{udp: true}, {udp: true}})
-		if took := time.Since(start); took != headStart {
-			t.Errorf("the connection ends %v after the goodbye, want %v", took, headStart)
+		if took := time.Since(start); took != ByeLeadTime {
+			t.Errorf("the connection ends %v after the goodbye, want %v", took, ByeLeadTime)
 		}
 	})
 }

@@ -52,8 +52,8 @@ type reply struct {
 	gone chan struct{} // closed when nothing is read from conn any more
 	by   time.Time     // the write deadline of conn
 
-	direct *direct // writes to conn without waiting; nil: it cannot
-	riding bool    // it does
+	direct *NonblockingWriter // writes to conn without waiting; nil: it cannot
+	riding bool               // it does
 }
 
 func (o *reply) declare(_ context.Context, head *mp4.InitSegment) error {
@@ -76,7 +76,7 @@ func (o *reply) take() {
 	if o.shared = err != nil; o.shared { // in process there is none
 		return
 	}
-	o.conn, o.gone, o.direct = conn, make(chan struct{}), newDirect(conn)
+	o.conn, o.gone, o.direct = conn, make(chan struct{}), NewNonblockingWriter(conn)
 	go o.notice(from)
 }
 
@@ -123,7 +123,7 @@ func (c *chunks) of(piece []byte) []byte {
 // send gives the viewer three quarters of the lag at least: to move the deadline costs more than to read the clock.
 func (o *reply) send(b []byte) error {
 	if o.riding {
-		return o.direct.write(b)
+		return o.direct.Write(b)
 	}
 	if now := time.Now(); o.by.Sub(now) < o.lag*3/4 {
 		o.by = now.Add(o.lag)

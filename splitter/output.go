@@ -48,7 +48,7 @@ func radioKind(f radio.Format) kind[*radio.Packager] {
 const workPiece = 256 << 10
 
 // hold returns the packager of the feed, which has packaged the past. release must be called once by each who got it.
-func (f *output[P]) hold() (P, error) {
+func (f *output[P]) Acquire() (P, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var none P
@@ -76,7 +76,7 @@ func (f *output[P]) hold() (P, error) {
 }
 
 // release gives a packager back. The last one ends it.
-func (f *output[P]) release(made P) {
+func (f *output[P]) Release(made P) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.made != made {

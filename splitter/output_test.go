@@ -22,7 +22,7 @@ func TestRefusedOutputHoldsNothing(t *testing.T) {
 	if r := f.flow.NewHistoryReader(); !r.More() {
 		t.Fatal("there is no past to begin with")
 	}
-	if _, err := f.radio[".mp3"].hold(); err == nil {
+	if _, err := f.radio[".mp3"].Acquire(); err == nil {
 		t.Fatal("a camera without MP3 has some")
 	}
 	media := residueOf(f)

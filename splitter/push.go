@@ -50,16 +50,16 @@ func (p *push) run(ctx context.Context) {
 	if p.Broadcast {
 		wg.Go(func() { p.warn(ctx) })
 	}
-	x := &turn{key: turnKey(p.Path + " " + p.String()), path: p.Path}
+	x := &Claim{Key: ClaimKey(p.Path + " " + p.String()), Path: p.Path}
 	if p.s.env.Peers != proxy.Alone {
 		proxy.Sleep(ctx, turnsTTL) // until the others are known: all have the stream from its owner then, with the same numbers
 	}
 	wg.Go(func() { p.s.attend(ctx, p.Path) })
-	p.s.turns.enter(x)
-	defer p.s.turns.leave(x)
+	p.s.turns.Enter(x)
+	defer p.s.turns.Leave(x)
 	pacer := &multicast.Pacer{RTP: p.RTP, Rate: p.Rate}
 	for ; ctx.Err() == nil; proxy.Sleep(ctx, time.Second) {
-		turn, done := p.s.turns.await(ctx, x)
+		turn, done := p.s.turns.Await(ctx, x)
 		if err := p.once(turn, pacer); err != nil && turn.Err() == nil {
 			p.complain(err)
 		}
@@ -143,31 +143,31 @@ func (p *push) once(ctx context.Context, pacer *multicast.Pacer) (err error) {
 func (p *push) sendPlain(ctx context.Context, f *feed, out *multicast.Sender) {
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
-	o := newRTPOutput(f, out, p.To)
+	o := NewRTPSender(f, out, p.To)
 	o.aborted = abort
 	o.sent = func(n int) { p.sent.Add(uint64(n)) }
 	at := f.flow.FindStart(flow.StartBurst, time.Now())
-	o.start(at)
-	defer o.stop()
-	o.tell(at.Reports())
-	o.pace()
+	o.Start(at)
+	defer o.Stop()
+	o.SendReports(at.Reports())
+	o.Pace()
 	<-ctx.Done()
-	proxy.Sleep(context.WithoutCancel(ctx), headStart) // for the goodbyes of a feed that has ended
+	proxy.Sleep(context.WithoutCancel(ctx), ByeLeadTime) // for the goodbyes of a feed that has ended
 }
 
 var errRate = errors.New("pictures are left out: the stream needs more than its constant rate, or the machine is too slow")
 
 // sendStream sends a feed as a transport stream.
 func (p *push) sendStream(ctx context.Context, f *feed, out *multicast.Sender, pacer *multicast.Pacer) error {
-	made, err := f.transport.hold()
+	made, err := f.transport.Acquire()
 	if err != nil {
 		return err
 	}
-	defer f.transport.release(made)
+	defer f.transport.Release(made)
 	pacer.Write = func(b []byte) {
 		if _, err := out.RTP.WriteToUDPAddrPort(b, p.To); err != nil {
 			if !errors.Is(err, net.ErrClosed) {
-				p.s.losses.lost.Add(1)
+				p.s.losses.Dropped.Add(1)
 				p.complain(err)
 			}
 			return

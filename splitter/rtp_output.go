@@ -13,14 +13,14 @@ import (
 )
 
 // An rtpOutput sends the packets of a feed to one place, each once, whoever is there. To the flow it is one more receiver.
-type rtpOutput struct {
+type RTPSender struct {
 	feed    *feed
 	to      []placeOf         // by track
 	sent    func(int)         // is told of bytes of media; nil: nobody wants to know
 	aborted func(cause error) // called after a panic on a worker; it must not block
 
 	mu     sync.Mutex
-	sends  *batch
+	sends  *Batch
 	from   flow.Reader
 	remove func() // takes it out of the fan-out; nil while it sends nothing
 	pacing bool   // the start burst is being sent
@@ -30,8 +30,8 @@ type rtpOutput struct {
 type placeOf struct{ rtp, rtcp *net.UDPAddr }
 
 // newRTPOutput sends nothing before start. The first track goes to an address, each next one two ports on.
-func newRTPOutput(f *feed, out *multicast.Sender, to netip.AddrPort) *rtpOutput {
-	o := &rtpOutput{feed: f, sends: newBatch(&udpSockets{out.Pair, &f.s.losses})}
+func NewRTPSender(f *feed, out *multicast.Sender, to netip.AddrPort) *RTPSender {
+	o := &RTPSender{feed: f, sends: NewBatch(&Sockets{out.Pair, &f.s.losses})}
 	for i := range f.sdp.Media {
 		port := int(to.Port()) + 2*i
 		o.to = append(o.to, placeOf{&net.UDPAddr{IP: to.Addr().AsSlice(), Port: port}, &net.UDPAddr{IP: to.Addr().AsSlice(), Port: port + 1}})
@@ -40,7 +40,7 @@ func newRTPOutput(f *feed, out *multicast.Sender, to netip.AddrPort) *rtpOutput 
 }
 
 // start begins with what an opening has, and reports whether that is news: somebody has to pace it then.
-func (o *rtpOutput) start(at *flow.StartPoint) bool {
+func (o *RTPSender) Start(at *flow.StartPoint) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.remove != nil {
@@ -52,7 +52,7 @@ func (o *rtpOutput) start(at *flow.StartPoint) bool {
 }
 
 // stop sends no more.
-func (o *rtpOutput) stop() {
+func (o *RTPSender) Stop() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.remove != nil {
@@ -63,20 +63,20 @@ func (o *rtpOutput) stop() {
 }
 
 // tell sends reports, by track.
-func (o *rtpOutput) tell(reports [][]byte) {
+func (o *RTPSender) SendReports(reports [][]byte) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for i, r := range reports {
 		if r != nil {
-			o.sends.report(r, o.to[i].rtcp, netip.Addr{})
+			o.sends.AddRTCP(r, o.to[i].rtcp, netip.Addr{})
 		}
 	}
 	o.sends.Send()
 }
 
 // pace sends the start burst no faster than switches take it. It ends soon after stop.
-func (o *rtpOutput) pace() {
-	tick := time.NewTicker(paceEvery)
+func (o *RTPSender) Pace() {
+	tick := time.NewTicker(PaceInterval)
 	defer tick.Stop()
 	for o.paces() {
 		<-tick.C
@@ -84,25 +84,25 @@ func (o *rtpOutput) pace() {
 }
 
 // paces sends a piece of the start burst, and reports whether there is more.
-func (o *rtpOutput) paces() bool {
+func (o *RTPSender) paces() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.pacing = o.remove != nil && o.some(paceBurst)
+	o.pacing = o.remove != nil && o.some(PacePackets)
 	return o.pacing
 }
 
 // Flush implements flow.Receiver.
-func (o *rtpOutput) Flush(flow.Batch) (left bool) {
+func (o *RTPSender) Flush(flow.Batch) (left bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.remove != nil && !o.pacing && o.some(maxFlush)
+	return o.remove != nil && !o.pacing && o.some(MaxFlushPackets)
 }
 
 // Abort implements flow.Aborter.
-func (o *rtpOutput) Abort(cause error) { o.aborted(cause) }
+func (o *RTPSender) Abort(cause error) { o.aborted(cause) }
 
 // some sends at most n packets, and reports whether any are left; mu is held.
-func (o *rtpOutput) some(n int) (left bool) {
+func (o *RTPSender) some(n int) (left bool) {
 	if !o.from.Ready() {
 		return false
 	}
@@ -111,18 +111,18 @@ func (o *rtpOutput) some(n int) (left bool) {
 	for range n {
 		pkt, ch, squeezed := o.from.Next()
 		if squeezed {
-			pkt = o.sends.copy(pkt)
+			pkt = o.sends.Copy(pkt)
 			o.from.Restamp(pkt)
 		}
 		switch {
 		case pkt == nil:
 			return false
 		case ch%2 == 1:
-			o.sends.report(pkt, o.to[ch/2].rtcp, netip.Addr{})
+			o.sends.AddRTCP(pkt, o.to[ch/2].rtcp, netip.Addr{})
 		case len(pkt) > udp.MaxPayload || !rtp.Valid(pkt):
-			o.feed.s.losses.tooLong.Add(1)
+			o.feed.s.losses.TooLong.Add(1)
 		default:
-			o.sends.add(pkt, o.to[ch/2].rtp, netip.Addr{})
+			o.sends.AddRTP(pkt, o.to[ch/2].rtp, netip.Addr{})
 			o.feed.stream.sent.Add(uint64(len(pkt)))
 			if o.sent != nil {
 				o.sent(len(pkt))

@@ -120,7 +120,7 @@ func (s *session) goodbye(now time.Time) {
 		}
 		return
 	}
-	b := s.conn.s.batches.Get().(*batch)
+	b := s.conn.s.batches.Get().(*Batch)
 	defer s.conn.s.batches.Put(b)
 	s.udp.report(b, byes)
 	b.Send()

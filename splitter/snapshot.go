@@ -67,11 +67,11 @@ func (x *shot) take(ctx context.Context, decoder *still.Decoder) ([]byte, error)
 // look packages the last key frame, or waits for one.
 func (x *shot) look(ctx context.Context) ([]byte, error) {
 	x.feed.apart.ready(ctx)
-	made, err := x.feed.mp4Output.hold()
+	made, err := x.feed.mp4Output.Acquire()
 	if err != nil {
 		return nil, errNoPictures
 	}
-	defer x.feed.mp4Output.release(made)
+	defer x.feed.mp4Output.Release(made)
 	ctx, cancel := context.WithTimeout(ctx, firstPicture)
 	defer cancel()
 	first := made.Start(ctx)

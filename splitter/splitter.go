@@ -46,11 +46,11 @@ type Splitter struct {
 	env     proxy.Env
 	log     *zap.Logger
 	met     *metrics
-	udp     *udpSockets // nil: off
-	losses  losses
+	udp     *Sockets // nil: off
+	losses  Losses
 	casting casting
 	pushes  []*push
-	turns   *turns
+	turns   *Elector
 	pool    *flow.Pool
 	batches sync.Pool // of *batch, for start bursts
 	scratch sync.Pool // of *[]byte with room for a burst and a usual packet
@@ -91,19 +91,19 @@ func New(o Options, env proxy.Env) (*Splitter, error) {
 	s.titles, _ = proxy.As[titled](env.Upstream)
 	s.allowances = newAllowances()
 	s.decoder = still.New(o.Decoder)
-	s.batches.New = func() any { return newBatch(s.udp) }
+	s.batches.New = func() any { return NewBatch(s.udp) }
 	s.scratch.New = func() any { b := make([]byte, 0, maxMapped+udp.MaxPayload); return &b }
 	if o.UDP != "" {
 		var err error
-		if s.udp, err = listenUDP(env.Estate, o.UDP); err != nil {
+		if s.udp, err = ListenUDP(env.Estate, o.UDP); err != nil {
 			return nil, err
 		}
-		s.udp.losses = &s.losses
+		s.udp.Losses = &s.losses
 	}
 	if err := s.casting.begin(o); err != nil {
 		return nil, err
 	}
-	s.turns = newTurns(env.Peers)
+	s.turns = NewElector(env.Peers)
 	var err error
 	if s.pushes, err = newPushes(s); err != nil {
 		return nil, err
@@ -127,7 +127,7 @@ func (s *Splitter) Run(asked context.Context) error {
 		wg.Go(func() { s.titles.Run(ctx) })
 	}
 	if s.casting.on || len(s.pushes) > 0 {
-		wg.Go(func() { s.turns.run(ctx) })
+		wg.Go(func() { s.turns.Run(ctx) })
 	}
 	for _, p := range s.pushes {
 		wg.Go(func() { p.run(asked) })

@@ -26,20 +26,20 @@ const (
 
 // turns settle which edge of a cluster sends what several could: a group, or a push. All that could tell each other so. Who
 // sends goes on; if nobody does, it is the owner of the path, or else one that all agree on.
-type turns struct {
+type Elector struct {
 	peers proxy.Peers
 	id    uint64 // of this edge, as others hear it
 
 	mu   sync.Mutex
-	mine map[*turn]struct{}
+	mine map[*Claim]struct{}
 	told int // topics that were told last
 }
 
 // A turn is one such thing, on this edge. The lock of turns guards what changes.
-type turn struct {
-	key           uint64
-	path          string
-	group, source netip.Addr // group is not valid for a push
+type Claim struct {
+	Key           uint64
+	Path          string
+	Group, Source netip.Addr // group is not valid for a push
 
 	sends  bool          // this edge does
 	sender uint64        // which one does
@@ -48,17 +48,17 @@ type turn struct {
 }
 
 // A candidate is who could send, as it is told.
-type candidate struct {
-	id, key       uint64
-	group, source netip.Addr
-	sends, owns   bool
+type Candidate struct {
+	id, Key       uint64
+	Group, Source netip.Addr
+	Sends, owns   bool
 }
 
-func newTurns(peers proxy.Peers) *turns {
-	return &turns{peers: peers, id: rand.Uint64() | 1, mine: map[*turn]struct{}{}}
+func NewElector(peers proxy.Peers) *Elector {
+	return &Elector{peers: peers, id: rand.Uint64() | 1, mine: map[*Claim]struct{}{}}
 }
 
-func turnKey(what string) uint64 {
+func ClaimKey(what string) uint64 {
 	h := fnv.New64a()
 	h.Write([]byte(what)) //nolint:errcheck // never fails
 	return h.Sum64()
@@ -66,19 +66,19 @@ func turnKey(what string) uint64 {
 
 // enter takes part in a turn. The first one to want a group sends it at once. A push has time: edges that start together
 // hear each other before one of them begins.
-func (t *turns) enter(x *turn) {
+func (t *Elector) Enter(x *Claim) {
 	x.news = make(chan struct{})
 	t.mu.Lock()
 	t.mine[x] = struct{}{}
-	if x.group.IsValid() {
-		t.settle(x, t.heard())
+	if x.Group.IsValid() {
+		t.settle(x, t.Candidates())
 	}
 	t.mu.Unlock()
 	t.tell()
 }
 
 // leave is the opposite of enter; nil has entered nothing.
-func (t *turns) leave(x *turn) {
+func (t *Elector) Leave(x *Claim) {
 	if x == nil {
 		return
 	}
@@ -90,31 +90,31 @@ func (t *turns) leave(x *turn) {
 }
 
 // look returns whose turn it is, and what tells when that changes.
-func (t *turns) look(x *turn) (sends bool, sender uint64, news <-chan struct{}) {
+func (t *Elector) State(x *Claim) (sends bool, sender uint64, news <-chan struct{}) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return x.sends, x.sender, x.news
 }
 
 // moves reports whether a stream needs another group.
-func (t *turns) moves(x *turn) bool {
+func (t *Elector) MustMove(x *Claim) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return x.taken
 }
 
 // await returns when it is this edge's turn, with a context that lasts as long as that does. Whoever calls it calls done.
-func (t *turns) await(ctx context.Context, x *turn) (turn context.Context, done func()) {
+func (t *Elector) Await(ctx context.Context, x *Claim) (turn context.Context, done func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	over := make(chan struct{})
-	sends, _, news := t.look(x)
+	sends, _, news := t.State(x)
 	for !sends && wait(ctx, news) {
-		sends, _, news = t.look(x)
+		sends, _, news = t.State(x)
 	}
 	go func() {
 		defer close(over)
 		for sends && wait(ctx, news) {
-			sends, _, news = t.look(x)
+			sends, _, news = t.State(x)
 		}
 		cancel()
 	}()
@@ -122,10 +122,10 @@ func (t *turns) await(ctx context.Context, x *turn) (turn context.Context, done 
 }
 
 // run settles turns until ctx is done.
-func (t *turns) run(ctx context.Context) {
+func (t *Elector) Run(ctx context.Context) {
 	for proxy.Sleep(ctx, turnsEvery) {
 		t.mu.Lock()
-		all := t.heard()
+		all := t.Candidates()
 		for x := range t.mine {
 			t.settle(x, all)
 		}
@@ -136,14 +136,14 @@ func (t *turns) run(ctx context.Context) {
 
 // settle finds out who sends; mu is held. An edge that has another group for the stream sends that one besides. Edges that
 // choose at the same time may give one group to two streams: one of those moves.
-func (t *turns) settle(x *turn, all []candidate) {
+func (t *Elector) settle(x *Claim, all []Candidate) {
 	best, taken := t.as(x), x.taken
 	for _, c := range all {
 		switch {
-		case x.group.IsValid() && c.group != x.group:
-		case c.key == x.key && c.before(best):
+		case x.Group.IsValid() && c.Group != x.Group:
+		case c.Key == x.Key && c.before(best):
 			best = c
-		case c.key < x.key && x.group.IsValid():
+		case c.Key < x.Key && x.Group.IsValid():
 			taken = true
 		}
 	}
@@ -156,26 +156,26 @@ func (t *turns) settle(x *turn, all []candidate) {
 }
 
 // as is this edge as a candidate.
-func (t *turns) as(x *turn) candidate {
-	_, owns := t.peers.Owner("splitter:" + x.path)
-	return candidate{t.id, x.key, x.group, x.source, x.sends, owns}
+func (t *Elector) as(x *Claim) Candidate {
+	_, owns := t.peers.Owner("splitter:" + x.Path)
+	return Candidate{t.id, x.Key, x.Group, x.Source, x.sends, owns}
 }
 
 // before reports whether c is to send rather than o.
-func (c candidate) before(o candidate) bool {
+func (c Candidate) before(o Candidate) bool {
 	switch {
-	case c.sends != o.sends:
-		return c.sends
+	case c.Sends != o.Sends:
+		return c.Sends
 	case c.owns != o.owns:
 		return c.owns
 	}
-	return c.id^c.key < o.id^o.key
+	return c.id^c.Key < o.id^o.Key
 }
 
 func turnTopic(i int) string { return fmt.Sprintf("splitter-turns-%d", i) }
 
 // heard is what other edges have told.
-func (t *turns) heard() (all []candidate) {
+func (t *Elector) Candidates() (all []Candidate) {
 	for i := range turnTopics {
 		for _, b := range t.peers.Told(turnTopic(i)) {
 			if len(b) < 8 {
@@ -183,7 +183,7 @@ func (t *turns) heard() (all []candidate) {
 			}
 			id := binary.BigEndian.Uint64(b)
 			for b = b[8:]; len(b) >= turnSize; b = b[turnSize:] {
-				all = append(all, candidate{id, binary.BigEndian.Uint64(b), netip.AddrFrom4([4]byte(b[8:])), netip.AddrFrom4([4]byte(b[12:])), b[16]&1 != 0, b[16]&2 != 0})
+				all = append(all, Candidate{id, binary.BigEndian.Uint64(b), netip.AddrFrom4([4]byte(b[8:])), netip.AddrFrom4([4]byte(b[12:])), b[16]&1 != 0, b[16]&2 != 0})
 			}
 		}
 	}
@@ -192,10 +192,10 @@ func (t *turns) heard() (all []candidate) {
 
 // tell tells the others what this edge could send. What does not fit it sends without asking: the same each time, and on each
 // edge, or they would take turns.
-func (t *turns) tell() {
+func (t *Elector) tell() {
 	t.mu.Lock()
 	var topics [turnTopics][]byte
-	all := slices.SortedFunc(maps.Keys(t.mine), func(x, y *turn) int { return cmp.Compare(x.key, y.key) })
+	all := slices.SortedFunc(maps.Keys(t.mine), func(x, y *Claim) int { return cmp.Compare(x.Key, y.Key) })
 	all = all[:min(len(all), turnTopics*topicTurns)]
 	for i, x := range all {
 		b := &topics[i/topicTurns]
@@ -212,9 +212,9 @@ func (t *turns) tell() {
 	}
 }
 
-func (c candidate) append(b []byte) []byte {
-	b = binary.BigEndian.AppendUint64(b, c.key)
-	for _, a := range []netip.Addr{c.group, c.source} {
+func (c Candidate) append(b []byte) []byte {
+	b = binary.BigEndian.AppendUint64(b, c.Key)
+	for _, a := range []netip.Addr{c.Group, c.Source} {
 		four := [4]byte{}
 		if a.Is4() {
 			four = a.As4()
@@ -222,7 +222,7 @@ func (c candidate) append(b []byte) []byte {
 		b = append(b, four[:]...)
 	}
 	flags := byte(0)
-	if c.sends {
+	if c.Sends {
 		flags |= 1
 	}
 	if c.owns {

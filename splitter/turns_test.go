@@ -13,34 +13,34 @@ import (
 )
 
 // A village is some edges that hear each other at once. What the dead have said is forgotten after a while.
-type village struct {
+type Gossip struct {
 	mu   sync.Mutex
-	said map[string]map[string]word // by topic and edge
+	said map[string]map[string]gossipMessage // by topic and edge
 }
 
-type word struct {
+type gossipMessage struct {
 	b     []byte
 	until time.Time
 }
 
-type villager struct {
-	v     *village
+type GossipPeer struct {
+	v     *Gossip
 	name  string
 	owner string
 }
 
-func (p villager) Owner(string) (string, bool) { return p.owner, p.owner == p.name }
+func (p GossipPeer) Owner(string) (string, bool) { return p.owner, p.owner == p.name }
 
-func (p villager) Tell(topic string, b []byte, ttl time.Duration) {
+func (p GossipPeer) Tell(topic string, b []byte, ttl time.Duration) {
 	p.v.mu.Lock()
 	defer p.v.mu.Unlock()
 	if p.v.said[topic] == nil {
-		p.v.said[topic] = map[string]word{}
+		p.v.said[topic] = map[string]gossipMessage{}
 	}
-	p.v.said[topic][p.name] = word{slices.Clone(b), time.Now().Add(ttl)}
+	p.v.said[topic][p.name] = gossipMessage{slices.Clone(b), time.Now().Add(ttl)}
 }
 
-func (p villager) Told(topic string) iter.Seq2[string, []byte] {
+func (p GossipPeer) Told(topic string) iter.Seq2[string, []byte] {
 	return func(yield func(string, []byte) bool) {
 		p.v.mu.Lock()
 		defer p.v.mu.Unlock()
@@ -55,24 +55,24 @@ func (p villager) Told(topic string) iter.Seq2[string, []byte] {
 // One edge sends what several could. It goes on when the owner comes, and when it dies another one takes over.
 func TestTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		v := &village{said: map[string]map[string]word{}}
+		v := &Gossip{said: map[string]map[string]gossipMessage{}}
 		type edge struct {
-			*turns
-			x   *turn
+			*Elector
+			x   *Claim
 			die func()
 		}
 		edges := map[string]*edge{}
 		join := func(name string) {
 			ctx, die := context.WithCancel(t.Context())
-			e := &edge{newTurns(villager{v, name, "b"}), &turn{key: turnKey("/cam"), path: "/cam", group: netip.AddrFrom4([4]byte{239, 1, 1, 1})}, die}
+			e := &edge{NewElector(GossipPeer{v, name, "b"}), &Claim{Key: ClaimKey("/cam"), Path: "/cam", Group: netip.AddrFrom4([4]byte{239, 1, 1, 1})}, die}
 			edges[name] = e
-			e.enter(e.x)
-			go e.run(ctx)
+			e.Enter(e.x)
+			go e.Run(ctx)
 		}
 		senders := func() (all string) {
 			time.Sleep(5 * time.Second)
 			for name, e := range edges {
-				if sends, _, _ := e.look(e.x); sends {
+				if sends, _, _ := e.State(e.x); sends {
 					all += name
 				}
 			}
@@ -92,7 +92,7 @@ func TestTurns(t *testing.T) {
 		if got := senders(); got != "b" {
 			t.Errorf("%q takes over, not the owner", got)
 		}
-		edges["b"].leave(edges["b"].x)
+		edges["b"].Leave(edges["b"].x)
 		if got := senders(); got != "c" {
 			t.Errorf("%q takes over from who has left", got)
 		}
@@ -105,24 +105,24 @@ func TestTurns(t *testing.T) {
 
 // What is told of turns is understood, for as many as there is room for.
 func TestTurnsAreTold(t *testing.T) {
-	v := &village{said: map[string]map[string]word{}}
-	a, b := newTurns(villager{v, "a", "a"}), newTurns(villager{v, "b", "a"})
+	v := &Gossip{said: map[string]map[string]gossipMessage{}}
+	a, b := NewElector(GossipPeer{v, "a", "a"}), NewElector(GossipPeer{v, "b", "a"})
 	const n = 2*topicTurns + 1
 	for i := range n {
-		a.mine[&turn{key: uint64(i), sends: i%2 == 0, news: make(chan struct{})}] = struct{}{}
+		a.mine[&Claim{Key: uint64(i), sends: i%2 == 0, news: make(chan struct{})}] = struct{}{}
 	}
 	a.tell()
-	all := b.heard()
-	slices.SortFunc(all, func(x, y candidate) int { return int(x.key) - int(y.key) })
-	if len(all) != n || all[n-1].key != n-1 || !all[0].sends || all[1].sends || !all[0].owns || all[0].id != a.id {
+	all := b.Candidates()
+	slices.SortFunc(all, func(x, y Candidate) int { return int(x.Key) - int(y.Key) })
+	if len(all) != n || all[n-1].Key != n-1 || !all[0].Sends || all[1].Sends || !all[0].owns || all[0].id != a.id {
 		t.Errorf("%d are heard: %+v", len(all), all[:min(3, len(all))])
 	}
 	for i := n; i < 2*turnTopics*topicTurns; i++ {
-		a.mine[&turn{key: uint64(i), news: make(chan struct{})}] = struct{}{}
+		a.mine[&Claim{Key: uint64(i), news: make(chan struct{})}] = struct{}{}
 	}
 	for range 3 {
 		a.tell()
-		if all := b.heard(); len(all) != turnTopics*topicTurns || slices.ContainsFunc(all, func(c candidate) bool { return c.key >= turnTopics*topicTurns }) {
+		if all := b.Candidates(); len(all) != turnTopics*topicTurns || slices.ContainsFunc(all, func(c Candidate) bool { return c.Key >= turnTopics*topicTurns }) {
 			t.Errorf("of too many, %d are heard, and not the first ones", len(all))
 		}
 	}
@@ -136,25 +136,25 @@ func TestTurnsAreTold(t *testing.T) {
 // Two streams never share a group for long, and a stream that has two groups is sent to both.
 func TestTurnsOfGroups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		v := &village{said: map[string]map[string]word{}}
+		v := &Gossip{said: map[string]map[string]gossipMessage{}}
 		ctx, end := context.WithCancel(t.Context())
-		f := func(key uint64, group byte) (*turns, *turn) {
-			e := newTurns(villager{v, fmt.Sprint(key, group), ""})
-			x := &turn{key: key, group: netip.AddrFrom4([4]byte{239, 1, 1, group})}
+		f := func(key uint64, group byte) (*Elector, *Claim) {
+			e := NewElector(GossipPeer{v, fmt.Sprint(key, group), ""})
+			x := &Claim{Key: key, Group: netip.AddrFrom4([4]byte{239, 1, 1, group})}
 			e.mine[x], x.news = struct{}{}, make(chan struct{}) // all choose before they hear each other
-			go e.run(ctx)
+			go e.Run(ctx)
 			return e, x
 		}
 		a, inA := f(1, 1)
 		b, inB := f(2, 1)
 		c, inC := f(2, 2)
 		time.Sleep(5 * time.Second)
-		sends := func(e *turns, x *turn) bool { sends, _, _ := e.look(x); return sends }
-		if !sends(a, inA) || a.moves(inA) || sends(b, inB) || !b.moves(inB) {
-			t.Errorf("one group: the first stream is sent: %v, moves: %v; the second one: %v, %v", sends(a, inA), a.moves(inA), sends(b, inB), b.moves(inB))
+		sends := func(e *Elector, x *Claim) bool { sends, _, _ := e.State(x); return sends }
+		if !sends(a, inA) || a.MustMove(inA) || sends(b, inB) || !b.MustMove(inB) {
+			t.Errorf("one group: the first stream is sent: %v, moves: %v; the second one: %v, %v", sends(a, inA), a.MustMove(inA), sends(b, inB), b.MustMove(inB))
 		}
-		if !sends(c, inC) || c.moves(inC) {
-			t.Errorf("the other group of the second stream is sent: %v, moves: %v", sends(c, inC), c.moves(inC))
+		if !sends(c, inC) || c.MustMove(inC) {
+			t.Errorf("the other group of the second stream is sent: %v, moves: %v", sends(c, inC), c.MustMove(inC))
 		}
 		end()
 		synctest.Wait()
@@ -166,7 +166,7 @@ func TestGroupsOfStreams(t *testing.T) {
 	s := newTestSplitter(t, Options{Multicast: "239.20.7.0/30", MulticastTTL: 1, Push: "/tv=udp://239.20.7.1:5004"})
 	group := func(last byte) netip.Addr { return netip.AddrFrom4([4]byte{239, 20, 7, last}) }
 	cam := name{path: "/cam"}
-	told := []candidate{{key: 1, group: group(0)}, {key: turnKey(cam.whole()), group: group(0)}, {key: turnKey(cam.whole()), group: group(1)}, {key: turnKey(cam.whole()), group: group(2)}}
+	told := []Candidate{{Key: 1, Group: group(0)}, {Key: ClaimKey(cam.whole()), Group: group(0)}, {Key: ClaimKey(cam.whole()), Group: group(1)}, {Key: ClaimKey(cam.whole()), Group: group(2)}}
 	if a, ok := s.casting.take(cam, told); !ok || a != group(2) {
 		t.Errorf("%v, %v", a, ok)
 	}

@@ -16,29 +16,29 @@ import (
 
 // A start burst is paced: a network card drops what loopback takes.
 const (
-	paceBurst = 64
-	paceEvery = 5 * time.Millisecond
+	PacePackets  = 64
+	PaceInterval = 5 * time.Millisecond
 )
 
 // maxFlush is how many packets a worker sends one viewer before it turns to the
 // next; some bursts' worth.
-const maxFlush = 256
+const MaxFlushPackets = 256
 
 // udpSockets are the two ports that all viewers over UDP are served from.
 // Package rtsp reads them.
-type udpSockets struct {
+type Sockets struct {
 	*udp.Pair
-	*losses
+	*Losses
 }
 
 // losses are what viewers over UDP have not been sent.
-type losses struct {
-	lost    atomic.Uint64 // datagrams that a socket did not take
-	tooLong atomic.Uint64 // packets over udp.MaxPayload
+type Losses struct {
+	Dropped atomic.Uint64 // datagrams that a socket did not take
+	TooLong atomic.Uint64 // packets over udp.MaxPayload
 }
 
 // listenUDP binds the pair. Port 0 finds a free one.
-func listenUDP(estate *inherit.State, addr string) (*udpSockets, error) {
+func ListenUDP(estate *inherit.State, addr string) (*Sockets, error) {
 	a, err := net.ResolveUDPAddr("udp", addr)
 	if err != nil {
 		return nil, fmt.Errorf("-splitter.udp %s: %w", addr, err)
@@ -48,10 +48,10 @@ func listenUDP(estate *inherit.State, addr string) (*udpSockets, error) {
 		return nil, fmt.Errorf("%w (choose another pair with -splitter.udp)", err)
 	}
 	p.OpenSendSockets()
-	return &udpSockets{p, &losses{}}, nil
+	return &Sockets{p, &Losses{}}, nil
 }
 
-func (u *udpSockets) close() {
+func (u *Sockets) close() {
 	if u != nil {
 		u.Close()
 	}
@@ -60,29 +60,29 @@ func (u *udpSockets) close() {
 // A batch gathers datagrams for many viewers and sends them with few system
 // calls. It is for one goroutine. That of a splitter without UDP is never added
 // to.
-type batch struct {
-	u         *udpSockets
+type Batch struct {
+	u         *Sockets
 	rtp, rtcp *udp.Batch
 	own       []byte  // packets that are not as they stand in the ring; empty after each send
 	heralds   heralds // nil: there are none
 }
 
-func newBatch(u *udpSockets) *batch {
+func NewBatch(u *Sockets) *Batch {
 	if u == nil {
-		return &batch{}
+		return &Batch{}
 	}
 	rtp, rtcp := u.Batches()
-	return &batch{u: u, rtp: rtp, rtcp: rtcp}
+	return &Batch{u: u, rtp: rtp, rtcp: rtcp}
 }
 
 // newBatch is for a worker.
-func (s *Splitter) newBatch() flow.Batch { return newBatch(s.udp) }
+func (s *Splitter) newBatch() flow.Batch { return NewBatch(s.udp) }
 
 // copy returns a copy of a packet, which is the caller's until the next one. When there is no room for it, what was added is sent.
-func (b *batch) copy(pkt []byte) []byte {
+func (b *Batch) Copy(pkt []byte) []byte {
 	switch {
 	case b.own == nil:
-		b.own = make([]byte, 0, paceBurst*udp.MaxPayload)
+		b.own = make([]byte, 0, PacePackets*udp.MaxPayload)
 	case len(b.own)+len(pkt) > cap(b.own):
 		b.Send()
 	}
@@ -92,7 +92,7 @@ func (b *batch) copy(pkt []byte) []byte {
 }
 
 // add takes a datagram of RTP; pkt is used until the next send.
-func (b *batch) add(pkt []byte, to *net.UDPAddr, from netip.Addr) {
+func (b *Batch) AddRTP(pkt []byte, to *net.UDPAddr, from netip.Addr) {
 	if b.heralds != nil {
 		b.heralds.before(pkt, to, b.rtp)
 	}
@@ -100,12 +100,12 @@ func (b *batch) add(pkt []byte, to *net.UDPAddr, from netip.Addr) {
 }
 
 // report takes a datagram of RTCP likewise.
-func (b *batch) report(pkt []byte, to *net.UDPAddr, from netip.Addr) { b.rtcp.AddFrom(pkt, to, from) }
+func (b *Batch) AddRTCP(pkt []byte, to *net.UDPAddr, from netip.Addr) { b.rtcp.AddFrom(pkt, to, from) }
 
 // Send implements Batch. It sends what was added, without blocking.
-func (b *batch) Send() {
+func (b *Batch) Send() {
 	if b.u != nil {
-		b.u.lost.Add(uint64(b.rtp.Send() + b.rtcp.Send()))
+		b.u.Dropped.Add(uint64(b.rtp.Send() + b.rtcp.Send()))
 		b.own = b.own[:0]
 	}
 }
@@ -151,14 +151,14 @@ func (u *udpTarget) begin(s *session, o *flow.StartPoint) {
 
 // pace owns the cursor until it has caught up; it ends with rest at the latest.
 func (u *udpTarget) pace(s *session, reports [][]byte, stop <-chan struct{}) {
-	b := s.conn.s.batches.Get().(*batch)
+	b := s.conn.s.batches.Get().(*Batch)
 	defer func() {
 		b.Send() // reports, if it was stopped at once: what comes next is another's
 		s.conn.s.batches.Put(b)
 	}()
 	u.report(b, reports)
 	s.enter(u) // while it paces, the workers pass it by
-	tick := time.NewTicker(paceEvery)
+	tick := time.NewTicker(PaceInterval)
 	defer tick.Stop()
 	for !u.paceOnce(b, stop) {
 		select {
@@ -169,24 +169,24 @@ func (u *udpTarget) pace(s *session, reports [][]byte, stop <-chan struct{}) {
 }
 
 // paceOnce sends the next part of the start burst, and reports whether the pacing is over.
-func (u *udpTarget) paceOnce(b *batch, stop <-chan struct{}) (done bool) {
+func (u *udpTarget) paceOnce(b *Batch, stop <-chan struct{}) (done bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.stop != stop { // s may play again by now, with a pacing of its own
 		return true
 	}
-	u.pacing = !u.some(b, paceBurst)
+	u.pacing = !u.some(b, PacePackets)
 	b.Send() // with mu held: nothing may overtake it
 	return !u.pacing
 }
 
 // report adds RTCP to b, by track.
-func (u *udpTarget) report(b *batch, reports [][]byte) {
+func (u *udpTarget) report(b *Batch, reports [][]byte) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for i, r := range reports {
 		if u.rtcp[i] != nil && r != nil {
-			b.report(r, u.rtcp[i], u.from)
+			b.AddRTCP(r, u.rtcp[i], u.from)
 		}
 	}
 }
@@ -213,7 +213,7 @@ func (u *udpTarget) served() bool {
 func (u *udpTarget) Flush(b flow.Batch) (left bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return u.s != nil && !u.pacing && !u.some(b.(*batch), maxFlush)
+	return u.s != nil && !u.pacing && !u.some(b.(*Batch), MaxFlushPackets)
 }
 
 // Abort implements flow.Aborter.
@@ -227,7 +227,7 @@ func (u *udpTarget) Abort(cause error) {
 }
 
 // some adds at most n packets to b, and reports whether none are left.
-func (u *udpTarget) some(b *batch, n int) bool {
+func (u *udpTarget) some(b *Batch, n int) bool {
 	s := u.s
 	if s.Ready() {
 		s.catchUp() // workers may be behind; a worker's round must not grow with it
@@ -238,19 +238,19 @@ func (u *udpTarget) some(b *batch, n int) bool {
 	for range n {
 		pkt, ch, squeezed := s.next()
 		if squeezed {
-			pkt = b.copy(pkt)
+			pkt = b.Copy(pkt)
 			s.Restamp(pkt)
 		}
 		switch {
 		case pkt == nil:
 			return true
 		case ch%2 == 1:
-			b.report(pkt, u.rtcp[ch/2], u.from)
+			b.AddRTCP(pkt, u.rtcp[ch/2], u.from)
 		case len(pkt) > udp.MaxPayload || !rtp.Valid(pkt):
-			b.u.tooLong.Add(1)
+			b.u.TooLong.Add(1)
 			continue
 		default:
-			b.add(pkt, u.rtp[ch/2], u.from)
+			b.AddRTP(pkt, u.rtp[ch/2], u.from)
 		}
 		s.sent(len(pkt))
 		s.conn.Sent(len(pkt))

@@ -170,7 +170,7 @@ func TestStartBurstIsPaced(t *testing.T) {
 func TestPauseAndPlayKeepThePace(t *testing.T) {
 	t.Parallel()
 	r := newUDPRig(t, "127.0.0.1:0")
-	const n = 4 * paceBurst
+	const n = 4 * PacePackets
 	r.small(true, n)
 	for range 3 {
 		r.play()
@@ -187,7 +187,7 @@ func TestPauseAndPlayKeepThePace(t *testing.T) {
 			t.Fatalf("%d packets came, want %d", i, n)
 		}
 		// The burst that was cut short counts as one.
-		if most := paceBurst * (2 + int(time.Since(start)/paceEvery)); i >= most {
+		if most := PacePackets * (2 + int(time.Since(start)/PaceInterval)); i >= most {
 			t.Fatalf("packet %d came after %v", i, time.Since(start))
 		}
 	}
@@ -197,7 +197,7 @@ func TestPauseAndPlayKeepThePace(t *testing.T) {
 func TestRestEndsThePacing(t *testing.T) {
 	t.Parallel()
 	r := newUDPRig(t, "127.0.0.1:0")
-	const n = 100 * paceBurst
+	const n = 100 * PacePackets
 	r.small(true, n)
 	proxytest.WaitFor(t, "rest before all is sent", func() bool { // else it says nothing
 		before := r.view.bytes.Load()
@@ -333,7 +333,7 @@ func TestInvalidIsNotSent(t *testing.T) {
 // The pair is an even port and the next; what cannot be had says which flag.
 func TestListenUDP(t *testing.T) {
 	for range 10 {
-		u, err := listenUDP(nil, "127.0.0.1:0")
+		u, err := ListenUDP(nil, "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -341,7 +341,7 @@ func TestListenUDP(t *testing.T) {
 		if a%2 != 0 || b != a+1 {
 			t.Errorf("ports %d and %d", a, b)
 		}
-		if _, err := listenUDP(nil, u.RTP.LocalAddr().String()); err == nil {
+		if _, err := ListenUDP(nil, u.RTP.LocalAddr().String()); err == nil {
 			t.Error("the same pair twice")
 		} else {
 			mentions(t, err, "-splitter.udp")
@@ -349,7 +349,7 @@ func TestListenUDP(t *testing.T) {
 		u.close()
 	}
 	for _, bad := range []string{"127.0.0.1:20001", "nonsense", "127.0.0.1:99999"} {
-		if u, err := listenUDP(nil, bad); err == nil {
+		if u, err := ListenUDP(nil, bad); err == nil {
 			u.close()
 			t.Errorf("%q: no error", bad)
 		} else {
@@ -363,7 +363,7 @@ func TestHandOverKeepsOrder(t *testing.T) {
 	t.Parallel()
 	r := newUDPRig(t, "127.0.0.1:0")
 	for range 10 {
-		r.small(true, paceBurst+20)
+		r.small(true, PacePackets+20)
 		r.play()
 		first := r.open.Tracks[0].Seq
 		const more = 300
@@ -383,11 +383,11 @@ func TestHandOverKeepsOrder(t *testing.T) {
 				<-tick.C
 			}
 		}()
-		for n := range uint16(paceBurst + 20 + more) {
+		for n := range uint16(PacePackets + 20 + more) {
 			if b := get(r.rtp[0]); b == nil || rtp.Seq(b) != first+n {
 				t.Fatalf("packet %d: % x, want number %d", n, b[:min(12, len(b))], first+n)
 			}
-			if n >= paceBurst+20 {
+			if n >= PacePackets+20 {
 				<-room
 			}
 		}
@@ -424,7 +424,7 @@ func TestLargeBurstComesWhole(t *testing.T) {
 	r.play()
 	get(r.rtp[0])
 	r.ended(t) // from here on the workers send
-	const n = 3 * maxFlush / 2
+	const n = 3 * MaxFlushPackets / 2
 	now := time.Now()
 	for range n { // on two sockets: one might not have the room
 		r.cam.Send(0, now, false, 0x41, 1, 2, 3)

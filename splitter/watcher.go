@@ -46,13 +46,13 @@ func serveFile[P interface {
 		return
 	}
 	defer ticket.Close()
-	made, err := file.hold()
+	made, err := file.Acquire()
 	if err != nil {
 		ticket.Failed()
 		http.Error(w, "The stream has "+err.Error(), http.StatusUnsupportedMediaType)
 		return
 	}
-	defer file.release(made)
+	defer file.Release(made)
 	x := &watcher{viewer: proxy.ViewerFrom(r.Context()), ticket: ticket, stream: f.stream, crowd: file.crowd, met: s.met, since: time.Now()}
 	first, err := enter(r.Context(), x, f, made.Start)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 )
 
 // rawConn is how to write to a socket without waiting; nil for none.
-func rawConn(c *net.TCPConn) syscall.RawConn {
+func RawConn(c *net.TCPConn) syscall.RawConn {
 	if c == nil {
 		return nil
 	}
@@ -24,7 +24,7 @@ func rawConn(c *net.TCPConn) syscall.RawConn {
 
 // writeSocket writes to a non-blocking socket. A short count without an error
 // says that it is full.
-func writeSocket(fd uintptr, b []byte) (int, error) {
+func WriteSocket(fd uintptr, b []byte) (int, error) {
 	for {
 		n, err := tcp.Write(fd, b)
 		switch {
