@@ -1,196 +1,197 @@
-// Package splitter is the rung for live RTSP: it pulls each stream once, however
-// many watch it, and splits it to all of them.
+// Package splitter is the mode for live streams. It pulls each stream once, however many viewers it has, and serves
+// it over RTSP, HLS, DASH, continuous HTTP and UDP. It also serves VOD assets over RTSP.
 //
-//	origin ──RTSP──► feed ──► flow (one per path) ──► reader of each viewer ──► one write per burst and viewer
+// This package only holds the options and the wiring. The core is internal/live, and the protocols are listed in
+// internal/protocol; see ARCHITECTURE.md.
 //
-// Package rtsp signals, this one moves the bytes. A feed (feed.go, reopen.go) keeps the source
-// alive through a pull (pull*.go), which writes into the feed's flow (package flow). Workers
-// write each burst to their share of the viewers, without waiting: over TCP through the
-// viewer's conn (conn*.go), over UDP in batches (udp.go).
-// signalling.go tells package rtsp what viewers may have. Browsers get the same feeds over HTTP, as pages, an endless
-// MP4 (web.go, output.go, watcher.go), and HLS and DASH (hls_*.go), and pictures of them (snapshot.go). Radios get their
-// sound (radio.go), televisions a transport stream (transport.go). A feed that comes as one is taken apart for all others (apart.go).
-//
-// It is not for stored streams (left to the next rung) nor for publishing to.
-// Limits: 32 tracks; packets of 65535 bytes over TCP and 1472 over UDP; all feeds
-// together keep no more of the past than -splitter.past.
-//
-// Locks: hlsOutput.mu and output.mu before apart.mu before feed.mu; hlsOutput.mu before hlsPlayers.mu; Splitter.mu before
-// feed.mu before session.mu; udpTarget.mu before conn.mu before session.mu; cast.mu before casting.mu and turns.mu; all of them, output.mu and streams.mu before those of package flow. None is held
-// over a call that waits. conn.mu and udpTarget.mu are held over writes that do not
-// wait, and over the counting of what they wrote (Ticket.Sent, RTSPConn.Sent): a
-// viewer's bytes leave in order because of them.
+// Limits: 32 tracks per stream, and RTP packets of 65535 bytes over TCP and 1472 bytes over UDP.
 package splitter
 
 import (
 	"context"
-	"maps"
+	"io"
+	"net/http"
 	"runtime"
 	"slices"
 	"sync"
-	"time"
-
-	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/rtsp"
-	"weir/proxy/udp"
 	"weir/splitter/flow"
+	"weir/splitter/internal/election"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/netio"
+	"weir/splitter/internal/protocol"
+	"weir/splitter/internal/pull"
+	"weir/splitter/internal/vod"
+	"weir/splitter/internal/web"
+	"weir/splitter/multicast"
 	"weir/splitter/still"
 )
 
 // A Splitter is a proxy.Mode.
 type Splitter struct {
 	opt     Options
-	ignore  proxy.QueryFilter // in queries
-	env     proxy.Env
-	log     *zap.Logger
-	met     *metrics
-	udp     *Sockets // nil: off
-	losses  Losses
-	casting casting
-	pushes  []*push
-	turns   *Elector
+	env     *protocol.Env
 	pool    *flow.Pool
-	batches sync.Pool // of *batch, for start bursts
-	scratch sync.Pool // of *[]byte with room for a burst and a usual packet
-	rtsp    *rtsp.Server
-	closed  chan struct{} // by the end of Run: feeds are begun no more
-	start   chan *feed    // to Run, whose context feeds live in
-	herd    *herd
-
-	allowances *allowances
-	logins     *loginBackoff
-
-	mu    sync.Mutex
-	feeds map[name]*feed // none that has ended
-
-	memory    memory
-	nextFiles nextFiles
-	edgeTime  time.Duration // edgePatience
-	joinTime  time.Duration // grace
-	titles    titled
-	films     films
-	decoder   *still.Decoder
+	puller  *pull.Puller
+	servers *protocol.Servers
 }
 
 var (
-	_ proxy.Mode   = (*Splitter)(nil)
-	_ proxy.Pinger = (*Splitter)(nil)
+	_ proxy.Mode          = (*Splitter)(nil)
+	_ proxy.Pinger        = (*Splitter)(nil)
+	_ proxy.Resolver      = (*Splitter)(nil)
+	_ proxy.FastHandler   = (*Splitter)(nil)
+	_ proxy.AdminProvider = (*Splitter)(nil)
 )
 
-// New makes a splitter and binds its UDP ports.
-func New(o Options, env proxy.Env) (*Splitter, error) {
+// The types of Splitter.Status.
+type (
+	// Status is the splitter's part of the status JSON.
+	Status = live.Status
+	// FeedStatus describes a live stream, or a VOD asset that is played over RTSP.
+	FeedStatus = live.FeedStatus
+	// ViewerStatus describes one viewer.
+	ViewerStatus = live.ViewerStatus
+	// ReceptionStatus summarizes a viewer's RTCP receiver reports.
+	ReceptionStatus = live.ReceptionStatus
+	// GroupStatus describes the multicast group of a feed.
+	GroupStatus = live.GroupStatus
+	// PushStatus describes one push target.
+	PushStatus = live.PushStatus
+)
+
+// New returns a splitter, and binds its UDP ports.
+func New(o Options, node proxy.Env) (*Splitter, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	s := &Splitter{opt: o, ignore: proxy.ParseQueryFilter(o.Ignore, ""), env: env, log: env.Log.Named("splitter"), closed: make(chan struct{}), start: make(chan *feed),
-		herd: newHerd(), logins: newLoginBackoff(), memory: newMemory(), nextFiles: newNextFiles(), edgeTime: edgePatience, joinTime: grace,
-		pool: flow.NewPool(runtime.GOMAXPROCS(0), int64(o.Past)), feeds: map[name]*feed{}}
-	s.pool.SetLogger(s.log)
-	s.titles, _ = proxy.As[titled](env.Upstream)
-	s.allowances = newAllowances()
-	s.decoder = still.New(o.Decoder)
-	s.batches.New = func() any { return NewBatch(s.udp) }
-	s.scratch.New = func() any { b := make([]byte, 0, maxMapped+udp.MaxPayload); return &b }
-	if o.UDP != "" {
-		var err error
-		if s.udp, err = ListenUDP(env.Estate, o.UDP); err != nil {
-			return nil, err
-		}
-		s.udp.Losses = &s.losses
+	node.Log = node.Log.Named("splitter")
+	env := &protocol.Env{
+		Env: node, Admin: newAdminMux(), Elector: election.NewElector(node.Peers), Decoder: still.New(o.Decoder),
+		Losses: netio.NewLosses(node.Metrics), Start: o.Start, Lag: o.Lag, Wait: o.Wait, Linger: o.Linger,
+		HLSPart: o.Part, HLSWindow: o.Window, HLSMemory: int64(o.HLSMemory),
 	}
-	if err := s.casting.begin(o); err != nil {
+	env.VOD, _ = proxy.As[*vod.Library](node.Upstream)
+	if err := setUpUDP(env, o); err != nil {
 		return nil, err
 	}
-	s.turns = NewElector(env.Peers)
-	var err error
-	if s.pushes, err = newPushes(s); err != nil {
-		return nil, err
+	s := &Splitter{opt: o, env: env, pool: flow.NewPool(runtime.GOMAXPROCS(0), int64(o.Past))}
+	s.pool.SetLogger(env.Log)
+	s.puller = pull.New(pull.Config{
+		Open: protocol.Open, Transport: live.Transport(o.Transport), Timeout: o.Timeout, Wait: o.Wait, Strict: o.Strict,
+	})
+	feeds := live.Config{
+		Pull: s.puller.Pull, Pool: s.pool, Upstream: env.Upstream, Peers: env.Peers, Log: env.Log, Metrics: env.Metrics,
+		Linger: o.Linger, IgnoreQuery: proxy.ParseQueryFilter(o.Ignore, ""), StableSSRC: s.sendsUnrequested(),
 	}
-	s.casting.reserve(s.pushes)
-	s.met = newMetrics(env.Metrics, s)
-	s.rtsp = newServer(s)
+	isVOD := func(string) bool { return false }
+	if env.VOD != nil {
+		feeds.Channel, isVOD = env.VOD.Channel, env.VOD.HasHTTPPath
+	}
+	env.Feeds = live.NewRegistry(feeds)
+	env.Router = web.NewRouter(web.Config{
+		Feeds: env.Feeds, Gate: env.Gate, Next: env.Next, Log: env.Log, IsVOD: isVOD, Index: o.Index != "off",
+	})
+	s.servers = protocol.NewServers(env)
 	return s, nil
 }
 
-// Run implements proxy.Part. Viewers who are left when ctx is done are told goodbye
-// first, which takes a second at most.
-func (s *Splitter) Run(asked context.Context) error {
-	ctx, cancel := context.WithCancel(context.WithoutCancel(asked))
-	defer cancel()
+// setUpUDP fills in the pushes, the multicast groups and the unicast sockets.
+func setUpUDP(env *protocol.Env, o Options) (err error) {
+	if env.Pushes, err = multicast.ParsePushes(o.Push); err != nil {
+		return err
+	}
+	if o.Multicast != "" {
+		env.Multicast = &protocol.MulticastConfig{
+			Socket: multicast.SocketConfig{TTL: o.MulticastTTL, Interface: o.MulticastInterface}, Elector: env.Elector,
+		}
+		if env.Multicast.Groups, err = multicast.ParseGroups(o.Multicast); err != nil {
+			return err
+		}
+		for _, p := range env.Pushes {
+			env.Multicast.Reserved = append(env.Multicast.Reserved, p.To.Addr())
+		}
+	}
+	if o.UDP != "" {
+		env.UDP, err = netio.ListenUDP(env.Estate, o.UDP, env.Losses)
+	}
+	return err
+}
+
+// sendsUnrequested reports whether there are multicast groups or pushes, for which the edges elect one sender.
+func (s *Splitter) sendsUnrequested() bool { return s.env.Multicast != nil || len(s.env.Pushes) > 0 }
+
+// Run implements proxy.Part. When ctx is done, the remaining RTSP viewers get an RTCP BYE, which takes a second at most.
+func (s *Splitter) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
-	wg.Go(func() { s.pool.Run(ctx, s.newBatch) })
-	wg.Go(func() { s.endStuck(ctx) })
-	wg.Go(func() { s.attendAlways(ctx) })
-	if s.titles != nil {
-		wg.Go(func() { s.titles.Run(ctx) })
+	defer wg.Wait()
+	core, stop := context.WithCancel(context.WithoutCancel(ctx)) // outlives the protocols
+	defer stop()
+	wg.Go(func() { s.pool.Run(core, func() flow.Batch { return netio.NewBatch(s.env.UDP) }) })
+	wg.Go(func() { s.env.Feeds.Run(core) })
+	if s.env.VOD != nil {
+		wg.Go(func() { s.env.VOD.Run(core) })
 	}
-	if s.casting.on || len(s.pushes) > 0 {
-		wg.Go(func() { s.turns.Run(ctx) })
+	if s.sendsUnrequested() {
+		wg.Go(func() { s.env.Elector.Run(core) })
 	}
-	for _, p := range s.pushes {
-		wg.Go(func() { p.run(asked) })
-	}
-	serving, stop := context.WithCancel(ctx)
-	var signalling sync.WaitGroup
-	signalling.Go(func() { s.rtsp.Run(serving) })
-	s.runFeeds(ctx, asked, &wg)
-	close(s.closed)
-	stop()
-	signalling.Wait()
-	s.udp.close()
-	cancel()
-	wg.Wait()
+	wg.Go(func() { <-ctx.Done(); s.env.Feeds.Drain() })
+	s.servers.Run(ctx)
+	s.env.UDP.Close()
 	return nil
 }
 
-// runFeeds starts feeds as they are asked for. It returns after the goodbyes when asked is done.
-func (s *Splitter) runFeeds(ctx, asked context.Context, wg *sync.WaitGroup) {
-	for {
-		select {
-		case f := <-s.start:
-			wg.Go(func() { s.runFeed(ctx, f) })
-		case <-asked.Done():
-			letGo(s.views())
-			return
-		}
-	}
+// ServeHTTP implements proxy.Handler.
+func (s *Splitter) ServeHTTP(w http.ResponseWriter, r *http.Request) { s.env.Router.ServeHTTP(w, r) }
+
+// ServeRTSP implements proxy.Handler.
+func (s *Splitter) ServeRTSP(ctx context.Context, c *proxy.RTSPConn) {
+	s.servers.RTSP.ServeRTSP(ctx, c)
 }
 
-// Ready implements proxy.Part: a splitter is ready without an origin, since it
-// pulls on demand.
+// Hit implements proxy.FastHandler.
+func (s *Splitter) Hit(p *proxy.FastRequest) *proxy.FastResponse { return s.env.Router.Hit(p) }
+
+// Resolve implements proxy.Resolver.
+func (s *Splitter) Resolve(method, path string) proxy.Route {
+	return s.env.Router.Resolve(method, path)
+}
+
+// Ping implements proxy.Pinger.
+func (s *Splitter) Ping() { s.env.Feeds.Ping() }
+
+// Status implements proxy.Part. It returns a Status.
+func (s *Splitter) Status() any { return s.env.Feeds.Status() }
+
+// Ready implements proxy.Part. A splitter is ready without an origin, since it pulls on demand.
 func (s *Splitter) Ready() error {
-	for _, f := range s.list() {
-		if f.is("away") {
-			return proxy.Degraded("source of " + f.path + " is away")
+	for _, f := range s.env.Feeds.All() {
+		if f.State() == live.Away {
+			return proxy.Degraded("source of " + f.Path + " is away")
 		}
 	}
 	return nil
 }
 
-// Ping implements proxy.Pinger. It takes the locks that a new stream or viewer needs.
-func (s *Splitter) Ping() {
-	s.met.streams.sent()
-	s.viewers()
+// Feeds reports whether the stream at path is being pulled from an origin. During an upgrade, the new process takes
+// such streams from this one.
+func (s *Splitter) Feeds(path string) bool {
+	return slices.ContainsFunc(s.env.Feeds.AtPath(path), func(f *live.Feed) bool {
+		return f.State() == live.Up && f.Peer() == ""
+	})
 }
 
-func (s *Splitter) list() []*feed {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	fs := make([]*feed, 0, len(s.feeds))
-	for _, f := range s.feeds {
-		fs = append(fs, f)
-	}
-	return fs
-}
+// Admin implements proxy.AdminProvider:
+//
+//	GET /picture/PATH   the latest keyframe of a running stream as an MP4 file, or 404; it starts no pull
+func (s *Splitter) Admin() http.Handler { return s.env.Admin }
 
-// views are all viewers' sessions.
-func (s *Splitter) views() (all []*session) {
-	for _, f := range s.list() {
-		f.mu.Lock()
-		all = slices.AppendSeq(all, maps.Keys(f.sessions))
-		f.mu.Unlock()
-	}
-	return all
+func newAdminMux() *http.ServeMux {
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+		io.WriteString(w, "GET picture/PATH    the latest keyframe of a running stream, as MP4\n") //nolint:errcheck // the client has left
+	})
+	return mux
 }

@@ -2,7 +2,6 @@ package live
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"go.uber.org/zap"
@@ -35,6 +34,31 @@ type Sink interface {
 	Title(title string)
 }
 
+// A Negotiator is a Source that needs a handshake before Run, as RTSP does. Setup is called first, then Play.
+type Negotiator interface {
+	// Setup requests the tracks, and marks those that are refused in the description. It returns the transport in use,
+	// which is TransportAuto for UDP that has yet to get through.
+	Setup(ctx context.Context, want Transport) (Transport, error)
+	// Play starts the stream. Packets may reach the sink from here on.
+	Play(ctx context.Context, to Sink) error
+}
+
+// A Transport is how a Negotiator receives media.
+type Transport string
+
+// The values of -splitter.transport.
+const (
+	TransportTCP  Transport = "tcp"
+	TransportUDP  Transport = "udp"
+	TransportAuto Transport = "auto" // UDP, and TCP if that fails
+)
+
+// A Hijacker is a Source whose connection the next mode can take over, if the stream turns out to be a recording.
+type Hijacker interface {
+	// Hijack replaces Close, unless it returns nil. The caller fills in the link and the query.
+	Hijack() *proxy.DescribeResult
+}
+
 // A Follower is a Source that can resume where the previous connection stopped, so that no media is repeated.
 type Follower interface {
 	// Follow is called before Run. previous may be nil.
@@ -56,12 +80,13 @@ type Opener interface {
 // still owns the link, and closes it after the source.
 type OpenFunc func(ctx context.Context, l *proxy.Link, o OpenOptions) (Source, error)
 
-// OpenOptions are the parameters of an OpenFunc.
+// OpenOptions are the parameters of an OpenFunc. Their zero value is valid for sources that are not Negotiators.
 type OpenOptions struct {
-	Log *zap.Logger // for panics on the source's goroutines; may be nil
-}
-
-// BadSourcef returns the error for a source that responds, but with something that cannot be played.
-func BadSourcef(format string, args ...any) error {
-	return &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf(format, args...)}
+	Log     *zap.Logger   // for panics on the source's goroutines; may be nil
+	Query   string        // of the feed's key
+	Timeout time.Duration // for each response
+	// IsReconnect reports that viewers are already watching, so the source should start at the live edge.
+	IsReconnect bool
+	// HasAlternative reports whether another origin could serve the stream now.
+	HasAlternative func() bool
 }

@@ -1,25 +1,128 @@
+// Package protocol is the one list of the splitter's protocols. Each is a package below this one, and they do not
+// import each other. Adding a protocol means one new package, and one entry in protocols.
 package protocol
 
 import (
+	"context"
+	"net/http"
+	"sync"
+	"time"
+
+	"weir/proxy"
+	"weir/splitter/internal/election"
 	"weir/splitter/internal/fetch"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/netio"
 	"weir/splitter/internal/protocol/hls"
 	"weir/splitter/internal/protocol/progressive"
+	"weir/splitter/internal/protocol/rtsp"
+	"weir/splitter/internal/protocol/snapshot"
 	"weir/splitter/internal/protocol/udp"
+	"weir/splitter/internal/push"
+	"weir/splitter/internal/vod"
+	"weir/splitter/internal/web"
+	"weir/splitter/multicast"
+	"weir/splitter/still"
 )
 
 // A registration describes what one protocol package contributes. Every field is optional.
 type registration struct {
 	schemes map[string]live.OpenFunc // sources, by URL scheme
 	formats []fetch.Format           // sources at HTTP URLs, which are recognized by their content
+	serve   func(*Env, *Servers)     // registers routes, and adds what must run to the servers
 }
 
-// protocols is the one list of protocols. Formats and routes are matched in this order.
+// protocols lists all protocols. Formats and routes are matched in this order.
 var protocols = []registration{
-	{formats: []fetch.Format{progressive.TSFormat, progressive.RadioFormat}},
-	{formats: []fetch.Format{hls.Format}},
+	{
+		schemes: map[string]live.OpenFunc{"rtsp": rtsp.Open, "rtsps": rtsp.Open},
+		serve: func(e *Env, s *Servers) {
+			s.RTSP = rtsp.NewServer(rtsp.Config{
+				Feeds: e.Feeds, VOD: e.VOD, Next: e.Next, Gate: e.Gate, Log: e.Log, Metrics: e.Metrics,
+				Start: e.Start, Lag: e.Lag, Wait: e.Wait, UDP: e.UDP, Losses: e.Losses, Multicast: e.Multicast,
+			})
+			s.runners = append(s.runners, s.RTSP.Run)
+		},
+	},
+	{
+		formats: []fetch.Format{progressive.TSFormat, progressive.RadioFormat},
+		serve: func(e *Env, _ *Servers) {
+			progressive.Register(progressive.Config{Feeds: e.Feeds, Router: e.Router, Log: e.Log, Lag: e.Lag})
+		},
+	},
+	{
+		formats: []fetch.Format{hls.Format},
+		serve: func(e *Env, _ *Servers) {
+			hls.Register(hls.Config{
+				Feeds: e.Feeds, Router: e.Router, Gate: e.Gate,
+				Part: e.HLSPart, Window: e.HLSWindow, MaxBytes: e.HLSMemory, Linger: e.Linger,
+			})
+		},
+	},
 	{
 		schemes: map[string]live.OpenFunc{"udp": udp.OpenTS, "rtp": udp.OpenTS, "file": udp.OpenSDPFile},
 		formats: []fetch.Format{udp.SDPFormat},
+		serve: func(e *Env, s *Servers) {
+			s.runners = append(s.runners, udp.NewServer(udp.Config{
+				Config: push.Config{Feeds: e.Feeds, Elector: e.Elector, Log: e.Log},
+				Pushes: e.Pushes, Router: e.Router, Losses: e.Losses,
+			}).Run)
+		},
 	},
+	{
+		serve: func(e *Env, _ *Servers) {
+			snapshot.Register(snapshot.Config{Feeds: e.Feeds, Router: e.Router, Admin: e.Admin, Decoder: e.Decoder})
+		},
+	},
+}
+
+// Env is what the splitter offers its protocols. Each takes the parts that it needs into a Config of its own.
+type Env struct {
+	proxy.Env
+	Feeds   *live.Registry
+	Router  *web.Router
+	Admin   *http.ServeMux // below /splitter/ on the admin port
+	VOD     *vod.Library   // may be nil
+	Elector *election.Elector
+	Decoder *still.Decoder
+
+	UDP       *netio.Sockets // may be nil
+	Losses    *netio.Losses
+	Multicast *MulticastConfig // may be nil
+	Pushes    []multicast.Push
+
+	// These are the splitter's options of the same names.
+	Start              string
+	Lag, Wait, Linger  time.Duration
+	HLSPart, HLSWindow time.Duration
+	HLSMemory          int64
+}
+
+// MulticastConfig configures the groups of RTSP multicast viewers.
+type MulticastConfig = rtsp.MulticastConfig
+
+// Servers are the serving sides of all protocols.
+type Servers struct {
+	RTSP    *rtsp.Server // takes the RTSP connections of the front
+	runners []func(context.Context)
+}
+
+// NewServers sets up all protocols. It starts nothing.
+func NewServers(e *Env) *Servers {
+	s := &Servers{}
+	for _, p := range protocols {
+		if p.serve != nil {
+			p.serve(e, s)
+		}
+	}
+	return s
+}
+
+// Run returns when ctx is done and every protocol has disconnected its viewers. The feeds must run until then.
+func (s *Servers) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	for _, run := range s.runners {
+		wg.Go(func() { run(ctx) })
+	}
+	wg.Wait()
 }

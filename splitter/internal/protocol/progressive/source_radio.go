@@ -15,7 +15,7 @@ import (
 )
 
 // A radio is a station that plays.
-type radio struct {
+type radioSource struct {
 	*icy.Reader
 	seam *icy.ResumeState
 	end  func()
@@ -45,21 +45,21 @@ func openRadio(ctx context.Context, res *fetch.Response) (live.Source, error) {
 	if err != nil {
 		return nil, fetch.PreferTimeout(ctx, fmt.Errorf("the station sends nothing to hear: %w", err))
 	}
-	return &radio{s, &icy.ResumeState{}, res.Cancel}, nil
+	return &radioSource{s, &icy.ResumeState{}, res.Cancel}, nil
 }
 
 // Description implements Source.
-func (r *radio) Description() *sdp.Session { return r.About }
+func (r *radioSource) Description() *sdp.Session { return r.About }
 
 // Follow implements Follower.
-func (r *radio) Follow(before live.Follower) {
-	if b, ok := before.(*radio); ok {
+func (r *radioSource) Follow(before live.Follower) {
+	if b, ok := before.(*radioSource); ok {
 		r.seam = b.seam
 	}
 }
 
 // Run implements Source.
-func (r *radio) Run(ctx context.Context, to live.Sink) error {
+func (r *radioSource) Run(ctx context.Context, to live.Sink) error {
 	defer context.AfterFunc(ctx, r.end)()
 	err := r.Reader.Run(ctx, r.seam, to)
 	if ctx.Err() != nil {
@@ -69,7 +69,7 @@ func (r *radio) Run(ctx context.Context, to live.Sink) error {
 }
 
 // Close implements Source. What the next life needs stays.
-func (r *radio) Close() {
+func (r *radioSource) Close() {
 	r.end()
 	r.Reader, r.end = nil, func() {}
 }

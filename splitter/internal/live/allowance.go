@@ -1,0 +1,179 @@
+package live
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"sync"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/udp"
+)
+
+const (
+	// allowanceQueue is how many requests may wait for an allowance, as a multiple of its limit. The queue lets an NVR
+	// or a video wall open hundreds of healthy streams at once. Requests beyond it are refused immediately.
+	allowanceQueue = 4
+	// allowanceTimeout is how long a request waits in that queue. It exceeds the join grace, after which a stream that was
+	// described but never played returns its share.
+	allowanceTimeout = DefaultJoinGrace + time.Second
+)
+
+var (
+	errClientAllowance = errors.New("the client is opening too many streams at once")
+	errNodeAllowance   = errors.New("too many streams are being opened at once")
+)
+
+// allowances bound the work that clients can cause before they hold a viewer slot. Each kind of work has its own, so
+// that a scan of silent multicast groups does not keep viewers from a camera.
+type allowances struct{ pulls, groups, vod allowance }
+
+func newAllowances() *allowances {
+	return &allowances{
+		pulls:  allowance{perClient: 48, perNode: 256},
+		groups: allowance{perClient: 16, perNode: 48},
+		vod:    allowance{perClient: 48, perNode: 256},
+	}
+}
+
+// An allowance limits how many distinct streams are held open for clients without a slot. A stream is charged to the
+// first client that requests it; further requests for it are free.
+type allowance struct {
+	perClient, perNode int
+
+	mu      sync.Mutex
+	streams map[Key]*allowanceShare
+	clients map[netip.Prefix]allowanceUse
+	waiting int
+	changed chan struct{} // closed when streams changes; nil while no request waits
+}
+
+type allowanceShare struct {
+	client netip.Prefix
+	refs   int
+}
+
+type allowanceUse struct{ streams, waiting int }
+
+// acquire charges the stream n to the client at addr until release is called, which may be done more than once.
+// Its errors are *proxy.Refusal.
+func (a *allowance) acquire(ctx context.Context, addr netip.Addr, n Key) (release func(), err error) {
+	client, _ := addr.Unmap().Prefix(min(addr.Unmap().BitLen(), 64)) // an IPv6 client is a /64
+	changed, err := a.try(client, n)
+	if changed != nil {
+		ctx, cancel := context.WithTimeout(ctx, allowanceTimeout)
+		defer cancel()
+		for changed != nil {
+			woken := wait(ctx, changed)
+			if a.dequeue(client); !woken {
+				break
+			}
+			changed, err = a.try(client, n)
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return sync.OnceFunc(func() { a.release(n) }), nil
+}
+
+// try charges n to client, or returns the reason why not. If the queue has room, it also enqueues the request and
+// returns a channel to wait on; the caller must then call dequeue.
+func (a *allowance) try(client netip.Prefix, n Key) (changed <-chan struct{}, err error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if share := a.streams[n]; share != nil {
+		share.refs++
+		return nil, nil
+	}
+	if a.streams == nil {
+		a.streams, a.clients = map[Key]*allowanceShare{}, map[netip.Prefix]allowanceUse{}
+	}
+	use := a.clients[client]
+	switch {
+	case use.streams >= a.perClient:
+		err = &proxy.Refusal{Reason: proxy.TooFast, RetryAfter: allowanceTimeout, Err: errClientAllowance}
+	case len(a.streams) >= a.perNode:
+		err = &proxy.Refusal{Reason: proxy.Overloaded, RetryAfter: allowanceTimeout, Err: errNodeAllowance}
+	default:
+		a.streams[n] = &allowanceShare{client, 1}
+		a.update(client, 1, 0)
+		return nil, nil
+	}
+	if use.waiting >= allowanceQueue*a.perClient || a.waiting >= allowanceQueue*a.perNode {
+		return nil, err
+	}
+	a.update(client, 0, 1)
+	if a.changed == nil {
+		a.changed = make(chan struct{})
+	}
+	return a.changed, err
+}
+
+func (a *allowance) dequeue(client netip.Prefix) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.update(client, 0, -1)
+}
+
+func (a *allowance) release(n Key) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	share := a.streams[n]
+	if share.refs--; share.refs == 0 {
+		delete(a.streams, n)
+		a.update(share.client, -1, 0)
+	}
+}
+
+// update adjusts the counts of a client, and wakes the queue if the set of streams has changed. a.mu must be held.
+func (a *allowance) update(client netip.Prefix, streams, waiting int) {
+	use := a.clients[client]
+	use.streams += streams
+	use.waiting += waiting
+	a.waiting += waiting
+	if a.clients[client] = use; use == (allowanceUse{}) {
+		delete(a.clients, client)
+	}
+	if streams != 0 && a.changed != nil {
+		close(a.changed)
+		a.changed = nil
+	}
+}
+
+// reserveFeed charges the start of the feed n to v. It returns a nil release function where nothing is charged: for
+// peers, whose viewers were charged at their edge, for feeds that have been started, and for configured sources,
+// whose number the operator has chosen.
+func (r *Registry) reserveFeed(ctx context.Context, v *proxy.Viewer, n Key) (release func(), err error) {
+	if v.Peer || r.lookup(n) != nil {
+		return nil, nil
+	}
+	if !r.IsSource(n.Path) {
+		return r.allowances.pulls.acquire(ctx, v.Addr.Addr(), n)
+	}
+	if _, _, isGroup := udp.ParseUDPXYPath(n.Path); isGroup {
+		return r.allowances.groups.acquire(ctx, v.Addr.Addr(), n)
+	}
+	return nil, nil
+}
+
+// ReserveVOD charges the opening of the VOD asset at path to v.
+func (r *Registry) ReserveVOD(ctx context.Context, v *proxy.Viewer, path string) (release func(), err error) {
+	if v.Peer {
+		return func() {}, nil
+	}
+	return r.allowances.vod.acquire(ctx, v.Addr.Addr(), Key{Path: path})
+}
+
+// releaseAllowance stops charging the feed to the client that started it.
+func (f *Feed) releaseAllowance() {
+	if f.allowance != nil {
+		f.allowance()
+	}
+}
+
+// IsAllowanceExceeded reports whether err refuses a request because too many streams are being opened.
+func IsAllowanceExceeded(err error) bool {
+	return errors.Is(err, errClientAllowance) || errors.Is(err, errNodeAllowance)
+}

@@ -1,0 +1,235 @@
+package live
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.uber.org/zap"
+
+	"weir/proxy"
+	"weir/proxy/sdp"
+	"weir/splitter/flow"
+)
+
+// A State is the stage of a feed's lifecycle. Its values appear in the status JSON.
+type State string
+
+// A feed starts as Opening, alternates between Up and Away, and finishes as Ended.
+const (
+	Opening State = "opening" // no source has played yet
+	Up      State = "up"      // a source is playing
+	Away    State = "away"    // the source is lost, and viewers wait for a reconnect
+	Ended   State = "ended"
+)
+
+// A Feed is one live stream on this node. It runs in the registry's context, not in that of the viewer that started it.
+type Feed struct {
+	Key
+	Log      *zap.Logger
+	Upstream proxy.Upstream // where to pull from
+	Asset    string         // for a near-VOD channel, the path of its VOD asset
+	Demanded time.Time      // when a refused login last turned a viewer of the path away
+
+	// These fields are set while the feed is opening, and are constant once IsOpen reports true.
+	SDP       *sdp.Session // of the first source; later sources must be compatible
+	ViewerSDP []byte       // SDP as it is sent to viewers
+	Flow      *flow.Flow
+	Counters  *PathCounters
+
+	reg       *Registry
+	allowance func()        // see releaseAllowance
+	opened    chan struct{} // closed when the first source plays, or err is set
+	err       error         // why the feed could not be opened
+	direct    atomic.Bool   // see IsDirect
+	lost      atomic.Uint64 // packets lost upstream
+	collected inputCounts   // what Counters includes so far; guarded by pathMetrics.mu
+	outputs   sync.Map      // Output by *Kind
+	demux     tsDemux
+
+	mu           sync.Mutex
+	state        State
+	since        time.Time     // of the last change of state
+	stateChanged chan struct{} // closed and replaced when the state changes
+	origin       Origin
+	isConfigured bool // the path was a configured source at the last connect
+	pulls        int
+	isClosed     bool // the outputs have been closed
+	viewers      viewerSet
+}
+
+// An Origin identifies the server that a feed is pulled from.
+type Origin struct {
+	Name   string // as in proxy.Link.Origin
+	IsPeer bool   // another edge of the cluster
+}
+
+func newFeed(r *Registry, req openRequest) *Feed {
+	f := &Feed{
+		Key: req.Key, Log: r.cfg.Log.With(zap.String("path", req.Path)), Upstream: r.cfg.Upstream, reg: r,
+		allowance: req.allowance, opened: make(chan struct{}), viewers: newViewerSet(),
+		state: Opening, since: time.Now(), stateChanged: make(chan struct{}),
+	}
+	if f.Query != "" {
+		f.Log = f.Log.With(zap.String("query", f.RedactedQuery()))
+	}
+	if r.cfg.Channel != nil {
+		if asset, up := r.cfg.Channel(f.Path); up != nil {
+			f.Asset, f.Upstream = asset, up
+		}
+	}
+	f.Demanded, _ = r.negative.demanded.Peek(f.Path)
+	f.direct.Store(req.forPeer)
+	f.demux.feed = f
+	f.extendGrace()
+	return f
+}
+
+// pull runs the PullFunc, and cancels it when the feed has become idle.
+func (f *Feed) pull(ctx context.Context) (err error) {
+	defer proxy.Recover(f.Log, proxy.ScopeSource, func(cause error) {
+		err = &proxy.Refusal{Reason: proxy.OriginBad, Err: cause}
+	})
+	var idle sync.WaitGroup
+	defer idle.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	idle.Go(func() {
+		defer cancel()
+		if wait(ctx, f.opened) {
+			f.waitIdle(ctx)
+		}
+	})
+	return f.reg.cfg.Pull(ctx, f)
+}
+
+// Attach prepares the feed for a source that is about to play, and returns the flow that takes its packets. The first
+// source determines the tracks. Only the PullFunc may call Attach, Detach, SetUp and SetAway.
+func (f *Feed) Attach(desc *sdp.Session) *flow.Flow {
+	if f.Flow == nil {
+		f.SDP, f.ViewerSDP, f.Flow = desc, desc.Edge(), f.reg.cfg.Pool.New(desc)
+		switch {
+		case f.Asset != "": // viewers move between the channels of an asset
+			f.Flow.SetIdentity(f.Asset)
+		case f.reg.cfg.StableSSRC:
+			f.Flow.SetIdentity(f.ID())
+		}
+	}
+	f.Flow.Begin(desc, time.Now())
+	return f.Flow
+}
+
+// Detach undoes Attach for a first source that has failed to play, so that the next one determines the tracks.
+func (f *Feed) Detach() {
+	if f.Flow != nil {
+		f.Flow.End(time.Now())
+		f.Flow = nil
+	}
+}
+
+// SetUp records that the attached source is playing. The first call opens the feed to the waiting viewers.
+func (f *Feed) SetUp(from Origin) {
+	f.reg.Metrics.pulls.Inc()
+	isConfigured := proxy.OriginsOf(f.Upstream).Source(f.Path)
+	f.mu.Lock()
+	f.isConfigured = isConfigured
+	f.pulls++
+	f.setState(Up, from)
+	f.mu.Unlock()
+	if f.isOpening() {
+		f.extendGrace() // the viewers may have waited for longer than the grace
+		f.Counters = f.reg.Counters(f.Path)
+		close(f.opened)
+		f.Log.Info("feed up", zap.String("origin", from.Name), zap.Int("tracks", len(f.SDP.Media)))
+	}
+}
+
+// SetAway records that the source is lost. The viewers stay.
+func (f *Feed) SetAway() {
+	f.Flow.SourceLost()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.setState(Away, Origin{IsPeer: f.origin.IsPeer})
+}
+
+// CountLost counts packets that were lost upstream.
+func (f *Feed) CountLost(n int) { f.lost.Add(uint64(n)) }
+
+// fail ends a feed that was never opened.
+func (f *Feed) fail(err error) {
+	f.Detach()
+	f.releaseAllowance()
+	f.err = err
+	f.markEnded()
+	close(f.opened)
+}
+
+// end closes the outputs of a feed that was open, which disconnects its viewers.
+func (f *Feed) end(ctx context.Context, gaveUp bool) {
+	f.releaseAllowance()
+	f.markEnded()
+	viewers := f.ViewerCount()
+	f.Flow.End(time.Now())
+	f.closeOutputs(ctx)
+	f.demux.end()
+	f.Log.Info("feed down", zap.Bool("gave_up", gaveUp), zap.Int("viewers", viewers))
+}
+
+func (f *Feed) markEnded() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.setState(Ended, Origin{})
+}
+
+// setState wakes those that wait for a change. Ended is final. f.mu must be held.
+func (f *Feed) setState(s State, from Origin) {
+	if f.state != Ended {
+		f.state, f.origin, f.since = s, from, time.Now()
+		close(f.stateChanged)
+		f.stateChanged = make(chan struct{})
+	}
+}
+
+// watchState returns the state, the origin, and a channel that is closed when they change.
+func (f *Feed) watchState() (State, Origin, <-chan struct{}) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.state, f.origin, f.stateChanged
+}
+
+// State returns the current state.
+func (f *Feed) State() State {
+	s, _, _ := f.watchState()
+	return s
+}
+
+// WaitEnded returns when the feed has ended or ctx is done.
+func (f *Feed) WaitEnded(ctx context.Context) {
+	for {
+		if s, _, changed := f.watchState(); s == Ended || !wait(ctx, changed) {
+			return
+		}
+	}
+}
+
+func (f *Feed) isOpening() bool {
+	select {
+	case <-f.opened:
+		return false
+	default:
+		return true
+	}
+}
+
+// IsOpen reports whether a source has played. It stays true after the feed has ended.
+func (f *Feed) IsOpen() bool { return !f.isOpening() && f.err == nil }
+
+// isOrphaned reports whether the feed's source has been removed from the configuration. Its viewers stay, but no new
+// ones are accepted.
+func (f *Feed) isOrphaned() bool {
+	f.mu.Lock()
+	wasConfigured := f.isConfigured
+	f.mu.Unlock()
+	return wasConfigured && !proxy.OriginsOf(f.Upstream).Source(f.Path)
+}

@@ -1,0 +1,184 @@
+package live
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"weir/proxy/proxytest"
+	"weir/splitter/flow"
+)
+
+// newTestRegistry returns a registry that does not run.
+func newTestRegistry(t *testing.T, linger time.Duration) *Registry {
+	env := proxytest.Env(t)
+	return NewRegistry(Config{
+		Pool: flow.NewPool(1, 0), Upstream: env.Upstream, Peers: env.Peers, Log: env.Log, Metrics: env.Metrics, Linger: linger,
+	})
+}
+
+// addFeed registers a feed that is still opening.
+func addFeed(r *Registry, path string) *Feed {
+	f := newFeed(r, openRequest{Key: Key{Path: path}})
+	r.feeds[path] = []*Feed{f}
+	return f
+}
+
+// upFeed returns the feed /cam in state Up, without a pull and without a join grace.
+func upFeed(t *testing.T, linger time.Duration) *Feed {
+	f := addFeed(newTestRegistry(t, linger), "/cam")
+	f.Attach(proxytest.ParseSDP(t, proxytest.SDPFilm))
+	t.Cleanup(f.Detach)
+	f.SetUp(Origin{Name: "camera"})
+	f.viewers.graceUntil = time.Time{}
+	return f
+}
+
+type testViewer int
+
+func (testViewer) Status() ViewerStatus { return ViewerStatus{} }
+
+type closeCounter struct{ atomic.Int64 }
+
+func (c *closeCounter) Close(context.Context) { c.Add(1) }
+
+func TestOutputIsCreatedOnceAndClosedOnce(t *testing.T) {
+	f := upFeed(t, time.Second)
+	newOutput := func(*Feed) *closeCounter { return &closeCounter{} }
+	early, late := &Kind[*closeCounter]{New: newOutput}, &Kind[*closeCounter]{New: newOutput}
+	out := early.Of(f)
+	if early.Of(f) != out || out.Load() != 0 {
+		t.Error("a running feed has two outputs of one kind, or a closed one")
+	}
+	f.end(t.Context(), false)
+	late.Of(f)
+	if a, b := early.Of(f).Load(), late.Of(f).Load(); a != 1 || b != 1 {
+		t.Errorf("outputs created before and after the end were closed %d and %d times, want once each", a, b)
+	}
+}
+
+// unwanted returns how long it takes until a feed is idle.
+func unwanted(f *Feed) time.Duration {
+	start := time.Now()
+	f.waitIdle(context.Background())
+	return time.Since(start)
+}
+
+// A feed outlives its last viewer by the linger, and an asker by the grace.
+func TestWanted(t *testing.T) {
+	f := func(what string, linger, want time.Duration, play func(f *Feed)) {
+		t.Helper()
+		synctest.Test(t, func(t *testing.T) {
+			f := upFeed(t, linger)
+			go play(f)
+			synctest.Wait()
+			if got := unwanted(f); got != want {
+				t.Errorf("%s: unwanted after %v, want %v", what, got, want)
+			}
+		})
+	}
+	a, b := testViewer(1), testViewer(2)
+	const s = time.Second
+	f("nobody ever", 10*s, 0, func(*Feed) {})
+	f("asked for", 10*s, DefaultJoinGrace, func(f *Feed) { f.extendGrace() })
+	f("asked for again", 10*s, 1*s+DefaultJoinGrace, func(f *Feed) { f.extendGrace(); <-time.After(s); f.extendGrace() })
+	f("watched", 10*s, 30*s, func(f *Feed) { f.Subscribe(a); <-time.After(20 * s); f.Unsubscribe(a) })
+	f("watched for hours", 10*s, 5*time.Hour+10*s, func(f *Feed) { f.Subscribe(a); <-time.After(5 * time.Hour); f.Unsubscribe(a) })
+	f("the last one counts", 10*s, 25*s, func(f *Feed) {
+		f.Subscribe(a)
+		f.Subscribe(b)
+		<-time.After(5 * s)
+		f.Unsubscribe(a)
+		<-time.After(10 * s)
+		f.Unsubscribe(b)
+	})
+	f("somebody else comes in time", 10*s, 35*s, func(f *Feed) {
+		f.Subscribe(a)
+		<-time.After(5 * s)
+		f.Unsubscribe(a)
+		<-time.After(9 * s)
+		f.Subscribe(b)
+		<-time.After(11 * s)
+		f.Unsubscribe(b)
+	})
+	f("no linger", time.Nanosecond, 5*s+time.Nanosecond, func(f *Feed) { f.Subscribe(a); <-time.After(5 * s); f.Unsubscribe(a) })
+	f("asked for while lingering", 1*s, 5*s+500*time.Millisecond+DefaultJoinGrace, func(f *Feed) {
+		f.Subscribe(a)
+		<-time.After(5 * s)
+		f.Unsubscribe(a)
+		<-time.After(500 * time.Millisecond)
+		f.extendGrace()
+	})
+}
+
+func TestJoinAfterTheEnd(t *testing.T) {
+	f := upFeed(t, time.Second)
+	s := testViewer(1)
+	if f.Subscribe(s) != nil || f.State() == Ended {
+		t.Error("a feed that is up takes no viewer")
+	}
+	f.Unsubscribe(s)
+	f.end(t.Context(), false)
+	if f.Subscribe(s) == nil || f.State() != Ended {
+		t.Error("a feed that has ended takes viewers")
+	}
+}
+
+// Whoever waits for the end of a feed is told when nobody wants it any more.
+func TestWaitsForTheEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := upFeed(t, time.Second)
+		told := false
+		go func() { f.WaitEnded(t.Context()); told = t.Context().Err() == nil }()
+		synctest.Wait()
+		unwanted(f)
+		if synctest.Wait(); !told {
+			t.Error("nobody is told")
+		}
+	})
+}
+
+// What a feed found out is known before it is noted: nobody asks the origin again
+// between the two.
+func TestRefusedFeedIsAsked(t *testing.T) {
+	s := newTestRegistry(t, time.Second)
+	addFeed(s, "/vod").fail(ErrStored)
+	if _, err := s.Open(t.Context(), Key{Path: "/vod"}); !errors.Is(err, ErrStored) {
+		t.Errorf("lookup = %v, want that it is stored", err)
+	}
+}
+
+// A stream that plays goes to whoever asks for it, though another query of its path is a recording.
+func TestPlaysBesideARecording(t *testing.T) {
+	f := upFeed(t, time.Second)
+	s := f.reg
+	s.negative.add(Key{Path: "/cam", Query: "from=monday"}, ErrStored)
+	if got, err := s.Open(t.Context(), f.Key); got != f || err != nil {
+		t.Errorf("who asks for the stream gets %v, %v", got, err)
+	}
+	if _, err := s.Open(t.Context(), Key{Path: "/cam", Query: "from=tuesday"}); !errors.Is(err, ErrStored) {
+		t.Errorf("who asks for another recording gets %v", err)
+	}
+}
+
+// A collector may block in a send until another collector has returned, so it must hold no lock then.
+func TestCollectorHoldsNoLockWhileSending(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := upFeed(t, time.Second).reg
+		metrics := make(chan prometheus.Metric)
+		go func() { s.paths.Collect(metrics); close(metrics) }()
+		for open := true; open; _, open = <-metrics {
+			synctest.Wait()
+			if !s.paths.mu.TryLock() {
+				t.Fatal("the collector holds its lock while it sends")
+			}
+			s.paths.mu.Unlock()
+			s.Ping()
+		}
+	})
+}

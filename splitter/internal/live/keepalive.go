@@ -1,0 +1,66 @@
+package live
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+
+	"weir/proxy"
+)
+
+const (
+	// ReconnectSpacing separates the connects of many feeds to one origin: about 50 per second.
+	ReconnectSpacing = 20 * time.Millisecond
+	// alwaysPollInterval is how often the list of #always sources is read.
+	alwaysPollInterval = time.Second
+	// refusedPollInterval slows KeepAlive down after a refused login. The pull limits the logins themselves, but each
+	// attempt still dials, to learn whether the credentials have changed.
+	refusedPollInterval = 5 * time.Second
+)
+
+// KeepAlive keeps the feed of a path running without viewers, and restarts it when it ends, until ctx is done.
+func (r *Registry) KeepAlive(ctx context.Context, path string) {
+	for ; ctx.Err() == nil; proxy.Sleep(ctx, DefaultJoinGrace/2) {
+		_, err := r.Open(ctx, Key{Path: path})
+		if err != nil {
+			r.cfg.Log.Debug("cannot start an always-on source", zap.String("path", path), zap.Error(err))
+		}
+		if IsLoginRefused(err) {
+			proxy.Sleep(ctx, refusedPollInterval)
+		}
+	}
+}
+
+// keepAlwaysAlive runs KeepAlive for each #always source, as sources are added and removed.
+func (r *Registry) keepAlwaysAlive(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	running := map[string]context.CancelFunc{}
+	for ; ctx.Err() == nil; proxy.Sleep(ctx, alwaysPollInterval) {
+		paths := r.origins.Always()
+		for path, stop := range running {
+			if _, ok := slices.BinarySearch(paths, path); !ok {
+				stop()
+				delete(running, path)
+			}
+		}
+		started := 0
+		for _, path := range paths {
+			if running[path] != nil {
+				continue
+			}
+			ctx, stop := context.WithCancel(ctx)
+			delay := time.Duration(started) * ReconnectSpacing // one origin may have many of them
+			wg.Go(func() {
+				defer stop()
+				proxy.Sleep(ctx, delay)
+				r.KeepAlive(ctx, path)
+			})
+			running[path] = stop
+			started++
+		}
+	}
+}

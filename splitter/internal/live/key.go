@@ -1,0 +1,50 @@
+package live
+
+import (
+	"slices"
+	"strings"
+
+	"weir/proxy"
+)
+
+// A Key identifies a live stream. NVRs serve many streams at one path, and distinguish them by the query.
+type Key struct {
+	Path  string
+	Query string // without credentials and ignored parameters
+}
+
+// KeyOf returns the key of a request for path. Credentials and Config.IgnoreQuery are removed from the query. A
+// configured source has no query, because its URL already says what to pull.
+func (r *Registry) KeyOf(path, query string, credentials *proxy.ConsumedCredentials) Key {
+	if query == "" || r.IsSource(path) {
+		return Key{Path: path}
+	}
+	return Key{path, r.cfg.IgnoreQuery.Strip(credentials.Strip(query))}
+}
+
+// ID returns the key as one string, which is the same on every edge.
+func (k Key) ID() string { return k.Path + "?" + k.Query }
+
+// publicParameters are the query parameters whose values may be shown. Some cameras take passwords in others.
+var publicParameters = []string{
+	"channel", "channelid", "ch", "cam", "camera", "subtype", "stream", "streamtype", "profile", "track", "unicast",
+	"proto", "starttime", "endtime",
+}
+
+// RedactedQuery returns the query for logs and the status, without values that may be secret.
+func (k Key) RedactedQuery() string {
+	if k.Query == "" {
+		return ""
+	}
+	params := strings.Split(k.Query, "&")
+	for i, p := range params {
+		switch name, _, hasValue := strings.Cut(p, "="); {
+		case slices.Contains(publicParameters, strings.ToLower(name)):
+		case hasValue:
+			params[i] = name[:min(len(name), 20)] + "=…"
+		default:
+			params[i] = "…"
+		}
+	}
+	return strings.Join(params, "&")
+}

@@ -1,0 +1,136 @@
+// Package livetest provides fixtures for the tests of the splitter's packages: feeds, sinks, and synthetic MPEG-TS.
+package livetest
+
+import (
+	"cmp"
+	"context"
+	"runtime"
+	"slices"
+	"testing"
+	"time"
+	"weak"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+	"weir/proxy/rtp"
+	"weir/splitter/flow"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/netio"
+)
+
+// NewRegistry returns a registry that runs until the test ends, with defaults for the zero fields of cfg. Without a
+// Pull, every path is a silent source with H.264 and Opus that stays up. The fan-out workers run only if newBatch is
+// not nil.
+func NewRegistry(t testing.TB, cfg live.Config, newBatch func() flow.Batch) *live.Registry {
+	env, grace := proxytest.Env(t), live.DefaultJoinGrace
+	if cfg.Pull == nil {
+		grace = 1000 * time.Hour
+		cfg.Pull = func(ctx context.Context, f *live.Feed) error {
+			f.Attach(proxytest.ParseSDP(t, proxytest.SDPFilm))
+			f.SetUp(live.Origin{Name: "camera"})
+			<-ctx.Done()
+			return nil
+		}
+	}
+	cfg.Upstream, cfg.Peers = cmp.Or(cfg.Upstream, env.Upstream), env.Peers
+	cfg.Log, cfg.Metrics = cmp.Or(cfg.Log, env.Log), cmp.Or(cfg.Metrics, env.Metrics)
+	cfg.Linger, cfg.IgnoreQuery = cmp.Or(cfg.Linger, time.Second), proxy.QueryFilter{"*"}
+	cfg.Pool = flow.NewPool(runtime.GOMAXPROCS(0), 0)
+	cfg.Pool.SetLogger(cfg.Log)
+	r := live.NewRegistry(cfg)
+	r.JoinGrace = grace
+	if newBatch != nil {
+		proxytest.Go(t, func(ctx context.Context) { cfg.Pool.Run(ctx, newBatch) })
+	}
+	proxytest.Go(t, r.Run)
+	return r
+}
+
+// NoBatch is the newBatch of a test without UDP.
+func NoBatch() flow.Batch { return netio.NewBatch(nil) }
+
+// CameraFeed opens /cam in a registry without a Pull, and returns a camera that writes to it from the given time on.
+func CameraFeed(t testing.TB, r *live.Registry, from time.Time) (*live.Feed, *proxytest.Camera) {
+	f, err := r.Open(t.Context(), live.Key{Path: "/cam"})
+	proxytest.Must(t, err)
+	f.Flow.Begin(f.SDP, from)
+	return f, proxytest.NewCamera(f.Flow.Packet)
+}
+
+// A Viewer keeps a feed alive, and reads nothing.
+type Viewer struct{ _ byte } // not empty, so that each has its own address
+
+// Status implements live.Viewer.
+func (*Viewer) Status() live.ViewerStatus { return live.ViewerStatus{} }
+
+// fromHere is a reader of what comes next.
+func FromHere(f *live.Feed) *flow.Reader {
+	r := f.Flow.NewReader()
+	r.Start(f.Flow.FindStart(flow.StartEdge, time.Now()))
+	return &r
+}
+
+// A packetRead is what a reader finds.
+type Packet struct {
+	Channel   uint8
+	Seq       uint16
+	Timestamp uint32
+	SSRC      uint32
+	Bytes     []byte
+}
+
+// readAll reads on and returns the packets of some channels, all if none is named.
+func ReadAll(r *flow.Reader, channels ...uint8) (got []Packet) {
+	for r.Ready() {
+		pkt, ch, _ := r.Next()
+		if pkt == nil {
+			break
+		}
+		if len(channels) == 0 || slices.Contains(channels, ch) {
+			got = append(got, Packet{ch, rtp.Seq(pkt), rtp.Timestamp(pkt), rtp.SSRC(pkt), pkt})
+		}
+	}
+	return got
+}
+
+// published waits until the newest packet of a camera's track can be read.
+func WaitPublished(t testing.TB, f *live.Feed, c *proxytest.Camera, track int) {
+	t.Helper()
+	r := f.Flow.NewReader()
+	proxytest.WaitFor(t, "all is published", func() bool {
+		ps := ReadAll(&r, uint8(2*track))
+		return len(ps) > 0 && ps[len(ps)-1].Seq == c.Seq[track]-1
+	})
+}
+
+// A residue samples the media that a feed has had, to see how much of it is still in memory.
+type MemoryProbe struct {
+	newest *flow.Reader
+	pieces []weak.Pointer[byte]
+	size   int // bytes for each of them
+}
+
+func NewMemoryProbe(f *live.Feed) *MemoryProbe { return &MemoryProbe{newest: FromHere(f)} }
+
+// look takes a sample of what has come since the last one.
+func (r *MemoryProbe) Sample() {
+	ps := ReadAll(r.newest)
+	for _, p := range ps {
+		r.size += len(p.Bytes)
+	}
+	if len(ps) > 0 {
+		r.pieces = append(r.pieces, weak.Make(&ps[len(ps)-1].Bytes[0]))
+	}
+}
+
+// bytes is about how much is still in memory.
+func (r *MemoryProbe) RetainedBytes() int {
+	runtime.GC()
+	live := 0
+	for _, p := range r.pieces {
+		if p.Value() != nil {
+			live++
+		}
+	}
+	return r.size / len(r.pieces) * live
+}

@@ -1,0 +1,181 @@
+package live
+
+import (
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"weir/proxy"
+	"weir/proxy/udp"
+)
+
+// Metrics are the counters that all protocols share.
+type Metrics struct {
+	Slow prometheus.Counter // viewers disconnected by a write timeout
+
+	pulls, jumps prometheus.Counter
+	refused      *prometheus.CounterVec
+}
+
+// CountRefused counts a refused request.
+func (m *Metrics) CountRefused(why proxy.Reason) { m.refused.WithLabelValues(string(why)).Inc() }
+
+func (r *Registry) registerMetrics() {
+	const prefix = "weir_splitter_"
+	auto, pool := promauto.With(r.cfg.Metrics), r.cfg.Pool
+	counter := func(name, help string) prometheus.CounterOpts {
+		return prometheus.CounterOpts{Name: prefix + name, Help: help}
+	}
+	gauge := func(name, help string, value func() float64) {
+		auto.NewGaugeFunc(prometheus.GaugeOpts{Name: prefix + name, Help: help}, value)
+	}
+	r.Metrics = &Metrics{
+		Slow:    auto.NewCounter(counter("slow_total", "Viewers disconnected because they accepted no data for -splitter.lag.")),
+		pulls:   auto.NewCounter(counter("pulls_total", "Pulls that started to play, including reconnects.")),
+		jumps:   auto.NewCounter(counter("jumps_total", "Times a slow viewer skipped to the newest keyframe.")),
+		refused: auto.NewCounterVec(counter("refused_total", "Requests refused."), []string{"reason"}),
+	}
+	r.paths = &pathMetrics{reg: r, byLabel: map[string]*PathCounters{}}
+	r.cfg.Metrics.MustRegister(r.paths)
+	auto.NewCounterFunc(counter("sent_bytes_total", "Bytes of media sent to viewers."),
+		func() float64 { sent, _ := r.paths.totals(); return float64(sent) })
+	auto.NewCounterFunc(counter("past_dropped_total", "Times a feed dropped its GOP cache because all GOP caches together exceeded their limit."),
+		func() float64 { _, dropped := pool.CacheStats(); return float64(dropped) })
+	gauge("past_bytes", "Bytes in the GOP caches of all feeds.",
+		func() float64 { cached, _ := pool.CacheStats(); return float64(cached) })
+	gauge("feeds", "Live streams that are running or opening.", func() float64 { return float64(len(r.All())) })
+	gauge("viewers", "Viewers over RTSP and HTTP, including edges that pull from this one. weir_admission_viewers excludes those.",
+		func() float64 { return float64(r.viewerCount()) })
+}
+
+func (r *Registry) viewerCount() int {
+	_, n := r.paths.totals()
+	for _, f := range r.All() {
+		n += f.ViewerCount()
+	}
+	return n
+}
+
+// PathCounters accumulate the metrics of all feeds that share a stream label.
+type PathCounters struct {
+	VODViewers atomic.Int64 // viewers that play a VOD asset at this path, and are therefore not subscribed to a feed
+
+	label string
+	jumps prometheus.Counter
+	sent  atomic.Uint64
+	input inputCounts // guarded by pathMetrics.mu
+}
+
+type inputCounts struct{ bytes, lostPackets uint64 }
+
+// Sent counts n bytes of media sent to viewers.
+func (c *PathCounters) Sent(n int) { c.sent.Add(uint64(n)) }
+
+// Jumped counts that a slow viewer skipped to a later keyframe.
+func (c *PathCounters) Jumped() { c.jumps.Inc() }
+
+// Counters returns the counters of a stream that exists. Configured sources always have their own label. The labels of
+// other paths are limited, since clients choose them.
+func (r *Registry) Counters(path string) *PathCounters {
+	m, label := r.paths, strings.ToValidUTF8(path, "\uFFFD")
+	if _, _, isGroup := udp.GroupPath(path); isGroup || !r.IsSource(path) {
+		label = m.labels.Label(path)
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.byLabel[label] == nil {
+		m.byLabel[label] = &PathCounters{label: label, jumps: r.Metrics.jumps}
+	}
+	return m.byLabel[label]
+}
+
+// pathMetrics is the collector of the metrics with a stream label. Only the bytes sent are counted per packet; the
+// rest is read at scrape time.
+type pathMetrics struct {
+	reg    *Registry
+	labels proxy.LabelValues
+
+	mu      sync.Mutex
+	byLabel map[string]*PathCounters // entries are never removed, since a counter must not decrease
+}
+
+func streamDesc(name, help string) *prometheus.Desc {
+	return prometheus.NewDesc("weir_splitter_stream_"+name, help, []string{"stream"}, nil)
+}
+
+var (
+	streamViewers  = streamDesc("viewers", "Viewers of a stream.")
+	streamAway     = streamDesc("away", "1 while a stream's viewers wait for its source to reconnect.")
+	streamReceived = streamDesc("received_bytes_total", "Bytes of media received from a stream's source.")
+	streamLost     = streamDesc("lost_total", "RTP packets over UDP, or MPEG-TS packets, that were lost between a stream's source and this edge.")
+	streamSent     = streamDesc("sent_bytes_total", "Bytes of media sent to a stream's viewers.")
+)
+
+// collectInput adds what an open feed has received since the last call to its counters.
+func (m *pathMetrics) collectInput(f *Feed) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	now := inputCounts{f.Flow.BytesReceived(), f.lost.Load()}
+	f.Counters.input.bytes += now.bytes - f.collected.bytes
+	f.Counters.input.lostPackets += now.lostPackets - f.collected.lostPackets
+	f.collected = now
+}
+
+func (m *pathMetrics) totals() (sent uint64, vodViewers int) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, c := range m.byLabel {
+		sent += c.sent.Load()
+		vodViewers += int(c.VODViewers.Load())
+	}
+	return sent, vodViewers
+}
+
+func (m *pathMetrics) snapshot() map[*PathCounters]inputCounts {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	all := make(map[*PathCounters]inputCounts, len(m.byLabel))
+	for _, c := range m.byLabel {
+		all[c] = c.input
+	}
+	return all
+}
+
+// Describe implements prometheus.Collector.
+func (m *pathMetrics) Describe(to chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{streamViewers, streamAway, streamReceived, streamLost, streamSent} {
+		to <- d
+	}
+}
+
+// Collect implements prometheus.Collector. It holds no lock while it sends: a send can block until another collector
+// has taken the same lock.
+func (m *pathMetrics) Collect(to chan<- prometheus.Metric) {
+	for _, path := range m.reg.Sources() {
+		m.reg.Counters(path)
+	}
+	viewers, away := map[*PathCounters]int64{}, map[*PathCounters]float64{}
+	for _, f := range m.reg.All() {
+		if !f.IsOpen() {
+			continue
+		}
+		m.collectInput(f)
+		viewers[f.Counters] += int64(f.ViewerCount())
+		if f.State() == Away {
+			away[f.Counters] = 1
+		}
+	}
+	for c, input := range m.snapshot() {
+		send := func(d *prometheus.Desc, t prometheus.ValueType, v float64) {
+			to <- prometheus.MustNewConstMetric(d, t, v, c.label)
+		}
+		send(streamViewers, prometheus.GaugeValue, float64(viewers[c]+c.VODViewers.Load()))
+		send(streamAway, prometheus.GaugeValue, away[c])
+		send(streamReceived, prometheus.CounterValue, float64(input.bytes))
+		send(streamLost, prometheus.CounterValue, float64(input.lostPackets))
+		send(streamSent, prometheus.CounterValue, float64(c.sent.Load()))
+	}
+}

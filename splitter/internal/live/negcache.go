@@ -1,0 +1,60 @@
+package live
+
+import (
+	"errors"
+	"time"
+
+	lru "github.com/hashicorp/golang-lru/v2"
+
+	"weir/proxy"
+)
+
+const (
+	storedTTL    = 30 * time.Second // how long a path is known to be a recording
+	openErrorTTL = time.Second      // how long any other error is returned without contacting the origin
+	maxCached    = 4096             // entries in each table
+)
+
+// A negativeCache remembers why keys have no feed.
+type negativeCache struct {
+	errors   *lru.Cache[Key, cachedError]
+	logged   *lru.Cache[Key, proxy.Reason] // the reason that was logged last
+	demanded *lru.Cache[string, time.Time] // Feed.Demanded, by path
+}
+
+type cachedError struct {
+	err     error
+	expires time.Time
+}
+
+func newNegativeCache() (c negativeCache) {
+	c.errors, _ = lru.New[Key, cachedError](maxCached) // fails only for a size below 1
+	c.logged, _ = lru.New[Key, proxy.Reason](maxCached)
+	c.demanded, _ = lru.New[string, time.Time](maxCached)
+	return c
+}
+
+// get returns the cached error of k, or nil.
+func (c *negativeCache) get(k Key) error {
+	for _, k := range []Key{k, {Path: k.Path}} { // ErrStored applies to every query of a path
+		if e, ok := c.errors.Get(k); ok && time.Now().Before(e.expires) {
+			return e.err
+		}
+	}
+	return nil
+}
+
+func (c *negativeCache) add(k Key, err error) {
+	if errors.Is(err, ErrStored) {
+		c.errors.Add(Key{Path: k.Path}, cachedError{err, time.Now().Add(storedTTL)})
+		return
+	}
+	c.errors.Add(k, cachedError{err, time.Now().Add(openErrorTTL)})
+}
+
+// isRepeated records the reason why k failed, and reports whether the previous failure had the same one.
+func (c *negativeCache) isRepeated(k Key, reason proxy.Reason) bool {
+	previous, _ := c.logged.Get(k)
+	c.logged.Add(k, reason)
+	return previous == reason
+}

@@ -1,0 +1,87 @@
+package live
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"weir/proxy"
+	"weir/splitter/flow"
+)
+
+// An Output is the output interface: what one protocol or packager keeps per feed, such as an HLS muxer. To read
+// media, it joins the feed's flow as a flow.Receiver, and the fan-out workers call it directly.
+type Output interface {
+	// Close is called once, when the feed has ended, and disconnects the output's viewers. It may wait briefly for
+	// them to receive the last packets, unless ctx is done. The outputs of a feed are closed concurrently.
+	Close(ctx context.Context)
+}
+
+// A Resetter is an Output that reads Feed.Elementary.
+type Resetter interface {
+	// Reset is called when the tracks of an MPEG-TS feed have changed. The output stops, and starts over with its next
+	// viewer. Reset must not block.
+	Reset()
+}
+
+// A Kind identifies a type of Output. Each feed has at most one output of a kind.
+type Kind[T Output] struct {
+	// New returns an idle output. It must start nothing, since its result is discarded if another call wins a race.
+	New func(*Feed) T
+}
+
+// Of returns the feed's output of this kind, and creates it on first use. Only the first call takes a lock.
+func (k *Kind[T]) Of(f *Feed) T {
+	if out, ok := f.outputs.Load(k); ok {
+		return out.(T)
+	}
+	created := k.New(f)
+	f.mu.Lock()
+	out, existed := f.outputs.LoadOrStore(k, created)
+	isLate := f.isClosed && !existed
+	f.mu.Unlock()
+	if isLate {
+		created.Close(context.Background())
+	}
+	return out.(T)
+}
+
+func (f *Feed) allOutputs() (all []Output) {
+	for _, out := range f.outputs.Range {
+		all = append(all, out.(Output))
+	}
+	return all
+}
+
+func (f *Feed) closeOutputs(ctx context.Context) {
+	f.mu.Lock()
+	f.isClosed = true
+	outputs := f.allOutputs()
+	f.mu.Unlock()
+	var wg sync.WaitGroup
+	for _, out := range outputs {
+		wg.Go(func() {
+			defer proxy.Recover(f.Log, proxy.ScopePackager, nil)
+			out.Close(ctx)
+		})
+	}
+	wg.Wait()
+}
+
+func (f *Feed) resetOutputs() {
+	for _, out := range f.allOutputs() {
+		if r, ok := out.(Resetter); ok {
+			r.Reset()
+		}
+	}
+}
+
+// NewGroup returns an empty group of receivers that the feed's fan-out workers serve.
+func (f *Feed) NewGroup() *flow.ReceiverGroup { return f.reg.cfg.Pool.NewGroup() }
+
+const (
+	// WorkQuantum is how many bytes of packets an output processes in one Flush, before its worker serves others.
+	WorkQuantum = 256 << 10
+	// KeyframeTimeout is how long a new viewer waits for its first keyframe. It exceeds the GOP of any usable camera.
+	KeyframeTimeout = 15 * time.Second
+)

@@ -1,0 +1,84 @@
+package live
+
+import (
+	"context"
+	"time"
+)
+
+const (
+	// peerWaitTimeout is how long a peer's request waits for a feed that is away.
+	peerWaitTimeout = time.Second
+	// lossNoticeDelay allows for edges that lose the same peer, but do not notice it in the same millisecond.
+	lossNoticeDelay = 200 * time.Millisecond
+	// reconnectTimeout is how long WaitReconnected waits.
+	reconnectTimeout = 10 * time.Second
+)
+
+// OwnerKey returns the key by which the cluster assigns a path to an edge (proxy.Peers.Owner).
+func OwnerKey(path string) string { return "splitter:" + path }
+
+// IsDirect reports whether the feed must pull from origins only, because peers pull from it.
+func (f *Feed) IsDirect() bool { return f.direct.Load() }
+
+// Peer returns the name of the edge that the feed is pulled from, or "".
+func (f *Feed) Peer() string {
+	if _, from, _ := f.watchState(); from.IsPeer {
+		return from.Name
+	}
+	return ""
+}
+
+// mayBeWaitingForPeer reports whether the feed may be opening from another edge. That edge must not wait for it in turn.
+func (f *Feed) mayBeWaitingForPeer() bool {
+	if !f.isOpening() {
+		return false
+	}
+	_, isOwner := f.reg.cfg.Peers.Owner(OwnerKey(f.Path))
+	return !isOwner && !f.IsDirect()
+}
+
+// canServePeer reports whether another edge may pull from this open feed. It may not if the feed is pulled from an edge
+// itself, or two edges could end up waiting for each other. Otherwise the feed becomes direct.
+func (f *Feed) canServePeer(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, peerWaitTimeout)
+	defer cancel()
+	for {
+		state, from, changed := f.watchState()
+		if state == Up && from.IsPeer {
+			select {
+			case <-changed:
+				continue
+			case <-time.After(lossNoticeDelay):
+			case <-ctx.Done():
+			}
+			return false
+		}
+		f.direct.Store(true)
+		if state != Away || !wait(ctx, changed) {
+			return state == Up
+		}
+	}
+}
+
+// WaitReconnected is called after the feed's peer has failed a request. It waits until the feed has reconnected, or
+// has stayed up long enough for another try. It reports false if the feed has ended or the wait has timed out.
+func (f *Feed) WaitReconnected(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, reconnectTimeout)
+	defer cancel()
+	state, _, changed := f.watchState()
+	for first := true; first || state == Away; first = false {
+		var stayedUp <-chan time.Time
+		if state == Up {
+			stayedUp = time.After(lossNoticeDelay)
+		}
+		select {
+		case <-changed:
+		case <-stayedUp:
+			return true
+		case <-ctx.Done():
+			return false
+		}
+		state, _, changed = f.watchState()
+	}
+	return state == Up
+}

@@ -1,0 +1,355 @@
+// Package live is the core of the splitter: the registry of live streams, their lifecycle, and the interfaces that
+// protocols implement. It imports no protocol.
+//
+//	Source ──RTP──► Feed (one per Key) ──► flow.Flow ──► Output, Viewer ──► clients
+//
+// A Feed starts with the first request for its Key. Config.Pull supplies it with media, through any number of
+// reconnects. The feed ends when Pull gives up, or when it has had no viewer for the linger time. Its outputs are then
+// closed, which disconnects the remaining viewers.
+//
+// Lock order: an output's lock, tsDemux.mu, Registry.mu, Feed.mu, pathMetrics.mu, then the locks of package flow. No
+// lock is held across a call that can block, a log entry, or a call to an Output or a Viewer.
+package live
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"go.uber.org/zap"
+
+	"weir/proxy"
+	"weir/splitter/flow"
+)
+
+// A PullFunc supplies a feed with media until ctx is done or it gives up. It calls Feed.Attach for each source, and
+// Feed.SetUp once that source plays. An error before the first SetUp is returned to the waiting viewers: it is a
+// *proxy.Refusal or matches ErrStored.
+type PullFunc func(ctx context.Context, f *Feed) error
+
+// Config configures a Registry.
+type Config struct {
+	Pull     PullFunc
+	Pool     *flow.Pool
+	Upstream proxy.Upstream
+	Peers    proxy.Peers
+	Log      *zap.Logger
+	Metrics  prometheus.Registerer
+
+	Linger      time.Duration     // how long a feed outlives its last viewer
+	IgnoreQuery proxy.QueryFilter // query parameters that do not distinguish streams
+	// StableSSRC derives SSRCs and numbering from the key, so that another edge can take over a multicast group.
+	StableSSRC bool
+	// Channel returns the upstream of a channel that is played out from VOD, or nil. For a near-VOD channel it also
+	// returns the path of the asset. Channel itself may be nil.
+	Channel func(path string) (asset string, up proxy.Upstream)
+}
+
+// DefaultJoinGrace is how long a feed without viewers waits for the SETUP that follows a DESCRIBE.
+const DefaultJoinGrace = 2 * time.Second
+
+// A Registry holds the feeds of a node, at most one per key.
+type Registry struct {
+	JoinGrace time.Duration // may be changed before the first request
+	Metrics   *Metrics
+
+	cfg        Config
+	origins    proxy.Origins
+	paths      *pathMetrics
+	allowances *allowances
+	negative   negativeCache
+	providers  []StatusProvider
+	start      chan *Feed    // hands a new feed to Run, whose context it runs in
+	draining   chan struct{} // closed by Drain
+
+	mu    sync.Mutex
+	feeds map[string][]*Feed // by path; the feeds of a path differ by query
+}
+
+// NewRegistry returns an empty registry, and registers its metrics.
+func NewRegistry(cfg Config) *Registry {
+	r := &Registry{
+		JoinGrace: DefaultJoinGrace, cfg: cfg, origins: proxy.OriginsOf(cfg.Upstream), allowances: newAllowances(),
+		negative: newNegativeCache(), start: make(chan *Feed), draining: make(chan struct{}), feeds: map[string][]*Feed{},
+	}
+	r.registerMetrics()
+	return r
+}
+
+// Run runs the feeds, and keeps those of #always sources alive. When ctx is done, it ends all feeds and returns.
+func (r *Registry) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { r.keepAlwaysAlive(ctx) })
+	for {
+		select {
+		case f := <-r.start:
+			wg.Go(func() { r.runFeed(ctx, f) })
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// Drain refuses the requests that wait for a feed, now and later. Running feeds continue. It may be called once.
+func (r *Registry) Drain() { close(r.draining) }
+
+// Ping acquires the locks that a new stream or viewer needs. See proxy.Pinger.
+func (r *Registry) Ping() { r.viewerCount() }
+
+// Open returns the feed of k for the node's own use, starts it if necessary, and waits until it plays. Its error is a
+// *proxy.Refusal or matches ErrStored.
+func (r *Registry) Open(ctx context.Context, k Key) (*Feed, error) {
+	f, err := r.open(ctx, openRequest{Key: k})
+	if err == nil {
+		f.releaseAllowance()
+	}
+	return f, err
+}
+
+// OpenFor is Open on behalf of a viewer, which may be a peer edge. Starting a feed is charged to the viewer's
+// allowance until the first viewer subscribes.
+func (r *Registry) OpenFor(ctx context.Context, v *proxy.Viewer, k Key) (*Feed, error) {
+	release, err := r.reserveFeed(ctx, v, k)
+	if err != nil {
+		return nil, err
+	}
+	f, err := r.open(ctx, openRequest{Key: k, forPeer: v.Peer, allowance: release})
+	switch {
+	case IsLoginRefused(err):
+		r.negative.demanded.Add(k.Path, time.Now())
+	case err != nil:
+	case v.Peer && !f.canServePeer(ctx):
+		err = &proxy.Refusal{Reason: proxy.PeerChain}
+	case f.isOrphaned():
+		err = &proxy.Refusal{Reason: proxy.NoOrigin}
+	}
+	return f, err
+}
+
+type openRequest struct {
+	Key
+	forPeer   bool   // a new feed pulls from origins only
+	allowance func() // releases the share that a new feed takes over; may be nil
+}
+
+func (r *Registry) open(ctx context.Context, req openRequest) (*Feed, error) {
+	f, isNew, err := r.acquire(ctx, req)
+	if !isNew && req.allowance != nil {
+		req.allowance()
+	}
+	if err != nil {
+		return nil, err
+	}
+	var start chan<- *Feed
+	if isNew {
+		start = r.start
+	}
+	for err == nil {
+		select {
+		case start <- f:
+			start = nil
+		case <-f.opened:
+			return f, f.err
+		case <-ctx.Done():
+			err = proxy.Refused(ctx.Err())
+		case <-r.draining:
+			err = &proxy.Refusal{Reason: proxy.Draining}
+		}
+	}
+	if start != nil { // it never ran
+		f.fail(err)
+		r.remove(f, nil)
+	}
+	return nil, err
+}
+
+// acquire finds or adds the feed of a request. If the path has too many queries, it waits for those that are still
+// opening, since they may fail.
+func (r *Registry) acquire(ctx context.Context, req openRequest) (f *Feed, isNew bool, err error) {
+	for {
+		f, isNew, err = r.findOrAdd(req)
+		switch {
+		case errors.Is(err, errTooManyQueries):
+			r.cfg.Log.Warn("too many different queries for one path; add parameters that do not select a stream to -cache.ignore-query",
+				zap.String("path", req.Path), zap.Int("streams", maxQueries))
+		case errors.Is(err, errQueryPending):
+			if wait(ctx, f.opened) {
+				continue
+			}
+			return nil, false, proxy.Refused(ctx.Err())
+		}
+		return f, isNew, err
+	}
+}
+
+// findOrAdd returns the feed of a request; a new one is not running yet. With errQueryPending, it returns the feed to
+// wait for.
+func (r *Registry) findOrAdd(req openRequest) (f *Feed, isNew bool, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	old := r.find(req.Key)
+	switch {
+	case old == nil:
+	case old.extendGrace():
+		if req.forPeer && old.mayBeWaitingForPeer() {
+			return nil, false, &proxy.Refusal{Reason: proxy.PeerChain}
+		}
+		return old, false, nil
+	case !old.isOpening() && old.err != nil: // the error is about to be cached
+		return nil, false, old.err
+	}
+	if err := r.negative.get(req.Key); err != nil {
+		return nil, false, err
+	}
+	if pending, err := r.makeRoom(req.Key); err != nil {
+		return pending, false, err
+	}
+	f = newFeed(r, req)
+	r.feeds[f.Path] = append(slices.DeleteFunc(r.feeds[f.Path], func(o *Feed) bool { return o == old }), f)
+	return f, true, nil
+}
+
+// maxQueries limits the feeds of one path that differ by query, so that invented queries cannot multiply the pulls.
+const maxQueries = 8
+
+var (
+	errTooManyQueries = errors.New("the path has too many streams with different queries")
+	errQueryPending   = errors.New("other queries of the path are still opening")
+)
+
+// makeRoom checks maxQueries for a new feed, and ends the path's feeds that only linger. r.mu must be held.
+func (r *Registry) makeRoom(k Key) (pending *Feed, err error) {
+	if k.Query == "" {
+		return nil, nil
+	}
+	watched, opening := 0, 0
+	for _, f := range r.feeds[k.Path] {
+		switch {
+		case f.Query == "" || f.Key == k:
+		case f.isOpening():
+			opening++
+			pending = f
+		case !f.endIfIdle():
+			watched++
+		}
+	}
+	switch {
+	case watched >= maxQueries:
+		return nil, &proxy.Refusal{Reason: proxy.TooMany, Err: errTooManyQueries}
+	case watched+opening >= maxQueries:
+		return pending, errQueryPending
+	}
+	return nil, nil
+}
+
+// handoverTimeout is how long the origin connection of a StoredError is kept for a viewer that may have left.
+const handoverTimeout = time.Second
+
+func (r *Registry) runFeed(ctx context.Context, f *Feed) {
+	defer proxy.Recover(f.Log, proxy.ScopeSource, func(error) { r.remove(f, nil) })
+	err := f.pull(ctx)
+	if !f.isOpening() {
+		f.end(ctx, err != nil)
+		r.paths.collectInput(f)
+		r.negative.logged.Remove(f.Key)
+		r.remove(f, nil)
+		return
+	}
+	f.fail(err)
+	isCurrent := r.remove(f, err)
+	if stored, ok := errors.AsType[*StoredError](err); ok {
+		proxy.Sleep(ctx, handoverTimeout)
+		stored.Take().Close()
+	} else if isCurrent {
+		r.logFailure(f.Key, err)
+	}
+}
+
+// remove unregisters an ended feed and caches openErr, if any. It reports false if a newer feed has replaced f.
+func (r *Registry) remove(f *Feed, openErr error) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	i := slices.Index(r.feeds[f.Path], f)
+	if i < 0 {
+		return false
+	}
+	if r.feeds[f.Path] = slices.Delete(r.feeds[f.Path], i, i+1); len(r.feeds[f.Path]) == 0 {
+		delete(r.feeds, f.Path)
+	}
+	if openErr != nil {
+		r.negative.add(f.Key, openErr)
+	}
+	return true
+}
+
+// logFailure logs why a feed could not be opened. Unknown paths and repeated reasons are logged at debug level, since
+// clients invent paths, and retry a camera that is off.
+func (r *Registry) logFailure(k Key, err error) {
+	level, reason := zap.InfoLevel, proxy.Refused(err).Reason
+	if r.negative.isRepeated(k, reason) || reason == proxy.NotFound && !r.IsSource(k.Path) || reason == proxy.NoOrigin {
+		level = zap.DebugLevel
+	}
+	r.cfg.Log.Log(level, "no feed", zap.String("path", k.Path), zap.Error(err))
+}
+
+// find returns the feed of k in any state, or nil. r.mu must be held.
+func (r *Registry) find(k Key) *Feed {
+	for _, f := range r.feeds[k.Path] {
+		if f.Query == k.Query {
+			return f
+		}
+	}
+	return nil
+}
+
+func (r *Registry) lookup(k Key) *Feed {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.find(k)
+}
+
+// Active returns the feed of k if it has been opened, or nil. It never starts a pull.
+func (r *Registry) Active(k Key) *Feed {
+	if f := r.lookup(k); f != nil && f.IsOpen() {
+		return f
+	}
+	return nil
+}
+
+// AtPath returns the feeds of a path, in any state and with any query.
+func (r *Registry) AtPath(path string) []*Feed {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Clone(r.feeds[path])
+}
+
+// All returns all feeds, in any state.
+func (r *Registry) All() []*Feed {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	all := make([]*Feed, 0, len(r.feeds))
+	for _, feeds := range r.feeds {
+		all = append(all, feeds...)
+	}
+	return all
+}
+
+// IsSource reports whether path is a configured source, or a multicast group that clients may request.
+func (r *Registry) IsSource(path string) bool { return r.origins.Source(path) }
+
+// Sources returns the paths of the configured sources.
+func (r *Registry) Sources() []string { return r.origins.Sources() }
+
+// wait reports whether done is closed before ctx is done.
+func wait(ctx context.Context, done <-chan struct{}) bool {
+	select {
+	case <-done:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

@@ -1,0 +1,129 @@
+package live
+
+import (
+	"encoding/binary"
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	"weir/proxy/proxytest"
+)
+
+// broadcastOf is a feed of a transport stream, which has come up to now, 8 s of it.
+func broadcastOf(t *testing.T, stream []byte) *Feed {
+	t.Helper()
+	f := addFeed(newTestRegistry(t, time.Second), "/tv")
+	f.Attach(proxytest.ParseSDP(t, "v=0\r\ns=-\r\nt=0 0\r\nm=video 0 RTP/AVP 33\r\n"))
+	at := time.Now().Add(-8 * time.Second)
+	f.Flow.Begin(f.SDP, at)
+	t.Cleanup(func() { f.Flow.End(time.Now()) })
+	f.state = Up
+	send(f, stream, 0, at)
+	return f
+}
+
+// send has a transport stream of 8 s come in packets, the first one of which has the next number.
+func send(f *Feed, stream []byte, seq uint16, at time.Time) {
+	step := 8 * time.Second / time.Duration(len(stream)/1316)
+	for piece := range slices.Chunk(stream, 1316) {
+		seq++
+		pkt := append([]byte{0x80, 33, byte(seq >> 8), byte(seq), 0, 0, 0, 0, 1, 2, 3, 4}, piece...)
+		binary.BigEndian.PutUint32(pkt[4:], uint32(int(seq)*int(step/time.Microsecond)*9/100))
+		f.Flow.Packet(0, pkt, at.Add(time.Duration(seq)*step))
+	}
+}
+
+// retype has the tables of a stream call its AAC something else.
+func retype(stream []byte, is byte) {
+	for p := range slices.Chunk(stream, 188) {
+		if p[1]&0x1f != 0x10 || p[2] != 0 || p[5] != 2 {
+			continue
+		}
+		table := p[5:][:3+int(binary.BigEndian.Uint16(p[6:])&0xfff)]
+		for e := table[12:]; len(e) > 8; e = e[5+int(e[4]):] {
+			if e[0] == 0x0f {
+				e[0] = is
+			}
+		}
+		sum := ^uint32(0)
+		for _, b := range table[:len(table)-4] {
+			sum ^= uint32(b) << 24
+			for range 8 {
+				sum = sum<<1 ^ sum>>31*0x04c11db7
+			}
+		}
+		binary.BigEndian.PutUint32(table[len(table)-4:], sum)
+	}
+}
+
+// Whoever comes when a channel has changed its tracks gets those that there are now, though the past has others.
+func TestChannelHasChanged(t *testing.T) {
+	clip, err := os.ReadFile("../../../proxy/origintest/clip.ts")
+	proxytest.Must(t, err)
+	retype(clip[:len(clip)/188/2*188], 0x03)
+	f := broadcastOf(t, clip)
+	known := f.demux.begin()
+	defer f.demux.end()
+	select {
+	case <-known:
+	default:
+		t.Fatal("it is not known what there is")
+	}
+	if _, media := f.Elementary(); len(media) != 2 || !media[1].IsPlayable() || media[1].Encoding != "MPEG4-GENERIC" {
+		t.Errorf("there is %+v", media)
+	}
+}
+
+// Who comes as a feed ends need not wait for pictures.
+func TestNothingToTakeApart(t *testing.T) {
+	f := addFeed(newTestRegistry(t, time.Second), "/tv")
+	f.state = Ended
+	select {
+	case <-f.demux.begin():
+	default:
+		t.Error("a feed that has ended is waited for")
+	}
+}
+
+// A transport stream is taken apart for as long as somebody may wait for its first key frame, and for those who have been told what
+// there is and are about to join.
+func TestApartWaitsForWhoHasAsked(t *testing.T) {
+	clip, err := os.ReadFile("../../../proxy/origintest/clip.ts")
+	proxytest.Must(t, err)
+	f := func(stream []byte, ago time.Duration, joins, want bool) {
+		t.Helper()
+		f := broadcastOf(t, stream)
+		a := &f.demux
+		a.begin()
+		defer a.end()
+		a.asked = time.Now().Add(-ago)
+		if joins {
+			f.Elementary()
+		}
+		a.flush() //nolint:errcheck // the stream has no faults
+		if goes := a.demux != nil; goes != want {
+			t.Errorf("%d bytes, asked for %v ago, somebody joins: %v: taken apart: %v", len(stream), ago, joins, goes)
+		}
+	}
+	tables := clip[:1316]
+	f(tables, KeyframeTimeout/2, false, true)
+	f(tables, 2*KeyframeTimeout, false, false)
+	f(clip, 2*DefaultJoinGrace, false, false)
+	f(clip, 2*DefaultJoinGrace, true, true)
+
+	late := broadcastOf(t, tables)
+	known := late.demux.begin()
+	defer late.demux.end()
+	late.demux.asked = time.Now().Add(-2 * DefaultJoinGrace)
+	send(late, clip[1316:], 1, time.Now())
+	late.demux.flush() //nolint:errcheck // likewise
+	select {
+	case <-known:
+		if late.demux.demux == nil {
+			t.Error("it is given up when it is known what there is")
+		}
+	default:
+		t.Error("it is not known what there is")
+	}
+}

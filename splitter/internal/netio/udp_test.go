@@ -1,0 +1,65 @@
+package netio
+
+import (
+	"net"
+	"net/netip"
+	"strings"
+	"testing"
+
+	"weir/proxy/proxytest"
+	"weir/proxy/rtp"
+)
+
+// A player that has heard a group before its own packets trusts these when two have come in a row. They are none that it needs.
+func TestHeralds(t *testing.T) {
+	t.Parallel()
+	u, err := ListenUDP(nil, "127.0.0.1:0", &Losses{})
+	proxytest.Must(t, err)
+	t.Cleanup(func() { u.Close() })
+	player, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	proxytest.Must(t, err)
+	t.Cleanup(func() { player.Close() })
+	b, to := NewBatch(u), player.LocalAddr().(*net.UDPAddr)
+	b.SendProbation()
+	for seq := range byte(3) {
+		b.AddRTP(append([]byte{0x80, 0xe0, 0, seq, 0, 0, 0, 1, 0, 0, 0, 2}, "picture"...), to, netip.Addr{})
+	}
+	b.Send()
+	for seq := uint16(0xfffe); seq != 3; seq++ {
+		pkt := make([]byte, 2048)
+		n, err := player.Read(pkt)
+		proxytest.Must(t, err)
+		pkt = pkt[:n]
+		if !rtp.Valid(pkt) || rtp.Seq(pkt) != seq || rtp.SSRC(pkt) != 2 || (len(rtp.Payload(pkt)) > 0) != (seq < 3) {
+			t.Errorf("packet %d is % x", seq, pkt)
+		}
+	}
+}
+
+// The pair is an even port and the next; what cannot be had says which flag.
+func TestListenUDP(t *testing.T) {
+	for range 10 {
+		u, err := ListenUDP(nil, "127.0.0.1:0", &Losses{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		a, b := u.RTP.LocalAddr().(*net.UDPAddr).Port, u.RTCP.LocalAddr().(*net.UDPAddr).Port
+		if a%2 != 0 || b != a+1 {
+			t.Errorf("ports %d and %d", a, b)
+		}
+		if _, err := ListenUDP(nil, u.RTP.LocalAddr().String(), &Losses{}); err == nil {
+			t.Error("the same pair twice")
+		} else if !strings.Contains(err.Error(), "-splitter.udp") {
+			t.Errorf("the error does not name the flag: %v", err)
+		}
+		u.Close()
+	}
+	for _, bad := range []string{"127.0.0.1:20001", "nonsense", "127.0.0.1:99999"} {
+		if u, err := ListenUDP(nil, bad, &Losses{}); err == nil {
+			u.Close()
+			t.Errorf("%q: no error", bad)
+		} else if !strings.Contains(err.Error(), "-splitter.udp") {
+			t.Errorf("the error does not name the flag: %v", err)
+		}
+	}
+}

@@ -1,0 +1,98 @@
+package hls
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strconv"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	lru "github.com/hashicorp/golang-lru/v2"
+
+	"weir/proxy"
+	"weir/splitter/hls"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/live/livetest"
+)
+
+// An edge that is restarted now and then goes on packaging for the others. One that fails again and again does not.
+func TestEdgeThatFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		kept, err := lru.New[live.Key, hls.Continuity](1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r := &hlsOutput{feed: &live.Feed{}, kept: kept}
+		fail := func() {
+			m := maker(&edgeHLS{edge: "a", stop: func() {}})
+			r.made.Store(&m)
+			r.leave(&m, false)
+		}
+		for range 3 * maxEdgeTries {
+			fail()
+			<-time.After(edgeMemory + time.Second)
+		}
+		if r.alone != "" {
+			t.Error("an edge that failed once in a while is not asked any more")
+		}
+		for range maxEdgeTries + 1 {
+			fail()
+		}
+		if r.alone != "a" {
+			t.Error("an edge that always fails is asked again")
+		}
+	})
+}
+
+func TestPlayersOfAFeedAreBounded(t *testing.T) {
+	f, _ := livetest.CameraFeed(t, livetest.NewRegistry(t, live.Config{}, nil), time.Now())
+	out := &hlsOutput{feed: f}
+	out.made.Store(new(maker(&edgeHLS{})))
+	for i := range maxPlayers + 1 {
+		_, err := out.enter(&proxy.Viewer{UserAgent: strconv.Itoa(i)})
+		if (err != nil) != (i == maxPlayers) {
+			t.Fatalf("player %d: %v", i, err)
+		}
+	}
+	if _, err := out.enter(&proxy.Viewer{UserAgent: "0"}); err != nil {
+		t.Errorf("a known player is refused: %v", err)
+	}
+}
+
+// A stalledPeer announces responses of size bytes, and never sends their bodies.
+type stalledPeer struct{ size int64 }
+
+func (p stalledPeer) AskEdge(_ string, req *http.Request) (*http.Response, error) {
+	body, w := io.Pipe()
+	context.AfterFunc(req.Context(), func() { w.Close() })
+	header := http.Header{liveField: {hls.Terms{}.String()}}
+	return &http.Response{StatusCode: http.StatusOK, Header: header, ContentLength: p.size, Body: body}, nil
+}
+
+func TestRequestsToAPeerAreBounded(t *testing.T) {
+	for size, want := range map[int64]int{1: maxEdgeRequests, maxEdgeAnswer / 4: 4, maxEdgeAnswer + 1: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, stop := context.WithCancel(t.Context())
+			e := &edgeHLS{edges: stalledPeer{size}, ctx: ctx, stop: stop, asking: &sync.WaitGroup{}, passages: map[string]*passage{}}
+			pending := 0
+			for i := range want + 10 {
+				p := e.passage(fmt.Sprint("/weir_seg", i), "")
+				if synctest.Wait(); !p.has() {
+					pending++
+				} else if !errors.Is(p.err, hls.ErrLate) {
+					t.Errorf("request %d: %v", i, p.err)
+				}
+			}
+			if pending != want {
+				t.Errorf("%d responses of %d bytes are pending, want %d", pending, size, want)
+			}
+			e.close()
+			e.asking.Wait()
+		})
+	}
+}

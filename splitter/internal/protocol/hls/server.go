@@ -1,0 +1,141 @@
+// Package hls reads live HLS playlists as sources, and serves feeds as low-latency HLS and DASH. In a cluster, a stream
+// is packaged only by the edge that pulls it from the origin; the other edges fetch from that one.
+//
+// Lock order: hlsOutput.mu, hlsPlayers.mu.
+package hls
+
+import (
+	"errors"
+	"net/http"
+	"strings"
+	"time"
+
+	lru "github.com/hashicorp/golang-lru/v2"
+
+	"weir/proxy"
+	"weir/splitter/dash"
+	"weir/splitter/hls"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/web"
+	"weir/splitter/mp4"
+)
+
+// What the HLS and the DASH of a feed are called, below the feed's path. All else that those name begins with hls.Prefix.
+const (
+	indexName    = "/index.m3u8"
+	plainName    = "/plain.m3u8" // without low latency, for players that do it badly
+	manifestName = "/manifest.mpd"
+)
+
+// Config configures the HLS and DASH outputs.
+type Config struct {
+	Feeds  *live.Registry
+	Router *web.Router
+	Gate   proxy.Admitter
+
+	Part     time.Duration // target duration of a part
+	Window   time.Duration // length of the playlists
+	MaxBytes int64         // of one stream's segments
+	Linger   time.Duration // how long packaging continues after the last player
+}
+
+type server struct {
+	Config
+	outputs live.Kind[*hlsOutput]
+}
+
+// maxContinuities is the number of streams whose playlist state is remembered after their feed has ended.
+const maxContinuities = 4096
+
+// Register adds the routes of HLS and DASH.
+func Register(cfg Config) {
+	s := &server{Config: cfg}
+	kept, _ := lru.New[live.Key, hls.Continuity](maxContinuities) // fails only for a size below 1
+	s.outputs.New = func(f *live.Feed) *hlsOutput { return &hlsOutput{feed: f, cfg: &s.Config, kept: kept} }
+	route := web.Route{Kind: proxy.RouteSegmented, Elementary: true, Accepts: accepts, Serve: s.playlists}
+	for _, route.Suffix = range []string{indexName, plainName, manifestName} {
+		cfg.Router.Handle(route)
+	}
+	route.Suffix, route.Prefix, route.Hit = "", "/"+hls.Prefix, s.hlsHit
+	cfg.Router.Handle(route)
+}
+
+// accepts leaves two kinds of requests to the next mode: a peer's request for an origin's file, and a blocking reload
+// of index.m3u8, since ours is a multivariant playlist.
+func accepts(r *http.Request) bool {
+	if proxy.ViewerFrom(r.Context()).Peer {
+		return r.Header.Get(liveField) != ""
+	}
+	return !strings.HasSuffix(r.URL.Path, indexName) || !strings.Contains(r.URL.RawQuery, "_HLS_")
+}
+
+// playlists answers for the HLS and the DASH of a feed.
+func (s *server) playlists(w http.ResponseWriter, r *http.Request) bool {
+	v := proxy.ViewerFrom(r.Context())
+	f, err := s.Router.OpenFeed(r.Context(), v)
+	switch {
+	case err == nil:
+		s.serveHLS(w, r, f, v.Route.Suffix)
+	case web.IsUnknownStream(err):
+		return false
+	default:
+		s.Router.Refuse(w, err)
+	}
+	return true
+}
+
+// serveHLS answers one request of a player.
+func (s *server) serveHLS(w http.ResponseWriter, r *http.Request, f *live.Feed, name string) {
+	v := proxy.ViewerFrom(r.Context())
+	ticket := s.Router.Admit(w, r)
+	if ticket == nil {
+		return
+	}
+	defer ticket.Close()
+	out := s.outputs.Of(f)
+	if terms, err := hls.ParseContinuity(r.Header.Get(liveField)); v.Peer && err == nil {
+		out.promised(terms)
+	}
+	p, err := out.enter(v)
+	if err != nil {
+		ticket.Failed()
+		s.refuseHLS(w, err)
+		return
+	}
+	defer out.players.done(p)
+	a, err := out.ask(r.Context(), name, r.URL.Query())
+	if v.Peer && !errors.Is(err, hls.ErrEnded) {
+		w.Header().Set(liveField, out.terms().String())
+	}
+	if err != nil {
+		ticket.Failed()
+		s.refuseHLS(w, err)
+		return
+	}
+	n := web.WriteBody(w, r, a.Type, a.Keeps, a.Pieces...)
+	ticket.Sent(n)
+	p.meter.Sent(n)
+}
+
+// refuseHLS says why there is no playlist or no part of it, with the codes that players know (rfc8216bis §6.2.5.2).
+func (s *server) refuseHLS(w http.ResponseWriter, err error) {
+	w.Header().Set("Access-Control-Allow-Origin", "*")
+	refusal := (*proxy.Refusal)(nil)
+	switch {
+	case errors.As(err, &refusal):
+	case errors.Is(err, mp4.ErrTracks):
+		http.Error(w, "The stream has "+err.Error(), http.StatusUnsupportedMediaType)
+		return
+	case errors.Is(err, dash.ErrRetry):
+		w.Header().Set("Cache-Control", "no-store")
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		return
+	case errors.Is(err, hls.ErrDirectives):
+		refusal = &proxy.Refusal{Reason: proxy.BadRequest, Err: err}
+	case errors.Is(err, hls.ErrNotFound):
+		refusal = &proxy.Refusal{Reason: proxy.NotFound, Err: err}
+	default:
+		refusal = &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: time.Second, Err: err}
+	}
+	s.Router.Refuse(w, refusal)
+}

@@ -1,0 +1,104 @@
+package progressive
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"net"
+	"testing"
+	"time"
+
+	"weir/proxy/proxytest"
+	"weir/splitter/chain"
+	"weir/splitter/flow"
+	"weir/splitter/internal/live/livetest"
+	"weir/splitter/internal/netio"
+)
+
+// A block is a piece of a made-up file.
+type block struct {
+	chain.Link[block]
+	bytes []byte
+}
+
+// all is a packager that has nobody skip anything.
+type all struct{}
+
+func (all) Skip(b *block) *block { return b }
+
+// counted is a connection as the front has them.
+type counted struct {
+	*net.TCPConn
+	past int // bytes that went past it
+}
+
+func (c *counted) TCP() *net.TCPConn { return c.TCPConn }
+func (c *counted) Sent(n int)        { c.past += n }
+
+// A viewer gets all in its order, whoever writes it: a worker while they take it at once, their own goroutine while they do not.
+func TestRides(t *testing.T) {
+	t.Parallel()
+	pool := flow.NewPool(2, 0)
+	proxytest.Background(t, func(ctx context.Context) error {
+		pool.Run(ctx, func() flow.Batch { return livetest.NoBatch() })
+		return nil
+	})
+	crowd := pool.NewGroup()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	proxytest.Must(t, err)
+	defer l.Close()
+	viewer, err := net.Dial("tcp", l.Addr().String())
+	proxytest.Must(t, err)
+	defer viewer.Close()
+	accepted, err := l.Accept()
+	proxytest.Must(t, err)
+	conn := &counted{TCPConn: accepted.(*net.TCPConn)}
+
+	first := &block{chain.New[block](), []byte("first")}
+	out := &reply{conn: conn, direct: netio.NewNonblockingWriter(conn), lag: proxytest.Timeout, leave: func() {}}
+	done := make(chan error, 1)
+	go func() {
+		err := follow(t.Context(), &watcher{crowd: crowd, out: out}, all{}, first, func(b *block) error { return out.send(b.bytes) })
+		accepted.Close()
+		done <- err
+	}()
+
+	want := bytes.NewBufferString("first")
+	tail := first
+	add := func(size int) {
+		next := &block{chain.New[block](), bytes.Repeat([]byte{byte(want.Len())}, size)}
+		want.Write(next.bytes)
+		tail.Add(next)
+		tail = next
+		crowd.Publish()
+	}
+	some := make([]byte, 5+100*1000)
+	for range 100 { // the viewer takes each
+		add(1000)
+	}
+	_, err = io.ReadFull(viewer, some)
+	proxytest.Must(t, err)
+	for range 40 { // and now nothing, until more waits than a socket holds
+		add(256 << 10)
+		<-time.After(time.Millisecond)
+	}
+	rest := make(chan []byte, 1)
+	go func() {
+		b, _ := io.ReadAll(viewer) // what is missing shows
+		rest <- b
+	}()
+	for range 100 {
+		add(1000)
+	}
+	tail.End()
+	crowd.Flush()
+	if err := <-done; err != nil {
+		t.Errorf("the file has ended with %v", err)
+	}
+	if got := append(some, <-rest...); !bytes.Equal(got, want.Bytes()) {
+		t.Errorf("%d bytes came, and not the %d that were sent", len(got), want.Len())
+	}
+	if conn.past == 0 {
+		t.Error("no worker has written anything")
+	}
+}

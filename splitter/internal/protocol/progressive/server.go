@@ -1,0 +1,97 @@
+// Package progressive handles live streams that are one continuous HTTP response. It serves fragmented MP4 (also over a
+// WebSocket), MPEG-TS, and MP3 or AAC with ICY metadata. As sources, it reads MPEG-TS and Icecast streams.
+package progressive
+
+import (
+	"net/http"
+	"time"
+
+	"go.uber.org/zap"
+
+	"weir/proxy"
+	"weir/proxy/udp"
+	"weir/splitter/hls"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/remux"
+	"weir/splitter/internal/web"
+	"weir/splitter/mp4"
+	"weir/splitter/mpegts"
+	"weir/splitter/radio"
+)
+
+// Config configures the outputs.
+type Config struct {
+	Feeds  *live.Registry
+	Router *web.Router
+	Log    *zap.Logger
+	Lag    time.Duration // how long a viewer may accept no data
+}
+
+type server struct{ Config }
+
+// Register adds the routes of the continuous outputs.
+func Register(cfg Config) {
+	s, r := &server{cfg}, cfg.Router
+	const kind = proxy.RouteContinuous
+	r.Handle(
+		web.Route{Kind: kind, Resolve: s.groupOf, Accepts: web.AcceptAll, Serve: s.serveGroup},
+		web.Route{Kind: kind, Suffix: "/live.mp4", Elementary: true, Serve: r.WithFeed(s.serveMP4)},
+		web.Route{Kind: kind, Suffix: ".ts", Serve: r.WithFeed(s.serveTransport)},
+	)
+	for ext := range radio.Formats {
+		r.Handle(web.Route{
+			Kind: kind, Suffix: ext, Excludes: hls.IsPackedAudio, InSourcePath: true, Elementary: true,
+			Serve: r.WithFeed(s.serveRadio),
+		})
+	}
+}
+
+// groupOf returns the stream of a udpxy or msd_lite URL such as /udp/239.1.1.1:5004, if clients may request that group.
+func (s *server) groupOf(path string) string {
+	if group, _, ok := udp.GroupPath(path); ok && s.Feeds.IsSource(group) {
+		return group
+	}
+	return ""
+}
+
+// serveGroup ignores the query, which sets buffer sizes for udpxy and msd_lite.
+func (s *server) serveGroup(w http.ResponseWriter, r *http.Request) bool {
+	if f, err := s.Router.OpenFeed(r.Context(), proxy.ViewerFrom(r.Context())); err != nil {
+		s.Router.Refuse(w, err)
+	} else {
+		s.serveTransport(w, r, f)
+	}
+	return true
+}
+
+// serveTransport answers with the transport stream of a feed.
+func (s *server) serveTransport(w http.ResponseWriter, r *http.Request, f *live.Feed) {
+	serveFile(s, w, r, f, remux.TS.Of(f), func(x *watcher, made *mpegts.Packager, first *mpegts.Burst) (err error) {
+		ctx, out := s.endless(w, r, "video/mp2t")
+		x.out = out
+		defer out.end(false)
+		if r.Method != http.MethodHead {
+			err = follow(ctx, x, made, first, func(b *mpegts.Burst) error { return x.write(ctx, b.Bytes) })
+		}
+		return err
+	})
+}
+
+// serveMP4 answers with the endless MP4 of a feed.
+func (s *server) serveMP4(w http.ResponseWriter, r *http.Request, f *live.Feed) {
+	serveFile(s, w, r, f, remux.MP4.Of(f), func(x *watcher, made *mp4.Packager, first *mp4.Fragment) error {
+		out, ctx, err := s.outletFor(w, r, f)
+		x.out = out
+		whole := false
+		defer func() { out.end(whole) }()
+		switch {
+		case err != nil:
+		case r.Method == http.MethodHead:
+			err = out.declare(ctx, first.Head)
+		default:
+			err = x.show(ctx, made, first)
+		}
+		whole = err == nil
+		return err
+	})
+}

@@ -1,0 +1,22 @@
+package progressive
+
+import "testing"
+
+func TestChunksAreMadeOnce(t *testing.T) {
+	var c chunks
+	f := func(piece []byte, want string) []byte {
+		t.Helper()
+		got := c.of(piece)
+		if string(got) != want {
+			t.Errorf("%q becomes %q, want %q", piece, got, want)
+		}
+		return got
+	}
+	first := []byte("twelve bytes")
+	a, b := f(first, "c\r\ntwelve bytes\r\n"), f(first, "c\r\ntwelve bytes\r\n")
+	if &a[0] != &b[0] {
+		t.Error("the second viewer gets a chunk of their own")
+	}
+	f([]byte("more"), "4\r\nmore\r\n")
+	f(first[:6], "6\r\ntwelve\r\n")
+}

@@ -1,0 +1,189 @@
+//go:build linux
+
+package rtsp
+
+import (
+	"fmt"
+	"net"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+	"weir/proxy/wire"
+	"weir/splitter/flow"
+)
+
+// A sink reads all sockets that it is given, by one goroutine, and throws away
+// what comes.
+type sink struct {
+	epoll int
+	conns []net.Conn // kept open
+	bytes atomic.Int64
+	stop  atomic.Bool
+	wg    sync.WaitGroup
+}
+
+func newSink(b testing.TB) *sink {
+	fd, err := unix.EpollCreate1(unix.EPOLL_CLOEXEC)
+	if err != nil {
+		b.Fatal(err)
+	}
+	d := &sink{epoll: fd}
+	d.wg.Go(d.run)
+	b.Cleanup(func() {
+		d.stop.Store(true)
+		d.wg.Wait()
+		unix.Close(fd)
+		for _, c := range d.conns {
+			c.Close()
+		}
+	})
+	return d
+}
+
+func (d *sink) add(b testing.TB, c *net.TCPConn) {
+	raw, err := c.SyscallConn()
+	if err != nil {
+		b.Fatal(err)
+	}
+	d.conns = append(d.conns, c)
+	raw.Control(func(fd uintptr) { //nolint:errcheck // epoll's error is looked at
+		err = unix.EpollCtl(d.epoll, unix.EPOLL_CTL_ADD, int(fd), &unix.EpollEvent{Events: unix.EPOLLIN, Fd: int32(fd)})
+	})
+	if err != nil {
+		b.Fatal(err)
+	}
+}
+
+func (d *sink) run() {
+	events, buf := make([]unix.EpollEvent, 256), make([]byte, 256<<10)
+	for !d.stop.Load() {
+		n, _ := unix.EpollWait(d.epoll, events, 20)
+		for i := range max(n, 0) {
+			if got, _ := unix.Read(int(events[i].Fd), buf); got > 0 {
+				d.bytes.Add(int64(got))
+			}
+		}
+	}
+}
+
+// wait returns when so much has come in all.
+func (d *sink) wait(b testing.TB, bytes int64) {
+	for deadline := time.Now().Add(proxytest.Timeout); d.bytes.Load() < bytes; runtime.Gosched() {
+		if time.Now().After(deadline) {
+			b.Fatalf("%d of %d bytes came", d.bytes.Load(), bytes)
+		}
+	}
+}
+
+// cpu is what this thread has used.
+func cpu(b *testing.B) time.Duration {
+	var ts unix.Timespec
+	if err := unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &ts); err != nil {
+		b.Fatal(err)
+	}
+	return time.Duration(ts.Nano())
+}
+
+// crowd makes viewers over TCP that play, with these channels, and are served by no worker.
+func crowd(b testing.TB, viewers int, channels []int) (cam *proxytest.Camera, all []flow.Receiver, d *sink) {
+	s := newTestSplitter(b, Options{Idle: true})
+	f, cam := feedOf(b, s, time.Now())
+	d = newSink(b)
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		b.Fatal(err)
+	}
+	defer l.Close()
+	cam.SendFrame(true, 1, time.Now()) // opens the gate
+	for range viewers {
+		far, err := net.Dial("tcp", l.Addr().String())
+		if err != nil {
+			b.Fatal(err)
+		}
+		d.add(b, far.(*net.TCPConn))
+		near, err := l.Accept()
+		if err != nil {
+			b.Fatal(err)
+		}
+		v := &proxy.Viewer{Path: "/cam"}
+		c := newConn(s, proxy.NewRTSPConn(near, &wire.Request{}, v, near.(*net.TCPConn), nil))
+		b.Cleanup(func() { c.Close(); c.work.Wait() })
+		ticket, _ := proxy.Open.Admit(b.Context(), v)
+		view := newSession(f, c, nil, ticket)
+		for i, ch := range channels {
+			view.setUp(i, ch)
+		}
+		o := f.Flow.FindStart(flow.StartBurst, time.Now())
+		c.begin([]byte("RTSP/1.0 200 OK\r\n\r\n"), view, o)
+		all = append(all, c)
+	}
+	d.wait(b, int64(viewers)*(19+frame+1012))
+	return cam, all, d
+}
+
+// frame is what a packet over TCP has before it, in bytes.
+const frame = 4
+
+// BenchmarkFanout is what a packet costs for each viewer: a picture of 16 packets
+// and two of sound, 25 times a second at 4 Mbit/s, to all of them. The CPU is
+// that of the thread that writes, the loopback's way into the viewers' sockets
+// included.
+func BenchmarkFanout(b *testing.B) {
+	f := func(transport string, viewers int, channels []int) {
+		b.Run(fmt.Sprintf("transport=%s/viewers=%d", transport, viewers), func(b *testing.B) {
+			cam, all, d := crowd(b, viewers, channels)
+			runtime.LockOSThread()
+			defer runtime.UnlockOSThread()
+			const packets = 18
+			var wall, used time.Duration
+			rounds := 0
+			b.ReportAllocs()
+			for b.Loop() {
+				want := d.bytes.Load() + int64(viewers)*(16*(1012+frame)+2*(16+frame))
+				cam.SendAudio(time.Now())
+				cam.SendAudio(time.Now())
+				cam.SendFrame(rounds%50 == 0, 16, time.Now())
+				start, before := time.Now(), cpu(b)
+				for _, r := range all {
+					r.Flush(nil)
+				}
+				wall += time.Since(start)
+				used += cpu(b) - before
+				rounds++
+				d.wait(b, want)
+			}
+			each := float64(rounds) * packets * float64(viewers)
+			b.ReportMetric(float64(used)/each, "cpu-ns/packet/viewer")
+			b.ReportMetric(float64(wall)/each, "ns/packet/viewer")
+		})
+	}
+	for _, viewers := range []int{10, 100, 1000} {
+		f("tcp", viewers, []int{0, 2})
+	}
+	f("tcp-mapped", 100, []int{2, 0})
+}
+
+// The fan-out allocates nothing for a viewer: a frame costs 50 viewers no more allocations than one.
+func TestFanoutAllocations(t *testing.T) {
+	allocations := func(viewers int) float64 {
+		cam, all, d := crowd(t, viewers, []int{0, 2})
+		return testing.AllocsPerRun(100, func() {
+			want := d.bytes.Load() + int64(viewers)*4*(1012+frame)
+			cam.SendFrame(false, 4, time.Now())
+			for _, r := range all {
+				r.Flush(nil)
+			}
+			d.wait(t, want)
+		})
+	}
+	if one, many := allocations(1), allocations(50); many > one+1 {
+		t.Errorf("%v allocations per frame for 50 viewers, %v for one", many, one)
+	}
+}

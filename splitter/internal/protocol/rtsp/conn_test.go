@@ -1,0 +1,643 @@
+package rtsp
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+	"weir/proxy/wire"
+	"weir/splitter/flow"
+)
+
+// slowPair connects two sockets that take little at once, as a real line does.
+func slowPair(t testing.TB) (client, server *net.TCPConn) {
+	t.Helper()
+	set := func(level, opt, value int) func(string, string, syscall.RawConn) error {
+		return func(_, _ string, c syscall.RawConn) (err error) {
+			cerr := c.Control(func(fd uintptr) {
+				err = errors.Join(syscall.SetsockoptInt(int(fd), level, opt, value),
+					syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, syscall.TCP_MAXSEG, 1448))
+			})
+			return errors.Join(err, cerr)
+		}
+	}
+	l, err := (&net.ListenConfig{Control: set(syscall.SOL_SOCKET, syscall.SO_SNDBUF, 8<<10)}).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	d := net.Dialer{Control: set(syscall.SOL_SOCKET, syscall.SO_RCVBUF, 8<<10)}
+	cc, err := d.DialContext(t.Context(), "tcp", l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { cc.Close() })
+	sc, err := l.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { sc.Close() })
+	return cc.(*net.TCPConn), sc.(*net.TCPConn)
+}
+
+// A rig is a viewer over TCP and the feed that it watches, put together by hand.
+type rig struct {
+	*conn
+	t      *testing.T
+	cam    *proxytest.Camera
+	feed   *feed
+	at     time.Time // for what the camera sends: ahead, so that no group of pictures grows old
+	view   *session
+	ticket *proxytest.Ticket
+
+	parked  atomic.Int64 // calls of waitPump
+	counted atomic.Int64 // bytes that the conn says it sent
+
+	client net.Conn
+	wire   *wire.Reader
+	read   atomic.Int64     // bytes read by the viewer
+	want   flow.Reader      // before the next packet that the viewer may get
+	media  int              // bytes of frames read
+	open   *flow.StartPoint // of the last play
+}
+
+// What a viewer's connection can be like.
+type line struct {
+	lag      time.Duration
+	plain    bool  // no writes without waiting
+	channels []int // by track; nil: as they stand in the ring
+}
+
+func newRig(t *testing.T, l line) *rig {
+	t.Helper()
+	s := newTestSplitter(t, Options{Lag: l.lag})
+	r := &rig{t: t, at: time.Now().Add(10 * proxytest.Timeout)}
+	r.feed, r.cam = feedOf(t, s, r.at)
+	client, server := slowPair(t)
+	v := &proxy.Viewer{Path: "/cam", Protocol: "rtsp"}
+	tcp := server
+	if l.plain {
+		tcp = nil
+	}
+	rc := proxy.NewRTSPConn(countedConn{server, &r.counted}, &wire.Request{}, v, tcp, func(n int) { r.counted.Add(int64(n)) })
+	r.conn = newConn(s, rc)
+	r.conn.waited = func(fd uintptr) bool { r.parked.Add(1); return r.conn.waitPump(fd) }
+	t.Cleanup(func() { r.conn.Close(); r.conn.work.Wait() })
+	r.client = client
+	r.wire = wire.NewReader(bufio.NewReaderSize(io.TeeReader(client, counter{&r.read}), 4096))
+	ticket, _ := s.opt.Gate.Admit(t.Context(), v)
+	r.ticket = ticket.(*proxytest.Ticket)
+	r.view = newSession(r.feed, r.conn, nil, ticket)
+	proxytest.Must(t, r.feed.Subscribe(r.view))
+	t.Cleanup(func() { r.feed.Unsubscribe(r.view) })
+	if l.channels == nil {
+		l.channels = []int{0, 2}
+	}
+	for i, ch := range l.channels {
+		if ch >= 0 {
+			r.view.setUp(i, ch)
+		}
+	}
+	return r
+}
+
+// A counter counts what is written to it.
+type counter struct{ n *atomic.Int64 }
+
+func (c counter) Write(b []byte) (int, error) {
+	c.n.Add(int64(len(b)))
+	return len(b), nil
+}
+
+// A viewer who is let go gets a goodbye of each track behind whole packets, whether his
+// connection can be written to without waiting or not, and nothing behind it. One who
+// reads nothing is waited for a second.
+func TestLetGo(t *testing.T) {
+	t.Parallel()
+	f := func(l line) {
+		t.Helper()
+		r := newRig(t, l)
+		r.cam.SendFrame(true, 1, r.at)
+		r.cam.SendAudio(r.at)
+		r.play()
+		for range 40 { // more than the sockets take: the last packet is cut
+			r.cam.SendFrame(false, 20, r.at)
+		}
+		gone := make(chan struct{})
+		go func() { defer close(gone); letGo([]*session{r.view}) }()
+		byes := map[byte]bool{}
+		for len(byes) < 2 {
+			m, ok := r.next().(*wire.Frame)
+			if !ok {
+				t.Fatalf("%+v: %d goodbyes came", l, len(byes))
+			}
+			if p := m.Payload; m.Channel%2 == 1 && p[len(p)-7] == 203 {
+				byes[m.Channel] = true
+			} else if len(byes) > 0 {
+				t.Errorf("%+v: channel %d goes on behind a goodbye", l, m.Channel)
+			}
+		}
+		<-gone
+	}
+	f(line{})
+	f(line{plain: true})
+	f(line{channels: []int{4, 8}})
+
+	r := newRig(t, line{})
+	r.cam.SendFrame(true, 1, r.at)
+	r.play()
+	for range 40 {
+		r.cam.SendFrame(false, 20, r.at)
+	}
+	proxytest.WaitFor(t, "the socket is full", func() bool { return r.parked.Load() > 0 })
+	letGo([]*session{r.view}) // it returns
+}
+
+// play answers PLAY.
+func (r *rig) play() {
+	r.t.Helper()
+	r.open = r.feed.Flow.FindStart(r.view.conn.s.opt.Start, r.at)
+	r.want = r.feed.Flow.NewReader()
+	r.want.Start(r.open)
+	r.begin([]byte("RTSP/1.0 200 OK\r\nCSeq: 0\r\n\r\n"), r.view, r.open)
+	if m := r.next(); !bytes.HasPrefix(m.(*wire.Response).Raw, []byte("RTSP/1.0 200")) {
+		r.t.Fatalf("PLAY was answered by %v", m)
+	}
+}
+
+// answer sends an answer of a number.
+func (r *rig) answer(n int) {
+	r.t.Helper()
+	if _, err := fmt.Fprintf(r.conn, "RTSP/1.0 200 OK\r\nCSeq: %d\r\n\r\n", n); err != nil {
+		r.t.Errorf("answer %d: %v", n, err)
+	}
+}
+
+// next is the next message that the viewer reads.
+func (r *rig) next() any {
+	r.t.Helper()
+	r.client.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
+	m, err := r.wire.Next()
+	if err != nil {
+		r.t.Fatalf("the viewer reads: %v", err)
+	}
+	return m
+}
+
+// match says how many packets of the ring were left out before this frame, which
+// has to be one of them, whole, on the viewer's channel.
+func (r *rig) match(f *wire.Frame) (skipped int) {
+	r.t.Helper()
+	r.media += 4 + len(f.Payload)
+	for {
+		pkt, ch := []byte(nil), uint8(0)
+		if r.want.Ready() {
+			pkt, ch, _ = r.want.Next()
+		}
+		if pkt == nil {
+			r.t.Fatalf("frame of %d bytes on channel %d is none of the ring", len(f.Payload), f.Channel)
+		}
+		out := r.view.channels[ch/2]
+		if out < 0 {
+			continue
+		}
+		if byte(out)+ch%2 == f.Channel && bytes.Equal(pkt, f.Payload) {
+			return skipped
+		}
+		skipped++
+	}
+}
+
+// frames reads n frames, which have to come without a gap, and returns the
+// answers between them.
+func (r *rig) frames(n int) (answers []string) {
+	r.t.Helper()
+	for n > 0 {
+		switch m := r.next().(type) {
+		case *wire.Response:
+			answers = append(answers, m.Header.Get("CSeq"))
+		case *wire.Frame:
+			if n--; r.match(m) > 0 {
+				r.t.Fatalf("%d frames before the end: a gap", n)
+			}
+		}
+	}
+	return answers
+}
+
+// idle waits until nobody writes.
+func (r *rig) idle() {
+	r.t.Helper()
+	proxytest.WaitFor(r.t, "the viewer has caught up and nobody waits for it", func() bool {
+		r.conn.mu.Lock()
+		defer r.conn.mu.Unlock()
+		return !r.busy && !r.more()
+	})
+}
+
+// lines are all ways in which a connection is written to.
+var lines = map[string]line{
+	"raw":           {},
+	"waiting":       {plain: true},
+	"mapped":        {channels: []int{8, 4}},
+	"one track":     {channels: []int{2, -1}},
+	"mapped, waits": {plain: true, channels: []int{6, 0}},
+}
+
+func eachLine(t *testing.T, test func(t *testing.T, l line)) {
+	for name, l := range lines {
+		t.Run(name, func(t *testing.T) { t.Parallel(); test(t, l) })
+	}
+}
+
+// A countedConn counts what is written to it, as front's do.
+type countedConn struct {
+	net.Conn
+	n *atomic.Int64
+}
+
+func (c countedConn) Write(b []byte) (int, error) {
+	n, err := c.Conn.Write(b)
+	c.n.Add(int64(n))
+	return n, err
+}
+
+// A viewer who reads slowly gets every frame and every answer whole, in order,
+// and all is counted.
+func TestSlowViewerGetsAll(t *testing.T) {
+	t.Parallel()
+	eachLine(t, func(t *testing.T, l line) {
+		r := newRig(t, l)
+		r.play()
+		const pictures, perPicture, replies = 60, 8, 200
+		var wg sync.WaitGroup
+		wg.Go(func() {
+			for n := range pictures {
+				r.cam.SendFrame(n == 0, perPicture, r.at)
+				r.cam.SendAudio(r.at)
+			}
+		})
+		wg.Go(func() {
+			for n := range replies {
+				r.answer(n)
+				r.kick()
+			}
+		})
+		want := pictures * (perPicture + 1)
+		if l.channels != nil && l.channels[1] < 0 {
+			want = pictures * perPicture
+		}
+		answers := r.frames(want)
+		wg.Wait()
+		for len(answers) < replies {
+			answers = append(answers, r.next().(*wire.Response).Header.Get("CSeq"))
+		}
+		for n, cseq := range answers {
+			if cseq != fmt.Sprint(n) {
+				t.Fatalf("answer %d has CSeq %s", n, cseq)
+			}
+		}
+		r.idle()
+		for r.media < int(r.view.meter.Bytes()) { // reports, if it took long
+			r.match(r.next().(*wire.Frame))
+		}
+		if !l.plain && r.parked.Load() == 0 {
+			t.Error("the socket was never full: this tests nothing")
+		}
+		if got, want := r.counted.Load(), r.read.Load(); got != want {
+			t.Errorf("the connection counts %d bytes, the viewer read %d", got, want)
+		}
+		if got := r.view.meter.Bytes(); got != uint64(r.media) || r.ticket.Bytes() != r.media {
+			t.Errorf("the session counts %d bytes, the ticket %d; the viewer got %d of media", got, r.ticket.Bytes(), r.media)
+		}
+	})
+}
+
+// fill publishes pictures until the viewer's socket is full and somebody waits, or has waited
+// for too long.
+func (r *rig) fill() {
+	r.t.Helper()
+	for range 40 {
+		r.cam.SendFrame(false, 8, r.at)
+	}
+	proxytest.WaitFor(r.t, "the socket is full", func() bool {
+		r.conn.mu.Lock()
+		defer r.conn.mu.Unlock()
+		return r.busy || r.dead != nil
+	})
+}
+
+// A viewer who has caught up is served by the workers again, also when the time
+// that it was given is long over.
+func TestParkedIsHandedBack(t *testing.T) {
+	t.Parallel()
+	proxytest.Slow(t)
+	r := newRig(t, line{lag: 5 * time.Second})
+	r.cam.SendFrame(true, 8, r.at)
+	r.play()
+	r.frames(8)
+	for range 2 {
+		r.fill()
+		r.frames(40 * 8)
+		r.idle()
+		<-time.After(r.lag + 50*time.Millisecond)
+		before := r.parked.Load()
+		r.cam.SendFrame(false, 2, r.at)
+		r.frames(2)
+		if r.parked.Load() != before {
+			t.Error("a viewer with room is waited for")
+		}
+	}
+}
+
+// A viewer who takes nothing for the lag is closed and counted, and says why.
+func TestStuckViewerIsClosed(t *testing.T) {
+	t.Parallel()
+	f := func(l line) {
+		t.Helper()
+		l.lag = 300 * time.Millisecond
+		r := newRig(t, l)
+		r.cam.SendFrame(true, 8, r.at)
+		start := time.Now()
+		r.play()
+		r.fill()
+		proxytest.WaitFor(t, "a stuck viewer is closed", func() bool {
+			r.conn.mu.Lock()
+			defer r.conn.mu.Unlock()
+			return r.dead != nil
+		})
+		r.work.Wait()
+		if took := time.Since(start); !errors.Is(r.dead, errSlow) || took < l.lag {
+			t.Errorf("closed after %v: %v, want %v after %v", took, r.dead, errSlow, l.lag)
+		}
+		if n := metric(t, r.s, "slow_total"); n != 1 || r.view.why() != "too slow" {
+			t.Errorf("%v counted, reason %q", n, r.view.why())
+		}
+		if _, err := r.Write([]byte("RTSP/1.0 200 OK\r\n\r\n")); !errors.Is(err, errSlow) {
+			t.Errorf("an answer after that: %v", err)
+		}
+		if _, err := io.Copy(io.Discard, r.client); errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Error("the socket is still open")
+		}
+	}
+	f(line{})
+	f(line{plain: true})
+}
+
+// A viewer who takes a little now and then is not stuck.
+func TestTricklingViewerStays(t *testing.T) {
+	t.Parallel()
+	proxytest.Slow(t)
+	const lag = 8 * time.Second
+	r := newRig(t, line{lag: lag})
+	r.cam.SendFrame(true, 8, r.at)
+	r.play()
+	r.fill()
+	tick := time.NewTicker(lag / 12)
+	defer tick.Stop()
+	for start := time.Now(); time.Since(start) < 3*lag/2; <-tick.C {
+		r.frames(12)
+	}
+	r.conn.mu.Lock()
+	defer r.conn.mu.Unlock()
+	if r.dead != nil {
+		t.Errorf("closed: %v", r.dead)
+	}
+}
+
+// A viewer far behind goes on with the newest key frame, at the border of two
+// packets, and that is counted.
+func TestFarBehindJumps(t *testing.T) {
+	t.Parallel()
+	eachLine(t, func(t *testing.T, l line) {
+		r := newRig(t, l)
+		r.cam.SendFrame(true, 8, r.at)
+		r.play()
+		for n := range 60 * 8 { // 4 MB, a key frame every half
+			r.cam.SendFrame(n%60 == 0, 8, r.at)
+		}
+		last := r.cam.Seq[0] - 1
+		jumps := 0
+		for seq := last + 1; seq != last; {
+			m, ok := r.next().(*wire.Frame)
+			if !ok {
+				continue
+			}
+			seq = uint16(m.Payload[2])<<8 | uint16(m.Payload[3])
+			if skipped := r.match(m); skipped > 0 {
+				jumps++
+				if m.Payload[12] != 0x65 {
+					t.Errorf("after %d packets left out comes % x, no key frame", skipped, m.Payload[:16])
+				}
+			}
+		}
+		if jumps == 0 {
+			t.Error("no jump, at 4 MB behind")
+		}
+		if got := r.view.meter.Jumps(); int(got) != jumps || metric(t, r.s, "jumps_total") != float64(jumps) {
+			t.Errorf("%d jumps counted, %d seen", got, jumps)
+		}
+	})
+}
+
+// Where no newer key frame has come, a viewer far behind goes on where it is.
+func TestFarBehindInOneGroup(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, line{})
+	r.cam.SendFrame(true, 8, r.at)
+	r.play()
+	const pictures = 3 << 20 / 8000 // three times what makes a viewer jump
+	for range pictures {
+		r.cam.SendFrame(false, 8, r.at)
+	}
+	r.frames(8 * (1 + pictures))
+	if n := r.view.meter.Jumps(); n != 0 {
+		t.Errorf("%d jumps", n)
+	}
+}
+
+// PAUSE stops the media, but completes the packet that is under way.
+func TestRestCompletesThePacket(t *testing.T) {
+	t.Parallel()
+	eachLine(t, func(t *testing.T, l line) {
+		r := newRig(t, l)
+		r.cam.SendFrame(true, 8, r.at)
+		r.play()
+		r.fill()
+		r.view.rest(statePaused)
+		r.conn.mu.Lock()
+		cut := len(r.out)
+		r.conn.mu.Unlock()
+		r.answer(77)
+		r.cam.SendFrame(true, 8, r.at)
+		for {
+			if m, ok := r.next().(*wire.Response); ok {
+				if m.Header.Get("CSeq") != "77" {
+					t.Errorf("answer %s", m.Header.Get("CSeq"))
+				}
+				break
+			}
+		}
+		r.idle()
+		r.kick()
+		if n := r.read.Load(); r.counted.Load() != n {
+			t.Errorf("%d bytes follow PAUSE's answer (%d were under way)", r.counted.Load()-n, cut)
+		}
+	})
+}
+
+// Close ends whoever waits for the socket.
+func TestCloseWhileParked(t *testing.T) {
+	t.Parallel()
+	eachLine(t, func(t *testing.T, l line) {
+		r := newRig(t, l)
+		r.cam.SendFrame(true, 8, r.at)
+		r.play()
+		r.fill()
+		done := make(chan struct{})
+		go func() { r.work.Wait(); close(done) }()
+		r.Close()
+		select {
+		case <-done:
+		case <-time.After(proxytest.Timeout):
+			t.Fatal("somebody still waits for the socket")
+		}
+		if n := metric(t, r.s, "slow_total"); n != 0 {
+			t.Error("counted as too slow")
+		}
+	})
+}
+
+// A dead socket shows at the next write, and closes the connection.
+func TestViewerHangsUp(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, line{})
+	r.cam.SendFrame(true, 8, r.at)
+	r.play()
+	r.client.(*net.TCPConn).SetLinger(0) //nolint:errcheck // then it is closed without
+	r.client.Close()
+	proxytest.WaitFor(t, "the connection is dead", func() bool {
+		r.cam.SendFrame(false, 1, r.at)
+		r.conn.mu.Lock()
+		defer r.conn.mu.Unlock()
+		return r.dead != nil && !r.busy
+	})
+	r.work.Wait()
+	if _, err := r.RTSPConn.Write([]byte{0}); !errors.Is(err, net.ErrClosed) {
+		t.Errorf("the socket is not closed: %v", err)
+	}
+}
+
+// Media begins right behind PLAY's 200, and with nothing else.
+func TestBegin(t *testing.T) {
+	t.Parallel()
+	f := func(answer string, want string) {
+		t.Helper()
+		r := newRig(t, line{})
+		r.cam.SendFrame(true, 1, r.at)
+		o := r.feed.Flow.FindStart(flow.StartBurst, r.at)
+		if strings.HasPrefix(answer, "RTSP/1.0 200") {
+			r.begin([]byte(answer), r.view, o)
+		} else if _, err := io.WriteString(r.conn, answer); err != nil {
+			t.Fatal(err)
+		}
+		r.answer(1)
+		r.client.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
+		buf := make([]byte, len(want))
+		if _, err := io.ReadFull(r.client, buf); err != nil || string(buf) != want {
+			t.Errorf("after %q the viewer reads %q, %v", answer, buf, err)
+		}
+	}
+	bad := "RTSP/1.0 454 Session Not Found\r\n\r\n"
+	f(bad, bad+"RTSP/1.0 200 OK\r\nCSeq: 1\r\n\r\n")
+	good := "RTSP/1.0 200 OK\r\nSession: 1\r\n\r\n"
+	f(good, good+"$\x00\x03\xf4")
+}
+
+// The reports that relate the tracks come before the first packet, on the
+// viewer's channels.
+func TestReportsComeFirst(t *testing.T) {
+	t.Parallel()
+	eachLine(t, func(t *testing.T, l line) {
+		r := newRig(t, l)
+		start := time.Now().Add(-2 * time.Second)
+		for n := range 50 { // settled by time, and reported in the ring
+			r.cam.SendFrame(n == 0, 1, start.Add(time.Duration(n)*40*time.Millisecond))
+			r.cam.SendAudio(start.Add(time.Duration(n) * 40 * time.Millisecond))
+		}
+		r.cam.SendFrame(true, 2, time.Now())
+		r.play()
+		for i, ch := range r.view.channels {
+			if ch < 0 {
+				continue
+			}
+			m, ok := r.next().(*wire.Frame)
+			if !ok || int(m.Channel) != ch+1 || !bytes.Equal(m.Payload, r.open.Tracks[i].Report) {
+				t.Fatalf("first comes %+v, want the report of track %d", m, i)
+			}
+		}
+		r.frames(2) // the key frame
+		reports := len(r.open.Tracks)
+		if r.view.channels[1] < 0 {
+			reports--
+		}
+		r.cam.SendFrame(false, 1, time.Now().Add(5*time.Second))
+		r.frames(1 + reports) // later ones stand in the ring
+	})
+}
+
+// A viewer who asks and never reads the answers is closed.
+func TestUnreadAnswers(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, line{})
+	answer := "RTSP/1.0 200 OK\r\n" + strings.Repeat("X: 1234567890\r\n", 1000) + "\r\n"
+	sent := 0
+	for {
+		n, err := io.WriteString(r.conn, answer)
+		if err != nil {
+			if !errors.Is(err, errSlow) {
+				t.Errorf("after %d bytes: %v", sent, err)
+			}
+			break
+		}
+		if sent += n; sent > 10<<20 {
+			t.Fatal("10 MB of answers wait")
+		}
+	}
+	if sent < maxAnswer {
+		t.Errorf("closed after %d bytes", sent)
+	}
+}
+
+// A session at rest keeps nothing of the stream.
+func TestPausedKeepsNothing(t *testing.T) {
+	r := newRig(t, line{})
+	r.cam.SendFrame(true, 8, time.Now())
+	r.play()
+	r.view.rest(statePaused)
+	if !r.view.hasStopped() {
+		t.Error("a session at rest keeps the ring alive")
+	}
+	if r.view.remove != nil {
+		t.Error("it is still served")
+	}
+}
+
+// hasStopped reports whether the session's place in the flow is nowhere.
+func (s *session) hasStopped() bool {
+	stopped := s.Reader
+	stopped.Stop()
+	return s.Reader == stopped
+}

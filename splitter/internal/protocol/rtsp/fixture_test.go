@@ -1,0 +1,90 @@
+package rtsp
+
+import (
+	"cmp"
+	"context"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"go.uber.org/zap"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+	"weir/splitter/flow"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/live/livetest"
+	"weir/splitter/internal/netio"
+	"weir/splitter/internal/pull"
+	"weir/splitter/internal/vod"
+)
+
+// Options are the settings that tests vary. Zero fields get defaults.
+type Options struct {
+	Lag       time.Duration
+	UDP       string // the address of the port pair
+	Gate      proxy.Admitter
+	Multicast *MulticastConfig
+	VOD       *vod.Library // with a library, feeds are pulled from it; otherwise they are silent, see feedOf
+	Idle      bool         // run no workers, and log nothing
+}
+
+// newTestSplitter returns a server that runs until the test ends.
+func newTestSplitter(t testing.TB, o Options) *Server {
+	t.Helper()
+	env := proxytest.Env(t)
+	cfg := Config{
+		VOD: o.VOD, Next: env.Next, Gate: cmp.Or(o.Gate, env.Gate), Log: env.Log, Metrics: env.Metrics,
+		Start: flow.StartBurst, Lag: cmp.Or(o.Lag, 10*proxytest.Timeout), Wait: 30 * time.Second,
+		Losses: netio.NewLosses(env.Metrics), Multicast: o.Multicast,
+	}
+	if o.UDP != "" {
+		var err error
+		cfg.UDP, err = netio.ListenUDP(nil, o.UDP, cfg.Losses)
+		proxytest.Must(t, err)
+		t.Cleanup(cfg.UDP.Close)
+	}
+	newBatch := func() flow.Batch { return netio.NewBatch(cfg.UDP) }
+	if o.Idle {
+		cfg.Log, newBatch = zap.NewNop(), nil
+	}
+	feeds := live.Config{Log: cfg.Log, Metrics: cfg.Metrics}
+	if o.VOD != nil {
+		feeds.Upstream, feeds.Channel = o.VOD, o.VOD.Channel
+		feeds.Pull = pull.New(pull.Config{Open: openSource, Transport: live.TransportTCP, Timeout: time.Second, Wait: cfg.Wait}).Pull
+		proxytest.Go(t, o.VOD.Run)
+	}
+	cfg.Feeds = livetest.NewRegistry(t, feeds, newBatch)
+	s := NewServer(cfg)
+	proxytest.Go(t, s.Run)
+	return s
+}
+
+func openSource(ctx context.Context, l *proxy.Link, o live.OpenOptions) (live.Source, error) {
+	if channel, ok := l.Conn.(live.Opener); ok {
+		return channel.Open(ctx)
+	}
+	return Open(ctx, l, o)
+}
+
+// feedOf opens /cam, and returns a camera that writes to it from the given time on.
+func feedOf(t testing.TB, s *Server, from time.Time) (*feed, *proxytest.Camera) {
+	f, cam := livetest.CameraFeed(t, s.opt.Feeds, from)
+	return s.streams.Of(f), cam
+}
+
+// metric is the value of one of the splitter's counters.
+func metric(t testing.TB, s *Server, name string) float64 {
+	t.Helper()
+	families, err := s.opt.Metrics.(*prometheus.Registry).Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, f := range families {
+		if f.GetName() == "weir_splitter_"+name {
+			return f.GetMetric()[0].GetCounter().GetValue() + f.GetMetric()[0].GetGauge().GetValue()
+		}
+	}
+	t.Fatalf("no metric %s", name)
+	return 0
+}

@@ -1,0 +1,169 @@
+package rtsp
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+	"weir/proxy/rtsp"
+	"weir/proxy/wire"
+	"weir/splitter/flow"
+	"weir/splitter/internal/election"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/live/livetest"
+	"weir/splitter/multicast"
+)
+
+// castOf is a feed whose group is this machine alone: nothing leaves it.
+func castOf(t *testing.T, gate *proxytest.Gate) *feed {
+	s := newTestSplitter(t, Options{Gate: gate, Multicast: &MulticastConfig{
+		Socket: multicast.SocketConfig{TTL: 1}, Elector: election.NewElector(proxy.Alone),
+	}})
+	f, cam := feedOf(t, s, time.Now())
+	cam.SendFrame(true, 1, time.Now())
+	f.cast.addr = netip.AddrFrom4([4]byte{127, 0, 0, 1})
+	return f
+}
+
+// A caster is a viewer who asks for the group of a feed.
+type caster struct {
+	t  *testing.T
+	to net.Conn
+	in *wire.Reader
+}
+
+func newCaster(t *testing.T, f *feed) *caster {
+	t.Helper()
+	first, err := wire.NewReader(bufio.NewReader(strings.NewReader(setUpCast))).Next()
+	proxytest.Must(t, err)
+	client, server := slowPair(t)
+	served := make(chan struct{})
+	go func() {
+		defer close(served)
+		f.s.ServeRTSP(t.Context(), proxy.NewRTSPConn(server, first.(*wire.Request), &proxy.Viewer{Path: "/cam"}, server, nil))
+	}()
+	t.Cleanup(func() { client.Close(); <-served })
+	return &caster{t, client, wire.NewReader(bufio.NewReader(client))}
+}
+
+const (
+	setUpCast = "SETUP rtsp://edge/cam/trackID=0 RTSP/1.0\r\nCSeq: 1\r\nTransport: RTP/AVP;multicast\r\n\r\n"
+	playCast  = "PLAY rtsp://edge/cam RTSP/1.0\r\nCSeq: 2\r\nSession: %s\r\n\r\n"
+)
+
+func (c *caster) ask(text string) *wire.Response {
+	c.t.Helper()
+	_, err := io.WriteString(c.to, text)
+	proxytest.Must(c.t, err)
+	m, err := c.in.Next()
+	proxytest.Must(c.t, err)
+	return m.(*wire.Response)
+}
+
+// Nothing is left of the group of a viewer whom the gate has not let in.
+func TestCastOfRefused(t *testing.T) {
+	f := castOf(t, &proxytest.Gate{RefuseAdmit: &proxy.Refusal{Reason: proxy.Full}})
+	if code := newCaster(t, f).ask(setUpCast).Code; code != 453 {
+		t.Errorf("SETUP: %d", code)
+	}
+	if st := f.cast.status(); st != nil {
+		t.Errorf("the group stays open: %+v", st)
+	}
+}
+
+// What comes from the machine of a viewer who is being set up is another player's.
+func TestCastHearsDuringSetup(t *testing.T) {
+	f := castOf(t, &proxytest.Gate{})
+	_, server := slowPair(t)
+	c := newConn(f.s, proxy.NewRTSPConn(server, &wire.Request{}, &proxy.Viewer{Path: "/cam"}, server, nil))
+	ticket, err := f.s.opt.Gate.Admit(t.Context(), c.Viewer)
+	proxytest.Must(t, err)
+	s := newSession(f, c, &rtsp.Session{}, ticket)
+	proxytest.Must(t, f.cast.join(s))
+	f.cast.hear(netip.MustParseAddrPort("127.0.0.1:5000"), []byte{0x80, 201, 0, 1, 0, 0, 0, 1})
+	if st := f.cast.status(); st == nil || st.Reported != 1 || st.Viewers != 1 {
+		t.Errorf("%+v, want one viewer and one who reports", st)
+	}
+	f.cast.leave(s)
+}
+
+// A viewer who has gone ends though another player of the machine goes on reporting.
+func TestCastOfGone(t *testing.T) {
+	f := castOf(t, &proxytest.Gate{})
+	f.s.Sessions.SetGrace(time.Millisecond)
+	stays, goes := newCaster(t, f), newCaster(t, f)
+	for _, c := range []*caster{stays, goes} {
+		id, _, _ := strings.Cut(c.ask(setUpCast).Header.Get("Session"), ";")
+		if res := c.ask(fmt.Sprintf(playCast, id)); res.Code != 200 {
+			t.Fatalf("PLAY: %d", res.Code)
+		}
+	}
+	goes.to.Close()
+	proxytest.WaitFor(t, "one viewer is left", func() bool {
+		f.cast.hear(netip.MustParseAddrPort("127.0.0.1:5000"), []byte{0x80, 201, 0, 1, 0, 0, 0, 1})
+		return len(f.s.views()) == 1
+	})
+	if res := stays.ask("OPTIONS * RTSP/1.0\r\nCSeq: 3\r\n\r\n"); res.Code != 200 {
+		t.Errorf("OPTIONS: %d", res.Code)
+	}
+}
+
+// A goodbye finds no group where the last viewer leaves just then.
+func TestCastGoodbye(t *testing.T) {
+	f := castOf(t, &proxytest.Gate{})
+	if code := newCaster(t, f).ask(setUpCast).Code; code != 200 {
+		t.Fatalf("SETUP: %d", code)
+	}
+	for _, s := range f.s.views() {
+		s.setState(statePlaying)
+		f.cast.leave(s)
+		s.goodbye(time.Now())
+	}
+}
+
+// Viewers are let go whose group is another stream's on another edge, and whoever comes next gets another one.
+func TestCastMoves(t *testing.T) {
+	f := castOf(t, &proxytest.Gate{})
+	f.s.casting.taken = map[netip.Addr]live.Key{f.cast.addr: f.Key}
+	cluster := &livetest.Gossip{NoExpiry: true}
+	f.s.casting.Elector = election.NewElector(cluster.Peer("a", "a"))
+	if code := newCaster(t, f).ask(setUpCast).Code; code != 200 {
+		t.Fatalf("SETUP: %d", code)
+	}
+	election.NewElector(cluster.Peer("b", "a")).Enter(&election.Claim{Key: 1, Group: f.cast.addr, Source: f.cast.addr})
+	for _, s := range f.s.views() {
+		f.cast.play(s, f.Flow.FindStart(flow.StartEdge, time.Now()))
+	}
+	proxytest.WaitFor(t, "the viewer is let go", func() bool { return len(f.s.views()) == 0 })
+	f.cast.mu.Lock()
+	defer f.cast.mu.Unlock()
+	if f.cast.addr.IsValid() || len(f.s.casting.taken) > 0 {
+		t.Errorf("the group stays that of the stream: %v", f.s.casting.taken)
+	}
+}
+
+// A stream gets the group that it has on other edges, but none that another stream or a push has.
+func TestGroupsOfStreams(t *testing.T) {
+	group := func(last byte) netip.Addr { return netip.AddrFrom4([4]byte{239, 20, 7, last}) }
+	groups, err := multicast.ParseGroups("239.20.7.0/30")
+	proxytest.Must(t, err)
+	s := newTestSplitter(t, Options{Multicast: &MulticastConfig{Groups: groups, Reserved: []netip.Addr{group(1)}}})
+	cam := live.Key{Path: "/cam"}
+	told := []election.Candidate{{Key: 1, Group: group(0)}, {Key: election.ClaimKey(cam.ID()), Group: group(0)}, {Key: election.ClaimKey(cam.ID()), Group: group(1)}, {Key: election.ClaimKey(cam.ID()), Group: group(2)}}
+	if a, ok := s.casting.take(cam, told); !ok || a != group(2) {
+		t.Errorf("%v, %v", a, ok)
+	}
+	if a, ok := s.casting.take(live.Key{Path: "/door"}, told); !ok || a != group(3) {
+		t.Errorf("%v, %v", a, ok)
+	}
+	if a, ok := s.casting.take(live.Key{Path: "/yard"}, told); ok {
+		t.Errorf("%v is given twice", a)
+	}
+}

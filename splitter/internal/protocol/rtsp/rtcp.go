@@ -1,0 +1,147 @@
+package rtsp
+
+import (
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"weir/proxy/rtp"
+	"weir/proxy/wire"
+	"weir/splitter/internal/live"
+)
+
+// What viewers say of how they receive. It is told in Status and counted, and
+// changes nothing: what a viewer says may be wrong.
+
+const (
+	maxReport = 1500        // bytes of RTCP from a viewer that are looked at
+	hearEvery = time.Second // of one viewer and track; what comes more often is not counted
+	maxJitter = time.Minute // more cannot be true
+)
+
+// A hearing is what a viewer has said last of a track.
+type hearing struct {
+	at     time.Time // zero: nothing yet
+	loss   float64   // share of packets since its report before
+	lost   int32     // packets since it began
+	jitter time.Duration
+	rtt    time.Duration // 0: not known
+}
+
+// listens begins a time of playing.
+func (s *session) listens(now time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.listening = now
+}
+
+// Heard implements rtsp.Player.
+func (s *session) Heard(pkt []byte) bool {
+	s.hearAll(pkt)
+	return rtp.IsRTCP(pkt)
+}
+
+// Frame implements rtsp.Out.
+func (c *conn) Frame(f *wire.Frame) { c.heard(f.Payload) }
+
+// heard takes what a viewer sends over TCP besides requests. Media from viewers is
+// dropped.
+func (c *conn) heard(pkt []byte) {
+	if len(pkt) > maxReport {
+		return
+	}
+	c.mu.Lock()
+	s := c.play
+	c.mu.Unlock()
+	if s == nil {
+		return
+	}
+	s.hearAll(pkt)
+}
+
+func (s *session) hearAll(pkt []byte) {
+	now := time.Now()
+	for r := range rtp.ReportBlocks(pkt) {
+		s.hear(r, now)
+	}
+}
+
+// hear takes a report block.
+func (s *session) hear(r rtp.ReportBlock, now time.Time) {
+	i, rate := s.feed.Flow.TrackBySSRC(r.SSRC)
+	if i < 0 {
+		return
+	}
+	h := hearing{at: now, loss: r.Loss, lost: r.Lost}
+	h.jitter = time.Duration(float64(r.Jitter) / float64(rate) * float64(time.Second))
+	if h.jitter > maxJitter || !s.notes(i, &h, r) {
+		return
+	}
+	s.feed.s.met.heard(h)
+}
+
+// notes keeps a hearing and completes it; false if it comes too soon after another.
+func (s *session) notes(i int, h *hearing, r rtp.ReportBlock) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.heard == nil {
+		s.heard = make([]hearing, len(s.channels))
+	}
+	old := &s.heard[i]
+	if h.at.Sub(old.at) < hearEvery {
+		return false
+	}
+	h.rtt = s.feed.Flow.RoundTrip(r, s.listening, h.at)
+	*old = *h
+	return true
+}
+
+// A reception sums up a viewer's hearings: the worst of its tracks, and packets
+// lost on all.
+func (s *session) reception(now time.Time) *live.ReceptionStatus {
+	var st *live.ReceptionStatus
+	for _, h := range s.heard {
+		if h.at.IsZero() {
+			continue
+		}
+		if st == nil {
+			st = &live.ReceptionStatus{AgeS: now.Sub(h.at).Seconds()}
+		}
+		st.AgeS = min(st.AgeS, now.Sub(h.at).Seconds())
+		st.LossRatio = max(st.LossRatio, h.loss)
+		st.Lost += int64(h.lost)
+		st.JitterS = max(st.JitterS, h.jitter.Seconds())
+		st.RoundTripS = max(st.RoundTripS, h.rtt.Seconds())
+	}
+	return st
+}
+
+// A heardMetrics is what all viewers of all feeds say.
+type heardMetrics struct {
+	loss, jitter, rtt prometheus.Histogram
+	garbled           prometheus.Counter
+}
+
+func newHeardMetrics(reg prometheus.Registerer) heardMetrics {
+	h := func(name, help string, buckets ...float64) prometheus.Histogram {
+		h := prometheus.NewHistogram(prometheus.HistogramOpts{Name: "weir_splitter_viewer_" + name, Help: help, Buckets: buckets})
+		reg.MustRegister(h)
+		return h
+	}
+	garbled := prometheus.NewCounter(prometheus.CounterOpts{Name: "weir_splitter_garbled_total", Help: "Datagrams from viewers that made no sense."})
+	reg.MustRegister(garbled)
+	return heardMetrics{
+		garbled: garbled,
+		loss:    h("loss_ratio", "Share of packets lost, by each report of a viewer on a track.", 0, .004, .01, .02, .05, .1, .25, .5),
+		jitter:  h("jitter_seconds", "Jitter between arrivals, by each report of a viewer on a track.", .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1),
+		rtt:     h("rtt_seconds", "Time to a viewer and back, by each report that tells it.", .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5),
+	}
+}
+
+func (m *heardMetrics) heard(h hearing) {
+	m.loss.Observe(h.loss)
+	m.jitter.Observe(h.jitter.Seconds())
+	if h.rtt > 0 {
+		m.rtt.Observe(h.rtt.Seconds())
+	}
+}

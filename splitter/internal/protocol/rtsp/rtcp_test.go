@@ -1,0 +1,239 @@
+package rtsp
+
+import (
+	"math"
+	"net"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/pion/rtcp"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+	"weir/proxy/rtp"
+	"weir/proxy/wire"
+	"weir/splitter/flow"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/live/livetest"
+)
+
+// says is a viewer's report of tracks, as it comes over the wire.
+func says(t testing.TB, blocks ...rtcp.ReceptionReport) []byte {
+	t.Helper()
+	b, err := rtcp.Marshal([]rtcp.Packet{&rtcp.ReceiverReport{SSRC: 99, Reports: blocks}, rtcp.NewCNAMESourceDescription(99, "player")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return b
+}
+
+// reportRead is the newest sender report of a track, as a receiver names it.
+func reportRead(r *flow.Reader, track int) (name uint32) {
+	for _, p := range livetest.ReadAll(r, uint8(2*track+1)) {
+		_, ntp, _, _ := rtp.ParseSenderReport(p.Bytes)
+		name = rtp.CompactNTP(ntp)
+	}
+	return name
+}
+
+// settled plays a feed until reports have gone out, and returns when that was.
+func settled(f *feed, c *proxytest.Camera, from time.Time) (at time.Time) {
+	for at = from; f.Flow.FindStart(flow.StartBurst, at).Tracks[0].Report == nil; at = at.Add(40 * time.Millisecond) {
+		c.SendFrame(at.Equal(from), 1, at)
+		c.SendAudio(at)
+	}
+	return at.Add(-40 * time.Millisecond)
+}
+
+// What a viewer says of his tracks is kept, summed up, and counted.
+func TestHear(t *testing.T) {
+	r := newRig(t, line{})
+	start := time.Now().Add(-time.Minute)
+	r.feed.Flow.Begin(r.feed.SDP, start)
+	from := livetest.FromHere(r.feed.Feed)
+	reported := settled(r.feed, r.cam, start)
+	r.view.listening = start
+	ssrc := [2]uint32{r.feed.Flow.SSRC(0), r.feed.Flow.SSRC(1)}
+	hear := func(at time.Time, blocks ...rtcp.ReceptionReport) *live.ReceptionStatus {
+		for b := range rtp.ReportBlocks(says(t, blocks...)) {
+			r.view.hear(b, at)
+		}
+		return r.view.reception(at)
+	}
+	if st := hear(start, rtcp.ReceptionReport{SSRC: 12345, FractionLost: 9}); st != nil {
+		t.Errorf("a report of an unknown source: %+v", st)
+	}
+
+	at := reported.Add(3 * time.Second)
+	st := hear(at,
+		rtcp.ReceptionReport{SSRC: ssrc[0], FractionLost: 64, TotalLost: 10, Jitter: 900, LastSenderReport: reportRead(from, 0), Delay: 65536 * 29 / 10},
+		rtcp.ReceptionReport{SSRC: ssrc[1], FractionLost: 8, TotalLost: 3, Jitter: 4800})
+	if st == nil || st.LossRatio != 0.25 || st.Lost != 13 || st.JitterS != 0.1 || st.AgeS != 0 || math.Abs(st.RoundTripS-0.1) > 0.001 {
+		t.Errorf("reception %+v, want a loss of 0.25, 13 lost, jitter 0.1, 0.1 there and back", st)
+	}
+	// Too often: neither kept nor counted.
+	if st = hear(at.Add(hearEvery/2), rtcp.ReceptionReport{SSRC: ssrc[0], FractionLost: 255}); st.LossRatio != 0.25 {
+		t.Errorf("a report too many was kept: %+v", st)
+	}
+	// What cannot be is not kept.
+	if st = hear(at.Add(2*hearEvery), rtcp.ReceptionReport{SSRC: ssrc[0], Jitter: math.MaxUint32}); st.JitterS > 1 {
+		t.Errorf("hours of jitter: %+v", st)
+	}
+	if st = hear(at.Add(3*hearEvery), rtcp.ReceptionReport{SSRC: ssrc[0], TotalLost: 0xffffff}, rtcp.ReceptionReport{SSRC: ssrc[1]}); st.Lost != -1 || st.LossRatio != 0 {
+		t.Errorf("one packet twice: %+v", st)
+	}
+	for _, name := range []string{"viewer_loss_ratio", "viewer_jitter_seconds"} {
+		if n := observations(t, r.s, name); n != 4 {
+			t.Errorf("%s has %d observations, want 4", name, n)
+		}
+	}
+	if n := observations(t, r.s, "viewer_rtt_seconds"); n != 1 {
+		t.Errorf("viewer_rtt_seconds has %d observations, want 1", n)
+	}
+}
+
+// observations is how often one of the splitter's histograms was given something.
+func observations(t testing.TB, s *Server, name string) uint64 {
+	t.Helper()
+	families, err := s.opt.Metrics.(*prometheus.Registry).Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, f := range families {
+		if f.GetName() == "weir_splitter_"+name {
+			if len(f.GetMetric()) != 1 || len(f.GetMetric()[0].GetLabel()) != 0 {
+				t.Errorf("%s has labels", name)
+			}
+			return f.GetMetric()[0].GetHistogram().GetSampleCount()
+		}
+	}
+	t.Fatalf("no metric %s", name)
+	return 0
+}
+
+// What viewers send over TCP costs no memory and holds nobody up, whatever it is.
+func TestHeardAllocatesNothing(t *testing.T) {
+	r := newRig(t, line{})
+	settled(r.feed, r.cam, time.Now())
+	r.play()
+	b := says(t, rtcp.ReceptionReport{SSRC: r.feed.Flow.SSRC(0), Jitter: 5})
+	r.heard(b)
+	if n := testing.AllocsPerRun(100, func() { r.heard(b) }); n > 0 {
+		t.Errorf("%v allocations for each report", n)
+	}
+	r.heard(make([]byte, 65535))
+	r.heard(append(make([]byte, maxReport), b...))
+	r.heard(nil)
+	if r.view.heard[0].jitter == 0 || r.view.heard[1].at != (time.Time{}) {
+		t.Errorf("heard %+v", r.view.heard)
+	}
+}
+
+// A viewer's reports find their way through the connection to the session that
+// plays over it.
+func TestReportsAreRead(t *testing.T) {
+	r := newRig(t, line{})
+	settled(r.feed, r.cam, time.Now())
+	r.play()
+	b := says(t, rtcp.ReceptionReport{SSRC: r.feed.Flow.SSRC(1), FractionLost: 128})
+	if _, err := r.client.Write(append([]byte{'$', 3, 0, byte(len(b))}, b...)); err != nil {
+		t.Fatal(err)
+	}
+	r.client.(*net.TCPConn).CloseWrite()                             //nolint:errcheck // else Serve says it
+	r.conn.s.Sessions.NewConn(r.RTSPConn, r.conn).Serve(t.Context()) // until the viewer has gone
+	if st := r.view.Status(); st.Reception == nil || st.Reception.LossRatio != 0.5 {
+		t.Errorf("status %+v", st)
+	}
+}
+
+// The status of a feed names so many viewers at most: those with trouble first.
+func TestStatusIsBounded(t *testing.T) {
+	s := newTestSplitter(t, Options{})
+	f, _ := feedOf(t, s, time.Now())
+	_, server := slowPair(t)
+	rc := proxy.NewRTSPConn(server, &wire.Request{}, &proxy.Viewer{}, nil, func(int) {})
+	cn := newConn(s, rc)
+	for i := range 3 * live.MaxListedViewers {
+		v := newSession(f, cn, nil, &proxytest.Ticket{})
+		v.meter.Since = time.Now().Add(-time.Duration(i) * time.Minute)
+		if i == 250 {
+			v.heard = []hearing{{at: time.Now(), loss: 0.01}}
+		}
+		for i == 260 && v.meter.Jumps() < 3 {
+			v.meter.Jumped()
+		}
+		proxytest.Must(t, f.Subscribe(v))
+	}
+	st := f.Status()
+	if st.Watching != 3*live.MaxListedViewers || len(st.Viewers) != live.MaxListedViewers {
+		t.Fatalf("%d watching, %d named, want %d and %d", st.Watching, len(st.Viewers), 3*live.MaxListedViewers, live.MaxListedViewers)
+	}
+	if v := st.Viewers; v[0].Reception == nil || v[1].Jumps != 3 || v[2].SinceS > 30 || v[live.MaxListedViewers-1].SinceS > 60*live.MaxListedViewers {
+		t.Errorf("first %+v, %+v, %+v", v[0], v[1], v[2])
+	}
+	for _, v := range f.Viewers() {
+		f.Unsubscribe(v)
+	}
+}
+
+// The histograms are known by these names.
+func TestHeardMetrics(t *testing.T) {
+	s := newTestSplitter(t, Options{})
+	for _, name := range strings.Fields("viewer_loss_ratio viewer_jitter_seconds viewer_rtt_seconds") {
+		if n := observations(t, s, name); n != 0 {
+			t.Errorf("%s: %d", name, n)
+		}
+	}
+}
+
+func BenchmarkHeard(b *testing.B) {
+	s := newTestSplitter(b, Options{})
+	f, c := feedOf(b, s, time.Now())
+	settled(f, c, time.Now())
+	v := newSession(f, &conn{}, nil, &proxytest.Ticket{})
+	pkt := says(b, rtcp.ReceptionReport{SSRC: f.Flow.SSRC(0)}, rtcp.ReceptionReport{SSRC: f.Flow.SSRC(1)})
+	now := time.Now()
+	b.ReportAllocs()
+	for b.Loop() {
+		now = now.Add(hearEvery)
+		for r := range rtp.ReportBlocks(pkt) {
+			v.hear(r, now)
+		}
+	}
+}
+
+// However many viewers take nothing, the end of a feed waits for a second.
+func TestGoodbyeWaitsForASecond(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now()
+		byeWait(t.Context(), make([]*session, 5), func(*session) bool { return false })
+		if d := time.Since(start); d != time.Second {
+			t.Errorf("waited for %v", d)
+		}
+	})
+}
+
+// Viewers who take nothing hold the end of a feed up.
+func TestStuckViewerAndGoodbye(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, line{})
+	now := settled(r.feed, r.cam, r.at)
+	r.play()
+	r.fill()
+	start := time.Now()
+	r.feed.Flow.End(now)
+	if r.view.served() {
+		t.Fatal("a viewer who reads nothing has been sent all")
+	}
+	byeWait(t.Context(), []*session{r.view}, (*session).served)
+	if d := time.Since(start); d < byeTime {
+		t.Errorf("waited for %v, want %v", d, byeTime)
+	}
+	r.view.rest(stateEnded)
+	if !r.view.served() {
+		t.Error("a session that does not play is waited for")
+	}
+}

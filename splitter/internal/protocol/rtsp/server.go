@@ -1,0 +1,177 @@
+// Package rtsp pulls streams from RTSP servers, and serves live feeds and VOD assets to RTSP clients over TCP, UDP and
+// multicast. Package proxy/rtsp handles requests and session state; this package moves the media.
+//
+// Lock order: udpTarget.mu, conn.mu, session.mu; and cast.mu, casting.mu. All come before the locks of packages live
+// and flow. conn.mu and udpTarget.mu are held across non-blocking writes and the counting of their bytes, which keeps a
+// viewer's packets in order.
+package rtsp
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+	"go.uber.org/zap"
+
+	"weir/proxy"
+	"weir/proxy/rtsp"
+	"weir/proxy/udp"
+	"weir/splitter/internal/election"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/netio"
+	"weir/splitter/internal/vod"
+	"weir/splitter/multicast"
+)
+
+// Config configures a Server.
+type Config struct {
+	Feeds   *live.Registry
+	VOD     *vod.Library  // may be nil
+	Next    proxy.Handler // gets the connections for other recordings, and for backchannels
+	Gate    proxy.Admitter
+	Log     *zap.Logger
+	Metrics prometheus.Registerer
+
+	Start string        // a start mode of package flow
+	Lag   time.Duration // how long a viewer may accept no data
+	Wait  time.Duration // how long a VOD viewer waits for a failed origin
+
+	UDP       *netio.Sockets // nil disables unicast UDP
+	Losses    *netio.Losses
+	Multicast *MulticastConfig // nil disables multicast
+}
+
+// MulticastConfig configures the groups of multicast viewers.
+type MulticastConfig struct {
+	Groups   multicast.GroupRange
+	Reserved []netip.Addr // groups that are never assigned
+	Socket   multicast.SocketConfig
+	Elector  *election.Elector
+}
+
+// A Server serves RTSP viewers.
+type Server struct {
+	Sessions *rtsp.Server
+
+	opt     Config
+	streams live.Kind[*feed]
+	met     heardMetrics
+	casting *casting
+	films   films
+	batches sync.Pool // of *netio.Batch, for start bursts and VOD
+	scratch sync.Pool // of *[]byte, with room for maxMapped bytes and one more packet
+}
+
+// NewServer returns a server, and registers its metrics and status.
+func NewServer(cfg Config) *Server {
+	s := &Server{Sessions: rtsp.New(), opt: cfg, met: newHeardMetrics(cfg.Metrics), casting: newCasting(cfg.Multicast)}
+	s.streams.New = func(f *live.Feed) *feed {
+		stream := &feed{Feed: f, s: s}
+		stream.cast.feed = stream
+		return stream
+	}
+	s.batches.New = func() any { return netio.NewBatch(cfg.UDP) }
+	s.scratch.New = func() any { return new(make([]byte, 0, maxMapped+udp.MaxPayload)) }
+	s.Sessions.User, s.Sessions.Gate, s.Sessions.Log = signalling{s}, cfg.Gate, cfg.Log
+	s.Sessions.Refused, s.Sessions.Garbled = cfg.Feeds.Metrics.CountRefused, s.met.garbled.Inc
+	if cfg.UDP != nil {
+		s.Sessions.UDP = cfg.UDP.Pair
+	}
+	cfg.Feeds.AddStatusProvider(&s.films)
+	promauto.With(cfg.Metrics).NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "weir_splitter_title_bytes", Help: "Bytes of VOD media held in memory for RTSP viewers.",
+	}, func() float64 {
+		if cfg.VOD == nil {
+			return 0
+		}
+		return float64(cfg.VOD.PlayoutBytes())
+	})
+	return s
+}
+
+// Run times out sessions and stalled viewers. When ctx is done, it sends RTCP BYE to the live viewers, which takes a
+// second at most, and closes all connections.
+func (s *Server) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	serving, stop := context.WithCancel(context.WithoutCancel(ctx))
+	defer stop()
+	wg.Go(func() { s.Sessions.Run(serving) })
+	s.endStuck(ctx)
+	letGo(s.views())
+}
+
+// views returns the sessions of all feeds.
+func (s *Server) views() (all []*session) {
+	for _, f := range s.opt.Feeds.All() {
+		all = append(all, sessionsOf(f)...)
+	}
+	return all
+}
+
+func sessionsOf(f *live.Feed) (all []*session) {
+	for _, v := range f.Viewers() {
+		if s, ok := v.(*session); ok {
+			all = append(all, s)
+		}
+	}
+	return all
+}
+
+// ServeRTSP implements the RTSP half of proxy.Handler.
+func (s *Server) ServeRTSP(ctx context.Context, rc *proxy.RTSPConn) {
+	if s.leaves(ctx, rc) {
+		s.opt.Next.ServeRTSP(ctx, rc)
+		return
+	}
+	out := newConn(s, rc)
+	c := s.Sessions.NewConn(rc, out)
+	defer context.AfterFunc(ctx, func() {
+		defer proxy.Recover(s.opt.Log, proxy.ScopeRTSP, out.fail)
+		letFilmsGo(playersOf[*filmViewer](c))
+		letGo(playersOf[*session](c))
+		c.End("session expired or node stopping")
+	})()
+	c.Serve(ctx)
+	out.work.Wait()
+}
+
+// playersOf returns the players of type P among the sessions of a connection.
+func playersOf[P rtsp.Player](c *rtsp.Conn) (all []P) {
+	for _, s := range c.Sessions() {
+		if p, ok := s.Player.(P); ok {
+			all = append(all, p)
+		}
+	}
+	return all
+}
+
+// leaves reports whether a connection belongs to the next mode. That is so for a recording that is not in the VOD
+// library, for a backchannel or a replay (ONVIF Streaming §5.3 and §6), and for a session that cannot be ours: it may
+// have been created on another connection (RFC 2326 §1.1).
+func (s *Server) leaves(ctx context.Context, rc *proxy.RTSPConn) bool {
+	req, v := rc.First, rc.Viewer
+	switch require := req.Header.Get("Require"); {
+	case strings.Contains(require, "backchannel"), strings.Contains(require, "onvif-replay") && !s.films.has(v.Path):
+		return true
+	case req.Header.Get("Session") != "":
+		isOurs := func(f *live.Feed) bool { return f.Path == v.Path || f.Asset == v.Path }
+		return !s.films.has(v.Path) && (v.Recorded || !slices.ContainsFunc(s.opt.Feeds.All(), isOurs))
+	case req.Method != "DESCRIBE" && req.Method != "SETUP" && !v.Recorded:
+		return false
+	}
+	if asset, _ := s.filmOf(ctx, v); asset != nil || v.Recorded {
+		return asset == nil
+	}
+	_, err := s.opt.Feeds.OpenFor(ctx, v, s.opt.Feeds.KeyOf(v.Path, v.Query, v.Taken))
+	if stored, ok := errors.AsType[*live.StoredError](err); ok {
+		rc.SetDescribeResult(stored.Take())
+	}
+	return errors.Is(err, live.ErrStored)
+}

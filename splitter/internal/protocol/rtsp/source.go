@@ -1,0 +1,222 @@
+package rtsp
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/rtp"
+	"weir/proxy/rtspclient"
+	"weir/proxy/sdp"
+	"weir/proxy/wire"
+	"weir/splitter/flow"
+	"weir/splitter/internal/live"
+)
+
+// Headers between edges.
+const (
+	// startField, with the value flow.StartEdge, requests a start at the live edge instead of at the GOP cache.
+	startField = "Weir-Start"
+	// queryField confirms the query of a described stream. Older edges omit it, and serve one stream for all queries.
+	queryField = "Weir-Query"
+)
+
+var errOldPeer = errors.New("the edge does not distinguish streams by query")
+
+// A source pulls a stream from an RTSP server.
+type source struct {
+	client *rtspclient.Client
+	link   *proxy.Link
+	opt    live.OpenOptions
+	tracks []int               // by the client's track: its index in the SDP, which may also list backchannels
+	order  []rtp.ReorderBuffer // by the client's track; nil over TCP
+	sink   atomic.Pointer[live.Sink]
+
+	stopped  context.Context // done when Run must return; the cause is its error
+	stop     context.CancelCauseFunc
+	teardown sync.Once
+}
+
+var (
+	_ live.Negotiator = (*source)(nil)
+	_ live.Hijacker   = (*source)(nil)
+)
+
+// Open implements live.OpenFunc. It sends DESCRIBE.
+func Open(ctx context.Context, l *proxy.Link, o live.OpenOptions) (live.Source, error) {
+	conn, err := l.Secure(ctx)
+	if err != nil {
+		return nil, err
+	}
+	s := &source{link: l, opt: o}
+	s.stopped, s.stop = context.WithCancelCause(context.Background())
+	s.client, err = rtspclient.Describe(ctx, rtspclient.Options{
+		URL: l.URL.String(), Conn: conn, UserAgent: "Weir", Timeout: o.Timeout, Partial: true, Log: o.Log,
+		Header: s.header, OnPacket: s.onPacket, OnRTCP: s.onRTCP, Refused: s.onKeepaliveRefused, Asked: s.onRequest,
+	})
+	if err != nil {
+		return nil, classify(err)
+	}
+	if s.isPeer() && o.Query != "" && s.client.Header().Get(queryField) != o.Query {
+		s.Close()
+		return nil, &live.SourceError{Reason: proxy.PeerChain, IsRemote: true, Err: errOldPeer}
+	}
+	for i, m := range s.Description().Media {
+		if !m.BackChannel {
+			s.tracks = append(s.tracks, i)
+		}
+	}
+	return s, nil
+}
+
+func (s *source) isPeer() bool { return s.link.Mark != "" }
+
+// header identifies this edge to a peer. After a reconnect, it also declines the GOP cache, which viewers have seen.
+func (s *source) header(method string) (h wire.Header) {
+	if s.isPeer() {
+		h.Add("Weir-Peer", s.link.Mark)
+		if s.opt.IsReconnect && method == "PLAY" {
+			h.Add(startField, flow.StartEdge)
+		}
+	}
+	return h
+}
+
+// Description implements live.Source.
+func (s *source) Description() *sdp.Session { return s.client.SDP() }
+
+// Hijack implements live.Hijacker.
+func (s *source) Hijack() *proxy.DescribeResult {
+	conn, res, cseq := s.client.Hijack()
+	if conn == nil {
+		return nil
+	}
+	return &proxy.DescribeResult{Conn: conn, Answer: res, CSeq: cseq}
+}
+
+// Setup implements live.Negotiator. Between edges and under TLS, media always stays in the connection.
+func (s *source) Setup(ctx context.Context, transport live.Transport) (_ live.Transport, err error) {
+	if s.isPeer() || s.link.TLS != nil {
+		transport = live.TransportTCP
+	}
+	if transport != live.TransportTCP {
+		s.order = make([]rtp.ReorderBuffer, len(s.tracks))
+		err = s.client.SetUp(ctx, "udp")
+	}
+	switch _, isRefused := errors.AsType[*rtspclient.StatusError](err); {
+	case transport == live.TransportAuto && errors.Is(err, rtspclient.ErrBadResponse):
+		return transport, live.ErrRetryOverTCP
+	case transport == live.TransportTCP, transport == live.TransportAuto && isRefused:
+		transport, s.order = live.TransportTCP, nil
+		err = s.client.SetUp(ctx, "tcp")
+	}
+	if err != nil {
+		return transport, classify(err)
+	}
+	for i, t := range s.client.Tracks() {
+		s.Description().Media[s.tracks[i]].Missing = t.Refused
+	}
+	return transport, nil
+}
+
+// Play implements live.Negotiator.
+func (s *source) Play(ctx context.Context, to live.Sink) error {
+	s.sink.Store(&to)
+	return classify(s.client.Play(ctx, "npt=0.000-"))
+}
+
+// Run implements live.Source. The sink is that of Play.
+func (s *source) Run(ctx context.Context, _ live.Sink) error {
+	defer context.AfterFunc(ctx, func() { s.stop(ctx.Err()) })()
+	defer context.AfterFunc(s.stopped, s.Close)()
+	err := s.client.Run(context.WithoutCancel(ctx)) // Close ends it, after TEARDOWN
+	return cmp.Or(context.Cause(s.stopped), classify(err), io.EOF)
+}
+
+// Close implements live.Source.
+func (s *source) Close() { s.teardown.Do(s.client.Teardown) }
+
+// onPacket may be called concurrently for different tracks over UDP.
+func (s *source) onPacket(track int, pkt []byte) {
+	sink := s.sink.Load()
+	if sink == nil {
+		return
+	}
+	to, i, now := *sink, s.tracks[track], time.Now()
+	if s.order == nil {
+		to.Packet(i, pkt, now)
+	} else if lost := s.order[track].Take(pkt, now, func(pkt []byte) { to.Packet(i, pkt, now) }); lost > 0 {
+		to.Lost(lost)
+	}
+}
+
+// onRTCP passes on sender reports, and the now-playing title that a peer sends as an SDES NOTE.
+func (s *source) onRTCP(track int, pkt []byte) {
+	sink := s.sink.Load()
+	if sink == nil {
+		return
+	}
+	if _, ntp, ts, ok := rtp.ParseSenderReport(pkt); ok {
+		(*sink).Report(s.tracks[track], ntp, ts)
+	}
+	if title, ok := rtp.SDESNote(pkt); ok && s.isPeer() {
+		(*sink).Title(title)
+	}
+}
+
+// onKeepaliveRefused returns an error if the response to a keepalive ends the session.
+func (s *source) onKeepaliveRefused(res *rtspclient.StatusError) error {
+	switch {
+	case res.Code == 503 && s.opt.HasAlternative():
+		return fmt.Errorf("%w: %w", res, live.ErrOriginDraining)
+	case res.Code == 401, res.Code == 454:
+		return res
+	}
+	return nil
+}
+
+// onRequest handles a request from the server. The target of a REDIRECT (RFC 2326 §10.10) is ignored, since only the
+// configuration decides which origins have the stream.
+func (s *source) onRequest(method string) {
+	if method == "REDIRECT" && s.sink.Load() != nil && s.opt.HasAlternative() {
+		s.stop(fmt.Errorf("REDIRECT: %w", live.ErrOriginDraining))
+	}
+}
+
+// classify wraps an error of the RTSP client in a live.SourceError. Network errors and nil are returned unchanged.
+func classify(err error) error {
+	res, isResponse := errors.AsType[*rtspclient.StatusError](err)
+	switch {
+	case isResponse:
+		e := &live.SourceError{Reason: reasonOf(res.Code), IsRemote: true, Err: err}
+		if to, err := url.Parse(res.Location); err == nil && to.Host != "" {
+			e.Location = to
+		}
+		return e
+	case errors.Is(err, rtspclient.ErrBye):
+		return &live.SourceError{Reason: proxy.OriginDown, IsRemote: true, Err: err}
+	case errors.Is(err, rtspclient.ErrBadResponse), errors.Is(err, wire.ErrMalformed):
+		return &live.SourceError{Reason: proxy.OriginBad, Err: err}
+	}
+	return err
+}
+
+// reasonOf maps an origin's status code to the reason that viewers get.
+func reasonOf(code int) proxy.Reason {
+	switch code {
+	case 404, 410:
+		return proxy.NotFound
+	case 401, 403:
+		return proxy.OriginRefused
+	case 453, 503:
+		return proxy.OriginDown
+	}
+	return proxy.OriginBad
+}

@@ -1,0 +1,36 @@
+package rtsp
+
+import (
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"weir/proxy/proxytest"
+)
+
+// A viewer over UDP, or in a pause, takes nothing from their connection for hours, and stays. Only what
+// waits for them in vain tells that they are gone. TCP_USER_TIMEOUT would end them after one lost probe.
+func TestIdleViewerStays(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, line{lag: time.Hour})
+	raw, now, of := r.conn.raw, time.Now(), taken{}
+	later := func() bool {
+		now = now.Add(2 * time.Second)
+		return of.takes(raw, now, time.Second)
+	}
+	for range 100 {
+		if !later() {
+			t.Fatal("an idle viewer counts as stuck")
+		}
+	}
+	var limit int
+	err := raw.Control(func(fd uintptr) { limit, _ = unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT) })
+	if err != nil || limit != 0 {
+		t.Errorf("TCP_USER_TIMEOUT is %d ms, %v, want none", limit, err)
+	}
+	r.cam.SendFrame(true, 8, r.at)
+	r.play()
+	r.fill()
+	proxytest.WaitFor(t, "a viewer who takes nothing counts as stuck", func() bool { return !later() })
+}

@@ -1,0 +1,11 @@
+//go:build !linux
+
+package rtsp
+
+import (
+	"syscall"
+	"time"
+)
+
+// takes knows nothing here: a full socket is what tells.
+func (t *taken) takes(syscall.RawConn, time.Time, time.Duration) bool { return true }

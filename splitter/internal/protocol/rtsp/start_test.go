@@ -1,0 +1,190 @@
+package rtsp
+
+import (
+	"bytes"
+	"testing"
+	"time"
+
+	"weir/proxy/proxytest"
+	"weir/proxy/rtp"
+	"weir/proxy/wire"
+	"weir/splitter/flow"
+	"weir/splitter/internal/live/livetest"
+)
+
+// group plays a group of pictures and the sound between them, all of which is published.
+func group(t *testing.T, f *feed, c *proxytest.Camera, pictures int) {
+	t.Helper()
+	now := time.Now()
+	for i := range pictures {
+		c.SendFrame(i == 0, 4, now)
+		c.SendAudio(now)
+		c.SendAudio(now)
+	}
+	livetest.WaitPublished(t, f.Feed, c, c.Sound)
+}
+
+// asked is a viewer's packet, of track and RTP only.
+type asked struct {
+	track int
+	pkt   []byte
+}
+
+// isInstant fails unless packets are an instant start: the pictures of a group, all
+// within a few milliseconds before the newest one, then everything as it stands in the
+// ring, with nothing missing on any track.
+func isInstant(t *testing.T, o *flow.StartPoint, cam *proxytest.Camera, got []asked, pictures, live int) {
+	t.Helper()
+	newest := cam.TS[0] - 3600*uint32(live) // of the last picture before PLAY
+	var burst []asked
+	for len(burst) < len(got) && len(burst) < 4*pictures {
+		burst = append(burst, got[len(burst)])
+	}
+	var last uint32
+	for i, p := range burst {
+		ts := rtp.Timestamp(p.pkt)
+		switch before := int32(newest - ts); {
+		case p.track != 0:
+			t.Fatalf("packet %d of the burst is of track %d", i, p.track)
+		case before < 0 || before > 90*20:
+			t.Fatalf("packet %d of the burst is %d ticks before the edge", i, before)
+		case i > 0 && i%4 != 0 && ts != last:
+			t.Fatalf("packet %d of a picture has another time stamp", i)
+		case i > 0 && i%4 == 0 && int32(ts-last) <= 0:
+			t.Fatalf("picture %d is not behind the one before", i/4)
+		}
+		last = rtp.Timestamp(p.pkt)
+	}
+	if last != newest {
+		t.Errorf("the burst ends at %d, the newest picture is at %d", last, newest)
+	}
+	if want := o.Tracks[0]; !want.Known || want.Seq != rtp.Seq(got[0].pkt) || want.Timestamp != rtp.Timestamp(got[0].pkt) {
+		t.Errorf("RTP-Info says seq %d, time %d; the first picture has %d and %d", want.Seq, want.Timestamp, rtp.Seq(got[0].pkt), rtp.Timestamp(got[0].pkt))
+	}
+	next := map[int]uint16{0: o.Tracks[0].Seq, 1: o.Tracks[1].Seq}
+	for i, p := range got {
+		if rtp.Seq(p.pkt) != next[p.track] {
+			t.Fatalf("packet %d is number %d of track %d, want %d", i, rtp.Seq(p.pkt), p.track, next[p.track])
+		}
+		next[p.track]++
+	}
+	for track, seq := range cam.Seq[:2] {
+		if int(next[track]) != int(seq) {
+			t.Errorf("the last of track %d is %d, want %d", track, next[track], seq)
+		}
+	}
+	if last := got[len(got)-1]; rtp.Timestamp(last.pkt) != cam.TS[last.track] {
+		t.Errorf("time stamps at the edge are not the origin's")
+	}
+}
+
+// An instant start over TCP, on the channels of the ring and on others.
+func TestInstantStart(t *testing.T) {
+	t.Parallel()
+	f := func(channels ...int) {
+		t.Helper()
+		r := newRig(t, line{channels: channels})
+		r.conn.s.opt.Start = flow.StartInstant
+		group(t, r.feed, r.cam, 50)
+		r.play()
+		group(t, r.feed, r.cam, 3)
+		const want = 53*4 + 3*2
+		var got []asked
+		for len(got) < want {
+			m, ok := r.next().(*wire.Frame)
+			if !ok || m.Channel%2 == 1 {
+				continue
+			}
+			for track, ch := range r.view.channels {
+				if ch == int(m.Channel) {
+					got = append(got, asked{track, bytes.Clone(m.Payload)})
+				}
+			}
+		}
+		isInstant(t, r.open, r.cam, got, 50, 3)
+	}
+	f(0, 2)
+	f(2, 0)
+	f(8, 16)
+}
+
+// The same over UDP.
+func TestInstantStartUDP(t *testing.T) {
+	t.Parallel()
+	r := newUDPRig(t, "127.0.0.1:0")
+	r.s.opt.Start = flow.StartInstant
+	const pictures = 25 // a socket has room for all
+	group(t, r.feed, r.cam, pictures)
+	r.play()
+	group(t, r.feed, r.cam, 3)
+	var got []asked
+	for range (pictures + 3) * 4 {
+		got = append(got, asked{0, get(r.rtp[0])})
+	}
+	for range 3 * 2 {
+		got = append(got, asked{1, get(r.rtp[1])})
+	}
+	isInstant(t, r.open, r.cam, got, pictures, 3)
+}
+
+// A viewer who only has the sound set up starts with it.
+func TestInstantStartOfSound(t *testing.T) {
+	r := newRig(t, line{channels: []int{-1, 0}})
+	r.conn.s.opt.Start = flow.StartInstant
+	group(t, r.feed, r.cam, 50)
+	r.play()
+	group(t, r.feed, r.cam, 1)
+	f, ok := r.next().(*wire.Frame)
+	for ok && f.Channel%2 == 1 {
+		f, ok = r.next().(*wire.Frame)
+	}
+	if !ok || f.Channel != 0 || rtp.Seq(f.Payload) != r.open.Tracks[1].Seq {
+		t.Errorf("the first packet is %+v, RTP-Info says %d", f, r.open.Tracks[1].Seq)
+	}
+}
+
+// A start with the next key frame: nothing before it, and from there on everything.
+func TestKeyframeStart(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, line{})
+	r.conn.s.opt.Start = flow.StartKeyframe
+	group(t, r.feed, r.cam, 20)
+	r.play()
+	first := r.cam.Seq[0]
+	r.cam.SendFrame(false, 4, time.Now())
+	group(t, r.feed, r.cam, 3)
+	for {
+		f, ok := r.next().(*wire.Frame)
+		if !ok || f.Channel%2 == 1 {
+			continue
+		}
+		if f.Channel != 0 || rtp.Seq(f.Payload) != first+4 {
+			t.Errorf("the first packet is number %d on channel %d, want %d on 0", rtp.Seq(f.Payload), f.Channel, first+4)
+		}
+		break
+	}
+	if o := r.open.Tracks; o[0].Known || o[1].Known {
+		t.Errorf("RTP-Info says what is not known yet: %+v", o)
+	}
+}
+
+// Where key frames do not come there is nothing to wait for.
+func TestKeyframeStartWithoutKeyframes(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, line{})
+	r.conn.s.opt.Start = flow.StartKeyframe
+	late := r.at.Add(11 * time.Second) // the gate opens by itself
+	r.cam.SendFrame(false, 4, late)
+	r.play()
+	first := r.cam.Seq[0]
+	r.cam.SendFrame(false, 4, late)
+	for {
+		f, ok := r.next().(*wire.Frame)
+		if ok && f.Channel == 0 {
+			if rtp.Seq(f.Payload) != first {
+				t.Errorf("the first packet is number %d, want %d", rtp.Seq(f.Payload), first)
+			}
+			return
+		}
+	}
+}

@@ -1,0 +1,172 @@
+package rtsp
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/rtsp"
+	"weir/proxy/sdp"
+	"weir/proxy/wire"
+	"weir/splitter/flow"
+	"weir/splitter/internal/live"
+)
+
+// signalling is what viewers ask, by way of package rtsp.
+type signalling struct{ s *Server }
+
+var (
+	_ rtsp.Backend         = signalling{}
+	_ rtsp.MulticastSource = (*feed)(nil)
+	_ rtsp.MulticastStream = (*feed)(nil)
+	_ rtsp.MulticastSource = (*film)(nil)
+	_ rtsp.Player          = (*session)(nil)
+	_ rtsp.ResponseWriter  = (*conn)(nil)
+)
+
+// Describe implements rtsp.User. What is stored is the next rung's.
+func (h signalling) Describe(ctx context.Context, c *rtsp.Conn, v *proxy.Viewer) (rtsp.Stream, error) {
+	own := c.Out.(*conn)
+	film, noFilm := own.showing(ctx, v)
+	switch {
+	case film != nil:
+		return film, nil
+	case c.Viewer().Recorded:
+		return nil, rtsp.ErrOtherMode
+	}
+	n := h.s.opt.Feeds.KeyOf(v.Path, v.Query, c.Viewer().Taken)
+	if v.Method == "SETUP" && n.Query == "" && own.described.Path == n.Path { // Content-Base says no query again: it may hold a token
+		n = own.described
+	}
+	f, err := h.s.opt.Feeds.OpenFor(ctx, v, n)
+	switch {
+	case errors.Is(err, live.ErrStored):
+		return nil, rtsp.ErrOtherMode
+	case err != nil && noFilm != nil: // a path may be that of a film and of a stream: only if there is neither, that counts
+		return nil, noFilm
+	case err != nil:
+		return nil, err
+	case v.Method == "DESCRIBE":
+		own.described = n
+	}
+	return h.s.streams.Of(f), nil
+}
+
+// SetUp implements rtsp.User.
+func (h signalling) SetUp(ctx context.Context, of *rtsp.Session, t rtsp.Track) error {
+	if f, ok := of.Stream.(*film); ok {
+		return f.setUp(ctx, of, t)
+	}
+	s, ok := of.Player.(*session)
+	if !ok {
+		var err error
+		if s, err = h.join(ctx, of, t); err != nil {
+			return err
+		}
+		of.Player = s
+	}
+	if s.udp != nil {
+		s.udp.setUp(t.Number, t.RTP, t.RTCP)
+	}
+	s.setUp(t.Number, t.Channel)
+	return nil
+}
+
+// join makes a viewer of a feed, with the first track.
+func (h signalling) join(ctx context.Context, of *rtsp.Session, t rtsp.Track) (*session, error) {
+	f := of.Stream.(*feed)
+	ticket, err := h.s.opt.Gate.Admit(ctx, of.Viewer())
+	if err != nil {
+		f.cast.refused()
+		return nil, err
+	}
+	s := newSession(f, of.Conn().Out.(*conn), of, ticket)
+	if t.RTP != nil {
+		s.udp = newUDPTarget(len(s.channels))
+		s.udp.from = s.conn.DialedAddr()
+	}
+	if t.Group != nil {
+		err = f.cast.join(s)
+	} else {
+		err = ticket.Declare(proxy.BitRate(f.SDP.BitRate()))
+	}
+	if err != nil {
+		ticket.Close()
+		return nil, err
+	}
+	if err := f.Subscribe(s); err != nil {
+		f.cast.leave(s)
+		ticket.Close()
+		return nil, err
+	}
+	return s, nil
+}
+
+// A feed is the RTSP output of a live feed.
+type feed struct {
+	*live.Feed
+	s    *Server
+	cast cast
+}
+
+// Close implements live.Output. It lets the viewers receive the rest of the stream, with the BYE packets at its end.
+func (f *feed) Close(ctx context.Context) {
+	defer f.cast.end()
+	sessions := sessionsOf(f.Feed)
+	if ctx.Err() == nil { // otherwise the workers have stopped
+		byeWait(ctx, sessions, (*session).served)
+	}
+	for _, s := range sessions {
+		s.close()
+	}
+}
+
+// AddFeedStatus implements live.FeedStatusProvider.
+func (f *feed) AddFeedStatus(st *live.FeedStatus) { st.Group = f.cast.status() }
+
+// Path implements rtsp.Stream.
+func (f *feed) Path() string { return f.Key.Path }
+
+// Media implements rtsp.Stream.
+func (f *feed) Media() []sdp.Media { return f.SDP.Media }
+
+// Describe implements rtsp.Stream.
+func (f *feed) Describe(v *proxy.Viewer) (text []byte, besides wire.Header) {
+	if v.Peer && f.Query != "" {
+		besides.Add(queryField, f.Query)
+	}
+	return f.ViewerSDP, besides
+}
+
+// SSRC implements rtsp.Stream.
+func (f *feed) SSRC(track int) uint32 { return f.Flow.SSRC(track) }
+
+// Datagrams implements rtsp.Stream.
+func (f *feed) Datagrams() bool { return !f.Flow.HasLargePackets() }
+
+// Play implements rtsp.Player. Live is where everybody is: it begins with the last key frame.
+func (s *session) Play(_ context.Context, c *rtsp.Conn, req *wire.Request, ok func(rtsp.NPTRange, []rtsp.TrackStart) []byte) error {
+	s.listens(time.Now())
+	start := s.conn.s.opt.Start
+	if c.Viewer().Peer { // who passes it on needs the times as they are
+		start = flow.StartBurst
+		if v := req.Header.Values(startField); len(v) == 1 && v[0] == flow.StartEdge {
+			start = flow.StartEdge
+		}
+	}
+	o := s.feed.Flow.FindStart(start, time.Now())
+	c.Out.(*conn).begin(ok(rtsp.NPTRange{}, startsOf(o)), s, o)
+	return nil
+}
+
+func startsOf(o *flow.StartPoint) []rtsp.TrackStart {
+	at := make([]rtsp.TrackStart, len(o.Tracks))
+	for i, t := range o.Tracks {
+		at[i] = rtsp.TrackStart{Known: t.Known, Seq: t.Seq, Timestamp: t.Timestamp}
+	}
+	return at
+}
+
+// Pause implements rtsp.Player. The next PLAY begins anew, as -splitter.start says.
+func (s *session) Pause() { s.rest(statePaused) }

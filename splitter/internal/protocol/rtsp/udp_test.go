@@ -1,0 +1,469 @@
+package rtsp
+
+import (
+	"net"
+	"net/netip"
+	"runtime"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/pion/rtcp"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+	"weir/proxy/rtp"
+	"weir/proxy/udp"
+	"weir/proxy/wire"
+	"weir/splitter/flow"
+	"weir/splitter/internal/netio"
+)
+
+// A udpRig is a viewer over UDP and the feed that it watches.
+type udpRig struct {
+	s    *Server
+	cam  *proxytest.Camera
+	feed *feed
+	view *session
+	conn *conn
+	sent atomic.Int64     // bytes that the connection was told of
+	open *flow.StartPoint // of the last play
+
+	rtp, rtcp [2]*net.UDPConn // the viewer's, by track
+}
+
+func newUDPRig(t *testing.T, addr string) *udpRig {
+	t.Helper()
+	r := &udpRig{s: newTestSplitter(t, Options{UDP: addr})}
+	r.feed, r.cam = feedOf(t, r.s, time.Now())
+	_, server := slowPair(t)
+	v := &proxy.Viewer{Path: "/cam"}
+	r.conn = newConn(r.s, proxy.NewRTSPConn(server, &wire.Request{}, v, server, func(n int) { r.sent.Add(int64(n)) }))
+	ticket, _ := r.s.opt.Gate.Admit(t.Context(), v)
+	r.view = newSession(r.feed, r.conn, nil, ticket)
+	r.view.udp = newUDPTarget(2)
+	for i := range 2 {
+		r.view.setUp(i, 2*i)
+		r.rtp[i], r.view.udp.rtp[i] = listenLoopback(t)
+		r.rtcp[i], r.view.udp.rtcp[i] = listenLoopback(t)
+	}
+	t.Cleanup(func() { r.view.rest(stateEnded); r.ended(t) })
+	return r
+}
+
+func listenLoopback(t *testing.T) (*net.UDPConn, *net.UDPAddr) {
+	t.Helper()
+	c, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.SetReadBuffer(4 << 20) //nolint:errcheck // less may do
+	t.Cleanup(func() { c.Close() })
+	return c, c.LocalAddr().(*net.UDPAddr)
+}
+
+// play begins as signalling does.
+func (r *udpRig) play() {
+	r.open = r.feed.Flow.FindStart(r.s.opt.Start, time.Now())
+	r.view.begin(r.open)
+}
+
+// ended waits until nothing works for the session any more.
+func (r *udpRig) ended(t *testing.T) {
+	t.Helper()
+	done := make(chan struct{})
+	go func() { defer close(done); r.conn.work.Wait() }()
+	select {
+	case <-done:
+	case <-time.After(proxytest.Timeout):
+		t.Fatal("the pacing does not end")
+	}
+}
+
+// get returns the next datagram, nil if none comes.
+func get(c *net.UDPConn) []byte { return within(c, proxytest.Timeout) }
+
+// within returns the next datagram, nil if none comes for so long.
+func within(c *net.UDPConn, d time.Duration) []byte {
+	c.SetReadDeadline(time.Now().Add(d)) //nolint:errcheck // the read says it
+	b := make([]byte, 2048)
+	n, err := c.Read(b)
+	if err != nil {
+		return nil
+	}
+	return b[:n]
+}
+
+// drain returns what has come already.
+func drain(t *testing.T, c *net.UDPConn) (pkts [][]byte) {
+	t.Helper()
+	c.SetReadDeadline(time.Time{}) //nolint:errcheck // it does not wait
+	raw, err := c.SyscallConn()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for {
+		b, n := make([]byte, 2048), 0
+		var none error
+		if err := raw.Read(func(fd uintptr) bool {
+			n, _, none = syscall.Recvfrom(int(fd), b, syscall.MSG_DONTWAIT)
+			return true
+		}); err != nil {
+			t.Fatal(err)
+		}
+		if none != nil {
+			return pkts
+		}
+		pkts = append(pkts, b[:n])
+	}
+}
+
+// small sends a picture of small packets: a socket has room for hundreds, whoever reads it when.
+func (r *udpRig) small(key bool, packets int) {
+	r.cam.TS[0] += 3600
+	kind := byte(0x41)
+	if key {
+		kind = 0x65
+	}
+	for n := range packets {
+		r.cam.Send(0, time.Now(), n == packets-1, kind, 1, 2, 3)
+	}
+}
+
+// A start burst comes in order and complete, and never faster than 64 packets in
+// 5 ms, whatever is published meanwhile.
+func TestStartBurstIsPaced(t *testing.T) {
+	t.Parallel()
+	r := newUDPRig(t, "127.0.0.1:0")
+	const n = 4*64 + 1
+	r.small(true, n-1)
+	start := time.Now()
+	r.play()
+	for i := range n {
+		if i == 1 {
+			r.small(false, 1)
+		}
+		b := get(r.rtp[0])
+		if b == nil || int(rtp.Seq(b)) != i {
+			t.Fatalf("packet %d: % x", i, b[:min(12, len(b))])
+		}
+		if most := 64 * (1 + int(time.Since(start)/(5*time.Millisecond))); i >= most {
+			t.Fatalf("packet %d came after %v", i, time.Since(start))
+		}
+	}
+	r.ended(t)
+	r.cam.SendFrame(false, 3, time.Now()) // from here on the workers send
+	r.cam.SendAudio(time.Now())
+	r.cam.SendFrame(false, 3, time.Now())
+	for i := range uint16(6) {
+		if b := get(r.rtp[0]); b == nil || rtp.Seq(b) != n+i {
+			t.Fatalf("packet %d behind the burst: % x", i, b[:min(12, len(b))])
+		}
+	}
+	if b := get(r.rtp[1]); b == nil || string(b[12:]) != "\x01\x02\x03\x04" {
+		t.Errorf("sound: % x", b)
+	}
+}
+
+// PAUSE and PLAY in a hurry do not make the burst faster.
+func TestPauseAndPlayKeepThePace(t *testing.T) {
+	t.Parallel()
+	r := newUDPRig(t, "127.0.0.1:0")
+	const n = 4 * netio.PacePackets
+	r.small(true, n)
+	for range 3 {
+		r.play()
+		r.view.rest(statePaused)
+		r.view.setState(stateReady)
+	}
+	drain(t, r.rtp[0])
+	start := time.Now()
+	r.play()
+	r.view.rest(statePaused)
+	r.play()
+	for i := range n {
+		if get(r.rtp[0]) == nil {
+			t.Fatalf("%d packets came, want %d", i, n)
+		}
+		// The burst that was cut short counts as one.
+		if most := netio.PacePackets * (2 + int(time.Since(start)/netio.PaceInterval)); i >= most {
+			t.Fatalf("packet %d came after %v", i, time.Since(start))
+		}
+	}
+}
+
+// rest ends the pacing, and nothing follows.
+func TestRestEndsThePacing(t *testing.T) {
+	t.Parallel()
+	r := newUDPRig(t, "127.0.0.1:0")
+	const n = 100 * netio.PacePackets
+	r.small(true, n)
+	proxytest.WaitFor(t, "rest before all is sent", func() bool { // else it says nothing
+		before := r.view.meter.Bytes()
+		r.play()
+		if get(r.rtp[0]) == nil {
+			t.Fatal("nothing came")
+		}
+		r.view.rest(statePaused)
+		r.ended(t)
+		drain(t, r.rtp[0])
+		return r.view.meter.Bytes()-before < n*16
+	})
+	r.cam.SendFrame(true, 1, time.Now())
+	if b := within(r.rtp[0], 30*time.Millisecond); b != nil {
+		t.Errorf("after the end came % x", b[:12])
+	}
+	if !r.view.hasStopped() {
+		t.Error("a session at rest keeps the ring alive")
+	}
+}
+
+// A PLAY that is answered when its session has ended begins nothing.
+func TestPlayAfterTheEnd(t *testing.T) {
+	r := newUDPRig(t, "127.0.0.1:0")
+	r.cam.SendFrame(true, 200, time.Now())
+	r.view.rest(stateEnded)
+	r.play()
+	r.view.udp.mu.Lock()
+	defer r.view.udp.mu.Unlock()
+	if r.view.udp.s != nil || !r.view.hasStopped() {
+		t.Error("a session that has ended plays")
+	}
+}
+
+// Another track may be set up as soon as PAUSE is answered, whatever the pacing of the
+// PLAY before it does yet.
+func TestSetUpAfterPause(t *testing.T) {
+	t.Parallel()
+	r := newUDPRig(t, "127.0.0.1:0")
+	r.cam.SendFrame(true, 20, time.Now())
+	_, media := listenLoopback(t)
+	_, reports := listenLoopback(t)
+	for range 200 {
+		r.play()
+		r.view.rest(statePaused)
+		r.view.udp.setUp(1, media, reports)
+	}
+	r.ended(t)
+}
+
+// Reports go to the RTCP port: first those that relate the tracks, then those of
+// the ring.
+func TestReportsGoToTheirPort(t *testing.T) {
+	t.Parallel()
+	r := newUDPRig(t, "127.0.0.1:0")
+	start := time.Now().Add(-2 * time.Second)
+	for n := range 40 {
+		r.cam.SendFrame(n == 0, 1, start.Add(time.Duration(n)*40*time.Millisecond))
+		r.cam.SendAudio(start.Add(time.Duration(n) * 40 * time.Millisecond))
+	}
+	r.play()
+	for i, c := range r.rtcp {
+		for range 2 {
+			if ssrc, _, _, _ := rtp.ParseSenderReport(get(c)); ssrc != r.feed.Flow.SSRC(i) {
+				t.Errorf("track %d: report of %08x", i, ssrc)
+			}
+		}
+	}
+	r.ended(t)
+	for i, c := range r.rtp {
+		if pkts := drain(t, c); len(pkts) < 39 {
+			t.Errorf("track %d: %d packets", i, len(pkts))
+		}
+	}
+}
+
+// What does not fit a datagram is left out and counted; a track that was not set
+// up is left out in silence.
+func TestTooLongForUDP(t *testing.T) {
+	t.Parallel()
+	r := newUDPRig(t, "127.0.0.1:0")
+	r.view.udp.rtp[1] = nil
+	r.cam.SendFrame(true, 1, time.Now())
+	r.play()
+	get(r.rtp[0])
+	for _, size := range []int{udp.MaxPayload - 12, udp.MaxPayload - 12 + 1, 30000, 100} {
+		r.cam.Send(0, time.Now(), true, append([]byte{0x41}, make([]byte, size-1)...)...)
+		r.cam.SendAudio(time.Now())
+	}
+	for _, want := range []int{udp.MaxPayload, 112} {
+		if b := get(r.rtp[0]); len(b) != want {
+			t.Errorf("%d bytes came, want %d", len(b), want)
+		}
+	}
+	if n := metric(t, r.s, "udp_too_long_total"); n != 2 {
+		t.Errorf("%v packets counted, want 2", n)
+	}
+}
+
+// All that goes to a viewer is counted as that viewer's.
+func TestDatagramsAreCounted(t *testing.T) {
+	t.Parallel()
+	r := newUDPRig(t, "127.0.0.1:0")
+	r.cam.SendFrame(true, 10, time.Now())
+	r.cam.SendAudio(time.Now())
+	r.cam.SendFrame(false, 10, time.Now())
+	r.play()
+	want := 0
+	for range 20 {
+		want += len(get(r.rtp[0]))
+	}
+	want += len(get(r.rtp[1]))
+	if got, ticket := r.view.meter.Bytes(), r.view.ticket.(*proxytest.Ticket).Bytes(); got != uint64(want) || ticket != want || r.sent.Load() != int64(want) {
+		t.Errorf("%d bytes counted, %d by the ticket, %d came", got, ticket, want)
+	}
+}
+
+// What a source calls RTP and is not never leaves as a datagram of ours.
+func TestInvalidIsNotSent(t *testing.T) {
+	t.Parallel()
+	r := newUDPRig(t, "127.0.0.1:0")
+	r.cam.SendFrame(true, 1, time.Now())
+	r.feed.Flow.Packet(0, []byte("no packet at all"), time.Now())
+	r.cam.Send(0, time.Now(), true, 0x41)
+	r.play()
+	for _, want := range []int{1012, 13} {
+		if b := get(r.rtp[0]); len(b) != want {
+			t.Errorf("%d bytes came, want %d", len(b), want)
+		}
+	}
+}
+
+// Nothing overtakes anything where the workers take over from the pacing.
+func TestHandOverKeepsOrder(t *testing.T) {
+	t.Parallel()
+	r := newUDPRig(t, "127.0.0.1:0")
+	for range 10 {
+		r.small(true, netio.PacePackets+20)
+		r.play()
+		first := r.open.Tracks[0].Seq
+		const more = 300
+		room := make(chan struct{}, 100) // a socket has no more, if nobody reads it for a while
+		done := make(chan struct{})
+		go func() { // some go out by the pacing, some by the workers
+			defer close(done)
+			tick := time.NewTicker(30 * time.Microsecond)
+			defer tick.Stop()
+			for range more {
+				select {
+				case room <- struct{}{}:
+				case <-t.Context().Done():
+					return
+				}
+				r.small(false, 1)
+				<-tick.C
+			}
+		}()
+		for n := range uint16(netio.PacePackets + 20 + more) {
+			if b := get(r.rtp[0]); b == nil || rtp.Seq(b) != first+n {
+				t.Fatalf("packet %d: % x, want number %d", n, b[:min(12, len(b))], first+n)
+			}
+			if n >= netio.PacePackets+20 {
+				<-room
+			}
+		}
+		<-done
+		r.view.rest(statePaused)
+	}
+}
+
+// A viewer who is let go gets a goodbye, too, and nothing behind it.
+func TestLetGoOverUDP(t *testing.T) {
+	t.Parallel()
+	r := newUDPRig(t, "127.0.0.1:0")
+	r.cam.SendFrame(true, 1, time.Now())
+	r.cam.SendAudio(time.Now())
+	r.play()
+	r.ended(t)
+	letGo([]*session{r.view})
+	for i := range r.rtcp {
+		getsGoodbye(t, r, i)
+	}
+	drain(t, r.rtp[0])
+	r.cam.SendFrame(false, 1, time.Now())
+	if b := within(r.rtp[0], 30*time.Millisecond); b != nil {
+		t.Errorf("behind the goodbye came % x", b[:12])
+	}
+}
+
+// What is published at once comes whole, however much more it is than a worker sends
+// in one round, though nothing is published behind it; and so does the goodbye.
+func TestLargeBurstComesWhole(t *testing.T) {
+	t.Parallel()
+	r := newUDPRig(t, "127.0.0.1:0")
+	r.cam.SendFrame(true, 1, time.Now())
+	r.play()
+	get(r.rtp[0])
+	r.ended(t) // from here on the workers send
+	const n = 3 * netio.MaxFlushPackets / 2
+	now := time.Now()
+	for range n { // on two sockets: one might not have the room
+		r.cam.Send(0, now, false, 0x41, 1, 2, 3)
+		r.cam.Send(1, now, false, 1, 2, 3, 4)
+	}
+	r.feed.Flow.End(now)
+	for i, c := range r.rtp {
+		for got := range n {
+			if get(c) == nil {
+				t.Fatalf("track %d: %d packets came, want %d", i, got, n)
+			}
+		}
+		getsGoodbye(t, r, i)
+	}
+}
+
+// getsGoodbye fails unless a report with a goodbye comes on a track's RTCP port.
+func getsGoodbye(t *testing.T, r *udpRig, track int) {
+	t.Helper()
+	for b := get(r.rtcp[track]); b != nil; b = get(r.rtcp[track]) {
+		packets, err := rtcp.Unmarshal(b)
+		if err != nil {
+			t.Fatal(err)
+		}
+		bye, ok := packets[len(packets)-1].(*rtcp.Goodbye)
+		if !ok {
+			continue
+		}
+		if len(packets) != 3 || len(bye.Sources) != 1 || bye.Sources[0] != r.feed.Flow.SSRC(track) {
+			t.Errorf("track %d: last came %v, want a goodbye of %08x behind a report", track, packets, r.feed.Flow.SSRC(track))
+		}
+		return
+	}
+	t.Errorf("track %d: no goodbye", track)
+}
+
+// A feed that ends says so on the RTCP port of each track that plays, behind a
+// last report.
+func TestBye(t *testing.T) {
+	t.Parallel()
+	r := newUDPRig(t, "127.0.0.1:0")
+	r.cam.SendFrame(true, 1, time.Now())
+	r.cam.SendAudio(time.Now())
+	r.play()
+	get(r.rtp[0])
+	r.feed.Flow.End(time.Now())
+	for i := range r.rtcp {
+		getsGoodbye(t, r, i)
+	}
+}
+
+// Clients drop media from any address but the one that they dialed.
+func TestUDPLeavesFromDialedAddress(t *testing.T) {
+	t.Parallel()
+	if runtime.GOOS != "linux" {
+		t.Skip("needs a second loopback address")
+	}
+	r := newUDPRig(t, ":0")
+	r.view.udp.from = netip.MustParseAddr("127.0.0.2")
+	r.cam.SendFrame(true, 3, time.Now())
+	r.play()
+	proxytest.WaitFor(t, "start burst sent", func() bool { return r.view.meter.Bytes() > 0 })
+	r.feed.Flow.End(time.Now())
+	for _, c := range []*net.UDPConn{r.rtp[0], r.rtcp[0]} {
+		c.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read reports it
+		if _, from, err := c.ReadFromUDPAddrPort(make([]byte, 2048)); err != nil || from.Addr() != r.view.udp.from {
+			t.Errorf("datagram from %v, %v; want %v", from, err, r.view.udp.from)
+		}
+	}
+}

@@ -1,0 +1,105 @@
+package rtsp
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+	"weir/proxy/wire"
+)
+
+// Viewers seek, pause, leave and vanish at any moment, while the origin comes and goes. Nothing is left of them: no place at the
+// gate, no channel, no goroutine.
+func TestNothingIsLeftOfFilmViewers(t *testing.T) {
+	for _, mode := range []string{"", "#mode=near,every=10s"} {
+		synctest.Test(t, func(t *testing.T) {
+			c := openCinema(t, mode)
+			c.comesAndGoes(t, func() { c.changes(func() { c.away = !c.away }) })
+		})
+	}
+}
+
+// Nor is a session at the origin of a recording.
+func TestNothingIsLeftOfRecordings(t *testing.T) {
+	for _, mode := range []string{"", "#mode=near,every=10s"} {
+		synctest.Test(t, func(t *testing.T) {
+			c, origin := openRecording(t, mode)
+			var away atomic.Bool
+			dial := c.streams.DialFunc
+			c.streams.DialFunc = func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
+				if away.Load() {
+					return nil, &proxy.Refusal{Reason: proxy.OriginDown}
+				}
+				return dial(ctx, w)
+			}
+			c.comesAndGoes(t, func() { away.Store(!away.Load()) })
+			if n := origin.playing(); n != 0 {
+				t.Errorf("the origin plays %d sessions", n)
+			}
+		})
+	}
+}
+
+// comesAndGoes has viewers wander through a film, whose origin changes between here and away.
+func (c *cinema) comesAndGoes(t *testing.T, change func()) {
+	var there sync.WaitGroup
+	for n := range 30 {
+		p := c.enter(t, []string{"", "GStreamer/1.22.0"}[n%2])
+		end := c.end
+		go io.Copy(io.Discard, p.Conn) //nolint:errcheck // until it is closed
+		there.Go(func() { wander(p, end, rand.New(rand.NewPCG(2, uint64(n)))) })
+	}
+	for range 10 {
+		time.Sleep(5 * time.Second)
+		change()
+	}
+	there.Wait()
+	time.Sleep(time.Minute)
+	synctest.Wait()
+	if n := c.opt.Gate.(*proxytest.Gate).Count(); n.Closes != n.Admits || n.Admits != 30 {
+		t.Errorf("%d of %d viewers have given their place back", n.Closes, n.Admits)
+	}
+	if st := c.opt.Feeds.Status(); st.Viewers != 0 || len(st.Feeds) != 0 {
+		t.Errorf("there are %d viewers, and %+v", st.Viewers, st.Feeds)
+	}
+}
+
+// wander does what comes to a viewer's mind, and ends in one of three ways.
+func wander(p *filmPlayer, end func(), random *rand.Rand) {
+	ask := func(method, span string) {
+		p.CSeq++
+		req := wire.Request{Method: method, URL: p.URL}
+		req.Header.Add("CSeq", fmt.Sprint(p.CSeq))
+		req.Header.Add("Session", p.Session)
+		if span != "" {
+			req.Header.Add("Range", span)
+		}
+		p.Conn.Write(req.Append(nil)) //nolint:errcheck // its time may be over
+	}
+	for range 20 {
+		switch random.IntN(5) {
+		case 0:
+			ask("PAUSE", "")
+		case 1:
+			ask("PLAY", "")
+		default:
+			ask("PLAY", fmt.Sprintf("npt=%.3f-", 60*random.Float64()))
+		}
+		time.Sleep(time.Duration(random.Int64N(int64(3 * time.Second >> random.IntN(12)))))
+	}
+	switch random.IntN(3) {
+	case 0:
+		ask("TEARDOWN", "")
+	case 1:
+		end()
+	}
+	p.Conn.Close()
+}

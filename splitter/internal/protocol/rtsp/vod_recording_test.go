@@ -1,0 +1,222 @@
+package rtsp
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"math"
+	"net"
+	"net/url"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+	"weir/proxy/rtp"
+	"weir/proxy/wire"
+	"weir/splitter/internal/vod"
+	"weir/splitter/internal/vod/vodtest"
+)
+
+// openRecording opens a splitter with a film that another one plays to it over RTSP. It returns how often that was dialled.
+func openRecording(t *testing.T, mode string) (edge, origin *cinema) {
+	t.Helper()
+	origin = openCinema(t, "")
+	edge = &cinema{streams: &proxytest.Upstream{DialFunc: origin.plays(t)}}
+	titles, err := vod.New(vod.Options{Titles: []string{"/film=rtsp:///film" + mode}}, edge.streams, proxytest.Logger(t))
+	proxytest.Must(t, err)
+	edge.Server = newTestSplitter(t, Options{VOD: titles})
+	return edge, origin
+}
+
+// plays is the way to what a cinema plays over RTSP.
+func (c *cinema) plays(t *testing.T) func(context.Context, proxy.DialRequest) (*proxy.Link, error) {
+	return func(_ context.Context, w proxy.DialRequest) (*proxy.Link, error) {
+		near, far := net.Pipe()
+		first := &wire.Request{Method: "OPTIONS", URL: "rtsp://origin" + w.Path}
+		proxytest.Go(t, func(ctx context.Context) {
+			c.ServeRTSP(ctx, proxy.NewRTSPConn(addressed{far}, first, &proxy.Viewer{Path: w.Path}, nil, nil))
+		})
+		return &proxy.Link{Conn: near, URL: &url.URL{Scheme: "rtsp", Host: "origin", Path: w.Path}, Origin: "one", Fail: func(error) {}}, nil
+	}
+}
+
+// playing is how many viewers a cinema has, each of which is a session.
+func (c *cinema) playing() int { return c.opt.Feeds.Status().Viewers }
+
+// Viewers of a recording are exactly where they want to be, as those of a film are. The origin plays it once for all who follow.
+func TestRecordingOnDemand(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, origin := openRecording(t, "")
+		p := c.enter(t, "")
+		at := func(want float64) {
+			t.Helper()
+			if p.place != want {
+				t.Errorf("plays from %v, want %v", p.place, want)
+			}
+		}
+		p.play("npt=0.000-")
+		at(0)
+		p.watch(10 * time.Second)
+		if p.shown < 9.8 || p.shown > 10.1 {
+			t.Errorf("after 10 s, the picture of %v s was shown", p.shown)
+		}
+		p.Request(200, "PAUSE", "")
+		time.Sleep(time.Hour)
+		p.play("")
+		p.watch(time.Second)
+		p.play("npt=5.5-")
+		at(5)
+		p.watch(time.Second)
+		p.play("npt=55-60")
+		at(55)
+		p.watch(4900 * time.Millisecond)
+		for p.byes < 2 {
+			p.take(p.Frame())
+		}
+		if p.shown != 59.96 {
+			t.Errorf("the last picture is that of %v s", p.shown)
+		}
+		p.Request(457, "PLAY", "", "Range", "npt=61-")
+		p.Request(200, "TEARDOWN", "")
+		time.Sleep(10 * time.Second)
+		if n := origin.playing(); n != 0 {
+			t.Errorf("the origin plays to %d with nobody there", n)
+		}
+	})
+}
+
+// Many viewers of a recording cost the origin one session.
+func TestRecordingIsShared(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, origin := openRecording(t, "")
+		var playing sync.WaitGroup
+		for n := range 8 {
+			p := c.enter(t, "")
+			playing.Go(func() {
+				p.play("npt=0-")
+				for p.byes < 2 {
+					p.take(p.Frame())
+				}
+				p.Request(200, "TEARDOWN", "")
+			})
+			time.Sleep(2 * time.Second)
+			if st := c.opt.Feeds.Status(); st.Viewers != n+1 || st.Feeds[0].Saved != n || origin.playing() != 1 {
+				t.Errorf("%d viewers, %d saved, %d sessions", st.Viewers, st.Feeds[0].Saved, origin.playing())
+			}
+		}
+		playing.Wait()
+	})
+}
+
+// Near on demand, a recording runs on channels, which share sessions as viewers do.
+func TestRecordingNearOnDemand(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, origin := openRecording(t, "#mode=near,every=15s")
+		for i := range 8 {
+			p := c.enter(t, "")
+			p.near = true
+			want := float64(15 * (i % 4))
+			p.play(fmt.Sprintf("npt=%g-", want))
+			p.watch(2 * time.Second)
+			if off := p.shown - want; math.Abs(off) > 15 {
+				t.Errorf("who wants %v s joins a channel that is at %v s", want, p.shown)
+			}
+			go io.Copy(io.Discard, p.Conn) //nolint:errcheck // until it is closed
+		}
+		if n := len(c.opt.Feeds.All()); n > 4 || origin.playing() > n {
+			t.Errorf("%d channels take %d sessions", n, origin.playing())
+		}
+	})
+}
+
+// A channel begins anew without a gap.
+func TestRecordingBeginsAnew(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := openRecording(t, "")
+		p := c.connect(t, "/film/near/0", "")
+		p.WatchBoth()
+		last, stamp := -1, uint32(0)
+		for pictures := 0; pictures < 130*vodtest.VideoFrameRate; {
+			ch, pkt := p.Frame()
+			if ch != 0 {
+				continue
+			}
+			n, begins := vodtest.FrameNumber(rtp.Payload(pkt))
+			if !begins {
+				continue
+			}
+			if step := rtp.Timestamp(pkt) - stamp; last >= 0 && (n != (last+1)%(60*vodtest.VideoFrameRate) || step < 3590 || step > 3610) {
+				t.Fatalf("picture %d comes after %d, and is shown %d ticks later", n, last, step)
+			}
+			last, stamp = n, rtp.Timestamp(pkt)
+			pictures++
+		}
+	})
+}
+
+// A boaster says that a recording lasts for longer than it does.
+type boaster struct{ net.Conn }
+
+func (b boaster) Read(p []byte) (int, error) {
+	n, err := b.Conn.Read(p)
+	copy(p, bytes.Replace(p[:n], []byte("npt=0-60.000"), []byte("npt=0-60.900"), 1))
+	return n, err
+}
+
+// A channel waits for its time where a recording is shorter than its origin has said, and begins anew then.
+func TestShortRecordingBeginsAnew(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := openRecording(t, "")
+		dial := c.streams.DialFunc
+		c.streams.DialFunc = func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
+			link, err := dial(ctx, w)
+			link.Conn = boaster{link.Conn}
+			return link, err
+		}
+		p := c.connect(t, "/film/near/0", "")
+		p.WatchBoth()
+		last, stamp, longest := -1, uint32(0), uint32(0)
+		for pictures := 0; pictures < 130*vodtest.VideoFrameRate; {
+			ch, pkt := p.Frame()
+			if ch != 0 {
+				continue
+			}
+			n, begins := vodtest.FrameNumber(rtp.Payload(pkt))
+			if !begins {
+				continue
+			}
+			if last >= 0 {
+				longest = max(longest, rtp.Timestamp(pkt)-stamp)
+			}
+			if last >= 0 && n != last+1 && n != 0 {
+				t.Errorf("picture %d comes after %d", n, last)
+			}
+			last, stamp = n, rtp.Timestamp(pkt)
+			pictures++
+		}
+		if longest > 90000*5/4 {
+			t.Errorf("nothing has come for %d ticks", longest)
+		}
+	})
+}
+
+// An origin that plays no more sessions costs a viewer the way to another place, and not the one where they are.
+func TestRecordingOfBusyOrigin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, origin := openRecording(t, "")
+		p := c.enter(t, "")
+		p.play("npt=0-")
+		p.watch(5 * time.Second)
+		origin.opt.Gate = &proxytest.Gate{RefuseAdmit: &proxy.Refusal{Reason: proxy.Full}}
+		p.Request(453, "PLAY", "", "Range", "npt=40-")
+		p.play("")
+		if p.place < 4.9 || p.place > 5.2 {
+			t.Errorf("goes on at %v s", p.place)
+		}
+		p.watch(time.Second)
+	})
+}

@@ -1,0 +1,222 @@
+// Package udp receives and sends live streams over plain UDP, unicast or multicast: MPEG-TS with or without RTP, and RTP
+// tracks that an SDP file describes. Pushes are announced by SAP (RFC 2974), and their SDP is served at /sdp/PATH.
+package udp
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"net/netip"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.uber.org/zap"
+
+	"weir/proxy"
+	"weir/splitter/flow"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/netio"
+	"weir/splitter/internal/push"
+	"weir/splitter/internal/remux"
+	"weir/splitter/internal/web"
+	"weir/splitter/mpegts"
+	"weir/splitter/multicast"
+)
+
+// Config configures the pushes.
+type Config struct {
+	push.Config
+	Pushes []multicast.Push
+	Router *web.Router
+	Losses *netio.Losses
+}
+
+// A Server runs the UDP pushes of a node.
+type Server struct {
+	cfg     Config
+	targets []*target
+}
+
+// A target is the destination of one push.
+type target struct {
+	multicast.Push
+	push   *push.Push
+	losses *netio.Losses
+	pacer  *multicast.Pacer       // outlives feeds, so that its clock and counters continue
+	sdp    atomic.Pointer[string] // for players; nil while nothing is sent
+}
+
+// NewServer registers the pushes' status and the route of their SDP files.
+func NewServer(cfg Config) *Server {
+	s := &Server{cfg: cfg}
+	for _, p := range cfg.Pushes {
+		t := &target{Push: p, losses: cfg.Losses, pacer: &multicast.Pacer{RTP: p.RTP, Rate: p.Rate}}
+		t.push = push.New(cfg.Config, p.Path, t)
+		cfg.Feeds.AddStatusProvider(t.push)
+		s.targets = append(s.targets, t)
+	}
+	cfg.Router.Handle(web.Route{Kind: proxy.RouteSDP, Resolve: s.streamOfSDP, Accepts: web.AcceptAll, Serve: s.serveSDP})
+	return s
+}
+
+// Run sends until ctx is done.
+func (s *Server) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	for _, t := range s.targets {
+		wg.Go(func() { t.push.Run(ctx) })
+		if t.Broadcast {
+			wg.Go(func() { t.warnOfBroadcast(ctx) })
+		}
+	}
+	wg.Wait()
+}
+
+// streamOfSDP returns the stream whose SDP file is at path, or "".
+func (s *Server) streamOfSDP(path string) string {
+	if path, ok := strings.CutPrefix(path, "/sdp"); ok {
+		for _, t := range s.targets {
+			if rest, ok := strings.CutPrefix(path, t.Path); ok && (rest == "" || rest == ".sdp") {
+				return t.Path
+			}
+		}
+	}
+	return ""
+}
+
+// serveSDP prefers a push of plain RTP, since players can open the others without an SDP file.
+func (s *Server) serveSDP(w http.ResponseWriter, r *http.Request) bool {
+	var found *target
+	for _, t := range s.targets {
+		if t.Path == proxy.ViewerFrom(r.Context()).Route.Stream && (found == nil || t.Plain) {
+			found = t
+		}
+	}
+	if found == nil {
+		return false
+	}
+	text := found.sdp.Load()
+	if text == nil {
+		s.cfg.Router.Refuse(w, &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: time.Second})
+		return true
+	}
+	w.Header().Set("Content-Type", "application/sdp")
+	w.Header().Set("Cache-Control", "no-store")
+	io.WriteString(w, *text) //nolint:errcheck // the client has left
+	return true
+}
+
+// warnOfBroadcast logs the bit rate of a broadcast once, after measuring it for ten seconds.
+func (t *target) warnOfBroadcast(ctx context.Context) {
+	const interval = 10 * time.Second
+	for before := uint64(0); proxy.Sleep(ctx, interval); before = t.push.Bytes() {
+		if before > 0 {
+			t.push.Log.Warn("a broadcast reaches every host of the network segment, and can saturate Wi-Fi; prefer multicast",
+				zap.Stringer("rate", proxy.BitRate(float64(8*(t.push.Bytes()-before))/interval.Seconds())))
+			return
+		}
+	}
+}
+
+// Send implements push.Target.
+func (t *target) Send(ctx context.Context, f *live.Feed, p *push.Push) error {
+	out, err := t.Way.Open(t.To.Addr())
+	if err != nil {
+		return err
+	}
+	defer out.Close()
+	out.Loop() // costs nothing unless a process on this host joins the group
+	text := t.Describe(out.Source, f.SDP)
+	t.sdp.Store(&text)
+	defer t.sdp.Store(nil)
+	p.Started(zap.Stringer("from", out.Source), zap.Int("ttl", t.Way.TTL))
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	wg.Go(func() { t.announce(ctx, out.Source, text) })
+	if t.Plain {
+		t.sendRTP(ctx, f, out)
+		return nil
+	}
+	return t.sendTS(ctx, f, out)
+}
+
+// sendRTP sends the feed's RTP packets unchanged.
+func (t *target) sendRTP(ctx context.Context, f *live.Feed, out *multicast.Sender) {
+	ctx, abort := context.WithCancelCause(ctx)
+	defer abort(nil)
+	sender := netio.NewRTPSender(f.Flow, len(f.SDP.Media), &netio.Sockets{Pair: out.Pair, Losses: t.losses}, t.To)
+	sender.Aborted = abort
+	sender.Sent = func(n int) {
+		f.Counters.Sent(n)
+		t.push.Sent(n)
+	}
+	start := f.Flow.FindStart(flow.StartBurst, time.Now())
+	sender.Start(start)
+	defer sender.Stop()
+	sender.SendReports(start.Reports())
+	sender.Pace()
+	<-ctx.Done()
+	proxy.Sleep(context.WithoutCancel(ctx), netio.ByeLeadTime) // for the BYE packets of a feed that has ended
+}
+
+var errRate = errors.New("frames are dropped: the stream exceeds the push's constant rate, or the host is overloaded")
+
+// sendTS sends the feed as MPEG-TS.
+func (t *target) sendTS(ctx context.Context, f *live.Feed, out *multicast.Sender) error {
+	stream := remux.TS.Of(f)
+	packager, err := stream.Acquire()
+	if err != nil {
+		return err
+	}
+	defer stream.Release(packager)
+	t.pacer.Write = func(b []byte) {
+		switch _, err := out.RTP.WriteToUDPAddrPort(b, t.To); {
+		case err == nil:
+			t.push.Sent(len(b))
+			f.Counters.Sent(len(b))
+		case !errors.Is(err, net.ErrClosed):
+			t.losses.Dropped.Add(1)
+			t.push.Warn(err)
+		}
+	}
+	t.pacer.Skip = func(b *mpegts.Burst) *mpegts.Burst {
+		to := packager.Skip(b)
+		if to != b {
+			f.Counters.Jumped()
+			t.push.Warn(errRate)
+		}
+		return to
+	}
+	if first := packager.Start(ctx); first != nil {
+		t.pacer.Run(ctx, first)
+	}
+	return nil
+}
+
+// announceInterval is shorter than RFC 2974 asks. There, all announcements of a network share 4 kbit/s, which makes
+// players wait for minutes.
+const announceInterval = 10 * time.Second
+
+// announce sends SAP announcements until ctx is done, and then a deletion.
+func (t *target) announce(ctx context.Context, source netip.Addr, text string) {
+	to := t.SAPAddr()
+	if !to.IsValid() {
+		return
+	}
+	out, err := t.Way.Open(to.Addr())
+	if err != nil {
+		t.push.Warn(err)
+		return
+	}
+	defer out.Close()
+	out.Loop()
+	for ; ctx.Err() == nil; proxy.Sleep(ctx, announceInterval) {
+		out.RTP.WriteToUDPAddrPort(multicast.SAPPacket(source, text, false), to) //nolint:errcheck // it is repeated
+	}
+	out.RTP.WriteToUDPAddrPort(multicast.SAPPacket(source, text, true), to) //nolint:errcheck // announcements also expire
+}

@@ -1,0 +1,115 @@
+package pull
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/splitter/internal/live"
+)
+
+// Fifty feeds lose one origin at once. They come back to it one after another,
+// whether it is there at once or after a while, and all do.
+func TestFeedsDoNotComeBackInAHerd(t *testing.T) {
+	t.Parallel()
+	f := func(down time.Duration, least, most time.Duration) {
+		t.Helper()
+		synctest.Test(t, func(t *testing.T) {
+			o := newFakeOrigin()
+			o.sdp, o.every = head+h264, 200*time.Millisecond
+			t.Cleanup(o.close)
+			s := newNode(t, Options{}, o.upstream())
+			feeds := make([]*feed, 50)
+			for i := range feeds {
+				feeds[i] = s.open(t, fmt.Sprint("/cam/", i))
+				feeds[i].watch()
+			}
+			<-time.After(10 * time.Second)
+			o.dials = nil
+			lost := time.Now()
+			o.kill(down > 0)
+			<-time.After(down)
+			o.kill(false)
+			<-time.After(most)
+			synctest.Wait()
+			for _, f := range feeds {
+				if f.State() != live.Up {
+					t.Fatalf("%s is %s %v after the origin is back", f.Path, f.State(), most)
+				}
+			}
+			o.mu.Lock()
+			defer o.mu.Unlock()
+			if len(o.dials) < 50 {
+				t.Fatalf("%d dials", len(o.dials))
+			}
+			if d := o.dials[len(o.dials)-1].Sub(lost.Add(down)); d < least {
+				t.Errorf("all were back within %v, want them spread over %v", d, least)
+			}
+			if n := densest(o.dials, 100*time.Millisecond); n > len(feeds)/2 { // a herd is all at once; turns are partly chance
+				t.Errorf("%d of %d feeds dialled within 100 ms", n, len(feeds))
+			}
+			if n := s.herd.size("one"); n != 0 {
+				t.Errorf("%d feeds are thought away", n)
+			}
+		})
+	}
+	f(0, 700*time.Millisecond, 3*time.Second)
+	f(5*time.Second, 300*time.Millisecond, 3*time.Second)
+}
+
+// densest is the most of times that lie within d.
+func densest(times []time.Time, d time.Duration) (most int) {
+	slices.SortFunc(times, time.Time.Compare)
+	for i := range times {
+		j := i
+		for j < len(times) && times[j].Sub(times[i]) < d {
+			j++
+		}
+		most = max(most, j-i)
+	}
+	return most
+}
+
+// One feed that loses its origin does not wait for its turn.
+func TestLoneFeedIsBackAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := newFakeOrigin()
+		o.sdp = head + h264
+		f := startFeed(t, o, Options{})
+		f.watch()
+		<-time.After(10 * time.Second)
+		o.kill(false)
+		lost := time.Now()
+		synctest.Wait()
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		if n := len(o.dials); n != 2 || o.dials[1].Sub(lost) > time.Millisecond {
+			t.Errorf("%d dials, the last %v after the loss", n, o.dials[n-1].Sub(lost))
+		}
+	})
+}
+
+// A source that says goodbye, and sends nothing more, is looked for soon, without waiting for silence.
+func TestOriginSaysGoodbye(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := newFakeOrigin()
+		o.sdp = head + h264
+		f := startFeed(t, o, Options{})
+		f.watch()
+		<-time.After(2 * time.Second)
+		o.mu.Lock()
+		c := o.conns[0]
+		o.mu.Unlock()
+		at := time.Now()
+		c.Write([]byte{'$', 1, 0, 16, 0x80, 201, 0, 1, 0, 0, 0, 42, 0x81, 203, 0, 1, 0, 0, 0, 42}) //nolint:errcheck
+		o.pause(true)
+		<-time.After(150 * time.Millisecond)
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		if n := len(o.dials); n != 2 {
+			t.Errorf("%d dials %v after the goodbye, want a second one", n, time.Since(at))
+		}
+	})
+}

@@ -1,0 +1,343 @@
+package pull
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+	"weir/proxy/wire"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/live/livetest"
+	"weir/splitter/internal/protocol/rtsp"
+)
+
+// A lost source is tried at once, then every 250 ms or so for ten seconds, then
+// ever more seldom.
+func TestBackoff(t *testing.T) {
+	f := func(try, herd int, away, least, most time.Duration) {
+		t.Helper()
+		for range 200 {
+			if d := backoff(try, herd, away, 15*time.Second); d < least || d > most {
+				t.Errorf("backoff(%d, %d, %v) = %v, want %v to %v", try, herd, away, d, least, most)
+			}
+		}
+	}
+	const ms, s = time.Millisecond, time.Second
+	f(0, 0, 0, 0, 0)
+	f(0, 0, time.Hour, 0, 0)
+	f(1, 1, 0, 200*ms, 300*ms)
+	f(40, 1, redialFast, 200*ms, 300*ms)
+	f(41, 1, redialFast+1, 400*ms, 600*ms)
+	f(42, 1, redialFast+2*s, 1600*ms, 2400*ms)
+	f(43, 1, redialFast+4*s, 3200*ms, 4800*ms)
+	f(99, 1, time.Hour, 6400*ms, 9600*ms)
+	f(0, 10, 0, 160*ms, 240*ms) // behind ten others
+	f(1, 12, 0, 200*ms, 300*ms)
+	f(1, 100, 0, 1600*ms, 2400*ms)
+	f(0, 600, 0, 9600*ms, 14400*ms)
+	f(1, 600, 0, 9600*ms, 14400*ms)
+	f(0, 100000, 0, 0, 18000*ms)
+	f(1, 100000, 0, 12000*ms, 18000*ms)
+}
+
+// However many feeds lose an origin, their first tries are spread evenly.
+func TestTriesOfALargeHerd(t *testing.T) {
+	f := func(feeds, most int) {
+		t.Helper()
+		var tries [20]int // by the second
+		for i := range feeds {
+			tries[int(backoff(0, i, 0, 15*time.Second)/time.Second)]++
+		}
+		if n := slices.Max(tries[:]); n > most {
+			t.Errorf("%d feeds: %d tries in one second, want %d at most: %d", feeds, n, most, tries)
+		}
+	}
+	f(700, 90) // fifty, and chance
+	f(1000, 110)
+	f(3000, 280)
+}
+
+// A source that stays away is given up after the wait, and has been asked as
+// often as the schedule says.
+func TestGivesUpAfterTheWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := newFakeOrigin()
+		o.down = true
+		f := upFeed(t, Options{Wait: 30 * time.Second}, o.upstream())
+		f.watch()
+		start := time.Now()
+		if pl := f.pull.reopen(t.Context()); pl != nil {
+			t.Error("a pull of an origin that is down")
+		}
+		if took := time.Since(start); took != 30*time.Second {
+			t.Errorf("gave up after %v", took)
+		}
+		fast := 0
+		for i, at := range o.dials {
+			d := at.Sub(start)
+			if d <= redialFast {
+				fast++
+			}
+			if i == 0 && d != 0 {
+				t.Errorf("the first try came after %v", d)
+			} else if i > 0 && at.Sub(o.dials[i-1]) > redialMax*6/5 {
+				t.Errorf("%v between two tries", at.Sub(o.dials[i-1]))
+			}
+		}
+		if slow := len(o.dials) - fast; fast < 34 || fast > 51 || slow < 4 || slow > 10 {
+			t.Errorf("%d tries in the first ten seconds, %d after that", fast, slow)
+		}
+	})
+}
+
+// Reconnecting stops when the last viewer has been gone for the linger time.
+func TestGivesUpWhenNobodyWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := newFakeOrigin()
+		f := startFeed(t, o, Options{Linger: 3 * time.Second})
+		v, start := f.watch(), time.Now()
+		o.kill(true)
+		time.AfterFunc(5*time.Second, func() { f.Unsubscribe(v) })
+		f.WaitEnded(t.Context())
+		took := time.Since(start)
+		time.Sleep(time.Minute)
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		if last := o.dials[len(o.dials)-1].Sub(start); took != 8*time.Second || last > took {
+			t.Errorf("ended after %v, last dial after %v; want the linger time after the viewer left", took, last)
+		}
+	})
+}
+
+// Who waited for a slow origin is given the same time to come back as others.
+func TestSlowOriginIsKeptForItsViewer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := newFakeOrigin()
+		o.delay = 900 * time.Millisecond
+		f := startFeed(t, o, Options{Timeout: 2 * time.Second})
+		<-time.After(live.DefaultJoinGrace / 2)
+		synctest.Wait()
+		if f.err != nil || f.State() != live.Up {
+			t.Errorf("%v after it was opened the feed is %s (%v)", live.DefaultJoinGrace/2, f.State(), f.err)
+		}
+		<-time.After(live.DefaultJoinGrace)
+		synctest.Wait()
+		if f.State() != live.Ended || o.count("TEARDOWN") != 1 {
+			t.Errorf("nobody came: the feed is %s, TEARDOWN was said %d times", f.State(), o.count("TEARDOWN"))
+		}
+	})
+}
+
+// A source that comes back in time goes on: same SSRC, next number, later time.
+func TestSourceComesBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := newFakeOrigin()
+		o.sdp = head + h264
+		f := startFeed(t, o, Options{})
+		f.watch()
+		<-time.After(100 * time.Millisecond) // a picture has come
+		at := livetest.FromHere(f.Feed)
+		<-time.After(time.Second)
+		synctest.Wait()
+		before := livetest.ReadAll(at, 0)
+		o.kill(true)
+		synctest.Wait()
+		if f.State() != live.Away || len(o.fails) != 1 {
+			t.Errorf("the source is gone: the feed is %s, the link was blamed %d times", f.State(), len(o.fails))
+		}
+		if r := f.Flow.NewReader(); r.Ready() {
+			t.Error("a viewer starts at the picture of a source that is gone")
+		}
+		<-time.After(3 * time.Second)
+		o.kill(false)
+		<-time.After(time.Second)
+		synctest.Wait()
+		after := livetest.ReadAll(at, 0)
+		if f.State() != live.Up || len(before) < 20 || len(after) < 10 {
+			t.Fatalf("the feed is %s, %d pictures before and %d after", f.State(), len(before), len(after))
+		}
+		last, first := before[len(before)-1], after[0]
+		gap := time.Duration(first.Timestamp-last.Timestamp) * time.Second / 90000
+		if first.Seq != last.Seq+1 || first.SSRC != last.SSRC || gap < 3*time.Second || gap > 4*time.Second {
+			t.Errorf("goes on with number %d after %d, SSRC %x after %x, %v later", first.Seq, last.Seq, first.SSRC, last.SSRC, gap)
+		}
+	})
+}
+
+// The origin stalls without a word: it is asked again, and viewers go on when it plays.
+func TestStalledOrigin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := newFakeOrigin()
+		o.sdp = head + h264
+		f := startFeed(t, o, Options{})
+		f.watch()
+		<-time.After(100 * time.Millisecond) // a picture has come
+		at := livetest.FromHere(f.Feed)
+		<-time.After(time.Second)
+		o.pause(true)
+		<-time.After(3 * time.Second)
+		synctest.Wait()
+		before := livetest.ReadAll(at, 0)
+		if n := o.count("PLAY"); n < 2 || f.State() == live.Ended {
+			t.Errorf("asked to play %d times, the feed is %s", n, f.State())
+		}
+		o.pause(false)
+		<-time.After(2 * time.Second)
+		synctest.Wait()
+		after := livetest.ReadAll(at, 0)
+		if f.State() != live.Up || len(before) < 20 || len(after) < 10 {
+			t.Fatalf("the feed is %s, %d pictures before and %d after", f.State(), len(before), len(after))
+		}
+		if last, first := before[len(before)-1], after[0]; first.Seq != last.Seq+1 || first.SSRC != last.SSRC || int32(first.Timestamp-last.Timestamp) <= 0 {
+			t.Errorf("goes on with number %d after %d, SSRC %x after %x, time stamp %d after %d", first.Seq, last.Seq, first.SSRC, last.SSRC, first.Timestamp, last.Timestamp)
+		}
+	})
+}
+
+// An origin that takes every pull and soon drops it is not back: it is not dialled
+// without a pause, and viewers are let go after the wait all the same.
+func TestSourceNeverStays(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := newFakeOrigin()
+		o.sdp = head + h264
+		f := startFeed(t, o, Options{Wait: 20 * time.Second})
+		f.watch()
+		start := time.Now()
+		for f.State() != live.Ended && time.Since(start) < time.Minute {
+			<-time.After(100 * time.Millisecond)
+			o.kill(false)
+			synctest.Wait()
+		}
+		if took := time.Since(start); took < 19*time.Second || took > 22*time.Second {
+			t.Errorf("let go after %v", took)
+		}
+		if n := len(o.dials); n < 25 || n > 60 {
+			t.Errorf("%d dials in 20 s", n)
+		}
+	})
+}
+
+// A source that comes back as something else ends the feed.
+func TestSourceComesBackChanged(t *testing.T) {
+	f := func(what string, change func(o *fakeOrigin)) {
+		t.Helper()
+		synctest.Test(t, func(t *testing.T) {
+			o := newFakeOrigin()
+			f := upFeed(t, Options{}, o.upstream())
+			f.watch()
+			change(o)
+			start := time.Now()
+			if pl := f.pull.reopen(t.Context()); pl != nil || time.Since(start) > time.Second {
+				t.Errorf("%s: taken back, or tried for %v", what, time.Since(start))
+			}
+			o.close()
+		})
+	}
+	f("another codec", func(o *fakeOrigin) { o.sdp = strings.Replace(avSDP, "H264", "H265", 1) })
+	f("no sound any more", func(o *fakeOrigin) { o.sdp = head + h264 })
+	f("a recording", func(o *fakeOrigin) { o.sdp = strings.Replace(avSDP, "a=control:*", "a=range:npt=0-60", 1) })
+}
+
+func TestOpen(t *testing.T) {
+	f := func(what string, set func(o *fakeOrigin), check func(err error) bool) {
+		t.Helper()
+		synctest.Test(t, func(t *testing.T) {
+			o := newFakeOrigin()
+			set(o)
+			start := time.Now()
+			f := startFeed(t, o, Options{})
+			if d := time.Since(start); d > 4*f.cfg.Timeout {
+				t.Errorf("%s: known after %v", what, d)
+			}
+			if !check(f.err) || f.err != nil && f.State() != live.Ended {
+				t.Errorf("%s: %v, the feed is %s", what, f.err, f.State())
+			}
+			f.WaitEnded(t.Context()) // without viewers
+		})
+	}
+	is := func(want proxy.Reason) func(error) bool {
+		return func(err error) bool {
+			var r *proxy.Refusal
+			return errors.As(err, &r) && r.Reason == want
+		}
+	}
+	f("live", func(*fakeOrigin) {}, func(err error) bool { return err == nil })
+	f("a recording", func(o *fakeOrigin) { o.sdp = strings.Replace(avSDP, "a=control:*", "a=range:npt=0-60", 1) },
+		func(err error) bool { return errors.Is(err, live.ErrStored) })
+	f("nobody there", func(o *fakeOrigin) { o.down = true }, is(proxy.OriginDown))
+	f("not known there", func(o *fakeOrigin) { o.codes["DESCRIBE"] = 404 }, is(proxy.NotFound))
+	f("never answers", func(o *fakeOrigin) { o.codes["OPTIONS"], o.codes["DESCRIBE"] = -1, -1 }, is(proxy.OriginSlow))
+	f("does not play", func(o *fakeOrigin) { o.codes["PLAY"] = 500 }, is(proxy.OriginBad))
+}
+
+// However long somebody watches, only the newest part of the stream is kept.
+func TestLongWatchedStaysSmall(t *testing.T) {
+	t.Parallel()
+	o := newFakeOrigin()
+	o.sdp, o.mute = head+h264, true
+	t.Cleanup(o.close)
+	n := newNode(t, Options{Timeout: proxytest.Timeout}, o.upstream())
+	n.JoinGrace = proxytest.Timeout
+
+	viewer := watchTCP(t, n.newRTSPServer(t))
+	f := n.open(t, "/cam")
+	media := livetest.NewMemoryProbe(f.Feed)
+	payload := append([]byte{0x65}, make([]byte, 4000)...)
+	for n := range uint32(1000) { // 4 MB
+		b := append([]byte{'$', 0, byte((12 + len(payload)) >> 8), byte(12 + len(payload))}, keyFrame(n)[4:16]...)
+		if _, err := o.conn().Write(append(b, payload...)); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := viewer.Next(); err != nil {
+			t.Fatal(err)
+		}
+		media.Sample()
+	}
+	proxytest.WaitFor(t, "what nobody needs is collected", func() bool {
+		return media.RetainedBytes() <= 1<<20
+	})
+}
+
+// conn is the newest connection to the origin.
+func (o *fakeOrigin) conn() io.Writer {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.conns[len(o.conns)-1]
+}
+
+// watchTCP plays the first track of /cam, and returns what comes after PLAY.
+func watchTCP(t *testing.T, s *rtsp.Server) *wire.Reader {
+	t.Helper()
+	const url = "rtsp://edge/cam"
+	client, rc := proxytest.RTSPConn(t, "DESCRIBE "+url+" RTSP/1.0\r\nCSeq: 1\r\n\r\n")
+	done := make(chan struct{})
+	go func() { defer close(done); s.ServeRTSP(t.Context(), rc) }()
+	t.Cleanup(func() { client.Close(); <-done })
+	client.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the reads say it
+	r := wire.NewReader(bufio.NewReader(client))
+	session := ""
+	for i, req := range []string{
+		"", "SETUP " + url + "/trackID=0 RTSP/1.0\r\nTransport: RTP/AVP/TCP;unicast;interleaved=0-1\r\n", "PLAY " + url + " RTSP/1.0\r\n",
+	} {
+		if req != "" {
+			fmt.Fprintf(client, "%sCSeq: %d\r\n%s\r\n", req, i+1, session)
+		}
+		m, err := r.Next()
+		res, ok := m.(*wire.Response)
+		if err != nil || !ok || res.Code != 200 {
+			t.Fatalf("%q: %v, %v", req, m, err)
+		}
+		if id, _, _ := strings.Cut(res.Header.Get("Session"), ";"); id != "" {
+			session = "Session: " + id + "\r\n"
+		}
+	}
+	return r
+}

@@ -1,0 +1,52 @@
+package pull
+
+import (
+	"context"
+	"errors"
+	"net"
+	"strings"
+	"time"
+
+	"weir/proxy"
+	"weir/splitter/internal/live"
+)
+
+// A shortError is one that quotes an origin, who may say much.
+type shortError struct{ error }
+
+func (e shortError) Error() string {
+	s := e.error.Error()
+	if len(s) > maxQuote {
+		s = strings.ToValidUTF8(s[:maxQuote], "") + "…"
+	}
+	return s
+}
+
+func (e shortError) Unwrap() error { return e.error }
+
+// maxQuote bounds what is logged of what an origin says, in bytes.
+const maxQuote = 300
+
+// refusal says no for an origin's sake.
+func refusal(err error) *proxy.Refusal {
+	r := refusalOf(err)
+	if r.Err != nil {
+		r.Err = shortError{r.Err}
+	}
+	return r
+}
+
+func refusalOf(err error) *proxy.Refusal {
+	r := &proxy.Refusal{Reason: proxy.OriginDown, Err: err}
+	if e, ok := errors.AsType[*live.SourceError](err); ok {
+		r.Reason = e.Reason
+	} else if e, ok := errors.AsType[net.Error](err); ok && e.Timeout() || errors.Is(err, context.DeadlineExceeded) {
+		r.Reason = proxy.OriginSlow
+	} else if refused, ok := errors.AsType[*proxy.Refusal](err); ok {
+		return refused
+	}
+	if r.Reason == proxy.OriginDown || r.Reason == proxy.OriginSlow {
+		r.RetryAfter = 5 * time.Second
+	}
+	return r
+}

@@ -1,0 +1,92 @@
+package pull
+
+import (
+	"context"
+	"errors"
+	"io"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+	"weir/splitter/flow"
+	"weir/splitter/internal/live"
+)
+
+// A silent source is left for another one, and sooner if it is believed to be dead.
+func TestQuiet(t *testing.T) {
+	start := time.Unix(1000, 0)
+	last := start.Add(4 * time.Second)
+	for gone, want := range map[bool]time.Duration{false: time.Second, true: 200 * time.Millisecond} {
+		p := pullerOf(&elsewhere{gone: gone})
+		for at := start; at.Before(last); {
+			at = at.Add(40 * time.Millisecond)
+			p.pulse.Observe(at)
+		}
+		pl := &pull{link: &proxy.Link{Origin: "a"}, of: p, another: func() bool { return true }}
+		if pl.quiet(start, last.Add(want)) != nil || !errors.Is(pl.quiet(start, last.Add(want+time.Millisecond)), errQuiet) {
+			t.Errorf("believed to be dead %v: left after another time than %v", gone, want)
+		}
+	}
+}
+
+// An origin that is about to go is left for another one, and not held for broken.
+func TestLeavesWhoIsAboutToGo(t *testing.T) {
+	f := func(what string, other bool, tell func(o *fakeOrigin, leave chan struct{}), want error) {
+		t.Helper()
+		synctest.Test(t, func(t *testing.T) {
+			o := newFakeOrigin()
+			o.sdp = head + h264
+			p := o.puller()
+			leave := make(chan struct{})
+			p.feed.Upstream = &elsewhere{Upstream: &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
+				l, err := o.dial(ctx, w)
+				l.Leave = leave
+				return l, err
+			}}, other: other}
+			pl, err := p.describe(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			in := flow.NewPool(0, 0).New(pl.sdp)
+			if err := errors.Join(pl.setUp(t.Context()), pl.play(t.Context(), in)); err != nil {
+				t.Fatal(err)
+			}
+			time.AfterFunc(time.Second, func() { tell(o, leave) })
+			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+			defer cancel()
+			if err := pl.watch(ctx); !errors.Is(err, want) {
+				t.Errorf("%s: %v, want %v", what, err, want)
+			}
+			pl.close()
+			in.End(time.Now())
+			o.close()
+		})
+	}
+	redirect := func(o *fakeOrigin, _ chan struct{}) {
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		io.WriteString(o.conns[0], "REDIRECT rtsp://origin/cam RTSP/1.0\r\nCSeq: 1\r\nLocation: rtsp://other/cam\r\n\r\n") //nolint:errcheck // seen by what follows
+	}
+	busy := func(o *fakeOrigin, _ chan struct{}) {
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		o.codes["OPTIONS"], o.codes["GET_PARAMETER"] = 503, 503
+	}
+	f("drains", false, func(_ *fakeOrigin, leave chan struct{}) { close(leave) }, live.ErrOriginDraining)
+	f("REDIRECT", true, redirect, live.ErrOriginDraining)
+	f("503 to a keep-alive", true, busy, live.ErrOriginDraining)
+	f("503, and nobody else is there", false, busy, context.DeadlineExceeded)
+}
+
+// elsewhere knows whether there is another origin.
+type elsewhere struct {
+	proxy.Upstream
+	proxy.NoOrigins
+	other, gone bool
+}
+
+func (e *elsewhere) Gone(string) bool { return e.gone }
+
+func (e *elsewhere) Others(string, ...string) bool { return e.other }

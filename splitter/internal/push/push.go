@@ -1,0 +1,110 @@
+// Package push keeps a live stream flowing to a fixed destination, whether or not it has viewers. It keeps the feed
+// alive, restarts the target when the feed is replaced, and lets only one edge of a cluster send.
+package push
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.uber.org/zap"
+
+	"weir/proxy"
+	"weir/splitter/internal/election"
+	"weir/splitter/internal/live"
+)
+
+// A Target is the protocol side of a push.
+type Target interface {
+	// String returns the URL that players open. It identifies the push across edges.
+	String() string
+	// Send sends a feed until ctx is done, which it is when the feed ends or another edge takes over.
+	Send(ctx context.Context, f *live.Feed, p *Push) error
+}
+
+// Config holds what all pushes share.
+type Config struct {
+	Feeds   *live.Registry
+	Elector *election.Elector
+	Log     *zap.Logger
+}
+
+// A Push sends the stream at one path to one target.
+type Push struct {
+	Log *zap.Logger
+
+	cfg       Config
+	path      string
+	target    Target
+	sent      atomic.Uint64
+	isSending atomic.Bool
+	lastError atomic.Value // string
+}
+
+// New returns a push that does not run yet.
+func New(cfg Config, path string, t Target) *Push {
+	return &Push{Log: cfg.Log.With(zap.String("path", path), zap.Stringer("to", t)), cfg: cfg, path: path, target: t}
+}
+
+// Run sends until ctx is done.
+func (p *Push) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	p.cfg.Elector.AwaitPeers(ctx) // all edges then pull from the path's owner, and have the same sequence numbers
+	wg.Go(func() { p.cfg.Feeds.KeepAlive(ctx, p.path) })
+	claim := &election.Claim{Key: election.ClaimKey(p.path + " " + p.target.String()), Path: p.path}
+	p.cfg.Elector.Enter(claim)
+	defer p.cfg.Elector.Leave(claim)
+	for ; ctx.Err() == nil; proxy.Sleep(ctx, time.Second) {
+		term, done := p.cfg.Elector.Await(ctx, claim)
+		if err := p.sendFeed(term); err != nil && term.Err() == nil {
+			p.Warn(err)
+		}
+		done()
+		p.isSending.Store(false)
+	}
+}
+
+func (p *Push) sendFeed(ctx context.Context) (err error) {
+	defer proxy.Recover(p.Log, proxy.ScopePackager, func(cause error) { err = cause })
+	f, err := p.cfg.Feeds.Open(ctx, live.Key{Path: p.path})
+	if err != nil {
+		return err
+	}
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	wg.Go(func() { f.WaitEnded(ctx); cancel() })
+	return p.target.Send(ctx, f, p)
+}
+
+// Started is called by the target once it sends.
+func (p *Push) Started(details ...zap.Field) {
+	p.isSending.Store(true)
+	p.lastError.Store("")
+	p.Log.Info("push started", details...)
+}
+
+// Warn logs an error, unless it repeats the previous one.
+func (p *Push) Warn(err error) {
+	if text := err.Error(); p.lastError.Swap(text) != text {
+		p.Log.Warn("push failed or incomplete", zap.Error(err))
+	}
+}
+
+// Sent counts n bytes.
+func (p *Push) Sent(n int) { p.sent.Add(uint64(n)) }
+
+// Bytes returns the bytes sent so far.
+func (p *Push) Bytes() uint64 { return p.sent.Load() }
+
+// AddStatus implements live.StatusProvider.
+func (p *Push) AddStatus(st *live.Status) {
+	state := "waits"
+	if p.isSending.Load() {
+		state = "sends"
+	}
+	st.Pushes = append(st.Pushes, live.PushStatus{Path: p.path, To: p.target.String(), State: state, SentBytes: p.Bytes()})
+}

@@ -1,0 +1,172 @@
+// Package remux runs the packagers that turn a feed into one continuous stream: fragmented MP4, MPEG-TS, or audio
+// frames. Each runs once per feed, for as long as it has users, and protocols share it.
+package remux
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"weir/proxy/sdp"
+	"weir/splitter/flow"
+	"weir/splitter/internal/live"
+	"weir/splitter/mp4"
+	"weir/splitter/mpegts"
+	"weir/splitter/radio"
+)
+
+// An output is an endless file of a feed, which a packager of type P makes. It is made while somebody watches it, once for all
+// of them: to the feed it is one more receiver.
+type Stream[P Packager] struct {
+	Viewers *flow.ReceiverGroup // receivers to flush whenever the packager has produced output
+
+	feed *live.Feed
+	format[P]
+
+	mu     sync.Mutex
+	from   flow.Reader
+	made   P // nil: nobody watches
+	users  int
+	remove func() // takes it out of the fan-out
+}
+
+// A packager makes an endless file. It is a pointer.
+type Packager interface {
+	comparable
+	Work(limit int) (left bool)
+	Close()
+}
+
+// A kind is what the outputs of a format have in common.
+type format[P Packager] struct {
+	transports bool // a feed that is a transport stream is not taken apart for it
+
+	read func(*flow.Flow) flow.Reader // where to begin
+	pack func(from *flow.Reader, media []sdp.Media) (P, error)
+}
+
+// The kinds of streams.
+var (
+	MP4 = newKind(format[*mp4.Packager]{
+		read: (*flow.Flow).NewReader,
+		pack: func(from *flow.Reader, media []sdp.Media) (*mp4.Packager, error) { return mp4.New(from, media) },
+	})
+	TS = newKind(format[*mpegts.Packager]{transports: true, read: (*flow.Flow).NewReader, pack: newTSPackager})
+	// Audio has a kind for each file extension of radio.Formats.
+	Audio = audioKinds()
+)
+
+func newKind[P Packager](of format[P]) *live.Kind[*Stream[P]] {
+	return &live.Kind[*Stream[P]]{New: func(f *live.Feed) *Stream[P] {
+		return &Stream[P]{Viewers: f.NewGroup(), feed: f, format: of}
+	}}
+}
+
+// tsWriteInterval is how much of a transport stream is written to a viewer at once. Players buffer far more. For 150
+// viewers of 8 Mbit/s, one write per frame took 1.6 times the CPU of a bare writer, and this interval 1.1 times.
+const tsWriteInterval = 200 * time.Millisecond
+
+func newTSPackager(from *flow.Reader, media []sdp.Media) (*mpegts.Packager, error) {
+	p, err := mpegts.New(from, media)
+	if err == nil {
+		p.Gather = tsWriteInterval
+	}
+	return p, err
+}
+
+func audioKinds() map[string]*live.Kind[*Stream[*radio.Packager]] {
+	kinds := map[string]*live.Kind[*Stream[*radio.Packager]]{}
+	for ext, codec := range radio.Formats {
+		kinds[ext] = newKind(format[*radio.Packager]{
+			read: (*flow.Flow).NewHistoryReader,
+			pack: func(from *flow.Reader, media []sdp.Media) (*radio.Packager, error) {
+				return radio.New(from, media, codec)
+			},
+		})
+	}
+	return kinds
+}
+
+// hold returns the packager of the feed, which has packaged the past. release must be called once by each who got it.
+func (f *Stream[P]) Acquire() (P, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	var none P
+	if f.made == none {
+		shown, media := f.feed.Flow, f.feed.SDP.Media
+		if !f.transports {
+			shown, media = f.feed.Elementary()
+		}
+		f.from = f.read(shown)
+		made, err := f.pack(&f.from, media)
+		if err != nil {
+			f.from.Stop()
+			return none, err
+		}
+		for made.Work(live.WorkQuantum) {
+		}
+		f.made, f.users, f.remove = made, 0, shown.Join(f)
+		made.Work(live.WorkQuantum) // what was published before the fan-out knew us
+	}
+	f.users++
+	return f.made, nil
+}
+
+// release gives a packager back. The last one ends it.
+func (f *Stream[P]) Release(made P) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.made != made {
+		return // the feed has ended
+	}
+	if f.users--; f.users == 0 {
+		f.stop()
+	}
+}
+
+// end tells all who watch that nothing comes any more.
+func (f *Stream[P]) end() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	var none P
+	if f.made != none {
+		f.made.Close()
+		f.Viewers.Flush() // the workers may have ended
+		f.stop()
+	}
+}
+
+// stop lets go of the ring; mu is held.
+func (f *Stream[P]) stop() {
+	f.remove()
+	f.from.Stop()
+	var none P
+	f.made = none
+}
+
+// Flush implements flow.Receiver.
+func (f *Stream[P]) Flush(flow.Batch) (left bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	var none P
+	if f.made == none {
+		return false
+	}
+	f.from.CatchUp()
+	left = f.made.Work(live.WorkQuantum)
+	f.Viewers.Publish()
+	return left
+}
+
+// Abort implements flow.Aborter. The viewers are disconnected, and the next one gets a new packager.
+func (f *Stream[P]) Abort(error) { f.end() }
+
+// Close implements live.Output.
+func (f *Stream[P]) Close(context.Context) { f.end() }
+
+// Reset implements live.Resetter.
+func (f *Stream[P]) Reset() {
+	if !f.transports {
+		f.end()
+	}
+}

@@ -1,0 +1,72 @@
+package remux
+
+import (
+	"testing"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+	"weir/proxy/sdp"
+	"weir/splitter/flow"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/live/livetest"
+)
+
+// Whoever asks for sound that a stream does not have leaves nothing behind that keeps the stream in memory.
+func TestRefusedOutputHoldsNothing(t *testing.T) {
+	t.Parallel()
+	now := time.Now()
+	f, cam := livetest.CameraFeed(t, livetest.NewRegistry(t, live.Config{}, nil), now)
+	picture := func(n int) {
+		now = now.Add(40 * time.Millisecond)
+		cam.SendFrame(n%25 == 0, 8, now)
+	}
+	for n := range 100 {
+		picture(n)
+	}
+	if r := f.Flow.NewHistoryReader(); !r.More() {
+		t.Fatal("there is no past to begin with")
+	}
+	if _, err := Audio[".mp3"].Of(f).Acquire(); err == nil {
+		t.Fatal("a camera without MP3 has some")
+	}
+	media := livetest.NewMemoryProbe(f)
+	for n := range 1000 { // 8 MB
+		picture(n)
+		media.Sample()
+	}
+	proxytest.WaitFor(t, "what nobody needs is collected", func() bool { return media.RetainedBytes() <= 4<<20 })
+}
+
+type buggyPackager struct{ armed, closed bool }
+
+func (p *buggyPackager) Close() { p.closed = true }
+
+func (p *buggyPackager) Work(int) bool {
+	if p.armed {
+		panic("injected")
+	}
+	return false
+}
+
+func TestPanicInPackagerEndsOneOutput(t *testing.T) {
+	panics := proxytest.WatchPanics(t, proxy.ScopeFanout)
+	f, cam := livetest.CameraFeed(t, livetest.NewRegistry(t, live.Config{Log: panics.Log}, livetest.NoBatch), time.Now())
+	out := newKind(format[*buggyPackager]{
+		read: (*flow.Flow).Read,
+		pack: func(*flow.Reader, []sdp.Media) (*buggyPackager, error) { return &buggyPackager{}, nil },
+	}).Of(f)
+	first, err := out.Acquire()
+	proxytest.Must(t, err)
+	first.armed = true
+	cam.SendFrame(true, 1, time.Now())
+	panics.Expect("buggyPackager")
+	proxytest.WaitFor(t, "a new packager for the next viewer", func() bool {
+		next, err := out.Acquire()
+		defer out.Release(next)
+		return err == nil && next != first
+	})
+	if !first.closed {
+		t.Error("the viewers of the failed packager were not disconnected")
+	}
+}

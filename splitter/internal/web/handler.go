@@ -1,0 +1,97 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"strconv"
+	"time"
+
+	"weir/proxy"
+	"weir/splitter/internal/live"
+)
+
+// OpenFeed returns the feed of a Handler's viewer, and starts it if necessary.
+func (s *Router) OpenFeed(ctx context.Context, v *proxy.Viewer) (*live.Feed, error) {
+	f, err := s.cfg.Feeds.OpenFor(ctx, v, KeyOf(v))
+	if err == nil && s.entry(v.Route).Elementary {
+		f.WaitElementary(ctx)
+	}
+	return f, err
+}
+
+// WithFeed returns a Handler that opens the feed of the request and passes it to serve. A configured source that is
+// off the air is refused, and not left to the next mode.
+func (s *Router) WithFeed(serve func(http.ResponseWriter, *http.Request, *live.Feed)) Handler {
+	return func(w http.ResponseWriter, r *http.Request) bool {
+		v := proxy.ViewerFrom(r.Context())
+		f, err := s.OpenFeed(r.Context(), v)
+		switch {
+		case err == nil:
+			serve(w, r, f)
+		case IsUnknownStream(err) && (proxy.Refused(err).Reason != proxy.NotFound || !s.cfg.Feeds.IsSource(v.Route.Stream)):
+			return false
+		default:
+			s.Refuse(w, err)
+		}
+		return true
+	}
+}
+
+// IsUnknownStream reports whether an error of OpenFeed says that the origins have no such live stream.
+func IsUnknownStream(err error) bool {
+	switch proxy.Refused(err).Reason {
+	case proxy.NotFound, proxy.NoOrigin, proxy.NotLive:
+		return true
+	}
+	return errors.Is(err, live.ErrStored)
+}
+
+// Admit takes a slot for a request. If there is none, it writes and counts the refusal, and returns nil.
+func (s *Router) Admit(w http.ResponseWriter, r *http.Request) proxy.Ticket {
+	ticket, refused := proxy.AdmitHTTP(s.cfg.Gate, w, r)
+	if refused != nil {
+		s.cfg.Feeds.Metrics.CountRefused(refused.Reason)
+	}
+	return ticket
+}
+
+// Refuse writes and counts a refusal.
+func (s *Router) Refuse(w http.ResponseWriter, err error) {
+	r := proxy.Refused(err)
+	s.cfg.Feeds.Metrics.CountRefused(r.Reason)
+	r.WriteHTTP(w)
+}
+
+// WriteBody writes a response that any web page may read, and returns the bytes of the body that were written. Caches
+// may keep it for ttl. The front's write deadline applies.
+func WriteBody(w http.ResponseWriter, r *http.Request, contentType string, ttl time.Duration, body ...[]byte) (sent int) {
+	size := 0
+	for _, b := range body {
+		size += len(b)
+	}
+	h := w.Header()
+	h.Set("Content-Type", contentType)
+	h.Set("Content-Length", strconv.Itoa(size))
+	h.Set("Access-Control-Allow-Origin", "*")
+	h.Set("Cache-Control", CacheControl(ttl))
+	if r.Method == http.MethodHead {
+		return 0
+	}
+	for _, b := range body {
+		n, err := w.Write(b)
+		if sent += n; err != nil {
+			break
+		}
+	}
+	return sent
+}
+
+// CacheControl returns the Cache-Control header for a TTL. With 0, browsers revalidate each time, and shared caches once
+// a second.
+func CacheControl(ttl time.Duration) string {
+	if ttl == 0 {
+		return "max-age=0, s-maxage=1"
+	}
+	return "max-age=" + strconv.Itoa(int(ttl/time.Second))
+}

@@ -1,0 +1,62 @@
+package web
+
+import (
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"weir/proxy"
+	"weir/splitter/internal/live"
+	"weir/splitter/page"
+)
+
+// acceptsPage reports whether a request is from a client that takes HTML: browsers say so, and tools accept anything.
+func acceptsPage(r *http.Request) bool {
+	accept := r.Header.Get("Accept")
+	return !proxy.ViewerFrom(r.Context()).Peer && (accept == "" || accept == "*/*" || strings.Contains(accept, "text/html"))
+}
+
+// redirectToPlayer adds the trailing slash of a player page.
+func redirectToPlayer(w http.ResponseWriter, r *http.Request) bool {
+	to := url.URL{Path: r.URL.Path[strings.LastIndexByte(r.URL.Path, '/')+1:] + "/", RawQuery: r.URL.RawQuery}
+	http.Redirect(w, r, to.String(), http.StatusFound)
+	return true
+}
+
+// servePlayer serves the player page. A configured source has one even while it is down, because the player retries.
+func (s *Router) servePlayer(w http.ResponseWriter, r *http.Request) bool {
+	v := proxy.ViewerFrom(r.Context())
+	switch _, err := s.OpenFeed(r.Context(), v); {
+	case err == nil, s.cfg.Feeds.IsSource(v.Route.Stream):
+		page.Player(w, r, v.Route.Stream)
+	case live.IsAllowanceExceeded(err):
+		s.Refuse(w, err)
+	default:
+		return false
+	}
+	return true
+}
+
+// serveIndex lists the configured sources and running feeds that the viewer may watch. It starts no pull.
+func (s *Router) serveIndex(w http.ResponseWriter, r *http.Request) bool {
+	states := map[string]live.State{}
+	for _, path := range s.cfg.Feeds.Sources() {
+		states[path] = ""
+	}
+	for _, f := range s.cfg.Feeds.All() {
+		if state := f.State(); f.Query == "" && state != live.Opening {
+			states[f.Path] = state
+		}
+	}
+	gate, restricts := s.cfg.Gate.(proxy.PathAuthorizer)
+	var streams []page.Stream
+	for _, path := range slices.Sorted(maps.Keys(states)) {
+		if !restricts || gate.May(proxy.ViewerFrom(r.Context()), path) {
+			streams = append(streams, page.Stream{Path: path, State: string(states[path])})
+		}
+	}
+	page.List(w, r, streams)
+	return true
+}

@@ -1,0 +1,150 @@
+package web
+
+import (
+	"net/http"
+	"strings"
+
+	"weir/proxy"
+	"weir/splitter/internal/live"
+	"weir/splitter/page"
+)
+
+// A Route is one URL form that a protocol serves. Exactly one of Suffix, Prefix and Resolve is set.
+type Route struct {
+	Kind proxy.RouteKind
+
+	// Suffix follows the stream's path: a file name such as "/live.mp4", or an extension such as ".ts".
+	Suffix string
+	// Prefix starts the names of files below the stream's path that only Weir generates, such as "/weir_".
+	Prefix string
+	// Resolve returns the stream that a path names by a URL form of its own, or "".
+	Resolve func(path string) (stream string)
+
+	// Excludes reports whether a file name that ends in Suffix belongs to another route. It may be nil.
+	Excludes func(name string) bool
+	// InSourcePath allows the extension to be part of a configured source's path, as in /one.mp3.
+	InSourcePath bool
+	// Elementary makes OpenFeed wait until an MPEG-TS feed has been demuxed.
+	Elementary bool
+
+	// Accepts reports whether the route serves a request. If it is nil, the route serves all but those of peer edges.
+	Accepts func(*http.Request) bool
+	Serve   Handler
+	// Hit serves the names of Prefix on the fast path, or returns nil to leave the request to Serve.
+	Hit func(*proxy.FastRequest, proxy.Route) *proxy.FastResponse
+}
+
+// A Handler serves an authorized request. If there is no such stream, it writes nothing and reports false. The
+// viewer in the request's context carries the route; see KeyOf.
+type Handler func(http.ResponseWriter, *http.Request) bool
+
+// AcceptAll is a Route.Accepts that also accepts peer edges.
+func AcceptAll(*http.Request) bool { return true }
+
+// match returns the end of base, the last element of a path with its slash, that selects the route; or "".
+func (r *Route) match(base string, isTopLevel bool) (suffix string) {
+	switch {
+	case strings.HasPrefix(r.Suffix, "."):
+		if strings.HasSuffix(base, r.Suffix) && len(base) > len(r.Suffix)+1 && (r.Excludes == nil || !r.Excludes(base[1:])) {
+			return r.Suffix
+		}
+	case !isTopLevel && (base == r.Suffix || r.hasPrefixOf(base)):
+		return base
+	}
+	return ""
+}
+
+func (r *Route) hasPrefixOf(suffix string) bool {
+	return r.Prefix != "" && strings.HasPrefix(suffix, r.Prefix)
+}
+
+// Handle adds routes. Those with Resolve are matched first, and otherwise the earlier one wins. It must be called
+// before the first request.
+func (s *Router) Handle(routes ...Route) { s.routes = append(s.routes, routes...) }
+
+// Resolve implements proxy.Resolver. It is the only place where a URL is mapped to a stream.
+func (s *Router) Resolve(method, path string) proxy.Route {
+	slash := strings.LastIndexByte(path, '/')
+	if method != http.MethodGet && method != http.MethodHead || slash < 0 {
+		return proxy.Route{Kind: proxy.RouteFile}
+	}
+	for i := range s.routes {
+		if r := &s.routes[i]; r.Resolve != nil {
+			if stream := r.Resolve(path); stream != "" {
+				return proxy.Route{Kind: r.Kind, Stream: stream, Exists: true}
+			}
+		}
+	}
+	if s.cfg.IsVOD(path) {
+		return proxy.Route{Kind: proxy.RouteVOD, Stream: path[:slash], Suffix: path[slash:], Exists: true}
+	}
+	for i := range s.routes {
+		if suffix := s.routes[i].match(path[slash:], slash == 0); suffix != "" {
+			return s.resolveSuffix(&s.routes[i], path, suffix)
+		}
+	}
+	return proxy.Route{Kind: proxy.RouteFile}
+}
+
+func (s *Router) resolveSuffix(of *Route, path, suffix string) proxy.Route {
+	r := proxy.Route{Kind: of.Kind, Stream: path[:len(path)-len(suffix)], Suffix: suffix}
+	switch feeds := s.cfg.Feeds; {
+	case r.Kind == proxy.RouteSegmented:
+		r.Exists = of.Prefix != ""
+	case of.InSourcePath && feeds.IsSource(path):
+		r.Stream, r.Exists = path, true
+	case !proxy.IsCleanPath(r.Stream): // /cam/sub/...ts would name /cam/sub/..
+		return proxy.Route{Kind: proxy.RouteFile}
+	default:
+		r.Exists = feeds.IsSource(r.Stream) || feeds.Active(live.Key{Path: r.Stream}) != nil
+	}
+	return r
+}
+
+// resolved returns the route that admission control has stored in v, or resolves the request if it has not.
+func (s *Router) resolved(v *proxy.Viewer, method, path string) proxy.Route {
+	if v.Route.Kind != 0 {
+		return v.Route
+	}
+	return s.Resolve(method, path)
+}
+
+// entry returns the table entry that produced a route, or nil.
+func (s *Router) entry(route proxy.Route) *Route {
+	for i := range s.routes {
+		r := &s.routes[i]
+		if r.Kind == route.Kind && (r.Prefix == "" && r.Suffix == route.Suffix || r.hasPrefixOf(route.Suffix)) {
+			return r
+		}
+	}
+	return nil
+}
+
+// reserved returns the entry whose Prefix a suffix has, or nil.
+func (s *Router) reserved(suffix string) *Route {
+	for i := range s.routes {
+		if s.routes[i].hasPrefixOf(suffix) {
+			return &s.routes[i]
+		}
+	}
+	return nil
+}
+
+// playerParameters are the query parameters that are meant for the player, and not for the origin.
+var playerParameters = append(proxy.QueryFilter{"_hls_*"}, page.PlayerParams...)
+
+// FeedKey returns the key of the feed that a viewer reads by route.
+func (s *Router) FeedKey(v *proxy.Viewer, route proxy.Route) live.Key {
+	return s.cfg.Feeds.KeyOf(route.Stream, playerParameters.Strip(v.Query), v.Taken)
+}
+
+// StreamViewer returns a copy of v that admission control counts as a viewer of the feed k.
+func StreamViewer(v *proxy.Viewer, route proxy.Route, k live.Key) *proxy.Viewer {
+	c := *v
+	c.Route = route
+	c.Route.Query, c.Route.Exists = k.Query, true
+	return &c
+}
+
+// KeyOf returns the key of the feed of a viewer made by StreamViewer, which a Handler's viewer is.
+func KeyOf(v *proxy.Viewer) live.Key { return live.Key{Path: v.Route.Stream, Query: v.Route.Query} }

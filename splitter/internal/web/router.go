@@ -1,0 +1,182 @@
+// Package web routes HTTP requests to the outputs of live streams, and serves the player and index pages. Protocols
+// register their URL forms as routes. A file of the same name in the next mode takes precedence over an output.
+package web
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"strings"
+	"time"
+
+	"go.uber.org/zap"
+
+	"weir/proxy"
+	"weir/splitter/internal/live"
+)
+
+// Config configures a Router.
+type Config struct {
+	Feeds *live.Registry
+	Gate  proxy.Admitter
+	Next  proxy.Handler // gets every request that no route serves
+	Log   *zap.Logger
+	IsVOD func(path string) bool // reports whether a path is a page, playlist or segment of a VOD asset
+	Index bool                   // list the streams at "/"
+}
+
+// A Router is the splitter's HTTP handler.
+type Router struct {
+	// FileTimeout is how long a request for a live stream waits for a file of the same name. It may be changed before
+	// the first request.
+	FileTimeout time.Duration
+
+	cfg       Config
+	routes    []Route
+	nextFiles nextFiles
+}
+
+// NewRouter returns a router that has only the route of the player page.
+func NewRouter(cfg Config) *Router {
+	s := &Router{FileTimeout: originPatience, cfg: cfg, nextFiles: newNextFiles()}
+	s.Handle(Route{Kind: proxy.RoutePage, Suffix: "/", Serve: s.servePlayer, Accepts: acceptsPage})
+	return s
+}
+
+// ServeHTTP implements http.Handler.
+func (s *Router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	v := proxy.ViewerFrom(r.Context())
+	route := s.resolved(v, r.Method, r.URL.Path)
+	serve := s.handlerFor(r, route)
+	if serve == nil {
+		s.serveNext(w, r, route)
+		return
+	}
+	var held *nextAnswer
+	if !v.Peer && !v.StreamOnly && s.mayBeFile(route) { // a peer has already looked for the file
+		var served bool
+		if held, served = s.offer(w, r, route); served {
+			return
+		}
+	}
+	if !serve(w, r) && !held.replay() {
+		s.serveNext(w, r, route)
+	}
+}
+
+// Hit implements proxy.FastHandler, for the routes with a Prefix and for the next mode.
+func (s *Router) Hit(p *proxy.FastRequest) *proxy.FastResponse {
+	route := s.resolved(p.Viewer, http.MethodGet, p.Path)
+	if own := s.reserved(route.Suffix); own != nil {
+		if own.Kind != route.Kind {
+			return nil
+		}
+		return own.Hit(p, route)
+	}
+	next, ok := s.cfg.Next.(proxy.FastHandler)
+	if !ok || p.Viewer.StreamOnly || !s.mayBeFile(route) {
+		return nil
+	}
+	h := next.Hit(p)
+	if h == nil || len(h.Header) <= len("HTTP/1.1 4") || h.Header[len("HTTP/1.1 ")] < '4' {
+		return h
+	}
+	if route.Stream != "" || strings.HasSuffix(p.Path, "/") { // there is no such file, but there may be a stream
+		h.Done(0)
+		return nil
+	}
+	return h
+}
+
+// mayBeFile reports whether an origin may have a file at the URL of route. It cannot for a Prefix or Resolve route.
+func (s *Router) mayBeFile(route proxy.Route) bool {
+	return route.Stream == "" || route.Suffix != "" && s.reserved(route.Suffix) == nil
+}
+
+var errStreamOnly = errors.New("the credentials cover a stream of this name, but not a file")
+
+// serveNext passes a request to the next mode, unless the viewer is authorized only for a stream.
+func (s *Router) serveNext(w http.ResponseWriter, r *http.Request, route proxy.Route) {
+	v := proxy.ViewerFrom(r.Context())
+	if v.StreamOnly {
+		s.Refuse(w, &proxy.Refusal{Reason: proxy.Forbidden, Err: errStreamOnly})
+		return
+	}
+	if route.IsPage() && route.Kind == proxy.RouteVOD { // it opens the asset, and takes no slot
+		release, err := s.cfg.Feeds.ReserveVOD(r.Context(), v, route.Stream)
+		if err != nil {
+			s.Refuse(w, err)
+			return
+		}
+		defer release()
+	}
+	s.cfg.Next.ServeHTTP(w, r)
+}
+
+// handlerFor returns the handler of a request, or nil if only the next mode can serve it.
+func (s *Router) handlerFor(r *http.Request, route proxy.Route) Handler {
+	v, path, entry := proxy.ViewerFrom(r.Context()), r.URL.Path, s.entry(route)
+	switch {
+	case r.Method != http.MethodGet && r.Method != http.MethodHead, v.Recorded, route.Kind == proxy.RouteVOD:
+	case entry != nil:
+		if entry.Accepts == nil && !v.Peer || entry.Accepts != nil && entry.Accepts(r) {
+			return s.authorized(route, entry.Serve)
+		}
+	case v.Peer:
+	case path == "/" && s.cfg.Index && acceptsPage(r):
+		return s.serveIndex
+	case !strings.HasSuffix(path, "/") && strings.Contains(r.Header.Get("Accept"), "text/html") && s.IsKnown(path):
+		return redirectToPlayer
+	}
+	return nil
+}
+
+// authorized returns a handler that authorizes the stream of route, and calls serve with a StreamViewer in the context.
+func (s *Router) authorized(route proxy.Route, serve Handler) Handler {
+	return func(w http.ResponseWriter, r *http.Request) bool {
+		v, err := s.authorize(r.Context(), route)
+		switch {
+		case err == nil:
+			return serve(w, r.WithContext(proxy.WithViewer(r.Context(), v)))
+		case !s.IsKnown(route.Stream): // probably a missing segment
+			return false
+		}
+		s.Refuse(w, err)
+		return true
+	}
+}
+
+// authorize returns the StreamViewer of a request, and an error if its credentials do not cover the stream of route.
+func (s *Router) authorize(ctx context.Context, route proxy.Route) (*proxy.Viewer, error) {
+	v := proxy.ViewerFrom(ctx)
+	v = StreamViewer(v, route, s.FeedKey(v, route))
+	if v.StreamCheck != nil {
+		return v, v.StreamCheck.CheckStream(ctx, v)
+	}
+	return v, nil
+}
+
+// isLive reports whether a route can serve a request that the next mode is slow to respond to.
+func (s *Router) isLive(ctx context.Context, path string, route proxy.Route) bool {
+	switch {
+	case route.Stream == "":
+		return path != "/" // a home page may be slow; other such requests are redirects to a known stream
+	case strings.HasPrefix(route.Suffix, ".") && !s.IsKnown(route.Stream): // most such names are files, which may be slow
+		return false
+	}
+	v, err := s.authorize(ctx, route)
+	if err != nil {
+		return false
+	}
+	if route.Kind == proxy.RoutePreview {
+		return s.cfg.Feeds.Active(KeyOf(v)) != nil
+	}
+	_, err = s.OpenFeed(ctx, v)
+	return err == nil
+}
+
+// IsKnown reports whether path is a configured source, a running feed or a VOD asset. It contacts no origin.
+func (s *Router) IsKnown(path string) bool {
+	return s.cfg.IsVOD(path+"/") && !strings.Contains(path[strings.LastIndexByte(path, '/'):], ".") ||
+		s.cfg.Feeds.IsSource(path) || len(s.cfg.Feeds.AtPath(path)) > 0
+}
