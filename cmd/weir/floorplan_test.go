@@ -17,6 +17,13 @@ const (
 	services  = " proxy/front proxy/admin proxy/cluster proxy/access proxy/origintest "
 	modeTrees = " splitter/... cache/... passthrough/... admission/... "
 
+	// The layers of the splitter.
+	media = " splitter/flow splitter/frames splitter/chain splitter/mp4 splitter/mpegts splitter/radio splitter/hls " +
+		"splitter/dash splitter/multicast splitter/still splitter/page splitter/internal/format/* "
+	core   = " splitter/internal/live "
+	shared = " splitter/internal/web splitter/internal/fetch splitter/internal/remux splitter/internal/netio " +
+		"splitter/internal/election splitter/internal/push splitter/internal/vod/... "
+
 	// base is what every service and mode may import.
 	base = system + formats + contract + endpoints
 	// testSupport may import anything, package testing included. Only tests may import it.
@@ -35,8 +42,19 @@ var floorPlan = []layer{
 	{endpoints, system + formats + contract},
 	{services, base},
 
-	{"splitter/flow", system + formats + contract + "splitter/*"}, // media in memory knows nothing of viewers
-	{"splitter/...", base + "splitter/*"},
+	{"splitter/internal/format/codec", system + formats},
+	{media, system + formats + contract + media}, // formats know no feeds and no viewers
+	{core, base + media},
+	{"splitter/internal/netio", base + media},
+	{"splitter/internal/vod/...", base + media + core + "splitter/internal/vod/*"},
+	{"splitter/internal/push", base + core + "splitter/internal/election"},
+	{shared, base + media + core},
+	{"splitter/internal/protocol/*", base + media + core + shared}, // protocols do not import each other
+	{"splitter/internal/protocol", base + media + core + shared + "splitter/internal/protocol/*"},
+	{"splitter/internal/pull", base + media + core},
+	{"splitter", base + media + core + shared + "splitter/internal/protocol splitter/internal/pull"},
+	{"splitter/sources splitter/title splitter/film/... splitter/reel splitter/tape splitter/fmp4 splitter/station",
+		base + "splitter/*"}, // deprecated forwarders
 	{"cache/...", base + "cache/*"},
 	{"passthrough/...", base + "passthrough/*"},
 	{"admission/...", base + "admission/*"},

@@ -76,11 +76,11 @@ func TestFanoutAllocations(t *testing.T) {
 func TestSlowReaderIsBoundedWithoutKeyframes(t *testing.T) {
 	c, now := newCamera(t, avSDP), time.Now()
 	c.newEpoch(now)
-	c.Picture(true, 1, now)
+	c.SendFrame(true, 1, now)
 	r := c.NewReader()
 	r.Ready()
 	for range 2 * maxGOPBytes / 50_000 {
-		c.Picture(false, 50, now)
+		c.SendFrame(false, 50, now)
 		if r.CatchUp(); r.Ready() && c.ring.head.Load().offset()-r.at.offset() > maxGOPBytes {
 			t.Fatalf("the reader is over %d bytes behind", maxGOPBytes)
 		}

@@ -108,7 +108,7 @@ func (f *Feed) pull(ctx context.Context) (err error) {
 // source determines the tracks. Only the PullFunc may call Attach, Detach, SetUp and SetAway.
 func (f *Feed) Attach(desc *sdp.Session) *flow.Flow {
 	if f.Flow == nil {
-		f.SDP, f.ViewerSDP, f.Flow = desc, desc.Edge(), f.reg.cfg.Pool.New(desc)
+		f.SDP, f.ViewerSDP, f.Flow = desc, desc.ForViewers(), f.reg.cfg.Pool.New(desc)
 		switch {
 		case f.Asset != "": // viewers move between the channels of an asset
 			f.Flow.SetIdentity(f.Asset)

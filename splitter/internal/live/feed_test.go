@@ -32,7 +32,7 @@ func addFeed(r *Registry, path string) *Feed {
 // upFeed returns the feed /cam in state Up, without a pull and without a join grace.
 func upFeed(t *testing.T, linger time.Duration) *Feed {
 	f := addFeed(newTestRegistry(t, linger), "/cam")
-	f.Attach(proxytest.ParseSDP(t, proxytest.SDPFilm))
+	f.Attach(proxytest.ParseSDP(t, proxytest.SDPVideoAudio))
 	t.Cleanup(f.Detach)
 	f.SetUp(Origin{Name: "camera"})
 	f.viewers.graceUntil = time.Time{}

@@ -81,7 +81,7 @@ func (c *PathCounters) Jumped() { c.jumps.Inc() }
 // other paths are limited, since clients choose them.
 func (r *Registry) Counters(path string) *PathCounters {
 	m, label := r.paths, strings.ToValidUTF8(path, "\uFFFD")
-	if _, _, isGroup := udp.GroupPath(path); isGroup || !r.IsSource(path) {
+	if _, _, isGroup := udp.ParseUDPXYPath(path); isGroup || !r.IsSource(path) {
 		label = m.labels.Label(path)
 	}
 	m.mu.Lock()

@@ -29,7 +29,7 @@ func openURL(t *testing.T, ctx context.Context, from string) (live.Source, error
 // get reads the given number of TS packets from a source with credentials, and returns their numbers.
 func get(t *testing.T, server *httptest.Server, path string, want int) (got []int, err error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Patience)
+	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
 	defer cancel()
 	link := livetest.Dial(t, ctx, server.URL+path)
 	link.URL.User, link.Header = url.UserPassword("tv", "secret"), http.Header{"X-Key": {"open"}}

@@ -162,7 +162,7 @@ func (pl *pull) redialTCP(ctx context.Context) error {
 	if err := pl.describe(ctx); err != nil {
 		return err
 	}
-	if !sdp.Same(was, pl.sdp, false) {
+	if !sdp.Compatible(was, pl.sdp, false) {
 		return &proxy.Refusal{Reason: proxy.OriginBad, Err: errOther}
 	}
 	return pl.setUp(ctx)

@@ -38,7 +38,7 @@ const maxRedirects = 3
 // reach returns a closed pull with an error, or nil where nobody could be dialed. It follows
 // redirects to whoever the upstream knows: an origin does not choose whom an edge talks to.
 func (p *puller) reach(ctx context.Context, direct bool) (*pull, error) {
-	w := proxy.Want{Path: p.feed.Path, Direct: direct, Avoid: slices.Clone(p.others), AnySource: true}
+	w := proxy.DialRequest{Path: p.feed.Path, Direct: direct, Avoid: slices.Clone(p.others), AnySource: true}
 	if p.avoid != "" && p.another(append(w.Avoid, p.avoid)...) {
 		w.Avoid = append(w.Avoid, p.avoid)
 	}
@@ -54,7 +54,7 @@ func (p *puller) reach(ctx context.Context, direct bool) (*pull, error) {
 		if to == nil || redirects == maxRedirects {
 			return pl, err
 		}
-		from, target, w = pl, to, proxy.Want{Path: p.feed.Path, Direct: true, Origin: to.Host}
+		from, target, w = pl, to, proxy.DialRequest{Path: p.feed.Path, Direct: true, Origin: to.Host}
 	}
 }
 
@@ -67,7 +67,7 @@ func redirect(err error) *url.URL {
 }
 
 // try is reach at one place. target, if there is one, is what to ask for there.
-func (p *puller) try(ctx context.Context, w proxy.Want, target *url.URL) (*pull, error) {
+func (p *puller) try(ctx context.Context, w proxy.DialRequest, target *url.URL) (*pull, error) {
 	link, err := p.feed.Upstream.DialRTSP(ctx, w)
 	if err != nil {
 		return nil, proxy.Refused(err)

@@ -145,11 +145,11 @@ func TestMissingTrackIsBounded(t *testing.T) {
 // A transport stream that sends its PAT only once is not kept from there on.
 func TestPassthroughWithoutPATIsBounded(t *testing.T) {
 	ts := joinBursts(muxTS(*generate(t, 2, h264)))
-	c := cliptest.Transport(t, ts)
+	c := cliptest.TransportStream(t, ts)
 	p, err := mpegts.New(c, c.Media)
 	proxytest.Must(t, err)
 	p.Work(1 << 30)
-	c.Packets = cliptest.Transport(t, bytes.Repeat(mpegts.Null[:], 700)).Packets
+	c.Packets = cliptest.TransportStream(t, bytes.Repeat(mpegts.Null[:], 700)).Packets
 	checkGrowth(t, 10, 256, func(int) {
 		c.Next = 0
 		p.Work(1 << 30)

@@ -25,7 +25,7 @@ var update = flag.Bool("update", false, "rewrite the golden files")
 func TestGolden(t *testing.T) {
 	ts, err := os.ReadFile("../../../../proxy/origintest/clip.ts")
 	proxytest.Must(t, err)
-	clips := map[string]cliptest.Clip{"demuxed": demux(ts), "passthrough": *cliptest.Transport(t, ts)}
+	clips := map[string]cliptest.Clip{"demuxed": demux(ts), "passthrough": *cliptest.TransportStream(t, ts)}
 	for _, s := range streams {
 		clips[s.name] = *generate(t, 7, s.tracks...)
 	}

@@ -26,7 +26,7 @@ func NewRegistry(t testing.TB, cfg live.Config, newBatch func() flow.Batch) *liv
 	if cfg.Pull == nil {
 		grace = 1000 * time.Hour
 		cfg.Pull = func(ctx context.Context, f *live.Feed) error {
-			f.Attach(proxytest.ParseSDP(t, proxytest.SDPFilm))
+			f.Attach(proxytest.ParseSDP(t, proxytest.SDPVideoAudio))
 			f.SetUp(live.Origin{Name: "camera"})
 			<-ctx.Done()
 			return nil

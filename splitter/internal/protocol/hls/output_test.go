@@ -70,7 +70,7 @@ type stalledPeer struct{ size int64 }
 func (p stalledPeer) AskEdge(_ string, req *http.Request) (*http.Response, error) {
 	body, w := io.Pipe()
 	context.AfterFunc(req.Context(), func() { w.Close() })
-	header := http.Header{liveField: {hls.Terms{}.String()}}
+	header := http.Header{liveField: {hls.Continuity{}.String()}}
 	return &http.Response{StatusCode: http.StatusOK, Header: header, ContentLength: p.size, Body: body}, nil
 }
 
@@ -84,7 +84,7 @@ func TestRequestsToAPeerAreBounded(t *testing.T) {
 				p := e.passage(fmt.Sprint("/weir_seg", i), "")
 				if synctest.Wait(); !p.has() {
 					pending++
-				} else if !errors.Is(p.err, hls.ErrLate) {
+				} else if !errors.Is(p.err, hls.ErrTimeout) {
 					t.Errorf("request %d: %v", i, p.err)
 				}
 			}

@@ -125,7 +125,7 @@ func (e *edgeHLS) passage(name, query string) *passage {
 	e.forget(now)
 	p := &passage{came: make(chan struct{}), err: errElsewhere}
 	if len(e.passages) >= maxEdgeRequests {
-		p.err = hls.ErrLate
+		p.err = hls.ErrTimeout
 	}
 	if e.ctx.Err() != nil || len(e.passages) >= maxEdgeRequests {
 		close(p.came)
@@ -217,7 +217,7 @@ func (e *edgeHLS) read(res *http.Response) ([]byte, error) {
 	}
 	defer e.reading.Add(-res.ContentLength)
 	if e.reading.Add(res.ContentLength) > maxEdgeAnswer || res.ContentLength > maxEdgeAnswer {
-		return nil, hls.ErrLate
+		return nil, hls.ErrTimeout
 	}
 	b := make([]byte, res.ContentLength)
 	if _, err := io.ReadFull(res.Body, b); err != nil {

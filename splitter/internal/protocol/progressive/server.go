@@ -48,7 +48,7 @@ func Register(cfg Config) {
 
 // groupOf returns the stream of a udpxy or msd_lite URL such as /udp/239.1.1.1:5004, if clients may request that group.
 func (s *server) groupOf(path string) string {
-	if group, _, ok := udp.GroupPath(path); ok && s.Feeds.IsSource(group) {
+	if group, _, ok := udp.ParseUDPXYPath(path); ok && s.Feeds.IsSource(group) {
 		return group
 	}
 	return ""

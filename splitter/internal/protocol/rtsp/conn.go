@@ -84,7 +84,7 @@ func (c *conn) say(b []byte, s *session, o *flow.StartPoint) (int, error) {
 	return len(b), nil
 }
 
-func (c *conn) enqueue(b []byte, s *session, o *flow.Opening) error {
+func (c *conn) enqueue(b []byte, s *session, o *flow.StartPoint) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.dead != nil {

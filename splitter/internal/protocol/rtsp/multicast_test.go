@@ -97,7 +97,7 @@ func TestCastHearsDuringSetup(t *testing.T) {
 // A viewer who has gone ends though another player of the machine goes on reporting.
 func TestCastOfGone(t *testing.T) {
 	f := castOf(t, &proxytest.Gate{})
-	f.s.Sessions.SetGrace(time.Millisecond)
+	f.s.Sessions.SetOrphanTimeout(time.Millisecond)
 	stays, goes := newCaster(t, f), newCaster(t, f)
 	for _, c := range []*caster{stays, goes} {
 		id, _, _ := strings.Cut(c.ask(setUpCast).Header.Get("Session"), ";")

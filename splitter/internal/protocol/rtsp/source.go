@@ -152,7 +152,7 @@ func (s *source) onPacket(track int, pkt []byte) {
 	to, i, now := *sink, s.tracks[track], time.Now()
 	if s.order == nil {
 		to.Packet(i, pkt, now)
-	} else if lost := s.order[track].Take(pkt, now, func(pkt []byte) { to.Packet(i, pkt, now) }); lost > 0 {
+	} else if lost := s.order[track].Push(pkt, now, func(pkt []byte) { to.Packet(i, pkt, now) }); lost > 0 {
 		to.Lost(lost)
 	}
 }

@@ -41,7 +41,7 @@ func FuzzSession(f *testing.F) {
 		"m=audio 5006 RTP/AVP 97\na=rtpmap:97 MPEG4-GENERIC/48000/2\na=fmtp:97 sizelength=13;indexlength=3;config=1190\n",
 		bytes.Join([][]byte{livetest.RTPPacket(96, 1, []byte{0x65, 1}), report, livetest.RTPPacket(97, 9, []byte{1})}, []byte("||")))
 	f.Fuzz(func(t *testing.T, text string, datagrams []byte) {
-		what, err := sdp.ParseSaved([]byte(text))
+		what, err := sdp.ParseFile([]byte(text))
 		if err != nil {
 			return
 		}
@@ -55,8 +55,8 @@ func FuzzSession(f *testing.F) {
 				s.to.Store(&to)
 			}
 			for _, e := range s.media {
-				if ssrc, ntp, ts, ok := rtp.Report(b); ok {
-					e.learn(told{ssrc, ntp, ts, rtp.Name(b) != ""})
+				if ssrc, ntp, ts, ok := rtp.ParseSenderReport(b); ok {
+					e.learn(told{ssrc, ntp, ts, rtp.CNAME(b) != ""})
 				} else {
 					e.take(b, now)
 				}
@@ -67,7 +67,7 @@ func FuzzSession(f *testing.F) {
 
 func TestPanicEndsSDPSource(t *testing.T) {
 	panics, host := proxytest.WatchPanics(t, proxy.ScopeSource), proxytest.Host()
-	what, err := sdp.ParseSaved([]byte("v=0\ns=-\nc=IN IP4 " + host + "\nm=audio 5004 RTP/AVP 8\n"))
+	what, err := sdp.ParseFile([]byte("v=0\ns=-\nc=IN IP4 " + host + "\nm=audio 5004 RTP/AVP 8\n"))
 	proxytest.Must(t, err)
 	conn, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.ParseIP(host)})
 	proxytest.Must(t, err)

@@ -46,7 +46,7 @@ var SDPFormat = fetch.Format{
 	Matches: (*fetch.Response).IsSDP,
 	Open: func(ctx context.Context, res *fetch.Response) (live.Source, error) {
 		defer res.Cancel()
-		text, err := textfile.Read(res.Reader, textfile.Short)
+		text, err := textfile.Read(res.Reader, textfile.SmallLimit)
 		if err != nil {
 			return nil, fetch.PreferTimeout(ctx, err)
 		}
