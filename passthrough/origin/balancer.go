@@ -158,9 +158,9 @@ func (b *Balancer) Run(ctx context.Context) error {
 	}
 	b.setProbing(b.opts.Check > 0)
 	running := monitorSet{}
-	start := func(s *originConfig) *worker {
+	start := func(s *originConfig) *goroutineHandle {
 		ctx, stop := context.WithCancel(ctx)
-		w := &worker{stop, make(chan struct{})}
+		w := &goroutineHandle{stop, make(chan struct{})}
 		go func() {
 			defer close(w.done)
 			b.monitor(ctx, s)

@@ -210,10 +210,10 @@ func (b *Balancer) remove(s *originConfig) {
 }
 
 // A monitorSet holds the monitor goroutine of each configuration entry while Run is active.
-type monitorSet map[*originConfig]*worker
+type monitorSet map[*originConfig]*goroutineHandle
 
 // syncMonitors starts monitors for new entries and stops those of removed ones.
-func (b *Balancer) syncMonitors(start func(*originConfig) *worker, running monitorSet) {
+func (b *Balancer) syncMonitors(start func(*originConfig) *goroutineHandle, running monitorSet) {
 	b.mu.Lock()
 	configs := slices.Clone(b.table.sites)
 	b.mu.Unlock()

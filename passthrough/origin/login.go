@@ -20,7 +20,7 @@ const (
 	inUseLoginInterval    = 10 * time.Second
 )
 
-// minSessionAge tells a session that plays from one whose login is about to be rejected.
+// minSessionAge distinguishes a playing session from one whose login is about to be rejected.
 const minSessionAge = 3 * time.Second
 
 // loginState is the result of the last DESCRIBE check of a source. The regular probe cannot detect wrong credentials,

@@ -18,10 +18,11 @@ import (
 // A proberSet runs one probe goroutine for each origin of a configuration entry.
 type proberSet struct {
 	b       *Balancer
-	running map[*origin]*worker
+	running map[*origin]*goroutineHandle
 }
 
-type worker struct {
+// A goroutineHandle stops a background goroutine and waits for it to return.
+type goroutineHandle struct {
 	stop context.CancelFunc
 	done chan struct{}
 }
@@ -42,7 +43,7 @@ func (w *proberSet) set(ctx context.Context, origins []*origin) {
 	for _, o := range origins {
 		if w.running[o] == nil && o.isProbed() {
 			ctx, stop := context.WithCancel(ctx)
-			w.running[o] = &worker{stop, make(chan struct{})}
+			w.running[o] = &goroutineHandle{stop, make(chan struct{})}
 			go w.b.probeLoop(ctx, o, w.running[o].done)
 		}
 	}

@@ -312,7 +312,8 @@ func (a *memOrigin) play(c net.Conn, paused *atomic.Bool, done <-chan struct{}) 
 	for n := uint16(1); ; {
 		if unit := a.nalType(n); unit != 0 && !paused.Load() {
 			n++
-			c.Write(interleavedFrame(0, rtpPacket(a.ssrc, n, uint32(n)*3600, unit))) //nolint:errcheck // done ends the loop
+			pkt := rtpPacket(a.ssrc, n, uint32(n)*3600, unit)
+			c.Write(interleavedFrame(0, pkt)) //nolint:errcheck // done ends the loop
 		}
 		select {
 		case <-tick.C:
