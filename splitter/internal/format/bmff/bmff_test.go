@@ -3,7 +3,9 @@ package bmff
 import (
 	"bytes"
 	"cmp"
+	"crypto/sha256"
 	"encoding/binary"
+	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -165,4 +167,32 @@ func FuzzSamples(f *testing.F) {
 			track.Packetize(track.NewPacketizer(0), &s, func([]byte) {})
 		}
 	})
+}
+
+// The SDP and the RTP packets must not change between releases, because the edges of a cluster compare SDPs.
+func TestGoldenOutput(t *testing.T) {
+	file := func(name string) []byte {
+		b, err := os.ReadFile("../../vod/testdata/media/" + name)
+		proxytest.Must(t, err)
+		return b
+	}
+	f := func(init string, segment []byte, want string) {
+		t.Helper()
+		h, samples := parse(t, file(init), segment)
+		description, err := Describe(h.Tracks)
+		proxytest.Must(t, err)
+		digest := sha256.New()
+		digest.Write(description.Edge())
+		for _, s := range samples {
+			track := h.Tracks[s.Track]
+			track.Packetize(track.NewPacketizer(s.Track), &s, func(pkt []byte) { digest.Write(pkt) })
+		}
+		if got := fmt.Sprintf("%.8x", digest.Sum(nil)); got != want {
+			t.Errorf("%s: digest %s, want %s, with this SDP:\n%s", init, got, want, description.Edge())
+		}
+	}
+	f("init.mp4", file("fmp4_0.m4s"), "5f60548927aeb53f")
+	f("h265_ac3.mp4", nil, "9478b0ae78e5e7a4")
+	f("av1_mp3.mp4", nil, "0be782c23bebbfda")
+	f("vp9_opus.mp4", nil, "96c2257b5ccc8160")
 }
