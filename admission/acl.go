@@ -39,8 +39,8 @@ func newACL(o *Options, log *zap.Logger) (*acl, error) {
 	}
 	return &acl{
 		allow: allow, deny: deny, hasAllowList: len(o.Allow) > 0,
-		denied:   refuse(proxy.Forbidden, "address is denied"),
-		unlisted: refuse(proxy.Forbidden, "address is not among the allowed ones"),
+		denied:   refuse(proxy.Forbidden, "address is in -admission.deny"),
+		unlisted: refuse(proxy.Forbidden, "address is not in -admission.allow"),
 	}, nil
 }
 
@@ -111,7 +111,7 @@ func newPrefixSet(flag string, words []string, log *zap.Logger) (prefixSet, erro
 		}
 		f, err := reload.Open(flag, w, parsePrefixFile, log)
 		if errors.Is(err, fs.ErrNotExist) {
-			err = fmt.Errorf("%w, and it is no address or prefix either", err)
+			err = fmt.Errorf("%w, and it is not an IP address or prefix either", err)
 		}
 		errs = append(errs, err)
 		l.files = append(l.files, f)
@@ -151,7 +151,7 @@ func parsePrefixFile(text []byte) (*bart.Lite, error) {
 		}
 		p, err := parsePrefix(line)
 		if err != nil {
-			return nil, fmt.Errorf("line %d: %.64q is no address or prefix", n, line)
+			return nil, fmt.Errorf("line %d: %.64q is not an IP address or prefix", n, line)
 		}
 		t.Insert(p)
 	}

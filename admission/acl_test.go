@@ -142,8 +142,8 @@ func TestACLErrors(t *testing.T) {
 		}
 	}
 	f(&Options{Deny: StringList{bad}}, "-admission.deny", bad, "line 4", `"10.0.0.0/33"`)
-	f(&Options{Allow: StringList{"10.0.0.0/33"}}, "-admission.allow", "10.0.0.0/33", "no address or prefix")
-	f(&Options{Allow: StringList{"10.0.0.256"}}, "-admission.allow", "10.0.0.256", "no address or prefix")
+	f(&Options{Allow: StringList{"10.0.0.0/33"}}, "-admission.allow", "10.0.0.0/33", "not an IP address or prefix")
+	f(&Options{Allow: StringList{"10.0.0.256"}}, "-admission.allow", "10.0.0.256", "not an IP address or prefix")
 	// both errors are reported together
 	f(&Options{Allow: StringList{"nowhere"}, Deny: StringList{bad}}, "-admission.allow", "nowhere", "line 4")
 	writeFile(t, bad, strings.Repeat("x", 1<<16))
@@ -176,9 +176,9 @@ func TestACLReloadsFile(t *testing.T) {
 			}
 			logs.TakeAll()
 		}
-		f("10.0.0.2 # another\n", "10.0.0.2", "10.0.0.1", "file read")
-		f("10.0.0.0/8\nten\n", "10.0.0.2", "10.0.0.1", "file not read, the last one goes on")
-		f("10.0.0.1\n10.0.0.3\n", "10.0.0.3", "10.0.0.2", "file read")
+		f("10.0.0.2 # another\n", "10.0.0.2", "10.0.0.1", "file reloaded")
+		f("10.0.0.0/8\nten\n", "10.0.0.2", "10.0.0.1", "file reload failed; using its previous contents")
+		f("10.0.0.1\n10.0.0.3\n", "10.0.0.3", "10.0.0.2", "file reloaded")
 	})
 }
 

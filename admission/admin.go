@@ -24,7 +24,7 @@ const (
 
 var _ proxy.AdminProvider = (*Gate)(nil)
 
-// Admin implements proxy.Adminer. Package proxy/admin authenticates the requests and rejects cross-site ones. The ban
+// Admin implements proxy.AdminProvider. Package proxy/admin authenticates the requests and rejects cross-site ones. The ban
 // routes are:
 //
 //	GET /bans           ?limit=N: {"bans": […], "more": true|false, "elsewhere": N}, newest first
@@ -45,13 +45,13 @@ func (g *Gate) Admin() http.Handler {
 // adminHelp serves a plain-text list of the routes. The status page links to it.
 func adminHelp(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	io.WriteString(w, "GET bans?limit=100     who is banned on this node, see -admission.ban\n"+ //nolint:errcheck // the client has disconnected
-		"PUT bans/192.0.2.1     shuts it out, with ?for=24h\n"+
-		"DELETE bans/192.0.2.1  lets an address in again; of IPv6 its /64\n"+
-		"GET viewers            who is in, with ?limit=100&address=10.0.0.0/8&user=ann&path=/live\n"+
-		"DELETE viewers/ID      throws one out, with ?for=1m\n"+
-		"GET streams            what is watched\n"+
-		"PUT drain              has load balancers send nobody here; DELETE drain ends that\n")
+	io.WriteString(w, "GET bans?limit=100     list the bans on this node; see -admission.ban\n"+ //nolint:errcheck // the client has disconnected
+		"PUT bans/192.0.2.1     ban an address or prefix; ?for=24h\n"+
+		"DELETE bans/192.0.2.1  lift a ban; an IPv6 address means its /64\n"+
+		"GET viewers            list viewers; ?limit=100&address=10.0.0.0/8&user=ann&path=/live\n"+
+		"DELETE viewers/ID      disconnect a viewer and block it from the stream; ?for=1m\n"+
+		"GET streams            list the streams that have viewers\n"+
+		"PUT drain              fail the readiness check; DELETE drain undoes that\n")
 }
 
 func (g *Gate) listBans(w http.ResponseWriter, r *http.Request) {
@@ -85,7 +85,7 @@ func parseLimit(r *http.Request) (int, error) {
 	}
 	limit, err := strconv.Atoi(l)
 	if err != nil || limit < 1 || limit > maxListLimit {
-		return 0, fmt.Errorf("a limit is a number from 1 to %d", maxListLimit)
+		return 0, fmt.Errorf("limit must be a number from 1 to %d", maxListLimit)
 	}
 	return limit, nil
 }
@@ -124,7 +124,7 @@ func parseBanClient(s string) (netip.Addr, error) {
 	}
 	p, err := netip.ParsePrefix(s)
 	if err != nil || p != p.Masked() || p.Bits() != min(p.Addr().BitLen(), 64) {
-		return netip.Addr{}, errors.New("bans are of an address, or of a /64 of IPv6")
+		return netip.Addr{}, errors.New("expected an IP address, an IPv6 /64, or a prefix from the ban list")
 	}
 	return addresses.Client(p.Addr()), nil
 }

@@ -92,9 +92,9 @@ func TestAdminBansInvalidRequests(t *testing.T) {
 		f("GET", "/bans?limit="+limit, 400, "from 1 to 10000")
 	}
 	for _, what := range []string{"", "x", "192.0.2.0/24", "2001:db8::/63", "2001:db8::1/64", "192.0.2.1:80", "example.com"} {
-		f("DELETE", "/bans/"+what, 400, "bans are of an address")
+		f("DELETE", "/bans/"+what, 400, "expected an IP address")
 	}
-	f("DELETE", "/bans", 400, "bans are of an address")
+	f("DELETE", "/bans", 400, "expected an IP address")
 	f("POST", "/bans/192.0.2.1", 405, "")
 	f("GET", "/other", 404, "")
 }

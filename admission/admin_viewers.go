@@ -21,8 +21,8 @@ const (
 )
 
 var (
-	errKicked   = errors.New("an operator has thrown out the viewer")
-	errDraining = errors.New("draining, as an operator has ordered")
+	errKicked   = errors.New("viewer was disconnected by an operator")
+	errDraining = errors.New("drained through the admin API")
 )
 
 // routeViewers registers the admin routes that list and disconnect viewers. Durations are written as 90s or 24h.
@@ -51,7 +51,7 @@ func (g *Gate) listViewers(w http.ResponseWriter, r *http.Request) {
 	want := viewerFilter{user: q.Get("user")}
 	if a := q.Get("address"); a != "" && err == nil {
 		if want.prefix, err = parsePrefix(a); err != nil {
-			err = fmt.Errorf("%.60q is no address or prefix", a)
+			err = fmt.Errorf("%.60q is not an IP address or prefix", a)
 		}
 	}
 	if p := q.Get("path"); p != "" && err == nil {
@@ -75,16 +75,16 @@ func (g *Gate) kickViewer(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	client, served, ok := g.slots.kick(r.PathValue("id"), time.Now().Add(d))
+	viewer, served, ok := g.slots.kick(r.PathValue("id"), time.Now().Add(d))
 	if !ok {
-		http.Error(w, "no viewer has this ID any more", http.StatusNotFound)
+		http.Error(w, "no such viewer; it may have disconnected", http.StatusNotFound)
 		return
 	}
 	for _, s := range served {
 		s.End()
 	}
-	g.log.Info("viewer thrown out", zap.String("address", client.Address), zap.String("user", client.User), zap.String("path", client.Path), zap.Duration("for", d))
-	writeJSON(w, map[string]viewerStatus{"expelled": client})
+	g.log.Info("viewer disconnected by an operator", zap.String("address", viewer.Address), zap.String("user", viewer.User), zap.String("path", viewer.Path), zap.Duration("for", d))
+	writeJSON(w, map[string]viewerStatus{"expelled": viewer})
 }
 
 func (g *Gate) addBan(w http.ResponseWriter, r *http.Request) {
@@ -95,7 +95,7 @@ func (g *Gate) addBan(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if p.IsSingleIP() && g.manualBans.exempt.contains(p.Addr()) {
-		http.Error(w, formatPrefix(p)+" is an edge or a load balancer, behind which are many viewers", http.StatusConflict)
+		http.Error(w, formatPrefix(p)+" is an edge or a trusted proxy, and cannot be banned", http.StatusConflict)
 		return
 	}
 	if err := g.manualBans.add(p, d, time.Now()); err != nil {
@@ -115,7 +115,7 @@ func parseBanPrefix(s string) (netip.Prefix, error) {
 	}
 	p, err := netip.ParsePrefix(s)
 	if p = addresses.Unmapped(p); err != nil || p.Bits() <= 0 {
-		return p, fmt.Errorf("%.60q is no address or prefix", s)
+		return p, fmt.Errorf("%.60q is not an IP address or prefix", s)
 	}
 	return p, nil
 }
@@ -170,7 +170,7 @@ func (l *slotTable) streamStatuses() []streamStatus {
 func (g *Gate) setDrain(w http.ResponseWriter, r *http.Request) {
 	on := r.Method == http.MethodPut
 	if g.draining.Swap(on) != on {
-		g.log.Info("an operator changes whether this node drains", zap.Bool("draining", on))
+		g.log.Info("drain state changed through the admin API", zap.Bool("draining", on))
 	}
 	g.getDrain(w, r)
 }

@@ -43,7 +43,7 @@ func TestKickViewer(t *testing.T) {
 		for _, protocol := range []string{"rtsp", "http"} {
 			v := proxytest.NewViewer(protocol, "/cam/index.m3u8", 1)
 			v.Subject = "ann"
-			s, ticket := admitServed(t, g, v)
+			s, ticket := admitWithStopper(t, g, v)
 			ticket.Sent(700)
 			g.slots.sample(time.Now())
 			ticket.Sent(50)
@@ -54,7 +54,7 @@ func TestKickViewer(t *testing.T) {
 			adminJSON[any](t, g, "DELETE", "/viewers/"+all.Viewers[0].ID, 200)
 			adminJSON[any](t, g, "DELETE", "/viewers/"+all.Viewers[0].ID, 404)
 			if s.ends.Load() != 1 || g.slots.len() != 0 {
-				t.Errorf("%s: ended %d times, %d are in", protocol, s.ends.Load(), g.slots.len())
+				t.Errorf("%s: disconnected %d times, %d viewers remain", protocol, s.ends.Load(), g.slots.len())
 			}
 			ticket.Close()
 			f := func(path string, n int, want proxy.Reason) {
@@ -81,11 +81,11 @@ func TestManualBan(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newTestGate(t) // without -admission.ban
 		defer startGate(g)()
-		s, ticket := admitServed(t, g, proxytest.NewViewer("rtsp", "/cam", 1))
-		other, _ := admitServed(t, g, proxytest.NewViewer("rtsp", "/cam", 9))
+		s, ticket := admitWithStopper(t, g, proxytest.NewViewer("rtsp", "/cam", 1))
+		other, _ := admitWithStopper(t, g, proxytest.NewViewer("rtsp", "/cam", 9))
 		adminJSON[any](t, g, "PUT", "/bans/10.0.0.0/29?for=1h", 200)
 		if s.ends.Load() == 0 || other.ends.Load() != 0 {
-			t.Errorf("ended %d times, and %d times another", s.ends.Load(), other.ends.Load())
+			t.Errorf("banned viewer disconnected %d times, other viewer %d times", s.ends.Load(), other.ends.Load())
 		}
 		ticket.Close()
 		f := func(want proxy.Reason) {

@@ -51,7 +51,7 @@ func TestAssumedBandwidth(t *testing.T) {
 			}
 		}
 		if in != 5 {
-			t.Errorf("%s: %d are in, want 5", protocol, in)
+			t.Errorf("%s: %d admitted, want 5", protocol, in)
 		}
 	}
 }
@@ -65,7 +65,7 @@ func TestPlaylistBandwidth(t *testing.T) {
 			t.Fatal(err)
 		}
 		if s := g.slots.status(); s.Needed != want {
-			t.Errorf("after %s: %d needed, want %d", path, s.Needed, want)
+			t.Errorf("after %s: %d reserved, want %d", path, s.Needed, want)
 		}
 	}
 	ask("/film/main.m3u8", g.o.Assume)
@@ -106,11 +106,11 @@ func TestMeasuredBandwidth(t *testing.T) {
 			second(1e6)
 		}
 		if s := g.slots.status(); s.Needed != 1100000 {
-			t.Errorf("after 9 s: %v needed, want what was declared", s.Needed)
+			t.Errorf("after 9 s: %v reserved, want what was declared", s.Needed)
 		}
 		second(1e6)
 		if s := g.slots.status(); s.Needed != 8*mbit {
-			t.Errorf("after 10 s: %v needed, want 8 Mbit/s", s.Needed)
+			t.Errorf("after 10 s: %v reserved, want 8 Mbit/s", s.Needed)
 		}
 		for range 60 {
 			second(0)
@@ -123,7 +123,7 @@ func TestMeasuredBandwidth(t *testing.T) {
 			t.Fatal(err)
 		}
 		if s := g.slots.status(); s.Needed != 16*mbit {
-			t.Errorf("with another one: %v needed, want 16 Mbit/s", s.Needed)
+			t.Errorf("with another one: %v reserved, want 16 Mbit/s", s.Needed)
 		}
 		second(2e9) // would overflow an int64 if scaled to nanoseconds
 		if s := g.slots.status(); s.Sent < 5e9 {
@@ -132,7 +132,7 @@ func TestMeasuredBandwidth(t *testing.T) {
 		ticket.Close()
 		other.Close()
 		if s := g.slots.status(); s.Needed != 0 {
-			t.Errorf("%v needed by nobody", s.Needed)
+			t.Errorf("%v reserved without viewers", s.Needed)
 		}
 	})
 }
@@ -154,7 +154,7 @@ func TestSegmentsAreMeasuredOverTheirLength(t *testing.T) {
 			g.slots.sample(time.Now())
 		}
 		if s := g.slots.status(); s.Needed < 4*mbit || s.Needed > 5*mbit {
-			t.Errorf("%v needed, want about 4 Mbit/s", s.Needed)
+			t.Errorf("%v reserved, want about 4 Mbit/s", s.Needed)
 		}
 	})
 }

@@ -86,7 +86,7 @@ func TestRemoteBanHalvesThreshold(t *testing.T) {
 				b.expectAccept(t, "enough", bad, proxy.Banned)
 			}
 			b.offend("192.0.2.2", limit-1)
-			b.expectAccept(t, "of whom nothing was told", "192.0.2.2", "")
+			b.expectAccept(t, "without a remote ban", "192.0.2.2", "")
 			b.offend("192.0.2.99", 100)
 			b.expectAccept(t, "trusted", "192.0.2.99", "")
 		})
@@ -107,12 +107,12 @@ func TestRemoteBanExpires(t *testing.T) {
 			a.offend(bad, 4)
 			advance(2 * time.Second)
 			if n := b.bans.remoteLen(time.Now()); n != 1 {
-				t.Fatalf("%s: %d are heard of, want 1", what, n)
+				t.Fatalf("%s: %d remote bans, want 1", what, n)
 			}
 			do(a)
 			advance(after)
 			if n := b.bans.remoteLen(time.Now()); n != 0 {
-				t.Errorf("%s: %d are heard of after %v", what, n, after)
+				t.Errorf("%s: %d remote bans after %v", what, n, after)
 			}
 			b.offend(bad, 3)
 			b.expectAccept(t, what, bad, "")
@@ -151,7 +151,7 @@ func TestBanIsRepublished(t *testing.T) {
 		}
 		advance(40 * time.Minute)
 		if bans, any := b.receivedFrom("a"); any {
-			t.Errorf("still told: %v", bans)
+			t.Errorf("still published: %v", bans)
 		}
 	})
 }
@@ -177,7 +177,7 @@ func TestRemoteTriggeredBansAreNotPublished(t *testing.T) {
 		b.offend("192.0.2.2", 4)
 		advance(7 * time.Second)
 		if bans, _ := a.receivedFrom("b"); len(bans) != 1 || bans[0].client != addr4(0xc0000202) {
-			t.Errorf("b tells of %v", bans)
+			t.Errorf("b publishes %v", bans)
 		}
 	})
 }
@@ -195,7 +195,7 @@ func TestBanGossipIsRateLimited(t *testing.T) {
 			began = time.Now()
 		}
 		advance(5 * time.Minute)
-		f("with nothing to tell", 0, 0)
+		f("without bans", 0, 0)
 		for n := range 60 {
 			a.offend(addr4(uint32(n+1)).String(), 1)
 			advance(time.Second)
@@ -233,17 +233,17 @@ func TestRogueBanGossipIsBounded(t *testing.T) {
 		}
 		advance(2 * time.Second)
 		if n := len(*b.bans.remote.Load()); n != maxRemoteBans {
-			t.Errorf("%d hints, want %d", n, maxRemoteBans)
+			t.Errorf("%d remote bans, want %d", n, maxRemoteBans)
 		}
 		for n := range uint32(100) {
-			b.expectAccept(t, "only told of", addr4(n).String(), "")
+			b.expectAccept(t, "only banned remotely", addr4(n).String(), "")
 		}
 		for n := range 500 {
 			fakePeer{b.fakeGossip, fmt.Sprint("rogue", n)}.Tell(bansTopic, append(encodeBans(uint64(n), all[:2]), 0), bansTTL)
 		}
 		advance(2 * time.Second)
 		if n := b.bans.remoteLen(time.Now()); n != 0 {
-			t.Errorf("%d hints of garbled messages", n)
+			t.Errorf("%d remote bans from malformed messages", n)
 		}
 	})
 }
@@ -268,11 +268,11 @@ func TestBansWithoutCluster(t *testing.T) {
 	var none *banTable
 	none.gossip(t.Context(), proxy.Alone, 1) // must return immediately
 	if n := none.remoteLen(testTime); n != 0 {
-		t.Errorf("nil bans have %d hints", n)
+		t.Errorf("nil table has %d remote bans", n)
 	}
 	b := newBans(2, nil, zap.NewNop())
 	if n := b.remoteBanCount(addr4(1), testTime); n != 0 {
-		t.Errorf("%d edges have banned somebody, before any was heard", n)
+		t.Errorf("%d remote bans before any gossip", n)
 	}
 }
 
@@ -306,8 +306,8 @@ func TestMalformedBanMessages(t *testing.T) {
 	f("another version", "02 0000000000000001 01 c0000201003d")
 	f("no number", head)
 	f("cut", head+"01 c000020100")
-	f("fewer than said", head+"02 c0000201003d")
-	f("more than said", head+"01 c0000201003d c0000202003d")
+	f("fewer entries than declared", head+"02 c0000201003d")
+	f("more entries than declared", head+"01 c0000201003d c0000202003d")
 	f("over", head+"01 c00002010000")
 	f("longer than any", head+"01 c00002010e11")
 	f("one twice", head+"02 c0000201003d c0000201003e")

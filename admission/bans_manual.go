@@ -54,9 +54,9 @@ func (b *manualBans) add(p netip.Prefix, d time.Duration, now time.Time) error {
 		t = old.Clone()
 	}
 	if _, known := t.Get(p); !known && t.Size() >= maxManualBans {
-		return errors.New("there are too many bans: write addresses into a file for -admission.deny")
+		return errors.New("too many bans; list the addresses in a file for -admission.deny")
 	}
-	t.Insert(p, &manualBan{now.Add(d), &proxy.Refusal{Reason: proxy.Banned, RetryAfter: min(d, maxBanDuration), Err: errors.New("an operator has banned the address")}})
+	t.Insert(p, &manualBan{now.Add(d), &proxy.Refusal{Reason: proxy.Banned, RetryAfter: min(d, maxBanDuration), Err: errors.New("address was banned by an operator")}})
 	b.table.Store(t)
 	return nil
 }
@@ -71,8 +71,8 @@ func (b *manualBans) expire(now time.Time) {
 	b.deleteFunc(func(_ netip.Prefix, o *manualBan) bool { return !now.Before(o.until) })
 }
 
-// deleteFunc removes the bans for which does returns true, and returns their number.
-func (b *manualBans) deleteFunc(does func(netip.Prefix, *manualBan) bool) int {
+// deleteFunc removes the bans for which match returns true, and returns their number.
+func (b *manualBans) deleteFunc(match func(netip.Prefix, *manualBan) bool) int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	old := b.table.Load()
@@ -81,7 +81,7 @@ func (b *manualBans) deleteFunc(does func(netip.Prefix, *manualBan) bool) int {
 	}
 	var over []netip.Prefix
 	for p, o := range old.All() {
-		if does(p, o) {
+		if match(p, o) {
 			over = append(over, p)
 		}
 	}

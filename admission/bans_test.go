@@ -48,7 +48,7 @@ func TestBansLimit(t *testing.T) {
 			b.recordOffense(a, proxy.Unauthorized, now)
 		}
 		if got != want {
-			t.Errorf("limit %d, an offence each %v: banned after %d, want %d", limit, every, got, want)
+			t.Errorf("limit %d, an offense each %v: banned after %d, want %d", limit, every, got, want)
 		}
 	}
 	f(1, time.Hour, 1)
@@ -101,9 +101,9 @@ func TestBansDouble(t *testing.T) {
 	f := func(want time.Duration) {
 		t.Helper()
 		b.recordOffense(a, proxy.Unauthorized, now)
-		wantReason(t, "first offence", b.check(a, now), "")
+		wantReason(t, "first offense", b.check(a, now), "")
 		b.recordOffense(a, proxy.Unauthorized, now)
-		r := wantReason(t, "second offence", b.check(a, now), proxy.Banned)
+		r := wantReason(t, "second offense", b.check(a, now), proxy.Banned)
 		if r.RetryAfter != want {
 			t.Errorf("banned for %v, want %v", r.RetryAfter, want)
 		}
@@ -129,12 +129,12 @@ func TestOffensesWhileBannedAreIgnored(t *testing.T) {
 	for range 50 {
 		b.recordOffense(a, proxy.Unauthorized, testTime)
 	}
-	r := wantReason(t, "50 offences", b.check(a, testTime), proxy.Banned)
+	r := wantReason(t, "50 offenses", b.check(a, testTime), proxy.Banned)
 	if r.RetryAfter != firstBanDuration {
 		t.Errorf("banned for %v, want %v", r.RetryAfter, firstBanDuration)
 	}
 	b.recordOffense(a, proxy.Unauthorized, testTime.Add(firstBanDuration))
-	wantReason(t, "one offence after the ban", b.check(a, testTime.Add(firstBanDuration)), "")
+	wantReason(t, "one offense after the ban", b.check(a, testTime.Add(firstBanDuration)), "")
 }
 
 func TestBansApplyPerClient(t *testing.T) {
@@ -172,7 +172,7 @@ func TestExemptAddrsAreNotBanned(t *testing.T) {
 	f("2001:db8::2", "2001:db8::2", proxy.Banned)
 	f("2001:db8::2", "2001:db8::1", "")
 	if watched, banned := b.len(); watched != 1 || banned != 0 { // the ban at testTime has long expired
-		t.Errorf("%d remembered and %d banned, want 1 and 0", watched, banned)
+		t.Errorf("%d cached and %d banned, want 1 and 0", watched, banned)
 	}
 }
 

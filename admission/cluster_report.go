@@ -94,8 +94,8 @@ func (l *slotTable) limit(of byte) int {
 
 // hasDrifted reports whether a value has moved far enough from its published value to be republished early: by more
 // than 5% of that value and more than one unit, or by more than 5% of the limit. It is false if there is no limit.
-func hasDrifted[T int | proxy.BitRate](bans, is, one, limit T) bool {
-	return max(bans-is, is-bans) > min(max(one, bans/20), limit/20) && limit > 0
+func hasDrifted[T int | proxy.BitRate](published, current, unit, limit T) bool {
+	return max(published-current, current-published) > min(max(unit, published/20), limit/20) && limit > 0
 }
 
 // hasDrifted reports whether any value of the published report g has drifted from the current report.

@@ -53,7 +53,7 @@ func (e testEdge) join(stream string, n int) proxy.Ticket {
 func (e testEdge) expectReports(what string, began time.Time, low, high int) {
 	e.t.Helper()
 	if n := len(e.sentSince(usageTopic, began)); n < low || n > high {
-		e.t.Errorf("%s: told %d times in %v, want %d to %d", what, n, time.Since(began), low, high)
+		e.t.Errorf("%s: %d reports in %v, want %d to %d", what, n, time.Since(began), low, high)
 	}
 }
 
@@ -116,7 +116,7 @@ func TestSignificantChangesArePublishedEarly(t *testing.T) {
 			}
 			advance(10 * time.Second)
 			if got := e.sentSince(usageTopic, began)[0].at.Sub(began); got < low || got > high {
-				t.Errorf("%s: %d more than %d are told after %v, want %v to %v", flag, more, prev, got, low, high)
+				t.Errorf("%s: %d viewers added to %d were reported after %v, want %v to %v", flag, more, prev, got, low, high)
 			}
 		})
 	}
@@ -150,7 +150,7 @@ func TestDeparturesArePublishedEarly(t *testing.T) {
 			}
 			advance(2 * time.Second)
 			if all[1].join("/a", 99) != nil {
-				t.Errorf("%s: one more than there is room for", flag)
+				t.Errorf("%s: admitted a viewer beyond the limit", flag)
 			}
 			all[0].waitForReport()
 			for _, one := range in[:10] {
@@ -185,11 +185,11 @@ func TestOverAdmission(t *testing.T) {
 			}
 			high := limit + int(math.Ceil(rate*float64(n-1)*stale.Seconds())) + n
 			if in < limit || in > high {
-				t.Errorf("%d edges with %v/s each: %d are in, want %d to %d", n, rate, in, limit, high)
+				t.Errorf("%d edges with %v/s each: %d admitted, want %d to %d", n, rate, in, limit, high)
 			}
 			for _, e := range all {
 				if s := e.Status().(gateStatus); s.Viewers+s.Others.Viewers != in || s.Others.Edges != n-1 {
-					t.Errorf("%d edges with %v/s each: %d are in, one knows of %d and %+v", n, rate, in, s.Viewers, s.Others)
+					t.Errorf("%d edges with %v/s each: %d admitted, one edge counts %d and %+v", n, rate, in, s.Viewers, s.Others)
 				}
 			}
 			t.Logf("%d edges with %v/s each: %d over %d, bound %d", n, rate, in-limit, limit, high-limit)
@@ -224,14 +224,14 @@ func TestReportsShrinkWithClusterSize(t *testing.T) {
 			}
 		}
 		advance(4 * time.Second)
-		declared := all[0].sentSince(usageTopic, time.Now().Add(-time.Second*3))
-		if b := declared[len(declared)-1].b; len(b) != reportHeaderLen+13*reportCountLen {
-			t.Errorf("a gauge of %d bytes among 20 edges", len(b))
+		sent := all[0].sentSince(usageTopic, time.Now().Add(-time.Second*3))
+		if b := sent[len(sent)-1].b; len(b) != reportHeaderLen+13*reportCountLen {
+			t.Errorf("report has %d bytes with 20 edges", len(b))
 		}
 		others := all[1].slots.remote
 		for n, want := range map[int]int{199: 20, 190: 20, 10: 0} {
 			if got := others.count(countByStream, fmt.Sprint("/", n)); got != want {
-				t.Errorf("another edge knows of %d viewers of stream %d, want %d", got, n, want)
+				t.Errorf("another edge counts %d viewers of stream %d, want %d", got, n, want)
 			}
 		}
 	})
@@ -250,17 +250,17 @@ func TestReportIsStable(t *testing.T) {
 			t.Fatalf("%v, and then %v", first.counts, again.counts)
 		}
 		if g.slots.hasDrifted(first, again) {
-			t.Fatal("nothing has changed, and is to be told")
+			t.Fatal("unchanged usage counts as drifted")
 		}
 	}
 	for n := range 2 { // ties with the smallest reported count, and displaces it by name
 		g.Admit(t.Context(), proxytest.NewViewer("rtsp", "/!", n)) //nolint:errcheck // no limit is reached
 	}
 	if other := g.slots.report(8); other.counts[0].name != "/!" || g.slots.hasDrifted(first, other) {
-		t.Errorf("another that is as large is to be told: %v", other.counts)
+		t.Errorf("a tied count counts as drifted: %v", other.counts)
 	}
 	if fewer := g.slots.report(4); g.slots.hasDrifted(first, fewer) {
-		t.Error("there is less room, and that is to be told")
+		t.Error("a shorter report counts as drifted")
 	}
 }
 
@@ -275,7 +275,7 @@ func TestLimitedSubjectsAreReported(t *testing.T) {
 			g.Admit(t.Context(), v) //nolint:errcheck // no limit is reached
 		}
 		if got := len(g.slots.report(8).counts); got != want {
-			t.Errorf("%v, max %d: %d counts are told, want %d", flags, max, got, want)
+			t.Errorf("%v, max %d: %d counts reported, want %d", flags, max, got, want)
 		}
 	}
 	f(0, 0)

@@ -41,7 +41,7 @@ func (fakePeer) Owner(string) (string, bool) { return "", true }
 
 func (p fakePeer) Tell(topic string, b []byte, ttl time.Duration) {
 	if len(b) > maxGossipSize {
-		panic("BUG: told too much at once")
+		panic("gossip message is too large")
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -113,7 +113,7 @@ func TestClusterCounts(t *testing.T) {
 				t.Errorf("%s: on the other edge: %v, want %s", flag, err, want)
 			}
 			if s := b.Status().(gateStatus).Others; s == nil || s.Edges != 1 || s.Viewers != 5 || s.Needed != 55*mbit {
-				t.Errorf("%s: the other edge knows %+v", flag, s)
+				t.Errorf("%s: the other edge reports %+v", flag, s)
 			}
 			stopA()
 			time.Sleep(reportTTL + 2*time.Second)

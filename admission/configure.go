@@ -163,12 +163,12 @@ func (c *reloadableHandler) ServeRTSP(ctx context.Context, conn *proxy.RTSPConn)
 	(*c.current.Load()).ServeRTSP(ctx, conn)
 }
 
-// A reloadableHitter is a reloadableHandler that also offers the proxy.Hitter fast path.
-type reloadableHitter struct{ *reloadableHandler }
+// A reloadableFastHandler is a reloadableHandler that also offers the proxy.FastHandler fast path.
+type reloadableFastHandler struct{ *reloadableHandler }
 
-var _ proxy.FastHandler = reloadableHitter{}
+var _ proxy.FastHandler = reloadableFastHandler{}
 
-// Hit implements proxy.Hitter.
-func (c reloadableHitter) Hit(p *proxy.FastRequest) *proxy.FastResponse {
+// Hit implements proxy.FastHandler.
+func (c reloadableFastHandler) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	return (*c.current.Load()).(proxy.FastHandler).Hit(p)
 }

@@ -51,7 +51,7 @@ func TestConfigure(t *testing.T) {
 	f(6, "")
 	f(7, proxy.TooFast)
 	if n := g.Status().(gateStatus).Viewers; n != 4 {
-		t.Errorf("%d viewers are in, want 4", n)
+		t.Errorf("%d viewers, want 4", n)
 	}
 	leave, err := g.Accept(netip.MustParseAddr("10.0.0.1"))
 	proxytest.Must(t, err)
@@ -78,7 +78,7 @@ func TestConfigureKeepsUnchangedState(t *testing.T) {
 	o := *g.policy().o
 	o.Viewers, o.Hook = 9, "nowhere"
 	if err := g.Configure(o); err == nil || g.policy().o.Viewers != 7 {
-		t.Errorf("a mistake is taken over: %v", err)
+		t.Errorf("invalid options were applied: %v", err)
 	}
 }
 
@@ -98,7 +98,7 @@ func TestConfigureKeepsHookRunning(t *testing.T) {
 			reconfigure(t, g, append(args, "-admission.viewers="+strconv.Itoa(10+n))...)
 			time.Sleep(policyGracePeriod + time.Second)
 			if err := g.Check(ctx, proxytest.NewViewer("rtsp", "/a", n)); err != nil {
-				t.Fatalf("after change %d the hook lets nobody in: %v", n+1, err)
+				t.Fatalf("hook refuses viewers after reload %d: %v", n+1, err)
 			}
 		}
 		cancel()

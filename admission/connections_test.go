@@ -30,7 +30,7 @@ func TestConnectionLimitsAreExact(t *testing.T) {
 			wg.Wait()
 			close(leaves)
 			if open, _ := c.len(); int(in.Load()) != want || open != want {
-				t.Errorf("all %d, each %d, %d clients: %d are in and %d counted, want %d", all, each, clients, in.Load(), open, want)
+				t.Errorf("all %d, each %d, %d clients: %d admitted and %d counted, want %d", all, each, clients, in.Load(), open, want)
 			}
 			for leave := range leaves {
 				for range 3 { // repeated and concurrent calls are safe

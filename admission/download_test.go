@@ -34,7 +34,7 @@ func TestFinishedDownloadsReserveNoBandwidth(t *testing.T) {
 			}
 			for second := range 29 {
 				if s := g.slots.status(); s.Needed != 0 || s.Sent != 0 || s.Viewers != viewers {
-					t.Errorf("%d of %s after %d s: %d needed, %d sent, %d viewers", viewers, path, second, s.Needed, s.Sent, s.Viewers)
+					t.Errorf("%d of %s after %d s: %d reserved, %d sent, %d viewers", viewers, path, second, s.Needed, s.Sent, s.Viewers)
 				}
 				g.advanceSeconds(1)
 			}
@@ -60,18 +60,18 @@ func TestDownloadReservation(t *testing.T) {
 				t.Fatal(err)
 			}
 			if s := g.slots.status(); s.Needed != begins {
-				t.Errorf("%s, %v begins: %d needed, want %d", path, flags, s.Needed, begins)
+				t.Errorf("%s, %v begins: %d reserved, want %d", path, flags, s.Needed, begins)
 			}
 			for range 12 {
 				ticket.Sent(perSecond)
 				g.advanceSeconds(1)
 			}
 			if s := g.slots.status(); s.Needed != settles || s.Sent != 0 {
-				t.Errorf("%s, %v lasts: %d needed, want %d; %d sent", path, flags, s.Needed, settles, s.Sent)
+				t.Errorf("%s, %v lasts: %d reserved, want %d; %d sent", path, flags, s.Needed, settles, s.Sent)
 			}
 			ticket.Close()
 			if s := g.slots.status(); s.Needed != 0 {
-				t.Errorf("%s, %v is over: %d needed", path, flags, s.Needed)
+				t.Errorf("%s, %v is over: %d reserved", path, flags, s.Needed)
 			}
 		})
 	}
@@ -108,7 +108,7 @@ func TestNextDownloadResetsReservation(t *testing.T) {
 			t.Error(err)
 		}
 		if s := g.slots.status(); s.Needed != 12*mbit {
-			t.Errorf("%d needed, want 12 Mbit/s", s.Needed)
+			t.Errorf("%d reserved, want 12 Mbit/s", s.Needed)
 		}
 	})
 }
@@ -132,7 +132,7 @@ func TestPlaylistPromotesDownloadSlot(t *testing.T) {
 		needed := func(want proxy.BitRate, viewers int) {
 			t.Helper()
 			if s := g.slots.status(); s.Needed != want || s.Viewers != viewers {
-				t.Errorf("%d needed by %d, want %d by %d", s.Needed, s.Viewers, want, viewers)
+				t.Errorf("%d reserved by %d, want %d by %d", s.Needed, s.Viewers, want, viewers)
 			}
 		}
 		ask("/cam/", 1, 100e6, "")
@@ -142,7 +142,7 @@ func TestPlaylistPromotesDownloadSlot(t *testing.T) {
 		ask("/cam/1", 1, 2500e3, "") // now counts as stream data, whatever its name
 		g.advanceSeconds(10)
 		if s := g.slots.status(); s.Needed != 2*mbit {
-			t.Errorf("%d needed after ten seconds, want what the stream took, 2 Mbit/s", s.Needed)
+			t.Errorf("%d reserved after ten seconds, want what the stream took, 2 Mbit/s", s.Needed)
 		}
 		ask("/other/", 2, 1000, "")
 		for n := range 2 {

@@ -24,7 +24,7 @@ func newClusterGate(t *testing.T, flags ...string) *Gate {
 	edges := []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24"), netip.MustParsePrefix("2001:db8::/32")}
 	edge := func(a netip.Addr) bool {
 		if a.Is4In6() || a.Zone() != "" {
-			t.Errorf("asked about %v", a)
+			t.Errorf("Edge called with %v", a)
 		}
 		return edges[0].Contains(a) || edges[1].Contains(a)
 	}

@@ -42,7 +42,7 @@ func (c *Classes) Set(s string) error {
 			return fmt.Errorf("%q: the share of a class must be a number from 1 to 100, as in gold=100", pair)
 		}
 		if slices.ContainsFunc(all, func(x Class) bool { return x.Name == name }) {
-			return fmt.Errorf("class %s is there twice", name)
+			return fmt.Errorf("duplicate class %s", name)
 		}
 		all = append(all, Class{name, n})
 	}

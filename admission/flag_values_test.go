@@ -22,7 +22,7 @@ func TestClassErrors(t *testing.T) {
 	}
 	f("=5", `"=5" is not a class like gold=100`)
 	f("gold", `"gold" is not a class like gold=100`)
-	f("gold=1,gold=2", "class gold is there twice")
+	f("gold=1,gold=2", "duplicate class gold")
 }
 
 func TestClasses(t *testing.T) {
@@ -76,11 +76,11 @@ func TestValidateReportsAllErrors(t *testing.T) {
 	}
 	err := o.Validate()
 	if err == nil {
-		t.Fatal("no mistake was found")
+		t.Fatal("Validate succeeded")
 	}
 	for name := range wrong {
 		if !strings.Contains(err.Error(), "-admission."+name+" ") {
-			t.Errorf("nothing is said of -admission.%s in:\n%v", name, err)
+			t.Errorf("-admission.%s is missing from:\n%v", name, err)
 		}
 	}
 	for line := range strings.SplitSeq(err.Error(), "\n") {

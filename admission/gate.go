@@ -82,7 +82,7 @@ func New(cfg Config) (*Gate, error) {
 	g.slots = newSlotTable(&g.o, g.checkNewViewer)
 	g.registerMetrics(cfg.Metrics)
 	if open := g.o.credentials().Warnings(); len(open) > 0 {
-		g.log.Warn("JSON Web Tokens open more than they name", zap.Strings("open", open))
+		g.log.Warn("JWT settings are permissive", zap.Strings("open", open))
 	}
 	return g, nil
 }
@@ -95,7 +95,7 @@ func (g *Gate) Wrap(next proxy.Handler) proxy.Handler {
 	g.resolver, _ = next.(proxy.Resolver)
 	g.handler.Store(newMiddleware(next, &g.o, g.streams, g.isPlaying))
 	if _, ok := next.(proxy.FastHandler); ok {
-		return reloadableHitter{g.handler}
+		return reloadableFastHandler{g.handler}
 	}
 	return g.handler
 }
@@ -239,7 +239,7 @@ func (g *Gate) Admit(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, error)
 }
 
 func (g *Gate) takeSlot(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, error) {
-	now, client := time.Now(), newRequester(ctx, v)
+	now, req := time.Now(), newRequester(ctx, v)
 	if c, ok := v.Grant.(*credentials.Grant); ok && v.Protocol == "rtsp" { // the grant may have expired since Check
 		if err := c.Authorize(v, now); err != nil {
 			return nil, g.logRefusal(v, err)
@@ -248,23 +248,23 @@ func (g *Gate) takeSlot(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, err
 	id := g.identify(v)
 	p, estimated := g.slots.reuse(&id)
 	if p != nil && !estimated {
-		return p.ticket(client), nil
+		return p.ticket(req), nil
 	}
 	if v.Protocol == "http" {
 		id.rate = withOverhead(g.streams.rate(id.stream, v.Path))
 	}
 	if p != nil {
 		g.slots.correctEstimate(p, id.rate)
-		return p.ticket(client), nil
+		return p.ticket(req), nil
 	}
-	p, err := g.slots.admit(&id, client, now)
+	p, err := g.slots.admit(&id, req, now)
 	switch {
 	case err != nil && proxy.IsTrialAdmit(ctx):
 		return nil, err
 	case err != nil:
 		return nil, g.logRefusal(v, err)
 	}
-	return p.ticket(client), nil
+	return p.ticket(req), nil
 }
 
 // checkNewViewer applies load shedding and rate limits. It is called once for each new viewer that fits the limits.
@@ -287,7 +287,7 @@ func (g *Gate) releaseContinuous(v *proxy.Viewer) {
 	}
 }
 
-// May implements proxy.Chooser. It is always false with an auth hook, which approves one stream at a time.
+// May implements proxy.PathAuthorizer. It is always false with an auth hook, which approves one stream at a time.
 func (g *Gate) May(v *proxy.Viewer, path string) bool {
 	return g.policy().credentials.CanAccess(v, path, time.Now())
 }
@@ -295,7 +295,7 @@ func (g *Gate) May(v *proxy.Viewer, path string) bool {
 // Offend implements proxy.Admitter.
 func (g *Gate) Offend(a netip.Addr, r proxy.Reason) {
 	g.bans.recordOffense(a, r, time.Now())
-	g.countRefusal(refuse(r, "said elsewhere")) //nolint:errcheck // the caller has already refused the client
+	g.countRefusal(refuse(r, "refused outside admission control")) //nolint:errcheck // the caller has already refused the client
 }
 
 // identify returns the client, user and stream that a viewer counts toward.

@@ -209,7 +209,7 @@ func TestRefusalsAreCounted(t *testing.T) {
 	// A refusal on the fast path is not counted, because the request is retried through net/http.
 	v := proxytest.NewViewer("http", "/a/index.m3u8", 3)
 	if _, err := proxy.AdmitFast(g, &proxy.FastRequest{Viewer: v}, false); err == nil {
-		t.Fatal("there was room")
+		t.Fatal("admitted beyond the limit")
 	}
 	g.Admit(t.Context(), v) //nolint:errcheck // only the counter matters
 	if n := g.Status().(gateStatus).Refused[proxy.Full]; n != 3 {
@@ -344,7 +344,7 @@ func TestErrorResponsesKeepNoSlot(t *testing.T) {
 	}
 	for n := range 5 {
 		ticket := admit(fmt.Sprintf("/none%d/x.ts", n), 1)
-		full("while it is asked for")
+		full("while the request is open")
 		ticket.Failed()
 		ticket.Close()
 	}
@@ -360,7 +360,7 @@ func TestErrorResponsesKeepNoSlot(t *testing.T) {
 	bad.Failed()
 	good.Close()
 	bad.Close()
-	full("one of two was answered")
+	full("one of two requests succeeded")
 	bad = admit("/cam/c.ts", 1)
 	bad.Failed()
 	bad.Close()

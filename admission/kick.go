@@ -73,13 +73,13 @@ func (l *slotTable) list(w viewerFilter, limit int) (list []viewerStatus, total 
 
 // kick frees the slot with the given ID and blocks its viewer from that stream until the given time, because players
 // reconnect immediately. It returns the connections and responses that the caller must end.
-func (l *slotTable) kick(id string, until time.Time) (client viewerStatus, served []proxy.Stopper, ok bool) {
+func (l *slotTable) kick(id string, until time.Time) (viewer viewerStatus, served []proxy.Stopper, ok bool) {
 	n, err := strconv.ParseUint(id, 36, 64)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	i := slices.IndexFunc(l.slots, func(p *slot) bool { return p.id == n })
 	if err != nil || i < 0 {
-		return client, nil, false
+		return viewer, nil, false
 	}
 	p := l.slots[i]
 	if p.served != nil {
@@ -92,9 +92,9 @@ func (l *slotTable) kick(id string, until time.Time) (client viewerStatus, serve
 		l.kicked, _ = simplelru.NewLRU[httpSlotKey, time.Time](maxKicked, nil) // fails only for size 0
 	}
 	l.kicked.Add(p.kickKey(), until)
-	client = p.status()
+	viewer = p.status()
 	l.remove(p)
-	return client, served, true
+	return viewer, served, true
 }
 
 // kickKey returns the key that identifies a kicked viewer when it reconnects, over HTTP or RTSP.

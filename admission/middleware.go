@@ -21,7 +21,7 @@ type middleware struct {
 	tokenParam  string   // query parameter added to playlist URIs; empty disables that
 }
 
-// newMiddleware wraps next. The result is a proxy.Hitter if next is one.
+// newMiddleware wraps next. The result is a proxy.FastHandler if next is one.
 func newMiddleware(next proxy.Handler, o *Options, s *streamIndex, watches func(*proxy.Viewer) bool) proxy.Handler {
 	w := &middleware{next: next, streams: s, isPlaying: watches, pace: o.Pace, burst: o.Burst, tokenParams: o.credentials().TokenParameters()}
 	switch o.Carry {
@@ -31,7 +31,7 @@ func newMiddleware(next proxy.Handler, o *Options, s *streamIndex, watches func(
 		w.tokenParam = w.tokenParams[0]
 	}
 	if h, ok := next.(proxy.FastHandler); ok {
-		return &hitMiddleware{w, h}
+		return &fastMiddleware{w, h}
 	}
 	return w
 }
@@ -86,17 +86,17 @@ func (w *middleware) canPace(v *proxy.Viewer, k playlist.Kind) bool {
 	return w.pace > 0 && (isStandalone(k) || k == playlist.Unknown) && !v.Peer && !(k == playlist.Numbered && w.isPlaying(v))
 }
 
-// A hitMiddleware is a middleware that also offers the proxy.Hitter fast path.
-type hitMiddleware struct {
+// A fastMiddleware is a middleware that also offers the proxy.FastHandler fast path.
+type fastMiddleware struct {
 	*middleware
 	hitter proxy.FastHandler
 }
 
-var _ proxy.FastHandler = (*hitMiddleware)(nil)
+var _ proxy.FastHandler = (*fastMiddleware)(nil)
 
-// Hit implements proxy.Hitter. It declines responses that need pacing, a cookie, a token or a check for live content. A
+// Hit implements proxy.FastHandler. It declines responses that need pacing, a cookie, a token or a check for live content. A
 // cached playlist needs no parsing, because it went through ServeHTTP when it was fetched.
-func (w *hitMiddleware) Hit(p *proxy.FastRequest) *proxy.FastResponse {
+func (w *fastMiddleware) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	k := playlist.Of(p.Path)
 	if p.Viewer.Recorded || !p.Head && w.canPace(p.Viewer, k) || cookieFor(w.cookie, p.Viewer, k) != nil || w.playlistToken(p.Viewer, p.Path) != "" {
 		return nil

@@ -118,7 +118,7 @@ func TestWrapCookie(t *testing.T) {
 	f("early hints", "/live/p.html", v, true, "private", func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusEarlyHints)
 		if w.Header()["Set-Cookie"] != nil {
-			t.Error("set before the answer")
+			t.Error("cookie set on an informational response")
 		}
 		w.Write(nil) //nolint:errcheck // empty body
 	})
@@ -131,7 +131,7 @@ func TestWrapCookie(t *testing.T) {
 
 // The fast path is declined for responses that need a cookie or pacing.
 func TestWrapHit(t *testing.T) {
-	hits := &fakeHitter{}
+	hits := &fakeFastHandler{}
 	g := &credentials.Grant{Token: "a.b", Path: "/live"}
 	f := func(what string, o Options, p proxy.FastRequest, want bool) {
 		t.Helper()
@@ -141,7 +141,7 @@ func TestWrapHit(t *testing.T) {
 		}
 		h := newMiddleware(hits, &o, newStreamIndex(), neverPlaying).(proxy.FastHandler).Hit(&p)
 		if (h != nil) != want || (hits.n == 1) != want {
-			t.Errorf("%s: hit %v, asked %d times", what, h != nil, hits.n)
+			t.Errorf("%s: hit %v, %d requests", what, h != nil, hits.n)
 		}
 	}
 	with, pace := Options{Carry: "cookie", Cookie: "tok"}, Options{Pace: 1}
@@ -161,13 +161,13 @@ func TestWrapHit(t *testing.T) {
 	}
 }
 
-type fakeHitter struct {
+type fakeFastHandler struct {
 	handlerFunc
 	n   int
 	hit proxy.FastResponse
 }
 
-func (h *fakeHitter) Hit(*proxy.FastRequest) *proxy.FastResponse {
+func (h *fakeFastHandler) Hit(*proxy.FastRequest) *proxy.FastResponse {
 	h.n++
 	return &h.hit
 }
@@ -342,7 +342,7 @@ func (w *brokenWriter) Write([]byte) (int, error) { return 0, w.err }
 
 // The middleware should add no measurable cost to a segment request.
 func BenchmarkWrapPassthrough(b *testing.B) {
-	next := &fakeHitter{handlerFunc: handlerFunc{func(http.ResponseWriter, *http.Request) {}}}
+	next := &fakeFastHandler{handlerFunc: handlerFunc{func(http.ResponseWriter, *http.Request) {}}}
 	w := newMiddleware(next, &Options{Pace: 1e6, Cookie: "tok"}, newStreamIndex(), neverPlaying)
 	v := &proxy.Viewer{Grant: &credentials.Grant{Token: "a.b", Path: "/live"}, Cookie: "tok=a.b"}
 	req := httptest.NewRequest("GET", "/live/cam/segment-000123.ts", nil)

@@ -76,43 +76,88 @@ type Options struct {
 // Flags declares the -admission.* flags on fs.
 func Flags(fs *flag.FlagSet) *Options {
 	o := &Options{}
-	fs.IntVar(&o.Viewers, "admission.viewers", 0, "how many viewers there may be at once. 0: no limit")
-	fs.IntVar(&o.PerClient, "admission.per-client", 0, "how many viewers one address (one /64 of IPv6) may be at once. Offices and mobile networks share an address, and few places shut them out. 0: no limit")
-	fs.IntVar(&o.PerStream, "admission.per-stream", 0, "how many viewers a stream may have at once. 0: no limit")
-	fs.IntVar(&o.PerSubject, "admission.per-subject", 0, "how many viewers may share the name in their credentials. 0: no limit")
-	fs.Float64Var(&o.Rate, "admission.rate", 0, "how many viewers may begin in a second, on average. It protects origins from herds. 0: no limit")
-	fs.Float64Var(&o.ClientRate, "admission.client-rate", 0, "how many viewers may begin in a second from one address (one /64 of IPv6). 0: no limit")
-	fs.Var(&o.Bandwidth, "admission.bandwidth", "`rate` that all viewers together may need, such as 8Gbit/s. If it is more than the network has, all of them stutter. 0: no limit")
+	fs.IntVar(&o.Viewers, "admission.viewers", 0, "maximum number of concurrent viewers. 0 means no limit")
+	fs.IntVar(&o.PerClient, "admission.per-client", 0,
+		"maximum concurrent viewers per client address (per /64 for IPv6). Clients behind one NAT share the limit; 0 "+
+			"means none")
+	fs.IntVar(&o.PerStream, "admission.per-stream", 0, "maximum concurrent viewers per stream. 0 means no limit")
+	fs.IntVar(&o.PerSubject, "admission.per-subject", 0,
+		"maximum concurrent viewers per user name or token subject. 0 means no limit")
+	fs.Float64Var(&o.Rate, "admission.rate", 0, "maximum new viewers per second. 0 means no limit")
+	fs.Float64Var(&o.ClientRate, "admission.client-rate", 0,
+		"maximum new viewers per second from one client address (per /64 for IPv6). 0 means no limit")
+	fs.Var(&o.Bandwidth, "admission.bandwidth",
+		"total `rate` that may be reserved for viewers, such as 8Gbit/s. 0 means no limit")
 	o.Assume = 2e6
-	fs.Var(&o.Assume, "admission.assume", "`rate` that a viewer counts for -admission.bandwidth until something is known of the stream, at most ten seconds. A download counts at most this much while it lasts, unless -admission.pace says how much. Too little lets in too many viewers at once")
-	fs.Var(&o.Classes, "admission.class", "`classes` of viewers, and the percentage of -admission.viewers, .per-stream and .bandwidth that each may fill, rounded up: gold=100,silver=85,bronze=70. Credentials name the class. Viewers without one are in the lowest. So are those with an unknown one, and the log warns of it")
-	fs.DurationVar(&o.Window, "admission.window", 30*time.Second, "how long a viewer over HTTP counts after the last request. Less than two segments counts one viewer twice, much more keeps the places of those who have gone")
-	fs.IntVar(&o.Connections, "admission.connections", 0, "how many connections there may be at once, with those of other edges. 0: no limit")
-	fs.IntVar(&o.ClientConnections, "admission.client-connections", 0, "how many connections one address (one /64 of IPv6) may have. Browsers take six each. Other edges of the cluster are not limited by it. 0: no limit")
-	fs.IntVar(&o.ShedCPU, "admission.shed-cpu", 95, "`percent` of its CPUs that this process may use over five seconds before new viewers are refused. 0: never")
-	fs.IntVar(&o.ShedMemory, "admission.shed-memory", 90, "`percent` of memory, of the control group or the machine, from which on new viewers are refused. 0: never")
-	fs.IntVar(&o.ShedFiles, "admission.shed-files", 90, "`percent` of file descriptors from which on new viewers are refused. 0: never")
-	fs.Var(&o.Allow, "admission.allow", "`prefix` of addresses that may come in, such as 10.0.0.0/8, or a file with one a line; repeatable. The file is read again when it changes. If there is any, all other addresses are refused")
-	fs.Var(&o.Deny, "admission.deny", "`prefix` of addresses that may not come in, or a file of them; repeatable. It wins over -admission.allow")
-	fs.IntVar(&o.Ban, "admission.ban", 0, "how many bad credentials or malformed requests within a minute shut an address (a /64 of IPv6) out, for a minute at first and an hour at last. A small number punishes typing errors. Edges of the cluster and trusted proxies are never shut out. With -admission.cluster sum, half as many are enough for an address that another edge has banned. 0: never")
-	fs.StringVar(&o.Keys, "admission.keys", "", "`file` of keys for signed URLs. A line has a name and at least 32 characters. weir sign makes such URLs with the first key. It is read again when it changes")
-	fs.StringVar(&o.JWT, "admission.jwt", "", "`URL` of a JWKS, or a file with one, or a file with a public key in PEM, to check JSON Web Tokens with")
-	fs.StringVar(&o.JWTAlgorithms, "admission.jwt-algorithms", "RS256,ES256,EdDSA", "`algorithms` accepted in JSON Web Tokens")
-	fs.StringVar(&o.JWTIssuer, "admission.jwt-issuer", "", "what iss must be in JSON Web Tokens. Empty: anything")
-	fs.StringVar(&o.JWTAudience, "admission.jwt-audience", "", "what aud must have in JSON Web Tokens. Empty: anything")
-	fs.StringVar(&o.JWTPaths, "admission.jwt-paths", "optional", "`optional|required`: whether JSON Web Tokens must say what may be watched, by path, paths or mediamtx_permissions. With optional, a token that does not say it opens every path")
-	fs.StringVar(&o.Users, "admission.users", "", "`file` of users for Basic and Digest, with lines as htpasswd and htdigest write them. It is read again when it changes")
-	fs.StringVar(&o.Realm, "admission.realm", "Weir", "`name` under which viewers are asked for a password. Lines of htdigest are made for one")
-	fs.StringVar(&o.Hook, "admission.hook", "", "`URL` that is asked by POST whether a viewer may come in, with the fields that MediaMTX sends. Any 2xx is a yes")
-	fs.DurationVar(&o.HookTimeout, "admission.hook-timeout", 2*time.Second, "how long -admission.hook may take. Much makes viewers wait when it hangs")
-	fs.BoolVar(&o.HookOpen, "admission.hook-open", false, "let viewers in while -admission.hook is down: unreachable, too slow, or failing for several viewers in a row. A single error refuses its viewer in any case")
-	fs.Var(&o.Tokens, "admission.tokens", "`names` of URL parameters that carry a token, which no origin sees; repeatable. None given: token and jwt")
-	fs.StringVar(&o.Carry, "admission.carry", "cookie", "`cookie|query|off`: how the token in the URL of a playlist or page comes along with the segments. query writes it into the URIs of HLS playlists and DASH manifests, for players without cookies and pages of other hosts")
-	fs.StringVar(&o.Cookie, "admission.cookie", "weir-token", "`name` of the cookie that carries a token")
-	fs.StringVar(&o.Cluster, "admission.cluster", "sum", "`sum|off`: whether limits count the viewers of all edges of the cluster, and whether edges tell each other of bans. Viewers who begin at other edges within two seconds can exceed a limit; four seconds, if it is less than a twentieth of theirs. Of streams and names the busiest are counted: 75 of each edge, and 13 of each if there are twenty")
-	fs.Var(&o.Pace, "admission.pace", "`rate` of each download of a whole file, after -admission.burst. Live streams and segments are never paced. 0: no limit")
+	fs.Var(&o.Assume, "admission.assume",
+		"`rate` reserved from -admission.bandwidth for a download, and for a viewer until the bitrate of its stream "+
+			"is known")
+	fs.Var(&o.Classes, "admission.class",
+		"priority `classes`, each with the percentage of the viewer and bandwidth limits that it may use, such as "+
+			"gold=100,silver=85. Viewers whose credentials name no known class are in the lowest")
+	fs.DurationVar(&o.Window, "admission.window", 30*time.Second,
+		"how long an HLS, DASH or download client keeps its viewer slot after its last request. It should span at "+
+			"least two segments")
+	fs.IntVar(&o.Connections, "admission.connections", 0,
+		"maximum open connections, including those from other edges. 0 means no limit")
+	fs.IntVar(&o.ClientConnections, "admission.client-connections", 0,
+		"maximum open connections per client address (per /64 for IPv6); a browser opens up to six. Edges and trusted"+
+			" proxies are exempt, and 0 means no limit")
+	fs.IntVar(&o.ShedCPU, "admission.shed-cpu", 95,
+		"CPU usage in `percent`, averaged over five seconds, at which new viewers are refused. 0 disables the check")
+	fs.IntVar(&o.ShedMemory, "admission.shed-memory", 90,
+		"memory usage in `percent` of the cgroup limit or of physical memory at which new viewers are refused. 0 "+
+			"disables the check")
+	fs.IntVar(&o.ShedFiles, "admission.shed-files", 90,
+		"open file descriptors in `percent` of the limit at which new viewers are refused. 0 disables the check")
+	fs.Var(&o.Allow, "admission.allow",
+		"allowed IP `prefix`, such as 10.0.0.0/8, or a file with one per line that is reloaded when it changes; "+
+			"repeatable. If set, all other addresses are refused")
+	fs.Var(&o.Deny, "admission.deny",
+		"denied IP `prefix`, or a file with one per line; repeatable. It takes precedence over -admission.allow")
+	fs.IntVar(&o.Ban, "admission.ban", 0,
+		"number of failed logins or malformed requests per minute after which a client address is banned, for one "+
+			"minute at first and up to one hour. 0 disables automatic bans")
+	fs.StringVar(&o.Keys, "admission.keys", "",
+		"key `file` for signed URLs, with a key ID and a secret of at least 32 characters on each line. It is "+
+			"reloaded when it changes, and weir sign uses its first key")
+	fs.StringVar(&o.JWT, "admission.jwt", "",
+		"JWKS `URL`, or a file with a JWKS, PEM public keys or an HMAC secret, for verifying JSON Web Tokens (JWT)")
+	fs.StringVar(&o.JWTAlgorithms, "admission.jwt-algorithms", "RS256,ES256,EdDSA",
+		"accepted JWT signature `algorithms`")
+	fs.StringVar(&o.JWTIssuer, "admission.jwt-issuer", "", "required iss claim of a JWT. Empty accepts any issuer")
+	fs.StringVar(&o.JWTAudience, "admission.jwt-audience", "",
+		"required aud claim of a JWT. Empty accepts any audience")
+	fs.StringVar(&o.JWTPaths, "admission.jwt-paths", "optional",
+		"`optional|required`: whether a JWT must have a path, paths or mediamtx_permissions claim. If optional, a "+
+			"token without one can play every path")
+	fs.StringVar(&o.Users, "admission.users", "",
+		"password `file` for Basic and Digest authentication, in htpasswd or htdigest format. It is reloaded when it "+
+			"changes")
+	fs.StringVar(&o.Realm, "admission.realm", "Weir",
+		"realm `name` for Basic and Digest authentication. htdigest entries must use the same realm")
+	fs.StringVar(&o.Hook, "admission.hook", "",
+		"`URL` of an external authentication server, which receives the same JSON POST as from MediaMTX. Any 2xx "+
+			"response allows the viewer")
+	fs.DurationVar(&o.HookTimeout, "admission.hook-timeout", 2*time.Second, "timeout of a request to -admission.hook")
+	fs.BoolVar(&o.HookOpen, "admission.hook-open", false,
+		"allow all viewers while -admission.hook is down: unreachable, timing out, or failing for several clients in "+
+			"a row")
+	fs.Var(&o.Tokens, "admission.tokens",
+		"`names` of the query parameters that carry a token, which are not forwarded to origins; repeatable. The "+
+			"default is token and jwt")
+	fs.StringVar(&o.Carry, "admission.carry", "cookie",
+		"`cookie|query|off`: how a token in the URL of a playlist or page reaches segment requests. query adds it to "+
+			"the URIs in HLS playlists and DASH manifests, for players without cookies")
+	fs.StringVar(&o.Cookie, "admission.cookie", "weir-token", "`name` of the token cookie")
+	fs.StringVar(&o.Cluster, "admission.cluster", "sum",
+		"`sum|off`: whether limits apply to the whole cluster, and edges share their bans. Viewers on other edges are"+
+			" counted after two to four seconds")
+	fs.Var(&o.Pace, "admission.pace",
+		"maximum `rate` of each file download after -admission.burst; live streams and segments are exempt. 0 means "+
+			"no limit")
 	o.Burst = 8 << 20
-	fs.Var(&o.Burst, "admission.burst", "`size` that each paced download gets at full speed. Less than a player's buffer makes starts slow")
+	fs.Var(&o.Burst, "admission.burst", "`size` sent at full speed before -admission.pace applies to a download")
 	return o
 }
 
@@ -141,13 +186,13 @@ func (o *Options) Validate() error {
 	}
 	bad(!(o.Rate >= 0), "-admission.rate %v: must not be negative", o.Rate)
 	bad(!(o.ClientRate >= 0), "-admission.client-rate %v: must not be negative", o.ClientRate)
-	bad(o.Bandwidth > 0 && o.Bandwidth < 1000, "-admission.bandwidth %v: no viewer needs so little; was it to be %d Mbit/s?", o.Bandwidth, int64(o.Bandwidth))
+	bad(o.Bandwidth > 0 && o.Bandwidth < 1000, "-admission.bandwidth %v: too low for any viewer; did you mean %d Mbit/s?", o.Bandwidth, int64(o.Bandwidth))
 	bad(o.Window < time.Second, "-admission.window %v: must be at least 1s", o.Window)
 	bad(o.Hook != "" && o.HookTimeout <= 0, "-admission.hook-timeout %v: must be more than 0", o.HookTimeout)
 	bad(o.Cluster != "off" && o.Cluster != "sum", "-admission.cluster %q: must be off or sum", o.Cluster)
 	bad(o.Carry != "cookie" && o.Carry != "query" && o.Carry != "off", "-admission.carry %q: must be cookie, query or off", o.Carry)
 	bad(o.JWTPaths != "" && o.JWTPaths != "optional" && o.JWTPaths != "required", "-admission.jwt-paths %q: must be optional or required", o.JWTPaths)
-	bad(o.Cookie == "" || strings.ContainsAny(o.Cookie, "=;, \t\""), "-admission.cookie %q: is not a name", o.Cookie)
+	bad(o.Cookie == "" || strings.ContainsAny(o.Cookie, "=;, \t\""), "-admission.cookie %q: invalid cookie name", o.Cookie)
 	bad(strings.ContainsAny(o.Realm, "\"\\"), "-admission.realm %q: must have neither quotes nor backslashes", o.Realm)
 	return errors.Join(errs...)
 }

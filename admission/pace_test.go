@@ -174,7 +174,7 @@ func TestPaceDownload(t *testing.T) {
 				t.Errorf("http2 %v, burst %d, writes of %d: %d bytes, %v after %.2f s, want 20 s", http2, burst, write, n, err, took)
 			}
 			if err := <-done; err != nil {
-				t.Errorf("the ladder was told %v", err)
+				t.Errorf("handler got %v", err)
 			}
 		})
 	}
@@ -241,7 +241,7 @@ func TestPacePausedViewer(t *testing.T) {
 		start := time.Now()
 		err := <-done
 		if took := time.Since(start); !errors.Is(err, os.ErrDeadlineExceeded) || took < 50*time.Second || took > 70*time.Second {
-			t.Errorf("who takes nothing: %v after %v, want a minute", err, took)
+			t.Errorf("stalled client: %v after %v, want a minute", err, took)
 		}
 	})
 }
@@ -260,7 +260,7 @@ func TestPaceViewerLeaves(t *testing.T) {
 			start := time.Now()
 			body.Close()
 			if err := <-done; err == nil || time.Since(start) > time.Second {
-				t.Errorf("http2 %v: the ladder was told %v after %v", http2, err, time.Since(start))
+				t.Errorf("http2 %v: handler got %v after %v", http2, err, time.Since(start))
 			}
 		})
 	}

@@ -114,7 +114,7 @@ func TestPlaylistTokenRewriting(t *testing.T) {
 	chain := modeFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Etag", `"1"`)
 		if r.Header.Get("Range") != "" || r.Header.Get("Accept-Encoding") != "" {
-			t.Errorf("%s asked for with %v", r.URL, r.Header)
+			t.Errorf("%s requested with %v", r.URL, r.Header)
 		}
 		if r.URL.Path == "/a/none.m3u8" {
 			http.NotFound(w, r)

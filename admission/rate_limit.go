@@ -90,16 +90,16 @@ func (r *rateLimiter) clientBucket(c netip.Addr) *rate.Limiter {
 
 func (r *rateLimiter) checkBuckets(clientBucket *rate.Limiter, now time.Time) error {
 	all, each := tokenDelay(r.total, now), tokenDelay(clientBucket, now)
-	wait, msg := all, "too many viewers begin"
+	wait, msg := all, "rate of new viewers exceeds -admission.rate"
 	if each > all {
-		wait, msg = each, "too many viewers of this address begin"
+		wait, msg = each, "rate of new viewers exceeds -admission.client-rate"
 	}
 	if wait <= 0 {
 		return nil
 	}
 	// Up to 50% jitter keeps refused clients from retrying all at once.
 	return &proxy.Refusal{Reason: proxy.TooFast, RetryAfter: wait + rand.N(wait/2+1),
-		Err: fmt.Errorf("%s, next one in %v", msg, wait)}
+		Err: fmt.Errorf("%s; retry in %v", msg, wait)}
 }
 
 // tokenDelay returns the time until l has a token. It is zero or negative if one is available.

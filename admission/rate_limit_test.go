@@ -86,7 +86,7 @@ func TestRateCheckTakesNoToken(t *testing.T) {
 		wantReason(t, "full before", r.check(addr4(1), testTime), "")
 	}
 	if n := r.len(); n != 0 {
-		t.Errorf("%d buckets for those who only asked", n)
+		t.Errorf("%d buckets after checks alone", n)
 	}
 	wantReason(t, "take", r.take(addr4(1), testTime), "")
 	wantReason(t, "full after", r.check(addr4(1), testTime), proxy.TooFast)
@@ -144,7 +144,7 @@ func TestRatesAreBounded(t *testing.T) {
 		r.take(addr4(i), testTime)
 	}
 	if n := r.len(); n != 5 {
-		t.Errorf("%d buckets, want those of the 5 who came in", n)
+		t.Errorf("%d buckets, want 5 for the admitted clients", n)
 	}
 }
 

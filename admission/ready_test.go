@@ -24,12 +24,12 @@ func TestReadyReportsHookFailure(t *testing.T) {
 	addr := proxytest.ClosedAddr(t)
 	g := newTestGate(t, "-admission.hook=http://me:hush@"+addr+"/auth?key=hush")
 	if err := g.Ready(); err != nil {
-		t.Errorf("before any question: %v", err)
+		t.Errorf("before any request: %v", err)
 	}
 	if err := g.Check(t.Context(), proxytest.NewViewer("rtsp", "/a", 1)); proxytest.ReasonOf(err) != proxy.AuthUnavailable {
 		t.Errorf("a hook that is down: %v", err)
 	}
-	proxytest.WantDegraded(t, "after one question", g.Ready(), "-admission.hook http://"+addr+"/auth", "since")
+	proxytest.WantDegraded(t, "after one request", g.Ready(), "-admission.hook http://"+addr+"/auth", "since")
 	if err := g.Ready(); strings.Contains(fmt.Sprint(err), "hush") {
 		t.Errorf("%v shows credentials", err)
 	}

@@ -56,7 +56,7 @@ func (g *Gate) recheckViewers() {
 		n += len(served)
 	}
 	if n > 0 {
-		g.log.Info("viewers ended who may not stay", zap.Int("connections", n))
+		g.log.Info("disconnected viewers that are no longer allowed", zap.Int("connections", n))
 	}
 }
 

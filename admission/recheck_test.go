@@ -14,10 +14,10 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// A fakeServed is a proxy.Served that counts calls of End.
-type fakeServed struct{ ends atomic.Int64 }
+// A fakeStopper is a proxy.Stopper that counts calls of End.
+type fakeStopper struct{ ends atomic.Int64 }
 
-func (s *fakeServed) End() { s.ends.Add(1) }
+func (s *fakeStopper) End() { s.ends.Add(1) }
 
 // replaceFile replaces a file by renaming. Under synctest, size and mtime alone might not reveal the change.
 func replaceFile(t *testing.T, name, text string) {
@@ -30,13 +30,13 @@ func replaceFile(t *testing.T, name, text string) {
 	}
 }
 
-// admitServed admits v with a fakeServed as its connection.
-func admitServed(t *testing.T, g *Gate, v *proxy.Viewer) (*fakeServed, proxy.Ticket) {
+// admitWithStopper admits v with a fakeStopper as its connection.
+func admitWithStopper(t *testing.T, g *Gate, v *proxy.Viewer) (*fakeStopper, proxy.Ticket) {
 	t.Helper()
 	if err := g.Check(context.Background(), v); err != nil {
 		t.Fatal(err)
 	}
-	s := &fakeServed{}
+	s := &fakeStopper{}
 	ticket, err := g.Admit(proxy.WithStopper(t.Context(), s), v)
 	if err != nil {
 		t.Fatal(err)
@@ -59,10 +59,10 @@ func TestDeniedViewersAreDisconnected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newTestGate(t, "-admission.deny="+deny, "-admission.window=5m")
 		defer startGate(g)()
-		rtsp, session := admitServed(t, g, proxytest.NewViewer("rtsp", "/cam", 1))
-		film, download := admitServed(t, g, proxytest.NewViewer("http", "/film.mp4", 1))
-		other, _ := admitServed(t, g, proxytest.NewViewer("rtsp", "/cam", 2))
-		_, idle := admitServed(t, g, proxytest.NewViewer("http", "/cam/index.m3u8", 1))
+		rtsp, session := admitWithStopper(t, g, proxytest.NewViewer("rtsp", "/cam", 1))
+		film, download := admitWithStopper(t, g, proxytest.NewViewer("http", "/film.mp4", 1))
+		other, _ := admitWithStopper(t, g, proxytest.NewViewer("rtsp", "/cam", 2))
+		_, idle := admitWithStopper(t, g, proxytest.NewViewer("http", "/cam/index.m3u8", 1))
 		idle.Close()
 		f := func(when string, ended bool, viewers int) {
 			t.Helper()
@@ -70,14 +70,14 @@ func TestDeniedViewersAreDisconnected(t *testing.T) {
 				t.Errorf("%s: ended %d, %d and another's %d times", when, rtsp.ends.Load(), film.ends.Load(), other.ends.Load())
 			}
 			if n := g.slots.len(); n != viewers {
-				t.Errorf("%s: %d viewers are in, want %d", when, n, viewers)
+				t.Errorf("%s: %d viewers, want %d", when, n, viewers)
 			}
 		}
 		time.Sleep(20 * time.Second)
 		f("before", false, 4)
 		replaceFile(t, deny, "10.0.0.1\n10.0.0.300\n")
 		time.Sleep(20 * time.Second)
-		f("with a mistake in the file", false, 4)
+		f("with an invalid file", false, 4)
 		replaceFile(t, deny, "10.0.0.1\n")
 		time.Sleep(reload.PollInterval + recheckInterval)
 		f("denied", true, 3)
@@ -95,10 +95,10 @@ func TestDeletedUsersAreDisconnected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newTestGate(t, "-admission.users="+file)
 		defer startGate(g)()
-		in := func(name, password string, n int) *fakeServed {
+		in := func(name, password string, n int) *fakeStopper {
 			v := proxytest.NewViewer("rtsp", "/cam", n)
 			v.Authorization = proxytest.BasicAuth(name, password)
-			s, _ := admitServed(t, g, v)
+			s, _ := admitWithStopper(t, g, v)
 			return s
 		}
 		ann, bob := in("ann", "a", 1), in("bob", "b", 2)

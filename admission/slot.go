@@ -112,11 +112,11 @@ type requestTicket struct {
 var _ proxy.Ticket = (*requestTicket)(nil)
 
 // ticket returns the ticket for one session or request on the slot.
-func (p *slot) ticket(client requester) proxy.Ticket {
-	if client.served == nil || p.key == (httpSlotKey{}) {
+func (p *slot) ticket(req requester) proxy.Ticket {
+	if req.served == nil || p.key == (httpSlotKey{}) {
 		return p
 	}
-	t := &requestTicket{slot: p, requester: client}
+	t := &requestTicket{slot: p, requester: req}
 	p.table.mu.Lock()
 	defer p.table.mu.Unlock()
 	if t.next = p.requests; t.next != nil {

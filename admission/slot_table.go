@@ -86,7 +86,7 @@ func (l *slotTable) reserve(p *slot, rate proxy.BitRate) {
 }
 
 // admit returns the viewer's existing slot, or takes a new one.
-func (l *slotTable) admit(id *viewerIdentity, client requester, now time.Time) (*slot, error) {
+func (l *slotTable) admit(id *viewerIdentity, req requester, now time.Time) (*slot, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	isHTTP := id.key != (httpSlotKey{})
@@ -108,14 +108,14 @@ func (l *slotTable) admit(id *viewerIdentity, client requester, now time.Time) (
 		return nil, err
 	}
 	if isHTTP && len(l.http) >= maxHTTPSlots && !l.evictOldest() {
-		return nil, refuseAtLimit(proxy.Full, "too many viewers to remember")
+		return nil, refuseAtLimit(proxy.Full, "HTTP viewer table is full")
 	}
 	if l.checkNew != nil {
 		if err := l.checkNew(id.client); err != nil {
 			return nil, err
 		}
 	}
-	return l.add(*id, client, now), nil
+	return l.add(*id, req, now), nil
 }
 
 // hasSlot reports whether an HTTP viewer holds a slot.
@@ -148,13 +148,13 @@ func (l *slotTable) checkLimits(id *viewerIdentity) error {
 	share := func(n int) int { return int(o.Classes.share(id.class, int64(n))) }
 	switch {
 	case id.subject != "" && isAtLimit(subject, o.PerSubject), id.subject != "" && isAtLimit(subject, id.max):
-		return refuseAtLimit(proxy.TooMany, "too many viewers with one name")
+		return refuseAtLimit(proxy.TooMany, "per-user viewer limit reached")
 	case isAtLimit(l.clients[id.client], o.PerClient):
-		return refuseAtLimit(proxy.TooMany, "too many viewers from one address")
+		return refuseAtLimit(proxy.TooMany, "per-client viewer limit reached (-admission.per-client)")
 	case isAtLimit(l.streamViewers(id.stream)+a.count(countByStream, id.stream), share(o.PerStream)):
-		return refuseAtLimit(proxy.Full, "too many viewers on one stream")
+		return refuseAtLimit(proxy.Full, "per-stream viewer limit reached (-admission.per-stream)")
 	case isAtLimit(len(l.slots)+a.viewers, share(o.Viewers)):
-		return refuseAtLimit(proxy.Full, "too many viewers")
+		return refuseAtLimit(proxy.Full, "viewer limit reached (-admission.viewers)")
 	}
 	if id.key == (httpSlotKey{}) {
 		return l.checkBandwidth(id.class, 0, 0) // an RTSP session declares its bitrate later
@@ -174,7 +174,7 @@ func (l *slotTable) checkBandwidth(class string, prev, next proxy.BitRate) error
 	}
 	others := max(l.reserved, l.egress) - prev + l.remote.need
 	if others >= limit || others+next > limit {
-		return refuseAtLimit(proxy.NoBandwidth, "bandwidth is used up")
+		return refuseAtLimit(proxy.NoBandwidth, "bandwidth limit reached (-admission.bandwidth)")
 	}
 	return nil
 }
@@ -206,10 +206,10 @@ func (l *slotTable) estimateRate(stream string, rate proxy.BitRate) proxy.BitRat
 
 // add creates a slot. It clones the strings that it keeps, which would otherwise pin the whole request in memory. l.mu
 // must be held.
-func (l *slotTable) add(id viewerIdentity, client requester, now time.Time) *slot {
+func (l *slotTable) add(id viewerIdentity, req requester, now time.Time) *slot {
 	l.lastID++
 	id.stream, id.subject = strings.Clone(id.stream), strings.Clone(id.subject)
-	p := &slot{table: l, viewerIdentity: id, requester: client, id: l.lastID, since: now, estimated: id.rate == 0 && !id.download, index: len(l.slots)}
+	p := &slot{table: l, viewerIdentity: id, requester: req, id: l.lastID, since: now, estimated: id.rate == 0 && !id.download, index: len(l.slots)}
 	if id.key != (httpSlotKey{}) {
 		p.reserved = l.requestRate(&id)
 	}

@@ -184,7 +184,7 @@ func TestStreamsAreBounded(t *testing.T) {
 	}
 	s.addPlaylist("/long/m.m3u8", []byte("#EXTM3U\nx/1.ts\n"+strings.Repeat("#", maxPlaylist)))
 	if got, _ := s.streamOf("/long/x/1.ts"); got != "/long/x" {
-		t.Error("learned from a playlist that is too long")
+		t.Error("parsed an oversized playlist")
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 // liveFileAge is the age below which a numbered media file may be a live segment, or still being written.
 const liveFileAge = time.Minute
 
-var errLive = errors.New("it may be live, and the viewer may have recordings only")
+var errLive = errors.New("content may be live, and the credentials allow only recordings")
 
 // A vodOnlyWriter is an http.ResponseWriter for viewers that may only play recordings. It replaces the response with
 // 403 if the header suggests live content: no Content-Length, or a numbered file that is new or has no Last-Modified.

@@ -28,7 +28,7 @@ func TestVODOnlyViewers(t *testing.T) {
 		next.ServeHTTP(w, r.WithContext(proxy.WithViewer(r.Context(), &proxy.Viewer{Protocol: "http", Path: path, Recorded: true})))
 		body, _ := io.ReadAll(w.Result().Body)
 		if w.Code != want || strings.Contains(string(body), "film") != (want != 403) {
-			t.Errorf("%s, %d with %q is answered %d %q, want %d", path, code, fields, w.Code, body, want)
+			t.Errorf("%s, %d with %q: got %d %q, want %d", path, code, fields, w.Code, body, want)
 		}
 	}
 	at := func(ago time.Duration) string { return time.Now().Add(-ago).UTC().Format(http.TimeFormat) }

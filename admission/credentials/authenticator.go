@@ -217,7 +217,7 @@ func (c *Authenticator) authenticate(ctx context.Context, v *proxy.Viewer, query
 		v.Taken = c.consumeHeader
 	}
 	if err == nil && v.Protocol == "http" && isWriteMethod(v.Method) {
-		err = refuse(proxy.ReadOnly, "credentials are for watching")
+		err = refuse(proxy.ReadOnly, "viewer credentials are read-only")
 	}
 	if err == nil {
 		err = c.authorize(ctx, v, &s, query, now)
@@ -233,7 +233,7 @@ var (
 	ErrBad = errors.New("bad credentials")
 	// ErrChallenged is wrapped by the refusal of a request without credentials. Players normally send none until they
 	// are challenged, so this is not an offense.
-	ErrChallenged = errors.New("asked for credentials")
+	ErrChallenged = errors.New("authentication required")
 )
 
 // classifyRefusal wraps ErrBad or ErrChallenged into an Unauthorized refusal. A stale Digest nonce counts as a

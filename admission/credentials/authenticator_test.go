@@ -83,7 +83,7 @@ func TestCachedTokenIsStillRestricted(t *testing.T) {
 	f("/a", "11.1.1.1", signedAt, proxy.Forbidden)
 	f("/a", "10.1.1.1", signedAt.Add(time.Minute), proxy.Forbidden)
 	if n := c.cache.len(); n != 0 {
-		t.Errorf("%d known after the end", n)
+		t.Errorf("%d grants cached after expiry", n)
 	}
 }
 
@@ -147,7 +147,7 @@ func TestTokenIsVerifiedOnce(t *testing.T) {
 		v := httpViewer("/a", query)
 		c.Check(t.Context(), &v, now) //nolint:errcheck // only the call count matters
 		if j.calls != asked {
-			t.Errorf("%s: asked %d times, want %d", query, j.calls, asked)
+			t.Errorf("%s: verified %d times, want %d", query, j.calls, asked)
 		}
 	}
 	f("token=x.y.z", signedAt, 1)
@@ -221,9 +221,9 @@ func TestCanAccess(t *testing.T) {
 			t.Errorf("%s: may(%q) = %v, want %v", name, path, got, want)
 		}
 	}
-	f("no credentials are asked", nil, nil, "/cam", true)
+	f("no source configured", nil, nil, "/cam", true)
 	asks := &Authenticator{}
-	f("a peer, or nobody", asks, nil, "/cam", false)
+	f("no grant", asks, nil, "/cam", false)
 	f("a token for all", asks, &Grant{scope: PathPrefixes{"/"}}, "/cam", true)
 	f("a token for a folder", asks, &Grant{scope: PathPrefixes{"/a"}}, "/a/cam", true)
 	f("a token for another folder", asks, &Grant{scope: PathPrefixes{"/a"}}, "/b/cam", false)

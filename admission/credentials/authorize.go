@@ -54,7 +54,7 @@ func (c *Authenticator) apply(g *Grant, v *proxy.Viewer, now time.Time) {
 // the other after a denial. That way the segments of an origin's playlist share one cached result.
 func (c *Authenticator) queryHook(ctx context.Context, v *proxy.Viewer, s *requestCredentials, query string) (*Grant, error) {
 	if path, is := playbackPath(v); is && path == "" {
-		return nil, refuse(proxy.Forbidden, "the name of the recording is not acceptable")
+		return nil, refuse(proxy.Forbidden, "invalid recording path")
 	}
 	q, r := newHookRequest(v, s, query), &v.Route
 	if r.Stream == "" || r.Stream[1:] == q.Path {
@@ -166,13 +166,13 @@ func (c *Authenticator) verify(token string, now time.Time) (*Grant, error) {
 	case dots == 2 && c.jwt != nil:
 		return c.jwt.verify(token, now)
 	}
-	return nil, refuse(proxy.Unauthorized, "token of a kind that is not configured")
+	return nil, refuse(proxy.Unauthorized, "unsupported token type; see -admission.keys and -admission.jwt")
 }
 
 // certificate returns the grant for the common name of a client certificate that TLS has verified.
 func (c *Authenticator) certificate(name string, now time.Time) (*Grant, error) {
 	if len(name) > maxToken {
-		return nil, refuse(proxy.Unauthorized, "name in the certificate too long")
+		return nil, refuse(proxy.Unauthorized, "common name in the client certificate is too long")
 	}
 	id := credentialHash(kindCertificate, name)
 	g, epoch := c.cache.get(id, now)

@@ -81,7 +81,7 @@ func TestCredentialsHook(t *testing.T) {
 		want.Action = cmp.Or(want.Action, "read")
 		want.clientAddr, want.port = v.Addr.Addr(), v.Addr.Port()
 		if !slices.Equal(h.requests, []hookRequest{want}) {
-			t.Errorf("asked %+v, want %+v", h.requests, want)
+			t.Errorf("hook received %+v, want %+v", h.requests, want)
 		}
 	}
 	f("rtsp", "/cam1", "", "", hookRequest{Path: "cam1", Protocol: "rtsp"})
@@ -102,7 +102,7 @@ func TestCredentialsHook(t *testing.T) {
 	c.hook = h
 	v := httpViewer("/a", "token="+signedToken(t, Claim{Path: "/a"}))
 	if err := c.Check(t.Context(), &v, signedAt); err != nil || len(h.requests) > 0 {
-		t.Errorf("%v, and the hook was asked %v", err, h.requests)
+		t.Errorf("%v, hook received %v", err, h.requests)
 	}
 }
 

@@ -40,7 +40,7 @@ func (u *unknownClassLogger) check(class string, now time.Time) {
 	u.mu.Unlock()
 	if warn {
 		name := strings.ToValidUTF8(class[:min(len(class), maxLoggedClass)], "")
-		u.log.Warn("credentials name a class that -admission.class has not: their viewers are in the lowest",
+		u.log.Warn("credentials name a class that is not in -admission.class; using the lowest class",
 			zap.String("class", name), zap.String("lowest", u.classes[len(u.classes)-1]))
 	}
 }

@@ -33,7 +33,7 @@ func (u *userStore) digest(v *proxy.Viewer, now time.Time) (*Grant, error) {
 func (u *userStore) verifyDigest(v *proxy.Viewer, now time.Time) (g *Grant, stale bool, msg string) {
 	list := u.file.Get()
 	if !list.anyDigest {
-		return nil, false, "digest, which nobody can use"
+		return nil, false, "Digest is unavailable: the users file has no htdigest entry"
 	}
 	d, err := parseDigest(v.Authorization)
 	if err != nil {
@@ -44,7 +44,7 @@ func (u *userStore) verifyDigest(v *proxy.Viewer, now time.Time) (g *Grant, stal
 	case d["realm"] != u.realm:
 		return nil, false, "digest for another realm"
 	case !valid:
-		return nil, false, "digest with a nonce that is not ours, or another viewer's"
+		return nil, false, "Digest nonce was not issued to this client by this process"
 	case !digestURIMatches(d["uri"], v):
 		return nil, false, "digest for another path"
 	}
@@ -58,7 +58,7 @@ func (u *userStore) verifyDigest(v *proxy.Viewer, now time.Time) (g *Grant, stal
 	case !correct || entry == nil || entry.ha1 == "":
 		return nil, false, "wrong digest"
 	case !fresh:
-		return nil, true, "nonce too old"
+		return nil, true, "Digest nonce has expired"
 	}
 	return entry.grant, false, ""
 }

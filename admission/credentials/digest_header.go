@@ -11,7 +11,7 @@ const maxDigest = 2 << 10
 var (
 	errDigestLong        = errors.New("digest too long")
 	errDigestMalformed   = errors.New("malformed digest")
-	errDigestUnsupported = errors.New("digest of a kind that was not asked for")
+	errDigestUnsupported = errors.New("unsupported Digest algorithm or qop")
 )
 
 // A digestHeader holds the parameters of a Digest Authorization header (RFC 2617 §3.2.2), with lower-case names.

@@ -79,7 +79,7 @@ func FuzzDigest(f *testing.F) {
 		v := digestViewer("rtsp", "DESCRIBE", "/a")
 		v.Authorization = header
 		if _, err := u.digest(v, digestNow); err == nil {
-			t.Fatalf("%q came in", header)
+			t.Fatalf("%q was accepted", header)
 		}
 		d, err := parseDigest(header)
 		if err != nil {

@@ -47,7 +47,7 @@ func TestDigestClients(t *testing.T) {
 		case !in:
 			fresh := refusedDigest(t, err)
 			if strings.Contains(strings.Join(fresh, ""), "stale") || len(fresh) != len(challenges) || fresh[0] == challenges[0] {
-				t.Errorf("%s %s: asked again with %q", protocol, user, fresh)
+				t.Errorf("%s %s: challenged again with %q", protocol, user, fresh)
 			}
 		}
 	}
@@ -65,7 +65,7 @@ func TestDigestClients(t *testing.T) {
 func refusedDigest(t *testing.T, err error) []string {
 	t.Helper()
 	if err == nil {
-		t.Error("came in")
+		t.Error("accepted, want a refusal")
 		return nil
 	}
 	r := proxy.Refused(err)
@@ -190,7 +190,7 @@ func TestDigestNeedsHtdigestEntry(t *testing.T) {
 		v.Authorization = digestAuthorization(challenges, user, password, v.Method, "/a")
 		_, err := u.digest(v, digestNow)
 		if ch := refusedDigest(t, err); len(ch) != 1 || !strings.HasPrefix(ch[0], "Basic ") {
-			t.Errorf("%s was asked %q", user, ch)
+			t.Errorf("%s was challenged with %q", user, ch)
 		}
 	}
 	f(newTestUsers(t, bcryptLine(t, "bea", "sesame")), "bea", "sesame")
@@ -224,7 +224,7 @@ func TestDigestStale(t *testing.T) {
 			t.Helper()
 			again := refusedDigest(t, ask(challenges, password, after))
 			if strings.HasSuffix(again[0], ", stale=true") != stale {
-				t.Errorf("%s: asked again %q, want stale %v", protocol, again, stale)
+				t.Errorf("%s: challenged with %q, want stale %v", protocol, again, stale)
 			}
 			return again
 		}

@@ -91,5 +91,5 @@ func (g *Grant) access(v *proxy.Viewer, now time.Time) (requestAccess, error) {
 	case !inScope:
 		return a, refuse(proxy.Forbidden, "credentials are for another path")
 	}
-	return a, refuse(proxy.Forbidden, "credentials have no permission to read this path, nor to play back a recording of it")
+	return a, refuse(proxy.Forbidden, "credentials have neither read nor playback permission for this path")
 }

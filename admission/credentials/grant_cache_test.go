@@ -43,10 +43,10 @@ func TestGrantCacheIsBounded(t *testing.T) {
 		table.add(credentialHash(kindToken, fmt.Sprint(i)), &Grant{}, signedAt, 0)
 	}
 	if table.len() != maxCachedGrants {
-		t.Errorf("%d remembered, want %d", table.len(), maxCachedGrants)
+		t.Errorf("%d cached, want %d", table.len(), maxCachedGrants)
 	}
 	if g, _ := table.get(credentialHash(kindToken, fmt.Sprint(2*maxCachedGrants-1)), signedAt); g == nil {
-		t.Error("the last one is not remembered")
+		t.Error("the last one is not cached")
 	}
 }
 
@@ -57,12 +57,12 @@ func TestGrantCacheClear(t *testing.T) {
 	table.clear()
 	table.add(id, &Grant{}, signedAt, epoch)
 	if table.len() != 0 {
-		t.Error("remembered what was verified before")
+		t.Error("cached a grant from before clear")
 	}
 	_, epoch = table.get(id, signedAt)
 	table.add(id, &Grant{}, signedAt, epoch)
 	if table.len() != 1 {
-		t.Error("not remembered what was verified since")
+		t.Error("did not cache a grant from after clear")
 	}
 }
 
@@ -94,7 +94,7 @@ func BenchmarkGrantCacheGet(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		if g, _ := table.get(credentialHash(kindToken, token), signedAt); g == nil {
-			b.Fatal("not known")
+			b.Fatal("not cached")
 		}
 	}
 }

@@ -114,7 +114,7 @@ func newAuthHook(o *Options, log *zap.Logger) (*authHook, error) {
 	u, err := url.Parse(o.Hook)
 	if err != nil || u.Hostname() == "" || u.Scheme != "http" && u.Scheme != "https" {
 		// err would reveal credentials in the URL
-		return nil, errors.New("-admission.hook: not a URL of http or https with a host")
+		return nil, errors.New("-admission.hook: must be an http or https URL with a host")
 	}
 	client := &http.Client{
 		Transport: &http.Transport{ // ignores HTTP_PROXY, because requests contain passwords
@@ -163,7 +163,7 @@ func (h *authHook) ready() error {
 // continues even if the viewer that started it disconnects. Errors are *proxy.Refusal.
 func (h *authHook) query(ctx context.Context, q hookRequest) (*Grant, error) {
 	if q.size() > maxHookRequest {
-		return nil, refuse(proxy.BadRequest, "more than the hook may be asked")
+		return nil, refuse(proxy.BadRequest, "request is too large for the auth hook")
 	}
 	sum := q.cacheKey()
 	if a := h.cache.get(sum, time.Now()); a != nil {
@@ -181,7 +181,7 @@ func (h *authHook) queryShared(ctx context.Context, sum [sha256.Size]byte, q hoo
 	case r := <-results:
 		return r.Val.(*hookResult).result()
 	case <-ctx.Done():
-		return nil, refuseUnavailable("viewer left while the hook was asked")
+		return nil, refuseUnavailable("viewer disconnected during the auth hook request")
 	}
 }
 
@@ -192,18 +192,18 @@ func (h *authHook) fetch(sum [sha256.Size]byte, q *hookRequest) *hookResult {
 		return a
 	}
 	if !h.acquire() {
-		return h.fallback(q, h.health.outageErr(time.Now()) != nil, "too much to ask the hook at once")
+		return h.fallback(q, h.health.outageErr(time.Now()) != nil, "too many concurrent auth hook requests")
 	}
 	defer func() { <-h.inFlight }()
 	if !h.health.allowRequest(time.Now()) {
-		return h.fallback(q, true, "the hook fails, and is not asked for a while")
+		return h.fallback(q, true, "auth hook is down; requests to it are paused")
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), h.timeout)
 	defer cancel()
 	a, err := h.post(ctx, q)
 	down := h.health.record(err, q.clientAddr, time.Now())
 	if err != nil {
-		return h.fallback(q, down || isUnreachable(err), "the hook has no answer")
+		return h.fallback(q, down || isUnreachable(err), "auth hook request failed")
 	}
 	h.cache.add(sum, a)
 	return a

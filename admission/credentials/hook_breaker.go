@@ -79,9 +79,9 @@ func (h *hookBreaker) record(err error, from netip.Addr, now time.Time) (down bo
 	h.mu.Unlock()
 	switch {
 	case begins:
-		h.log.Warn("the hook fails", zap.String("url", h.url), zap.Error(err))
+		h.log.Warn("auth hook is failing", zap.String("url", h.url), zap.Error(err))
 	case ends:
-		h.log.Info("the hook answers again", zap.String("url", h.url), zap.Duration("after", now.Sub(since)))
+		h.log.Info("auth hook has recovered", zap.String("url", h.url), zap.Duration("after", now.Sub(since)))
 	}
 	return down
 }
@@ -127,5 +127,5 @@ func (h *hookBreaker) degradedErr() error {
 
 // describe returns the readiness message for a failing hook. h.mu must be held.
 func (h *hookBreaker) describe() string {
-	return fmt.Sprintf("-admission.hook %s fails since %s", h.url, h.since.Format(time.RFC3339))
+	return fmt.Sprintf("-admission.hook %s has been failing since %s", h.url, h.since.Format(time.RFC3339))
 }

@@ -71,7 +71,7 @@ func TestHookTracking(t *testing.T) {
 			t.Error(err)
 		}
 		if n := s.requests.Load(); n != want {
-			t.Errorf("%s?%s: the hook was asked %d times by now, want %d", path, query, n, want)
+			t.Errorf("%s?%s: hook got %d requests, want %d", path, query, n, want)
 		}
 	}
 	for n := range 100 {
@@ -81,6 +81,6 @@ func TestHookTracking(t *testing.T) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !strings.Contains(s.body, `"query":"CMCD=bl%3D3000\u0026c=8"`) {
-		t.Errorf("the hook was asked %s", s.body)
+		t.Errorf("hook received %s", s.body)
 	}
 }

@@ -120,10 +120,10 @@ func (h *authHook) post(ctx context.Context, q *hookRequest) (*hookResult, error
 	case 2:
 		return parseHookAllow(res.Header, q)
 	case 4:
-		h.log.Debug("the hook says no", zap.String("path", q.Path), zap.Int("status", res.StatusCode), zap.String("body", q.redact(respBody)))
+		h.log.Debug("auth hook denied the request", zap.String("path", q.Path), zap.Int("status", res.StatusCode), zap.String("body", q.redact(respBody)))
 		return hookDenial(res.StatusCode, q), nil
 	}
-	return nil, fmt.Errorf("answers %d", res.StatusCode)
+	return nil, fmt.Errorf("HTTP status %d", res.StatusCode)
 }
 
 // parseHookAllow parses the X-Admit-* headers of an approval. An invalid header fails the whole response, because
@@ -132,7 +132,7 @@ func parseHookAllow(header http.Header, q *hookRequest) (*hookResult, error) {
 	g := q.grant()
 	g.class, g.Subject = header.Get("X-Admit-Class"), header.Get("X-Admit-Subject")
 	if len(g.class) > maxHookHeader || len(g.Subject) > maxHookHeader {
-		return nil, errors.New("answers with a class or subject that is too long")
+		return nil, errors.New("X-Admit-Class or X-Admit-Subject is too long")
 	}
 	seconds := int(hookAllowTTL / time.Second)
 	for _, n := range []struct {
@@ -145,7 +145,7 @@ func parseHookAllow(header http.Header, q *hookRequest) (*hookResult, error) {
 		}
 		v, err := strconv.ParseUint(text, 10, 31)
 		if err != nil {
-			return nil, fmt.Errorf("answers with %s that is not a number", n.name)
+			return nil, fmt.Errorf("response header %s is not a number", n.name)
 		}
 		*n.to = int(v)
 	}
@@ -158,7 +158,7 @@ func hookDenial(status int, q *hookRequest) *hookResult {
 	if status == http.StatusUnauthorized || !q.hasCredentials() {
 		reason = proxy.Unauthorized
 	}
-	return &hookResult{refusal: refuse(reason, "the hook says no"), expires: time.Now().Add(hookDenyTTL)}
+	return &hookResult{refusal: refuse(reason, "auth hook denied the request"), expires: time.Now().Add(hookDenyTTL)}
 }
 
 // redact returns a hook response body as one printable line for the log, without any credentials that it echoes.

@@ -69,7 +69,7 @@ func TestHookToken(t *testing.T) {
 		t.Helper()
 		got := ask(proxy.Viewer{Protocol: "rtsp", Path: "/a", Query: query, Addr: proxytest.Addr(1), Authorization: authorization})
 		if got["user"] != user || got["password"] != password || got["token"] != token {
-			t.Errorf("%q, %q: the hook was asked %v", authorization, query, got)
+			t.Errorf("%q, %q: hook received %v", authorization, query, got)
 		}
 	}
 	f(proxytest.BasicAuth("", "secret"), "", "", "secret", "secret")
@@ -89,7 +89,7 @@ func TestHookPath(t *testing.T) {
 	f := func(path, want string) {
 		t.Helper()
 		if got := ask(proxy.Viewer{Protocol: "http", Method: "GET", Path: path, Addr: proxytest.Addr(1)})["path"]; got != want {
-			t.Errorf("%q: the hook was asked about %q, want %q", path, got, want)
+			t.Errorf("%q: hook received path %q, want %q", path, got, want)
 		}
 	}
 	f("/music/caf\xe9 1.mp3", "music/caf%E9%201.mp3")

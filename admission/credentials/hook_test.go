@@ -120,7 +120,7 @@ func TestHookFields(t *testing.T) {
 		t.Errorf("grant = %+v", *g)
 	}
 	if !g.scope.Allows("/live/a") || !g.scope.Allows("/live/a/seg1.ts") || g.scope.Allows("/live/b") {
-		t.Error("grant is not for what was asked, or for more")
+		t.Error("grant does not cover exactly the requested path")
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -133,11 +133,11 @@ func TestHookFields(t *testing.T) {
 		"protocol": "rtsp", "id": h.sessionID(&q), "query": "a=1&b=2", "userAgent": "player/1",
 	}
 	if fmt.Sprint(got) != fmt.Sprint(want) {
-		t.Errorf("hook was asked %v, want %v", got, want)
+		t.Errorf("hook received %v, want %v", got, want)
 	}
 	user, password, _ := s.last.BasicAuth()
 	if s.last.Method != "POST" || s.last.URL.String() != "/auth?x=1" || user != "me" || password != "hush" {
-		t.Errorf("hook was asked by %s %s as %q %q", s.last.Method, s.last.URL, user, password)
+		t.Errorf("hook received %s %s with login %q %q", s.last.Method, s.last.URL, user, password)
 	}
 	if got := s.last.Header.Get("Content-Type"); got != "application/json" {
 		t.Errorf("Content-Type = %q", got)
@@ -154,7 +154,7 @@ func TestHookStatusCodes(t *testing.T) {
 		_, err := startHook(t, s.URL, Options{}, zap.NewNop()).query(t.Context(), q)
 		wantReason(t, fmt.Sprintf("%d to %+v", code, q), err, want)
 		if n := s.requests.Load(); n != 1 {
-			t.Errorf("%d: asked %d times, want 1", code, n)
+			t.Errorf("%d: %d requests, want 1", code, n)
 		}
 	}
 	nobody, somebody := hookRequest{Path: "a"}, hookRequest{Path: "a", User: "ann", Password: "pw"}
@@ -223,7 +223,7 @@ func TestHookResultsAreCached(t *testing.T) {
 			t.Error(err)
 		}
 		if n := s.requests.Load(); n != want {
-			t.Errorf("%+v: hook was asked %d times by now, want %d", q, n, want)
+			t.Errorf("%+v: hook got %d requests, want %d", q, n, want)
 		}
 	}
 	f(hookRequest{Path: "a", port: 1}, 1)
@@ -232,7 +232,7 @@ func TestHookResultsAreCached(t *testing.T) {
 	f(hookRequest{Path: "a", User: "x"}, 3)
 	f(hookRequest{Path: "a"}, 3)
 	_, err := h.query(t.Context(), hookRequest{Query: strings.Repeat("x", maxHookRequest+1)})
-	wantReason(t, "a long question", err, proxy.BadRequest)
+	wantReason(t, "a long request", err, proxy.BadRequest)
 }
 
 // 1000 identical concurrent checks cause one hook request, even if the viewer that started it disconnects.
@@ -266,7 +266,7 @@ func TestHookCoalescesRequests(t *testing.T) {
 		}
 	}
 	if n := s.requests.Load(); n != 1 {
-		t.Errorf("hook was asked %d times, want 1", n)
+		t.Errorf("hook got %d requests, want 1", n)
 	}
 }
 
@@ -297,7 +297,7 @@ func TestHookConcurrencyIsBounded(t *testing.T) {
 			t.Errorf("that took %v, with a timeout of %v", d, timeout)
 		}
 		if n := limit.Load(); n != maxHookConcurrency {
-			t.Errorf("%d questions at once, want %d", n, maxHookConcurrency)
+			t.Errorf("%d requests at once, want %d", n, maxHookConcurrency)
 		}
 		if !isUnready(h.ready()) {
 			t.Error("ready while the hook hangs")
@@ -336,13 +336,13 @@ func TestHookUnreachable(t *testing.T) {
 		g, err := open.query(t.Context(), q)
 		wantReason(t, "open", err, "")
 		if g != nil && (!g.scope.Allows("/"+q.Path) || g.scope.Allows("/other")) {
-			t.Error("open: not for what was asked, or for more")
+			t.Error("open: grant does not cover exactly the requested path")
 		}
 	}
-	if err := closed.ready(); !isUnready(err) || !strings.Contains(err.Error(), "fails since") {
+	if err := closed.ready(); !isUnready(err) || !strings.Contains(err.Error(), "failing since") {
 		t.Errorf("closed: ready() = %v, want since when the hook fails", err)
 	}
-	proxytest.WantDegraded(t, "open", open.ready(), url, "fails since")
+	proxytest.WantDegraded(t, "open", open.ready(), url, "failing since")
 }
 
 // A hook that aborts the connection for one client's requests is not considered down, so HookOpen does not apply.
@@ -351,10 +351,10 @@ func TestHookAbortDoesNotFailOpen(t *testing.T) {
 	h := startHook(t, s.URL, Options{HookOpen: true}, zap.NewNop())
 	for i := range 2 * hookFailures {
 		_, err := h.query(t.Context(), hookRequest{Path: fmt.Sprint(i)})
-		wantReason(t, "a question that breaks the hook", err, proxy.AuthUnavailable)
+		wantReason(t, "a request that breaks the hook", err, proxy.AuthUnavailable)
 	}
 	if n := s.requests.Load(); n != 2*hookFailures {
-		t.Errorf("hook was asked %d times, want %d", n, 2*hookFailures)
+		t.Errorf("hook got %d requests, want %d", n, 2*hookFailures)
 	}
 }
 
@@ -396,6 +396,6 @@ func BenchmarkHookCached(b *testing.B) {
 		}
 	}
 	if s.requests.Load() != 1 {
-		b.Errorf("hook was asked %d times", s.requests.Load())
+		b.Errorf("hook got %d requests", s.requests.Load())
 	}
 }

@@ -67,7 +67,7 @@ func (h *fakeClockHook) expectRequests(t *testing.T, q hookRequest, want int64, 
 	_, err := h.query(t.Context(), q)
 	wantReason(t, fmt.Sprintf("%+v", q), err, reason)
 	if n := h.requests.Load(); n != want {
-		t.Errorf("%+v: hook was asked %d times by now, want %d", q, n, want)
+		t.Errorf("%+v: hook got %d requests, want %d", q, n, want)
 	}
 }
 
@@ -120,16 +120,16 @@ func TestHookCacheIsBounded(t *testing.T) {
 		known.add(sum(i), &hookResult{refusal: hookDenial(401, &hookRequest{}).refusal, expires: now.Add(1)})
 	}
 	if n := known.denied.Len(); n != maxHookResults {
-		t.Errorf("%d refusals remembered, want %d", n, maxHookResults)
+		t.Errorf("%d refusals cached, want %d", n, maxHookResults)
 	}
 	if known.get(sum(-1), now) == nil {
-		t.Error("who is in was forgotten")
+		t.Error("an approval was evicted")
 	}
 	for i := range 2 * maxHookResults {
 		known.add(sum(i), &hookResult{grant: &Grant{}, expires: now.Add(1)})
 	}
 	if n := known.allowed.Len() + known.denied.Len(); n != maxHookResults {
-		t.Errorf("%d answers remembered, want %d", n, maxHookResults)
+		t.Errorf("%d results cached, want %d", n, maxHookResults)
 	}
 }
 
@@ -146,10 +146,10 @@ func TestHookErrorsNeedSeveralClients(t *testing.T) {
 					want = "" // the hook is down from here on
 				}
 				_, err := h.query(t.Context(), hookRequest{Path: fmt.Sprint(n), clientAddr: proxytest.Addr(n % clients).Addr()})
-				wantReason(t, fmt.Sprintf("%d clients, open %v: question %d", clients, open, n), err, want)
+				wantReason(t, fmt.Sprintf("%d clients, open %v: request %d", clients, open, n), err, want)
 			}
 			if asked := h.requests.Load(); down != (asked == hookFailures) || !down && asked != 20 {
-				t.Errorf("%d clients: hook was asked %d times", clients, asked)
+				t.Errorf("%d clients: hook got %d requests", clients, asked)
 			}
 			if err := h.ready(); isUnready(err) != (down && !open) {
 				t.Errorf("%d clients, open %v: ready() = %v", clients, open, err)
@@ -158,11 +158,11 @@ func TestHookErrorsNeedSeveralClients(t *testing.T) {
 			_, err := h.query(t.Context(), hookRequest{Path: "a", User: "ann", clientAddr: proxytest.Addr(9).Addr()})
 			switch {
 			case !down:
-				wantReason(t, "somebody else", err, proxy.Forbidden)
+				wantReason(t, "another client", err, proxy.Forbidden)
 			case open:
-				wantReason(t, "somebody else", err, "")
+				wantReason(t, "another client", err, "")
 			default:
-				wantReason(t, "somebody else", err, proxy.AuthUnavailable)
+				wantReason(t, "another client", err, proxy.AuthUnavailable)
 			}
 		})
 	}
@@ -220,10 +220,10 @@ func TestHookBreakerOpensAndRecovers(t *testing.T) {
 			for range times {
 				n++
 				_, err := h.query(t.Context(), hookRequest{Path: fmt.Sprint(n), clientAddr: proxytest.Addr(n).Addr()})
-				wantReason(t, fmt.Sprint("question ", n), err, reason)
+				wantReason(t, fmt.Sprint("request ", n), err, reason)
 			}
 			if got := h.requests.Load(); got != want {
-				t.Errorf("hook was asked %d times by now, want %d", got, want)
+				t.Errorf("hook got %d requests, want %d", got, want)
 			}
 		}
 		h.code.Store(500)
@@ -259,7 +259,7 @@ func TestHookWarningsAreRateLimited(t *testing.T) {
 			_, _ = h.query(t.Context(), hookRequest{Path: fmt.Sprint(i)})
 			time.Sleep(100 * time.Millisecond)
 		}
-		if got := h.logs.FilterMessage("the hook fails").Len(); got != 1 {
+		if got := h.logs.FilterMessage("auth hook is failing").Len(); got != 1 {
 			t.Errorf("%d lines in ten seconds, want 1", got)
 		}
 		h.code.Store(0)
@@ -267,7 +267,7 @@ func TestHookWarningsAreRateLimited(t *testing.T) {
 			_, _ = h.query(t.Context(), hookRequest{Path: fmt.Sprint("x", i)})
 			time.Sleep(time.Second)
 		}
-		if got := h.logs.FilterMessage("the hook fails").Len(); got != 2 {
+		if got := h.logs.FilterMessage("auth hook is failing").Len(); got != 2 {
 			t.Errorf("%d lines after an outage of 100 s more, want 2", got)
 		}
 	})
@@ -305,7 +305,7 @@ func TestHookBreakerSendsOneProbe(t *testing.T) {
 		}
 	}
 	if asked != 1 {
-		t.Errorf("%d were asked, want 1", asked)
+		t.Errorf("%d probes, want 1", asked)
 	}
 }
 
@@ -314,7 +314,7 @@ func TestHookDenialIsLogged(t *testing.T) {
 	withFakeClockHook(t, Options{}, nil, func(t *testing.T, h *fakeClockHook) {
 		h.code.Store(403)
 		h.expectRequests(t, hookRequest{User: "ann", Password: "hush \"x\"", Query: "a=1&key=hu%20sh", Path: "a"}, 1, proxy.Forbidden)
-		respBody := h.logs.FilterMessage("the hook says no").All()
+		respBody := h.logs.FilterMessage("auth hook denied the request").All()
 		if len(respBody) != 1 || respBody[0].Level != zap.DebugLevel {
 			t.Fatalf("log = %v", respBody)
 		}
@@ -373,7 +373,7 @@ func TestHookDegraded(t *testing.T) {
 			h.code.Store(http.StatusForbidden)
 			_, _ = h.query(t.Context(), hookRequest{Path: "a"})
 			if err := h.ready(); err != nil {
-				t.Errorf("it answers again: %v", err)
+				t.Errorf("after recovery: %v", err)
 			}
 		})
 	}

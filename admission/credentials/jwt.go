@@ -73,11 +73,11 @@ func jwtAlgorithms(list string) ([]string, error) {
 		switch name {
 		case "RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA", "HS256", "HS384", "HS512":
 		default:
-			return nil, fmt.Errorf("-admission.jwt-algorithms: %q is none of RS256 to RS512, PS256 to PS512, ES256 to ES512, EdDSA, HS256 to HS512", name)
+			return nil, fmt.Errorf("-admission.jwt-algorithms: %q is unsupported; use EdDSA, or RS, PS, ES or HS with 256, 384 or 512", name)
 		}
 	}
 	if len(names) == 0 {
-		return nil, errors.New("-admission.jwt-algorithms: names none")
+		return nil, errors.New("-admission.jwt-algorithms: must not be empty")
 	}
 	return names, nil
 }
@@ -104,10 +104,10 @@ func (o *Options) Warnings() (what []string) {
 		return nil
 	}
 	if o.JWTPaths != "required" {
-		what = append(what, "every path, to tokens without a claim about paths: -admission.jwt-paths required closes it")
+		what = append(what, "tokens without a path claim can play every path; set -admission.jwt-paths required")
 	}
 	if o.JWTAudience == "" {
-		what = append(what, "this service, to tokens that were made for others: -admission.jwt-audience closes it")
+		what = append(what, "tokens issued for other services are accepted; set -admission.jwt-audience")
 	}
 	return what
 }
@@ -148,10 +148,10 @@ func (j *jwtVerifier) keys() jwtKeys {
 
 // verify returns the grant of a token. If its key ID is unknown, verify may wait up to jwksWaitTimeout for a JWKS
 // refresh. Errors are *proxy.Refusal and contain no part of the token: Forbidden if it is expired or not yet valid,
-// NoVerdict while there are no keys, and otherwise Unauthorized.
+// AuthUnavailable while there are no keys, and otherwise Unauthorized.
 func (j *jwtVerifier) verify(token string, now time.Time) (*Grant, error) {
 	if len(token) > maxJWT {
-		return nil, refuse(proxy.Unauthorized, "JSON Web Token longer than 4096 bytes")
+		return nil, refuse(proxy.Unauthorized, "JWT is longer than 4096 bytes")
 	}
 	c, err := j.parse(token, now)
 	if errors.Is(err, errJWTKeyUnknown) && j.remote.refresh() {
@@ -161,11 +161,11 @@ func (j *jwtVerifier) verify(token string, now time.Time) (*Grant, error) {
 		return nil, jwtRefusal(err)
 	}
 	if j.requirePaths && !c.hasPathClaim() {
-		return nil, refuse(proxy.Forbidden, "JSON Web Token without any of path, paths, mediamtx_permissions")
+		return nil, refuse(proxy.Forbidden, "JWT has no path, paths or mediamtx_permissions claim")
 	}
 	g, err := c.grant(token)
 	if err != nil {
-		return nil, refuse(proxy.Unauthorized, "JSON Web Token: "+err.Error())
+		return nil, refuse(proxy.Unauthorized, "invalid JWT: "+err.Error())
 	}
 	return g, nil
 }
@@ -186,10 +186,10 @@ func (j *jwtVerifier) parse(token string, now time.Time) (*jwtClaims, error) {
 
 // Errors from looking up the key of a token.
 var (
-	errJWTNoKeys     = errors.New("no keys yet")
-	errJWTKeyUnknown = errors.New("key unknown")
-	errJWTKeyWrong   = errors.New("key not for this algorithm")
-	errJWTHeader     = errors.New("header not understood")
+	errJWTNoKeys     = errors.New("JWKS has not been fetched yet")
+	errJWTKeyUnknown = errors.New("unknown key ID")
+	errJWTKeyWrong   = errors.New("key does not support the algorithm")
+	errJWTHeader     = errors.New("unsupported header")
 )
 
 // jwtRefusals maps verification errors to refusals. The first match wins, so a token is reported as expired only if it
@@ -199,17 +199,17 @@ var jwtRefusals = []struct {
 	reason proxy.Reason
 	why    string
 }{
-	{errJWTNoKeys, proxy.AuthUnavailable, "keys for JSON Web Tokens not fetched yet"},
-	{errJWTKeyUnknown, proxy.Unauthorized, "JSON Web Token signed with a key that is not known"},
-	{errJWTKeyWrong, proxy.Unauthorized, "JSON Web Token with an algorithm that its key is not for"},
-	{errJWTHeader, proxy.Unauthorized, "JSON Web Token with a header that is not understood"},
-	{jwt.ErrTokenMalformed, proxy.Unauthorized, "JSON Web Token malformed"},
-	{jwt.ErrTokenSignatureInvalid, proxy.Unauthorized, "JSON Web Token with a bad signature, or an algorithm that is not accepted"},
-	{jwt.ErrTokenRequiredClaimMissing, proxy.Unauthorized, "JSON Web Token without one of exp, iss, aud"},
-	{jwt.ErrTokenInvalidIssuer, proxy.Unauthorized, "JSON Web Token of another issuer"},
-	{jwt.ErrTokenInvalidAudience, proxy.Unauthorized, "JSON Web Token for another audience"},
-	{jwt.ErrTokenExpired, proxy.Forbidden, "JSON Web Token has expired"},
-	{jwt.ErrTokenNotValidYet, proxy.Forbidden, "JSON Web Token not valid yet"},
+	{errJWTNoKeys, proxy.AuthUnavailable, "JWKS has not been fetched yet"},
+	{errJWTKeyUnknown, proxy.Unauthorized, "JWT has an unknown key ID"},
+	{errJWTKeyWrong, proxy.Unauthorized, "JWT algorithm does not match its key"},
+	{errJWTHeader, proxy.Unauthorized, "JWT has an unsupported header"},
+	{jwt.ErrTokenMalformed, proxy.Unauthorized, "JWT is malformed"},
+	{jwt.ErrTokenSignatureInvalid, proxy.Unauthorized, "JWT signature or algorithm is invalid"},
+	{jwt.ErrTokenRequiredClaimMissing, proxy.Unauthorized, "JWT lacks a required claim (exp, iss or aud)"},
+	{jwt.ErrTokenInvalidIssuer, proxy.Unauthorized, "JWT issuer does not match -admission.jwt-issuer"},
+	{jwt.ErrTokenInvalidAudience, proxy.Unauthorized, "JWT audience does not match -admission.jwt-audience"},
+	{jwt.ErrTokenExpired, proxy.Forbidden, "JWT has expired"},
+	{jwt.ErrTokenNotValidYet, proxy.Forbidden, "JWT is not valid yet; check the issuer's clock"},
 }
 
 func jwtRefusal(err error) *proxy.Refusal {
@@ -223,7 +223,7 @@ func jwtRefusal(err error) *proxy.Refusal {
 		}
 		return refusal
 	}
-	return refuse(proxy.Unauthorized, "JSON Web Token that cannot be verified")
+	return refuse(proxy.Unauthorized, "JWT cannot be verified")
 }
 
 // withoutURL strips the URL, which may contain credentials, from an http.Client error.

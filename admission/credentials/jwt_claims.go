@@ -71,7 +71,7 @@ func (c *jwtClaims) prefixes() (PathPrefixes, error) {
 	if c.Path != nil {
 		var path string
 		if json.Unmarshal(c.Path, &path) != nil || path == "" {
-			return nil, errors.New("path is not one")
+			return nil, errors.New("path is not a non-empty string")
 		}
 		paths = append(paths, path)
 	}
@@ -79,7 +79,7 @@ func (c *jwtClaims) prefixes() (PathPrefixes, error) {
 	for _, p := range paths {
 		clean, err := proxy.CleanPath(p)
 		if err != nil || p == "" {
-			return nil, errors.New("one of paths is not one")
+			return nil, errors.New("a path claim has an invalid path")
 		}
 		prefixes = append(prefixes, clean)
 	}

@@ -120,7 +120,7 @@ func TestJWTPlayback(t *testing.T) {
 			}
 		}
 		if got != want {
-			t.Errorf("%s opens %s over %s: %s, want %s", action, target, protocol, got, want)
+			t.Errorf("%s allows %s over %s: %s, want %s", action, target, protocol, got, want)
 		}
 	}
 	f("read", "rtsp", "/cam1", yes)
@@ -150,9 +150,9 @@ func TestJWTBadClaims(t *testing.T) {
 	f := func(claims string) {
 		t.Helper()
 		if g, err := claimsOf(t, claims).grant(""); err == nil {
-			t.Errorf("%s is good for %+v", claims, *g)
+			t.Errorf("%s grants %+v", claims, *g)
 		} else if strings.Contains(err.Error(), "hush") {
-			t.Errorf("%s: %q tells of the claims", claims, err)
+			t.Errorf("%s: %q reveals the claims", claims, err)
 		}
 	}
 	f(`{"path":""}`)

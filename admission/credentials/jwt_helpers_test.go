@@ -124,7 +124,7 @@ func wantReason(t testing.TB, what string, err error, want proxy.Reason) {
 	t.Helper()
 	if err == nil {
 		if want != "" {
-			t.Errorf("%s: got in, want %s", what, want)
+			t.Errorf("%s: accepted, want %s", what, want)
 		}
 		return
 	}
@@ -136,7 +136,7 @@ func wantReason(t testing.TB, what string, err error, want proxy.Reason) {
 		t.Errorf("%s = %v, want %q", what, r, want)
 	}
 	if r.Reason == proxy.AuthUnavailable && r.RetryAfter <= 0 {
-		t.Errorf("%s: no verdict, and no word about when to come back", what)
+		t.Errorf("%s: refusal has no Retry-After", what)
 	}
 }
 

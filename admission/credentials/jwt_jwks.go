@@ -61,7 +61,7 @@ func newJWKSFetcher(text string, algorithms []string, log *zap.Logger) (*jwksFet
 	}
 	for _, a := range algorithms {
 		if strings.HasPrefix(a, "HS") {
-			return nil, fmt.Errorf("-admission.jwt-algorithms: %s is for a secret in a file, not for the public keys of a URL, with which it would let everybody in", a)
+			return nil, fmt.Errorf("-admission.jwt-algorithms: %s needs a secret file; with public keys, tokens could be forged", a)
 		}
 	}
 	client := &http.Client{
@@ -85,7 +85,7 @@ func (s *jwksFetcher) lastError() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.err != nil {
-		return fmt.Errorf("keys for JSON Web Tokens from %s: %w", proxy.Redact(s.url), s.err)
+		return fmt.Errorf("fetch JWKS from %s: %w", proxy.Redact(s.url), s.err)
 	}
 	return errJWTNoKeys
 }
@@ -146,9 +146,9 @@ func (s *jwksFetcher) end(ctx context.Context, err error) {
 	s.mu.Unlock()
 	switch where := zap.String("url", proxy.Redact(s.url)); {
 	case err != nil && before == nil:
-		s.log.Warn("keys for tokens not fetched", where, zap.Error(err))
+		s.log.Warn("JWKS fetch failed", where, zap.Error(err))
 	case err == nil && before != nil:
-		s.log.Info("keys for tokens fetched again", where)
+		s.log.Info("JWKS fetch has recovered", where)
 	}
 }
 
@@ -207,7 +207,7 @@ func (s *jwksFetcher) fetch(ctx context.Context) (err error) {
 		return nil
 	}
 	s.text = text
-	s.log.Info("keys for tokens fetched", zap.String("url", proxy.Redact(s.url)), zap.Int("keys", len(keys)))
+	s.log.Info("JWKS loaded", zap.String("url", proxy.Redact(s.url)), zap.Int("keys", len(keys)))
 	if s.changed != nil {
 		s.changed()
 	}
@@ -226,11 +226,11 @@ func (s *jwksFetcher) download(ctx context.Context) ([]byte, error) {
 	}
 	defer res.Body.Close()
 	if res.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("answers %d", res.StatusCode)
+		return nil, fmt.Errorf("HTTP status %d", res.StatusCode)
 	}
 	text, err := io.ReadAll(io.LimitReader(res.Body, maxJWKS+1))
 	if len(text) > maxJWKS {
-		return nil, fmt.Errorf("answers more than %d bytes", maxJWKS)
+		return nil, fmt.Errorf("response is larger than %d bytes", maxJWKS)
 	}
 	return text, err
 }

@@ -51,7 +51,7 @@ func TestJWTFromURL(t *testing.T) {
 	f("none", signedJWT(t, jwt.SigningMethodNone, jwt.UnsafeAllowNoneSignatureType, "r", goodClaims(nil)), proxy.Unauthorized)
 	f("a public key as a secret", signedJWT(t, jwt.SigningMethodHS256, publicPEM(t, rsaKeys()[0]), "r", goodClaims(nil)), proxy.Unauthorized)
 	if n := s.requests.Load(); n != 1 {
-		t.Errorf("the server was asked %d times, want 1", n)
+		t.Errorf("server got %d requests, want 1", n)
 	}
 }
 
@@ -94,19 +94,19 @@ func withFakeClockJWKS(t *testing.T, s *keyServer, f func(t *testing.T, j *jwtVe
 	return logs
 }
 
-// Until the first fetch succeeds, tokens get NoVerdict, and the fetch is retried with backoff.
+// Until the first fetch succeeds, tokens get AuthUnavailable, and the fetch is retried with backoff.
 func TestJWKSDownAtStart(t *testing.T) {
 	var s keyServer
 	token := signedJWT(t, jwt.SigningMethodEdDSA, edKey, "d", goodClaims(nil))
 	logs := withFakeClockJWKS(t, &s, func(t *testing.T, j *jwtVerifier) {
 		_, err := j.verify(token, jwtNow)
 		wantReason(t, "down", err, proxy.AuthUnavailable)
-		if err := j.ready(); err == nil || !strings.Contains(err.Error(), "answers 500") || strings.Contains(err.Error(), "hush") {
+		if err := j.ready(); err == nil || !strings.Contains(err.Error(), "HTTP status 500") || strings.Contains(err.Error(), "hush") {
 			t.Errorf("ready() = %v, want why not", err)
 		}
 		time.Sleep(10 * time.Minute)
 		if n := s.requests.Load(); n < 10 || n > 20 {
-			t.Errorf("asked %d times in ten minutes", n)
+			t.Errorf("%d requests in ten minutes", n)
 		}
 		s.set(threeKeys(t))
 		time.Sleep(jwksRetryMax)
@@ -117,10 +117,10 @@ func TestJWKSDownAtStart(t *testing.T) {
 			t.Errorf("ready() = %v", err)
 		}
 	})
-	if n := logs.FilterMessage("keys for tokens not fetched").Len(); n != 1 {
+	if n := logs.FilterMessage("JWKS fetch failed").Len(); n != 1 {
 		t.Errorf("%d lines about one failure, want 1", n)
 	}
-	if n := logs.FilterMessage("keys for tokens fetched again").Len(); n != 1 {
+	if n := logs.FilterMessage("JWKS fetch has recovered").Len(); n != 1 {
 		t.Errorf("%d lines about its end, want 1", n)
 	}
 }
@@ -138,7 +138,7 @@ func TestJWKSKeepsLastGoodKeys(t *testing.T) {
 			asked := s.requests.Load()
 			time.Sleep(2 * jwksInterval)
 			if s.requests.Load() == asked {
-				t.Error("not asked in ten minutes")
+				t.Error("no fetch in ten minutes")
 			}
 			_, err := j.verify(token, jwtNow)
 			wantReason(t, "down", err, "")
@@ -172,11 +172,11 @@ func TestJWKSRotation(t *testing.T) {
 			t.Errorf("that took %v", d)
 		}
 		if n := s.requests.Load(); n != 2 {
-			t.Errorf("asked %d times, want 2", n)
+			t.Errorf("%d requests, want 2", n)
 		}
 		time.Sleep(3 * jwksInterval)
 		if changes != 1 {
-			t.Errorf("told of %d changes, want 1", changes)
+			t.Errorf("%d change notifications, want 1", changes)
 		}
 	})
 }
@@ -203,7 +203,7 @@ func TestJWKSUnknownKey(t *testing.T) {
 		f := func(want int64) {
 			t.Helper()
 			if all(); s.requests.Load() != want {
-				t.Errorf("asked %d times, want %d", s.requests.Load(), want)
+				t.Errorf("%d requests, want %d", s.requests.Load(), want)
 			}
 		}
 		f(1) // the initial fetch has just happened
@@ -254,7 +254,7 @@ func TestJWKSRedirect(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := s.fetch(t.Context()); errorText(err) != "answers 302" {
+	if err := s.fetch(t.Context()); errorText(err) != "HTTP status 302" {
 		t.Errorf("fetch = %v", err)
 	}
 }
@@ -283,7 +283,7 @@ func TestJWTFileChanges(t *testing.T) {
 		f([]byte(strings.Repeat("a secret, but algorithms are not for it", 2)), two, "")
 		f([]byte(strings.Repeat("another", 9)), one, proxy.Unauthorized)
 		if changes != 1 {
-			t.Errorf("told of %d changes, want 1", changes)
+			t.Errorf("%d change notifications, want 1", changes)
 		}
 	})
 }

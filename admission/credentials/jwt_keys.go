@@ -112,9 +112,9 @@ func (keys jwtKeys) checkAlgorithms(algorithms []string) error {
 	for _, a := range algorithms {
 		switch hmac := strings.HasPrefix(a, "HS"); {
 		case hmac && !secret:
-			return fmt.Errorf("holds public keys, with which %s of -admission.jwt-algorithms would let everybody in", a)
+			return fmt.Errorf("contains public keys, so tokens could be forged with %s; remove it from -admission.jwt-algorithms", a)
 		case secret && !hmac:
-			return fmt.Errorf("holds a secret, which is not for %s of -admission.jwt-algorithms", a)
+			return fmt.Errorf("contains an HMAC secret, which cannot verify %s; set -admission.jwt-algorithms HS256", a)
 		}
 	}
 	return nil
@@ -137,7 +137,7 @@ func parseJWKS(text []byte) (jwtKeys, error) {
 		return nil, fmt.Errorf("more than %d keys", maxJWTKeys)
 	}
 	var keys jwtKeys
-	msg := errors.New("it is empty")
+	msg := errors.New("the key set is empty")
 	for _, raw := range set.Keys {
 		k, err := parseJWK(raw)
 		if err != nil {
@@ -147,7 +147,7 @@ func parseJWKS(text []byte) (jwtKeys, error) {
 		keys = append(keys, k)
 	}
 	if len(keys) == 0 {
-		return nil, fmt.Errorf("no key in it to verify signatures with: %w", msg)
+		return nil, fmt.Errorf("no keys that can verify signatures: %w", msg)
 	}
 	return keys, nil
 }
@@ -170,10 +170,10 @@ func parseJWK(raw json.RawMessage) (jwtKey, error) {
 	}
 	m := jwk.Marshal()
 	if m.USE != "" && m.USE != jwkset.UseSig {
-		return jwtKey{}, fmt.Errorf("a key is for %q", m.USE)
+		return jwtKey{}, fmt.Errorf("key has use %q instead of sig", m.USE)
 	}
 	if len(m.KEYOPS) > 0 && !slices.Contains(m.KEYOPS, jwkset.KeyOpsVerify) {
-		return jwtKey{}, errors.New("a key is for other operations")
+		return jwtKey{}, errors.New("key_ops does not include verify")
 	}
 	return jwtKey{id: m.KID, algorithm: string(m.ALG), key: jwk.Key()}, checkPublicKey(jwk.Key())
 }
@@ -183,13 +183,13 @@ func checkPublicKey(key any) error {
 	switch k := key.(type) {
 	case *rsa.PublicKey:
 		if k.N.BitLen() < minRSA {
-			return fmt.Errorf("an RSA key has %d bits, less than %d", k.N.BitLen(), minRSA)
+			return fmt.Errorf("RSA key has %d bits; the minimum is %d", k.N.BitLen(), minRSA)
 		}
 		return nil
 	case *ecdsa.PublicKey, ed25519.PublicKey:
 		return nil
 	}
-	return fmt.Errorf("a key is a %T", key)
+	return fmt.Errorf("unsupported key type %T", key)
 }
 
 // parsePEMKeys parses PEM public keys and certificates. The validity period of a certificate is ignored.
@@ -208,7 +208,7 @@ func parsePEMKeys(text []byte) (jwtKeys, error) {
 		}
 	}
 	if len(keys) == 0 {
-		return nil, errors.New("no PEM in it that can be read")
+		return nil, errors.New("no PEM block could be decoded")
 	}
 	return keys, nil
 }
@@ -226,7 +226,7 @@ func parsePEMKey(block *pem.Block) (any, error) {
 		}
 		return c.PublicKey, nil
 	}
-	return nil, fmt.Errorf("holds a %s; public keys and certificates are read", block.Type)
+	return nil, fmt.Errorf("contains a %s; expected a public key or certificate", block.Type)
 }
 
 // parseJWTSecret parses an HMAC secret, without trailing newlines. For a text secret it returns up to three variants
@@ -234,10 +234,10 @@ func parsePEMKey(block *pem.Block) (any, error) {
 func parseJWTSecret(text []byte) (jwtKeys, error) {
 	raw := bytes.TrimRight(text, "\r\n")
 	if _, err := x509.ParsePKIXPublicKey(raw); err == nil {
-		return nil, errors.New("holds a public key in DER; PEM is read")
+		return nil, errors.New("contains a DER public key; convert it to PEM")
 	}
 	if _, err := x509.ParseCertificate(raw); err == nil {
-		return nil, errors.New("holds a certificate in DER; PEM is read")
+		return nil, errors.New("contains a DER certificate; convert it to PEM")
 	}
 	variants := [][]byte{raw}
 	if typed := bytes.Trim(textfile.Clean(text), "\n"); isText(typed) {
@@ -251,7 +251,7 @@ func parseJWTSecret(text []byte) (jwtKeys, error) {
 		}
 	}
 	if len(keys) == 0 {
-		return nil, fmt.Errorf("is neither a JWKS nor PEM, and for a secret too short: %d bytes, not %d", len(raw), minJWTSecret)
+		return nil, fmt.Errorf("not a JWKS or PEM, and as an HMAC secret too short: %d bytes, the minimum is %d", len(raw), minJWTSecret)
 	}
 	return keys, nil
 }

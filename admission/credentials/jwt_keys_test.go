@@ -37,21 +37,21 @@ func TestJWTOptions(t *testing.T) {
 	}
 	f("EdDSA", public, "")
 	f("EdDSA, RS512", public, "")
-	f("", public, "names none")
-	f("EdDSA,none", public, `"none" is none of`)
-	f("eddsa", public, `"eddsa" is none of`)
-	f("EdDSA,HS256", public, "would let everybody in")
+	f("", public, "must not be empty")
+	f("EdDSA,none", public, `"none" is unsupported`)
+	f("eddsa", public, `"eddsa" is unsupported`)
+	f("EdDSA,HS256", public, "tokens could be forged")
 	f("HS256", secret, "")
 	f("HS256,HS512", append(secret, '\n'), "")
-	f("EdDSA", secret, "is not for EdDSA")
+	f("EdDSA", secret, "cannot verify EdDSA")
 	f("HS256", slices.Concat([]byte(" "), secret[1:]), "")
 	f("HS256", secret[1:], "too short: 31 bytes")
 	f("HS256", append(secret[1:], '\n'), "too short: 31 bytes")
 	f("HS256", der, "DER")
-	f("EdDSA", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private}), "holds a PRIVATE KEY")
+	f("EdDSA", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private}), "contains a PRIVATE KEY")
 	f("EdDSA", []byte("-----BEGIN PUBLIC KEY-----\nrubbish\n"), "no PEM")
 	f("RS256", publicPEM(t, newRSA(1024)), "1024 bits")
-	f("EdDSA", []byte(`{"keys":[]}`), "no key in it")
+	f("EdDSA", []byte(`{"keys":[]}`), "no keys")
 	f("EdDSA", []byte(`{"keys":`), "not a JWKS")
 }
 
@@ -72,7 +72,7 @@ func TestJWTOfURLOptions(t *testing.T) {
 	}
 	f("https://id.example/keys", "RS256", "")
 	f("HTTPS://id.example/keys", "RS256", "")
-	f("https://id.example/keys", "RS256,HS256", "would let everybody in")
+	f("https://id.example/keys", "RS256,HS256", "tokens could be forged")
 	f("https:///keys", "RS256", "not a URL")
 	f("https://me:hush@id.example:port/keys", "RS256", "not a URL")
 }

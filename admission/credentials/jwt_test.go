@@ -63,7 +63,7 @@ func TestJWTForged(t *testing.T) {
 		_, err := j.verify(token, jwtNow)
 		wantReason(t, what, err, proxy.Unauthorized)
 		if err != nil && len(token) > 8 && strings.Contains(err.Error(), token[:8]) {
-			t.Errorf("%s: %q tells of the token", what, err)
+			t.Errorf("%s: %q reveals the token", what, err)
 		}
 	}
 	token := signedJWT(t, jwt.SigningMethodEdDSA, edKey, "d", goodClaims(nil))
@@ -76,7 +76,7 @@ func TestJWTForged(t *testing.T) {
 	f("no signature", part[0]+"."+part[1]+".")
 	f("other claims", part[0]+"."+b64([]byte(`{"sub":"root","exp":9999999999}`))+"."+part[2])
 	f("a lower-case none", b64([]byte(`{"alg":"None"}`))+"."+part[1]+".")
-	f("an algorithm nobody knows", b64([]byte(`{"alg":"secret-of-mine"}`))+"."+part[1]+"."+part[2])
+	f("an unknown algorithm", b64([]byte(`{"alg":"secret-of-mine"}`))+"."+part[1]+"."+part[2])
 	f("no algorithm", b64([]byte(`{}`))+"."+part[1]+"."+part[2])
 	f("padding", part[0]+"."+part[1]+"."+part[2]+"==")
 	f("claims of null", b64([]byte(`{"alg":"EdDSA"}`))+"."+b64([]byte("null"))+"."+part[2])
@@ -201,7 +201,7 @@ func FuzzJWTVerify(f *testing.F) {
 			t.Fatalf("verify = %v, %v", g, err)
 		}
 		if err == nil && text != token {
-			t.Fatalf("%q got in", text)
+			t.Fatalf("%q was accepted", text)
 		}
 	})
 }

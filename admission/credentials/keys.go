@@ -46,12 +46,12 @@ func parseKeys(text []byte) (keyring, error) {
 			return nil, fmt.Errorf("line %d: %w", n, err)
 		}
 		if _, twice := all.find(k.id); twice {
-			return nil, fmt.Errorf("line %d: key %s is there twice", n, k.id)
+			return nil, fmt.Errorf("line %d: duplicate key %s", n, k.id)
 		}
 		all = append(all, k)
 	}
 	if len(all) == 0 {
-		return nil, errors.New("no key in it: a line each, a name and at least 32 characters")
+		return nil, errors.New("no keys; each line needs a key ID and a secret of at least 32 characters")
 	}
 	return all, nil
 }
@@ -59,11 +59,11 @@ func parseKeys(text []byte) (keyring, error) {
 func parseKey(fields []string) (signingKey, error) {
 	switch {
 	case !isKeyID(fields[0]):
-		return signingKey{}, errors.New("a key's name has up to 32 letters, digits, dots, dashes and underscores")
+		return signingKey{}, errors.New("key ID must be at most 32 letters, digits, dots, dashes or underscores")
 	case len(fields) < 2:
-		return signingKey{}, errors.New("the secret is missing behind the key's name")
+		return signingKey{}, errors.New("the secret is missing after the key ID")
 	case len(fields) > 2 && fields[2][0] != '#':
-		return signingKey{}, errors.New("more than a name and a secret: secrets have no blanks")
+		return signingKey{}, errors.New("unexpected third field; secrets cannot contain spaces")
 	case utf8.RuneCountInString(fields[1]) < minSecret:
 		return signingKey{}, fmt.Errorf("the secret of key %s is shorter than %d characters", fields[0], minSecret)
 	}

@@ -27,15 +27,15 @@ func TestKeysParse(t *testing.T) {
 	}
 	f("k1 "+secretA, "k1", "")
 	f("# ours\n\n  k2\t"+secretB+" # the old one\r\nk1 "+secretA+"\r\n", "k2, k1", "")
-	f("", "", "no key in it")
-	f("# nothing\n", "", "no key in it")
+	f("", "", "no keys")
+	f("# nothing\n", "", "no keys")
 	f("k1\n", "", "line 1: the secret is missing")
 	f("\nk1 "+secretA[1:], "", "line 2: the secret of key k1 is shorter than 32")
-	f("k1 "+secretA+" "+secretB, "", "secrets have no blanks")
-	f("k/1 "+secretA, "", "a key's name has")
+	f("k1 "+secretA+" "+secretB, "", "secrets cannot contain spaces")
+	f("k/1 "+secretA, "", "key ID must be")
 	f("\ufeffk1 "+secretA, "k1", "")
-	f(strings.Repeat("k", 33)+" "+secretA, "", "a key's name has")
-	f("k1 "+secretA+"\nk1 "+secretB, "", "line 2: key k1 is there twice")
+	f(strings.Repeat("k", 33)+" "+secretA, "", "key ID must be")
+	f("k1 "+secretA+"\nk1 "+secretB, "", "line 2: duplicate key k1")
 }
 
 // Parsed keys are valid, and parse errors never contain a secret.

@@ -89,7 +89,7 @@ func parsePasswordHash(s string) (passwordHash, error) {
 	case strings.HasPrefix(s, "$argon2id$"):
 		return parseArgon(s)
 	case strings.HasPrefix(s, "$argon2"):
-		kind = "another argon2 than argon2id"
+		kind = "argon2i or argon2d"
 	case strings.HasPrefix(s, "$apr1$"), strings.HasPrefix(s, "$1$"):
 		kind = "MD5"
 	case strings.HasPrefix(s, "{SHA"), strings.HasPrefix(s, "{SSHA"):
@@ -97,19 +97,19 @@ func parsePasswordHash(s string) (passwordHash, error) {
 	case strings.HasPrefix(s, "$5$"), strings.HasPrefix(s, "$6$"):
 		kind = "crypt"
 	default:
-		kind = "no hash that is known"
+		kind = "unknown format"
 	}
-	return nil, fmt.Errorf("has %s: use htpasswd -B (bcrypt), argon2id or htdigest", kind)
+	return nil, fmt.Errorf("unsupported password hash, %s: use htpasswd -B (bcrypt), argon2id or htdigest", kind)
 }
 
 func parseBcrypt(s string) (passwordHash, error) {
 	const alphabet = "./ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789"
 	if len(s) != 60 || s[6] != '$' || strings.Trim(s[7:], alphabet) != "" {
-		return nil, errors.New("has bcrypt of another form than $2y$10$ and 53 characters")
+		return nil, errors.New("malformed bcrypt hash; expected $2y$10$ and 53 characters")
 	}
 	cost, err := bcrypt.Cost([]byte(s))
 	if err != nil || cost > maxBcryptCost {
-		return nil, fmt.Errorf("has bcrypt of a cost that is not from %d to %d", bcrypt.MinCost, maxBcryptCost)
+		return nil, fmt.Errorf("bcrypt cost must be from %d to %d", bcrypt.MinCost, maxBcryptCost)
 	}
 	return &bcryptHash{[]byte(s), cost}, nil
 }
@@ -118,22 +118,22 @@ func parseBcrypt(s string) (passwordHash, error) {
 func parseArgon(s string) (passwordHash, error) {
 	f := strings.Split(s, "$")
 	if len(f) != 6 || f[2] != "v=19" {
-		return nil, errors.New("has argon2id of another form than $argon2id$v=19$m=65536,t=3,p=4$salt$hash")
+		return nil, errors.New("malformed argon2id hash; expected $argon2id$v=19$m=65536,t=3,p=4$salt$hash")
 	}
 	p := strings.Split(f[3], ",")
 	if len(p) != 3 {
-		return nil, errors.New("has argon2id with other than m, t and p")
+		return nil, errors.New("argon2id parameters must be m, t and p")
 	}
 	memory, memoryOK := argonNumber(p[0], "m=", maxArgonMemory)
 	time, timeOK := argonNumber(p[1], "t=", maxArgonTime)
 	lanes, lanesOK := argonNumber(p[2], "p=", maxArgonLanes)
 	if !memoryOK || !timeOK || !lanesOK || memory < 8*lanes {
-		return nil, fmt.Errorf("has argon2id with other than m up to %d and 8p at least, t up to %d and p up to %d", maxArgonMemory, maxArgonTime, maxArgonLanes)
+		return nil, fmt.Errorf("argon2id needs m from 8*p to %d, t from 1 to %d, and p from 1 to %d", maxArgonMemory, maxArgonTime, maxArgonLanes)
 	}
 	salt, saltErr := base64.RawStdEncoding.Strict().DecodeString(f[4])
 	sum, sumErr := base64.RawStdEncoding.Strict().DecodeString(f[5])
 	if saltErr != nil || sumErr != nil || len(salt) < 8 || len(salt) > 64 || len(sum) < 16 || len(sum) > 64 {
-		return nil, errors.New("has argon2id with other than a salt of 8 to 64 and a hash of 16 to 64 bytes, in base64 without =")
+		return nil, errors.New("argon2id needs a salt of 8 to 64 bytes and a hash of 16 to 64, in unpadded base64")
 	}
 	return &argonHash{uint32(memory), uint32(time), uint8(lanes), salt, sum}, nil
 }

@@ -68,7 +68,7 @@ func (h *hashQueue) wait(ctx context.Context, from netip.Addr) error {
 	case h.slots <- struct{}{}:
 		return nil
 	case <-limit.C:
-		return refuseBusy("no time to verify a password")
+		return refuseBusy("password check timed out in the queue")
 	case <-ctx.Done():
 		return errCanceled
 	}
@@ -81,7 +81,7 @@ func (h *hashQueue) enqueue(from netip.Addr) error {
 	defer h.mu.Unlock()
 	switch {
 	case h.waiting >= maxWaiting:
-		return refuseBusy("too many passwords to verify")
+		return refuseBusy("too many pending password checks")
 	case h.byClient[c] >= maxWaitingPerClient && !shared:
 		return clientQueueFullError{c}
 	}
@@ -103,7 +103,9 @@ func (h *hashQueue) dequeue(c netip.Addr) {
 // clients may be waiting for the same coalesced check.
 type clientQueueFullError struct{ client netip.Addr }
 
-func (clientQueueFullError) Error() string { return "too many passwords of one client to verify" }
+func (clientQueueFullError) Error() string {
+	return "too many pending password checks from this client"
+}
 
 // refuseBusy returns a refusal with a random Retry-After of 1 to 5 seconds.
 func refuseBusy(msg string) error {

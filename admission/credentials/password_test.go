@@ -143,11 +143,11 @@ func TestPasswordQueueTimeoutAndCancel(t *testing.T) {
 		synctest.Wait()
 		cancel()
 		if r := proxy.Refused(<-gone); r.Reason != proxy.TooFast {
-			t.Errorf("who has gone: %v", r)
+			t.Errorf("disconnected viewer: %v", r)
 		}
 		synctest.Wait()
 		if n := p.queue.queued(); n != 1 || len(same) != 0 {
-			t.Errorf("%d waiting, want the one who wanted the same", n)
+			t.Errorf("%d waiting, want only the coalesced check", n)
 		}
 		begun := time.Now()
 		if r := proxy.Refused(<-same); r.Reason != proxy.TooFast || time.Since(begun) != maxWait {
@@ -231,7 +231,7 @@ func TestPasswordSharedWithThrottledClient(t *testing.T) {
 			t.Error(err)
 		}
 		if r := proxy.Refused(<-mate); r.Reason != proxy.TooFast {
-			t.Errorf("who is one of them: %v", r)
+			t.Errorf("throttled client: %v", r)
 		}
 	})
 }
@@ -345,17 +345,17 @@ func TestPasswordCacheIsBounded(t *testing.T) {
 		t.Error("wrong passwords have pushed a right one out")
 	}
 	if _, ok := k.get(id(-1), now.Add(2*correctPasswordTTL-1)); ok {
-		t.Error("known for too long")
+		t.Error("cached for too long")
 	}
 	if n := k.len(); n != maxCachedPasswords+1 {
 		t.Errorf("%d known", n)
 	}
 	last := id(3*maxCachedPasswords - 1)
 	if correct, ok := k.get(last, now.Add(wrongPasswordTTL-1)); correct || !ok {
-		t.Error("a wrong password is not known")
+		t.Error("a wrong password is not cached")
 	}
 	if _, ok := k.get(last, now.Add(wrongPasswordTTL)); ok {
-		t.Error("a wrong password is known for too long")
+		t.Error("a wrong password is cached for too long")
 	}
 	for n := range 3 * maxCachedPasswords {
 		k.add(id(n), true, now)

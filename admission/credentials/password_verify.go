@@ -53,7 +53,7 @@ func (p *passwordVerifier) verify(ctx context.Context, l basicLogin, hash passwo
 			// The shared check belonged to another viewer, which has disconnected or has reached its per-client limit.
 			// Try again.
 		case errors.Is(err, errCanceled):
-			return false, refuseBusy("gone before a password was verified")
+			return false, refuseBusy("viewer disconnected during the password check")
 		case isFull:
 			return false, refuseBusy(err.Error())
 		default:

@@ -33,14 +33,14 @@ func parseCredentials(v *proxy.Viewer, query string, names []string, cookie stri
 	s.parseAuthorization(v.Authorization)
 	switch {
 	case n > 1 || n > 0 && s.token != "":
-		return s, refuse(proxy.BadRequest, "tokens in two places")
+		return s, refuse(proxy.BadRequest, "request has more than one token")
 	case n > 0:
 		s.token = queryToken
 	case s.token == "" && cookie != "":
 		s.token = TokenFromCookie(v.Cookie, cookie)
 	}
 	if !isValidToken(s.token) {
-		return s, refuse(proxy.Unauthorized, "token too long, or with blanks or controls in it")
+		return s, refuse(proxy.Unauthorized, "token is too long or has invalid characters")
 	}
 	return s, nil
 }

@@ -60,7 +60,7 @@ func Sign(keys []byte, kid string, c Claim) (token string, err error) {
 		k, ok = ring.find(kid)
 	}
 	if !ok {
-		return "", fmt.Errorf("no key %q in it: it has %s", kid, ring.ids())
+		return "", fmt.Errorf("unknown key ID %q; the file has %s", kid, ring.ids())
 	}
 	if err := c.check(); err != nil {
 		return "", err
@@ -78,12 +78,12 @@ func (c Claim) check() error {
 		}
 	}
 	at := c.Until.Unix()
-	bad(at <= 0 || at > maxUntil, "the token must have an end, between 1970 and 9999")
+	bad(at <= 0 || at > maxUntil, "the token needs an expiry between the years 1970 and 9999")
 	bad(c.Addr.Addr().Is4In6(), "addresses %v: write them as IPv4", c.Addr)
-	bad(c.Addr.Addr().Zone() != "", "addresses %v: a zone means nothing to others", c.Addr)
-	bad(!isClaimText(c.Class), "class %q: up to %d bytes of text", c.Class, maxClaimText)
-	bad(!isClaimText(c.Subject), "subject %q: up to %d bytes of text", c.Subject, maxClaimText)
-	bad(c.Max < 0 || c.Max > maxViewers, "%d viewers at once: must be from 0 (no limit) to %d", c.Max, maxViewers)
+	bad(c.Addr.Addr().Zone() != "", "addresses %v: must not have an IPv6 zone", c.Addr)
+	bad(!isClaimText(c.Class), "class %q: must be at most %d bytes of text", c.Class, maxClaimText)
+	bad(!isClaimText(c.Subject), "subject %q: must be at most %d bytes of text", c.Subject, maxClaimText)
+	bad(c.Max < 0 || c.Max > maxViewers, "viewer limit %d: must be from 0 (no limit) to %d", c.Max, maxViewers)
 	return errors.Join(errs...)
 }
 
@@ -127,15 +127,15 @@ func (k keyring) verify(token string, now time.Time) (*Grant, error) {
 	key, ok := k.find(id)
 	switch {
 	case version != signedVersion:
-		return nil, refuse(proxy.Unauthorized, "signed token of another version")
+		return nil, refuse(proxy.Unauthorized, "signed token has an unsupported version")
 	case !ok:
-		return nil, refuse(proxy.Unauthorized, "signed token with an unknown key id")
+		return nil, refuse(proxy.Unauthorized, "signed token has an unknown key ID")
 	case !hmac.Equal(mac, key.mac(text)):
-		return nil, refuse(proxy.Unauthorized, "signed token with a bad signature")
+		return nil, refuse(proxy.Unauthorized, "signed token has an invalid signature")
 	}
 	c, err := parseClaim(string(text))
 	if err != nil {
-		return nil, refuse(proxy.Unauthorized, "signed token that does not say what it should")
+		return nil, refuse(proxy.Unauthorized, "signed token has an invalid payload")
 	}
 	if !now.Before(c.Until) {
 		return nil, refuse(proxy.Forbidden, "signed token has expired")
@@ -164,7 +164,7 @@ func splitSigned(token string) (text, mac []byte) {
 func parseClaim(text string) (c Claim, err error) {
 	line := strings.Split(text, "\n")
 	if len(line) != signedLines {
-		return c, errors.New("lines missing, or too many")
+		return c, errors.New("wrong number of fields")
 	}
 	at, err := strconv.ParseInt(line[2], 10, 64)
 	if err != nil {

@@ -199,8 +199,8 @@ func TestSignErrors(t *testing.T) {
 			t.Errorf("%+v: %q %v, want %s", c, token, err, want)
 		}
 	}
-	f(keysText, "k9", Claim{Path: "/a"}, `no key "k9" in it: it has k1, k2`)
-	f(nil, "", Claim{Path: "/a"}, "no key in it")
+	f(keysText, "k9", Claim{Path: "/a"}, `unknown key ID "k9"; the file has k1, k2`)
+	f(nil, "", Claim{Path: "/a"}, "no keys")
 	f(keysText, "", Claim{}, `write it as "/"`)
 	f(keysText, "", Claim{Path: "a"}, `write it as "/a"`)
 	f(keysText, "", Claim{Path: "/a/"}, `write it as "/a"`)
@@ -209,9 +209,9 @@ func TestSignErrors(t *testing.T) {
 	f(keysText, "", Claim{Path: "/a/../b"}, "not acceptable")
 	f(keysText, "", Claim{Path: "/a%2fb"}, "not acceptable")
 	f(keysText, "", Claim{Path: "/a\nb"}, "not acceptable")
-	f(keysText, "", Claim{Path: "/a", Until: time.Unix(0, 0)}, "must have an end")
-	f(keysText, "", Claim{Path: "/a", Until: time.Unix(1e15, 0)}, "must have an end")
-	f(keysText, "", Claim{Path: "/a", Max: -1}, "viewers at once")
+	f(keysText, "", Claim{Path: "/a", Until: time.Unix(0, 0)}, "needs an expiry")
+	f(keysText, "", Claim{Path: "/a", Until: time.Unix(1e15, 0)}, "needs an expiry")
+	f(keysText, "", Claim{Path: "/a", Max: -1}, "viewer limit")
 	f(keysText, "", Claim{Path: "/a", Class: "a\nb"}, "class")
 	f(keysText, "", Claim{Path: "/a", Subject: strings.Repeat("x", 257)}, "subject")
 	f(keysText, "", Claim{Path: "/a", Addr: netip.MustParsePrefix("::ffff:10.0.0.0/104")}, "write them as IPv4")

@@ -52,7 +52,7 @@ func (u *userStore) ready() error { return u.file.Ready() }
 // the user exists; see userList.decoy. It returns Unauthorized, or TooFast if the queue is full.
 func (u *userStore) basic(ctx context.Context, l basicLogin) (*Grant, error) {
 	if len(l.name) > maxUserName || len(l.password) > maxPassword {
-		return nil, refuse(proxy.Unauthorized, "name or password too long")
+		return nil, refuse(proxy.Unauthorized, "user name or password is too long")
 	}
 	list := u.file.Get()
 	entry, hash := list.byName[l.name], list.decoy(maphash.String(u.seed, l.name))
@@ -64,7 +64,7 @@ func (u *userStore) basic(ctx context.Context, l basicLogin) (*Grant, error) {
 		return nil, err
 	}
 	if !correct || entry == nil {
-		return nil, refuse(proxy.Unauthorized, "wrong name or password")
+		return nil, refuse(proxy.Unauthorized, "wrong user name or password")
 	}
 	return entry.grant, nil
 }

@@ -50,7 +50,7 @@ func parseUsers(text []byte, realm string, classes []string, queue *hashQueue) (
 		}
 		name, u, err := r.user(line)
 		if err == nil && l.byName[name] != nil {
-			err = errors.New("the name is there twice")
+			err = errors.New("duplicate user name")
 		}
 		if err != nil {
 			return nil, fmt.Errorf("line %d: %w", n, err)
@@ -61,7 +61,7 @@ func parseUsers(text []byte, realm string, classes []string, queue *hashQueue) (
 		l.decoys = append(l.decoys, decoyHash{u.hash})
 	}
 	if l.decoys == nil {
-		return nil, errors.New("there is nobody in it")
+		return nil, errors.New("no users; add one with weir passwd")
 	}
 	slices.SortStableFunc(l.decoys, func(a, b passwordHash) int { return a.cost() - b.cost() })
 	return l, nil
@@ -85,26 +85,26 @@ func (r userParser) user(line string) (name string, u *user, err error) {
 	name, rest, ok := strings.Cut(line, ":")
 	name, rest = strings.TrimSpace(name), strings.TrimSpace(rest)
 	if !ok || name == "" {
-		return "", nil, errors.New("is not a name, a colon and a hash")
+		return "", nil, errors.New("expected name:hash")
 	}
 	if !utf8.ValidString(name) {
-		return "", nil, errors.New("has a name that is not in UTF-8: save the file in that encoding")
+		return "", nil, errors.New("user name is not in UTF-8; save the file in that encoding")
 	}
 	if len(name) > maxUserName || strings.ContainsFunc(name, unicode.IsControl) {
-		return "", nil, fmt.Errorf("has a name of more than %d bytes, or with what is no text", maxUserName)
+		return "", nil, fmt.Errorf("user name has more than %d bytes, or control characters", maxUserName)
 	}
 	u = &user{grant: &Grant{Subject: name, Listed: true}}
 	var options string
 	if ha1, ok := strings.CutPrefix(rest, r.realm+":"); ok {
 		if ha1, options = cutBlank(ha1); !isHA1(ha1) {
-			return "", nil, errors.New("has no 32 hexadecimal digits behind the realm, as htdigest writes them")
+			return "", nil, errors.New("expected 32 hexadecimal digits after the realm, as htdigest writes")
 		}
 		u.ha1 = strings.ToLower(ha1)
 		u.hash = htdigestHash{name + ":" + r.realm + ":", u.ha1}
 		return name, u, r.options(u.grant, options)
 	}
 	if isOtherRealm(rest) {
-		return "", nil, fmt.Errorf("is of htdigest for another realm than %q: see -admission.realm", r.realm)
+		return "", nil, fmt.Errorf("htdigest entry is for another realm than %q: see -admission.realm", r.realm)
 	}
 	rest, options = cutBlank(rest)
 	if u.hash, err = parsePasswordHash(rest); err != nil {
@@ -157,10 +157,10 @@ func (r userParser) options(g *Grant, s string) error {
 			p, err = parsePathOption(value)
 			paths = append(paths, p)
 		default:
-			err = errors.New("is none of class=, max= and path=")
+			err = errors.New("must be class=, max= or path=")
 		}
 		if err != nil {
-			return fmt.Errorf("option %d behind the hash %w", n+1, err)
+			return fmt.Errorf("option %d: %w", n+1, err)
 		}
 	}
 	if paths != nil {
@@ -172,10 +172,10 @@ func (r userParser) options(g *Grant, s string) error {
 // class validates a class= option. Any name is accepted if no classes are configured.
 func (r userParser) class(was, value string) (string, error) {
 	if was != "" || value == "" {
-		return "", errors.New("is not the only class=, or has no name")
+		return "", errors.New("class= must appear once and have a name")
 	}
 	if len(r.classes) > 0 && !slices.Contains(r.classes, value) {
-		return "", errors.New("is a class that -admission.class has not")
+		return "", errors.New("class is not in -admission.class")
 	}
 	return value, nil
 }
@@ -183,7 +183,7 @@ func (r userParser) class(was, value string) (string, error) {
 func parseMax(was int, value string) (int, error) {
 	n, err := strconv.Atoi(value)
 	if was != 0 || err != nil || n < 1 {
-		return 0, errors.New("is not the only max=, or not a number from 1")
+		return 0, errors.New("max= must appear once and be a positive number")
 	}
 	return n, nil
 }
@@ -191,7 +191,7 @@ func parseMax(was int, value string) (int, error) {
 func parsePathOption(value string) (string, error) {
 	p, err := proxy.CleanPath(value)
 	if err != nil || !strings.HasPrefix(value, "/") {
-		return "", errors.New("is not a path like /live")
+		return "", errors.New("expected a path like /live")
 	}
 	return p, nil
 }

@@ -45,9 +45,9 @@ func TestUsersFileErrors(t *testing.T) {
 			}
 		}
 	}
-	f("swordfish", "is not a name, a colon and a hash")
-	f(":"+hash, "is not a name")
-	f("ann:swordfish", "no hash that is known: use htpasswd -B (bcrypt), argon2id or htdigest")
+	f("swordfish", "expected name:hash")
+	f(":"+hash, "expected name:hash")
+	f("ann:swordfish", "unknown format: use htpasswd -B (bcrypt), argon2id or htdigest")
 	f("ann:", "use htpasswd -B")
 	f("ann:sword:fish", "use htpasswd -B")
 	f("ann:rqXexS6ZhobKA", "use htpasswd -B")
@@ -55,48 +55,48 @@ func TestUsersFileErrors(t *testing.T) {
 	f("ann:{SHA}swordfish=", "SHA1: use htpasswd -B")
 	f("ann:$6$salt$swordfish", "crypt: use htpasswd -B")
 	f("ann:$5$salt$swordfish", "crypt: use htpasswd -B")
-	f("ann:$2x"+hash[3:], "no hash that is known")
+	f("ann:$2x"+hash[3:], "unknown format")
 	f("ann:$argon2i$v=19$m=64,t=2,p=2$c2FsdHNhbHQ$swordfish", "argon2id")
 	f("ann:Lake:"+ha1, `for another realm than "Weir": see -admission.realm`)
 	f("ann:A B:"+ha1+" max=2", `for another realm than "Weir"`)
-	f("ann:Weir:swordfish", "no 32 hexadecimal digits behind the realm")
-	f("ann:Weir:"+ha1[1:], "no 32 hexadecimal digits")
-	f("ann:Weir:"+ha1[:31]+"g", "no 32 hexadecimal digits")
-	f("ann:"+hash[:59], "bcrypt of another form")
-	f("ann:"+hash+"x", "bcrypt of another form")
-	f("ann:"+hash[:20]+"!"+hash[21:], "bcrypt of another form")
-	f("ann:$2y$16"+hash[6:], "cost that is not from 4 to 15")
-	f("ann:$2y$03"+hash[6:], "cost that is not from 4 to 15")
-	f("ann:$2y$x4"+hash[6:], "cost that is not from 4 to 15")
-	f("eve:"+hash, "there twice")
-	f("a\x00n:"+hash, "no text")
+	f("ann:Weir:swordfish", "32 hexadecimal digits after the realm")
+	f("ann:Weir:"+ha1[1:], "expected 32 hexadecimal digits")
+	f("ann:Weir:"+ha1[:31]+"g", "expected 32 hexadecimal digits")
+	f("ann:"+hash[:59], "malformed bcrypt hash")
+	f("ann:"+hash+"x", "malformed bcrypt hash")
+	f("ann:"+hash[:20]+"!"+hash[21:], "malformed bcrypt hash")
+	f("ann:$2y$16"+hash[6:], "cost must be from 4 to 15")
+	f("ann:$2y$03"+hash[6:], "cost must be from 4 to 15")
+	f("ann:$2y$x4"+hash[6:], "cost must be from 4 to 15")
+	f("eve:"+hash, "duplicate user name")
+	f("a\x00n:"+hash, "control characters")
 	f("a\xffn:"+hash, "not in UTF-8")
 	f(strings.Repeat("n", 256)+":"+hash, "more than 255 bytes")
-	f("ann:"+hash+" swordfish", "option 1 behind the hash is none of class=, max= and path=")
-	f("ann:"+hash+" max=2 "+hash, "option 2 behind the hash is none")
-	f("ann:"+hash+" Path=/a", "is none of")
-	f("ann:"+hash+" max=0", "a number from 1")
-	f("ann:"+hash+" max=two", "a number from 1")
-	f("ann:"+hash+" max=2 max=3", "the only max=")
-	f("ann:"+hash+" class=", "has no name")
-	f("ann:"+hash+" class=gold class=gold", "the only class=")
-	f("ann:"+hash+" class=glod", "a class that -admission.class has not")
+	f("ann:"+hash+" swordfish", "option 1: must be class=, max= or path=")
+	f("ann:"+hash+" max=2 "+hash, "option 2: must be")
+	f("ann:"+hash+" Path=/a", "must be class=")
+	f("ann:"+hash+" max=0", "a positive number")
+	f("ann:"+hash+" max=two", "a positive number")
+	f("ann:"+hash+" max=2 max=3", "max= must appear once")
+	f("ann:"+hash+" class=", "have a name")
+	f("ann:"+hash+" class=gold class=gold", "class= must appear once")
+	f("ann:"+hash+" class=glod", "not in -admission.class")
 	for _, path := range []string{"", "live", "/a/../b", "/%2e%2e", "/a%2fb", `/a\b`, "/%00", "/%zz", "/\xc0\xae"} {
-		f("ann:"+hash+" path="+path, "is not a path like /live")
+		f("ann:"+hash+" path="+path, "expected a path like /live")
 	}
 	argon := func(of, want string) { t.Helper(); f("ann:$argon2id$"+of, want) }
-	argon("m=64,t=2,p=2$c2FsdHNhbHQ$c3dvcmRmaXNoc3dvcmRmaXNo", "of another form")
-	argon("v=16$m=64,t=2,p=2$c2FsdHNhbHQ$c3dvcmRmaXNoc3dvcmRmaXNo", "of another form")
-	argon("v=19$m=64,t=2$c2FsdHNhbHQ$c3dvcmRmaXNoc3dvcmRmaXNo", "other than m, t and p")
+	argon("m=64,t=2,p=2$c2FsdHNhbHQ$c3dvcmRmaXNoc3dvcmRmaXNo", "malformed argon2id hash")
+	argon("v=16$m=64,t=2,p=2$c2FsdHNhbHQ$c3dvcmRmaXNoc3dvcmRmaXNo", "malformed argon2id hash")
+	argon("v=19$m=64,t=2$c2FsdHNhbHQ$c3dvcmRmaXNoc3dvcmRmaXNo", "must be m, t and p")
 	for _, p := range []string{"m=262145,t=2,p=2", "m=64,t=17,p=2", "m=640,t=2,p=17", "m=15,t=2,p=2", "m=64,t=0,p=2", "m=64,t=2,p=0",
 		"t=2,m=64,p=2", "m=64,t=2,p=2x", "m=+64,t=2,p=2", "m=99999999999,t=2,p=2", "m=64,t=-2,p=2"} {
-		argon("v=19$"+p+"$c2FsdHNhbHQ$c3dvcmRmaXNoc3dvcmRmaXNo", "other than m up to 262144")
+		argon("v=19$"+p+"$c2FsdHNhbHQ$c3dvcmRmaXNoc3dvcmRmaXNo", "m from 8*p to 262144")
 	}
 	for _, s := range []string{"c2FsdA$c3dvcmRmaXNoc3dvcmRmaXNo", "c2FsdHNhbHQ$c3dvcmQ", "c2FsdHNhbHQ=$c3dvcmRmaXNoc3dvcmRmaXNo", "$c3dvcmRmaXNoc3dvcmRmaXNo"} {
-		argon("v=19$m=64,t=2,p=2$"+s, "in base64 without =")
+		argon("v=19$m=64,t=2,p=2$"+s, "in unpadded base64")
 	}
 	for _, text := range []string{"", "# nobody\n", "\n\n"} {
-		if _, err := parseUsers([]byte(text), "Weir", nil, newHashQueue(nil)); err == nil || err.Error() != "there is nobody in it" {
+		if _, err := parseUsers([]byte(text), "Weir", nil, newHashQueue(nil)); err == nil || err.Error() != "no users; add one with weir passwd" {
 			t.Errorf("%q: %v", text, err)
 		}
 	}

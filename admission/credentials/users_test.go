@@ -139,7 +139,7 @@ func TestUsersCost(t *testing.T) {
 				t.Errorf("%s %s: %v, %v", name, password, g, err)
 			}
 			if costly.Load() != wantDear || cheap.Load() != wantCheap {
-				t.Errorf("%s %s: %d dear and %d cheap hashes, want %d and %d", name, password, costly.Load(), cheap.Load(), wantDear, wantCheap)
+				t.Errorf("%s %s: %d costly and %d cheap hashes, want %d and %d", name, password, costly.Load(), cheap.Load(), wantDear, wantCheap)
 			}
 		}
 		both := func(password string, want int32) {
@@ -182,7 +182,7 @@ func TestDecoyHashDistribution(t *testing.T) {
 		}
 	}
 	if digests < names*55/100 || digests > names*65/100 {
-		t.Errorf("%d of %d strangers are as users of Digest, of whom there are 60 %%", digests, names)
+		t.Errorf("%d of %d decoys are htdigest hashes, want 60%%", digests, names)
 	}
 	writeUsers(t, u.file.Name, lines[1:]...)
 	if err := u.file.Read(); err != nil {
@@ -195,11 +195,11 @@ func TestDecoyHashDistribution(t *testing.T) {
 		}
 	}
 	if changed > names*2/100 {
-		t.Errorf("%d of %d strangers have become others with one user", changed, names)
+		t.Errorf("%d of %d decoys changed after removing one user", changed, names)
 	}
 	for n := range 100 {
 		if _, err := u.basic(t.Context(), basicLogin{name: fmt.Sprint("name", n), password: "x"}); proxytest.ReasonOf(err) != proxy.Unauthorized {
-			t.Errorf("a stranger with somebody's password: %v", err)
+			t.Errorf("unknown user with another user's password: %v", err)
 		}
 	}
 }
@@ -267,7 +267,7 @@ func TestUsersReload(t *testing.T) {
 		f("ann", "new", true)
 		f("bob", "bob", false)
 		if n := was.passwords.cache.len(); n != 3 || changes != 1 {
-			t.Errorf("the last reading knows %d, want 3; %d changes, want 1", n, changes)
+			t.Errorf("old cache has %d entries, want 3; %d changes, want 1", n, changes)
 		}
 		write("ann:plain")
 		time.Sleep(reload.PollInterval)
@@ -309,13 +309,13 @@ func TestUsersReloadDuringCheck(t *testing.T) {
 		synctest.Wait()
 		close(slow.end)
 		if err := <-early; err != nil {
-			t.Errorf("who asked before: %v", err)
+			t.Errorf("check that started before the reload: %v", err)
 		}
 		if err := <-late; err == nil {
 			t.Error("the old password is good after it was withdrawn")
 		}
 		if _, err := u.basic(t.Context(), basicLogin{name: "ann", password: "old"}); err == nil {
-			t.Error("and is remembered")
+			t.Error("the old password was cached")
 		}
 	})
 }

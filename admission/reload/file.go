@@ -85,9 +85,9 @@ func (f *File[T]) Ready() error {
 	switch {
 	case f == nil:
 	case f.missing.Load():
-		return proxy.Degraded(fmt.Sprintf("-%s %s is missing, what was read last goes on", f.flag, f.Name))
+		return proxy.Degraded(fmt.Sprintf("-%s %s is missing; using its previous contents", f.flag, f.Name))
 	case f.readErr.Load() != nil:
-		return proxy.Degraded(fmt.Sprintf("what was read last goes on: %v", *f.readErr.Load()))
+		return proxy.Degraded(fmt.Sprintf("reload failed; using the previous contents: %v", *f.readErr.Load()))
 	}
 	return nil
 }
@@ -97,7 +97,7 @@ func (f *File[T]) poll() {
 	if err != nil {
 		if f.missingPolls++; f.missingPolls == maxMissingPolls { // a file that is being replaced may be missing briefly
 			f.missing.Store(true)
-			f.log.Warn("file missing, what was read last goes on", zap.String("file", f.Name))
+			f.log.Warn("file is missing; using its previous contents", zap.String("file", f.Name))
 		}
 		return
 	}
@@ -109,11 +109,11 @@ func (f *File[T]) poll() {
 	f.lastInfo = now
 	if err := f.Read(); err != nil {
 		f.readErr.Store(&err)
-		f.log.Warn("file not read, the last one goes on", zap.Error(err))
+		f.log.Warn("file reload failed; using its previous contents", zap.Error(err))
 		return
 	}
 	f.readErr.Store(nil)
-	f.log.Info("file read", zap.String("file", f.Name))
+	f.log.Info("file reloaded", zap.String("file", f.Name))
 	if f.Changed != nil {
 		f.Changed()
 	}

@@ -107,7 +107,7 @@ func TestJWTWithoutPathClaim(t *testing.T) {
 		}
 		var line string
 		for l := range strings.Lines(g.log.String()) {
-			if strings.Contains(l, "JSON Web Tokens open more") {
+			if strings.Contains(l, "JWT settings are permissive") {
 				line += l
 			}
 		}

@@ -94,7 +94,7 @@ func TestSignCommandErrors(t *testing.T) {
 	f("say -path: what may be watched, with all below it, such as /vod/film", true)
 	f("such as /vod/a b", true, "-url", "http://edge/vod/a%20b/x.m3u8")
 	f("no such file or directory: a key is a line", false, "-path", "/a", "-keys", filepath.Join(t.TempDir(), "none"))
-	f(`no key "k9" in it: it has k1, k2`, false, "-path", "/a", "-key", "k9")
+	f(`unknown key ID "k9"; the file has k1, k2`, false, "-path", "/a", "-key", "k9")
 	f(`path "/a/": write it as "/a"`, false, "-path", "/a/")
 	f("not acceptable", false, "-path", "/a/../b")
 	f("must be at least 1s", true, "-path", "/a", "-for", "-2h")
