@@ -272,7 +272,8 @@ func BenchmarkACL(b *testing.B) {
 }
 
 func TestACLAllocatesNothing(t *testing.T) {
-	l, err := newACL(&Options{Allow: StringList{"10.0.0.0/8", "fe80::/10"}, Deny: StringList{"10.1.0.0/16"}}, zap.NewNop())
+	l, err := newACL(&Options{Allow: StringList{"10.0.0.0/8", "fe80::/10"}, Deny: StringList{"10.1.0.0/16"}},
+		zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -24,8 +24,8 @@ const (
 
 var _ proxy.AdminProvider = (*Gate)(nil)
 
-// Admin implements proxy.AdminProvider. Package proxy/admin authenticates the requests and rejects cross-site ones. The ban
-// routes are:
+// Admin implements proxy.AdminProvider. Package proxy/admin authenticates the requests and rejects cross-site ones.
+// The ban routes are:
 //
 //	GET /bans           ?limit=N: {"bans": […], "more": true|false, "elsewhere": N}, newest first
 //	DELETE /bans/ADDR   lifts a ban and clears its history: {"lifted": ADDR}; 404 if there is none
@@ -45,7 +45,8 @@ func (g *Gate) Admin() http.Handler {
 // adminHelp serves a plain-text list of the routes. The status page links to it.
 func adminHelp(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	io.WriteString(w, "GET bans?limit=100     list the bans on this node; see -admission.ban\n"+ //nolint:errcheck // the client has disconnected
+	//nolint:errcheck // the client has disconnected
+	io.WriteString(w, "GET bans?limit=100     list the bans on this node; see -admission.ban\n"+
 		"PUT bans/192.0.2.1     ban an address or prefix; ?for=24h\n"+
 		"DELETE bans/192.0.2.1  lift a ban; an IPv6 address means its /64\n"+
 		"GET viewers            list viewers; ?limit=100&address=10.0.0.0/8&user=ann&path=/live\n"+
@@ -163,7 +164,10 @@ func (b *banTable) list(limit int, now time.Time) (list []banStatus, more bool) 
 		case len(list) == limit:
 			return list, true
 		}
-		list = append(list, banStatus{Address: formatClient(c), Left: ban.until.Sub(now).Seconds(), Times: ban.times, Elsewhere: b.remoteBanCount(c, now)})
+		list = append(list, banStatus{
+			Address: formatClient(c), Left: ban.until.Sub(now).Seconds(), Times: ban.times,
+			Elsewhere: b.remoteBanCount(c, now),
+		})
 	}
 	return list, false
 }

@@ -46,7 +46,9 @@ func TestAdminBans(t *testing.T) {
 		ban("2001:db8:1:2::3")
 		ban("192.0.2.2")
 		const first = `{"address":"192.0.2.1","left_s":40,"times":1}`
-		f("GET", "/bans", 200, `{"bans":[{"address":"192.0.2.2","left_s":60,"times":1},{"address":"2001:db8:1:2::/64","left_s":60,"times":1},`+first+`],"more":false}`)
+		f("GET", "/bans", 200,
+			`{"bans":[{"address":"192.0.2.2","left_s":60,"times":1},`+
+				`{"address":"2001:db8:1:2::/64","left_s":60,"times":1},`+first+`],"more":false}`)
 		f("GET", "/bans?limit=1", 200, `{"bans":[{"address":"192.0.2.2","left_s":60,"times":1}],"more":true}`)
 		f("GET", "/bans?limit=3", 200, `"more":false`)
 		in("2001:db8:1:2::9", proxy.Banned)
@@ -62,7 +64,8 @@ func TestAdminBans(t *testing.T) {
 		f("DELETE", "/bans/192.0.2.1", 404, "not banned")
 		ban("192.0.2.2")
 		ban("192.0.2.1")
-		f("GET", "/bans", 200, `{"bans":[{"address":"192.0.2.1","left_s":120,"times":2},{"address":"192.0.2.2","left_s":60,"times":1}]`)
+		f("GET", "/bans", 200,
+			`{"bans":[{"address":"192.0.2.1","left_s":120,"times":2},{"address":"192.0.2.2","left_s":60,"times":1}]`)
 	})
 }
 
@@ -73,7 +76,9 @@ func TestAdminListIsBounded(t *testing.T) {
 	for n := range uint32(maxListLimit + 1) {
 		g.Offend(addr4(n+1), proxy.BadRequest)
 	}
-	for target, want := range map[string]int{"/bans": defaultListLimit, "/bans?limit=7": 7, "/bans?limit=10000": maxListLimit} {
+	for target, want := range map[string]int{
+		"/bans": defaultListLimit, "/bans?limit=7": 7, "/bans?limit=10000": maxListLimit,
+	} {
 		w := httptest.NewRecorder()
 		g.Admin().ServeHTTP(w, httptest.NewRequest("GET", target, nil))
 		if n := strings.Count(w.Body.String(), `"address"`); n != want {
@@ -91,7 +96,9 @@ func TestAdminBansInvalidRequests(t *testing.T) {
 	for _, limit := range []string{"0", "-1", "10001", "x"} {
 		f("GET", "/bans?limit="+limit, 400, "from 1 to 10000")
 	}
-	for _, what := range []string{"", "x", "192.0.2.0/24", "2001:db8::/63", "2001:db8::1/64", "192.0.2.1:80", "example.com"} {
+	for _, what := range []string{
+		"", "x", "192.0.2.0/24", "2001:db8::/63", "2001:db8::1/64", "192.0.2.1:80", "example.com",
+	} {
 		f("DELETE", "/bans/"+what, 400, "expected an IP address")
 	}
 	f("DELETE", "/bans", 400, "expected an IP address")

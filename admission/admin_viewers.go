@@ -22,7 +22,7 @@ const (
 
 var (
 	errKicked   = errors.New("viewer was disconnected by an operator")
-	errDraining = errors.New("drained through the admin API")
+	errDraining = errors.New("draining, set through the admin API")
 )
 
 // routeViewers registers the admin routes that list and disconnect viewers. Durations are written as 90s or 24h.
@@ -83,7 +83,8 @@ func (g *Gate) kickViewer(w http.ResponseWriter, r *http.Request) {
 	for _, s := range served {
 		s.End()
 	}
-	g.log.Info("viewer disconnected by an operator", zap.String("address", viewer.Address), zap.String("user", viewer.User), zap.String("path", viewer.Path), zap.Duration("for", d))
+	g.log.Info("viewer disconnected by an operator", zap.String("address", viewer.Address),
+		zap.String("user", viewer.User), zap.String("path", viewer.Path), zap.Duration("for", d))
 	writeJSON(w, map[string]viewerStatus{"expelled": viewer})
 }
 
@@ -147,7 +148,9 @@ func (g *Gate) listStreams(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	all := g.slots.streamStatuses()
-	slices.SortFunc(all, func(a, b streamStatus) int { return cmp.Or(b.Viewers-a.Viewers, cmp.Compare(a.Path, b.Path)) })
+	slices.SortFunc(all, func(a, b streamStatus) int {
+		return cmp.Or(b.Viewers-a.Viewers, cmp.Compare(a.Path, b.Path))
+	})
 	writeJSON(w, struct {
 		Streams []streamStatus `json:"streams"`
 		Total   int            `json:"total"`

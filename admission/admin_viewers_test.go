@@ -48,7 +48,8 @@ func TestKickViewer(t *testing.T) {
 			g.slots.sample(time.Now())
 			ticket.Sent(50)
 			all := adminJSON[viewerList](t, g, "GET", "/viewers?address=10.0.0.0/30&path=/cam", 200)
-			if all.Total != 1 || all.Viewers[0].Bytes != 750 || all.Viewers[0].Address != "10.0.0.1" || all.Viewers[0].Protocol != protocol {
+			if all.Total != 1 || all.Viewers[0].Bytes != 750 || all.Viewers[0].Address != "10.0.0.1" ||
+				all.Viewers[0].Protocol != protocol {
 				t.Fatalf("%s: the list is %+v", protocol, all)
 			}
 			adminJSON[any](t, g, "DELETE", "/viewers/"+all.Viewers[0].ID, 200)
@@ -95,7 +96,8 @@ func TestManualBan(t *testing.T) {
 			wantReason(t, "check", g.Check(t.Context(), proxytest.NewViewer("http", "/cam", 2)), want)
 		}
 		f(proxy.Banned)
-		if b := adminJSON[struct{ Bans []banStatus }](t, g, "GET", "/bans", 200).Bans; len(b) != 1 || b[0].Address != "10.0.0.0/29" || b[0].By != "operator" {
+		if b := adminJSON[struct{ Bans []banStatus }](t, g, "GET", "/bans", 200).Bans; len(b) != 1 ||
+			b[0].Address != "10.0.0.0/29" || b[0].By != "operator" {
 			t.Errorf("the list is %+v", b)
 		}
 		adminJSON[any](t, g, "DELETE", "/bans/10.0.0.2", 404)
@@ -161,10 +163,12 @@ func TestManyViewersListed(t *testing.T) {
 	start = time.Now()
 	g.recheckViewers()
 	t.Logf("list: %v, %d bytes; review: %v", took, w.Body.Len(), time.Since(start))
-	if w.Body.Len() > 20_000 || !strings.Contains(w.Body.String(), proxytest.Addr(99_999).Addr().String()) || !strings.Contains(w.Body.String(), `"total":100000`) {
+	if w.Body.Len() > 20_000 || !strings.Contains(w.Body.String(), proxytest.Addr(99_999).Addr().String()) ||
+		!strings.Contains(w.Body.String(), `"total":100000`) {
 		t.Errorf("%d bytes: %.300s", w.Body.Len(), w.Body)
 	}
-	if s := adminJSON[struct{ Streams []streamStatus }](t, g, "GET", "/streams?limit=2", 200).Streams; len(s) != 2 || s[0].Viewers != 2000 {
+	if s := adminJSON[struct{ Streams []streamStatus }](t, g, "GET", "/streams?limit=2", 200).Streams; len(s) != 2 ||
+		s[0].Viewers != 2000 {
 		t.Errorf("streams: %+v", s)
 	}
 }

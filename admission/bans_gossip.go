@@ -214,7 +214,9 @@ func decodeBans(b []byte) (boot uint64, bans []gossipBan, ok bool) {
 		bans = append(bans, gossipBan{netip.AddrFrom4([4]byte(e)), binary.BigEndian.Uint16(e[4:])})
 	}
 	for e := range slices.Chunk(b[four:], ban6Len) {
-		bans = append(bans, gossipBan{netip.AddrFrom16([16]byte(append(e[:8:8], make([]byte, 8)...))), binary.BigEndian.Uint16(e[8:])})
+		bans = append(bans, gossipBan{
+			netip.AddrFrom16([16]byte(append(e[:8:8], make([]byte, 8)...))), binary.BigEndian.Uint16(e[8:]),
+		})
 	}
 	seen := map[netip.Addr]bool{}
 	for _, t := range bans {

@@ -72,24 +72,25 @@ func advance(d time.Duration) {
 func TestRemoteBanHalvesThreshold(t *testing.T) {
 	f := func(limit, want int) {
 		t.Helper()
-		withBanCluster(t, []string{fmt.Sprintf("-admission.ban=%d", limit)}, func(edge func(string, ...string) banEdge) {
-			a, b := edge("a"), edge("b", "192.0.2.99/32")
-			for _, bad := range []string{"192.0.2.1", "2001:db8::1", "192.0.2.99"} {
-				a.offend(bad, limit)
-				a.expectAccept(t, "banned there", bad, proxy.Banned)
-			}
-			advance(bansMinInterval + 2*time.Second)
-			for _, bad := range []string{"192.0.2.1", "2001:db8::7"} { // in the banned /64
-				b.offend(bad, want-1)
-				b.expectAccept(t, "not yet enough", bad, "")
-				b.offend(bad, 1)
-				b.expectAccept(t, "enough", bad, proxy.Banned)
-			}
-			b.offend("192.0.2.2", limit-1)
-			b.expectAccept(t, "without a remote ban", "192.0.2.2", "")
-			b.offend("192.0.2.99", 100)
-			b.expectAccept(t, "trusted", "192.0.2.99", "")
-		})
+		withBanCluster(t, []string{fmt.Sprintf("-admission.ban=%d", limit)},
+			func(edge func(string, ...string) banEdge) {
+				a, b := edge("a"), edge("b", "192.0.2.99/32")
+				for _, bad := range []string{"192.0.2.1", "2001:db8::1", "192.0.2.99"} {
+					a.offend(bad, limit)
+					a.expectAccept(t, "banned there", bad, proxy.Banned)
+				}
+				advance(bansMinInterval + 2*time.Second)
+				for _, bad := range []string{"192.0.2.1", "2001:db8::7"} { // in the banned /64
+					b.offend(bad, want-1)
+					b.expectAccept(t, "not yet enough", bad, "")
+					b.offend(bad, 1)
+					b.expectAccept(t, "enough", bad, proxy.Banned)
+				}
+				b.offend("192.0.2.2", limit-1)
+				b.expectAccept(t, "without a remote ban", "192.0.2.2", "")
+				b.offend("192.0.2.99", 100)
+				b.expectAccept(t, "trusted", "192.0.2.99", "")
+			})
 	}
 	f(10, 5)
 	f(5, 3)
@@ -239,7 +240,8 @@ func TestRogueBanGossipIsBounded(t *testing.T) {
 			b.expectAccept(t, "only banned remotely", addr4(n).String(), "")
 		}
 		for n := range 500 {
-			fakePeer{b.fakeGossip, fmt.Sprint("rogue", n)}.Tell(bansTopic, append(encodeBans(uint64(n), all[:2]), 0), bansTTL)
+			fakePeer{b.fakeGossip, fmt.Sprint("rogue", n)}.Tell(bansTopic, append(encodeBans(uint64(n), all[:2]), 0),
+				bansTTL)
 		}
 		advance(2 * time.Second)
 		if n := b.bans.remoteLen(time.Now()); n != 0 {
@@ -257,7 +259,8 @@ func TestAdminListsRemoteBans(t *testing.T) {
 		}
 		a.offend("192.0.2.2", 2)
 		advance(bansMinInterval + 2*time.Second)
-		adminChecker(t, c.Gate)("GET", "/bans", 200, `{"bans":[{"address":"192.0.2.1","left_s":53,"times":1,"elsewhere":2}],"more":false,"elsewhere":2}`)
+		adminChecker(t, c.Gate)("GET", "/bans", 200,
+			`{"bans":[{"address":"192.0.2.1","left_s":53,"times":1,"elsewhere":2}],"more":false,"elsewhere":2}`)
 		advance(5 * time.Minute)
 		adminChecker(t, c.Gate)("GET", "/bans", 200, `{"bans":[],"more":false}`)
 	})
@@ -277,9 +280,13 @@ func TestBansWithoutCluster(t *testing.T) {
 }
 
 func TestBanMessageEncoding(t *testing.T) {
-	bans := []gossipBan{{netip.MustParseAddr("2001:db8:1:2::"), 3600}, {netip.MustParseAddr("192.0.2.1"), 61}, {netip.MustParseAddr("10.0.0.1"), 1}}
+	bans := []gossipBan{
+		{netip.MustParseAddr("2001:db8:1:2::"), 3600}, {netip.MustParseAddr("192.0.2.1"), 61},
+		{netip.MustParseAddr("10.0.0.1"), 1},
+	}
 	b := encodeBans(0x0102030405060708, bans)
-	const want = "01" + "0102030405060708" + "02" + "c0000201" + "003d" + "0a000001" + "0001" + "20010db800010002" + "0e10"
+	const want = "01" + "0102030405060708" + "02" + "c0000201" + "003d" + "0a000001" + "0001" + "20010db800010002" +
+		"0e10"
 	if got := hex.EncodeToString(b); got != want {
 		t.Errorf("on the wire %s, want %s", got, want)
 	}

@@ -56,7 +56,12 @@ func (b *manualBans) add(p netip.Prefix, d time.Duration, now time.Time) error {
 	if _, known := t.Get(p); !known && t.Size() >= maxManualBans {
 		return errors.New("too many bans; list the addresses in a file for -admission.deny")
 	}
-	t.Insert(p, &manualBan{now.Add(d), &proxy.Refusal{Reason: proxy.Banned, RetryAfter: min(d, maxBanDuration), Err: errors.New("address was banned by an operator")}})
+	t.Insert(p, &manualBan{
+		now.Add(d), &proxy.Refusal{
+			Reason: proxy.Banned, RetryAfter: min(d, maxBanDuration),
+			Err: errors.New("address was banned by an operator"),
+		},
+	})
 	b.table.Store(t)
 	return nil
 }

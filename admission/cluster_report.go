@@ -105,8 +105,12 @@ func (l *slotTable) hasDrifted(g, is *usageReport) bool {
 	if hasDrifted(g.viewers, is.viewers, 1, l.o.Viewers) || hasDrifted(g.need, is.need, l.o.Assume, l.o.Bandwidth) {
 		return true
 	}
-	return slices.ContainsFunc(g.counts, func(c viewerCount) bool { return hasDrifted(c.viewers, l.currentCount(c), 1, l.limit(c.kind)) }) ||
-		slices.ContainsFunc(is.counts, func(c viewerCount) bool { return hasDrifted(g.count(c), c.viewers, 1, l.limit(c.kind)) })
+	return slices.ContainsFunc(g.counts, func(c viewerCount) bool {
+		return hasDrifted(c.viewers, l.currentCount(c), 1, l.limit(c.kind))
+	}) ||
+		slices.ContainsFunc(is.counts, func(c viewerCount) bool {
+			return hasDrifted(g.count(c), c.viewers, 1, l.limit(c.kind))
+		})
 }
 
 // currentCount returns the current number of viewers of the stream or user of c. l.mu must be held.

@@ -21,7 +21,9 @@ func withCluster(t *testing.T, n int, gossip time.Duration, flags []string, f fu
 		g := newFakeGossip(gossip)
 		var all []testEdge
 		for i := range n {
-			e := testEdge{newTestGate(t, append(flags, "-admission.cluster=sum")...), fakePeer{g, fmt.Sprint("edge", i)}, t}
+			e := testEdge{
+				newTestGate(t, append(flags, "-admission.cluster=sum")...), fakePeer{g, fmt.Sprint("edge", i)}, t,
+			}
 			e.Gate.peers = e.fakePeer
 			go e.Run(ctx) //nolint:errcheck // returns nil when ctx is done
 			all = append(all, e)
@@ -116,7 +118,8 @@ func TestSignificantChangesArePublishedEarly(t *testing.T) {
 			}
 			advance(10 * time.Second)
 			if got := e.sentSince(usageTopic, began)[0].at.Sub(began); got < low || got > high {
-				t.Errorf("%s: %d viewers added to %d were reported after %v, want %v to %v", flag, more, prev, got, low, high)
+				t.Errorf("%s: %d viewers added to %d were reported after %v, want %v to %v", flag, more,
+					prev, got, low, high)
 			}
 		})
 	}
@@ -175,7 +178,8 @@ func TestOverAdmission(t *testing.T) {
 		t.Helper()
 		withCluster(t, n, gossip, []string{fmt.Sprintf("-admission.viewers=%d", limit)}, func(all []testEdge) {
 			in, last, began := 0, time.Time{}, time.Now()
-			for i := 0; time.Since(began) < 2*time.Minute && (last.IsZero() || in < limit || time.Since(last) < 20*time.Second); i++ {
+			for i := 0; time.Since(began) < 2*time.Minute &&
+				(last.IsZero() || in < limit || time.Since(last) < 20*time.Second); i++ {
 				for k, e := range all {
 					if e.join("/a", i*n+k) != nil {
 						in, last = in+1, time.Now()
@@ -189,7 +193,8 @@ func TestOverAdmission(t *testing.T) {
 			}
 			for _, e := range all {
 				if s := e.Status().(gateStatus); s.Viewers+s.Others.Viewers != in || s.Others.Edges != n-1 {
-					t.Errorf("%d edges with %v/s each: %d admitted, one edge counts %d and %+v", n, rate, in, s.Viewers, s.Others)
+					t.Errorf("%d edges with %v/s each: %d admitted, one edge counts %d and %+v", n, rate, in,
+						s.Viewers, s.Others)
 				}
 			}
 			t.Logf("%d edges with %v/s each: %d over %d, bound %d", n, rate, in-limit, limit, high-limit)
@@ -241,7 +246,8 @@ func TestReportsShrinkWithClusterSize(t *testing.T) {
 func TestReportIsStable(t *testing.T) {
 	g := newTestGate(t, "-admission.per-stream=1000")
 	for n := range 600 {
-		g.Admit(t.Context(), proxytest.NewViewer("rtsp", fmt.Sprint("/", n/2), n)) //nolint:errcheck // no limit is reached
+		v := proxytest.NewViewer("rtsp", fmt.Sprint("/", n/2), n)
+		g.Admit(t.Context(), v) //nolint:errcheck // no limit is reached
 	}
 	first := g.slots.report(8)
 	for range 50 {

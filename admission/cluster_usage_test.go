@@ -46,7 +46,9 @@ func (p fakePeer) Tell(topic string, b []byte, ttl time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	key, now := [2]string{p.name, topic}, time.Now()
-	p.messages[key] = append(p.messages[key], gossipMessage{bytes.Clone(b), now, now.Add(p.delay), now.Add(p.delay + ttl)})
+	p.messages[key] = append(p.messages[key], gossipMessage{
+		bytes.Clone(b), now, now.Add(p.delay), now.Add(p.delay + ttl),
+	})
 }
 
 func (p fakePeer) Told(topic string) iter.Seq2[string, []byte] {
@@ -139,7 +141,8 @@ func TestClusterCounts(t *testing.T) {
 func TestReportFitsMessage(t *testing.T) {
 	g := newTestGate(t, "-admission.per-stream=9")
 	for n := range 300 {
-		g.Admit(t.Context(), proxytest.NewViewer("rtsp", string(rune('a'+n%26))+string(rune('a'+n/26)), n)) //nolint:errcheck // no limit is reached
+		g.Admit(t.Context(), proxytest.NewViewer("rtsp", string(rune('a'+n%26))+string(rune('a'+n/26)),
+			n)) //nolint:errcheck // no limit is reached
 	}
 	if n := len(g.slots.report(countsPerReport(4)).encode(1)); n > maxGossipSize || n < maxGossipSize-reportCountLen {
 		t.Errorf("%d bytes", n)

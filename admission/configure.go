@@ -151,7 +151,8 @@ func (c *reloadableHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		h := w.Header()
-		if t := h.Get("Content-Type"); h.Get("Content-Length") == "" && (isMedia(t) || strings.HasPrefix(t, "multipart/x-mixed")) {
+		if t := h.Get("Content-Type"); h.Get("Content-Length") == "" &&
+			(isMedia(t) || strings.HasPrefix(t, "multipart/x-mixed")) {
 			c.disconnected(proxy.ViewerFrom(r.Context()))
 		}
 	}()

@@ -68,11 +68,14 @@ func TestConfigure(t *testing.T) {
 func TestConfigureKeepsUnchangedState(t *testing.T) {
 	users := filepath.Join(t.TempDir(), "deny")
 	proxytest.Must(t, os.WriteFile(users, nil, 0o600))
-	args := []string{"-admission.keys=" + proxytest.File(t, "keys", keysText), "-admission.deny=" + users, "-admission.rate=5"}
+	args := []string{
+		"-admission.keys=" + proxytest.File(t, "keys", keysText), "-admission.deny=" + users, "-admission.rate=5",
+	}
 	g := newTestGate(t, args...)
 	before := *g.policy()
 	reconfigure(t, g, append(args, "-admission.viewers=7")...)
-	if now := g.policy(); now.acl != before.acl || now.credentials != before.credentials || now.rates != before.rates || now.o.Viewers != 7 {
+	if now := g.policy(); now.acl != before.acl || now.credentials != before.credentials ||
+		now.rates != before.rates || now.o.Viewers != 7 {
 		t.Errorf("%+v has become %+v", before, now)
 	}
 	o := *g.policy().o
@@ -114,7 +117,8 @@ func TestConfigureUpdatesMiddleware(t *testing.T) {
 		t.Helper()
 		w := (*h.(*reloadableHandler).current.Load()).(*middleware)
 		r := httptest.NewRequest("GET", "/film.mp4", nil)
-		a := w.newWriter(httptest.NewRecorder(), r.WithContext(proxy.WithViewer(r.Context(), proxytest.NewViewer("http", "/film.mp4", 1))))
+		a := w.newWriter(httptest.NewRecorder(),
+			r.WithContext(proxy.WithViewer(r.Context(), proxytest.NewViewer("http", "/film.mp4", 1))))
 		if got := a != nil && a.canPace; got != paced {
 			t.Errorf("paced %v, want %v", got, paced)
 		}

@@ -48,12 +48,14 @@ func (c *connLimiter) add(client, a netip.Addr) (counted bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.maxTotal > 0 && c.open >= c.maxTotal {
-		return false, refuseWithRetry(proxy.Full, "connection limit reached (-admission.connections)", 2*time.Second, 10*time.Second)
+		return false, refuseWithRetry(proxy.Full, "connection limit reached (-admission.connections)",
+			2*time.Second, 10*time.Second)
 	}
 	if limited {
 		n := c.byClient[client]
 		if c.maxPerClient > 0 && n >= c.maxPerClient {
-			return false, refuseWithRetry(proxy.TooMany, "per-client connection limit reached (-admission.client-connections)", 2*time.Second, 10*time.Second)
+			return false, refuseWithRetry(proxy.TooMany,
+				"per-client connection limit reached (-admission.client-connections)", 2*time.Second, 10*time.Second)
 		}
 		c.byClient[client] = n + 1
 	}

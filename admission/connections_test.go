@@ -30,7 +30,8 @@ func TestConnectionLimitsAreExact(t *testing.T) {
 			wg.Wait()
 			close(leaves)
 			if open, _ := c.len(); int(in.Load()) != want || open != want {
-				t.Errorf("all %d, each %d, %d clients: %d admitted and %d counted, want %d", all, each, clients, in.Load(), open, want)
+				t.Errorf("all %d, each %d, %d clients: %d admitted and %d counted, want %d", all, each, clients,
+					in.Load(), open, want)
 			}
 			for leave := range leaves {
 				for range 3 { // repeated and concurrent calls are safe
@@ -74,7 +75,9 @@ func TestConnectionsReasons(t *testing.T) {
 
 // A trusted proxy may exceed the per-client connection limit, but not the total one.
 func TestExemptAddrsHaveNoClientConnectionLimit(t *testing.T) {
-	c := newConnLimiter(5, 1, newExemptAddrs([]netip.Prefix{netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("::ffff:11.0.0.0/104")}, nil))
+	c := newConnLimiter(5, 1, newExemptAddrs([]netip.Prefix{
+		netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("::ffff:11.0.0.0/104"),
+	}, nil))
 	f := func(address string, want proxy.Reason) {
 		t.Helper()
 		_, err := c.acquire(netip.MustParseAddr(address))

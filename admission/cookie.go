@@ -27,7 +27,10 @@ func cookieFor(name string, v *proxy.Viewer, k playlist.Kind) *http.Cookie {
 	if !ok || g == nil || g.Token == "" || g.Path == "" || credentials.TokenFromCookie(v.Cookie, name) == g.Token {
 		return nil
 	}
-	c := &http.Cookie{Name: name, Value: g.Token, Path: cookiePath(g.Path), Expires: g.Until, HttpOnly: true, SameSite: http.SameSiteLaxMode}
+	c := &http.Cookie{
+		Name: name, Value: g.Token, Path: cookiePath(g.Path), Expires: g.Until, HttpOnly: true,
+		SameSite: http.SameSiteLaxMode,
+	}
 	if v.Secure { // allows playback with credentials from other sites
 		c.Secure, c.SameSite = true, http.SameSiteNoneMode
 	}

@@ -29,7 +29,8 @@ func TestCookieFor(t *testing.T) {
 	f("page", proxy.Viewer{Grant: g}, playlist.Page, set+"SameSite=Lax")
 	f("TLS", proxy.Viewer{Grant: g, Secure: true}, playlist.Playlist, set+"Secure; SameSite=None")
 	f("another cookie", proxy.Viewer{Grant: g, Cookie: "xtok=a.b_c-d; tok=old"}, playlist.Playlist, set+"SameSite=Lax")
-	f("no end", proxy.Viewer{Grant: &credentials.Grant{Token: "x", Path: "/"}}, playlist.Playlist, "tok=x; Path=/; HttpOnly; SameSite=Lax")
+	f("no end", proxy.Viewer{Grant: &credentials.Grant{Token: "x", Path: "/"}}, playlist.Playlist,
+		"tok=x; Path=/; HttpOnly; SameSite=Lax")
 	f("has it", proxy.Viewer{Grant: g, Cookie: "a=b; tok=a.b_c-d; c=d"}, playlist.Playlist, "")
 	f("has it in quotes", proxy.Viewer{Grant: g, Cookie: `tok="a.b_c-d"`}, playlist.Playlist, "")
 	f("segment", proxy.Viewer{Grant: g}, playlist.Segment, "")
@@ -39,7 +40,8 @@ func TestCookieFor(t *testing.T) {
 	f("no token", proxy.Viewer{Grant: &credentials.Grant{Path: "/"}}, playlist.Playlist, "")
 	f("no path", proxy.Viewer{Grant: &credentials.Grant{Token: "x"}}, playlist.Playlist, "")
 	for _, bad := range []string{"a;b", "a\r\nX: y", "a\\b", `a"b`, "a\x00", "ä", strings.Repeat("x", maxCookie)} {
-		f("token that cannot be one", proxy.Viewer{Grant: &credentials.Grant{Token: bad, Path: "/"}}, playlist.Playlist, "")
+		f("token that cannot be one", proxy.Viewer{Grant: &credentials.Grant{Token: bad, Path: "/"}},
+			playlist.Playlist, "")
 	}
 	if c := cookieFor("", &proxy.Viewer{Grant: g}, playlist.Playlist); c != nil {
 		t.Errorf("switched off: %v", c)
@@ -67,7 +69,8 @@ func FuzzCookie(f *testing.F) {
 	f.Add("a.b", "/live/x;y", "tok=1")
 	f.Add("a\r\nb", "/\r\nX: y\x00ÿ", "; tok")
 	f.Fuzz(func(t *testing.T, token, path, header string) {
-		c := cookieFor("tok", &proxy.Viewer{Grant: &credentials.Grant{Token: token, Path: path}, Cookie: header}, playlist.Playlist)
+		c := cookieFor("tok", &proxy.Viewer{Grant: &credentials.Grant{Token: token, Path: path}, Cookie: header},
+			playlist.Playlist)
 		if c == nil {
 			return
 		}

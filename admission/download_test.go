@@ -34,7 +34,8 @@ func TestFinishedDownloadsReserveNoBandwidth(t *testing.T) {
 			}
 			for second := range 29 {
 				if s := g.slots.status(); s.Needed != 0 || s.Sent != 0 || s.Viewers != viewers {
-					t.Errorf("%d of %s after %d s: %d reserved, %d sent, %d viewers", viewers, path, second, s.Needed, s.Sent, s.Viewers)
+					t.Errorf("%d of %s after %d s: %d reserved, %d sent, %d viewers", viewers, path, second, s.Needed,
+						s.Sent, s.Viewers)
 				}
 				g.advanceSeconds(1)
 			}
@@ -100,7 +101,8 @@ func TestNextDownloadResetsReservation(t *testing.T) {
 		}
 		ticket.Close()
 		for n := range 5 {
-			if _, err := g.Admit(t.Context(), proxytest.NewViewer("http", fmt.Sprintf("/cam%d/index.m3u8", n), 2)); err != nil {
+			if _, err := g.Admit(t.Context(), proxytest.NewViewer("http", fmt.Sprintf("/cam%d/index.m3u8", n),
+				2)); err != nil {
 				t.Fatal(err)
 			}
 		}

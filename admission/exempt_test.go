@@ -28,7 +28,9 @@ func newClusterGate(t *testing.T, flags ...string) *Gate {
 		}
 		return edges[0].Contains(a) || edges[1].Contains(a)
 	}
-	g, err := New(Config{Options: *o, Edge: edge, Peers: proxy.Alone, Metrics: prometheus.NewRegistry(), Log: zap.NewNop()})
+	g, err := New(Config{
+		Options: *o, Edge: edge, Peers: proxy.Alone, Metrics: prometheus.NewRegistry(), Log: zap.NewNop(),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -94,7 +96,9 @@ func TestEdgeIsNeverBanned(t *testing.T) {
 		}
 		_, err := g.Accept(a)
 		wantReason(t, address, err, want)
-		err = g.Check(t.Context(), &proxy.Viewer{Addr: netip.AddrPortFrom(a, 1), Protocol: "http", Path: "/a", Method: "GET"})
+		err = g.Check(t.Context(), &proxy.Viewer{
+			Addr: netip.AddrPortFrom(a, 1), Protocol: "http", Path: "/a", Method: "GET",
+		})
 		wantReason(t, address, err, want)
 	}
 	f("10.0.0.1", proxy.Banned)
@@ -130,12 +134,14 @@ func TestPeersBypassLimits(t *testing.T) {
 					ticket.Close()
 				}
 			}
-			if s := g.Status().(gateStatus); s.Viewers+s.Clients+s.Streams+int(s.Needed)+g.policy().rates.len() > 0 || len(s.Refused) > 0 {
+			if s := g.Status().(gateStatus); s.Viewers+s.Clients+s.Streams+int(s.Needed)+g.policy().rates.len() > 0 ||
+				len(s.Refused) > 0 {
 				t.Errorf("%v: %s: peers are counted: %+v", flags, protocol, s)
 			}
 			var err error
 			for range 2 { // the first request may still fit the limit
-				if err = declareIfAdmitted(g.admit(proxytest.NewViewer(protocol, "/v/"+protocol+".mp4", 2))); err != nil {
+				if err = declareIfAdmitted(g.admit(proxytest.NewViewer(protocol, "/v/"+protocol+".mp4",
+					2))); err != nil {
 					break
 				}
 				err = declareIfAdmitted(g.admit(proxytest.NewViewer(protocol, "/w/"+protocol+".mp4", 2)))

@@ -67,8 +67,10 @@ func TestValidateReportsAllErrors(t *testing.T) {
 	fs := flag.NewFlagSet("gate", flag.ContinueOnError)
 	fs.SetOutput(io.Discard)
 	o := Flags(fs)
-	wrong := map[string]string{"viewers": "-1", "per-client": "-1", "per-stream": "-1", "per-subject": "-1", "connections": "-1", "client-connections": "-1",
-		"ban": "-1", "shed-cpu": "101", "shed-memory": "-1", "shed-files": "1000", "rate": "NaN", "client-rate": "-1", "window": "1ms", "cluster": "on", "cookie": "a b", "carry": "on"}
+	wrong := map[string]string{"viewers": "-1", "per-client": "-1", "per-stream": "-1", "per-subject": "-1",
+		"connections": "-1", "client-connections": "-1",
+		"ban": "-1", "shed-cpu": "101", "shed-memory": "-1", "shed-files": "1000", "rate": "NaN", "client-rate": "-1",
+		"window": "1ms", "cluster": "on", "cookie": "a b", "carry": "on"}
 	for name, value := range wrong {
 		if err := fs.Set("admission."+name, value); err != nil {
 			t.Fatal(err)

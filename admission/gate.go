@@ -67,7 +67,10 @@ var (
 // New returns a Gate. It reads the files that the options name, and starts nothing. The error lists every invalid
 // option with its flag.
 func New(cfg Config) (*Gate, error) {
-	g := &Gate{o: cfg.Options, log: cfg.Log.Named("admission"), peers: cfg.Peers, streams: newStreamIndex(), changed: make(chan struct{}, 1)}
+	g := &Gate{
+		o: cfg.Options, log: cfg.Log.Named("admission"), peers: cfg.Peers, streams: newStreamIndex(),
+		changed: make(chan struct{}, 1),
+	}
 	g.o.certificates, g.o.trusted = cfg.Certificates, cfg.Trusted
 	r, err := newPolicy(&g.o, nil, g.log)
 	if err != nil {
@@ -132,7 +135,10 @@ func (g *Gate) restartOnPanic(ctx context.Context, run func()) {
 	for panicked := true; panicked && ctx.Err() == nil; {
 		panicked = false
 		func() {
-			defer proxy.Recover(g.log, proxy.ScopeCluster, func(error) { panicked = true; proxy.Sleep(ctx, time.Second) })
+			defer proxy.Recover(g.log, proxy.ScopeCluster, func(error) {
+				panicked = true
+				proxy.Sleep(ctx, time.Second)
+			})
 			run()
 		}()
 	}
@@ -185,7 +191,8 @@ func (g *Gate) Check(ctx context.Context, v *proxy.Viewer) error {
 // logRefusal logs and counts err if it is not nil, and returns it. err must not contain credentials.
 func (g *Gate) logRefusal(v *proxy.Viewer, err error) error {
 	if err != nil {
-		g.log.Debug("refused", zap.Stringer("viewer", v.Addr), zap.String("protocol", v.Protocol), zap.String("path", v.Path), zap.Error(err))
+		g.log.Debug("refused", zap.Stringer("viewer", v.Addr), zap.String("protocol", v.Protocol),
+			zap.String("path", v.Path), zap.Error(err))
 	}
 	return g.countRefusal(err)
 }
@@ -295,7 +302,7 @@ func (g *Gate) May(v *proxy.Viewer, path string) bool {
 // Offend implements proxy.Admitter.
 func (g *Gate) Offend(a netip.Addr, r proxy.Reason) {
 	g.bans.recordOffense(a, r, time.Now())
-	g.countRefusal(refuse(r, "refused outside admission control")) //nolint:errcheck // the caller has already refused the client
+	g.countRefusal(refuse(r, "refused outside admission control")) //nolint:errcheck // already sent
 }
 
 // identify returns the client, user and stream that a viewer counts toward.
@@ -328,7 +335,9 @@ func (g *Gate) identify(v *proxy.Viewer) viewerIdentity {
 // folderKey returns the key of the slot that v would hold for the stream in the folder of the requested file. If it
 // holds that slot, the file counts as part of the stream regardless of its name.
 func (g *Gate) folderKey(v *proxy.Viewer) httpSlotKey {
-	return httpSlotKey{subject: v.Subject, addr: addresses.Client(v.Addr.Addr()), stream: g.streams.folderStream(v.Path)}
+	return httpSlotKey{
+		subject: v.Subject, addr: addresses.Client(v.Addr.Addr()), stream: g.streams.folderStream(v.Path),
+	}
 }
 
 // isPlaying reports whether v has requested a playlist or segment of the stream in the folder of the requested file.

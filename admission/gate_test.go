@@ -133,17 +133,24 @@ func TestLimits(t *testing.T) {
 		}
 	}
 	f([]string{"-admission.per-client=2"},
-		ask{"rtsp", "/a", 1, "", "", ""}, ask{"http", "/a/x.m3u8", 1, "", "", ""}, ask{"http", "/a/y.ts", 1, "", "", ""},
-		ask{"rtsp", "/a", 1, "", "", proxy.TooMany}, ask{"http", "/b/x.m3u8", 1, "", "", proxy.TooMany}, ask{"rtsp", "/a", 2, "", "", ""})
+		ask{"rtsp", "/a", 1, "", "", ""}, ask{"http", "/a/x.m3u8", 1, "", "", ""},
+		ask{"http", "/a/y.ts", 1, "", "", ""},
+		ask{"rtsp", "/a", 1, "", "", proxy.TooMany}, ask{"http", "/b/x.m3u8", 1, "", "", proxy.TooMany},
+		ask{"rtsp", "/a", 2, "", "", ""})
 	f([]string{"-admission.per-stream=2"}, // RTSP and HTTP viewers count toward the same stream
-		ask{"rtsp", "/a", 1, "", "", ""}, ask{"http", "/a/x.m3u8", 2, "", "", ""}, ask{"rtsp", "/a", 3, "", "", proxy.Full},
+		ask{"rtsp", "/a", 1, "", "", ""}, ask{"http", "/a/x.m3u8", 2, "", "", ""},
+		ask{"rtsp", "/a", 3, "", "", proxy.Full},
 		ask{"rtsp", "/b", 3, "", "", ""})
 	f([]string{"-admission.per-subject=2"},
-		ask{"rtsp", "/a", 1, "ann", "", ""}, ask{"http", "/b/x.m3u8", 2, "ann", "", ""}, ask{"http", "/b/x.m3u8", 2, "ann", "", ""},
-		ask{"http", "/b/x.m3u8", 3, "ann", "", proxy.TooMany}, ask{"rtsp", "/a", 4, "ann", "", proxy.TooMany}, ask{"rtsp", "/a", 4, "bob", "", ""}, ask{"rtsp", "/a", 4, "", "", ""})
+		ask{"rtsp", "/a", 1, "ann", "", ""}, ask{"http", "/b/x.m3u8", 2, "ann", "", ""},
+		ask{"http", "/b/x.m3u8", 2, "ann", "", ""},
+		ask{"http", "/b/x.m3u8", 3, "ann", "", proxy.TooMany}, ask{"rtsp", "/a", 4, "ann", "", proxy.TooMany},
+		ask{"rtsp", "/a", 4, "bob", "", ""}, ask{"rtsp", "/a", 4, "", "", ""})
 	f([]string{"-admission.viewers=10", "-admission.class=gold=100,bronze=20"},
-		ask{"rtsp", "/a", 1, "", "bronze", ""}, ask{"rtsp", "/a", 2, "", "", ""}, ask{"rtsp", "/a", 3, "", "", proxy.Full},
-		ask{"rtsp", "/a", 3, "", "bronze", proxy.Full}, ask{"rtsp", "/a", 3, "", "nobody's", proxy.Full}, ask{"rtsp", "/a", 3, "", "gold", ""})
+		ask{"rtsp", "/a", 1, "", "bronze", ""}, ask{"rtsp", "/a", 2, "", "", ""},
+		ask{"rtsp", "/a", 3, "", "", proxy.Full},
+		ask{"rtsp", "/a", 3, "", "bronze", proxy.Full}, ask{"rtsp", "/a", 3, "", "nobody's", proxy.Full},
+		ask{"rtsp", "/a", 3, "", "gold", ""})
 }
 
 func TestGrantLimitsItsSubject(t *testing.T) {
@@ -221,10 +228,12 @@ func TestRefusalsAreCounted(t *testing.T) {
 func TestChallengesAreCountedSeparately(t *testing.T) {
 	f := func(v *proxy.Viewer, challenged, unauthorized int, offends bool) {
 		t.Helper()
-		g := newTestGate(t, "-admission.keys="+proxytest.File(t, "keys", keysText), "-admission.users="+proxytest.File(t, "keys", []byte(userLine("bob", "secret"))), "-admission.ban=2")
+		g := newTestGate(t, "-admission.keys="+proxytest.File(t, "keys", keysText),
+			"-admission.users="+proxytest.File(t, "keys", []byte(userLine("bob", "secret"))), "-admission.ban=2")
 		for range 3 {
 			asks := *v // copy, because Check strips the credentials
-			if err := g.Check(t.Context(), &asks); proxytest.ReasonOf(err) != proxy.Unauthorized && proxytest.ReasonOf(err) != proxy.Banned {
+			if err := g.Check(t.Context(), &asks); proxytest.ReasonOf(err) != proxy.Unauthorized &&
+				proxytest.ReasonOf(err) != proxy.Banned {
 				t.Errorf("%+v: %v", v, err)
 			}
 		}
@@ -271,7 +280,8 @@ func counterValue(t *testing.T, c *prometheus.CounterVec, label string) float64 
 
 // If client certificates are verified, a viewer without one needs other credentials.
 func TestCertificatesAreCredentials(t *testing.T) {
-	g, err := New(Config{Options: Options{Window: time.Second, Cluster: "off", Carry: "cookie", Cookie: "c", Realm: "Weir"}, Certificates: true,
+	g, err := New(Config{Options: Options{Window: time.Second, Cluster: "off", Carry: "cookie", Cookie: "c",
+		Realm: "Weir"}, Certificates: true,
 		Peers: proxy.Alone, Metrics: prometheus.NewRegistry(), Log: zap.NewNop()})
 	if err != nil {
 		t.Fatal(err)
@@ -338,7 +348,8 @@ func TestErrorResponsesKeepNoSlot(t *testing.T) {
 	}
 	full := func(what string) {
 		t.Helper()
-		if _, err := g.admit(proxytest.NewViewer("http", "/other/index.m3u8", 99)); proxytest.ReasonOf(err) != proxy.Full {
+		if _, err := g.admit(proxytest.NewViewer("http", "/other/index.m3u8",
+			99)); proxytest.ReasonOf(err) != proxy.Full {
 			t.Errorf("%s: %v, want full", what, err)
 		}
 	}

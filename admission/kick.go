@@ -51,7 +51,8 @@ type viewerFilter struct {
 }
 
 func (w *viewerFilter) matches(p *slot) bool {
-	return (!w.prefix.IsValid() || w.prefix.Contains(p.addr.Unmap().WithZone(""))) && (w.user == "" || w.user == p.subject) &&
+	return (!w.prefix.IsValid() || w.prefix.Contains(p.addr.Unmap().WithZone(""))) &&
+		(w.user == "" || w.user == p.subject) &&
 		(w.path == "" || credentials.PathPrefixes{w.path}.Allows(p.stream))
 }
 

@@ -23,7 +23,10 @@ type middleware struct {
 
 // newMiddleware wraps next. The result is a proxy.FastHandler if next is one.
 func newMiddleware(next proxy.Handler, o *Options, s *streamIndex, watches func(*proxy.Viewer) bool) proxy.Handler {
-	w := &middleware{next: next, streams: s, isPlaying: watches, pace: o.Pace, burst: o.Burst, tokenParams: o.credentials().TokenParameters()}
+	w := &middleware{
+		next: next, streams: s, isPlaying: watches, pace: o.Pace, burst: o.Burst,
+		tokenParams: o.credentials().TokenParameters(),
+	}
 	switch o.Carry {
 	case "cookie":
 		w.cookie = o.Cookie
@@ -83,7 +86,8 @@ func (w *middleware) newWriter(rw http.ResponseWriter, r *http.Request) *respons
 // canPace reports whether the response may be a download to pace; its header decides in the end. A numbered media file
 // is a segment if the viewer plays the stream of its folder. Peers pace their own viewers.
 func (w *middleware) canPace(v *proxy.Viewer, k playlist.Kind) bool {
-	return w.pace > 0 && (isStandalone(k) || k == playlist.Unknown) && !v.Peer && !(k == playlist.Numbered && w.isPlaying(v))
+	return w.pace > 0 && (isStandalone(k) || k == playlist.Unknown) && !v.Peer &&
+		!(k == playlist.Numbered && w.isPlaying(v))
 }
 
 // A fastMiddleware is a middleware that also offers the proxy.FastHandler fast path.
@@ -94,11 +98,12 @@ type fastMiddleware struct {
 
 var _ proxy.FastHandler = (*fastMiddleware)(nil)
 
-// Hit implements proxy.FastHandler. It declines responses that need pacing, a cookie, a token or a check for live content. A
-// cached playlist needs no parsing, because it went through ServeHTTP when it was fetched.
+// Hit implements proxy.FastHandler. It declines responses that need pacing, a cookie, a token or a check for live
+// content. A cached playlist needs no parsing, because it went through ServeHTTP when it was fetched.
 func (w *fastMiddleware) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	k := playlist.Of(p.Path)
-	if p.Viewer.Recorded || !p.Head && w.canPace(p.Viewer, k) || cookieFor(w.cookie, p.Viewer, k) != nil || w.playlistToken(p.Viewer, p.Path) != "" {
+	if p.Viewer.Recorded || !p.Head && w.canPace(p.Viewer, k) || cookieFor(w.cookie, p.Viewer, k) != nil ||
+		w.playlistToken(p.Viewer, p.Path) != "" {
 		return nil
 	}
 	return w.hitter.Hit(p)

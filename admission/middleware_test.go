@@ -67,7 +67,8 @@ func TestWrapParsesPlaylists(t *testing.T) {
 		r.Header.Set("Range", "bytes=0-40")
 		http.ServeContent(w, r, "m.m3u8", time.Time{}, strings.NewReader(wrapMaster+"# more"))
 	})
-	f("MPD", true, "GET", "/a/m.mpd", answer(200, "<MPD><Representation bandwidth='1'><BaseURL>v/x.mp4</BaseURL></Representation></MPD>"))
+	f("MPD", true, "GET", "/a/m.mpd",
+		answer(200, "<MPD><Representation bandwidth='1'><BaseURL>v/x.mp4</BaseURL></Representation></MPD>"))
 	f("segment", false, "GET", "/a/m.ts", answer(200, wrapMaster))
 	f("not found", false, "GET", "/a/m.m3u8", answer(404, wrapMaster))
 	f("encoded", false, "GET", "/a/m.m3u8", answer(200, wrapMaster, "Content-Encoding", "gzip"))
@@ -96,7 +97,8 @@ func TestWrapCookie(t *testing.T) {
 		}
 		res.Body.Close()
 		set, control := res.Header["Set-Cookie"], strings.Join(res.Header["Cache-Control"], "|")
-		if (len(set) == 1 && set[0] == "tok=a.b; Path=/live; HttpOnly; SameSite=Lax") != wantCookie || control != wantControl {
+		if (len(set) == 1 && set[0] == "tok=a.b; Path=/live; HttpOnly; SameSite=Lax") != wantCookie ||
+			control != wantControl {
 			t.Errorf("%s: Set-Cookie %q, Cache-Control %q", what, set, control)
 		}
 	}
@@ -147,7 +149,9 @@ func TestWrapHit(t *testing.T) {
 	with, pace := Options{Carry: "cookie", Cookie: "tok"}, Options{Pace: 1}
 	f("playlist without a cookie", with, proxy.FastRequest{Path: "/a/x.m3u8"}, false)
 	f("page without a cookie", with, proxy.FastRequest{Path: "/a/", Head: true}, false)
-	f("playlist with a cookie", with, proxy.FastRequest{Path: "/a/x.m3u8", Viewer: &proxy.Viewer{Grant: g, Cookie: "tok=a.b"}}, true)
+	f("playlist with a cookie", with, proxy.FastRequest{
+		Path: "/a/x.m3u8", Viewer: &proxy.Viewer{Grant: g, Cookie: "tok=a.b"},
+	}, true)
 	f("segment", with, proxy.FastRequest{Path: "/a/x.ts"}, true)
 	f("no cookies here", Options{}, proxy.FastRequest{Path: "/a/x.m3u8"}, true)
 	f("download", pace, proxy.FastRequest{Path: "/a/x.mp4"}, false)
@@ -206,7 +210,8 @@ func TestWrapWriters(t *testing.T) {
 			t.Error(err)
 			return
 		}
-		io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\nhi") //nolint:errcheck // the test checks what the client receives
+		const response = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\nhi"
+		io.WriteString(c, response) //nolint:errcheck // the test checks what the client receives
 		c.Close()
 	}, Options{Pace: 1}))
 	res, err := http.Get(url + "/a/x.mp4")
@@ -284,7 +289,8 @@ func FuzzWrapIsTransparent(f *testing.F) {
 		defer res.Body.Close()
 		b, err := io.ReadAll(res.Body)
 		delete(res.Header, "Date")
-		return fmt.Sprint(res.StatusCode, res.Header, res.TransferEncoding, res.ContentLength, res.Trailer, err, string(b))
+		return fmt.Sprint(res.StatusCode, res.Header, res.TransferEncoding, res.ContentLength,
+			res.Trailer, err, string(b))
 	}
 	f.Add(byte(0), []byte{0, 200, 200, 0, 200, 200, 0})
 	f.Add(byte(1), []byte{0, 100, 100, 1, 50, 100, 2, 50, 100, 6})

@@ -50,7 +50,8 @@ func (a *responseWriter) inspectHeader(code int) {
 	}
 	a.wroteHeader = true
 	h := a.Header()
-	if a.cookie != nil && (code == http.StatusOK || code == http.StatusPartialContent || code == http.StatusNotModified) {
+	if a.cookie != nil &&
+		(code == http.StatusOK || code == http.StatusPartialContent || code == http.StatusNotModified) {
 		setCookie(h, a.cookie)
 	}
 	a.parsePlaylist = a.parsePlaylist && a.isParsable(code, h)
@@ -68,7 +69,8 @@ func (a *responseWriter) isParsable(code int, h http.Header) bool {
 	}
 	n := strconv.FormatInt(a.length, 10)
 	whole := code == http.StatusOK ||
-		code == http.StatusPartialContent && h.Get("Content-Range") == "bytes 0-"+strconv.FormatInt(a.length-1, 10)+"/"+n
+		code == http.StatusPartialContent &&
+			h.Get("Content-Range") == "bytes 0-"+strconv.FormatInt(a.length-1, 10)+"/"+n
 	coding := h.Get("Content-Encoding")
 	return whole && a.length <= maxPlaylist && (coding == "" || strings.EqualFold(coding, "identity"))
 }

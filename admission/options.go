@@ -186,13 +186,17 @@ func (o *Options) Validate() error {
 	}
 	bad(!(o.Rate >= 0), "-admission.rate %v: must not be negative", o.Rate)
 	bad(!(o.ClientRate >= 0), "-admission.client-rate %v: must not be negative", o.ClientRate)
-	bad(o.Bandwidth > 0 && o.Bandwidth < 1000, "-admission.bandwidth %v: too low for any viewer; did you mean %d Mbit/s?", o.Bandwidth, int64(o.Bandwidth))
+	bad(o.Bandwidth > 0 && o.Bandwidth < 1000,
+		"-admission.bandwidth %v: too low for any viewer; did you mean %d Mbit/s?", o.Bandwidth, int64(o.Bandwidth))
 	bad(o.Window < time.Second, "-admission.window %v: must be at least 1s", o.Window)
 	bad(o.Hook != "" && o.HookTimeout <= 0, "-admission.hook-timeout %v: must be more than 0", o.HookTimeout)
 	bad(o.Cluster != "off" && o.Cluster != "sum", "-admission.cluster %q: must be off or sum", o.Cluster)
-	bad(o.Carry != "cookie" && o.Carry != "query" && o.Carry != "off", "-admission.carry %q: must be cookie, query or off", o.Carry)
-	bad(o.JWTPaths != "" && o.JWTPaths != "optional" && o.JWTPaths != "required", "-admission.jwt-paths %q: must be optional or required", o.JWTPaths)
-	bad(o.Cookie == "" || strings.ContainsAny(o.Cookie, "=;, \t\""), "-admission.cookie %q: invalid cookie name", o.Cookie)
+	bad(o.Carry != "cookie" && o.Carry != "query" && o.Carry != "off",
+		"-admission.carry %q: must be cookie, query or off", o.Carry)
+	bad(o.JWTPaths != "" && o.JWTPaths != "optional" && o.JWTPaths != "required",
+		"-admission.jwt-paths %q: must be optional or required", o.JWTPaths)
+	bad(o.Cookie == "" || strings.ContainsAny(o.Cookie, "=;, \t\""), "-admission.cookie %q: invalid cookie name",
+		o.Cookie)
 	bad(strings.ContainsAny(o.Realm, "\"\\"), "-admission.realm %q: must have neither quotes nor backslashes", o.Realm)
 	return errors.Join(errs...)
 }
@@ -200,8 +204,9 @@ func (o *Options) Validate() error {
 // credentials returns the subset of the options that package credentials needs.
 func (o *Options) credentials() *credentials.Options {
 	c := &credentials.Options{
-		Keys: o.Keys, JWT: o.JWT, JWTAlgorithms: o.JWTAlgorithms, JWTIssuer: o.JWTIssuer, JWTAudience: o.JWTAudience, JWTPaths: o.JWTPaths,
-		Users: o.Users, Realm: o.Realm, Hook: o.Hook, HookTimeout: o.HookTimeout, HookOpen: o.HookOpen,
+		Keys: o.Keys, JWT: o.JWT, JWTAlgorithms: o.JWTAlgorithms, JWTIssuer: o.JWTIssuer, JWTAudience: o.JWTAudience,
+		JWTPaths: o.JWTPaths,
+		Users:    o.Users, Realm: o.Realm, Hook: o.Hook, HookTimeout: o.HookTimeout, HookOpen: o.HookOpen,
 		Certificates: o.certificates, Tokens: o.Tokens, Cookie: o.Cookie, Trusted: o.trusted,
 	}
 	for _, class := range o.Classes {

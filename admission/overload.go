@@ -52,7 +52,9 @@ func newLoadShedder(o *Options, log *zap.Logger) *loadShedder {
 	return &loadShedder{
 		limits: []*watermark{
 			{resource: "cpu", limit: float64(o.ShedCPU), usage: func(l resourceUsage) float64 { return l.cpu }},
-			{resource: "memory", limit: float64(o.ShedMemory), usage: func(l resourceUsage) float64 { return l.memory }},
+			{resource: "memory", limit: float64(o.ShedMemory), usage: func(l resourceUsage) float64 {
+				return l.memory
+			}},
 			{resource: "files", limit: float64(o.ShedFiles), usage: func(l resourceUsage) float64 { return l.files }},
 		},
 		measure: newSampler(),
@@ -110,7 +112,9 @@ func (w *watermark) cross(percent float64) bool {
 }
 
 func (p *loadShedder) logTransition(w *watermark, percent float64) {
-	what := []zap.Field{zap.String("of", w.resource), zap.Float64("percent", math.Round(percent)), zap.Float64("limit", w.limit)}
+	what := []zap.Field{
+		zap.String("of", w.resource), zap.Float64("percent", math.Round(percent)), zap.Float64("limit", w.limit),
+	}
 	if w.over {
 		p.log.Warn("overloaded, new viewers are refused", what...)
 	} else {

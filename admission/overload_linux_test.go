@@ -54,7 +54,9 @@ func TestCgroupMemory(t *testing.T) {
 	const machine = 1000
 	f := func(v1 bool, path string, want float64) {
 		t.Helper()
-		g := cgroupStats{cgroup.Group{V1: v1, Root: filepath.Join(root, map[bool]string{true: "memory"}[v1]), Path: path}}
+		g := cgroupStats{cgroup.Group{
+			V1: v1, Root: filepath.Join(root, map[bool]string{true: "memory"}[v1]), Path: path,
+		}}
 		if got := g.memory(machine); got != want {
 			t.Errorf("%+v uses %v %%, want %v", g, got, want)
 		}

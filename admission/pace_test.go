@@ -62,7 +62,8 @@ func TestPacerFor(t *testing.T) {
 func TestPaceNumbered(t *testing.T) {
 	f := func(path string, watches, want bool) {
 		t.Helper()
-		w := newMiddleware(handlerFunc{}, &Options{Pace: 1e6}, newStreamIndex(), func(*proxy.Viewer) bool { return watches }).(*middleware)
+		w := newMiddleware(handlerFunc{}, &Options{Pace: 1e6}, newStreamIndex(),
+			func(*proxy.Viewer) bool { return watches }).(*middleware)
 		if got := w.canPace(&proxy.Viewer{}, playlist.Of(path)); got != want {
 			t.Errorf("%s, watches %v: paced %v", path, watches, got)
 		}
@@ -171,7 +172,8 @@ func TestPaceDownload(t *testing.T) {
 			n, err := io.Copy(io.Discard, getFrom(t, c, "/film.mp4").Body)
 			took := time.Since(start).Seconds()
 			if n != int64(burst+4_000_000) || err != nil || took < 19 || took > 20 {
-				t.Errorf("http2 %v, burst %d, writes of %d: %d bytes, %v after %.2f s, want 20 s", http2, burst, write, n, err, took)
+				t.Errorf("http2 %v, burst %d, writes of %d: %d bytes, %v after %.2f s, want 20 s", http2, burst,
+					write, n, err, took)
 			}
 			if err := <-done; err != nil {
 				t.Errorf("handler got %v", err)
@@ -222,7 +224,8 @@ func TestPacePausedViewer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const perSecond = 1_000_000
 		done := make(chan error, 1)
-		c := pipeClient(t, wrapFunc(downloadHandler(100*perSecond, 256<<10, time.Minute, done), Options{Pace: 8 * perSecond, Burst: 1 << 20}), false)
+		c := pipeClient(t, wrapFunc(downloadHandler(100*perSecond, 256<<10, time.Minute, done),
+			Options{Pace: 8 * perSecond, Burst: 1 << 20}), false)
 		body := getFrom(t, c, "/film.mp4").Body
 		read := func(n int64) time.Duration {
 			start := time.Now()
@@ -240,7 +243,8 @@ func TestPacePausedViewer(t *testing.T) {
 		}
 		start := time.Now()
 		err := <-done
-		if took := time.Since(start); !errors.Is(err, os.ErrDeadlineExceeded) || took < 50*time.Second || took > 70*time.Second {
+		if took := time.Since(start); !errors.Is(err, os.ErrDeadlineExceeded) || took < 50*time.Second ||
+			took > 70*time.Second {
 			t.Errorf("stalled client: %v after %v, want a minute", err, took)
 		}
 	})
@@ -252,7 +256,8 @@ func TestPaceViewerLeaves(t *testing.T) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			done := make(chan error, 1)
-			c := pipeClient(t, wrapFunc(downloadHandler(100_000, 64<<10, time.Minute, done), Options{Pace: 8 * 10}), http2)
+			c := pipeClient(t, wrapFunc(downloadHandler(100_000, 64<<10, time.Minute, done), Options{Pace: 8 * 10}),
+				http2)
 			body := getFrom(t, c, "/film.mp4").Body
 			if _, err := io.CopyN(io.Discard, body, 1000); err != nil {
 				t.Fatal(err)
@@ -317,7 +322,8 @@ func TestPaceFile(t *testing.T) {
 	if err := os.WriteFile(name, content, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	h := wrapFunc(func(w http.ResponseWriter, r *http.Request) { http.ServeFile(w, r, name) }, Options{Pace: 8 * perSecond, Burst: burst})
+	h := wrapFunc(func(w http.ResponseWriter, r *http.Request) { http.ServeFile(w, r, name) },
+		Options{Pace: 8 * perSecond, Burst: burst})
 	url := serveTCP(t, h) + "/film.mp4"
 	f := func(ranges string, from, to int) {
 		t.Helper()

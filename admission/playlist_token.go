@@ -64,7 +64,8 @@ func attributeIndex(line, name string) int {
 
 // withToken appends name=token to the query of uri, unless uri may name another host or already has the parameter.
 func withToken(uri, name, token string) string {
-	if uri == "" || strings.HasPrefix(uri, "//") || strings.Contains(uri, "{$") || strings.ContainsFunc(uri, isUnsafeInURI) || hasScheme(uri) {
+	if uri == "" || strings.HasPrefix(uri, "//") || strings.Contains(uri, "{$") ||
+		strings.ContainsFunc(uri, isUnsafeInURI) || hasScheme(uri) {
 		return uri
 	}
 	base, fragment, _ := strings.Cut(uri, "#")
@@ -138,7 +139,9 @@ func (w *middleware) serveWithToken(rw http.ResponseWriter, r *http.Request, tok
 	for _, name := range []string{"Accept-Encoding", "Range", "If-Range"} {
 		r.Header.Del(name)
 	}
-	c := &tokenRewriter{ResponseWriter: rw, name: w.tokenParam, token: token, head: r.Method == http.MethodHead, rewrite: addTokenToHLS}
+	c := &tokenRewriter{
+		ResponseWriter: rw, name: w.tokenParam, token: token, head: r.Method == http.MethodHead, rewrite: addTokenToHLS,
+	}
 	if isMPD(r.URL.Path) {
 		c.rewrite, c.passOversized = addTokenToMPD, true
 	}
@@ -176,7 +179,9 @@ func (c *tokenRewriter) WriteHeader(code int) {
 		c.ResponseWriter.WriteHeader(code)
 		return
 	}
-	for _, name := range []string{"Content-Length", "Accept-Ranges", "Etag", "Last-Modified", "Content-Md5", "Repr-Digest", "Content-Digest"} {
+	for _, name := range []string{
+		"Content-Length", "Accept-Ranges", "Etag", "Last-Modified", "Content-Md5", "Repr-Digest", "Content-Digest",
+	} {
 		h.Del(name)
 	}
 	markPrivate(h)

@@ -38,15 +38,18 @@ func TestAddTokenToHLS(t *testing.T) {
 	f("/\r/cdn.example/b.ts\n", "/\r/cdn.example/b.ts\n")
 	f("# a comment, URI=\"x\"\n", "# a comment, URI=\"x\"\n")
 	f("#EXT-X-MAP:URI=\"init.mp4\",BYTERANGE=\"1@0\"\n", "#EXT-X-MAP:URI=\"init.mp4?token=x.y\",BYTERANGE=\"1@0\"\n")
-	f("#EXT-X-PART:DURATION=0.3,URI=\"p1.mp4\",INDEPENDENT=YES\n", "#EXT-X-PART:DURATION=0.3,URI=\"p1.mp4?token=x.y\",INDEPENDENT=YES\n")
+	f("#EXT-X-PART:DURATION=0.3,URI=\"p1.mp4\",INDEPENDENT=YES\n",
+		"#EXT-X-PART:DURATION=0.3,URI=\"p1.mp4?token=x.y\",INDEPENDENT=YES\n")
 	f("#EXT-X-KEY:METHOD=SAMPLE-AES,URI=\"skd://key\"\n", "#EXT-X-KEY:METHOD=SAMPLE-AES,URI=\"skd://key\"\n")
-	f("#EXT-X-KEY:METHOD=AES-128,URI=\"data:text/plain;base64,AA==\"\n", "#EXT-X-KEY:METHOD=AES-128,URI=\"data:text/plain;base64,AA==\"\n")
+	f("#EXT-X-KEY:METHOD=AES-128,URI=\"data:text/plain;base64,AA==\"\n",
+		"#EXT-X-KEY:METHOD=AES-128,URI=\"data:text/plain;base64,AA==\"\n")
 	// HLS has no escapes, so the quote ends NAME
 	f("#EXT-X-MEDIA:NAME=\"a,URI=\\\"\",URI=\"a.m3u8\"\n", "#EXT-X-MEDIA:NAME=\"a,URI=\\\"\",URI=\"a.m3u8\"\n")
 	f("#EXT-X-MEDIA:NAME=\"a,URI=b\",URI=\"a.m3u8\"\n", "#EXT-X-MEDIA:NAME=\"a,URI=b\",URI=\"a.m3u8?token=x.y\"\n")
 	f("#EXT-X-MEDIA:X-URI=\"b\",URI=\"a.m3u8\"\n", "#EXT-X-MEDIA:X-URI=\"b\",URI=\"a.m3u8?token=x.y\"\n")
 	f("#EXT-X-MAP:URI=\"open\n", "#EXT-X-MAP:URI=\"open\n")
-	if got := string(addTokenToHLS([]byte("a.ts\n"), "token", "a+b/c&d#e%=")); got != "a.ts?token=a%2Bb%2Fc%26d%23e%25%3D\n" {
+	if got := string(addTokenToHLS([]byte("a.ts\n"), "token",
+		"a+b/c&d#e%=")); got != "a.ts?token=a%2Bb%2Fc%26d%23e%25%3D\n" {
 		t.Errorf("a token of a hook comes as %q", got)
 	}
 }
@@ -60,11 +63,13 @@ func TestAddTokenToMPD(t *testing.T) {
 		}
 	}
 	f(`<SegmentTemplate timescale="9" initialization="i.mp4" media="s$Time$.m4s?a=1&amp;b=2">`,
-		`<SegmentTemplate timescale="9" initialization="i.mp4?token=x.y" media="s$Time$.m4s?a=1&amp;b=2&amp;token=x.y">`)
+		`<SegmentTemplate timescale="9" initialization="i.mp4?token=x.y" `+
+			`media="s$Time$.m4s?a=1&amp;b=2&amp;token=x.y">`)
 	f(`<SegmentURL media = 's1.m4s'/>`, `<SegmentURL media = 's1.m4s?token=x.y'/>`)
 	for _, same := range []string{
 		`<S media="https://cdn.example/s1.m4s"/>`, `<S media="&#47;/cdn.example/s1.m4s"/>`, `<S xmedia="s1.m4s"/>`,
-		`<BaseURL>https://cdn.example/</BaseURL><S media="s1.m4s"/>`, `<!DOCTYPE MPD [<!ENTITY a "https://cdn.example">]><S media="&a;/s1.m4s"/>`,
+		`<BaseURL>https://cdn.example/</BaseURL><S media="s1.m4s"/>`,
+		`<!DOCTYPE MPD [<!ENTITY a "https://cdn.example">]><S media="&a;/s1.m4s"/>`,
 	} {
 		if got := string(addTokenToMPD([]byte(same), "token", "x.y")); strings.Contains(got, "x.y") {
 			t.Errorf("%q became %q", same, got)
@@ -139,10 +144,12 @@ func TestPlaylistTokenRewriting(t *testing.T) {
 		if rec.Code != code || want != "" && rec.Body.String() != want {
 			t.Errorf("%s %s%s: %d %q, want %d %q", method, path, query, rec.Code, rec.Body, code, want)
 		}
-		if private := rec.Header().Get("Cache-Control") == "private"; private != strings.Contains(want, "x.y") && method == "GET" {
+		if private := rec.Header().Get("Cache-Control") == "private"; private != strings.Contains(want, "x.y") &&
+			method == "GET" {
 			t.Errorf("%s %s%s: Cache-Control %q", method, path, query, rec.Header()["Cache-Control"])
 		}
-		if want != "" && rec.Header().Get("Content-Length") != strconv.Itoa(len(want)) || (rec.Header().Get("Etag") == "") != strings.Contains(want, "x.y") && method == "GET" && code == 200 {
+		if want != "" && rec.Header().Get("Content-Length") != strconv.Itoa(len(want)) ||
+			(rec.Header().Get("Etag") == "") != strings.Contains(want, "x.y") && method == "GET" && code == 200 {
 			t.Errorf("%s %s%s: %v", method, path, query, rec.Header())
 		}
 	}

@@ -67,7 +67,8 @@ func TestRatesRefusalTakesNothing(t *testing.T) {
 	if got := countAllowed(r, addr4(1), 100, testTime); got != 2 {
 		t.Fatalf("%d viewers of one client, want 2", got)
 	}
-	if got := countAllowed(r, addr4(2), 1, testTime) + countAllowed(r, addr4(3), 2, testTime) + countAllowed(r, addr4(4), 2, testTime) +
+	if got := countAllowed(r, addr4(2), 1, testTime) + countAllowed(r, addr4(3), 2, testTime) + countAllowed(r,
+		addr4(4), 2, testTime) +
 		countAllowed(r, addr4(5), 2, testTime) + countAllowed(r, addr4(6), 2, testTime); got != 8 {
 		t.Fatalf("%d viewers of others, want the other 8 of 10", got)
 	}

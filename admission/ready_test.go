@@ -26,7 +26,8 @@ func TestReadyReportsHookFailure(t *testing.T) {
 	if err := g.Ready(); err != nil {
 		t.Errorf("before any request: %v", err)
 	}
-	if err := g.Check(t.Context(), proxytest.NewViewer("rtsp", "/a", 1)); proxytest.ReasonOf(err) != proxy.AuthUnavailable {
+	if err := g.Check(t.Context(),
+		proxytest.NewViewer("rtsp", "/a", 1)); proxytest.ReasonOf(err) != proxy.AuthUnavailable {
 		t.Errorf("a hook that is down: %v", err)
 	}
 	proxytest.WantDegraded(t, "after one request", g.Ready(), "-admission.hook http://"+addr+"/auth", "since")
@@ -51,7 +52,8 @@ func TestReadyReportsBadFiles(t *testing.T) {
 				}
 			}
 			write(good)
-			g := newTestGate(t, "-"+flag+"="+name, "-admission.shed-cpu=0", "-admission.shed-memory=0", "-admission.shed-files=0")
+			g := newTestGate(t, "-"+flag+"="+name, "-admission.shed-cpu=0", "-admission.shed-memory=0",
+				"-admission.shed-files=0")
 			proxytest.Go(t, func(ctx context.Context) { g.Run(ctx) }) //nolint:errcheck // Run always returns nil
 			looks := func() { time.Sleep(10*reload.PollInterval + reload.PollInterval/2); synctest.Wait() }
 			fine := func(when string) {

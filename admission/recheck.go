@@ -30,7 +30,9 @@ type requester struct {
 
 func newRequester(ctx context.Context, v *proxy.Viewer) requester {
 	c, ok := v.Grant.(*credentials.Grant)
-	return requester{addr: v.Addr.Addr(), altAddr: v.Otherwise, inUsersFile: ok && c.Listed, served: proxy.StopperFrom(ctx)}
+	return requester{
+		addr: v.Addr.Addr(), altAddr: v.Otherwise, inUsersFile: ok && c.Listed, served: proxy.StopperFrom(ctx),
+	}
 }
 
 // isStillAllowed reports whether an admitted viewer may stay: its address is neither denied nor manually banned, and

@@ -67,7 +67,8 @@ func TestDeniedViewersAreDisconnected(t *testing.T) {
 		f := func(when string, ended bool, viewers int) {
 			t.Helper()
 			if got := rtsp.ends.Load() > 0 && film.ends.Load() > 0; got != ended || other.ends.Load() > 0 {
-				t.Errorf("%s: ended %d, %d and another's %d times", when, rtsp.ends.Load(), film.ends.Load(), other.ends.Load())
+				t.Errorf("%s: ended %d, %d and another's %d times", when, rtsp.ends.Load(), film.ends.Load(),
+					other.ends.Load())
 			}
 			if n := g.slots.len(); n != viewers {
 				t.Errorf("%s: %d viewers, want %d", when, n, viewers)
@@ -105,7 +106,8 @@ func TestDeletedUsersAreDisconnected(t *testing.T) {
 		replaceFile(t, file, userLine("ann", "another"))
 		time.Sleep(reload.PollInterval + recheckInterval)
 		if ann.ends.Load() != 0 || bob.ends.Load() == 0 {
-			t.Errorf("ann was ended %d times and bob %d, want only bob, who is deleted", ann.ends.Load(), bob.ends.Load())
+			t.Errorf("ann was ended %d times and bob %d, want only bob, who is deleted", ann.ends.Load(),
+				bob.ends.Load())
 		}
 	})
 }

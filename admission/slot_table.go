@@ -44,7 +44,8 @@ type streamUsage struct {
 }
 
 func newSlotTable(o *Options, begin func(netip.Addr) error) *slotTable {
-	l := &slotTable{o: o, checkNew: begin, lastID: firstID(time.Now()), clients: map[netip.Addr]int{}, streams: map[string]*streamUsage{},
+	l := &slotTable{o: o, checkNew: begin, lastID: firstID(time.Now()), clients: map[netip.Addr]int{},
+		streams:  map[string]*streamUsage{},
 		subjects: map[string]int{}, http: map[httpSlotKey]*slot{}, remote: &clusterUsage{}}
 	l.idle.prev, l.idle.next = &l.idle, &l.idle
 	if o.Cluster == "sum" {
@@ -209,7 +210,10 @@ func (l *slotTable) estimateRate(stream string, rate proxy.BitRate) proxy.BitRat
 func (l *slotTable) add(id viewerIdentity, req requester, now time.Time) *slot {
 	l.lastID++
 	id.stream, id.subject = strings.Clone(id.stream), strings.Clone(id.subject)
-	p := &slot{table: l, viewerIdentity: id, requester: req, id: l.lastID, since: now, estimated: id.rate == 0 && !id.download, index: len(l.slots)}
+	p := &slot{
+		table: l, viewerIdentity: id, requester: req, id: l.lastID, since: now,
+		estimated: id.rate == 0 && !id.download, index: len(l.slots),
+	}
 	if id.key != (httpSlotKey{}) {
 		p.reserved = l.requestRate(&id)
 	}

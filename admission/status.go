@@ -42,7 +42,8 @@ func (g *Gate) countRefusal(err error) error {
 func (g *Gate) registerMetrics(reg prometheus.Registerer) {
 	g.refusals.byReason = map[proxy.Reason]uint64{}
 	g.refusals.metric = prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "weir_admission_refused_total", Help: "Refused viewers, requests and connections. The reason challenged counts requests without credentials."}, []string{"reason"})
+		Name: "weir_admission_refused_total", Help: "Refused viewers, requests and connections. The reason " +
+			"challenged counts requests without credentials."}, []string{"reason"})
 	gauge := func(name, help string, f func(*slotTable) float64) prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 {
 			g.slots.mu.Lock()
@@ -51,9 +52,13 @@ func (g *Gate) registerMetrics(reg prometheus.Registerer) {
 		})
 	}
 	reg.MustRegister(g.refusals.metric,
-		gauge("weir_admission_viewers", "Current number of admitted viewers.", func(l *slotTable) float64 { return float64(len(l.slots)) }),
-		gauge("weir_admission_needed_bits_per_second", "Bandwidth reserved for admitted viewers.", func(l *slotTable) float64 { return float64(l.reserved) }),
-		gauge("weir_admission_sent_bits_per_second", "Measured egress to admitted viewers, without downloads.", func(l *slotTable) float64 { return float64(l.egress) }),
+		gauge("weir_admission_viewers", "Current number of admitted viewers.", func(l *slotTable) float64 {
+			return float64(len(l.slots))
+		}),
+		gauge("weir_admission_needed_bits_per_second", "Bandwidth reserved for admitted viewers.",
+			func(l *slotTable) float64 { return float64(l.reserved) }),
+		gauge("weir_admission_sent_bits_per_second", "Measured egress to admitted viewers, without downloads.",
+			func(l *slotTable) float64 { return float64(l.egress) }),
 	)
 }
 

@@ -26,11 +26,13 @@ const (
 <Period id="p">
  <AdaptationSet mimeType='video/mp4'>
   <SegmentTemplate initialization="$RepresentationID$/init.mp4" media="$RepresentationID$/s-$Number%05d$.m4s"/>
-  <Representation id="video/hd" bandwidth="5000000"/><Representation id="video/sd" bandwidth = "1000000"></Representation>
+  <Representation id="video/hd" bandwidth="5000000"/>
+  <Representation id="video/sd" bandwidth = "1000000"></Representation>
  </AdaptationSet>
  <AdaptationSet lang="en"><BaseURL>sound/</BaseURL>
   <Representation id="en" mimeType="audio/mp4" bandwidth="200000"><BaseURL>en/all.mp4</BaseURL></Representation>
-  <Representation id="de" mimeType="audio/mp4" bandwidth="100000"><SegmentList><SegmentURL media="de/1.m4s"/></SegmentList></Representation>
+  <Representation id="de" mimeType="audio/mp4" bandwidth="100000">
+   <SegmentList><SegmentURL media="de/1.m4s"/></SegmentList></Representation>
  </AdaptationSet>
  <AdaptationSet><BaseURL>https://elsewhere.example/x/</BaseURL>
   <Representation mimeType="text/vtt" bandwidth="1000"><BaseURL>y/z.vtt</BaseURL></Representation>
@@ -78,7 +80,9 @@ func TestStreamOf(t *testing.T) {
 	}
 
 	s.addPlaylist("/dash/x.mpd", []byte(showMPD))
-	for _, p := range []string{"x.mpd", "video/hd/s-00001.m4s", "video/sd/s-00001.m4s", "sound/de/1.m4s", "sound/en/1.m4s"} {
+	for _, p := range []string{
+		"x.mpd", "video/hd/s-00001.m4s", "video/sd/s-00001.m4s", "sound/de/1.m4s", "sound/en/1.m4s",
+	} {
 		f("/dash/"+p, "/dash", false)
 	}
 	f("/dash/y/1.m4s", "/dash/y", false)
@@ -117,9 +121,12 @@ func TestStreamRate(t *testing.T) {
 // With several variants in one folder, each playlist has its own bitrate, and segments get the highest.
 func TestStreamRateOfFlatFolder(t *testing.T) {
 	s := newStreamIndex()
-	s.addPlaylist("/a/m.m3u8", []byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=100\nlo.m3u8\n#EXT-X-STREAM-INF:BANDWIDTH=900\nhi.m3u8\n"))
+	s.addPlaylist("/a/m.m3u8",
+		[]byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=100\nlo.m3u8\n#EXT-X-STREAM-INF:BANDWIDTH=900\nhi.m3u8\n"))
 	s.addPlaylist("/a/other.m3u8", []byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=500\nmid.m3u8\n"))
-	for path, want := range map[string]proxy.BitRate{"lo.m3u8": 100, "hi.m3u8": 900, "mid.m3u8": 500, "lo1.ts": 900, "m.m3u8": 900} {
+	for path, want := range map[string]proxy.BitRate{
+		"lo.m3u8": 100, "hi.m3u8": 900, "mid.m3u8": 500, "lo1.ts": 900, "m.m3u8": 900,
+	} {
 		if got := s.rate("/a", "/a/"+path); got != want {
 			t.Errorf("%s: %d, want %d", path, got, want)
 		}
@@ -129,11 +136,14 @@ func TestStreamRateOfFlatFolder(t *testing.T) {
 // A playlist cannot pull a folder outside its own into its stream.
 func TestPlaylistCannotClaimOtherFolders(t *testing.T) {
 	s := newStreamIndex()
-	uris := []string{"../b/x.m3u8", "/b/x.m3u8", "//b/b/x.m3u8", "https://h/a/b/x.m3u8", "x/../../b/x.m3u8", "%2e%2e/b/x.m3u8",
-		"c%2fd/x.m3u8", "/ab/x.m3u8", "data:,/b/x", "", "?/b/x", "/", "/a", "/a/", "b\\x/y.m3u8", "%zz/x.m3u8", "\x00/x.m3u8"}
+	uris := []string{"../b/x.m3u8", "/b/x.m3u8", "//b/b/x.m3u8", "https://h/a/b/x.m3u8", "x/../../b/x.m3u8",
+		"%2e%2e/b/x.m3u8",
+		"c%2fd/x.m3u8", "/ab/x.m3u8", "data:,/b/x", "", "?/b/x", "/", "/a", "/a/", "b\\x/y.m3u8",
+		"%zz/x.m3u8", "\x00/x.m3u8"}
 	for _, u := range uris {
 		s.addPlaylist("/a/m.m3u8", []byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=100\n"+u+"\n"))
-		s.addPlaylist("/a/m.mpd", []byte("<MPD><Representation bandwidth='1'><BaseURL>"+u+"</BaseURL></Representation></MPD>"))
+		s.addPlaylist("/a/m.mpd",
+			[]byte("<MPD><Representation bandwidth='1'><BaseURL>"+u+"</BaseURL></Representation></MPD>"))
 	}
 	if n, _ := s.size(); n != 1 {
 		t.Errorf("%d folders known, want /a: %q", n, s.folders.Keys())
@@ -144,10 +154,12 @@ func TestPlaylistCannotClaimOtherFolders(t *testing.T) {
 // counted twice.
 func TestOutermostPlaylistWins(t *testing.T) {
 	outer := func(s *streamIndex) {
-		s.addPlaylist("/m.m3u8", []byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\na/b/x.m3u8\n#EXT-X-STREAM-INF:BANDWIDTH=2\na/x.m3u8"))
+		s.addPlaylist("/m.m3u8",
+			[]byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\na/b/x.m3u8\n#EXT-X-STREAM-INF:BANDWIDTH=2\na/x.m3u8"))
 	}
 	inner := func(s *streamIndex) {
-		s.addPlaylist("/a/m.m3u8", []byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=5\nb/x.m3u8\n#EXT-X-STREAM-INF:BANDWIDTH=3\nc/x.m3u8"))
+		s.addPlaylist("/a/m.m3u8",
+			[]byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=5\nb/x.m3u8\n#EXT-X-STREAM-INF:BANDWIDTH=3\nc/x.m3u8"))
 	}
 	f := func(learn ...func(*streamIndex)) {
 		t.Helper()
@@ -234,9 +246,11 @@ func BenchmarkStreamOf(b *testing.B) {
 func FuzzAddPlaylist(f *testing.F) {
 	f.Add("/show/master.m3u8", []byte(showMaster))
 	f.Add("/dash/x.mpd", []byte(showMPD))
-	f.Add("/a/x.m3u8", []byte("\ufeff#EXTM3U\r\n#EXT-X-MEDIA:URI=\"../b/x\r\n#EXT-X-STREAM-INF:BANDWIDTH=-1\r\n%2e%2e/c\r\n"))
+	f.Add("/a/x.m3u8",
+		[]byte("\ufeff#EXTM3U\r\n#EXT-X-MEDIA:URI=\"../b/x\r\n#EXT-X-STREAM-INF:BANDWIDTH=-1\r\n%2e%2e/c\r\n"))
 	f.Add("/", []byte("#EXTM3U\n/a/b/c\n//h/x\na/b?c/d\n"))
-	f.Add("/x.mpd", []byte("<Period/><BaseURL>/a/$</BaseURL><Representation bandwidth='9223372036854775807'><SegmentTemplate media='$RepresentationID$/x'/>"))
+	f.Add("/x.mpd", []byte("<Period/><BaseURL>/a/$</BaseURL><Representation "+
+		"bandwidth='9223372036854775807'><SegmentTemplate media='$RepresentationID$/x'/>"))
 	f.Fuzz(func(t *testing.T, path string, text []byte) {
 		if !strings.HasPrefix(path, "/") {
 			return

@@ -25,7 +25,8 @@ func TestVODOnlyViewers(t *testing.T) {
 		}}, &Options{}, newStreamIndex(), neverPlaying)
 		r := httptest.NewRequest("GET", path, nil)
 		w := httptest.NewRecorder()
-		next.ServeHTTP(w, r.WithContext(proxy.WithViewer(r.Context(), &proxy.Viewer{Protocol: "http", Path: path, Recorded: true})))
+		next.ServeHTTP(w,
+			r.WithContext(proxy.WithViewer(r.Context(), &proxy.Viewer{Protocol: "http", Path: path, Recorded: true})))
 		body, _ := io.ReadAll(w.Result().Body)
 		if w.Code != want || strings.Contains(string(body), "film") != (want != 403) {
 			t.Errorf("%s, %d with %q: got %d %q, want %d", path, code, fields, w.Code, body, want)

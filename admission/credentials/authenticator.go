@@ -76,7 +76,10 @@ func New(o *Options, log *zap.Logger) (*Authenticator, error) {
 	if !o.hasSource() {
 		return nil, nil
 	}
-	c := &Authenticator{tokenParams: o.TokenParameters(), cookie: o.Cookie, realm: o.Realm, cache: newGrantCache(), class: &unknownClassLogger{classes: o.Classes, log: log}}
+	c := &Authenticator{
+		tokenParams: o.TokenParameters(), cookie: o.Cookie, realm: o.Realm, cache: newGrantCache(),
+		class: &unknownClassLogger{classes: o.Classes, log: log},
+	}
 	c.keepHeader = &proxy.ConsumedCredentials{Parameters: c.tokenParams, Cookie: o.Cookie}
 	c.consumeHeader = &proxy.ConsumedCredentials{Parameters: c.tokenParams, Cookie: o.Cookie, Authorization: true}
 	if err := errors.Join(c.readKeys(o, log), c.readSources(o, log)); err != nil {

@@ -68,7 +68,9 @@ func TestCredentialsSigned(t *testing.T) {
 // The path, address and expiry of a token are still checked when its grant comes from the cache.
 func TestCachedTokenIsStillRestricted(t *testing.T) {
 	c := withKeys(t)
-	token := signedToken(t, Claim{Path: "/a", Until: signedAt.Add(time.Minute), Addr: netip.MustParsePrefix("10.0.0.0/8")})
+	token := signedToken(t, Claim{
+		Path: "/a", Until: signedAt.Add(time.Minute), Addr: netip.MustParsePrefix("10.0.0.0/8"),
+	})
 	f := func(path, addr string, now time.Time, want proxy.Reason) {
 		t.Helper()
 		v := httpViewer(path, "token="+token)
@@ -94,7 +96,8 @@ func TestCredentialsAreStripped(t *testing.T) {
 		t.Helper()
 		had := v.Authorization
 		err := withKeys(t).Check(t.Context(), &v, signedAt)
-		if reasonOf(err) != want || v.Query != query || v.Taken == nil || v.Taken.Authorization != authorization || v.Taken.Cookie != "weir-token" ||
+		if reasonOf(err) != want || v.Query != query || v.Taken == nil || v.Taken.Authorization != authorization ||
+			v.Taken.Cookie != "weir-token" ||
 			(v.Authorization == "") != (authorization || had == "") {
 			t.Errorf("%+v: %v, taken %+v, want %q %v", v, err, v.Taken, query, authorization)
 		}
@@ -176,7 +179,8 @@ func TestCredentialsReady(t *testing.T) {
 		t.Errorf("with keys only: %v", err)
 	}
 	c.jwt, c.hook = &fakeTokens{down: errors.New("no keys")}, &fakeHook{down: errors.New("no answer")}
-	if err := c.Ready(); err == nil || !strings.Contains(err.Error(), "no keys") || !strings.Contains(err.Error(), "no answer") {
+	if err := c.Ready(); err == nil || !strings.Contains(err.Error(), "no keys") ||
+		!strings.Contains(err.Error(), "no answer") {
 		t.Errorf("ready: %v", err)
 	}
 }

@@ -16,7 +16,9 @@ import (
 
 // authorize tries each source in turn, and stores in v the grant of the first one that covers the request. query is the
 // original query, including tokens.
-func (c *Authenticator) authorize(ctx context.Context, v *proxy.Viewer, s *requestCredentials, query string, now time.Time) error {
+func (c *Authenticator) authorize(
+	ctx context.Context, v *proxy.Viewer, s *requestCredentials, query string, now time.Time,
+) error {
 	t := authResult{v: v, now: now}
 	switch {
 	case s.token != "" && t.accept(c.token(s.token, now)):
@@ -52,7 +54,9 @@ func (c *Authenticator) apply(g *Grant, v *proxy.Viewer, now time.Time) {
 
 // askHook queries the hook. If the URL can name either a stream or a file, it starts with the likelier one, and tries
 // the other after a denial. That way the segments of an origin's playlist share one cached result.
-func (c *Authenticator) queryHook(ctx context.Context, v *proxy.Viewer, s *requestCredentials, query string) (*Grant, error) {
+func (c *Authenticator) queryHook(
+	ctx context.Context, v *proxy.Viewer, s *requestCredentials, query string,
+) (*Grant, error) {
 	if path, is := playbackPath(v); is && path == "" {
 		return nil, refuse(proxy.Forbidden, "invalid recording path")
 	}

@@ -26,7 +26,8 @@ func TestCredentialsSources(t *testing.T) {
 		}
 		v := httpViewer("/a", "")
 		change(&v)
-		if err := c.Check(t.Context(), &v, signedAt); reasonOf(err) != want || v.Subject != subject || v.Authorization != "" {
+		if err := c.Check(t.Context(), &v, signedAt); reasonOf(err) != want || v.Subject != subject ||
+			v.Authorization != "" {
 			t.Errorf("%+v: %v, want %q %q", v, err, subject, want)
 		}
 	}
@@ -57,7 +58,8 @@ func TestCredentialsSources(t *testing.T) {
 	f(&fakeHook{}, query("token=opaque"), "hooked", "")
 	f(&fakeHook{}, query("token="+expired), "hooked", "")
 	f(&fakeHook{}, query("token=x&jwt=y"), "", proxy.BadRequest)
-	f(&fakeHook{}, func(v *proxy.Viewer) { v.Protocol, v.Path, v.Query = "http", "/get", "path=a/../b" }, "", proxy.Forbidden)
+	f(&fakeHook{}, func(v *proxy.Viewer) { v.Protocol, v.Path, v.Query = "http", "/get", "path=a/../b" }, "",
+		proxy.Forbidden)
 	f(no(), query("token="+signed), "signed", "")
 	f(no(), query("token=opaque"), "", proxy.Unauthorized)
 	f(no(), query("token="+expired), "", proxy.Forbidden)
@@ -86,7 +88,8 @@ func TestCredentialsHook(t *testing.T) {
 	}
 	f("rtsp", "/cam1", "", "", hookRequest{Path: "cam1", Protocol: "rtsp"})
 	f("rtsp", "/a/cam1.ts", "a=1&token=x", "", hookRequest{Path: "a/cam1.ts", Protocol: "rtsp", Token: "x"})
-	f("http", "/cam1/index.m3u8", "", proxytest.BasicAuth("u", "p:q"), hookRequest{Path: "cam1", Protocol: "hls", User: "u", Password: "p:q"})
+	f("http", "/cam1/index.m3u8", "", proxytest.BasicAuth("u", "p:q"),
+		hookRequest{Path: "cam1", Protocol: "hls", User: "u", Password: "p:q"})
 	f("http", "/cam1/x.ts", "", "Bearer x.y", hookRequest{Path: "cam1", Protocol: "hls", Token: "x.y"})
 	f("http", "/a/cam1/x_seg7.mp4", "", "", hookRequest{Path: "a/cam1", Protocol: "hls"})
 	f("http", "/cam1/x_part7.mp4", "", "", hookRequest{Path: "cam1", Protocol: "hls"})
@@ -114,7 +117,8 @@ func TestCredentialsChallenges(t *testing.T) {
 		v := httpViewer("/a", "")
 		v.Protocol, v.Authorization = protocol, authorization
 		var r *proxy.Refusal
-		if err := c.Check(t.Context(), &v, signedAt); !errors.As(err, &r) || r.Reason != proxy.Unauthorized || !slices.Equal(r.Challenges, want) {
+		if err := c.Check(t.Context(), &v, signedAt); !errors.As(err, &r) || r.Reason != proxy.Unauthorized ||
+			!slices.Equal(r.Challenges, want) {
 			t.Errorf("%v: challenges %q, want %q", err, r.Challenges, want)
 		}
 	}
@@ -164,7 +168,9 @@ func TestAnonymousSubject(t *testing.T) {
 func TestStaleNonce(t *testing.T) {
 	c := withKeys(t)
 	c.users = &fakeUsers{}
-	for authorization, want := range map[string]error{"Digest stale": ErrChallenged, proxytest.BasicAuth("bob", "wrong"): ErrBad} {
+	for authorization, want := range map[string]error{
+		"Digest stale": ErrChallenged, proxytest.BasicAuth("bob", "wrong"): ErrBad,
+	} {
 		v := proxytest.NewViewer("http", "/a/x.m3u8", 1)
 		v.Authorization = authorization
 		if err := c.Check(t.Context(), v, time.Now()); !errors.Is(err, want) {

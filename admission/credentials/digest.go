@@ -53,7 +53,8 @@ func (u *userStore) verifyDigest(v *proxy.Viewer, now time.Time) (g *Grant, stal
 	if entry != nil && entry.ha1 != "" {
 		ha1 = entry.ha1
 	}
-	correct := subtle.ConstantTimeCompare([]byte(d.response(ha1, v.Method)), []byte(strings.ToLower(d["response"]))) == 1
+	correct := subtle.ConstantTimeCompare([]byte(d.response(ha1, v.Method)),
+		[]byte(strings.ToLower(d["response"]))) == 1
 	switch {
 	case !correct || entry == nil || entry.ha1 == "":
 		return nil, false, "wrong digest"

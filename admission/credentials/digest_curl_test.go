@@ -50,7 +50,10 @@ func TestDigestCurl(t *testing.T) {
 func usersHandler(u *userStore) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		path, err := proxy.CleanPath(r.URL.EscapedPath())
-		v := &proxy.Viewer{Addr: netip.MustParseAddrPort(r.RemoteAddr), Protocol: "http", Method: r.Method, Path: path, Authorization: r.Header.Get("Authorization")}
+		v := &proxy.Viewer{
+			Addr: netip.MustParseAddrPort(r.RemoteAddr), Protocol: "http", Method: r.Method, Path: path,
+			Authorization: r.Header.Get("Authorization"),
+		}
 		if err == nil {
 			err = usersCheck(r, u, v)
 		}

@@ -17,11 +17,15 @@ func TestDigestVector(t *testing.T) {
 			t.Errorf("%s: %s, want %s", header, got, want)
 		}
 	}
-	f(md5Hex("Mufasa:testrealm@host.com:Circle Of Life"), `Digest username="Mufasa", realm="testrealm@host.com", nonce="dcd98b7102dd2f0e8b11d0f600bfb0c093", uri="/dir/index.html", `+
-		`qop=auth, nc=00000001, cnonce="0a4f113b", response="6629fae49393a05397450978507c4ef1", opaque="5ccc069c403ebaf9f0171e9517f40e41"`,
+	f(md5Hex("Mufasa:testrealm@host.com:Circle Of Life"),
+		`Digest username="Mufasa", realm="testrealm@host.com", `+
+			`nonce="dcd98b7102dd2f0e8b11d0f600bfb0c093", uri="/dir/index.html", `+
+			`qop=auth, nc=00000001, cnonce="0a4f113b", `+
+			`response="6629fae49393a05397450978507c4ef1", opaque="5ccc069c403ebaf9f0171e9517f40e41"`,
 		"GET", "6629fae49393a05397450978507c4ef1")
 	f(md5Hex("Mufasa:testrealm@host.com:CircleOfLife"), `Digest username="Mufasa", realm="testrealm@host.com", `+
-		`nonce="dcd98b7102dd2f0e8b11d0f600bfb0c093", uri="/dir/index.html", response="1949323746fe6a43ef61f9606e7febea"`,
+		`nonce="dcd98b7102dd2f0e8b11d0f600bfb0c093", uri="/dir/index.html", `+
+		`response="1949323746fe6a43ef61f9606e7febea"`,
 		"GET", "1949323746fe6a43ef61f9606e7febea")
 }
 
@@ -72,7 +76,8 @@ func TestDigestHeader(t *testing.T) {
 
 func FuzzDigest(f *testing.F) {
 	f.Add(`Digest username="a\"b", realm="Weir", nonce="n", uri="/a?b", response="0123456789abcdef0123456789abcdef"`)
-	f.Add(`Digest username=a, uri="/", qop="auth", nc=0000000A, cnonce="c",, response=0123456789abcdef0123456789abcdef , nonce = x`)
+	f.Add(`Digest username=a, uri="/", qop="auth", nc=0000000A, cnonce="c",, ` +
+		`response=0123456789abcdef0123456789abcdef , nonce = x`)
 	f.Add(`Digest x="\`)
 	u := newTestUsers(f, htdigestLine("ann", "sesame"))
 	f.Fuzz(func(t *testing.T, header string) {

@@ -32,7 +32,8 @@ func digestViewer(protocol, method, path string) *proxy.Viewer {
 
 // Weir's own Digest client can log in over RTSP (without qop) and HTTP (with qop), also with a name that needs quoting.
 func TestDigestClients(t *testing.T) {
-	u := newTestUsers(t, htdigestLine("ann", "sesame")+" class=gold", htdigestLine(`back\slash "q"`, "sesame"), htdigestLine("zoë", "пароль"))
+	u := newTestUsers(t, htdigestLine("ann", "sesame")+" class=gold", htdigestLine(`back\slash "q"`, "sesame"),
+		htdigestLine("zoë", "пароль"))
 	f := func(protocol, user, password string, in bool) {
 		t.Helper()
 		challenges := u.challenges(protocol, digestNow, usersAddr)
@@ -46,7 +47,8 @@ func TestDigestClients(t *testing.T) {
 			t.Errorf("%s %s: %v", protocol, user, err)
 		case !in:
 			fresh := refusedDigest(t, err)
-			if strings.Contains(strings.Join(fresh, ""), "stale") || len(fresh) != len(challenges) || fresh[0] == challenges[0] {
+			if strings.Contains(strings.Join(fresh, ""), "stale") || len(fresh) != len(challenges) ||
+				fresh[0] == challenges[0] {
 				t.Errorf("%s %s: challenged again with %q", protocol, user, fresh)
 			}
 		}
@@ -81,24 +83,30 @@ func TestDigestURI(t *testing.T) {
 	f := func(protocol, method, path, uri string, in bool) {
 		t.Helper()
 		v := digestViewer(protocol, method, path)
-		v.Authorization = digestAuthorization(u.challenges(protocol, digestNow, usersAddr), "ann", "sesame", method, uri)
+		v.Authorization = digestAuthorization(u.challenges(protocol, digestNow, usersAddr), "ann",
+			"sesame", method, uri)
 		if _, err := u.digest(v, digestNow); (err == nil) != in {
 			t.Errorf("%s %s of %s with uri %s: %v", protocol, method, path, uri, err)
 		}
 	}
-	for _, uri := range []string{"/a/cam", "/a/cam/", "rtsp://edge/a/cam", "rtsp://edge:554/a/cam/", "RTSPS://other/a/cam", "/a//cam", "/a/./cam", "/a/%63am",
+	for _, uri := range []string{"/a/cam", "/a/cam/", "rtsp://edge/a/cam", "rtsp://edge:554/a/cam/",
+		"RTSPS://other/a/cam", "/a//cam", "/a/./cam", "/a/%63am",
 		"rtsp://edge/a/cam?x=y", "rtsp://ann@edge/a/cam", "/a/cam?token=/b"} {
 		f("rtsp", "DESCRIBE", "/a/cam", uri, true)
 		f("rtsp", "SETUP", "/a/cam", uri, true) // VLC sends the stream URL instead of the track URL
 		f("rtsp", "PLAY", "/a/cam", uri, true)
 		f("http", "GET", "/a/cam", uri, true)
 	}
-	for _, uri := range []string{"rtsp://edge/a/cam/trackID=0", "/a/cam/trackID=12", "rtsp://edge/a/cam?x=y/trackID=1"} {
+	for _, uri := range []string{
+		"rtsp://edge/a/cam/trackID=0", "/a/cam/trackID=12", "rtsp://edge/a/cam?x=y/trackID=1",
+	} {
 		f("rtsp", "SETUP", "/a/cam", uri, true)
 		f("rtsp", "DESCRIBE", "/a/cam", uri, strings.Contains(uri, "?"))
 	}
-	for _, uri := range []string{"", "*", "/", "/a", "/a/cam2", "/a/cam/b", "/A/cam", "/b/cam", "/b/../a/cam", "/a/cam/..", "/a/b/../cam", "/a/%2e%2e/a/cam",
-		`/a\cam`, "/a/cam%00", "/a/cam.", "/a/ca%6", "rtsp:/a/cam/x", "rtsp:a/cam", "rtsp://edge", "/b?/a/cam", "/b#/a/cam", "/b;/a/cam",
+	for _, uri := range []string{"", "*", "/", "/a", "/a/cam2", "/a/cam/b", "/A/cam", "/b/cam", "/b/../a/cam",
+		"/a/cam/..", "/a/b/../cam", "/a/%2e%2e/a/cam",
+		`/a\cam`, "/a/cam%00", "/a/cam.", "/a/ca%6", "rtsp:/a/cam/x", "rtsp:a/cam", "rtsp://edge", "/b?/a/cam",
+		"/b#/a/cam", "/b;/a/cam",
 		"rtsp://edge/b?x=/a/cam", "http://[::1/a/cam", "\x7f/a/cam", "/a/\xc0\xaecam"} {
 		f("rtsp", "DESCRIBE", "/a/cam", uri, false)
 		f("rtsp", "SETUP", "/a/cam", uri, false)
@@ -201,7 +209,8 @@ func TestDigestNeedsHtdigestEntry(t *testing.T) {
 	d := digestHeader{"nonce": mixed.nonces.issue(digestNow, usersAddr), "uri": "/a"}
 	for _, name := range []string{"bea", "eve"} {
 		v := digestViewer("rtsp", "DESCRIBE", "/a")
-		v.Authorization = `Digest username="` + name + `", realm="Weir", nonce="` + d["nonce"] + `", uri="/a", response="` +
+		v.Authorization = `Digest username="` + name + `", realm="Weir", nonce="` + d["nonce"] +
+			`", uri="/a", response="` +
 			d.response(strings.Repeat("0", 32), "DESCRIBE") + `"`
 		_, err := mixed.digest(v, digestNow)
 		refusedDigest(t, err)

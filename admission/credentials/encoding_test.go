@@ -30,17 +30,19 @@ func TestFileEncodings(t *testing.T) {
 			return fmt.Sprint(keys[0]), nil
 		}
 	}
-	f("users", " anna : Weir:5d41402abc4b2a76b9719d911017c592 \nzoë:Weir:5d41402abc4b2a76b9719d911017c592 path=/live\n", func(b []byte) (string, error) {
+	const ha1 = "5d41402abc4b2a76b9719d911017c592"
+	f("users", " anna : Weir:"+ha1+" \nzoë:Weir:"+ha1+" path=/live\n", func(b []byte) (string, error) {
 		l, err := parseUsers(b, "Weir", nil, newHashQueue(nil))
 		if err != nil || l.byName["anna"] == nil || l.byName["zoë"] == nil {
 			return "", err
 		}
 		return fmt.Sprint(l.byName["anna"].hash, l.byName["zoë"].grant.scope), nil
 	})
-	f("keys", "old 0123456789abcdef0123456789abcdef\nnew fedcba9876543210fedcba9876543210\n", func(b []byte) (string, error) {
-		ring, err := parseKeys(b)
-		return fmt.Sprintf("%q", ring), err
-	})
+	f("keys", "old 0123456789abcdef0123456789abcdef\nnew fedcba9876543210fedcba9876543210\n",
+		func(b []byte) (string, error) {
+			ring, err := parseKeys(b)
+			return fmt.Sprintf("%q", ring), err
+		})
 	f("a JWKS", fmt.Sprintf("{\"keys\": [\n%s]}\n", jwkOf(t, edKey, "k1", "EdDSA", "")), keys("EdDSA"))
 	f("a key in PEM", string(publicPEM(t, edKey)), keys("EdDSA"))
 	f("a secret", "secret-that-is-long-enough-for-HS256\n", keys("HS256"))

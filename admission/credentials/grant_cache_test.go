@@ -28,7 +28,8 @@ func TestGrantCacheExpiry(t *testing.T) {
 }
 
 func TestCredentialHash(t *testing.T) {
-	if credentialHash(kindToken, "x") == credentialHash(kindCertificate, "x") || credentialHash(kindToken, "x") == credentialHash(kindToken, "x\x00") {
+	if credentialHash(kindToken, "x") == credentialHash(kindCertificate, "x") ||
+		credentialHash(kindToken, "x") == credentialHash(kindToken, "x\x00") {
 		t.Error("different credentials are one")
 	}
 	long := strings.Repeat("x", maxToken)

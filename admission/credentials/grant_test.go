@@ -14,7 +14,9 @@ func TestFileAndStreamAreAuthorizedSeparately(t *testing.T) {
 		t.Helper()
 		g, err := claimsOf(t, claims).grant("")
 		proxytest.Must(t, err)
-		v := &proxy.Viewer{Protocol: "http", Path: path, Route: proxy.Route{Kind: proxy.RouteContinuous, Stream: stream}}
+		v := &proxy.Viewer{
+			Protocol: "http", Path: path, Route: proxy.Route{Kind: proxy.RouteContinuous, Stream: stream},
+		}
 		if got, err := g.access(v, time.Time{}); got != want || (err == nil) != (want != requestAccess{}) {
 			t.Errorf("%s at %s: %+v, %v, want %+v", claims, path, got, err, want)
 		}

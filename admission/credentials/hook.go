@@ -47,7 +47,9 @@ type hookRequest struct {
 
 // keyFields returns the fields that the hook's decision and the resulting grant depend on.
 func (q *hookRequest) keyFields() [10]string {
-	return [...]string{q.IP, q.User, q.Password, q.Token, q.Action, q.Path, q.Protocol, q.Query, q.UserAgent, q.grantPath}
+	return [...]string{
+		q.IP, q.User, q.Password, q.Token, q.Action, q.Path, q.Protocol, q.Query, q.UserAgent, q.grantPath,
+	}
 }
 
 func (q *hookRequest) size() (n int) {

@@ -100,7 +100,8 @@ func (h *authHook) post(ctx context.Context, q *hookRequest) (*hookResult, error
 		GetConn: func(string) { reached.Store(false) }, // called again if an idle connection turns out to be dead
 		GotConn: func(httptrace.GotConnInfo) { reached.Store(true) },
 	}
-	req, err := http.NewRequestWithContext(httptrace.WithClientTrace(ctx, trace), http.MethodPost, h.url.String(), bytes.NewReader(body))
+	req, err := http.NewRequestWithContext(httptrace.WithClientTrace(ctx, trace), http.MethodPost, h.url.String(),
+		bytes.NewReader(body))
 	if err != nil {
 		return nil, withoutURL(err)
 	}
@@ -120,7 +121,8 @@ func (h *authHook) post(ctx context.Context, q *hookRequest) (*hookResult, error
 	case 2:
 		return parseHookAllow(res.Header, q)
 	case 4:
-		h.log.Debug("auth hook denied the request", zap.String("path", q.Path), zap.Int("status", res.StatusCode), zap.String("body", q.redact(respBody)))
+		h.log.Debug("auth hook denied the request", zap.String("path", q.Path), zap.Int("status", res.StatusCode),
+			zap.String("body", q.redact(respBody)))
 		return hookDenial(res.StatusCode, q), nil
 	}
 	return nil, fmt.Errorf("HTTP status %d", res.StatusCode)

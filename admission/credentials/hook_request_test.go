@@ -41,7 +41,10 @@ func TestHookSession(t *testing.T) {
 	ask := newHookProbe(t)
 	id := func(protocol, path, from, authorization string) string {
 		t.Helper()
-		got := ask(proxy.Viewer{Method: "GET", Protocol: protocol, Path: path, Addr: netip.MustParseAddrPort(from), Authorization: authorization})["id"]
+		got := ask(proxy.Viewer{
+			Method: "GET", Protocol: protocol, Path: path, Addr: netip.MustParseAddrPort(from),
+			Authorization: authorization,
+		})["id"]
 		if _, err := uuid.Parse(got); err != nil {
 			t.Errorf("id %q: %v", got, err)
 		}
@@ -56,10 +59,12 @@ func TestHookSession(t *testing.T) {
 	ann, bob := proxytest.BasicAuth("ann", "1"), proxytest.BasicAuth("bob", "2")
 	f("before and after the password", id("rtsp", "/a", "10.0.0.1:1", ""), id("rtsp", "/a", "10.0.0.1:1", ann), true)
 	f("another connection", id("rtsp", "/a", "10.0.0.1:1", ann), id("rtsp", "/a", "10.0.0.1:2", ann), false)
-	f("playlist and segment", id("http", "/a/i.m3u8", "10.0.0.1:1", ann), id("http", "/a/7.ts", "10.0.0.1:2", ann), true)
+	f("playlist and segment", id("http", "/a/i.m3u8", "10.0.0.1:1", ann), id("http", "/a/7.ts", "10.0.0.1:2", ann),
+		true)
 	f("another stream", id("http", "/a/i.m3u8", "10.0.0.1:1", ann), id("http", "/b/i.m3u8", "10.0.0.1:1", ann), false)
 	f("another viewer", id("http", "/a/i.m3u8", "10.0.0.1:1", ann), id("http", "/a/i.m3u8", "10.0.0.1:1", bob), false)
-	f("another node", id("rtsp", "/a", "10.0.0.1:1", ann), newHookProbe(t)(proxy.Viewer{Protocol: "rtsp", Path: "/a", Addr: netip.MustParseAddrPort("10.0.0.1:1")})["id"], false)
+	f("another node", id("rtsp", "/a", "10.0.0.1:1", ann), newHookProbe(t)(proxy.Viewer{Protocol: "rtsp", Path: "/a",
+		Addr: netip.MustParseAddrPort("10.0.0.1:1")})["id"], false)
 }
 
 // Without a token, the password is sent to the hook as the token. It never becomes a cookie.
@@ -67,7 +72,9 @@ func TestHookToken(t *testing.T) {
 	ask := newHookProbe(t)
 	f := func(authorization, query, user, password, token string) {
 		t.Helper()
-		got := ask(proxy.Viewer{Protocol: "rtsp", Path: "/a", Query: query, Addr: proxytest.Addr(1), Authorization: authorization})
+		got := ask(proxy.Viewer{
+			Protocol: "rtsp", Path: "/a", Query: query, Addr: proxytest.Addr(1), Authorization: authorization,
+		})
 		if got["user"] != user || got["password"] != password || got["token"] != token {
 			t.Errorf("%q, %q: hook received %v", authorization, query, got)
 		}
@@ -88,7 +95,8 @@ func TestHookPath(t *testing.T) {
 	ask := newHookProbe(t)
 	f := func(path, want string) {
 		t.Helper()
-		if got := ask(proxy.Viewer{Protocol: "http", Method: "GET", Path: path, Addr: proxytest.Addr(1)})["path"]; got != want {
+		if got := ask(proxy.Viewer{Protocol: "http", Method: "GET", Path: path,
+			Addr: proxytest.Addr(1)})["path"]; got != want {
 			t.Errorf("%q: hook received path %q, want %q", path, got, want)
 		}
 	}

@@ -383,7 +383,8 @@ func BenchmarkHookCached(b *testing.B) {
 	h := startHook(b, s.URL, Options{}, zap.NewNop())
 	q := hookRequest{
 		IP: "2001:db8::1234", User: "ann", Password: "a password", Token: strings.Repeat("t", 100), Action: "read",
-		Path: "live/channel-1", Protocol: "hls", ID: "1", Query: "a=1&b=2", UserAgent: "Mozilla/5.0 (X11; Linux x86_64)",
+		Path: "live/channel-1", Protocol: "hls", ID: "1", Query: "a=1&b=2",
+		UserAgent: "Mozilla/5.0 (X11; Linux x86_64)",
 	}
 	if _, err := h.query(b.Context(), q); err != nil {
 		b.Fatal(err)

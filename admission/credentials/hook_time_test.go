@@ -42,7 +42,8 @@ func withFakeClockHook(t *testing.T, o Options, header []string, f func(t *testi
 		h.client.Transport = breakingTransport{h.client.Transport, &h.code}
 		f(t, h)
 		for _, e := range logs.All() {
-			if text := fmt.Sprint(e.Message, e.ContextMap()); strings.Contains(text, "hush") || strings.Contains(text, "hu%20sh") {
+			if text := fmt.Sprint(e.Message, e.ContextMap()); strings.Contains(text, "hush") ||
+				strings.Contains(text, "hu%20sh") {
 				t.Errorf("log has a secret: %s", text)
 			}
 		}
@@ -145,7 +146,9 @@ func TestHookErrorsNeedSeveralClients(t *testing.T) {
 				if down && open && n == hookFailures-1 {
 					want = "" // the hook is down from here on
 				}
-				_, err := h.query(t.Context(), hookRequest{Path: fmt.Sprint(n), clientAddr: proxytest.Addr(n % clients).Addr()})
+				_, err := h.query(t.Context(), hookRequest{
+					Path: fmt.Sprint(n), clientAddr: proxytest.Addr(n % clients).Addr(),
+				})
 				wantReason(t, fmt.Sprintf("%d clients, open %v: request %d", clients, open, n), err, want)
 			}
 			if asked := h.requests.Load(); down != (asked == hookFailures) || !down && asked != 20 {
@@ -183,7 +186,8 @@ func TestHookSuccessResetsFailures(t *testing.T) {
 				h.code.Store(200)
 				want = ""
 			}
-			h.expectRequests(t, hookRequest{Path: fmt.Sprint(n), clientAddr: proxytest.Addr(n).Addr()}, int64(n+1), want)
+			h.expectRequests(t, hookRequest{Path: fmt.Sprint(n), clientAddr: proxytest.Addr(n).Addr()},
+				int64(n+1), want)
 		}
 	})
 }
@@ -313,13 +317,15 @@ func TestHookBreakerSendsOneProbe(t *testing.T) {
 func TestHookDenialIsLogged(t *testing.T) {
 	withFakeClockHook(t, Options{}, nil, func(t *testing.T, h *fakeClockHook) {
 		h.code.Store(403)
-		h.expectRequests(t, hookRequest{User: "ann", Password: "hush \"x\"", Query: "a=1&key=hu%20sh", Path: "a"}, 1, proxy.Forbidden)
+		h.expectRequests(t, hookRequest{User: "ann", Password: "hush \"x\"", Query: "a=1&key=hu%20sh", Path: "a"}, 1,
+			proxy.Forbidden)
 		respBody := h.logs.FilterMessage("auth hook denied the request").All()
 		if len(respBody) != 1 || respBody[0].Level != zap.DebugLevel {
 			t.Fatalf("log = %v", respBody)
 		}
 		body, _ := respBody[0].ContextMap()["body"].(string)
-		if !strings.HasPrefix(body, ` yousaid {"ip":"","user":"ann","password":"…","token":"…"`) || len(body) > maxLoggedHookBody {
+		if !strings.HasPrefix(body, ` yousaid {"ip":"","user":"ann","password":"…","token":"…"`) ||
+			len(body) > maxLoggedHookBody {
 			t.Errorf("log has %q", body)
 		}
 	})
@@ -336,7 +342,8 @@ func TestHookRedact(t *testing.T) {
 	f(hookRequest{Password: "hush"}, "hush hu\x00sh", "… …")
 	f(hookRequest{Password: "hu\x01sh"}, `hu\u0001sh`, "…")
 	f(hookRequest{Password: "hu", Token: "hush"}, "hush hu", "… …")
-	f(hookRequest{Token: "hush"}, strings.Repeat("x", maxLoggedHookBody-2)+"hush", strings.Repeat("x", maxLoggedHookBody-2))
+	f(hookRequest{Token: "hush"}, strings.Repeat("x", maxLoggedHookBody-2)+"hush",
+		strings.Repeat("x", maxLoggedHookBody-2))
 	f(hookRequest{Query: "a&k=hu%20sh"}, "hu%20sh hu sh", "… …")
 	f(hookRequest{Token: strings.Repeat("h", maxJWT)}, strings.Repeat("h", maxHookBody), "")
 }

@@ -71,9 +71,12 @@ func jwtAlgorithms(list string) ([]string, error) {
 	names := strings.FieldsFunc(list, func(r rune) bool { return r == ',' || r == ' ' })
 	for _, name := range names {
 		switch name {
-		case "RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA", "HS256", "HS384", "HS512":
+		case "RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA", "HS256",
+			"HS384", "HS512":
 		default:
-			return nil, fmt.Errorf("-admission.jwt-algorithms: %q is unsupported; use EdDSA, or RS, PS, ES or HS with 256, 384 or 512", name)
+			return nil, fmt.Errorf(
+				"-admission.jwt-algorithms: %q is unsupported; use EdDSA, or RS, PS, ES or HS with 256, 384 or 512",
+				name)
 		}
 	}
 	if len(names) == 0 {

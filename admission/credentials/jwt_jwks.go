@@ -61,7 +61,8 @@ func newJWKSFetcher(text string, algorithms []string, log *zap.Logger) (*jwksFet
 	}
 	for _, a := range algorithms {
 		if strings.HasPrefix(a, "HS") {
-			return nil, fmt.Errorf("-admission.jwt-algorithms: %s needs a secret file; with public keys, tokens could be forged", a)
+			return nil, fmt.Errorf(
+				"-admission.jwt-algorithms: %s needs a secret file; with public keys, tokens could be forged", a)
 		}
 	}
 	client := &http.Client{

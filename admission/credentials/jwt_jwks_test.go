@@ -28,7 +28,8 @@ func TestJWTFromURL(t *testing.T) {
 	s.set(threeKeys(t))
 	server := httptest.NewServer(&s)
 	defer server.Close()
-	j, err := newJWTVerifier(&Options{JWT: server.URL + "/keys", JWTAlgorithms: "RS256,ES256,EdDSA"}, proxytest.Logger(t))
+	j, err := newJWTVerifier(&Options{JWT: server.URL + "/keys", JWTAlgorithms: "RS256,ES256,EdDSA"},
+		proxytest.Logger(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,8 +49,10 @@ func TestJWTFromURL(t *testing.T) {
 	f("ES256", signedJWT(t, jwt.SigningMethodES256, ecKey(), "e", goodClaims(nil)), "")
 	f("EdDSA", signedJWT(t, jwt.SigningMethodEdDSA, edKey, "d", goodClaims(nil)), "")
 	f("another key", signedJWT(t, jwt.SigningMethodRS256, rsaKeys()[1], "r", goodClaims(nil)), proxy.Unauthorized)
-	f("none", signedJWT(t, jwt.SigningMethodNone, jwt.UnsafeAllowNoneSignatureType, "r", goodClaims(nil)), proxy.Unauthorized)
-	f("a public key as a secret", signedJWT(t, jwt.SigningMethodHS256, publicPEM(t, rsaKeys()[0]), "r", goodClaims(nil)), proxy.Unauthorized)
+	f("none", signedJWT(t, jwt.SigningMethodNone, jwt.UnsafeAllowNoneSignatureType, "r", goodClaims(nil)),
+		proxy.Unauthorized)
+	f("a public key as a secret", signedJWT(t, jwt.SigningMethodHS256, publicPEM(t, rsaKeys()[0]), "r",
+		goodClaims(nil)), proxy.Unauthorized)
 	if n := s.requests.Load(); n != 1 {
 		t.Errorf("server got %d requests, want 1", n)
 	}
@@ -77,7 +80,8 @@ func withFakeClockJWKS(t *testing.T, s *keyServer, f func(t *testing.T, j *jwtVe
 	ecKey()
 	core, logs := observer.New(zap.DebugLevel)
 	synctest.Test(t, func(t *testing.T) {
-		j, err := newJWTVerifier(&Options{JWT: "https://me:hush@id.example/keys?hush", JWTAlgorithms: "RS256,ES256,EdDSA"}, zap.New(core))
+		j, err := newJWTVerifier(&Options{JWT: "https://me:hush@id.example/keys?hush",
+			JWTAlgorithms: "RS256,ES256,EdDSA"}, zap.New(core))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -101,7 +105,8 @@ func TestJWKSDownAtStart(t *testing.T) {
 	logs := withFakeClockJWKS(t, &s, func(t *testing.T, j *jwtVerifier) {
 		_, err := j.verify(token, jwtNow)
 		wantReason(t, "down", err, proxy.AuthUnavailable)
-		if err := j.ready(); err == nil || !strings.Contains(err.Error(), "HTTP status 500") || strings.Contains(err.Error(), "hush") {
+		if err := j.ready(); err == nil || !strings.Contains(err.Error(), "HTTP status 500") ||
+			strings.Contains(err.Error(), "hush") {
 			t.Errorf("ready() = %v, want why not", err)
 		}
 		time.Sleep(10 * time.Minute)
@@ -188,7 +193,8 @@ func TestJWKSUnknownKey(t *testing.T) {
 	withFakeClockJWKS(t, &s, func(t *testing.T, j *jwtVerifier) {
 		var tokens []string
 		for i := range 100 {
-			tokens = append(tokens, signedJWT(t, jwt.SigningMethodEdDSA, edKey, fmt.Sprint("made up ", i), goodClaims(nil)))
+			tokens = append(tokens, signedJWT(t, jwt.SigningMethodEdDSA, edKey, fmt.Sprint("made up ", i),
+				goodClaims(nil)))
 		}
 		all := func() {
 			var wg sync.WaitGroup

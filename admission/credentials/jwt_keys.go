@@ -112,7 +112,8 @@ func (keys jwtKeys) checkAlgorithms(algorithms []string) error {
 	for _, a := range algorithms {
 		switch hmac := strings.HasPrefix(a, "HS"); {
 		case hmac && !secret:
-			return fmt.Errorf("contains public keys, so tokens could be forged with %s; remove it from -admission.jwt-algorithms", a)
+			return fmt.Errorf(
+				"contains public keys, so tokens could be forged with %s; remove it from -admission.jwt-algorithms", a)
 		case secret && !hmac:
 			return fmt.Errorf("contains an HMAC secret, which cannot verify %s; set -admission.jwt-algorithms HS256", a)
 		}
@@ -251,7 +252,8 @@ func parseJWTSecret(text []byte) (jwtKeys, error) {
 		}
 	}
 	if len(keys) == 0 {
-		return nil, fmt.Errorf("not a JWKS or PEM, and as an HMAC secret too short: %d bytes, the minimum is %d", len(raw), minJWTSecret)
+		return nil, fmt.Errorf("not a JWKS or PEM, and as an HMAC secret too short: %d bytes, the minimum is %d",
+			len(raw), minJWTSecret)
 	}
 	return keys, nil
 }

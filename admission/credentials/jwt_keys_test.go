@@ -30,7 +30,8 @@ func TestJWTOptions(t *testing.T) {
 	secret := bytes.Repeat([]byte("s"), minJWTSecret)
 	f := func(algorithms string, keys []byte, want string) {
 		t.Helper()
-		_, err := newJWTVerifier(&Options{JWT: proxytest.File(t, "keys", keys), JWTAlgorithms: algorithms}, zap.NewNop())
+		_, err := newJWTVerifier(&Options{JWT: proxytest.File(t, "keys", keys), JWTAlgorithms: algorithms},
+			zap.NewNop())
 		if got := errorText(err); want == "" && got != "" || !strings.Contains(got, want) {
 			t.Errorf("algorithms %q, keys %.20q: %q, want %q", algorithms, keys, got, want)
 		}
@@ -66,7 +67,8 @@ func TestJWTOfURLOptions(t *testing.T) {
 	f := func(url, algorithms, want string) {
 		t.Helper()
 		_, err := newJWTVerifier(&Options{JWT: url, JWTAlgorithms: algorithms}, zap.NewNop())
-		if got := errorText(err); want == "" && got != "" || !strings.Contains(got, want) || strings.Contains(got, "hush") {
+		if got := errorText(err); want == "" && got != "" || !strings.Contains(got, want) ||
+			strings.Contains(got, "hush") {
 			t.Errorf("%s with %s: %q, want %q", url, algorithms, got, want)
 		}
 	}
@@ -94,9 +96,12 @@ func TestJWTFiles(t *testing.T) {
 	f("one JWK", jwkOf(t, edKey, "d", "", ""), "EdDSA", ed, "")
 	f("a secret", append(secret, '\n'), "HS256", signedJWT(t, jwt.SigningMethodHS256, secret, "", goodClaims(nil)), "")
 	blank := slices.Concat([]byte(" "), secret[1:])
-	f("a secret with a blank before it", blank, "HS256", signedJWT(t, jwt.SigningMethodHS256, blank, "", goodClaims(nil)), "")
-	f("another secret", append([]byte("x"), secret...), "HS256", signedJWT(t, jwt.SigningMethodHS256, secret, "", goodClaims(nil)), proxy.Unauthorized)
-	f("HS384 where HS256 is listed", secret, "HS256", signedJWT(t, jwt.SigningMethodHS384, secret, "", goodClaims(nil)), proxy.Unauthorized)
+	f("a secret with a blank before it", blank, "HS256",
+		signedJWT(t, jwt.SigningMethodHS256, blank, "", goodClaims(nil)), "")
+	f("another secret", append([]byte("x"), secret...), "HS256",
+		signedJWT(t, jwt.SigningMethodHS256, secret, "", goodClaims(nil)), proxy.Unauthorized)
+	f("HS384 where HS256 is listed", secret, "HS256",
+		signedJWT(t, jwt.SigningMethodHS384, secret, "", goodClaims(nil)), proxy.Unauthorized)
 }
 
 // Keys that are unsupported, weak or not meant for signatures are skipped.
@@ -124,7 +129,9 @@ func TestJWKSSkipsUnusableKeys(t *testing.T) {
 }
 
 func TestJWKSIgnoresX509Parameters(t *testing.T) {
-	for _, param := range []string{`"x5t":"QUJDREVG"`, `"x5t#S256":"not base64"`, `"x5t":7`, `"x5c":["AQ=="]`, `"x5u":"x"`} {
+	for _, param := range []string{
+		`"x5t":"QUJDREVG"`, `"x5t#S256":"not base64"`, `"x5t":7`, `"x5c":["AQ=="]`, `"x5u":"x"`,
+	} {
 		key := "{" + param + "," + string(jwkOf(t, rsaKeys()[0], "r", "RS256", "sig")[1:])
 		token := signedJWT(t, jwt.SigningMethodRS256, rsaKeys()[0], "r", goodClaims(nil))
 		_, err := fileJWT(t, jwksOf(t, json.RawMessage(key)), Options{}).verify(token, jwtNow)

@@ -45,14 +45,21 @@ func TestJWTSignatures(t *testing.T) {
 	f("ES256", signedJWT(t, jwt.SigningMethodES256, ecKey(), "e", goodClaims(nil)), "")
 	f("EdDSA", signedJWT(t, jwt.SigningMethodEdDSA, edKey, "d", goodClaims(nil)), "")
 	f("a token that names no key", signedJWT(t, jwt.SigningMethodEdDSA, edKey, "", goodClaims(nil)), "")
-	f("another key of the same name", signedJWT(t, jwt.SigningMethodRS256, other, "r", goodClaims(nil)), proxy.Unauthorized)
-	f("another key without a name", signedJWT(t, jwt.SigningMethodRS256, other, "", goodClaims(nil)), proxy.Unauthorized)
+	f("another key of the same name", signedJWT(t, jwt.SigningMethodRS256, other, "r", goodClaims(nil)),
+		proxy.Unauthorized)
+	f("another key without a name", signedJWT(t, jwt.SigningMethodRS256, other, "", goodClaims(nil)),
+		proxy.Unauthorized)
 	f("a key that is not there", signedJWT(t, jwt.SigningMethodRS256, rs, "x", goodClaims(nil)), proxy.Unauthorized)
-	f("a good key under another's name", signedJWT(t, jwt.SigningMethodRS256, rs, "e", goodClaims(nil)), proxy.Unauthorized)
-	f("an algorithm that the key is not for", signedJWT(t, jwt.SigningMethodRS512, rs, "r", goodClaims(nil)), proxy.Unauthorized)
-	f("an algorithm that is not listed", signedJWT(t, jwt.SigningMethodPS256, rs, "r", goodClaims(nil)), proxy.Unauthorized)
-	f("none", signedJWT(t, jwt.SigningMethodNone, jwt.UnsafeAllowNoneSignatureType, "r", goodClaims(nil)), proxy.Unauthorized)
-	f("none without a name", signedJWT(t, jwt.SigningMethodNone, jwt.UnsafeAllowNoneSignatureType, "", goodClaims(nil)), proxy.Unauthorized)
+	f("a good key under another's name", signedJWT(t, jwt.SigningMethodRS256, rs, "e", goodClaims(nil)),
+		proxy.Unauthorized)
+	f("an algorithm that the key is not for", signedJWT(t, jwt.SigningMethodRS512, rs, "r", goodClaims(nil)),
+		proxy.Unauthorized)
+	f("an algorithm that is not listed", signedJWT(t, jwt.SigningMethodPS256, rs, "r", goodClaims(nil)),
+		proxy.Unauthorized)
+	f("none", signedJWT(t, jwt.SigningMethodNone, jwt.UnsafeAllowNoneSignatureType, "r", goodClaims(nil)),
+		proxy.Unauthorized)
+	f("none without a name", signedJWT(t, jwt.SigningMethodNone, jwt.UnsafeAllowNoneSignatureType, "",
+		goodClaims(nil)), proxy.Unauthorized)
 }
 
 // Malformed and tampered tokens are rejected, and the error does not quote them.
@@ -103,7 +110,8 @@ func TestJWTConfusion(t *testing.T) {
 	for what, keys := range map[string][]byte{"PEM": public, "JWKS": threeKeys(t)} {
 		_, err := fileJWT(t, keys, Options{}).verify(token, jwtNow)
 		wantReason(t, what, err, proxy.Unauthorized)
-		if _, err := newJWTVerifier(&Options{JWT: proxytest.File(t, "keys", keys), JWTAlgorithms: "RS256,HS256"}, zap.NewNop()); err == nil {
+		if _, err := newJWTVerifier(&Options{JWT: proxytest.File(t, "keys", keys), JWTAlgorithms: "RS256,HS256"},
+			zap.NewNop()); err == nil {
 			t.Errorf("HS256 accepted together with public keys (%s)", what)
 		}
 	}

@@ -72,7 +72,8 @@ func parseKey(fields []string) (signingKey, error) {
 
 func isKeyID(s string) bool {
 	return s != "" && len(s) <= maxKeyID && !strings.ContainsFunc(s, func(r rune) bool {
-		return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '.' || r == '-' || r == '_')
+		return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '.' || r == '-' ||
+			r == '_')
 	})
 }
 

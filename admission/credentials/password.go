@@ -128,7 +128,8 @@ func parseArgon(s string) (passwordHash, error) {
 	time, timeOK := argonNumber(p[1], "t=", maxArgonTime)
 	lanes, lanesOK := argonNumber(p[2], "p=", maxArgonLanes)
 	if !memoryOK || !timeOK || !lanesOK || memory < 8*lanes {
-		return nil, fmt.Errorf("argon2id needs m from 8*p to %d, t from 1 to %d, and p from 1 to %d", maxArgonMemory, maxArgonTime, maxArgonLanes)
+		return nil, fmt.Errorf("argon2id needs m from 8*p to %d, t from 1 to %d, and p from 1 to %d", maxArgonMemory,
+			maxArgonTime, maxArgonLanes)
 	}
 	salt, saltErr := base64.RawStdEncoding.Strict().DecodeString(f[4])
 	sum, sumErr := base64.RawStdEncoding.Strict().DecodeString(f[5])

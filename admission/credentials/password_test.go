@@ -109,7 +109,8 @@ func TestPasswordQueueIsBounded(t *testing.T) {
 		if r.Reason != proxy.TooFast || r.RetryAfter < time.Second || r.RetryAfter > 5*time.Second {
 			t.Errorf("one too many: %v after %v", r, r.RetryAfter)
 		}
-		if correct, err := p.verify(t.Context(), basicLogin{name: "dee", password: "x"}, htdigestHash{"", md5Hex("x")}); !correct || err != nil {
+		if correct, err := p.verify(t.Context(), basicLogin{name: "dee", password: "x"},
+			htdigestHash{"", md5Hex("x")}); !correct || err != nil {
 			t.Errorf("htdigest while all wait: %v, %v", correct, err)
 		}
 		close(h.end)
@@ -176,7 +177,8 @@ func TestPasswordQueuePerClientLimit(t *testing.T) {
 	f := func(clients int, from func(n int) netip.Addr, waiting int) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			p, h := newPasswordVerifier(newHashQueue([]netip.Prefix{netip.MustParsePrefix("192.0.2.7/32")})), newSlowHash("sesame")
+			p, h := newPasswordVerifier(newHashQueue([]netip.Prefix{netip.MustParsePrefix("192.0.2.7/32")})),
+				newSlowHash("sesame")
 			wrong := make([]verifyResult, 100)
 			for n := range wrong {
 				wrong[n] = verifyAsyncAs(t.Context(), p, basicLogin{"ann", fmt.Sprint("guess", n), from(n)}, h)
@@ -209,7 +211,8 @@ func TestPasswordQueuePerClientLimit(t *testing.T) {
 	}
 	f(1, func(int) netip.Addr { return netip.MustParseAddr("192.0.2.1") }, maxWaitingPerClient)
 	f(2, func(n int) netip.Addr { return proxytest.Addr(n % 2).Addr() }, 2*maxWaitingPerClient)
-	f(1, func(n int) netip.Addr { return netip.AddrFrom16([16]byte{0x20, 1, 0xd, 0xb8, 15: byte(n)}) }, maxWaitingPerClient)
+	f(1, func(n int) netip.Addr { return netip.AddrFrom16([16]byte{0x20, 1, 0xd, 0xb8, 15: byte(n)}) },
+		maxWaitingPerClient)
 	// a trusted proxy has no per-client limit
 	f(1, func(int) netip.Addr { return netip.MustParseAddr("192.0.2.7") }, maxWaiting)
 }
@@ -220,7 +223,10 @@ func TestPasswordSharedWithThrottledClient(t *testing.T) {
 		p, h := newPasswordVerifier(newHashQueue(nil)), newSlowHash("sesame")
 		id := p.cacheKey("ann", "sesame")
 		full := make(chan struct{})
-		crowd := p.flight.DoChan(string(id[:]), func() (any, error) { <-full; return false, clientQueueFullError{proxytest.Addr(1).Addr()} })
+		crowd := p.flight.DoChan(string(id[:]), func() (any, error) {
+			<-full
+			return false, clientQueueFullError{proxytest.Addr(1).Addr()}
+		})
 		mate := verifyAsyncAs(t.Context(), p, basicLogin{"ann", "sesame", proxytest.Addr(1).Addr()}, h)
 		ann := verifyAsyncAs(t.Context(), p, basicLogin{"ann", "sesame", proxytest.Addr(2).Addr()}, h)
 		synctest.Wait()
@@ -243,7 +249,8 @@ func TestPasswordCacheSlidingTTL(t *testing.T) {
 		var hashes atomic.Int32
 		f := func(want int32) {
 			t.Helper()
-			correct, err := p.verify(t.Context(), basicLogin{"ann", "sesame", proxytest.Addr(1).Addr()}, countedHash{&hashes, "sesame", 1})
+			correct, err := p.verify(t.Context(), basicLogin{"ann", "sesame", proxytest.Addr(1).Addr()},
+				countedHash{&hashes, "sesame", 1})
 			if n := hashes.Load(); !correct || err != nil || n != want {
 				t.Errorf("%v, %v after %d hashes, want %d", correct, err, n, want)
 			}
@@ -316,7 +323,8 @@ func TestPasswordBusyRace(t *testing.T) {
 				if (n+i)%7 == 0 {
 					cancel()
 				}
-				correct, err := p.verify(ctx, basicLogin{fmt.Sprint(i / 3), "sesame", proxytest.Addr(n).Addr()}, countedHash{&hashes, "sesame", 1})
+				correct, err := p.verify(ctx, basicLogin{fmt.Sprint(i / 3), "sesame", proxytest.Addr(n).Addr()},
+					countedHash{&hashes, "sesame", 1})
 				if err == nil && !correct {
 					t.Error("a right password is wrong")
 				}
@@ -369,7 +377,9 @@ func TestPasswordCacheIsBounded(t *testing.T) {
 func TestPasswordCacheKey(t *testing.T) {
 	p := newPasswordVerifier(nil)
 	seen := map[[32]byte]bool{}
-	for _, pair := range [][2]string{{"", ""}, {"a", "bc"}, {"ab", "c"}, {"abc", ""}, {"", "abc"}, {"a", "b"}, {"a", "b\x00"}} {
+	for _, pair := range [][2]string{
+		{"", ""}, {"a", "bc"}, {"ab", "c"}, {"abc", ""}, {"", "abc"}, {"a", "b"}, {"a", "b\x00"},
+	} {
 		for _, of := range []*passwordVerifier{p, newPasswordVerifier(nil)} {
 			id := of.cacheKey(pair[0], pair[1])
 			if seen[id] {

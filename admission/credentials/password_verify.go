@@ -67,9 +67,13 @@ var errCanceled = errors.New("left")
 
 // verifyShared coalesces concurrent checks of the same login. A hash computation that has started runs to completion
 // even if all callers leave.
-func (p *passwordVerifier) verifyShared(ctx context.Context, id [sha256.Size]byte, l basicLogin, hash passwordHash) (bool, error) {
+func (p *passwordVerifier) verifyShared(
+	ctx context.Context, id [sha256.Size]byte, l basicLogin, hash passwordHash,
+) (bool, error) {
 	done := p.flight.DoChan(string(id[:]), func() (result any, err error) {
-		defer proxy.Recover(p.queue.log, proxy.ScopeAuth, func(e error) { result, err = false, refuseUnavailable(e.Error()) })
+		defer proxy.Recover(p.queue.log, proxy.ScopeAuth, func(e error) {
+			result, err = false, refuseUnavailable(e.Error())
+		})
 		if correct, ok := p.cache.get(id, time.Now()); ok {
 			return correct, nil // another check finished after the caller's cache lookup
 		}

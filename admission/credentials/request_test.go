@@ -70,7 +70,8 @@ func TestParseToken(t *testing.T) {
 	cookie("weir-token=x", "token=y", "y")
 	cookie("weir-token=x", "token=", "x")
 	f(proxy.Viewer{Protocol: "http", Cookie: "weir-token=x", Authorization: "Bearer y"}, "y", true)
-	f(proxy.Viewer{Protocol: "http", Cookie: "weir-token=x", Authorization: proxytest.BasicAuth("bob", "secret")}, "x", false)
+	f(proxy.Viewer{Protocol: "http", Cookie: "weir-token=x", Authorization: proxytest.BasicAuth("bob", "secret")}, "x",
+		false)
 }
 
 func TestParseBasic(t *testing.T) {
@@ -96,7 +97,8 @@ func TestParseCredentialsErrors(t *testing.T) {
 	signed := signedToken(t, Claim{Path: "/a"})
 	f := func(query, authorization string, want proxy.Reason) {
 		t.Helper()
-		_, err := parseCredentials(&proxy.Viewer{Protocol: "http", Query: query, Authorization: authorization}, query, testNames, "c")
+		_, err := parseCredentials(&proxy.Viewer{Protocol: "http", Query: query, Authorization: authorization},
+			query, testNames, "c")
 		if reasonOf(err) != want {
 			t.Errorf("%.60s %.60s: %v, want %q", query, authorization, err, want)
 		}
@@ -134,7 +136,8 @@ func FuzzParseCredentials(f *testing.F) {
 		if err != nil && reasonOf(err) == "" {
 			t.Errorf("%v is no refusal", err)
 		}
-		if err == nil && (len(s.token) > maxToken || strings.ContainsAny(s.token, "\r\n ") || len(s.password) > maxToken || len(s.user) > maxToken) {
+		if err == nil && (len(s.token) > maxToken || strings.ContainsAny(s.token, "\r\n ") ||
+			len(s.password) > maxToken || len(s.user) > maxToken) {
 			t.Errorf("%q %q %q: %+v", query, authorization, cookie, s)
 		}
 		v.Authorization, v.Cookie = "", taken.StripCookie(cookie)

@@ -111,7 +111,8 @@ func (c Claim) payload(kid string) []byte {
 		from = c.Addr.Masked().String()
 	}
 	return []byte(strings.Join([]string{
-		signedVersion, kid, strconv.FormatInt(c.Until.Unix(), 10), c.Path, from, c.Class, strconv.Itoa(c.Max), c.Subject,
+		signedVersion, kid, strconv.FormatInt(c.Until.Unix(), 10), c.Path, from, c.Class,
+		strconv.Itoa(c.Max), c.Subject,
 	}, "\n"))
 }
 

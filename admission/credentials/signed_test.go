@@ -75,7 +75,8 @@ func TestSignedRoundTrip(t *testing.T) {
 		} else if g.Subject != subject {
 			t.Errorf("%+v: subject %q, want %q", c, g.Subject, subject)
 		}
-		if g.class != c.Class || g.Max != c.Max || g.Path != c.Path || g.Token != token || !g.Until.Equal(c.Until) || g.clientPrefix != c.Addr {
+		if g.class != c.Class || g.Max != c.Max || g.Path != c.Path || g.Token != token || !g.Until.Equal(c.Until) ||
+			g.clientPrefix != c.Addr {
 			t.Errorf("%+v gives %+v", c, g)
 		}
 		if !g.scope.Allows(c.Path) || !g.scope.Allows(strings.TrimSuffix(c.Path, "/")+"/x") {
@@ -88,7 +89,8 @@ func TestSignedRoundTrip(t *testing.T) {
 	f(Claim{Path: "/cam", Class: "gold", Subject: "bob", Max: 2, Addr: netip.MustParsePrefix("10.0.0.0/8")}, "bob")
 	f(Claim{Path: "/cam", Addr: netip.MustParsePrefix("2001:db8::/32")}, "")
 	f(Claim{Path: "/cam", Max: 1}, "url-…")
-	f(Claim{Path: "/" + strings.Repeat("x", 1000), Subject: strings.Repeat("s", 256), Class: strings.Repeat("c", 256)}, strings.Repeat("s", 256))
+	f(Claim{Path: "/" + strings.Repeat("x", 1000), Subject: strings.Repeat("s", 256), Class: strings.Repeat("c", 256)},
+		strings.Repeat("s", 256))
 }
 
 func TestSignedKeys(t *testing.T) {
@@ -223,7 +225,9 @@ func TestSignErrors(t *testing.T) {
 // verify returns only refusals as errors, and only grants with a canonical path and a future expiry.
 func FuzzVerifySigned(f *testing.F) {
 	f.Add(signedToken(f, Claim{Path: "/a"}), "")
-	f.Add(signedToken(f, Claim{Path: "/a", Max: 2, Class: "gold", Subject: "bob", Addr: netip.MustParsePrefix("10.0.0.0/8")}), "")
+	f.Add(signedToken(f, Claim{
+		Path: "/a", Max: 2, Class: "gold", Subject: "bob", Addr: netip.MustParsePrefix("10.0.0.0/8"),
+	}), "")
 	f.Add("", "weir1\nk1\n1800003600\n/a\n\n\n0\n")
 	f.Add("", "weir1\nk2\n1800003600\n/a\n10.1.2.3/8\n\n+1\nx")
 	f.Add("a.b", "weir1\n\n")

@@ -34,7 +34,8 @@ func TestUsersFileErrors(t *testing.T) {
 	ha1 := md5Hex("swordfish")
 	f := func(line, want string) {
 		t.Helper()
-		_, err := parseUsers([]byte("# one\n\n"+htdigestLine("eve", "x")+"\n"+line), "Weir", []string{"gold"}, newHashQueue(nil))
+		_, err := parseUsers([]byte("# one\n\n"+htdigestLine("eve", "x")+"\n"+line), "Weir", []string{"gold"},
+			newHashQueue(nil))
 		if err == nil || !strings.HasPrefix(err.Error(), "line 4: ") || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want line 4 and %q", line, err, want)
 			return
@@ -88,15 +89,20 @@ func TestUsersFileErrors(t *testing.T) {
 	argon("m=64,t=2,p=2$c2FsdHNhbHQ$c3dvcmRmaXNoc3dvcmRmaXNo", "malformed argon2id hash")
 	argon("v=16$m=64,t=2,p=2$c2FsdHNhbHQ$c3dvcmRmaXNoc3dvcmRmaXNo", "malformed argon2id hash")
 	argon("v=19$m=64,t=2$c2FsdHNhbHQ$c3dvcmRmaXNoc3dvcmRmaXNo", "must be m, t and p")
-	for _, p := range []string{"m=262145,t=2,p=2", "m=64,t=17,p=2", "m=640,t=2,p=17", "m=15,t=2,p=2", "m=64,t=0,p=2", "m=64,t=2,p=0",
+	for _, p := range []string{"m=262145,t=2,p=2", "m=64,t=17,p=2", "m=640,t=2,p=17", "m=15,t=2,p=2",
+		"m=64,t=0,p=2", "m=64,t=2,p=0",
 		"t=2,m=64,p=2", "m=64,t=2,p=2x", "m=+64,t=2,p=2", "m=99999999999,t=2,p=2", "m=64,t=-2,p=2"} {
 		argon("v=19$"+p+"$c2FsdHNhbHQ$c3dvcmRmaXNoc3dvcmRmaXNo", "m from 8*p to 262144")
 	}
-	for _, s := range []string{"c2FsdA$c3dvcmRmaXNoc3dvcmRmaXNo", "c2FsdHNhbHQ$c3dvcmQ", "c2FsdHNhbHQ=$c3dvcmRmaXNoc3dvcmRmaXNo", "$c3dvcmRmaXNoc3dvcmRmaXNo"} {
+	for _, s := range []string{
+		"c2FsdA$c3dvcmRmaXNoc3dvcmRmaXNo", "c2FsdHNhbHQ$c3dvcmQ", "c2FsdHNhbHQ=$c3dvcmRmaXNoc3dvcmRmaXNo",
+		"$c3dvcmRmaXNoc3dvcmRmaXNo",
+	} {
 		argon("v=19$m=64,t=2,p=2$"+s, "in unpadded base64")
 	}
 	for _, text := range []string{"", "# nobody\n", "\n\n"} {
-		if _, err := parseUsers([]byte(text), "Weir", nil, newHashQueue(nil)); err == nil || err.Error() != "no users; add one with weir passwd" {
+		if _, err := parseUsers([]byte(text), "Weir", nil, newHashQueue(nil)); err == nil ||
+			err.Error() != "no users; add one with weir passwd" {
 			t.Errorf("%q: %v", text, err)
 		}
 	}
@@ -128,7 +134,8 @@ func TestDecoyHashOrder(t *testing.T) {
 	f("credentials.htdigestHash", digest)
 	f("credentials.htdigestHash credentials.bcryptHash", bcrypt, digest)
 	f("credentials.htdigestHash credentials.argonHash credentials.bcryptHash", bcrypt, argonLine("ada", "x"), digest)
-	f("credentials.htdigestHash credentials.bcryptHash credentials.argonHash", "big:$argon2id$v=19$m=65536,t=3,p=4$c2FsdHNhbHQ$c3dvcmRmaXNoc3dvcmRmaXNo", digest, bcrypt)
+	f("credentials.htdigestHash credentials.bcryptHash credentials.argonHash",
+		"big:$argon2id$v=19$m=65536,t=3,p=4$c2FsdHNhbHQ$c3dvcmRmaXNoc3dvcmRmaXNo", digest, bcrypt)
 }
 
 func FuzzUsersFile(f *testing.F) {
@@ -143,7 +150,8 @@ func FuzzUsersFile(f *testing.F) {
 			return
 		}
 		for name, u := range l.byName {
-			if name == "" || name != u.grant.Subject || u.hash == nil || u.ha1 != "" && len(u.ha1) != 32 || u.grant.Max < 0 {
+			if name == "" || name != u.grant.Subject || u.hash == nil || u.ha1 != "" && len(u.ha1) != 32 ||
+				u.grant.Max < 0 {
 				t.Errorf("%q: %q is %+v", text, name, u)
 			}
 			paths, _ := u.grant.scope.(PathPrefixes)

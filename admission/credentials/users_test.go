@@ -35,7 +35,8 @@ func bcryptLine(t testing.TB, name, password string) string {
 func argonLine(name, password string) string {
 	salt := []byte("sodiumchloride")
 	b64 := base64.RawStdEncoding.EncodeToString
-	return fmt.Sprintf("%s:$argon2id$v=19$m=64,t=2,p=2$%s$%s", name, b64(salt), b64(argon2.IDKey([]byte(password), salt, 2, 64, 2, 32)))
+	return fmt.Sprintf("%s:$argon2id$v=19$m=64,t=2,p=2$%s$%s", name, b64(salt),
+		b64(argon2.IDKey([]byte(password), salt, 2, 64, 2, 32)))
 }
 
 // htdigestLine returns a users file line as htdigest writes it.
@@ -68,14 +69,16 @@ func TestUsersNone(t *testing.T) {
 		t.Fatal(u, err)
 	}
 	u.run(context.Background())
-	if _, err := newUserStore(&Options{Users: "no/such/file"}, nil, zap.NewNop()); err == nil || !strings.HasPrefix(err.Error(), "-admission.users: ") {
+	if _, err := newUserStore(&Options{Users: "no/such/file"}, nil, zap.NewNop()); err == nil ||
+		!strings.HasPrefix(err.Error(), "-admission.users: ") {
 		t.Error(err)
 	}
 }
 
 func TestUsersBasic(t *testing.T) {
 	long := strings.Repeat("p", 72)
-	u := newTestUsers(t, bcryptLine(t, "bea", "sesame"), bcryptLine(t, "lea", long), argonLine("ada", "sesame"), argonLine("len", long+"q"),
+	u := newTestUsers(t, bcryptLine(t, "bea", "sesame"), bcryptLine(t, "lea", long), argonLine("ada", "sesame"),
+		argonLine("len", long+"q"),
 		htdigestLine("dee", "sesame"), htdigestLine("max", strings.Repeat("m", 1024)), bcryptLine(t, "zoë", "пароль"))
 	f := func(name, password string, in bool) {
 		t.Helper()
@@ -135,11 +138,13 @@ func TestUsersCost(t *testing.T) {
 			t.Helper()
 			costly.Store(0)
 			cheap.Store(0)
-			if g, err := u.basic(t.Context(), basicLogin{name: name, password: password}); (err == nil) != (password == "sesame" && name != "eve") {
+			if g, err := u.basic(t.Context(),
+				basicLogin{name: name, password: password}); (err == nil) != (password == "sesame" && name != "eve") {
 				t.Errorf("%s %s: %v, %v", name, password, g, err)
 			}
 			if costly.Load() != wantDear || cheap.Load() != wantCheap {
-				t.Errorf("%s %s: %d costly and %d cheap hashes, want %d and %d", name, password, costly.Load(), cheap.Load(), wantDear, wantCheap)
+				t.Errorf("%s %s: %d costly and %d cheap hashes, want %d and %d", name, password, costly.Load(),
+					cheap.Load(), wantDear, wantCheap)
 			}
 		}
 		both := func(password string, want int32) {
@@ -198,7 +203,8 @@ func TestDecoyHashDistribution(t *testing.T) {
 		t.Errorf("%d of %d decoys changed after removing one user", changed, names)
 	}
 	for n := range 100 {
-		if _, err := u.basic(t.Context(), basicLogin{name: fmt.Sprint("name", n), password: "x"}); proxytest.ReasonOf(err) != proxy.Unauthorized {
+		if _, err := u.basic(t.Context(),
+			basicLogin{name: fmt.Sprint("name", n), password: "x"}); proxytest.ReasonOf(err) != proxy.Unauthorized {
 			t.Errorf("unknown user with another user's password: %v", err)
 		}
 	}
@@ -325,7 +331,8 @@ func BenchmarkBasicCached(b *testing.B) {
 	u := newTestUsers(b, bcryptLine(b, "ann", "correct horse battery staple"))
 	b.ReportAllocs()
 	for b.Loop() {
-		if _, err := u.basic(b.Context(), basicLogin{name: "ann", password: "correct horse battery staple"}); err != nil {
+		if _, err := u.basic(b.Context(),
+			basicLogin{name: "ann", password: "correct horse battery staple"}); err != nil {
 			b.Fatal(err)
 		}
 	}

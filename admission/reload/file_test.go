@@ -16,7 +16,8 @@ func TestFileIsReadAgain(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "file")
 	write := func(text string, age time.Duration) {
 		t.Helper()
-		if err := errors.Join(os.WriteFile(name, []byte(text), 0o600), os.Chtimes(name, time.Time{}, time.Now().Add(-age))); err != nil {
+		if err := errors.Join(os.WriteFile(name, []byte(text), 0o600),
+			os.Chtimes(name, time.Time{}, time.Now().Add(-age))); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -27,11 +28,13 @@ func TestFileIsReadAgain(t *testing.T) {
 		return string(b), nil
 	}
 	core, logs := observer.New(zap.InfoLevel)
-	if _, err := Open("admission.keys", name, parse, zap.New(core)); err == nil || !strings.HasPrefix(err.Error(), "-admission.keys: open ") {
+	if _, err := Open("admission.keys", name, parse, zap.New(core)); err == nil ||
+		!strings.HasPrefix(err.Error(), "-admission.keys: open ") {
 		t.Errorf("without a file: %v", err)
 	}
 	write("bad", time.Hour)
-	if _, err := Open("admission.keys", name, parse, zap.New(core)); err == nil || err.Error() != "-admission.keys "+name+": line 1 is bad" {
+	if _, err := Open("admission.keys", name, parse, zap.New(core)); err == nil ||
+		err.Error() != "-admission.keys "+name+": line 1 is bad" {
 		t.Errorf("a bad file: %v", err)
 	}
 	write("one", time.Hour)
@@ -45,7 +48,8 @@ func TestFileIsReadAgain(t *testing.T) {
 		t.Helper()
 		f.poll()
 		if f.Get() != want || changes != wantChanges || logs.Len() != lines {
-			t.Errorf("%q after %d changes and %d lines, want %q, %d, %d", f.Get(), changes, logs.Len(), want, wantChanges, lines)
+			t.Errorf("%q after %d changes and %d lines, want %q, %d, %d", f.Get(), changes, logs.Len(), want,
+				wantChanges, lines)
 		}
 	}
 	poll("one", 0, 0)

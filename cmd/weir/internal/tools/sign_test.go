@@ -99,7 +99,7 @@ func TestSignCommandErrors(t *testing.T) {
 	f("not acceptable", false, "-path", "/a/../b")
 	f("must be at least 1s", true, "-path", "/a", "-for", "-2h")
 	f("neither an address nor a prefix", true, "-path", "/a", "-addr", "10.0.0")
-	f("viewers at once", false, "-path", "/a", "-max", "-1")
+	f("viewer limit", false, "-path", "/a", "-max", "-1")
 	f("is not below -path /a", true, "-path", "/a", "-url", "http://edge/ab/x")
 	f("is not below -path /a", true, "-path", "/a", "-url", "http://edge/")
 	f("nodes refuse it", false, "-path", "/a", "-url", "http://edge/a/../b")
