@@ -1,24 +1,25 @@
-// Package chain is a list that grows while others read it. Each reader holds a place of its own, and waits there for what comes.
+// Package chain provides a singly linked list that one goroutine appends to while others read it. Each reader holds its
+// own position, and can wait there for the next item.
 //
-//	piece ──► piece ──► piece ──► …
-//	  └ a reader          └ another one
+//	item ──► item ──► item ──► …
+//	  └ a reader        └ another reader
 //
-// What a list is made of embeds a Link. One goroutine adds to a list and ends it; any may read. Nobody removes anything: a piece
-// keeps all that follow it alive, and whoever has read it lets go of it.
+// Items embed a Link. Nothing is ever removed: an item keeps all later items alive, and the garbage collector frees
+// those that every reader has passed.
 package chain
 
 import "context"
 
-// A Link leads from one T to the next. It is made by New.
+// A Link points from one item to the next. Create it with New.
 type Link[T any] struct {
-	done chan struct{} // closed when next is set, or nothing comes any more
+	done chan struct{} // closed when next is set or the list ends
 	next *T
 }
 
-// New returns a link to what is yet to come.
+// New returns a link that has no next item yet.
 func New[T any]() Link[T] { return Link[T]{done: make(chan struct{})} }
 
-// Next waits for what follows. It is nil when nothing does, or ctx is done.
+// Next waits for the next item. It returns nil if the list ends here or ctx is done.
 func (l *Link[T]) Next(ctx context.Context) *T {
 	select {
 	case <-l.done:
@@ -33,7 +34,7 @@ func (l *Link[T]) Next(ctx context.Context) *T {
 	}
 }
 
-// After is what follows, nil if there is nothing yet.
+// After returns the next item without waiting, or nil if there is none yet.
 func (l *Link[T]) After() *T {
 	select {
 	case <-l.done:
@@ -43,7 +44,7 @@ func (l *Link[T]) After() *T {
 	}
 }
 
-// Over reports whether nothing follows, now or later.
+// Over reports whether the list has ended at this item.
 func (l *Link[T]) Over() bool {
 	select {
 	case <-l.done:
@@ -53,11 +54,11 @@ func (l *Link[T]) Over() bool {
 	}
 }
 
-// Add has next follow, and wakes all who wait for it. It is called once, or End is.
+// Add sets the next item and wakes the waiting readers. Call either Add or End, once.
 func (l *Link[T]) Add(next *T) {
 	l.next = next
 	l.End()
 }
 
-// End tells all who wait that nothing follows.
+// End ends the list at this item and wakes the waiting readers.
 func (l *Link[T]) End() { close(l.done) }

@@ -11,7 +11,7 @@ type item struct {
 	n int
 }
 
-// Whoever waits gets what comes, and all get the same, up to the end.
+// All waiting readers receive every item, up to the end of the list.
 func TestChain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		first := &item{Link: New[item]()}

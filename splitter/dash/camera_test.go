@@ -15,17 +15,19 @@ import (
 const (
 	sets1080p   = "Z0LAKNkAeAIn5YQAAAMABAAAAwDwPGDJIA==,aMuDyyA=" // 1920x1080
 	setsCIF     = "Z2QADKw7ULBLQgAAAwACAAADAD0I,aO48gA=="         // 352x288
-	description = "v=0\r\nm=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\na=fmtp:96 sprop-parameter-sets=" + sets1080p + "\r\n" +
-		"m=audio 0 RTP/AVP 97\r\na=rtpmap:97 MPEG4-GENERIC/48000/2\r\na=fmtp:97 sizelength=13;indexlength=3;indexdeltalength=3;config=1190\r\n"
+	description = "v=0\r\nm=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\na=fmtp:96 sprop-parameter-sets=" +
+		sets1080p + "\r\n" +
+		"m=audio 0 RTP/AVP 97\r\na=rtpmap:97 MPEG4-GENERIC/48000/2\r\na=fmtp:97 " +
+		"sizelength=13;indexlength=3;indexdeltalength=3;config=1190\r\n"
 )
 
-// A camera has a key frame each second, 25 pictures a second, and sound, by a clock that may be fast.
+// A camera is an mp4.Source with audio, and 25 fps video that has a keyframe every second.
 type camera struct {
-	skew        float64 // clock of the camera
+	skew        float64 // relative error of its clock
 	videoFrames int
-	audioFrames int // of sound
+	audioFrames int
 	outage      time.Duration
-	sets        [][]byte // go out with the next key frame
+	sets        [][]byte // parameter sets to send with the next keyframe
 	packets     []packet
 }
 
@@ -34,12 +36,12 @@ type packet struct {
 	raw   []byte
 }
 
-// media is the time of the camera after so many seconds.
+// timestamp returns the camera's RTP timestamp after the given number of seconds.
 func (c *camera) timestamp(seconds float64, rate int) uint32 {
 	return uint32((seconds + c.outage.Seconds()) * (1 + c.skew) * float64(rate))
 }
 
-// next sends another picture, and the sound until then.
+// next queues one video frame and the audio up to it.
 func (c *camera) next() {
 	at := float64(c.videoFrames) / 25
 	kind, marker := byte(0x41), byte(0x80)
@@ -52,7 +54,8 @@ func (c *camera) next() {
 	}
 	c.send(0, marker, c.timestamp(at, 90000), append([]byte{kind, 0x88}, make([]byte, 5000)...))
 	for c.videoFrames++; float64(c.audioFrames)*1024/48000 < at; c.audioFrames++ {
-		c.send(1, marker, c.timestamp(float64(c.audioFrames)*1024/48000, 48000), append([]byte{0, 16, 100 >> 5, 100 << 3 & 0xff}, make([]byte, 100)...))
+		c.send(1, marker, c.timestamp(float64(c.audioFrames)*1024/48000, 48000),
+			append([]byte{0, 16, 100 >> 5, 100 << 3 & 0xff}, make([]byte, 100)...))
 	}
 }
 
@@ -78,10 +81,10 @@ func (c *camera) Align(ts uint32, from, to int) uint32 {
 	return uint32(uint64(ts) * rates[to] / rates[from])
 }
 
-// Date implements mp4.Source: what the camera takes for the time is of no use.
+// Date implements mp4.Source. It is constant, because DASH must not depend on the camera's date.
 func (c *camera) Date(uint32, int) time.Time { return time.Unix(0, 0) }
 
-// A flow is what a camera sends, as it comes.
+// A pipeline feeds a camera through an MP4 packager into an HLS muxer.
 type pipeline struct {
 	*camera
 	packager *mp4.Packager
@@ -98,7 +101,7 @@ func newPipeline(t testing.TB, c *camera) *pipeline {
 	return &pipeline{c, made, made.Newest(), hls.New(hls.Options{Date: made.Date})}
 }
 
-// run lets the time pass of so many pictures.
+// run sends the given number of video frames, one every 40 ms.
 func (f *pipeline) run(pictures int) {
 	for range pictures {
 		f.next()

@@ -1,10 +1,10 @@
-// Package dash lists the segments of live HLS as DASH does (ISO/IEC 23009-1), with pictures and sound apart.
+// Package dash presents the segments of a live HLS muxer as MPEG-DASH (ISO/IEC 23009-1), with separate video and audio.
 //
-// It keeps no media, and costs nothing until somebody asks: a segment is taken apart then, once for all. It knows nothing of
-// HTTP, sessions or rights.
+// It stores no media and does no work until a request arrives. A segment is then split by track, once for all viewers.
+// The package knows nothing of HTTP.
 //
-// The time of its manifests is that of this machine's clock since 1970, whichever packager made a segment. So players go on
-// when the packager is another one, and when the source was away: there is a gap then. Other pictures are another Period.
+// The manifest's timeline is this machine's Unix time, whichever muxer made a segment. Players therefore continue
+// across a change of muxer, and see a source outage as a gap. New parameter sets start a new Period.
 package dash
 
 import (
@@ -21,29 +21,30 @@ import (
 	"weir/splitter/internal/format/codec"
 )
 
-// Prefix is that of all names in manifests.
+// Prefix starts the name of every file in a manifest.
 const Prefix = hls.Prefix + "dash_"
 
-// A Lister makes the manifests of one flow. Any goroutine may use it.
+// A Muxer produces the live DASH of one flow. It is safe for concurrent use.
 type Muxer struct {
 	source *hls.Muxer
 	query  string
-	id     string // in names: those of two listers differ
+	id     string // random; makes file names unique to this muxer
 
 	mu      sync.Mutex
-	newest  int64  // segment in text
-	text    []byte // but for its end
+	newest  int64  // number of the last segment in text
+	text    []byte // the cached manifest without its footer
 	periods []*period
 }
 
-// New lists what a muxer has. The query is added to all that manifests name, with no question mark.
+// New returns a muxer for the segments of from. query, without a question mark, is appended to every URL in the
+// manifest.
 func New(from *hls.Muxer, query string) *Muxer {
 	var b [4]byte
 	rand.Read(b[:]) //nolint:errcheck // never fails
 	return &Muxer{source: from, query: query, id: hex.EncodeToString(b[:])}
 }
 
-// Manifest tells what there is now. It waits for the first segments.
+// Manifest returns the current MPD. It waits until there is a complete segment.
 func (mux *Muxer) Manifest(ctx context.Context) (*hls.Response, error) {
 	all, listed, err := mux.source.Segments(ctx)
 	if err != nil {
@@ -57,11 +58,13 @@ func (mux *Muxer) Manifest(ctx context.Context) (*hls.Response, error) {
 	return &hls.Response{Type: "application/dash+xml", Pieces: [][]byte{mux.text, manifestFooter()}}, nil
 }
 
-// ErrSoon says that a segment is there now, and in the next manifest.
+// ErrRetry is returned by Get for a segment that was completed during the request. The next manifest lists it.
 var ErrRetry = errors.New("the segment has just come: it is in the manifest")
 
-// Get answers for what manifests name. ffmpeg also asks for what follows the last segment, again and again until that
-// is there, and then once more by the manifest. So it is told to come again, when it is worth it.
+// Get returns a file that the manifest lists.
+//
+// ffmpeg also requests the segment after the last one in a tight loop until it exists, and then fetches it again from
+// the next manifest. Get therefore holds such a request until the segment is complete, and returns ErrRetry.
 func (mux *Muxer) Get(ctx context.Context, name string) (*hls.Response, error) {
 	all, _, err := mux.source.Segments(ctx)
 	if err != nil {
@@ -82,7 +85,7 @@ func (mux *Muxer) Get(ctx context.Context, name string) (*hls.Response, error) {
 	return nil, hls.ErrNotFound
 }
 
-// file is what a segment has of a track: its media if it is shown at a time, or its head.
+// file returns one track's init segment, or its media if s starts at time number. It returns nil if s does not match.
 func file(s *hls.Segment, track int, kind string, number int64) [][]byte {
 	switch {
 	case !hasTrack(s, track):
@@ -98,18 +101,18 @@ func file(s *hls.Segment, track int, kind string, number int64) [][]byte {
 
 func hasTrack(s *hls.Segment, track int) bool { return track >= 0 && track < len(s.Head.Tracks()) }
 
-// follows reports whether a time is where a segment ends.
+// isSegmentEnd reports whether a track of s ends at the given manifest time.
 func isSegmentEnd(s *hls.Segment, track int, time int64) bool {
 	at, duration, _ := trackSpan(s, track)
 	return duration > 0 && at+duration == time
 }
 
-// name is what a file of a track is called, up to its number.
+// filePrefix returns the name of a track's file up to its number.
 func (mux *Muxer) filePrefix(track int, kind string) string {
 	return Prefix + mux.id + "_" + strconv.Itoa(track) + "_" + kind + "_"
 }
 
-// parse returns what name makes names of; no kind if it did not.
+// parseFileName splits the name of one of this muxer's files. kind is "" for any other name.
 func (mux *Muxer) parseFileName(name string) (track int, kind string, number int64) {
 	rest, ours := strings.CutPrefix(name, Prefix+mux.id+"_")
 	rest, _, _ = strings.Cut(rest, ".")
@@ -125,8 +128,8 @@ func (mux *Muxer) parseFileName(name string) (track int, kind string, number int
 	return track, fields[1], number
 }
 
-// place is when a track of a segment is shown by the clock of manifests, and for how long, and by how much that clock is
-// ahead of the flow's. All are ticks of the track. It lasts for 0 if there is nothing of the track.
+// trackSpan returns the start and duration of one track of a segment on the manifest's timeline, and that timeline's
+// offset from media time, all in the track's ticks. The duration is 0 if the track has no samples.
 func trackSpan(s *hls.Segment, track int) (at, duration, offset int64) {
 	offset = codec.Ticks(time.Duration(s.Zero.UnixNano()), s.Head.Tracks()[track].Rate)
 	at, duration = s.Tracks()[track].Span()

@@ -17,7 +17,7 @@ import (
 	"weir/splitter/hls"
 )
 
-// An mpd is what players read of a manifest.
+// An mpd holds the parts of a manifest that players use.
 type mpd struct {
 	Type   string `xml:"type,attr"`
 	Start  string `xml:"availabilityStartTime,attr"`
@@ -51,7 +51,7 @@ type adaptationSet struct {
 	} `xml:"Representation"`
 }
 
-// seconds reads a duration as manifests have them.
+// seconds parses an ISO 8601 duration in seconds.
 func seconds(t testing.TB, s string) time.Duration {
 	t.Helper()
 	d, err := time.ParseDuration(strings.ToLower(strings.TrimPrefix(s, "PT")))
@@ -59,13 +59,13 @@ func seconds(t testing.TB, s string) time.Duration {
 	return d
 }
 
-// A player reads each manifest as strict ones do, and remembers the last one.
+// A player validates successive manifests as a strict DASH client does.
 type player struct {
 	t       testing.TB
 	l       *Muxer
-	seen    map[string]string // files that have been fetched
-	attrs   map[string]string // of each track, by its period
-	latency time.Duration     // how far the newest picture is behind the clock
+	seen    map[string]string // body of each fetched file
+	attrs   map[string]string // attributes by period and content type
+	latency time.Duration     // age of the end of the newest segment
 }
 
 func newPlayer(t testing.TB, mux *Muxer) *player {
@@ -78,7 +78,8 @@ func (p *player) reload() (m mpd) {
 	a, err := p.l.Manifest(t.Context())
 	proxytest.Must(t, err)
 	proxytest.Must(t, xml.Unmarshal(bytes.Join(a.Pieces, nil), &m))
-	if m.Type != "dynamic" || m.Start != "1970-01-01T00:00:00Z" || time.Until(m.UTCTiming.Value).Abs() > time.Millisecond {
+	if m.Type != "dynamic" || m.Start != "1970-01-01T00:00:00Z" ||
+		time.Until(m.UTCTiming.Value).Abs() > time.Millisecond {
 		t.Errorf("%s\n%s", a.Pieces[0], a.Pieces[1])
 	}
 	for _, period := range m.Period {
@@ -89,7 +90,8 @@ func (p *player) reload() (m mpd) {
 			} else if p.attrs[key] != attrs {
 				t.Errorf("%s was %s, and is %s now", key, p.attrs[key], attrs)
 			}
-			if off := seconds(t, period.Start) - time.Duration(float64(s.Template.Offset)/float64(s.Template.Rate)*1e9); off.Abs() > time.Millisecond {
+			if off := seconds(t, period.Start) - time.Duration(
+				float64(s.Template.Offset)/float64(s.Template.Rate)*1e9); off.Abs() > time.Millisecond {
 				t.Errorf("the clock of %s is off by %v", key, off)
 			}
 			p.fetch(s.Template.Init)
@@ -99,7 +101,7 @@ func (p *player) reload() (m mpd) {
 	return m
 }
 
-// segments checks that each is where the manifest has it.
+// segments checks that each new segment has the start time and duration that the manifest gives.
 func (p *player) segments(s *adaptationSet) {
 	p.t.Helper()
 	for _, at := range s.Template.S {
@@ -115,14 +117,15 @@ func (p *player) segments(s *adaptationSet) {
 			duration += int64(x.Duration)
 		}
 		if len(parts) != 1 || len(parts[0].Tracks) != 1 || int64(track.BaseTime) != at.T || duration != at.D {
-			p.t.Errorf("%s at %d for %d has %d tracks, at %d for %d", s.Type, at.T, at.D, len(parts[0].Tracks), track.BaseTime, duration)
+			p.t.Errorf("%s at %d for %d has %d tracks, at %d for %d", s.Type, at.T, at.D, len(parts[0].Tracks),
+				track.BaseTime, duration)
 		}
 		end := time.Unix((at.T+at.D)/s.Template.Rate, (at.T+at.D)%s.Template.Rate*1e9/s.Template.Rate)
 		p.latency = time.Since(end)
 	}
 }
 
-// fetch gets a file, which never changes; "" if it has been fetched.
+// fetch returns a file, or "" if it was fetched before. It fails the test if the file has changed.
 func (p *player) fetch(name string) string {
 	p.t.Helper()
 	a, err := p.l.Get(p.t.Context(), name)
@@ -141,7 +144,7 @@ func (p *player) fetch(name string) string {
 	return ""
 }
 
-// Manifests keep to what they have said, and say where each segment is, whatever the camera does.
+// Manifests stay consistent and give exact segment times, across a source outage and a change of parameter sets.
 func TestManifest(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -155,10 +158,12 @@ func TestManifest(t *testing.T) {
 				t.Errorf("pictures: %s, want %s", video, want)
 			}
 		}
-		if audio := fmt.Sprint(m.Period[0].Sets[1].Needs); !strings.Contains(audio, "mp4a.40.2") || !strings.Contains(audio, "48000") {
+		if audio := fmt.Sprint(m.Period[0].Sets[1].Needs); !strings.Contains(audio, "mp4a.40.2") ||
+			!strings.Contains(audio, "48000") {
 			t.Errorf("sound: %s", audio)
 		}
-		if seconds(t, m.Update) > 2*time.Second || seconds(t, m.Delay) < 4*time.Second || seconds(t, m.Depth) < 14*time.Second {
+		if seconds(t, m.Update) > 2*time.Second || seconds(t, m.Delay) < 4*time.Second ||
+			seconds(t, m.Depth) < 14*time.Second {
 			t.Errorf("%+v", m)
 		}
 		for range 60 {
@@ -187,7 +192,7 @@ func TestManifest(t *testing.T) {
 		}
 
 		f.run(25 - f.videoFrames%25)
-		f.outage += 5 * time.Second // the source is away
+		f.outage += 5 * time.Second // a source outage
 		time.Sleep(5 * time.Second)
 		f.run(25*3 + 3)
 		if m = p.reload(); len(m.Period) != 1 {
@@ -203,7 +208,7 @@ func TestManifest(t *testing.T) {
 			t.Errorf("%d gaps, want one", gaps)
 		}
 
-		for _, text := range strings.Split(setsCIF, ",") { // another source
+		for _, text := range strings.Split(setsCIF, ",") { // a source with another resolution
 			set, err := base64.StdEncoding.DecodeString(text)
 			proxytest.Must(t, err)
 			f.sets = append(f.sets, set)
@@ -221,10 +226,14 @@ func TestManifest(t *testing.T) {
 		}
 
 		another := New(f.muxer, "a=1&b=$")
-		if a, err := another.Manifest(t.Context()); err != nil || !strings.Contains(string(a.Pieces[0]), "$Time$.m4s?a=1&amp;b=$$\"") {
+		if a, err := another.Manifest(t.Context()); err != nil ||
+			!strings.Contains(string(a.Pieces[0]), "$Time$.m4s?a=1&amp;b=$$\"") {
 			t.Errorf("the query of the stream is missing:\n%s", a.Pieces[0])
 		}
-		for _, name := range []string{"weir_dash_0_0_init_0.mp4", p.l.filePrefix(2, "init") + "1.mp4", p.l.filePrefix(-1, "seg") + "1.m4s", p.l.filePrefix(0, "seg") + "x", p.l.filePrefix(0, "x") + "1"} {
+		for _, name := range []string{
+			"weir_dash_0_0_init_0.mp4", p.l.filePrefix(2, "init") + "1.mp4", p.l.filePrefix(-1, "seg") + "1.m4s",
+			p.l.filePrefix(0, "seg") + "x", p.l.filePrefix(0, "x") + "1",
+		} {
 			if _, err := p.l.Get(t.Context(), name); !errors.Is(err, hls.ErrNotFound) {
 				t.Errorf("%s: %v, want %v", name, err, hls.ErrNotFound)
 			}
@@ -233,7 +242,7 @@ func TestManifest(t *testing.T) {
 	})
 }
 
-// A camera whose clock runs fast or slow stays where the players look for it.
+// The live edge stays aligned with the wall clock when the camera's clock runs fast or slow.
 func TestDrift(t *testing.T) {
 	t.Parallel()
 	for _, fast := range []float64{0.001, -0.001} {
@@ -242,10 +251,11 @@ func TestDrift(t *testing.T) {
 			p := newPlayer(t, New(f.muxer, ""))
 			f.run(25 * 10)
 			p.reload()
-			for began, i := p.latency, 0; i < 20; i++ { // it is off by 200 ms then
+			for began, i := p.latency, 0; i < 20; i++ { // 200 ms of drift in total
 				f.run(25 * 10)
 				if p.reload(); (p.latency - began).Abs() > 50*time.Millisecond {
-					t.Fatalf("after %d s the last segment ended %v ago, and %v at first", f.videoFrames/25, p.latency, began)
+					t.Fatalf("after %d s the last segment ended %v ago, and %v at first", f.videoFrames/25,
+						p.latency, began)
 				}
 			}
 			f.muxer.Close()

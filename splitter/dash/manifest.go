@@ -13,15 +13,15 @@ import (
 	"weir/splitter/internal/format/codec"
 )
 
-// A period is the time of one head. What manifests say of it does not change.
+// A period is a DASH Period: the segments that share an init segment. Its attributes never change.
 type period struct {
 	initNumber int
 	id         string
-	start      time.Duration // since 1970
-	attributes []string      // what each needs, as attributes
+	start      time.Duration // since the Unix epoch
+	attributes []string      // Representation attributes, by track
 }
 
-// write makes a manifest of segments, up to what changes with each answer.
+// render returns the manifest for the given segments, without its footer.
 func (mux *Muxer) render(all []hls.Segment) []byte {
 	target := mux.source.TargetDuration().Seconds()
 	var window, longest time.Duration
@@ -31,10 +31,12 @@ func (mux *Muxer) render(all []hls.Segment) []byte {
 	}
 	var b strings.Builder
 	b.WriteString(xml.Header)
-	// Segments are whole when they are listed, and players look for them each half of a target: to be two targets behind is enough.
-	fmt.Fprintf(&b, `<MPD xmlns="urn:mpeg:dash:schema:mpd:2011" profiles="urn:mpeg:dash:profile:isoff-live:2011" type="dynamic"`+
-		` availabilityStartTime="1970-01-01T00:00:00Z" publishTime="%s" minimumUpdatePeriod="PT%.3gS" timeShiftBufferDepth="PT%.3fS"`+
-		` suggestedPresentationDelay="PT%.3gS" minBufferTime="PT%.3gS" maxSegmentDuration="PT%.3fS">`+"\n",
+	// Listed segments are complete, and players poll every half target duration, so a delay of two target durations is
+	// enough.
+	fmt.Fprintf(&b,
+		`<MPD xmlns="urn:mpeg:dash:schema:mpd:2011" profiles="urn:mpeg:dash:profile:isoff-live:2011" type="dynamic"`+
+			` availabilityStartTime="1970-01-01T00:00:00Z" publishTime="%s" minimumUpdatePeriod="PT%.3gS" timeShiftBufferDepth="PT%.3fS"`+
+			` suggestedPresentationDelay="PT%.3gS" minBufferTime="PT%.3gS" maxSegmentDuration="PT%.3fS">`+"\n",
 		formatTime(time.Now()), target/2, max(window.Seconds(), 7*target), 2*target+1, target, longest.Seconds())
 	var periods []*period
 	for from := 0; from < len(all); {
@@ -51,15 +53,16 @@ func (mux *Muxer) render(all []hls.Segment) []byte {
 	return []byte(b.String())
 }
 
-// ending has the time for players whose clock is wrong.
+// manifestFooter returns the end of the manifest, with the current time for players whose clock is wrong.
 func manifestFooter() []byte {
-	return []byte(`<UTCTiming schemeIdUri="urn:mpeg:dash:utc:direct:2014" value="` + formatTime(time.Now()) + "\"/>\n</MPD>\n")
+	return []byte(`<UTCTiming schemeIdUri="urn:mpeg:dash:utc:direct:2014" value="` + formatTime(time.Now()) +
+		"\"/>\n</MPD>\n")
 }
 
 func formatTime(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.000Z") }
 
-// period returns the one that segments are of. The first one of all begins in 1970, so that another packager of the
-// same pictures says the same.
+// period returns the period of the given segments, creating it if it is new. A muxer's first period starts at the Unix
+// epoch, so that another muxer of the same stream describes it identically.
 func (mux *Muxer) period(all []hls.Segment) *period {
 	for _, p := range mux.periods {
 		if p.initNumber == all[0].Inits {
@@ -78,7 +81,8 @@ func (mux *Muxer) period(all []hls.Segment) *period {
 	return p
 }
 
-// needs is what a track takes, by the segments that there are: a quarter more than the most of them.
+// representationAttrs returns the attributes of a track's Representation. The bandwidth is 25% above the peak of the
+// given segments.
 func representationAttrs(all []hls.Segment, track int) string {
 	t := all[0].Head.Tracks()[track]
 	var peak float64 // bits per second
@@ -96,45 +100,49 @@ func representationAttrs(all []hls.Segment, track int) string {
 	if t.Width == 0 {
 		return attrs + fmt.Sprintf(` audioSamplingRate="%d"`, t.Hertz)
 	}
-	return attrs + fmt.Sprintf(` width="%d" height="%d" frameRate="%s"`, t.Width, t.Height, frameRate(float64(samples)/length))
+	return attrs + fmt.Sprintf(` width="%d" height="%d" frameRate="%s"`, t.Width, t.Height,
+		frameRate(float64(samples)/length))
 }
 
-// frameRate is a whole number, or a fraction where it is none.
+// frameRate formats a frame rate as an integer, or else as a fraction.
 func frameRate(rate float64) string {
-	if whole := math.Round(rate); math.Abs(rate-whole) < whole/2000 { // 29.97 is none
+	if whole := math.Round(rate); math.Abs(rate-whole) < whole/2000 { // keep 29.97 distinct from 30
 		return fmt.Sprint(int(whole))
 	}
 	return fmt.Sprintf("%d/1000", int(math.Round(rate*1000)))
 }
 
-// list writes a period with what segments have of each track.
+// writePeriod writes a Period element with one AdaptationSet per track.
 func (mux *Muxer) writePeriod(b *strings.Builder, p *period, all []hls.Segment) {
 	fmt.Fprintf(b, "<Period id=\"%s\" start=\"PT%.3fS\">\n", p.id, p.start.Seconds())
 	for i, t := range all[0].Head.Tracks() {
 		kind, channels := "video", ""
 		if t.Width == 0 {
 			kind = "audio"
-			channels = fmt.Sprintf(`<AudioChannelConfiguration schemeIdUri="urn:mpeg:dash:23003:3:audio_channel_configuration:2011" value="%d"/>`, t.Channels)
+			channels = fmt.Sprintf(
+				`<AudioChannelConfiguration schemeIdUri="urn:mpeg:dash:23003:3:audio_channel_configuration:2011" value="%d"/>`, t.Channels)
 		}
 		fmt.Fprintf(b, `<AdaptationSet id="%d" contentType="%s" mimeType="%s/mp4" segmentAlignment="true" startWithSAP="1">`+"\n", i, kind, kind)
 		fmt.Fprintf(b, `<SegmentTemplate timescale="%d" presentationTimeOffset="%d" initialization="%s%d.mp4%s" media="%s$Time$.m4s%s"><SegmentTimeline>`+"\n",
-			t.Rate, codec.Ticks(p.start, t.Rate), mux.filePrefix(i, "init"), p.initNumber, mux.escapedQuery(), mux.filePrefix(i, "seg"), mux.escapedQuery())
+			t.Rate, codec.Ticks(p.start, t.Rate), mux.filePrefix(i, "init"), p.initNumber, mux.escapedQuery(),
+			mux.filePrefix(i, "seg"), mux.escapedQuery())
 		for k := range all {
 			if at, duration, _ := trackSpan(&all[k], i); duration > 0 {
 				fmt.Fprintf(b, "<S t=\"%d\" d=\"%d\"/>\n", at, duration)
 			}
 		}
-		fmt.Fprintf(b, "</SegmentTimeline></SegmentTemplate>\n<Representation id=\"%s\" %s>%s</Representation>\n</AdaptationSet>\n", kind, p.attributes[i], channels)
+		fmt.Fprintf(b, "</SegmentTimeline></SegmentTemplate>\n<Representation id=\"%s\" "+
+			"%s>%s</Representation>\n</AdaptationSet>\n", kind, p.attributes[i], channels)
 	}
 	b.WriteString("</Period>\n")
 }
 
-// more is the query as it stands in an attribute of a template.
+// escapedQuery returns the query, escaped for a SegmentTemplate attribute.
 func (mux *Muxer) escapedQuery() string {
 	if mux.query == "" {
 		return ""
 	}
 	var b strings.Builder
-	xml.EscapeText(&b, []byte("?"+strings.ReplaceAll(mux.query, "$", "$$"))) //nolint:errcheck // it has room
+	xml.EscapeText(&b, []byte("?"+strings.ReplaceAll(mux.query, "$", "$$"))) //nolint:errcheck // a strings.Builder never fails
 	return b.String()
 }

@@ -2,21 +2,20 @@ package flow
 
 import "sync/atomic"
 
-// MinPast is the least bound of a budget, in bytes: twice what one ring may keep.
+// MinCacheBytes is the smallest usable limit for a Pool's GOP caches, in bytes: two GOPs of the largest size.
 const MinCacheBytes = 2 * maxGOPBytes
 
-// A budget bounds what all rings of an edge keep for viewers who are yet to come.
-// A ring that nobody watches gives up what it keeps before one that is watched,
-// and among these the large ones do; its next viewers wait for a key frame. What
-// viewers who lag hold is bounded elsewhere, by maxBehind for each.
+// A budget limits the total size of all rings' GOP caches. When it runs low, rings without viewers drop their cache
+// first, then rings that hold more than an even share. New viewers of such a ring wait for a keyframe. The memory that
+// slow viewers hold is bounded separately, by maxLagBytes.
 type budget struct {
-	max     int64 // bytes; 0: no bound
+	max     int64 // bytes; 0 means unlimited
 	used    atomic.Int64
-	rings   atomic.Int64 // that keep something
-	dropped atomic.Int64 // times that one gave up what it kept
+	rings   atomic.Int64 // number of rings with a reservation
+	dropped atomic.Int64 // number of times that a ring had to drop its cache
 }
 
-// spend notes that a ring now keeps size bytes, and reports whether it may.
+// reserve sets r's reservation to size bytes and reports whether r may keep that much.
 func (b *budget) reserve(r *ring, size int64) bool {
 	if b == nil {
 		return true
@@ -33,7 +32,7 @@ func (b *budget) reserve(r *ring, size int64) bool {
 		return true
 	}
 	if r.hasReceivers == nil || r.hasReceivers() {
-		// Those that are not watched are first, and come to it within a burst.
+		// Rings without viewers drop their cache first, at their next publication.
 		if used <= b.max || size < b.max/max(b.rings.Load(), 1) {
 			return true
 		}
@@ -42,7 +41,8 @@ func (b *budget) reserve(r *ring, size int64) bool {
 	return false
 }
 
-// affords reports whether a ring may keep size bytes of which it could do without some: a quarter is left to the others.
+// canAfford reports whether r may hold size bytes, including optional history, and still leave a quarter of the budget
+// free.
 func (b *budget) canAfford(r *ring, size int64) bool {
 	return b == nil || b.max == 0 || b.used.Load()-r.reserved+size <= b.max-b.max/4
 }

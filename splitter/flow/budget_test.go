@@ -8,7 +8,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// grow lets a ring keep a group of n packets of about a KiB, published one by one.
+// cacheGOP adds a GOP of n packets of 1 KiB to a ring, publishing each.
 func cacheGOP(r *ring, n int, now time.Time) {
 	r.markKeyframe(r.writePosition(), now)
 	for range n {
@@ -19,8 +19,8 @@ func cacheGOP(r *ring, n int, now time.Time) {
 
 func hasGOP(r *ring) bool { return r.key.Load() != nil }
 
-// All rings together keep no more than the budget: those that nobody watches give
-// way first, then those that keep more than their share.
+// When the budget runs low, rings without viewers drop their GOP cache first, then rings that hold more than an even
+// share.
 func TestBudgetEvictionOrder(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
@@ -49,7 +49,7 @@ func TestBudgetEvictionOrder(t *testing.T) {
 	if hasGOP(idle) || b.used.Load() > 860<<10 {
 		t.Errorf("nobody watches, and it keeps what others need: %d bytes are used", b.used.Load())
 	}
-	cacheGOP(small, 301, now) // a new group instead of the old
+	cacheGOP(small, 301, now) // a new GOP replaces the old one
 	if !hasGOP(small) || !hasGOP(large) {
 		t.Error("a watched ring gave way under the budget")
 	}
@@ -69,7 +69,7 @@ func TestBudgetEvictionOrder(t *testing.T) {
 	}
 }
 
-// The bound is one of memory: many feeds that nobody watches hold little.
+// The budget bounds the real heap of many streams without viewers.
 func TestBudgetBoundsHeap(t *testing.T) {
 	now := time.Now()
 	b := &budget{max: 4 << 20}
@@ -83,7 +83,7 @@ func TestBudgetBoundsHeap(t *testing.T) {
 			r.markKeyframe(r.writePosition(), now)
 		}
 		for range 1 << 7 {
-			for _, r := range rings { // 64 MiB each round
+			for _, r := range rings { // 64 MiB per round
 				r.append(0, 8<<10-headerLen)
 				r.publish(now)
 			}
@@ -95,14 +95,14 @@ func TestBudgetBoundsHeap(t *testing.T) {
 	runtime.GC()
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
-	// Each ring has the slab it writes and may have another that it began.
+	// Besides the budget, each ring holds the slab being written and possibly one more.
 	if most := uint64(b.max) + 64*3*maxSlab; m.HeapAlloc > most {
 		t.Errorf("%d MiB of heap, want %d at most", m.HeapAlloc>>20, most>>20)
 	}
 	runtime.KeepAlive(rings)
 }
 
-// A group of a great many small packets is no place to start either.
+// A GOP with too many small packets is not cached.
 func TestGOPCacheIsBoundedInPackets(t *testing.T) {
 	now := time.Now()
 	r := newRing()
@@ -119,7 +119,7 @@ func TestGOPCacheIsBoundedInPackets(t *testing.T) {
 	}
 }
 
-// A flow spends from its pool's budget, and gives back when it ends.
+// A flow reserves memory from its pool's budget, and releases it when it ends.
 func TestFlowReservesAndReleasesBudget(t *testing.T) {
 	p := NewPool(0, MinCacheBytes)
 	in := p.New(parseSDP(t, avSDP))
@@ -135,8 +135,7 @@ func TestFlowReservesAndReleasesBudget(t *testing.T) {
 	}
 }
 
-// The least bound that there may be lets a viewer who waits start with the largest group
-// that a feed keeps.
+// With the smallest allowed budget, a viewer can still start at a GOP of the largest size.
 func TestMinCacheBytesFitsLargestGOP(t *testing.T) {
 	c := newCamera(t, avSDP)
 	c.ring.budget, c.ring.hasReceivers = &budget{max: MinCacheBytes}, func() bool { return true }
@@ -149,7 +148,8 @@ func TestMinCacheBytesFitsLargestGOP(t *testing.T) {
 	}
 }
 
-// Besides the newest group a ring keeps one that is complete, and three seconds. That goes first when there is little room.
+// Before the newest GOP, a ring keeps at least one whole GOP and three seconds. This history is dropped first when the
+// budget is low.
 func TestHistoryRetention(t *testing.T) {
 	t.Parallel()
 	f := func(every time.Duration, want int) {
@@ -160,7 +160,8 @@ func TestHistoryRetention(t *testing.T) {
 			cacheGOP(r, 10, now)
 			now = now.Add(every)
 		}
-		if r.historyStart.Load() == nil || r.key.Load().count()-r.historyStart.Load().count() != int64(10*want) || r.reserved != int64(want+1)*10<<10 {
+		if r.historyStart.Load() == nil || r.key.Load().count()-r.historyStart.Load().count() != int64(10*want) ||
+			r.reserved != int64(want+1)*10<<10 {
 			t.Fatalf("a key frame each %v: %d bytes are kept, want %d groups and the newest", every, r.reserved, want)
 		}
 		r.budget.used.Add(r.budget.max * 3 / 4)

@@ -6,24 +6,24 @@ import (
 	"weir/proxy"
 )
 
-// What ends a burst, besides the end of a leading picture. Every burst is one write for each viewer, and only the
-// number of writes matters.
+// Limits that end a burst before the end of a video frame does. Each burst costs one write per viewer, and the number
+// of writes dominates the CPU cost.
 const (
 	maxBurst       = 64 << 10               // bytes
-	maxHoldDelay   = 100 * time.Millisecond // a packet waits at most
-	audioHoldDelay = 40 * time.Millisecond  // with no video to ride along with
-	firstHoldDelay = 50 * time.Millisecond  // before the frame interval is known
+	maxHoldDelay   = 100 * time.Millisecond // longest time that a packet stays unpublished
+	audioHoldDelay = 40 * time.Millisecond  // for streams without video
+	firstHoldDelay = 50 * time.Millisecond  // until the frame interval is known
 )
 
-// A rhythm says for how long packets may wait for the end of a picture.
+// A burstTimer decides how long packets may wait for the end of a video frame before they are published.
 type burstTimer struct {
-	lastFrame time.Time     // when the last picture did
-	interval  time.Duration // between pictures, smoothed
-	timer     *time.Timer   // publishes what no picture has; nil until first used
+	lastFrame time.Time     // when the last video frame ended
+	interval  time.Duration // smoothed frame interval
+	timer     *time.Timer   // publishes the burst if no frame ends in time; nil until first used
 	armed     bool
 }
 
-// beat notes the end of a picture.
+// noteFrame records the end of a video frame.
 func (r *burstTimer) noteFrame(now time.Time) {
 	if d := now.Sub(r.lastFrame); !r.lastFrame.IsZero() && d < time.Second {
 		if r.interval == 0 {
@@ -34,7 +34,7 @@ func (r *burstTimer) noteFrame(now time.Time) {
 	r.lastFrame = now
 }
 
-// hold is how long a packet may wait.
+// holdDelay returns how long a packet may stay unpublished.
 func (r *burstTimer) holdDelay(frameCount bool) time.Duration {
 	switch {
 	case !frameCount:
@@ -45,8 +45,8 @@ func (r *burstTimer) holdDelay(frameCount bool) time.Duration {
 	return min(max(r.interval*5/4, 5*time.Millisecond), maxHoldDelay)
 }
 
-// maybeFlush publishes at the end of a picture and when enough has gathered;
-// else a timer will. Audio waits for the video's burst.
+// maybeFlush publishes the burst at the end of a video frame or at maxBurst bytes, and otherwise arms the timer. Audio
+// is thus published together with the next video frame.
 func (f *Flow) maybeFlush(i int, marker bool, now time.Time) {
 	b := &f.bursts
 	if i == f.video.track && marker {
@@ -69,7 +69,7 @@ func (f *Flow) maybeFlush(i int, marker bool, now time.Time) {
 	}
 }
 
-// expire is the timer's.
+// expire publishes the pending burst when the burst timer fires.
 func (f *Flow) expire() {
 	defer proxy.Recover(f.log, proxy.ScopeSource, nil)
 	f.mu.Lock()
@@ -79,7 +79,7 @@ func (f *Flow) expire() {
 	}
 }
 
-// flush publishes what has gathered.
+// flush publishes the pending packets and wakes the workers. f.mu must be held.
 func (f *Flow) flush(now time.Time) {
 	f.bursts.armed = false
 	if f.bursts.timer != nil {

@@ -6,28 +6,27 @@ import (
 	"weir/proxy/rtp"
 )
 
-// settleTime is how long a flow waits for the origin's sender reports before it
-// makes its own from the times of arrival. A flow never changes over later. The
-// first viewer is to have reports within a second of PLAY.
+// settleTimeout is how long a flow waits for the origin's sender reports before it synchronizes its tracks by arrival
+// time instead. The choice is final. It is under a second so that the first viewer gets sender reports within a second
+// of PLAY.
 const settleTimeout = 900 * time.Millisecond
 
-// A mediaClock is the one clock of all tracks of a flow, over all lives of its
-// source. Media time runs with the wall clock of arrival, or with the origin's
-// clock if its reports came in time.
+// A mediaClock is the common clock of a flow's tracks. It continues across epochs; an epoch is one connection to a
+// source. Media time follows the origin's clock if its sender reports arrived in time, and arrival time otherwise.
 type mediaClock struct {
-	tracks     []*track  // those that lead first: pictures, then sound
-	arrival    time.Time // of the present life's first packet; zero before it
-	media      time.Time // its media time
-	settled    bool      // reports may go out
-	fromOrigin bool      // media time is the origin's
+	tracks     []*track  // in order of clock priority: video, audio, data
+	arrival    time.Time // arrival time of the epoch's first packet; zero before it
+	media      time.Time // media time of that packet
+	settled    bool      // the time source is chosen, so sender reports may be sent
+	fromOrigin bool      // media time follows the origin's sender reports
 	epoch      int
 
-	shift      time.Duration // media time minus the origin's clock, in the present life
-	shiftEpoch int           // the life that shift is of
+	shift      time.Duration // media time minus the origin's clock
+	shiftEpoch int           // the epoch in which shift was measured
 	offsets    [8]wallOffset // newest first
 }
 
-// source tells that another life of the source begins.
+// newEpoch resets the per-connection state when the source reconnects.
 func (c *mediaClock) newEpoch() {
 	c.arrival = time.Time{}
 	for _, t := range c.tracks {
@@ -37,12 +36,11 @@ func (c *mediaClock) newEpoch() {
 	}
 }
 
-// maxPush is by how much a gap may grow for the sake of one track that had come further
-// than the others.
+// maxGapExtension limits how far the gap between two epochs is extended because one track had run ahead of the others.
 const maxGapExtension = time.Second
 
-// begin numbers the first packet of a track in this life so that all tracks go
-// on after the same gap, and none before its last packet is over.
+// startTrack sets the sequence and timestamp offsets from a track's first packet in an epoch. All tracks resume after
+// the same gap, and none resumes before its previous packet has ended.
 func (c *mediaClock) startTrack(t *track, pkt []byte, now time.Time) {
 	if c.arrival.IsZero() {
 		c.arrival, c.media = now, c.now(now)
@@ -68,9 +66,8 @@ func (c *mediaClock) startTrack(t *track, pkt []byte, now time.Time) {
 	t.started = true
 }
 
-// said is the media time of a track's time stamp by what the origin has reported
-// of it and of one that has begun: a source that starts with the past of one track
-// and the present of another relates them by its reports only.
+// reportedTime returns the media time of an input timestamp, using the origin's sender reports for t and for a track
+// that has already started. Only the reports give the right sync when a source starts with cached video and live audio.
 func (c *mediaClock) reportedTime(t *track, inTS uint32) (time.Time, bool) {
 	for _, o := range c.tracks {
 		if o == t || !o.started || o.origin.at.IsZero() || t.origin.at.IsZero() {
@@ -82,17 +79,17 @@ func (c *mediaClock) reportedTime(t *track, inTS uint32) (time.Time, bool) {
 	return time.Time{}, false
 }
 
-// aged is how old a life is whose media time may have drifted away from the wall clock's:
-// what begins then begins where the others are by now.
+// driftAge is the age of an epoch after which media time may have drifted from the wall clock. A track that starts
+// later is aligned to the current media time.
 const driftAge = time.Minute
 
-// leads reports whether the track that media time is taken from has begun in this life.
+// hasReferenceStarted reports whether the reference track has sent a packet in this epoch.
 func (c *mediaClock) hasReferenceStarted() bool {
 	t := c.reference()
 	return t != nil && t.started
 }
 
-// leader is the track that media time is taken from, nil before the first packet.
+// reference returns the track that drives media time, or nil before the first packet.
 func (c *mediaClock) reference() *track {
 	for _, t := range c.tracks {
 		if t.num.Started() {
@@ -102,7 +99,7 @@ func (c *mediaClock) reference() *track {
 	return nil
 }
 
-// begun is how many tracks there have been packets of in the present life.
+// countStarted returns the number of tracks that have sent a packet in this epoch.
 func (c *mediaClock) countStarted() (n int) {
 	for _, t := range c.tracks {
 		if t.started {
@@ -112,8 +109,8 @@ func (c *mediaClock) countStarted() (n int) {
 	return n
 }
 
-// now is the media time: that of the leading track's last packet, and the time since then
-// by the wall clock. Before the first packet it is the wall clock itself.
+// now returns the current media time: that of the reference track's last packet plus the wall time since it arrived.
+// Before the first packet it returns the wall clock.
 func (c *mediaClock) now(now time.Time) time.Time {
 	t := c.reference()
 	if t == nil {
@@ -123,8 +120,8 @@ func (c *mediaClock) now(now time.Time) time.Time {
 	return t.Time(last).Add(now.Sub(t.arrived))
 }
 
-// settle decides once whether the origin's reports relate the tracks, or their
-// arrival does. It reports whether reports may go out.
+// settle chooses, once, whether tracks are synchronized by the origin's sender reports or by arrival time. It reports
+// whether the choice has been made.
 func (c *mediaClock) settle(now time.Time) bool {
 	if c.settled || c.arrival.IsZero() {
 		return c.settled
@@ -138,8 +135,8 @@ func (c *mediaClock) settle(now time.Time) bool {
 	return c.settled
 }
 
-// reported reports whether the origin has related all tracks, plausibly. When it
-// is late, those that are silent so far (metadata may be so for ever) do not count.
+// hasOriginReports reports whether the origin has sent mutually plausible sender reports for all tracks. If late is
+// set, tracks without packets are ignored, because a metadata track may never send any.
 func (c *mediaClock) hasOriginReports(late bool) bool {
 	var first time.Duration
 	related := 0
@@ -161,7 +158,7 @@ func (c *mediaClock) hasOriginReports(late bool) bool {
 	return related > 0
 }
 
-// adopt moves all anchors, and media time with them, to the origin's reports.
+// adoptOriginClock re-anchors all tracks, and media time, to the origin's sender reports.
 func (c *mediaClock) adoptOriginClock() {
 	for _, t := range c.tracks {
 		if !t.started {
@@ -176,20 +173,20 @@ func (c *mediaClock) adoptOriginClock() {
 	}
 }
 
-// A tie is media time minus the wall clock's, as reports have it from a moment on.
+// A wallOffset is the difference between media time and the wall clock that sender reports use from a given time on.
 type wallOffset struct {
-	since time.Time // zero for none
+	since time.Time // zero if unset
 	off   time.Duration
 }
 
-// tie relates media time to the wall clock for the reports until the next tie. It
-// may move: what a report relates are media time and time stamps.
+// recordOffset fixes the offset between media time and the wall clock for the next sender reports. The offset may
+// change freely, because a report only maps media time to RTP timestamps.
 func (c *mediaClock) recordOffset(now time.Time) {
 	copy(c.offsets[1:], c.offsets[:])
 	c.offsets[0] = wallOffset{now, c.now(now).Sub(now)}
 }
 
-// reportAt is the media time that a report made now is of.
+// reportAt returns the media time to put in a sender report that is built now.
 func (c *mediaClock) reportAt(now time.Time) time.Time {
 	if c.offsets[0].since.IsZero() {
 		return c.now(now)
@@ -197,8 +194,8 @@ func (c *mediaClock) reportAt(now time.Time) time.Time {
 	return now.Add(c.offsets[0].off)
 }
 
-// sent is when the report went out that a receiver names by last, false if that
-// was none of the latest.
+// reportSentAt returns the wall time at which the sender report with the given LSR value was built. It returns false if
+// that was not one of the recent reports.
 func (c *mediaClock) reportSentAt(last uint32, now time.Time) (time.Time, bool) {
 	until := now
 	for _, t := range c.offsets {
@@ -214,7 +211,7 @@ func (c *mediaClock) reportSentAt(last uint32, now time.Time) (time.Time, bool) 
 	return time.Time{}, false
 }
 
-// report makes a sender report of a track as of now.
+// report returns a track's current sender report.
 func (c *mediaClock) report(t *track, now time.Time) rtp.SenderReport {
 	t.anchor()
 	at := c.reportAt(now)

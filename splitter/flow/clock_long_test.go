@@ -8,11 +8,11 @@ import (
 	"weir/proxy/rtp"
 )
 
-// Data whose time stamps stand still, or come after hours, does not tell what time it is:
-// pictures go on after an outage by as much as it was long, and reports stay.
+// A data track whose timestamps stand still, or that is silent for hours, does not affect media time: video resumes
+// after an outage with the right gap, and sender reports stay correct.
 func TestDataTrackDoesNotDriveClock(t *testing.T) {
 	t.Parallel()
-	// f plays so many pictures, each some seconds behind the last one.
+	// f sends video frames that are apart seconds apart, and calls data after each.
 	f := func(what string, frameCount, apart int, data func(n int, c *camera, now time.Time)) {
 		t.Helper()
 		c := newCamera(t, silentSDP)
@@ -52,8 +52,7 @@ func TestDataTrackDoesNotDriveClock(t *testing.T) {
 	}
 }
 
-// Sound that begins when the source has played for a day is where the pictures are, though
-// its clock has gone another way than ours.
+// Audio that starts after a day of video is in sync, although the source's clock has drifted from the wall clock.
 func TestLateAudioIsInSync(t *testing.T) {
 	t.Parallel()
 	const wrong = 1 + 100e-6
@@ -92,7 +91,7 @@ func TestLateAudioIsInSync(t *testing.T) {
 	}
 }
 
-// Cameras learn what time it is while they play. Pictures and sound go on together then, however far their time stamps jump.
+// Cameras set their clocks while streaming. Video and audio continue in sync, however far the timestamps jump.
 func TestSourceClockJump(t *testing.T) {
 	f := func(by time.Duration) {
 		t.Helper()
@@ -117,13 +116,13 @@ func TestSourceClockJump(t *testing.T) {
 			}
 		}
 	}
-	f(50 * 365 * 24 * time.Hour) // 1970
+	f(50 * 365 * 24 * time.Hour) // from 1970
 	f(9 * time.Hour)
 	f(-9 * time.Hour)
 	f(10 * time.Minute)
 }
 
-// Sound that pauses is left as it is, whether its time stamps go on or stand still.
+// Audio timestamps pass unchanged after a pause, whether they advanced during it or not.
 func TestAudioPauseKeepsTimestamps(t *testing.T) {
 	for _, counts := range []time.Duration{0, 50 * time.Minute} {
 		c, now := newCamera(t, avSDP), time.Now()
@@ -139,7 +138,7 @@ func TestAudioPauseKeepsTimestamps(t *testing.T) {
 	}
 }
 
-// Each picture track waits for a picture of its own that can be decoded.
+// Each video track waits for its own keyframe.
 func TestSecondVideoTrackWaitsForKeyframe(t *testing.T) {
 	c := newCamera(t, sdpHeader+h264+strings.Replace(h264, "trackID=0", "trackID=1", 1))
 	now := time.Now()

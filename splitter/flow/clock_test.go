@@ -10,16 +10,16 @@ import (
 	"weir/proxy/rtp"
 )
 
-// A lifeOf is one track of one life of a source, as its packets arrive.
+// A simulatedTrack generates the packets of one track during one epoch.
 type simulatedTrack struct {
 	c    *mediaClock
 	t    *track
 	seq  uint16
-	ts   uint32    // of the packet at zero
-	zero time.Time // when that one arrives
+	ts   uint32 // timestamp of the packet that arrives at zero
+	zero time.Time
 }
 
-// newLife makes a life with numbers of its own; some wrap around soon.
+// newSimulatedTrack returns a track with random initial numbers. Half of the time they are about to wrap around.
 func newSimulatedTrack(c *mediaClock, t *track, zero time.Time) *simulatedTrack {
 	l := &simulatedTrack{c: c, t: t, seq: uint16(rand.Uint32()), ts: rand.Uint32(), zero: zero}
 	if rand.IntN(2) == 0 {
@@ -28,8 +28,7 @@ func newSimulatedTrack(c *mediaClock, t *track, zero time.Time) *simulatedTrack 
 	return l
 }
 
-// packet arrives at a time, with the time stamp that belongs to it, and returns
-// the outgoing one. It does to the clock what ingest does.
+// packet passes a packet that arrives at now through the clock, as ingest does, and returns its outgoing timestamp.
 func (l *simulatedTrack) packet(now time.Time) uint32 {
 	ticks := uint32(int64(math.Round(now.Sub(l.zero).Seconds() * float64(l.t.Rate))))
 	b := binary.BigEndian.AppendUint16([]byte{0x80, 96}, l.seq)
@@ -54,19 +53,19 @@ func newClock(rates ...int) *mediaClock {
 	return c
 }
 
-// near reports whether a difference of time stamps is d long, to some ticks.
+// near reports whether a timestamp difference equals d, within tolerance ticks.
 func near(ticks uint32, d time.Duration, rate, tolerance int) bool {
 	return math.Abs(float64(int32(ticks))-d.Seconds()*float64(rate)) <= float64(tolerance)
 }
 
-// Intervals of two tracks: such as are a whole number of ticks, and others.
+// Packet intervals for a video and an audio track, with and without a whole number of ticks.
 var (
 	wholeTickIntervals  = [2]time.Duration{40 * time.Millisecond, 20 * time.Millisecond}
 	fractionalIntervals = [2]time.Duration{time.Second * 1001 / 30000, time.Second * 1024 / 44100}
 )
 
-// play lets both tracks of a clock run for d, and returns when the last packet of
-// each came, and its time stamp.
+// play sends packets on both tracks for d, and returns the arrival time and outgoing timestamp of each track's last
+// packet.
 func play(c *mediaClock, from time.Time, d time.Duration, every [2]time.Duration) (last [2]time.Time, ts [2]uint32) {
 	next := [2]time.Time{from, from.Add(7 * time.Millisecond)}
 	var lives [2]*simulatedTrack
@@ -84,8 +83,7 @@ func play(c *mediaClock, from time.Time, d time.Duration, every [2]time.Duration
 	return last, ts
 }
 
-// A source that is back at once begins where the last packet of each track ends, and its
-// tracks stay together.
+// After an immediate reconnect, each track resumes where its last packet ended, and the tracks stay in sync.
 func TestImmediateReconnectDoesNotOverlap(t *testing.T) {
 	for range 50 {
 		c := newClock(90000, 48000)
@@ -95,11 +93,12 @@ func TestImmediateReconnectDoesNotOverlap(t *testing.T) {
 			now = last[1]
 		}
 		c.newEpoch()
-		var moved [2]time.Duration // of what the clock says
+		var moved [2]time.Duration // relative to wall time
 		for i, tr := range c.tracks {
 			first := newSimulatedTrack(c, tr, now).packet(now)
 			if !near(first-ts[i], max(wholeTickIntervals[i], now.Sub(last[i])), tr.Rate, 2) && i == 0 {
-				t.Errorf("track %d goes on after %d ticks, want %v at %d", i, int32(first-ts[i]), wholeTickIntervals[i], tr.Rate)
+				t.Errorf("track %d goes on after %d ticks, want %v at %d", i, int32(first-ts[i]),
+					wholeTickIntervals[i], tr.Rate)
 			}
 			moved[i] = tr.Duration(first-ts[i]) - now.Sub(last[i])
 		}
@@ -109,17 +108,19 @@ func TestImmediateReconnectDoesNotOverlap(t *testing.T) {
 	}
 }
 
-// The gap between two lives is as long on every track's clock as on the wall's.
+// The timestamp gap between two epochs equals the wall time between them on every track.
 func TestTracksResumeAfterSameGap(t *testing.T) {
 	f := func(gap time.Duration, every [2]time.Duration, unit time.Duration, tolerance int) {
 		t.Helper()
 		c := newClock(90000, 48000)
 		last, ts := play(c, time.Now(), 3*time.Second, every)
-		for range 4 { // more lives
+		for range 4 { // further epochs
 			c.newEpoch()
 			from := last[rand.IntN(2)].Add(gap)
-			start := [2]time.Time{from.Add(time.Duration(rand.IntN(30)) * unit), from.Add(time.Duration(rand.IntN(30)) * unit)}
-			order := []int{0, 1} // either track may be the first to come
+			start := [2]time.Time{
+				from.Add(time.Duration(rand.IntN(30)) * unit), from.Add(time.Duration(rand.IntN(30)) * unit),
+			}
+			order := []int{0, 1} // either track may arrive first
 			if start[1].Before(start[0]) {
 				order = []int{1, 0}
 			}
@@ -127,21 +128,25 @@ func TestTracksResumeAfterSameGap(t *testing.T) {
 				first := newSimulatedTrack(c, c.tracks[i], start[i]).packet(start[i])
 				rate, want := c.tracks[i].Rate, start[i].Sub(last[i])
 				if !near(first-ts[i], want, rate, tolerance) {
-					t.Errorf("gap of %v: track %d goes on after %d ticks, want %v at %d", gap, i, int32(first-ts[i]), want, rate)
+					t.Errorf("gap of %v: track %d goes on after %d ticks, want %v at %d", gap, i,
+						int32(first-ts[i]), want, rate)
 				}
 				last[i], ts[i] = start[i], first
 			}
 		}
 	}
 	for range 50 {
-		for _, gap := range []time.Duration{90 * time.Millisecond, 301 * time.Millisecond, 7 * time.Second, 29 * time.Second, time.Hour} {
+		for _, gap := range []time.Duration{
+			90 * time.Millisecond, 301 * time.Millisecond, 7 * time.Second, 29 * time.Second, time.Hour,
+		} {
 			f(gap, wholeTickIntervals, time.Millisecond, 1)
-			f(gap, fractionalIntervals, 777*time.Microsecond, 4) // a tick of sound is two of video, and the test rounds too
+			// one audio tick is two video ticks, and the test rounds too
+			f(gap, fractionalIntervals, 777*time.Microsecond, 4)
 		}
 	}
 }
 
-// Two packets that belong to one moment do so in the next life too.
+// Packets that arrive together have the same media time in every epoch.
 func TestTracksStayInSyncAcrossReconnects(t *testing.T) {
 	now := time.Now()
 	c := newClock(90000, 48000)
@@ -156,7 +161,7 @@ func TestTracksStayInSyncAcrossReconnects(t *testing.T) {
 	}
 }
 
-// Time stamps and sequence numbers never go back, however short the gap.
+// Timestamps and sequence numbers never go back, however short the gap between epochs.
 func TestTimeNeverGoesBack(t *testing.T) {
 	now := time.Now()
 	f := func(gap time.Duration) {
@@ -176,11 +181,11 @@ func TestTimeNeverGoesBack(t *testing.T) {
 	}
 	f(0)
 	f(time.Microsecond)
-	f(-10 * time.Second) // the wall clock was set
-	f(100 * time.Hour)   // more than half of the time stamps there are
+	f(-10 * time.Second) // the wall clock was set back
+	f(100 * time.Hour)   // more than half of the timestamp range
 }
 
-// Sequence numbers and time stamps pass through zero as through any number.
+// Sequence numbers and timestamps wrap around without a discontinuity.
 func TestWrapAround(t *testing.T) {
 	now := time.Now()
 	c := newClock(90000)
@@ -213,8 +218,7 @@ func TestClockMappingRoundTrip(t *testing.T) {
 	}
 }
 
-// reports sets the origin's reports of both tracks; the second one puts its track
-// off by this much.
+// setOriginReports gives both tracks a sender report. That of the second track is off later.
 func setOriginReports(c *mediaClock, origin time.Time, off time.Duration) {
 	for i, t := range c.tracks {
 		_, last := t.num.Last()
@@ -223,11 +227,11 @@ func setOriginReports(c *mediaClock, origin time.Time, off time.Duration) {
 	}
 }
 
-// Whose clock it is, is decided once: the origin's if it says what can be true
-// within the first second, else that of arrival.
+// The clock follows the origin's sender reports if plausible ones arrive within settleTimeout, and arrival time
+// otherwise.
 func TestClockSettles(t *testing.T) {
 	zero := time.Now()
-	origin := time.Date(2001, 2, 3, 4, 5, 6, 0, time.UTC) // cameras seldom know the date
+	origin := time.Date(2001, 2, 3, 4, 5, 6, 0, time.UTC) // cameras often have the wrong date
 	f := func(what string, after time.Duration, reported func(*mediaClock), settled, theirs bool) {
 		t.Helper()
 		c := newClock(90000, 48000)
@@ -246,12 +250,18 @@ func TestClockSettles(t *testing.T) {
 	f("nothing reported", 500*time.Millisecond, none, false, false)
 	f("nothing reported for long", settleTimeout, none, true, false)
 	f("all reported", 500*time.Millisecond, good, true, true)
-	f("sound a bit late", 500*time.Millisecond, func(c *mediaClock) { setOriginReports(c, origin, 3*time.Second) }, true, true)
-	f("sound hours late", 500*time.Millisecond, func(c *mediaClock) { setOriginReports(c, origin, 3*time.Hour) }, false, false)
-	f("sound hours early", 500*time.Millisecond, func(c *mediaClock) { setOriginReports(c, origin, -3*time.Hour) }, false, false)
-	f("sound hours late for long", settleTimeout, func(c *mediaClock) { setOriginReports(c, origin, 3*time.Hour) }, true, false)
-	f("one track reported", 500*time.Millisecond, func(c *mediaClock) { good(c); c.tracks[1].origin.at = time.Time{} }, false, false)
-	f("one track silent", 500*time.Millisecond, func(c *mediaClock) { good(c); c.tracks[1].started = false }, false, false)
+	f("sound a bit late", 500*time.Millisecond, func(c *mediaClock) { setOriginReports(c, origin, 3*time.Second) },
+		true, true)
+	f("sound hours late", 500*time.Millisecond, func(c *mediaClock) { setOriginReports(c, origin, 3*time.Hour) },
+		false, false)
+	f("sound hours early", 500*time.Millisecond, func(c *mediaClock) { setOriginReports(c, origin, -3*time.Hour) },
+		false, false)
+	f("sound hours late for long", settleTimeout, func(c *mediaClock) { setOriginReports(c, origin, 3*time.Hour) },
+		true, false)
+	f("one track reported", 500*time.Millisecond, func(c *mediaClock) { good(c); c.tracks[1].origin.at = time.Time{} },
+		false, false)
+	f("one track silent", 500*time.Millisecond, func(c *mediaClock) { good(c); c.tracks[1].started = false }, false,
+		false)
 	f("the second life", 500*time.Millisecond, func(c *mediaClock) { good(c); c.epoch = 2 }, true, false)
 
 	c := newClock(90000)
@@ -260,7 +270,7 @@ func TestClockSettles(t *testing.T) {
 	}
 }
 
-// Once settled, a clock never changes over, and a new source follows it.
+// A settled clock never changes its time source, and a new epoch continues on it.
 func TestClockSourceNeverChanges(t *testing.T) {
 	now := time.Now()
 	origin := now.Add(-1000 * time.Hour)
@@ -290,7 +300,7 @@ func TestClockSourceNeverChanges(t *testing.T) {
 	}
 }
 
-// A report says which time stamp the media time of now has.
+// A sender report maps the current media time to the track's RTP timestamp.
 func TestReport(t *testing.T) {
 	now := time.Now()
 	c := newClock(90000, 48000)
@@ -300,7 +310,8 @@ func TestReport(t *testing.T) {
 		at := last[0].Add(13 * time.Millisecond)
 		b := c.report(tr, at).Append(nil, "weir")
 		be := binary.BigEndian
-		if b[1] != 200 || be.Uint32(b[4:]) != tr.num.SSRC || be.Uint32(b[20:]) != tr.packets || be.Uint32(b[24:]) != 12345 {
+		if b[1] != 200 || be.Uint32(b[4:]) != tr.num.SSRC || be.Uint32(b[20:]) != tr.packets ||
+			be.Uint32(b[24:]) != 12345 {
 			t.Errorf("track %d: report % x", i, b)
 		}
 		wall, stamp := rtp.FromNTP(be.Uint64(b[8:])), be.Uint32(b[16:])
@@ -316,8 +327,7 @@ func TestReport(t *testing.T) {
 	}
 }
 
-// The anchor follows the time stamps for hours without losing time, also where a
-// viewer joins with every picture.
+// Re-anchoring accumulates no error over hours, even if viewers join every few frames.
 func TestAnchorKeepsTime(t *testing.T) {
 	const frameCount = 10 * 3600 * 30000 / 1001 // ten hours
 	start := time.Now()

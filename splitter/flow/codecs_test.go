@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// H.265: a new viewer starts at the parameter sets before the key frame.
+// A new H.265 viewer starts at the beginning of the last keyframe's access unit.
 func TestH265Start(t *testing.T) {
 	const h265SDP = sdpHeader + "m=video 0 RTP/AVP 96\r\na=rtpmap:96 H265/90000\r\n"
 	c := newCamera(t, h265SDP)
@@ -19,10 +19,10 @@ func TestH265Start(t *testing.T) {
 			nal(k, i == len(kinds)-1)
 		}
 	}
-	picture(1)              // a trailing picture: nobody can begin there
+	picture(1)              // a trailing picture, which is no random access point
 	picture(32, 33, 34, 19) // VPS, SPS, PPS, IDR
 	picture(1)
-	picture(35, 21) // an access unit delimiter, and a clean random access picture
+	picture(35, 21) // access unit delimiter, CRA
 	picture(1)
 	at := startCursor(c.ring)
 	pkt, _, _ := at.packet()
@@ -34,8 +34,7 @@ func TestH265Start(t *testing.T) {
 	}
 }
 
-// A transport stream: a new viewer starts at the tables before the key frame,
-// though every packet has a time stamp of its own.
+// A new MPEG-TS viewer starts at the PAT before the last keyframe, although every RTP packet has its own timestamp.
 func TestTransportStreamStart(t *testing.T) {
 	const tsSDP = sdpHeader + "m=video 0 RTP/AVP 33\r\n"
 	ts := func(head ...byte) []byte { return append(head, make([]byte, 188-len(head))...) }
@@ -75,8 +74,8 @@ func TestTransportStreamStart(t *testing.T) {
 	f("no tables", 3, 2, key, other, other, key, other)
 }
 
-// A transport stream passes from its first tables on, in each life, though it never
-// says where decoding may begin; new viewers start at the newest tables until it does.
+// An MPEG-TS stream that never signals random access passes from the first PAT of each epoch. New viewers start at the
+// newest PAT until a keyframe is signaled.
 func TestTransportStreamWithoutKeyframes(t *testing.T) {
 	ts := func(head ...byte) []byte { return append(head, make([]byte, 188-len(head))...) }
 	tables := ts(0x47, 0x40, 0, 0x10, 0, 0, 0xb0)
@@ -120,15 +119,15 @@ func TestTransportStreamWithoutKeyframes(t *testing.T) {
 	f("pictures without random_access_indicator", ts(0x47, 0x41, 0, 0x10, 0, 0, 1, 0xe0))
 }
 
-// flushNow publishes what has gathered.
+// flushNow publishes the pending packets.
 func (c *camera) flushNow(now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.flush(now)
 }
 
-// What key frames are known of starts at the newest: a picture for MJPEG, and one
-// that refers to none for the others, behind the gate of the first.
+// For each codec with keyframe detection, the gate drops frames before the first keyframe, and viewers start at the
+// newest.
 func TestStartAtKeyframeForOtherCodecs(t *testing.T) {
 	f := func(rtpmap string, key, other []byte) {
 		t.Helper()

@@ -4,39 +4,37 @@ import (
 	"sync/atomic"
 )
 
-// Sizes of slabs, in bytes, and how many packets one holds at most. The first
-// slab of a ring is small, so that a radio costs little; each next one doubles.
+// Slab sizes in bytes, and the most packets in a slab. A ring's first slab is small so that an audio stream takes
+// little memory. Each further one doubles.
 const (
 	minSlab  = 32 << 10
 	maxSlab  = 256 << 10
 	slabPkts = 4096
 )
 
-// headerLen is the interleaved header before each packet: '$', channel, length
-// (RFC 2326 §10.12).
+// headerLen is the length of the RTSP interleaved header before each packet: '$', channel and length (RFC 2326 §10.12).
 const headerLen = 4
 
-// A slab is a run of packets, each stored once with its interleaved header in
-// front. It lives as long as a cursor or the ring points at it: the garbage
-// collector is the bound.
+// A slab is a block of consecutive packets, each preceded by its interleaved header. The garbage collector frees it
+// when neither the ring nor a cursor refers to it or to an earlier slab.
 type slab struct {
-	buf   []byte   // of fixed length: readers look at it while the writer goes on
-	ends  []uint32 // end of packet i in buf
-	chans []uint8  // channel of packet i: 2·track, +1 for RTCP
-	base  int64    // bytes of the ring before this slab
-	first int64    // packets of the ring before this slab
+	buf   []byte   // never resized, because readers use it while the writer appends
+	ends  []uint32 // end offset of packet i in buf
+	chans []uint8  // channel of packet i: 2×track for RTP, plus 1 for RTCP
+	base  int64    // bytes in the ring before this slab
+	first int64    // packets in the ring before this slab
 
-	n           int                  // packets written; the writer's
-	used        int                  // bytes written; the writer's
-	pendingNext *slab                // the next slab; the writer's
+	n           int                  // packets written; writer only
+	used        int                  // bytes written; writer only
+	pendingNext *slab                // the next slab, published or not; writer only
 	ready       atomic.Int32         // packets published
-	next        atomic.Pointer[slab] // set after the last packet was published
+	next        atomic.Pointer[slab] // set after this slab's last packet is published
 }
 
-// fits reports whether there is room for a packet of size bytes.
+// fits reports whether the slab has room for a packet of size bytes.
 func (s *slab) fits(size int) bool { return s.n < len(s.ends) && len(s.buf)-s.used >= headerLen+size }
 
-// append is ring.append where it fits.
+// append reserves space for a packet that fits, writes its interleaved header, and returns the space.
 func (s *slab) append(channel uint8, size int) []byte {
 	p := s.buf[s.used : s.used+headerLen+size]
 	s.used += len(p)
@@ -47,7 +45,7 @@ func (s *slab) append(channel uint8, size int) []byte {
 	return p[headerLen:]
 }
 
-// start is where packet i begins in buf.
+// start returns the offset of packet i in buf.
 func (s *slab) start(i int) int {
 	if i == 0 {
 		return 0
@@ -55,20 +53,20 @@ func (s *slab) start(i int) int {
 	return int(s.ends[i-1])
 }
 
-// A cursor is a place between two packets of a ring. The zero cursor is nowhere.
+// A cursor is a position between two packets of a ring. The zero cursor means no position.
 type cursor struct {
 	s *slab
 	i int
 }
 
-// offset counts the bytes of the ring before the cursor.
+// offset returns the number of bytes in the ring before the cursor.
 func (c cursor) offset() int64 { return c.s.base + int64(c.s.start(c.i)) }
 
-// count is how many packets of the ring there are before the cursor.
+// count returns the number of packets in the ring before the cursor.
 func (c cursor) count() int64 { return c.s.first + int64(c.i) }
 
-// settle moves a cursor that stands at the end of a slab into the next one, and
-// returns it with the number of published packets of its slab.
+// normalize moves a cursor at the end of a finished slab to the start of the next. It also returns the number of
+// published packets in the resulting slab.
 func (c cursor) normalize() (cursor, int) {
 	for {
 		n := int(c.s.ready.Load())
@@ -79,16 +77,15 @@ func (c cursor) normalize() (cursor, int) {
 		if next == nil {
 			return c, n
 		}
-		// next was set after the last publication in this slab: look once more.
+		// Packets may have been published between the loads of ready and next, so check ready again.
 		if c.i >= int(c.s.ready.Load()) {
 			c = cursor{next, 0}
 		}
 	}
 }
 
-// run returns the published bytes behind c as far as they lie in one piece, at
-// most about limit (whole packets, one at least), and the cursor behind them.
-// Nothing there: no bytes.
+// contiguous returns the published packets after c that are contiguous in memory, and the cursor after them. It returns
+// whole packets up to limit bytes, but at least one if there is any.
 func (c cursor) contiguous(limit int) ([]byte, cursor) {
 	c, n := c.normalize()
 	if c.i >= n {
@@ -101,8 +98,8 @@ func (c cursor) contiguous(limit int) ([]byte, cursor) {
 	return c.s.buf[from:c.s.ends[j-1]], cursor{c.s, j}
 }
 
-// find returns the packet that holds byte off of buf: the number of packets that
-// end at or before it.
+// find returns the index of the packet that contains offset off of buf, which is the number of packets that end at or
+// before off.
 func (s *slab) find(off int) int {
 	lo, hi := 0, int(s.ready.Load())
 	for lo < hi {
@@ -115,8 +112,8 @@ func (s *slab) find(off int) int {
 	return lo
 }
 
-// packet returns the packet behind c without its interleaved header, its
-// channel, and the cursor behind it; nil if there is none.
+// packet returns the packet after c without its interleaved header, its channel, and the cursor after it. pkt is nil if
+// nothing more is published.
 func (c cursor) packet() (pkt []byte, channel uint8, after cursor) {
 	c, n := c.normalize()
 	if c.i >= n {
@@ -126,7 +123,7 @@ func (c cursor) packet() (pkt []byte, channel uint8, after cursor) {
 }
 
 func newSlab(size int, base int64) *slab {
-	// A packet is rarely below 64 bytes; where it is, the slab ends early.
+	// Packets are rarely smaller than 64 bytes. If they are, the slab runs out of entries before it is full.
 	n := min(slabPkts, size/64)
 	return &slab{buf: make([]byte, size), ends: make([]uint32, n), chans: make([]uint8, n), base: base}
 }

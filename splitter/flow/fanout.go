@@ -11,10 +11,10 @@ import (
 	"weir/proxy"
 )
 
-// A Receiver is a reader as a worker sees it.
+// A Receiver is a viewer or packager that the fan-out workers call when a flow has new packets.
 type Receiver interface {
-	// Flush writes what the flow has, without waiting for anybody, and reports
-	// whether it has left some for the next round. b is the worker's.
+	// Flush writes the new packets without blocking, and reports whether it should be called again for more. b belongs
+	// to the calling worker.
 	Flush(b Batch) (more bool)
 }
 
@@ -26,12 +26,11 @@ type Aborter interface {
 	Abort(err error)
 }
 
-// A Batch gathers what receivers have for the network. It is for one worker, which sends it when all
-// receivers of a flow have had their turn.
+// A Batch collects the datagrams of several receivers. Each worker has its own, and sends it after flushing its
+// receivers of one flow.
 type Batch interface{ Send() }
 
-// A worker wakes when flows publish and writes to its share of their receivers.
-// It never waits for any of them.
+// A worker wakes when a flow publishes, and flushes its shard of that flow's receivers. It never blocks on a receiver.
 type worker struct {
 	wake chan struct{} // capacity 1
 	log  *zap.Logger   // for panics; may be nil
@@ -40,7 +39,7 @@ type worker struct {
 	queue []*shard
 }
 
-// A share is the part of a flow's receivers that one worker serves.
+// A shard is the subset of a flow's receivers that one worker serves.
 type shard struct {
 	w      *worker
 	queued atomic.Bool
@@ -57,10 +56,10 @@ func newWorkers(n int) []*worker {
 	return ws
 }
 
-// run serves until ctx is done.
+// run serves queued shards until ctx is done.
 func (w *worker) run(ctx context.Context, newBatch func() Batch) {
 	b := newBatch()
-	var receivers []Receiver // of one share; kept for its room
+	var receivers []Receiver // reused for each shard
 	for {
 		select {
 		case <-ctx.Done():
@@ -68,15 +67,15 @@ func (w *worker) run(ctx context.Context, newBatch func() Batch) {
 		case <-w.wake:
 		}
 		for _, s := range w.dequeue() {
-			s.queued.Store(false) // before looking: what is published from here on queues it again
+			s.queued.Store(false) // before flushing, so that any later publication queues it again
 			receivers = s.snapshot(receivers)
 			more := s.flush(receivers, b)
-			clear(receivers) // who leaves is not to be kept
+			clear(receivers) // do not keep departed receivers alive
 			if !w.send(b) {
 				b = newBatch()
 			}
 			if more {
-				s.enqueue() // behind the others
+				s.enqueue() // after the other shards
 			}
 		}
 	}
@@ -132,15 +131,15 @@ func (s *shard) abort(r Receiver, err error) {
 	}
 }
 
-// enqueue has the worker serve the share, unless it is about to.
+// enqueue queues the shard on its worker, unless it is queued already.
 func (s *shard) enqueue() {
 	if !s.queued.Swap(true) {
 		s.w.push(s)
 	}
 }
 
-// all copies the receivers into b. They come and go while they are served: one copy for each turn costs less than one
-// for each of them who does.
+// snapshot copies the receivers into b, so that they can join and leave during a flush. One copy per flush is cheaper
+// than copying the list on every join and leave.
 func (s *shard) snapshot(b []Receiver) []Receiver {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -153,7 +152,7 @@ func (s *shard) hasReceivers() bool {
 	return len(s.receivers) > 0
 }
 
-// A fanout is a flow's receivers, shared out among the workers.
+// A fanout holds a flow's receivers, in one shard per worker.
 type fanout struct {
 	shards []*shard
 	next   atomic.Uint32
@@ -176,12 +175,11 @@ func (f *fanout) publish() {
 	}
 }
 
-// watched reports whether there are receivers.
 func (f *fanout) hasReceivers() bool {
 	return slices.ContainsFunc(f.shards, (*shard).hasReceivers)
 }
 
-// add gives a receiver to the next worker and returns how to take it away again.
+// add assigns a receiver to the next worker, round robin, and returns a function that removes it.
 func (f *fanout) add(r Receiver) (remove func()) {
 	s := f.shards[int(f.next.Add(1))%len(f.shards)]
 	s.mu.Lock()

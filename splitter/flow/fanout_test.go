@@ -12,22 +12,22 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// A news is a receiver that remembers the newest of what was published.
+// A recordingReceiver records the newest publication that it has seen.
 type recordingReceiver struct {
 	published *atomic.Int64
 	seen      atomic.Int64
 	flushes   atomic.Int64
 	busy      atomic.Bool
-	overlap   atomic.Bool // two workers at once
+	overlap   atomic.Bool // two workers flushed it at once
 	notify    chan struct{}
-	pending   atomic.Int64 // how many flushes more shall leave something
+	pending   atomic.Int64 // how many more flushes report that there is more
 }
 
 func newRecordingReceiver(published *atomic.Int64) *recordingReceiver {
 	return &recordingReceiver{published: published, notify: make(chan struct{}, 1)}
 }
 
-// nothing is a batch that is never added to.
+// nopBatch is a Batch that sends nothing.
 type nopBatch struct{}
 
 func (nopBatch) Send() {}
@@ -46,7 +46,7 @@ func (n *recordingReceiver) Flush(Batch) (more bool) {
 	return n.pending.Add(-1) >= 0
 }
 
-// wait returns when a publication has been seen.
+// wait blocks until the receiver has seen publication want.
 func (n *recordingReceiver) wait(t *testing.T, want int64) {
 	late := time.After(proxytest.Timeout)
 	for n.seen.Load() < want {
@@ -59,7 +59,7 @@ func (n *recordingReceiver) wait(t *testing.T, want int64) {
 	}
 }
 
-// runWorkers runs some workers until the test ends.
+// runWorkers runs n workers until the test ends.
 func runWorkers(t *testing.T, n int) []*worker {
 	ws := newWorkers(n)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -71,8 +71,7 @@ func runWorkers(t *testing.T, n int) []*worker {
 	return ws
 }
 
-// Every publication reaches every viewer at least once after it, while others
-// come and go.
+// Every receiver is flushed at least once after every publication, while other receivers join and leave.
 func TestEveryPublicationReachesEveryReceiver(t *testing.T) {
 	t.Parallel()
 	f := newFanout(runWorkers(t, 3))
@@ -92,7 +91,7 @@ func TestEveryPublicationReachesEveryReceiver(t *testing.T) {
 					f.publish()
 				}
 				remove()
-				remove() // once more changes nothing
+				remove() // a second call is harmless
 			}
 		})
 	}
@@ -100,7 +99,7 @@ func TestEveryPublicationReachesEveryReceiver(t *testing.T) {
 		published.Store(n)
 		f.publish()
 		if n%10 > 0 {
-			continue // many in a row, to be seen together
+			continue // let several publications coalesce
 		}
 		for _, r := range stay {
 			r.wait(t, n)
@@ -115,8 +114,7 @@ func TestEveryPublicationReachesEveryReceiver(t *testing.T) {
 	}
 }
 
-// What a flush has left goes out without another publication, and nobody is served
-// once more when nothing is left.
+// A receiver that reports more is flushed again without a new publication, until it reports no more.
 func TestReceiverWithMoreIsFlushedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ws := newWorkers(1)
@@ -136,7 +134,7 @@ func TestReceiverWithMoreIsFlushedAgain(t *testing.T) {
 	})
 }
 
-// Feeds that share workers do not wait for each other's publications.
+// Flows that share workers do not wait for each other's publications.
 func TestManyFeeds(t *testing.T) {
 	t.Parallel()
 	ws := runWorkers(t, 2)
@@ -157,9 +155,9 @@ func TestManyFeeds(t *testing.T) {
 	wg.Wait()
 }
 
-// Publications that nobody has taken yet queue a share once.
+// Several publications queue a shard only once until its worker takes it.
 func TestQueuedOnce(t *testing.T) {
-	ws := newWorkers(1) // not run
+	ws := newWorkers(1) // not running
 	f := newFanout(ws)
 	f.publish()
 	if n := len(ws[0].dequeue()); n != 0 {
@@ -180,7 +178,7 @@ func TestQueuedOnce(t *testing.T) {
 	}
 }
 
-// Viewers are shared out evenly, whoever leaves.
+// Receivers stay evenly distributed over the workers when random ones leave.
 func TestShardsAreBalanced(t *testing.T) {
 	f := newFanout(newWorkers(4))
 	sizes := func() (smallest, largest, sum int) {
@@ -207,8 +205,7 @@ func TestShardsAreBalanced(t *testing.T) {
 	}
 }
 
-// Who reads a share sees all of its viewers or all of the next state, never a
-// list that changes.
+// A snapshot of a shard does not change when receivers join or leave.
 func TestShardSnapshotIsStable(t *testing.T) {
 	f := newFanout(newWorkers(1))
 	a, b := &recordingReceiver{}, &recordingReceiver{}

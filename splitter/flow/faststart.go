@@ -7,50 +7,47 @@ import (
 	"weir/proxy/rtp"
 )
 
-// A squeeze is the start of the viewers who come between two publications: they get the last group of pictures at once,
-// but are to stand at the live edge when they have seen it: the pictures before that
-// have time stamps so close together that all of them are over in a few
-// milliseconds. All other tracks begin at the edge, so that nothing is out of step.
+// A fastStart lets a new viewer start at the last keyframe and still have no added latency. The cached GOP is sent with
+// timestamps compressed into a few milliseconds before the live edge, and all other tracks start at the live edge to
+// stay in sync. With true timestamps, a player whose first frame is a second old would stay a second behind.
 //
-// The relation is affine, so pictures that are decoded in another order than shown
-// stay in theirs. A player whose first picture is a second old and has true time
-// stamps is a second late for good.
+// The mapping is affine, so B-frames keep their presentation order. All viewers that start between the same two
+// publications share one fastStart.
 type fastStart struct {
-	end     int64  // bytes of the ring before the live edge
-	track   int    // of the pictures
-	lastPTS uint32 // time stamp of the newest picture before the live edge
+	end     int64  // ring offset of the live edge
+	track   int    // index of the video track
+	lastPTS uint32 // highest video timestamp before the live edge
 
-	others []TrackStart // by track: the number that comes next behind the edge, but of the pictures
+	others []TrackStart // next sequence number of each non-video track, by track index
 
-	isShared atomic.Bool // viewers begin with it
+	isShared atomic.Bool // more than one viewer uses it
 	cache    fastStartCache
 }
 
-// squash is how much closer together the time stamps of a squeeze are: a group of 2 s at
-// 90 kHz is over in 8 ms, and at 200 pictures a second they are still apart.
+// fastStartFactor is the timestamp compression of a fast start. A 2 s GOP plays in 8 ms, and at 90 kHz frames keep
+// distinct timestamps up to 200 fps.
 const fastStartFactor = 256
 
-// maxReorder is how long a picture may be shown before one that was decoded earlier, in
-// ticks: ten seconds. More is a clock that was set back.
+// maxReorder is how far, in 90 kHz ticks, a frame's timestamp may precede that of an earlier frame. A larger step back
+// means that the source's clock was reset.
 const maxReorder = 10 * 90000
 
-// stamp is the time stamp that a picture gets.
+// compress returns the compressed timestamp of a video frame.
 func (q *fastStart) compress(ts uint32) uint32 {
 	return q.lastPTS - uint32(int32(q.lastPTS-ts)/fastStartFactor)
 }
 
-// has reports whether a packet of a channel is sent in the squeeze.
+// isVideo reports whether channel carries the video RTP packets.
 func (q *fastStart) isVideo(channel uint8) bool { return int(channel) == 2*q.track }
 
-// omits reports whether a packet at an offset of the ring is left out: other tracks begin at the live edge.
+// omits reports whether the packet at a ring offset is left out, as all non-video packets before the live edge are.
 func (q *fastStart) omits(channel uint8, offset int64) bool {
 	return !q.isVideo(channel) && offset < q.end
 }
 
-// over reports whether the squeeze is over with a packet that stands at an offset of the
-// ring: that is the first of a picture that is shown behind all of the squeeze. Pictures
-// behind the live edge that are shown before its newest one (B-frames) are squeezed like
-// their neighbours, or they would be out of order.
+// endsAt reports whether the packet at a ring offset is the first after the fast start, that is, of the first frame
+// presented after lastPTS. B-frames that arrive after the live edge but are presented before lastPTS are still
+// compressed, or they would be out of order.
 func (q *fastStart) endsAt(offset int64, channel uint8, pkt []byte) bool {
 	if offset < q.end || !q.isVideo(channel) || !rtp.Valid(pkt) {
 		return false
@@ -59,20 +56,20 @@ func (q *fastStart) endsAt(offset int64, channel uint8, pkt []byte) bool {
 	return d > 0 || d < -maxReorder
 }
 
-// rewrite gives a packet its time stamp.
+// rewrite compresses a packet's timestamp in place.
 func (q *fastStart) rewrite(pkt []byte) {
 	binary.BigEndian.PutUint32(pkt[4:], q.compress(rtp.Timestamp(pkt)))
 }
 
-// squeezed is the start of a viewer who starts at the last key frame; nil where there
-// is none at hand, or squeezing does not do. mu is held.
+// currentFastStart returns the fast start for a viewer that starts now, or nil if there is no cached keyframe or the
+// stream cannot be compressed. f.mu must be held.
 func (f *Flow) currentFastStart() *fastStart {
 	switch {
 	case f.video.track < 0 || f.ring.key.Load() == nil:
 		return nil
-	case f.video.codec == rtp.MP2T: // its clock is inside the payload
+	case f.video.codec == rtp.MP2T: // its timestamps are inside the payload
 		return nil
-	case f.video.hasOthers: // the others would begin amid their groups of pictures
+	case f.video.hasOthers: // the other video tracks would start in mid-GOP
 		return nil
 	}
 	if f.fastStart != nil {
@@ -82,13 +79,14 @@ func (f *Flow) currentFastStart() *fastStart {
 	f.fastStart = &fastStart{end: f.ring.writePosition().offset(), track: f.video.track, lastPTS: f.video.frame.maxPTS}
 	for i, t := range f.tracks {
 		seq, _ := t.num.Last()
-		f.fastStart.others = append(f.fastStart.others, TrackStart{Known: t.started && i != f.video.track, Seq: seq + 1})
+		f.fastStart.others = append(f.fastStart.others,
+			TrackStart{Known: t.started && i != f.video.track, Seq: seq + 1})
 	}
 	return f.fastStart
 }
 
-// passMoment tells that whoever comes next begins elsewhere: it comes behind all that publishes, which alone says where new viewers
-// begin. mu is held.
+// resetFastStart drops the shared fast start, so that the next viewer computes a new one. Call it after every change of
+// the ring's start point or live edge. f.mu must be held.
 func (f *Flow) resetFastStart() {
 	if f.fastStart != nil {
 		f.fastStart.cache.close()

@@ -5,20 +5,21 @@ import (
 	"sync/atomic"
 )
 
-// maxCopies is how many bytes of a squeeze are copied for all. What is behind them each viewer has to copy.
+// maxSharedBytes is how much of a fast start is rewritten once for all viewers. Each viewer rewrites the rest itself.
 const maxSharedBytes = 1 << 20
 
-// Copies are the packets of a squeeze as they go out. They are made once for all who begin with it, and read like the ring.
+// A fastStartCache holds the packets of a fast start with their timestamps already rewritten. It is built once for all
+// viewers that share the fast start, and is read like the ring.
 type fastStartCache struct {
 	mu      sync.Mutex
-	slab    *slab  // nil: there are none
-	resume  cursor // where the ring goes on behind them
+	slab    *slab  // nil until built, and after recycling
+	resume  cursor // ring position after the last cached packet
 	readers int
-	closed  bool // nobody else begins with the squeeze
+	closed  bool // no further viewer will use this fast start
 }
 
-// slabs are lent for copies: they are large, and needed for milliseconds. Viewers who are slow to read may keep theirs for long,
-// so there are maxLent at most.
+// slabPool recycles the slabs of fast-start caches, which are large and usually needed for only milliseconds. A slow
+// viewer can hold one for long, so at most maxSlabsInUse are out at a time.
 var (
 	slabPool   = sync.Pool{New: func() any { return newSlab(maxSharedBytes, 0) }}
 	slabsInUse atomic.Int32
@@ -26,7 +27,8 @@ var (
 
 const maxSlabsInUse = 64
 
-// enter returns where the copies begin, until leave; nowhere if it is too late to make them. from is where the squeeze does.
+// acquire returns the start of the cache, building it from ring position from if necessary. The caller must call
+// release. If no cache can be built any more, acquire returns the zero cursor and needs no release.
 func (c *fastStartCache) acquire(q *fastStart, from cursor) cursor {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -42,7 +44,7 @@ func (c *fastStartCache) acquire(q *fastStart, from cursor) cursor {
 	return cursor{c.slab, 0}
 }
 
-// leave is for a reader who has read the copies, or will not.
+// release ends a reader's use of the cache.
 func (c *fastStartCache) release() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -65,14 +67,15 @@ func (c *fastStartCache) maybeRecycle() {
 	}
 }
 
-// copy fills a slab with what has been published of a squeeze, and returns where that ends.
+// copy fills a slab with the published video packets of the fast start, rewritten, and returns the ring position after
+// them.
 func (q *fastStart) copy(to *slab, at cursor) (edge cursor) {
 	to.n, to.used = 0, 0
 	for {
 		pkt, ch, after := at.packet()
 		if pkt == nil || at.offset() >= q.end || !to.fits(len(pkt)) {
 			to.ready.Store(int32(to.n))
-			to.base = at.offset() - int64(to.used) // so that offsets tell how much is left
+			to.base = at.offset() - int64(to.used) // so that offsets still measure the distance to the live edge
 			return at
 		}
 		if q.isVideo(ch) {
@@ -84,8 +87,8 @@ func (q *fastStart) copy(to *slab, at cursor) (edge cursor) {
 	}
 }
 
-// Copied has a reader who has just started take the squeeze from copies, if others begin with it as well. Then it is not Squeezed:
-// they stand there as they go out.
+// ShareFastStart switches a reader that has just started to a shared, already rewritten copy of its fast start, if
+// other viewers have the same one. NeedsRewrite is then false while it reads that copy.
 func (r *Reader) ShareFastStart() {
 	if q := r.fastStart; q != nil && r.splice == nil && q.isShared.Load() {
 		if first := q.cache.acquire(q, r.at); first.s != nil {
@@ -94,7 +97,7 @@ func (r *Reader) ShareFastStart() {
 	}
 }
 
-// hop goes on in the ring behind the last copy.
+// maybeResumeRing moves the reader back to the ring once it has read all of the shared fast start.
 func (r *Reader) maybeResumeRing() {
 	if r.shared != nil && !r.More() {
 		r.at, r.fastStart = r.shared.cache.resume, r.shared

@@ -10,7 +10,8 @@ import (
 	"weir/proxy/rtp"
 )
 
-// frames reads on as a viewer over TCP is served: frame by frame what is squeezed, else pieces of odd sizes.
+// readInterleaved reads everything as a TCP viewer does: packet by packet where a rewrite is needed, and otherwise in
+// writes of size bytes, which it counts.
 func readInterleaved(r *Reader, size int) (b []byte, pieces int) {
 	for r.Ready() && r.More() {
 		if !r.NeedsRewrite() {
@@ -31,18 +32,18 @@ func readInterleaved(r *Reader, size int) (b []byte, pieces int) {
 	return b, pieces
 }
 
-// Viewers who begin at the same moment get the same as one who is alone, from copies that are made once. What there is no room for
-// each of them copies.
+// Viewers that share a fast start receive the same bytes as a single viewer, also when the GOP exceeds the shared
+// cache.
 func TestSharedFastStartMatchesSingleViewer(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	f := func(what string, past func(*camera)) {
 		t.Helper()
 		t.Run(what, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { // or a timer publishes amid it
+			synctest.Test(t, func(t *testing.T) { // keeps the burst timer from firing
 				c := newCamera(t, avSDP)
 				c.newEpoch(now)
 				past(c)
-				c.Send(0, now, false, 0x41, 1, 2) // half a picture, which nobody can read yet
+				c.Send(0, now, false, 0x41, 1, 2) // half a frame, not yet published
 				compareSharedFastStart(t, c, now)
 			})
 		})
@@ -106,7 +107,8 @@ func compareSharedFastStart(t *testing.T, c *camera, now time.Time) {
 		for i, size := range []int{1 << 20, 333} {
 			got, pieces := readInterleaved(viewers[i], size)
 			if !bytes.Equal(got, want) {
-				t.Fatalf("round %d: %d bytes come in pieces of %d, other than the %d that one alone gets", round, len(got), size, len(want))
+				t.Fatalf("round %d: %d bytes come in pieces of %d, other than the %d that one alone gets", round,
+					len(got), size, len(want))
 			}
 			if round == 0 && pieces == 0 {
 				t.Error("nothing was read from copies")
@@ -128,7 +130,7 @@ func compareSharedFastStart(t *testing.T, c *camera, now time.Time) {
 	}
 }
 
-// Who begins a picture later gets what is newest then.
+// A viewer that starts one frame later gets a new fast start.
 func TestFastStartIsPerPublication(t *testing.T) { synctest.Test(t, checkFastStartPerPublication) }
 
 func checkFastStartPerPublication(t *testing.T) {
@@ -143,7 +145,7 @@ func checkFastStartPerPublication(t *testing.T) {
 	if after.fastStart == before.fastStart {
 		t.Error("viewers who begin a picture apart have the same squeeze")
 	}
-	c.SendAudio(now) // nobody can read it yet
+	c.SendAudio(now) // not yet published
 	again := c.FindStart(StartInstant, now)
 	if again.fastStart != after.fastStart {
 		t.Error("viewers who begin between the same two pictures have another squeeze")
@@ -166,7 +168,7 @@ func checkFastStartPerPublication(t *testing.T) {
 	}
 }
 
-// Copies are lent again only when nobody reads them any more.
+// The slab of a shared fast start is recycled only after its last reader is done.
 func TestSharedFastStartOutlivesReaders(t *testing.T) { synctest.Test(t, checkSharedFastStartLifetime) }
 
 func checkSharedFastStartLifetime(t *testing.T) {
@@ -185,7 +187,7 @@ func checkSharedFastStartLifetime(t *testing.T) {
 		}
 		alone, shares = begin(c), begin(c)
 		shares.ShareFastStart()
-		c.SendFrame(false, 1, now) // nobody else begins there
+		c.SendFrame(false, 1, now) // closes this fast start
 		return c, alone, shares
 	}
 	_, alone, slow := crowd(1)

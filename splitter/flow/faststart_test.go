@@ -8,10 +8,13 @@ import (
 	"weir/proxy/rtp"
 )
 
-// Pictures that are shown in another order than decoded stay in theirs.
+// Timestamp compression preserves the presentation order of B-frames.
 func TestFastStartKeepsPTSOrder(t *testing.T) {
-	b := fastStart{lastPTS: 5000} // wraps
-	order := []uint32{b.lastPTS - 180000, b.lastPTS - 172800, b.lastPTS - 176400, b.lastPTS - 165600, b.lastPTS - 169200, b.lastPTS - 3600, b.lastPTS}
+	b := fastStart{lastPTS: 5000} // earlier timestamps wrap around
+	order := []uint32{
+		b.lastPTS - 180000, b.lastPTS - 172800, b.lastPTS - 176400, b.lastPTS - 165600, b.lastPTS - 169200,
+		b.lastPTS - 3600, b.lastPTS,
+	}
 	for _, x := range order {
 		for _, y := range order {
 			before, after := int32(x-y), int32(b.compress(x)-b.compress(y))
@@ -22,8 +25,8 @@ func TestFastStartKeepsPTSOrder(t *testing.T) {
 	}
 }
 
-// A viewer who starts amid pictures that are shown in another order than decoded gets
-// them in theirs: those behind the live edge, too, and no picture has two time stamps.
+// A fast start that begins among B-frames keeps their order, also past the live edge, and gives all packets of a frame
+// the same timestamp.
 func TestFastStartWithBFrames(t *testing.T) {
 	c := newCamera(t, avSDP)
 	now := time.Now()
@@ -36,7 +39,7 @@ func TestFastStartWithBFrames(t *testing.T) {
 	picture(0, 0x65, true)
 	picture(3, 0x41, true)
 	picture(1, 0x01, true)
-	picture(2, 0x01, false) // the first half
+	picture(2, 0x01, false) // the first half of the frame
 	o := c.FindStart(StartInstant, now)
 	s := c.NewReader()
 	s.Start(o)
@@ -71,7 +74,7 @@ func TestFastStartWithBFrames(t *testing.T) {
 	}
 }
 
-// A clock that is set back at the live edge does not make the burst go on.
+// A fast start ends at the first later timestamp after the live edge, or when the source's clock is set back.
 func TestFastStartEnd(t *testing.T) {
 	b := fastStart{end: 100, lastPTS: 1 << 31}
 	f := func(offset int64, channel uint8, ts uint32, want bool) {
@@ -92,7 +95,7 @@ func TestFastStartEnd(t *testing.T) {
 	f(100, 0, b.lastPTS-maxReorder-1, true)
 }
 
-// Where there are two video tracks, the second begins at its key frame as well.
+// With two video tracks there is no timestamp compression, and each track starts at its keyframe.
 func TestNoFastStartWithTwoVideoTracks(t *testing.T) {
 	c := newCamera(t, sdpHeader+h264+"m=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\na=control:trackID=1\r\n")
 	now := time.Now()

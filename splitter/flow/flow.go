@@ -1,18 +1,21 @@
-// Package flow holds the media of live streams in memory. A source writes into a flow, any number of outputs read it.
+// Package flow holds the RTP packets of live streams in memory. One source writes to a Flow, and any number of outputs
+// read from it.
 //
-//	source ──► Flow: number, find key frames, end bursts ──► ring ──► Reader of each output
-//	                                                          └─ wakes the workers of the Pool, which serve Receivers
+//	source ──► Flow: renumber, find keyframes, end bursts ──► ring ──► one Reader per output
+//	                                                           └─ wakes the Pool's workers, which flush Receivers
 //
-// A flow knows tracks, time, key frames and how far each reader has come. It outlives its source: numbers and time
-// stamps go on with the next one. It knows nothing of sessions, URLs or viewers' rights.
+// A flow knows its tracks, their clocks and their keyframes, but nothing of sessions, URLs or authorization. It
+// outlives its source: sequence numbers and timestamps continue when another connection, called an epoch, takes over.
+// Packets are published in bursts, usually one per video frame.
 //
-// A source calls Begin, Packet and SenderReport, Away when it is lost, and End. An output takes a Reader (Read, ReadPast,
-// or Open and Start) and joins with a Receiver, which a worker calls when there is something new. Receivers never wait for anybody.
+// A source calls Begin, then Packet and SenderReport, SourceLost when it disconnects, and finally End. An output gets a
+// Reader from NewReader or NewHistoryReader, or positions one with FindStart and Start. It then joins with a Receiver,
+// which a worker calls after each burst. Receivers never block.
 //
-// Limits: packets of 65535 bytes. A new reader is given at most 8 MiB, 16384 packets or 10 s of the past. One that is
-// more than 1 MiB behind jumps to the newest key frame.
+// Packets have at most 65535 bytes. The GOP cache holds at most 8 MiB, 16384 packets or 10 s. A reader that is more
+// than 1 MiB behind skips to the newest keyframe.
 //
-// Locks: Flow.mu before share.mu, worker.mu and copies.mu. Callers may hold theirs before any of these.
+// Lock order: Flow.mu comes before shard.mu, worker.mu and fastStartCache.mu. Callers may hold their own locks.
 package flow
 
 import (
@@ -27,33 +30,35 @@ import (
 	"weir/proxy/sdp"
 )
 
-// A Flow is the media of one stream. It takes the packets of a source, of all its lives one after another,
-// numbers them, finds key frames, and publishes bursts.
+// A Flow is the media of one live stream. It takes RTP packets from successive sources, renumbers them into one
+// continuous stream, finds keyframes, and publishes the packets in bursts.
 type Flow struct {
-	ring         *ring // written with mu held
+	ring         *ring // written only with mu held
 	fanout       *fanout
 	log          *zap.Logger            // for panics on timer goroutines; may be nil
-	publish      func()                 // called after each publication, with mu held: must not block
-	largePackets atomic.Bool            // a packet has come that does not fit a datagram
-	title        atomic.Pointer[string] // what is on the air; nil if nobody says
+	publish      func()                 // called after each publication with mu held; must not block
+	largePackets atomic.Bool            // a packet was too large for a UDP datagram
+	title        atomic.Pointer[string] // now-playing title; nil if the source has sent none
 
 	mu        sync.Mutex
-	media     []sdp.Media // as viewers were told
+	media     []sdp.Media // as described to viewers
 	tracks    []*track
 	clock     mediaClock
 	video     primaryVideo
 	bursts    burstTimer
 	reports   reportSchedule
-	fastStart *fastStart // of those who begin now; nil: nobody has yet
-	ended     bool       // nothing comes any more
-	bytes     uint64     // of RTP taken in
-	dropped   uint64     // packets dropped here: too long for a frame, or malformed
+	fastStart *fastStart // shared by viewers that start before the next publication; may be nil
+	ended     bool       // End has been called
+	bytes     uint64     // RTP bytes received
+	dropped   uint64     // packets dropped as oversized or malformed
 }
 
-// newFlow prepares for the tracks of a description, back channels included
-// (they stay silent).
+// newFlow returns a flow for the tracks of an SDP. Back channels get a track too, which stays empty.
 func newFlow(s *sdp.Session, cname string, publish func()) *Flow {
-	f := &Flow{ring: newRing(), publish: publish, media: s.Media, video: primaryVideo{track: -1}, reports: reportSchedule{cname: cname}}
+	f := &Flow{
+		ring: newRing(), publish: publish, media: s.Media, video: primaryVideo{track: -1},
+		reports: reportSchedule{cname: cname},
+	}
 	for i, m := range s.Media {
 		t := newTrack(m.ClockRate)
 		t.data = isData(m)
@@ -76,10 +81,10 @@ func newFlow(s *sdp.Session, cname string, publish func()) *Flow {
 	return f
 }
 
-// data reports whether a medium is neither pictures nor sound.
+// isData reports whether a track is neither video nor audio.
 func isData(m sdp.Media) bool { return m.Type != "video" && m.Type != "audio" }
 
-// leadersFirst are the tracks that come from the source, pictures before sound before data.
+// sortByClockPriority returns the tracks that the source sends, ordered video, audio, data.
 func sortByClockPriority(media []sdp.Media, tracks []*track) (sorted []*track) {
 	for _, kind := range []string{"video", "audio", ""} {
 		for i, m := range media {
@@ -91,26 +96,26 @@ func sortByClockPriority(media []sdp.Media, tracks []*track) (sorted []*track) {
 	return sorted
 }
 
-// Begin tells that the next packets come from another life of the source, and what that says of itself.
+// Begin starts a new epoch: the following packets come from a new source connection, which s describes.
 func (f *Flow) Begin(s *sdp.Session, now time.Time) {
 	f.newEpoch(now)
 	f.setSourceSDP(s)
 }
 
-// End says goodbye to all readers. No packets may come any more.
+// End publishes an RTCP BYE to all readers and stops the flow's timers. Packet must not be called afterwards.
 func (f *Flow) End(now time.Time) {
 	f.publishBye(now)
 	f.stop()
 }
 
-// Join has a worker serve a receiver whenever there is something new, until leave is called.
+// Join has a worker flush r after every publication, until leave is called.
 func (f *Flow) Join(r Receiver) (leave func()) { return f.fanout.add(r) }
 
-// Watched reports whether there are receivers.
+// HasReceivers reports whether any receiver has joined the flow.
 func (f *Flow) HasReceivers() bool { return f.fanout.hasReceivers() }
 
-// source tells that the next packets come from another life of the source.
-// Viewers wait for its first key frame; the old picture is no place to start.
+// newEpoch prepares for packets from a new source connection. It drops the GOP cache, so viewers wait for the new
+// source's first keyframe.
 func (f *Flow) newEpoch(now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -119,8 +124,7 @@ func (f *Flow) newEpoch(now time.Time) {
 	f.closeGate(now)
 }
 
-// Away tells that the source is gone: nobody shall start at a picture that has
-// ended.
+// SourceLost drops the GOP cache after the source disconnects, so that new viewers do not start with stale video.
 func (f *Flow) SourceLost() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -128,7 +132,7 @@ func (f *Flow) SourceLost() {
 	f.resetFastStart()
 }
 
-// stop ends the timers; no packets may come any more.
+// stop stops the timers and releases the GOP cache.
 func (f *Flow) stop() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -143,17 +147,17 @@ func (f *Flow) stop() {
 	f.bursts.armed = false
 }
 
-// Large reports whether a packet has come that does not fit a datagram.
+// HasLargePackets reports whether the flow has received a packet that is too large for a UDP datagram.
 func (f *Flow) HasLargePackets() bool { return f.largePackets.Load() }
 
-// Received is how many bytes of RTP were taken in.
+// BytesReceived returns the number of RTP bytes that the flow has accepted.
 func (f *Flow) BytesReceived() uint64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.bytes
 }
 
-// SetTitle tells what is on the air from here on. Other edges hear of it by the reports.
+// SetTitle sets the now-playing title. It travels to other edges with the sender reports.
 func (f *Flow) SetTitle(title string) {
 	if before := f.title.Swap(&title); before != nil && *before == title {
 		return
@@ -165,7 +169,7 @@ func (f *Flow) SetTitle(title string) {
 	}
 }
 
-// Title is what is on the air; "" if nobody has said.
+// Title returns the now-playing title, or "" if the source has sent none.
 func (f *Flow) Title() string {
 	if title := f.title.Load(); title != nil {
 		return *title
@@ -173,10 +177,11 @@ func (f *Flow) Title() string {
 	return ""
 }
 
-// SSRC is what the packets of a track have, whatever the source.
+// SSRC returns a track's outgoing SSRC, which stays the same across sources.
 func (f *Flow) SSRC(track int) uint32 { return f.tracks[track].num.SSRC }
 
-// TrackOf is the track that has an SSRC, and the rate of its time stamps; -1 for none.
+// TrackBySSRC returns the index and clock rate of the track with the given outgoing SSRC. The index is -1 if there is
+// none.
 func (f *Flow) TrackBySSRC(ssrc uint32) (i, rate int) {
 	i = slices.IndexFunc(f.tracks, func(t *track) bool { return t.num.SSRC == ssrc })
 	if i < 0 {

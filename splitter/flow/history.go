@@ -5,20 +5,20 @@ import (
 	"time"
 )
 
-// enoughPast is how much there is to be before the newest key frame, in one complete group at least: players of HLS
-// do badly with less to begin with.
+// videoHistory is how much media is kept before the newest keyframe, in at least one whole GOP. HLS players start badly
+// with less.
 const videoHistory = 3 * time.Second
 
-// enoughSound is how much is kept where there is only sound, for outputs whose viewers begin with some of it.
+// audioHistory is how much of an audio-only stream is kept, for the initial burst of radio listeners.
 const audioHistory = 8 * time.Second
 
-// A mark is where a key frame begins, and when it came. Where there is only sound there is one every second.
+// A historyMark is the ring position and arrival time of a keyframe. An audio-only stream has one per second.
 type historyMark struct {
 	cursor
 	at time.Time
 }
 
-// remember keeps the present group when another one begins, and no more before it than is enough.
+// archiveGOP moves the current GOP into the history when a new one starts, and trims the history to videoHistory.
 func (r *ring) archiveGOP(now time.Time) {
 	if r.gop.s == nil {
 		return
@@ -29,8 +29,8 @@ func (r *ring) archiveGOP(now time.Time) {
 	}
 }
 
-// keepOlder returns how many bytes are kept before the present group. It gives them up if that is too much, and before
-// any flow has to give up its present group.
+// updateHistory publishes the start of the history and returns its size in bytes. It drops the history if that is too
+// large or the budget is low, so that history goes before any flow loses its current GOP.
 func (r *ring) updateHistory(head cursor) int64 {
 	if len(r.history) == 0 {
 		return 0
@@ -51,7 +51,8 @@ func (r *ring) dropHistory() {
 	r.historyStart.Store(nil)
 }
 
-// keepSound keeps some of the past of a flow that has only sound. Between before and head is what was published just now.
+// updateAudioHistory maintains the history of an audio-only flow. The burst just published lies between before and
+// head.
 func (r *ring) updateAudioHistory(before, head cursor, now time.Time) {
 	if n := len(r.history); n == 0 || now.Sub(r.history[n-1].at) >= time.Second {
 		r.history = append(r.history, historyMark{before, now})

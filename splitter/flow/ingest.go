@@ -7,7 +7,7 @@ import (
 	"weir/proxy/udp"
 )
 
-// Packet takes one RTP packet of a track. pkt is not kept.
+// Packet ingests one RTP packet of track i. It does not retain pkt.
 func (f *Flow) Packet(i int, pkt []byte, now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -16,11 +16,11 @@ func (f *Flow) Packet(i int, pkt []byte, now time.Time) {
 		return
 	}
 	if !f.media[i].IsPlayable() {
-		return // viewers were not told of it
+		return // the track is not in the viewers' SDP
 	}
 	t := f.tracks[i]
 	if t.accepted != nil && !t.accepted[pkt[1]&0x7f] {
-		return // viewers were told of no such thing
+		return // the payload type is not in the viewers' SDP
 	}
 	if t.detectNewEncoder(pkt) {
 		f.restartTrack(i, now)
@@ -41,13 +41,13 @@ func (f *Flow) Packet(i int, pkt []byte, now time.Time) {
 	f.maybeFlush(i, rtp.Marker(pkt), now)
 }
 
-// usable reports whether a packet can be passed on: over TCP its length has two bytes, and some say
-// that they are padded, by nothing.
+// isForwardable reports whether a packet is valid RTP that fits the 16-bit length of an interleaved frame. It also
+// rejects packets that have the padding bit set with a padding length of zero, which some sources send.
 func isForwardable(pkt []byte) bool {
 	return len(pkt) <= 0xffff && rtp.Payload(pkt) != nil && (pkt[0]&0x20 == 0 || pkt[len(pkt)-1] != 0)
 }
 
-// store numbers a packet and puts it into the ring.
+// store copies a packet into the ring and rewrites its payload type, SSRC, sequence number and timestamp.
 func (f *Flow) store(i int, pkt []byte, key bool, now time.Time) {
 	at := f.ring.writePosition()
 	b := f.ring.append(uint8(2*i), len(pkt))
@@ -77,9 +77,9 @@ func (f *Flow) store(i int, pkt []byte, key bool, now time.Time) {
 	}
 }
 
-// passes reports whether a packet beside the leading track's is to go. Other pictures wait for their
-// own first key frame; sound goes on before that of the leading ones, for those who have heard some
-// already.
+// admits reports whether a packet of a track other than the primary video is forwarded. Other video tracks wait for
+// their own first keyframe. Audio waits for the primary video only in the first epoch; after a reconnect it resumes at
+// once.
 func (f *Flow) admits(t *track, payload []byte, now time.Time) bool {
 	if t.codec != rtp.Other && !t.open {
 		t.open = t.codec.IsKey(payload) || t.codec.HasParameterSets(payload) || f.video.gate.hasTimedOut(now)

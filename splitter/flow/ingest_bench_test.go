@@ -10,7 +10,7 @@ import (
 	"weir/proxy/rtp"
 )
 
-// BenchmarkIngest is what a packet costs once, however many watch.
+// BenchmarkIngest measures the cost per ingested packet, which is independent of the number of viewers.
 func BenchmarkIngest(b *testing.B) {
 	in := newFlow(parseSDP(b, avSDP), "weir", func() {})
 	b.Cleanup(in.stop)
@@ -49,8 +49,7 @@ func BenchmarkIngest(b *testing.B) {
 	b.ReportMetric(float64(b.Elapsed())/float64(n), "ns/packet")
 }
 
-// BenchmarkRingRead is what a viewer costs before the system call: finding the
-// next burst, and going on behind it.
+// BenchmarkRingRead measures a viewer's cost before the system call: finding the next burst and advancing past it.
 func BenchmarkRingRead(b *testing.B) {
 	r := newRing()
 	first := startCursor(r)

@@ -9,12 +9,16 @@ import (
 	"weir/proxy/rtp"
 )
 
-// FuzzIngest: whatever a source sends, in whatever order, the ring holds whole
-// frames in order, and every viewer finds a start.
+// FuzzIngest checks that, whatever a source sends, the ring holds whole interleaved frames in order and every viewer
+// gets a valid start point.
 func FuzzIngest(f *testing.F) {
 	f.Add([]byte("\x00\x00\x20\x65\x00\x02\x20\x01\x03\x00\x00\x00\x10\x41"))
-	f.Add([]byte{0, 0, 40, 0xb0, 96, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 0xbe, 0xde, 0, 1, 0x10, 1, 0, 0, 0x65, 1, 4, 9, 2, 3, 5, 3})
-	f.Add(slices.Repeat([]byte{0, 2, 200, 0x80, 224, 0, 1, 255, 255, 255, 255, 0, 0, 0, 0, 0x65, 6, 1, 1, 2, 3, 4, 5, 6, 7, 8}, 30))
+	f.Add([]byte{
+		0, 0, 40, 0xb0, 96, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 0xbe, 0xde, 0, 1, 0x10, 1, 0, 0, 0x65, 1, 4, 9, 2, 3, 5, 3,
+	})
+	f.Add(slices.Repeat([]byte{
+		0, 2, 200, 0x80, 224, 0, 1, 255, 255, 255, 255, 0, 0, 0, 0, 0x65, 6, 1, 1, 2, 3, 4, 5, 6, 7, 8,
+	}, 30))
 	f.Fuzz(func(t *testing.T, script []byte) {
 		c := newCamera(t, silentSDP)
 		first := startCursor(c.ring)
@@ -46,15 +50,14 @@ func fuzzStep(c *camera, op byte, track int, arg []byte, now time.Time) {
 		}
 	case 7:
 		c.expire()
-	case 3: // a packet that holds together
+	case 3: // a well-formed frame
 		c.SendFrame(len(arg)%2 == 0, 1+len(arg)/8, now)
 	default:
 		c.Packet(track, arg, now)
 	}
 }
 
-// checkOpening: a viewer starts within the ring, and is told the number of the
-// first packet that it gets.
+// checkStartPoint checks that a start point lies within the ring and gives the sequence numbers of the first packets.
 func checkStartPoint(t *testing.T, c *camera, now time.Time) {
 	t.Helper()
 	o := c.FindStart(StartBurst, now)
@@ -79,7 +82,7 @@ func checkStartPoint(t *testing.T, c *camera, now time.Time) {
 	}
 }
 
-// checkRing: two ways of reading agree, and all packets of a track have its SSRC.
+// checkRing checks that reading by bytes and by packets agree, and that every packet has its track's SSRC.
 func checkRing(t *testing.T, c *camera, byRun, byPacket cursor) {
 	t.Helper()
 	var stream []byte

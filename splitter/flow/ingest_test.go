@@ -13,11 +13,11 @@ import (
 	"weir/proxy/rtp"
 )
 
-// A camera plays into a flow that nobody reads.
+// A camera is a flow without receivers, together with a source that feeds it.
 type camera struct {
 	*Flow
 	*proxytest.Camera
-	bursts []time.Time // when something was published; guarded by mu
+	bursts []time.Time // publication times; guarded by mu
 }
 
 func newCamera(t testing.TB, text string) *camera {
@@ -32,13 +32,13 @@ func newCamera(t testing.TB, text string) *camera {
 	return c
 }
 
-// again begins another life, with other numbers.
+// reconnect starts a new epoch with a new SSRC, sequence numbers and timestamps.
 func (c *camera) reconnect(now time.Time) {
 	c.Flow.newEpoch(now)
 	c.Renumber()
 }
 
-// raw is a packet as it comes, also one that says that it is padded and is not.
+// marshalRTP marshals p. Unlike pion, it can set the padding bit without adding padding.
 func marshalRTP(p *pion.Packet) []byte {
 	padded := p.Padding
 	p.Padding = false
@@ -52,7 +52,7 @@ func marshalRTP(p *pion.Packet) []byte {
 	return b
 }
 
-// A packetSeen is what a reader of the ring finds.
+// A ringPacket is a packet read from the ring, with its parsed header.
 type ringPacket struct {
 	ch     uint8
 	seq    uint16
@@ -62,8 +62,7 @@ type ringPacket struct {
 	bytes  []byte
 }
 
-// seen reads on from at and returns the packets of some channels, all if none is
-// named.
+// readPackets advances at to the live edge and returns the packets of the given channels, or of all if none is given.
 func readPackets(at *cursor, channels ...uint8) (got []ringPacket) {
 	for {
 		pkt, ch, after := at.packet()
@@ -77,7 +76,7 @@ func readPackets(at *cursor, channels ...uint8) (got []ringPacket) {
 	}
 }
 
-// The gate of each life opens with its first key frame, or after gateLimit.
+// In each epoch the gate opens at the first keyframe, or after gateTimeout.
 func TestKeyframeGate(t *testing.T) {
 	now := time.Now()
 	f := func(what, text string, want int, play func(c *camera)) {
@@ -91,15 +90,25 @@ func TestKeyframeGate(t *testing.T) {
 			t.Errorf("%s: %d packets pass, want %d", what, len(got), want)
 		}
 	}
-	f("sound before the key frame", avSDP, 0, func(c *camera) { c.SendAudio(now); c.SendFrame(false, 2, now); c.SendAudio(now) })
+	f("sound before the key frame", avSDP, 0, func(c *camera) {
+		c.SendAudio(now)
+		c.SendFrame(false, 2, now)
+		c.SendAudio(now)
+	})
 	f("a key frame", avSDP, 4, func(c *camera) {
 		c.SendAudio(now)
 		c.SendFrame(true, 2, now)
 		c.SendAudio(now)
 		c.SendFrame(false, 1, now)
 	})
-	f("for not quite too long", avSDP, 0, func(c *camera) { c.SendAudio(now.Add(gateTimeout)); c.SendFrame(false, 1, now.Add(gateTimeout)) })
-	f("for too long", avSDP, 2, func(c *camera) { c.SendAudio(now.Add(gateTimeout + 1)); c.SendFrame(false, 1, now.Add(gateTimeout+1)) })
+	f("for not quite too long", avSDP, 0, func(c *camera) {
+		c.SendAudio(now.Add(gateTimeout))
+		c.SendFrame(false, 1, now.Add(gateTimeout))
+	})
+	f("for too long", avSDP, 2, func(c *camera) {
+		c.SendAudio(now.Add(gateTimeout + 1))
+		c.SendFrame(false, 1, now.Add(gateTimeout+1))
+	})
 	f("the next life, where sound goes on at once", avSDP, 4, func(c *camera) {
 		c.SendFrame(true, 1, now)
 		c.reconnect(now.Add(time.Second))
@@ -113,7 +122,7 @@ func TestKeyframeGate(t *testing.T) {
 	f("a key frame of another track", avSDP, 0, func(c *camera) { c.Send(1, now, true, 0x65, 0x88) })
 }
 
-// A new viewer starts with all of the last key frame: its parameter sets too.
+// A new viewer starts with the whole access unit of the last keyframe, including its parameter sets.
 func TestStartHasParameterSets(t *testing.T) {
 	now := time.Now()
 	c := newCamera(t, avSDP)
@@ -125,18 +134,19 @@ func TestStartHasParameterSets(t *testing.T) {
 	first := c.Seq[0]
 	c.Send(0, now, false, 0x09, 0x10) // access unit delimiter
 	c.SendAudio(now)
-	c.Send(0, now, false, 0x67, 0x42) // parameter sets
+	c.Send(0, now, false, 0x67, 0x42) // SPS, then PPS
 	c.Send(0, now, false, 0x68, 0xce)
 	c.Send(0, now, true, 0x65, 0x88)
 	c.SendFrame(false, 1, now)
 	at := c.FindStart(StartBurst, now).at
 	got := readPackets(&at)
 	if len(got) != 6 || got[0].ch != 0 || got[0].seq != first {
-		t.Errorf("a viewer starts with packet %d of track %d (%d packets), want %d of 0 (6)", got[0].seq, got[0].ch, len(got), first)
+		t.Errorf("a viewer starts with packet %d of track %d (%d packets), want %d of 0 (6)", got[0].seq, got[0].ch,
+			len(got), first)
 	}
 }
 
-// No viewer starts at a picture of a source that has gone.
+// No viewer starts with video from a source that has disconnected.
 func TestSourceLostDropsGOPCache(t *testing.T) {
 	now := time.Now()
 	c := newCamera(t, avSDP)
@@ -178,7 +188,7 @@ func TestBurstBoundaries(t *testing.T) {
 	f("no marker yet", 0, func(c *camera, now time.Time) { c.Send(0, now, false, make([]byte, 1000)...) })
 	f("the marker of sound", 0, func(c *camera, now time.Time) { c.SendAudio(now); c.SendAudio(now) })
 	f("64 KiB", 3, func(c *camera, now time.Time) {
-		for range 200 { // 200 KB of one picture
+		for range 200 { // 200 KB of one frame
 			c.Send(0, now, false, make([]byte, 1000)...)
 		}
 	})
@@ -189,14 +199,14 @@ func TestBurstBoundaries(t *testing.T) {
 	})
 }
 
-// count returns how often something was published.
+// burstCount returns the number of publications so far.
 func (c *camera) burstCount() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.bursts)
 }
 
-// after returns how long it takes until something more is published.
+// nextBurstDelay returns the time until the next publication.
 func (c *camera) nextBurstDelay(t *testing.T) time.Duration {
 	t.Helper()
 	start, n := time.Now(), c.burstCount()
@@ -210,8 +220,8 @@ func (c *camera) nextBurstDelay(t *testing.T) time.Duration {
 	return c.bursts[n].Sub(start)
 }
 
-// What no marker publishes, a timer does: after 1.25 times what lies between two
-// pictures, or with no picture to wait for.
+// Without a marker bit, the timer publishes a burst after 1.25 frame intervals, or after a fixed delay if there is no
+// such interval.
 func TestBurstHoldDelay(t *testing.T) {
 	f := func(what, text string, between time.Duration, frameCount int, want time.Duration) {
 		t.Helper()
@@ -242,7 +252,7 @@ func TestBurstHoldDelay(t *testing.T) {
 	f("a radio", radioSDP, 0, 0, audioHoldDelay)
 }
 
-// Sound never costs a write of its own while pictures come.
+// While video arrives, audio causes no bursts of its own.
 func TestAudioSharesVideoBursts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCamera(t, avSDP)
@@ -251,7 +261,7 @@ func TestAudioSharesVideoBursts(t *testing.T) {
 		const frameCount = 250
 		for n := range frameCount {
 			c.SendFrame(n%50 == 0, 5, time.Now())
-			for _, d := range []time.Duration{1, 20, 19} { // two packets of sound for each picture
+			for _, d := range []time.Duration{1, 20, 19} { // two audio packets per frame
 				<-time.After(d * time.Millisecond)
 				synctest.Wait()
 				if d != 19 {
@@ -268,7 +278,7 @@ func TestAudioSharesVideoBursts(t *testing.T) {
 	})
 }
 
-// After stop nothing is published any more, and no timer is left.
+// After stop, nothing is published and no timer is left running.
 func TestStop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCamera(t, radioSDP)
@@ -282,8 +292,7 @@ func TestStop(t *testing.T) {
 	})
 }
 
-// Within one life loss upstream stays visible; over all lives the numbers go on,
-// and the SSRC is the same.
+// Upstream loss stays visible as sequence gaps. Across epochs, sequence numbers continue and the SSRC stays the same.
 func TestSequenceContinuesAcrossReconnects(t *testing.T) {
 	now := time.Now()
 	c := newCamera(t, avSDP)
@@ -292,7 +301,7 @@ func TestSequenceContinuesAcrossReconnects(t *testing.T) {
 	var want []uint16
 	for life := range 4 {
 		c.SendFrame(true, 1, now)
-		c.Seq[0] += 7 // lost on the way to us
+		c.Seq[0] += 7 // lost upstream
 		c.SendFrame(false, 2, now)
 		c.Seq[0] += 60000
 		c.SendFrame(false, 1, now)
@@ -306,7 +315,7 @@ func TestSequenceContinuesAcrossReconnects(t *testing.T) {
 		now = now.Add(time.Second)
 		c.reconnect(now)
 	}
-	// A jump of 60000 is one of 5536 back: late, and not the furthest.
+	// A jump of 60000 is a step back by 5536, so that packet is late and the next epoch does not continue from it.
 	want = want[:0]
 	for life := range uint16(4) {
 		n := life * 10
@@ -320,7 +329,7 @@ func TestSequenceContinuesAcrossReconnects(t *testing.T) {
 	}
 }
 
-// What cannot be passed on is counted, and changes nothing.
+// Unusable packets are counted and dropped without affecting the others.
 func TestUnusablePackets(t *testing.T) {
 	now := time.Now()
 	f := func(what string, track int, pkt *pion.Packet) {
@@ -358,12 +367,13 @@ func TestLargestPacket(t *testing.T) {
 	}
 }
 
-// Tracks towards the origin lead nothing, and nobody waits for their reports.
+// A back channel is never the primary track, and the clock does not wait for its sender reports.
 func TestBackChannels(t *testing.T) {
 	now := time.Now()
 	c := newCamera(t, sdpHeader+backChannel+h264+backChannel+opus)
 	if c.video.track != 1 || len(c.tracks) != 4 || !slices.Equal(c.clock.tracks, []*track{c.tracks[1], c.tracks[3]}) {
-		t.Fatalf("the leading track is %d, the clock has %d of %d tracks", c.video.track, len(c.clock.tracks), len(c.tracks))
+		t.Fatalf("the leading track is %d, the clock has %d of %d tracks", c.video.track,
+			len(c.clock.tracks), len(c.tracks))
 	}
 	c.newEpoch(now)
 	c.Seq[1], c.TS[1] = 7, 100
@@ -385,7 +395,7 @@ func TestBackChannels(t *testing.T) {
 	}
 }
 
-// A picture that never ends must not keep the past alive.
+// A video frame that never ends must not keep the ring's old slabs alive.
 func TestUnendingFrameIsNotRetained(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
@@ -400,13 +410,13 @@ func TestUnendingFrameIsNotRetained(t *testing.T) {
 	}
 }
 
-// Each track is told the number of its first packet, and the time stamps of all
-// tracks belong to one moment: that of the first packet there is.
+// A start point has each track's first sequence number, and all its timestamps refer to the instant of the very first
+// packet.
 func TestStartPointRTPInfo(t *testing.T) {
 	now := time.Now()
 	c := newCamera(t, silentSDP)
 	c.newEpoch(now)
-	for n := range 60 { // ends with the 10th picture after a key frame
+	for n := range 60 { // ends 10 frames after a keyframe
 		c.SendFrame(n%50 == 0, 4, now)
 		c.SendAudio(now.Add(time.Millisecond))
 		c.SendAudio(now.Add(21 * time.Millisecond))
@@ -432,7 +442,7 @@ func TestStartPointRTPInfo(t *testing.T) {
 	}
 }
 
-// A track that has nothing behind the start yet goes on with its next number.
+// A track with no packet after the start point starts at its next sequence number.
 func TestStartPointAtLiveEdge(t *testing.T) {
 	now := time.Now()
 	c := newCamera(t, radioSDP)
@@ -447,18 +457,19 @@ func TestStartPointAtLiveEdge(t *testing.T) {
 	c.flush(now)
 	o := c.FindStart(StartBurst, now)
 	if o.at != *c.ring.head.Load() || !o.Tracks[0].Known || o.Tracks[0].Seq != 30 {
-		t.Errorf("at the edge: opens with %+v at %d, want number 30 at %d", o.Tracks[0], o.at.offset(), c.ring.head.Load().offset())
+		t.Errorf("at the edge: opens with %+v at %d, want number 30 at %d", o.Tracks[0], o.at.offset(),
+			c.ring.head.Load().offset())
 	}
 	if want := 20 * time.Millisecond; !near(o.Tracks[0].Timestamp-c.TS[0], want, 48000, 1) {
 		t.Errorf("opens at %d, want %v after %d", o.Tracks[0].Timestamp, want, c.TS[0])
 	}
-	c.SendAudio(now) // not published yet, but behind the start
+	c.SendAudio(now) // unpublished, but after the start point
 	if o := c.FindStart(StartBurst, now); o.Tracks[0].Seq != 30 {
 		t.Errorf("opens with number %d, but 30 is behind the start", o.Tracks[0].Seq)
 	}
 }
 
-// In a new life a track is not known before it has come again.
+// After a reconnect, a track has no RTP-Info values until it sends a packet.
 func TestStartPointAfterReconnect(t *testing.T) {
 	now := time.Now()
 	c := newCamera(t, avSDP)
@@ -472,7 +483,7 @@ func TestStartPointAfterReconnect(t *testing.T) {
 	}
 }
 
-// srOf takes a sender report apart.
+// parseSenderReport returns the SSRC, NTP time and RTP timestamp of a sender report.
 func parseSenderReport(t *testing.T, b []byte) (ssrc uint32, at time.Time, ts uint32) {
 	t.Helper()
 	if len(b) < 28 || b[1] != 200 {
@@ -482,8 +493,8 @@ func parseSenderReport(t *testing.T, b []byte) (ssrc uint32, at time.Time, ts ui
 	return be.Uint32(b[4:]), rtp.FromNTP(be.Uint64(b[8:])), be.Uint32(b[16:])
 }
 
-// Reports of all tracks go out as soon as the clock has settled, then every five
-// seconds, and a viewer is told the same when it starts.
+// All tracks get sender reports as soon as the clock has settled, then at least every five seconds. A start point has
+// reports with the same mapping.
 func TestSenderReports(t *testing.T) {
 	start := time.Now()
 	now := start
@@ -508,7 +519,8 @@ func TestSenderReports(t *testing.T) {
 			if settled := now.Sub(start) >= settleTimeout; settled != (to.Report != nil) {
 				t.Errorf("track %d opens with a report of %d bytes after %v", i, len(to.Report), now.Sub(start))
 			} else if settled {
-				if ssrc, wall, ts := parseSenderReport(t, to.Report); ssrc != c.tracks[i].num.SSRC || wall.Sub(c.tracks[i].Time(ts)).Abs() > 30*time.Microsecond {
+				if ssrc, wall, ts := parseSenderReport(t, to.Report); ssrc != c.tracks[i].num.SSRC ||
+					wall.Sub(c.tracks[i].Time(ts)).Abs() > 30*time.Microsecond {
 					t.Errorf("track %d opens with a report of %08x for %v", i, ssrc, wall)
 				}
 			}
@@ -516,7 +528,7 @@ func TestSenderReports(t *testing.T) {
 		now = now.Add(40 * time.Millisecond)
 	}
 	for i, got := range times {
-		last := -4 * time.Second // the first within one
+		last := -4 * time.Second // the first is due within 1 s
 		for _, at := range append(got, 16*time.Second) {
 			if at-last > 5*time.Second {
 				t.Errorf("track %d: reports after %v, want the first within 1s and not over 5s between two", i, got)
@@ -529,7 +541,7 @@ func TestSenderReports(t *testing.T) {
 	}
 }
 
-// The origin's relation of the tracks reaches the viewers.
+// The audio/video sync in the origin's sender reports is passed on to viewers.
 func TestOriginSyncReachesViewers(t *testing.T) {
 	now := time.Now()
 	theirs := time.Date(2005, 6, 7, 8, 9, 10, 0, time.UTC)
@@ -537,10 +549,10 @@ func TestOriginSyncReachesViewers(t *testing.T) {
 	at := startCursor(c.ring)
 	c.newEpoch(now)
 	c.SendFrame(true, 1, now)
-	c.SendAudio(now) // belongs to 200 ms before the picture
+	c.SendAudio(now) // captured 200 ms before the frame
 	c.SenderReport(0, rtp.NTP(theirs), c.TS[0])
 	c.SenderReport(1, rtp.NTP(theirs), c.TS[1]+9600)
-	c.SenderReport(1, 0, 77) // says nothing of the time
+	c.SenderReport(1, 0, 77) // an NTP time of zero is ignored
 	c.SendFrame(false, 1, now.Add(40*time.Millisecond))
 	got := readPackets(&at, 1, 3)
 	if len(got) != 2 {

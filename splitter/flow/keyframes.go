@@ -6,38 +6,37 @@ import (
 	"weir/proxy/rtp"
 )
 
-// leading is the first track of pictures. Readers begin at its key frames, and its pictures end bursts.
+// primaryVideo is the state of the first video track. Readers start at its keyframes, and its frames end bursts.
 type primaryVideo struct {
-	track     int       // -1: there are no pictures
-	codec     rtp.Codec // Other if key frames are not known
-	hasOthers bool      // there are more tracks of pictures
+	track     int       // -1 if the stream has no video
+	codec     rtp.Codec // Other if keyframes cannot be detected
+	hasOthers bool      // the stream has further video tracks
 	gate      keyframeGate
 	sets      parameterSets
 	frame     currentFrame
 }
 
-// gateLimit is how long a gate is shut at most. Without a key frame for that long, anything goes.
+// gateTimeout is how long a keyframeGate waits for a keyframe before it passes all packets.
 const gateTimeout = 10 * time.Second
 
-// A gate keeps pictures back that nobody can decode. It is shut in each life of the source until a key frame comes.
+// A keyframeGate drops undecodable video from the start of an epoch until its first keyframe.
 type keyframeGate struct {
 	open           bool
-	closedAt       time.Time             // when it was shut
-	prelude        rtp.FramePrefixBuffer // what came before a picture that is not known yet
-	recoveryPoints int                   // recovery points since the last key frame
+	closedAt       time.Time
+	prelude        rtp.FramePrefixBuffer // non-slice packets held for the frame that follows them
+	recoveryPoints int                   // since the last keyframe
 }
 
-// A picture is the access unit that is being received.
+// currentFrame is the video access unit that is being received.
 type currentFrame struct {
 	unit   rtp.AccessUnitTracker
-	at     cursor // where it begins; nowhere before the first one of a life
-	isKey  bool   // it has been marked as a key frame
-	maxPTS uint32 // time stamp of the picture that is shown last
+	at     cursor // its ring position; zero before the epoch's first frame
+	isKey  bool   // it has been marked as a keyframe
+	maxPTS uint32 // highest timestamp so far, allowing for wraparound
 }
 
-// isKey reports whether viewers may begin with the picture that a payload is of. Where the picture is
-// refreshed bit by bit that is a recovery point: one that follows another without a key frame
-// between them, or the first thing that comes of a source.
+// isKey reports whether viewers can start at the frame that payload belongs to. For intra refresh, a recovery point
+// counts if it is the first of the epoch, or follows another with no keyframe between them.
 func (g *keyframeGate) isKey(codec rtp.Codec, payload []byte) bool {
 	if codec.IsKey(payload) {
 		g.recoveryPoints = 0
@@ -50,15 +49,14 @@ func (g *keyframeGate) isKey(codec rtp.Codec, payload []byte) bool {
 	return g.recoveryPoints > 1 || !g.open
 }
 
-// overdue reports whether a gate has been shut for too long.
+// hasTimedOut reports whether the gate was closed more than gateTimeout ago.
 func (g *keyframeGate) hasTimedOut(now time.Time) bool { return now.Sub(g.closedAt) > gateTimeout }
 
-// takeLeading takes a packet of the leading track. In a new life the gate is shut until a key frame comes,
-// that of a transport stream until its first tables: many never say where decoding may begin, and
-// some have no pictures.
+// ingestVideo handles a packet of the primary video track. In a new epoch it drops packets until a keyframe. MPEG-TS
+// passes from its first PAT instead, because many such streams never signal random access, and some have no video.
 func (f *Flow) ingestVideo(pkt []byte, now time.Time) {
 	l, payload := &f.video, rtp.Payload(pkt)
-	l.sets.learn(l.codec, payload) // also of what does not pass: some sources say it once, as they begin
+	l.sets.learn(l.codec, payload) // also from dropped packets: some sources send them only once
 	key := l.gate.isKey(l.codec, payload)
 	if !l.gate.open {
 		if !key && !l.codec.HasPAT(payload) {
@@ -70,16 +68,16 @@ func (f *Flow) ingestVideo(pkt []byte, now time.Time) {
 	f.storeVideo(pkt, key, now)
 }
 
-// unlock opens the gate; key says that a key frame does it.
+// openGate opens the keyframe gate and stores the packets that it held. key is false if it opens without a keyframe.
 func (f *Flow) openGate(key bool, now time.Time) {
 	f.video.gate.open = true
-	f.ring.hasKeyframes.Store(key) // else viewers would wait for what does not come
+	f.ring.hasKeyframes.Store(key) // without keyframes, viewers must not wait for one
 	for _, before := range f.video.gate.prelude.Release() {
 		f.storeVideo(before, false, now)
 	}
 }
 
-// pass stores a packet that has passed the gate, behind the parameter sets that it needs.
+// storeVideo stores a packet of the primary video track, inserting parameter sets before a keyframe that needs them.
 func (f *Flow) storeVideo(pkt []byte, key bool, now time.Time) {
 	f.video.frame.unit.Observe(f.video.codec, pkt)
 	if key {
@@ -88,19 +86,19 @@ func (f *Flow) storeVideo(pkt []byte, key bool, now time.Time) {
 	f.store(f.video.track, pkt, key, now)
 }
 
-// follow follows the access units of the leading track in the ring.
+// trackFrame finds the access unit boundaries of the primary video track, and marks start points in the ring.
 func (f *Flow) trackFrame(pkt []byte, at cursor, key bool, now time.Time) {
 	p, codec := &f.video.frame, f.video.codec
 	ts, payload := rtp.Timestamp(pkt), rtp.Payload(pkt)
 	begins, tables := p.unit.Begins, codec.HasPAT(payload)
 	p.unit.Begins = false
-	if codec == rtp.MP2T { // time stamps say when a packet was sent: it begins at the tables
+	if codec == rtp.MP2T { // RTP timestamps are send times here, so a unit starts at a PAT
 		begins = tables || key && p.isKey
 	}
 	if d := int32(ts - p.maxPTS); p.at.s == nil || d > 0 || d < -maxReorder {
 		p.maxPTS = ts
 	}
-	// A unit that does not end would keep all that follows it alive.
+	// A frame that never ends would keep all later slabs alive.
 	if begins || p.at.s == nil || at.offset()-p.at.offset() > maxGOPBytes {
 		p.at, p.isKey = at, false
 	}
@@ -112,7 +110,7 @@ func (f *Flow) trackFrame(pkt []byte, at cursor, key bool, now time.Time) {
 	}
 }
 
-// renew tells that another encoder has taken a track's place, in one session with the source.
+// restartTrack treats a track as new after its encoder changed within one source connection.
 func (f *Flow) restartTrack(i int, now time.Time) {
 	t := f.tracks[i]
 	t.started, t.open, t.origin = false, false, originReport{}
@@ -122,7 +120,7 @@ func (f *Flow) restartTrack(i int, now time.Time) {
 	}
 }
 
-// shut has viewers wait for the next key frame: the old picture is no place to start.
+// closeGate drops the GOP cache and makes the flow wait for the next keyframe.
 func (f *Flow) closeGate(now time.Time) {
 	f.video.gate = keyframeGate{closedAt: now}
 	f.video.frame = currentFrame{maxPTS: f.video.frame.maxPTS}

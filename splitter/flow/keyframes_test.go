@@ -5,11 +5,13 @@ import (
 	"time"
 )
 
-// TestWhereViewersStart: at a picture that stands alone, with what belongs to it, or at a recovery point
-// where there is no such picture. The letters are units: (S)PS, (P)PS, (K)ey frame, (p)icture,
-// (r)ecovery point, and a blank is a new time stamp.
+// Viewers start at a keyframe with its parameter sets, or at a recovery point if there are no keyframes. Each letter is
+// a NAL unit: (S)PS, (P)PS, (K)eyframe, (p)redicted frame, (r)ecovery point. A space starts a new timestamp.
 func TestRandomAccessPoints(t *testing.T) {
-	payloads := map[rune][]byte{'S': {0x67, 0x42, 0, 30, 0x80}, 'P': {0x68, 0xce, 1}, 'K': {0x65, 0x88}, 'p': {0x41, 0x9a}, 'r': {0x06, 6, 1, 0xc4, 0x80}}
+	payloads := map[rune][]byte{
+		'S': {0x67, 0x42, 0, 30, 0x80}, 'P': {0x68, 0xce, 1}, 'K': {0x65, 0x88}, 'p': {0x41, 0x9a},
+		'r': {0x06, 6, 1, 0xc4, 0x80},
+	}
 	letters := map[byte]string{7: "S", 8: "P", 5: "K", 1: "p", 6: "r"}
 	f := func(what, sends, passes, start string) {
 		t.Helper()
@@ -49,8 +51,7 @@ func TestRandomAccessPoints(t *testing.T) {
 	f("recovery points among key frames", "SPK p rp p SPK p rp", "SPKprppSPKprp", "SPKprp")
 }
 
-// TestEncoderIsReplaced: another encoder in the same session has other numbers; viewers see one stream
-// that goes on with its first key frame.
+// When the encoder changes within a session, viewers see one stream that resumes at the new encoder's first keyframe.
 func TestEncoderIsReplaced(t *testing.T) {
 	now := time.Now()
 	c := newCamera(t, avSDP)
@@ -59,7 +60,7 @@ func TestEncoderIsReplaced(t *testing.T) {
 	c.SendFrame(true, 1, now)
 	c.SendFrame(false, 1, now.Add(40*time.Millisecond))
 	c.ID, c.Seq[0], c.TS[0] = 77, 40000, 1<<30
-	c.SendFrame(false, 1, now.Add(time.Second)) // nobody can decode it
+	c.SendFrame(false, 1, now.Add(time.Second)) // undecodable
 	c.SendFrame(true, 1, now.Add(1040*time.Millisecond))
 	got := readPackets(&at, 0)
 	if len(got) != 3 {

@@ -9,18 +9,17 @@ import (
 	"weir/proxy/sdp"
 )
 
-// parameterSets tell a decoder what pictures are like. Viewers know those of the
-// description that they got; a source that takes another's place may have others,
-// and may say so in its description only, or once in band. Then they go out in band before each key
-// frame that does not bring them (RFC 6184 §8.4, RFC 7798 §7.1).
+// parameterSets tracks the SPS, PPS and VPS of the primary video track. Viewers know the sets in their SDP, but a
+// replacement source may have others, and may send them only in its own SDP or only once in band. The flow then inserts
+// them before every keyframe that lacks them (RFC 6184 §8.4, RFC 7798 §7.1).
 type parameterSets struct {
-	announced [][]byte // that viewers know from the description
-	current   [][]byte // of the present source
-	differ    bool     // or have ever done so
+	announced [][]byte // in the viewers' SDP
+	current   [][]byte // of the current source
+	differ    bool     // current has differed from announced at some time
 }
 
-// described tells what the source that comes next says of itself. Once it has said
-// something else than the first one, viewers are told in band for good.
+// setSourceSDP takes the payload types and parameter sets of a new source from its SDP. Once the sets have differed
+// from the first source's, they are always sent in band.
 func (f *Flow) setSourceSDP(s *sdp.Session) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -34,7 +33,7 @@ func (f *Flow) setSourceSDP(s *sdp.Session) {
 	f.video.sets.set(rtp.ParseParameterSets(s.Media[f.video.track].Fmtp))
 }
 
-// takes are the payload types of a source that viewers can make something of.
+// acceptedTypes returns the source's payload types that have a counterpart in the viewers' SDP.
 func acceptedTypes(m *sdp.Media, types *sdp.PayloadTypeMap) *[128]bool {
 	var all [128]bool
 	for n := range all {
@@ -46,8 +45,7 @@ func acceptedTypes(m *sdp.Media, types *sdp.PayloadTypeMap) *[128]bool {
 	return &all
 }
 
-// learn looks for parameter sets among the media: some sources say there what they do not say in the
-// description, and some say it once.
+// learn picks up in-band parameter sets. Some sources leave them out of the SDP, and some send them only once.
 func (s *parameterSets) learn(codec rtp.Codec, payload []byte) {
 	sets := codec.UpdateParameterSets(s.current, payload)
 	if len(sets) != len(s.current) || len(sets) > 0 && &sets[0] != &s.current[0] {
@@ -55,14 +53,14 @@ func (s *parameterSets) learn(codec rtp.Codec, payload []byte) {
 	}
 }
 
-// are tells which the present source has, and finds out whether viewers know them.
+// set replaces the current parameter sets, and records whether they differ from the announced ones.
 func (s *parameterSets) set(sets [][]byte) {
 	s.current = sets
 	s.differ = s.differ || !slices.EqualFunc(sets, s.announced, slices.Equal[[]byte])
 }
 
-// prepend sends the parameter sets before a key frame that comes without. They
-// take numbers of their own, so what follows moves on by as many.
+// insertParameterSets stores the parameter sets before a keyframe that lacks them. They take sequence numbers of their
+// own, which shifts those of all later packets.
 func (f *Flow) insertParameterSets(pkt []byte, now time.Time) {
 	sets, unit := &f.video.sets, &f.video.frame.unit
 	if !sets.differ || len(sets.current) == 0 || unit.Sets {

@@ -13,12 +13,14 @@ import (
 )
 
 const (
-	setsSDP  = sdpHeader + "m=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\na=fmtp:96 packetization-mode=1; sprop-parameter-sets=Z0IAHg==,aM4xsg==\r\n" + opus
-	otherSDP = sdpHeader + "m=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\na=fmtp:96 sprop-parameter-sets=Z00AKA==,aO48gA==;packetization-mode=1\r\n" + opus
+	setsSDP = sdpHeader + "m=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\na=fmtp:96 packetization-mode=1; " +
+		"sprop-parameter-sets=Z0IAHg==,aM4xsg==\r\n" + opus
+	otherSDP = sdpHeader + "m=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\na=fmtp:96 " +
+		"sprop-parameter-sets=Z00AKA==,aO48gA==;packetization-mode=1\r\n" + opus
 )
 
-// units are the first bytes of the pictures' packets, in the order of the ring,
-// which have to be numbered without a gap.
+// describeNALs returns one letter per video packet, with a space after each marker. It also checks that sequence
+// numbers have no gaps.
 func describeNALs(t *testing.T, at *cursor) (got string) {
 	t.Helper()
 	var last *ringPacket
@@ -35,15 +37,14 @@ func describeNALs(t *testing.T, at *cursor) (got string) {
 	return strings.TrimSpace(got)
 }
 
-// A source that replaces another and describes itself with other parameter sets has
-// them sent in band before each key frame, unless it does that itself.
+// If a replacement source has other parameter sets in its SDP, they are inserted before each keyframe that lacks them.
 func TestParameterSetsOfANewSource(t *testing.T) {
 	now := time.Now()
 	unit := func(c *camera, kinds ...byte) {
 		now = now.Add(40 * time.Millisecond)
 		c.TS[0] += 3600
 		sps, pps := []byte{0x67, 0xaa, 0xbb, 0xcc}, []byte{0x68, 0xaa, 0xbb}
-		if len(c.video.sets.current) == 2 { // as the source has described itself
+		if len(c.video.sets.current) == 2 { // use the sets from the source's SDP
 			sps, pps = c.video.sets.current[0], c.video.sets.current[1]
 		}
 		payloads := map[byte][]byte{7: sps, 8: pps, 24: slices.Concat([]byte{24, 0, 4}, sps, []byte{0, 2, 0x65, 1})}
@@ -81,7 +82,7 @@ func TestParameterSetsOfANewSource(t *testing.T) {
 		if got := describeNALs(t, &at); got != want {
 			t.Errorf("%s: %q, want %q", what, got, want)
 		}
-		// A new viewer starts with them as well.
+		// A new viewer also starts with parameter sets.
 		start := startCursor(c.ring)
 		if got := describeNALs(t, &start); got != "A p" {
 			t.Errorf("%s: starts with %q", what, got)
@@ -92,7 +93,7 @@ func TestParameterSetsOfANewSource(t *testing.T) {
 	f("none described", setsSDP, avSDP, plain)
 	f("described for the first time", avSDP, otherSDP, "SPKK p iSPK SPK A p")
 
-	// Back at the first one, whose sets viewers have long replaced.
+	// After a return to the first source, its sets must be sent in band too, because viewers have replaced them.
 	c := newCamera(t, setsSDP)
 	at := c.ring.writePosition()
 	c.newEpoch(now)
@@ -113,11 +114,13 @@ func TestParameterSetsOfANewSource(t *testing.T) {
 	}
 }
 
-// The same with H.265, whose sets are three and begin with that of the video.
+// For H.265, the VPS, SPS and PPS of a replacement source are inserted in that order.
 func TestH265ParameterSetsOfANewSource(t *testing.T) {
 	const (
-		first  = sdpHeader + "m=video 0 RTP/AVP 96\r\na=rtpmap:96 H265/90000\r\na=fmtp:96 sprop-vps=QAE=; sprop-sps=QgE=; sprop-pps=RAE=\r\n"
-		second = sdpHeader + "m=video 0 RTP/AVP 96\r\na=rtpmap:96 H265/90000\r\na=fmtp:96 sprop-pps=RAEC; sprop-sps=QgEC; sprop-vps=QAEC\r\n"
+		first = sdpHeader + "m=video 0 RTP/AVP 96\r\na=rtpmap:96 H265/90000\r\na=fmtp:96 sprop-vps=QAE=; " +
+			"sprop-sps=QgE=; sprop-pps=RAE=\r\n"
+		second = sdpHeader + "m=video 0 RTP/AVP 96\r\na=rtpmap:96 H265/90000\r\na=fmtp:96 sprop-pps=RAEC; " +
+			"sprop-sps=QgEC; sprop-vps=QAEC\r\n"
 	)
 	now := time.Now()
 	c := newCamera(t, first)
@@ -132,18 +135,18 @@ func TestH265ParameterSetsOfANewSource(t *testing.T) {
 	nal := func(kind byte) []byte { return []byte{kind << 1, 1, 0xaa} }
 	play := func() {
 		unit(nal(19), nal(19))                                                // IDR
-		unit(nal(1))                                                          // trailing
+		unit(nal(1))                                                          // trailing picture
 		unit(nal(35), nal(21))                                                // delimiter, CRA
-		unit(nal(32), nal(33), nal(34), nal(19))                              // with sets of its own
-		unit([]byte{48 << 1, 1, 0, 3, 66, 1, 0xaa, 0, 3, 38, 1, 0xaa})        // SPS and IDR in one packet
-		unit([]byte{49 << 1, 1, 0x80 | 20, 0xaa}, []byte{49 << 1, 1, 20, 20}) // an IDR in two
+		unit(nal(32), nal(33), nal(34), nal(19))                              // with its own sets
+		unit([]byte{48 << 1, 1, 0, 3, 66, 1, 0xaa, 0, 3, 38, 1, 0xaa})        // SPS and IDR aggregated
+		unit([]byte{49 << 1, 1, 0x80 | 20, 0xaa}, []byte{49 << 1, 1, 20, 20}) // a fragmented IDR
 	}
 	kinds := func() (got string) {
 		names := map[byte]string{1: "p", 19: "K", 21: "K", 32: "V", 33: "S", 34: "P", 35: "d", 48: "A", 49: "F"}
 		for _, p := range readPackets(&at, 0) {
 			got += names[p.bytes[12]>>1]
 			if d := len(p.bytes); d == 15 && p.bytes[12]>>1 >= 32 && p.bytes[12]>>1 <= 34 && p.bytes[14] == 2 {
-				got += "'" // of the second description
+				got += "'" // from the second SDP
 			}
 			if p.marker {
 				got += " "
@@ -165,7 +168,7 @@ func TestH265ParameterSetsOfANewSource(t *testing.T) {
 	f(first, "VSPKK p dVSPK VSPK A VSPFF")
 }
 
-// Loss upstream stays visible though packets are put in.
+// Upstream loss stays visible when parameter sets are inserted.
 func TestInsertKeepsGaps(t *testing.T) {
 	now := time.Now()
 	c := newCamera(t, setsSDP)
@@ -189,8 +192,8 @@ func TestInsertKeepsGaps(t *testing.T) {
 	}
 }
 
-// A source that numbers payload types otherwise is heard as the first one was, also with
-// parameter sets that are sent for it; what viewers were not told of is left out.
+// A replacement source's payload types are mapped to the first source's, also on inserted parameter sets. Types that
+// are not in the viewers' SDP are dropped.
 func TestPayloadTypesOfANewSource(t *testing.T) {
 	c := newCamera(t, setsSDP)
 	at := c.ring.writePosition()
@@ -199,11 +202,13 @@ func TestPayloadTypesOfANewSource(t *testing.T) {
 	c.setSourceSDP(parseSDP(t, setsSDP))
 	c.SendFrame(true, 1, now)
 	c.reconnect(now)
-	c.setSourceSDP(parseSDP(t, strings.NewReplacer("AVP 96", "AVP 100 101", ":96", ":100", "AVP 97", "AVP 96", ":97", ":96").Replace(otherSDP)))
+	c.setSourceSDP(parseSDP(t, strings.NewReplacer("AVP 96", "AVP 100 101", ":96", ":100", "AVP 97", "AVP 96", ":97",
+		":96").Replace(otherSDP)))
 	send := func(track int, pt uint8, payload ...byte) {
 		c.TS[track] += 3600
-		c.Packet(track, marshalRTP(&pion.Packet{Header: pion.Header{Version: 2, PayloadType: pt, Marker: true, SequenceNumber: c.Seq[track],
-			Timestamp: c.TS[track], SSRC: c.ID}, Payload: payload}), now.Add(time.Second))
+		c.Packet(track, marshalRTP(
+			&pion.Packet{Header: pion.Header{Version: 2, PayloadType: pt, Marker: true, SequenceNumber: c.Seq[track],
+				Timestamp: c.TS[track], SSRC: c.ID}, Payload: payload}), now.Add(time.Second))
 		c.Seq[track]++
 	}
 	send(0, 100, 0x65, 1)

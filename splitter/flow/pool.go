@@ -9,16 +9,15 @@ import (
 	"weir/proxy/sdp"
 )
 
-// A Pool is what all flows of an edge share: the workers that serve their readers, and the memory for what new readers
-// begin with.
+// A Pool holds what all flows of an edge share: the fan-out workers and the memory budget for GOP caches.
 type Pool struct {
 	workers []*worker
 	budget  budget
 	log     *zap.Logger
 }
 
-// NewPool makes some workers, which Run runs. All flows together keep no more of the past than some bytes; 0: each is
-// bounded by itself.
+// NewPool returns a pool with the given number of workers, which Run starts. past limits the GOP caches of all flows
+// together, in bytes; 0 leaves only the per-flow limit.
 func NewPool(workers int, past int64) *Pool {
 	return &Pool{workers: newWorkers(workers), budget: budget{max: past}}
 }
@@ -31,7 +30,7 @@ func (p *Pool) SetLogger(log *zap.Logger) {
 	}
 }
 
-// Run serves readers until ctx is done. Each worker has a batch of its own.
+// Run runs the workers until ctx is done. Each worker gets its own Batch from newBatch.
 func (p *Pool) Run(ctx context.Context, newBatch func() Batch) {
 	var wg sync.WaitGroup
 	for _, w := range p.workers {
@@ -40,7 +39,7 @@ func (p *Pool) Run(ctx context.Context, newBatch func() Batch) {
 	wg.Wait()
 }
 
-// New makes a flow of the tracks of a description, whose readers the pool serves. Whoever makes it ends it.
+// New returns a flow for the tracks of s, served by the pool's workers. The caller must call its End method.
 func (p *Pool) New(s *sdp.Session) *Flow {
 	out := newFanout(p.workers)
 	f := newFlow(s, newCNAME(), out.publish)
@@ -49,26 +48,27 @@ func (p *Pool) New(s *sdp.Session) *Flow {
 	return f
 }
 
-// A Crowd is who reads what is made of a flow. The workers that serve the flow's readers serve them, too.
+// A ReceiverGroup is a set of viewers of a packager's output. The pool's workers flush them as they flush the receivers
+// of a flow.
 type ReceiverGroup struct{ out *fanout }
 
-// Crowd returns one that is empty.
+// NewGroup returns an empty ReceiverGroup.
 func (p *Pool) NewGroup() *ReceiverGroup { return &ReceiverGroup{newFanout(p.workers)} }
 
-// Join has a worker serve a receiver whenever something was published, until leave is called.
+// Join has a worker flush r after every Publish, until leave is called.
 func (c *ReceiverGroup) Join(r Receiver) (leave func()) { return c.out.add(r) }
 
-// Publish tells the workers that there is something new. It does not block.
+// Publish wakes the workers to flush the group. It does not block.
 func (c *ReceiverGroup) Publish() { c.out.publish() }
 
-// Flush serves all receivers at once, workers or not.
+// Flush flushes all receivers on the calling goroutine, with a nil Batch. It works even after the workers have stopped.
 func (c *ReceiverGroup) Flush() {
 	for _, s := range c.out.shards {
 		s.flush(s.snapshot(nil), nil)
 	}
 }
 
-// Past is how many bytes all flows keep for new readers, and how often one had to give up what it kept.
+// CacheStats returns the total size of the GOP caches, and how often a flow has had to drop its cache.
 func (p *Pool) CacheStats() (bytes, dropped int64) {
 	return p.budget.used.Load(), p.budget.dropped.Load()
 }

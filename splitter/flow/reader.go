@@ -2,29 +2,31 @@ package flow
 
 import "time"
 
-// maxBehind is how many bytes a reader may be behind before it jumps to a newer key frame.
+// maxLagBytes is how far a reader may fall behind before it skips to a newer keyframe.
 const maxLagBytes = 1 << 20
 
-// A Reader is a viewer's place in a flow: where it goes on, or what it waits for. One goroutine at a
-// time uses it. What it returns lies in the ring: it must not be changed, and is kept alive by whoever keeps it. Only after Copied it
-// is good until the next Start, Stop, Ready or CatchUp, and no longer.
-// Only one that is Ready can be read.
+// A Reader is one viewer's position in a flow. It is not safe for concurrent use, and may be read only after Ready has
+// returned true.
+//
+// The bytes that it returns belong to the ring and must not be modified. They stay valid indefinitely, except after
+// ShareFastStart: then they are valid only until the next Start, Stop, Ready or CatchUp.
 type Reader struct {
 	flow      *Flow
 	at        cursor
-	waiting   bool       // for a key frame; at is nowhere meanwhile
-	after     int64      // bytes of the ring before a key frame that will not do; -1: any will
-	fastStart *fastStart // the viewer is in it; nil: no more
-	shared    *fastStart // the reader is in its copies; nil: in the ring
-	splice    *splice    // of a viewer who comes from another flow; nil: none
+	waiting   bool       // for a keyframe; at is zero meanwhile
+	after     int64      // ring offset of a keyframe that is too old to use, or -1
+	fastStart *fastStart // set while timestamps must be compressed
+	shared    *fastStart // set while reading a fastStartCache instead of the ring
+	splice    *splice    // set for a viewer that came from another flow
 	channel   uint8      // of the last packet
-	jumped    bool       // nothing was read since the last jump
+	jumped    bool       // nothing has been read since the last skip
 }
 
-// Read is a reader that begins at the last key frame, or with the next one if none is at hand.
+// NewReader returns a reader that starts at the last keyframe, or at the next one if the GOP cache is empty.
 func (f *Flow) NewReader() Reader { return Reader{flow: f, waiting: true, after: -1} }
 
-// ReadPast is a reader that begins with more of the past, as far as that is kept.
+// NewHistoryReader returns a reader that starts at the oldest media that the flow keeps, a few seconds before the last
+// keyframe.
 func (f *Flow) NewHistoryReader() Reader {
 	r := f.NewReader()
 	if past := f.ring.historyStart.Load(); past != nil {
@@ -33,20 +35,20 @@ func (f *Flow) NewHistoryReader() Reader {
 	return r
 }
 
-// Start puts the reader where its viewer begins to play.
+// Start positions the reader at a start point.
 func (r *Reader) Start(o *StartPoint) {
 	r.releaseShared()
 	r.flow, r.at, r.waiting, r.after, r.fastStart, r.splice = o.flow, o.at, o.waiting, o.after, o.fastStart, o.splice
 }
 
-// Stop leaves the ring. A place that is kept keeps all that follows alive.
+// Stop releases the reader's position. An idle reader must be stopped, because a position keeps all later packets in
+// memory.
 func (r *Reader) Stop() {
 	r.at, r.waiting = cursor{}, false
 	r.releaseShared()
 }
 
-// Ready reports whether the reader has a place in the ring. One who waits for a
-// key frame gets it here.
+// Ready reports whether the reader has a position. A reader that waits for a keyframe gets its position here.
 func (r *Reader) Ready() bool {
 	r.maybeResumeRing()
 	if r.waiting {
@@ -59,9 +61,9 @@ func (r *Reader) Ready() bool {
 	return true
 }
 
-// CatchUp moves a reader who is far behind to the newest key frame, at a packet
-// boundary, so that little is kept alive for it. The picture it was in stays cut. It reports whether
-// the viewer sees a jump: two with nothing read between them are one.
+// CatchUp moves a reader that is far behind to the newest keyframe, which bounds the memory that it holds. The frame
+// that it was reading stays incomplete. CatchUp reports whether the viewer sees a new gap; two skips with no read
+// between them count as one.
 func (r *Reader) CatchUp() (jumps bool) {
 	ring := r.flow.ring
 	if r.waiting || ring.head.Load().offset()-r.at.offset() <= maxLagBytes {
@@ -69,7 +71,7 @@ func (r *Reader) CatchUp() (jumps bool) {
 	}
 	to, waiting := ring.start()
 	if !waiting && to.offset() <= r.at.offset() {
-		return false // it is in the newest group
+		return false // already in the newest GOP
 	}
 	jumps = !r.jumped
 	r.at, r.waiting, r.fastStart, r.jumped = to, waiting, nil, true
@@ -77,21 +79,21 @@ func (r *Reader) CatchUp() (jumps bool) {
 	return jumps
 }
 
-// More reports whether there is something to read.
+// More reports whether there are packets to read.
 func (r *Reader) More() bool {
 	at, n := r.at.normalize()
 	return at.i < n
 }
 
-// Piece is the published bytes behind the reader as they stand in the ring, about limit at most: packets
-// with the interleaved header of RTSP before each (RFC 2326 §10.12). Advance goes past them.
+// Peek returns up to about limit bytes of the next published packets, each with its RTSP interleaved header (RFC 2326
+// §10.12). It does not copy or consume them; Advance consumes them.
 func (r *Reader) Peek(limit int) []byte {
 	b, _ := r.at.contiguous(limit)
 	return b
 }
 
-// Advance moves on by n bytes of the ring, and returns the rest of a packet in
-// which they end.
+// Advance consumes n bytes of what Peek returned. If they end inside a packet, it consumes that whole packet and
+// returns its remaining bytes.
 func (r *Reader) Advance(n int) (rest []byte) {
 	r.jumped = r.jumped && n == 0
 	c, _ := r.at.normalize()
@@ -105,8 +107,8 @@ func (r *Reader) Advance(n int) (rest []byte) {
 	return rest
 }
 
-// Next returns the next packet, its channel (twice the track's number, and 1 more for RTCP), and whether it
-// is squeezed: Restamp gives a copy of it other numbers then. Without a packet it returns nil.
+// Next returns the next packet, or nil if there is none, and its channel: 2×track for RTP, plus 1 for RTCP. If rewrite
+// is true, the caller must copy the packet and pass the copy to Restamp.
 func (r *Reader) Next() (pkt []byte, channel uint8, rewrite bool) {
 	for {
 		pkt, ch, after := r.at.packet()
@@ -122,7 +124,7 @@ func (r *Reader) Next() (pkt []byte, channel uint8, rewrite bool) {
 	}
 }
 
-// Squeezed reports whether the next packet is not to go out as it stands in the ring.
+// NeedsRewrite reports whether the next packet must be read with Next instead of being sent straight from the ring.
 func (r *Reader) NeedsRewrite() bool {
 	if pkt, ch, _ := r.at.packet(); pkt != nil {
 		r.maybeEndFastStart(pkt, ch)
@@ -130,14 +132,15 @@ func (r *Reader) NeedsRewrite() bool {
 	return r.fastStart != nil || r.splice != nil
 }
 
-// maybeUnsqueeze ends the squeeze if it is over with the packet that comes next.
+// maybeEndFastStart ends the reader's fast start if the next packet lies beyond it.
 func (r *Reader) maybeEndFastStart(next []byte, channel uint8) {
 	if r.fastStart != nil && r.fastStart.endsAt(r.at.offset(), channel, next) {
 		r.fastStart = nil
 	}
 }
 
-// Restamp gives a copy of the packet that was squeezed last its time stamp, and the numbers that go on from another flow.
+// Restamp rewrites a copy of the packet that Next returned last. It applies the fast-start timestamp and the offsets
+// set by ContinueFrom.
 func (r *Reader) Restamp(pkt []byte) {
 	if r.fastStart != nil && r.fastStart.isVideo(r.channel) {
 		r.fastStart.rewrite(pkt)
@@ -147,7 +150,7 @@ func (r *Reader) Restamp(pkt []byte) {
 	}
 }
 
-// Packet returns the next packet of RTP and the number of its track; nil: there is none yet. Reports are left out.
+// Packet returns the next RTP packet and its track index, or nil if there is none yet. It skips RTCP.
 func (r *Reader) Packet() (pkt []byte, track int) {
 	for r.Ready() {
 		pkt, ch, _ := r.Next()
@@ -158,19 +161,19 @@ func (r *Reader) Packet() (pkt []byte, track int) {
 	return nil, 0
 }
 
-// Align returns the time stamp that one track has when that of another one is played.
+// Align converts a timestamp of track from to the timestamp of track to for the same instant.
 func (r *Reader) Align(ts uint32, from, to int) uint32 {
 	r.flow.mu.Lock()
 	defer r.flow.mu.Unlock()
 	return r.flow.tracks[to].Timestamp(r.flow.tracks[from].Time(ts))
 }
 
-// Date returns when what has a time stamp of a track was taken, by the clock of the flow.
+// Date returns the media time of a track's timestamp, which approximates the capture time.
 func (r *Reader) Date(ts uint32, track int) time.Time {
 	r.flow.mu.Lock()
 	defer r.flow.mu.Unlock()
 	return r.flow.tracks[track].Time(ts)
 }
 
-// Title is what is on the air; "" if nobody has said.
+// Title returns the now-playing title, or "" if the source has sent none.
 func (r *Reader) Title() string { return r.flow.Title() }

@@ -9,32 +9,31 @@ import (
 	"weir/proxy/rtp"
 )
 
-// What viewers are told of the clocks (RFC 3550 §6): reports ride along in the ring,
-// so that they reach everybody in order and by the same writes as media.
+// Sender reports (RFC 3550 §6) are stored in the ring, so that they reach every viewer in order and in the same writes
+// as the media.
 
-// How often readers are told of the clocks.
+// Intervals between sender reports.
 const (
-	reportInterval    = 4500 * time.Millisecond // between two sender reports, if media comes to ride along with
-	maxReportInterval = 5 * time.Second         // at most
+	reportInterval    = 4500 * time.Millisecond // when a report can join a burst of media
+	maxReportInterval = 5 * time.Second         // when no media arrives
 )
 
-// reporting is when readers were told of the clocks last, and what sees to it that they are.
+// reportSchedule is the state for sending periodic sender reports.
 type reportSchedule struct {
-	cname string // of all tracks
+	cname string // RTCP CNAME of all tracks
 	last  time.Time
-	timer *time.Timer // reports what no burst has; nil until the first burst
+	timer *time.Timer // sends reports when there are no bursts; nil until the first burst
 }
 
-// newCNAME makes the name that all tracks of a flow have and no others: by it
-// receivers know what belongs together (RFC 7022 §4.2).
+// newCNAME returns a random RTCP CNAME (RFC 7022 §4.2). Receivers synchronize the tracks that share one.
 func newCNAME() string {
 	var b [12]byte
 	rand.Read(b[:]) //nolint:errcheck // never fails
 	return base64.RawURLEncoding.EncodeToString(b[:])
 }
 
-// maybeReport reports when it is time, and sees to it that somebody does when no
-// burst comes: receivers of sparse media shall hear of us too.
+// maybeReport adds sender reports to the burst if they are due. It also starts the timer that keeps reports going when
+// media is sparse.
 func (f *Flow) maybeReport(now time.Time) {
 	if f.ended {
 		return
@@ -47,7 +46,7 @@ func (f *Flow) maybeReport(now time.Time) {
 	}
 }
 
-// reportAnyway is the reporter's.
+// reportOnTimer publishes sender reports when no burst has carried any for maxReportInterval.
 func (f *Flow) reportOnTimer() {
 	defer proxy.Recover(f.log, proxy.ScopeSource, nil)
 	f.mu.Lock()
@@ -63,7 +62,7 @@ func (f *Flow) reportOnTimer() {
 	f.flush(now)
 }
 
-// report puts sender reports of all tracks that have begun into the ring.
+// report appends a sender report to the ring for each track that has sent a packet.
 func (f *Flow) report(now time.Time) {
 	f.reports.last = now
 	f.clock.slew(now)
@@ -78,18 +77,17 @@ func (f *Flow) report(now time.Time) {
 	}
 }
 
-// reportOf is a track's report, with what is on the air.
+// buildReport returns a track's compound RTCP packet: sender report, CNAME and now-playing title.
 func (f *Flow) buildReport(t *track, now time.Time) []byte {
 	r := f.clock.report(t, now)
 	r.Note = f.title.Load()
 	return r.Append(nil, f.reports.cname)
 }
 
-// put puts a packet of RTCP into the ring.
+// appendRTCP appends an RTCP packet for track i to the ring.
 func (f *Flow) appendRTCP(i int, b []byte) { copy(f.ring.append(uint8(2*i+1), len(b)), b) }
 
-// bye is the last that viewers get: what has gathered, and for each track that
-// there was a goodbye.
+// publishBye publishes the pending packets, followed by an RTCP BYE for each track that has sent any.
 func (f *Flow) publishBye(now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -102,7 +100,7 @@ func (f *Flow) publishBye(now time.Time) {
 	f.flush(now)
 }
 
-// SenderReport notes what the origin says of a track's clock.
+// SenderReport records the origin's NTP to RTP timestamp mapping for track i.
 func (f *Flow) SenderReport(i int, ntp uint64, rtpTime uint32) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -112,15 +110,15 @@ func (f *Flow) SenderReport(i int, ntp uint64, rtpTime uint32) {
 	}
 }
 
-// Goodbyes are, by track, a last report, without which some receivers take no RTCP
-// (RFC 3550 §6.1), with the goodbye (§6.6); nil where nothing was sent.
+// ByePackets returns an RTCP BYE (RFC 3550 §6.6) for each track, or nil for a track that has sent nothing. Each starts
+// with a sender report, without which some receivers reject the packet (§6.1).
 func (f *Flow) ByePackets(now time.Time) [][]byte {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.buildByes(now)
 }
 
-// byes is goodbyes with mu held.
+// buildByes is ByePackets with f.mu held.
 func (f *Flow) buildByes(now time.Time) [][]byte {
 	byes := make([][]byte, len(f.tracks))
 	for i, t := range f.tracks {
@@ -131,9 +129,9 @@ func (f *Flow) buildByes(now time.Time) [][]byte {
 	return byes
 }
 
-// RoundTrip is how long a report of ours and the answer to it travelled (RFC 3550
-// §6.4.1); 0 if that cannot be said. Reports made before the viewer began to play
-// reach it with the start burst and say nothing of its line.
+// RoundTrip computes a viewer's round-trip time from its reception report (RFC 3550 §6.4.1), or returns 0 if it cannot.
+// Sender reports built before since, the viewer's start, are ignored: they came from the GOP cache, so their age is not
+// network delay.
 func (f *Flow) RoundTrip(r rtp.ReportBlock, since, now time.Time) time.Duration {
 	if r.Last == 0 {
 		return 0
@@ -145,5 +143,5 @@ func (f *Flow) RoundTrip(r rtp.ReportBlock, since, now time.Time) time.Duration 
 	if !ok || sent.Before(since.Add(-time.Millisecond)) || d < -time.Millisecond {
 		return 0
 	}
-	return max(d, time.Microsecond) // the clocks of reports tick 65536 times a second
+	return max(d, time.Microsecond) // RTCP times have a resolution of 1/65536 s
 }

@@ -8,8 +8,7 @@ import (
 	"weir/proxy/rtp"
 )
 
-// lastReport is the newest sender report of a track behind at, as a receiver names
-// it.
+// lastReport returns the LSR value of a track's newest sender report after at.
 func lastReport(at cursor, track int) (name uint32) {
 	for _, p := range readPackets(&at, uint8(2*track+1)) {
 		name = rtp.CompactNTP(uint64(be32(p.bytes[8:]))<<32 | uint64(be32(p.bytes[12:])))
@@ -21,8 +20,7 @@ func be32(b []byte) uint32 {
 	return uint32(b[0])<<24 | uint32(b[1])<<16 | uint32(b[2])<<8 | uint32(b[3])
 }
 
-// settled plays into the camera's ring until reports have gone out, and returns
-// when that was.
+// playUntilSettled sends media until the first sender reports are published, and returns the time of that.
 func (c *camera) playUntilSettled(from time.Time) (at time.Time) {
 	for at = from; !c.clock.settled; at = at.Add(40 * time.Millisecond) {
 		c.SendFrame(at.Equal(from), 1, at)
@@ -31,8 +29,7 @@ func (c *camera) playUntilSettled(from time.Time) (at time.Time) {
 	return at.Add(-40 * time.Millisecond)
 }
 
-// Only an answer to a report that the viewer was sent while it played tells how
-// far away it is.
+// A round-trip time is computed only from sender reports that were built after the viewer started.
 func TestRoundTrip(t *testing.T) {
 	start := time.Now()
 	c := newCamera(t, avSDP)
@@ -65,8 +62,7 @@ func TestRoundTrip(t *testing.T) {
 	f("the newest", lastReport(ring, 0), 0, start, c.reports.last.Add(50*time.Millisecond), 50*time.Millisecond)
 }
 
-// Reports come every five seconds also where media seldom does, and while a source
-// is away; after the goodbye nothing comes.
+// Sender reports continue every five seconds without media and without a source, and stop after the BYE.
 func TestReportsWithoutMedia(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCamera(t, avSDP)
@@ -85,7 +81,7 @@ func TestReportsWithoutMedia(t *testing.T) {
 				c.SourceLost()
 			}
 		}
-		last := -4 * time.Second // the first within one
+		last := -4 * time.Second // the first is due within 1 s
 		for _, d := range times {
 			if d-last > 5*time.Second+10*time.Millisecond {
 				t.Fatalf("reports after %v", times)

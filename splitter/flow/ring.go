@@ -5,37 +5,36 @@ import (
 	"time"
 )
 
-// Bounds of what a new viewer is given at once. A group of pictures beyond them
-// is too dear to start with: new viewers wait for the next key frame.
+// Limits of the GOP cache. If a GOP exceeds one, new viewers wait for the next keyframe.
 const (
 	maxGOPBytes   = 8 << 20
 	maxGOPPackets = 16 << 10 // packets
 	maxGOPAge     = 10 * time.Second
 )
 
-// A ring is at once a flow's queue, its store of the last group of pictures, and
-// the queue of every viewer: who reads is a cursor. One writer appends and
-// publishes; readers take no lock and copy nothing.
+// A ring is a flow's packet log, a linked list of slabs. It serves as both the GOP cache and the send queue of every
+// viewer, each of which is only a cursor into it. One writer appends and publishes; readers take no lock and copy
+// nothing.
 type ring struct {
-	tail      *slab // the writer's
-	published *slab // where the last publication ended; the writer's
+	tail      *slab // the slab being written; writer only
+	published *slab // the slab where the last publication ended; writer only
 	burst     int   // bytes appended since the last publication
-	peakBurst int   // bytes of the largest recent burst
+	peakBurst int   // decaying maximum of the burst size, in bytes
 
-	gop     cursor // where the last key frame's access unit begins; the writer's
+	gop     cursor // start of the last keyframe's access unit; writer only
 	gopTime time.Time
-	history []historyMark // key frames before it that are kept; the writer's
+	history []historyMark // earlier keyframes that are kept; writer only
 
-	head         atomic.Pointer[cursor] // end of what is published
-	key          atomic.Pointer[cursor] // where a new viewer starts; nil for nowhere
-	historyStart atomic.Pointer[cursor] // where somebody starts who wants more of the past; nil: there is no more
+	head         atomic.Pointer[cursor] // end of the published packets
+	key          atomic.Pointer[cursor] // where a new viewer starts; nil if no GOP is cached
+	historyStart atomic.Pointer[cursor] // where a history reader starts; nil if there is none
 
-	hasKeyframes atomic.Bool // key frames are known, and come
-	audioOnly    bool        // there are no pictures
+	hasKeyframes atomic.Bool // keyframes can be detected, and do arrive
+	audioOnly    bool
 
-	budget       *budget     // nil: none; the writer's, like the two below
-	reserved     int64       // bytes of it
-	hasReceivers func() bool // there are viewers; nil: yes
+	budget       *budget     // may be nil; writer only, like the next two fields
+	reserved     int64       // bytes reserved in budget
+	hasReceivers func() bool // nil counts as true
 }
 
 func newRing() *ring {
@@ -45,11 +44,10 @@ func newRing() *ring {
 	return r
 }
 
-// here is where the next packet will stand.
+// writePosition returns the position of the next packet to be appended.
 func (r *ring) writePosition() cursor { return cursor{r.tail, r.tail.n} }
 
-// append makes room for a packet of size bytes on a channel and returns it, to be
-// filled before publish.
+// append reserves space for a packet of size bytes on a channel. The caller fills it before publish.
 func (r *ring) append(channel uint8, size int) []byte {
 	t := r.tail
 	if !t.fits(size) {
@@ -60,7 +58,7 @@ func (r *ring) append(channel uint8, size int) []byte {
 	return t.append(channel, size)
 }
 
-// roll begins a new slab with room for a packet.
+// addSlab starts a new slab of at least need bytes.
 func (r *ring) addSlab(need int) {
 	size := min(2*len(r.tail.buf), maxSlab)
 	for size < need || size < 2*r.peakBurst && size < maxSlab {
@@ -72,19 +70,19 @@ func (r *ring) addSlab(need int) {
 	r.tail = s
 }
 
-// mark says that the access unit of a key frame begins at c.
+// markKeyframe records that a keyframe's access unit starts at c.
 func (r *ring) markKeyframe(c cursor, now time.Time) {
 	r.markStart(c, now)
 	r.hasKeyframes.Store(true)
 }
 
-// begin says that new viewers do best to start at c, though no key frame is known.
+// markStart makes c the start point for new viewers, whether or not it is a keyframe.
 func (r *ring) markStart(c cursor, now time.Time) {
 	r.archiveGOP(now)
 	r.gop, r.gopTime = c, now
 }
 
-// forget drops the start for new viewers until the next key frame.
+// dropCache drops the GOP cache and the history. There is no start point until the next keyframe.
 func (r *ring) dropCache() {
 	r.gop = cursor{}
 	r.key.Store(nil)
@@ -92,7 +90,7 @@ func (r *ring) dropCache() {
 	r.budget.reserve(r, 0)
 }
 
-// publish shows readers all that was appended.
+// publish makes all appended packets visible to readers.
 func (r *ring) publish(now time.Time) {
 	if r.burst == 0 {
 		return
@@ -110,8 +108,8 @@ func (r *ring) publish(now time.Time) {
 	} else {
 		r.updateGOPCache(head, now)
 	}
-	// A burst in one piece is one write for each viewer: rather leave the end of
-	// a slab empty than cut a burst in two.
+	// A contiguous burst takes one write per viewer, so leave the end of a slab unused rather than split the next
+	// burst.
 	r.peakBurst = max(r.burst, r.peakBurst*7/8)
 	r.burst = 0
 	if room := len(r.tail.buf) - r.tail.used; r.tail.n > 0 && room < r.peakBurst {
@@ -125,7 +123,8 @@ func (r *ring) updateGOPCache(head cursor, now time.Time) {
 	}
 	size := head.offset() - r.gop.offset()
 	more := r.updateHistory(head)
-	if size > maxGOPBytes || head.count()-r.gop.count() > maxGOPPackets || now.Sub(r.gopTime) > maxGOPAge || !r.budget.reserve(r, size+more) {
+	if size > maxGOPBytes || head.count()-r.gop.count() > maxGOPPackets || now.Sub(r.gopTime) > maxGOPAge ||
+		!r.budget.reserve(r, size+more) {
 		r.dropCache()
 		return
 	}
@@ -135,8 +134,7 @@ func (r *ring) updateGOPCache(head cursor, now time.Time) {
 	}
 }
 
-// walk visits the packets behind c, published or not, while visit wants more. It is
-// the writer's.
+// walk calls visit for each packet after c, published or not, until it returns false. Only the writer may call it.
 func (r *ring) walk(c cursor, visit func(channel uint8, pkt []byte) (more bool)) {
 	for s, i := c.s, c.i; s != nil; s, i = s.pendingNext, 0 {
 		for ; i < s.n; i++ {
@@ -147,9 +145,8 @@ func (r *ring) walk(c cursor, visit func(channel uint8, pkt []byte) (more bool))
 	}
 }
 
-// start is where a new viewer begins: at the last key frame. Without one at hand
-// they wait for the next, and are nowhere; where key frames are not known (or do not
-// come) they begin at the last tables of a transport stream, else at the head.
+// start returns where a new viewer starts: at the cached keyframe. If there is none, the viewer must wait for the next.
+// In a stream without detectable keyframes, it starts at the last PAT of an MPEG-TS, or else at the live edge.
 func (r *ring) start() (at cursor, waiting bool) {
 	if k := r.key.Load(); k != nil {
 		return *k, false

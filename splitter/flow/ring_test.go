@@ -12,7 +12,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// from is where a reader of a ring begins who does not wait for a key frame.
+// startCursor returns the ring's start point, or the live edge if a viewer would have to wait.
 func startCursor(r *ring) cursor {
 	at, waiting := r.start()
 	if waiting {
@@ -21,15 +21,14 @@ func startCursor(r *ring) cursor {
 	return at
 }
 
-// A reference is the simplest ring there is: all packets one behind the other,
-// with their interleaved headers.
+// A modelRing is a ring together with a trivial model of it: one byte slice with all interleaved packets.
 type modelRing struct {
 	*ring
 	rng            *rand.Rand
-	noise          []byte // packets are cut from it
+	noise          []byte // random bytes for packet contents
 	stream         []byte
-	ends           []int // of packets in stream
-	publishedBytes int   // bytes published
+	ends           []int // end offset of each packet in stream
+	publishedBytes int
 }
 
 func newModelRing(seed uint64) *modelRing {
@@ -40,7 +39,7 @@ func newModelRing(seed uint64) *modelRing {
 	return r
 }
 
-// put appends a packet to both rings.
+// put appends a packet to both the ring and the model.
 func (r *modelRing) put(channel uint8, size int) {
 	at := len(r.stream)
 	r.stream = append(r.stream, '$', channel, byte(size>>8), byte(size))
@@ -54,7 +53,7 @@ func (r *modelRing) publishAll(now time.Time) {
 	r.publishedBytes = len(r.stream)
 }
 
-// burst puts some packets, of all sizes there are.
+// burst appends up to 30 packets of random sizes, including the extremes.
 func (r *modelRing) burst() {
 	for range 1 + r.rng.IntN(30) {
 		size := r.rng.IntN(1460)
@@ -70,14 +69,14 @@ func (r *modelRing) burst() {
 	}
 }
 
-// A refCursor reads both and compares.
+// A modelCursor reads a ring and compares the result with the model.
 type modelCursor struct {
 	cursor
-	pos int // bytes of stream before it
-	n   int // packets before it
+	pos int // byte offset in the model
+	n   int // packet index in the model
 }
 
-// byRun reads what is there piece by piece.
+// byRun reads all published packets in contiguous runs of up to limit bytes.
 func (c *modelCursor) byRun(t *testing.T, r *modelRing, limit int) {
 	for {
 		b, after := c.contiguous(limit)
@@ -104,14 +103,15 @@ func (c *modelCursor) byRun(t *testing.T, r *modelRing, limit int) {
 	c.atEnd(t, r)
 }
 
-// byPacket reads what is there packet by packet.
+// byPacket reads all published packets one by one.
 func (c *modelCursor) byPacket(t *testing.T, r *modelRing) {
 	for {
 		pkt, ch, after := c.packet()
 		if pkt == nil {
 			break
 		}
-		if end := r.ends[c.n]; end > r.publishedBytes || r.stream[c.pos+1] != ch || !bytes.Equal(pkt, r.stream[c.pos+headerLen:end]) {
+		if end := r.ends[c.n]; end > r.publishedBytes || r.stream[c.pos+1] != ch ||
+			!bytes.Equal(pkt, r.stream[c.pos+headerLen:end]) {
 			t.Fatalf("packet %d at %d, channel %d, is not what was published", c.n, c.pos, ch)
 		}
 		c.pos = r.ends[c.n]
@@ -122,12 +122,12 @@ func (c *modelCursor) byPacket(t *testing.T, r *modelRing) {
 
 func (c *modelCursor) atEnd(t *testing.T, r *modelRing) {
 	if c.pos != r.publishedBytes || c.offset() != int64(c.pos) || r.head.Load().offset() != int64(r.publishedBytes) {
-		t.Fatalf("read up to %d (offset %d) of %d published (offset %d)", c.pos, c.offset(), r.publishedBytes, r.head.Load().offset())
+		t.Fatalf("read up to %d (offset %d) of %d published (offset %d)", c.pos, c.offset(), r.publishedBytes,
+			r.head.Load().offset())
 	}
 }
 
-// Whatever the sizes and the bursts, every reader sees exactly what was
-// published, over all borders of slabs.
+// Every reader sees exactly the published packets, for any packet and burst sizes and across slab boundaries.
 func TestRingIsAListOfPackets(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(3) {
@@ -140,11 +140,11 @@ func TestRingIsAListOfPackets(t *testing.T) {
 			if r.rng.IntN(3) > 0 {
 				r.publishAll(time.Time{})
 			}
-			r.publish(time.Time{}) // of nothing, or late
+			r.publish(time.Time{}) // either empty, or publishing late
 			r.publishedBytes = len(r.stream)
 			for i, c := range cursors {
 				switch k := r.rng.IntN(3); {
-				case k == 0 || i == 2: // the last one sleeps until the end
+				case k == 0 || i == 2: // the last cursor reads only at the end
 				case k == 1:
 					c.byRun(t, r, limits[r.rng.IntN(len(limits))])
 				default:
@@ -152,7 +152,7 @@ func TestRingIsAListOfPackets(t *testing.T) {
 				}
 			}
 			r.burst()
-			for _, c := range cursors[:2] { // not published: not to be seen
+			for _, c := range cursors[:2] { // the new burst must be invisible
 				c.byRun(t, r, 1000)
 			}
 		}
@@ -160,7 +160,7 @@ func TestRingIsAListOfPackets(t *testing.T) {
 	}
 }
 
-// The writer walks what is not yet published too, and as far as it likes.
+// walk also visits unpublished packets, and stops when the callback returns false.
 func TestWalk(t *testing.T) {
 	r := newModelRing(1)
 	from := r.writePosition()
@@ -185,13 +185,13 @@ func TestWalk(t *testing.T) {
 	}
 }
 
-// One writes while others read: for the race detector, and for the order of
-// ready and next.
+// Concurrent readers see exactly what the writer wrote. This exercises the race detector and the ordering of ready and
+// next.
 func TestRingWithManyReaders(t *testing.T) {
 	t.Parallel()
 	r := newModelRing(3)
 	start := *r.head.Load()
-	plan := newModelRing(3) // the same packets, known beforehand
+	plan := newModelRing(3) // generates the same packets in advance
 	for range 200 {
 		plan.burst()
 	}
@@ -206,7 +206,7 @@ func TestRingWithManyReaders(t *testing.T) {
 	wg.Wait()
 }
 
-// follow reads until it has seen all of want.
+// readAndCompare reads from c until it has seen all of want.
 func readAndCompare(t *testing.T, c cursor, want []byte, byRun bool) {
 	for len(want) > 0 {
 		b, after := c.contiguous(5000)
@@ -229,8 +229,7 @@ func readAndCompare(t *testing.T, c cursor, want []byte, byRun bool) {
 	}
 }
 
-// A reader at the end of a slab never misses what is added to it by the burst
-// that begins the next one.
+// A reader at the end of a slab misses no packet of a burst that continues into the next slab.
 func TestReadersAtSlabBoundaries(t *testing.T) {
 	t.Parallel()
 	const bursts, perBurst = 100, 6
@@ -329,7 +328,7 @@ func TestStartIsLastKeyframe(t *testing.T) {
 	f("forgotten for good", *r.head.Load())
 }
 
-// A group of pictures that is too large is nowhere to start.
+// A GOP larger than maxGOPBytes is not cached.
 func TestGOPCacheIsBoundedInBytes(t *testing.T) {
 	now := time.Now()
 	r := newRing()
@@ -349,7 +348,7 @@ func TestGOPCacheIsBoundedInBytes(t *testing.T) {
 	}
 }
 
-// Every burst in one piece is one write less for each viewer.
+// Bursts are rarely split across slabs, because a split costs every viewer an extra write.
 func TestBurstsAreContiguous(t *testing.T) {
 	t.Parallel()
 	f := func(packets, size int, swing int) {
@@ -375,7 +374,8 @@ func TestBurstsAreContiguous(t *testing.T) {
 			}
 		}
 		if limit := bursts * swing / 500; cut > limit {
-			t.Errorf("%d to %d packets of %d bytes: %d of %d bursts cut in two, want at most %d", packets, packets+swing, size, cut, bursts, limit)
+			t.Errorf("%d to %d packets of %d bytes: %d of %d bursts cut in two, want at most %d", packets,
+				packets+swing, size, cut, bursts, limit)
 		}
 	}
 	f(16, 1316, 0)
@@ -383,11 +383,11 @@ func TestBurstsAreContiguous(t *testing.T) {
 	f(2, 200, 0)
 	f(50, 1316, 0)
 	f(50, 1316, 6)
-	f(90, 1316, 0) // 64 KiB, and a packet or two of what came meanwhile
-	f(4, 100, 3)   // a radio
+	f(90, 1316, 0) // over 64 KiB
+	f(4, 100, 3)   // an audio stream
 }
 
-// The garbage collector is the bound: what no cursor stands before goes.
+// The garbage collector frees the slabs that lie before every cursor.
 func TestSlabsAreCollected(t *testing.T) {
 	r := newRing()
 	behind := startCursor(r)
@@ -410,13 +410,13 @@ func TestSlabsAreCollected(t *testing.T) {
 	runtime.KeepAlive(r)
 }
 
-// A slabCount counts the slabs of a ring that have not been collected.
+// A slabCount counts a ring's slabs that have not been collected.
 type slabCount struct {
 	live *atomic.Int64
-	last int64 // base of the newest one counted
+	last int64 // base of the newest counted slab
 }
 
-// look is called by the writer, at least once per slab.
+// observe counts the ring's tail slab if it is new. Call it at least once per slab.
 func (c *slabCount) observe(r *ring) {
 	if c.live == nil {
 		c.live = &atomic.Int64{}

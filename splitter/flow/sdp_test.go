@@ -2,7 +2,7 @@ package flow
 
 import "weir/proxy/proxytest"
 
-// Descriptions of what origins have.
+// SDP fragments and whole descriptions for the tests.
 const (
 	sdpHeader   = proxytest.SDPHead
 	h264        = proxytest.SDPH264

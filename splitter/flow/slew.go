@@ -6,23 +6,23 @@ import (
 	"weir/proxy/rtp"
 )
 
-// The clocks of a source run apart: its sound from its picture, and both from the
-// wall clock. Time stamps stay as they come, so reports have to follow, or players
-// lose their sync over hours. They follow slowly: a step is heard and seen.
+// A source's audio and video clocks drift from each other and from the wall clock. RTP timestamps are forwarded
+// unchanged, so sender reports must follow the drift, or players lose sync over hours. They follow slowly, because a
+// step is audible and visible.
 
-// maxSlew is by how much a track's relation to media time may move between two
-// reports: 0.5 ms a second, several times what quartz is off.
+// maxSlew is how far a track's mapping to media time may move between two sender reports. That is 0.5 ms per second,
+// several times the error of a quartz clock.
 const maxSlew = 2500 * time.Microsecond
 
-// A lateness is how much later than their media time packets arrive: the least of
-// all since the last report, since waiting on the way only adds to it.
+// An arrivalDelay measures how long after their media time a track's packets arrive. It keeps the minimum of each
+// report interval, since network queuing only adds to the delay.
 type arrivalDelay struct {
-	since              time.Time // the first packet of a life
+	since              time.Time // arrival of the epoch's first packet
 	minimum, baseline  time.Duration
 	known, hasBaseline bool
 }
 
-// note takes a packet.
+// note records one packet's delay.
 func (l *arrivalDelay) note(d time.Duration, now time.Time) {
 	if l.since.IsZero() {
 		l.since = now
@@ -32,9 +32,8 @@ func (l *arrivalDelay) note(d time.Duration, now time.Time) {
 	}
 }
 
-// drift is by how much later packets come than in the beginning; the next
-// interval begins. The beginning is as long as other intervals, however soon the
-// first report is: many sources send some of their past at once.
+// drift returns how much the minimum delay has grown since the first interval, and starts a new interval. The first
+// interval always has the full length, because many sources begin with a burst of cached media.
 func (l *arrivalDelay) drift(now time.Time) time.Duration {
 	if !l.known || now.Sub(l.since) < reportInterval {
 		return 0
@@ -46,14 +45,14 @@ func (l *arrivalDelay) drift(now time.Time) time.Duration {
 	return l.minimum - l.baseline
 }
 
-// slew moves the tracks towards where the origin's reports put them, or their
-// arrival if there are none.
+// slew moves each track's clock mapping toward the origin's sender reports, or toward arrival time if those are not
+// used.
 func (c *mediaClock) slew(now time.Time) {
 	for _, t := range c.tracks {
 		if !t.started {
 			continue
 		}
-		t.anchor() // differences must stay small
+		t.anchor() // keeps timestamp differences small
 		off := t.delay.drift(now)
 		if c.fromOrigin && !t.origin.at.IsZero() {
 			off = c.reportedOffset(t)
@@ -62,9 +61,8 @@ func (c *mediaClock) slew(now time.Time) {
 	}
 }
 
-// reportedOff is by how much the origin's newest report has a track later than
-// media time has it. The first report of a life only says how far the origin's
-// clock is from media time; so does one after that clock was set.
+// reportedOffset returns how much later the origin's newest sender report places a track than media time does. The
+// first report of an epoch, or the first after the origin's clock was set, only calibrates shift.
 func (c *mediaClock) reportedOffset(t *track) time.Duration {
 	if !t.origin.fresh {
 		return 0
@@ -75,7 +73,7 @@ func (c *mediaClock) reportedOffset(t *track) time.Duration {
 	switch {
 	case c.shiftEpoch == c.epoch && off.Abs() < rtp.MaxTrackSkew:
 		return off
-	case c.shiftEpoch == c.epoch && t != c.reference(): // it is this track that is strange
+	case c.shiftEpoch == c.epoch && t != c.reference(): // only this track's report is implausible
 		return 0
 	}
 	c.shift, c.shiftEpoch = is.Sub(t.origin.at), c.epoch

@@ -8,19 +8,18 @@ import (
 	"weir/proxy/rtp"
 )
 
-// A drifting is a source whose sound runs fast or slow against its picture.
+// A driftingSource is a source whose audio clock runs fast or slow relative to its video clock.
 type driftingSource struct {
 	*camera
 	start time.Time
-	off   float64 // of the clock of sound, as a share
-	sr    bool    // the origin says so
+	off   float64 // relative error of the audio clock
+	sr    bool    // the origin sends sender reports
 	zero  time.Time
-	lag   func(n int) time.Duration // on the way, of packet n
-	last  time.Time                 // when the last packets came
+	lag   func(n int) time.Duration // network delay of packet n
+	last  time.Time                 // arrival time of the last packets
 }
 
-// run lets it play for d and returns how far apart in media time the reports put
-// packets of one moment at the end.
+// run sends media for d, and returns the sync error in media time between the last video and audio packets.
 func (s *driftingSource) run(from, d time.Duration) (apart time.Duration) {
 	const every = 500 * time.Millisecond
 	for n, at := 0, from; at < from+d; n, at = n+1, at+every {
@@ -44,9 +43,8 @@ func (s *driftingSource) run(from, d time.Duration) (apart time.Duration) {
 	return v.Time(v.num.MapTimestamp(s.TS[0])).Sub(a.Time(a.num.MapTimestamp(s.TS[1])))
 }
 
-// The clocks of sound and picture drift apart by some ten parts in a million, a
-// third of a second in an hour. What reports say follows, by steps that nobody
-// notices.
+// Audio and video clocks drift apart by tens of ppm, up to a third of a second per hour. Sender reports follow in steps
+// too small to notice.
 func TestReportsFollowDrift(t *testing.T) {
 	t.Parallel()
 	f := func(what string, off float64, sr bool, lag func(int) time.Duration) {
@@ -67,7 +65,7 @@ func TestReportsFollowDrift(t *testing.T) {
 		if s.clock.fromOrigin != sr {
 			t.Errorf("%s: the clock is the origin's: %v", what, s.clock.fromOrigin)
 		}
-		// Reports stay near what is played: players drop those that do not.
+		// Players discard sender reports that are far from the current timestamps.
 		o := s.FindStart(StartBurst, s.last)
 		for i, to := range o.Tracks {
 			_, _, ts := parseSenderReport(t, to.Report)
@@ -86,8 +84,7 @@ func TestReportsFollowDrift(t *testing.T) {
 	f("none", 0, false, jitter)
 }
 
-// An origin whose clock is set in the middle, or whose reports make no sense, moves
-// nothing.
+// Media time does not move when the origin sets its clock in mid-stream.
 func TestReportsIgnoreClockJumps(t *testing.T) {
 	s := &driftingSource{camera: newCamera(t, avSDP), start: time.Now(), sr: true, zero: time.Unix(1e9, 0)}
 	s.newEpoch(s.start)
@@ -102,7 +99,7 @@ func TestReportsIgnoreClockJumps(t *testing.T) {
 	}
 }
 
-// A new life that reports another time of day goes on in the old one's.
+// After a reconnect to an origin with another time of day, media time continues and still follows drift.
 func TestReportsFollowDriftAfterReconnect(t *testing.T) {
 	t.Parallel()
 	s := &driftingSource{camera: newCamera(t, avSDP), start: time.Now(), sr: true, zero: time.Unix(1e9, 0)}
@@ -121,8 +118,7 @@ func TestReportsFollowDriftAfterReconnect(t *testing.T) {
 	}
 }
 
-// A report amid the past that a source begins with is no measure of what follows:
-// where nothing drifts, nothing moves.
+// A sender report during a source's initial burst of cached media must not become the baseline for drift.
 func TestReportDuringStartBurst(t *testing.T) {
 	c := newCamera(t, avSDP)
 	now := time.Now()
@@ -144,9 +140,9 @@ func TestReportDuringStartBurst(t *testing.T) {
 	live(10 * time.Second)
 	now = now.Add(2 * time.Second)
 	c.reconnect(now)
-	c.reports.last = now.Add(-reportInterval) // reports go on while it is away: one is due
+	c.reports.last = now.Add(-reportInterval) // a report is due on reconnect
 	c.SendAudio(now)
-	for i := range 50 { // the past of pictures, not of sound
+	for i := range 50 { // cached video, but no cached audio
 		c.SendFrame(i == 0, 1, now)
 	}
 	live(time.Second)

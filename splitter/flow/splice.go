@@ -7,21 +7,22 @@ import (
 	"weir/proxy/rtp"
 )
 
-// A viewer of a film goes from one flow to another: its channels have the same tracks. To the player it is one stream, whose
-// numbers go on (RFC 2326 appendix B).
+// A near-VOD viewer that seeks moves between flows with the same tracks. The player must see one stream with continuous
+// sequence numbers and timestamps (RFC 2326 appendix B).
 
-// A Number is what comes next of a track: that sequence number, and no time stamp before that one (After).
+// An RTPPosition is where a track continues: its next sequence number, and the earliest timestamp that may follow.
 type RTPPosition struct {
 	Seq       uint16
 	Timestamp uint32
 }
 
-// After is what comes after a packet: pictures are 40 ms apart, more or less.
+// NextPosition returns the position after a packet, assuming a frame interval of 40 ms.
 func NextPosition(seq uint16, ts uint32, rate int) RTPPosition {
 	return RTPPosition{seq + 1, ts + uint32(rate/25)}
 }
 
-// Numbers are those of what the reader would read next, by track; nil if it has no place.
+// Positions returns, for each track, the position of the packet that the reader would read next. It returns nil if the
+// reader is stopped or waiting.
 func (r *Reader) Positions() []RTPPosition {
 	if r.at.s == nil {
 		return nil
@@ -60,8 +61,8 @@ func (r *Reader) Positions() []RTPPosition {
 	return next
 }
 
-// GoOn has a viewer begin with the numbers that come next for them. Time stamps are those of the flow, or later by the same time
-// on all tracks.
+// ContinueFrom makes a viewer's sequence numbers continue at next. Timestamps are the flow's own, moved forward by the
+// same duration on all tracks if they would otherwise go back.
 func (o *StartPoint) ContinueFrom(next []RTPPosition) {
 	later := time.Duration(0)
 	for i, t := range o.Tracks {
@@ -79,10 +80,11 @@ func (o *StartPoint) ContinueFrom(next []RTPPosition) {
 	}
 }
 
-// A move is by how much the numbers that a viewer gets differ from those in the ring, by track.
+// A splice holds the per-track offsets between the ring's sequence numbers and timestamps and those that one viewer
+// receives.
 type splice struct{ offsets []RTPPosition }
 
-// patch gives the copy of a packet of a channel the viewer's numbers.
+// rewrite applies the offsets to a copy of an RTP or RTCP packet.
 func (m *splice) rewrite(channel uint8, pkt []byte) {
 	by := &m.offsets[channel/2]
 	if channel%2 == 1 {
@@ -93,7 +95,7 @@ func (m *splice) rewrite(channel uint8, pkt []byte) {
 	binary.BigEndian.PutUint32(pkt[4:], rtp.Timestamp(pkt)+by.Timestamp)
 }
 
-// report changes the time stamp of a sender report.
+// shiftReport adds n's timestamp to the RTP timestamp of a sender report.
 func (n *RTPPosition) shiftReport(pkt []byte) {
 	if _, _, ts, ok := rtp.ParseSenderReport(pkt); ok {
 		binary.BigEndian.PutUint32(pkt[16:], ts+n.Timestamp)

@@ -8,13 +8,13 @@ import (
 	"weir/proxy/rtp"
 )
 
-// A viewer who goes from one flow to another gets numbers that go on, also in reports.
+// A viewer that moves to another flow gets continuous sequence numbers and timestamps, also in sender reports.
 func TestSpliceContinuesNumbering(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	one, other := newCamera(t, sdpHeader+h264), newCamera(t, sdpHeader+h264)
 	one.newEpoch(now)
 	other.newEpoch(now)
-	for range 20 { // the other one has not come as far
+	for range 20 { // puts this flow ahead of the other
 		one.SendFrame(true, 3, now)
 	}
 	other.SendFrame(true, 2, now)
@@ -61,8 +61,8 @@ func TestSpliceContinuesNumbering(t *testing.T) {
 	}
 }
 
-// Who goes on elsewhere before they have seen the pictures that they begin with has had no sound yet: the next one has the number that
-// they were told, and not that of what is left out.
+// A viewer that leaves during its fast start has received no audio yet. Its audio position is the one from RTP-Info,
+// not that of the omitted packets.
 func TestPositionsDuringFastStart(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	c := newCamera(t, avSDP)
@@ -78,7 +78,8 @@ func TestPositionsDuringFastStart(t *testing.T) {
 	wants := func(picture, audio uint16) {
 		t.Helper()
 		if got := r.Positions(); got[0].Seq != picture || got[1].Seq != audio {
-			t.Errorf("pictures go on with number %d and sound with %d, want %d and %d", got[0].Seq, got[1].Seq, picture, audio)
+			t.Errorf("pictures go on with number %d and sound with %d, want %d and %d", got[0].Seq,
+				got[1].Seq, picture, audio)
 		}
 	}
 	wants(o.Tracks[0].Seq, o.Tracks[1].Seq)

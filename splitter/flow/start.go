@@ -6,37 +6,36 @@ import (
 	"weir/proxy/rtp"
 )
 
-// How a new viewer starts; the first three as -splitter.start names them.
+// Start modes for FindStart. The first three are the values of -splitter.start.
 const (
-	StartInstant  = "instant"  // with the last key frame, and is live at once
-	StartBurst    = "burst"    // with the last key frame, and stays as late as that is old
-	StartKeyframe = "keyframe" // with the next key frame
-	StartEdge     = "edge"     // for edges only: at once, at the live edge, key frame or not
+	StartInstant  = "instant"  // at the last keyframe, with compressed timestamps
+	StartBurst    = "burst"    // at the last keyframe; its age becomes latency
+	StartKeyframe = "keyframe" // at the next keyframe
+	StartEdge     = "edge"     // at the live edge, keyframe or not; for other edges
 )
 
-// An Opening is how a viewer begins: where, and what they are told.
-// Drop it once the viewer has started: a cursor that is kept keeps all that follows alive.
+// A StartPoint is where a new viewer starts in a flow, with the values for its RTP-Info header. Discard it once the
+// viewer has started, because it keeps all later packets in memory.
 type StartPoint struct {
 	flow      *Flow
 	at        cursor
-	waiting   bool         // for a key frame: at is nowhere
-	after     int64        // bytes of the ring before the last key frame, if it will not do; else -1
-	fastStart *fastStart   // nil: all as it stands in the ring
-	splice    *splice      // see GoOn
-	Tracks    []TrackStart // by track
-	Newest    uint32       // time stamp of the newest picture that the viewer begins with, if there are any
+	waiting   bool         // for a keyframe; at is then zero
+	after     int64        // ring offset of a keyframe that is too old to use, or -1
+	fastStart *fastStart   // nil if timestamps are not compressed
+	splice    *splice      // set by ContinueFrom
+	Tracks    []TrackStart // indexed by track
+	Newest    uint32       // highest video timestamp in the initial burst, if there is video
 }
 
-// A TrackOpening is for RTP-Info, and the report that relates the track's clock.
+// A TrackStart holds one track's RTP-Info values and its first sender report.
 type TrackStart struct {
-	Known     bool // where the viewer begins with the track
+	Known     bool // Seq and Timestamp are valid
 	Seq       uint16
 	Timestamp uint32
-	Report    []byte // RTCP; nil while the clock has not settled
+	Report    []byte // RTCP sender report; nil until the clock has settled
 }
 
-// Reports are those that relate the tracks to each other: with them a player is in
-// sync from the first picture on.
+// Reports returns each track's sender report. With them a player has audio and video in sync from the first frame.
 func (o *StartPoint) Reports() [][]byte {
 	all := make([][]byte, len(o.Tracks))
 	for i, t := range o.Tracks {
@@ -45,9 +44,8 @@ func (o *StartPoint) Reports() [][]byte {
 	return all
 }
 
-// Open finds where a viewer starts in one of the ways above, with the sequence number of each track's
-// first packet, and the time stamps that belong to the moment at which the first
-// packet of all is played.
+// FindStart returns where a new viewer starts in the given start mode. For each track it gives the first packet's
+// sequence number, and the timestamp of the instant at which the very first packet is presented.
 func (f *Flow) FindStart(start string, now time.Time) *StartPoint {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -72,7 +70,7 @@ func (f *Flow) FindStart(start string, now time.Time) *StartPoint {
 		if !t.started {
 			continue
 		}
-		if !o.waiting && (o.fastStart == nil || o.Tracks[i].Known) { // else it has begun since
+		if !o.waiting && (o.fastStart == nil || o.Tracks[i].Known) { // else the track is newer than the fast start
 			o.Tracks[i].fill(t, first, i == leader)
 		}
 		if f.clock.settled {
@@ -82,10 +80,10 @@ func (f *Flow) FindStart(start string, now time.Time) *StartPoint {
 	return o
 }
 
-// firsts finds each track's first packet behind the start, and tells when the first of
-// all is played (zero: there is none) and whose it is.
+// findFirstPackets records each track's first packet after the start point. It returns the media time and track of the
+// earliest in the ring; the time is zero if there is no packet.
 func (f *Flow) findFirstPackets(o *StartPoint) (first time.Time, leader int) {
-	missing := 1 // how many tracks are not found yet
+	missing := 1 // tracks still to find
 	if o.fastStart == nil {
 		missing = f.clock.countStarted()
 	}
@@ -108,8 +106,8 @@ func (f *Flow) findFirstPackets(o *StartPoint) (first time.Time, leader int) {
 	return first, leader
 }
 
-// fill completes a track. One that has nothing behind the start goes on with its
-// next number. That of the first packet of all has its time already.
+// fill completes a TrackStart. A track with no packet after the start point continues with its next sequence number.
+// leads is set for the track of the very first packet, whose timestamp is already right.
 func (to *TrackStart) fill(t *track, first time.Time, leads bool) {
 	if !to.Known {
 		seq, _ := t.num.Last()

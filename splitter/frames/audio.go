@@ -11,40 +11,42 @@ import (
 	"weir/splitter/internal/format/codec"
 )
 
-// A Voice is a codec of sound, by its name in SDP.
+// An AudioCodec is an audio encoding name from SDP, in upper case.
 type AudioCodec string
 
-// Voices whose frames are known.
+// The supported audio codecs.
 const (
 	AAC   AudioCodec = "MPEG4-GENERIC" // RFC 3640
-	MPEG  AudioCodec = "MPA"           // MPEG audio, MP3 among it (RFC 2250)
+	MPEG  AudioCodec = "MPA"           // MPEG audio, including MP3 (RFC 2250)
 	AC3   AudioCodec = "AC3"           // RFC 4184
 	Opus  AudioCodec = "OPUS"          // RFC 7587
-	Mulaw AudioCodec = "PCMU"          // G.711, a packet is a frame
+	Mulaw AudioCodec = "PCMU"          // G.711; each packet counts as one frame
 	Alaw  AudioCodec = "PCMA"
 )
 
-// Sounds are the frames of sound of a track.
+// An AudioDepacketizer extracts the frames from the RTP packets of one audio track. Its Voice field is the codec.
 type AudioDepacketizer struct {
 	Voice    AudioCodec
-	Rate     int // ticks per second of its time stamps
-	Channels int // as far as the description says; 1 at least
+	Rate     int // RTP clock rate
+	Channels int // from the SDP; at least 1
 
-	Config []byte // of AAC: its AudioSpecificConfig
+	Config []byte // the encoded AudioSpecificConfig, for AAC
 	AAC    mpeg4audio.AudioSpecificConfig
 
 	aac     aacDepacketizer
-	partial []byte // of a frame that comes in pieces
+	partial []byte // a fragmented MPEG audio or AC-3 frame
 }
 
-// SoundsOf is nil for a track without sound, or with such as the package does not know.
+// NewAudioDepacketizer returns a depacketizer for an audio track, or nil if its codec or configuration is unsupported.
 func NewAudioDepacketizer(m *sdp.Media) *AudioDepacketizer {
-	s := &AudioDepacketizer{Voice: AudioCodec(strings.ToUpper(m.Encoding)), Rate: m.ClockRate, Channels: max(1, atoi(m.Channels))}
+	s := &AudioDepacketizer{
+		Voice: AudioCodec(strings.ToUpper(m.Encoding)), Rate: m.ClockRate, Channels: max(1, atoi(m.Channels)),
+	}
 	if m.Type != "audio" {
 		return nil
 	}
 	switch s.Voice {
-	case Opus: // always 48 kHz, and two channels for whoever decodes
+	case Opus: // always 48 kHz stereo in RTP
 		s.Rate, s.Channels = 48000, 2
 	case AAC:
 		if !s.configureAAC(m.Fmtp) {
@@ -64,12 +66,16 @@ func NewAudioDepacketizer(m *sdp.Media) *AudioDepacketizer {
 // and rely on every frame lasting at least one tick.
 func isAudioRate(rate int) bool { return rate >= 1000 && rate <= 384000 }
 
-// configure reads what is said of AAC. Without a configuration it is the plain profile.
+// configureAAC reads the AAC parameters from an fmtp attribute. Without a valid config it assumes AAC-LC.
 func (s *AudioDepacketizer) configureAAC(fmtp string) (ok bool) {
 	var err error
-	s.aac = aacDepacketizer{sizeLength: atoi(fmtpValue(fmtp, "sizelength")), indexLength: atoi(fmtpValue(fmtp, "indexlength"))}
+	s.aac = aacDepacketizer{
+		sizeLength: atoi(fmtpValue(fmtp, "sizelength")), indexLength: atoi(fmtpValue(fmtp, "indexlength")),
+	}
 	if s.Config, err = hex.DecodeString(fmtpValue(fmtp, "config")); err != nil || s.AAC.Unmarshal(s.Config) != nil {
-		s.AAC = mpeg4audio.AudioSpecificConfig{Type: mpeg4audio.ObjectTypeAACLC, SampleRate: s.Rate, ChannelCount: s.Channels}
+		s.AAC = mpeg4audio.AudioSpecificConfig{
+			Type: mpeg4audio.ObjectTypeAACLC, SampleRate: s.Rate, ChannelCount: s.Channels,
+		}
 		if s.Config, err = s.AAC.Marshal(); err != nil {
 			return false
 		}
@@ -77,8 +83,8 @@ func (s *AudioDepacketizer) configureAAC(fmtp string) (ok bool) {
 	return isAudioRate(s.AAC.SampleRate) && s.aac.sizeLength >= 0 && s.aac.indexLength >= 0
 }
 
-// Take takes a packet, and puts each frame that is complete with its time stamp and how many ticks it lasts. A frame is
-// good until put returns.
+// Depacketize consumes an RTP packet, and calls put for each complete frame with its RTP timestamp and its duration in
+// ticks. The frame is valid only during that call.
 func (s *AudioDepacketizer) Depacketize(pkt []byte, put func(frame []byte, ts uint32, ticks int)) {
 	ts := rtp.Timestamp(pkt)
 	emit := func(frame []byte, ticks int) {
@@ -102,9 +108,9 @@ func (s *AudioDepacketizer) Depacketize(pkt []byte, put func(frame []byte, ts ui
 	}
 }
 
-// accessUnits takes frames of AAC out of packets (RFC 3640 §3.2).
+// An aacDepacketizer extracts AAC frames from RTP payloads (RFC 3640 §3.2).
 type aacDepacketizer struct {
-	sizeLength, indexLength int // bits of a header; 0: there are no headers
+	sizeLength, indexLength int // AU header fields, in bits; both 0 if there are no headers
 	partial                 []byte
 }
 
@@ -127,7 +133,7 @@ func (a *aacDepacketizer) split(p []byte, put func(frame []byte)) {
 		if bits == 16 {
 			size = size<<8 | int(headers[2*i+1])
 		}
-		if size >>= a.indexLength; size > len(data) { // a frame of several packets
+		if size >>= a.indexLength; size > len(data) { // a fragment
 			a.reassemble(data, size, put)
 			return
 		}
@@ -137,7 +143,7 @@ func (a *aacDepacketizer) split(p []byte, put func(frame []byte)) {
 	}
 }
 
-// gather joins the parts of a frame, each of which says the size of the whole.
+// reassemble joins the fragments of a frame. Each fragment's header gives the size of the whole frame.
 func (a *aacDepacketizer) reassemble(part []byte, size int, put func(frame []byte)) {
 	if a.partial = append(a.partial, part...); len(a.partial) >= size {
 		if len(a.partial) == size {
@@ -147,7 +153,7 @@ func (a *aacDepacketizer) reassemble(part []byte, size int, put func(frame []byt
 	}
 }
 
-// OpusTicks is how long a packet of Opus lasts, of 48000 a second, by its first bytes (RFC 6716 §3.1).
+// OpusTicks returns the duration of an Opus packet at 48 kHz, from its TOC byte (RFC 6716 §3.1).
 func OpusTicks(p []byte) int {
 	if len(p) == 0 {
 		return 0

@@ -2,20 +2,20 @@ package frames
 
 import "github.com/bluenviron/mediacommon/v2/pkg/codecs/ac3"
 
-// A Header is what a frame of MPEG audio or AC-3 says of itself.
+// An AudioHeader holds the header fields of an MPEG audio or AC-3 frame.
 type AudioHeader struct {
 	Size     int // of the whole frame, in bytes
-	Rate     int // samples per second
-	Samples  int // of the frame
+	Rate     int // sample rate in Hz
+	Samples  int // per channel in this frame
 	Channels int
-	Layer    int // of MPEG audio; 3 is MP3
+	Layer    int // MPEG audio layer; 3 is MP3
 }
 
-// Ticks is how long the frame lasts, of so many a second.
+// Ticks returns the frame's duration at the given clock rate, rounded.
 func (h *AudioHeader) Ticks(rate int) int { return (h.Samples*rate + h.Rate/2) / h.Rate }
 
-// mpegBitRates are in kbit/s, by layer: of MPEG-1, and of MPEG-2, whose layers 2 and 3 have the same (ISO/IEC 11172-3
-// §2.4.2.3, 13818-3 §2.4.2.3).
+// mpegBitRates holds bit rates in kbit/s, indexed by version (MPEG-1, MPEG-2), layer and bit rate index (ISO/IEC
+// 11172-3 §2.4.2.3, 13818-3 §2.4.2.3).
 var mpegBitRates = [2][3][15]int{
 	{
 		{0, 32, 64, 96, 128, 160, 192, 224, 256, 288, 320, 352, 384, 416, 448},
@@ -29,7 +29,7 @@ var mpegBitRates = [2][3][15]int{
 	},
 }
 
-// MPEGHeader reads the first bytes of a frame of MPEG audio. Frames of a free bit rate are none.
+// MPEGHeader parses the header of an MPEG audio frame. It rejects free-format frames.
 func MPEGHeader(b []byte) (h AudioHeader, ok bool) {
 	if len(b) < 4 || b[0] != 0xff || b[1]&0xe0 != 0xe0 {
 		return h, false
@@ -43,7 +43,7 @@ func MPEGHeader(b []byte) (h AudioHeader, ok bool) {
 		low = 0
 	}
 	h = AudioHeader{Layer: layer, Samples: 1152, Channels: 2, Rate: []int{44100, 48000, 32000}[rate] >> low}
-	if version == 0 { // "MPEG-2.5"
+	if version == 0 { // MPEG-2.5
 		h.Rate /= 2
 	}
 	if b[3]>>6 == 3 {
@@ -61,20 +61,22 @@ func MPEGHeader(b []byte) (h AudioHeader, ok bool) {
 	return h, true
 }
 
-// AC3Header reads the first bytes of a frame of AC-3 (ATSC A/52 §5.3).
+// AC3Header parses the header of an AC-3 frame (ATSC A/52 §5.3).
 func AC3Header(b []byte) (h AudioHeader, ok bool) {
 	var sync ac3.SyncInfo
-	if len(b) < 8 || sync.Unmarshal(b) != nil || b[5]>>3 > 10 { // above is E-AC-3
+	if len(b) < 8 || sync.Unmarshal(b) != nil || b[5]>>3 > 10 { // a higher bsid is E-AC-3
 		return h, false
 	}
 	var info ac3.BSI
 	if info.Unmarshal(b[5:]) != nil {
 		return h, false
 	}
-	return AudioHeader{Size: sync.FrameSize(), Rate: sync.SampleRate(), Samples: 1536, Channels: info.ChannelCount()}, true
+	return AudioHeader{
+		Size: sync.FrameSize(), Rate: sync.SampleRate(), Samples: 1536, Channels: info.ChannelCount(),
+	}, true
 }
 
-// mpeg takes whole frames, or a piece of one, out of a packet (RFC 2250 §3.5).
+// depacketizeMPEG handles a payload of whole MPEG audio frames or of one fragment (RFC 2250 §3.5).
 func (s *AudioDepacketizer) depacketizeMPEG(p []byte, emit func(frame []byte, ticks int)) {
 	if len(p) < 4 {
 		return
@@ -82,7 +84,7 @@ func (s *AudioDepacketizer) depacketizeMPEG(p []byte, emit func(frame []byte, ti
 	s.reassemble(p[4:], p[2]|p[3] == 0, MPEGHeader, emit)
 }
 
-// ac3 takes whole frames, or a piece of one, out of a packet (RFC 4184 §4.1).
+// depacketizeAC3 handles a payload of whole AC-3 frames or of one fragment (RFC 4184 §4.1).
 func (s *AudioDepacketizer) depacketizeAC3(p []byte, emit func(frame []byte, ticks int)) {
 	if len(p) < 2 {
 		return
@@ -90,12 +92,15 @@ func (s *AudioDepacketizer) depacketizeAC3(p []byte, emit func(frame []byte, tic
 	s.reassemble(p[2:], p[0]&3 != 3, AC3Header, emit)
 }
 
-// join cuts data into frames by their headers. begins says that a frame begins with it; else it goes on.
-func (s *AudioDepacketizer) reassemble(data []byte, begins bool, read func([]byte) (AudioHeader, bool), emit func(frame []byte, ticks int)) {
+// reassemble splits data into frames by their headers, and keeps an incomplete last frame. begins is false if data
+// continues a frame.
+func (s *AudioDepacketizer) reassemble(
+	data []byte, begins bool, read func([]byte) (AudioHeader, bool), emit func(frame []byte, ticks int),
+) {
 	if begins {
 		s.partial = s.partial[:0]
 	} else if len(s.partial) == 0 {
-		return // its beginning is lost
+		return // the first fragment was lost
 	}
 	if len(s.partial) > 0 {
 		s.partial = append(s.partial, data...)

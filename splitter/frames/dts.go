@@ -2,19 +2,18 @@ package frames
 
 import "slices"
 
-// MaxLag is the most pictures that may be decoded ahead (H.264 §A.3.1, H.265 §A.4.2).
+// MaxReorderDepth is the largest number of frames that can be reordered (H.264 §A.3.1, H.265 §A.4.2).
 const MaxReorderDepth = 16
 
-// An order says when pictures are decoded. RTP says only when they are shown, and with B-frames those
-// are two orders. A picture is decoded when that one is shown which has lag others behind it among those that have
-// come: that needs no look ahead.
+// A dtsEstimator derives DTS from PTS. RTP carries only PTS, and with B-frames the two differ. With a reorder depth of
+// n, a frame's DTS is the (n+1)th largest PTS seen so far, so no look-ahead is needed.
 type dtsEstimator struct {
 	depth     int
-	recentPTS []int64 // the latest times at which pictures that have come are shown, sorted
+	recentPTS []int64 // the largest PTS values so far, in ascending order
 	lastDTS   int64
 }
 
-// begin starts anew with a picture that is shown at a time, as if others had come before it, a step apart.
+// reset restarts at a frame with PTS at, as if earlier frames had arrived step ticks apart.
 func (o *dtsEstimator) reset(at int64, depth, step int) {
 	o.depth = max(o.depth, min(depth, MaxReorderDepth))
 	o.recentPTS = o.recentPTS[:0]
@@ -23,8 +22,8 @@ func (o *dtsEstimator) reset(at int64, depth, step int) {
 	}
 }
 
-// next returns when a picture is decoded that is shown at a time. What it returns always grows. An encoder
-// that does not tell its lag shows it with the first pictures.
+// next returns the DTS of a frame with PTS at. The results strictly increase. If the SPS gives no reorder depth, it is
+// learned from the first frames.
 func (o *dtsEstimator) next(at int64) int64 {
 	i, _ := slices.BinarySearch(o.recentPTS, at)
 	o.recentPTS = slices.Insert(o.recentPTS, i, at)

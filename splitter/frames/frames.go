@@ -1,12 +1,12 @@
-// Package frames takes pictures and frames of sound out of the packets of a flow, and says when each is decoded and shown.
+// Package frames converts between RTP packets and video and audio frames, and derives the frames' PTS and DTS.
 //
-//	packets ──► Pictures ──► Picture: units, parameter sets, times
-//	        └─► Sounds ────► frame of sound, its time stamp, how long it lasts
+//	RTP ──► VideoDepacketizer ──► AccessUnit: NAL units, parameter sets, PTS, DTS
+//	    └─► AudioDepacketizer ──► audio frame, timestamp, duration
 //
-// Outputs that are no RTP are made of these. The package decodes nothing, and knows nothing of containers. Each track
-// has its own, for one goroutine.
+// Packetizer does the reverse. Each track needs its own value, and none is safe for concurrent use. The package decodes
+// nothing and knows no containers. Unlike gortsplib's packetizers, it does not allocate per packet.
 //
-// Pictures are H.264, H.265 or, for transport streams, MPEG-2. Sound is AAC, MPEG audio, AC-3, Opus or G.711.
+// Video is H.264, H.265 or, for MPEG-TS output, MPEG-2. Audio is AAC, MPEG audio, AC-3, Opus or G.711.
 package frames
 
 import (
@@ -14,22 +14,23 @@ import (
 	"strings"
 )
 
-// Origin is the time of the first picture, in ticks: there is room before it for what is decoded earlier.
+// TimelineStart is the time of a track's first frame, in ticks. It leaves room for a DTS that precedes the first PTS.
 const TimelineStart = 1 << 20
 
-// A Line makes one time of time stamps, which go round. The zero value is ready.
+// A Timeline extends wrapping 32-bit RTP timestamps to 64-bit times. The zero value is ready to use.
 type Timeline struct {
-	Last uint32 // the time stamp of what is shown last
-	At   int64  // when that is, in ticks
+	Last uint32 // the highest RTP timestamp so far
+	At   int64  // its time, in ticks
 
 	started bool
 }
 
-// Of is the time of a time stamp that is less than half a round away from the last one.
+// Unwrap returns the time of a timestamp that is within 2^31 ticks of Last.
 func (l *Timeline) Unwrap(ts uint32) int64 { return l.At + int64(int32(ts-l.Last)) }
 
-// Move is Of for what comes next. It reports whether that follows what was before, most ticks later at most. A
-// clock that is set back goes on from where it was.
+// Advance returns the time of the next timestamp, and moves the timeline to it if it is the highest so far. contiguous
+// is false for the first timestamp, and for one more than limit ticks ahead. A step back of over 10 s counts as a clock
+// reset: it is not contiguous, and time continues one second later.
 func (l *Timeline) Advance(ts uint32, rate int, limit int64) (at int64, contiguous bool) {
 	if !l.started {
 		l.started, l.Last, l.At = true, ts, TimelineStart
@@ -50,11 +51,11 @@ func (l *Timeline) Advance(ts uint32, rate int, limit int64) (at int64, contiguo
 type Line = Timeline
 
 func atoi(s string) int {
-	n, _ := strconv.Atoi(s) // 0 stands for what is not said
+	n, _ := strconv.Atoi(s) // a missing or invalid value is 0
 	return n
 }
 
-// parameter is a value of an fmtp.
+// fmtpValue returns the value of a parameter in an SDP fmtp attribute, or "".
 func fmtpValue(fmtp, name string) string {
 	for p := range strings.SplitSeq(fmtp, ";") {
 		if k, v, _ := strings.Cut(strings.TrimSpace(p), "="); strings.EqualFold(k, name) {

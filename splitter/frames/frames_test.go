@@ -8,7 +8,7 @@ import (
 	"weir/proxy/sdp"
 )
 
-// An encoder that does not tell how many pictures it decodes ahead shows it with the first ones.
+// If the SPS gives no reorder depth, DTS still increases, and stops exceeding PTS after the first frames.
 func TestDTSWithUnsignaledReorderDepth(t *testing.T) {
 	var o dtsEstimator
 	o.reset(100, 0, 1)
@@ -22,7 +22,7 @@ func TestDTSWithUnsignaledReorderDepth(t *testing.T) {
 	}
 }
 
-// Frames say how long they are: by that they are found again, whole or in pieces.
+// The header parsers return the frame size, on which reassembly depends, and reject invalid headers.
 func TestAudioHeaders(t *testing.T) {
 	f := func(name string, read func([]byte) (AudioHeader, bool), b []byte, want AudioHeader) {
 		t.Helper()
@@ -30,19 +30,30 @@ func TestAudioHeaders(t *testing.T) {
 			t.Errorf("%s: %+v, %v, want %+v", name, got, ok, want)
 		}
 	}
-	f("MP3, 128 kbit/s", MPEGHeader, []byte{0xff, 0xfb, 0x90, 0x64}, AudioHeader{Size: 417, Rate: 44100, Samples: 1152, Channels: 2, Layer: 3})
-	f("MP3, 24 kHz, 64 kbit/s, mono", MPEGHeader, []byte{0xff, 0xf3, 0x84, 0xc4}, AudioHeader{Size: 192, Rate: 24000, Samples: 576, Channels: 1, Layer: 3})
-	f("MP3, 11.025 kHz", MPEGHeader, []byte{0xff, 0xe3, 0x10, 0xc4}, AudioHeader{Size: 52, Rate: 11025, Samples: 576, Channels: 1, Layer: 3})
-	f("layer 2, 192 kbit/s", MPEGHeader, []byte{0xff, 0xfd, 0xa4, 0x00}, AudioHeader{Size: 576, Rate: 48000, Samples: 1152, Channels: 2, Layer: 2})
-	f("AC-3, 192 kbit/s", AC3Header, []byte{0x0b, 0x77, 0, 0, 0x14, 0x40, 0x40}, AudioHeader{Size: 768, Rate: 48000, Samples: 1536, Channels: 2})
-	for _, b := range [][]byte{{0xff, 0xfb, 0x00, 0}, {0xff, 0xfb, 0xf0, 0}, {0xff, 0xfb, 0x9c, 0}, {0xff, 0xeb, 0x90, 0}, {0xff, 0xf9, 0x90, 0}, {1, 2, 3, 4}} {
+	f("MP3, 128 kbit/s", MPEGHeader, []byte{0xff, 0xfb, 0x90, 0x64}, AudioHeader{
+		Size: 417, Rate: 44100, Samples: 1152, Channels: 2, Layer: 3,
+	})
+	f("MP3, 24 kHz, 64 kbit/s, mono", MPEGHeader, []byte{0xff, 0xf3, 0x84, 0xc4}, AudioHeader{
+		Size: 192, Rate: 24000, Samples: 576, Channels: 1, Layer: 3,
+	})
+	f("MP3, 11.025 kHz", MPEGHeader, []byte{0xff, 0xe3, 0x10, 0xc4},
+		AudioHeader{Size: 52, Rate: 11025, Samples: 576, Channels: 1, Layer: 3})
+	f("layer 2, 192 kbit/s", MPEGHeader, []byte{0xff, 0xfd, 0xa4, 0x00}, AudioHeader{
+		Size: 576, Rate: 48000, Samples: 1152, Channels: 2, Layer: 2,
+	})
+	f("AC-3, 192 kbit/s", AC3Header, []byte{0x0b, 0x77, 0, 0, 0x14, 0x40, 0x40},
+		AudioHeader{Size: 768, Rate: 48000, Samples: 1536, Channels: 2})
+	for _, b := range [][]byte{
+		{0xff, 0xfb, 0x00, 0}, {0xff, 0xfb, 0xf0, 0}, {0xff, 0xfb, 0x9c, 0}, {0xff, 0xeb, 0x90, 0},
+		{0xff, 0xf9, 0x90, 0}, {1, 2, 3, 4},
+	} {
 		if _, ok := MPEGHeader(b); ok {
 			t.Errorf("%x is taken for a frame", b)
 		}
 	}
 }
 
-// A frame of MPEG audio that does not fit a packet comes out whole, and one that has lost its beginning not at all.
+// A fragmented MPEG audio frame is reassembled, and one whose first fragment is lost is dropped.
 func TestFragmentedMPEGAudio(t *testing.T) {
 	s, err := sdp.Parse([]byte("v=0\r\nm=audio 0 RTP/AVP 14\r\n"))
 	if err != nil {
@@ -106,12 +117,14 @@ func FuzzPackets(f *testing.F) {
 			s.Depacketize(pkt, func([]byte, uint32, int) {})
 			s.Depacketize(pkt, func([]byte, uint32, int) {})
 		}
-		ParseVideoParams(rtp.H264, [][]byte{append([]byte{0x67}, payload...), {0x68, 1}})               //nolint:errcheck // it is to end
-		ParseVideoParams(rtp.H265, [][]byte{{0x40, 1}, append([]byte{0x42, 1}, payload...), {0x44, 1}}) //nolint:errcheck // likewise
+		ParseVideoParams(rtp.H264,
+			[][]byte{append([]byte{0x67}, payload...), {0x68, 1}}) //nolint:errcheck // only panics matter
+		ParseVideoParams(rtp.H265,
+			[][]byte{{0x40, 1}, append([]byte{0x42, 1}, payload...), {0x44, 1}}) //nolint:errcheck // only panics matter
 	})
 }
 
-// A camera whose clock stands still sends one picture that never ends. That takes no more memory than a picture may.
+// A camera whose timestamps stand still sends one frame that never ends. Its buffer stops at maxFrameSize.
 func TestUnendingFrameIsBounded(t *testing.T) {
 	s, err := sdp.Parse([]byte("v=0\r\nm=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\n"))
 	if err != nil {

@@ -7,22 +7,24 @@ import (
 	"weir/proxy/sdp"
 )
 
-// TelevisionOf is PicturesOf for MPEG-1 and MPEG-2 video, which only transport streams have. The data of its pictures is as an encoder
-// wrote it: there are no units with lengths, and no parameter sets but before the key frames.
+// NewMPEG2Depacketizer returns a depacketizer for an MPEG-1 or MPEG-2 video track, and nil for any other. The Data of
+// its access units is the raw elementary stream, without length prefixes or separate parameter sets.
 func NewMPEG2Depacketizer(m *sdp.Media) *VideoDepacketizer {
 	if m.Type != "video" || rtp.CodecOf(m.Encoding) != rtp.MPEG {
 		return nil
 	}
-	return &VideoDepacketizer{Rate: 90000, codec: rtp.MPEG, current: newPendingFrame(rtp.MPEG), previous: newPendingFrame(rtp.MPEG)}
+	return &VideoDepacketizer{
+		Rate: 90000, codec: rtp.MPEG, current: newPendingFrame(rtp.MPEG), previous: newPendingFrame(rtp.MPEG),
+	}
 }
 
-// slices takes some of a picture (RFC 2250 §3.4). After a loss it waits for the next slice. What the picture is says its own header: that
-// of ffmpeg's packets does not where a picture fits into one.
+// addMPEG2 appends an MPEG video payload (RFC 2250 §3.4). After packet loss it waits for the next slice. It reads the
+// picture type from the picture header, because ffmpeg's RTP header is wrong for pictures that fit in one packet.
 func (u *nalAssembler) addMPEG2(p []byte, contiguous bool) {
 	const (
-		more     = 4    // in the first byte: there is a header of MPEG-2
-		begins   = 0x10 // in the third one: with a slice, or what stands before the first one
-		backward = 3    // the type of a picture that needs a later one
+		more     = 4    // T bit, in byte 0: an MPEG-2 extension header follows
+		begins   = 0x10 // B bit, in byte 2: the payload starts with a slice or its headers
+		backward = 3    // picture type of a B-frame
 	)
 	header := 4
 	if len(p) > 0 && p[0]&more != 0 {

@@ -7,27 +7,27 @@ import (
 	"weir/splitter/internal/format/codec"
 )
 
-// units gathers the units of a picture out of packets (RFC 6184 §5.6 to §5.8, RFC 7798 §4.4) and
-// writes each behind its length, as MP4 has them. Its data is used anew for the next picture.
+// A nalAssembler collects the NAL units of one frame from RTP payloads (RFC 6184 §5.6 to §5.8, RFC 7798 §4.4), each
+// after its length as in MP4. It reuses its buffer for the next frame.
 type nalAssembler struct {
 	codec         rtp.Codec
 	data          []byte
-	fragmentStart int  // where a unit begins that comes in pieces; -1: none does
-	key           bool // a decoder can begin with the picture
-	recoveryPoint bool // a decoder that begins with it has whole pictures soon: it is refreshed bit by bit
-	isLeading     bool // the picture needs others from before the last key frame (H.265's RASL)
-	hasSlice      bool // a part of the picture itself has come: before it are sets and the like
+	fragmentStart int  // offset in data of an unfinished fragmented unit, or -1
+	key           bool // the frame is a keyframe
+	recoveryPoint bool // the frame starts an intra refresh
+	isLeading     bool // the frame may refer to frames before the last keyframe (H.265 RASL)
+	hasSlice      bool // a slice has arrived, not just parameter sets or SEI
 }
 
-// reset begins another picture.
+// reset starts a new frame.
 func (u *nalAssembler) reset() {
 	*u = nalAssembler{codec: u.codec, data: u.data[:0], fragmentStart: -1}
 }
 
-// maxPicture is how long a picture may be, in bytes. Sources whose clock stands still never begin another one.
+// maxFrameSize bounds a video frame, in bytes. A source whose timestamps stand still never starts a new frame.
 const maxFrameSize = 16 << 20
 
-// add takes the payload of a packet. follows says that none is missing before it.
+// add appends an RTP payload. contiguous is false if packets were lost before it.
 func (u *nalAssembler) add(p []byte, contiguous bool) {
 	if len(u.data) > maxFrameSize {
 		return
@@ -63,10 +63,10 @@ func (u *nalAssembler) add(p []byte, contiguous bool) {
 	}
 }
 
-// Kind is the type of a unit by its first byte.
+// NALType returns the type of an H.264 or H.265 NAL unit, given its first byte.
 func NALType(c rtp.Codec, first byte) byte { return codec.NALType(c, first) }
 
-// whole reports whether payloads of a kind hold whole units: one, or several behind their lengths.
+// isUnfragmented reports whether a payload of the given type is a single NAL unit or an aggregation packet.
 func (u *nalAssembler) isUnfragmented(kind byte) bool {
 	if u.codec == rtp.H265 {
 		return kind <= 48
@@ -80,7 +80,7 @@ func (u *nalAssembler) addNAL(b []byte) {
 	u.data = codec.AppendNAL(u.data, b)
 }
 
-// piece takes a part of a unit, of which the first has the rest of its header.
+// addFragment appends a fragmentation unit. From the first one it reconstructs the NAL unit header.
 func (u *nalAssembler) addFragment(p []byte, header int, kind byte) {
 	if kind != 28 && kind != 49 || len(p) < header+2 {
 		return
@@ -99,7 +99,7 @@ func (u *nalAssembler) addFragment(p []byte, header int, kind byte) {
 		}
 	}
 	if u.fragmentStart < 0 {
-		return // its beginning is lost
+		return // the first fragment was lost
 	}
 	u.data = append(u.data, p[header+1:]...)
 	if flags&0x40 != 0 {
@@ -108,21 +108,22 @@ func (u *nalAssembler) addFragment(p []byte, header int, kind byte) {
 	}
 }
 
-// end ends a picture. A unit that is still open has no length, and readers of data trust the lengths.
+// end finishes the frame. It drops an unfinished NAL unit, which has no length yet, because consumers trust the
+// lengths.
 func (u *nalAssembler) end() {
-	if u.codec != rtp.MPEG { // which has no lengths
+	if u.codec != rtp.MPEG { // MPEG video has no length prefixes
 		u.dropFragment()
 	}
 }
 
-// drop forgets a unit whose end has not come.
+// dropFragment removes an unfinished fragmented NAL unit.
 func (u *nalAssembler) dropFragment() {
 	if u.fragmentStart >= 0 {
 		u.data, u.fragmentStart = u.data[:u.fragmentStart], -1
 	}
 }
 
-// note learns from the type of a unit what the picture is.
+// noteType updates the frame's flags from the type of one of its NAL units.
 func (u *nalAssembler) noteType(kind byte) {
 	if u.codec == rtp.H265 {
 		u.hasSlice = u.hasSlice || kind < 32

@@ -7,18 +7,18 @@ import (
 	"weir/splitter/internal/format/codec"
 )
 
-// A Writer puts units of pictures and frames of sound into packets of RTP, as Pictures and Sounds read them. Each track has
-// its own, for one goroutine. What it gives is good during the call.
+// A Packetizer splits the NAL units or audio frames of one track into RTP packets. A packet is valid only during the
+// callback that receives it.
 type Packetizer struct {
-	Type uint8 // of the payload
+	Type uint8 // RTP payload type
 	SSRC uint32
-	Most int // bytes of a payload; Opus and G.711 are never cut
+	Most int // largest payload in bytes; Opus and G.711 are never fragmented
 
 	seq uint16
 	pkt []byte
 }
 
-// begin begins a packet. last says that a picture ends with it, or a frame of sound.
+// startPacket writes the next RTP header. last sets the marker bit.
 func (w *Packetizer) startPacket(ts uint32, last bool) {
 	kind := w.Type
 	if last {
@@ -30,8 +30,8 @@ func (w *Packetizer) startPacket(ts uint32, last bool) {
 	w.pkt = binary.BigEndian.AppendUint32(w.pkt, w.SSRC)
 }
 
-// Unit gives a unit of a picture, in pieces if it is long (RFC 6184 §5.8, RFC 7798 §4.4.3). last says that the picture ends
-// with it.
+// WriteNAL emits a NAL unit, fragmented if necessary (RFC 6184 §5.8, RFC 7798 §4.4.3). last marks the final unit of a
+// frame.
 func (w *Packetizer) WriteNAL(c rtp.Codec, unit []byte, ts uint32, last bool, emit func(pkt []byte)) {
 	head := codec.NALHeaderLen(c)
 	if len(unit) <= head {
@@ -53,10 +53,10 @@ func (w *Packetizer) WriteNAL(c rtp.Codec, unit []byte, ts uint32, last bool, em
 	}
 }
 
-// maxHeader is how long what stands before sound in a packet is at most, in bytes.
+// maxAudioHeader is the length of the longest audio payload header, in bytes.
 const maxAudioHeader = 4
 
-// Frame gives a frame of sound, in pieces if it is long.
+// WriteAudio emits an audio frame, fragmented if necessary.
 func (w *Packetizer) WriteAudio(audioCodec AudioCodec, frame []byte, ts uint32, emit func(pkt []byte)) {
 	fragmentSize := w.Most - maxAudioHeader
 	if audioCodec != AAC && audioCodec != MPEG && audioCodec != AC3 {
@@ -70,7 +70,7 @@ func (w *Packetizer) WriteAudio(audioCodec AudioCodec, frame []byte, ts uint32, 
 	}
 }
 
-// soundHeader appends what stands before a piece of a frame: the one that begins at a place, where no piece is longer than room.
+// appendAudioHeader appends the payload header for the fragment at offset at in a frame of size bytes.
 func appendAudioHeader(b []byte, audioCodec AudioCodec, size, at, fragmentSize int) []byte {
 	switch audioCodec {
 	case AAC:

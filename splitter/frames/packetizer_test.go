@@ -8,17 +8,18 @@ import (
 	"weir/proxy/sdp"
 )
 
-// described is the only track of a description.
+// parseMedia returns the SDP media section for one track.
 func parseMedia(t *testing.T, kind, info, fmtp string) *sdp.Media {
 	t.Helper()
-	s, err := sdp.Parse([]byte("v=0\ns=-\nm=" + kind + " 0 RTP/AVP 96\na=rtpmap:96 " + info + "\na=fmtp:96 " + fmtp + "\n"))
+	s, err := sdp.Parse(
+		[]byte("v=0\ns=-\nm=" + kind + " 0 RTP/AVP 96\na=rtpmap:96 " + info + "\na=fmtp:96 " + fmtp + "\n"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	return &s.Media[0]
 }
 
-// What is written is read again, whole or in pieces.
+// Packetized audio depacketizes to the same frames, fragmented or not.
 func TestAudioRoundTrip(t *testing.T) {
 	f := func(info, fmtp string, frame []byte, limit, packets int) {
 		t.Helper()
@@ -56,7 +57,7 @@ func TestAudioRoundTrip(t *testing.T) {
 	f("opus/48000/2", "", []byte("\x78a frame of sound"), 5, 1)
 }
 
-// Long units of pictures come in pieces, each of which fits.
+// A long NAL unit is split into fragments within the size limit, which reassemble to the same unit.
 func TestNALFragmentation(t *testing.T) {
 	f := func(codec rtp.Codec, head string) {
 		t.Helper()
@@ -64,7 +65,8 @@ func TestNALFragmentation(t *testing.T) {
 		w, n, u := Packetizer{Type: 96, Most: 100}, 0, nalAssembler{codec: codec, fragmentStart: -1}
 		w.WriteNAL(codec, whole, 5, true, func(pkt []byte) {
 			n++
-			if len(rtp.Payload(pkt)) > 100 || rtp.Marker(pkt) != (n == 8) || rtp.Timestamp(pkt) != 5 || int(rtp.Seq(pkt)) != n {
+			if len(rtp.Payload(pkt)) > 100 || rtp.Marker(pkt) != (n == 8) || rtp.Timestamp(pkt) != 5 ||
+				int(rtp.Seq(pkt)) != n {
 				t.Errorf("packet %d of %d: % x", rtp.Seq(pkt), n, pkt[:16])
 			}
 			u.add(rtp.Payload(pkt), true)

@@ -10,28 +10,28 @@ import (
 	"weir/proxy/rtp"
 )
 
-// ErrSets says that a decoder could not begin yet.
+// ErrNoParameterSets means that a parameter set that decoders need is missing.
 var ErrNoParameterSets = errors.New("no parameter sets yet")
 
-// A Look is what parameter sets say of pictures. It never changes.
+// VideoParams holds a video track's parameter sets and the values parsed from them. It is immutable.
 type VideoParams struct {
 	Codec rtp.Codec
-	Sets  [][]byte // in the order in which a decoder wants them
+	Sets  [][]byte // VPS, SPS and PPS, in that order
 
-	Width, High int       // in pixels
-	H264        *h264.SPS // nil if it is H.265
-	H265        *h265.SPS // nil if it is H.264
+	Width, High int       // width and height in pixels
+	H264        *h264.SPS // nil unless the codec is H.264
+	H265        *h265.SPS // nil unless the codec is H.265
 
-	reorderDepth int // pictures that are decoded before one that is shown earlier
+	reorderDepth int // most frames that precede a frame in decode order and follow it in output order
 }
 
-// LookOf reads parameter sets, in the order in which a decoder wants them.
+// ParseVideoParams parses parameter sets, which must be in the order VPS, SPS, PPS.
 func ParseVideoParams(codec rtp.Codec, sets [][]byte) (*VideoParams, error) {
 	l := &VideoParams{Codec: codec, Sets: sets}
 	switch codec {
 	case rtp.H265:
 		return l, l.parseH265()
-	case rtp.MPEG: // says it all in its pictures
+	case rtp.MPEG: // has no parameter sets
 		l.reorderDepth = 1
 		return l, nil
 	}
@@ -54,7 +54,7 @@ func (l *VideoParams) parseH264() error {
 	return nil
 }
 
-// h265About is where H.265's sequence parameter sets have said of which profile and level they are.
+// h265ProfileEnd is the offset in an H.265 SPS at which the general profile, tier and level end.
 const h265ProfileEnd = 15
 
 func (l *VideoParams) parseH265() error {
@@ -73,7 +73,7 @@ func (l *VideoParams) parseH265() error {
 	return nil
 }
 
-// OfKind are the parameter sets of a type of units.
+// SetsOfType returns the parameter sets with the given NAL unit type.
 func (l *VideoParams) SetsOfType(kind byte) (some [][]byte) {
 	for _, s := range l.Sets {
 		if NALType(l.Codec, s[0]) == kind {

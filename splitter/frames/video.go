@@ -7,64 +7,64 @@ import (
 	"weir/proxy/sdp"
 )
 
-// A Picture is an access unit with the times at which it is decoded and shown, in ticks of its track from Origin on.
+// An AccessUnit is one video frame. Its times are in ticks of its track, counted from TimelineStart.
 type AccessUnit struct {
-	Data []byte       // its units, each behind its length in four bytes
-	Look *VideoParams // another one than before where the parameter sets have changed
-	Key  bool         // a decoder can begin with it
-	Away bool         // the source was away before it
+	Data []byte       // NAL units, each after its four-byte length
+	Look *VideoParams // the pointer changes when the parameter sets do
+	Key  bool         // a decoder can start here
+	Away bool         // a timeline gap precedes it, as after a source outage
 
 	Shown, Decoded int64
-	Lasts          int64 // until the next one is decoded, if that follows it
+	Lasts          int64 // duration; before a gap, that of the previous frame
 }
 
-// A frame is a picture that is being gathered, or waits for the next one.
+// A pendingFrame is a video frame that is being assembled, or that waits for the next frame to give it a duration.
 type pendingFrame struct {
 	nalAssembler
 	params    *VideoParams
 	pts, dts  int64
-	decodable bool // it can be decoded, as far as is known
-	afterGap  bool // the source was away before it
+	decodable bool // as far as is known
+	afterGap  bool // a timeline gap precedes it, as after a source outage
 }
 
 func newPendingFrame(codec rtp.Codec) *pendingFrame {
 	return &pendingFrame{nalAssembler: nalAssembler{codec: codec, fragmentStart: -1}}
 }
 
-// begin has it gather another picture.
+// clear empties f for the next frame.
 func (f *pendingFrame) clear() {
 	f.reset()
 	f.decodable = false
 }
 
-// Pictures are the pictures of a track.
+// A VideoDepacketizer assembles the RTP packets of one video track into access units.
 type VideoDepacketizer struct {
 	Rate int  // ticks per second
-	On   bool // a key frame has come: there are pictures from here on
-	Line      // of when they are shown
+	On   bool // a keyframe has arrived, so frames are being returned
+	Line      // of the frames' PTS
 
 	codec           rtp.Codec
-	params          *VideoParams // nil: nothing can be decoded yet
-	sets            [][]byte     // that a decoder has by now
+	params          *VideoParams // nil until a keyframe arrives with valid parameter sets
+	sets            [][]byte     // the latest parameter sets, from the SDP or in band
 	dts             dtsEstimator
 	unit            rtp.AccessUnitTracker
-	lastSeq         uint16 // of the last packet
+	lastSeq         uint16
 	current         *pendingFrame
 	previous        *pendingFrame
-	hasPTS          bool  // it is known when now is shown
-	frameDuration   int64 // how long a picture lasts
+	hasPTS          bool  // current has its timestamps
+	frameDuration   int64 // in ticks
 	output          AccessUnit
-	inLeadingFrames bool // no picture has come yet that is decoded after the key frame and shown after it
+	inLeadingFrames bool // only the keyframe and its leading frames have followed the last gap
 
-	lastKeyTS      uint32 // time stamp of the last key frame, or of the first picture
-	hasLastKeyTS   bool   // keyed is
-	lacksKeyframes bool   // no key frame has come for long
+	lastKeyTS      uint32 // timestamp of the last keyframe, or of the first frame
+	hasLastKeyTS   bool
+	lacksKeyframes bool // no keyframe for keyframeTimeout
 }
 
 // maxVideoRate is the highest RTP clock rate that is believed. Higher ones overflow tick conversions.
 const maxVideoRate = 100_000_000
 
-// PicturesOf is nil for a track without pictures, or with such as the package does not know.
+// NewVideoDepacketizer returns a depacketizer for an H.264 or H.265 track, and nil for any other.
 func NewVideoDepacketizer(m *sdp.Media) *VideoDepacketizer {
 	codec := rtp.CodecOf(m.Encoding)
 	if m.Type != "video" || codec != rtp.H264 && codec != rtp.H265 {
@@ -74,11 +74,14 @@ func NewVideoDepacketizer(m *sdp.Media) *VideoDepacketizer {
 	if rate <= 0 || rate > maxVideoRate {
 		rate = 90000
 	}
-	return &VideoDepacketizer{Rate: rate, codec: codec, sets: rtp.ParseParameterSets(m.Fmtp), current: newPendingFrame(codec), previous: newPendingFrame(codec)}
+	return &VideoDepacketizer{
+		Rate: rate, codec: codec, sets: rtp.ParseParameterSets(m.Fmtp), current: newPendingFrame(codec),
+		previous: newPendingFrame(codec),
+	}
 }
 
-// Take takes a packet. It returns the picture before if that is complete: only when the next one begins it is known how
-// long it lasts. What it returns is good until the next call.
+// Depacketize consumes an RTP packet. If the packet has the first slice of a frame, Depacketize returns the previous
+// frame, whose duration is only now known. The result is valid until the next call.
 func (v *VideoDepacketizer) Depacketize(pkt []byte) (done *AccessUnit) {
 	payload := rtp.Payload(pkt)
 	v.sets = v.codec.UpdateParameterSets(v.sets, payload)
@@ -96,8 +99,8 @@ func (v *VideoDepacketizer) Depacketize(pkt []byte) (done *AccessUnit) {
 	return nil
 }
 
-// begin says when the picture whose first packet has come is shown, and with that how long the one before lasts.
-// What comes more than half a second later, and later than usual, does not follow: the source was away.
+// startFrame assigns PTS and DTS to the current frame, and returns the previous one if it is decodable. A step of more
+// than half a second and more than four frame durations counts as a gap.
 func (v *VideoDepacketizer) startFrame(ts uint32) (done *AccessUnit) {
 	v.promoteRecoveryPoint(ts)
 	if v.current.key && (v.params == nil || !slices.EqualFunc(v.params.Sets, v.sets, slices.Equal[[]byte])) {
@@ -120,11 +123,12 @@ func (v *VideoDepacketizer) startFrame(ts uint32) (done *AccessUnit) {
 	return done
 }
 
-// rare is for how long no key frame has come when a recovery point does, in seconds. Most players begin with either, but Chromium with key
-// frames only (Dec 2026): where there are some they are waited for. x264 refreshes the picture in 250 frames.
+// keyframeTimeout is how many seconds must pass without a keyframe before recovery points are used instead. Most
+// players can start at either, but Chromium only at a keyframe, so keyframes are preferred. x264's intra refresh takes
+// 250 frames.
 const keyframeTimeout = 8
 
-// recover takes a recovery point for a key frame where none come.
+// promoteRecoveryPoint marks a recovery point as a keyframe if the stream has no real keyframes.
 func (v *VideoDepacketizer) promoteRecoveryPoint(ts uint32) {
 	switch {
 	case v.current.key || !v.hasLastKeyTS:
@@ -135,22 +139,26 @@ func (v *VideoDepacketizer) promoteRecoveryPoint(ts uint32) {
 	v.current.key = v.current.key || v.lacksKeyframes && v.current.recoveryPoint
 }
 
-// renew reads the parameter sets that a key frame comes with. What cannot be read changes nothing.
+// updateParams parses the current parameter sets. If they are invalid, the previous ones stay in use.
 func (v *VideoDepacketizer) updateParams() {
 	if l, err := ParseVideoParams(v.codec, v.sets); err == nil {
 		v.params = l
 	}
 }
 
-// finish is the picture before, which lasts until the next one is decoded if that follows it.
+// finish returns the previous frame. If the current frame is contiguous with it, its duration is the difference of
+// their DTS.
 func (v *VideoDepacketizer) finish(contiguous bool) *AccessUnit {
 	f := v.previous
 	if contiguous || v.frameDuration == 0 {
 		v.frameDuration = v.current.dts - f.dts
 	}
-	v.output = AccessUnit{Data: f.data, Look: f.params, Key: f.key, Away: f.afterGap, Shown: f.pts, Decoded: f.dts, Lasts: v.frameDuration}
+	v.output = AccessUnit{
+		Data: f.data, Look: f.params, Key: f.key, Away: f.afterGap, Shown: f.pts, Decoded: f.dts,
+		Lasts: v.frameDuration,
+	}
 	return &v.output
 }
 
-// Usual is how long a picture lasts, 0 before that is known.
+// FrameDuration returns the duration of the last frame in ticks, or 0 before there is one.
 func (v *VideoDepacketizer) FrameDuration() int64 { return v.frameDuration }

@@ -9,7 +9,7 @@ import (
 	"weir/proxy/sdp"
 )
 
-// A picture whose last packets are lost, as when its source dies, has its whole units and nothing of the broken one.
+// If the last packets of a frame are lost, as when the source dies, the frame keeps only its complete NAL units.
 func TestIncompleteNALIsDropped(t *testing.T) {
 	f := func(encoding string, header ...byte) {
 		t.Helper()

@@ -25,7 +25,8 @@ func heldBytes(m *Muxer) (n int64) {
 func TestWindowIsBoundedInBytes(t *testing.T) {
 	f := func(name string, maxBytes, want int64, frameSize int, frameDuration time.Duration, gop int) {
 		t.Helper()
-		m, camera := newTestMuxer(Options{MaxBytes: maxBytes, Window: 14 * time.Second}), newFragmentSource(frameDuration, gop)
+		m, camera := newTestMuxer(Options{MaxBytes: maxBytes, Window: 14 * time.Second}),
+			newFragmentSource(frameDuration, gop)
 		data, sequence := make([]byte, frameSize), 0.0
 		for range 2 * want / int64(frameSize) {
 			fragment := camera.next(1)[0]

@@ -8,28 +8,29 @@ import (
 	"weir/splitter/mp4"
 )
 
-// Terms are what playlists promise. Players stop when they change.
+// Continuity is the playlist state that must survive a change of muxer: the target durations, the media sequence and
+// the discontinuity sequence. Players stop if a target changes or a sequence number goes back.
 type Continuity struct {
-	Part    time.Duration // no part is longer; 0: nothing was promised yet
-	Segment int           // seconds that no segment is longer than, as long as there are key frames: see longest
-	Number  int64         // of the first segment
-	Breaks  int64         // discontinuities before it
+	Part    time.Duration // part target duration; 0 if the targets are not chosen yet
+	Segment int           // target duration in seconds; exceeded only if keyframes stop
+	Number  int64         // media sequence number of the first segment
+	Breaks  int64         // discontinuity sequence number
 
-	peakBandwidth, averageBandwidth int64   // per second: the most that a segment needs, and what all need
-	frameRate                       float64 // pictures per second; 0 where there are none
+	peakBandwidth, averageBandwidth int64   // bits per second
+	frameRate                       float64 // 0 without video
 }
 
-// Bounds of segments.
+// Limits for segments and playlists.
 const (
-	minStartDuration   = 2900 * time.Millisecond // is complete before there is a playlist: with less, hls.js stalls or stays behind
-	minSegmentDuration = 1900 * time.Millisecond // they end at the first key frame behind it
-	maxSegmentDuration = 10 * time.Second        // they end here without one, unless longer ones were promised
-	targetTolerance    = 400 * time.Millisecond  // they may be longer than promised by less than half a second
-	minListed          = 7                       // at least, the open one not counted
-	extraRetained      = 2                       // more, for players that have the last playlist
+	minStartDuration   = 2900 * time.Millisecond // needed for the first playlist; with less, hls.js stalls or lags
+	minSegmentDuration = 1900 * time.Millisecond // a segment ends at the first keyframe after this
+	maxSegmentDuration = 10 * time.Second        // or here without a keyframe, unless the target is longer
+	targetTolerance    = 400 * time.Millisecond  // EXTINF must round to at most the target duration
+	minListed          = 7                       // fewest complete segments in a full window
+	extraRetained      = 2                       // unlisted segments kept for players with an older playlist
 )
 
-// Terms are what a muxer that follows this one has to keep to.
+// Continuity returns the state with which a successor of this muxer must start.
 func (m *Muxer) Continuity() Continuity {
 	s := m.current.Load()
 	if s.segments == nil {
@@ -40,15 +41,16 @@ func (m *Muxer) Continuity() Continuity {
 	return t
 }
 
-// String is how one edge tells another, which reads it with ParseTerms.
+// String encodes t for another edge, which decodes it with ParseContinuity.
 func (t Continuity) String() string {
 	return fmt.Sprintf("part=%d segment=%d number=%d breaks=%d", t.Part.Milliseconds(), t.Segment, t.Number, t.Breaks)
 }
 
-// ParseTerms fails if there are none. What a later version adds is passed over.
+// ParseContinuity decodes the result of Continuity.String. It ignores trailing fields, which later versions may add.
 func ParseContinuity(text string) (t Continuity, err error) {
 	var part int64
-	if _, err := fmt.Sscanf(text, "part=%d segment=%d number=%d breaks=%d", &part, &t.Segment, &t.Number, &t.Breaks); err != nil {
+	if _, err := fmt.Sscanf(text, "part=%d segment=%d number=%d breaks=%d", &part, &t.Segment, &t.Number,
+		&t.Breaks); err != nil {
 		return Continuity{}, fmt.Errorf("terms %q: %w", text, err)
 	}
 	if t.Part = time.Duration(part) * time.Millisecond; part < 0 || t.Segment < 0 || t.Number < 0 || t.Breaks < 0 {
@@ -57,8 +59,8 @@ func ParseContinuity(text string) (t Continuity, err error) {
 	return t, nil
 }
 
-// begin starts the playlists if there is enough up to the newest key frame. Else it keeps
-// what has come. The open segment begins with that key frame, for players start there.
+// maybeStart collects fragments until there is enough media before the newest keyframe, then builds the first segments
+// and returns true. The open segment starts at that keyframe, because players start there.
 func (m *Muxer) maybeStart(fs []*mp4.Fragment) bool {
 	m.startup = append(m.startup, fs...)
 	first, edge := -1, -1
@@ -78,14 +80,18 @@ func (m *Muxer) maybeStart(fs []*mp4.Fragment) bool {
 	m.startup = m.startup[first:]
 	edge -= first
 	if m.startup[edge].Begins-m.startup[0].Begins < minStartDuration {
-		if d := last.Begins - m.startup[0].Begins; d < maxSegmentDuration && (size <= m.windowLimit(d) || len(m.startup) == 1) {
+		if d := last.Begins - m.startup[0].Begins; d < maxSegmentDuration &&
+			(size <= m.windowLimit(d) || len(m.startup) == 1) {
 			return false
 		}
 		edge = len(m.startup) - 1 // keyframes are too rare, or the media too large, to wait
 	}
 	m.chooseTargets(m.startup[:edge])
 	m.date = m.opt.Date(last).Add(-last.Begins)
-	m.segments = []segment{{number: m.continuity.Number, discontinuities: m.continuity.Breaks, init: m.startup[0].Head, start: m.startup[0].Begins, zero: m.clock.next(), derived: &derivedForms{}}}
+	m.segments = []segment{{
+		number: m.continuity.Number, discontinuities: m.continuity.Breaks, init: m.startup[0].Head,
+		start: m.startup[0].Begins, zero: m.clock.next(), derived: &derivedForms{},
+	}}
 	for i, f := range m.startup {
 		m.addFragment(f, i == edge)
 	}
@@ -93,10 +99,11 @@ func (m *Muxer) maybeStart(fs []*mp4.Fragment) bool {
 	return true
 }
 
-// promise learns from the past what can be kept to.
+// chooseTargets derives the bandwidth, the frame rate and, unless they are inherited, the target durations from the
+// first fragments.
 func (m *Muxer) chooseTargets(fragments []*mp4.Fragment) {
 	t := &m.continuity
-	var frame, gop time.Duration // the longest, and the longest between two key frames
+	var frame, gop time.Duration // longest frame and longest GOP
 	var size int64
 	key := fragments[0].Begins
 	for _, f := range fragments {
@@ -112,25 +119,25 @@ func (m *Muxer) chooseTargets(fragments []*mp4.Fragment) {
 	average := max(length/time.Duration(len(fragments)), 1)
 	if fragments[0].Head.Width > 0 {
 		t.frameRate = 1 / average.Seconds()
-		if whole := math.Round(t.frameRate); math.Abs(t.frameRate-whole) < whole/2000 { // 29.97 is none
+		if whole := math.Round(t.frameRate); math.Abs(t.frameRate-whole) < whole/2000 { // keep 29.97 distinct from 30
 			t.frameRate = whole
 		}
 	}
 	t.averageBandwidth = bitRate(size, length)
 	t.peakBandwidth = max(t.averageBandwidth, peakBitRate(fragments)) * 5 / 4
-	if gop < minSegmentDuration { // a segment has several groups
+	if gop < minSegmentDuration { // a segment has several GOPs
 		gop *= (minSegmentDuration + gop - 1) / max(gop, 1)
 	}
-	if t.Part == 0 { // nothing has been promised
+	if t.Part == 0 { // no inherited targets
 		t.Segment = max(2, int(gop.Seconds()+0.75))
 		n := time.Duration(partFrames(m.opt.Part, average, gop))
-		t.Part = (max(n*average, frame)*51/50 + time.Millisecond).Truncate(time.Millisecond) // clocks jitter
+		t.Part = (max(n*average, frame)*51/50 + time.Millisecond).Truncate(time.Millisecond) // 2% for timestamp jitter
 	}
 	m.framesPerPart, m.expectedFrames = max(1, int(t.Part/average)), int((gop+average/2)/average)
 }
 
-// pictures is how many make a part that is to be so long. It may be a quarter longer if segments then have fewer parts:
-// a stump at the end of each costs all players two requests.
+// partFrames returns the number of frames per part for a desired part duration. Parts may be up to a quarter longer if
+// that saves a part per segment, because each short leftover part costs every player two requests.
 func partFrames(part, frame, segment time.Duration) int {
 	n := max(1, int((part+frame/10)/frame))
 	of := int((segment + frame/2) / frame)
@@ -142,7 +149,7 @@ func partFrames(part, frame, segment time.Duration) int {
 	return n
 }
 
-// peak is the most bits per second of what segments may be cut from.
+// peakBitRate returns the highest bit rate among the segments that the fragments would form.
 func peakBitRate(fragments []*mp4.Fragment) (limit int64) {
 	from, size := fragments[0].Begins, int64(0)
 	for _, f := range fragments {
@@ -155,5 +162,5 @@ func peakBitRate(fragments []*mp4.Fragment) (limit int64) {
 	return limit
 }
 
-// bits are per second.
+// bitRate returns the bits per second of size bytes over a duration.
 func bitRate(size int64, in time.Duration) int64 { return int64(float64(size*8) / in.Seconds()) }

@@ -1,12 +1,14 @@
-// Package hls cuts a live flow into parts and segments, and lists them (RFC 8216, and its second edition for low latency).
+// Package hls cuts the MP4 fragments of a live flow into parts and segments, and writes their playlists (RFC 8216, and
+// rfc8216bis for low latency).
 //
-//	fragments ──► parts ──► segments ──► state ──► state ──► …   (each is whole and never changes: players take no lock)
+//	fragments ──► parts ──► segments ──► state ──► state ──► …   (immutable snapshots, so requests take no lock)
 //
-// It knows nothing of HTTP, sessions or rights, and starts no goroutine. Whoever packages the flow hands over its
-// fragments; requests may wait for what they ask for. The media is kept once, whatever lists it and however many watch.
+// The package starts no goroutines and knows nothing of HTTP. The caller adds fragments, and requests may block until
+// their part exists. Media is stored once for all playlists and viewers.
 //
-// A playlist begins when there is a complete segment, for players do badly with less. What it promises then holds for
-// the life of the muxer, and of those that follow it with the same Terms: players stop when a target changes or a number goes back.
+// The first playlist appears when a segment is complete, because players start badly with less. Its target durations
+// then hold for the life of the muxer, and of any successor that gets its Continuity: players stop if a target changes
+// or a sequence number goes back.
 package hls
 
 import (
@@ -21,47 +23,48 @@ import (
 	"weir/splitter/mp4"
 )
 
-// Options are what a muxer is to do.
+// Options configure a Muxer.
 type Options struct {
-	// Part is how long a part is to be. Less brings players nearer to the live edge, and costs more requests.
+	// Part is the desired part duration. Shorter parts lower the latency and cost more requests.
 	Part time.Duration // default 300ms
-	// Window is how far back a playlist goes; it has seven segments at least.
+	// Window is the duration that a playlist covers. It lists at least seven segments, if they fit in MaxBytes.
 	Window time.Duration
 	// MaxBytes bounds the media that the muxer holds. At the bound, playlists list fewer segments than Window asks
 	// for. The default is 256 MiB, or 2 MiB per second of Window if that is more.
 	MaxBytes int64
-	// Query is added to all that playlists name, with no question mark.
+	// Query is appended to every URI in the playlists. It has no leading question mark.
 	Query string
-	// Date tells when a fragment was taken.
+	// Date returns the capture time of a fragment, for EXT-X-PROGRAM-DATE-TIME.
 	Date func(*mp4.Fragment) time.Time
-	// Terms are those of the muxer before, if there was one for the same players.
+	// Terms is the Continuity of the previous muxer for the same players, if there was one.
 	Terms Continuity
 }
 
-// A Muxer makes the playlists of one flow. Add and Close are for one goroutine at a time, all else for any.
+// A Muxer produces the live HLS of one flow. Add and Close must not be called concurrently. All other methods are safe
+// for concurrent use.
 type Muxer struct {
 	opt        Options
 	continuity Continuity
-	id         string // in names: those of two muxers differ
+	id         string // random; makes file names unique to this muxer
 
-	startup []*mp4.Fragment // before there is enough to begin with
-	date    time.Time       // of the time 0 of the flow
+	startup []*mp4.Fragment // fragments held until there are enough for a playlist
+	date    time.Time       // capture time of media time 0
 
-	segments       []segment // the last one is open
+	segments       []segment // the last one is still open
 	listed         int       // number of complete segments in the playlist
 	pending        []*mp4.Fragment
 	partDuration   time.Duration // total of gathered
-	partCount      int           // so far
-	lastKey        time.Duration // when the last key frame began
-	framesPerPart  int           // pictures that a part has room for
-	frameCount     int           // pictures of the open segment
-	expectedFrames int           // pictures that it will have, if it ends as the last one did
+	partCount      int           // parts so far
+	lastKey        time.Duration // start of the last keyframe
+	framesPerPart  int           // how many frames fit in a part
+	frameCount     int           // frames in the open segment
+	expectedFrames int           // frames in the last regular segment
 	clock          wallClock
 
 	current atomic.Pointer[state]
 }
 
-// New makes a muxer that has nothing yet.
+// New returns an empty muxer.
 func New(o Options) *Muxer {
 	var b [4]byte
 	rand.Read(b[:]) //nolint:errcheck // never fails
@@ -72,7 +75,8 @@ func New(o Options) *Muxer {
 	return m
 }
 
-// Add takes fragments that have come together. The first ones are the past: what comes after them is live.
+// Add adds fragments that arrived together, and publishes new playlists if they complete a part. The first call may
+// pass the flow's history.
 func (m *Muxer) Add(fs ...*mp4.Fragment) {
 	if len(fs) == 0 {
 		return
@@ -91,7 +95,7 @@ func (m *Muxer) Add(fs ...*mp4.Fragment) {
 	}
 }
 
-// Close ends all waiting, and lets go of the media.
+// Close wakes all blocked requests and releases the media.
 func (m *Muxer) Close() {
 	old := m.current.Swap(&state{ended: true})
 	if old.next != nil {
@@ -100,16 +104,17 @@ func (m *Muxer) Close() {
 	m.startup, m.segments, m.pending = nil, nil, nil
 }
 
-// ErrOver says that the flow has ended, ErrLate that what was asked for has not come in time.
+// Errors of blocking requests. ErrEnded means that the muxer was closed, and ErrTimeout that the media did not arrive
+// in time.
 var (
 	ErrEnded   = errors.New("the stream has ended")
 	ErrTimeout = errors.New("nothing new has come")
 )
 
-// patience is how long a request waits for the first playlist.
+// startTimeout is how long a request waits for the first playlist.
 const startTimeout = 25 * time.Second
 
-// wait returns the first state that will do.
+// wait returns the first state for which ready is true, waiting at most limit.
 func (m *Muxer) wait(ctx context.Context, limit time.Duration, ready func(*state) bool) (*state, error) {
 	s := m.current.Load()
 	if s.segments != nil && ready(s) {
@@ -132,7 +137,7 @@ func (m *Muxer) wait(ctx context.Context, limit time.Duration, ready func(*state
 	return nil, ErrEnded
 }
 
-// first is the state that there is, or the first one.
+// waitReady returns the current state, waiting for the first one if necessary.
 func (m *Muxer) waitReady(ctx context.Context) (*state, error) {
 	return m.wait(ctx, startTimeout, func(*state) bool { return true })
 }

@@ -12,7 +12,7 @@ import (
 	"weir/splitter/mp4"
 )
 
-// Playlists keep the rules that strict players insist on, whatever the camera does: each reload is read as they do.
+// Every playlist follows the rules that strict players enforce, for a range of frame rates and GOP lengths.
 func TestPlaylistsFollowSpec(t *testing.T) {
 	f := func(name string, frame time.Duration, group, fragments int, target string) {
 		t.Run(name, func(t *testing.T) {
@@ -27,7 +27,8 @@ func TestPlaylistsFollowSpec(t *testing.T) {
 				}
 				m.Add(camera.next(1)...)
 			}
-			if plain := get(t, m, StandardPlaylist); strings.Contains(plain, "PART") || strings.Count(plain, "#EXTINF") < 7 {
+			if plain := get(t, m, StandardPlaylist); strings.Contains(plain, "PART") ||
+				strings.Count(plain, "#EXTINF") < 7 {
 				t.Errorf("the playlist for players without low latency:\n%s", plain)
 			}
 		})
@@ -41,7 +42,7 @@ func TestPlaylistsFollowSpec(t *testing.T) {
 	f("sound", 100*time.Millisecond, 1, 35, "2")
 }
 
-// What viewers are told of says what the stream needs.
+// The multivariant playlist gives the stream's codecs, resolution, frame rate and bandwidth, and keeps the query.
 func TestMultivariantPlaylist(t *testing.T) {
 	t.Parallel()
 	m, camera := newTestMuxer(Options{Query: "channel=2"}), newFragmentSource(40*time.Millisecond, 50)
@@ -54,7 +55,9 @@ func TestMultivariantPlaylist(t *testing.T) {
 		t.Fatal(err)
 	}
 	text := string(a.Pieces[0])
-	for name, want := range map[string]string{"CODECS": "avc1.64001F,mp4a.40.2", "RESOLUTION": "1280x720", "FRAME-RATE": "25.000"} {
+	for name, want := range map[string]string{
+		"CODECS": "avc1.64001F,mp4a.40.2", "RESOLUTION": "1280x720", "FRAME-RATE": "25.000",
+	} {
 		if got := attribute(text, name); got != want {
 			t.Errorf("%s is %q, want %q", name, got, want)
 		}
@@ -70,25 +73,28 @@ func TestMultivariantPlaylist(t *testing.T) {
 	}
 }
 
-// eighth makes parts of seven pictures, so that eight make a segment of fifty. The first one has what the others leave.
+// eighthOfSegment is a part duration that gives parts of seven frames, so that a segment of 50 frames has eight. The
+// first part has the remainder.
 const eighthOfSegment = 250 * time.Millisecond
 
-// The live edge begins with a key frame, however short the segment before it gets.
+// The first open segment starts at the newest keyframe, however short that makes the segment before it.
 func TestOpenSegmentStartsAtNewestKeyframe(t *testing.T) {
 	t.Parallel()
 	m, camera := newTestMuxer(Options{}), newFragmentSource(40*time.Millisecond, 15)
-	m.Add(camera.next(15*6 + 4)...) // 3.6 s of past: the first segment ends after 2.4 s
+	m.Add(camera.next(15*6 + 4)...) // 3.6 s of history; the first segment ends at 2.4 s
 	s := m.current.Load()
-	if n := len(s.segments); n != 3 || s.segments[1].duration > 1300*time.Millisecond || m.lastKey != s.segments[2].start {
+	if n := len(s.segments); n != 3 || s.segments[1].duration > 1300*time.Millisecond ||
+		m.lastKey != s.segments[2].start {
 		t.Errorf("%d segments, the open one does not begin with the newest key frame", n)
 	}
 }
 
-// Each who waits for a part gets it, or whatever is later, and is told at once if it cannot come.
+// A blocking reload returns when its part or a later one exists, and fails at once if the part is too far ahead.
 func TestBlockingReload(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		m, camera := newTestMuxer(Options{Part: eighthOfSegment, Terms: Continuity{Number: 99}}), newFragmentSource(40*time.Millisecond, 52)
+		m, camera := newTestMuxer(Options{Part: eighthOfSegment, Terms: Continuity{Number: 99}}),
+			newFragmentSource(40*time.Millisecond, 52)
 		m.Add(camera.next(2*52 + 3 + 7)...) // segments 99 and 100, and two parts of 101
 		ask := func(query string) <-chan error {
 			q, _ := url.ParseQuery(query)
@@ -120,7 +126,8 @@ func TestBlockingReload(t *testing.T) {
 		at("_HLS_msn=101&_HLS_part=-1", ErrDirectives)
 		at("_HLS_msn=104", ErrDirectives)
 		at("_HLS_msn=101&_HLS_part=12", ErrDirectives)
-		next, later, behind, segment := ask("_HLS_msn=101&_HLS_part=2"), ask("_HLS_msn=101&_HLS_part=4"), ask("_HLS_msn=101&_HLS_part=9"), ask("_HLS_msn=102")
+		next, later, behind, segment := ask("_HLS_msn=101&_HLS_part=2"), ask("_HLS_msn=101&_HLS_part=4"),
+			ask("_HLS_msn=101&_HLS_part=9"), ask("_HLS_msn=102")
 		answered := func(name string, c <-chan error, want bool) {
 			t.Helper()
 			synctest.Wait()
@@ -131,7 +138,7 @@ func TestBlockingReload(t *testing.T) {
 		m.Add(camera.next(7)...)
 		answered("the next part", next, true)
 		answered("the one after the next but one", later, false)
-		m.Add(camera.next(52 - 17 + 1)...) // it ends the segment, which has eight
+		m.Add(camera.next(52 - 17 + 1)...) // completes the segment with eight parts
 		answered("a later part, after more have come at once", later, true)
 		answered("a part that the segment did not get", behind, false)
 		m.Add(camera.next(7)...)
@@ -149,7 +156,7 @@ func TestBlockingReload(t *testing.T) {
 	})
 }
 
-// The part that was announced is waited for, and no other.
+// A request for the hinted part blocks until the part exists. Requests for other missing files fail at once.
 func TestPreloadHint(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -167,7 +174,10 @@ func TestPreloadHint(t *testing.T) {
 		if got := <-came; got != "[143][144][145][146][147][148][149]" {
 			t.Errorf("the part is %s, want the last seven pictures of the segment", got)
 		}
-		for _, name := range []string{strings.Replace(p.hint, "part", "part9", 1), Prefix + "0_seg0.m4s", Prefix + "x", Prefix + m.id + "_seg3.m4s", Prefix + m.id + "_part.m4s"} {
+		for _, name := range []string{
+			strings.Replace(p.hint, "part", "part9", 1), Prefix + "0_seg0.m4s", Prefix + "x",
+			Prefix + m.id + "_seg3.m4s", Prefix + m.id + "_part.m4s",
+		} {
 			if _, err := m.Get(t.Context(), name, nil); !errors.Is(err, ErrNotFound) {
 				t.Errorf("%s: %v, want %v", name, err, ErrNotFound)
 			}
@@ -176,7 +186,7 @@ func TestPreloadHint(t *testing.T) {
 	})
 }
 
-// A source that was away leaves a gap, and one with other pictures gets a head of its own. Players are told of both.
+// A source outage adds a discontinuity, and new parameter sets add a discontinuity and a new init segment.
 func TestDiscontinuities(t *testing.T) {
 	t.Parallel()
 	m, camera := newTestMuxer(Options{}), newFragmentSource(40*time.Millisecond, 50)
@@ -191,9 +201,12 @@ func TestDiscontinuities(t *testing.T) {
 	if p.discontinuities != 1 || strings.Count(text, "EXT-X-MAP") != 1 {
 		t.Errorf("after a gap, want one discontinuity and no other head:\n%s", text)
 	}
-	camera.n, camera.init = 300, &mp4.InitSegment{Codecs: "avc1.42001E", Bytes: []byte("other"), Width: 640, Height: 360}
+	camera.n, camera.init = 300, &mp4.InitSegment{
+		Codecs: "avc1.42001E", Bytes: []byte("other"), Width: 640, Height: 360,
+	}
 	m.Add(camera.next(60)...)
-	if text = p.reload(); p.discontinuities != 2 || strings.Count(text, "EXT-X-MAP") != 2 || get(t, m, attribute(text[strings.LastIndex(text, "EXT-X-MAP"):], "URI")) != "other" {
+	if text = p.reload(); p.discontinuities != 2 || strings.Count(text, "EXT-X-MAP") != 2 ||
+		get(t, m, attribute(text[strings.LastIndex(text, "EXT-X-MAP"):], "URI")) != "other" {
 		t.Errorf("after another encoder, want two discontinuities and two heads:\n%s", text)
 	}
 	for range 500 {
@@ -204,7 +217,7 @@ func TestDiscontinuities(t *testing.T) {
 		t.Errorf("when they have left the window: %v, want %v", got, before+2)
 	}
 	next := newTestMuxer(Options{Terms: m.Continuity()})
-	next.Add(newFragmentSource(30*time.Millisecond, 60).next(200)...) // by itself it would take longer parts and segments
+	next.Add(newFragmentSource(30*time.Millisecond, 60).next(200)...) // alone, it would choose longer targets
 	p.m, p.hint = next, ""
 	text = p.reload()
 	if got := number(t, tag(text, "DISCONTINUITY-SEQUENCE")); got != before+3 {
@@ -212,7 +225,7 @@ func TestDiscontinuities(t *testing.T) {
 	}
 }
 
-// A camera without further key frames plays nevertheless, and nothing grows for ever.
+// A stream with only one keyframe still gets segments, and its window stays bounded.
 func TestNoKeyframes(t *testing.T) {
 	t.Parallel()
 	m, camera := newTestMuxer(Options{}), newFragmentSource(40*time.Millisecond, 1<<30)
@@ -224,7 +237,7 @@ func TestNoKeyframes(t *testing.T) {
 	}
 }
 
-// Parts are about as long as they are to be, and few.
+// Parts are close to the desired duration, and avoid a short leftover part.
 func TestPartFrames(t *testing.T) {
 	f := func(part, frame, segment time.Duration, want int) {
 		t.Helper()
@@ -232,7 +245,7 @@ func TestPartFrames(t *testing.T) {
 			t.Errorf("pictures(%v, %v, %v) = %d, want %d", part, frame, segment, got, want)
 		}
 	}
-	f(300*time.Millisecond, 40*time.Millisecond, 2*time.Second, 8) // with 7, an eighth part had one picture
+	f(300*time.Millisecond, 40*time.Millisecond, 2*time.Second, 8) // with 7, an eighth part would have one frame
 	f(300*time.Millisecond, 40*time.Millisecond, time.Second, 9)
 	f(300*time.Millisecond, 40*time.Millisecond, 500*time.Millisecond, 7)
 	f(200*time.Millisecond, 40*time.Millisecond, 2*time.Second, 5)
@@ -247,14 +260,15 @@ func TestLastPartIsNotShort(t *testing.T) {
 		t.Helper()
 		m, camera := newTestMuxer(Options{Part: part}), newFragmentSource(frame, group)
 		m.Add(camera.next(int(4*time.Second/frame) + group)...)
-		first := m.segments[len(m.segments)-1].number // those before it were cut for the players that begin
+		first := m.segments[len(m.segments)-1].number // earlier segments were cut at startup
 		for range int(30 * time.Second / frame) {
 			m.Add(camera.next(1)...)
 		}
 		checked := 0
 		for _, g := range m.segments[:len(m.segments)-1] {
 			if last := g.parts[len(g.parts)-1].duration; g.number >= first && last < m.continuity.Part*85/100 {
-				t.Errorf("parts of %v, pictures of %v, a key frame each %d: the last part of segment %d lasts %v", part, frame, group, g.number, last)
+				t.Errorf("parts of %v, pictures of %v, a key frame each %d: the last part of segment %d lasts %v",
+					part, frame, group, g.number, last)
 			}
 			checked++
 		}
@@ -268,5 +282,5 @@ func TestLastPartIsNotShort(t *testing.T) {
 	f(0, 80*time.Millisecond, 25)
 	f(0, time.Second/30, 210)
 	f(time.Second, 40*time.Millisecond, 60)
-	f(0, 107*time.Millisecond, 1) // sound
+	f(0, 107*time.Millisecond, 1) // audio only
 }

@@ -9,12 +9,12 @@ import (
 	"weir/splitter/mp4"
 )
 
-// MPEG audio stands in segments as it is (RFC 8216 §3.4): hls.js and iPhones do not take it in MP4. There are no parts of
-// those: nobody needs a radio with low latency.
+// MPEG audio is served as packed audio (RFC 8216 §3.4), because hls.js and iOS do not accept it in MP4. Its playlists
+// have no parts, since radio needs no low latency.
 
 func isPacked(h *mp4.InitSegment) bool { return h.Layer > 0 }
 
-// codecs are as players of HLS know them.
+// codecString returns the CODECS attribute for an init segment.
 func codecString(h *mp4.InitSegment) string {
 	if isPacked(h) {
 		return fmt.Sprintf("mp4a.40.%d", 31+h.Layer) // ISO/IEC 14496-3 §1.5.1
@@ -22,7 +22,7 @@ func codecString(h *mp4.InitSegment) string {
 	return h.Codecs
 }
 
-// ending is that of the segment's name.
+// extension returns the file extension of the segment.
 func (g *segment) extension() string {
 	if isPacked(g.init) {
 		return ".mp3"
@@ -30,7 +30,7 @@ func (g *segment) extension() string {
 	return ".m4s"
 }
 
-// pack takes the frames out of the MP4, once for all who ask, and puts them behind the time of the first one.
+// pack returns the segment as packed audio: an ID3 timestamp tag and the raw frames. The result is cached.
 func (g *segment) pack() []byte {
 	g.derived.packing.Do(func() {
 		g.derived.packed = g.tracks()[0].Append(codec.TimestampTag(codec.Ticks(g.start, 90000)))
@@ -40,7 +40,8 @@ func (g *segment) pack() []byte {
 
 var packedAudioName = regexp.MustCompile("^" + Prefix + `[0-9a-f]{8}_seg\d+\.mp3$`)
 
-// IsSound reports whether a playlist may call a segment so that ends like an endless file.
+// IsPackedAudio reports whether name is that of a packed audio segment. It tells these apart from progressive streams,
+// which also end in .mp3.
 func IsPackedAudio(name string) bool {
 	return strings.HasPrefix(name, Prefix) && packedAudioName.MatchString(name)
 }

@@ -12,13 +12,13 @@ import (
 	"weir/splitter/mp4"
 )
 
-// A station has numbered frames of MP3 in packets, 1152 samples each of 48000 a second.
+// An mp3Source provides numbered MP3 frames of 1152 samples at 48 kHz, one per packet.
 type mp3Source struct {
 	sent, all int
 	packet    []byte
 }
 
-const mp3FrameTicks = 2160 // of 90000 a second
+const mp3FrameTicks = 2160 // at 90 kHz
 
 func mp3Frame(n int) []byte {
 	f := make([]byte, 384)
@@ -43,7 +43,7 @@ func (*mp3Source) Date(ts uint32, _ int) time.Time {
 	return time.Unix(0, 0).Add(time.Duration(ts) * time.Second / 90000)
 }
 
-// Players of HLS get MP3 as it is, each frame once, behind the time of the first one. They are promised no parts.
+// MP3 is served as packed audio without parts. Each segment has an ID3 timestamp, and every frame appears exactly once.
 func TestPackedMP3(t *testing.T) {
 	t.Parallel()
 	attrs, err := sdp.Parse([]byte("v=0\r\nm=audio 0 RTP/AVP 14\r\na=rtpmap:14 MPA/90000\r\n"))

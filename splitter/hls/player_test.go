@@ -13,24 +13,31 @@ import (
 	"weir/splitter/mp4"
 )
 
-// A flow makes fragments as a camera does.
+// A fragmentSource generates the fragments of a camera.
 type fragmentSource struct {
 	init          *mp4.InitSegment
 	frameDuration time.Duration
-	gop           int // pictures from one key frame to the next
+	gop           int // frames per GOP
 	n             int
 	at            time.Duration
 }
 
 func newFragmentSource(frame time.Duration, group int) *fragmentSource {
-	return &fragmentSource{init: &mp4.InitSegment{Codecs: "avc1.64001F,mp4a.40.2", Bytes: []byte("head"), Width: 1280, Height: 720}, frameDuration: frame, gop: group}
+	return &fragmentSource{
+		init: &mp4.InitSegment{
+			Codecs: "avc1.64001F,mp4a.40.2", Bytes: []byte("head"), Width: 1280, Height: 720,
+		},
+		frameDuration: frame, gop: group,
+	}
 }
 
-// next is so many fragments. The length of pictures jitters by a hundredth.
+// next returns the next n fragments. Frame durations jitter by 1%.
 func (f *fragmentSource) next(n int) (fs []*mp4.Fragment) {
 	for range n {
 		elapsed := f.frameDuration + f.frameDuration/100*time.Duration(f.n%3-1)
-		fs = append(fs, &mp4.Fragment{Head: f.init, Key: f.n%f.gop == 0, Bytes: fmt.Appendf(nil, "[%d]", f.n), Begins: f.at, Lasts: elapsed})
+		fs = append(fs, &mp4.Fragment{
+			Head: f.init, Key: f.n%f.gop == 0, Bytes: fmt.Appendf(nil, "[%d]", f.n), Begins: f.at, Lasts: elapsed,
+		})
 		f.at += elapsed
 		f.n++
 	}
@@ -45,7 +52,7 @@ func newTestMuxer(o Options) *Muxer {
 	return New(o)
 }
 
-// get is the text of a name.
+// get returns the body of the named file.
 func get(t testing.TB, m *Muxer, name string) string {
 	t.Helper()
 	name, _, _ = strings.Cut(name, "?")
@@ -56,15 +63,15 @@ func get(t testing.TB, m *Muxer, name string) string {
 	return string(bytes.Join(a.Pieces, nil))
 }
 
-// A player reads each playlist as strict ones do, and remembers the last one.
+// A player validates successive playlists as a strict HLS client does.
 type player struct {
 	t               testing.TB
 	m               *Muxer
-	targets         string            // that may not change
-	names           map[int64]string  // of segments by number
-	first           int64             // segment of the last playlist
-	hint            string            // the part that was to come next
-	seen            map[string]string // what each name is
+	targets         string            // tags that must not change
+	names           map[int64]string  // segment URIs by media sequence number
+	first           int64             // media sequence of the last playlist
+	hint            string            // URI in the last preload hint
+	seen            map[string]string // body of each fetched URI
 	discontinuities int
 }
 
@@ -72,7 +79,7 @@ func newPlayer(t testing.TB, m *Muxer) *player {
 	return &player{t: t, m: m, names: map[int64]string{}, seen: map[string]string{}}
 }
 
-// attribute is a value of a tag, without quotation marks.
+// attribute returns the unquoted value of the first attribute with the given name.
 func attribute(text, name string) string {
 	for at := 0; ; at++ {
 		i := strings.Index(text[at:], name+"=")
@@ -104,7 +111,7 @@ func number(t testing.TB, s string) float64 {
 	return n
 }
 
-// reload reads the playlist with parts, and what it names that is new.
+// reload fetches and validates the low-latency playlist, and fetches the new files in it.
 func (p *player) reload() (text string) {
 	t := p.t
 	t.Helper()
@@ -130,12 +137,12 @@ func (p *player) reload() (text string) {
 	return text
 }
 
-// segments checks all that are listed, and that they are what their parts are.
+// segments validates the listed segments and parts, and checks that each segment is the concatenation of its parts.
 func (p *player) segments(text string, at int64) {
 	t := p.t
 	t.Helper()
 	target, limit := number(t, tag(text, "TARGETDURATION")), number(t, attribute(tag(text, "PART-INF"), "PART-TARGET"))
-	var parts []string // of the segment
+	var parts []string // of the current segment
 	length, short := 0.0, false
 	for line := range strings.Lines(text) {
 		line = strings.TrimSpace(line)
@@ -170,7 +177,7 @@ func (p *player) segments(text string, at int64) {
 	}
 }
 
-// fetch gets a file, which never changes.
+// fetch returns a file, requesting it only once.
 func (p *player) fetch(name string) string {
 	p.t.Helper()
 	if p.seen[name] == "" {

@@ -6,24 +6,24 @@ import (
 	"time"
 )
 
-// Names of playlists, beside those that viewers are told of.
+// Names of the media playlists, and the prefix of all generated names.
 const (
 	LowLatencyPlaylist = "weir_low.m3u8"   // with parts
-	StandardPlaylist   = "weir_plain.m3u8" // the same segments without
-	Prefix             = "weir_"           // of all names but those that viewers are told of
+	StandardPlaylist   = "weir_plain.m3u8" // the same segments without parts
+	Prefix             = "weir_"           // of every URI in a playlist
 )
 
-// A state is what players may ask for at a time. It never changes.
+// A state is an immutable snapshot of the playlists and the media that requests can fetch.
 type state struct {
-	segments []segment // the last one is open
-	listed   int       // complete ones that are listed
+	segments []segment // the last one is still open
+	listed   int       // number of complete segments in the playlists
 	low      []byte
 	plain    []byte
-	ended    bool          // nothing comes any more
-	next     chan struct{} // closed when there is another one
+	ended    bool          // the muxer is closed
+	next     chan struct{} // closed when a newer state is published
 }
 
-// newest is the last part that is listed, by its segment and its place in that.
+// newest returns the segment number of the last listed part, and the part's index in that segment.
 func (s *state) newest() (number int64, partIndex int) {
 	open := &s.segments[len(s.segments)-1]
 	if len(open.parts) > 0 {
@@ -32,7 +32,7 @@ func (s *state) newest() (number int64, partIndex int) {
 	return open.number - 1, len(s.segments[len(s.segments)-2].parts) - 1
 }
 
-// show lists what there is, and wakes those who wait for it.
+// publish renders the playlists, stores a new state, and wakes the blocked requests.
 func (m *Muxer) publish() {
 	old := m.current.Load()
 	s := &state{segments: append([]segment(nil), m.segments...), listed: m.listed, next: make(chan struct{})}
@@ -46,7 +46,7 @@ func (m *Muxer) publish() {
 	close(old.next)
 }
 
-// list writes a media playlist.
+// renderPlaylist returns a media playlist, with parts if low is set.
 func (m *Muxer) renderPlaylist(s *state, low bool) []byte {
 	n := len(s.segments) - 1
 	low = low && !isPacked(s.segments[n].init)
@@ -64,7 +64,7 @@ func (m *Muxer) renderPlaylist(s *state, low bool) []byte {
 	}
 	for i := range s.segments {
 		g := &s.segments[i]
-		length -= g.duration // from its end to the live edge
+		length -= g.duration // now the time from g's end to the live edge
 		if g.number < first.number || i == n && (!low || len(g.parts) == 0) {
 			continue
 		}
@@ -82,7 +82,7 @@ func (m *Muxer) renderPlaylist(s *state, low bool) []byte {
 	return []byte(b.String())
 }
 
-// introduce writes what stands before a segment.
+// writeSegmentTags writes the discontinuity, map and date tags that precede segment g, which has index i.
 func (m *Muxer) writeSegmentTags(b *strings.Builder, g, first *segment, i int) {
 	var before segment
 	if g != first {
@@ -104,11 +104,12 @@ func (m *Muxer) writeParts(b *strings.Builder, g *segment) {
 		if p.key {
 			key = ",INDEPENDENT=YES"
 		}
-		fmt.Fprintf(b, "#EXT-X-PART:DURATION=%.5f,URI=\"%s\"%s\n", p.duration.Seconds(), m.fileName("part", int64(p.number), ".m4s"), key)
+		fmt.Fprintf(b, "#EXT-X-PART:DURATION=%.5f,URI=\"%s\"%s\n", p.duration.Seconds(),
+			m.fileName("part", int64(p.number), ".m4s"), key)
 	}
 }
 
-// name is what a file is called in playlists.
+// fileName returns the URI of an init segment, segment or part.
 func (m *Muxer) fileName(kind string, number int64, extension string) string {
 	return fmt.Sprintf("%s%s_%s%d%s%s", Prefix, m.id, kind, number, extension, m.query())
 }
@@ -120,13 +121,14 @@ func (m *Muxer) query() string {
 	return "?" + strings.ReplaceAll(m.opt.Query, `"`, "%22")
 }
 
-// variant writes the playlist that viewers are told of, which says what the stream needs. Of it one is enough for the
-// life of the muxer.
+// renderMultivariant returns the multivariant playlist. Players need to load it only once per muxer.
 func (m *Muxer) renderMultivariant(s *state, name string) []byte {
 	head := s.segments[len(s.segments)-1].init
-	attrs := fmt.Sprintf("BANDWIDTH=%d,AVERAGE-BANDWIDTH=%d,CODECS=\"%s\"", m.continuity.peakBandwidth, m.continuity.averageBandwidth, codecString(head))
+	attrs := fmt.Sprintf("BANDWIDTH=%d,AVERAGE-BANDWIDTH=%d,CODECS=\"%s\"", m.continuity.peakBandwidth,
+		m.continuity.averageBandwidth, codecString(head))
 	if head.Width > 0 {
 		attrs += fmt.Sprintf(",RESOLUTION=%dx%d,FRAME-RATE=%.3f", head.Width, head.Height, m.continuity.frameRate)
 	}
-	return []byte("#EXTM3U\n#EXT-X-VERSION:6\n#EXT-X-INDEPENDENT-SEGMENTS\n#EXT-X-STREAM-INF:" + attrs + "\n" + name + m.query() + "\n")
+	return []byte("#EXTM3U\n#EXT-X-VERSION:6\n#EXT-X-INDEPENDENT-SEGMENTS\n#EXT-X-STREAM-INF:" + attrs + "\n" + name +
+		m.query() + "\n")
 }

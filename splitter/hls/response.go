@@ -9,14 +9,14 @@ import (
 	"time"
 )
 
-// An Answer is a playlist or a file.
+// A Response is a playlist, manifest or media file. Its body is the concatenation of Pieces.
 type Response struct {
 	Type   string
 	Pieces [][]byte
-	Keeps  time.Duration // how long caches may have it; 0: they ask again
+	Keeps  time.Duration // how long caches may keep it; 0 means that they must revalidate
 }
 
-// Size is its length in bytes.
+// Size returns the length of the body in bytes.
 func (a *Response) Size() (n int) {
 	for _, b := range a.Pieces {
 		n += len(b)
@@ -24,7 +24,8 @@ func (a *Response) Size() (n int) {
 	return n
 }
 
-// ErrDirectives says that a player has asked for what cannot come, ErrNone that there is no such file.
+// Errors for bad requests. ErrDirectives means that _HLS_msn or _HLS_part is malformed or too far ahead. ErrNotFound
+// means that the muxer has no file of that name.
 var (
 	ErrDirectives = errors.New("no such part is about to come")
 	ErrNotFound   = errors.New("no such part of the stream")
@@ -32,7 +33,8 @@ var (
 
 const playlistType = "application/vnd.apple.mpegurl"
 
-// Index is the playlist that viewers are told of; the stream itself is in the one called name. It waits for the first state.
+// Index returns the multivariant playlist, which points to the media playlist called name. It waits until the muxer has
+// a first segment.
 func (m *Muxer) Index(ctx context.Context, name string) (*Response, error) {
 	s, err := m.waitReady(ctx)
 	if err != nil {
@@ -41,7 +43,8 @@ func (m *Muxer) Index(ctx context.Context, name string) (*Response, error) {
 	return &Response{Type: playlistType, Pieces: [][]byte{m.renderMultivariant(s, name)}}, nil
 }
 
-// Get answers for the names that playlists have. Playlists with parts are waited for as their query says.
+// Get returns a media playlist, or a file that one lists. It blocks for a playlist with delivery directives in query,
+// and for the part in the preload hint.
 func (m *Muxer) Get(ctx context.Context, name string, query url.Values) (*Response, error) {
 	s, err := m.waitReady(ctx)
 	if err != nil {
@@ -54,7 +57,7 @@ func (m *Muxer) Get(ctx context.Context, name string, query url.Values) (*Respon
 		return m.blockingReload(ctx, s, query)
 	}
 	kind, number := m.parseFileName(name)
-	if kind == "part" && number == s.partCount() { // it was announced
+	if kind == "part" && number == s.partCount() { // the preload hint
 		if s, err = m.wait(ctx, m.blockTimeout(), func(s *state) bool { return s.partCount() > number }); err != nil {
 			return nil, err
 		}
@@ -65,7 +68,7 @@ func (m *Muxer) Get(ctx context.Context, name string, query url.Values) (*Respon
 	return nil, ErrNotFound
 }
 
-// parse returns what name makes names of; no kind if it did not.
+// parseFileName splits the name of one of this muxer's files. kind is "" for any other name.
 func (m *Muxer) parseFileName(name string) (kind string, number int64) {
 	rest, ours := strings.CutPrefix(name, Prefix+m.id+"_")
 	rest, _, _ = strings.Cut(rest, ".")
@@ -77,7 +80,8 @@ func (m *Muxer) parseFileName(name string) (kind string, number int64) {
 	return kind, number
 }
 
-// reload waits for a playlist that has a part, or anything later (rfc8216bis §6.2.5.2).
+// blockingReload returns the low-latency playlist once it contains the part that query names, or a later one
+// (rfc8216bis §6.2.5.2).
 func (m *Muxer) blockingReload(ctx context.Context, s *state, query url.Values) (*Response, error) {
 	a := &Response{Type: playlistType}
 	segment, partIndex := query.Get("_HLS_msn"), query.Get("_HLS_part")
@@ -107,18 +111,20 @@ func (m *Muxer) blockingReload(ctx context.Context, s *state, query url.Values) 
 	return a, nil
 }
 
-// ahead is for how many parts to come a player may ask: three seconds of them.
+// maxPartsAhead returns how many parts beyond the newest a blocking request may name: three seconds' worth, and at
+// least three.
 func (m *Muxer) maxPartsAhead() int { return max(3, int(3*time.Second/m.continuity.Part)) }
 
-// limit is how long a player waits for what is next.
+// blockTimeout returns how long a blocking request waits.
 func (m *Muxer) blockTimeout() time.Duration { return 3 * m.TargetDuration() }
 
-// Target is how long segments were promised to be at most: see Terms. It is known when there is an answer.
+// TargetDuration returns the playlists' EXT-X-TARGETDURATION. It may be called only after Index, Get or Segments has
+// succeeded.
 func (m *Muxer) TargetDuration() time.Duration {
 	return time.Duration(m.continuity.Segment) * time.Second
 }
 
-// file finds what a playlist names.
+// file returns the init segment, segment or part with the given number, or nil.
 func (m *Muxer) file(s *state, kind string, number int64) *Response {
 	a := &Response{Type: "video/mp4", Keeps: 2 * m.blockTimeout()}
 	switch kind {
@@ -146,7 +152,7 @@ func (s *state) init(number int64) [][]byte {
 	return nil
 }
 
-// segment is a complete one.
+// segment returns the buffers of a complete segment, or nil.
 func (s *state) segment(number int64) (pieces [][]byte) {
 	i := number - s.segments[0].number
 	if i < 0 || i >= int64(len(s.segments)-1) {
@@ -162,7 +168,7 @@ func (s *state) segment(number int64) (pieces [][]byte) {
 	return pieces
 }
 
-// parts is how many there have been.
+// partCount returns the number of parts so far, which is also the number of the next part.
 func (s *state) partCount() int64 {
 	for i := len(s.segments) - 1; i >= 0; i-- {
 		if ps := s.segments[i].parts; len(ps) > 0 {

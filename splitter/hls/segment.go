@@ -7,29 +7,30 @@ import (
 	"weir/splitter/mp4"
 )
 
-// A part is some pictures with their sound.
+// A part is an LL-HLS partial segment: consecutive fragments in one buffer.
 type part struct {
-	number   int // of all parts: the next one's name is known whatever segment it will be in
+	number   int // counted across segments, so the preload hint needs no segment number
 	duration time.Duration
-	key      bool // it has a picture to begin with
+	key      bool // it contains a keyframe
 	bytes    []byte
 }
 
-// A segment is a list of parts. It begins with a key frame, if they come at all.
+// A segment is a list of parts. It starts with a keyframe, unless a duration or byte limit forced the cut.
 type segment struct {
 	number          int64
-	discontinuities int64 // discontinuities before it
-	initNumber      int   // heads before its own
+	discontinuities int64 // discontinuity sequence number
+	initNumber      int   // number of its init segment
 	init            *mp4.InitSegment
 	start           time.Duration
 	duration        time.Duration
 	size            int64  // bytes, including the part that is not closed yet
-	parts           []part // only ever appended to: states share it
+	parts           []part // append only, because states share it
 	zero            time.Time
 	derived         *derivedForms
 }
 
-// take cuts what has come before a fragment if that is due, and gathers the fragment. edge has it begin a segment.
+// addFragment adds f to the open part, first ending the part or the segment if that is due. If edge is set, f starts a
+// new segment.
 func (m *Muxer) addFragment(f *mp4.Fragment, edge bool) {
 	open := &m.segments[len(m.segments)-1]
 	elapsed := f.Begins - open.start
@@ -40,10 +41,11 @@ func (m *Muxer) addFragment(f *mp4.Fragment, edge bool) {
 	case m.frameCount == 0:
 	case newInit || f.Away && f.Key:
 		m.startSegment(f, true, newInit)
-	case edge || full || f.Key && (elapsed >= minSegmentDuration || elapsed+f.Begins-m.lastKey > m.TargetDuration()+targetTolerance) || elapsed >= max(maxSegmentDuration, m.TargetDuration()):
+	case edge || full || f.Key && (elapsed >= minSegmentDuration || elapsed+f.Begins-m.lastKey > m.TargetDuration()+
+		targetTolerance) || elapsed >= max(maxSegmentDuration, m.TargetDuration()):
 		m.startSegment(f, false, false)
 	case f.Away:
-		m.closePart() // no part lasts as long as the source was away
+		m.closePart() // so that no part spans the gap
 	}
 	if m.partDuration+f.Lasts > m.continuity.Part {
 		m.closePart()
@@ -54,19 +56,20 @@ func (m *Muxer) addFragment(f *mp4.Fragment, edge bool) {
 	m.frameCount++
 	m.partDuration += f.Lasts
 	m.segments[len(m.segments)-1].size += int64(len(f.Bytes))
-	if m.partDuration+f.Lasts > m.continuity.Part || m.shouldEndFirstPart() { // no other picture has room: it need not be waited for
+	// no further frame fits, so do not wait for it
+	if m.partDuration+f.Lasts > m.continuity.Part || m.shouldEndFirstPart() {
 		m.closePart()
 	}
 }
 
-// leavesWhole reports whether whole parts follow to the end of the segment if the first one ends here. Only that one may be
-// short (rfc8216bis §4.4.4.9), and the last one must not: hls.js takes a segment for loaded without its last 0.2 s if it is
-// busy when they come, and then waits for seconds.
+// shouldEndFirstPart reports whether the segment's first part should end now, so that the remaining frames fill whole
+// parts. Only the first part may be short (rfc8216bis §4.4.4.9). A short last part must be avoided: if hls.js is busy
+// when the last 0.2 s arrive, it considers the segment loaded without them, and then stalls for seconds.
 func (m *Muxer) shouldEndFirstPart() bool {
 	return m.frameCount == len(m.pending) && m.pending[0].Key && m.frameCount == m.expectedFrames%m.framesPerPart
 }
 
-// closePart adds what was gathered to the open segment, in one piece.
+// closePart joins the pending fragments into a new part of the open segment.
 func (m *Muxer) closePart() {
 	if len(m.pending) == 0 {
 		return
@@ -80,7 +83,7 @@ func (m *Muxer) closePart() {
 		p.bytes = append(p.bytes, f.Bytes...)
 		p.key = p.key || f.Key
 	}
-	clear(m.pending) // they keep all that follow them
+	clear(m.pending) // a fragment keeps all later ones alive
 	m.pending, m.partDuration = m.pending[:0], 0
 	m.partCount++
 	open := &m.segments[len(m.segments)-1]
@@ -88,7 +91,7 @@ func (m *Muxer) closePart() {
 	open.duration += p.duration
 }
 
-// cut ends the open segment and begins another one with a fragment.
+// startSegment completes the open segment and opens a new one that starts at f.
 func (m *Muxer) startSegment(f *mp4.Fragment, discontinuity, newInit bool) {
 	m.closePart()
 	last := m.segments[len(m.segments)-1]
@@ -96,7 +99,10 @@ func (m *Muxer) startSegment(f *mp4.Fragment, discontinuity, newInit bool) {
 		m.expectedFrames = m.frameCount
 	}
 	m.frameCount = 0
-	s := segment{number: last.number + 1, discontinuities: last.discontinuities, initNumber: last.initNumber, init: f.Head, start: f.Begins, zero: m.clock.next(), derived: &derivedForms{}}
+	s := segment{
+		number: last.number + 1, discontinuities: last.discontinuities, initNumber: last.initNumber, init: f.Head,
+		start: f.Begins, zero: m.clock.next(), derived: &derivedForms{},
+	}
 	if discontinuity {
 		s.discontinuities++
 	}
@@ -141,7 +147,8 @@ func (m *Muxer) countFitting(complete []segment) (n int) {
 // Byte limits. Besides Options.MaxBytes, media may not exceed maxByteRate by its own timestamps, so that a source
 // with a slow or stopped clock costs less than a valid stream does.
 const (
-	minWindowSegments = 3                      // complete segments that fit in MaxBytes besides the open one (RFC 8216 §6.2.2)
+	// complete segments that fit in MaxBytes besides the open one (RFC 8216 §6.2.2)
+	minWindowSegments = 3
 	minAverageSegment = 500 * time.Millisecond // bounds the segment count when every keyframe is a discontinuity
 	maxByteRate       = 200e6 / 8
 	segmentAllowance  = 16 << 20 // bytes that a segment may have above maxByteRate: the largest frame

@@ -8,20 +8,21 @@ import (
 	"weir/splitter/mp4"
 )
 
-// A Segment is a complete one, for those who list them in other ways.
+// A Segment is a complete media segment, as package dash needs it.
 type Segment struct {
 	Number int64
-	Inits  int // heads before its own
+	Inits  int // number of its init segment
 	Head   *mp4.InitSegment
 	Lasts  time.Duration
-	// Zero is when the time 0 of the flow was by the clock of this machine. It follows when a camera's clock drifts away, by
-	// so little from one segment to the next that no player minds.
+	// Zero is the wall-clock time of media time 0. It follows the drift of the source's clock, in steps between
+	// segments that are too small to disturb players.
 	Zero time.Time
 
 	source *segment
 }
 
-// Segments are the complete ones that can be fetched. The last listed of them stand in playlists. It waits for the first ones.
+// Segments returns the complete segments that can be fetched, of which the last listed are in the playlists. It waits
+// until there is one.
 func (m *Muxer) Segments(ctx context.Context) (all []Segment, listed int, err error) {
 	s, err := m.waitReady(ctx)
 	if err != nil {
@@ -34,22 +35,24 @@ func (m *Muxer) Segments(ctx context.Context) (all []Segment, listed int, err er
 	return all, s.listed, nil
 }
 
-// Follow waits until there is a complete segment behind a number.
+// WaitSegment waits until a segment after the given number is complete.
 func (m *Muxer) WaitSegment(ctx context.Context, number int64) error {
-	_, err := m.wait(ctx, m.blockTimeout(), func(s *state) bool { return s.segments[len(s.segments)-1].number > number+1 })
+	_, err := m.wait(ctx, m.blockTimeout(), func(s *state) bool {
+		return s.segments[len(s.segments)-1].number > number+1
+	})
 	return err
 }
 
-// An apart is a segment by its tracks, from when somebody asks.
+// derivedForms caches other representations of a complete segment, each built on first use.
 type derivedForms struct {
 	once   sync.Once
 	tracks []mp4.TrackRun
 
 	packing sync.Once
-	packed  []byte // without MP4
+	packed  []byte // as packed audio
 }
 
-// Tracks takes the segment apart, once for all who ask. The media stays where it is.
+// Tracks returns the segment's samples by track. They are computed once, and the media is not copied.
 func (s *Segment) Tracks() []mp4.TrackRun { return s.source.tracks() }
 
 func (g *segment) tracks() []mp4.TrackRun {
@@ -63,24 +66,25 @@ func (g *segment) tracks() []mp4.TrackRun {
 	return g.derived.tracks
 }
 
-// A segment's clock may be off that of the one before by maxDrift. Quartz needs a tenth of that. It is not moved for less than
-// minDrift, so that segments mostly follow each other to the tick.
+// Limits for following the source's clock. Segment.Zero moves by at most maxDrift per segment, ten times what a quartz
+// clock needs. It stays fixed while the error is below minDrift, so that most segments follow each other to the tick.
 const (
 	maxDrift = 3 * time.Millisecond
 	minDrift = 10 * time.Millisecond
 )
 
-// A clock relates the time of a flow to that of this machine, by what came soonest: waiting on the way only adds to that.
+// A wallClock estimates the wall-clock time of media time 0. It uses the earliest estimate during each segment, since
+// network delay can only make an estimate later.
 type wallClock struct{ zero, earliest time.Time }
 
-// note takes when time 0 was by what has just come.
+// note records the estimate from a fragment that has just arrived.
 func (c *wallClock) note(zero time.Time) {
 	if c.earliest.IsZero() || zero.Before(c.earliest) {
 		c.earliest = zero
 	}
 }
 
-// next is for another segment.
+// next returns the time of media time 0 for a new segment.
 func (c *wallClock) next() time.Time {
 	off := c.earliest.Sub(c.zero)
 	switch {

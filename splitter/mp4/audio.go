@@ -5,31 +5,31 @@ import (
 	"weir/splitter/internal/format/codec"
 )
 
-// sounds is the track of sound. Browsers show no picture for whose time there is no sound, if there is any
-// at all: what is missing is filled with silence.
+// audioTrack is the state of the packager's audio track. Browsers stall the video wherever a declared audio track has a
+// gap, so gaps are filled with silence.
 type audioTrack struct {
 	audioFormat
 	track           int
-	frames.Timeline       // where there are no pictures
-	started         bool  // there is something to go with
-	end             int64 // of the sound so far
-	lastAudioAt     int64 // the time of the pictures when sound came last
-	silent          bool  // none comes
-	afterGap        bool  // none came for a while before the samples
+	frames.Timeline       // used only without video
+	started         bool  // set at the first keyframe, or at once without video
+	end             int64 // end of the audio so far, in ticks
+	lastAudioAt     int64 // video time at which audio last arrived
+	silent          bool  // audio has stopped, and silence is being generated
+	afterGap        bool  // a gap precedes the pending samples
 	samples         []sample
-	starts          []int64 // of samples
+	starts          []int64 // start time of each pending sample
 	size            int     // bytes that samples take, overhead included
 }
 
-// begin lets sound go from a time of the pictures on.
+// start starts the audio track at video time at, in ticks of rate.
 func (a *audioTrack) start(at int64, rate int) {
 	a.started, a.end, a.lastAudioAt = true, a.rescale(at, rate), at
 }
 
-// ticksAt is a time of another clock.
+// rescale converts ticks of another clock rate to the audio track's.
 func (a *audioTrack) rescale(at int64, rate int) int64 { return codec.Rescale(at, rate, a.Rate) }
 
-// sound takes a packet of sound.
+// writeAudio handles an audio packet. Without video, it publishes a fragment every 100 ms.
 func (p *Packager) writeAudio(pkt []byte) {
 	a := p.audio
 	if !a.started {
@@ -60,7 +60,7 @@ const (
 // reset empties the list of pending samples.
 func (a *audioTrack) reset() { a.samples, a.starts, a.size = nil, a.starts[:0], 0 }
 
-// appendSound makes a fragment of the sound that waits, where there are no pictures.
+// publishAudio publishes the pending audio of an audio-only stream as one fragment.
 func (p *Packager) publishAudio() {
 	a := p.audio
 	if len(a.samples) == 0 {
@@ -71,8 +71,8 @@ func (p *Packager) publishAudio() {
 	p.publish(a.drain(nil, 1), true, afterGap)
 }
 
-// heardAt is when a time stamp of the sound is played, in the sound's own ticks: by the clock of the pictures, where there
-// are any, for two clocks drift apart.
+// audioPTS converts an RTP timestamp to a PTS in audio ticks. If there is video, it goes through the video clock,
+// because the two clocks drift apart.
 func (p *Packager) audioPTS(ts uint32) int64 {
 	a, v := p.audio, p.video
 	if v == nil {
@@ -83,12 +83,12 @@ func (p *Packager) audioPTS(ts uint32) int64 {
 	return a.rescale(v.Unwrap(p.src.Align(ts, a.track, v.track)), v.Rate)
 }
 
-// place puts a frame where it is heard. Small steps of the clock are not followed one by one.
+// place queues a frame at PTS at. It ignores jitter of up to 10 ms, and fills gaps of up to a second with silence.
 func (a *audioTrack) place(at int64, frame []byte, ticks int) {
 	switch off := at - a.end; {
 	case off <= -int64(ticks):
-		return // it has been filled in
-	case off > int64(a.Rate): // the source was away
+		return // that time is already covered
+	case off > int64(a.Rate): // a source outage
 		a.reset()
 		a.afterGap = true
 	case off >= int64(ticks):
@@ -106,7 +106,7 @@ func (a *audioTrack) enqueue(at int64, frame []byte, ticks int) {
 	a.size += len(frame) + sampleOverhead
 }
 
-// quiet fills with silence until a time, which is over less than a frame later.
+// appendSilence queues silent frames until the audio extends past until.
 func (a *audioTrack) appendSilence(until int64) {
 	for a.silence != nil && a.end <= until {
 		frame, ticks := a.silence()
@@ -114,7 +114,8 @@ func (a *audioTrack) appendSilence(until int64) {
 	}
 }
 
-// fill gives pictures silence to go with when no sound has come for half a second of them, until it comes again.
+// fillIfSilent adds silence up to video time until, from the moment when audio has been missing for half a second until
+// it returns.
 func (a *audioTrack) fillIfSilent(until int64, rate int) {
 	if a.silent = a.silent || until-a.lastAudioAt > int64(rate/2); a.silent {
 		to := a.rescale(until, rate)
@@ -123,7 +124,7 @@ func (a *audioTrack) fillIfSilent(until int64, rate int) {
 	}
 }
 
-// take adds what there is of the sound to a fragment, in which it has the given number.
+// drain moves the pending samples into a new run with the given track ID, and appends that to runs.
 func (a *audioTrack) drain(runs []sampleRun, track int) []sampleRun {
 	if len(a.samples) == 0 {
 		return runs

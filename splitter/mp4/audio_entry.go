@@ -10,22 +10,22 @@ import (
 	"weir/splitter/frames"
 )
 
-// Silent frames of AAC-LC with 1024 samples, and of Opus with 20 ms. They are not to be changed.
+// Silent frames: AAC-LC of 1024 samples, and Opus of 20 ms. They must not be modified.
 var (
 	SilentMono   = []byte{0, 0, 0, 7}
 	SilentStereo = []byte{0x21, 0, 0, 0, 0, 0x1c}
 	SilentOpus   = []byte{0xf8, 0xff, 0xfe}
 )
 
-// A voice is how a codec of sound goes into MP4.
+// An audioFormat describes how one audio codec is stored in MP4.
 type audioFormat struct {
 	trackConfig
 	*frames.AudioDepacketizer
-	pack    func(frame []byte) []byte        // makes a sample of a frame
-	silence func() (frame []byte, ticks int) // nil: there is none to fill gaps with
+	pack    func(frame []byte) []byte        // converts a frame to a newly allocated sample
+	silence func() (frame []byte, ticks int) // nil if gaps cannot be filled
 }
 
-// voiceOf is nil for what MP4 or browsers do not know.
+// newAudioFormat returns nil for codecs that browsers do not play in MP4 next to video.
 func newAudioFormat(m *sdp.Media) *audioFormat {
 	s := frames.NewAudioDepacketizer(m)
 	if s == nil {
@@ -45,13 +45,16 @@ func newAudioFormat(m *sdp.Media) *audioFormat {
 	return nil
 }
 
-// declare fills in the form of sound.
+// setConfig sets the audio track's codec string and sample entry.
 func (v *audioFormat) setConfig(codec, kind string, channels int, config []byte) *audioFormat {
-	v.trackConfig = trackConfig{codec: codec, handler: "soun", timescale: v.Rate, sampleRate: v.Rate, channels: channels, entry: audioSampleEntry(kind, channels, v.Rate, config)}
+	v.trackConfig = trackConfig{
+		codec: codec, handler: "soun", timescale: v.Rate, sampleRate: v.Rate, channels: channels,
+		entry: audioSampleEntry(kind, channels, v.Rate, config),
+	}
 	return v
 }
 
-// soundEntry is a sample entry (ISO/IEC 14496-12 §12.2.3) that ends with config.
+// audioSampleEntry returns an audio sample entry (ISO/IEC 14496-12 §12.2.3) that ends with the box config.
 func audioSampleEntry(kind string, channels, rate int, config []byte) []byte {
 	return box(kind, uint16s(0, 0, 0, 1), uint32s(0, 0), uint16s(channels, 16, 0, 0), uint32s(rate&0xffff<<16), config)
 }
@@ -67,7 +70,8 @@ func (v *audioFormat) aac() *audioFormat {
 	return v.setConfig("mp4a.40."+strconv.Itoa(int(v.AAC.Type)), "mp4a", v.AAC.ChannelCount, esds(0x40, v.Config))
 }
 
-// elementary is an esds (ISO/IEC 14496-14 §5.6) of an object type. AAC has a configuration.
+// esds returns an esds box (ISO/IEC 14496-14 §5.6) for an object type. config is the AudioSpecificConfig for AAC, and
+// otherwise nil.
 func esds(object byte, config []byte) []byte {
 	descriptor := func(tag byte, body ...byte) []byte { return append([]byte{tag, byte(len(body))}, body...) }
 	decoder := append([]byte{object, 0x15, 0, 0, 0}, uint32s(0, 0)...)
@@ -78,14 +82,15 @@ func esds(object byte, config []byte) []byte {
 	return fullBox("esds", 0, 0, descriptor(3, append(stream, descriptor(6, 2)...)...))
 }
 
-// opus has the box of "Encapsulation of Opus in ISO Base Media File Format" §4.3.2.
+// opus configures the track for Opus ("Encapsulation of Opus in ISO Base Media File Format" §4.3.2).
 func (v *audioFormat) opus() *audioFormat {
 	v.silence = func() ([]byte, int) { return SilentOpus, 960 }
-	info := append([]byte{0, 2}, uint16s(312)...) // samples that a decoder needs to settle
+	info := append([]byte{0, 2}, uint16s(312)...) // pre-skip in samples
 	return v.setConfig("opus", "Opus", 2, box("dOps", info, uint32s(48000), uint16s(0), []byte{0}))
 }
 
-// telephone is G.711, which MP4 does not know, as FLAC, which needs no encoder.
+// g711 configures the track for G.711, which browsers do not play in MP4. It is decoded and stored as uncompressed
+// FLAC, which needs no encoder.
 func (v *audioFormat) g711(decode func([]byte) []byte) *audioFormat {
 	rate, channels := v.Rate, v.Channels
 	if channels > 2 {
@@ -100,5 +105,6 @@ func (v *audioFormat) g711(decode func([]byte) []byte) *audioFormat {
 	}
 	v.pack = func(frame []byte) []byte { return pack(decode(frame)) }
 	v.silence = func() ([]byte, int) { return pack(make([]byte, 2*channels*(rate/50))), rate / 50 }
-	return v.setConfig("flac", "fLaC", channels, fullBox("dfLa", 0, 0, []byte{0x80, 0, 0, 34}, flacStreamInfo(rate, channels)))
+	return v.setConfig("flac", "fLaC", channels,
+		fullBox("dfLa", 0, 0, []byte{0x80, 0, 0, 34}, flacStreamInfo(rate, channels)))
 }

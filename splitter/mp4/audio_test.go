@@ -14,13 +14,14 @@ import (
 	"weir/splitter/frames"
 )
 
-// Sound that stops, as that of a microphone that is switched off, does not stop the picture: silence takes its place,
-// up to the newest picture.
+// When audio stops, as with a muted microphone, silence is added up to the newest video frame so that playback
+// continues.
 func TestSilenceFillsMissingAudio(t *testing.T) {
 	f := func(name, description string, args ...string) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := cliptest.Encode(t, h264SDP+description, append([]string{"-c:v", "libx264", "-bf", "0", "-g", "25"}, args...)...)
+			c := cliptest.Encode(t, h264SDP+description,
+				append([]string{"-c:v", "libx264", "-bf", "0", "-g", "25"}, args...)...)
 			c.Packets = slices.DeleteFunc(c.Packets, func(p cliptest.Packet) bool { return p.Track == 1 && p.At > 0.5 })
 			file := packageAll(t, c, c.Media)
 			video, _ := sampleTimes(t, file, 1)
@@ -33,17 +34,19 @@ func TestSilenceFillsMissingAudio(t *testing.T) {
 		})
 	}
 	f("AAC", aacSDP, "-c:a", "aac")
-	f("AAC stereo", "m=audio 0 RTP/AVP 97\r\na=rtpmap:97 MPEG4-GENERIC/44100/2\r\na=fmtp:97 sizelength=13;indexlength=3;indexdeltalength=3;config=1210\r\n",
+	f("AAC stereo", "m=audio 0 RTP/AVP 97\r\na=rtpmap:97 MPEG4-GENERIC/44100/2\r\na=fmtp:97 "+
+		"sizelength=13;indexlength=3;indexdeltalength=3;config=1210\r\n",
 		"-c:a", "aac", "-ac", "2")
 	f("Opus", opusSDP, "-c:a", "libopus")
 }
 
-// MP3 is for players of radio stations. Browsers that do not know it in MP4 see the pictures beside it all the same.
+// MP3 is packaged in an audio-only stream, but left out next to video, which browsers would otherwise refuse.
 func TestMP3OnlyWithoutVideo(t *testing.T) {
 	t.Parallel()
 	const mp3SDP = "m=audio 0 RTP/AVP 14\r\na=rtpmap:14 MPA/90000\r\n"
 	c := cliptest.Encode(t, "v=0\r\n"+mp3SDP, "-vn", "-c:a", "libmp3lame")
-	if audio := decode(t, packageAll(t, c, c.Media), "-f", "s16le", "-ac", "1", "-ar", "44100", "-"); len(audio) < 2*44100 {
+	if audio := decode(t, packageAll(t, c, c.Media), "-f", "s16le", "-ac", "1", "-ar", "44100",
+		"-"); len(audio) < 2*44100 {
 		t.Errorf("%d bytes of sound", len(audio))
 	}
 	s, err := sdp.Parse([]byte(h264SDP + mp3SDP))
@@ -55,7 +58,7 @@ func TestMP3OnlyWithoutVideo(t *testing.T) {
 	}
 }
 
-// G.711 comes out sample by sample as it went in.
+// G.711 decodes from the MP4 to exactly the source's samples.
 func TestG711IsLossless(t *testing.T) {
 	f := func(encoding string, dts func([]byte) []byte) {
 		t.Helper()
@@ -81,12 +84,14 @@ func TestG711IsLossless(t *testing.T) {
 	f("PCMA", func(b []byte) []byte { var c g711.Alaw; c.Unmarshal(b); return c })
 }
 
-// Sound stays within 20 ms of where it belongs though its clock drifts, either way.
+// Audio stays within 20 ms of its true PTS when its clock drifts in either direction.
 func TestAudioFollowsDrift(t *testing.T) {
 	f := func(drift float64) {
 		t.Helper()
 		const rate, ticks = 48000, 1024
-		a := &audioTrack{audioFormat: audioFormat{AudioDepacketizer: &frames.AudioDepacketizer{Rate: rate}, pack: bytes.Clone}}
+		a := &audioTrack{audioFormat: audioFormat{
+			AudioDepacketizer: &frames.AudioDepacketizer{Rate: rate}, pack: bytes.Clone,
+		}}
 		for i := range 60 * rate / ticks {
 			at := int64(float64(i*ticks) * drift)
 			a.place(at, []byte{1}, ticks)

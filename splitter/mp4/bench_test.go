@@ -6,9 +6,11 @@ import (
 	"weir/proxy/proxytest/cliptest"
 )
 
-// BenchmarkPackage tells what two seconds of 25 pictures each cost, with sound, however many watch.
+// BenchmarkPackage measures packaging two seconds of 25 fps video with audio. The cost is independent of the number of
+// viewers.
 func BenchmarkPackage(b *testing.B) {
-	c := cliptest.Encode(b, h264SDP+aacSDP, "-c:v", "libx264", "-bf", "0", "-g", "50", "-b:v", "4M", "-minrate", "4M", "-maxrate", "4M", "-bufsize", "4M", "-x264-params", "nal-hrd=cbr", "-c:a", "aac")
+	c := cliptest.Encode(b, h264SDP+aacSDP, "-c:v", "libx264", "-bf", "0", "-g", "50", "-b:v", "4M", "-minrate", "4M",
+		"-maxrate", "4M", "-bufsize", "4M", "-x264-params", "nal-hrd=cbr", "-c:a", "aac")
 	size := 0
 	for _, p := range c.Packets {
 		size += len(p.Raw)

@@ -2,7 +2,7 @@ package mp4
 
 import "encoding/binary"
 
-// box is a box of the given type (ISO/IEC 14496-12 §4.2): its length, the type, and what is in it.
+// box returns a box of the given type that contains parts (ISO/IEC 14496-12 §4.2).
 func box(kind string, parts ...[]byte) []byte {
 	size := 8
 	for _, p := range parts {
@@ -16,12 +16,12 @@ func box(kind string, parts ...[]byte) []byte {
 	return b
 }
 
-// full is a box that begins with a version and flags.
+// fullBox returns a box that starts with a version and flags.
 func fullBox(kind string, version, flags int, parts ...[]byte) []byte {
 	return box(kind, append([][]byte{uint32s(version<<24 | flags)}, parts...)...)
 }
 
-// words are numbers of 32 bits.
+// uint32s encodes big-endian 32-bit integers.
 func uint32s(ns ...int) []byte {
 	b := make([]byte, 0, 4*len(ns))
 	for _, n := range ns {
@@ -30,7 +30,7 @@ func uint32s(ns ...int) []byte {
 	return b
 }
 
-// halves are numbers of 16 bits.
+// uint16s encodes big-endian 16-bit integers.
 func uint16s(ns ...int) []byte {
 	b := make([]byte, 0, 2*len(ns))
 	for _, n := range ns {

@@ -1,20 +1,23 @@
 package mp4
 
-// A Stored is a track of a file, as that declares it.
+// A TrackInfo describes a track of a stored file.
 type TrackInfo struct {
-	Codec         string // as RFC 6381 has it
+	Codec         string // RFC 6381 codec string
 	Rate          int    // ticks per second
-	Width, Height int    // in pixels; 0 for sound
-	Channels      int    // 0 for pictures
-	Entry         []byte // its sample entry
-	Matrix        []byte // how its pictures are turned and moved, as tkhd has it; nil: they stay as they are
+	Width, Height int    // in pixels; 0 for audio
+	Channels      int    // 0 for video
+	Entry         []byte // the sample entry box
+	Matrix        []byte // display matrix as in tkhd; nil for the identity
 }
 
-// StoredHead declares tracks of a file, which get the numbers 1, 2 …
+// NewInitSegment returns an init segment for the tracks of a stored file, numbered from 1.
 func NewInitSegment(tracks []TrackInfo) *InitSegment {
 	var configs []*trackConfig
 	for _, t := range tracks {
-		f := &trackConfig{codec: t.Codec, handler: "soun", timescale: t.Rate, sampleRate: t.Rate, channels: t.Channels, width: t.Width, height: t.Height, entry: t.Entry, matrix: t.Matrix}
+		f := &trackConfig{
+			codec: t.Codec, handler: "soun", timescale: t.Rate, sampleRate: t.Rate, channels: t.Channels,
+			width: t.Width, height: t.Height, entry: t.Entry, matrix: t.Matrix,
+		}
 		if t.Width > 0 {
 			f.handler = "vide"
 		}
@@ -23,21 +26,22 @@ func NewInitSegment(tracks []TrackInfo) *InitSegment {
 	return newInitSegment(configs)
 }
 
-// A Cut gathers stored samples for a fragment. They are copied when that is made.
+// A FragmentBuilder builds a fragment from stored samples. It copies their data only in Fragment. The zero value is
+// ready to use.
 type FragmentBuilder struct{ runs []sampleRun }
 
-// Track begins with the samples of another track, of which the first one is decoded at a time in ticks.
+// StartTrack starts the samples of the track with the given ID. at is the first sample's DTS in ticks.
 func (c *FragmentBuilder) StartTrack(number int, at int64) {
 	c.runs = append(c.runs, sampleRun{track: number, dts: at})
 }
 
-// Add takes a sample of that track: how long it lasts, and how much later than decoded it is shown, in ticks.
+// Add appends a sample to the current track. Its duration and its PTS minus DTS are in ticks.
 func (c *FragmentBuilder) Add(data []byte, ticks, ptsOffset int, key bool) {
 	r := &c.runs[len(c.runs)-1]
 	r.samples = append(r.samples, sample{data, ticks, ptsOffset, key})
 }
 
-// Move has a track decoded by so many ticks later.
+// Shift adds ticks to the decode times of the track with the given ID.
 func (c *FragmentBuilder) Shift(number int, ticks int64) {
 	for i := range c.runs {
 		if c.runs[i].track == number {
@@ -46,7 +50,7 @@ func (c *FragmentBuilder) Shift(number int, ticks int64) {
 	}
 }
 
-// Fragment is all of it. There is none of a track without samples.
+// Fragment returns the fragment with the given sequence number. Tracks without samples are left out.
 func (c *FragmentBuilder) Fragment(number int64) []byte {
 	var some []sampleRun
 	for _, r := range c.runs {

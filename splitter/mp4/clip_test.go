@@ -12,7 +12,7 @@ import (
 	"weir/proxy/sdp"
 )
 
-// film is the file that a viewer gets of a source.
+// packageAll returns the MP4 stream that a viewer of src receives.
 func packageAll(t testing.TB, src Source, media []sdp.Media) (file []byte) {
 	t.Helper()
 	p, err := New(src, media)
@@ -32,7 +32,7 @@ func packageAll(t testing.TB, src Source, media []sdp.Media) (file []byte) {
 	return file
 }
 
-// decode has ffmpeg decode a file, which must find nothing odd, and returns what it writes.
+// decode runs ffmpeg on a file and returns its output. Any warning fails the test.
 func decode(t testing.TB, file []byte, args ...string) []byte {
 	t.Helper()
 	name := filepath.Join(t.TempDir(), "film.mp4")

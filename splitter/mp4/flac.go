@@ -2,15 +2,16 @@ package mp4
 
 import "encoding/binary"
 
-// flacInfo is what a stream says of itself (RFC 9639 §8.2): 16 bits a sample, frames of any length.
+// flacStreamInfo returns a STREAMINFO block (RFC 9639 §8.2) for 16-bit samples and a variable block size.
 func flacStreamInfo(rate, channels int) []byte {
-	b := append(uint16s(16, 0xffff), make([]byte, 6)...)                                 // frames in samples, and in bytes: not known
-	b = binary.BigEndian.AppendUint64(b, uint64(rate)<<44|uint64(channels-1)<<41|15<<36) // of no known length
+	// block size range; frame sizes unknown
+	b := append(uint16s(16, 0xffff), make([]byte, 6)...)
+	b = binary.BigEndian.AppendUint64(b, uint64(rate)<<44|uint64(channels-1)<<41|15<<36) // total length unknown
 	return append(b, make([]byte, 16)...)
 }
 
-// flac is a frame of samples as they are (RFC 9639 §9), big endian, which take turns by channel. It begins with the
-// at-th sample of the stream.
+// flacFrame returns an uncompressed FLAC frame (RFC 9639 §9) of interleaved big-endian 16-bit samples. at is the number
+// of its first sample in the stream.
 func flacFrame(at, channels int, samples []byte) []byte {
 	n := len(samples) / 2 / channels
 	b := make([]byte, 0, len(samples)+24)
@@ -18,7 +19,7 @@ func flacFrame(at, channels int, samples []byte) []byte {
 	b = be16(appendCodedNumber(b, uint64(at)&(1<<36-1)), n-1)
 	b = append(b, crc8(b))
 	for c := range channels {
-		b = append(b, 0x02) // not compressed
+		b = append(b, 0x02) // verbatim subframe
 		for i := c; i < n*channels; i += channels {
 			b = append(b, samples[2*i], samples[2*i+1])
 		}
@@ -26,7 +27,7 @@ func flacFrame(at, channels int, samples []byte) []byte {
 	return be16(b, int(crc16(b)))
 }
 
-// appendNumber writes a number as UTF-8 does, which FLAC takes up to 36 bits.
+// appendCodedNumber appends n in FLAC's extension of UTF-8 to 36 bits.
 func appendCodedNumber(b []byte, n uint64) []byte {
 	if n < 0x80 {
 		return append(b, byte(n))
@@ -56,7 +57,7 @@ func crc8(b []byte) (crc byte) {
 	return crc
 }
 
-// crc16Table is for the polynomial 0x8005.
+// crc16Table is the lookup table for the CRC of FLAC frames, with polynomial 0x8005.
 var crc16Table = func() (t [256]uint16) {
 	for i := range t {
 		crc := uint16(i) << 8

@@ -7,37 +7,37 @@ import (
 	"weir/splitter/chain"
 )
 
-// A Fragment is a piece of the endless file, the same for everybody.
+// A Fragment is one moof and mdat pair of a live MP4 stream. All viewers share it, so it must not be modified.
 type Fragment struct {
 	chain.Link[Fragment]
 
-	Head  *InitSegment // what it is to be read with; another one than before goes out in front of it
-	Key   bool         // a player can begin here
-	Away  bool         // time has passed without pictures, or without sound if there is only that: the source was away
+	Head  *InitSegment // its init segment; send it first if it differs from the last one
+	Key   bool         // a player can start here
+	Away  bool         // a timeline gap precedes it, as after a source outage
 	Bytes []byte
 
-	Begins, Lasts time.Duration // in the time of the file: when it is decoded, and for how long
+	Begins, Lasts time.Duration // decode time and duration
 
 	number int64
 	offset int64 // bytes of the stream before it
 }
 
-// A sample is a picture, or a frame of sound.
+// A sample is a video or audio frame.
 type sample struct {
 	data      []byte
-	duration  int // how long it lasts
-	ptsOffset int // how much later than decoded it is shown
+	duration  int // in ticks
+	ptsOffset int // PTS minus DTS, in ticks
 	key       bool
 }
 
-// A run is the samples of one track in a fragment.
+// A sampleRun holds the samples of one track in a fragment.
 type sampleRun struct {
 	track   int
-	dts     int64 // when the first one is decoded
+	dts     int64 // of the first sample
 	samples []sample
 }
 
-// lasts is the time of all samples together.
+// duration returns the total duration of the samples.
 func (r *sampleRun) duration() (ticks int64) {
 	for _, s := range r.samples {
 		ticks += int64(s.duration)
@@ -45,15 +45,15 @@ func (r *sampleRun) duration() (ticks int64) {
 	return ticks
 }
 
-// Flags of ISO/IEC 14496-12 §8.8.
+// Flags of tfhd boxes, trun boxes and samples (ISO/IEC 14496-12 §8.8).
 const (
 	defaultBaseIsMoof  = 0x020000
-	trunFlags          = 0x000f01 // where its data is, and of each sample length, size, flags, and when it is shown
+	trunFlags          = 0x000f01 // data offset; per-sample duration, size, flags and PTS offset
 	syncSampleFlags    = 0x02000000
 	nonSyncSampleFlags = 0x01010000
 )
 
-// Sizes of boxes, in bytes. tracks have one run each.
+// Box sizes in bytes, without the children that vary in number. Each traf has one trun.
 const (
 	moofSize      = 8 + 16      // moof, mfhd
 	trafSize      = 8 + 16 + 20 // traf, tfhd, tfdt
@@ -61,7 +61,7 @@ const (
 	trunEntrySize = 16
 )
 
-// fragment writes moof and mdat into one piece of the right length.
+// marshalFragment writes a moof and its mdat into one buffer of exactly the right size.
 func marshalFragment(number int64, runs []sampleRun) []byte {
 	b := marshalHeader(number, runs, true)
 	for _, r := range runs {
@@ -72,7 +72,7 @@ func marshalFragment(number int64, runs []sampleRun) []byte {
 	return b
 }
 
-// header is a fragment up to its data. whole says that there is to be room for that.
+// marshalHeader returns a fragment up to its sample data. If withData is set, the buffer has capacity for that data.
 func marshalHeader(number int64, runs []sampleRun, withData bool) []byte {
 	head, data := moofSize, 8
 	for _, r := range runs {
@@ -96,7 +96,7 @@ func marshalHeader(number int64, runs []sampleRun, withData bool) []byte {
 	return append(be32(b, data), "mdat"...)
 }
 
-// append writes what a fragment says of a track whose data is at an offset, and returns where the next one's is.
+// appendTraf appends the traf box of a run whose data starts at offset, and returns the offset after that data.
 func (r *sampleRun) appendTraf(b []byte, offset int) ([]byte, int) {
 	size := trunSize + trunEntrySize*len(r.samples)
 	b = append(be32(b, trafSize+size), "traf"...)

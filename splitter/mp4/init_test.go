@@ -7,7 +7,7 @@ import (
 	"weir/splitter/frames"
 )
 
-// Whatever parameter sets say, a head can be made of them if they can be read.
+// FuzzVideoParams checks that any parameter sets that parse also yield a track configuration.
 func FuzzVideoParams(f *testing.F) {
 	f.Add([]byte{0x64, 0, 0x1f, 0xac})
 	f.Fuzz(func(t *testing.T, set []byte) {

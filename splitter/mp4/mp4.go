@@ -1,13 +1,14 @@
-// Package mp4 makes an endless MP4 of a live flow: a head, and fragments of one picture each with the
-// sound that came with it (ISO/IEC 14496-12 §8.8). The fragments are made once and are the same for everybody.
+// Package mp4 packages a live flow as fragmented MP4 (ISO/IEC 14496-12 §8.8). Each fragment holds one video frame and
+// the audio that arrived with it, and is built once for all viewers.
 //
-//	packets ──► pictures, frames of sound ──► fragment ──► fragment ──► …   (a list: each viewer holds a place)
+//	RTP ──► video and audio frames ──► fragment ──► fragment ──► …   (a list; each viewer has a position in it)
 //
-// It knows nothing of HTTP, sessions or rights, starts no goroutine and waits for nobody: whoever feeds
-// it calls Work when there are packets. It decodes nothing.
+// The output has at most one video track, H.264 or H.265, and one audio track: AAC (RFC 3640), Opus, or G.711 as FLAC.
+// MPEG audio is used only if the flow has none of these. A frame is published when the next one starts, since only then
+// is its duration known.
 //
-// Pictures are H.264 or H.265, sound is AAC (RFC 3640), Opus or G.711, one track of each. Where there is none of these, it
-// is MPEG audio, such as MP3. A picture is a fragment when the next one begins, since only then it is known how long it lasts.
+// The package starts no goroutines and knows nothing of HTTP. The caller calls Work when the flow has new packets.
+// Boxes are written by hand, so that a fragment takes one buffer of the exact size.
 package mp4
 
 import (
@@ -22,35 +23,35 @@ import (
 	"weir/splitter/internal/format/backlog"
 )
 
-// A Source gives the packets of a flow, and relates the clocks of its tracks.
+// A Source provides the RTP packets of a flow and the sync between its tracks.
 type Source interface {
-	// Packet returns the next packet of RTP and the number of its track; nil: there is none yet. It
-	// is good until the next call.
+	// Packet returns the next RTP packet and its track index, or nil if there is none yet. The packet is valid until
+	// the next call.
 	Packet() (pkt []byte, track int)
-	// Align returns the time stamp that one track has when that of another one is played.
+	// Align converts a timestamp of track from to the timestamp of track to for the same instant.
 	Align(ts uint32, from, to int) uint32
-	// Date returns when what has a time stamp of a track was taken, by the clock of the flow.
+	// Date returns the capture time of a track's timestamp, by the flow's clock.
 	Date(ts uint32, track int) time.Time
 }
 
-// ErrTracks says that a flow has nothing that can be packaged.
+// ErrTracks is returned by New if the flow has no supported track.
 var ErrTracks = errors.New("no track of H.264, H.265, AAC, MPEG audio, Opus or G.711")
 
-// A Packager makes the fragments of one flow. New, Work and Close are for one goroutine at a time, Start and Skip
-// for any.
+// A Packager turns one flow into fragments. Work, Date and Close must not be called concurrently. Start, Skip and
+// Newest are safe for concurrent use.
 type Packager struct {
 	src   Source
-	video *videoTrack  // nil: there is only sound
-	audio *audioTrack  // nil: there are only pictures
-	init  *InitSegment // nil: nothing can be shown yet
+	video *videoTrack  // nil for an audio-only stream
+	audio *audioTrack  // nil for a video-only stream
+	init  *InitSegment // nil until the codec configuration is known
 
-	omittedAudio string // the codec of sound that is left out; "" for none
+	omittedAudio string // name of an unsupported audio codec, or ""
 
 	tail    *Fragment
 	tracker *backlog.Tracker[Fragment]
 }
 
-// New packages a flow that is described by media.
+// New returns a packager for the flow that media describes.
 func New(src Source, media []sdp.Media) (*Packager, error) {
 	p := &Packager{src: src, tail: &Fragment{Link: chain.New[Fragment]()}}
 	p.tracker = backlog.New(p.tail, func(f *Fragment) (int64, time.Duration) { return f.offset, f.Begins })
@@ -81,7 +82,7 @@ func New(src Source, media []sdp.Media) (*Packager, error) {
 	return p, nil
 }
 
-// Work packages what the source has, some limit bytes at most, and reports whether it has left some.
+// Work packages up to about limit bytes of packets from the source, and reports whether more may be waiting.
 func (p *Packager) Work(limit int) (more bool) {
 	for n := 0; n < limit; {
 		pkt, track := p.src.Packet()
@@ -99,10 +100,10 @@ func (p *Packager) Work(limit int) (more bool) {
 	return true
 }
 
-// Newest returns the last fragment there is. Before the first one it is an empty one, which that follows.
+// Newest returns the last fragment. Before there is any, it returns an empty one that the first will follow.
 func (p *Packager) Newest() *Fragment { return p.tracker.Newest() }
 
-// Date returns when the pictures of a fragment were taken, or its sound if there is only that.
+// Date returns the capture time of a fragment's video frame, or of its audio if there is no video.
 func (p *Packager) Date(f *Fragment) time.Time {
 	track, l := 0, (*frames.Timeline)(nil)
 	if p.video != nil {
@@ -113,22 +114,23 @@ func (p *Packager) Date(f *Fragment) time.Time {
 	return p.src.Date(l.Last, track).Add(f.Begins - p.duration(l.At))
 }
 
-// time is that of ticks of the leading track.
+// duration converts ticks of the first track to a duration.
 func (p *Packager) duration(ticks int64) time.Duration { return rtp.Duration(ticks, p.timescale()) }
 
-// Close ends the file for all who read it.
+// Close ends the stream for all viewers.
 func (p *Packager) Close() { p.tail.End() }
 
-// Start returns the newest fragment that a player can begin with, and waits for one if there is none. It is nil
-// if none comes, or ctx is done.
+// Start returns the newest fragment at which a player can start, waiting for one if necessary. It returns nil if the
+// stream ends or ctx is done first.
 func (p *Packager) Start(ctx context.Context) *Fragment {
 	return p.tracker.Start(ctx, (*Fragment).Next)
 }
 
-// Skip returns where somebody goes on whose turn is f: there, or at the newest key frame if that is far behind.
+// Skip returns the fragment to send to a viewer whose next one is f. That is f, unless the viewer is far behind: then
+// it is the newest keyframe, or the live edge if there is no newer keyframe and the backlog exceeds 16 MiB.
 func (p *Packager) Skip(f *Fragment) *Fragment { return p.tracker.Skip(f) }
 
-// rate is that of the leading track's clock.
+// timescale returns the clock rate of the first track.
 func (p *Packager) timescale() int {
 	if p.video != nil {
 		return p.video.Rate
@@ -136,7 +138,7 @@ func (p *Packager) timescale() int {
 	return p.audio.Rate
 }
 
-// append shows everybody another fragment.
+// publish builds a fragment from runs and appends it to the list.
 func (p *Packager) publish(runs []sampleRun, key, afterGap bool) {
 	f := &Fragment{Link: chain.New[Fragment](), Head: p.init, Key: key, Away: afterGap, number: p.tail.number + 1}
 	f.Begins, f.Lasts = p.duration(runs[0].dts), p.duration(runs[0].duration())

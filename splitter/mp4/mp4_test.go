@@ -17,12 +17,12 @@ import (
 const (
 	h264SDP = "v=0\r\nm=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\n"
 	h265SDP = "v=0\r\nm=video 0 RTP/AVP 96\r\na=rtpmap:96 H265/90000\r\n"
-	aacSDP  = "m=audio 0 RTP/AVP 97\r\na=rtpmap:97 MPEG4-GENERIC/44100/1\r\na=fmtp:97 sizelength=13;indexlength=3;indexdeltalength=3;config=1208\r\n"
+	aacSDP  = "m=audio 0 RTP/AVP 97\r\na=rtpmap:97 MPEG4-GENERIC/44100/1\r\na=fmtp:97 " +
+		"sizelength=13;indexlength=3;indexdeltalength=3;config=1208\r\n"
 	opusSDP = "m=audio 0 RTP/AVP 97\r\na=rtpmap:97 opus/48000/2\r\n"
 )
 
-// With B-frames pictures come in another order than they are shown in. Each is shown when the encoder meant it to be, and
-// all can be decoded.
+// With B-frames, every frame keeps the encoder's PTS, DTS increases, and all frames decode.
 func TestPTSAndDTSWithBFrames(t *testing.T) {
 	f := func(name, description string, args ...string) {
 		t.Run(name, func(t *testing.T) {
@@ -30,7 +30,7 @@ func TestPTSAndDTSWithBFrames(t *testing.T) {
 			c := cliptest.Encode(t, description, args...)
 			file := packageAll(t, c, c.Media)
 			pts, dts := sampleTimes(t, file, 1)
-			want := c.Shown[:len(c.Shown)-1] // the last one lasts until another comes
+			want := c.Shown[:len(c.Shown)-1] // the last frame is still waiting for its duration
 			for i, first := 0, c.Shown[0]; i < len(want); i++ {
 				want[i] += frames.TimelineStart - first
 			}
@@ -42,7 +42,8 @@ func TestPTSAndDTSWithBFrames(t *testing.T) {
 					t.Errorf("picture %d is decoded at %d, after %d, and shown at %d", i, dts[i], dts[i-1], pts[i])
 				}
 			}
-			if n := bytes.Count(decode(t, file, "-map", "0:v", "-fps_mode", "passthrough", "-f", "framemd5", "-"), []byte("\n0,")); n != len(want) {
+			if n := bytes.Count(decode(t, file, "-map", "0:v", "-fps_mode", "passthrough", "-f", "framemd5", "-"),
+				[]byte("\n0,")); n != len(want) {
 				t.Errorf("%d pictures of %d can be decoded", n, len(want))
 			}
 		})
@@ -53,7 +54,7 @@ func TestPTSAndDTSWithBFrames(t *testing.T) {
 	f("Opus", h264SDP+opusSDP, "-c:v", "libx264", "-bf", "2", "-g", "25", "-c:a", "libopus")
 }
 
-// times reads when the samples of a track are shown and decoded.
+// sampleTimes returns the PTS and DTS of a track's samples.
 func sampleTimes(t testing.TB, file []byte, track int) (pts, dts []int64) {
 	t.Helper()
 	var parts fmp4.Parts
@@ -71,7 +72,7 @@ func sampleTimes(t testing.TB, file []byte, track int) (pts, dts []int64) {
 	return pts, dts
 }
 
-// A source that is away for four seconds leaves a gap, and no picture that lasts as long.
+// A source outage of four seconds leaves a gap in the timeline, not a frame of that duration.
 func TestGap(t *testing.T) {
 	t.Parallel()
 	const afterGap = 4 * 90000
@@ -95,7 +96,7 @@ func TestGap(t *testing.T) {
 	decode(t, file, "-f", "null", "-")
 }
 
-// lasts is how long a fragment's picture lasts.
+// videoDuration returns the duration of the video frame in fragment i.
 func videoDuration(t testing.TB, file []byte, i int) uint32 {
 	t.Helper()
 	var parts fmp4.Parts
@@ -103,7 +104,7 @@ func videoDuration(t testing.TB, file []byte, i int) uint32 {
 	return parts[i].Tracks[0].Samples[0].Duration
 }
 
-// Whoever comes late begins at the newest key frame, and so does one who has fallen far behind.
+// A new viewer starts at the newest keyframe, and a viewer that is far behind skips to it.
 func TestStart(t *testing.T) {
 	t.Parallel()
 	c := cliptest.Encode(t, h264SDP, "-c:v", "libx264", "-bf", "0", "-g", "10", "-an")

@@ -9,8 +9,8 @@ import (
 	"weir/splitter/frames"
 )
 
-// stationOf is the first track of MPEG audio, nil for none. Where there is anything else it is left out: browsers refuse
-// pictures that have it beside them in MP4.
+// findMPEGAudio returns the first MPEG audio track, or nil. It is used only as the sole track, because browsers refuse
+// MP4 that has it next to video.
 func findMPEGAudio(media []sdp.Media) *audioTrack {
 	for i := range media {
 		if s := frames.NewAudioDepacketizer(&media[i]); s != nil && s.Voice == frames.MPEG && media[i].IsPlayable() {
@@ -20,7 +20,8 @@ func findMPEGAudio(media []sdp.Media) *audioTrack {
 	return nil
 }
 
-// unheardOf names the codec of sound that no browser plays beside pictures, for the page to say so; "" if there is none.
+// omittedAudioName returns the name of the first audio codec in media, or "". The player page shows it to explain why a
+// video has no audio.
 func omittedAudioName(media []sdp.Media) string {
 	for i := range media {
 		m := &media[i]
@@ -39,7 +40,8 @@ func omittedAudioName(media []sdp.Media) string {
 	return ""
 }
 
-// declareMPEG makes a head by a frame of MPEG audio, if that is not like the one before: descriptions do not tell.
+// updateMPEGInit builds a new init segment if an MPEG audio frame has a new layer or sample rate. The SDP gives
+// neither.
 func (p *Packager) updateMPEGInit(frame []byte) {
 	h, ok := frames.MPEGHeader(frame)
 	if !ok || p.init != nil && p.init.Layer == h.Layer && p.init.configs[0].sampleRate == h.Rate {
@@ -50,12 +52,14 @@ func (p *Packager) updateMPEGInit(frame []byte) {
 	p.init.Layer = h.Layer
 }
 
-// mpegForm has the object types of ISO/IEC 14496-1 §7.2.6.6: MPEG-2 is what has lower rates.
+// mpegAudioConfig returns the track configuration for MPEG audio. Sample rates below 32 kHz have the MPEG-2 object type
+// (ISO/IEC 14496-1 §7.2.6.6).
 func mpegAudioConfig(h *frames.AudioHeader, rate int) *trackConfig {
 	object := byte(0x6b)
 	if h.Rate < 32000 {
 		object = 0x69
 	}
-	return &trackConfig{codec: fmt.Sprintf("mp4a.%X", object), handler: "soun", timescale: rate, sampleRate: h.Rate, channels: h.Channels,
-		entry: audioSampleEntry("mp4a", h.Channels, h.Rate, esds(object, nil))}
+	return &trackConfig{codec: fmt.Sprintf("mp4a.%X", object), handler: "soun", timescale: rate, sampleRate: h.Rate,
+		channels: h.Channels,
+		entry:    audioSampleEntry("mp4a", h.Channels, h.Rate, esds(object, nil))}
 }

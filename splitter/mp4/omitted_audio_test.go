@@ -10,7 +10,7 @@ import (
 	"weir/splitter/mpegts"
 )
 
-// The type of pictures names the sound that is left out beside them, so that a page can say why it is silent.
+// The MIME type names the audio codec that was left out, so that the player page can explain the silence.
 func TestTypeNamesOmittedAudio(t *testing.T) {
 	file, err := os.ReadFile("../../proxy/origintest/clip.ts")
 	proxytest.Must(t, err)
@@ -23,7 +23,8 @@ func TestTypeNamesOmittedAudio(t *testing.T) {
 		proxytest.Must(t, err)
 		for p.Work(1000) {
 		}
-		if got := p.Newest().Head.Type; !strings.HasPrefix(got, `video/mp4; codecs="avc1.`) || !strings.HasSuffix(got, want) {
+		if got := p.Newest().Head.Type; !strings.HasPrefix(got, `video/mp4; codecs="avc1.`) ||
+			!strings.HasSuffix(got, want) {
 			t.Errorf("%s: %s, want %s at the end", encoding, got, want)
 		}
 	}

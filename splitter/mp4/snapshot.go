@@ -2,14 +2,13 @@ package mp4
 
 import "slices"
 
-// Still is a whole file of the one picture that a fragment has, which a player or a decoder shows by itself. It is nil if
-// there is none that can be decoded alone.
+// Snapshot returns a complete MP4 file with only the fragment's video frame, or nil if that is not a keyframe.
 func (f *Fragment) Snapshot() []byte {
 	if !f.Key || f.Head.Width == 0 {
 		return nil
 	}
 	form, frame := f.Head.configs[0], f.Head.SplitTracks(f.Bytes)[0].samples[0]
-	const length = 1000 // ms: some players do not show what is over at once
+	const length = 1000 // ms; some players do not show a very short frame
 	ticks := length * form.timescale / 1000
 	kind := box("ftyp", []byte("isom"), uint32s(512), []byte("isomiso2mp41"))
 	head := func(at int) []byte {

@@ -6,37 +6,41 @@ import (
 	"weir/splitter/frames"
 )
 
-// A Track is one of the tracks that a head declares.
+// A Track describes one track of an init segment.
 type Track struct {
-	Codec         string // as RFC 6381 has it
+	Codec         string // RFC 6381 codec string
 	Rate          int    // ticks per second
-	Hertz         int    // samples of sound per second; 0 for pictures
-	Width, Height int    // in pixels; 0 for sound
-	Channels      int    // 0 for pictures
-	Head          []byte // what a player reads who wants this track alone
+	Hertz         int    // audio sample rate; 0 for video
+	Width, Height int    // in pixels; 0 for audio
+	Channels      int    // 0 for video
+	Head          []byte // an init segment for this track alone
 }
 
-// Tracks tells of each track, in the order in which Apart has them.
+// Tracks describes the tracks, in the order in which SplitTracks returns them.
 func (h *InitSegment) Tracks() []Track {
 	h.once.Do(func() {
 		for _, f := range h.configs {
-			h.tracks = append(h.tracks, Track{f.codec, f.timescale, f.sampleRate, f.width, f.height, f.channels, newInitSegment([]*trackConfig{f}).Bytes})
+			h.tracks = append(h.tracks, Track{
+				f.codec, f.timescale, f.sampleRate, f.width, f.height, f.channels,
+				newInitSegment([]*trackConfig{f}).Bytes,
+			})
 		}
 	})
 	return h.tracks
 }
 
-// A Strand is what one track has in fragments that follow each other.
+// A TrackRun holds the samples of one track from consecutive fragments.
 type TrackRun struct {
 	sampleRun
-	end int64 // of the last sample, in ticks
+	end int64 // decode time at which the last sample ends, in ticks
 }
 
-// Apart takes fragments apart that are to be read with the head. Their media is not copied.
+// SplitTracks separates fragments by track. They must have been written by this package for h. The result refers to
+// their sample data without copying it.
 func (h *InitSegment) SplitTracks(fragments ...[]byte) []TrackRun {
 	ss := make([]TrackRun, len(h.configs))
 	for i := range ss {
-		ss[i].track = 1 // of a file that has no other
+		ss[i].track = 1 // the only track of its own file
 	}
 	for _, b := range fragments {
 		for len(b) > 0 {
@@ -53,8 +57,8 @@ func (h *InitSegment) SplitTracks(fragments ...[]byte) []TrackRun {
 
 func readUint32(b []byte) int { return int(binary.BigEndian.Uint32(b)) }
 
-// add takes over what run.append has written into a fragment. A sample lasts until the next one, also where there was a
-// small step between two fragments.
+// add appends the samples of a traf box that appendTraf wrote. A gap or overlap between two fragments is absorbed into
+// the duration of the sample before it.
 func (s *TrackRun) add(track, fragment []byte) {
 	at := int64(binary.BigEndian.Uint64(track[36:]))
 	if n := len(s.samples); n == 0 {
@@ -68,13 +72,16 @@ func (s *TrackRun) add(track, fragment []byte) {
 	offset := readUint32(track[60:])
 	for b := track[trafSize+trunSize:][:trunEntrySize*readUint32(track[56:])]; len(b) > 0; b = b[trunEntrySize:] {
 		size := readUint32(b[4:])
-		s.samples = append(s.samples, sample{data: fragment[offset:][:size], duration: readUint32(b), key: readUint32(b[8:]) == syncSampleFlags, ptsOffset: int(int32(readUint32(b[12:])))})
+		s.samples = append(s.samples, sample{
+			data: fragment[offset:][:size], duration: readUint32(b), key: readUint32(b[8:]) == syncSampleFlags,
+			ptsOffset: int(int32(readUint32(b[12:]))),
+		})
 		s.end += int64(readUint32(b))
 		offset += size
 	}
 }
 
-// Size is how many samples there are, and how many bytes.
+// Size returns the number of samples and their total size.
 func (s *TrackRun) Size() (samples, bytes int) {
 	for _, x := range s.samples {
 		bytes += len(x.data)
@@ -82,7 +89,7 @@ func (s *TrackRun) Size() (samples, bytes int) {
 	return len(s.samples), bytes
 }
 
-// Append appends the media of all samples.
+// Append appends the data of all samples to to.
 func (s *TrackRun) Append(to []byte) []byte {
 	for _, x := range s.samples {
 		to = append(to, x.data...)
@@ -90,7 +97,7 @@ func (s *TrackRun) Append(to []byte) []byte {
 	return to
 }
 
-// Shown is when the first sample is shown, in ticks of the track, and for how long all are together.
+// Span returns the earliest PTS and the total duration, in ticks of the track.
 func (s *TrackRun) Span() (at, length int64) {
 	if len(s.samples) == 0 {
 		return 0, 0
@@ -103,7 +110,8 @@ func (s *TrackRun) Span() (at, length int64) {
 	return at, s.end - s.dts
 }
 
-// Fragment is all of it as one fragment, so many ticks later. The media stays where it is.
+// Fragment returns all samples as one fragment, with decode times moved by offset ticks. The first buffer is the
+// header; the others are the sample data, which is not copied.
 func (s *TrackRun) Fragment(number, offset int64) [][]byte {
 	r := s.sampleRun
 	r.dts += offset

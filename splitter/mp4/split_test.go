@@ -10,10 +10,11 @@ import (
 	"weir/proxy/proxytest/cliptest"
 )
 
-// Each track of a flow is a file of its own that can be decoded, with the same samples at the same times.
+// Each split track is a decodable file with the same samples at the same times.
 func TestSplitTracks(t *testing.T) {
 	t.Parallel()
-	c := cliptest.Encode(t, h264SDP+aacSDP, "-c:v", "libx264", "-bf", "3", "-x264-params", "b-adapt=0", "-g", "25", "-c:a", "aac")
+	c := cliptest.Encode(t, h264SDP+aacSDP, "-c:v", "libx264", "-bf", "3", "-x264-params", "b-adapt=0", "-g",
+		"25", "-c:a", "aac")
 	p, err := New(c, c.Media)
 	proxytest.Must(t, err)
 	begin := p.tracker.Newest()
@@ -37,7 +38,8 @@ func TestSplitTracks(t *testing.T) {
 		gotShown, gotDecoded := sampleTimes(t, alone, 1)
 		for k := range pts {
 			if gotShown[k] != pts[k]+500 || gotDecoded[k] != dts[k]+500 {
-				t.Errorf("sample %d of track %d: shown at %d, decoded at %d, want %d and %d", k, i, gotShown[k], gotDecoded[k], pts[k]+500, dts[k]+500)
+				t.Errorf("sample %d of track %d: shown at %d, decoded at %d, want %d and %d", k, i, gotShown[k],
+					gotDecoded[k], pts[k]+500, dts[k]+500)
 			}
 		}
 		if at, length := s.Span(); at != pts[0] || length < dts[len(dts)-1]-dts[0] {
@@ -47,7 +49,7 @@ func TestSplitTracks(t *testing.T) {
 	}
 }
 
-// A still is one picture, which a decoder shows without more.
+// A snapshot is a file with exactly one decodable frame.
 func TestSnapshot(t *testing.T) {
 	f := func(name, description string, args ...string) {
 		t.Run(name, func(t *testing.T) {
@@ -58,7 +60,8 @@ func TestSnapshot(t *testing.T) {
 			for p.Work(1000) {
 			}
 			first := p.Start(t.Context())
-			if n := bytes.Count(decode(t, first.Snapshot(), "-fps_mode", "passthrough", "-f", "framemd5", "-"), []byte("\n0,")); n != 1 {
+			if n := bytes.Count(decode(t, first.Snapshot(), "-fps_mode", "passthrough", "-f", "framemd5", "-"),
+				[]byte("\n0,")); n != 1 {
 				t.Errorf("%d pictures, want one", n)
 			}
 			if p.Newest().Snapshot() != nil {

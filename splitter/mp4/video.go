@@ -6,14 +6,14 @@ import (
 	"weir/splitter/frames"
 )
 
-// pictures is the track of pictures.
+// videoTrack is the state of the packager's video track.
 type videoTrack struct {
 	*frames.VideoDepacketizer
 	track  int
-	params *frames.VideoParams // what the head is of; nil before the first picture
+	params *frames.VideoParams // those in the init segment; nil before the first frame
 }
 
-// picture takes a packet of pictures.
+// writeVideo handles a video packet, and starts the audio track once there has been a keyframe.
 func (p *Packager) writeVideo(pkt []byte) {
 	v := p.video
 	f := v.Depacketize(pkt)
@@ -25,7 +25,7 @@ func (p *Packager) writeVideo(pkt []byte) {
 	}
 }
 
-// renew makes a head of the parameter sets that a picture comes with.
+// updateInit builds a new init segment from changed parameter sets.
 func (p *Packager) updateInit(l *frames.VideoParams) {
 	p.video.params = l
 	configs := []*trackConfig{videoConfig(l, p.video.Rate)}
@@ -37,7 +37,7 @@ func (p *Packager) updateInit(l *frames.VideoParams) {
 	}
 }
 
-// show makes a fragment of a picture.
+// publishFrame publishes a video frame and the pending audio as one fragment.
 func (p *Packager) publishFrame(f *frames.AccessUnit) {
 	if f.Look != p.video.params {
 		p.updateInit(f.Look)

@@ -9,7 +9,7 @@ import (
 	"weir/splitter/frames"
 )
 
-// formOf is how pictures are declared of which parameter sets say something.
+// videoConfig returns the track configuration for the given parameter sets.
 func videoConfig(l *frames.VideoParams, rate int) *trackConfig {
 	f := &trackConfig{handler: "vide", timescale: rate, width: l.Width, height: l.High}
 	if l.H265 != nil {
@@ -20,27 +20,29 @@ func videoConfig(l *frames.VideoParams, rate int) *trackConfig {
 	return f
 }
 
-// h264 writes an avcC (ISO/IEC 14496-15 §5.3.3).
+// setH264 sets the codec string and a sample entry with an avcC box (ISO/IEC 14496-15 §5.3.3).
 func (f *trackConfig) setH264(l *frames.VideoParams) {
 	s, p := l.SetsOfType(7), l.SetsOfType(8)
-	info := s[0][1:4] // profile, constraints, level
+	info := s[0][1:4] // profile, constraint flags, level
 	f.codec = fmt.Sprintf("avc1.%X", info)
 	config := append([]byte{1, info[0], info[1], info[2], 0xff, 0xe0 | byte(len(s))}, lengthPrefixed(s)...)
 	config = append(append(config, byte(len(p))), lengthPrefixed(p)...)
 	if info[0] != 66 && info[0] != 77 && info[0] != 88 {
 		sps := l.H264
-		config = append(config, 0xfc|byte(sps.ChromaFormatIdc), 0xf8|byte(sps.BitDepthLumaMinus8), 0xf8|byte(sps.BitDepthChromaMinus8), 0)
+		config = append(config, 0xfc|byte(sps.ChromaFormatIdc), 0xf8|byte(sps.BitDepthLumaMinus8),
+			0xf8|byte(sps.BitDepthChromaMinus8), 0)
 	}
 	f.entry = f.visualSampleEntry("avc1", box("avcC", config))
 }
 
-// h265 writes an hvcC (ISO/IEC 14496-15 §8.3.3).
+// setH265 sets the codec string and a sample entry with an hvcC box (ISO/IEC 14496-15 §8.3.3).
 func (f *trackConfig) setH265(l *frames.VideoParams) {
 	sps, plain := l.H265, h264.EmulationPreventionRemove(l.SetsOfType(33)[0])
-	info := plain[3:15] // profile, what it is compatible with, constraints, level
+	info := plain[3:15] // profile, compatibility flags, constraint flags, level
 	f.codec = h265Codec(info)
 	config := append([]byte{1}, info...)
-	config = append(config, 0xf0, 0, 0xfc, 0xfc|byte(sps.ChromaFormatIdc), 0xf8|byte(sps.BitDepthLumaMinus8), 0xf8|byte(sps.BitDepthChromaMinus8),
+	config = append(config, 0xf0, 0, 0xfc, 0xfc|byte(sps.ChromaFormatIdc), 0xf8|byte(sps.BitDepthLumaMinus8),
+		0xf8|byte(sps.BitDepthChromaMinus8),
 		0, 0, (sps.MaxSubLayersMinus1+1)<<3|plain[2]&1<<2|3, 3)
 	for _, kind := range []byte{32, 33, 34} {
 		of := l.SetsOfType(kind)
@@ -49,14 +51,15 @@ func (f *trackConfig) setH265(l *frames.VideoParams) {
 	f.entry = f.visualSampleEntry("hvc1", box("hvcC", config))
 }
 
-// h265Codec names a profile as browsers want it (ISO/IEC 14496-15 §E.3).
+// h265Codec returns the codec string for an H.265 profile_tier_level (ISO/IEC 14496-15 §E.3).
 func h265Codec(info []byte) string {
 	compatible := uint32(info[1])<<24 | uint32(info[2])<<16 | uint32(info[3])<<8 | uint32(info[4])
 	tier := "L"
 	if info[0]&0x20 != 0 {
 		tier = "H"
 	}
-	name := fmt.Sprintf("hvc1.%s%d.%X.%s%d", []string{"", "A", "B", "C"}[info[0]>>6], info[0]&31, bits.Reverse32(compatible), tier, info[11])
+	name := fmt.Sprintf("hvc1.%s%d.%X.%s%d", []string{"", "A", "B", "C"}[info[0]>>6], info[0]&31,
+		bits.Reverse32(compatible), tier, info[11])
 	constraints := info[5:11]
 	for len(constraints) > 0 && constraints[len(constraints)-1] == 0 {
 		constraints = constraints[:len(constraints)-1]
@@ -67,13 +70,14 @@ func h265Codec(info []byte) string {
 	return name
 }
 
-// picture is a sample entry (ISO/IEC 14496-12 §12.1.3).
+// visualSampleEntry returns a video sample entry (ISO/IEC 14496-12 §12.1.3) that ends with the box config.
 func (f *trackConfig) visualSampleEntry(kind string, config []byte) []byte {
-	return box(kind, uint16s(0, 0, 0, 1), make([]byte, 16), uint16s(f.width, f.height), uint32s(72<<16, 72<<16, 0), uint16s(1),
+	return box(kind, uint16s(0, 0, 0, 1), make([]byte, 16), uint16s(f.width, f.height),
+		uint32s(72<<16, 72<<16, 0), uint16s(1),
 		make([]byte, 32), uint16s(24, 0xffff), config)
 }
 
-// lengths writes sets behind their lengths.
+// lengthPrefixed concatenates parameter sets, each after its 16-bit length.
 func lengthPrefixed(sets [][]byte) (b []byte) {
 	for _, s := range sets {
 		b = append(be16(b, len(s)), s...)

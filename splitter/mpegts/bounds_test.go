@@ -25,7 +25,8 @@ func TestPESReassemblyIsBounded(t *testing.T) {
 	}
 	for i, limit := range []int{maxVideoPES, maxOtherPES} {
 		w := pidWriter{pid: firstPID + uint16(i)}
-		proxytest.Must(t, d.Demux(w.appendPES(nil, appendPESHeader(nil, 0xe0, 0, 0, 0), make([]byte, limit+1<<20), startFlags{})))
+		proxytest.Must(t,
+			d.Demux(w.appendPES(nil, appendPESHeader(nil, 0xe0, 0, 0, 0), make([]byte, limit+1<<20), startFlags{})))
 		if n := len(d.tracks[i].pes); n < limit || n > limit+packetSize {
 			t.Errorf("track %d buffers %d bytes, want %d", i, n, limit)
 		}
@@ -37,7 +38,8 @@ func TestProbingIsBounded(t *testing.T) {
 	r := &cliptest.Recorder{}
 	d := NewDemuxer(r)
 	pat, pmt, video := pidWriter{pid: patPID}, pidWriter{pid: pmtPID}, pidWriter{pid: firstPID}
-	body := appendPMTEntry(appendPMTEntry([]byte{0xe1, 0, 0xf0, 0}, firstPID, streamType{0x1b, nil}), firstPID+1, streamType{0x0f, nil})
+	body := appendPMTEntry(appendPMTEntry([]byte{0xe1, 0, 0xf0, 0}, firstPID, streamType{0x1b, nil}), firstPID+1,
+		streamType{0x0f, nil})
 	proxytest.Must(t, d.Demux(pmt.appendSection(pat.appendSection(nil, 0, 1, []byte{0, 1, 0xf0, 0}), 2, 1, body)))
 	frame := append([]byte{0, 0, 1}, bytes.Repeat([]byte{0x41}, 64<<10)...)
 	for range probeSize/len(frame) + 1 {
@@ -54,7 +56,8 @@ func TestPSIIsBounded(t *testing.T) {
 	pat := pidWriter{pid: patPID}
 	for pid := uint16(firstPID); pid < 2000; pid++ {
 		pmt := pidWriter{pid: pid}
-		psi.consume(patPID, true, pat.appendSection(nil, 0, 1, binary.BigEndian.AppendUint16([]byte{0, 1}, pid))[headerSize:])
+		psi.consume(patPID, true,
+			pat.appendSection(nil, 0, 1, binary.BigEndian.AppendUint16([]byte{0, 1}, pid))[headerSize:])
 		psi.consume(pid, true, pmt.appendSection(nil, 2, 1, []byte{0xe1, 0, 0xf0, 0})[headerSize:])
 	}
 	if len(psi.sections) != 2 || len(psi.programs) != 1 || len(psi.pcrPIDs) != 1 {

@@ -6,13 +6,13 @@ import (
 	"weir/splitter/chain"
 )
 
-// A Burst is a run of packets, the same for everybody.
+// A Burst is a run of TS packets with its send schedule. All viewers share it, so it must not be modified.
 type Burst struct {
 	chain.Link[Burst]
 
-	Bytes []byte        // whole packets of 188 bytes; never changed
-	At    time.Duration // when the first one leaves, by the clock of the stream
-	Lasts time.Duration // in which they leave, evenly
+	Bytes []byte        // whole 188-byte packets
+	At    time.Duration // send time of the first packet, on the PCR clock
+	Lasts time.Duration // time over which the packets are evenly spread
 
 	offset int64 // bytes of the stream before it
 }

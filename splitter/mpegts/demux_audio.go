@@ -11,7 +11,7 @@ import (
 	"weir/splitter/internal/format/codec"
 )
 
-// Codecs that outputs can show.
+// The formats that the demuxer supports.
 var (
 	h264Format      = &streamFormat{media: "video", rtpmap: "H264/90000", packetize: packetizeVideo, codec: rtp.H264}
 	h265Format      = &streamFormat{media: "video", rtpmap: "H265/90000", packetize: packetizeVideo, codec: rtp.H265}
@@ -22,32 +22,32 @@ var (
 	opusFormat      = &streamFormat{media: "audio", packetize: packetizeAudio, read: readOpus, audioCodec: frames.Opus}
 )
 
-// A sound is a frame as it stands in a transport stream.
+// An audioFrame is a parsed frame of an audio elementary stream.
 type audioFrame struct {
-	size   int // in bytes, all that belongs to it
-	ticks  int // how long it lasts, of rate
+	size   int // in bytes, including its header
+	ticks  int // duration at rate
 	rate   int
-	rtpmap string // as rtpmap has it
+	rtpmap string // encoding for the SDP rtpmap attribute
 	fmtp   string
-	data   []byte // nil: it is not whole yet
+	data   []byte // nil if the frame is incomplete
 }
 
-// sounds gives frames of sound as packets.
+// packetizeAudio emits the audio frames of a PES payload as RTP packets.
 func packetizeAudio(t *demuxTrack, data []byte, at int64, hasPTS bool, emit func(*demuxTrack, []byte)) {
 	t.parseAudio(data, at, hasPTS, func(s *audioFrame) {
 		t.packetizer.WriteAudio(t.format.audioCodec, s.data, uint32(t.pts), func(pkt []byte) { emit(t, pkt) })
 	})
 }
 
-// hear puts frames of sound, which may go on in the next unit. Each is played now, as the track has it. The time of a unit is that
-// of the first frame that begins in it.
+// parseAudio calls put for each audio frame in a PES payload, with t.pts set to the frame's PTS. A frame may continue
+// in the next PES packet. The packet's PTS belongs to the first frame that starts in it.
 func (t *demuxTrack) parseAudio(data []byte, at int64, hasPTS bool, put func(*audioFrame)) {
 	old := len(t.partialFrame)
 	b := append(t.partialFrame, data...)
 	off, lost := 0, false
 	for off < len(b) {
 		s, ok := t.format.read(t, b[off:])
-		if ok && lost && off+s.size < len(b) { // the rest of a frame may look like one
+		if ok && lost && off+s.size < len(b) { // frame data can look like a sync word
 			_, ok = t.format.read(t, b[off+s.size:])
 		}
 		if lost = !ok; lost {
@@ -74,7 +74,8 @@ func (t *demuxTrack) parseAudio(data []byte, at int64, hasPTS bool, put func(*au
 	}
 }
 
-// strange reports whether a frame is not as the track was described, and counts those in a row that are alike.
+// noteFormatChange reports whether a frame's format differs from the track's SDP, and counts consecutive frames with
+// the same new format.
 func (t *demuxTrack) noteFormatChange(s *audioFrame) bool {
 	if s.rtpmap == t.rtpmap && s.fmtp == t.fmtp {
 		t.mismatches = 0
@@ -87,7 +88,7 @@ func (t *demuxTrack) noteFormatChange(s *audioFrame) bool {
 	return true
 }
 
-// whole is the part of b that a frame has behind its header, nil if not all of it is there.
+// frameBody returns the bytes of a frame after its header, or nil if b does not hold the whole frame.
 func frameBody(b []byte, header, size int) []byte {
 	if len(b) < size {
 		return nil
@@ -100,7 +101,7 @@ func describeAAC(rate, channels int, config []byte) (info, fmtp string) {
 		"sizelength=13;indexlength=3;indexdeltalength=3;config=" + hex.EncodeToString(config)
 }
 
-// readADTS reads a frame of AAC with its header (ISO/IEC 13818-7 §6.2).
+// readADTS parses an AAC frame with an ADTS header.
 func readADTS(_ *demuxTrack, b []byte) (s audioFrame, ok bool) {
 	if b[0] != 0xff || len(b) > 1 && b[1]&0xf6 != 0xf0 {
 		return s, false
@@ -119,7 +120,7 @@ func readADTS(_ *demuxTrack, b []byte) (s audioFrame, ok bool) {
 	return s, true
 }
 
-// readLATM reads a frame of AAC that says again and again what it is (ISO/IEC 14496-3 §1.7).
+// readLATM parses an AAC frame in LOAS/LATM, which repeats its configuration in band (ISO/IEC 14496-3 §1.7).
 func readLATM(t *demuxTrack, b []byte) (s audioFrame, ok bool) {
 	if b[0] != 0x56 || len(b) > 1 && b[1]&0xe0 != 0xe0 {
 		return s, false
@@ -140,7 +141,8 @@ func readLATM(t *demuxTrack, b []byte) (s audioFrame, ok bool) {
 	t.latmConfig = x.StreamMuxConfig
 	info := t.latmConfig.Programs[0].Layers[0].AudioSpecificConfig
 	config, err := info.Marshal()
-	if s.data = x.Payloads[0][0][0]; err != nil || info.SampleRate <= 0 || len(s.data) == 0 || len(s.data) > maxLATMFrame {
+	if s.data = x.Payloads[0][0][0]; err != nil || info.SampleRate <= 0 || len(s.data) == 0 ||
+		len(s.data) > maxLATMFrame {
 		return s, false
 	}
 	s.ticks, s.rate = 1024, info.SampleRate
@@ -148,7 +150,7 @@ func readLATM(t *demuxTrack, b []byte) (s audioFrame, ok bool) {
 	return s, true
 }
 
-// maxFrame is how long a frame of AAC may be of which the length has 13 bits.
+// maxLATMFrame is the largest AAC frame whose size fits the 13 bits of an RTP AU header.
 const maxLATMFrame = 1<<13 - 1
 
 func readMPEG(_ *demuxTrack, b []byte) (s audioFrame, ok bool) {
@@ -159,7 +161,9 @@ func readMPEG(_ *demuxTrack, b []byte) (s audioFrame, ok bool) {
 	if !ok {
 		return s, false
 	}
-	return audioFrame{size: h.Size, ticks: h.Ticks(90000), rate: 90000, rtpmap: "MPA/90000", data: frameBody(b, 0, h.Size)}, true
+	return audioFrame{
+		size: h.Size, ticks: h.Ticks(90000), rate: 90000, rtpmap: "MPA/90000", data: frameBody(b, 0, h.Size),
+	}, true
 }
 
 func readAC3(_ *demuxTrack, b []byte) (s audioFrame, ok bool) {
@@ -170,10 +174,13 @@ func readAC3(_ *demuxTrack, b []byte) (s audioFrame, ok bool) {
 	if !ok {
 		return s, false
 	}
-	return audioFrame{size: h.Size, ticks: h.Samples, rate: h.Rate, rtpmap: fmt.Sprintf("AC3/%d/%d", h.Rate, h.Channels), data: frameBody(b, 0, h.Size)}, true
+	return audioFrame{
+		size: h.Size, ticks: h.Samples, rate: h.Rate, rtpmap: fmt.Sprintf("AC3/%d/%d", h.Rate, h.Channels),
+		data: frameBody(b, 0, h.Size),
+	}, true
 }
 
-// readOpus reads a packet of Opus behind its control header.
+// readOpus parses an Opus packet with its TS control header.
 func readOpus(_ *demuxTrack, b []byte) (s audioFrame, ok bool) {
 	if b[0] != 0x7f || len(b) > 1 && b[1]&0xe0 != 0xe0 {
 		return s, false
@@ -189,7 +196,7 @@ func readOpus(_ *demuxTrack, b []byte) (s audioFrame, ok bool) {
 			break
 		}
 	}
-	for flag := byte(0x10); flag >= 0x08; flag >>= 1 { // samples to leave out at the ends
+	for flag := byte(0x10); flag >= 0x08; flag >>= 1 { // start and end trim fields
 		if b[1]&flag != 0 {
 			header += 2
 		}

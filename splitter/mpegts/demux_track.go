@@ -15,61 +15,61 @@ import (
 	"weir/splitter/internal/format/codec"
 )
 
-// A track is one of a stream that is taken apart.
+// A demuxTrack is the demuxer's state for one elementary stream.
 type demuxTrack struct {
 	pid    uint16
-	index  int // in the description
+	index  int // in the SDP
 	format *streamFormat
-	rtpmap string // as rtpmap has it
+	rtpmap string // encoding for the SDP rtpmap attribute
 	fmtp   string
-	rate   int64 // of its time stamps
+	rate   int64 // RTP clock rate
 
-	hasContinuity bool // count is known
-	continuity    byte // of the last packet
-	open          bool // unit has begun
-	truncated     bool // a packet of it is missing
+	hasContinuity bool
+	continuity    byte // counter of the last TS packet
+	open          bool // a PES packet is being reassembled
+	truncated     bool // part of that PES packet is missing
 	pes           []byte
 	maxPES        int                         // bound of unit, in bytes
-	partialFrame  []byte                      // of sound: a frame that goes on in the next unit
-	latmConfig    *mpeg4audio.StreamMuxConfig // of LATM, which says it now and then
+	partialFrame  []byte                      // an audio frame that continues in the next PES packet
+	latmConfig    *mpeg4audio.StreamMuxConfig // the last LATM configuration, which not every frame repeats
 
-	hasFrames   bool  // there has been a frame
-	pts         int64 // when the next frame is played, in ticks of rate
-	dtsOffset   int64 // how long before that it is decoded, in ticks of 90 kHz
-	hasPTS      bool  // now is known
-	lastPTS     int64 // the time of the last unit, in ticks of 90 kHz
-	outliers    int   // units in a row whose times were far from the others
-	lastOutlier int64 // the time of the last one
+	hasFrames   bool  // a frame has been emitted
+	pts         int64 // of the next frame, in ticks of rate
+	dtsOffset   int64 // PTS minus DTS, at 90 kHz
+	hasPTS      bool
+	lastPTS     int64 // of the last PES packet, at 90 kHz
+	outliers    int   // consecutive PES packets with an outlying PTS
+	lastOutlier int64 // PTS of the last of them
 
-	mismatches     int    // frames in a row that are not as about and fmtp say
-	mismatchFormat string // what they are
+	mismatches     int    // consecutive frames that do not match rtpmap and fmtp
+	mismatchFormat string // the format of those frames
 
 	packetizer frames.Packetizer
 }
 
-// A voice is a codec, and how it becomes RTP.
+// A streamFormat describes how one type of elementary stream is converted to RTP.
 type streamFormat struct {
 	media      string // "video" or "audio"
-	rtpmap     string // as rtpmap has it; "" where the first frame says it
+	rtpmap     string // "" if it depends on the first frame
 	packetize  func(t *demuxTrack, data []byte, at int64, hasPTS bool, emit func(*demuxTrack, []byte))
-	codec      rtp.Codec                                        // of pictures
-	audioCodec frames.AudioCodec                                // of sound
-	read       func(t *demuxTrack, b []byte) (audioFrame, bool) // the next frame of sound
+	codec      rtp.Codec                                        // for video
+	audioCodec frames.AudioCodec                                // for audio
+	read       func(t *demuxTrack, b []byte) (audioFrame, bool) // parses the next audio frame
 }
 
-// moment is that of the frame that is being given.
+// frameTime returns the DTS and PTS of the frame being emitted.
 func (t *demuxTrack) frameTime() FrameTime {
 	pts := rtp.Duration(t.pts, t.rate)
 	return FrameTime{pts - duration(t.dtsOffset), pts}
 }
 
-// alike reports whether another track has the same codec.
+// hasSameCodec reports whether o has the same stream format.
 func (t *demuxTrack) hasSameCodec(o *demuxTrack) bool { return t.format == o.format }
 
-// isAt reports whether another track has the same codec, and stands in the same place.
+// isSameStream reports whether o has the same stream format and PID.
 func (t *demuxTrack) isSameStream(o *demuxTrack) bool { return t.hasSameCodec(o) && t.pid == o.pid }
 
-// newTrack is nil for what no output can show.
+// newTrack returns the track for a PMT entry, or nil if its format is unsupported.
 func (d *Demuxer) newTrack(e *pmtEntry, number int) *demuxTrack {
 	v := e.format()
 	if v == nil {
@@ -85,10 +85,10 @@ func (d *Demuxer) newCodecTrack(v *streamFormat, number int) *demuxTrack {
 		packetizer: frames.Packetizer{Type: payloadType, SSRC: uint32(number), Most: cmp.Or(d.Most, maxPayload)}}
 }
 
-// payloadType is that of all tracks: they do not share a session.
+// payloadType is the RTP payload type of every track. They can share it, because each track is its own RTP session.
 const payloadType = 96
 
-// describe makes a description of tracks. Those that have not come are missing.
+// describe builds the SDP for tracks. Tracks without a frame so far are marked as missing.
 func describe(tracks []*demuxTrack) (*sdp.Session, error) {
 	var b strings.Builder
 	b.WriteString("v=0\r\no=- 0 0 IN IP4 0.0.0.0\r\ns=-\r\nt=0 0\r\n")
@@ -118,10 +118,10 @@ func describe(tracks []*demuxTrack) (*sdp.Session, error) {
 	return s, nil
 }
 
-// maxPayload is how much of a unit goes into a packet, which is for outputs of this machine only.
+// maxPayload is the default RTP payload size. It can exceed the MTU because the packets stay in this process.
 const maxPayload = 60000
 
-// pictures gives the units of an access unit (H.264 and H.265 annex B).
+// packetizeVideo emits the NAL units of an Annex B PES payload as RTP packets.
 func packetizeVideo(t *demuxTrack, data []byte, at int64, hasPTS bool, emit func(*demuxTrack, []byte)) {
 	if hasPTS {
 		t.pts, t.hasPTS = at, true
@@ -140,7 +140,7 @@ func packetizeVideo(t *demuxTrack, data []byte, at int64, hasPTS bool, emit func
 
 var startCode = []byte{0, 0, 1}
 
-// readUnit reads the header of a unit (§2.4.3.6). Without data it is none.
+// parsePES returns the PTS and payload of a PES packet (§2.4.3.6). data is nil if the header is invalid.
 func parsePES(b []byte) (at int64, hasPTS bool, data []byte) {
 	if len(b) < 9 || !bytes.HasPrefix(b, startCode) || b[6]>>6 != 2 || len(b) < 9+int(b[8]) {
 		return 0, false, nil
@@ -151,7 +151,7 @@ func parsePES(b []byte) (at int64, hasPTS bool, data []byte) {
 	return at, hasPTS, b[9+int(b[8]):]
 }
 
-// length is how long a unit says that it is, 0 if it does not.
+// declaredLength returns the total length of the current PES packet from its header, or 0 if it is unspecified.
 func (t *demuxTrack) declaredLength() int {
 	if !t.open || len(t.pes) < 6 || t.pes[4]|t.pes[5] == 0 {
 		return 0

@@ -10,39 +10,41 @@ import (
 	"weir/splitter/internal/format/codec"
 )
 
-// A Sink gets the tracks of a transport stream, as packets of RTP.
+// A Sink receives the elementary streams of a transport stream as RTP tracks.
 type Sink interface {
-	// Begin tells which tracks there are, and which time stamps they have at one moment. It comes again when the clock of the
-	// stream has jumped: then as if another source of the same tracks had begun.
+	// Begin announces the tracks, and each track's RTP timestamp at one common instant. It is called again after a
+	// timestamp discontinuity, as if a new source with the same tracks had started.
 	Begin(s *sdp.Session, at []uint32)
-	// Packet gives a packet of a track. It is good until Packet returns.
+	// Packet delivers an RTP packet, which is valid only during the call.
 	Packet(track int, pkt []byte)
 }
 
-// A Moment is when something is decoded and shown, since the zero of the stream's clock. It goes on when that goes round.
+// A FrameTime holds a frame's DTS (Decoded) and PTS (Shown) as times since zero on the stream's clock. They continue
+// past the 33-bit wraparound.
 type FrameTime struct{ Decoded, Shown time.Duration }
 
-// Errors of Take.
+// Errors returned by a Demuxer.
 var (
 	ErrTracksChanged     = errors.New("the tracks have become others")
 	ErrNoSupportedTracks = errors.New("no track of the transport stream is known here, or they are encrypted")
 )
 
 const (
-	// patience is for how much of a stream its tables and the first frames of its tracks are waited for, in bytes.
+	// probeSize is how many bytes of input may pass before the PMT and the first frame of each track.
 	probeSize = 4 << 20
-	// late is how long tracks are waited for that their table has, in ticks of 90 kHz.
+	// probeTimeout is how long to wait for the first frame of a track in the PMT, in 90 kHz ticks.
 	probeTimeout = 2 * 90000
-	// jump is by how far the times of units may differ, in ticks of 90 kHz. More is another clock.
+	// maxPTSJump is the largest PTS difference between PES packets that is not a discontinuity, in 90 kHz ticks.
 	maxPTSJump = 10 * 90000
-	// back is by how far they may go back in a track, for the sake of B-frames.
+	// maxPTSRegression is how far the PTS may go back within a track, as it does with B-frames, in 90 kHz ticks.
 	maxPTSRegression = 90000
 )
 
-// A Demuxer takes one programme of a transport stream apart: the first one with pictures. What is damaged it leaves out. It is
-// for one goroutine.
+// A Demuxer converts one program of a transport stream to RTP tracks: the first program with video, or else the first.
+// It skips damaged data. It is not safe for concurrent use.
 type Demuxer struct {
-	// Most is how long the payload of a packet is, in bytes. It is set before anything is taken; 0: it is for outputs of this machine.
+	// Most is the largest RTP payload in bytes. Set it before the first input. The default, 60000, suits only consumers
+	// in this process.
 	Most int
 
 	sink    Sink
@@ -50,15 +52,17 @@ type Demuxer struct {
 	psi     psiParser
 	tracks  []*demuxTrack
 	byPID   map[uint16]*demuxTrack
-	session *sdp.Session // nil: it is not known yet
-	probed  int          // bytes before it was
-	held    []heldPacket // until then
+	session *sdp.Session // nil while probing
+	probed  int          // bytes read while probing
+	held    []heldPacket // output held back while probing
 
-	onPES func(t *demuxTrack, unit []byte, at int64, hasPTS bool) // takes units instead of the sink; see Read
-	near  int64                                                   // the first time is about that; 0: as it is
+	// if set, receives PES payloads in place of the sink; see Read
+	onPES func(t *demuxTrack, unit []byte, at int64, hasPTS bool)
+	// if positive, the first PTS is unwrapped to be near it
+	near int64
 
-	hasClock bool  // there is a clock
-	lastPTS  int64 // the newest time, which does not go round
+	hasClock bool  // a PTS has been seen
+	lastPTS  int64 // the newest PTS, unwrapped
 	firstPTS int64
 }
 
@@ -68,13 +72,13 @@ type heldPacket struct {
 	at    FrameTime
 }
 
-// NewDemuxer makes one that gives what it finds to a sink.
+// NewDemuxer returns a demuxer that delivers to a sink.
 func NewDemuxer(to Sink) *Demuxer { return &Demuxer{sink: to} }
 
-// Now is the moment of the packet that a Sink is given. It is for that one alone.
+// Now returns the times of the frame whose packet is being delivered. Call it only from Sink.Packet.
 func (d *Demuxer) Now() FrameTime { return d.now }
 
-// Take takes packets, of which each has 188 bytes. After an error nothing more comes.
+// Demux consumes whole 188-byte packets. After an error, the demuxer must not be used again.
 func (d *Demuxer) Demux(b []byte) error {
 	if d.session == nil && d.onPES == nil {
 		if d.probed += len(b); d.probed > probeSize {
@@ -82,7 +86,7 @@ func (d *Demuxer) Demux(b []byte) error {
 		}
 	}
 	for len(b) >= packetSize {
-		if b[0] != 0x47 { // what is between two packets is no part of the stream
+		if b[0] != 0x47 { // skip to the next sync byte
 			n := bytes.IndexByte(b, 0x47)
 			if n < 0 {
 				return nil
@@ -98,7 +102,7 @@ func (d *Demuxer) Demux(b []byte) error {
 	return nil
 }
 
-// packet takes one. Those that say they are damaged, are encrypted or have no payload are left out.
+// demuxPacket handles one TS packet. It ignores packets that are flagged as errored, are scrambled, or have no payload.
 func (d *Demuxer) demuxPacket(p []byte) error {
 	if p[1]&0x80 != 0 || p[3]&0xc0 != 0 || p[3]&0x10 == 0 {
 		return nil
@@ -120,7 +124,7 @@ func (d *Demuxer) demuxPacket(p []byte) error {
 	return nil
 }
 
-// choose takes the tracks of a programme, once it is known which one is the first with pictures.
+// selectTracks sets up the tracks after a PSI change, once the program can be selected.
 func (d *Demuxer) selectTracks() error {
 	chosen := d.psi.selected()
 	if chosen == nil {
@@ -144,11 +148,12 @@ func (d *Demuxer) selectTracks() error {
 	return d.remapTracks(tracks)
 }
 
-// goOn has each track go on with what another table says of it, or else with the next one of its codec. Languages may come and go, and so
-// may AC-3, which neither browsers nor radios are given.
+// remapTracks applies a changed PMT. Each track continues on its PID, or else on a new PID with the same codec. Extra
+// languages may come and go, and so may AC-3, which browser and radio outputs do not use. Any other change is an error.
 func (d *Demuxer) remapTracks(now []*demuxTrack) error {
 	for _, t := range slices.Concat(now, d.tracks) {
-		if t.format != ac3Format && (!slices.ContainsFunc(now, t.hasSameCodec) || !slices.ContainsFunc(d.tracks, t.hasSameCodec)) {
+		if t.format != ac3Format &&
+			(!slices.ContainsFunc(now, t.hasSameCodec) || !slices.ContainsFunc(d.tracks, t.hasSameCodec)) {
 			return ErrTracksChanged
 		}
 	}
@@ -166,26 +171,27 @@ func (d *Demuxer) remapTracks(now []*demuxTrack) error {
 	return nil
 }
 
-// same fails if the sound that viewers have has become another one for half a second, as from stereo to 5.1. A few such frames may be
-// damaged ones.
+// checkAudioFormat fails if the audio track in use has had a new format, such as 5.1 after stereo, for about half a
+// second. A few such frames may only be damaged.
 func (d *Demuxer) checkAudioFormat(t *demuxTrack) error {
-	if t.mismatches > 25 && d.onPES == nil && t.format != ac3Format && t == d.tracks[slices.IndexFunc(d.tracks, t.hasSameCodec)] {
+	if t.mismatches > 25 && d.onPES == nil && t.format != ac3Format &&
+		t == d.tracks[slices.IndexFunc(d.tracks, t.hasSameCodec)] {
 		return ErrTracksChanged
 	}
 	return nil
 }
 
-// close ends all units.
+// finishAll ends the current PES packet of every track.
 func (d *Demuxer) finishAll() {
 	for _, t := range d.tracks {
 		d.finishPES(t)
 	}
 }
 
-// add takes a piece of a unit of pictures or sound. Where one is missing, the unit ends.
+// addPayload appends a TS payload to a track's PES packet. A continuity counter gap truncates the PES packet.
 func (d *Demuxer) addPayload(t *demuxTrack, count byte, begins bool, data []byte) {
 	if t.hasContinuity && count == t.continuity && !begins {
-		return // sent twice
+		return // a duplicate packet
 	}
 	whole := !t.hasContinuity || count == (t.continuity+1)&15
 	t.hasContinuity, t.continuity = true, count
@@ -212,7 +218,7 @@ const (
 	maxOtherPES = 2 << 20  // bytes, for every other track
 )
 
-// finish takes frames out of a unit that has come to its end.
+// finishPES parses a track's current PES packet and emits its frames.
 func (d *Demuxer) finishPES(t *demuxTrack) {
 	if !t.open {
 		return
@@ -235,8 +241,9 @@ func (d *Demuxer) finishPES(t *demuxTrack) {
 	t.format.packetize(t, data, at, hasPTS, d.emit)
 }
 
-// date makes one time of the times of units, which have 33 bits. A unit whose time is far from the others is left out, for it is
-// damaged, or of the clock before. When the first track has two of them in a row, or another one has many, the clock has jumped.
+// unwrapPTS extends a 33-bit PTS to 64 bits. It rejects a PTS that is far from the others, as damaged or left over from
+// before a discontinuity. Two consistent outliers in a row on the first track, or 100 on another, are a discontinuity
+// and start a new epoch.
 func (d *Demuxer) unwrapPTS(t *demuxTrack, at int64) (when int64, ok bool) {
 	if !d.hasClock {
 		if d.near > 0 {
@@ -273,7 +280,7 @@ func (d *Demuxer) unwrapPTS(t *demuxTrack, at int64) (when int64, ok bool) {
 	return at, true
 }
 
-// give passes on a packet, or holds it back until all tracks are known.
+// emit delivers an RTP packet, or holds it back while probing.
 func (d *Demuxer) emit(t *demuxTrack, pkt []byte) {
 	t.hasFrames = true
 	if d.session != nil {
@@ -281,12 +288,14 @@ func (d *Demuxer) emit(t *demuxTrack, pkt []byte) {
 		return
 	}
 	d.held = append(d.held, heldPacket{t.index, bytes.Clone(pkt), t.frameTime()})
-	if d.lastPTS-d.firstPTS > probeTimeout || !slices.ContainsFunc(d.tracks, func(t *demuxTrack) bool { return !t.hasFrames }) {
-		d.finishProbing() //nolint:errcheck // there is a track
+	if d.lastPTS-d.firstPTS > probeTimeout || !slices.ContainsFunc(d.tracks, func(t *demuxTrack) bool {
+		return !t.hasFrames
+	}) {
+		d.finishProbing() //nolint:errcheck // cannot fail, since t has frames
 	}
 }
 
-// pass gives the sink what viewers are told of.
+// deliver passes a packet to the sink, unless its track was missing when probing ended.
 func (d *Demuxer) deliver(track int, pkt []byte, at FrameTime) {
 	if d.session.Media[track].IsPlayable() {
 		d.now = at
@@ -294,7 +303,7 @@ func (d *Demuxer) deliver(track int, pkt []byte, at FrameTime) {
 	}
 }
 
-// Flush says that all units have come to their end. Tracks that have not come by now are missing.
+// Flush ends all pending PES packets and ends probing. Tracks without a frame so far are marked as missing.
 func (d *Demuxer) Flush() error {
 	d.finishAll()
 	if d.session == nil {
@@ -303,7 +312,7 @@ func (d *Demuxer) Flush() error {
 	return nil
 }
 
-// settle describes the tracks that have come.
+// finishProbing builds the SDP for the tracks found so far, and delivers the held packets.
 func (d *Demuxer) finishProbing() error {
 	s, err := describe(d.tracks)
 	if err != nil {
@@ -318,7 +327,7 @@ func (d *Demuxer) finishProbing() error {
 	return nil
 }
 
-// begin tells the sink of a life of the source.
+// beginEpoch calls the sink's Begin with the current timestamps, unless probing is still in progress.
 func (d *Demuxer) beginEpoch() {
 	if d.session == nil {
 		return

@@ -18,7 +18,7 @@ import (
 	"weir/splitter/internal/format/codec"
 )
 
-// apart is what a file is taken apart into.
+// demuxFile returns the RTP packets of a transport stream file.
 func demuxFile(t testing.TB, name string) *cliptest.Clip {
 	t.Helper()
 	file, err := os.ReadFile(name)
@@ -34,14 +34,15 @@ func demuxFile(t testing.TB, name string) *cliptest.Clip {
 	return &r.Clip
 }
 
-// Streams of other muxers are understood, with the codecs that broadcasters have.
+// The demuxer reads ffmpeg's streams with the audio codecs that broadcasters use.
 func TestDemuxFFmpegStreams(t *testing.T) {
 	t.Parallel()
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	f := func(encoding string, args ...string) {
 		t.Helper()
 		name := filepath.Join(t.TempDir(), "film.ts")
-		args = slices.Concat([]string{"-v", "error", "-f", "lavfi", "-i", "testsrc=size=160x120:rate=25:duration=2", "-f", "lavfi", "-i", "sine=frequency=440:duration=2",
+		args = slices.Concat([]string{"-v", "error", "-f", "lavfi", "-i", "testsrc=size=160x120:rate=25:duration=2",
+			"-f", "lavfi", "-i", "sine=frequency=440:duration=2",
 			"-c:v", "libx264", "-g", "25"}, args, []string{name})
 		if out, err := exec.Command("ffmpeg", args...).CombinedOutput(); err != nil {
 			t.Fatalf("%v\n%s", err, out)
@@ -63,8 +64,7 @@ func TestDemuxFFmpegStreams(t *testing.T) {
 	f("AC3", "-c:a", "ac3", "-mpegts_flags", "system_b")
 }
 
-// A stream that begins anew, as when its source is started again, is another life of the same tracks, and one that passes the
-// end of its 33 bits is none. A time that is damaged costs a picture.
+// A stream that restarts begins a new epoch, and a 33-bit wraparound does not. A damaged PTS costs only its frame.
 func TestClockJumps(t *testing.T) {
 	t.Parallel()
 	clip, err := os.ReadFile("../../proxy/origintest/clip.ts")
@@ -101,10 +101,11 @@ func TestClockJumps(t *testing.T) {
 	f("damaged", damaged, 1)
 }
 
-// placed is a stream with other tables: its pictures, its sound, and what else there is to be stand in places of their own.
+// withPIDs returns stream with its video and audio moved to the given PIDs, and further streams added to the PMT.
 func withPIDs(stream []byte, videoFrames, audio uint16, more ...streamType) (out []byte) {
 	program := pidWriter{pid: pmtPID}
-	info := appendPMTEntry([]byte{0xe0 | byte(videoFrames>>8), byte(videoFrames), 0xf0, 0}, videoFrames, streamType{0x1b, nil})
+	info := appendPMTEntry([]byte{0xe0 | byte(videoFrames>>8), byte(videoFrames), 0xf0, 0}, videoFrames,
+		streamType{0x1b, nil})
 	info = appendPMTEntry(info, audio, streamType{0x0f, nil})
 	for i, k := range more {
 		info = appendPMTEntry(info, 0x200+uint16(i), k)
@@ -124,7 +125,8 @@ func withPIDs(stream []byte, videoFrames, audio uint16, more ...streamType) (out
 	return out
 }
 
-// A channel may move its tracks, and have a second language now and then: who watches it sees and hears nothing of that.
+// Playback continues when a PMT moves its streams to other PIDs or adds and removes a language. A new codec is an
+// error.
 func TestPMTChanges(t *testing.T) {
 	t.Parallel()
 	clip := clipFile(t)
@@ -168,14 +170,16 @@ func TestPMTChanges(t *testing.T) {
 	f("and goes", withPIDs(clip[:half], firstPID, firstPID+1, mpeg), one(firstPID, firstPID+1), ErrTracksChanged)
 }
 
-// Receivers that let one programme pass may list others, which are not in the stream. It plays all the same, live and stored.
+// A stream whose PAT lists absent programs, as from a tuner that filters one, can be demultiplexed live and stored.
 func TestPATListsMissingPrograms(t *testing.T) {
 	t.Parallel()
 	clip, list := clipFile(t), pidWriter{pid: patPID}
 	var stream []byte
 	for p := range slices.Chunk(clip, packetSize) {
 		if pidOf(p) == patPID {
-			stream = list.appendSection(stream, 0, 1, []byte{0, 1, 0xe2, 0, 0, 2, 0xe0 | pmtPID>>8, pmtPID & 0xff, 0, 3, 0xe2, 1})
+			stream = list.appendSection(stream, 0, 1, []byte{
+				0, 1, 0xe2, 0, 0, 2, 0xe0 | pmtPID>>8, pmtPID & 0xff, 0, 3, 0xe2, 1,
+			})
 		} else {
 			stream = append(stream, p...)
 		}
@@ -187,25 +191,31 @@ func TestPATListsMissingPrograms(t *testing.T) {
 		t.Errorf("%d packets of %d tracks come in 8 s", len(r.Packets), len(r.Media))
 	}
 	late := pidWriter{pid: 0x200}
-	if err := d.Demux(late.appendSection(nil, 2, 1, appendPMTEntry([]byte{0xe3, 0, 0xf0, 0}, 0x300, streamType{0x24, nil}))); err != nil {
+	if err := d.Demux(late.appendSection(nil, 2, 1,
+		appendPMTEntry([]byte{0xe3, 0, 0xf0, 0}, 0x300, streamType{0x24, nil}))); err != nil {
 		t.Errorf("another programme comes late: %v", err)
 	}
 	want, err := Read(0, clip)
 	proxytest.Must(t, err)
-	for name, pieces := range map[string][][]byte{"whole": {stream}, "behind its tables": {PSIPackets(stream), stream}} {
+	for name, pieces := range map[string][][]byte{
+		"whole": {stream}, "behind its tables": {PSIPackets(stream), stream},
+	} {
 		got, err := Read(0, pieces...)
-		if err != nil || len(got) != 2 || len(got[0].Frames) != len(want[0].Frames) || len(got[1].Frames) != len(want[1].Frames) {
+		if err != nil || len(got) != 2 || len(got[0].Frames) != len(want[0].Frames) ||
+			len(got[1].Frames) != len(want[1].Frames) {
 			t.Errorf("%s: %d tracks, %v, want all that there is", name, len(got), err)
 		}
 	}
 }
 
-// Sound that becomes mono for good has outputs begin anew, or they would be silent. A few damaged frames do not.
+// A lasting change from stereo to mono is an error, so that outputs restart instead of going silent. A few odd frames
+// are not.
 func TestAudioFormatChange(t *testing.T) {
 	list, program, audio := pidWriter{pid: patPID}, pidWriter{pid: pmtPID}, pidWriter{pid: firstPID}
 	d := NewDemuxer(&cliptest.Recorder{})
 	proxytest.Must(t, d.Demux(list.appendSection(nil, 0, 1, []byte{0, 1, 0xe0 | pmtPID>>8, pmtPID & 0xff})))
-	proxytest.Must(t, d.Demux(program.appendSection(nil, 2, 1, appendPMTEntry([]byte{0xe0 | firstPID>>8, firstPID & 0xff, 0xf0, 0}, firstPID, streamType{0x0f, nil}))))
+	proxytest.Must(t, d.Demux(program.appendSection(nil, 2, 1,
+		appendPMTEntry([]byte{0xe0 | firstPID>>8, firstPID & 0xff, 0xf0, 0}, firstPID, streamType{0x0f, nil}))))
 	at := int64(0)
 	f := func(frames int, config string, want error) {
 		t.Helper()
@@ -215,7 +225,8 @@ func TestAudioFormatChange(t *testing.T) {
 		for range frames {
 			frame := adts.AppendFrame(nil, make([]byte, 100))
 			at += 1920
-			err = cmp.Or(err, d.Demux(audio.appendPES(nil, appendPESHeader(nil, 0xc0, len(frame), at, at), frame, startFlags{})))
+			err = cmp.Or(err,
+				d.Demux(audio.appendPES(nil, appendPESHeader(nil, 0xc0, len(frame), at, at), frame, startFlags{})))
 		}
 		if err != want {
 			t.Errorf("%d frames of %x: %v, want %v", frames, config, err, want)
@@ -228,7 +239,7 @@ func TestAudioFormatChange(t *testing.T) {
 	f(50, mono, ErrTracksChanged)
 }
 
-// date is where the time stands of a unit that begins with a packet, nil if none does.
+// ptsField returns the PTS field of the PES packet that starts in TS packet p, or nil.
 func ptsField(p []byte) []byte {
 	i := bytes.Index(p[headerSize:], startCode)
 	if p[1]&0x40 == 0 || i < 0 || len(p) < headerSize+i+19 || p[headerSize+i+7]&0x80 == 0 || p[1]&0x1f == 0x10 {
@@ -250,7 +261,7 @@ func decodePTS(b []byte) int64 {
 	return int64(b[0]>>1&7)<<30 | int64(b[1])<<22 | int64(b[2]>>1)<<15 | int64(b[3])<<7 | int64(b[4]>>1)
 }
 
-// later is a stream with other times.
+// shiftPTS returns a copy of stream with ticks added to every PTS.
 func shiftPTS(stream []byte, ticks int64) []byte {
 	stream = bytes.Clone(stream)
 	for p := range slices.Chunk(stream, packetSize) {
@@ -261,11 +272,11 @@ func shiftPTS(stream []byte, ticks int64) []byte {
 	return stream
 }
 
-// fuzzed adds pieces of a stream, of which one byte is damaged.
+// fuzzDamagedClip fuzzes read with excerpts of the test clip in which one byte is changed.
 func fuzzDamagedClip(f *testing.F, read func(t *testing.T, stream []byte)) {
 	clip, err := os.ReadFile("../../proxy/origintest/clip.ts")
 	proxytest.Must(f, err)
-	for _, n := range []int{0, 20, 400} { // tables, and pictures or sound
+	for _, n := range []int{0, 20, 400} { // PSI, followed by video or audio
 		f.Add(slices.Concat(clip[:3*packetSize], clip[n*packetSize:][:8*packetSize]), 3, byte(7))
 	}
 	f.Fuzz(func(t *testing.T, stream []byte, at int, with byte) {
@@ -281,12 +292,12 @@ func FuzzDemuxer(f *testing.F) {
 	fuzzDamagedClip(f, func(_ *testing.T, stream []byte) {
 		d := NewDemuxer(&cliptest.Recorder{})
 		if d.Demux(stream) == nil {
-			d.Demux(stream) //nolint:errcheck // it is to end
+			d.Demux(stream) //nolint:errcheck // only panics matter
 		}
 	})
 }
 
-// What is damaged in a stored stream is left out: the units that are left have something in them.
+// FuzzRead checks that damaged input never yields a NAL unit without a payload.
 func FuzzRead(f *testing.F) {
 	fuzzDamagedClip(f, func(t *testing.T, stream []byte) {
 		all, _ := Read(0, PSIPackets(stream), stream)
@@ -306,7 +317,7 @@ func FuzzRead(f *testing.F) {
 	})
 }
 
-// A unit that is damaged is no reason to leave out its picture.
+// An empty NAL unit is skipped, and the rest of its frame is kept.
 func TestEmptyNALIsSkipped(t *testing.T) {
 	var f Frame
 	f.add(rtp.H264, []byte{0, 0, 1, 0, 0, 0, 1, 0x65, 1, 2}, false)

@@ -1,26 +1,24 @@
-// Package mpegts makes one transport stream of a live flow (ISO/IEC 13818-1), once for all who read it.
+// Package mpegts multiplexes and demultiplexes MPEG transport streams (ISO/IEC 13818-1).
 //
-//	packets ──► pictures, frames of sound ──► burst ──► burst ──► …   (a list: each reader holds a place)
-//	   └─────── packets of a flow that is a transport stream already ──┘
+// A Packager turns a live flow into one transport stream for all viewers:
 //
-// Whoever feeds a Packager calls Work when there are packets. A receiver takes bursts:
+//	RTP ──► video and audio frames ──► burst ──► burst ──► …   (a list; each viewer has a position in it)
+//	 └───── a flow that is already MPEG-TS ──┘
+//
+// The caller calls Work when the flow has new packets. A viewer reads bursts:
 //
 //	for b := p.Start(ctx); b != nil; b = p.Skip(b.Next(ctx)) { … }
 //
-// The bytes of a burst are whole packets of 188 bytes, and shared: nobody changes them. Each burst says when it leaves and for
-// how long, by the clock that is in the stream (PCR). Its packets leave evenly in that time: packet i of n at At + i·Lasts/n.
-// Whoever sends them so has an even PCR; whoever sends over TCP need not wait. Between bursts that clock may stand still or
-// jump, as when the source was away. A sender that moves packets, or puts Null ones between them, gives each PCR its new
-// time with Restamp.
+// Each burst has a send schedule on the PCR clock: packet i of n is due at At + i·Lasts/n. A sender that follows it
+// produces an accurate PCR; a TCP sender need not wait. The clock may stall or jump between bursts, as after a source
+// outage. A sender that delays packets or inserts Null packets corrects each PCR with Restamp.
 //
-// A reader begins at tables and a key frame, which has its parameter sets with it. Pictures are H.264, H.265 or MPEG-2 video, sound is
-// AAC, MPEG audio, AC-3 or Opus. G.711 comes as samples (SMPTE 302M), which players of transport streams know. A flow that is
-// a transport stream passes as it is.
+// A viewer starts at a PAT, a PMT and a keyframe with its parameter sets. Video is H.264, H.265 or MPEG-2. Audio is
+// AAC, MPEG audio, AC-3 or Opus; G.711 is converted to SMPTE 302M PCM, which TS players support. A flow that is already
+// MPEG-TS passes unchanged.
 //
-// A Demuxer does the opposite: it takes a transport stream apart into tracks of RTP, for outputs that know nothing else. Read takes
-// a piece of a stored one apart into frames, with all their times.
-//
-// The package knows nothing of HTTP, sockets or rights, starts no goroutine and waits for nobody.
+// A Demuxer converts a live transport stream to RTP tracks, and Read converts part of a stored one to frames. Section
+// numbers in this package refer to ISO/IEC 13818-1. The package starts no goroutines and opens no sockets.
 package mpegts
 
 import (
@@ -34,35 +32,36 @@ import (
 	"weir/splitter/internal/format/backlog"
 )
 
-// A Source gives the packets of a flow, and relates the clocks of its tracks.
+// A Source provides the RTP packets of a flow and the sync between its tracks.
 type Source interface {
-	// Packet returns the next packet of RTP and the number of its track; nil: there is none yet. It
-	// is good until the next call.
+	// Packet returns the next RTP packet and its track index, or nil if there is none yet. The packet is valid until
+	// the next call.
 	Packet() (pkt []byte, track int)
-	// Align returns the time stamp that one track has when that of another one is played.
+	// Align converts a timestamp of track from to the timestamp of track to for the same instant.
 	Align(ts uint32, from, to int) uint32
 }
 
-// ErrTracks says that a flow has nothing that players of transport streams know.
+// ErrTracks is returned by New if the flow has no track that MPEG-TS can carry.
 var ErrTracks = errors.New("no track that a transport stream can have")
 
-// A Packager makes the bursts of one flow. New, Work and Close are for one goroutine at a time, Start and Skip for any.
+// A Packager turns one flow into bursts of TS packets. Work and Close must not be called concurrently. Start and Skip
+// are safe for concurrent use.
 type Packager struct {
-	// Gather is how long bursts are at least, but for the last one before a key frame; 0: each has one picture. It is set before
-	// Work. Few large ones are cheap to send over TCP. Who sends at the times that bursts say leaves it at 0.
+	// Gather is the minimum duration of a burst, except before a keyframe. Set it before calling Work. Long bursts are
+	// cheaper to send over TCP. A paced sender leaves it at 0, which gives one burst per frame.
 	Gather time.Duration
 
 	src    Source
 	stream interface {
 		consume(pkt []byte, track int)
-		flush() // there is nothing more for now
+		flush() // called when the source has no more packets for now
 	}
 
 	tail    *Burst
 	tracker *backlog.Tracker[Burst]
 }
 
-// New packages a flow that is described by media.
+// New returns a packager for the flow that media describes.
 func New(src Source, media []sdp.Media) (*Packager, error) {
 	p := &Packager{src: src, tail: &Burst{Link: chain.New[Burst]()}}
 	p.tracker = backlog.New(p.tail, func(b *Burst) (int64, time.Duration) { return b.offset, b.At })
@@ -80,7 +79,7 @@ func New(src Source, media []sdp.Media) (*Packager, error) {
 	return p, nil
 }
 
-// Work packages what the source has, some limit bytes at most, and reports whether it has left some.
+// Work packages up to about limit bytes of packets from the source, and reports whether more may be waiting.
 func (p *Packager) Work(limit int) (left bool) {
 	for n := 0; n < limit; {
 		pkt, track := p.src.Packet()
@@ -94,14 +93,15 @@ func (p *Packager) Work(limit int) (left bool) {
 	return true
 }
 
-// Close ends the stream for all who read it.
+// Close ends the stream for all viewers.
 func (p *Packager) Close() { p.tail.End() }
 
-// Start returns the newest burst that a player can begin with, and waits for one if there is none. It is nil if none comes,
-// or ctx is done.
+// Start returns the newest burst at which a player can start, waiting for one if necessary. It returns nil if the
+// stream ends or ctx is done first.
 func (p *Packager) Start(ctx context.Context) *Burst { return p.tracker.Start(ctx, (*Burst).Next) }
 
-// Skip returns where somebody goes on whose turn is b: there, or at the newest key frame if that is far behind.
+// Skip returns the burst to send to a viewer whose next one is b. That is b, unless the viewer is far behind: then it
+// is the newest keyframe, or the live edge if there is no newer keyframe and the backlog exceeds 16 MiB.
 func (p *Packager) Skip(b *Burst) *Burst {
 	if b == nil {
 		return nil
@@ -109,12 +109,15 @@ func (p *Packager) Skip(b *Burst) *Burst {
 	return p.tracker.Skip(b)
 }
 
-// burst makes a burst, which show shows everybody.
+// newBurst returns the burst that follows the list's tail, for publish.
 func (p *Packager) newBurst(packets []byte, at, length time.Duration) *Burst {
-	return &Burst{Link: chain.New[Burst](), Bytes: packets, At: at, Lasts: length, offset: p.tail.offset + int64(len(p.tail.Bytes))}
+	return &Burst{
+		Link: chain.New[Burst](), Bytes: packets, At: at, Lasts: length,
+		offset: p.tail.offset + int64(len(p.tail.Bytes)),
+	}
 }
 
-// show adds a burst to the list. begins is where players begin from now on; nil: where they did.
+// publish appends a burst to the list. If begins is not nil, it becomes the start point for new viewers.
 func (p *Packager) publish(b, begins *Burst) {
 	p.tracker.Add(b, begins)
 	p.tail.Add(b)

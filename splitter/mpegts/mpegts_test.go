@@ -22,13 +22,14 @@ import (
 const (
 	h264SDP = "v=0\r\nm=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\n"
 	h265SDP = "v=0\r\nm=video 0 RTP/AVP 96\r\na=rtpmap:96 H265/90000\r\n"
-	aacSDP  = "m=audio 0 RTP/AVP 97\r\na=rtpmap:97 MPEG4-GENERIC/44100/1\r\na=fmtp:97 sizelength=13;indexlength=3;indexdeltalength=3;config=1208\r\n"
+	aacSDP  = "m=audio 0 RTP/AVP 97\r\na=rtpmap:97 MPEG4-GENERIC/44100/1\r\na=fmtp:97 " +
+		"sizelength=13;indexlength=3;indexdeltalength=3;config=1208\r\n"
 	opusSDP = "m=audio 0 RTP/AVP 97\r\na=rtpmap:97 opus/48000/2\r\n"
 	mp3SDP  = "m=audio 0 RTP/AVP 14\r\n"
 	ac3SDP  = "m=audio 0 RTP/AVP 97\r\na=rtpmap:97 AC3/44100/1\r\n"
 )
 
-// bursts are all that a flow becomes.
+// packageAll returns all bursts of a clip.
 func packageAll(t testing.TB, c *cliptest.Clip) (all []*Burst) {
 	t.Helper()
 	p, err := New(c, c.Media)
@@ -54,7 +55,7 @@ func writeFile(t testing.TB, all []*Burst) (name string) {
 	return name
 }
 
-// run has a program read a file, in which it must find nothing odd.
+// run runs a program and returns its output. Anything on stderr fails the test.
 func run(t testing.TB, args ...string) string {
 	t.Helper()
 	proxytest.Need(t, args[0], "ffmpeg")
@@ -68,12 +69,13 @@ func run(t testing.TB, args ...string) string {
 	return string(out)
 }
 
-// times are when the packets of a track are shown and decoded, in seconds.
+// probeTimes returns the PTS and DTS of a track's packets in seconds, as ffprobe reads them.
 func probeTimes(t testing.TB, file, track string) (pts, dts []float64) {
 	t.Helper()
-	for line := range strings.Lines(run(t, "ffprobe", "-v", "warning", "-select_streams", track, "-show_entries", "packet=pts_time,dts_time", "-of", "csv=p=0", file)) {
+	for line := range strings.Lines(run(t, "ffprobe", "-v", "warning", "-select_streams", track, "-show_entries",
+		"packet=pts_time,dts_time", "-of", "csv=p=0", file)) {
 		f := strings.Split(strings.TrimSpace(line), ",")
-		if len(f) < 2 { // about a packet
+		if len(f) < 2 { // side data
 			continue
 		}
 		at, err := strconv.ParseFloat(f[0], 64)
@@ -85,8 +87,8 @@ func probeTimes(t testing.TB, file, track string) (pts, dts []float64) {
 	return pts, dts
 }
 
-// Players get pictures and sound as the encoder meant them: all can be decoded, each at its time, with B-frames too, and sound
-// within 20 ms of its picture.
+// All frames decode with the encoder's PTS, B-frames included, and audio is within 20 ms of sync. The same holds after
+// demultiplexing and multiplexing again.
 func TestStream(t *testing.T) {
 	f := func(name, description string, args ...string) {
 		t.Run(name, func(t *testing.T) {
@@ -94,34 +96,43 @@ func TestStream(t *testing.T) {
 			c := cliptest.Encode(t, description, args...)
 			file := writeFile(t, packageAll(t, c))
 			t.Run("made", func(t *testing.T) { checkStream(t, c, file, 1) })
-			t.Run("taken apart", func(t *testing.T) { checkStream(t, c, writeFile(t, packageAll(t, demuxFile(t, file))), 3) })
+			t.Run("taken apart", func(t *testing.T) {
+				checkStream(t, c, writeFile(t, packageAll(t, demuxFile(t, file))), 3)
+			})
 		})
 	}
-	f("H.264, AAC", h264SDP+aacSDP, "-c:v", "libx264", "-bf", "3", "-x264-params", "b-adapt=0", "-g", "25", "-c:a", "aac")
-	f("H.265, MP3", h265SDP+mp3SDP, "-c:v", "libx265", "-x265-params", "log-level=none", "-g", "25", "-tag:v", "hvc1", "-c:a", "libmp3lame")
+	f("H.264, AAC", h264SDP+aacSDP, "-c:v", "libx264", "-bf", "3", "-x264-params", "b-adapt=0", "-g",
+		"25", "-c:a", "aac")
+	f("H.265, MP3", h265SDP+mp3SDP, "-c:v", "libx265", "-x265-params", "log-level=none", "-g", "25", "-tag:v", "hvc1",
+		"-c:a", "libmp3lame")
 	f("Opus", h264SDP+opusSDP, "-c:v", "libx264", "-bf", "0", "-g", "25", "-c:a", "libopus")
 	f("AC-3", h264SDP+ac3SDP, "-c:v", "libx264", "-bf", "0", "-g", "25", "-c:a", "ac3")
 }
 
-// Some cameras refresh the picture bit by bit, and have no key frame but the first. Whoever comes later sees it all the same.
+// A viewer can start in a stream that uses intra refresh and has no keyframe after the first.
 func TestIntraRefresh(t *testing.T) {
 	t.Parallel()
-	c := cliptest.Encode(t, h264SDP, "-vf", "setpts=20*PTS", "-r", "2.5", "-c:v", "libx264", "-bf", "0", "-x264-params", "intra-refresh=1:keyint=10", "-an")
-	c.Next = slices.IndexFunc(c.Packets, func(p cliptest.Packet) bool { return rtp.H264.IsRecoveryPoint(rtp.Payload(p.Raw)) })
-	videoFrames := run(t, "ffmpeg", "-v", "warning", "-i", writeFile(t, packageAll(t, c)), "-map", "0", "-fps_mode", "passthrough", "-f", "framemd5", "-")
+	c := cliptest.Encode(t, h264SDP, "-vf", "setpts=20*PTS", "-r", "2.5", "-c:v", "libx264", "-bf", "0",
+		"-x264-params", "intra-refresh=1:keyint=10", "-an")
+	c.Next = slices.IndexFunc(c.Packets, func(p cliptest.Packet) bool {
+		return rtp.H264.IsRecoveryPoint(rtp.Payload(p.Raw))
+	})
+	videoFrames := run(t, "ffmpeg", "-v", "warning", "-i", writeFile(t, packageAll(t, c)), "-map", "0", "-fps_mode",
+		"passthrough", "-f", "framemd5", "-")
 	if n := strings.Count(videoFrames, "\n0,"); n < 40 {
 		t.Errorf("%d of 100 pictures can be decoded", n)
 	}
 }
 
-// MPEG-2 video passes as it is, with B-frames too.
+// MPEG-2 video with B-frames is multiplexed with correct timestamps.
 func TestMPEG2Video(t *testing.T) {
 	t.Parallel()
 	c := cliptest.MPEG2Video(t)
 	checkStream(t, c, writeFile(t, packageAll(t, c)), 1)
 }
 
-// isWhole fails if a transport stream is not what a flow has but for the last pictures, which wait for others.
+// checkStream checks that a TS file has the clip's frames at the right times, except for the last frames, which the
+// muxer still holds.
 func checkStream(t *testing.T, c *cliptest.Clip, file string, last int) {
 	t.Helper()
 	pts, dts := probeTimes(t, file, "v")
@@ -141,19 +152,21 @@ func checkStream(t *testing.T, c *cliptest.Clip, file string, last int) {
 	if len(c.Media) > 1 {
 		checkAudio(t, c, file, begins)
 	}
-	videoFrames := run(t, "ffmpeg", "-v", "warning", "-i", file, "-map", "0", "-fps_mode", "passthrough", "-f", "framemd5", "-")
+	videoFrames := run(t, "ffmpeg", "-v", "warning", "-i", file, "-map", "0", "-fps_mode", "passthrough", "-f",
+		"framemd5", "-")
 	if n := strings.Count(videoFrames, "\n0,"); n != len(want) {
 		t.Errorf("%d pictures of %d can be decoded", n, len(want))
 	}
 }
 
-// heard fails if frames of sound are missing, or not heard within 20 ms of where they belong.
+// checkAudio checks that few audio frames are missing, and that each is within 20 ms of its true PTS.
 func checkAudio(t *testing.T, c *cliptest.Clip, file string, begins float64) {
 	t.Helper()
 	pts, _ := probeTimes(t, file, "a")
 	var want []float64
 	for _, p := range c.Packets {
-		if at := float64(int32(binary.BigEndian.Uint32(p.Raw[4:])-c.First[1])) / float64(c.Media[1].ClockRate); p.Track == 1 && (len(want) == 0 || at > want[len(want)-1]) {
+		if at := float64(int32(binary.BigEndian.Uint32(p.Raw[4:])-c.First[1])) / float64(
+			c.Media[1].ClockRate); p.Track == 1 && (len(want) == 0 || at > want[len(want)-1]) {
 			want = append(want, at)
 		}
 	}
@@ -168,11 +181,12 @@ func checkAudio(t *testing.T, c *cliptest.Clip, file string, begins float64) {
 	}
 }
 
-// G.711 comes as samples that players know.
+// G.711 is converted to SMPTE 302M with the right length and level.
 func TestG711AsS302M(t *testing.T) {
 	t.Parallel()
 	c := cliptest.G711Tone(t, 100)
-	audio := run(t, "ffmpeg", "-v", "warning", "-i", writeFile(t, packageAll(t, c)), "-ar", "8000", "-ac", "1", "-f", "s16le", "-")
+	audio := run(t, "ffmpeg", "-v", "warning", "-i", writeFile(t, packageAll(t, c)), "-ar", "8000", "-ac", "1",
+		"-f", "s16le", "-")
 	if n := len(audio) / 2; n < 100*160*9/10 {
 		t.Errorf("%d samples, want about %d", n, 100*160)
 	}
@@ -185,10 +199,11 @@ func TestG711AsS302M(t *testing.T) {
 	}
 }
 
-// Samples take thirty times the room of G.711. Where pictures are rare, a second of them gathers, in units that can say how long they are.
+// SMPTE 302M is 30 times the size of G.711. A second of it, which accumulates at low frame rates, is split into PES
+// packets that fit the length field.
 func TestS302MFitsPES(t *testing.T) {
 	m := cliptest.G711Tone(t, 0).Media[0]
-	for _, n := range []int{160, 320, 1000} { // of a packet
+	for _, n := range []int{160, 320, 1000} { // samples per RTP packet
 		a := newAudioStream(&m)
 		for at := 0; at < 8000; at += n {
 			a.add(int64(at)*90000/8000, make([]byte, n), n)
@@ -205,7 +220,7 @@ func TestS302MFitsPES(t *testing.T) {
 	}
 }
 
-// Sound is sent also where the track is silent whose clock is the stream's.
+// Audio is sent even if the track that carries the PCR has no packets.
 func TestFirstTrackIsSilent(t *testing.T) {
 	c := cliptest.G711Tone(t, 200)
 	c.Media, c.First = slices.Repeat(c.Media, 2), slices.Repeat(c.First, 2)
@@ -224,8 +239,7 @@ func TestFirstTrackIsSilent(t *testing.T) {
 	}
 }
 
-// The clock of the stream runs evenly: each reference says when its packet leaves. They are at most 100 ms apart
-// (§2.7.2).
+// Each PCR equals its packet's send time, and PCRs are at most 100 ms apart (§2.7.2).
 func TestPCR(t *testing.T) {
 	t.Parallel()
 	f := func(name, rate string) {
@@ -256,10 +270,11 @@ func TestPCR(t *testing.T) {
 	f("5 pictures a second", "5")
 }
 
-// Players hold a picture for damaged if the packets of a track are not counted through. Clock references alone do not count.
+// Continuity counters have no gaps, which players would treat as damage. PCR-only packets do not increment them.
 func TestContinuityCounters(t *testing.T) {
 	t.Parallel()
-	c := cliptest.Encode(t, h264SDP, "-c:v", "libx264", "-bf", "0", "-r", "5", "-an") // small pictures, with clock references before them
+	// small frames, with PCR-only packets among them
+	c := cliptest.Encode(t, h264SDP, "-c:v", "libx264", "-bf", "0", "-r", "5", "-an")
 	last := map[uint16]byte{}
 	for i, b := range packageAll(t, c) {
 		for p := range slices.Chunk(b.Bytes, packetSize) {
@@ -274,13 +289,14 @@ func TestContinuityCounters(t *testing.T) {
 	}
 }
 
-// clockOf reads a clock reference.
+// readPCR returns the PCR of a packet.
 func readPCR(p []byte) time.Duration {
-	steps := (uint64(binary.BigEndian.Uint32(p[6:]))<<1|uint64(p[10]>>7))*300 + uint64(binary.BigEndian.Uint16(p[10:])&0x1ff)
+	steps := (uint64(binary.BigEndian.Uint32(p[6:]))<<1|uint64(p[10]>>7))*300 +
+		uint64(binary.BigEndian.Uint16(p[10:])&0x1ff)
 	return time.Duration(steps) * 1000 / 27
 }
 
-// Whoever comes late begins at tables and the newest key frame, and one who has fallen far behind jumps there.
+// A new viewer starts at the PSI before the newest keyframe, and a viewer that is far behind skips there.
 func TestStart(t *testing.T) {
 	t.Parallel()
 	c := cliptest.Encode(t, h264SDP, "-c:v", "libx264", "-bf", "0", "-g", "10", "-an")
@@ -297,7 +313,8 @@ func TestStart(t *testing.T) {
 		}
 	}
 	late := p.Start(t.Context())
-	if got := (late.At - duration(frames.TimelineStart) + muxDelay).Round(time.Millisecond); got != 1600*time.Millisecond {
+	if got := (late.At - duration(frames.TimelineStart) + muxDelay).Round(
+		time.Millisecond); got != 1600*time.Millisecond {
 		t.Errorf("one who comes after 49 pictures begins at %v, want 1.6 s", got)
 	}
 	if b := p.Skip(late); b != late {
@@ -308,7 +325,7 @@ func TestStart(t *testing.T) {
 	}
 }
 
-// A flow that is a transport stream passes byte by byte, and players begin at the tables before its key frames.
+// A flow that is already MPEG-TS passes byte for byte, and players start at the PSI before a keyframe.
 func TestPassthrough(t *testing.T) {
 	t.Parallel()
 	mux := packageAll(t, cliptest.Encode(t, h264SDP+aacSDP, "-c:v", "libx264", "-bf", "0", "-g", "10", "-c:a", "aac"))
@@ -336,9 +353,11 @@ func TestPassthrough(t *testing.T) {
 	}
 }
 
-// BenchmarkPackage tells what two seconds of 25 pictures each cost, with sound, however many watch.
+// BenchmarkPackage measures packaging two seconds of 25 fps video with audio. The cost is independent of the number of
+// viewers.
 func BenchmarkPackage(b *testing.B) {
-	c := cliptest.Encode(b, h264SDP+aacSDP, "-c:v", "libx264", "-bf", "0", "-g", "50", "-b:v", "4M", "-minrate", "4M", "-maxrate", "4M", "-bufsize", "4M", "-x264-params", "nal-hrd=cbr", "-c:a", "aac")
+	c := cliptest.Encode(b, h264SDP+aacSDP, "-c:v", "libx264", "-bf", "0", "-g", "50", "-b:v", "4M", "-minrate", "4M",
+		"-maxrate", "4M", "-bufsize", "4M", "-x264-params", "nal-hrd=cbr", "-c:a", "aac")
 	size := 0
 	for _, p := range c.Packets {
 		size += len(p.Raw)
@@ -356,7 +375,7 @@ func BenchmarkPackage(b *testing.B) {
 	}
 }
 
-// Who sends over TCP has pictures gather: the stream is the same in fewer bursts, of which one begins at each key frame.
+// With Gather set, the same bytes come in fewer bursts, and each keyframe still starts a burst.
 func TestGather(t *testing.T) {
 	t.Parallel()
 	c := cliptest.Encode(t, h264SDP+aacSDP, "-c:v", "libx264", "-bf", "0", "-g", "13", "-c:a", "aac")

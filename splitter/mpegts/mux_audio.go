@@ -6,42 +6,44 @@ import (
 	"weir/splitter/internal/format/codec"
 )
 
-// audio is a track of sound. What comes between two pictures is one unit.
+// audioStream is the state of one of the muxer's audio tracks. The audio between two video frames forms one PES packet.
 type audioStream struct {
 	*frames.AudioDepacketizer
-	frames.Timeline // where there are no pictures
+	frames.Timeline // used only without video
 	pidWriter
 	track      int
 	streamType streamType
-	streamID   byte                         // of its units
-	wrap       func(b, frame []byte) []byte // appends a frame as transport streams have it
-	prefix     func(data []byte) []byte     // what stands before the frames of a unit; nil: nothing
+	streamID   byte                         // PES stream_id
+	wrap       func(b, frame []byte) []byte // appends a frame in its TS framing
+	prefix     func(data []byte) []byte     // returns a header for the PES payload; may be nil
 
 	runs    []audioRun
 	pending int    // bytes that chunks hold, plus one packet for each
-	frame   []byte // the last one, as transport streams have it
-	end     int64  // of the sound so far, in ticks of 90 kHz
+	frame   []byte // scratch buffer for wrap
+	end     int64  // end of the audio so far, at 90 kHz
 }
 
-// A chunk is sound without a hole.
+// An audioRun is contiguous audio for one PES packet, starting at PTS at.
 type audioRun struct {
 	at   int64
 	data []byte
 }
 
-// maxChunk is how long a unit of several frames may be: its length is said in 16 bits.
+// maxRunSize bounds a PES packet of several audio frames, whose length field has 16 bits.
 const maxRunSize = 60000
 
 // maxPESAudio is the largest frame that fits a PES packet with a PTS and an SMPTE 302M header. Larger ones are dropped.
 const maxPESAudio = 0xffff - 12
 
-// audioOf is nil for what players of transport streams do not know.
+// newAudioStream returns nil for audio that TS players do not support.
 func newAudioStream(m *sdp.Media) *audioStream {
 	s := frames.NewAudioDepacketizer(m)
 	if s == nil {
 		return nil
 	}
-	a := &audioStream{AudioDepacketizer: s, streamID: 0xc0, wrap: func(b, frame []byte) []byte { return append(b, frame...) }}
+	a := &audioStream{AudioDepacketizer: s, streamID: 0xc0, wrap: func(b, frame []byte) []byte {
+		return append(b, frame...)
+	}}
 	switch s.Voice {
 	case frames.AAC:
 		adts, ok := codec.NewADTS(&s.AAC)
@@ -54,9 +56,11 @@ func newAudioStream(m *sdp.Media) *audioStream {
 	case frames.AC3:
 		a.streamID, a.streamType = 0xbd, streamType{0x81, registration("AC-3")}
 	case frames.Opus:
-		a.streamID, a.streamType, a.wrap = 0xbd, streamType{0x06, append(registration("Opus"), 0x7f, 2, 0x80, byte(s.Channels))}, appendOpus
+		a.streamID, a.streamType, a.wrap = 0xbd,
+			streamType{0x06, append(registration("Opus"), 0x7f, 2, 0x80, byte(s.Channels))}, appendOpus
 	case frames.Mulaw, frames.Alaw:
-		a.streamID, a.streamType, a.wrap, a.prefix = 0xbd, streamType{0x06, registration("BSSD")}, newS302MEncoder(s), s302mHeader
+		a.streamID, a.streamType, a.wrap, a.prefix = 0xbd, streamType{0x06, registration("BSSD")},
+			newS302MEncoder(s), s302mHeader
 	}
 	if a.wrap == nil {
 		return nil
@@ -64,13 +68,13 @@ func newAudioStream(m *sdp.Media) *audioStream {
 	return a
 }
 
-// add takes a frame that is heard at a time. Small steps of the clock are not followed one by one.
+// add queues a frame with PTS at. It ignores jitter of up to 10 ms.
 func (a *audioStream) add(at int64, frame []byte, ticks int) {
 	const small = 90000 / 100
 	if off := at - a.end; off <= small && off >= -small {
 		at = a.end
 	} else if off < 0 && off > -90000 {
-		return // its time has been filled
+		return // that time is already covered
 	}
 	a.frame = a.wrap(a.frame[:0], frame)
 	if len(a.frame) > maxPESAudio {
@@ -86,7 +90,7 @@ func (a *audioStream) add(at int64, frame []byte, ticks int) {
 	a.end = at + int64(ticks)*90000/int64(a.Rate)
 }
 
-// gathered is from when to when the sound goes that waits; the same if there is none.
+// pendingSpan returns the start and end PTS of the pending audio. They are equal if there is none.
 func (a *audioStream) pendingSpan() (from, to int64) {
 	if len(a.runs) == 0 {
 		return a.end, a.end
@@ -94,7 +98,8 @@ func (a *audioStream) pendingSpan() (from, to int64) {
 	return a.runs[0].at, a.end
 }
 
-// take appends what waits in packets. clock says that the first one has a clock reference.
+// appendPending appends the pending audio as TS packets. If clock is set, the first has a PCR and is a random access
+// point.
 func (a *audioStream) appendPending(b []byte, clock bool) []byte {
 	for _, c := range a.runs {
 		var begin []byte
@@ -110,7 +115,7 @@ func (a *audioStream) appendPending(b []byte, clock bool) []byte {
 	return b
 }
 
-// opus writes the control header that stands before each packet of Opus.
+// appendOpus appends an Opus packet after its TS control header.
 func appendOpus(b, frame []byte) []byte {
 	b = append(b, 0x7f, 0xe0)
 	n := len(frame)

@@ -17,8 +17,8 @@ func videoStreamType(m *sdp.Media) streamType {
 	return streamType{0x1b, nil}
 }
 
-// accessUnit appends a picture as a byte stream (H.264 annex B, H.265 annex B), behind a delimiter, and a key frame behind its
-// parameter sets. MPEG-2 video is a byte stream already.
+// appendAnnexB appends a frame in Annex B format, after an access unit delimiter. A keyframe without an SPS gets the
+// parameter sets. MPEG-2 video is appended unchanged.
 func appendAnnexB(b []byte, f *frames.AccessUnit) []byte {
 	c := f.Look.Codec
 	switch c {

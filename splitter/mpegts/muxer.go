@@ -12,7 +12,7 @@ import (
 	"weir/splitter/internal/format/codec"
 )
 
-// Where the tables and the tracks are. Tracks follow each other.
+// PIDs of the muxer's output. Elementary streams are numbered from firstPID.
 const (
 	patPID   = 0
 	pmtPID   = 0x1000
@@ -20,15 +20,15 @@ const (
 )
 
 const (
-	// lead is how much later than it leaves a picture is decoded. Sound may come as much later than its picture.
+	// muxDelay is a frame's DTS minus its send time. Audio may arrive this much later than its video.
 	muxDelay = 400 * time.Millisecond
-	// spread is for how long a picture leaves at most.
+	// maxFrameSpread is the longest time over which a video frame's packets are spread.
 	maxFrameSpread = 200 * time.Millisecond
-	// clockEvery is how far two clock references are to be apart while packets leave.
+	// pcrInterval is the desired interval between PCRs within a burst.
 	pcrInterval = 40 * time.Millisecond
-	// tablesEvery is how far two tables are apart at most, as televisions want it (ETSI TR 101 290 §5.2.1).
+	// psiInterval is the interval at which the PAT and PMT repeat, as TVs require (ETSI TR 101 290 §5.2.1).
 	psiInterval = 400 * time.Millisecond
-	// alone is how long sound waits for a picture that it can leave with.
+	// audioWaitTimeout is how long audio waits for a video frame before it is sent on its own.
 	audioWaitTimeout = time.Second
 	// maxGathered bounds, in bytes, both a burst that is still gathering frames and each track's pending audio. At the
 	// bound they are published, whatever the timestamps say.
@@ -41,33 +41,33 @@ const (
 	maxPMTEntries = payloadSize - 17
 )
 
-// A muxer makes a transport stream of tracks.
+// A muxer multiplexes RTP tracks into a transport stream.
 type muxer struct {
 	p     *Packager
-	video *videoStream   // nil: there is only sound
-	audio []*audioStream // by track of the stream
+	video *videoStream   // nil for an audio-only stream
+	audio []*audioStream // in PMT order
 
 	pat, pmt pidWriter
-	pmtBody  []byte // the body of the table of the program
+	pmtBody  []byte
 	pcr      *pidWriter
 
-	buf        []byte        // the burst that is being made
-	frameStart int           // where its last picture begins
-	pcrBefore  pidWriter     // the clock's before that
-	at, end    time.Duration // when b leaves
-	key        bool          // b begins with a key frame
-	pes        []byte        // the unit that is being made
-	lastPSI    time.Duration // when the last tables left
+	buf        []byte        // the burst being built
+	frameStart int           // offset of the last frame in buf
+	pcrBefore  pidWriter     // state of pcr before that frame
+	at, end    time.Duration // send schedule of buf
+	key        bool          // buf starts with a keyframe
+	pes        []byte        // scratch buffer for a video PES packet
+	lastPSI    time.Duration // send time of the last PAT and PMT
 }
 
-// video is the track of pictures.
+// videoStream is the state of the muxer's video track.
 type videoStream struct {
 	*frames.VideoDepacketizer
 	pidWriter
 	track int
 }
 
-// newMuxer is nil if there is nothing to make a stream of.
+// newMuxer returns nil if media has no supported track.
 func newMuxer(p *Packager, media []sdp.Media) *muxer {
 	m := &muxer{p: p, pat: pidWriter{pid: patPID}, pmt: pidWriter{pid: pmtPID}}
 	pid := uint16(firstPID)
@@ -78,7 +78,8 @@ func newMuxer(p *Packager, media []sdp.Media) *muxer {
 		if len(m.pmtBody)+maxPMTEntry > maxPMTEntries {
 			break
 		}
-		if v := cmp.Or(frames.NewVideoDepacketizer(&media[i]), frames.NewMPEG2Depacketizer(&media[i])); v != nil && m.video == nil {
+		if v := cmp.Or(frames.NewVideoDepacketizer(&media[i]), frames.NewMPEG2Depacketizer(&media[i])); v != nil &&
+			m.video == nil {
 			m.video = &videoStream{v, pidWriter{pid: pid}, i}
 			m.pmtBody = appendPMTEntry(m.pmtBody, pid, videoStreamType(&media[i]))
 			m.pcr = &m.video.pidWriter
@@ -101,7 +102,7 @@ func newMuxer(p *Packager, media []sdp.Media) *muxer {
 	return m
 }
 
-// A kind is how a table declares a track: its type, and descriptors.
+// A streamType is how a PMT declares a codec: a stream_type value and descriptors.
 type streamType struct {
 	id          byte
 	descriptors []byte
@@ -112,7 +113,7 @@ func appendPMTEntry(b []byte, pid uint16, k streamType) []byte {
 	return append(binary.BigEndian.AppendUint16(b, 0xf000|uint16(len(k.descriptors))), k.descriptors...)
 }
 
-// registration is a descriptor that says by a name what a track has.
+// registration returns a registration descriptor with the given format identifier.
 func registration(name string) []byte { return append([]byte{5, byte(len(name))}, name...) }
 
 func (m *muxer) consume(pkt []byte, track int) {
@@ -133,7 +134,8 @@ func (m *muxer) consume(pkt []byte, track int) {
 
 func (m *muxer) flush() {}
 
-// heardAt is when a time stamp of sound is played, in ticks of 90 kHz: by the clock of the pictures, or else of the first track.
+// audioPTS converts an audio RTP timestamp to a 90 kHz PTS, by way of the video clock, or else of the first audio
+// track's.
 func (m *muxer) audioPTS(a *audioStream, ts uint32) int64 {
 	if v := m.video; v != nil {
 		return to90kHz(v.Unwrap(m.p.src.Align(ts, a.track, v.track)), v.Rate)
@@ -142,16 +144,16 @@ func (m *muxer) audioPTS(a *audioStream, ts uint32) int64 {
 	if a != first {
 		ts = m.p.src.Align(ts, a.track, first.track)
 	}
-	at, _ := first.Advance(ts, first.Rate, 0) // it may be silent itself
+	at, _ := first.Advance(ts, first.Rate, 0) // the first track may have no packets
 	return to90kHz(at, first.Rate)
 }
 
-// ticks is a time of another clock in 90 kHz.
+// to90kHz converts ticks of another clock rate.
 func to90kHz(at int64, rate int) int64 { return codec.Rescale(at, rate, 90000) }
 
 func duration(ticks int64) time.Duration { return rtp.Duration(ticks, 90000) }
 
-// picture makes a burst of a picture and the sound that has come.
+// writeFrame multiplexes a video frame and the pending audio.
 func (m *muxer) writeFrame(f *frames.AccessUnit) {
 	v := m.video
 	pts, dts := to90kHz(f.Shown, v.Rate), to90kHz(f.Decoded, v.Rate)
@@ -161,8 +163,8 @@ func (m *muxer) writeFrame(f *frames.AccessUnit) {
 	m.finishFrame(duration(dts)-muxDelay, min(duration(to90kHz(f.Lasts, v.Rate)), maxFrameSpread), f.Key)
 }
 
-// maybeAlone makes a burst of sound alone: where there are no pictures, and when none has come for long. The first track has
-// the others go with it, which wait for longer: it may be silent.
+// maybeFlushAudio sends pending audio without a video frame, if the stream has no video or its video has stalled. In an
+// audio-only stream, the other tracks go out with the first, and wait longer in case the first has stopped.
 func (m *muxer) maybeFlushAudio(a *audioStream) {
 	from, to := a.pendingSpan()
 	wait := 100 * time.Millisecond
@@ -176,13 +178,14 @@ func (m *muxer) maybeFlushAudio(a *audioStream) {
 	}
 	at := max(duration(from)-muxDelay, m.end)
 	m.beginFrame(m.video == nil, at)
-	if m.video != nil || len(m.audio[0].runs) == 0 { // nothing else has the clock
+	if m.video != nil || len(m.audio[0].runs) == 0 { // no other packet carries a PCR
 		m.buf = m.pcr.appendPCRPacket(m.buf)
 	}
 	m.finishFrame(at, duration(min(max(to-from, 1), maxAudioBurst)), m.video == nil)
 }
 
-// begin begins a picture, or sound alone, with tables if it is time. A key frame begins a burst.
+// beginFrame starts a video frame or a run of audio, with the PAT and PMT if they are due. A keyframe starts a new
+// burst.
 func (m *muxer) beginFrame(key bool, at time.Duration) {
 	if key {
 		m.publish()
@@ -196,7 +199,8 @@ func (m *muxer) beginFrame(key bool, at time.Duration) {
 	m.buf = m.pmt.appendSection(m.buf, 2, 1, m.pmtBody)
 }
 
-// finish adds the sound, and says when each packet leaves. The clock never goes back.
+// finishFrame appends the pending audio and stamps the PCRs with their send times, which never go back. It publishes
+// the burst if that is long or large enough.
 func (m *muxer) finishFrame(at, length time.Duration, key bool) {
 	for i, a := range m.audio {
 		m.buf = a.appendPending(m.buf, m.video == nil && i == 0)
@@ -215,7 +219,7 @@ func (m *muxer) finishFrame(at, length time.Duration, key bool) {
 	}
 }
 
-// show makes a burst of what has gathered.
+// publish publishes the burst being built, if it is not empty.
 func (m *muxer) publish() {
 	if len(m.buf) == 0 {
 		return
@@ -228,7 +232,7 @@ func (m *muxer) publish() {
 	m.buf = m.buf[:0]
 }
 
-// weave puts more clock references between the packets of a picture.
+// insertPCRs spreads more PCR-only packets evenly among the packets of the last frame.
 func (m *muxer) insertPCRs(more int) {
 	if more <= 0 {
 		return

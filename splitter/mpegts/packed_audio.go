@@ -4,8 +4,8 @@ import (
 	"weir/splitter/internal/format/codec"
 )
 
-// Alone takes sound that stands alone, as live playlists may have it beside their pictures (RFC 8216 §3.4): whole frames of AAC, MPEG
-// audio or AC-3, behind a tag that says when the first one is heard. If none does, that is at a time of the stream's clock.
+// DemuxPackedAudio consumes an HLS packed audio segment (RFC 8216 §3.4): whole AAC, MPEG audio or AC-3 frames after an
+// ID3 tag with the first PTS. Without that tag, the first PTS is near, in 90 kHz ticks.
 func (d *Demuxer) DemuxPackedAudio(b []byte, near int64) error {
 	b, at := codec.CutTimestampTags(b, near)
 	if d.tracks == nil {
@@ -22,7 +22,7 @@ func (d *Demuxer) DemuxPackedAudio(b []byte, near int64) error {
 	return d.checkAudioFormat(t)
 }
 
-// voiceOf is the codec of sound that begins with a frame, nil if it is none.
+// sniffAudio guesses the format of audio from the start of its first frame. It returns nil if b is too short.
 func sniffAudio(b []byte) *streamFormat {
 	switch {
 	case len(b) < 2:

@@ -5,14 +5,14 @@ import (
 	"time"
 )
 
-// size is the length of a packet, and payload what is left of it behind the shortest header.
+// Sizes of a TS packet, its header, and its payload without an adaptation field.
 const (
 	packetSize  = 188
 	headerSize  = 4
 	payloadSize = packetSize - headerSize
 )
 
-// Null is a packet that says nothing: it fills a constant rate.
+// Null is a null packet, used to pad a stream to a constant bit rate.
 var Null = func() (p [packetSize]byte) {
 	copy(p[:], []byte{0x47, 0x1f, 0xff, 0x10})
 	for i := headerSize; i < packetSize; i++ {
@@ -21,7 +21,7 @@ var Null = func() (p [packetSize]byte) {
 	return p
 }()
 
-// Restamp gives a packet the time at which it leaves, if it has a clock reference, which is then what at says.
+// Restamp sets the PCR of a packet to at, if the packet has one.
 func Restamp(packet []byte, at time.Duration) {
 	if hasPCR(packet) {
 		putPCR(packet, at)
@@ -31,7 +31,7 @@ func Restamp(packet []byte, at time.Duration) {
 // hasPCR reports whether a packet has a program clock reference (§2.4.3.5).
 func hasPCR(p []byte) bool { return p[3]&0x20 != 0 && p[4] >= 7 && p[5]&0x10 != 0 }
 
-// stamp writes a clock reference: 33 bits of 90 kHz, and 9 bits of the 300 steps between two of them.
+// putPCR writes a PCR: a 33-bit base at 90 kHz and a 9-bit extension at 27 MHz.
 func putPCR(p []byte, at time.Duration) {
 	steps := uint64(at/time.Second)*27_000_000 + uint64(at%time.Second)*27/1000
 	base := steps / 300 & (1<<33 - 1)
@@ -39,19 +39,19 @@ func putPCR(p []byte, at time.Duration) {
 	binary.BigEndian.PutUint16(p[10:], uint16(base&1)<<15|0x7e00|uint16(steps%300))
 }
 
-// A channel is what packets of one kind of content share (§2.4.3.3).
+// A pidWriter writes the TS packets of one PID and keeps its continuity counter (§2.4.3.3).
 type pidWriter struct {
 	pid        uint16
-	continuity byte // of the next packet with a payload
+	continuity byte // for the next packet with a payload
 }
 
-// A start is what the first packet of a unit says of it besides.
+// startFlags select the adaptation field of a PES packet's first TS packet.
 type startFlags struct {
-	pcr bool // it has a clock reference, which is stamped later
-	key bool // decoding may begin with it
+	pcr bool // reserve a PCR, to be stamped later
+	key bool // set random_access_indicator
 }
 
-// cut appends a unit in packets: what is in head, and data after that. The last packet is filled up.
+// appendPES appends head followed by data as TS packets, with stuffing in the last.
 func (c *pidWriter) appendPES(b, head, data []byte, s startFlags) []byte {
 	first := byte(0x40)
 	for left := len(head) + len(data); left > 0; {
@@ -75,7 +75,7 @@ func (c *pidWriter) appendPES(b, head, data []byte, s startFlags) []byte {
 	return b
 }
 
-// fields are the adaptation field that s needs.
+// appendAdaptationField appends the adaptation field for s to the TS header at the end of b.
 func (s startFlags) appendAdaptationField(b []byte) []byte {
 	b[len(b)-1] |= 0x20
 	flags := byte(0)
@@ -88,7 +88,8 @@ func (s startFlags) appendAdaptationField(b []byte) []byte {
 	return append(b, 1, flags)
 }
 
-// pad fills a packet that begins at an offset with n bytes before its payload, which has not come yet.
+// appendStuffing grows the adaptation field of the packet at offset at by n bytes. The payload must not have been
+// appended yet.
 func appendStuffing(b []byte, at, n int) []byte {
 	if b[at+3]&0x20 == 0 {
 		b[at+3] |= 0x20
@@ -107,7 +108,7 @@ func appendStuffing(b []byte, at, n int) []byte {
 	return b
 }
 
-// tick appends a packet that has nothing but a clock reference.
+// appendPCRPacket appends a packet that has a PCR and no payload.
 func (c *pidWriter) appendPCRPacket(b []byte) []byte {
 	b = append(b, 0x47, byte(c.pid>>8), byte(c.pid), 0x20|(c.continuity-1)&15, packetSize-headerSize-1, 0x10)
 	for range packetSize - headerSize - 2 {
@@ -116,8 +117,8 @@ func (c *pidWriter) appendPCRPacket(b []byte) []byte {
 	return b
 }
 
-// unit appends the header of a unit of pictures or sound with its times, in ticks of 90 kHz (§2.4.3.6). n is the length of
-// what follows, 0 for pictures, which may be longer than can be said.
+// appendPESHeader appends a PES header with 90 kHz timestamps (§2.4.3.6). n is the payload length. It is 0 for video,
+// whose frames can exceed the 16-bit length field.
 func appendPESHeader(b []byte, id byte, n int, pts, dts int64) []byte {
 	kinds, length := byte(0x80), 5
 	if dts != pts {
@@ -138,7 +139,7 @@ func appendTimestamp(b []byte, mark byte, at int64) []byte {
 	return append(b, mark|byte(at>>29)&0x0e|1, byte(at>>22), byte(at>>14)|1, byte(at>>7), byte(at<<1)|1)
 }
 
-// table appends a packet with a table (§2.4.4).
+// appendSection appends a PSI section that fits in one TS packet (§2.4.4).
 func (c *pidWriter) appendSection(b []byte, id byte, number uint16, body []byte) []byte {
 	t := binary.BigEndian.AppendUint16([]byte{0, id}, 0xb000|uint16(5+len(body)+4))
 	t = append(binary.BigEndian.AppendUint16(t, number), 0xc1, 0, 0)
@@ -154,7 +155,7 @@ func (c *pidWriter) appendSection(b []byte, id byte, number uint16, body []byte)
 	return b
 }
 
-// checksum is that of tables (annex A).
+// crc32MPEG returns the CRC of PSI sections (annex A).
 func crc32MPEG(b []byte) uint32 {
 	sum := ^uint32(0)
 	for _, x := range b {

@@ -8,25 +8,25 @@ import (
 	"weir/splitter/internal/format/backlog"
 )
 
-// verbatim passes on a transport stream as it came.
+// passthrough cuts a flow that is already MPEG-TS into bursts, without changing its bytes.
 type passthrough struct {
 	p        *Packager
 	track    int
-	timeline frames.Timeline // of when packets were sent
+	timeline frames.Timeline // of RTP timestamps, which are send times
 
 	buf           []byte
-	from, to      int64  // when the first and the last packet of b were sent
-	lastPAT       *Burst // that begins with the newest tables; nil: there are none, or b does
-	startsWithPAT bool   // b begins with tables
-	key           bool   // b has a key frame
-	lastKey       int64  // when there was one last
+	from, to      int64  // send times of the first and last packet in buf
+	lastPAT       *Burst // the newest published burst that starts with a PAT, or nil
+	startsWithPAT bool   // buf starts with a PAT
+	key           bool   // buf contains a keyframe
+	lastKey       int64  // send time of the last keyframe
 }
 
 const (
-	// maxBurst is how long a burst gets.
+	// maxBurst is the size in bytes at which a burst is published.
 	maxBurst = 64 << 10
-	// keyless is how long a stream is without a key frame of which tables alone are a beginning: many never say where decoding
-	// may begin, and some have no pictures.
+	// keylessTimeout is the time without a keyframe, in 90 kHz ticks, after which every PAT is a start point. Many
+	// streams never signal random access, and some have no video.
 	keylessTimeout = 3 * 90000
 )
 
@@ -70,7 +70,7 @@ func (v *passthrough) add(p []byte, at int64) {
 	}
 }
 
-// flush shows what has gathered. A key frame that begins in it makes the newest tables a place to begin.
+// flush publishes the buffered packets. If they contain a keyframe, the newest PAT becomes the start point.
 func (v *passthrough) flush() {
 	if len(v.buf) == 0 {
 		return

@@ -5,25 +5,25 @@ import (
 	"slices"
 )
 
-// tables are what a stream says of its programmes (§2.4.4).
+// A psiParser reassembles and parses the PAT and the PMTs (§2.4.4).
 type psiParser struct {
-	pmtPIDs   []uint16              // where the tables of the programmes are
-	numbers   []uint16              // of the programmes, in the same order
-	pcrPIDs   map[uint16]uint16     // where their clocks are, by where the tables are
-	programs  map[uint16][]pmtEntry // by that, as far as they are known
-	pmtCounts map[uint16]int        // how often each has come since the list has
-	present   []uint16              // of order, those that the stream may have
-	sections  map[uint16][]byte     // of tables that are longer than a packet
+	pmtPIDs   []uint16              // in PAT order
+	numbers   []uint16              // program numbers, in the same order
+	pcrPIDs   map[uint16]uint16     // by PMT PID
+	programs  map[uint16][]pmtEntry // streams by PMT PID, for the PMTs seen so far
+	pmtCounts map[uint16]int        // times that each PMT has arrived since the PAT changed
+	present   []uint16              // pmtPIDs without the programs known to be absent
+	sections  map[uint16][]byte     // incomplete sections by PID
 }
 
-// An element is a track as a table has it.
+// A pmtEntry is one elementary stream in a PMT.
 type pmtEntry struct {
 	pid         uint16
 	streamType  byte
-	descriptors []byte // descriptors
+	descriptors []byte
 }
 
-// take takes a piece of a table, and reports whether it has ended one that says something new.
+// consume handles the payload of a TS packet, and reports whether it completed a PAT or PMT with new content.
 func (t *psiParser) consume(pid uint16, begins bool, data []byte) (changed bool) {
 	if pid != patPID && !slices.Contains(t.pmtPIDs, pid) {
 		return false
@@ -48,7 +48,7 @@ func (t *psiParser) consume(pid uint16, begins bool, data []byte) (changed bool)
 		return false
 	}
 	t.sections[pid] = b[:0]
-	if n < 12 || crc32MPEG(b[:n]) != 0 || b[5]&1 == 0 { // damaged, or of the future
+	if n < 12 || crc32MPEG(b[:n]) != 0 || b[5]&1 == 0 { // damaged, or not yet current
 		return false
 	}
 	id, body := b[0], b[8:n-4]
@@ -64,12 +64,13 @@ func (t *psiParser) consume(pid uint16, begins bool, data []byte) (changed bool)
 // maxPrograms is how many programs of a PAT are tracked. A valid section lists at most 253.
 const maxPrograms = 256
 
-// list reads where the programmes are.
+// parsePAT parses the body of a PAT and reports whether it has changed.
 func (t *psiParser) parsePAT(b []byte) (changed bool) {
 	var order, numbers []uint16
 	for ; len(b) >= 4 && len(order) < maxPrograms; b = b[4:] {
-		if b[0]|b[1] != 0 { // else it is the network
-			order, numbers = append(order, binary.BigEndian.Uint16(b[2:])&0x1fff), append(numbers, binary.BigEndian.Uint16(b))
+		if b[0]|b[1] != 0 { // program 0 is the NIT
+			order, numbers = append(order, binary.BigEndian.Uint16(b[2:])&0x1fff),
+				append(numbers, binary.BigEndian.Uint16(b))
 		}
 	}
 	changed = !slices.Equal(order, t.pmtPIDs) || !slices.Equal(numbers, t.numbers)
@@ -86,7 +87,7 @@ func (t *psiParser) parsePAT(b []byte) (changed bool) {
 	return changed
 }
 
-// program reads which tracks a programme has.
+// parsePMT parses the body of a PMT and reports whether it changes what is known.
 func (t *psiParser) parsePMT(pid uint16, b []byte) (changed bool) {
 	if len(b) < 4 {
 		return false
@@ -110,8 +111,8 @@ func (t *psiParser) parsePMT(pid uint16, b []byte) (changed bool) {
 	return t.notePMT(pid) || changed
 }
 
-// again notes that the table of a programme has come, and reports whether there are fewer programmes now. Some receivers let one pass and
-// list all: what has no table when another one's comes for the third time is not there.
+// notePMT counts a PMT, and reports whether that ruled out other programs. Some tuners pass one program but keep the
+// full PAT, so a program with no PMT by the time another's has arrived three times counts as absent.
 func (t *psiParser) notePMT(pid uint16) (changed bool) {
 	if t.pmtCounts[pid]++; t.pmtCounts[pid] != 3 {
 		return false
@@ -121,7 +122,8 @@ func (t *psiParser) notePMT(pid uint16) (changed bool) {
 	return len(t.present) < n
 }
 
-// chosen is the first programme with pictures, or else the first one, nil while that is not known.
+// selected returns the streams of the first program with video, or else of the first program. It returns nil until
+// enough PMTs have arrived to decide.
 func (t *psiParser) selected() []pmtEntry {
 	for _, pid := range t.present {
 		all := t.programs[pid]
@@ -138,7 +140,7 @@ func (t *psiParser) selected() []pmtEntry {
 	return t.programs[t.present[0]]
 }
 
-// find takes tables until it is known which programme is chosen, and returns their packets; nil: it is not known.
+// find parses the PSI in ts until a program can be selected, and returns the PSI packets up to there, or nil.
 func (t *psiParser) find(ts []byte) (packets []byte) {
 	for ; len(ts) >= packetSize; ts = ts[packetSize:] {
 		pid := uint16(ts[1]&0x1f)<<8 | uint16(ts[2])
@@ -153,7 +155,8 @@ func (t *psiParser) find(ts []byte) (packets []byte) {
 	return nil
 }
 
-// voice is what a track has, by its type, or by a descriptor where that says nothing; nil for what is not known here.
+// format returns the stream's format from its stream_type, or from its descriptors if it is private data. It returns
+// nil if the format is unsupported.
 func (e *pmtEntry) format() *streamFormat {
 	switch e.streamType {
 	case 0x1b:
@@ -192,7 +195,7 @@ func (e *pmtEntry) privateFormat() *streamFormat {
 	return nil
 }
 
-// HasSound reports whether some of a transport stream says in its tables that there is sound.
+// HasAudio reports whether a PMT in ts lists an audio stream.
 func HasAudio(ts []byte) bool {
 	var t psiParser
 	for ; len(ts) >= packetSize; ts = ts[packetSize:] {

@@ -10,32 +10,33 @@ import (
 	"weir/splitter/internal/format/codec"
 )
 
-// A Strand is what one track has in a piece of a stored transport stream.
+// An ElementaryStream holds the frames of one track in part of a stored transport stream.
 type ElementaryStream struct {
-	Codec  rtp.Codec                 // of pictures
-	Sound  *frames.AudioDepacketizer // nil: these are pictures
-	Rate   int                       // ticks per second of its frames
-	Frames []Frame                   // in the order in which they are decoded
+	Codec  rtp.Codec                 // for video
+	Sound  *frames.AudioDepacketizer // audio configuration; nil for video
+	Rate   int                       // clock rate of the frames' times
+	Frames []Frame                   // in decode order
 }
 
-// A Frame is a picture or a frame of sound. Its times do not go round.
+// A Frame is a video or audio frame. Decoded and Shown are its DTS and PTS, unwrapped.
 type Frame struct {
-	Data           []byte // of pictures: units, each behind its length in four bytes
+	Data           []byte // for video, NAL units, each after its four-byte length
 	Decoded, Shown int64
-	Ticks          int  // how long it lasts; 0 for pictures, which last until the next one
-	Key            bool // a player can begin with it
+	Ticks          int  // audio duration; 0 for video, which lasts until the next frame
+	Key            bool // a player can start here
 }
 
-// Read takes pieces of a stored transport stream apart that follow each other, and have its tables: the first track of each codec of the
-// first programme with pictures, those with pictures first. Times are those that are closest to near, in ticks of 90 kHz; 0: as they are.
-// What is damaged is left out.
+// Read demultiplexes consecutive pieces of a stored transport stream, which must include its PAT and PMT. It returns
+// the first track of each codec in the first program with video, video tracks first, and skips damaged data. If near is
+// positive, timestamps are unwrapped to be closest to it, in 90 kHz ticks.
 func Read(near int64, pieces ...[]byte) ([]ElementaryStream, error) {
 	r := storedReader{streams: map[*streamFormat]*ElementaryStream{}}
 	r.near, r.onPES = near, r.consume
-	// Where programmes are missing it is known late which one is chosen: what comes before that is wanted, too.
+	// If the PAT lists absent programs, the program is selected only after several PMTs. Select it in advance, so that
+	// the frames before that point are not lost.
 	if t := (psiParser{}); len(pieces) > 0 && t.find(pieces[0]) != nil && len(t.present) < len(t.pmtPIDs) {
 		r.psi = t
-		r.selectTracks() //nolint:errcheck // there are no tracks yet that could become others
+		r.selectTracks() //nolint:errcheck // cannot fail before there are tracks
 	}
 	for _, ts := range pieces {
 		if err := r.Demux(ts); err != nil {
@@ -58,19 +59,20 @@ func Read(near int64, pieces ...[]byte) ([]ElementaryStream, error) {
 	return all, nil
 }
 
-// Tables are the packets of a transport stream that say which tracks it has, as far as Read has to know; nil: they have not come.
+// PSIPackets returns the PAT and PMT packets of ts that Read needs to select a program, or nil if ts does not have
+// enough.
 func PSIPackets(ts []byte) (packets []byte) {
 	var t psiParser
 	return t.find(ts)
 }
 
-// A reader gathers what a Demuxer finds.
+// A storedReader collects the frames that a Demuxer finds, for Read.
 type storedReader struct {
 	Demuxer
 	streams map[*streamFormat]*ElementaryStream
 }
 
-// describe reads what the first frames have said of sound.
+// describe sets the stream's rate and audio configuration from its track, and reports whether the stream is usable.
 func (s *ElementaryStream) describe(t *demuxTrack) bool {
 	if s.Rate = int(t.rate); t.format.media == "video" {
 		return true
@@ -106,10 +108,11 @@ func (s *ElementaryStream) addAudio(t *demuxTrack, data []byte, at int64, hasPTS
 	})
 }
 
-// usual is how long a picture lasts of which nobody says it, in ticks of 90 kHz.
+// defaultFrameTicks is the assumed duration of a video frame without a PTS, in 90 kHz ticks.
 const defaultFrameTicks = 90000 / 25
 
-// picture takes a unit, which is a picture if it has a time. Else it goes on with the one before, or is the next one if it says so.
+// addVideo adds a video PES payload. With a PTS or an access unit delimiter it starts a new frame; otherwise it
+// continues the previous one.
 func (s *ElementaryStream) addVideo(t *demuxTrack, unit []byte, at int64, hasPTS bool) {
 	n := len(s.Frames)
 	f := Frame{Data: make([]byte, 0, len(unit)+32), Shown: at, Decoded: at - t.ptsOffset()}
@@ -134,7 +137,8 @@ func (s *ElementaryStream) addVideo(t *demuxTrack, unit []byte, at int64, hasPTS
 	}
 }
 
-// add appends units, but those that only say where a picture begins or fill it up. begins reports whether there was one that does.
+// add appends the NAL units of an Annex B stream, except delimiters and filler data. It reports whether there was a
+// delimiter.
 func (f *Frame) add(c rtp.Codec, data []byte, truncated bool) (begins bool) {
 	for {
 		var unit []byte
@@ -142,7 +146,7 @@ func (f *Frame) add(c rtp.Codec, data []byte, truncated bool) (begins bool) {
 			return begins
 		}
 		if len(unit) < 2 {
-			continue // it is damaged
+			continue // damaged
 		}
 		switch {
 		case codec.IsDelimiter(c, unit):
@@ -154,7 +158,7 @@ func (f *Frame) add(c rtp.Codec, data []byte, truncated bool) (begins bool) {
 	}
 }
 
-// lag is how much later than decoded the unit is shown (§2.4.3.6). One that makes no sense is none.
+// ptsOffset returns PTS minus DTS of the current PES packet (§2.4.3.6), or 0 if the DTS is absent or implausible.
 func (t *demuxTrack) ptsOffset() int64 {
 	b := t.pes
 	if b[7]>>6 != 3 || b[8] < 10 {
@@ -166,12 +170,12 @@ func (t *demuxTrack) ptsOffset() int64 {
 	return 0
 }
 
-// stampOf reads a time of 33 bits.
+// readTimestamp decodes a 33-bit PTS or DTS field.
 func readTimestamp(b []byte) int64 {
 	return int64(b[0]>>1&7)<<30 | int64(b[1])<<22 | int64(b[2]>>1)<<15 | int64(b[3])<<7 | int64(b[4]>>1)
 }
 
-// ReadSound is Read for a file of AAC, AC-3 or MPEG audio alone, which says when it begins.
+// ReadPackedAudio is like Read for HLS packed audio: AAC, AC-3 or MPEG audio after an ID3 timestamp.
 func ReadPackedAudio(near int64, pieces ...[]byte) ([]ElementaryStream, error) {
 	b, at := codec.CutTimestampTags(slices.Concat(pieces...), 0)
 	if near > 0 {
@@ -189,5 +193,5 @@ func ReadPackedAudio(near int64, pieces ...[]byte) ([]ElementaryStream, error) {
 	return []ElementaryStream{*s}, nil
 }
 
-// Units are those of a picture.
+// NALUnits iterates over the NAL units of a video frame.
 func (f *Frame) NALUnits() iter.Seq[[]byte] { return codec.NALUnits(f.Data) }

@@ -9,14 +9,15 @@ import (
 	"weir/splitter/frames"
 )
 
-// Players of transport streams know no G.711. They know samples as SMPTE 302M has them: 48000 a second, two channels, here of
-// 16 bits. That needs no encoder.
+// TS players do not support G.711, but do support SMPTE 302M PCM, which needs no encoder. The muxer writes it as 48
+// kHz, 16-bit stereo.
 const (
 	s302mRate = 48000
-	pairSize  = 5 // bytes of a sample for both channels
+	pairSize  = 5 // bytes per stereo sample
 )
 
-// samples decodes G.711. Between two samples there are steps in a straight line. It is nil for rates that do not go into 48000.
+// newS302MEncoder returns a function that decodes G.711 and appends it as SMPTE 302M, upsampled by linear
+// interpolation. It returns nil for more than two channels, or a rate that does not divide 48000.
 func newS302MEncoder(s *frames.AudioDepacketizer) func(b, frame []byte) []byte {
 	steps := s302mRate / s.Rate
 	if s.Channels > 2 || steps*s.Rate != s302mRate {
@@ -32,7 +33,8 @@ func newS302MEncoder(s *frames.AudioDepacketizer) func(b, frame []byte) []byte {
 			}
 			dts = dts[2*s.Channels:]
 			for i := 1; i <= steps; i++ {
-				b = appendSamplePair(b, uint16(last[0]+(next[0]-last[0])*i/steps), uint16(last[1]+(next[1]-last[1])*i/steps), n == 0)
+				b = appendSamplePair(b, uint16(last[0]+(next[0]-last[0])*i/steps),
+					uint16(last[1]+(next[1]-last[1])*i/steps), n == 0)
 				n = (n + 1) % 192
 			}
 			last = next
@@ -52,7 +54,8 @@ func decodeG711(v frames.AudioCodec, frame []byte) []byte {
 	return c
 }
 
-// pair appends a sample of both channels with the last bits first. Behind each are four bits, one of which marks a block.
+// appendSamplePair appends one stereo sample, least significant bit first. Four flag bits follow each channel; one of
+// them marks the start of an AES3 block.
 func appendSamplePair(b []byte, left, right uint16, block bool) []byte {
 	mark := byte(0)
 	if block {
@@ -62,7 +65,7 @@ func appendSamplePair(b []byte, left, right uint16, block bool) []byte {
 	return append(b, byte(l>>8), byte(l), mark|byte(r>>12), byte(r>>4), byte(r<<4))
 }
 
-// samplesHeader says how many bytes follow, of two channels with 16 bits.
+// s302mHeader returns the SMPTE 302M header for 16-bit stereo data.
 func s302mHeader(data []byte) []byte {
 	return append(binary.BigEndian.AppendUint16(nil, uint16(len(data))), 0, 0)
 }

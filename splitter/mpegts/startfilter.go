@@ -10,29 +10,30 @@ import (
 	"weir/proxy/rtp"
 )
 
-// An Entrance has a transport stream begin where a decoder can: with its tables and a key frame. Before that the tables are kept
-// back, without which nobody begins; all else passes. Of several programmes it can let one pass alone. It is for one goroutine.
+// A StartFilter withholds the PAT and PMT until the first keyframe, so that players start at a decodable point. Other
+// packets pass through. If Program is set, it also reduces an MPTS to that program. It is not safe for concurrent use.
 type StartFilter struct {
-	Program int // its number; 0: all pass
+	Program int // program number to keep; 0 keeps all
 
 	psi             psiParser
-	since           time.Time         // when the first packet came; zero before
-	open            bool              // a decoder has what it needs
-	held            map[uint16][]byte // the newest tables, by where they are
+	since           time.Time         // arrival of the first packet
+	open            bool              // the PSI is no longer withheld
+	held            map[uint16][]byte // packets of the newest PSI section, by PID
 	heldSize        int               // bytes ever added to held
-	programPIDs     map[uint16]bool   // what the programme has
-	pat             pidWriter         // the table of programmes with that one alone
+	programPIDs     map[uint16]bool   // the PIDs of Program
+	pat             pidWriter         // writes the single-program PAT
 	out             []byte
-	previousHadSets bool // the picture before has had parameter sets
+	previousHadSets bool // Mark's previous frame had parameter sets but no random access flag
 }
 
-// maxShut is how long a key frame is waited for. Some streams do not tell where they have one.
+// keyframeTimeout is how long the filter waits for a keyframe. Some streams never signal one.
 const keyframeTimeout = 5 * time.Second
 
 // maxHeld is how many bytes of PSI are withheld before the filter opens without a keyframe.
 const maxHeld = 1 << 20
 
-// Take returns what of some packets passes, which is good until the next call. The error says that there is no such programme.
+// Filter returns the packets of ts that pass. The result is valid until the next call. An error means that the stream
+// has no such Program.
 func (e *StartFilter) Filter(ts []byte, now time.Time) ([]byte, error) {
 	if e.open && e.Program == 0 {
 		return ts, nil
@@ -52,7 +53,7 @@ func (e *StartFilter) Filter(ts []byte, now time.Time) ([]byte, error) {
 	return e.out, nil
 }
 
-// Found reports whether it is known that the programme is there.
+// HasProgram reports whether Program has been found in the PAT.
 func (e *StartFilter) HasProgram() bool { return len(e.programPIDs) > 0 }
 
 func (e *StartFilter) filterPacket(p []byte) error {
@@ -79,7 +80,7 @@ func (e *StartFilter) filterPacket(p []byte) error {
 	}
 	if !e.open && begins && (rtp.MP2T.IsKey(p) || hasParameterSets(data)) {
 		if len(e.psi.programs) == 0 {
-			return nil // without tables it is nothing to begin with, and would look as if it were
+			return nil // without a PMT it would be a false start point
 		}
 		e.release()
 	}
@@ -87,10 +88,10 @@ func (e *StartFilter) filterPacket(p []byte) error {
 	return nil
 }
 
-// firstOwn is the least number of what belongs to programmes: below are tables about the whole stream.
+// firstProgramPID is the lowest PID that programs use. Lower PIDs carry tables about the whole stream.
 const firstProgramPID = 0x20
 
-// payloadOf is what a packet has behind its header, nil for nothing.
+// payloadOf returns the payload of a TS packet, or nil if it has none.
 func payloadOf(p []byte) []byte {
 	data := p[headerSize:]
 	switch {
@@ -102,7 +103,7 @@ func payloadOf(p []byte) []byte {
 	return data[min(1+int(data[0]), len(data)):]
 }
 
-// choose finds out what belongs to the programme.
+// selectProgram collects the PMT, PCR and elementary PIDs of Program.
 func (e *StartFilter) selectProgram() error {
 	i := slices.Index(e.psi.numbers, uint16(e.Program))
 	if i < 0 {
@@ -117,14 +118,14 @@ func (e *StartFilter) selectProgram() error {
 	return nil
 }
 
-// alone is a table of programmes that has only the one.
+// singleProgramPAT returns a PAT packet that lists only Program.
 func (e *StartFilter) singleProgramPAT() []byte {
 	i := slices.Index(e.psi.numbers, uint16(e.Program))
 	body := binary.BigEndian.AppendUint16(nil, uint16(e.Program))
 	return e.pat.appendSection(nil, 0, 1, binary.BigEndian.AppendUint16(body, 0xe000|e.psi.pmtPIDs[i]))
 }
 
-// table passes a packet of a table, or keeps it until there is something to begin with.
+// passPSI passes a PAT or PMT packet on, or withholds it until the filter opens.
 func (e *StartFilter) passPSI(pid uint16, begins bool, p []byte) {
 	if e.open {
 		e.out = append(e.out, p...)
@@ -142,7 +143,7 @@ func (e *StartFilter) passPSI(pid uint16, begins bool, p []byte) {
 	}
 }
 
-// silent reports whether it is known that there are no pictures.
+// isAudioOnly reports whether all relevant PMTs have arrived and none lists video.
 func (e *StartFilter) isAudioOnly() bool {
 	for i, pid := range e.psi.pmtPIDs {
 		if e.Program != 0 && e.psi.numbers[i] != uint16(e.Program) {
@@ -155,12 +156,13 @@ func (e *StartFilter) isAudioOnly() bool {
 	return len(e.psi.pmtPIDs) > 0
 }
 
-// shows reports whether a track has pictures, of whatever codec.
+// isAnyVideo reports whether the stream is video, including codecs that the demuxer does not support.
 func (e pmtEntry) isAnyVideo() bool {
-	return bytes.IndexByte([]byte{0x01, 0x02, 0x10, 0x1b, 0x1f, 0x20, 0x21, 0x24, 0x33, 0x42, 0xd1, 0xea}, e.streamType) >= 0 || e.isVideo()
+	return bytes.IndexByte([]byte{0x01, 0x02, 0x10, 0x1b, 0x1f, 0x20, 0x21, 0x24, 0x33, 0x42, 0xd1, 0xea},
+		e.streamType) >= 0 || e.isVideo()
 }
 
-// enter lets the tables pass, from here on as they come.
+// release opens the filter and outputs the withheld PAT and PMTs.
 func (e *StartFilter) release() {
 	e.open = true
 	e.out = append(e.out, e.held[patPID]...)
@@ -170,8 +172,8 @@ func (e *StartFilter) release() {
 	e.held = nil
 }
 
-// hasSets reports whether a unit of pictures begins with parameter sets, or the header of a sequence. Most streams have them before
-// key frames only.
+// hasParameterSets reports whether the start of a video PES packet has parameter sets or an MPEG-2 sequence header.
+// Most streams send these only before keyframes.
 func hasParameterSets(unit []byte) bool {
 	if len(unit) < 4 || unit[3]>>4 != 0xe {
 		return false
@@ -183,16 +185,17 @@ func hasParameterSets(unit []byte) bool {
 			return false
 		}
 		switch data = data[i+3:]; data[0] {
-		case 0x27, 0x47, 0x67, 0x40, 0xb3: // of H.264, H.265 and MPEG-2
+		case 0x27, 0x47, 0x67, 0x40, 0xb3: // H.264 SPS, H.265 VPS, MPEG-2 sequence header
 			return true
-		case 0x00: // a picture of MPEG-2
+		case 0x00: // MPEG-2 picture header
 			return false
 		}
 	}
 }
 
-// Mark has a packet say that decoding may begin with it, if that is so and there is room to say it: players and outputs look there.
-// Where each picture has parameter sets they tell nothing.
+// MarkRandomAccess sets random_access_indicator in a TS packet that starts a frame with parameter sets, if it has an
+// adaptation field. Players and outputs rely on that flag. A frame is not marked if the previous one also had parameter
+// sets, because they then do not indicate keyframes.
 func (e *StartFilter) MarkRandomAccess(p []byte) {
 	if p[1]&0x40 == 0 || p[3]&0x30 != 0x30 || p[4] == 0 {
 		return

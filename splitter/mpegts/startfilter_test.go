@@ -21,7 +21,7 @@ func clipFile(t *testing.T) []byte {
 	return clip
 }
 
-// enters is what passes an entrance, in pieces as datagrams have them.
+// filterAll passes stream through a filter, seven packets at a time as in UDP, and returns the output.
 func filterAll(t *testing.T, e *StartFilter, stream []byte) (passes []byte) {
 	t.Helper()
 	now := time.Now()
@@ -35,10 +35,11 @@ func filterAll(t *testing.T, e *StartFilter, stream []byte) (passes []byte) {
 
 func pidOf(p []byte) uint16 { return binary.BigEndian.Uint16(p[1:]) & 0x1fff }
 
-// keys counts the pictures, and the key frames that say that they are.
+// countFrames returns the number of video frames, and how many have random_access_indicator set.
 func countFrames(stream []byte) (videoFrames, marked int) {
 	for p := range slices.Chunk(stream, packetSize) {
-		if data := payloadOf(p); p[1]&0x40 != 0 && len(data) > 3 && data[3]>>4 == 0xe && bytes.HasPrefix(data, startCode) {
+		if data := payloadOf(p); p[1]&0x40 != 0 && len(data) > 3 && data[3]>>4 == 0xe &&
+			bytes.HasPrefix(data, startCode) {
 			if videoFrames++; rtp.MP2T.IsKey(p) {
 				marked++
 			}
@@ -47,8 +48,8 @@ func countFrames(stream []byte) (videoFrames, marked int) {
 	return videoFrames, marked
 }
 
-// Wherever somebody comes to a stream, its tables come first with a key frame behind them: also where the stream does not say
-// which pictures are such.
+// From any starting offset, the first frame after the PAT is a keyframe, even if the stream never signals random
+// access.
 func TestStartFilter(t *testing.T) {
 	clip := clipFile(t)
 	silent := bytes.Clone(clip)
@@ -67,13 +68,15 @@ func TestStartFilter(t *testing.T) {
 			}
 			var first []byte
 			for p := range slices.Chunk(passes[begins:], packetSize) {
-				if data := payloadOf(p); p[1]&0x40 != 0 && len(data) > 3 && data[3]>>4 == 0xe && bytes.HasPrefix(data, startCode) {
+				if data := payloadOf(p); p[1]&0x40 != 0 && len(data) > 3 && data[3]>>4 == 0xe &&
+					bytes.HasPrefix(data, startCode) {
 					first = p
 					break
 				}
 			}
 			if first == nil || !hasParameterSets(payloadOf(first)) {
-				t.Errorf("%s from packet %d: tables after %d of %d bytes, and no key frame behind them", name, from, begins, len(passes))
+				t.Errorf("%s from packet %d: tables after %d of %d bytes, and no key frame behind them", name, from,
+					begins, len(passes))
 			}
 		}
 	}
@@ -90,7 +93,7 @@ func TestStartFilter(t *testing.T) {
 	}
 }
 
-// A stream without pictures begins at its tables, and one that has no tables passes as it is.
+// An audio-only stream starts at its PSI, and a stream without PSI passes unchanged.
 func TestStartFilterWithoutVideo(t *testing.T) {
 	var c, list, program pidWriter
 	list.pid, program.pid, c.pid = patPID, pmtPID, firstPID
@@ -98,18 +101,20 @@ func TestStartFilterWithoutVideo(t *testing.T) {
 	if got := filterAll(t, &StartFilter{}, audio); !bytes.Equal(got, audio) {
 		t.Errorf("%d bytes pass of %d", len(got), len(audio))
 	}
-	info := append([]byte{0xe0 | firstPID>>8, firstPID & 0xff, 0xf0, 0}, appendPMTEntry(nil, firstPID, streamType{0x0f, nil})...)
-	stream := program.appendSection(list.appendSection(nil, 0, 1, []byte{0, 1, 0xe0 | pmtPID>>8, pmtPID & 0xff}), 2, 1, info)
+	info := append([]byte{0xe0 | firstPID>>8, firstPID & 0xff, 0xf0, 0},
+		appendPMTEntry(nil, firstPID, streamType{0x0f, nil})...)
+	stream := program.appendSection(list.appendSection(nil, 0, 1, []byte{0, 1, 0xe0 | pmtPID>>8, pmtPID & 0xff}), 2, 1,
+		info)
 	stream = append(stream, audio...)
 	if got := filterAll(t, &StartFilter{}, stream); !bytes.Equal(got, stream) {
 		t.Errorf("with tables %d bytes pass of %d", len(got), len(stream))
 	}
 }
 
-// twins are two programmes in one stream, which have the same pictures and sound.
+// twoPrograms returns an MPTS with two copies of the test clip.
 func twoPrograms(t *testing.T) (stream []byte) {
 	t.Helper()
-	const away = 0x200 // of the second one's numbers from the first one's
+	const away = 0x200 // added to the PIDs of the second program
 	clip := clipFile(t)
 	var known psiParser
 	for p := range slices.Chunk(clip[:100*packetSize], packetSize) {
@@ -139,7 +144,7 @@ func twoPrograms(t *testing.T) (stream []byte) {
 	return stream
 }
 
-// One programme of several passes alone, and plays. One that is not there is refused with those that are.
+// A selected program passes alone and can be demultiplexed. For an absent program, the error lists those that exist.
 func TestProgramSelection(t *testing.T) {
 	stream := twoPrograms(t)
 	for n := range 2 {
@@ -152,45 +157,52 @@ func TestProgramSelection(t *testing.T) {
 		}
 		r := &cliptest.Recorder{}
 		proxytest.Must(t, NewDemuxer(r).Demux(passes))
-		if videoFrames, _ := countFrames(passes); len(channels) != 3 || len(r.Media) != 2 || videoFrames < 190 || len(r.Packets) < 500 {
-			t.Errorf("programme %d has %d pictures on %d channels, and becomes %d packets of %d tracks", n+1, videoFrames, len(channels), len(r.Packets), len(r.Media))
+		if videoFrames, _ := countFrames(passes); len(channels) != 3 || len(r.Media) != 2 || videoFrames < 190 ||
+			len(r.Packets) < 500 {
+			t.Errorf("programme %d has %d pictures on %d channels, and becomes %d packets of %d tracks", n+1,
+				videoFrames, len(channels), len(r.Packets), len(r.Media))
 		}
 	}
 	e := StartFilter{Program: 5}
-	if _, err := e.Filter(stream[:20*packetSize], time.Now()); err == nil || !strings.Contains(err.Error(), "no programme 5: it has [1 2]") {
+	if _, err := e.Filter(stream[:20*packetSize], time.Now()); err == nil ||
+		!strings.Contains(err.Error(), "no programme 5: it has [1 2]") {
 		t.Errorf("%v", err)
 	}
 	e, list := StartFilter{Program: 1}, pidWriter{pid: patPID}
-	for _, number := range []byte{1, 3} { // at the same place
-		_, err := e.Filter(list.appendSection(nil, 0, 1, []byte{0, number, 0xe0 | pmtPID>>8, pmtPID & 0xff}), time.Now())
+	for _, number := range []byte{1, 3} { // with the same PMT PID
+		_, err := e.Filter(list.appendSection(nil, 0, 1, []byte{0, number, 0xe0 | pmtPID>>8, pmtPID & 0xff}),
+			time.Now())
 		if (err == nil) != (number == 1) {
 			t.Errorf("with programme %d alone: %v", number, err)
 		}
 	}
-	// What has come together with the table that has it no more is taken, too.
-	if out, err := e.Filter(list.appendSection(nil, 0, 1, []byte{0, 3, 0xe0 | pmtPID>>8, pmtPID & 0xff}), time.Now()); err != nil || len(out) > 0 {
+	// Input that was already in flight when the program left the PAT is dropped without a panic.
+	if out, err := e.Filter(list.appendSection(nil, 0, 1, []byte{0, 3, 0xe0 | pmtPID>>8, pmtPID & 0xff}),
+		time.Now()); err != nil || len(out) > 0 {
 		t.Errorf("%d bytes pass of a programme that has gone, %v", len(out), err)
 	}
 }
 
-// Tables may say anything, and another time something else.
+// FuzzStartFilter feeds the filter an arbitrary PAT and PMT, and then a different PAT.
 func FuzzStartFilter(f *testing.F) {
 	one, other := []byte{0, 1, 0xe0 | pmtPID>>8, pmtPID & 0xff}, []byte{0, 3, 0xe0 | pmtPID>>8, pmtPID & 0xff}
-	info := append([]byte{0xe0 | firstPID>>8, firstPID & 0xff, 0xf0, 0}, appendPMTEntry(nil, firstPID, streamType{0x1b, nil})...)
+	info := append([]byte{0xe0 | firstPID>>8, firstPID & 0xff, 0xf0, 0},
+		appendPMTEntry(nil, firstPID, streamType{0x1b, nil})...)
 	f.Add(one, info, other, 1)
 	f.Add(other, info, one, 0)
 	f.Fuzz(func(t *testing.T, before, info, after []byte, program int) {
-		const most = 150 // bytes, which fit a packet
+		const most = 150 // bytes; each section must fit one packet
 		if len(before) > most || len(info) > most || len(after) > most {
 			return
 		}
 		list, pmt, video := pidWriter{pid: patPID}, pidWriter{pid: pmtPID}, pidWriter{pid: firstPID}
 		stream := pmt.appendSection(list.appendSection(nil, 0, 1, before), 2, 1, info)
-		stream = video.appendPES(stream, appendPESHeader(nil, 0xe0, 100, 0, 0), []byte("\x00\x00\x01\x67"), startFlags{})
+		stream = video.appendPES(stream, appendPESHeader(nil, 0xe0, 100, 0, 0),
+			[]byte("\x00\x00\x01\x67"), startFlags{})
 		stream = list.appendSection(list.appendSection(stream, 0, 1, after), 0, 1, after)
 		e := StartFilter{Program: program}
 		for p := range slices.Chunk(append(stream, stream...), packetSize) {
-			if out, _ := e.Filter(p, time.Now()); len(out)%packetSize != 0 { //nolint:errcheck // there may be no such programme
+			if out, _ := e.Filter(p, time.Now()); len(out)%packetSize != 0 { //nolint:errcheck // the program may be absent
 				t.Errorf("%d bytes are no whole packets", len(out))
 			}
 		}

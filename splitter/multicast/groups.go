@@ -6,18 +6,18 @@ import (
 	"net/netip"
 )
 
-// Ports of groups. Players on one machine may hear all groups of a port whose groups they have joined, so different
-// streams rarely have the same ones.
+// Port allocation for groups. A player may receive every group that its machine has joined on the same port, so streams
+// are spread over many ports.
 const (
 	firstPort  = 16384
 	portBlocks = 256
-	blockPorts = 64 // two for each of 32 tracks
+	blockPorts = 64 // RTP and RTCP for 32 tracks
 )
 
-// Groups are the addresses from which streams get theirs.
+// A GroupRange is the range of multicast addresses from which streams get their groups.
 type GroupRange struct{ prefix netip.Prefix }
 
-// ParseGroups reads a range of multicast addresses, such as 239.20.0.0/16. One address is a range, too.
+// ParseGroups parses a multicast prefix such as 239.20.0.0/16, or a single address.
 func ParseGroups(s string) (GroupRange, error) {
 	p, err := netip.ParsePrefix(s)
 	if a, aerr := netip.ParseAddr(s); aerr == nil {
@@ -36,10 +36,10 @@ func ParseGroups(s string) (GroupRange, error) {
 	return g, nil
 }
 
-// Has reports whether a group is one of these.
+// Has reports whether a is a usable group in the range.
 func (g GroupRange) Has(a netip.Addr) bool { return g.prefix.Contains(a) && !isFlooded(a) }
 
-// size is how many addresses there are.
+// size returns the number of addresses in the range.
 func (g GroupRange) size() uint32 { return 1 << min(31, 32-g.prefix.Bits()) }
 
 func (g GroupRange) at(i uint32) netip.Addr {
@@ -49,7 +49,8 @@ func (g GroupRange) at(i uint32) netip.Addr {
 	return netip.AddrFrom4([4]byte{byte(n >> 24), byte(n >> 16), byte(n >> 8), byte(n)})
 }
 
-// Choose returns the group of a name: always the same, unless that is taken. It is false when all are.
+// Choose returns the group for a name. The result depends only on the name, unless that group is taken. It returns
+// false if no group is free.
 func (g GroupRange) Choose(name string, taken func(netip.Addr) bool) (netip.Addr, bool) {
 	h := fnv.New32a()
 	h.Write([]byte(name)) //nolint:errcheck // never fails
@@ -63,21 +64,21 @@ func (g GroupRange) Choose(name string, taken func(netip.Addr) bool) (netip.Addr
 	return netip.Addr{}, false
 }
 
-// maxTries bounds the search in a large range: 256 in a row may be flooded.
+// maxTries bounds the search in a large range. It must exceed 256, the longest run of flooded groups.
 const maxTries = 1 << 16
 
-// flooded reports whether a group has the hardware address of one in 224.0.0.0/24, which switches send to everybody:
-// that has the low 23 bits only (RFC 1112 §6.4, RFC 4541 §2.1.2).
+// isFlooded reports whether a group shares its MAC address with one in 224.0.0.0/24, which switches flood to all ports.
+// The MAC address has only the low 23 bits of the group (RFC 1112 §6.4, RFC 4541 §2.1.2).
 func isFlooded(a netip.Addr) bool {
 	b := a.As4()
 	return b[1]&0x7f == 0 && b[2] == 0
 }
 
-// Port is where the first track of a group goes, an even one. Each next track has the next two.
+// Port returns the even RTP port of a group's first track. Each further track uses the next two ports.
 func Port(group netip.Addr) int {
 	b := group.As4()
 	return firstPort + (int(b[2])*31+int(b[3]))%portBlocks*blockPorts
 }
 
-// SourceSpecific reports whether a group can be joined only together with its source (RFC 4607).
+// SourceSpecific reports whether group is in the source-specific multicast range (RFC 4607).
 func SourceSpecific(group netip.Addr) bool { return group.Is4() && group.As4()[0] == 232 }

@@ -15,7 +15,7 @@ func mustParseGroups(t *testing.T, s string) GroupRange {
 	return g
 }
 
-// No two names share a group, none of these is sent to everybody by switches, and a name gets the same one again.
+// Names get distinct groups, none of them flooded by switches, and a name gets the same group whenever that is free.
 func TestGroupsAreDistinct(t *testing.T) {
 	g := mustParseGroups(t, "239.128.0.0/22")
 	has := map[netip.Addr]string{}

@@ -6,10 +6,10 @@ import (
 	"net/netip"
 )
 
-// An Ear hears what receivers send to a group, such as how well they hear it.
+// A Listener receives the datagrams sent to a multicast group, such as RTCP receiver reports.
 type Listener struct{ c *net.UDPConn }
 
-// Listen joins a group at a port. Listen before there are receivers: what they say first matters, too.
+// Listen joins a group on a port. Call it before there are receivers, so that their first reports are not missed.
 func (w SocketConfig) Listen(group netip.Addr, port int) (*Listener, error) {
 	dev, err := w.device()
 	if err != nil {
@@ -26,7 +26,7 @@ func (w SocketConfig) Listen(group netip.Addr, port int) (*Listener, error) {
 	return &Listener{c}, nil
 }
 
-// Run calls heard for each datagram until the Ear is closed. pkt is used until it returns.
+// Run calls handle for each datagram until the Listener is closed. pkt is valid only during the call.
 func (e *Listener) Run(handle func(from netip.AddrPort, pkt []byte)) {
 	b := make([]byte, 1500)
 	for {
@@ -40,7 +40,7 @@ func (e *Listener) Run(handle func(from netip.AddrPort, pkt []byte)) {
 	}
 }
 
-// Close leaves the group. A nil Ear has joined none.
+// Close leaves the group. It does nothing on a nil Listener.
 func (e *Listener) Close() {
 	if e != nil {
 		e.c.Close()

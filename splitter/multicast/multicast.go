@@ -1,7 +1,7 @@
-// Package multicast is the way to many receivers at once: which group a stream has, the sockets that send to it, and
-// what receivers report there. It knows no sessions and no feeds.
+// Package multicast sends streams over IPv4 multicast and plain UDP. It assigns groups to streams, opens the sockets,
+// paces MPEG-TS, parses push targets and builds their SAP announcements. It knows nothing of sessions or feeds.
 //
-// A group is an address of IPv4 with a pair of ports for each track. Nothing is sent before Open.
+// A group has one address, and a pair of ports for each track.
 package multicast
 
 import (
@@ -16,17 +16,17 @@ import (
 	"weir/proxy/udp"
 )
 
-// A Way is how packets leave towards groups.
+// A SocketConfig holds the options of a multicast or push socket.
 type SocketConfig struct {
-	// TTL is how many routers a packet may pass, and one more: 1 stays in the segment.
+	// TTL is the IP time to live. With 1, packets stay on the local network.
 	TTL int
-	// Broadcast lets packets go to everybody in a segment.
+	// Broadcast allows sending to a broadcast address.
 	Broadcast bool
-	// Interface is the name of the network that they leave by; "" has the kernel's routes say.
+	// Interface names the outgoing network interface. If it is empty, the routing table decides.
 	Interface string
 }
 
-// Validate reports what makes no sense. It looks at no interface: one may come later.
+// Validate checks the TTL. It does not check the interface, which may appear later.
 func (w SocketConfig) Validate() error {
 	if w.TTL < 1 || w.TTL > 255 {
 		return fmt.Errorf("TTL %d: must be 1 to 255", w.TTL)
@@ -34,7 +34,7 @@ func (w SocketConfig) Validate() error {
 	return nil
 }
 
-// device returns the interface, nil for the kernel's choice.
+// device returns the configured interface, or nil if the kernel chooses.
 func (w SocketConfig) device() (*net.Interface, error) {
 	if w.Interface == "" {
 		return nil, nil
@@ -46,14 +46,16 @@ func (w SocketConfig) device() (*net.Interface, error) {
 	return dev, nil
 }
 
-// A Sender is a socket that sends by a Way. Whatever it sends has the same source, by which receivers know it.
+// A Sender is a socket for sending to a group. RTP and RTCP leave from the same source address, by which receivers
+// identify the sender.
 type Sender struct {
-	*udp.Pair // both are the one socket
+	*udp.Pair // RTP and RTCP are the same socket
 	Source    netip.Addr
 	out       *ipv4.PacketConn
 }
 
-// Open makes a socket for a group, or another address. Receivers on this machine hear it only after Loop.
+// Open opens a socket for sending to a group or another address. Receivers on this machine get multicast only after
+// Loop.
 func (w SocketConfig) Open(group netip.Addr) (*Sender, error) {
 	dev, err := w.device()
 	if err != nil {
@@ -71,7 +73,7 @@ func (w SocketConfig) Open(group netip.Addr) (*Sender, error) {
 		return nil, err
 	}
 	s := &Sender{Pair: &udp.Pair{RTP: c, RTCP: c}, Source: source, out: ipv4.NewPacketConn(c)}
-	c.SetWriteBuffer(udp.BufferSize) //nolint:errcheck // less than that works too
+	c.SetWriteBuffer(udp.BufferSize) //nolint:errcheck // a smaller buffer still works
 	if dev != nil {
 		err = s.out.SetMulticastInterface(dev)
 	}
@@ -94,9 +96,9 @@ func (w SocketConfig) Open(group netip.Addr) (*Sender, error) {
 	return s, nil
 }
 
-// everybody reports whether an address is that of all machines of a segment that this one is in.
+// isLocalBroadcast reports whether a is the broadcast address of one of this machine's subnets.
 func isLocalBroadcast(a netip.Addr) bool {
-	all, _ := net.InterfaceAddrs() // without them the kernel still refuses
+	all, _ := net.InterfaceAddrs() // on error, the kernel still refuses broadcasts
 	return slices.ContainsFunc(all, func(own net.Addr) bool {
 		p, err := netip.ParsePrefix(own.String())
 		if err != nil || !p.Addr().Is4() || !a.Is4() || p.Bits() > 30 {
@@ -107,7 +109,7 @@ func isLocalBroadcast(a netip.Addr) bool {
 	})
 }
 
-// source is the address that packets to a group come from.
+// source returns the local address from which packets to group are sent.
 func (w SocketConfig) source(dev *net.Interface, group netip.Addr) (netip.Addr, error) {
 	if dev == nil {
 		c, err := net.DialUDP("udp4", nil, &net.UDPAddr{IP: group.AsSlice(), Port: sapPort}) // sends nothing
@@ -129,5 +131,6 @@ func (w SocketConfig) source(dev *net.Interface, group netip.Addr) (netip.Addr, 
 	return netip.Addr{}, fmt.Errorf("interface %s has no address of IPv4", dev.Name)
 }
 
-// Loop has receivers on this machine hear the group as well. Each packet costs more then.
-func (s *Sender) Loop() { s.out.SetMulticastLoopback(true) } //nolint:errcheck // they hear nothing
+// Loop enables multicast loopback, so that receivers on this machine get the group too. It makes each packet more
+// expensive.
+func (s *Sender) Loop() { s.out.SetMulticastLoopback(true) } //nolint:errcheck // only local receivers are affected

@@ -12,39 +12,42 @@ import (
 
 const (
 	packetSize         = 188
-	packetsPerDatagram = 7                      // packets in a datagram: as many as an Ethernet passes in one piece
-	jitterDelay        = 100 * time.Millisecond // for how long a burst waits for its time, so that one that comes late is not late
-	maxLateBursts      = 5                      // how many bursts may come late before the clock is set anew: the last one before a pause does
-	maxClockError      = time.Second            // a burst that comes further from its time has the clock set anew
-	maxLateness        = 300 * time.Millisecond // how late a picture may leave that waits for large ones at a constant rate: it is decoded 400 ms after its time
-	maxSpread          = 5 * time.Second        // longest time over which a burst is spread; later bursts stay in memory meanwhile
-	slewStep           = 4 * time.Microsecond   // by how much the clock follows that of the source with each burst
+	packetsPerDatagram = 7                      // the most that fit in an Ethernet frame
+	jitterDelay        = 100 * time.Millisecond // sending is delayed by this much to absorb arrival jitter
+	// consecutive late bursts before the clock is reset; one is normal before a pause
+	maxLateBursts = 5
+	maxClockError = time.Second // a burst that is earlier than this resets the clock
+	// at a constant rate, how long a frame may queue; its DTS is 400 ms after its send time
+	maxLateness = 300 * time.Millisecond
+	// longest time over which a burst is spread; later bursts stay in memory meanwhile
+	maxSpread = 5 * time.Second
+	slewStep  = 4 * time.Microsecond // correction per burst toward the source's clock
 )
 
-// A Pacer sends a transport stream so that each packet leaves when the clock in it says.
+// A Pacer sends a transport stream in datagrams, each at the time that the stream's PCR clock gives.
 type Pacer struct {
-	// Write sends a datagram, which is used until it returns. It may wait.
+	// Write sends a datagram, which is valid only during the call. It may block.
 	Write func([]byte)
-	// RTP has each datagram begin with a header of RTP (RFC 2250 §2).
+	// RTP adds an RTP header to each datagram (RFC 2250 §2).
 	RTP bool
-	// Skip returns where to go on instead of a burst that is far behind; nil: it never is.
+	// Skip, if not nil, returns the burst to send in place of one that is far behind.
 	Skip func(*mpegts.Burst) *mpegts.Burst
-	// Rate is constant: what the stream does not need is filled up. 0: there is nothing but the stream.
+	// Rate, if not 0, is a constant bit rate to which the stream is padded with null packets.
 	Rate proxy.BitRate
 
-	burst    *mpegts.Burst // that is being sent
-	i        int           // its next packet
-	late     int           // bursts in a row that came after their time
-	zero     time.Time     // when the clock of the stream was 0
+	burst    *mpegts.Burst // the burst being sent
+	i        int           // index of its next packet
+	late     int           // consecutive bursts that arrived late
+	zero     time.Time     // wall time of stream time 0
 	datagram []byte
 	ssrc     uint32
 	seq      uint16
 }
 
-// Run sends what follows a burst, until ctx is done or, at no constant rate, nothing comes any more. It may be called
-// again, for another stream.
+// Run sends the stream that b belongs to, from its newest burst on. It returns when ctx is done or, unless Rate is set,
+// when the stream ends. It may be called again for another stream.
 func (p *Pacer) Run(ctx context.Context, b *mpegts.Burst) {
-	for n := b; n != nil; n = n.After() { // who joins a group does not begin with the past
+	for n := b; n != nil; n = n.After() { // a push does not start with cached media
 		b = n
 	}
 	if p.ssrc == 0 {
@@ -61,7 +64,7 @@ func (p *Pacer) Run(ctx context.Context, b *mpegts.Burst) {
 	}
 }
 
-// turn takes the next burst, and sees to the clock.
+// startBurst makes b the current burst, and slews or resets the clock according to how early b arrived.
 func (p *Pacer) startBurst(b *mpegts.Burst) {
 	p.burst, p.i = b, 0
 	early, least := time.Until(p.zero.Add(b.At)), time.Duration(0)
@@ -71,7 +74,7 @@ func (p *Pacer) startBurst(b *mpegts.Burst) {
 	switch {
 	case p.zero.IsZero(), early < least && p.late == maxLateBursts, early > maxClockError:
 		p.zero = time.Now().Add(jitterDelay - b.At)
-	case early < least: // it leaves at once
+	case early < least: // send it at once
 		p.late++
 		return
 	case early < jitterDelay/2:
@@ -82,12 +85,13 @@ func (p *Pacer) startBurst(b *mpegts.Burst) {
 	p.late = 0
 }
 
-// due is when the next packet leaves, by the clock of the stream.
+// due returns the stream time at which the next packet should be sent.
 func (p *Pacer) due() time.Duration {
-	return p.burst.At + min(p.burst.Lasts, maxSpread)*time.Duration(p.i)/time.Duration(max(1, len(p.burst.Bytes)/packetSize))
+	return p.burst.At +
+		min(p.burst.Lasts, maxSpread)*time.Duration(p.i)/time.Duration(max(1, len(p.burst.Bytes)/packetSize))
 }
 
-// packet returns the next packet, and whether there is one at hand.
+// peek returns the next TS packet without consuming it, or false if none is available yet.
 func (p *Pacer) peek() ([]byte, bool) {
 	for p.i*packetSize >= len(p.burst.Bytes) {
 		b := p.burst.After()
@@ -102,7 +106,7 @@ func (p *Pacer) peek() ([]byte, bool) {
 	return p.burst.Bytes[p.i*packetSize:][:packetSize], true
 }
 
-// next sends a datagram of the packets that come next. It waits for the last of them no longer than they may be late.
+// sendNext sends one datagram when its first packet is due. It waits at most jitterDelay for the packets that fill it.
 func (p *Pacer) sendNext(ctx context.Context) {
 	if !p.wait(ctx, ctx) {
 		return
@@ -122,7 +126,8 @@ func (p *Pacer) sendNext(ctx context.Context) {
 	p.send(time.Since(p.zero))
 }
 
-// wait returns when there is a packet, or false if none comes. Without one the stream has ended, unless soon has.
+// wait blocks until a packet is available, and returns false if none arrives before deadline is done. It sets p.burst
+// to nil if the stream has ended or ctx is done.
 func (p *Pacer) wait(ctx, deadline context.Context) bool {
 	for {
 		if _, ok := p.peek(); ok {
@@ -139,12 +144,12 @@ func (p *Pacer) wait(ctx, deadline context.Context) bool {
 	}
 }
 
-// evenly sends a datagram every so often, filled up with packets that say nothing, until ctx is done.
+// runConstantRate sends datagrams at fixed intervals, padded with null packets, until ctx is done.
 func (p *Pacer) runConstantRate(ctx context.Context) {
 	every := time.Duration(packetsPerDatagram * packetSize * 8 * int64(time.Second) / int64(p.Rate))
 	for at := time.Now(); ctx.Err() == nil; at = at.Add(every) {
 		if late := time.Since(at); late > maxClockError {
-			at = at.Add(late) // the machine stood still: nothing is sent in a heap
+			at = at.Add(late) // after a stall, do not send a burst to catch up
 		}
 		sleepUntil(ctx, at)
 		streamTime := at.Sub(p.zero)
@@ -167,7 +172,7 @@ func sleepUntil(ctx context.Context, t time.Time) {
 	if d <= 0 {
 		return
 	}
-	if d < 5*time.Millisecond { // too short to be interrupted
+	if d < 5*time.Millisecond { // too short to need cancellation
 		time.Sleep(d)
 		return
 	}
@@ -177,7 +182,7 @@ func sleepUntil(ctx context.Context, t time.Time) {
 	}
 }
 
-// begin begins a datagram.
+// startDatagram empties the datagram buffer, leaving room for an RTP header if there is one.
 func (p *Pacer) startDatagram() {
 	p.datagram = p.datagram[:0]
 	if p.RTP {
@@ -187,7 +192,7 @@ func (p *Pacer) startDatagram() {
 
 const rtpHeaderLen = 12
 
-// send sends the datagram, which leaves at a time of the stream's clock: that is what its clock references say.
+// send sets the datagram's PCRs and RTP timestamp to stream time at, and writes it.
 func (p *Pacer) send(at time.Duration) {
 	packets := p.datagram
 	if p.RTP {

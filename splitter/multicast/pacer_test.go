@@ -15,14 +15,14 @@ import (
 	"weir/splitter/mpegts"
 )
 
-// A film gives a packager a picture of some size every 40 ms.
+// A videoSource is an mpegts.Source of H.264 keyframes of a given size.
 type videoSource struct {
 	pkt  [][]byte
 	seq  uint16
 	size int
 }
 
-// shoot makes the next picture.
+// addFrame queues one frame with the current time as its timestamp.
 func (f *videoSource) addFrame() {
 	for left := f.size; left > 0; left -= 1200 {
 		f.seq++
@@ -48,16 +48,17 @@ func (f *videoSource) Packet() ([]byte, int) {
 
 func (f *videoSource) Align(ts uint32, _, _ int) uint32 { return ts }
 
-const videoSDP = "v=0\r\nm=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\na=fmtp:96 packetization-mode=1; sprop-parameter-sets=Z0LAKNkAeAIn5YQAAAMABAAAAwDwPGDJIA==,aMuDyyA=\r\n"
+const videoSDP = "v=0\r\nm=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\na=fmtp:96 packetization-mode=1; " +
+	"sprop-parameter-sets=Z0LAKNkAeAIn5YQAAAMABAAAAwDwPGDJIA==,aMuDyyA=\r\n"
 
-// A gram is a datagram that left.
+// A sentDatagram is a datagram that the pacer wrote, with its send time.
 type sentDatagram struct {
 	at   time.Time
-	pcrs []time.Duration // in it
+	pcrs []time.Duration
 	b    []byte
 }
 
-// paced is what leaves in some seconds of a film that pauses for three of them.
+// runPacer returns the datagrams that p sends for a stream of the given length, whose source pauses from 2 s to 5 s.
 func runPacer(t *testing.T, p *Pacer, seconds int) (all []sentDatagram) {
 	t.Helper()
 	session, err := sdp.Parse([]byte(videoSDP))
@@ -85,7 +86,7 @@ func runPacer(t *testing.T, p *Pacer, seconds int) (all []sentDatagram) {
 	}()
 	for i := range 25 * seconds {
 		if f.size = 5000; i%25 == 0 {
-			f.size = 40_000 // at 2 Mbit/s it takes as long as four pictures
+			f.size = 40_000 // takes four frame intervals at 2 Mbit/s
 		}
 		if i < 50 || i >= 125 {
 			f.addFrame()
@@ -99,7 +100,7 @@ func runPacer(t *testing.T, p *Pacer, seconds int) (all []sentDatagram) {
 	return all
 }
 
-// Clock references say when they leave, before and after the source was away.
+// Each PCR matches its send time, before and after a source outage.
 func TestPacerPCRMatchesSendTime(t *testing.T) {
 	f := func(p *Pacer) {
 		t.Helper()
@@ -129,7 +130,7 @@ func TestPacerPCRMatchesSendTime(t *testing.T) {
 	f(&Pacer{Rate: 2_000_000})
 }
 
-// A constant rate is constant, also while the source is away.
+// The constant bit rate holds even during a source outage.
 func TestPacerConstantRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all := runPacer(t, &Pacer{Rate: 4_000_000}, 8)
@@ -145,7 +146,7 @@ func TestPacerConstantRate(t *testing.T) {
 	})
 }
 
-// Datagrams are numbered, and full but for the last before a pause.
+// RTP sequence numbers are consecutive, and all datagrams are full except the last before a pause.
 func TestPacerOverRTP(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all := runPacer(t, &Pacer{RTP: true}, 2)
@@ -164,7 +165,7 @@ func TestPacerOverRTP(t *testing.T) {
 	})
 }
 
-// A stream that needs more than its constant rate is not kept in memory for ever: the sender goes on at a newer picture.
+// A stream that exceeds its constant bit rate does not accumulate in memory: the pacer skips to a newer keyframe.
 func TestPacerSkipsWhenRateIsTooLow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		session, err := sdp.Parse([]byte(videoSDP))

@@ -12,23 +12,23 @@ import (
 	"weir/proxy"
 )
 
-// A Push says where a stream is sent that nobody asks for.
+// A Push is a configured UDP or RTP target to which a stream is sent continuously, without any viewer's request.
 type Push struct {
 	Path      string
-	To        netip.AddrPort // an even port for RTP
-	RTP       bool           // else there is nothing around the transport stream
-	Plain     bool           // RTP of each track: the first one at To, each next one two ports on
-	Broadcast bool           // to a whole segment
+	To        netip.AddrPort // the port is even for RTP
+	RTP       bool           // false for raw MPEG-TS over UDP
+	Plain     bool           // RTP per track, not MPEG-TS: the first track at To, each next two ports higher
+	Broadcast bool           // To may be a broadcast address
 	Way       SocketConfig
-	Rate      proxy.BitRate // of the transport stream, filled up; 0: as the pictures need
-	Name      string        // in announcements; "" for the path
-	Silent    bool          // is not announced
+	Rate      proxy.BitRate // constant MPEG-TS bit rate; 0 for a variable rate
+	Name      string        // SAP session name; defaults to Path
+	Silent    bool          // send no SAP announcements
 }
 
-// nextPush is where another one begins behind a comma.
+// nextPush matches a comma that starts another push, as opposed to another option.
 var nextPush = regexp.MustCompile(`,\s*(/[^,=]*=[a-z]+://)`)
 
-// ParsePushes reads PATH=URL#option,option, and several of these between blanks or commas.
+// ParsePushes parses a list of PATH=URL#option,option entries, separated by spaces or commas.
 func ParsePushes(s string) (all []Push, err error) {
 	var errs []error
 	to := map[netip.AddrPort]string{}
@@ -58,7 +58,8 @@ func parsePush(s string) (p Push, err error) {
 	if p.Path, err = proxy.CleanPath(path); err != nil || p.Path == "/" {
 		return p, errPush
 	}
-	if p.To, err = netip.ParseAddrPort(strings.TrimPrefix(u.Host, "@")); err != nil || !p.To.Addr().Is4() || p.To.Port() == 0 {
+	if p.To, err = netip.ParseAddrPort(strings.TrimPrefix(u.Host, "@")); err != nil || !p.To.Addr().Is4() ||
+		p.To.Port() == 0 {
 		return p, fmt.Errorf("%w, with an address of IPv4", errPush)
 	}
 	p.RTP, p.Way.TTL = u.Scheme == "rtp", 64
@@ -73,7 +74,7 @@ func parsePush(s string) (p Push, err error) {
 	return p, p.validate()
 }
 
-// set takes an option.
+// set applies one option, given as name or name=value.
 func (p *Push) set(o string) (err error) {
 	name, value, _ := strings.Cut(o, "=")
 	if value, err = url.PathUnescape(value); err != nil {
@@ -96,7 +97,8 @@ func (p *Push) set(o string) (err error) {
 	case "rate":
 		err = p.Rate.Set(value)
 	default:
-		return fmt.Errorf("there is no option %q (there are: plain, broadcast, silent, ttl, interface, name, rate)", name)
+		return fmt.Errorf("there is no option %q (there are: plain, broadcast, silent, ttl, interface, name, rate)",
+			name)
 	}
 	if err != nil {
 		return fmt.Errorf("option %s: %w", name, err)
@@ -104,7 +106,8 @@ func (p *Push) set(o string) (err error) {
 	return nil
 }
 
-// check reports what does not go together.
+// validate checks that the address and the options fit together, and applies the broadcast option to the socket
+// configuration.
 func (p *Push) validate() error {
 	a := p.To.Addr()
 	switch {
@@ -125,14 +128,15 @@ func (p *Push) validate() error {
 	case p.RTP && p.To.Port()%2 != 0:
 		return errors.New("the port for RTP must be even")
 	case p.Plain && p.To.Port() > 1<<16-blockPorts:
-		return fmt.Errorf("the port for the first track must be %d at most: others have the next ones", 1<<16-blockPorts)
+		return fmt.Errorf("the port for the first track must be %d at most: others have the next ones",
+			1<<16-blockPorts)
 	case p.Rate != 0 && p.Rate < 100_000:
 		return fmt.Errorf("rate %s: must be 100kbit/s or more", p.Rate)
 	}
 	return p.Way.Validate()
 }
 
-// String is the target as players name it.
+// String returns the target as a udp:// or rtp:// URL.
 func (p *Push) String() string {
 	kind := "udp://"
 	if p.RTP {

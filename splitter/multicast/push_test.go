@@ -31,12 +31,13 @@ func TestParsePushes(t *testing.T) {
 	f("/live/cam=udp://example.com:5004", "IPv4")
 	f("udp://239.1.1.1:5004", "must be PATH=")
 	f("/a=udp://239.1.1.1:5004 /b=udp://239.1.1.1:5004", "/a is sent there already")
-	if all, err := ParsePushes("/a=udp://239.1.1.1:5004#ttl=2,rate=1M,/b=rtp://239.1.1.2:5004"); err != nil || len(all) != 2 || all[0].Rate != 1e6 || all[1].Path != "/b" {
+	if all, err := ParsePushes("/a=udp://239.1.1.1:5004#ttl=2,rate=1M,/b=rtp://239.1.1.2:5004"); err != nil ||
+		len(all) != 2 || all[0].Rate != 1e6 || all[1].Path != "/b" {
 		t.Errorf("%+v, %v", all, err)
 	}
 }
 
-// A segment's own address for everybody is only known from this machine's interfaces.
+// A subnet's broadcast address is recognized from this machine's interfaces, and refused without the broadcast option.
 func TestLocalBroadcast(t *testing.T) {
 	t.Parallel()
 	for addr, want := range map[string]bool{"127.255.255.255": true, "127.0.0.1": false, "239.1.1.1": false} {
@@ -44,7 +45,8 @@ func TestLocalBroadcast(t *testing.T) {
 			t.Errorf("%s: %v, want %v", addr, got, want)
 		}
 	}
-	if _, err := (SocketConfig{TTL: 1}).Open(netip.MustParseAddr("127.255.255.255")); err == nil || !strings.Contains(err.Error(), "#broadcast") {
+	if _, err := (SocketConfig{TTL: 1}).Open(netip.MustParseAddr("127.255.255.255")); err == nil ||
+		!strings.Contains(err.Error(), "#broadcast") {
 		t.Errorf("%v, want how to have a broadcast", err)
 	}
 }

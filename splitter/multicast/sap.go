@@ -9,8 +9,8 @@ import (
 	"weir/proxy/sdp"
 )
 
-// Describe is what players read of a push. about is the description that viewers over RTSP get; it counts for plain RTP
-// only.
+// Describe returns the SDP of a push from the given source address. session is the stream's own SDP, which is used only
+// for plain RTP.
 func (p *Push) Describe(source netip.Addr, session *sdp.Session) string {
 	var b strings.Builder
 	id := p.id()
@@ -45,7 +45,7 @@ func (p *Push) Describe(source netip.Addr, session *sdp.Session) string {
 	return b.String()
 }
 
-// id tells the pushes of a network apart.
+// id returns the SDP session ID, a hash of the push's path and target.
 func (p *Push) id() uint32 {
 	h := fnv.New32a()
 	h.Write([]byte(p.Path + p.String())) //nolint:errcheck // never fails
@@ -59,18 +59,18 @@ func printable(r rune) rune {
 	return r
 }
 
-// announcePort is that of the protocol.
+// sapPort is the UDP port of the Session Announcement Protocol.
 const sapPort = 9875
 
-// Announced is where players look for a push (RFC 2974 §3), by how far it goes. It is not valid for what goes to one
-// address.
+// SAPAddr returns the SAP address for the scope of the push's group (RFC 2974 §3). The result is invalid for a push
+// that is silent or not multicast.
 func (p *Push) SAPAddr() netip.AddrPort {
 	a := p.To.Addr()
 	to := netip.AddrFrom4([4]byte{224, 2, 127, 254})
 	switch b := a.As4(); {
 	case p.Silent || !a.IsMulticast():
 		return netip.AddrPort{}
-	case b[0] == 239 && b[1] >= 192 && b[1] < 196: // RFC 2365 §6.2: an organisation
+	case b[0] == 239 && b[1] >= 192 && b[1] < 196: // organization-local scope (RFC 2365 §6.2)
 		to = netip.AddrFrom4([4]byte{239, 195, 255, 255})
 	case b[0] == 239:
 		to = netip.AddrFrom4([4]byte{239, 255, 255, 255})
@@ -78,7 +78,7 @@ func (p *Push) SAPAddr() netip.AddrPort {
 	return netip.AddrPortFrom(to, sapPort)
 }
 
-// Announcement is a packet that announces a description (RFC 2974 §6), or takes that back.
+// SAPPacket returns a SAP announcement of an SDP, or its deletion (RFC 2974 §6).
 func SAPPacket(source netip.Addr, text string, deletion bool) []byte {
 	h := fnv.New32a()
 	h.Write([]byte(text)) //nolint:errcheck // never fails

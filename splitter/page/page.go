@@ -1,6 +1,6 @@
-// Package page has what an edge shows in a browser: a stream that plays, and a list of streams. Each page is
-// one answer with all that it needs: it asks nobody for anything but the stream beside it (live.mp4), and pictures of those that
-// it lists. It knows nothing of feeds or rights.
+// Package page renders the HTML pages for browsers: the live player, the VOD players and the stream list. Each page has
+// its CSS and JavaScript inline, and loads only media from the same server. The package knows nothing of feeds or
+// authorization.
 package page
 
 import (
@@ -28,10 +28,10 @@ var (
 	list   = parse(listHTML)
 )
 
-// Own are the parameters that the player takes for itself, in lower case.
+// PlayerParams are the query parameters that the player page consumes itself, in lower case.
 var PlayerParams = []string{"embed", "latency"}
 
-// A view is what templates are given.
+// templateData is the input of the player and list templates.
 type templateData struct {
 	Name    string
 	Streams []Stream
@@ -41,31 +41,33 @@ type templateData struct {
 
 func parse(html string) *template.Template { return template.Must(template.New("page").Parse(html)) }
 
-// policy has a browser run and load nothing but what is in the page, and the stream. Any site may show it in a frame.
-var policy = "default-src 'none'; connect-src 'self'; media-src 'self' blob:; img-src 'self'; style-src " + hash(css) + "; script-src " + hash(playerJS) +
+// policy is the Content-Security-Policy of the player and list pages. It allows only the inline code and same-origin
+// media, and lets any site embed the page.
+var policy = "default-src 'none'; connect-src 'self'; media-src 'self' blob:; img-src 'self'; style-src " + hash(css) +
+	"; script-src " + hash(playerJS) +
 	"; base-uri 'none'; form-action 'none'"
 
-// hash is the digest of a text as a policy names it.
+// hash returns the Content-Security-Policy hash source for an inline script or style.
 func hash(text string) string {
 	sum := sha256.Sum256([]byte(text))
 	return "'sha256-" + base64.StdEncoding.EncodeToString(sum[:]) + "'"
 }
 
-// Player answers with a page that plays the stream of a path.
+// Player serves the player page for the live stream at path.
 func Player(w http.ResponseWriter, r *http.Request, path string) {
 	write(w, r, player, templateData{Name: strings.TrimPrefix(path, "/")})
 }
 
-// A Stream is one of List's.
+// A Stream is an entry of the stream list.
 type Stream struct {
-	Path  string // canonical
-	State string // "up" and others as the status has them; "" for one that nobody watches
+	Path  string // canonical path
+	State string // feed state as in the status API, such as "up"; "" if there is no feed
 }
 
-// Link is where the stream plays, seen from the list.
+// Link returns the URL of the stream's player page, relative to the list.
 func (s Stream) Link() string { return (&url.URL{Path: "." + s.Path + "/"}).String() }
 
-// List answers with links to streams.
+// List serves a page with links to streams.
 func List(w http.ResponseWriter, r *http.Request, streams []Stream) {
 	write(w, r, list, templateData{Streams: streams})
 }
@@ -81,9 +83,9 @@ func write(w http.ResponseWriter, r *http.Request, t *template.Template, v templ
 	h.Set("Content-Type", "text/html; charset=utf-8")
 	h.Set("Cache-Control", "no-store")
 	h.Set("Content-Security-Policy", policy)
-	h.Set("Referrer-Policy", "no-referrer") // the URL may have a token
+	h.Set("Referrer-Policy", "no-referrer") // the URL may contain a token
 	h.Set("X-Content-Type-Options", "nosniff")
 	if r.Method != http.MethodHead {
-		w.Write(b.Bytes()) //nolint:errcheck // the viewer has gone
+		w.Write(b.Bytes()) //nolint:errcheck // the viewer has disconnected
 	}
 }

@@ -18,12 +18,13 @@ var (
 	vodPage = parse(vodHTML)
 )
 
-// Film is a page that plays a file beside it, with a place to go to in it. It is the same for everybody.
+// VODFile returns a player page for a VOD file at the relative URL file. The page is the same for all viewers, so it
+// can be cached.
 func VODFile(name, file string) (header http.Header, html []byte) {
 	return renderVOD(name, file, "", vodFileJS, "media-src 'self'")
 }
 
-// Segments is such a page that plays what a playlist beside it lists, of a media type with its codecs.
+// VODPlaylist is like VODFile for an HLS playlist of fMP4 segments. media is their MIME type with codecs.
 func VODPlaylist(name, playlist, media string) (header http.Header, html []byte) {
 	return renderVOD(name, playlist, media, vodPlaylistJS, "media-src blob:; connect-src 'self'")
 }
@@ -34,11 +35,12 @@ func renderVOD(name, file, media, js, sources string) (http.Header, []byte) {
 		Name, File, Type string
 		CSS              template.CSS
 		JS               template.JS
-	}{name, file, media, template.CSS(css), template.JS(js)})) // it has room, and all that the template names
+	}{name, file, media, template.CSS(css), template.JS(js)})) // cannot fail: the template and its fields are fixed
 	return http.Header{
-		"Content-Type":            {"text/html; charset=utf-8"},
-		"Content-Security-Policy": {"default-src 'none'; " + sources + "; style-src " + hash(css) + "; script-src " + hash(js) + "; base-uri 'none'; form-action 'none'"},
-		"Referrer-Policy":         {"no-referrer"}, // the URL may have a token
-		"X-Content-Type-Options":  {"nosniff"},
+		"Content-Type": {"text/html; charset=utf-8"},
+		"Content-Security-Policy": {"default-src 'none'; " + sources + "; style-src " + hash(css) + "; script-src " +
+			hash(js) + "; base-uri 'none'; form-action 'none'"},
+		"Referrer-Policy":        {"no-referrer"}, // the URL may contain a token
+		"X-Content-Type-Options": {"nosniff"},
 	}, b.Bytes()
 }

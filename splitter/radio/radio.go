@@ -1,13 +1,12 @@
-// Package radio makes an endless file of the sound of a live flow: MP3, or AAC with a header before each frame (ADTS, ISO/IEC
-// 14496-3 §1.A.3). It is made once, in pieces that all viewers share.
+// Package radio packages the audio of a live flow as an Icecast-style stream: MP3, or AAC in ADTS (ISO/IEC 14496-3
+// §1.A.3). The stream is built once, in chunks that all viewers share.
 //
-//	packets ──► frames ──► piece ──► piece ──► …   (a list: each viewer holds a place)
+//	RTP ──► audio frames ──► chunk ──► chunk ──► …   (a list; each viewer has a position in it)
 //
-// What is on the air comes with each piece. ICY players read it between the sound, at an interval that each viewer has for
-// itself (Metadata).
+// Each chunk carries the now-playing title. An ICYInterleaver inserts it into the audio at the interval that one viewer
+// has negotiated.
 //
-// The package knows nothing of HTTP, sessions or rights, starts no goroutine and waits for nobody: whoever feeds it calls Work
-// when there are packets. It decodes nothing.
+// The package starts no goroutines and knows nothing of HTTP. The caller calls Work when the flow has new packets.
 package radio
 
 import (
@@ -23,37 +22,37 @@ import (
 	"weir/splitter/internal/format/codec"
 )
 
-// A Source gives the packets of a flow, and what is on the air.
+// A Source provides the RTP packets of a flow and its now-playing title.
 type Source interface {
-	// Packet returns the next packet of RTP and the number of its track; nil: there is none yet. It is good until the next
-	// call.
+	// Packet returns the next RTP packet and its track index, or nil if there is none yet. The packet is valid until
+	// the next call.
 	Packet() (pkt []byte, track int)
-	// Title is what the packet is of; "" if nobody says.
+	// Title returns the current now-playing title, or "" if there is none.
 	Title() string
 }
 
-// A Format is a kind of endless file.
+// A Format is an output format for audio streams.
 type Format struct {
-	Type  string // media type
+	Type  string // MIME type
 	codec frames.AudioCodec
 }
 
-// Formats are by what the name of a file ends with.
+// Formats maps file extensions to formats.
 var Formats = map[string]Format{
 	".mp3": {"audio/mpeg", frames.MPEG},
 	".aac": {"audio/aac", frames.AAC},
 }
 
-// ErrTracks says that a flow has no such sound.
+// ErrTracks is returned by New if the flow has no audio track that fits the format.
 var ErrTracks = errors.New("no such sound")
 
 const (
-	// pieceLasts is how long a piece is. Each is a write for each viewer, and few writes cost less. Players hold more than that, since
-	// they begin with the burst.
+	// chunkDuration is the length of a chunk. Each chunk costs one write per viewer, so long ones are cheaper. Players
+	// buffer more than this, because they start with burstDuration of audio.
 	chunkDuration = 4 * time.Second
-	// burst is how much sound a new viewer gets at once. Players go on for that long when the source is away.
+	// burstDuration is how much audio a new viewer receives at once. Players bridge a source outage of that length.
 	burstDuration = 8 * time.Second
-	// maxBehind is by how much a viewer may be late who takes less than there is.
+	// maxLag is how far a slow viewer may fall behind before it skips ahead.
 	maxLag = 3 * burstDuration
 )
 
@@ -64,23 +63,24 @@ const (
 	maxBacklog   = 3 * maxBurstSize
 )
 
-// A Packager makes the pieces of one flow. New, Work and Close are for one goroutine at a time, Start and Skip for any.
+// A Packager turns the audio of one flow into chunks. Work and Close must not be called concurrently. Start and Skip
+// are safe for concurrent use.
 type Packager struct {
 	src   Source
 	audio *frames.AudioDepacketizer
 	track int
 	adts  codec.ADTS // only for AAC
 
-	data     []byte        // of the piece that is being made
-	duration time.Duration // so far
+	data     []byte        // the chunk being built
+	duration time.Duration // parts so far
 	title    *Title
 	tail     *Chunk
-	end      time.Duration // of the tail
+	end      time.Duration // stream time at the end of tail
 
 	newest, start atomic.Pointer[Chunk]
 }
 
-// New packages the first track of a flow that is of a format.
+// New returns a packager for the first track in media that has the format's codec.
 func New(src Source, media []sdp.Media, f Format) (*Packager, error) {
 	for i := range media {
 		s := frames.NewAudioDepacketizer(&media[i])
@@ -101,7 +101,7 @@ func New(src Source, media []sdp.Media, f Format) (*Packager, error) {
 	return nil, ErrTracks
 }
 
-// Work packages what the source has, some limit bytes at most, and reports whether it has left some.
+// Work packages up to about limit bytes of packets from the source, and reports whether more may be waiting.
 func (p *Packager) Work(limit int) (more bool) {
 	for n := 0; n < limit; {
 		pkt, track := p.src.Packet()
@@ -117,7 +117,7 @@ func (p *Packager) Work(limit int) (more bool) {
 	return true
 }
 
-// name begins another piece with another title.
+// setTitle starts a new chunk if the title has changed.
 func (p *Packager) setTitle(title string) {
 	if title != p.title.Text {
 		p.publish()
@@ -132,13 +132,13 @@ func (p *Packager) addFrame(frame []byte, _ uint32, ticks int) {
 		p.data = append(p.data, frame...)
 	}
 	p.duration += rtp.Duration(int64(ticks), p.audio.Rate)
-	// The first pieces are short: where there is no past to begin with, sound comes at once all the same.
+	// The first chunks are short, so that audio starts at once even if the flow has no history.
 	if p.duration >= min(chunkDuration, p.end/4) || len(p.data) >= maxChunkSize {
 		p.publish()
 	}
 }
 
-// cut shows everybody the piece that is being made.
+// publish appends the chunk being built to the list, and advances the start point for new viewers.
 func (p *Packager) publish() {
 	if len(p.data) == 0 {
 		return
@@ -158,11 +158,11 @@ func (p *Packager) publish() {
 	p.start.Store(first)
 }
 
-// Close ends the file for all who read it.
+// Close ends the stream for all viewers.
 func (p *Packager) Close() { p.tail.End() }
 
-// Start returns the piece that a new viewer begins with, and waits for one if there is none. It is nil if none comes, or ctx is
-// done.
+// Start returns the chunk at which a new viewer starts, waiting for one if necessary. It returns nil if the stream ends
+// or ctx is done first.
 func (p *Packager) Start(ctx context.Context) *Chunk {
 	first := p.start.Load()
 	if len(first.Bytes) == 0 {
@@ -171,7 +171,8 @@ func (p *Packager) Start(ctx context.Context) *Chunk {
 	return first
 }
 
-// Skip returns where somebody goes on whose turn is x: there, or where a new viewer begins if that is far behind.
+// Skip returns the chunk to send to a viewer whose next one is x. That is x, unless the viewer is far behind: then it
+// is where new viewers start.
 func (p *Packager) Skip(x *Chunk) *Chunk {
 	if newest := p.newest.Load(); newest.at-x.at < maxLag && newest.offset-x.offset <= maxBacklog {
 		return x
@@ -179,13 +180,13 @@ func (p *Packager) Skip(x *Chunk) *Chunk {
 	return p.start.Load()
 }
 
-// A Piece is some frames, the same for everybody.
+// A Chunk is a run of whole audio frames. All viewers share it, so it must not be modified.
 type Chunk struct {
 	chain.Link[Chunk]
 
 	Bytes []byte
 	Title *Title
 
-	at     time.Duration // since the file began
+	at     time.Duration // time since the start of the stream
 	offset int64         // bytes of the stream before it
 }

@@ -14,7 +14,7 @@ import (
 	"weir/splitter/frames"
 )
 
-// A station is a Source of MP3 of 128 kbit/s, a frame in each packet.
+// An mp3Source is a Source of 128 kbit/s MP3 with one frame per packet.
 type mp3Source struct {
 	sent, available int
 	title           string
@@ -22,10 +22,10 @@ type mp3Source struct {
 
 const (
 	frameSize       = 417
-	framesPerSecond = 44100.0 / 1152 // in frames
+	framesPerSecond = 44100.0 / 1152
 )
 
-// frame is one that can be told from others.
+// frame returns an MP3 frame that contains the number n.
 func frame(n int) []byte {
 	f := make([]byte, frameSize)
 	copy(f, "\xff\xfb\x90\xc4")
@@ -37,7 +37,7 @@ func (s *mp3Source) Packet() ([]byte, int) {
 	if s.sent == s.available {
 		return nil, 0
 	}
-	pkt := append([]byte{0x80, 14}, make([]byte, 14)...) // headers of RTP and of RFC 2250
+	pkt := append([]byte{0x80, 14}, make([]byte, 14)...) // RTP and RFC 2250 headers
 	binary.BigEndian.PutUint32(pkt[4:], uint32(s.sent*1152*90000/44100))
 	s.sent++
 	return append(pkt, frame(s.sent)...), 0
@@ -45,7 +45,7 @@ func (s *mp3Source) Packet() ([]byte, int) {
 
 func (s *mp3Source) Title() string { return s.title }
 
-// plays has so many more seconds packaged.
+// advance generates and packages the given number of seconds.
 func (s *mp3Source) advance(p *Packager, seconds float64) {
 	s.available += int(seconds * framesPerSecond)
 	for p.Work(1000) {
@@ -62,7 +62,7 @@ func newMP3Source(t *testing.T) (*mp3Source, *Packager) {
 	return s, p
 }
 
-// gather is all there is from a piece on.
+// readAll returns the audio and the distinct titles from chunk x on.
 func readAll(p *Packager, x *Chunk) (all []byte, titles []string) {
 	for ; ; x = x.After() {
 		all, titles = append(all, x.Bytes...), append(titles, x.Title.Text)
@@ -72,7 +72,7 @@ func readAll(p *Packager, x *Chunk) (all []byte, titles []string) {
 	}
 }
 
-// first is the number of the first frame in some sound, which has to begin and to end with a whole one.
+// firstFrameNumber returns the number of the first frame in b, which must consist of whole frames.
 func firstFrameNumber(t *testing.T, b []byte) int {
 	t.Helper()
 	if h, ok := frames.MPEGHeader(b); !ok || h.Size != frameSize || len(b)%frameSize != 0 {
@@ -81,7 +81,8 @@ func firstFrameNumber(t *testing.T, b []byte) int {
 	return int(binary.BigEndian.Uint32(b[100:]))
 }
 
-// The first frame is there at once. Whoever comes later begins at a frame, some seconds ago, and misses none.
+// The first frame is available at once. A later viewer starts at a frame boundary burstDuration back, and misses no
+// frame.
 func TestBurst(t *testing.T) {
 	s, p := newMP3Source(t)
 	s.advance(p, 1.1/framesPerSecond)
@@ -102,7 +103,7 @@ func TestBurst(t *testing.T) {
 	}
 }
 
-// Who falls behind goes on at a frame, a few seconds behind the newest one.
+// A viewer that is far behind skips to a frame boundary near the start point for new viewers.
 func TestSkip(t *testing.T) {
 	s, p := newMP3Source(t)
 	s.advance(p, 10)
@@ -113,13 +114,13 @@ func TestSkip(t *testing.T) {
 	}
 	s.advance(p, 3+chunkDuration.Seconds())
 	b, _ := readAll(p, p.Skip(x))
-	if firstFrameNumber(t, b); float64(len(b))/frameSize/framesPerSecond > burstDuration.Seconds()+chunkDuration.Seconds()+0.1 {
+	if firstFrameNumber(t,
+		b); float64(len(b))/frameSize/framesPerSecond > burstDuration.Seconds()+chunkDuration.Seconds()+0.1 {
 		t.Errorf("who was far behind still has %d frames to go", len(b)/frameSize)
 	}
 }
 
-// A title changes between the frames at which it does. Every viewer reads it after as many bytes of sound as it has asked for,
-// and gets the sound whole.
+// Titles arrive in order at each viewer's own metadata interval, and the audio between them is intact.
 func TestTitles(t *testing.T) {
 	s, p := newMP3Source(t)
 	s.advance(p, 10)
@@ -160,7 +161,7 @@ func TestTitles(t *testing.T) {
 	f(3001)
 }
 
-// A title that is too long ends with a whole letter.
+// A long title is truncated at a UTF-8 boundary.
 func TestLongTitle(t *testing.T) {
 	b := newTitle("-" + strings.Repeat("ö", maxTitleBytes)).block[1:]
 	if !utf8.Valid(b) || len(b) < maxTitleBytes {

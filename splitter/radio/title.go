@@ -5,13 +5,14 @@ import (
 	"unicode/utf8"
 )
 
-// A Title is what is on the air, for all who are told. It never changes.
+// A Title is an immutable now-playing title.
 type Title struct {
 	Text  string
-	block []byte // as ICY has it: how many times 16 bytes follow, and these
+	block []byte // ICY metadata block: its length in units of 16 bytes, then the padded text
 }
 
-// maxText is how many bytes of a title players are told: a block has room for 4080, and each quote may become three.
+// maxTitleBytes is where titles are truncated. A metadata block holds 4080 bytes, and escaping can triple a quote's
+// size.
 const maxTitleBytes = 1024
 
 func newTitle(text string) *Title {
@@ -19,10 +20,10 @@ func newTitle(text string) *Title {
 		return &Title{}
 	}
 	end := min(len(text), maxTitleBytes)
-	for end < len(text) && end > 0 && !utf8.RuneStart(text[end]) { // no half letter
+	for end < len(text) && end > 0 && !utf8.RuneStart(text[end]) { // do not split a UTF-8 sequence
 		end--
 	}
-	// Players look for the end of a title by the quote and the semicolon, not by a rule for quotes within.
+	// ICY has no escaping. Players end the title at the first "';", so replace the quote in that sequence.
 	block := "StreamTitle='" + strings.ReplaceAll(text[:end], "';", "’;") + "';"
 	n := (len(block) + 15) / 16
 	t := &Title{Text: text, block: make([]byte, 1+16*n)}
@@ -31,18 +32,19 @@ func newTitle(text string) *Title {
 	return t
 }
 
-// Metadata puts titles between the sound of one viewer.
+// An ICYInterleaver inserts ICY metadata blocks into one viewer's audio.
 type ICYInterleaver struct {
-	Every int // bytes of sound; 0: never
+	Every int // audio bytes between blocks (icy-metaint); 0 disables metadata
 
-	since     int // bytes of sound since the last one
+	since     int // audio bytes since the last block
 	lastTitle *Title
 }
 
-// Due reports whether a title, or the word that it is still the same, belongs into the next n bytes of sound.
+// Due reports whether a metadata block falls within the next n bytes of audio.
 func (m *ICYInterleaver) Due(n int) bool { return m.Every > 0 && m.since+n >= m.Every }
 
-// Append writes sound with what belongs in between. It has to see all sound that the viewer gets.
+// Append appends audio to to, with the metadata blocks that are due. All of the viewer's audio must go through Append
+// or Pass.
 func (m *ICYInterleaver) Append(to, audio []byte, t *Title) []byte {
 	for m.Due(len(audio)) {
 		n := m.Every - m.since
@@ -52,7 +54,7 @@ func (m *ICYInterleaver) Append(to, audio []byte, t *Title) []byte {
 	return append(to, m.Pass(audio)...)
 }
 
-// Pass is Append where no title is due.
+// Pass counts audio and returns it unchanged. Use it instead of Append, to avoid a copy, when Due is false.
 func (m *ICYInterleaver) Pass(audio []byte) []byte {
 	m.since += len(audio)
 	return audio
@@ -70,5 +72,5 @@ func (m *ICYInterleaver) nextBlock(t *Title) []byte {
 	return t.block
 }
 
-// noTitle says that what was on the air is over.
+// emptyTitleBlock is the metadata block that clears the title.
 var emptyTitleBlock = append([]byte{1}, "StreamTitle='';\x00"...)

@@ -1,7 +1,7 @@
-// Package still makes JPEGs of key frames. Weir decodes nothing itself: a program does, if one is at hand.
+// Package still converts keyframes to JPEG by running ffmpeg, if it is installed. Weir itself decodes no video.
 //
-// The pictures come from cameras, and decoders have bugs. So the program gets five seconds, memory for one picture, and neither
-// the network, nor files, nor the environment of Weir.
+// The input comes from cameras, and decoders have bugs. The process therefore gets five seconds, a limit on allocation
+// size and an empty environment, and ffmpeg's network and file protocols are disabled.
 package still
 
 import (
@@ -15,24 +15,25 @@ import (
 	"time"
 )
 
-// ErrNone says that there is no program.
+// ErrNoDecoder is returned by JPEG when the decoder program was not found.
 var ErrNoDecoder = errors.New("no decoder is at hand")
 
 const (
-	maxMemory = 256 << 20 // bytes in one piece
-	maxPixels = 64 << 20  // more than 8K has
+	maxMemory = 256 << 20 // bytes per allocation
+	maxPixels = 64 << 20  // more than 8K needs
 	maxJPEG   = 16 << 20  // bytes
 )
 
-// A Decoder makes JPEGs. Any goroutine may use it.
+// A Decoder converts keyframes to JPEG. It is safe for concurrent use.
 type Decoder struct {
-	Patience time.Duration // for a picture; 5 s of New
+	Patience time.Duration // timeout for one conversion; New sets 5 s
 
-	program string // "" for none
+	program string // "" if there is none
 	slots   chan struct{}
 }
 
-// New looks for a program that takes the arguments of ffmpeg; "" is none.
+// New returns a decoder that runs program, which must accept ffmpeg's arguments. If program is empty or not found, JPEG
+// always fails.
 func New(program string) *Decoder {
 	found, err := exec.LookPath(program)
 	if err != nil {
@@ -41,7 +42,8 @@ func New(program string) *Decoder {
 	return &Decoder{5 * time.Second, found, make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))}
 }
 
-// JPEG decodes the first picture of an MP4, when it is its turn: the program never has more than half of the cores.
+// JPEG decodes the first frame of an MP4 file. It first waits for a free slot, so that decoder processes use at most
+// half of the cores.
 func (d *Decoder) JPEG(ctx context.Context, mp4 []byte) ([]byte, error) {
 	if d.program == "" {
 		return nil, ErrNoDecoder
@@ -55,7 +57,8 @@ func (d *Decoder) JPEG(ctx context.Context, mp4 []byte) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, d.Patience)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, d.program, "-v", "error", "-nostdin", "-max_alloc", fmt.Sprint(maxMemory),
-		"-protocol_whitelist", "pipe", "-threads", "1", "-max_pixels", fmt.Sprint(maxPixels), "-f", "mov", "-i", "pipe:0",
+		"-protocol_whitelist", "pipe", "-threads", "1", "-max_pixels", fmt.Sprint(maxPixels), "-f",
+		"mov", "-i", "pipe:0",
 		"-an", "-frames:v", "1", "-threads", "1", "-c:v", "mjpeg", "-q:v", "4", "-f", "image2pipe", "pipe:1")
 	jpeg, stderr := &limitedBuffer{max: maxJPEG}, &limitedBuffer{max: 1000}
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(mp4), jpeg, stderr
@@ -72,7 +75,7 @@ func (d *Decoder) JPEG(ctx context.Context, mp4 []byte) ([]byte, error) {
 	return jpeg.b, nil
 }
 
-// A bounded keeps what is written to it until it is full.
+// A limitedBuffer keeps the first max bytes written to it and discards the rest.
 type limitedBuffer struct {
 	b   []byte
 	max int

@@ -13,7 +13,7 @@ import (
 
 func TestMain(m *testing.M) { proxytest.Main(m) }
 
-// script is a program that does not decode.
+// script writes a shell script to use as the decoder, and returns its path.
 func script(t *testing.T, text string) string {
 	t.Helper()
 	name := filepath.Join(t.TempDir(), "decoder")
@@ -21,7 +21,7 @@ func script(t *testing.T, text string) string {
 	return name
 }
 
-// The program learns nothing of Weir's environment, where passwords may be.
+// The decoder does not inherit Weir's environment, which may hold passwords.
 func TestEnvironment(t *testing.T) {
 	t.Setenv("WEIR_ADMIN_TOKEN", "secret")
 	got, err := New(script(t, "exec /usr/bin/env")).JPEG(t.Context(), nil)
@@ -30,12 +30,13 @@ func TestEnvironment(t *testing.T) {
 	}
 }
 
-// What goes wrong is told, and leaves nothing behind.
+// A missing, failing or hanging decoder yields an error that names the cause, and leaves no process behind.
 func TestFailures(t *testing.T) {
 	t.Parallel()
 	f := func(program, want string) {
 		t.Helper()
-		if _, err := New(program).JPEG(t.Context(), make([]byte, 1<<20)); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := New(program).JPEG(t.Context(), make([]byte, 1<<20)); err == nil ||
+			!strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %s", program, err, want)
 		}
 	}

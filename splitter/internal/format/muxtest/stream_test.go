@@ -125,7 +125,8 @@ func muxMP4(c cliptest.Clip) ([]*mp4.Fragment, *hls.Muxer) {
 	}
 	before := p.Newest()
 	p.Work(1 << 30)
-	return collect(before.After(), (*mp4.Fragment).After), hls.New(hls.Options{Date: p.Date, Terms: hls.Continuity{Number: 1}})
+	return collect(before.After(), (*mp4.Fragment).After),
+		hls.New(hls.Options{Date: p.Date, Terms: hls.Continuity{Number: 1}})
 }
 
 // fromStart packages a whole clip packet by packet, and returns the output from the first start point on.
