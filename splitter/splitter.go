@@ -83,7 +83,7 @@ func New(o Options, node proxy.Env) (*Splitter, error) {
 	})
 	feeds := live.Config{
 		Pull: s.puller.Pull, Pool: s.pool, Upstream: env.Upstream, Peers: env.Peers, Log: env.Log, Metrics: env.Metrics,
-		Linger: o.Linger, IgnoreQuery: proxy.ParseQueryFilter(o.Ignore, ""), StableSSRC: s.sendsUnrequested(),
+		Linger: o.Linger, IgnoreQuery: proxy.ParseQueryFilter(o.Ignore, ""), StableSSRC: s.needsElection(),
 	}
 	isVOD := func(string) bool { return false }
 	if env.VOD != nil {
@@ -120,7 +120,7 @@ func setUpUDP(env *protocol.Env, o Options) (err error) {
 }
 
 // sendsUnrequested reports whether there are multicast groups or pushes, for which the edges elect one sender.
-func (s *Splitter) sendsUnrequested() bool { return s.env.Multicast != nil || len(s.env.Pushes) > 0 }
+func (s *Splitter) needsElection() bool { return s.env.Multicast != nil || len(s.env.Pushes) > 0 }
 
 // Run implements proxy.Part. When ctx is done, the remaining RTSP viewers get an RTCP BYE, which takes a second at most.
 func (s *Splitter) Run(ctx context.Context) error {
@@ -133,7 +133,7 @@ func (s *Splitter) Run(ctx context.Context) error {
 	if s.env.VOD != nil {
 		wg.Go(func() { s.env.VOD.Run(core) })
 	}
-	if s.sendsUnrequested() {
+	if s.needsElection() {
 		wg.Go(func() { s.env.Elector.Run(core) })
 	}
 	wg.Go(func() { <-ctx.Done(); s.env.Feeds.Drain() })

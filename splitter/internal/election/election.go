@@ -19,11 +19,11 @@ import (
 )
 
 const (
-	turnsEvery = 500 * time.Millisecond // between two rounds of gossip about turns
-	turnsTTL   = 2 * time.Second        // how long an edge's word holds: another one takes over then
-	turnTopics = 8
-	turnSize   = 17 // bytes of a turn in gossip
-	topicTurns = 56 // turns in a topic
+	gossipInterval = 500 * time.Millisecond // between two rounds of gossip about turns
+	claimTTL       = 2 * time.Second        // how long an edge's word holds: another one takes over then
+	maxTopics      = 8
+	claimSize      = 17 // bytes of a turn in gossip
+	claimsPerTopic = 56 // turns in a topic
 )
 
 // turns settle which edge of a cluster sends what several could: a group, or a push. All that could tell each other so. Who
@@ -32,9 +32,9 @@ type Elector struct {
 	peers proxy.Peers
 	id    uint64 // of this edge, as others hear it
 
-	mu   sync.Mutex
-	mine map[*Claim]struct{}
-	told int // topics that were told last
+	mu         sync.Mutex
+	claims     map[*Claim]struct{}
+	topicsUsed int // topics that were told last
 }
 
 // A turn is one such thing, on this edge. The lock of turns guards what changes.
@@ -43,21 +43,21 @@ type Claim struct {
 	Path          string
 	Group, Source netip.Addr // group is not valid for a push
 
-	sends  bool          // this edge does
-	sender uint64        // which one does
-	taken  bool          // the group is another stream's as well, which keeps it
-	news   chan struct{} // closed when that changes
+	sends       bool          // this edge does
+	sender      uint64        // which one does
+	hasConflict bool          // the group is another stream's as well, which keeps it
+	changed     chan struct{} // closed when that changes
 }
 
 // A candidate is who could send, as it is told.
 type Candidate struct {
-	id, Key       uint64
-	Group, Source netip.Addr
-	Sends, owns   bool
+	id, Key         uint64
+	Group, Source   netip.Addr
+	Sends, ownsPath bool
 }
 
 func NewElector(peers proxy.Peers) *Elector {
-	return &Elector{peers: peers, id: rand.Uint64() | 1, mine: map[*Claim]struct{}{}}
+	return &Elector{peers: peers, id: rand.Uint64() | 1, claims: map[*Claim]struct{}{}}
 }
 
 func ClaimKey(what string) uint64 {
@@ -69,14 +69,14 @@ func ClaimKey(what string) uint64 {
 // enter takes part in a turn. The first one to want a group sends it at once. A push has time: edges that start together
 // hear each other before one of them begins.
 func (t *Elector) Enter(x *Claim) {
-	x.news = make(chan struct{})
+	x.changed = make(chan struct{})
 	t.mu.Lock()
-	t.mine[x] = struct{}{}
+	t.claims[x] = struct{}{}
 	if x.Group.IsValid() {
-		t.settle(x, t.Candidates())
+		t.elect(x, t.Candidates())
 	}
 	t.mu.Unlock()
-	t.tell()
+	t.announce()
 }
 
 // leave is the opposite of enter; nil has entered nothing.
@@ -85,24 +85,24 @@ func (t *Elector) Leave(x *Claim) {
 		return
 	}
 	t.mu.Lock()
-	delete(t.mine, x)
+	delete(t.claims, x)
 	x.sends = false
 	t.mu.Unlock()
-	t.tell()
+	t.announce()
 }
 
 // look returns whose turn it is, and what tells when that changes.
 func (t *Elector) State(x *Claim) (sends bool, news <-chan struct{}) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return x.sends, x.news
+	return x.sends, x.changed
 }
 
 // moves reports whether a stream needs another group.
 func (t *Elector) MustMove(x *Claim) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return x.taken
+	return x.hasConflict
 }
 
 // await returns when it is this edge's turn, with a context that lasts as long as that does. Whoever calls it calls done.
@@ -131,66 +131,66 @@ func (t *Elector) waitUntil(ctx context.Context, x *Claim, isSender bool) {
 
 // run settles turns until ctx is done.
 func (t *Elector) Run(ctx context.Context) {
-	for proxy.Sleep(ctx, turnsEvery) {
+	for proxy.Sleep(ctx, gossipInterval) {
 		t.mu.Lock()
 		all := t.Candidates()
-		for x := range t.mine {
-			t.settle(x, all)
+		for x := range t.claims {
+			t.elect(x, all)
 		}
 		t.mu.Unlock()
-		t.tell()
+		t.announce()
 	}
 }
 
 // settle finds out who sends; mu is held. An edge that has another group for the stream sends that one besides. Edges that
 // choose at the same time may give one group to two streams: one of those moves.
-func (t *Elector) settle(x *Claim, all []Candidate) {
-	best, taken := t.as(x), x.taken
+func (t *Elector) elect(x *Claim, all []Candidate) {
+	best, taken := t.candidateFor(x), x.hasConflict
 	for _, c := range all {
 		switch {
 		case x.Group.IsValid() && c.Group != x.Group:
-		case c.Key == x.Key && c.before(best):
+		case c.Key == x.Key && c.outranks(best):
 			best = c
 		case c.Key < x.Key && x.Group.IsValid():
 			taken = true
 		}
 	}
-	if best.id == x.sender && taken == x.taken {
+	if best.id == x.sender && taken == x.hasConflict {
 		return
 	}
-	x.sends, x.sender, x.taken = best.id == t.id && !taken, best.id, taken
-	close(x.news)
-	x.news = make(chan struct{})
+	x.sends, x.sender, x.hasConflict = best.id == t.id && !taken, best.id, taken
+	close(x.changed)
+	x.changed = make(chan struct{})
 }
 
 // as is this edge as a candidate.
-func (t *Elector) as(x *Claim) Candidate {
+func (t *Elector) candidateFor(x *Claim) Candidate {
 	_, owns := t.peers.Owner(live.OwnerKey(x.Path))
 	return Candidate{t.id, x.Key, x.Group, x.Source, x.sends, owns}
 }
 
 // before reports whether c is to send rather than o.
-func (c Candidate) before(o Candidate) bool {
+func (c Candidate) outranks(o Candidate) bool {
 	switch {
 	case c.Sends != o.Sends:
 		return c.Sends
-	case c.owns != o.owns:
-		return c.owns
+	case c.ownsPath != o.ownsPath:
+		return c.ownsPath
 	}
 	return c.id^c.Key < o.id^o.Key
 }
 
-func turnTopic(i int) string { return fmt.Sprintf("splitter-turns-%d", i) }
+func topicName(i int) string { return fmt.Sprintf("splitter-turns-%d", i) }
 
 // heard is what other edges have told.
 func (t *Elector) Candidates() (all []Candidate) {
-	for i := range turnTopics {
-		for _, b := range t.peers.Told(turnTopic(i)) {
+	for i := range maxTopics {
+		for _, b := range t.peers.Told(topicName(i)) {
 			if len(b) < 8 {
 				continue
 			}
 			id := binary.BigEndian.Uint64(b)
-			for b = b[8:]; len(b) >= turnSize; b = b[turnSize:] {
+			for b = b[8:]; len(b) >= claimSize; b = b[claimSize:] {
 				all = append(all, Candidate{id, binary.BigEndian.Uint64(b), netip.AddrFrom4([4]byte(b[8:])), netip.AddrFrom4([4]byte(b[12:])), b[16]&1 != 0, b[16]&2 != 0})
 			}
 		}
@@ -200,23 +200,23 @@ func (t *Elector) Candidates() (all []Candidate) {
 
 // tell tells the others what this edge could send. What does not fit it sends without asking: the same each time, and on each
 // edge, or they would take turns.
-func (t *Elector) tell() {
+func (t *Elector) announce() {
 	t.mu.Lock()
-	var topics [turnTopics][]byte
-	all := slices.SortedFunc(maps.Keys(t.mine), func(x, y *Claim) int { return cmp.Compare(x.Key, y.Key) })
-	all = all[:min(len(all), turnTopics*topicTurns)]
+	var topics [maxTopics][]byte
+	all := slices.SortedFunc(maps.Keys(t.claims), func(x, y *Claim) int { return cmp.Compare(x.Key, y.Key) })
+	all = all[:min(len(all), maxTopics*claimsPerTopic)]
 	for i, x := range all {
-		b := &topics[i/topicTurns]
+		b := &topics[i/claimsPerTopic]
 		if *b == nil {
 			*b = binary.BigEndian.AppendUint64(nil, t.id)
 		}
-		*b = t.as(x).append(*b)
+		*b = t.candidateFor(x).append(*b)
 	}
-	n := (len(all) + topicTurns - 1) / topicTurns
-	n, t.told = max(n, t.told), n
+	n := (len(all) + claimsPerTopic - 1) / claimsPerTopic
+	n, t.topicsUsed = max(n, t.topicsUsed), n
 	t.mu.Unlock()
 	for i := range n {
-		t.peers.Tell(turnTopic(i), topics[i], turnsTTL)
+		t.peers.Tell(topicName(i), topics[i], claimTTL)
 	}
 }
 
@@ -233,7 +233,7 @@ func (c Candidate) append(b []byte) []byte {
 	if c.Sends {
 		flags |= 1
 	}
-	if c.owns {
+	if c.ownsPath {
 		flags |= 2
 	}
 	return append(b, flags)
@@ -242,6 +242,6 @@ func (c Candidate) append(b []byte) []byte {
 // AwaitPeers waits until the claims of the other edges are known. Without a cluster it returns at once.
 func (t *Elector) AwaitPeers(ctx context.Context) {
 	if t.peers != proxy.Alone {
-		proxy.Sleep(ctx, turnsTTL)
+		proxy.Sleep(ctx, claimTTL)
 	}
 }

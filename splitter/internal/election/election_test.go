@@ -67,27 +67,27 @@ func TestTurns(t *testing.T) {
 func TestTurnsAreTold(t *testing.T) {
 	v := &livetest.Gossip{}
 	a, b := NewElector(v.Peer("a", "a")), NewElector(v.Peer("b", "a"))
-	const n = 2*topicTurns + 1
+	const n = 2*claimsPerTopic + 1
 	for i := range n {
-		a.mine[&Claim{Key: uint64(i), sends: i%2 == 0, news: make(chan struct{})}] = struct{}{}
+		a.claims[&Claim{Key: uint64(i), sends: i%2 == 0, changed: make(chan struct{})}] = struct{}{}
 	}
-	a.tell()
+	a.announce()
 	all := b.Candidates()
 	slices.SortFunc(all, func(x, y Candidate) int { return int(x.Key) - int(y.Key) })
-	if len(all) != n || all[n-1].Key != n-1 || !all[0].Sends || all[1].Sends || !all[0].owns || all[0].id != a.id {
+	if len(all) != n || all[n-1].Key != n-1 || !all[0].Sends || all[1].Sends || !all[0].ownsPath || all[0].id != a.id {
 		t.Errorf("%d are heard: %+v", len(all), all[:min(3, len(all))])
 	}
-	for i := n; i < 2*turnTopics*topicTurns; i++ {
-		a.mine[&Claim{Key: uint64(i), news: make(chan struct{})}] = struct{}{}
+	for i := n; i < 2*maxTopics*claimsPerTopic; i++ {
+		a.claims[&Claim{Key: uint64(i), changed: make(chan struct{})}] = struct{}{}
 	}
 	for range 3 {
-		a.tell()
-		if all := b.Candidates(); len(all) != turnTopics*topicTurns || slices.ContainsFunc(all, func(c Candidate) bool { return c.Key >= turnTopics*topicTurns }) {
+		a.announce()
+		if all := b.Candidates(); len(all) != maxTopics*claimsPerTopic || slices.ContainsFunc(all, func(c Candidate) bool { return c.Key >= maxTopics*claimsPerTopic }) {
 			t.Errorf("of too many, %d are heard, and not the first ones", len(all))
 		}
 	}
-	for i := range turnTopics {
-		for _, message := range b.peers.Told(turnTopic(i)) {
+	for i := range maxTopics {
+		for _, message := range b.peers.Told(topicName(i)) {
 			if len(message) > 1000 {
 				t.Errorf("a message has %d bytes", len(message))
 			}
@@ -103,7 +103,7 @@ func TestTurnsOfGroups(t *testing.T) {
 		f := func(key uint64, group byte) (*Elector, *Claim) {
 			e := NewElector(v.Peer(fmt.Sprint(key, group), ""))
 			x := &Claim{Key: key, Group: netip.AddrFrom4([4]byte{239, 1, 1, group})}
-			e.mine[x], x.news = struct{}{}, make(chan struct{}) // all choose before they hear each other
+			e.claims[x], x.changed = struct{}{}, make(chan struct{}) // all choose before they hear each other
 			go e.Run(ctx)
 			return e, x
 		}

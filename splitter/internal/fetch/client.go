@@ -28,15 +28,15 @@ import (
 // A web asks over HTTP for what one source needs, also at other servers if it is sent there. Its first connection is
 // the link's, whose origin was chosen.
 type Client struct {
-	Link *proxy.Link
-	Log  *zap.Logger
-	HTTP http.Client
-	used atomic.Bool // the link's connection
-	mute atomic.Bool // a handshake of TLS has begun, and not succeeded
+	Link        *proxy.Link
+	Log         *zap.Logger
+	HTTP        http.Client
+	linkUsed    atomic.Bool // the link's connection
+	inHandshake atomic.Bool // a handshake of TLS has begun, and not succeeded
 }
 
 // dialTime is how long connections besides the link's may take.
-const dialTime = 5 * time.Second
+const dialTimeout = 5 * time.Second
 
 // NewClient returns a client for the source at l. log may be nil.
 func NewClient(l *proxy.Link, log *zap.Logger) *Client {
@@ -44,7 +44,7 @@ func NewClient(l *proxy.Link, log *zap.Logger) *Client {
 	http1 := new(http.Protocols)
 	http1.SetHTTP1(true)
 	w.HTTP.Transport = &http.Transport{DialContext: w.dial, DialTLSContext: w.dialTLS, Protocols: http1, DisableCompression: true}
-	w.HTTP.CheckRedirect = w.redirected
+	w.HTTP.CheckRedirect = w.checkRedirect
 	w.HTTP.Jar, _ = cookiejar.New(nil) // it never fails
 	return w
 }
@@ -59,14 +59,14 @@ func (w *Client) dial(ctx context.Context, network, addr string) (net.Conn, erro
 }
 
 func (w *Client) connect(ctx context.Context, network, addr string) (net.Conn, error) {
-	if w.isLinks(addr) && w.used.CompareAndSwap(false, true) {
-		return lent{w.Link.Conn}, nil
+	if w.isLinkAddr(addr) && w.linkUsed.CompareAndSwap(false, true) {
+		return borrowedConn{w.Link.Conn}, nil
 	}
-	return (&net.Dialer{Timeout: dialTime, Control: w.control}).DialContext(ctx, network, addr)
+	return (&net.Dialer{Timeout: dialTimeout, Control: w.checkDial}).DialContext(ctx, network, addr)
 }
 
 // isLinks reports whether an address is that of the link's URL.
-func (w *Client) isLinks(addr string) bool {
+func (w *Client) isLinkAddr(addr string) bool {
 	port := map[string]string{"http": "80", "https": "443"}[w.Link.URL.Scheme]
 	if p := w.Link.URL.Port(); p != "" {
 		port = p
@@ -78,7 +78,7 @@ func (w *Client) isLinks(addr string) bool {
 func (w *Client) dialTLS(ctx context.Context, network, addr string) (net.Conn, error) {
 	host, _, _ := net.SplitHostPort(addr)
 	config := &tls.Config{ServerName: host, MinVersion: tls.VersionTLS12}
-	if w.isLinks(addr) && w.Link.TLS != nil {
+	if w.isLinkAddr(addr) && w.Link.TLS != nil {
 		config = w.Link.TLS.Clone()
 	}
 	c, err := w.connect(ctx, network, addr)
@@ -86,20 +86,20 @@ func (w *Client) dialTLS(ctx context.Context, network, addr string) (net.Conn, e
 		return nil, err
 	}
 	secure := tls.Client(c, config)
-	w.mute.Store(true)
+	w.inHandshake.Store(true)
 	if err := secure.HandshakeContext(ctx); err != nil {
 		c.Close() //nolint:errcheck // of no use
 		return nil, err
 	}
-	w.mute.Store(false)
+	w.inHandshake.Store(false)
 	return &forward.ICYConn{Conn: secure}, nil
 }
 
 // A lent connection is closed by its owner: a source may go on when its first connection is over.
-type lent struct{ net.Conn }
+type borrowedConn struct{ net.Conn }
 
 // Close implements net.Conn.
-func (c lent) Close() error { return c.SetDeadline(time.Now()) }
+func (c borrowedConn) Close() error { return c.SetDeadline(time.Now()) }
 
 // get asks for a URL until ctx is done, which the body needs as well. More fields may be nil.
 func (w *Client) Get(ctx context.Context, u *url.URL, more http.Header) (*http.Response, error) {
@@ -109,7 +109,7 @@ func (w *Client) Get(ctx context.Context, u *url.URL, more http.Header) (*http.R
 	}
 	req.Header.Set("User-Agent", "Weir")
 	req.Header.Set("Icy-MetaData", "1") // radios tell what is on the air
-	w.introduce(req)
+	w.addCredentials(req)
 	maps.Copy(req.Header, more)
 	res, err := w.HTTP.Do(req)
 	if bad := (*url.Error)(nil); errors.As(err, &bad) {
@@ -120,16 +120,16 @@ func (w *Client) Get(ctx context.Context, u *url.URL, more http.Header) (*http.R
 	}
 	if err == nil && res.StatusCode != http.StatusOK && (more == nil || res.StatusCode != http.StatusPartialContent) {
 		res.Body.Close() //nolint:errcheck // nothing is left to read
-		return nil, refused(res.StatusCode)
+		return nil, statusError(res.StatusCode)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return unpacked(res)
+	return decompress(res)
 }
 
 // unpacked undoes a compression that nobody has asked for: some servers keep playlists compressed.
-func unpacked(res *http.Response) (*http.Response, error) {
+func decompress(res *http.Response) (*http.Response, error) {
 	if !strings.EqualFold(res.Header.Get("Content-Encoding"), "gzip") {
 		return res, nil
 	}
@@ -157,7 +157,7 @@ func OriginalURL(req *http.Request) *url.URL {
 const maxRedirects = 10
 
 // refused is the error for an answer that has no stream.
-func refused(code int) error {
+func statusError(code int) error {
 	reason := proxy.OriginBad
 	switch code {
 	case http.StatusNotFound, http.StatusGone:

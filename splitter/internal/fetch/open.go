@@ -54,13 +54,13 @@ func Open(ctx context.Context, c *Client, formats []Format) (_ live.Source, err 
 		}
 	}()
 	defer context.AfterFunc(ctx, res.Cancel)()
-	if res.Response, res.Reader, err = c.find(lasting, c.Link.URL); err != nil {
-		if ctx.Err() != nil && c.mute.Load() { // a server without TLS waits for the end of an HTTP request
+	if res.Response, res.Reader, err = c.getStream(lasting, c.Link.URL); err != nil {
+		if ctx.Err() != nil && c.inHandshake.Load() { // a server without TLS waits for the end of an HTTP request
 			return nil, fmt.Errorf("the server does not answer in TLS; if it has none, the URL begins with http://: %w", ctx.Err())
 		}
 		return nil, PreferTimeout(ctx, err)
 	}
-	res.Head, err = beginning(res.Response, res.Reader)
+	res.Head, err = sniff(res.Response, res.Reader)
 	for _, f := range formats {
 		if f.Matches(res) {
 			return f.Open(ctx, res)
@@ -73,22 +73,22 @@ func Open(ctx context.Context, c *Client, formats []Format) (_ live.Source, err 
 }
 
 // recognized is how many bytes of an answer are looked at to see what it is.
-const recognized = 1 << 10
+const sniffSize = 1 << 10
 
 // isFile reports whether an answer has an end. Some servers say of what has none that it is longer than any file.
 func (r *Response) IsFile() bool { return r.ContentLength >= 0 && r.ContentLength < 1<<40 }
 
 // maxLists is how many lists lead from one to the next at most.
-const maxLists = 3
+const maxListDepth = 3
 
 // find asks for a URL, and for what it leads to where it is a list of stations.
-func (w *Client) find(ctx context.Context, u *url.URL) (res *http.Response, body *bufio.Reader, err error) {
-	for range maxLists {
+func (w *Client) getStream(ctx context.Context, u *url.URL) (res *http.Response, body *bufio.Reader, err error) {
+	for range maxListDepth {
 		if res, err = w.Get(ctx, u, nil); err != nil {
 			return nil, nil, err
 		}
-		body = bufio.NewReaderSize(res.Body, maxPlaylist)
-		if u = listed(res, body); u == nil {
+		body = bufio.NewReaderSize(res.Body, maxListSize)
+		if u = firstListEntry(res, body); u == nil {
 			return res, body, nil
 		}
 		res.Body.Close() //nolint:errcheck // it has been read
@@ -105,23 +105,23 @@ func PreferTimeout(ctx context.Context, err error) error {
 }
 
 // maxPlaylist is how long a list of stations may be, in bytes.
-const maxPlaylist = 64 << 10
+const maxListSize = 64 << 10
 
 var (
 	listTypes = regexp.MustCompile(`(?i)mpegurl|x-scpls|pls\+xml`)
-	entryForm = regexp.MustCompile(`(?im)^(?:file\d+=)?\s*(https?://\S+)`)
+	listEntry = regexp.MustCompile(`(?im)^(?:file\d+=)?\s*(https?://\S+)`)
 )
 
 // listed is where a station is, if an answer is only a list of such places (M3U, PLS): the first of them. HLS has other lines.
-func listed(res *http.Response, body *bufio.Reader) *url.URL {
-	head, _ := beginning(res, body)
+func firstListEntry(res *http.Response, body *bufio.Reader) *url.URL {
+	head, _ := sniff(res, body)
 	head = bytes.TrimPrefix(head, []byte("\ufeff"))
 	text := bytes.HasPrefix(head, []byte("#EXTM3U")) || bytes.HasPrefix(bytes.ToLower(head), []byte("[playlist]")) || bytes.HasPrefix(head, []byte("http"))
 	if !text && !listTypes.MatchString(res.Header.Get("Content-Type")) || bytes.Contains(head, []byte("#EXT-X-")) {
 		return nil
 	}
-	list, _ := body.Peek(maxPlaylist) // all, as a rule
-	if m := entryForm.FindSubmatch(list); m != nil {
+	list, _ := body.Peek(maxListSize) // all, as a rule
+	if m := listEntry.FindSubmatch(list); m != nil {
 		if u, err := res.Request.URL.Parse(string(m[1])); err == nil {
 			return u
 		}
@@ -131,13 +131,13 @@ func listed(res *http.Response, body *bufio.Reader) *url.URL {
 
 // beginning is as much of an answer as tells what it is. Of sound that says so a few bytes do: a station of 32 kbit/s takes a quarter
 // of a second to send more, and somebody waits to hear it.
-func beginning(res *http.Response, body *bufio.Reader) ([]byte, error) {
+func sniff(res *http.Response, body *bufio.Reader) ([]byte, error) {
 	head, err := body.Peek(4)
 	text := !slices.ContainsFunc(head, func(c byte) bool { return c < '\t' || c >= 0x80 }) || bytes.HasPrefix(head, []byte("\ufeff"))
 	if err == nil && IsLabeledAudio(res) && !text && head[0] != tsrtp.SyncByte {
 		return head, nil
 	}
-	return body.Peek(recognized)
+	return body.Peek(sniffSize)
 }
 
 // saysSound reports whether a server calls an answer sound.

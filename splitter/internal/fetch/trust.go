@@ -14,23 +14,23 @@ import (
 )
 
 // public are the fields of the link that other servers get as well: some of them want the same player all the way.
-var public = []string{"User-Agent", "Referer"}
+var publicHeaders = []string{"User-Agent", "Referer"}
 
 // trusts reports whether the link's secrets may go where a URL leads: to its host, on any port, but not in the clear if they were
 // not.
-func (w *Client) trusts(u *url.URL) bool {
+func (w *Client) isTrusted(u *url.URL) bool {
 	return strings.EqualFold(u.Hostname(), w.Link.URL.Hostname()) && (u.Scheme == "https" || w.Link.URL.Scheme == "http")
 }
 
 // introduce adds what the link's server is to be told. Other servers, to which lists and redirects lead, get what is public.
-func (w *Client) introduce(req *http.Request) {
-	trusted := w.trusts(req.URL)
+func (w *Client) addCredentials(req *http.Request) {
+	trusted := w.isTrusted(req.URL)
 	if user := w.Link.URL.User; trusted && user != nil { // lists may name the server anew, without the user
 		password, _ := user.Password()
 		req.SetBasicAuth(user.Username(), password)
 	}
 	for name, values := range w.Link.Header {
-		if !trusted && !slices.Contains(public, name) {
+		if !trusted && !slices.Contains(publicHeaders, name) {
 			continue
 		}
 		if req.Header[name] = slices.Clone(values); name == "Host" {
@@ -40,11 +40,11 @@ func (w *Client) introduce(req *http.Request) {
 }
 
 // redirected is told of each redirect. Most fields of the request before have been copied.
-func (w *Client) redirected(req *http.Request, before []*http.Request) error {
+func (w *Client) checkRedirect(req *http.Request, before []*http.Request) error {
 	if len(before) > maxRedirects {
 		return errors.New("redirects lead to redirects")
 	}
-	if w.trusts(req.URL) {
+	if w.isTrusted(req.URL) {
 		return nil
 	}
 	req.Header.Del("Authorization")
@@ -52,7 +52,7 @@ func (w *Client) redirected(req *http.Request, before []*http.Request) error {
 		req.Header.Del("Referer") // it is the URL before, which may hold a password
 	}
 	for name := range w.Link.Header {
-		if !slices.Contains(public, name) {
+		if !slices.Contains(publicHeaders, name) {
 			req.Header.Del(name)
 		}
 	}
@@ -60,12 +60,12 @@ func (w *Client) redirected(req *http.Request, before []*http.Request) error {
 }
 
 // control is that of a net.Dialer: it sees the address that a name has become.
-func (w *Client) control(_, address string, _ syscall.RawConn) error {
+func (w *Client) checkDial(_, address string, _ syscall.RawConn) error {
 	to, err := netip.ParseAddrPort(address)
 	if err != nil {
 		return err
 	}
-	return mayLead(addrOf(w.Link.RemoteAddr()), addrOf(w.Link.LocalAddr()), to.Addr())
+	return checkDestination(addrOf(w.Link.RemoteAddr()), addrOf(w.Link.LocalAddr()), to.Addr())
 }
 
 // addrOf is zero for what has no address.
@@ -78,7 +78,7 @@ func addrOf(a net.Addr) netip.Addr {
 
 // mayLead is an error if an origin must not lead the edge to an address. What listens at loopback and link-local addresses often
 // trusts whoever can reach it, such as the metadata service of a cloud. here is the edge's own address on the way to the origin.
-func mayLead(origin, here, to netip.Addr) error {
+func checkDestination(origin, here, to netip.Addr) error {
 	origin, here, to = origin.Unmap(), here.Unmap(), to.Unmap()
 	switch {
 	case origin.IsLoopback() || origin.IsValid() && origin == here:

@@ -10,7 +10,7 @@ func TestMayLead(t *testing.T) {
 	const here = "10.0.0.5"
 	f := func(origin, to string, want bool) {
 		t.Helper()
-		if err := mayLead(netip.MustParseAddr(origin), netip.MustParseAddr(here), netip.MustParseAddr(to)); (err == nil) != want {
+		if err := checkDestination(netip.MustParseAddr(origin), netip.MustParseAddr(here), netip.MustParseAddr(to)); (err == nil) != want {
 			t.Errorf("from %s to %s: %v", origin, to, err)
 		}
 	}
@@ -30,7 +30,7 @@ func TestMayLead(t *testing.T) {
 		f(origin, "169.254.7.7", true)
 		f(origin, "127.0.0.1", false)
 	}
-	if mayLead(netip.Addr{}, netip.Addr{}, netip.MustParseAddr("127.0.0.1")) == nil {
+	if checkDestination(netip.Addr{}, netip.Addr{}, netip.MustParseAddr("127.0.0.1")) == nil {
 		t.Error("an origin without an address may lead to this machine")
 	}
 }

@@ -172,7 +172,7 @@ func (f *Feed) end(ctx context.Context, gaveUp bool) {
 	viewers := f.ViewerCount()
 	f.Flow.End(time.Now())
 	f.closeOutputs(ctx)
-	f.demux.end()
+	f.demux.close()
 	f.Log.Info("feed down", zap.Bool("gave_up", gaveUp), zap.Int("viewers", viewers))
 }
 

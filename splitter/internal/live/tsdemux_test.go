@@ -63,10 +63,10 @@ func TestChannelHasChanged(t *testing.T) {
 	proxytest.Must(t, err)
 	retype(clip[:len(clip)/188/2*188], 0x03)
 	f := broadcastOf(t, clip)
-	known := f.demux.begin()
-	defer f.demux.end()
+	ready := f.demux.start()
+	defer f.demux.close()
 	select {
-	case <-known:
+	case <-ready:
 	default:
 		t.Fatal("it is not known what there is")
 	}
@@ -80,7 +80,7 @@ func TestNothingToTakeApart(t *testing.T) {
 	f := addFeed(newTestRegistry(t, time.Second), "/tv")
 	f.state = Ended
 	select {
-	case <-f.demux.begin():
+	case <-f.demux.start():
 	default:
 		t.Error("a feed that has ended is waited for")
 	}
@@ -95,14 +95,14 @@ func TestApartWaitsForWhoHasAsked(t *testing.T) {
 		t.Helper()
 		f := broadcastOf(t, stream)
 		a := &f.demux
-		a.begin()
-		defer a.end()
-		a.asked = time.Now().Add(-ago)
+		a.start()
+		defer a.close()
+		a.lastUsed = time.Now().Add(-ago)
 		if joins {
 			f.Elementary()
 		}
 		a.flush() //nolint:errcheck // the stream has no faults
-		if goes := a.demux != nil; goes != want {
+		if goes := a.demuxer != nil; goes != want {
 			t.Errorf("%d bytes, asked for %v ago, somebody joins: %v: taken apart: %v", len(stream), ago, joins, goes)
 		}
 	}
@@ -113,14 +113,14 @@ func TestApartWaitsForWhoHasAsked(t *testing.T) {
 	f(clip, 2*DefaultJoinGrace, true, true)
 
 	late := broadcastOf(t, tables)
-	known := late.demux.begin()
-	defer late.demux.end()
-	late.demux.asked = time.Now().Add(-2 * DefaultJoinGrace)
+	ready := late.demux.start()
+	defer late.demux.close()
+	late.demux.lastUsed = time.Now().Add(-2 * DefaultJoinGrace)
 	send(late, clip[1316:], 1, time.Now())
 	late.demux.flush() //nolint:errcheck // likewise
 	select {
-	case <-known:
-		if late.demux.demux == nil {
+	case <-ready:
+		if late.demux.demuxer == nil {
 			t.Error("it is given up when it is known what there is")
 		}
 	default:

@@ -17,24 +17,24 @@ type RTPSender struct {
 	Aborted func(cause error) // is called after a panic on a worker; it must not block
 
 	flow *flow.Flow
-	to   []placeOf // by track
+	to   []trackAddrs // by track
 
 	mu     sync.Mutex
-	sends  *Batch
-	from   flow.Reader
-	remove func() // takes it out of the fan-out; nil while it sends nothing
+	batch  *Batch
+	reader flow.Reader
+	leave  func() // takes it out of the fan-out; nil while it sends nothing
 	pacing bool   // the start burst is being sent
 }
 
 // A placeOf is where a track goes.
-type placeOf struct{ rtp, rtcp *net.UDPAddr }
+type trackAddrs struct{ rtp, rtcp *net.UDPAddr }
 
 // newRTPOutput sends nothing before start. The first track goes to an address, each next one two ports on.
 func NewRTPSender(f *flow.Flow, tracks int, out *Sockets, to netip.AddrPort) *RTPSender {
-	o := &RTPSender{flow: f, sends: NewBatch(out)}
+	o := &RTPSender{flow: f, batch: NewBatch(out)}
 	for i := range tracks {
 		port := int(to.Port()) + 2*i
-		o.to = append(o.to, placeOf{&net.UDPAddr{IP: to.Addr().AsSlice(), Port: port}, &net.UDPAddr{IP: to.Addr().AsSlice(), Port: port + 1}})
+		o.to = append(o.to, trackAddrs{&net.UDPAddr{IP: to.Addr().AsSlice(), Port: port}, &net.UDPAddr{IP: to.Addr().AsSlice(), Port: port + 1}})
 	}
 	return o
 }
@@ -43,11 +43,11 @@ func NewRTPSender(f *flow.Flow, tracks int, out *Sockets, to netip.AddrPort) *RT
 func (o *RTPSender) Start(at *flow.StartPoint) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.remove != nil {
+	if o.leave != nil {
 		return false
 	}
-	o.from.Start(at)
-	o.remove, o.pacing = o.flow.Join(o), true
+	o.reader.Start(at)
+	o.leave, o.pacing = o.flow.Join(o), true
 	return true
 }
 
@@ -55,10 +55,10 @@ func (o *RTPSender) Start(at *flow.StartPoint) bool {
 func (o *RTPSender) Stop() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.remove != nil {
-		o.remove()
-		o.from.Stop()
-		o.remove = nil
+	if o.leave != nil {
+		o.leave()
+		o.reader.Stop()
+		o.leave = nil
 	}
 }
 
@@ -68,26 +68,26 @@ func (o *RTPSender) SendReports(reports [][]byte) {
 	defer o.mu.Unlock()
 	for i, r := range reports {
 		if r != nil {
-			o.sends.AddRTCP(r, o.to[i].rtcp, netip.Addr{})
+			o.batch.AddRTCP(r, o.to[i].rtcp, netip.Addr{})
 		}
 	}
-	o.sends.Send()
+	o.batch.Send()
 }
 
 // pace sends the start burst no faster than switches take it. It ends soon after stop.
 func (o *RTPSender) Pace() {
 	tick := time.NewTicker(PaceInterval)
 	defer tick.Stop()
-	for o.paces() {
+	for o.paceOnce() {
 		<-tick.C
 	}
 }
 
 // paces sends a piece of the start burst, and reports whether there is more.
-func (o *RTPSender) paces() bool {
+func (o *RTPSender) paceOnce() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.pacing = o.remove != nil && o.some(PacePackets)
+	o.pacing = o.leave != nil && o.send(PacePackets)
 	return o.pacing
 }
 
@@ -95,38 +95,38 @@ func (o *RTPSender) paces() bool {
 func (o *RTPSender) Flush(flow.Batch) (left bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.remove != nil && !o.pacing && o.some(MaxFlushPackets)
+	return o.leave != nil && !o.pacing && o.send(MaxFlushPackets)
 }
 
 // Abort implements flow.Aborter.
 func (o *RTPSender) Abort(cause error) { o.Aborted(cause) }
 
 // some sends at most n packets, and reports whether any are left; mu is held.
-func (o *RTPSender) some(n int) (left bool) {
-	if !o.from.Ready() {
+func (o *RTPSender) send(n int) (left bool) {
+	if !o.reader.Ready() {
 		return false
 	}
-	o.from.CatchUp()
-	defer o.sends.Send()
+	o.reader.CatchUp()
+	defer o.batch.Send()
 	for range n {
-		pkt, ch, squeezed := o.from.Next()
-		if squeezed {
-			pkt = o.sends.Copy(pkt)
-			o.from.Restamp(pkt)
+		pkt, ch, needsRewrite := o.reader.Next()
+		if needsRewrite {
+			pkt = o.batch.Copy(pkt)
+			o.reader.Restamp(pkt)
 		}
 		switch {
 		case pkt == nil:
 			return false
 		case ch%2 == 1:
-			o.sends.AddRTCP(pkt, o.to[ch/2].rtcp, netip.Addr{})
+			o.batch.AddRTCP(pkt, o.to[ch/2].rtcp, netip.Addr{})
 		case len(pkt) > udp.MaxPayload || !rtp.Valid(pkt):
-			o.sends.CountTooLong()
+			o.batch.CountTooLong()
 		default:
-			o.sends.AddRTP(pkt, o.to[ch/2].rtp, netip.Addr{})
+			o.batch.AddRTP(pkt, o.to[ch/2].rtp, netip.Addr{})
 			o.Sent(len(pkt))
 		}
 	}
-	return o.from.More()
+	return o.reader.More()
 }
 
 // Ports returns the destination ports of a track.

@@ -47,12 +47,12 @@ type Losses struct {
 }
 
 // listenUDP binds the pair. Port 0 finds a free one.
-func ListenUDP(estate *inherit.State, addr string, losses *Losses) (*Sockets, error) {
+func ListenUDP(inherited *inherit.State, addr string, losses *Losses) (*Sockets, error) {
 	a, err := net.ResolveUDPAddr("udp", addr)
 	if err != nil {
 		return nil, fmt.Errorf("-splitter.udp %s: %w", addr, err)
 	}
-	p, err := udp.ListenIn(estate, *a)
+	p, err := udp.ListenIn(inherited, *a)
 	if err != nil {
 		return nil, fmt.Errorf("%w (choose another pair with -splitter.udp)", err)
 	}
@@ -71,10 +71,10 @@ func (u *Sockets) Close() {
 // calls. It is for one goroutine. That of a splitter without UDP is never added
 // to.
 type Batch struct {
-	u         *Sockets
+	sockets   *Sockets
 	rtp, rtcp *udp.Batch
-	own       []byte  // packets that are not as they stand in the ring; empty after each send
-	heralds   heralds // nil: there are none
+	copies    []byte       // packets that are not as they stand in the ring; empty after each send
+	probation probationSet // nil: there are none
 }
 
 func NewBatch(u *Sockets) *Batch {
@@ -82,26 +82,26 @@ func NewBatch(u *Sockets) *Batch {
 		return &Batch{}
 	}
 	rtp, rtcp := u.Batches()
-	return &Batch{u: u, rtp: rtp, rtcp: rtcp}
+	return &Batch{sockets: u, rtp: rtp, rtcp: rtcp}
 }
 
 // copy returns a copy of a packet, which is the caller's until the next one. When there is no room for it, what was added is sent.
 func (b *Batch) Copy(pkt []byte) []byte {
 	switch {
-	case b.own == nil:
-		b.own = make([]byte, 0, PacePackets*udp.MaxPayload)
-	case len(b.own)+len(pkt) > cap(b.own):
+	case b.copies == nil:
+		b.copies = make([]byte, 0, PacePackets*udp.MaxPayload)
+	case len(b.copies)+len(pkt) > cap(b.copies):
 		b.Send()
 	}
-	from := len(b.own)
-	b.own = append(b.own, pkt...)
-	return b.own[from:]
+	from := len(b.copies)
+	b.copies = append(b.copies, pkt...)
+	return b.copies[from:]
 }
 
 // add takes a datagram of RTP; pkt is used until the next send.
 func (b *Batch) AddRTP(pkt []byte, to *net.UDPAddr, from netip.Addr) {
-	if b.heralds != nil {
-		b.heralds.before(pkt, to, b.rtp)
+	if b.probation != nil {
+		b.probation.sendOnce(pkt, to, b.rtp)
 	}
 	b.rtp.AddFrom(pkt, to, from)
 }
@@ -111,19 +111,19 @@ func (b *Batch) AddRTCP(pkt []byte, to *net.UDPAddr, from netip.Addr) { b.rtcp.A
 
 // Send implements Batch. It sends what was added, without blocking.
 func (b *Batch) Send() {
-	if b.u != nil {
-		b.u.Dropped.Add(uint64(b.rtp.Send() + b.rtcp.Send()))
-		b.own = b.own[:0]
+	if b.sockets != nil {
+		b.sockets.Dropped.Add(uint64(b.rtp.Send() + b.rtcp.Send()))
+		b.copies = b.copies[:0]
 	}
 }
 
 // Heralds are two packets without a payload before the first one of each track, by where that goes. GStreamer trusts an SSRC when two
 // packets have come in a row, and drops what comes out of turn before. It may have heard the group already, and waited for two seconds
 // then for the first packet, which it had dropped.
-type heralds map[*net.UDPAddr]bool
+type probationSet map[*net.UDPAddr]bool
 
 // before is told of each packet that is about to be added to a lane.
-func (h heralds) before(pkt []byte, to *net.UDPAddr, in *udp.Batch) {
+func (h probationSet) sendOnce(pkt []byte, to *net.UDPAddr, in *udp.Batch) {
 	if h[to] {
 		return
 	}
@@ -149,7 +149,7 @@ func NewLosses(reg prometheus.Registerer) *Losses {
 }
 
 // CountTooLong counts a packet that does not fit in a datagram.
-func (b *Batch) CountTooLong() { b.u.TooLong.Add(1) }
+func (b *Batch) CountTooLong() { b.sockets.TooLong.Add(1) }
 
 // SendProbation makes the batch send probationPackets before the first packet to each destination.
-func (b *Batch) SendProbation() { b.heralds = heralds{} }
+func (b *Batch) SendProbation() { b.probation = probationSet{} }

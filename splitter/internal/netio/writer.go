@@ -11,12 +11,12 @@ type NonblockingWriter struct {
 	raw   syscall.RawConn
 	count func(n int) // what goes past the connection
 
-	rest []byte
+	backlog []byte
 
-	b     []byte // that is being written, and how far
-	n     int
-	err   error
-	wrote func(fd uintptr) bool // d.once, made once
+	b         []byte // that is being written, and how far
+	n         int
+	err       error
+	writeFunc func(fd uintptr) bool // d.once, made once
 }
 
 // newDirect returns nil for connections that can only wait.
@@ -33,39 +33,39 @@ func NewNonblockingWriter(c net.Conn) *NonblockingWriter {
 		return nil
 	}
 	d := &NonblockingWriter{raw: raw, count: open.Sent}
-	d.wrote = d.once
+	d.writeFunc = d.writeOnce
 	return d
 }
 
 func (d *NonblockingWriter) Write(b []byte) error {
 	if d.HasBacklog() {
-		d.rest = append(d.rest, b...)
+		d.backlog = append(d.backlog, b...)
 		return nil
 	}
 	d.b, d.n, d.err = b, 0, nil
-	err := d.raw.Write(d.wrote)
+	err := d.raw.Write(d.writeFunc)
 	d.b = nil
 	if err != nil { // it is closed
 		return err
 	}
 	d.count(d.n)
 	if d.n < len(b) {
-		d.rest = slices.Clone(b[d.n:]) // b may be lent
+		d.backlog = slices.Clone(b[d.n:]) // b may be lent
 	}
 	return d.err
 }
 
-func (d *NonblockingWriter) once(fd uintptr) (done bool) {
+func (d *NonblockingWriter) writeOnce(fd uintptr) (done bool) {
 	d.n, d.err = WriteSocket(fd, d.b)
 	return true
 }
 
 // full reports whether something is left.
-func (d *NonblockingWriter) HasBacklog() bool { return len(d.rest) > 0 }
+func (d *NonblockingWriter) HasBacklog() bool { return len(d.backlog) > 0 }
 
 // take returns what is left, which is the caller's then.
 func (d *NonblockingWriter) TakeBacklog() []byte {
-	rest := d.rest
-	d.rest = nil
+	rest := d.backlog
+	d.backlog = nil
 	return rest
 }

@@ -15,19 +15,19 @@ import (
 )
 
 // A pull is one connection to a source. It is also the source's live.Sink, which notes when each track last delivered.
-type pull struct {
-	of        *puller
-	link      *proxy.Link
-	given     *url.URL // the link's URL as the upstream returned it; nil after a redirect
-	source    live.Source
-	sdp       *sdp.Session
-	lacks     string // see live.Partial
-	transport live.Transport
-	urgent    bool        // viewers were already watching when the connection was made
-	another   func() bool // reports whether another origin could serve the feed
+type connection struct {
+	sup            *supervisor
+	link           *proxy.Link
+	upstreamURL    *url.URL // the link's URL as the upstream returned it; nil after a redirect
+	source         live.Source
+	sdp            *sdp.Session
+	missing        string // see live.Partial
+	transport      live.Transport
+	isReconnect    bool        // viewers were already watching when the connection was made
+	hasAlternative func() bool // reports whether another origin could serve the feed
 
-	flow      *flow.Flow    // set before the source plays
-	delivered []moment.Time // by track: when the last packet arrived
+	flow       *flow.Flow    // set before the source plays
+	lastPacket []moment.Time // by track: when the last packet arrived
 
 	stop  context.CancelFunc // stops Source.Run
 	ended chan struct{}      // closed when Source.Run has returned; nil while it has not started
@@ -35,112 +35,112 @@ type pull struct {
 }
 
 // fromEdge reports whether the source is a peer edge. pl may be nil.
-func (pl *pull) fromEdge() bool { return pl != nil && pl.link.Mark != "" }
+func (conn *connection) isPeer() bool { return conn != nil && conn.link.Mark != "" }
 
 // describe opens the source and reads its SDP.
-func (pl *pull) describe(ctx context.Context) error {
-	p := pl.of
-	source, err := p.cfg.Open(ctx, pl.link, live.OpenOptions{
-		Log: p.feed.Log, Query: p.feed.Query, Timeout: p.cfg.Timeout, IsReconnect: p.again, HasAlternative: pl.another,
+func (conn *connection) describe(ctx context.Context) error {
+	p := conn.sup
+	source, err := p.cfg.Open(ctx, conn.link, live.OpenOptions{
+		Log: p.feed.Log, Query: p.feed.Query, Timeout: p.cfg.Timeout, IsReconnect: p.hasPlayed, HasAlternative: conn.hasAlternative,
 	})
 	if err != nil {
-		if ctx.Err() != nil && !answered(err) && !errors.Is(err, ctx.Err()) {
+		if ctx.Err() != nil && !isRemoteError(err) && !errors.Is(err, ctx.Err()) {
 			err = ctx.Err()
 		}
-		return refusal(fmt.Errorf("describe at %s: %w", pl.link.Origin, err))
+		return toRefusal(fmt.Errorf("describe at %s: %w", conn.link.Origin, err))
 	}
-	pl.source = source
+	conn.source = source
 	if partial, ok := source.(live.Partial); ok {
-		pl.lacks = partial.Missing()
+		conn.missing = partial.Missing()
 	}
-	if !pl.link.RTSP() { // no health check covers such a source
-		pl.link.Fail(nil)
+	if !conn.link.RTSP() { // no health check covers such a source
+		conn.link.Fail(nil)
 	}
-	pl.sdp = source.Description()
-	pl.delivered = make([]moment.Time, len(pl.sdp.Media))
-	p.pulse.Reset()
+	conn.sdp = source.Description()
+	conn.lastPacket = make([]moment.Time, len(conn.sdp.Media))
+	p.stall.Reset()
 	return nil
 }
 
 // handOver gives up a connection that has only been described, and returns it for the next mode. A connection to a
 // peer, or one that was redirected, is closed instead, and the result is nil.
-func (pl *pull) handOver() *proxy.DescribeResult {
+func (conn *connection) handOver() *proxy.DescribeResult {
 	var d *proxy.DescribeResult
-	if h, ok := pl.source.(live.Hijacker); ok && !pl.fromEdge() && pl.given != nil {
+	if h, ok := conn.source.(live.Hijacker); ok && !conn.isPeer() && conn.upstreamURL != nil {
 		d = h.Hijack()
 	}
 	if d == nil {
-		pl.close()
+		conn.close()
 		return nil
 	}
-	pl.of.current = nil
-	link := *pl.link
-	link.URL = pl.given
-	d.Link, d.Query = &link, pl.of.feed.Query
+	conn.sup.current = nil
+	link := *conn.link
+	link.URL = conn.upstreamURL
+	d.Link, d.Query = &link, conn.sup.feed.Query
 	return d
 }
 
-func (pl *pull) setUp(ctx context.Context) (err error) {
-	n, ok := pl.source.(live.Negotiator)
+func (conn *connection) setUp(ctx context.Context) (err error) {
+	n, ok := conn.source.(live.Negotiator)
 	if !ok {
 		return nil
 	}
-	if pl.transport, err = n.Setup(ctx, pl.transport); errors.Is(err, live.ErrRetryOverTCP) {
-		return pl.redialTCP(ctx)
+	if conn.transport, err = n.Setup(ctx, conn.transport); errors.Is(err, live.ErrRetryOverTCP) {
+		return conn.redialTCP(ctx)
 	}
 	if err != nil {
-		return refusal(fmt.Errorf("set up at %s: %w", pl.link.Origin, err))
+		return toRefusal(fmt.Errorf("set up at %s: %w", conn.link.Origin, err))
 	}
 	return nil
 }
 
 // play starts the source. If no packet arrives with TransportAuto, it falls back to TCP.
-func (pl *pull) play(ctx context.Context, into *flow.Flow) error {
-	pl.flow = into
-	n, negotiates := pl.source.(live.Negotiator)
+func (conn *connection) play(ctx context.Context, into *flow.Flow) error {
+	conn.flow = into
+	n, negotiates := conn.source.(live.Negotiator)
 	if negotiates {
-		if err := n.Play(ctx, pl); err != nil {
-			return refusal(fmt.Errorf("play at %s: %w", pl.link.Origin, err))
+		if err := n.Play(ctx, conn); err != nil {
+			return toRefusal(fmt.Errorf("play at %s: %w", conn.link.Origin, err))
 		}
 	}
-	pl.startRun()
-	if !negotiates || pl.transport != live.TransportAuto || pl.awaitFirstPacket(ctx) {
+	conn.startRun()
+	if !negotiates || conn.transport != live.TransportAuto || conn.awaitFirstPacket(ctx) {
 		return nil
 	}
-	pl.of.transport = live.TransportTCP
-	if err := pl.redialTCP(ctx); err != nil {
+	conn.sup.transport = live.TransportTCP
+	if err := conn.redialTCP(ctx); err != nil {
 		return err
 	}
-	return pl.play(ctx, pl.of.feed.Attach(pl.sdp))
+	return conn.play(ctx, conn.sup.feed.Attach(conn.sdp))
 }
 
-func (pl *pull) startRun() {
-	if f, ok := pl.source.(live.Follower); ok {
-		f.Follow(pl.of.before)
-		pl.of.before = f
+func (conn *connection) startRun() {
+	if f, ok := conn.source.(live.Follower); ok {
+		f.Follow(conn.sup.previous)
+		conn.sup.previous = f
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	pl.stop, pl.ended = stop, make(chan struct{})
+	conn.stop, conn.ended = stop, make(chan struct{})
 	go func() {
-		defer close(pl.ended)
-		defer proxy.Recover(pl.of.feed.Log, proxy.ScopeSource, func(cause error) { pl.err = cause })
-		pl.err = pl.source.Run(ctx, pl)
+		defer close(conn.ended)
+		defer proxy.Recover(conn.sup.feed.Log, proxy.ScopeSource, func(cause error) { conn.err = cause })
+		conn.err = conn.source.Run(ctx, conn)
 	}()
 }
 
 // udpProbeTimeout is how long the first packet may take over UDP, which a firewall may drop silently.
 const udpProbeTimeout = 3 * time.Second
 
-func (pl *pull) awaitFirstPacket(ctx context.Context) bool {
+func (conn *connection) awaitFirstPacket(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, udpProbeTimeout)
 	defer cancel()
 	for {
 		select {
 		case <-time.After(10 * time.Millisecond):
-			if _, isActive := pl.of.pulse.ActiveFor(); isActive {
+			if _, isActive := conn.sup.stall.ActiveFor(); isActive {
 				return true
 			}
-		case <-pl.ended:
+		case <-conn.ended:
 			return false
 		case <-ctx.Done():
 			return false
@@ -149,55 +149,57 @@ func (pl *pull) awaitFirstPacket(ctx context.Context) bool {
 }
 
 // redialTCP replaces the source with a new one at the same origin, and sets that up over TCP.
-func (pl *pull) redialTCP(ctx context.Context) error {
-	pl.closeSource()
-	f, was := pl.of.feed, pl.sdp
-	link, err := f.Upstream.DialRTSP(ctx, proxy.DialRequest{Path: f.Path, Direct: true, Origin: pl.link.Origin})
+func (conn *connection) redialTCP(ctx context.Context) error {
+	conn.closeSource()
+	f, was := conn.sup.feed, conn.sdp
+	link, err := f.Upstream.DialRTSP(ctx, proxy.DialRequest{Path: f.Path, Direct: true, Origin: conn.link.Origin})
 	if err != nil {
 		return proxy.Refused(err)
 	}
-	pl.link.Close()
-	link.URL = pl.link.URL
-	pl.link, pl.transport = link, live.TransportTCP
-	if err := pl.describe(ctx); err != nil {
+	conn.link.Close()
+	link.URL = conn.link.URL
+	conn.link, conn.transport = link, live.TransportTCP
+	if err := conn.describe(ctx); err != nil {
 		return err
 	}
-	if !sdp.Compatible(was, pl.sdp, false) {
-		return &proxy.Refusal{Reason: proxy.OriginBad, Err: errOther}
+	if !sdp.Compatible(was, conn.sdp, false) {
+		return &proxy.Refusal{Reason: proxy.OriginBad, Err: errTracksChanged}
 	}
-	return pl.setUp(ctx)
+	return conn.setUp(ctx)
 }
 
 // close ends the session at the origin, and returns when no more packets can arrive.
-func (pl *pull) close() {
-	pl.of.current = nil
-	defer pl.link.Close()
-	pl.closeSource()
+func (conn *connection) close() {
+	conn.sup.current = nil
+	defer conn.link.Close()
+	conn.closeSource()
 }
 
-func (pl *pull) closeSource() {
-	if pl.ended != nil {
-		pl.stop()
-		<-pl.ended
+func (conn *connection) closeSource() {
+	if conn.ended != nil {
+		conn.stop()
+		<-conn.ended
 	}
-	source := pl.source
-	if pl.source, pl.ended = nil, nil; source != nil {
+	source := conn.source
+	if conn.source, conn.ended = nil, nil; source != nil {
 		source.Close()
 	}
 }
 
 // Packet implements live.Sink.
-func (pl *pull) Packet(track int, pkt []byte, now time.Time) {
-	pl.delivered[track].Store(now)
-	pl.of.pulse.Observe(now)
-	pl.flow.Packet(track, pkt, now)
+func (conn *connection) Packet(track int, pkt []byte, now time.Time) {
+	conn.lastPacket[track].Store(now)
+	conn.sup.stall.Observe(now)
+	conn.flow.Packet(track, pkt, now)
 }
 
 // Report implements live.Sink.
-func (pl *pull) Report(track int, ntp uint64, ts uint32) { pl.flow.SenderReport(track, ntp, ts) }
+func (conn *connection) Report(track int, ntp uint64, ts uint32) {
+	conn.flow.SenderReport(track, ntp, ts)
+}
 
 // Lost implements live.Sink.
-func (pl *pull) Lost(n int) { pl.of.feed.CountLost(n) }
+func (conn *connection) Lost(n int) { conn.sup.feed.CountLost(n) }
 
 // Title implements live.Sink.
-func (pl *pull) Title(title string) { pl.flow.SetTitle(title) }
+func (conn *connection) Title(title string) { conn.flow.SetTitle(title) }

@@ -210,7 +210,7 @@ func (o *fakeOrigin) pause(on bool) { o.paused.Store(on) }
 // upstream makes the origin the only one there is.
 func (o *fakeOrigin) upstream() proxy.Upstream { return &proxytest.Upstream{DialFunc: o.dial} }
 
-func (o *fakeOrigin) puller() *puller {
+func (o *fakeOrigin) puller() *supervisor {
 	return pullerOf(o.upstream())
 }
 
@@ -230,7 +230,7 @@ func TestEdgeHasItsTime(t *testing.T) {
 			}}
 			ctx, cancel := context.WithTimeout(t.Context(), patience)
 			defer cancel()
-			if _, err := p.reach(ctx, false); err == nil || len(o.fails) != blamed {
+			if _, err := p.dial(ctx, false); err == nil || len(o.fails) != blamed {
 				t.Errorf("after %v: %v, blamed %d times, want %d", patience, err, len(o.fails), blamed)
 			}
 			o.close()
@@ -248,14 +248,14 @@ func TestRefusals(t *testing.T) {
 			o := newFakeOrigin()
 			set(o)
 			start := time.Now()
-			pl, err := o.puller().describe(t.Context())
+			conn, err := o.puller().describe(t.Context())
 			if err == nil {
 				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second) // as feed.start does
 				defer cancel()
-				if err = pl.setUp(ctx); err == nil {
-					err = pl.play(ctx, flow.NewPool(0, 0).New(pl.sdp))
+				if err = conn.setUp(ctx); err == nil {
+					err = conn.play(ctx, flow.NewPool(0, 0).New(conn.sdp))
 				}
-				pl.close()
+				conn.close()
 			}
 			var r *proxy.Refusal
 			if !errors.As(err, &r) || r.Reason != want || (r.RetryAfter > 0) != retry {
@@ -290,7 +290,7 @@ func TestRefusals(t *testing.T) {
 func TestRefusalOf(t *testing.T) {
 	f := func(err error, want proxy.Reason, retry time.Duration) {
 		t.Helper()
-		if r := refusal(fmt.Errorf("describe: %w", err)); r.Reason != want || r.RetryAfter != retry || !errors.Is(r, err) && r.Err != nil {
+		if r := toRefusal(fmt.Errorf("describe: %w", err)); r.Reason != want || r.RetryAfter != retry || !errors.Is(r, err) && r.Err != nil {
 			t.Errorf("refusal(%v) = %v after %v, want %v after %v", err, r.Reason, r.RetryAfter, want, retry)
 		}
 	}
@@ -307,21 +307,21 @@ func TestRefusalOf(t *testing.T) {
 }
 
 // newPull makes a pull by hand, of a video, a sound and a metadata track.
-func newPull(t *testing.T) *pull {
-	return &pull{sdp: parseSDP(t, silentSDP), of: pullerOf(nil), delivered: make([]moment.Time, 3)}
+func newPull(t *testing.T) *connection {
+	return &connection{sdp: parseSDP(t, silentSDP), sup: pullerOf(nil), lastPacket: make([]moment.Time, 3)}
 }
 
 func TestSilent(t *testing.T) {
 	start := time.Now()
 	f := func(what string, after time.Duration, want bool, delivered ...time.Duration) {
 		t.Helper()
-		pl := newPull(t)
+		conn := newPull(t)
 		for i, d := range delivered {
 			if d > 0 {
-				pl.delivered[i].Store(start.Add(d))
+				conn.lastPacket[i].Store(start.Add(d))
 			}
 		}
-		if err := pl.silent(start, start.Add(after)); (err != nil) != want {
+		if err := conn.checkTimeout(start, start.Add(after)); (err != nil) != want {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
@@ -345,21 +345,21 @@ func TestWatch(t *testing.T) {
 			o := newFakeOrigin()
 			o.sdp = head + h264
 			set(o)
-			pl, err := o.puller().describe(t.Context())
+			conn, err := o.puller().describe(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
-			in := flow.NewPool(0, 0).New(pl.sdp)
-			if err := errors.Join(pl.setUp(t.Context()), pl.play(t.Context(), in)); err != nil {
+			in := flow.NewPool(0, 0).New(conn.sdp)
+			if err := errors.Join(conn.setUp(t.Context()), conn.play(t.Context(), in)); err != nil {
 				t.Fatal(err)
 			}
 			start := time.Now()
 			go after(o)
-			err = pl.watch(t.Context())
+			err = conn.watch(t.Context())
 			if took := time.Since(start); err == nil || took < soonest || took > latest {
 				t.Errorf("%s: lost after %v (%v), want %v to %v", what, took, err, soonest, latest)
 			}
-			pl.close()
+			conn.close()
 			in.End(time.Now())
 			o.close()
 		})
@@ -427,11 +427,11 @@ func TestRedirected(t *testing.T) {
 			asked = append(asked, w.Origin)
 			return o.dial(ctx, w)
 		}}
-		pl, err := p.describe(t.Context())
+		conn, err := p.describe(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
-		pl.close()
+		conn.close()
 		if want := []string{"", "other:554"}; !slices.Equal(asked, want) {
 			t.Errorf("origins %q are asked for, want %q", asked, want)
 		}
@@ -462,12 +462,12 @@ func describesWith(t *testing.T, user *url.Userinfo, want bool) {
 		return link, err
 	}}
 	p := pullerOf(up)
-	pl, err := p.describe(t.Context())
+	conn, err := p.describe(t.Context())
 	if (err == nil) != want {
 		t.Errorf("describe with %v: %v", user, err)
 	}
 	if err == nil {
-		pl.close()
+		conn.close()
 	} else if r := proxy.Refused(err); r.Reason != proxy.OriginRefused {
 		t.Errorf("describe with %v: %v, want %s", user, err, proxy.OriginRefused)
 	}

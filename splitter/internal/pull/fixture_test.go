@@ -55,7 +55,7 @@ type feed struct {
 	*live.Feed
 	err  error
 	cfg  Config
-	pull *puller // only from upFeed
+	pull *supervisor // only from upFeed
 }
 
 func (n node) open(t *testing.T, path string) *feed {
@@ -79,12 +79,12 @@ func startFeed(t *testing.T, o *fakeOrigin, opt Options) *feed {
 // upFeed returns a feed that has played, and a puller that the test drives by hand.
 func upFeed(t *testing.T, o Options, up proxy.Upstream) *feed {
 	f, _ := livetest.CameraFeed(t, livetest.NewRegistry(t, live.Config{Upstream: up}, nil), time.Now())
-	return &feed{Feed: f, pull: newTestPuller(o).newPuller(f)}
+	return &feed{Feed: f, pull: newTestPuller(o).newSupervisor(f)}
 }
 
 // pullerOf returns a puller of /cam whose feed is in no registry.
-func pullerOf(up proxy.Upstream) *puller {
-	return newTestPuller(Options{}).newPuller(&live.Feed{Key: live.Key{Path: "/cam"}, Upstream: up, Log: zap.NewNop()})
+func pullerOf(up proxy.Upstream) *supervisor {
+	return newTestPuller(Options{}).newSupervisor(&live.Feed{Key: live.Key{Path: "/cam"}, Upstream: up, Log: zap.NewNop()})
 }
 
 // newRTSPServer serves the feeds of n until the test ends.

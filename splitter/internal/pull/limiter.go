@@ -9,49 +9,51 @@ import (
 
 // A herd knows the feeds that have lost an origin, so that they do not all come
 // back to it at once.
-type herd struct {
-	mu   sync.Mutex
-	lost map[string]loss // by the origin they were pulled from
+type reconnectLimiter struct {
+	mu      sync.Mutex
+	outages map[string]originOutage // by the origin they were pulled from
 }
 
 // A loss is what is known of the feeds that have lost one origin.
-type loss struct {
-	away int       // those that look for it
-	turn time.Time // when the next one is to come back, also if the others are there again
+type originOutage struct {
+	feeds    int       // those that look for it
+	nextSlot time.Time // when the next one is to come back, also if the others are there again
 }
 
-func newHerd() *herd { return &herd{lost: map[string]loss{}} }
+func newReconnectLimiter() *reconnectLimiter {
+	return &reconnectLimiter{outages: map[string]originOutage{}}
+}
 
 // join tells how many feeds come back to an origin before this one; found must be
 // called when it looks for it no more.
-func (h *herd) join(origin string) (before int, found func()) {
+func (h *reconnectLimiter) join(origin string) (before int, done func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	now, l := time.Now(), h.lost[origin]
-	if l.turn.Before(now) {
-		l.turn = now
+	now, l := time.Now(), h.outages[origin]
+	if l.nextSlot.Before(now) {
+		l.nextSlot = now
 	}
-	before = int(l.turn.Sub(now) / live.ReconnectSpacing)
-	l.turn = l.turn.Add(live.ReconnectSpacing)
-	l.away++
-	h.lost[origin] = l
+	before = int(l.nextSlot.Sub(now) / live.ReconnectSpacing)
+	l.nextSlot = l.nextSlot.Add(live.ReconnectSpacing)
+	l.feeds++
+	h.outages[origin] = l
 	return before, func() { h.leave(origin) }
 }
 
-func (h *herd) leave(origin string) {
+func (h *reconnectLimiter) leave(origin string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	l := h.lost[origin]
-	if l.away--; l.away == 0 && l.turn.Before(time.Now()) {
-		delete(h.lost, origin)
+	l := h.outages[origin]
+	if l.feeds--; l.feeds == 0 && l.nextSlot.Before(time.Now()) {
+		delete(h.outages, origin)
 		return
 	}
-	h.lost[origin] = l
+	h.outages[origin] = l
 }
 
 // size is how many feeds have lost an origin.
-func (h *herd) size(origin string) int {
+func (h *reconnectLimiter) waiting(origin string) int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.lost[origin].away
+	return h.outages[origin].feeds
 }

@@ -50,7 +50,7 @@ func TestFeedsDoNotComeBackInAHerd(t *testing.T) {
 			if n := densest(o.dials, 100*time.Millisecond); n > len(feeds)/2 { // a herd is all at once; turns are partly chance
 				t.Errorf("%d of %d feeds dialled within 100 ms", n, len(feeds))
 			}
-			if n := s.herd.size("one"); n != 0 {
+			if n := s.limiter.waiting("one"); n != 0 {
 				t.Errorf("%d feeds are thought away", n)
 			}
 		})

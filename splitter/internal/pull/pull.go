@@ -31,119 +31,119 @@ const defaultPeerTimeout = 3 * time.Second
 type Puller struct {
 	PeerTimeout time.Duration // may be changed before the first pull
 
-	cfg    Config
-	herd   *herd
-	logins *loginBackoff
+	cfg     Config
+	limiter *reconnectLimiter
+	logins  *loginBackoff
 }
 
 // New returns a Puller.
 func New(cfg Config) *Puller {
-	return &Puller{PeerTimeout: defaultPeerTimeout, cfg: cfg, herd: newHerd(), logins: newLoginBackoff()}
+	return &Puller{PeerTimeout: defaultPeerTimeout, cfg: cfg, limiter: newReconnectLimiter(), logins: newLoginBackoff()}
 }
 
 var errGaveUp = errors.New("the source did not come back")
 
 // Pull implements live.PullFunc.
 func (u *Puller) Pull(ctx context.Context, f *live.Feed) error {
-	p := u.newPuller(f)
+	p := u.newSupervisor(f)
 	defer func() {
 		if p.current != nil { // only after a panic
 			p.current.close()
 		}
 	}()
-	pl, err := p.open(ctx)
+	conn, err := p.open(ctx)
 	if err != nil {
 		return err
 	}
-	if pl.lacks != "" {
-		f.Log.Warn("some tracks of the source are not relayed", zap.String("missing", pl.lacks))
+	if conn.missing != "" {
+		f.Log.Warn("some tracks of the source are not relayed", zap.String("missing", conn.missing))
 	}
-	for pl != nil {
-		if err = p.play(ctx, pl); err == nil || ctx.Err() != nil {
+	for conn != nil {
+		if err = p.play(ctx, conn); err == nil || ctx.Err() != nil {
 			return nil
 		}
-		f.Log.Warn("feed away", zap.String("origin", pl.link.Origin), zap.Error(err))
-		pl = p.reopen(ctx)
+		f.Log.Warn("feed away", zap.String("origin", conn.link.Origin), zap.Error(err))
+		conn = p.reconnect(ctx)
 	}
 	return errGaveUp
 }
 
 // A puller supervises the successive connections of one feed. It belongs to the goroutine that calls Pull.
-type puller struct {
+type supervisor struct {
 	*Puller
 	feed      *live.Feed
 	transport live.Transport // becomes TCP for good once UDP has been blocked
-	current   *pull          // the open connection, or nil
+	current   *connection    // the open connection, or nil
 
-	again  bool      // a source has played before
-	avoid  string    // an origin that stalled or failed, and is tried last
-	others []string  // origins whose tracks differ from the feed's; they are not tried
-	known  time.Time // when others last grew
-	outage outage
-	pulse  rtp.StallDetector // learns the stream's usual gaps across connections
-	before live.Follower     // the previous source
+	hasPlayed    bool      // a source has played before
+	avoid        string    // an origin that stalled or failed, and is tried last
+	mismatched   []string  // origins whose tracks differ from the feed's; they are not tried
+	mismatchedAt time.Time // when others last grew
+	outage       outage
+	stall        rtp.StallDetector // learns the stream's usual gaps across connections
+	previous     live.Follower     // the previous source
 }
 
-func (u *Puller) newPuller(f *live.Feed) *puller {
-	return &puller{Puller: u, feed: f, transport: u.cfg.Transport}
+func (u *Puller) newSupervisor(f *live.Feed) *supervisor {
+	return &supervisor{Puller: u, feed: f, transport: u.cfg.Transport}
 }
 
 // open makes the first pull, which tells what the feed is. Who dies before he plays has not the last word if there
 // is another. What the process before this one lent until it ended is at the origins.
-func (p *puller) open(ctx context.Context) (*pull, error) {
-	pl, err := p.openOnce(ctx)
-	if err == nil || pl == nil || answered(err) || ctx.Err() != nil || !pl.another() && !pl.link.Own {
-		return pl, err
+func (p *supervisor) open(ctx context.Context) (*connection, error) {
+	conn, err := p.openOnce(ctx)
+	if err == nil || conn == nil || isRemoteError(err) || ctx.Err() != nil || !conn.hasAlternative() && !conn.link.Own {
+		return conn, err
 	}
-	p.avoid = pl.link.Origin
+	p.avoid = conn.link.Origin
 	return p.openOnce(ctx)
 }
 
 // openOnce returns a closed pull with an error if the stream was described, and does not play.
-func (p *puller) openOnce(ctx context.Context) (*pull, error) {
-	pl, err := p.describe(ctx)
+func (p *supervisor) openOnce(ctx context.Context) (*connection, error) {
+	conn, err := p.describe(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if pl.sdp.IsVOD() {
-		return nil, live.NewStoredError(pl.handOver())
+	if conn.sdp.IsVOD() {
+		return nil, live.NewStoredError(conn.handOver())
 	}
-	if err = p.start(ctx, pl); err != nil {
+	if err = p.start(ctx, conn); err != nil {
 		p.feed.Detach()
 	}
-	return pl, err
+	return conn, err
 }
 
 // start lets a pull play into the ring; it is closed if it cannot.
-func (p *puller) start(ctx context.Context, pl *pull) error {
+func (p *supervisor) start(ctx context.Context, conn *connection) error {
 	limit := 2 * p.cfg.Timeout
-	if p.hurries() && pl.another() {
-		limit = min(limit, quickly)
+	if p.isUrgent() && conn.hasAlternative() {
+		limit = min(limit, failoverTimeout)
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	err := pl.setUp(ctx)
-	if err == nil && p.lacks(pl.sdp) && pl.another() {
-		err = &proxy.Refusal{Reason: proxy.OriginBad, Err: errLacks}
+	err := conn.setUp(ctx)
+	if err == nil && p.lacksTrack(conn.sdp) && conn.hasAlternative() {
+		err = &proxy.Refusal{Reason: proxy.OriginBad, Err: errTrackMissing}
 	}
 	if err == nil {
-		err = pl.play(ctx, p.feed.Attach(pl.sdp))
+		err = conn.play(ctx, p.feed.Attach(conn.sdp))
 	}
-	p.logins.record(pl.link, err)
+	p.logins.record(conn.link, err)
 	if err != nil {
-		pl.close()
+		conn.close()
 		return err
 	}
-	p.again = true
-	p.feed.SetUp(live.Origin{Name: pl.link.Origin, IsPeer: pl.fromEdge() && !pl.link.Own})
+	p.hasPlayed = true
+	p.feed.SetUp(live.Origin{Name: conn.link.Origin, IsPeer: conn.isPeer() && !conn.link.Own})
 	return nil
 }
 
 // errLacks is why a source is passed over while there is another.
-var errLacks = errors.New("it does not give a track that viewers have")
+var errTrackMissing = errors.New("it does not give a track that viewers have")
 
 // lacks reports whether a source has refused a track that viewers were told of.
-func (p *puller) lacks(s *sdp.Session) bool {
+func (p *supervisor) lacksTrack(s *sdp.Session) bool {
 	if p.feed.Flow == nil {
 		return false
 	}
@@ -157,23 +157,23 @@ func (p *puller) lacks(s *sdp.Session) bool {
 
 // play follows a pull until it is lost (the error says why) or nobody wants the
 // feed any more (nil). The pull is closed then.
-func (p *puller) play(ctx context.Context, pl *pull) error {
-	defer pl.close()
+func (p *supervisor) play(ctx context.Context, conn *connection) error {
+	defer conn.close()
 	began := time.Now()
-	err := pl.watch(ctx)
+	err := conn.watch(ctx)
 	if errors.Is(err, context.Canceled) {
 		return nil
 	}
-	if of := (streamLost{}); !errors.Is(err, live.ErrOriginDraining) && !(pl.fromEdge() && errors.As(err, &of)) {
-		pl.link.Fail(err)
+	if of := (streamError{}); !errors.Is(err, live.ErrOriginDraining) && !(conn.isPeer() && errors.As(err, &of)) {
+		conn.link.Fail(err)
 	}
-	stood := pl.delivers(began, stable)
-	if stood {
+	wasStable := conn.hasDelivered(began, stableAfter)
+	if wasStable {
 		p.outage = outage{}
 	}
-	p.outage.origin, p.outage.came = pl.link.Origin, pl.delivers(began, 0)
-	if p.avoid = ""; !stood || errors.Is(err, errQuiet) || errors.Is(err, errSilent) || errors.Is(err, live.ErrOriginDraining) {
-		p.avoid = pl.link.Origin
+	p.outage.origin, p.outage.hadMedia = conn.link.Origin, conn.hasDelivered(began, 0)
+	if p.avoid = ""; !wasStable || errors.Is(err, errStalled) || errors.Is(err, errNoMedia) || errors.Is(err, live.ErrOriginDraining) {
+		p.avoid = conn.link.Origin
 	}
 	p.feed.SetAway()
 	return err

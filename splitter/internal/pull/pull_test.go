@@ -22,11 +22,11 @@ import (
 // A lost source is tried at once, then every 250 ms or so for ten seconds, then
 // ever more seldom.
 func TestBackoff(t *testing.T) {
-	f := func(try, herd int, away, least, most time.Duration) {
+	f := func(try, queued int, away, least, most time.Duration) {
 		t.Helper()
 		for range 200 {
-			if d := backoff(try, herd, away, 15*time.Second); d < least || d > most {
-				t.Errorf("backoff(%d, %d, %v) = %v, want %v to %v", try, herd, away, d, least, most)
+			if d := backoff(try, queued, away, 15*time.Second); d < least || d > most {
+				t.Errorf("backoff(%d, %d, %v) = %v, want %v to %v", try, queued, away, d, least, most)
 			}
 		}
 	}
@@ -34,10 +34,10 @@ func TestBackoff(t *testing.T) {
 	f(0, 0, 0, 0, 0)
 	f(0, 0, time.Hour, 0, 0)
 	f(1, 1, 0, 200*ms, 300*ms)
-	f(40, 1, redialFast, 200*ms, 300*ms)
-	f(41, 1, redialFast+1, 400*ms, 600*ms)
-	f(42, 1, redialFast+2*s, 1600*ms, 2400*ms)
-	f(43, 1, redialFast+4*s, 3200*ms, 4800*ms)
+	f(40, 1, fastRedialPeriod, 200*ms, 300*ms)
+	f(41, 1, fastRedialPeriod+1, 400*ms, 600*ms)
+	f(42, 1, fastRedialPeriod+2*s, 1600*ms, 2400*ms)
+	f(43, 1, fastRedialPeriod+4*s, 3200*ms, 4800*ms)
 	f(99, 1, time.Hour, 6400*ms, 9600*ms)
 	f(0, 10, 0, 160*ms, 240*ms) // behind ten others
 	f(1, 12, 0, 200*ms, 300*ms)
@@ -74,7 +74,7 @@ func TestGivesUpAfterTheWait(t *testing.T) {
 		f := upFeed(t, Options{Wait: 30 * time.Second}, o.upstream())
 		f.watch()
 		start := time.Now()
-		if pl := f.pull.reopen(t.Context()); pl != nil {
+		if conn := f.pull.reconnect(t.Context()); conn != nil {
 			t.Error("a pull of an origin that is down")
 		}
 		if took := time.Since(start); took != 30*time.Second {
@@ -83,12 +83,12 @@ func TestGivesUpAfterTheWait(t *testing.T) {
 		fast := 0
 		for i, at := range o.dials {
 			d := at.Sub(start)
-			if d <= redialFast {
+			if d <= fastRedialPeriod {
 				fast++
 			}
 			if i == 0 && d != 0 {
 				t.Errorf("the first try came after %v", d)
-			} else if i > 0 && at.Sub(o.dials[i-1]) > redialMax*6/5 {
+			} else if i > 0 && at.Sub(o.dials[i-1]) > maxRedialInterval*6/5 {
 				t.Errorf("%v between two tries", at.Sub(o.dials[i-1]))
 			}
 		}
@@ -235,7 +235,7 @@ func TestSourceComesBackChanged(t *testing.T) {
 			f.watch()
 			change(o)
 			start := time.Now()
-			if pl := f.pull.reopen(t.Context()); pl != nil || time.Since(start) > time.Second {
+			if conn := f.pull.reconnect(t.Context()); conn != nil || time.Since(start) > time.Second {
 				t.Errorf("%s: taken back, or tried for %v", what, time.Since(start))
 			}
 			o.close()

@@ -19,47 +19,47 @@ import (
 // lasts until media has come for a while: an origin that takes a pull and drops
 // it is not back.
 type outage struct {
-	since  time.Time // zero for none
-	origin string    // that was lost
-	came   bool      // something came from it
-	tries  int
+	since    time.Time // zero for none
+	origin   string    // that was lost
+	hadMedia bool      // something came from it
+	tries    int
 }
 
 // stable is for how long media must come before an outage is over: long enough that an
 // origin that drops each pull is not asked without pause, and short enough that one that
 // dies now, after another has died a moment ago, is left at once.
-const stable = time.Second
+const stableAfter = time.Second
 
 // reopen tries until the source is back, nil if it stays away, comes back as
 // something else, or nobody waits for it.
-func (p *puller) reopen(ctx context.Context) *pull {
+func (p *supervisor) reconnect(ctx context.Context) *connection {
 	if p.outage.since.IsZero() {
 		p.outage.since = time.Now()
 	}
 	lost := p.outage.since
 	deadline := lost.Add(p.cfg.Wait)
-	if soon := time.Now().Add(min(p.cfg.Wait, p.cfg.Timeout)); p.outage.came && soon.After(deadline) {
+	if soon := time.Now().Add(min(p.cfg.Wait, p.cfg.Timeout)); p.outage.hadMedia && soon.After(deadline) {
 		deadline = soon // it was back, if not for long: it is worth another look
 	}
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
-	before, found := p.herd.join(p.outage.origin)
-	defer found()
+	before, done := p.limiter.join(p.outage.origin)
+	defer done()
 	for {
-		herd := p.herd.size(p.outage.origin)
+		queued := p.limiter.waiting(p.outage.origin)
 		if p.outage.tries == 0 {
-			herd = before
+			queued = before
 		}
-		if !proxy.Sleep(ctx, backoff(p.outage.tries, herd, time.Since(lost), max(p.cfg.Wait/2, redialMax))) {
+		if !proxy.Sleep(ctx, backoff(p.outage.tries, queued, time.Since(lost), max(p.cfg.Wait/2, maxRedialInterval))) {
 			return nil
 		}
 		p.outage.tries++
-		pl, err := p.redial(ctx)
+		conn, err := p.redial(ctx)
 		switch {
 		case err == nil:
-			p.feed.Log.Info("feed back", zap.String("origin", pl.link.Origin), zap.Duration("after", time.Since(lost).Round(time.Millisecond)))
-			return pl
-		case errors.Is(err, errOther):
+			p.feed.Log.Info("feed back", zap.String("origin", conn.link.Origin), zap.Duration("after", time.Since(lost).Round(time.Millisecond)))
+			return conn
+		case errors.Is(err, errTracksChanged):
 			p.feed.Log.Warn("feed not back", zap.Error(err))
 			return nil
 		}
@@ -68,61 +68,61 @@ func (p *puller) reopen(ctx context.Context) *pull {
 }
 
 // errOther is why a source that is there cannot take up a feed.
-var errOther = errors.New("it is another stream now")
+var errTracksChanged = errors.New("it is another stream now")
 
 // otherFor is how long a source that has another stream is not asked for this one.
-const otherFor = time.Minute
+const mismatchTTL = time.Minute
 
 // redial tries once for a pull that goes on with the feed. Sources that have another
 // stream are passed over; if there is nobody else, the feed is over.
-func (p *puller) redial(ctx context.Context) (*pull, error) {
-	if time.Since(p.known) > otherFor {
-		p.others = nil
+func (p *supervisor) redial(ctx context.Context) (*connection, error) {
+	if time.Since(p.mismatchedAt) > mismatchTTL {
+		p.mismatched = nil
 	}
-	pl, err := p.describe(ctx)
-	for err == nil && (pl.sdp.IsVOD() || !sdp.Compatible(p.feed.SDP, pl.sdp, p.cfg.Strict)) {
-		pl.close()
-		err = fmt.Errorf("%s: %w", pl.link.Origin, errOther)
-		if slices.Contains(p.others, pl.link.Origin) {
+	conn, err := p.describe(ctx)
+	for err == nil && (conn.sdp.IsVOD() || !sdp.Compatible(p.feed.SDP, conn.sdp, p.cfg.Strict)) {
+		conn.close()
+		err = fmt.Errorf("%s: %w", conn.link.Origin, errTracksChanged)
+		if slices.Contains(p.mismatched, conn.link.Origin) {
 			return nil, err
 		}
-		p.others, p.known = append(p.others, pl.link.Origin), time.Now()
-		pl, err = p.describe(ctx)
+		p.mismatched, p.mismatchedAt = append(p.mismatched, conn.link.Origin), time.Now()
+		conn, err = p.describe(ctx)
 	}
-	if err != nil && ctx.Err() == nil && len(p.others) > 0 && !p.another(p.others...) {
-		return nil, fmt.Errorf("%q: %w", p.others, errOther)
+	if err != nil && ctx.Err() == nil && len(p.mismatched) > 0 && !p.hasAlternative(p.mismatched...) {
+		return nil, fmt.Errorf("%q: %w", p.mismatched, errTracksChanged)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if err := p.start(ctx, pl); err != nil {
-		p.avoid = pl.link.Origin
+	if err := p.start(ctx, conn); err != nil {
+		p.avoid = conn.link.Origin
 		return nil, err
 	}
-	return pl, nil
+	return conn, nil
 }
 
 // How often a lost source is tried again.
 const (
-	redialEvery = 250 * time.Millisecond
-	redialFast  = 10 * time.Second // for so long
-	redialMax   = 8 * time.Second
+	redialInterval    = 250 * time.Millisecond
+	fastRedialPeriod  = 10 * time.Second // for so long
+	maxRedialInterval = 8 * time.Second
 )
 
 // backoff is the pause before a try: none before the first, then short jittered
 // ones, and after a while ever longer ones. Of a herd that has lost the same origin
 // each waits for its turn, for about most at most: before the first try behind those
 // who lost it before.
-func backoff(try, herd int, away, most time.Duration) time.Duration {
-	d := redialEvery
+func backoff(try, queued int, away, most time.Duration) time.Duration {
+	d := redialInterval
 	switch {
 	case try == 0:
 		d = 0
-	case away > redialFast:
+	case away > fastRedialPeriod:
 		// As much again as it has been slow: doubling, without another counter.
-		d = min(max(away-redialFast, 2*redialEvery), redialMax)
+		d = min(max(away-fastRedialPeriod, 2*redialInterval), maxRedialInterval)
 	}
-	turn := min(time.Duration(herd)*live.ReconnectSpacing, most)
+	turn := min(time.Duration(queued)*live.ReconnectSpacing, most)
 	if turn == most && try == 0 {
 		turn = rand.N(most) // among the others: all at the end would be a herd again
 	}

@@ -115,17 +115,17 @@ func TestReopen(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			up := newSeveral(4)
 			f := upFeed(t, Options{Timeout: 5 * time.Second}, up)
-			f.pull.again, f.pull.outage.origin = true, "0"
+			f.pull.hasPlayed, f.pull.outage.origin = true, "0"
 			up.origins[0].down = true
 			f.watch()
 			change(up.origins)
 			start := time.Now()
-			pl, got := f.pull.reopen(t.Context()), ""
-			if pl != nil {
-				got = pl.link.Origin
-				pl.close()
+			conn, got := f.pull.reconnect(t.Context()), ""
+			if conn != nil {
+				got = conn.link.Origin
+				conn.close()
 			}
-			if took := time.Since(start); got != want || took < after || took > after+redialEvery*3/2 {
+			if took := time.Since(start); got != want || took < after || took > after+redialInterval*3/2 {
 				t.Errorf("%s: goes on with %q after %v, want %q after %v; avoided %q", what, got, took, want, after, up.avoided)
 			}
 			for _, o := range up.origins {
@@ -139,7 +139,7 @@ func TestReopen(t *testing.T) {
 	f("so have two", "3", 0, func(o []*fakeOrigin) { o[1].sdp, o[2].sdp = another, another })
 	f("so have all", "", 0, func(o []*fakeOrigin) { o[1].sdp, o[2].sdp, o[3].sdp = another, another, another })
 	f("so has the next, and the others are dead", "", 0, func(o []*fakeOrigin) { o[1].sdp, o[2].down, o[3].down = another, true, true })
-	f("the next is mute", "2", hastily, func(o []*fakeOrigin) { o[1].codes["DESCRIBE"] = -1 })
+	f("the next is mute", "2", fastFailoverTimeout, func(o []*fakeOrigin) { o[1].codes["DESCRIBE"] = -1 })
 	const slow = 700 * time.Millisecond // each of DESCRIBE, two SETUP and PLAY
 	f("the others are slow", "1", 4*slow, func(o []*fakeOrigin) { o[1].delay, o[2].delay, o[3].delay = slow, slow, slow })
 }
@@ -204,10 +204,10 @@ func TestMuteOrigins(t *testing.T) {
 			}
 		})
 	}
-	f("it describes nothing", hastily+redialEvery, func(o *fakeOrigin) { o.codes["DESCRIBE"] = -1 })
-	f("it sets up nothing", quickly+2*redialEvery, func(o *fakeOrigin) { o.codes["SETUP"] = -1 })
-	f("it does not answer PLAY", quickly+2*redialEvery, func(o *fakeOrigin) { o.codes["PLAY"] = -1 })
-	f("it plays nothing", quickly+2*redialEvery, func(o *fakeOrigin) { o.mute = true })
+	f("it describes nothing", fastFailoverTimeout+redialInterval, func(o *fakeOrigin) { o.codes["DESCRIBE"] = -1 })
+	f("it sets up nothing", failoverTimeout+2*redialInterval, func(o *fakeOrigin) { o.codes["SETUP"] = -1 })
+	f("it does not answer PLAY", failoverTimeout+2*redialInterval, func(o *fakeOrigin) { o.codes["PLAY"] = -1 })
+	f("it plays nothing", failoverTimeout+2*redialInterval, func(o *fakeOrigin) { o.mute = true })
 
 	for _, o := range []Options{{Timeout: 5 * time.Second}, {Wait: 5 * time.Second, Timeout: 5 * time.Second}, {Timeout: 15 * time.Second}} {
 		synctest.Test(t, func(t *testing.T) {

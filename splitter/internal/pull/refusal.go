@@ -12,31 +12,31 @@ import (
 )
 
 // A shortError is one that quotes an origin, who may say much.
-type shortError struct{ error }
+type truncatedError struct{ error }
 
-func (e shortError) Error() string {
+func (e truncatedError) Error() string {
 	s := e.error.Error()
-	if len(s) > maxQuote {
-		s = strings.ToValidUTF8(s[:maxQuote], "") + "…"
+	if len(s) > maxErrorLength {
+		s = strings.ToValidUTF8(s[:maxErrorLength], "") + "…"
 	}
 	return s
 }
 
-func (e shortError) Unwrap() error { return e.error }
+func (e truncatedError) Unwrap() error { return e.error }
 
 // maxQuote bounds what is logged of what an origin says, in bytes.
-const maxQuote = 300
+const maxErrorLength = 300
 
 // refusal says no for an origin's sake.
-func refusal(err error) *proxy.Refusal {
-	r := refusalOf(err)
+func toRefusal(err error) *proxy.Refusal {
+	r := classify(err)
 	if r.Err != nil {
-		r.Err = shortError{r.Err}
+		r.Err = truncatedError{r.Err}
 	}
 	return r
 }
 
-func refusalOf(err error) *proxy.Refusal {
+func classify(err error) *proxy.Refusal {
 	r := &proxy.Refusal{Reason: proxy.OriginDown, Err: err}
 	if e, ok := errors.AsType[*live.SourceError](err); ok {
 		r.Reason = e.Reason

@@ -22,10 +22,10 @@ func TestQuiet(t *testing.T) {
 		p := pullerOf(&elsewhere{gone: gone})
 		for at := start; at.Before(last); {
 			at = at.Add(40 * time.Millisecond)
-			p.pulse.Observe(at)
+			p.stall.Observe(at)
 		}
-		pl := &pull{link: &proxy.Link{Origin: "a"}, of: p, another: func() bool { return true }}
-		if pl.quiet(start, last.Add(want)) != nil || !errors.Is(pl.quiet(start, last.Add(want+time.Millisecond)), errQuiet) {
+		conn := &connection{link: &proxy.Link{Origin: "a"}, sup: p, hasAlternative: func() bool { return true }}
+		if conn.checkStall(start, last.Add(want)) != nil || !errors.Is(conn.checkStall(start, last.Add(want+time.Millisecond)), errStalled) {
 			t.Errorf("believed to be dead %v: left after another time than %v", gone, want)
 		}
 	}
@@ -45,21 +45,21 @@ func TestLeavesWhoIsAboutToGo(t *testing.T) {
 				l.Leave = leave
 				return l, err
 			}}, other: other}
-			pl, err := p.describe(t.Context())
+			conn, err := p.describe(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
-			in := flow.NewPool(0, 0).New(pl.sdp)
-			if err := errors.Join(pl.setUp(t.Context()), pl.play(t.Context(), in)); err != nil {
+			in := flow.NewPool(0, 0).New(conn.sdp)
+			if err := errors.Join(conn.setUp(t.Context()), conn.play(t.Context(), in)); err != nil {
 				t.Fatal(err)
 			}
 			time.AfterFunc(time.Second, func() { tell(o, leave) })
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 			defer cancel()
-			if err := pl.watch(ctx); !errors.Is(err, want) {
+			if err := conn.watch(ctx); !errors.Is(err, want) {
 				t.Errorf("%s: %v, want %v", what, err, want)
 			}
-			pl.close()
+			conn.close()
 			in.End(time.Now())
 			o.close()
 		})

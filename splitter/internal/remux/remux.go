@@ -23,11 +23,11 @@ type Stream[P Packager] struct {
 	feed *live.Feed
 	format[P]
 
-	mu     sync.Mutex
-	from   flow.Reader
-	made   P // nil: nobody watches
-	users  int
-	remove func() // takes it out of the fan-out
+	mu       sync.Mutex
+	reader   flow.Reader
+	packager P // nil: nobody watches
+	users    int
+	leave    func() // takes it out of the fan-out
 }
 
 // A packager makes an endless file. It is a pointer.
@@ -39,19 +39,19 @@ type Packager interface {
 
 // A kind is what the outputs of a format have in common.
 type format[P Packager] struct {
-	transports bool // a feed that is a transport stream is not taken apart for it
+	passesTS bool // a feed that is a transport stream is not taken apart for it
 
-	read func(*flow.Flow) flow.Reader // where to begin
-	pack func(from *flow.Reader, media []sdp.Media) (P, error)
+	newReader   func(*flow.Flow) flow.Reader // where to begin
+	newPackager func(from *flow.Reader, media []sdp.Media) (P, error)
 }
 
 // The kinds of streams.
 var (
 	MP4 = newKind(format[*mp4.Packager]{
-		read: (*flow.Flow).NewReader,
-		pack: func(from *flow.Reader, media []sdp.Media) (*mp4.Packager, error) { return mp4.New(from, media) },
+		newReader:   (*flow.Flow).NewReader,
+		newPackager: func(from *flow.Reader, media []sdp.Media) (*mp4.Packager, error) { return mp4.New(from, media) },
 	})
-	TS = newKind(format[*mpegts.Packager]{transports: true, read: (*flow.Flow).NewReader, pack: newTSPackager})
+	TS = newKind(format[*mpegts.Packager]{passesTS: true, newReader: (*flow.Flow).NewReader, newPackager: newTSPackager})
 	// Audio has a kind for each file extension of radio.Formats.
 	Audio = audioKinds()
 )
@@ -78,8 +78,8 @@ func audioKinds() map[string]*live.Kind[*Stream[*radio.Packager]] {
 	kinds := map[string]*live.Kind[*Stream[*radio.Packager]]{}
 	for ext, codec := range radio.Formats {
 		kinds[ext] = newKind(format[*radio.Packager]{
-			read: (*flow.Flow).NewHistoryReader,
-			pack: func(from *flow.Reader, media []sdp.Media) (*radio.Packager, error) {
+			newReader: (*flow.Flow).NewHistoryReader,
+			newPackager: func(from *flow.Reader, media []sdp.Media) (*radio.Packager, error) {
 				return radio.New(from, media, codec)
 			},
 		})
@@ -92,31 +92,31 @@ func (f *Stream[P]) Acquire() (P, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var none P
-	if f.made == none {
-		shown, media := f.feed.Flow, f.feed.SDP.Media
-		if !f.transports {
-			shown, media = f.feed.Elementary()
+	if f.packager == none {
+		src, media := f.feed.Flow, f.feed.SDP.Media
+		if !f.passesTS {
+			src, media = f.feed.Elementary()
 		}
-		f.from = f.read(shown)
-		made, err := f.pack(&f.from, media)
+		f.reader = f.newReader(src)
+		packager, err := f.newPackager(&f.reader, media)
 		if err != nil {
-			f.from.Stop()
+			f.reader.Stop()
 			return none, err
 		}
-		for made.Work(live.WorkQuantum) {
+		for packager.Work(live.WorkQuantum) {
 		}
-		f.made, f.users, f.remove = made, 0, shown.Join(f)
-		made.Work(live.WorkQuantum) // what was published before the fan-out knew us
+		f.packager, f.users, f.leave = packager, 0, src.Join(f)
+		packager.Work(live.WorkQuantum) // what was published before the fan-out knew us
 	}
 	f.users++
-	return f.made, nil
+	return f.packager, nil
 }
 
 // release gives a packager back. The last one ends it.
-func (f *Stream[P]) Release(made P) {
+func (f *Stream[P]) Release(packager P) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.made != made {
+	if f.packager != packager {
 		return // the feed has ended
 	}
 	if f.users--; f.users == 0 {
@@ -129,8 +129,8 @@ func (f *Stream[P]) end() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var none P
-	if f.made != none {
-		f.made.Close()
+	if f.packager != none {
+		f.packager.Close()
 		f.Viewers.Flush() // the workers may have ended
 		f.stop()
 	}
@@ -138,10 +138,10 @@ func (f *Stream[P]) end() {
 
 // stop lets go of the ring; mu is held.
 func (f *Stream[P]) stop() {
-	f.remove()
-	f.from.Stop()
+	f.leave()
+	f.reader.Stop()
 	var none P
-	f.made = none
+	f.packager = none
 }
 
 // Flush implements flow.Receiver.
@@ -149,11 +149,11 @@ func (f *Stream[P]) Flush(flow.Batch) (left bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var none P
-	if f.made == none {
+	if f.packager == none {
 		return false
 	}
-	f.from.CatchUp()
-	left = f.made.Work(live.WorkQuantum)
+	f.reader.CatchUp()
+	left = f.packager.Work(live.WorkQuantum)
 	f.Viewers.Publish()
 	return left
 }
@@ -166,7 +166,7 @@ func (f *Stream[P]) Close(context.Context) { f.end() }
 
 // Reset implements live.Resetter.
 func (f *Stream[P]) Reset() {
-	if !f.transports {
+	if !f.passesTS {
 		f.end()
 	}
 }

@@ -53,8 +53,8 @@ func TestPanicInPackagerEndsOneOutput(t *testing.T) {
 	panics := proxytest.WatchPanics(t, proxy.ScopeFanout)
 	f, cam := livetest.CameraFeed(t, livetest.NewRegistry(t, live.Config{Log: panics.Log}, livetest.NoBatch), time.Now())
 	out := newKind(format[*buggyPackager]{
-		read: (*flow.Flow).NewReader,
-		pack: func(*flow.Reader, []sdp.Media) (*buggyPackager, error) { return &buggyPackager{}, nil },
+		newReader:   (*flow.Flow).NewReader,
+		newPackager: func(*flow.Reader, []sdp.Media) (*buggyPackager, error) { return &buggyPackager{}, nil },
 	}).Of(f)
 	first, err := out.Acquire()
 	proxytest.Must(t, err)

@@ -11,40 +11,40 @@ import (
 // remembered. Where there is a feed it is not waited for, unless it had the file before: a player stays with what it has begun.
 // All others wait for it as if there were no splitter.
 const (
-	rememberAbsent = 30 * time.Second
-	rememberDown   = 3 * time.Second
-	originPatience = 250 * time.Millisecond
+	absentTTL          = 30 * time.Second
+	errorTTL           = 3 * time.Second
+	defaultFileTimeout = 250 * time.Millisecond
 )
 
 // maxFiles bounds the entries of each table in a fileCache.
 const maxFiles = 4096
 
 // nextFiles are what is known of the next rung's files, by host and path.
-type nextFiles struct {
+type fileCache struct {
 	absent  *lru.Cache[string, time.Time] // what is not there, and until when that is believed
 	present *lru.Cache[string, struct{}]  // what was there when it was asked for last
 }
 
-func newNextFiles() nextFiles {
-	n := nextFiles{}
+func newFileCache() fileCache {
+	n := fileCache{}
 	n.absent, _ = lru.New[string, time.Time](maxFiles) // errs on a size below 1 only
 	n.present, _ = lru.New[string, struct{}](maxFiles)
 	return n
 }
 
 // lacks reports whether it is known that a file is not there.
-func (n *nextFiles) lacks(key string) bool {
+func (n *fileCache) isAbsent(key string) bool {
 	until, ok := n.absent.Get(key)
 	return ok && time.Now().Before(until)
 }
 
 // refused notes that there was a status instead of a file.
-func (n *nextFiles) refused(key string, code int) {
+func (n *fileCache) recordError(key string, code int) {
 	switch code {
 	case http.StatusNotFound, http.StatusGone, http.StatusForbidden:
-		n.absent.Add(key, time.Now().Add(rememberAbsent))
+		n.absent.Add(key, time.Now().Add(absentTTL))
 		n.present.Remove(key)
 	default:
-		n.absent.Add(key, time.Now().Add(rememberDown))
+		n.absent.Add(key, time.Now().Add(errorTTL))
 	}
 }

@@ -31,14 +31,14 @@ type Router struct {
 	// the first request.
 	FileTimeout time.Duration
 
-	cfg       Config
-	routes    []Route
-	nextFiles nextFiles
+	cfg    Config
+	routes []Route
+	files  fileCache
 }
 
 // NewRouter returns a router that has only the route of the player page.
 func NewRouter(cfg Config) *Router {
-	s := &Router{FileTimeout: originPatience, cfg: cfg, nextFiles: newNextFiles()}
+	s := &Router{FileTimeout: defaultFileTimeout, cfg: cfg, files: newFileCache()}
 	s.Handle(Route{Kind: proxy.RoutePage, Suffix: "/", Serve: s.servePlayer, Accepts: acceptsPage})
 	return s
 }
@@ -52,10 +52,10 @@ func (s *Router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s.serveNext(w, r, route)
 		return
 	}
-	var held *nextAnswer
+	var held *fileResponse
 	if !v.Peer && !v.StreamOnly && s.mayBeFile(route) { // a peer has already looked for the file
 		var served bool
-		if held, served = s.offer(w, r, route); served {
+		if held, served = s.tryFile(w, r, route); served {
 			return
 		}
 	}

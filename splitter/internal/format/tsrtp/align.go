@@ -11,20 +11,20 @@ var strides = []int{PacketSize, 192, 204}
 
 // An aligner finds the packets of a transport stream, however it has been cut. The zero value is ready.
 type Aligner struct {
-	stride int // 0: not found yet
-	skip   int // bytes before the next packet
-	rest   []byte
-	runs   []byte // packets without what stood around them
+	stride   int // 0: not found yet
+	skip     int // bytes before the next packet
+	partial  []byte
+	stripped []byte // packets without what stood around them
 }
 
 // maxUnaligned is how many bytes may have no packets in them before it is said that there are none.
 const MaxUnaligned = 64 << 10
 
 // take gives runs of whole packets out of b, and what was left of the bytes before it. They are valid during the call.
-func (a *Aligner) Align(b []byte, give func(ts []byte)) {
-	if len(a.rest) > 0 {
-		a.rest = append(a.rest, b...)
-		b = a.rest
+func (a *Aligner) Align(b []byte, emit func(ts []byte)) {
+	if len(a.partial) > 0 {
+		a.partial = append(a.partial, b...)
+		b = a.partial
 	}
 	for {
 		n := min(a.skip, len(b))
@@ -32,7 +32,7 @@ func (a *Aligner) Align(b []byte, give func(ts []byte)) {
 		if a.stride == 0 && !a.sync(&b) {
 			break
 		}
-		n = a.whole(b)
+		n = a.countPackets(b)
 		if n == 0 {
 			if len(b) > 0 && b[0] != SyncByte {
 				a.stride = 0
@@ -40,12 +40,12 @@ func (a *Aligner) Align(b []byte, give func(ts []byte)) {
 			}
 			break
 		}
-		give(a.bare(b, n))
+		emit(a.strip(b, n))
 		end := n * a.stride
 		a.skip = max(0, end-len(b))
 		b = b[min(end, len(b)):]
 	}
-	a.rest = append(a.rest[:0], b...)
+	a.partial = append(a.partial[:0], b...)
 }
 
 // find looks for a beginning from where on there is a packet at each stride. It leaves in b what may yet have one.
@@ -56,7 +56,7 @@ func (a *Aligner) sync(b *[]byte) bool {
 			continue
 		}
 		for _, stride := range strides {
-			if rest := (*b)[i:]; len(rest) > (sure-1)*stride && repeats(rest, stride) {
+			if rest := (*b)[i:]; len(rest) > (sure-1)*stride && hasSyncBytes(rest, stride) {
 				a.stride, *b = stride, rest
 				return true
 			}
@@ -67,7 +67,7 @@ func (a *Aligner) sync(b *[]byte) bool {
 }
 
 // repeats reports whether there is a packet at each stride, as far as some can be seen.
-func repeats(b []byte, stride int) bool {
+func hasSyncBytes(b []byte, stride int) bool {
 	for i := 0; i < min(len(b), 8*stride); i += stride {
 		if b[i] != SyncByte {
 			return false
@@ -77,7 +77,7 @@ func repeats(b []byte, stride int) bool {
 }
 
 // whole counts the packets that b begins with.
-func (a *Aligner) whole(b []byte) (n int) {
+func (a *Aligner) countPackets(b []byte) (n int) {
 	for at := 0; at+PacketSize <= len(b) && b[at] == SyncByte; at += a.stride {
 		n++
 	}
@@ -85,15 +85,15 @@ func (a *Aligner) whole(b []byte) (n int) {
 }
 
 // bare returns the first n packets of b without what stands between them.
-func (a *Aligner) bare(b []byte, n int) []byte {
+func (a *Aligner) strip(b []byte, n int) []byte {
 	if a.stride == PacketSize {
 		return b[:n*PacketSize]
 	}
-	a.runs = a.runs[:0]
+	a.stripped = a.stripped[:0]
 	for i := range n {
-		a.runs = append(a.runs, b[i*a.stride:][:PacketSize]...)
+		a.stripped = append(a.stripped, b[i*a.stride:][:PacketSize]...)
 	}
-	return a.runs
+	return a.stripped
 }
 
 // IsSynced reports whether the packet boundaries are known.

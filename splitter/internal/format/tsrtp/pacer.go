@@ -29,7 +29,7 @@ const (
 // wait waits until packets of a transport stream are due.
 func (p *Pacer) Wait(ctx context.Context, ts []byte) {
 	for ; len(ts) > 0; ts = ts[PacketSize:] {
-		if ticks, ok := clockIn(ts); ok && (p.PID == UnknownPID || p.PID == PID(ts)) {
+		if ticks, ok := parsePCR(ts); ok && (p.PID == UnknownPID || p.PID == PID(ts)) {
 			p.PID = PID(ts)
 			p.WaitUntil(ctx, ticks)
 		}
@@ -38,7 +38,7 @@ func (p *Pacer) Wait(ctx context.Context, ts []byte) {
 
 // until waits until a time of the clock, or the end of ctx. Any goroutine may call it.
 func (p *Pacer) WaitUntil(ctx context.Context, ticks uint32) {
-	proxy.Sleep(ctx, p.left(ticks, time.Now()))
+	proxy.Sleep(ctx, p.delay(ticks, time.Now()))
 }
 
 // late is by how much a time of the clock is over; 0 if it is not, or nothing has been due yet.
@@ -48,14 +48,14 @@ func (p *Pacer) Lateness(ticks uint32, now time.Time) time.Duration {
 	if p.at.IsZero() {
 		return 0
 	}
-	return max(0, -p.to(ticks, now))
+	return max(0, -p.remaining(ticks, now))
 }
 
 // left is how long it is until then.
-func (p *Pacer) left(ticks uint32, now time.Time) time.Duration {
+func (p *Pacer) delay(ticks uint32, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	d := p.to(ticks, now)
+	d := p.remaining(ticks, now)
 	if p.at.IsZero() || d < -MaxLateness || d > p.MaxWait {
 		p.at, p.ticks = now, ticks
 		return 0
@@ -64,6 +64,6 @@ func (p *Pacer) left(ticks uint32, now time.Time) time.Duration {
 }
 
 // to is how long it is until a time of the clock, below 0 if it is over; mu is held.
-func (p *Pacer) to(ticks uint32, now time.Time) time.Duration {
+func (p *Pacer) remaining(ticks uint32, now time.Time) time.Duration {
 	return p.at.Add(time.Duration(int32(ticks-p.ticks)) * time.Second / ClockRate).Sub(now)
 }

@@ -29,20 +29,20 @@ const (
 
 // A packer puts a transport stream into packets of RTP (RFC 2250 §2).
 type Packetizer struct {
-	clock clock
-	count *counters // nil: what is missing is known already
-	door  mpegts.StartFilter
-	rest  []byte // of a single programme: too little for a packet
-	Err   error  // there is no such programme
-	seq   uint16
-	pkt   [rtp.HeaderLen + PacketsPerRTP*PacketSize]byte
+	clock      pcrClock
+	continuity *continuityCounters // nil: what is missing is known already
+	filter     mpegts.StartFilter
+	pending    []byte // of a single programme: too little for a packet
+	Err        error  // there is no such programme
+	seq        uint16
+	pkt        [rtp.HeaderLen + PacketsPerRTP*PacketSize]byte
 }
 
 // NewPacketizer returns a Packetizer. With countLoss, it reports gaps in the continuity counters to the sink.
 func NewPacketizer(countLoss bool) *Packetizer {
-	p := &Packetizer{clock: clock{channel: UnknownPID}}
+	p := &Packetizer{clock: pcrClock{pid: UnknownPID}}
 	if countLoss {
-		p.count = new(counters)
+		p.continuity = new(continuityCounters)
 	}
 	p.pkt[0], p.pkt[1] = 2<<6, 33
 	rand.Read(p.pkt[8:rtp.HeaderLen]) //nolint:errcheck // never fails
@@ -50,40 +50,40 @@ func NewPacketizer(countLoss bool) *Packetizer {
 }
 
 // choose has one programme pass alone, by its number. It comes before put.
-func (p *Packetizer) SelectProgram(program int) { p.door.Program = program }
+func (p *Packetizer) SelectProgram(program int) { p.filter.Program = program }
 
 // put gives whole packets of a transport stream to a sink.
 func (p *Packetizer) Packetize(ts []byte, now time.Time, to Sink) {
 	lost := 0
 	for b := ts; len(b) > 0; b = b[PacketSize:] {
-		lost += p.count.see(b[:PacketSize])
+		lost += p.continuity.check(b[:PacketSize])
 	}
 	if lost > 0 {
 		to.Lost(lost)
 	}
-	passes, err := p.door.Filter(ts, now)
-	if p.Err = cmp.Or(p.Err, err); p.door.Program == 0 {
-		p.give(passes, now, to)
+	passes, err := p.filter.Filter(ts, now)
+	if p.Err = cmp.Or(p.Err, err); p.filter.Program == 0 {
+		p.emit(passes, now, to)
 		return
 	}
 	const full = PacketsPerRTP * PacketSize
-	p.rest = append(p.rest, passes...)
-	n := len(p.rest) / full * full
-	p.give(p.rest[:n], now, to)
-	p.rest = append(p.rest[:0], p.rest[n:]...)
+	p.pending = append(p.pending, passes...)
+	n := len(p.pending) / full * full
+	p.emit(p.pending[:n], now, to)
+	p.pending = append(p.pending[:0], p.pending[n:]...)
 }
 
-func (p *Packetizer) give(ts []byte, now time.Time, to Sink) {
+func (p *Packetizer) emit(ts []byte, now time.Time, to Sink) {
 	for len(ts) > 0 {
 		n := min(len(ts), PacketsPerRTP*PacketSize)
 		pkt := append(p.pkt[:rtp.HeaderLen], ts[:n]...)
 		for b := pkt[rtp.HeaderLen:]; len(b) > 0; b = b[PacketSize:] {
-			p.clock.see(b[:PacketSize], now)
-			p.door.MarkRandomAccess(b[:PacketSize])
+			p.clock.observe(b[:PacketSize], now)
+			p.filter.MarkRandomAccess(b[:PacketSize])
 		}
 		p.seq++
 		binary.BigEndian.PutUint16(pkt[2:], p.seq)
-		binary.BigEndian.PutUint32(pkt[4:], p.clock.stamp(now))
+		binary.BigEndian.PutUint32(pkt[4:], p.clock.timestamp(now))
 		to.Packet(0, pkt, now)
 		ts = ts[n:]
 	}
@@ -98,21 +98,21 @@ const (
 )
 
 // counters follow the number that each packet has within its channel (ISO 13818-1 §2.4.3.3).
-type counters [NullPID]struct {
+type continuityCounters [NullPID]struct {
 	begun bool
 	last  uint8
 }
 
 // see returns how many packets are missing before this one: up to 15, for the number has four bits.
-func (c *counters) see(ts []byte) (missing int) {
+func (c *continuityCounters) check(ts []byte) (missing int) {
 	if c == nil {
 		return 0
 	}
-	channel, has := PID(ts), ts[3]&0x10 != 0
-	if channel == NullPID || !has {
+	pid, has := PID(ts), ts[3]&0x10 != 0
+	if pid == NullPID || !has {
 		return 0
 	}
-	k, now := &c[channel], ts[3]&0x0f
+	k, now := &c[pid], ts[3]&0x0f
 	if jumps := ts[3]&0x20 != 0 && ts[4] > 0 && ts[5]&0x80 != 0; k.begun && !jumps && now != k.last { // a packet may come twice
 		missing = int((now - k.last - 1) & 0x0f)
 	}
@@ -121,26 +121,26 @@ func (c *counters) see(ts []byte) (missing int) {
 }
 
 // A clock makes time stamps of the clock that a transport stream carries (PCR). Where there is none they are of arrival.
-type clock struct {
-	channel int       // whose clock it is
-	at      time.Time // when that was last seen
-	ticks   uint32    // what it said then
-	shift   uint32    // to what time stamps say
-	last    uint32    // the newest time stamp
+type pcrClock struct {
+	pid    int       // whose clock it is
+	at     time.Time // when that was last seen
+	ticks  uint32    // what it said then
+	offset uint32    // to what time stamps say
+	last   uint32    // the newest time stamp
 }
 
 const (
 	ClockRate = 90000
 	// clockEvery is the longest pause between two times that a stream tells its clock.
-	clockEvery = 100 * time.Millisecond
+	maxPCRInterval = 100 * time.Millisecond
 	// clockJump is by how much a clock is off that begins anew.
-	clockJump = ClockRate
+	maxPCRJump = ClockRate
 )
 
 func Ticks(d time.Duration) uint32 { return uint32(d / time.Microsecond * 9 / 100) }
 
 // clockIn is what a packet says that the clock is, if it does.
-func clockIn(ts []byte) (ticks uint32, ok bool) {
+func parsePCR(ts []byte) (ticks uint32, ok bool) {
 	if ts[3]&0x20 == 0 || ts[4] < 7 || ts[5]&0x10 == 0 {
 		return 0, false
 	}
@@ -148,33 +148,33 @@ func clockIn(ts []byte) (ticks uint32, ok bool) {
 }
 
 // see takes the clock out of a packet, if it has one.
-func (c *clock) see(ts []byte, now time.Time) {
-	ticks, ok := clockIn(ts)
+func (c *pcrClock) observe(ts []byte, now time.Time) {
+	ticks, ok := parsePCR(ts)
 	if !ok {
 		return
 	}
-	channel := PID(ts)
-	if c.channel != channel && c.channel != UnknownPID && now.Sub(c.at) < time.Second {
+	pid := PID(ts)
+	if c.pid != pid && c.pid != UnknownPID && now.Sub(c.at) < time.Second {
 		return // of another programme
 	}
 	passed, since := Ticks(now.Sub(c.at)), ticks-c.ticks
-	goesOn := since < clockJump || since-passed+clockJump < 2*clockJump
-	if c.channel != channel || !goesOn {
-		c.shift = c.stamp(now) + 1 - ticks
+	goesOn := since < maxPCRJump || since-passed+maxPCRJump < 2*maxPCRJump
+	if c.pid != pid || !goesOn {
+		c.offset = c.timestamp(now) + 1 - ticks
 	}
-	c.channel, c.at, c.ticks = channel, now, ticks
+	c.pid, c.at, c.ticks = pid, now, ticks
 }
 
 // stamp is the time stamp for what comes now. It never goes back.
-func (c *clock) stamp(now time.Time) uint32 {
+func (c *pcrClock) timestamp(now time.Time) uint32 {
 	if c.at.IsZero() {
 		c.at = now
 	}
 	since := now.Sub(c.at)
-	if c.channel != UnknownPID {
-		since = min(since, clockEvery)
+	if c.pid != UnknownPID {
+		since = min(since, maxPCRInterval)
 	}
-	if ts := c.ticks + c.shift + Ticks(since); int32(ts-c.last) > 0 {
+	if ts := c.ticks + c.offset + Ticks(since); int32(ts-c.last) > 0 {
 		c.last = ts
 	}
 	return c.last

@@ -15,7 +15,7 @@ import (
 )
 
 // hlsHit answers what a player of HLS or DASH asks for again and again, without net/http. It waits for what is about to come.
-func (s *server) hlsHit(p *proxy.FastRequest, route proxy.Route) (h *proxy.FastResponse) {
+func (s *server) serveFast(p *proxy.FastRequest, route proxy.Route) (h *proxy.FastResponse) {
 	if p.Viewer.Peer || p.Viewer.Recorded || p.Viewer.StreamCheck != nil {
 		return nil
 	}
@@ -30,7 +30,7 @@ func (s *server) hlsHit(p *proxy.FastRequest, route proxy.Route) (h *proxy.FastR
 		p = &counted
 	}
 	out := s.outputs.Of(f)
-	x := out.players.take(p.Viewer)
+	x := out.players.begin(p.Viewer)
 	if x == nil {
 		return nil
 	}
@@ -42,12 +42,12 @@ func (s *server) hlsHit(p *proxy.FastRequest, route proxy.Route) (h *proxy.FastR
 	head, query, suffix := p.Head, p.Query, route.Suffix
 	h = &proxy.FastResponse{}
 	h.Wait = func(ctx context.Context) {
-		a, err := out.ask(ctx, suffix, directives(query))
+		a, err := out.respond(ctx, suffix, directives(query))
 		if err != nil {
 			ticket.Failed()
-			h.Header, h.Body = s.refusalOf(err)
+			h.Header, h.Body = s.encodeRefusal(err)
 		} else {
-			h.Header, h.Body = headOf(a), a.Pieces
+			h.Header, h.Body = encodeHeader(a), a.Pieces
 		}
 		if head {
 			h.Body = nil
@@ -72,7 +72,7 @@ func directives(query string) url.Values {
 }
 
 // headOf is what writeAnswer says, as it goes over the wire.
-func headOf(a *hls.Response) []byte {
+func encodeHeader(a *hls.Response) []byte {
 	b := append(make([]byte, 0, 200), "HTTP/1.1 200 OK\r\nContent-Type: "...)
 	b = strconv.AppendInt(append(append(b, a.Type...), "\r\nContent-Length: "...), int64(a.Size()), 10)
 	b = append(b, "\r\nAccess-Control-Allow-Origin: *\r\nCache-Control: "...)
@@ -80,24 +80,24 @@ func headOf(a *hls.Response) []byte {
 }
 
 // refusalOf is what refuseHLS says, as it goes over the wire.
-func (s *server) refusalOf(err error) (head []byte, body net.Buffers) {
-	said := &sayer{header: http.Header{}}
-	s.refuseHLS(said, err)
-	said.header.Set("Content-Length", strconv.Itoa(said.body.Len()))
+func (s *server) encodeRefusal(err error) (head []byte, body net.Buffers) {
+	rec := &responseRecorder{header: http.Header{}}
+	s.refuse(rec, err)
+	rec.header.Set("Content-Length", strconv.Itoa(rec.body.Len()))
 	var b bytes.Buffer
-	b.WriteString("HTTP/1.1 " + strconv.Itoa(said.code) + " " + http.StatusText(said.code) + "\r\n")
-	said.header.Write(&b) //nolint:errcheck // it has room
+	b.WriteString("HTTP/1.1 " + strconv.Itoa(rec.code) + " " + http.StatusText(rec.code) + "\r\n")
+	rec.header.Write(&b) //nolint:errcheck // it has room
 	b.WriteString("\r\n")
-	return b.Bytes(), net.Buffers{said.body.Bytes()}
+	return b.Bytes(), net.Buffers{rec.body.Bytes()}
 }
 
 // A sayer is an http.ResponseWriter that keeps what is said.
-type sayer struct {
+type responseRecorder struct {
 	header http.Header
 	code   int
 	body   bytes.Buffer
 }
 
-func (s *sayer) Header() http.Header         { return s.header }
-func (s *sayer) WriteHeader(code int)        { s.code = code }
-func (s *sayer) Write(b []byte) (int, error) { return s.body.Write(b) }
+func (s *responseRecorder) Header() http.Header         { return s.header }
+func (s *responseRecorder) WriteHeader(code int)        { s.code = code }
+func (s *responseRecorder) Write(b []byte) (int, error) { return s.body.Write(b) }

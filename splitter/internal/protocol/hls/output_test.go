@@ -27,23 +27,23 @@ func TestEdgeThatFails(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r := &hlsOutput{feed: &live.Feed{}, kept: kept}
+		r := &output{feed: &live.Feed{}, continuities: kept}
 		fail := func() {
-			m := maker(&edgeHLS{edge: "a", stop: func() {}})
-			r.made.Store(&m)
-			r.leave(&m, false)
+			m := backend(&peerBackend{peer: "a", stop: func() {}})
+			r.current.Store(&m)
+			r.dropBackend(&m, false)
 		}
-		for range 3 * maxEdgeTries {
+		for range 3 * maxPeerFailures {
 			fail()
-			<-time.After(edgeMemory + time.Second)
+			<-time.After(peerFailureTTL + time.Second)
 		}
-		if r.alone != "" {
+		if r.badPeer != "" {
 			t.Error("an edge that failed once in a while is not asked any more")
 		}
-		for range maxEdgeTries + 1 {
+		for range maxPeerFailures + 1 {
 			fail()
 		}
-		if r.alone != "a" {
+		if r.badPeer != "a" {
 			t.Error("an edge that always fails is asked again")
 		}
 	})
@@ -51,8 +51,8 @@ func TestEdgeThatFails(t *testing.T) {
 
 func TestPlayersOfAFeedAreBounded(t *testing.T) {
 	f, _ := livetest.CameraFeed(t, livetest.NewRegistry(t, live.Config{}, nil), time.Now())
-	out := &hlsOutput{feed: f}
-	out.made.Store(new(maker(&edgeHLS{})))
+	out := &output{feed: f}
+	out.current.Store(new(backend(&peerBackend{})))
 	for i := range maxPlayers + 1 {
 		_, err := out.enter(&proxy.Viewer{UserAgent: strconv.Itoa(i)})
 		if (err != nil) != (i == maxPlayers) {
@@ -70,19 +70,19 @@ type stalledPeer struct{ size int64 }
 func (p stalledPeer) AskEdge(_ string, req *http.Request) (*http.Response, error) {
 	body, w := io.Pipe()
 	context.AfterFunc(req.Context(), func() { w.Close() })
-	header := http.Header{liveField: {hls.Continuity{}.String()}}
+	header := http.Header{continuityHeader: {hls.Continuity{}.String()}}
 	return &http.Response{StatusCode: http.StatusOK, Header: header, ContentLength: p.size, Body: body}, nil
 }
 
 func TestRequestsToAPeerAreBounded(t *testing.T) {
-	for size, want := range map[int64]int{1: maxEdgeRequests, maxEdgeAnswer / 4: 4, maxEdgeAnswer + 1: 0} {
+	for size, want := range map[int64]int{1: maxPeerRequests, maxPeerReadBytes / 4: 4, maxPeerReadBytes + 1: 0} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, stop := context.WithCancel(t.Context())
-			e := &edgeHLS{edges: stalledPeer{size}, ctx: ctx, stop: stop, asking: &sync.WaitGroup{}, passages: map[string]*passage{}}
+			e := &peerBackend{client: stalledPeer{size}, ctx: ctx, stop: stop, requests: &sync.WaitGroup{}, responses: map[string]*peerResponse{}}
 			pending := 0
 			for i := range want + 10 {
-				p := e.passage(fmt.Sprint("/weir_seg", i), "")
-				if synctest.Wait(); !p.has() {
+				p := e.request(fmt.Sprint("/weir_seg", i), "")
+				if synctest.Wait(); !p.isDone() {
 					pending++
 				} else if !errors.Is(p.err, hls.ErrTimeout) {
 					t.Errorf("request %d: %v", i, p.err)
@@ -92,7 +92,7 @@ func TestRequestsToAPeerAreBounded(t *testing.T) {
 				t.Errorf("%d responses of %d bytes are pending, want %d", pending, size, want)
 			}
 			e.close()
-			e.asking.Wait()
+			e.requests.Wait()
 		})
 	}
 }

@@ -13,60 +13,60 @@ import (
 )
 
 // An hlsPackager makes the HLS and the DASH of a feed. Its work has one caller at a time.
-type hlsPackager struct {
-	from flow.Reader
-	made *mp4.Packager
-	last *mp4.Fragment // that list has
-	list *hls.Muxer
-	dash *dash.Muxer // of list
+type localBackend struct {
+	reader   flow.Reader
+	packager *mp4.Packager
+	last     *mp4.Fragment // that list has
+	muxer    *hls.Muxer
+	dash     *dash.Muxer // of list
 }
 
 // newHLSPackager has cut the past.
-func newHLSPackager(f *live.Feed, cfg *Config, terms hls.Continuity) (maker, error) {
-	shown, media := f.Elementary()
-	c := &hlsPackager{from: shown.NewHistoryReader()}
+func newLocalBackend(f *live.Feed, cfg *Config, state hls.Continuity) (backend, error) {
+	src, media := f.Elementary()
+	c := &localBackend{reader: src.NewHistoryReader()}
 	var err error
-	if c.made, err = mp4.New(&c.from, media); err != nil {
+	if c.packager, err = mp4.New(&c.reader, media); err != nil {
 		return nil, err
 	}
-	c.last = c.made.Newest()
-	c.list = hls.New(hls.Options{Part: cfg.Part, Window: cfg.Window, MaxBytes: cfg.MaxBytes,
-		Query: f.Query, Date: c.made.Date, Terms: terms})
-	c.dash = dash.New(c.list, f.Query)
-	for c.made.Work(live.WorkQuantum) {
+	c.last = c.packager.Newest()
+	c.muxer = hls.New(hls.Options{Part: cfg.Part, Window: cfg.Window, MaxBytes: cfg.MaxBytes,
+		Query: f.Query, Date: c.packager.Date, Terms: state})
+	c.dash = dash.New(c.muxer, f.Query)
+	for c.packager.Work(live.WorkQuantum) {
 	}
 	return c, nil
 }
 
-func (c *hlsPackager) work() (left bool) {
-	c.from.CatchUp()
-	left = c.made.Work(live.WorkQuantum)
+func (c *localBackend) work() (left bool) {
+	c.reader.CatchUp()
+	left = c.packager.Work(live.WorkQuantum)
 	var fs []*mp4.Fragment
 	for f := c.last.After(); f != nil; f = f.After() {
 		fs, c.last = append(fs, f), f
 	}
-	c.list.Add(fs...)
+	c.muxer.Add(fs...)
 	return left
 }
 
-func (c *hlsPackager) ask(ctx context.Context, name string, query url.Values) (*hls.Response, error) {
+func (c *localBackend) respond(ctx context.Context, name string, query url.Values) (*hls.Response, error) {
 	switch {
 	case name == indexName:
-		return c.list.Index(ctx, hls.LowLatencyPlaylist)
+		return c.muxer.Index(ctx, hls.LowLatencyPlaylist)
 	case name == plainName:
-		return c.list.Index(ctx, hls.StandardPlaylist)
+		return c.muxer.Index(ctx, hls.StandardPlaylist)
 	case name == manifestName:
 		return c.dash.Manifest(ctx)
 	case strings.HasPrefix(name[1:], dash.Prefix):
 		return c.dash.Get(ctx, name[1:])
 	}
-	return c.list.Get(ctx, name[1:], query)
+	return c.muxer.Get(ctx, name[1:], query)
 }
 
-func (c *hlsPackager) terms() hls.Continuity { return c.list.Continuity() }
+func (c *localBackend) continuity() hls.Continuity { return c.muxer.Continuity() }
 
 // close lets go of the ring.
-func (c *hlsPackager) close() {
-	c.list.Close()
-	c.from.Stop()
+func (c *localBackend) close() {
+	c.muxer.Close()
+	c.reader.Stop()
 }

@@ -41,7 +41,7 @@ type Config struct {
 
 type server struct {
 	Config
-	outputs live.Kind[*hlsOutput]
+	outputs live.Kind[*output]
 }
 
 // maxContinuities is the number of streams whose playlist state is remembered after their feed has ended.
@@ -51,12 +51,12 @@ const maxContinuities = 4096
 func Register(cfg Config) {
 	s := &server{Config: cfg}
 	kept, _ := lru.New[live.Key, hls.Continuity](maxContinuities) // fails only for a size below 1
-	s.outputs.New = func(f *live.Feed) *hlsOutput { return &hlsOutput{feed: f, cfg: &s.Config, kept: kept} }
-	route := web.Route{Kind: proxy.RouteSegmented, Elementary: true, Accepts: accepts, Serve: s.playlists}
+	s.outputs.New = func(f *live.Feed) *output { return &output{feed: f, cfg: &s.Config, continuities: kept} }
+	route := web.Route{Kind: proxy.RouteSegmented, Elementary: true, Accepts: accepts, Serve: s.serve}
 	for _, route.Suffix = range []string{indexName, plainName, manifestName} {
 		cfg.Router.Handle(route)
 	}
-	route.Suffix, route.Prefix, route.Hit = "", "/"+hls.Prefix, s.hlsHit
+	route.Suffix, route.Prefix, route.Hit = "", "/"+hls.Prefix, s.serveFast
 	cfg.Router.Handle(route)
 }
 
@@ -64,18 +64,18 @@ func Register(cfg Config) {
 // of index.m3u8, since ours is a multivariant playlist.
 func accepts(r *http.Request) bool {
 	if proxy.ViewerFrom(r.Context()).Peer {
-		return r.Header.Get(liveField) != ""
+		return r.Header.Get(continuityHeader) != ""
 	}
 	return !strings.HasSuffix(r.URL.Path, indexName) || !strings.Contains(r.URL.RawQuery, "_HLS_")
 }
 
 // playlists answers for the HLS and the DASH of a feed.
-func (s *server) playlists(w http.ResponseWriter, r *http.Request) bool {
+func (s *server) serve(w http.ResponseWriter, r *http.Request) bool {
 	v := proxy.ViewerFrom(r.Context())
 	f, err := s.Router.OpenFeed(r.Context(), v)
 	switch {
 	case err == nil:
-		s.serveHLS(w, r, f, v.Route.Suffix)
+		s.serveFeed(w, r, f, v.Route.Suffix)
 	case web.IsUnknownStream(err):
 		return false
 	default:
@@ -85,7 +85,7 @@ func (s *server) playlists(w http.ResponseWriter, r *http.Request) bool {
 }
 
 // serveHLS answers one request of a player.
-func (s *server) serveHLS(w http.ResponseWriter, r *http.Request, f *live.Feed, name string) {
+func (s *server) serveFeed(w http.ResponseWriter, r *http.Request, f *live.Feed, name string) {
 	v := proxy.ViewerFrom(r.Context())
 	ticket := s.Router.Admit(w, r)
 	if ticket == nil {
@@ -93,23 +93,23 @@ func (s *server) serveHLS(w http.ResponseWriter, r *http.Request, f *live.Feed, 
 	}
 	defer ticket.Close()
 	out := s.outputs.Of(f)
-	if terms, err := hls.ParseContinuity(r.Header.Get(liveField)); v.Peer && err == nil {
-		out.promised(terms)
+	if state, err := hls.ParseContinuity(r.Header.Get(continuityHeader)); v.Peer && err == nil {
+		out.adoptContinuity(state)
 	}
 	p, err := out.enter(v)
 	if err != nil {
 		ticket.Failed()
-		s.refuseHLS(w, err)
+		s.refuse(w, err)
 		return
 	}
 	defer out.players.done(p)
-	a, err := out.ask(r.Context(), name, r.URL.Query())
+	a, err := out.respond(r.Context(), name, r.URL.Query())
 	if v.Peer && !errors.Is(err, hls.ErrEnded) {
-		w.Header().Set(liveField, out.terms().String())
+		w.Header().Set(continuityHeader, out.continuity().String())
 	}
 	if err != nil {
 		ticket.Failed()
-		s.refuseHLS(w, err)
+		s.refuse(w, err)
 		return
 	}
 	n := web.WriteBody(w, r, a.Type, a.Keeps, a.Pieces...)
@@ -118,7 +118,7 @@ func (s *server) serveHLS(w http.ResponseWriter, r *http.Request, f *live.Feed, 
 }
 
 // refuseHLS says why there is no playlist or no part of it, with the codes that players know (rfc8216bis §6.2.5.2).
-func (s *server) refuseHLS(w http.ResponseWriter, err error) {
+func (s *server) refuse(w http.ResponseWriter, err error) {
 	w.Header().Set("Access-Control-Allow-Origin", "*")
 	refusal := (*proxy.Refusal)(nil)
 	switch {

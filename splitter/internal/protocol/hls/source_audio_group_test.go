@@ -245,11 +245,11 @@ func (*ensemble) Title(string)                             {}
 // is late, or away for a while: the other one goes on.
 func TestTwoPlaylists(t *testing.T) {
 	c := clipParts(t)
-	pictures, sound, alone := transports(t, c, 0, 2*time.Second), transports(t, c, 1, 3*time.Second), packed(t, c, 1, 3*time.Second)
-	f := func(name string, sound [][]byte, prepare func(s *duo), gaps [2]time.Duration) {
+	pictures, audio, alone := transports(t, c, 0, 2*time.Second), transports(t, c, 1, 3*time.Second), packed(t, c, 1, 3*time.Second)
+	f := func(name string, audio [][]byte, prepare func(s *duo), gaps [2]time.Duration) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := &duo{site: site{began: time.Now()}, media: [2][][]byte{pictures, sound}, lasts: [2]time.Duration{2 * time.Second, 3 * time.Second}}
+				s := &duo{site: site{began: time.Now()}, media: [2][][]byte{pictures, audio}, lasts: [2]time.Duration{2 * time.Second, 3 * time.Second}}
 				s.HandleFunc("/", s.serve)
 				prepare(s)
 				ctx, end := context.WithTimeout(t.Context(), 30*time.Second)
@@ -263,21 +263,21 @@ func TestTwoPlaylists(t *testing.T) {
 				if apart := (e.off[0] - e.off[1]).Abs(); apart > time.Millisecond || e.came[0] < 100 || e.came[1] < 100 {
 					t.Errorf("sound is %v from its pictures, of which %d came, and %d of sound: %v", apart, e.came[0], e.came[1], err)
 				}
-				for i, most := range gaps {
-					if e.quiet[i] > most {
-						t.Errorf("nothing comes of medium %d for %v, want %v at most", i, e.quiet[i], most)
+				for i, limit := range gaps {
+					if e.quiet[i] > limit {
+						t.Errorf("nothing comes of medium %d for %v, want %v at most", i, e.quiet[i], limit)
 					}
 				}
 			})
 		})
 	}
 	const always, s = 200 * time.Millisecond, time.Second
-	f("in MPEG-TS", sound, func(*duo) {}, [2]time.Duration{always, always})
+	f("in MPEG-TS", audio, func(*duo) {}, [2]time.Duration{always, always})
 	f("alone", alone, func(*duo) {}, [2]time.Duration{always, always})
-	f("late", sound, func(s *duo) { s.late[1] = 2 * time.Second }, [2]time.Duration{always, always})
-	f("away for a while", sound, func(st *duo) { st.away[1] = [2]time.Duration{8 * s, 20 * s} }, [2]time.Duration{always, 12 * s})
-	f("far behind", sound, func(st *duo) { st.late[1] = 9 * s }, [2]time.Duration{10 * s, 10 * s})
-	f("pictures away", sound, func(st *duo) { st.away[0] = [2]time.Duration{8 * s, 13 * s} }, [2]time.Duration{5 * s, always})
+	f("late", audio, func(s *duo) { s.late[1] = 2 * time.Second }, [2]time.Duration{always, always})
+	f("away for a while", audio, func(st *duo) { st.away[1] = [2]time.Duration{8 * s, 20 * s} }, [2]time.Duration{always, 12 * s})
+	f("far behind", audio, func(st *duo) { st.late[1] = 9 * s }, [2]time.Duration{10 * s, 10 * s})
+	f("pictures away", audio, func(st *duo) { st.away[0] = [2]time.Duration{8 * s, 13 * s} }, [2]time.Duration{5 * s, always})
 }
 
 // Where no sound is to be had, the pictures play without it, and the source says so.
@@ -303,12 +303,12 @@ func TestPicturesAlone(t *testing.T) {
 // What is in memory of a playlist has a limit, however large its segments are.
 func TestRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, got := newList(nil), make(chan *segment, 10)
-		get := func(context.Context) (*segment, error) { return &segment{data: make([]byte, maxSegment-1)}, nil }
+		l, got := newPlaylistFollower(nil), make(chan *segment, 10)
+		get := func(context.Context) (*segment, error) { return &segment{data: make([]byte, maxSegmentBytes-1)}, nil }
 		ctx, end := context.WithCancel(t.Context())
 		go func() {
 			defer close(got)
-			for s, err := l.inRoom(ctx, get); err == nil; s, err = l.inRoom(ctx, get) {
+			for s, err := l.withBudget(ctx, get); err == nil; s, err = l.withBudget(ctx, get) {
 				got <- s
 			}
 		}()
@@ -316,7 +316,7 @@ func TestRoom(t *testing.T) {
 		if len(got) != 2 {
 			t.Errorf("%d segments are in memory", len(got))
 		}
-		l.played(<-got)
+		l.release(<-got)
 		synctest.Wait()
 		if len(got) != 2 {
 			t.Errorf("%d segments are in memory when one has been played", len(got))

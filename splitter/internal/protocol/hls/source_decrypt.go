@@ -16,13 +16,13 @@ import (
 )
 
 // A secret is the last key that a playlist has named.
-type secret struct {
+type cachedKey struct {
 	uri string
 	key []byte
 }
 
 // systems are those that sell keys, by what playlists call them.
-var systems = map[string]string{
+var drmSystems = map[string]string{
 	"com.apple.streamingkeydelivery":                "FairPlay",
 	"com.microsoft.playready":                       "PlayReady",
 	"urn:uuid:9a04f079-9840-4286-ab92-e65be0885f95": "PlayReady",
@@ -30,7 +30,7 @@ var systems = map[string]string{
 }
 
 // keyOf is the key that anybody may have; nil: nothing is encrypted.
-func keyOf(keys []playlist.EncryptionKey) (*playlist.EncryptionKey, error) {
+func clearKey(keys []playlist.EncryptionKey) (*playlist.EncryptionKey, error) {
 	if len(keys) == 0 {
 		return nil, nil
 	}
@@ -41,7 +41,7 @@ func keyOf(keys []playlist.EncryptionKey) (*playlist.EncryptionKey, error) {
 	var names []string
 	for _, k := range keys {
 		name := k.Method
-		if system := systems[strings.ToLower(k.Format)]; system != "" {
+		if system := drmSystems[strings.ToLower(k.Format)]; system != "" {
 			name += " for " + system
 		} else if k.Format != "identity" {
 			name += " for " + k.Format
@@ -52,20 +52,20 @@ func keyOf(keys []playlist.EncryptionKey) (*playlist.EncryptionKey, error) {
 }
 
 // open decrypts what belongs to the next segment (RFC 8216 §5.2).
-func (l *list) open(ctx context.Context, b []byte, by *playlist.EncryptionKey) ([]byte, error) {
-	if l.secret.uri != by.URI || l.secret.key == nil {
-		key, err := l.fetch(ctx, playlist.Range{URI: by.URI}, maxKey, nil)
+func (l *playlistFollower) decrypt(ctx context.Context, b []byte, by *playlist.EncryptionKey) ([]byte, error) {
+	if l.keyCache.uri != by.URI || l.keyCache.key == nil {
+		key, err := l.fetch(ctx, playlist.Range{URI: by.URI}, maxKeyBytes, nil)
 		if err != nil {
 			return nil, fmt.Errorf("the playlist's key: %w", err)
 		}
-		l.secret = secret{by.URI, key}
+		l.keyCache = cachedKey{by.URI, key}
 	}
-	if len(l.secret.key) != 16 {
-		size := len(l.secret.key)
-		l.secret = secret{}
+	if len(l.keyCache.key) != 16 {
+		size := len(l.keyCache.key)
+		l.keyCache = cachedKey{}
 		return nil, live.BadSourcef("the key of the playlist has %d bytes, not 16: it may be for those only who have logged in", size)
 	}
-	block, err := aes.NewCipher(l.secret.key)
+	block, err := aes.NewCipher(l.keyCache.key)
 	if err != nil {
 		return nil, err
 	}
@@ -73,20 +73,20 @@ func (l *list) open(ctx context.Context, b []byte, by *playlist.EncryptionKey) (
 	if len(b) == 0 || len(b)%size != 0 {
 		return nil, live.BadSourcef("an encrypted segment has %d bytes, which are no whole blocks", len(b))
 	}
-	cipher.NewCBCDecrypter(block, vector(by.IV, l.next)).CryptBlocks(b, b)
+	cipher.NewCBCDecrypter(block, parseIV(by.IV, l.next)).CryptBlocks(b, b)
 	// All of the padding is looked at, as browsers do: with a wrong key, one segment of 16 would seem to end well.
 	padding := int(b[len(b)-1])
 	if padding == 0 || padding > size || bytes.Count(b[len(b)-padding:], b[len(b)-1:]) != padding {
-		l.secret = secret{} // there may be another one by now
+		l.keyCache = cachedKey{} // there may be another one by now
 		return nil, live.BadSourcef("a segment cannot be decrypted with its key")
 	}
 	return b[:len(b)-padding], nil
 }
 
 // vector is what decryption begins with: a number that the playlist says, or that of the segment.
-func vector(said string, number uint64) []byte {
+func parseIV(rec string, number uint64) []byte {
 	v := make([]byte, aes.BlockSize)
-	digits := strings.TrimPrefix(strings.ToLower(said), "0x")
+	digits := strings.TrimPrefix(strings.ToLower(rec), "0x")
 	if n := 2 * len(v); len(digits) > 0 && len(digits) <= n {
 		if b, err := hex.DecodeString(strings.Repeat("0", n-len(digits)) + digits); err == nil {
 			return b

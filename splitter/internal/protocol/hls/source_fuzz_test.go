@@ -53,7 +53,7 @@ func FuzzPlaylist(f *testing.F) {
 			defer end()
 			res, err := w.Get(ctx, w.Link.URL, nil)
 			proxytest.Must(t, err)
-			if s, err := roll(ctx, newList(w), end, res, res.Body); err == nil && s.Run(ctx, livetest.CheckingSink{T: t}) == nil {
+			if s, err := openPlaylist(ctx, newPlaylistFollower(w), end, res, res.Body); err == nil && s.Run(ctx, livetest.CheckingSink{T: t}) == nil {
 				t.Error("Run returned nil")
 			}
 		})
@@ -81,7 +81,7 @@ func TestPanicEndsPlaylistSource(t *testing.T) {
 			ctx, end := context.WithCancel(t.Context())
 			defer end()
 			source, panics, sink := s.open(t, ctx, end), proxytest.WatchPanics(t, proxy.ScopeSource), live.Sink(livetest.CheckingSink{T: t})
-			source.(*renditions).all[0].web.Log = panics.Log
+			source.(*renditionSource).all[0].client.Log = panics.Log
 			if function == "PanickingSink" {
 				sink = livetest.PanickingSink{}
 			}

@@ -99,7 +99,7 @@ func (s *site) open(t *testing.T, ctx context.Context, end context.CancelFunc) l
 	w.HTTP.Transport = handled{s}
 	res, err := w.Get(ctx, w.Link.URL, nil)
 	proxytest.Must(t, err)
-	source, err := roll(ctx, newList(w), end, res, res.Body)
+	source, err := openPlaylist(ctx, newPlaylistFollower(w), end, res, res.Body)
 	proxytest.Must(t, err)
 	return source
 }

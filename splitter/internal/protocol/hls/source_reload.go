@@ -12,21 +12,21 @@ import (
 
 // resume passes over what another life of the source has given, and reports whether it has given the first segment. An encoder that has
 // died leaves its last playlist behind, which would be played again and again.
-func (l *list) resume(before *list) bool {
-	if before.given < l.next || before.given > l.now.Next()+behind {
+func (l *playlistFollower) resume(before *playlistFollower) bool {
+	if before.delivered < l.next || before.delivered > l.latest.Next()+holdBack {
 		return false
 	}
-	l.next = before.given
+	l.next = before.delivered
 	return true
 }
 
 // each has play give one segment after the other, from the first one on, and returns why there are no more. The next ones are got
 // meanwhile.
-func (l *list) each(ctx context.Context, first *segment, play func(*segment) error) (err error) {
+func (l *playlistFollower) forEachSegment(ctx context.Context, first *segment, play func(*segment) error) (err error) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	segments, ended := make(chan *segment, 1), make(chan error, 1)
-	go l.follow(ctx, segments, ended)
+	go l.prefetch(ctx, segments, ended)
 	for s := first; s != nil; s = <-segments { // the last ones, too, when there are no more
 		if err == nil {
 			err = play(s)
@@ -35,27 +35,27 @@ func (l *list) each(ctx context.Context, first *segment, play func(*segment) err
 			stop() // nothing more is to be got
 			continue
 		}
-		l.played(s)
+		l.release(s)
 	}
 	return cmp.Or(err, <-ended)
 }
 
 // played makes room for others. Nobody has anything of the segment any more.
-func (l *list) played(s *segment) {
-	l.given = s.next
+func (l *playlistFollower) release(s *segment) {
+	l.delivered = s.next
 	select {
-	case l.old <- s.data:
+	case l.recycled <- s.data:
 	default:
 	}
-	l.held.Release(s.size)
+	l.budget.Release(s.size)
 	s.data, s.size = nil, 0 // it may be said again
 }
 
 // follow gives segments as they are listed, and then says why there are no more.
-func (l *list) follow(ctx context.Context, segments chan<- *segment, ended chan<- error) {
+func (l *playlistFollower) prefetch(ctx context.Context, segments chan<- *segment, ended chan<- error) {
 	defer close(segments)
-	defer proxy.Recover(l.web.Log, proxy.ScopeSource, func(cause error) { ended <- cause })
-	ended <- l.getAll(ctx, segments)
+	defer proxy.Recover(l.client.Log, proxy.ScopeSource, func(cause error) { ended <- cause })
+	ended <- l.prefetchAll(ctx, segments)
 }
 
 // errEnded says that a playlist has come to its end.
@@ -63,13 +63,13 @@ var errEnded = errors.New("the playlist has ended")
 
 // getAll gets segments until the playlist ends or is not to be had. A segment that is not there is passed over, as players do, but not
 // as many in a row as have been got before they were due.
-func (l *list) getAll(ctx context.Context, segments chan<- *segment) error {
-	for missing := 0; !l.now.Ended || l.next < l.now.Next(); {
-		for l.listed() {
-			s, err := l.inRoom(ctx, l.segmentInTime)
+func (l *playlistFollower) prefetchAll(ctx context.Context, segments chan<- *segment) error {
+	for missing := 0; !l.latest.Ended || l.next < l.latest.Next(); {
+		for l.hasNext() {
+			s, err := l.withBudget(ctx, l.fetchWithRetry)
 			if err != nil {
 				missing++
-				if ctx.Err() != nil || missing == behind && !l.spare {
+				if ctx.Err() != nil || missing == holdBack && !l.isOptional {
 					return fmt.Errorf("segment %d: %w", l.next, err)
 				}
 				l.next++
@@ -82,24 +82,24 @@ func (l *list) getAll(ctx context.Context, segments chan<- *segment) error {
 				return ctx.Err()
 			}
 		}
-		if !proxy.Sleep(ctx, max(l.now.Target/2, quickest)) {
+		if !proxy.Sleep(ctx, max(l.latest.Target/2, retryInterval)) {
 			return ctx.Err()
 		}
-		if err := l.again(ctx, behind*l.now.Target, l.load); err != nil && (!l.spare || ctx.Err() != nil) {
+		if err := l.retry(ctx, holdBack*l.latest.Target, l.load); err != nil && (!l.isOptional || ctx.Err() != nil) {
 			return fmt.Errorf("playlist: %w", err)
 		}
 		// It has left us behind, or numbers anew. One that is a little older than the last one comes from a cache.
-		if l.next < l.now.First() || l.next > l.now.Next()+behind {
-			l.next = l.start()
+		if l.next < l.latest.First() || l.next > l.latest.Next()+holdBack {
+			l.next = l.startSequence()
 		}
 	}
 	return errEnded
 }
 
 // segmentInTime is segment, which is tried for as long as it lasts.
-func (l *list) segmentInTime(ctx context.Context) (s *segment, err error) {
-	err = l.again(ctx, l.now.Target, func(ctx context.Context) (err error) {
-		s, err = l.segment(ctx)
+func (l *playlistFollower) fetchWithRetry(ctx context.Context) (s *segment, err error) {
+	err = l.retry(ctx, l.latest.Target, func(ctx context.Context) (err error) {
+		s, err = l.fetchSegment(ctx)
 		return err
 	})
 	return s, err
@@ -107,24 +107,24 @@ func (l *list) segmentInTime(ctx context.Context) (s *segment, err error) {
 
 const (
 	// quickest is the least time between two requests for what was not there.
-	quickest = 200 * time.Millisecond
+	retryInterval = 200 * time.Millisecond
 	// patience is the least time that a request has. It has twice the target duration if that is more: so much has been got before it.
-	patience = 5 * time.Second
+	minRequestTimeout = 5 * time.Second
 )
 
 // again does something until it works, or for some time, but twice at least. Its requests end in time: a connection may be dead, and
 // nobody says so.
-func (l *list) again(ctx context.Context, within time.Duration, do func(context.Context) error) error {
-	most := patience
-	if l.now != nil {
-		most = max(most, 2*l.now.Target)
+func (l *playlistFollower) retry(ctx context.Context, within time.Duration, do func(context.Context) error) error {
+	limit := minRequestTimeout
+	if l.latest != nil {
+		limit = max(limit, 2*l.latest.Target)
 	}
-	since, pause := time.Now(), quickest
+	since, pause := time.Now(), retryInterval
 	for tries := 1; ; tries++ {
-		try, end := context.WithTimeout(ctx, most)
+		try, end := context.WithTimeout(ctx, limit)
 		err := do(try)
 		end()
-		if err == nil || errors.Is(err, errLarge) || tries > 1 && time.Since(since) > within || !proxy.Sleep(ctx, pause) {
+		if err == nil || errors.Is(err, errTooLarge) || tries > 1 && time.Since(since) > within || !proxy.Sleep(ctx, pause) {
 			return err
 		}
 		if proxy.Refused(err).Reason == proxy.OriginRefused { // servers lock out clients that keep trying

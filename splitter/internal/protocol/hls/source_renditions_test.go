@@ -135,7 +135,7 @@ func TestFragments(t *testing.T) {
 		proxytest.Must(t, err)
 		return all
 	}
-	played := samples(n - behind)
+	played := samples(n - holdBack)
 	begins := played[slices.IndexFunc(played, func(x bmff.Sample) bool { return x.Track == 0 })].Shown
 	f := func(name string, sounds []bmff.Sample) {
 		t.Helper()
@@ -150,7 +150,7 @@ func TestFragments(t *testing.T) {
 	}
 	f("muxed", played)
 	f("locked", played)
-	f("apart", append(samples(n-behind-1), played...)) // sound may stand in the segment before
+	f("apart", append(samples(n-holdBack-1), played...)) // sound may stand in the segment before
 }
 
 // openURL opens the playlist at a URL. The connection is closed when ctx is done.
@@ -202,7 +202,7 @@ func TestLocked(t *testing.T) {
 	mux.Handle("/sold", list("METHOD=SAMPLE-AES,URI=\"skd://1\",KEYFORMAT=\"com.apple.streamingkeydelivery\"\n#EXT-X-KEY:METHOD=SAMPLE-AES-CTR,KEYFORMAT=\"urn:uuid:EDEF8BA9-79D6-4ACE-A3C8-27DCD51D21ED\""))
 	mux.Handle("/key", file(key))
 	mux.Handle("/page", file([]byte("<html>")))
-	mux.Handle("/long", file(make([]byte, maxKey+1)))
+	mux.Handle("/long", file(make([]byte, maxKeyBytes+1)))
 	mux.Handle("/seven", file(lock(livetest.TSPackets(0, 30), key, number7)))
 	server := httptest.NewServer(mux)
 	defer server.Close()
@@ -225,31 +225,31 @@ func TestLocked(t *testing.T) {
 
 // Where an encoder begins anew, as for an advertisement, time goes on, and sound stays with its pictures.
 func TestAnotherClock(t *testing.T) {
-	f, pictures, sound := &renditions{}, &rendition{}, &rendition{}
+	f, pictures, audio := &renditionSource{}, &rendition{}, &rendition{}
 	play := func(r *rendition, begins, lasts time.Duration, want time.Duration) {
 		t.Helper()
-		r.place(f, begins)
-		if got := begins + r.shift; got != want {
+		r.align(f, begins)
+		if got := begins + r.offset; got != want {
 			t.Errorf("what begins at %v is played at %v, want %v", begins, got, want)
 		}
-		r.played = begins + r.shift + lasts
+		r.endDTS = begins + r.offset + lasts
 	}
 	const s, ms = time.Second, time.Millisecond
 	play(pictures, 100*s, 6*s, 100*s)
-	play(sound, 100*s+10*ms, 6*s, 100*s+10*ms)
+	play(audio, 100*s+10*ms, 6*s, 100*s+10*ms)
 	play(pictures, 106*s, 6*s, 106*s)
 	play(pictures, 3*s, 6*s, 112*s) // another clock
-	play(sound, 106*s+10*ms, 6*s, 106*s+10*ms)
-	play(sound, 3*s-20*ms, 6*s, 112*s-20*ms)
-	play(sound, 118*s, 6*s, 118*s-20*ms) // and back, where the sound has come to
+	play(audio, 106*s+10*ms, 6*s, 106*s+10*ms)
+	play(audio, 3*s-20*ms, 6*s, 112*s-20*ms)
+	play(audio, 118*s, 6*s, 118*s-20*ms) // and back, where the sound has come to
 	play(pictures, 118*s, 6*s, 118*s-20*ms)
 	play(pictures, 130*s, 6*s, 130*s-20*ms) // a segment is missing: sound goes on
 	play(pictures, 154*s, 6*s, 154*s-20*ms) // three are
-	play(sound, 124*s, 6*s, 124*s-20*ms)
-	f.given = 400 * s
-	play(sound, 404*s, 6*s, 404*s-20*ms) // it was away for minutes, and pictures went on
+	play(audio, 124*s, 6*s, 124*s-20*ms)
+	f.newestDTS = 400 * s
+	play(audio, 404*s, 6*s, 404*s-20*ms) // it was away for minutes, and pictures went on
 
-	f, pictures = &renditions{all: []*rendition{pictures}}, &rendition{}
+	f, pictures = &renditionSource{all: []*rendition{pictures}}, &rendition{}
 	play(pictures, 100*s, 6*s, 100*s)
 	play(pictures, 112*s, 6*s, 106*s) // and nothing goes on
 	play(pictures, 118*s, 6*s, 112*s)
@@ -257,14 +257,14 @@ func TestAnotherClock(t *testing.T) {
 
 // A segment that is cut off ends nothing. Several in a row do.
 func TestDamagedSegments(t *testing.T) {
-	s, f := newShow(t), &renditions{}
+	s, f := newShow(t), &renditionSource{}
 	whole := bytes.Join(s.segments[0], nil)
-	r, err := f.add(&list{}, &segment{head: s.head.Bytes, data: whole})
+	r, err := f.add(&playlistFollower{}, &segment{init: s.head.Bytes, data: whole})
 	proxytest.Must(t, err)
 	ctx, l := t.Context(), listener{make(chan func([]heard), 10_000)}
-	f.due.MaxWait = time.Nanosecond // nothing is waited for
+	f.pacer.MaxWait = time.Nanosecond // nothing is waited for
 	for i, data := range [][]byte{whole[:len(whole)-9], whole, whole[:7], whole[:7], whole[:7]} {
-		err := r.play(ctx, f, &segment{head: s.head.Bytes, data: data}, l)
+		err := r.play(ctx, f, &segment{init: s.head.Bytes, data: data}, l)
 		if ends := i == 4; (err != nil) != ends {
 			t.Errorf("segment %d: %v, want the end: %t", i, err, ends)
 		}

@@ -43,7 +43,7 @@ func TestRides(t *testing.T) {
 		pool.Run(ctx, func() flow.Batch { return livetest.NoBatch() })
 		return nil
 	})
-	crowd := pool.NewGroup()
+	group := pool.NewGroup()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	proxytest.Must(t, err)
 	defer l.Close()
@@ -55,10 +55,10 @@ func TestRides(t *testing.T) {
 	conn := &counted{TCPConn: accepted.(*net.TCPConn)}
 
 	first := &block{chain.New[block](), []byte("first")}
-	out := &reply{conn: conn, direct: netio.NewNonblockingWriter(conn), lag: proxytest.Timeout, leave: func() {}}
+	out := &httpWriter{conn: conn, nonblocking: netio.NewNonblockingWriter(conn), lag: proxytest.Timeout, cancel: func() {}}
 	done := make(chan error, 1)
 	go func() {
-		err := follow(t.Context(), &watcher{crowd: crowd, out: out}, all{}, first, func(b *block) error { return out.send(b.bytes) })
+		err := streamChunks(t.Context(), &httpViewer{group: group, out: out}, all{}, first, func(b *block) error { return out.send(b.bytes) })
 		accepted.Close()
 		done <- err
 	}()
@@ -70,7 +70,7 @@ func TestRides(t *testing.T) {
 		want.Write(next.bytes)
 		tail.Add(next)
 		tail = next
-		crowd.Publish()
+		group.Publish()
 	}
 	some := make([]byte, 5+100*1000)
 	for range 100 { // the viewer takes each
@@ -91,7 +91,7 @@ func TestRides(t *testing.T) {
 		add(1000)
 	}
 	tail.End()
-	crowd.Flush()
+	group.Flush()
 	if err := <-done; err != nil {
 		t.Errorf("the file has ended with %v", err)
 	}

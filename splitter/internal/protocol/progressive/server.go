@@ -36,7 +36,7 @@ func Register(cfg Config) {
 	r.Handle(
 		web.Route{Kind: kind, Resolve: s.groupOf, Accepts: web.AcceptAll, Serve: s.serveGroup},
 		web.Route{Kind: kind, Suffix: "/live.mp4", Elementary: true, Serve: r.WithFeed(s.serveMP4)},
-		web.Route{Kind: kind, Suffix: ".ts", Serve: r.WithFeed(s.serveTransport)},
+		web.Route{Kind: kind, Suffix: ".ts", Serve: r.WithFeed(s.serveTS)},
 	)
 	for ext := range radio.Formats {
 		r.Handle(web.Route{
@@ -59,19 +59,19 @@ func (s *server) serveGroup(w http.ResponseWriter, r *http.Request) bool {
 	if f, err := s.Router.OpenFeed(r.Context(), proxy.ViewerFrom(r.Context())); err != nil {
 		s.Router.Refuse(w, err)
 	} else {
-		s.serveTransport(w, r, f)
+		s.serveTS(w, r, f)
 	}
 	return true
 }
 
 // serveTransport answers with the transport stream of a feed.
-func (s *server) serveTransport(w http.ResponseWriter, r *http.Request, f *live.Feed) {
-	serveFile(s, w, r, f, remux.TS.Of(f), func(x *watcher, made *mpegts.Packager, first *mpegts.Burst) (err error) {
-		ctx, out := s.endless(w, r, "video/mp2t")
+func (s *server) serveTS(w http.ResponseWriter, r *http.Request, f *live.Feed) {
+	serveStream(s, w, r, f, remux.TS.Of(f), func(x *httpViewer, packager *mpegts.Packager, first *mpegts.Burst) (err error) {
+		ctx, out := s.newRawWriter(w, r, "video/mp2t")
 		x.out = out
 		defer out.end(false)
 		if r.Method != http.MethodHead {
-			err = follow(ctx, x, made, first, func(b *mpegts.Burst) error { return x.write(ctx, b.Bytes) })
+			err = streamChunks(ctx, x, packager, first, func(b *mpegts.Burst) error { return x.write(ctx, b.Bytes) })
 		}
 		return err
 	})
@@ -79,19 +79,19 @@ func (s *server) serveTransport(w http.ResponseWriter, r *http.Request, f *live.
 
 // serveMP4 answers with the endless MP4 of a feed.
 func (s *server) serveMP4(w http.ResponseWriter, r *http.Request, f *live.Feed) {
-	serveFile(s, w, r, f, remux.MP4.Of(f), func(x *watcher, made *mp4.Packager, first *mp4.Fragment) error {
-		out, ctx, err := s.outletFor(w, r, f)
+	serveStream(s, w, r, f, remux.MP4.Of(f), func(x *httpViewer, packager *mp4.Packager, first *mp4.Fragment) error {
+		out, ctx, err := s.newMP4Writer(w, r, f)
 		x.out = out
-		whole := false
-		defer func() { out.end(whole) }()
+		complete := false
+		defer func() { out.end(complete) }()
 		switch {
 		case err != nil:
 		case r.Method == http.MethodHead:
-			err = out.declare(ctx, first.Head)
+			err = out.setInit(ctx, first.Head)
 		default:
-			err = x.show(ctx, made, first)
+			err = x.streamMP4(ctx, packager, first)
 		}
-		whole = err == nil
+		complete = err == nil
 		return err
 	})
 }

@@ -17,8 +17,8 @@ import (
 // A radio is a station that plays.
 type radioSource struct {
 	*icy.Reader
-	seam *icy.ResumeState
-	end  func()
+	seam   *icy.ResumeState
+	cancel func()
 }
 
 // RadioFormat reads Icecast and SHOUTcast streams.
@@ -60,7 +60,7 @@ func (r *radioSource) Follow(before live.Follower) {
 
 // Run implements Source.
 func (r *radioSource) Run(ctx context.Context, to live.Sink) error {
-	defer context.AfterFunc(ctx, r.end)()
+	defer context.AfterFunc(ctx, r.cancel)()
 	err := r.Reader.Run(ctx, r.seam, to)
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -70,6 +70,6 @@ func (r *radioSource) Run(ctx context.Context, to live.Sink) error {
 
 // Close implements Source. What the next life needs stays.
 func (r *radioSource) Close() {
-	r.end()
-	r.Reader, r.end = nil, func() {}
+	r.cancel()
+	r.Reader, r.cancel = nil, func() {}
 }

@@ -20,24 +20,24 @@ var TSFormat = fetch.Format{
 		if res.IsFile() {
 			return nil, live.BadSourcef("it is a file of %d bytes, not a live stream", res.ContentLength)
 		}
-		return &endless{tsrtp.NewPacketizer(true), res.Reader, res.Body, res.Cancel}, nil
+		return &tsSource{tsrtp.NewPacketizer(true), res.Reader, res.Body, res.Cancel}, nil
 	},
 }
 
 // An endless answer is a transport stream.
-type endless struct {
+type tsSource struct {
 	*tsrtp.Packetizer
 	io.Reader
-	body io.Closer
-	end  context.CancelFunc
+	body   io.Closer
+	cancel context.CancelFunc
 }
 
 // Description implements Source.
-func (e *endless) Description() *sdp.Session { return tsrtp.Description() }
+func (e *tsSource) Description() *sdp.Session { return tsrtp.Description() }
 
 // Run implements Source.
-func (e *endless) Run(ctx context.Context, to live.Sink) error {
-	defer context.AfterFunc(ctx, e.end)()
+func (e *tsSource) Run(ctx context.Context, to live.Sink) error {
+	defer context.AfterFunc(ctx, e.cancel)()
 	align, buf := tsrtp.Aligner{}, make([]byte, 64<<10)
 	for e.Err == nil {
 		n, err := e.Read(buf)
@@ -54,13 +54,13 @@ func (e *endless) Run(ctx context.Context, to live.Sink) error {
 }
 
 // Close implements Source.
-func (e *endless) Close() {
-	e.end()
+func (e *tsSource) Close() {
+	e.cancel()
 	e.body.Close() //nolint:errcheck // nothing more is wanted
 }
 
-func (e *endless) Peek(ctx context.Context, show func([]byte) bool) error {
-	defer context.AfterFunc(ctx, e.end)()
+func (e *tsSource) Peek(ctx context.Context, show func([]byte) bool) error {
+	defer context.AfterFunc(ctx, e.cancel)()
 	var early bytes.Buffer
 	in, align, buf := io.TeeReader(e.Reader, &early), tsrtp.Aligner{}, make([]byte, 64<<10)
 	for enough := false; !enough && early.Len() < tsrtp.MaxPeek; {

@@ -17,46 +17,46 @@ import (
 )
 
 // A watcher is a client of a continuous response.
-type watcher struct {
+type httpViewer struct {
 	viewer *proxy.Viewer
 	ticket proxy.Ticket
 	meter  *live.Meter
-	crowd  *flow.ReceiverGroup
-	out    outlet // set before the first write
+	group  *flow.ReceiverGroup
+	out    streamWriter // set before the first write
 }
 
 // Status implements live.Viewer.
-func (w *watcher) Status() live.ViewerStatus {
+func (w *httpViewer) Status() live.ViewerStatus {
 	return w.meter.Status("http", w.viewer.Addr.String(), w.viewer.UserAgent)
 }
 
 // serveFile admits a viewer of an endless file, and has play write it from its first piece on, until the viewer goes or the
 // feed ends.
-func serveFile[P interface {
+func serveStream[P interface {
 	remux.Packager
 	Start(context.Context) *F
-}, F any](s *server, w http.ResponseWriter, r *http.Request, f *live.Feed, file *remux.Stream[P], play func(x *watcher, made P, first *F) error) {
+}, F any](s *server, w http.ResponseWriter, r *http.Request, f *live.Feed, stream *remux.Stream[P], play func(x *httpViewer, packager P, first *F) error) {
 	ticket := s.Router.Admit(w, r)
 	if ticket == nil {
 		return
 	}
 	defer ticket.Close()
-	made, err := file.Acquire()
+	packager, err := stream.Acquire()
 	if err != nil {
 		ticket.Failed()
 		http.Error(w, "The stream has "+err.Error(), http.StatusUnsupportedMediaType)
 		return
 	}
-	defer file.Release(made)
-	x := &watcher{viewer: proxy.ViewerFrom(r.Context()), ticket: ticket, meter: f.Counters.NewMeter(ticket), crowd: file.Viewers}
-	first, err := enter(r.Context(), x, f, made.Start)
+	defer stream.Release(packager)
+	x := &httpViewer{viewer: proxy.ViewerFrom(r.Context()), ticket: ticket, meter: f.Counters.NewMeter(ticket), group: stream.Viewers}
+	first, err := subscribe(r.Context(), x, f, packager.Start)
 	if err != nil {
 		ticket.Failed()
 		s.Router.Refuse(w, err)
 		return
 	}
 	defer f.Unsubscribe(x)
-	err = play(x, made, first)
+	err = play(x, packager, first)
 	if errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded) {
 		s.Feeds.Metrics.Slow.Inc()
 	}
@@ -65,7 +65,7 @@ func serveFile[P interface {
 }
 
 // enter makes a watcher one of the feed's viewers, and waits for what comes first. Without an error it has to leave.
-func enter[F any](ctx context.Context, x *watcher, f *live.Feed, start func(context.Context) *F) (first *F, err error) {
+func subscribe[F any](ctx context.Context, x *httpViewer, f *live.Feed, start func(context.Context) *F) (first *F, err error) {
 	if err := x.ticket.Declare(proxy.BitRate(f.SDP.BitRate())); err != nil {
 		return nil, err
 	}
@@ -82,12 +82,12 @@ func enter[F any](ctx context.Context, x *watcher, f *live.Feed, start func(cont
 }
 
 // show writes fragments.
-func (w *watcher) show(ctx context.Context, made *mp4.Packager, first *mp4.Fragment) error {
+func (w *httpViewer) streamMP4(ctx context.Context, packager *mp4.Packager, first *mp4.Fragment) error {
 	head := (*mp4.InitSegment)(nil)
-	return follow(ctx, w, made, first, func(f *mp4.Fragment) error {
+	return streamChunks(ctx, w, packager, first, func(f *mp4.Fragment) error {
 		another := f.Head != head
 		head = f.Head
-		return w.give(ctx, f, another)
+		return w.writeFragment(ctx, f, another)
 	})
 }
 
@@ -95,7 +95,7 @@ func (w *watcher) show(ctx context.Context, made *mp4.Packager, first *mp4.Fragm
 type skipper[P any] interface{ Skip(P) P }
 
 // A piece is one of an endless file.
-type piece[P any] interface {
+type chunkNode[P any] interface {
 	comparable
 	Next(context.Context) P
 	After() P
@@ -105,16 +105,16 @@ type piece[P any] interface {
 // follow gives a viewer one piece after another until the feed ends, the viewer goes, or takes nothing for the lag. One who
 // falls behind jumps to where a player can begin. One who has all that there is rides in the crowd. Over a WebSocket nobody does: it
 // writes by itself.
-func follow[P piece[P]](ctx context.Context, x *watcher, made skipper[P], p P, give func(P) error) error {
-	out, _ := x.out.(*reply)
+func streamChunks[P chunkNode[P]](ctx context.Context, x *httpViewer, packager skipper[P], p P, write func(P) error) error {
+	out, _ := x.out.(*httpWriter)
 	for none := *new(P); p != none; p = p.Next(ctx) {
-		if to := made.Skip(p); to != p {
+		if to := packager.Skip(p); to != p {
 			p = to
 			x.meter.Jumped()
 		}
-		err := give(p)
-		if err == nil && out != nil && out.direct != nil && p.After() == none {
-			p, err = ride(ctx, x.crowd, out, p, give)
+		err := write(p)
+		if err == nil && out != nil && out.nonblocking != nil && p.After() == none {
+			p, err = serveFromWorkers(ctx, x.group, out, p, write)
 		}
 		if err != nil {
 			return err
@@ -124,10 +124,10 @@ func follow[P piece[P]](ctx context.Context, x *watcher, made skipper[P], p P, g
 }
 
 // give writes a fragment, behind its head if that is new to the viewer.
-func (w *watcher) give(ctx context.Context, f *mp4.Fragment, declare bool) error {
+func (w *httpViewer) writeFragment(ctx context.Context, f *mp4.Fragment, declare bool) error {
 	pieces := [][]byte{f.Bytes}
 	if declare {
-		if err := w.out.declare(ctx, f.Head); err != nil {
+		if err := w.out.setInit(ctx, f.Head); err != nil {
 			return err
 		}
 		pieces = [][]byte{f.Head.Bytes, f.Bytes}
@@ -141,7 +141,7 @@ func (w *watcher) give(ctx context.Context, f *mp4.Fragment, declare bool) error
 }
 
 // write gives the viewer some bytes, and counts what they have got.
-func (w *watcher) write(ctx context.Context, b []byte) error {
+func (w *httpViewer) write(ctx context.Context, b []byte) error {
 	if err := w.out.write(ctx, b); err != nil {
 		return err
 	}

@@ -3,12 +3,12 @@ package progressive
 import "testing"
 
 func TestChunksAreMadeOnce(t *testing.T) {
-	var c chunks
-	f := func(piece []byte, want string) []byte {
+	var c chunkCache
+	f := func(data []byte, want string) []byte {
 		t.Helper()
-		got := c.of(piece)
+		got := c.encode(data)
 		if string(got) != want {
-			t.Errorf("%q becomes %q, want %q", piece, got, want)
+			t.Errorf("%q becomes %q, want %q", data, got, want)
 		}
 		return got
 	}

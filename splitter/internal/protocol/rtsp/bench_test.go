@@ -121,7 +121,7 @@ func crowd(b testing.TB, viewers int, channels []int) (cam *proxytest.Camera, al
 			view.setUp(i, ch)
 		}
 		o := f.Flow.FindStart(flow.StartBurst, time.Now())
-		c.begin([]byte("RTSP/1.0 200 OK\r\n\r\n"), view, o)
+		c.startPlay([]byte("RTSP/1.0 200 OK\r\n\r\n"), view, o)
 		all = append(all, c)
 	}
 	d.wait(b, int64(viewers)*(19+frame+1012))

@@ -17,10 +17,10 @@ import (
 
 // Bounds of what a connection writes and keeps, in bytes.
 const (
-	maxWrite  = 256 << 10 // one write
-	maxPiece  = 16 << 10  // one write that waits: each has the whole lag
-	maxAnswer = 64 << 10  // answers waiting for a viewer who does not read; more closes
-	maxMapped = 64 << 10  // about that much is copied at once for a viewer who gets other bytes than stand in the ring
+	maxWrite         = 256 << 10 // one write
+	maxBlockingWrite = 16 << 10  // one write that waits: each has the whole lag
+	maxResponseBytes = 64 << 10  // answers waiting for a viewer who does not read; more closes
+	maxCopyBytes     = 64 << 10  // about that much is copied at once for a viewer who gets other bytes than stand in the ring
 )
 
 var errSlow = errors.New("viewer took nothing for too long")
@@ -39,69 +39,69 @@ type conn struct {
 	lag time.Duration
 	raw syscall.RawConn // nil: no writes without waiting (TLS, not unix)
 
-	taken     taken              // only endStuck uses it
-	described live.Key           // what DESCRIBE was last answered for; the reading goroutine's
-	film      weak.Pointer[film] // that was last asked for; likewise. Only sessions keep it
+	waitWritable ackProgress             // only endStuck uses it
+	described    live.Key                // what DESCRIBE was last answered for; the reading goroutine's
+	lastAsset    weak.Pointer[vodStream] // that was last asked for; likewise. Only sessions keep it
 
-	mu     sync.Mutex
-	out    []byte
-	lent   *[]byte  // what out began in, if it was lent by the splitter
-	play   *session // plays over this connection; nil for none
-	busy   bool     // somebody is in pump, or waits for the socket
-	dead   error
-	wrote  func(fd uintptr) bool // c.tryPump, made once
-	waited func(fd uintptr) bool // c.waitPump
+	mu       sync.Mutex
+	out      []byte
+	pooled   *[]byte  // what out began in, if it was lent by the splitter
+	playing  *session // plays over this connection; nil for none
+	busy     bool     // somebody is in pump, or waits for the socket
+	err      error
+	tryFunc  func(fd uintptr) bool // c.tryPump, made once
+	waitFunc func(fd uintptr) bool // c.waitPump
 
 	work sync.WaitGroup // what writes to the viewer, and the pacing of sessions made here
 }
 
 func newConn(s *Server, rc *proxy.RTSPConn) *conn {
-	c := &conn{RTSPConn: rc, s: s, lag: s.opt.Lag}
-	c.wrote, c.waited = c.tryPump, c.waitPump
+	c := &conn{RTSPConn: rc, s: s, lag: s.cfg.Lag}
+	c.tryFunc, c.waitFunc = c.tryPump, c.waitPump
 	c.raw = netio.RawConn(rc.TCP())
 	return c
 }
 
 // Write takes an answer. It does not wait for the viewer.
-func (c *conn) Write(b []byte) (int, error) { return c.say(b, nil, nil) }
+func (c *conn) Write(b []byte) (int, error) { return c.queueResponse(b, nil, nil) }
 
 // begin takes PLAY's 200, behind which the media of a session begins.
-func (c *conn) begin(answer []byte, s *session, o *flow.StartPoint) {
-	if _, err := c.say(answer, s, o); err == nil {
-		s.begin(o)
+func (c *conn) startPlay(response []byte, s *session, o *flow.StartPoint) {
+	if _, err := c.queueResponse(response, s, o); err == nil {
+		s.start(o)
 	}
 }
 
 // say takes an answer, and a session that plays over this connection from there on; nil for none.
-func (c *conn) say(b []byte, s *session, o *flow.StartPoint) (int, error) {
+func (c *conn) queueResponse(b []byte, s *session, o *flow.StartPoint) (int, error) {
 	if err := c.enqueue(b, s, o); err != nil {
 		if errors.Is(err, errSlow) {
 			c.fail(err)
 		}
 		return 0, err
 	}
-	c.kick()
+	c.flush()
 	return len(b), nil
 }
 
 func (c *conn) enqueue(b []byte, s *session, o *flow.StartPoint) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.dead != nil {
-		return c.dead
+	if c.err != nil {
+		return c.err
 	}
-	if len(c.out)+len(b) > maxAnswer+maxWrite {
+	if len(c.out)+len(b) > maxResponseBytes+maxWrite {
 		return errSlow
 	}
 	if c.out == nil {
-		c.borrow()
+		c.getBuffer()
 	}
 	c.out = append(c.out, b...)
 	if s != nil && s.udp == nil {
 		c.out = s.appendReports(c.out, o.Reports())
-		c.play = s
+		c.playing = s
 		s.Start(o)
-		if s.unmapped { // copies have the ring's channels
+		if s.isVerbatim { // copies have the ring's channels
 			s.ShareFastStart()
 		}
 		c.out = s.appendFirst(c.out)
@@ -110,19 +110,19 @@ func (c *conn) enqueue(b []byte, s *session, o *flow.StartPoint) error {
 }
 
 // write takes what is neither an answer nor stands in the ring, behind a whole packet.
-func (c *conn) write(b []byte) {
+func (c *conn) queueFrames(b []byte) {
 	c.mu.Lock()
 	c.out = append(c.out, b...)
 	c.mu.Unlock()
-	c.kick()
+	c.flush()
 }
 
 // rest stops a session's media. The rest of a packet that is under way follows.
-func (c *conn) rest(s *session) {
+func (c *conn) stopPlay(s *session) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.play == s {
-		c.play = nil
+	if c.playing == s {
+		c.playing = nil
 		s.Stop()
 	}
 }
@@ -130,16 +130,16 @@ func (c *conn) rest(s *session) {
 // Flush implements flow.Receiver. What a viewer does not take is left to a goroutine of
 // his own.
 func (c *conn) Flush(flow.Batch) (left bool) {
-	c.kick()
+	c.flush()
 	return false
 }
 
 // kick writes what there is, unless somebody does already: he will see it.
-func (c *conn) kick() {
+func (c *conn) flush() {
 	if !c.claim() {
 		return
 	}
-	if err := c.raw.Write(c.wrote); err != nil {
+	if err := c.raw.Write(c.tryFunc); err != nil {
 		c.fail(err)
 	}
 }
@@ -148,10 +148,10 @@ func (c *conn) kick() {
 func (c *conn) claim() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.busy && c.play != nil {
-		c.play.catchUp() // he may take long over what is in out
+	if c.busy && c.playing != nil {
+		c.playing.catchUp() // he may take long over what is in out
 	}
-	if c.busy || c.dead != nil || !c.more() {
+	if c.busy || c.err != nil || !c.hasData() {
 		return false
 	}
 	c.busy = true
@@ -164,7 +164,7 @@ func (c *conn) claim() bool {
 // spawn runs f on a goroutine that ServeRTSP waits for. A panic closes the connection.
 func (c *conn) spawn(f func()) {
 	c.work.Go(func() {
-		defer proxy.Recover(c.s.opt.Log, proxy.ScopeRTSP, c.fail)
+		defer proxy.Recover(c.s.cfg.Log, proxy.ScopeRTSP, c.fail)
 		f()
 	})
 }
@@ -173,60 +173,60 @@ func (c *conn) spawn(f func()) {
 func (c *conn) Abort(cause error) { c.fail(cause) }
 
 // more reports whether there is anything to write; mu is held.
-func (c *conn) more() bool {
+func (c *conn) hasData() bool {
 	if len(c.out) > 0 {
 		return true
 	}
-	return c.play != nil && c.play.Ready() && c.play.More()
+	return c.playing != nil && c.playing.Ready() && c.playing.More()
 }
 
 // served reports whether all that the ring has for a session is written.
-func (c *conn) served(s *session) bool {
+func (c *conn) isCaughtUp(s *session) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.dead != nil || c.play != s || !c.busy && !c.more()
+	return c.err != nil || c.playing != s || !c.busy && !c.hasData()
 }
 
 // told reports whether all that does not stand in the ring is written.
-func (c *conn) told() bool {
+func (c *conn) isDrained() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.dead != nil || !c.busy && len(c.out) == 0
+	return c.err != nil || !c.busy && len(c.out) == 0
 }
 
 // closeSocket closes the connection after pump has found it dead.
 func (c *conn) closeSocket() {
 	c.mu.Lock()
-	err := c.dead
+	err := c.err
 	c.mu.Unlock()
-	c.ending(err)
+	c.countIfSlow(err)
 	c.RTSPConn.Close()
 }
 
 // ending takes note of a viewer who is too slow.
-func (c *conn) ending(err error) {
+func (c *conn) countIfSlow(err error) {
 	if !errors.Is(err, errSlow) {
 		return
 	}
-	c.s.opt.Feeds.Metrics.Slow.Inc()
+	c.s.cfg.Feeds.Metrics.Slow.Inc()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.play != nil {
-		c.play.setReason("too slow")
+	if c.playing != nil {
+		c.playing.setReason("too slow")
 	}
 }
 
 // fail closes the connection for a reason.
 func (c *conn) fail(err error) {
 	c.mu.Lock()
-	first := c.dead == nil
+	first := c.err == nil
 	if first {
-		c.dead = err
+		c.err = err
 	}
 	c.busy = false
 	c.mu.Unlock()
 	if first {
-		c.ending(err)
+		c.countIfSlow(err)
 	}
 	c.RTSPConn.Close()
 }
@@ -249,8 +249,8 @@ func (c *conn) tryPump(fd uintptr) bool {
 
 // waitSocket serves a viewer whose socket is full until it has caught up.
 func (c *conn) waitSocket() {
-	c.progress()
-	if err := c.raw.Write(c.waited); err != nil {
+	c.extendDeadline()
+	if err := c.raw.Write(c.waitFunc); err != nil {
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			err = errSlow
 		}
@@ -267,20 +267,20 @@ func (c *conn) waitPump(fd uintptr) bool {
 	case done:
 		c.RTSPConn.SetWriteDeadline(time.Time{}) //nolint:errcheck // a dead socket shows at the next write
 	case n > 0:
-		c.progress()
+		c.extendDeadline()
 	}
 	return done
 }
 
-func (c *conn) progress() {
+func (c *conn) extendDeadline() {
 	c.RTSPConn.SetWriteDeadline(time.Now().Add(c.lag)) //nolint:errcheck // as above
 }
 
 // pump writes until nothing is left (done: busy is off then), or the socket is
 // full. mu is held.
 func (c *conn) pump(fd uintptr) (total int, done bool) {
-	for c.dead == nil {
-		b := c.chunk()
+	for c.err == nil {
+		b := c.nextChunk()
 		if len(b) == 0 {
 			break
 		}
@@ -288,10 +288,10 @@ func (c *conn) pump(fd uintptr) (total int, done bool) {
 		if n > 0 {
 			total += n
 			c.Sent(n) // it has gone past the connection that counts
-			c.took(n)
+			c.advance(n)
 		}
 		if err != nil {
-			c.dead = err
+			c.err = err
 			c.spawn(c.closeSocket) // not here: the caller holds the socket
 			break
 		}
@@ -304,57 +304,57 @@ func (c *conn) pump(fd uintptr) (total int, done bool) {
 }
 
 // chunk is the next bytes to write: out, else a piece of the ring.
-func (c *conn) chunk() []byte {
+func (c *conn) nextChunk() []byte {
 	if len(c.out) > 0 {
 		return c.out
 	}
-	if c.play == nil || !c.play.Ready() {
+	if c.playing == nil || !c.playing.Ready() {
 		return nil
 	}
-	c.play.catchUp()
-	if !c.play.Ready() {
+	c.playing.catchUp()
+	if !c.playing.Ready() {
 		return nil
 	}
-	if c.play.mapped() {
-		c.borrow()
-		c.out = c.play.appendMapped(c.out)
+	if c.playing.needsCopy() {
+		c.getBuffer()
+		c.out = c.playing.appendCopies(c.out)
 		if len(c.out) > 0 {
-			c.play.meter.Sent(len(c.out))
+			c.playing.meter.Sent(len(c.out))
 			return c.out
 		}
-		c.giveBack()
-		if c.play.mapped() {
+		c.putBuffer()
+		if c.playing.needsCopy() {
 			return nil
 		}
 	}
-	return c.play.Peek(maxWrite)
+	return c.playing.Peek(maxWrite)
 }
 
 // took notes that n bytes of the last chunk have been written.
-func (c *conn) took(n int) {
+func (c *conn) advance(n int) {
 	if len(c.out) > 0 {
 		if c.out = c.out[n:]; len(c.out) == 0 {
-			c.giveBack()
+			c.putBuffer()
 		}
 		return
 	}
-	rest := c.play.Advance(n)
-	c.play.meter.Sent(n + len(rest)) // what has left the ring goes out, whatever happens
+	rest := c.playing.Advance(n)
+	c.playing.meter.Sent(n + len(rest)) // what has left the ring goes out, whatever happens
 	c.out = append(c.out, rest...)
 }
 
 // borrow makes room in out, which is nil.
-func (c *conn) borrow() {
-	c.lent = c.s.scratch.Get().(*[]byte)
-	c.out = (*c.lent)[:0]
+func (c *conn) getBuffer() {
+	c.pooled = c.s.scratch.Get().(*[]byte)
+	c.out = (*c.pooled)[:0]
 }
 
 // giveBack returns what was borrowed; out is empty.
-func (c *conn) giveBack() {
+func (c *conn) putBuffer() {
 	c.out = nil
-	if c.lent != nil {
-		c.s.scratch.Put(c.lent)
-		c.lent = nil
+	if c.pooled != nil {
+		c.s.scratch.Put(c.pooled)
+		c.pooled = nil
 	}
 }
 
@@ -366,7 +366,7 @@ func (c *conn) waitBlocking() {
 		if buf = c.takeChunk(buf[:0]); len(buf) == 0 {
 			return
 		}
-		c.progress()
+		c.extendDeadline()
 		if _, err := c.RTSPConn.Write(buf); err != nil {
 			if errors.Is(err, os.ErrDeadlineExceeded) {
 				err = errSlow
@@ -381,12 +381,12 @@ func (c *conn) waitBlocking() {
 func (c *conn) takeChunk(buf []byte) []byte {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	b := c.chunk()
-	if len(b) == 0 || c.dead != nil {
+	b := c.nextChunk()
+	if len(b) == 0 || c.err != nil {
 		c.busy = false
 		return buf
 	}
-	buf = append(buf, b[:min(len(b), maxPiece)]...)
-	c.took(len(buf))
+	buf = append(buf, b[:min(len(b), maxBlockingWrite)]...)
+	c.advance(len(buf))
 	return buf
 }

@@ -57,7 +57,7 @@ type rig struct {
 	*conn
 	t      *testing.T
 	cam    *proxytest.Camera
-	feed   *feed
+	feed   *liveStream
 	at     time.Time // for what the camera sends: ahead, so that no group of pictures grows old
 	view   *session
 	ticket *proxytest.Ticket
@@ -93,11 +93,11 @@ func newRig(t *testing.T, l line) *rig {
 	}
 	rc := proxy.NewRTSPConn(countedConn{server, &r.counted}, &wire.Request{}, v, tcp, func(n int) { r.counted.Add(int64(n)) })
 	r.conn = newConn(s, rc)
-	r.conn.waited = func(fd uintptr) bool { r.parked.Add(1); return r.conn.waitPump(fd) }
+	r.conn.waitFunc = func(fd uintptr) bool { r.parked.Add(1); return r.conn.waitPump(fd) }
 	t.Cleanup(func() { r.conn.Close(); r.conn.work.Wait() })
 	r.client = client
 	r.wire = wire.NewReader(bufio.NewReaderSize(io.TeeReader(client, counter{&r.read}), 4096))
-	ticket, _ := s.opt.Gate.Admit(t.Context(), v)
+	ticket, _ := s.cfg.Gate.Admit(t.Context(), v)
 	r.ticket = ticket.(*proxytest.Ticket)
 	r.view = newSession(r.feed, r.conn, nil, ticket)
 	proxytest.Must(t, r.feed.Subscribe(r.view))
@@ -136,7 +136,7 @@ func TestLetGo(t *testing.T) {
 			r.cam.SendFrame(false, 20, r.at)
 		}
 		gone := make(chan struct{})
-		go func() { defer close(gone); letGo([]*session{r.view}) }()
+		go func() { defer close(gone); sendByes([]*session{r.view}) }()
 		byes := map[byte]bool{}
 		for len(byes) < 2 {
 			m, ok := r.next().(*wire.Frame)
@@ -162,16 +162,16 @@ func TestLetGo(t *testing.T) {
 		r.cam.SendFrame(false, 20, r.at)
 	}
 	proxytest.WaitFor(t, "the socket is full", func() bool { return r.parked.Load() > 0 })
-	letGo([]*session{r.view}) // it returns
+	sendByes([]*session{r.view}) // it returns
 }
 
 // play answers PLAY.
 func (r *rig) play() {
 	r.t.Helper()
-	r.open = r.feed.Flow.FindStart(r.view.conn.s.opt.Start, r.at)
+	r.open = r.feed.Flow.FindStart(r.view.conn.s.cfg.Start, r.at)
 	r.want = r.feed.Flow.NewReader()
 	r.want.Start(r.open)
-	r.begin([]byte("RTSP/1.0 200 OK\r\nCSeq: 0\r\n\r\n"), r.view, r.open)
+	r.startPlay([]byte("RTSP/1.0 200 OK\r\nCSeq: 0\r\n\r\n"), r.view, r.open)
 	if m := r.next(); !bytes.HasPrefix(m.(*wire.Response).Raw, []byte("RTSP/1.0 200")) {
 		r.t.Fatalf("PLAY was answered by %v", m)
 	}
@@ -243,7 +243,7 @@ func (r *rig) idle() {
 	proxytest.WaitFor(r.t, "the viewer has caught up and nobody waits for it", func() bool {
 		r.conn.mu.Lock()
 		defer r.conn.mu.Unlock()
-		return !r.busy && !r.more()
+		return !r.busy && !r.hasData()
 	})
 }
 
@@ -292,7 +292,7 @@ func TestSlowViewerGetsAll(t *testing.T) {
 		wg.Go(func() {
 			for n := range replies {
 				r.answer(n)
-				r.kick()
+				r.flush()
 			}
 		})
 		want := pictures * (perPicture + 1)
@@ -335,7 +335,7 @@ func (r *rig) fill() {
 	proxytest.WaitFor(r.t, "the socket is full", func() bool {
 		r.conn.mu.Lock()
 		defer r.conn.mu.Unlock()
-		return r.busy || r.dead != nil
+		return r.busy || r.err != nil
 	})
 }
 
@@ -376,14 +376,14 @@ func TestStuckViewerIsClosed(t *testing.T) {
 		proxytest.WaitFor(t, "a stuck viewer is closed", func() bool {
 			r.conn.mu.Lock()
 			defer r.conn.mu.Unlock()
-			return r.dead != nil
+			return r.err != nil
 		})
 		r.work.Wait()
-		if took := time.Since(start); !errors.Is(r.dead, errSlow) || took < l.lag {
-			t.Errorf("closed after %v: %v, want %v after %v", took, r.dead, errSlow, l.lag)
+		if took := time.Since(start); !errors.Is(r.err, errSlow) || took < l.lag {
+			t.Errorf("closed after %v: %v, want %v after %v", took, r.err, errSlow, l.lag)
 		}
-		if n := metric(t, r.s, "slow_total"); n != 1 || r.view.why() != "too slow" {
-			t.Errorf("%v counted, reason %q", n, r.view.why())
+		if n := metric(t, r.s, "slow_total"); n != 1 || r.view.closeReason() != "too slow" {
+			t.Errorf("%v counted, reason %q", n, r.view.closeReason())
 		}
 		if _, err := r.Write([]byte("RTSP/1.0 200 OK\r\n\r\n")); !errors.Is(err, errSlow) {
 			t.Errorf("an answer after that: %v", err)
@@ -412,8 +412,8 @@ func TestTricklingViewerStays(t *testing.T) {
 	}
 	r.conn.mu.Lock()
 	defer r.conn.mu.Unlock()
-	if r.dead != nil {
-		t.Errorf("closed: %v", r.dead)
+	if r.err != nil {
+		t.Errorf("closed: %v", r.err)
 	}
 }
 
@@ -476,7 +476,7 @@ func TestRestCompletesThePacket(t *testing.T) {
 		r.cam.SendFrame(true, 8, r.at)
 		r.play()
 		r.fill()
-		r.view.rest(statePaused)
+		r.view.stop(statePaused)
 		r.conn.mu.Lock()
 		cut := len(r.out)
 		r.conn.mu.Unlock()
@@ -491,7 +491,7 @@ func TestRestCompletesThePacket(t *testing.T) {
 			}
 		}
 		r.idle()
-		r.kick()
+		r.flush()
 		if n := r.read.Load(); r.counted.Load() != n {
 			t.Errorf("%d bytes follow PAUSE's answer (%d were under way)", r.counted.Load()-n, cut)
 		}
@@ -532,7 +532,7 @@ func TestViewerHangsUp(t *testing.T) {
 		r.cam.SendFrame(false, 1, r.at)
 		r.conn.mu.Lock()
 		defer r.conn.mu.Unlock()
-		return r.dead != nil && !r.busy
+		return r.err != nil && !r.busy
 	})
 	r.work.Wait()
 	if _, err := r.RTSPConn.Write([]byte{0}); !errors.Is(err, net.ErrClosed) {
@@ -543,21 +543,21 @@ func TestViewerHangsUp(t *testing.T) {
 // Media begins right behind PLAY's 200, and with nothing else.
 func TestBegin(t *testing.T) {
 	t.Parallel()
-	f := func(answer string, want string) {
+	f := func(response string, want string) {
 		t.Helper()
 		r := newRig(t, line{})
 		r.cam.SendFrame(true, 1, r.at)
 		o := r.feed.Flow.FindStart(flow.StartBurst, r.at)
-		if strings.HasPrefix(answer, "RTSP/1.0 200") {
-			r.begin([]byte(answer), r.view, o)
-		} else if _, err := io.WriteString(r.conn, answer); err != nil {
+		if strings.HasPrefix(response, "RTSP/1.0 200") {
+			r.startPlay([]byte(response), r.view, o)
+		} else if _, err := io.WriteString(r.conn, response); err != nil {
 			t.Fatal(err)
 		}
 		r.answer(1)
 		r.client.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
 		buf := make([]byte, len(want))
 		if _, err := io.ReadFull(r.client, buf); err != nil || string(buf) != want {
-			t.Errorf("after %q the viewer reads %q, %v", answer, buf, err)
+			t.Errorf("after %q the viewer reads %q, %v", response, buf, err)
 		}
 	}
 	bad := "RTSP/1.0 454 Session Not Found\r\n\r\n"
@@ -602,10 +602,10 @@ func TestReportsComeFirst(t *testing.T) {
 func TestUnreadAnswers(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, line{})
-	answer := "RTSP/1.0 200 OK\r\n" + strings.Repeat("X: 1234567890\r\n", 1000) + "\r\n"
+	response := "RTSP/1.0 200 OK\r\n" + strings.Repeat("X: 1234567890\r\n", 1000) + "\r\n"
 	sent := 0
 	for {
-		n, err := io.WriteString(r.conn, answer)
+		n, err := io.WriteString(r.conn, response)
 		if err != nil {
 			if !errors.Is(err, errSlow) {
 				t.Errorf("after %d bytes: %v", sent, err)
@@ -616,7 +616,7 @@ func TestUnreadAnswers(t *testing.T) {
 			t.Fatal("10 MB of answers wait")
 		}
 	}
-	if sent < maxAnswer {
+	if sent < maxResponseBytes {
 		t.Errorf("closed after %d bytes", sent)
 	}
 }
@@ -626,11 +626,11 @@ func TestPausedKeepsNothing(t *testing.T) {
 	r := newRig(t, line{})
 	r.cam.SendFrame(true, 8, time.Now())
 	r.play()
-	r.view.rest(statePaused)
+	r.view.stop(statePaused)
 	if !r.view.hasStopped() {
 		t.Error("a session at rest keeps the ring alive")
 	}
-	if r.view.remove != nil {
+	if r.view.leaveFlow != nil {
 		t.Error("it is still served")
 	}
 }

@@ -68,15 +68,15 @@ func openSource(ctx context.Context, l *proxy.Link, o live.OpenOptions) (live.So
 }
 
 // feedOf opens /cam, and returns a camera that writes to it from the given time on.
-func feedOf(t testing.TB, s *Server, from time.Time) (*feed, *proxytest.Camera) {
-	f, cam := livetest.CameraFeed(t, s.opt.Feeds, from)
+func feedOf(t testing.TB, s *Server, from time.Time) (*liveStream, *proxytest.Camera) {
+	f, cam := livetest.CameraFeed(t, s.cfg.Feeds, from)
 	return s.streams.Of(f), cam
 }
 
 // metric is the value of one of the splitter's counters.
 func metric(t testing.TB, s *Server, name string) float64 {
 	t.Helper()
-	families, err := s.opt.Metrics.(*prometheus.Registry).Gather()
+	families, err := s.cfg.Metrics.(*prometheus.Registry).Gather()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -26,41 +26,41 @@ import (
 
 // A cast is the multicast of a feed: its packets go to the feed's group, each once, however many viewers are there, while
 // one of them plays.
-type cast struct {
-	feed *feed
+type multicastGroup struct {
+	feed *liveStream
 
-	mu      sync.Mutex
-	addr    netip.Addr        // the group's; none before somebody asks
-	out     *multicast.Sender // nil: nobody is there
-	members map[*session]bool // and whether they play
-	sends   *netio.RTPSender
-	turn    *election.Claim         // nil while nobody plays
-	gone    chan struct{}           // closed when nobody is there any more
-	over    bool                    // the feed has ended
-	payer   atomic.Pointer[session] // who stands for what the group needs; written with mu held
+	mu       sync.Mutex
+	addr     netip.Addr        // the group's; none before somebody asks
+	out      *multicast.Sender // nil: nobody is there
+	members  map[*session]bool // and whether they play
+	sender   *netio.RTPSender
+	claim    *election.Claim         // nil while nobody plays
+	closed   chan struct{}           // closed when nobody is there any more
+	hasEnded bool                    // the feed has ended
+	payer    atomic.Pointer[session] // who stands for what the group needs; written with mu held
 
-	ears      []*multicast.Listener
-	listenErr error // why receiver reports cannot be received; logged once mu is released
-	hearing   sync.WaitGroup
-	heard     map[netip.AddrPort]time.Time // receivers that report, and when they did last
+	listeners  []*multicast.Listener
+	listenErr  error // why receiver reports cannot be received; logged once mu is released
+	goroutines sync.WaitGroup
+	receivers  map[netip.AddrPort]time.Time // receivers that report, and when they did last
 }
 
-var errOver = errors.New("its feed has ended")
+var errFeedEnded = errors.New("its feed has ended")
 
 var errNoGroup = errors.New("all groups of -splitter.multicast are taken")
 
 // Casts implements rtsp.Caster.
-func (f *feed) Casts() bool { return f.s.casting.on }
+func (f *liveStream) Casts() bool { return f.s.groups.isEnabled }
 
 // Cast implements rtsp.Caster.
-func (f *feed) Cast(context.Context) (rtsp.MulticastStream, error) { return f, nil }
+func (f *liveStream) Cast(context.Context) (rtsp.MulticastStream, error) { return f, nil }
 
 // Casts implements rtsp.Caster. Viewers are on one of the film's channels from SETUP on, wherever they want to go.
-func (f *film) Casts() bool { return f.Near && f.s.casting.on }
+func (f *vodStream) Casts() bool { return f.Near && f.s.groups.isEnabled }
 
 // Cast implements rtsp.Caster. It is the channel that is closest to the beginning.
-func (f *film) Cast(ctx context.Context) (rtsp.MulticastStream, error) {
-	on, err := f.s.opt.Feeds.Open(ctx, live.Key{Path: f.Join(0, time.Now()).Path()})
+func (f *vodStream) Cast(ctx context.Context) (rtsp.MulticastStream, error) {
+	on, err := f.s.cfg.Feeds.Open(ctx, live.Key{Path: f.Join(0, time.Now()).Path()})
 	if err != nil {
 		return nil, err
 	}
@@ -68,8 +68,8 @@ func (f *film) Cast(ctx context.Context) (rtsp.MulticastStream, error) {
 }
 
 // Group implements rtsp.Cast.
-func (f *feed) Group(track int) (*rtsp.MulticastGroup, error) {
-	g, warning, err := f.cast.group(track)
+func (f *liveStream) Group(track int) (*rtsp.MulticastGroup, error) {
+	g, warning, err := f.group.describe(track)
 	if warning != nil {
 		f.Log.Warn("receivers of multicast are not heard", zap.Error(warning))
 	}
@@ -81,29 +81,29 @@ func (f *feed) Group(track int) (*rtsp.MulticastGroup, error) {
 }
 
 // group opens the group if necessary. warning is a pending listenErr.
-func (c *cast) group(track int) (g *rtsp.MulticastGroup, warning, err error) {
+func (c *multicastGroup) describe(track int) (g *rtsp.MulticastGroup, warning, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err := c.open(); err != nil {
 		return nil, nil, err
 	}
-	port, _ := c.sends.Ports(track)
+	port, _ := c.sender.Ports(track)
 	warning, c.listenErr = c.listenErr, nil
-	return &rtsp.MulticastGroup{Addr: c.addr, Port: port, Source: c.source(), TTL: c.feed.s.casting.Socket.TTL}, warning, nil
+	return &rtsp.MulticastGroup{Addr: c.addr, Port: port, Source: c.source(), TTL: c.feed.s.groups.Socket.TTL}, warning, nil
 }
 
 // open makes what a group needs; mu is held. Nothing is sent yet.
-func (c *cast) open() error {
+func (c *multicastGroup) open() error {
 	if c.out != nil {
 		return nil
 	}
-	if c.over {
-		return errOver
+	if c.hasEnded {
+		return errFeedEnded
 	}
-	all := c.feed.s.casting
+	all := c.feed.s.groups
 	if !c.addr.IsValid() {
 		var ok bool
-		if c.addr, ok = all.take(c.feed.Key, c.feed.s.casting.Elector.Candidates()); !ok {
+		if c.addr, ok = all.allocate(c.feed.Key, c.feed.s.groups.Elector.Candidates()); !ok {
 			c.addr = netip.Addr{}
 			return errNoGroup
 		}
@@ -112,64 +112,64 @@ func (c *cast) open() error {
 	if err != nil {
 		return err
 	}
-	c.gone = make(chan struct{})
-	c.out, c.members, c.heard = out, map[*session]bool{}, map[netip.AddrPort]time.Time{}
-	c.sends = netio.NewRTPSender(c.feed.Flow, len(c.feed.SDP.Media), c.sockets(), netip.AddrPortFrom(c.addr, uint16(multicast.Port(c.addr))))
-	c.sends.Aborted = func(cause error) { c.spawn(func() { c.abort(cause) }) }
-	c.sends.Sent = func(n int) {
+	c.closed = make(chan struct{})
+	c.out, c.members, c.receivers = out, map[*session]bool{}, map[netip.AddrPort]time.Time{}
+	c.sender = netio.NewRTPSender(c.feed.Flow, len(c.feed.SDP.Media), c.sockets(), netip.AddrPortFrom(c.addr, uint16(multicast.Port(c.addr))))
+	c.sender.Aborted = func(cause error) { c.spawn(func() { c.abort(cause) }) }
+	c.sender.Sent = func(n int) {
 		c.feed.Counters.Sent(n)
 		if p := c.payer.Load(); p != nil {
 			p.ticket.Sent(n)
 		}
 	}
 	for track := range c.feed.SDP.Media {
-		_, port := c.sends.Ports(track)
+		_, port := c.sender.Ports(track)
 		c.listen(port)
 	}
 	return nil
 }
 
 // listen hears what receivers report of a track. Without that the group works as well.
-func (c *cast) listen(port int) {
-	ear, err := c.feed.s.casting.Socket.Listen(c.addr, port)
+func (c *multicastGroup) listen(port int) {
+	ear, err := c.feed.s.groups.Socket.Listen(c.addr, port)
 	if err != nil {
 		c.listenErr = err
 		return
 	}
-	c.ears = append(c.ears, ear)
-	c.spawn(func() { ear.Run(c.hear) })
+	c.listeners = append(c.listeners, ear)
+	c.spawn(func() { ear.Run(c.handleRTCP) })
 }
 
 // close gives back what open has made; mu is held.
-func (c *cast) close() {
+func (c *multicastGroup) close() {
 	if c.out == nil {
 		return
 	}
-	c.feed.s.casting.Elector.Leave(c.turn)
-	c.turn = nil
-	close(c.gone)
-	c.sends.Stop()
-	for _, e := range c.ears {
+	c.feed.s.groups.Elector.Leave(c.claim)
+	c.claim = nil
+	close(c.closed)
+	c.sender.Stop()
+	for _, e := range c.listeners {
 		e.Close()
 	}
 	c.out.Close()
-	c.out, c.ears = nil, nil
+	c.out, c.listeners = nil, nil
 }
 
 // end is the end of the feed.
-func (c *cast) end() {
+func (c *multicastGroup) end() {
 	c.mu.Lock()
-	c.over = true
+	c.hasEnded = true
 	c.close()
 	if c.addr.IsValid() {
-		c.feed.s.casting.release(c.addr)
+		c.feed.s.groups.release(c.addr)
 	}
 	c.mu.Unlock()
-	c.hearing.Wait()
+	c.goroutines.Wait()
 }
 
 // join takes a viewer. The first one has what the group needs set aside: the others cost nothing.
-func (c *cast) join(s *session) error {
+func (c *multicastGroup) join(s *session) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err := c.open(); err != nil {
@@ -180,7 +180,7 @@ func (c *cast) join(s *session) error {
 		need = proxy.BitRate(c.feed.SDP.BitRate())
 	}
 	if err := s.ticket.Declare(need); err != nil {
-		c.rest()
+		c.closeIfUnusedLocked()
 		return err
 	}
 	c.payer.CompareAndSwap(nil, s)
@@ -192,21 +192,21 @@ func (c *cast) join(s *session) error {
 }
 
 // refused is for a viewer who was told of the group, and whom the gate has not let in.
-func (c *cast) refused() {
+func (c *multicastGroup) closeIfUnused() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.rest()
+	c.closeIfUnusedLocked()
 }
 
 // rest closes what nobody uses; mu is held.
-func (c *cast) rest() {
+func (c *multicastGroup) closeIfUnusedLocked() {
 	if len(c.members) == 0 {
 		c.close()
 	}
 }
 
 // leave is the opposite of join. Nothing is sent after the last one.
-func (c *cast) leave(s *session) {
+func (c *multicastGroup) leave(s *session) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.members, s)
@@ -217,39 +217,39 @@ func (c *cast) leave(s *session) {
 			break
 		}
 	}
-	c.rest()
+	c.closeIfUnusedLocked()
 }
 
 // play begins to send, unless that has begun. The first viewer's start burst goes to the group: whoever hears nothing
 // else sees a picture at once, too.
-func (c *cast) play(s *session, o *flow.StartPoint) {
+func (c *multicastGroup) play(s *session, o *flow.StartPoint) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if _, is := c.members[s]; !is || c.out == nil {
 		return // it has ended meanwhile
 	}
 	c.members[s] = true
-	first := c.turn == nil
+	first := c.claim == nil
 	if first {
-		c.turn = &election.Claim{Key: election.ClaimKey(c.feed.ID()), Path: c.feed.Key.Path, Group: c.addr, Source: c.out.Source}
-		c.feed.s.casting.Elector.Enter(c.turn)
+		c.claim = &election.Claim{Key: election.ClaimKey(c.feed.ID()), Path: c.feed.Key.Path, Group: c.addr, Source: c.out.Source}
+		c.feed.s.groups.Elector.Enter(c.claim)
 	}
-	sends, news := c.feed.s.casting.Elector.State(c.turn)
+	sends, changed := c.feed.s.groups.Elector.State(c.claim)
 	if first {
-		x, gone := c.turn, c.gone
-		c.spawn(func() { c.follow(x, news, gone) })
+		x, gone := c.claim, c.closed
+		c.spawn(func() { c.followElection(x, changed, gone) })
 	}
 	if !sends {
 		return
 	}
-	if c.sends.Start(o) {
-		s.conn.spawn(c.sends.Pace)
+	if c.sender.Start(o) {
+		s.conn.spawn(c.sender.Pace)
 	}
-	c.sends.SendReports(o.Reports()) // whoever hears the group only is in step at once, too
+	c.sender.SendReports(o.Reports()) // whoever hears the group only is in step at once, too
 }
 
 // batch is for what goes to a member alone: it has the same source as the group. It is nil when nobody is there any more.
-func (c *cast) batch() *netio.Batch {
+func (c *multicastGroup) batch() *netio.Batch {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.out == nil {
@@ -261,82 +261,82 @@ func (c *cast) batch() *netio.Batch {
 }
 
 // sockets returns the group's sockets. c.mu must be held, and the group open.
-func (c *cast) sockets() *netio.Sockets {
-	return &netio.Sockets{Pair: c.out.Pair, Losses: c.feed.s.opt.Losses}
+func (c *multicastGroup) sockets() *netio.Sockets {
+	return &netio.Sockets{Pair: c.out.Pair, Losses: c.feed.s.cfg.Losses}
 }
 
 // casts reports whether the viewer is in the feed's group.
-func (s *session) casts() bool { return s.of != nil && s.of.IsMulticast() }
+func (s *session) isMulticast() bool { return s.control != nil && s.control.IsMulticast() }
 
 // spawn runs f on a goroutine that end waits for. A panic ends the sessions of the group.
-func (c *cast) spawn(f func()) {
-	c.hearing.Go(func() {
+func (c *multicastGroup) spawn(f func()) {
+	c.goroutines.Go(func() {
 		defer proxy.Recover(c.feed.Log, proxy.ScopeRTSP, c.abort)
 		f()
 	})
 }
 
-func (c *cast) abort(cause error) {
+func (c *multicastGroup) abort(cause error) {
 	c.mu.Lock()
 	members := slices.Collect(maps.Keys(c.members))
 	c.mu.Unlock()
 	for _, s := range members {
-		s.of.Close(cause.Error())
+		s.control.Close(cause.Error())
 	}
 }
 
 // follow has this edge send the group while that is its turn, until the group has no viewers here. Edges number a stream
 // alike, so those who hear the group go on when another edge sends it. Players that know a sender by its address do not:
 // they are let go, and dial again.
-func (c *cast) follow(x *election.Claim, news, gone <-chan struct{}) {
-	for !c.feed.s.casting.Elector.MustMove(x) {
+func (c *multicastGroup) followElection(x *election.Claim, changed, gone <-chan struct{}) {
+	for !c.feed.s.groups.Elector.MustMove(x) {
 		select {
-		case <-news:
+		case <-changed:
 		case <-gone:
 			return
 		}
 		var sends bool
-		sends, news = c.feed.s.casting.Elector.State(x)
+		sends, changed = c.feed.s.groups.Elector.State(x)
 		c.feed.Log.Info("another edge sends the group now", zap.Stringer("group", x.Group), zap.Bool("this_one", sends))
-		for _, s := range c.turned(x, sends) {
-			s.of.Close("its group has another sender")
+		for _, s := range c.changeSender(x, sends) {
+			s.control.Close("its group has another sender")
 		}
 	}
 	c.feed.Log.Info("another stream has the same group on another edge, and keeps it", zap.Stringer("group", x.Group))
-	for _, s := range c.move(x) {
-		s.of.Close("its group is another stream's")
+	for _, s := range c.abandonAddress(x) {
+		s.control.Close("its group is another stream's")
 	}
 }
 
 // move gives the group up, and returns the viewers who are to dial again: they get another one.
-func (c *cast) move(x *election.Claim) (lost []*session) {
+func (c *multicastGroup) abandonAddress(x *election.Claim) (lost []*session) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.turn != x {
+	if c.claim != x {
 		return nil
 	}
 	lost = slices.Collect(maps.Keys(c.members))
 	c.close()
-	c.feed.s.casting.release(c.addr)
+	c.feed.s.groups.release(c.addr)
 	c.addr = netip.Addr{}
 	return lost
 }
 
 // turned begins to send, or ends that. It returns the viewers who are to dial again.
-func (c *cast) turned(x *election.Claim, sends bool) (lost []*session) {
+func (c *multicastGroup) changeSender(x *election.Claim, sends bool) (lost []*session) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.turn != x || c.feed.s.casting.Elector.MustMove(x) {
+	if c.claim != x || c.feed.s.groups.Elector.MustMove(x) {
 		return nil
 	}
 	if !sends {
-		c.sends.Stop()
-	} else if o := c.feed.Flow.FindStart(flow.StartEdge, time.Now()); c.sends.Start(o) {
-		c.sends.SendReports(o.Reports())
-		c.spawn(c.sends.Pace)
+		c.sender.Stop()
+	} else if o := c.feed.Flow.FindStart(flow.StartEdge, time.Now()); c.sender.Start(o) {
+		c.sender.SendReports(o.Reports())
+		c.spawn(c.sender.Pace)
 	}
 	for s := range c.members {
-		if s.hearsLead() {
+		if s.acceptsUnicastBurst() {
 			lost = append(lost, s)
 		}
 	}
@@ -344,20 +344,20 @@ func (c *cast) turned(x *election.Claim, sends bool) (lost []*session) {
 }
 
 // leads reports whether the group is sent from here, so that viewers can have its past.
-func (c *cast) leads() bool {
+func (c *multicastGroup) isSender() bool {
 	c.mu.Lock()
-	x := c.turn
+	x := c.claim
 	c.mu.Unlock()
 	if x == nil {
 		return false
 	}
-	sends, _ := c.feed.s.casting.Elector.State(x)
+	sends, _ := c.feed.s.groups.Elector.State(x)
 	return sends
 }
 
 // source is where the group is sent from, as far as that is known; mu is held.
-func (c *cast) source() netip.Addr {
-	for _, o := range c.feed.s.casting.Elector.Candidates() {
+func (c *multicastGroup) source() netip.Addr {
+	for _, o := range c.feed.s.groups.Elector.Candidates() {
 		if o.Group == c.addr && o.Sends {
 			return o.Source
 		}
@@ -367,52 +367,52 @@ func (c *cast) source() netip.Addr {
 
 const (
 	// reporting is for how long a receiver counts that has reported: many share five seconds (RFC 3550 §6.3.1).
-	reporting = 30 * time.Second
+	receiverTTL = 30 * time.Second
 	// maxHeard bounds how many receivers are told apart.
-	maxHeard = 10000
+	maxReceivers = 10000
 )
 
 // senderReport is the type of a report of who sends, such as another edge.
-const senderReport = 200
+const rtcpSenderReport = 200
 
 // hear takes what somebody has sent to the group: members report there. Players of one machine are told apart by
 // nothing. So it is not the word of those whose connection has gone while there are others: they would never end.
-func (c *cast) hear(from netip.AddrPort, pkt []byte) {
+func (c *multicastGroup) handleRTCP(from netip.AddrPort, pkt []byte) {
 	c.mu.Lock()
-	if c.out == nil || len(pkt) > 1 && pkt[1] == senderReport || from == c.out.RTP.LocalAddr().(*net.UDPAddr).AddrPort() {
+	if c.out == nil || len(pkt) > 1 && pkt[1] == rtcpSenderReport || from == c.out.RTP.LocalAddr().(*net.UDPAddr).AddrPort() {
 		c.mu.Unlock()
 		return
 	}
-	if _, is := c.heard[from]; rtp.IsRTCP(pkt) && (is || len(c.heard) < maxHeard) {
-		c.heard[from] = time.Now()
+	if _, is := c.receivers[from]; rtp.IsRTCP(pkt) && (is || len(c.receivers) < maxReceivers) {
+		c.receivers[from] = time.Now()
 	}
-	var speak []*session
+	var candidates []*session
 	for s, plays := range c.members { // who is being set up has no ears yet
 		if plays && s.conn.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap() == from.Addr() {
-			speak = append(speak, s)
+			candidates = append(candidates, s)
 		}
 	}
 	c.mu.Unlock()
-	connected := slices.ContainsFunc(speak, func(s *session) bool { return s.of.Connected() })
-	for _, s := range speak {
-		if s.of.Connected() || !connected {
-			s.of.ReceiveRTCP(pkt)
+	connected := slices.ContainsFunc(candidates, func(s *session) bool { return s.control.Connected() })
+	for _, s := range candidates {
+		if s.control.Connected() || !connected {
+			s.control.ReceiveRTCP(pkt)
 		}
 	}
 }
 
 // status is nil while nobody is there.
-func (c *cast) status() *live.GroupStatus {
+func (c *multicastGroup) status() *live.GroupStatus {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.out == nil {
 		return nil
 	}
-	st := &live.GroupStatus{Address: fmt.Sprintf("%s:%d", c.addr, multicast.Port(c.addr)), TTL: c.feed.s.casting.Socket.TTL, Viewers: len(c.members)}
+	st := &live.GroupStatus{Address: fmt.Sprintf("%s:%d", c.addr, multicast.Port(c.addr)), TTL: c.feed.s.groups.Socket.TTL, Viewers: len(c.members)}
 	machines := map[netip.Addr]int{} // each reports from a port for each track
-	for a, at := range c.heard {
-		if time.Since(at) > reporting {
-			delete(c.heard, a)
+	for a, at := range c.receivers {
+		if time.Since(at) > receiverTTL {
+			delete(c.receivers, a)
 			continue
 		}
 		machines[a.Addr()]++

@@ -9,30 +9,30 @@ import (
 
 // leadTime is for how long a new viewer of a group is sent everything besides: until the switches between have heard
 // that they are in it. What comes twice players drop.
-const leadTime = time.Second
+const joinDelay = time.Second
 
 // lead sends a viewer of a group the start burst, and what follows until they hear the group, to the group's ports at
 // their own address (as RFC 6285 does). It comes from where the group comes from: players drop what has another source.
-func (u *udpTarget) lead(s *session, reports [][]byte, stop chan struct{}) {
-	if !s.hearsLead() || !s.feed.cast.leads() {
-		u.rest()
+func (u *udpTarget) sendUnicastBurst(s *session, reports [][]byte, stop chan struct{}) {
+	if !s.acceptsUnicastBurst() || !s.feed.group.isSender() {
+		u.halt()
 		return
 	}
-	b := s.feed.cast.batch()
+	b := s.feed.group.batch()
 	if b == nil { // they have left meanwhile
-		u.rest()
+		u.halt()
 		return
 	}
-	u.report(b, reports)
+	u.addReports(b, reports)
 	tick := time.NewTicker(netio.PaceInterval)
 	defer tick.Stop()
 	for began := time.Now(); ; {
-		caughtUp, stopped := u.leadOnce(b, stop)
+		caughtUp, stopped := u.burstOnce(b, stop)
 		if stopped {
 			return
 		}
-		if caughtUp && time.Since(began) > leadTime {
-			u.rest()
+		if caughtUp && time.Since(began) > joinDelay {
+			u.halt()
 			return
 		}
 		select {
@@ -42,16 +42,18 @@ func (u *udpTarget) lead(s *session, reports [][]byte, stop chan struct{}) {
 	}
 }
 
-func (u *udpTarget) leadOnce(b *netio.Batch, stop chan struct{}) (caughtUp, stopped bool) {
+func (u *udpTarget) burstOnce(b *netio.Batch, stop chan struct{}) (caughtUp, stopped bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.stop != stop {
 		return false, true
 	}
 	defer b.Send()
-	return u.some(b, netio.PacePackets), false
+	return u.addPackets(b, netio.PacePackets), false
 }
 
 // hearsLead reports whether the viewer's player takes what is not sent to the group. ffmpeg does not: it binds to the
 // group's address.
-func (s *session) hearsLead() bool { return !strings.HasPrefix(s.conn.Viewer.UserAgent, "Lavf") }
+func (s *session) acceptsUnicastBurst() bool {
+	return !strings.HasPrefix(s.conn.Viewer.UserAgent, "Lavf")
+}

@@ -22,13 +22,13 @@ import (
 )
 
 // castOf is a feed whose group is this machine alone: nothing leaves it.
-func castOf(t *testing.T, gate *proxytest.Gate) *feed {
+func castOf(t *testing.T, gate *proxytest.Gate) *liveStream {
 	s := newTestSplitter(t, Options{Gate: gate, Multicast: &MulticastConfig{
 		Socket: multicast.SocketConfig{TTL: 1}, Elector: election.NewElector(proxy.Alone),
 	}})
 	f, cam := feedOf(t, s, time.Now())
 	cam.SendFrame(true, 1, time.Now())
-	f.cast.addr = netip.AddrFrom4([4]byte{127, 0, 0, 1})
+	f.group.addr = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 	return f
 }
 
@@ -39,7 +39,7 @@ type caster struct {
 	in *wire.Reader
 }
 
-func newCaster(t *testing.T, f *feed) *caster {
+func newCaster(t *testing.T, f *liveStream) *caster {
 	t.Helper()
 	first, err := wire.NewReader(bufio.NewReader(strings.NewReader(setUpCast))).Next()
 	proxytest.Must(t, err)
@@ -73,7 +73,7 @@ func TestCastOfRefused(t *testing.T) {
 	if code := newCaster(t, f).ask(setUpCast).Code; code != 453 {
 		t.Errorf("SETUP: %d", code)
 	}
-	if st := f.cast.status(); st != nil {
+	if st := f.group.status(); st != nil {
 		t.Errorf("the group stays open: %+v", st)
 	}
 }
@@ -83,15 +83,15 @@ func TestCastHearsDuringSetup(t *testing.T) {
 	f := castOf(t, &proxytest.Gate{})
 	_, server := slowPair(t)
 	c := newConn(f.s, proxy.NewRTSPConn(server, &wire.Request{}, &proxy.Viewer{Path: "/cam"}, server, nil))
-	ticket, err := f.s.opt.Gate.Admit(t.Context(), c.Viewer)
+	ticket, err := f.s.cfg.Gate.Admit(t.Context(), c.Viewer)
 	proxytest.Must(t, err)
 	s := newSession(f, c, &rtsp.Session{}, ticket)
-	proxytest.Must(t, f.cast.join(s))
-	f.cast.hear(netip.MustParseAddrPort("127.0.0.1:5000"), []byte{0x80, 201, 0, 1, 0, 0, 0, 1})
-	if st := f.cast.status(); st == nil || st.Reported != 1 || st.Viewers != 1 {
+	proxytest.Must(t, f.group.join(s))
+	f.group.handleRTCP(netip.MustParseAddrPort("127.0.0.1:5000"), []byte{0x80, 201, 0, 1, 0, 0, 0, 1})
+	if st := f.group.status(); st == nil || st.Reported != 1 || st.Viewers != 1 {
 		t.Errorf("%+v, want one viewer and one who reports", st)
 	}
-	f.cast.leave(s)
+	f.group.leave(s)
 }
 
 // A viewer who has gone ends though another player of the machine goes on reporting.
@@ -107,8 +107,8 @@ func TestCastOfGone(t *testing.T) {
 	}
 	goes.to.Close()
 	proxytest.WaitFor(t, "one viewer is left", func() bool {
-		f.cast.hear(netip.MustParseAddrPort("127.0.0.1:5000"), []byte{0x80, 201, 0, 1, 0, 0, 0, 1})
-		return len(f.s.views()) == 1
+		f.group.handleRTCP(netip.MustParseAddrPort("127.0.0.1:5000"), []byte{0x80, 201, 0, 1, 0, 0, 0, 1})
+		return len(f.s.sessions()) == 1
 	})
 	if res := stays.ask("OPTIONS * RTSP/1.0\r\nCSeq: 3\r\n\r\n"); res.Code != 200 {
 		t.Errorf("OPTIONS: %d", res.Code)
@@ -121,31 +121,31 @@ func TestCastGoodbye(t *testing.T) {
 	if code := newCaster(t, f).ask(setUpCast).Code; code != 200 {
 		t.Fatalf("SETUP: %d", code)
 	}
-	for _, s := range f.s.views() {
+	for _, s := range f.s.sessions() {
 		s.setState(statePlaying)
-		f.cast.leave(s)
-		s.goodbye(time.Now())
+		f.group.leave(s)
+		s.sendBye(time.Now())
 	}
 }
 
 // Viewers are let go whose group is another stream's on another edge, and whoever comes next gets another one.
 func TestCastMoves(t *testing.T) {
 	f := castOf(t, &proxytest.Gate{})
-	f.s.casting.taken = map[netip.Addr]live.Key{f.cast.addr: f.Key}
+	f.s.groups.waitWritable = map[netip.Addr]live.Key{f.group.addr: f.Key}
 	cluster := &livetest.Gossip{NoExpiry: true}
-	f.s.casting.Elector = election.NewElector(cluster.Peer("a", "a"))
+	f.s.groups.Elector = election.NewElector(cluster.Peer("a", "a"))
 	if code := newCaster(t, f).ask(setUpCast).Code; code != 200 {
 		t.Fatalf("SETUP: %d", code)
 	}
-	election.NewElector(cluster.Peer("b", "a")).Enter(&election.Claim{Key: 1, Group: f.cast.addr, Source: f.cast.addr})
-	for _, s := range f.s.views() {
-		f.cast.play(s, f.Flow.FindStart(flow.StartEdge, time.Now()))
+	election.NewElector(cluster.Peer("b", "a")).Enter(&election.Claim{Key: 1, Group: f.group.addr, Source: f.group.addr})
+	for _, s := range f.s.sessions() {
+		f.group.play(s, f.Flow.FindStart(flow.StartEdge, time.Now()))
 	}
-	proxytest.WaitFor(t, "the viewer is let go", func() bool { return len(f.s.views()) == 0 })
-	f.cast.mu.Lock()
-	defer f.cast.mu.Unlock()
-	if f.cast.addr.IsValid() || len(f.s.casting.taken) > 0 {
-		t.Errorf("the group stays that of the stream: %v", f.s.casting.taken)
+	proxytest.WaitFor(t, "the viewer is let go", func() bool { return len(f.s.sessions()) == 0 })
+	f.group.mu.Lock()
+	defer f.group.mu.Unlock()
+	if f.group.addr.IsValid() || len(f.s.groups.waitWritable) > 0 {
+		t.Errorf("the group stays that of the stream: %v", f.s.groups.waitWritable)
 	}
 }
 
@@ -156,14 +156,14 @@ func TestGroupsOfStreams(t *testing.T) {
 	proxytest.Must(t, err)
 	s := newTestSplitter(t, Options{Multicast: &MulticastConfig{Groups: groups, Reserved: []netip.Addr{group(1)}}})
 	cam := live.Key{Path: "/cam"}
-	told := []election.Candidate{{Key: 1, Group: group(0)}, {Key: election.ClaimKey(cam.ID()), Group: group(0)}, {Key: election.ClaimKey(cam.ID()), Group: group(1)}, {Key: election.ClaimKey(cam.ID()), Group: group(2)}}
-	if a, ok := s.casting.take(cam, told); !ok || a != group(2) {
+	candidates := []election.Candidate{{Key: 1, Group: group(0)}, {Key: election.ClaimKey(cam.ID()), Group: group(0)}, {Key: election.ClaimKey(cam.ID()), Group: group(1)}, {Key: election.ClaimKey(cam.ID()), Group: group(2)}}
+	if a, ok := s.groups.allocate(cam, candidates); !ok || a != group(2) {
 		t.Errorf("%v, %v", a, ok)
 	}
-	if a, ok := s.casting.take(live.Key{Path: "/door"}, told); !ok || a != group(3) {
+	if a, ok := s.groups.allocate(live.Key{Path: "/door"}, candidates); !ok || a != group(3) {
 		t.Errorf("%v, %v", a, ok)
 	}
-	if a, ok := s.casting.take(live.Key{Path: "/yard"}, told); ok {
+	if a, ok := s.groups.allocate(live.Key{Path: "/yard"}, candidates); ok {
 		t.Errorf("%v is given twice", a)
 	}
 }

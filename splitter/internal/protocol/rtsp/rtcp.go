@@ -14,13 +14,13 @@ import (
 // changes nothing: what a viewer says may be wrong.
 
 const (
-	maxReport = 1500        // bytes of RTCP from a viewer that are looked at
-	hearEvery = time.Second // of one viewer and track; what comes more often is not counted
-	maxJitter = time.Minute // more cannot be true
+	maxRTCPBytes      = 1500        // bytes of RTCP from a viewer that are looked at
+	minReportInterval = time.Second // of one viewer and track; what comes more often is not counted
+	maxJitter         = time.Minute // more cannot be true
 )
 
 // A hearing is what a viewer has said last of a track.
-type hearing struct {
+type receiverReport struct {
 	at     time.Time // zero: nothing yet
 	loss   float64   // share of packets since its report before
 	lost   int32     // packets since it began
@@ -29,69 +29,69 @@ type hearing struct {
 }
 
 // listens begins a time of playing.
-func (s *session) listens(now time.Time) {
+func (s *session) markPlayStart(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.listening = now
+	s.playStart = now
 }
 
 // Heard implements rtsp.Player.
 func (s *session) Heard(pkt []byte) bool {
-	s.hearAll(pkt)
+	s.handleRTCP(pkt)
 	return rtp.IsRTCP(pkt)
 }
 
 // Frame implements rtsp.Out.
-func (c *conn) Frame(f *wire.Frame) { c.heard(f.Payload) }
+func (c *conn) Frame(f *wire.Frame) { c.handleRTCP(f.Payload) }
 
 // heard takes what a viewer sends over TCP besides requests. Media from viewers is
 // dropped.
-func (c *conn) heard(pkt []byte) {
-	if len(pkt) > maxReport {
+func (c *conn) handleRTCP(pkt []byte) {
+	if len(pkt) > maxRTCPBytes {
 		return
 	}
 	c.mu.Lock()
-	s := c.play
+	s := c.playing
 	c.mu.Unlock()
 	if s == nil {
 		return
 	}
-	s.hearAll(pkt)
+	s.handleRTCP(pkt)
 }
 
-func (s *session) hearAll(pkt []byte) {
+func (s *session) handleRTCP(pkt []byte) {
 	now := time.Now()
 	for r := range rtp.ReportBlocks(pkt) {
-		s.hear(r, now)
+		s.handleReportBlock(r, now)
 	}
 }
 
 // hear takes a report block.
-func (s *session) hear(r rtp.ReportBlock, now time.Time) {
+func (s *session) handleReportBlock(r rtp.ReportBlock, now time.Time) {
 	i, rate := s.feed.Flow.TrackBySSRC(r.SSRC)
 	if i < 0 {
 		return
 	}
-	h := hearing{at: now, loss: r.Loss, lost: r.Lost}
+	h := receiverReport{at: now, loss: r.Loss, lost: r.Lost}
 	h.jitter = time.Duration(float64(r.Jitter) / float64(rate) * float64(time.Second))
-	if h.jitter > maxJitter || !s.notes(i, &h, r) {
+	if h.jitter > maxJitter || !s.storeReport(i, &h, r) {
 		return
 	}
-	s.feed.s.met.heard(h)
+	s.feed.s.metrics.observe(h)
 }
 
 // notes keeps a hearing and completes it; false if it comes too soon after another.
-func (s *session) notes(i int, h *hearing, r rtp.ReportBlock) bool {
+func (s *session) storeReport(i int, h *receiverReport, r rtp.ReportBlock) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.heard == nil {
-		s.heard = make([]hearing, len(s.channels))
+	if s.reports == nil {
+		s.reports = make([]receiverReport, len(s.channels))
 	}
-	old := &s.heard[i]
-	if h.at.Sub(old.at) < hearEvery {
+	old := &s.reports[i]
+	if h.at.Sub(old.at) < minReportInterval {
 		return false
 	}
-	h.rtt = s.feed.Flow.RoundTrip(r, s.listening, h.at)
+	h.rtt = s.feed.Flow.RoundTrip(r, s.playStart, h.at)
 	*old = *h
 	return true
 }
@@ -100,7 +100,7 @@ func (s *session) notes(i int, h *hearing, r rtp.ReportBlock) bool {
 // lost on all.
 func (s *session) reception(now time.Time) *live.ReceptionStatus {
 	var st *live.ReceptionStatus
-	for _, h := range s.heard {
+	for _, h := range s.reports {
 		if h.at.IsZero() {
 			continue
 		}
@@ -117,12 +117,12 @@ func (s *session) reception(now time.Time) *live.ReceptionStatus {
 }
 
 // A heardMetrics is what all viewers of all feeds say.
-type heardMetrics struct {
+type receptionMetrics struct {
 	loss, jitter, rtt prometheus.Histogram
 	garbled           prometheus.Counter
 }
 
-func newHeardMetrics(reg prometheus.Registerer) heardMetrics {
+func newReceptionMetrics(reg prometheus.Registerer) receptionMetrics {
 	h := func(name, help string, buckets ...float64) prometheus.Histogram {
 		h := prometheus.NewHistogram(prometheus.HistogramOpts{Name: "weir_splitter_viewer_" + name, Help: help, Buckets: buckets})
 		reg.MustRegister(h)
@@ -130,7 +130,7 @@ func newHeardMetrics(reg prometheus.Registerer) heardMetrics {
 	}
 	garbled := prometheus.NewCounter(prometheus.CounterOpts{Name: "weir_splitter_garbled_total", Help: "Datagrams from viewers that made no sense."})
 	reg.MustRegister(garbled)
-	return heardMetrics{
+	return receptionMetrics{
 		garbled: garbled,
 		loss:    h("loss_ratio", "Share of packets lost, by each report of a viewer on a track.", 0, .004, .01, .02, .05, .1, .25, .5),
 		jitter:  h("jitter_seconds", "Jitter between arrivals, by each report of a viewer on a track.", .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1),
@@ -138,7 +138,7 @@ func newHeardMetrics(reg prometheus.Registerer) heardMetrics {
 	}
 }
 
-func (m *heardMetrics) heard(h hearing) {
+func (m *receptionMetrics) observe(h receiverReport) {
 	m.loss.Observe(h.loss)
 	m.jitter.Observe(h.jitter.Seconds())
 	if h.rtt > 0 {

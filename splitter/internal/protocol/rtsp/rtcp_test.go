@@ -40,7 +40,7 @@ func reportRead(r *flow.Reader, track int) (name uint32) {
 }
 
 // settled plays a feed until reports have gone out, and returns when that was.
-func settled(f *feed, c *proxytest.Camera, from time.Time) (at time.Time) {
+func settled(f *liveStream, c *proxytest.Camera, from time.Time) (at time.Time) {
 	for at = from; f.Flow.FindStart(flow.StartBurst, at).Tracks[0].Report == nil; at = at.Add(40 * time.Millisecond) {
 		c.SendFrame(at.Equal(from), 1, at)
 		c.SendAudio(at)
@@ -55,11 +55,11 @@ func TestHear(t *testing.T) {
 	r.feed.Flow.Begin(r.feed.SDP, start)
 	from := livetest.FromHere(r.feed.Feed)
 	reported := settled(r.feed, r.cam, start)
-	r.view.listening = start
+	r.view.playStart = start
 	ssrc := [2]uint32{r.feed.Flow.SSRC(0), r.feed.Flow.SSRC(1)}
 	hear := func(at time.Time, blocks ...rtcp.ReceptionReport) *live.ReceptionStatus {
 		for b := range rtp.ReportBlocks(says(t, blocks...)) {
-			r.view.hear(b, at)
+			r.view.handleReportBlock(b, at)
 		}
 		return r.view.reception(at)
 	}
@@ -75,14 +75,14 @@ func TestHear(t *testing.T) {
 		t.Errorf("reception %+v, want a loss of 0.25, 13 lost, jitter 0.1, 0.1 there and back", st)
 	}
 	// Too often: neither kept nor counted.
-	if st = hear(at.Add(hearEvery/2), rtcp.ReceptionReport{SSRC: ssrc[0], FractionLost: 255}); st.LossRatio != 0.25 {
+	if st = hear(at.Add(minReportInterval/2), rtcp.ReceptionReport{SSRC: ssrc[0], FractionLost: 255}); st.LossRatio != 0.25 {
 		t.Errorf("a report too many was kept: %+v", st)
 	}
 	// What cannot be is not kept.
-	if st = hear(at.Add(2*hearEvery), rtcp.ReceptionReport{SSRC: ssrc[0], Jitter: math.MaxUint32}); st.JitterS > 1 {
+	if st = hear(at.Add(2*minReportInterval), rtcp.ReceptionReport{SSRC: ssrc[0], Jitter: math.MaxUint32}); st.JitterS > 1 {
 		t.Errorf("hours of jitter: %+v", st)
 	}
-	if st = hear(at.Add(3*hearEvery), rtcp.ReceptionReport{SSRC: ssrc[0], TotalLost: 0xffffff}, rtcp.ReceptionReport{SSRC: ssrc[1]}); st.Lost != -1 || st.LossRatio != 0 {
+	if st = hear(at.Add(3*minReportInterval), rtcp.ReceptionReport{SSRC: ssrc[0], TotalLost: 0xffffff}, rtcp.ReceptionReport{SSRC: ssrc[1]}); st.Lost != -1 || st.LossRatio != 0 {
 		t.Errorf("one packet twice: %+v", st)
 	}
 	for _, name := range []string{"viewer_loss_ratio", "viewer_jitter_seconds"} {
@@ -98,7 +98,7 @@ func TestHear(t *testing.T) {
 // observations is how often one of the splitter's histograms was given something.
 func observations(t testing.TB, s *Server, name string) uint64 {
 	t.Helper()
-	families, err := s.opt.Metrics.(*prometheus.Registry).Gather()
+	families, err := s.cfg.Metrics.(*prometheus.Registry).Gather()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -120,15 +120,15 @@ func TestHeardAllocatesNothing(t *testing.T) {
 	settled(r.feed, r.cam, time.Now())
 	r.play()
 	b := says(t, rtcp.ReceptionReport{SSRC: r.feed.Flow.SSRC(0), Jitter: 5})
-	r.heard(b)
-	if n := testing.AllocsPerRun(100, func() { r.heard(b) }); n > 0 {
+	r.handleRTCP(b)
+	if n := testing.AllocsPerRun(100, func() { r.handleRTCP(b) }); n > 0 {
 		t.Errorf("%v allocations for each report", n)
 	}
-	r.heard(make([]byte, 65535))
-	r.heard(append(make([]byte, maxReport), b...))
-	r.heard(nil)
-	if r.view.heard[0].jitter == 0 || r.view.heard[1].at != (time.Time{}) {
-		t.Errorf("heard %+v", r.view.heard)
+	r.handleRTCP(make([]byte, 65535))
+	r.handleRTCP(append(make([]byte, maxRTCPBytes), b...))
+	r.handleRTCP(nil)
+	if r.view.reports[0].jitter == 0 || r.view.reports[1].at != (time.Time{}) {
+		t.Errorf("heard %+v", r.view.reports)
 	}
 }
 
@@ -160,7 +160,7 @@ func TestStatusIsBounded(t *testing.T) {
 		v := newSession(f, cn, nil, &proxytest.Ticket{})
 		v.meter.Since = time.Now().Add(-time.Duration(i) * time.Minute)
 		if i == 250 {
-			v.heard = []hearing{{at: time.Now(), loss: 0.01}}
+			v.reports = []receiverReport{{at: time.Now(), loss: 0.01}}
 		}
 		for i == 260 && v.meter.Jumps() < 3 {
 			v.meter.Jumped()
@@ -198,9 +198,9 @@ func BenchmarkHeard(b *testing.B) {
 	now := time.Now()
 	b.ReportAllocs()
 	for b.Loop() {
-		now = now.Add(hearEvery)
+		now = now.Add(minReportInterval)
 		for r := range rtp.ReportBlocks(pkt) {
-			v.hear(r, now)
+			v.handleReportBlock(r, now)
 		}
 	}
 }
@@ -209,7 +209,7 @@ func BenchmarkHeard(b *testing.B) {
 func TestGoodbyeWaitsForASecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
-		byeWait(t.Context(), make([]*session, 5), func(*session) bool { return false })
+		waitDrained(t.Context(), make([]*session, 5), func(*session) bool { return false })
 		if d := time.Since(start); d != time.Second {
 			t.Errorf("waited for %v", d)
 		}
@@ -225,15 +225,15 @@ func TestStuckViewerAndGoodbye(t *testing.T) {
 	r.fill()
 	start := time.Now()
 	r.feed.Flow.End(now)
-	if r.view.served() {
+	if r.view.isCaughtUp() {
 		t.Fatal("a viewer who reads nothing has been sent all")
 	}
-	byeWait(t.Context(), []*session{r.view}, (*session).served)
-	if d := time.Since(start); d < byeTime {
-		t.Errorf("waited for %v, want %v", d, byeTime)
+	waitDrained(t.Context(), []*session{r.view}, (*session).isCaughtUp)
+	if d := time.Since(start); d < byeTimeout {
+		t.Errorf("waited for %v, want %v", d, byeTimeout)
 	}
-	r.view.rest(stateEnded)
-	if !r.view.served() {
+	r.view.stop(stateEnded)
+	if !r.view.isCaughtUp() {
 		t.Error("a session that does not play is waited for")
 	}
 }

@@ -59,31 +59,31 @@ type MulticastConfig struct {
 type Server struct {
 	Sessions *rtsp.Server
 
-	opt     Config
-	streams live.Kind[*feed]
-	met     heardMetrics
-	casting *casting
-	films   films
-	batches sync.Pool // of *netio.Batch, for start bursts and VOD
-	scratch sync.Pool // of *[]byte, with room for maxMapped bytes and one more packet
+	cfg         Config
+	streams     live.Kind[*liveStream]
+	metrics     receptionMetrics
+	groups      *groupAllocator
+	vodSessions vodSessionSet
+	batches     sync.Pool // of *netio.Batch, for start bursts and VOD
+	scratch     sync.Pool // of *[]byte, with room for maxMapped bytes and one more packet
 }
 
 // NewServer returns a server, and registers its metrics and status.
 func NewServer(cfg Config) *Server {
-	s := &Server{Sessions: rtsp.New(), opt: cfg, met: newHeardMetrics(cfg.Metrics), casting: newCasting(cfg.Multicast)}
-	s.streams.New = func(f *live.Feed) *feed {
-		stream := &feed{Feed: f, s: s}
-		stream.cast.feed = stream
+	s := &Server{Sessions: rtsp.New(), cfg: cfg, metrics: newReceptionMetrics(cfg.Metrics), groups: newGroupAllocator(cfg.Multicast)}
+	s.streams.New = func(f *live.Feed) *liveStream {
+		stream := &liveStream{Feed: f, s: s}
+		stream.group.feed = stream
 		return stream
 	}
 	s.batches.New = func() any { return netio.NewBatch(cfg.UDP) }
-	s.scratch.New = func() any { return new(make([]byte, 0, maxMapped+udp.MaxPayload)) }
-	s.Sessions.User, s.Sessions.Gate, s.Sessions.Log = signalling{s}, cfg.Gate, cfg.Log
-	s.Sessions.Refused, s.Sessions.Garbled = cfg.Feeds.Metrics.CountRefused, s.met.garbled.Inc
+	s.scratch.New = func() any { return new(make([]byte, 0, maxCopyBytes+udp.MaxPayload)) }
+	s.Sessions.User, s.Sessions.Gate, s.Sessions.Log = backend{s}, cfg.Gate, cfg.Log
+	s.Sessions.Refused, s.Sessions.Garbled = cfg.Feeds.Metrics.CountRefused, s.metrics.garbled.Inc
 	if cfg.UDP != nil {
 		s.Sessions.UDP = cfg.UDP.Pair
 	}
-	cfg.Feeds.AddStatusProvider(&s.films)
+	cfg.Feeds.AddStatusProvider(&s.vodSessions)
 	promauto.With(cfg.Metrics).NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "weir_splitter_title_bytes", Help: "Bytes of VOD media held in memory for RTSP viewers.",
 	}, func() float64 {
@@ -103,13 +103,13 @@ func (s *Server) Run(ctx context.Context) {
 	serving, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	wg.Go(func() { s.Sessions.Run(serving) })
-	s.endStuck(ctx)
-	letGo(s.views())
+	s.closeStalled(ctx)
+	sendByes(s.sessions())
 }
 
 // views returns the sessions of all feeds.
-func (s *Server) views() (all []*session) {
-	for _, f := range s.opt.Feeds.All() {
+func (s *Server) sessions() (all []*session) {
+	for _, f := range s.cfg.Feeds.All() {
 		all = append(all, sessionsOf(f)...)
 	}
 	return all
@@ -126,16 +126,16 @@ func sessionsOf(f *live.Feed) (all []*session) {
 
 // ServeRTSP implements the RTSP half of proxy.Handler.
 func (s *Server) ServeRTSP(ctx context.Context, rc *proxy.RTSPConn) {
-	if s.leaves(ctx, rc) {
-		s.opt.Next.ServeRTSP(ctx, rc)
+	if s.isForNextMode(ctx, rc) {
+		s.cfg.Next.ServeRTSP(ctx, rc)
 		return
 	}
 	out := newConn(s, rc)
 	c := s.Sessions.NewConn(rc, out)
 	defer context.AfterFunc(ctx, func() {
-		defer proxy.Recover(s.opt.Log, proxy.ScopeRTSP, out.fail)
-		letFilmsGo(playersOf[*filmViewer](c))
-		letGo(playersOf[*session](c))
+		defer proxy.Recover(s.cfg.Log, proxy.ScopeRTSP, out.fail)
+		sendVODByes(playersOf[*vodSession](c))
+		sendByes(playersOf[*session](c))
 		c.End("session expired or node stopping")
 	})()
 	c.Serve(ctx)
@@ -155,21 +155,21 @@ func playersOf[P rtsp.Player](c *rtsp.Conn) (all []P) {
 // leaves reports whether a connection belongs to the next mode. That is so for a recording that is not in the VOD
 // library, for a backchannel or a replay (ONVIF Streaming §5.3 and §6), and for a session that cannot be ours: it may
 // have been created on another connection (RFC 2326 §1.1).
-func (s *Server) leaves(ctx context.Context, rc *proxy.RTSPConn) bool {
+func (s *Server) isForNextMode(ctx context.Context, rc *proxy.RTSPConn) bool {
 	req, v := rc.First, rc.Viewer
 	switch require := req.Header.Get("Require"); {
-	case strings.Contains(require, "backchannel"), strings.Contains(require, "onvif-replay") && !s.films.has(v.Path):
+	case strings.Contains(require, "backchannel"), strings.Contains(require, "onvif-replay") && !s.vodSessions.has(v.Path):
 		return true
 	case req.Header.Get("Session") != "":
 		isOurs := func(f *live.Feed) bool { return f.Path == v.Path || f.Asset == v.Path }
-		return !s.films.has(v.Path) && (v.Recorded || !slices.ContainsFunc(s.opt.Feeds.All(), isOurs))
+		return !s.vodSessions.has(v.Path) && (v.Recorded || !slices.ContainsFunc(s.cfg.Feeds.All(), isOurs))
 	case req.Method != "DESCRIBE" && req.Method != "SETUP" && !v.Recorded:
 		return false
 	}
-	if asset, _ := s.filmOf(ctx, v); asset != nil || v.Recorded {
+	if asset, _ := s.openAsset(ctx, v); asset != nil || v.Recorded {
 		return asset == nil
 	}
-	_, err := s.opt.Feeds.OpenFor(ctx, v, s.opt.Feeds.KeyOf(v.Path, v.Query, v.Taken))
+	_, err := s.cfg.Feeds.OpenFor(ctx, v, s.cfg.Feeds.KeyOf(v.Path, v.Query, v.Taken))
 	if stored, ok := errors.AsType[*live.StoredError](err); ok {
 		rc.SetDescribeResult(stored.Take())
 	}

@@ -18,26 +18,26 @@ import (
 // what depends on it) belongs to its connection, under the connection's lock, or
 // to its udp target, under that one's.
 type session struct {
-	feed   *feed
-	conn   *conn // that made it; over TCP also the one that carries the media
-	of     *rtsp.Session
-	ticket proxy.Ticket
-	udp    *udpTarget // nil over TCP
-	meter  *live.Meter
+	feed    *liveStream
+	conn    *conn // that made it; over TCP also the one that carries the media
+	control *rtsp.Session
+	ticket  proxy.Ticket
+	udp     *udpTarget // nil over TCP
+	meter   *live.Meter
 
 	// By track. Written by SETUP, before any PLAY.
-	channels []int // interleaved channel of RTP; -1: not set up
-	unmapped bool  // the viewer wants what stands in the ring: no copy, no other channels
+	channels   []int // interleaved channel of RTP; -1: not set up
+	isVerbatim bool  // the viewer wants what stands in the ring: no copy, no other channels
 
-	flow.Reader                    // its place; guarded like the data plane
-	remove      func()             // takes it out of the fan-out; nil while it does not play
-	after       []flow.RTPPosition // what comes next for who watches a film, since Stop
+	flow.Reader                      // its place; guarded like the data plane
+	leaveFlow     func()             // takes it out of the fan-out; nil while it does not play
+	nextPositions []flow.RTPPosition // what comes next for who watches a film, since Stop
 
 	mu        sync.Mutex
 	state     sessionState
-	reason    string    // why it ended, if the edge ended it
-	listening time.Time // when it began to play last
-	heard     []hearing // by track; nil: nothing yet
+	reason    string           // why it ended, if the edge ended it
+	playStart time.Time        // when it began to play last
+	reports   []receiverReport // by track; nil: nothing yet
 }
 
 // A sessionState is the state of an RTSP session. Its values appear in the status JSON.
@@ -50,8 +50,8 @@ const (
 	stateEnded   sessionState = "ended"
 )
 
-func newSession(f *feed, c *conn, of *rtsp.Session, t proxy.Ticket) *session {
-	s := &session{feed: f, conn: c, of: of, ticket: t, meter: f.Counters.NewMeter(t), state: stateReady, channels: make([]int, len(f.SDP.Media))}
+func newSession(f *liveStream, c *conn, of *rtsp.Session, t proxy.Ticket) *session {
+	s := &session{feed: f, conn: c, control: of, ticket: t, meter: f.Counters.NewMeter(t), state: stateReady, channels: make([]int, len(f.SDP.Media))}
 	for i := range s.channels {
 		s.channels[i] = -1
 	}
@@ -61,120 +61,120 @@ func newSession(f *feed, c *conn, of *rtsp.Session, t proxy.Ticket) *session {
 // setUp adds a track.
 func (s *session) setUp(track, channel int) {
 	s.channels[track] = channel
-	s.unmapped = true
+	s.isVerbatim = true
 	for i := range s.feed.SDP.Media {
 		if s.channels[i] != 2*i && s.feed.SDP.Media[i].IsPlayable() {
-			s.unmapped = false
+			s.isVerbatim = false
 		}
 	}
 }
 
 // begin gives the session to the fan-out; its 200 has been written.
-func (s *session) begin(o *flow.StartPoint) {
+func (s *session) start(o *flow.StartPoint) {
 	s.setState(statePlaying)
-	if s.casts() {
-		s.feed.cast.play(s, o)
+	if s.isMulticast() {
+		s.feed.group.play(s, o)
 	}
 	if s.udp != nil {
-		s.udp.begin(s, o)
+		s.udp.start(s, o)
 		return
 	}
-	s.enter(s.conn)
-	s.conn.kick() // what was published before the fan-out knew us
+	s.joinFlow(s.conn)
+	s.conn.flush() // what was published before the fan-out knew us
 }
 
-func (s *session) enter(r flow.Receiver) {
+func (s *session) joinFlow(r flow.Receiver) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.state == statePlaying && s.remove == nil {
-		s.remove = s.feed.Flow.Join(r)
+	if s.state == statePlaying && s.leaveFlow == nil {
+		s.leaveFlow = s.feed.Flow.Join(r)
 	}
 }
 
 // rest takes the session out of the fan-out.
-func (s *session) rest(state sessionState) {
+func (s *session) stop(state sessionState) {
 	s.setState(state)
 	s.mu.Lock()
-	remove := s.remove
-	s.remove = nil
+	remove := s.leaveFlow
+	s.leaveFlow = nil
 	s.mu.Unlock()
 	if remove != nil {
 		remove()
 	}
-	s.conn.rest(s)
+	s.conn.stopPlay(s)
 	if s.udp != nil {
-		s.udp.rest()
+		s.udp.halt()
 	}
 }
 
 // goodbye ends what a session that plays is sent, with a goodbye of each track. It does
 // not wait.
-func (s *session) goodbye(now time.Time) {
-	if !s.playing() {
+func (s *session) sendBye(now time.Time) {
+	if !s.isPlaying() {
 		return
 	}
 	byes := s.feed.Flow.ByePackets(now)
 	if s.udp == nil {
 		b := s.appendReports(nil, byes) // while it plays: no track is set up meanwhile
-		s.rest(stateEnded)
-		s.conn.write(b)
+		s.stop(stateEnded)
+		s.conn.queueFrames(b)
 		return
 	}
-	s.rest(stateEnded)
-	if s.casts() {
-		if b := s.feed.cast.batch(); b != nil {
-			s.udp.report(b, byes)
+	s.stop(stateEnded)
+	if s.isMulticast() {
+		if b := s.feed.group.batch(); b != nil {
+			s.udp.addReports(b, byes)
 			b.Send()
 		}
 		return
 	}
 	b := s.conn.s.batches.Get().(*netio.Batch)
 	defer s.conn.s.batches.Put(b)
-	s.udp.report(b, byes)
+	s.udp.addReports(b, byes)
 	b.Send()
 }
 
 // close ends the session from the edge's side. It does not wait. A viewer of a film may have gone to another channel meanwhile.
 func (s *session) close() {
 	if s.feed.HasViewer(s) {
-		s.of.Close("its feed has ended")
+		s.control.Close("its feed has ended")
 	}
 }
 
-func (s *session) byUDP() bool { return s.udp != nil }
+func (s *session) usesUDP() bool { return s.udp != nil }
 
 // served reports whether all that the ring has is written, or never will be.
-func (s *session) served() bool {
-	if s.casts() {
+func (s *session) isCaughtUp() bool {
+	if s.isMulticast() {
 		return true // the feed's end leaves all who hear by datagrams the time for it
 	}
 	if s.udp != nil {
-		return s.udp.served()
+		return s.udp.isCaughtUp()
 	}
-	return s.conn.served(s)
+	return s.conn.isCaughtUp(s)
 }
 
 // told reports whether its goodbye is on its way, or never will be.
-func (s *session) told() bool { return s.udp != nil || s.conn.told() }
+func (s *session) isDrained() bool { return s.udp != nil || s.conn.isDrained() }
 
 // End implements rtsp.Player.
 func (s *session) End(reason string) {
-	s.rest(stateEnded)
-	if s.casts() {
-		s.feed.cast.leave(s)
+	s.stop(stateEnded)
+	if s.isMulticast() {
+		s.feed.group.leave(s)
 	}
 	s.feed.Unsubscribe(s)
 	s.ticket.Close()
-	if e := s.conn.s.opt.Log.Check(zap.DebugLevel, "viewer left"); e != nil {
+	if e := s.conn.s.cfg.Log.Check(zap.DebugLevel, "viewer left"); e != nil {
 		e.Write(zap.Stringer("viewer", s.conn.RemoteAddr()), zap.String("path", s.feed.Key.Path), zap.Uint64("bytes", s.meter.Bytes()),
-			zap.Uint64("jumps", s.meter.Jumps()), zap.Duration("duration", time.Since(s.meter.Since)), zap.String("reason", cmp.Or(s.why(), reason)))
+			zap.Uint64("jumps", s.meter.Jumps()), zap.Duration("duration", time.Since(s.meter.Since)), zap.String("reason", cmp.Or(s.closeReason(), reason)))
 	}
 }
 
 // Status implements live.Viewer.
 func (s *session) Status() live.ViewerStatus {
 	transport := "tcp"
-	if s.casts() {
+	if s.isMulticast() {
 		transport = "multicast"
 	} else if s.udp != nil {
 		transport = "udp"
@@ -194,7 +194,7 @@ func (s *session) setState(state sessionState) {
 	}
 }
 
-func (s *session) playing() bool {
+func (s *session) isPlaying() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.state == statePlaying
@@ -206,7 +206,7 @@ func (s *session) setReason(r string) {
 	s.reason = r
 }
 
-func (s *session) why() string {
+func (s *session) closeReason() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.reason
@@ -222,29 +222,29 @@ func (s *session) catchUp() {
 }
 
 // next is the next packet of a track that is set up, and the channel it is of.
-func (s *session) next() (pkt []byte, channel uint8, squeezed bool) {
+func (s *session) next() (pkt []byte, channel uint8, needsRewrite bool) {
 	for {
-		pkt, ch, squeezed := s.Next()
+		pkt, ch, needsRewrite := s.Next()
 		if pkt == nil || s.channels[ch/2] >= 0 {
-			return pkt, ch, squeezed
+			return pkt, ch, needsRewrite
 		}
 	}
 }
 
 // mapped reports whether what the viewer gets next differs from what stands in the ring.
-func (s *session) mapped() bool { return s.NeedsRewrite() || !s.unmapped }
+func (s *session) needsCopy() bool { return s.NeedsRewrite() || !s.isVerbatim }
 
 // appendMapped appends what the ring has for a viewer who chose other channels,
 // or some of the tracks only, or who is in his burst; about maxMapped bytes at most.
-func (s *session) appendMapped(b []byte) []byte {
-	for len(b) < maxMapped && s.mapped() { // else the next packet is the first that goes out as it stands in the ring
-		pkt, ch, squeezed := s.next()
+func (s *session) appendCopies(b []byte) []byte {
+	for len(b) < maxCopyBytes && s.needsCopy() { // else the next packet is the first that goes out as it stands in the ring
+		pkt, ch, needsRewrite := s.next()
 		if pkt == nil {
 			break
 		}
 		b = append(b, '$', byte(s.channels[ch/2])+ch%2, byte(len(pkt)>>8), byte(len(pkt)))
 		b = append(b, pkt...)
-		if squeezed {
+		if needsRewrite {
 			s.Restamp(b[len(b)-len(pkt):])
 		}
 	}
@@ -258,10 +258,10 @@ func (s *session) appendFirst(b []byte) []byte {
 		return b
 	}
 	before := len(b)
-	if s.mapped() {
-		b = s.appendMapped(b)
+	if s.needsCopy() {
+		b = s.appendCopies(b)
 	} else {
-		piece := s.Peek(maxMapped) // whole packets
+		piece := s.Peek(maxCopyBytes) // whole packets
 		b = append(b, piece...)
 		s.Advance(len(piece))
 	}

@@ -23,9 +23,9 @@ import (
 // Headers between edges.
 const (
 	// startField, with the value flow.StartEdge, requests a start at the live edge instead of at the GOP cache.
-	startField = "Weir-Start"
+	startHeader = "Weir-Start"
 	// queryField confirms the query of a described stream. Older edges omit it, and serve one stream for all queries.
-	queryField = "Weir-Query"
+	queryHeader = "Weir-Query"
 )
 
 var errOldPeer = errors.New("the edge does not distinguish streams by query")
@@ -64,7 +64,7 @@ func Open(ctx context.Context, l *proxy.Link, o live.OpenOptions) (live.Source, 
 	if err != nil {
 		return nil, classify(err)
 	}
-	if s.isPeer() && o.Query != "" && s.client.Header().Get(queryField) != o.Query {
+	if s.isPeer() && o.Query != "" && s.client.Header().Get(queryHeader) != o.Query {
 		s.Close()
 		return nil, &live.SourceError{Reason: proxy.PeerChain, IsRemote: true, Err: errOldPeer}
 	}
@@ -83,7 +83,7 @@ func (s *source) header(method string) (h wire.Header) {
 	if s.isPeer() {
 		h.Add("Weir-Peer", s.link.Mark)
 		if s.opt.IsReconnect && method == "PLAY" {
-			h.Add(startField, flow.StartEdge)
+			h.Add(startHeader, flow.StartEdge)
 		}
 	}
 	return h

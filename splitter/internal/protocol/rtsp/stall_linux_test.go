@@ -14,10 +14,10 @@ import (
 func TestIdleViewerStays(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, line{lag: time.Hour})
-	raw, now, of := r.conn.raw, time.Now(), taken{}
+	raw, now, of := r.conn.raw, time.Now(), ackProgress{}
 	later := func() bool {
 		now = now.Add(2 * time.Second)
-		return of.takes(raw, now, time.Second)
+		return of.isProgressing(raw, now, time.Second)
 	}
 	for range 100 {
 		if !later() {

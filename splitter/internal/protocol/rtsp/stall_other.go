@@ -8,4 +8,4 @@ import (
 )
 
 // takes knows nothing here: a full socket is what tells.
-func (t *taken) takes(syscall.RawConn, time.Time, time.Duration) bool { return true }
+func (t *ackProgress) isProgressing(syscall.RawConn, time.Time, time.Duration) bool { return true }

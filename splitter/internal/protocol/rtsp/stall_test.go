@@ -40,7 +40,7 @@ func TestStuckViewerHoldsLittle(t *testing.T) {
 			return media.RetainedBytes() <= 10<<20
 		})
 		r.conn.mu.Lock()
-		dead := r.dead
+		dead := r.err
 		r.conn.mu.Unlock()
 		if dead != nil {
 			t.Errorf("%s: closed before the lag: %v", what, dead)
@@ -69,7 +69,7 @@ func (r round) Flush(flow.Batch) (left bool) {
 	return false
 }
 
-func newRounds(f *feed) (all rounds) {
+func newRounds(f *liveStream) (all rounds) {
 	for range runtime.GOMAXPROCS(0) { // they are shared out evenly
 		r := round{&atomic.Int64{}}
 		f.Flow.Join(r)
@@ -106,7 +106,7 @@ func TestStuckViewerOfASlowStream(t *testing.T) {
 			last = time.Now()
 			r.cam.SendFrame(false, 1, r.at)
 		}
-		return r.view.why() == "too slow"
+		return r.view.closeReason() == "too slow"
 	})
 	if took := time.Since(start); took < lag {
 		t.Errorf("closed after %v", took)

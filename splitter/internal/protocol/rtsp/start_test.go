@@ -13,7 +13,7 @@ import (
 )
 
 // group plays a group of pictures and the sound between them, all of which is published.
-func group(t *testing.T, f *feed, c *proxytest.Camera, pictures int) {
+func group(t *testing.T, f *liveStream, c *proxytest.Camera, pictures int) {
 	t.Helper()
 	now := time.Now()
 	for i := range pictures {
@@ -84,7 +84,7 @@ func TestInstantStart(t *testing.T) {
 	f := func(channels ...int) {
 		t.Helper()
 		r := newRig(t, line{channels: channels})
-		r.conn.s.opt.Start = flow.StartInstant
+		r.conn.s.cfg.Start = flow.StartInstant
 		group(t, r.feed, r.cam, 50)
 		r.play()
 		group(t, r.feed, r.cam, 3)
@@ -112,7 +112,7 @@ func TestInstantStart(t *testing.T) {
 func TestInstantStartUDP(t *testing.T) {
 	t.Parallel()
 	r := newUDPRig(t, "127.0.0.1:0")
-	r.s.opt.Start = flow.StartInstant
+	r.s.cfg.Start = flow.StartInstant
 	const pictures = 25 // a socket has room for all
 	group(t, r.feed, r.cam, pictures)
 	r.play()
@@ -130,7 +130,7 @@ func TestInstantStartUDP(t *testing.T) {
 // A viewer who only has the sound set up starts with it.
 func TestInstantStartOfSound(t *testing.T) {
 	r := newRig(t, line{channels: []int{-1, 0}})
-	r.conn.s.opt.Start = flow.StartInstant
+	r.conn.s.cfg.Start = flow.StartInstant
 	group(t, r.feed, r.cam, 50)
 	r.play()
 	group(t, r.feed, r.cam, 1)
@@ -147,7 +147,7 @@ func TestInstantStartOfSound(t *testing.T) {
 func TestKeyframeStart(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, line{})
-	r.conn.s.opt.Start = flow.StartKeyframe
+	r.conn.s.cfg.Start = flow.StartKeyframe
 	group(t, r.feed, r.cam, 20)
 	r.play()
 	first := r.cam.Seq[0]
@@ -172,7 +172,7 @@ func TestKeyframeStart(t *testing.T) {
 func TestKeyframeStartWithoutKeyframes(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, line{})
-	r.conn.s.opt.Start = flow.StartKeyframe
+	r.conn.s.cfg.Start = flow.StartKeyframe
 	late := r.at.Add(11 * time.Second) // the gate opens by itself
 	r.cam.SendFrame(false, 4, late)
 	r.play()

@@ -14,37 +14,37 @@ import (
 )
 
 // signalling is what viewers ask, by way of package rtsp.
-type signalling struct{ s *Server }
+type backend struct{ s *Server }
 
 var (
-	_ rtsp.Backend         = signalling{}
-	_ rtsp.MulticastSource = (*feed)(nil)
-	_ rtsp.MulticastStream = (*feed)(nil)
-	_ rtsp.MulticastSource = (*film)(nil)
+	_ rtsp.Backend         = backend{}
+	_ rtsp.MulticastSource = (*liveStream)(nil)
+	_ rtsp.MulticastStream = (*liveStream)(nil)
+	_ rtsp.MulticastSource = (*vodStream)(nil)
 	_ rtsp.Player          = (*session)(nil)
 	_ rtsp.ResponseWriter  = (*conn)(nil)
 )
 
 // Describe implements rtsp.User. What is stored is the next rung's.
-func (h signalling) Describe(ctx context.Context, c *rtsp.Conn, v *proxy.Viewer) (rtsp.Stream, error) {
+func (h backend) Describe(ctx context.Context, c *rtsp.Conn, v *proxy.Viewer) (rtsp.Stream, error) {
 	own := c.Out.(*conn)
-	film, noFilm := own.showing(ctx, v)
+	asset, vodErr := own.vodStreamFor(ctx, v)
 	switch {
-	case film != nil:
-		return film, nil
+	case asset != nil:
+		return asset, nil
 	case c.Viewer().Recorded:
 		return nil, rtsp.ErrOtherMode
 	}
-	n := h.s.opt.Feeds.KeyOf(v.Path, v.Query, c.Viewer().Taken)
+	n := h.s.cfg.Feeds.KeyOf(v.Path, v.Query, c.Viewer().Taken)
 	if v.Method == "SETUP" && n.Query == "" && own.described.Path == n.Path { // Content-Base says no query again: it may hold a token
 		n = own.described
 	}
-	f, err := h.s.opt.Feeds.OpenFor(ctx, v, n)
+	f, err := h.s.cfg.Feeds.OpenFor(ctx, v, n)
 	switch {
 	case errors.Is(err, live.ErrStored):
 		return nil, rtsp.ErrOtherMode
-	case err != nil && noFilm != nil: // a path may be that of a film and of a stream: only if there is neither, that counts
-		return nil, noFilm
+	case err != nil && vodErr != nil: // a path may be that of a film and of a stream: only if there is neither, that counts
+		return nil, vodErr
 	case err != nil:
 		return nil, err
 	case v.Method == "DESCRIBE":
@@ -54,8 +54,8 @@ func (h signalling) Describe(ctx context.Context, c *rtsp.Conn, v *proxy.Viewer)
 }
 
 // SetUp implements rtsp.User.
-func (h signalling) SetUp(ctx context.Context, of *rtsp.Session, t rtsp.Track) error {
-	if f, ok := of.Stream.(*film); ok {
+func (h backend) SetUp(ctx context.Context, of *rtsp.Session, t rtsp.Track) error {
+	if f, ok := of.Stream.(*vodStream); ok {
 		return f.setUp(ctx, of, t)
 	}
 	s, ok := of.Player.(*session)
@@ -74,11 +74,11 @@ func (h signalling) SetUp(ctx context.Context, of *rtsp.Session, t rtsp.Track) e
 }
 
 // join makes a viewer of a feed, with the first track.
-func (h signalling) join(ctx context.Context, of *rtsp.Session, t rtsp.Track) (*session, error) {
-	f := of.Stream.(*feed)
-	ticket, err := h.s.opt.Gate.Admit(ctx, of.Viewer())
+func (h backend) join(ctx context.Context, of *rtsp.Session, t rtsp.Track) (*session, error) {
+	f := of.Stream.(*liveStream)
+	ticket, err := h.s.cfg.Gate.Admit(ctx, of.Viewer())
 	if err != nil {
-		f.cast.refused()
+		f.group.closeIfUnused()
 		return nil, err
 	}
 	s := newSession(f, of.Conn().Out.(*conn), of, ticket)
@@ -87,7 +87,7 @@ func (h signalling) join(ctx context.Context, of *rtsp.Session, t rtsp.Track) (*
 		s.udp.from = s.conn.DialedAddr()
 	}
 	if t.Group != nil {
-		err = f.cast.join(s)
+		err = f.group.join(s)
 	} else {
 		err = ticket.Declare(proxy.BitRate(f.SDP.BitRate()))
 	}
@@ -96,7 +96,7 @@ func (h signalling) join(ctx context.Context, of *rtsp.Session, t rtsp.Track) (*
 		return nil, err
 	}
 	if err := f.Subscribe(s); err != nil {
-		f.cast.leave(s)
+		f.group.leave(s)
 		ticket.Close()
 		return nil, err
 	}
@@ -104,18 +104,18 @@ func (h signalling) join(ctx context.Context, of *rtsp.Session, t rtsp.Track) (*
 }
 
 // A feed is the RTSP output of a live feed.
-type feed struct {
+type liveStream struct {
 	*live.Feed
-	s    *Server
-	cast cast
+	s     *Server
+	group multicastGroup
 }
 
 // Close implements live.Output. It lets the viewers receive the rest of the stream, with the BYE packets at its end.
-func (f *feed) Close(ctx context.Context) {
-	defer f.cast.end()
+func (f *liveStream) Close(ctx context.Context) {
+	defer f.group.end()
 	sessions := sessionsOf(f.Feed)
 	if ctx.Err() == nil { // otherwise the workers have stopped
-		byeWait(ctx, sessions, (*session).served)
+		waitDrained(ctx, sessions, (*session).isCaughtUp)
 	}
 	for _, s := range sessions {
 		s.close()
@@ -123,40 +123,40 @@ func (f *feed) Close(ctx context.Context) {
 }
 
 // AddFeedStatus implements live.FeedStatusProvider.
-func (f *feed) AddFeedStatus(st *live.FeedStatus) { st.Group = f.cast.status() }
+func (f *liveStream) AddFeedStatus(st *live.FeedStatus) { st.Group = f.group.status() }
 
 // Path implements rtsp.Stream.
-func (f *feed) Path() string { return f.Key.Path }
+func (f *liveStream) Path() string { return f.Key.Path }
 
 // Media implements rtsp.Stream.
-func (f *feed) Media() []sdp.Media { return f.SDP.Media }
+func (f *liveStream) Media() []sdp.Media { return f.SDP.Media }
 
 // Describe implements rtsp.Stream.
-func (f *feed) Describe(v *proxy.Viewer) (text []byte, besides wire.Header) {
+func (f *liveStream) Describe(v *proxy.Viewer) (text []byte, header wire.Header) {
 	if v.Peer && f.Query != "" {
-		besides.Add(queryField, f.Query)
+		header.Add(queryHeader, f.Query)
 	}
-	return f.ViewerSDP, besides
+	return f.ViewerSDP, header
 }
 
 // SSRC implements rtsp.Stream.
-func (f *feed) SSRC(track int) uint32 { return f.Flow.SSRC(track) }
+func (f *liveStream) SSRC(track int) uint32 { return f.Flow.SSRC(track) }
 
 // Datagrams implements rtsp.Stream.
-func (f *feed) Datagrams() bool { return !f.Flow.HasLargePackets() }
+func (f *liveStream) Datagrams() bool { return !f.Flow.HasLargePackets() }
 
 // Play implements rtsp.Player. Live is where everybody is: it begins with the last key frame.
 func (s *session) Play(_ context.Context, c *rtsp.Conn, req *wire.Request, ok func(rtsp.NPTRange, []rtsp.TrackStart) []byte) error {
-	s.listens(time.Now())
-	start := s.conn.s.opt.Start
+	s.markPlayStart(time.Now())
+	start := s.conn.s.cfg.Start
 	if c.Viewer().Peer { // who passes it on needs the times as they are
 		start = flow.StartBurst
-		if v := req.Header.Values(startField); len(v) == 1 && v[0] == flow.StartEdge {
+		if v := req.Header.Values(startHeader); len(v) == 1 && v[0] == flow.StartEdge {
 			start = flow.StartEdge
 		}
 	}
 	o := s.feed.Flow.FindStart(start, time.Now())
-	c.Out.(*conn).begin(ok(rtsp.NPTRange{}, startsOf(o)), s, o)
+	c.Out.(*conn).startPlay(ok(rtsp.NPTRange{}, startsOf(o)), s, o)
 	return nil
 }
 
@@ -169,4 +169,4 @@ func startsOf(o *flow.StartPoint) []rtsp.TrackStart {
 }
 
 // Pause implements rtsp.Player. The next PLAY begins anew, as -splitter.start says.
-func (s *session) Pause() { s.rest(statePaused) }
+func (s *session) Pause() { s.stop(statePaused) }

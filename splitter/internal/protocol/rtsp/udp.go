@@ -35,17 +35,17 @@ func (u *udpTarget) setUp(track int, rtp, rtcp *net.UDPAddr) {
 }
 
 // begin sends the start burst at its own pace and then joins the fan-out.
-func (u *udpTarget) begin(s *session, o *flow.StartPoint) {
+func (u *udpTarget) start(s *session, o *flow.StartPoint) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if u.s != nil || !s.playing() {
+	if u.s != nil || !s.isPlaying() {
 		return // it began by a PLAY on another connection, or has ended meanwhile
 	}
 	s.Start(o)
 	u.s, u.pacing, u.stop = s, true, make(chan struct{})
 	stop := u.stop
-	if s.casts() {
-		s.conn.spawn(func() { u.lead(s, o.Reports(), stop) })
+	if s.isMulticast() {
+		s.conn.spawn(func() { u.sendUnicastBurst(s, o.Reports(), stop) })
 		return
 	}
 	s.conn.spawn(func() { u.pace(s, o.Reports(), stop) })
@@ -58,8 +58,8 @@ func (u *udpTarget) pace(s *session, reports [][]byte, stop <-chan struct{}) {
 		b.Send() // reports, if it was stopped at once: what comes next is another's
 		s.conn.s.batches.Put(b)
 	}()
-	u.report(b, reports)
-	s.enter(u) // while it paces, the workers pass it by
+	u.addReports(b, reports)
+	s.joinFlow(u) // while it paces, the workers pass it by
 	tick := time.NewTicker(netio.PaceInterval)
 	defer tick.Stop()
 	for !u.paceOnce(b, stop) {
@@ -77,13 +77,13 @@ func (u *udpTarget) paceOnce(b *netio.Batch, stop <-chan struct{}) (done bool) {
 	if u.stop != stop { // s may play again by now, with a pacing of its own
 		return true
 	}
-	u.pacing = !u.some(b, netio.PacePackets)
+	u.pacing = !u.addPackets(b, netio.PacePackets)
 	b.Send() // with mu held: nothing may overtake it
 	return !u.pacing
 }
 
 // report adds RTCP to b, by track.
-func (u *udpTarget) report(b *netio.Batch, reports [][]byte) {
+func (u *udpTarget) addReports(b *netio.Batch, reports [][]byte) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for i, r := range reports {
@@ -94,7 +94,7 @@ func (u *udpTarget) report(b *netio.Batch, reports [][]byte) {
 }
 
 // rest stops sending. A packet being sent may still arrive.
-func (u *udpTarget) rest() {
+func (u *udpTarget) halt() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.s != nil {
@@ -105,7 +105,7 @@ func (u *udpTarget) rest() {
 }
 
 // served reports whether all that the ring has is sent.
-func (u *udpTarget) served() bool {
+func (u *udpTarget) isCaughtUp() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.s == nil || !u.s.Ready() || !u.s.More() && !u.pacing
@@ -115,7 +115,7 @@ func (u *udpTarget) served() bool {
 func (u *udpTarget) Flush(b flow.Batch) (left bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return u.s != nil && !u.pacing && !u.some(b.(*netio.Batch), netio.MaxFlushPackets)
+	return u.s != nil && !u.pacing && !u.addPackets(b.(*netio.Batch), netio.MaxFlushPackets)
 }
 
 // Abort implements flow.Aborter.
@@ -124,12 +124,12 @@ func (u *udpTarget) Abort(cause error) {
 	s := u.s
 	u.mu.Unlock()
 	if s != nil {
-		s.of.Close(cause.Error())
+		s.control.Close(cause.Error())
 	}
 }
 
 // some adds at most n packets to b, and reports whether none are left.
-func (u *udpTarget) some(b *netio.Batch, n int) bool {
+func (u *udpTarget) addPackets(b *netio.Batch, n int) bool {
 	s := u.s
 	if s.Ready() {
 		s.catchUp() // workers may be behind; a worker's round must not grow with it
@@ -138,8 +138,8 @@ func (u *udpTarget) some(b *netio.Batch, n int) bool {
 		return true
 	}
 	for range n {
-		pkt, ch, squeezed := s.next()
-		if squeezed {
+		pkt, ch, needsRewrite := s.next()
+		if needsRewrite {
 			pkt = b.Copy(pkt)
 			s.Restamp(pkt)
 		}

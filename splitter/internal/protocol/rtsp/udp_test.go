@@ -24,7 +24,7 @@ import (
 type udpRig struct {
 	s    *Server
 	cam  *proxytest.Camera
-	feed *feed
+	feed *liveStream
 	view *session
 	conn *conn
 	sent atomic.Int64     // bytes that the connection was told of
@@ -40,7 +40,7 @@ func newUDPRig(t *testing.T, addr string) *udpRig {
 	_, server := slowPair(t)
 	v := &proxy.Viewer{Path: "/cam"}
 	r.conn = newConn(r.s, proxy.NewRTSPConn(server, &wire.Request{}, v, server, func(n int) { r.sent.Add(int64(n)) }))
-	ticket, _ := r.s.opt.Gate.Admit(t.Context(), v)
+	ticket, _ := r.s.cfg.Gate.Admit(t.Context(), v)
 	r.view = newSession(r.feed, r.conn, nil, ticket)
 	r.view.udp = newUDPTarget(2)
 	for i := range 2 {
@@ -48,7 +48,7 @@ func newUDPRig(t *testing.T, addr string) *udpRig {
 		r.rtp[i], r.view.udp.rtp[i] = listenLoopback(t)
 		r.rtcp[i], r.view.udp.rtcp[i] = listenLoopback(t)
 	}
-	t.Cleanup(func() { r.view.rest(stateEnded); r.ended(t) })
+	t.Cleanup(func() { r.view.stop(stateEnded); r.ended(t) })
 	return r
 }
 
@@ -65,8 +65,8 @@ func listenLoopback(t *testing.T) (*net.UDPConn, *net.UDPAddr) {
 
 // play begins as signalling does.
 func (r *udpRig) play() {
-	r.open = r.feed.Flow.FindStart(r.s.opt.Start, time.Now())
-	r.view.begin(r.open)
+	r.open = r.feed.Flow.FindStart(r.s.cfg.Start, time.Now())
+	r.view.start(r.open)
 }
 
 // ended waits until nothing works for the session any more.
@@ -174,13 +174,13 @@ func TestPauseAndPlayKeepThePace(t *testing.T) {
 	r.small(true, n)
 	for range 3 {
 		r.play()
-		r.view.rest(statePaused)
+		r.view.stop(statePaused)
 		r.view.setState(stateReady)
 	}
 	drain(t, r.rtp[0])
 	start := time.Now()
 	r.play()
-	r.view.rest(statePaused)
+	r.view.stop(statePaused)
 	r.play()
 	for i := range n {
 		if get(r.rtp[0]) == nil {
@@ -205,7 +205,7 @@ func TestRestEndsThePacing(t *testing.T) {
 		if get(r.rtp[0]) == nil {
 			t.Fatal("nothing came")
 		}
-		r.view.rest(statePaused)
+		r.view.stop(statePaused)
 		r.ended(t)
 		drain(t, r.rtp[0])
 		return r.view.meter.Bytes()-before < n*16
@@ -223,7 +223,7 @@ func TestRestEndsThePacing(t *testing.T) {
 func TestPlayAfterTheEnd(t *testing.T) {
 	r := newUDPRig(t, "127.0.0.1:0")
 	r.cam.SendFrame(true, 200, time.Now())
-	r.view.rest(stateEnded)
+	r.view.stop(stateEnded)
 	r.play()
 	r.view.udp.mu.Lock()
 	defer r.view.udp.mu.Unlock()
@@ -242,7 +242,7 @@ func TestSetUpAfterPause(t *testing.T) {
 	_, reports := listenLoopback(t)
 	for range 200 {
 		r.play()
-		r.view.rest(statePaused)
+		r.view.stop(statePaused)
 		r.view.udp.setUp(1, media, reports)
 	}
 	r.ended(t)
@@ -364,7 +364,7 @@ func TestHandOverKeepsOrder(t *testing.T) {
 			}
 		}
 		<-done
-		r.view.rest(statePaused)
+		r.view.stop(statePaused)
 	}
 }
 
@@ -376,7 +376,7 @@ func TestLetGoOverUDP(t *testing.T) {
 	r.cam.SendAudio(time.Now())
 	r.play()
 	r.ended(t)
-	letGo([]*session{r.view})
+	sendByes([]*session{r.view})
 	for i := range r.rtcp {
 		getsGoodbye(t, r, i)
 	}

@@ -18,101 +18,101 @@ import (
 )
 
 // A film is what viewers over RTSP set up who may go where they want in it.
-type film struct {
+type vodStream struct {
 	*vod.Presentation
 	s        *Server
 	counters *live.PathCounters // what metrics count it as
 }
 
 var (
-	_ rtsp.Stream = (*film)(nil)
-	_ rtsp.Player = (*filmViewer)(nil)
+	_ rtsp.Stream = (*vodStream)(nil)
+	_ rtsp.Player = (*vodSession)(nil)
 )
 
 // filmOf opens the film that a viewer asks for over RTSP; nil if the path is that of no film. Configured sources come first,
 // and feeds that run: a library may have the paths of cameras, too.
-func (s *Server) filmOf(ctx context.Context, v *proxy.Viewer) (*vod.Presentation, error) {
-	if s.opt.VOD == nil || !s.opt.VOD.HasRTSPPath(v.Path) || s.opt.Feeds.IsSource(v.Path) ||
-		slices.ContainsFunc(s.opt.Feeds.AtPath(v.Path), (*live.Feed).IsOpen) {
+func (s *Server) openAsset(ctx context.Context, v *proxy.Viewer) (*vod.Presentation, error) {
+	if s.cfg.VOD == nil || !s.cfg.VOD.HasRTSPPath(v.Path) || s.cfg.Feeds.IsSource(v.Path) ||
+		slices.ContainsFunc(s.cfg.Feeds.AtPath(v.Path), (*live.Feed).IsOpen) {
 		return nil, nil
 	}
-	release, err := s.opt.Feeds.ReserveVOD(ctx, v, v.Path)
+	release, err := s.cfg.Feeds.ReserveVOD(ctx, v, v.Path)
 	if err != nil {
 		return nil, err
 	}
 	defer release()
-	return s.opt.VOD.OpenPresentation(ctx, v.Path)
+	return s.cfg.VOD.OpenPresentation(ctx, v.Path)
 }
 
 // showing is filmOf for a connection. It stays the same until a DESCRIBE finds that the film's file is another one.
-func (c *conn) showing(ctx context.Context, v *proxy.Viewer) (*film, error) {
-	if f := c.film.Value(); v.Method == "SETUP" && f != nil && f.Path() == v.Path {
+func (c *conn) vodStreamFor(ctx context.Context, v *proxy.Viewer) (*vodStream, error) {
+	if f := c.lastAsset.Value(); v.Method == "SETUP" && f != nil && f.Path() == v.Path {
 		return f, nil
 	}
-	show, err := c.s.filmOf(ctx, v)
-	if show == nil || err != nil {
+	presentation, err := c.s.openAsset(ctx, v)
+	if presentation == nil || err != nil {
 		return nil, err
 	}
-	f := c.film.Value()
-	if f == nil || f.Path() != v.Path || f.Version != show.Version {
-		f = &film{show, c.s, c.s.opt.Feeds.Counters(v.Path)}
-		c.film = weak.Make(f)
+	f := c.lastAsset.Value()
+	if f == nil || f.Path() != v.Path || f.Version != presentation.Version {
+		f = &vodStream{presentation, c.s, c.s.cfg.Feeds.Counters(v.Path)}
+		c.lastAsset = weak.Make(f)
 	}
 	return f, nil
 }
 
 // Path implements rtsp.Stream.
-func (f *film) Path() string { return f.Presentation.Path }
+func (f *vodStream) Path() string { return f.Presentation.Path }
 
 // Media implements rtsp.Stream.
-func (f *film) Media() []sdp.Media { return f.Session.Media }
+func (f *vodStream) Media() []sdp.Media { return f.Session.Media }
 
 // Describe implements rtsp.Stream.
-func (f *film) Describe(*proxy.Viewer) (text []byte, besides wire.Header) {
+func (f *vodStream) Describe(*proxy.Viewer) (text []byte, header wire.Header) {
 	return f.Description(), nil
 }
 
 // SSRC implements rtsp.Stream.
-func (f *film) SSRC(track int) uint32 { return flow.SSRC(f.Path(), track) }
+func (f *vodStream) SSRC(track int) uint32 { return flow.SSRC(f.Path(), track) }
 
 // Datagrams implements rtsp.Stream.
-func (f *film) Datagrams() bool { return true }
+func (f *vodStream) Datagrams() bool { return true }
 
 // films are those that somebody watches.
-type films struct {
-	mu      sync.Mutex
-	viewers map[*filmViewer]struct{}
+type vodSessionSet struct {
+	mu       sync.Mutex
+	sessions map[*vodSession]struct{}
 }
 
-func (f *films) add(v *filmViewer) {
+func (f *vodSessionSet) add(v *vodSession) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.viewers == nil {
-		f.viewers = map[*filmViewer]struct{}{}
+	if f.sessions == nil {
+		f.sessions = map[*vodSession]struct{}{}
 	}
-	f.viewers[v] = struct{}{}
+	f.sessions[v] = struct{}{}
 }
 
-func (f *films) remove(v *filmViewer) {
+func (f *vodSessionSet) remove(v *vodSession) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	delete(f.viewers, v)
+	delete(f.sessions, v)
 }
 
 // onNoChannel are the viewers who watch no channel, which counts its own.
-func (f *films) onNoChannel() []*filmViewer {
+func (f *vodSessionSet) onDemand() []*vodSession {
 	f.mu.Lock()
-	all := slices.Collect(maps.Keys(f.viewers))
+	all := slices.Collect(maps.Keys(f.sessions))
 	f.mu.Unlock()
-	return slices.DeleteFunc(all, (*filmViewer).onChannel)
+	return slices.DeleteFunc(all, (*vodSession).isOnChannel)
 }
 
 // has reports whether somebody watches the film of a path.
-func (f *films) has(path string) bool {
+func (f *vodSessionSet) has(path string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for v := range f.viewers {
-		if v.film.Path() == path {
+	for v := range f.sessions {
+		if v.stream.Path() == path {
 			return true
 		}
 	}
@@ -120,13 +120,13 @@ func (f *films) has(path string) bool {
 }
 
 // AddStatus implements live.StatusProvider. It lists each asset like a feed.
-func (f *films) AddStatus(all *live.Status) {
+func (f *vodSessionSet) AddStatus(all *live.Status) {
 	by, sessions := map[string]*live.FeedStatus{}, map[string]int{}
-	for _, v := range f.onNoChannel() {
-		st := by[v.film.Path()]
+	for _, v := range f.onDemand() {
+		st := by[v.stream.Path()]
 		if st == nil {
-			st = &live.FeedStatus{Path: v.film.Path(), State: string(live.Up), Origin: vod.ChannelOrigin, Tracks: live.TrackList(v.film.Media())}
-			by[st.Path], sessions[st.Path] = st, v.film.Sessions()
+			st = &live.FeedStatus{Path: v.stream.Path(), State: string(live.Up), Origin: vod.ChannelOrigin, Tracks: live.TrackList(v.stream.Media())}
+			by[st.Path], sessions[st.Path] = st, v.stream.Sessions()
 		}
 		st.Watching++
 		st.Viewers = append(st.Viewers, v.status())

@@ -14,27 +14,27 @@ import (
 )
 
 // A channelPlay is a viewer's on a channel of a film.
-type channelPlay struct {
-	v     *filmViewer
-	s     *session
-	on    vod.Channel
-	later time.Duration // by how much time stamps are later than those of the channel
-	end   *time.Timer   // of the film
+type channelPlayback struct {
+	v       *vodSession
+	s       *session
+	channel vod.Channel
+	offset  time.Duration // by how much time stamps are later than those of the channel
+	end     *time.Timer   // of the film
 }
 
 // stop implements play.
-func (x *channelPlay) stop(bye bool) resumePoint {
+func (x *channelPlayback) stop(bye bool) resumePoint {
 	now := time.Now()
 	x.end.Stop()
 	if bye {
-		x.s.goodbye(now)
+		x.s.sendBye(now)
 	}
-	x.s.rest(stateEnded)
+	x.s.stop(stateEnded)
 	x.s.feed.Unsubscribe(x.s)
 	x.v.meter.Include(x.s.meter)
-	rest := resumePoint{at: x.on.Offset(now), numbers: x.s.after, clock: now.Add(x.later)}
-	if rest.numbers == nil { // the channel has had nothing for them
-		rest.numbers = x.v.rest.numbers
+	rest := resumePoint{at: x.channel.Offset(now), next: x.s.nextPositions, clock: now.Add(x.offset)}
+	if rest.next == nil { // the channel has had nothing for them
+		rest.next = x.v.resume.next
 	}
 	return rest
 }
@@ -42,55 +42,55 @@ func (x *channelPlay) stop(bye bool) resumePoint {
 // Stop leaves the ring. Viewers of a film may go on elsewhere, with the numbers that come next.
 func (s *session) Stop() {
 	if s.feed.Asset != "" {
-		s.after = s.Positions()
+		s.nextPositions = s.Positions()
 	}
 	s.Reader.Stop()
 }
 
 // playChannel has the viewer join the channel that is closest to a place. They are where that is at once: a player that is
 // given the past first takes its clock for wrong.
-func (v *filmViewer) playChannel(ctx context.Context, c *rtsp.Conn, to time.Duration, begin beginning) error {
-	on := v.film.Join(to, time.Now())
-	channel, err := v.film.s.opt.Feeds.Open(ctx, live.Key{Path: on.Path()})
+func (v *vodSession) playChannel(ctx context.Context, c *rtsp.Conn, to time.Duration, begin playResponder) error {
+	on := v.stream.Join(to, time.Now())
+	channel, err := v.stream.s.cfg.Feeds.Open(ctx, live.Key{Path: on.Path()})
 	if err != nil {
 		return err
 	}
-	f := v.film.s.streams.Of(channel)
+	f := v.stream.s.streams.Of(channel)
 	s := v.session(f)
 	if err := f.Subscribe(s); err != nil {
 		return err
 	}
-	x := &channelPlay{v: v, s: s, on: on}
+	x := &channelPlayback{v: v, s: s, channel: on}
 	v.set(x, stateReady) // the channel counts them from here on
-	o := opened(ctx, f, v.film.ChannelStartTimeout())
+	o := waitForStart(ctx, f, v.stream.ChannelStartTimeout())
 	if o == nil { // its last key frame is too long ago
 		f.Unsubscribe(s)
 		v.set(nil, stateReady)
-		return v.playOwn(ctx, c, on.Offset(time.Now()), false, begin)
+		return v.playOnDemand(ctx, c, on.Offset(time.Now()), false, begin)
 	}
 	now := time.Now()
-	began := momentOf(f, o.Tracks[0].Timestamp)
-	place := min(on.Offset(began), v.film.Lasts)
-	if v.rest.numbers != nil {
-		o.ContinueFrom(v.rest.numbers)
+	began := wallTime(f, o.Tracks[0].Timestamp)
+	position := min(on.Offset(began), v.stream.Lasts)
+	if v.resume.next != nil {
+		o.ContinueFrom(v.resume.next)
 	}
-	x.later = momentOf(f, o.Tracks[0].Timestamp).Sub(began)
-	x.end = time.AfterFunc(v.film.Lasts-on.Offset(now)-beforeNext, func() { v.over(x) })
-	s.listens(now)
-	answer, out := begin(x, place, startsOf(o)), c.Out.(*conn)
+	x.offset = wallTime(f, o.Tracks[0].Timestamp).Sub(began)
+	x.end = time.AfterFunc(v.stream.Lasts-on.Offset(now)-loopMargin, func() { v.finish(x) })
+	s.markPlayStart(now)
+	response, out := begin(x, position, startsOf(o)), c.Out.(*conn)
 	if !v.udp {
-		out.begin(answer, s, o)
+		out.startPlay(response, s, o)
 		return nil
 	}
-	out.Write(answer)               //nolint:errcheck // its reader finds out
-	proxy.Sleep(ctx, answerFirst/4) // by so much the first picture is late
-	s.begin(o)
+	out.Write(response)           //nolint:errcheck // its reader finds out
+	proxy.Sleep(ctx, seekDelay/4) // by so much the first picture is late
+	s.start(o)
 	return nil
 }
 
 // session is the viewer as one of a channel's.
-func (v *filmViewer) session(f *feed) *session {
-	s := newSession(f, v.conn, v.of, v.ticket)
+func (v *vodSession) session(f *liveStream) *session {
+	s := newSession(f, v.conn, v.control, v.ticket)
 	s.meter.Since = v.meter.Since
 	if v.udp {
 		s.udp = newUDPTarget(len(s.channels))
@@ -105,25 +105,25 @@ func (v *filmViewer) session(f *feed) *session {
 }
 
 // beforeNext is how long before a channel begins anew viewers have had the last picture.
-const beforeNext = 20 * time.Millisecond
+const loopMargin = 20 * time.Millisecond
 
 const (
 	// freshly is how old the newest picture is then: by so much the player's clock is wrong.
-	freshly = 20 * time.Millisecond
+	maxFrameAge = 20 * time.Millisecond
 )
 
 // opened waits until a channel, which may have begun just now, has a key frame and all tracks, and a picture has come. It
 // returns nil if there is no key frame for long.
-func opened(ctx context.Context, f *feed, long time.Duration) *flow.StartPoint {
+func waitForStart(ctx context.Context, f *liveStream, long time.Duration) *flow.StartPoint {
 	ctx, cancel := context.WithTimeout(ctx, long)
 	defer cancel()
-	more := make(news, 1)
+	more := make(flushSignal, 1)
 	defer f.Flow.Join(more)()
 	for {
 		now := time.Now()
 		o := f.Flow.FindStart(flow.StartInstant, now)
 		lacks := slices.ContainsFunc(o.Tracks, func(t flow.TrackStart) bool { return !t.Known })
-		if !lacks && (f.SDP.Media[0].Type != "video" || now.Sub(momentOf(f, o.Newest)) < freshly) {
+		if !lacks && (f.SDP.Media[0].Type != "video" || now.Sub(wallTime(f, o.Newest)) < maxFrameAge) {
 			return o
 		}
 		select {
@@ -138,15 +138,15 @@ func opened(ctx context.Context, f *feed, long time.Duration) *flow.StartPoint {
 }
 
 // momentOf is what a time stamp of the first track of a channel means.
-func momentOf(f *feed, stamp uint32) time.Time {
+func wallTime(f *liveStream, stamp uint32) time.Time {
 	return playout.TimeOfTimestamp(stamp, f.SDP.Media[0].ClockRate, time.Now())
 }
 
 // news is told when a flow has something new.
-type news chan struct{}
+type flushSignal chan struct{}
 
 // Flush implements flow.Receiver.
-func (n news) Flush(flow.Batch) (left bool) {
+func (n flushSignal) Flush(flow.Batch) (left bool) {
 	select {
 	case n <- struct{}{}:
 	default:

@@ -64,10 +64,10 @@ func (c *cinema) comesAndGoes(t *testing.T, change func()) {
 	there.Wait()
 	time.Sleep(time.Minute)
 	synctest.Wait()
-	if n := c.opt.Gate.(*proxytest.Gate).Count(); n.Closes != n.Admits || n.Admits != 30 {
+	if n := c.cfg.Gate.(*proxytest.Gate).Count(); n.Closes != n.Admits || n.Admits != 30 {
 		t.Errorf("%d of %d viewers have given their place back", n.Closes, n.Admits)
 	}
-	if st := c.opt.Feeds.Status(); st.Viewers != 0 || len(st.Feeds) != 0 {
+	if st := c.cfg.Feeds.Status(); st.Viewers != 0 || len(st.Feeds) != 0 {
 		t.Errorf("there are %d viewers, and %+v", st.Viewers, st.Feeds)
 	}
 }

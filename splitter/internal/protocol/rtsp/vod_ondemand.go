@@ -18,22 +18,22 @@ import (
 
 // An ownPlay is a film that one viewer has alone: a place in packets that all viewers of the film share, and a pace. It is the taker of
 // a reel.
-type ownPlay struct {
-	v       *filmViewer
-	spot    playout.Position // where it begins, and once done is closed, where it has come to
-	began   time.Time        // see reel.Began; while it runs, it is written with the viewer's lock
-	stamped time.Time        // the same by the time stamps, whose clock stands still while nothing plays
-	tracks  []ownTrack
-	to      sender
-	bytes   int       // since the last flush
-	reports time.Time // when the player was told of the clocks last
-	cancel  context.CancelFunc
-	done    chan struct{}
+type onDemandPlayback struct {
+	v          *vodSession
+	position   playout.Position // where it begins, and once done is closed, where it has come to
+	wallStart  time.Time        // see reel.Began; while it runs, it is written with the viewer's lock
+	rtpStart   time.Time        // the same by the time stamps, whose clock stands still while nothing plays
+	tracks     []outputTrack
+	to         packetSender
+	bytes      int       // since the last flush
+	lastReport time.Time // when the player was told of the clocks last
+	cancel     context.CancelFunc
+	done       chan struct{}
 }
 
 // An ownTrack is the numbering of one track.
-type ownTrack struct {
-	on              bool // it is set up
+type outputTrack struct {
+	isSetUp         bool // it is set up
 	ssrc            uint32
 	rate            int
 	next            uint16 // sequence number
@@ -43,35 +43,35 @@ type ownTrack struct {
 }
 
 // playOwn plays from where a player can begin, or else from the very next packet on.
-func (v *filmViewer) playOwn(ctx context.Context, c *rtsp.Conn, from time.Duration, resumes bool, begin beginning) (err error) {
-	x := &ownPlay{v: v, spot: v.rest.spot, done: make(chan struct{})}
+func (v *vodSession) playOnDemand(ctx context.Context, c *rtsp.Conn, from time.Duration, resumes bool, begin playResponder) (err error) {
+	x := &onDemandPlayback{v: v, position: v.resume.position, done: make(chan struct{})}
 	at := from
 	switch {
 	case !resumes:
-		x.spot, at, err = v.film.Seek(ctx, from)
-	case !v.rest.known:
-		x.spot, err = v.film.Find(ctx, from)
+		x.position, at, err = v.stream.Seek(ctx, from)
+	case !v.resume.hasPosition:
+		x.position, err = v.stream.Find(ctx, from)
 	}
 	if err == nil {
-		err = v.fits(ctx, x.spot)
+		err = v.checkBudget(ctx, x.position)
 	}
 	if err != nil {
 		return proxy.Refused(err)
 	}
 	now := time.Now()
 	if v.udp && !resumes {
-		now = now.Add(answerFirst)
+		now = now.Add(seekDelay)
 	}
 	clock := now
 	switch {
-	case v.rest.numbers == nil:
+	case v.resume.next == nil:
 	case resumes:
-		clock = v.rest.clock
+		clock = v.resume.clock
 	default:
-		clock = v.rest.clock.Add(afterLast)
+		clock = v.resume.clock.Add(seekGap)
 	}
-	x.began, x.stamped = v.film.StartTime(now, at), v.film.StartTime(clock, at)
-	starts := x.number(clock)
+	x.wallStart, x.rtpStart = v.stream.StartTime(now, at), v.stream.StartTime(clock, at)
+	starts := x.initTracks(clock)
 	x.to = v.newSender()
 	run, cancel := context.WithCancel(context.Background())
 	x.cancel = cancel
@@ -81,89 +81,91 @@ func (v *filmViewer) playOwn(ctx context.Context, c *rtsp.Conn, from time.Durati
 }
 
 // errNoRoom is for the log: the viewer is told that there is no place left.
-var errNoRoom = errors.New("what is played of films takes all of -splitter.title-memory")
+var errPlayoutMemory = errors.New("what is played of films takes all of -splitter.title-memory")
 
 // fits is nil if there is room for what the viewer wants to play.
-func (v *filmViewer) fits(ctx context.Context, at playout.Position) error {
-	ok, err := v.film.HasBudget(ctx, at, v.rest.numbers == nil)
+func (v *vodSession) checkBudget(ctx context.Context, at playout.Position) error {
+	ok, err := v.stream.HasBudget(ctx, at, v.resume.next == nil)
 	if err == nil && !ok {
-		err = &proxy.Refusal{Reason: proxy.Full, RetryAfter: 10 * time.Second, Err: errNoRoom}
+		err = &proxy.Refusal{Reason: proxy.Full, RetryAfter: 10 * time.Second, Err: errPlayoutMemory}
 	}
 	return err
 }
 
 // answerFirst is how long a player over UDP has for the answer to a seek before packets come. When GStreamer has read it, it forgets what
 // it knows of their times, and would take the next picture for late. After a pause it does not, and its clock runs already.
-const answerFirst = 40 * time.Millisecond
+const seekDelay = 40 * time.Millisecond
 
 // afterLast is by how much the first time stamp after a seek is later than any from before.
-const afterLast = 40 * time.Millisecond
+const seekGap = 40 * time.Millisecond
 
 // clock is what time stamps say of a moment. It stands still while nothing plays, as the player's own does: GStreamer takes a jump of less
 // than a second for a slow network, and shows all that follows too late.
-func (x *ownPlay) clock(now time.Time) time.Time { return x.stamped.Add(now.Sub(x.began)) }
+func (x *onDemandPlayback) clock(now time.Time) time.Time {
+	return x.rtpStart.Add(now.Sub(x.wallStart))
+}
 
 // number has all tracks go on with the numbers that come next. It returns those of now, which is what the clock says.
-func (x *ownPlay) number(clock time.Time) []rtsp.TrackStart {
-	v, media := x.v, x.v.film.Media()
-	x.tracks = make([]ownTrack, len(media))
+func (x *onDemandPlayback) initTracks(clock time.Time) []rtsp.TrackStart {
+	v, media := x.v, x.v.stream.Media()
+	x.tracks = make([]outputTrack, len(media))
 	for i, m := range media {
 		t := &x.tracks[i]
-		*t = ownTrack{ssrc: v.film.SSRC(i), rate: m.ClockRate, next: uint16(rand.Uint32())}
-		if v.rest.numbers != nil {
-			t.next = v.rest.numbers[i].Seq
+		*t = outputTrack{ssrc: v.stream.SSRC(i), rate: m.ClockRate, next: uint16(rand.Uint32())}
+		if v.resume.next != nil {
+			t.next = v.resume.next[i].Seq
 		}
 	}
 	for _, t := range v.tracks {
-		x.tracks[t.Number].on = true
+		x.tracks[t.Number].isSetUp = true
 	}
 	starts := make([]rtsp.TrackStart, len(x.tracks))
 	for i := range x.tracks {
 		t := &x.tracks[i]
-		t.offset, t.last = playout.TimestampAt(x.stamped, t.rate), playout.TimestampAt(clock, t.rate)
+		t.offset, t.last = playout.TimestampAt(x.rtpStart, t.rate), playout.TimestampAt(clock, t.rate)
 		starts[i] = rtsp.TrackStart{Known: true, Seq: t.next, Timestamp: t.last}
 	}
 	return starts
 }
 
-func (x *ownPlay) run(ctx context.Context) {
+func (x *onDemandPlayback) run(ctx context.Context) {
 	err := x.play(ctx)
 	if ctx.Err() != nil {
 		return
 	}
 	if err != nil {
-		x.v.film.s.opt.Log.Debug("a film has broken off", zap.String("path", x.v.film.Path()), zap.Error(err))
+		x.v.stream.s.cfg.Log.Debug("a film has broken off", zap.String("path", x.v.stream.Path()), zap.Error(err))
 	}
-	x.v.over(x)
+	x.v.finish(x)
 }
 
-func (x *ownPlay) play(ctx context.Context) error {
+func (x *onDemandPlayback) play(ctx context.Context) error {
 	defer close(x.done)
-	err := x.to.taken(ctx) // or the answers to somebody who seeks all the time would pile up with what follows them
+	err := x.to.waitWritable(ctx) // or the answers to somebody who seeks all the time would pile up with what follows them
 	x.report(false)
-	for again := err == nil; again; again = x.outlasts(ctx, err) {
-		x.spot, err = x.v.film.Run(ctx, x.spot, x.began, x)
+	for again := err == nil; again; again = x.waitForOrigin(ctx, err) {
+		x.position, err = x.v.stream.Run(ctx, x.position, x.wallStart, x)
 	}
 	return err
 }
 
 // retryEvery is how often an origin is asked again that has failed.
-const retryEvery = time.Second
+const retryInterval = time.Second
 
 // outlasts waits for an origin that has failed, as long as viewers outlive their source. The film stands still meanwhile: if it went on,
 // the player would get all that it has missed at once.
-func (x *ownPlay) outlasts(ctx context.Context, err error) bool {
+func (x *onDemandPlayback) waitForOrigin(ctx context.Context, err error) bool {
 	stopped := time.Now()
 	defer func() {
 		x.v.mu.Lock()
 		defer x.v.mu.Unlock()
-		x.began = x.began.Add(time.Since(stopped))
+		x.wallStart = x.wallStart.Add(time.Since(stopped))
 	}()
-	for refused := (*proxy.Refusal)(nil); errors.As(err, &refused) && time.Since(stopped) < x.v.film.s.opt.Wait; {
-		if err = x.v.film.Load(ctx, x.spot); err == nil {
+	for refused := (*proxy.Refusal)(nil); errors.As(err, &refused) && time.Since(stopped) < x.v.stream.s.cfg.Wait; {
+		if err = x.v.stream.Load(ctx, x.position); err == nil {
 			return true
 		}
-		if !proxy.Sleep(ctx, retryEvery) {
+		if !proxy.Sleep(ctx, retryInterval) {
 			return false
 		}
 	}
@@ -171,7 +173,7 @@ func (x *ownPlay) outlasts(ctx context.Context, err error) bool {
 }
 
 // stop implements play.
-func (x *ownPlay) stop(bye bool) resumePoint {
+func (x *onDemandPlayback) stop(bye bool) resumePoint {
 	x.cancel()
 	<-x.done
 	if bye {
@@ -179,17 +181,17 @@ func (x *ownPlay) stop(bye bool) resumePoint {
 	}
 	x.to.send() //nolint:errcheck // who does not take it has gone
 	now := time.Now()
-	rest := resumePoint{at: x.v.film.Offset(x.began, now), known: true, spot: x.spot, clock: x.clock(now)}
+	rest := resumePoint{at: x.v.stream.Offset(x.wallStart, now), hasPosition: true, position: x.position, clock: x.clock(now)}
 	for _, t := range x.tracks {
-		rest.numbers = append(rest.numbers, flow.NextPosition(t.next-1, t.last, t.rate))
+		rest.next = append(rest.next, flow.NextPosition(t.next-1, t.last, t.rate))
 	}
 	return rest
 }
 
 // Packet implements reel.Taker.
-func (x *ownPlay) Packet(track int, pkt []byte) {
+func (x *onDemandPlayback) Packet(track int, pkt []byte) {
 	t := &x.tracks[track]
-	if !t.on {
+	if !t.isSetUp {
 		return
 	}
 	own := x.to.packet(track, pkt)
@@ -207,11 +209,11 @@ func (x *ownPlay) Packet(track int, pkt []byte) {
 }
 
 // reportEvery is how often players are told of the clocks, as those of live streams are.
-const reportEvery = 4500 * time.Millisecond
+const senderReportInterval = 4500 * time.Millisecond
 
 // Flush implements reel.Taker.
-func (x *ownPlay) Flush(ctx context.Context) error {
-	if time.Since(x.reports) > reportEvery {
+func (x *onDemandPlayback) Flush(ctx context.Context) error {
+	if time.Since(x.lastReport) > senderReportInterval {
 		x.report(false)
 	}
 	x.v.meter.Sent(x.bytes)
@@ -219,16 +221,16 @@ func (x *ownPlay) Flush(ctx context.Context) error {
 	if err := x.to.send(); err != nil {
 		return err
 	}
-	return x.to.taken(ctx)
+	return x.to.waitWritable(ctx)
 }
 
 // report tells of the clocks, and if so, that nothing comes any more.
-func (x *ownPlay) report(bye bool) {
-	x.reports = time.Now()
-	at := x.clock(x.reports)
+func (x *onDemandPlayback) report(bye bool) {
+	x.lastReport = time.Now()
+	at := x.clock(x.lastReport)
 	for i := range x.tracks {
 		t := &x.tracks[i]
-		if !t.on {
+		if !t.isSetUp {
 			continue
 		}
 		b := rtp.SenderReport{SSRC: t.ssrc, Time: at, RTP: playout.TimestampAt(at, t.rate), Packets: t.packets, Octets: t.octets}.Append(nil, x.v.cname)

@@ -45,7 +45,7 @@ func (c *cinema) plays(t *testing.T) func(context.Context, proxy.DialRequest) (*
 }
 
 // playing is how many viewers a cinema has, each of which is a session.
-func (c *cinema) playing() int { return c.opt.Feeds.Status().Viewers }
+func (c *cinema) playing() int { return c.cfg.Feeds.Status().Viewers }
 
 // Viewers of a recording are exactly where they want to be, as those of a film are. The origin plays it once for all who follow.
 func TestRecordingOnDemand(t *testing.T) {
@@ -104,7 +104,7 @@ func TestRecordingIsShared(t *testing.T) {
 				p.Request(200, "TEARDOWN", "")
 			})
 			time.Sleep(2 * time.Second)
-			if st := c.opt.Feeds.Status(); st.Viewers != n+1 || st.Feeds[0].Saved != n || origin.playing() != 1 {
+			if st := c.cfg.Feeds.Status(); st.Viewers != n+1 || st.Feeds[0].Saved != n || origin.playing() != 1 {
 				t.Errorf("%d viewers, %d saved, %d sessions", st.Viewers, st.Feeds[0].Saved, origin.playing())
 			}
 		}
@@ -127,7 +127,7 @@ func TestRecordingNearOnDemand(t *testing.T) {
 			}
 			go io.Copy(io.Discard, p.Conn) //nolint:errcheck // until it is closed
 		}
-		if n := len(c.opt.Feeds.All()); n > 4 || origin.playing() > n {
+		if n := len(c.cfg.Feeds.All()); n > 4 || origin.playing() > n {
 			t.Errorf("%d channels take %d sessions", n, origin.playing())
 		}
 	})
@@ -211,7 +211,7 @@ func TestRecordingOfBusyOrigin(t *testing.T) {
 		p := c.enter(t, "")
 		p.play("npt=0-")
 		p.watch(5 * time.Second)
-		origin.opt.Gate = &proxytest.Gate{RefuseAdmit: &proxy.Refusal{Reason: proxy.Full}}
+		origin.cfg.Gate = &proxytest.Gate{RefuseAdmit: &proxy.Refusal{Reason: proxy.Full}}
 		p.Request(453, "PLAY", "", "Range", "npt=40-")
 		p.play("")
 		if p.place < 4.9 || p.place > 5.2 {

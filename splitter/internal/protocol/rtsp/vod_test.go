@@ -261,10 +261,10 @@ func TestFilmIsReadOnce(t *testing.T) {
 			p := c.enter(t, "")
 			p.play("npt=20-")
 			p.watch(time.Second)
-			if st := c.opt.Feeds.Status(); st.Viewers != n+1 || len(st.Feeds) != 1 || st.Feeds[0].Path != "/film" || st.Feeds[0].Watching != n+1 || st.Feeds[0].Saved != n || st.SentBytes == 0 {
+			if st := c.cfg.Feeds.Status(); st.Viewers != n+1 || len(st.Feeds) != 1 || st.Feeds[0].Path != "/film" || st.Feeds[0].Watching != n+1 || st.Feeds[0].Saved != n || st.SentBytes == 0 {
 				t.Errorf("with %d viewers the status is %+v", n+1, st)
 			}
-			for _, v := range c.opt.Feeds.Status().Feeds[0].Viewers {
+			for _, v := range c.cfg.Feeds.Status().Feeds[0].Viewers {
 				if at := *v.PositionS - 20; at < 0.9 || at > float64(n)+1.1 {
 					t.Errorf("viewer %d is at %v s", n, *v.PositionS)
 				}
@@ -298,12 +298,12 @@ func TestNoRoomForFilm(t *testing.T) {
 		one.Request(453, "PLAY", "", "Range", "npt=40-")
 		other.play("npt=40-")
 		other.watch(200 * time.Millisecond)
-		if c.opt.VOD.PlayoutBytes() == 0 {
+		if c.cfg.VOD.PlayoutBytes() == 0 {
 			t.Error("what is played takes no room")
 		}
 		other.Request(200, "TEARDOWN", "")
 		synctest.Wait()
-		if n := c.opt.VOD.PlayoutBytes(); n != 0 {
+		if n := c.cfg.VOD.PlayoutBytes(); n != 0 {
 			t.Errorf("%d bytes are left of viewers who have gone", n)
 		}
 		one.play("")
@@ -332,7 +332,7 @@ func TestFilmNearOnDemand(t *testing.T) {
 		p.Request(200, "PAUSE", "")
 		time.Sleep(time.Minute)
 		joins("npt=33-")
-		st := c.opt.Feeds.Status()
+		st := c.cfg.Feeds.Status()
 		watched := 0
 		for _, f := range st.Feeds {
 			if !strings.HasPrefix(f.Path, "/film/near/") {
@@ -353,7 +353,7 @@ func TestFilmNearOnDemand(t *testing.T) {
 		p.Request(200, "TEARDOWN", "")
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		if n := len(c.opt.Feeds.All()); n > 0 {
+		if n := len(c.cfg.Feeds.All()); n > 0 {
 			t.Errorf("%d channels go on with nobody there", n)
 		}
 	})
@@ -399,7 +399,7 @@ func TestFilmsAreLive(t *testing.T) {
 		}
 		time.Sleep(100 * time.Millisecond) // the first one has gone for sure, and the second one lingers
 		synctest.Wait()
-		if st := c.opt.Feeds.Status(); len(st.Feeds) != 1 || st.Feeds[0].Title != "film" {
+		if st := c.cfg.Feeds.Status(); len(st.Feeds) != 1 || st.Feeds[0].Title != "film" {
 			t.Errorf("the status has %+v", st.Feeds)
 		}
 		p := c.connect(t, "/film/near/4", "") // a minute has four channels
@@ -429,7 +429,7 @@ func TestFilmGoodbye(t *testing.T) {
 func TestFilmGoodbyeOverUDP(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
-		letFilmsGo([]*filmViewer{{udp: true}, {udp: true}})
+		sendVODByes([]*vodSession{{udp: true}, {udp: true}})
 		if took := time.Since(start); took != netio.ByeLeadTime {
 			t.Errorf("the connection ends %v after the goodbye, want %v", took, netio.ByeLeadTime)
 		}
@@ -445,7 +445,7 @@ func TestViewerIsCountedOnce(t *testing.T) {
 		p.Send("PLAY", "", "Range", "npt=30-")
 		for range 20 {
 			synctest.Wait()
-			if st := c.opt.Feeds.Status(); st.Viewers != 1 || metric(t, c.Server, "viewers") != 1 {
+			if st := c.cfg.Feeds.Status(); st.Viewers != 1 || metric(t, c.Server, "viewers") != 1 {
 				t.Fatalf("one viewer is counted as %d, and by metrics as %v", st.Viewers, metric(t, c.Server, "viewers"))
 			}
 			time.Sleep(time.Millisecond)
@@ -461,7 +461,7 @@ func TestChannelEndsBehindViewer(t *testing.T) {
 		p := c.enter(t, "")
 		p.near = true
 		p.play("npt=0-")
-		before := c.views()
+		before := c.sessions()
 		p.play("npt=30-")
 		before[0].close()
 		p.watch(2 * time.Second)
@@ -476,7 +476,7 @@ func TestFilmWaitsForNoStream(t *testing.T) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}
-		go c.opt.Feeds.Open(t.Context(), live.Key{Path: "/film"}) //nolint:errcheck // there is none
+		go c.cfg.Feeds.Open(t.Context(), live.Key{Path: "/film"}) //nolint:errcheck // there is none
 		synctest.Wait()
 		p := c.enter(t, "")
 		p.play("npt=5-")
@@ -489,14 +489,14 @@ func TestAskingKeepsNoFilm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := openCinema(t, "")
 		out := newConn(c.Server, proxy.NewRTSPConn(addressed{}, &wire.Request{}, &proxy.Viewer{}, nil, nil))
-		f, err := out.showing(t.Context(), &proxy.Viewer{Method: "DESCRIBE", Path: "/film"})
+		f, err := out.vodStreamFor(t.Context(), &proxy.Viewer{Method: "DESCRIBE", Path: "/film"})
 		proxytest.Must(t, err)
-		if again, err := out.showing(t.Context(), &proxy.Viewer{Method: "SETUP", Path: "/film"}); again != f || err != nil {
+		if again, err := out.vodStreamFor(t.Context(), &proxy.Viewer{Method: "SETUP", Path: "/film"}); again != f || err != nil {
 			t.Errorf("SETUP is about another film than DESCRIBE: %v", err)
 		}
 		runtime.KeepAlive(f)
 		runtime.GC()
-		if out.film.Value() != nil {
+		if out.lastAsset.Value() != nil {
 			t.Error("the connection keeps the film")
 		}
 	})
@@ -567,7 +567,7 @@ func TestFilmIsRecorded(t *testing.T) {
 		p.Frame()
 		for _, path := range []string{"/film/near/0", "/cam"} {
 			v := &proxy.Viewer{Path: path, Recorded: true}
-			if first := (&wire.Request{Method: "OPTIONS"}); !c.leaves(t.Context(), proxy.NewRTSPConn(nil, first, v, nil, nil)) {
+			if first := (&wire.Request{Method: "OPTIONS"}); !c.isForNextMode(t.Context(), proxy.NewRTSPConn(nil, first, v, nil, nil)) {
 				t.Errorf("%s is not left to the next rung", path)
 			}
 		}
@@ -577,7 +577,7 @@ func TestFilmIsRecorded(t *testing.T) {
 // A library may have the paths of streams, too: these play though the origin of films is away.
 func TestFilmsHideNoStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, stream := openCinema(t, "").opt.VOD.Channel("/film/near/0")
+		_, stream := openCinema(t, "").cfg.VOD.Channel("/film/near/0")
 		c := openCinema(t, "")
 		c.away = true
 		c.connect(t, "/film", "").Request(503, "DESCRIBE", "")

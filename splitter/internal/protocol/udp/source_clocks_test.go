@@ -27,11 +27,11 @@ func stamps(at time.Duration) [2]uint32 {
 	return [2]uint32{uint32(7 + at*90000/time.Second), uint32(1<<32 - 1000 + at*48000/time.Second)}
 }
 
-func (s *studio) packet(medium int, ts uint32, payload string) []byte {
+func (s *studio) packet(track int, ts uint32, payload string) []byte {
 	s.seq++
 	b := binary.BigEndian.AppendUint16([]byte{0x80, 0x80 | 96}, s.seq)
 	b = binary.BigEndian.AppendUint32(b, ts)
-	return append(binary.BigEndian.AppendUint32(b, uint32(medium)+1), payload...)
+	return append(binary.BigEndian.AppendUint32(b, uint32(track)+1), payload...)
 }
 
 // Sound and pictures stay together, whether their sender tells of its clocks in time, late or never.
@@ -42,17 +42,17 @@ func TestTogether(t *testing.T) {
 	f := func(name string, named bool, off, reports, lasts, most time.Duration) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				what, err := sdp.Parse([]byte(description))
+				desc, err := sdp.Parse([]byte(description))
 				proxytest.Must(t, err)
-				s, in, from := newSession(what), flow.NewPool(1, 0).New(what), &studio{}
-				for i := range what.Media {
-					s.media = append(s.media, &ear{s: s, medium: i})
+				s, in, from := newSDPSource(desc), flow.NewPool(1, 0).New(desc), &studio{}
+				for i := range desc.Media {
+					s.tracks = append(s.tracks, &trackReceiver{s: s, track: i})
 				}
-				in.Begin(what, time.Now())
+				in.Begin(desc, time.Now())
 				ctx, stop := context.WithCancel(t.Context())
 				ended := make(chan error, 1)
 				go func() {
-					if err := s.await(ctx); err != nil {
+					if err := s.waitForMedia(ctx); err != nil {
 						t.Error(err)
 					}
 					ended <- s.Run(ctx, livetest.FlowSink{Flow: in})
@@ -62,14 +62,14 @@ func TestTogether(t *testing.T) {
 					time.Sleep(time.Millisecond)
 					synctest.Wait()
 					if at%(40*time.Millisecond) == late {
-						s.media[pictures].take(from.packet(pictures, stamps(at - late)[pictures], "\x65picture"), time.Now())
+						s.tracks[pictures].onPacket(from.packet(pictures, stamps(at - late)[pictures], "\x65picture"), time.Now())
 					}
 					if over := at - 85*time.Millisecond; over >= 0 && over%(64*time.Millisecond) == 0 {
-						s.media[sound].take(from.packet(sound, stamps(over)[sound], "\x00\x30\x00\x08\x00\x08\x00\x08abc"), time.Now())
+						s.tracks[sound].onPacket(from.packet(sound, stamps(over)[sound], "\x00\x30\x00\x08\x00\x08\x00\x08abc"), time.Now())
 					}
 					if reports > 0 && at >= reports && (at-reports)%(5*time.Second) == 0 {
-						tell := func(medium int, ts uint32) { // the sender's clock is an hour late
-							s.media[medium].learn(told{uint32(medium) + 1, rtp.NTP(time.Now().Add(-time.Hour)), ts, named})
+						tell := func(track int, ts uint32) { // the sender's clock is an hour late
+							s.tracks[track].onReport(senderReport{uint32(track) + 1, rtp.NTP(time.Now().Add(-time.Hour)), ts, named})
 						}
 						tell(sound, stamps(at)[sound])
 						tell(pictures, stamps(at - off)[pictures])

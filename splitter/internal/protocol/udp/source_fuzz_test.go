@@ -23,13 +23,13 @@ func FuzzDatagrams(f *testing.F) {
 	f.Add(uint16(1296), byte(0), false, []byte{0, 3, 21, 1})
 	f.Add(uint16(100), byte(1), true, []byte{0, 1, 255, 9})
 	f.Fuzz(func(t *testing.T, size uint16, program byte, overRTP bool, edits []byte) {
-		d, seq := &datagrams{Packetizer: tsrtp.NewPacketizer(true), inRTP: overRTP, kind: 33}, 0
+		d, seq := &tsSource{Packetizer: tsrtp.NewPacketizer(true), inRTP: overRTP, payloadType: 33}, 0
 		d.SelectProgram(int(program % 3))
 		for b := range slices.Chunk(livetest.Damage(clip, edits), 20+int(size)%2000) {
 			if seq++; overRTP {
 				b = livetest.RTPPacket(33, seq^int(program>>6), b)
 			}
-			d.take(b, time.Now(), livetest.CheckingSink{T: t})
+			d.receive(b, time.Now(), livetest.CheckingSink{T: t})
 		}
 	})
 }
@@ -41,24 +41,24 @@ func FuzzSession(f *testing.F) {
 		"m=audio 5006 RTP/AVP 97\na=rtpmap:97 MPEG4-GENERIC/48000/2\na=fmtp:97 sizelength=13;indexlength=3;config=1190\n",
 		bytes.Join([][]byte{livetest.RTPPacket(96, 1, []byte{0x65, 1}), report, livetest.RTPPacket(97, 9, []byte{1})}, []byte("||")))
 	f.Fuzz(func(t *testing.T, text string, datagrams []byte) {
-		what, err := sdp.ParseFile([]byte(text))
+		desc, err := sdp.ParseFile([]byte(text))
 		if err != nil {
 			return
 		}
-		s, now, to := newSession(what), time.Now(), live.Sink(livetest.CheckingSink{T: t})
-		for i := range what.Media {
-			s.media = append(s.media, &ear{s: s, medium: i})
+		s, now, to := newSDPSource(desc), time.Now(), live.Sink(livetest.CheckingSink{T: t})
+		for i := range desc.Media {
+			s.tracks = append(s.tracks, &trackReceiver{s: s, track: i})
 		}
 		for n, b := range bytes.Split(datagrams, []byte("||")) {
 			if now = now.Add(time.Second); n == 2 {
 				s.clocks.begin(now)
 				s.to.Store(&to)
 			}
-			for _, e := range s.media {
+			for _, e := range s.tracks {
 				if ssrc, ntp, ts, ok := rtp.ParseSenderReport(b); ok {
-					e.learn(told{ssrc, ntp, ts, rtp.CNAME(b) != ""})
+					e.onReport(senderReport{ssrc, ntp, ts, rtp.CNAME(b) != ""})
 				} else {
-					e.take(b, now)
+					e.onPacket(b, now)
 				}
 			}
 		}
@@ -67,14 +67,14 @@ func FuzzSession(f *testing.F) {
 
 func TestPanicEndsSDPSource(t *testing.T) {
 	panics, host := proxytest.WatchPanics(t, proxy.ScopeSource), proxytest.Host()
-	what, err := sdp.ParseFile([]byte("v=0\ns=-\nc=IN IP4 " + host + "\nm=audio 5004 RTP/AVP 8\n"))
+	desc, err := sdp.ParseFile([]byte("v=0\ns=-\nc=IN IP4 " + host + "\nm=audio 5004 RTP/AVP 8\n"))
 	proxytest.Must(t, err)
 	conn, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.ParseIP(host)})
 	proxytest.Must(t, err)
-	s := newSession(what)
+	s := newSDPSource(desc)
 	s.log, s.conns = panics.Log, []*net.UDPConn{conn}
 	s.to.Store(new(live.Sink(livetest.PanickingSink{})))
-	s.ears.Go(func() { (&ear{s: s}).hear(conn, true) })
+	s.readers.Go(func() { (&trackReceiver{s: s}).readLoop(conn, true) })
 	_, err = conn.WriteTo(livetest.RTPPacket(8, 1, []byte("audio")), conn.LocalAddr())
 	proxytest.Must(t, err)
 	if err := s.Run(t.Context(), livetest.PanickingSink{}); !strings.Contains(err.Error(), "injected") {

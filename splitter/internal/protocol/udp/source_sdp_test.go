@@ -26,11 +26,11 @@ import (
 // A noted is a Sink that tells in words what it gets.
 type noted chan string
 
-func (n noted) Packet(medium int, pkt []byte, _ time.Time) {
-	n <- fmt.Sprintf("medium %d: %s", medium, pkt[rtp.HeaderLen:])
+func (n noted) Packet(track int, pkt []byte, _ time.Time) {
+	n <- fmt.Sprintf("medium %d: %s", track, pkt[rtp.HeaderLen:])
 }
-func (n noted) Report(medium int, ntp uint64, ts uint32) {
-	n <- fmt.Sprintf("medium %d: %d is %d", medium, ts, ntp>>32)
+func (n noted) Report(track int, ntp uint64, ts uint32) {
+	n <- fmt.Sprintf("medium %d: %d is %d", track, ts, ntp>>32)
 }
 func (n noted) Lost(int) {}
 
@@ -53,8 +53,8 @@ func TestDescribed(t *testing.T) {
 		"m=video %d RTP/AVP 96\na=rtpmap:96 H264/90000\nm=audio %d RTP/AVP 8\n", ports[0], ports[1])
 	file := filepath.Join(t.TempDir(), "tv one.sdp")
 	proxytest.Must(t, os.WriteFile(file, []byte("\uFEFF"+strings.ReplaceAll(text, "\n", " \r\n")), 0o600))
-	send := func(medium, offset int, b []byte) {
-		c, err := net.Dial("udp4", fmt.Sprint("127.0.0.1:", ports[medium]+offset))
+	send := func(track, offset int, b []byte) {
+		c, err := net.Dial("udp4", fmt.Sprint("127.0.0.1:", ports[track]+offset))
 		proxytest.Must(t, err)
 		defer c.Close()
 		c.Write(b) //nolint:errcheck // nobody may listen yet
@@ -73,9 +73,9 @@ func TestDescribed(t *testing.T) {
 	var s live.Source
 	picture := livetest.RTPPacket(96, 1, []byte("picture"))
 	proxytest.WaitFor(t, "what comes is known", func() bool {
-		for medium, b := range [][]byte{picture, livetest.RTPPacket(8, 1, []byte("sound"))} {
-			send(medium, 0, b)
-			send(medium, 1, report)
+		for track, b := range [][]byte{picture, livetest.RTPPacket(8, 1, []byte("sound"))} {
+			send(track, 0, b)
+			send(track, 1, report)
 		}
 		select {
 		case s = <-opened:
@@ -137,13 +137,13 @@ func TestDescribed(t *testing.T) {
 // A sender may have any number, also 0.
 func TestNumberZero(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		what, err := sdp.Parse([]byte("v=0\ns=-\nm=video 5004 RTP/AVP 96\na=rtpmap:96 H264/90000\n"))
+		desc, err := sdp.Parse([]byte("v=0\ns=-\nm=video 5004 RTP/AVP 96\na=rtpmap:96 H264/90000\n"))
 		proxytest.Must(t, err)
-		s := newSession(what)
-		s.media = append(s.media, &ear{s: s})
-		s.media[0].take((&studio{}).packet(-1, 0, "picture"), time.Now())
+		s := newSDPSource(desc)
+		s.tracks = append(s.tracks, &trackReceiver{s: s})
+		s.tracks[0].onPacket((&studio{}).packet(-1, 0, "picture"), time.Now())
 		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 		defer stop()
-		proxytest.Must(t, s.await(ctx))
+		proxytest.Must(t, s.waitForMedia(ctx))
 	})
 }

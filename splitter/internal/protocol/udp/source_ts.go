@@ -18,21 +18,21 @@ import (
 )
 
 // datagrams are a transport stream over UDP, which somebody sends without being asked.
-type datagrams struct {
+type tsSource struct {
 	*tsrtp.Packetizer
-	conn  *net.UDPConn
-	from  netip.Addr // the only sender that counts; zero: any
-	buf   []byte
-	early [][]byte // what open has read
+	conn   *net.UDPConn
+	from   netip.Addr // the only sender that counts; zero: any
+	buf    []byte
+	probed [][]byte // what open has read
 
-	inRTP bool
-	kind  uint8 // RTP's payload type of the stream
-	order rtp.ReorderBuffer
-	last  []byte // the datagram before, where they have no numbers
-	align tsrtp.Aligner
+	inRTP       bool
+	payloadType uint8 // RTP's payload type of the stream
+	order       rtp.ReorderBuffer
+	last        []byte // the datagram before, where they have no numbers
+	align       tsrtp.Aligner
 }
 
-var _ live.Source = (*datagrams)(nil)
+var _ live.Source = (*tsSource)(nil)
 
 // maxDatagram is the longest one there is.
 const maxDatagram = 64 << 10
@@ -45,16 +45,16 @@ func OpenTS(ctx context.Context, l *proxy.Link, _ live.OpenOptions) (live.Source
 	if err != nil {
 		return nil, err
 	}
-	return openIntake(ctx, in)
+	return listenTS(ctx, in)
 }
 
-func openIntake(ctx context.Context, in udp.ListenConfig) (live.Source, error) {
+func listenTS(ctx context.Context, in udp.ListenConfig) (live.Source, error) {
 	conn, err := in.Listen()
 	if err != nil {
 		return nil, err
 	}
-	d := &datagrams{conn: conn, from: in.From, buf: make([]byte, maxDatagram)}
-	if err := d.recognize(ctx); err != nil {
+	d := &tsSource{conn: conn, from: in.From, buf: make([]byte, maxDatagram)}
+	if err := d.probe(ctx); err != nil {
 		conn.Close() //nolint:errcheck // only read from
 		return nil, err
 	}
@@ -62,8 +62,8 @@ func openIntake(ctx context.Context, in udp.ListenConfig) (live.Source, error) {
 }
 
 // recognize reads until it knows what comes.
-func (d *datagrams) recognize(ctx context.Context) error {
-	defer d.until(ctx)()
+func (d *tsSource) probe(ctx context.Context) error {
+	defer d.interruptOn(ctx)()
 	probe, size, before := tsrtp.Aligner{}, 0, []byte(nil)
 	for size < tsrtp.MaxUnaligned {
 		b, err := d.read()
@@ -73,40 +73,40 @@ func (d *datagrams) recognize(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if rtp.Payload(b) != nil && hasPacket(rtp.Payload(b)) {
-			d.inRTP, d.kind = true, b[1]&0x7f
+		if rtp.Payload(b) != nil && startsWithTS(rtp.Payload(b)) {
+			d.inRTP, d.payloadType = true, b[1]&0x7f
 		}
-		if !d.inRTP && before != nil && follows(b, before) {
+		if !d.inRTP && before != nil && isNextRTP(b, before) {
 			return live.BadSourcef("RTP comes with the payload type %d, and no MPEG-TS in it: an SDP file has to say what it is", b[1]&0x7f)
 		}
 		before, size = bytes.Clone(b), size+len(b)
-		d.early = append(d.early, before)
+		d.probed = append(d.probed, before)
 		if probe.Align(b, func([]byte) {}); d.inRTP || probe.IsSynced() {
 			d.Packetizer = tsrtp.NewPacketizer(!d.inRTP) // RTP sequence numbers show loss already
 			return nil
 		}
 	}
-	return live.BadSourcef("what comes is no MPEG-TS: it begins with % x", d.early[0][:min(len(d.early[0]), 8)])
+	return live.BadSourcef("what comes is no MPEG-TS: it begins with % x", d.probed[0][:min(len(d.probed[0]), 8)])
 }
 
 // hasPacket reports whether a datagram begins with a packet of a transport stream.
-func hasPacket(b []byte) bool {
+func startsWithTS(b []byte) bool {
 	return len(b) >= tsrtp.PacketSize && (b[0] == tsrtp.SyncByte || b[4] == tsrtp.SyncByte && len(b)%192 == 0)
 }
 
 // follows reports whether b can be the packet of RTP after another one.
-func follows(b, before []byte) bool {
+func isNextRTP(b, before []byte) bool {
 	return rtp.Payload(b) != nil && rtp.Payload(before) != nil && rtp.SSRC(b) == rtp.SSRC(before) && rtp.Seq(b) == rtp.Seq(before)+1
 }
 
 // until ends reads when the context does, or release is called.
-func (d *datagrams) until(ctx context.Context) (release func()) {
+func (d *tsSource) interruptOn(ctx context.Context) (release func()) {
 	stop := context.AfterFunc(ctx, func() { d.conn.SetReadDeadline(time.Now()) }) //nolint:errcheck // the read says it
 	return func() { stop() }
 }
 
 // read returns the next datagram, which is valid until the one after it is read.
-func (d *datagrams) read() ([]byte, error) {
+func (d *tsSource) read() ([]byte, error) {
 	for {
 		n, from, err := d.conn.ReadFromUDPAddrPort(d.buf)
 		if err != nil || n > 0 && (!d.from.IsValid() || from.Addr().Unmap() == d.from) {
@@ -116,16 +116,16 @@ func (d *datagrams) read() ([]byte, error) {
 }
 
 // Description implements Source.
-func (d *datagrams) Description() *sdp.Session { return tsrtp.Description() }
+func (d *tsSource) Description() *sdp.Session { return tsrtp.Description() }
 
 // Run implements Source.
-func (d *datagrams) Run(ctx context.Context, to live.Sink) error {
-	defer d.until(ctx)()
+func (d *tsSource) Run(ctx context.Context, to live.Sink) error {
+	defer d.interruptOn(ctx)()
 	now := time.Now()
-	for _, b := range d.early {
-		d.take(b, now, to)
+	for _, b := range d.probed {
+		d.receive(b, now, to)
 	}
-	d.early = nil
+	d.probed = nil
 	for d.Err == nil {
 		b, err := d.read()
 		if ctx.Err() != nil {
@@ -134,23 +134,23 @@ func (d *datagrams) Run(ctx context.Context, to live.Sink) error {
 		if err != nil {
 			return err
 		}
-		d.take(b, time.Now(), to)
+		d.receive(b, time.Now(), to)
 	}
 	return d.Err
 }
 
 // Close implements Source. The group is left.
-func (d *datagrams) Close() { d.conn.Close() } //nolint:errcheck // only read from
+func (d *tsSource) Close() { d.conn.Close() } //nolint:errcheck // only read from
 
-func (d *datagrams) take(b []byte, now time.Time, to live.Sink) {
+func (d *tsSource) receive(b []byte, now time.Time, to live.Sink) {
 	pack := func(ts []byte) { d.Packetize(ts, now, to) }
 	if !d.inRTP {
-		if !d.repeated(b) {
+		if !d.isDuplicate(b) {
 			d.align.Align(b, pack)
 		}
 		return
 	}
-	if rtp.Payload(b) == nil || b[1]&0x7f != d.kind { // error correction may come to the same port
+	if rtp.Payload(b) == nil || b[1]&0x7f != d.payloadType { // error correction may come to the same port
 		return
 	}
 	if lost := d.order.Push(b, now, func(b []byte) { d.align.Align(rtp.Payload(b), pack) }); lost > 0 {
@@ -160,7 +160,7 @@ func (d *datagrams) take(b []byte, now time.Time, to live.Sink) {
 
 // repeated reports whether a datagram is the one before once more, as some networks deliver all of them. Only stuffing
 // may be alike.
-func (d *datagrams) repeated(b []byte) bool {
+func (d *tsSource) isDuplicate(b []byte) bool {
 	if bytes.Equal(b, d.last) && !(len(b) >= tsrtp.PacketSize && b[0] == tsrtp.SyncByte && tsrtp.PID(b[len(b)-len(b)%tsrtp.PacketSize-tsrtp.PacketSize:]) == tsrtp.NullPID) {
 		return true
 	}
@@ -168,8 +168,8 @@ func (d *datagrams) repeated(b []byte) bool {
 	return false
 }
 
-func (d *datagrams) Peek(ctx context.Context, show func([]byte) bool) error {
-	defer d.until(ctx)()
+func (d *tsSource) Peek(ctx context.Context, show func([]byte) bool) error {
+	defer d.interruptOn(ctx)()
 	align, enough, size := tsrtp.Aligner{}, false, 0
 	look := func(b []byte) {
 		if size += len(b); d.inRTP {
@@ -177,7 +177,7 @@ func (d *datagrams) Peek(ctx context.Context, show func([]byte) bool) error {
 		}
 		align.Align(b, func(ts []byte) { enough = show(ts) || enough })
 	}
-	for _, b := range d.early {
+	for _, b := range d.probed {
 		look(b)
 	}
 	for !enough && size < tsrtp.MaxPeek {
@@ -185,7 +185,7 @@ func (d *datagrams) Peek(ctx context.Context, show func([]byte) bool) error {
 		if err != nil {
 			return fetch.PreferTimeout(ctx, err)
 		}
-		d.early = append(d.early, bytes.Clone(b))
+		d.probed = append(d.probed, bytes.Clone(b))
 		look(b)
 	}
 	return nil

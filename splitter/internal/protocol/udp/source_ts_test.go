@@ -94,11 +94,11 @@ func refusesNothing(c net.Conn) bool {
 // Whatever the URL says, a transport stream is taken as it comes: raw or in RTP, in packets of any usual size, and cut
 // where it may be.
 func TestDatagrams(t *testing.T) {
-	f := func(what, scheme string, datagrams ...[]byte) {
+	f := func(desc, scheme string, datagrams ...[]byte) {
 		t.Helper()
 		got, lost, err := receive(t, scheme, 21, datagrams...)
 		if err != nil || !slices.Equal(got, livetest.Sequence(0, 21)) || lost != 0 {
-			t.Errorf("%s: %v, %d lost, %v", what, got, lost, err)
+			t.Errorf("%s: %v, %d lost, %v", desc, got, lost, err)
 		}
 	}
 	a, b, c := livetest.TSPackets(0, 7), livetest.TSPackets(7, 7), livetest.TSPackets(14, 7)
@@ -120,11 +120,11 @@ func TestDatagrams(t *testing.T) {
 
 // What is missing is counted.
 func TestLost(t *testing.T) {
-	f := func(what string, want int, datagrams ...[]byte) {
+	f := func(desc string, want int, datagrams ...[]byte) {
 		t.Helper()
 		got, lost, err := receive(t, "udp", 14, datagrams...)
 		if err != nil || !slices.Equal(got, append(livetest.Sequence(0, 7), livetest.Sequence(14, 7)...)) || lost != want {
-			t.Errorf("%s: %v, %d lost, want %d, %v", what, got, lost, want, err)
+			t.Errorf("%s: %v, %d lost, want %d, %v", desc, got, lost, want, err)
 		}
 	}
 	f("raw", 7, livetest.TSPackets(0, 7), livetest.TSPackets(14, 7))
@@ -133,11 +133,11 @@ func TestLost(t *testing.T) {
 
 // What is no transport stream is refused, with what it is.
 func TestNoTransportStream(t *testing.T) {
-	f := func(what, want string, datagrams ...[]byte) {
+	f := func(desc, want string, datagrams ...[]byte) {
 		t.Helper()
 		_, _, err := receive(t, "udp", 0, datagrams...)
 		if r := (*proxy.Refusal)(nil); !errors.As(err, &r) || r.Reason != proxy.OriginBad || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v, want %q", what, err, want)
+			t.Errorf("%s: %v, want %q", desc, err, want)
 		}
 	}
 	picture := make([]byte, 1000)
