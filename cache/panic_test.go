@@ -53,8 +53,8 @@ func startFaultyCache(
 	u, panics := &faultyUpstream{after: after}, proxytest.WatchPanics(t, proxy.ScopeFill)
 	wrap := func(next proxy.Upstream) proxy.Upstream { u.Upstream = next; return u }
 	r := startCacheWith(t, wrap, serve, func(o *Options) { o.Dir, o.Disk = t.TempDir(), 64<<20 })
+	synctest.Wait() // until Run has read the logger and the scan has ended
 	r.log = panics.Log
-	<-r.store.tiers.Disk.Scanned()
 	return r, u, panics
 }
 
