@@ -70,11 +70,11 @@ func (c *Cache) newFill(a *fillRequest, stale *object, want *rules.ByteRange, le
 // caller's lookup. It returns nil if they have changed since, or if too many fills are pending; the caller then repeats
 // the lookup.
 func (c *Cache) joinFill(
-	a *fillRequest, req http.Header, seen *object, of *meta, want *rules.ByteRange, leader bool,
+	a *fillRequest, req http.Header, cached *object, of *meta, want *rules.ByteRange, leader bool,
 ) (f *fill, first bool) {
 	until, _ := c.hints.decodableUntil.Get(a.key.ID)
 	c.store.table.update(a.key.ID, func(e *tableEntry) {
-		if now := selectVariant(e.objects, req); now != seen || now != nil && now.meta.Load() != of {
+		if now := selectVariant(e.objects, req); now != cached || now != nil && now.meta.Load() != of {
 			return
 		}
 		for _, f = range e.fills {
@@ -88,12 +88,12 @@ func (c *Cache) joinFill(
 		if e.noSliceUntil.After(time.Now()) {
 			want = nil
 		}
-		stale := seen
+		stale := cached
 		if stale != nil && (rules.ConditionalHeader(of.Header) == nil || of.Status >= http.StatusBadRequest) {
 			stale = nil
 		}
 		f, first = c.newFill(a, stale, want, leader), true
-		f.cached, f.decodableOnly = seen, until.After(time.Now())
+		f.cached, f.decodableOnly = cached, until.After(time.Now())
 		e.fills = append(e.fills, f)
 	})
 	if first && !c.background.spawn(f.run) {

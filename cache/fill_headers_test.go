@@ -176,14 +176,14 @@ func TestRedirectToMedia(t *testing.T) {
 func TestCredentialHeaderMakesVariant(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		f := func(control string, stranger string) {
+		f := func(control string, anonymous string) {
 			t.Helper()
 			r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 				serveText("for "+req.Header.Get("X-Api-Key"), "Cache-Control", control)(w, req)
 			})
 			r.expect(r.get("/user.json", "X-Api-Key", "alice"), 200, "for alice", "stored")
 			r.expect(r.get("/user.json", "X-Api-Key", "alice"), 200, "for alice", "; hit")
-			r.expect(r.get("/user.json"), 200, stranger, "")
+			r.expect(r.get("/user.json"), 200, anonymous, "")
 		}
 		f("max-age=600", "for ")
 		f("max-age=600, public", "for alice")

@@ -228,12 +228,12 @@ func TestLongPlaylistIsCompressed(t *testing.T) {
 				h.Get("Etag") != `W/"a"` {
 				t.Errorf("headers: %v", h)
 			}
-			info := r.store.table.variants("/film.m3u8")[0].Gzipped(t.Context())
-			info.Unpin()
-			if before != nil && info != before {
+			gzipped := r.store.table.variants("/film.m3u8")[0].Gzipped(t.Context())
+			gzipped.Unpin()
+			if before != nil && gzipped != before {
 				t.Error("it is compressed again")
 			}
-			before = info
+			before = gzipped
 		}
 		r.expect(r.get("/film.m3u8", "Accept-Encoding", "gzip", "If-None-Match", `W/"a"`), 304, "", "; hit")
 		r.expect(r.get("/film.m3u8", "Accept-Encoding", "gzip", "Range", "bytes=0-6"), 206, "#EXTM3U", "; hit")

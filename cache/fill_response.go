@@ -221,17 +221,17 @@ func (t *fillResponse) evaluateSlice(m *meta, status int) {
 // setVerdict sets the cacheability and the initial age of m; h is the origin's original header. If the edge chose the
 // lifetime, the age ignores the Date header, so that a wrong origin clock cannot shorten it.
 func (t *fillResponse) setVerdict(m *meta, status int, h http.Header) {
-	sent := rules.Evaluate(&http.Request{Header: t.request.header}, status, m.Header, t.responseTime)
-	m.Verdict = t.c.applyMediaRules(m.Class, t.playlist, m, sent, t.request)
-	if sent.Explicit && m.Verdict.Fresh == sent.Fresh {
+	byOrigin := rules.Evaluate(&http.Request{Header: t.request.header}, status, m.Header, t.responseTime)
+	m.Verdict = t.c.applyMediaRules(m.Class, t.playlist, m, byOrigin, t.request)
+	if byOrigin.Explicit && m.Verdict.Fresh == byOrigin.Fresh {
 		m.Age = rules.InitialAge(h, t.requestTime, t.responseTime)
 		return
 	}
-	requested := t.requestTime
+	start := t.requestTime
 	if _, _, _, blocks := media.ParseBlockingReload(m.Query); blocks {
-		requested = t.responseTime // the origin held a blocking reload until the playlist changed
+		start = t.responseTime // the origin held a blocking reload until the playlist changed
 	}
-	m.Age = rules.CorrectedAge(h, requested, t.responseTime)
+	m.Age = rules.CorrectedAge(h, start, t.responseTime)
 }
 
 // maxCoalescedSize is the largest response, in bytes, that is stored only to share it among concurrent requests. Larger

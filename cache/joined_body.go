@@ -186,9 +186,9 @@ func (v objectVersion) checkPartial(res *http.Response, requested rules.ByteRang
 // isRecoded reports whether a 206 has a different Content-Encoding from this version. The response to a request with
 // If-Range may omit that header (RFC 9110 §15.3.7).
 func (v objectVersion) isRecoded(part http.Header) bool {
-	info, was := part.Get("Content-Encoding"), v.header.Get("Content-Encoding")
-	if info == "" && rules.StrongValidator(v.header) != "" {
+	got, want := part.Get("Content-Encoding"), v.header.Get("Content-Encoding")
+	if got == "" && rules.StrongValidator(v.header) != "" {
 		return false
 	}
-	return !strings.EqualFold(info, was) && !(rules.IsIdentity(info) && rules.IsIdentity(was))
+	return !strings.EqualFold(got, want) && !(rules.IsIdentity(got) && rules.IsIdentity(want))
 }

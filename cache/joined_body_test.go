@@ -45,12 +45,12 @@ func TestShortPartialResponsesAreJoined(t *testing.T) {
 			for range 2 {
 				got := ""
 				for len(got) < len(body) { // browsers continue from the last byte received
-					piece := r.get("/film.mp4", "Range", fmt.Sprintf("bytes=%d-", len(got)))
-					if piece.StatusCode != http.StatusPartialContent || piece.err != nil || piece.body == "" {
-						t.Fatalf("%s: from %d: %d, %d bytes, %v", what, len(got), piece.StatusCode,
-							len(piece.body), piece.err)
+					part := r.get("/film.mp4", "Range", fmt.Sprintf("bytes=%d-", len(got)))
+					if part.StatusCode != http.StatusPartialContent || part.err != nil || part.body == "" {
+						t.Fatalf("%s: from %d: %d, %d bytes, %v", what, len(got), part.StatusCode,
+							len(part.body), part.err)
 					}
-					got += piece.body
+					got += part.body
 				}
 				if got != body {
 					t.Errorf("%s: the wrong bytes", what)

@@ -13,20 +13,20 @@ func TestLegacyFilesAreServed(t *testing.T) {
 }
 
 // testLegacyFiles runs the test with a limit of known loaded objects.
-func testLegacyFiles(t *testing.T, known int) {
+func testLegacyFiles(t *testing.T, loaded int) {
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS("testdata/older")); err != nil {
 		t.Fatal(err)
 	}
 	const stored = "stored by an older version"
 	serve := serveText("from the origin", "Cache-Control", "max-age=600")
-	disk := func(o *Options) { o.Dir, o.Disk, o.maxLoaded = dir, 64<<20, known }
+	disk := func(o *Options) { o.Dir, o.Disk, o.maxLoaded = dir, 64<<20, loaded }
 	f := func(name, there string, ask func(t bubble, r *testCache)) {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t bubble) {
 				r := startCache(t, serve, disk)
 				<-r.store.tiers.Disk.Scanned()
-				if known == 0 && !(r.isOnDisk(there) && r.isOnDisk("/a+b.mp4")) {
+				if loaded == 0 && !(r.isOnDisk(there) && r.isOnDisk("/a+b.mp4")) {
 					t.Error("not all objects were loaded")
 				}
 				ask(t, r)

@@ -60,13 +60,13 @@ func (c *Cache) applyMediaRules(
 	if len(a.header["Authorization"]) > 0 && !v.Shared {
 		return v // an authorized response is shared only as far as the origin allows (RFC 9111 §3.5)
 	}
-	ruled := media.AdjustVerdict(cl, info, m.Status, v, blocks, live, target)
+	adjusted := media.AdjustVerdict(cl, info, m.Status, v, blocks, live, target)
 	if info != nil && info.Class == media.VODPlaylist && !v.Explicit &&
 		(info.First > 0 || c.live.streams.WasLive(a.key.Stream())) {
 		// This was a live playlist, and it may resume: encoders write EXT-X-ENDLIST when they restart.
-		ruled.Fresh = min(ruled.Fresh, max(media.MinLiveTTL, min(info.Duration()/2, media.MaxLiveTTL)))
+		adjusted.Fresh = min(adjusted.Fresh, max(media.MinLiveTTL, min(info.Duration()/2, media.MaxLiveTTL)))
 	}
-	return ruled
+	return adjusted
 }
 
 // onPlaylist updates the cache for a newly fetched playlist: it drops cached errors for new segments, marks reused

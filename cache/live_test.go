@@ -178,13 +178,13 @@ func TestPrefetchKeepsHost(t *testing.T) {
 // Playlists with the same path on different hosts are separate streams.
 func TestStreamsOfTwoHosts(t *testing.T) {
 	inBubble(t, func(t bubble) {
-		lives := map[string]*liveOrigin{"one.example": newLiveOrigin(10), "two.example": newLiveOrigin(500)}
+		origins := map[string]*liveOrigin{"one.example": newLiveOrigin(10), "two.example": newLiveOrigin(500)}
 		r := startCacheWith(t, keepHost, func(w http.ResponseWriter, req *http.Request) {
-			lives[req.Host].ServeHTTP(w, req)
+			origins[req.Host].ServeHTTP(w, req)
 		},
 			func(o *Options) { o.Prefetch = 0 })
 		for range 2 {
-			for host, l := range lives {
+			for host, l := range origins {
 				first := l.first.Add(1)
 				time.Sleep(playlistExpiry)
 				proxytest.WaitFor(t, "the playlist has advanced", func() bool {
@@ -355,12 +355,12 @@ func TestPlaylistIsProcessedBeforeItIsPublished(t *testing.T) {
 		}, func(o *Options) { o.Prefetch = 0 })
 		r.get("/live/i.m3u8")
 		before, _ := r.store.table.find("/live/i.m3u8", nil)
-		drawn := 0
+		restarts := 0
 		r.log = r.log.WithOptions(zap.Hooks(func(e zapcore.Entry) error {
 			if e.Message != "stream restarted; its cached segments will be revalidated" {
 				return nil
 			}
-			drawn++
+			restarts++
 			now, _ := r.store.table.find("/live/i.m3u8", nil)
 			if latest, _ := r.live.getLatest("/live/i.m3u8"); now != nil && now != before ||
 				latest != nil && latest != before {
@@ -371,8 +371,8 @@ func TestPlaylistIsProcessedBeforeItIsPublished(t *testing.T) {
 		first.Store(1)
 		time.Sleep(5 * time.Second)
 		r.get("/live/i.m3u8")
-		if drawn != 1 {
-			t.Errorf("%d restarts were logged, want 1", drawn)
+		if restarts != 1 {
+			t.Errorf("%d restarts were logged, want 1", restarts)
 		}
 	})
 }

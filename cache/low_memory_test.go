@@ -25,28 +25,28 @@ func (r *testCache) startDownloads(paths []string) []*http.Response {
 		}
 		return c, err
 	}
-	answers := make([]*http.Response, len(paths))
-	var requested sync.WaitGroup
+	responses := make([]*http.Response, len(paths))
+	var wg sync.WaitGroup
 	for i, path := range paths {
-		requested.Go(func() {
+		wg.Go(func() {
 			var err error
-			if answers[i], err = r.client.Get(r.edge.URL + path); err != nil {
+			if responses[i], err = r.client.Get(r.edge.URL + path); err != nil {
 				r.t.Errorf("%s: %v", path, err)
 			}
 		})
 	}
-	requested.Wait()
+	wg.Wait()
 	if r.t.Failed() {
 		r.t.FailNow()
 	}
-	return answers
+	return responses
 }
 
 // finishDownloads reads all responses concurrently, and checks that each body equals want.
-func (r *testCache) finishDownloads(answers []*http.Response, want string) {
+func (r *testCache) finishDownloads(responses []*http.Response, want string) {
 	r.t.Helper()
 	var viewers sync.WaitGroup
-	for _, res := range answers {
+	for _, res := range responses {
 		viewers.Go(func() {
 			defer res.Body.Close()
 			if n, err := matchingPrefix(res.Body, want); err != nil || n != len(want) {
@@ -150,11 +150,11 @@ func TestSlowViewersDoNotEvictHotObjects(t *testing.T) {
 		all("")
 		r.store.table.each(func(o *object) bool { o.touchAt(t, second); return true })
 	}
-	watching := r.startDownloads(videoPaths(40, 40))
+	downloads := r.startDownloads(videoPaths(40, 40))
 	all("; hit")
 	for i := range 40 { // a scan of objects that are requested once
 		r.expect(r.get(fmt.Sprintf("/once%d.ts", i)), 200, hot, "")
 	}
-	r.finishDownloads(watching, video)
+	r.finishDownloads(downloads, video)
 	all("; hit")
 }

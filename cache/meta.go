@@ -66,7 +66,7 @@ func (m *meta) redactedVariant() string {
 	}
 	var b strings.Builder
 	for line := range strings.Lines(m.Variant) {
-		if name, _, sent := strings.Cut(line, ":"); sent && m.isSecretHeader(name) {
+		if name, _, hasValue := strings.Cut(line, ":"); hasValue && m.isSecretHeader(name) {
 			line = name + ": …\n"
 		}
 		b.WriteString(line)

@@ -32,10 +32,10 @@ func (s *storage) hasStub(id string) bool {
 
 // unloadIdle unloads idle objects while more than the limit are loaded.
 func (s *storage) unloadIdle(now time.Time) {
-	for looked, turn := 0, 0; turn < tableShards && looked < maxUnloadChecks && s.tiers.Disk.ShouldUnload(); turn++ {
+	for checked, n := 0, 0; n < tableShards && checked < maxUnloadChecks && s.tiers.Disk.ShouldUnload(); n++ {
 		all := s.table.shards[s.unloadCursor%tableShards].list()
 		s.unloadCursor++
-		looked += len(all)
+		checked += len(all)
 		for _, o := range all {
 			o.Unload(now)
 		}

@@ -30,8 +30,9 @@ func TestStubsAreServed(t *testing.T) {
 	dir := t.TempDir()
 	populateDisk(t, dir, 50)
 	r := startCacheWithStubs(t, dir, http.NotFound)
-	if known, notes := r.store.tiers.Disk.NumLoaded(), r.store.tiers.Disk.NumStubs(); known > 2 || known+notes != 50 {
-		t.Errorf("%d loaded objects and %d stubs, want at most 2 loaded and 50 in total", known, notes)
+	loaded, stubs := r.store.tiers.Disk.NumLoaded(), r.store.tiers.Disk.NumStubs()
+	if loaded > 2 || loaded+stubs != 50 {
+		t.Errorf("%d loaded objects and %d stubs, want at most 2 loaded and 50 in total", loaded, stubs)
 	}
 	if n := r.Status().(Status).Objects; n != 50 {
 		t.Errorf("%d objects, want 50", n)
@@ -49,8 +50,8 @@ func TestStubsAreServed(t *testing.T) {
 	}
 	viewers.Wait()
 	r.expectOriginRequests("", 0)
-	if notes := r.store.tiers.Disk.NumStubs(); notes != 0 {
-		t.Errorf("%d stubs remain after all objects were requested", notes)
+	if stubs := r.store.tiers.Disk.NumStubs(); stubs != 0 {
+		t.Errorf("%d stubs remain after all objects were requested", stubs)
 	}
 }
 

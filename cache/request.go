@@ -31,8 +31,8 @@ func (c *Cache) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		c.env.Next.ServeHTTP(w, req)
 		return
 	}
-	ticket, refused := proxy.AdmitHTTP(c.env.Gate, w, req)
-	if refused != nil {
+	ticket, refusal := proxy.AdmitHTTP(c.env.Gate, w, req)
+	if refusal != nil {
 		return
 	}
 	defer ticket.Close()
@@ -257,18 +257,18 @@ func (v *viewerRequest) waitForFill(
 	} else {
 		defer close(f.leaderGone)
 	}
-	known := f.done
+	done := f.done
 	for {
 		select {
 		case h := <-f.hints:
 			v.sendEarlyHints(h)
 		case res := <-private:
 			return res, fillDone
-		case <-known:
+		case <-done:
 			if private == nil || f.result.outcome != outcomePrivate {
 				return nil, fillDone
 			}
-			known = nil // the private response is about to arrive
+			done = nil // the private response is about to arrive
 		case <-timeout:
 			return nil, waitTimedOut
 		case <-v.req.Context().Done():

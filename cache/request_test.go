@@ -69,15 +69,15 @@ func TestValidation(t *testing.T) {
 		})
 		r.get("/a.txt")
 		var wg sync.WaitGroup
-		replies := make([]testResponse, 5)
-		for i := range replies {
-			wg.Go(func() { replies[i] = r.get("/a.txt") })
+		responses := make([]testResponse, 5)
+		for i := range responses {
+			wg.Go(func() { responses[i] = r.get("/a.txt") })
 		}
 		proxytest.WaitFor(t, "the origin gets a request", func() bool { return len(r.origin.requests("")) == 2 })
 		synctest.Wait() // until all five have joined the fill
 		close(release)
 		wg.Wait()
-		for _, got := range replies {
+		for _, got := range responses {
 			r.expect(got, 200, "hello", "fwd=stale; fwd-status=304")
 			if got.Header.Get("X-Turn") != "2" {
 				t.Errorf("X-Turn = %s: a 304's headers replace those stored", got.Header.Get("X-Turn"))
@@ -207,8 +207,8 @@ func TestGrowingObject(t *testing.T) {
 		if got := first(7); got != "part 0 " {
 			t.Errorf("first = %q", got)
 		}
-		_, timeout := open()
-		if got := timeout(7); got != "part 0 " {
+		_, late := open()
+		if got := late(7); got != "part 0 " {
 			t.Errorf("a late joiner reads %q", got)
 		}
 		// Request a range that has already arrived, and then an open-ended one (RFC 8673).
@@ -223,7 +223,7 @@ func TestGrowingObject(t *testing.T) {
 			t.Errorf("open range of a growing object: %d %q %q", res.StatusCode, res.Header.Get("Content-Range"), got)
 		}
 		next <- struct{}{}
-		for _, read := range []func(int) string{first, timeout, open3} {
+		for _, read := range []func(int) string{first, late, open3} {
 			if got := read(7); got != "part 1 " {
 				t.Errorf("then %q", got)
 			}
@@ -386,11 +386,11 @@ func TestStaleWhileRevalidate(t *testing.T) {
 		release := make(chan struct{})
 		var n atomic.Int32
 		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
-			turn := n.Add(1)
-			if turn == 2 {
+			count := n.Add(1)
+			if count == 2 {
 				<-release // the viewer must not wait for the revalidation
 			}
-			serveText(fmt.Sprint(turn), "Cache-Control", "max-age=0, stale-while-revalidate=600")(w, req)
+			serveText(fmt.Sprint(count), "Cache-Control", "max-age=0, stale-while-revalidate=600")(w, req)
 		})
 		r.get("/a.txt")
 		r.expect(r.get("/a.txt"), 200, "1", "hit")

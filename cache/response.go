@@ -283,8 +283,8 @@ func (v *viewerRequest) handleReadError(o *object, err error) (done bool) {
 	if err == store.ErrGone || err == store.ErrChanged {
 		return false
 	}
-	var refused *proxy.Refusal
-	if !errors.As(err, &refused) {
+	var refusal *proxy.Refusal
+	if !errors.As(err, &refusal) {
 		err = &proxy.Refusal{Reason: proxy.OriginBad, Err: err} // the origin was reachable, but its response was bad
 	}
 	v.fail(err)

@@ -12,14 +12,14 @@ import (
 // next start keeps the complete one.
 func TestRestoreKeepsCompleteCopy(t *testing.T) {
 	t.Parallel()
-	const films = 6 // several, because the scan order is random
+	const videos = 6 // several, because the scan order is random
 	whole, part := t.TempDir(), t.TempDir()
 	video := randomBytes(3<<20 + 5)
 	in := func(dir string) func(*Options) { return func(o *Options) { o.Dir, o.Disk = dir, 64<<20 } }
 	store := func(name, dir string, headers ...string) {
 		t.Run(name, func(t *testing.T) {
 			r := startCache(t, serveFile(video, `"f"`), in(dir))
-			for i := range films {
+			for i := range videos {
 				path := fmt.Sprintf("/%d.mp4", i)
 				r.get(path, headers...)
 				proxytest.WaitFor(t, path+" is on disk", func() bool {
@@ -37,7 +37,7 @@ func TestRestoreKeepsCompleteCopy(t *testing.T) {
 
 	r := startCache(t, serveFile(video, `"f"`), in(whole))
 	<-r.store.tiers.Disk.Scanned()
-	for i := range films {
+	for i := range videos {
 		r.expect(r.get(fmt.Sprintf("/%d.mp4", i), "Cache-Control", "only-if-cached"), 200, video, "; hit")
 	}
 	r.expectOriginRequests("", 0)

@@ -17,11 +17,11 @@ import (
 // countingOrigin responds with the number of requests so far for the path, and the headers given for that path.
 func countingOrigin(headers map[string][]string) http.HandlerFunc {
 	var mu sync.Mutex
-	seen := map[string]int{}
+	counts := map[string]int{}
 	return func(w http.ResponseWriter, req *http.Request) {
 		mu.Lock()
-		seen[req.URL.Path]++
-		n := seen[req.URL.Path]
+		counts[req.URL.Path]++
+		n := counts[req.URL.Path]
 		mu.Unlock()
 		serveText(strconv.Itoa(n), headers[req.URL.Path]...)(w, req)
 	}

@@ -97,8 +97,8 @@ func (s *storage) close() {
 // findOrLoad looks up an object in the table, and loads its stub from disk if necessary.
 func (s *storage) findOrLoad(id string, req http.Header) (o *object, uncacheableUntil time.Time) {
 	o, uncacheableUntil = s.table.find(id, req)
-	for tries, newRequest := maxLookups, s.tiers.Disk != nil; o == nil && newRequest && tries > 0; tries-- {
-		newRequest = s.loadStubs(id)                // it may be unloaded again before the lookup
+	for tries, retry := maxLookups, s.tiers.Disk != nil; o == nil && retry && tries > 0; tries-- {
+		retry = s.loadStubs(id)                     // it may be unloaded again before the lookup
 		o, uncacheableUntil = s.table.find(id, req) // another goroutine may have just loaded it
 	}
 	return o, uncacheableUntil

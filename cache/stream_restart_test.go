@@ -110,12 +110,12 @@ func TestDASHRestartRevalidatesSegments(t *testing.T) {
 		(&restartingOrigin{playlists: [2]string{before, after}}).expectRevalidated(t, what, "/dash/i.mpd",
 			"/dash/init-v.mp4", "/dash/v/1.m4s")
 	}
-	const born, later = "2026-01-02T03:04:05Z", "2026-01-02T04:04:05Z"
-	f("availabilityStartTime", fmt.Sprintf(liveMPDText, born, "0"), fmt.Sprintf(liveMPDText, later, "0"))
-	f("the same, with the name of a host", fmt.Sprintf(absoluteMPDText, born), fmt.Sprintf(absoluteMPDText, later))
-	f("another Period", fmt.Sprintf(liveMPDText, born, "0"), fmt.Sprintf(liveMPDText, born, "1"))
+	const start, later = "2026-01-02T03:04:05Z", "2026-01-02T04:04:05Z"
+	f("availabilityStartTime", fmt.Sprintf(liveMPDText, start, "0"), fmt.Sprintf(liveMPDText, later, "0"))
+	f("the same, with the name of a host", fmt.Sprintf(absoluteMPDText, start), fmt.Sprintf(absoluteMPDText, later))
+	f("another Period", fmt.Sprintf(liveMPDText, start, "0"), fmt.Sprintf(liveMPDText, start, "1"))
 	f("VOD with another duration", fmt.Sprintf(staticMPDText, "PT60S", "a"), fmt.Sprintf(staticMPDText, "PT61S", "a"))
-	f("VOD, then live", fmt.Sprintf(staticMPDText, "PT60S", "a"), fmt.Sprintf(liveMPDText, born, "0"))
+	f("VOD, then live", fmt.Sprintf(staticMPDText, "PT60S", "a"), fmt.Sprintf(liveMPDText, start, "0"))
 }
 
 // A segment that was cached before its stream began is revalidated, even if no earlier playlist was seen.
@@ -147,7 +147,7 @@ func TestNoFalseRestarts(t *testing.T) {
 		s := media.NewStreamTracker(10, 1<<20)
 		for i, text := range versions {
 			c := s.Update("/v.mpd", media.Parse("/v.mpd", media.LiveMPD, []byte(text)), atSecond(float64(i)))
-			if newRequest := c.Restarted || len(c.Stale) > 0; newRequest && i != 1 || newRequest && len(versions) < 3 {
+			if stale := c.Restarted || len(c.Stale) > 0; stale && i != 1 || stale && len(versions) < 3 {
 				t.Errorf("%s: version %d: %+v", what, i, c)
 			}
 		}

@@ -135,12 +135,12 @@ func (t *objectTable) findByPath(id string) (all []*object) {
 
 // add creates an entry. mu must be held.
 func (s *tableShard) add(id string) *tableEntry {
-	place := keys.CanonicalPath(id)
-	e := &tableEntry{id: id, next: s.byPath[place]}
+	path := keys.CanonicalPath(id)
+	e := &tableEntry{id: id, next: s.byPath[path]}
 	if e.next != nil {
 		e.next.prev = e
 	}
-	s.byPath[place], s.entries[id] = e, e
+	s.byPath[path], s.entries[id] = e, e
 	return e
 }
 

@@ -26,20 +26,20 @@ func TestFindByPath(t *testing.T) {
 				e.objects = []*object{o}
 			}
 		})
-		for _, place := range []string{"/a", "/b"} {
+		for _, path := range []string{"/a", "/b"} {
 			var got, want []string
-			for _, o := range table.findByPath(place) {
+			for _, o := range table.findByPath(path) {
 				got = append(got, o.meta.Load().Key)
 			}
-			for id, info := range there {
-				if info && keys.CanonicalPath(id) == place {
+			for id, present := range there {
+				if present && keys.CanonicalPath(id) == path {
 					want = append(want, id)
 				}
 			}
 			slices.Sort(got)
 			slices.Sort(want)
 			if !slices.Equal(got, want) {
-				t.Fatalf("%s: %q, want %q", place, got, want)
+				t.Fatalf("%s: %q, want %q", path, got, want)
 			}
 		}
 	}

@@ -59,13 +59,13 @@ func TestMediaVerdictFresh(t *testing.T) {
 	playlist(&Playlist{Class: LivePlaylist, Target: 4 * s}, noCache, true, 2*s) // the origin does not support blocking
 
 	// VOD and multivariant playlists
-	ended, several := &Playlist{Class: VODPlaylist, Target: 4 * s}, &Playlist{Class: Multivariant}
+	ended, multivariant := &Playlist{Class: VODPlaylist, Target: 4 * s}, &Playlist{Class: Multivariant}
 	playlist(ended, noDirectives, false, time.Hour)
 	playlist(ended, explicitTTL(5*s), false, 5*s)
 	playlist(ended, noCache, false, 0)
-	playlist(several, noDirectives, false, 10*s)
-	playlist(several, explicitTTL(30*s), false, 30*s)
-	playlist(several, noCache, false, 0)
+	playlist(multivariant, noDirectives, false, 10*s)
+	playlist(multivariant, explicitTTL(30*s), false, 30*s)
+	playlist(multivariant, noCache, false, 0)
 
 	mpd := func(update, target time.Duration, v rules.Verdict, want time.Duration) {
 		t.Helper()

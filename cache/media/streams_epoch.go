@@ -54,12 +54,12 @@ const minLastModifiedAge = 5 * time.Second
 // SetLastModified records, in the edge's time, when a VOD playlist or static MPD was written. A different Last-Modified
 // starts a new epoch.
 func (m *Playlist) SetLastModified(h http.Header, responseTime time.Time) {
-	written, ok := rules.HeaderDate(h, "Last-Modified")
-	ago := rules.DateOf(h, responseTime).Sub(written)
+	lastModified, ok := rules.HeaderDate(h, "Last-Modified")
+	ago := rules.DateOf(h, responseTime).Sub(lastModified)
 	if !ok || ago < minLastModifiedAge || m.Class != VODPlaylist && m.Class != StaticMPD {
 		return
 	}
-	m.Life += " " + written.String()
+	m.Life += " " + lastModified.String()
 	m.Begun = responseTime.Add(-ago)
 }
 

@@ -232,12 +232,12 @@ func TestStreamsLookup(t *testing.T) {
 	f("/", nil)
 
 	// A multivariant playlist and its variants are tracked separately.
-	several := Parse("/live/main.m3u8", LivePlaylist,
+	multivariant := Parse("/live/main.m3u8", LivePlaylist,
 		[]byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\nindex.m3u8\n#EXT-X-STREAM-INF:BANDWIDTH=2\nhd.m3u8\n"))
-	wantChange(t, s.Update("/live/main.m3u8", several, atSecond(0)), []string{"/live/index.m3u8", "/live/hd.m3u8"},
+	wantChange(t, s.Update("/live/main.m3u8", multivariant, atSecond(0)), []string{"/live/index.m3u8", "/live/hd.m3u8"},
 		nil, false, nil)
-	wantChange(t, s.Update("/live/main.m3u8", several, atSecond(0)), nil, nil, false, nil)
-	f("/live/main.m3u8", several)
+	wantChange(t, s.Update("/live/main.m3u8", multivariant, atSecond(0)), nil, nil, false, nil)
+	f("/live/main.m3u8", multivariant)
 	f("/live/hd.m3u8", nil)
 
 	// Different queries are different streams.

@@ -79,7 +79,7 @@ func TestDiskChangesDuringScan(t *testing.T) {
 	found, removed, put := map[chunkName]*testRecord{}, map[chunkName]bool{}, map[uint64]bool{}
 	var puts sync.WaitGroup
 	last := make(chan struct{})
-	meanwhile := func(r Record, n int) {
+	onFound := func(r Record, n int) {
 		m := r.(*testRecord)
 		c := chunkName{m.ID, n}
 		if found[c] != nil || removed[c] || put[c.id] {
@@ -109,7 +109,7 @@ func TestDiskChangesDuringScan(t *testing.T) {
 		}
 	}
 	ended := make(chan struct{})
-	go func() { defer close(ended); d.Run(ctx, meanwhile) }() //nolint:errcheck // only fails to close the lock file
+	go func() { defer close(ended); d.Run(ctx, onFound) }() //nolint:errcheck // only fails to close the lock file
 	select {
 	case <-last:
 	case <-time.After(proxytest.Timeout):

@@ -194,14 +194,14 @@ func (d *Disk) scheduleRemoval(f *diskFile, report bool) {
 
 // release clears a file's busy flag, and deletes the file if it was marked for deletion meanwhile.
 func (d *Disk) release(f *diskFile) {
-	var dying bool
+	var removing bool
 	d.locked(func() {
 		f.busy = false
-		if dying = f.removing; !dying {
+		if removing = f.removing; !removing {
 			d.scheduleUpdate(f.object)
 		}
 	})
-	if dying {
+	if removing {
 		d.index.remove(f.key())
 		d.removeFile(f)
 	}

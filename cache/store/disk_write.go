@@ -40,11 +40,11 @@ func (d *Disk) nextJob() (*diskFile, *diskObject, *diskWrite) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for {
-		able := !d.work.aborted && !d.backoff.isPaused()
+		canWrite := !d.work.aborted && !d.backoff.isPaused()
 		switch {
-		case able && len(d.work.removals) > 0:
+		case canWrite && len(d.work.removals) > 0:
 			return popFront(&d.work.removals), nil, nil
-		case able && len(d.work.stale) > 0:
+		case canWrite && len(d.work.stale) > 0:
 			d.work.updating++
 			return nil, popFront(&d.work.stale), nil
 		case len(d.work.queue) > 0:

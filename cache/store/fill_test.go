@@ -50,7 +50,7 @@ func TestLateReadDoesNotPromoteChunk(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer ram.Close()
-		come := func(name string) *Object {
+		add := func(name string) *Object {
 			o := &Object{}
 			o.Init(&Tiers{RAM: ram}, &fakeInfo{meta: Meta{Size: 64 << 10, Chunk: 64 << 10}}, name)
 			o.Touch(time.Unix(1, 0))
@@ -63,9 +63,9 @@ func TestLateReadDoesNotPromoteChunk(t *testing.T) {
 			Evict(evicted)
 			return o
 		}
-		video := come("film")
+		video := add("film")
 		for i := range 24 { // adds most of the recent queue's 2 MiB
-			come(fmt.Sprint(i))
+			add(fmt.Sprint(i))
 		}
 		if again {
 			video.Touch(time.Unix(9, 0))
@@ -78,8 +78,8 @@ func TestLateReadDoesNotPromoteChunk(t *testing.T) {
 			p.Close()
 		}
 		shard := ram.index.shardOf(video.indexID(0))
-		if _, popular := shard.frequent.lru.Peek(video.indexID(0)); popular != want {
-			t.Errorf("requested again: %v, promoted: %v", again, popular)
+		if _, promoted := shard.frequent.lru.Peek(video.indexID(0)); promoted != want {
+			t.Errorf("requested again: %v, promoted: %v", again, promoted)
 		}
 	}
 	f(false, false)

@@ -23,7 +23,7 @@ type Backend interface {
 	Forget(ObjectInfo)
 	// Release calls unload, which replaces the object with a stub, and removes the object from lookups if that
 	// succeeds. It reports whether it did.
-	Release(info ObjectInfo, lull func() bool) bool
+	Release(info ObjectInfo, unload func() bool) bool
 	// ReadPart fetches the bytes [from, to) of an object and passes them to read. The context passed to read is
 	// canceled if the origin stalls.
 	ReadPart(ctx context.Context, info ObjectInfo, from, to int64, read func(context.Context, io.Reader) error) error

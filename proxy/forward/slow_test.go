@@ -149,18 +149,18 @@ func heap() uint64 {
 // The origin request is canceled when the viewer disconnects.
 func TestViewerLeaves(t *testing.T) {
 	t.Parallel()
-	gone := make(chan struct{})
+	canceled := make(chan struct{})
 	requested := make(chan struct{})
 	e := newTestProxy(t, func(w http.ResponseWriter, r *http.Request) {
 		close(requested)
 		<-r.Context().Done()
-		close(gone)
+		close(canceled)
 	})
 	c := e.raw(t)
 	fmt.Fprint(c, "GET /x HTTP/1.1\r\nHost: x\r\n\r\n")
 	<-requested
 	c.Close()
-	<-gone
+	<-canceled
 }
 
 // One Handler serves concurrent requests; run with -race.

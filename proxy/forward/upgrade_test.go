@@ -106,10 +106,10 @@ func TestUpgradeEndsWithTheOrigin(t *testing.T) {
 
 func TestUpgradeEndsWithTheContext(t *testing.T) {
 	t.Parallel()
-	gone := make(chan struct{})
+	canceled := make(chan struct{})
 	f := newHandler(t, upstream(t, upgradeHandler(t, func(_ net.Conn, br *bufio.Reader) {
 		_, _ = io.Copy(io.Discard, br)
-		close(gone)
+		close(canceled)
 	})), 0)
 	ctx, cancel := context.WithCancel(t.Context())
 	stoppable := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -121,7 +121,7 @@ func TestUpgradeEndsWithTheContext(t *testing.T) {
 	if _, err := io.ReadAll(br); err != nil && !strings.Contains(err.Error(), "reset") {
 		t.Error(err)
 	}
-	<-gone
+	<-canceled
 }
 
 // An unrequested 101 from the origin becomes a 5xx.

@@ -64,9 +64,9 @@ func (u *requestBody) isTooSlow(d time.Duration, n int) bool {
 	if u.waited < u.timeout {
 		return false
 	}
-	little := float64(u.received) < u.waited.Seconds()*minUploadRate
+	tooSlow := float64(u.received) < u.waited.Seconds()*minUploadRate
 	u.waited, u.received = 0, 0
-	return little
+	return tooSlow
 }
 
 func (u *requestBody) setDeadline(at time.Time) {

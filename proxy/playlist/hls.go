@@ -307,18 +307,18 @@ func (r *hlsParser) number(tag, s string) uint64 {
 
 // parseByteRange parses "n[@o]". relative is true if there is no offset. length is 0 if s is malformed.
 func parseByteRange(s string) (length, offset int64, relative bool) {
-	n, o, placed := strings.Cut(s, "@")
+	n, o, hasOffset := strings.Cut(s, "@")
 	length, err := strconv.ParseInt(n, 10, 64)
 	if err != nil || length < 0 {
 		return 0, 0, false
 	}
-	if placed {
+	if hasOffset {
 		offset, err = strconv.ParseInt(o, 10, 64)
 		if err != nil || offset < 0 {
 			return 0, 0, false
 		}
 	}
-	return length, offset, !placed
+	return length, offset, !hasOffset
 }
 
 const (

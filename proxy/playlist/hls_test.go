@@ -60,11 +60,11 @@ func TestReadMediaPlaylist(t *testing.T) {
 
 	// signs of an encoder restart
 	at := time.Date(2026, 1, 2, 3, 4, 5, 600e6, time.UTC)
-	begun, going := seg("2.ts", 4), seg("3.ts", 4)
-	begun.Time, begun.Break = at, true
+	restarted, continued := seg("2.ts", 4), seg("3.ts", 4)
+	restarted.Time, restarted.Break = at, true
 	f(mediaPlaylist("#EXTINF:4,|1.ts|#EXT-X-DISCONTINUITY|#EXT-X-PROGRAM-DATE-TIME:2026-01-02T03:04:05.6Z|"+
 		"#EXTINF:4,|2.ts|#EXTINF:4,|3.ts|#EXT-X-DISCONTINUITY"),
-		HLS{Target: 4 * time.Second, Segments: []MediaSegment{seg("1.ts", 4), begun, going}, Break: true})
+		HLS{Target: 4 * time.Second, Segments: []MediaSegment{seg("1.ts", 4), restarted, continued}, Break: true})
 	f(mediaPlaylist(`#EXT-X-MAP:URI="i"|#EXT-X-MAP:URI="j"`), HLS{
 		Target: 4 * time.Second, Inits: []Range{{URI: "i"}, {URI: "j"}},
 	})
