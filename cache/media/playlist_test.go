@@ -262,12 +262,10 @@ func FuzzParse(f *testing.F) {
 }
 
 func TestResolvedURIsAreBounded(t *testing.T) {
-	text := "#EXTM3U\n#EXT-X-TARGETDURATION:4\n" + strings.Repeat("#EXTINF:4,\na\n", 20_000)
-	size := 0
-	for _, s := range Parse("/"+strings.Repeat("d", 1000)+"/i.m3u8", LivePlaylist, []byte(text)).Segments {
-		size += len(s.Path)
-	}
-	if size < maxResolved || size > maxResolved+1024 {
-		t.Errorf("%d bytes of URIs, want about %d", size, maxResolved)
+	r := &uriResolver{base: keys.BaseOf("/live/i.m3u8"), size: maxResolved - len("/live/1.ts")}
+	for i, want := range []string{"/live/1.ts", "/live/1.ts", ""} {
+		if got := r.resolve("1.ts").Path; got != want {
+			t.Errorf("URI %d resolves to %q, want %q", i, got, want)
+		}
 	}
 }
