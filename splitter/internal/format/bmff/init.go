@@ -12,6 +12,8 @@ import (
 	"errors"
 	"fmt"
 
+	"weir/splitter/internal/format/codec"
+
 	box "github.com/Eyevinn/mp4ff/mp4"
 
 	"weir/proxy/sdp"
@@ -84,10 +86,7 @@ func selectTracks(moov *box.MoovBox) (*Init, error) {
 func Describe(tracks []*Track) (*sdp.Session, error) {
 	text := "v=0\r\no=- 0 0 IN IP4 0.0.0.0\r\ns=-\r\nt=0 0\r\n"
 	for i, t := range tracks {
-		text += fmt.Sprintf("m=%s 0 RTP/AVP %d\r\na=rtpmap:%d %s\r\n", t.Type, payloadType(i), payloadType(i), t.About)
-		if t.Fmtp != "" {
-			text += fmt.Sprintf("a=fmtp:%d %s\r\n", payloadType(i), t.Fmtp)
-		}
+		text += codec.MediaSection(t.Type, payloadType(i), t.About, t.Fmtp)
 	}
 	return sdp.Parse([]byte(text))
 }

@@ -1,15 +1,13 @@
 package bmff
 
 import (
-	"encoding/base64"
 	"encoding/binary"
-	"encoding/hex"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/Eyevinn/mp4ff/hevc"
+	"weir/splitter/internal/format/codec"
+
 	box "github.com/Eyevinn/mp4ff/mp4"
 	"github.com/bluenviron/mediacommon/v2/pkg/codecs/mpeg4audio"
 
@@ -62,32 +60,12 @@ func drmError(kind string, config *box.SinfBox) error {
 
 func videoTrack(x *box.VisualSampleEntryBox) *Track {
 	t := &Track{Type: "video", Rate: 90000, sets: ParameterSets(x)}
-	text := func(sets [][]byte) string {
-		var all []string
-		for _, s := range sets {
-			all = append(all, base64.StdEncoding.EncodeToString(s))
-		}
-		return strings.Join(all, ",")
-	}
 	switch {
 	case x.AvcC != nil:
-		t.codec, t.About = rtp.H264, "H264/90000"
-		t.Fmtp = fmt.Sprintf("packetization-mode=1;profile-level-id=%02X%02X%02X", x.AvcC.AVCProfileIndication, x.AvcC.ProfileCompatibility, x.AvcC.AVCLevelIndication)
-		if len(t.sets) > 0 {
-			t.Fmtp += ";sprop-parameter-sets=" + text(t.sets)
-		}
+		profileLevel := []byte{x.AvcC.AVCProfileIndication, x.AvcC.ProfileCompatibility, x.AvcC.AVCLevelIndication}
+		t.codec, t.About, t.Fmtp = rtp.H264, "H264/90000", codec.H264Fmtp(profileLevel, t.sets)
 	case x.HvcC != nil:
-		t.codec, t.About = rtp.H265, "H265/90000"
-		var params []string
-		for _, kind := range []struct {
-			name string
-			is   hevc.NaluType
-		}{{"sprop-vps", hevc.NALU_VPS}, {"sprop-sps", hevc.NALU_SPS}, {"sprop-pps", hevc.NALU_PPS}} {
-			if sets := x.HvcC.GetNalusForType(kind.is); len(sets) > 0 {
-				params = append(params, kind.name+"="+text(sets))
-			}
-		}
-		t.Fmtp = strings.Join(params, ";")
+		t.codec, t.About, t.Fmtp = rtp.H265, "H265/90000", codec.H265Fmtp(t.sets)
 	default:
 		return nil
 	}
@@ -124,7 +102,7 @@ func (t *Track) withESDS(d *box.DecoderConfigDescriptor) *Track {
 	}
 	t.audioCodec, t.Rate = frames.AAC, config.SampleRate
 	t.About = fmt.Sprintf("MPEG4-GENERIC/%d/%d", t.Rate, config.ChannelCount)
-	t.Fmtp = "streamtype=5;profile-level-id=1;mode=AAC-hbr;sizelength=13;indexlength=3;indexdeltalength=3;config=" + hex.EncodeToString(d.DecSpecificInfo.DecConfig)
+	t.Fmtp = codec.AACFmtp(d.DecSpecificInfo.DecConfig)
 	return t
 }
 
@@ -146,10 +124,7 @@ func (t *Track) IsCompatible(o *Track) bool {
 }
 
 // Timestamp converts a sample's time to an RTP timestamp.
-func (t *Track) Timestamp(at time.Duration) uint32 {
-	rate := int64(t.Rate)
-	return uint32(int64(at/time.Second)*rate + (int64(at%time.Second)*rate+int64(time.Second)/2)/int64(time.Second))
-}
+func (t *Track) Timestamp(at time.Duration) uint32 { return uint32(rtp.Ticks(at, t.Rate)) }
 
 // Packetize passes the RTP packets of a sample to emit.
 func (t *Track) Packetize(w *frames.Packetizer, s *Sample, emit func(pkt []byte)) {
@@ -179,7 +154,7 @@ func (t *Track) nalUnits(data []byte) (all [][]byte) {
 	}
 	if key && !sets {
 		at := 0
-		if k := frames.NALType(t.codec, all[0][0]); t.codec == rtp.H264 && k == 9 || t.codec == rtp.H265 && k == 35 {
+		if codec.IsDelimiter(t.codec, all[0]) {
 			at = 1 // the access unit delimiter must stay first
 		}
 		return slices.Insert(all, at, t.sets...)

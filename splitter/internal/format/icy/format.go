@@ -1,11 +1,12 @@
 package icy
 
 import (
-	"encoding/hex"
 	"fmt"
 	"net/http"
 	"strconv"
 	"strings"
+
+	"weir/splitter/internal/format/codec"
 
 	"github.com/bluenviron/mediacommon/v2/pkg/codecs/mpeg4audio"
 
@@ -64,8 +65,7 @@ func (f audioFormat) rtpmap() (name, parameters string, err error) {
 	}
 	c := mpeg4audio.AudioSpecificConfig{Type: mpeg4audio.ObjectType(f.profile), SampleRate: f.rate, ChannelCount: f.channels}
 	config, err := c.Marshal()
-	return fmt.Sprintf("MPEG4-GENERIC/%d/%d", f.rate, f.channels),
-		"streamtype=5;profile-level-id=1;mode=AAC-hbr;sizelength=13;indexlength=3;indexdeltalength=3;config=" + hex.EncodeToString(config), err
+	return fmt.Sprintf("MPEG4-GENERIC/%d/%d", f.rate, f.channels), codec.AACFmtp(config), err
 }
 
 // describe returns the SDP, with the name, description, genre and bitrate from the ICY headers.

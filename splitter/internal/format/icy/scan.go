@@ -5,6 +5,8 @@ import (
 	"bytes"
 	"time"
 
+	"weir/splitter/internal/format/codec"
+
 	"weir/splitter/frames"
 )
 
@@ -76,26 +78,13 @@ func parseFrameHeader(b []byte) (size, head int, format audioFormat, duration ti
 	if h, ok := frames.MPEGHeader(b); ok {
 		return h.Size, 0, audioFormat{codec: mpeg}, time.Duration(h.Samples) * time.Second / time.Duration(h.Rate)
 	}
-	if b[0] != 0xff || b[1]&0xf6 != 0xf0 || b[6]&3 != 0 { // more than one frame behind a header nobody sends
+	adts, head, size := codec.ParseADTS(b)
+	if size == 0 {
 		return 0, 0, format, 0
 	}
-	rate, channels := int(b[2]>>2&15), int(b[2]&1<<2|b[3]>>6)
-	size, head = int(b[3]&3)<<11|int(b[4])<<3|int(b[5]>>5), 7
-	if b[1]&1 == 0 {
-		head = 9
-	}
-	if rate >= len(adtsRates) || channels == 0 || size <= head {
-		return 0, 0, format, 0
-	}
-	if channels == 7 {
-		channels = 8
-	}
-	format = audioFormat{codec: aac, rate: adtsRates[rate], channels: channels, profile: int(b[2]>>6) + 1}
+	format = audioFormat{codec: aac, rate: adts.SampleRate(), channels: adts.Channels(), profile: adts.ObjectType()}
 	return size, head, format, 1024 * time.Second / time.Duration(format.rate)
 }
-
-// adtsRates are in the order of their numbers (ISO/IEC 14496-3 table 1.18).
-var adtsRates = []int{96000, 88200, 64000, 48000, 44100, 32000, 24000, 22050, 16000, 12000, 11025, 8000, 7350}
 
 // isSameStream reports whether two frame headers match, apart from the bitrate and the padding.
 func isSameStream(a, b []byte) bool { return a[0] == b[0] && a[1] == b[1] && a[2]&0x0c == b[2]&0x0c }
@@ -103,17 +92,10 @@ func isSameStream(a, b []byte) bool { return a[0] == b[0] && a[1] == b[1] && a[2
 // id3Size returns the size of the ID3v1 or ID3v2 tag that starts at b, or 0. Servers pass on the tags of the files that
 // they play.
 func id3Size(b []byte) int {
-	switch {
-	case bytes.HasPrefix(b, []byte("ID3")) && b[6]|b[7]|b[8]|b[9] < 0x80:
-		n := 10 + int(b[6])<<21 + int(b[7])<<14 + int(b[8])<<7 + int(b[9])
-		if b[5]&0x10 != 0 {
-			n += 10
-		}
-		return n
-	case bytes.HasPrefix(b, []byte("TAG")):
+	if bytes.HasPrefix(b, []byte("TAG")) {
 		return 128
 	}
-	return 0
+	return codec.ID3Size(b)
 }
 
 // isVBRHeader reports whether a frame is a Xing, Info or VBRI header. Players would take the file length in it for the

@@ -1,18 +1,18 @@
 package playout
 
-import "time"
+import (
+	"time"
+
+	"weir/proxy/rtp"
+)
 
 // TimestampAt returns the RTP timestamp of a wall-clock time. It is the same for every program and every viewer.
-func TimestampAt(at time.Time, rate int) uint32 { return ticks(time.Duration(at.UnixNano()), rate) }
+func TimestampAt(at time.Time, rate int) uint32 {
+	return uint32(rtp.Ticks(time.Duration(at.UnixNano()), rate))
+}
 
 // TimeOfTimestamp is the inverse of TimestampAt. It returns the matching time closest to near.
 func TimeOfTimestamp(ts uint32, rate int, near time.Time) time.Time {
 	off := int64(int32(ts - TimestampAt(near, rate)))
 	return near.Add(time.Duration(off * int64(time.Second) / int64(rate)))
-}
-
-// ticks converts a duration to a rounded RTP timestamp.
-func ticks(d time.Duration, rate int) uint32 {
-	r := int64(rate)
-	return uint32(int64(d/time.Second)*r + (int64(d%time.Second)*r+int64(time.Second)/2)/int64(time.Second))
 }

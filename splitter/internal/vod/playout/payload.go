@@ -1,10 +1,11 @@
 package playout
 
 import (
-	"encoding/base64"
-	"encoding/hex"
 	"fmt"
 	"strings"
+
+	"weir/proxy/rtp"
+	"weir/splitter/internal/format/codec"
 
 	"github.com/bluenviron/mediacommon/v2/pkg/codecs/mpeg4audio"
 
@@ -33,20 +34,28 @@ func formatOf(t *asset.Track) *payloadFormat {
 	name, _, _ := strings.Cut(t.Codec, ".")
 	switch name {
 	case "avc1", "avc3":
-		return &payloadFormat{"video", 96, 90000, "H264/90000", aboutH264(t.Sets), true, h264.cutter(t.Sets)}
+		var profileLevel []byte
+		if len(t.Sets) > 0 && len(t.Sets[0]) > 3 {
+			profileLevel = t.Sets[0][1:4]
+		}
+		fmtp := codec.H264Fmtp(profileLevel, t.Sets)
+		return &payloadFormat{"video", 96, 90000, "H264/90000", fmtp, true, nalPacketizer(rtp.H264, t.Sets)}
 	case "hvc1", "hev1":
-		return &payloadFormat{"video", 96, 90000, "H265/90000", aboutH265(t.Sets), true, h265.cutter(t.Sets)}
+		fmtp := codec.H265Fmtp(t.Sets)
+		return &payloadFormat{"video", 96, 90000, "H265/90000", fmtp, true, nalPacketizer(rtp.H265, t.Sets)}
 	case "av01":
 		return &payloadFormat{"video", 96, 90000, "AV1/90000", "", true, packetizeAV1}
 	case "vp09":
 		return &payloadFormat{"video", 96, 90000, "VP9/90000", "", true, packetizeVP9}
 	case "Opus":
-		return &payloadFormat{"audio", 97, 48000, "opus/48000/2", fmt.Sprintf("sprop-stereo=%d", min(t.Channels, 2)-1), false, packetizeOpus}
+		fmtp := fmt.Sprintf("sprop-stereo=%d", min(t.Channels, 2)-1)
+		return &payloadFormat{"audio", 97, 48000, "opus/48000/2", fmtp, false, packetizeOpus}
 	case "ac-3":
 		if t.Hertz == 0 {
 			return nil
 		}
-		return &payloadFormat{"audio", 97, t.Hertz, fmt.Sprintf("ac3/%d/%d", t.Hertz, t.Channels), "", true, packetizeAC3}
+		rtpmap := fmt.Sprintf("ac3/%d/%d", t.Hertz, t.Channels)
+		return &payloadFormat{"audio", 97, t.Hertz, rtpmap, "", true, packetizeAC3}
 	case "mp4a":
 		return mp4aFormat(t)
 	}
@@ -62,39 +71,8 @@ func mp4aFormat(t *asset.Track) *payloadFormat {
 	if c.Unmarshal(t.Config) != nil || c.SampleRate == 0 {
 		return nil
 	}
-	descriptor := "streamtype=5;profile-level-id=1;mode=AAC-hbr;sizelength=13;indexlength=3;indexdeltalength=3;config=" + hex.EncodeToString(t.Config)
-	return &payloadFormat{"audio", 97, c.SampleRate, fmt.Sprintf("MPEG4-GENERIC/%d/%d", c.SampleRate, max(1, c.ChannelCount)), descriptor, true, packetizeAAC}
-}
-
-func aboutH264(sets [][]byte) string {
-	descriptor := "packetization-mode=1"
-	if len(sets) > 0 && len(sets[0]) > 3 {
-		descriptor += ";profile-level-id=" + strings.ToUpper(hex.EncodeToString(sets[0][1:4]))
-	}
-	if all := inText(sets, func([]byte) bool { return true }); all != "" {
-		descriptor += ";sprop-parameter-sets=" + all
-	}
-	return descriptor
-}
-
-func aboutH265(sets [][]byte) string {
-	var all []string
-	for i, name := range []string{"vps", "sps", "pps"} {
-		if text := inText(sets, func(set []byte) bool { return set[0]>>1&63 == byte(32+i) }); text != "" {
-			all = append(all, "sprop-"+name+"="+text)
-		}
-	}
-	return strings.Join(all, ";")
-}
-
-func inText(sets [][]byte, takes func([]byte) bool) string {
-	var all []string
-	for _, s := range sets {
-		if len(s) > 0 && takes(s) {
-			all = append(all, base64.StdEncoding.EncodeToString(s))
-		}
-	}
-	return strings.Join(all, ",")
+	rtpmap := fmt.Sprintf("MPEG4-GENERIC/%d/%d", c.SampleRate, max(1, c.ChannelCount))
+	return &payloadFormat{"audio", 97, c.SampleRate, rtpmap, codec.AACFmtp(t.Config), true, packetizeAAC}
 }
 
 // maxOpusFrameSize is the size of the largest Opus packet: 48 frames of 1275 bytes and a header (RFC 6716 §3.4).
@@ -109,45 +87,31 @@ func packetizeOpus(frame []byte, _ bool, emit emitFunc) {
 }
 
 // fragment splits a frame into parts of up to maxPayload bytes, and passes each with its offset.
-func fragment(frame []byte, do func(n, at int, part []byte)) {
-	for n, at := 0, 0; at < len(frame); n++ {
-		part := frame[at:min(at+maxPayload, len(frame))]
-		do(n, at, part)
-		at += len(part)
+func fragment(frame []byte, do func(at int, part []byte)) {
+	for at := 0; at < len(frame); at += maxPayload {
+		do(at, frame[at:min(at+maxPayload, len(frame))])
 	}
 }
 
 // packetizeAAC follows RFC 3640 §3.3.6: every fragment carries the size of the whole frame.
 func packetizeAAC(frame []byte, _ bool, emit emitFunc) {
-	head := []byte{0, 16, byte(len(frame) >> 5), byte(len(frame) << 3)}
-	fragment(frame, func(_, _ int, part []byte) { emit(head, part) })
+	head := codec.AppendAACHeader(nil, len(frame))
+	fragment(frame, func(_ int, part []byte) { emit(head, part) })
 }
 
 // packetizeMPEGAudio follows RFC 2250 §3.5.
 func packetizeMPEGAudio(frame []byte, _ bool, emit emitFunc) {
-	fragment(frame, func(_, at int, part []byte) { emit([]byte{0, 0, byte(at >> 8), byte(at)}, part) })
+	fragment(frame, func(at int, part []byte) { emit(codec.AppendMPEGAudioHeader(nil, at), part) })
 }
 
 // packetizeAC3 follows RFC 4184 §4.1.
 func packetizeAC3(frame []byte, _ bool, emit emitFunc) {
-	parts := (len(frame) + maxPayload - 1) / maxPayload
-	fragment(frame, func(n, _ int, part []byte) {
-		kind := byte(3)
-		switch {
-		case parts == 1:
-			kind = 0
-		case n == 0 && 8*len(part) >= 5*len(frame):
-			kind = 1
-		case n == 0:
-			kind = 2
-		}
-		emit([]byte{kind, byte(parts)}, part)
-	})
+	fragment(frame, func(at int, part []byte) { emit(codec.AppendAC3Header(nil, len(frame), at, maxPayload), part) })
 }
 
 // packetizeVP9 follows RFC 9628 §4.2, without picture IDs.
 func packetizeVP9(frame []byte, isKey bool, emit emitFunc) {
-	fragment(frame, func(_, at int, part []byte) {
+	fragment(frame, func(at int, part []byte) {
 		descriptor := byte(0)
 		if !isKey {
 			descriptor |= 0x40

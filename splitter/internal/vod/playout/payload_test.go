@@ -16,6 +16,7 @@ import (
 	"github.com/pion/rtp"
 
 	"weir/proxy/proxytest"
+	weirrtp "weir/proxy/rtp"
 )
 
 // filled returns n bytes that start with the given ones.
@@ -66,12 +67,12 @@ func TestPacketizersRoundTrip(t *testing.T) {
 	isKey, more, sei := filled(9000, 0x65), filled(maxPayload, 0x65), filled(30, 0x06)
 	h264decoder := &rtph264.Decoder{PacketizationMode: 1}
 	proxytest.Must(t, h264decoder.Init())
-	f("H.264", h264.cutter([][]byte{sps, pps}), lengthPrefixed(filled(2, 9), sei, isKey, more), h264decoder.Decode, sps, pps, sei, isKey, more)
-	f("H.264 with its sets", h264.cutter([][]byte{sps, pps}), lengthPrefixed(sps, pps, isKey), h264decoder.Decode, sps, pps, isKey)
+	f("H.264", nalPacketizer(weirrtp.H264, [][]byte{sps, pps}), lengthPrefixed(filled(2, 9), sei, isKey, more), h264decoder.Decode, sps, pps, sei, isKey, more)
+	f("H.264 with its sets", nalPacketizer(weirrtp.H264, [][]byte{sps, pps}), lengthPrefixed(sps, pps, isKey), h264decoder.Decode, sps, pps, isKey)
 	vps, sps5, key5 := filled(20, 32<<1, 1), filled(20, 33<<1, 1), filled(5000, 19<<1, 1)
 	h265decoder := &rtph265.Decoder{}
 	proxytest.Must(t, h265decoder.Init())
-	f("H.265", h265.cutter([][]byte{vps, sps5}), lengthPrefixed(key5), h265decoder.Decode, vps, sps5, key5)
+	f("H.265", nalPacketizer(weirrtp.H265, [][]byte{vps, sps5}), lengthPrefixed(key5), h265decoder.Decode, vps, sps5, key5)
 	av1decoder := &rtpav1.Decoder{}
 	proxytest.Must(t, av1decoder.Init())
 	header, obu := filled(12, 1<<3|2, 10), filled(3000, 6<<3)

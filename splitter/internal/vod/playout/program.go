@@ -21,6 +21,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/splitter/internal/format/codec"
+
 	"go.uber.org/zap"
 
 	"weir/proxy/sdp"
@@ -89,10 +91,7 @@ func New(f *asset.Asset, name string, loader SegmentLoader) (*Program, error) {
 			continue
 		}
 		r.tracks = append(r.tracks, &track{t, p, number})
-		fmt.Fprintf(&b, "m=%s 0 RTP/AVP %d\r\na=rtpmap:%d %s\r\n", p.mediaType, p.payloadType, p.payloadType, p.rtpmap)
-		if p.fmtp != "" {
-			fmt.Fprintf(&b, "a=fmtp:%d %s\r\n", p.payloadType, p.fmtp)
-		}
+		b.WriteString(codec.MediaSection(p.mediaType, p.payloadType, p.rtpmap, p.fmtp))
 		number++
 	}
 	if number == 0 {

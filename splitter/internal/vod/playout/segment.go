@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"weir/proxy/rtp"
+
 	"weir/splitter/internal/vod/asset"
 )
 
@@ -185,7 +187,7 @@ func (b *segmentBuilder) add(f *frame) {
 	f.packetize(f.data, f.isKey, func(head, body []byte) {
 		last = len(to.data)
 		to.data = append(to.data, 0x80, byte(f.payloadType), 0, 0)
-		to.data = binary.BigEndian.AppendUint32(to.data, ticks(f.pts, f.clockRate))
+		to.data = binary.BigEndian.AppendUint32(to.data, uint32(rtp.Ticks(f.pts, f.clockRate)))
 		to.data = append(append(append(to.data, 0, 0, 0, 0), head...), body...)
 		to.packets = append(to.packets, packetRef{f.due, int32(len(to.data)), int32(f.number)})
 		b.count++
