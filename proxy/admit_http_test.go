@@ -15,13 +15,13 @@ func TestAdmitHTTP(t *testing.T) {
 	w, r := httptest.NewRecorder(), httptest.NewRequest("GET", "/a.ts", nil)
 	ticket, refused := proxy.AdmitHTTP(g, w, r.WithContext(proxy.WithViewer(r.Context(), &proxy.Viewer{Path: "/a.ts"})))
 	if ticket == nil || refused != nil || w.Body.Len() > 0 {
-		t.Fatalf("a viewer with a place got ticket %v, refusal %v and %q", ticket, refused, w.Body)
+		t.Fatalf("a viewer with a slot got ticket %v, refusal %v and %q", ticket, refused, w.Body)
 	}
 	ticket.Close()
 	g.RefuseAdmit = &proxy.Refusal{Reason: proxy.Full}
 	ticket, refused = proxy.AdmitHTTP(g, w, r)
 	if ticket != nil || refused == nil || refused.Reason != proxy.Full || w.Code != 503 {
-		t.Errorf("a viewer without a place got ticket %v, refusal %v and status %d", ticket, refused, w.Code)
+		t.Errorf("a viewer without a slot got ticket %v, refusal %v and status %d", ticket, refused, w.Code)
 	}
 }
 
@@ -34,7 +34,7 @@ func TestAdmitFast(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := proxy.StopperFrom(g.ctx) != nil; got != isLongLived {
-			t.Errorf("an answer that lasts: %v; the gate can end it: %v", isLongLived, got)
+			t.Errorf("long-lived: %v; has a Stopper: %v", isLongLived, got)
 		}
 	}
 }

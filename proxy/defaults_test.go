@@ -41,7 +41,7 @@ func TestAloneOwnsAll(t *testing.T) {
 	}
 	proxy.Alone.Tell("topic", []byte("x"), time.Minute)
 	for node := range proxy.Alone.Told("topic") {
-		t.Errorf("%q told something", node)
+		t.Errorf("unexpected message from %q", node)
 	}
 }
 

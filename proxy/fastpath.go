@@ -15,7 +15,7 @@ type FastHandler interface {
 	Hit(*FastRequest) *FastResponse
 }
 
-// A FastRequest is an HTTP/1.1 GET or HEAD on a keep-alive connection that a cache can answer with a stored response as
+// A FastRequest is an HTTP/1.1 GET or HEAD on a keep-alive connection that a cache can serve with a stored response as
 // is. It has no body, conditions, range, cache directives, Via, Expect or Upgrade.
 type FastRequest struct {
 	Head   bool

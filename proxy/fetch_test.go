@@ -106,7 +106,7 @@ func TestFetchHeaderIsASnapshot(t *testing.T) {
 	})
 	proxytest.ReadAll(t, res.Body)
 	if res.Header.Get("A") != "1" || res.Header.Get("B") != "" {
-		t.Errorf("header = %v, want what it was when the answer began", res.Header)
+		t.Errorf("header = %v, want what it was at WriteHeader", res.Header)
 	}
 }
 
@@ -153,7 +153,7 @@ func TestFetchCanceledDuringBody(t *testing.T) {
 	proxytest.Must(t, err)
 	cancel()
 	if <-ended == nil {
-		t.Error("somebody was written to")
+		t.Error("the handler's write succeeded")
 	}
 	if _, err := io.ReadAll(res.Body); !errors.Is(err, context.Canceled) {
 		t.Errorf("reading on: %v, want context.Canceled", err)
@@ -163,7 +163,7 @@ func TestFetchCanceledDuringBody(t *testing.T) {
 func TestFetchPanicIsVisible(t *testing.T) {
 	res := get(t, func(http.ResponseWriter, *http.Request) { panic("oops") })
 	if _, err := io.ReadAll(res.Body); res.StatusCode != 500 || !errors.Is(err, io.ErrUnexpectedEOF) {
-		t.Errorf("panic before the answer: %d, %v, want 500 and an unexpected end", res.StatusCode, err)
+		t.Errorf("panic before the header: %d, %v, want 500 and an unexpected end", res.StatusCode, err)
 	}
 	res = get(t, func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, "half")
@@ -171,7 +171,7 @@ func TestFetchPanicIsVisible(t *testing.T) {
 	})
 	if b, err := io.ReadAll(res.Body); res.StatusCode != 200 || string(b) != "half" ||
 		!errors.Is(err, io.ErrUnexpectedEOF) {
-		t.Errorf("panic in the answer: %d, %q, %v, want 200, half and an unexpected end", res.StatusCode, b, err)
+		t.Errorf("panic in the body: %d, %q, %v, want 200, half and an unexpected end", res.StatusCode, b, err)
 	}
 }
 

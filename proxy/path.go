@@ -14,7 +14,7 @@ import (
 // maxPath is the maximum length of a path in bytes.
 const maxPath = 1024
 
-var errPath = errors.New("path not acceptable")
+var errPath = errors.New("invalid path")
 
 // CleanPath returns the canonical form of a percent-encoded request path: decoded once, rooted, and without empty
 // segments, "." segments or a trailing slash. All of Weir compares and requests paths in this form.

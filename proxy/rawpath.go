@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// PathHeader is the header in which an edge tells a peer the OriginalPath that a response belongs to.
+// PathHeader is the header in which an edge sends a peer the OriginalPath of a response.
 const PathHeader = "Weir-Path"
 
 // OriginalPath returns the path to send upstream, exactly as the viewer wrote it. Unlike url.URL.EscapedPath, it uses

@@ -38,7 +38,7 @@ func TestPathIsForwardedVerbatim(t *testing.T) {
 	f := func(target string) {
 		t.Helper()
 		if got := upstreamPath(t, target); got != target {
-			t.Errorf("the origin is asked for %s, the viewer wrote %s", got, target)
+			t.Errorf("the origin receives %s, want %s", got, target)
 		}
 	}
 	f("/")

@@ -58,77 +58,77 @@ const (
 // statusByReason maps each Reason to its RTSP and HTTP status. ffmpeg and other players show the reason phrase to their
 // users.
 var statusByReason = map[Reason]struct {
-	rtsp, http int
-	phrase     string
-	means      string // description for the manual
+	rtsp, http  int
+	phrase      string
+	description string // for the manual
 }{
-	BadRequest:   {400, 400, "Bad Request", "The request cannot be read. Its sender is at fault."},
-	Unauthorized: {401, 401, "Unauthorized", "Credentials are missing or wrong. The answer has a challenge."},
-	Forbidden:    {403, 403, "Forbidden", "The credentials are good for something else, or have expired."},
-	NotFound:     {404, 404, "Not Found", "The origin has no such stream or file, or no mode serves it."},
-	TooMany:      {453, 429, "Too Many Sessions", "This address or name has as many viewers as it may have."},
-	TooFast: {
-		503, 429, "Too Many Requests", "Too many viewers begin at once. Retry-After says when to come back.",
-	},
-	Full: {
-		453, 503, "No Place Left", "All places of -admission.viewers, of the stream, or of the origins are taken, " +
-			"films have no room in -splitter.title-memory or -splitter.window, or there are too many connections.",
-	},
-	NoBandwidth: {
-		453, 503, "Not Enough Bandwidth", "What the viewer needs does not fit into -admission.bandwidth.",
-	},
-	Draining: {503, 503, "Going Away", "This node is about to stop. Another one takes the viewer."},
-	NoOrigin: {
-		404, 404, "No Origin For This Path",
-		"No origin is configured for this path. If it names a group, that is not in -splitter.groups.",
-	},
-	OriginDown: {503, 503, "Origin Down", "No origin for this path can be reached."},
-	PeerChain: {
-		503, 503, "Second Hand",
-		"Another edge asked for what this edge itself has from an edge. It asks an origin then.",
-	},
-	OriginBad: {
-		502, 502, "Bad Origin", "The origin answered nonsense, or redirected to a server that is not configured.",
-	},
-	OriginSlow:      {504, 504, "Origin Timed Out", "The origin did not answer in time."},
-	OriginRefused:   {502, 502, "Origin Refused", "The origin did not accept the edge's credentials."},
-	AuthUnavailable: {503, 503, "Authorization Unavailable", "The hook that decides about viewers does not answer."},
-	Banned: {
-		403, 403, "Forbidden For Now",
-		"This address is shut out: an operator has banned it, or it sent too many bad passwords or requests.",
-	},
-	Overloaded: {503, 503, "Overloaded", "This node is short of CPU, memory or file descriptors."},
-	BadTransport: {
-		461, 400, "Unsupported Transport",
-		"The transport that the player wants is not to be had. Players try another one.",
-	},
-	ReadOnly:  {405, 405, "Method Not Allowed", "Viewers cannot publish."},
-	NoSession: {454, 400, "Session Not Found", "The session has ended, or belongs to another viewer."},
-	BadMethod: {501, 501, "Not Implemented", "Nobody here knows a request of this kind."},
-	WrongState: {
-		455, 400, "Method Not Valid In This State", "The request does not fit now, such as SETUP while playing.",
-	},
-	NotAggregate: {
-		459, 400, "Aggregate Operation Not Allowed", "The request is for one track, and its URL means several.",
-	},
-	OnlyAggregate: {
-		460, 400, "Only Aggregate Operation Allowed", "The request is for all tracks, and its URL means one.",
-	},
-	UnknownFeature: {551, 501, "Option Not Supported", "The player requires an extension that Weir does not know."},
-	MulticastPause: {
-		405, 405, "Method Not Allowed", "A multicast is sent to all its viewers at once. Nobody can pause it.",
-	},
-	NotAcceptable: {406, 406, "Not Acceptable", "The player takes no description in SDP, and there is no other."},
-	BadBlocksize:  {416, 400, "Blocksize Not Understood", "The player asks for packets of a size that is no number."},
-	BadRange:      {457, 416, "Invalid Range", "The player asks for a part that a film does not have."},
-	NotLive:       {404, 404, "Not A Live Stream", "The stream is a recording, and -mode has no passthrough."},
-	NeedsSplitter: {
-		501, 501, "Needs Mode Splitter",
-		"The stream's source is no RTSP server. -mode needs splitter, which alone can serve it.",
-	},
-	Loop: {
-		502, 508, "Loop Detected", "The request has been here before: an origin leads back to this edge.",
-	},
+	BadRequest: {400, 400, "Bad Request",
+		"The request is malformed."},
+	Unauthorized: {401, 401, "Unauthorized",
+		"Credentials are missing or wrong. The response carries a challenge."},
+	Forbidden: {403, 403, "Forbidden",
+		"The credentials have expired, or do not cover this path."},
+	NotFound: {404, 404, "Not Found",
+		"The origin has no such stream or file, or no mode serves it."},
+	TooMany: {453, 429, "Too Many Sessions",
+		"This address or user has reached its session limit."},
+	TooFast: {503, 429, "Too Many Requests",
+		"The rate limit for new viewers is exceeded. See Retry-After."},
+	Full: {453, 503, "Capacity Reached",
+		"A limit is reached: -admission.viewers, the viewers of the stream or its origins, VOD memory " +
+			"(-splitter.title-memory, -splitter.window), or connections."},
+	NoBandwidth: {453, 503, "Not Enough Bandwidth",
+		"The stream's bit rate would exceed -admission.bandwidth."},
+	Draining: {503, 503, "Shutting Down",
+		"This node is draining. The viewer should connect to another one."},
+	NoOrigin: {404, 404, "No Origin For This Path",
+		"No origin or source is configured for this path. A multicast group must be in -splitter.groups."},
+	OriginDown: {503, 503, "Origin Down",
+		"No origin for this path is reachable."},
+	PeerChain: {503, 503, "Second Hand",
+		"A peer requested a stream that this edge itself pulls from a peer. The peer falls back to an origin."},
+	OriginBad: {502, 502, "Bad Origin",
+		"The origin sent an invalid response, or redirected to a server that is not configured."},
+	OriginSlow: {504, 504, "Origin Timed Out",
+		"The origin did not respond in time."},
+	OriginRefused: {502, 502, "Origin Refused",
+		"The origin rejected the edge's credentials."},
+	AuthUnavailable: {503, 503, "Authorization Unavailable",
+		"The authorization hook does not respond."},
+	Banned: {403, 403, "Temporarily Banned",
+		"This address is banned, by an operator or after too many failed logins or bad requests."},
+	Overloaded: {503, 503, "Overloaded",
+		"This node is short of CPU, memory or file descriptors."},
+	BadTransport: {461, 400, "Unsupported Transport",
+		"The requested transport is unavailable. Most players try another."},
+	ReadOnly: {405, 405, "Method Not Allowed",
+		"Publishing is not supported."},
+	NoSession: {454, 400, "Session Not Found",
+		"The session has ended, or belongs to another viewer."},
+	BadMethod: {501, 501, "Not Implemented",
+		"The request method is not supported."},
+	WrongState: {455, 400, "Method Not Valid In This State",
+		"The method is invalid now, such as SETUP while playing."},
+	NotAggregate: {459, 400, "Aggregate Operation Not Allowed",
+		"The request needs the URL of a single track."},
+	OnlyAggregate: {460, 400, "Only Aggregate Operation Allowed",
+		"The request needs the URL of the whole stream."},
+	UnknownFeature: {551, 501, "Option Not Supported",
+		"The player requires an unsupported RTSP extension."},
+	MulticastPause: {405, 405, "Method Not Allowed",
+		"A multicast session cannot be paused."},
+	NotAcceptable: {406, 406, "Not Acceptable",
+		"The player's Accept header excludes SDP."},
+	BadBlocksize: {416, 400, "Blocksize Not Understood",
+		"The Blocksize header is not a positive number."},
+	BadRange: {457, 416, "Invalid Range",
+		"The requested range is invalid, or outside the VOD asset."},
+	NotLive: {404, 404, "Not A Live Stream",
+		"The stream is a recording. Add passthrough to -mode to serve it."},
+	NeedsSplitter: {501, 501, "Splitter Mode Required",
+		"The source is not an RTSP server and cannot be relayed. Add splitter to -mode."},
+	Loop: {502, 508, "Loop Detected",
+		"The request has already passed through this edge. Check for an origin that points back to it."},
 }
 
 // A Refusal is an error that rejects a viewer's request with a status code.
@@ -151,7 +151,7 @@ func (r *Refusal) Error() string {
 func Reasons() []Reason { return slices.Sorted(maps.Keys(statusByReason)) }
 
 // Description explains the reason to operators.
-func (r Reason) Description() string { return statusByReason[r].means }
+func (r Reason) Description() string { return statusByReason[r].description }
 
 // Unwrap returns r.Err.
 func (r *Refusal) Unwrap() error { return r.Err }

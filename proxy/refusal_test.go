@@ -122,10 +122,10 @@ func TestRefusalResponse(t *testing.T) {
 			t.Errorf("%+v: %q, want %q", r, got, want)
 		}
 	}
-	f(&proxy.Refusal{Reason: proxy.Full}, req, "RTSP/1.0 453 No Place Left\r\nCSeq: 7\r\n\r\n")
+	f(&proxy.Refusal{Reason: proxy.Full}, req, "RTSP/1.0 453 Capacity Reached\r\nCSeq: 7\r\n\r\n")
 	f(&proxy.Refusal{Reason: proxy.NotFound}, nil, "RTSP/1.0 404 Not Found\r\n\r\n")
 	f(&proxy.Refusal{Reason: proxy.Draining, RetryAfter: 5 * time.Second}, req,
-		"RTSP/1.0 503 Going Away\r\nCSeq: 7\r\nRetry-After: 5\r\n\r\n")
+		"RTSP/1.0 503 Shutting Down\r\nCSeq: 7\r\nRetry-After: 5\r\n\r\n")
 	f(&proxy.Refusal{Reason: proxy.TooFast, RetryAfter: 1}, req,
 		"RTSP/1.0 503 Too Many Requests\r\nCSeq: 7\r\nRetry-After: 1\r\n\r\n")
 }
@@ -142,12 +142,12 @@ func TestRefusalWriteHTTP(t *testing.T) {
 		}
 	}
 	f(&proxy.Refusal{Reason: proxy.NotFound}, 404, "", "Not Found\n")
-	f(&proxy.Refusal{Reason: proxy.Full, RetryAfter: 1500 * time.Millisecond}, 503, "2", "No Place Left\n")
+	f(&proxy.Refusal{Reason: proxy.Full, RetryAfter: 1500 * time.Millisecond}, 503, "2", "Capacity Reached\n")
 	f(&proxy.Refusal{Reason: proxy.TooFast, RetryAfter: time.Second}, 429, "1", "Too Many Requests\n")
 
 	w := httptest.NewRecorder()
 	(&proxy.Refusal{Reason: proxy.ReadOnly}).WriteHTTP(w)
 	if w.Code != 405 || w.Header().Get("Allow") == "" {
-		t.Errorf("%d, Allow %q: who may not write is to hear what they may do", w.Code, w.Header().Get("Allow"))
+		t.Errorf("%d, Allow %q: want 405 with an Allow header", w.Code, w.Header().Get("Allow"))
 	}
 }

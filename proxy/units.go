@@ -38,7 +38,7 @@ func (b Bytes) String() string { return formatUnit(int64(b), byteUnits[:4], "") 
 // Set implements flag.Value.
 func (r *BitRate) Set(s string) error {
 	if strings.HasSuffix(s, "Bps") || strings.HasSuffix(s, "B/s") {
-		return fmt.Errorf("%q is in bytes: rates are in bits, as 8Gbit/s", s)
+		return fmt.Errorf("%q is in bytes; give rates in bits, such as 8Gbit/s", s)
 	}
 	n, err := parseUnit(s, bitUnits, "a rate like 8Gbit/s or 500kbit/s")
 	*r = BitRate(n)

@@ -192,13 +192,13 @@ func TestValidate(t *testing.T) {
 	f("-splitter.source", "=rtsp://cam", "must be PATH=URL")
 	f("-splitter.source", "/cam=cam/stream1", "or http:// for a radio station")
 	f("-splitter.source", "/tv=@239.1.1.1:5004", "udp:// or rtp:// is missing before the multicast address")
-	f("-splitter.source", "/a/../b=rtsp://cam", "path not acceptable")
+	f("-splitter.source", "/a/../b=rtsp://cam", "invalid path")
 	f("-splitter.source", "/cam=ftp://cam/x",
 		"must begin with one of file:// http:// https:// rtp:// rtsp:// rtsps:// udp://")
-	f("-splitter.source", "/tv=udp://@239.1.1.1", "must have the address of a group, or none, and a port")
-	f("-splitter.source", "/tv=udp://@tv.example:5004", "must have the address of a group, or none, and a port")
+	f("-splitter.source", "/tv=udp://@239.1.1.1", "needs a port and an optional group")
+	f("-splitter.source", "/tv=udp://@tv.example:5004", "needs a port and an optional group")
 	f("-splitter.source", "/tv="+saved("v=0\nm=video 0 RTP/AVP 96\na=rtpmap:96 H264/90000\n"),
-		"has no port: such a description is of an RTSP server")
+		"has no port; if the SDP is from an RTSP server")
 	f("-splitter.source", "/tv="+saved("hello"), "no media")
 	f("-splitter.source", "/tv=file://one.sdp", "must be the absolute path of an SDP file")
 	f("-splitter.source", "/tv=udp://@239.1.1.1:5004#probe=tcp", "probe: this source has no server to probe")

@@ -37,7 +37,7 @@ func TestRelayHTTP(t *testing.T) {
 		}
 	}
 	f(&proxytest.Gate{RefuseAdmit: &proxy.Refusal{Reason: proxy.Full, RetryAfter: 3 * time.Second}}, 503, "3",
-		"No Place Left\n")
+		"Capacity Reached\n")
 	f(&proxytest.Gate{RefuseAdmit: errors.New("x")}, 503, "5", "Origin Down\n")
 	gate := &proxytest.Gate{}
 	f(gate, 200, "", "hello")

@@ -22,7 +22,7 @@ func TestDigest(t *testing.T) {
 		got := c.digestResponse("GET", "/dir/index.html", "0a4f113b")
 		if !strings.Contains(got, `response="`+response+`"`) ||
 			!strings.Contains(got, `opaque="5ccc069c403ebaf9f0171e9517f40e41"`) {
-			t.Errorf("%q answered %q, want response %s", header, got, response)
+			t.Errorf("%q yields %q, want response %s", header, got, response)
 		}
 	}
 	common := `realm="testrealm@host.com", nonce="dcd98b7102dd2f0e8b11d0f600bfb0c093", ` +
@@ -88,7 +88,7 @@ func FuzzHandleChallenge(f *testing.F) {
 		c := Client{User: "u", Password: "p"}
 		h := wire.Header{{Name: "WWW-Authenticate", Value: s}}
 		if c.HandleChallenge(h) == (c.Authorization("DESCRIBE", "rtsp://h/") == "") {
-			t.Errorf("%q: learnt, and nothing to say of it, or the other way round", s)
+			t.Errorf("%q: HandleChallenge and Authorization disagree", s)
 		}
 	})
 }

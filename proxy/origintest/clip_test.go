@@ -38,9 +38,9 @@ func TestClip(t *testing.T) {
 			t.Errorf("%s = %d, want %d", what, got, want)
 		}
 	}
-	f("pictures", n[video], 200)
+	f("video frames", n[video], 200)
 	f("audio frames", n[audio], 375)
-	f("key frames", keys, 8)
+	f("keyframes", keys, 8)
 	f("video ticks", n[video]*videoStep, int(ticks(clipLength, videoClock)))
 	f("audio ticks", n[audio]*audioStep, int(ticks(clipLength, audioClock)))
 	if b, err := content.ReadFile("clip.ts"); err != nil || len(b) > 800<<10 {
@@ -68,7 +68,7 @@ func TestPackets(t *testing.T) {
 		}
 		if key := slices.ContainsFunc(packets,
 			func(p *rtp.Packet) bool { return wrtp.H264.IsKey(p.Payload) }); key != s.key {
-			t.Errorf("at %v: a key frame %v, want %v", s.at, key, s.key)
+			t.Errorf("at %v: a keyframe %v, want %v", s.at, key, s.key)
 		}
 	}
 }
@@ -81,7 +81,7 @@ func TestClipLoopsWithoutGap(t *testing.T) {
 	for n := range 3 * len(c.samples) {
 		s, due, timestamp := c.looped(n)
 		if timestamp != next[s.track] {
-			t.Fatalf("sample %d of track %d has time stamp %d, want %d", n, s.track, timestamp, next[s.track])
+			t.Fatalf("sample %d of track %d has timestamp %d, want %d", n, s.track, timestamp, next[s.track])
 		}
 		if due < last {
 			t.Fatalf("sample %d is due at %v, the one before at %v", n, due, last)

@@ -47,7 +47,7 @@ func (o *Origin) Revive() error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.current != nil || o.ended {
-		return errors.New("only a dead origin revives, while it runs")
+		return errors.New("the origin is still alive, or Run has returned")
 	}
 	err := o.startInstance()
 	for end := time.Now().Add(rebindTimeout); errors.Is(err, syscall.EADDRINUSE) &&

@@ -31,7 +31,7 @@ func expectSilence(t *testing.T, v *viewer, pause time.Duration) {
 			t.Fatal(err)
 		}
 	}
-	t.Fatal("packets go on")
+	t.Fatal("packets keep arriving")
 }
 
 func TestStall(t *testing.T) {
@@ -59,12 +59,12 @@ func TestMute(t *testing.T) {
 		client := &http.Client{Timeout: pause, Transport: &http.Transport{DisableKeepAlives: true}}
 		if res, err := client.Get(o.HTTPURL() + "/hello.txt"); err == nil {
 			res.Body.Close()
-			t.Errorf("HTTP answers %s", res.Status)
+			t.Errorf("HTTP responds with %s", res.Status)
 		}
 		expectSilence(t, v, pause)
 		o.Mute(false)
 		if res := v.ok("OPTIONS", v.URL); res.Header.Get("CSeq") != "3" { // the origin may have read request 2 late
-			return fmt.Errorf("answer to CSeq %s, want only the one after", res.Header.Get("CSeq"))
+			return fmt.Errorf("response to CSeq %s, want only that to CSeq 3", res.Header.Get("CSeq"))
 		}
 		return nil
 	})
@@ -104,7 +104,7 @@ func TestDieAndRevive(t *testing.T) {
 		}
 	}
 	if c := o.Counts(); c.Open != 0 || c.Playing != 0 || c.Connections != 1 {
-		t.Errorf("Counts of the dead = %+v", c)
+		t.Errorf("Counts after Die = %+v", c)
 	}
 
 	if err := o.Revive(); err != nil {
@@ -188,12 +188,12 @@ func TestChangeSSRC(t *testing.T) {
 	before := v.setup(2)
 	v.ok("PLAY", v.URL)
 	if got := fmt.Sprintf("%08X", wrtp.SSRC(v.rtp(0))); got != before[0] {
-		t.Errorf("SSRC = %s, SETUP said %s", got, before[0])
+		t.Errorf("SSRC = %s, SETUP announced %s", got, before[0])
 	}
 	o.ChangeSSRC()
 	after := dial(t, o, "/live/clock").setup(2)
 	if after[0] == before[0] || after[1] == before[1] {
-		t.Fatalf("SETUP says %v, before it said %v", after, before)
+		t.Fatalf("SETUP announces %v, previously %v", after, before)
 	}
 	seen := [4]bool{} // by channel: the new SSRC has appeared
 	for seen != [4]bool{true, true, true, true} {
@@ -205,7 +205,7 @@ func TestChangeSSRC(t *testing.T) {
 		}
 	}
 	if got := fmt.Sprintf("%08X", wrtp.SSRC(stored.rtp(0))); got != storedSSRC {
-		t.Errorf("SSRC of a stored stream = %s, SETUP said %s", got, storedSSRC)
+		t.Errorf("SSRC of a VOD stream = %s, SETUP announced %s", got, storedSSRC)
 	}
 	if c := o.Counts(); c.Playing != 2 || c.Pulls != 2 {
 		t.Errorf("Counts = %+v", c)
@@ -304,6 +304,6 @@ func TestQueuedPacketsKeepOldSSRC(t *testing.T) {
 		seen[wrtp.SSRC(b[4:])] = true
 	}
 	if len(seen) != 3 || !seen[ssrc] || seen[s.newest(ssrc).ssrc] {
-		t.Errorf("three packets, between which the SSRC changed, say that they are of %v", seen)
+		t.Errorf("three packets with SSRC changes between them have SSRCs %v", seen)
 	}
 }

@@ -34,7 +34,7 @@ func TestFFprobe(t *testing.T) {
 		"duration=8.000000",
 	} {
 		if !strings.Contains(got, want) {
-			t.Errorf("ffprobe does not say %s:\n%s", want, got)
+			t.Errorf("ffprobe's output lacks %s:\n%s", want, got)
 		}
 	}
 }

@@ -55,7 +55,7 @@ func (l *instance) serveFiles() {
 		}
 	}
 	if err := server.Serve(l.http); !errors.Is(err, net.ErrClosed) {
-		l.log.Warn("files no longer served", zap.Error(err))
+		l.log.Warn("HTTP server failed", zap.Error(err))
 	}
 	server.Close()
 	conns.Wait()

@@ -121,7 +121,7 @@ func (l *instance) run(ctx context.Context) error {
 		l.closeListeners()
 		return fmt.Errorf("start RTSP: %w", err)
 	}
-	l.log.Info("origin serves", zap.Stringer("addr", l.rtsp.Addr()))
+	l.log.Info("origin listening", zap.Stringer("addr", l.rtsp.Addr()))
 	ctx, cancel := context.WithCancel(ctx)
 	var work sync.WaitGroup
 	work.Go(func() { l.closeListenersAfter(ctx) })

@@ -181,18 +181,18 @@ func TestLiveOneTrack(t *testing.T) {
 	radio := watch(t, o.URL()+"/live/radio", gortsplib.TransportTCP)
 	frames := watch(t, o.URL()+"/live/video", gortsplib.TransportTCP)
 	if r := next(t, radio); r.video {
-		t.Error("a picture on the radio")
+		t.Error("video on the audio-only path")
 	}
 	for { // find a STAP-A with the parameter sets
 		r := next(t, frames)
 		if !r.video {
-			t.Fatal("sound on the video")
+			t.Fatal("audio on the video-only path")
 		}
 		if r.rtp == nil || r.rtp.Payload[0]&0x1f != 24 {
 			continue
 		}
 		if r = next(t, frames); r.rtp == nil || !wrtp.H264.IsKey(r.rtp.Payload) {
-			t.Error("no key frame follows its parameters")
+			t.Error("no keyframe follows its parameters")
 		}
 		return
 	}

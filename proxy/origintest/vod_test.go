@@ -27,7 +27,7 @@ func TestVODSDP(t *testing.T) {
 			t.Fatal(err)
 		}
 		if s.IsVOD() != want || len(s.Media) != 2 || !strings.Contains(s.Media[0].Fmtp, "sprop-parameter-sets=") {
-			t.Errorf("%s: stored = %v in\n%s", path, s.IsVOD(), body)
+			t.Errorf("%s: IsVOD = %v in\n%s", path, s.IsVOD(), body)
 		}
 	}
 	f("/vod/clip", true)
@@ -71,7 +71,7 @@ func expectPositions(t testing.TB, v *viewer, p []rtpPosition, slack [2]uint32) 
 		i := c / 2
 		seen[i] = true
 		if wrtp.Seq(pkt) != p[i].seq || wrtp.Timestamp(pkt)-p[i].stamp > slack[i] {
-			t.Errorf("track %d begins with %d, %d; RTP-Info said %+v", i, wrtp.Seq(pkt), wrtp.Timestamp(pkt), p[i])
+			t.Errorf("track %d begins with %d, %d; RTP-Info announced %+v", i, wrtp.Seq(pkt), wrtp.Timestamp(pkt), p[i])
 		}
 	}
 }
@@ -149,7 +149,7 @@ func TestVODEnd(t *testing.T) {
 	}
 	took := time.Since(begin)
 	if frames != 25 || last-p[0].stamp != 24*videoStep || reports < 2 || reports > 2 && took < reportInterval {
-		t.Errorf("the last second had %d pictures and %d reports; it ended at %d", frames, reports, last-p[0].stamp)
+		t.Errorf("the last second had %d frames and %d reports; it ended at %d", frames, reports, last-p[0].stamp)
 	}
 	if took < 900*time.Millisecond {
 		t.Errorf("the last second took %v", took)
@@ -164,7 +164,7 @@ func TestVODEnd(t *testing.T) {
 		t.Errorf("RTP-Info is %v; it was %v", again, p)
 	}
 	v.ok("TEARDOWN", v.URL)
-	proxytest.WaitFor(t, "nobody plays", func() bool { return o.Counts().Playing == 0 })
+	proxytest.WaitFor(t, "no session playing", func() bool { return o.Counts().Playing == 0 })
 }
 
 func TestVODStall(t *testing.T) {

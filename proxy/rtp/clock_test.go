@@ -12,10 +12,10 @@ func TestClockMapping(t *testing.T) {
 		1<<32 - 90000: 0, 0: time.Second, 45000: 1500 * ms, 1<<32 - 180000: -time.Second,
 	} {
 		if got := s.Time(ts).Sub(at); got != want {
-			t.Errorf("time stamp %d is after %v, want %v", ts, got, want)
+			t.Errorf("timestamp %d is after %v, want %v", ts, got, want)
 		}
 		if got := s.Timestamp(at.Add(want)); got != ts {
-			t.Errorf("%v later the time stamp is %d, want %d", want, got, ts)
+			t.Errorf("%v later the timestamp is %d, want %d", want, got, ts)
 		}
 	}
 }

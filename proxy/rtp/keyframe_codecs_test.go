@@ -63,7 +63,7 @@ func checkSamples(t *testing.T, c Codec, prefix string, keys ...string) {
 	}
 	for n := range 3 {
 		if c.IsKey(make([]byte, n)) {
-			t.Errorf("%s: %d zeros are a key frame", prefix, n)
+			t.Errorf("%s: %d zeros are a keyframe", prefix, n)
 		}
 	}
 }
@@ -102,7 +102,7 @@ func TestIsKeyAV1(t *testing.T) {
 	sequence, frame := []byte{0x0a, 0x0b, 0, 0, 0}, slices.Repeat([]byte{0x30}, 3000)
 	w := codecs.AV1Payloader{}
 	for i, p := range w.Payload(1400, slices.Concat([]byte{0x0a, 4}, sequence[1:], []byte{0x32, 0xb8, 0x17}, frame)) {
-		f("a key frame's packet", i == 0, p...)
+		f("a keyframe's packet", i == 0, p...)
 	}
 	for _, p := range w.Payload(1400, slices.Concat([]byte{0x32, 0xb8, 0x17}, frame)) {
 		f("another frame's packet", false, p...)
@@ -156,7 +156,7 @@ func TestIsKeyVP9(t *testing.T) {
 			t.Fatalf("%d packets", len(packets))
 		}
 		for i, p := range packets {
-			f("a key frame's packet", i == 0, p...)
+			f("a keyframe's packet", i == 0, p...)
 		}
 		frame[0] = inter
 		for _, p := range w.Payload(1400, frame) {
@@ -188,10 +188,10 @@ func TestIsKeyMPEG4(t *testing.T) {
 
 func TestIsKeyMP2T(t *testing.T) {
 	f := keyframeChecker(t, MP2T)
-	f("a key frame behind the tables", true, tsPayload("tables", "key", "middle")...)
+	f("a keyframe after the PAT", true, tsPayload("tables", "key", "middle")...)
 	f("last of seven", true, tsPayload("middle", "middle", "middle", "middle", "middle", "middle", "key")...)
-	f("a picture", false, tsPayload("tables", "picture", "middle")...)
-	f("sound", false, tsPayload("sound")...)
+	f("a non-keyframe", false, tsPayload("tables", "picture", "middle")...)
+	f("audio", false, tsPayload("sound")...)
 	f("cut", false, tsPayload("key")[:187]...)
 	f("out of step", false, append([]byte{0}, tsPayload("key", "key")...)...)
 	odd := tsPayload("key")

@@ -159,7 +159,7 @@ func TestIsKeyH265(t *testing.T) {
 
 func TestIsKeyOther(t *testing.T) {
 	if Other.IsKey([]byte{0x65, 0x88, 0x80}) || Codec(99).IsKey([]byte{0x65, 0x88, 0x80}) {
-		t.Error("a codec that is not known has key frames")
+		t.Error("a codec that is not known has keyframes")
 	}
 }
 
@@ -178,7 +178,7 @@ func FuzzIsKey(f *testing.F) {
 			c.IsKey(payload)
 			c.HasPAT(payload)
 			if c.IsFramePrefix(payload) && c.IsKey(payload) {
-				t.Errorf("codec %d: before a picture, and one", c)
+				t.Errorf("codec %d: both a frame prefix and a keyframe", c)
 			}
 			c.IsRecoveryPoint(payload)
 			c.UpdateParameterSets(c.UpdateParameterSets(nil, payload), payload)

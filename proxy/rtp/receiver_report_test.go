@@ -41,7 +41,7 @@ func TestReportBlocks(t *testing.T) {
 	f("two packets", receiverReport(t, &rtcp.ReceiverReport{SSRC: 1, Reports: []rtcp.ReceptionReport{one}}, name,
 		&rtcp.ReceiverReport{SSRC: 1, Reports: []rtcp.ReceptionReport{two}}), is, is2)
 	f("empty", receiverReport(t, &rtcp.ReceiverReport{SSRC: 1}, name))
-	f("a goodbye", receiverReport(t, &rtcp.Goodbye{Sources: []uint32{1}}))
+	f("BYE", receiverReport(t, &rtcp.Goodbye{Sources: []uint32{1}}))
 	f("nothing", nil)
 
 	whole := receiverReport(t, &rtcp.ReceiverReport{SSRC: 1, Reports: []rtcp.ReceptionReport{one, two}})

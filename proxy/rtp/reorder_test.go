@@ -37,7 +37,7 @@ func TestReorderBuffer(t *testing.T) {
 	if lost != 101 {
 		t.Errorf("%d are lost, want 1 and 100", lost)
 	}
-	f("it numbers anew", []uint16{1, 2, 4, 30000, 30001}, 1, 2, 4, 30000, 30001)
+	f("sequence restarts", []uint16{1, 2, 4, 30000, 30001}, 1, 2, 4, 30000, 30001)
 	f("backwards", []uint16{30000, 30001, 5, 6}, 30000, 30001, 5, 6)
 }
 

@@ -156,7 +156,7 @@ func FuzzRTCPRewriter(f *testing.F) {
 		pkt := bytes.Clone(in)
 		shift.ToReceiver(pkt)
 		if HasBye(pkt) != HasBye(in) {
-			t.Fatal("a BYE has come, or gone")
+			t.Fatal("rewriting added or removed a BYE")
 		}
 		n := RemoveBye(pkt)
 		if n > len(in) || HasBye(pkt[:n]) {

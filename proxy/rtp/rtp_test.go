@@ -27,13 +27,13 @@ func TestHeader(t *testing.T) {
 		Payload: []byte("x"),
 	})
 	if !Valid(pkt) || !Marker(pkt) || Seq(pkt) != 0xfffe || Timestamp(pkt) != 0xfedcba98 || SSRC(pkt) != 0xcafebabe {
-		t.Errorf("valid %v, marker %v, sequence %x, time stamp %x, SSRC %x", Valid(pkt), Marker(pkt), Seq(pkt),
+		t.Errorf("valid %v, marker %v, sequence %x, timestamp %x, SSRC %x", Valid(pkt), Marker(pkt), Seq(pkt),
 			Timestamp(pkt), SSRC(pkt))
 	}
 	pkt[1] &^= 0x80
 	binary.BigEndian.PutUint32(pkt[4:], 7)
 	if Marker(pkt) || Timestamp(pkt) != 7 || Seq(pkt) != 0xfffe {
-		t.Errorf("patched: marker %v, time stamp %d, sequence %x", Marker(pkt), Timestamp(pkt), Seq(pkt))
+		t.Errorf("patched: marker %v, timestamp %d, sequence %x", Marker(pkt), Timestamp(pkt), Seq(pkt))
 	}
 }
 

@@ -53,7 +53,7 @@ func TestCNAME(t *testing.T) {
 		t.Errorf("the name is %q", got)
 	}
 	if got := CNAME(r.Append(nil, "studio")[:28]); got != "" { // ffmpeg sends no SDES
-		t.Errorf("without a description the name is %q", got)
+		t.Errorf("without SDES the CNAME is %q", got)
 	}
 }
 
@@ -93,12 +93,12 @@ func TestBye(t *testing.T) {
 	}
 	if bye, ok := packets[0].(*rtcp.Goodbye); !ok || len(bye.Sources) != 1 || bye.Sources[0] != 0xcafebabe ||
 		bye.Reason != "" {
-		t.Errorf("goodbye = %+v", packets[0])
+		t.Errorf("BYE = %+v", packets[0])
 	}
 	// After a sender report, BYE forms a valid compound packet.
 	b := AppendBye(SenderReport{SSRC: 1, Time: time.Unix(1, 0)}.Append(nil, "c"), 1)
 	if packets, err = rtcp.Unmarshal(b); err != nil || len(packets) != 3 {
-		t.Errorf("report and goodbye = %v, %v", packets, err)
+		t.Errorf("report and BYE = %v, %v", packets, err)
 	}
 }
 

@@ -19,15 +19,15 @@ func TestStallLimits(t *testing.T) {
 			}
 		}
 		if d, l, g := p.Silence(now.Add(time.Minute)); d != time.Minute || l != limit || g != deadLimit {
-			t.Errorf("%s: silent for %v, too long after %v, or %v if it is believed to be dead; want %v, %v", what, d,
+			t.Errorf("%s: silent for %v, limit %v, limit if reported dead %v; want %v, %v", what, d,
 				l, g, limit, deadLimit)
 		}
 	}
-	f("25 pictures a second", []time.Duration{40 * ms}, 1000, time.Second, 200*ms)
-	f("one picture a second", []time.Duration{time.Second}, 100, 5*time.Second, 2*time.Second)
-	f("lumps", append(make([]time.Duration, 200), 900*ms), 20, 4500*ms, 1800*ms)
+	f("25 fps", []time.Duration{40 * ms}, 1000, time.Second, 200*ms)
+	f("1 fps", []time.Duration{time.Second}, 100, 5*time.Second, 2*time.Second)
+	f("bursts", append(make([]time.Duration, 200), 900*ms), 20, 4500*ms, 1800*ms)
 	f("slides of several packets", append(make([]time.Duration, 20), 3*time.Second), 2, 15*time.Second, 6*time.Second)
-	f("many packets at once say nothing of the pauses to come", make([]time.Duration, 100), 1,
+	f("one burst teaches no typical gap", make([]time.Duration, 100), 1,
 		5*time.Second, time.Second)
 }
 
@@ -46,7 +46,7 @@ func TestStallLimitsOfPacedSource(t *testing.T) {
 			t.Errorf("%s: silent after %v, want %v", what, l, limit)
 		}
 	}
-	f("25 pictures a second, for half a second", 40*ms, 13, time.Second)
+	f("25 fps, for half a second", 40*ms, 13, time.Second)
 	f("… for a moment", 40*ms, 5, 5*time.Second)
 	f("two slides", 2*time.Second, 2, 10*time.Second)
 	f("many packets at once", 0, 100, 5*time.Second)
@@ -64,7 +64,7 @@ func TestStallDetectorReset(t *testing.T) {
 	}
 	p.Reset()
 	if d, _, _ := p.Silence(now.Add(time.Hour)); d != 0 {
-		t.Errorf("silent for %v before anything has come", d)
+		t.Errorf("silent for %v before the first packet", d)
 	}
 	p.Expect(now)
 	if d, ok := p.ActiveFor(); ok || d != 0 {

@@ -17,7 +17,7 @@ import (
 
 // ErrOtherMode is a Backend's error for a path that another mode serves. A connection belongs to one mode, so the
 // server closes it, and the player reconnects.
-var ErrOtherMode = errors.New("path belongs to another rung")
+var ErrOtherMode = errors.New("path is served by another mode")
 
 // errTooManyFailures closes a connection after maxFailures refused requests.
 var errTooManyFailures = errors.New("too many requests were refused")
@@ -283,7 +283,7 @@ func (c *Conn) endOrphans(now time.Time) time.Duration {
 	}
 	c.server.mu.Unlock()
 	for _, s := range expired {
-		s.Close("gone without a word")
+		s.Close("timed out after disconnect")
 	}
 	return next
 }

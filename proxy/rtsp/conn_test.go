@@ -27,15 +27,15 @@ func TestRefusedRequests(t *testing.T) {
 		d := connectedClient(t)
 		res := d.roundTrip(request)
 		if res.Code != code || res.Header.Get("Server") != "Weir" {
-			t.Errorf("%q was answered %q", request, res.Raw)
+			t.Errorf("%q got %q", request, res.Raw)
 		}
 		for _, want := range headers {
 			if !strings.Contains(string(res.Raw), want+"\r\n") {
-				t.Errorf("%q was answered %q, want %s", request, res.Raw, want)
+				t.Errorf("%q got %q, want %s", request, res.Raw, want)
 			}
 		}
 		if res := d.roundTrip(numberedRequest(99, "DESCRIBE", cam)); res.Code != 200 || res.Header.Get("CSeq") != "99" {
-			t.Errorf("DESCRIBE after %q was answered %q", request, res.Raw)
+			t.Errorf("DESCRIBE after %q got %q", request, res.Raw)
 		}
 	}
 	f(formatRequest("DESCRIBE", cam), 400)
@@ -65,7 +65,7 @@ func TestOptionalHeadersAreAccepted(t *testing.T) {
 		"nonsense;;=",
 	} {
 		if res := d.roundTrip(numberedRequest(n, "DESCRIBE", cam, "Accept: "+accept)); res.Code != 200 {
-			t.Errorf("Accept: %s: answered %d", accept, res.Code)
+			t.Errorf("Accept: %s: got %d", accept, res.Code)
 		}
 	}
 	res := d.roundTrip(numberedRequest(10, "SETUP", cam+"/trackID=0", overTCP, "Blocksize: 1400"))
@@ -74,7 +74,7 @@ func TestOptionalHeadersAreAccepted(t *testing.T) {
 		"Blocksize: 512")); res.Code != 200 ||
 		res.Header.Get("Speed") != "1.0" || res.Header.Get("Scale") != "1.0" || res.Header.Get("Range") != "npt=now-" ||
 		res.Header.Get("RTP-Info") != "url="+cam+"/trackID=0;seq=7;rtptime=9" {
-		t.Errorf("PLAY was answered %q", res.Raw)
+		t.Errorf("PLAY got %q", res.Raw)
 	}
 }
 
@@ -84,7 +84,7 @@ func TestEachPathIsAuthorized(t *testing.T) {
 	f := func(request string, code, checks int) {
 		t.Helper()
 		if res := d.roundTrip(request); res.Code != code || d.gate.Count().Checks != checks {
-			t.Errorf("%q: answered %d, the gate was asked %d times, want %d and %d", request, res.Code,
+			t.Errorf("%q: got %d after %d admission checks, want %d and %d", request, res.Code,
 				d.gate.Count().Checks, code, checks)
 		}
 	}
@@ -99,7 +99,7 @@ func TestEachPathIsAuthorized(t *testing.T) {
 	f(numberedRequest(6, "DESCRIBE", "rtsp://edge/other"), 403, 2)
 	f(numberedRequest(7, "GET_PARAMETER", cam), 200, 2)
 	if n := d.backend.described.Load(); n != asked {
-		t.Errorf("the user was asked %d times about what the gate refuses", n-asked)
+		t.Errorf("the backend was called %d times for a refused request", n-asked)
 	}
 }
 
@@ -116,10 +116,10 @@ func TestRepeatedFailuresCloseConnection(t *testing.T) {
 				return
 			}
 			if res.Code != code || res.Header.Get("CSeq") != fmt.Sprint(n) {
-				t.Fatalf("%s: request %d was answered %q", reason, n, res.Raw)
+				t.Fatalf("%s: request %d got %q", reason, n, res.Raw)
 			}
 		}
-		t.Errorf("%s: more than %d answers", reason, want)
+		t.Errorf("%s: more than %d responses", reason, want)
 	}
 	f(proxy.Unauthorized, 401, "rtsp://edge/other", maxFailures)
 	f(proxy.Forbidden, 403, "rtsp://edge/other", maxFailures)
@@ -132,11 +132,11 @@ func TestRateLimitIsNotCountedAsFailure(t *testing.T) {
 	d.gate.RefuseCheck = &proxy.Refusal{Reason: proxy.TooFast}
 	for range 3 * maxFailures {
 		if res := d.roundTrip(numberedRequest(2, "DESCRIBE", "rtsp://edge/other")); res.Code != 503 {
-			t.Fatalf("answered %d", res.Code)
+			t.Fatalf("got %d", res.Code)
 		}
 	}
 	if res := d.roundTrip(numberedRequest(3, "GET_PARAMETER", cam)); res.Code != 200 {
-		t.Errorf("answered %d", res.Code)
+		t.Errorf("got %d", res.Code)
 	}
 }
 
@@ -167,10 +167,10 @@ func TestMalformedRequests(t *testing.T) {
 		t.Helper()
 		d := connectedClient(t)
 		if res := d.roundTrip(bytes); res.Code != code {
-			t.Errorf("%q was answered %d, want %d", bytes, res.Code, code)
+			t.Errorf("%q got %d, want %d", bytes, res.Code, code)
 		}
 		if res := d.roundTrip(formatRequest("DESCRIBE", cam, "CSeq: 2")); res.Code != 0 {
-			t.Errorf("after %q comes %q", bytes, res.Raw)
+			t.Errorf("after %q: got %q, want a closed connection", bytes, res.Raw)
 		}
 	}
 	f("nonsense\r\n\r\n", 400)
@@ -189,7 +189,7 @@ func TestTruncatedInput(t *testing.T) {
 		io.WriteString(d.client, rest)       //nolint:errcheck // the read reports it
 		d.client.(*net.TCPConn).CloseWrite() //nolint:errcheck // the next read reports it
 		if res := d.readResponse(); res.Code != 0 {
-			t.Errorf("after %q comes %q", rest, res.Raw)
+			t.Errorf("after %q: got %q, want a closed connection", rest, res.Raw)
 		}
 	}
 }
@@ -223,14 +223,14 @@ func TestFramesAndResponsesBetweenRequests(t *testing.T) {
 	d := connectedClient(t)
 	if res := d.roundTrip("$\x01\x00\x04abcdRTSP/1.0 200 OK\r\nCSeq: 7\r\n\r\n$\x00\x00\x00\r\n\r\n" +
 		formatRequest("GET_PARAMETER", cam, "CSeq: 2")); res.Code != 200 || res.Header.Get("CSeq") != "2" {
-		t.Errorf("first comes %q", res.Raw)
+		t.Errorf("got %q first", res.Raw)
 	}
 	if n := d.out.frames.Load(); n != 2 {
 		t.Errorf("%d frames, want 2", n)
 	}
 	d.client.(*net.TCPConn).CloseWrite() //nolint:errcheck // the read reports it
 	if res := d.readResponse(); res.Code != 0 {
-		t.Errorf("at the end comes %q", res.Raw)
+		t.Errorf("got %q, want a closed connection", res.Raw)
 	}
 }
 
@@ -238,7 +238,7 @@ func TestFramesAndResponsesBetweenRequests(t *testing.T) {
 func TestPathOfOtherModeClosesConnection(t *testing.T) {
 	d := connectedClient(t)
 	if res := d.roundTrip(formatRequest("DESCRIBE", "rtsp://edge/film", "CSeq: 2")); res.Code != 0 {
-		t.Errorf("a stored stream is answered %q", res.Raw)
+		t.Errorf("a path of another mode gets %q", res.Raw)
 	}
 }
 
@@ -252,13 +252,13 @@ func TestFragmentedAndPipelinedRequests(t *testing.T) {
 		text = text[n:]
 	}
 	if res := d.readResponse(); res.Code != 200 {
-		t.Errorf("answered %d", res.Code)
+		t.Errorf("got %d", res.Code)
 	}
 	d.client.Write([]byte(numberedRequest(2, "OPTIONS", cam) + numberedRequest(3, "DESCRIBE", cam) + numberedRequest(4,
 		"OPTIONS", cam))) //nolint:errcheck // the next read reports it
 	for _, want := range []string{"2", "3", "4"} {
 		if res := d.readResponse(); res.Code != 200 || res.Header.Get("CSeq") != want {
-			t.Errorf("answered %q, want number %s", res.Raw, want)
+			t.Errorf("got %q, want CSeq %s", res.Raw, want)
 		}
 	}
 }
@@ -269,7 +269,7 @@ func TestResponsesAreNormalized(t *testing.T) {
 		t.Helper()
 		d := newTestClient(t, zap.NewNop(), request)
 		if res := d.readResponse(); res.Code != 200 || res.Header.Get(header) != want {
-			t.Errorf("%.200q is answered %q, want %s: %s", request, res.Raw, header, want)
+			t.Errorf("%.200q gets %q, want %s: %s", request, res.Raw, header, want)
 		}
 	}
 	long := "X-Long: " + strings.Repeat("x", 3000)

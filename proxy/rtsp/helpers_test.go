@@ -148,7 +148,7 @@ func (d *testClient) readResponse() *wire.Response {
 	d.client.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read reports it
 	m, err := d.in.Next()
 	if ne := net.Error(nil); err != nil && asTimeout(err, &ne) {
-		d.t.Fatalf("no answer: %v", err)
+		d.t.Fatalf("no response: %v", err)
 	}
 	if res, ok := m.(*wire.Response); ok {
 		return res

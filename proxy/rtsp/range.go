@@ -21,7 +21,7 @@ const ResumePosition time.Duration = -1
 // rangeTolerance is the precision of the duration in the SDP. Players may seek to that rounded end.
 const rangeTolerance = time.Millisecond
 
-var errRange = errors.New("the range makes no sense, or is outside")
+var errRange = errors.New("range is invalid or out of bounds")
 
 // String formats the range as a Range header (RFC 2326 §3.6).
 func (s NPTRange) String() string {

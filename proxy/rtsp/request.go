@@ -268,7 +268,7 @@ func (s *Session) addTrack(ctx context.Context, t Track) error {
 		return err
 	}
 	if first && !s.server.addSession(s) {
-		s.end("ended while it was set up")
+		s.end("ended during SETUP")
 		return &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: sweepInterval}
 	}
 	if s.udp && !s.multicast { // multicast clients on one host share the same ports

@@ -167,7 +167,7 @@ func (s *Server) close() {
 	}
 	s.mu.Unlock()
 	for _, c := range left {
-		c.End("the server stops")
+		c.End("server shutting down")
 	}
 	s.serving.Wait()
 }
@@ -183,7 +183,7 @@ func (s *Server) expireIdle(now time.Time) {
 	}
 	s.mu.Unlock()
 	for _, ss := range expired {
-		ss.Close("no word for the time-out")
+		ss.Close("session timed out")
 	}
 }
 
@@ -260,6 +260,6 @@ func (s *Server) claimPorts(to *Session, addrs ...netip.AddrPort) {
 	}
 	s.mu.Unlock()
 	for _, ss := range old {
-		ss.closeExcept(to.conn, "its port was taken over")
+		ss.closeExcept(to.conn, "client port reused by a new session")
 	}
 }

@@ -76,8 +76,9 @@ func TestNewSessionTakesOverPorts(t *testing.T) {
 	next, stays := playingSession(fakeConn(server, "/cam", "", "10.0.0.1:2"))
 	server.claimPorts(next, port)
 	server.claimPorts(next, port)
-	if server.sessionAt(port) != next || gone.endReason() != "its port was taken over" || stays.endReason() != "" {
-		t.Errorf("the one before ended by %q, the next by %q", gone.endReason(), stays.endReason())
+	if server.sessionAt(port) != next || gone.endReason() != "client port reused by a new session" ||
+		stays.endReason() != "" {
+		t.Errorf("the previous session ended with %q, the next by %q", gone.endReason(), stays.endReason())
 	}
 	next.conn.detachSessions("gone")
 	back := fakeConn(server, "/cam", "", "10.0.0.1:3")
@@ -87,7 +88,7 @@ func TestNewSessionTakesOverPorts(t *testing.T) {
 	anew, _ := playingSession(back)
 	server.claimPorts(anew, port)
 	if err := out.SetDeadline(time.Time{}); stays.endReason() == "" || err != nil {
-		t.Errorf("the one before ended by %q, and the connection of the next: %v", stays.endReason(), err)
+		t.Errorf("the previous session ended with %q, and the connection of the next: %v", stays.endReason(), err)
 	}
 	anew.end("test")
 	if len(server.ports) != 0 {
@@ -115,7 +116,7 @@ func TestOrphanLivesWhileClientReports(t *testing.T) {
 			time.Sleep(2 * time.Millisecond)
 			synctest.Wait()
 			if p.endReason() == "" {
-				t.Errorf("%s: goes on", what)
+				t.Errorf("%s: the session did not end", what)
 			}
 			<-over
 		})
@@ -151,7 +152,7 @@ func TestIdleSessionTimesOut(t *testing.T) {
 	s.playing.Store(true)
 	server.expireIdle(time.Now().Add(SessionTimeout))
 	if p.endReason() == "" {
-		t.Error("goes on")
+		t.Error("the session did not end")
 	}
 }
 
@@ -162,7 +163,7 @@ func TestNoSessionAfterConnEnds(t *testing.T) {
 	c.End("banned")
 	if after, _ := playingSession(c); before.endReason() != "banned" || len(c.Sessions()) != 0 ||
 		c.server.sessions[after.id] != nil {
-		t.Errorf("the one before ended by %q, and there are %d", before.endReason(), len(c.server.sessions))
+		t.Errorf("the previous session ended with %q, and there are %d", before.endReason(), len(c.server.sessions))
 	}
 }
 

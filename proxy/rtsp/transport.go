@@ -15,7 +15,7 @@ import (
 const maxOffers = 16
 
 // errOffer reports a missing transport, or a supported one with invalid parameters.
-var errOffer = errors.New("transport not understood")
+var errOffer = errors.New("invalid Transport header")
 
 // NoPair is the value of Transport.Ports and Transport.Channels if the parameter is absent.
 var NoPair = [2]int{-1, -1}

@@ -21,7 +21,7 @@ const TunnelResponse = "HTTP/1.0 200 OK\r\nServer: Weir\r\nConnection: close\r\n
 	"Content-Type: " + TunnelContentType + "\r\n\r\n"
 
 // errNoTunnel reports a POST without a matching GET, or a GET whose cookie is in use.
-var errNoTunnel = errors.New("no such half of a tunnel")
+var errNoTunnel = errors.New("tunnel cookie is unknown or in use")
 
 // A TunnelRegistry pairs the legs of RTSP-over-HTTP tunnels, which QuickTime introduced for players behind firewalls.
 // The server sends in the response to a GET, and the client sends base64 in the body of a POST on another connection.

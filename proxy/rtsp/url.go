@@ -11,7 +11,7 @@ import (
 )
 
 // errURL reports a request URL that is not an absolute RTSP URL (RFC 2326 §3.2).
-var errURL = errors.New("not a URL for RTSP")
+var errURL = errors.New("not an absolute RTSP URL")
 
 // isAbsolute reports whether req has an absolute rtsp or rtsps URL without a fragment (RFC 2326 §3.2).
 func isAbsolute(req *wire.Request) bool {

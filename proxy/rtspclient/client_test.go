@@ -31,7 +31,7 @@ func overTCPAndUDP(t *testing.T, test func(l *realServer, transport string) erro
 func TestReceivesAllPackets(t *testing.T) {
 	t.Parallel()
 	overTCPAndUDP(t, func(l *realServer, transport string) error {
-		proxytest.WaitFor(t, "something to tell in RTP-Info", func() bool { return l.sent.Load() > 0 })
+		proxytest.WaitFor(t, "a packet for RTP-Info", func() bool { return l.sent.Load() > 0 })
 		last, gaps := [2]int{-1, -1}, 0
 		v := mustOpen(t, Options{URL: l.url("/cam"), Transport: transport, OnPacket: func(track int, pkt []byte) {
 			seq := int(rtp.Seq(pkt))
@@ -68,7 +68,7 @@ func checkTracks(t *testing.T, l *realServer, v *Client) {
 	want := l.stream.Stats().Medias[l.video].Formats[l.video.Formats[0]].LocalSSRC
 	video := tracks[0]
 	if !v.DetectsKeyframes() {
-		t.Error("H.264 without known key frames")
+		t.Error("H.264 without known keyframes")
 	}
 	if video.Media.Encoding != "H264" || video.Control != l.url("/cam")+"/trackID=0" {
 		t.Errorf("track 0 is %+v", video)
@@ -92,7 +92,7 @@ func TestCredentials(t *testing.T) {
 		case err == nil:
 			v.Close()
 			if want != 200 {
-				t.Errorf("%q, %v: let in", userinfo, methods)
+				t.Errorf("%q, %v: accepted, want a refusal", userinfo, methods)
 			}
 		case !errors.As(err, &s) || s.Code != want || s.Method != "DESCRIBE":
 			t.Errorf("%q, %v: %v, want %d", userinfo, methods, err, want)
@@ -115,7 +115,7 @@ func TestRefused(t *testing.T) {
 		t.Errorf("Open = %v, want 404", err)
 	}
 	if contains(err, "secret") {
-		t.Errorf("Open = %v, which tells the token", err)
+		t.Errorf("Open = %v, which leaks the token", err)
 	}
 }
 
@@ -205,7 +205,7 @@ func TestBadOptions(t *testing.T) {
 			t.Errorf("Open(%+v) = %v, want %q", o, err, want)
 		}
 	}
-	f(Options{URL: "rtsps://joe:secret@127.0.0.1/cam", Transport: "udp"}, "by tcp only")
+	f(Options{URL: "rtsps://joe:secret@127.0.0.1/cam", Transport: "udp"}, "requires transport tcp")
 	f(Options{URL: "http://joe:secret@127.0.0.1/cam"}, "not rtsp://")
 	f(Options{URL: "rtsp:///cam"}, "not rtsp://")
 	f(Options{URL: "rtsp://joe:secret@127.0.0.1:x/cam"}, "invalid port")

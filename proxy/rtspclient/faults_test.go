@@ -77,18 +77,18 @@ func TestStatusError(t *testing.T) {
 	t.Parallel()
 	s := newScriptedServer(t, func(_ net.Conn, req *wire.Request, res *wire.Response) *wire.Response {
 		if req.Method == "SETUP" {
-			res.Code, res.Phrase = 453, "No Place Left"
+			res.Code, res.Phrase = 453, "Capacity Reached"
 			res.Header = wire.Header{{Name: "Retry-After", Value: "7"}} // also drops CSeq
 		}
 		return res
 	})
 	_, err := Open(t.Context(), Options{URL: "rtsp://" + s.addr + "/cam", Timeout: proxytest.Timeout})
 	var e *StatusError
-	if !errors.As(err, &e) || e.Method != "SETUP" || e.Code != 453 || e.Phrase != "No Place Left" ||
+	if !errors.As(err, &e) || e.Method != "SETUP" || e.Code != 453 || e.Phrase != "Capacity Reached" ||
 		e.RetryAfter != 7*time.Second {
 		t.Errorf("Open = %v (%+v)", err, e)
 	}
-	if want := "SETUP: 453 No Place Left"; e.Error() != want {
+	if want := "SETUP: 453 Capacity Reached"; e.Error() != want {
 		t.Errorf("Error() = %q, want %q", e.Error(), want)
 	}
 }
@@ -108,7 +108,7 @@ func TestRedirect(t *testing.T) {
 	_, err := Open(t.Context(), Options{URL: "rtsp://joe:pass@" + first.addr + "/x", Timeout: proxytest.Timeout})
 	var e *StatusError
 	if !errors.As(err, &e) || e.Code != 401 {
-		t.Errorf("redirected to another host: %v, want 401 as credentials stay behind", err)
+		t.Errorf("redirected to another host: %v, want 401 because credentials are not forwarded", err)
 	}
 	v := mustOpen(t, Options{URL: "rtsp://" + to("rtsp://joe:pass@"+last.addr+"/cam").addr + "/x"})
 	if want := "rtsp://" + last.addr + "/cam"; v.URL() != want {
@@ -121,7 +121,7 @@ func TestRedirect(t *testing.T) {
 		t.Errorf("a loop: %v", err)
 	}
 	if n := len(loop.requests("DESCRIBE")); n != 4 {
-		t.Errorf("a loop was asked %d times, want 4", n)
+		t.Errorf("a redirect loop got %d requests, want 4", n)
 	}
 }
 
@@ -179,7 +179,7 @@ func TestLoss(t *testing.T) {
 	startRun(t, v)
 	proxytest.WaitFor(t, "8 packets", func() bool { return v.Stats().Packets == 8 })
 	if s := v.Stats(); s.Lost != 3 || s.Reordered != 1 || s.Bytes != 7*16+65535 || s.FirstKeyAfter != 0 {
-		t.Errorf("stats %+v, want 3 lost, 1 reordered, no key frame", s)
+		t.Errorf("stats %+v, want 3 lost, 1 reordered, no keyframe", s)
 	}
 }
 
@@ -213,10 +213,10 @@ func TestRespondsToServerRequests(t *testing.T) {
 		afterPlay([]byte("OPTIONS * RTSP/1.0\r\nCSeq: 70\r\n\r\nRECORD * RTSP/1.0\r\nCSeq: 71\r\n\r\n")))
 	v := mustOpen(t, Options{URL: "rtsp://" + s.addr + "/cam"})
 	startRun(t, v)
-	proxytest.WaitFor(t, "two answers", func() bool { return len(s.responses()) == 2 })
+	proxytest.WaitFor(t, "two responses", func() bool { return len(s.responses()) == 2 })
 	for i, want := range []int{200, 501} {
 		if r := s.responses()[i]; r.Code != want || r.Header.Get("CSeq") != []string{"70", "71"}[i] {
-			t.Errorf("answered %q, want %d", r.Raw, want)
+			t.Errorf("got %q, want %d", r.Raw, want)
 		}
 	}
 }
@@ -255,7 +255,7 @@ func TestBadServers(t *testing.T) {
 			return res
 		}
 	}
-	f("no description", "no media", body("v=0\r\n"))
+	f("SDP without media", "no media", body("v=0\r\n"))
 	f("a control with a blank", "unusable", body("v=0\r\nm=audio 0 RTP/AVP 0\r\na=control:a b\r\n"))
 	f("another transport", "another transport", func(_ net.Conn, req *wire.Request, res *wire.Response) *wire.Response {
 		if req.Method == "SETUP" {

@@ -39,7 +39,7 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 		return nil, fmt.Errorf("transport %q is neither tcp nor udp", o.Transport)
 	}
 	if o.Transport == "udp" && u.Scheme == "rtsps" {
-		return nil, errors.New("rtsps carries media by tcp only: over udp it would not be encrypted")
+		return nil, errors.New("rtsps requires transport tcp, because UDP media would not be encrypted")
 	}
 	start := time.Now()
 	for range maxRedirects + 1 {
@@ -49,11 +49,11 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 		}
 		next, rerr := o.redirect(u, err)
 		if rerr != nil {
-			return nil, fmt.Errorf("view %s: %w", proxy.Redact(u), rerr)
+			return nil, fmt.Errorf("play %s: %w", proxy.Redact(u), rerr)
 		}
 		u = next
 	}
-	return nil, fmt.Errorf("view %s: over %d redirects", proxy.Redact(u), maxRedirects)
+	return nil, fmt.Errorf("play %s: over %d redirects", proxy.Redact(u), maxRedirects)
 }
 
 func (o *Options) setDefaults() {
@@ -74,13 +74,13 @@ func parseURL(s string) (*url.URL, error) {
 	var bad *url.Error
 	switch {
 	case errors.As(err, &bad):
-		return nil, fmt.Errorf("viewer's URL: %w", bad.Err)
+		return nil, fmt.Errorf("invalid URL: %w", bad.Err)
 	case err != nil:
-		return nil, fmt.Errorf("viewer's URL: %w", err)
+		return nil, fmt.Errorf("invalid URL: %w", err)
 	case u.Scheme != "rtsp" && u.Scheme != "rtsps" || u.Hostname() == "":
-		return nil, errors.New("viewer's URL is not rtsp://host/path or rtsps://host/path")
+		return nil, errors.New("URL is not rtsp://host/path or rtsps://host/path")
 	case strings.ContainsFunc(u.User.Username(), func(r rune) bool { return r < ' ' || r == 0x7f }):
-		return nil, errors.New("viewer's URL: control character in the user's name")
+		return nil, errors.New("invalid URL: control character in the user name")
 	}
 	u.Fragment = ""
 	return u, nil
@@ -95,7 +95,7 @@ func (o *Options) redirect(from *url.URL, err error) (*url.URL, error) {
 	}
 	ref, perr := url.Parse(s.Location)
 	if perr != nil {
-		return nil, fmt.Errorf("%w, to a location that is no URL", err)
+		return nil, fmt.Errorf("%w, with an invalid Location", err)
 	}
 	to, perr := parseURL(from.ResolveReference(ref).String())
 	if perr != nil {
@@ -252,16 +252,16 @@ func (v *Client) describe(ctx context.Context) error {
 			url: resolveControl(base, m.Control), media: m, codec: rtp.CodecOf(m.Encoding), index: len(v.tracks),
 		}
 		if !isSendable(t.url) {
-			return fmt.Errorf("DESCRIBE: %w: a control that is no URL", ErrBadResponse)
+			return fmt.Errorf("DESCRIBE: %w: invalid control URL", ErrBadResponse)
 		}
 		v.tracks = append(v.tracks, t)
 		v.detectsKeyframes = v.detectsKeyframes || t.codec != rtp.Other
 	}
 	if len(v.tracks) == 0 {
-		return fmt.Errorf("DESCRIBE: %w: no track towards viewers", ErrBadResponse)
+		return fmt.Errorf("DESCRIBE: %w: no playable track", ErrBadResponse)
 	}
 	if !isSendable(session) {
-		return fmt.Errorf("DESCRIBE: %w: a control that is no URL", ErrBadResponse)
+		return fmt.Errorf("DESCRIBE: %w: invalid control URL", ErrBadResponse)
 	}
 	v.session.url = session
 	return nil
@@ -306,7 +306,8 @@ func (v *Client) setup(ctx context.Context, t *track) error {
 func (v *Client) applyTransport(t *track, chosen string) error {
 	tr := parseTransport(chosen)
 	if tr.tcp != (v.opts.Transport == "tcp") {
-		return fmt.Errorf("SETUP: %w: asked for %s, was given another transport", ErrBadResponse, v.opts.Transport)
+		return fmt.Errorf("SETUP: %w: requested %s, but the server chose another transport", ErrBadResponse,
+			v.opts.Transport)
 	}
 	t.announcedSSRC = tr.ssrc
 	if v.opts.Transport == "tcp" {

@@ -23,7 +23,7 @@ type StatusError struct {
 }
 
 // ErrBadResponse is wrapped by errors about a 2xx response that the client cannot use.
-var ErrBadResponse = errors.New("unusable answer")
+var ErrBadResponse = errors.New("unusable response")
 
 // Error implements error.
 func (e *StatusError) Error() string {
@@ -123,7 +123,7 @@ func (v *Client) await(ctx context.Context, response <-chan *wire.Response) (*wi
 	case res := <-response:
 		return res, nil
 	case <-ctx.Done():
-		return nil, fmt.Errorf("no answer: %w", context.Cause(ctx))
+		return nil, fmt.Errorf("no response: %w", context.Cause(ctx))
 	case <-v.conn.dead:
 	case v.conn.reading <- struct{}{}:
 		defer func() { <-v.conn.reading }()
@@ -140,7 +140,7 @@ func (v *Client) await(ctx context.Context, response <-chan *wire.Response) (*wi
 // readUntil reads until the response has arrived or the connection has ended. A timeout ends the connection, because a
 // partly read message would corrupt the next read.
 func (v *Client) readUntil(ctx context.Context, response <-chan *wire.Response) {
-	stop := context.AfterFunc(ctx, func() { v.conn.fail(fmt.Errorf("no answer: %w", context.Cause(ctx))) })
+	stop := context.AfterFunc(ctx, func() { v.conn.fail(fmt.Errorf("no response: %w", context.Cause(ctx))) })
 	defer stop()
 	for len(response) == 0 {
 		if err := v.readMessage(); err != nil {

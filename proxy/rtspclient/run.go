@@ -17,7 +17,7 @@ const (
 )
 
 // ErrBye is returned by Run when all tracks have ended with an RTCP BYE.
-var ErrBye = errors.New("stream ended: the source said goodbye")
+var ErrBye = errors.New("stream ended: the source sent RTCP BYE")
 
 // Run receives media and keeps the session alive until ctx is done or the stream ends. When ctx is done, it sends
 // TEARDOWN, waits up to 2 s for the response, and returns nil. Otherwise it returns the cause, which may be a recovered

@@ -98,11 +98,11 @@ func (c *srtpCipher) accept(header string, descriptions ...string) error {
 	}
 	b, err := base64.StdEncoding.DecodeString(data)
 	if err != nil || len(b) == 0 {
-		return errors.New("no key of an encrypted track")
+		return errors.New("the server sent no SRTP key")
 	}
 	var m mikey.Message
 	if err := m.Unmarshal(b); err != nil {
-		return fmt.Errorf("key of an encrypted track: %w", err)
+		return fmt.Errorf("parse SRTP key: %w", err)
 	}
 	return c.useKey(&m)
 }
@@ -121,7 +121,7 @@ func (c *srtpCipher) useKey(m *mikey.Message) (err error) {
 		}
 		return nil
 	}
-	return errors.New("encrypted track: its key is of another kind")
+	return errors.New("unsupported SRTP key type")
 }
 
 // decryptRTP returns the decrypted packet, or nil on failure. The result is valid until the next call.

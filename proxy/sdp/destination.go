@@ -22,7 +22,7 @@ func (s *Session) Destination(i int) (p Destination, err error) {
 	field, _, _ = strings.Cut(field, "/") // drop the port count
 	port, err := strconv.ParseUint(field, 10, 16)
 	if err != nil || port == 0 {
-		return p, fmt.Errorf("sdp: %.60q has no port: such a description is of an RTSP server, whose URL says more",
+		return p, fmt.Errorf("sdp: %.60q has no port; if the SDP is from an RTSP server, use its rtsp:// URL",
 			m.lines[0])
 	}
 	group := netip.IPv4Unspecified()

@@ -90,7 +90,7 @@ func TestWithAddressFamily(t *testing.T) {
 		for _, text := range []string{"s=x\r\nc=IN IP4 0.0.0.0\r\nt=0 0\r\n", "s=x\r\nc=IN IP6 ::\r\nt=0 0\r\n"} {
 			if got := string(WithAddressFamily([]byte(text),
 				netip.MustParseAddr(viewer))); got != "s=x\r\nc=IN "+family+"\r\nt=0 0\r\n" {
-				t.Errorf("%s is told %q", viewer, got)
+				t.Errorf("%s gets %q", viewer, got)
 			}
 		}
 	}

@@ -113,18 +113,18 @@ func (m *Media) isSendOnly() bool {
 func (m *Media) isUnusable(why *error) (useless bool) {
 	f := strings.Fields(m.lines[0][2:])
 	if len(f) < 4 {
-		*why = fmt.Errorf("sdp: short media line %.60q", m.lines[0])
+		*why = fmt.Errorf("sdp: incomplete m= line %.60q", m.lines[0])
 		return true
 	}
 	if _, ok := payloadType(f[3]); !ok {
-		*why = fmt.Errorf("sdp: payload type in %.60q", m.lines[0])
+		*why = fmt.Errorf("sdp: invalid payload type in %.60q", m.lines[0])
 		return true
 	}
 	switch f[0] {
 	case "video", "audio", "application", "text":
 		return false
 	}
-	*why = fmt.Errorf("sdp: no player knows the medium of %.60q", m.lines[0])
+	*why = fmt.Errorf("sdp: unsupported media type in %.60q", m.lines[0])
 	return true
 }
 

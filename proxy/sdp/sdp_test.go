@@ -112,10 +112,10 @@ func TestIsVOD(t *testing.T) {
 		t.Helper()
 		const media = "m=video 0 RTP/AVP 96\na=rtpmap:96 H264/90000\n"
 		if got := parse(t, "v=0\n"+ranges+"\n"+media).IsVOD(); got != want {
-			t.Errorf("session with %q: stored %v, want %v", ranges, got, want)
+			t.Errorf("session with %q: IsVOD = %v, want %v", ranges, got, want)
 		}
 		if got := parse(t, "v=0\n"+media+"m=audio 0 RTP/AVP 0\n"+ranges+"\n").IsVOD(); got != want {
-			t.Errorf("track with %q: stored %v, want %v", ranges, got, want)
+			t.Errorf("track with %q: IsVOD = %v, want %v", ranges, got, want)
 		}
 	}
 	f("", false)
@@ -147,7 +147,7 @@ func TestIsVOD(t *testing.T) {
 func TestIsVODSamples(t *testing.T) {
 	for name, body := range samples {
 		if got, want := parse(t, body).IsVOD(), name == "live555"; got != want {
-			t.Errorf("%s: stored %v, want %v", name, got, want)
+			t.Errorf("%s: IsVOD = %v, want %v", name, got, want)
 		}
 	}
 }
@@ -187,7 +187,7 @@ func TestEncrypted(t *testing.T) {
 	f("m=video 0 RTP/SAVP 96", true)
 	f("m=audio 0 UDP/TLS/RTP/SAVPF 111", true)
 	if (&Media{}).Encrypted() {
-		t.Error("none is encrypted")
+		t.Error("an empty Media is encrypted")
 	}
 }
 

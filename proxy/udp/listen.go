@@ -46,14 +46,14 @@ func ParseListenURL(rawURL string) (lc ListenConfig, err error) {
 	values, err := url.ParseQuery(query)
 	for name, v := range values {
 		if v[0] != "" && !lc.setParameter(name, v[0]) {
-			return lc, fmt.Errorf("%s: must be the address of one sender", name)
+			return lc, fmt.Errorf("%s: must be a single source IP address", name)
 		}
 	}
 	return lc, err
 }
 
 var errListenAddr = errors.New(
-	"must have the address of a group, or none, and a port, as in udp://@239.1.1.1:5004 and udp://@:5004")
+	"needs a port and an optional group, as in udp://@239.1.1.1:5004 or udp://@:5004")
 
 func parseListenAddr(addr string) (netip.AddrPort, error) {
 	if strings.HasPrefix(addr, ":") {
@@ -131,7 +131,7 @@ func (lc ListenConfig) join(c *net.UDPConn) error {
 		err = member.JoinGroup(iface, group)
 	}
 	if err != nil && iface == nil {
-		err = fmt.Errorf("%w (no route leads there: name an interface, as in #interface=eth1)", err)
+		err = fmt.Errorf("%w (no multicast route; name an interface, as in #interface=eth1)", err)
 	}
 	return err
 }

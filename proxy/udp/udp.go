@@ -55,7 +55,7 @@ func listenPair(inherited *inherit.State, a net.UDPAddr) (*Pair, error) {
 	a.Port = first.LocalAddr().(*net.UDPAddr).Port
 	if a.Port%2 != 0 {
 		first.Close()
-		return nil, fmt.Errorf("port %d for RTP is not even", a.Port)
+		return nil, fmt.Errorf("RTP port %d must be even", a.Port)
 	}
 	a.Port++
 	second, err := listenOne(inherited, a)

@@ -55,7 +55,7 @@ func (r *Reader) Next() (any, error) {
 			return msg, err
 		}
 	}
-	return nil, fmt.Errorf("%w: %d lines in a row", ErrMalformed, maxSkippedLines)
+	return nil, fmt.Errorf("%w: %d invalid lines in a row", ErrMalformed, maxSkippedLines)
 }
 
 // next reads one message. It returns nil, nil if a lenient Reader has skipped a line.
@@ -113,7 +113,7 @@ func (r *Reader) peekStart() (byte, error) {
 		}
 		r.br.Discard(1) //nolint:errcheck // cannot fail after Peek
 	}
-	return 0, fmt.Errorf("%w: endless blank lines", ErrMalformed)
+	return 0, fmt.Errorf("%w: too many blank lines", ErrMalformed)
 }
 
 func (r *Reader) readFrame() (*Frame, error) {
@@ -157,7 +157,7 @@ func (r *Reader) parseStartLine(line []byte) (msg any, h *Header, body *[]byte, 
 		return parseStatusLenient(s)
 	}
 	if strings.ContainsFunc(s, func(c rune) bool { return c < ' ' || c == 0x7f }) {
-		return nil, nil, nil, fmt.Errorf("%w: control byte in first line", ErrMalformed)
+		return nil, nil, nil, fmt.Errorf("%w: control character in start line", ErrMalformed)
 	}
 	if strings.HasPrefix(s, "RTSP/") {
 		return parseStatusLine(s)
@@ -165,14 +165,14 @@ func (r *Reader) parseStartLine(line []byte) (msg any, h *Header, body *[]byte, 
 	method, rest, ok := strings.Cut(s, " ")
 	i := strings.LastIndexByte(rest, ' ')
 	if !ok || i <= 0 || !isToken(method) {
-		return nil, nil, nil, fmt.Errorf("%w: first line", ErrMalformed)
+		return nil, nil, nil, fmt.Errorf("%w: invalid start line", ErrMalformed)
 	}
 	req := &Request{Method: method, URL: rest[:i], Proto: rest[i+1:]}
 	if err := checkVersion(req.Proto); err != nil {
 		return nil, nil, nil, err
 	}
 	if strings.Contains(req.URL, " ") {
-		return nil, nil, nil, fmt.Errorf("%w: blank in URL", ErrMalformed)
+		return nil, nil, nil, fmt.Errorf("%w: space in URL", ErrMalformed)
 	}
 	return req, &req.Header, &req.Body, nil
 }
@@ -220,19 +220,19 @@ func (r *Reader) readHeader() (Header, error) {
 			h.addLenient(line)
 			continue
 		case bytes.IndexByte(line, 0) >= 0 || bytes.IndexByte(line, '\r') >= 0:
-			return nil, fmt.Errorf("%w: control byte in header", ErrMalformed)
+			return nil, fmt.Errorf("%w: control character in header", ErrMalformed)
 		}
 		if line[0] == ' ' || line[0] == '\t' {
 			// Some parsers end the header at a line of whitespace, or ignore a folded Content-Length.
 			if len(h) == 0 || trim(line) == "" || strings.EqualFold(h[len(h)-1].Name, "Content-Length") {
-				return nil, fmt.Errorf("%w: folded line", ErrMalformed)
+				return nil, fmt.Errorf("%w: invalid folded line", ErrMalformed)
 			}
 			h[len(h)-1].Value = strings.TrimLeft(h[len(h)-1].Value+" "+trim(line), " ")
 			continue
 		}
 		name, value, ok := strings.Cut(string(line), ":")
 		if !ok || !isToken(name) {
-			return nil, fmt.Errorf("%w: header line", ErrMalformed)
+			return nil, fmt.Errorf("%w: invalid header line", ErrMalformed)
 		}
 		h.Add(name, strings.Trim(value, " \t"))
 	}

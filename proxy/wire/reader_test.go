@@ -227,7 +227,7 @@ func TestCode(t *testing.T) {
 		t.Helper()
 		_, err := reader(in).Next()
 		if got, phrase := Code(err); got != want || phrase == "" {
-			t.Errorf("%q: %v is answered %d %q, want %d", in, err, got, phrase, want)
+			t.Errorf("%q: %v gets %d %q, want %d", in, err, got, phrase, want)
 		}
 	}
 	f("OPTIONS * RTSP/2.0\r\n\r\n", 505)

@@ -39,7 +39,7 @@ func Flags(fs *flag.FlagSet) *Options {
 	fs.StringVar(&o.Join, "splitter.join", joinClosest, "`closest|next|prior`: the channel that viewers of a film near on demand join when they go to a place: the closest one, or the closest of those further on, or of those before")
 	o.Window = defaultWindow
 	fs.Var(&o.Window, "splitter.window", "`TIME,BYTES`: how long a recording that an origin plays over RTSP stays in memory behind each viewer, for those who follow, and how much all recordings may take there together. One of both will do. Little costs the origin more sessions")
-	fs.Var(&o.Memory, "splitter.title-memory", "how many `bytes` of films are kept because viewers over RTSP play them: 2 to 4 MB for each at 4 Mbit/s, but once for all who watch the same. Who finds no room gets 453, No Place Left. 0: no bound but -admission.shed-memory")
+	fs.Var(&o.Memory, "splitter.title-memory", "how many `bytes` of films are kept because viewers over RTSP play them: 2 to 4 MB for each at 4 Mbit/s, but once for all who watch the same. Who finds no room gets 453, Capacity Reached. 0: no bound but -admission.shed-memory")
 	fs.Var((*channelsFlag)(&o.Channels), "splitter.channel", "`PATH=FILE`: a live stream of stored films that follow each other by the clock, over and over; repeatable, or several between blanks. The file is a list in YAML of the paths of -splitter.title, such as - /cinema/film")
 	return o
 }

@@ -229,7 +229,7 @@ func TestRejectionNamesReason(t *testing.T) {
 	}
 	other := g.dialRTSP(t)
 	res := other.Try("SETUP", url+"/trackID=0", "Transport", proxytest.OverTCP)
-	if res == nil || res.Code != 453 || res.Phrase != "No Place Left" || res.Header.Get("Retry-After") == "" {
+	if res == nil || res.Code != 453 || res.Phrase != "Capacity Reached" || res.Header.Get("Retry-After") == "" {
 		t.Errorf("SETUP without a place: %+v", res)
 	}
 	code, head := g.sendHTTP(t, "GET /x HTTP/1.1\nHost: edge\n")
