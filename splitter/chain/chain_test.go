@@ -38,7 +38,7 @@ func TestChain(t *testing.T) {
 		gone, leave := context.WithCancel(t.Context())
 		leave()
 		if tail.Next(gone) != nil {
-			t.Error("who has gone gets something")
+			t.Error("Next returned an item to a canceled reader")
 		}
 		if tail.Over() {
 			t.Error("it is over before its end")

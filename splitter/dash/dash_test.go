@@ -155,12 +155,12 @@ func TestManifest(t *testing.T) {
 		video := fmt.Sprint(m.Period[0].Sets[0].Needs)
 		for _, want := range []string{"avc1.42C028", "1920", "1080", " 25}"} {
 			if !strings.Contains(video, want) {
-				t.Errorf("pictures: %s, want %s", video, want)
+				t.Errorf("video: %s, want %s", video, want)
 			}
 		}
 		if audio := fmt.Sprint(m.Period[0].Sets[1].Needs); !strings.Contains(audio, "mp4a.40.2") ||
 			!strings.Contains(audio, "48000") {
-			t.Errorf("sound: %s", audio)
+			t.Errorf("audio: %s", audio)
 		}
 		if seconds(t, m.Update) > 2*time.Second || seconds(t, m.Delay) < 4*time.Second ||
 			seconds(t, m.Depth) < 14*time.Second {
@@ -173,7 +173,7 @@ func TestManifest(t *testing.T) {
 			}
 		}
 		if n := len(m.Period[0].Sets[1].Template.S); n != 7 || len(m.Period) != 1 {
-			t.Errorf("%d segments of sound in %d periods", n, len(m.Period))
+			t.Errorf("%d audio segments in %d periods", n, len(m.Period))
 		}
 
 		last := m.Period[0].Sets[0].Template
@@ -188,7 +188,7 @@ func TestManifest(t *testing.T) {
 		}
 		f.run(25 * 2)
 		if synctest.Wait(); len(came) == 0 || !errors.Is(<-came, ErrRetry) {
-			t.Error("nobody is told that the segment to come is there")
+			t.Error("the request for the next segment did not return ErrRetry")
 		}
 
 		f.run(25 - f.videoFrames%25)
@@ -215,10 +215,10 @@ func TestManifest(t *testing.T) {
 		}
 		f.run(25*4 + 3)
 		if m = p.reload(); len(m.Period) != 2 || !strings.Contains(fmt.Sprint(m.Period[1].Sets[0].Needs), "352") {
-			t.Fatalf("other pictures are no other period: %+v", m.Period)
+			t.Fatalf("new parameter sets did not start a new period: %+v", m.Period)
 		}
 		if s := m.Period[1].Sets[0].Template; s.S[0].T-s.Offset > 90 || s.S[0].T < s.Offset {
-			t.Errorf("the period begins %d ticks before its pictures", s.S[0].T-s.Offset)
+			t.Errorf("the period starts %d ticks before its video", s.S[0].T-s.Offset)
 		}
 		f.run(25 * 20)
 		if m = p.reload(); len(m.Period) != 1 || m.Period[0].Start == "PT0.000S" {

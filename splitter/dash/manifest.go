@@ -35,8 +35,9 @@ func (mux *Muxer) render(all []hls.Segment) []byte {
 	// enough.
 	fmt.Fprintf(&b,
 		`<MPD xmlns="urn:mpeg:dash:schema:mpd:2011" profiles="urn:mpeg:dash:profile:isoff-live:2011" type="dynamic"`+
-			` availabilityStartTime="1970-01-01T00:00:00Z" publishTime="%s" minimumUpdatePeriod="PT%.3gS" timeShiftBufferDepth="PT%.3fS"`+
-			` suggestedPresentationDelay="PT%.3gS" minBufferTime="PT%.3gS" maxSegmentDuration="PT%.3fS">`+"\n",
+			` availabilityStartTime="1970-01-01T00:00:00Z" publishTime="%s" minimumUpdatePeriod="PT%.3gS"`+
+			` timeShiftBufferDepth="PT%.3fS" suggestedPresentationDelay="PT%.3gS"`+
+			` minBufferTime="PT%.3gS" maxSegmentDuration="PT%.3fS">`+"\n",
 		formatTime(time.Now()), target/2, max(window.Seconds(), 7*target), 2*target+1, target, longest.Seconds())
 	var periods []*period
 	for from := 0; from < len(all); {
@@ -119,11 +120,13 @@ func (mux *Muxer) writePeriod(b *strings.Builder, p *period, all []hls.Segment) 
 		kind, channels := "video", ""
 		if t.Width == 0 {
 			kind = "audio"
-			channels = fmt.Sprintf(
-				`<AudioChannelConfiguration schemeIdUri="urn:mpeg:dash:23003:3:audio_channel_configuration:2011" value="%d"/>`, t.Channels)
+			channels = fmt.Sprintf(`<AudioChannelConfiguration`+
+				` schemeIdUri="urn:mpeg:dash:23003:3:audio_channel_configuration:2011" value="%d"/>`, t.Channels)
 		}
-		fmt.Fprintf(b, `<AdaptationSet id="%d" contentType="%s" mimeType="%s/mp4" segmentAlignment="true" startWithSAP="1">`+"\n", i, kind, kind)
-		fmt.Fprintf(b, `<SegmentTemplate timescale="%d" presentationTimeOffset="%d" initialization="%s%d.mp4%s" media="%s$Time$.m4s%s"><SegmentTimeline>`+"\n",
+		fmt.Fprintf(b, `<AdaptationSet id="%d" contentType="%s" mimeType="%s/mp4"`+
+			` segmentAlignment="true" startWithSAP="1">`+"\n", i, kind, kind)
+		fmt.Fprintf(b, `<SegmentTemplate timescale="%d" presentationTimeOffset="%d"`+
+			` initialization="%s%d.mp4%s" media="%s$Time$.m4s%s"><SegmentTimeline>`+"\n",
 			t.Rate, codec.Ticks(p.start, t.Rate), mux.filePrefix(i, "init"), p.initNumber, mux.escapedQuery(),
 			mux.filePrefix(i, "seg"), mux.escapedQuery())
 		for k := range all {
@@ -131,8 +134,9 @@ func (mux *Muxer) writePeriod(b *strings.Builder, p *period, all []hls.Segment) 
 				fmt.Fprintf(b, "<S t=\"%d\" d=\"%d\"/>\n", at, duration)
 			}
 		}
-		fmt.Fprintf(b, "</SegmentTimeline></SegmentTemplate>\n<Representation id=\"%s\" "+
-			"%s>%s</Representation>\n</AdaptationSet>\n", kind, p.attributes[i], channels)
+		fmt.Fprintf(b, "</SegmentTimeline></SegmentTemplate>\n<Representation id=\"%s\" %s>%s</Representation>\n",
+			kind, p.attributes[i], channels)
+		b.WriteString("</AdaptationSet>\n")
 	}
 	b.WriteString("</Period>\n")
 }
@@ -143,6 +147,7 @@ func (mux *Muxer) escapedQuery() string {
 		return ""
 	}
 	var b strings.Builder
-	xml.EscapeText(&b, []byte("?"+strings.ReplaceAll(mux.query, "$", "$$"))) //nolint:errcheck // a strings.Builder never fails
+	query := "?" + strings.ReplaceAll(mux.query, "$", "$$")
+	xml.EscapeText(&b, []byte(query)) //nolint:errcheck // a strings.Builder never fails
 	return b.String()
 }

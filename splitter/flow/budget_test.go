@@ -35,19 +35,19 @@ func TestBudgetEvictionOrder(t *testing.T) {
 	cacheGOP(small, 300, now)
 	cacheGOP(large, 400, now)
 	if !hasGOP(idle) || !hasGOP(small) || !hasGOP(large) {
-		t.Fatal("a ring keeps nothing, under the budget")
+		t.Fatal("a ring dropped its cache within the budget")
 	}
 	for range 150 { // 950 of 1024 KiB
 		large.append(0, 1<<10-headerLen)
 		large.publish(now)
 	}
 	if !hasGOP(idle) || !hasGOP(large) {
-		t.Error("who publishes nothing gave way, or who is watched")
+		t.Error("an idle ring or a ring with viewers dropped its cache")
 	}
 	idle.append(0, 10)
 	idle.publish(now)
 	if hasGOP(idle) || b.used.Load() > 860<<10 {
-		t.Errorf("nobody watches, and it keeps what others need: %d bytes are used", b.used.Load())
+		t.Errorf("a ring without viewers kept its cache: %d bytes are used", b.used.Load())
 	}
 	cacheGOP(small, 301, now) // a new GOP replaces the old one
 	if !hasGOP(small) || !hasGOP(large) {
@@ -58,10 +58,10 @@ func TestBudgetEvictionOrder(t *testing.T) {
 		large.publish(now)
 	}
 	if !hasGOP(small) || hasGOP(large) || b.used.Load() != int64(301<<10) {
-		t.Errorf("small keeps %v, large %v, %d bytes are used", hasGOP(small), hasGOP(large), b.used.Load())
+		t.Errorf("small has a GOP: %v, large: %v; %d bytes are used", hasGOP(small), hasGOP(large), b.used.Load())
 	}
 	if _, waiting := large.start(); !waiting {
-		t.Error("a viewer begins amid a group that is not kept")
+		t.Error("a viewer starts within a GOP that is not cached")
 	}
 	small.dropCache()
 	if n := b.used.Load(); n != 0 || b.rings.Load() != 0 || b.dropped.Load() != 2 {
@@ -144,7 +144,7 @@ func TestMinCacheBytesFitsLargestGOP(t *testing.T) {
 	r := c.NewReader()
 	c.SendFrame(true, maxGOPBytes/1100, now)
 	if !r.Ready() {
-		t.Error("a viewer who waits does not start")
+		t.Error("a waiting viewer did not start")
 	}
 }
 
@@ -162,17 +162,17 @@ func TestHistoryRetention(t *testing.T) {
 		}
 		if r.historyStart.Load() == nil || r.key.Load().count()-r.historyStart.Load().count() != int64(10*want) ||
 			r.reserved != int64(want+1)*10<<10 {
-			t.Fatalf("a key frame each %v: %d bytes are kept, want %d groups and the newest", every, r.reserved, want)
+			t.Fatalf("a keyframe every %v: %d bytes are kept, want %d GOPs and the newest", every, r.reserved, want)
 		}
 		r.budget.used.Add(r.budget.max * 3 / 4)
 		r.append(0, 10)
 		r.publish(now)
 		if r.historyStart.Load() != nil || !hasGOP(r) || r.reserved > 11<<10 {
-			t.Errorf("%d bytes are kept when there is little room, want the newest group", r.reserved)
+			t.Errorf("%d bytes are kept on a low budget, want only the newest GOP", r.reserved)
 		}
 		cacheGOP(r, 10, now)
 		if r.dropCache(); r.historyStart.Load() != nil || r.reserved != 0 {
-			t.Errorf("%d bytes are kept of a source that is gone", r.reserved)
+			t.Errorf("%d bytes are kept after the source is lost", r.reserved)
 		}
 	}
 	f(500*time.Millisecond, 6)

@@ -38,7 +38,7 @@ func TestDataTrackDoesNotDriveClock(t *testing.T) {
 		c.SendFrame(true, 1, now)
 		_, has := c.tracks[0].num.Last()
 		if d := c.tracks[0].Duration(has - had); (d - gap).Abs() > 100*time.Millisecond {
-			t.Errorf("%s: pictures go on after %v, want %v", what, d, gap)
+			t.Errorf("%s: video resumes after %v, want %v", what, d, gap)
 		}
 	}
 	f("none", 60, 1, func(int, *camera, time.Time) {})
@@ -85,7 +85,7 @@ func TestLateAudioIsInSync(t *testing.T) {
 		for range 600 {
 			at += 100 * time.Millisecond
 			if step(at, true); apart().Abs() > 50*time.Millisecond {
-				t.Fatalf("sound after %v, %v later: %v apart", late, at-late, apart())
+				t.Fatalf("audio after %v, %v later: %v apart", late, at-late, apart())
 			}
 		}
 	}
@@ -133,7 +133,7 @@ func TestAudioPauseKeepsTimestamps(t *testing.T) {
 		c.TS[1] += uint32(rtp.Ticks(counts, 48000))
 		c.SendAudio(now.Add(50 * time.Minute))
 		if _, has := c.tracks[1].num.Last(); has-had != uint32(rtp.Ticks(counts, 48000))+960 {
-			t.Errorf("time stamps that go on by %v do so by %v", counts, c.tracks[1].Duration(has-had))
+			t.Errorf("timestamps that advance by %v come out advanced by %v", counts, c.tracks[1].Duration(has-had))
 		}
 	}
 }

@@ -97,7 +97,7 @@ func TestImmediateReconnectDoesNotOverlap(t *testing.T) {
 		for i, tr := range c.tracks {
 			first := newSimulatedTrack(c, tr, now).packet(now)
 			if !near(first-ts[i], max(wholeTickIntervals[i], now.Sub(last[i])), tr.Rate, 2) && i == 0 {
-				t.Errorf("track %d goes on after %d ticks, want %v at %d", i, int32(first-ts[i]),
+				t.Errorf("track %d resumes after %d ticks, want %v at %d", i, int32(first-ts[i]),
 					wholeTickIntervals[i], tr.Rate)
 			}
 			moved[i] = tr.Duration(first-ts[i]) - now.Sub(last[i])
@@ -128,7 +128,7 @@ func TestTracksResumeAfterSameGap(t *testing.T) {
 				first := newSimulatedTrack(c, c.tracks[i], start[i]).packet(start[i])
 				rate, want := c.tracks[i].Rate, start[i].Sub(last[i])
 				if !near(first-ts[i], want, rate, tolerance) {
-					t.Errorf("gap of %v: track %d goes on after %d ticks, want %v at %d", gap, i,
+					t.Errorf("gap of %v: track %d resumes after %d ticks, want %v at %d", gap, i,
 						int32(first-ts[i]), want, rate)
 				}
 				last[i], ts[i] = start[i], first
@@ -155,7 +155,7 @@ func TestTracksStayInSyncAcrossReconnects(t *testing.T) {
 		last, ts := play(c, now, 2*time.Second, fractionalIntervals)
 		v, a := c.tracks[0].Time(ts[0]), c.tracks[1].Time(ts[1])
 		if d := v.Sub(a) - last[0].Sub(last[1]); d.Abs() > 50*time.Microsecond {
-			t.Errorf("life %d: tracks are %v apart", life, d)
+			t.Errorf("epoch %d: tracks are %v apart", life, d)
 		}
 		now = last[0].Add(rand.N(5 * time.Second))
 	}
@@ -172,7 +172,7 @@ func TestTimeNeverGoesBack(t *testing.T) {
 		for i, tr := range c.tracks {
 			seq, _ := tr.num.Last()
 			if got := newSimulatedTrack(c, tr, last[i].Add(gap)).packet(last[i].Add(gap)); int32(got-ts[i]) <= 0 {
-				t.Errorf("gap %v, track %d: time stamp goes from %d to %d", gap, i, ts[i], got)
+				t.Errorf("gap %v, track %d: timestamp goes from %d to %d", gap, i, ts[i], got)
 			}
 			if next, _ := tr.num.Last(); next != seq+1 {
 				t.Errorf("gap %v, track %d: sequence goes from %d to %d", gap, i, seq, next)
@@ -196,7 +196,7 @@ func TestWrapAround(t *testing.T) {
 		now = now.Add(40 * time.Millisecond)
 		ts := l.packet(now)
 		if ts-before != 3600 {
-			t.Fatalf("packet %d: time stamp goes from %d to %d", n, before, ts)
+			t.Fatalf("packet %d: timestamp goes from %d to %d", n, before, ts)
 		}
 		if d := c.tracks[0].Time(ts).Sub(at); d != 40*time.Millisecond*time.Duration(n+1) {
 			t.Fatalf("packet %d: media time goes by %v", n, d)
@@ -242,7 +242,7 @@ func TestClockSettles(t *testing.T) {
 		}
 		v := c.tracks[0].Time(ts[0])
 		if got := v.Equal(origin); got != theirs {
-			t.Errorf("%s: the last picture is of %v, arrived %v, reported %v", what, v, last[0], origin)
+			t.Errorf("%s: the last frame is of %v, arrived %v, reported %v", what, v, last[0], origin)
 		}
 	}
 	none := func(*mediaClock) {}
@@ -250,19 +250,19 @@ func TestClockSettles(t *testing.T) {
 	f("nothing reported", 500*time.Millisecond, none, false, false)
 	f("nothing reported for long", settleTimeout, none, true, false)
 	f("all reported", 500*time.Millisecond, good, true, true)
-	f("sound a bit late", 500*time.Millisecond, func(c *mediaClock) { setOriginReports(c, origin, 3*time.Second) },
+	f("audio a bit late", 500*time.Millisecond, func(c *mediaClock) { setOriginReports(c, origin, 3*time.Second) },
 		true, true)
-	f("sound hours late", 500*time.Millisecond, func(c *mediaClock) { setOriginReports(c, origin, 3*time.Hour) },
+	f("audio hours late", 500*time.Millisecond, func(c *mediaClock) { setOriginReports(c, origin, 3*time.Hour) },
 		false, false)
-	f("sound hours early", 500*time.Millisecond, func(c *mediaClock) { setOriginReports(c, origin, -3*time.Hour) },
+	f("audio hours early", 500*time.Millisecond, func(c *mediaClock) { setOriginReports(c, origin, -3*time.Hour) },
 		false, false)
-	f("sound hours late for long", settleTimeout, func(c *mediaClock) { setOriginReports(c, origin, 3*time.Hour) },
+	f("audio hours late for long", settleTimeout, func(c *mediaClock) { setOriginReports(c, origin, 3*time.Hour) },
 		true, false)
 	f("one track reported", 500*time.Millisecond, func(c *mediaClock) { good(c); c.tracks[1].origin.at = time.Time{} },
 		false, false)
 	f("one track silent", 500*time.Millisecond, func(c *mediaClock) { good(c); c.tracks[1].started = false }, false,
 		false)
-	f("the second life", 500*time.Millisecond, func(c *mediaClock) { good(c); c.epoch = 2 }, true, false)
+	f("the second epoch", 500*time.Millisecond, func(c *mediaClock) { good(c); c.epoch = 2 }, true, false)
 
 	c := newClock(90000)
 	if c.settle(zero.Add(time.Hour)) {
@@ -286,7 +286,7 @@ func TestClockSourceNeverChanges(t *testing.T) {
 
 	c.newEpoch()
 	if c.tracks[0].origin.at != (time.Time{}) || !c.settled {
-		t.Error("a new life keeps the old reports, or is not settled")
+		t.Error("a new epoch keeps the old reports, or is not settled")
 	}
 	at := last[0].Add(3 * time.Second)
 	video := newSimulatedTrack(c, c.tracks[0], at).packet(at)
@@ -296,7 +296,7 @@ func TestClockSourceNeverChanges(t *testing.T) {
 		t.Errorf("packets of one moment are %v apart after a change of source", d)
 	}
 	if d := v.Sub(origin); (d - 3*time.Second).Abs() > 30*time.Millisecond {
-		t.Errorf("the origin's clock went on by %v in 3 s", d)
+		t.Errorf("the origin's clock advanced by %v in 3 s", d)
 	}
 }
 
@@ -319,7 +319,7 @@ func TestReport(t *testing.T) {
 			t.Errorf("track %d: report of %v, want %v", i, wall, at)
 		}
 		if !near(stamp-ts[i], at.Sub(last[i]), tr.Rate, 1) {
-			t.Errorf("track %d: time stamp %d ticks behind the last packet, want %v", i, stamp-ts[i], at.Sub(last[i]))
+			t.Errorf("track %d: timestamp %d ticks behind the last packet, want %v", i, stamp-ts[i], at.Sub(last[i]))
 		}
 		if d := tr.Time(stamp).Sub(wall); d.Abs() > time.Second/time.Duration(tr.Rate)+time.Microsecond {
 			t.Errorf("track %d: report relates times that are %v apart", i, d)

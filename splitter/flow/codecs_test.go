@@ -27,7 +27,7 @@ func TestH265Start(t *testing.T) {
 	at := startCursor(c.ring)
 	pkt, _, _ := at.packet()
 	if pkt == nil || pkt[12]>>1 != 35 {
-		t.Fatalf("a new viewer starts at %x, want the access unit of the last key frame", pkt)
+		t.Fatalf("a new viewer starts at %x, want the access unit of the last keyframe", pkt)
 	}
 	if n := len(readPackets(&at, 0)); n != 3 {
 		t.Errorf("%d packets behind the start, want 3", n)
@@ -67,11 +67,11 @@ func TestTransportStreamStart(t *testing.T) {
 			}
 		}
 	}
-	f("tables and key frame in one packet", 1, 3, other, append(tables, key...), other, other)
-	f("tables before", 0, 2, key, other)
-	f("tables some packets before", 2, 5, key, other, tables, other, key, other, other)
-	f("tables between key frames", 2, 3, key, other, tables, key, other)
-	f("no tables", 3, 2, key, other, other, key, other)
+	f("PAT and keyframe in one packet", 1, 3, other, append(tables, key...), other, other)
+	f("PAT before", 0, 2, key, other)
+	f("PAT some packets before", 2, 5, key, other, tables, other, key, other, other)
+	f("PAT between keyframes", 2, 3, key, other, tables, key, other)
+	f("no PAT", 3, 2, key, other, other, key, other)
 }
 
 // An MPEG-TS stream that never signals random access passes from the first PAT of each epoch. New viewers start at the
@@ -96,13 +96,13 @@ func TestTransportStreamWithoutKeyframes(t *testing.T) {
 		for life := range 2 {
 			send(media, tables, media, media, tables, media)
 			if n := len(readPackets(&at, 0)); n != 5 {
-				t.Errorf("%s, life %d: %d packets pass, want the 5 from the first tables on", what, life, n)
+				t.Errorf("%s, epoch %d: %d packets pass, want the 5 from the first PAT on", what, life, n)
 			}
 			start, waiting := c.ring.start()
 			if waiting {
-				t.Errorf("%s, life %d: nothing to start with", what, life)
+				t.Errorf("%s, epoch %d: nothing to start with", what, life)
 			} else if n := len(readPackets(&start, 0)); n != 2 {
-				t.Errorf("%s, life %d: a viewer starts %d packets back, want 2", what, life, n)
+				t.Errorf("%s, epoch %d: a viewer starts %d packets back, want 2", what, life, n)
 			}
 			c.reconnect(now)
 		}
@@ -110,13 +110,13 @@ func TestTransportStreamWithoutKeyframes(t *testing.T) {
 		send(tables, media, tables, key, media, tables, media)
 		start, waiting := c.ring.start()
 		if waiting {
-			t.Errorf("%s: nothing to start with behind a key frame", what)
+			t.Errorf("%s: no start point after a keyframe", what)
 		} else if n := len(readPackets(&start, 0)); n != 5 {
-			t.Errorf("%s: a viewer starts %d packets back, want the 5 from the tables before the key frame on", what, n)
+			t.Errorf("%s: a viewer starts %d packets back, want the 5 from the PAT before the keyframe on", what, n)
 		}
 	}
 	f("radio", ts(0x47, 0x41, 0, 0x30, 7, 0x50, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0xc0))
-	f("pictures without random_access_indicator", ts(0x47, 0x41, 0, 0x10, 0, 0, 1, 0xe0))
+	f("video without random_access_indicator", ts(0x47, 0x41, 0, 0x10, 0, 0, 1, 0xe0))
 }
 
 // flushNow publishes the pending packets.

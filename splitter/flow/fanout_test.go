@@ -161,20 +161,20 @@ func TestQueuedOnce(t *testing.T) {
 	f := newFanout(ws)
 	f.publish()
 	if n := len(ws[0].dequeue()); n != 0 {
-		t.Errorf("%d shares without a viewer are queued", n)
+		t.Errorf("%d shards without a viewer are queued", n)
 	}
 	remove := f.add(newRecordingReceiver(new(atomic.Int64)))
 	for range 10 {
 		f.publish()
 	}
 	if n := len(ws[0].dequeue()); n != 1 {
-		t.Errorf("a share is queued %d times", n)
+		t.Errorf("a shard is queued %d times", n)
 	}
 	remove()
 	f.shards[0].queued.Store(false)
 	f.publish()
 	if n := len(ws[0].dequeue()); n != 0 {
-		t.Errorf("%d shares are queued after the last viewer has left", n)
+		t.Errorf("%d shards are queued after the last viewer has left", n)
 	}
 }
 
@@ -194,14 +194,14 @@ func TestShardsAreBalanced(t *testing.T) {
 		removes = append(removes, f.add(&recordingReceiver{}))
 	}
 	if a, b, sum := sizes(); b-a > 1 || sum != 1002 {
-		t.Errorf("shares of %d to %d, %d in all", a, b, sum)
+		t.Errorf("shards of %d to %d, %d in all", a, b, sum)
 	}
 	rand.Shuffle(len(removes), func(i, j int) { removes[i], removes[j] = removes[j], removes[i] })
 	for _, remove := range removes[:502] {
 		remove()
 	}
 	if a, b, sum := sizes(); b-a > 80 || sum != 500 {
-		t.Errorf("after half have left: shares of %d to %d, %d in all", a, b, sum)
+		t.Errorf("after half have left: shards of %d to %d, %d in all", a, b, sum)
 	}
 }
 

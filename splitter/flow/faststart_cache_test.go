@@ -56,7 +56,7 @@ func TestSharedFastStartMatchesSingleViewer(t *testing.T) {
 			}
 		}
 	}
-	f("a usual group", frameCount(40, 3))
+	f("a typical GOP", frameCount(40, 3))
 	f("more bytes than are copied", frameCount(40, 50))
 	f("more packets", func(c *camera) {
 		c.SendFrame(true, 1, now)
@@ -65,7 +65,7 @@ func TestSharedFastStartMatchesSingleViewer(t *testing.T) {
 			c.Send(0, now, true, 0x41, 1, 2)
 		}
 	})
-	f("pictures in another order than shown", func(c *camera) {
+	f("B-frames", func(c *camera) {
 		c.SendFrame(true, 2, now)
 		key := c.TS[0]
 		for _, shown := range []uint32{3, 1, 2, 6, 4, 5} {
@@ -85,21 +85,21 @@ func compareSharedFastStart(t *testing.T, c *camera, now time.Time) {
 	}
 	alone, _ := begin()
 	if alone.ShareFastStart(); !alone.NeedsRewrite() {
-		t.Error("copies were made for one viewer")
+		t.Error("a shared cache was built for one viewer")
 	}
 	var viewers []*Reader
 	for range 3 {
 		r, _ := begin()
 		if r.ShareFastStart(); r.NeedsRewrite() {
-			t.Fatal("no copies were made for several viewers")
+			t.Fatal("no shared cache was built for several viewers")
 		}
 		viewers = append(viewers, r)
 	}
 	if viewers[0].at != viewers[1].at {
-		t.Error("copies were made twice")
+		t.Error("the shared cache was built twice")
 	}
 	if got, want := viewers[0].Positions(), alone.Positions(); !slices.Equal(got, want) {
-		t.Errorf("amid copies the next numbers are %v, want %v", got, want)
+		t.Errorf("in the shared cache the positions are %v, want %v", got, want)
 	}
 	late := viewers[2]
 	for round := range 3 {
@@ -107,11 +107,11 @@ func compareSharedFastStart(t *testing.T, c *camera, now time.Time) {
 		for i, size := range []int{1 << 20, 333} {
 			got, pieces := readInterleaved(viewers[i], size)
 			if !bytes.Equal(got, want) {
-				t.Fatalf("round %d: %d bytes come in pieces of %d, other than the %d that one alone gets", round,
+				t.Fatalf("round %d: %d bytes in writes of %d differ from the %d that a single viewer gets", round,
 					len(got), size, len(want))
 			}
 			if round == 0 && pieces == 0 {
-				t.Error("nothing was read from copies")
+				t.Error("nothing was read from the shared cache")
 			}
 		}
 		c.SendFrame(false, 3, now)
@@ -123,10 +123,10 @@ func compareSharedFastStart(t *testing.T, c *camera, now time.Time) {
 		c.SendFrame(false, 1000, now)
 	}
 	if !late.CatchUp() {
-		t.Fatal("a viewer who read nothing did not jump")
+		t.Fatal("a stalled viewer did not skip")
 	}
 	if pkt, _, rewrite := late.Next(); pkt == nil || rewrite || late.shared != nil {
-		t.Error("behind the jump the viewer is still in the copies")
+		t.Error("after the skip the viewer is still in the shared cache")
 	}
 }
 
@@ -143,12 +143,12 @@ func checkFastStartPerPublication(t *testing.T) {
 	c.SendFrame(false, 3, now)
 	after := c.FindStart(StartInstant, now)
 	if after.fastStart == before.fastStart {
-		t.Error("viewers who begin a picture apart have the same squeeze")
+		t.Error("viewers that start a frame apart share a fast start")
 	}
 	c.SendAudio(now) // not yet published
 	again := c.FindStart(StartInstant, now)
 	if again.fastStart != after.fastStart {
-		t.Error("viewers who begin between the same two pictures have another squeeze")
+		t.Error("viewers that start between the same two frames do not share a fast start")
 	}
 	r := c.NewReader()
 	r.Start(again)
@@ -161,7 +161,7 @@ func checkFastStartPerPublication(t *testing.T) {
 				continue
 			}
 			if got := rtp.Seq(at[4:]); got != want.Seq {
-				t.Errorf("track %d begins with number %d, and the viewer was told %d", i, got, want.Seq)
+				t.Errorf("track %d starts at sequence number %d, but RTP-Info has %d", i, got, want.Seq)
 			}
 			break
 		}
@@ -199,14 +199,14 @@ func checkSharedFastStartLifetime(t *testing.T) {
 		readInterleaved(other, 1<<20)
 	}
 	if rest, _ := readInterleaved(slow, 1<<20); !bytes.Equal(append(got, rest...), want) {
-		t.Error("the copies were changed while somebody read them")
+		t.Error("the shared cache changed while it was being read")
 	}
 	if slow.shared != nil {
-		t.Error("the copies are not given back")
+		t.Error("the shared cache was not released")
 	}
 	_, _, gone := crowd(9)
 	q := gone.shared
 	if gone.Stop(); q.cache.slab != nil {
-		t.Error("who stops does not give the copies back")
+		t.Error("Stop did not release the shared cache")
 	}
 }

@@ -19,7 +19,7 @@ func TestFastStartKeepsPTSOrder(t *testing.T) {
 		for _, y := range order {
 			before, after := int32(x-y), int32(b.compress(x)-b.compress(y))
 			if (before < 0) != (after < 0) || (before == 0) != (after == 0) {
-				t.Errorf("pictures %d apart are %d apart in the burst", before, after)
+				t.Errorf("frames %d ticks apart are %d apart in the fast start", before, after)
 			}
 		}
 	}
@@ -63,14 +63,14 @@ func TestFastStartWithBFrames(t *testing.T) {
 		shown = append(shown, ts)
 	}
 	if len(shown) != 7 || audio != 2 {
-		t.Fatalf("%d packets of pictures and %d of sound came, want 7 and 2", len(shown), audio)
+		t.Fatalf("got %d video and %d audio packets, want 7 and 2", len(shown), audio)
 	}
 	first, third, ahead, again := shown[2], shown[3], shown[1], shown[4]
 	if third != again || int32(third-first) <= 0 || int32(ahead-third) <= 0 {
-		t.Errorf("the pictures that are decoded as 2nd, 3rd, 4th and 4th are shown at %d", shown[1:5])
+		t.Errorf("the 2nd, 3rd, 4th and 4th frames in decode order have PTS %d", shown[1:5])
 	}
 	if shown[5] != base+6*3600 || shown[6] != base+4*3600 {
-		t.Errorf("behind the burst pictures are shown at %d", shown[5:])
+		t.Errorf("frames after the fast start have PTS %d", shown[5:])
 	}
 }
 
@@ -123,7 +123,7 @@ func TestNoFastStartWithTwoVideoTracks(t *testing.T) {
 			continue
 		}
 		if track := ch / 2; n[track] == 0 && (rtp.Payload(pkt)[0] != 0x65 || rewrite) {
-			t.Errorf("track %d begins with % x, squeezed: %v", track, rtp.Payload(pkt)[:2], rewrite)
+			t.Errorf("track %d starts with % x, rewritten: %v", track, rtp.Payload(pkt)[:2], rewrite)
 		}
 		n[ch/2]++
 	}

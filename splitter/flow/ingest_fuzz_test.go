@@ -63,7 +63,7 @@ func checkStartPoint(t *testing.T, c *camera, now time.Time) {
 	o := c.FindStart(StartBurst, now)
 	if o.waiting {
 		if o.at != (cursor{}) {
-			t.Fatal("a viewer who waits is somewhere")
+			t.Fatal("a waiting viewer has a position")
 		}
 		return
 	}
@@ -75,7 +75,7 @@ func checkStartPoint(t *testing.T, c *camera, now time.Time) {
 		to := &o.Tracks[p.ch/2]
 		if p.ch%2 == 0 && to.Known {
 			if to.Seq != p.seq {
-				t.Fatalf("track %d starts with %d, but was told %d", p.ch/2, p.seq, to.Seq)
+				t.Fatalf("track %d starts at %d, but RTP-Info has %d", p.ch/2, p.seq, to.Seq)
 			}
 			to.Known = false
 		}

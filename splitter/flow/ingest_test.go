@@ -90,12 +90,12 @@ func TestKeyframeGate(t *testing.T) {
 			t.Errorf("%s: %d packets pass, want %d", what, len(got), want)
 		}
 	}
-	f("sound before the key frame", avSDP, 0, func(c *camera) {
+	f("audio before the keyframe", avSDP, 0, func(c *camera) {
 		c.SendAudio(now)
 		c.SendFrame(false, 2, now)
 		c.SendAudio(now)
 	})
-	f("a key frame", avSDP, 4, func(c *camera) {
+	f("a keyframe", avSDP, 4, func(c *camera) {
 		c.SendAudio(now)
 		c.SendFrame(true, 2, now)
 		c.SendAudio(now)
@@ -109,7 +109,7 @@ func TestKeyframeGate(t *testing.T) {
 		c.SendAudio(now.Add(gateTimeout + 1))
 		c.SendFrame(false, 1, now.Add(gateTimeout+1))
 	})
-	f("the next life, where sound goes on at once", avSDP, 4, func(c *camera) {
+	f("the next epoch, where audio resumes at once", avSDP, 4, func(c *camera) {
 		c.SendFrame(true, 1, now)
 		c.reconnect(now.Add(time.Second))
 		c.SendAudio(now.Add(time.Second))
@@ -119,7 +119,7 @@ func TestKeyframeGate(t *testing.T) {
 	})
 	f("no video", radioSDP, 1, func(c *camera) { c.SendAudio(now) })
 	f("unknown video", h261SDP, 2, func(c *camera) { c.SendAudio(now); c.SendFrame(false, 1, now) })
-	f("a key frame of another track", avSDP, 0, func(c *camera) { c.Send(1, now, true, 0x65, 0x88) })
+	f("a keyframe of another track", avSDP, 0, func(c *camera) { c.Send(1, now, true, 0x65, 0x88) })
 }
 
 // A new viewer starts with the whole access unit of the last keyframe, including its parameter sets.
@@ -155,13 +155,13 @@ func TestSourceLostDropsGOPCache(t *testing.T) {
 	c.SendFrame(false, 1, now)
 	c.SourceLost()
 	if o := c.FindStart(StartBurst, now); !o.waiting || o.at != (cursor{}) {
-		t.Error("a viewer starts at the old picture")
+		t.Error("a viewer starts at the old source's keyframe")
 	}
 	c.reconnect(now)
 	c.SendFrame(true, 1, now)
 	at := c.FindStart(StartBurst, now).at
 	if got := readPackets(&at, 0); len(got) != 1 || got[0].bytes[12] != 0x65 {
-		t.Errorf("a viewer starts with %d packets, want the new key frame", len(got))
+		t.Errorf("a viewer starts with %d packets, want the new keyframe", len(got))
 	}
 }
 
@@ -179,14 +179,14 @@ func TestBurstBoundaries(t *testing.T) {
 			}
 		})
 	}
-	f("the end of a picture", 1, func(c *camera, now time.Time) { c.SendFrame(false, 10, now) })
-	f("each end of a picture", 3, func(c *camera, now time.Time) {
+	f("the end of a frame", 1, func(c *camera, now time.Time) { c.SendFrame(false, 10, now) })
+	f("each end of a frame", 3, func(c *camera, now time.Time) {
 		for range 3 {
 			c.SendFrame(false, 10, now)
 		}
 	})
 	f("no marker yet", 0, func(c *camera, now time.Time) { c.Send(0, now, false, make([]byte, 1000)...) })
-	f("the marker of sound", 0, func(c *camera, now time.Time) { c.SendAudio(now); c.SendAudio(now) })
+	f("an audio marker", 0, func(c *camera, now time.Time) { c.SendAudio(now); c.SendAudio(now) })
 	f("64 KiB", 3, func(c *camera, now time.Time) {
 		for range 200 { // 200 KB of one frame
 			c.Send(0, now, false, make([]byte, 1000)...)
@@ -243,12 +243,12 @@ func TestBurstHoldDelay(t *testing.T) {
 			}
 		})
 	}
-	f("the first picture", avSDP, 0, 1, firstHoldDelay)
-	f("25 pictures a second", avSDP, 40*time.Millisecond, 2, 50*time.Millisecond)
-	f("25 pictures a second for long", avSDP, 40*time.Millisecond, 250, 50*time.Millisecond)
-	f("50 pictures a second", avSDP, 20*time.Millisecond, 10, 25*time.Millisecond)
-	f("5 pictures a second", avSDP, 200*time.Millisecond, 10, maxHoldDelay)
-	f("a picture every two seconds", avSDP, 2*time.Second, 10, firstHoldDelay)
+	f("the first frame", avSDP, 0, 1, firstHoldDelay)
+	f("25 fps", avSDP, 40*time.Millisecond, 2, 50*time.Millisecond)
+	f("25 fps for long", avSDP, 40*time.Millisecond, 250, 50*time.Millisecond)
+	f("50 fps", avSDP, 20*time.Millisecond, 10, 25*time.Millisecond)
+	f("5 fps", avSDP, 200*time.Millisecond, 10, maxHoldDelay)
+	f("a frame every two seconds", avSDP, 2*time.Second, 10, firstHoldDelay)
 	f("a radio", radioSDP, 0, 0, audioHoldDelay)
 }
 
@@ -270,10 +270,10 @@ func TestAudioSharesVideoBursts(t *testing.T) {
 			}
 		}
 		if n := c.burstCount(); n != frameCount {
-			t.Errorf("%d pictures went out in %d bursts", frameCount, n)
+			t.Errorf("%d frames went out in %d bursts", frameCount, n)
 		}
 		if n := len(readPackets(&at, 2)); n != 2*frameCount-2 {
-			t.Errorf("%d packets of sound are published, want all but the last two of %d", n, 2*frameCount)
+			t.Errorf("%d audio packets are published, want all but the last two of %d", n, 2*frameCount)
 		}
 	})
 }
@@ -324,7 +324,7 @@ func TestSequenceContinuesAcrossReconnects(t *testing.T) {
 	ssrc := c.tracks[0].num.SSRC
 	for i, p := range readPackets(&at, 0) {
 		if p.seq != want[i] || p.ssrc != ssrc {
-			t.Errorf("packet %d has number %d, SSRC %x, want %d, %x", i, p.seq, p.ssrc, want[i], ssrc)
+			t.Errorf("packet %d has sequence number %d, SSRC %x, want %d, %x", i, p.seq, p.ssrc, want[i], ssrc)
 		}
 	}
 }
@@ -372,7 +372,7 @@ func TestBackChannels(t *testing.T) {
 	now := time.Now()
 	c := newCamera(t, sdpHeader+backChannel+h264+backChannel+opus)
 	if c.video.track != 1 || len(c.tracks) != 4 || !slices.Equal(c.clock.tracks, []*track{c.tracks[1], c.tracks[3]}) {
-		t.Fatalf("the leading track is %d, the clock has %d of %d tracks", c.video.track,
+		t.Fatalf("the primary track is %d, the clock has %d of %d tracks", c.video.track,
 			len(c.clock.tracks), len(c.tracks))
 	}
 	c.newEpoch(now)
@@ -406,7 +406,7 @@ func TestUnendingFrameIsNotRetained(t *testing.T) {
 		c.Send(0, now, true, append([]byte{0x41}, make([]byte, 9999)...)...)
 	}
 	if behind := c.ring.writePosition().offset() - c.video.frame.at.offset(); behind > maxGOPBytes+maxSlab {
-		t.Errorf("%d bytes are kept for a picture that has not ended", behind)
+		t.Errorf("%d bytes are kept for a frame that has not ended", behind)
 	}
 }
 
@@ -433,12 +433,12 @@ func TestStartPointRTPInfo(t *testing.T) {
 		seq   uint16
 	}{{true, 50 * 4}, {true, 50 * 2}, {}} {
 		if got := o.Tracks[i]; got.Known != want.known || got.Seq != want.seq {
-			t.Errorf("track %d opens with %+v, want %+v", i, got, want)
+			t.Errorf("track %d starts with %+v, want %+v", i, got, want)
 		}
 	}
 	video, audio := c.tracks[0].Time(o.Tracks[0].Timestamp), c.tracks[1].Time(o.Tracks[1].Timestamp)
 	if d := video.Sub(audio); o.Tracks[0].Timestamp != first.ts || d.Abs() > 30*time.Microsecond {
-		t.Errorf("video opens at %d, sound %v away; want %d", o.Tracks[0].Timestamp, d, first.ts)
+		t.Errorf("video starts at %d, audio %v away; want %d", o.Tracks[0].Timestamp, d, first.ts)
 	}
 }
 
@@ -448,7 +448,7 @@ func TestStartPointAtLiveEdge(t *testing.T) {
 	c := newCamera(t, radioSDP)
 	c.newEpoch(now)
 	if o := c.FindStart(StartBurst, now); o.Tracks[0].Known || o.Tracks[0].Report != nil {
-		t.Errorf("a track without a packet opens with %+v", o.Tracks[0])
+		t.Errorf("a track without a packet starts with %+v", o.Tracks[0])
 	}
 	for range 30 {
 		c.SendAudio(now)
@@ -457,15 +457,15 @@ func TestStartPointAtLiveEdge(t *testing.T) {
 	c.flush(now)
 	o := c.FindStart(StartBurst, now)
 	if o.at != *c.ring.head.Load() || !o.Tracks[0].Known || o.Tracks[0].Seq != 30 {
-		t.Errorf("at the edge: opens with %+v at %d, want number 30 at %d", o.Tracks[0], o.at.offset(),
+		t.Errorf("at the edge: starts with %+v at %d, want number 30 at %d", o.Tracks[0], o.at.offset(),
 			c.ring.head.Load().offset())
 	}
 	if want := 20 * time.Millisecond; !near(o.Tracks[0].Timestamp-c.TS[0], want, 48000, 1) {
-		t.Errorf("opens at %d, want %v after %d", o.Tracks[0].Timestamp, want, c.TS[0])
+		t.Errorf("starts at %d, want %v after %d", o.Tracks[0].Timestamp, want, c.TS[0])
 	}
 	c.SendAudio(now) // unpublished, but after the start point
 	if o := c.FindStart(StartBurst, now); o.Tracks[0].Seq != 30 {
-		t.Errorf("opens with number %d, but 30 is behind the start", o.Tracks[0].Seq)
+		t.Errorf("starts at sequence number %d, want 30", o.Tracks[0].Seq)
 	}
 }
 
@@ -479,7 +479,7 @@ func TestStartPointAfterReconnect(t *testing.T) {
 	c.reconnect(now)
 	c.SendFrame(true, 1, now)
 	if o := c.FindStart(StartBurst, now); !o.Tracks[0].Known || o.Tracks[1].Known {
-		t.Errorf("video %+v, sound %+v: want only video known", o.Tracks[0], o.Tracks[1])
+		t.Errorf("video %+v, audio %+v: want only video known", o.Tracks[0], o.Tracks[1])
 	}
 }
 
@@ -517,11 +517,11 @@ func TestSenderReports(t *testing.T) {
 		o := c.FindStart(StartBurst, now)
 		for i, to := range o.Tracks {
 			if settled := now.Sub(start) >= settleTimeout; settled != (to.Report != nil) {
-				t.Errorf("track %d opens with a report of %d bytes after %v", i, len(to.Report), now.Sub(start))
+				t.Errorf("track %d starts with a report of %d bytes after %v", i, len(to.Report), now.Sub(start))
 			} else if settled {
 				if ssrc, wall, ts := parseSenderReport(t, to.Report); ssrc != c.tracks[i].num.SSRC ||
 					wall.Sub(c.tracks[i].Time(ts)).Abs() > 30*time.Microsecond {
-					t.Errorf("track %d opens with a report of %08x for %v", i, ssrc, wall)
+					t.Errorf("track %d starts with a report of %08x for %v", i, ssrc, wall)
 				}
 			}
 		}
@@ -563,6 +563,6 @@ func TestOriginSyncReachesViewers(t *testing.T) {
 	picture := wall0.Add(-time.Duration(ts0-(c.TS[0]-3600)) * time.Second / 90000)
 	audio := wall1.Add(-time.Duration(int32(ts1-c.TS[1])) * time.Second / 48000)
 	if !near(0, picture.Sub(theirs), 90000, 1) || !near(0, audio.Sub(theirs)+200*time.Millisecond, 48000, 1) {
-		t.Errorf("the picture is of %v, the sound of %v; want %v and 200ms before", picture, audio, theirs)
+		t.Errorf("video is at %v and audio at %v; want %v and 200ms before", picture, audio, theirs)
 	}
 }

@@ -42,13 +42,13 @@ func TestRandomAccessPoints(t *testing.T) {
 			t.Errorf("%s: a viewer starts with %q, waits %v; want %q", what, got, waiting, start)
 		}
 	}
-	f("a group", "SPK p p", "SPKpp", "SPKpp")
-	f("sets before each picture", "SPK p SPp SPp", "SPKpSPpSPp", "SPKpSPpSPp")
-	f("sets before a first picture that is no key frame", "SPp p SPK p", "SPKp", "SPKp")
+	f("one GOP", "SPK p p", "SPKpp", "SPKpp")
+	f("sets before each frame", "SPK p SPp SPp", "SPKpSPpSPp", "SPKpSPpSPp")
+	f("sets before a first frame that is no keyframe", "SPp p SPK p", "SPKp", "SPKp")
 	f("sets with a time of their own", "SP K p SP K p", "SPKpSPKp", "SPKp")
-	f("sets that are said once, before any picture that can be decoded", "SP p p K p K p", "SPKpSPKp", "SPKp")
+	f("sets sent only once, before any decodable frame", "SP p p K p K p", "SPKpSPKp", "SPKp")
 	f("refreshed bit by bit", "SPrp p p SPrp p", "SPrpppSPrpp", "SPrpp")
-	f("recovery points among key frames", "SPK p rp p SPK p rp", "SPKprppSPKprp", "SPKprp")
+	f("recovery points among keyframes", "SPK p rp p SPK p rp", "SPKprppSPKprp", "SPKprp")
 }
 
 // When the encoder changes within a session, viewers see one stream that resumes at the new encoder's first keyframe.
@@ -67,6 +67,6 @@ func TestEncoderIsReplaced(t *testing.T) {
 		t.Fatalf("%d packets, want 3", len(got))
 	}
 	if d := got[2].ts - got[1].ts; got[2].seq != got[1].seq+1 || got[2].ssrc != got[1].ssrc || d < 85000 || d > 95000 {
-		t.Errorf("number %d after %d, time goes on by %d", got[2].seq, got[1].seq, d)
+		t.Errorf("sequence number %d after %d, timestamp step %d", got[2].seq, got[1].seq, d)
 	}
 }

@@ -26,7 +26,7 @@ func describeNALs(t *testing.T, at *cursor) (got string) {
 	var last *ringPacket
 	for _, p := range readPackets(at, 0) {
 		if last != nil && (p.seq != last.seq+1 || p.ssrc != last.ssrc || int32(p.ts-last.ts) < 0) {
-			t.Errorf("number %d after %d, time %d after %d", p.seq, last.seq, p.ts, last.ts)
+			t.Errorf("sequence number %d after %d, timestamp %d after %d", p.seq, last.seq, p.ts, last.ts)
 		}
 		last = &p
 		got += map[byte]string{5: "K", 1: "p", 7: "S", 8: "P", 24: "A", 6: "i"}[p.bytes[12]&31]
@@ -221,6 +221,6 @@ func TestPayloadTypesOfANewSource(t *testing.T) {
 		got = append(got, fmt.Sprintf("%d:%d", p.bytes[1]&0x7f, p.bytes[12]&31))
 	}
 	if want := "96:5 96:7 96:8 96:5 97:1 96:1"; strings.Join(got, " ") != want {
-		t.Errorf("payload types and units %v, want %s", got, want)
+		t.Errorf("payload and NAL types %v, want %s", got, want)
 	}
 }

@@ -50,7 +50,7 @@ func TestRoundTrip(t *testing.T) {
 		}
 	}
 	after := func(d time.Duration) time.Time { return reported.Add(d) }
-	f("no report heard", 0, 0, start, after(time.Second), 0)
+	f("no report received", 0, 0, start, after(time.Second), 0)
 	f("at once", first, 0, start, after(30*time.Millisecond), 30*time.Millisecond)
 	f("kept for long", first, 19*time.Second, start, after(19*time.Second+80*time.Millisecond), 80*time.Millisecond)
 	f("on this machine", first, 2*time.Second, start, after(2*time.Second), 0)

@@ -297,22 +297,22 @@ func TestStartIsLastKeyframe(t *testing.T) {
 	}
 	put()
 	r.publishAll(now)
-	f("no key frame yet", *r.head.Load())
+	f("no keyframe yet", *r.head.Load())
 
 	first := put()
 	r.markKeyframe(first, now)
-	f("key frame not published", *r.head.Load())
+	f("keyframe not published", *r.head.Load())
 	r.publishAll(now)
-	f("key frame", first)
+	f("keyframe", first)
 	put()
 	r.publishAll(now.Add(maxGOPAge))
-	f("key frame as old as may be", first)
+	f("keyframe at the maximum age", first)
 
 	second := put()
 	r.markKeyframe(second, now.Add(maxGOPAge))
-	f("next key frame not published", first)
+	f("next keyframe not published", first)
 	r.publishAll(now.Add(maxGOPAge))
-	f("next key frame", second)
+	f("next keyframe", second)
 	put()
 	r.publishAll(now.Add(2*maxGOPAge + 1))
 	f("too old", *r.head.Load())
@@ -320,7 +320,7 @@ func TestStartIsLastKeyframe(t *testing.T) {
 	third := put()
 	r.markKeyframe(third, now)
 	r.publishAll(now)
-	f("key frame again", third)
+	f("keyframe again", third)
 	r.dropCache()
 	f("forgotten", *r.head.Load())
 	put()
@@ -339,12 +339,12 @@ func TestGOPCacheIsBoundedInBytes(t *testing.T) {
 		r.publish(now)
 	}
 	if startCursor(r) != at {
-		t.Errorf("a group of just %d bytes: starts at %d", maxGOPBytes, startCursor(r).offset())
+		t.Errorf("a GOP of just %d bytes: starts at %d", maxGOPBytes, startCursor(r).offset())
 	}
 	r.append(0, 1000)
 	r.publish(now)
 	if got, want := startCursor(r).offset(), r.writePosition().offset(); got != want {
-		t.Errorf("a group over %d bytes: starts at %d, want the head, %d", maxGOPBytes, got, want)
+		t.Errorf("a GOP over %d bytes: starts at %d, want the head, %d", maxGOPBytes, got, want)
 	}
 }
 

@@ -149,6 +149,6 @@ func TestReportDuringStartBurst(t *testing.T) {
 	was := apart()
 	live(5 * time.Minute)
 	if d := apart() - was; d.Abs() > time.Millisecond {
-		t.Errorf("sound and picture have moved apart by %v in five minutes", d)
+		t.Errorf("audio and frame have moved apart by %v in five minutes", d)
 	}
 }

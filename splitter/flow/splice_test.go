@@ -21,22 +21,23 @@ func TestSpliceContinuesNumbering(t *testing.T) {
 	other.SendFrame(false, 2, now)
 	r := one.NewReader()
 	if !r.Ready() {
-		t.Fatal("there is no key frame")
+		t.Fatal("there is no keyframe")
 	}
 	first, _, _ := r.Next()
 	seq, ts := rtp.Seq(first), rtp.Timestamp(first)
 	next := r.Positions()
 	if next[0].Seq != seq+1 || int32(next[0].Timestamp-ts) <= 0 {
-		t.Fatalf("after number %d at %d comes %+v", seq, ts, next[0])
+		t.Fatalf("sequence number %d at %d is followed by %+v", seq, ts, next[0])
 	}
 	r.Stop()
 	if r.Positions() != nil {
-		t.Error("a reader without a place has numbers")
+		t.Error("a stopped reader has positions")
 	}
 	o := other.FindStart(StartBurst, now)
 	o.ContinueFrom(next)
 	if got := o.Tracks[0]; got.Seq != next[0].Seq || int32(got.Timestamp-next[0].Timestamp) < 0 {
-		t.Errorf("the other flow begins with number %d at %d, want %+v or later", got.Seq, got.Timestamp, next[0])
+		t.Errorf("the other flow begins with sequence number %d at %d, want %+v or later", got.Seq,
+			got.Timestamp, next[0])
 	}
 	r.Start(o)
 	for want := next[0].Seq; r.More(); {
@@ -50,7 +51,7 @@ func TestSpliceContinuesNumbering(t *testing.T) {
 			continue
 		}
 		if rtp.Seq(own) != want || rtp.Timestamp(own)-rtp.Timestamp(pkt) != o.splice.offsets[0].Timestamp {
-			t.Fatalf("number %d at %d, want %d", rtp.Seq(own), rtp.Timestamp(own), want)
+			t.Fatalf("sequence number %d at %d, want %d", rtp.Seq(own), rtp.Timestamp(own), want)
 		}
 		want++
 	}
@@ -78,7 +79,7 @@ func TestPositionsDuringFastStart(t *testing.T) {
 	wants := func(picture, audio uint16) {
 		t.Helper()
 		if got := r.Positions(); got[0].Seq != picture || got[1].Seq != audio {
-			t.Errorf("pictures go on with number %d and sound with %d, want %d and %d", got[0].Seq,
+			t.Errorf("video continues at sequence number %d and audio at %d, want %d and %d", got[0].Seq,
 				got[1].Seq, picture, audio)
 		}
 	}

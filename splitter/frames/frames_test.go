@@ -16,7 +16,7 @@ func TestDTSWithUnsignaledReorderDepth(t *testing.T) {
 	for i, pts := range []int64{100, 400, 200, 300, 700, 500, 600, 1000, 800, 900} {
 		at := o.next(pts)
 		if at <= last || i >= 4 && at > pts {
-			t.Errorf("picture %d is decoded at %d, after %d, and shown at %d", i, at, last, pts)
+			t.Errorf("frame %d has DTS %d, after %d, and PTS %d", i, at, last, pts)
 		}
 		last = at
 	}
@@ -101,7 +101,7 @@ func FuzzPackets(f *testing.F) {
 			for data := u.data; len(data) > 0; {
 				n := int(binary.BigEndian.Uint32(data))
 				if n == 0 || 4+n > len(data) {
-					t.Fatalf("a unit of %d bytes in %x", n, u.data)
+					t.Fatalf("a NAL unit of %d bytes in %x", n, u.data)
 				}
 				data = data[4+n:]
 			}
@@ -136,7 +136,7 @@ func TestUnendingFrameIsBounded(t *testing.T) {
 		v.Depacketize(pkt)
 	}
 	if n := len(v.current.data); n > maxFrameSize+len(pkt) {
-		t.Errorf("the picture has %d MiB", n>>20)
+		t.Errorf("the frame has %d MiB", n>>20)
 	}
 }
 

@@ -33,7 +33,7 @@ func TestAudioRoundTrip(t *testing.T) {
 				}
 				s.Depacketize(pkt, func(frame []byte, ts uint32, _ int) {
 					if got = append(got, bytes.Clone(frame)); ts != 5 {
-						t.Errorf("%s: time stamp %d", info, ts)
+						t.Errorf("%s: timestamp %d", info, ts)
 					}
 				})
 			})
@@ -54,7 +54,7 @@ func TestAudioRoundTrip(t *testing.T) {
 	f("AC3/48000/2", "", ac3, 1400, 1)
 	f("AC3/48000/2", "", ac3, 500, 2)
 	f("AC3/48000/2", "", ac3, 300, 3)
-	f("opus/48000/2", "", []byte("\x78a frame of sound"), 5, 1)
+	f("opus/48000/2", "", []byte("\x78an audio frame"), 5, 1)
 }
 
 // A long NAL unit is split into fragments within the size limit, which reassemble to the same unit.

@@ -35,7 +35,7 @@ func TestIncompleteNALIsDropped(t *testing.T) {
 		w.WriteNAL(v.codec, whole, 3600, true, take)
 		want := append(binary.BigEndian.AppendUint32(nil, uint32(len(whole))), whole...)
 		if len(got) != 1 || !bytes.Equal(got[0], want) {
-			t.Errorf("%s: pictures %.20x, want %x alone", encoding, got, want)
+			t.Errorf("%s: frames %.20x, want %x alone", encoding, got, want)
 		}
 	}
 	f("H264", 0x41)

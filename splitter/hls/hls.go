@@ -29,8 +29,8 @@ type Options struct {
 	Part time.Duration // default 300ms
 	// Window is the duration that a playlist covers. It lists at least seven segments, if they fit in MaxBytes.
 	Window time.Duration
-	// MaxBytes bounds the media that the muxer holds. At the bound, playlists list fewer segments than Window asks
-	// for. The default is 256 MiB, or 2 MiB per second of Window if that is more.
+	// MaxBytes bounds the media that the muxer holds. At the bound, playlists list fewer segments than Window
+	// requires. The default is 256 MiB, or 2 MiB per second of Window if that is more.
 	MaxBytes int64
 	// Query is appended to every URI in the playlists. It has no leading question mark.
 	Query string

@@ -33,12 +33,12 @@ func TestPlaylistsFollowSpec(t *testing.T) {
 			}
 		})
 	}
-	f("a key frame each 2 s", 40*time.Millisecond, 50, 110, "2")
+	f("a keyframe every 2 s", 40*time.Millisecond, 50, 110, "2")
 	f("each 0.5 s", 40*time.Millisecond, 12, 90, "2")
 	f("each 1.2 s", 40*time.Millisecond, 30, 110, "3")
-	f("each 7 s, 30 pictures a second", time.Second/30, 210, 215, "7")
-	f("5 pictures a second", 200*time.Millisecond, 10, 30, "2")
-	f("a picture a second", time.Second, 4, 9, "4")
+	f("every 7 s, 30 fps", time.Second/30, 210, 215, "7")
+	f("5 fps", 200*time.Millisecond, 10, 30, "2")
+	f("1 fps", time.Second, 4, 9, "4")
 	f("sound", 100*time.Millisecond, 1, 35, "2")
 }
 
@@ -85,7 +85,7 @@ func TestOpenSegmentStartsAtNewestKeyframe(t *testing.T) {
 	s := m.current.Load()
 	if n := len(s.segments); n != 3 || s.segments[1].duration > 1300*time.Millisecond ||
 		m.lastKey != s.segments[2].start {
-		t.Errorf("%d segments, the open one does not begin with the newest key frame", n)
+		t.Errorf("%d segments, the open one does not begin with the newest keyframe", n)
 	}
 }
 
@@ -132,7 +132,7 @@ func TestBlockingReload(t *testing.T) {
 			t.Helper()
 			synctest.Wait()
 			if (len(c) == 1) != want {
-				t.Errorf("%s: answered: %v, want %v", name, !want, want)
+				t.Errorf("%s: returned: %v, want %v", name, !want, want)
 			}
 		}
 		m.Add(camera.next(7)...)
@@ -146,7 +146,7 @@ func TestBlockingReload(t *testing.T) {
 		answered("the next segment", segment, true)
 		began := time.Now()
 		if err := <-ask("_HLS_msn=102&_HLS_part=4"); !errors.Is(err, ErrTimeout) || time.Since(began) != 6*time.Second {
-			t.Errorf("a source that is away: %v after %v, want %v after 6 s", err, time.Since(began), ErrTimeout)
+			t.Errorf("during a source outage: %v after %v, want %v after 6 s", err, time.Since(began), ErrTimeout)
 		}
 		last := ask("_HLS_msn=102&_HLS_part=4")
 		m.Close()
@@ -168,11 +168,11 @@ func TestPreloadHint(t *testing.T) {
 		go func() { came <- get(t, m, p.hint) }()
 		synctest.Wait()
 		if len(came) > 0 {
-			t.Error("there was an answer before the part was complete")
+			t.Error("the request returned before the part was complete")
 		}
 		m.Add(camera.next(3)...)
 		if got := <-came; got != "[143][144][145][146][147][148][149]" {
-			t.Errorf("the part is %s, want the last seven pictures of the segment", got)
+			t.Errorf("the part is %s, want the last seven frames of the segment", got)
 		}
 		for _, name := range []string{
 			strings.Replace(p.hint, "part", "part9", 1), Prefix + "0_seg0.m4s", Prefix + "x",
@@ -199,7 +199,7 @@ func TestDiscontinuities(t *testing.T) {
 	m.Add(fs...)
 	text := p.reload()
 	if p.discontinuities != 1 || strings.Count(text, "EXT-X-MAP") != 1 {
-		t.Errorf("after a gap, want one discontinuity and no other head:\n%s", text)
+		t.Errorf("after a gap, want one discontinuity and no new init segment:\n%s", text)
 	}
 	camera.n, camera.init = 300, &mp4.InitSegment{
 		Codecs: "avc1.42001E", Bytes: []byte("other"), Width: 640, Height: 360,
@@ -207,7 +207,7 @@ func TestDiscontinuities(t *testing.T) {
 	m.Add(camera.next(60)...)
 	if text = p.reload(); p.discontinuities != 2 || strings.Count(text, "EXT-X-MAP") != 2 ||
 		get(t, m, attribute(text[strings.LastIndex(text, "EXT-X-MAP"):], "URI")) != "other" {
-		t.Errorf("after another encoder, want two discontinuities and two heads:\n%s", text)
+		t.Errorf("after an encoder change, want two discontinuities and two init segments:\n%s", text)
 	}
 	for range 500 {
 		m.Add(camera.next(1)...)
@@ -221,7 +221,7 @@ func TestDiscontinuities(t *testing.T) {
 	p.m, p.hint = next, ""
 	text = p.reload()
 	if got := number(t, tag(text, "DISCONTINUITY-SEQUENCE")); got != before+3 {
-		t.Errorf("%v discontinuities after the packager ended and began anew, want %v", got, before+3)
+		t.Errorf("%v discontinuities after a change of muxer, want %v", got, before+3)
 	}
 }
 
@@ -242,7 +242,7 @@ func TestPartFrames(t *testing.T) {
 	f := func(part, frame, segment time.Duration, want int) {
 		t.Helper()
 		if got := partFrames(part, frame, segment); got != want {
-			t.Errorf("pictures(%v, %v, %v) = %d, want %d", part, frame, segment, got, want)
+			t.Errorf("partFrames(%v, %v, %v) = %d, want %d", part, frame, segment, got, want)
 		}
 	}
 	f(300*time.Millisecond, 40*time.Millisecond, 2*time.Second, 8) // with 7, an eighth part would have one frame
@@ -267,7 +267,7 @@ func TestLastPartIsNotShort(t *testing.T) {
 		checked := 0
 		for _, g := range m.segments[:len(m.segments)-1] {
 			if last := g.parts[len(g.parts)-1].duration; g.number >= first && last < m.continuity.Part*85/100 {
-				t.Errorf("parts of %v, pictures of %v, a key frame each %d: the last part of segment %d lasts %v",
+				t.Errorf("parts of %v, frames of %v, a keyframe each %d: the last part of segment %d lasts %v",
 					part, frame, group, g.number, last)
 			}
 			checked++

@@ -40,8 +40,7 @@ func (g *segment) pack() []byte {
 
 var packedAudioName = regexp.MustCompile("^" + Prefix + `[0-9a-f]{8}_seg\d+\.mp3$`)
 
-// IsPackedAudio reports whether name is that of a packed audio segment. It tells these apart from progressive streams,
-// which also end in .mp3.
+// IsPackedAudio reports whether name is that of a packed audio segment. Progressive streams also end in .mp3.
 func IsPackedAudio(name string) bool {
 	return strings.HasPrefix(name, Prefix) && packedAudioName.MatchString(name)
 }

@@ -82,7 +82,7 @@ func TestPackedMP3(t *testing.T) {
 		times = append(times, binary.BigEndian.Uint64(tag[65:])-uint64(next*mp3FrameTicks))
 		for ; len(frames) > 0; next++ {
 			if !bytes.HasPrefix(frames, mp3Frame(next)) {
-				t.Fatalf("%s does not go on with frame %d", line, next)
+				t.Fatalf("%s does not continue with frame %d", line, next)
 			}
 			frames = frames[384:]
 		}

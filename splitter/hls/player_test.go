@@ -118,7 +118,7 @@ func (p *player) reload() (text string) {
 	text = get(t, p.m, LowLatencyPlaylist)
 	targets := tag(text, "TARGETDURATION") + " " + tag(text, "PART-INF") + " " + tag(text, "SERVER-CONTROL")
 	if p.targets != "" && targets != p.targets {
-		t.Errorf("promises were %s, and are %s now", p.targets, targets)
+		t.Errorf("the targets changed from %s to %s", p.targets, targets)
 	}
 	p.targets = targets
 	at := int64(number(t, tag(text, "MEDIA-SEQUENCE")))
@@ -154,7 +154,7 @@ func (p *player) segments(text string, at int64) {
 			}
 			independent := attribute(line, "INDEPENDENT") == "YES"
 			if len(parts) == 0 && !independent {
-				t.Errorf("%s begins a segment without a key frame", line)
+				t.Errorf("%s begins a segment without a keyframe", line)
 			}
 			short = elapsed < 0.85*limit && !independent
 			length += elapsed

@@ -113,7 +113,7 @@ func (m *Muxer) startSegment(f *mp4.Fragment, discontinuity, newInit bool) {
 	m.slideWindow()
 }
 
-// forget slides the playlist window after a segment is complete, and drops the segments that players can no longer
+// slideWindow slides the playlist window after a segment is complete, and drops the segments that players can no longer
 // ask for. The window is bounded by duration, by count and in bytes.
 func (m *Muxer) slideWindow() {
 	complete := m.segments[:len(m.segments)-1]

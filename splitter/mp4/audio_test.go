@@ -28,7 +28,7 @@ func TestSilenceFillsMissingAudio(t *testing.T) {
 			audio, _ := sampleTimes(t, file, 2)
 			end, of := float64(audio[len(audio)-1])/float64(c.Media[1].ClockRate), float64(video[len(video)-1])/90000
 			if end < of-0.03 {
-				t.Errorf("the sound ends at %.3f s, the pictures at %.3f s", end, of)
+				t.Errorf("audio ends at %.3f s, video at %.3f s", end, of)
 			}
 			decode(t, file, "-f", "null", "-")
 		})
@@ -47,14 +47,14 @@ func TestMP3OnlyWithoutVideo(t *testing.T) {
 	c := cliptest.Encode(t, "v=0\r\n"+mp3SDP, "-vn", "-c:a", "libmp3lame")
 	if audio := decode(t, packageAll(t, c, c.Media), "-f", "s16le", "-ac", "1", "-ar", "44100",
 		"-"); len(audio) < 2*44100 {
-		t.Errorf("%d bytes of sound", len(audio))
+		t.Errorf("%d bytes of audio", len(audio))
 	}
 	s, err := sdp.Parse([]byte(h264SDP + mp3SDP))
 	proxytest.Must(t, err)
 	p, err := New(c, s.Media)
 	proxytest.Must(t, err)
 	if p.audio != nil {
-		t.Error("pictures have sound that few browsers know")
+		t.Error("MP3 was packaged next to video")
 	}
 }
 
@@ -96,7 +96,7 @@ func TestAudioFollowsDrift(t *testing.T) {
 			at := int64(float64(i*ticks) * drift)
 			a.place(at, []byte{1}, ticks)
 			if n := len(a.starts); n == 0 || max(a.starts[n-1]-at, at-a.starts[n-1]) > rate/50 {
-				t.Fatalf("drift %v: frame %d is to be heard at %d, not at %v", drift, i, at, a.starts[max(0, n-1):])
+				t.Fatalf("drift %v: frame %d should start at %d, not at %v", drift, i, at, a.starts[max(0, n-1):])
 			}
 		}
 	}

@@ -35,21 +35,21 @@ func TestPTSAndDTSWithBFrames(t *testing.T) {
 				want[i] += frames.TimelineStart - first
 			}
 			if !slices.Equal(pts, want) {
-				t.Errorf("pictures are shown at %v, want %v", pts, want)
+				t.Errorf("PTS are %v, want %v", pts, want)
 			}
 			for i := 1; i < len(dts); i++ {
 				if dts[i] <= dts[i-1] || dts[i] > pts[i] {
-					t.Errorf("picture %d is decoded at %d, after %d, and shown at %d", i, dts[i], dts[i-1], pts[i])
+					t.Errorf("frame %d has DTS %d, after %d, and PTS %d", i, dts[i], dts[i-1], pts[i])
 				}
 			}
 			if n := bytes.Count(decode(t, file, "-map", "0:v", "-fps_mode", "passthrough", "-f", "framemd5", "-"),
 				[]byte("\n0,")); n != len(want) {
-				t.Errorf("%d pictures of %d can be decoded", n, len(want))
+				t.Errorf("%d frames of %d can be decoded", n, len(want))
 			}
 		})
 	}
 	f("H.264", h264SDP, "-c:v", "libx264", "-bf", "3", "-x264-params", "b-adapt=0", "-g", "25", "-an")
-	f("H.264 without B-frames, with sound", h264SDP+aacSDP, "-c:v", "libx264", "-bf", "0", "-g", "25", "-c:a", "aac")
+	f("H.264 without B-frames, with audio", h264SDP+aacSDP, "-c:v", "libx264", "-bf", "0", "-g", "25", "-c:a", "aac")
 	f("H.265", h265SDP, "-c:v", "libx265", "-x265-params", "log-level=none", "-g", "25", "-tag:v", "hvc1", "-an")
 	f("Opus", h264SDP+opusSDP, "-c:v", "libx264", "-bf", "2", "-g", "25", "-c:a", "libopus")
 }
@@ -87,11 +87,11 @@ func TestGap(t *testing.T) {
 	_, dts := sampleTimes(t, file, 1)
 	for i := 1; i < len(dts); i++ {
 		if step := dts[i] - dts[i-1]; i != 25 && step != 3600 || i == 25 && step < afterGap {
-			t.Errorf("picture %d is decoded %d ticks after the one before", i, step)
+			t.Errorf("the DTS of frame %d is %d ticks after the previous one", i, step)
 		}
 	}
 	if last := videoDuration(t, file, 24); last != 3600 {
-		t.Errorf("the last picture before the gap lasts %d ticks, want 3600", last)
+		t.Errorf("the last frame before the gap lasts %d ticks, want 3600", last)
 	}
 	decode(t, file, "-f", "null", "-")
 }
@@ -115,17 +115,17 @@ func TestStart(t *testing.T) {
 	for p.Work(1) {
 	}
 	if f := <-early; f == nil || !f.Key {
-		t.Error("one who came before the first picture does not begin with a key frame")
+		t.Error("a viewer that joined before the first frame does not start at a keyframe")
 	}
 	late := p.Start(t.Context())
 	if late.number != 41 {
-		t.Errorf("one who comes after 49 pictures begins with number %d, want 41", late.number)
+		t.Errorf("a viewer that joins after 49 frames starts at fragment %d, want 41", late.number)
 	}
 	if f := p.Skip(late); f != late {
-		t.Error("one who is in the newest group jumps")
+		t.Error("a viewer in the newest GOP skips")
 	}
 	behind := &Fragment{Begins: late.Begins - 6*time.Second}
 	if f := p.Skip(behind); f != late {
-		t.Error("one who is six seconds behind does not jump to the newest key frame")
+		t.Error("a viewer six seconds behind does not skip to the newest keyframe")
 	}
 }

@@ -38,12 +38,12 @@ func TestSplitTracks(t *testing.T) {
 		gotShown, gotDecoded := sampleTimes(t, alone, 1)
 		for k := range pts {
 			if gotShown[k] != pts[k]+500 || gotDecoded[k] != dts[k]+500 {
-				t.Errorf("sample %d of track %d: shown at %d, decoded at %d, want %d and %d", k, i, gotShown[k],
+				t.Errorf("sample %d of track %d has PTS %d and DTS %d, want %d and %d", k, i, gotShown[k],
 					gotDecoded[k], pts[k]+500, dts[k]+500)
 			}
 		}
 		if at, length := s.Span(); at != pts[0] || length < dts[len(dts)-1]-dts[0] {
-			t.Errorf("track %d is shown at %d for %d, want %d", i, at, length, pts[0])
+			t.Errorf("track %d starts at %d and lasts %d, want a start at %d", i, at, length, pts[0])
 		}
 		decode(t, append(head.Tracks()[i].Head, alone...), "-f", "null", "-")
 	}
@@ -62,10 +62,10 @@ func TestSnapshot(t *testing.T) {
 			first := p.Start(t.Context())
 			if n := bytes.Count(decode(t, first.Snapshot(), "-fps_mode", "passthrough", "-f", "framemd5", "-"),
 				[]byte("\n0,")); n != 1 {
-				t.Errorf("%d pictures, want one", n)
+				t.Errorf("%d frames, want one", n)
 			}
 			if p.Newest().Snapshot() != nil {
-				t.Error("a picture that needs others is one by itself")
+				t.Error("a non-keyframe has a snapshot")
 			}
 		})
 	}

@@ -29,7 +29,7 @@ type demuxTrack struct {
 	open          bool // a PES packet is being reassembled
 	truncated     bool // part of that PES packet is missing
 	pes           []byte
-	maxPES        int                         // bound of unit, in bytes
+	maxPES        int                         // bound of pes, in bytes
 	partialFrame  []byte                      // an audio frame that continues in the next PES packet
 	latmConfig    *mpeg4audio.StreamMuxConfig // the last LATM configuration, which not every frame repeats
 

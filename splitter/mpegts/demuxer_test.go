@@ -29,7 +29,7 @@ func demuxFile(t testing.TB, name string) *cliptest.Clip {
 		proxytest.Must(t, d.Demux(b))
 	}
 	if r.Lives != 1 {
-		t.Fatalf("a stream has %d lives, want 1", r.Lives)
+		t.Fatalf("a stream has %d epochs, want 1", r.Lives)
 	}
 	return &r.Clip
 }
@@ -55,7 +55,7 @@ func TestDemuxFFmpegStreams(t *testing.T) {
 		videoFrames, _ := probeTimes(t, file, "v")
 		audioFrames, _ := probeTimes(t, file, "a")
 		if len(videoFrames) < 48 || len(audioFrames) < 35 {
-			t.Errorf("%s: %d pictures and %d frames of sound of 2 s", encoding, len(videoFrames), len(audioFrames))
+			t.Errorf("%s: %d video and %d audio frames in 2 s", encoding, len(videoFrames), len(audioFrames))
 		}
 		run(t, "ffmpeg", "-v", "warning", "-i", file, "-f", "null", "-")
 	}
@@ -74,7 +74,7 @@ func TestClockJumps(t *testing.T) {
 		r := &cliptest.Recorder{}
 		proxytest.Must(t, NewDemuxer(r).Demux(stream))
 		if r.Lives != epochs {
-			t.Errorf("%s: %d lives, want %d", name, r.Lives, epochs)
+			t.Errorf("%s: %d epochs, want %d", name, r.Lives, epochs)
 		}
 		videoFrames := map[uint32]bool{}
 		for _, p := range r.Packets {
@@ -83,7 +83,7 @@ func TestClockJumps(t *testing.T) {
 			}
 		}
 		if len(videoFrames) < 195 {
-			t.Errorf("%s: %d pictures, want about 200", name, len(videoFrames))
+			t.Errorf("%s: %d frames, want about 200", name, len(videoFrames))
 		}
 	}
 	f("8 s", clip, 1)
@@ -146,14 +146,14 @@ func TestPMTChanges(t *testing.T) {
 			n[p.Track]++
 		}
 		if want == nil && (n[0] < 90 || n[1] < 90) {
-			t.Errorf("%s: %d packets of pictures and %d of sound come in 4 s", name, n[0], n[1])
+			t.Errorf("%s: %d video and %d audio packets in 4 s", name, n[0], n[1])
 		}
 	}
 	one := func(videoFrames, audio uint16, more ...streamType) []byte {
 		return withPIDs(clip[half:], videoFrames, audio, more...)
 	}
 	f("the same", clip[:half], one(firstPID, firstPID+1), nil)
-	f("one place on", clip[:half], one(firstPID+1, firstPID+2), nil)
+	f("moved by one PID", clip[:half], one(firstPID+1, firstPID+2), nil)
 	f("swapped", clip[:half], one(firstPID+1, firstPID), nil)
 	f("a second language comes", clip[:half], one(firstPID, firstPID+1, aac), nil)
 	f("and goes", withPIDs(clip[:half], firstPID, firstPID+1, aac), one(firstPID, firstPID+1), nil)
@@ -193,12 +193,12 @@ func TestPATListsMissingPrograms(t *testing.T) {
 	late := pidWriter{pid: 0x200}
 	if err := d.Demux(late.appendSection(nil, 2, 1,
 		appendPMTEntry([]byte{0xe3, 0, 0xf0, 0}, 0x300, streamType{0x24, nil}))); err != nil {
-		t.Errorf("another programme comes late: %v", err)
+		t.Errorf("after a late PMT of another program: %v", err)
 	}
 	want, err := Read(0, clip)
 	proxytest.Must(t, err)
 	for name, pieces := range map[string][][]byte{
-		"whole": {stream}, "behind its tables": {PSIPackets(stream), stream},
+		"whole": {stream}, "after its PSI": {PSIPackets(stream), stream},
 	} {
 		got, err := Read(0, pieces...)
 		if err != nil || len(got) != 2 || len(got[0].Frames) != len(want[0].Frames) ||
@@ -309,7 +309,7 @@ func FuzzRead(f *testing.F) {
 				}
 				for unit := range x.NALUnits() {
 					if len(unit) < 2 {
-						t.Errorf("a unit has %d bytes", len(unit))
+						t.Errorf("a NAL unit has %d bytes", len(unit))
 					}
 				}
 			}
@@ -322,6 +322,6 @@ func TestEmptyNALIsSkipped(t *testing.T) {
 	var f Frame
 	f.add(rtp.H264, []byte{0, 0, 1, 0, 0, 0, 1, 0x65, 1, 2}, false)
 	if !f.Key || string(f.Data) != "\x00\x00\x00\x03\x65\x01\x02" {
-		t.Errorf("the picture has %x, a key frame: %v", f.Data, f.Key)
+		t.Errorf("the frame has %x, a keyframe: %v", f.Data, f.Key)
 	}
 }

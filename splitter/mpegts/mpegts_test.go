@@ -120,7 +120,7 @@ func TestIntraRefresh(t *testing.T) {
 	videoFrames := run(t, "ffmpeg", "-v", "warning", "-i", writeFile(t, packageAll(t, c)), "-map", "0", "-fps_mode",
 		"passthrough", "-f", "framemd5", "-")
 	if n := strings.Count(videoFrames, "\n0,"); n < 40 {
-		t.Errorf("%d of 100 pictures can be decoded", n)
+		t.Errorf("%d of 100 frames can be decoded", n)
 	}
 }
 
@@ -138,15 +138,15 @@ func checkStream(t *testing.T, c *cliptest.Clip, file string, last int) {
 	pts, dts := probeTimes(t, file, "v")
 	want := c.Shown[:len(c.Shown)-last]
 	if len(pts) != len(want) {
-		t.Fatalf("%d pictures, want %d", len(pts), len(want))
+		t.Fatalf("%d frames, want %d", len(pts), len(want))
 	}
 	begins := pts[0] - float64(want[0])/90000
 	for i, at := range pts {
 		if off := at - begins - float64(want[i])/90000; math.Abs(off) > 0.0001 {
-			t.Errorf("picture %d is shown %.4f s late", i, off)
+			t.Errorf("the PTS of frame %d is %.4f s late", i, off)
 		}
 		if i > 0 && dts[i] <= dts[i-1] || dts[i] > at {
-			t.Errorf("picture %d is decoded at %v and shown at %v", i, dts[i], at)
+			t.Errorf("frame %d has DTS %v and PTS %v", i, dts[i], at)
 		}
 	}
 	if len(c.Media) > 1 {
@@ -155,7 +155,7 @@ func checkStream(t *testing.T, c *cliptest.Clip, file string, last int) {
 	videoFrames := run(t, "ffmpeg", "-v", "warning", "-i", file, "-map", "0", "-fps_mode", "passthrough", "-f",
 		"framemd5", "-")
 	if n := strings.Count(videoFrames, "\n0,"); n != len(want) {
-		t.Errorf("%d pictures of %d can be decoded", n, len(want))
+		t.Errorf("%d frames of %d can be decoded", n, len(want))
 	}
 }
 
@@ -171,12 +171,12 @@ func checkAudio(t *testing.T, c *cliptest.Clip, file string, begins float64) {
 		}
 	}
 	if len(pts) < len(want)*9/10 {
-		t.Errorf("%d frames of sound, want about %d", len(pts), len(want))
+		t.Errorf("%d audio frames, want about %d", len(pts), len(want))
 	}
 	for _, at := range pts {
 		i, _ := slices.BinarySearch(want, at-begins-0.02)
 		if i == len(want) || want[i] > at-begins+0.02 {
-			t.Errorf("sound is heard at %.3f s, where there is none", at-begins)
+			t.Errorf("audio at %.3f s matches no source frame", at-begins)
 		}
 	}
 }
@@ -211,7 +211,7 @@ func TestS302MFitsPES(t *testing.T) {
 		all := 0
 		for _, c := range a.runs {
 			if all += len(c.data); len(c.data) > maxRunSize {
-				t.Errorf("packets of %d bytes: a unit has %d bytes", n, len(c.data))
+				t.Errorf("RTP packets of %d bytes: a PES packet has %d bytes", n, len(c.data))
 			}
 		}
 		if all != 8000*6*pairSize {
@@ -234,7 +234,7 @@ func TestFirstTrackIsSilent(t *testing.T) {
 	for i, b := range all {
 		at := slices.IndexFunc(slices.Collect(slices.Chunk(b.Bytes, packetSize)), hasPCR)
 		if at < 0 || b.At < 0 || i > 0 && b.At-all[i-1].At != time.Second {
-			t.Errorf("burst %d leaves at %v; its clock is in packet %d", i, b.At, at)
+			t.Errorf("burst %d is due at %v; its PCR is in packet %d", i, b.At, at)
 		}
 	}
 }
@@ -254,20 +254,20 @@ func TestPCR(t *testing.T) {
 				}
 				at, due := readPCR(p), b.At+b.Lasts*time.Duration(k)/time.Duration(n)
 				if off := at - due; off.Abs() > time.Microsecond {
-					t.Errorf("%s: a reference in burst %d is %v off", name, i, off)
+					t.Errorf("%s: a PCR in burst %d is off by %v", name, i, off)
 				}
 				if step := at - last; last >= 0 && (step <= 0 || step > 100*time.Millisecond) {
-					t.Errorf("%s: %v between two references at burst %d", name, step, i)
+					t.Errorf("%s: %v between two PCRs at burst %d", name, step, i)
 				}
 				last = at
 			}
 		}
 		if last < 0 {
-			t.Errorf("%s: there is no clock", name)
+			t.Errorf("%s: there is no PCR", name)
 		}
 	}
-	f("25 pictures a second", "25")
-	f("5 pictures a second", "5")
+	f("25 fps", "25")
+	f("5 fps", "5")
 }
 
 // Continuity counters have no gaps, which players would treat as damage. PCR-only packets do not increment them.
@@ -283,7 +283,7 @@ func TestContinuityCounters(t *testing.T) {
 				before = (before + 1) & 15
 			}
 			if last[pidOf(p)] = p[3] & 15; known && p[3]&15 != before {
-				t.Errorf("burst %d: a packet of %#x has number %d, want %d", i, pidOf(p), p[3]&15, before)
+				t.Errorf("burst %d: PID %#x has continuity counter %d, want %d", i, pidOf(p), p[3]&15, before)
 			}
 		}
 	}
@@ -309,19 +309,19 @@ func TestStart(t *testing.T) {
 	first := <-early
 	for name, b := range map[string]*Burst{"early": first, "late": p.Start(t.Context())} {
 		if b == nil || !slices.Equal(b.Bytes[:3], []byte{0x47, 0x40, 0}) || b.Bytes[2*packetSize+5]&0x40 == 0 {
-			t.Errorf("one who comes %s does not begin with tables and a key frame", name)
+			t.Errorf("the %s viewer does not start with PSI and a keyframe", name)
 		}
 	}
 	late := p.Start(t.Context())
 	if got := (late.At - duration(frames.TimelineStart) + muxDelay).Round(
 		time.Millisecond); got != 1600*time.Millisecond {
-		t.Errorf("one who comes after 49 pictures begins at %v, want 1.6 s", got)
+		t.Errorf("a viewer that joins after 49 frames starts at %v, want 1.6 s", got)
 	}
 	if b := p.Skip(late); b != late {
-		t.Error("one who is in the newest group jumps")
+		t.Error("a viewer in the newest GOP skips")
 	}
 	if b := p.Skip(&Burst{At: late.At - 6*time.Second, offset: -1}); b != late {
-		t.Error("one who is six seconds behind does not jump to the newest key frame")
+		t.Error("a viewer six seconds behind does not skip to the newest keyframe")
 	}
 }
 
@@ -349,7 +349,7 @@ func TestPassthrough(t *testing.T) {
 		t.Errorf("%d bytes come out as %d others", len(file), len(got))
 	}
 	if !slices.Equal(begins.Bytes[:3], []byte{0x47, 0x40, 0}) || begins.Bytes[2*packetSize+5]&0x40 == 0 {
-		t.Error("a player does not begin with tables and a key frame")
+		t.Error("a player does not start with PSI and a keyframe")
 	}
 }
 
@@ -399,9 +399,9 @@ func TestGather(t *testing.T) {
 	all, videoFrames, _ := f(0)
 	some, n, keys := f(200 * time.Millisecond)
 	if !bytes.HasPrefix(all, some) || len(some) < len(all)*8/10 {
-		t.Error("the stream is another one if pictures gather")
+		t.Error("Gather changes the stream's bytes")
 	}
 	if n > videoFrames/3 || keys != 4 {
-		t.Errorf("%d bursts of %d pictures, %d of them with key frames, want 4", n, videoFrames, keys)
+		t.Errorf("%d bursts of %d frames, %d of them with keyframes, want 4", n, videoFrames, keys)
 	}
 }

@@ -18,7 +18,7 @@ type audioStream struct {
 	prefix     func(data []byte) []byte     // returns a header for the PES payload; may be nil
 
 	runs    []audioRun
-	pending int    // bytes that chunks hold, plus one packet for each
+	pending int    // bytes that runs hold, plus one packet for each
 	frame   []byte // scratch buffer for wrap
 	end     int64  // end of the audio so far, at 90 kHz
 }

@@ -75,7 +75,7 @@ func TestStartFilter(t *testing.T) {
 				}
 			}
 			if first == nil || !hasParameterSets(payloadOf(first)) {
-				t.Errorf("%s from packet %d: tables after %d of %d bytes, and no key frame behind them", name, from,
+				t.Errorf("%s from packet %d: PAT after %d of %d bytes, and no keyframe after it", name, from,
 					begins, len(passes))
 			}
 		}
@@ -89,7 +89,7 @@ func TestStartFilter(t *testing.T) {
 		e.MarkRandomAccess(p)
 	}
 	if all, marked := countFrames(silent); all != videoFrames || marked != want || want < 8 {
-		t.Errorf("%d of %d pictures are marked as key frames, want %d of %d", marked, all, want, videoFrames)
+		t.Errorf("%d of %d frames are marked as keyframes, want %d of %d", marked, all, want, videoFrames)
 	}
 }
 
@@ -107,7 +107,7 @@ func TestStartFilterWithoutVideo(t *testing.T) {
 		info)
 	stream = append(stream, audio...)
 	if got := filterAll(t, &StartFilter{}, stream); !bytes.Equal(got, stream) {
-		t.Errorf("with tables %d bytes pass of %d", len(got), len(stream))
+		t.Errorf("with PSI, %d of %d bytes pass", len(got), len(stream))
 	}
 }
 
@@ -159,7 +159,7 @@ func TestProgramSelection(t *testing.T) {
 		proxytest.Must(t, NewDemuxer(r).Demux(passes))
 		if videoFrames, _ := countFrames(passes); len(channels) != 3 || len(r.Media) != 2 || videoFrames < 190 ||
 			len(r.Packets) < 500 {
-			t.Errorf("programme %d has %d pictures on %d channels, and becomes %d packets of %d tracks", n+1,
+			t.Errorf("program %d has %d frames on %d PIDs, and yields %d packets on %d tracks", n+1,
 				videoFrames, len(channels), len(r.Packets), len(r.Media))
 		}
 	}
@@ -173,13 +173,13 @@ func TestProgramSelection(t *testing.T) {
 		_, err := e.Filter(list.appendSection(nil, 0, 1, []byte{0, number, 0xe0 | pmtPID>>8, pmtPID & 0xff}),
 			time.Now())
 		if (err == nil) != (number == 1) {
-			t.Errorf("with programme %d alone: %v", number, err)
+			t.Errorf("with program %d alone: %v", number, err)
 		}
 	}
 	// Input that was already in flight when the program left the PAT is dropped without a panic.
 	if out, err := e.Filter(list.appendSection(nil, 0, 1, []byte{0, 3, 0xe0 | pmtPID>>8, pmtPID & 0xff}),
 		time.Now()); err != nil || len(out) > 0 {
-		t.Errorf("%d bytes pass of a programme that has gone, %v", len(out), err)
+		t.Errorf("%d bytes pass after the program left the PAT: %v", len(out), err)
 	}
 }
 
@@ -202,8 +202,8 @@ func FuzzStartFilter(f *testing.F) {
 		stream = list.appendSection(list.appendSection(stream, 0, 1, after), 0, 1, after)
 		e := StartFilter{Program: program}
 		for p := range slices.Chunk(append(stream, stream...), packetSize) {
-			if out, _ := e.Filter(p, time.Now()); len(out)%packetSize != 0 { //nolint:errcheck // the program may be absent
-				t.Errorf("%d bytes are no whole packets", len(out))
+			if out, _ := e.Filter(p, time.Now()); len(out)%packetSize != 0 { //nolint:errcheck // may be absent
+				t.Errorf("%d bytes are not whole packets", len(out))
 			}
 		}
 	})

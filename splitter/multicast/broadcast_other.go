@@ -4,5 +4,5 @@ package multicast
 
 import "net"
 
-// disableBroadcast does nothing: what goes to everybody is only found by its address.
+// disableBroadcast does nothing: on this system, broadcasts are recognized only by their address.
 func disableBroadcast(*net.UDPConn) error { return nil }

@@ -4,5 +4,5 @@ package multicast
 
 import "net"
 
-// restrictToJoined does nothing: a socket hears the groups that it has joined.
+// restrictToJoined does nothing: on this system, a socket receives only the groups that it has joined.
 func restrictToJoined(*net.UDPConn) error { return nil }

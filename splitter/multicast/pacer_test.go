@@ -115,12 +115,12 @@ func TestPacerPCRMatchesSendTime(t *testing.T) {
 						zero = g.at.Add(-c)
 					}
 					if off := g.at.Add(-c).Sub(zero).Abs(); off > 5*time.Millisecond {
-						t.Fatalf("at %v the clock is off by %v", g.at.Sub(all[0].at), off)
+						t.Fatalf("at %v the PCR is off by %v", g.at.Sub(all[0].at), off)
 					}
 				}
 			}
 			if clocks < 4*25 {
-				t.Errorf("%d clock references", clocks)
+				t.Errorf("%d PCRs", clocks)
 			}
 		})
 	}
@@ -190,7 +190,7 @@ func TestPacerSkipsWhenRateIsTooLow(t *testing.T) {
 			behind++
 		}
 		if behind > 25*6 {
-			t.Errorf("after a minute it is %d pictures behind", behind)
+			t.Errorf("after a minute it is %d frames behind", behind)
 		}
 	})
 }

@@ -1,7 +1,7 @@
 'use strict';
 
-// The page's own query goes with all that it asks for: it may have a token, or say which channel is meant.
-const asked = new URLSearchParams(location.search);
+// Every request repeats the page's query, which may hold a token or select a channel.
+const params = new URLSearchParams(location.search);
 const query = location.search.slice(1).split('&').filter(p => p && !/^(embed|latency)(=|$)/i.test(p)).join('&');
 const withQuery = url => query ? url + '?' + query : url;
 
@@ -9,32 +9,32 @@ const $ = id => document.getElementById(id);
 const pause = ms => new Promise(done => setTimeout(done, ms));
 const once = (target, event) => new Promise(done => target.addEventListener(event, done, { once: true }));
 
-const usual = 0.2;  // seconds behind the newest picture, at best
-const most = 2;     // where the line is bad
-const keep = 15;    // seconds that are kept for the browser to look back at
-const silence = 45; // seconds without anything that a connection is worth: an edge ends it by itself when its source is away for 40
+const minLatency = 0.2; // target distance from the live edge, in seconds
+const maxLatency = 2;   // the target grows to this on a bad connection
+const backBuffer = 15;  // seconds of played media to keep
+const idleTimeout = 45; // seconds without data; the edge itself closes after 40 without a source
 
-// A Stopped is an error after which it is no use to try again.
-class Stopped extends Error {}
+// A FatalError is an error that retrying cannot fix.
+class FatalError extends Error {}
 
 class Player {
 	constructor(video) {
 		this.video = video;
-		this.target = usual;
-		video.addEventListener('waiting', () => { if (this.began) this.target = Math.min(most, this.target * 1.3); });
-		setInterval(() => { if (this.began || Date.now() - this.opened > 500) this.follow(); }, 200);
+		this.target = minLatency;
+		video.addEventListener('waiting', () => { if (this.began) this.target = Math.min(maxLatency, this.target * 1.3); });
+		setInterval(() => { if (this.began || Date.now() - this.opened > 500) this.trackLiveEdge(); }, 200);
 	}
 
-	// run plays for as long as the page is open.
+	// run plays the stream, and reconnects with backoff for as long as the page is open.
 	async run() {
 		for (let wait = 250; ; wait = Math.min(wait * 2, 8000)) {
-			if (document.hidden && this.video.muted) await once(document, 'visibilitychange'); // nobody sees or hears it
+			if (document.hidden && this.video.muted) await once(document, 'visibilitychange');
 			const began = Date.now();
 			try {
 				await this.play();
 			} catch (err) {
-				if (err instanceof Stopped) return say(err.message);
-				if (err.name !== 'AbortError') say(err.message);
+				if (err instanceof FatalError) return showMessage(err.message);
+				if (err.name !== 'AbortError') showMessage(err.message);
 			}
 			if (Date.now() - began > 10000) wait = 250;
 			await pause(wait * (0.5 + Math.random()));
@@ -43,50 +43,50 @@ class Player {
 
 	async play() {
 		this.abort = new AbortController();
-		const pieces = await socket(this.abort.signal) || await answer(this.abort.signal);
+		const chunks = await openWebSocket(this.abort.signal) || await openFetch(this.abort.signal);
 		try {
-			const [type, unheard] = (await pieces.next()).value.split('; unheard=');
-			heard(type, unheard, this.video);
-			if (/mp4a\.6/.test(type)) return await this.listen();
-			if (/^audio/.test(type)) tell(this.abort.signal);
+			const [type, unheard] = (await chunks.next()).value.split('; unheard=');
+			updateAudioButton(type, unheard, this.video);
+			if (/mp4a\.6/.test(type)) return await this.playMP3();
+			if (/^audio/.test(type)) pollTitle(this.abort.signal);
 			const buffer = await this.open(type);
-			for await (const piece of pieces) {
-				this.expect();
-				await this.append(buffer, piece);
+			for await (const chunk of chunks) {
+				this.resetIdleTimer();
+				await this.append(buffer, chunk);
 			}
 		} finally {
-			clearTimeout(this.late);
+			clearTimeout(this.idleTimer);
 			this.abort.abort();
 		}
 		throw new Error('The stream has ended. Trying again …');
 	}
 
-	// expect has the page connect again if nothing more comes: a connection may be dead without a word.
-	expect() {
-		clearTimeout(this.late);
-		this.late = setTimeout(() => this.abort.abort(), silence * 1000);
+	// resetIdleTimer restarts the timer that reconnects when no data arrives, since a connection can die silently.
+	resetIdleTimer() {
+		clearTimeout(this.idleTimer);
+		this.idleTimer = setTimeout(() => this.abort.abort(), idleTimeout * 1000);
 	}
 
-	// listen plays a radio station in MP3, which most browsers take only as it is.
-	async listen() {
+	// playMP3 plays an MP3 stream from its own URL, because most browsers do not accept MP3 in MP4.
+	async playMP3() {
 		this.abort.abort();
 		this.abort = new AbortController();
 		this.type = null;
-		this.listens = true;
-		tell(this.abort.signal);
+		this.isMP3 = true;
+		pollTitle(this.abort.signal);
 		const v = this.video, over = [once(v, 'error'), once(v, 'ended'), once(this.abort.signal, 'abort')];
 		v.src = withQuery(location.pathname.replace(/\/$/, '.mp3'));
-		v.play().catch(() => say('Click to play'));
+		v.play().catch(() => showMessage('Click to play'));
 		await Promise.race(over);
 		v.removeAttribute('src');
 		v.load();
 		throw new Error('The station has ended. Trying again …');
 	}
 
-	// open returns an empty buffer for a type. That of the last connection does if it is of the same one: the last
-	// picture stays on the screen.
+	// open returns an empty SourceBuffer for a MIME type. It reuses the last one if the type is the same, which keeps
+	// the last frame on screen.
 	async open(type) {
-		this.began = this.listens = false;
+		this.began = this.isMP3 = false;
 		this.opened = Date.now();
 		if (this.type === type && this.source.readyState === 'open' && !this.video.error) {
 			await this.change(this.buffer, () => this.buffer.abort());
@@ -94,10 +94,10 @@ class Player {
 			return this.buffer;
 		}
 		const Source = window.ManagedMediaSource || window.MediaSource;
-		if (!Source) throw new Stopped('This browser cannot play live streams. On an iPhone it takes iOS 17.1.');
-		if (!Source.isTypeSupported(type)) throw new Stopped(unsupported(type));
+		if (!Source) throw new FatalError('This browser cannot play live streams. An iPhone needs iOS 17.1.');
+		if (!Source.isTypeSupported(type)) throw new FatalError(unsupported(type));
 		this.source = new Source();
-		this.video.disableRemotePlayback = true; // else iPhones do not open it
+		this.video.disableRemotePlayback = true; // required by ManagedMediaSource on iOS
 		this.video.src = URL.createObjectURL(this.source);
 		await once(this.source, 'sourceopen');
 		URL.revokeObjectURL(this.video.src);
@@ -105,122 +105,128 @@ class Player {
 		return this.buffer = this.source.addSourceBuffer(type);
 	}
 
-	// change does one thing to a buffer and waits until it is done.
+	// change runs one SourceBuffer operation and waits for it to finish.
 	async change(buffer, what) {
 		what();
 		if (buffer.updating) await once(buffer, 'updateend');
 	}
 
-	async append(buffer, piece) {
+	async append(buffer, chunk) {
 		if (this.video.error) throw new Error('The browser could not decode the stream. Trying again …');
 		try {
-			await this.change(buffer, () => buffer.appendBuffer(piece));
+			await this.change(buffer, () => buffer.appendBuffer(chunk));
 		} catch (err) {
 			if (err.name !== 'QuotaExceededError') throw err;
 			await this.change(buffer, () => buffer.remove(0, Math.max(0.1, this.video.currentTime - 1)));
-			await this.change(buffer, () => buffer.appendBuffer(piece));
+			await this.change(buffer, () => buffer.appendBuffer(chunk));
 		}
-		const old = this.video.currentTime - keep;
-		if (buffer.buffered.length && buffer.buffered.start(0) < old - keep) await this.change(buffer, () => buffer.remove(0, old));
-		if (!this.began) { // what there is since the last key frame comes at once: begin behind it
+		const old = this.video.currentTime - backBuffer;
+		if (buffer.buffered.length && buffer.buffered.start(0) < old - backBuffer) {
+			await this.change(buffer, () => buffer.remove(0, old));
+		}
+		if (!this.began) { // the cached GOP arrives at once: start at its end
 			clearTimeout(this.soon);
-			this.soon = setTimeout(() => this.follow(), 20);
+			this.soon = setTimeout(() => this.trackLiveEdge(), 20);
 		}
 	}
 
-	// follow keeps the picture near the newest one: a little faster or slower, and with a jump where it is far off.
-	follow() {
-		const v = this.video, has = v.buffered;
-		if (this.listens || !has.length || v.paused && this.began) return;
-		const start = has.start(has.length - 1), end = has.end(has.length - 1), behind = end - v.currentTime;
+	// trackLiveEdge keeps playback near the live edge by adjusting the rate, or by seeking if it is far off.
+	trackLiveEdge() {
+		const v = this.video, ranges = v.buffered;
+		if (this.isMP3 || !ranges.length || v.paused && this.began) return;
+		const start = ranges.start(ranges.length - 1), end = ranges.end(ranges.length - 1);
+		const behind = end - v.currentTime;
 		if (!this.began || v.currentTime < start || behind < -0.1 || behind > this.target + 1) {
 			v.currentTime = Math.max(start, end - this.target);
-			if (!this.began) v.play().catch(() => say('Click to play'));
+			if (!this.began) v.play().catch(() => showMessage('Click to play'));
 			this.began = true;
 		} else {
-			const late = behind - this.target; // what is made up for quickly can be heard
+			const late = behind - this.target; // a large rate change is audible
 			v.playbackRate = late > 0.15 ? 1 + Math.min(late, v.muted ? 1 : 0.1) : behind < this.target / 3 ? 0.95 : 1;
-			this.target = Math.max(usual, this.target * 0.998);
+			this.target = Math.max(minLatency, this.target * 0.998);
 		}
 		$('latency').value = Math.max(0, behind).toFixed(2) + ' s';
 	}
 }
 
-// socket opens the stream as a WebSocket: a browser has many of those, but only six plain connections to a host. It gives the
-// type of the stream first, then the pieces; null where it is refused, as some proxies do.
-async function socket(signal) {
+// openWebSocket opens the stream as a WebSocket, because browsers allow only six HTTP connections per host. The result
+// yields the MIME type and then the data. It is null if the connection is refused, as it is by some proxies.
+async function openWebSocket(signal) {
 	const ws = new WebSocket(new URL(withQuery('live.mp4'), location).href.replace(/^http/, 'ws'));
 	ws.binaryType = 'arraybuffer';
-	const came = [];
+	const queue = [];
 	let open = true, wake = () => {};
-	ws.onmessage = message => { came.push(message.data); wake(); };
+	ws.onmessage = message => { queue.push(message.data); wake(); };
 	ws.onclose = () => { open = false; wake(); };
-	signal.addEventListener('abort', () => { ws.close(); ws.onclose(); }); // a dead one takes long to close
+	signal.addEventListener('abort', () => { ws.close(); ws.onclose(); }); // a dead socket is slow to close
 	const more = async () => {
-		while (open && !came.length) await new Promise(done => { wake = done; });
-		return came.length > 0;
+		while (open && !queue.length) await new Promise(done => { wake = done; });
+		return queue.length > 0;
 	};
 	if (!await more()) return null;
 	return (async function* () {
-		const type = came.shift();
+		const type = queue.shift();
 		yield type;
 		while (await more()) {
-			if (came.length > 500) return; // the browser does not keep up: begin again at the newest picture
-			const piece = came.shift();
-			if (typeof piece !== 'string') yield piece;
-			else if (piece !== type) return; // another codec
+			if (queue.length > 500) return; // the browser cannot keep up: reconnect at the live edge
+			const chunk = queue.shift();
+			if (typeof chunk !== 'string') yield chunk;
+			else if (chunk !== type) return; // the codec has changed
 		}
 	})();
 }
 
-// answer is socket as a plain answer.
-async function answer(signal) {
-	const got = await fetch(withQuery('live.mp4'), { signal, cache: 'no-store' })
-		.catch(err => { throw err.name === 'AbortError' ? err : new Error('The edge does not answer. Trying again …'); });
-	if (!got.ok) throw refused(got.status);
+// openFetch is like openWebSocket, over a plain HTTP response.
+async function openFetch(signal) {
+	const response = await fetch(withQuery('live.mp4'), { signal, cache: 'no-store' })
+		.catch(err => {
+			throw err.name === 'AbortError' ? err : new Error('The server is not responding. Trying again …');
+		});
+	if (!response.ok) throw statusError(response.status);
 	return (async function* () {
-		yield got.headers.get('Content-Type');
-		const from = got.body.getReader();
-		for (let piece; !(piece = await from.read()).done;) yield piece.value;
+		yield response.headers.get('Content-Type');
+		const from = response.body.getReader();
+		for (let chunk; !(chunk = await from.read()).done;) yield chunk.value;
 	})();
 }
 
-// refused says what a status of the edge means, and whether to go on.
-function refused(status) {
+// statusError converts an HTTP status to a message for the viewer, fatal if retrying cannot help.
+function statusError(status) {
 	switch (status) {
-	case 401: case 403: return new Stopped('You may not see this stream: the address of this page needs a valid token.');
+	case 401: case 403: return new FatalError('Access denied: the URL of this page needs a valid token.');
 	case 404: return new Error('There is no such stream now. Trying again …');
-	case 415: return new Stopped('This stream has neither pictures nor sound that browsers are given here. A player such as VLC shows it over RTSP.');
+	case 415: return new FatalError('Browsers cannot play the codecs of this stream. Use a player such as VLC over RTSP.');
 	case 429: case 453: return new Error('There are too many viewers. Trying again …');
 	}
-	return new Error('The source does not answer. Trying again …');
+	return new Error('The source is not responding. Trying again …');
 }
 
-// unsupported says why a browser cannot play a type, and what would help.
+// unsupported explains why the browser cannot play a MIME type, and what to do instead.
 function unsupported(type) {
-	if (/hvc1|hev1/.test(type)) return 'This browser cannot play H.265. Safari can, Chrome and Edge can with the right graphics hardware. ' +
+	if (/hvc1|hev1/.test(type)) return 'This browser cannot play H.265. ' +
+		'Safari can, Chrome and Edge can with the right graphics hardware. ' +
 		'Or set the camera to H.264, or watch over RTSP in a player such as VLC.';
 	return 'This browser cannot play ' + type + '. Another browser may, or a player such as VLC over RTSP.';
 }
 
-// heard has the button for sound say why there is none.
-function heard(type, unheard, video) {
+// updateAudioButton shows the audio button, or disables it and names the codec if the audio was left out.
+function updateAudioButton(type, unheard, video) {
 	const button = $('sound');
 	button.hidden = !unheard && !/mp4a|opus|flac/i.test(type);
 	button.disabled = !!unheard;
 	button.title = '';
 	if (!unheard) return video.dispatchEvent(new Event('volumechange'));
 	button.textContent = 'No sound: ' + unheard.replace(/"/g, '');
-	button.title = 'Browsers do not play this sound beside pictures. A player such as VLC does.';
+	button.title = 'Browsers cannot play this audio codec together with video. A player such as VLC can.';
 }
 
-function say(text) { $('message').textContent = text; }
+function showMessage(text) { $('message').textContent = text; }
 
-// tell shows what a station has on the air.
-async function tell(signal) {
+// pollTitle shows the now-playing title of an audio stream.
+async function pollTitle(signal) {
 	for (; !signal.aborted; await pause(5000)) {
-		const got = await fetch(withQuery('title.txt'), { signal, cache: 'no-store' }).catch(() => null);
-		if (got && got.ok) $('title').textContent = await got.text().catch(() => '');
+		const response = await fetch(withQuery('title.txt'), { signal, cache: 'no-store' }).catch(() => null);
+		if (response && response.ok) $('title').textContent = await response.text().catch(() => '');
 	}
 }
 
@@ -228,8 +234,8 @@ function controls(player) {
 	const video = player.video;
 	const sound = () => { $('sound').textContent = video.muted ? 'Sound on' : 'Sound off'; };
 	const latency = on => { $('latency').hidden = !on; };
-	document.body.classList.toggle('embed', asked.has('embed'));
-	latency(asked.has('latency'));
+	document.body.classList.toggle('embed', params.has('embed'));
+	latency(params.has('latency'));
 	$('clock').onclick = () => latency($('latency').hidden);
 	$('sound').onclick = () => { video.muted = !video.muted; video.play(); };
 	$('full').onclick = () => {
@@ -238,25 +244,25 @@ function controls(player) {
 		else video.webkitEnterFullscreen(); // iPhones
 	};
 	video.addEventListener('volumechange', sound);
-	video.addEventListener('playing', () => say(''));
+	video.addEventListener('playing', () => showMessage(''));
 	video.addEventListener('click', () => { player.began = false; video.play(); });
-	// Who neither sees nor hears a stream does not need it.
+	// Disconnect while the page is hidden and muted.
 	document.addEventListener('visibilitychange', async () => {
 		await pause(5000);
 		if (document.hidden && video.muted && player.abort) player.abort.abort();
 	});
 }
 
-// picture shows the last key frame of a stream. The browser decodes it; what it cannot decode the edge may.
-function picture(link) {
+// showThumbnail shows a stream's last keyframe. If the browser cannot decode it, the server's JPEG is used.
+function showThumbnail(link) {
 	const show = (kind, name, failed) => {
-		const shown = document.createElement(kind);
-		shown.muted = shown.playsInline = shown.autoplay = true; // iPhones show nothing else
-		shown.onerror = () => { shown.remove(); failed(); };
+		const element = document.createElement(kind);
+		element.muted = element.playsInline = element.autoplay = true; // iOS shows nothing otherwise
+		element.onerror = () => { element.remove(); failed(); };
 		const url = new URL(link.href);
 		url.pathname += name;
-		shown.src = url.href;
-		link.prepend(shown);
+		element.src = url.href;
+		link.prepend(element);
 	};
 	show('video', 'snapshot.mp4', () => show('img', 'snapshot.jpg', () => link.parentNode.classList.remove('up')));
 }
@@ -271,7 +277,7 @@ if (video) {
 	const seen = new IntersectionObserver(all => {
 		for (const entry of all.filter(e => e.isIntersecting)) {
 			seen.unobserve(entry.target);
-			picture(entry.target.querySelector('a'));
+			showThumbnail(entry.target.querySelector('a'));
 		}
 	});
 	document.querySelectorAll('li.up').forEach(li => seen.observe(li));

@@ -1,31 +1,31 @@
 'use strict';
 
-// Browsers need not know playlists: this plays the segments that one lists.
+// This script plays an HLS playlist through Media Source Extensions, since not all browsers support HLS.
 const video = document.querySelector('video');
 const message = document.getElementById('message');
-const query = location.search; // the page's own may have a token
-const ahead = 30, behind = 20; // seconds that are kept around the place that is shown
+const query = location.search; // may hold a token
+const ahead = 30, behind = 20; // seconds to buffer around the playback position
 
 const once = (target, event) => new Promise(done => target.addEventListener(event, done, { once: true }));
 const pause = ms => new Promise(done => setTimeout(done, ms));
 
-// get waits for a server that is away for a while: the film goes on where it stands.
+// get fetches a file, and retries for 30 s while the server is unavailable.
 async function get(name) {
 	for (let tries = 0; ; tries++) {
-		const answer = await fetch(name + query).catch(() => null);
-		if (answer && answer.ok) {
+		const response = await fetch(name + query).catch(() => null);
+		if (response && response.ok) {
 			message.textContent = '';
-			return answer;
+			return response;
 		}
-		const away = !answer || answer.status === 503 || answer.status === 504;
-		if (!away || tries === 30) throw new Error(answer ? await answer.text() : 'The server does not answer.');
-		message.textContent = 'The server does not answer. The film goes on when it does.';
+		const transient = !response || response.status === 503 || response.status === 504;
+		if (!transient || tries === 30) throw new Error(response ? await response.text() : 'The server is not responding.');
+		message.textContent = 'The server is not responding. Playback resumes when it does.';
 		await pause(1000);
 	}
 }
 
-// ends is until when there is something to show without a hole from a place on. A player steps over a small one.
-function ends(at) {
+// bufferedEnd returns the end of the buffered range at a position, allowing a small gap before the range.
+function bufferedEnd(at) {
 	const all = video.buffered;
 	for (let i = 0; i < all.length; i++) {
 		if (all.start(i) <= at + 0.5 && all.end(i) > at) return all.end(i);
@@ -33,36 +33,39 @@ function ends(at) {
 	return at;
 }
 
-// step goes over a hole: the first picture need not be shown at 0.
-function step() {
+// skipGap seeks over a small gap in the buffer, such as the one before a first frame whose PTS is not 0.
+function skipGap() {
 	const all = video.buffered, at = video.currentTime;
 	for (let i = 0; i < all.length; i++) {
-		if (all.start(i) > at && all.start(i) < at + 2 && ends(at) <= all.end(i)) return void (video.currentTime = all.start(i) + 0.01);
+		if (all.start(i) > at && all.start(i) < at + 2 && bufferedEnd(at) <= all.end(i)) {
+			video.currentTime = all.start(i) + 0.01;
+			return;
+		}
 	}
 }
 
 async function play() {
 	const type = video.dataset.type, Source = window.ManagedMediaSource || window.MediaSource;
-	if (!Source || !Source.isTypeSupported(type)) throw new Error('This browser cannot play the film: it is ' + type + '.');
+	if (!Source || !Source.isTypeSupported(type)) throw new Error('This browser cannot play ' + type + '.');
 	const list = await (await get(video.dataset.file)).text(), segments = [];
-	let lasts = 0;
+	let duration = 0;
 	for (const [, length, name] of list.matchAll(/#EXTINF:([\d.]+),\n(.+)/g)) {
-		segments.push({ name, end: lasts += Number(length) });
+		segments.push({ name, end: duration += Number(length) });
 	}
 	const source = new Source();
-	video.disableRemotePlayback = true; // else iPhones do not open it
+	video.disableRemotePlayback = true; // required by ManagedMediaSource on iOS
 	video.src = URL.createObjectURL(source);
 	await once(source, 'sourceopen');
-	source.duration = lasts;
+	source.duration = duration;
 	const buffer = source.addSourceBuffer(type);
 	const change = async what => {
 		what();
 		if (buffer.updating) await once(buffer, 'updateend');
 	};
-	const makeRoom = async () => { // browsers take so many bytes only, which may last for less than the seconds above
+	const makeRoom = async () => { // the browser's byte quota may be less than ahead and behind need
 		const at = video.currentTime;
 		if (at > 2) await change(() => buffer.remove(0, at - 2));
-		if (at + ahead < lasts) await change(() => buffer.remove(at + ahead, lasts));
+		if (at + ahead < duration) await change(() => buffer.remove(at + ahead, duration));
 	};
 	const append = async name => {
 		const data = await (await get(name)).arrayBuffer();
@@ -79,22 +82,22 @@ async function play() {
 	await append(list.match(/URI="(.+?)"/)[1]);
 	let next = 0;
 	video.addEventListener('seeking', () => {
-		const at = Math.min(video.currentTime, lasts - 0.1), to = ends(at);
-		next = segments.findIndex(s => s.end > (to > at ? to + 0.1 : to)); // sound may end a little earlier than its segment
+		const at = Math.min(video.currentTime, duration - 0.1), to = bufferedEnd(at);
+		next = segments.findIndex(s => s.end > (to > at ? to + 0.1 : to)); // audio may end before its segment
 		if (next < 0) next = segments.length;
 	});
-	video.addEventListener('waiting', step);
+	video.addEventListener('waiting', skipGap);
 	for (;;) {
 		const at = video.currentTime, n = next;
 		if (n === segments.length && source.readyState === 'open') source.endOfStream();
-		if (n === segments.length || ends(at) > at + ahead) {
+		if (n === segments.length || bufferedEnd(at) > at + ahead) {
 			await pause(200);
 			continue;
 		}
 		await append(segments[n].name);
 		if (next === n) next++;
 		if (video.currentTime > behind) await change(() => buffer.remove(0, video.currentTime - behind));
-		if (video.readyState < 3) step();
+		if (video.readyState < 3) skipGap();
 	}
 }
 

@@ -110,13 +110,13 @@ func TestSkip(t *testing.T) {
 	x := p.Start(t.Context())
 	s.advance(p, (maxLag - burstDuration - 2*time.Second).Seconds())
 	if p.Skip(x) != x {
-		t.Error("who is not far behind is moved")
+		t.Error("a viewer that is not far behind skips")
 	}
 	s.advance(p, 3+chunkDuration.Seconds())
 	b, _ := readAll(p, p.Skip(x))
 	if firstFrameNumber(t,
 		b); float64(len(b))/frameSize/framesPerSecond > burstDuration.Seconds()+chunkDuration.Seconds()+0.1 {
-		t.Errorf("who was far behind still has %d frames to go", len(b)/frameSize)
+		t.Errorf("after skipping, a slow viewer is still %d frames behind", len(b)/frameSize)
 	}
 }
 
@@ -150,10 +150,10 @@ func TestTitles(t *testing.T) {
 			got = got[1+n:]
 		}
 		if want, _ := readAll(p, begin); !bytes.Equal(append(audio, got...), want) {
-			t.Errorf("every %d bytes: the sound is another one", every)
+			t.Errorf("interval %d: the audio differs", every)
 		}
 		if want := []string{"StreamTitle='Björk – It's Oh So Quiet';", "StreamTitle='';"}; !slices.Equal(titles, want) {
-			t.Errorf("every %d bytes: told %q, want %q", every, titles, want)
+			t.Errorf("interval %d: titles %q, want %q", every, titles, want)
 		}
 	}
 	f(16000)

@@ -12,7 +12,7 @@ var aacSampleRates = []int{96000, 88200, 64000, 48000, 44100, 32000, 24000, 2205
 const (
 	// ADTSHeaderLen is the length of an ADTS header without a CRC.
 	ADTSHeaderLen = 7
-	// MaxAACFrame is the largest frame that an ADTS header can describe. Valid frames have at most 768 bytes per channel.
+	// MaxAACFrame is the largest frame that an ADTS header can describe. AAC allows 768 bytes per channel.
 	MaxAACFrame = 1<<13 - 1 - ADTSHeaderLen
 )
 
