@@ -210,3 +210,18 @@ func checkSharedFastStartLifetime(t *testing.T) {
 		t.Error("Stop did not release the shared cache")
 	}
 }
+
+// When all shared slabs are in use, a viewer rewrites its fast start itself.
+func TestSharedFastStartsAreBounded(t *testing.T) {
+	slabsInUse.Add(maxSlabsInUse)
+	defer slabsInUse.Add(-maxSlabsInUse)
+	c, now := newCamera(t, avSDP), time.Now()
+	c.newEpoch(now)
+	c.SendFrame(true, 3, now)
+	c.FindStart(StartInstant, now)
+	r := c.NewReader()
+	r.Start(c.FindStart(StartInstant, now))
+	if r.ShareFastStart(); r.shared != nil || !r.NeedsRewrite() {
+		t.Error("the viewer got a shared slab beyond the limit")
+	}
+}
