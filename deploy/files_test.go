@@ -26,12 +26,12 @@ func TestFlagsExist(t *testing.T) {
 		}
 		for _, m := range regexp.MustCompile(`WEIR_([A-Z_]+)`).FindAllStringSubmatch(string(b), -1) {
 			flag := strings.ToLower(strings.ReplaceAll(m[1], "_", `[.-]`))
-			if !regexp.MustCompile(`(?m)^  -` + flag + `\b`).Match(help) {
+			if !regexp.MustCompile(`(?m)(^  |also )-` + flag + `\b`).Match(help) {
 				t.Errorf("%s: %s is the name of no flag", file, m[0])
 			}
 		}
 		for _, m := range regexp.MustCompile("[\"`( ]-((?:admin|drain|front|splitter|tls|rtsps|https|origin)[.a-z-]*)").FindAllStringSubmatch(string(b), -1) {
-			if !regexp.MustCompile(`(?m)^  -` + regexp.QuoteMeta(m[1]) + `\s`).Match(help) {
+			if !regexp.MustCompile(`(?m)(^  |also )-` + regexp.QuoteMeta(m[1]) + `[\s)]`).Match(help) {
 				t.Errorf("%s: there is no flag -%s", file, m[1])
 			}
 		}

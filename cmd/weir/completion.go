@@ -33,7 +33,7 @@ _weir() {
 	case "$command $before" in
 `, shellQuote(" "+commandNames(" ")+" "))
 	for _, m := range all {
-		for _, o := range m.Options {
+		for _, o := range m.AllSpellings() {
 			if o.Value != "" {
 				fmt.Fprintf(w, "\t%s) choices=%s ;;\n", shellQuote(m.Command+" -"+o.Name), shellQuote(strings.Join(o.Choices(), " ")))
 			}
@@ -56,7 +56,7 @@ complete -o default -F _weir weir
 func zshCompletion(w io.Writer, all []cli.Help) {
 	fmt.Fprint(w, "#compdef weir\n_weir() {\n\tlocal -a commands flags\n\tcommands=(\n")
 	for _, m := range all[1:] {
-		fmt.Fprintf(w, "\t\t%s\n", shellQuote(m.Command+":"+cli.Summary(m.Text[0])))
+		fmt.Fprintf(w, "\t\t%s\n", shellQuote(m.Command+":"+commands()[m.Command].summary))
 	}
 	fmt.Fprint(w, "\t)\n\tif (( CURRENT == 2 )) && [[ $words[2] != -* ]]; then\n\t\t_describe command commands\n\t\treturn\n\tfi\n\tcase $words[2] in\n")
 	// the edge goes last, because its pattern matches everything
@@ -80,7 +80,7 @@ func zshSpecs(m cli.Help) (specs []string) {
 		return []string{":word:(" + strings.Join(words, " ") + ")"}
 	}
 	escape := strings.NewReplacer(`\`, `\\`, "[", `\[`, "]", `\]`, ":", `\:`).Replace
-	for _, o := range m.Options {
+	for _, o := range m.AllSpellings() {
 		spec := "*-" + o.Name + "[" + escape(cli.Summary(o.Text)) + "]"
 		switch {
 		case o.Choices() != nil:
@@ -105,7 +105,7 @@ function __weir_is
 end
 `, commandNames(" "))
 	for _, m := range all[1:] {
-		fmt.Fprintf(w, "complete -c weir -n __fish_is_first_token -f -a %s -d %s\n", m.Command, shellQuote(cli.Summary(m.Text[0])))
+		fmt.Fprintf(w, "complete -c weir -n __fish_is_first_token -f -a %s -d %s\n", m.Command, shellQuote(commands()[m.Command].summary))
 	}
 	for _, m := range all {
 		is := shellQuote("__weir_is edge")
@@ -116,7 +116,7 @@ end
 			// -f also turns off file names
 			fmt.Fprintf(w, "complete -c weir -n %s -f -a %s\n", is, shellQuote(strings.Join(m.Completions(), " ")))
 		}
-		for _, o := range m.Options {
+		for _, o := range m.AllSpellings() {
 			fmt.Fprintf(w, "complete -c weir -n %s -o %s -d %s%s\n", is, o.Name, shellQuote(cli.Summary(o.Text)), fishValue(o))
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/cmd/weir/internal/agent"
+	"weir/cmd/weir/internal/cli"
 	"weir/cmd/weir/internal/edge"
 	"weir/cmd/weir/internal/harness"
 	"weir/passthrough"
@@ -77,7 +78,11 @@ func flagsPage() string {
 func flagTable(b *strings.Builder, title string, all []*flag.Flag) {
 	fmt.Fprintf(b, "\n## %s\n\n| flag | default | meaning |\n|---|---|---|\n", title)
 	for _, f := range all {
-		fmt.Fprintf(b, "| `-%s` | %s | %s |\n", f.Name, markdownCode(strings.ReplaceAll(f.DefValue, ",", ", ")), markdownCell(f.Usage))
+		name := "`-" + f.Name + "`"
+		if alias := cli.Alias(f.Name); alias != "" {
+			name = "`-" + alias + "` (also " + name + ")"
+		}
+		fmt.Fprintf(b, "| %s | %s | %s |\n", name, markdownCode(strings.ReplaceAll(f.DefValue, ",", ", ")), markdownCell(cli.PreferAliases(f.Usage)))
 	}
 }
 

@@ -14,31 +14,35 @@ import (
 	"weir/cmd/weir/internal/edge"
 )
 
-// overviewHelp is the output of weir -h.
-const overviewHelp = `Usage: weir [flags]            such as: weir -origin rtsp://10.0.0.1:554
+// overviewFlags is the part of weir -h that lists the flags most users need.
+const overviewFlags = `Usage: weir [flags]            run an edge: weir -origin rtsp://10.0.0.1:554
+       weir COMMAND [flags]
 
-Origins   -origin URL          a server or camera; repeat it for more of them
-          -splitter.source /door=URL      one camera under a path of its own
-Viewers   -rtsp :8554          where they connect over RTSP; -rtsps under TLS
-          -http :8080          where they connect over HTTP; -https under TLS
-          -tls.cert FILE, -tls.key FILE       the certificate and its key
-Access    -admission.users FILE               names and passwords
-          -admission.keys FILE                keys for signed URLs
-          -admission.viewers N                how many at once
-Cache     -cache.memory 512MiB                RAM for segments and files
-          -cache.dir FOLDER, -cache.disk SIZE         a disk behind it
-Cluster   -cluster.listen :7946               talk to other edges
-          -cluster.join HOST                  one of them
-          -cluster.key-file FILE              the secret that all of them have
-Running   -admin 127.0.0.1:9090               health, metrics, status page
-          -config FILE         these flags in YAML; or set WEIR_ORIGIN and so on
-
-More:     weir -h all          every flag; weir -h cache: those of one group
-          weir help FLAG       all about one flag, or about a command
-Commands: demo (see it all on this machine), agent, check, completion, config,
-          drain, group, load, man, origins, passwd, purge, sign, streams,
-          upgrade, viewers, warm
+Inputs    -origin URL                    an RTSP or HTTP server; repeatable
+          -source /cam1=URL              one camera or stream at its own path
+          -vod /movie=URL                a VOD file, served as HLS, DASH, RTSP
+Listeners -rtsp :8554, -http :8080       for viewers; -rtsps and -https for TLS
+          -tls.cert FILE, -tls.key FILE  the certificate and its key
+          -admin 127.0.0.1:9090          admin API, metrics and status page
+Access    -admission.users FILE          user names and passwords
+          -admission.keys FILE           keys for signed URLs
+          -admission.viewers N           limit of concurrent viewers
+Cache     -cache.memory 512MiB           size of the memory cache
+          -cache.dir DIR, -cache.disk SIZE   a disk cache
+Cluster   -cluster.listen :7946          gossip address
+          -cluster.join HOST             another node of the cluster
+          -cluster.key-file FILE         the cluster's shared secret
+Config    -config FILE                   flags in YAML; or set WEIR_ORIGIN etc.
 `
+
+// overview returns the output of weir -h.
+func overview() string {
+	text := overviewFlags + "\nCommands:\n"
+	for _, name := range slices.Sorted(maps.Keys(commands())) {
+		text += fmt.Sprintf("  %-12s%s\n", name, commands()[name].summary)
+	}
+	return text + "\nweir -h all lists every flag, and weir -h cache those of one group.\n"
+}
 
 // A flagGroup is a section of the help. It has the flags whose first name element is one of prefixes.
 type flagGroup struct {
@@ -69,7 +73,7 @@ func helpCommand(ctx context.Context, in cli.Invocation) error {
 	if topic == "h" || topic == "help" {
 		return cli.HelpRequest{Help: cli.NewHelp(flag.NewFlagSet("", flag.ContinueOnError), "weir help TOPIC", "Explains a flag, a group of flags, or a command.")}
 	}
-	if cmd := commands()[topic]; cmd != nil {
+	if cmd := commands()[topic].run; cmd != nil {
 		in.Args = []string{"-h"}
 		return cmd(ctx, in)
 	}
@@ -92,10 +96,10 @@ func printHelp(w io.Writer, h cli.HelpRequest) error {
 // printTopic prints the overview, all flags, one group or one flag.
 func printTopic(w io.Writer, h cli.HelpRequest) error {
 	if h.Topic == "" {
-		_, err := io.WriteString(w, overviewHelp)
+		_, err := io.WriteString(w, overview())
 		return err
 	}
-	if i := slices.IndexFunc(h.Options, func(o cli.FlagHelp) bool { return o.Name == h.Topic }); i >= 0 && h.Topic != "origin" {
+	if i := slices.IndexFunc(h.Options, func(o cli.FlagHelp) bool { return o.Name == h.Topic || o.Released == h.Topic }); i >= 0 && h.Topic != "origin" {
 		printOptions(w, h.Options[i:i+1])
 		return nil
 	}
@@ -103,7 +107,7 @@ func printTopic(w io.Writer, h cli.HelpRequest) error {
 	for _, g := range flagGroups {
 		if h.Topic == "all" || h.Topic == g.name || slices.Contains(g.prefixes, h.Topic) {
 			fmt.Fprintf(w, "%s\n\n", g.title)
-			printOptions(w, slices.DeleteFunc(slices.Clone(h.Options), func(o cli.FlagHelp) bool { return !g.has(o.Name) }))
+			printOptions(w, slices.DeleteFunc(slices.Clone(h.Options), func(o cli.FlagHelp) bool { return !g.has(o.Released) }))
 			found = true
 		}
 	}
@@ -114,7 +118,7 @@ func printTopic(w io.Writer, h cli.HelpRequest) error {
 	for _, g := range flagGroups {
 		known = append(known, g.name)
 	}
-	for _, o := range h.Options {
+	for _, o := range h.AllSpellings() {
 		known = append(known, o.Name)
 	}
 	return fmt.Errorf("there is no help for %q%s (%w)", h.Topic, cli.DidYouMean(cli.Suggest(h.Topic, known)), cli.ErrUsage)
@@ -123,7 +127,7 @@ func printTopic(w io.Writer, h cli.HelpRequest) error {
 // printOptions prints the help of each flag, wrapped at 80 columns.
 func printOptions(w io.Writer, options []cli.FlagHelp) {
 	for _, o := range options {
-		fmt.Fprintln(w, strings.TrimRight("  -"+o.Name+" "+o.Value, " "))
+		fmt.Fprintln(w, strings.TrimRight("  -"+o.Name+" "+o.Value, " ")+o.Also())
 		column := 0
 		for word := range strings.FieldsSeq(o.Text) {
 			if column > 0 && column+1+len(word) > 80 {
@@ -145,12 +149,12 @@ func printOptions(w io.Writer, options []cli.FlagHelp) {
 func allHelp() []cli.Help {
 	all := []cli.Help{commandHelp("", edge.Serve)}
 	for _, name := range slices.Sorted(maps.Keys(commands())) {
-		all = append(all, commandHelp(name, commands()[name]))
+		all = append(all, commandHelp(name, commands()[name].run))
 	}
 	return all
 }
 
-func commandHelp(name string, c command) cli.Help {
+func commandHelp(name string, c commandFunc) cli.Help {
 	help, _ := errors.AsType[cli.HelpRequest](c(context.Background(), cli.Invocation{Args: []string{"-h"}, Stdout: io.Discard, Stderr: io.Discard}))
 	help.Command = name
 	return help.Help

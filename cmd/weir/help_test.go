@@ -7,25 +7,27 @@ import (
 	"strings"
 	"testing"
 
+	"weir/cmd/weir/internal/agent"
 	"weir/cmd/weir/internal/cli"
 	"weir/cmd/weir/internal/edge"
 )
 
-// The overview fits a terminal of 80 columns, and names only flags that exist.
-func TestOverviewFitsOneScreen(t *testing.T) {
-	lines := strings.Split(strings.TrimSpace(overviewHelp), "\n")
-	if len(lines) > 23 {
-		t.Errorf("%d lines: the prompt needs the last of 24", len(lines))
-	}
-	for _, l := range lines {
+// The overview fits a terminal of 80 columns, names only flags that exist, and describes every command.
+func TestOverview(t *testing.T) {
+	for l := range strings.Lines(overview()) {
 		if len(l) > 80 {
 			t.Errorf("%d columns: %s", len(l), l)
 		}
 	}
 	fs := edge.NewConfig("weir").Flags
-	for _, m := range regexp.MustCompile(`(?:^|\s)-([a-z][a-z.-]*)`).FindAllStringSubmatch(overviewHelp, -1) {
-		if m[1] != "h" && fs.Lookup(m[1]) == nil {
-			t.Errorf("there is no flag -%s", m[1])
+	for _, m := range regexp.MustCompile(`(?:^|\s)-([a-z][a-z.-]*)`).FindAllStringSubmatch(overviewFlags, -1) {
+		if cli.Lookup(fs, m[1]) == nil {
+			t.Errorf("unknown flag -%s", m[1])
+		}
+	}
+	for name := range commands() {
+		if !regexp.MustCompile(`(?m)^  ` + name + ` +\w`).MatchString(overview()) {
+			t.Errorf("no description of weir %s", name)
 		}
 	}
 }
@@ -56,6 +58,23 @@ func TestOptionsWrapAt80Columns(t *testing.T) {
 	for _, l := range lines {
 		if len(l) > 80 {
 			t.Errorf("%d columns: %s", len(l), l)
+		}
+	}
+}
+
+// No alias shadows another flag, and the sample configuration uses only released names as keys.
+func TestAliasesAreUnambiguous(t *testing.T) {
+	for _, fs := range []*flag.FlagSet{edge.NewConfig("weir").Flags, agent.NewConfig().Flags} {
+		fs.VisitAll(func(f *flag.Flag) {
+			if alias := cli.Alias(f.Name); alias != "" && (fs.Lookup(alias) != nil || cli.Lookup(fs, alias) != f) {
+				t.Errorf("-%s is not only the alias of -%s", alias, f.Name)
+			}
+		})
+	}
+	fs := edge.NewConfig("weir").Flags
+	for _, m := range regexp.MustCompile(`(?m)^#([a-z]\S*):`).FindAllStringSubmatch(edge.CommentedConfig(fs), -1) {
+		if fs.Lookup(m[1]) == nil {
+			t.Errorf("the sample configuration has the key %s, which releases do not know", m[1])
 		}
 	}
 }

@@ -41,7 +41,7 @@ func run() int {
 	args, cmd := os.Args[1:], edge.Serve
 	if len(args) > 0 && !strings.HasPrefix(args[0], "-") {
 		name := args[0]
-		if args, cmd = args[1:], commands()[name]; cmd == nil {
+		if args, cmd = args[1:], commands()[name].run; cmd == nil {
 			fmt.Fprintln(os.Stderr, "weir: "+unknownCommand(name))
 			return exitUsage
 		}
@@ -63,13 +63,38 @@ func run() int {
 	return exitFailed
 }
 
-// A command is the entry point of a subcommand.
-type command func(context.Context, cli.Invocation) error
+// A commandFunc is the entry point of the edge or of a subcommand.
+type commandFunc func(context.Context, cli.Invocation) error
 
+// A command is a subcommand and its line in weir -h.
+type command struct {
+	run     commandFunc
+	summary string
+}
+
+// commands returns the subcommands by name.
 func commands() map[string]command {
-	return map[string]command{"agent": agent.Command, "demo": demo.Command, "check": tools.CheckCommand, "load": tools.LoadCommand, "purge": ctl.PurgeCommand, "warm": tools.WarmCommand, "sign": tools.SignCommand, "group": tools.GroupCommand,
-		"viewers": ctl.ViewersCommand, "streams": ctl.StreamsCommand, "origins": ctl.OriginsCommand, "drain": ctl.DrainCommand, "passwd": tools.PasswdCommand,
-		"man": manCommand, "config": edge.ConfigCommand, "upgrade": ctl.UpgradeCommand, "completion": completionCommand, "help": helpCommand}
+	return map[string]command{
+		"agent":      {agent.Command, "report an origin's health and load to the edges"},
+		"check":      {tools.CheckCommand, "health check: exit with 0 if a running node is ready, else 1"},
+		"completion": {completionCommand, "print the completion script for bash, zsh or fish"},
+		"config":     {edge.ConfigCommand, "print a sample configuration file, or check one with -test"},
+		"demo":       {demo.Command, "run origins, an edge and viewers on this machine"},
+		"drain":      {ctl.DrainCommand, "take a running edge out of its load balancer's rotation"},
+		"group":      {tools.GroupCommand, "estimate the origin load of VOD delivery methods"},
+		"help":       {helpCommand, "explain a command, a flag or a group of flags"},
+		"load":       {tools.LoadCommand, "load-test a stream with many simulated viewers"},
+		"man":        {manCommand, "print the man page"},
+		"origins":    {ctl.OriginsCommand, "list origins and sources with their health, or drain one"},
+		"passwd":     {tools.PasswdCommand, "hash a password for -admission.users"},
+		"purge":      {ctl.PurgeCommand, "remove objects from the cache by URL, prefix or tag"},
+		"sign":       {tools.SignCommand, "create a signed URL or token"},
+		"streams":    {ctl.StreamsCommand, "list the streams that have viewers"},
+		"upgrade":    {ctl.UpgradeCommand, "replace a running edge without disconnecting viewers"},
+		"version":    {versionCommand, "print the version"},
+		"viewers":    {ctl.ViewersCommand, "list, kick or ban viewers"},
+		"warm":       {tools.WarmCommand, "preload URLs into the cache"},
+	}
 }
 
 // commandNames returns the sorted names of the commands, joined by separator.

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"weir/cmd/weir/internal/agent"
+	"weir/cmd/weir/internal/cli"
 	"weir/cmd/weir/internal/edge"
 	"weir/proxy/proxytest"
 )
@@ -76,17 +77,17 @@ func TestPagesHaveNoBrokenLinks(t *testing.T) {
 
 func TestPagesNameOnlyExistingFlags(t *testing.T) {
 	t.Parallel()
-	var prefixes []string
+	prefixes := []string{"vod"}
 	for _, g := range flagGroups {
 		prefixes = append(prefixes, g.prefixes...)
 	}
 	form := regexp.MustCompile("[`( ]-((?:" + strings.Join(prefixes, "|") + `)\.[a-z-]+)`)
-	known := append(flagNames(edge.NewConfig("weir").Flags), flagNames(agent.NewConfig().Flags)...)
+	edgeFlags, agentFlags := edge.NewConfig("weir").Flags, agent.NewConfig().Flags
 	for _, file := range markdownFiles(t) {
 		page, err := os.ReadFile(file)
 		proxytest.Must(t, err)
 		for _, m := range form.FindAllSubmatch(page, -1) {
-			if !slices.Contains(known, string(m[1])) {
+			if cli.Lookup(edgeFlags, string(m[1])) == nil && cli.Lookup(agentFlags, string(m[1])) == nil {
 				t.Errorf("%s: there is no flag -%s", file, m[1])
 			}
 		}

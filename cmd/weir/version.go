@@ -2,7 +2,11 @@ package main
 
 import (
 	"cmp"
+	"context"
+	"fmt"
 	"runtime/debug"
+
+	"weir/cmd/weir/internal/cli"
 )
 
 // version is set for releases with -ldflags "-X main.version=…".
@@ -16,4 +20,13 @@ func programVersion() string {
 		recorded = info.Main.Version
 	}
 	return cmp.Or(version, recorded, "dev")
+}
+
+// versionCommand runs weir version.
+func versionCommand(_ context.Context, in cli.Invocation) error {
+	if _, err := cli.ParseOperands(in, "weir version", "Prints the version, the commit and the Go version."); err != nil {
+		return err
+	}
+	_, err := fmt.Fprintln(in.Stdout, cli.VersionLine(in.Version))
+	return err
 }

@@ -61,6 +61,8 @@ func Command(ctx context.Context, in cli.Invocation) error {
 	if err != nil {
 		return err
 	}
+	log.Info("starting weir agent", zap.String("version", c.Version), zap.Stringer("admin", a.admin.Addr()),
+		zap.String("gossip", c.cluster.Listen), zap.String("agent_check", c.Origin.AgentCheck))
 	return a.run(ctx, in.Signals)
 }
 

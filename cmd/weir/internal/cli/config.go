@@ -92,7 +92,9 @@ func (c *Config) WarnIgnored(log *zap.Logger) {
 // service named weir.
 func (c *Config) UnknownEnvVars(environ []string) (names []string) {
 	known := map[string]bool{}
-	c.Flags.VisitAll(func(f *flag.Flag) { known[envName(f.Name)] = true })
+	for _, name := range flagNames(c.Flags) {
+		known[envName(name)] = true
+	}
 	for _, e := range environ {
 		name, _, _ := strings.Cut(e, "=")
 		if strings.HasPrefix(name, "WEIR_") && !known[name] && !strings.HasPrefix(name, "WEIR_SERVICE_") && !strings.HasPrefix(name, "WEIR_PORT") {
@@ -117,8 +119,10 @@ func (c *Config) Source(name string) string {
 	if slices.Contains(c.onCommandLine, name) {
 		return "command line"
 	}
-	if os.Getenv(envName(name)) != "" {
-		return envName(name)
+	for _, spelling := range slices.Backward(spellings(name)) {
+		if os.Getenv(envName(spelling)) != "" {
+			return envName(spelling)
+		}
 	}
 	for _, s := range c.Settings {
 		if s.Name == name {

@@ -87,8 +87,12 @@ func (r *parsedFile) read(fs *flag.FlagSet, text []byte, isShared bool) error {
 	if n := textfile.FirstInvalidLine(text); n > 0 {
 		return fmt.Errorf("line %d is not in UTF-8: save the file in that encoding", n)
 	}
-	names := map[string]string{} // a key may also be spelled like the environment variable
-	fs.VisitAll(func(f *flag.Flag) { names[envName(f.Name)] = f.Name })
+	names := map[string]string{} // a key may also be an alias, or spelled like an environment variable
+	fs.VisitAll(func(f *flag.Flag) {
+		for _, name := range spellings(f.Name) {
+			names[name], names[envName(name)] = f.Name, f.Name
+		}
+	})
 	settings, more, err := readSettings(text, names)
 	if err != nil {
 		return err
@@ -134,29 +138,28 @@ func (s *Setting) selectValues(f *flag.Flag) (hasIgnored bool) {
 	return hasIgnored
 }
 
-// unknownKey returns the error for a key that matches no flag, with suggestions.
+// unknownKey returns the error for a key that matches no flag. A key that does not look like a name, or is nested under
+// a flag, is not printed: it may be a misplaced value that holds a secret.
 func unknownKey(fs *flag.FlagSet, key string) error {
-	if !isSafeToPrint(fs, key) {
-		return errors.New("no flag is named like what stands before the colon")
+	isName := keyPattern.MatchString(key)
+	for _, name := range slices.Backward(flagNames(fs)) {
+		// A flag without a dot, such as -admin, is also a section.
+		if strings.HasPrefix(key, name+".") && (!isName || strings.Contains(name, ".")) {
+			placeholder, _ := flag.UnquoteUsage(Lookup(fs, name))
+			return fmt.Errorf("%s cannot have nested keys; write it as %[1]s: %s", name, placeholder)
+		}
 	}
-	return fmt.Errorf("%q not defined%s", key, DidYouMean(Suggest(key, flagNames(fs))))
+	if !isName {
+		return errors.New("the text before the colon is not an option name; write OPTION: VALUE")
+	}
+	return fmt.Errorf("unknown option %q%s", key, DidYouMean(Suggest(key, flagNames(fs))))
 }
 
-// isSafeToPrint reports whether an unknown key may appear in an error. A key that does not look like a name, or is
-// nested under a flag, may be a misplaced value that holds a secret.
-func isSafeToPrint(fs *flag.FlagSet, key string) bool {
-	below := false
-	fs.VisitAll(func(f *flag.Flag) {
-		// -admin is both a flag and a section
-		below = below || strings.Contains(f.Name, ".") && strings.HasPrefix(key, f.Name+".")
-	})
-	return !below && keyPattern.MatchString(key)
-}
+// repeatablePattern matches the ways in which a flag's help says that it may be repeated.
+var repeatablePattern = regexp.MustCompile(`(?i)repeatable|be repeated|more than once`)
 
 // IsRepeatable reports whether f's help says that it may be repeated.
-func IsRepeatable(f *flag.Flag) bool {
-	return strings.Contains(f.Usage, "repeatable") || strings.Contains(f.Usage, "more than once")
-}
+func IsRepeatable(f *flag.Flag) bool { return repeatablePattern.MatchString(f.Usage) }
 
 // join merges the values into one comma-separated value.
 func (s *Setting) join() {

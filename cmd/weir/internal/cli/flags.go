@@ -27,7 +27,7 @@ func ParseArgs(fs *flag.FlagSet, args []string) (rest []string, err error) {
 			break
 		}
 		name, value, given := strings.Cut(strings.TrimPrefix(arg[1:], "-"), "=")
-		f := fs.Lookup(name)
+		f := Lookup(fs, name)
 		if f == nil && (name == "h" || name == "help") {
 			return nil, HelpFlagError{HelpTopic(args)}
 		}
@@ -43,7 +43,7 @@ func ParseArgs(fs *flag.FlagSet, args []string) (rest []string, err error) {
 		case !given:
 			errs = append(errs, fmt.Errorf("-%s: a value must follow", name))
 		default:
-			if err := fs.Set(name, value); err != nil {
+			if err := fs.Set(f.Name, value); err != nil {
 				errs = append(errs, invalidValue(f, value, err))
 			}
 		}
@@ -95,8 +95,9 @@ func unknownFlag(fs *flag.FlagSet, name string) error {
 	return fmt.Errorf("there is no flag -%s%s", name, DidYouMean(suggestions))
 }
 
+// flagNames returns the names and aliases of all flags in fs.
 func flagNames(fs *flag.FlagSet) (all []string) {
-	fs.VisitAll(func(f *flag.Flag) { all = append(all, f.Name) })
+	fs.VisitAll(func(f *flag.Flag) { all = append(all, spellings(f.Name)...) })
 	return all
 }
 
@@ -152,17 +153,20 @@ func editDistance(a, b string) int {
 	return row[len(b)]
 }
 
-// readEnv sets the flags that are not set yet from the environment. Empty variables count as unset.
+// readEnv sets the flags that are not set yet from the environment. Empty variables count as unset. If a flag's alias
+// and its released name are both set, a repeatable flag gets both values, and any other that of the released name.
 func readEnv(fs *flag.FlagSet) error {
 	var errs []error
 	given := setFlags(fs)
 	fs.VisitAll(func(f *flag.Flag) {
-		value := os.Getenv(envName(f.Name))
-		if value == "" || slices.Contains(given, f.Name) {
-			return
-		}
-		if err := fs.Set(f.Name, value); err != nil {
-			errs = append(errs, fmt.Errorf("%s: %w", envName(f.Name), invalidValue(f, value, err)))
+		for _, name := range spellings(f.Name) {
+			value := os.Getenv(envName(name))
+			if value == "" || slices.Contains(given, f.Name) {
+				continue
+			}
+			if err := fs.Set(f.Name, value); err != nil {
+				errs = append(errs, fmt.Errorf("%s: %w", envName(name), invalidValue(f, value, err)))
+			}
 		}
 	})
 	return errors.Join(errs...)

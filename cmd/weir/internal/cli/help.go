@@ -18,9 +18,10 @@ type Help struct {
 
 // FlagHelp describes one flag.
 type FlagHelp struct {
-	Name  string // without the leading hyphen
-	Value string // placeholder for the value; empty for a boolean flag
-	Text  string
+	Name     string // without the leading hyphen; the alias if the flag has one
+	Released string // the flag's name in its flag set
+	Value    string // placeholder for the value; empty for a boolean flag
+	Text     string
 }
 
 // HelpRequest is the error that a command returns for -h, so that main prints its help.
@@ -41,7 +42,7 @@ func NewHelp(fs *flag.FlagSet, synopsis, text string) Help {
 		if !slices.Contains([]string{"", "0", "0s", "false"}, f.DefValue) {
 			text += ". Default: " + f.DefValue
 		}
-		m.Options = append(m.Options, FlagHelp{f.Name, value, text})
+		m.Options = append(m.Options, FlagHelp{spellings(f.Name)[0], f.Name, value, PreferAliases(text)})
 	})
 	return m
 }
@@ -69,7 +70,7 @@ func (m Help) Completions() []string {
 		return FlagHelp{Value: m.Synopsis[strings.LastIndex(m.Synopsis, " ")+1:]}.Choices()
 	}
 	var flags []string
-	for _, o := range m.Options {
+	for _, o := range m.AllSpellings() {
 		flags = append(flags, "-"+o.Name)
 	}
 	return flags
@@ -88,4 +89,22 @@ func ParseOperands(in Invocation, usage, text string) (words []string, err error
 		return nil, fmt.Errorf("it is %s (%w)", usage, ErrUsage)
 	}
 	return words, nil
+}
+
+// Also returns a note with the flag's released name, or "" if that is its only name.
+func (o FlagHelp) Also() string {
+	if o.Name == o.Released {
+		return ""
+	}
+	return " (also -" + o.Released + ")"
+}
+
+// AllSpellings returns the options, with a second entry for the released name of each flag that has an alias.
+func (m Help) AllSpellings() (all []FlagHelp) {
+	for _, o := range m.Options {
+		for _, o.Name = range spellings(o.Released) {
+			all = append(all, o)
+		}
+	}
+	return all
 }

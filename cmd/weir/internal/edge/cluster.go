@@ -66,10 +66,7 @@ func (n *Node) advertiseListeners() error {
 		return nil
 	}
 	var all []cluster.Service
-	for _, l := range []struct {
-		proto string
-		addr  net.Addr
-	}{{"rtsp", n.Front.RTSPAddr()}, {"http", n.Front.HTTPAddr()}, {"rtsps", n.Front.RTSPSAddr()}, {"https", n.Front.HTTPSAddr()}} {
+	for _, l := range n.listeners() {
 		if s, ok := advertisedService(l.proto, l.addr, n.Peers.Address()); ok {
 			all = append(all, s)
 		}

@@ -3,6 +3,7 @@ package edge
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -145,11 +146,12 @@ func TestConfigErrorsHideSecrets(t *testing.T) {
 	f("http: :1\nadmin.token: &hush", "line 2: a value that begins with & must stand in quotes")
 	f("http: :1\nadmin.token: *hush", "line 2: a value that begins with * must stand in quotes")
 	f("admission.tokens: [*hush]", "line 1: a value that begins with * must stand in quotes")
-	f("splitter.source:\n  rtsp://me:hush@10.0.0.9/stream1: /cam/door", "line 2: no flag is named like what stands before the colon")
-	f("rtsp://me:hush@10.0.0.9/stream1: /cam/door", "line 1: no flag is named like")
-	f("admin.token: {hush}", "line 1: no flag is named like")
-	f("admin.tokn: 1", `"admin.tokn" not defined: did you mean admin.token?`)
-	f("http: :1\nno.such: 1", "line 2", `"no.such" not defined`)
+	f("splitter.source:\n  rtsp://me:hush@10.0.0.9/stream1: /cam/door", "line 2: splitter.source cannot have nested keys; write it as splitter.source: PATH=URL")
+	f("rtsp://me:hush@10.0.0.9/stream1: /cam/door", "line 1: the text before the colon is not an option name")
+	f("admin.token: {hush}", "line 1: admin.token cannot have nested keys")
+	f("source: {/cam/a: 'rtsp://me:hush@a'}", "line 1: source cannot have nested keys; write it as source: PATH=URL")
+	f("admin.tokn: 1", `unknown option "admin.tokn": did you mean admin.token?`)
+	f("http: :1\nno.such: 1", "line 2", `unknown option "no.such"`)
 	f("\nsplitter.linger: 10", "line 2: -splitter.linger 10: which unit")
 	f("http: :1\nno.such: 1\nadmission.viewers: many", "weir.yaml: line 2: ", "weir.yaml: line 3: -admission.viewers: must be a whole number")
 	f("origin:http://a", "line 1: must be KEY: VALUE")
@@ -176,4 +178,29 @@ func TestCommandLineOverridesFile(t *testing.T) {
 	if got := c.Flags.Lookup("origin").Value.String(); err != nil || got != "http://c" || c.Front.HTTP != ":1" {
 		t.Errorf("origin %q, http %q, %v", got, c.Front.HTTP, err)
 	}
+}
+
+func TestAliasesMixWithReleasedNames(t *testing.T) {
+	f := func(text, flag, want string, args ...string) {
+		t.Helper()
+		c, err := parseConfigText(t, text, args...)
+		if got := c.Flags.Lookup(flag).Value.String(); err != nil || got != want {
+			t.Errorf("%q %q: -%s is %q, %v; want %q", text, args, flag, got, err, want)
+		}
+		if unknown := c.UnknownEnvVars(os.Environ()); slices.Contains(unknown, "WEIR_TRUSTED_PROXIES") {
+			t.Errorf("unknown variables: %q", unknown)
+		}
+	}
+	const a, b, both = "10.0.0.1/32", "10.0.0.2/32", "10.0.0.1/32,10.0.0.2/32"
+	f("", "front.forwarded", both, "-trusted-proxies", a, "-front.forwarded", b)
+	f("trusted-proxies: "+a+"\nfront: {forwarded: "+b+"}", "front.forwarded", both)
+	f("WEIR_TRUSTED_PROXIES: "+a, "front.forwarded", a)
+	f("front.forwarded: "+a, "front.forwarded", b, "-trusted-proxies", b)
+	f("trusted-proxies: "+a, "front.forwarded", b, "-front.forwarded", b)
+	f("drain: {notice: 1s, delay: 2s}", "drain.notice", "2s")
+	t.Setenv("WEIR_TRUSTED_PROXIES", a)
+	f("front.forwarded: "+b, "front.forwarded", a)
+	f("", "front.forwarded", b, "-front.forwarded", b)
+	t.Setenv("WEIR_FRONT_FORWARDED", b)
+	f("", "front.forwarded", both)
 }

@@ -67,6 +67,9 @@ func CommentedConfig(fs *flag.FlagSet) string {
 			return
 		}
 		_, text := flag.UnquoteUsage(f)
+		if alias := cli.Alias(f.Name); alias != "" { // the key stays the released name, which every version reads
+			text += ". Alias: " + alias
+		}
 		fmt.Fprintf(&b, "\n%s#%s: %s\n", wrapComment(text), f.Name, yamlDefault(f))
 	})
 	return b.String()

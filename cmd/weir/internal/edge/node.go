@@ -3,6 +3,7 @@ package edge
 import (
 	"context"
 	"errors"
+	"net"
 	"os"
 	"slices"
 	"strings"
@@ -40,6 +41,7 @@ type Node struct {
 	discovery                 *originDiscovery // nil without a cluster
 	drainNotice, drainTimeout time.Duration
 	Metrics                   *prometheus.Registry
+	startFields               []zap.Field // of the first log line
 	*upgrader
 }
 
@@ -112,6 +114,7 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 	}
 	reg.MustRegister(n.Admin)
 	c.inherited.CloseUnused()
+	n.startFields = n.describe(c)
 	if !c.inherited.IsSuccessor() { // after an upgrade, the old process may still be writing
 		n.reloader.removeTempFiles()
 	}
@@ -156,6 +159,7 @@ func (n *Node) Run(ctx context.Context, signals <-chan os.Signal) error {
 	defer stopServing()
 	go service.OnHangup(serving, n.handleHangup, n.log)
 	go service.OnSignal(serving, n.handleUpgradeSignal, upgradeSignals...)
+	n.log.Info("starting weir", n.startFields...)
 	parts := service.Start(ctx, n.Admin, n.deferGossip(n.Parts), n.log)
 	n.inherited.ReportReady(nil)
 	if n.inherited.IsSuccessor() {
@@ -202,4 +206,36 @@ func (n *Node) addAccessLog(c *Config, gate *admission.Gate) (admitter proxy.Adm
 	}
 	n.Parts = append(n.Parts, admin.NamedPart{Name: "access-log", Part: l})
 	return l.Gate(gate), func(h proxy.Handler) proxy.Handler { return l.Wrap(gate.Wrap(h)) }, nil
+}
+
+// describe returns log fields for the version and for every listener that is enabled.
+func (n *Node) describe(c *Config) []zap.Field {
+	fields := []zap.Field{zap.String("version", c.Version), zap.Stringer("admin", n.Admin.Addr())}
+	for _, l := range n.listeners() {
+		if l.addr != nil {
+			fields = append(fields, zap.Stringer(l.proto, l.addr))
+		}
+	}
+	for _, mode := range c.modeChain() {
+		if f := c.Flags.Lookup(mode + ".udp"); f != nil && f.Value.String() != "" {
+			fields = append(fields, zap.Stringer(mode+"_udp", f.Value))
+		}
+	}
+	if n.Peers != nil {
+		fields = append(fields, zap.String("gossip", c.cluster.Listen))
+	}
+	return fields
+}
+
+// A listener is one of the edge's TCP listeners for viewers.
+type listener struct {
+	proto string
+	addr  net.Addr // nil if disabled
+}
+
+func (n *Node) listeners() []listener {
+	return []listener{
+		{"rtsp", n.Front.RTSPAddr()}, {"http", n.Front.HTTPAddr()},
+		{"rtsps", n.Front.RTSPSAddr()}, {"https", n.Front.HTTPSAddr()},
+	}
 }

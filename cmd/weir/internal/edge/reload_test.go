@@ -88,3 +88,16 @@ func BenchmarkReload(b *testing.B) {
 		}
 	})
 }
+
+func TestReloadTreatsAliasAsSameFlag(t *testing.T) {
+	r, write := newTestReloader(t, "splitter.source: /a=rtsp://10.0.0.1/a")
+	for _, c := range []struct{ text, changed string }{
+		{"source: /a=rtsp://10.0.0.1/a", ""},
+		{"source: /a=rtsp://10.0.0.1/a\nsplitter.source: /b=rtsp://10.0.0.1/b", "splitter.source"},
+	} {
+		write(c.text)
+		if got, err := r.reload(); err != nil || strings.Join(slices.Concat(got.Changed, got.Restart), " ") != c.changed {
+			t.Errorf("%q: %+v, %v; want a change of %q", c.text, got, err, c.changed)
+		}
+	}
+}

@@ -1,0 +1,64 @@
+package cli
+
+import (
+	"flag"
+	"regexp"
+)
+
+// aliases gives a standard name to each flag whose released name is hard to guess. Help shows the alias first. Both
+// names work on the command line, in the environment and in YAML. Flag sets hold only the released name, so everything
+// past parsing, and all output that a released version may read, uses that one.
+var aliases = map[string]string{
+	"splitter.source":       "source",
+	"splitter.source-file":  "source-file",
+	"splitter.title":        "vod",
+	"splitter.title-memory": "vod.memory",
+	"splitter.window":       "vod.rtsp-buffer",
+	"splitter.join":         "vod.nvod-join",
+	"splitter.channel":      "channel",
+	"splitter.push":         "push",
+	"splitter.groups":       "udpxy",
+	"splitter.past":         "gop-cache",
+	"splitter.wait":         "splitter.reconnect-timeout",
+	"splitter.lag":          "splitter.write-timeout",
+	"cache.lag":             "cache.write-timeout",
+	"passthrough.lag":       "passthrough.write-timeout",
+	"passthrough.beat":      "passthrough.flush-interval",
+	"origin.check":          "origin.health-interval",
+	"origin.resolve":        "origin.dns-interval",
+	"front.first-byte":      "request-timeout",
+	"front.idle":            "idle-timeout",
+	"front.forwarded":       "trusted-proxies",
+	"front.proxy-protocol":  "proxy-protocol",
+	"admission.pace":        "admission.limit-rate",
+	"drain.notice":          "drain.delay",
+}
+
+// Alias returns the standard alias of a flag, or "" if it has none.
+func Alias(released string) string { return aliases[released] }
+
+// spellings returns the names of a flag, the preferred one first.
+func spellings(released string) []string {
+	if alias := aliases[released]; alias != "" {
+		return []string{alias, released}
+	}
+	return []string{released}
+}
+
+// Lookup returns the flag in fs with the given name or alias, or nil.
+func Lookup(fs *flag.FlagSet, name string) *flag.Flag {
+	for released, alias := range aliases {
+		if f := fs.Lookup(released); alias == name && f != nil {
+			return f
+		}
+	}
+	return fs.Lookup(name)
+}
+
+// flagMention matches a flag's name in a sentence.
+var flagMention = regexp.MustCompile(`\B-[a-z][a-z.-]*[a-z]`)
+
+// PreferAliases replaces each flag that text mentions with its alias, if it has one.
+func PreferAliases(text string) string {
+	return flagMention.ReplaceAllStringFunc(text, func(mention string) string { return "-" + spellings(mention[1:])[0] })
+}
