@@ -18,7 +18,7 @@ func completionCommand(_ context.Context, in cli.Invocation) error {
 	}
 	write := map[string]func(io.Writer, []cli.Help){"bash": bashCompletion, "zsh": zshCompletion, "fish": fishCompletion}[words[0]]
 	if write == nil {
-		return fmt.Errorf("there is no completion for %s (%w)", words[0], cli.ErrUsage)
+		return fmt.Errorf("unsupported shell %s (%w)", words[0], cli.ErrUsage)
 	}
 	write(in.Stdout, allHelp())
 	return nil

@@ -52,13 +52,13 @@ type flagGroup struct {
 
 var flagGroups = []flagGroup{
 	{"origin", "Origins", []string{"origin"}},
-	{"front", "Where viewers come in", []string{"rtsp", "rtsps", "http", "https", "tls", "front"}},
-	{"splitter", "Live streams", []string{"splitter"}},
-	{"passthrough", "Recordings, and what else only an origin can serve", []string{"passthrough"}},
-	{"cache", "The cache", []string{"cache"}},
-	{"admission", "Who may come in", []string{"admission"}},
-	{"cluster", "The cluster", []string{"cluster"}},
-	{"node", "Running a node", []string{"mode", "config", "admin", "log", "drain", "version"}},
+	{"front", "Listeners and TLS", []string{"rtsp", "rtsps", "http", "https", "tls", "front"}},
+	{"splitter", "Live streams and VOD", []string{"splitter"}},
+	{"passthrough", "Passthrough (reverse proxy)", []string{"passthrough"}},
+	{"cache", "HTTP cache", []string{"cache"}},
+	{"admission", "Access control and limits", []string{"admission"}},
+	{"cluster", "Cluster", []string{"cluster"}},
+	{"node", "Configuration, admin API and logging", []string{"mode", "config", "admin", "log", "drain", "version"}},
 }
 
 // has reports whether the flag belongs to g.
@@ -71,7 +71,7 @@ func (g flagGroup) has(flag string) bool {
 func helpCommand(ctx context.Context, in cli.Invocation) error {
 	topic := cli.HelpTopic(in.Args)
 	if topic == "h" || topic == "help" {
-		return cli.HelpRequest{Help: cli.NewHelp(flag.NewFlagSet("", flag.ContinueOnError), "weir help TOPIC", "Explains a flag, a group of flags, or a command.")}
+		return cli.HelpRequest{Help: cli.NewHelp(flag.NewFlagSet("", flag.ContinueOnError), "weir help TOPIC", "Explains a command, a flag or a group of flags.")}
 	}
 	if cmd := commands()[topic].run; cmd != nil {
 		in.Args = []string{"-h"}
@@ -88,7 +88,7 @@ func printHelp(w io.Writer, h cli.HelpRequest) error {
 	fmt.Fprintf(w, "Usage: %s\n\n%s\n\n", h.Synopsis, strings.Join(h.Text, "\n\n"))
 	printOptions(w, h.Options)
 	if len(h.Options) > 0 {
-		fmt.Fprintln(w, "Every flag can stand in the environment, such as WEIR_ADMIN_TOKEN for -admin.token, or in -config.")
+		fmt.Fprintln(w, "Every flag can also be set in the environment (WEIR_ADMIN_TOKEN for -admin.token) or in the -config file.")
 	}
 	return nil
 }
@@ -121,7 +121,7 @@ func printTopic(w io.Writer, h cli.HelpRequest) error {
 	for _, o := range h.AllSpellings() {
 		known = append(known, o.Name)
 	}
-	return fmt.Errorf("there is no help for %q%s (%w)", h.Topic, cli.DidYouMean(cli.Suggest(h.Topic, known)), cli.ErrUsage)
+	return fmt.Errorf("unknown help topic %q%s (%w)", h.Topic, cli.DidYouMean(cli.Suggest(h.Topic, known)), cli.ErrUsage)
 }
 
 // printOptions prints the help of each flag, wrapped at 80 columns.

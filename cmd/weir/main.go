@@ -106,10 +106,10 @@ func commandNames(separator string) string {
 // hold a password.
 func unknownCommand(name string) string {
 	if strings.Contains(name, "://") {
-		return "a URL needs a flag before it: weir -origin URL"
+		return "a URL must follow a flag: weir -origin URL, or weir -source PATH=URL"
 	}
 	if near := cli.Suggest(name, slices.Sorted(maps.Keys(commands()))); len(near) > 0 {
-		return fmt.Sprintf("no command %q%s", name, cli.DidYouMean(near))
+		return fmt.Sprintf("unknown command %q%s", name, cli.DidYouMean(near))
 	}
-	return fmt.Sprintf("no command %q; there are %s, and weir alone is the edge", name, commandNames(", "))
+	return fmt.Sprintf("unknown command %q; the commands are %s, and weir without one runs an edge", name, commandNames(", "))
 }

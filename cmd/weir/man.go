@@ -12,7 +12,7 @@ import (
 
 // manCommand runs weir man, which prints weir(1).
 func manCommand(_ context.Context, in cli.Invocation) error {
-	_, err := cli.ParseOperands(in, "weir man", "Prints the manual page, for man(1):\n\n  weir man | man -l -")
+	_, err := cli.ParseOperands(in, "weir man", "Prints the man page:\n\n  weir man | man -l -")
 	if err != nil {
 		return err
 	}
@@ -25,7 +25,7 @@ func manPage(all []cli.Help) string {
 	edge := all[0]
 	var b strings.Builder
 	fmt.Fprintf(&b, ".TH WEIR 1 \"\" \"weir %s\" \"User Commands\"\n.ad l\n.nh\n", escapeRoff(programVersion()))
-	b.WriteString(".SH NAME\nweir \\- streaming edge between viewers and origins\n.SH SYNOPSIS\n")
+	b.WriteString(".SH NAME\nweir \\- streaming proxy between viewers and origin servers\n.SH SYNOPSIS\n")
 	for _, m := range all {
 		fmt.Fprintf(&b, ".B %s\n.br\n", escapeRoff(m.Synopsis))
 	}
@@ -40,7 +40,7 @@ func manPage(all []cli.Help) string {
 		own, shared := ownOptions(m.Options, edge.Options)
 		writeOptions(&b, own)
 		if shared {
-			b.WriteString(".PP\nIts other flags are those of the edge.\n")
+			b.WriteString(".PP\nIts other flags are the same as the edge's.\n")
 		}
 	}
 	b.WriteString(manFooter)
@@ -50,9 +50,9 @@ func manPage(all []cli.Help) string {
 const manFooter = `.SH FILES
 .TP
 .I /etc/weir/weir.yaml
-The configuration of the service that packages install.
+The configuration file of the packaged systemd service.
 .SH EXIT STATUS
-0 if all went well, 1 if not, 2 for a command line that cannot be read, 130 after a second signal.
+0 on success, 1 on failure, 2 for an invalid command line, 130 after a second signal. weir check exits only with 0 or 1.
 `
 
 // ownOptions returns the options that are not the edge's. shared reports whether the command also has some of the

@@ -22,7 +22,7 @@ const (
 )
 
 // ErrIdle is the cause of a request that is canceled after [IdleTimeout] without data.
-var ErrIdle = fmt.Errorf("nothing came for %v", IdleTimeout)
+var ErrIdle = fmt.Errorf("no data for %v", IdleTimeout)
 
 // A Body is a response body with a rate limit and an idle timeout.
 type Body struct {

@@ -62,7 +62,7 @@ type variant struct {
 // readHLS parses a playlist. It returns a media playlist, or the best variant of a multivariant playlist.
 func readHLS(g response) (list *mediaPlaylist, best *variant, err error) {
 	if g.playlist == nil {
-		return nil, nil, errors.New("no playlist, where there was one before")
+		return nil, nil, errors.New("the response is no longer a playlist")
 	}
 	h, err := playlist.ReadHLS(g.playlist)
 	if err != nil {
@@ -102,7 +102,7 @@ func newMediaPlaylist(base *url.URL, h *playlist.HLS) (*mediaPlaylist, error) {
 	r := uriResolver{base: base}
 	inits := make([]resource, len(h.Inits))
 	for i, m := range h.Inits {
-		inits[i] = r.resolve(m, "initialisation")
+		inits[i] = r.resolve(m, "init segment")
 	}
 	for _, s := range h.Segments {
 		next := hlsSegment{resource: r.resolve(s.Range, "segment"), duration: s.Length, gap: s.Gap}
@@ -136,10 +136,10 @@ type uriResolver struct {
 func (r *uriResolver) resolve(part playlist.Range, what string) resource {
 	u, err := r.base.Parse(part.URI)
 	if err == nil && (u.Host == "" || u.Scheme != "http" && u.Scheme != "https") {
-		err = errors.New("not of http or https")
+		err = errors.New("not HTTP or HTTPS")
 	}
 	if err != nil && r.err == nil {
-		r.err = errors.New("a playlist names what cannot be asked for")
+		r.err = errors.New("the playlist has an invalid or non-HTTP URI")
 	}
 	return resource{url: u, offset: part.Offset, limit: part.Size, kind: what}
 }

@@ -225,7 +225,7 @@ func TestLoadRetriesThenGivesUp(t *testing.T) {
 	f("/none.m3u8", "404 Not Found", 1, 0, always("404 Not Found"))
 	f("/a.m3u8", "not an HLS playlist", 1, 0, always("<html>"))
 	f("/a.m3u8", "a playlist without segments", 1, 0, always("#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXT-X-ENDLIST\n"))
-	f("/a.m3u8", "a playlist names what cannot be asked for", 1, 0, always(strings.Replace(one, "1.ts", "ftp://x/1", 1)))
+	f("/a.m3u8", "the playlist has an invalid or non-HTTP URI", 1, 0, always(strings.Replace(one, "1.ts", "ftp://x/1", 1)))
 	f("/a.m3u8", "a multivariant playlist lists another", 4, 3, always("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\na.m3u8\n"))
 	f("/a.m3u8", "segment: 503 Service Unavailable", 4, 3, func(_ time.Duration, path string) string {
 		if path == "/a.m3u8" {
@@ -233,7 +233,7 @@ func TestLoadRetriesThenGivesUp(t *testing.T) {
 		}
 		return "503 Service Unavailable"
 	})
-	f("/a.m3u8", "segment: 200 OK to a request for a range", 4, 3, func(_ time.Duration, path string) string {
+	f("/a.m3u8", "segment: 200 OK in response to a range request", 4, 3, func(_ time.Duration, path string) string {
 		if path == "/a.m3u8" {
 			return strings.Replace(one, "1.ts", "#EXT-X-BYTERANGE:4@4\n1.ts", 1)
 		}

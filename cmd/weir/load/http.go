@@ -240,7 +240,7 @@ func (w *resource) check(res *http.Response) error {
 		return nil
 	}
 	if w.limit > 0 && res.StatusCode == http.StatusOK {
-		return errors.New("200 OK to a request for a range")
+		return errors.New("200 OK in response to a range request")
 	}
 	return errors.New(res.Status)
 }
@@ -251,7 +251,7 @@ func (s *httpClient) readPlaylist(body io.Reader) ([]byte, error) {
 	n, err := b.ReadFrom(io.LimitReader(body, playlist.MaxSize+1))
 	s.bytes.Add(uint64(n))
 	if err == nil && n > playlist.MaxSize {
-		err = fmt.Errorf("too large a playlist: over %d bytes", playlist.MaxSize)
+		err = fmt.Errorf("playlist too large: over %d bytes", playlist.MaxSize)
 	}
 	return b.Bytes(), err
 }

@@ -33,13 +33,13 @@ type Options struct {
 // Flags declares the flags of a load test in fs.
 func Flags(fs *flag.FlagSet) *Options {
 	l := &Options{}
-	fs.StringVar(&l.address, "url", "", "what to view: an rtsp:// or rtsps:// `URL` of a stream, or one of http:// or https://: a playlist of HLS, or any file")
-	fs.IntVar(&l.viewers, "viewers", 1, "how many `viewers` at once, each with connections of its own")
-	fs.StringVar(&l.transport, "transport", "tcp", "how media comes over RTSP: `tcp|udp`; over udp a machine that is too busy loses packets by itself")
-	fs.DurationVar(&l.Length, "for", 30*time.Second, "how long, from the first viewer on; rates over RTSP are those of the second half, when the starts are over")
-	fs.DurationVar(&l.arrivalInterval, "every", 5*time.Millisecond, "time between two arrivals; 0 is all at once, which no audience does")
-	fs.IntVar(&l.stall, "stall", 0, "how many of the `viewers` take nothing more from their first packet on, to see what that does to the others (RTSP over tcp)")
-	fs.BoolVar(&l.insecure, "insecure", false, "take any certificate of the server for good")
+	fs.StringVar(&l.address, "url", "", "`URL` to play: an RTSP stream, an HLS playlist or any HTTP file")
+	fs.IntVar(&l.viewers, "viewers", 1, "number of concurrent `viewers`, each with its own connections")
+	fs.StringVar(&l.transport, "transport", "tcp", "RTSP transport: `tcp|udp`. With udp, an overloaded test machine drops packets itself")
+	fs.DurationVar(&l.Length, "for", 30*time.Second, "duration of the test. RTSP bit rates are measured in its second half")
+	fs.DurationVar(&l.arrivalInterval, "every", 5*time.Millisecond, "interval between the starts of two viewers; 0 starts all at once")
+	fs.IntVar(&l.stall, "stall", 0, "number of `viewers` that stop reading after their first packet, to test the effect on the others (RTSP over TCP only)")
+	fs.BoolVar(&l.insecure, "insecure", false, "skip verification of the server's TLS certificate")
 	return l
 }
 
@@ -49,7 +49,7 @@ func (l *Options) Validate() error { return errors.Join(l.setURL(l.address), l.c
 // setURL parses s. Its errors omit the URL, which may hold credentials.
 func (l *Options) setURL(s string) (err error) {
 	if s == "" {
-		return errors.New("say -url: what is to be viewed")
+		return errors.New("-url is required")
 	}
 	l.url, err = url.Parse(s)
 	if bad, ok := errors.AsType[*url.Error](err); ok {
@@ -58,10 +58,10 @@ func (l *Options) setURL(s string) (err error) {
 	switch l.url.Scheme {
 	case "rtsp", "rtsps", "http", "https":
 	default:
-		return errors.New("-url: must be a URL of rtsp, rtsps, http or https")
+		return errors.New("-url: must be an rtsp, rtsps, http or https URL")
 	}
 	if l.url.Hostname() == "" {
-		return errors.New("-url: names no server")
+		return errors.New("-url: missing host")
 	}
 	return nil
 }
@@ -79,11 +79,11 @@ func (l *Options) check() error {
 	f(l.Length > 0, "-for %v: must be more than 0", l.Length)
 	f(l.arrivalInterval >= 0, "-every %v: must not be negative", l.arrivalInterval)
 	// Otherwise the second half, in which rates are measured, would include startup bursts.
-	f(l.arrivalInterval <= l.Length/2/time.Duration(max(l.viewers-1, 1)), "-for %v: must be twice as long as %d viewers take to come, %v apart", l.Length, l.viewers, l.arrivalInterval)
+	f(l.arrivalInterval <= l.Length/2/time.Duration(max(l.viewers-1, 1)), "-for %v: must be at least twice the time to start %d viewers, %v apart", l.Length, l.viewers, l.arrivalInterval)
 	f(l.stall >= 0 && l.stall <= l.viewers, "-stall %d: must be 0 to -viewers", l.stall)
 	if l.url != nil {
-		f(l.url.Scheme == "rtsp" || l.transport != "udp", "-transport udp: only rtsp:// has it")
-		f(l.isRTSP() && l.transport != "udp" || l.stall == 0, "-stall %d: only RTSP over tcp has it", l.stall)
+		f(l.url.Scheme == "rtsp" || l.transport != "udp", "-transport udp: only rtsp:// supports it")
+		f(l.isRTSP() && l.transport != "udp" || l.stall == 0, "-stall %d: only RTSP over TCP supports it", l.stall)
 	}
 	return errors.Join(errs...)
 }

@@ -136,9 +136,9 @@ func (r *Load) failureReason(i int, opened bool, bytes uint64, now time.Time) st
 	case ended:
 		return errorReason(err, r.url)
 	case !opened:
-		return "the time was over before it was open"
+		return "the test ended before the viewer connected"
 	case !r.halfTime.IsZero() && bytes == r.bytesAtHalf[i] && now.Sub(r.halfTime) >= idleTimeout:
-		return "nothing came in the second half"
+		return "no data in the second half"
 	}
 	return ""
 }
@@ -190,9 +190,9 @@ func (r *Report) Err() error {
 		return nil
 	}
 	if r.Viewers == 1 {
-		return errors.New("1 of 1 viewer did not see the end")
+		return errors.New("1 of 1 viewer failed")
 	}
-	return fmt.Errorf("%d of %d viewers did not see the end", r.Failed, r.Viewers)
+	return fmt.Errorf("%d of %d viewers failed", r.Failed, r.Viewers)
 }
 
 const (
@@ -237,7 +237,7 @@ func errorReason(err error, of *url.URL) string {
 	}
 	s = strings.TrimPrefix(s, "view "+proxy.Redact(of)+": ")
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		s += " (-insecure takes it)"
+		s += " (-insecure skips this check)"
 	}
 	return strings.ToValidUTF8(s[:min(len(s), maxReason)], "")
 }

@@ -71,7 +71,7 @@ func TestLoadReasonOf(t *testing.T) {
 	f(fmt.Errorf("x: %w", &net.OpError{Op: "read", Net: "tcp", Err: os.NewSyscallError("read", syscall.ECONNRESET)}), "x: read: connection reset by peer")
 	f(errors.New("view rtsp://h:8554/live: DESCRIBE: 404"), "DESCRIBE: 404")
 	f(fmt.Errorf("view: %w", &tls.CertificateVerificationError{Err: errors.New("old")}),
-		"view: tls: failed to verify certificate: old (-insecure takes it)")
+		"view: tls: failed to verify certificate: old (-insecure skips this check)")
 	f(errors.New(strings.Repeat("é", maxReason)), strings.Repeat("é", maxReason/2))
 	f(errors.New("x"+strings.Repeat("é", maxReason)), "x"+strings.Repeat("é", maxReason/2-1))
 }
@@ -152,11 +152,11 @@ func TestLoadRun(t *testing.T) {
 		&fakeClient{clientStats: clientStats{stalled: true, lost: 1000}},
 	)
 	want := &Report{Seconds: 10, Viewers: 7, Opened: 7, Alive: 3, Failed: 3, Stalled: 1,
-		Reasons: errorCounts{"nothing came in the second half": 1, "cut": 2}, isSecondHalf: true, MbitMedian: 8, Bytes: rep.Bytes, MbitPerS: rep.MbitPerS,
+		Reasons: errorCounts{"no data in the second half": 1, "cut": 2}, isSecondHalf: true, MbitMedian: 8, Bytes: rep.Bytes, MbitPerS: rep.MbitPerS,
 		MbitMin:    3.52, // 2.2 s of 5 s, because it started 200 ms after the first
 		rtspReport: &rtspReport{Packets: 20, Lost: 1, Reordered: 2, PlayMs: &quantiles{1, 1, 1}, PacketMs: &quantiles{2, 2, 2}}}
 	wantSame(t, rep, want)
-	if err := rep.Err(); err == nil || err.Error() != "3 of 7 viewers did not see the end" {
+	if err := rep.Err(); err == nil || err.Error() != "3 of 7 viewers failed" {
 		t.Errorf("verdict: %v", err)
 	}
 }
@@ -203,26 +203,26 @@ func TestLoadTable(t *testing.T) {
 	f(&Report{Seconds: 30, Viewers: 200, Opened: 199, Alive: 190, Failed: 9, Stalled: 1, isSecondHalf: true, Bytes: 15e9, MbitPerS: 4000, MbitMin: 3.5, MbitMedian: 4,
 		Reasons:    errorCounts{"PLAY: 453 No\x1b[2J": 1, "SETUP: 503 Busy": 8},
 		rtspReport: &rtspReport{Packets: 1e6, Lost: 3, Reordered: 2, PlayMs: &quantiles{1.25, 20, 30}, PacketMs: &quantiles{2, 21, 1031.5}}},
-		`viewers           200 asked for, 199 opened, 190 alive after 30.0 s, 9 failed, 1 stalled on purpose
-                  8 × SETUP: 503 Busy
-                  1 × "PLAY: 453 No\x1b[2J"
-received          15000.0 MB; 4000.0 Mbit/s, a viewer 4.00 (median), 3.50 (least), in the second half
-packets           1000000, 3 lost, 2 reordered
-                  p50      p99       max
-answer to PLAY    1.2 ms   20.0 ms   30.0 ms
-first packet      2.0 ms   21.0 ms   1031.5 ms
-first key frame   -        -         -
+		`viewers          200 requested, 199 opened, 190 alive after 30.0 s, 9 failed, 1 stalled on purpose
+                 8 × SETUP: 503 Busy
+                 1 × "PLAY: 453 No\x1b[2J"
+received         15000.0 MB; 4000.0 Mbit/s, per viewer 4.00 (median), 3.50 (min), in the second half
+packets          1000000, 3 lost, 2 reordered
+                 p50      p99       max
+PLAY response    1.2 ms   20.0 ms   30.0 ms
+first packet     2.0 ms   21.0 ms   1031.5 ms
+first keyframe   -        -         -
 `)
 	f(&Report{Seconds: 1.04, Viewers: 1, Opened: 1, Alive: 1,
 		httpReport: &httpReport{Requests: 7, Errors: 2, ErrorReasons: errorCounts{"segment: 404 Not Found": 2}, Segments: 4, Missed: 1, Stalls: 2, StalledS: 3.25,
 			RequestMs: &quantiles{1, 2, 3}, PlaylistMs: &quantiles{4, 5, 6}, ByteMs: &quantiles{7, 8, 9}}},
-		`viewers          1 asked for, 1 opened, 1 alive after 1.0 s, 0 failed
-received         0.0 MB; 0.0 Mbit/s, a viewer 0.00 (median), 0.00 (least)
+		`viewers          1 requested, 1 opened, 1 alive after 1.0 s, 0 failed
+received         0.0 MB; 0.0 Mbit/s, per viewer 0.00 (median), 0.00 (min)
 requests         7, 2 failed
                  2 × segment: 404 Not Found
-segments         4, 1 missed, 2 too late to be played in time (3.2 s in all)
+segments         4, 1 missed, 2 late (3.2 s stalled)
                  p50      p99      max
-a request        1.0 ms   2.0 ms   3.0 ms
+request          1.0 ms   2.0 ms   3.0 ms
 first playlist   4.0 ms   5.0 ms   6.0 ms
 first byte       7.0 ms   8.0 ms   9.0 ms
 first segment    -        -        -

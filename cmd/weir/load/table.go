@@ -22,13 +22,13 @@ func (r *Report) Print(w io.Writer, asJSON bool) error {
 	if r.Stalled > 0 {
 		stalled = fmt.Sprintf(", %d stalled on purpose", r.Stalled)
 	}
-	t.row("viewers", "%d asked for, %d opened, %d alive after %.1f s, %d failed%s", r.Viewers, r.Opened, r.Alive, r.Seconds, r.Failed, stalled)
+	t.row("viewers", "%d requested, %d opened, %d alive after %.1f s, %d failed%s", r.Viewers, r.Opened, r.Alive, r.Seconds, r.Failed, stalled)
 	t.reasons(r.Reasons)
 	half := ""
 	if r.isSecondHalf {
 		half = ", in the second half"
 	}
-	t.row("received", "%.1f MB; %.1f Mbit/s, a viewer %.2f (median), %.2f (least)%s",
+	t.row("received", "%.1f MB; %.1f Mbit/s, per viewer %.2f (median), %.2f (min)%s",
 		float64(r.Bytes)/1e6, r.MbitPerS, r.MbitMedian, r.MbitMin, half)
 	if r.rtspReport != nil {
 		t.rtsp(r.rtspReport)
@@ -48,9 +48,9 @@ func (t *table) row(name, format string, args ...any) {
 func (t *table) rtsp(r *rtspReport) {
 	t.row("packets", "%d, %d lost, %d reordered", r.Packets, r.Lost, r.Reordered)
 	t.quantileHeader()
-	t.times("answer to PLAY", r.PlayMs)
+	t.times("PLAY response", r.PlayMs)
 	t.times("first packet", r.PacketMs)
-	t.times("first key frame", r.KeyFrameMs)
+	t.times("first keyframe", r.KeyFrameMs)
 }
 
 func (t *table) http(r *httpReport) {
@@ -61,10 +61,10 @@ func (t *table) http(r *httpReport) {
 		if r.Parts > 0 {
 			parts = fmt.Sprintf(" in %d parts", r.Parts)
 		}
-		t.row("segments", "%d%s, %d missed, %d too late to be played in time (%.1f s in all)", r.Segments, parts, r.Missed, r.Stalls, r.StalledS)
+		t.row("segments", "%d%s, %d missed, %d late (%.1f s stalled)", r.Segments, parts, r.Missed, r.Stalls, r.StalledS)
 	}
 	t.quantileHeader()
-	t.times("a request", r.RequestMs)
+	t.times("request", r.RequestMs)
 	t.times("first playlist", r.PlaylistMs)
 	t.times("first byte", r.ByteMs)
 	t.times("first segment", r.SegmentMs)

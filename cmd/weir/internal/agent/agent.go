@@ -47,7 +47,7 @@ func Command(ctx context.Context, in cli.Invocation) error {
 		return err
 	}
 	if c.drain && c.ready {
-		return fmt.Errorf("-drain and -ready: one or the other (%w)", cli.ErrUsage)
+		return fmt.Errorf("-drain and -ready: use only one of them (%w)", cli.ErrUsage)
 	}
 	if c.drain || c.ready {
 		return ctl.DrainOrigin(ctx, in, c.admin, c.drain)
@@ -71,21 +71,21 @@ func NewConfig() *Config {
 	fs := common.Flags
 	c := &Config{Config: common, admin: admin.Flags(fs), cluster: cluster.Flags(fs), Origin: passthrough.AgentFlags(fs)}
 	c.SetDefault("admin", defaultAdminAddr)
-	fs.BoolVar(&c.drain, "drain", false, "tell the agent that runs here, at -admin, to take its origin out of rotation, until -ready or until the agent starts anew. Nobody who is connected is cut")
-	fs.BoolVar(&c.ready, "ready", false, "tell the agent that runs here, at -admin, to bring its origin back into rotation")
-	fs.DurationVar(&c.drainNotice, "drain.notice", 5*time.Second, "how long the agent says that its origin is going, after a signal, before it leaves. Less than a balancer's check interval loses viewers. A second signal does not wait")
+	fs.BoolVar(&c.drain, "drain", false, "make the agent running at -admin take its origin out of rotation, until -ready or an agent restart. Connected viewers stay")
+	fs.BoolVar(&c.ready, "ready", false, "make the agent running at -admin put its origin back into rotation")
+	fs.DurationVar(&c.drainNotice, "drain.notice", 5*time.Second, "how long the agent reports its origin as draining after a signal before it exits. Set it above the load balancer's health check interval")
 	c.Help = func() cli.Help { return cli.NewHelp(fs, "weir agent [flags]", description) }
 	return c
 }
 
-const description = `Stands beside an origin, which needs no change. It tells edges how the origin is, and
-load balancers of other kinds as well. For example:
+const description = `Runs next to an unmodified origin server, and reports its health and load to edges
+and to load balancers such as HAProxy. For example:
 
   weir agent -rtsp 127.0.0.1:554 -cluster.join edge1 -cluster.key-file cluster.keys
   weir agent -drain
   weir agent -ready
 
-A signal takes the origin out of rotation and ends the agent. The origin itself is never touched.`
+SIGTERM takes the origin out of rotation and stops the agent. The origin process is not affected.`
 
 // validate fills in defaults that depend on other flags, and returns all flag errors together.
 func (c *Config) validate() error {
@@ -99,7 +99,7 @@ func (c *Config) validate() error {
 	}
 	errs := []error{c.Origin.Validate(), c.cluster.Validate()}
 	if c.cluster.Off() && c.Origin.AgentCheck == "" {
-		errs = append(errs, errors.New("-cluster.join, -cluster.listen or -agent-check: one is needed, or nobody would hear of the origin"))
+		errs = append(errs, errors.New("-cluster.join, -cluster.listen or -agent-check: one is needed, or the agent has nowhere to report to"))
 	}
 	if c.drainNotice < 0 {
 		errs = append(errs, fmt.Errorf("-drain.notice %v: must not be negative", c.drainNotice))
@@ -161,7 +161,7 @@ func (n *node) run(ctx context.Context, signals <-chan os.Signal) error {
 		n.log.Info("draining", zap.Stringer("signal", sig), zap.Duration("notice", n.drainNotice))
 	case <-ctx.Done():
 	case err := <-parts.Failed():
-		n.log.Error("part failed", zap.Error(err))
+		n.log.Error("a component failed; shutting down", zap.Error(err))
 		return errors.Join(err, parts.Shutdown(0, signals))
 	}
 	return parts.Shutdown(n.drainNotice, signals)

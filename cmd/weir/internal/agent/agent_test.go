@@ -48,7 +48,7 @@ func TestAgentReportsAllFlagErrors(t *testing.T) {
 	f("-rtsp h:1 -cluster.listen nowhere -weight 0 -drain.notice -1s", "-cluster.listen nowhere", "-weight 0", "-drain.notice -1s")
 	f("-rtsp h:1 -agent-check :0 -log.level loud -log.format xml", "-log.level", `-log.format "xml"`)
 	f("-rtsp h:1 -agent-check :0 -cluster.key-file k", "-cluster.key-file: has no effect without -cluster.listen")
-	f("-drain -ready", "-drain and -ready: one or the other")
+	f("-drain -ready", "-drain and -ready: use only one")
 	f("-drain extra", `"extra" is not a flag`)
 	f("-no-such", "no-such")
 	f("-rtsp h:1 -cluster.listen 127.0.0.1:0 -path /"+strings.Repeat("x", 210), "identity")

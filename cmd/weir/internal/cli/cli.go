@@ -18,10 +18,10 @@ type Invocation struct {
 }
 
 // ErrUsage is wrapped by errors in the command line, the environment or the configuration file.
-var ErrUsage = errors.New("-h tells the flags")
+var ErrUsage = errors.New("see weir -h")
 
 // ErrAborted reports that a second signal ended the process without waiting for the drain.
-var ErrAborted = errors.New("second signal")
+var ErrAborted = errors.New("aborted by a second signal")
 
 // VersionLine returns the output of weir version: the release, the commit and the Go version.
 func VersionLine(release string) string {

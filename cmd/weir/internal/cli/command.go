@@ -17,7 +17,7 @@ import (
 // file may be the edge's own.
 func ParseCommand(fs *flag.FlagSet, in Invocation, synopsis, text string) error {
 	fs.SetOutput(io.Discard) // main prints the errors
-	fs.String("config", "", "`file` in YAML with the flags' names as keys, the node's for instance; command line and environment override it")
+	fs.String("config", "", "YAML configuration `file`, such as the edge's own. The command line and the environment override it")
 	rest, err := ParseArgs(fs, in.Args)
 	if errors.As(err, new(HelpFlagError)) {
 		return HelpRequest{Help: NewHelp(fs, fs.Name()+" "+synopsis, text)}
@@ -36,7 +36,7 @@ func ParseCommand(fs *flag.FlagSet, in Invocation, synopsis, text string) error 
 	}
 	for _, arg := range fs.Args() {
 		if len(arg) > 1 && arg[0] == '-' {
-			return fmt.Errorf("%s must stand before the first URL (%w)", arg, ErrUsage)
+			return fmt.Errorf("%s must come before the first URL (%w)", arg, ErrUsage)
 		}
 	}
 	return nil
@@ -50,7 +50,7 @@ func ParseServerURL(flag, s string) (*url.URL, error) {
 	}
 	u, err := url.Parse(full)
 	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" {
-		return nil, fmt.Errorf("%s %.80q is neither host:port nor a URL of a server (%w)", flag, s, ErrUsage)
+		return nil, fmt.Errorf("%s %.80q is neither host:port nor a server URL (%w)", flag, s, ErrUsage)
 	}
 	u.Path = ""
 	return u, nil
@@ -71,7 +71,7 @@ func WithDialHint(ctx context.Context, err error, hint string) error {
 }
 
 // ErrInterrupted reports that a signal stopped a command early.
-var ErrInterrupted = errors.New("stopped before the end")
+var ErrInterrupted = errors.New("interrupted")
 
 // CancelOnSignal returns a context that the first signal cancels. The caller must call stop.
 func CancelOnSignal(ctx context.Context, signals <-chan os.Signal) (_ context.Context, stop func()) {

@@ -27,9 +27,9 @@ type Config struct {
 func NewConfig(name string) *Config {
 	c := &Config{Flags: flag.NewFlagSet(name, flag.ContinueOnError)}
 	c.Flags.SetOutput(io.Discard) // main prints the errors
-	c.Flags.StringVar(&c.LogLevel, "log.level", "info", "`debug|info|warn|error`: the least important messages to log. debug has a line for each viewer that leaves")
-	c.Flags.StringVar(&c.logFormat, "log.format", "", "`console|json`: how messages are written. Empty: console on a terminal, otherwise json")
-	c.Flags.String("config", "", "`file` in YAML with the flags' names as keys. The command line and the environment win over it")
+	c.Flags.StringVar(&c.LogLevel, "log.level", "info", "`debug|info|warn|error`: minimum log level. At debug, an edge logs every viewer that leaves")
+	c.Flags.StringVar(&c.logFormat, "log.format", "", "`console|json`: log format. If empty, console on a terminal and json otherwise")
+	c.Flags.String("config", "", "YAML configuration `file` with flag names as keys. The command line and the environment override it")
 	return c
 }
 
@@ -84,7 +84,7 @@ func envName(flag string) string {
 // WarnIgnored logs the parts of the configuration file that have no effect.
 func (c *Config) WarnIgnored(log *zap.Logger) {
 	if len(c.Ignored) > 0 {
-		log.Warn("not all of the configuration file counts", zap.Strings("passed_over", c.Ignored))
+		log.Warn("parts of the configuration file are ignored", zap.Strings("passed_over", c.Ignored))
 	}
 }
 

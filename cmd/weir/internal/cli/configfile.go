@@ -85,7 +85,7 @@ func SalvageFile(fs *flag.FlagSet) {
 
 func (r *parsedFile) read(fs *flag.FlagSet, text []byte, isShared bool) error {
 	if n := textfile.FirstInvalidLine(text); n > 0 {
-		return fmt.Errorf("line %d is not in UTF-8: save the file in that encoding", n)
+		return fmt.Errorf("line %d is not valid UTF-8: save the file as UTF-8", n)
 	}
 	names := map[string]string{} // a key may also be an alias, or spelled like an environment variable
 	fs.VisitAll(func(f *flag.Flag) {
@@ -99,7 +99,7 @@ func (r *parsedFile) read(fs *flag.FlagSet, text []byte, isShared bool) error {
 	}
 	r.Settings = settings
 	if more {
-		r.Ignored = append(r.Ignored, "only the first document is read")
+		r.Ignored = append(r.Ignored, "only the first YAML document is read")
 	}
 	given := setFlags(fs)
 	for _, s := range settings {
@@ -111,7 +111,7 @@ func (r *parsedFile) read(fs *flag.FlagSet, text []byte, isShared bool) error {
 			continue
 		}
 		if s.selectValues(f) {
-			r.Ignored = append(r.Ignored, fmt.Sprintf("%s takes one value: the one in line %d counts, none before it", s.Name, s.Values[0].Line))
+			r.Ignored = append(r.Ignored, fmt.Sprintf("%s takes one value: using line %d and ignoring earlier ones", s.Name, s.Values[0].Line))
 		}
 		if slices.Contains(given, s.Name) {
 			continue

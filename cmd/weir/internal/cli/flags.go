@@ -14,7 +14,7 @@ import (
 // HelpFlagError is returned by ParseArgs for -h and -help.
 type HelpFlagError struct{ topic string }
 
-func (HelpFlagError) Error() string { return "help was asked for" }
+func (HelpFlagError) Error() string { return "help requested" }
 
 // ParseArgs parses args like [flag.FlagSet.Parse], and returns the arguments after the flags. It continues after an
 // error, and returns all errors together.
@@ -41,7 +41,7 @@ func ParseArgs(fs *flag.FlagSet, args []string) (rest []string, err error) {
 		case f == nil:
 			errs = append(errs, unknownFlag(fs, name))
 		case !given:
-			errs = append(errs, fmt.Errorf("-%s: a value must follow", name))
+			errs = append(errs, fmt.Errorf("-%s: missing value", name))
 		default:
 			if err := fs.Set(f.Name, value); err != nil {
 				errs = append(errs, invalidValue(f, value, err))
@@ -73,7 +73,7 @@ func invalidValue(f *flag.Flag, value string, err error) error {
 		switch v.Get().(type) {
 		case time.Duration:
 			if notNumber == nil {
-				return fmt.Errorf("-%s %s: which unit? %[2]ss are seconds, %[2]sm minutes", f.Name, value)
+				return fmt.Errorf("-%s %s: missing unit, as in %[2]ss or %[2]sm", f.Name, value)
 			}
 			return fmt.Errorf("-%s: must be a duration such as 90s or 1h30m", f.Name)
 		case int:
@@ -92,7 +92,7 @@ func unknownFlag(fs *flag.FlagSet, name string) error {
 	for i, n := range suggestions {
 		suggestions[i] = "-" + n
 	}
-	return fmt.Errorf("there is no flag -%s%s", name, DidYouMean(suggestions))
+	return fmt.Errorf("unknown flag -%s%s", name, DidYouMean(suggestions))
 }
 
 // flagNames returns the names and aliases of all flags in fs.

@@ -30,7 +30,7 @@ type HelpRequest struct {
 	Topic string // the argument after -h
 }
 
-func (HelpRequest) Error() string { return "help was asked for" }
+func (HelpRequest) Error() string { return "help requested" }
 
 func NewHelp(fs *flag.FlagSet, synopsis, text string) Help {
 	m := Help{Synopsis: synopsis, Text: strings.Split(text, "\n\n")}
@@ -86,7 +86,7 @@ func ParseOperands(in Invocation, usage, text string) (words []string, err error
 	case err != nil:
 		return nil, fmt.Errorf("%w (%w)", err, ErrUsage)
 	case len(words) != strings.Count(usage, " ")-1:
-		return nil, fmt.Errorf("it is %s (%w)", usage, ErrUsage)
+		return nil, fmt.Errorf("usage: %s (%w)", usage, ErrUsage)
 	}
 	return words, nil
 }

@@ -24,7 +24,7 @@ func newStdLogWriter(l *zap.Logger) *stdLogWriter {
 
 // Write implements io.Writer. Each call is one message.
 func (s *stdLogWriter) Write(b []byte) (int, error) {
-	s.sampler.Do(func() { s.log.Warn("a library complains", zap.String("said", stripQuoted(string(b)))) })
+	s.sampler.Do(func() { s.log.Warn("warning from a library", zap.String("said", stripQuoted(string(b)))) })
 	return len(b), nil
 }
 

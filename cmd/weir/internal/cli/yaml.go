@@ -22,7 +22,7 @@ const (
 // "!".
 var standardTags = []string{"!!str", "!!int", "!!float", "!!bool", "!!null", "!!timestamp", "!!binary"}
 
-var errNotKeyValue = errors.New("must be KEY: VALUE, with a blank behind the colon, as in origin: rtsp://10.0.0.1")
+var errNotKeyValue = errors.New("must be KEY: VALUE, with a space after the colon, as in origin: rtsp://10.0.0.1")
 
 // A Setting is a key of the configuration file with all its values.
 type Setting struct {
@@ -84,12 +84,12 @@ func redactYAMLError(err error, text []byte) error {
 
 // missingQuotes returns the error for a value that needs quotes. It reveals only the first character.
 func missingQuotes(word string) error {
-	return fmt.Errorf("a value that begins with %c must stand in quotes", word[0])
+	return fmt.Errorf("a value that begins with %c must be quoted", word[0])
 }
 
 func (r *yamlFlattener) read(name string, n *yaml.Node) error {
 	if r.remaining--; r.remaining < 0 || len(name) > maxKeyLength {
-		return fmt.Errorf("line %d: more than %d values, or a key of more than %d bytes, with what aliases repeat", n.Line, maxValues, maxKeyLength)
+		return fmt.Errorf("line %d: more than %d values, or a key of more than %d bytes, after expanding YAML aliases", n.Line, maxValues, maxKeyLength)
 	}
 	switch n.Kind {
 	case yaml.MappingNode:

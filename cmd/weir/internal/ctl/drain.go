@@ -34,13 +34,13 @@ func DrainOrigin(ctx context.Context, in cli.Invocation, agent *admin.Options, d
 func DrainCommand(ctx context.Context, in cli.Invocation) error {
 	fs := flag.NewFlagSet("weir drain", flag.ContinueOnError)
 	b := &listCommand{adminClient: newAdminClient(fs), in: in}
-	end := fs.Bool("end", false, "have them send viewers again")
-	if err := b.parse(fs, "Has load balancers send nobody new to a running node, whose /readyz then says 503. Nobody is refused, and nobody has to leave."); err != nil {
+	end := fs.Bool("end", false, "put the edge back into rotation")
+	if err := b.parse(fs, "Makes /readyz of a running edge return 503, so that load balancers stop sending it viewers. No viewer is rejected or disconnected."); err != nil {
 		return err
 	}
-	method, done := http.MethodPut, "the node drains"
+	method, done := http.MethodPut, "the edge is draining"
 	if *end {
-		method, done = http.MethodDelete, "the node takes viewers again"
+		method, done = http.MethodDelete, "the edge is back in rotation"
 	}
 	if err := b.do(ctx, adminRequest{method: method, path: "admission/drain"}, new(any)); err != nil {
 		return err

@@ -26,8 +26,8 @@ type listCommand struct {
 
 func newListCommand(fs *flag.FlagSet, in cli.Invocation) *listCommand {
 	b := &listCommand{adminClient: newAdminClient(fs), in: in}
-	fs.BoolVar(&b.json, "json", false, "print JSON, as the node answers")
-	fs.BoolVar(&b.watch, "watch", false, "print it anew every two seconds, until Ctrl-C")
+	fs.BoolVar(&b.json, "json", false, "print the admin API's JSON response")
+	fs.BoolVar(&b.watch, "watch", false, "refresh every two seconds until Ctrl-C")
 	return b
 }
 
@@ -37,7 +37,7 @@ func (b *listCommand) parse(fs *flag.FlagSet, text string) error {
 		return err
 	}
 	if fs.NArg() > 0 {
-		return fmt.Errorf("%q is no flag (%w)", fs.Arg(0), cli.ErrUsage)
+		return fmt.Errorf("%q is not a flag (%w)", fs.Arg(0), cli.ErrUsage)
 	}
 	return nil
 }

@@ -17,14 +17,14 @@ import (
 func OriginsCommand(ctx context.Context, in cli.Invocation) error {
 	fs := flag.NewFlagSet("weir origins", flag.ContinueOnError)
 	b := newListCommand(fs, in)
-	drain := fs.String("drain", "", "send nobody new to the origin of this `name`. Live streams move elsewhere in their turn, where they can")
-	resume := fs.String("resume", "", "bring back the origin of this `name`")
-	if err := b.parse(fs, "Lists the origins of a running node and how they are. Before work on one, for example:\n\n  weir origins -drain 10.0.0.1:554"); err != nil {
+	drain := fs.String("drain", "", "stop sending new viewers to the origin with this `name`, and move its live streams to other origins where possible")
+	resume := fs.String("resume", "", "put the origin with this `name` back into rotation")
+	if err := b.parse(fs, "Lists the origins and sources of a running edge with their health. To drain one before maintenance:\n\n  weir origins -drain 10.0.0.1:554"); err != nil {
 		return err
 	}
-	method, name, done := http.MethodPut, *drain, "drains"
+	method, name, done := http.MethodPut, *drain, "is draining"
 	if *resume != "" {
-		method, name, done = http.MethodDelete, *resume, "is back"
+		method, name, done = http.MethodDelete, *resume, "is back in rotation"
 	}
 	if name == "" {
 		return b.show(ctx, b.fetchOrigins)
@@ -41,13 +41,13 @@ func (b *listCommand) fetchOrigins(ctx context.Context) (any, *cli.Table, error)
 	if err := b.do(ctx, adminRequest{method: http.MethodGet, path: "origins/list"}, &s); err != nil {
 		return nil, nil, err
 	}
-	t := &cli.Table{Header: []string{"ORIGIN", "FOR", "STATE", "SESSIONS", "DIALS", "FAILED", "WHY"}, TruncateColumn: 6}
+	t := &cli.Table{Header: []string{"ORIGIN", "SERVES", "STATE", "SESSIONS", "CONNECTS", "FAILED", "REASON"}, TruncateColumn: 6}
 	up := 0
 	for _, o := range s.Origins {
 		state, since := o.State, o.Since
 		switch {
 		case o.Trouble != "":
-			state, since = "unwell", o.Worse
+			state, since = "unhealthy", o.Worse
 		case o.State == "up":
 			up++
 		}

@@ -47,11 +47,11 @@ func PurgeCommand(ctx context.Context, in cli.Invocation) error {
 	}
 	what := "purged"
 	if p.request.Soft {
-		what = "to be validated before use"
+		what = "marked for revalidation"
 	}
 	fmt.Fprintf(in.Stdout, "%s %s\n", cli.Plural(n, "object"), what)
 	if n == 0 && len(p.urls) > 0 {
-		fmt.Fprintln(in.Stderr, "weir: nothing is stored under that name; -prefix /live/ means all that is below a path")
+		fmt.Fprintln(in.Stderr, "weir: no cached object has that URL; to purge everything below a path, use -prefix /live/")
 	}
 	return nil
 }
@@ -59,12 +59,12 @@ func PurgeCommand(ctx context.Context, in cli.Invocation) error {
 func (p *purgeCommand) parse(in cli.Invocation) (err error) {
 	fs := flag.NewFlagSet("weir purge", flag.ContinueOnError)
 	p.client = &adminClient{admin.Flags(fs), purgeTimeout}
-	fs.BoolVar(&p.request.Soft, "soft", false, "keep what is stored, but validate it with the origin before it is used again")
-	fs.StringVar(&p.request.Prefix, "prefix", "", "purge all whose path begins with this `path`: /live/ is a folder, / is everything")
-	fs.StringVar(&p.request.Tag, "tag", "", "purge all that the origin gave this `tag`, in Surrogate-Key or Cache-Tag")
+	fs.BoolVar(&p.request.Soft, "soft", false, "keep the objects, but revalidate them with the origin before their next use")
+	fs.StringVar(&p.request.Prefix, "prefix", "", "purge every object whose path starts with this `path`, such as /live/; / purges everything")
+	fs.StringVar(&p.request.Tag, "tag", "", "purge every object with this `tag` in its Surrogate-Key or Cache-Tag header")
 	err = cli.ParseCommand(fs, in, "[flags] -prefix PATH | -tag TAG | URL...",
-		"Has a running node forget what its cache has stored, and the other nodes of its cluster, once it is in one.\n"+
-			"A URL is a path like /vod/a.mp4, or all of it; host and scheme do not count.")
+		"Removes objects from the cache of a running edge, and of the other edges in its cluster.\n"+
+			"A URL is a path such as /vod/a.mp4, or a full URL, whose host and scheme are ignored.")
 	if err != nil {
 		return err
 	}
@@ -75,7 +75,7 @@ func (p *purgeCommand) parse(in cli.Invocation) (err error) {
 		}
 	}
 	if kinds != 1 {
-		return fmt.Errorf("say what to purge: URLs, or -prefix, or -tag (%w)", cli.ErrUsage)
+		return fmt.Errorf("specify exactly one of URLs, -prefix and -tag (%w)", cli.ErrUsage)
 	}
 	p.urls = fs.Args()
 	return nil

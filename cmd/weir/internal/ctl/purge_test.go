@@ -69,7 +69,7 @@ func TestPurgeCommand(t *testing.T) {
 	}
 	f("/live/a.ts http://cdn/b?c=1", `[{"urls":["/live/a.ts","http://cdn/b?c=1"]}]`, "6 objects purged\n")
 	f("-prefix /live/", `[{"prefix":"/live/"}]`, "3 objects purged\n")
-	f("-soft -tag title", `[{"tag":"title","soft":true}]`, "3 objects to be validated before use\n")
+	f("-soft -tag title", `[{"tag":"title","soft":true}]`, "3 objects marked for revalidation\n")
 }
 
 // URLs are sent in batches that fit the admin API's limits.
@@ -136,9 +136,9 @@ func TestPurgeCommandErrors(t *testing.T) {
 	f("unexpected response", false, "-admin", other.URL, "/a")
 	f(`status 400: "x" is neither`, false, "-admin", refusing.URL, "x")
 	f("status 307", false, "-admin", moved.URL, "-admin.token", "secret", "/a")
-	f("say what to purge", true)
-	f("say what to purge", true, "-tag", "a", "/b")
-	f("-soft must stand before", true, "/a", "-soft")
+	f("specify exactly one of", true)
+	f("specify exactly one of", true, "-tag", "a", "/b")
+	f("-soft must come before", true, "/a", "-soft")
 	f("neither host:port nor", true, "-admin", "ftp://x", "/a")
 	f("not-a-flag", true, "-not-a-flag")
 	if len(guarded.requests) > 0 {

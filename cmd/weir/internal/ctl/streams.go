@@ -27,8 +27,8 @@ type streamList struct {
 func StreamsCommand(ctx context.Context, in cli.Invocation) error {
 	fs := flag.NewFlagSet("weir streams", flag.ContinueOnError)
 	b := newListCommand(fs, in)
-	limit := fs.Int("limit", 100, "how many to list, up to 10000")
-	if err := b.parse(fs, "Lists what is watched on a running node, over RTSP and HTTP, with the most viewers first."); err != nil {
+	limit := fs.Int("limit", 100, "maximum number of rows, up to 10000")
+	if err := b.parse(fs, "Lists the RTSP and HTTP streams that have viewers on a running edge, the most watched first."); err != nil {
 		return err
 	}
 	return b.show(ctx, func(ctx context.Context) (any, *cli.Table, error) {
@@ -41,7 +41,7 @@ func StreamsCommand(ctx context.Context, in cli.Invocation) error {
 }
 
 func (l *streamList) table() *cli.Table {
-	t := &cli.Table{Header: []string{"PATH", "VIEWERS", "EACH"}}
+	t := &cli.Table{Header: []string{"PATH", "VIEWERS", "BITRATE"}}
 	for _, s := range l.Streams {
 		rate := ""
 		if s.Rate > 0 {
@@ -49,7 +49,7 @@ func (l *streamList) table() *cli.Table {
 		}
 		t.Rows = append(t.Rows, []string{s.Path, strconv.Itoa(s.Viewers), cmp.Or(rate, "-")})
 	}
-	t.Footer = cli.Plural(l.Total, "stream") + " watched"
+	t.Footer = cli.Plural(l.Total, "stream") + " with viewers"
 	if l.More {
 		t.Footer += fmt.Sprintf(", of which %d are listed", len(l.Streams))
 	}

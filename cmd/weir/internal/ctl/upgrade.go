@@ -18,13 +18,13 @@ const upgradeTimeout = 2 * time.Minute
 func UpgradeCommand(ctx context.Context, in cli.Invocation) error {
 	fs := flag.NewFlagSet("weir upgrade", flag.ContinueOnError)
 	client := &adminClient{admin.Flags(fs), upgradeTimeout}
-	if err := cli.ParseCommand(fs, in, "[flags]", `Starts the program of a running node anew, with its command line, and has the new process take its place. Nobody is cut: the old process ends with its last viewer.
+	if err := cli.ParseCommand(fs, in, "[flags]", `Replaces a running edge with a new process that has the same command line. No viewer is disconnected: the old process exits after its last viewer leaves.
 
-It is for a new version, and for changes that a reload does not take over. If the new process does not serve, the old one goes on, and the reason is told. SIGUSR2 to the node does the same.`); err != nil {
+Use it for a new version, and for changes that a reload cannot apply. If the new process fails to start, the old one keeps serving and the error is printed. SIGUSR2 has the same effect.`); err != nil {
 		return err
 	}
 	if fs.NArg() > 0 {
-		return fmt.Errorf("%q is no flag (%w)", fs.Arg(0), cli.ErrUsage)
+		return fmt.Errorf("%q is not a flag (%w)", fs.Arg(0), cli.ErrUsage)
 	}
 	ctx, stop := cli.CancelOnSignal(ctx, in.Signals)
 	defer stop()
@@ -32,6 +32,6 @@ It is for a new version, and for changes that a reload does not take over. If th
 	if err := client.do(ctx, adminRequest{method: http.MethodPost, path: "upgrade"}, &s); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(in.Stdout, "process %d serves; the old one ends with its last viewer\n", s.PID)
+	_, err := fmt.Fprintf(in.Stdout, "process %d serves; the old one exits after its last viewer leaves\n", s.PID)
 	return err
 }

@@ -41,25 +41,25 @@ type viewersCommand struct {
 func ViewersCommand(ctx context.Context, in cli.Invocation) error {
 	fs := flag.NewFlagSet("weir viewers", flag.ContinueOnError)
 	v := &viewersCommand{listCommand: newListCommand(fs, in)}
-	fs.StringVar(&v.kick, "kick", "", "throw out the viewer with this `ID`. They may not come back to that stream for a minute, or for -for")
-	fs.StringVar(&v.ban, "ban", "", "throw out all viewers of this `address` or prefix, and keep them out for a day, or for -for")
-	fs.StringVar(&v.unban, "unban", "", "let an `address` or prefix in again")
-	fs.DurationVar(&v.duration, "for", 0, "how long -kick and -ban hold, such as 90s or 24h")
-	fs.StringVar(&v.path, "path", "", "list viewers of this `path` and of all below it")
-	fs.StringVar(&v.user, "user", "", "list viewers with this `name` in their credentials")
-	fs.StringVar(&v.address, "address", "", "list viewers of this `address` or prefix")
-	fs.IntVar(&v.limit, "limit", 100, "how many to list, up to 10000")
-	if err := v.parse(fs, "Lists who watches on a running node, the newest first. It can throw viewers out and ban addresses, for example:\n\n"+
+	fs.StringVar(&v.kick, "kick", "", "disconnect the viewer with this `ID`, and block it from that stream for a minute or -for")
+	fs.StringVar(&v.ban, "ban", "", "disconnect all viewers from this `address` or CIDR prefix, and block them for a day or -for")
+	fs.StringVar(&v.unban, "unban", "", "lift the ban on an `address` or CIDR prefix")
+	fs.DurationVar(&v.duration, "for", 0, "duration of -kick or -ban, such as 90s or 24h")
+	fs.StringVar(&v.path, "path", "", "list only viewers of this `path` or below it")
+	fs.StringVar(&v.user, "user", "", "list only viewers with this user `name`")
+	fs.StringVar(&v.address, "address", "", "list only viewers from this `address` or CIDR prefix")
+	fs.IntVar(&v.limit, "limit", 100, "maximum number of rows, up to 10000")
+	if err := v.parse(fs, "Lists the viewers of a running edge, the newest first. It can also kick viewers and ban addresses:\n\n"+
 		"  weir viewers -path /live -watch\n  weir viewers -ban 192.0.2.0/24 -for 2h"); err != nil {
 		return err
 	}
 	switch {
 	case v.kick != "":
-		return v.modify(ctx, http.MethodDelete, "admission/viewers/"+v.kick, "viewer "+v.kick+" thrown out")
+		return v.modify(ctx, http.MethodDelete, "admission/viewers/"+v.kick, "viewer "+v.kick+" kicked")
 	case v.ban != "":
 		return v.modify(ctx, http.MethodPut, "admission/bans/"+v.ban, v.ban+" banned")
 	case v.unban != "":
-		return v.modify(ctx, http.MethodDelete, "admission/bans/"+v.unban, v.unban+" let in again")
+		return v.modify(ctx, http.MethodDelete, "admission/bans/"+v.unban, v.unban+" unbanned")
 	}
 	return v.show(ctx, v.fetch)
 }
@@ -88,13 +88,13 @@ func (v *viewersCommand) fetch(ctx context.Context) (any, *cli.Table, error) {
 	if err := v.do(ctx, adminRequest{method: http.MethodGet, path: "admission/viewers", query: query}, &l); err != nil {
 		return nil, nil, err
 	}
-	t := &cli.Table{Header: []string{"ID", "ADDRESS", "USER", "PATH", "VIA", "SINCE", "SENT"}, TruncateColumn: 3}
+	t := &cli.Table{Header: []string{"ID", "ADDRESS", "USER", "PATH", "PROTOCOL", "AGE", "SENT"}, TruncateColumn: 3}
 	for _, w := range l.Viewers {
 		t.Rows = append(t.Rows, []string{w.ID, w.Address, cmp.Or(w.User, "-"), w.Path, w.Protocol, cli.FormatAge(time.Since(w.Since)), cli.FormatBytes(float64(w.Bytes))})
 	}
 	t.Footer = cli.Plural(l.Total, "viewer")
 	if l.More {
-		t.Footer += fmt.Sprintf(", of whom the newest %d are listed", len(l.Viewers))
+		t.Footer += fmt.Sprintf(", of which the newest %d are listed", len(l.Viewers))
 	}
 	return l, t, nil
 }

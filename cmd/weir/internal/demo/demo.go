@@ -27,8 +27,8 @@ const (
 	minKillInterval = time.Second            // lets one origin come back before the other is killed
 )
 
-const description = `Runs the whole product on this machine: two origins with real media, an edge, and a few viewers.
-It also takes all flags of the edge: see weir -h all.`
+const description = `Runs two origins with real media, an edge and a few viewers on this machine.
+It also accepts all flags of the edge: see weir -h all.`
 
 // Command runs weir demo: two embedded origins, an edge in front of them, and a few viewers.
 func Command(ctx context.Context, in cli.Invocation) error {
@@ -40,9 +40,9 @@ func Command(ctx context.Context, in cli.Invocation) error {
 	}
 	d := &demo{stdout: in.Stdout}
 	c.Flags.DurationVar(&d.duration, "for", 0, "how long to run; 0 means until Ctrl-C")
-	c.Flags.BoolVar(&d.json, "json", false, "print what happened as one JSON object, and nothing else, on standard output")
-	c.Flags.DurationVar(&d.killInterval, "kill", 0, "how often to kill the origin in use, of which no viewer shall notice; 0 means never")
-	c.Flags.IntVar(&d.viewers, "viewers", 5, "how many viewers of its own the demo starts, half a second apart")
+	c.Flags.BoolVar(&d.json, "json", false, "print only a JSON summary")
+	c.Flags.DurationVar(&d.killInterval, "kill", 0, "interval at which to kill the active origin, to show failover; 0 means never")
+	c.Flags.IntVar(&d.viewers, "viewers", 5, "number of built-in viewers, started half a second apart")
 	c.Help = func() cli.Help {
 		return cli.NewHelp(c.Subset("for", "kill", "json", "viewers"), "weir demo [flags]", description)
 	}
@@ -50,10 +50,10 @@ func Command(ctx context.Context, in cli.Invocation) error {
 		return err
 	}
 	if c.Front.RTSP == "" || d.viewers < 0 || d.killInterval < 0 || d.killInterval > 0 && d.killInterval < minKillInterval {
-		return fmt.Errorf("the demo needs -rtsp, 0 or more -viewers, and %v at least between two -kill", minKillInterval)
+		return fmt.Errorf("the demo needs -rtsp, -viewers of 0 or more, and -kill of 0 or at least %v", minKillInterval)
 	}
 	if d.viewers > 0 && requiresCredentials(c) {
-		return errors.New("the demo's own viewers have no credentials: with -admission.keys, .jwt, .users or -tls.client-ca it needs -viewers 0")
+		return errors.New("the built-in viewers have no credentials: with -admission.keys, .jwt, .users or -tls.client-ca, set -viewers 0")
 	}
 	return d.run(ctx, c, in)
 }
@@ -157,7 +157,7 @@ func (d *demo) runOrigins(ctx context.Context, log *zap.Logger) {
 	for _, o := range d.origins {
 		wg.Go(func() {
 			if err := o.Run(ctx); err != nil {
-				log.Error("embedded origin", zap.Error(err))
+				log.Error("embedded origin failed", zap.Error(err))
 			}
 		})
 	}
@@ -173,15 +173,15 @@ func (d *demo) welcome() string {
 	}
 	page, file := "", ""
 	if a := d.node.Front.HTTPAddr(); a != nil {
-		page = "\n  open     http://" + a.String() + streamPath + "/   in a browser: moving pictures\n"
-		file = "\n  or HLS   ffplay http://" + a.String() + "/clip.m3u8   (cached: the origin is asked once)"
+		page = "\n  open     http://" + a.String() + streamPath + "/   live video in a browser\n"
+		file = "\n  HLS      ffplay http://" + a.String() + "/clip.m3u8   (served from the cache)"
 	}
-	return fmt.Sprintf(`Weir runs here %[1]s: two origins, one edge, and %[2]d viewers of its own.
+	return fmt.Sprintf(`Weir is running %[1]s with two origins, one edge and %[2]d built-in viewers.
 %[7]s
-  watch    ffplay %[3]s%[4]s
+  RTSP     ffplay %[3]s%[4]s
            (or mpv, gst-play-1.0; also %[3]s/live/video and %[3]s/live/radio)
-  seek in  ffplay %[3]s/vod/clip%[6]s
-  look at  http://%[5]s/
+  VOD      ffplay %[3]s/vod/clip%[6]s
+  status   http://%[5]s/
 
 `, until, d.viewers, rtsp, streamPath, d.node.Admin.Addr(), file, page)
 }
@@ -198,12 +198,12 @@ func (d *demo) runViewers(ctx context.Context, log *zap.Logger) {
 	for i := range d.viewers {
 		wg.Go(func() {
 			if err := d.view(ctx, url, i); err != nil && ctx.Err() == nil {
-				log.Warn("viewer", zap.Int("number", i+1), zap.Error(err))
+				log.Warn("built-in RTSP viewer failed", zap.Int("number", i+1), zap.Error(err))
 			}
 		})
 		wg.Go(func() {
 			if err := d.fetch(ctx, files); err != nil && ctx.Err() == nil {
-				log.Warn("viewer over HTTP", zap.Int("number", i+1), zap.Error(err))
+				log.Warn("built-in HTTP viewer failed", zap.Int("number", i+1), zap.Error(err))
 			}
 		})
 		select {

@@ -2,11 +2,11 @@ package demo
 
 import (
 	"encoding/json"
-	"fmt"
 	"slices"
 	"time"
 
 	"weir/cache"
+	"weir/cmd/weir/internal/cli"
 	"weir/splitter"
 )
 
@@ -71,23 +71,24 @@ func (d *demo) report() *summary {
 
 func milliseconds(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
 
-// failoverLine describes the effect of the kills on the viewers, or returns "" if there were none.
-func (r *summary) failoverLine() string {
-	if r.Killed == 0 {
-		return ""
-	}
-	return fmt.Sprintf("An origin was killed %d time(s): %d viewers watched until the end, and none was without a packet for more than %.0f ms.\n",
-		r.Killed, r.Watching, r.LongestPause)
-}
-
 // printReport prints r as text or JSON.
 func (d *demo) printReport(r *summary) error {
 	if d.json {
 		return json.NewEncoder(d.stdout).Encode(r)
 	}
-	d.printf("\nIn %.1f s, %d viewers got %.1f MB, for which the origins sent %.1f MB in %d pull(s).\n"+
-		"First key frame %.1f ms after the dial (median; the slowest, who waited for the source, %.1f ms). Packets lost: %d.\n"+
-		"Over HTTP, %d answers cost the origin %d request(s).\n%s",
-		r.Seconds, r.Viewers, float64(r.BytesToViewers)/1e6, float64(r.BytesFromOrigin)/1e6, r.LivePulls, r.FirstKeyP50, r.FirstKeyMax, r.PacketsLost, r.HTTPResponses, r.HTTPFills, r.failoverLine())
+	d.printf(`
+Duration         %.1f s
+Viewers          %d, %d packets lost
+Sent to viewers  %.1f MB
+From origins     %.1f MB in %s
+First keyframe   %.1f ms median, %.1f ms max (the first viewer waits for the origin)
+HTTP cache       %s from %s
+`, r.Seconds, r.Viewers, r.PacketsLost, float64(r.BytesToViewers)/1e6, float64(r.BytesFromOrigin)/1e6,
+		cli.Plural(r.LivePulls, "pull"), r.FirstKeyP50, r.FirstKeyMax,
+		cli.Plural(int(r.HTTPResponses), "response"), cli.Plural(int(r.HTTPFills), "origin request"))
+	if r.Killed > 0 {
+		d.printf("Failover         %s, %s still playing, longest gap %.0f ms\n",
+			cli.Plural(int(r.Killed), "origin kill"), cli.Plural(r.Watching, "viewer"), r.LongestPause)
+	}
 	return nil
 }

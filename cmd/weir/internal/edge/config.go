@@ -64,9 +64,9 @@ func NewConfig(name string) *Config {
 	for _, m := range slices.Sorted(maps.Keys(modes())) {
 		c.modeBuilders[m] = modes()[m](fs)
 	}
-	fs.StringVar(&c.mode, "mode", strings.Join(defaultModes, ","), "`modes` from left to right: the first that takes a request answers it")
-	fs.StringVar(&c.sourceFile, "splitter.source-file", "", "`file` in which the node keeps sources that come by request (PUT /sources/PATH at -admin). It has their passwords. Each node needs its own. Empty: none are taken")
-	fs.BoolVar(&c.printVersion, "version", false, "print the version, and end")
+	fs.StringVar(&c.mode, "mode", strings.Join(defaultModes, ","), "comma-separated `modes`, tried in order until one handles the request")
+	fs.StringVar(&c.sourceFile, "splitter.source-file", "", "`file` that stores the sources added through the admin API (PUT /sources/PATH), passwords included. Each edge needs its own; if empty, the API cannot add sources")
+	fs.BoolVar(&c.printVersion, "version", false, "print the version and exit")
 	c.Help = func() cli.Help { return Help(fs) }
 	return c
 }
@@ -84,15 +84,15 @@ func (c *Config) validate() error {
 	c.storedSources, err = readSources(c.sourceFile)
 	errs := []error{err, c.Front.Validate(), c.Admission.Validate(), c.Origins.Validate(), c.cluster.Validate(), c.vod.Validate(), c.access.Validate()}
 	if len(c.modeChain()) == 0 {
-		errs = append(errs, errors.New("-mode is empty: nobody would be answered"))
+		errs = append(errs, errors.New("-mode is empty: name at least one mode"))
 	}
 	if paths := c.Origins.NonRelayableSources(); len(paths) > 0 && !slices.Contains(c.modeChain(), "splitter") {
-		errs = append(errs, fmt.Errorf("-splitter.source %s: is no RTSP server, and needs splitter in -mode", paths[0]))
+		errs = append(errs, fmt.Errorf("-splitter.source %s: a non-RTSP source needs splitter in -mode", paths[0]))
 	}
 	errs = append(errs, c.ValidateLog())
 	for _, m := range c.modeChain() {
 		if c.modeBuilders[m] == nil {
-			errs = append(errs, fmt.Errorf("-mode %s: there is no mode %q (there are: %s)", c.mode, m, strings.Join(defaultModes, ", ")))
+			errs = append(errs, fmt.Errorf("-mode %s: unknown mode %q (valid modes: %s)", c.mode, m, strings.Join(defaultModes, ", ")))
 		}
 	}
 	return errors.Join(errs...)

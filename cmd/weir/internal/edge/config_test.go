@@ -115,14 +115,14 @@ func TestConfigWarnsOfIgnoredValues(t *testing.T) {
 			t.Errorf("%q: warned of %q, want %q", text, got, warning)
 		}
 	}
-	f("http: :1\n\nhttp: :2", "http", ":2", "http takes one value: the one in line 3 counts")
+	f("http: :1\n\nhttp: :2", "http", ":2", "http takes one value: using line 3")
 	f("http: [':1', ':2']", "http", ":2", "http takes one value")
 	f("http: :1\nhttp:", "http", "", "http takes one value")
 	f("admin.token: hush\nadmin.token: hush2", "admin.token", "hush2", "admin.token takes one value")
 	f("http: :1\nhttp: :1", "http", ":1", "")
 	f("http: :1\n<<: {http: ':2'}", "http", ":1", "")
-	f("http: :1\n---\nhttp: :2", "http", ":1", "only the first document")
-	f("http: :1\n---\na: b\nc: [hush", "http", ":1", "only the first document")
+	f("http: :1\n---\nhttp: :2", "http", ":1", "only the first YAML document")
+	f("http: :1\n---\na: b\nc: [hush", "http", ":1", "only the first YAML document")
 	f("http: :1\n---\n# no more\n", "http", ":1", "")
 }
 
@@ -140,22 +140,22 @@ func TestConfigErrorsHideSecrets(t *testing.T) {
 			}
 		}
 	}
-	f("http: :1\nadmin.token: !hush", "line 2: a value that begins with ! must stand in quotes")
-	f("admin.token: !hush hush", "line 1: a value that begins with ! must stand in quotes")
-	f("http: :1\nadmin.token: !hush!hush", "line 2: a value that begins with ! must stand in quotes")
-	f("http: :1\nadmin.token: &hush", "line 2: a value that begins with & must stand in quotes")
-	f("http: :1\nadmin.token: *hush", "line 2: a value that begins with * must stand in quotes")
-	f("admission.tokens: [*hush]", "line 1: a value that begins with * must stand in quotes")
+	f("http: :1\nadmin.token: !hush", "line 2: a value that begins with ! must be quoted")
+	f("admin.token: !hush hush", "line 1: a value that begins with ! must be quoted")
+	f("http: :1\nadmin.token: !hush!hush", "line 2: a value that begins with ! must be quoted")
+	f("http: :1\nadmin.token: &hush", "line 2: a value that begins with & must be quoted")
+	f("http: :1\nadmin.token: *hush", "line 2: a value that begins with * must be quoted")
+	f("admission.tokens: [*hush]", "line 1: a value that begins with * must be quoted")
 	f("splitter.source:\n  rtsp://me:hush@10.0.0.9/stream1: /cam/door", "line 2: splitter.source cannot have nested keys; write it as splitter.source: PATH=URL")
 	f("rtsp://me:hush@10.0.0.9/stream1: /cam/door", "line 1: the text before the colon is not an option name")
 	f("admin.token: {hush}", "line 1: admin.token cannot have nested keys")
 	f("source: {/cam/a: 'rtsp://me:hush@a'}", "line 1: source cannot have nested keys; write it as source: PATH=URL")
 	f("admin.tokn: 1", `unknown option "admin.tokn": did you mean admin.token?`)
 	f("http: :1\nno.such: 1", "line 2", `unknown option "no.such"`)
-	f("\nsplitter.linger: 10", "line 2: -splitter.linger 10: which unit")
+	f("\nsplitter.linger: 10", "line 2: -splitter.linger 10: missing unit")
 	f("http: :1\nno.such: 1\nadmission.viewers: many", "weir.yaml: line 2: ", "weir.yaml: line 3: -admission.viewers: must be a whole number")
 	f("origin:http://a", "line 1: must be KEY: VALUE")
-	f("# caf\xe9\nhttp: :1", "line 1 is not in UTF-8")
+	f("# caf\xe9\nhttp: :1", "line 1 is not valid UTF-8")
 	f("http: :1\n  rtsp: :2", "line 2")
 	f("origin: &a [*a]", "more than")
 	f("origin: &a {b: *a}", "more than")

@@ -16,14 +16,14 @@ import (
 
 // The sample configuration starts with the only setting that an edge needs.
 const (
-	configHeader = `# The configuration of weir. After a change: systemctl reload weir
+	configHeader = `# Weir configuration. Apply changes with: systemctl reload weir
 
-# Where streams come from. An edge needs no more than this line, without its "#".
+# The origin server. Uncommenting this one line is enough to run an edge.
 #
 `
 	configExample = `#origin: rtsp://10.0.0.1:554
 
-# All the other flags, each with its default. The command line and the environment
+# All other options, with their defaults. The command line and the environment
 # (WEIR_ADMIN_TOKEN for admin.token) override what is set here.
 `
 )
@@ -37,7 +37,7 @@ var unlistedFlags = []string{"config", "version", "origin"}
 // ConfigCommand runs weir config, which prints a commented-out sample configuration or checks a file.
 func ConfigCommand(_ context.Context, in cli.Invocation) error {
 	fs := flag.NewFlagSet("weir config", flag.ContinueOnError)
-	file := fs.String("test", "", "`file` to be tested: each mistake is told with its line. Nothing is bound, and a running node notices nothing")
+	file := fs.String("test", "", "check this configuration `file` and report each error with its line. A running edge is not affected")
 	rest, err := cli.ParseArgs(fs, in.Args)
 	switch {
 	case errors.As(err, new(cli.HelpFlagError)):
@@ -45,7 +45,7 @@ func ConfigCommand(_ context.Context, in cli.Invocation) error {
 	case err != nil:
 		return fmt.Errorf("%w (%w)", err, cli.ErrUsage)
 	case len(rest) > 0:
-		return fmt.Errorf("it is weir config [-test FILE] (%w)", cli.ErrUsage)
+		return fmt.Errorf("usage: weir config [-test FILE] (%w)", cli.ErrUsage)
 	case *file != "":
 		return testConfig(*file, in.Stderr)
 	}
@@ -53,7 +53,7 @@ func ConfigCommand(_ context.Context, in cli.Invocation) error {
 	return err
 }
 
-const configText = `Prints a configuration with every flag of the edge and its default, all of it comments, or tests one:
+const configText = `Prints a sample configuration file with every option and its default, commented out. With -test, checks a file:
 
   weir config > weir.yaml
   weir config -test weir.yaml`

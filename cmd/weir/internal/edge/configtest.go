@@ -25,9 +25,9 @@ func testConfig(file string, w io.Writer) error {
 		fmt.Fprintf(w, "%s: warning: %s\n", file, text)
 	}
 	if len(errs) > 0 {
-		return fmt.Errorf("%s has %s:\n%s", file, cli.Plural(len(errs), "mistake"), strings.Join(errs, "\n"))
+		return fmt.Errorf("%s has %s:\n%s", file, cli.Plural(len(errs), "error"), strings.Join(errs, "\n"))
 	}
-	fmt.Fprintf(w, "%s is good\n", file)
+	fmt.Fprintf(w, "%s is valid\n", file)
 	return nil
 }
 

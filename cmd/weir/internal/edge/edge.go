@@ -44,10 +44,10 @@ func Serve(ctx context.Context, in cli.Invocation) (err error) {
 	c.reread = func() (*Config, error) { next := NewConfig("weir"); return next, next.Parse(in.Args) }
 	log, level := c.NewLogger(in.Stderr)
 	if idle {
-		log.Warn("nothing is configured: begin with weir -origin rtsp://HOST, with weir demo, or with weir -h")
+		log.Warn("nothing is configured; try weir -origin rtsp://HOST, weir demo or weir -h")
 	}
 	if unknown := c.UnknownEnvVars(os.Environ()); len(unknown) > 0 {
-		log.Warn("no flag is named as these variables are", zap.Strings("environment", unknown))
+		log.Warn("ignoring environment variables that match no flag", zap.Strings("environment", unknown))
 	}
 	c.WarnIgnored(log)
 	n, err := New(c, log, level)
@@ -58,19 +58,20 @@ func Serve(ctx context.Context, in cli.Invocation) (err error) {
 }
 
 // gettingStarted is printed when weir runs on a terminal without any configuration.
-const gettingStarted = `weir stands between viewers and origin servers. Begin with one of these:
+const gettingStarted = `Weir is a streaming proxy between viewers and origin servers. To get started:
 
-  weir demo                              see it all on this machine
-  weir -origin rtsp://10.0.0.1:554       your camera or media server
-  weir -origin http://10.0.0.1           your HLS, DASH or files, cached
-  weir -h                                the most important flags
+  weir demo                                try everything on this machine
+  weir -source /cam1=rtsp://10.0.0.9/main  restream a camera
+  weir -origin rtsp://10.0.0.1:554         proxy an RTSP server
+  weir -origin http://10.0.0.1             cache HLS, DASH or files
+  weir -h                                  list the main flags and all commands
 `
 
 // Help returns the help of the edge.
 func Help(fs *flag.FlagSet) cli.Help {
-	return cli.NewHelp(fs, "weir [flags]", `Stands between viewers and origins, for example:
+	return cli.NewHelp(fs, "weir [flags]", `Runs an edge, a streaming proxy between viewers and origin servers. For example:
 
   weir -origin rtsp://10.0.0.1:554
 
-Every flag can stand in the environment (WEIR_SPLITTER_LINGER=20s) or in -config.`)
+Every flag can also be set in the environment (WEIR_SPLITTER_LINGER=20s) or in the -config file.`)
 }

@@ -181,7 +181,7 @@ func (n *Node) Run(ctx context.Context, signals <-chan os.Signal) error {
 		stopServing()
 		return n.handOver(successor, parts, signals)
 	case err = <-parts.Failed():
-		n.log.Error("part failed", zap.Error(err))
+		n.log.Error("a component failed; shutting down", zap.Error(err))
 	}
 	if n.inherited != nil {
 		go n.stopLateSuccessor(serving)

@@ -63,7 +63,7 @@ type reloadResult struct {
 }
 
 // errInvalidConfig is returned by a reload that applied nothing.
-var errInvalidConfig = errors.New("the configuration has mistakes, the one before goes on")
+var errInvalidConfig = errors.New("the configuration is invalid; keeping the previous one")
 
 // reload rereads the command line, the environment and the configuration file, and applies the changes.
 func (r *reloader) reload() (done reloadResult, err error) {
@@ -72,7 +72,7 @@ func (r *reloader) reload() (done reloadResult, err error) {
 	keys := service.ReloadClusterKeys(r.peers) // even if the configuration is invalid
 	defer func() {
 		if err = errors.Join(err, keys); err != nil {
-			r.log.Warn("configuration not taken over", zap.Error(err), zap.Strings("mistakes", done.Mistakes))
+			r.log.Warn("configuration reload failed", zap.Error(err), zap.Strings("mistakes", done.Mistakes))
 		}
 	}()
 	if r.reread == nil { // weir demo
@@ -87,9 +87,9 @@ func (r *reloader) reload() (done reloadResult, err error) {
 		return done, err
 	}
 	r.recordEffective(next, done)
-	r.log.Info("configuration taken over", zap.Strings("changed", done.Changed))
+	r.log.Info("configuration reloaded", zap.Strings("changed", done.Changed))
 	if len(done.Restart) > 0 {
-		r.log.Warn("some changes count after weir upgrade, or a restart", zap.Strings("flags", done.Restart))
+		r.log.Warn("some changes take effect only after weir upgrade or a restart", zap.Strings("flags", done.Restart))
 	}
 	next.WarnIgnored(r.log)
 	return done, nil

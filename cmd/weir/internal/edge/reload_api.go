@@ -64,7 +64,7 @@ func (r *reloader) effectiveConfig() string {
 	for _, name := range slices.Sorted(maps.Keys(r.effective)) {
 		v := r.effective[name]
 		if v.needsRestart {
-			v.source += "; changed since, which counts after weir upgrade"
+			v.source += "; a new value takes effect after weir upgrade"
 		}
 		if v.source == "" {
 			fmt.Fprintf(&defaults, "%s: %s\n", name, redactedValue(v.flag))

@@ -47,7 +47,7 @@ func withSourcePath(h func(w http.ResponseWriter, req *http.Request, path string
 	return func(w http.ResponseWriter, req *http.Request) {
 		path, err := proxy.CleanPath(strings.TrimPrefix(req.URL.EscapedPath(), "/sources"))
 		if err != nil || path == "/" {
-			http.Error(w, "Behind /sources belongs the path of a stream, as in /sources/cam/door.", http.StatusBadRequest)
+			http.Error(w, "A stream path must follow /sources, as in /sources/cam/door.", http.StatusBadRequest)
 			return
 		}
 		h(w, req, path)
@@ -61,7 +61,7 @@ func (r *reloader) showSource(w http.ResponseWriter, _ *http.Request, path strin
 func (r *reloader) writeSource(w http.ResponseWriter, code int, path string) {
 	all := r.sources(path)
 	if len(all) == 0 {
-		http.Error(w, "There is no source for this path.", http.StatusNotFound)
+		http.Error(w, "This path has no source.", http.StatusNotFound)
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
@@ -74,7 +74,7 @@ func (r *reloader) putSource(w http.ResponseWriter, req *http.Request, path stri
 	body, err := io.ReadAll(http.MaxBytesReader(w, req.Body, maxSourceLength))
 	target := strings.TrimSpace(string(body))
 	if err != nil || target == "" || strings.ContainsAny(target, "\r\n") {
-		http.Error(w, "The body is to be the URL of the source in one line, as in rtsp://10.0.0.9/stream1.", http.StatusBadRequest)
+		http.Error(w, "The body must be the source's URL on one line, such as rtsp://10.0.0.9/stream1.", http.StatusBadRequest)
 		return
 	}
 	code := http.StatusOK
@@ -98,12 +98,12 @@ func (r *reloader) deleteSource(w http.ResponseWriter, _ *http.Request, path str
 
 // These errors map to 409: the request is valid, but conflicts with the edge's configuration.
 var (
-	errSourceInConfig = errors.New("this path has its source from the configuration, and is changed there")
-	errNoSourceFile   = errors.New("no file is named to keep sources in: set -splitter.source-file")
+	errSourceInConfig = errors.New("this source is defined in the configuration; change it there")
+	errNoSourceFile   = errors.New("sources cannot be stored: set -source-file (-splitter.source-file)")
 )
 
 // errInvalidSource is wrapped by errors in a source URL.
-var errInvalidSource = errors.New("not a source")
+var errInvalidSource = errors.New("invalid source")
 
 // writeSourceError responds with err unless it is nil, and reports whether it did.
 func writeSourceError(w http.ResponseWriter, err error) bool {
@@ -137,13 +137,13 @@ func (r *reloader) setSource(path, target string) error {
 	}
 	next := r.storedSources.with(path, target)
 	if err := next.write(); err != nil {
-		return fmt.Errorf("keep the source: %w", err)
+		return fmt.Errorf("store the source: %w", err)
 	}
 	if err := r.origins.Configure(next.mergeInto(r.configured)); err != nil {
 		return err
 	}
 	r.storedSources = next
-	r.log.Info("source changed by request", zap.String("path", path), zap.Bool("removed", target == ""))
+	r.log.Info("source changed through the admin API", zap.String("path", path), zap.Bool("removed", target == ""))
 	return nil
 }
 

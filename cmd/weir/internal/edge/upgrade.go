@@ -45,9 +45,9 @@ type upgradeState struct {
 }
 
 var (
-	errUpgradeInProgress = errors.New("a new process starts already, or serves")
-	errDemo              = errors.New("a demonstration cannot be replaced")
-	errPID1              = errors.New("this process is the first of its container, which ends with it: replace the container")
+	errUpgradeInProgress = errors.New("an upgrade is already in progress or complete")
+	errDemo              = errors.New("weir demo cannot be upgraded")
+	errPID1              = errors.New("this process is PID 1, so its container would exit with it: replace the container instead")
 )
 
 func newUpgrader(inherited *inherit.State) *upgrader {
@@ -73,7 +73,7 @@ func (n *Node) upgrade() (*inherit.Successor, error) {
 	successor, err := n.startSuccessor()
 	if err != nil {
 		n.mu.Unlock()
-		n.log.Error("no new process takes over, this one goes on", zap.Error(err))
+		n.log.Error("upgrade failed; this process keeps serving", zap.Error(err))
 		return nil, err
 	}
 	n.successors <- successor
@@ -94,7 +94,7 @@ func (n *Node) startSuccessor() (*inherit.Successor, error) {
 		l.Found = n.discovery.snapshot()
 	}
 	l.Orders = n.admission.AdminState()
-	n.log.Info("a new process starts", zap.String("program", program))
+	n.log.Info("starting a new process", zap.String("program", program))
 	handoff := n.newHandoffServer()
 	if handoff == nil {
 		return n.inherited.Start(cmd, l)
@@ -154,7 +154,7 @@ func (n *Node) handOver(successor *inherit.Successor, parts *service.Group, sign
 		case err := <-successor.Ended:
 			successor = &inherit.Successor{} // its nil channel blocks from now on
 			if err != nil {                  // a clean exit means that it was stopped or upgraded in turn
-				n.log.Error("the new process has died, another one starts", zap.Error(err))
+				n.log.Error("the new process crashed; starting another", zap.Error(err))
 				go n.restartSuccessor(others)
 			}
 		case successor = <-others:
@@ -177,9 +177,9 @@ func (n *Node) handOver(successor *inherit.Successor, parts *service.Group, sign
 // announce logs the new main process and reports it to systemd. After a restart by restartSuccessor, systemd accepts
 // that only with NotifyAccess=all.
 func (n *Node) announce(successor *inherit.Successor) {
-	n.log.Info("a new process serves, this one ends with its last viewer", zap.Int("pid", successor.PID))
+	n.log.Info("a new process serves; this one exits after its last viewer leaves", zap.Int("pid", successor.PID))
 	if _, err := daemon.SdNotify(false, fmt.Sprintf("MAINPID=%d\n%s", successor.PID, daemon.SdNotifyWatchdog)); err != nil {
-		n.log.Warn("systemd not told", zap.Error(err))
+		n.log.Warn("cannot notify systemd", zap.Error(err))
 	}
 }
 
@@ -189,7 +189,7 @@ func (n *Node) restartSuccessor(started chan<- *inherit.Successor) {
 	time.Sleep(time.Second) // avoids a tight crash loop
 	successor, err := n.startSuccessor()
 	if err != nil {
-		n.log.Error("no new process takes over, and this one accepts nobody", zap.Error(err))
+		n.log.Error("cannot start a new process, and this one no longer accepts viewers; restart the service", zap.Error(err))
 		return
 	}
 	started <- successor

@@ -34,7 +34,7 @@ func OnSignal(ctx context.Context, f func(), signals ...os.Signal) {
 func OnHangup(ctx context.Context, reload func() error, log *zap.Logger) {
 	OnSignal(ctx, func() {
 		if err := reload(); err != nil {
-			log.Warn("not all is read again, what was read last goes on", zap.Error(err))
+			log.Warn("reload failed; keeping the previous configuration", zap.Error(err))
 		}
 	}, syscall.SIGHUP)
 }

@@ -13,7 +13,7 @@ import (
 // deadlock, because a restart disconnects all viewers. /readyz reports lesser trouble.
 func NotifySystemd(ctx context.Context, live func() error, log *zap.Logger) {
 	if _, err := daemon.SdNotify(false, daemon.SdNotifyReady); err != nil {
-		log.Warn("systemd not told", zap.Error(err))
+		log.Warn("cannot notify systemd", zap.Error(err))
 	}
 	FeedWatchdog(ctx, live, log)
 }
@@ -22,7 +22,7 @@ func NotifySystemd(ctx context.Context, live func() error, log *zap.Logger) {
 func FeedWatchdog(ctx context.Context, live func() error, log *zap.Logger) {
 	timeout, err := daemon.SdWatchdogEnabled(false)
 	if err != nil {
-		log.Warn("watchdog not understood", zap.Error(err))
+		log.Warn("invalid systemd watchdog settings", zap.Error(err))
 	}
 	if timeout == 0 {
 		return
@@ -39,7 +39,7 @@ func FeedWatchdog(ctx context.Context, live func() error, log *zap.Logger) {
 			continue
 		}
 		if _, err := daemon.SdNotify(false, daemon.SdNotifyWatchdog); err != nil {
-			log.Warn("watchdog not told", zap.Error(err))
+			log.Warn("cannot notify the systemd watchdog", zap.Error(err))
 		}
 	}
 }

@@ -33,7 +33,7 @@ func checkReadiness(ctx context.Context, in cli.Invocation) error {
 			fs.Var(ignoredFlag(cli.IsBoolFlag(f)), f.Name, "")
 		}
 	})
-	err := cli.ParseCommand(fs, in, "[flags]", "Asks a running node whether it is ready. The exit code is 0 or 1.")
+	err := cli.ParseCommand(fs, in, "[flags]", "Checks whether a running edge or agent is ready, as a health check for Docker or keepalived. The exit code is 0 or 1.")
 	if fileErr, ok := errors.AsType[cli.FileError](err); ok {
 		fmt.Fprintf(in.Stderr, "weir: warning: %v\n", fileErr)
 		cli.SalvageFile(fs)

@@ -34,20 +34,20 @@ func GroupCommand(_ context.Context, in cli.Invocation) error {
 func parseWorkload(in cli.Invocation) (*vodWorkload, error) {
 	a := &vodWorkload{rate: 5e6}
 	fs := flag.NewFlagSet("weir group", flag.ContinueOnError)
-	fs.IntVar(&a.arrivals, "arrivals", 0, "how many `viewers` begin the film within its length; about as many watch at a time")
-	fs.DurationVar(&a.length, "length", 2*time.Hour, "how long the film is")
-	fs.DurationVar(&a.window, "window", 30*time.Second, "how far behind another viewer one may be and still share the stream")
-	fs.DurationVar(&a.channelInterval, "every", 5*time.Minute, "how far apart the channels of near on demand are, as in -splitter.title")
-	fs.Var(&a.rate, "rate", "`bits` a second of the film, which say how much the edge keeps")
+	fs.IntVar(&a.arrivals, "arrivals", 0, "number of `viewers` that start the asset within its duration, which is about the number of concurrent viewers")
+	fs.DurationVar(&a.length, "length", 2*time.Hour, "duration of the VOD asset")
+	fs.DurationVar(&a.window, "window", 30*time.Second, "how far a viewer may trail another and still share its stream")
+	fs.DurationVar(&a.channelInterval, "every", 5*time.Minute, "interval between NVOD channels, as in -splitter.title")
+	fs.Var(&a.rate, "rate", "bit `rate` of the asset, which determines the buffer sizes")
 	err := cli.ParseCommand(fs, in, "[flags] -arrivals N",
-		"Compares ways to bring a film to many viewers: how many streams the origin sends at a time,\n"+
-			"how much the edge keeps, and what viewers miss. For example:\n\n"+
+		"Compares ways to deliver a VOD asset to many viewers: the concurrent streams from the origin,\n"+
+			"the edge's buffer, and how much of the beginning viewers miss. For example:\n\n"+
 			"  weir group -arrivals 100 -length 2h -window 30s")
 	if err != nil {
 		return nil, err
 	}
 	if fs.NArg() > 0 {
-		return nil, fmt.Errorf("%q is one too many: everything is given with flags (%w)", fs.Arg(0), cli.ErrUsage)
+		return nil, fmt.Errorf("unexpected argument %q: use only flags (%w)", fs.Arg(0), cli.ErrUsage)
 	}
 	if err := a.validate(); err != nil {
 		return nil, fmt.Errorf("%w (%w)", err, cli.ErrUsage)
@@ -58,13 +58,13 @@ func parseWorkload(in cli.Invocation) (*vodWorkload, error) {
 func (a *vodWorkload) validate() error {
 	switch {
 	case a.arrivals == 0:
-		return errors.New("say -arrivals: how many viewers begin the film within its length")
+		return errors.New("-arrivals is required: the number of viewers per asset duration")
 	case a.arrivals < 0:
 		return fmt.Errorf("-arrivals %d: must be 1 or more", a.arrivals)
 	case a.length < time.Second:
 		return fmt.Errorf("-length %v: must be at least 1s", a.length)
 	case a.window < 0 || a.window > a.length:
-		return fmt.Errorf("-window %v: must be 0s to %v, the -length of the film", a.window, a.length)
+		return fmt.Errorf("-window %v: must be 0s to %v, the asset's -length", a.window, a.length)
 	case a.channelInterval < 10*time.Second:
 		return fmt.Errorf("-every %v: must be 10s or more, as in -splitter.title", a.channelInterval)
 	case a.rate == 0:
@@ -75,8 +75,8 @@ func (a *vodWorkload) validate() error {
 
 // compare returns a table with one row per delivery method.
 func (a *vodWorkload) compare() *cli.Table {
-	t := &cli.Table{Header: []string{"WAY", "STREAMS", "EDGE KEEPS", "VIEWERS MISS"},
-		Footer: "Films at HTTP origins are stored, whichever way viewers watch them. Recordings\nat RTSP origins are grouped and patched if they are titles (-splitter.title),\nor else relayed with one stream each."}
+	t := &cli.Table{Header: []string{"METHOD", "STREAMS", "EDGE BUFFER", "VIEWERS MISS"},
+		Footer: "Assets at HTTP origins are cached, whichever way viewers play them. Assets at\nRTSP origins are grouped and patched if they are configured with -vod, and\notherwise relayed with one stream per viewer."}
 	add := func(way, streams string, kept float64, miss string) {
 		bytes := kept * a.length.Seconds() * float64(a.rate) / 8
 		t.Rows = append(t.Rows, []string{way, fmt.Sprintf("%7s", streams), cli.FormatBytes(bytes), miss})
@@ -84,13 +84,13 @@ func (a *vodWorkload) compare() *cli.Table {
 	mean := func(streams float64) string { return fmt.Sprintf("%.1f", streams) }
 
 	viewers := float64(a.arrivals)
-	add("one stream each", mean(viewers), 0, "nothing")
+	add("one stream per viewer", mean(viewers), 0, "nothing")
 	channels := float64(splitter.VODChannelCount(a.length, a.channelInterval))
-	add("near on demand, "+cli.Plural(int(channels), "channel"), mean(ChannelStreams(viewers, channels)), 0, "up to "+cli.FormatDuration((a.length/time.Duration(channels)).Round(time.Second)))
+	add("NVOD, "+cli.Plural(int(channels), "channel"), mean(ChannelStreams(viewers, channels)), 0, "up to "+cli.FormatDuration((a.length/time.Duration(channels)).Round(time.Second)))
 	streams, kept := windowStreams(viewers, float64(a.window)/float64(a.length))
 	add("grouped, window of "+cli.FormatDuration(a.window), mean(streams), kept, "nothing")
 	streams, kept, window := patchStreams(viewers)
 	add("patching, window of "+cli.FormatDuration(time.Duration(window*float64(a.length)).Round(time.Second)), mean(streams), kept, "nothing")
-	add("stored film", "once", 1, "nothing")
+	add("cached asset", "once", 1, "nothing")
 	return t
 }

@@ -28,18 +28,18 @@ func LoadCommand(ctx context.Context, in cli.Invocation) error {
 func parseLoad(in cli.Invocation) (l *load.Options, asJSON bool, err error) {
 	fs := flag.NewFlagSet("weir load", flag.ContinueOnError)
 	l = load.Flags(fs)
-	fs.BoolVar(&asJSON, "json", false, "print the result as one JSON object, and nothing else, on standard output")
+	fs.BoolVar(&asJSON, "json", false, "print only the result, as one JSON object")
 	err = cli.ParseCommand(fs, in, "[flags] -url URL",
-		"Views a stream many times over, and tells how many viewers saw it to the end, what they got and missed, and how soon.\n"+
-			"A playlist of HLS is played as a player would, that of the most bits a second, from three target durations before\n"+
-			"the live edge on, without sound that is separate. With low latency, if the server has it, that is three parts. Any other\n"+
-			"file over HTTP is fetched again and again; a stream without end, such as live.mp4, for as long as it comes.\n"+
-			"The exit code is 1 if not all viewers saw the end.")
+		"Plays a stream with many simulated viewers, and reports failures, throughput, loss and startup times.\n"+
+			"HLS is played like a real player: the variant with the highest bit rate, starting three target durations\n"+
+			"behind the live edge, or three parts with LL-HLS. Any other HTTP file is downloaded repeatedly, and a\n"+
+			"progressive stream such as live.mp4 is read for as long as it lasts.\n"+
+			"The exit code is 1 if any viewer failed.")
 	if err != nil {
 		return nil, false, err
 	}
 	if fs.NArg() > 0 {
-		return nil, false, fmt.Errorf("%q is one too many: what to view is given with -url (%w)", fs.Arg(0), cli.ErrUsage)
+		return nil, false, fmt.Errorf("unexpected argument %q: pass the URL with -url (%w)", fs.Arg(0), cli.ErrUsage)
 	}
 	if err := l.Validate(); err != nil {
 		return nil, false, fmt.Errorf("%w (%w)", err, cli.ErrUsage)

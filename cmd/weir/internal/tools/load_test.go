@@ -20,19 +20,19 @@ func TestLoadReportsAllFlagErrors(t *testing.T) {
 			}
 		}
 	}
-	f("", "say -url")
+	f("", "-url is required")
 	f("-viewers 0 -transport pigeon -for 0s -every -1s -stall -1", "-url", "-viewers 0", `-transport "pigeon"`, "-for 0s", "-every -1s", "-stall -1")
 	f("-url ftp://joe:secret@h/x", "-url: must be")
-	f("-url rtsp:///x", "-url: names no server")
+	f("-url rtsp:///x", "-url: missing host")
 	f("-url rtsp://joe:secret@h:x/", "-url: invalid port")
 	f("-url rtsp://h/%zz?token=secret", "-url: invalid URL escape")
-	f("-url http://h/x -transport udp", "only rtsp:// has it")
-	f("-url rtsps://h/x -transport udp", "only rtsp:// has it")
+	f("-url http://h/x -transport udp", "only rtsp:// supports it")
+	f("-url rtsps://h/x -transport udp", "only rtsp:// supports it")
 	f("-url http://h/x -stall 1", "-stall 1: only RTSP")
 	f("-url rtsp://h/x -transport udp -stall 1", "-stall 1: only RTSP")
 	f("-url rtsp://h/x -viewers 2 -stall 3", "-stall 3")
 	f("-url rtsp://h/x -viewers 1000000", "-viewers 1000000: must be 1 to 50000")
-	f("-url rtsp://h/x -viewers 101 -every 100ms -for 10s", "-for 10s: must be twice as long as 101 viewers take to come")
-	f("-url rtsp://h/x -viewers 50000 -every 2000000h -for 10s", "-for 10s: must be twice")
-	f("-url rtsp://h/x rtsp://h/y", "one too many")
+	f("-url rtsp://h/x -viewers 101 -every 100ms -for 10s", "-for 10s: must be at least twice the time to start 101 viewers")
+	f("-url rtsp://h/x -viewers 50000 -every 2000000h -for 10s", "-for 10s: must be at least twice")
+	f("-url rtsp://h/x rtsp://h/y", "unexpected argument")
 }

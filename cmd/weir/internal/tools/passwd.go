@@ -20,13 +20,13 @@ import (
 // because arguments show in the process list.
 func PasswdCommand(_ context.Context, in cli.Invocation) error {
 	fs := flag.NewFlagSet("weir passwd", flag.ContinueOnError)
-	err := cli.ParseCommand(fs, in, "NAME", "Asks for a password, and prints a line for the file of -admission.users:\n\n  weir passwd anna >> users.txt")
+	err := cli.ParseCommand(fs, in, "NAME", "Reads a password, and prints a line for the -admission.users file:\n\n  weir passwd anna >> users.txt")
 	if err != nil {
 		return err
 	}
 	name := fs.Arg(0)
 	if fs.NArg() != 1 || name == "" || strings.ContainsAny(name, ": \t") {
-		return fmt.Errorf("say one name, without blanks and colons (%w)", cli.ErrUsage)
+		return fmt.Errorf("specify one user name, without spaces or colons (%w)", cli.ErrUsage)
 	}
 	password, err := readPassword(in)
 	if err != nil {
@@ -60,7 +60,7 @@ func readPassword(in cli.Invocation) ([]byte, error) {
 	select {
 	case err := <-typed:
 		if err == nil && len(password) == 0 {
-			err = errors.New("it is empty")
+			err = errors.New("the password is empty")
 		}
 		return password, err
 	case <-in.Signals:

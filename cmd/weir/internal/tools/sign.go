@@ -60,23 +60,23 @@ func SignCommand(_ context.Context, in cli.Invocation) error {
 func parseSignOptions(in cli.Invocation) (*signOptions, error) {
 	s := &signOptions{}
 	fs := flag.NewFlagSet("weir sign", flag.ContinueOnError)
-	fs.StringVar(&s.keys, "keys", "", "`file` of keys, that of the nodes' -admission.keys")
-	fs.StringVar(&s.keys, "admission.keys", "", "the same `file`, as the nodes' environment and -config name it")
-	fs.StringVar(&s.kid, "key", "", "`name` of the key to sign with; the first in the file if none is given")
-	fs.StringVar(&s.claim.Path, "path", "", "what may be watched: this `path` and all below it; of HLS and DASH the folder, as playlist and segments lie in it; not percent-encoded")
-	fs.DurationVar(&s.validity, "for", defaultValidity, "how long; players ask for segments until the end, so less than what is watched takes cuts it off")
-	fs.StringVar(&s.addr, "addr", "", "address or `prefix` that viewers must come from, as 10.0.0.0/8; phones change theirs on the way")
-	fs.StringVar(&s.claim.Class, "class", "", "`class` of the viewers, one of -admission.class")
-	fs.IntVar(&s.claim.Max, "max", 0, "how many viewers may use it at once; 0 for no limit")
-	fs.StringVar(&s.claim.Subject, "subject", "", "`name` of the viewers, of whom -max and -admission.per-subject count all tokens together")
-	fs.StringVar(&s.url, "url", "", "`URL` to which the token is to be added; without it the token is printed alone")
+	fs.StringVar(&s.keys, "keys", "", "key `file`, the same as the edges' -admission.keys")
+	fs.StringVar(&s.keys, "admission.keys", "", "key `file`; the same as -keys, so that the edges' configuration can be used")
+	fs.StringVar(&s.kid, "key", "", "`name` of the signing key; by default the first in the file")
+	fs.StringVar(&s.claim.Path, "path", "", "grant this `path` and everything below it, not percent-encoded. For HLS and DASH, use the directory that holds the playlist and segments")
+	fs.DurationVar(&s.validity, "for", defaultValidity, "how long the token is valid. Players request segments until the end, so it must exceed the viewing time")
+	fs.StringVar(&s.addr, "addr", "", "restrict the token to a client address or CIDR `prefix`, such as 10.0.0.0/8. Mobile clients often change their address")
+	fs.StringVar(&s.claim.Class, "class", "", "viewer `class`, one of -admission.class")
+	fs.IntVar(&s.claim.Max, "max", 0, "maximum number of concurrent viewers with this token; 0 means no limit")
+	fs.StringVar(&s.claim.Subject, "subject", "", "user `name`. -max and -admission.per-subject count all tokens with the same name together")
+	fs.StringVar(&s.url, "url", "", "`URL` to add the token to; without it, only the token is printed")
 	err := cli.ParseCommand(fs, in, "[flags] -keys FILE -path PATH",
-		"Makes a token with which viewers may watch, by nodes that have the same keys. It stands in a URL as ?token=.")
+		"Creates a token that grants access on edges with the same key file. Viewers pass it in the URL as ?token=.")
 	if err != nil {
 		return nil, err
 	}
 	if fs.NArg() > 0 {
-		return nil, fmt.Errorf("%q is one too many: URLs are given with -url (%w)", fs.Arg(0), cli.ErrUsage)
+		return nil, fmt.Errorf("unexpected argument %q: pass the URL with -url (%w)", fs.Arg(0), cli.ErrUsage)
 	}
 	if err := s.validate(); err != nil {
 		return nil, fmt.Errorf("%w (%w)", err, cli.ErrUsage)
@@ -88,9 +88,9 @@ func parseSignOptions(in cli.Invocation) (*signOptions, error) {
 func (s *signOptions) validate() (err error) {
 	switch {
 	case s.keys == "":
-		return errors.New("say -keys: the file of keys that the nodes have")
+		return errors.New("-keys is required: the edges' key file")
 	case s.claim.Path == "":
-		return fmt.Errorf("say -path: what may be watched, with all below it%s", s.pathHint())
+		return fmt.Errorf("-path is required: the path to grant, with everything below it%s", s.pathHint())
 	case s.validity < time.Second:
 		return fmt.Errorf("-for %v: must be at least 1s", s.validity)
 	}
@@ -108,7 +108,7 @@ func (s *signOptions) pathHint() string {
 	if u, err := url.Parse(s.url); err == nil && strings.HasPrefix(u.Path, "/") {
 		return fmt.Sprintf(", such as %s", path.Dir(u.Path))
 	}
-	return ", such as /vod/film"
+	return ", such as /vod/movie"
 }
 
 // parseAddrOrPrefix parses a CIDR prefix, or an address as a single-host prefix.
@@ -127,18 +127,18 @@ func parseAddrOrPrefix(s string) (netip.Prefix, error) {
 func (s *signOptions) signedURL(token string) (string, error) {
 	u, err := url.Parse(s.url)
 	if err != nil || u.Opaque != "" || !strings.HasPrefix(u.Path, "/") {
-		return "", fmt.Errorf("-url %q has no path: give all of it, as http://edge:8080/vod/film/master.m3u8 (%w)", s.url, cli.ErrUsage)
+		return "", fmt.Errorf("-url %q has no path: use a full URL, such as http://edge:8080/vod/movie/master.m3u8 (%w)", s.url, cli.ErrUsage)
 	}
 	p, err := proxy.CleanHTTPPath(u.EscapedPath())
 	if err != nil {
-		return "", fmt.Errorf("-url: %w: nodes refuse it", err)
+		return "", fmt.Errorf("-url: %w: edges reject it", err)
 	}
 	if below := strings.TrimSuffix(s.claim.Path, "/") + "/"; p != s.claim.Path && !strings.HasPrefix(p, below) {
-		return "", fmt.Errorf("-url: %s is not below -path %s: the token would not be good for it (%w)", p, s.claim.Path, cli.ErrUsage)
+		return "", fmt.Errorf("-url: %s is not below -path %s: the token would not grant it (%w)", p, s.claim.Path, cli.ErrUsage)
 	}
 	for pair := range strings.SplitSeq(u.RawQuery, "&") {
 		if name, _, _ := strings.Cut(pair, "="); name == "token" || name == "jwt" {
-			return "", fmt.Errorf("-url has a token already: nodes refuse two (%w)", cli.ErrUsage)
+			return "", fmt.Errorf("-url already has a token: edges reject two (%w)", cli.ErrUsage)
 		}
 	}
 	if u.RawQuery != "" {

@@ -90,8 +90,8 @@ func TestSignCommandErrors(t *testing.T) {
 			t.Errorf("%q: %q %v, want %s (a mistake in the command line: %v)", args, got, err, want, usage)
 		}
 	}
-	f("say -keys", true, "-path", "/a", "-keys", "")
-	f("say -path: what may be watched, with all below it, such as /vod/film", true)
+	f("-keys is required", true, "-path", "/a", "-keys", "")
+	f("-path is required: the path to grant, with everything below it, such as /vod/movie", true)
 	f("such as /vod/a b", true, "-url", "http://edge/vod/a%20b/x.m3u8")
 	f("no such file or directory: a key is a line", false, "-path", "/a", "-keys", filepath.Join(t.TempDir(), "none"))
 	f(`unknown key ID "k9"; the file has k1, k2`, false, "-path", "/a", "-key", "k9")
@@ -102,10 +102,10 @@ func TestSignCommandErrors(t *testing.T) {
 	f("viewer limit", false, "-path", "/a", "-max", "-1")
 	f("is not below -path /a", true, "-path", "/a", "-url", "http://edge/ab/x")
 	f("is not below -path /a", true, "-path", "/a", "-url", "http://edge/")
-	f("nodes refuse it", false, "-path", "/a", "-url", "http://edge/a/../b")
+	f("edges reject it", false, "-path", "/a", "-url", "http://edge/a/../b")
 	f("has no path", true, "-path", "/a", "-url", "edge:8080/a")
 	f("has no path", true, "-path", "/a", "-url", "http://edge")
-	f("has a token already", true, "-path", "/a", "-url", "http://edge/a?x=1&token=y")
-	f("URLs are given with -url", true, "-path", "/a", "http://edge/a")
+	f("already has a token", true, "-path", "/a", "-url", "http://edge/a?x=1&token=y")
+	f("pass the URL with -url", true, "-path", "/a", "http://edge/a")
 	f("not-a-flag", true, "-not-a-flag")
 }

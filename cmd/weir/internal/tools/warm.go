@@ -62,14 +62,13 @@ func WarmCommand(ctx context.Context, in cli.Invocation) error {
 func warm(ctx context.Context, in cli.Invocation, stdin io.Reader) error {
 	fs := flag.NewFlagSet("weir warm", flag.ContinueOnError)
 	w := &warmer{}
-	edge := fs.String("edge", "http://127.0.0.1:8080", "`URL` of the edge that is to store; every URL is asked of it, with its own host name")
-	fs.IntVar(&w.parallel, "parallel", 4, "how many `requests` at once; many take the origin from viewers")
-	fs.Var(&w.limiter.Rate, "rate", "how fast to read on average, all requests together, like 200Mbit/s; 0 is as fast as it goes.\n"+
-		"An edge may fetch a large object faster than it is read")
-	fs.BoolVar(&w.follow, "follow", false, "follow HLS playlists, too: their renditions, and all segments these list")
+	edge := fs.String("edge", "http://127.0.0.1:8080", "`URL` of the edge to preload. Every request goes there, with the Host of the listed URL")
+	fs.IntVar(&w.parallel, "parallel", 4, "number of concurrent `requests`")
+	fs.Var(&w.limiter.Rate, "rate", "average download rate of all requests together, such as 200Mbit/s; 0 means no limit. The edge may fetch a large object faster than this")
+	fs.BoolVar(&w.follow, "follow", false, "also request the renditions and segments of HLS playlists")
 	if err := cli.ParseCommand(fs, in, "[flags] URL|@FILE|-...",
-		"Asks an edge for URLs so that its cache has them: given here, in files with one a line, or (-) on standard input.\n"+
-			"Lines that are empty or begin with # are skipped. A path is one of the edge."); err != nil {
+		"Preloads an edge's cache. URLs come from the arguments, from files with one per line, or from standard input (-).\n"+
+			"Empty lines and lines that start with # are skipped. A path is resolved against -edge."); err != nil {
 		return err
 	}
 	if err := w.validate(*edge, fs.NArg()); err != nil {
@@ -94,7 +93,7 @@ func (w *warmer) validate(edge string, args int) (err error) {
 		err = fmt.Errorf("-parallel %d: must be 1 to %d (%w)", w.parallel, maxParallel, cli.ErrUsage)
 	}
 	if args == 0 {
-		err = errors.Join(err, fmt.Errorf("say what to ask for: URLs, @FILE, or - for standard input (%w)", cli.ErrUsage))
+		err = errors.Join(err, fmt.Errorf("specify URLs, @FILE, or - for standard input (%w)", cli.ErrUsage))
 	}
 	var edgeErr error
 	w.edge, edgeErr = cli.ParseServerURL("-edge", edge)
@@ -164,7 +163,7 @@ func (w *warmer) send(ctx context.Context, e warmJob, list chan<- warmJob) error
 func (w *warmer) newJob(s string) warmJob {
 	u, err := w.edge.Parse(s)
 	if err == nil && (u.Host == "" || u.Scheme != "http" && u.Scheme != "https") {
-		err = errors.New("neither a path nor a URL of http or https")
+		err = errors.New("neither a path nor an HTTP or HTTPS URL")
 	}
 	if err != nil {
 		return warmJob{name: s, err: err}
@@ -175,10 +174,10 @@ func (w *warmer) newJob(s string) warmJob {
 // report prints the summary, and returns an error if any request failed.
 func (w *warmer) report(ctx context.Context, in cli.Invocation, took time.Duration) error {
 	t := &w.stats
-	fmt.Fprintf(in.Stdout, "%s: %d stored now, %d before, %d not, %d failed; %.1f MB in %.1f s\n", cli.Plural(t.done, "URL"),
+	fmt.Fprintf(in.Stdout, "%s: %d stored, %d already cached, %d not cacheable, %d failed; %.1f MB in %.1f s\n", cli.Plural(t.done, "URL"),
 		t.byStatus[statusStored], t.byStatus[statusHit], t.byStatus[statusNotStored]+t.byStatus[statusUnknown], t.failed, float64(t.bytes)/1e6, took.Seconds())
 	if n := t.byStatus[statusUnknown]; n > 0 && n == t.done-t.failed {
-		fmt.Fprintln(in.Stderr, "No answer came through a cache (Cache-Status): is there one in this edge's -mode, and is -edge right?")
+		fmt.Fprintln(in.Stderr, "No response had a Cache-Status header: is cache in the edge's -mode, and is -edge right?")
 	}
 	var err error
 	if t.failed > 0 {

@@ -161,7 +161,7 @@ func (w *warmer) consume(f *warmResult, res *http.Response, body io.Reader) (err
 	}
 	n, err := io.Copy(io.Discard, body)
 	if f.bytes += n; err == nil && n > 0 && list.Len() > 0 {
-		return fmt.Errorf("too large a playlist to be followed: %d bytes", f.bytes)
+		return fmt.Errorf("playlist too large to follow: %d bytes", f.bytes)
 	}
 	if err == nil && list.Len() > 0 {
 		f.found, err = playlistLinks(list.Bytes(), f.warmJob)

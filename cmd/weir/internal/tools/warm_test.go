@@ -91,7 +91,7 @@ func TestWarm(t *testing.T) {
 	list := filepath.Join(t.TempDir(), "list")
 	proxytest.Must(t, os.WriteFile(list, []byte("# a comment\n\n https://cdn.example/b.ts?x=1 \r\n/c%20d\n"), 0o600))
 	out, _, err := runWarm(t, "/a.ts\nprivate/f", "-edge", e.URL, "-parallel", "1", "/a.ts", "@"+list, "-", "/e#top")
-	if want := "6 URLs: 4 stored now, 1 before, 1 not, 0 failed; 0.0 MB"; err != nil || out != want {
+	if want := "6 URLs: 4 stored, 1 already cached, 1 not cacheable, 0 failed; 0.0 MB"; err != nil || out != want {
 		t.Errorf("%q %v, want %q", out, err, want)
 	}
 	e.check(t, "/a.ts", "/a.ts", "/private/f", "cdn.example/b.ts?x=1", "/c%20d", "/e")
@@ -102,7 +102,7 @@ func TestWarmReadsListEncodings(t *testing.T) {
 		e := newFakeEdge(t, map[string]string{"/vod/caf%C3%A9.mp4": "a", "/vod/b.mp4": "b"})
 		list := filepath.Join(t.TempDir(), "list")
 		proxytest.Must(t, os.WriteFile(list, text, 0o600))
-		if out, _, err := runWarm(t, "", "-edge", e.URL, "@"+list); err != nil || !strings.HasPrefix(out, "2 URLs: 2 stored now") {
+		if out, _, err := runWarm(t, "", "-edge", e.URL, "@"+list); err != nil || !strings.HasPrefix(out, "2 URLs: 2 stored") {
 			t.Errorf("%s: %q, %v", as, out, err)
 		}
 	}
@@ -153,7 +153,7 @@ func TestWarmFollows(t *testing.T) {
 // Playlists are followed only with -follow.
 func TestWarmDoesNotFollow(t *testing.T) {
 	e := newFakeEdge(t, map[string]string{"/a.m3u8": "#EXTM3U\n#EXTINF:4,\na.ts\n"})
-	if out, _, err := runWarm(t, "", "-edge", e.URL, "/a.m3u8"); err != nil || !strings.HasPrefix(out, "1 URL: 1 stored now") {
+	if out, _, err := runWarm(t, "", "-edge", e.URL, "/a.m3u8"); err != nil || !strings.HasPrefix(out, "1 URL: 1 stored") {
 		t.Errorf("%q %v", out, err)
 	}
 }
@@ -173,7 +173,7 @@ func TestWarmFailures(t *testing.T) {
 	f("neither a path nor a URL", "rtsp://cdn.example/a")
 	f("no such file", "@/no/such/file")
 	f("not an HLS playlist", "/bad.m3u8")
-	f("too large a playlist", "/large.m3u8")
+	f("playlist too large", "/large.m3u8")
 	f("is the edge running, and is -edge right?", "-edge", proxytest.ClosedAddr(t), "/a")
 
 	cut := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -194,11 +194,11 @@ func TestWarmUsage(t *testing.T) {
 			t.Errorf("%q: %v, want %s", args, err, want)
 		}
 	}
-	f("say what to ask for")
+	f("specify URLs")
 	f("-parallel 0", "-parallel", "0", "/a")
 	f("-edge", "-edge", "http://edge/folder", "/a")
 	f("rate", "-rate", "fast", "/a")
-	f("-follow must stand before", "/a", "-follow")
+	f("-follow must come before", "/a", "-follow")
 }
 
 // The command warns if no response came through a cache.
@@ -206,7 +206,7 @@ func TestWarmWithoutCache(t *testing.T) {
 	e := newFakeEdge(t, map[string]string{"/a": "1"})
 	e.omitsCacheStatus = true
 	out, stderr, err := runWarm(t, "", "-edge", e.URL, "/a")
-	if err != nil || !strings.Contains(stderr, "No answer came through a cache") || !strings.HasPrefix(out, "1 URL: 0 stored now, 0 before, 1 not") {
+	if err != nil || !strings.Contains(stderr, "No response had a Cache-Status header") || !strings.HasPrefix(out, "1 URL: 0 stored, 0 already cached, 1 not cacheable") {
 		t.Errorf("%q %q %v", out, stderr, err)
 	}
 }
