@@ -52,7 +52,7 @@ func startPebble(t *testing.T, host, dir string, validity time.Duration) {
 	t.Helper()
 	build := exec.Command("go", "build", "-modfile=deploy/pebble.mod", "-o", dir+"/",
 		"github.com/letsencrypt/pebble/v2/cmd/pebble", "github.com/letsencrypt/pebble/v2/cmd/pebble-challtestsrv")
-	build.Dir = filepath.Join("..", "..")
+	build.Dir = harness.RepoPath(".")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build the authority: %v\n%s", err, out)
 	}
