@@ -1,7 +1,7 @@
-# make help tells what there is.
+# Run make help for the list of targets.
 
 GO       ?= go
-# What the end-to-end tests play with and stand behind, and what the race detector needs.
+# Players, proxies and tools for the end-to-end tests, and gcc for the race detector.
 PROGRAMS := curl ffmpeg ffprobe gst-launch-1.0 gcc haproxy nginx icecast2 cvlc chromium-headless-shell man zsh fish systemd-analyze promtool
 ELEMENTS := playbin rtspsrc rtph264depay rtph264pay rtpmp4gdepay rtpmp4gpay h264parse avdec_h264 avdec_aac openh264enc avenc_aac qtdemux
 FILES    := /usr/lib/nginx/modules/ngx_stream_module.so /usr/lib/*/girepository-1.0/GstRtspServer-1.0.typelib \
@@ -13,48 +13,48 @@ PLAYERS  := build/players/hls.min.js build/players/dash.all.min.js build/players
 SOAK     ?= 10m
 VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 
-# Everything is made by the Go that GO names, with the libraries that go.mod names.
+# Use the toolchain that GO names, and only the dependencies in go.mod.
 export PATH := $(shell $(GO) env GOROOT 2>/dev/null)/bin:$(PATH)
 export GOWORK := off
-# All clones and worktrees share what was compiled. Only what has the race detector is linked with C: else all libraries would be
-# compiled three times, since releases are not. Nobody debugs what is made here: to leave out what debuggers need saves a fifth.
+# -trimpath lets all clones and worktrees share the build cache. Only race builds use cgo; otherwise dependencies
+# would be compiled a third time, because releases do not use it. Omitting DWARF saves a fifth of the compile time.
 export GOFLAGS := -trimpath -gcflags=all=-dwarf=false $(GOFLAGS)
 export CGO_ENABLED := 0
 
 .PHONY: help
-help: ## this list
+help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-8s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 .PHONY: build
-build: ## the binary, ./weir
+build: ## build ./weir
 	$(GO) build -trimpath -ldflags "-s -w -X main.version=$(VERSION)" -o weir ./cmd/weir
 
 .PHONY: dist
-dist: ## the files of a release, in dist/: binaries, deb and rpm packages, checksums
+dist: ## build the release files in dist/: binaries, deb and rpm packages, checksums
 	GO="$(GO)" deploy/package/dist.sh "$(VERSION)"
 
 .PHONY: demo
-demo: ## the whole product on this machine, until Ctrl-C
+demo: ## run weir demo until Ctrl-C
 	$(GO) run ./cmd/weir demo
 
-# Tests mostly wait, for players and for made-up faults, so several run side by side. The end-to-end
-# tests begin at once and run without the race detector, which doubles what they cost: make race has
-# it for them as well. The linters read what the other tests are linked from.
+# Tests mostly wait for players and injected faults, so several run at once. The end-to-end tests run without the
+# race detector, which would double their cost; make race covers them. The linters use the same build flags as the
+# other tests, to share their build cache.
 test: RACE := -race
 test: CGO := CGO_ENABLED=1
-# No goroutine outlives its test, so the race detector need not wait a second for more at the end of each package.
+# No goroutine outlives its test, so the race detector need not wait a second at the end of each package.
 TESTS := CGO_ENABLED=1 GORACE="atexit_sleep_ms=0 $$GORACE" $(GO) test -race -p 3 -vet=off -ldflags=-w -parallel 8
 # The longest suites come first. Three packages with three tests each is what two cores can carry.
 WHOLE := $(addprefix ./cmd/weir/e2e/,media browser multicast cluster failover cache node) ./cmd/weir ./deploy/... \
          ./cmd/weir/e2e/bench ./cmd/weir/internal/...
 E2E_LIMIT := -p 3 -parallel 3
-# Of the others these take longest. They begin first, so that none runs alone at the end.
+# The slowest of the other packages start first, so that none runs alone at the end.
 LONG  := ./splitter ./cache
 OTHERS = $$($(GO) list $(LONG) ./... | grep -vxF "$$($(GO) list $(WHOLE))")
 
 .PHONY: test
-test: deps lint ## everything that must hold: lint, unit, end-to-end with real players
-	@GOGC=400 $(GO) list -export -test -deps $(WHOLE) >/dev/null # compiled first, as they take longest
+test: deps lint ## run lint, the unit tests, and the end-to-end tests with real players
+	@GOGC=400 $(GO) list -export -test -deps $(WHOLE) >/dev/null # the slowest to compile
 	@echo "$(GO) test $(WHOLE) and, with -race, all others"; \
 	export TEST_RETRY_LOG="$(CURDIR)/build/retries.log"; : >"$$TEST_RETRY_LOG"; \
 	$(GO) test -vet=off -ldflags=-w $(E2E_LIMIT) -timeout 20m $(WHOLE) & whole=$$!; \
@@ -63,19 +63,19 @@ test: deps lint ## everything that must hold: lint, unit, end-to-end with real p
 	echo "retries: $$(wc -l <"$$TEST_RETRY_LOG")"; cat "$$TEST_RETRY_LOG"; exit $$rc
 
 .PHONY: race
-race: deps ## the tests of make test, all with the race detector
+race: deps ## run the tests of make test, all with the race detector
 	$(TESTS) $(E2E_LIMIT) -timeout 30m $(WHOLE)
 	$(TESTS) -timeout 30m $(OTHERS)
 
 .PHONY: check
-check: lint ## for the many times a day: test without players, browsers and namespaces
+check: lint ## run lint and the quick tests, without players, browsers or namespaces
 	$(GO) test -vet=off -p 4 -parallel 16 -timeout 5m -short ./...
 
 # Tests with wall-clock limits run one at a time.
 STRICT := $(GO) test -vet=off -p 1 -parallel 1 -timeout 60m
 
 .PHONY: soak
-soak: deps ## what takes long by its nature: viewers of all kinds for SOAK=10m, then origins, edges and gossip that die again and again
+soak: deps ## run the long tests: all kinds of viewers for SOAK=10m, then repeated failures with strict time limits
 	$(GO) test -vet=off -timeout 0 -run '^TestSoak$$' ./cmd/weir/e2e/failover -args -soak $(SOAK)
 	$(STRICT) ./cmd/weir/e2e/failover -args -strict -originkills 20
 	$(STRICT) ./cmd/weir/e2e/cluster -args -strict -partition 12s
@@ -85,24 +85,24 @@ soak: deps ## what takes long by its nature: viewers of all kinds for SOAK=10m, 
 	$(TESTS) -timeout 10m -run FailoverMany ./passthrough/relay -args -sessions 1000
 	$(GO) test -vet=off -timeout 15m -run LongPlayback ./cmd/weir/e2e/browser -args -play 1m
 
-# Without a cache, GOGC saves the linter a third of its CPU, and the compiler a twentieth.
+# With a cold cache, this GOGC saves a third of the linter's CPU time and 5% of the compiler's.
 lint packager: export GOGC := 400
 
 .PHONY: lint
-lint: ## gofmt, vet and staticcheck, and the types of the program on other systems
+lint: ## run gofmt, vet and staticcheck, and type-check for macOS and Windows
 	@files=$$(gofmt -l $$(git ls-files --cached --others --exclude-standard '*.go')); test -z "$$files" || { echo "not gofmt'ed:"; echo "$$files"; exit 1; }
-	@$(GO) build -C deploy/lint -buildvcs=false -o ../../build/ ./... # its name is that of its cache: no commit in it
+	@$(GO) build -C deploy/lint -buildvcs=false -o ../../build/ ./... # the binary's hash keys its cache, so omit the commit
 	$(CGO) GOFLAGS="$$($(GO) env GOFLAGS) $(RACE)" build/lint ./...
 	@cd deploy/lint && ../../build/lint ./... && cd ../package && ../../build/lint ./...
 	build/systems
 
 .PHONY: docs
-docs: ## the pages of the manual that the program writes: flags, metrics, status codes
+docs: ## regenerate docs/flags.md, metrics.md and status-codes.md
 	$(GO) test -count 1 -run TestGeneratedPages ./cmd/weir -args -update
 
 .PHONY: deps
-deps: ## what the tests need: programs from Debian, where they are missing and may be installed, players for browsers, modules
-	@$(MAKE) --no-print-directory --silent -j programs packager $(PLAYERS) # side by side: apt uses one core
+deps: ## install the tests' dependencies: Debian packages (as root), browser players and Go modules
+	@$(MAKE) --no-print-directory --silent -j programs packager $(PLAYERS) # in parallel, because apt uses one core
 
 .PHONY: programs
 programs:
@@ -114,9 +114,9 @@ programs:
 		: RUNLEVEL keeps the proxies from being started; \
 		apt-get update -q && RUNLEVEL=1 DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends $(PACKAGES); \
 	else echo "not root on Debian: install them yourself ($(PACKAGES));"; \
-		echo "without gcc nothing can be tested, without the others real players are skipped"; fi
+		echo "the tests need gcc; without the other packages, tests with real players are skipped"; fi
 
-# player fetches one file of an npm package by its hash: package, file, SHA-256.
+# player extracts one file from an npm package and verifies it. Arguments: package, file, SHA-256.
 define player
 	@command -v npm >/dev/null || { echo "no npm: no $(notdir $@), browsers are not tested"; exit 0; }; \
 	tmp=$$(mktemp -d) && trap 'rm -rf "$$tmp"' EXIT && mkdir -p $(@D) && \
@@ -131,8 +131,8 @@ build/players/dash.all.min.js:
 build/players/shaka-player.compiled.js:
 	$(call player,shaka-player@5.2.12,shaka-player.compiled.js,b22dfdba631104c48a654cb623b08b0f79e2d52c83c0e9b4b7cff54730b55894)
 
-# The tests make packages with nfpm, and get certificates from Pebble. Compiling them takes half a minute, once. While all
-# modules arrive, Go's own packages are compiled. Should a module not come, what needs it says so.
+# The tests build packages with nfpm and get certificates from Pebble, which take half a minute to compile once. The
+# standard library is compiled while the modules download. A failed download is reported by the step that needs it.
 .PHONY: packager
 packager:
 	@for from in "" "-C deploy/package" "-C deploy/lint" -modfile=deploy/pebble.mod; do $(GO) mod download $$from & done; \
@@ -141,11 +141,11 @@ packager:
 	@$(GO) list -modfile=deploy/pebble.mod -export -deps github.com/letsencrypt/pebble/v2/cmd/pebble >/dev/null
 
 .PHONY: bench
-bench: ## the benchmarks; one for each promise of speed
+bench: ## run the benchmarks
 	$(GO) test -run '^$$' -bench . -benchmem ./...
 
 .PHONY: fuzz
-fuzz: ## every fuzz target for ten seconds
+fuzz: ## run every fuzz target for ten seconds
 	@for pkg in $$($(GO) list ./...); do \
 		for f in $$($(GO) test -list '^Fuzz' $$pkg | grep '^Fuzz'); do \
 			echo "$$pkg $$f"; $(GO) test -run '^$$' -fuzz "^$$f\$$" -fuzztime 10s $$pkg || exit 1; done; done

@@ -1,5 +1,5 @@
-# The edge as an image: one static binary, the authorities' certificates, and a
-# user without rights. Build from the top of the tree:
+# The image holds one static binary, the CA certificates and an unprivileged user. Build it in the repository's
+# root:
 #
 #   docker build -f deploy/Dockerfile -t weir .
 #
@@ -8,18 +8,18 @@ WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
-# Without one, the version is that of the checkout.
+# If VERSION is empty, the version comes from the Git checkout.
 ARG VERSION=
 RUN CGO_ENABLED=0 go build -trimpath -ldflags "-s -w -X main.version=$VERSION" -o /weir ./cmd/weir
 
 FROM gcr.io/distroless/static-debian12:nonroot
 COPY --from=build /weir /weir
-# RTSP, HTTP, RTP and RTCP, the operators' door; RTSPS and HTTPS if they are turned on.
+# RTSP, HTTP, RTP and RTCP, and the admin API; RTSPS and HTTPS if enabled.
 EXPOSE 8554 8080 8000-8001/udp 9090 8322 8443
-# Configure by the environment (WEIR_ORIGIN for -origin): the check reads it, too,
-# and so finds the operators' door wherever it is.
+# Configure through the environment (WEIR_ORIGIN for -origin). The health check reads it too, and so finds the admin
+# API at any address.
 HEALTHCHECK --interval=5s --timeout=3s --start-period=2s --retries=2 CMD ["/weir", "check"]
-# SIGTERM drains: docker stop and orchestrators have to wait for it, by more than
-# WEIR_DRAIN_NOTICE and WEIR_DRAIN_TIMEOUT together.
+# SIGTERM starts a drain. The stop timeout of Docker or the orchestrator must exceed WEIR_DRAIN_NOTICE plus
+# WEIR_DRAIN_TIMEOUT.
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["/weir"]

@@ -35,6 +35,6 @@ func TestCloneInstalls(t *testing.T) {
 	commit := run("git", "-C", clone, "rev-parse", "HEAD")
 	output := strings.Fields(run(filepath.Join(dir, "weir"), "-version"))
 	if len(output) < 3 || !strings.Contains(output[1], commit[:12]) && !strings.HasPrefix(output[1], "v") || output[2] != commit {
-		t.Errorf("the program says %q of itself, want its version and %s", output, commit)
+		t.Errorf("weir -version printed %q, want the version and %s", output, commit)
 	}
 }

@@ -2,27 +2,25 @@
 #
 #   docker compose -f deploy/compose.yaml up --build
 #   ffplay -rtsp_transport tcp rtsp://localhost:8554/live/clock
-#   ffplay -rtsp_transport tcp rtsp://localhost:8555/live/clock   # the other edge: the origin still sends it once
-#   docker compose -f deploy/compose.yaml kill origin1            # viewers stay: origin2 goes on
+#   ffplay -rtsp_transport tcp rtsp://localhost:8555/live/clock   # the other edge shares the pull
+#   docker compose -f deploy/compose.yaml kill origin1            # viewers fail over to origin2
 #   docker compose -f deploy/compose.yaml exec agent2 /weir agent -drain
 #
-# In a browser, http://localhost:3000/ is Grafana with a dashboard of the edges, and
-# http://localhost:9099/ is Prometheus. The edges' own pages are http://localhost:9090/ and
-# :9092/, with any user name and the password below.
+# Grafana with a dashboard of the edges is at http://localhost:3000/, and Prometheus at http://localhost:9099/. The
+# edges' status pages are at http://localhost:9090/ and :9092/, with any user name and the admin token below.
 
 name: weir
 
 services:
-  # An ordinary RTSP server with a test picture. The second one is like the first,
-  # down to how its stream is encoded: only so can it go on where the first ended.
+  # An ordinary RTSP server with a test pattern. Both origins encode identically, which failover requires.
   origin1: &origin
     image: bluenviron/mediamtx:1.9.3-ffmpeg
     volumes: ["./origin.yml:/mediamtx.yml:ro"]
     restart: unless-stopped
   origin2: *origin
 
-  # Beside each origin, in its network: it tells the edges that there is one, how it is
-  # and how busy. The origin knows nothing of it.
+  # An agent shares each origin's network, and reports its address, health and load to the edges. The origin needs
+  # no change.
   agent1: &agent
     build: &weir
       context: ..
@@ -37,7 +35,7 @@ services:
     configs: &keys
       - source: cluster-keys
         target: /run/cluster.keys
-    healthcheck: # it has a door of its own
+    healthcheck: # the agent's admin API has its own port
       test: ["CMD", "/weir", "check", "-admin", "127.0.0.1:9091"]
     restart: unless-stopped
   agent2:
@@ -46,13 +44,12 @@ services:
     depends_on: [origin2, edge1]
     command: ["agent", "-rtsp", "127.0.0.1:8554", "-probe", "rtsp=describe:/live/clock", "-cluster.name", "origin2"]
 
-  # The edges know no origin: the agents tell them.
+  # The edges have no -origin: they discover the origins through the agents.
   edge1: &edge
     build: *weir
-    hostname: edge1 # its name in the cluster
-    # Off, since media over UDP would come from an address that is not the host's:
-    # players then take it over TCP. With network_mode: host there can be UDP. (An
-    # empty value has to be a flag: in the environment it counts as not set.)
+    hostname: edge1 # the node name in the cluster
+    # UDP is off, because its source address would not be the host's, so players fall back to TCP. It works with
+    # network_mode: host. Empty values must be flags, because an empty environment variable counts as unset.
     command: ["-splitter.udp", "", "-passthrough.udp", ""]
     environment:
       <<: *cluster
@@ -61,7 +58,7 @@ services:
       WEIR_DRAIN_NOTICE: "5s"
       WEIR_DRAIN_TIMEOUT: "1m"
     configs: *keys
-    stop_grace_period: 70s # notice and time-out, and a little more
+    stop_grace_period: 70s # drain notice plus timeout, plus a margin
     ports:
       - "8554:8554"
       - "8080:8080"
@@ -96,7 +93,7 @@ services:
     restart: unless-stopped
 
 configs:
-  # Whoever has it is part of the cluster: make one of your own by
+  # Any node with this key can join the cluster. Generate your own with
   #   head -c 32 /dev/urandom | base64
   cluster-keys:
     content: "Y2hhbmdlIG1lOiBoZWFkIC1jIDMyIC9kZXYvdXJhbmQ="

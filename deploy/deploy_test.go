@@ -141,7 +141,7 @@ func TestHAProxy(t *testing.T) {
 		})
 	}
 	if isRefusing(s.edges[0].rtsp) {
-		t.Error("the edge has stopped accepting before its notice was over")
+		t.Error("the edge stopped accepting before the end of its drain notice")
 	}
 	s.checkDrain(t, a)
 	s.checkHTTP(t)

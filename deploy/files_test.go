@@ -32,7 +32,7 @@ func TestFlagsExist(t *testing.T) {
 		}
 		for _, m := range regexp.MustCompile("[\"`( ]-((?:admin|drain|front|splitter|tls|rtsps|https|origin)[.a-z-]*)").FindAllStringSubmatch(string(b), -1) {
 			if !regexp.MustCompile(`(?m)(^  |also )-` + regexp.QuoteMeta(m[1]) + `[\s)]`).Match(help) {
-				t.Errorf("%s: there is no flag -%s", file, m[1])
+				t.Errorf("%s: unknown flag -%s", file, m[1])
 			}
 		}
 	}
@@ -60,7 +60,7 @@ func TestCompose(t *testing.T) {
 		f(edge+".environment.WEIR_DRAIN_TIMEOUT", "1m")
 		f(edge+".stop_grace_period", "70s")
 		if got["services."+edge+".environment.WEIR_ADMIN_TOKEN"] == nil {
-			t.Errorf("the operators' door of %s is open off loopback, and nothing is asked", edge)
+			t.Errorf("the admin API of %s listens beyond loopback without a token", edge)
 		}
 	}
 	for i, agent := range []string{"agent1", "agent2"} {

@@ -26,7 +26,7 @@ func TestMonitoringUsesExistingMetrics(t *testing.T) {
 		for _, expr := range regexp.MustCompile(form).FindAllStringSubmatch(string(text), -1) {
 			for _, name := range regexp.MustCompile(`\bweir_\w+`).FindAllString(expr[1], -1) {
 				if found++; !strings.Contains(string(manual), "| `"+name+"` |") {
-					t.Errorf("%s names %s, which no edge has", file, name)
+					t.Errorf("%s uses the unknown metric %s", file, name)
 				}
 			}
 		}

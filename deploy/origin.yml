@@ -1,4 +1,4 @@
-# An origin for trying things: one live stream, made by ffmpeg on the spot.
+# A MediaMTX origin for experiments, with one live stream that ffmpeg generates.
 hls: no
 rtmp: no
 srt: no

@@ -28,14 +28,14 @@ func TestPackageOnDebian(t *testing.T) {
 	origin := edgetest.Origin(t, origintest.Options{}).URL()
 	d.install(t, "v1.0-rc1", "rpm")
 	if out := d.run(t, "systemd-analyze", "verify", "weir.service"); out != "" {
-		t.Errorf("systemd says of the unit:\n%s", out)
+		t.Errorf("systemd-analyze verify:\n%s", out)
 	}
 	if unit := d.run(t, "cat", "/usr/lib/systemd/system/weir.service"); !strings.Contains(unit, "\nNotifyAccess=all\n") {
 		t.Error("the unit lacks NotifyAccess=all, so systemd ignores the process that replaces a crashed one")
 	}
 	for _, file := range []string{"man/man1/weir.1.gz", "bash-completion/completions/weir", "zsh/vendor-completions/_weir", "fish/vendor_completions.d/weir.fish"} {
 		if !d.has("/usr/share/" + file) {
-			t.Errorf("there is no %s", file)
+			t.Errorf("%s is missing", file)
 		}
 	}
 	sysctls := d.run(t, "cat", "/usr/lib/sysctl.d/30-weir.conf")
@@ -55,11 +55,11 @@ func TestPackageOnDebian(t *testing.T) {
 
 	d.run(t, "dpkg", "--remove", "--no-triggers", "weir")
 	if d.has("/usr/bin/weir") || !strings.Contains(d.run(t, "cat", shippedConfig), "\norigin: "+origin) {
-		t.Error("removal has left the program, or taken the configuration")
+		t.Error("removal left the binary or deleted the configuration")
 	}
 	d.run(t, "dpkg", "--purge", "--no-triggers", "weir")
 	if d.has("/etc/weir") || d.has("/var/cache/weir") {
-		t.Error("purging has left something")
+		t.Error("purging left files behind")
 	}
 }
 
@@ -109,7 +109,7 @@ func (d *debianOverlay) checkServicePlays(t *testing.T) {
 	viewer.Leave()
 	p.Signal(syscall.SIGINT)
 	if err := p.Wait(); err != nil {
-		t.Errorf("the edge ends with %v", err)
+		t.Errorf("the edge exited with %v", err)
 	}
 }
 
@@ -125,7 +125,7 @@ func fakeSystemd(t *testing.T) (name string, ready func()) {
 		socket.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the next read fails too
 		b := make([]byte, 100)
 		if n, err := socket.Read(b); err != nil || string(b[:n]) != "READY=1" {
-			t.Fatalf("the edge tells systemd %q, %v", b[:n], err)
+			t.Fatalf("systemd received %q, %v", b[:n], err)
 		}
 	}
 }

@@ -176,7 +176,7 @@ func (r *manualRunner) startHLSPackager(path string) {
 	file := filepath.Join(r.originDir, filepath.FromSlash(path))
 	proxytest.Must(r.t, os.MkdirAll(filepath.Dir(file), 0o755))
 	r.lan.Hosts["one"].StartEncoder("hls", file)
-	proxytest.WaitFor(r.t, "there is a playlist", func() bool {
+	proxytest.WaitFor(r.t, "a playlist", func() bool {
 		_, err := os.Stat(file)
 		return err == nil
 	})

@@ -33,7 +33,7 @@ func TestGeneratedPages(t *testing.T) {
 		}
 		old, err := os.ReadFile(file)
 		if err != nil || string(old) != page {
-			t.Errorf("%s is not what the program says (%v): run make docs", file, err)
+			t.Errorf("%s is out of date (%v): run make docs", file, err)
 		}
 	}
 }

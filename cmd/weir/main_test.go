@@ -106,17 +106,17 @@ func TestEdgeFlagHelpStyle(t *testing.T) {
 func TestRepeatableFlagsAreMarked(t *testing.T) {
 	see := func(f *flag.Flag) {
 		if reflect.Indirect(reflect.ValueOf(f.Value)).Kind() == reflect.Slice && !cli.IsRepeatable(f) && !slices.Contains(cli.CommaListFlags, f.Name) {
-			t.Errorf("-%s does not say that it may be repeated", f.Name)
+			t.Errorf("the help of -%s lacks the word repeatable", f.Name)
 		}
 		if separator := strings.Contains(f.Usage, "between commas") || strings.Contains(f.DefValue, ","); separator && !cli.IsRepeatable(f) && !slices.Contains(cli.CommaListFlags, f.Name) {
-			t.Errorf("-%s has several values between commas, and is none of commaLists", f.Name)
+			t.Errorf("-%s is comma-separated, but missing from cli.CommaListFlags", f.Name)
 		}
 	}
 	edge.NewConfig("weir").Flags.VisitAll(see)
 	agent.NewConfig().Flags.VisitAll(see)
 	for _, name := range cli.CommaListFlags {
 		if edge.NewConfig("weir").Flags.Lookup(name) == nil {
-			t.Errorf("there is no flag -%s", name)
+			t.Errorf("unknown flag -%s", name)
 		}
 	}
 }

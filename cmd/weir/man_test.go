@@ -25,12 +25,12 @@ func TestManPageListsAllFlagsAndCommands(t *testing.T) {
 	page := manPage(allHelp())
 	for _, name := range append(flagNames(edge.NewConfig("weir").Flags), flagNames(agent.NewConfig().Flags)...) {
 		if !regexp.MustCompile(`(\\fB|\(also )\\-` + regexp.QuoteMeta(escapeRoff(name)) + `(\\fR|\)).*\n[^.]`).MatchString(page) {
-			t.Errorf("the man page does not tell of -%s", name)
+			t.Errorf("the man page lacks -%s", name)
 		}
 	}
 	for name := range commands() {
 		if !strings.Contains(page, "\n.SS weir "+name) {
-			t.Errorf("the man page does not tell of weir %s", name)
+			t.Errorf("the man page lacks weir %s", name)
 		}
 	}
 }
@@ -67,12 +67,12 @@ func TestConfigHasTheDefaults(t *testing.T) {
 		return c
 	}
 	if n := len(read(text).Origins.Origins); n != 0 {
-		t.Errorf("as it comes it names %d origins, want none", n)
+		t.Errorf("the unedited sample has %d origins, want none", n)
 	}
 	c := read(regexp.MustCompile(`(?m)^#([a-z])`).ReplaceAllString(text, "$1"))
 	c.Flags.VisitAll(func(f *flag.Flag) {
 		if !strings.Contains(text, "\n#"+f.Name+": ") && f.Name != "config" && f.Name != "version" {
-			t.Errorf("the configuration does not tell of %s", f.Name)
+			t.Errorf("the sample configuration lacks %s", f.Name)
 		}
 		if got := f.Value.String(); got != f.DefValue && f.Name != "origin" && f.Name != "config" {
 			t.Errorf("%s is %q, want %q", f.Name, got, f.DefValue)

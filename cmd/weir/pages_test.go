@@ -64,12 +64,12 @@ func TestPagesHaveNoBrokenLinks(t *testing.T) {
 			}
 			text, err := os.ReadFile(target)
 			if err != nil || anchor != "" && !slices.Contains(anchors(text), anchor) {
-				t.Errorf("%s leads to %s, which is not there", file, m[1])
+				t.Errorf("%s links to %s, which does not exist", file, m[1])
 			}
 		}
 		for _, m := range goFilePattern.FindAllSubmatch(page, -1) {
 			if !sources[string(m[1])] {
-				t.Errorf("%s names %s, which is not there", file, m[1])
+				t.Errorf("%s names %s, which does not exist", file, m[1])
 			}
 		}
 	}
@@ -88,7 +88,7 @@ func TestPagesNameOnlyExistingFlags(t *testing.T) {
 		proxytest.Must(t, err)
 		for _, m := range form.FindAllSubmatch(page, -1) {
 			if cli.Lookup(edgeFlags, string(m[1])) == nil && cli.Lookup(agentFlags, string(m[1])) == nil {
-				t.Errorf("%s: there is no flag -%s", file, m[1])
+				t.Errorf("%s: unknown flag -%s", file, m[1])
 			}
 		}
 	}

@@ -41,13 +41,13 @@ func TestPasswdRestoresEchoOnInterrupt(t *testing.T) {
 	cmd.Stdin = tty
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	p := proxytest.Start(t, cmd)
-	proxytest.WaitFor(t, "it asks", func() bool { return strings.Contains(p.Output(), "Password: ") && !echoes() })
+	proxytest.WaitFor(t, "the password prompt", func() bool { return strings.Contains(p.Output(), "Password: ") && !echoes() })
 	_, err := keys.WriteString("\x03")
 	proxytest.Must(t, err)
 	if exit, ok := errors.AsType[*exec.ExitError](p.Wait()); !ok || exit.ExitCode() != 130 {
-		t.Errorf("it ended by %v, want exit code 130", exit)
+		t.Errorf("exited with %v, want exit code 130", exit)
 	}
 	if !echoes() {
-		t.Error("the terminal does not show any more what is typed")
+		t.Error("terminal echo was not restored")
 	}
 }

@@ -1,4 +1,4 @@
-# Alerts for Weir. Prometheus reads them by rule_files. A camera is a -splitter.source.
+# Prometheus alerting rules for Weir; list this file under rule_files. A camera is any stream configured with -source.
 groups:
   - name: weir
     rules:
@@ -8,50 +8,52 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Camera {{ $labels.source }} ({{ $labels.origin }}) is down"
-          description: "No edge reaches it. /readyz?verbose of an edge says why."
+          description: "No edge can reach it. Run weir origins on an edge to see the reason."
       - alert: CameraRefusesPassword
         expr: max by (source, origin) (weir_passthrough_origin_password_refused) == 1
         labels: {severity: warning}
         annotations:
-          summary: "Camera {{ $labels.source }} ({{ $labels.origin }}) refuses the password"
-          description: "The password in its -splitter.source is wrong, or there is none."
+          summary: "Camera {{ $labels.source }} ({{ $labels.origin }}) rejects the credentials"
+          description: "Correct the user name and password in its -source URL."
       - alert: OriginDown
         expr: max by (origin) (weir_passthrough_origin_up{source=""}) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "Origin {{ $labels.origin }} is down"
-          description: "No edge can use it. Viewers get what other origins have, and what is stored."
+          description: "Viewers are served from the other origins and the cache. Run weir origins on an edge to see the reason."
       - alert: EdgeGone
         expr: up{job="weir"} == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "Edge {{ $labels.instance }} does not answer"
+          summary: "Edge {{ $labels.instance }} is unreachable"
+          description: "Prometheus cannot scrape it. Check the process, its -admin address and the admin token."
       - alert: EdgeUnready
         expr: weir_admin_ready == 0
-        for: 10m # a restart that lets viewers end takes five
+        for: 10m # a restart with a full drain takes five minutes
         labels: {severity: critical}
         annotations:
           summary: "Edge {{ $labels.instance }} is not ready"
-          description: "Load balancers send it no viewers. Its /readyz?verbose says why."
+          description: "Load balancers send it no viewers. /readyz?verbose shows the reason."
       - alert: CertificateEnds
-        expr: weir_front_certificate_expiry_timestamp_seconds - time() < 7 * 86400 # -tls.acme renews 30 days before; certificates of less than three weeks need less
+        # -tls.acme renews 30 days before expiry. Lower the threshold for certificates valid under three weeks.
+        expr: weir_front_certificate_expiry_timestamp_seconds - time() < 7 * 86400
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The certificate of {{ $labels.instance }} ends within a week, or there is none"
-          description: "Replace the file of -tls.cert. With -tls.acme, /readyz?verbose says why there is no new one."
+          summary: "The TLS certificate of {{ $labels.instance }} expires within a week or is missing"
+          description: "Replace the -tls.cert file. With -tls.acme, /readyz?verbose shows why the renewal fails."
       - alert: CacheDiskFails
         expr: weir_cache_disk_failing == 1
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "The cache of {{ $labels.instance }} cannot write to its disk"
-          description: "It goes on from memory, and asks the origins more often."
+          description: "Only the memory cache is in use, so origin load rises. Check the free space and permissions of -cache.dir."
       - alert: NoPlacesLeft
         expr: sum by (instance) (increase(weir_admission_refused_total{reason=~"full|no-bandwidth|overloaded"}[5m])) > 0
         labels: {severity: critical}
         annotations:
-          summary: "Edge {{ $labels.instance }} turns viewers away: it is full"
-          description: "Add an edge, or raise -admission.viewers or -admission.bandwidth if the machine can do more."
+          summary: "Edge {{ $labels.instance }} is at capacity and rejects viewers"
+          description: "Add an edge, or raise -admission.viewers or -admission.bandwidth if the machine has spare capacity."

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Makes the packages of one architecture, as Go calls it:
+# Builds the packages for one GOARCH:
 #
 #	deploy/package/build.sh FOLDER VERSION ARCH BINARY PROGRAM deb|rpm...
 #

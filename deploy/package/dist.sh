@@ -1,5 +1,5 @@
 #!/bin/sh
-# Makes the files of a release in the folder dist: deploy/package/dist.sh VERSION
+# Builds the release files in dist/: deploy/package/dist.sh VERSION
 set -eu
 version=$1 go=${GO:-go}
 cd "$(dirname "$0")/../.."

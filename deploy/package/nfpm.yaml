@@ -7,9 +7,9 @@ section: net
 priority: optional
 maintainer: The makers of Weir <weir@localhost>
 description: |
-  streaming edge between viewers and origins
-  Pulls each live stream once and splits it to all viewers, caches HLS, DASH
-  and files, and passes through what only an origin can serve.
+  streaming proxy between viewers and origin servers
+  Pulls each live stream once and fans it out to all viewers, caches HLS, DASH
+  and files, and proxies what only an origin can serve.
 license: MIT
 
 contents:

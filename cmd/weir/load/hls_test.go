@@ -35,7 +35,7 @@ func (s *fakeSite) RoundTrip(r *http.Request) (*http.Response, error) {
 	first := len(s.requests) == 1
 	s.mu.Unlock()
 	if c, err := r.Cookie("viewer"); !first && (err != nil || c.Value != "1") {
-		return nil, errors.New("the cookie has not come back")
+		return nil, errors.New("the request lacks the cookie")
 	}
 	body := s.respond(r.Context(), at, r.URL.Path)
 	if err := r.Context().Err(); err != nil {
@@ -73,7 +73,7 @@ func (s *fakeSite) play(t *testing.T, path string, length time.Duration) (stats 
 func (s *fakeSite) check(t testing.TB, want ...string) {
 	t.Helper()
 	if !slices.Equal(s.requests, want) {
-		t.Errorf("asked for\n%s\nwant\n%s", strings.Join(s.requests, "\n"), strings.Join(want, "\n"))
+		t.Errorf("requests:\n%s\nwant\n%s", strings.Join(s.requests, "\n"), strings.Join(want, "\n"))
 	}
 }
 
@@ -170,7 +170,7 @@ func TestLoadPlaysAudioRendition(t *testing.T) {
 	slices.Sort(site.requests) // video and audio requests are concurrent
 	site.check(t, "0s/film.m3u8", "0s/p", "0s/pictures.m3u8", "0s/s0", "0s/s1", "0s/sound.m3u8")
 	if err != nil || stats.requests != 6 || stats.segments != 1 || len(stats.errors) != 1 {
-		t.Errorf("%+v %v, want 6 requests, a segment of pictures, and that the end of the sound is missing", stats, err)
+		t.Errorf("%+v %v, want 6 requests, one video segment, and one error for the missing audio segment", stats, err)
 	}
 }
 

@@ -244,7 +244,7 @@ func TestLoadReportsDisconnects(t *testing.T) {
 	}
 	for reason := range rep.Reasons {
 		if !strings.HasPrefix(reason, "connection ended") || strings.Contains(reason, "127.") {
-			t.Errorf("reason %q, want that the connection ended, and nobody's port", reason)
+			t.Errorf("reason %q, want a closed connection without a port number", reason)
 		}
 	}
 }
@@ -252,7 +252,7 @@ func TestLoadReportsDisconnects(t *testing.T) {
 // awaitMedia waits until every viewer has received a keyframe.
 func awaitMedia(t testing.TB, r *Load) {
 	t.Helper()
-	proxytest.WaitFor(t, "a key frame for all", func() bool {
+	proxytest.WaitFor(t, "a keyframe for every viewer", func() bool {
 		return !slices.ContainsFunc(r.clients, func(s client) bool { return s.stats().milestones[milestonePlayable] == 0 })
 	})
 }

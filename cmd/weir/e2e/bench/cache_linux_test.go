@@ -200,12 +200,12 @@ func readWrk(b *testing.B, out string) (n, mb float64, p99 string) {
 		}
 		var unit string
 		if _, err := fmt.Sscanf(f[0]+" "+f[4], "%f %f%s", &n, &mb, &unit); err != nil {
-			b.Fatalf("wrk says %q: %v", line, err)
+			b.Fatalf("cannot parse wrk's output %q: %v", line, err)
 		}
 		mb *= map[string]float64{"KB": 1 << 10, "MB": 1 << 20, "GB": 1 << 30}[unit] / 1e6
 	}
 	if n == 0 || mb == 0 {
-		b.Fatalf("wrk says:\n%s", out)
+		b.Fatalf("no requests in wrk's output:\n%s", out)
 	}
 	return n, mb, p99
 }
@@ -241,7 +241,7 @@ func baselineServer(b *testing.B, size int) func(addr string) *exec.Cmd {
 func TestBaselineServerProcess(t *testing.T) {
 	addr, size, ok := strings.Cut(os.Getenv("CACHE_BARE"), " ")
 	if !ok {
-		t.Skip("only BenchmarkCacheHit has a use for it")
+		t.Skip("helper process of BenchmarkCacheHit")
 	}
 	n, err := strconv.Atoi(size)
 	proxytest.Must(t, err)

@@ -164,6 +164,6 @@ func (s *liveServer) round(b *testing.B, binary string, viewers int) {
 		b.Fatalf("weir load of %s: %v\n%s", s.name, err, out)
 	}
 	cost := float64((<-spent).Microseconds()) / hlsDuration.Seconds() / float64(viewers)
-	b.Logf("%s: %.0f µs a second for a viewer, who got %.1f Mbit/s; %d parts, %d segments missed, %d errors", s.name, cost, saw.Median, saw.Parts, saw.Missed, saw.Errors)
+	b.Logf("%s: %.0f µs per second and viewer at %.1f Mbit/s; %d parts, %d segments missed, %d errors", s.name, cost, saw.Median, saw.Parts, saw.Missed, saw.Errors)
 	s.costs = append(s.costs, cost)
 }

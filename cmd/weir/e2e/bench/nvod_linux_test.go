@@ -108,7 +108,7 @@ func (c *vodEdge) channels(t *testing.T) int {
 	return len(watchedChannel.FindAll(all, -1))
 }
 
-var arrivalDuration = flag.Duration("arrivals", 0, "TestArrivalsNearOnDemand: for `how long` viewers arrive, three minutes before it is measured included; 0 skips it")
+var arrivalDuration = flag.Duration("arrivals", 0, "TestNVODChannelsInUse: `duration` of arrivals, including three minutes of warm-up; 0 skips the test")
 
 // Viewers arrive at random, 100 per asset duration, and stay to the end. The test logs the mean number of running NVOD
 // channels next to the prediction of weir group, and checks that the origin sends each byte once.
@@ -129,7 +129,7 @@ func TestNVODChannelsInUse(t *testing.T) {
 					err = v.Run(ctx)
 				}
 				if err != nil && !errors.Is(err, rtspclient.ErrBye) && ctx.Err() == nil {
-					t.Errorf("a viewer has not seen the end: %v", err)
+					t.Errorf("a viewer did not play to the end: %v", err)
 				}
 			})
 			select {

@@ -108,7 +108,7 @@ func broadcast(b *testing.B, addr string) {
 	fmt.Fprintf(conn, "PUT /one HTTP/1.1\r\nHost: %s\r\nAuthorization: Basic %s\r\nContent-Type: audio/mpeg\r\n\r\n", addr,
 		base64.StdEncoding.EncodeToString([]byte("source:"+icecastPassword)))
 	if res, err := bufio.NewReader(conn).ReadString('\n'); err != nil || !strings.Contains(res, "200") {
-		b.Errorf("icecast2 answers the station with %q, %v", res, err)
+		b.Errorf("icecast2 responded to the source with %q, %v", res, err)
 		return
 	}
 	frame := make([]byte, 417) // 1152 samples at 44100 Hz

@@ -83,7 +83,7 @@ func (r *measuredProcess) round(b *testing.B) {
 	// If the machine cannot keep up, the result says nothing about the relay.
 	rate, want := float64(8*(got.Bytes-before.Bytes))/took.Seconds()/relayViewers, 8.0*sourceRate
 	if rate < 0.97*want || got.Lost > 0 {
-		b.Fatalf("%s: %.2f Mbit/s for each viewer, want %.2f, and %d packets lost: too much for this machine", r.name, rate/1e6, want/1e6, got.Lost)
+		b.Fatalf("%s: %.2f Mbit/s for each viewer, want %.2f, and %d packets lost: this machine is too slow", r.name, rate/1e6, want/1e6, got.Lost)
 	}
 	cost := float64(spent.Microseconds()) / float64(packets)
 	delay := float64((got.Delay - before.Delay).Microseconds()) / float64(packets) / 1000
@@ -186,7 +186,7 @@ func TestHelperProcess(t *testing.T) {
 	case "visited":
 		err = baselineRTSPMain(os.Stdin, os.Stdout)
 	default:
-		t.Skip("only benchmarks have a use for it")
+		t.Skip("helper process of the benchmarks")
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -229,7 +229,7 @@ func startHelper(b *testing.B, name string, env ...string) *helperProcess {
 // line returns the next line of the helper's output.
 func (h *helperProcess) line(b *testing.B) string {
 	if !h.lines.Scan() {
-		b.Fatalf("%v says no more", h.cmd.Args)
+		b.Fatalf("%v closed its output", h.cmd.Args)
 	}
 	return h.lines.Text()
 }

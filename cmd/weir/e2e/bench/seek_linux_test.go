@@ -18,7 +18,7 @@ import (
 	"weir/splitter/film/filmtest"
 )
 
-var seekDuration = flag.Duration("seeks", 0, "TestSeeksInFilms: for `how long` viewers go from place to place; 0 skips it")
+var seekDuration = flag.Duration("seeks", 0, "TestManyViewersSeek: `duration` of the test; 0 skips it")
 
 const (
 	seekViewers     = 200
@@ -56,7 +56,7 @@ func TestManyViewersSeek(t *testing.T) {
 	}
 	harness.ReportErrors(t, problems)
 	edge.wantEachByteOnce(t)
-	t.Logf("%d viewers went to %d places, and had %d pictures and sounds at their time; %d datagrams were lost; the edge takes %s", seekViewers, seeks, shown, lost, edge.memory(t))
+	t.Logf("%d viewers seeked %d times and received %d frames; %d datagrams were lost; the edge's memory: %s", seekViewers, seeks, shown, lost, edge.memory(t))
 }
 
 // A seekingViewer seeks at random, and checks each packet against the Range and RTP-Info of the PLAY response.
@@ -147,7 +147,7 @@ func (s *seekingViewer) onPlayResponse(v *rtspclient.Client, to float64) error {
 		most += channelInterval.Seconds()
 	}
 	if off > most {
-		return fmt.Errorf("who wants to go to %v s gets to %v s", to, now.from)
+		return fmt.Errorf("a seek to %v s landed at %v s", to, now.from)
 	}
 	for i, t := range v.Tracks() {
 		if t.Seq == nil || t.RTPTime == nil {
@@ -209,7 +209,7 @@ func (s *seekingViewer) check(a packetInfo) {
 		return
 	}
 	if math.Abs(shown-is) > 0.001 {
-		s.fail("track %d: what belongs to %.4f s is shown at %.4f s, %.3f s after PLAY", a.track, is, shown, after)
+		s.fail("track %d: the frame of %.4f s has the time %.4f s, %.3f s after PLAY", a.track, is, shown, after)
 	}
 }
 

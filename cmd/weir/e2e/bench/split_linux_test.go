@@ -93,7 +93,7 @@ func (e *splitEdge) load(b *testing.B, viewers int, length time.Duration, halfwa
 		b.Fatalf("%v: %s", err, out)
 	}
 	if seen.Alive != viewers || e.transport == "tcp" && seen.Lost > 0 {
-		b.Fatalf("%d of %d viewers alive, %d packets lost: too much for this machine", seen.Alive, viewers, seen.Lost)
+		b.Fatalf("%d of %d viewers alive, %d packets lost: this machine is too slow", seen.Alive, viewers, seen.Lost)
 	}
 	return seen
 }

@@ -43,7 +43,7 @@ func (e *splitEdge) transportRound(b *testing.B) float64 {
 	rate := mb * 8 / splitDuration.Seconds() / splitViewers
 	b.Logf("weir: %.0f µs per MB, %.1f Mbit/s for each viewer, %.1f %% of a core", float64(cpu.Microseconds())/mb, rate, 100*cpu.Seconds()/splitDuration.Seconds())
 	if rate < 7.5 {
-		b.Fatalf("%.1f Mbit/s for each viewer, want 8: too much for this machine", rate)
+		b.Fatalf("%.1f Mbit/s for each viewer, want 8: this machine is too slow", rate)
 	}
 	return float64(cpu.Microseconds()) / mb
 }

@@ -71,7 +71,7 @@ func (r *measuredProcess) churnRound(b *testing.B) {
 	cost := float64(spent.Microseconds()) / float64(n)
 	b.Logf("%s: %.0f µs per visit, %.0f visits a second, %.1f %% of a core", r.name, cost, float64(n)/relayDuration.Seconds(), 100*spent.Seconds()/relayDuration.Seconds())
 	if want := float64(churnClients) * relayDuration.Seconds() / churnInterval.Seconds(); float64(n) < 0.95*want {
-		b.Fatalf("%d visits, want %.0f: too much for this machine", n, want)
+		b.Fatalf("%d visits, want %.0f: this machine is too slow", n, want)
 	}
 	r.costs = append(r.costs, cost)
 }

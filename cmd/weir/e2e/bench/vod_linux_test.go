@@ -81,7 +81,7 @@ func (f *vodScenario) round(b *testing.B, edge *measuredProcess, transport strin
 		viewers = append(viewers, v)
 		playing.Go(func() {
 			if err := v.Run(ctx); err != nil {
-				b.Errorf("a viewer of %s has lost it: %v", f.name, err)
+				b.Errorf("a viewer of %s failed: %v", f.name, err)
 			}
 		})
 		<-time.After(5 * time.Millisecond)
@@ -106,7 +106,7 @@ func (f *vodScenario) round(b *testing.B, edge *measuredProcess, transport strin
 	rate := n / splitDuration.Seconds() / splitViewers
 	b.Logf("%s: %.2f µs per packet, %.0f packets a second for each viewer, %.1f %% of a core", f.name, float64(spent.Microseconds())/n, rate, 100*spent.Seconds()/splitDuration.Seconds())
 	if rate < 350 {
-		b.Fatal("that is not the whole film: too much for this machine")
+		b.Fatal("viewers received too few packets: this machine is too slow")
 	}
 	f.costs = append(f.costs, float64(spent.Microseconds())/n)
 }

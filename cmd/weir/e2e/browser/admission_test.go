@@ -64,7 +64,7 @@ func TestSignedHLSPlays(t *testing.T) {
 			return err
 		}
 		if request.Count.Load() > 0 {
-			t.Errorf("the origin was asked %s", &request)
+			t.Errorf("requests at the origin: %s", &request)
 		}
 		return nil
 	})

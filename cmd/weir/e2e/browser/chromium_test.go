@@ -73,7 +73,7 @@ func spawnProgram(t testing.TB, dir, program string, args ...string) {
 		cmd.Wait() //nolint:errcheck // it was killed
 		said.Close()
 		if b, err := os.ReadFile(said.Name()); err == nil && t.Failed() {
-			t.Logf("%s said: %s", program, harness.Tail(string(b)))
+			t.Logf("output of %s: %s", program, harness.Tail(string(b)))
 		}
 	})
 }

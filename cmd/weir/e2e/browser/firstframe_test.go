@@ -97,7 +97,7 @@ func BenchmarkFirstFrame(b *testing.B) {
 func (b *tab) timeToFirstFrame(url string) (ms float64) {
 	b.t.Helper()
 	b.call("Page.navigate", map[string]any{"url": url}, &struct{}{})
-	proxytest.WaitFor(b.t, "a picture of "+url, func() bool {
+	proxytest.WaitFor(b.t, "the first frame of "+url, func() bool {
 		b.eval(fmt.Sprintf("location.href === %q && window.first || 0", url), &ms)
 		return ms > 0
 	})

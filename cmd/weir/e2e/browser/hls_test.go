@@ -81,7 +81,7 @@ func TestHLSSurvivesPackagingEdgeCrash(t *testing.T) {
 				"-cluster.listen", host+harness.GossipPort, "-cluster.join", hosts[1-i]+harness.GossipPort, "-splitter.lag", "1m", "-drain.notice", "0s")))
 		}
 		for _, host := range hosts { // "alive" appears once for the edge's own state and once per node
-			proxytest.WaitFor(t, host+" sees both", func() bool { return strings.Count(fetchText(host, "/status.json"), `"alive"`) == 3 })
+			proxytest.WaitFor(t, host+" to see both edges", func() bool { return strings.Count(fetchText(host, "/status.json"), `"alive"`) == 3 })
 		}
 		// The edge that pulls from the origin packages, regardless of which edge gets the request.
 		proxytest.WaitFor(t, "a playlist", func() bool { return strings.Contains(fetchText(hosts[0], ""), "#EXTINF") })
@@ -105,7 +105,7 @@ func TestHLSSurvivesPackagingEdgeCrash(t *testing.T) {
 			return err
 		}
 		edges[packager].Kill()
-		return more("goes on", 250) // more than the player has buffered
+		return more("playback after the crash", 250) // more than the player has buffered
 	})
 }
 

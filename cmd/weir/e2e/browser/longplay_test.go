@@ -19,7 +19,7 @@ import (
 )
 
 // playDuration is one minute in make soak.
-var playDuration = flag.Duration("play", 0, "TestPlaysOn: for `how long` the players of browsers play; 0: not at all")
+var playDuration = flag.Duration("play", 0, "TestLongPlayback: `duration` per player; 0 skips the test")
 
 // playbackStatsScript adds the statistics of live.html to the edge's own player page.
 const playbackStatsScript = `(() => {
@@ -50,7 +50,7 @@ func loadAverage() string {
 // The edge's page, hls.js, Shaka, dash.js and ffmpeg each play a live stream for -play without stalling.
 func TestLongPlayback(t *testing.T) {
 	if *playDuration == 0 {
-		t.Skip("it takes -play 1m, and a machine that does nothing else")
+		t.Skip("needs -play 1m and an idle machine")
 	}
 	needBrowser(t, "shaka-player.compiled.js")
 	n, _ := harness.StartEdge(t, "-http", "127.0.0.1:0")
@@ -59,7 +59,7 @@ func TestLongPlayback(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			page := open(t)
 			var now []liveReport
-			proxytest.WaitFor(t, "pictures", func() bool {
+			proxytest.WaitFor(t, "video", func() bool {
 				page.eval("window.look ? look() : null", &now)
 				return len(now) == 1 && now[0].Frames > 10
 			})
@@ -70,7 +70,7 @@ func TestLongPlayback(t *testing.T) {
 			r := now[0]
 			t.Logf("%+v; load %s", r, loadAverage())
 			if want := int(playDuration.Seconds() * 25 * 0.97); r.Frames-from < want || r.Gap > 500 || r.Behind > behind || r.Width != 640 {
-				t.Errorf("%d pictures, want %d; none for %.0f ms, want 500 at most; %.1f s behind live, want %.1f at most. The limits are for a machine with nothing else to do. Its load is %s",
+				t.Errorf("%d frames, want %d; longest gap %.0f ms, want at most 500; latency %.1f s, want at most %.1f. These limits need an idle machine; the load is %s",
 					r.Frames-from, want, r.Gap, r.Behind, behind, loadAverage())
 			}
 		})
@@ -101,7 +101,7 @@ func TestLongPlayback(t *testing.T) {
 // Twenty players in one browser recover on their own after their only origin was down.
 func TestLongPlaybackWallSurvivesOutage(t *testing.T) {
 	if *playDuration == 0 {
-		t.Skip("twenty players need a machine that does nothing else, and -play")
+		t.Skip("needs -play and an idle machine")
 	}
 	proxytest.Need(t, chromium, chromium)
 	const frames = 20
@@ -125,12 +125,12 @@ func TestLongPlaybackWallSurvivesOutage(t *testing.T) {
 			return on == frames
 		})
 	}
-	allPlay("all show pictures", make([]int, frames))
+	allPlay("video in every player", make([]int, frames))
 	origin.Die()
 	<-time.After(3 * time.Second)
 	look()
 	from := slices.Clone(shown)
 	proxytest.Must(t, origin.Revive())
-	allPlay("all go on", from)
+	allPlay("every player to resume", from)
 	page.screenshot("wall20")
 }

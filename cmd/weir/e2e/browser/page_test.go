@@ -19,7 +19,7 @@ import (
 	"weir/proxy/proxytest/edgetest"
 )
 
-var screenshotDir = flag.String("photos", "", "`folder` for pictures of the edge's own pages")
+var screenshotDir = flag.String("photos", "", "`directory` for screenshots of the edge's pages")
 
 // A pageReport is the state of the player on the edge's page.
 type pageReport struct {
@@ -52,13 +52,13 @@ func TestPagePlays(t *testing.T) {
 	plays := func(more int) {
 		t.Helper()
 		until := now.Frames + more
-		proxytest.WaitFor(t, "pictures, live", func() bool {
+		proxytest.WaitFor(t, "live video", func() bool {
 			page.eval(pageReportScript, &now)
 			return now.Frames > until && now.Width == 640 && now.Behind < 0.5 && now.Message == ""
 		})
 	}
 	plays(25)
-	t.Logf("%.2f s behind the newest picture", now.Behind)
+	t.Logf("%.2f s buffered", now.Behind)
 	page.screenshot("player")
 	for _, o := range origins {
 		if strings.HasSuffix(o.URL(), "//"+harness.OnlyFeed(n).Origin) {
@@ -73,7 +73,7 @@ func TestPagePlays(t *testing.T) {
 	page.call("Page.enable", nil, &struct{}{})
 	page.call("Page.addScriptToEvaluateOnNewDocument", map[string]any{"source": "MediaSource.isTypeSupported = () => false"}, &struct{}{})
 	page.call("Page.reload", nil, &struct{}{})
-	proxytest.WaitFor(t, "a browser that cannot play it says so", func() bool {
+	proxytest.WaitFor(t, "the message about an unsupported codec", func() bool {
 		page.eval(pageReportScript, &now)
 		return strings.Contains(now.Message, "cannot play")
 	})
@@ -104,7 +104,7 @@ func TestPageWall(t *testing.T) {
 	const frames = 8
 	origin := edgetest.Origin(t, origintest.Options{})
 	page, edge := openWall(t, origin, frames)
-	proxytest.WaitFor(t, "all show pictures", func() bool {
+	proxytest.WaitFor(t, "video in every player", func() bool {
 		var playing int
 		page.eval(`[...document.querySelectorAll('iframe')].map(f => f.contentDocument.querySelector('video'))
 			.filter(v => v && v.getVideoPlaybackQuality().totalVideoFrames > 10).length`, &playing)
@@ -115,7 +115,7 @@ func TestPageWall(t *testing.T) {
 	proxytest.Must(t, err)
 	defer res.Body.Close()
 	page.call("Page.navigate", map[string]any{"url": edge + "/"}, &struct{}{})
-	proxytest.WaitFor(t, "the list has a picture", func() bool {
+	proxytest.WaitFor(t, "a preview in the stream index", func() bool {
 		var width int
 		page.eval(`(document.querySelector('li video') || {}).videoWidth || 0`, &width)
 		return width == 640
@@ -144,12 +144,12 @@ func TestPageReconnects(t *testing.T) {
 	page.call("Page.addScriptToEvaluateOnNewDocument", map[string]any{"source": faultScript}, &struct{}{})
 	page.call("Page.navigate", map[string]any{"url": "http://" + n.Front.HTTPAddr().String() + harness.LivePath + "/"}, &struct{}{})
 	var sockets int
-	proxytest.WaitFor(t, "the page is there", func() bool {
+	proxytest.WaitFor(t, "the page to load", func() bool {
 		page.eval("document.readyState === 'complete' && window.sockets ? sockets.length : -1", &sockets)
 		return sockets >= 0
 	})
 	if sockets > 0 {
-		t.Error("the page asks for the stream before somebody looks")
+		t.Error("the page opened the stream while hidden")
 	}
 	plays := func(what string, want int) {
 		t.Helper()
@@ -161,7 +161,7 @@ func TestPageReconnects(t *testing.T) {
 		})
 	}
 	page.eval("away = false, document.dispatchEvent(new Event('visibilitychange'))", new(bool))
-	plays("pictures", 1)
+	plays("video", 1)
 	page.eval("away = true, document.querySelector('video').muted = false, sockets.at(-1).close(), true", new(bool))
 	plays("another connection in the background", 2)
 	page.eval("sockets.at(-1).onmessage = null, sockets.at(-1).close = () => {}, late(), true", new(bool))
@@ -182,7 +182,7 @@ func TestPageNamesUnsupportedAudioCodec(t *testing.T) {
 	t.Cleanup(tv.Close)
 	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.source", "/tv="+tv.URL+"/#program=1")
 	page := openTab(t, "http://"+n.Front.HTTPAddr().String()+"/tv/")
-	proxytest.WaitFor(t, "pictures, and why there is no sound", func() bool {
+	proxytest.WaitFor(t, "video, and the name of the unsupported audio codec", func() bool {
 		var now pageReport
 		var button string
 		page.eval(pageReportScript, &now)

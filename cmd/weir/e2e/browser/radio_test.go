@@ -29,7 +29,7 @@ func TestRadioPlays(t *testing.T) {
 		page.call("Page.navigate", map[string]any{"url": url + "/"}, &struct{}{})
 		page.waitForAudio(t, "the page", 1)
 		assets := map[string]bool{}
-		proxytest.WaitFor(t, "the page shows one title after another, and nothing else", func() bool {
+		proxytest.WaitFor(t, "two titles on the page, and no error", func() bool {
 			var title, message string
 			page.eval("document.getElementById('title').textContent", &title)
 			page.eval("document.getElementById('message').textContent", &message)

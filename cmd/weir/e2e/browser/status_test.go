@@ -41,7 +41,7 @@ func TestStatusPageControls(t *testing.T) {
 	shown := func(text string) string {
 		return fmt.Sprintf(`document.getElementById('lists').textContent.includes(%q)`, text)
 	}
-	proxytest.WaitFor(t, "a picture of the stream", func() (done bool) {
+	proxytest.WaitFor(t, "a preview of the stream", func() (done bool) {
 		page.eval(`(document.querySelector('video') || {}).videoWidth === 640`, &done)
 		return done
 	})

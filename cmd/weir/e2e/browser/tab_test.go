@@ -31,7 +31,7 @@ func openTab(t testing.TB, url string) *tab {
 	t.Helper()
 	profile := startChromium(t, url, "--remote-debugging-port=0")
 	var target string
-	proxytest.WaitFor(t, "Chromium has the page", func() bool {
+	proxytest.WaitFor(t, "Chromium to open the page", func() bool {
 		port, err := os.ReadFile(filepath.Join(profile, "DevToolsActivePort"))
 		if err == nil {
 			target, err = findTab(strings.TrimSpace(strings.SplitN(string(port), "\n", 2)[0]), url)

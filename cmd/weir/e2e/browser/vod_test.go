@@ -20,7 +20,7 @@ func TestVODPageSeeksBack(t *testing.T) {
 	page := openTab(t, "http://"+n.Front.HTTPAddr().String()+"/film/")
 	loaded := func(want float64) {
 		t.Helper()
-		proxytest.WaitFor(t, "the film is loaded from its beginning", func() bool {
+		proxytest.WaitFor(t, "the start of the asset to be buffered", func() bool {
 			var to float64
 			page.eval("(v => v?.buffered.length ? v.buffered.end(0) : 0)(document.querySelector('video'))", &to)
 			return to > want
@@ -79,7 +79,7 @@ func TestVODPagePlaysAndSeeks(t *testing.T) {
 		})
 	}
 	var ready bool
-	proxytest.WaitFor(t, "the film is there", func() bool {
+	proxytest.WaitFor(t, "the asset's metadata", func() bool {
 		page.eval("(v => !!v && v.duration > 59 && v.videoWidth == 640)(document.querySelector('video'))", &ready)
 		return ready
 	})
@@ -150,7 +150,7 @@ func TestNVODLoops(t *testing.T) {
 			return err
 		}
 		if r := now[0]; r.Width != 640 || *harness.Strict && (r.Stalls > 0 || r.Gap > 200) {
-			t.Errorf("%d pixels wide, %d stalls, %.0f ms without a picture, errors: %v", r.Width, r.Stalls, r.Gap, r.Errors)
+			t.Errorf("width %d, %d stalls, longest gap %.0f ms, errors: %v", r.Width, r.Stalls, r.Gap, r.Errors)
 		}
 		origin.WantEachOnce(t, "slice", func(string) bool { return true })
 		return nil

@@ -18,8 +18,8 @@ import (
 
 // The documented figure uses -bigfile 10GiB -bigmemory 1GiB.
 var (
-	bigFile   = flag.String("bigfile", "200MiB", "TestCacheBigFile: the `size` of the file")
-	bigMemory = flag.String("bigmemory", "16MiB", "TestCacheBigFile: -cache.memory, a `size`")
+	bigFile   = flag.String("bigfile", "200MiB", "TestLargeFileStaysWithinMemory: `size` of the file")
+	bigMemory = flag.String("bigmemory", "16MiB", "TestLargeFileStaysWithinMemory: `size` of -cache.memory")
 )
 
 // baseMemory is the edge's RSS without a cache, including garbage between two collections. With a 1 GiB cache and 25%
@@ -66,7 +66,7 @@ func TestLargeFileStaysWithinMemory(t *testing.T) {
 	}
 	proxytest.Must(t, err)
 	limit := baseMemory + int64(memory) + int64(memory)/4
-	t.Logf("%s through %s: %d MB/s, RSS %d MiB at first, %d at most (bar: %d), %d requests at the origin",
+	t.Logf("%s through %s: %d MB/s, RSS %d MiB at first, %d at most (limit: %d), %d requests at the origin",
 		*bigFile, *bigMemory, int64(float64(size)/took.Seconds())/1e6, idle>>20, most>>20, limit>>20, len(origin.Requests("/big.mp4")))
 	if most > limit {
 		t.Errorf("RSS of %d MiB, want %d at most", most>>20, limit>>20)

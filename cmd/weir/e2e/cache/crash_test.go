@@ -17,7 +17,7 @@ import (
 )
 
 // kills is 20 in make soak.
-var kills = flag.Int("kills", 2, "TestCacheKill: how `often` the edge is killed")
+var kills = flag.Int("kills", 2, "TestDiskCacheSurvivesCrashes: `number` of kills")
 
 // isFullRun reports whether the test requires every object completed one second before a kill to survive it. Shorter
 // runs wait until the edge reports that all is written, however long that takes.
@@ -51,9 +51,9 @@ func TestDiskCacheSurvivesCrashes(t *testing.T) {
 	}
 	e := start()
 	expected += clients.checkPersisted(e)
-	t.Logf("%d kills: %d answers were right, %d objects had to be there again and were", *kills, responses, expected)
+	t.Logf("%d kills: %d correct responses, %d objects survived as required", *kills, responses, expected)
 	if expected == 0 || responses == 0 {
-		t.Error("nothing was tried")
+		t.Error("the test verified no response or no surviving object")
 	}
 }
 
@@ -80,7 +80,7 @@ func (c *crashClients) loadUntilKill(e *cacheEdge, duration time.Duration) (righ
 	if !isFullRun() {
 		viewers = 8
 		right = c.load(e, viewers, duration, func() {})
-		proxytest.WaitFor(c.t, "an edge that has written all", func() bool {
+		proxytest.WaitFor(c.t, "the edge to finish its disk writes", func() bool {
 			left, err := harness.Metric(e.admin, "weir_cache_disk_unwritten")
 			return err == nil && left == 0
 		})

@@ -19,7 +19,7 @@ import (
 )
 
 // serverUnderTest runs the tests against another cache, for comparison and to show that the tests detect differences.
-var serverUnderTest = flag.String("cache", "weir", "TestCache…: the `server` that is tested: weir, nginx or varnish")
+var serverUnderTest = flag.String("cache", "weir", "`server` under test: weir, nginx or varnish")
 
 // A cacheEdge is a running cache process: Weir, nginx or Varnish.
 type cacheEdge struct {
@@ -56,7 +56,7 @@ func runCache(t testing.TB, addr string, cmd *exec.Cmd, ready string) *cacheEdge
 			proxytest.Must(t, e.Wait())
 		}
 	})
-	proxytest.WaitFor(t, "an edge that answers", func() bool {
+	proxytest.WaitFor(t, "the edge to start", func() bool {
 		res, err := e.client.Get(ready)
 		if err == nil {
 			res.Body.Close()

@@ -59,9 +59,9 @@ func TestFillServesRanges(t *testing.T) {
 	whole := startFill(t, e, "/r.bin", object.pause)
 
 	filled := concurrently(2, func() response { return e.get(t.Context(), "/r.bin", "Range", "bytes=100-70000") })
-	logLatencies(t, "a range that is there", "5 ms", filled, lastByte)
+	logLatencies(t, "a range behind the fill", "5 ms", filled, lastByte)
 	for _, a := range filled {
-		a.want(t, "a range that is there", http.StatusPartialContent, object.body[100:70001])
+		a.want(t, "a range behind the fill", http.StatusPartialContent, object.body[100:70001])
 	}
 	origin.WantRequests(t, "/r.bin", 1)
 
@@ -78,7 +78,7 @@ func TestFillServesRanges(t *testing.T) {
 		var from, to int64
 		fmt.Sscanf(requests[1].Header.Get("Range"), "bytes=%d-%d", &from, &to) //nolint:errcheck // on failure they stay 0
 		if from > 600000 || to < 600099 || to-from >= slowSlice {
-			t.Errorf("the origin was asked for %q, want the slice of %d bytes that it is in", requests[1].Header.Get("Range"), slowSlice)
+			t.Errorf("the origin got Range %q, want the enclosing slice of %d bytes", requests[1].Header.Get("Range"), slowSlice)
 		}
 	}
 	close(object.pause.resume)
@@ -86,7 +86,7 @@ func TestFillServesRanges(t *testing.T) {
 	// The data from the fill and from the slice now form one object.
 	e.get(t.Context(), "/r.bin", "Range", "bytes=500000-620000").want(t, "a range over both", http.StatusPartialContent, object.body[500000:620001])
 	if n := len(origin.Requests("/r.bin")); n != 2 {
-		t.Errorf("%d requests at the origin, want 2: what was fetched is there", n)
+		t.Errorf("%d requests at the origin, want 2: the range was already cached", n)
 	}
 }
 
@@ -103,13 +103,13 @@ func TestFillOutlivesFirstClient(t *testing.T) {
 	first := e.begin(ctx, http.MethodGet, "/left.bin")
 	leave()
 	if a := first(); a.err == nil {
-		t.Fatal("nobody left")
+		t.Fatal("the first request was not canceled")
 	}
 	close(object.pause.resume)
 	select {
 	case <-sent:
 	case <-time.After(proxytest.Timeout):
-		t.Fatal("the fill did not go on")
+		t.Fatal("the fill did not continue")
 	}
 	a := e.get(t.Context(), "/left.bin")
 	a.want(t, "the next", http.StatusOK, object.body)
@@ -155,10 +155,10 @@ func TestFillAbortedIsNotStored(t *testing.T) {
 		readers := append(late(), first())
 		for i, a := range readers {
 			if a.err == nil && a.status < 500 {
-				t.Errorf("%s, viewer %d: %d with %d bytes, and no sign that it is not all", path, i, a.status, len(a.body))
+				t.Errorf("%s, viewer %d: %d with %d bytes, and no sign of truncation", path, i, a.status, len(a.body))
 			}
 			if !bytes.HasPrefix(object.body, a.body) && a.status == http.StatusOK {
-				t.Errorf("%s, viewer %d: got what is not in it", path, i)
+				t.Errorf("%s, viewer %d: wrong bytes", path, i)
 			}
 			t.Logf("%s, viewer %d: %d, %d bytes, %v", path, i, a.status, len(a.body), a.err)
 		}

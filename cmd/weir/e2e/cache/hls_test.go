@@ -65,7 +65,7 @@ func TestConcurrentSegmentRequestsCollapse(t *testing.T) {
 	}
 	origin.WantNoViewerData(t)
 	if n := origin.WantEachOnce(t, "segment", func(string) bool { return true }); n != 1 {
-		t.Errorf("the origin is asked for %d things, want the segment alone", n)
+		t.Errorf("%d distinct requests at the origin, want only the segment", n)
 	}
 }
 
@@ -111,7 +111,7 @@ func runHLSViewers(t testing.TB, control string, viewers int) {
 	if atMost := int(took/(target/2)) + 2; playlists > atMost && !*harness.Direct {
 		t.Errorf("%d requests for the playlist at the origin in %v, want at most %d: one for each half target duration", playlists, took, atMost)
 	}
-	t.Logf("%d viewers in %v: %d playlists and %d segments asked of the origin; stalest playlist %v", viewers, took, playlists, segments, stalest)
+	t.Logf("%d viewers in %v: %d playlist and %d segment requests at the origin; stalest playlist %v", viewers, took, playlists, segments, stalest)
 }
 
 // checkViewers checks that every viewer got all segments on time, and returns the greatest playlist staleness.
@@ -258,7 +258,7 @@ func (v *hlsViewer) reload(ctx context.Context) (changed bool, err error) {
 func (v *hlsViewer) fetch(ctx context.Context, ref string) error {
 	_, got, u, err := v.get(ctx, "/live/index.m3u8", ref)
 	if err == nil && got != sha256.Sum256(v.stream.Segments[v.next]) {
-		err = fmt.Errorf("%s: not what the origin has", u)
+		err = fmt.Errorf("%s: differs from the origin's segment", u)
 	}
 	return err
 }

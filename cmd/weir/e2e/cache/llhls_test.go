@@ -45,9 +45,9 @@ func runLLHLSViewers(t *testing.T) {
 	waited := origin.WantEachOnce(t, "playlist", func(requests string) bool { return strings.Contains(requests, "_HLS_msn=") })
 	plain := origin.Requests(func(requests string) bool { return requests == all[0].list })[all[0].list]
 	if atMost := int(took/(harness.LLHLSSegment/2)) + 2; plain > atMost && !*harness.Direct {
-		t.Errorf("%d requests for the playlist as it is at the origin in %v, want at most %d: one for each half target duration", plain, took, atMost)
+		t.Errorf("%d non-blocking playlist requests at the origin in %v, want at most %d: one per half target duration", plain, took, atMost)
 	}
-	t.Logf("%d viewers in %v: %d parts and segments, %d playlists that had to be waited for, and %d others asked of the origin", viewers, took, media, waited, plain)
+	t.Logf("%d viewers in %v; at the origin: %d parts and segments, %d blocking and %d non-blocking playlist requests", viewers, took, media, waited, plain)
 }
 
 // checkLLHLSViewers checks that every viewer received the origin's bytes, for about length.
@@ -61,7 +61,7 @@ func checkLLHLSViewers(t testing.TB, origin *harness.CountingOrigin, viewers []*
 		}
 		for path, body := range v.bodies {
 			if !origin.HasSent(path, body) {
-				problems = append(problems, fmt.Sprintf("viewer %d: %s is not what the origin has", i, path))
+				problems = append(problems, fmt.Sprintf("viewer %d: %s differs from the origin's response", i, path))
 			}
 		}
 	}
@@ -135,7 +135,7 @@ func (v *llhlsViewer) next(ctx context.Context, m *playlist.Media) (*playlist.Me
 		return nil, err
 	}
 	if m, p := nextPart(newer); m < msn || m == msn && p <= part {
-		return nil, fmt.Errorf("asked for part %d of segment %d, and got a playlist up to part %d of segment %d", part, msn, p-1, m)
+		return nil, fmt.Errorf("requested part %d of segment %d, but the playlist ends at part %d of segment %d", part, msn, p-1, m)
 	}
 	return newer, v.takeParts(ctx, newer)
 }

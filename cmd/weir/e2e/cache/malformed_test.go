@@ -44,40 +44,40 @@ func isBadGateway(a response) bool { return a.hasStatus(http.StatusBadGateway) }
 var malformedCases = []malformedCase{
 	{path: "/long.ts", origin: respond(cacheableHeader+"\nContent-Length: 1000", "half of it"), // then closes
 		isCorrect: func(a response) bool { return a.isTruncated() || isBadGateway(a) },
-		want:      "cut off, or 502: it is less than it says"},
+		want:      "truncated or 502: the body is shorter than Content-Length"},
 	// no terminating chunk
 	{path: "/chunk.ts", origin: respond(cacheableHeader+"\nTransfer-Encoding: chunked", "5\r\nwhole\r\n"),
 		isCorrect: func(a response) bool { return a.isTruncated() || isBadGateway(a) },
-		want:      "cut off, or 502: it has no end"},
+		want:      "truncated or 502: the terminating chunk is missing"},
 	{path: "/chunks.ts", origin: respond(cacheableHeader+"\nTransfer-Encoding: chunked", "5\r\nwhole\r\nbanana\r\n"),
 		isCorrect: func(a response) bool { return a.isTruncated() || isBadGateway(a) },
-		want:      "cut off, or 502: a chunk has no size"},
+		want:      "truncated or 502: invalid chunk size"},
 	{path: "/lengths.ts", origin: respond(cacheableHeader+"\nContent-Length: 5\nContent-Length: 10", "0123456789"),
-		isCorrect: isBadGateway, want: "502: nobody knows where it ends (RFC 9112 §6.3)"},
+		isCorrect: isBadGateway, want: "502: conflicting Content-Length (RFC 9112 §6.3)"},
 	{path: "/partial.ts", origin: respond("HTTP/1.1 206 Partial Content\nCache-Control: max-age=3600\nEtag: \"bad\"\nContent-Range: bytes 0-4/1000\nContent-Length: 5", "piece"),
-		isCorrect: isBadGateway, want: "502: nobody asked for a range, and a piece must never pass for the whole (RFC 9110 §15.3.7)"},
+		isCorrect: isBadGateway, want: "502: a 206 without a range request must not pass as complete (RFC 9110 §15.3.7)"},
 	{path: "/banana.ts", ranges: "bytes=0-99", origin: respond("HTTP/1.1 206 Partial Content\nCache-Control: max-age=3600\nEtag: \"bad\"\nContent-Range: bytes banana\nContent-Length: 100", strings.Repeat("x", 100)),
-		isCorrect: isBadGateway, want: "502: nobody knows which bytes these are"},
+		isCorrect: isBadGateway, want: "502: invalid Content-Range"},
 	{path: "/backwards.ts", ranges: "bytes=0-99", origin: respond("HTTP/1.1 206 Partial Content\nCache-Control: max-age=3600\nEtag: \"bad\"\nContent-Range: bytes 900-100/1000\nContent-Length: 100", strings.Repeat("x", 100)),
-		isCorrect: isBadGateway, want: "502: there is no such range"},
+		isCorrect: isBadGateway, want: "502: the range ends before it starts"},
 	{path: "/elsewhere.ts", ranges: "bytes=0-99", origin: respond("HTTP/1.1 206 Partial Content\nCache-Control: max-age=3600\nEtag: \"bad\"\nContent-Range: bytes 500-599/1000\nContent-Length: 100", strings.Repeat("x", 100)),
-		isCorrect: isBadGateway, want: "502: these are not the bytes that were asked for"},
+		isCorrect: isBadGateway, want: "502: not the requested range"},
 	{path: "/unasked.ts", origin: respond("HTTP/1.1 304 Not Modified\nEtag: \"bad\"", ""),
-		isCorrect: isBadGateway, want: "502: nothing was there that could be as it was"},
+		isCorrect: isBadGateway, want: "502: 304 in response to an unconditional request"},
 	{path: "/endless.ts", origin: writeInfiniteHeader,
-		isCorrect: isBadGateway, want: "502: a header that is too long to be one"},
+		isCorrect: isBadGateway, want: "502: the header section is too large"},
 	{path: "/nothing.ts", origin: func(net.Conn) {},
-		isCorrect: isBadGateway, want: "502: no answer at all"},
+		isCorrect: isBadGateway, want: "502: no response"},
 	{path: "/noise.ts", origin: respond("SSH-2.0-OpenSSH_9.2", ""),
 		isCorrect: isBadGateway, want: "502: that is not HTTP"},
 	{path: "/silent.ts", stalls: true, origin: stall,
 		isCorrect: func(a response) bool { return a.hasStatus(http.StatusGatewayTimeout) },
-		want:      "504: the origin says nothing for -cache.timeout"},
+		want:      "504: no response within -cache.timeout"},
 	{path: "/stalled.ts", stalls: true, origin: func(c net.Conn) {
 		respond(cacheableHeader+"\nContent-Length: 100000", strings.Repeat("x", 50000))(c)
 		stall(c)
 	}, isCorrect: func(a response) bool { return a.isTruncated() || a.hasStatus(http.StatusGatewayTimeout) },
-		want: "cut off, or 504: the origin says no more for -cache.timeout"},
+		want: "truncated or 504: the body stalls for -cache.timeout"},
 }
 
 // infiniteHeaderBytes counts the bytes that writeInfiniteHeader was able to send.
@@ -117,7 +117,7 @@ func TestMalformedResponsesAreNotStored(t *testing.T) {
 				a := e.get(t.Context(), c.path, headers...)
 				t.Logf("%d, %d bytes, %v, after %v", a.status, len(a.body), a.err, time.Since(a.start).Round(time.Millisecond))
 				if !c.isCorrect(a) {
-					t.Errorf("%d with %q…, %v; right is: %s", a.status, a.body[:min(20, len(a.body))], a.err, c.want)
+					t.Errorf("%d with %q…, %v; want %s", a.status, a.body[:min(20, len(a.body))], a.err, c.want)
 				}
 				if a.isHit() && *serverUnderTest == "weir" {
 					t.Errorf("%q: a hit", a.header["Cache-Status"])
@@ -183,10 +183,10 @@ func TestHeaderInjectionIsNotForwarded(t *testing.T) {
 			head := rawHeader(t, strings.TrimPrefix(e.url, "http://"), path)
 			t.Logf("%s%s: %q", path, when, head)
 			if !strings.HasPrefix(head, "HTTP/1.1 50") && !strings.HasPrefix(head, "HTTP/1.1 200 ") {
-				t.Errorf("%s%s: %q, want 502, or 200 without what is bad", path, when, head)
+				t.Errorf("%s%s: %q, want 502, or 200 without the invalid bytes", path, when, head)
 			}
 			if plain := strings.ReplaceAll(head, "\r\n", ""); strings.ContainsAny(plain, "\r\n\x00") || strings.Contains(head, "\nX-Evil") {
-				t.Errorf("%s%s: it is passed on: %q", path, when, head)
+				t.Errorf("%s%s: invalid bytes were forwarded: %q", path, when, head)
 			}
 		}
 	}
@@ -211,7 +211,7 @@ func TestRedirectIsNotFollowed(t *testing.T) {
 	t.Parallel()
 	origin := harness.NewCacheOrigin(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/there.ts" {
-			t.Error("the edge has followed")
+			t.Error("the edge followed the redirect")
 		}
 		w.Header().Set("Location", map[string]string{"/near.ts": "/there.ts", "/far.ts": "http://elsewhere.invalid/x?y"}[r.URL.Path])
 		w.WriteHeader(http.StatusFound)

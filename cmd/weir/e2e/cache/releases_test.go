@@ -38,13 +38,13 @@ func readsOlderDiskCache(t *testing.T, older string) {
 	for path, want := range files {
 		e.get(t.Context(), path+"?b=2&a=1", "Accept-Language", "en").want(t, path, http.StatusOK, want)
 	}
-	proxytest.WaitFor(t, "the older one has written all", func() bool { return storedBytes(t, dir) == 100+300<<10+5<<20 })
+	proxytest.WaitFor(t, "the release to finish its disk writes", func() bool { return storedBytes(t, dir) == 100+300<<10+5<<20 })
 	e.Signal(os.Interrupt)
 	proxytest.Must(t, e.Wait())
 	e = start(harness.Binary(t))
 	for path, want := range files {
 		var a response
-		proxytest.WaitFor(t, path+" is there", func() bool {
+		proxytest.WaitFor(t, path+" to be a hit", func() bool {
 			a = e.get(t.Context(), path+"?b=2&a=1", "Accept-Language", "en", "Cache-Control", "only-if-cached")
 			return a.isHit()
 		})

@@ -126,7 +126,7 @@ func logLatencies(t testing.TB, what, target string, responses []response, took 
 		times = append(times, fmt.Sprintf("%.1f", float64(took(a).Microseconds())/1000))
 		longest = max(longest, took(a))
 	}
-	t.Logf("%s: %s ms (bar: %s)", what, strings.Join(times, " "), target)
+	t.Logf("%s: %s ms (target: %s)", what, strings.Join(times, " "), target)
 	return longest
 }
 
@@ -141,7 +141,7 @@ func startFill(t testing.TB, e *cacheEdge, path string, h *pausePoint) (wait fun
 	select {
 	case <-h.reached:
 	case <-time.After(proxytest.Timeout):
-		t.Fatalf("%s: the origin was not asked", path)
+		t.Fatalf("%s: no request reached the origin", path)
 	}
 	return func() response { return <-res }
 }

@@ -45,7 +45,7 @@ func TestNoStoreRequestsAreNotQueued(t *testing.T) {
 		logLatencies(t, what, target, responses, lastByte)
 		for _, a := range responses {
 			if a.err != nil || a.status != http.StatusOK || theirs[string(a.body)] {
-				t.Errorf("%s: %d, %q, %v, want an answer of its own", what, a.status, a.body, a.err)
+				t.Errorf("%s: %d, %q, %v, want an unshared response", what, a.status, a.body, a.err)
 			}
 			theirs[string(a.body)] = true
 		}
@@ -159,7 +159,7 @@ func TestNotFoundIsCached(t *testing.T) {
 	}
 	f("/long.bin")
 	f("/short.bin")
-	proxytest.WaitFor(t, "the origin is asked again", func() bool { f("/short.bin"); return len(origin.Requests("/short.bin")) > 1 })
+	proxytest.WaitFor(t, "a second request at the origin", func() bool { f("/short.bin"); return len(origin.Requests("/short.bin")) > 1 })
 	f("/long.bin")
 	origin.WantRequests(t, "/long.bin", 1)
 }
@@ -212,7 +212,7 @@ func TestRangesAreServedFromCache(t *testing.T) {
 	// may reach the origin, where the object could have grown
 	past := e.get(t.Context(), "/s.bin", "Range", "bytes=655360-")
 	if past.status != http.StatusRequestedRangeNotSatisfiable || past.header.Get("Content-Range") != "bytes */655360" {
-		t.Errorf("behind the end: %d, %q", past.status, past.header)
+		t.Errorf("range past the end: %d, %q", past.status, past.header)
 	}
 }
 
@@ -225,7 +225,7 @@ func wantRanges(t testing.TB, a response, body []byte, spans [][2]int) {
 		return
 	}
 	if got := a.header.Get("Content-Length"); got != "" && got != fmt.Sprint(len(a.body)) {
-		t.Errorf("two ranges: Content-Length %s, and there are %d", got, len(a.body))
+		t.Errorf("two ranges: Content-Length %s, but %d bytes", got, len(a.body))
 	}
 	parts := multipart.NewReader(strings.NewReader(string(a.body)), params["boundary"])
 	for _, s := range spans {
@@ -257,7 +257,7 @@ func TestFillServesOpenRange(t *testing.T) {
 	rest := e.begin(t.Context(), http.MethodGet, "/g.bin", "Range", "bytes=65000-9007199254740991")
 	close(object.pause.resume)
 	a := rest()
-	t.Logf("an open range of a growing object: %d, %q, first byte after %v (bar: 5 ms)", a.status, a.header["Content-Range"], a.first)
+	t.Logf("an open range of a growing object: %d, %q, first byte after %v (target: 5 ms)", a.status, a.header["Content-Range"], a.first)
 	if a.status == http.StatusOK { // a server may ignore Range (RFC 9110 §14.2)
 		a.want(t, "all of it", http.StatusOK, object.body)
 	} else {

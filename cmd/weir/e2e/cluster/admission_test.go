@@ -178,7 +178,7 @@ func TestBansOverGossip(t *testing.T) {
 		return s.Tables["banned elsewhere"].Entries
 	}
 	for i, g := range gates[1:] {
-		proxytest.WaitFor(t, fmt.Sprintf("edge %d hears of the ban", i+2), func() bool { return remoteBans(g) == 1 })
+		proxytest.WaitFor(t, fmt.Sprintf("edge %d to learn of the ban", i+2), func() bool { return remoteBans(g) == 1 })
 		if offend(g, 4); banned(g) {
 			t.Errorf("edge %d bans after 4 of 10", i+2)
 		}

@@ -47,10 +47,10 @@ func TestAgentsAnnounceOrigins(t *testing.T) {
 	second := server(o2)
 	a1 := o1.StartAgent(edges[0])
 	start := time.Now()
-	waitForState("the first is there", up(o1), 2*time.Second, start)
+	waitForState("the first origin is up", up(o1), 2*time.Second, start)
 	o2.StartAgent(edges[0])
 	start = time.Now()
-	waitForState("the second is there", both, 2*time.Second, start)
+	waitForState("the second origin is up", both, 2*time.Second, start)
 
 	var all []*harness.Viewer
 	for _, e := range edges {
@@ -66,7 +66,7 @@ func TestAgentsAnnounceOrigins(t *testing.T) {
 	start = time.Now()
 	runAgent("-drain")
 	waitForState("the first drains", o1.Addr+":554 up draining, "+up(o2), 2*time.Second, start)
-	proxytest.WaitFor(t, "the pull has moved to the second", func() bool {
+	proxytest.WaitFor(t, "the pull to move to the second origin", func() bool {
 		return pullOrigin(edges) == o2.Addr+":554"
 	})
 	start = time.Now()
@@ -78,7 +78,7 @@ func TestAgentsAnnounceOrigins(t *testing.T) {
 		w.ResetGaps()
 	}
 	second.Kill()
-	proxytest.WaitFor(t, "the pull has moved", func() bool { return pullOrigin(edges) == o1.Addr+":554" })
+	proxytest.WaitFor(t, "the pull to move", func() bool { return pullOrigin(edges) == o1.Addr+":554" })
 	harness.WaitForVideo(t, "from the first", all)
 	gap := harness.LongestGap(t, all)
 	t.Logf("killed: longest gap of %d viewers %v", len(all), gap)
@@ -90,13 +90,13 @@ func TestAgentsAnnounceOrigins(t *testing.T) {
 	})
 	server(o2)
 	start = time.Now()
-	waitForState("it is back", both, 5*time.Second, start)
+	waitForState("the second origin is back", both, 5*time.Second, start)
 
 	a1.Signal(syscall.SIGTERM)
 	proxytest.Must(t, a1.Wait())
 	start = time.Now()
-	waitForState("the first has gone with its agent", o1.Addr+":554 up draining, "+up(o2), 2*time.Second, start)
-	harness.WaitForVideo(t, "in the end", all)
+	waitForState("the first origin's agent has left", o1.Addr+":554 up draining, "+up(o2), 2*time.Second, start)
+	harness.WaitForVideo(t, "at the end", all)
 	harness.LongestGap(t, all)
 }
 

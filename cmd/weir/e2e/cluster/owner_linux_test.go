@@ -15,7 +15,7 @@ import (
 )
 
 // partition is 60s for the documented figures.
-var partition = flag.Duration("partition", 4*time.Second, "Partition: for `how long` gossip does not pass")
+var partition = flag.Duration("partition", 4*time.Second, "`duration` of the gossip partition")
 
 // A testCluster is one origin and a cluster of edges, each in its own network namespace.
 type testCluster struct {
@@ -71,7 +71,7 @@ func TestSharedPullSurvivesPartitionAndOwnerCrash(t *testing.T) {
 	dead := g.checkOwnerCrash(all)
 	after := g.checkOnePackager(slices.DeleteFunc(slices.Clone(g.edges), func(e *harness.Host) bool { return e == dead }), g.wasPaused)
 	if len(after) < len(before) || len(after) == len(before) && after <= before {
-		t.Errorf("segments had the number %s, and %s after an edge died", before, after)
+		t.Errorf("the segment number was %s before the crash and %s after it", before, after)
 	}
 }
 
@@ -158,7 +158,7 @@ func (g *testCluster) checkPartition(all []*harness.Viewer) {
 	took := time.Since(start)
 	t.Logf("together again after %v", took.Round(100*time.Millisecond))
 	if *harness.Strict && took > 30*time.Second {
-		t.Errorf("all saw all only after %v", took)
+		t.Errorf("the partition healed only after %v", took)
 	}
 	gap := harness.LongestGap(t, all)
 	if *harness.Strict && gap > harness.MaxFrameGap {

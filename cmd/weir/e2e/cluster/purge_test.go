@@ -110,7 +110,7 @@ func waitForPurge(t testing.TB, folder string, caches []*clusterCache) {
 		for _, path := range purgedPaths(folder) {
 			proxytest.WaitFor(t, fmt.Sprintf("%s is purged at number %d", path, i), func() bool { return c.isMiss(path) })
 			if kept := "/kept" + path; c.isMiss(kept) {
-				t.Errorf("%s is purged, too, at number %d", kept, i)
+				t.Errorf("%s was also purged on edge %d", kept, i)
 			}
 		}
 	}
@@ -127,11 +127,11 @@ func TestPurgesOverGossip(t *testing.T) {
 	checkPurges(t, "/some", caches, caches[:2])
 	for _, path := range purgedPaths("/some") {
 		if caches[2].isMiss(path) {
-			t.Errorf("%s is purged at an edge that hears nothing", path)
+			t.Errorf("%s was purged on a disconnected edge", path)
 		}
 	}
 	start := time.Now()
 	peers[2].join(peers[1])
 	waitForPurge(t, "/some", caches[2:])
-	t.Logf("who was away has heard after %v", time.Since(start).Round(time.Millisecond))
+	t.Logf("the rejoined edge purged after %v", time.Since(start).Round(time.Millisecond))
 }

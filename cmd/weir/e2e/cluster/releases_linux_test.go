@@ -98,7 +98,7 @@ func newMixedCluster(t testing.TB, programs ...string) (edges []*mixedEdge) {
 			"-admission.cluster", "sum", "-admission.ban", fmt.Sprint(banThreshold), "-splitter.lag", "1m", "-drain.notice", "0s"))
 	}
 	for _, e := range edges {
-		proxytest.WaitFor(t, e.name+" sees both", func() bool {
+		proxytest.WaitFor(t, e.name+" to see both edges", func() bool {
 			alive := 0
 			for _, n := range e.status().Cluster.Nodes {
 				if n.State == "alive" {
@@ -187,7 +187,7 @@ func checkOneFill(t testing.TB, edges []*mixedEdge) {
 	}
 	for _, e := range edges {
 		if e.files.requests.Load() == 0 {
-			t.Errorf("%s has fetched nothing: want some by each", e.name)
+			t.Errorf("%s made no fill, want some on each edge", e.name)
 		}
 	}
 }
@@ -217,7 +217,7 @@ func checkPurgesPropagate(t testing.TB, edges []*mixedEdge) {
 		e.purge(`{"tag": "tag-by-` + e.name + `-tag"}`)
 	}
 	for _, f := range purged {
-		proxytest.WaitFor(t, f.edge.name+" fetches "+f.path+" anew", func() bool { return f.edge.get(f.path) != f.text })
+		proxytest.WaitFor(t, f.edge.name+" fetches "+f.path+" again", func() bool { return f.edge.get(f.path) != f.text })
 	}
 	for _, f := range kept {
 		if got := f.edge.get(f.path); got != f.text {
@@ -248,10 +248,10 @@ func checkBansPropagate(t testing.TB, edges []*mixedEdge) {
 		}
 	}
 	for i, e := range edges {
-		proxytest.WaitFor(t, e.name+" hears of the other's ban", func() bool { return e.status().Admission.Tables["banned elsewhere"].Entries == 1 })
+		proxytest.WaitFor(t, e.name+" to learn of the other edge's ban", func() bool { return e.status().Admission.Tables["banned elsewhere"].Entries == 1 })
 		e.sendMalformed(offenders[1-i], banThreshold/2)
 		if n := e.status().Admission.Banned; n != 2 {
-			t.Errorf("%s has banned %d addresses, want the other's, too", e.name, n)
+			t.Errorf("%s has banned %d addresses, want 2", e.name, n)
 		}
 	}
 }

@@ -25,7 +25,7 @@ func TestVODIsIdenticalOnAllEdges(t *testing.T) {
 	flags := []string{"-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.title", asset + " " + assets, "-cluster.listen", "127.0.0.1:0", "-cluster.key-file", key}
 	one := harness.StartNode(t, append(flags, "-cluster.name", "one")...)
 	other := harness.StartNode(t, append(flags, "-cluster.name", "other", "-cluster.join", one.Peers.Nodes()[0].Gossip.String())...)
-	proxytest.WaitFor(t, "both see both", func() bool { return len(one.Peers.Nodes()) == 2 && len(other.Peers.Nodes()) == 2 })
+	proxytest.WaitFor(t, "both edges to join", func() bool { return len(one.Peers.Nodes()) == 2 && len(other.Peers.Nodes()) == 2 })
 	get := func(n *edge.Node, name string) string {
 		t.Helper()
 		res, err := http.Get("http://" + n.Front.HTTPAddr().String() + name)

@@ -43,8 +43,8 @@ func (r *testbed) checkFault(f fault, i int) {
 
 func (r *testbed) applyLimits(f fault, n *viewerImpact) {
 	n.limitToGOP("content stepped forward by", n.forward)
-	n.limitToGOP("content is away from where PLAY says by", n.offsetAfterResume)
-	n.limitToGOP("content is missing at the end:", n.missing) // a busy machine loses some UDP packets
+	n.limitToGOP("media differs from the PLAY response's position by", n.offsetAfterResume)
+	n.limitToGOP("media missing at the end:", n.missing) // a busy machine loses some UDP packets
 	if !r.strict {
 		return
 	}
@@ -53,11 +53,11 @@ func (r *testbed) applyLimits(f fault, n *viewerImpact) {
 		n.addProblem("%.3f s are missing at the end", n.missing)
 	}
 	n.limitDuration("without a packet", n.packetGap, f.maxGap)
-	n.limitDuration("without a picture", n.videoGap, f.maxGap+harness.GOPDuration)
-	n.limitDuration("stood still", n.stalled, 0)
-	n.limitDuration("between what two reports of an origin say of the time", n.step, maxReportStep)
+	n.limitDuration("without video", n.videoGap, f.maxGap+harness.GOPDuration)
+	n.limitDuration("stalled", n.stalled, 0)
+	n.limitDuration("between the clocks of two sender reports", n.step, maxReportStep)
 	if n.brokenGOPs > 0 {
-		n.addProblem("%d times pictures went on with no key frame", n.brokenGOPs)
+		n.addProblem("video resumed %d times without a keyframe", n.brokenGOPs)
 	}
 	if n.late > 0 {
 		n.addProblem("%d were nearly over before it", n.late)
@@ -65,4 +65,4 @@ func (r *testbed) applyLimits(f fault, n *viewerImpact) {
 }
 
 // originKills is 20 in make soak, which also selects the documented number of viewers.
-var originKills = flag.Int("originkills", 2, "TestOriginsAreKilled: how `often` an origin is killed")
+var originKills = flag.Int("originkills", 2, "TestViewersSurviveOriginFailures: `number` of kills")

@@ -102,7 +102,7 @@ func formatImpacts(impacts map[string]*viewerImpact) string {
 	var b strings.Builder
 	for _, kind := range slices.Sorted(maps.Keys(impacts)) {
 		f := impacts[kind]
-		fmt.Fprintf(&b, "  %-12s %3d  silence %6d ms  picture %6d ms  off %.2f %.2f back %.2f forward %.2f missing %.2f s  broken %d  reports step %v  stalled %v  wrong %d  %s\n", kind, f.viewers,
+		fmt.Fprintf(&b, "  %-12s %3d  packet gap %6d ms  video gap %6d ms  off %.2f %.2f back %.2f forward %.2f missing %.2f s  broken %d  reports step %v  stalled %v  wrong %d  %s\n", kind, f.viewers,
 			f.packetGap.Milliseconds(), f.videoGap.Milliseconds(), f.offset, f.offsetAfterResume, f.back, f.forward, f.missing, f.brokenGOPs, f.step.Round(time.Millisecond), f.stalled.Round(time.Millisecond), len(f.problems), f.worst)
 		for _, p := range f.problems[:min(3, len(f.problems))] {
 			fmt.Fprintf(&b, "      %s\n", p)
@@ -123,6 +123,6 @@ func (f *viewerImpact) limitDuration(what string, got, want time.Duration) {
 
 func (f *viewerImpact) limitToGOP(what string, got float64) {
 	if got > harness.GOPDuration.Seconds() {
-		f.addProblem("%s %.3f s, want at most a group of pictures", what, got)
+		f.addProblem("%s %.3f s, want at most one GOP", what, got)
 	}
 }

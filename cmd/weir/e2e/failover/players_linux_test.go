@@ -88,7 +88,7 @@ func (rec *recording) check() {
 	t.Helper()
 	took := time.Since(rec.from)
 	if rec.HasExited() {
-		t.Errorf("ffmpeg has ended:\n%s", rec.Output())
+		t.Errorf("ffmpeg exited:\n%s", rec.Output())
 		return
 	}
 	rec.Signal(os.Interrupt)
@@ -155,7 +155,7 @@ func (s *gstPlayer) waitForFrames(n int) {
 	s.t.Helper()
 	v, a := s.positions()
 	length := float64(n) / 25
-	proxytest.WaitFor(s.t, "GStreamer shows pictures and plays sound", func() bool {
+	proxytest.WaitFor(s.t, "GStreamer to render video and audio", func() bool {
 		video, audio := s.positions()
 		return video >= v+length && audio >= a+length || s.HasExited()
 	})
@@ -168,5 +168,5 @@ func (s *gstPlayer) check() {
 		s.t.Errorf("gst-launch-1.0 ended: %v, %s\n%s", s.HasExited(), m, harness.Tail(text))
 	}
 	v, a := s.positions()
-	s.t.Logf("GStreamer showed pictures up to %.1f s and sound up to %.1f s", v, a)
+	s.t.Logf("GStreamer rendered video up to %.1f s and audio up to %.1f s", v, a)
 }

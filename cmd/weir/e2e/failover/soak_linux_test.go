@@ -17,7 +17,7 @@ import (
 )
 
 // soakDuration is set by make soak.
-var soakDuration = flag.Duration("soak", 0, "TestSoak: for `how long` viewers watch while all kinds of things happen; 0 skips it")
+var soakDuration = flag.Duration("soak", 0, "TestSoak: `duration` of the test; 0 skips it")
 
 // Viewers of every kind play, download and record while origins fail, content is purged and the configuration changes,
 // over and over. The edges must not leak memory, goroutines or file descriptors.
@@ -160,7 +160,7 @@ func TestHasGrown(t *testing.T) {
 	f := func(want bool, all ...float64) {
 		t.Helper()
 		if _, _, got := hasGrown(all, 30); got != want {
-			t.Errorf("%v has grown: %v", all, got)
+			t.Errorf("hasGrown(%v) = %v", all, got)
 		}
 	}
 	f(false, 100)

@@ -120,7 +120,7 @@ func (r *testbed) startOrigin(i int) *proxytest.Process {
 // viewers met there.
 func (r *testbed) waitForRecovery() {
 	for _, h := range []*harness.Host{r.split, r.relay} {
-		proxytest.WaitFor(r.T, h.Name+" sees both origins: "+h.OriginStates(), func() bool {
+		proxytest.WaitFor(r.T, h.Name+" to see both origins: "+h.OriginStates(), func() bool {
 			s := h.OriginStates()
 			return strings.Contains(s, " up") && !strings.Contains(s, " down")
 		})
@@ -166,7 +166,7 @@ func (r *testbed) injectFault(f fault, i int) map[string]*viewerImpact {
 	if r.strict {
 		<-time.After(time.Second) // lets the effects show
 	}
-	r.waitForProgress("while there is " + f.name) // from the other origin
+	r.waitForProgress("during " + f.name) // from the other origin
 	f.end(r, i)
 	passing.Wait()
 	r.waitForRecovery()
@@ -186,7 +186,7 @@ func (r *testbed) waitForProgress(when string) {
 	}
 	harness.WaitForVideo(r.T, when, slices.Concat(slices.Collect(maps.Values(r.live))...))
 	for p, had := range before {
-		proxytest.WaitFor(r.T, p.url+" goes on "+when, func() bool { return p.fetched() > had })
+		proxytest.WaitFor(r.T, p.url+" to continue "+when, func() bool { return p.fetched() > had })
 	}
 }
 

@@ -142,7 +142,7 @@ func (s *vodViewer) seek(ctx context.Context, v *rtspclient.Client, to string) e
 	n, _ := fmt.Sscanf(v.PlayResponse().Header.Get("Range"), "npt=%f-", &p.position)
 	base := v.Tracks()[0].RTPTime
 	if n != 1 || base == nil {
-		return fmt.Errorf("play %s answered with %v", to, v.PlayResponse().Header)
+		return fmt.Errorf("play %s: response headers %v", to, v.PlayResponse().Header)
 	}
 	p.base = *base
 	s.mu.Lock()
@@ -213,7 +213,7 @@ func (s *vodViewer) result() (r vodResult) {
 		last = at
 	}
 	if s.pauses != nil && len(s.plays) < 2 {
-		r.err = errors.Join(r.err, errors.New("it has not paused"))
+		r.err = errors.Join(r.err, errors.New("the viewer did not pause"))
 	}
 	if r.missing = s.index.end - last; math.IsNaN(last) {
 		r.missing = s.index.end

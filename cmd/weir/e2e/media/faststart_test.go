@@ -34,13 +34,13 @@ func TestFastStartReachesLiveEdge(t *testing.T) {
 			}
 			last := len(times) - 1
 			late := times[last] - time.Duration(last-burst+1)*40*time.Millisecond
-			t.Logf("%d pictures at once, then %v behind", burst, late)
+			t.Logf("%d frames at once, then %v behind", burst, late)
 			if late > 100*time.Millisecond {
-				t.Errorf("late by %v; %d pictures came at once", late, burst)
+				t.Errorf("%v behind the live edge after a burst of %d frames", late, burst)
 			}
 			return nil
 		}
-		return errors.New("the player never began in the middle of a group")
+		return errors.New("the player never joined in the middle of a GOP")
 	})
 }
 

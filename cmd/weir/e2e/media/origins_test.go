@@ -104,7 +104,7 @@ func (p *gstProcess) stats() (s originStats, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if _, err := fmt.Fprintln(p.stdin); err != nil {
-		return s, fmt.Errorf("ask gstorigin.py: %w", err)
+		return s, fmt.Errorf("query gstorigin.py: %w", err)
 	}
 	line, err := p.line()
 	if err != nil {
@@ -115,7 +115,7 @@ func (p *gstProcess) stats() (s originStats, err error) {
 
 func (p *gstProcess) line() (string, error) {
 	if !p.stdout.Scan() {
-		return "", fmt.Errorf("gstorigin.py says no more: %w", io.ErrUnexpectedEOF)
+		return "", fmt.Errorf("gstorigin.py closed its output: %w", io.ErrUnexpectedEOF)
 	}
 	return p.stdout.Text(), nil
 }

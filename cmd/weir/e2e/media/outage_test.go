@@ -123,7 +123,7 @@ func (r *ffmpegRecording) waitForDuration(t testing.TB, want time.Duration) time
 			return time.Duration(µs) * time.Microsecond
 		}
 	}
-	t.Fatalf("ffmpeg ends before it has recorded %v: %v\n%s", want, r.cmd.Wait(), r.stderr.String())
+	t.Fatalf("ffmpeg exited before it had recorded %v: %v\n%s", want, r.cmd.Wait(), r.stderr.String())
 	return 0
 }
 

@@ -36,7 +36,7 @@ func TestPlayerSurvivesOutage(t *testing.T) {
 		url := "rtsp://" + n.Front.RTSPAddr().String() + harness.LivePath
 		// GStreamer buffers 2 s, so 50 of the frames predate the outage.
 		return harness.PlayGStreamer(t, url, "udp", 125, 230, func(rendered func() int) {
-			proxytest.WaitFor(t, "a second was shown", func() bool { return rendered() >= 25 })
+			proxytest.WaitFor(t, "one second of video", func() bool { return rendered() >= 25 })
 			interruptOrigin(t, n, origin, 1500*time.Millisecond)
 		})
 	})

@@ -20,13 +20,13 @@ func TestRTSPVODIsSharedWithoutGaps(t *testing.T) {
 		for stream, at := range f.pts {
 			for i := 1; i < len(at); i++ {
 				if gap := at[i] - at[i-1]; gap > 2*frameDuration {
-					t.Errorf("viewer %d: stream %d has nothing from %.3f s on for %.3f s", plays+1, stream, at[i-1], gap)
+					t.Errorf("viewer %d: stream %d has a gap at %.3f s of %.3f s", plays+1, stream, at[i-1], gap)
 				}
 			}
 		}
 		if seen := origin.stats(); seen.Requests["PLAY"] != plays+1 {
-			t.Errorf("after %d viewers, the origin has played %d times", plays+1, seen.Requests["PLAY"])
+			t.Errorf("after %d viewers, the origin got %d PLAY requests", plays+1, seen.Requests["PLAY"])
 		}
-		proxytest.WaitFor(t, "the session has ended", func() bool { return origin.stats().Connections == 0 })
+		proxytest.WaitFor(t, "the origin session to end", func() bool { return origin.stats().Connections == 0 })
 	}
 }

@@ -75,7 +75,7 @@ func wantNoSessions(t testing.TB, o *testOrigin) {
 	}
 	proxytest.WaitFor(t, o.name+" has no session and no connection left", func() bool { return !left() })
 	if s, n := o.stats(), int(o.players.Load()); s.Requests["PLAY"] < n || s.Requests["TEARDOWN"] < n {
-		t.Errorf("%s saw %v of %d players", o.name, s.Requests, n)
+		t.Errorf("%s got the requests %v from %d players", o.name, s.Requests, n)
 	}
 }
 
@@ -91,7 +91,7 @@ func tryFFmpegLive(t testing.TB, url, transport string) error {
 		return fmt.Errorf("ffmpeg: %s", f.warnings)
 	}
 	if v, a := len(f.pts[0]), len(f.pts[1]); v < 75-25*gopSeconds-4 || a < 133 {
-		return fmt.Errorf("ffmpeg decoded %d pictures and %d pieces of sound of 3 s, want 75 less up to a group, and 140", v, a)
+		return fmt.Errorf("ffmpeg decoded %d video and %d audio frames in 3 s, want 75 minus at most a GOP, and 140", v, a)
 	}
 	return nil
 }
@@ -117,7 +117,7 @@ func tryFFmpegSeek(t testing.TB, url, transport string, to int) error {
 	inside := slices.DeleteFunc(slices.Clone(f.pts[0]), func(at float64) bool { return at < from-0.001 || at > end })
 	// The first frame after the seek has no PTS of its own.
 	if len(inside) < 33 || len(f.pts[0])-len(inside) > 2 || len(f.pts[1]) < 63 {
-		return fmt.Errorf("ffmpeg decoded %d pictures of %v s to %v s, %d others, and %d pieces of sound; want 37, at most 2, and 70",
+		return fmt.Errorf("ffmpeg decoded %d video frames from %v s to %v s, %d others, and %d audio frames; want 37, at most 2, and 70",
 			len(inside), from, end, len(f.pts[0])-len(inside), len(f.pts[1]))
 	}
 	return nil

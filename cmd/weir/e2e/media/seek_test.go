@@ -74,7 +74,7 @@ func (s *seekingViewer) waitForPlayback(t testing.TB, from, seconds float64) (no
 		return now >= from+seconds
 	})
 	if first := s.position(t, s.sinceLastPlay(t)[0]); math.Abs(first-from) > gopSeconds {
-		t.Errorf("it plays from %.3f s on, want within a group of pictures of %.3f s", first, from)
+		t.Errorf("playback started at %.3f s, want within one GOP of %.3f s", first, from)
 	}
 	return now
 }
@@ -128,6 +128,6 @@ func viewerSeeks(t testing.TB, url, transport string, to int) {
 		leftOut++
 	}
 	if st := s.Stats(); st.Lost > leftOut || leftOut > 10 || st.Reordered > 0 && transport == "tcp" {
-		t.Errorf("%+v, of which %d were lost when it sought, want that nothing is", st, leftOut)
+		t.Errorf("%+v with %d packets skipped by the seek, want no other loss", st, leftOut)
 	}
 }

@@ -73,7 +73,7 @@ func TestVODSeeksOverRTSP(t *testing.T) {
 		for _, name := range []string{"live.mp4", "index.m3u8"} {
 			f := framecrc(t, "-i", "http://"+n.Front.HTTPAddr().String()+"/near/near/1/"+name, "-t", "2")
 			if len(f.pts[0]) < 45 || len(f.pts[1]) < 85 {
-				t.Errorf("%s has %d pictures and %d pieces of sound in 2 s", name, len(f.pts[0]), len(f.pts[1]))
+				t.Errorf("%s has %d video and %d audio frames in 2 s", name, len(f.pts[0]), len(f.pts[1]))
 			}
 		}
 	})
@@ -81,7 +81,7 @@ func TestVODSeeksOverRTSP(t *testing.T) {
 		t.Parallel()
 		f := framecrc(t, "-rtsp_transport", "tcp", "-noaccurate_seek", "-ss", "58", "-i", url+"/film", "-copyts")
 		if last := f.pts[0][len(f.pts[0])-1]; math.Abs(last-59.96) > frameDuration {
-			t.Errorf("the last picture is that of %.3f s", last)
+			t.Errorf("the last frame is at %.3f s", last)
 		}
 	})
 }
@@ -110,7 +110,7 @@ func checkSeekFFmpeg(t testing.TB, url, transport string, within float64) error 
 		}
 	}
 	if right < 70 { // up to 25 frames precede the live point in a channel's GOP, and over UDP some may predate the seek
-		return fmt.Errorf("%d of 100 pictures are right, and wrong are:%s", right, wrong)
+		return fmt.Errorf("%d of 100 frames are correct; the wrong ones:%s", right, wrong)
 	}
 	return nil
 }
@@ -128,7 +128,7 @@ func checkSeekGStreamer(t testing.TB, url, transport string, within float64) err
 	}
 	for i, p := range plays {
 		if math.Abs(p.Last-p.Luma/4) > off {
-			return fmt.Errorf("time %d of playing: what belongs to %.3f s is shown at %.3f s", i+1, p.Luma/4, p.Last)
+			return fmt.Errorf("play step %d: the frame of %.3f s was rendered at %.3f s", i+1, p.Luma/4, p.Last)
 		}
 	}
 	if sought := plays[1]; math.Abs(sought.First-40) > within {

@@ -28,7 +28,7 @@ func BenchmarkMulticastFirstFrame(b *testing.B) {
 	edge.StartEdge(nil, "-splitter.source", "/tv/one="+sdp, "-splitter.multicast", "239.20.0.0/16")
 	proxytest.WaitFor(b, "the edge is up", func() bool { return edge.NodeStates() != "" })
 	if v, _ := joinMulticast(l.Hosts["first"], edge, "/tv/one"); !v.receive() {
-		b.Fatal("nothing comes")
+		b.Fatal("no packet received")
 	}
 	var all []float64
 	for b.Loop() {
@@ -63,7 +63,7 @@ func BenchmarkMulticastViewers(b *testing.B) {
 		for ; viewers < many; viewers++ {
 			at := l.Hosts[[]string{"first", "second"}[viewers%2]]
 			if v, _ := joinMulticast(at, edge, "/live/clock"); !v.receive() {
-				b.Fatal("nothing comes")
+				b.Fatal("no packet received")
 			}
 		}
 		before := edge.SentBytes()

@@ -30,7 +30,7 @@ func runOneSender(t testing.TB) (ffmpegErr error) {
 	}
 	a, group := joinMulticast(l.Hosts["first"], edges[0], "/live/clock")
 	if !a.receive() {
-		t.Fatal("nothing comes")
+		t.Fatal("no packet received")
 	}
 	b, again := joinMulticast(l.Hosts["second"], edges[1], "/live/clock")
 	if group != again {
@@ -58,9 +58,9 @@ func runOneSender(t testing.TB) (ffmpegErr error) {
 		}
 	}
 	lost, gap := int16(left.seq-last.seq), time.Duration(int32(left.timestamp-last.timestamp))*time.Second/90000
-	t.Logf("the other edge goes on after %v, %d packets and %v of media later", time.Since(died).Round(time.Millisecond), lost, gap)
+	t.Logf("the other edge took over after %v, %d packets and %v of media later", time.Since(died).Round(time.Millisecond), lost, gap)
 	if left.ssrc != last.ssrc || lost <= 0 || lost > 2000 || gap <= 0 || gap > proxytest.Timeout {
-		t.Errorf("%08x goes on as %08x", last.ssrc, left.ssrc)
+		t.Errorf("discontinuity at the takeover: SSRC %08x, then %08x", last.ssrc, left.ssrc)
 	}
 	return nil
 }
@@ -71,7 +71,7 @@ func (v *multicastViewer) countSenders(t testing.TB) int {
 	from := map[string]bool{}
 	for began := time.Now(); time.Since(began) < 1500*time.Millisecond; {
 		if !v.receive() {
-			t.Fatal("nothing comes")
+			t.Fatal("no packet received")
 		}
 		if time.Since(began) > 500*time.Millisecond { // earlier packets may be backlog
 			from[v.from] = true

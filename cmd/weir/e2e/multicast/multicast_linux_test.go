@@ -63,7 +63,7 @@ func (v *multicastViewer) request(method, track string, header ...string) *wire.
 	v.Send(method, track, append(header, "User-Agent", "Lavf")...)
 	res := v.ReadResponse()
 	if len(v.Frames)+len(v.Asked) > 0 {
-		v.T.Fatalf("%s: %d frames and %d requests come before the answer", method, len(v.Frames), len(v.Asked))
+		v.T.Fatalf("%s: %d interleaved frames and %d requests preceded the response", method, len(v.Frames), len(v.Asked))
 	}
 	return res
 }
@@ -107,13 +107,13 @@ func runMulticast(t testing.TB) error {
 			inBytes = feeds[0].InBytes
 			return true
 		}
-		proxytest.WaitFor(t, "something comes", func() bool { return received(0) })
+		proxytest.WaitFor(t, "the first input bytes", func() bool { return received(0) })
 		before, left := inBytes, edge.SentBytes()
-		proxytest.WaitFor(t, "more comes", func() bool { return received(200_000) })
+		proxytest.WaitFor(t, "more input bytes", func() bool { return received(200_000) })
 		return float64(edge.SentBytes()-left) / float64(inBytes-before)
 	}
 	if !v.receive() {
-		t.Error("nothing comes")
+		t.Error("no packet received")
 	}
 	one := copies()
 	for range 25 {
@@ -134,13 +134,13 @@ func runMulticast(t testing.TB) error {
 	}
 	for _, v := range all {
 		if !v.receive() {
-			t.Error("a viewer hears nothing")
+			t.Error("a viewer received no packet")
 		}
 		if res := v.request("TEARDOWN", ""); res.Code != 200 {
 			t.Errorf("TEARDOWN: %d", res.Code)
 		}
 	}
-	proxytest.WaitFor(t, "nothing is sent", func() bool {
+	proxytest.WaitFor(t, "the edge to stop sending", func() bool {
 		before := edge.SentBytes()
 		<-time.After(time.Second)
 		return edge.SentBytes()-before < 10_000 // a sixth of the stream's rate

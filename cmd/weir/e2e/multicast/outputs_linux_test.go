@@ -57,12 +57,12 @@ func TestAllOutputsSurviveOutage(t *testing.T) {
 	<-time.After(5 * time.Second) // VLC starts later and lags
 	for name, url := range vlc {
 		if players[name].HasExited() {
-			t.Errorf("VLC, %s: it has ended", url)
+			t.Errorf("VLC, %s: exited", url)
 		}
 		players[name].Kill()
 		out, err := exec.Command("ffprobe", "-v", "fatal", "-show_entries", "packet=stream_index", "-select_streams", "a", "-of", "csv=p=0", filepath.Join(dir, name)).Output()
 		if n := strings.Count(string(out), "\n"); err != nil || n < 20*48000/1024 {
-			t.Errorf("VLC, %s: %v, %d frames of sound", url, err, n)
+			t.Errorf("VLC, %s: %v, %d audio frames", url, err, n)
 		}
 	}
 }

@@ -31,7 +31,7 @@ func TestPush(t *testing.T) {
 	}
 	proxytest.WaitFor(t, "the feed is up", up)
 	sdp := "http://" + edge.Addr + ":8080/sdp/live/clock.sdp"
-	proxytest.WaitFor(t, "the edge knows that it is the one who sends", func() bool { code, _, err := l.Hosts["three"].Get(sdp); return err == nil && code == 200 })
+	proxytest.WaitFor(t, "the edge to become the sender", func() bool { code, _, err := l.Hosts["three"].Get(sdp); return err == nil && code == 200 })
 	var announced *net.UDPConn
 	l.Hosts["two"].Run(func() {
 		var err error
@@ -100,7 +100,7 @@ func decodeWithFFmpeg(h *harness.Host, url string, started chan<- struct{}, opti
 	text := out.text.String()
 	// a busy machine loses packets
 	if v, a := strings.Count(text, "\n0,"), strings.Count(text, "\n1,"); err != nil || v < 50 || a < 100 || *harness.Strict && (v < 100 || a < 200) {
-		return fmt.Errorf("%s: %v, %d pictures and %d pieces of sound\n%.2000s", url, err, v, a, output)
+		return fmt.Errorf("%s: %v, %d video and %d audio frames\n%.2000s", url, err, v, a, output)
 	}
 	return nil
 }

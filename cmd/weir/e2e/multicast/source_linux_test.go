@@ -19,7 +19,7 @@ func streamHTTP(h *harness.Host, url string, some int64) (leave func()) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	proxytest.Must(t, err)
 	var res *http.Response
-	proxytest.WaitFor(t, url+" is there", func() bool { // the sender may have only just started
+	proxytest.WaitFor(t, url+" to be a hit", func() bool { // the sender may have only just started
 		res, err = (&http.Client{Transport: h.HTTP.Transport}).Do(req)
 		proxytest.Must(t, err)
 		if res.StatusCode != http.StatusOK {
@@ -51,7 +51,7 @@ func TestMulticastSourceIsJoinedOnce(t *testing.T) {
 	b.WaitForNodes("one:alive two:alive")
 	a.WaitForNodes("one:alive two:alive")
 	if members := l.GroupMembers(group); members != "" {
-		t.Errorf("%s joined the group though nobody watches", members)
+		t.Errorf("%s joined the group without any viewer", members)
 	}
 	// If the owner cannot describe the source in time, the other edge bypasses it and both join.
 	proxytest.WaitFor(t, "the sender sending", func() bool { return l.Hosts["sender"].SentBytes() > 100_000 })
@@ -67,7 +67,7 @@ func TestMulticastSourceIsJoinedOnce(t *testing.T) {
 	// udpxy-style URLs name the group, which must be an allowed one.
 	defer streamHTTP(viewer, "http://"+b.Addr+":8080/rtp/"+group+":5004", 100_000)()
 	if members := l.GroupMembers(group); members != "one" && members != "two" {
-		t.Errorf("%q have joined the group that a viewer names, want one edge", members)
+		t.Errorf("%q joined the group in the viewer's URL, want one edge", members)
 	}
 	if code, _, err := viewer.Get("http://" + b.Addr + ":8080/udp/239.31.1.1:5004"); code < http.StatusBadRequest || l.GroupMembers("239.31.1.1") != "" {
 		t.Errorf("a group that is not allowed: %d, %v", code, err)

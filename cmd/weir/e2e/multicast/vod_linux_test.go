@@ -19,7 +19,7 @@ func TestNVODOverMulticast(t *testing.T) {
 	origin, edge := l.Hosts["origin"], l.Hosts["edge"]
 	origin.Start("origin", "-addr", origin.Addr+":554", "-http", origin.Addr+":80", "-files", dir)
 	edge.StartEdge(nil, "-splitter.title", "/film=http://"+origin.Addr+"/film.mp4#mode=near,every=20s", "-splitter.multicast", "239.20.0.0/16")
-	proxytest.WaitFor(t, "the film is there", func() bool {
+	proxytest.WaitFor(t, "the asset's metadata", func() bool {
 		code, _, err := edge.Get("http://" + edge.Addr + ":8080/film/index.m3u8")
 		return err == nil && code == 200
 	})
@@ -34,7 +34,7 @@ func TestNVODOverMulticast(t *testing.T) {
 		t.Helper()
 		receive := func(v *multicastViewer) {
 			if !v.receive() {
-				t.Fatal("nothing comes")
+				t.Fatal("no packet received")
 			}
 		}
 		receive(one)
@@ -52,13 +52,13 @@ func TestNVODOverMulticast(t *testing.T) {
 	}
 	oneFlow()
 	if res := other.request("PLAY", "", "Range", "npt=50-"); res.Code != 200 {
-		t.Errorf("PLAY from another place: %d", res.Code)
+		t.Errorf("PLAY with a seek: %d", res.Code)
 	}
 	oneFlow()
 
 	// A multicast viewer of the asset's own path is put on a channel too, and stays there.
 	viewer, _ := joinMulticast(l.Hosts["first"], edge, "/film")
 	if res := viewer.request("PLAY", "", "Range", "npt=50-"); res.Code != 200 || !viewer.receive() {
-		t.Errorf("the film by multicast: %d", res.Code)
+		t.Errorf("multicast of the asset's own path: %d", res.Code)
 	}
 }

@@ -33,13 +33,13 @@ func TestACME(t *testing.T) {
 	})
 	roots := x509.NewCertPool()
 	if !roots.AppendCertsFromPEM(issuerCertificate(t, host)) {
-		t.Fatal("the authority has no root")
+		t.Fatal("the CA has no issuer certificate")
 	}
 	if _, err := first.Verify(x509.VerifyOptions{DNSName: "edge.example.org", Roots: roots, CurrentTime: first.NotBefore}); err != nil {
 		t.Error(err)
 	}
 	if other := servedCertificate("", host+":5001"); other == nil {
-		t.Error("viewers who name no host are shown nothing")
+		t.Error("no certificate for a client without SNI")
 	}
 	proxytest.WaitFor(t, "another certificate", func() bool {
 		now := servedCertificate("edge.example.org", host+":5001")
@@ -73,7 +73,7 @@ func startPebble(t *testing.T, host, dir string, validity time.Duration) {
 	pebble := exec.Command(filepath.Join(dir, "pebble"), "-config", filepath.Join(dir, "pebble.json"), "-dnsserver", host+":8053")
 	pebble.Env = append(os.Environ(), "PEBBLE_VA_NOSLEEP=1")
 	proxytest.Start(t, pebble)
-	proxytest.WaitFor(t, "the authority answers", func() bool { return harness.Connect(host+":14000") == nil && harness.Connect(host+":8055") == nil })
+	proxytest.WaitFor(t, "the CA to start", func() bool { return harness.Connect(host+":14000") == nil && harness.Connect(host+":8055") == nil })
 }
 
 // servedCertificate returns the certificate that addr serves for the SNI name, or nil.

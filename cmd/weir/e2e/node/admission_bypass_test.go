@@ -59,7 +59,7 @@ func TestAdmissionCannotBeBypassed(t *testing.T) {
 		f("/a/"+strings.Repeat("x", 1100), 400, 400)
 	})
 	if s := g.upstream.String(); !strings.HasPrefix(s, "GET /a/%252e%252e/b/cam ") || g.upstream.Count.Swap(0) != 1 {
-		t.Errorf("the origin was asked %s", s)
+		t.Errorf("requests at the origin: %s", s)
 	}
 
 	t.Run("another host", func(t *testing.T) {
@@ -117,7 +117,7 @@ func TestAdmissionCannotBeBypassed(t *testing.T) {
 		f("a path that only begins alike", "token="+g.jwt(t, jwt.SigningMethodRS256, g.rsa, jwt.MapClaims{"exp": in(time.Hour), "path": "/a/xy"}), 403)
 	})
 	if n := g.upstream.Count.Load(); n != 0 {
-		t.Errorf("the origin was asked %d times:\n%s", n, &g.upstream)
+		t.Errorf("%d requests at the origin:\n%s", n, &g.upstream)
 	}
 
 	t.Run("and with a token it works", func(t *testing.T) {
@@ -128,7 +128,7 @@ func TestAdmissionCannotBeBypassed(t *testing.T) {
 			t.Errorf("DESCRIBE: %d", code)
 		}
 		if s := g.upstream.String(); !strings.Contains(s, "GET /a/x?q=1 ") || strings.Contains(s, token) {
-			t.Errorf("the origin was asked %s", s)
+			t.Errorf("requests at the origin: %s", s)
 		}
 	})
 	if output := g.log.String(); strings.Contains(output, token) || strings.Contains(output, token[:len(token)/2]) {
@@ -157,7 +157,7 @@ func TestGrantIsBoundToPathAndConnection(t *testing.T) {
 		}
 	}
 	if res = c.Try("SETUP", url+"/a/cam/trackID=0", "Transport", proxytest.OverTCP); res == nil || res.Code != 200 {
-		t.Fatalf("SETUP of what it was let in for: %+v", res)
+		t.Fatalf("SETUP of the admitted path: %+v", res)
 	}
 	session, _, _ := strings.Cut(res.Header.Get("Session"), ";")
 	other := g.dialRTSP(t)
@@ -230,14 +230,14 @@ func TestRejectionNamesReason(t *testing.T) {
 	other := g.dialRTSP(t)
 	res := other.Try("SETUP", url+"/trackID=0", "Transport", proxytest.OverTCP)
 	if res == nil || res.Code != 453 || res.Phrase != "Capacity Reached" || res.Header.Get("Retry-After") == "" {
-		t.Errorf("SETUP without a place: %+v", res)
+		t.Errorf("SETUP without a free slot: %+v", res)
 	}
 	code, head := g.sendHTTP(t, "GET /x HTTP/1.1\nHost: edge\n")
 	if code != 503 || !strings.Contains(head, "Retry-After: ") {
-		t.Errorf("GET without a place: %s", head)
+		t.Errorf("GET without a free slot: %s", head)
 	}
 	c.Conn.Close()
-	proxytest.WaitFor(t, "a place for who asks again on the same connection", func() bool {
+	proxytest.WaitFor(t, "a slot for a retry on the same connection", func() bool {
 		res = other.Try("SETUP", url+"/trackID=0", "Transport", proxytest.OverTCP)
 		return res == nil || res.Code == 200
 	})

@@ -76,7 +76,7 @@ func TestPlayersAuthenticate(t *testing.T) {
 			}
 		}
 		if s := g.upstream.String(); strings.Contains(s, "Authorization") {
-			t.Errorf("the origin was asked %s", s)
+			t.Errorf("requests at the origin: %s", s)
 		}
 	})
 }
@@ -112,7 +112,7 @@ func TestCurlAuthenticates(t *testing.T) {
 	f("/a/x", "200", "-b", "weir-token="+token+"; other=1")
 	f("/a/x", "200", "--basic", "-u", "any:"+token)
 	if s := g.upstream.String(); strings.Contains(s, token) || strings.Contains(s, "Authorization") || strings.Contains(s, "weir-token") {
-		t.Errorf("the origin was asked %s", s)
+		t.Errorf("requests at the origin: %s", s)
 	}
 }
 
@@ -142,7 +142,7 @@ func TestAdmissionHook(t *testing.T) {
 	}
 	if b := <-requests; !strings.Contains(b, `"path":"cam"`) || !strings.Contains(b, `"protocol":"hls"`) || !strings.Contains(b, `"action":"read"`) ||
 		!strings.Contains(b, `"ip":"127.0.0.1"`) || !strings.Contains(b, `"userAgent":"player"`) {
-		t.Errorf("the hook was asked %s", b)
+		t.Errorf("request to the hook: %s", b)
 	}
 	for n := range 20 {
 		if code, _ := g.sendHTTP(t, fmt.Sprintf("GET /cam/%d.ts?token=please HTTP/1.1\nHost: edge\nUser-Agent: player\n", n)); code != 200 {
@@ -150,7 +150,7 @@ func TestAdmissionHook(t *testing.T) {
 		}
 	}
 	if len(requests) > 0 {
-		t.Errorf("the hook was asked again: %s", <-requests)
+		t.Errorf("second request to the hook: %s", <-requests)
 	}
 	if code, _ := g.sendRTSP(t, "DESCRIBE", "rtsp://edge/a/cam?token=please"); code != 200 {
 		t.Errorf("DESCRIBE: %d", code)
@@ -163,9 +163,9 @@ func TestAdmissionHook(t *testing.T) {
 	}
 	hook.Close()
 	if code, head := g.sendRTSP(t, "DESCRIBE", "rtsp://edge/b/cam?token=please"); code != 503 {
-		t.Errorf("DESCRIBE while the hook is away: %s", head)
+		t.Errorf("DESCRIBE while the hook is down: %s", head)
 	}
 	if code, _ := g.sendHTTP(t, "GET /cam/99.ts?token=please HTTP/1.1\nHost: edge\nUser-Agent: player\n"); code != 200 {
-		t.Error("who is known is refused while the hook is away")
+		t.Error("an admitted viewer was rejected while the hook is down")
 	}
 }

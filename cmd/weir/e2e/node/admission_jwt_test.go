@@ -30,7 +30,7 @@ func (g *securedEdge) isAllowed(t testing.TB, token, url string) bool {
 		code, _ = g.sendRTSP(t, "DESCRIBE", "rtsp://"+g.rtsp+strings.TrimPrefix(url, "rtsp:")+"?token="+token)
 	}
 	if code != 200 && code != 403 {
-		t.Errorf("%s is answered %d", url, code)
+		t.Errorf("%s: status %d", url, code)
 	}
 	return code == 200
 }
@@ -60,7 +60,7 @@ func TestPlaybackPermissionExcludesLive(t *testing.T) {
 		f("http:/get?path=a/cam&start=2026-01-02T03:04:05Z&duration=9", false, true)
 		code, _ := g.sendRTSP(t, "SETUP", "rtsp://"+g.rtsp+"/a/cam/trackID=0?token="+allowed("playback"), "Transport: RTP/AVP/TCP;unicast;interleaved=0-1")
 		if code != 403 {
-			t.Errorf("-mode %s: SETUP of a live stream without DESCRIBE is answered %d", mode, code)
+			t.Errorf("-mode %s: SETUP of a live stream without DESCRIBE: status %d", mode, code)
 		}
 	}
 }
@@ -88,7 +88,7 @@ func TestPlaybackPermissionRejectsGrowingFile(t *testing.T) {
 		body, err := io.ReadAll(res.Body)
 		res.Body.Close() //nolint:errcheck // the body was read
 		if res.StatusCode != 403 || err != nil || strings.TrimSpace(string(body)) != "Forbidden" {
-			t.Errorf("-mode %s: answered %d %.40q, %v", mode, res.StatusCode, body, err)
+			t.Errorf("-mode %s: status %d, %.40q, %v", mode, res.StatusCode, body, err)
 		}
 	}
 }
@@ -112,11 +112,11 @@ func TestJWTWithoutPathClaim(t *testing.T) {
 			}
 		}
 		if strings.Count(line, "\n") != min(len(output), 1) || len(output) > 0 && !strings.Contains(line, `"level":"warn"`) {
-			t.Errorf("%q: the log says %q", flags, line)
+			t.Errorf("%q: logged %q", flags, line)
 		}
 		for _, flag := range []string{"-admission.jwt-paths", "-admission.jwt-audience"} {
 			if want := strings.Contains(strings.Join(output, " "), flag); strings.Contains(line, flag) != want {
-				t.Errorf("%q: the log says %q, and %s: %v", flags, line, flag, want)
+				t.Errorf("%q: logged %q; should mention %s: %v", flags, line, flag, want)
 			}
 		}
 	}

@@ -48,11 +48,11 @@ func TestViewerLimitIsExact(t *testing.T) {
 			t.Errorf("%d in, %d refused, want %d and %d", in.Load(), out.Load(), slots, viewers-slots)
 		}
 		if n := g.slotsInUse(t); n != slots {
-			t.Errorf("%d places taken by %d viewers, want %d", n, viewers, slots)
+			t.Errorf("%d slots used by %d viewers, want %d", n, viewers, slots)
 		}
 		close(leave)
 		left.Wait()
-		proxytest.WaitFor(t, "all places are free", func() bool { return g.slotsInUse(t) == 0 })
+		proxytest.WaitFor(t, "all slots to be freed", func() bool { return g.slotsInUse(t) == 0 })
 	}
 }
 
@@ -60,11 +60,11 @@ func TestIdleViewerFreesSlot(t *testing.T) {
 	t.Parallel()
 	g := startSecuredEdge(t, "", "-admission.viewers=1", "-front.idle", "1s")
 	url := g.waitForStream(t)
-	proxytest.WaitFor(t, "a place", func() bool { // on a slow machine, the 1 s idle timeout may hit the SETUP too
+	proxytest.WaitFor(t, "a slot", func() bool { // on a slow machine, the 1 s idle timeout may hit the SETUP too
 		res := g.dialRTSP(t).Try("SETUP", url+"/trackID=0", "Transport", proxytest.OverTCP)
 		return res != nil && res.Code == 200
 	})
-	proxytest.WaitFor(t, "the place is free", func() bool { return g.slotsInUse(t) == 0 })
+	proxytest.WaitFor(t, "the slot to be freed", func() bool { return g.slotsInUse(t) == 0 })
 }
 
 // waitForStream waits until the edge can describe its live stream, and returns the URL.

@@ -95,7 +95,7 @@ func startSecuredEdge(t testing.TB, users string, flags ...string) *securedEdge 
 	g.rtsp, g.http = g.n.Front.RTSPAddr().String(), g.n.Front.HTTPAddr().String()
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Logf("the edge said: %s", harness.Tail(g.log.String()))
+			t.Logf("the edge's log: %s", harness.Tail(g.log.String()))
 		}
 	})
 	return g
@@ -151,11 +151,11 @@ func exchangeText(t testing.TB, c net.Conn, text string) (code int, header strin
 		line, err := r.ReadString('\n')
 		header += line
 		if err != nil {
-			t.Fatalf("%q was answered with %q: %v", text, header, err)
+			t.Fatalf("request %q, response %q: %v", text, header, err)
 		}
 	}
 	if _, err := fmt.Sscanf(header[strings.Index(header, " ")+1:], "%d", &code); err != nil {
-		t.Fatalf("%q was answered with %q", text, header)
+		t.Fatalf("request %q, response %q", text, header)
 	}
 	return code, header
 }

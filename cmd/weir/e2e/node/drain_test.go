@@ -32,11 +32,11 @@ func TestDrainStaggersDisconnects(t *testing.T) {
 	proxytest.Must(t, edge.Wait())
 	var ends []time.Duration // by RTP timestamp, which a pause of this process does not change
 	for _, w := range all {
-		proxytest.WaitFor(t, "a viewer's end", func() bool { return w.Err() != nil })
+		proxytest.WaitFor(t, "a viewer to be disconnected", func() bool { return w.Err() != nil })
 		packets := w.Received(0)
 		ends = append(ends, time.Duration(int32(packets[len(packets)-1].Stamp-all[0].Received(0)[0].Stamp))*time.Second/90000)
 	}
 	if spread := slices.Max(ends) - slices.Min(ends); spread < 100*time.Millisecond {
-		t.Errorf("the last pictures of five viewers came within %v, want 100ms or more", spread)
+		t.Errorf("five viewers were disconnected within %v, want at least 100ms", spread)
 	}
 }

@@ -74,7 +74,7 @@ func newUpgradeTestbed(t *testing.T) *upgradeTestbed {
 	r.edge = proxytest.Start(t, cmd)
 	t.Cleanup(r.checkLog)
 	if got := r.nextNotification(); got != "READY=1" {
-		t.Fatalf("systemd hears %q", got)
+		t.Fatalf("systemd received %q", got)
 	}
 	return r
 }
@@ -90,10 +90,10 @@ func (r *upgradeTestbed) checkLog() {
 	b, err := os.ReadFile(r.log)
 	proxytest.Must(r.t, err)
 	if regexp.MustCompile(`DATA RACE|(?m)^panic|^fatal error`).Match(b) {
-		r.t.Error("a process has a fault")
+		r.t.Error("a process logged a data race or a panic")
 	}
 	if r.t.Failed() {
-		r.t.Logf("the processes said:\n%s", b)
+		r.t.Logf("log of the processes:\n%s", b)
 	}
 }
 
@@ -120,7 +120,7 @@ func (r *upgradeTestbed) serveSlowFile(w http.ResponseWriter, _ *http.Request) {
 func (r *upgradeTestbed) stopAtCleanup(pid int) {
 	r.t.Cleanup(func() {
 		syscall.Kill(pid, syscall.SIGINT) //nolint:errcheck // it may have exited
-		proxytest.WaitFor(r.t, "the end of the last process", func() bool { return syscall.Kill(pid, 0) != nil })
+		proxytest.WaitFor(r.t, "the last process to exit", func() bool { return syscall.Kill(pid, 0) != nil })
 	})
 }
 
@@ -144,7 +144,7 @@ func (r *upgradeTestbed) leave(all ...*edgetest.Watcher) {
 	for i, w := range all {
 		w.Leave()
 		if err, lost := w.Err(), w.Stats().Lost; err != nil || lost > 0 {
-			r.t.Errorf("viewer %d has lost %d packets, and ends with %v", i+1, lost, err)
+			r.t.Errorf("viewer %d lost %d packets, and ended with %v", i+1, lost, err)
 		}
 	}
 }
@@ -195,7 +195,7 @@ func (r *upgradeTestbed) connectOnce() error {
 	}
 	res.Body.Close()
 	if res.StatusCode != http.StatusOK {
-		return fmt.Errorf("HTTP answers %s", res.Status)
+		return fmt.Errorf("HTTP status %s", res.Status)
 	}
 	c, err := net.Dial("tcp", r.host+harness.RTSPPort)
 	if err != nil {
@@ -206,7 +206,7 @@ func (r *upgradeTestbed) connectOnce() error {
 	fmt.Fprintf(c, "DESCRIBE rtsp://%s/live/clock RTSP/1.0\r\nCSeq: 1\r\n\r\n", r.host+harness.RTSPPort)
 	b := make([]byte, 12)
 	if _, err := io.ReadFull(c, b); err != nil || string(b) != "RTSP/1.0 200" {
-		return fmt.Errorf("RTSP answers %q, %w", b, err)
+		return fmt.Errorf("RTSP response %q, %w", b, err)
 	}
 	return nil
 }
@@ -269,13 +269,13 @@ func TestUpgrade(t *testing.T) {
 	proxytest.Must(t, os.WriteFile(broken, []byte("#!/bin/sh\nexit 7\n"), 0o700))
 	r.install(broken)
 	if out, err := r.upgrade(); err == nil || !strings.Contains(out, "exit status 7") {
-		t.Errorf("a program that ends: %v, %s", err, out)
+		t.Errorf("upgrade to an executable that exits: %v, %s", err, out)
 	}
 	r.install(harness.Binary(t))
 	config := filepath.Join(filepath.Dir(r.program), "weir.yaml")
 	proxytest.Must(t, os.WriteFile(config, []byte("splitter.linger: often\n"), 0o600))
 	if out, err := r.upgrade(); err == nil || !strings.Contains(out, "splitter.linger") {
-		t.Errorf("a mistake in the configuration: %v, %s", err, out)
+		t.Errorf("upgrade with an invalid configuration: %v, %s", err, out)
 	}
 	newcomers.waitFor(t, "new viewers after that", 2)
 
@@ -284,7 +284,7 @@ func TestUpgrade(t *testing.T) {
 	r.edge.Signal(syscall.SIGHUP)
 	pid := 0
 	if _, err := fmt.Sscanf(r.nextNotification(), "MAINPID=%d", &pid); err != nil {
-		t.Fatalf("systemd hears of no new process: %v", err)
+		t.Fatalf("systemd received no MAINPID: %v", err)
 	}
 	r.stopAtCleanup(pid)
 	proxytest.WaitFor(t, "the new configuration", func() bool {
@@ -296,10 +296,10 @@ func TestUpgrade(t *testing.T) {
 	r.waitForPackets(tcp, udp)
 	late := r.watch("tcp")
 	if n := r.camera.Counts().Pulls; n != 1 {
-		t.Errorf("the camera is asked for its stream %d times while there are two processes", n)
+		t.Errorf("%d pulls from the camera while both processes run, want 1", n)
 	}
 	if r.edge.HasExited() {
-		t.Error("the old process has ended before its viewers")
+		t.Error("the old process exited before its viewers left")
 	}
 	r.finish()
 	if body, err := io.ReadAll(res.Body); len(body) != 2000 || err != nil {
@@ -312,7 +312,7 @@ func TestUpgrade(t *testing.T) {
 	newcomers.waitFor(t, "new viewers after the old process", 2)
 	r.waitForPackets(late)
 	if n := r.camera.Counts().Pulls; n != 2 {
-		t.Errorf("the camera is asked for its stream %d times, want 2: by each process", n)
+		t.Errorf("%d pulls from the camera, want 2: one per process", n)
 	}
 	r.leave(late)
 
@@ -340,11 +340,11 @@ func TestUpgradeRestartsCrashedSuccessor(t *testing.T) {
 	if _, scanErr := fmt.Sscanf(out, "process %d serves", &died); err != nil || scanErr != nil {
 		t.Fatalf("%v, %s", err, out)
 	}
-	proxytest.WaitFor(t, "systemd hears of the new process", func() bool { return strings.HasPrefix(r.nextNotification(), "MAINPID=") })
+	proxytest.WaitFor(t, "the MAINPID of the new process", func() bool { return strings.HasPrefix(r.nextNotification(), "MAINPID=") })
 	r.edge.Signal(syscall.SIGHUP)
 	r.edge.Signal(syscall.SIGUSR2)
 	proxytest.Must(t, syscall.Kill(died, syscall.SIGKILL))
-	proxytest.WaitFor(t, "systemd hears of another process", func() bool {
+	proxytest.WaitFor(t, "the MAINPID of its replacement", func() bool {
 		_, err := fmt.Sscanf(r.nextNotification(), "MAINPID=%d", &pid)
 		return err == nil
 	})

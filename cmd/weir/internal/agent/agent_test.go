@@ -66,7 +66,7 @@ func TestAgentIdentity(t *testing.T) {
 		t.Errorf("%s, %v, want %s", got, err, want)
 	}
 	if host, _ := os.Hostname(); c.cluster.Name != host+"-origin" || c.admin.Addr != "127.0.0.1:9091" {
-		t.Errorf("name %q, door %s", c.cluster.Name, c.admin.Addr)
+		t.Errorf("name %q, admin address %s", c.cluster.Name, c.admin.Addr)
 	}
 }
 
@@ -83,7 +83,7 @@ func TestAgentDrainAndReady(t *testing.T) {
 		defer d.Close()
 		got, err := runAgentCommand(t, append(strings.Fields(args), "-admin", d.Listener.Addr().String())...)
 		if request != path || got != out || (err == nil) != (failure == "") || err != nil && !strings.Contains(err.Error(), failure) {
-			t.Errorf("%s: asked %s, %q, %v", args, request, got, err)
+			t.Errorf("%s: request %s, output %q, %v", args, request, got, err)
 		}
 		if want := map[bool]string{true: "Bearer secret"}[strings.Contains(args, "secret")]; token != want {
 			t.Errorf("%s: token %q", args, token)
@@ -99,7 +99,7 @@ func TestAgentDrainAndReady(t *testing.T) {
 	f(403, `Not here.`, "-drain", "POST /agent/drain", "", "status 403: Not here.")
 	_, err := runAgentCommand(t, "-drain", "-admin", proxytest.ClosedAddr(t))
 	if err == nil || !strings.Contains(err.Error(), "is weir running") {
-		t.Errorf("nobody there: %v", err)
+		t.Errorf("without an agent: %v", err)
 	}
 	if _, err := runAgentCommand(t, "-drain", "-admin", "a b"); err == nil || !strings.Contains(err.Error(), `-admin "a b"`) {
 		t.Errorf("no address: %v", err)

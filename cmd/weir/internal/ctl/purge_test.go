@@ -42,7 +42,7 @@ func (d *fakeAdminAPI) purge(w http.ResponseWriter, r *http.Request) {
 	}
 	var o purgeRequest
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 64<<10)).Decode(&o); err != nil || len(o.URLs) > 1000 {
-		http.Error(w, fmt.Sprint("too much, or ", err), http.StatusBadRequest)
+		http.Error(w, fmt.Sprint("too many URLs, or ", err), http.StatusBadRequest)
 		return
 	}
 	d.requests = append(d.requests, o)
@@ -116,7 +116,7 @@ func TestPurgeCommandErrors(t *testing.T) {
 		t.Helper()
 		got, err := runPurge(t, args...)
 		if err == nil || !strings.Contains(err.Error(), want) || errors.Is(err, cli.ErrUsage) != usage || got != "" {
-			t.Errorf("%q: %q %v, want %s (a mistake in the command line: %v)", args, got, err, want, usage)
+			t.Errorf("%q: %q %v, want %s (usage error: %v)", args, got, err, want, usage)
 		}
 	}
 	guarded, none := newFakeAdminAPI(t, "secret"), httptest.NewServer(http.NotFoundHandler())

@@ -25,7 +25,7 @@ func TestDiscoveredOrigins(t *testing.T) {
 		}
 		for i, unwell := range []bool{rtspUnwell, httpUnwell} {
 			if g := got[i]; g.Draining != draining || g.Gone != gone || g.Silent != silent || g.Unwell != unwell {
-				t.Errorf("%s, said goodbye %v, report %+v: found %+v", n.State, n.Bye, r, g)
+				t.Errorf("%s, left cleanly %v, report %+v: found %+v", n.State, n.Bye, r, g)
 			}
 		}
 	}

@@ -48,7 +48,7 @@ func TestReloadAppliesOnlyChanges(t *testing.T) {
 	r.level.SetLevel(zap.DebugLevel)
 	f("origin: rtsp://me:b@10.0.0.1", "origin")
 	if r.level.Level() != zap.DebugLevel {
-		t.Error("the log's level has changed without a word")
+		t.Error("the reload reset the log level")
 	}
 	f("origin: rtsp://me:b@10.0.0.1\nlog.level: warn\ncache.prefetch: 3", "cache.prefetch", "log.level")
 	if r.level.Level() != zap.WarnLevel {
@@ -68,7 +68,7 @@ func TestReloadDetectsHiddenChanges(t *testing.T) {
 		r.recordEffective(before, reloadResult{})
 		changed, restart := r.compare(next)
 		if got := slices.Concat(changed, restart); !slices.Equal(got, []string{f.Name}) {
-			t.Errorf("-%s has another value, and a reload sees changes of %q", f.Name, got)
+			t.Errorf("-%s changed, but the reload reports %q", f.Name, got)
 		}
 	})
 }

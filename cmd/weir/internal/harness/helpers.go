@@ -31,7 +31,7 @@ func Tail(s string) string { return s[max(0, len(s)-2000):] }
 func ReportErrors(t testing.TB, problems []string) {
 	t.Helper()
 	if n := len(problems); n > 0 {
-		t.Errorf("%d complaints:\n%s", n, strings.Join(problems[:min(n, 3)], "\n"))
+		t.Errorf("%d problems:\n%s", n, strings.Join(problems[:min(n, 3)], "\n"))
 	}
 }
 

@@ -51,14 +51,14 @@ func NewLAN(t testing.TB, names ...string) *LAN {
 	t.Helper()
 	proxytest.Slow(t)
 	if os.Geteuid() != 0 {
-		t.Skip("namespaces of the network are for root only")
+		t.Skip("network namespaces need root")
 	}
 	if _, err := exec.LookPath("ip"); err != nil {
 		t.Skip("no ip(8) here:", err)
 	}
 	l := &LAN{T: t, hub: fmt.Sprintf("weir%d-%d", os.Getpid(), lanCount.Add(1)), Hosts: map[string]*Host{}}
 	if out, err := exec.Command("ip", "netns", "add", l.hub).CombinedOutput(); err != nil {
-		t.Skipf("no namespaces of the network here: %s", out)
+		t.Skipf("cannot create a network namespace: %s", out)
 	}
 	t.Cleanup(func() { l.IP("netns", "del", l.hub) })
 	var script strings.Builder
@@ -261,7 +261,7 @@ func (h *Host) NodeStates() string {
 // WaitForNodes waits until NodeStates returns want.
 func (h *Host) WaitForNodes(want string) {
 	h.LAN.T.Helper()
-	proxytest.WaitFor(h.LAN.T, h.Name+" sees "+want, func() bool { return h.NodeStates() == want })
+	proxytest.WaitFor(h.LAN.T, h.Name+" to see "+want, func() bool { return h.NodeStates() == want })
 }
 
 // NewHTTPClient returns a client without a timeout that dials from the host.

@@ -20,10 +20,10 @@ const (
 )
 
 // Strict enables wall-clock limits, which hold only on an otherwise idle machine.
-var Strict = flag.Bool("strict", false, "tests of clusters and of origins that die fail also by how long it took, and how long viewers saw nothing")
+var Strict = flag.Bool("strict", false, "also enforce wall-clock limits, which need an idle machine")
 
 // Direct makes tests bypass the edge. A test that still fails then is not failing because of Weir.
-var Direct = flag.Bool("direct", false, "TestRelayPlayers: ask the origins themselves, with no edge between")
+var Direct = flag.Bool("direct", false, "connect clients to the origins directly, without an edge")
 
 // PlayerTimeout is how long a real player may take to play a few seconds.
 const PlayerTimeout = 2 * proxytest.Timeout

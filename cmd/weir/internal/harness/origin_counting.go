@@ -127,6 +127,6 @@ func (o *CountingOrigin) WantNoViewerData(t testing.TB) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if len(o.leaked) > 0 && !*Direct {
-		t.Errorf("%d requests at the origin have what is a viewer's own, such as %s", len(o.leaked), o.leaked[0])
+		t.Errorf("%d requests at the origin have viewer-specific data, such as %s", len(o.leaked), o.leaked[0])
 	}
 }

@@ -57,7 +57,7 @@ func writeFrames(ctx context.Context, m *gohlslib.Muxer, track *gohlslib.Track, 
 	for n := 0; SleepUntil(ctx, start.Add(time.Duration(n)*step)); n++ {
 		at := time.Duration(n) * step
 		if err := m.WriteH264(track, start.Add(at), int64(at/time.Microsecond)*90/1000, frames[n%len(frames)]); err != nil {
-			return fmt.Errorf("picture %d: %w", n, err)
+			return fmt.Errorf("frame %d: %w", n, err)
 		}
 	}
 	return nil
@@ -96,7 +96,7 @@ func clipAccessUnits(t testing.TB) (frames [][][]byte, sps, pps []byte) {
 		err = r.Read()
 	}
 	if !errors.Is(err, io.EOF) || len(frames) != 200 {
-		t.Fatalf("%v: %d pictures, want 200", err, len(frames))
+		t.Fatalf("%v: %d frames, want 200", err, len(frames))
 	}
 	return frames, sps, pps
 }

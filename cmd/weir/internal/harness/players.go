@@ -54,7 +54,7 @@ func PlayFFmpeg(t testing.TB, url, transport string) error {
 	}
 	frames := CountFrames(out)
 	if frames["0"] < 65 || frames["1"] < 125 {
-		return fmt.Errorf("ffmpeg decoded %d pictures and %d pieces of sound of 3 s, want about 75 and 140", frames["0"], frames["1"])
+		return fmt.Errorf("ffmpeg decoded %d video and %d audio frames in 3 s, want about 75 and 140", frames["0"], frames["1"])
 	}
 	return nil
 }
@@ -101,7 +101,7 @@ func PlayGStreamer(t testing.TB, url, transport string, frames, audioFrames int,
 		return fmt.Errorf("gst-launch-1.0: %s\n%s", m, Tail(text))
 	}
 	if out.video < frames || out.audio < audioFrames {
-		return fmt.Errorf("%d pictures and %d pieces of sound, want %d and %d:\n%s", out.video, out.audio, frames, audioFrames, Tail(renderedLine.ReplaceAllString(text, "")))
+		return fmt.Errorf("%d video and %d audio frames, want %d and %d:\n%s", out.video, out.audio, frames, audioFrames, Tail(renderedLine.ReplaceAllString(text, "")))
 	}
 	return nil
 }

@@ -73,7 +73,7 @@ func (h *Host) WatchOver(transport, url string, n int) (all []*Viewer) {
 		wg.Go(func() { w.run(ctx) })
 	}
 	for _, w := range all {
-		proxytest.WaitFor(t, h.Name+" sees pictures of "+url, func() bool { return w.hasPackets() || w.failed() != nil })
+		proxytest.WaitFor(t, h.Name+" to receive "+url, func() bool { return w.hasPackets() || w.failed() != nil })
 		if err := w.failed(); err != nil {
 			t.Fatalf("%s on %s: %v", url, h.Name, err)
 		}
@@ -171,7 +171,7 @@ func LongestGap(t testing.TB, all []*Viewer) (longest time.Duration) {
 	for _, w := range all {
 		w.mu.Lock()
 		if w.ended || w.backwardSteps > 0 {
-			t.Errorf("viewer on %s of %s: %v; time went back %d times", w.h.Name, w.URL, w.err, w.backwardSteps)
+			t.Errorf("viewer on %s of %s: %v; timestamps went backwards %d times", w.h.Name, w.URL, w.err, w.backwardSteps)
 		}
 		longest = max(longest, w.packets.longest())
 		w.mu.Unlock()
@@ -193,7 +193,7 @@ func WaitForVideo(t testing.TB, when string, all []*Viewer) {
 		before[w], _ = frames(w)
 	}
 	for _, w := range all {
-		proxytest.WaitFor(t, w.h.Name+" sees more of "+w.URL+" "+when, func() bool {
+		proxytest.WaitFor(t, w.h.Name+" to receive more of "+w.URL+" "+when, func() bool {
 			now, ended := frames(w)
 			return now >= before[w]+25 || ended
 		})

@@ -21,7 +21,7 @@ func TestGroupInManual(t *testing.T) {
 	var out bytes.Buffer
 	proxytest.Must(t, GroupCommand(t.Context(), cli.Invocation{Args: strings.Fields(line), Stdout: &out}))
 	if !strings.Contains(rest, "```\n"+out.String()+"```") {
-		t.Errorf("weir group %s says\n%s", line, &out)
+		t.Errorf("weir group %s prints\n%s", line, &out)
 	}
 }
 

@@ -87,7 +87,7 @@ func TestSignCommandErrors(t *testing.T) {
 		t.Helper()
 		got, err := runSign(t, args...)
 		if err == nil || !strings.Contains(err.Error(), want) || errors.Is(err, cli.ErrUsage) != usage || got != "" {
-			t.Errorf("%q: %q %v, want %s (a mistake in the command line: %v)", args, got, err, want, usage)
+			t.Errorf("%q: %q %v, want %s (usage error: %v)", args, got, err, want, usage)
 		}
 	}
 	f("-keys is required", true, "-path", "/a", "-keys", "")

@@ -81,7 +81,7 @@ func (e *fakeEdge) check(t testing.TB, want ...string) {
 	slices.Sort(got)
 	slices.Sort(want)
 	if !slices.Equal(got, want) {
-		t.Errorf("the edge was asked for %q, want %q", got, want)
+		t.Errorf("requests at the edge: %q, want %q", got, want)
 	}
 }
 

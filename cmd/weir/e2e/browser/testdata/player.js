@@ -1,11 +1,11 @@
-// Plays what the query names, and tells the test how it went: src (an URL), kind
-// (hls or dash), name, and seek (what part of the whole to seek to, none for live).
+// Plays a stream and posts reports to the test. Query parameters: src (the URL), kind (hls or dash), name, and
+// seek (the fraction of the duration to seek to; absent for live streams).
 'use strict'
 
 const query = new URLSearchParams(location.search)
 const video = document.querySelector('video')
 const said = { done: false, errors: [], warnings: [], stalls: 0 }
-const ahead = 8 // s that a player loads ahead: the place to seek to must not be among it
+const ahead = 8 // seconds to buffer; the seek target must lie beyond
 
 function tell() {
   const q = video.getVideoPlaybackQuality()
@@ -38,16 +38,16 @@ function playDASH(src) {
     streaming: {
       buffer: { bufferTimeDefault: ahead, bufferTimeAtTopQuality: ahead, bufferTimeAtTopQualityLongForm: ahead },
       delay: { liveDelay: 3 },
-      retryAttempts: { MediaSegment: 100 }, // a slow machine makes them late
+      retryAttempts: { MediaSegment: 100 }, // segments are late on a slow machine
       retryIntervals: { MediaSegment: 1000 },
-      utcSynchronization: { enabled: false } // there is no clock on the network to ask
+      utcSynchronization: { enabled: false } // the tests have no time server
     }
   })
   player.on(dashjs.MediaPlayer.events.ERROR, (e) => failed(`${e.error && (e.error.code + ' ' + e.error.message) || JSON.stringify(e)}`))
   player.initialize(video, src, true)
 }
 
-// advanced is fulfilled when so many seconds have been played on from a place.
+// advanced resolves once the given seconds have played from a position.
 function advanced(from, seconds) {
   return new Promise((resolve) => {
     const tick = setInterval(() => {

@@ -1,8 +1,8 @@
-"""How long after PLAY GStreamer has the first picture of a stream that comes by multicast.
+"""Prints GStreamer's time from PLAY to the first frame of a multicast stream.
 
 usage: gstfirst.py URL
 
-It prints the milliseconds from when PLAY is sent to when the first picture has been decoded.
+The result is in milliseconds, and includes decoding that frame.
 """
 
 import sys

@@ -1,12 +1,10 @@
-"""An RTSP origin that is not ours: gst-rtsp-server, for tests.
+"""A third-party RTSP origin for tests: gst-rtsp-server.
 
 usage: gstorigin.py STORED.mp4
 
-/live is made while it is watched and has no end; /vod is the file, H.264 and
-AAC. The first line on standard output is the address. Each line on standard input
-is answered by one line of JSON: the sessions and connections there are now, and
-how often each method was asked since the start. The end of standard input ends
-the server, so that it cannot outlive its test.
+/live is a continuous test pattern, and /vod plays the file (H.264 and AAC). The script first prints its address.
+For each line on standard input, it prints one line of JSON with the open sessions and connections, and the
+requests so far by method. It exits when standard input is closed, so that it cannot outlive its test.
 """
 
 import json
@@ -20,8 +18,8 @@ gi.require_version("Gst", "1.0")
 gi.require_version("GstRtspServer", "1.0")
 from gi.repository import GLib, Gst, GstRtspServer
 
-# Groups of ten pictures. Each session has an encoder of its own: of one that is shared,
-# the server may take a picture or two from all when somebody pauses.
+# GOPs of ten frames. Each session has its own encoder, because with a shared one a PAUSE can cost every session a
+# frame or two.
 LIVE = (
     "( videotestsrc is-live=true pattern=ball ! video/x-raw,width=320,height=240,framerate=25/1"
     " ! openh264enc gop-size=10 bitrate=400000 ! h264parse config-interval=-1"
@@ -38,7 +36,7 @@ METHODS = "options describe setup play pause teardown get-parameter set-paramete
 
 
 class Tally:
-    """What the server saw. Clients live on threads of the server's own."""
+    """Counts sessions, connections and requests. Clients run on the server's own threads."""
 
     def __init__(self, server):
         self.pool = server.get_session_pool()
@@ -63,7 +61,7 @@ class Tally:
             self.requests[method] += 1
 
     def line(self):
-        # Sessions whose owner has gone count until they time out.
+        # A session whose client has gone counts until it times out.
         with self.lock:
             return json.dumps({"sessions": self.pool.get_n_sessions(),
                                "connections": self.connections, "requests": self.requests})
@@ -86,7 +84,7 @@ def main():
     server = GstRtspServer.RTSPServer.new()
     server.set_address("127.0.0.1")
     server.set_service("0")
-    # By default all clients share one thread, and one whose PLAY gets stuck holds up the others.
+    # By default all clients share one thread, and a stuck PLAY would block the others.
     server.get_thread_pool().set_max_threads(-1)
     mounts = server.get_mount_points()
     mounts.add_factory("/live", factory(LIVE))

@@ -1,13 +1,11 @@
-"""A player that can be told what to do: GStreamer's playbin, for tests.
+"""A scriptable player for tests, built on GStreamer's playbin.
 
 usage: gstplayer.py URL STEP...
 
-Steps are done one after another: play=S plays until S seconds of pictures and of
-sound have been shown; pause=S is paused for S seconds; seek=S goes to second S.
-Afterwards one line of JSON tells of every play the first and the last position of
-a picture in seconds, the longest time between two pictures, how many RTP packets
-were missing by then, and how bright the beginning of the last picture is. A URL that begins with rtspt: or rtspu: names the
-transport.
+Steps run in order: play=S renders S seconds of video and audio, pause=S pauses for S seconds, and seek=S seeks to
+second S. The script then prints one line of JSON with, for each play step, the first and last video position, the
+longest gap between frames, the RTP packets lost so far, and the luma of the last frame's first pixels. The URL
+schemes rtspt: and rtspu: select the transport.
 """
 
 import json
@@ -20,19 +18,19 @@ import gi
 gi.require_version("Gst", "1.0")
 from gi.repository import Gst
 
-PATIENCE = 45  # seconds, less than those of tests: they are told what is missing
+PATIENCE = 45  # seconds; shorter than the tests' timeout, so that this script reports the cause
 REST = 15  # seconds
 FAREWELL = 5  # seconds
 ROW = 96  # pixels
-RATE = {"video": 25, "audio": 48000 / 1024}  # of pictures and pieces of sound, of all streams played here
+RATE = {"video": 25, "audio": 48000 / 1024}  # frames per second of every test stream
 
-# PyGObject makes a class when it is first asked for it. When pictures and sound ask at once, on
-# two threads, the one that stays has no methods. So it is asked here.
+# PyGObject creates a class on first use. If the video and audio threads do that at once, the surviving class has no
+# methods, so create them here.
 Gst.Segment, Gst.Event, Gst.Buffer, Gst.EventType.SEGMENT  # noqa: B018
 
 
 class Play:
-    """What came during one step of playing."""
+    """The frames received during one play step."""
 
     def __init__(self, seconds):
         self.missing = {kind: seconds * rate for kind, rate in RATE.items()}
@@ -58,12 +56,12 @@ class Play:
 
 
 class Player:
-    """playbin, and what it has played."""
+    """A playbin and the results of its play steps."""
 
     def __init__(self, url):
         self.plays = []
-        self.current = None  # the Play that is going on
-        self.buffers = []  # elements that know what was missing
+        self.current = None  # the Play in progress
+        self.buffers = []  # jitter buffers, which count lost packets
         self.bin = Gst.ElementFactory.make("playbin")
         self.bin.set_property("uri", url)
         for kind in "video", "audio":
@@ -92,7 +90,7 @@ class Player:
         return sum(b.get_property("stats").get_value("num-lost") for b in self.buffers)
 
     def wait(self, seconds):
-        """Lets time pass, and raises what goes wrong meanwhile."""
+        """Waits, and raises any pipeline error in that time."""
         wrong = Gst.MessageType.ERROR | Gst.MessageType.WARNING | Gst.MessageType.EOS
         message = self.bin.get_bus().timed_pop_filtered(int(seconds * Gst.SECOND), wrong)
         if message is None:
@@ -137,8 +135,8 @@ class Player:
         late.cancel()
 
 
-# GStreamer 1.22 now and then locks up when it is stopped after a seek over UDP,
-# with no edge between, too. What was played has been reported by then.
+# GStreamer 1.22 sometimes hangs when stopped after a seek over UDP, even without an edge. The results are already
+# printed by then.
 def give_up(failure):
     print("does not stop", failure, file=sys.stderr, flush=True)
     os._exit(1 if failure else 0)
