@@ -22,7 +22,8 @@ func TestCloneInstalls(t *testing.T) {
 		t.Helper()
 		cmd := exec.Command(name, args...)
 		// -trimpath reuses the build cache across directories
-		cmd.Env = append(os.Environ(), "GOBIN="+dir, "GOFLAGS="+cmp.Or(os.Getenv("GOFLAGS"), "-trimpath")+" -buildvcs=auto")
+		cmd.Env = append(os.Environ(), "GOBIN="+dir,
+			"GOFLAGS="+cmp.Or(os.Getenv("GOFLAGS"), "-trimpath")+" -buildvcs=auto")
 		out, err := cmd.CombinedOutput()
 		if err != nil {
 			t.Fatalf("%s: %v\n%s", strings.Join(cmd.Args, " "), err, out)
@@ -34,7 +35,8 @@ func TestCloneInstalls(t *testing.T) {
 	run("go", "-C", clone, "install", fmt.Sprintf("-race=%v", isRace), "-ldflags=-w", "./cmd/weir")
 	commit := run("git", "-C", clone, "rev-parse", "HEAD")
 	output := strings.Fields(run(filepath.Join(dir, "weir"), "-version"))
-	if len(output) < 3 || !strings.Contains(output[1], commit[:12]) && !strings.HasPrefix(output[1], "v") || output[2] != commit {
+	if len(output) < 3 || !strings.Contains(output[1], commit[:12]) && !strings.HasPrefix(output[1], "v") ||
+		output[2] != commit {
 		t.Errorf("weir -version printed %q, want the version and %s", output, commit)
 	}
 }

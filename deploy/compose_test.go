@@ -37,7 +37,9 @@ func TestComposeCommandsParse(t *testing.T) {
 		if all["services."+name+".build.dockerfile"] == nil {
 			continue // a third-party image
 		}
-		for key, line := range map[string][]string{"command": all["services."+name+".command"], "healthcheck": all["services."+name+".healthcheck.test"]} {
+		for key, line := range map[string][]string{
+			"command": all["services."+name+".command"], "healthcheck": all["services."+name+".healthcheck.test"],
+		} {
 			if len(line) == 0 {
 				continue
 			}

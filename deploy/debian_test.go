@@ -42,7 +42,9 @@ func newDebianOverlay(t *testing.T) *debianOverlay {
 	d.holder = proxytest.Start(t, exec.Command("unshare", "--mount", "sh", "-euc", overlayScript, "sh", d.root))
 	t.Cleanup(d.holder.Kill)
 	d.root += "/root"
-	proxytest.WaitFor(t, "system made", func() bool { return d.holder.HasExited() || strings.Contains(d.holder.Output(), "made") })
+	proxytest.WaitFor(t, "system made", func() bool {
+		return d.holder.HasExited() || strings.Contains(d.holder.Output(), "made")
+	})
 	if d.holder.HasExited() {
 		t.Skip("no layers of file systems here:", d.holder.Output())
 	}
@@ -51,7 +53,9 @@ func newDebianOverlay(t *testing.T) *debianOverlay {
 
 // command returns a command that runs in the overlay as user:group.
 func (d *debianOverlay) command(as string, line ...string) *exec.Cmd {
-	args := []string{"--target", strconv.Itoa(d.holder.Cmd.Process.Pid), "--mount", "chroot", "--userspec=" + as, d.root}
+	args := []string{
+		"--target", strconv.Itoa(d.holder.Cmd.Process.Pid), "--mount", "chroot", "--userspec=" + as, d.root,
+	}
 	return exec.Command("nsenter", append(args, line...)...)
 }
 

@@ -30,7 +30,10 @@ func startEdges(t *testing.T, file, notice string, more ...string) *balancedEdge
 	t.Helper()
 	proxytest.Must(t, build())
 	origin := edgetest.Origin(t, origintest.Options{HTTP: "127.0.0.1:0"})
-	s := &balancedEdges{rtsp: proxytest.ClosedAddr(t), http: proxytest.ClosedAddr(t), config: filepath.Join(t.TempDir(), filepath.Base(file))}
+	s := &balancedEdges{
+		rtsp: proxytest.ClosedAddr(t), http: proxytest.ClosedAddr(t),
+		config: filepath.Join(t.TempDir(), filepath.Base(file)),
+	}
 	b, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
@@ -125,7 +128,8 @@ func TestHAProxy(t *testing.T) {
 	t.Parallel()
 	proxytest.Need(t, "haproxy", "haproxy")
 	// A busy machine may take over a second to respond. A failing check takes the whole timeout, and two are needed.
-	s := startEdges(t, "haproxy/haproxy.cfg", "1h", "timeout check 1s", "timeout check 5s", "timeout connect 1s", "timeout connect 1m")
+	s := startEdges(t, "haproxy/haproxy.cfg", "1h", "timeout check 1s", "timeout check 5s", "timeout connect 1s",
+		"timeout connect 1m")
 	replace(t, s.config, "bind :8554", "bind "+s.rtsp, "bind :8080", "bind "+s.http)
 	s.balancer = proxytest.Start(t, exec.Command("haproxy", "-db", "-f", s.config))
 	t.Cleanup(s.balancer.Kill) // HAProxy ignores SIGINT when a shell runs the tests in the background

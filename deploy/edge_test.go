@@ -37,7 +37,8 @@ var build = sync.OnceValue(func() error {
 		return err
 	}
 	binary = filepath.Join(dir, "weir")
-	if out, err := exec.Command("go", "build", fmt.Sprintf("-race=%v", isRace), "-ldflags=-s -w", "-o", binary, "../cmd/weir").CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "build", fmt.Sprintf("-race=%v", isRace), "-ldflags=-s -w", "-o", binary,
+		"../cmd/weir").CombinedOutput(); err != nil {
 		return fmt.Errorf("go build: %w: %s", err, out)
 	}
 	return nil
@@ -78,7 +79,8 @@ func namedFlags(t *testing.T, file string) (flags []string) {
 	if m == nil {
 		t.Fatalf("%s names no flags for the edges", file)
 	}
-	for flag := range strings.FieldsSeq(strings.NewReplacer("\\\n#", " ", "10.0.0.5", "127.0.0.1").Replace(string(m[1]))) {
+	for flag := range strings.FieldsSeq(strings.NewReplacer("\\\n#", " ", "10.0.0.5", "127.0.0.1").Replace(
+		string(m[1]))) {
 		flags = append(flags, strings.Trim(flag, "'"))
 	}
 	return flags
@@ -118,7 +120,9 @@ type viewerGroup struct {
 // join adds a viewer with its own source address, and waits for media.
 func (a *viewerGroup) join(t *testing.T) {
 	t.Helper()
-	w, err := edgetest.Open(rtspclient.Options{URL: a.url, Transport: "tcp", Timeout: proxytest.Timeout, Dial: dialFromNewAddress()})
+	w, err := edgetest.Open(rtspclient.Options{
+		URL: a.url, Transport: "tcp", Timeout: proxytest.Timeout, Dial: dialFromNewAddress(),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -19,7 +19,9 @@ func TestFlagsExist(t *testing.T) {
 	help, _ := exec.Command(binary, "-h", "all").CombinedOutput()
 	agent, _ := exec.Command(binary, "agent", "-h").CombinedOutput()
 	help = append(help, agent...)
-	for _, file := range []string{"Dockerfile", "compose.yaml", "haproxy/haproxy.cfg", "nginx/nginx.conf", "README.md"} {
+	for _, file := range []string{
+		"Dockerfile", "compose.yaml", "haproxy/haproxy.cfg", "nginx/nginx.conf", "README.md",
+	} {
 		b, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
@@ -30,7 +32,9 @@ func TestFlagsExist(t *testing.T) {
 				t.Errorf("%s: %s is the name of no flag", file, m[0])
 			}
 		}
-		for _, m := range regexp.MustCompile("[\"`( ]-((?:admin|drain|front|splitter|tls|rtsps|https|origin)[.a-z-]*)").FindAllStringSubmatch(string(b), -1) {
+		for _, m := range regexp.MustCompile(
+			"[\"`( ]-((?:admin|drain|front|splitter|tls|rtsps|https|origin)[.a-z-]*)").FindAllStringSubmatch(string(b),
+			-1) {
 			if !regexp.MustCompile(`(?m)(^  |also )-` + regexp.QuoteMeta(m[1]) + `[\s)]`).Match(help) {
 				t.Errorf("%s: unknown flag -%s", file, m[1])
 			}

@@ -48,8 +48,10 @@ tests:
     input_series:
       - {series: 'weir_passthrough_origin_up{instance="a",origin="cam7:554",source="/cam/7"}', values: '1 0x20'}
       - {series: 'weir_passthrough_origin_up{instance="a",origin="cam8:554",source="/cam/8"}', values: '0x20'}
-      - {series: 'weir_passthrough_origin_password_refused{instance="a",origin="cam7:554",source="/cam/7"}', values: '0x20'}
-      - {series: 'weir_passthrough_origin_password_refused{instance="a",origin="cam8:554",source="/cam/8"}', values: '1x20'}
+      - series: 'weir_passthrough_origin_password_refused{instance="a",origin="cam7:554",source="/cam/7"}'
+        values: '0x20'
+      - series: 'weir_passthrough_origin_password_refused{instance="a",origin="cam8:554",source="/cam/8"}'
+        values: '1x20'
       - {series: 'weir_passthrough_origin_up{instance="a",origin="dead:554",source=""}', values: '0x20'}
       - {series: 'weir_passthrough_origin_up{instance="a",origin="half:554",source=""}', values: '0x20'}
       - {series: 'weir_passthrough_origin_up{instance="b",origin="half:554",source=""}', values: '1x20'}

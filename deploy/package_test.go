@@ -30,10 +30,14 @@ func TestPackageOnDebian(t *testing.T) {
 	if out := d.run(t, "systemd-analyze", "verify", "weir.service"); out != "" {
 		t.Errorf("systemd-analyze verify:\n%s", out)
 	}
-	if unit := d.run(t, "cat", "/usr/lib/systemd/system/weir.service"); !strings.Contains(unit, "\nNotifyAccess=all\n") {
+	if unit := d.run(t, "cat", "/usr/lib/systemd/system/weir.service"); !strings.Contains(unit,
+		"\nNotifyAccess=all\n") {
 		t.Error("the unit lacks NotifyAccess=all, so systemd ignores the process that replaces a crashed one")
 	}
-	for _, file := range []string{"man/man1/weir.1.gz", "bash-completion/completions/weir", "zsh/vendor-completions/_weir", "fish/vendor_completions.d/weir.fish"} {
+	for _, file := range []string{
+		"man/man1/weir.1.gz", "bash-completion/completions/weir", "zsh/vendor-completions/_weir",
+		"fish/vendor_completions.d/weir.fish",
+	} {
 		if !d.has("/usr/share/" + file) {
 			t.Errorf("%s is missing", file)
 		}
@@ -68,7 +72,8 @@ func (d *debianOverlay) install(t *testing.T, version string, more ...string) {
 	t.Helper()
 	proxytest.Must(t, build())
 	dir := t.TempDir()
-	if out, err := exec.Command("package/build.sh", append([]string{dir, version, runtime.GOARCH, binary, binary, "deb"}, more...)...).CombinedOutput(); err != nil {
+	if out, err := exec.Command("package/build.sh", append([]string{dir, version, runtime.GOARCH, binary, binary,
+		"deb"}, more...)...).CombinedOutput(); err != nil {
 		t.Fatalf("build.sh: %v\n%s", err, out)
 	}
 	files, err := filepath.Glob(filepath.Join(dir, "*.deb"))

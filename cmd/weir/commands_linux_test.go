@@ -54,11 +54,13 @@ func originFiles(t *testing.T) string {
 		folder := filepath.Join(site, filepath.Dir(name))
 		proxytest.Must(t, os.MkdirAll(folder, 0o755))
 		proxytest.Must(t, os.WriteFile(filepath.Join(folder, "clip.ts"), clip, 0o600))
-		playlist := "#EXTM3U\n#EXT-X-TARGETDURATION:8\n" + strings.Repeat("#EXTINF:8,\nclip.ts\n", 10) + "#EXT-X-ENDLIST\n"
+		playlist := "#EXTM3U\n#EXT-X-TARGETDURATION:8\n" + strings.Repeat("#EXTINF:8,\nclip.ts\n", 10) +
+			"#EXT-X-ENDLIST\n"
 		proxytest.Must(t, os.WriteFile(filepath.Join(site, name), []byte(playlist), 0o600))
 	}
 	proxytest.Must(t, os.Mkdir(filepath.Join(site, "films"), 0o755))
-	harness.RunFFmpeg(t, filepath.Join(site, "films"), "-i", harness.ClipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "alien.mp4")
+	harness.RunFFmpeg(t, filepath.Join(site, "films"), "-i", harness.ClipPath(), "-c", "copy", "-bsf:a",
+		"aac_adtstoasc", "alien.mp4")
 	return site
 }
 
@@ -83,7 +85,8 @@ func newManualRunner(t *testing.T, site, page string) *manualRunner {
 		isUsed := name == "one" || strings.Contains(page, addr)
 		hasAgent := name == "three" && strings.Contains(page, "weir agent") // the agent's origin
 		if name != "reader" && (isUsed || hasAgent) {
-			h.Start("origin", "-addr", "0.0.0.0:554", "-live", "/live/cam,/stream1", "-http", "0.0.0.0:80", "-files", site, "-radio", "0.0.0.0:8000")
+			h.Start("origin", "-addr", "0.0.0.0:554", "-live", "/live/cam,/stream1", "-http", "0.0.0.0:80", "-files",
+				site, "-radio", "0.0.0.0:8000")
 			h.WaitForListeners(addr+":554", addr+":80", addr+":8000")
 		}
 	}
@@ -111,7 +114,8 @@ func (r *manualRunner) command(host, line string) *exec.Cmd {
 }
 
 var (
-	serverPattern    = regexp.MustCompile(`^(\./|go run \./cmd/)?weir (-origin|-mode|-cluster|-splitter|demo|agent -rtsp|agent -http)`)
+	serverPattern = regexp.MustCompile(
+		`^(\./|go run \./cmd/)?weir (-origin|-mode|-cluster|-splitter|demo|agent -rtsp|agent -http)`)
 	adminPattern     = regexp.MustCompile(`-admin (127\.0\.0\.1:\d+)`)
 	multicastPattern = regexp.MustCompile(`(?:=udp://@|-i udp://|localhost:\d+/udp/)(239\.[\d.]+:\d+)`)
 	playlistPattern  = regexp.MustCompile(`-splitter\.source \S+=http://10\.0\.0\.1(/\S+\.m3u8)`)
@@ -141,7 +145,9 @@ func (r *manualRunner) run(line string) {
 		r.startServer(host, line)
 	case strings.HasPrefix(line, "ffplay"), strings.HasPrefix(line, "ffmpeg -i udp:"): // these never exit
 		player := proxytest.Start(r.t, r.command(host, "exec "+line))
-		proxytest.WaitFor(r.t, line+" plays", func() bool { return strings.Contains(player.Output(), "Stream #0:0") || player.HasExited() })
+		proxytest.WaitFor(r.t, line+" plays", func() bool {
+			return strings.Contains(player.Output(), "Stream #0:0") || player.HasExited()
+		})
 		if !strings.Contains(player.Output(), "Stream #0:0") {
 			r.t.Errorf("%s\n%s", line, player.Output())
 		}
@@ -160,7 +166,8 @@ func (r *manualRunner) run(line string) {
 		newPID := 0
 		// weir upgrade has replaced the edge
 		if _, err := fmt.Sscanf(string(out), "process %d serves", &newPID); err == nil {
-			r.t.Cleanup(func() { syscall.Kill(newPID, syscall.SIGINT) }) //nolint:errcheck // SIGKILL would make the old process start another
+			//nolint:errcheck // SIGKILL would make the old process start another
+			r.t.Cleanup(func() { syscall.Kill(newPID, syscall.SIGINT) })
 		}
 	}
 }

@@ -11,12 +11,15 @@ import (
 
 // completionCommand runs weir completion.
 func completionCommand(_ context.Context, in cli.Invocation) error {
-	words, err := cli.ParseOperands(in, "weir completion bash|zsh|fish", "Prints the completion script of a shell, for example:\n\n"+
-		"  source <(weir completion bash)\n  weir completion fish > ~/.config/fish/completions/weir.fish")
+	words, err := cli.ParseOperands(in, "weir completion bash|zsh|fish",
+		"Prints the completion script of a shell, for example:\n\n"+
+			"  source <(weir completion bash)\n  weir completion fish > ~/.config/fish/completions/weir.fish")
 	if err != nil {
 		return err
 	}
-	write := map[string]func(io.Writer, []cli.Help){"bash": bashCompletion, "zsh": zshCompletion, "fish": fishCompletion}[words[0]]
+	write := map[string]func(io.Writer, []cli.Help){
+		"bash": bashCompletion, "zsh": zshCompletion, "fish": fishCompletion,
+	}[words[0]]
 	if write == nil {
 		return fmt.Errorf("unsupported shell %s (%w)", words[0], cli.ErrUsage)
 	}
@@ -35,7 +38,8 @@ _weir() {
 	for _, m := range all {
 		for _, o := range m.AllSpellings() {
 			if o.Value != "" {
-				fmt.Fprintf(w, "\t%s) choices=%s ;;\n", shellQuote(m.Command+" -"+o.Name), shellQuote(strings.Join(o.Choices(), " ")))
+				fmt.Fprintf(w, "\t%s) choices=%s ;;\n", shellQuote(m.Command+" -"+o.Name),
+					shellQuote(strings.Join(o.Choices(), " ")))
 			}
 		}
 	}
@@ -58,7 +62,8 @@ func zshCompletion(w io.Writer, all []cli.Help) {
 	for _, m := range all[1:] {
 		fmt.Fprintf(w, "\t\t%s\n", shellQuote(m.Command+":"+commands()[m.Command].summary))
 	}
-	fmt.Fprint(w, "\t)\n\tif (( CURRENT == 2 )) && [[ $words[2] != -* ]]; then\n\t\t_describe command commands\n\t\treturn\n\tfi\n\tcase $words[2] in\n")
+	fmt.Fprint(w, "\t)\n\tif (( CURRENT == 2 )) && [[ $words[2] != -* ]]; then\n\t\t_describe command "+
+		"commands\n\t\treturn\n\tfi\n\tcase $words[2] in\n")
 	// the edge goes last, because its pattern matches everything
 	for _, m := range append(all[1:len(all):len(all)], all[0]) {
 		pattern, shift := m.Command, "shift words; (( CURRENT-- )); "
@@ -71,7 +76,8 @@ func zshCompletion(w io.Writer, all []cli.Help) {
 		}
 		fmt.Fprint(w, "\t) ;;\n")
 	}
-	fmt.Fprint(w, "\tesac\n\t_arguments $flags\n}\nif [[ $funcstack[1] == _weir ]]; then _weir \"$@\"; else compdef _weir weir; fi\n")
+	fmt.Fprint(w, "\tesac\n\t_arguments $flags\n}\nif [[ $funcstack[1] == _weir ]]; then _weir \"$@\"; else "+
+		"compdef _weir weir; fi\n")
 }
 
 // zshSpecs returns a command's argument specifications for zsh's _arguments.
@@ -105,7 +111,8 @@ function __weir_is
 end
 `, commandNames(" "))
 	for _, m := range all[1:] {
-		fmt.Fprintf(w, "complete -c weir -n __fish_is_first_token -f -a %s -d %s\n", m.Command, shellQuote(commands()[m.Command].summary))
+		fmt.Fprintf(w, "complete -c weir -n __fish_is_first_token -f -a %s -d %s\n", m.Command,
+			shellQuote(commands()[m.Command].summary))
 	}
 	for _, m := range all {
 		is := shellQuote("__weir_is edge")
@@ -117,7 +124,8 @@ end
 			fmt.Fprintf(w, "complete -c weir -n %s -f -a %s\n", is, shellQuote(strings.Join(m.Completions(), " ")))
 		}
 		for _, o := range m.AllSpellings() {
-			fmt.Fprintf(w, "complete -c weir -n %s -o %s -d %s%s\n", is, o.Name, shellQuote(cli.Summary(o.Text)), fishValue(o))
+			fmt.Fprintf(w, "complete -c weir -n %s -o %s -d %s%s\n", is, o.Name,
+				shellQuote(cli.Summary(o.Text)), fishValue(o))
 		}
 	}
 }

@@ -16,7 +16,9 @@ import (
 
 // completionChecker loads the completion script of a shell, followed by script, which prints the candidates. The
 // returned function checks the candidates after words, which are separated by slashes.
-func completionChecker(t *testing.T, shell, script string, write func(io.Writer, []cli.Help)) func(words string, want ...string) {
+func completionChecker(
+	t *testing.T, shell, script string, write func(io.Writer, []cli.Help),
+) func(words string, want ...string) {
 	t.Helper()
 	t.Parallel()
 	proxytest.Need(t, shell, shell)

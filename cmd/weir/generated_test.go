@@ -26,7 +26,9 @@ var update = flag.Bool("update", false, "TestGeneratedPages: write the pages")
 
 // TestGeneratedPages checks that the generated pages in docs are up to date. With -update, it rewrites them.
 func TestGeneratedPages(t *testing.T) {
-	for name, page := range map[string]string{"flags.md": flagsPage(), "metrics.md": metricsPage(t), "status-codes.md": codesPage()} {
+	for name, page := range map[string]string{
+		"flags.md": flagsPage(), "metrics.md": metricsPage(t), "status-codes.md": codesPage(),
+	} {
 		file := filepath.Join("..", "..", "docs", name)
 		if *update {
 			proxytest.Must(t, os.WriteFile(file, []byte(page), 0o644))
@@ -52,8 +54,9 @@ func markdownCode(text string) string {
 
 func flagsPage() string {
 	var b strings.Builder
-	fmt.Fprint(&b, "# Flags\n\n```sh\nweir -h            # the most important ones\nweir help origin   # all about one\n```\n\n"+
-		"Each flag can also stand in the environment, or in a [configuration file](operations.md#configuration).\n")
+	fmt.Fprint(&b,
+		"# Flags\n\n```sh\nweir -h            # the most important ones\nweir help origin   # all about one\n```\n\n"+
+			"Each flag can also stand in the environment, or in a [configuration file](operations.md#configuration).\n")
 	flags := edge.NewConfig("weir").Flags
 	for _, g := range flagGroups {
 		var of []*flag.Flag
@@ -71,7 +74,8 @@ func flagsPage() string {
 		}
 	})
 	flagTable(&b, "weir agent", own)
-	fmt.Fprint(&b, "\n`-config`, `-admin` and `-cluster.…` are as above; `-admin` is `127.0.0.1:9091` here. The other commands explain their flags with `-h`.\n")
+	fmt.Fprint(&b, "\n`-config`, `-admin` and `-cluster.…` are as above; `-admin` is `127.0.0.1:9091` here. The "+
+		"other commands explain their flags with `-h`.\n")
 	return b.String()
 }
 
@@ -82,11 +86,14 @@ func flagTable(b *strings.Builder, title string, all []*flag.Flag) {
 		if alias := cli.Alias(f.Name); alias != "" {
 			name = "`-" + alias + "` (also " + name + ")"
 		}
-		fmt.Fprintf(b, "| %s | %s | %s |\n", name, markdownCode(strings.ReplaceAll(f.DefValue, ",", ", ")), markdownCell(cli.PreferAliases(f.Usage)))
+		fmt.Fprintf(b, "| %s | %s | %s |\n", name, markdownCode(strings.ReplaceAll(f.DefValue, ",", ", ")),
+			markdownCell(cli.PreferAliases(f.Usage)))
 	}
 }
 
-var descPattern = regexp.MustCompile(`fqName: "([^"]+)", help: "((?:[^"\\]|\\.)*)",(?: unit: "[^"]*",)? constLabels: \{([^}]*)\}, variableLabels: \{([^}]*)\}`)
+var descPattern = regexp.MustCompile(
+	`fqName: "([^"]+)", help: "((?:[^"\\]|\\.)*)",(?: unit: "[^"]*",)? ` +
+		`constLabels: \{([^}]*)\}, variableLabels: \{([^}]*)\}`)
 
 // constLabelPattern matches a constant label and its value in a metric's description.
 var constLabelPattern = regexp.MustCompile(`(\w+)="[^"]*"`)
@@ -95,8 +102,10 @@ var constLabelPattern = regexp.MustCompile(`(\w+)="[^"]*"`)
 func metricsPage(t *testing.T) string {
 	dir := t.TempDir()
 	proxytest.Must(t, harness.WriteKeyPair(dir, "edge"))
-	n := harness.StartNode(t, "-origin", "rtsp://127.0.0.1:1", "-origin", "http://127.0.0.1:1", "-cluster.listen", "127.0.0.1:0", "-cache.dir", t.TempDir(), "-cache.disk", "64MiB",
-		"-rtsps", "127.0.0.1:0", "-tls.cert", filepath.Join(dir, "cert.pem"), "-tls.key", filepath.Join(dir, "key.pem"), "-front.proxy-protocol", "10.0.0.5")
+	n := harness.StartNode(t, "-origin", "rtsp://127.0.0.1:1", "-origin", "http://127.0.0.1:1", "-cluster.listen",
+		"127.0.0.1:0", "-cache.dir", t.TempDir(), "-cache.disk", "64MiB",
+		"-rtsps", "127.0.0.1:0", "-tls.cert", filepath.Join(dir, "cert.pem"), "-tls.key",
+		filepath.Join(dir, "key.pem"), "-front.proxy-protocol", "10.0.0.5")
 	c := agent.NewConfig()
 	proxytest.Must(t, c.Parse([]string{"-rtsp", "127.0.0.1:1"}))
 	_, err := passthrough.NewAgent(*c.Origin, proxy.Alone, n.Metrics, zap.NewNop())
@@ -114,20 +123,25 @@ func metricsPage(t *testing.T) string {
 			m[4] = strings.TrimSuffix(constLabelPattern.ReplaceAllString(m[3], "$1")+","+m[4], ",")
 		}
 		if strings.HasPrefix(m[1], "weir_") {
-			rows = append(rows, fmt.Sprintf("| `%s` | %s | %s |\n", m[1], strings.ReplaceAll(m[4], ",", ", "), markdownCell(strings.ReplaceAll(m[2], `\"`, `"`))))
+			rows = append(rows, fmt.Sprintf("| `%s` | %s | %s |\n", m[1], strings.ReplaceAll(m[4], ",", ", "),
+				markdownCell(strings.ReplaceAll(m[2], `\"`, `"`))))
 		}
 	}
 	slices.Sort(rows)
 	return "# Metrics\n\n```sh\ncurl http://127.0.0.1:9090/metrics\n```\n\n" +
-		"Names ending in `_total` only grow. Go's and the process' own metrics are there as well.\nAn agent has those of `weir_passthrough_agent_…`, at its own door, `127.0.0.1:9091`.\n\n" +
+		"Names ending in `_total` only grow. Go's and the process' own metrics are there as well.\nAn agent has " +
+		"those of `weir_passthrough_agent_…`, at its own door, `127.0.0.1:9091`.\n\n" +
 		"| metric | labels | meaning |\n|---|---|---|\n" + strings.Join(slices.Compact(rows), "")
 }
 
 func codesPage() string {
 	var b strings.Builder
-	fmt.Fprint(&b, "# Status codes\n\n```sh\ncurl -s http://127.0.0.1:9090/metrics | grep refused      # who was refused, by reason\n```\n\n"+
-		"Players and logs show the phrase, metrics and `/status.json` the reason. Where it makes sense to come back, `Retry-After` says when, and RTSP connections stay open.\n"+
-		"Other answers are the origin's own.\n\n| reason | RTSP | HTTP | phrase | what has happened |\n|---|---|---|---|---|\n")
+	fmt.Fprint(&b, "# Status codes\n\n```sh\ncurl -s http://127.0.0.1:9090/metrics | grep refused      # who was "+
+		"refused, by reason\n```\n\n"+
+		"Players and logs show the phrase, metrics and `/status.json` the reason. Where it makes sense to come "+
+		"back, `Retry-After` says when, and RTSP connections stay open.\n"+
+		"Other answers are the origin's own.\n\n| reason | RTSP | HTTP | phrase | what has happened "+
+		"|\n|---|---|---|---|---|\n")
 	for _, r := range proxy.Reasons() {
 		refusal := &proxy.Refusal{Reason: r}
 		rtsp, phrase := refusal.RTSP()

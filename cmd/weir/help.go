@@ -71,7 +71,8 @@ func (g flagGroup) has(flag string) bool {
 func helpCommand(ctx context.Context, in cli.Invocation) error {
 	topic := cli.HelpTopic(in.Args)
 	if topic == "h" || topic == "help" {
-		return cli.HelpRequest{Help: cli.NewHelp(flag.NewFlagSet("", flag.ContinueOnError), "weir help TOPIC", "Explains a command, a flag or a group of flags.")}
+		return cli.HelpRequest{Help: cli.NewHelp(flag.NewFlagSet("", flag.ContinueOnError), "weir help TOPIC",
+			"Explains a command, a flag or a group of flags.")}
 	}
 	if cmd := commands()[topic].run; cmd != nil {
 		in.Args = []string{"-h"}
@@ -88,7 +89,8 @@ func printHelp(w io.Writer, h cli.HelpRequest) error {
 	fmt.Fprintf(w, "Usage: %s\n\n%s\n\n", h.Synopsis, strings.Join(h.Text, "\n\n"))
 	printOptions(w, h.Options)
 	if len(h.Options) > 0 {
-		fmt.Fprintln(w, "Every flag can also be set in the environment (WEIR_ADMIN_TOKEN for -admin.token) or in the -config file.")
+		fmt.Fprintln(w,
+			"Every flag can also be set in the environment (WEIR_ADMIN_TOKEN for -admin.token) or in the -config file.")
 	}
 	return nil
 }
@@ -99,7 +101,8 @@ func printTopic(w io.Writer, h cli.HelpRequest) error {
 		_, err := io.WriteString(w, overview())
 		return err
 	}
-	if i := slices.IndexFunc(h.Options, func(o cli.FlagHelp) bool { return o.Name == h.Topic || o.Released == h.Topic }); i >= 0 && h.Topic != "origin" {
+	isTopic := func(o cli.FlagHelp) bool { return o.Name == h.Topic || o.Released == h.Topic }
+	if i := slices.IndexFunc(h.Options, isTopic); i >= 0 && h.Topic != "origin" {
 		printOptions(w, h.Options[i:i+1])
 		return nil
 	}
@@ -107,7 +110,9 @@ func printTopic(w io.Writer, h cli.HelpRequest) error {
 	for _, g := range flagGroups {
 		if h.Topic == "all" || h.Topic == g.name || slices.Contains(g.prefixes, h.Topic) {
 			fmt.Fprintf(w, "%s\n\n", g.title)
-			printOptions(w, slices.DeleteFunc(slices.Clone(h.Options), func(o cli.FlagHelp) bool { return !g.has(o.Released) }))
+			printOptions(w, slices.DeleteFunc(slices.Clone(h.Options), func(o cli.FlagHelp) bool {
+				return !g.has(o.Released)
+			}))
 			found = true
 		}
 	}
@@ -121,7 +126,8 @@ func printTopic(w io.Writer, h cli.HelpRequest) error {
 	for _, o := range h.AllSpellings() {
 		known = append(known, o.Name)
 	}
-	return fmt.Errorf("unknown help topic %q%s (%w)", h.Topic, cli.DidYouMean(cli.Suggest(h.Topic, known)), cli.ErrUsage)
+	return fmt.Errorf("unknown help topic %q%s (%w)", h.Topic, cli.DidYouMean(cli.Suggest(h.Topic, known)),
+		cli.ErrUsage)
 }
 
 // printOptions prints the help of each flag, wrapped at 80 columns.
@@ -155,7 +161,9 @@ func allHelp() []cli.Help {
 }
 
 func commandHelp(name string, c commandFunc) cli.Help {
-	help, _ := errors.AsType[cli.HelpRequest](c(context.Background(), cli.Invocation{Args: []string{"-h"}, Stdout: io.Discard, Stderr: io.Discard}))
+	help, _ := errors.AsType[cli.HelpRequest](c(context.Background(), cli.Invocation{
+		Args: []string{"-h"}, Stdout: io.Discard, Stderr: io.Discard,
+	}))
 	help.Command = name
 	return help.Help
 }

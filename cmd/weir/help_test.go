@@ -52,7 +52,8 @@ func TestOptionsWrapAt80Columns(t *testing.T) {
 	var out bytes.Buffer
 	printOptions(&out, cli.NewHelp(fs, "", "").Options)
 	lines := strings.Split(out.String(), "\n")
-	if words := strings.Join(strings.Fields(out.String()), " "); lines[0] != "  -cache.dir folder" || !strings.HasSuffix(words, "at the end. Default: /x") {
+	if words := strings.Join(strings.Fields(out.String()), " "); lines[0] != "  -cache.dir folder" ||
+		!strings.HasSuffix(words, "at the end. Default: /x") {
 		t.Errorf("%s", &out)
 	}
 	for _, l := range lines {

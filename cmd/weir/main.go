@@ -46,7 +46,9 @@ func run() int {
 			return exitUsage
 		}
 	}
-	err := cmd(context.Background(), cli.Invocation{Args: args, Signals: signals, Stdout: os.Stdout, Stderr: os.Stderr, Version: programVersion()})
+	err := cmd(context.Background(), cli.Invocation{
+		Args: args, Signals: signals, Stdout: os.Stdout, Stderr: os.Stderr, Version: programVersion(),
+	})
 	if help, ok := errors.AsType[cli.HelpRequest](err); ok {
 		err = printHelp(os.Stdout, help)
 	}
@@ -111,5 +113,6 @@ func unknownCommand(name string) string {
 	if near := cli.Suggest(name, slices.Sorted(maps.Keys(commands()))); len(near) > 0 {
 		return fmt.Sprintf("unknown command %q%s", name, cli.DidYouMean(near))
 	}
-	return fmt.Sprintf("unknown command %q; the commands are %s, and weir without one runs an edge", name, commandNames(", "))
+	return fmt.Sprintf("unknown command %q; the commands are %s, and weir without one runs an edge", name,
+		commandNames(", "))
 }

@@ -105,10 +105,12 @@ func TestEdgeFlagHelpStyle(t *testing.T) {
 // be complete.
 func TestRepeatableFlagsAreMarked(t *testing.T) {
 	see := func(f *flag.Flag) {
-		if reflect.Indirect(reflect.ValueOf(f.Value)).Kind() == reflect.Slice && !cli.IsRepeatable(f) && !slices.Contains(cli.CommaListFlags, f.Name) {
+		if reflect.Indirect(reflect.ValueOf(f.Value)).Kind() == reflect.Slice && !cli.IsRepeatable(f) &&
+			!slices.Contains(cli.CommaListFlags, f.Name) {
 			t.Errorf("the help of -%s lacks the word repeatable", f.Name)
 		}
-		if separator := strings.Contains(f.Usage, "between commas") || strings.Contains(f.DefValue, ","); separator && !cli.IsRepeatable(f) && !slices.Contains(cli.CommaListFlags, f.Name) {
+		if separator := strings.Contains(f.Usage, "between commas") || strings.Contains(f.DefValue, ","); separator &&
+			!cli.IsRepeatable(f) && !slices.Contains(cli.CommaListFlags, f.Name) {
 			t.Errorf("-%s is comma-separated, but missing from cli.CommaListFlags", f.Name)
 		}
 	}

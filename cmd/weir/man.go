@@ -91,7 +91,8 @@ func writeOptions(b *strings.Builder, options []cli.FlagHelp) {
 // escapeRoff escapes text for troff.
 func escapeRoff(text string) string {
 	// \: allows a line break in a long list
-	text = strings.NewReplacer(`\`, `\e`, "-", `\-`, ",", `,\:`, "|", `|\:`, "\n.", "\n\\&.", "\n'", "\n\\&'").Replace(text)
+	text = strings.NewReplacer(`\`, `\e`, "-", `\-`, ",", `,\:`, "|", `|\:`, "\n.", "\n\\&.", "\n'",
+		"\n\\&'").Replace(text)
 	if strings.HasPrefix(text, ".") || strings.HasPrefix(text, "'") {
 		return `\&` + text
 	}

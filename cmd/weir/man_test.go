@@ -24,7 +24,8 @@ func TestManPageListsAllFlagsAndCommands(t *testing.T) {
 	t.Parallel()
 	page := manPage(allHelp())
 	for _, name := range append(flagNames(edge.NewConfig("weir").Flags), flagNames(agent.NewConfig().Flags)...) {
-		if !regexp.MustCompile(`(\\fB|\(also )\\-` + regexp.QuoteMeta(escapeRoff(name)) + `(\\fR|\)).*\n[^.]`).MatchString(page) {
+		if !regexp.MustCompile(`(\\fB|\(also )\\-` + regexp.QuoteMeta(escapeRoff(name)) +
+			`(\\fR|\)).*\n[^.]`).MatchString(page) {
 			t.Errorf("the man page lacks -%s", name)
 		}
 	}

@@ -18,12 +18,13 @@ import (
 // markdownFiles returns the manual, the README and the contributor documents.
 func markdownFiles(t *testing.T) (files []string) {
 	t.Helper()
-	proxytest.Must(t, filepath.WalkDir(filepath.Join("..", "..", "docs"), func(path string, _ fs.DirEntry, err error) error {
-		if strings.HasSuffix(path, ".md") {
-			files = append(files, path)
-		}
-		return err
-	}))
+	proxytest.Must(t,
+		filepath.WalkDir(filepath.Join("..", "..", "docs"), func(path string, _ fs.DirEntry, err error) error {
+			if strings.HasSuffix(path, ".md") {
+				files = append(files, path)
+			}
+			return err
+		}))
 	for _, name := range []string{"README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "deploy/README.md"} {
 		files = append(files, filepath.Join("..", "..", name))
 	}
@@ -100,7 +101,8 @@ func TestPagesShowValidConfigurations(t *testing.T) {
 		page, err := os.ReadFile(file)
 		proxytest.Must(t, err)
 		for _, block := range regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllSubmatch(page, -1) {
-			if err := edge.NewConfig("weir").Parse([]string{"-config", proxytest.File(t, "weir.yaml", block[1])}); err != nil {
+			if err := edge.NewConfig("weir").Parse([]string{"-config",
+				proxytest.File(t, "weir.yaml", block[1])}); err != nil {
 				t.Errorf("%s: %v in\n%s", file, err, block[1])
 			}
 		}

@@ -41,7 +41,9 @@ func TestPasswdRestoresEchoOnInterrupt(t *testing.T) {
 	cmd.Stdin = tty
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	p := proxytest.Start(t, cmd)
-	proxytest.WaitFor(t, "the password prompt", func() bool { return strings.Contains(p.Output(), "Password: ") && !echoes() })
+	proxytest.WaitFor(t, "the password prompt", func() bool {
+		return strings.Contains(p.Output(), "Password: ") && !echoes()
+	})
 	_, err := keys.WriteString("\x03")
 	proxytest.Must(t, err)
 	if exit, ok := errors.AsType[*exec.ExitError](p.Wait()); !ok || exit.ExitCode() != 130 {

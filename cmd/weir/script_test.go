@@ -74,12 +74,13 @@ func (m *scriptViewer) watch(interrupted context.Context, url string) {
 		}
 	}()
 	packet := make(chan struct{}, 1)
-	v, err := rtspclient.Open(context.Background(), rtspclient.Options{URL: url, Timeout: proxytest.Timeout, OnPacket: func(int, []byte) {
-		select {
-		case packet <- struct{}{}:
-		default:
-		}
-	}})
+	v, err := rtspclient.Open(context.Background(),
+		rtspclient.Options{URL: url, Timeout: proxytest.Timeout, OnPacket: func(int, []byte) {
+			select {
+			case packet <- struct{}{}:
+			default:
+			}
+		}})
 	if err != nil {
 		m.err = err
 		return
@@ -151,7 +152,8 @@ func await(ts *testscript.TestScript, neg bool, args []string) {
 			return err == nil && n >= least, fmt.Sprint(n, err)
 		}
 	default:
-		ts.Fatalf("usage: await tcp|refused addr, await certificate addr name, await http url status text, await metric admin name number")
+		ts.Fatalf("usage: await tcp|refused addr, await certificate addr name, await http url status text, await " +
+			"metric admin name number")
 	}
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()

@@ -24,7 +24,8 @@ func programVersion() string {
 
 // versionCommand runs weir version.
 func versionCommand(_ context.Context, in cli.Invocation) error {
-	if _, err := cli.ParseOperands(in, "weir version", "Prints the version, the commit and the Go version."); err != nil {
+	if _, err := cli.ParseOperands(in, "weir version",
+		"Prints the version, the commit and the Go version."); err != nil {
 		return err
 	}
 	_, err := fmt.Fprintln(in.Stdout, cli.VersionLine(in.Version))

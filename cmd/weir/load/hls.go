@@ -65,7 +65,9 @@ func (p *hlsPlayer) follow(ctx context.Context, list *mediaPlaylist) error {
 
 // selectVariant returns the media playlist that first is or refers to, and the URL of a separate audio rendition, if
 // any.
-func (p *hlsPlayer) selectVariant(ctx context.Context, first response) (list *mediaPlaylist, audio *url.URL, err error) {
+func (p *hlsPlayer) selectVariant(
+	ctx context.Context, first response,
+) (list *mediaPlaylist, audio *url.URL, err error) {
 	list, variant, err := readHLS(first)
 	if err != nil {
 		return nil, nil, p.countError(err)

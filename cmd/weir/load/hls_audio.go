@@ -11,7 +11,9 @@ import (
 // playAudio plays a separate audio rendition until stop is called. If it fails, the errors are counted and video
 // continues.
 func (p *hlsPlayer) playAudio(ctx context.Context, list *url.URL) (stop func()) {
-	audio := &httpClient{url: p.url, http: p.http, buf: make([]byte, answer.ChunkSize), maxLatencies: p.maxLatencies, start: p.start}
+	audio := &httpClient{
+		url: p.url, http: p.http, buf: make([]byte, answer.ChunkSize), maxLatencies: p.maxLatencies, start: p.start,
+	}
 	p.audio.Store(audio)
 	ctx, cancel := context.WithCancel(ctx)
 	var playing sync.WaitGroup

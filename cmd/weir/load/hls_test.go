@@ -31,7 +31,8 @@ type fakeSite struct {
 func (s *fakeSite) RoundTrip(r *http.Request) (*http.Response, error) {
 	at := time.Since(s.began)
 	s.mu.Lock()
-	s.requests = append(s.requests, strings.TrimSpace(fmt.Sprintf("%v%s %s", at, r.URL.RequestURI(), strings.TrimPrefix(r.Header.Get("Range"), "bytes="))))
+	s.requests = append(s.requests, strings.TrimSpace(fmt.Sprintf("%v%s %s", at, r.URL.RequestURI(),
+		strings.TrimPrefix(r.Header.Get("Range"), "bytes="))))
 	first := len(s.requests) == 1
 	s.mu.Unlock()
 	if c, err := r.Cookie("viewer"); !first && (err != nil || c.Value != "1") {
@@ -107,7 +108,8 @@ func TestLoadPlaysLive(t *testing.T) {
 		"6s/live.m3u8?token=x", "6s/10.ts",
 		"10s/live.m3u8?token=x", "10s/11.ts",
 		"30s/live.m3u8?token=x", "30s/14.ts", "30s/15.ts", "30s/16.ts")
-	if err != nil || stats.segments != 8 || stats.missed != 2 || stats.stalls != 1 || stats.stallTime != 14*time.Second || stats.errors.total() != 0 || stats.requests != 13 {
+	if err != nil || stats.segments != 8 || stats.missed != 2 || stats.stalls != 1 ||
+		stats.stallTime != 14*time.Second || stats.errors.total() != 0 || stats.requests != 13 {
 		t.Errorf("%+v %v, want 8 segments, 2 missed, and one 14 s late", stats, err)
 	}
 }
@@ -117,7 +119,8 @@ func TestLoadPlaysParts(t *testing.T) {
 	const length = 500 * time.Millisecond // of a part; four make a segment
 	list := func(parts int) string {
 		var b strings.Builder
-		fmt.Fprintf(&b, "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXT-X-SERVER-CONTROL:CAN-BLOCK-RELOAD=YES\n#EXT-X-PART-INF:PART-TARGET=0.5\n#EXT-X-MAP:URI=\"i\"\n")
+		fmt.Fprintf(&b, "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXT-X-SERVER-CONTROL:CAN-BLOCK-RELOAD=YES\n"+
+			"#EXT-X-PART-INF:PART-TARGET=0.5\n#EXT-X-MAP:URI=\"i\"\n")
 		for i := range parts {
 			fmt.Fprintf(&b, "#EXT-X-PART:DURATION=0.5,URI=\"p%d\"\n", i)
 			if i%4 == 3 {
@@ -144,7 +147,8 @@ func TestLoadPlaysParts(t *testing.T) {
 		"500ms/live.m3u8?token=x&_HLS_msn=1&_HLS_part=2", "1s/p6",
 		"1s/live.m3u8?token=x&_HLS_msn=1&_HLS_part=3", "1.5s/p7",
 		"1.5s/live.m3u8?token=x&_HLS_msn=2&_HLS_part=0")
-	if err != nil || stats.parts != 4 || stats.segments != 1 || stats.stalls != 0 || stats.missed != 0 || slices.Max(stats.latencies) != 0 {
+	if err != nil || stats.parts != 4 || stats.segments != 1 || stats.stalls != 0 || stats.missed != 0 ||
+		slices.Max(stats.latencies) != 0 {
 		t.Errorf("%+v %v, want 4 parts and a segment in time, and no request that took any", stats, err)
 	}
 }
@@ -190,7 +194,8 @@ func TestLoadCountsFrozenPlaylistAsStall(t *testing.T) {
 // The player picks the highest bit rate, uses byte ranges, fetches each init segment once, buffers 30 s, and loops.
 func TestLoadPlaysVOD(t *testing.T) {
 	has := map[string]string{
-		"/main.m3u8": "#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\nlow.m3u8\n#EXT-X-STREAM-INF:BANDWIDTH=9\nhigh/list.m3u8\n" +
+		"/main.m3u8": "#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\nlow.m3u8\n#EXT-X-STREAM-INF:BANDWIDTH=9\n" +
+			"high/list.m3u8\n" +
 			"#EXT-X-I-FRAME-STREAM-INF:BANDWIDTH=10,URI=\"iframes.m3u8\"\n",
 		"/high/list.m3u8": "#EXTM3U\n#EXT-X-TARGETDURATION:20\n#EXT-X-MAP:URI=\"i.mp4\",BYTERANGE=\"7@3\"\n" +
 			"#EXTINF:20,\n#EXT-X-BYTERANGE:10@100\n/all.mp4\n#EXTINF:20,\n#EXT-X-BYTERANGE:20\n/all.mp4\n" +
@@ -207,12 +212,15 @@ func TestLoadPlaysVOD(t *testing.T) {
 }
 
 func TestLoadRetriesThenGivesUp(t *testing.T) {
-	f := func(path, want string, failed int, seconds time.Duration, respond func(at time.Duration, path string) string) {
+	f := func(path, want string, failed int, seconds time.Duration, respond func(time.Duration, string) string) {
 		t.Helper()
-		site := &fakeSite{respond: func(_ context.Context, at time.Duration, path string) string { return respond(at, path) }}
+		site := &fakeSite{respond: func(_ context.Context, at time.Duration, path string) string {
+			return respond(at, path)
+		}}
 		stats, err := site.play(t, path, time.Minute)
 		if fmt.Sprint(err) != want || stats.errors.total() != failed {
-			t.Errorf("%s: %v, %d failed: %v, want %s, %d failed", path, err, stats.errors.total(), stats.errors, want, failed)
+			t.Errorf("%s: %v, %d failed: %v, want %s, %d failed", path, err, stats.errors.total(),
+				stats.errors, want, failed)
 		}
 		if last := site.requests[len(site.requests)-1]; !strings.HasPrefix(last, fmt.Sprint(seconds*time.Second)+"/") {
 			t.Errorf("%s: ended with %s, want after %d s", path, last, seconds)
@@ -225,8 +233,10 @@ func TestLoadRetriesThenGivesUp(t *testing.T) {
 	f("/none.m3u8", "404 Not Found", 1, 0, always("404 Not Found"))
 	f("/a.m3u8", "not an HLS playlist", 1, 0, always("<html>"))
 	f("/a.m3u8", "a playlist without segments", 1, 0, always("#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXT-X-ENDLIST\n"))
-	f("/a.m3u8", "the playlist has an invalid or non-HTTP URI", 1, 0, always(strings.Replace(one, "1.ts", "ftp://x/1", 1)))
-	f("/a.m3u8", "a multivariant playlist lists another", 4, 3, always("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\na.m3u8\n"))
+	f("/a.m3u8", "the playlist has an invalid or non-HTTP URI", 1, 0,
+		always(strings.Replace(one, "1.ts", "ftp://x/1", 1)))
+	f("/a.m3u8", "a multivariant playlist lists another", 4, 3,
+		always("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\na.m3u8\n"))
 	f("/a.m3u8", "segment: 503 Service Unavailable", 4, 3, func(_ time.Duration, path string) string {
 		if path == "/a.m3u8" {
 			return one
@@ -264,7 +274,8 @@ func TestLoadRefetchesFile(t *testing.T) {
 	}}
 	stats, err := site.play(t, "/a.ts", 3500*time.Millisecond)
 	site.check(t, "0s/a.ts", "1s/a.ts", "2s/a.ts", "3s/a.ts")
-	if err != nil || stats.requests != 3 || *quantilesOf(stats.latencies) != (quantiles{1000, 1000, 1000}) || stats.milestones != [numMilestones]time.Duration{0, time.Second, time.Second} {
+	if err != nil || stats.requests != 3 || *quantilesOf(stats.latencies) != (quantiles{1000, 1000, 1000}) ||
+		stats.milestones != [numMilestones]time.Duration{0, time.Second, time.Second} {
 		t.Errorf("%+v %v, want 3 requests of 1 s", stats, err)
 	}
 }
@@ -272,7 +283,8 @@ func TestLoadRefetchesFile(t *testing.T) {
 // FuzzLoadHLS checks that any accepted playlist yields a valid start position, reload interval and segment list.
 func FuzzLoadHLS(f *testing.F) {
 	f.Add(sliding(0))
-	f.Add("#EXTM3U\n#EXT-X-MAP:URI=\"i\",BYTERANGE=\"7\"\n#EXT-X-TARGETDURATION:99999999999\n#EXT-X-MAP:URI=\"i\"\n#EXTINF:1e99,\n#EXT-X-BYTERANGE:1\na\n#EXT-X-MAP:URI=\"j\"\n#EXTINF:nan,\nb\n")
+	f.Add("#EXTM3U\n#EXT-X-MAP:URI=\"i\",BYTERANGE=\"7\"\n#EXT-X-TARGETDURATION:99999999999\n" +
+		"#EXT-X-MAP:URI=\"i\"\n#EXTINF:1e99,\n#EXT-X-BYTERANGE:1\na\n#EXT-X-MAP:URI=\"j\"\n#EXTINF:nan,\nb\n")
 	f.Add("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\nlow.m3u8\n")
 	f.Fuzz(func(t *testing.T, body string) {
 		base := parseOptions(t, "http://h/x").url

@@ -224,7 +224,8 @@ func (s *httpClient) fetch(ctx context.Context, w resource) (g response, err err
 }
 
 func (w *resource) request(ctx context.Context) *http.Request {
-	r := (&http.Request{Method: http.MethodGet, URL: w.url, Header: http.Header{"User-Agent": {userAgent}}}).WithContext(ctx)
+	r := (&http.Request{Method: http.MethodGet, URL: w.url,
+		Header: http.Header{"User-Agent": {userAgent}}}).WithContext(ctx)
 	if w.limit > 0 {
 		r.Header.Set("Range", fmt.Sprintf("bytes=%d-%d", w.offset, w.offset+w.limit-1))
 	}

@@ -35,10 +35,14 @@ func Flags(fs *flag.FlagSet) *Options {
 	l := &Options{}
 	fs.StringVar(&l.address, "url", "", "`URL` to play: an RTSP stream, an HLS playlist or any HTTP file")
 	fs.IntVar(&l.viewers, "viewers", 1, "number of concurrent `viewers`, each with its own connections")
-	fs.StringVar(&l.transport, "transport", "tcp", "RTSP transport: `tcp|udp`. With udp, an overloaded test machine drops packets itself")
-	fs.DurationVar(&l.Length, "for", 30*time.Second, "duration of the test. RTSP bit rates are measured in its second half")
-	fs.DurationVar(&l.arrivalInterval, "every", 5*time.Millisecond, "interval between the starts of two viewers; 0 starts all at once")
-	fs.IntVar(&l.stall, "stall", 0, "number of `viewers` that stop reading after their first packet, to test the effect on the others (RTSP over TCP only)")
+	fs.StringVar(&l.transport, "transport", "tcp",
+		"RTSP transport: `tcp|udp`. With udp, an overloaded test machine drops packets itself")
+	fs.DurationVar(&l.Length, "for", 30*time.Second,
+		"duration of the test. RTSP bit rates are measured in its second half")
+	fs.DurationVar(&l.arrivalInterval, "every", 5*time.Millisecond,
+		"interval between the starts of two viewers; 0 starts all at once")
+	fs.IntVar(&l.stall, "stall", 0, "number of `viewers` that stop reading after their first packet, to test the "+
+		"effect on the others (RTSP over TCP only)")
 	fs.BoolVar(&l.insecure, "insecure", false, "skip verification of the server's TLS certificate")
 	return l
 }
@@ -79,7 +83,9 @@ func (l *Options) check() error {
 	f(l.Length > 0, "-for %v: must be more than 0", l.Length)
 	f(l.arrivalInterval >= 0, "-every %v: must not be negative", l.arrivalInterval)
 	// Otherwise the second half, in which rates are measured, would include startup bursts.
-	f(l.arrivalInterval <= l.Length/2/time.Duration(max(l.viewers-1, 1)), "-for %v: must be at least twice the time to start %d viewers, %v apart", l.Length, l.viewers, l.arrivalInterval)
+	f(l.arrivalInterval <= l.Length/2/time.Duration(max(l.viewers-1, 1)),
+		"-for %v: must be at least twice the time to start %d viewers, %v apart", l.Length, l.viewers,
+		l.arrivalInterval)
 	f(l.stall >= 0 && l.stall <= l.viewers, "-stall %d: must be 0 to -viewers", l.stall)
 	if l.url != nil {
 		f(l.url.Scheme == "rtsp" || l.transport != "udp", "-transport udp: only rtsp:// supports it")
@@ -94,7 +100,11 @@ func (l *Options) isRTSP() bool { return strings.HasPrefix(l.url.Scheme, "rtsp")
 func (l *Options) newClient(n int) client {
 	tlsConfig := &tls.Config{InsecureSkipVerify: l.insecure}
 	if l.isRTSP() {
-		s := &rtspClient{stall: n < l.stall, o: rtspclient.Options{URL: l.url.String(), Transport: l.transport, UserAgent: userAgent, TLS: tlsConfig}}
+		s := &rtspClient{
+			stall: n < l.stall, o: rtspclient.Options{
+				URL: l.url.String(), Transport: l.transport, UserAgent: userAgent, TLS: tlsConfig,
+			},
+		}
 		if s.stall {
 			// a stalled viewer reads no keepalive responses, and must not time out
 			s.o.Timeout = requestTimeout + l.Length

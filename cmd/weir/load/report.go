@@ -85,7 +85,10 @@ func percentile[T cmp.Ordered](values []T, p float64) T {
 // report summarizes the test so far.
 func (r *Load) report() *Report {
 	now := time.Now()
-	rep := &Report{Seconds: rounded(now.Sub(r.start).Seconds()), Viewers: r.viewers, Reasons: errorCounts{}, isSecondHalf: !r.halfTime.IsZero()}
+	rep := &Report{
+		Seconds: rounded(now.Sub(r.start).Seconds()), Viewers: r.viewers, Reasons: errorCounts{},
+		isSecondHalf: !r.halfTime.IsZero(),
+	}
 	var s totals
 	var alive []float64 // Mbit/s
 	for i, c := range r.clients {
@@ -175,11 +178,13 @@ func (s *totals) add(v *clientStats) {
 
 // reports returns the report of the protocol in use, and nil for the other.
 func (s *totals) reports(rtsp bool) (*rtspReport, *httpReport) {
-	responded, first, whole := quantilesOf(s.milestoneSamples[milestoneResponse]), quantilesOf(s.milestoneSamples[milestoneFirstData]), quantilesOf(s.milestoneSamples[milestonePlayable])
+	responded, first, whole := quantilesOf(s.milestoneSamples[milestoneResponse]),
+		quantilesOf(s.milestoneSamples[milestoneFirstData]), quantilesOf(s.milestoneSamples[milestonePlayable])
 	if rtsp {
 		return &rtspReport{s.packets, s.lost, s.reordered, responded, first, whole}, nil
 	}
-	return nil, &httpReport{Requests: s.requests, Errors: s.errors.total(), ErrorReasons: s.errors, Segments: s.segments, Parts: s.parts,
+	return nil, &httpReport{Requests: s.requests, Errors: s.errors.total(), ErrorReasons: s.errors,
+		Segments: s.segments, Parts: s.parts,
 		Missed: s.missed, Stalls: s.stalls, StalledS: rounded(s.stallTime.Seconds()),
 		RequestMs: quantilesOf(s.latencies), PlaylistMs: responded, ByteMs: first, SegmentMs: whole}
 }

@@ -163,14 +163,16 @@ func (r *Load) show(bar *progressbar.ProgressBar) {
 	ended := len(r.ended)
 	r.mu.Unlock()
 	took := time.Since(r.start)
-	bar.Describe(fmt.Sprintf("%d of %d viewers opened, %d ended, %.1f Mbit/s", opened, r.viewers, ended, megabits(bytes, took)))
+	bar.Describe(fmt.Sprintf("%d of %d viewers opened, %d ended, %.1f Mbit/s", opened, r.viewers, ended,
+		megabits(bytes, took)))
 	bar.Set64(min(took.Milliseconds(), r.Length.Milliseconds()-1)) //nolint:errcheck // the bar is cosmetic
 }
 
 // NewBar returns a progress bar for a test of the given length. It is invisible if stderr is nil.
 func NewBar(stderr io.Writer, length time.Duration) *progressbar.ProgressBar {
 	return progressbar.NewOptions64(max(length.Milliseconds(), 1), progressbar.OptionSetWriter(stderr),
-		progressbar.OptionSetVisibility(stderr != nil), progressbar.OptionThrottle(progressInterval/2), progressbar.OptionSetWidth(30))
+		progressbar.OptionSetVisibility(stderr != nil), progressbar.OptionThrottle(progressInterval/2),
+		progressbar.OptionSetWidth(30))
 }
 
 func megabits(bytes uint64, in time.Duration) float64 {

@@ -64,11 +64,14 @@ func TestLoadReasonOf(t *testing.T) {
 	}
 	op := func(port int) error {
 		at := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: port}
-		return fmt.Errorf("connection ended: %w", &net.OpError{Op: "read", Net: "tcp", Source: at, Addr: at, Err: os.ErrDeadlineExceeded})
+		return fmt.Errorf("connection ended: %w", &net.OpError{
+			Op: "read", Net: "tcp", Source: at, Addr: at, Err: os.ErrDeadlineExceeded,
+		})
 	}
 	f(op(1000), "connection ended: read: i/o timeout")
 	f(op(2000), "connection ended: read: i/o timeout")
-	f(fmt.Errorf("x: %w", &net.OpError{Op: "read", Net: "tcp", Err: os.NewSyscallError("read", syscall.ECONNRESET)}), "x: read: connection reset by peer")
+	f(fmt.Errorf("x: %w", &net.OpError{Op: "read", Net: "tcp", Err: os.NewSyscallError("read", syscall.ECONNRESET)}),
+		"x: read: connection reset by peer")
 	f(errors.New("view rtsp://h:8554/live: DESCRIBE: 404"), "DESCRIBE: 404")
 	f(fmt.Errorf("view: %w", &tls.CertificateVerificationError{Err: errors.New("old")}),
 		"view: tls: failed to verify certificate: old (-insecure skips this check)")
@@ -152,9 +155,12 @@ func TestLoadRun(t *testing.T) {
 		&fakeClient{clientStats: clientStats{stalled: true, lost: 1000}},
 	)
 	want := &Report{Seconds: 10, Viewers: 7, Opened: 7, Alive: 3, Failed: 3, Stalled: 1,
-		Reasons: errorCounts{"no data in the second half": 1, "cut": 2}, isSecondHalf: true, MbitMedian: 8, Bytes: rep.Bytes, MbitPerS: rep.MbitPerS,
-		MbitMin:    3.52, // 2.2 s of 5 s, because it started 200 ms after the first
-		rtspReport: &rtspReport{Packets: 20, Lost: 1, Reordered: 2, PlayMs: &quantiles{1, 1, 1}, PacketMs: &quantiles{2, 2, 2}}}
+		Reasons: errorCounts{"no data in the second half": 1, "cut": 2}, isSecondHalf: true, MbitMedian: 8,
+		Bytes: rep.Bytes, MbitPerS: rep.MbitPerS,
+		MbitMin: 3.52, // 2.2 s of 5 s, because it started 200 ms after the first
+		rtspReport: &rtspReport{
+			Packets: 20, Lost: 1, Reordered: 2, PlayMs: &quantiles{1, 1, 1}, PacketMs: &quantiles{2, 2, 2},
+		}}
 	wantSame(t, rep, want)
 	if err := rep.Err(); err == nil || err.Error() != "3 of 7 viewers failed" {
 		t.Errorf("verdict: %v", err)
@@ -200,9 +206,12 @@ func TestLoadTable(t *testing.T) {
 			t.Errorf("got\n%swant\n%s", b.String(), want)
 		}
 	}
-	f(&Report{Seconds: 30, Viewers: 200, Opened: 199, Alive: 190, Failed: 9, Stalled: 1, isSecondHalf: true, Bytes: 15e9, MbitPerS: 4000, MbitMin: 3.5, MbitMedian: 4,
-		Reasons:    errorCounts{"PLAY: 453 No\x1b[2J": 1, "SETUP: 503 Busy": 8},
-		rtspReport: &rtspReport{Packets: 1e6, Lost: 3, Reordered: 2, PlayMs: &quantiles{1.25, 20, 30}, PacketMs: &quantiles{2, 21, 1031.5}}},
+	f(&Report{Seconds: 30, Viewers: 200, Opened: 199, Alive: 190, Failed: 9, Stalled: 1, isSecondHalf: true,
+		Bytes: 15e9, MbitPerS: 4000, MbitMin: 3.5, MbitMedian: 4,
+		Reasons: errorCounts{"PLAY: 453 No\x1b[2J": 1, "SETUP: 503 Busy": 8},
+		rtspReport: &rtspReport{
+			Packets: 1e6, Lost: 3, Reordered: 2, PlayMs: &quantiles{1.25, 20, 30}, PacketMs: &quantiles{2, 21, 1031.5},
+		}},
 		`viewers          200 requested, 199 opened, 190 alive after 30.0 s, 9 failed, 1 stalled on purpose
                  8 × SETUP: 503 Busy
                  1 × "PLAY: 453 No\x1b[2J"
@@ -214,7 +223,8 @@ first packet     2.0 ms   21.0 ms   1031.5 ms
 first keyframe   -        -         -
 `)
 	f(&Report{Seconds: 1.04, Viewers: 1, Opened: 1, Alive: 1,
-		httpReport: &httpReport{Requests: 7, Errors: 2, ErrorReasons: errorCounts{"segment: 404 Not Found": 2}, Segments: 4, Missed: 1, Stalls: 2, StalledS: 3.25,
+		httpReport: &httpReport{Requests: 7, Errors: 2, ErrorReasons: errorCounts{"segment: 404 Not Found": 2},
+			Segments: 4, Missed: 1, Stalls: 2, StalledS: 3.25,
 			RequestMs: &quantiles{1, 2, 3}, PlaylistMs: &quantiles{4, 5, 6}, ByteMs: &quantiles{7, 8, 9}}},
 		`viewers          1 requested, 1 opened, 1 alive after 1.0 s, 0 failed
 received         0.0 MB; 0.0 Mbit/s, per viewer 0.00 (median), 0.00 (min)
@@ -239,7 +249,8 @@ func TestLoadReportsDisconnects(t *testing.T) {
 	awaitMedia(t, r)
 	origin.Die()
 	rep := <-done
-	if rep.Opened != 3 || rep.Alive != 0 || rep.Failed != 3 || len(rep.Reasons) == 0 || rep.Packets == 0 || rep.KeyFrameMs == nil {
+	if rep.Opened != 3 || rep.Alive != 0 || rep.Failed != 3 || len(rep.Reasons) == 0 || rep.Packets == 0 ||
+		rep.KeyFrameMs == nil {
 		t.Errorf("%+v", rep)
 	}
 	for reason := range rep.Reasons {
@@ -253,7 +264,9 @@ func TestLoadReportsDisconnects(t *testing.T) {
 func awaitMedia(t testing.TB, r *Load) {
 	t.Helper()
 	proxytest.WaitFor(t, "a keyframe for every viewer", func() bool {
-		return !slices.ContainsFunc(r.clients, func(s client) bool { return s.stats().milestones[milestonePlayable] == 0 })
+		return !slices.ContainsFunc(r.clients, func(s client) bool {
+			return s.stats().milestones[milestonePlayable] == 0
+		})
 	})
 }
 

@@ -22,7 +22,8 @@ func (r *Report) Print(w io.Writer, asJSON bool) error {
 	if r.Stalled > 0 {
 		stalled = fmt.Sprintf(", %d stalled on purpose", r.Stalled)
 	}
-	t.row("viewers", "%d requested, %d opened, %d alive after %.1f s, %d failed%s", r.Viewers, r.Opened, r.Alive, r.Seconds, r.Failed, stalled)
+	t.row("viewers", "%d requested, %d opened, %d alive after %.1f s, %d failed%s", r.Viewers, r.Opened, r.Alive,
+		r.Seconds, r.Failed, stalled)
 	t.reasons(r.Reasons)
 	half := ""
 	if r.isSecondHalf {
@@ -61,7 +62,8 @@ func (t *table) http(r *httpReport) {
 		if r.Parts > 0 {
 			parts = fmt.Sprintf(" in %d parts", r.Parts)
 		}
-		t.row("segments", "%d%s, %d missed, %d late (%.1f s stalled)", r.Segments, parts, r.Missed, r.Stalls, r.StalledS)
+		t.row("segments", "%d%s, %d missed, %d late (%.1f s stalled)", r.Segments, parts, r.Missed,
+			r.Stalls, r.StalledS)
 	}
 	t.quantileHeader()
 	t.times("request", r.RequestMs)

@@ -45,7 +45,9 @@ func BenchmarkCacheHit(b *testing.B) {
 				serveCache(b, "bare", baselineServer(b, size)),
 				serveNginx(b, "nginx", origin.URL, "on"),
 				serveNginx(b, "nginx-push", origin.URL, "off"),
-				serveCache(b, "varnish", func(addr string) *exec.Cmd { return harness.VarnishCache(b, addr, origin.URL) }),
+				serveCache(b, "varnish", func(addr string) *exec.Cmd {
+					return harness.VarnishCache(b, addr, origin.URL)
+				}),
 			}
 			for _, s := range servers {
 				warmObject(b, s.url+"/object.ts")
@@ -77,12 +79,14 @@ func BenchmarkCacheDiskHit(b *testing.B) {
 	harness.FindProgram(b, "wrk", "wrk")
 	origin := harness.NewCacheOrigin(b, cachedObject(make([]byte, 1<<20)))
 	servers := []*cacheServer{
-		serveCache(b, "weir", harness.WeirCache(harness.ReleaseBinary(b), origin.URL, "-cache.memory", "16MiB", "-cache.dir", b.TempDir(), "-cache.disk", "1GiB")),
+		serveCache(b, "weir", harness.WeirCache(harness.ReleaseBinary(b), origin.URL, "-cache.memory", "16MiB",
+			"-cache.dir", b.TempDir(), "-cache.disk", "1GiB")),
 		serveNginx(b, "nginx", origin.URL, "on"),
 		serveNginx(b, "nginx-push", origin.URL, "off"),
 	}
 	script := filepath.Join(b.TempDir(), "objects.lua")
-	text := fmt.Sprintf("local n = 0\nfunction request()\n  n = n %% %d + 1\n  return wrk.format('GET', '/' .. n .. '.ts')\nend\n", objects)
+	text := fmt.Sprintf("local n = 0\nfunction request()\n  n = n %% %d + 1\n  return wrk.format('GET', '/' .. n "+
+		".. '.ts')\nend\n", objects)
 	if err := os.WriteFile(script, []byte(text), 0o600); err != nil {
 		b.Fatal(err)
 	}
@@ -176,7 +180,8 @@ func children(pid int) (pids []int) {
 // load runs wrk, and returns the number of responses, their size in MB and the server's CPU time.
 func (s *cacheServer) load(b *testing.B, url string, args ...string) (n, mb float64, spent time.Duration) {
 	before := s.cpuTime(b)
-	args = append([]string{"-t1", "-c" + cacheConns, "-d" + cacheLoad, "--latency", "--timeout", "10s"}, append(args, url)...)
+	args = append([]string{"-t1", "-c" + cacheConns, "-d" + cacheLoad, "--latency", "--timeout", "10s"},
+		append(args, url)...)
 	out, err := exec.Command("wrk", args...).CombinedOutput()
 	spent = s.cpuTime(b) - before
 	if err != nil || bytes.Contains(out, []byte("Socket errors")) || bytes.Contains(out, []byte("Non-2xx")) {

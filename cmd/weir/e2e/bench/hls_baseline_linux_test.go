@@ -63,7 +63,8 @@ func baselineHLSMain(stdin io.Reader, stdout io.Writer) error {
 }
 
 func (s *baselineHLS) watch(fd int) error {
-	return os.NewSyscallError("epoll_ctl", unix.EpollCtl(s.poll, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: unix.EPOLLIN, Fd: int32(fd)}))
+	return os.NewSyscallError("epoll_ctl",
+		unix.EpollCtl(s.poll, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: unix.EPOLLIN, Fd: int32(fd)}))
 }
 
 func (s *baselineHLS) serve() error {
@@ -160,7 +161,8 @@ func (s *baselineHLS) get(name string) []byte {
 	if err != nil {
 		return []byte("HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n")
 	}
-	head := fmt.Appendf(nil, "HTTP/1.1 200 OK\r\nContent-Type: %s\r\nContent-Length: %d\r\nAccess-Control-Allow-Origin: *\r\nCache-Control: max-age=12\r\n\r\n", a.Type, a.Size())
+	head := fmt.Appendf(nil, "HTTP/1.1 200 OK\r\nContent-Type: %s\r\nContent-Length: "+
+		"%d\r\nAccess-Control-Allow-Origin: *\r\nCache-Control: max-age=12\r\n\r\n", a.Type, a.Size())
 	return bytes.Join(append([][]byte{head}, a.Pieces...), nil)
 }
 
@@ -189,7 +191,10 @@ func (c *fragmentSource) next() *mp4.Fragment {
 		size *= 5
 	}
 	const around = 2*sourceAudioSize + 200 // audio and box overhead
-	f := &mp4.Fragment{Head: c.init, Key: key, Bytes: make([]byte, size+around), Begins: time.Duration(c.n) * frameDuration, Lasts: frameDuration}
+	f := &mp4.Fragment{
+		Head: c.init, Key: key, Bytes: make([]byte, size+around), Begins: time.Duration(c.n) * frameDuration,
+		Lasts: frameDuration,
+	}
 	c.n++
 	return f
 }

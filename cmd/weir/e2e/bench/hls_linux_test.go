@@ -36,7 +36,10 @@ func BenchmarkHLS(b *testing.B) {
 	baseline := startHelper(b, "hls")
 	compare(b, binary, hlsViewers, &liveServer{measuredProcess: weir, url: "http://" + weir.addr + "/live/index.m3u8"},
 		hlsPeer(b, "gohlslib-0.3s", 300*time.Millisecond), hlsPeer(b, "gohlslib-0.2s", 200*time.Millisecond),
-		&liveServer{measuredProcess: &measuredProcess{name: "bare", pid: baseline.pid}, url: "http://" + baseline.line(b) + "/" + hls.LowLatencyPlaylist})
+		&liveServer{
+			measuredProcess: &measuredProcess{name: "bare", pid: baseline.pid},
+			url:             "http://" + baseline.line(b) + "/" + hls.LowLatencyPlaylist,
+		})
 }
 
 // BenchmarkProgressiveMP4 compares 150 viewers of live.mp4 with as many over RTSP/TCP.
@@ -44,7 +47,9 @@ func BenchmarkProgressiveMP4(b *testing.B) {
 	binary := harness.ReleaseBinary(b)
 	source := startHelper(b, "source")
 	weir, rtsp := liveEdge(b, binary, source.line(b))
-	compare(b, binary, splitViewers, &liveServer{measuredProcess: &measuredProcess{name: "film", pid: weir.pid}, url: "http://" + weir.addr + "/live/live.mp4"},
+	compare(b, binary, splitViewers, &liveServer{
+		measuredProcess: &measuredProcess{name: "film", pid: weir.pid}, url: "http://" + weir.addr + "/live/live.mp4",
+	},
 		&liveServer{measuredProcess: &measuredProcess{name: "rtsp", pid: weir.pid}, url: "rtsp://" + rtsp + "/live"})
 }
 
@@ -64,7 +69,9 @@ func BenchmarkSegmentHit(b *testing.B) {
 			warmObject(b, cache.url+"/object.ts")
 			for b.Loop() {
 				for range hlsRounds {
-					for s, url := range map[*cacheServer]string{live: newestURL(b, base, kind), cache: cache.url + "/object.ts"} {
+					for s, url := range map[*cacheServer]string{
+						live: newestURL(b, base, kind), cache: cache.url + "/object.ts",
+					} {
 						n, _, spent := s.load(b, url)
 						s.costs = append(s.costs, float64(spent.Microseconds())/n)
 					}
@@ -77,7 +84,8 @@ func BenchmarkSegmentHit(b *testing.B) {
 
 // newestURL returns the URL of the newest complete part or segment.
 func newestURL(b *testing.B, base, kind string) string {
-	names := regexp.MustCompile(`weir_[0-9a-f]+_`+kind+`[0-9]+\.m4s"?,?I?`).FindAllString(string(bodyOf(b, base+"weir_low.m3u8")), -1)
+	names := regexp.MustCompile(`weir_[0-9a-f]+_`+kind+`[0-9]+\.m4s"?,?I?`).FindAllString(string(bodyOf(b,
+		base+"weir_low.m3u8")), -1)
 	// skip parts with a keyframe, which are larger
 	names = slices.DeleteFunc(names, func(n string) bool { return kind == "part" && !strings.HasSuffix(n, `"`) })
 	if len(names) < 2 {
@@ -126,7 +134,8 @@ type liveServer struct {
 // liveEdge runs an edge. It returns the process, whose addr is the HTTP listener, and the RTSP address.
 func liveEdge(b *testing.B, binary, source string) (weir *measuredProcess, rtsp string) {
 	web, rtsp := proxytest.ClosedAddr(b), proxytest.ClosedAddr(b)
-	return startMeasured(b, "weir", web, exec.Command(binary, "-mode", "splitter", "-origin", "rtsp://"+source, "-rtsp", rtsp, "-http", web,
+	return startMeasured(b, "weir", web, exec.Command(binary, "-mode", "splitter", "-origin", "rtsp://"+source,
+		"-rtsp", rtsp, "-http", web,
 		"-admin", "127.0.0.1:0", "-splitter.udp", "", "-splitter.linger", "1m", "-log.level", "warn")), rtsp
 }
 
@@ -140,7 +149,8 @@ func hlsPeer(b *testing.B, name string, part time.Duration) *liveServer {
 		b.Fatalf("go build: %v\n%s", err, out)
 	}
 	addr := proxytest.ClosedAddr(b)
-	r := startMeasured(b, name, addr, exec.Command(binary, "-listen", addr, "-part", part.String(), "-sets", sourceParameterSets, "-group", strconv.Itoa(sourceGOP), "-picture", strconv.Itoa(sourceFrameSize)))
+	r := startMeasured(b, name, addr, exec.Command(binary, "-listen", addr, "-part", part.String(), "-sets",
+		sourceParameterSets, "-group", strconv.Itoa(sourceGOP), "-picture", strconv.Itoa(sourceFrameSize)))
 	return &liveServer{r, "http://" + addr + "/index.m3u8"}
 }
 
@@ -152,7 +162,8 @@ func (s *liveServer) round(b *testing.B, binary string, viewers int) {
 		before := cpuTime(b, s.pid)
 		time.AfterFunc(hlsDuration, func() { spent <- cpuTime(b, s.pid) - before })
 	})
-	cmd := exec.Command(binary, "load", "-url", s.url, "-viewers", strconv.Itoa(viewers), "-for", length.String(), "-json")
+	cmd := exec.Command(binary, "load", "-url", s.url, "-viewers", strconv.Itoa(viewers), "-for",
+		length.String(), "-json")
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()
 	var saw struct {
@@ -160,10 +171,12 @@ func (s *liveServer) round(b *testing.B, binary string, viewers int) {
 		Parts, Missed uint64
 		Median        float64 `json:"mbit_per_s_median"`
 	}
-	if json.Unmarshal(out, &saw) != nil || err != nil || saw.Alive != viewers || strings.HasSuffix(s.url, ".m3u8") && saw.Parts == 0 {
+	if json.Unmarshal(out, &saw) != nil || err != nil || saw.Alive != viewers ||
+		strings.HasSuffix(s.url, ".m3u8") && saw.Parts == 0 {
 		b.Fatalf("weir load of %s: %v\n%s", s.name, err, out)
 	}
 	cost := float64((<-spent).Microseconds()) / hlsDuration.Seconds() / float64(viewers)
-	b.Logf("%s: %.0f µs per second and viewer at %.1f Mbit/s; %d parts, %d segments missed, %d errors", s.name, cost, saw.Median, saw.Parts, saw.Missed, saw.Errors)
+	b.Logf("%s: %.0f µs per second and viewer at %.1f Mbit/s; %d parts, %d segments missed, %d errors", s.name, cost,
+		saw.Median, saw.Parts, saw.Missed, saw.Errors)
 	s.costs = append(s.costs, cost)
 }

@@ -42,7 +42,8 @@ func (c *vodEdge) countingOrigin(asset []byte) http.HandlerFunc {
 		rec := &harness.ResponseRecorder{ResponseWriter: w, Status: http.StatusOK}
 		http.ServeContent(rec, r, "", time.Time{}, bytes.NewReader(asset))
 		from := 0
-		fmt.Sscanf(w.Header().Get("Content-Range"), "bytes %d-", &from) //nolint:errcheck // without the header, the body starts at 0
+		//nolint:errcheck // without the header, the body starts at 0
+		fmt.Sscanf(w.Header().Get("Content-Range"), "bytes %d-", &from)
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		for i := range rec.Body.Len() {
@@ -57,8 +58,11 @@ func startVODEdge(t *testing.T, asset []byte, every time.Duration) *vodEdge {
 	origin := httptest.NewServer(c.countingOrigin(asset))
 	t.Cleanup(origin.Close)
 	host, _, _ := net.SplitHostPort(c.addr) // viewers drop datagrams from any other address
-	c.Process = proxytest.Start(t, exec.Command(harness.ReleaseBinary(t), "-rtsp", c.addr, "-http", host+":0", "-admin", c.admin, "-splitter.udp", host+":0", "-splitter.lag", "1m", "-splitter.linger", "0s", "-log.level", "warn",
-		"-splitter.title", "/film="+origin.URL+"/film.mp4", "-splitter.title", "/near="+origin.URL+"/near.mp4#mode=near,every="+every.String()))
+	c.Process = proxytest.Start(t, exec.Command(harness.ReleaseBinary(t), "-rtsp", c.addr, "-http", host+":0",
+		"-admin", c.admin, "-splitter.udp", host+":0", "-splitter.lag", "1m", "-splitter.linger", "0s",
+		"-log.level", "warn",
+		"-splitter.title", "/film="+origin.URL+"/film.mp4", "-splitter.title",
+		"/near="+origin.URL+"/near.mp4#mode=near,every="+every.String()))
 	proxytest.WaitFor(t, "the edge listens", func() bool {
 		conn, err := net.Dial("tcp", c.addr)
 		if err == nil {
@@ -108,7 +112,8 @@ func (c *vodEdge) channels(t *testing.T) int {
 	return len(watchedChannel.FindAll(all, -1))
 }
 
-var arrivalDuration = flag.Duration("arrivals", 0, "TestNVODChannelsInUse: `duration` of arrivals, including three minutes of warm-up; 0 skips the test")
+var arrivalDuration = flag.Duration("arrivals", 0,
+	"TestNVODChannelsInUse: `duration` of arrivals, including three minutes of warm-up; 0 skips the test")
 
 // Viewers arrive at random, 100 per asset duration, and stay to the end. The test logs the mean number of running NVOD
 // channels next to the prediction of weir group, and checks that the origin sends each byte once.
@@ -124,7 +129,9 @@ func TestNVODChannelsInUse(t *testing.T) {
 	watching.Go(func() {
 		for ctx.Err() == nil {
 			watching.Go(func() {
-				v, err := rtspclient.Open(ctx, rtspclient.Options{URL: "rtsp://" + c.addr + "/near", Timeout: proxytest.Timeout})
+				v, err := rtspclient.Open(ctx, rtspclient.Options{
+					URL: "rtsp://" + c.addr + "/near", Timeout: proxytest.Timeout,
+				})
 				if err == nil {
 					err = v.Run(ctx)
 				}
@@ -146,7 +153,9 @@ func TestNVODChannelsInUse(t *testing.T) {
 	}
 	watching.Wait()
 	c.wantEachByteOnce(t)
-	says, err := exec.Command(c.Cmd.Path, "group", "-arrivals", fmt.Sprint(arrivals), "-length", length.String(), "-every", every.String()).Output()
+	says, err := exec.Command(c.Cmd.Path, "group", "-arrivals", fmt.Sprint(arrivals), "-length", length.String(),
+		"-every", every.String()).Output()
 	proxytest.Must(t, err)
-	t.Logf("%.2f channels ran on average, %.2f are expected\n%s", float64(running)/float64(max(looks, 1)), tools.ChannelStreams(arrivals, float64(length/every)), says)
+	t.Logf("%.2f channels ran on average, %.2f are expected\n%s", float64(running)/float64(max(looks, 1)),
+		tools.ChannelStreams(arrivals, float64(length/every)), says)
 }

@@ -39,7 +39,8 @@ func BenchmarkRadio(b *testing.B) {
 		}
 		return err == nil && res.StatusCode == http.StatusOK
 	})
-	weir := startMeasured(b, "weir", web, exec.Command(harness.ReleaseBinary(b), "-splitter.source", "/radio="+station, "-rtsp", "", "-http", web,
+	weir := startMeasured(b, "weir", web, exec.Command(harness.ReleaseBinary(b), "-splitter.source", "/radio="+station,
+		"-rtsp", "", "-http", web,
 		"-admin", admin, "-splitter.udp", "", "-passthrough.udp", "", "-log.level", "warn"))
 	for _, url := range []string{station, "http://" + web + "/radio.mp3"} {
 		startHelper(b, "watchers", "WATCHED="+url, fmt.Sprint("WATCHERS=", radioListeners)).line(b)
@@ -56,7 +57,8 @@ func BenchmarkRadio(b *testing.B) {
 			<-time.After(radioDuration)
 			w, i = cpuTime(b, weir.pid)-w, cpuTime(b, icecast.pid)-i
 			b.Logf("weir: %v, icecast2: %v of %v", w, i, radioDuration)
-			ours, theirs = append(ours, w.Seconds()*1000/radioDuration.Seconds()), append(theirs, i.Seconds()*1000/radioDuration.Seconds())
+			ours, theirs = append(ours, w.Seconds()*1000/radioDuration.Seconds()),
+				append(theirs, i.Seconds()*1000/radioDuration.Seconds())
 		}
 	}
 	b.ReportMetric(0, "ns/op") // ns/op would only be the length of the rounds
@@ -87,13 +89,16 @@ func icecastConfig(b *testing.B, addr string) (name string) {
 	b.Cleanup(func() { os.RemoveAll(dir) })
 	proxytest.Must(b, os.Chmod(dir, 0o777)) //nolint:gosec // icecast2 writes its logs here as an unprivileged user
 	name = filepath.Join(dir, "icecast.xml")
-	proxytest.Must(b, os.WriteFile(name, []byte(strings.NewReplacer("HOST", host, "PORT", port, "DIR", dir, "PASSWORD", icecastPassword).Replace(
-		`<icecast><hostname>HOST</hostname><limits><clients>2000</clients><sources>2</sources></limits>
-		<authentication><source-password>PASSWORD</source-password><admin-user>admin</admin-user><admin-password>PASSWORD</admin-password></authentication>
+	proxytest.Must(b, os.WriteFile(name,
+		[]byte(strings.NewReplacer("HOST", host, "PORT", port, "DIR", dir, "PASSWORD", icecastPassword).Replace(
+			`<icecast><hostname>HOST</hostname><limits><clients>2000</clients><sources>2</sources></limits>
+		<authentication><source-password>PASSWORD</source-password>
+		<admin-user>admin</admin-user><admin-password>PASSWORD</admin-password></authentication>
 		<listen-socket><port>PORT</port><bind-address>HOST</bind-address></listen-socket>
 		<paths><logdir>DIR</logdir><webroot>DIR</webroot><adminroot>DIR</adminroot></paths>
 		<logging><accesslog>access.log</accesslog><errorlog>error.log</errorlog><loglevel>1</loglevel></logging>
-		<security><chroot>0</chroot><changeowner><user>nobody</user><group>nogroup</group></changeowner></security></icecast>`)), 0o644)) //nolint:gosec // icecast2 reads it as an unprivileged user
+		<security><chroot>0</chroot><changeowner><user>nobody</user><group>nogroup</group></changeowner></security>
+		</icecast>`)), 0o644)) //nolint:gosec // icecast2 reads it as an unprivileged user
 	return name
 }
 
@@ -105,7 +110,8 @@ func broadcast(b *testing.B, addr string) {
 		return
 	}
 	b.Cleanup(func() { conn.Close() })
-	fmt.Fprintf(conn, "PUT /one HTTP/1.1\r\nHost: %s\r\nAuthorization: Basic %s\r\nContent-Type: audio/mpeg\r\n\r\n", addr,
+	fmt.Fprintf(conn, "PUT /one HTTP/1.1\r\nHost: %s\r\nAuthorization: Basic %s\r\nContent-Type: audio/mpeg\r\n\r\n",
+		addr,
 		base64.StdEncoding.EncodeToString([]byte("source:"+icecastPassword)))
 	if res, err := bufio.NewReader(conn).ReadString('\n'); err != nil || !strings.Contains(res, "200") {
 		b.Errorf("icecast2 responded to the source with %q, %v", res, err)

@@ -83,7 +83,8 @@ func (r *measuredProcess) round(b *testing.B) {
 	// If the machine cannot keep up, the result says nothing about the relay.
 	rate, want := float64(8*(got.Bytes-before.Bytes))/took.Seconds()/relayViewers, 8.0*sourceRate
 	if rate < 0.97*want || got.Lost > 0 {
-		b.Fatalf("%s: %.2f Mbit/s for each viewer, want %.2f, and %d packets lost: this machine is too slow", r.name, rate/1e6, want/1e6, got.Lost)
+		b.Fatalf("%s: %.2f Mbit/s for each viewer, want %.2f, and %d packets lost: this machine is too slow", r.name,
+			rate/1e6, want/1e6, got.Lost)
 	}
 	cost := float64(spent.Microseconds()) / float64(packets)
 	delay := float64((got.Delay - before.Delay).Microseconds()) / float64(packets) / 1000

@@ -51,12 +51,14 @@ func TestManyViewersSeek(t *testing.T) {
 	for _, s := range all {
 		seeks, shown, lost = seeks+s.seeks, shown+s.frames, lost+s.lost
 		if s.err != nil || s.frames == 0 {
-			problems = append(problems, fmt.Sprintf("%s over %s, after %d places and %d pictures and sounds: %v", s.path, s.transport, s.seeks, s.frames, s.err))
+			problems = append(problems, fmt.Sprintf("%s over %s, after %d places and %d pictures and sounds: %v",
+				s.path, s.transport, s.seeks, s.frames, s.err))
 		}
 	}
 	harness.ReportErrors(t, problems)
 	edge.wantEachByteOnce(t)
-	t.Logf("%d viewers seeked %d times and received %d frames; %d datagrams were lost; the edge's memory: %s", seekViewers, seeks, shown, lost, edge.memory(t))
+	t.Logf("%d viewers seeked %d times and received %d frames; %d datagrams were lost; the edge's memory: %s",
+		seekViewers, seeks, shown, lost, edge.memory(t))
 }
 
 // A seekingViewer seeks at random, and checks each packet against the Range and RTP-Info of the PLAY response.
@@ -89,7 +91,9 @@ type packetInfo struct {
 }
 
 func (s *seekingViewer) watch(ctx context.Context, url string) error {
-	v, err := rtspclient.Open(ctx, rtspclient.Options{URL: url, Transport: s.transport, Timeout: proxytest.Timeout, OnPacket: s.packet})
+	v, err := rtspclient.Open(ctx, rtspclient.Options{
+		URL: url, Transport: s.transport, Timeout: proxytest.Timeout, OnPacket: s.packet,
+	})
 	if err != nil {
 		return err
 	}

@@ -37,7 +37,8 @@ const (
 const sourceParameterSets = "Z0LAKNkAeAIn5YQAAAMABAAAAwDwPGDJIA==,aMuDyyA="
 
 const sourceSDP = "v=0\r\no=- 1 1 IN IP4 127.0.0.1\r\ns=source\r\nt=0 0\r\n" +
-	"m=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\na=fmtp:96 packetization-mode=1; sprop-parameter-sets=" + sourceParameterSets + "\r\na=control:trackID=0\r\n" +
+	"m=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\na=fmtp:96 packetization-mode=1; sprop-parameter-sets=" +
+	sourceParameterSets + "\r\na=control:trackID=0\r\n" +
 	"m=audio 0 RTP/AVP 97\r\na=rtpmap:97 MPEG4-GENERIC/48000/2\r\n" +
 	"a=fmtp:97 mode=AAC-hbr;config=1190;sizelength=13;indexlength=3;indexdeltalength=3\r\na=control:trackID=1\r\n"
 
@@ -75,7 +76,8 @@ func newSource() *rtspSource {
 	for n := range sourceGOP {
 		at := time.Duration(n) * sourcePeriod / sourceGOP
 		for ; audio < audioFrames && time.Duration(audio)*sourcePeriod/time.Duration(audioFrames) <= at; audio++ {
-			s.media = append(s.media, accessUnit{time.Duration(audio) * sourcePeriod / time.Duration(audioFrames), 1, uint32(audio) * 1024,
+			s.media = append(s.media, accessUnit{time.Duration(audio) * sourcePeriod / time.Duration(audioFrames), 1,
+				uint32(audio) * 1024,
 				[][]byte{interleavedPacket(1, 97, true, make([]byte, sourceAudioSize))}})
 		}
 		s.media = append(s.media, accessUnit{at, 0, uint32(n) * 3600, packetizeFrame(n == 0)})

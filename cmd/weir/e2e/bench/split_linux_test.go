@@ -41,7 +41,8 @@ func splitBy(b *testing.B, binary, source, transport string) {
 	e := &splitEdge{binary: binary, transport: transport, admin: proxytest.ClosedAddr(b)}
 	rtsp := proxytest.ClosedAddr(b)
 	host, _, _ := net.SplitHostPort(rtsp) // viewers drop datagrams from any other address
-	e.process = startMeasured(b, "weir", rtsp, exec.Command(binary, "-mode", "splitter", "-origin", "rtsp://"+source, "-rtsp", rtsp, "-http", "",
+	e.process = startMeasured(b, "weir", rtsp, exec.Command(binary, "-mode", "splitter", "-origin", "rtsp://"+source,
+		"-rtsp", rtsp, "-http", "",
 		"-admin", e.admin, "-splitter.udp", host+":0", "-log.level", "warn"))
 	sinks := startHelper(b, "sinks")
 	to := map[string]string{"tcp": sinks.line(b), "udp": sinks.line(b)}[transport]
@@ -115,7 +116,8 @@ func (e *splitEdge) round(b *testing.B) {
 	<-begun
 	packets := sent / (float64(seen.Bytes) / float64(seen.Packets))
 	cost := float64(cpu.Microseconds()) / packets
-	b.Logf("weir: %.2f µs per packet, %.0f packets/s, %d lost, %.1f %% of a core", cost, packets/splitDuration.Seconds(), seen.Lost, 100*cpu.Seconds()/splitDuration.Seconds())
+	b.Logf("weir: %.2f µs per packet, %.0f packets/s, %d lost, %.1f %% of a core", cost,
+		packets/splitDuration.Seconds(), seen.Lost, 100*cpu.Seconds()/splitDuration.Seconds())
 	e.process.costs = append(e.process.costs, cost)
 }
 
@@ -157,7 +159,8 @@ func baselineRound(b *testing.B, transport, to string) float64 {
 	<-time.After(time.Second)
 	before := cpuTime(b, h.pid)
 	<-time.After(splitDuration)
-	cost := float64((cpuTime(b, h.pid) - before).Microseconds()) / (splitDuration.Seconds() / baselineInterval.Seconds() * baselineBurst * splitViewers)
+	packets := splitDuration.Seconds() / baselineInterval.Seconds() * baselineBurst * splitViewers
+	cost := float64((cpuTime(b, h.pid) - before).Microseconds()) / packets
 	b.Logf("bare writer: %.2f µs per packet", cost)
 	return cost
 }

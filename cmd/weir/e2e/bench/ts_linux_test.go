@@ -18,8 +18,9 @@ func BenchmarkProgressiveTS(b *testing.B) {
 	source := startHelper(b, "source", "SOURCE_TIMES=2")
 	e := &splitEdge{binary: harness.ReleaseBinary(b), admin: proxytest.ClosedAddr(b)}
 	web := proxytest.ClosedAddr(b)
-	e.process = startMeasured(b, "weir", web, exec.Command(e.binary, "-mode", "splitter", "-origin", "rtsp://"+source.line(b), "-rtsp", "", "-http", web,
-		"-admin", e.admin, "-splitter.udp", "", "-log.level", "warn"))
+	e.process = startMeasured(b, "weir", web,
+		exec.Command(e.binary, "-mode", "splitter", "-origin", "rtsp://"+source.line(b), "-rtsp", "", "-http", web,
+			"-admin", e.admin, "-splitter.udp", "", "-log.level", "warn"))
 	startHelper(b, "watchers", "WATCHED=http://"+web+"/live.ts").line(b)
 	sinks := startHelper(b, "sinks")
 	to := sinks.line(b)
@@ -41,7 +42,8 @@ func (e *splitEdge) transportRound(b *testing.B) float64 {
 	<-time.After(splitDuration)
 	cpu, mb := cpuTime(b, e.process.pid)-before, (e.sent(b)-sent)/1e6
 	rate := mb * 8 / splitDuration.Seconds() / splitViewers
-	b.Logf("weir: %.0f µs per MB, %.1f Mbit/s for each viewer, %.1f %% of a core", float64(cpu.Microseconds())/mb, rate, 100*cpu.Seconds()/splitDuration.Seconds())
+	b.Logf("weir: %.0f µs per MB, %.1f Mbit/s for each viewer, %.1f %% of a core", float64(cpu.Microseconds())/mb,
+		rate, 100*cpu.Seconds()/splitDuration.Seconds())
 	if rate < 7.5 {
 		b.Fatalf("%.1f Mbit/s for each viewer, want 8: this machine is too slow", rate)
 	}
@@ -55,7 +57,8 @@ func baselineTSRound(b *testing.B, to string) float64 {
 	<-time.After(time.Second)
 	before := cpuTime(b, h.pid)
 	<-time.After(splitDuration)
-	cost := float64((cpuTime(b, h.pid) - before).Microseconds()) / (splitDuration.Seconds() / baselineInterval.Seconds() * 2 * baselineBurst * baselinePacket * splitViewers / 1e6)
+	mb := splitDuration.Seconds() / baselineInterval.Seconds() * 2 * baselineBurst * baselinePacket * splitViewers / 1e6
+	cost := float64((cpuTime(b, h.pid) - before).Microseconds()) / mb
 	b.Logf("bare writer: %.0f µs per MB", cost)
 	return cost
 }

@@ -36,10 +36,14 @@ func BenchmarkViewerChurn(b *testing.B) {
 	origin := "rtsp://" + source.line(b)
 	edge := func(name, binary string) *measuredProcess {
 		addr := proxytest.ClosedAddr(b)
-		return startMeasured(b, name, addr, exec.Command(binary, "-mode", "splitter", "-origin", origin, "-rtsp", addr, "-http", "",
+		return startMeasured(b, name, addr, exec.Command(binary, "-mode", "splitter", "-origin", origin, "-rtsp",
+			addr, "-http", "",
 			"-admin", "127.0.0.1:0", "-splitter.udp", "", "-log.level", "warn"))
 	}
-	all := []*measuredProcess{edge("older", harness.OlderBinary(b, harness.Releases[0])), edge("weir", harness.ReleaseBinary(b)), {name: "bare", addr: baseline.line(b), pid: baseline.pid}}
+	all := []*measuredProcess{
+		edge("older", harness.OlderBinary(b, harness.Releases[0])), edge("weir", harness.ReleaseBinary(b)),
+		{name: "bare", addr: baseline.line(b), pid: baseline.pid},
+	}
 	for b.Loop() {
 		for range churnRounds {
 			for _, r := range all {
@@ -69,7 +73,8 @@ func (r *measuredProcess) churnRound(b *testing.B) {
 	<-time.After(relayDuration)
 	n, spent := count()-before, cpuTime(b, r.pid)-cpu
 	cost := float64(spent.Microseconds()) / float64(n)
-	b.Logf("%s: %.0f µs per visit, %.0f visits a second, %.1f %% of a core", r.name, cost, float64(n)/relayDuration.Seconds(), 100*spent.Seconds()/relayDuration.Seconds())
+	b.Logf("%s: %.0f µs per visit, %.0f visits a second, %.1f %% of a core", r.name, cost,
+		float64(n)/relayDuration.Seconds(), 100*spent.Seconds()/relayDuration.Seconds())
 	if want := float64(churnClients) * relayDuration.Seconds() / churnInterval.Seconds(); float64(n) < 0.95*want {
 		b.Fatalf("%d visits, want %.0f: this machine is too slow", n, want)
 	}
@@ -144,7 +149,8 @@ func (v *churnClient) visit() (err error) {
 		var m any
 		m, err = v.in.Next()
 		f, ok := m.(*wire.Frame)
-		live = ok && f.Channel == 0 && len(f.Payload) >= sendTimeOffset+8 && binary.BigEndian.Uint64(f.Payload[sendTimeOffset-rtpOffset:]) > requested
+		live = ok && f.Channel == 0 && len(f.Payload) >= sendTimeOffset+8 &&
+			binary.BigEndian.Uint64(f.Payload[sendTimeOffset-rtpOffset:]) > requested
 	}
 	request("TEARDOWN", "", "")
 	return err
@@ -152,7 +158,11 @@ func (v *churnClient) visit() (err error) {
 
 // request sends a request, skips media until the response arrives, and returns the session ID.
 func (v *churnClient) request(method, track, transport, session string) (string, error) {
-	req := wire.Request{Method: method, URL: "rtsp://" + v.addr + "/live" + track, Header: wire.Header{{Name: "CSeq", Value: "1"}, {Name: "User-Agent", Value: "visitor"}}}
+	req := wire.Request{
+		Method: method, URL: "rtsp://" + v.addr + "/live" + track, Header: wire.Header{
+			{Name: "CSeq", Value: "1"}, {Name: "User-Agent", Value: "visitor"},
+		},
+	}
 	if session != "" {
 		req.Header.Add("Session", session)
 	}
@@ -186,7 +196,8 @@ func baselineRTSPMain(stdin io.Reader, stdout io.Writer) error {
 	defer l.Close()
 	responses := map[string][]byte{}
 	for _, method := range []string{"OPTIONS", "DESCRIBE", "SETUP", "PLAY", "TEARDOWN"} {
-		responses[method] = sourceResponse(&wire.Request{Method: method, Header: wire.Header{{Name: "CSeq", Value: "1"}}}, l.Addr()).Append(nil)
+		responses[method] = sourceResponse(&wire.Request{Method: method,
+			Header: wire.Header{{Name: "CSeq", Value: "1"}}}, l.Addr()).Append(nil)
 	}
 	responses["PLAY"] = append(responses["PLAY"], averageGOPBurst()...)
 	go func() {

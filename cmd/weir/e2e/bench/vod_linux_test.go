@@ -22,14 +22,19 @@ func BenchmarkVODOverRTSP(b *testing.B) {
 	edge := func(name string, flags ...string) *measuredProcess {
 		addr := proxytest.ClosedAddr(b)
 		host, _, _ := net.SplitHostPort(addr) // viewers drop datagrams from any other address
-		return startMeasured(b, name, addr, exec.Command(binary, append([]string{"-rtsp", addr, "-http", "127.0.0.1:0", "-admin", "127.0.0.1:0",
-			"-splitter.udp", host + ":0", "-splitter.linger", "0s", "-log.level", "warn"}, flags...)...))
+		return startMeasured(b, name, addr,
+			exec.Command(binary, append([]string{"-rtsp", addr, "-http", "127.0.0.1:0", "-admin", "127.0.0.1:0",
+				"-splitter.udp", host + ":0", "-splitter.linger", "0s", "-log.level", "warn"}, flags...)...))
 	}
 	source := edge("source", "-splitter.title", "/live="+asset)
-	weir := edge("weir", "-origin", "rtsp://"+source.addr, "-splitter.title", "/film="+asset, "-splitter.title", "/near="+asset+"#mode=near,every=30s")
+	weir := edge("weir", "-origin", "rtsp://"+source.addr, "-splitter.title", "/film="+asset, "-splitter.title",
+		"/near="+asset+"#mode=near,every=30s")
 	for _, transport := range []string{"tcp", "udp"} {
 		b.Run("transport="+transport, func(b *testing.B) {
-			all := []*vodScenario{{name: "live", path: "/live/near/0"}, {name: "near", path: "/near"}, {name: "near-moved", path: "/near", seeks: true}, {name: "alone", path: "/film"}}
+			all := []*vodScenario{
+				{name: "live", path: "/live/near/0"}, {name: "near", path: "/near"},
+				{name: "near-moved", path: "/near", seeks: true}, {name: "alone", path: "/film"},
+			}
 			for b.Loop() {
 				for range splitRounds {
 					for _, f := range all {
@@ -51,8 +56,10 @@ func BenchmarkVODOverRTSP(b *testing.B) {
 // startNoiseOrigin serves two minutes of 4 Mbit/s noise with a keyframe every 2 s, and returns the file's URL.
 func startNoiseOrigin(b *testing.B) (url string) {
 	dir := b.TempDir()
-	harness.RunFFmpeg(b, dir, "-f", "lavfi", "-i", "testsrc2=s=640x360:r=25:d=20,noise=alls=40:allf=t", "-f", "lavfi", "-i", "sine=r=48000:d=20",
-		"-c:v", "libx264", "-preset", "ultrafast", "-bf", "0", "-g", "50", "-b:v", "4M", "-minrate", "4M", "-maxrate", "4M", "-bufsize", "2M", "-c:a", "aac", "-shortest", "part.mp4")
+	harness.RunFFmpeg(b, dir, "-f", "lavfi", "-i", "testsrc2=s=640x360:r=25:d=20,noise=alls=40:allf=t", "-f", "lavfi",
+		"-i", "sine=r=48000:d=20",
+		"-c:v", "libx264", "-preset", "ultrafast", "-bf", "0", "-g", "50", "-b:v", "4M", "-minrate", "4M", "-maxrate",
+		"4M", "-bufsize", "2M", "-c:a", "aac", "-shortest", "part.mp4")
 	harness.RunFFmpeg(b, dir, "-stream_loop", "5", "-i", "part.mp4", "-c", "copy", "film.mp4")
 	origin := httptest.NewServer(&harness.FileOrigin{Dir: dir})
 	b.Cleanup(origin.Close)
@@ -104,7 +111,8 @@ func (f *vodScenario) round(b *testing.B, edge *measuredProcess, transport strin
 	<-time.After(splitDuration)
 	n, spent := float64(packets()-before), cpuTime(b, edge.pid)-cpu
 	rate := n / splitDuration.Seconds() / splitViewers
-	b.Logf("%s: %.2f µs per packet, %.0f packets a second for each viewer, %.1f %% of a core", f.name, float64(spent.Microseconds())/n, rate, 100*spent.Seconds()/splitDuration.Seconds())
+	b.Logf("%s: %.2f µs per packet, %.0f packets a second for each viewer, %.1f %% of a core", f.name,
+		float64(spent.Microseconds())/n, rate, 100*spent.Seconds()/splitDuration.Seconds())
 	if rate < 350 {
 		b.Fatal("viewers received too few packets: this machine is too slow")
 	}

@@ -28,7 +28,8 @@ func BenchmarkVODFirstSegment(b *testing.B) {
 		files.ServeHTTP(w, r)
 	}))
 	b.Cleanup(origin.Close)
-	n := harness.StartNode(b, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.title", "/cinema/*="+origin.URL+"/*.mp4")
+	n := harness.StartNode(b, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.title",
+		"/cinema/*="+origin.URL+"/*.mp4")
 	get := func(url string) string {
 		res, err := http.Get(url)
 		proxytest.Must(b, err)

@@ -30,9 +30,12 @@ func TestLiveDASHPlays(t *testing.T) {
 		proxytest.Must(t, os.WriteFile(file, []byte(keys), 0o600))
 		token, err := admission.Sign([]byte(keys), "", admission.Claim{Path: "/live", Until: time.Now().Add(time.Hour)})
 		proxytest.Must(t, err)
-		origins := []*origintest.Origin{edgetest.Origin(t, origintest.Options{}), edgetest.Origin(t, origintest.Options{})}
+		origins := []*origintest.Origin{
+			edgetest.Origin(t, origintest.Options{}), edgetest.Origin(t, origintest.Options{}),
+		}
 		startEdge := func() *edge.Node {
-			return harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin", origins[0].URL(), "-origin", origins[1].URL(),
+			return harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin", origins[0].URL(),
+				"-origin", origins[1].URL(),
 				"-admission.keys", file, "-admission.carry", "query")
 		}
 		n := startEdge()
@@ -75,7 +78,10 @@ func TestLiveDASHPlays(t *testing.T) {
 				o.Die()
 			}
 		}
-		proxytest.WaitFor(t, "another pull", func() bool { f := harness.OnlyFeed(n); return f.Pulls == 2 && f.State == "up" })
+		proxytest.WaitFor(t, "another pull", func() bool {
+			f := harness.OnlyFeed(n)
+			return f.Pulls == 2 && f.State == "up"
+		})
 		if err := shows("another source", time.Now().Add(time.Second)); err != nil {
 			return err
 		}

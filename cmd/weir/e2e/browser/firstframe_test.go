@@ -20,9 +20,12 @@ import (
 func encodeClip(t testing.TB, dir, size, rate string, keys int) []byte {
 	t.Helper()
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
-	harness.RunFFmpeg(t, dir, "-f", "lavfi", "-i", "testsrc2=size="+size+":rate=25", "-i", harness.ClipPath(), "-map", "0:v", "-map", "1:a", "-frames:v", "200",
-		"-c:v", "libx264", "-profile:v", "main", "-pix_fmt", "yuv420p", "-preset", "ultrafast", "-bf", "0", "-b:v", rate, "-maxrate", rate, "-bufsize", rate,
-		"-x264-params", fmt.Sprintf("keyint=%d:min-keyint=%[1]d:scenecut=0:repeat-headers=1:nal-hrd=cbr", keys), "-c:a", "copy", "pictures.ts")
+	harness.RunFFmpeg(t, dir, "-f", "lavfi", "-i", "testsrc2=size="+size+":rate=25", "-i", harness.ClipPath(), "-map",
+		"0:v", "-map", "1:a", "-frames:v", "200",
+		"-c:v", "libx264", "-profile:v", "main", "-pix_fmt", "yuv420p", "-preset", "ultrafast", "-bf", "0", "-b:v",
+		rate, "-maxrate", rate, "-bufsize", rate,
+		"-x264-params", fmt.Sprintf("keyint=%d:min-keyint=%[1]d:scenecut=0:repeat-headers=1:nal-hrd=cbr", keys),
+		"-c:a", "copy", "pictures.ts")
 	b, err := os.ReadFile(filepath.Join(dir, "pictures.ts"))
 	proxytest.Must(t, err)
 	return b
@@ -58,7 +61,8 @@ func BenchmarkFirstFrame(b *testing.B) {
 		b.Run(fmt.Sprintf("keys=%ds", seconds), func(b *testing.B) {
 			dir := b.TempDir()
 			origin := edgetest.Origin(b, origintest.Options{Clip: encodeClip(b, dir, "1280x720", "4M", 25*seconds)})
-			harness.RunFFmpeg(b, dir, "-i", "pictures.ts", "-c", "copy", "-bsf:a", "aac_adtstoasc", "-movflags", "+faststart", "pictures.mp4")
+			harness.RunFFmpeg(b, dir, "-i", "pictures.ts", "-c", "copy", "-bsf:a", "aac_adtstoasc", "-movflags",
+				"+faststart", "pictures.mp4")
 			baseline := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				switch r.URL.Path {
 				case "/pictures.mp4":
@@ -80,7 +84,10 @@ func BenchmarkFirstFrame(b *testing.B) {
 			for b.Loop() {
 				took := map[string][]float64{}
 				for range 10 {
-					for name, url := range map[string]string{"page": edge + "/", "ready": baseline.URL + "/ready", "hls": baseline.URL + "/hls?src=" + edge + "/index.m3u8"} {
+					for name, url := range map[string]string{
+						"page": edge + "/", "ready": baseline.URL + "/ready",
+						"hls": baseline.URL + "/hls?src=" + edge + "/index.m3u8",
+					} {
 						took[name] = append(took[name], tab.timeToFirstFrame(url))
 					}
 				}

@@ -21,8 +21,11 @@ func TestLiveHLSPlays(t *testing.T) {
 	needBrowser(t)
 	t.Parallel()
 	proxytest.Retry(t, func(t testing.TB) error {
-		origins := []*origintest.Origin{edgetest.Origin(t, origintest.Options{}), edgetest.Origin(t, origintest.Options{})}
-		n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin", origins[0].URL(), "-origin", origins[1].URL())
+		origins := []*origintest.Origin{
+			edgetest.Origin(t, origintest.Options{}), edgetest.Origin(t, origintest.Options{}),
+		}
+		n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin", origins[0].URL(), "-origin",
+			origins[1].URL())
 		path := "hls http://" + n.Front.HTTPAddr().String() + harness.LivePath
 		page := openLivePlayers(t, path+"/index.m3u8", path+"/plain.m3u8")
 		var now []liveReport
@@ -54,7 +57,10 @@ func TestLiveHLSPlays(t *testing.T) {
 				o.Die()
 			}
 		}
-		proxytest.WaitFor(t, "another pull", func() bool { f := harness.OnlyFeed(n); return f.Pulls == 2 && f.State == "up" })
+		proxytest.WaitFor(t, "another pull", func() bool {
+			f := harness.OnlyFeed(n)
+			return f.Pulls == 2 && f.State == "up"
+		})
 		if err := plays(10); err != nil {
 			return err
 		}
@@ -76,12 +82,17 @@ func TestHLSSurvivesPackagingEdgeCrash(t *testing.T) {
 		hosts := []string{proxytest.Host(), proxytest.Host()}
 		var edges []*proxytest.Process
 		for i, host := range hosts {
-			edges = append(edges, proxytest.Start(t, exec.Command(harness.Binary(t), "-origin", origin.URL(), "-rtsp", host+harness.RTSPPort, "-http", host+harness.HTTPPort, "-admin", host+harness.AdminPort,
-				"-splitter.udp", "", "-passthrough.udp", "", "-cluster.name", fmt.Sprint("edge", i), "-cluster.key-file", key,
-				"-cluster.listen", host+harness.GossipPort, "-cluster.join", hosts[1-i]+harness.GossipPort, "-splitter.lag", "1m", "-drain.notice", "0s")))
+			edges = append(edges, proxytest.Start(t, exec.Command(harness.Binary(t), "-origin", origin.URL(), "-rtsp",
+				host+harness.RTSPPort, "-http", host+harness.HTTPPort, "-admin", host+harness.AdminPort,
+				"-splitter.udp", "", "-passthrough.udp", "", "-cluster.name", fmt.Sprint("edge", i),
+				"-cluster.key-file", key,
+				"-cluster.listen", host+harness.GossipPort, "-cluster.join", hosts[1-i]+harness.GossipPort,
+				"-splitter.lag", "1m", "-drain.notice", "0s")))
 		}
 		for _, host := range hosts { // "alive" appears once for the edge's own state and once per node
-			proxytest.WaitFor(t, host+" to see both edges", func() bool { return strings.Count(fetchText(host, "/status.json"), `"alive"`) == 3 })
+			proxytest.WaitFor(t, host+" to see both edges", func() bool {
+				return strings.Count(fetchText(host, "/status.json"), `"alive"`) == 3
+			})
 		}
 		// The edge that pulls from the origin packages, regardless of which edge gets the request.
 		proxytest.WaitFor(t, "a playlist", func() bool { return strings.Contains(fetchText(hosts[0], ""), "#EXTINF") })

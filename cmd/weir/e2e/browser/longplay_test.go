@@ -33,7 +33,8 @@ const playbackStatsScript = `(() => {
 	};
 	v.requestVideoFrameCallback(picture);
 	v.addEventListener('waiting', () => p.stalls++);
-	window.look = () => [{ ...p, time: v.currentTime, behind: v.buffered.length ? v.buffered.end(v.buffered.length - 1) - v.currentTime : 99,
+	window.look = () => [{ ...p, time: v.currentTime,
+		behind: v.buffered.length ? v.buffered.end(v.buffered.length - 1) - v.currentTime : 99,
 		frames: v.getVideoPlaybackQuality().totalVideoFrames, width: v.videoWidth }];
 	return true;
 })()`
@@ -69,8 +70,10 @@ func TestLongPlayback(t *testing.T) {
 			page.screenshot("long-" + name)
 			r := now[0]
 			t.Logf("%+v; load %s", r, loadAverage())
-			if want := int(playDuration.Seconds() * 25 * 0.97); r.Frames-from < want || r.Gap > 500 || r.Behind > behind || r.Width != 640 {
-				t.Errorf("%d frames, want %d; longest gap %.0f ms, want at most 500; latency %.1f s, want at most %.1f. These limits need an idle machine; the load is %s",
+			if want := int(playDuration.Seconds() * 25 * 0.97); r.Frames-from < want || r.Gap > 500 ||
+				r.Behind > behind || r.Width != 640 {
+				t.Errorf("%d frames, want %d; longest gap %.0f ms, want at most 500; latency %.1f s, want at most "+
+					"%.1f. These limits need an idle machine; the load is %s",
 					r.Frames-from, want, r.Gap, r.Behind, behind, loadAverage())
 			}
 		})
@@ -91,7 +94,8 @@ func TestLongPlayback(t *testing.T) {
 	}
 	t.Run("ffmpeg", func(t *testing.T) {
 		seconds := strconv.Itoa(int(playDuration.Seconds()))
-		out, err := exec.CommandContext(t.Context(), "ffmpeg", "-v", "error", "-i", base+"/index.m3u8", "-t", seconds, "-f", "null", "-").CombinedOutput()
+		out, err := exec.CommandContext(t.Context(), "ffmpeg", "-v", "error", "-i", base+"/index.m3u8", "-t", seconds,
+			"-f", "null", "-").CombinedOutput()
 		if err != nil || len(out) > 0 {
 			t.Errorf("%v\n%s", err, out)
 		}

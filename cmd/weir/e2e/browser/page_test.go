@@ -30,8 +30,10 @@ type pageReport struct {
 
 const pageReportScript = `(() => {
 	const v = document.querySelector('video'), has = v && v.buffered;
-	return !v || document.readyState !== 'complete' ? null : { Time: v.currentTime, Behind: has.length ? has.end(has.length - 1) - v.currentTime : 99,
-		Frames: v.getVideoPlaybackQuality().totalVideoFrames, Width: v.videoWidth, Message: document.getElementById('message').textContent };
+	return !v || document.readyState !== 'complete' ? null : {
+		Time: v.currentTime, Behind: has.length ? has.end(has.length - 1) - v.currentTime : 99,
+		Frames: v.getVideoPlaybackQuality().totalVideoFrames, Width: v.videoWidth,
+		Message: document.getElementById('message').textContent };
 })()`
 
 // The edge's page plays a stream with under half a second of buffer, authenticated only by the token in its URL, and
@@ -45,7 +47,8 @@ func TestPagePlays(t *testing.T) {
 	token, err := admission.Sign([]byte(keys), "", admission.Claim{Path: "/live", Until: time.Now().Add(time.Hour)})
 	proxytest.Must(t, err)
 	origins := []*origintest.Origin{edgetest.Origin(t, origintest.Options{}), edgetest.Origin(t, origintest.Options{})}
-	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin", origins[0].URL(), "-origin", origins[1].URL(),
+	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin", origins[0].URL(), "-origin",
+		origins[1].URL(),
 		"-admission.keys", file, "-admission.carry", "off")
 	page := openTab(t, "http://"+n.Front.HTTPAddr().String()+harness.LivePath+"/?latency&token="+token)
 	var now pageReport
@@ -65,13 +68,17 @@ func TestPagePlays(t *testing.T) {
 			o.Die()
 		}
 	}
-	proxytest.WaitFor(t, "another pull", func() bool { f := harness.OnlyFeed(n); return f.Pulls == 2 && f.State == "up" })
+	proxytest.WaitFor(t, "another pull", func() bool {
+		f := harness.OnlyFeed(n)
+		return f.Pulls == 2 && f.State == "up"
+	})
 	plays(25)
 	if f := harness.OnlyFeed(n); f.Watching != 1 || f.Viewers[0].SinceS < now.Time-60 {
 		t.Errorf("%d viewers after the source was replaced, want the one", f.Watching)
 	}
 	page.call("Page.enable", nil, &struct{}{})
-	page.call("Page.addScriptToEvaluateOnNewDocument", map[string]any{"source": "MediaSource.isTypeSupported = () => false"}, &struct{}{})
+	page.call("Page.addScriptToEvaluateOnNewDocument",
+		map[string]any{"source": "MediaSource.isTypeSupported = () => false"}, &struct{}{})
 	page.call("Page.reload", nil, &struct{}{})
 	proxytest.WaitFor(t, "the message about an unsupported codec", func() bool {
 		page.eval(pageReportScript, &now)
@@ -88,7 +95,8 @@ func openWall(t testing.TB, origin *origintest.Origin, frames int) (page *tab, e
 			return
 		}
 		w.Header().Set("Content-Type", "text/html")
-		fmt.Fprint(w, "<!DOCTYPE html><title>wall</title>", strings.Repeat(`<iframe width=190 height=120 src="`+harness.LivePath+`/?embed"></iframe>`, frames))
+		fmt.Fprint(w, "<!DOCTYPE html><title>wall</title>",
+			strings.Repeat(`<iframe width=190 height=120 src="`+harness.LivePath+`/?embed"></iframe>`, frames))
 	}))
 	t.Cleanup(wall.Close)
 	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin", origin.URL(), "-origin", wall.URL)
@@ -138,11 +146,13 @@ const faultScript = `
 func TestPageReconnects(t *testing.T) {
 	proxytest.Need(t, chromium, chromium)
 	t.Parallel()
-	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin", edgetest.Origin(t, origintest.Options{}).URL())
+	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin",
+		edgetest.Origin(t, origintest.Options{}).URL())
 	page := openTab(t, "about:blank")
 	page.call("Page.enable", nil, &struct{}{})
 	page.call("Page.addScriptToEvaluateOnNewDocument", map[string]any{"source": faultScript}, &struct{}{})
-	page.call("Page.navigate", map[string]any{"url": "http://" + n.Front.HTTPAddr().String() + harness.LivePath + "/"}, &struct{}{})
+	page.call("Page.navigate", map[string]any{"url": "http://" + n.Front.HTTPAddr().String() + harness.LivePath + "/"},
+		&struct{}{})
 	var sockets int
 	proxytest.WaitFor(t, "the page to load", func() bool {
 		page.eval("document.readyState === 'complete' && window.sockets ? sockets.length : -1", &sockets)
@@ -174,13 +184,16 @@ func TestPageNamesUnsupportedAudioCodec(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	t.Parallel()
 	tv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		cmd := exec.CommandContext(r.Context(), "ffmpeg", "-v", "error", "-re", "-f", "lavfi", "-i", "testsrc=size=320x240:rate=25", "-f", "lavfi", "-i", "sine",
-			"-c:v", "libx264", "-preset", "ultrafast", "-tune", "zerolatency", "-g", "25", "-c:a", "ac3", "-f", "mpegts", "-flush_packets", "1", "-")
+		cmd := exec.CommandContext(r.Context(), "ffmpeg", "-v", "error", "-re", "-f", "lavfi", "-i",
+			"testsrc=size=320x240:rate=25", "-f", "lavfi", "-i", "sine",
+			"-c:v", "libx264", "-preset", "ultrafast", "-tune", "zerolatency", "-g", "25", "-c:a", "ac3", "-f",
+			"mpegts", "-flush_packets", "1", "-")
 		cmd.Stdout = w
 		cmd.Run() //nolint:errcheck // killed when the request ends
 	}))
 	t.Cleanup(tv.Close)
-	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.source", "/tv="+tv.URL+"/#program=1")
+	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.source",
+		"/tv="+tv.URL+"/#program=1")
 	page := openTab(t, "http://"+n.Front.HTTPAddr().String()+"/tv/")
 	proxytest.WaitFor(t, "video, and the name of the unsupported audio codec", func() bool {
 		var now pageReport

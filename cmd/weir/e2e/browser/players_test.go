@@ -121,7 +121,8 @@ func (w *playerGrid) add(name, kind, src string, seek float64) {
 func (w *playerGrid) page(rw http.ResponseWriter, _ *http.Request) {
 	fmt.Fprintln(rw, `<!DOCTYPE html><meta charset="utf-8"><title>wall</title>`)
 	for _, p := range w.tasks {
-		fmt.Fprintf(rw, "<iframe width=480 height=300 allow=autoplay src=\"player.html?%s\"></iframe>\n", strings.ReplaceAll(p.query, "&", "&amp;"))
+		fmt.Fprintf(rw, "<iframe width=480 height=300 allow=autoplay src=\"player.html?%s\"></iframe>\n",
+			strings.ReplaceAll(p.query, "&", "&amp;"))
 	}
 }
 
@@ -195,11 +196,15 @@ func makeVODStreams(t testing.TB, dir string) {
 	f := func(name string, hls, dash []string) {
 		mkdir(t, dir, name)
 		harness.RunFFmpeg(t, filepath.Join(dir, name), slices.Concat([]string{"-stream_loop", "-1", "-i", "../clip.mp4",
-			"-t", "60", "-c", "copy", "-f", "hls", "-hls_time", "2", "-hls_playlist_type", "vod", "-hls_segment_type", "fmp4"}, hls, []string{"index.m3u8",
+			"-t", "60", "-c", "copy", "-f", "hls", "-hls_time", "2", "-hls_playlist_type", "vod", "-hls_segment_type",
+			"fmp4"}, hls, []string{"index.m3u8",
 			"-t", "60", "-c", "copy", "-f", "dash", "-seg_duration", "2"}, dash, []string{"stream.mpd"})...)
 	}
 	f("stored", []string{"-hls_segment_filename", "hls%d.m4s"},
-		[]string{"-init_seg_name", "dashinit$RepresentationID$.m4s", "-media_seg_name", "dash$RepresentationID$-$Number$.m4s"})
+		[]string{
+			"-init_seg_name", "dashinit$RepresentationID$.m4s", "-media_seg_name",
+			"dash$RepresentationID$-$Number$.m4s",
+		})
 	f("ranges", []string{"-hls_flags", "single_file", "-hls_segment_filename", "hls.m4s"},
 		[]string{"-single_file", "1", "-single_file_name", "dash$RepresentationID$.mp4"})
 }
@@ -213,8 +218,10 @@ func startLiveStreams(t testing.TB, dir string) {
 	spawnProgram(t, live, "ffmpeg", "-nostdin", "-v", "error", "-re", "-stream_loop", "-1", "-i", "../clip.mp4",
 		"-t", length, "-c", "copy", "-f", "hls", "-hls_time", "1", "-hls_list_size", "6", "-hls_flags", "temp_file",
 		"-hls_segment_type", "fmp4", "-hls_segment_filename", "hls%d.m4s", "index.m3u8",
-		"-t", length, "-c", "copy", "-f", "dash", "-seg_duration", "1", "-window_size", "8", "-extra_window_size", "600",
-		"-init_seg_name", "dashinit$RepresentationID$.m4s", "-media_seg_name", "dash$RepresentationID$-$Number$.m4s", "stream.mpd")
+		"-t", length, "-c", "copy", "-f", "dash", "-seg_duration", "1", "-window_size", "8",
+		"-extra_window_size", "600",
+		"-init_seg_name", "dashinit$RepresentationID$.m4s", "-media_seg_name",
+		"dash$RepresentationID$-$Number$.m4s", "stream.mpd")
 	proxytest.WaitFor(t, "four segments of a live stream", func() bool {
 		_, hls := os.Stat(filepath.Join(live, "hls4.m4s"))
 		_, dash := os.Stat(filepath.Join(live, "dash1-4.m4s"))

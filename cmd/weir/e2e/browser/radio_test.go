@@ -18,7 +18,8 @@ func TestRadioPlays(t *testing.T) {
 	proxytest.Retry(t, func(t testing.TB) error {
 		station := httptest.NewServer(http.HandlerFunc(harness.ServeSilentRadio))
 		t.Cleanup(station.Close)
-		n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.source", "/radio/one="+station.URL+"/stream.mp3")
+		n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.source",
+			"/radio/one="+station.URL+"/stream.mp3")
 		url := "http://" + n.Front.HTTPAddr().String() + "/radio/one"
 		page := openLivePlayers(t, "hls "+url+"/index.m3u8")
 		page.waitForAudio(t, "hls.js", 4)
@@ -53,7 +54,8 @@ func (b *tab) waitForAudio(t testing.TB, player string, seconds float64) {
 			v.heard = { From: v.currentTime, Began: performance.now(), Stalls: 0 };
 			v.addEventListener('waiting', () => v.heard.Stalls++);
 		}
-		return { Played: v.currentTime - v.heard.From, Took: (performance.now() - v.heard.Began) / 1000, Stalls: v.heard.Stalls };
+		return { Played: v.currentTime - v.heard.From, Took: (performance.now() - v.heard.Began) / 1000,
+			Stalls: v.heard.Stalls };
 	})()`
 	var now struct {
 		Played, Took float64 // in seconds

@@ -15,8 +15,10 @@ func TestVODPageSeeksBack(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	harness.RunFFmpeg(t, dir, "-i", harness.ClipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "clip.mp4")
-	harness.RunFFmpeg(t, dir, "-stream_loop", "-1", "-i", "clip.mp4", "-t", "300", "-c", "copy", "-hls_playlist_type", "vod", "film.m3u8")
-	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.title", "/film="+harness.StartCountingOrigin(t, &harness.FileOrigin{Dir: dir}).URL+"/film.m3u8")
+	harness.RunFFmpeg(t, dir, "-stream_loop", "-1", "-i", "clip.mp4", "-t", "300", "-c", "copy", "-hls_playlist_type",
+		"vod", "film.m3u8")
+	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.title",
+		"/film="+harness.StartCountingOrigin(t, &harness.FileOrigin{Dir: dir}).URL+"/film.m3u8")
 	page := openTab(t, "http://"+n.Front.HTTPAddr().String()+"/film/")
 	loaded := func(want float64) {
 		t.Helper()
@@ -112,11 +114,17 @@ func TestVODFromHLSAndTS(t *testing.T) {
 			for _, position := range []float64{0, 40} {
 				var ok bool
 				if position > 0 { // simulates a full SourceBuffer and a brief outage of the edge
-					page.eval("(add => { SourceBuffer.prototype.appendBuffer = function (data) { const b = this.buffered; if (b.length && b.end(b.length - 1) - b.start(0) > 12) throw new DOMException('full', 'QuotaExceededError'); return add.call(this, data) }; return true })(SourceBuffer.prototype.appendBuffer)", &ok)
-					page.eval("(get => { const until = Date.now() + 500; window.fetch = name => Date.now() < until ? Promise.reject() : get(name); return true })(window.fetch)", &ok)
+					page.eval("(add => { SourceBuffer.prototype.appendBuffer = function (data) { const b = "+
+						"this.buffered; if (b.length && b.end(b.length - 1) - b.start(0) > 12) throw new "+
+						"DOMException('full', 'QuotaExceededError'); return add.call(this, data) }; return true "+
+						"})(SourceBuffer.prototype.appendBuffer)", &ok)
+					page.eval("(get => { const until = Date.now() + 500; window.fetch = name => Date.now() < until "+
+						"? Promise.reject() : get(name); return true })(window.fetch)", &ok)
 				}
 				proxytest.WaitFor(t, fmt.Sprintf("%s plays from %v s", asset, position), func() bool {
-					page.eval(fmt.Sprintf("(v => { if (!v || v.duration < 59) return false; if (v.currentTime < %v) v.currentTime = %v; v.muted = true; v.play(); return v.currentTime > %v + 1 && v.videoWidth == 640 })(document.querySelector('video'))", position, position, position), &ok)
+					page.eval(fmt.Sprintf("(v => { if (!v || v.duration < 59) return false; if (v.currentTime < "+
+						"%v) v.currentTime = %v; v.muted = true; v.play(); return v.currentTime > %v + 1 && "+
+						"v.videoWidth == 640 })(document.querySelector('video'))", position, position, position), &ok)
 					return ok
 				})
 			}
@@ -134,9 +142,11 @@ func TestNVODLoops(t *testing.T) {
 	t.Parallel()
 	proxytest.Retry(t, func(t testing.TB) error {
 		dir := t.TempDir() // the asset's audio ends at 8 s, before its video
-		harness.RunFFmpeg(t, dir, "-stream_loop", "-1", "-i", harness.ClipPath(), "-t", "10", "-c", "copy", "-bsf:a", "aac_adtstoasc", "film.mp4")
+		harness.RunFFmpeg(t, dir, "-stream_loop", "-1", "-i", harness.ClipPath(), "-t", "10", "-c", "copy", "-bsf:a",
+			"aac_adtstoasc", "film.mp4")
 		origin := harness.StartCountingOrigin(t, &harness.FileOrigin{Dir: dir})
-		n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.title", "/film="+origin.URL+"/film.mp4")
+		n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.title",
+			"/film="+origin.URL+"/film.mp4")
 		page := openLivePlayers(t, "hls http://"+n.Front.HTTPAddr().String()+"/film/near.m3u8?t=5")
 		var now []liveReport
 		var from float64

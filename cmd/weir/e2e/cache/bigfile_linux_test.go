@@ -67,12 +67,14 @@ func TestLargeFileStaysWithinMemory(t *testing.T) {
 	proxytest.Must(t, err)
 	limit := baseMemory + int64(memory) + int64(memory)/4
 	t.Logf("%s through %s: %d MB/s, RSS %d MiB at first, %d at most (limit: %d), %d requests at the origin",
-		*bigFile, *bigMemory, int64(float64(size)/took.Seconds())/1e6, idle>>20, most>>20, limit>>20, len(origin.Requests("/big.mp4")))
+		*bigFile, *bigMemory, int64(float64(size)/took.Seconds())/1e6, idle>>20, most>>20, limit>>20,
+		len(origin.Requests("/big.mp4")))
 	if most > limit {
 		t.Errorf("RSS of %d MiB, want %d at most", most>>20, limit>>20)
 	}
 	a := e.get(t.Context(), "/big.mp4", "Range", fmt.Sprintf("bytes=%d-%d", size/2, size/2+99_999))
-	a.want(t, "a range in the middle, later", http.StatusPartialContent, harness.PatternBytes("big", size/2, size/2+100_000))
+	a.want(t, "a range in the middle, later", http.StatusPartialContent,
+		harness.PatternBytes("big", size/2, size/2+100_000))
 }
 
 // peakRSS samples a process's RSS until ctx is done, and returns the maximum.

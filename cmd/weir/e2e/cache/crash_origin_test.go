@@ -106,19 +106,23 @@ func (s *changingOrigin) verify(it *changingItem, a response) (version int, prob
 	}
 	from, to, size := int64(0), it.sizeOf(version), it.sizeOf(version)
 	if a.status == http.StatusPartialContent {
-		if n, err := fmt.Sscanf(a.header.Get("Content-Range"), "bytes %d-%d/%d", &from, &to, &size); n != 3 || from < 0 || from > to || size != it.sizeOf(version) {
-			return version, fmt.Sprintf("Content-Range %q of version %d, which has %d bytes: %v", a.header.Get("Content-Range"), version, it.sizeOf(version), err)
+		if n, err := fmt.Sscanf(a.header.Get("Content-Range"), "bytes %d-%d/%d", &from, &to,
+			&size); n != 3 || from < 0 || from > to || size != it.sizeOf(version) {
+			return version, fmt.Sprintf("Content-Range %q of version %d, which has %d bytes: %v",
+				a.header.Get("Content-Range"), version, it.sizeOf(version), err)
 		}
 		to++
 	}
 	if want := it.content(version, from, to); !bytes.Equal(a.body, want) {
-		return version, fmt.Sprintf("%d bytes from %d on, want %d of version %d; they differ at %d", len(a.body), from, len(want), version, harness.CommonPrefixLen(a.body, want))
+		return version, fmt.Sprintf("%d bytes from %d on, want %d of version %d; they differ at %d", len(a.body), from,
+			len(want), version, harness.CommonPrefixLen(a.body, want))
 	}
 	switch validated := s.lastValidated(it, version); {
 	case validated.IsZero():
 		return version, fmt.Sprintf("version %d, which never was", version)
 	case a.start.Sub(validated) > it.maxAge+clockSlack:
-		return version, fmt.Sprintf("version %d, which the origin vouched for %v ago, for %v", version, a.start.Sub(validated), it.maxAge)
+		return version, fmt.Sprintf("version %d, which the origin vouched for %v ago, for %v", version,
+			a.start.Sub(validated), it.maxAge)
 	}
 	return version, ""
 }

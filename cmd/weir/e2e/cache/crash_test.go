@@ -32,7 +32,8 @@ func TestDiskCacheSurvivesCrashes(t *testing.T) {
 	origin := newChangingOrigin(t)
 	dir := t.TempDir()
 	start := func() *cacheEdge {
-		return startCache(t, origin.URL, "-cache.dir", dir, "-cache.disk", "20GiB", "-cache.memory", "64MiB", "-cache.slice", "256KiB", "-cache.timeout", "5m")
+		return startCache(t, origin.URL, "-cache.dir", dir, "-cache.disk", "20GiB", "-cache.memory", "64MiB",
+			"-cache.slice", "256KiB", "-cache.timeout", "5m")
 	}
 	clients := &crashClients{t: t, origin: origin, finished: map[*changingItem]completedItem{}}
 	var expected, responses int
@@ -174,7 +175,8 @@ func (c *crashClients) checkPersisted(e *cacheEdge) (n int) {
 				break
 			}
 			if a.status != http.StatusGatewayTimeout || time.Now().After(deadline) {
-				c.t.Errorf("%s, finished %v before the kill, is no hit: %d %s %v %q", it.path, c.killed.Sub(was.at), a.status, problem, a.err, a.header)
+				c.t.Errorf("%s, finished %v before the kill, is no hit: %d %s %v %q", it.path, c.killed.Sub(was.at),
+					a.status, problem, a.err, a.header)
 				break
 			}
 			<-time.After(20 * time.Millisecond)

@@ -36,8 +36,10 @@ func startCache(t testing.TB, origin string, flags ...string) *cacheEdge {
 	if *serverUnderTest != "weir" {
 		return runCache(t, addr, harness.OtherCache(t, *serverUnderTest, addr, origin, flags), "http://"+addr+"/ready")
 	}
-	e := runCache(t, addr, exec.Command(harness.Binary(t), append([]string{"-mode", "cache", "-http", addr, "-rtsp", "", "-admin", admin,
-		"-origin", origin, "-origin.check", "0", "-drain.notice", "0s", "-log.level", "warn"}, flags...)...), "http://"+admin+"/readyz")
+	e := runCache(t, addr,
+		exec.Command(harness.Binary(t), append([]string{"-mode", "cache", "-http", addr, "-rtsp", "", "-admin", admin,
+			"-origin", origin, "-origin.check", "0", "-drain.notice", "0s", "-log.level", "warn"}, flags...)...),
+		"http://"+admin+"/readyz")
 	e.admin = admin
 	return e
 }

@@ -76,15 +76,18 @@ func TestFillServesRanges(t *testing.T) {
 	origin.WantRequests(t, "/r.bin", 2)
 	if requests := origin.Requests("/r.bin"); len(requests) == 2 {
 		var from, to int64
-		fmt.Sscanf(requests[1].Header.Get("Range"), "bytes=%d-%d", &from, &to) //nolint:errcheck // on failure they stay 0
+		//nolint:errcheck // on failure they stay 0
+		fmt.Sscanf(requests[1].Header.Get("Range"), "bytes=%d-%d", &from, &to)
 		if from > 600000 || to < 600099 || to-from >= slowSlice {
-			t.Errorf("the origin got Range %q, want the enclosing slice of %d bytes", requests[1].Header.Get("Range"), slowSlice)
+			t.Errorf("the origin got Range %q, want the enclosing slice of %d bytes",
+				requests[1].Header.Get("Range"), slowSlice)
 		}
 	}
 	close(object.pause.resume)
 	whole().want(t, "the whole of it", http.StatusOK, object.body)
 	// The data from the fill and from the slice now form one object.
-	e.get(t.Context(), "/r.bin", "Range", "bytes=500000-620000").want(t, "a range over both", http.StatusPartialContent, object.body[500000:620001])
+	e.get(t.Context(), "/r.bin", "Range", "bytes=500000-620000").want(t, "a range over both",
+		http.StatusPartialContent, object.body[500000:620001])
 	if n := len(origin.Requests("/r.bin")); n != 2 {
 		t.Errorf("%d requests at the origin, want 2: the range was already cached", n)
 	}

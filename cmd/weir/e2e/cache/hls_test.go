@@ -55,7 +55,8 @@ func TestConcurrentSegmentRequestsCollapse(t *testing.T) {
 	var wg sync.WaitGroup
 	for i := range got {
 		wg.Go(func() {
-			ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{WroteRequest: func(httptrace.WroteRequestInfo) { requesting.Done() }})
+			ctx := httptrace.WithClientTrace(t.Context(),
+				&httptrace.ClientTrace{WroteRequest: func(httptrace.WroteRequestInfo) { requesting.Done() }})
 			got[i] = getExactly(ctx, fmt.Sprintf("%s/live/1.ts?token=viewer-%d", edge, i), segment)
 		})
 	}
@@ -106,12 +107,16 @@ func runHLSViewers(t testing.TB, control string, viewers int) {
 	took := time.Since(start)
 	stalest := checkViewers(t, s, all, end)
 	origin.WantNoViewerData(t)
-	segments := origin.WantEachOnce(t, "segment", func(requests string) bool { return strings.Contains(requests, ".ts") })
+	segments := origin.WantEachOnce(t, "segment", func(requests string) bool {
+		return strings.Contains(requests, ".ts")
+	})
 	playlists := origin.Total("/live/index.m3u8")
 	if atMost := int(took/(target/2)) + 2; playlists > atMost && !*harness.Direct {
-		t.Errorf("%d requests for the playlist at the origin in %v, want at most %d: one for each half target duration", playlists, took, atMost)
+		t.Errorf("%d playlist requests at the origin in %v, want at most %d: two per target duration",
+			playlists, took, atMost)
 	}
-	t.Logf("%d viewers in %v: %d playlist and %d segment requests at the origin; stalest playlist %v", viewers, took, playlists, segments, stalest)
+	t.Logf("%d viewers in %v: %d playlist and %d segment requests at the origin; stalest playlist %v", viewers, took,
+		playlists, segments, stalest)
 }
 
 // checkViewers checks that every viewer got all segments on time, and returns the greatest playlist staleness.
@@ -121,7 +126,8 @@ func checkViewers(t testing.TB, s *harness.LiveHLSOrigin, viewers []*hlsViewer, 
 	var problems []string
 	for i, v := range viewers {
 		if v.err != nil || v.next <= want {
-			problems = append(problems, fmt.Sprintf("viewer %d: %v; got segments %d to %d, want %d at the least", i, v.err, v.from, v.next-1, want))
+			problems = append(problems, fmt.Sprintf("viewer %d: %v; got segments %d to %d, want %d at the least", i,
+				v.err, v.from, v.next-1, want))
 		}
 		stalest = max(stalest, v.stale)
 	}
@@ -144,7 +150,9 @@ func newBrowserClient(client *http.Client, i int) browserClient {
 }
 
 // get fetches ref, resolved against path, with the client's own token. It checks the status and the CORS header.
-func (s *browserClient) get(ctx context.Context, path, ref string) (body []byte, sum harness.Hash, at *url.URL, err error) {
+func (s *browserClient) get(
+	ctx context.Context, path, ref string,
+) (body []byte, sum harness.Hash, at *url.URL, err error) {
 	u, err := url.Parse("http://edge.example" + path)
 	if err == nil {
 		u, err = u.Parse(ref)
@@ -242,7 +250,8 @@ func (v *hlsViewer) reload(ctx context.Context) (changed bool, err error) {
 	case last < v.last:
 		return false, fmt.Errorf("playlist went back from segment %d to %d", v.last, last)
 	case m.MediaSequence > v.next:
-		return false, fmt.Errorf("playlist begins with segment %d, when %d was not yet fetched", m.MediaSequence, v.next)
+		return false, fmt.Errorf("playlist begins with segment %d, when %d was not yet fetched",
+			m.MediaSequence, v.next)
 	}
 	changed = last != v.last
 	v.last = last
@@ -270,7 +279,8 @@ type handlerTransport struct{ http.Handler }
 // RoundTrip implements http.RoundTripper. It buffers the whole response, and adds Date and Content-Length as a server
 // would.
 func (h handlerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	in := r.Clone(proxy.WithViewer(r.Context(), &proxy.Viewer{Protocol: "http", Path: r.URL.Path, Query: r.URL.RawQuery}))
+	in := r.Clone(proxy.WithViewer(r.Context(),
+		&proxy.Viewer{Protocol: "http", Path: r.URL.Path, Query: r.URL.RawQuery}))
 	in.RequestURI = r.URL.RequestURI()
 	rec := httptest.NewRecorder()
 	h.ServeHTTP(rec, in)

@@ -42,12 +42,16 @@ func runLLHLSViewers(t *testing.T) {
 
 	origin.WantNoViewerData(t)
 	media := origin.WantEachOnce(t, "media", func(requests string) bool { return strings.Contains(requests, ".mp4") })
-	waited := origin.WantEachOnce(t, "playlist", func(requests string) bool { return strings.Contains(requests, "_HLS_msn=") })
+	waited := origin.WantEachOnce(t, "playlist", func(requests string) bool {
+		return strings.Contains(requests, "_HLS_msn=")
+	})
 	plain := origin.Requests(func(requests string) bool { return requests == all[0].list })[all[0].list]
 	if atMost := int(took/(harness.LLHLSSegment/2)) + 2; plain > atMost && !*harness.Direct {
-		t.Errorf("%d non-blocking playlist requests at the origin in %v, want at most %d: one per half target duration", plain, took, atMost)
+		t.Errorf("%d non-blocking playlist requests at the origin in %v, want at most %d: two per target duration",
+			plain, took, atMost)
 	}
-	t.Logf("%d viewers in %v; at the origin: %d parts and segments, %d blocking and %d non-blocking playlist requests", viewers, took, media, waited, plain)
+	t.Logf("%d viewers in %v; at the origin: %d parts and segments, %d blocking and %d non-blocking playlist requests",
+		viewers, took, media, waited, plain)
 }
 
 // checkLLHLSViewers checks that every viewer received the origin's bytes, for about length.
@@ -57,7 +61,8 @@ func checkLLHLSViewers(t testing.TB, origin *harness.CountingOrigin, viewers []*
 	var problems []string
 	for i, v := range viewers {
 		if v.err != nil || len(v.bodies) < want {
-			problems = append(problems, fmt.Sprintf("viewer %d: %v; got %d parts and segments, want %d or more", i, v.err, len(v.bodies), want))
+			problems = append(problems, fmt.Sprintf("viewer %d: %v; got %d parts and segments, want %d or more", i,
+				v.err, len(v.bodies), want))
 		}
 		for path, body := range v.bodies {
 			if !origin.HasSent(path, body) {
@@ -135,7 +140,8 @@ func (v *llhlsViewer) next(ctx context.Context, m *playlist.Media) (*playlist.Me
 		return nil, err
 	}
 	if m, p := nextPart(newer); m < msn || m == msn && p <= part {
-		return nil, fmt.Errorf("requested part %d of segment %d, but the playlist ends at part %d of segment %d", part, msn, p-1, m)
+		return nil, fmt.Errorf("requested part %d of segment %d, but the playlist ends at part %d of segment %d",
+			part, msn, p-1, m)
 	}
 	return newer, v.takeParts(ctx, newer)
 }

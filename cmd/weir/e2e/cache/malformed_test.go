@@ -54,13 +54,20 @@ var malformedCases = []malformedCase{
 		want:      "truncated or 502: invalid chunk size"},
 	{path: "/lengths.ts", origin: respond(cacheableHeader+"\nContent-Length: 5\nContent-Length: 10", "0123456789"),
 		isCorrect: isBadGateway, want: "502: conflicting Content-Length (RFC 9112 §6.3)"},
-	{path: "/partial.ts", origin: respond("HTTP/1.1 206 Partial Content\nCache-Control: max-age=3600\nEtag: \"bad\"\nContent-Range: bytes 0-4/1000\nContent-Length: 5", "piece"),
-		isCorrect: isBadGateway, want: "502: a 206 without a range request must not pass as complete (RFC 9110 §15.3.7)"},
-	{path: "/banana.ts", ranges: "bytes=0-99", origin: respond("HTTP/1.1 206 Partial Content\nCache-Control: max-age=3600\nEtag: \"bad\"\nContent-Range: bytes banana\nContent-Length: 100", strings.Repeat("x", 100)),
+	{path: "/partial.ts", origin: respond("HTTP/1.1 206 Partial Content\nCache-Control: max-age=3600\nEtag: "+
+		"\"bad\"\nContent-Range: bytes 0-4/1000\nContent-Length: 5", "piece"),
+		isCorrect: isBadGateway,
+		want:      "502: a 206 without a range request must not pass as complete (RFC 9110 §15.3.7)"},
+	{path: "/banana.ts", ranges: "bytes=0-99", origin: respond("HTTP/1.1 206 Partial Content\nCache-Control: "+
+		"max-age=3600\nEtag: \"bad\"\nContent-Range: bytes banana\nContent-Length: 100", strings.Repeat("x", 100)),
 		isCorrect: isBadGateway, want: "502: invalid Content-Range"},
-	{path: "/backwards.ts", ranges: "bytes=0-99", origin: respond("HTTP/1.1 206 Partial Content\nCache-Control: max-age=3600\nEtag: \"bad\"\nContent-Range: bytes 900-100/1000\nContent-Length: 100", strings.Repeat("x", 100)),
+	{path: "/backwards.ts", ranges: "bytes=0-99", origin: respond("HTTP/1.1 206 Partial Content\nCache-Control: "+
+		"max-age=3600\nEtag: \"bad\"\nContent-Range: bytes 900-100/1000\nContent-Length: 100",
+		strings.Repeat("x", 100)),
 		isCorrect: isBadGateway, want: "502: the range ends before it starts"},
-	{path: "/elsewhere.ts", ranges: "bytes=0-99", origin: respond("HTTP/1.1 206 Partial Content\nCache-Control: max-age=3600\nEtag: \"bad\"\nContent-Range: bytes 500-599/1000\nContent-Length: 100", strings.Repeat("x", 100)),
+	{path: "/elsewhere.ts", ranges: "bytes=0-99", origin: respond("HTTP/1.1 206 Partial Content\nCache-Control: "+
+		"max-age=3600\nEtag: \"bad\"\nContent-Range: bytes 500-599/1000\nContent-Length: 100",
+		strings.Repeat("x", 100)),
 		isCorrect: isBadGateway, want: "502: not the requested range"},
 	{path: "/unasked.ts", origin: respond("HTTP/1.1 304 Not Modified\nEtag: \"bad\"", ""),
 		isCorrect: isBadGateway, want: "502: 304 in response to an unconditional request"},
@@ -115,14 +122,17 @@ func TestMalformedResponsesAreNotStored(t *testing.T) {
 					headers = []string{"Range", c.ranges}
 				}
 				a := e.get(t.Context(), c.path, headers...)
-				t.Logf("%d, %d bytes, %v, after %v", a.status, len(a.body), a.err, time.Since(a.start).Round(time.Millisecond))
+				t.Logf("%d, %d bytes, %v, after %v", a.status, len(a.body), a.err,
+					time.Since(a.start).Round(time.Millisecond))
 				if !c.isCorrect(a) {
 					t.Errorf("%d with %q…, %v; want %s", a.status, a.body[:min(20, len(a.body))], a.err, c.want)
 				}
 				if a.isHit() && *serverUnderTest == "weir" {
 					t.Errorf("%q: a hit", a.header["Cache-Status"])
 				}
-				proxytest.WaitFor(t, "a request at the origin", func() bool { return origin.requests(c.path) > requests })
+				proxytest.WaitFor(t, "a request at the origin", func() bool {
+					return origin.requests(c.path) > requests
+				})
 				requests = origin.requests(c.path)
 			}
 		})
@@ -172,7 +182,8 @@ func TestHeaderInjectionIsNotForwarded(t *testing.T) {
 	responses := map[string]func(net.Conn){}
 	for path, header := range bad {
 		responses[path] = func(c net.Conn) {
-			head := strings.ReplaceAll(cacheableHeader, "\n", "\r\n") + "\r\n" + header + "\r\nContent-Length: 5\r\n\r\n"
+			head := strings.ReplaceAll(cacheableHeader, "\n", "\r\n") + "\r\n" + header +
+				"\r\nContent-Length: 5\r\n\r\n"
 			io.WriteString(c, head+"whole") //nolint:errcheck // the client sees the failure
 		}
 	}
@@ -185,7 +196,8 @@ func TestHeaderInjectionIsNotForwarded(t *testing.T) {
 			if !strings.HasPrefix(head, "HTTP/1.1 50") && !strings.HasPrefix(head, "HTTP/1.1 200 ") {
 				t.Errorf("%s%s: %q, want 502, or 200 without the invalid bytes", path, when, head)
 			}
-			if plain := strings.ReplaceAll(head, "\r\n", ""); strings.ContainsAny(plain, "\r\n\x00") || strings.Contains(head, "\nX-Evil") {
+			if plain := strings.ReplaceAll(head, "\r\n", ""); strings.ContainsAny(plain, "\r\n\x00") ||
+				strings.Contains(head, "\nX-Evil") {
 				t.Errorf("%s%s: invalid bytes were forwarded: %q", path, when, head)
 			}
 		}
@@ -213,7 +225,8 @@ func TestRedirectIsNotFollowed(t *testing.T) {
 		if r.URL.Path == "/there.ts" {
 			t.Error("the edge followed the redirect")
 		}
-		w.Header().Set("Location", map[string]string{"/near.ts": "/there.ts", "/far.ts": "http://elsewhere.invalid/x?y"}[r.URL.Path])
+		w.Header().Set("Location",
+			map[string]string{"/near.ts": "/there.ts", "/far.ts": "http://elsewhere.invalid/x?y"}[r.URL.Path])
 		w.WriteHeader(http.StatusFound)
 	})
 	e := startCache(t, origin.URL, "-cache.memory", "64MiB")
@@ -222,7 +235,8 @@ func TestRedirectIsNotFollowed(t *testing.T) {
 		for n := range 2 {
 			a := e.get(t.Context(), path)
 			if !a.hasStatus(http.StatusFound) || a.header.Get("Location") != want {
-				t.Errorf("%s: %d, %v, Location %q, want 302 to %q", path, a.status, a.err, a.header.Get("Location"), want)
+				t.Errorf("%s: %d, %v, Location %q, want 302 to %q", path, a.status, a.err,
+					a.header.Get("Location"), want)
 			}
 			origin.WantRequests(t, path, n+1)
 		}

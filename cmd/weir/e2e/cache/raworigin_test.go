@@ -83,7 +83,8 @@ func (o *rawOrigin) close() {
 // respond returns a handler that writes a response. It converts \n in head to CRLF.
 func respond(head, body string) func(net.Conn) {
 	return func(c net.Conn) {
-		io.WriteString(c, strings.ReplaceAll(head, "\n", "\r\n")+"\r\n\r\n"+body) //nolint:errcheck // the client sees the failure
+		//nolint:errcheck // the client sees the failure
+		io.WriteString(c, strings.ReplaceAll(head, "\n", "\r\n")+"\r\n\r\n"+body)
 	}
 }
 

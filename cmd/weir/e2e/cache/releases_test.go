@@ -21,7 +21,10 @@ import (
 func TestReadsOlderDiskCache(t *testing.T) { harness.ForEachRelease(t, readsOlderDiskCache) }
 
 func readsOlderDiskCache(t *testing.T, older string) {
-	files := map[string][]byte{"/note.txt": harness.PatternBytes("note", 0, 100), "/seg(7).ts": harness.PatternBytes("segment", 0, 300<<10), "/film.mp4": harness.PatternBytes("film", 0, 5<<20)}
+	files := map[string][]byte{
+		"/note.txt": harness.PatternBytes("note", 0, 100), "/seg(7).ts": harness.PatternBytes("segment", 0, 300<<10),
+		"/film.mp4": harness.PatternBytes("film", 0, 5<<20),
+	}
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "max-age=3600")
 		w.Header().Set("Vary", "Accept-Language")
@@ -31,14 +34,17 @@ func readsOlderDiskCache(t *testing.T, older string) {
 	dir := t.TempDir()
 	start := func(program string) *cacheEdge {
 		addr, admin := proxytest.ClosedAddr(t), proxytest.ClosedAddr(t)
-		return runCache(t, addr, exec.Command(program, "-mode", "cache", "-http", addr, "-rtsp", "", "-admin", admin, "-origin", origin.URL,
+		return runCache(t, addr, exec.Command(program, "-mode", "cache", "-http", addr, "-rtsp", "", "-admin", admin,
+			"-origin", origin.URL,
 			"-drain.notice", "0s", "-cache.dir", dir, "-cache.disk", "64MiB"), "http://"+admin+"/readyz")
 	}
 	e := start(older)
 	for path, want := range files {
 		e.get(t.Context(), path+"?b=2&a=1", "Accept-Language", "en").want(t, path, http.StatusOK, want)
 	}
-	proxytest.WaitFor(t, "the release to finish its disk writes", func() bool { return storedBytes(t, dir) == 100+300<<10+5<<20 })
+	proxytest.WaitFor(t, "the release to finish its disk writes", func() bool {
+		return storedBytes(t, dir) == 100+300<<10+5<<20
+	})
 	e.Signal(os.Interrupt)
 	proxytest.Must(t, e.Wait())
 	e = start(harness.Binary(t))
@@ -79,7 +85,8 @@ func TestReadsOlderSourcesAndPurges(t *testing.T) {
 	host, dir := proxytest.Host(), t.TempDir()
 	admin, cacheDir := "http://"+host+harness.AdminPort, filepath.Join(dir, "cache")
 	start := func(program string) *cacheEdge {
-		return runCache(t, host+harness.HTTPPort, exec.Command(program, "-http", host+harness.HTTPPort, "-rtsp", host+harness.RTSPPort,
+		return runCache(t, host+harness.HTTPPort, exec.Command(program, "-http", host+harness.HTTPPort, "-rtsp",
+			host+harness.RTSPPort,
 			"-admin", host+harness.AdminPort, "-splitter.udp", "", "-passthrough.udp", "", "-origin", origin.URL,
 			"-cache.dir", cacheDir, "-cache.disk", "64MiB", "-splitter.source-file", filepath.Join(dir, "sources")),
 			admin+"/readyz")

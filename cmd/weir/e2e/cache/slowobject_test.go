@@ -54,7 +54,8 @@ func (o slowObject) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Etag", `"`+o.etag+`"`)
 	w.Header().Set("Cache-Control", "max-age=60")
 	w.Header().Set("Content-Type", "application/octet-stream")
-	http.ServeContent(&slowWriter{ResponseWriter: w, slowObject: o, viewer: r.Context()}, r, "", time.Time{}, bytes.NewReader(o.body))
+	http.ServeContent(&slowWriter{ResponseWriter: w, slowObject: o, viewer: r.Context()}, r, "", time.Time{},
+		bytes.NewReader(o.body))
 }
 
 // A slowWriter paces the 32 KB writes of http.ServeContent.
@@ -119,7 +120,9 @@ func concurrently(n int, request func() response) []response {
 }
 
 // logLatencies logs one timing of each response next to its target, and returns the longest.
-func logLatencies(t testing.TB, what, target string, responses []response, took func(response) time.Duration) (longest time.Duration) {
+func logLatencies(
+	t testing.TB, what, target string, responses []response, took func(response) time.Duration,
+) (longest time.Duration) {
 	t.Helper()
 	var times []string
 	for _, a := range responses {

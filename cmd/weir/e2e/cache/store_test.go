@@ -149,7 +149,8 @@ func TestHEADIsServedFromCache(t *testing.T) {
 func TestNotFoundIsCached(t *testing.T) {
 	t.Parallel()
 	origin := harness.NewCacheOrigin(t, func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Cache-Control", map[string]string{"/long.bin": "max-age=3600", "/short.bin": "max-age=1"}[r.URL.Path])
+		w.Header().Set("Cache-Control",
+			map[string]string{"/long.bin": "max-age=3600", "/short.bin": "max-age=1"}[r.URL.Path])
 		http.Error(w, "there is none", http.StatusNotFound)
 	})
 	e := startCache(t, origin.URL, "-cache.memory", "64MiB")
@@ -159,7 +160,10 @@ func TestNotFoundIsCached(t *testing.T) {
 	}
 	f("/long.bin")
 	f("/short.bin")
-	proxytest.WaitFor(t, "a second request at the origin", func() bool { f("/short.bin"); return len(origin.Requests("/short.bin")) > 1 })
+	proxytest.WaitFor(t, "a second request at the origin", func() bool {
+		f("/short.bin")
+		return len(origin.Requests("/short.bin")) > 1
+	})
 	f("/long.bin")
 	origin.WantRequests(t, "/long.bin", 1)
 }
@@ -195,7 +199,8 @@ func TestRangesAreServedFromCache(t *testing.T) {
 		t.Helper()
 		a := e.get(t.Context(), "/s.bin", "Range", ranges)
 		a.want(t, ranges, http.StatusPartialContent, body[from:to])
-		if got, want := a.header.Get("Content-Range"), fmt.Sprintf("bytes %d-%d/%d", from, to-1, len(body)); got != want {
+		if got, want := a.header.Get("Content-Range"),
+			fmt.Sprintf("bytes %d-%d/%d", from, to-1, len(body)); got != want {
 			t.Errorf("%s: Content-Range %q, want %q", ranges, got, want)
 		}
 	}
@@ -206,7 +211,8 @@ func TestRangesAreServedFromCache(t *testing.T) {
 	f("bytes=-100", slowSize-100, slowSize)
 	f("bytes=65000-9007199254740991", 65000, slowSize) // as in RFC 8673, used by LL-HLS players
 
-	wantRanges(t, e.get(t.Context(), "/s.bin", "Range", "bytes=0-99,600000-600099"), body, [][2]int{{0, 100}, {600000, 600100}})
+	wantRanges(t, e.get(t.Context(), "/s.bin", "Range", "bytes=0-99,600000-600099"), body,
+		[][2]int{{0, 100}, {600000, 600100}})
 	origin.WantRequests(t, "/s.bin", 1)
 
 	// may reach the origin, where the object could have grown
@@ -236,7 +242,8 @@ func wantRanges(t testing.TB, a response, body []byte, spans [][2]int) {
 		}
 		got, err := io.ReadAll(part)
 		want := fmt.Sprintf("bytes %d-%d/%d", s[0], s[1]-1, len(body))
-		if err != nil || string(got) != string(body[s[0]:s[1]]) || part.Header.Get("Content-Range") != want || part.Header.Get("Content-Type") != "video/mp4" {
+		if err != nil || string(got) != string(body[s[0]:s[1]]) || part.Header.Get("Content-Range") != want ||
+			part.Header.Get("Content-Type") != "video/mp4" {
 			t.Errorf("range %v: %d bytes, %v, %q, want %s", s, len(got), err, part.Header, want)
 		}
 	}
@@ -257,7 +264,8 @@ func TestFillServesOpenRange(t *testing.T) {
 	rest := e.begin(t.Context(), http.MethodGet, "/g.bin", "Range", "bytes=65000-9007199254740991")
 	close(object.pause.resume)
 	a := rest()
-	t.Logf("an open range of a growing object: %d, %q, first byte after %v (target: 5 ms)", a.status, a.header["Content-Range"], a.first)
+	t.Logf("an open range of a growing object: %d, %q, first byte after %v (target: 5 ms)", a.status,
+		a.header["Content-Range"], a.first)
 	if a.status == http.StatusOK { // a server may ignore Range (RFC 9110 §14.2)
 		a.want(t, "all of it", http.StatusOK, object.body)
 	} else {

@@ -32,7 +32,9 @@ func startAdmissions(t testing.TB, peers []*gossipPeer, flags ...string) (all []
 		fs := flag.NewFlagSet("gate", flag.ContinueOnError)
 		o := admission.Flags(fs)
 		proxytest.Must(t, fs.Parse(append(flags, "-admission.cluster=sum")))
-		g, err := admission.New(admission.Config{Options: *o, Peers: p, Metrics: prometheus.NewRegistry(), Log: zap.NewNop()})
+		g, err := admission.New(admission.Config{
+			Options: *o, Peers: p, Metrics: prometheus.NewRegistry(), Log: zap.NewNop(),
+		})
 		proxytest.Must(t, err)
 		proxytest.Background(t, g.Run)
 		all = append(all, &clusterAdmission{Gate: g, t: t})
@@ -42,7 +44,10 @@ func startAdmissions(t testing.TB, peers []*gossipPeer, flags ...string) (all []
 
 // admit reports whether viewer number n gets a slot.
 func (g *clusterAdmission) admit(n int) bool {
-	v := &proxy.Viewer{Addr: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, byte(n >> 8), byte(n)}), 5000), Protocol: "rtsp", Path: "/cam", Method: "SETUP"}
+	v := &proxy.Viewer{
+		Addr: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, byte(n >> 8), byte(n)}), 5000), Protocol: "rtsp",
+		Path: "/cam", Method: "SETUP",
+	}
 	ticket, err := g.Admit(g.t.Context(), v)
 	if err != nil {
 		if r := proxy.Refused(err).Reason; r != proxy.Full {

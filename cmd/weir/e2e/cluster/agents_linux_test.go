@@ -59,7 +59,8 @@ func TestAgentsAnnounceOrigins(t *testing.T) {
 
 	runAgent := func(flag string) {
 		t.Helper()
-		if out, err := exec.Command("ip", "netns", "exec", o1.Namespace, harness.Binary(t), "agent", flag).CombinedOutput(); err != nil {
+		if out, err := exec.Command("ip", "netns", "exec", o1.Namespace, harness.Binary(t), "agent",
+			flag).CombinedOutput(); err != nil {
 			t.Fatalf("agent %s: %s", flag, out)
 		}
 	}

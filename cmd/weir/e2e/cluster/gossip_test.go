@@ -50,8 +50,9 @@ func (g *gossipPeer) join(others ...*gossipPeer) {
 	for _, other := range others {
 		o.Join = append(o.Join, other.self().Gossip.String())
 	}
-	node, err := cluster.New(cluster.Config{Options: o, Identity: cluster.Identity{Role: cluster.Edge, Modes: []string{"splitter", "cache"}},
-		Metrics: prometheus.NewRegistry(), Log: zap.NewNop()})
+	node, err := cluster.New(cluster.Config{Options: o,
+		Identity: cluster.Identity{Role: cluster.Edge, Modes: []string{"splitter", "cache"}},
+		Metrics:  prometheus.NewRegistry(), Log: zap.NewNop()})
 	proxytest.Must(g.t, err)
 	ctx, stop := context.WithCancel(context.Background())
 	done := make(chan struct{})

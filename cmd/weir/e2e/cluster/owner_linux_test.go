@@ -41,7 +41,8 @@ func newTestCluster(t testing.TB, n int) *testCluster {
 		h := g.Hosts[name]
 		g.edges = append(g.edges, h)
 		// The origin never fails here, so a slow machine must not trigger its timeouts.
-		g.running = append(g.running, h.StartEdge(g.edges[0], "-origin", "rtsp://"+from.Addr, "-origin", "http://"+from.Addr,
+		g.running = append(g.running, h.StartEdge(g.edges[0], "-origin", "rtsp://"+from.Addr, "-origin",
+			"http://"+from.Addr,
 			"-origin.timeout", "1m", "-splitter.timeout", "1m"))
 	}
 	g.waitForMembership()
@@ -69,7 +70,8 @@ func TestSharedPullSurvivesPartitionAndOwnerCrash(t *testing.T) {
 	before := g.checkOnePackager(g.edges, false)
 	g.checkPartition(all)
 	dead := g.checkOwnerCrash(all)
-	after := g.checkOnePackager(slices.DeleteFunc(slices.Clone(g.edges), func(e *harness.Host) bool { return e == dead }), g.wasPaused)
+	after := g.checkOnePackager(slices.DeleteFunc(slices.Clone(g.edges),
+		func(e *harness.Host) bool { return e == dead }), g.wasPaused)
 	if len(after) < len(before) || len(after) == len(before) && after <= before {
 		t.Errorf("the segment number was %s before the crash and %s after it", before, after)
 	}

@@ -42,10 +42,12 @@ func (c *clusterCache) origin(req *http.Request) (*http.Response, error) {
 	c.originRequests.Add(1)
 	body := "this is " + req.URL.Path
 	return &http.Response{
-		StatusCode: http.StatusOK, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, ContentLength: int64(len(body)), Request: req,
+		StatusCode: http.StatusOK, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
+		ContentLength: int64(len(body)), Request: req,
 		Header: http.Header{
-			"Cache-Control": {"max-age=3600"}, "Content-Type": {"text/plain"}, "Surrogate-Key": {"tag" + strings.ReplaceAll(req.URL.Path, "/", "-")},
-			"Date": {time.Now().UTC().Format(http.TimeFormat)},
+			"Cache-Control": {"max-age=3600"}, "Content-Type": {"text/plain"},
+			"Surrogate-Key": {"tag" + strings.ReplaceAll(req.URL.Path, "/", "-")},
+			"Date":          {time.Now().UTC().Format(http.TimeFormat)},
 		},
 		Body: io.NopCloser(strings.NewReader(body)),
 	}, nil
@@ -74,7 +76,8 @@ func (c *clusterCache) warm(path string) {
 func (c *clusterCache) purge(what, value string) {
 	c.t.Helper()
 	w := httptest.NewRecorder()
-	c.Mode.(proxy.AdminProvider).Admin().ServeHTTP(w, httptest.NewRequest("POST", "/purge?"+url.Values{what: {value}}.Encode(), nil))
+	c.Mode.(proxy.AdminProvider).Admin().ServeHTTP(w,
+		httptest.NewRequest("POST", "/purge?"+url.Values{what: {value}}.Encode(), nil))
 	if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), `"purged":1`) {
 		c.t.Errorf("purge %s %s: %d %s", what, value, w.Code, w.Body)
 	}
@@ -108,7 +111,9 @@ func waitForPurge(t testing.TB, folder string, caches []*clusterCache) {
 	t.Helper()
 	for i, c := range caches {
 		for _, path := range purgedPaths(folder) {
-			proxytest.WaitFor(t, fmt.Sprintf("%s is purged at number %d", path, i), func() bool { return c.isMiss(path) })
+			proxytest.WaitFor(t, fmt.Sprintf("%s is purged at number %d", path, i), func() bool {
+				return c.isMiss(path)
+			})
 			if kept := "/kept" + path; c.isMiss(kept) {
 				t.Errorf("%s was also purged on edge %d", kept, i)
 			}

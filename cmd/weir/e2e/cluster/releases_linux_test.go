@@ -61,7 +61,8 @@ func (f *countingOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	f.requests.Add(1)
 	w.Header().Set("Cache-Control", "max-age=3600")
 	w.Header().Set("Surrogate-Key", "tag"+strings.ReplaceAll(r.URL.Path, "/", "-"))
-	fmt.Fprintf(w, "%s for the %d. time", r.URL.Path, f.shared.increment(r.URL.Path)) //nolint:errcheck // the edge sees the failure
+	//nolint:errcheck // the edge sees the failure
+	fmt.Fprintf(w, "%s for the %d. time", r.URL.Path, f.shared.increment(r.URL.Path))
 }
 
 // An edge of each release and a current edge share pulls, fills, purges and bans like edges of one version.
@@ -93,9 +94,12 @@ func newMixedCluster(t testing.TB, programs ...string) (edges []*mixedEdge) {
 		server := httptest.NewServer(e.files)
 		t.Cleanup(server.Close)
 		proxytest.Start(t, exec.Command(programs[i], "-origin", e.camera.URL(), "-origin", server.URL,
-			"-rtsp", e.host+harness.RTSPPort, "-http", e.host+harness.HTTPPort, "-admin", e.host+harness.AdminPort, "-splitter.udp", "", "-passthrough.udp", "",
-			"-cluster.name", e.name, "-cluster.key-file", key, "-cluster.listen", e.host+harness.GossipPort, "-cluster.join", edges[1-i].host+harness.GossipPort,
-			"-admission.cluster", "sum", "-admission.ban", fmt.Sprint(banThreshold), "-splitter.lag", "1m", "-drain.notice", "0s"))
+			"-rtsp", e.host+harness.RTSPPort, "-http", e.host+harness.HTTPPort, "-admin", e.host+harness.AdminPort,
+			"-splitter.udp", "", "-passthrough.udp", "",
+			"-cluster.name", e.name, "-cluster.key-file", key, "-cluster.listen", e.host+harness.GossipPort,
+			"-cluster.join", edges[1-i].host+harness.GossipPort,
+			"-admission.cluster", "sum", "-admission.ban", fmt.Sprint(banThreshold), "-splitter.lag", "1m",
+			"-drain.notice", "0s"))
 	}
 	for _, e := range edges {
 		proxytest.WaitFor(t, e.name+" to see both edges", func() bool {
@@ -151,7 +155,8 @@ func checkOnePull(t testing.TB, edges []*mixedEdge) {
 	for i := range mixedPaths {
 		for _, e := range edges {
 			all.Go(func() {
-				w, err := edgetest.Open(rtspclient.Options{URL: fmt.Sprintf("rtsp://%s/live/%d", e.host+harness.RTSPPort, i)})
+				w, err := edgetest.Open(
+					rtspclient.Options{URL: fmt.Sprintf("rtsp://%s/live/%d", e.host+harness.RTSPPort, i)})
 				if err != nil {
 					t.Error(err)
 					return
@@ -217,7 +222,9 @@ func checkPurgesPropagate(t testing.TB, edges []*mixedEdge) {
 		e.purge(`{"tag": "tag-by-` + e.name + `-tag"}`)
 	}
 	for _, f := range purged {
-		proxytest.WaitFor(t, f.edge.name+" fetches "+f.path+" again", func() bool { return f.edge.get(f.path) != f.text })
+		proxytest.WaitFor(t, f.edge.name+" fetches "+f.path+" again", func() bool {
+			return f.edge.get(f.path) != f.text
+		})
 	}
 	for _, f := range kept {
 		if got := f.edge.get(f.path); got != f.text {
@@ -229,7 +236,8 @@ func checkPurgesPropagate(t testing.TB, edges []*mixedEdge) {
 // purge calls the admin API's purge endpoint.
 func (e *mixedEdge) purge(runAgent string) {
 	e.t.Helper()
-	res, err := http.Post("http://"+e.host+harness.AdminPort+"/cache/purge", "application/json", strings.NewReader(runAgent))
+	res, err := http.Post("http://"+e.host+harness.AdminPort+"/cache/purge", "application/json",
+		strings.NewReader(runAgent))
 	proxytest.Must(e.t, err)
 	defer res.Body.Close()
 	if text := proxytest.ReadAll(e.t, res.Body); res.StatusCode != http.StatusOK {
@@ -248,7 +256,9 @@ func checkBansPropagate(t testing.TB, edges []*mixedEdge) {
 		}
 	}
 	for i, e := range edges {
-		proxytest.WaitFor(t, e.name+" to learn of the other edge's ban", func() bool { return e.status().Admission.Tables["banned elsewhere"].Entries == 1 })
+		proxytest.WaitFor(t, e.name+" to learn of the other edge's ban", func() bool {
+			return e.status().Admission.Tables["banned elsewhere"].Entries == 1
+		})
 		e.sendMalformed(offenders[1-i], banThreshold/2)
 		if n := e.status().Admission.Banned; n != 2 {
 			t.Errorf("%s has banned %d addresses, want 2", e.name, n)

@@ -22,10 +22,16 @@ func TestVODIsIdenticalOnAllEdges(t *testing.T) {
 	others, assets := harness.PackagedVODOrigin(t)
 	key := filepath.Join(t.TempDir(), "keys")
 	proxytest.Must(t, os.WriteFile(key, []byte(strings.Repeat("5a", 32)), 0o600))
-	flags := []string{"-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.title", asset + " " + assets, "-cluster.listen", "127.0.0.1:0", "-cluster.key-file", key}
+	flags := []string{
+		"-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.title", asset + " " + assets, "-cluster.listen",
+		"127.0.0.1:0", "-cluster.key-file", key,
+	}
 	one := harness.StartNode(t, append(flags, "-cluster.name", "one")...)
-	other := harness.StartNode(t, append(flags, "-cluster.name", "other", "-cluster.join", one.Peers.Nodes()[0].Gossip.String())...)
-	proxytest.WaitFor(t, "both edges to join", func() bool { return len(one.Peers.Nodes()) == 2 && len(other.Peers.Nodes()) == 2 })
+	other := harness.StartNode(t,
+		append(flags, "-cluster.name", "other", "-cluster.join", one.Peers.Nodes()[0].Gossip.String())...)
+	proxytest.WaitFor(t, "both edges to join", func() bool {
+		return len(one.Peers.Nodes()) == 2 && len(other.Peers.Nodes()) == 2
+	})
 	get := func(n *edge.Node, name string) string {
 		t.Helper()
 		res, err := http.Get("http://" + n.Front.HTTPAddr().String() + name)

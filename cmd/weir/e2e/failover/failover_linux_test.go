@@ -11,9 +11,14 @@ import (
 // -originkills 20, the test uses the documented number of viewers and enforces wall-clock limits.
 func TestViewersSurviveOriginFailures(t *testing.T) {
 	t.Parallel() // mostly idle
-	c := viewerMix{splitTCP: 4, splitUDP: 2, relayTCP: 3, relayUDP: 3, vod: 6, downloads: 4, hls: 4, from: 2, size: 2 << 20}
+	c := viewerMix{
+		splitTCP: 4, splitUDP: 2, relayTCP: 3, relayUDP: 3, vod: 6, downloads: 4, hls: 4, from: 2, size: 2 << 20,
+	}
 	if *originKills > 2 {
-		c = viewerMix{splitTCP: 40, splitUDP: 10, relayTCP: 25, relayUDP: 25, vod: 20, downloads: 20, hls: 20, from: 1, size: 5 << 20, strict: true}
+		c = viewerMix{
+			splitTCP: 40, splitUDP: 10, relayTCP: 25, relayUDP: 25, vod: 20, downloads: 20, hls: 20, from: 1,
+			size: 5 << 20, strict: true,
+		}
 	}
 	r := newTestbed(t, c)
 	for i := range *originKills {
@@ -25,8 +30,8 @@ func TestViewersSurviveOriginFailures(t *testing.T) {
 	}
 }
 
-// checkFault injects a fault into origin i, and fails the test if viewers notice too much of it. Wall-clock limits apply
-// only in strict mode.
+// checkFault injects a fault into origin i, and fails the test if viewers notice too much of it. Wall-clock limits
+// apply only in strict mode.
 func (r *testbed) checkFault(f fault, i int) {
 	r.T.Helper()
 	impacts := r.injectFault(f, i)

@@ -67,7 +67,9 @@ func (r *testbed) liveImpacts() map[string]*viewerImpact {
 }
 
 // addTransientImpacts adds the results of the VOD viewers and downloads that were started for one fault.
-func (r *testbed) addTransientImpacts(impacts map[string]*viewerImpact, vod map[string][]*vodViewer, downloads map[string][]*download) {
+func (r *testbed) addTransientImpacts(
+	impacts map[string]*viewerImpact, vod map[string][]*vodViewer, downloads map[string][]*download,
+) {
 	for kind, all := range vod {
 		f := &viewerImpact{viewers: len(all)}
 		impacts[kind] = f
@@ -78,7 +80,8 @@ func (r *testbed) addTransientImpacts(impacts map[string]*viewerImpact, vod map[
 			}
 			res := s.result()
 			f.packetGap = max(f.packetGap, res.silence)
-			f.offset, f.offsetAfterResume, f.back, f.forward = max(f.offset, res.off), max(f.offsetAfterResume, res.offAgain), max(f.back, res.repeated), max(f.forward, res.skipped)
+			f.offset, f.offsetAfterResume, f.back, f.forward = max(f.offset, res.off),
+				max(f.offsetAfterResume, res.offAgain), max(f.back, res.repeated), max(f.forward, res.skipped)
 			f.missing = max(f.missing, res.missing)
 			if res.err != nil {
 				f.addProblem("from %.3f: %v", s.from, res.err)
@@ -102,8 +105,11 @@ func formatImpacts(impacts map[string]*viewerImpact) string {
 	var b strings.Builder
 	for _, kind := range slices.Sorted(maps.Keys(impacts)) {
 		f := impacts[kind]
-		fmt.Fprintf(&b, "  %-12s %3d  packet gap %6d ms  video gap %6d ms  off %.2f %.2f back %.2f forward %.2f missing %.2f s  broken %d  reports step %v  stalled %v  wrong %d  %s\n", kind, f.viewers,
-			f.packetGap.Milliseconds(), f.videoGap.Milliseconds(), f.offset, f.offsetAfterResume, f.back, f.forward, f.missing, f.brokenGOPs, f.step.Round(time.Millisecond), f.stalled.Round(time.Millisecond), len(f.problems), f.worst)
+		fmt.Fprintf(&b, "  %-12s %3d  packet gap %6d ms  video gap %6d ms  off %.2f %.2f back %.2f forward %.2f "+
+			"missing %.2f s  broken %d  reports step %v  stalled %v  wrong %d  %s\n", kind, f.viewers,
+			f.packetGap.Milliseconds(), f.videoGap.Milliseconds(), f.offset, f.offsetAfterResume, f.back, f.forward,
+			f.missing, f.brokenGOPs, f.step.Round(time.Millisecond), f.stalled.Round(time.Millisecond),
+			len(f.problems), f.worst)
 		for _, p := range f.problems[:min(3, len(f.problems))] {
 			fmt.Fprintf(&b, "      %s\n", p)
 		}

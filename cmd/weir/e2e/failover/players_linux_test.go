@@ -25,7 +25,10 @@ func TestPlayersSurviveKilledOrigins(t *testing.T) {
 	harness.NeedPlayer(t, "gst-launch-1.0")
 	t.Parallel() // mostly idle
 	r := newTestbed(t, viewerMix{})
-	recordings := []*recording{r.record(r.split, "tcp", "mkv"), r.record(r.split, "udp", "mp4"), r.record(r.relay, "tcp", "mp4"), r.record(r.relay, "udp", "mkv")}
+	recordings := []*recording{
+		r.record(r.split, "tcp", "mkv"), r.record(r.split, "udp", "mp4"), r.record(r.relay, "tcp", "mp4"),
+		r.record(r.relay, "udp", "mkv"),
+	}
 	players := []*gstPlayer{r.startGStreamer(r.split), r.startGStreamer(r.relay)}
 	for _, rec := range recordings {
 		proxytest.WaitFor(t, "ffmpeg records", func() bool { return rec.size() > 100<<10 || rec.HasExited() })
@@ -60,7 +63,8 @@ type recording struct {
 
 func (r *testbed) record(h *harness.Host, transport, container string) *recording {
 	rec := &recording{t: r.T, name: filepath.Join(r.T.TempDir(), "recording."+container), from: time.Now()}
-	rec.Process = r.viewers.Start("ffmpeg", "-nostdin", "-v", "warning", "-rtsp_transport", transport, "-i", "rtsp://"+h.Addr+":8554/live/clock",
+	rec.Process = r.viewers.Start("ffmpeg", "-nostdin", "-v", "warning", "-rtsp_transport", transport, "-i",
+		"rtsp://"+h.Addr+":8554/live/clock",
 		"-c", "copy", "-flush_packets", "1", rec.name)
 	return rec
 }
@@ -103,7 +107,9 @@ func (rec *recording) check() {
 	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
 	defer cancel()
 	// a busy machine loses some UDP packets
-	if out, err := exec.CommandContext(ctx, "ffmpeg", "-nostdin", "-v", "error", "-i", rec.name, "-vsync", "passthrough", "-enc_time_base", "-1", "-f", "null", "-").CombinedOutput(); err != nil || *harness.Strict && len(out) > 0 {
+	if out, err := exec.CommandContext(ctx, "ffmpeg", "-nostdin", "-v", "error", "-i", rec.name, "-vsync",
+		"passthrough", "-enc_time_base", "-1", "-f", "null", "-").CombinedOutput(); err != nil ||
+		*harness.Strict && len(out) > 0 {
 		t.Errorf("%s does not play: %v\n%s", rec.name, err, harness.Tail(string(out)))
 	}
 	for _, stream := range []string{"v", "a"} {
@@ -129,7 +135,8 @@ type gstPlayer struct {
 
 func (r *testbed) startGStreamer(h *harness.Host) *gstPlayer {
 	return &gstPlayer{r.viewers.Start("gst-launch-1.0", "-v", "playbin", "uri=rtspu://"+h.Addr+":8554/live/clock",
-		"video-sink=fakesink name=video sync=true silent=false", "audio-sink=fakesink name=audio sync=true silent=false"), r.T}
+		"video-sink=fakesink name=video sync=true silent=false",
+		"audio-sink=fakesink name=audio sync=true silent=false"), r.T}
 }
 
 // renderedPattern matches the PTS of a rendered video or audio buffer.

@@ -29,7 +29,9 @@ func TestSoak(t *testing.T) {
 	end := time.Now().Add(*soakDuration)
 	list := filepath.Join(t.TempDir(), "deny")
 	writeDenyList(t, list, 0)
-	r := newTestbed(t, viewerMix{splitTCP: 6, splitUDP: 3, relayTCP: 3, relayUDP: 3, vod: 4, downloads: 6, hls: 4, from: 2, size: 1 << 20},
+	r := newTestbed(t, viewerMix{
+		splitTCP: 6, splitUDP: 3, relayTCP: 3, relayUDP: 3, vod: 4, downloads: 6, hls: 4, from: 2, size: 1 << 20,
+	},
 		"-cache.memory", "64MiB", "-admission.deny", list)
 	recordings := []*recording{r.record(r.split, "tcp", "mkv"), r.record(r.relay, "tcp", "mkv")}
 	s := newSoakStats(r.split, r.relay)
@@ -59,7 +61,8 @@ func writeDenyList(t testing.TB, name string, n int) {
 // purge purges a prefix on the caching edge.
 func (r *testbed) purge(prefix string) {
 	r.T.Helper()
-	if out, err := exec.Command("ip", "netns", "exec", r.split.Namespace, harness.Binary(r.T), "purge", "-prefix", prefix).CombinedOutput(); err != nil {
+	if out, err := exec.Command("ip", "netns", "exec", r.split.Namespace, harness.Binary(r.T), "purge", "-prefix",
+		prefix).CombinedOutput(); err != nil {
 		r.T.Errorf("weir purge: %v: %s", err, out)
 	}
 }

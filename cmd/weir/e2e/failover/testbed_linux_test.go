@@ -60,7 +60,8 @@ func newTestbed(t testing.TB, c viewerMix, flags ...string) *testbed {
 	for _, o := range r.origins {
 		flags = append(flags, "-origin", "rtsp://"+o.Addr, "-origin", "http://"+o.Addr)
 	}
-	r.split.StartEdge(nil, slices.Concat([]string{"-splitter.udp", r.split.Addr + ":8000", "-passthrough.udp", "20000-20999"}, flags)...)
+	r.split.StartEdge(nil,
+		slices.Concat([]string{"-splitter.udp", r.split.Addr + ":8000", "-passthrough.udp", "20000-20999"}, flags)...)
 	r.relay.StartEdge(nil, slices.Concat([]string{"-mode", "passthrough", "-passthrough.udp", "20000-20999"}, flags)...)
 	for _, h := range []*harness.Host{r.split, r.relay} {
 		proxytest.WaitFor(t, h.Name+" is ready", func() bool {
@@ -111,7 +112,8 @@ func (r *testbed) startOrigin(i int) *proxytest.Process {
 	if r.strict {
 		window = 6 // a player that waits too long misses a segment
 	}
-	p := h.Start("origin", "-addr", h.Addr+":554", "-replica", h.Addr+":80", "-lag", fmt.Sprint(time.Duration(i)*time.Second), "-window", fmt.Sprint(window))
+	p := h.Start("origin", "-addr", h.Addr+":554", "-replica", h.Addr+":80", "-lag",
+		fmt.Sprint(time.Duration(i)*time.Second), "-window", fmt.Sprint(window))
 	r.viewers.WaitForListeners(h.Addr+":554", h.Addr+":80")
 	return p
 }
@@ -136,9 +138,21 @@ type fault struct {
 }
 
 var (
-	crash    = fault{"kill -9", 500 * time.Millisecond, func(r *testbed, i int) { r.running[i].Kill() }, func(r *testbed, i int) { r.running[i] = r.startOrigin(i) }}
-	freeze   = fault{"SIGSTOP", 2 * time.Second, func(r *testbed, i int) { r.running[i].Freeze() }, func(r *testbed, i int) { r.running[i].Signal(syscall.SIGCONT) }}
-	linkDown = fault{"link down", 2 * time.Second, func(r *testbed, i int) { r.link(i, "down") }, func(r *testbed, i int) { r.link(i, "up") }}
+	crash = fault{
+		"kill -9", 500 * time.Millisecond, func(r *testbed, i int) { r.running[i].Kill() }, func(r *testbed, i int) {
+			r.running[i] = r.startOrigin(i)
+		},
+	}
+	freeze = fault{
+		"SIGSTOP", 2 * time.Second, func(r *testbed, i int) { r.running[i].Freeze() }, func(r *testbed, i int) {
+			r.running[i].Signal(syscall.SIGCONT)
+		},
+	}
+	linkDown = fault{
+		"link down", 2 * time.Second, func(r *testbed, i int) { r.link(i, "down") }, func(r *testbed, i int) {
+			r.link(i, "up")
+		},
+	}
 )
 
 func (r *testbed) link(i int, state string) {
@@ -192,7 +206,9 @@ func (r *testbed) waitForProgress(when string) {
 
 // startTransientViewers starts the VOD viewers and downloads for one fault, and waits until the VOD viewers play
 // steadily.
-func (r *testbed) startTransientViewers(ctx context.Context, after <-chan struct{}) (vod map[string][]*vodViewer, downloads map[string][]*download, all *sync.WaitGroup) {
+func (r *testbed) startTransientViewers(
+	ctx context.Context, after <-chan struct{},
+) (vod map[string][]*vodViewer, downloads map[string][]*download, all *sync.WaitGroup) {
 	vod, downloads, all = map[string][]*vodViewer{}, map[string][]*download{}, new(sync.WaitGroup)
 	for i := range r.vod {
 		transport := []string{"tcp", "udp"}[i%2]

@@ -95,7 +95,9 @@ func (s *vodViewer) packet(track int, pkt []byte) {
 	now := time.Now()
 	s.gaps.Record(now)
 	if track == 0 {
-		s.received = append(s.received, vodPacket{maphash.Bytes(s.index.seed, rtp.Payload(pkt)), rtp.Timestamp(pkt), now})
+		s.received = append(s.received, vodPacket{
+			maphash.Bytes(s.index.seed, rtp.Payload(pkt)), rtp.Timestamp(pkt), now,
+		})
 	}
 }
 
@@ -155,7 +157,8 @@ func (s *vodViewer) seek(ctx context.Context, v *rtspclient.Client, to string) e
 func (s *vodViewer) isSteady() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.err != nil || len(s.plays) > 0 && time.Since(s.plays[0].at) > 700*time.Millisecond && time.Since(s.gaps.Last) < harness.MaxFrameGap
+	return s.err != nil || len(s.plays) > 0 && time.Since(s.plays[0].at) > 700*time.Millisecond &&
+		time.Since(s.gaps.Last) < harness.MaxFrameGap
 }
 
 // wasNearlyOver reports whether less than a second was left to play at the fault, as happens after a slow start.

@@ -51,8 +51,10 @@ func presentationTimes(t testing.TB, url string, frames int) (at []time.Duration
 	defer harness.AcquirePlayerSlot()()
 	ctx, cancel := context.WithTimeout(context.Background(), harness.PlayerTimeout)
 	defer cancel()
-	out, err := exec.CommandContext(ctx, "gst-launch-1.0", "-v", "rtspsrc", "location="+url, "latency=0", "buffer-mode=none", "protocols=tcp", "name=s",
-		"s.", "!", "application/x-rtp,media=video", "!", "rtph264depay", "!", "h264parse", "!", "avdec_h264", "max-threads=1", "!",
+	out, err := exec.CommandContext(ctx, "gst-launch-1.0", "-v", "rtspsrc", "location="+url, "latency=0",
+		"buffer-mode=none", "protocols=tcp", "name=s",
+		"s.", "!", "application/x-rtp,media=video", "!", "rtph264depay", "!", "h264parse", "!", "avdec_h264",
+		"max-threads=1", "!",
 		"fakesink", "sync=false", "silent=false", fmt.Sprintf("num-buffers=%d", frames)).Output()
 	proxytest.Must(t, err)
 	for _, m := range regexp.MustCompile(`chain.*pts: 0:00:(\d+\.\d+)`).FindAllSubmatch(out, -1) {

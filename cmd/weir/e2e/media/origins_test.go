@@ -40,10 +40,11 @@ type originStats struct {
 func startOrigintest(t *testing.T) *testOrigin {
 	t.Helper()
 	o := edgetest.Origin(t, origintest.Options{UDP: true})
-	return &testOrigin{name: "origintest", url: o.URL(), live: harness.LivePath, vod: "/vod/clip", seek: 3, stats: func() originStats {
-		c := o.Counts()
-		return originStats{Sessions: c.Playing, Connections: c.Open, Requests: c.Requests}
-	}}
+	return &testOrigin{name: "origintest", url: o.URL(), live: harness.LivePath, vod: "/vod/clip", seek: 3,
+		stats: func() originStats {
+			c := o.Counts()
+			return originStats{Sessions: c.Playing, Connections: c.Open, Requests: c.Requests}
+		}}
 }
 
 // startGstOrigin runs gst-rtsp-server, through the harness's gstorigin.py, until the test ends.
@@ -62,19 +63,21 @@ func startGstOrigin(t *testing.T) *testOrigin {
 	p := &gstProcess{stdin: stdin, stdout: bufio.NewScanner(stdout)}
 	addr, err := p.line()
 	proxytest.Must(t, err)
-	return &testOrigin{name: "gst-rtsp-server", url: "rtsp://" + addr, live: "/live", vod: "/vod", seek: 16, stats: func() originStats {
-		s, err := p.stats()
-		if err != nil {
-			t.Error(err)
-		}
-		return s
-	}}
+	return &testOrigin{name: "gst-rtsp-server", url: "rtsp://" + addr, live: "/live", vod: "/vod", seek: 16,
+		stats: func() originStats {
+			s, err := p.stats()
+			if err != nil {
+				t.Error(err)
+			}
+			return s
+		}}
 }
 
 // stopGst closes the script's standard input and waits for it to exit.
 func stopGst(t testing.TB, cmd *exec.Cmd, stdin io.Closer) {
 	stdin.Close()
-	late := time.AfterFunc(proxytest.Timeout, func() { cmd.Process.Kill() }) //nolint:errcheck // Wait returns the result
+	//nolint:errcheck // Wait returns the result
+	late := time.AfterFunc(proxytest.Timeout, func() { cmd.Process.Kill() })
 	defer late.Stop()
 	if err := cmd.Wait(); err != nil {
 		t.Errorf("gstorigin.py: %v", err)

@@ -35,16 +35,20 @@ func TestProgressiveSurvivesOutage(t *testing.T) {
 		harness.ServeSilentRadio(w, r)
 	}))
 	t.Cleanup(station.Close)
-	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin", camera.URL(), "-splitter.source", "/radio/one="+station.URL)
+	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin", camera.URL(), "-splitter.source",
+		"/radio/one="+station.URL)
 	var players []*proxytest.Process
 	for _, path := range []string{harness.LivePath + ".ts", "/radio/one.mp3"} {
-		players = append(players, proxytest.Start(t, exec.Command("ffmpeg", "-nostdin", "-v", "warning", "-analyzeduration", "500000", "-probesize", "50000",
-			"-i", "http://"+n.Front.HTTPAddr().String()+path, "-flush_packets", "1", "-f", "framecrc", "-")))
+		players = append(players, proxytest.Start(t,
+			exec.Command("ffmpeg", "-nostdin", "-v", "warning", "-analyzeduration", "500000", "-probesize", "50000",
+				"-i", "http://"+n.Front.HTTPAddr().String()+path, "-flush_packets", "1", "-f", "framecrc", "-")))
 	}
 	more := func(what string) {
 		for _, p := range players {
 			before := strings.Count(p.Output(), "\n")
-			proxytest.WaitFor(t, what, func() bool { return p.HasExited() || strings.Count(p.Output(), "\n") > before+50 })
+			proxytest.WaitFor(t, what, func() bool {
+				return p.HasExited() || strings.Count(p.Output(), "\n") > before+50
+			})
 		}
 	}
 	more("ffmpeg plays")
@@ -78,7 +82,8 @@ func TestRecordingSurvivesOutage(t *testing.T) {
 	after := r.waitForDuration(t, before+2500*time.Millisecond)
 	r.waitForDuration(t, after+2*time.Second)
 	r.end(t)
-	if out, err := exec.CommandContext(ctx, "ffmpeg", "-nostdin", "-v", "error", "-i", name, "-f", "null", "-").CombinedOutput(); err != nil || len(out) > 0 {
+	if out, err := exec.CommandContext(ctx, "ffmpeg", "-nostdin", "-v", "error", "-i", name, "-f", "null",
+		"-").CombinedOutput(); err != nil || len(out) > 0 {
 		t.Errorf("the recording does not play: %v\n%s", err, out)
 	}
 	for _, stream := range []string{"v", "a"} {
@@ -104,7 +109,8 @@ type ffmpegRecording struct {
 
 func record(t testing.TB, ctx context.Context, url, name string) *ffmpegRecording {
 	t.Helper()
-	r := &ffmpegRecording{cmd: exec.CommandContext(ctx, "ffmpeg", "-v", "error", "-stats_period", "0.1", "-progress", "pipe:1", "-rtsp_transport", "tcp", "-i", url, "-c", "copy", name)}
+	r := &ffmpegRecording{cmd: exec.CommandContext(ctx, "ffmpeg", "-v", "error", "-stats_period", "0.1", "-progress",
+		"pipe:1", "-rtsp_transport", "tcp", "-i", url, "-c", "copy", name)}
 	keys, err := r.cmd.StdinPipe()
 	proxytest.Must(t, err)
 	progress, err := r.cmd.StdoutPipe()
@@ -119,7 +125,8 @@ func (r *ffmpegRecording) waitForDuration(t testing.TB, want time.Duration) time
 	t.Helper()
 	for r.progress.Scan() {
 		var µs int64
-		if n, _ := fmt.Sscanf(r.progress.Text(), "out_time_us=%d", &µs); n == 1 && time.Duration(µs)*time.Microsecond >= want {
+		if n, _ := fmt.Sscanf(r.progress.Text(), "out_time_us=%d", &µs); n == 1 &&
+			time.Duration(µs)*time.Microsecond >= want {
 			return time.Duration(µs) * time.Microsecond
 		}
 	}

@@ -23,7 +23,9 @@ func TestPlayers(t *testing.T) {
 		})
 		t.Run("gstreamer/"+transport, func(t *testing.T) {
 			t.Parallel()
-			proxytest.Retry(t, func(t testing.TB) error { return harness.PlayGStreamer(t, url, transport, 75, 140, nil) })
+			proxytest.Retry(t, func(t testing.TB) error {
+				return harness.PlayGStreamer(t, url, transport, 75, 140, nil)
+			})
 		})
 	}
 }

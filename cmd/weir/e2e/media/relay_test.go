@@ -31,7 +31,8 @@ func TestRelayPlayers(t *testing.T) {
 			o := make(t)
 			url := o.url
 			if !*harness.Direct {
-				url = "rtsp://" + harness.StartNode(t, "-mode", "passthrough", "-passthrough.lag", "1m", "-passthrough.timeout", "1m", "-origin.timeout", "1m", "-origin", o.url).Front.RTSPAddr().String()
+				url = "rtsp://" + harness.StartNode(t, "-mode", "passthrough", "-passthrough.lag", "1m",
+					"-passthrough.timeout", "1m", "-origin.timeout", "1m", "-origin", o.url).Front.RTSPAddr().String()
 			}
 			t.Run("players", func(t *testing.T) { playAll(t, o, url) })
 			wantNoSessions(t, o)
@@ -91,7 +92,8 @@ func tryFFmpegLive(t testing.TB, url, transport string) error {
 		return fmt.Errorf("ffmpeg: %s", f.warnings)
 	}
 	if v, a := len(f.pts[0]), len(f.pts[1]); v < 75-25*gopSeconds-4 || a < 133 {
-		return fmt.Errorf("ffmpeg decoded %d video and %d audio frames in 3 s, want 75 minus at most a GOP, and 140", v, a)
+		return fmt.Errorf("ffmpeg decoded %d video and %d audio frames in 3 s, want 75 minus at most a GOP, and 140",
+			v, a)
 	}
 	return nil
 }
@@ -108,7 +110,8 @@ func tryFFmpegSeek(t testing.TB, url, transport string, to int) error {
 	t.Helper()
 	from, end := float64(to), float64(to)+1.5
 	// Without -noaccurate_seek, ffmpeg would discard early frames and hide a server that does not seek.
-	f := framecrc(t, "-noaccurate_seek", "-ss", strconv.Itoa(to), "-rtsp_transport", transport, "-i", url, "-copyts", "-to", fmt.Sprint(end))
+	f := framecrc(t, "-noaccurate_seek", "-ss", strconv.Itoa(to), "-rtsp_transport", transport, "-i", url, "-copyts",
+		"-to", fmt.Sprint(end))
 	// Over UDP, ffmpeg reorders packets from before and after the seek in one queue, and warns of gaps even without an
 	// edge.
 	if f.warnings != "" && transport == "tcp" {
@@ -117,7 +120,8 @@ func tryFFmpegSeek(t testing.TB, url, transport string, to int) error {
 	inside := slices.DeleteFunc(slices.Clone(f.pts[0]), func(at float64) bool { return at < from-0.001 || at > end })
 	// The first frame after the seek has no PTS of its own.
 	if len(inside) < 33 || len(f.pts[0])-len(inside) > 2 || len(f.pts[1]) < 63 {
-		return fmt.Errorf("ffmpeg decoded %d video frames from %v s to %v s, %d others, and %d audio frames; want 37, at most 2, and 70",
+		return fmt.Errorf("ffmpeg decoded %d video frames from %v s to %v s, %d others, and %d audio frames; want "+
+			"37, at most 2, and 70",
 			len(inside), from, end, len(f.pts[0])-len(inside), len(f.pts[1]))
 	}
 	return nil
@@ -136,7 +140,8 @@ func framecrc(t testing.TB, args ...string) decodedFrames {
 	defer harness.AcquirePlayerSlot()()
 	ctx, cancel := context.WithTimeout(t.Context(), harness.PlayerTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "ffmpeg", slices.Concat([]string{"-nostdin", "-v", "warning"}, args, []string{"-f", "framecrc", "-"})...)
+	cmd := exec.CommandContext(ctx, "ffmpeg",
+		slices.Concat([]string{"-nostdin", "-v", "warning"}, args, []string{"-f", "framecrc", "-"})...)
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
@@ -211,10 +216,13 @@ func tryGstSeek(t testing.TB, url, transport string, to int) error {
 		return err
 	}
 	f := func(what string, p gstPlay, from, within float64) error {
-		if d := p.First - from; d < -within || d > within || p.Gap > 0.1 || p.Lost > 0 && (transport == "tcp" || what != "after a seek") {
-			return fmt.Errorf("half a second %s: %+v, want that it begins within %v s of %.3f s, and no gap", what, p, within, from)
+		if d := p.First - from; d < -within || d > within || p.Gap > 0.1 ||
+			p.Lost > 0 && (transport == "tcp" || what != "after a seek") {
+			return fmt.Errorf("half a second %s: %+v, want that it begins within %v s of %.3f s, and no gap", what,
+				p, within, from)
 		}
 		return nil
 	}
-	return errors.Join(f("from the begin", p[0], 0, 0.1), f("after a pause", p[1], p[0].Last, 0.1), f("after a seek", p[2], float64(to), gopSeconds))
+	return errors.Join(f("from the begin", p[0], 0, 0.1), f("after a pause", p[1], p[0].Last, 0.1),
+		f("after a seek", p[2], float64(to), gopSeconds))
 }

@@ -100,7 +100,9 @@ func viewerSeeks(t testing.TB, url, transport string, to int) {
 	s := &seekingViewer{}
 	ctx, cancel := context.WithTimeout(t.Context(), harness.PlayerTimeout)
 	defer cancel()
-	v, err := rtspclient.Open(ctx, rtspclient.Options{URL: url, Transport: transport, Timeout: proxytest.Timeout, OnPacket: s.onPacket})
+	v, err := rtspclient.Open(ctx, rtspclient.Options{
+		URL: url, Transport: transport, Timeout: proxytest.Timeout, OnPacket: s.onPacket,
+	})
 	proxytest.Must(t, err)
 	s.Client = v
 	run, leave := context.WithCancel(ctx)

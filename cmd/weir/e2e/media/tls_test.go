@@ -15,11 +15,14 @@ func TestRTSPS(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	proxytest.Must(t, harness.WriteKeyPair(dir, "edge"))
-	n, _ := harness.StartEdge(t, "-rtsps", "127.0.0.1:0", "-tls.cert", filepath.Join(dir, "cert.pem"), "-tls.key", filepath.Join(dir, "key.pem"))
+	n, _ := harness.StartEdge(t, "-rtsps", "127.0.0.1:0", "-tls.cert", filepath.Join(dir, "cert.pem"), "-tls.key",
+		filepath.Join(dir, "key.pem"))
 	addr := n.Front.RTSPSAddr().String()
 	t.Run("ffmpeg", func(t *testing.T) {
 		t.Parallel()
-		proxytest.Retry(t, func(t testing.TB) error { return harness.PlayFFmpeg(t, "rtsps://"+addr+harness.LivePath, "tcp") })
+		proxytest.Retry(t, func(t testing.TB) error {
+			return harness.PlayFFmpeg(t, "rtsps://"+addr+harness.LivePath, "tcp")
+		})
 	})
 	t.Run("signalling", func(t *testing.T) {
 		t.Parallel()

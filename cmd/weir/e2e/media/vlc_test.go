@@ -35,13 +35,15 @@ func playVLC(t testing.TB, url string) error {
 	defer cancel()
 	args := []string{"cvlc", "--quiet", url, "--sout", "#std{access=file,mux=ts,dst=-}", "vlc://quit"}
 	if os.Getuid() == 0 { // VLC refuses to run as root
-		args = append([]string{"setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "env", "HOME=/nonexistent"}, args...)
+		args = append([]string{"setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "env",
+			"HOME=/nonexistent"}, args...)
 	}
 	vlc := exec.CommandContext(ctx, args[0], args[1:]...)
 	out, err := vlc.StdoutPipe()
 	proxytest.Must(t, err)
 	proxytest.Must(t, vlc.Start())
-	ffmpeg := exec.CommandContext(ctx, "ffmpeg", "-nostdin", "-v", "error", "-i", "pipe:", "-t", "2", "-f", "framecrc", "-")
+	ffmpeg := exec.CommandContext(ctx, "ffmpeg", "-nostdin", "-v", "error", "-i", "pipe:", "-t", "2", "-f",
+		"framecrc", "-")
 	ffmpeg.Stdin = out
 	text, err := ffmpeg.Output()
 	cancel()

@@ -22,8 +22,10 @@ const frameDuration = 0.045
 func lumaClockOrigin(t testing.TB) (url string) {
 	t.Helper()
 	dir := t.TempDir()
-	harness.RunFFmpeg(t, dir, "-f", "lavfi", "-i", "color=black:s=96x32:r=25:d=60,format=yuv420p,geq=lum='floor(4*T+(X+0.5)/96)':cb=128:cr=128",
-		"-f", "lavfi", "-i", "sine=r=48000:d=60", "-c:v", "libx264", "-preset", "ultrafast", "-qp", "4", "-bf", "2", "-g", "25", "-c:a", "aac", "film.mp4")
+	harness.RunFFmpeg(t, dir, "-f", "lavfi", "-i",
+		"color=black:s=96x32:r=25:d=60,format=yuv420p,geq=lum='floor(4*T+(X+0.5)/96)':cb=128:cr=128",
+		"-f", "lavfi", "-i", "sine=r=48000:d=60", "-c:v", "libx264", "-preset", "ultrafast", "-qp", "4", "-bf", "2",
+		"-g", "25", "-c:a", "aac", "film.mp4")
 	harness.RunFFmpeg(t, dir, "-i", "film.mp4", "-c", "copy", "film.ts")
 	harness.RunFFmpeg(t, dir, "-i", "film.mp4", "-c", "copy", "-hls_playlist_type", "vod", "film.m3u8")
 	return harness.StartCountingOrigin(t, &harness.FileOrigin{Dir: dir}).URL + "/film.mp4"
@@ -36,10 +38,13 @@ func TestVODSeeksOverRTSP(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	t.Parallel()
 	origin := lumaClockOrigin(t)
-	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.lag", "1m", "-splitter.title", "/film="+origin, "-splitter.title", "/near="+origin+"#mode=near,every=15s",
-		"-splitter.title", "/packaged="+strings.Replace(origin, ".mp4", ".m3u8", 1), "-splitter.title", "/recorded="+strings.Replace(origin, ".mp4", ".ts", 1))
+	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.lag", "1m", "-splitter.title", "/film="+origin,
+		"-splitter.title", "/near="+origin+"#mode=near,every=15s",
+		"-splitter.title", "/packaged="+strings.Replace(origin, ".mp4", ".m3u8", 1), "-splitter.title",
+		"/recorded="+strings.Replace(origin, ".mp4", ".ts", 1))
 	url := "rtsp://" + n.Front.RTSPAddr().String()
-	second := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.lag", "1m", "-splitter.title", "/film="+url+"/film", "-splitter.title", "/near="+url+"/film#mode=near,every=15s")
+	second := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.lag", "1m", "-splitter.title",
+		"/film="+url+"/film", "-splitter.title", "/near="+url+"/film#mode=near,every=15s")
 	again := "rtsp://" + second.Front.RTSPAddr().String() // an edge whose VOD origin is the first edge, over RTSP
 	for path, within := range map[string]float64{"/film": 1.1, "/near": 16} {
 		for _, transport := range []string{"tcp", "udp"} {
@@ -49,7 +54,9 @@ func TestVODSeeksOverRTSP(t *testing.T) {
 			})
 			t.Run("gstreamer"+path+"/"+transport, func(t *testing.T) {
 				t.Parallel()
-				proxytest.Retry(t, func(t testing.TB) error { return checkSeekGStreamer(t, url+path, transport, within) })
+				proxytest.Retry(t, func(t testing.TB) error {
+					return checkSeekGStreamer(t, url+path, transport, within)
+				})
 			})
 		}
 		t.Run("ffmpeg/recording"+path, func(t *testing.T) {
@@ -94,8 +101,10 @@ func checkSeekFFmpeg(t testing.TB, url, transport string, within float64) error 
 	defer harness.AcquirePlayerSlot()()
 	ctx, cancel := context.WithTimeout(t.Context(), harness.PlayerTimeout)
 	defer cancel()
-	out, err := exec.CommandContext(ctx, "ffmpeg", "-nostdin", "-v", "error", "-rtsp_transport", transport, "-seek_timestamp", "1", "-noaccurate_seek", "-ss", "40", "-i", url,
-		"-copyts", "-an", "-frames:v", "100", "-vf", "signalstats,metadata=print:key=lavfi.signalstats.YAVG:file=-", "-f", "null", "-").Output()
+	out, err := exec.CommandContext(ctx, "ffmpeg", "-nostdin", "-v", "error", "-rtsp_transport", transport,
+		"-seek_timestamp", "1", "-noaccurate_seek", "-ss", "40", "-i", url,
+		"-copyts", "-an", "-frames:v", "100", "-vf", "signalstats,metadata=print:key=lavfi.signalstats.YAVG:file=-",
+		"-f", "null", "-").Output()
 	if err != nil {
 		return fmt.Errorf("ffmpeg: %w", err)
 	}

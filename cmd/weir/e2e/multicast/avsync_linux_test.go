@@ -23,22 +23,29 @@ func TestAVSync(t *testing.T) {
 	l := harness.NewLAN(t, "one", "two")
 	l.EnableMulticast()
 	dir := t.TempDir()
-	harness.RunFFmpeg(t, dir, "-f", "lavfi", "-i", "color=black:size=160x120:rate=25,geq=lum='if(lt(mod(T,1),0.2),235,16)':cb=128:cr=128",
+	harness.RunFFmpeg(t, dir, "-f", "lavfi", "-i",
+		"color=black:size=160x120:rate=25,geq=lum='if(lt(mod(T,1),0.2),235,16)':cb=128:cr=128",
 		"-f", "lavfi", "-i", "aevalsrc='if(lt(mod(t,1),0.2),sin(2*PI*1000*t),0)':s=48000", "-t", "90",
 		"-c:v", "libx264", "-preset", "ultrafast", "-tune", "zerolatency", "-g", "25", "-c:a", "aac", "flash.ts")
 	one, two, file := l.Hosts["one"], l.Hosts["two"], filepath.Join(dir, "flash.ts")
-	one.Start("ffmpeg", "-v", "error", "-re", "-i", file, "-c", "copy", "-f", "mpegts", "udp://239.30.1.1:5004?pkt_size=1316")
+	one.Start("ffmpeg", "-v", "error", "-re", "-i", file, "-c", "copy", "-f", "mpegts",
+		"udp://239.30.1.1:5004?pkt_size=1316")
 	one.Start("ffmpeg", "-v", "error", "-re", "-i", file, "-c", "copy", "-f", "hls", filepath.Join(dir, "live.m3u8"))
 	one.Start(harness.Python, "-m", "http.server", "-d", dir, "-b", one.Addr, "9999")
-	one.StartEdge(nil, "-splitter.source", "/group=udp://@239.30.1.1:5004#always,/list=http://"+one.Addr+":9999/live.m3u8#always", "-splitter.push", "/group=udp://239.20.1.1:5004")
-	two.StartEdge(nil, "-splitter.source", "/web=http://"+one.Addr+":8080/group.ts", "-origin", "rtsp://"+one.Addr+":8554")
+	one.StartEdge(nil, "-splitter.source", "/group=udp://@239.30.1.1:5004#always,/list=http://"+one.Addr+
+		":9999/live.m3u8#always", "-splitter.push", "/group=udp://239.20.1.1:5004")
+	two.StartEdge(nil, "-splitter.source", "/web=http://"+one.Addr+":8080/group.ts", "-origin",
+		"rtsp://"+one.Addr+":8554")
 	<-time.After(10 * time.Second)
 	outputs := func(h *harness.Host, path string) []string {
 		web := "http://" + h.Addr + ":8080" + path
 		return []string{"rtsp://" + h.Addr + ":8554" + path, web + ".ts", web + "/live.mp4", web + "/index.m3u8"}
 	}
 	var playing sync.WaitGroup
-	for _, urls := range [][]string{{"udp://239.20.1.1:5004"}, outputs(one, "/group"), outputs(one, "/list"), outputs(two, "/web"), outputs(two, "/list")} {
+	for _, urls := range [][]string{
+		{"udp://239.20.1.1:5004"}, outputs(one, "/group"), outputs(one, "/list"), outputs(two, "/web"),
+		outputs(two, "/list"),
+	} {
 		playing.Go(func() {
 			for _, url := range urls {
 				checkAVSync(two, url)
@@ -55,8 +62,10 @@ var (
 
 // checkAVSync plays url on host h, and fails the test if a flash and its tone start more than 20 ms apart.
 func checkAVSync(h *harness.Host, url string) {
-	out, err := exec.Command("ip", "netns", "exec", h.Namespace, "ffmpeg", "-nostdin", "-i", url, "-t", "6", "-filter_complex",
-		"[0:v]signalstats,metadata=print:key=lavfi.signalstats.YAVG:file=-[v];[0:a]silencedetect=n=-30dB:d=0.2[a]", "-map", "[v]", "-map", "[a]", "-f", "null", "-").CombinedOutput()
+	out, err := exec.Command("ip", "netns", "exec", h.Namespace, "ffmpeg", "-nostdin", "-i", url, "-t", "6",
+		"-filter_complex",
+		"[0:v]signalstats,metadata=print:key=lavfi.signalstats.YAVG:file=-[v];[0:a]silencedetect=n=-30dB:d=0.2[a]",
+		"-map", "[v]", "-map", "[a]", "-f", "null", "-").CombinedOutput()
 	var tones []float64
 	for _, m := range silenceEndPattern.FindAllStringSubmatch(string(out), -1) {
 		at, _ := strconv.ParseFloat(m[1], 64)

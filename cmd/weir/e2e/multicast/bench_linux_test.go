@@ -22,8 +22,10 @@ func BenchmarkMulticastFirstFrame(b *testing.B) {
 	l := harness.NewLAN(b, "sender", "edge", "first", "late")
 	l.EnableMulticast()
 	edge, sdp := l.Hosts["edge"], filepath.Join(b.TempDir(), "one.sdp")
-	l.Hosts["sender"].Start("ffmpeg", "-loglevel", "error", "-re", "-f", "lavfi", "-i", "testsrc=size=320x240:rate=25", "-c:v", "libx264", "-preset", "ultrafast",
-		"-tune", "zerolatency", "-g", "100", "-sc_threshold", "0", "-f", "rtp", "-sdp_file", sdp, "rtp://239.30.2.1:5004?pkt_size=1316")
+	l.Hosts["sender"].Start("ffmpeg", "-loglevel", "error", "-re", "-f", "lavfi", "-i", "testsrc=size=320x240:rate=25",
+		"-c:v", "libx264", "-preset", "ultrafast",
+		"-tune", "zerolatency", "-g", "100", "-sc_threshold", "0", "-f", "rtp", "-sdp_file", sdp,
+		"rtp://239.30.2.1:5004?pkt_size=1316")
 	proxytest.WaitFor(b, "the stream is described", func() bool { _, err := os.Stat(sdp); return err == nil })
 	edge.StartEdge(nil, "-splitter.source", "/tv/one="+sdp, "-splitter.multicast", "239.20.0.0/16")
 	proxytest.WaitFor(b, "the edge is up", func() bool { return edge.NodeStates() != "" })
@@ -33,7 +35,8 @@ func BenchmarkMulticastFirstFrame(b *testing.B) {
 	var all []float64
 	for b.Loop() {
 		for range 20 {
-			out, err := exec.Command("ip", "netns", "exec", l.Hosts["late"].Namespace, harness.Python, harness.Script("gstfirst.py"), "rtsp://"+edge.Addr+":8554/tv/one").Output()
+			out, err := exec.Command("ip", "netns", "exec", l.Hosts["late"].Namespace, harness.Python,
+				harness.Script("gstfirst.py"), "rtsp://"+edge.Addr+":8554/tv/one").Output()
 			ms := 0.0
 			if _, serr := fmt.Sscan(string(out), &ms); err != nil || serr != nil {
 				b.Fatalf("GStreamer: %v, %s", err, out)
@@ -67,7 +70,8 @@ func BenchmarkMulticastViewers(b *testing.B) {
 			}
 		}
 		before := edge.SentBytes()
-		output, err := exec.Command("timeout", "-s", "INT", "10", "strace", "-f", "-c", "-U", "calls,name", "-e", "trace=sendto,sendmsg,sendmmsg", "-p", strconv.Itoa(weir.Cmd.Process.Pid)).CombinedOutput()
+		output, err := exec.Command("timeout", "-s", "INT", "10", "strace", "-f", "-c", "-U", "calls,name", "-e",
+			"trace=sendto,sendmsg,sendmmsg", "-p", strconv.Itoa(weir.Cmd.Process.Pid)).CombinedOutput()
 		sent := edge.SentBytes() - before
 		total := regexp.MustCompile(`(\d+) total`).FindSubmatch(output)
 		if total == nil {

@@ -23,7 +23,8 @@ func runOneSender(t testing.TB) (ffmpegErr error) {
 	edges := []*harness.Host{l.Hosts["edge1"], l.Hosts["edge2"]}
 	processes := map[*harness.Host]*proxytest.Process{}
 	for _, e := range edges {
-		processes[e] = e.StartEdge(edges[0], "-origin", "rtsp://"+l.Hosts["origin"].Addr, "-splitter.multicast", "239.20.0.0/16", "-splitter.push", "/live/clock=udp://239.30.1.1:5004")
+		processes[e] = e.StartEdge(edges[0], "-origin", "rtsp://"+l.Hosts["origin"].Addr, "-splitter.multicast",
+			"239.20.0.0/16", "-splitter.push", "/live/clock=udp://239.30.1.1:5004")
 	}
 	for _, e := range edges {
 		e.WaitForNodes("edge1:alive edge2:alive")
@@ -58,7 +59,8 @@ func runOneSender(t testing.TB) (ffmpegErr error) {
 		}
 	}
 	lost, gap := int16(left.seq-last.seq), time.Duration(int32(left.timestamp-last.timestamp))*time.Second/90000
-	t.Logf("the other edge took over after %v, %d packets and %v of media later", time.Since(died).Round(time.Millisecond), lost, gap)
+	t.Logf("the other edge took over after %v, %d packets and %v of media later",
+		time.Since(died).Round(time.Millisecond), lost, gap)
 	if left.ssrc != last.ssrc || lost <= 0 || lost > 2000 || gap <= 0 || gap > proxytest.Timeout {
 		t.Errorf("discontinuity at the takeover: SSRC %08x, then %08x", last.ssrc, left.ssrc)
 	}

@@ -27,7 +27,8 @@ type multicastViewer struct {
 	timestamp uint32
 }
 
-var transportPattern = regexp.MustCompile(`^RTP/AVP;multicast;destination=([0-9.]+);source=([0-9.]+);port=(\d+)-(\d+);ttl=1;ssrc=`)
+var transportPattern = regexp.MustCompile(
+	`^RTP/AVP;multicast;destination=([0-9.]+);source=([0-9.]+);port=(\d+)-(\d+);ttl=1;ssrc=`)
 
 // joinMulticast sets up the video track of path for multicast from host h, joins the group, and sends PLAY.
 func joinMulticast(h *harness.Host, edge *harness.Host, path string) (v *multicastViewer, group string) {
@@ -36,7 +37,8 @@ func joinMulticast(h *harness.Host, edge *harness.Host, path string) (v *multica
 	conn, err := h.Dial(t.Context(), "tcp", edge.Addr+":8554")
 	proxytest.Must(t, err)
 	v = &multicastViewer{Player: proxytest.NewPlayer(t, conn, "rtsp://"+edge.Addr+":8554"+path)}
-	res := v.SaveSession(v.request("SETUP", "/trackID=0", "Transport", "RTP/AVP;multicast;mode=RECORD, RTP/AVP/UDP;multicast, RTP/AVP/TCP;interleaved=0-1"))
+	res := v.SaveSession(v.request("SETUP", "/trackID=0", "Transport",
+		"RTP/AVP;multicast;mode=RECORD, RTP/AVP/UDP;multicast, RTP/AVP/TCP;interleaved=0-1"))
 	m := transportPattern.FindStringSubmatch(res.Header.Get("Transport"))
 	if res.Code != 200 || m == nil || !strings.HasPrefix(m[2], "10.77.0.") {
 		t.Fatalf("SETUP: %d, %q", res.Code, res.Header.Get("Transport"))
@@ -63,7 +65,8 @@ func (v *multicastViewer) request(method, track string, header ...string) *wire.
 	v.Send(method, track, append(header, "User-Agent", "Lavf")...)
 	res := v.ReadResponse()
 	if len(v.Frames)+len(v.Asked) > 0 {
-		v.T.Fatalf("%s: %d interleaved frames and %d requests preceded the response", method, len(v.Frames), len(v.Asked))
+		v.T.Fatalf("%s: %d interleaved frames and %d requests preceded the response", method,
+			len(v.Frames), len(v.Asked))
 	}
 	return res
 }
@@ -128,7 +131,9 @@ func runMulticast(t testing.TB) error {
 	if many := copies(); one < 0.3 || one > 3 || many < 0.3 || many > 3 {
 		t.Errorf("%.2f copies leave the edge for one viewer, and %.2f for %d", one, many, len(all))
 	}
-	proxytest.WaitFor(t, "the group goes to its members", func() bool { return l.GroupMembers(group) == "edge first second" })
+	proxytest.WaitFor(t, "the group goes to its members", func() bool {
+		return l.GroupMembers(group) == "edge first second"
+	})
 	if res := v.request("PAUSE", ""); res.Code != 405 || strings.Contains(res.Header.Get("Allow"), "PAUSE") {
 		t.Errorf("PAUSE: %d, Allow %q", res.Code, res.Header.Get("Allow"))
 	}
@@ -154,7 +159,8 @@ func playMulticast(t testing.TB, origin, first, second *harness.Host, source *or
 	t.Helper()
 	harness.NeedPlayer(t, "ffmpeg")
 	harness.NeedGStreamer(t)
-	gst := second.Start(harness.Python, harness.Script("gstplayer.py"), strings.Replace(url, "rtsp:", "rtspu:", 1), "play=6")
+	gst := second.Start(harness.Python, harness.Script("gstplayer.py"), strings.Replace(url, "rtsp:", "rtspu:", 1),
+		"play=6")
 	started, done := make(chan struct{}, 1), make(chan error, 1)
 	go func() { done <- decodeWithFFmpeg(first, url, started, "-rtsp_transport", "udp_multicast") }()
 	<-started

@@ -23,15 +23,20 @@ func TestPush(t *testing.T) {
 	l.EnableMulticast()
 	edge := l.Hosts["edge"]
 	origin := l.Hosts["origin"].StartOrigin()
-	edge.StartEdge(nil, "-origin", "rtsp://"+l.Hosts["origin"].Addr, "-splitter.push", "/live/clock=udp://239.20.1.1:5004,/live/clock=rtp://239.20.1.2:5004#rate=2M,"+
-		"/live/clock=rtp://239.20.1.3:5004#plain,/live/clock=udp://10.77.0.255:5010#broadcast,/live/clock=udp://10.77.0.255:5012")
+	edge.StartEdge(nil, "-origin", "rtsp://"+l.Hosts["origin"].Addr, "-splitter.push",
+		"/live/clock=udp://239.20.1.1:5004,/live/clock=rtp://239.20.1.2:5004#rate=2M,"+
+			"/live/clock=rtp://239.20.1.3:5004#plain,/live/clock=udp://10.77.0.255:5010#broadcast,"+
+			"/live/clock=udp://10.77.0.255:5012")
 	up := func() bool {
 		feeds := edge.Status().Splitter.Feeds
 		return len(feeds) == 1 && feeds[0].State == "up"
 	}
 	proxytest.WaitFor(t, "the feed is up", up)
 	sdp := "http://" + edge.Addr + ":8080/sdp/live/clock.sdp"
-	proxytest.WaitFor(t, "the edge to become the sender", func() bool { code, _, err := l.Hosts["three"].Get(sdp); return err == nil && code == 200 })
+	proxytest.WaitFor(t, "the edge to become the sender", func() bool {
+		code, _, err := l.Hosts["three"].Get(sdp)
+		return err == nil && code == 200
+	})
 	var announced *net.UDPConn
 	l.Hosts["two"].Run(func() {
 		var err error
@@ -83,12 +88,14 @@ func wantSAP(t *testing.T, to *net.UDPConn, lines ...string) {
 // decodeWithFFmpeg decodes 8 s of url on host h, with the given input options, and returns ffmpeg's failure. It sends
 // on started once frames arrive or ffmpeg has exited.
 func decodeWithFFmpeg(h *harness.Host, url string, started chan<- struct{}, options ...string) error {
-	args := slices.Concat([]string{"netns", "exec", h.Namespace, "ffmpeg", "-nostdin", "-v", "error", "-protocol_whitelist", "http,tcp,rtp,udp"}, options,
+	args := slices.Concat([]string{"netns", "exec", h.Namespace, "ffmpeg", "-nostdin", "-v", "error",
+		"-protocol_whitelist", "http,tcp,rtp,udp"}, options,
 		[]string{"-i", url, "-t", "8", "-f", "framecrc", "-"})
 	cmd := exec.Command("ip", args...)
 	out, output := &frameCRCWriter{started: started}, &bytes.Buffer{}
 	cmd.Stdout, cmd.Stderr = out, output
-	late := time.AfterFunc(harness.PlayerTimeout, func() { cmd.Process.Kill() }) //nolint:errcheck // Wait returns the result
+	//nolint:errcheck // Wait returns the result
+	late := time.AfterFunc(harness.PlayerTimeout, func() { cmd.Process.Kill() })
 	defer late.Stop()
 	err := cmd.Start()
 	if err == nil {
@@ -99,7 +106,8 @@ func decodeWithFFmpeg(h *harness.Host, url string, started chan<- struct{}, opti
 	}
 	text := out.text.String()
 	// a busy machine loses packets
-	if v, a := strings.Count(text, "\n0,"), strings.Count(text, "\n1,"); err != nil || v < 50 || a < 100 || *harness.Strict && (v < 100 || a < 200) {
+	if v, a := strings.Count(text, "\n0,"), strings.Count(text, "\n1,"); err != nil || v < 50 || a < 100 ||
+		*harness.Strict && (v < 100 || a < 200) {
 		return fmt.Errorf("%s: %v, %d video and %d audio frames\n%.2000s", url, err, v, a, output)
 	}
 	return nil

@@ -45,7 +45,10 @@ func TestMulticastSourceIsJoinedOnce(t *testing.T) {
 	const group = "239.30.1.1"
 	l.Hosts["sender"].StartEncoder("mpegts", "udp://"+group+":5004?pkt_size=1316")
 	a, b, viewer := l.Hosts["one"], l.Hosts["two"], l.Hosts["viewer"]
-	flags := []string{"-splitter.source", "/tv/one=udp://" + l.Hosts["sender"].Addr + "@" + group + ":5004", "-splitter.linger", "1s", "-splitter.groups", "239.30.0.0/16"}
+	flags := []string{
+		"-splitter.source", "/tv/one=udp://" + l.Hosts["sender"].Addr + "@" + group + ":5004", "-splitter.linger",
+		"1s", "-splitter.groups", "239.30.0.0/16",
+	}
 	a.StartEdge(nil, flags...)
 	b.StartEdge(a, flags...)
 	b.WaitForNodes("one:alive two:alive")
@@ -55,7 +58,10 @@ func TestMulticastSourceIsJoinedOnce(t *testing.T) {
 	}
 	// If the owner cannot describe the source in time, the other edge bypasses it and both join.
 	proxytest.WaitFor(t, "the sender sending", func() bool { return l.Hosts["sender"].SentBytes() > 100_000 })
-	leave := []func(){streamHTTP(viewer, "http://"+a.Addr+":8080/tv/one.ts", 100_000), streamHTTP(viewer, "http://"+b.Addr+":8080/tv/one.ts", 100_000)}
+	leave := []func(){
+		streamHTTP(viewer, "http://"+a.Addr+":8080/tv/one.ts", 100_000),
+		streamHTTP(viewer, "http://"+b.Addr+":8080/tv/one.ts", 100_000),
+	}
 	if members := l.GroupMembers(group); members != "one" && members != "two" {
 		t.Errorf("%q have joined the group, want one edge", members)
 	}
@@ -69,7 +75,8 @@ func TestMulticastSourceIsJoinedOnce(t *testing.T) {
 	if members := l.GroupMembers(group); members != "one" && members != "two" {
 		t.Errorf("%q joined the group in the viewer's URL, want one edge", members)
 	}
-	if code, _, err := viewer.Get("http://" + b.Addr + ":8080/udp/239.31.1.1:5004"); code < http.StatusBadRequest || l.GroupMembers("239.31.1.1") != "" {
+	if code, _, err := viewer.Get("http://" + b.Addr + ":8080/udp/239.31.1.1:5004"); code < http.StatusBadRequest ||
+		l.GroupMembers("239.31.1.1") != "" {
 		t.Errorf("a group that is not allowed: %d, %v", code, err)
 	}
 }

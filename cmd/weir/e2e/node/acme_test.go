@@ -35,7 +35,8 @@ func TestACME(t *testing.T) {
 	if !roots.AppendCertsFromPEM(issuerCertificate(t, host)) {
 		t.Fatal("the CA has no issuer certificate")
 	}
-	if _, err := first.Verify(x509.VerifyOptions{DNSName: "edge.example.org", Roots: roots, CurrentTime: first.NotBefore}); err != nil {
+	if _, err := first.Verify(x509.VerifyOptions{DNSName: "edge.example.org", Roots: roots,
+		CurrentTime: first.NotBefore}); err != nil {
 		t.Error(err)
 	}
 	if other := servedCertificate("", host+":5001"); other == nil {
@@ -60,20 +61,27 @@ func startPebble(t *testing.T, host, dir string, validity time.Duration) {
 	proxytest.WriteCertificate(t, filepath.Join(dir, "cert.pem"), own)
 	key, err := x509.MarshalPKCS8PrivateKey(own.PrivateKey)
 	proxytest.Must(t, err)
-	proxytest.Must(t, os.WriteFile(filepath.Join(dir, "key.pem"), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}), 0o600))
+	proxytest.Must(t, os.WriteFile(filepath.Join(dir, "key.pem"),
+		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}), 0o600))
 	config, err := json.Marshal(map[string]any{"pebble": map[string]any{
 		"listenAddress": host + ":14000", "managementListenAddress": host + ":15000", "httpPort": 5002, "tlsPort": 5001,
 		"certificate": filepath.Join(dir, "cert.pem"), "privateKey": filepath.Join(dir, "key.pem"),
-		"profiles": map[string]any{"default": map[string]any{"description": "short", "validityPeriod": int(validity.Seconds())}},
+		"profiles": map[string]any{"default": map[string]any{
+			"description": "short", "validityPeriod": int(validity.Seconds()),
+		}},
 	}})
 	proxytest.Must(t, err)
 	proxytest.Must(t, os.WriteFile(filepath.Join(dir, "pebble.json"), config, 0o600))
-	proxytest.Start(t, exec.Command(filepath.Join(dir, "pebble-challtestsrv"), "-defaultIPv4", host, "-defaultIPv6", "", "-dnsserver", host+":8053",
+	proxytest.Start(t, exec.Command(filepath.Join(dir, "pebble-challtestsrv"), "-defaultIPv4", host, "-defaultIPv6",
+		"", "-dnsserver", host+":8053",
 		"-management", host+":8055", "-http01", "", "-https01", "", "-tlsalpn01", "", "-doh", ""))
-	pebble := exec.Command(filepath.Join(dir, "pebble"), "-config", filepath.Join(dir, "pebble.json"), "-dnsserver", host+":8053")
+	pebble := exec.Command(filepath.Join(dir, "pebble"), "-config", filepath.Join(dir, "pebble.json"),
+		"-dnsserver", host+":8053")
 	pebble.Env = append(os.Environ(), "PEBBLE_VA_NOSLEEP=1")
 	proxytest.Start(t, pebble)
-	proxytest.WaitFor(t, "the CA to start", func() bool { return harness.Connect(host+":14000") == nil && harness.Connect(host+":8055") == nil })
+	proxytest.WaitFor(t, "the CA to start", func() bool {
+		return harness.Connect(host+":14000") == nil && harness.Connect(host+":8055") == nil
+	})
 }
 
 // servedCertificate returns the certificate that addr serves for the SNI name, or nil.

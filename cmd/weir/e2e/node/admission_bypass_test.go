@@ -17,7 +17,8 @@ import (
 // the origin.
 func TestAdmissionCannotBeBypassed(t *testing.T) {
 	t.Parallel()
-	g := startSecuredEdge(t, "", "-admission.keys", "DIR/keys", "-admission.jwt", "DIR/jwt.pem", "-admission.jwt-algorithms", "RS256")
+	g := startSecuredEdge(t, "", "-admission.keys", "DIR/keys", "-admission.jwt", "DIR/jwt.pem",
+		"-admission.jwt-algorithms", "RS256")
 	token := g.sign(t, admission.Claim{Path: "/a"})
 	now := time.Now()
 	in := func(d time.Duration) int64 { return now.Add(d).Unix() }
@@ -64,7 +65,8 @@ func TestAdmissionCannotBeBypassed(t *testing.T) {
 
 	t.Run("another host", func(t *testing.T) {
 		for _, target := range []string{"http://other/b/cam", "http://a/b/cam", "http://edge@other/b/cam"} {
-			if code, _ := g.sendHTTP(t, "GET "+target+"?token="+token+" HTTP/1.1\nHost: edge\n"); code != 403 && code != 400 {
+			if code, _ := g.sendHTTP(t, "GET "+target+"?token="+token+" HTTP/1.1\nHost: edge\n"); code != 403 &&
+				code != 400 {
 				t.Errorf("GET %s: %d, want 403 or 400", target, code)
 			}
 		}
@@ -83,13 +85,16 @@ func TestAdmissionCannotBeBypassed(t *testing.T) {
 			return g.jwt(t, m, key, jwt.MapClaims{"exp": in(exp), "path": "/a"})
 		}
 		good := jwtOf(g.rsa, jwt.SigningMethodRS256, time.Hour)
-		foreign, err := admission.Sign([]byte("k9 "+strings.Repeat("0123456789abcdef", 3)), "", admission.Claim{Path: "/a", Until: now.Add(time.Hour)})
+		foreign, err := admission.Sign([]byte("k9 "+strings.Repeat("0123456789abcdef", 3)), "",
+			admission.Claim{Path: "/a", Until: now.Add(time.Hour)})
 		proxytest.Must(t, err)
-		forged, err := admission.Sign([]byte("k1 "+strings.Repeat("0000000000000000", 3)), "", admission.Claim{Path: "/a", Until: now.Add(time.Hour)})
+		forged, err := admission.Sign([]byte("k1 "+strings.Repeat("0000000000000000", 3)), "",
+			admission.Claim{Path: "/a", Until: now.Add(time.Hour)})
 		proxytest.Must(t, err)
 		f := func(what, query string, code int, headers ...string) {
 			t.Helper()
-			if got, head := g.sendHTTP(t, "GET /a/x?"+query+" HTTP/1.1\nHost: edge\n"+strings.Join(append(headers, ""), "\n")); got != code {
+			if got, head := g.sendHTTP(t,
+				"GET /a/x?"+query+" HTTP/1.1\nHost: edge\n"+strings.Join(append(headers, ""), "\n")); got != code {
 				t.Errorf("GET, %s: %d, want %d: %s", what, got, code, head)
 			}
 			if got, head := g.sendRTSP(t, "DESCRIBE", "rtsp://edge/a/x?"+query, headers...); got != code {
@@ -103,7 +108,8 @@ func TestAdmissionCannotBeBypassed(t *testing.T) {
 		f("under two names", "token="+token+"&jwt="+good, 400)
 		f("in query and header", "token="+token, 400, "Authorization: Bearer "+good)
 		f("expired by one second", "token="+g.sign(t, admission.Claim{Path: "/a", Until: now.Add(-time.Second)}), 403)
-		f("for another address", "token="+g.sign(t, admission.Claim{Path: "/a", Addr: netip.MustParsePrefix("10.0.0.0/8")}), 403)
+		f("for another address",
+			"token="+g.sign(t, admission.Claim{Path: "/a", Addr: netip.MustParsePrefix("10.0.0.0/8")}), 403)
 		f("a key that is not known", "token="+foreign, 401)
 		f("another secret", "token="+forged, 401)
 		f("cut", "token="+token[:len(token)-2], 401)
@@ -113,8 +119,10 @@ func TestAdmissionCannotBeBypassed(t *testing.T) {
 		f("HS256 with the public key", "token="+jwtOf(g.pem, jwt.SigningMethodHS256, time.Hour), 401)
 		f("RS256 expired by one second", "token="+jwtOf(g.rsa, jwt.SigningMethodRS256, -time.Second), 403)
 		f("without exp", "token="+g.jwt(t, jwt.SigningMethodRS256, g.rsa, jwt.MapClaims{"path": "/a"}), 401)
-		f("for another path", "token="+g.jwt(t, jwt.SigningMethodRS256, g.rsa, jwt.MapClaims{"exp": in(time.Hour), "path": "/b"}), 403)
-		f("a path that only begins alike", "token="+g.jwt(t, jwt.SigningMethodRS256, g.rsa, jwt.MapClaims{"exp": in(time.Hour), "path": "/a/xy"}), 403)
+		f("for another path",
+			"token="+g.jwt(t, jwt.SigningMethodRS256, g.rsa, jwt.MapClaims{"exp": in(time.Hour), "path": "/b"}), 403)
+		f("a path that only begins alike",
+			"token="+g.jwt(t, jwt.SigningMethodRS256, g.rsa, jwt.MapClaims{"exp": in(time.Hour), "path": "/a/xy"}), 403)
 	})
 	if n := g.upstream.Count.Load(); n != 0 {
 		t.Errorf("%d requests at the origin:\n%s", n, &g.upstream)
@@ -152,7 +160,8 @@ func TestGrantIsBoundToPathAndConnection(t *testing.T) {
 		t.Errorf("Content-Base: %s", base)
 	}
 	for _, other := range []string{"/b/cam/trackID=0", "/b/cam/trackID=0" + token, "/ab/cam/trackID=0" + token} {
-		if res := c.Try("SETUP", url+other, "Transport", proxytest.OverTCP); res != nil && res.Code != 401 && res.Code != 403 {
+		if res := c.Try("SETUP", url+other, "Transport", proxytest.OverTCP); res != nil && res.Code != 401 &&
+			res.Code != 403 {
 			t.Errorf("SETUP %s on a connection for /a: %d, want 401 or 403", other, res.Code)
 		}
 	}
@@ -169,7 +178,8 @@ func TestGrantIsBoundToPathAndConnection(t *testing.T) {
 		t.Fatalf("DESCRIBE: %+v", res)
 	}
 	for _, method := range []string{"PLAY", "PAUSE", "TEARDOWN", "GET_PARAMETER"} {
-		if res := other.Try(method, url+"/a/cam", "Session", session); res == nil || res.Code != 454 && res.Code != 400 {
+		if res := other.Try(method, url+"/a/cam", "Session", session); res == nil ||
+			res.Code != 454 && res.Code != 400 {
 			t.Errorf("another connection: %s with the session: %+v, want 454", method, res)
 		}
 	}
@@ -184,11 +194,13 @@ func TestForwardedAddressNeedsTrustedProxy(t *testing.T) {
 	const get = "GET /x HTTP/1.1\nHost: edge\n"
 	f := func(g *securedEdge, http, rtsp int, before string, headers ...string) {
 		t.Helper()
-		text := strings.TrimSuffix(before, "\r\n") + strings.Repeat("\n", strings.Count(before, "\n")) + get + strings.Join(append(headers, ""), "\n")
+		text := strings.TrimSuffix(before, "\r\n") + strings.Repeat("\n", strings.Count(before, "\n")) + get +
+			strings.Join(append(headers, ""), "\n")
 		if code, _ := g.sendHTTP(t, text); code != http {
 			t.Errorf("%q: %d, want %d", text, code, http)
 		}
-		if code, _ := sendRaw(t, g.rtsp, before+"DESCRIBE rtsp://edge/a/cam RTSP/1.0\r\nCSeq: 1\r\n"+strings.Join(append(headers, ""), "\r\n")+"\r\n"); code != rtsp {
+		if code, _ := sendRaw(t, g.rtsp, before+"DESCRIBE rtsp://edge/a/cam RTSP/1.0\r\nCSeq: 1\r\n"+
+			strings.Join(append(headers, ""), "\r\n")+"\r\n"); code != rtsp {
 			t.Errorf("RTSP behind %q: %d, want %d", before, code, rtsp)
 		}
 	}
@@ -248,7 +260,8 @@ func TestRejectionNamesReason(t *testing.T) {
 		if p.Name != "admission" {
 			continue
 		}
-		if b, err := json.Marshal(p.Part.Status()); err != nil || !strings.Contains(string(b), `"refused_total":{"full":`) {
+		if b, err := json.Marshal(p.Part.Status()); err != nil ||
+			!strings.Contains(string(b), `"refused_total":{"full":`) {
 			t.Errorf("status: %s, %v", b, err)
 		}
 	}

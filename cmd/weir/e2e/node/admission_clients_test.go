@@ -48,7 +48,9 @@ func TestPlayersAuthenticate(t *testing.T) {
 		})
 		t.Run("gstreamer/"+how+"/"+gstreamerBy, func(t *testing.T) {
 			t.Parallel()
-			proxytest.Retry(t, func(t testing.TB) error { return harness.PlayGStreamer(t, url, gstreamerBy, 50, 90, nil) })
+			proxytest.Retry(t, func(t testing.TB) error {
+				return harness.PlayGStreamer(t, url, gstreamerBy, 50, 90, nil)
+			})
 		})
 	}
 	f("digest", "rtsp://ann:annssecret@"+g.rtsp+harness.LivePath, "tcp", "udp")
@@ -59,7 +61,8 @@ func TestPlayersAuthenticate(t *testing.T) {
 		harness.NeedPlayer(t, "ffmpeg")
 		f := func(url, want string) {
 			t.Helper()
-			out, err := exec.CommandContext(t.Context(), "timeout", "60", "ffmpeg", "-nostdin", "-rtsp_transport", "tcp", "-i", url, "-t", "1", "-f", "null", "-").CombinedOutput()
+			out, err := exec.CommandContext(t.Context(), "timeout", "60", "ffmpeg", "-nostdin", "-rtsp_transport",
+				"tcp", "-i", url, "-t", "1", "-f", "null", "-").CombinedOutput()
 			if err == nil || !strings.Contains(string(out), want) {
 				t.Errorf("%s: %v, want %q:\n%s", url, err, want, harness.Tail(string(out)))
 			}
@@ -89,7 +92,8 @@ func TestCurlAuthenticates(t *testing.T) {
 	basic := startSecuredEdge(t, basicUser(t)+digestUser(), "-admission.users", "DIR/users")
 	request := func(g *securedEdge, path, want string, args ...string) {
 		t.Helper()
-		args = append(args, "-sS", "-m", "60", "-o", filepath.Join(t.TempDir(), "body"), "-w", "%{http_code}", "http://"+g.http+path)
+		args = append(args, "-sS", "-m", "60", "-o", filepath.Join(t.TempDir(), "body"), "-w", "%{http_code}",
+			"http://"+g.http+path)
 		out, err := exec.CommandContext(t.Context(), "curl", args...).Output()
 		if err != nil || string(out) != want {
 			t.Errorf("curl %q: %s, %v, want %s", args, out, err, want)
@@ -111,7 +115,8 @@ func TestCurlAuthenticates(t *testing.T) {
 	f("/a/x", "200", "-H", "Authorization: Bearer "+token)
 	f("/a/x", "200", "-b", "weir-token="+token+"; other=1")
 	f("/a/x", "200", "--basic", "-u", "any:"+token)
-	if s := g.upstream.String(); strings.Contains(s, token) || strings.Contains(s, "Authorization") || strings.Contains(s, "weir-token") {
+	if s := g.upstream.String(); strings.Contains(s, token) || strings.Contains(s, "Authorization") ||
+		strings.Contains(s, "weir-token") {
 		t.Errorf("requests at the origin: %s", s)
 	}
 }
@@ -137,15 +142,18 @@ func TestAdmissionHook(t *testing.T) {
 	hook.Start()
 	defer hook.Close()
 	g := startSecuredEdge(t, "", "-admission.hook", hook.URL, "-admission.hook-timeout", "1m")
-	if code, _ := g.sendHTTP(t, "GET /cam/index.m3u8?token=please HTTP/1.1\nHost: edge\nUser-Agent: player\n"); code != 200 {
+	if code, _ := g.sendHTTP(t,
+		"GET /cam/index.m3u8?token=please HTTP/1.1\nHost: edge\nUser-Agent: player\n"); code != 200 {
 		t.Errorf("GET: %d", code)
 	}
-	if b := <-requests; !strings.Contains(b, `"path":"cam"`) || !strings.Contains(b, `"protocol":"hls"`) || !strings.Contains(b, `"action":"read"`) ||
+	if b := <-requests; !strings.Contains(b, `"path":"cam"`) || !strings.Contains(b, `"protocol":"hls"`) ||
+		!strings.Contains(b, `"action":"read"`) ||
 		!strings.Contains(b, `"ip":"127.0.0.1"`) || !strings.Contains(b, `"userAgent":"player"`) {
 		t.Errorf("request to the hook: %s", b)
 	}
 	for n := range 20 {
-		if code, _ := g.sendHTTP(t, fmt.Sprintf("GET /cam/%d.ts?token=please HTTP/1.1\nHost: edge\nUser-Agent: player\n", n)); code != 200 {
+		if code, _ := g.sendHTTP(t,
+			fmt.Sprintf("GET /cam/%d.ts?token=please HTTP/1.1\nHost: edge\nUser-Agent: player\n", n)); code != 200 {
 			t.Errorf("GET: %d", code)
 		}
 	}

@@ -39,7 +39,8 @@ func (g *securedEdge) isAllowed(t testing.TB, token, url string) bool {
 func TestPlaybackPermissionExcludesLive(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []string{"splitter,cache,passthrough", "passthrough"} {
-		g := startSecuredEdge(t, "", "-mode", mode, "-admission.jwt", "DIR/jwt.pem", "-admission.jwt-algorithms", "RS256")
+		g := startSecuredEdge(t, "", "-mode", mode, "-admission.jwt", "DIR/jwt.pem",
+			"-admission.jwt-algorithms", "RS256")
 		allowed := func(action string) string {
 			return g.token(t, "mediamtx_permissions", []map[string]string{{"action": action, "path": ""}})
 		}
@@ -58,7 +59,8 @@ func TestPlaybackPermissionExcludesLive(t *testing.T) {
 		f("http:/a/seg7.ts", true, false)
 		f("http:/a/film.mp4", true, true)
 		f("http:/get?path=a/cam&start=2026-01-02T03:04:05Z&duration=9", false, true)
-		code, _ := g.sendRTSP(t, "SETUP", "rtsp://"+g.rtsp+"/a/cam/trackID=0?token="+allowed("playback"), "Transport: RTP/AVP/TCP;unicast;interleaved=0-1")
+		code, _ := g.sendRTSP(t, "SETUP", "rtsp://"+g.rtsp+"/a/cam/trackID=0?token="+allowed("playback"),
+			"Transport: RTP/AVP/TCP;unicast;interleaved=0-1")
 		if code != 403 {
 			t.Errorf("-mode %s: SETUP of a live stream without DESCRIBE: status %d", mode, code)
 		}
@@ -75,11 +77,13 @@ func TestPlaybackPermissionRejectsGrowingFile(t *testing.T) {
 	}))
 	t.Cleanup(origin.Close)
 	for _, mode := range []string{"cache", "passthrough"} {
-		g := startSecuredEdge(t, "", "-mode", mode, "-origin", origin.URL+"#path=/growing", "-admission.jwt", "DIR/jwt.pem", "-admission.jwt-algorithms", "RS256")
+		g := startSecuredEdge(t, "", "-mode", mode, "-origin", origin.URL+"#path=/growing", "-admission.jwt",
+			"DIR/jwt.pem", "-admission.jwt-algorithms", "RS256")
 		req, err := http.NewRequest("GET", "http://"+g.http+"/growing/film.mp4", nil)
 		proxytest.Must(t, err)
 		req.Close = true
-		req.Header.Set("Authorization", "Bearer "+g.token(t, "mediamtx_permissions", []map[string]string{{"action": "playback", "path": ""}}))
+		req.Header.Set("Authorization",
+			"Bearer "+g.token(t, "mediamtx_permissions", []map[string]string{{"action": "playback", "path": ""}}))
 		res, err := http.DefaultClient.Do(req)
 		if err != nil {
 			t.Errorf("-mode %s: %v", mode, err)
@@ -98,11 +102,13 @@ func TestJWTWithoutPathClaim(t *testing.T) {
 	t.Parallel()
 	f := func(opens bool, output []string, flags ...string) {
 		t.Helper()
-		g := startSecuredEdge(t, "", append(flags, "-admission.jwt", "DIR/jwt.pem", "-admission.jwt-algorithms", "RS256")...)
+		g := startSecuredEdge(t, "",
+			append(flags, "-admission.jwt", "DIR/jwt.pem", "-admission.jwt-algorithms", "RS256")...)
 		if got := g.isAllowed(t, g.token(t, "aud", "here"), "http:/a/film.mp4"); got != opens {
 			t.Errorf("%q: a token without a path opens one: %v", flags, got)
 		}
-		if !g.isAllowed(t, g.jwt(t, jwt.SigningMethodRS256, g.rsa, jwt.MapClaims{"exp": time.Now().Add(time.Hour).Unix(), "aud": "here", "path": "/a"}), "http:/a/film.mp4") {
+		if !g.isAllowed(t, g.jwt(t, jwt.SigningMethodRS256, g.rsa,
+			jwt.MapClaims{"exp": time.Now().Add(time.Hour).Unix(), "aud": "here", "path": "/a"}), "http:/a/film.mp4") {
 			t.Errorf("%q: a token with its path does not open it", flags)
 		}
 		var line string
@@ -111,7 +117,8 @@ func TestJWTWithoutPathClaim(t *testing.T) {
 				line += l
 			}
 		}
-		if strings.Count(line, "\n") != min(len(output), 1) || len(output) > 0 && !strings.Contains(line, `"level":"warn"`) {
+		if strings.Count(line, "\n") != min(len(output), 1) ||
+			len(output) > 0 && !strings.Contains(line, `"level":"warn"`) {
 			t.Errorf("%q: logged %q", flags, line)
 		}
 		for _, flag := range []string{"-admission.jwt-paths", "-admission.jwt-audience"} {

@@ -16,7 +16,8 @@ func TestViewerLimitIsExact(t *testing.T) {
 	t.Parallel()
 	const slots = 100
 	// no timeouts on a slow machine
-	g := startSecuredEdge(t, "", "-admission.viewers", fmt.Sprint(slots), "-front.idle", "1h", "-front.first-byte", "1h")
+	g := startSecuredEdge(t, "", "-admission.viewers", fmt.Sprint(slots), "-front.idle", "1h",
+		"-front.first-byte", "1h")
 	url := g.waitForStream(t)
 	for _, viewers := range []int64{1000, 200} {
 		var in, out atomic.Int64

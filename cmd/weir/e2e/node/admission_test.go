@@ -72,7 +72,10 @@ var rsaKey = sync.OnceValue(func() *rsa.PrivateKey {
 // jwt.pem and users.
 func startSecuredEdge(t testing.TB, users string, flags ...string) *securedEdge {
 	t.Helper()
-	g := &securedEdge{log: &logBuffer{}, keys: []byte("k1 " + strings.Repeat("0123456789abcdef", 3) + "\nk2 " + strings.Repeat("fedcba9876543210", 3) + "\n")}
+	g := &securedEdge{
+		log: &logBuffer{}, keys: []byte(
+			"k1 " + strings.Repeat("0123456789abcdef", 3) + "\nk2 " + strings.Repeat("fedcba9876543210", 3) + "\n"),
+	}
 	dir := t.TempDir()
 	g.rsa = rsaKey()
 	der, err := x509.MarshalPKIXPublicKey(&g.rsa.PublicKey)
@@ -84,13 +87,15 @@ func startSecuredEdge(t testing.TB, users string, flags ...string) *securedEdge 
 	origin := edgetest.Origin(t, origintest.Options{UDP: true, Live: []string{"/a/cam", "/ab/cam", "/b/cam"}})
 	files := httptest.NewServer(&g.upstream)
 	t.Cleanup(files.Close)
-	args := []string{"-rtsp", "127.0.0.1:0", "-http", "127.0.0.1:0", "-admin", "127.0.0.1:0", "-splitter.udp", "127.0.0.1:0", "-drain.notice", "0s", "-splitter.lag", "1m",
+	args := []string{"-rtsp", "127.0.0.1:0", "-http", "127.0.0.1:0", "-admin", "127.0.0.1:0", "-splitter.udp",
+		"127.0.0.1:0", "-drain.notice", "0s", "-splitter.lag", "1m",
 		"-splitter.timeout", "1m", "-origin.timeout", "1m", "-front.first-byte", "10m", // no timeouts on a slow machine
 		"-origin", origin.URL(), "-origin", files.URL}
 	for _, f := range flags {
 		args = append(args, strings.ReplaceAll(f, "DIR", dir))
 	}
-	core := zapcore.NewCore(zapcore.NewJSONEncoder(zap.NewProductionEncoderConfig()), zapcore.AddSync(g.log), zap.DebugLevel)
+	core := zapcore.NewCore(zapcore.NewJSONEncoder(zap.NewProductionEncoderConfig()),
+		zapcore.AddSync(g.log), zap.DebugLevel)
 	g.n = harness.RunNode(t, zap.New(core), args...)
 	g.rtsp, g.http = g.n.Front.RTSPAddr().String(), g.n.Front.HTTPAddr().String()
 	t.Cleanup(func() {
@@ -129,7 +134,8 @@ func (g *securedEdge) sendHTTP(t testing.TB, request string) (code int, header s
 // sendRTSP is like sendHTTP for one RTSP request.
 func (g *securedEdge) sendRTSP(t testing.TB, method, url string, headers ...string) (code int, header string) {
 	t.Helper()
-	return sendRaw(t, g.rtsp, method+" "+url+" RTSP/1.0\r\nCSeq: 1\r\n"+strings.Join(append(headers, ""), "\r\n")+"\r\n")
+	return sendRaw(t, g.rtsp,
+		method+" "+url+" RTSP/1.0\r\nCSeq: 1\r\n"+strings.Join(append(headers, ""), "\r\n")+"\r\n")
 }
 
 func sendRaw(t testing.TB, addr, text string) (code int, header string) {

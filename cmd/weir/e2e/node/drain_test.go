@@ -20,8 +20,9 @@ func TestDrainStaggersDisconnects(t *testing.T) {
 	t.Parallel()
 	proxytest.Slow(t)
 	addr := proxytest.ClosedAddr(t)
-	edge := proxytest.Start(t, exec.Command(harness.Binary(t), "-origin", edgetest.Origin(t, origintest.Options{}).URL(), "-rtsp", addr,
-		"-http", "", "-admin", "127.0.0.1:0", "-splitter.udp", "", "-drain.notice", "0s", "-drain.timeout", "15s"))
+	edge := proxytest.Start(t,
+		exec.Command(harness.Binary(t), "-origin", edgetest.Origin(t, origintest.Options{}).URL(), "-rtsp", addr,
+			"-http", "", "-admin", "127.0.0.1:0", "-splitter.udp", "", "-drain.notice", "0s", "-drain.timeout", "15s"))
 	proxytest.WaitFor(t, "the edge listens", func() bool { return harness.Connect(addr) == nil })
 	var all []*edgetest.Watcher
 	for range 5 {
@@ -34,7 +35,8 @@ func TestDrainStaggersDisconnects(t *testing.T) {
 	for _, w := range all {
 		proxytest.WaitFor(t, "a viewer to be disconnected", func() bool { return w.Err() != nil })
 		packets := w.Received(0)
-		ends = append(ends, time.Duration(int32(packets[len(packets)-1].Stamp-all[0].Received(0)[0].Stamp))*time.Second/90000)
+		ends = append(ends,
+			time.Duration(int32(packets[len(packets)-1].Stamp-all[0].Received(0)[0].Stamp))*time.Second/90000)
 	}
 	if spread := slices.Max(ends) - slices.Min(ends); spread < 100*time.Millisecond {
 		t.Errorf("five viewers were disconnected within %v, want at least 100ms", spread)

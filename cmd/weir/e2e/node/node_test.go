@@ -34,7 +34,9 @@ func TestAccessLog(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "access.log")
 	origin := edgetest.Origin(t, origintest.Options{})
 	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-origin", origin.URL(), "-log.access", file)
-	w, err := edgetest.Open(rtspclient.Options{URL: "rtsp://" + n.Front.RTSPAddr().String() + "/live/clock?token=s3cr", Transport: "tcp"})
+	w, err := edgetest.Open(rtspclient.Options{
+		URL: "rtsp://" + n.Front.RTSPAddr().String() + "/live/clock?token=s3cr", Transport: "tcp",
+	})
 	proxytest.Must(t, err)
 	edgetest.WaitForPackets(t, []*edgetest.Watcher{w}, 0, 10)
 	w.Leave()
@@ -42,7 +44,8 @@ func TestAccessLog(t *testing.T) {
 	proxytest.Must(t, err)
 	res.Body.Close()
 	for _, form := range []string{
-		`"viewer":"127\.0\.0\.1:\d+","protocol":"RTSP/1\.0","method":"PLAY","path":"/live/clock","status":200,"bytes":[1-9]\d+,`,
+		`"viewer":"127\.0\.0\.1:\d+","protocol":"RTSP/1\.0","method":"PLAY",` +
+			`"path":"/live/clock","status":200,"bytes":[1-9]\d+,`,
 		`"protocol":"HTTP/1\.1","method":"GET","path":"/nothing","status":404,`,
 	} {
 		proxytest.WaitFor(t, "a line like "+form, func() bool {

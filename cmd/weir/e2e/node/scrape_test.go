@@ -32,9 +32,11 @@ func TestSurvivesScrapes(t *testing.T) {
 	for i := range sources {
 		fmt.Fprintf(&config, "splitter.source: /cam/%d=%s/live/clock#probe=off\n", i, camera.URL())
 	}
-	proxytest.Start(t, exec.Command(harness.Binary(t), "-config", proxytest.File(t, "weir.yaml", []byte(config.String())),
-		"-rtsp", host+harness.RTSPPort, "-http", "", "-admin", host+harness.AdminPort, "-splitter.udp", "", "-passthrough.udp", "",
-		"-splitter.linger", "100ms", "-splitter.timeout", "1m", "-splitter.lag", "1m", "-origin.timeout", "1m"))
+	proxytest.Start(t,
+		exec.Command(harness.Binary(t), "-config", proxytest.File(t, "weir.yaml", []byte(config.String())),
+			"-rtsp", host+harness.RTSPPort, "-http", "", "-admin", host+harness.AdminPort, "-splitter.udp", "",
+			"-passthrough.udp", "",
+			"-splitter.linger", "100ms", "-splitter.timeout", "1m", "-splitter.lag", "1m", "-origin.timeout", "1m"))
 	client := &http.Client{Transport: &http.Transport{DisableCompression: true}, Timeout: proxytest.Timeout}
 	defer client.CloseIdleConnections()
 	get := func(path string) error {

@@ -67,7 +67,8 @@ func newUpgradeTestbed(t *testing.T) *upgradeTestbed {
 	proxytest.Must(t, err)
 	proxytest.Must(t, udp.Close())
 	cmd := exec.Command("sh", "-c", `exec "$0" "$@" >log 2>&1`, r.program, "-config", "weir.yaml",
-		"-origin", r.camera.URL(), "-origin", server.URL, "-rtsp", r.host+harness.RTSPPort, "-http", r.host+harness.HTTPPort, "-admin", r.host+harness.AdminPort,
+		"-origin", r.camera.URL(), "-origin", server.URL, "-rtsp", r.host+harness.RTSPPort, "-http",
+		r.host+harness.HTTPPort, "-admin", r.host+harness.AdminPort,
 		"-splitter.udp", udp.LocalAddr().String(), "-cache.dir", filepath.Join(dir, "cache"), "-cache.disk", "64MiB",
 		"-cluster.listen", r.host+harness.GossipPort, "-cluster.name", "edge1")
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), "NOTIFY_SOCKET="+socket.Name, "PATH="+dir+":"+os.Getenv("PATH"))
@@ -340,7 +341,9 @@ func TestUpgradeRestartsCrashedSuccessor(t *testing.T) {
 	if _, scanErr := fmt.Sscanf(out, "process %d serves", &died); err != nil || scanErr != nil {
 		t.Fatalf("%v, %s", err, out)
 	}
-	proxytest.WaitFor(t, "the MAINPID of the new process", func() bool { return strings.HasPrefix(r.nextNotification(), "MAINPID=") })
+	proxytest.WaitFor(t, "the MAINPID of the new process", func() bool {
+		return strings.HasPrefix(r.nextNotification(), "MAINPID=")
+	})
 	r.edge.Signal(syscall.SIGHUP)
 	r.edge.Signal(syscall.SIGUSR2)
 	proxytest.Must(t, syscall.Kill(died, syscall.SIGKILL))

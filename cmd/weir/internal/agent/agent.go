@@ -71,9 +71,11 @@ func NewConfig() *Config {
 	fs := common.Flags
 	c := &Config{Config: common, admin: admin.Flags(fs), cluster: cluster.Flags(fs), Origin: passthrough.AgentFlags(fs)}
 	c.SetDefault("admin", defaultAdminAddr)
-	fs.BoolVar(&c.drain, "drain", false, "make the agent running at -admin take its origin out of rotation, until -ready or an agent restart. Connected viewers stay")
+	fs.BoolVar(&c.drain, "drain", false, "make the agent running at -admin take its origin out of rotation, until "+
+		"-ready or an agent restart. Connected viewers stay")
 	fs.BoolVar(&c.ready, "ready", false, "make the agent running at -admin put its origin back into rotation")
-	fs.DurationVar(&c.drainNotice, "drain.notice", 5*time.Second, "how long the agent reports its origin as draining after a signal before it exits. Set it above the load balancer's health check interval")
+	fs.DurationVar(&c.drainNotice, "drain.notice", 5*time.Second, "how long the agent reports its origin as "+
+		"draining after a signal before it exits. Set it above the load balancer's health check interval")
 	c.Help = func() cli.Help { return cli.NewHelp(fs, "weir agent [flags]", description) }
 	return c
 }
@@ -99,7 +101,8 @@ func (c *Config) validate() error {
 	}
 	errs := []error{c.Origin.Validate(), c.cluster.Validate()}
 	if c.cluster.Off() && c.Origin.AgentCheck == "" {
-		errs = append(errs, errors.New("-cluster.join, -cluster.listen or -agent-check: one is needed, or the agent has nowhere to report to"))
+		errs = append(errs, errors.New(
+			"-cluster.join, -cluster.listen or -agent-check: one is needed, or the agent has nowhere to report to"))
 	}
 	if c.drainNotice < 0 {
 		errs = append(errs, fmt.Errorf("-drain.notice %v: must not be negative", c.drainNotice))
@@ -110,7 +113,9 @@ func (c *Config) validate() error {
 
 // identity returns the description of the origin that the agent gossips.
 func (c *Config) identity() cluster.Identity {
-	id := cluster.Identity{Role: cluster.Origin, Weight: c.Origin.Weight, Capacity: c.Origin.Capacity, Paths: c.Origin.Paths}
+	id := cluster.Identity{
+		Role: cluster.Origin, Weight: c.Origin.Weight, Capacity: c.Origin.Capacity, Paths: c.Origin.Paths,
+	}
 	for _, s := range c.Origin.Services() {
 		id.Services = append(id.Services, cluster.Service{Proto: s.Proto, Host: s.Host, Port: s.Port})
 	}
@@ -144,7 +149,9 @@ func newNode(c *Config, log *zap.Logger, level zap.AtomicLevel) (*node, error) {
 		return nil, err
 	}
 	n.parts = append(n.parts, admin.NamedPart{Name: "agent", Part: a})
-	n.admin, err = admin.New(*c.admin, admin.Config{Parts: n.parts, Level: level, Metrics: reg, Version: c.Version, Log: log})
+	n.admin, err = admin.New(*c.admin, admin.Config{
+		Parts: n.parts, Level: level, Metrics: reg, Version: c.Version, Log: log,
+	})
 	return n, err
 }
 

@@ -43,9 +43,11 @@ func TestAgentReportsAllFlagErrors(t *testing.T) {
 			}
 		}
 	}
-	f("", "-rtsp, -rtsps, -http and -https: at least one", "-cluster.join, -cluster.listen or -agent-check: one is needed")
+	f("", "-rtsp, -rtsps, -http and -https: at least one",
+		"-cluster.join, -cluster.listen or -agent-check: one is needed")
 	f("-rtsp h:1 -cluster.join edge1", "-cluster.key-file: required on a non-loopback")
-	f("-rtsp h:1 -cluster.listen nowhere -weight 0 -drain.notice -1s", "-cluster.listen nowhere", "-weight 0", "-drain.notice -1s")
+	f("-rtsp h:1 -cluster.listen nowhere -weight 0 -drain.notice -1s", "-cluster.listen nowhere", "-weight 0",
+		"-drain.notice -1s")
 	f("-rtsp h:1 -agent-check :0 -log.level loud -log.format xml", "-log.level", `-log.format "xml"`)
 	f("-rtsp h:1 -agent-check :0 -cluster.key-file k", "-cluster.key-file: has no effect without -cluster.listen")
 	f("-drain -ready", "-drain and -ready: use only one")
@@ -56,7 +58,8 @@ func TestAgentReportsAllFlagErrors(t *testing.T) {
 
 func TestAgentIdentity(t *testing.T) {
 	c := NewConfig()
-	err := c.Parse(strings.Fields("-rtsp 127.0.0.1:554 -http 127.0.0.1:8888 -advertise http=10.0.0.7:80 -weight 2 -capacity 500 -path /vod/ -path /live -cluster.listen 127.0.0.1:0"))
+	err := c.Parse(strings.Fields("-rtsp 127.0.0.1:554 -http 127.0.0.1:8888 -advertise http=10.0.0.7:80 -weight 2 " +
+		"-capacity 500 -path /vod/ -path /live -cluster.listen 127.0.0.1:0"))
 	if err == nil {
 		err = c.validate()
 	}
@@ -82,14 +85,16 @@ func TestAgentDrainAndReady(t *testing.T) {
 		}))
 		defer d.Close()
 		got, err := runAgentCommand(t, append(strings.Fields(args), "-admin", d.Listener.Addr().String())...)
-		if request != path || got != out || (err == nil) != (failure == "") || err != nil && !strings.Contains(err.Error(), failure) {
+		if request != path || got != out || (err == nil) != (failure == "") ||
+			err != nil && !strings.Contains(err.Error(), failure) {
 			t.Errorf("%s: request %s, output %q, %v", args, request, got, err)
 		}
 		if want := map[bool]string{true: "Bearer secret"}[strings.Contains(args, "secret")]; token != want {
 			t.Errorf("%s: token %q", args, token)
 		}
 	}
-	f(200, `{"draining":true}`, "-drain", "POST /agent/drain", "the origin is out of rotation; connected viewers stay\n", "")
+	f(200, `{"draining":true}`, "-drain", "POST /agent/drain",
+		"the origin is out of rotation; connected viewers stay\n", "")
 	f(200, `{"draining":false}`, "-ready -admin.token secret", "POST /agent/ready", "the origin is in rotation\n", "")
 	f(200, `{"draining":false}`, "-drain", "POST /agent/drain", "", "unexpected response")
 	f(200, `hello`, "-ready", "POST /agent/ready", "", `"hello": unexpected response`)
@@ -101,7 +106,8 @@ func TestAgentDrainAndReady(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "is weir running") {
 		t.Errorf("without an agent: %v", err)
 	}
-	if _, err := runAgentCommand(t, "-drain", "-admin", "a b"); err == nil || !strings.Contains(err.Error(), `-admin "a b"`) {
+	if _, err := runAgentCommand(t, "-drain", "-admin", "a b"); err == nil ||
+		!strings.Contains(err.Error(), `-admin "a b"`) {
 		t.Errorf("no address: %v", err)
 	}
 }
@@ -150,7 +156,8 @@ func newEdgePeer(t testing.TB) *cluster.Cluster {
 func newJoinedAgent(t testing.TB, origin net.Listener, edge *cluster.Cluster) *node {
 	t.Helper()
 	c := NewConfig()
-	err := c.Parse([]string{"-http", origin.Addr().String(), "-path", "/vod/", "-admin", "127.0.0.1:0", "-drain.notice", "0s",
+	err := c.Parse([]string{"-http", origin.Addr().String(), "-path", "/vod/", "-admin", "127.0.0.1:0",
+		"-drain.notice", "0s",
 		"-cluster.listen", "127.0.0.1:0", "-cluster.name", "origin1", "-cluster.join", edge.Nodes()[0].Gossip.String()})
 	if err == nil {
 		err = c.validate()
@@ -197,7 +204,8 @@ func TestEdgeReceivesAgentReports(t *testing.T) {
 	}
 	waitForReport("the origin is well", func(r passthrough.Report) bool { return r.Well == 1 && !r.Draining })
 	for _, node := range edge.Nodes() {
-		if addr, ok := node.Addr("http"); node.Name == "origin1" && (node.Role != cluster.Origin || !ok || addr != origin.Addr().String()) {
+		if addr, ok := node.Addr("http"); node.Name == "origin1" &&
+			(node.Role != cluster.Origin || !ok || addr != origin.Addr().String()) {
 			t.Errorf("the edge sees %+v", node)
 		}
 	}

@@ -60,5 +60,7 @@ var flagMention = regexp.MustCompile(`\B-[a-z][a-z.-]*[a-z]`)
 
 // PreferAliases replaces each flag that text mentions with its alias, if it has one.
 func PreferAliases(text string) string {
-	return flagMention.ReplaceAllStringFunc(text, func(mention string) string { return "-" + spellings(mention[1:])[0] })
+	return flagMention.ReplaceAllStringFunc(text, func(mention string) string {
+		return "-" + spellings(mention[1:])[0]
+	})
 }

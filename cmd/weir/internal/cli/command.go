@@ -17,7 +17,8 @@ import (
 // file may be the edge's own.
 func ParseCommand(fs *flag.FlagSet, in Invocation, synopsis, text string) error {
 	fs.SetOutput(io.Discard) // main prints the errors
-	fs.String("config", "", "YAML configuration `file`, such as the edge's own. The command line and the environment override it")
+	fs.String("config", "",
+		"YAML configuration `file`, such as the edge's own. The command line and the environment override it")
 	rest, err := ParseArgs(fs, in.Args)
 	if errors.As(err, new(HelpFlagError)) {
 		return HelpRequest{Help: NewHelp(fs, fs.Name()+" "+synopsis, text)}
@@ -49,7 +50,8 @@ func ParseServerURL(flag, s string) (*url.URL, error) {
 		full = "http://" + s
 	}
 	u, err := url.Parse(full)
-	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" {
+	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" || strings.Trim(u.Path, "/") != "" ||
+		u.RawQuery != "" {
 		return nil, fmt.Errorf("%s %.80q is neither host:port nor a server URL (%w)", flag, s, ErrUsage)
 	}
 	u.Path = ""

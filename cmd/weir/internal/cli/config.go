@@ -27,9 +27,12 @@ type Config struct {
 func NewConfig(name string) *Config {
 	c := &Config{Flags: flag.NewFlagSet(name, flag.ContinueOnError)}
 	c.Flags.SetOutput(io.Discard) // main prints the errors
-	c.Flags.StringVar(&c.LogLevel, "log.level", "info", "`debug|info|warn|error`: minimum log level. At debug, an edge logs every viewer that leaves")
-	c.Flags.StringVar(&c.logFormat, "log.format", "", "`console|json`: log format. If empty, console on a terminal and json otherwise")
-	c.Flags.String("config", "", "YAML configuration `file` with flag names as keys. The command line and the environment override it")
+	c.Flags.StringVar(&c.LogLevel, "log.level", "info",
+		"`debug|info|warn|error`: minimum log level. At debug, an edge logs every viewer that leaves")
+	c.Flags.StringVar(&c.logFormat, "log.format", "",
+		"`console|json`: log format. If empty, console on a terminal and json otherwise")
+	c.Flags.String("config", "",
+		"YAML configuration `file` with flag names as keys. The command line and the environment override it")
 	return c
 }
 
@@ -97,7 +100,8 @@ func (c *Config) UnknownEnvVars(environ []string) (names []string) {
 	}
 	for _, e := range environ {
 		name, _, _ := strings.Cut(e, "=")
-		if strings.HasPrefix(name, "WEIR_") && !known[name] && !strings.HasPrefix(name, "WEIR_SERVICE_") && !strings.HasPrefix(name, "WEIR_PORT") {
+		if strings.HasPrefix(name, "WEIR_") && !known[name] && !strings.HasPrefix(name, "WEIR_SERVICE_") &&
+			!strings.HasPrefix(name, "WEIR_PORT") {
 			names = append(names, name)
 		}
 	}

@@ -15,7 +15,10 @@ import (
 
 // CommaListFlags are the flags whose single value is a comma-separated list, so a YAML list must be joined for them.
 // Repeatable flags are not listed here.
-var CommaListFlags = []string{"admission.class", "admission.jwt-algorithms", "cache.ignore-query", "mode", "origin.failover", "splitter.groups", "splitter.window", "tls.acme"}
+var CommaListFlags = []string{
+	"admission.class", "admission.jwt-algorithms", "cache.ignore-query", "mode", "origin.failover", "splitter.groups",
+	"splitter.window", "tls.acme",
+}
 
 // keyPattern matches the names of flags and environment variables.
 var keyPattern = regexp.MustCompile(`^[\w.-]+$`)
@@ -111,7 +114,8 @@ func (r *parsedFile) read(fs *flag.FlagSet, text []byte, isShared bool) error {
 			continue
 		}
 		if s.selectValues(f) {
-			r.Ignored = append(r.Ignored, fmt.Sprintf("%s takes one value: using line %d and ignoring earlier ones", s.Name, s.Values[0].Line))
+			r.Ignored = append(r.Ignored, fmt.Sprintf("%s takes one value: using line %d and ignoring earlier ones",
+				s.Name, s.Values[0].Line))
 		}
 		if slices.Contains(given, s.Name) {
 			continue
@@ -132,7 +136,9 @@ func (s *Setting) selectValues(f *flag.Flag) (hasIgnored bool) {
 		s.join()
 	case !IsRepeatable(f):
 		last := s.Values[len(s.Values)-1]
-		hasIgnored = !last.isMerged && slices.ContainsFunc(s.Values, func(v yamlValue) bool { return v.Text != last.Text })
+		hasIgnored = !last.isMerged && slices.ContainsFunc(s.Values, func(v yamlValue) bool {
+			return v.Text != last.Text
+		})
 		s.Values = []yamlValue{last}
 	}
 	return hasIgnored

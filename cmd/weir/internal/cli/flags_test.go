@@ -6,7 +6,10 @@ import (
 )
 
 func TestSuggest(t *testing.T) {
-	known := []string{"origin", "origin.check", "cache.dir", "cache.disk", "cache.timeout", "origin.timeout", "splitter.timeout", "front.timeout"}
+	known := []string{
+		"origin", "origin.check", "cache.dir", "cache.disk", "cache.timeout", "origin.timeout", "splitter.timeout",
+		"front.timeout",
+	}
 	f := func(word string, want ...string) {
 		t.Helper()
 		if got := Suggest(word, known); !slices.Equal(got, want) {

@@ -21,7 +21,8 @@ func TestStandardLogIsRedirected(t *testing.T) {
 			t.Errorf("%q is logged as %+v, want %q", text, all, want)
 		}
 	}
-	f("Unsolicited response received on idle HTTP channel starting with \"HTTP/1.1 200 OK\\r\\nSet-Cookie: secret\"; err=<nil>",
+	f("Unsolicited response received on idle HTTP channel starting with \"HTTP/1.1 200 OK\\r\\nSet-Cookie: "+
+		"secret\"; err=<nil>",
 		"Unsolicited response received on idle HTTP channel starting with")
 	f("two\nlines", "two lines")
 	f(strings.Repeat("x", 1000), strings.Repeat("x", maxMessageLength))

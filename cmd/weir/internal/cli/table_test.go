@@ -10,7 +10,10 @@ import (
 // A table fits the terminal, keeps both ends of a long path, and passes no escape sequence through.
 func TestTableFitsWidthAndIsSanitized(t *testing.T) {
 	l := &Table{Header: []string{"ID", "PATH", "SENT"}, TruncateColumn: 1, Footer: "2 viewers",
-		Rows: [][]string{{"a1", "/vod/" + strings.Repeat("é", 100) + "/last.mp4", FormatBytes(1.25e9)}, {"a2", "/x\x1b[2J", FormatBytes(999)}}}
+		Rows: [][]string{
+			{"a1", "/vod/" + strings.Repeat("é", 100) + "/last.mp4", FormatBytes(1.25e9)},
+			{"a2", "/x\x1b[2J", FormatBytes(999)},
+		}}
 	var out strings.Builder
 	l.Print(&out, 40)
 	lines := strings.Split(out.String(), "\n")
@@ -19,7 +22,8 @@ func TestTableFitsWidthAndIsSanitized(t *testing.T) {
 			t.Errorf("%d characters: %q", n, line)
 		}
 	}
-	if !strings.HasPrefix(lines[1], "a1  /vod/é") || !strings.HasSuffix(lines[1], "/last.mp4  1.25 GB") || strings.Contains(out.String(), "\x1b") {
+	if !strings.HasPrefix(lines[1], "a1  /vod/é") || !strings.HasSuffix(lines[1], "/last.mp4  1.25 GB") ||
+		strings.Contains(out.String(), "\x1b") {
 		t.Errorf("%q", out.String())
 	}
 }

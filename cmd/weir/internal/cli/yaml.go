@@ -89,7 +89,8 @@ func missingQuotes(word string) error {
 
 func (r *yamlFlattener) read(name string, n *yaml.Node) error {
 	if r.remaining--; r.remaining < 0 || len(name) > maxKeyLength {
-		return fmt.Errorf("line %d: more than %d values, or a key of more than %d bytes, after expanding YAML aliases", n.Line, maxValues, maxKeyLength)
+		return fmt.Errorf("line %d: more than %d values, or a key of more than %d bytes, after expanding YAML aliases",
+			n.Line, maxValues, maxKeyLength)
 	}
 	switch n.Kind {
 	case yaml.MappingNode:
@@ -149,7 +150,9 @@ func (r *yamlFlattener) scalar(name string, n *yaml.Node) error {
 	case n.Anchor != "" && n.Value == "" && n.Style == 0:
 		return fmt.Errorf("line %d: %w", n.Line, missingQuotes("&"))
 	}
-	v := yamlValue{Text: n.Value, Line: n.Line, isPlain: n.Style == 0, isNull: n.Tag == "!!null", isMerged: r.mergeDepth > 0}
+	v := yamlValue{
+		Text: n.Value, Line: n.Line, isPlain: n.Style == 0, isNull: n.Tag == "!!null", isMerged: r.mergeDepth > 0,
+	}
 	if v.isNull {
 		v.Text = ""
 	}

@@ -45,5 +45,7 @@ func marshalSettings(all []*Setting) *yaml.Node {
 }
 
 func sameSetting(a, b *Setting) bool {
-	return a.Name == b.Name && len(a.Values) > 0 && slices.EqualFunc(a.Values, b.Values, func(a, b yamlValue) bool { return a.Text == b.Text })
+	return a.Name == b.Name && len(a.Values) > 0 && slices.EqualFunc(a.Values, b.Values, func(a, b yamlValue) bool {
+		return a.Text == b.Text
+	})
 }

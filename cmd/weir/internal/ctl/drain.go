@@ -35,7 +35,8 @@ func DrainCommand(ctx context.Context, in cli.Invocation) error {
 	fs := flag.NewFlagSet("weir drain", flag.ContinueOnError)
 	b := &listCommand{adminClient: newAdminClient(fs), in: in}
 	end := fs.Bool("end", false, "put the edge back into rotation")
-	if err := b.parse(fs, "Makes /readyz of a running edge return 503, so that load balancers stop sending it viewers. No viewer is rejected or disconnected."); err != nil {
+	if err := b.parse(fs, "Makes /readyz of a running edge return 503, so that load balancers stop sending it "+
+		"viewers. No viewer is rejected or disconnected."); err != nil {
 		return err
 	}
 	method, done := http.MethodPut, "the edge is draining"

@@ -43,7 +43,9 @@ func (b *listCommand) parse(fs *flag.FlagSet, text string) error {
 }
 
 // show prints the result of fetch: the response with -json, and otherwise the table.
-func (b *listCommand) show(ctx context.Context, fetch func(context.Context) (response any, t *cli.Table, err error)) error {
+func (b *listCommand) show(
+	ctx context.Context, fetch func(context.Context) (response any, t *cli.Table, err error),
+) error {
 	if !b.watch {
 		return b.printOnce(ctx, fetch)
 	}

@@ -17,9 +17,11 @@ import (
 func OriginsCommand(ctx context.Context, in cli.Invocation) error {
 	fs := flag.NewFlagSet("weir origins", flag.ContinueOnError)
 	b := newListCommand(fs, in)
-	drain := fs.String("drain", "", "stop sending new viewers to the origin with this `name`, and move its live streams to other origins where possible")
+	drain := fs.String("drain", "", "stop sending new viewers to the origin with this `name`, and move its live "+
+		"streams to other origins where possible")
 	resume := fs.String("resume", "", "put the origin with this `name` back into rotation")
-	if err := b.parse(fs, "Lists the origins and sources of a running edge with their health. To drain one before maintenance:\n\n  weir origins -drain 10.0.0.1:554"); err != nil {
+	if err := b.parse(fs, "Lists the origins and sources of a running edge with their health. To drain one before "+
+		"maintenance:\n\n  weir origins -drain 10.0.0.1:554"); err != nil {
 		return err
 	}
 	method, name, done := http.MethodPut, *drain, "is draining"
@@ -41,7 +43,9 @@ func (b *listCommand) fetchOrigins(ctx context.Context) (any, *cli.Table, error)
 	if err := b.do(ctx, adminRequest{method: http.MethodGet, path: "origins/list"}, &s); err != nil {
 		return nil, nil, err
 	}
-	t := &cli.Table{Header: []string{"ORIGIN", "SERVES", "STATE", "SESSIONS", "CONNECTS", "FAILED", "REASON"}, TruncateColumn: 6}
+	t := &cli.Table{
+		Header: []string{"ORIGIN", "SERVES", "STATE", "SESSIONS", "CONNECTS", "FAILED", "REASON"}, TruncateColumn: 6,
+	}
 	up := 0
 	for _, o := range s.Origins {
 		state, since := o.State, o.Since
@@ -58,7 +62,8 @@ func (b *listCommand) fetchOrigins(ctx context.Context) (any, *cli.Table, error)
 		if why != "" && !since.IsZero() {
 			why += ", for " + cli.FormatAge(time.Since(since))
 		}
-		t.Rows = append(t.Rows, []string{o.Name, o.Scheme + " " + cmp.Or(o.Path, firstOf(o.Pools)), state, strconv.Itoa(o.Sessions),
+		t.Rows = append(t.Rows, []string{o.Name, o.Scheme + " " + cmp.Or(o.Path, firstOf(o.Pools)), state,
+			strconv.Itoa(o.Sessions),
 			strconv.FormatUint(o.Dials, 10), strconv.FormatUint(o.Failures, 10), cmp.Or(why, "-")})
 	}
 	t.Footer = fmt.Sprintf("%s, %d up", cli.Plural(len(s.Origins), "origin"), up)

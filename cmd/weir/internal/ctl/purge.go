@@ -51,7 +51,8 @@ func PurgeCommand(ctx context.Context, in cli.Invocation) error {
 	}
 	fmt.Fprintf(in.Stdout, "%s %s\n", cli.Plural(n, "object"), what)
 	if n == 0 && len(p.urls) > 0 {
-		fmt.Fprintln(in.Stderr, "weir: no cached object has that URL; to purge everything below a path, use -prefix /live/")
+		fmt.Fprintln(in.Stderr,
+			"weir: no cached object has that URL; to purge everything below a path, use -prefix /live/")
 	}
 	return nil
 }
@@ -59,9 +60,12 @@ func PurgeCommand(ctx context.Context, in cli.Invocation) error {
 func (p *purgeCommand) parse(in cli.Invocation) (err error) {
 	fs := flag.NewFlagSet("weir purge", flag.ContinueOnError)
 	p.client = &adminClient{admin.Flags(fs), purgeTimeout}
-	fs.BoolVar(&p.request.Soft, "soft", false, "keep the objects, but revalidate them with the origin before their next use")
-	fs.StringVar(&p.request.Prefix, "prefix", "", "purge every object whose path starts with this `path`, such as /live/; / purges everything")
-	fs.StringVar(&p.request.Tag, "tag", "", "purge every object with this `tag` in its Surrogate-Key or Cache-Tag header")
+	fs.BoolVar(&p.request.Soft, "soft", false,
+		"keep the objects, but revalidate them with the origin before their next use")
+	fs.StringVar(&p.request.Prefix, "prefix", "",
+		"purge every object whose path starts with this `path`, such as /live/; / purges everything")
+	fs.StringVar(&p.request.Tag, "tag", "",
+		"purge every object with this `tag` in its Surrogate-Key or Cache-Tag header")
 	err = cli.ParseCommand(fs, in, "[flags] -prefix PATH | -tag TAG | URL...",
 		"Removes objects from the cache of a running edge, and of the other edges in its cluster.\n"+
 			"A URL is a path such as /vod/a.mp4, or a full URL, whose host and scheme are ignored.")

@@ -121,7 +121,9 @@ func TestPurgeCommandErrors(t *testing.T) {
 	}
 	guarded, none := newFakeAdminAPI(t, "secret"), httptest.NewServer(http.NotFoundHandler())
 	defer none.Close()
-	other := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "<html>") }))
+	other := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprint(w, "<html>")
+	}))
 	defer other.Close()
 	refusing := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, `"x" is neither`, http.StatusBadRequest)
@@ -155,7 +157,9 @@ func TestPurgeCommandStopsOnSignal(t *testing.T) {
 	}))
 	defer silent.Close()
 	var out bytes.Buffer
-	err := PurgeCommand(context.Background(), cli.Invocation{Args: []string{"-admin", silent.URL, "-prefix", "/"}, Signals: signals, Stdout: &out, Stderr: &out})
+	err := PurgeCommand(context.Background(), cli.Invocation{
+		Args: []string{"-admin", silent.URL, "-prefix", "/"}, Signals: signals, Stdout: &out, Stderr: &out,
+	})
 	if !errors.Is(err, cli.ErrInterrupted) {
 		t.Errorf("%v, want %v", err, cli.ErrInterrupted)
 	}

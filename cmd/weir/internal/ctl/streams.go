@@ -28,12 +28,14 @@ func StreamsCommand(ctx context.Context, in cli.Invocation) error {
 	fs := flag.NewFlagSet("weir streams", flag.ContinueOnError)
 	b := newListCommand(fs, in)
 	limit := fs.Int("limit", 100, "maximum number of rows, up to 10000")
-	if err := b.parse(fs, "Lists the RTSP and HTTP streams that have viewers on a running edge, the most watched first."); err != nil {
+	if err := b.parse(fs,
+		"Lists the RTSP and HTTP streams that have viewers on a running edge, the most watched first."); err != nil {
 		return err
 	}
 	return b.show(ctx, func(ctx context.Context) (any, *cli.Table, error) {
 		var l streamList
-		if err := b.do(ctx, adminRequest{method: http.MethodGet, path: "admission/streams", query: url.Values{"limit": {strconv.Itoa(*limit)}}}, &l); err != nil {
+		if err := b.do(ctx, adminRequest{method: http.MethodGet, path: "admission/streams",
+			query: url.Values{"limit": {strconv.Itoa(*limit)}}}, &l); err != nil {
 			return nil, nil, err
 		}
 		return l, l.table(), nil

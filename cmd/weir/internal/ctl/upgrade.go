@@ -14,13 +14,18 @@ import (
 // upgradeTimeout exceeds the time that an edge waits for its new process.
 const upgradeTimeout = 2 * time.Minute
 
+const upgradeText = `Replaces a running edge with a new process that has the same command line. No viewer
+is disconnected: the old process exits after its last viewer leaves.
+
+Use it for a new version, and for changes that a reload cannot apply. If the new
+process fails to start, the old one keeps serving and the error is printed.
+SIGUSR2 has the same effect.`
+
 // UpgradeCommand runs weir upgrade, which replaces a running edge with a new process.
 func UpgradeCommand(ctx context.Context, in cli.Invocation) error {
 	fs := flag.NewFlagSet("weir upgrade", flag.ContinueOnError)
 	client := &adminClient{admin.Flags(fs), upgradeTimeout}
-	if err := cli.ParseCommand(fs, in, "[flags]", `Replaces a running edge with a new process that has the same command line. No viewer is disconnected: the old process exits after its last viewer leaves.
-
-Use it for a new version, and for changes that a reload cannot apply. If the new process fails to start, the old one keeps serving and the error is printed. SIGUSR2 has the same effect.`); err != nil {
+	if err := cli.ParseCommand(fs, in, "[flags]", upgradeText); err != nil {
 		return err
 	}
 	if fs.NArg() > 0 {

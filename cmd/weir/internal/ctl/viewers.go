@@ -41,16 +41,19 @@ type viewersCommand struct {
 func ViewersCommand(ctx context.Context, in cli.Invocation) error {
 	fs := flag.NewFlagSet("weir viewers", flag.ContinueOnError)
 	v := &viewersCommand{listCommand: newListCommand(fs, in)}
-	fs.StringVar(&v.kick, "kick", "", "disconnect the viewer with this `ID`, and block it from that stream for a minute or -for")
-	fs.StringVar(&v.ban, "ban", "", "disconnect all viewers from this `address` or CIDR prefix, and block them for a day or -for")
+	fs.StringVar(&v.kick, "kick", "",
+		"disconnect the viewer with this `ID`, and block it from that stream for a minute or -for")
+	fs.StringVar(&v.ban, "ban", "",
+		"disconnect all viewers from this `address` or CIDR prefix, and block them for a day or -for")
 	fs.StringVar(&v.unban, "unban", "", "lift the ban on an `address` or CIDR prefix")
 	fs.DurationVar(&v.duration, "for", 0, "duration of -kick or -ban, such as 90s or 24h")
 	fs.StringVar(&v.path, "path", "", "list only viewers of this `path` or below it")
 	fs.StringVar(&v.user, "user", "", "list only viewers with this user `name`")
 	fs.StringVar(&v.address, "address", "", "list only viewers from this `address` or CIDR prefix")
 	fs.IntVar(&v.limit, "limit", 100, "maximum number of rows, up to 10000")
-	if err := v.parse(fs, "Lists the viewers of a running edge, the newest first. It can also kick viewers and ban addresses:\n\n"+
-		"  weir viewers -path /live -watch\n  weir viewers -ban 192.0.2.0/24 -for 2h"); err != nil {
+	if err := v.parse(fs,
+		"Lists the viewers of a running edge, the newest first. It can also kick viewers and ban addresses:\n\n"+
+			"  weir viewers -path /live -watch\n  weir viewers -ban 192.0.2.0/24 -for 2h"); err != nil {
 		return err
 	}
 	switch {
@@ -90,7 +93,10 @@ func (v *viewersCommand) fetch(ctx context.Context) (any, *cli.Table, error) {
 	}
 	t := &cli.Table{Header: []string{"ID", "ADDRESS", "USER", "PATH", "PROTOCOL", "AGE", "SENT"}, TruncateColumn: 3}
 	for _, w := range l.Viewers {
-		t.Rows = append(t.Rows, []string{w.ID, w.Address, cmp.Or(w.User, "-"), w.Path, w.Protocol, cli.FormatAge(time.Since(w.Since)), cli.FormatBytes(float64(w.Bytes))})
+		t.Rows = append(t.Rows, []string{
+			w.ID, w.Address, cmp.Or(w.User, "-"), w.Path, w.Protocol, cli.FormatAge(time.Since(w.Since)),
+			cli.FormatBytes(float64(w.Bytes)),
+		})
 	}
 	t.Footer = cli.Plural(l.Total, "viewer")
 	if l.More {

@@ -41,7 +41,8 @@ func Command(ctx context.Context, in cli.Invocation) error {
 	d := &demo{stdout: in.Stdout}
 	c.Flags.DurationVar(&d.duration, "for", 0, "how long to run; 0 means until Ctrl-C")
 	c.Flags.BoolVar(&d.json, "json", false, "print only a JSON summary")
-	c.Flags.DurationVar(&d.killInterval, "kill", 0, "interval at which to kill the active origin, to show failover; 0 means never")
+	c.Flags.DurationVar(&d.killInterval, "kill", 0,
+		"interval at which to kill the active origin, to show failover; 0 means never")
 	c.Flags.IntVar(&d.viewers, "viewers", 5, "number of built-in viewers, started half a second apart")
 	c.Help = func() cli.Help {
 		return cli.NewHelp(c.Subset("for", "kill", "json", "viewers"), "weir demo [flags]", description)
@@ -49,11 +50,13 @@ func Command(ctx context.Context, in cli.Invocation) error {
 	if err := c.Parse(in.Args); err != nil {
 		return err
 	}
-	if c.Front.RTSP == "" || d.viewers < 0 || d.killInterval < 0 || d.killInterval > 0 && d.killInterval < minKillInterval {
+	if c.Front.RTSP == "" || d.viewers < 0 || d.killInterval < 0 ||
+		d.killInterval > 0 && d.killInterval < minKillInterval {
 		return fmt.Errorf("the demo needs -rtsp, -viewers of 0 or more, and -kill of 0 or at least %v", minKillInterval)
 	}
 	if d.viewers > 0 && requiresCredentials(c) {
-		return errors.New("the built-in viewers have no credentials: with -admission.keys, .jwt, .users or -tls.client-ca, set -viewers 0")
+		return errors.New("the built-in viewers have no credentials: with -admission.keys, .jwt, .users or " +
+			"-tls.client-ca, set -viewers 0")
 	}
 	return d.run(ctx, c, in)
 }

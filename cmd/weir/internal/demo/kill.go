@@ -73,7 +73,8 @@ func (d *demo) killOrigins(ctx context.Context, log *zap.Logger) {
 		d.mu.Lock()
 		d.longestGap = max(d.longestGap, gap)
 		d.mu.Unlock()
-		d.printf("Origin %d was killed: %d of %d viewers kept playing; the longest gap between packets was %.0f ms.\n", i+1, left, d.viewers, milliseconds(gap))
+		d.printf("Origin %d was killed: %d of %d viewers kept playing; the longest gap between packets was %.0f ms.\n",
+			i+1, left, d.viewers, milliseconds(gap))
 		if err := d.origins[i].Revive(); err != nil && ctx.Err() == nil {
 			log.Error("cannot restart the embedded origin", zap.Error(err))
 		}

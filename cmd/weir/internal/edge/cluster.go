@@ -17,7 +17,9 @@ func (n *Node) addCluster(c *Config, env *proxy.Env) (err error) {
 		return nil
 	}
 	id := cluster.Identity{Role: cluster.Edge, Modes: c.modeChain()}
-	n.Peers, err = cluster.New(cluster.Config{Options: *c.cluster, Identity: id, Metrics: env.Metrics, Estate: c.inherited, Log: env.Log})
+	n.Peers, err = cluster.New(cluster.Config{
+		Options: *c.cluster, Identity: id, Metrics: env.Metrics, Estate: c.inherited, Log: env.Log,
+	})
 	if err != nil {
 		return err
 	}

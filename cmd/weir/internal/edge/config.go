@@ -60,12 +60,19 @@ type Config struct {
 func NewConfig(name string) *Config {
 	common := cli.NewConfig(name)
 	fs := common.Flags
-	c := &Config{Config: common, Front: front.Flags(fs), Admission: admission.Flags(fs), admin: admin.Flags(fs), Origins: passthrough.OriginFlags(fs), cluster: cluster.Flags(fs), vod: splitter.VODFlags(fs), access: access.Flags(fs), modeBuilders: map[string]proxy.ModeBuilder{}}
+	c := &Config{
+		Config: common, Front: front.Flags(fs), Admission: admission.Flags(fs), admin: admin.Flags(fs),
+		Origins: passthrough.OriginFlags(fs), cluster: cluster.Flags(fs), vod: splitter.VODFlags(fs),
+		access: access.Flags(fs), modeBuilders: map[string]proxy.ModeBuilder{},
+	}
 	for _, m := range slices.Sorted(maps.Keys(modes())) {
 		c.modeBuilders[m] = modes()[m](fs)
 	}
-	fs.StringVar(&c.mode, "mode", strings.Join(defaultModes, ","), "comma-separated `modes`, tried in order until one handles the request")
-	fs.StringVar(&c.sourceFile, "splitter.source-file", "", "`file` that stores the sources added through the admin API (PUT /sources/PATH), passwords included. Each edge needs its own; if empty, the API cannot add sources")
+	fs.StringVar(&c.mode, "mode", strings.Join(defaultModes, ","),
+		"comma-separated `modes`, tried in order until one handles the request")
+	fs.StringVar(&c.sourceFile, "splitter.source-file", "", "`file` that stores the sources added through the "+
+		"admin API (PUT /sources/PATH), passwords included. Each edge needs its own; if empty, the API cannot add "+
+		"sources")
 	fs.BoolVar(&c.printVersion, "version", false, "print the version and exit")
 	c.Help = func() cli.Help { return Help(fs) }
 	return c
@@ -82,7 +89,10 @@ func (c *Config) isEmpty() bool {
 func (c *Config) validate() error {
 	var err error
 	c.storedSources, err = readSources(c.sourceFile)
-	errs := []error{err, c.Front.Validate(), c.Admission.Validate(), c.Origins.Validate(), c.cluster.Validate(), c.vod.Validate(), c.access.Validate()}
+	errs := []error{
+		err, c.Front.Validate(), c.Admission.Validate(), c.Origins.Validate(), c.cluster.Validate(), c.vod.Validate(),
+		c.access.Validate(),
+	}
 	if len(c.modeChain()) == 0 {
 		errs = append(errs, errors.New("-mode is empty: name at least one mode"))
 	}
@@ -92,7 +102,8 @@ func (c *Config) validate() error {
 	errs = append(errs, c.ValidateLog())
 	for _, m := range c.modeChain() {
 		if c.modeBuilders[m] == nil {
-			errs = append(errs, fmt.Errorf("-mode %s: unknown mode %q (valid modes: %s)", c.mode, m, strings.Join(defaultModes, ", ")))
+			errs = append(errs, fmt.Errorf("-mode %s: unknown mode %q (valid modes: %s)", c.mode, m,
+				strings.Join(defaultModes, ", ")))
 		}
 	}
 	return errors.Join(errs...)

@@ -32,7 +32,10 @@ func TestConfigKeepsValuesVerbatim(t *testing.T) {
 			t.Errorf("%q: -%s is %q, want %q", text, flag, got, want)
 		}
 	}
-	for _, token := range []string{"0123456", "0x1F", "1_000", "yes", "off", "True", "1.10", "1e5", ".5", "2024-01-02", "12:30:45", "123456789012345678901234567890"} {
+	for _, token := range []string{
+		"0123456", "0x1F", "1_000", "yes", "off", "True", "1.10", "1e5", ".5", "2024-01-02", "12:30:45",
+		"123456789012345678901234567890",
+	} {
 		f("admin.token: "+token, "admin.token", token)
 		f("admission.jwt-audience: "+token, "admission.jwt-audience", token)
 	}
@@ -88,7 +91,8 @@ func TestConfigCollectsRepeatedKeys(t *testing.T) {
 	f("admission.jwt-algorithms: [RS256, ES256]", "admission.jwt-algorithms", "RS256,ES256")
 	f("cache.ignore-query: [a, b]", "cache.ignore-query", "a,b")
 	f("origin.failover: [live, vod]", "origin.failover", "live,vod")
-	f("splitter.groups: [239.1.0.0/16, 239.2.0.0/16#interface=eth1]", "splitter.groups", "239.1.0.0/16,239.2.0.0/16#interface=eth1")
+	f("splitter.groups: [239.1.0.0/16, 239.2.0.0/16#interface=eth1]", "splitter.groups",
+		"239.1.0.0/16,239.2.0.0/16#interface=eth1")
 	f("splitter.window: [2m, 1GiB]", "splitter.window", "2m0s,1GiB")
 	f("http: :1\nhttp: :1", "http", ":1")
 	f("http: [':1']", "http", ":1")
@@ -111,7 +115,8 @@ func TestConfigWarnsOfIgnoredValues(t *testing.T) {
 		if got := c.Flags.Lookup(flag).Value.String(); got != want {
 			t.Errorf("%q: -%s is %q, want %q", text, flag, got, want)
 		}
-		if got := strings.Join(c.Ignored, "; "); !strings.Contains(got, warning) || (got == "") != (warning == "") || strings.Contains(got, "hush") {
+		if got := strings.Join(c.Ignored, "; "); !strings.Contains(got, warning) || (got == "") != (warning == "") ||
+			strings.Contains(got, "hush") {
 			t.Errorf("%q: warned of %q, want %q", text, got, warning)
 		}
 	}
@@ -146,14 +151,16 @@ func TestConfigErrorsHideSecrets(t *testing.T) {
 	f("http: :1\nadmin.token: &hush", "line 2: a value that begins with & must be quoted")
 	f("http: :1\nadmin.token: *hush", "line 2: a value that begins with * must be quoted")
 	f("admission.tokens: [*hush]", "line 1: a value that begins with * must be quoted")
-	f("splitter.source:\n  rtsp://me:hush@10.0.0.9/stream1: /cam/door", "line 2: splitter.source cannot have nested keys; write it as splitter.source: PATH=URL")
+	f("splitter.source:\n  rtsp://me:hush@10.0.0.9/stream1: /cam/door",
+		"line 2: splitter.source cannot have nested keys; write it as splitter.source: PATH=URL")
 	f("rtsp://me:hush@10.0.0.9/stream1: /cam/door", "line 1: the text before the colon is not an option name")
 	f("admin.token: {hush}", "line 1: admin.token cannot have nested keys")
 	f("source: {/cam/a: 'rtsp://me:hush@a'}", "line 1: source cannot have nested keys; write it as source: PATH=URL")
 	f("admin.tokn: 1", `unknown option "admin.tokn": did you mean admin.token?`)
 	f("http: :1\nno.such: 1", "line 2", `unknown option "no.such"`)
 	f("\nsplitter.linger: 10", "line 2: -splitter.linger 10: missing unit")
-	f("http: :1\nno.such: 1\nadmission.viewers: many", "weir.yaml: line 2: ", "weir.yaml: line 3: -admission.viewers: must be a whole number")
+	f("http: :1\nno.such: 1\nadmission.viewers: many", "weir.yaml: line 2: ",
+		"weir.yaml: line 3: -admission.viewers: must be a whole number")
 	f("origin:http://a", "line 1: must be KEY: VALUE")
 	f("# caf\xe9\nhttp: :1", "line 1 is not valid UTF-8")
 	f("http: :1\n  rtsp: :2", "line 2")

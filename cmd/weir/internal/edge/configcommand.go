@@ -37,7 +37,8 @@ var unlistedFlags = []string{"config", "version", "origin"}
 // ConfigCommand runs weir config, which prints a commented-out sample configuration or checks a file.
 func ConfigCommand(_ context.Context, in cli.Invocation) error {
 	fs := flag.NewFlagSet("weir config", flag.ContinueOnError)
-	file := fs.String("test", "", "check this configuration `file` and report each error with its line. A running edge is not affected")
+	file := fs.String("test", "",
+		"check this configuration `file` and report each error with its line. A running edge is not affected")
 	rest, err := cli.ParseArgs(fs, in.Args)
 	switch {
 	case errors.As(err, new(cli.HelpFlagError)):
@@ -53,7 +54,8 @@ func ConfigCommand(_ context.Context, in cli.Invocation) error {
 	return err
 }
 
-const configText = `Prints a sample configuration file with every option and its default, commented out. With -test, checks a file:
+const configText = `Prints a sample configuration file with every option and its default, commented out.
+With -test, checks a file:
 
   weir config > weir.yaml
   weir config -test weir.yaml`

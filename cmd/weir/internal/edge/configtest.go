@@ -72,8 +72,10 @@ func (c *Config) validateModes() error {
 
 // validateAdmission reads and checks the files that the admission flags name.
 func (c *Config) validateAdmission() error {
-	_, err := admission.New(admission.Config{Options: *c.Admission, Trusted: c.Front.Trusted(), Certificates: c.Front.ClientCA != "",
-		Peers: proxy.Alone, Metrics: prometheus.NewRegistry(), Log: zap.NewNop()})
+	_, err := admission.New(admission.Config{
+		Options: *c.Admission, Trusted: c.Front.Trusted(), Certificates: c.Front.ClientCA != "",
+		Peers: proxy.Alone, Metrics: prometheus.NewRegistry(), Log: zap.NewNop(),
+	})
 	return err
 }
 

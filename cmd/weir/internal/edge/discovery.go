@@ -101,7 +101,9 @@ func (d *originDiscovery) refresh() {
 // discoveredOrigins returns one entry per service of each origin that has an agent. If an agent disappears without
 // leaving, its health report is dropped, because the origin may be fine. A drain that an operator ordered still
 // applies.
-func discoveredOrigins(nodes []cluster.Node, reports map[string]*passthrough.Report) (all []passthrough.DiscoveredOrigin) {
+func discoveredOrigins(
+	nodes []cluster.Node, reports map[string]*passthrough.Report,
+) (all []passthrough.DiscoveredOrigin) {
 	for _, n := range nodes {
 		if n.Role != cluster.Origin {
 			continue
@@ -109,7 +111,10 @@ func discoveredOrigins(nodes []cluster.Node, reports map[string]*passthrough.Rep
 		r := reports[n.Name]
 		for i, s := range n.Services {
 			addr, _ := n.Addr(s.Proto)
-			f := passthrough.DiscoveredOrigin{Node: n.Name, URL: s.Proto + "://" + addr, Paths: n.Paths, Weight: n.Weight, Capacity: n.Capacity, Gone: n.Bye}
+			f := passthrough.DiscoveredOrigin{
+				Node: n.Name, URL: s.Proto + "://" + addr, Paths: n.Paths, Weight: n.Weight,
+				Capacity: n.Capacity, Gone: n.Bye,
+			}
 			f.Draining = n.State == cluster.Draining || r != nil && r.Draining
 			if f.Silent = n.State == cluster.Left && !n.Bye; !f.Silent && r != nil {
 				f.Report, f.Unwell = r, r.Well&(1<<i) == 0

@@ -11,16 +11,20 @@ import (
 func TestDiscoveredOrigins(t *testing.T) {
 	node := func(state cluster.State, bye bool) cluster.Node {
 		return cluster.Node{
-			Identity: cluster.Identity{Name: "o", Role: cluster.Origin, Weight: 2, Capacity: 50, Paths: []string{"/vod"},
+			Identity: cluster.Identity{Name: "o", Role: cluster.Origin, Weight: 2, Capacity: 50,
+				Paths:    []string{"/vod"},
 				Services: []cluster.Service{{Proto: "rtsp", Port: 554}, {Proto: "http", Host: "10.0.0.9", Port: 80}}},
 			Gossip: netip.MustParseAddrPort("10.0.0.1:7946"), State: state, Bye: bye,
 		}
 	}
 	f := func(n cluster.Node, r *passthrough.Report, draining, gone, silent, rtspUnwell, httpUnwell bool) {
 		t.Helper()
-		edge := cluster.Node{Identity: cluster.Identity{Name: "e", Role: cluster.Edge, Services: []cluster.Service{{Proto: "rtsp", Port: 8554}}}}
+		edge := cluster.Node{Identity: cluster.Identity{
+			Name: "e", Role: cluster.Edge, Services: []cluster.Service{{Proto: "rtsp", Port: 8554}},
+		}}
 		got := discoveredOrigins([]cluster.Node{edge, n}, map[string]*passthrough.Report{"o": r})
-		if len(got) != 2 || got[0].URL != "rtsp://10.0.0.1:554" || got[1].URL != "http://10.0.0.9:80" || got[0].Weight != 2 || got[0].Capacity != 50 || got[0].Paths[0] != "/vod" {
+		if len(got) != 2 || got[0].URL != "rtsp://10.0.0.1:554" || got[1].URL != "http://10.0.0.9:80" ||
+			got[0].Weight != 2 || got[0].Capacity != 50 || got[0].Paths[0] != "/vod" {
 			t.Fatalf("found %+v", got)
 		}
 		for i, unwell := range []bool{rtspUnwell, httpUnwell} {

@@ -69,7 +69,8 @@ const gettingStarted = `Weir is a streaming proxy between viewers and origin ser
 
 // Help returns the help of the edge.
 func Help(fs *flag.FlagSet) cli.Help {
-	return cli.NewHelp(fs, "weir [flags]", `Runs an edge, a streaming proxy between viewers and origin servers. For example:
+	return cli.NewHelp(fs, "weir [flags]",
+		`Runs an edge, a streaming proxy between viewers and origin servers. For example:
 
   weir -origin rtsp://10.0.0.1:554
 

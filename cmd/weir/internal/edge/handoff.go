@@ -107,7 +107,8 @@ func (l *handoffServer) serveConn(ctx context.Context, c *net.TCPConn) {
 		return
 	}
 	c.SetDeadline(time.Time{}) //nolint:errcheck // the next read or write fails too
-	v, err := (&proxy.Viewer{Addr: c.RemoteAddr().(*net.TCPAddr).AddrPort(), Protocol: "rtsp", Peer: true, Path: path}).ForRequest(first)
+	v, err := (&proxy.Viewer{Addr: c.RemoteAddr().(*net.TCPAddr).AddrPort(), Protocol: "rtsp", Peer: true,
+		Path: path}).ForRequest(first)
 	if err != nil {
 		return
 	}
@@ -151,7 +152,10 @@ const oldProcessOrigin = "the process before"
 func (b *handoffUpstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 	if !w.Direct && w.Origin == "" && !slices.Contains(w.Avoid, oldProcessOrigin) && !b.isGone.Load() {
 		if c := b.dialOldProcess(ctx, w.Path); c != nil {
-			return &proxy.Link{Conn: c, URL: &url.URL{Scheme: "rtsp", Host: b.Addr, Path: w.Path}, Origin: oldProcessOrigin, Mark: "borrowed", Own: true, Fail: func(error) {}}, nil
+			return &proxy.Link{
+				Conn: c, URL: &url.URL{Scheme: "rtsp", Host: b.Addr, Path: w.Path}, Origin: oldProcessOrigin,
+				Mark: "borrowed", Own: true, Fail: func(error) {},
+			}, nil
 		}
 	}
 	return b.Upstream.DialRTSP(ctx, w)

@@ -34,7 +34,10 @@ func TestHandoffPanicEndsOneConnection(t *testing.T) {
 	}
 	panics.Expect("panickingMode.Feeds")
 	var c net.Conn
-	proxytest.WaitFor(t, "a connection", func() bool { c = client.dialOldProcess(t.Context(), "/cam"); return c != nil })
+	proxytest.WaitFor(t, "a connection", func() bool {
+		c = client.dialOldProcess(t.Context(), "/cam")
+		return c != nil
+	})
 	player := proxytest.NewPlayer(t, c, "rtsp://old/cam")
 	player.Send("DESCRIBE", "")
 	player.WantEnd()

@@ -49,8 +49,13 @@ type Node struct {
 func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 	reg := service.NewRegistry()
 	reg.MustRegister(proxy.PanicMetrics())
-	n := &Node{log: log, drainNotice: c.Front.DrainNotice, drainTimeout: c.Front.DrainTimeout, Metrics: reg, upgrader: newUpgrader(c.inherited)}
-	env := proxy.Env{Next: proxy.Refuse, Gate: proxy.Open, Peers: proxy.Alone, Log: log, Metrics: reg, Estate: c.inherited}
+	n := &Node{
+		log: log, drainNotice: c.Front.DrainNotice, drainTimeout: c.Front.DrainTimeout, Metrics: reg,
+		upgrader: newUpgrader(c.inherited),
+	}
+	env := proxy.Env{
+		Next: proxy.Refuse, Gate: proxy.Open, Peers: proxy.Alone, Log: log, Metrics: reg, Estate: c.inherited,
+	}
 	if err := c.validate(); err != nil || c.parseErr != nil {
 		_, modeErr := n.addModes(c, env) // only to collect the modes' errors
 		return nil, errors.Join(err, modeErr, c.parseErr)
@@ -58,7 +63,10 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 	if err := n.addCluster(c, &env); err != nil {
 		return nil, err
 	}
-	gate, err := admission.New(admission.Config{Options: *c.Admission, Trusted: c.Front.Trusted(), Certificates: c.Front.ClientCA != "", Peers: env.Peers, Edge: n.peerAddrMatcher(), Metrics: reg, Log: log})
+	gate, err := admission.New(admission.Config{
+		Options: *c.Admission, Trusted: c.Front.Trusted(), Certificates: c.Front.ClientCA != "", Peers: env.Peers,
+		Edge: n.peerAddrMatcher(), Metrics: reg, Log: log,
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -74,7 +82,9 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 	gate.RestoreAdminState(l.Orders)
 	n.Parts = append(n.Parts, admin.NamedPart{Name: "admission", Part: gate})
 	origins := c.storedSources.mergeInto(*c.Origins)
-	origins.Optional = slices.ContainsFunc(c.vod.Titles, func(t string) bool { return strings.Contains(t, "://") && !strings.Contains(t, ":///") })
+	origins.Optional = slices.ContainsFunc(c.vod.Titles, func(t string) bool {
+		return strings.Contains(t, "://") && !strings.Contains(t, ":///")
+	})
 	balancer := passthrough.NewBalancer(origins, reg, log)
 	n.Parts = append(n.Parts, admin.NamedPart{Name: "origins", Part: balancer})
 	c.vod.MemoryBudget = c.memoryBudget()
@@ -100,7 +110,10 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 		udp.WarnIfBuffersCapped(log)
 	}
 	library.ReadThrough(handler)
-	n.Front, err = front.New(front.Config{Options: *c.Front, Handler: wrap(handler), Gate: admitter, Peer: n.peerVerifier(), Estate: c.inherited, Waits: func() bool { return balancer.IsAwaitingDiscovery() || gate.IsDraining() }, Metrics: reg, Log: log})
+	n.Front, err = front.New(front.Config{
+		Options: *c.Front, Handler: wrap(handler), Gate: admitter, Peer: n.peerVerifier(), Estate: c.inherited,
+		Waits: func() bool { return balancer.IsAwaitingDiscovery() || gate.IsDraining() }, Metrics: reg, Log: log,
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -108,7 +121,10 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 		return nil, err
 	}
 	n.Parts = append(n.Parts, admin.NamedPart{Name: "front", Part: n.Front})
-	n.Admin, err = admin.New(*c.admin, admin.Config{Parts: n.Parts, Level: level, Metrics: reg, Version: c.Version, Estate: c.inherited, Log: log, Routes: n.initReloader(c, gate, balancer, level)})
+	n.Admin, err = admin.New(*c.admin, admin.Config{
+		Parts: n.Parts, Level: level, Metrics: reg, Version: c.Version, Estate: c.inherited, Log: log,
+		Routes: n.initReloader(c, gate, balancer, level),
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -196,7 +212,9 @@ func (n *Node) Run(ctx context.Context, signals <-chan os.Signal) error {
 
 // addAccessLog wraps admission and the handler chain in the access log, if one is configured. The log starts before the
 // parts that serve viewers and so stops after them, which lets it record the last viewers.
-func (n *Node) addAccessLog(c *Config, gate *admission.Gate) (admitter proxy.Admitter, wrap func(proxy.Handler) proxy.Handler, err error) {
+func (n *Node) addAccessLog(
+	c *Config, gate *admission.Gate,
+) (admitter proxy.Admitter, wrap func(proxy.Handler) proxy.Handler, err error) {
 	if c.access.File == "" {
 		return gate, gate.Wrap, nil
 	}

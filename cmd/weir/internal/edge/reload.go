@@ -144,8 +144,13 @@ func (r *reloader) recordEffective(next *Config, done reloadResult) {
 }
 
 // initReloader creates the node's reloader, and returns the admin routes for reloads, sources and upgrades.
-func (n *Node) initReloader(c *Config, gate *admission.Gate, origins *passthrough.Balancer, level zap.AtomicLevel) map[string]http.HandlerFunc {
-	r := &reloader{log: n.log, level: level, peers: n.Peers, admission: gate, origins: origins, reread: c.reread, effective: map[string]effectiveFlag{}, configured: *c.Origins, storedSources: c.storedSources}
+func (n *Node) initReloader(
+	c *Config, gate *admission.Gate, origins *passthrough.Balancer, level zap.AtomicLevel,
+) map[string]http.HandlerFunc {
+	r := &reloader{
+		log: n.log, level: level, peers: n.Peers, admission: gate, origins: origins, reread: c.reread,
+		effective: map[string]effectiveFlag{}, configured: *c.Origins, storedSources: c.storedSources,
+	}
 	for _, p := range n.Parts {
 		if m, ok := p.Part.(reloadableMode); ok {
 			r.modes = append(r.modes, m)

@@ -22,7 +22,9 @@ func newTestReloader(t testing.TB, text string) (r *reloader, write func(string)
 	write(text)
 	read := func() (*Config, error) {
 		c := NewConfig("weir")
-		return c, c.Parse([]string{"-config", file, "-rtsp", "127.0.0.1:0", "-http", "", "-admin", "127.0.0.1:0", "-splitter.udp", ""})
+		return c, c.Parse([]string{
+			"-config", file, "-rtsp", "127.0.0.1:0", "-http", "", "-admin", "127.0.0.1:0", "-splitter.udp", "",
+		})
 	}
 	c, err := read()
 	proxytest.Must(t, err)
@@ -61,7 +63,8 @@ func TestReloadAppliesOnlyChanges(t *testing.T) {
 func TestReloadDetectsHiddenChanges(t *testing.T) {
 	NewConfig("weir").Flags.VisitAll(func(f *flag.Flag) {
 		before, next := NewConfig("weir"), NewConfig("weir")
-		if before.Flags.Set(f.Name, "/a=http://me:one@10.0.0.1/a") != nil || next.Flags.Set(f.Name, "/a=http://me:two@10.0.0.1/a") != nil {
+		if before.Flags.Set(f.Name, "/a=http://me:one@10.0.0.1/a") != nil ||
+			next.Flags.Set(f.Name, "/a=http://me:two@10.0.0.1/a") != nil {
 			return // the flag takes no URL
 		}
 		r := &reloader{effective: map[string]effectiveFlag{}}
@@ -96,7 +99,8 @@ func TestReloadTreatsAliasAsSameFlag(t *testing.T) {
 		{"source: /a=rtsp://10.0.0.1/a\nsplitter.source: /b=rtsp://10.0.0.1/b", "splitter.source"},
 	} {
 		write(c.text)
-		if got, err := r.reload(); err != nil || strings.Join(slices.Concat(got.Changed, got.Restart), " ") != c.changed {
+		if got, err := r.reload(); err != nil ||
+			strings.Join(slices.Concat(got.Changed, got.Restart), " ") != c.changed {
 			t.Errorf("%q: %+v, %v; want a change of %q", c.text, got, err, c.changed)
 		}
 	}

@@ -162,7 +162,8 @@ func isTempFile(name, suffix string) bool {
 		return false
 	}
 	for _, layout := range []string{"20060102", "2006010215", "0601021504", "02012006", "01022006"} {
-		if t, err := time.Parse(layout, digits); err == nil && t.Year() >= 2020 && t.Before(time.Now().AddDate(0, 0, 2)) {
+		if t, err := time.Parse(layout, digits); err == nil && t.Year() >= 2020 &&
+			t.Before(time.Now().AddDate(0, 0, 2)) {
 			return false
 		}
 	}

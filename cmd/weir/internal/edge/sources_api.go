@@ -74,7 +74,8 @@ func (r *reloader) putSource(w http.ResponseWriter, req *http.Request, path stri
 	body, err := io.ReadAll(http.MaxBytesReader(w, req.Body, maxSourceLength))
 	target := strings.TrimSpace(string(body))
 	if err != nil || target == "" || strings.ContainsAny(target, "\r\n") {
-		http.Error(w, "The body must be the source's URL on one line, such as rtsp://10.0.0.9/stream1.", http.StatusBadRequest)
+		http.Error(w, "The body must be the source's URL on one line, such as rtsp://10.0.0.9/stream1.",
+			http.StatusBadRequest)
 		return
 	}
 	code := http.StatusOK

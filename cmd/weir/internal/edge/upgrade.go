@@ -47,7 +47,8 @@ type upgradeState struct {
 var (
 	errUpgradeInProgress = errors.New("an upgrade is already in progress or complete")
 	errDemo              = errors.New("weir demo cannot be upgraded")
-	errPID1              = errors.New("this process is PID 1, so its container would exit with it: replace the container instead")
+	errPID1              = errors.New(
+		"this process is PID 1, so its container would exit with it: replace the container instead")
 )
 
 func newUpgrader(inherited *inherit.State) *upgrader {
@@ -178,7 +179,8 @@ func (n *Node) handOver(successor *inherit.Successor, parts *service.Group, sign
 // that only with NotifyAccess=all.
 func (n *Node) announce(successor *inherit.Successor) {
 	n.log.Info("a new process serves; this one exits after its last viewer leaves", zap.Int("pid", successor.PID))
-	if _, err := daemon.SdNotify(false, fmt.Sprintf("MAINPID=%d\n%s", successor.PID, daemon.SdNotifyWatchdog)); err != nil {
+	if _, err := daemon.SdNotify(false,
+		fmt.Sprintf("MAINPID=%d\n%s", successor.PID, daemon.SdNotifyWatchdog)); err != nil {
 		n.log.Warn("cannot notify systemd", zap.Error(err))
 	}
 }
@@ -189,7 +191,8 @@ func (n *Node) restartSuccessor(started chan<- *inherit.Successor) {
 	time.Sleep(time.Second) // avoids a tight crash loop
 	successor, err := n.startSuccessor()
 	if err != nil {
-		n.log.Error("cannot start a new process, and this one no longer accepts viewers; restart the service", zap.Error(err))
+		n.log.Error("cannot start a new process, and this one no longer accepts viewers; restart the service",
+			zap.Error(err))
 		return
 	}
 	started <- successor

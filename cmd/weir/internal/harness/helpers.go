@@ -80,7 +80,8 @@ func ResponseContains(url, status, text string) (bool, string) {
 	if err != nil {
 		return false, err.Error()
 	}
-	return fmt.Sprint(res.StatusCode) == status && strings.Contains(string(b), text), fmt.Sprintf("%d %s", res.StatusCode, b)
+	return fmt.Sprint(res.StatusCode) == status && strings.Contains(string(b), text),
+		fmt.Sprintf("%d %s", res.StatusCode, b)
 }
 
 func Median(x []float64) float64 { return slices.Sorted(slices.Values(x))[len(x)/2] }

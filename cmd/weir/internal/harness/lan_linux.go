@@ -72,7 +72,8 @@ func NewLAN(t testing.TB, names ...string) *LAN {
 	}
 	l.Batch(l.hub, script.String())
 	for _, h := range l.Hosts {
-		l.Batch(h.Namespace, "link set lo up\nlink set media up\nlink set gossip up\naddr add "+h.Addr+"/24 dev media\naddr add "+h.gossipAddr+"/24 dev gossip\n")
+		l.Batch(h.Namespace, "link set lo up\nlink set media up\nlink set gossip up\naddr add "+h.Addr+
+			"/24 dev media\naddr add "+h.gossipAddr+"/24 dev gossip\n")
 	}
 	l.keyFile = filepath.Join(t.TempDir(), "keys")
 	if err := os.WriteFile(l.keyFile, []byte(strings.Repeat("5a", 32)), 0o600); err != nil {
@@ -82,7 +83,10 @@ func NewLAN(t testing.TB, names ...string) *LAN {
 }
 
 func (l *LAN) add(name string, i int) {
-	h := &Host{LAN: l, Name: name, Namespace: l.hub + "-" + name, Addr: fmt.Sprintf("10.77.0.%d", i), gossipAddr: fmt.Sprintf("10.78.0.%d", i)}
+	h := &Host{
+		LAN: l, Name: name, Namespace: l.hub + "-" + name, Addr: fmt.Sprintf("10.77.0.%d", i),
+		gossipAddr: fmt.Sprintf("10.78.0.%d", i),
+	}
 	l.IP("netns", "add", h.Namespace)
 	l.T.Cleanup(func() { l.IP("netns", "del", h.Namespace) })
 	transport := &http.Transport{DialContext: h.Dial}
@@ -93,7 +97,8 @@ func (l *LAN) add(name string, i int) {
 
 // addVeth appends the ip(8) commands that connect a namespace to a bridge.
 func addVeth(script *strings.Builder, line, bridge, namespace string) {
-	fmt.Fprintf(script, "link add %s type veth peer name %s netns %s\nlink set %[1]s master %[2]s up\n", line, bridge, namespace)
+	fmt.Fprintf(script, "link add %s type veth peer name %s netns %s\nlink set %[1]s master %[2]s up\n", line,
+		bridge, namespace)
 }
 
 // Batch runs ip(8) commands in a namespace, all in one process.
@@ -173,10 +178,13 @@ func (h *Host) Start(args ...string) *proxytest.Process {
 // StartEdge starts a cluster edge on the host, which joins join unless that is nil. Without -strict, long timeouts keep
 // a busy machine from disconnecting viewers.
 func (h *Host) StartEdge(join *Host, flags ...string) *proxytest.Process {
-	args := []string{Binary(h.LAN.T), "-cluster.listen", h.gossipAddr + ":7946", "-cluster.name", h.Name, "-cluster.key-file", h.LAN.keyFile,
-		"-admin", "127.0.0.1:9090", "-rtsp", h.Addr + ":8554", "-http", h.Addr + ":8080", "-splitter.udp", "", "-passthrough.udp", ""}
+	args := []string{Binary(h.LAN.T), "-cluster.listen", h.gossipAddr + ":7946", "-cluster.name", h.Name,
+		"-cluster.key-file", h.LAN.keyFile,
+		"-admin", "127.0.0.1:9090", "-rtsp", h.Addr + ":8554", "-http", h.Addr + ":8080", "-splitter.udp", "",
+		"-passthrough.udp", ""}
 	if !*Strict {
-		args = append(args, "-splitter.lag", "1m", "-passthrough.lag", "1m", "-front.first-byte", "10m", "-front.idle", "10m")
+		args = append(args, "-splitter.lag", "1m", "-passthrough.lag", "1m", "-front.first-byte", "10m",
+			"-front.idle", "10m")
 	}
 	if join != nil {
 		args = append(args, "-cluster.join", join.gossipAddr+":7946")
@@ -186,8 +194,10 @@ func (h *Host) StartEdge(join *Host, flags ...string) *proxytest.Process {
 
 // StartAgent starts an agent for the host's RTSP origin.
 func (h *Host) StartAgent(join *Host, flags ...string) *proxytest.Process {
-	return h.Start(append([]string{Binary(h.LAN.T), "agent", "-rtsp", h.Addr + ":554", "-probe", "rtsp=describe:/live/clock", "-cluster.listen", h.gossipAddr + ":7946",
-		"-cluster.name", h.Name, "-cluster.key-file", h.LAN.keyFile, "-cluster.join", join.gossipAddr + ":7946", "-drain.notice", "2s"}, flags...)...)
+	return h.Start(append([]string{Binary(h.LAN.T), "agent", "-rtsp", h.Addr + ":554", "-probe",
+		"rtsp=describe:/live/clock", "-cluster.listen", h.gossipAddr + ":7946",
+		"-cluster.name", h.Name, "-cluster.key-file", h.LAN.keyFile, "-cluster.join", join.gossipAddr + ":7946",
+		"-drain.notice", "2s"}, flags...)...)
 }
 
 // OriginStates returns the origins as the host's edge sees them, such as "10.77.0.1:554 up ready".
@@ -273,7 +283,8 @@ func (h *Host) NewHTTPClient() *http.Client {
 
 // EnableMulticast turns on IGMP snooping on the media bridge, and adds a multicast route to every host.
 func (l *LAN) EnableMulticast() {
-	l.IP("-n", l.hub, "link", "set", "media", "type", "bridge", "mcast_snooping", "1", "mcast_querier", "1", "mcast_query_interval", "100",
+	l.IP("-n", l.hub, "link", "set", "media", "type", "bridge", "mcast_snooping", "1", "mcast_querier", "1",
+		"mcast_query_interval", "100",
 		// with IGMPv2, a host suppresses its report when it sees another's
 		"mcast_startup_query_interval", "100", "mcast_igmp_version", "3")
 	for _, h := range l.Hosts {
@@ -299,7 +310,8 @@ func (l *LAN) GroupMembers(group string) string {
 
 // SentBytes returns the number of bytes that the host has sent on the media network.
 func (h *Host) SentBytes() int {
-	out, err := exec.Command("ip", "netns", "exec", h.Namespace, "cat", "/sys/class/net/media/statistics/tx_bytes").Output()
+	out, err := exec.Command("ip", "netns", "exec", h.Namespace, "cat",
+		"/sys/class/net/media/statistics/tx_bytes").Output()
 	n, aerr := strconv.Atoi(strings.TrimSpace(string(out)))
 	if err != nil || aerr != nil {
 		h.LAN.T.Fatal("bytes sent:", err, aerr)
@@ -309,6 +321,8 @@ func (h *Host) SentBytes() int {
 
 // StartEncoder runs ffmpeg on the host to send live H.264 and AAC to target, in the given ffmpeg format.
 func (h *Host) StartEncoder(format, target string) *proxytest.Process {
-	return h.Start("ffmpeg", "-loglevel", "error", "-re", "-f", "lavfi", "-i", "testsrc=size=320x240:rate=25", "-f", "lavfi", "-i", "sine",
-		"-c:v", "libx264", "-preset", "ultrafast", "-tune", "zerolatency", "-g", "25", "-c:a", "aac", "-f", format, target)
+	return h.Start("ffmpeg", "-loglevel", "error", "-re", "-f", "lavfi", "-i", "testsrc=size=320x240:rate=25", "-f",
+		"lavfi", "-i", "sine",
+		"-c:v", "libx264", "-preset", "ultrafast", "-tune", "zerolatency", "-g", "25", "-c:a", "aac",
+		"-f", format, target)
 }

@@ -42,7 +42,8 @@ func PackagedVODOrigin(t testing.TB) (origin *CountingOrigin, assets string) {
 	dir := t.TempDir()
 	RunFFmpeg(t, dir, "-i", ClipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "clip.mp4")
 	RunFFmpeg(t, dir, "-stream_loop", "-1", "-i", "clip.mp4", "-t", "60", "-c", "copy", "recorded.ts")
-	RunFFmpeg(t, dir, "-i", "recorded.ts", "-c", "copy", "-map", "0:v", "-map", "0:a", "-f", "hls", "-hls_time", "4", "-hls_playlist_type", "vod",
+	RunFFmpeg(t, dir, "-i", "recorded.ts", "-c", "copy", "-map", "0:v", "-map", "0:a", "-f", "hls", "-hls_time", "4",
+		"-hls_playlist_type", "vod",
 		"-var_stream_map", "v:0,agroup:sound a:0,agroup:sound", "-master_pl_name", "packaged.m3u8", "part%v.m3u8")
 	origin = StartCountingOrigin(t, &FileOrigin{Dir: dir})
 	return origin, "/packaged=" + origin.URL + "/packaged.m3u8 /recorded=" + origin.URL + "/recorded.ts"

@@ -38,7 +38,8 @@ func OriginMain() {
 		go (&replicaOrigin{lag: *lag, window: *window}).serve(*web) //nolint:errcheck // clients see the failure
 	}
 	if *radio != "" {
-		go http.ListenAndServe(*radio, http.HandlerFunc(ServeSilentRadio)) //nolint:errcheck,gosec // the client sees the failure
+		//nolint:errcheck,gosec // the client sees the failure
+		go http.ListenAndServe(*radio, http.HandlerFunc(ServeSilentRadio))
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
@@ -91,7 +92,10 @@ func ServeSilentRadio(w http.ResponseWriter, r *http.Request) {
 type FileOrigin struct{ Dir string }
 
 func (o *FileOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	kinds := map[string]string{".m3u8": "application/vnd.apple.mpegurl", ".mpd": "application/dash+xml", ".m4s": "video/iso.segment", ".mp4": "video/mp4", ".ts": "video/mp2t"}
+	kinds := map[string]string{
+		".m3u8": "application/vnd.apple.mpegurl", ".mpd": "application/dash+xml", ".m4s": "video/iso.segment",
+		".mp4": "video/mp4", ".ts": "video/mp2t",
+	}
 	name := filepath.Join(o.Dir, filepath.FromSlash(filepath.Clean("/"+r.URL.Path)))
 	info, err := os.Stat(name)
 	kind := kinds[filepath.Ext(name)]

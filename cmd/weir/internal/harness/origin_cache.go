@@ -59,7 +59,8 @@ func (o *CacheOrigin) WantRequests(t testing.TB, path string, want int) {
 	}
 	var what []string
 	for _, r := range got {
-		what = append(what, fmt.Sprint(r.Method, " ", r.URL.RawQuery, " ", r.Header.Get("Range"), r.Header.Get("If-None-Match")))
+		what = append(what, fmt.Sprint(r.Method, " ", r.URL.RawQuery, " ", r.Header.Get("Range"),
+			r.Header.Get("If-None-Match")))
 	}
 	t.Errorf("%s: %d requests at the origin, want %d: %q", path, len(got), want, what)
 }

@@ -103,7 +103,9 @@ func (o *CountingOrigin) WantEachOnce(t testing.TB, kind string, is func(request
 
 // Total returns the number of requests for path, with any query.
 func (o *CountingOrigin) Total(path string) (n int) {
-	for _, times := range o.Requests(func(request string) bool { return request == path || strings.HasPrefix(request, path+"?") }) {
+	for _, times := range o.Requests(func(request string) bool {
+		return request == path || strings.HasPrefix(request, path+"?")
+	}) {
 		n += times
 	}
 	return n

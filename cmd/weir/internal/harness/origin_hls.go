@@ -66,7 +66,8 @@ func (s *LiveHLSOrigin) file(w http.ResponseWriter, r *http.Request, kind string
 func (s *LiveHLSOrigin) playlist(last int) []byte {
 	first := last - s.Window + 1
 	var b bytes.Buffer
-	fmt.Fprintf(&b, "#EXTM3U\n#EXT-X-VERSION:3\n#EXT-X-TARGETDURATION:%.0f\n#EXT-X-MEDIA-SEQUENCE:%d\n", s.Target.Seconds(), first)
+	fmt.Fprintf(&b, "#EXTM3U\n#EXT-X-VERSION:3\n#EXT-X-TARGETDURATION:%.0f\n#EXT-X-MEDIA-SEQUENCE:%d\n",
+		s.Target.Seconds(), first)
 	for i := first; i <= last; i++ {
 		fmt.Fprintf(&b, "#EXTINF:%.6f,\n%d.ts\n", s.Target.Seconds(), i)
 	}

@@ -56,7 +56,8 @@ func writeFrames(ctx context.Context, m *gohlslib.Muxer, track *gohlslib.Track, 
 	start := time.Now()
 	for n := 0; SleepUntil(ctx, start.Add(time.Duration(n)*step)); n++ {
 		at := time.Duration(n) * step
-		if err := m.WriteH264(track, start.Add(at), int64(at/time.Microsecond)*90/1000, frames[n%len(frames)]); err != nil {
+		if err := m.WriteH264(track, start.Add(at), int64(at/time.Microsecond)*90/1000,
+			frames[n%len(frames)]); err != nil {
 			return fmt.Errorf("frame %d: %w", n, err)
 		}
 	}

@@ -70,7 +70,8 @@ func (o *replicaOrigin) newest(now time.Time) int64 {
 func (o *replicaOrigin) playlist(last int64) []byte {
 	var b bytes.Buffer
 	first := last - o.window + 1
-	fmt.Fprintf(&b, "#EXTM3U\n#EXT-X-VERSION:3\n#EXT-X-TARGETDURATION:%.0f\n#EXT-X-MEDIA-SEQUENCE:%d\n", ReplicaTarget.Seconds(), first)
+	fmt.Fprintf(&b, "#EXTM3U\n#EXT-X-VERSION:3\n#EXT-X-TARGETDURATION:%.0f\n#EXT-X-MEDIA-SEQUENCE:%d\n",
+		ReplicaTarget.Seconds(), first)
 	for i := first; i <= last; i++ {
 		fmt.Fprintf(&b, "#EXTINF:%.3f,\n%d.ts\n", ReplicaTarget.Seconds(), i)
 	}

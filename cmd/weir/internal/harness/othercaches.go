@@ -17,7 +17,9 @@ func OtherCache(t testing.TB, name, addr, origin string, flags []string) *exec.C
 	t.Helper()
 	switch name {
 	case "nginx":
-		return NginxCache(t, addr, NginxOptions{Origin: origin, Dir: flagValue(flags, "-cache.dir", t.TempDir()), NoPush: "on"})
+		return NginxCache(t, addr, NginxOptions{
+			Origin: origin, Dir: flagValue(flags, "-cache.dir", t.TempDir()), NoPush: "on",
+		})
 	case "varnish":
 		return VarnishCache(t, addr, origin)
 	}
@@ -84,7 +86,8 @@ func VarnishCache(t testing.TB, addr, origin string) *exec.Cmd {
 	t.Helper()
 	program := FindProgram(t, "varnishd", "varnish")
 	FindProgram(t, "gcc", "gcc") // Varnish compiles its VCL
-	return exec.Command(program, "-F", "-n", t.TempDir(), "-j", "none", "-a", addr, "-b", strings.TrimPrefix(origin, "http://"),
+	return exec.Command(program, "-F", "-n", t.TempDir(), "-j", "none", "-a", addr, "-b",
+		strings.TrimPrefix(origin, "http://"),
 		"-s", "malloc,512m", "-T", "none")
 }
 

@@ -22,7 +22,9 @@ const playerPackages = "ffmpeg gstreamer1.0-tools gstreamer1.0-plugins-good gstr
 
 // gstElements checks for the GStreamer elements that the tests use.
 var gstElements = sync.OnceValue(func() (err error) {
-	for _, element := range []string{"playbin", "rtspsrc", "rtph264depay", "rtpmp4gdepay", "h264parse", "avdec_h264", "avdec_aac"} {
+	for _, element := range []string{
+		"playbin", "rtspsrc", "rtph264depay", "rtpmp4gdepay", "h264parse", "avdec_h264", "avdec_aac",
+	} {
 		err = errors.Join(err, exec.Command("gst-inspect-1.0", "--exists", element).Run())
 	}
 	return err
@@ -54,7 +56,8 @@ func PlayFFmpeg(t testing.TB, url, transport string) error {
 	}
 	frames := CountFrames(out)
 	if frames["0"] < 65 || frames["1"] < 125 {
-		return fmt.Errorf("ffmpeg decoded %d video and %d audio frames in 3 s, want about 75 and 140", frames["0"], frames["1"])
+		return fmt.Errorf("ffmpeg decoded %d video and %d audio frames in 3 s, want about 75 and 140",
+			frames["0"], frames["1"])
 	}
 	return nil
 }
@@ -72,7 +75,9 @@ func CountFrames(framecrc []byte) map[string]int {
 // PlayGStreamer plays an RTSP stream in real time until it has rendered the given numbers of video and audio frames,
 // and returns the player's failure. If meanwhile is not nil, it runs during playback with a function that returns the
 // video frames so far.
-func PlayGStreamer(t testing.TB, url, transport string, frames, audioFrames int, meanwhile func(rendered func() int)) error {
+func PlayGStreamer(
+	t testing.TB, url, transport string, frames, audioFrames int, meanwhile func(rendered func() int),
+) error {
 	t.Helper()
 	NeedPlayer(t, "gst-launch-1.0")
 	defer AcquirePlayerSlot()()
@@ -82,7 +87,8 @@ func PlayGStreamer(t testing.TB, url, transport string, frames, audioFrames int,
 	// rtspu and rtsph select the transport.
 	cmd := exec.CommandContext(ctx, "gst-launch-1.0", "-v", "playbin",
 		"uri="+strings.Replace(url, "rtsp:", "rtsp"+transport[:1]+":", 1),
-		"video-sink=fakesink name=video sync=true silent=false", "audio-sink=fakesink name=audio sync=true silent=false")
+		"video-sink=fakesink name=video sync=true silent=false",
+		"audio-sink=fakesink name=audio sync=true silent=false")
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	cmd.WaitDelay = proxytest.Timeout
 	out := &renderCounter{wantVideo: frames, wantAudio: audioFrames, stop: cancel}
@@ -101,7 +107,8 @@ func PlayGStreamer(t testing.TB, url, transport string, frames, audioFrames int,
 		return fmt.Errorf("gst-launch-1.0: %s\n%s", m, Tail(text))
 	}
 	if out.video < frames || out.audio < audioFrames {
-		return fmt.Errorf("%d video and %d audio frames, want %d and %d:\n%s", out.video, out.audio, frames, audioFrames, Tail(renderedLine.ReplaceAllString(text, "")))
+		return fmt.Errorf("%d video and %d audio frames, want %d and %d:\n%s", out.video, out.audio, frames,
+			audioFrames, Tail(renderedLine.ReplaceAllString(text, "")))
 	}
 	return nil
 }
@@ -164,7 +171,8 @@ gi.require_version("Gst", "1.0")
 gi.require_version("GstRtspServer", "1.0")
 from gi.repository import Gst, GstRtspServer
 Gst.init(None)
-assert all(map(Gst.ElementFactory.find, "openh264enc avenc_aac qtdemux rtph264pay rtpmp4gpay playbin rtspsrc avdec_h264 avdec_aac".split()))
+elements = "openh264enc avenc_aac qtdemux rtph264pay rtpmp4gpay playbin rtspsrc avdec_h264 avdec_aac"
+assert all(map(Gst.ElementFactory.find, elements.split()))
 `).CombinedOutput()
 })
 
@@ -174,14 +182,16 @@ func NeedGStreamer(t testing.TB) {
 	proxytest.Slow(t)
 	if out, err := gstForPython(); err != nil {
 		t.Logf("%v\n%s", err, out)
-		proxytest.Missing(t, "GStreamer for Python, with all that is used,", playerPackages+" python3-gi gir1.2-gst-rtsp-server-1.0")
+		proxytest.Missing(t, "GStreamer for Python, with all that is used,",
+			playerPackages+" python3-gi gir1.2-gst-rtsp-server-1.0")
 	}
 }
 
 // PacketTimes returns the DTS of each packet of a stream in a file.
 func PacketTimes(t testing.TB, ctx context.Context, name, stream string) (times []time.Duration) {
 	t.Helper()
-	out, err := exec.CommandContext(ctx, "ffprobe", "-v", "error", "-select_streams", stream, "-show_entries", "packet=dts_time", "-of", "csv=p=0", name).Output()
+	out, err := exec.CommandContext(ctx, "ffprobe", "-v", "error", "-select_streams", stream, "-show_entries",
+		"packet=dts_time", "-of", "csv=p=0", name).Output()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -82,7 +82,9 @@ func (h *Host) WatchOver(transport, url string, n int) (all []*Viewer) {
 }
 
 func (w *Viewer) run(ctx context.Context) {
-	v, err := w.h.OpenViewer(ctx, rtspclient.Options{URL: w.URL, Transport: w.transport, OnPacket: w.packet, OnRTCP: w.report})
+	v, err := w.h.OpenViewer(ctx, rtspclient.Options{
+		URL: w.URL, Transport: w.transport, OnPacket: w.packet, OnRTCP: w.report,
+	})
 	if err == nil {
 		err = v.Run(ctx)
 	}
@@ -134,7 +136,8 @@ func (w *Viewer) report(track int, pkt []byte) {
 		return
 	}
 	now := senderReport{timestamp: binary.BigEndian.Uint32(pkt[16:])}
-	now.ntp = time.Duration(binary.BigEndian.Uint32(pkt[8:]))*time.Second + time.Duration(uint64(binary.BigEndian.Uint32(pkt[12:]))*uint64(time.Second)>>32)
+	now.ntp = time.Duration(binary.BigEndian.Uint32(pkt[8:]))*time.Second +
+		time.Duration(uint64(binary.BigEndian.Uint32(pkt[12:]))*uint64(time.Second)>>32)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if before := w.reports[track]; before.ntp != 0 {
@@ -171,7 +174,8 @@ func LongestGap(t testing.TB, all []*Viewer) (longest time.Duration) {
 	for _, w := range all {
 		w.mu.Lock()
 		if w.ended || w.backwardSteps > 0 {
-			t.Errorf("viewer on %s of %s: %v; timestamps went backwards %d times", w.h.Name, w.URL, w.err, w.backwardSteps)
+			t.Errorf("viewer on %s of %s: %v; timestamps went backwards %d times", w.h.Name, w.URL, w.err,
+				w.backwardSteps)
 		}
 		longest = max(longest, w.packets.longest())
 		w.mu.Unlock()

@@ -12,8 +12,8 @@ import (
 	"weir/proxy/admin"
 )
 
-// CheckCommand runs weir check, the health check for containers and keepalived. Every failure exits with 1, because Docker
-// reserves 2.
+// CheckCommand runs weir check, the health check for containers and keepalived. Every failure exits with 1, because
+// Docker reserves 2.
 func CheckCommand(ctx context.Context, in cli.Invocation) error {
 	err := checkReadiness(ctx, in)
 	if errors.Is(err, cli.ErrUsage) {
@@ -33,7 +33,8 @@ func checkReadiness(ctx context.Context, in cli.Invocation) error {
 			fs.Var(ignoredFlag(cli.IsBoolFlag(f)), f.Name, "")
 		}
 	})
-	err := cli.ParseCommand(fs, in, "[flags]", "Checks whether a running edge or agent is ready, as a health check for Docker or keepalived. The exit code is 0 or 1.")
+	err := cli.ParseCommand(fs, in, "[flags]", "Checks whether a running edge or agent is ready, as a health check "+
+		"for Docker or keepalived. The exit code is 0 or 1.")
 	if fileErr, ok := errors.AsType[cli.FileError](err); ok {
 		fmt.Fprintf(in.Stderr, "weir: warning: %v\n", fileErr)
 		cli.SalvageFile(fs)

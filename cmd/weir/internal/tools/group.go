@@ -34,7 +34,8 @@ func GroupCommand(_ context.Context, in cli.Invocation) error {
 func parseWorkload(in cli.Invocation) (*vodWorkload, error) {
 	a := &vodWorkload{rate: 5e6}
 	fs := flag.NewFlagSet("weir group", flag.ContinueOnError)
-	fs.IntVar(&a.arrivals, "arrivals", 0, "number of `viewers` that start the asset within its duration, which is about the number of concurrent viewers")
+	fs.IntVar(&a.arrivals, "arrivals", 0,
+		"number of `viewers` that start the asset within its duration, which is about the number of concurrent viewers")
 	fs.DurationVar(&a.length, "length", 2*time.Hour, "duration of the VOD asset")
 	fs.DurationVar(&a.window, "window", 30*time.Second, "how far a viewer may trail another and still share its stream")
 	fs.DurationVar(&a.channelInterval, "every", 5*time.Minute, "interval between NVOD channels, as in -splitter.title")
@@ -76,7 +77,8 @@ func (a *vodWorkload) validate() error {
 // compare returns a table with one row per delivery method.
 func (a *vodWorkload) compare() *cli.Table {
 	t := &cli.Table{Header: []string{"METHOD", "STREAMS", "EDGE BUFFER", "VIEWERS MISS"},
-		Footer: "Assets at HTTP origins are cached, whichever way viewers play them. Assets at\nRTSP origins are grouped and patched if they are configured with -vod, and\notherwise relayed with one stream per viewer."}
+		Footer: "Assets at HTTP origins are cached, whichever way viewers play them. Assets at\nRTSP origins are " +
+			"grouped and patched if they are configured with -vod, and\notherwise relayed with one stream per viewer."}
 	add := func(way, streams string, kept float64, miss string) {
 		bytes := kept * a.length.Seconds() * float64(a.rate) / 8
 		t.Rows = append(t.Rows, []string{way, fmt.Sprintf("%7s", streams), cli.FormatBytes(bytes), miss})
@@ -86,11 +88,13 @@ func (a *vodWorkload) compare() *cli.Table {
 	viewers := float64(a.arrivals)
 	add("one stream per viewer", mean(viewers), 0, "nothing")
 	channels := float64(splitter.VODChannelCount(a.length, a.channelInterval))
-	add("NVOD, "+cli.Plural(int(channels), "channel"), mean(ChannelStreams(viewers, channels)), 0, "up to "+cli.FormatDuration((a.length/time.Duration(channels)).Round(time.Second)))
+	add("NVOD, "+cli.Plural(int(channels), "channel"), mean(ChannelStreams(viewers, channels)), 0,
+		"up to "+cli.FormatDuration((a.length/time.Duration(channels)).Round(time.Second)))
 	streams, kept := windowStreams(viewers, float64(a.window)/float64(a.length))
 	add("grouped, window of "+cli.FormatDuration(a.window), mean(streams), kept, "nothing")
 	streams, kept, window := patchStreams(viewers)
-	add("patching, window of "+cli.FormatDuration(time.Duration(window*float64(a.length)).Round(time.Second)), mean(streams), kept, "nothing")
+	add("patching, window of "+cli.FormatDuration(time.Duration(window*float64(a.length)).Round(time.Second)),
+		mean(streams), kept, "nothing")
 	add("cached asset", "once", 1, "nothing")
 	return t
 }

@@ -10,6 +10,13 @@ import (
 	"weir/cmd/weir/load"
 )
 
+const loadText = `Plays a stream with many simulated viewers, and reports failures, throughput, loss and
+startup times. The exit code is 1 if any viewer failed.
+
+HLS is played like a real player: the variant with the highest bit rate, starting three
+target durations behind the live edge, or three parts with LL-HLS. Any other HTTP file is
+downloaded repeatedly, and a progressive stream such as live.mp4 is read while it lasts.`
+
 // LoadCommand runs weir load. It fails unless every viewer plays to the end.
 func LoadCommand(ctx context.Context, in cli.Invocation) error {
 	l, asJSON, err := parseLoad(in)
@@ -29,12 +36,7 @@ func parseLoad(in cli.Invocation) (l *load.Options, asJSON bool, err error) {
 	fs := flag.NewFlagSet("weir load", flag.ContinueOnError)
 	l = load.Flags(fs)
 	fs.BoolVar(&asJSON, "json", false, "print only the result, as one JSON object")
-	err = cli.ParseCommand(fs, in, "[flags] -url URL",
-		"Plays a stream with many simulated viewers, and reports failures, throughput, loss and startup times.\n"+
-			"HLS is played like a real player: the variant with the highest bit rate, starting three target durations\n"+
-			"behind the live edge, or three parts with LL-HLS. Any other HTTP file is downloaded repeatedly, and a\n"+
-			"progressive stream such as live.mp4 is read for as long as it lasts.\n"+
-			"The exit code is 1 if any viewer failed.")
+	err = cli.ParseCommand(fs, in, "[flags] -url URL", loadText)
 	if err != nil {
 		return nil, false, err
 	}

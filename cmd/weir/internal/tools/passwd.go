@@ -20,7 +20,8 @@ import (
 // because arguments show in the process list.
 func PasswdCommand(_ context.Context, in cli.Invocation) error {
 	fs := flag.NewFlagSet("weir passwd", flag.ContinueOnError)
-	err := cli.ParseCommand(fs, in, "NAME", "Reads a password, and prints a line for the -admission.users file:\n\n  weir passwd anna >> users.txt")
+	err := cli.ParseCommand(fs, in, "NAME",
+		"Reads a password, and prints a line for the -admission.users file:\n\n  weir passwd anna >> users.txt")
 	if err != nil {
 		return err
 	}

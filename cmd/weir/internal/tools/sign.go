@@ -39,7 +39,8 @@ func SignCommand(_ context.Context, in cli.Invocation) error {
 	}
 	keys, err := textfile.ReadFile(s.keys, textfile.SmallLimit)
 	if errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("-keys: %w: a key is a line with a name and at least 32 characters, such as \"k1 $(openssl rand -hex 32)\"", err)
+		return fmt.Errorf("-keys: %w: a key is a line with a name and at least 32 characters, such as \"k1 "+
+			"$(openssl rand -hex 32)\"", err)
 	}
 	if err != nil {
 		return fmt.Errorf("-keys: %w", err)
@@ -61,14 +62,19 @@ func parseSignOptions(in cli.Invocation) (*signOptions, error) {
 	s := &signOptions{}
 	fs := flag.NewFlagSet("weir sign", flag.ContinueOnError)
 	fs.StringVar(&s.keys, "keys", "", "key `file`, the same as the edges' -admission.keys")
-	fs.StringVar(&s.keys, "admission.keys", "", "key `file`; the same as -keys, so that the edges' configuration can be used")
+	fs.StringVar(&s.keys, "admission.keys", "",
+		"key `file`; the same as -keys, so that the edges' configuration can be used")
 	fs.StringVar(&s.kid, "key", "", "`name` of the signing key; by default the first in the file")
-	fs.StringVar(&s.claim.Path, "path", "", "grant this `path` and everything below it, not percent-encoded. For HLS and DASH, use the directory that holds the playlist and segments")
-	fs.DurationVar(&s.validity, "for", defaultValidity, "how long the token is valid. Players request segments until the end, so it must exceed the viewing time")
-	fs.StringVar(&s.addr, "addr", "", "restrict the token to a client address or CIDR `prefix`, such as 10.0.0.0/8. Mobile clients often change their address")
+	fs.StringVar(&s.claim.Path, "path", "", "grant this `path` and everything below it, not percent-encoded. For "+
+		"HLS and DASH, use the directory that holds the playlist and segments")
+	fs.DurationVar(&s.validity, "for", defaultValidity,
+		"how long the token is valid. Players request segments until the end, so it must exceed the viewing time")
+	fs.StringVar(&s.addr, "addr", "", "restrict the token to a client address or CIDR `prefix`, such as "+
+		"10.0.0.0/8. Mobile clients often change their address")
 	fs.StringVar(&s.claim.Class, "class", "", "viewer `class`, one of -admission.class")
 	fs.IntVar(&s.claim.Max, "max", 0, "maximum number of concurrent viewers with this token; 0 means no limit")
-	fs.StringVar(&s.claim.Subject, "subject", "", "user `name`. -max and -admission.per-subject count all tokens with the same name together")
+	fs.StringVar(&s.claim.Subject, "subject", "",
+		"user `name`. -max and -admission.per-subject count all tokens with the same name together")
 	fs.StringVar(&s.url, "url", "", "`URL` to add the token to; without it, only the token is printed")
 	err := cli.ParseCommand(fs, in, "[flags] -keys FILE -path PATH",
 		"Creates a token that grants access on edges with the same key file. Viewers pass it in the URL as ?token=.")
@@ -127,14 +133,17 @@ func parseAddrOrPrefix(s string) (netip.Prefix, error) {
 func (s *signOptions) signedURL(token string) (string, error) {
 	u, err := url.Parse(s.url)
 	if err != nil || u.Opaque != "" || !strings.HasPrefix(u.Path, "/") {
-		return "", fmt.Errorf("-url %q has no path: use a full URL, such as http://edge:8080/vod/movie/master.m3u8 (%w)", s.url, cli.ErrUsage)
+		return "", fmt.Errorf(
+			"-url %q has no path: use a full URL, such as http://edge:8080/vod/movie/master.m3u8 (%w)",
+			s.url, cli.ErrUsage)
 	}
 	p, err := proxy.CleanHTTPPath(u.EscapedPath())
 	if err != nil {
 		return "", fmt.Errorf("-url: %w: edges reject it", err)
 	}
 	if below := strings.TrimSuffix(s.claim.Path, "/") + "/"; p != s.claim.Path && !strings.HasPrefix(p, below) {
-		return "", fmt.Errorf("-url: %s is not below -path %s: the token would not grant it (%w)", p, s.claim.Path, cli.ErrUsage)
+		return "", fmt.Errorf("-url: %s is not below -path %s: the token would not grant it (%w)", p,
+			s.claim.Path, cli.ErrUsage)
 	}
 	for pair := range strings.SplitSeq(u.RawQuery, "&") {
 		if name, _, _ := strings.Cut(pair, "="); name == "token" || name == "jwt" {

@@ -24,7 +24,9 @@ func runSign(t testing.TB, args ...string) (string, error) {
 	keys := "k1 " + strings.Repeat("x", 32) + "\nk2 " + strings.Repeat("y", 32) + "\n"
 	proxytest.Must(t, os.WriteFile(name, []byte(keys), 0o600))
 	var out bytes.Buffer
-	err := SignCommand(t.Context(), cli.Invocation{Args: append([]string{"-keys", name}, args...), Stdout: &out, Stderr: io.Discard})
+	err := SignCommand(t.Context(), cli.Invocation{
+		Args: append([]string{"-keys", name}, args...), Stdout: &out, Stderr: io.Discard,
+	})
 	return strings.TrimSuffix(out.String(), "\n"), err
 }
 
@@ -46,7 +48,8 @@ func TestSignCommand(t *testing.T) {
 			t.Fatalf("%s: %v", args, err)
 		}
 		c := tokenClaims(t, token)
-		got, want := strings.Join([]string{c[1], c[3], c[4], c[5], c[6], c[7]}, "|"), strings.Join([]string{key, path, from, class, max, subject}, "|")
+		got, want := strings.Join([]string{c[1], c[3], c[4], c[5], c[6], c[7]}, "|"),
+			strings.Join([]string{key, path, from, class, max, subject}, "|")
 		if got != want {
 			t.Errorf("%s: claims %s, want %s", args, got, want)
 		}
@@ -57,7 +60,8 @@ func TestSignCommand(t *testing.T) {
 	}
 	f("-path /vod/film", "k1", "/vod/film", "", "", "0", "", 6*time.Hour)
 	f("-path / -for 90s -key k2", "k2", "/", "", "", "0", "", 90*time.Second)
-	f("-path /cam -addr 10.1.2.3/8 -class gold -max 2 -subject bob", "k1", "/cam", "10.0.0.0/8", "gold", "2", "bob", 6*time.Hour)
+	f("-path /cam -addr 10.1.2.3/8 -class gold -max 2 -subject bob", "k1", "/cam", "10.0.0.0/8", "gold", "2",
+		"bob", 6*time.Hour)
 	f("-path /cam -addr 2001:db8::1", "k1", "/cam", "2001:db8::1/128", "", "0", "", 6*time.Hour)
 }
 

@@ -62,12 +62,14 @@ func WarmCommand(ctx context.Context, in cli.Invocation) error {
 func warm(ctx context.Context, in cli.Invocation, stdin io.Reader) error {
 	fs := flag.NewFlagSet("weir warm", flag.ContinueOnError)
 	w := &warmer{}
-	edge := fs.String("edge", "http://127.0.0.1:8080", "`URL` of the edge to preload. Every request goes there, with the Host of the listed URL")
+	edge := fs.String("edge", "http://127.0.0.1:8080",
+		"`URL` of the edge to preload. Every request goes there, with the Host of the listed URL")
 	fs.IntVar(&w.parallel, "parallel", 4, "number of concurrent `requests`")
-	fs.Var(&w.limiter.Rate, "rate", "average download rate of all requests together, such as 200Mbit/s; 0 means no limit. The edge may fetch a large object faster than this")
+	fs.Var(&w.limiter.Rate, "rate", "average download rate of all requests together, such as 200Mbit/s; 0 means no "+
+		"limit. The edge may fetch a large object faster than this")
 	fs.BoolVar(&w.follow, "follow", false, "also request the renditions and segments of HLS playlists")
 	if err := cli.ParseCommand(fs, in, "[flags] URL|@FILE|-...",
-		"Preloads an edge's cache. URLs come from the arguments, from files with one per line, or from standard input (-).\n"+
+		"Preloads an edge's cache. URLs come from the arguments, from files, or from standard input (-).\n"+
 			"Empty lines and lines that start with # are skipped. A path is resolved against -edge."); err != nil {
 		return err
 	}
@@ -102,7 +104,8 @@ func (w *warmer) validate(edge string, args int) (err error) {
 
 // newWarmBar returns a progress bar that is visible only on a terminal.
 func newWarmBar(stderr io.Writer) *progressbar.ProgressBar {
-	return progressbar.NewOptions64(1, progressbar.OptionSetWriter(stderr), progressbar.OptionSetVisibility(cli.IsTerminal(stderr)),
+	return progressbar.NewOptions64(1, progressbar.OptionSetWriter(stderr),
+		progressbar.OptionSetVisibility(cli.IsTerminal(stderr)),
 		progressbar.OptionShowCount(), progressbar.OptionThrottle(100*time.Millisecond), progressbar.OptionSetWidth(30))
 }
 
@@ -174,10 +177,13 @@ func (w *warmer) newJob(s string) warmJob {
 // report prints the summary, and returns an error if any request failed.
 func (w *warmer) report(ctx context.Context, in cli.Invocation, took time.Duration) error {
 	t := &w.stats
-	fmt.Fprintf(in.Stdout, "%s: %d stored, %d already cached, %d not cacheable, %d failed; %.1f MB in %.1f s\n", cli.Plural(t.done, "URL"),
-		t.byStatus[statusStored], t.byStatus[statusHit], t.byStatus[statusNotStored]+t.byStatus[statusUnknown], t.failed, float64(t.bytes)/1e6, took.Seconds())
+	fmt.Fprintf(in.Stdout, "%s: %d stored, %d already cached, %d not cacheable, %d failed; %.1f MB in %.1f s\n",
+		cli.Plural(t.done, "URL"),
+		t.byStatus[statusStored], t.byStatus[statusHit], t.byStatus[statusNotStored]+t.byStatus[statusUnknown],
+		t.failed, float64(t.bytes)/1e6, took.Seconds())
 	if n := t.byStatus[statusUnknown]; n > 0 && n == t.done-t.failed {
-		fmt.Fprintln(in.Stderr, "No response had a Cache-Status header: is cache in the edge's -mode, and is -edge right?")
+		fmt.Fprintln(in.Stderr,
+			"No response had a Cache-Status header: is cache in the edge's -mode, and is -edge right?")
 	}
 	var err error
 	if t.failed > 0 {
@@ -185,7 +191,8 @@ func (w *warmer) report(ctx context.Context, in cli.Invocation, took time.Durati
 		if t.failed > len(t.failures) {
 			more = "\n  and others"
 		}
-		err = fmt.Errorf("%d of %s failed:\n  %s%s", t.failed, cli.Plural(t.done, "URL"), strings.Join(t.failures, "\n  "), more)
+		err = fmt.Errorf("%d of %s failed:\n  %s%s", t.failed, cli.Plural(t.done, "URL"),
+			strings.Join(t.failures, "\n  "), more)
 	}
 	if ctx.Err() != nil {
 		err = errors.Join(context.Cause(ctx), err)

@@ -87,7 +87,9 @@ func (e *fakeEdge) check(t testing.TB, want ...string) {
 
 // URLs come from arguments, files and standard input, and keep their Host header.
 func TestWarm(t *testing.T) {
-	e := newFakeEdge(t, map[string]string{"/a.ts": "12345", "/b.ts?x=1": "123", "/c%20d": "1", "/e": "", "/private/f": "12"})
+	e := newFakeEdge(t, map[string]string{
+		"/a.ts": "12345", "/b.ts?x=1": "123", "/c%20d": "1", "/e": "", "/private/f": "12",
+	})
 	list := filepath.Join(t.TempDir(), "list")
 	proxytest.Must(t, os.WriteFile(list, []byte("# a comment\n\n https://cdn.example/b.ts?x=1 \r\n/c%20d\n"), 0o600))
 	out, _, err := runWarm(t, "/a.ts\nprivate/f", "-edge", e.URL, "-parallel", "1", "/a.ts", "@"+list, "-", "/e#top")
@@ -102,7 +104,8 @@ func TestWarmReadsListEncodings(t *testing.T) {
 		e := newFakeEdge(t, map[string]string{"/vod/caf%C3%A9.mp4": "a", "/vod/b.mp4": "b"})
 		list := filepath.Join(t.TempDir(), "list")
 		proxytest.Must(t, os.WriteFile(list, text, 0o600))
-		if out, _, err := runWarm(t, "", "-edge", e.URL, "@"+list); err != nil || !strings.HasPrefix(out, "2 URLs: 2 stored") {
+		if out, _, err := runWarm(t, "", "-edge", e.URL, "@"+list); err != nil ||
+			!strings.HasPrefix(out, "2 URLs: 2 stored") {
 			t.Errorf("%s: %q, %v", as, out, err)
 		}
 	}
@@ -119,13 +122,17 @@ func TestWarmFollows(t *testing.T) {
 	}
 	has := map[string]string{
 		"/vod/main.m3u8": "#EXTM3U\n#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"a\",NAME=\"en\",URI=\"audio.m3u8\"\n" +
-			"#EXT-X-STREAM-INF:BANDWIDTH=1,AUDIO=\"a\"\nlow.m3u8?s=1\n#EXT-X-STREAM-INF:BANDWIDTH=2,AUDIO=\"a\"\nhigh/index.m3u8\n" +
+			"#EXT-X-STREAM-INF:BANDWIDTH=1,AUDIO=\"a\"\nlow.m3u8?s=1\n#EXT-X-STREAM-INF:BANDWIDTH=2,AUDIO=\"a\"\n" +
+			"high/index.m3u8\n" +
 			"#EXT-X-STREAM-INF:BANDWIDTH=2\nmain.m3u8\n" +
 			"#EXT-X-I-FRAME-STREAM-INF:BANDWIDTH=1,URI=\"iframes.m3u8\"\n",
 		"/vod/low.m3u8?s=1": "#EXTM3U\n#EXT-X-TARGETDURATION:4\n" + long.String() + "#EXT-X-ENDLIST\n",
-		"/vod/high/index.m3u8": "#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXT-X-MAP:URI=\"init.mp4\"\n#EXTINF:4,\n#EXT-X-BYTERANGE:10@0\nall.mp4\n" +
-			"#EXTINF:4,\n#EXT-X-BYTERANGE:10@10\nall.mp4\n#EXTINF:4,\nhttp://ads.example/ad.mp4\n#EXTINF:4,\nnested.m3u8\n",
-		"/vod/audio.m3u8":       "#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXT-X-MAP:URI=\"a0.mp4\"\n#EXTINF:4,\nhttps://CDN.example/vod/a1.mp4\n#EXT-X-MAP:URI=\"a2.mp4\"\n#EXTINF:4,\n/vod/a3.mp4\n",
+		"/vod/high/index.m3u8": "#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXT-X-MAP:URI=\"init.mp4\"\n#EXTINF:4,\n" +
+			"#EXT-X-BYTERANGE:10@0\nall.mp4\n" +
+			"#EXTINF:4,\n#EXT-X-BYTERANGE:10@10\nall.mp4\n#EXTINF:4,\nhttp://ads.example/ad.mp4\n#EXTINF:4,\n" +
+			"nested.m3u8\n",
+		"/vod/audio.m3u8": "#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXT-X-MAP:URI=\"a0.mp4\"\n#EXTINF:4,\n" +
+			"https://CDN.example/vod/a1.mp4\n#EXT-X-MAP:URI=\"a2.mp4\"\n#EXTINF:4,\n/vod/a3.mp4\n",
 		"/vod/high/nested.m3u8": "#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXTINF:4,\nnever.ts\n",
 	}
 	want := []string{"/vod/main.m3u8", "/vod/main.m3u8", "/vod/low.m3u8?s=1", "/vod/high/index.m3u8", "/vod/audio.m3u8",
@@ -144,7 +151,8 @@ func TestWarmFollows(t *testing.T) {
 	e := newFakeEdge(t, has)
 	out, _, err := runWarm(t, "", "-edge", e.URL, "-follow", "http://cdn.example/vod/main.m3u8")
 	// The only failure is the playlist that lists itself.
-	if !strings.HasPrefix(out, "1112 URLs: ") || !strings.Contains(out, " 1 failed") || !strings.Contains(fmt.Sprint(err), "lists another") {
+	if !strings.HasPrefix(out, "1112 URLs: ") || !strings.Contains(out, " 1 failed") ||
+		!strings.Contains(fmt.Sprint(err), "lists another") {
 		t.Errorf("%q %v", out, err)
 	}
 	e.check(t, append(append(want, segments...), "CDN.example/vod/a1.mp4")...)
@@ -153,7 +161,8 @@ func TestWarmFollows(t *testing.T) {
 // Playlists are followed only with -follow.
 func TestWarmDoesNotFollow(t *testing.T) {
 	e := newFakeEdge(t, map[string]string{"/a.m3u8": "#EXTM3U\n#EXTINF:4,\na.ts\n"})
-	if out, _, err := runWarm(t, "", "-edge", e.URL, "/a.m3u8"); err != nil || !strings.HasPrefix(out, "1 URL: 1 stored") {
+	if out, _, err := runWarm(t, "", "-edge", e.URL, "/a.m3u8"); err != nil ||
+		!strings.HasPrefix(out, "1 URL: 1 stored") {
 		t.Errorf("%q %v", out, err)
 	}
 }
@@ -206,7 +215,8 @@ func TestWarmWithoutCache(t *testing.T) {
 	e := newFakeEdge(t, map[string]string{"/a": "1"})
 	e.omitsCacheStatus = true
 	out, stderr, err := runWarm(t, "", "-edge", e.URL, "/a")
-	if err != nil || !strings.Contains(stderr, "No response had a Cache-Status header") || !strings.HasPrefix(out, "1 URL: 0 stored, 0 already cached, 1 not cacheable") {
+	if err != nil || !strings.Contains(stderr, "No response had a Cache-Status header") ||
+		!strings.HasPrefix(out, "1 URL: 0 stored, 0 already cached, 1 not cacheable") {
 		t.Errorf("%q %q %v", out, stderr, err)
 	}
 }
@@ -224,7 +234,8 @@ func TestWarmStopsOnSignal(t *testing.T) {
 	stdin, typist := io.Pipe()
 	defer typist.Close()
 	var out, errs bytes.Buffer
-	err := warm(context.Background(), cli.Invocation{Args: []string{"-edge", continuous.URL, "/a", "-"}, Signals: signals, Stdout: &out, Stderr: &errs}, stdin)
+	err := warm(context.Background(), cli.Invocation{Args: []string{"-edge", continuous.URL, "/a", "-"},
+		Signals: signals, Stdout: &out, Stderr: &errs}, stdin)
 	if !errors.Is(err, cli.ErrInterrupted) || !strings.HasPrefix(out.String(), "0 URLs") {
 		t.Errorf("%v, %q", err, out.String())
 	}
@@ -233,7 +244,8 @@ func TestWarmStopsOnSignal(t *testing.T) {
 // FuzzLinks checks that no playlist leads to another host, or deeper than segments.
 func FuzzLinks(f *testing.F) {
 	f.Add([]byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\na.m3u8\n"))
-	f.Add([]byte("#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXT-X-MAP:URI=\"i\"\n#EXTINF:4,\nhttp://x/a.ts\n#EXTINF:4,\n//y/b\n#EXT-X-KEY:METHOD=NONE\nx\n"))
+	f.Add([]byte("#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXT-X-MAP:URI=\"i\"\n#EXTINF:4,\nhttp://x/a.ts\n#EXTINF:4,\n" +
+		"//y/b\n#EXT-X-KEY:METHOD=NONE\nx\n"))
 	w := &warmer{}
 	w.edge, _ = cli.ParseServerURL("-edge", "http://x")
 	f.Fuzz(func(t *testing.T, body []byte) {
