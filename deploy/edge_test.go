@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io/fs"
 	"net"
 	"net/http"
 	"os"
@@ -41,7 +42,13 @@ var build = sync.OnceValue(func() error {
 		"../cmd/weir").CombinedOutput(); err != nil {
 		return fmt.Errorf("go build: %w: %s", err, out)
 	}
-	return nil
+	// Go's test cache sees only the files that this process reads. Listing the sources makes it depend on them.
+	return filepath.WalkDir("..", func(path string, e fs.DirEntry, err error) error {
+		if err == nil && e.IsDir() && (e.Name() == ".git" || e.Name() == "build") {
+			return fs.SkipDir
+		}
+		return err
+	})
 })
 
 // An edge is a running weir process.
