@@ -58,66 +58,66 @@ type namedFile struct {
 
 // Claim returns what this process has inherited. Call it once, before anything reads the environment.
 func Claim() (*State, error) {
-	e := &State{released: make(chan struct{}), unclaimed: map[string][]*os.File{}}
+	state := &State{released: make(chan struct{}), unclaimed: map[string][]*os.File{}}
 	if os.Getenv(envVar) == "" {
-		close(e.released)
-		return e, nil
+		close(state.released)
+		return state, nil
 	}
 	os.Unsetenv(envVar) //nolint:errcheck // the name is valid
 	down := inheritedFile(fdFromParent, "released")
-	e.toParent = inheritedFile(fdToParent, "serving")
+	state.toParent = inheritedFile(fdToParent, "serving")
 	var t handoffMessage
 	if err := json.NewDecoder(down).Decode(&t); err != nil {
-		return e, fmt.Errorf("read the state inherited from the old process: %w", err)
+		return state, fmt.Errorf("read the state inherited from the old process: %w", err)
 	}
-	e.note = t.Note
+	state.note = t.Note
 	for i, name := range t.Names {
-		e.unclaimed[name] = append(e.unclaimed[name], inheritedFile(fdFirstInherited+i, name))
+		state.unclaimed[name] = append(state.unclaimed[name], inheritedFile(fdFirstInherited+i, name))
 	}
-	go e.awaitRelease(down)
-	return e, nil
+	go state.awaitRelease(down)
+	return state, nil
 }
 
 // awaitRelease closes the released channel when the old process calls Release or exits.
-func (e *State) awaitRelease(down *os.File) {
+func (s *State) awaitRelease(down *os.File) {
 	io.Copy(io.Discard, down) //nolint:errcheck // only EOF matters
 	down.Close()              //nolint:errcheck // read-only
-	close(e.released)
+	close(s.released)
 }
 
 // IsSuccessor reports whether this process was started by an upgrade.
-func (e *State) IsSuccessor() bool { return e != nil && e.toParent != nil }
+func (s *State) IsSuccessor() bool { return s != nil && s.toParent != nil }
 
 // Released returns a channel that is closed once the old process has given up its exclusive resources, or has exited.
-func (e *State) Released() <-chan struct{} {
-	if e == nil {
+func (s *State) Released() <-chan struct{} {
+	if s == nil {
 		return closedChan
 	}
-	return e.released
+	return s.released
 }
 
 var closedChan = func() chan struct{} { c := make(chan struct{}); close(c); return c }()
 
 // DecodeNote decodes the note that the old process passed to Start into v. Without a note, v is unchanged.
-func (e *State) DecodeNote(v any) error {
-	if e == nil || len(e.note) == 0 {
+func (s *State) DecodeNote(v any) error {
+	if s == nil || len(s.note) == 0 {
 		return nil
 	}
-	return json.Unmarshal(e.note, v)
+	return json.Unmarshal(s.note, v)
 }
 
 // ReportReady reports to the old process that this one is ready, or, if err is not nil, why it failed. Only the first
 // call counts.
-func (e *State) ReportReady(err error) {
-	if !e.IsSuccessor() {
+func (s *State) ReportReady(err error) {
+	if !s.IsSuccessor() {
 		return
 	}
 	fromChild := readyMessage
 	if err != nil {
 		fromChild = err.Error()
 	}
-	e.toParent.WriteString(fromChild) //nolint:errcheck // the parent may have exited
-	e.toParent.Close()                //nolint:errcheck // likewise
+	s.toParent.WriteString(fromChild) //nolint:errcheck // the parent may have exited
+	s.toParent.Close()                //nolint:errcheck // likewise
 }
 
 // readyMessage is what a successor sends when it is ready. Any other text is an error message.
@@ -125,29 +125,29 @@ const readyMessage = "serving"
 
 // CloseUnused closes the inherited descriptors that were not requested, so that clients do not connect to a port that
 // is no longer served.
-func (e *State) CloseUnused() {
-	if e == nil {
+func (s *State) CloseUnused() {
+	if s == nil {
 		return
 	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	for _, files := range e.unclaimed {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, files := range s.unclaimed {
 		for _, f := range files {
 			f.Close() //nolint:errcheck // nothing was written
 		}
 	}
-	e.unclaimed = nil
+	s.unclaimed = nil
 }
 
 // Listen is like [net.Listen] for TCP, but returns the inherited listener if there is one.
-func (e *State) Listen(address string) (net.Listener, error) {
-	return inheritOrOpen(e, "tcp "+address, func() (net.Listener, error) { return net.Listen("tcp", address) },
+func (s *State) Listen(address string) (net.Listener, error) {
+	return inheritOrOpen(s, "tcp "+address, func() (net.Listener, error) { return net.Listen("tcp", address) },
 		net.FileListener)
 }
 
 // ListenUDP is like [net.ListenUDP], but returns the inherited socket if there is one.
-func (e *State) ListenUDP(address *net.UDPAddr) (*net.UDPConn, error) {
-	c, err := inheritOrOpen(e, "udp "+address.String(),
+func (s *State) ListenUDP(address *net.UDPAddr) (*net.UDPConn, error) {
+	c, err := inheritOrOpen(s, "udp "+address.String(),
 		func() (net.PacketConn, error) { return net.ListenUDP("udp", address) }, net.FilePacketConn)
 	if err != nil {
 		return nil, err
@@ -157,18 +157,18 @@ func (e *State) ListenUDP(address *net.UDPAddr) (*net.UDPConn, error) {
 
 // Lock returns the inherited lock file, or else calls lock. The lock is held while the file is open, so both processes
 // share an inherited one.
-func (e *State) Lock(name string, lock func(name string) (*os.File, error)) (*os.File, error) {
-	return inheritOrOpen(e, "lock "+name, func() (*os.File, error) { return lock(name) },
+func (s *State) Lock(name string, lock func(name string) (*os.File, error)) (*os.File, error) {
+	return inheritOrOpen(s, "lock "+name, func() (*os.File, error) { return lock(name) },
 		func(f *os.File) (*os.File, error) { return duplicate(f, name) })
 }
 
 // inheritOrOpen returns the resource inherited under name, or else calls open, and registers the result for the next
 // upgrade.
-func inheritOrOpen[T any](e *State, name string, open func() (T, error), adopt func(*os.File) (T, error)) (T, error) {
-	if e == nil {
+func inheritOrOpen[T any](s *State, name string, open func() (T, error), adopt func(*os.File) (T, error)) (T, error) {
+	if s == nil {
 		return open()
 	}
-	f := e.take(name)
+	f := s.take(name)
 	if f != nil {
 		defer f.Close() //nolint:errcheck // adopt duplicates it
 		open = func() (T, error) { return adopt(f) }
@@ -177,32 +177,32 @@ func inheritOrOpen[T any](e *State, name string, open func() (T, error), adopt f
 	if err != nil {
 		return opened, err
 	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	if c, ok := any(opened).(syscall.Conn); ok {
-		e.owned = append(e.owned, namedFile{name, c})
+		s.owned = append(s.owned, namedFile{name, c})
 	}
 	return opened, nil
 }
 
 // take removes and returns the first unclaimed file with the given name, or nil.
-func (e *State) take(name string) *os.File {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	files := e.unclaimed[name]
+func (s *State) take(name string) *os.File {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	files := s.unclaimed[name]
 	if len(files) == 0 {
 		return nil
 	}
-	e.unclaimed[name] = files[1:]
+	s.unclaimed[name] = files[1:]
 	return files[0]
 }
 
 // duplicateAll returns duplicates of all registered descriptors that are still open.
-func (e *State) duplicateAll() (names []string, files []*os.File, err error) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	open := e.owned[:0]
-	for _, h := range e.owned {
+func (s *State) duplicateAll() (names []string, files []*os.File, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	open := s.owned[:0]
+	for _, h := range s.owned {
 		f, err := duplicate(h.file, h.name)
 		switch {
 		case errors.Is(err, errors.ErrUnsupported):
@@ -212,6 +212,6 @@ func (e *State) duplicateAll() (names []string, files []*os.File, err error) {
 		}
 		open, names, files = append(open, h), append(names, h.name), append(files, f)
 	}
-	e.owned = open
+	s.owned = open
 	return names, files, nil
 }

@@ -18,18 +18,18 @@ import (
 
 // TestMain also acts as the successor process that the tests start.
 func TestMain(m *testing.M) {
-	e, err := inherit.Claim()
-	if !e.IsSuccessor() {
+	state, err := inherit.Claim()
+	if !state.IsSuccessor() {
 		proxytest.Main(m)
 	}
-	runSuccessor(e, err)
+	runSuccessor(state, err)
 }
 
 // runSuccessor is the successor's main function. It fails as the note requests, or serves one connection.
-func runSuccessor(e *inherit.State, err error) {
+func runSuccessor(state *inherit.State, err error) {
 	note := ""
 	if err == nil {
-		err = e.DecodeNote(&note)
+		err = state.DecodeNote(&note)
 	}
 	if note == "die" {
 		os.Exit(3)
@@ -38,8 +38,8 @@ func runSuccessor(e *inherit.State, err error) {
 		err = fmt.Errorf("the flags are wrong")
 	}
 	address := os.Args[1]
-	l, listenErr := e.Listen(address)
-	_, lockErr := e.Lock(os.Args[2], func(string) (*os.File, error) {
+	l, listenErr := state.Listen(address)
+	_, lockErr := state.Lock(os.Args[2], func(string) (*os.File, error) {
 		return nil, fmt.Errorf("the lock is not inherited")
 	})
 	for _, more := range []error{listenErr, lockErr} {
@@ -47,20 +47,20 @@ func runSuccessor(e *inherit.State, err error) {
 			err = more
 		}
 	}
-	e.CloseUnused()
-	e.ReportReady(err)
+	state.CloseUnused()
+	state.ReportReady(err)
 	if err != nil {
 		os.Exit(1)
 	}
 	c, err := l.Accept()
 	if err == nil {
 		select {
-		case <-e.Released():
+		case <-state.Released():
 			note = "too soon"
 		default:
 			fmt.Fprint(c, "waits, ")
 		}
-		<-e.Released()
+		<-state.Released()
 		fmt.Fprint(c, note)
 		c.Close()
 	}
@@ -69,18 +69,18 @@ func runSuccessor(e *inherit.State, err error) {
 // A successor shares the listener with the old process, and is notified of Release. One that fails reports why, and
 // leaves the old process serving.
 func TestSuccessor(t *testing.T) {
-	e, err := inherit.Claim()
+	state, err := inherit.Claim()
 	proxytest.Must(t, err)
 	const address = "127.0.0.1:0"
-	l, err := e.Listen(address)
+	l, err := state.Listen(address)
 	proxytest.Must(t, err)
 	defer l.Close()
 	lock := filepath.Join(t.TempDir(), "lock")
-	f, err := e.Lock(lock, os.Create)
+	f, err := state.Lock(lock, os.Create)
 	proxytest.Must(t, err)
 	defer f.Close()
 	start := func(note string) (*inherit.Successor, error) {
-		return e.Start(exec.Command(os.Args[0], address, lock), note)
+		return state.Start(exec.Command(os.Args[0], address, lock), note)
 	}
 	for note, want := range map[string]string{"refuse": "the flags are wrong", "die": "exit status 3"} {
 		if _, err := start(note); err == nil || !strings.Contains(err.Error(), want) {

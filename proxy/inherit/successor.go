@@ -25,11 +25,11 @@ type Successor struct {
 // Start runs cmd with this process's sockets and locks, and returns once it is ready. If it fails to become ready,
 // Start kills it and returns the reason. note is passed to the new process as JSON. The caller must call
 // [Successor.Release].
-func (e *State) Start(cmd *exec.Cmd, note any) (*Successor, error) {
+func (s *State) Start(cmd *exec.Cmd, note any) (*Successor, error) {
 	t := handoffMessage{}
 	var files []*os.File
 	var err error
-	if t.Names, files, err = e.duplicateAll(); err != nil {
+	if t.Names, files, err = s.duplicateAll(); err != nil {
 		return nil, fmt.Errorf("pass sockets to a new process: %w", err)
 	}
 	defer func() {
