@@ -53,8 +53,9 @@ const DefaultJoinGrace = 2 * time.Second
 
 // A Registry holds the feeds of a node, at most one per key.
 type Registry struct {
-	JoinGrace time.Duration // may be changed before the first request
-	Metrics   *Metrics
+	JoinGrace       time.Duration // may be changed before the first request
+	HandoverTimeout time.Duration // see handoverTimeout; may be changed before the first request
+	Metrics         *Metrics
 
 	cfg        Config
 	origins    proxy.Origins
@@ -75,6 +76,7 @@ func NewRegistry(cfg Config) *Registry {
 		JoinGrace: DefaultJoinGrace, cfg: cfg, origins: proxy.OriginsOf(cfg.Upstream), allowances: newAllowances(),
 		negative: newNegativeCache(), start: make(chan *Feed), draining: make(chan struct{}), feeds: map[string][]*Feed{},
 	}
+	r.HandoverTimeout = handoverTimeout
 	r.registerMetrics()
 	return r
 }
@@ -262,7 +264,7 @@ func (r *Registry) runFeed(ctx context.Context, f *Feed) {
 	f.fail(err)
 	isCurrent := r.remove(f, err)
 	if stored, ok := errors.AsType[*StoredError](err); ok {
-		proxy.Sleep(ctx, handoverTimeout)
+		proxy.Sleep(ctx, r.HandoverTimeout)
 		stored.Take().Close()
 	} else if isCurrent {
 		r.logFailure(f.Key, err)

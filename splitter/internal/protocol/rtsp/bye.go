@@ -17,8 +17,8 @@ const (
 
 // byeWait returns when viewers have got all that there is, as done says, as far as
 // they take it.
-func waitDrained[V interface{ usesUDP() bool }](ctx context.Context, left []V, done func(V) bool) {
-	ctx, cancel := context.WithTimeout(ctx, byeTimeout)
+func waitDrained[V interface{ usesUDP() bool }](ctx context.Context, limit time.Duration, left []V, done func(V) bool) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	for _, s := range left {
 		for !done(s) && proxy.Sleep(ctx, drainPollInterval) {
@@ -45,5 +45,5 @@ func sendByes(sessions []*session) {
 	for _, s := range sessions {
 		s.sendBye(now)
 	}
-	waitDrained(context.Background(), sessions, (*session).isDrained)
+	waitDrained(context.Background(), byeTimeout, sessions, (*session).isDrained)
 }

@@ -209,7 +209,7 @@ func BenchmarkHeard(b *testing.B) {
 func TestGoodbyeWaitsForASecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
-		waitDrained(t.Context(), make([]*session, 5), func(*session) bool { return false })
+		waitDrained(t.Context(), byeTimeout, make([]*session, 5), func(*session) bool { return false })
 		if d := time.Since(start); d != time.Second {
 			t.Errorf("waited for %v", d)
 		}
@@ -228,7 +228,7 @@ func TestStuckViewerAndGoodbye(t *testing.T) {
 	if r.view.isCaughtUp() {
 		t.Fatal("a viewer who reads nothing has been sent all")
 	}
-	waitDrained(t.Context(), []*session{r.view}, (*session).isCaughtUp)
+	waitDrained(t.Context(), byeTimeout, []*session{r.view}, (*session).isCaughtUp)
 	if d := time.Since(start); d < byeTimeout {
 		t.Errorf("waited for %v, want %v", d, byeTimeout)
 	}

@@ -58,6 +58,8 @@ type MulticastConfig struct {
 // A Server serves RTSP viewers.
 type Server struct {
 	Sessions *rtsp.Server
+	// DrainTimeout is how long an ended feed waits for its viewers. It may be changed before the first request.
+	DrainTimeout time.Duration
 
 	cfg         Config
 	streams     live.Kind[*liveStream]
@@ -71,6 +73,7 @@ type Server struct {
 // NewServer returns a server, and registers its metrics and status.
 func NewServer(cfg Config) *Server {
 	s := &Server{Sessions: rtsp.New(), cfg: cfg, metrics: newReceptionMetrics(cfg.Metrics), groups: newGroupAllocator(cfg.Multicast)}
+	s.DrainTimeout = byeTimeout
 	s.streams.New = func(f *live.Feed) *liveStream {
 		stream := &liveStream{Feed: f, s: s}
 		stream.group.feed = stream

@@ -115,7 +115,7 @@ func (f *liveStream) Close(ctx context.Context) {
 	defer f.group.end()
 	sessions := sessionsOf(f.Feed)
 	if ctx.Err() == nil { // otherwise the workers have stopped
-		waitDrained(ctx, sessions, (*session).isCaughtUp)
+		waitDrained(ctx, f.s.DrainTimeout, sessions, (*session).isCaughtUp)
 	}
 	for _, s := range sessions {
 		s.close()

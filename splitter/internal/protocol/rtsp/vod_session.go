@@ -217,7 +217,7 @@ func sendVODByes(viewers []*vodSession) {
 	for _, v := range viewers {
 		v.halt(stateEnded, true)
 	}
-	waitDrained(context.Background(), viewers, (*vodSession).isDrained)
+	waitDrained(context.Background(), byeTimeout, viewers, (*vodSession).isDrained)
 }
 
 // told reports whether the goodbye is on its way, or never will be.
