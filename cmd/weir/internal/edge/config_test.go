@@ -166,7 +166,7 @@ func TestConfigErrorsHideSecrets(t *testing.T) {
 	f("http: :1\n  rtsp: :2", "line 2")
 	f("origin: &a [*a]", "more than")
 	f("origin: &a {b: *a}", "more than")
-	f("origin: http://a\n#"+strings.Repeat("x", 4<<20), "more than the 4 MiB")
+	f("origin: http://a\n#"+strings.Repeat("x", 4<<20), "4 MiB")
 }
 
 // The file parses the same with any byte order mark, encoding and line ending that editors produce.

@@ -179,7 +179,7 @@ func TestWarmFailures(t *testing.T) {
 	}
 	f("1 of 2 URLs failed:\n  "+e.URL+"/nothing: 404 Not Found", "/a", "/nothing?token=secret")
 	f("\n  and others", "/1", "/2", "/3", "/4", "/5", "/6")
-	f("neither a path nor a URL", "rtsp://cdn.example/a")
+	f("neither a path nor an HTTP", "rtsp://cdn.example/a")
 	f("no such file", "@/no/such/file")
 	f("not an HLS playlist", "/bad.m3u8")
 	f("playlist too large", "/large.m3u8")
