@@ -26,7 +26,7 @@ Listeners -rtsp :8554, -http :8080       for viewers; -rtsps and -https for TLS
           -admin 127.0.0.1:9090          admin API, metrics and status page
 Access    -admission.users FILE          user names and passwords
           -admission.keys FILE           keys for signed URLs
-          -admission.viewers N           limit of concurrent viewers
+          -admission.max-viewers N       limit of concurrent viewers
 Cache     -cache.memory 512MiB           size of the memory cache
           -cache.dir DIR, -cache.disk SIZE   a disk cache
 Cluster   -cluster.listen :7946          gossip address

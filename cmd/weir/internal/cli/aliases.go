@@ -30,7 +30,11 @@ var aliases = map[string]string{
 	"front.idle":            "idle-timeout",
 	"front.forwarded":       "trusted-proxies",
 	"front.proxy-protocol":  "proxy-protocol",
-	"admission.pace":        "admission.limit-rate",
+	"admission.viewers":     "admission.max-viewers",
+	"admission.per-subject": "admission.per-user",
+	"admission.window":      "admission.session-timeout",
+	"admission.pace":        "admission.download-rate",
+	"admission.burst":       "admission.download-burst",
 	"drain.notice":          "drain.delay",
 }
 
