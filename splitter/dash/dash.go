@@ -59,7 +59,7 @@ func (mux *Muxer) Manifest(ctx context.Context) (*hls.Response, error) {
 }
 
 // ErrRetry is returned by Get for a segment that was completed during the request. The next manifest lists it.
-var ErrRetry = errors.New("the segment has just come: it is in the manifest")
+var ErrRetry = errors.New("the segment has just been completed; reload the manifest")
 
 // Get returns a file that the manifest lists.
 //

@@ -51,10 +51,10 @@ func ParseContinuity(text string) (t Continuity, err error) {
 	var part int64
 	if _, err := fmt.Sscanf(text, "part=%d segment=%d number=%d breaks=%d", &part, &t.Segment, &t.Number,
 		&t.Breaks); err != nil {
-		return Continuity{}, fmt.Errorf("terms %q: %w", text, err)
+		return Continuity{}, fmt.Errorf("parse HLS continuity %q: %w", text, err)
 	}
 	if t.Part = time.Duration(part) * time.Millisecond; part < 0 || t.Segment < 0 || t.Number < 0 || t.Breaks < 0 {
-		return Continuity{}, fmt.Errorf("terms %q: less than nothing", text)
+		return Continuity{}, fmt.Errorf("parse HLS continuity %q: negative value", text)
 	}
 	return t, nil
 }

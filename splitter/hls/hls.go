@@ -108,7 +108,7 @@ func (m *Muxer) Close() {
 // in time.
 var (
 	ErrEnded   = errors.New("the stream has ended")
-	ErrTimeout = errors.New("nothing new has come")
+	ErrTimeout = errors.New("timed out waiting for new media")
 )
 
 // startTimeout is how long a request waits for the first playlist.

@@ -27,8 +27,8 @@ func (a *Response) Size() (n int) {
 // Errors for bad requests. ErrDirectives means that _HLS_msn or _HLS_part is malformed or too far ahead. ErrNotFound
 // means that the muxer has no file of that name.
 var (
-	ErrDirectives = errors.New("no such part is about to come")
-	ErrNotFound   = errors.New("no such part of the stream")
+	ErrDirectives = errors.New("_HLS_msn or _HLS_part is invalid or too far ahead")
+	ErrNotFound   = errors.New("no such segment or part")
 )
 
 const playlistType = "application/vnd.apple.mpegurl"

@@ -35,7 +35,7 @@ type Source interface {
 }
 
 // ErrTracks is returned by New if the flow has no supported track.
-var ErrTracks = errors.New("no track of H.264, H.265, AAC, MPEG audio, Opus or G.711")
+var ErrTracks = errors.New("no H.264, H.265, AAC, MPEG audio, Opus or G.711 track")
 
 // A Packager turns one flow into fragments. Work, Date and Close must not be called concurrently. Start, Skip and
 // Newest are safe for concurrent use.

@@ -25,8 +25,8 @@ type FrameTime struct{ Decoded, Shown time.Duration }
 
 // Errors returned by a Demuxer.
 var (
-	ErrTracksChanged     = errors.New("the tracks have become others")
-	ErrNoSupportedTracks = errors.New("no track of the transport stream is known here, or they are encrypted")
+	ErrTracksChanged     = errors.New("the stream's tracks have changed")
+	ErrNoSupportedTracks = errors.New("the transport stream has no supported tracks, or is encrypted")
 )
 
 const (

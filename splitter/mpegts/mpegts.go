@@ -42,7 +42,7 @@ type Source interface {
 }
 
 // ErrTracks is returned by New if the flow has no track that MPEG-TS can carry.
-var ErrTracks = errors.New("no track that a transport stream can have")
+var ErrTracks = errors.New("no track that MPEG-TS can carry")
 
 // A Packager turns one flow into bursts of TS packets. Work and Close must not be called concurrently. Start and Skip
 // are safe for concurrent use.

@@ -108,7 +108,7 @@ func (e *StartFilter) selectProgram() error {
 	i := slices.Index(e.psi.numbers, uint16(e.Program))
 	if i < 0 {
 		e.programPIDs = nil
-		return fmt.Errorf("the transport stream has no programme %d: it has %v", e.Program, e.psi.numbers)
+		return fmt.Errorf("the transport stream has no program %d: it has %v", e.Program, e.psi.numbers)
 	}
 	pid := e.psi.pmtPIDs[i]
 	e.programPIDs = map[uint16]bool{pid: true, e.psi.pcrPIDs[pid]: true}

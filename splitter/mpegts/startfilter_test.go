@@ -165,7 +165,7 @@ func TestProgramSelection(t *testing.T) {
 	}
 	e := StartFilter{Program: 5}
 	if _, err := e.Filter(stream[:20*packetSize], time.Now()); err == nil ||
-		!strings.Contains(err.Error(), "no programme 5: it has [1 2]") {
+		!strings.Contains(err.Error(), "no program 5: it has [1 2]") {
 		t.Errorf("%v", err)
 	}
 	e, list := StartFilter{Program: 1}, pidWriter{pid: patPID}

@@ -25,13 +25,13 @@ func ParseGroups(s string) (GroupRange, error) {
 	}
 	switch {
 	case err != nil:
-		return GroupRange{}, fmt.Errorf("%q is no range of addresses such as 239.20.0.0/16", s)
+		return GroupRange{}, fmt.Errorf("%q is not an address range such as 239.20.0.0/16", s)
 	case !p.Addr().Is4() || !p.Addr().IsMulticast() || p.Bits() < 4:
-		return GroupRange{}, fmt.Errorf("%s: must lie in 224.0.0.0/4; 239.0.0.0/8 is for networks of one's own", s)
+		return GroupRange{}, fmt.Errorf("%s: must be within 224.0.0.0/4; use 239.0.0.0/8 on a private network", s)
 	}
 	g := GroupRange{p.Masked()}
 	if _, ok := g.Choose("", func(netip.Addr) bool { return false }); !ok {
-		return GroupRange{}, fmt.Errorf("%s: switches send all of these to everybody, as they do 224.0.0.0/24", s)
+		return GroupRange{}, fmt.Errorf("%s: switches flood these groups to all ports, like 224.0.0.0/24", s)
 	}
 	return g, nil
 }

@@ -62,7 +62,7 @@ func (w SocketConfig) Open(group netip.Addr) (*Sender, error) {
 		return nil, err
 	}
 	if !w.Broadcast && isLocalBroadcast(group) {
-		return nil, fmt.Errorf("%s is every machine of a segment: add #broadcast if that is meant", group)
+		return nil, fmt.Errorf("%s is a broadcast address: add #broadcast if that is intended", group)
 	}
 	source, err := w.source(dev, group)
 	if err != nil {
@@ -114,7 +114,7 @@ func (w SocketConfig) source(dev *net.Interface, group netip.Addr) (netip.Addr, 
 	if dev == nil {
 		c, err := net.DialUDP("udp4", nil, &net.UDPAddr{IP: group.AsSlice(), Port: sapPort}) // sends nothing
 		if err != nil {
-			return netip.Addr{}, fmt.Errorf("no route leads to %s: add one, or name an interface: %w", group, err)
+			return netip.Addr{}, fmt.Errorf("no route to %s: add one, or specify an interface: %w", group, err)
 		}
 		defer c.Close()
 		return c.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap(), nil
@@ -128,7 +128,7 @@ func (w SocketConfig) source(dev *net.Interface, group netip.Addr) (netip.Addr, 
 			return p.Addr(), nil
 		}
 	}
-	return netip.Addr{}, fmt.Errorf("interface %s has no address of IPv4", dev.Name)
+	return netip.Addr{}, fmt.Errorf("interface %s has no IPv4 address", dev.Name)
 }
 
 // Loop enables multicast loopback, so that receivers on this machine get the group too. It makes each packet more

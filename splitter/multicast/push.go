@@ -35,7 +35,7 @@ func ParsePushes(s string) (all []Push, err error) {
 	for _, text := range strings.Fields(nextPush.ReplaceAllString(s, " $1")) {
 		p, err := parsePush(text)
 		if err == nil && to[p.To] != "" {
-			err = fmt.Errorf("%s is sent there already", to[p.To])
+			err = fmt.Errorf("%s is already pushed to this address", to[p.To])
 		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", text, err))
@@ -60,7 +60,7 @@ func parsePush(s string) (p Push, err error) {
 	}
 	if p.To, err = netip.ParseAddrPort(strings.TrimPrefix(u.Host, "@")); err != nil || !p.To.Addr().Is4() ||
 		p.To.Port() == 0 {
-		return p, fmt.Errorf("%w, with an address of IPv4", errPush)
+		return p, fmt.Errorf("%w, with an IPv4 address", errPush)
 	}
 	p.RTP, p.Way.TTL = u.Scheme == "rtp", 64
 	if p.To.Addr().IsMulticast() {
@@ -97,7 +97,7 @@ func (p *Push) set(o string) (err error) {
 	case "rate":
 		err = p.Rate.Set(value)
 	default:
-		return fmt.Errorf("there is no option %q (there are: plain, broadcast, silent, ttl, interface, name, rate)",
+		return fmt.Errorf("unknown option %q (valid: plain, broadcast, silent, ttl, interface, name, rate)",
 			name)
 	}
 	if err != nil {
@@ -112,23 +112,23 @@ func (p *Push) validate() error {
 	a := p.To.Addr()
 	switch {
 	case p.Broadcast && a.IsMulticast():
-		return fmt.Errorf("%s is a group: it needs no broadcast", a)
+		return fmt.Errorf("%s is a multicast group: remove #broadcast", a)
 	case p.Broadcast:
 		p.Way.TTL, p.Way.Broadcast = 1, true
 	case a == netip.AddrFrom4([4]byte{255, 255, 255, 255}):
-		return errors.New("goes to everybody in the segment: add #broadcast if that is meant")
+		return errors.New("this is a broadcast address: add #broadcast if that is intended")
 	}
 	switch {
 	case a.IsMulticast() && isFlooded(a):
-		return fmt.Errorf("switches send group %s to everybody, as they do 224.0.0.0/24", a)
+		return fmt.Errorf("switches flood group %s to all ports, like 224.0.0.0/24; choose another", a)
 	case p.Plain && !p.RTP:
-		return errors.New("plain is for rtp://")
+		return errors.New("option plain requires rtp://")
 	case p.Plain && p.Rate > 0:
-		return errors.New("only a transport stream has a constant rate")
+		return errors.New("option rate requires MPEG-TS, and cannot be used with plain")
 	case p.RTP && p.To.Port()%2 != 0:
-		return errors.New("the port for RTP must be even")
+		return errors.New("the RTP port must be even")
 	case p.Plain && p.To.Port() > 1<<16-blockPorts:
-		return fmt.Errorf("the port for the first track must be %d at most: others have the next ones",
+		return fmt.Errorf("the port must be at most %d, because further tracks use the next ones",
 			1<<16-blockPorts)
 	case p.Rate != 0 && p.Rate < 100_000:
 		return fmt.Errorf("rate %s: must be 100kbit/s or more", p.Rate)

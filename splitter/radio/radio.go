@@ -44,7 +44,7 @@ var Formats = map[string]Format{
 }
 
 // ErrTracks is returned by New if the flow has no audio track that fits the format.
-var ErrTracks = errors.New("no such sound")
+var ErrTracks = errors.New("no audio track in this format")
 
 const (
 	// chunkDuration is the length of a chunk. Each chunk costs one write per viewer, so long ones are cheaper. Players

@@ -16,7 +16,7 @@ import (
 )
 
 // ErrNoDecoder is returned by JPEG when the decoder program was not found.
-var ErrNoDecoder = errors.New("no decoder is at hand")
+var ErrNoDecoder = errors.New("no decoder program found")
 
 const (
 	maxMemory = 256 << 20 // bytes per allocation
@@ -68,9 +68,9 @@ func (d *Decoder) JPEG(ctx context.Context, mp4 []byte) ([]byte, error) {
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
 	case err != nil:
-		return nil, fmt.Errorf("decode a key frame: %w: %s", err, strings.TrimSpace(string(stderr.b)))
+		return nil, fmt.Errorf("decode a keyframe: %w: %s", err, strings.TrimSpace(string(stderr.b)))
 	case len(jpeg.b) == 0 || len(jpeg.b) == maxJPEG:
-		return nil, fmt.Errorf("decode a key frame: %d bytes of JPEG", len(jpeg.b))
+		return nil, fmt.Errorf("decode a keyframe: invalid JPEG size of %d bytes", len(jpeg.b))
 	}
 	return jpeg.b, nil
 }

@@ -28,7 +28,7 @@ func TestNoProgramme(t *testing.T) {
 		if err == nil {
 			s.Close()
 		}
-		if err == nil || proxy.Refused(err).Reason != proxy.OriginBad || !strings.Contains(err.Error(), "no programme 5: it has [1]") {
+		if err == nil || proxy.Refused(err).Reason != proxy.OriginBad || !strings.Contains(err.Error(), "no program 5: it has [1]") {
 			t.Error(err)
 		}
 	}

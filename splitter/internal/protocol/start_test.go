@@ -75,7 +75,7 @@ func TestFirstViewer(t *testing.T) {
 			t.Errorf("%s: %d bytes without tables or a key frame, %v", path, len(first), err)
 		}
 	}
-	if _, err := run("/#program=5"); err == nil || !strings.Contains(err.Error(), "no programme 5: it has [1]") {
+	if _, err := run("/#program=5"); err == nil || !strings.Contains(err.Error(), "no program 5: it has [1]") {
 		t.Errorf("another programme: %v", err)
 	}
 }

@@ -218,7 +218,7 @@ func TestMalformedHLS(t *testing.T) {
 	f("empty segment", put("empty.ts", ""), "empty.ts is empty")
 	f("text", put("text.ts", "<html>There is no film here.</html>"), "text.ts: no track")
 	f("without key frames", strings.Replace(whole, "film0.ts", "unkeyed.ts", 1), "unkeyed.ts: the pictures have no key frame")
-	f("scrambled", put("scrambled.ts", scrambled(first)), "scrambled.ts: no track of the transport stream is known here, or they are encrypted")
+	f("scrambled", put("scrambled.ts", scrambled(first)), "scrambled.ts: the transport stream has no supported tracks, or is encrypted")
 	f("truncated range", strings.Replace(whole, "film0.ts", "#EXT-X-BYTERANGE:100000000@0\nfilm0.ts", 1), "has 100000000 bytes")
 	f("a range beyond the end", strings.Replace(whole, "film0.ts", "#EXT-X-BYTERANGE:10000000@0\nfilm0.ts", 1), "film0.ts: the file is truncated")
 	head := func(name string) string {
