@@ -13,94 +13,115 @@ import (
 	"weir/splitter/multicast"
 )
 
-// Options are the flags of the splitter.
+// Options are the splitter's flags.
 type Options struct {
-	// UDP is the even port of the pair from which viewers over UDP are served;
-	// empty turns UDP off.
+	// UDP is the address of the RTP and RTCP port pair for UDP viewers. The port must be even. Empty disables UDP.
 	UDP string // default :8000
-	// Multicast is the range of addresses from which a live stream gets a group of its own when a viewer over RTSP asks
-	// for multicast; empty turns it off.
-	Multicast string // default none
-	// MulticastTTL is how many routers a packet to a group may pass, and one more.
-	MulticastTTL int // default 1: it stays in the segment
-	// MulticastInterface is the network that groups are sent to. Empty has the kernel's routes say.
+	// Multicast is the address range from which each live stream gets a group when an RTSP viewer requests multicast.
+	// Empty disables multicast.
+	Multicast string
+	// MulticastTTL is the IP time-to-live of multicast packets.
+	MulticastTTL int // default 1, the local network
+	// MulticastInterface is the network interface for multicast. If it is empty, the routing table decides.
 	MulticastInterface string
-	// Push are PATH=URL#option,option between blanks: where streams are sent that nobody asks for.
+	// Push lists the push targets as PATH=URL#option,option, separated by spaces.
 	Push string
-	// Linger is how long a pull outlives its last viewer. Zero ends it at once,
-	// which makes zapping dear for the origin; too much pulls what nobody watches.
+	// Linger is how long a pull continues after its last viewer, so that a viewer who returns needs no new one.
 	Linger time.Duration // default 10s
-	// Wait is how long viewers outlive their source. Too little drops them when
-	// an origin restarts, too much leaves them before a still picture.
+	// Wait is how long viewers stay connected while their source is down.
 	Wait time.Duration // default 30s
-	// Lag is how long a viewer may take nothing before he is closed. Too little
-	// cuts viewers on bad lines, too much keeps those who have gone silently.
+	// Lag is how long a viewer may accept no data before it is disconnected.
 	Lag time.Duration // default 5s
-	// Start is what a new viewer gets first. With instant he gets the last key frame and
-	// what followed, with time stamps so close together that he stands at the live
-	// edge at once; with burst the same with true time stamps, which leaves him
-	// as far behind as the key frame is old; with keyframe nothing until the next one.
-	// Streams with several video tracks, and transport streams, start with burst at best.
+	// Start selects what a new RTSP viewer gets first:
+	//
+	//   - instant: the GOP cache with compressed timestamps, so that the player is at the live edge at once
+	//   - burst: the GOP cache with its original timestamps, which leaves the player behind by the age of the keyframe
+	//   - keyframe: nothing until the next keyframe
+	//
+	// MPEG-TS and streams with several video tracks use burst instead of instant.
 	Start string // default instant
-	// Past bounds what all feeds together keep for new viewers to start with. Zero
-	// is no bound: each feed keeps up to 8 MiB. Too little makes new viewers wait
-	// for a key frame, those of feeds that nobody watches first; with less than 16 MiB
-	// they might wait for ever, and it is refused.
+	// Past limits the GOP caches of all feeds together; those of feeds without viewers are dropped first. Zero leaves
+	// only the limit per feed. Other values must be at least 16 MiB, or new viewers might never get a keyframe.
 	Past proxy.Bytes // default 512MiB
-	// Timeout is how long the origin may take for each answer, and how long it
-	// may send nothing before it is asked again. Too little refuses slow cameras,
-	// too much keeps viewers of a dead one waiting: to describe the stream may
-	// take twice that, to start it again as much.
+	// Timeout is how long an origin may take for each response, and how long it may send no media. Describing a stream
+	// may take twice as long in total, and so may starting it.
 	Timeout time.Duration // default 5s
-	// Transport is how media comes from the origin: tcp, udp, or auto (UDP, and
-	// TCP if nothing comes within three seconds). Under TLS it is always tcp.
+	// Transport is how media is pulled from RTSP origins: tcp, udp, or auto, which falls back to TCP if no UDP packet
+	// arrives within three seconds. Under TLS it is always tcp.
 	Transport string // default tcp
-	// Strict has a feed go on with another source only if that says the same of how
-	// pictures are made, too; else what differs is sent in band.
+	// Strict allows failover only to a source with the same video parameter sets. Otherwise new parameter sets are sent
+	// in band.
 	Strict bool
-	// Ignore are the parameters of a query, with commas, that do not tell one stream from another.
-	Ignore string // default that of -cache.ignore-query, if that is not empty
-	// Index says whether browsers that ask for "/" see a list of the streams that they may watch: on or off.
+	// Ignore lists the query parameters that do not distinguish streams, separated by commas.
+	Ignore string // default: the value of -cache.ignore-query, or its default if that is empty
+	// Index is on or off. If it is on, "/" lists the streams that the viewer may watch.
 	Index string // default on
-	// Part is how long a part of low-latency HLS is. Less brings players nearer to the live edge, for more
-	// requests. Over long lines it should be three round trips at least.
+	// Part is the duration of an LL-HLS part. Shorter parts lower the latency and cost more requests. It should be at
+	// least three round-trip times.
 	Part time.Duration // default 300ms
-	// Window is how far back the HLS of a feed goes. Playlists have seven segments at least.
+	// Window is the duration of a live HLS playlist, which always has at least seven segments.
 	Window time.Duration // default 14s
 	// HLSMemory bounds the media that one stream's live HLS and DASH hold. Zero means 256 MiB, or 2 MiB per second
 	// of Window if that is more.
 	HLSMemory proxy.Bytes
-	// Decoder is the program that makes JPEGs of key frames. It takes the arguments of ffmpeg. Without one there are none.
+	// Decoder is the program that converts keyframes to JPEG. It must accept ffmpeg's arguments. Empty disables JPEG
+	// snapshots.
 	Decoder string // default ffmpeg
 }
 
-// Flags declares the splitter's flags; it is the mode's proxy.Register.
+// Flags declares the splitter's flags. It is a proxy.ModeRegistrar.
 func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 	o := &Options{}
-	fs.StringVar(&o.UDP, "splitter.udp", ":8000", "`address` of the UDP port pair for viewers: an even port, and the next. Empty: no UDP")
-	fs.StringVar(&o.Multicast, "splitter.multicast", "", "`range` of addresses such as 239.20.0.0/16: viewers over RTSP who ask for multicast get the group of their stream, which is sent once for all. Empty: no multicast")
-	fs.IntVar(&o.MulticastTTL, "splitter.multicast-ttl", 1, "how many routers multicast may pass, and one more: 1 stays in the segment, 15 in a site. Much may fill lines that nobody watches behind")
-	fs.StringVar(&o.MulticastInterface, "splitter.multicast-interface", "", "`name` of the network interface that multicast leaves by. Empty: the one that the kernel's routes name")
-	fs.Var((*pushList)(&o.Push), "splitter.push", "`PATH=URL`: a stream that is sent to an address all the time, such as /live/cam=udp://239.1.1.1:5004; repeatable, or several between commas. udp: as MPEG-TS. rtp: the same in RTP. Options stand behind #, between commas. plain: RTP without MPEG-TS, described at /sdp/PATH. rate=8M: constant. ttl, interface: as for -splitter.multicast. broadcast: to all machines of a segment, as 10.0.0.255 is. name: in announcements. silent: none")
-	fs.DurationVar(&o.Linger, "splitter.linger", 10*time.Second, "how long a pull outlives its last viewer. 0 makes zapping expensive for the origin, much pulls what nobody watches")
-	fs.DurationVar(&o.Wait, "splitter.wait", 30*time.Second, "how long viewers outlive their source. Too little drops them when an origin restarts, too much leaves them before a still picture")
-	fs.DurationVar(&o.Lag, "splitter.lag", 5*time.Second, "how long a viewer may accept no data before the connection is closed. Too little cuts viewers on bad lines, too much keeps those who have gone silently")
-	fs.StringVar(&o.Start, "splitter.start", flow.StartInstant, "`instant|burst|keyframe`: what a new viewer over RTSP gets first. instant: the last key frame and what followed, shown at once, so that the viewer is live. burst: the same with true time stamps, which leaves most players as late as the key frame is old. keyframe: nothing until the next key frame")
+	fs.StringVar(&o.UDP, "splitter.udp", ":8000",
+		"`address` of the UDP port pair for viewers: an even port, and the next. Empty: no UDP")
+	fs.StringVar(&o.Multicast, "splitter.multicast", "", "`range` of addresses such as 239.20.0.0/16: viewers over "+
+		"RTSP who ask for multicast get the group of their stream, which is sent once for all. Empty: no multicast")
+	fs.IntVar(&o.MulticastTTL, "splitter.multicast-ttl", 1, "how many routers multicast may pass, and one more: 1 "+
+		"stays in the segment, 15 in a site. Much may fill lines that nobody watches behind")
+	fs.StringVar(&o.MulticastInterface, "splitter.multicast-interface", "",
+		"`name` of the network interface that multicast leaves by. Empty: the one that the kernel's routes name")
+	fs.Var((*pushList)(&o.Push), "splitter.push", "`PATH=URL`: a stream that is sent to an address all the time, "+
+		"such as /live/cam=udp://239.1.1.1:5004; repeatable, or several between commas. udp: as MPEG-TS. rtp: the "+
+		"same in RTP. Options stand behind #, between commas. plain: RTP without MPEG-TS, described at /sdp/PATH. "+
+		"rate=8M: constant. ttl, interface: as for -splitter.multicast. broadcast: to all machines of a segment, "+
+		"as 10.0.0.255 is. name: in announcements. silent: none")
+	fs.DurationVar(&o.Linger, "splitter.linger", 10*time.Second, "how long a pull outlives its last viewer. 0 "+
+		"makes zapping expensive for the origin, much pulls what nobody watches")
+	fs.DurationVar(&o.Wait, "splitter.wait", 30*time.Second, "how long viewers outlive their source. Too little "+
+		"drops them when an origin restarts, too much leaves them before a still picture")
+	fs.DurationVar(&o.Lag, "splitter.lag", 5*time.Second, "how long a viewer may accept no data before the "+
+		"connection is closed. Too little cuts viewers on bad lines, too much keeps those who have gone silently")
+	fs.StringVar(&o.Start, "splitter.start", flow.StartInstant, "`instant|burst|keyframe`: what a new viewer over "+
+		"RTSP gets first. instant: the last key frame and what followed, shown at once, so that the viewer is "+
+		"live. burst: the same with true time stamps, which leaves most players as late as the key frame is old. "+
+		"keyframe: nothing until the next key frame")
 	o.Past = 512 << 20
-	fs.Var(&o.Past, "splitter.past", "how many `bytes` all feeds together keep for new viewers to start with, at least 16MiB. Too little makes viewers wait for a key frame, first those of feeds without viewers. 0: only the bound of each feed, 16MiB")
-	fs.DurationVar(&o.Timeout, "splitter.timeout", 5*time.Second, "how long an origin may take for each answer, and how long it may send nothing before it is asked again. Too little refuses slow cameras, too much keeps viewers of a dead one waiting")
-	fs.StringVar(&o.Transport, "splitter.transport", "tcp", "`tcp|udp|auto`: how media comes from the origin. auto tries UDP, and costs 3s where it is blocked")
-	fs.StringVar(&o.Index, "front.index", "on", "`on|off`: whether browsers that ask for / see a list of the live streams that they may watch")
-	fs.DurationVar(&o.Part, "splitter.hls-part", 300*time.Millisecond, "how long a part of low-latency HLS is, 100ms to 2s. Little brings players nearer to the live edge and costs requests; three round trips are the least")
-	fs.DurationVar(&o.Window, "splitter.hls-window", 14*time.Second, "how far back the HLS of a live stream goes, seven segments at least. Much lets viewers go back, and takes memory for each stream that is watched so")
-	fs.Var(&o.HLSMemory, "splitter.hls-memory", "most `bytes` that the live HLS and DASH segments of one stream may take, "+
-		"at least 16MiB; at the limit, playlists get shorter. 0: 256MiB, or 2MiB per second of -splitter.hls-window if that is more")
-	fs.StringVar(&o.Decoder, "splitter.decoder", "ffmpeg", "`program` that makes snapshot.jpg of a key frame, with the arguments of ffmpeg. Empty, or not found: there is only snapshot.mp4")
+	fs.Var(&o.Past, "splitter.past", "how many `bytes` all feeds together keep for new viewers to start with, at "+
+		"least 16MiB. Too little makes viewers wait for a key frame, first those of feeds without viewers. 0: only "+
+		"the bound of each feed, 16MiB")
+	fs.DurationVar(&o.Timeout, "splitter.timeout", 5*time.Second, "how long an origin may take for each answer, "+
+		"and how long it may send nothing before it is asked again. Too little refuses slow cameras, too much "+
+		"keeps viewers of a dead one waiting")
+	fs.StringVar(&o.Transport, "splitter.transport", "tcp",
+		"`tcp|udp|auto`: how media comes from the origin. auto tries UDP, and costs 3s where it is blocked")
+	fs.StringVar(&o.Index, "front.index", "on",
+		"`on|off`: whether browsers that ask for / see a list of the live streams that they may watch")
+	fs.DurationVar(&o.Part, "splitter.hls-part", 300*time.Millisecond,
+		"how long a part of low-latency HLS is, 100ms to 2s. Little brings players nearer to the live edge and "+
+			"costs requests; three round trips are the least")
+	fs.DurationVar(&o.Window, "splitter.hls-window", 14*time.Second, "how far back the HLS of a live stream goes, "+
+		"seven segments at least. Much lets viewers go back, and takes memory for each stream that is watched so")
+	fs.Var(&o.HLSMemory, "splitter.hls-memory",
+		"most `bytes` that the live HLS and DASH segments of one stream may take, "+
+			"at least 16MiB; at the limit, playlists get shorter. 0: 256MiB, or 2MiB per second of "+
+			"-splitter.hls-window if that is more")
+	fs.StringVar(&o.Decoder, "splitter.decoder", "ffmpeg", "`program` that makes snapshot.jpg of a key frame, with "+
+		"the arguments of ffmpeg. Empty, or not found: there is only snapshot.mp4")
 	return func(env proxy.Env) (proxy.Mode, error) {
 		if env.Dry {
 			return nil, o.Validate()
 		}
-		if f := fs.Lookup("origin.strict"); f != nil { // a flag of the origins, that the relay heeds, too
+		if f := fs.Lookup("origin.strict"); f != nil { // declared by the origins, and shared with the relay
 			o.Strict = f.Value.String() == "true"
 		}
 		if f := fs.Lookup("cache.ignore-query"); f != nil {
@@ -110,7 +131,7 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 	}
 }
 
-// A pushList is a flag that may be given more than once.
+// A pushList is a repeatable flag.
 type pushList string
 
 // String implements flag.Value.
@@ -122,7 +143,7 @@ func (l *pushList) Set(s string) error {
 	return nil
 }
 
-// Validate reports all mistakes at once, each with its flag.
+// Validate returns all invalid options in one error, each with the name of its flag.
 func (o *Options) Validate() error {
 	var errs []error
 	bad := func(flag string, v any, want string) {

@@ -119,7 +119,7 @@ func setUpUDP(env *protocol.Env, o Options) (err error) {
 	return err
 }
 
-// sendsUnrequested reports whether there are multicast groups or pushes, for which the edges elect one sender.
+// needsElection reports whether there are multicast groups or pushes, for which the edges elect one sender.
 func (s *Splitter) needsElection() bool { return s.env.Multicast != nil || len(s.env.Pushes) > 0 }
 
 // Run implements proxy.Part. When ctx is done, the remaining RTSP viewers get an RTCP BYE, which takes a second at most.

@@ -19,37 +19,38 @@ import (
 )
 
 const (
-	gossipInterval = 500 * time.Millisecond // between two rounds of gossip about turns
-	claimTTL       = 2 * time.Second        // how long an edge's word holds: another one takes over then
+	gossipInterval = 500 * time.Millisecond // between announcements of this edge's claims
+	claimTTL       = 2 * time.Second        // how long an announcement is valid; after that another edge takes over
 	maxTopics      = 8
-	claimSize      = 17 // bytes of a turn in gossip
-	claimsPerTopic = 56 // turns in a topic
+	claimSize      = 17 // bytes per claim in a gossip message
+	claimsPerTopic = 56 // claims per gossip message
 )
 
-// turns settle which edge of a cluster sends what several could: a group, or a push. All that could tell each other so. Who
-// sends goes on; if nobody does, it is the owner of the path, or else one that all agree on.
+// An Elector chooses the one edge in a cluster that sends a multicast group or a push. Candidates announce their claims
+// by gossip. The current sender wins, then the owner of the path, then the lowest node ID XOR key.
 type Elector struct {
 	peers proxy.Peers
-	id    uint64 // of this edge, as others hear it
+	id    uint64 // random; identifies this edge in announcements
 
 	mu         sync.Mutex
 	claims     map[*Claim]struct{}
-	topicsUsed int // topics that were told last
+	topicsUsed int // number of topics in the last announcement
 }
 
-// A turn is one such thing, on this edge. The lock of turns guards what changes.
+// A Claim is this edge's candidacy for one group or push. Its exported fields are constant after Enter, and Elector.mu
+// guards the others.
 type Claim struct {
 	Key           uint64
 	Path          string
-	Group, Source netip.Addr // group is not valid for a push
+	Group, Source netip.Addr // Group is invalid for a push
 
-	sends       bool          // this edge does
-	sender      uint64        // which one does
-	hasConflict bool          // the group is another stream's as well, which keeps it
-	changed     chan struct{} // closed when that changes
+	sends       bool          // this edge is the sender
+	sender      uint64        // node ID of the sender
+	hasConflict bool          // another stream uses the same group, and keeps it
+	changed     chan struct{} // closed and replaced when one of these changes
 }
 
-// A candidate is who could send, as it is told.
+// A Candidate is a claim as it is announced.
 type Candidate struct {
 	id, Key         uint64
 	Group, Source   netip.Addr
@@ -66,8 +67,8 @@ func ClaimKey(what string) uint64 {
 	return h.Sum64()
 }
 
-// enter takes part in a turn. The first one to want a group sends it at once. A push has time: edges that start together
-// hear each other before one of them begins.
+// Enter adds a claim. A multicast group is decided at once, since a viewer is waiting. A push is decided in the next
+// round, so that edges that start together learn of each other first.
 func (t *Elector) Enter(x *Claim) {
 	x.changed = make(chan struct{})
 	t.mu.Lock()
@@ -79,7 +80,7 @@ func (t *Elector) Enter(x *Claim) {
 	t.announce()
 }
 
-// leave is the opposite of enter; nil has entered nothing.
+// Leave withdraws a claim, which may be nil.
 func (t *Elector) Leave(x *Claim) {
 	if x == nil {
 		return
@@ -91,21 +92,22 @@ func (t *Elector) Leave(x *Claim) {
 	t.announce()
 }
 
-// look returns whose turn it is, and what tells when that changes.
+// State reports whether this edge is the sender, and returns a channel that is closed when the claim's outcome changes.
 func (t *Elector) State(x *Claim) (sends bool, news <-chan struct{}) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return x.sends, x.changed
 }
 
-// moves reports whether a stream needs another group.
+// MustMove reports whether the claim's group belongs to another stream, so that its stream needs a new one.
 func (t *Elector) MustMove(x *Claim) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return x.hasConflict
 }
 
-// await returns when it is this edge's turn, with a context that lasts as long as that does. Whoever calls it calls done.
+// Await blocks until this edge is the sender or ctx is done. It returns a context that is canceled when the edge ceases
+// to be the sender. The caller must call done.
 func (t *Elector) Await(ctx context.Context, x *Claim) (turn context.Context, done func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	over := make(chan struct{})
@@ -129,7 +131,7 @@ func (t *Elector) waitUntil(ctx context.Context, x *Claim, isSender bool) {
 	}
 }
 
-// run settles turns until ctx is done.
+// Run elects senders and announces claims until ctx is done.
 func (t *Elector) Run(ctx context.Context) {
 	for proxy.Sleep(ctx, gossipInterval) {
 		t.mu.Lock()
@@ -142,8 +144,9 @@ func (t *Elector) Run(ctx context.Context) {
 	}
 }
 
-// settle finds out who sends; mu is held. An edge that has another group for the stream sends that one besides. Edges that
-// choose at the same time may give one group to two streams: one of those moves.
+// elect decides a claim. Candidates with a different group for the same stream do not compete: both groups are sent.
+// Edges that allocate at the same time may give one group to two streams; the stream with the higher key then moves.
+// t.mu must be held.
 func (t *Elector) elect(x *Claim, all []Candidate) {
 	best, taken := t.candidateFor(x), x.hasConflict
 	for _, c := range all {
@@ -163,13 +166,13 @@ func (t *Elector) elect(x *Claim, all []Candidate) {
 	x.changed = make(chan struct{})
 }
 
-// as is this edge as a candidate.
+// candidateFor returns this edge's claim as a Candidate.
 func (t *Elector) candidateFor(x *Claim) Candidate {
 	_, owns := t.peers.Owner(live.OwnerKey(x.Path))
 	return Candidate{t.id, x.Key, x.Group, x.Source, x.sends, owns}
 }
 
-// before reports whether c is to send rather than o.
+// outranks reports whether c wins against o.
 func (c Candidate) outranks(o Candidate) bool {
 	switch {
 	case c.Sends != o.Sends:
@@ -182,7 +185,7 @@ func (c Candidate) outranks(o Candidate) bool {
 
 func topicName(i int) string { return fmt.Sprintf("splitter-turns-%d", i) }
 
-// heard is what other edges have told.
+// Candidates returns the claims that other edges have announced.
 func (t *Elector) Candidates() (all []Candidate) {
 	for i := range maxTopics {
 		for _, b := range t.peers.Told(topicName(i)) {
@@ -191,15 +194,19 @@ func (t *Elector) Candidates() (all []Candidate) {
 			}
 			id := binary.BigEndian.Uint64(b)
 			for b = b[8:]; len(b) >= claimSize; b = b[claimSize:] {
-				all = append(all, Candidate{id, binary.BigEndian.Uint64(b), netip.AddrFrom4([4]byte(b[8:])), netip.AddrFrom4([4]byte(b[12:])), b[16]&1 != 0, b[16]&2 != 0})
+				all = append(all, Candidate{
+					id, binary.BigEndian.Uint64(b), netip.AddrFrom4([4]byte(b[8:])), netip.AddrFrom4([4]byte(b[12:])),
+					b[16]&1 != 0, b[16]&2 != 0,
+				})
 			}
 		}
 	}
 	return all
 }
 
-// tell tells the others what this edge could send. What does not fit it sends without asking: the same each time, and on each
-// edge, or they would take turns.
+// announce gossips this edge's claims. Those that do not fit are left out, and are then sent by every edge that has
+// them. They are sorted by key, so that every round and every edge leaves out the same ones; otherwise the sender would
+// flap.
 func (t *Elector) announce() {
 	t.mu.Lock()
 	var topics [maxTopics][]byte

@@ -25,17 +25,17 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// A web asks over HTTP for what one source needs, also at other servers if it is sent there. Its first connection is
-// the link's, whose origin was chosen.
+// A Client makes the HTTP requests of one source, including those to other hosts that redirects and playlists name. Its
+// first connection is that of the link, whose origin the balancer has chosen.
 type Client struct {
 	Link        *proxy.Link
 	Log         *zap.Logger
 	HTTP        http.Client
-	linkUsed    atomic.Bool // the link's connection
-	inHandshake atomic.Bool // a handshake of TLS has begun, and not succeeded
+	linkUsed    atomic.Bool // the link's connection has been used
+	inHandshake atomic.Bool // a TLS handshake has started and not completed
 }
 
-// dialTime is how long connections besides the link's may take.
+// dialTimeout applies to connections other than the link's.
 const dialTimeout = 5 * time.Second
 
 // NewClient returns a client for the source at l. log may be nil.
@@ -43,13 +43,15 @@ func NewClient(l *proxy.Link, log *zap.Logger) *Client {
 	w := &Client{Link: l, Log: log}
 	http1 := new(http.Protocols)
 	http1.SetHTTP1(true)
-	w.HTTP.Transport = &http.Transport{DialContext: w.dial, DialTLSContext: w.dialTLS, Protocols: http1, DisableCompression: true}
+	w.HTTP.Transport = &http.Transport{
+		DialContext: w.dial, DialTLSContext: w.dialTLS, Protocols: http1, DisableCompression: true,
+	}
 	w.HTTP.CheckRedirect = w.checkRedirect
-	w.HTTP.Jar, _ = cookiejar.New(nil) // it never fails
+	w.HTTP.Jar, _ = cookiejar.New(nil) // never fails without options
 	return w
 }
 
-// dial is that of a transport. Some servers answer as none of HTTP does (forward.ICYConn).
+// dial is the transport's DialContext. It accepts SHOUTcast's "ICY 200 OK"; see forward.ICYConn.
 func (w *Client) dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	c, err := w.connect(ctx, network, addr)
 	if err != nil {
@@ -65,7 +67,7 @@ func (w *Client) connect(ctx context.Context, network, addr string) (net.Conn, e
 	return (&net.Dialer{Timeout: dialTimeout, Control: w.checkDial}).DialContext(ctx, network, addr)
 }
 
-// isLinks reports whether an address is that of the link's URL.
+// isLinkAddr reports whether addr is the host and port of the link's URL.
 func (w *Client) isLinkAddr(addr string) bool {
 	port := map[string]string{"http": "80", "https": "443"}[w.Link.URL.Scheme]
 	if p := w.Link.URL.Port(); p != "" {
@@ -74,7 +76,7 @@ func (w *Client) isLinkAddr(addr string) bool {
 	return addr == net.JoinHostPort(w.Link.URL.Hostname(), port)
 }
 
-// dialTLS trusts the link's server as is configured for it, and others as the system does.
+// dialTLS verifies the link's server with the origin's TLS configuration, and other servers with the system's roots.
 func (w *Client) dialTLS(ctx context.Context, network, addr string) (net.Conn, error) {
 	host, _, _ := net.SplitHostPort(addr)
 	config := &tls.Config{ServerName: host, MinVersion: tls.VersionTLS12}
@@ -88,38 +90,40 @@ func (w *Client) dialTLS(ctx context.Context, network, addr string) (net.Conn, e
 	secure := tls.Client(c, config)
 	w.inHandshake.Store(true)
 	if err := secure.HandshakeContext(ctx); err != nil {
-		c.Close() //nolint:errcheck // of no use
+		c.Close() //nolint:errcheck // the first error is returned
 		return nil, err
 	}
 	w.inHandshake.Store(false)
 	return &forward.ICYConn{Conn: secure}, nil
 }
 
-// A lent connection is closed by its owner: a source may go on when its first connection is over.
+// A borrowedConn is the link's connection. Only the link's owner closes it, since the source may outlast its first HTTP
+// connection.
 type borrowedConn struct{ net.Conn }
 
 // Close implements net.Conn.
 func (c borrowedConn) Close() error { return c.SetDeadline(time.Now()) }
 
-// get asks for a URL until ctx is done, which the body needs as well. More fields may be nil.
+// Get requests a URL with optional extra headers. ctx also covers reading the body. A status other than 200, or 206
+// with extra headers, is returned as a *proxy.Refusal.
 func (w *Client) Get(ctx context.Context, u *url.URL, more http.Header) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, u.String(), nil)
 	if err != nil {
 		return nil, errors.New("not a URL")
 	}
 	req.Header.Set("User-Agent", "Weir")
-	req.Header.Set("Icy-MetaData", "1") // radios tell what is on the air
+	req.Header.Set("Icy-MetaData", "1") // requests now-playing titles from radio servers
 	w.addCredentials(req)
 	maps.Copy(req.Header, more)
 	res, err := w.HTTP.Do(req)
 	if bad := (*url.Error)(nil); errors.As(err, &bad) {
-		if strings.Contains(bad.Err.Error(), "Location") { // which it quotes
+		if strings.Contains(bad.Err.Error(), "Location") { // the error quotes the header, which may hold a password
 			return nil, live.BadSourcef("the answer redirects to what is no URL")
 		}
-		return nil, bad.Err // the URL may hold a password
+		return nil, bad.Err // without the URL, which may hold a password
 	}
 	if err == nil && res.StatusCode != http.StatusOK && (more == nil || res.StatusCode != http.StatusPartialContent) {
-		res.Body.Close() //nolint:errcheck // nothing is left to read
+		res.Body.Close() //nolint:errcheck // the body is not needed
 		return nil, statusError(res.StatusCode)
 	}
 	if err != nil {
@@ -128,14 +132,14 @@ func (w *Client) Get(ctx context.Context, u *url.URL, more http.Header) (*http.R
 	return decompress(res)
 }
 
-// unpacked undoes a compression that nobody has asked for: some servers keep playlists compressed.
+// decompress undoes gzip encoding. Some servers apply it to playlists although it was not requested.
 func decompress(res *http.Response) (*http.Response, error) {
 	if !strings.EqualFold(res.Header.Get("Content-Encoding"), "gzip") {
 		return res, nil
 	}
 	z, err := gzip.NewReader(res.Body)
 	if err != nil {
-		res.Body.Close() //nolint:errcheck // of no use
+		res.Body.Close() //nolint:errcheck // the first error is returned
 		return nil, live.BadSourcef("the answer is not compressed as it says: %w", err)
 	}
 	res.Body = struct {
@@ -145,7 +149,7 @@ func decompress(res *http.Response) (*http.Response, error) {
 	return res, nil
 }
 
-// asked is what the first request was for that has led to another one.
+// OriginalURL returns the URL that was requested before any redirects led to req.
 func OriginalURL(req *http.Request) *url.URL {
 	for req.Response != nil {
 		req = req.Response.Request
@@ -153,10 +157,9 @@ func OriginalURL(req *http.Request) *url.URL {
 	return req.URL
 }
 
-// maxRedirects is how often one request is sent elsewhere at most.
 const maxRedirects = 10
 
-// refused is the error for an answer that has no stream.
+// statusError converts an HTTP error status to a refusal.
 func statusError(code int) error {
 	reason := proxy.OriginBad
 	switch code {

@@ -56,7 +56,8 @@ func Open(ctx context.Context, c *Client, formats []Format) (_ live.Source, err 
 	defer context.AfterFunc(ctx, res.Cancel)()
 	if res.Response, res.Reader, err = c.getStream(lasting, c.Link.URL); err != nil {
 		if ctx.Err() != nil && c.inHandshake.Load() { // a server without TLS waits for the end of an HTTP request
-			return nil, fmt.Errorf("the server does not answer in TLS; if it has none, the URL begins with http://: %w", ctx.Err())
+			return nil, fmt.Errorf(
+				"the server does not answer in TLS; if it has none, the URL begins with http://: %w", ctx.Err())
 		}
 		return nil, PreferTimeout(ctx, err)
 	}
@@ -72,16 +73,16 @@ func Open(ctx context.Context, c *Client, formats []Format) (_ live.Source, err 
 	return nil, live.BadSourcef("what comes is no MPEG-TS: it begins with %.16q", res.Head)
 }
 
-// recognized is how many bytes of an answer are looked at to see what it is.
+// sniffSize is how many bytes of a body are read to recognize its format.
 const sniffSize = 1 << 10
 
-// isFile reports whether an answer has an end. Some servers say of what has none that it is longer than any file.
+// IsFile reports whether the body has a finite length. Some live servers declare a length larger than any file.
 func (r *Response) IsFile() bool { return r.ContentLength >= 0 && r.ContentLength < 1<<40 }
 
-// maxLists is how many lists lead from one to the next at most.
+// maxListDepth limits a chain of station lists.
 const maxListDepth = 3
 
-// find asks for a URL, and for what it leads to where it is a list of stations.
+// getStream requests a URL. If the response is a station list, it follows the first entry.
 func (w *Client) getStream(ctx context.Context, u *url.URL) (res *http.Response, body *bufio.Reader, err error) {
 	for range maxListDepth {
 		if res, err = w.Get(ctx, u, nil); err != nil {
@@ -91,12 +92,12 @@ func (w *Client) getStream(ctx context.Context, u *url.URL) (res *http.Response,
 		if u = firstListEntry(res, body); u == nil {
 			return res, body, nil
 		}
-		res.Body.Close() //nolint:errcheck // it has been read
+		res.Body.Close() //nolint:errcheck // the list has been read
 	}
 	return nil, nil, live.BadSourcef("lists lead to lists")
 }
 
-// inTime prefers the end of a context to what has come of that.
+// PreferTimeout returns the error of ctx if it is done, since err is then only a consequence. Otherwise it returns err.
 func PreferTimeout(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("no stream comes: %w", ctx.Err())
@@ -104,7 +105,7 @@ func PreferTimeout(ctx context.Context, err error) error {
 	return err
 }
 
-// maxPlaylist is how long a list of stations may be, in bytes.
+// maxListSize is how much of a station list is read, in bytes.
 const maxListSize = 64 << 10
 
 var (
@@ -112,15 +113,17 @@ var (
 	listEntry = regexp.MustCompile(`(?im)^(?:file\d+=)?\s*(https?://\S+)`)
 )
 
-// listed is where a station is, if an answer is only a list of such places (M3U, PLS): the first of them. HLS has other lines.
+// firstListEntry returns the first URL of an M3U or PLS station list, or nil if the response is something else, such as
+// an HLS playlist.
 func firstListEntry(res *http.Response, body *bufio.Reader) *url.URL {
 	head, _ := sniff(res, body)
 	head = bytes.TrimPrefix(head, []byte("\ufeff"))
-	text := bytes.HasPrefix(head, []byte("#EXTM3U")) || bytes.HasPrefix(bytes.ToLower(head), []byte("[playlist]")) || bytes.HasPrefix(head, []byte("http"))
+	text := bytes.HasPrefix(head, []byte("#EXTM3U")) || bytes.HasPrefix(bytes.ToLower(head), []byte("[playlist]")) ||
+		bytes.HasPrefix(head, []byte("http"))
 	if !text && !listTypes.MatchString(res.Header.Get("Content-Type")) || bytes.Contains(head, []byte("#EXT-X-")) {
 		return nil
 	}
-	list, _ := body.Peek(maxListSize) // all, as a rule
+	list, _ := body.Peek(maxListSize) // a shorter list returns an error along with its content
 	if m := listEntry.FindSubmatch(list); m != nil {
 		if u, err := res.Request.URL.Parse(string(m[1])); err == nil {
 			return u
@@ -129,18 +132,19 @@ func firstListEntry(res *http.Response, body *bufio.Reader) *url.URL {
 	return nil
 }
 
-// beginning is as much of an answer as tells what it is. Of sound that says so a few bytes do: a station of 32 kbit/s takes a quarter
-// of a second to send more, and somebody waits to hear it.
+// sniff returns the start of a body without consuming it. Four bytes suffice for labeled audio: a 32 kbit/s station
+// needs 250 ms for sniffSize, while its first listener waits.
 func sniff(res *http.Response, body *bufio.Reader) ([]byte, error) {
 	head, err := body.Peek(4)
-	text := !slices.ContainsFunc(head, func(c byte) bool { return c < '\t' || c >= 0x80 }) || bytes.HasPrefix(head, []byte("\ufeff"))
+	text := !slices.ContainsFunc(head, func(c byte) bool { return c < '\t' || c >= 0x80 }) ||
+		bytes.HasPrefix(head, []byte("\ufeff"))
 	if err == nil && IsLabeledAudio(res) && !text && head[0] != tsrtp.SyncByte {
 		return head, nil
 	}
 	return body.Peek(sniffSize)
 }
 
-// saysSound reports whether a server calls an answer sound.
+// IsLabeledAudio reports whether the response headers declare an audio stream.
 func IsLabeledAudio(res *http.Response) bool {
 	return strings.HasPrefix(res.Header.Get("Content-Type"), "audio/") || res.Header.Get("Icy-Name") != ""
 }

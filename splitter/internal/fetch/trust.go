@@ -13,19 +13,20 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// public are the fields of the link that other servers get as well: some of them want the same player all the way.
+// publicHeaders are the link's headers that other hosts get too. Some CDNs require the same values on every request.
 var publicHeaders = []string{"User-Agent", "Referer"}
 
-// trusts reports whether the link's secrets may go where a URL leads: to its host, on any port, but not in the clear if they were
-// not.
+// isTrusted reports whether the link's credentials may be sent to u. It must have the same host, on any port, and must
+// not downgrade from HTTPS.
 func (w *Client) isTrusted(u *url.URL) bool {
-	return strings.EqualFold(u.Hostname(), w.Link.URL.Hostname()) && (u.Scheme == "https" || w.Link.URL.Scheme == "http")
+	return strings.EqualFold(u.Hostname(), w.Link.URL.Hostname()) &&
+		(u.Scheme == "https" || w.Link.URL.Scheme == "http")
 }
 
-// introduce adds what the link's server is to be told. Other servers, to which lists and redirects lead, get what is public.
+// addCredentials adds the link's credentials and headers. An untrusted host gets only publicHeaders.
 func (w *Client) addCredentials(req *http.Request) {
 	trusted := w.isTrusted(req.URL)
-	if user := w.Link.URL.User; trusted && user != nil { // lists may name the server anew, without the user
+	if user := w.Link.URL.User; trusted && user != nil { // playlists may name the same host without the user
 		password, _ := user.Password()
 		req.SetBasicAuth(user.Username(), password)
 	}
@@ -39,7 +40,8 @@ func (w *Client) addCredentials(req *http.Request) {
 	}
 }
 
-// redirected is told of each redirect. Most fields of the request before have been copied.
+// checkRedirect is the client's CheckRedirect. It removes the credentials that net/http has copied to an untrusted
+// host.
 func (w *Client) checkRedirect(req *http.Request, before []*http.Request) error {
 	if len(before) > maxRedirects {
 		return errors.New("redirects lead to redirects")
@@ -49,7 +51,7 @@ func (w *Client) checkRedirect(req *http.Request, before []*http.Request) error 
 	}
 	req.Header.Del("Authorization")
 	if w.Link.Header.Get("Referer") == "" {
-		req.Header.Del("Referer") // it is the URL before, which may hold a password
+		req.Header.Del("Referer") // it holds the previous URL, possibly with a password
 	}
 	for name := range w.Link.Header {
 		if !slices.Contains(publicHeaders, name) {
@@ -59,7 +61,7 @@ func (w *Client) checkRedirect(req *http.Request, before []*http.Request) error 
 	return nil
 }
 
-// control is that of a net.Dialer: it sees the address that a name has become.
+// checkDial is the dialer's Control function, so it checks the address after DNS resolution.
 func (w *Client) checkDial(_, address string, _ syscall.RawConn) error {
 	to, err := netip.ParseAddrPort(address)
 	if err != nil {
@@ -68,7 +70,7 @@ func (w *Client) checkDial(_, address string, _ syscall.RawConn) error {
 	return checkDestination(addrOf(w.Link.RemoteAddr()), addrOf(w.Link.LocalAddr()), to.Addr())
 }
 
-// addrOf is zero for what has no address.
+// addrOf returns the IP address of a TCP address, or the zero value.
 func addrOf(a net.Addr) netip.Addr {
 	if tcp, ok := a.(*net.TCPAddr); ok {
 		return tcp.AddrPort().Addr()
@@ -76,8 +78,9 @@ func addrOf(a net.Addr) netip.Addr {
 	return netip.Addr{}
 }
 
-// mayLead is an error if an origin must not lead the edge to an address. What listens at loopback and link-local addresses often
-// trusts whoever can reach it, such as the metadata service of a cloud. here is the edge's own address on the way to the origin.
+// checkDestination prevents server-side request forgery: a remote origin must not direct the edge to a loopback or
+// link-local address, where services such as cloud metadata trust any client. here is the edge's local address on its
+// connection to the origin.
 func checkDestination(origin, here, to netip.Addr) error {
 	origin, here, to = origin.Unmap(), here.Unmap(), to.Unmap()
 	switch {
@@ -86,7 +89,8 @@ func checkDestination(origin, here, to netip.Addr) error {
 	case to.IsLoopback() || to.IsUnspecified():
 		return live.BadSourcef("it leads to %s on this machine, which only an origin on this machine may", to)
 	case to.IsLinkLocalUnicast() && !origin.IsLinkLocalUnicast():
-		return live.BadSourcef("it leads to the link-local address %s, which only an origin with such an address may", to)
+		return live.BadSourcef("it leads to the link-local address %s, which only an origin with such an address may",
+			to)
 	}
 	return nil
 }

@@ -33,7 +33,8 @@ func (r *Registry) registerMetrics() {
 		auto.NewGaugeFunc(prometheus.GaugeOpts{Name: prefix + name, Help: help}, value)
 	}
 	r.Metrics = &Metrics{
-		Slow:    auto.NewCounter(counter("slow_total", "Viewers disconnected because they accepted no data for -splitter.lag.")),
+		Slow: auto.NewCounter(counter("slow_total",
+			"Viewers disconnected because they accepted no data for -splitter.lag.")),
 		pulls:   auto.NewCounter(counter("pulls_total", "Pulls that started to play, including reconnects.")),
 		jumps:   auto.NewCounter(counter("jumps_total", "Times a slow viewer skipped to the newest keyframe.")),
 		refused: auto.NewCounterVec(counter("refused_total", "Requests refused."), []string{"reason"}),
@@ -42,12 +43,14 @@ func (r *Registry) registerMetrics() {
 	r.cfg.Metrics.MustRegister(r.paths)
 	auto.NewCounterFunc(counter("sent_bytes_total", "Bytes of media sent to viewers."),
 		func() float64 { sent, _ := r.paths.totals(); return float64(sent) })
-	auto.NewCounterFunc(counter("past_dropped_total", "Times a feed dropped its GOP cache because all GOP caches together exceeded their limit."),
+	auto.NewCounterFunc(counter("past_dropped_total",
+		"Times a feed dropped its GOP cache because all GOP caches together exceeded their limit."),
 		func() float64 { _, dropped := pool.CacheStats(); return float64(dropped) })
 	gauge("past_bytes", "Bytes in the GOP caches of all feeds.",
 		func() float64 { cached, _ := pool.CacheStats(); return float64(cached) })
 	gauge("feeds", "Live streams that are running or opening.", func() float64 { return float64(len(r.All())) })
-	gauge("viewers", "Viewers over RTSP and HTTP, including edges that pull from this one. weir_admission_viewers excludes those.",
+	gauge("viewers",
+		"Viewers over RTSP and HTTP, including edges that pull from this one. weir_admission_viewers excludes those.",
 		func() float64 { return float64(r.viewerCount()) })
 }
 
@@ -110,8 +113,9 @@ var (
 	streamViewers  = streamDesc("viewers", "Viewers of a stream.")
 	streamAway     = streamDesc("away", "1 while a stream's viewers wait for its source to reconnect.")
 	streamReceived = streamDesc("received_bytes_total", "Bytes of media received from a stream's source.")
-	streamLost     = streamDesc("lost_total", "RTP packets over UDP, or MPEG-TS packets, that were lost between a stream's source and this edge.")
-	streamSent     = streamDesc("sent_bytes_total", "Bytes of media sent to a stream's viewers.")
+	streamLost     = streamDesc("lost_total",
+		"RTP packets over UDP, or MPEG-TS packets, that were lost between a stream's source and this edge.")
+	streamSent = streamDesc("sent_bytes_total", "Bytes of media sent to a stream's viewers.")
 )
 
 // collectInput adds what an open feed has received since the last call to its counters.

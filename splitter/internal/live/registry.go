@@ -74,7 +74,8 @@ type Registry struct {
 func NewRegistry(cfg Config) *Registry {
 	r := &Registry{
 		JoinGrace: DefaultJoinGrace, cfg: cfg, origins: proxy.OriginsOf(cfg.Upstream), allowances: newAllowances(),
-		negative: newNegativeCache(), start: make(chan *Feed), draining: make(chan struct{}), feeds: map[string][]*Feed{},
+		negative: newNegativeCache(), start: make(chan *Feed), draining: make(chan struct{}),
+		feeds: map[string][]*Feed{},
 	}
 	r.HandoverTimeout = handoverTimeout
 	r.registerMetrics()
@@ -176,7 +177,8 @@ func (r *Registry) acquire(ctx context.Context, req openRequest) (f *Feed, isNew
 		f, isNew, err = r.findOrAdd(req)
 		switch {
 		case errors.Is(err, errTooManyQueries):
-			r.cfg.Log.Warn("too many different queries for one path; add parameters that do not select a stream to -cache.ignore-query",
+			r.cfg.Log.Warn("too many different queries for one path; add parameters that do not select a stream to "+
+				"-cache.ignore-query",
 				zap.String("path", req.Path), zap.Int("streams", maxQueries))
 		case errors.Is(err, errQueryPending):
 			if wait(ctx, f.opened) {

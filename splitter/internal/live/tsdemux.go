@@ -14,27 +14,29 @@ import (
 	"weir/splitter/mpegts"
 )
 
-// An apart is what a feed is taken apart into that comes as a transport stream: a flow of pictures and sound, for outputs
-// that know no transport streams. It is made when one of them is asked for, and ends when none has been for the linger.
+// tsDemux demultiplexes an MPEG-TS feed into a second flow with one RTP track per elementary stream, for outputs that
+// cannot carry TS. It starts on first use, and stops after the linger time without readers.
 type tsDemux struct {
 	feed *Feed
 
 	mu        sync.Mutex
 	reader    flow.Reader
-	demuxer   *mpegts.Demuxer // nil: nobody asks
-	timestamp uint32          // the time stamp of the packet that is being taken apart
-	flow      *flow.Flow      // nil: it is not known yet what there is
-	media     []sdp.Media     // of flow
-	ready     chan struct{}   // closed when it is, or nothing can be shown
-	leave     func()          // takes it out of the feed's fan-out
+	demuxer   *mpegts.Demuxer // nil while stopped
+	timestamp uint32          // RTP timestamp of the packet being demuxed
+	flow      *flow.Flow      // nil until the tracks are known
+	media     []sdp.Media     // the tracks of flow
+	ready     chan struct{}   // closed when the tracks are known, or the demuxer has stopped
+	leave     func()          // removes it from the feed's fan-out
 	lastUsed  time.Time
 }
 
 var _ mpegts.Sink = (*tsDemux)(nil)
 
-// transported is the track that has a transport stream, -1 for none.
+// tsTrack returns the index of the track that carries MPEG-TS, or -1.
 func (f *Feed) tsTrack() int {
-	return slices.IndexFunc(f.SDP.Media, func(m sdp.Media) bool { return m.IsPlayable() && rtp.CodecOf(m.Encoding) == rtp.MP2T })
+	return slices.IndexFunc(f.SDP.Media, func(m sdp.Media) bool {
+		return m.IsPlayable() && rtp.CodecOf(m.Encoding) == rtp.MP2T
+	})
 }
 
 // Elementary returns a flow with one RTP track per elementary stream, and those tracks. That is the feed's own flow
@@ -60,7 +62,7 @@ func (f *Feed) WaitElementary(ctx context.Context) {
 	wait(ctx, f.demux.start())
 }
 
-// begin takes the feed apart, if nobody does. What it returns is closed when it is known what there is.
+// start starts the demuxer unless it is running, and returns its ready channel.
 func (a *tsDemux) start() (ready <-chan struct{}) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -69,24 +71,23 @@ func (a *tsDemux) start() (ready <-chan struct{}) {
 		return a.ready
 	}
 	a.ready = make(chan struct{})
-	if a.feed.State() == Ended { // or somebody would take it apart for ever
+	if a.feed.State() == Ended { // nothing would stop a demuxer that starts now
 		close(a.ready)
 		return a.ready
 	}
 	a.demuxer, a.reader = mpegts.NewDemuxer(a), a.feed.Flow.NewHistoryReader()
 	for more, err := true, error(nil); more; {
-		if more, err = a.work(); err != nil { // in the past there were other tracks than later
+		if more, err = a.work(); err != nil { // the tracks changed within the GOP cache
 			a.endFlow()
 			a.demuxer, more = mpegts.NewDemuxer(a), true
 		}
 	}
 	a.leave = a.feed.Flow.Join(a)
-	a.work() //nolint:errcheck // what was published before the fan-out knew us; the next burst says it again
+	a.work() //nolint:errcheck // catches up on what arrived before Join; the next Flush reports an error
 	return a.ready
 }
 
-// work takes apart what the feed has brought, and reports whether it has left some; mu is held. After an error there is
-// nothing more to show.
+// work demuxes up to WorkQuantum bytes, and reports whether more are waiting. An error is final. a.mu must be held.
 func (a *tsDemux) work() (more bool, err error) {
 	track := a.feed.tsTrack()
 	for n := 0; n < WorkQuantum; {
@@ -107,7 +108,7 @@ func (a *tsDemux) work() (more bool, err error) {
 	return true, nil
 }
 
-// tell lets those go on who wait for what there is.
+// signalReady releases the callers of WaitElementary once the tracks are known.
 func (a *tsDemux) signalReady() {
 	select {
 	case <-a.ready:
@@ -119,7 +120,7 @@ func (a *tsDemux) signalReady() {
 	}
 }
 
-// Begin implements mpegts.Sink. The tracks are related as the stream says, by reports.
+// Begin implements mpegts.Sink. It synchronizes the tracks with sender reports derived from their PTS.
 func (a *tsDemux) Begin(s *sdp.Session, at []uint32) {
 	if a.flow == nil {
 		a.flow, a.media = a.feed.reg.cfg.Pool.New(s), s.Media
@@ -139,7 +140,7 @@ func (a *tsDemux) Flush(flow.Batch) (more bool) {
 	more, err := a.flush()
 	if err != nil {
 		a.feed.Log.Warn("the transport stream cannot be taken apart any more", zap.Error(err))
-		a.feed.resetOutputs() // with no lock held: outputs ask for elementary with theirs
+		a.feed.resetOutputs() // without a.mu, because outputs call Elementary under their own locks
 	}
 	return more
 }
@@ -160,7 +161,7 @@ func (a *tsDemux) flush() (more bool, err error) {
 	more, err = a.work()
 	now, idle := time.Now(), max(a.feed.reg.cfg.Linger, DefaultJoinGrace)
 	switch {
-	case a.flow == nil: // somebody may wait for a key frame
+	case a.flow == nil: // a viewer may be waiting for the first keyframe
 		idle = max(idle, KeyframeTimeout)
 	case a.flow.HasReceivers():
 		a.lastUsed = now
@@ -172,7 +173,7 @@ func (a *tsDemux) flush() (more bool, err error) {
 	return more, nil
 }
 
-// end is the end of the feed.
+// close is called when the feed has ended.
 func (a *tsDemux) close() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -181,7 +182,7 @@ func (a *tsDemux) close() {
 	}
 }
 
-// stop lets go of the ring; mu is held.
+// stop leaves the fan-out and releases the ring. The lock must be held.
 func (a *tsDemux) stop() {
 	if a.leave != nil {
 		a.leave()
@@ -196,7 +197,7 @@ func (a *tsDemux) stop() {
 	a.demuxer, a.leave = nil, nil
 }
 
-// forget ends what has been made of the tracks so far; mu is held.
+// endFlow ends the demuxed flow, if there is one. a.mu must be held.
 func (a *tsDemux) endFlow() {
 	if a.flow != nil {
 		a.flow.End(time.Now())

@@ -11,7 +11,8 @@ import (
 	"weir/splitter/flow"
 )
 
-// An rtpOutput sends the packets of a feed to one place, each once, whoever is there. To the flow it is one more receiver.
+// An RTPSender sends each RTP and RTCP packet of a flow to one address, usually a multicast group. It is a
+// flow.Receiver. Set its exported fields before Start.
 type RTPSender struct {
 	Sent    func(n int)       // counts bytes of media
 	Aborted func(cause error) // is called after a panic on a worker; it must not block
@@ -22,24 +23,28 @@ type RTPSender struct {
 	mu     sync.Mutex
 	batch  *Batch
 	reader flow.Reader
-	leave  func() // takes it out of the fan-out; nil while it sends nothing
+	leave  func() // removes it from the fan-out; nil while stopped
 	pacing bool   // the start burst is being sent
 }
 
-// A placeOf is where a track goes.
+// trackAddrs are the destinations of one track.
 type trackAddrs struct{ rtp, rtcp *net.UDPAddr }
 
-// newRTPOutput sends nothing before start. The first track goes to an address, each next one two ports on.
+// NewRTPSender returns a stopped sender. The first track goes to the port of to, and each further track two ports
+// higher.
 func NewRTPSender(f *flow.Flow, tracks int, out *Sockets, to netip.AddrPort) *RTPSender {
 	o := &RTPSender{flow: f, batch: NewBatch(out)}
 	for i := range tracks {
 		port := int(to.Port()) + 2*i
-		o.to = append(o.to, trackAddrs{&net.UDPAddr{IP: to.Addr().AsSlice(), Port: port}, &net.UDPAddr{IP: to.Addr().AsSlice(), Port: port + 1}})
+		o.to = append(o.to, trackAddrs{
+			&net.UDPAddr{IP: to.Addr().AsSlice(), Port: port}, &net.UDPAddr{IP: to.Addr().AsSlice(), Port: port + 1},
+		})
 	}
 	return o
 }
 
-// start begins with what an opening has, and reports whether that is news: somebody has to pace it then.
+// Start begins sending at a start point. It reports false if the sender is already running; otherwise the caller must
+// call Pace.
 func (o *RTPSender) Start(at *flow.StartPoint) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -51,7 +56,7 @@ func (o *RTPSender) Start(at *flow.StartPoint) bool {
 	return true
 }
 
-// stop sends no more.
+// Stop stops sending. The sender can be started again.
 func (o *RTPSender) Stop() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -62,7 +67,7 @@ func (o *RTPSender) Stop() {
 	}
 }
 
-// tell sends reports, by track.
+// SendReports sends one RTCP packet per track, and skips nil entries.
 func (o *RTPSender) SendReports(reports [][]byte) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -74,7 +79,8 @@ func (o *RTPSender) SendReports(reports [][]byte) {
 	o.batch.Send()
 }
 
-// pace sends the start burst no faster than switches take it. It ends soon after stop.
+// Pace sends the start burst at a rate that switches can buffer. It returns when the sender has caught up or is
+// stopped.
 func (o *RTPSender) Pace() {
 	tick := time.NewTicker(PaceInterval)
 	defer tick.Stop()
@@ -83,7 +89,7 @@ func (o *RTPSender) Pace() {
 	}
 }
 
-// paces sends a piece of the start burst, and reports whether there is more.
+// paceOnce sends the next part of the start burst, and reports whether more remains.
 func (o *RTPSender) paceOnce() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -101,7 +107,7 @@ func (o *RTPSender) Flush(flow.Batch) (left bool) {
 // Abort implements flow.Aborter.
 func (o *RTPSender) Abort(cause error) { o.Aborted(cause) }
 
-// some sends at most n packets, and reports whether any are left; mu is held.
+// send sends at most n packets, and reports whether more are waiting. o.mu must be held.
 func (o *RTPSender) send(n int) (left bool) {
 	if !o.reader.Ready() {
 		return false

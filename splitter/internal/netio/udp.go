@@ -23,30 +23,28 @@ import (
 // ports at that point.
 const ByeLeadTime = 50 * time.Millisecond
 
-// A start burst is paced: a network card drops what loopback takes.
+// A start burst is paced at PacePackets per PaceInterval, because a network card drops bursts that loopback accepts.
 const (
 	PacePackets  = 64
 	PaceInterval = 5 * time.Millisecond
 )
 
-// maxFlush is how many packets a worker sends one viewer before it turns to the
-// next; some bursts' worth.
+// MaxFlushPackets is how many packets a worker sends to one viewer before it serves the next.
 const MaxFlushPackets = 256
 
-// udpSockets are the two ports that all viewers over UDP are served from.
-// Package rtsp reads them.
+// Sockets are an RTP and RTCP port pair, with the counters of what could not be sent from it.
 type Sockets struct {
 	*udp.Pair
 	*Losses
 }
 
-// losses are what viewers over UDP have not been sent.
+// Losses count the packets that were not sent to UDP viewers.
 type Losses struct {
-	Dropped atomic.Uint64 // datagrams that a socket did not take
-	TooLong atomic.Uint64 // packets over udp.MaxPayload
+	Dropped atomic.Uint64 // datagrams for which the socket and its queue had no room
+	TooLong atomic.Uint64 // packets larger than udp.MaxPayload
 }
 
-// listenUDP binds the pair. Port 0 finds a free one.
+// ListenUDP binds the port pair for unicast viewers. Port 0 chooses a free pair.
 func ListenUDP(inherited *inherit.State, addr string, losses *Losses) (*Sockets, error) {
 	a, err := net.ResolveUDPAddr("udp", addr)
 	if err != nil {
@@ -67,14 +65,12 @@ func (u *Sockets) Close() {
 	}
 }
 
-// A batch gathers datagrams for many viewers and sends them with few system
-// calls. It is for one goroutine. That of a splitter without UDP is never added
-// to.
+// A Batch collects datagrams for many viewers, and sends them with few system calls. It is not safe for concurrent use.
 type Batch struct {
 	sockets   *Sockets
 	rtp, rtcp *udp.Batch
-	copies    []byte       // packets that are not as they stand in the ring; empty after each send
-	probation probationSet // nil: there are none
+	copies    []byte       // rewritten packets; emptied by Send
+	probation probationSet // nil unless SendProbation was called
 }
 
 func NewBatch(u *Sockets) *Batch {
@@ -85,7 +81,8 @@ func NewBatch(u *Sockets) *Batch {
 	return &Batch{sockets: u, rtp: rtp, rtcp: rtcp}
 }
 
-// copy returns a copy of a packet, which is the caller's until the next one. When there is no room for it, what was added is sent.
+// Copy returns a copy of pkt that the caller may modify and add. If the batch has no room for it, Copy sends the batch
+// first.
 func (b *Batch) Copy(pkt []byte) []byte {
 	switch {
 	case b.copies == nil:
@@ -98,7 +95,7 @@ func (b *Batch) Copy(pkt []byte) []byte {
 	return b.copies[from:]
 }
 
-// add takes a datagram of RTP; pkt is used until the next send.
+// AddRTP adds an RTP packet, which must stay valid until Send. If from is valid, it is the source address.
 func (b *Batch) AddRTP(pkt []byte, to *net.UDPAddr, from netip.Addr) {
 	if b.probation != nil {
 		b.probation.sendOnce(pkt, to, b.rtp)
@@ -106,7 +103,7 @@ func (b *Batch) AddRTP(pkt []byte, to *net.UDPAddr, from netip.Addr) {
 	b.rtp.AddFrom(pkt, to, from)
 }
 
-// report takes a datagram of RTCP likewise.
+// AddRTCP is AddRTP for the RTCP port.
 func (b *Batch) AddRTCP(pkt []byte, to *net.UDPAddr, from netip.Addr) { b.rtcp.AddFrom(pkt, to, from) }
 
 // Send implements Batch. It sends what was added, without blocking.
@@ -117,18 +114,18 @@ func (b *Batch) Send() {
 	}
 }
 
-// Heralds are two packets without a payload before the first one of each track, by where that goes. GStreamer trusts an SSRC when two
-// packets have come in a row, and drops what comes out of turn before. It may have heard the group already, and waited for two seconds
-// then for the first packet, which it had dropped.
+// A probationSet holds the destinations that have been sent two padding-only packets before their first one. GStreamer
+// accepts an SSRC only after two consecutive sequence numbers (RFC 3550 §A.1). If it has already received the multicast
+// group, it otherwise drops the first packet of the unicast burst, and then waits two seconds for it.
 type probationSet map[*net.UDPAddr]bool
 
-// before is told of each packet that is about to be added to a lane.
+// sendOnce adds the two packets that precede pkt, unless the destination has had them.
 func (h probationSet) sendOnce(pkt []byte, to *net.UDPAddr, in *udp.Batch) {
 	if h[to] {
 		return
 	}
 	h[to] = true
-	const size = 4 // of the padding, which is all there is (RFC 3550 §5.1)
+	const size = 4 // bytes of padding, with no payload (RFC 3550 §5.1)
 	for back := uint16(2); back > 0; back-- {
 		b := append(bytes.Clone(pkt[:rtp.HeaderLen]), 0, 0, 0, size)
 		b[0], b[1] = 0xa0, b[1]&0x7f
@@ -141,15 +138,19 @@ func (h probationSet) sendOnce(pkt []byte, to *net.UDPAddr, in *udp.Batch) {
 func NewLosses(reg prometheus.Registerer) *Losses {
 	l := &Losses{}
 	export := func(name, help string, n *atomic.Uint64) {
-		promauto.With(reg).NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help}, func() float64 { return float64(n.Load()) })
+		promauto.With(reg).NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help}, func() float64 {
+			return float64(n.Load())
+		})
 	}
-	export("weir_splitter_udp_lost_total", "Datagrams dropped because the send buffer and its queue were full.", &l.Dropped)
-	export("weir_splitter_udp_too_long_total", "RTP packets not sent over UDP because they exceed the datagram size.", &l.TooLong)
+	export("weir_splitter_udp_lost_total", "Datagrams dropped because the send buffer and its queue were full.",
+		&l.Dropped)
+	export("weir_splitter_udp_too_long_total", "RTP packets not sent over UDP because they exceed the datagram size.",
+		&l.TooLong)
 	return l
 }
 
 // CountTooLong counts a packet that does not fit in a datagram.
 func (b *Batch) CountTooLong() { b.sockets.TooLong.Add(1) }
 
-// SendProbation makes the batch send probationPackets before the first packet to each destination.
+// SendProbation makes the batch send two padding-only packets before the first packet to each destination.
 func (b *Batch) SendProbation() { b.probation = probationSet{} }

@@ -6,20 +6,21 @@ import (
 	"syscall"
 )
 
-// A direct writes to a socket without waiting, and keeps what that does not take.
+// A NonblockingWriter writes to a TCP socket without blocking. What the socket does not accept becomes its backlog,
+// which the caller must take.
 type NonblockingWriter struct {
 	raw   syscall.RawConn
-	count func(n int) // what goes past the connection
+	count func(n int) // counts the bytes that bypass the net.Conn
 
 	backlog []byte
 
-	b         []byte // that is being written, and how far
+	b         []byte // the argument of the current write; n and err are its results
 	n         int
 	err       error
-	writeFunc func(fd uintptr) bool // d.once, made once
+	writeFunc func(fd uintptr) bool // writeOnce, bound once to avoid an allocation per write
 }
 
-// newDirect returns nil for connections that can only wait.
+// NewNonblockingWriter returns nil if c supports only blocking writes, as under TLS.
 func NewNonblockingWriter(c net.Conn) *NonblockingWriter {
 	open, ok := c.(interface {
 		TCP() *net.TCPConn
@@ -45,12 +46,12 @@ func (d *NonblockingWriter) Write(b []byte) error {
 	d.b, d.n, d.err = b, 0, nil
 	err := d.raw.Write(d.writeFunc)
 	d.b = nil
-	if err != nil { // it is closed
+	if err != nil { // the socket is closed
 		return err
 	}
 	d.count(d.n)
 	if d.n < len(b) {
-		d.backlog = slices.Clone(b[d.n:]) // b may be lent
+		d.backlog = slices.Clone(b[d.n:]) // the caller may reuse b
 	}
 	return d.err
 }
@@ -60,10 +61,10 @@ func (d *NonblockingWriter) writeOnce(fd uintptr) (done bool) {
 	return true
 }
 
-// full reports whether something is left.
+// HasBacklog reports whether a write was incomplete.
 func (d *NonblockingWriter) HasBacklog() bool { return len(d.backlog) > 0 }
 
-// take returns what is left, which is the caller's then.
+// TakeBacklog returns and clears the bytes that were not written.
 func (d *NonblockingWriter) TakeBacklog() []byte {
 	rest := d.backlog
 	d.backlog = nil

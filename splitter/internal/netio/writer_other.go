@@ -8,7 +8,7 @@ import (
 	"syscall"
 )
 
-// rawConn is nil here: every viewer is served by a goroutine that may wait.
+// RawConn returns nil on this platform, so every viewer is served by its own goroutine.
 func RawConn(*net.TCPConn) syscall.RawConn { return nil }
 
 // WriteSocket is never called, since RawConn returns nil.

@@ -10,20 +10,19 @@ import (
 	"weir/proxy/tcp"
 )
 
-// rawConn is how to write to a socket without waiting; nil for none.
+// RawConn returns the handle for non-blocking writes to c, or nil if c is nil or closed.
 func RawConn(c *net.TCPConn) syscall.RawConn {
 	if c == nil {
 		return nil
 	}
 	raw, err := c.SyscallConn()
 	if err != nil {
-		return nil // closed already: the ordinary way will say so
+		return nil // a blocking write will report the error
 	}
 	return raw
 }
 
-// writeSocket writes to a non-blocking socket. A short count without an error
-// says that it is full.
+// WriteSocket writes to a non-blocking socket. A short count without an error means that the socket is full.
 func WriteSocket(fd uintptr, b []byte) (int, error) {
 	for {
 		n, err := tcp.Write(fd, b)

@@ -46,7 +46,7 @@ func open(ctx context.Context, l *proxy.Link, o live.OpenOptions) (live.Source, 
 	return nil, fmt.Errorf("unsupported URL scheme %s://", l.URL.Scheme)
 }
 
-// choose has one programme of a source pass alone. If there is none with that number, the error says which there are.
+// selectProgram reduces an MPEG-TS source to one program. If that does not exist, the error lists those that do.
 func selectProgram(ctx context.Context, s live.Source, program string) error {
 	n, err := strconv.ParseUint(program, 10, 16)
 	m, ok := s.(tsrtp.Multiplex)
@@ -54,7 +54,7 @@ func selectProgram(ctx context.Context, s live.Source, program string) error {
 		return live.BadSourcef("there is no programme %.20q to choose: only transport streams have several", program)
 	}
 	if m.SelectProgram(int(n)); n == 0 {
-		return nil // all pass
+		return nil // 0 selects all programs
 	}
 	door, now, wrong := mpegts.StartFilter{Program: int(n)}, time.Now(), error(nil)
 	err = m.Peek(ctx, func(ts []byte) bool {

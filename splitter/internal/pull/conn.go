@@ -14,7 +14,7 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// A pull is one connection to a source. It is also the source's live.Sink, which notes when each track last delivered.
+// A connection is one session with a source. It is also the source's live.Sink, which notes when each track last delivered.
 type connection struct {
 	sup            *supervisor
 	link           *proxy.Link
@@ -34,14 +34,15 @@ type connection struct {
 	err   error              // the result of Source.Run
 }
 
-// fromEdge reports whether the source is a peer edge. pl may be nil.
+// isPeer reports whether the source is a peer edge. conn may be nil.
 func (conn *connection) isPeer() bool { return conn != nil && conn.link.Mark != "" }
 
 // describe opens the source and reads its SDP.
 func (conn *connection) describe(ctx context.Context) error {
 	p := conn.sup
 	source, err := p.cfg.Open(ctx, conn.link, live.OpenOptions{
-		Log: p.feed.Log, Query: p.feed.Query, Timeout: p.cfg.Timeout, IsReconnect: p.hasPlayed, HasAlternative: conn.hasAlternative,
+		Log: p.feed.Log, Query: p.feed.Query, Timeout: p.cfg.Timeout, IsReconnect: p.hasPlayed,
+		HasAlternative: conn.hasAlternative,
 	})
 	if err != nil {
 		if ctx.Err() != nil && !isRemoteError(err) && !errors.Is(err, ctx.Err()) {

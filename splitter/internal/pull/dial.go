@@ -12,18 +12,18 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// describe reaches the edge that owns the path, or else an origin, and asks what it
-// has. On success the caller closes the pull. Errors are *proxy.Refusal, but for
-// errStored.
+// describe connects to the edge that owns the path, or else to an origin, and reads the SDP. On success the caller
+// closes the connection. Errors are *proxy.Refusal.
 func (p *supervisor) describe(ctx context.Context) (*connection, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*p.cfg.Timeout)
 	defer cancel()
 	conn, err := p.dial(ctx, p.feed.IsDirect())
 	switch {
 	case err == nil || ctx.Err() != nil:
-	case conn.isPeer(): // whatever its reason is, it need not be an origin's
+	case conn.isPeer(): // a peer's failure says nothing about the origins
 		conn, err = p.dial(ctx, true)
-	case conn != nil && conn.hasAlternative() && (p.hasPlayed || !isRemoteError(err)): // it died just now, or what viewers watch is elsewhere
+	// the origin has just died, or another one has the stream
+	case conn != nil && conn.hasAlternative() && (p.hasPlayed || !isRemoteError(err)):
 		conn, err = p.dial(ctx, p.feed.IsDirect())
 	}
 	if err != nil {
@@ -32,23 +32,26 @@ func (p *supervisor) describe(ctx context.Context) (*connection, error) {
 	return conn, nil
 }
 
-// maxRedirects is how often an origin may send us on before it has described the stream.
+// maxRedirects limits the redirects before a successful DESCRIBE.
 const maxRedirects = 3
 
-// reach returns a closed pull with an error, or nil where nobody could be dialed. It follows
-// redirects to whoever the upstream knows: an origin does not choose whom an edge talks to.
+// dial connects and describes, following redirects. With an error it returns the closed connection, or nil if no server
+// could be dialed. A redirect is followed only to a configured origin, so that an origin cannot choose what the edge
+// connects to.
 func (p *supervisor) dial(ctx context.Context, direct bool) (*connection, error) {
 	w := proxy.DialRequest{Path: p.feed.Path, Direct: direct, Avoid: slices.Clone(p.mismatched), AnySource: true}
 	if p.avoid != "" && p.hasAlternative(append(w.Avoid, p.avoid)...) {
 		w.Avoid = append(w.Avoid, p.avoid)
 	}
 	var target *url.URL
-	var from *connection // that sends us on
+	var from *connection // the connection that was redirected
 	for redirects := 0; ; redirects++ {
 		conn, err := p.dialOnce(ctx, w, target)
 		if conn == nil && target != nil {
 			p.avoid = from.link.Origin
-			return from, &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf("redirected to %s: %w", target.Host, err)}
+			return from, &proxy.Refusal{
+				Reason: proxy.OriginBad, Err: fmt.Errorf("redirected to %s: %w", target.Host, err),
+			}
 		}
 		to := redirectTarget(err)
 		if to == nil || redirects == maxRedirects {
@@ -58,7 +61,7 @@ func (p *supervisor) dial(ctx context.Context, direct bool) (*connection, error)
 	}
 }
 
-// redirect returns the target of a redirect, or nil if err is none.
+// redirectTarget returns the target of a redirect, or nil if err is none.
 func redirectTarget(err error) *url.URL {
 	if e, ok := errors.AsType[*live.SourceError](err); ok {
 		return e.Location
@@ -66,7 +69,7 @@ func redirectTarget(err error) *url.URL {
 	return nil
 }
 
-// try is reach at one place. target, if there is one, is what to ask for there.
+// dialOnce is one step of dial. target is the Location of a redirect, or nil.
 func (p *supervisor) dialOnce(ctx context.Context, w proxy.DialRequest, target *url.URL) (*connection, error) {
 	link, err := p.feed.Upstream.DialRTSP(ctx, w)
 	if err != nil {
@@ -76,7 +79,7 @@ func (p *supervisor) dialOnce(ctx context.Context, w proxy.DialRequest, target *
 	if link.URL = &u; target != nil {
 		given = nil
 		u.Path, u.RawPath, u.RawQuery = target.Path, target.RawPath, target.RawQuery
-	} else if u.RawQuery == "" { // else the origin is configured with one
+	} else if u.RawQuery == "" { // otherwise the origin is configured with a query of its own
 		u.RawQuery = p.feed.Query
 	}
 	others, known := append(slices.Clone(p.mismatched), link.Origin), p.mismatchedAt
@@ -104,19 +107,20 @@ func (p *supervisor) dialOnce(ctx context.Context, w proxy.DialRequest, target *
 		p.avoid = link.Origin
 	}
 	wrongPassword := !conn.isPeer() && live.IsLoginRefused(err)
-	if wrongPassword || !link.RTSP() && ctx.Err() == nil || conn.isPeer() && !isRemoteError(err) && ctx.Err() == nil { // else it was not given its time
+	// a canceled attempt says nothing about the server
+	if wrongPassword || !link.RTSP() && ctx.Err() == nil || conn.isPeer() && !isRemoteError(err) && ctx.Err() == nil {
 		link.Fail(err)
 	}
 	return conn, err
 }
 
-// patience is how long a pull may take to describe the stream.
+// describeTimeout returns how long a connection may take to describe the stream.
 func (p *supervisor) describeTimeout(conn *connection) time.Duration {
 	d := 2 * p.cfg.Timeout
 	switch {
 	case conn.isPeer():
 		return min(d, p.PeerTimeout)
-	case !conn.link.Dialed() && conn.link.URL.Scheme != "file": // a group has no round trips
+	case !conn.link.Dialed() && conn.link.URL.Scheme != "file": // a UDP source needs no round trips
 		return p.cfg.Timeout
 	case p.outage.tries == 1 && p.hasAlternative(p.outage.origin, conn.link.Origin):
 		return min(d, fastFailoverTimeout)
@@ -126,17 +130,16 @@ func (p *supervisor) describeTimeout(conn *connection) time.Duration {
 	return d
 }
 
-// hurries reports whether viewers wait, and not for so long that whoever is slow to answer
-// has to be waited for.
+// isUrgent reports whether a failover has just begun. Slow origins are skipped then, and waited for later.
 func (p *supervisor) isUrgent() bool { return p.outage.tries > 0 && p.outage.tries <= urgentTries }
 
-// answered reports whether err is a response of the server, as opposed to a failure of the server or the network.
+// isRemoteError reports whether err is a response of the server, as opposed to a failure of the server or the network.
 func isRemoteError(err error) bool {
 	e, ok := errors.AsType[*live.SourceError](err)
 	return ok && e.IsRemote
 }
 
-// another reports whether there is another source than some origins, or edges.
+// hasAlternative reports whether the path has a healthy origin or peer besides those named.
 func (p *supervisor) hasAlternative(than ...string) bool {
 	return proxy.OriginsOf(p.feed.Upstream).Others(p.feed.Path, than...)
 }

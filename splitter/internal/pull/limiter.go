@@ -7,25 +7,26 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// A herd knows the feeds that have lost an origin, so that they do not all come
-// back to it at once.
+// reconnectLimiter staggers the reconnects of feeds that lost the same origin, to avoid a thundering herd. They are
+// live.ReconnectSpacing apart as long as all fit in half of Config.Wait, which is 750 feeds by default. More than that
+// share the time evenly.
 type reconnectLimiter struct {
 	mu      sync.Mutex
-	outages map[string]originOutage // by the origin they were pulled from
+	outages map[string]originOutage // by origin name
 }
 
-// A loss is what is known of the feeds that have lost one origin.
+// An originOutage counts the feeds that have lost one origin.
 type originOutage struct {
-	feeds    int       // those that look for it
-	nextSlot time.Time // when the next one is to come back, also if the others are there again
+	feeds    int       // feeds that are still reconnecting
+	nextSlot time.Time // when the next feed may reconnect, even if the others are back
 }
 
 func newReconnectLimiter() *reconnectLimiter {
 	return &reconnectLimiter{outages: map[string]originOutage{}}
 }
 
-// join tells how many feeds come back to an origin before this one; found must be
-// called when it looks for it no more.
+// join returns the number of feeds that reconnect to an origin before this one. The caller must call done when it stops
+// reconnecting.
 func (h *reconnectLimiter) join(origin string) (before int, done func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -51,7 +52,7 @@ func (h *reconnectLimiter) leave(origin string) {
 	h.outages[origin] = l
 }
 
-// size is how many feeds have lost an origin.
+// waiting returns the number of feeds that are reconnecting after losing an origin.
 func (h *reconnectLimiter) waiting(origin string) int {
 	h.mu.Lock()
 	defer h.mu.Unlock()

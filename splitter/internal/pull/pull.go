@@ -68,7 +68,7 @@ func (u *Puller) Pull(ctx context.Context, f *live.Feed) error {
 	return errGaveUp
 }
 
-// A puller supervises the successive connections of one feed. It belongs to the goroutine that calls Pull.
+// A supervisor manages the successive connections of one feed. It belongs to the goroutine that calls Pull.
 type supervisor struct {
 	*Puller
 	feed      *live.Feed
@@ -78,7 +78,7 @@ type supervisor struct {
 	hasPlayed    bool      // a source has played before
 	avoid        string    // an origin that stalled or failed, and is tried last
 	mismatched   []string  // origins whose tracks differ from the feed's; they are not tried
-	mismatchedAt time.Time // when others last grew
+	mismatchedAt time.Time // when mismatched last grew
 	outage       outage
 	stall        rtp.StallDetector // learns the stream's usual gaps across connections
 	previous     live.Follower     // the previous source
@@ -88,8 +88,8 @@ func (u *Puller) newSupervisor(f *live.Feed) *supervisor {
 	return &supervisor{Puller: u, feed: f, transport: u.cfg.Transport}
 }
 
-// open makes the first pull, which tells what the feed is. Who dies before he plays has not the last word if there
-// is another. What the process before this one lent until it ended is at the origins.
+// open makes the first connection, which determines the feed's tracks. If the origin fails between DESCRIBE and PLAY,
+// another one is tried. The same applies if the source was the previous process of this node, and has exited.
 func (p *supervisor) open(ctx context.Context) (*connection, error) {
 	conn, err := p.openOnce(ctx)
 	if err == nil || conn == nil || isRemoteError(err) || ctx.Err() != nil || !conn.hasAlternative() && !conn.link.Own {
@@ -99,7 +99,8 @@ func (p *supervisor) open(ctx context.Context) (*connection, error) {
 	return p.openOnce(ctx)
 }
 
-// openOnce returns a closed pull with an error if the stream was described, and does not play.
+// openOnce describes and starts one connection. If it was described but does not play, openOnce returns it closed,
+// together with the error.
 func (p *supervisor) openOnce(ctx context.Context) (*connection, error) {
 	conn, err := p.describe(ctx)
 	if err != nil {
@@ -114,7 +115,7 @@ func (p *supervisor) openOnce(ctx context.Context) (*connection, error) {
 	return conn, err
 }
 
-// start lets a pull play into the ring; it is closed if it cannot.
+// start sets up a connection and plays it into the feed. On an error, the connection is closed.
 func (p *supervisor) start(ctx context.Context, conn *connection) error {
 	limit := 2 * p.cfg.Timeout
 	if p.isUrgent() && conn.hasAlternative() {
@@ -139,10 +140,10 @@ func (p *supervisor) start(ctx context.Context, conn *connection) error {
 	return nil
 }
 
-// errLacks is why a source is passed over while there is another.
+// errTrackMissing is why a source is skipped while there is an alternative.
 var errTrackMissing = errors.New("it does not give a track that viewers have")
 
-// lacks reports whether a source has refused a track that viewers were told of.
+// lacksTrack reports whether a source has refused a track that is in the viewers' SDP.
 func (p *supervisor) lacksTrack(s *sdp.Session) bool {
 	if p.feed.Flow == nil {
 		return false
@@ -155,8 +156,8 @@ func (p *supervisor) lacksTrack(s *sdp.Session) bool {
 	return false
 }
 
-// play follows a pull until it is lost (the error says why) or nobody wants the
-// feed any more (nil). The pull is closed then.
+// play watches a connection until it is lost, which returns an error, or until the feed is idle, which returns nil. It
+// then closes the connection.
 func (p *supervisor) play(ctx context.Context, conn *connection) error {
 	defer conn.close()
 	began := time.Now()
@@ -172,7 +173,8 @@ func (p *supervisor) play(ctx context.Context, conn *connection) error {
 		p.outage = outage{}
 	}
 	p.outage.origin, p.outage.hadMedia = conn.link.Origin, conn.hasDelivered(began, 0)
-	if p.avoid = ""; !wasStable || errors.Is(err, errStalled) || errors.Is(err, errNoMedia) || errors.Is(err, live.ErrOriginDraining) {
+	if p.avoid = ""; !wasStable || errors.Is(err, errStalled) || errors.Is(err, errNoMedia) ||
+		errors.Is(err, live.ErrOriginDraining) {
 		p.avoid = conn.link.Origin
 	}
 	p.feed.SetAway()

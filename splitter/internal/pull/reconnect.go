@@ -15,23 +15,21 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// An outage is how long a source has been away, and how often it was tried. It
-// lasts until media has come for a while: an origin that takes a pull and drops
-// it is not back.
+// An outage tracks the attempts to replace a lost source. It lasts until media has arrived for stableAfter, so an
+// origin that accepts each pull and then drops it does not count as recovered.
 type outage struct {
-	since    time.Time // zero for none
-	origin   string    // that was lost
-	hadMedia bool      // something came from it
+	since    time.Time // zero while there is no outage
+	origin   string    // the origin that was lost
+	hadMedia bool      // it had delivered media
 	tries    int
 }
 
-// stable is for how long media must come before an outage is over: long enough that an
-// origin that drops each pull is not asked without pause, and short enough that one that
-// dies now, after another has died a moment ago, is left at once.
+// stableAfter is how long media must arrive to end an outage. It is long enough to back off from an origin that drops
+// every pull, and short enough to fail over at once when a second origin dies soon after the first.
 const stableAfter = time.Second
 
-// reopen tries until the source is back, nil if it stays away, comes back as
-// something else, or nobody waits for it.
+// reconnect redials until a source plays. It returns nil if none does within Config.Wait, if the tracks have changed,
+// or if ctx is done.
 func (p *supervisor) reconnect(ctx context.Context) *connection {
 	if p.outage.since.IsZero() {
 		p.outage.since = time.Now()
@@ -39,7 +37,7 @@ func (p *supervisor) reconnect(ctx context.Context) *connection {
 	lost := p.outage.since
 	deadline := lost.Add(p.cfg.Wait)
 	if soon := time.Now().Add(min(p.cfg.Wait, p.cfg.Timeout)); p.outage.hadMedia && soon.After(deadline) {
-		deadline = soon // it was back, if not for long: it is worth another look
+		deadline = soon // the source came back briefly, so it gets one more chance
 	}
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
@@ -57,7 +55,8 @@ func (p *supervisor) reconnect(ctx context.Context) *connection {
 		conn, err := p.redial(ctx)
 		switch {
 		case err == nil:
-			p.feed.Log.Info("feed back", zap.String("origin", conn.link.Origin), zap.Duration("after", time.Since(lost).Round(time.Millisecond)))
+			p.feed.Log.Info("feed back", zap.String("origin", conn.link.Origin),
+				zap.Duration("after", time.Since(lost).Round(time.Millisecond)))
 			return conn
 		case errors.Is(err, errTracksChanged):
 			p.feed.Log.Warn("feed not back", zap.Error(err))
@@ -67,14 +66,14 @@ func (p *supervisor) reconnect(ctx context.Context) *connection {
 	}
 }
 
-// errOther is why a source that is there cannot take up a feed.
+// errTracksChanged is why a reachable source cannot continue a feed.
 var errTracksChanged = errors.New("it is another stream now")
 
-// otherFor is how long a source that has another stream is not asked for this one.
+// mismatchTTL is how long an origin with different tracks is skipped.
 const mismatchTTL = time.Minute
 
-// redial tries once for a pull that goes on with the feed. Sources that have another
-// stream are passed over; if there is nobody else, the feed is over.
+// redial makes one attempt to continue the feed. It skips origins with different tracks, and returns errTracksChanged
+// if only those are left.
 func (p *supervisor) redial(ctx context.Context) (*connection, error) {
 	if time.Since(p.mismatchedAt) > mismatchTTL {
 		p.mismatched = nil
@@ -102,30 +101,29 @@ func (p *supervisor) redial(ctx context.Context) (*connection, error) {
 	return conn, nil
 }
 
-// How often a lost source is tried again.
+// The schedule of reconnects.
 const (
 	redialInterval    = 250 * time.Millisecond
-	fastRedialPeriod  = 10 * time.Second // for so long
+	fastRedialPeriod  = 10 * time.Second // how long redialInterval applies
 	maxRedialInterval = 8 * time.Second
 )
 
-// backoff is the pause before a try: none before the first, then short jittered
-// ones, and after a while ever longer ones. Of a herd that has lost the same origin
-// each waits for its turn, for about most at most: before the first try behind those
-// who lost it before.
+// backoff returns the delay before a reconnect: none at first, then short jittered delays, and after fastRedialPeriod
+// growing ones. Feeds that lost the same origin are spread out: queued is the number ahead of this one, and most caps
+// the delay that they add.
 func backoff(try, queued int, away, most time.Duration) time.Duration {
 	d := redialInterval
 	switch {
 	case try == 0:
 		d = 0
 	case away > fastRedialPeriod:
-		// As much again as it has been slow: doubling, without another counter.
+		// Waiting as long as the slow phase has lasted doubles the delay without a counter.
 		d = min(max(away-fastRedialPeriod, 2*redialInterval), maxRedialInterval)
 	}
 	turn := min(time.Duration(queued)*live.ReconnectSpacing, most)
 	if turn == most && try == 0 {
-		turn = rand.N(most) // among the others: all at the end would be a herd again
+		turn = rand.N(most) // spread the overflow, or it would all arrive at the cap
 	}
 	d = max(d, turn)
-	return d*4/5 + rand.N(d*2/5+1) // ± 20 %: feeds of one origin do not come in step
+	return d*4/5 + rand.N(d*2/5+1) // ±20%, so that the feeds of one origin do not synchronize
 }

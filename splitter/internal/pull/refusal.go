@@ -11,7 +11,7 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// A shortError is one that quotes an origin, who may say much.
+// A truncatedError limits the length of an error that quotes an origin.
 type truncatedError struct{ error }
 
 func (e truncatedError) Error() string {
@@ -24,10 +24,10 @@ func (e truncatedError) Error() string {
 
 func (e truncatedError) Unwrap() error { return e.error }
 
-// maxQuote bounds what is logged of what an origin says, in bytes.
+// maxErrorLength is the limit of a truncatedError, in bytes.
 const maxErrorLength = 300
 
-// refusal says no for an origin's sake.
+// toRefusal converts a source's error to the refusal that viewers get.
 func toRefusal(err error) *proxy.Refusal {
 	r := classify(err)
 	if r.Err != nil {

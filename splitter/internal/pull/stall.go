@@ -11,7 +11,7 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// watch returns when the source is lost, with the reason, or when ctx is done.
+// watch returns why the source was lost, or the error of ctx.
 func (conn *connection) watch(ctx context.Context) error {
 	tick := time.NewTicker(min(stallCheckInterval, conn.sup.cfg.Timeout/4))
 	defer tick.Stop()
@@ -35,13 +35,13 @@ func (conn *connection) watch(ctx context.Context) error {
 	}
 }
 
-// A streamLost is the end of a stream whose server is there: on another edge it says
-// nothing of that one's other streams.
+// A streamError ends one stream at a server that still works. From a peer edge, it says nothing about that edge's other
+// streams.
 type streamError struct{ error }
 
 func (e streamError) Unwrap() error { return e.error }
 
-// delivers reports whether media has come for at least d since start.
+// hasDelivered reports whether any track delivered a packet at least d after start.
 func (conn *connection) hasDelivered(start time.Time, d time.Duration) bool {
 	for i := range conn.lastPacket {
 		if at := conn.lastPacket[i].Load(); at.Sub(start) >= d {
@@ -51,14 +51,14 @@ func (conn *connection) hasDelivered(start time.Time, d time.Duration) bool {
 	return false
 }
 
-// silent looks for a source that delivers nothing on any track, or for twice as
-// long nothing on one that has delivered.
+// checkTimeout returns an error if no track has delivered for Config.Timeout, or if an audio or video track that once
+// delivered has stopped for twice as long.
 func (conn *connection) checkTimeout(start, now time.Time) error {
 	last := start
 	for i := range conn.lastPacket {
 		at := conn.lastPacket[i].Load()
 		if at.IsZero() {
-			continue // some tracks are silent by nature: metadata, back channels
+			continue // metadata tracks and backchannels may never deliver
 		}
 		if at.After(last) {
 			last = at
@@ -74,31 +74,28 @@ func (conn *connection) checkTimeout(start, now time.Time) error {
 	return nil
 }
 
-// A source that has gone silent is left if there is another one (rtp.Pulse). If there is none, nothing is gained
-// by asking the same one again, and it has until -splitter.timeout.
+// A stalled source is abandoned early only if there is an alternative; see rtp.StallDetector. Redialing the same origin
+// gains nothing, so without an alternative it has until Config.Timeout.
 const (
-	// quietEdge is the least silence of another edge that counts: it may be about to find another
-	// origin by itself.
-	minPeerStall = 3 * time.Second
-	// quietEvery is how often it is looked for.
+	// minPeerStall is the shortest stall of a peer edge that counts, since the peer may be failing over itself.
+	minPeerStall       = 3 * time.Second
 	stallCheckInterval = 200 * time.Millisecond
-	// quickly is how long an origin may take to describe a stream whose viewers wait, if
-	// there is another one to be asked, and hastily if that is not the one that was lost
-	// just now.
+	// failoverTimeout is how long an origin may take to describe a stream during a failover, if there is an
+	// alternative. fastFailoverTimeout applies to the first attempt, if that alternative is not the origin that was
+	// just lost.
 	failoverTimeout     = 3 * time.Second
 	fastFailoverTimeout = time.Second
-	// hurryTries is how many tries are in such a hurry.
+	// urgentTries is the number of attempts that use these timeouts.
 	urgentTries = 4
 )
 
-// errQuiet is wrapped where a source is left for its silence, while another is there.
+// errStalled is wrapped when a stalled source is abandoned for an alternative.
 var errStalled = errors.New("it pauses, and there is another")
 
-// errSilent is wrapped where a source has sent nothing for as long as it may.
+// errNoMedia is wrapped when a source has sent nothing for Config.Timeout.
 var errNoMedia = errors.New("it sends nothing")
 
-// quiet says why a source that has played since start is to be left for another one, nil
-// if it is not.
+// checkStall returns an error if a source that has played since start should be abandoned for an alternative.
 func (conn *connection) checkStall(start, now time.Time) error {
 	if _, plays := conn.sup.stall.ActiveFor(); !plays {
 		if d := now.Sub(start); conn.isReconnect && d > failoverTimeout && conn.hasAlternative() {
@@ -110,7 +107,8 @@ func (conn *connection) checkStall(start, now time.Time) error {
 	if conn.isPeer() {
 		limit, gone = max(limit, minPeerStall), max(limit, minPeerStall)
 	}
-	if d <= limit && (d <= gone || !proxy.OriginsOf(conn.sup.feed.Upstream).Gone(conn.link.Origin)) || !conn.hasAlternative() {
+	if d <= limit && (d <= gone || !proxy.OriginsOf(conn.sup.feed.Upstream).Gone(conn.link.Origin)) ||
+		!conn.hasAlternative() {
 		return nil
 	}
 	conn.sup.stall.TolerateGap(d)

@@ -106,5 +106,7 @@ func (p *Push) AddStatus(st *live.Status) {
 	if p.isSending.Load() {
 		state = "sends"
 	}
-	st.Pushes = append(st.Pushes, live.PushStatus{Path: p.path, To: p.target.String(), State: state, SentBytes: p.Bytes()})
+	st.Pushes = append(st.Pushes, live.PushStatus{
+		Path: p.path, To: p.target.String(), State: state, SentBytes: p.Bytes(),
+	})
 }

@@ -15,8 +15,8 @@ import (
 	"weir/splitter/radio"
 )
 
-// An output is an endless file of a feed, which a packager of type P makes. It is made while somebody watches it, once for all
-// of them: to the feed it is one more receiver.
+// A Stream is the live.Output that runs one packager of type P for a feed. The packager exists while the stream has
+// users, and all of them read the same bytes.
 type Stream[P Packager] struct {
 	Viewers *flow.ReceiverGroup // receivers to flush whenever the packager has produced output
 
@@ -25,23 +25,23 @@ type Stream[P Packager] struct {
 
 	mu       sync.Mutex
 	reader   flow.Reader
-	packager P // nil: nobody watches
+	packager P // nil while there are no users
 	users    int
-	leave    func() // takes it out of the fan-out
+	leave    func() // removes it from the fan-out
 }
 
-// A packager makes an endless file. It is a pointer.
+// A Packager produces a continuous stream from the packets of a flow. It must be a pointer type.
 type Packager interface {
 	comparable
 	Work(limit int) (left bool)
 	Close()
 }
 
-// A kind is what the outputs of a format have in common.
+// A format says how to start the packager of one kind of stream.
 type format[P Packager] struct {
-	passesTS bool // a feed that is a transport stream is not taken apart for it
+	passesTS bool // the packager takes an MPEG-TS feed as it is, without demuxing
 
-	newReader   func(*flow.Flow) flow.Reader // where to begin
+	newReader   func(*flow.Flow) flow.Reader // chooses where in the flow to start
 	newPackager func(from *flow.Reader, media []sdp.Media) (P, error)
 }
 
@@ -51,7 +51,9 @@ var (
 		newReader:   (*flow.Flow).NewReader,
 		newPackager: func(from *flow.Reader, media []sdp.Media) (*mp4.Packager, error) { return mp4.New(from, media) },
 	})
-	TS = newKind(format[*mpegts.Packager]{passesTS: true, newReader: (*flow.Flow).NewReader, newPackager: newTSPackager})
+	TS = newKind(format[*mpegts.Packager]{
+		passesTS: true, newReader: (*flow.Flow).NewReader, newPackager: newTSPackager,
+	})
 	// Audio has a kind for each file extension of radio.Formats.
 	Audio = audioKinds()
 )
@@ -87,7 +89,8 @@ func audioKinds() map[string]*live.Kind[*Stream[*radio.Packager]] {
 	return kinds
 }
 
-// hold returns the packager of the feed, which has packaged the past. release must be called once by each who got it.
+// Acquire returns the packager, and starts it if necessary; it has then processed the GOP cache. Each successful call
+// must be paired with Release.
 func (f *Stream[P]) Acquire() (P, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -106,13 +109,13 @@ func (f *Stream[P]) Acquire() (P, error) {
 		for packager.Work(live.WorkQuantum) {
 		}
 		f.packager, f.users, f.leave = packager, 0, src.Join(f)
-		packager.Work(live.WorkQuantum) // what was published before the fan-out knew us
+		packager.Work(live.WorkQuantum) // catch up on what arrived before Join
 	}
 	f.users++
 	return f.packager, nil
 }
 
-// release gives a packager back. The last one ends it.
+// Release ends one use of a packager. The last one stops it.
 func (f *Stream[P]) Release(packager P) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -124,19 +127,19 @@ func (f *Stream[P]) Release(packager P) {
 	}
 }
 
-// end tells all who watch that nothing comes any more.
+// end closes the packager, which ends the responses of its viewers.
 func (f *Stream[P]) end() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var none P
 	if f.packager != none {
 		f.packager.Close()
-		f.Viewers.Flush() // the workers may have ended
+		f.Viewers.Flush() // the workers may have stopped
 		f.stop()
 	}
 }
 
-// stop lets go of the ring; mu is held.
+// stop leaves the fan-out and releases the ring. The lock must be held.
 func (f *Stream[P]) stop() {
 	f.leave()
 	f.reader.Stop()

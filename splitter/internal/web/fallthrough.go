@@ -13,22 +13,24 @@ import (
 	"weir/proxy"
 )
 
-// A nextAnswer is an answer of the next rung that counts only if there is something: else it is held back.
+// A fileResponse is the http.ResponseWriter for the next mode's attempt to serve a file at a stream's URL. A success is
+// passed to the client. A response that says there is no such file is buffered, so that the stream can be served
+// instead.
 type fileResponse struct {
 	http.ResponseWriter
-	header      http.Header // until it counts
+	header      http.Header // used until the response is committed
 	state       atomic.Int32
 	code        int
-	body        []byte // of what is held back
-	isTruncated bool   // there was more of it
-	wasPresent  bool   // the next rung has had it: its errors count, too
+	body        []byte // of a buffered response
+	isTruncated bool   // the body exceeded maxBufferedError
+	wasPresent  bool   // the file existed before, so a server error is passed on too
 
 	// hasStream reports whether the splitter may serve a viewer that the next mode has refused for lack of a slot:
 	// pages need none, and the viewer may hold one for the stream.
 	hasStream func() bool
 }
 
-// States of a nextAnswer.
+// The states of a fileResponse.
 const (
 	filePending int32 = iota
 	fileFound
@@ -36,11 +38,11 @@ const (
 	fileTimedOut
 )
 
-// maxHeld is how much of an error page is held back.
+// maxBufferedError limits the buffered body of an error response.
 const maxBufferedError = 64 << 10
 
-// offer has the next rung answer, unless it is known to have nothing, or takes long and there is a feed. It
-// reports whether that was the answer; if not, o has what it was.
+// tryFile lets the next mode serve a file at the request's URL, and reports whether it did. It skips a file that is
+// known to be missing, and cancels a slow attempt if the stream is live. o holds a buffered error response, or is nil.
 func (s *Router) tryFile(w http.ResponseWriter, r *http.Request, route proxy.Route) (o *fileResponse, served bool) {
 	key := r.Host + r.URL.EscapedPath()
 	if s.files.isAbsent(key) {
@@ -56,7 +58,8 @@ func (s *Router) tryFile(w http.ResponseWriter, r *http.Request, route proxy.Rou
 	timer := time.AfterFunc(s.FileTimeout, func() {
 		defer close(checked)
 		defer proxy.Recover(s.cfg.Log, proxy.ScopeHTTP, nil)
-		if !o.wasPresent && o.state.Load() == filePending && s.isLive(ctx, r.URL.Path, route) && o.state.CompareAndSwap(filePending, fileTimedOut) {
+		if !o.wasPresent && o.state.Load() == filePending && s.isLive(ctx, r.URL.Path, route) &&
+			o.state.CompareAndSwap(filePending, fileTimedOut) {
 			cancel()
 		}
 	})
@@ -76,13 +79,13 @@ func (s *Router) tryFile(w http.ResponseWriter, r *http.Request, route proxy.Rou
 	return o, false
 }
 
-// ask lets a panic pass, by which handlers break off, if it is about an answer that counts.
+// serve runs the next mode. It swallows http.ErrAbortHandler unless the response has been committed.
 func (o *fileResponse) serve(next http.Handler, r *http.Request) {
 	defer func() {
 		if o.state.Load() == fileFound {
 			return
 		}
-		if p := recover(); p != nil && p != http.ErrAbortHandler { //nolint:errorlint // as net/http compares it
+		if p := recover(); p != nil && p != http.ErrAbortHandler { //nolint:errorlint // net/http compares it the same way
 			panic(p)
 		}
 	}()
@@ -90,7 +93,7 @@ func (o *fileResponse) serve(next http.Handler, r *http.Request) {
 	o.WriteHeader(http.StatusOK)
 }
 
-// Unwrap is for http.ResponseController.
+// Unwrap supports http.ResponseController.
 func (o *fileResponse) Unwrap() http.ResponseWriter { return o.ResponseWriter }
 
 // Header implements http.ResponseWriter.
@@ -107,7 +110,8 @@ func (o *fileResponse) WriteHeader(code int) {
 		return
 	}
 	o.code = code
-	isMissing := code == http.StatusNotFound || code == http.StatusGone || code == http.StatusForbidden || code >= http.StatusInternalServerError && !o.wasPresent
+	isMissing := code == http.StatusNotFound || code == http.StatusGone || code == http.StatusForbidden ||
+		code >= http.StatusInternalServerError && !o.wasPresent
 	if isMissing || code == http.StatusTooManyRequests && !o.wasPresent && o.hasStream() {
 		o.state.CompareAndSwap(filePending, fileAbsent)
 	} else if o.state.CompareAndSwap(filePending, fileFound) {
@@ -134,7 +138,7 @@ func (o *fileResponse) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// ReadFrom implements io.ReaderFrom, so that files still go from disk to socket without a copy.
+// ReadFrom implements io.ReaderFrom, so that files are still sent with sendfile.
 func (o *fileResponse) ReadFrom(src io.Reader) (int64, error) {
 	o.WriteHeader(http.StatusOK)
 	if o.state.Load() == fileFound {
@@ -143,7 +147,7 @@ func (o *fileResponse) ReadFrom(src io.Reader) (int64, error) {
 	return io.Copy(struct{ io.Writer }{o}, src)
 }
 
-// Hijack is for http.ResponseController: an upgrade counts.
+// Hijack supports http.ResponseController. A protocol upgrade commits the response.
 func (o *fileResponse) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	if !o.state.CompareAndSwap(filePending, fileFound) {
 		return nil, nil, http.ErrNotSupported
@@ -152,7 +156,7 @@ func (o *fileResponse) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	return http.NewResponseController(o.ResponseWriter).Hijack()
 }
 
-// FlushError is for http.ResponseController.
+// FlushError supports http.ResponseController.
 func (o *fileResponse) FlushError() error {
 	o.WriteHeader(http.StatusOK)
 	if o.state.Load() != fileFound {
@@ -161,12 +165,13 @@ func (o *fileResponse) FlushError() error {
 	return http.NewResponseController(o.ResponseWriter).Flush()
 }
 
-// replay gives what was held back after all. It is false where there is no whole answer.
+// replay sends the buffered error response, if there is no stream either. It reports false if o is nil or has no
+// complete response.
 func (o *fileResponse) replay() bool {
 	if o == nil || o.state.Load() != fileAbsent || o.isTruncated {
 		return false
 	}
 	o.commit()
-	o.ResponseWriter.Write(o.body) //nolint:errcheck // the viewer has gone
+	o.ResponseWriter.Write(o.body) //nolint:errcheck // the client has left
 	return true
 }

@@ -7,9 +7,9 @@ import (
 	lru "github.com/hashicorp/golang-lru/v2"
 )
 
-// What a feed is called over HTTP may be a file of an HTTP origin, which wins then. What it does not have is
-// remembered. Where there is a feed it is not waited for, unless it had the file before: a player stays with what it has begun.
-// All others wait for it as if there were no splitter.
+// An HTTP origin's file takes precedence over a stream's output of the same name. Its absence is cached. If the stream
+// is live, the origin gets only a short time to respond, unless it had the file before: a player must not switch
+// between the two. Requests without a live stream wait for the origin as usual.
 const (
 	absentTTL          = 30 * time.Second
 	errorTTL           = 3 * time.Second
@@ -19,26 +19,26 @@ const (
 // maxFiles bounds the entries of each table in a fileCache.
 const maxFiles = 4096
 
-// nextFiles are what is known of the next rung's files, by host and path.
+// A fileCache remembers which files the next mode has, by host and path.
 type fileCache struct {
-	absent  *lru.Cache[string, time.Time] // what is not there, and until when that is believed
-	present *lru.Cache[string, struct{}]  // what was there when it was asked for last
+	absent  *lru.Cache[string, time.Time] // missing files, with the expiry of that result
+	present *lru.Cache[string, struct{}]  // files that existed at their last request
 }
 
 func newFileCache() fileCache {
 	n := fileCache{}
-	n.absent, _ = lru.New[string, time.Time](maxFiles) // errs on a size below 1 only
+	n.absent, _ = lru.New[string, time.Time](maxFiles) // fails only for a size below 1
 	n.present, _ = lru.New[string, struct{}](maxFiles)
 	return n
 }
 
-// lacks reports whether it is known that a file is not there.
+// isAbsent reports whether the file is known to be missing.
 func (n *fileCache) isAbsent(key string) bool {
 	until, ok := n.absent.Get(key)
 	return ok && time.Now().Before(until)
 }
 
-// refused notes that there was a status instead of a file.
+// recordError caches an error response: a missing file for longer than a failed origin.
 func (n *fileCache) recordError(key string, code int) {
 	switch code {
 	case http.StatusNotFound, http.StatusGone, http.StatusForbidden:

@@ -29,7 +29,8 @@ func (s *Router) WithFeed(serve func(http.ResponseWriter, *http.Request, *live.F
 		switch {
 		case err == nil:
 			serve(w, r, f)
-		case IsUnknownStream(err) && (proxy.Refused(err).Reason != proxy.NotFound || !s.cfg.Feeds.IsSource(v.Route.Stream)):
+		case IsUnknownStream(err) &&
+			(proxy.Refused(err).Reason != proxy.NotFound || !s.cfg.Feeds.IsSource(v.Route.Stream)):
 			return false
 		default:
 			s.Refuse(w, err)
@@ -65,7 +66,9 @@ func (s *Router) Refuse(w http.ResponseWriter, err error) {
 
 // WriteBody writes a response that any web page may read, and returns the bytes of the body that were written. Caches
 // may keep it for ttl. The front's write deadline applies.
-func WriteBody(w http.ResponseWriter, r *http.Request, contentType string, ttl time.Duration, body ...[]byte) (sent int) {
+func WriteBody(
+	w http.ResponseWriter, r *http.Request, contentType string, ttl time.Duration, body ...[]byte,
+) (sent int) {
 	size := 0
 	for _, b := range body {
 		size += len(b)

@@ -15,7 +15,8 @@ import (
 // acceptsPage reports whether a request is from a client that takes HTML: browsers say so, and tools accept anything.
 func acceptsPage(r *http.Request) bool {
 	accept := r.Header.Get("Accept")
-	return !proxy.ViewerFrom(r.Context()).Peer && (accept == "" || accept == "*/*" || strings.Contains(accept, "text/html"))
+	return !proxy.ViewerFrom(r.Context()).Peer &&
+		(accept == "" || accept == "*/*" || strings.Contains(accept, "text/html"))
 }
 
 // redirectToPlayer adds the trailing slash of a player page.

@@ -45,7 +45,8 @@ func AcceptAll(*http.Request) bool { return true }
 func (r *Route) match(base string, isTopLevel bool) (suffix string) {
 	switch {
 	case strings.HasPrefix(r.Suffix, "."):
-		if strings.HasSuffix(base, r.Suffix) && len(base) > len(r.Suffix)+1 && (r.Excludes == nil || !r.Excludes(base[1:])) {
+		if strings.HasSuffix(base, r.Suffix) && len(base) > len(r.Suffix)+1 &&
+			(r.Excludes == nil || !r.Excludes(base[1:])) {
 			return r.Suffix
 		}
 	case !isTopLevel && (base == r.Suffix || r.hasPrefixOf(base)):

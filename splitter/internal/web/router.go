@@ -161,7 +161,8 @@ func (s *Router) isLive(ctx context.Context, path string, route proxy.Route) boo
 	switch {
 	case route.Stream == "":
 		return path != "/" // a home page may be slow; other such requests are redirects to a known stream
-	case strings.HasPrefix(route.Suffix, ".") && !s.IsKnown(route.Stream): // most such names are files, which may be slow
+	// most such names are files, which may be slow
+	case strings.HasPrefix(route.Suffix, ".") && !s.IsKnown(route.Stream):
 		return false
 	}
 	v, err := s.authorize(ctx, route)

@@ -5,22 +5,23 @@ const (
 	SyncByte   = 0x47
 )
 
-// strides are from one packet's beginning to the next: alone, behind a time stamp of four bytes (as recorders and
-// players at home have it), and before 16 bytes of error correction.
+// strides are the supported packet spacings: plain TS, M2TS with a 4-byte timestamp before each packet, and DVB with 16
+// bytes of Reed-Solomon parity after it.
 var strides = []int{PacketSize, 192, 204}
 
-// An aligner finds the packets of a transport stream, however it has been cut. The zero value is ready.
+// An Aligner extracts TS packets from a byte stream that is split at arbitrary points. The zero value is ready to use.
 type Aligner struct {
-	stride   int // 0: not found yet
-	skip     int // bytes before the next packet
+	stride   int // 0 until the stream is synchronized
+	skip     int // bytes to skip before the next packet
 	partial  []byte
-	stripped []byte // packets without what stood around them
+	stripped []byte // scratch space for strip
 }
 
-// maxUnaligned is how many bytes may have no packets in them before it is said that there are none.
+// MaxUnaligned is how many bytes without a TS packet show that a stream is not MPEG-TS.
 const MaxUnaligned = 64 << 10
 
-// take gives runs of whole packets out of b, and what was left of the bytes before it. They are valid during the call.
+// Align calls emit with runs of whole 188-byte packets, and keeps an incomplete packet for the next call. The runs are
+// valid only during emit.
 func (a *Aligner) Align(b []byte, emit func(ts []byte)) {
 	if len(a.partial) > 0 {
 		a.partial = append(a.partial, b...)
@@ -48,9 +49,10 @@ func (a *Aligner) Align(b []byte, emit func(ts []byte)) {
 	a.partial = append(a.partial[:0], b...)
 }
 
-// find looks for a beginning from where on there is a packet at each stride. It leaves in b what may yet have one.
+// sync looks for a position from which sync bytes repeat at one of the strides. It advances b to there, or to the bytes
+// that may still contain such a position.
 func (a *Aligner) sync(b *[]byte) bool {
-	const sure = 3 // packets in a row
+	const sure = 3 // consecutive packets
 	for i, c := range *b {
 		if c != SyncByte {
 			continue
@@ -66,7 +68,7 @@ func (a *Aligner) sync(b *[]byte) bool {
 	return false
 }
 
-// repeats reports whether there is a packet at each stride, as far as some can be seen.
+// hasSyncBytes reports whether the first packets of b, up to eight, start with a sync byte.
 func hasSyncBytes(b []byte, stride int) bool {
 	for i := 0; i < min(len(b), 8*stride); i += stride {
 		if b[i] != SyncByte {
@@ -76,7 +78,7 @@ func hasSyncBytes(b []byte, stride int) bool {
 	return true
 }
 
-// whole counts the packets that b begins with.
+// countPackets returns the number of complete packets at the start of b.
 func (a *Aligner) countPackets(b []byte) (n int) {
 	for at := 0; at+PacketSize <= len(b) && b[at] == SyncByte; at += a.stride {
 		n++
@@ -84,7 +86,7 @@ func (a *Aligner) countPackets(b []byte) (n int) {
 	return n
 }
 
-// bare returns the first n packets of b without what stands between them.
+// strip returns the first n packets of b without timestamps or parity bytes.
 func (a *Aligner) strip(b []byte, n int) []byte {
 	if a.stride == PacketSize {
 		return b[:n*PacketSize]

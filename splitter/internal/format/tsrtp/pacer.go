@@ -8,25 +8,25 @@ import (
 	"weir/proxy"
 )
 
-// A pace waits until media is due, by the clock in it.
+// A Pacer delays stored media until its timestamps are due.
 type Pacer struct {
-	PID     int           // of a transport stream, whose clock it is: each segment says it anew, for advertisements come from elsewhere
-	MaxWait time.Duration // that is waited for: beyond that the clock has begun anew
+	PID     int           // the PCR PID, or UnknownPID; reset it for each segment, since ads are muxed separately
+	MaxWait time.Duration // a longer wait is taken as a discontinuity
 
 	mu    sync.Mutex
-	at    time.Time // when the clock was at ticks; zero before
-	ticks uint32    // of 90 kHz
+	at    time.Time // the wall-clock time of ticks; zero before the first use
+	ticks uint32    // at 90 kHz
 }
 
 const (
-	// late is by how much a packet may be late before all that follow have that much more time.
+	// MaxLateness is how late a packet may be before a Pacer shifts its schedule.
 	MaxLateness = 100 * time.Millisecond
-	// hole is how long nothing may be given if all comes by one playlist. Segments that are missing would take longer, and a source
-	// that is silent is opened again.
+	// MaxGap is the MaxWait for a source with a single playlist. Waiting out missing segments would take longer, and
+	// the source would time out.
 	MaxGap = 2 * time.Second
 )
 
-// wait waits until packets of a transport stream are due.
+// Wait blocks until the PCRs in the given TS packets are due.
 func (p *Pacer) Wait(ctx context.Context, ts []byte) {
 	for ; len(ts) > 0; ts = ts[PacketSize:] {
 		if ticks, ok := parsePCR(ts); ok && (p.PID == UnknownPID || p.PID == PID(ts)) {
@@ -36,12 +36,13 @@ func (p *Pacer) Wait(ctx context.Context, ts []byte) {
 	}
 }
 
-// until waits until a time of the clock, or the end of ctx. Any goroutine may call it.
+// WaitUntil blocks until a timestamp is due or ctx is done. It is safe for concurrent use.
 func (p *Pacer) WaitUntil(ctx context.Context, ticks uint32) {
 	proxy.Sleep(ctx, p.delay(ticks, time.Now()))
 }
 
-// late is by how much a time of the clock is over; 0 if it is not, or nothing has been due yet.
+// Lateness returns how long ago a timestamp was due. It returns 0 if it is not due yet, or the schedule has not
+// started.
 func (p *Pacer) Lateness(ticks uint32, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -51,7 +52,7 @@ func (p *Pacer) Lateness(ticks uint32, now time.Time) time.Duration {
 	return max(0, -p.remaining(ticks, now))
 }
 
-// left is how long it is until then.
+// delay returns the time until a timestamp is due. It restarts the schedule at a discontinuity.
 func (p *Pacer) delay(ticks uint32, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -63,7 +64,7 @@ func (p *Pacer) delay(ticks uint32, now time.Time) time.Duration {
 	return d
 }
 
-// to is how long it is until a time of the clock, below 0 if it is over; mu is held.
+// remaining returns the time until a timestamp is due, which is negative if it is past. p.mu must be held.
 func (p *Pacer) remaining(ticks uint32, now time.Time) time.Duration {
 	return p.at.Add(time.Duration(int32(ticks-p.ticks)) * time.Second / ClockRate).Sub(now)
 }

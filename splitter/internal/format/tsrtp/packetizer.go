@@ -14,7 +14,7 @@ import (
 	"weir/splitter/mpegts"
 )
 
-// mp2t describes a stream whose one track is a transport stream.
+// Description returns the SDP of a stream whose only track is MPEG-TS, with RTP payload type 33.
 func Description() *sdp.Session {
 	s, err := sdp.Parse([]byte("v=0\ns= \nm=video 0 RTP/AVP 33\na=rtpmap:33 MP2T/90000\n"))
 	if err != nil {
@@ -24,16 +24,17 @@ func Description() *sdp.Session {
 }
 
 const (
-	PacketsPerRTP = 7 // packets of a transport stream in one of RTP: what fits an Ethernet
+	PacketsPerRTP = 7 // TS packets per RTP packet; seven fit in an Ethernet frame
 )
 
-// A packer puts a transport stream into packets of RTP (RFC 2250 §2).
+// A Packetizer puts a transport stream into RTP packets (RFC 2250 §2). Its output starts with the PAT and PMT at a
+// keyframe.
 type Packetizer struct {
 	clock      pcrClock
-	continuity *continuityCounters // nil: what is missing is known already
+	continuity *continuityCounters // nil if loss is not counted
 	filter     mpegts.StartFilter
-	pending    []byte // of a single programme: too little for a packet
-	Err        error  // there is no such programme
+	pending    []byte // of a selected program: too few packets to fill an RTP packet
+	Err        error  // set if the selected program does not exist
 	seq        uint16
 	pkt        [rtp.HeaderLen + PacketsPerRTP*PacketSize]byte
 }
@@ -49,10 +50,10 @@ func NewPacketizer(countLoss bool) *Packetizer {
 	return p
 }
 
-// choose has one programme pass alone, by its number. It comes before put.
+// SelectProgram drops all programs but the one with this number. It must be called before Packetize.
 func (p *Packetizer) SelectProgram(program int) { p.filter.Program = program }
 
-// put gives whole packets of a transport stream to a sink.
+// Packetize delivers whole TS packets to a sink.
 func (p *Packetizer) Packetize(ts []byte, now time.Time, to Sink) {
 	lost := 0
 	for b := ts; len(b) > 0; b = b[PacketSize:] {
@@ -89,21 +90,21 @@ func (p *Packetizer) emit(ts []byte, now time.Time, to Sink) {
 	}
 }
 
-// channelOf is the number that tells the parts of a transport stream apart (PID).
+// PID returns the packet identifier of a TS packet.
 func PID(ts []byte) int { return int(ts[1]&0x1f)<<8 | int(ts[2]) }
 
 const (
 	UnknownPID = -1
-	NullPID    = 0x1fff // stuffing
+	NullPID    = 0x1fff // stuffing packets
 )
 
-// counters follow the number that each packet has within its channel (ISO 13818-1 §2.4.3.3).
+// continuityCounters hold the last continuity_counter of each PID (ISO 13818-1 §2.4.3.3).
 type continuityCounters [NullPID]struct {
 	begun bool
 	last  uint8
 }
 
-// see returns how many packets are missing before this one: up to 15, for the number has four bits.
+// check returns how many packets of its PID are missing before ts. The counter has four bits, so that is at most 15.
 func (c *continuityCounters) check(ts []byte) (missing int) {
 	if c == nil {
 		return 0
@@ -113,33 +114,34 @@ func (c *continuityCounters) check(ts []byte) (missing int) {
 		return 0
 	}
 	k, now := &c[pid], ts[3]&0x0f
-	if jumps := ts[3]&0x20 != 0 && ts[4] > 0 && ts[5]&0x80 != 0; k.begun && !jumps && now != k.last { // a packet may come twice
+	// a duplicate packet is legal
+	if jumps := ts[3]&0x20 != 0 && ts[4] > 0 && ts[5]&0x80 != 0; k.begun && !jumps && now != k.last {
 		missing = int((now - k.last - 1) & 0x0f)
 	}
 	k.begun, k.last = true, now
 	return missing
 }
 
-// A clock makes time stamps of the clock that a transport stream carries (PCR). Where there is none they are of arrival.
+// A pcrClock derives RTP timestamps from the PCR. Without a PCR, it uses the time of arrival.
 type pcrClock struct {
-	pid    int       // whose clock it is
-	at     time.Time // when that was last seen
-	ticks  uint32    // what it said then
-	offset uint32    // to what time stamps say
-	last   uint32    // the newest time stamp
+	pid    int       // the PID that carries the PCR
+	at     time.Time // when the last PCR arrived
+	ticks  uint32    // the last PCR, at 90 kHz
+	offset uint32    // from PCR to RTP timestamp
+	last   uint32    // the highest timestamp so far
 }
 
 const (
 	ClockRate = 90000
-	// clockEvery is the longest pause between two times that a stream tells its clock.
+	// maxPCRInterval is the longest time between two PCRs that ISO 13818-1 allows.
 	maxPCRInterval = 100 * time.Millisecond
-	// clockJump is by how much a clock is off that begins anew.
+	// maxPCRJump is the step, in ticks, from which a PCR is a discontinuity.
 	maxPCRJump = ClockRate
 )
 
 func Ticks(d time.Duration) uint32 { return uint32(d / time.Microsecond * 9 / 100) }
 
-// clockIn is what a packet says that the clock is, if it does.
+// parsePCR returns the 90 kHz base of a packet's PCR, modulo 2^32.
 func parsePCR(ts []byte) (ticks uint32, ok bool) {
 	if ts[3]&0x20 == 0 || ts[4] < 7 || ts[5]&0x10 == 0 {
 		return 0, false
@@ -147,7 +149,7 @@ func parsePCR(ts []byte) (ticks uint32, ok bool) {
 	return binary.BigEndian.Uint32(ts[6:])<<1 | uint32(ts[10]>>7), true
 }
 
-// see takes the clock out of a packet, if it has one.
+// observe updates the clock if the packet has a PCR.
 func (c *pcrClock) observe(ts []byte, now time.Time) {
 	ticks, ok := parsePCR(ts)
 	if !ok {
@@ -155,7 +157,7 @@ func (c *pcrClock) observe(ts []byte, now time.Time) {
 	}
 	pid := PID(ts)
 	if c.pid != pid && c.pid != UnknownPID && now.Sub(c.at) < time.Second {
-		return // of another programme
+		return // the PCR of another program
 	}
 	passed, since := Ticks(now.Sub(c.at)), ticks-c.ticks
 	goesOn := since < maxPCRJump || since-passed+maxPCRJump < 2*maxPCRJump
@@ -165,7 +167,7 @@ func (c *pcrClock) observe(ts []byte, now time.Time) {
 	c.pid, c.at, c.ticks = pid, now, ticks
 }
 
-// stamp is the time stamp for what comes now. It never goes back.
+// timestamp returns the RTP timestamp of a packet that arrives now. It never decreases.
 func (c *pcrClock) timestamp(now time.Time) uint32 {
 	if c.at.IsZero() {
 		c.at = now
@@ -180,15 +182,15 @@ func (c *pcrClock) timestamp(now time.Time) uint32 {
 	return c.last
 }
 
-// A multiplex is a transport stream, which may have several programmes.
+// A Multiplex is a source of MPEG-TS, which may carry several programs.
 type Multiplex interface {
-	// choose has one programme pass alone, by its number.
+	// SelectProgram drops all programs but the one with this number.
 	SelectProgram(program int)
-	// ahead shows what comes before Run does, until it is enough. Run gives that, too.
+	// Peek passes the start of the stream to show until that returns true. Run delivers the same bytes again.
 	Peek(ctx context.Context, show func(ts []byte) (enough bool)) error
 }
 
-// maxAhead is how much is read to find out which programmes there are, in bytes: half a second of a whole transponder.
+// MaxPeek limits Multiplex.Peek, in bytes. It is half a second of a full satellite transponder.
 const MaxPeek = 4 << 20
 
 // A Sink receives the RTP packets of a Packetizer, and the number of TS packets that were lost.

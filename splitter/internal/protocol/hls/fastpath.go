@@ -14,7 +14,8 @@ import (
 	"weir/splitter/internal/web"
 )
 
-// hlsHit answers what a player of HLS or DASH asks for again and again, without net/http. It waits for what is about to come.
+// serveFast serves a known player's playlists and segments without net/http. The response may block until a part is
+// ready. It returns nil for anything that needs the regular handler.
 func (s *server) serveFast(p *proxy.FastRequest, route proxy.Route) (h *proxy.FastResponse) {
 	if p.Viewer.Peer || p.Viewer.Recorded || p.Viewer.StreamCheck != nil {
 		return nil
@@ -37,7 +38,7 @@ func (s *server) serveFast(p *proxy.FastRequest, route proxy.Route) (h *proxy.Fa
 	ticket, err := proxy.AdmitFast(s.Gate, p, true)
 	if err != nil {
 		out.players.done(x)
-		return nil // they are told the usual way
+		return nil // the regular handler writes the refusal
 	}
 	head, query, suffix := p.Head, p.Query, route.Suffix
 	h = &proxy.FastResponse{}
@@ -62,16 +63,16 @@ func (s *server) serveFast(p *proxy.FastRequest, route proxy.Route) (h *proxy.Fa
 	return h
 }
 
-// directives are what a query says about how to answer, if anything.
+// directives returns the parsed query if it has LL-HLS delivery directives, or nil.
 func directives(query string) url.Values {
 	if !strings.Contains(query, "_HLS_") {
 		return nil
 	}
-	v, _ := url.ParseQuery(query) // as http.Request does
+	v, _ := url.ParseQuery(query) // malformed parameters are ignored, as by url.URL.Query
 	return v
 }
 
-// headOf is what writeAnswer says, as it goes over the wire.
+// encodeHeader returns the HTTP/1.1 header that web.WriteBody would send.
 func encodeHeader(a *hls.Response) []byte {
 	b := append(make([]byte, 0, 200), "HTTP/1.1 200 OK\r\nContent-Type: "...)
 	b = strconv.AppendInt(append(append(b, a.Type...), "\r\nContent-Length: "...), int64(a.Size()), 10)
@@ -79,19 +80,19 @@ func encodeHeader(a *hls.Response) []byte {
 	return append(append(b, web.CacheControl(a.Keeps)...), "\r\n\r\n"...)
 }
 
-// refusalOf is what refuseHLS says, as it goes over the wire.
+// encodeRefusal returns the HTTP/1.1 response that refuse would send.
 func (s *server) encodeRefusal(err error) (head []byte, body net.Buffers) {
 	rec := &responseRecorder{header: http.Header{}}
 	s.refuse(rec, err)
 	rec.header.Set("Content-Length", strconv.Itoa(rec.body.Len()))
 	var b bytes.Buffer
 	b.WriteString("HTTP/1.1 " + strconv.Itoa(rec.code) + " " + http.StatusText(rec.code) + "\r\n")
-	rec.header.Write(&b) //nolint:errcheck // it has room
+	rec.header.Write(&b) //nolint:errcheck // a bytes.Buffer never fails
 	b.WriteString("\r\n")
 	return b.Bytes(), net.Buffers{rec.body.Bytes()}
 }
 
-// A sayer is an http.ResponseWriter that keeps what is said.
+// A responseRecorder is an http.ResponseWriter that buffers the response.
 type responseRecorder struct {
 	header http.Header
 	code   int

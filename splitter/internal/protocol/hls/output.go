@@ -16,42 +16,44 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// An hlsOutput is the HLS and the DASH of a feed. It is made while somebody asks for it and for the linger after, once for all of
-// them. Players ask again and again; each is one viewer all the same.
+// An output is the HLS and DASH of one feed. It packages from the first request until the linger time after the last
+// player, once for all players. Each player counts as one viewer, however many requests it makes.
 type output struct {
-	feed         *live.Feed
-	cfg          *Config
-	continuities *lru.Cache[live.Key, hls.Continuity] // what players of each feed know, also of one that has ended
+	feed *live.Feed
+	cfg  *Config
+	// playlist state by stream; outlives the feed, since players remember it
+	continuities *lru.Cache[live.Key, hls.Continuity]
 
-	mu           sync.Mutex              // before feed.mu
-	current      atomic.Pointer[backend] // nil: nobody asks; changes with mu held
-	leaveFlow    func()                  // takes it out of the feed's fan-out; nil: it is not in there
-	lastSweep    time.Time               // for players who have left
-	lastUsed     time.Time               // when there was one last
-	badPeer      string                  // the edge that does not make them, though the feed comes from there
-	peerFailures int                     // how often an edge has failed to, each within edgeMemory of the one before
-	lastFailure  time.Time               // when it did last
-	requests     sync.WaitGroup          // requests to other edges
+	mu           sync.Mutex
+	current      atomic.Pointer[backend] // nil while stopped; written with mu held
+	leaveFlow    func()                  // removes it from the fan-out; nil while it is not in there
+	lastSweep    time.Time               // when idle players were last removed
+	lastUsed     time.Time               // when there last was a player
+	badPeer      string                  // a peer that supplies the feed but cannot package it
+	peerFailures int                     // consecutive failures, each within peerFailureTTL of the previous one
+	lastFailure  time.Time
+	requests     sync.WaitGroup // requests to peers
 
 	players playerSet
 }
 
-// A maker makes what players ask for. It is an hlsPackager, or another edge's: see edgeHLS.
+// A backend produces playlists and segments: a localBackend, or a peerBackend that fetches them from another edge.
 type backend interface {
-	// ask gets what is called name, below the feed's path. errElsewhere says that somebody else has to make it.
+	// respond returns the file with the given route suffix. After errPeerUnavailable, another backend must take over.
 	respond(ctx context.Context, name string, query url.Values) (*hls.Response, error)
-	// work takes in what the feed has brought, and reports whether it has left some.
+	// work processes new packets of the feed, and reports whether more are waiting.
 	work() (left bool)
-	// terms are what has been promised to players.
+	// continuity returns the playlist state that players rely on.
 	continuity() hls.Continuity
-	// close does not wait.
+	// close must not block.
 	close()
 }
 
-// playerGone is how long a player asks for nothing who has left, besides two segments.
+// playerTimeout, plus two target durations, is how long after its last request a player counts as gone.
 const playerTimeout = 5 * time.Second
 
-// enter makes a viewer one of the players for a request, which has to be done afterwards.
+// enter begins a request of a player, and subscribes it if it is new. The caller must pass the player to
+// playerSet.done.
 func (r *output) enter(v *proxy.Viewer) (*player, error) {
 	if _, err := r.ensureBackend(); err != nil {
 		return nil, err
@@ -72,8 +74,8 @@ func (r *output) enter(v *proxy.Viewer) (*player, error) {
 	return p, nil
 }
 
-// ask gets what is called name, below the feed's path. If the edge that makes it fails, it waits until the feed comes from
-// elsewhere: players go on with what is made then.
+// respond returns the file with the given route suffix. If the packaging peer fails, it waits for the feed to
+// reconnect, and then tries the new backend.
 func (r *output) respond(ctx context.Context, name string, query url.Values) (*hls.Response, error) {
 	for {
 		m, err := r.ensureBackend()
@@ -91,7 +93,7 @@ func (r *output) respond(ctx context.Context, name string, query url.Values) (*h
 	}
 }
 
-// roll returns who makes playlists and segments, and begins if nobody does.
+// ensureBackend returns the backend, and starts one if necessary.
 func (r *output) ensureBackend() (*backend, error) {
 	if m := r.current.Load(); m != nil {
 		return m, nil
@@ -101,11 +103,12 @@ func (r *output) ensureBackend() (*backend, error) {
 	if m := r.current.Load(); m != nil {
 		return m, nil
 	}
-	if r.feed.State() == live.Ended { // or somebody would package for ever
+	if r.feed.State() == live.Ended { // nothing would stop a backend that starts now
 		return nil, hls.ErrEnded
 	}
 	now := time.Now()
-	// Players that come from another edge must not see numbers go back, either: segments last for more than a second.
+	// Starting at the Unix time keeps the media sequence from going back for players that come from another edge,
+	// because segments last longer than a second.
 	state, _ := r.continuities.Get(r.feed.Key)
 	state.Number = max(state.Number, now.Unix())
 	m := r.newPeerBackend(state)
@@ -119,7 +122,7 @@ func (r *output) ensureBackend() (*backend, error) {
 		src, _ := r.feed.Elementary()
 		r.leaveFlow = src.Join(r)
 	}
-	m.work() // what was published before the fan-out knew us
+	m.work() // catch up on what arrived before Join
 	r.current.Store(&m)
 	return &m, nil
 }
@@ -138,7 +141,8 @@ func (r *output) Flush(flow.Batch) (left bool) {
 	return left
 }
 
-// dismiss lets players go who ask for nothing any more, and ends when nobody has asked for the linger; mu is held.
+// sweep unsubscribes players that have timed out, and stops the output after the linger time without players. r.mu must
+// be held.
 func (r *output) sweep(now time.Time) {
 	target := time.Duration(r.continuity().Segment) * time.Second
 	gone, left := r.players.sweep(now.Add(-playerTimeout - 2*target))
@@ -152,7 +156,7 @@ func (r *output) sweep(now time.Time) {
 	}
 }
 
-// leave ends a maker who has failed, unless another one has taken its place. never says that it is no use to ask there again.
+// dropBackend closes a failed backend, unless it has already been replaced. With never, its peer is not tried again.
 func (r *output) dropBackend(m *backend, never bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -161,7 +165,7 @@ func (r *output) dropBackend(m *backend, never bool) {
 	}
 	if e, ok := (*m).(*peerBackend); ok {
 		now := time.Now()
-		if now.Sub(r.lastFailure) > peerFailureTTL { // a feed may run for months, and an edge is restarted now and then
+		if now.Sub(r.lastFailure) > peerFailureTTL { // a feed may run for months, and see many restarts of its peer
 			r.peerFailures = 0
 		}
 		r.lastFailure = now
@@ -185,7 +189,7 @@ func (r *output) Reset() {
 	r.stop()
 }
 
-// terms are what has been promised to players.
+// continuity returns the playlist state that players rely on.
 func (r *output) continuity() hls.Continuity {
 	if m := r.current.Load(); m != nil {
 		return (*m).continuity()
@@ -194,14 +198,14 @@ func (r *output) continuity() hls.Continuity {
 	return state
 }
 
-// promised takes from another edge what players have been promised there, for when this one begins to package.
+// adoptContinuity stores the playlist state that a peer's players have seen, for when this edge starts to package.
 func (r *output) adoptContinuity(state hls.Continuity) {
 	if known, _ := r.continuities.Get(r.feed.Key); state.Part > 0 && state.Number > known.Number {
 		r.continuities.Add(r.feed.Key, state)
 	}
 }
 
-// stop ends whoever packages if somebody does; mu is held.
+// stop closes the backend and leaves the fan-out. r.mu must be held.
 func (r *output) stop() {
 	r.closeBackend()
 	if r.leaveFlow != nil {
@@ -210,7 +214,7 @@ func (r *output) stop() {
 	}
 }
 
-// close ends whoever packages; mu is held. Another one may go on for its players.
+// closeBackend closes the backend, and saves its playlist state for the next one. r.mu must be held.
 func (r *output) closeBackend() {
 	if m := r.current.Swap(nil); m != nil {
 		r.continuities.Add(r.feed.Key, (*m).continuity())

@@ -12,16 +12,16 @@ import (
 	"weir/splitter/mp4"
 )
 
-// An hlsPackager makes the HLS and the DASH of a feed. Its work has one caller at a time.
+// A localBackend packages a feed as HLS and DASH on this edge. Calls of work must not overlap.
 type localBackend struct {
 	reader   flow.Reader
 	packager *mp4.Packager
-	last     *mp4.Fragment // that list has
+	last     *mp4.Fragment // the last fragment given to muxer
 	muxer    *hls.Muxer
-	dash     *dash.Muxer // of list
+	dash     *dash.Muxer // shares the segments of muxer
 }
 
-// newHLSPackager has cut the past.
+// newLocalBackend returns a backend that has packaged the feed's GOP cache.
 func newLocalBackend(f *live.Feed, cfg *Config, state hls.Continuity) (backend, error) {
 	src, media := f.Elementary()
 	c := &localBackend{reader: src.NewHistoryReader()}
@@ -65,7 +65,7 @@ func (c *localBackend) respond(ctx context.Context, name string, query url.Value
 
 func (c *localBackend) continuity() hls.Continuity { return c.muxer.Continuity() }
 
-// close lets go of the ring.
+// close releases the ring.
 func (c *localBackend) close() {
 	c.muxer.Close()
 	c.reader.Stop()

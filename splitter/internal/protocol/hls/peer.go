@@ -22,34 +22,34 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// An edgeHLS has the HLS and the DASH of a feed from the edge that the feed comes from: a stream is packaged once in a cluster,
-// and has the same names at all edges. What many players ask for is asked for once there.
+// A peerBackend fetches a feed's HLS and DASH from the edge that supplies the feed. A stream is thus packaged once per
+// cluster, and has the same segment names on all edges. Identical requests of players are collapsed into one.
 type peerBackend struct {
 	peer     string // as in proxy.Link.Origin
 	client   proxy.PeerRequester
 	feed     live.Key
 	log      *zap.Logger
-	ctx      context.Context // of what is asked for: whoever was the first to ask may leave
+	ctx      context.Context // for requests to the peer, which outlive the player that caused them
 	stop     context.CancelFunc
-	requests *sync.WaitGroup // the output's
+	requests *sync.WaitGroup // owned by the output
 
 	reading atomic.Int64 // bytes reserved for the responses that are being read
 
 	mu        sync.Mutex
 	state     hls.Continuity
-	responses map[string]*peerResponse // by what was asked for
+	responses map[string]*peerResponse // by name and query
 }
 
-// A passage is an answer from another edge.
+// A peerResponse is a pending or cached response from the packaging edge.
 type peerResponse struct {
-	done    chan struct{} // closed when the rest is there
+	done    chan struct{} // closed when the other fields are set
 	res     *hls.Response
 	err     error
-	expires time.Time // it is good until then
+	expires time.Time
 }
 
-// liveField is where an edge says that it asks for the playlists of a live stream, and not for a file of an origin. It says, as does
-// the answer, what players have been promised: hls.Terms. Edges that know nothing of that leave the field out.
+// continuityHeader marks a request between edges as one for a live stream's output, and not for an origin's file. In
+// the request and the response, it carries the sender's hls.Continuity. Edges without HLS output omit it.
 const continuityHeader = "Weir-Live"
 
 var (
@@ -58,30 +58,33 @@ var (
 )
 
 const (
-	// maxEdgeTries is how often edges may fail to package a feed until the feed's own edge does.
+	// maxPeerFailures is how often a peer may fail before this edge packages the feed itself.
 	maxPeerFailures = 5
-	// edgeMemory is how long that an edge has failed counts.
+	// peerFailureTTL is how long a failure counts toward that limit.
 	peerFailureTTL = time.Minute
-	// passageFresh is how long an answer is given to others that changes at any time.
+	// playlistTTL is how long a response without a max-age is shared between players.
 	playlistTTL = 250 * time.Millisecond
-	// maxEdgeRequests bounds the requests that are pending or cached. Clients can invent names and directives.
+	// maxPeerRequests bounds the requests that are pending or cached. Clients can invent names and directives.
 	maxPeerRequests = 1024
-	// maxEdgeAnswer bounds the bytes of all responses that are being read at once. No segment is that large.
+	// maxPeerReadBytes bounds the bytes of all responses that are being read at once. No segment is that large.
 	maxPeerReadBytes = 256 << 20
-	// maxPassages is how many bytes of answers are kept for others when a new question is asked. One segment or playlist
-	// may be asked for by many names.
+	// maxPeerCacheBytes limits the cached responses. It is enforced at each new request.
 	maxPeerCacheBytes = 128 << 20
 )
 
-// elsewhere is who packages at the edge that the feed comes from; nil if this edge is to do it. r.mu is held.
+// newPeerBackend returns a backend at the edge that supplies the feed, or nil if this edge must package. r.mu must be
+// held.
 func (r *output) newPeerBackend(state hls.Continuity) backend {
 	edges, ok := proxy.As[proxy.PeerRequester](r.feed.Upstream)
 	edge := r.feed.Peer()
 	if !ok || edge == "" || edge == r.badPeer {
 		return nil
 	}
-	ctx, stop := context.WithCancel(context.Background()) // close ends it
-	return &peerBackend{peer: edge, client: edges, feed: r.feed.Key, log: r.feed.Log, ctx: ctx, stop: stop, requests: &r.requests, state: state, responses: map[string]*peerResponse{}}
+	ctx, stop := context.WithCancel(context.Background()) // canceled by close
+	return &peerBackend{
+		peer: edge, client: edges, feed: r.feed.Key, log: r.feed.Log, ctx: ctx, stop: stop, requests: &r.requests,
+		state: state, responses: map[string]*peerResponse{},
+	}
 }
 
 func (e *peerBackend) work() bool { return false }
@@ -114,7 +117,7 @@ func (e *peerBackend) respond(ctx context.Context, name string, query url.Values
 	}
 }
 
-// passage is the answer to a question, which is asked if it is new.
+// request returns the pending or cached response for a file, and starts a fetch if there is none.
 func (e *peerBackend) request(name, query string) *peerResponse {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -136,7 +139,7 @@ func (e *peerBackend) request(name, query string) *peerResponse {
 	return p
 }
 
-// forget drops answers that are old, and others where there are too many; mu is held.
+// evict drops expired responses, and further ones beyond maxPeerCacheBytes. e.mu must be held.
 func (e *peerBackend) evict(now time.Time) {
 	total := 0
 	maps.DeleteFunc(e.responses, func(_ string, p *peerResponse) bool {
@@ -151,7 +154,7 @@ func (e *peerBackend) evict(now time.Time) {
 
 func (p *peerResponse) isExpired(now time.Time) bool { return p.isDone() && now.After(p.expires) }
 
-// has reports whether the answer is there.
+// isDone reports whether the fetch has finished.
 func (p *peerResponse) isDone() bool {
 	select {
 	case <-p.done:
@@ -161,7 +164,7 @@ func (p *peerResponse) isDone() bool {
 	}
 }
 
-// size is how many bytes are kept.
+// size returns the cached bytes.
 func (p *peerResponse) size() int {
 	if !p.isDone() || p.res == nil {
 		return 0
@@ -169,10 +172,10 @@ func (p *peerResponse) size() int {
 	return p.res.Size()
 }
 
-// fetch asks the other edge.
+// fetch completes p with the peer's response.
 func (e *peerBackend) fetch(p *peerResponse, name, query string) {
 	defer close(p.done)
-	defer proxy.Recover(e.log, proxy.ScopePackager, nil) // p.err is still errElsewhere
+	defer proxy.Recover(e.log, proxy.ScopePackager, nil) // p.err is still errPeerUnavailable
 	p.res, p.err = e.get(name, query)
 	p.expires = time.Now().Add(playlistTTL)
 	if p.err == nil && p.res.Keeps > 0 {
@@ -182,7 +185,8 @@ func (e *peerBackend) fetch(p *peerResponse, name, query string) {
 
 func (e *peerBackend) get(name, query string) (*hls.Response, error) {
 	query = strings.Trim(e.feed.Query+"&"+query, "&")
-	req := (&http.Request{Method: http.MethodGet, URL: &url.URL{Path: e.feed.Path + name, RawQuery: query}, Header: http.Header{}}).WithContext(e.ctx)
+	req := (&http.Request{Method: http.MethodGet, URL: &url.URL{Path: e.feed.Path + name, RawQuery: query},
+		Header: http.Header{}}).WithContext(e.ctx)
 	req.Header.Set(continuityHeader, e.continuity().String())
 	req.Header.Set("User-Agent", "Weir")
 	res, err := e.client.AskEdge(e.peer, req)
@@ -207,7 +211,9 @@ func (e *peerBackend) get(name, query string) (*hls.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &hls.Response{Type: res.Header.Get("Content-Type"), Pieces: [][]byte{b}, Keeps: parseMaxAge(res.Header.Get("Cache-Control"))}, nil
+	return &hls.Response{
+		Type: res.Header.Get("Content-Type"), Pieces: [][]byte{b}, Keeps: parseMaxAge(res.Header.Get("Cache-Control")),
+	}, nil
 }
 
 // read returns the body of a response. Edges always state its length.
@@ -226,7 +232,7 @@ func (e *peerBackend) read(res *http.Response) ([]byte, error) {
 	return b, nil
 }
 
-// refusedBy reads what refuseHLS has said; nil for an answer.
+// peerError maps a peer's status code back to the error that server.refuse got, or returns nil for 200.
 func peerError(res *http.Response) error {
 	switch {
 	case res.StatusCode == http.StatusOK:
@@ -241,8 +247,9 @@ func peerError(res *http.Response) error {
 	return hls.ErrTimeout
 }
 
-// keeps reads what cacheControl has said.
+// parseMaxAge is the inverse of web.CacheControl.
 func parseMaxAge(control string) time.Duration {
-	seconds, _ := strconv.Atoi(strings.TrimPrefix(control, "max-age=")) // what changes at any time has more to say
+	// the value for a TTL of 0 does not parse, which yields 0
+	seconds, _ := strconv.Atoi(strings.TrimPrefix(control, "max-age="))
 	return time.Duration(seconds) * time.Second
 }

@@ -9,14 +9,14 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// hlsPlayers are those of one feed: each is one viewer, however much it asks for. The lock is held for moments only, so that a
-// crowd that is woken by the same part finds it free.
+// A playerSet holds the players of one feed. It has a lock of its own that is held only briefly, because every new part
+// wakes all players at once.
 type playerSet struct {
-	mu      sync.Mutex // after hlsOutput.mu, before no other
+	mu      sync.Mutex
 	players map[playerID]*player
 }
 
-// A playerID is what tells players from each other, as far as requests can.
+// A playerID distinguishes players, as far as their requests allow.
 type playerID struct {
 	addr               netip.Addr
 	subject, userAgent string
@@ -28,8 +28,8 @@ func idOf(v *proxy.Viewer) playerID { return playerID{v.Addr.Addr(), v.Subject, 
 type player struct {
 	viewer   *proxy.Viewer // of its first request
 	meter    *live.Meter
-	pending  int       // requests; the lock of all players guards it
-	lastSeen time.Time // when the last one ended; likewise
+	pending  int       // requests in progress; guarded by playerSet.mu
+	lastSeen time.Time // when the last request ended; guarded by playerSet.mu
 }
 
 // Status implements live.Viewer.
@@ -37,7 +37,7 @@ func (p *player) Status() live.ViewerStatus {
 	return p.meter.Status("http", p.viewer.Addr.String(), p.viewer.UserAgent)
 }
 
-// take begins a request of a viewer who is known; nil for others. It has to be done afterwards.
+// begin counts a request of a known player, which must be passed to done. It returns nil for a new player.
 func (s *playerSet) begin(v *proxy.Viewer) *player {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -48,7 +48,7 @@ func (s *playerSet) begin(v *proxy.Viewer) *player {
 	return p
 }
 
-// add is take for a viewer who is new.
+// add is begin for a new player.
 func (s *playerSet) add(p *player) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -66,7 +66,8 @@ func (s *playerSet) done(p *player) {
 	p.lastSeen = time.Now()
 }
 
-// dismiss returns those who have not asked for anything since then, and have no request open. left is how many are there still.
+// sweep removes and returns the players that have had no request in progress since the given time. left is the number
+// that remain.
 func (s *playerSet) sweep(since time.Time) (gone []*player, left int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

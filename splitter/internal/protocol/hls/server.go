@@ -1,7 +1,7 @@
 // Package hls reads live HLS playlists as sources, and serves feeds as low-latency HLS and DASH. In a cluster, a stream
 // is packaged only by the edge that pulls it from the origin; the other edges fetch from that one.
 //
-// Lock order: hlsOutput.mu, hlsPlayers.mu.
+// Lock order: output.mu, playerSet.mu.
 package hls
 
 import (
@@ -20,10 +20,10 @@ import (
 	"weir/splitter/mp4"
 )
 
-// What the HLS and the DASH of a feed are called, below the feed's path. All else that those name begins with hls.Prefix.
+// The route suffixes of the entry points. All files that they refer to start with hls.Prefix.
 const (
 	indexName    = "/index.m3u8"
-	plainName    = "/plain.m3u8" // without low latency, for players that do it badly
+	plainName    = "/plain.m3u8" // without LL-HLS, for players that handle it badly
 	manifestName = "/manifest.mpd"
 )
 
@@ -69,7 +69,7 @@ func accepts(r *http.Request) bool {
 	return !strings.HasSuffix(r.URL.Path, indexName) || !strings.Contains(r.URL.RawQuery, "_HLS_")
 }
 
-// playlists answers for the HLS and the DASH of a feed.
+// serve is the web.Handler of all HLS and DASH routes.
 func (s *server) serve(w http.ResponseWriter, r *http.Request) bool {
 	v := proxy.ViewerFrom(r.Context())
 	f, err := s.Router.OpenFeed(r.Context(), v)
@@ -84,7 +84,7 @@ func (s *server) serve(w http.ResponseWriter, r *http.Request) bool {
 	return true
 }
 
-// serveHLS answers one request of a player.
+// serveFeed serves one request of a player.
 func (s *server) serveFeed(w http.ResponseWriter, r *http.Request, f *live.Feed, name string) {
 	v := proxy.ViewerFrom(r.Context())
 	ticket := s.Router.Admit(w, r)
@@ -117,7 +117,7 @@ func (s *server) serveFeed(w http.ResponseWriter, r *http.Request, f *live.Feed,
 	p.meter.Sent(n)
 }
 
-// refuseHLS says why there is no playlist or no part of it, with the codes that players know (rfc8216bis §6.2.5.2).
+// refuse writes an error with the status code that players expect (draft-pantos-hls-rfc8216bis §6.2.5.2).
 func (s *server) refuse(w http.ResponseWriter, err error) {
 	w.Header().Set("Access-Control-Allow-Origin", "*")
 	refusal := (*proxy.Refusal)(nil)

@@ -16,8 +16,8 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// Sounds are a live playlist of HLS whose segments are frames of AAC or MP3 alone, as radio stations have it (RFC 8216 §3.4). They are
-// read as if one station sent them, and given as they are due.
+// An audioSource reads a live playlist of packed AAC or MP3 segments (RFC 8216 §3.4). It parses them as one radio
+// stream, and paces the frames.
 type audioSource struct {
 	*playlistFollower
 	desc   *sdp.Session
@@ -30,9 +30,10 @@ var (
 	_ live.Follower = (*audioSource)(nil)
 )
 
-// isSounds reports whether a segment begins with a frame of sound, or with the tag (ID3) that tells its time.
+// isPackedAudio reports whether a segment starts with an audio frame, or with the ID3 tag that holds its timestamp.
 func isPackedAudio(s *segment) bool {
-	return s.init == nil && (bytes.HasPrefix(s.data, []byte("ID3")) || len(s.data) > 1 && s.data[0] == 0xff && s.data[1] >= 0xe0)
+	return s.init == nil &&
+		(bytes.HasPrefix(s.data, []byte("ID3")) || len(s.data) > 1 && s.data[0] == 0xff && s.data[1] >= 0xe0)
 }
 
 func openAudioSource(l *playlistFollower, first *segment, end context.CancelFunc) (live.Source, error) {
@@ -43,17 +44,17 @@ func openAudioSource(l *playlistFollower, first *segment, end context.CancelFunc
 	return &audioSource{l, s.About, first, end}, nil
 }
 
-// Description implements Source.
+// Description implements live.Source.
 func (s *audioSource) Description() *sdp.Session { return s.desc }
 
-// Follow implements Follower.
+// Follow implements live.Follower.
 func (s *audioSource) Follow(before live.Follower) {
 	if b, ok := before.(*audioSource); ok && s.resume(b.playlistFollower) {
 		s.first.data, s.first.next = nil, s.next
 	}
 }
 
-// Run implements Source. The next segment is got while one is given.
+// Run implements live.Source. The next segment is downloaded while one plays.
 func (s *audioSource) Run(ctx context.Context, to live.Sink) error {
 	getting, stop := context.WithCancel(ctx)
 	defer stop()
@@ -62,7 +63,7 @@ func (s *audioSource) Run(ctx context.Context, to live.Sink) error {
 	err := s.play(ctx, &segmentStream{s.playlistFollower, s.first, segments}, to)
 	s.first = nil
 	if !errors.Is(err, io.EOF) {
-		stop() // nothing more is to be got
+		stop() // stops the prefetching
 	}
 	if why := <-ended; errors.Is(err, io.EOF) {
 		err = why
@@ -75,24 +76,27 @@ func (s *audioSource) play(ctx context.Context, from io.Reader, to live.Sink) er
 	if err != nil {
 		return err
 	}
-	if !sdp.Compatible(in.About, s.desc, true) { // it has changed since the last life
+	if !sdp.Compatible(in.About, s.desc, true) { // the format has changed since the source was opened
 		return errTracksChanged
 	}
 	rate := uint64(s.desc.Media[0].ClockRate)
-	return in.Run(ctx, &icy.ResumeState{}, &pacedSink{Sink: to, ctx: ctx, rate: rate, pacer: tsrtp.Pacer{MaxWait: tsrtp.MaxGap}})
+	return in.Run(ctx, &icy.ResumeState{}, &pacedSink{
+		Sink: to, ctx: ctx, rate: rate, pacer: tsrtp.Pacer{MaxWait: tsrtp.MaxGap},
+	})
 }
 
-// Close implements Source.
+// Close implements live.Source.
 func (s *audioSource) Close() { s.cancel() }
 
-// A tape is segments one after the other.
+// A segmentStream concatenates segments.
 type segmentStream struct {
 	playlist *playlistFollower
 	current  *segment
 	more     <-chan *segment
 }
 
-// Read implements io.Reader. It gives little at once: a segment that has been read to its end counts as given.
+// Read implements io.Reader. It returns at most 1 KiB, because a segment counts as delivered once it has been read to
+// its end.
 func (t *segmentStream) Read(b []byte) (int, error) {
 	for len(t.current.data) == 0 {
 		t.playlist.release(t.current)
@@ -107,15 +111,15 @@ func (t *segmentStream) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// A punctual Sink takes packets when they are due, by their time stamps.
+// A pacedSink delays each packet until its RTP timestamp is due.
 type pacedSink struct {
 	live.Sink
-	ctx   context.Context // of Run, which is not over before the last packet
-	rate  uint64          // of the time stamps, in ticks a second
+	ctx   context.Context // of Run, which outlasts the sink
+	rate  uint64          // RTP clock rate
 	pacer tsrtp.Pacer
 }
 
-// Packet implements station.Listener.
+// Packet implements live.Sink.
 func (p *pacedSink) Packet(medium int, pkt []byte, _ time.Time) {
 	p.pacer.WaitUntil(p.ctx, uint32(uint64(rtp.Timestamp(pkt))*tsrtp.ClockRate/p.rate))
 	if p.ctx.Err() == nil {

@@ -11,28 +11,31 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// A container reads the segments of one playlist, each of which goes on where the one before has ended.
+// A segmentReader demuxes the consecutive segments of one media playlist.
 type segmentReader interface {
-	// tracks are those that are read, pictures first. They stay the same.
+	// tracks returns the tracks that are read, video first. They never change.
 	tracks() []*bmff.Track
-	// read gives the samples of a segment as they are decoded, until give returns an error, which it returns as well. errTracks says that
-	// there are others now, and any other error that the segment is damaged. The last one may be read anew.
+	// read calls emit for each sample of a segment in decoding order, and returns the first error of emit. It returns
+	// errTracksChanged if the segment has different tracks, and any other error if it is damaged. The last segment may
+	// be read again.
 	read(s *segment, emit func(*bmff.Sample) error) error
-	// write makes packets of the sample that is being given. Its times may have been moved.
+	// write packetizes the sample that emit has been called with. The caller may have shifted its timestamps.
 	write(x *bmff.Sample, to func(pkt []byte))
 }
 
-// errEnough ends what reads a segment.
+// errStopReading is returned by an emit function that needs no more samples.
 var errStopReading = errors.New("enough has been read")
 
-// contain finds out how the segments of a playlist are to be read. Their tracks have numbers from first on in the description. Of
-// a transport stream one track of a kind is read, and near is the time at which others are.
+// newSegmentReader chooses a reader by the content of a playlist's first segment. Its tracks are numbered from first in
+// the SDP. From MPEG-TS, only one track of the given kind is read, and near is the time of the other tracks, which
+// resolves the wraparound of its PTS.
 func newSegmentReader(s *segment, kind string, first int, near time.Duration) (segmentReader, error) {
 	if _, isTS := tsrtp.Find(s.data); isTS || isPackedAudio(s) {
 		return newTSReader(s, kind, first, near)
 	}
 	if s.init == nil {
-		return nil, live.BadSourcef("the playlist's segments are neither MPEG-TS, fragmented MP4, AAC nor MP3: they begin with %.8q", s.data)
+		return nil, live.BadSourcef(
+			"the playlist's segments are neither MPEG-TS, fragmented MP4, AAC nor MP3: they begin with %.8q", s.data)
 	}
 	about, err := bmff.ReadInit(s.init)
 	if err != nil {
@@ -45,9 +48,9 @@ func newSegmentReader(s *segment, kind string, first int, near time.Duration) (s
 	return b, nil
 }
 
-// Boxes are segments of fragmented MP4.
+// An fmp4Reader reads fragmented MP4 segments.
 type fmp4Reader struct {
-	init  []byte // what stood before the last one
+	init  []byte // the init segment of the last segment
 	movie *bmff.Init
 	out   []*frames.Packetizer
 }

@@ -15,13 +15,13 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// A secret is the last key that a playlist has named.
+// A cachedKey is the last AES key that was downloaded.
 type cachedKey struct {
 	uri string
 	key []byte
 }
 
-// systems are those that sell keys, by what playlists call them.
+// drmSystems names DRM systems by their KEYFORMAT.
 var drmSystems = map[string]string{
 	"com.apple.streamingkeydelivery":                "FairPlay",
 	"com.microsoft.playready":                       "PlayReady",
@@ -29,7 +29,7 @@ var drmSystems = map[string]string{
 	"urn:uuid:edef8ba9-79d6-4ace-a3c8-27dcd51d21ed": "Widevine",
 }
 
-// keyOf is the key that anybody may have; nil: nothing is encrypted.
+// clearKey returns the AES-128 key without DRM among keys, or nil if there is no encryption.
 func clearKey(keys []playlist.EncryptionKey) (*playlist.EncryptionKey, error) {
 	if len(keys) == 0 {
 		return nil, nil
@@ -48,10 +48,11 @@ func clearKey(keys []playlist.EncryptionKey) (*playlist.EncryptionKey, error) {
 		}
 		names = append(names, name)
 	}
-	return nil, live.BadSourcef("the playlist is encrypted with %.200s: only AES-128 without DRM can be played", strings.Join(names, ", "))
+	return nil, live.BadSourcef("the playlist is encrypted with %.200s: only AES-128 without DRM can be played",
+		strings.Join(names, ", "))
 }
 
-// open decrypts what belongs to the next segment (RFC 8216 §5.2).
+// decrypt decrypts the next segment or its init section in place (RFC 8216 §5.2).
 func (l *playlistFollower) decrypt(ctx context.Context, b []byte, by *playlist.EncryptionKey) ([]byte, error) {
 	if l.keyCache.uri != by.URI || l.keyCache.key == nil {
 		key, err := l.fetch(ctx, playlist.Range{URI: by.URI}, maxKeyBytes, nil)
@@ -63,7 +64,8 @@ func (l *playlistFollower) decrypt(ctx context.Context, b []byte, by *playlist.E
 	if len(l.keyCache.key) != 16 {
 		size := len(l.keyCache.key)
 		l.keyCache = cachedKey{}
-		return nil, live.BadSourcef("the key of the playlist has %d bytes, not 16: it may be for those only who have logged in", size)
+		return nil, live.BadSourcef(
+			"the key of the playlist has %d bytes, not 16: it may be for those only who have logged in", size)
 	}
 	block, err := aes.NewCipher(l.keyCache.key)
 	if err != nil {
@@ -74,16 +76,16 @@ func (l *playlistFollower) decrypt(ctx context.Context, b []byte, by *playlist.E
 		return nil, live.BadSourcef("an encrypted segment has %d bytes, which are no whole blocks", len(b))
 	}
 	cipher.NewCBCDecrypter(block, parseIV(by.IV, l.next)).CryptBlocks(b, b)
-	// All of the padding is looked at, as browsers do: with a wrong key, one segment of 16 would seem to end well.
+	// Check all padding bytes, as browsers do. With only the last one, a wrong key would pass for one segment in 16.
 	padding := int(b[len(b)-1])
 	if padding == 0 || padding > size || bytes.Count(b[len(b)-padding:], b[len(b)-1:]) != padding {
-		l.keyCache = cachedKey{} // there may be another one by now
+		l.keyCache = cachedKey{} // the key may have been rotated
 		return nil, live.BadSourcef("a segment cannot be decrypted with its key")
 	}
 	return b[:len(b)-padding], nil
 }
 
-// vector is what decryption begins with: a number that the playlist says, or that of the segment.
+// parseIV returns the IV attribute, or the media sequence number if there is none.
 func parseIV(rec string, number uint64) []byte {
 	v := make([]byte, aes.BlockSize)
 	digits := strings.TrimPrefix(strings.ToLower(rec), "0x")

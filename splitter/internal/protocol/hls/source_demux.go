@@ -17,33 +17,34 @@ import (
 	"weir/splitter/mpegts"
 )
 
-// Demuxed are segments of MPEG-TS, or of sound alone, of which one track is read.
+// A tsReader reads one track from MPEG-TS or packed audio segments.
 type tsReader struct {
 	kind  string // "video" or "audio"
 	track *bmff.Track
-	out   *frames.Packetizer // says what its packets are called
+	out   *frames.Packetizer // provides only the payload type and the SSRC
 
 	demuxer *mpegts.Demuxer
-	next    uint64 // the number behind the last segment
-	number  int    // of the track in the stream
-	seq     uint16 // of the last packet
+	next    uint64 // the sequence number after the last segment
+	number  int    // the track's index in the transport stream
+	seq     uint16 // of the last RTP packet
 
-	isFirst    bool          // nothing has been given of the stream yet
-	wrapOffset time.Duration // is added to its clock, which goes round
-	last       time.Duration // when the last packet was decoded
-	step       time.Duration // how much later than the one before
+	isFirst    bool          // the demuxer has delivered nothing yet
+	wrapOffset time.Duration // a multiple of ptsWrap that is added to timestamps
+	last       time.Duration // DTS of the last packet
+	step       time.Duration // the last difference between two DTS
 
 	emit func(*bmff.Sample) error
-	err  error // why no more is given of this segment
+	err  error // why the rest of this segment is skipped
 }
 
 var _ mpegts.Sink = (*tsReader)(nil)
 
-// newDemuxed reads as much of a segment as tells what there is.
+// newTSReader reads a segment until its track is known.
 func newTSReader(s *segment, kind string, number int, near time.Duration) (*tsReader, error) {
 	d := &tsReader{kind: kind, last: near}
 	if err := d.read(s, func(*bmff.Sample) error { return errStopReading }); d.track == nil {
-		return nil, live.BadSourcef("no %s that is known comes with the playlist's segments: %w", kind, cmp.Or(err, errEmpty))
+		return nil, live.BadSourcef("no %s that is known comes with the playlist's segments: %w", kind,
+			cmp.Or(err, errEmpty))
 	}
 	d.out = d.track.NewPacketizer(number)
 	return d, nil
@@ -59,17 +60,18 @@ func (d *tsReader) read(s *segment, emit func(*bmff.Sample) error) error {
 	d.next, d.emit, d.err = s.next, emit, nil
 	err := d.demux(s)
 	if err = cmp.Or(d.err, err); err != nil {
-		d.demuxer = nil // it has not seen the end of the segment
+		d.demuxer = nil // the demuxer stopped in the middle of the segment
 	}
 	return err
 }
 
 func (d *tsReader) demux(s *segment) (err error) {
 	if isPackedAudio(s) {
-		return cmp.Or(d.demuxer.DemuxPackedAudio(s.data, int64((d.last+d.step)/time.Microsecond*9/100)), d.demuxer.Flush())
+		return cmp.Or(d.demuxer.DemuxPackedAudio(s.data, int64((d.last+d.step)/time.Microsecond*9/100)),
+			d.demuxer.Flush())
 	}
 	align := tsrtp.Aligner{}
-	for _, part := range [][]byte{s.init, s.data} { // tables may stand before all segments
+	for _, part := range [][]byte{s.init, s.data} { // an EXT-X-MAP may hold the PAT and PMT
 		for b := range slices.Chunk(part, chunkSize) {
 			align.Align(b, func(ts []byte) { err = cmp.Or(err, d.demuxer.Demux(ts)) })
 			if cmp.Or(d.err, err) != nil {
@@ -94,7 +96,7 @@ func (d *tsReader) Begin(s *sdp.Session, _ []uint32) {
 	d.number, d.err = i, cmp.Or(d.err, sameTracks(d.tracks(), []*bmff.Track{t}))
 }
 
-// trackOf is a track of a transport stream as other players know it.
+// trackOf converts a demuxed track to one with the fmtp that RTSP players expect.
 func trackOf(m *sdp.Media) *bmff.Track {
 	t := &bmff.Track{Type: m.Type, About: m.Encoding + "/" + strconv.Itoa(m.ClockRate), Fmtp: m.Fmtp, Rate: m.ClockRate}
 	if m.Channels != "" {
@@ -109,10 +111,10 @@ func trackOf(m *sdp.Media) *bmff.Track {
 	return t
 }
 
-// maxPayload is what fits a datagram on all usual ways, in bytes.
+// maxPayload is the RTP payload size that fits common MTUs, in bytes.
 const maxPayload = 1400
 
-// turn is how long the clock of a transport stream takes to go round: 2^33 ticks.
+// ptsWrap is the period of the 33-bit PTS.
 const ptsWrap = (1 << 33) * time.Second / tsrtp.ClockRate
 
 // Packet implements mpegts.Sink.
@@ -133,7 +135,7 @@ func (d *tsReader) Packet(track int, pkt []byte) {
 	d.err = d.emit(&x)
 }
 
-// write implements container. What the stream has made is a packet already.
+// write implements segmentReader. The demuxer has already packetized the sample, so only the header is rewritten.
 func (d *tsReader) write(x *bmff.Sample, to func(pkt []byte)) {
 	d.seq++
 	pkt := x.Data

@@ -21,27 +21,27 @@ import (
 )
 
 const (
-	// behind is how many segments before the end of a playlist a player begins (RFC 8216 §6.3.3).
+	// holdBack is how many segments before the end of a live playlist playback starts (RFC 8216 §6.3.3).
 	holdBack = 3
-	// maxSegment is the largest one that is read, in bytes: 25 Mbit/s for ten seconds. maxHeld is how much of a playlist is in memory: what
-	// is being given, and what comes next.
+	// maxSegmentBytes is the largest segment that is read: ten seconds at 25 Mbit/s. maxBufferedBytes limits the memory
+	// of one playlist, for the segment that plays and those that follow.
 	maxSegmentBytes, maxBufferedBytes = 32 << 20, 2 * maxSegmentBytes
-	// maxKey is the largest key that is read: some servers send a page to log in.
+	// maxKeyBytes limits the response to a key request. Some servers send a login page instead.
 	maxKeyBytes = 1 << 20
 )
 
-// A list is a live playlist of HLS whose segments are got one after the other.
+// A playlistFollower reloads a live media playlist, and downloads its segments in order.
 type playlistFollower struct {
 	client        *fetch.Client
-	configuredURL *url.URL // what was asked for
-	currentURL    *url.URL // where that led to
+	configuredURL *url.URL // before redirects
+	currentURL    *url.URL // after redirects
 	latest        *playlist.HLS
-	next          uint64 // the number of the segment to come
-	delivered     uint64 // the number behind the last segment that was given whole
-	isOptional    bool   // the source goes on without it: it is asked for until it is back
+	next          uint64 // media sequence number of the next segment to download
+	delivered     uint64 // media sequence number after the last segment that was delivered completely
+	isOptional    bool   // the source continues without it, so it is retried forever
 
-	budget   *semaphore.Weighted // bytes of segments
-	recycled chan []byte         // memory of segments that have been given, for others
+	budget   *semaphore.Weighted // bytes of segments in memory
+	recycled chan []byte         // the buffer of a delivered segment, for reuse
 	init     cachedInit
 	keyCache cachedKey
 }
@@ -50,26 +50,26 @@ func newPlaylistFollower(w *fetch.Client) *playlistFollower {
 	return &playlistFollower{client: w, budget: semaphore.NewWeighted(maxBufferedBytes), recycled: make(chan []byte, 1)}
 }
 
-// A segment is as players get it: whole, and decrypted.
+// A segment is a downloaded and decrypted media segment.
 type segment struct {
-	init          []byte // what stands before it (EXT-X-MAP); nil: nothing
+	init          []byte // the EXT-X-MAP section, or nil
 	data          []byte
-	next          uint64 // the number behind it
+	next          uint64 // the media sequence number after this segment
 	duration      time.Duration
-	discontinuity bool  // the encoder has begun anew with it
-	size          int64 // that it has of what is held
+	discontinuity bool  // it follows EXT-X-DISCONTINUITY
+	size          int64 // its share of the budget
 }
 
-// A header is the last one that segments had.
+// A cachedInit is the last EXT-X-MAP section that was downloaded.
 type cachedInit struct {
 	of   playlist.Range
 	data []byte
 }
 
-// codecs are those that a flow carries, as playlists name them. What says nothing may have any.
+// supportedCodecs matches a CODECS attribute that lists only codecs a flow can carry. An empty attribute matches too.
 var supportedCodecs = regexp.MustCompile(`(?i)^(\s*(avc[13]|hvc1|hev1|mp4a|ac-3|opus)[^,]*(,|$))*$`)
 
-// better reports whether one variant is to be taken rather than another: it can be carried, or has the higher bit rate.
+// isBetterVariant reports whether a is preferred to b: by supported codecs first, then by bandwidth.
 func isBetterVariant(a, b *playlist.Variant) bool {
 	if one, other := supportedCodecs.MatchString(a.Codecs), supportedCodecs.MatchString(b.Codecs); one != other {
 		return one
@@ -77,7 +77,8 @@ func isBetterVariant(a, b *playlist.Variant) bool {
 	return a.Bandwidth > b.Bandwidth
 }
 
-// vary goes on with the best variant of a multivariant playlist. Its sound may have a playlist of its own; nil: it has none.
+// selectVariant switches from a multivariant playlist to its best variant. It returns the follower of that variant's
+// audio rendition, or nil if there is none.
 func (l *playlistFollower) selectVariant(ctx context.Context) (audio *playlistFollower, err error) {
 	var best playlist.Variant
 	for _, v := range l.latest.Variants {
@@ -97,7 +98,7 @@ func (l *playlistFollower) selectVariant(ctx context.Context) (audio *playlistFo
 	return audio, l.load(ctx)
 }
 
-// name says where the playlist is, as another one has it.
+// setURL sets the playlist's URL to uri, resolved against that of the multivariant playlist.
 func (l *playlistFollower) setURL(in *url.URL, uri string) error {
 	u, err := in.Parse(uri)
 	if err != nil {
@@ -109,7 +110,7 @@ func (l *playlistFollower) setURL(in *url.URL, uri string) error {
 
 var errNoURL = errors.New("a name in the playlist is no URL")
 
-// begin gets the first segment for a player, from a number on. Those that are not to be had are passed over.
+// firstSegment downloads the first available segment from a media sequence number on.
 func (l *playlistFollower) firstSegment(ctx context.Context, from uint64) (s *segment, err error) {
 	switch {
 	case l.latest.Multivariant || len(l.latest.Segments) == 0:
@@ -129,12 +130,12 @@ func (l *playlistFollower) firstSegment(ctx context.Context, from uint64) (s *se
 	return nil, cmp.Or(err, errNoSegments)
 }
 
-// start is the number of the segment with which a player begins.
+// startSequence returns the media sequence number at which playback starts.
 func (l *playlistFollower) startSequence() uint64 {
 	return l.latest.Next() - min(holdBack, uint64(len(l.latest.Segments)))
 }
 
-// left is how long a playlist goes on from a segment that it lists.
+// durationFrom returns the time from the start of a listed segment to the end of the playlist.
 func (l *playlistFollower) durationFrom(from uint64) (d time.Duration) {
 	for _, s := range l.latest.Segments[from-l.latest.First():] {
 		d += s.Length
@@ -142,7 +143,7 @@ func (l *playlistFollower) durationFrom(from uint64) (d time.Duration) {
 	return d
 }
 
-// before is the number of the segment that begins so long before the end, or earlier.
+// sequenceBefore returns the last segment that starts at least d before the end of the playlist, or the first one.
 func (l *playlistFollower) sequenceBefore(d time.Duration) uint64 {
 	n := l.latest.Next()
 	for ; d > 0 && n > l.latest.First(); n-- {
@@ -151,7 +152,7 @@ func (l *playlistFollower) sequenceBefore(d time.Duration) uint64 {
 	return n
 }
 
-// listed reports whether the next segment is to be had. Those that are said to be missing are passed over.
+// hasNext skips segments marked EXT-X-GAP, and reports whether another segment is listed.
 func (l *playlistFollower) hasNext() bool {
 	for l.next < l.latest.Next() && l.latest.Segments[l.next-l.latest.First()].Gap {
 		l.next++
@@ -159,8 +160,8 @@ func (l *playlistFollower) hasNext() bool {
 	return l.next < l.latest.Next()
 }
 
-// load asks for the playlist as it is now, at the server that had it before. Where that was good for a while only, the next request
-// is led elsewhere.
+// load reloads the playlist from its last location. After a failure, the next load starts at the configured URL again,
+// since a redirect target may have expired.
 func (l *playlistFollower) load(ctx context.Context) error {
 	res, err := l.client.Get(ctx, l.currentURL, nil)
 	if err == nil {
@@ -174,7 +175,8 @@ func (l *playlistFollower) load(ctx context.Context) error {
 
 var errNoSegments = live.BadSourcef("the playlist has no segments")
 
-// read takes a playlist. What is none, or lists nothing, leaves the one before: some are empty while they are written.
+// read parses a playlist. An invalid or empty one leaves the previous one in place, because some servers send an empty
+// file while it is being written.
 func (l *playlistFollower) read(res *http.Response, body io.Reader) error {
 	defer res.Body.Close()
 	text, err := textfile.Read(body, playlist.MaxSize)
@@ -192,8 +194,11 @@ func (l *playlistFollower) read(res *http.Response, body io.Reader) error {
 	return nil
 }
 
-// inRoom gets a segment when there is room for the largest one. The room that it takes is given back when it has been given.
-func (l *playlistFollower) withBudget(ctx context.Context, get func(context.Context) (*segment, error)) (*segment, error) {
+// withBudget calls get once the budget has room for the largest segment. The segment keeps its actual size until it is
+// released.
+func (l *playlistFollower) withBudget(
+	ctx context.Context, get func(context.Context) (*segment, error),
+) (*segment, error) {
 	if err := l.budget.Acquire(ctx, maxSegmentBytes); err != nil {
 		return nil, err
 	}
@@ -207,11 +212,11 @@ func (l *playlistFollower) withBudget(ctx context.Context, get func(context.Cont
 	return s, err
 }
 
-// segment gets the next one, which is listed.
+// fetchSegment downloads the next segment, which must be listed.
 func (l *playlistFollower) fetchSegment(ctx context.Context) (*segment, error) {
 	s := l.latest.Segments[l.next-l.latest.First()]
 	if s.Break {
-		l.keyCache = cachedKey{} // some encoders keep the name of a key when they begin anew
+		l.keyCache = cachedKey{} // some encoders reuse the key's URI after a restart
 	}
 	head, err := l.fetchInit(ctx, &s)
 	if err != nil {
@@ -230,7 +235,8 @@ func (l *playlistFollower) fetchSegment(ctx context.Context) (*segment, error) {
 	return &segment{init: head, data: data, next: l.next, duration: s.Length, discontinuity: s.Break}, nil
 }
 
-// head is what stands before a segment. It is asked for once, and again when the encoder has begun anew.
+// fetchInit returns a segment's EXT-X-MAP section. It is downloaded again only when it changes, or after a
+// discontinuity.
 func (l *playlistFollower) fetchInit(ctx context.Context, s *playlist.MediaSegment) (b []byte, err error) {
 	if s.Init < 0 {
 		return nil, nil
@@ -245,8 +251,10 @@ func (l *playlistFollower) fetchInit(ctx context.Context, s *playlist.MediaSegme
 	return l.init.data, nil
 }
 
-// get asks for a file that the playlist names, or a part of one, and decrypts it. It may use some memory for that.
-func (l *playlistFollower) fetchDecrypted(ctx context.Context, r playlist.Range, keys []playlist.EncryptionKey, memory []byte) ([]byte, error) {
+// fetchDecrypted downloads a file or byte range of the playlist, and decrypts it. It may reuse memory.
+func (l *playlistFollower) fetchDecrypted(
+	ctx context.Context, r playlist.Range, keys []playlist.EncryptionKey, memory []byte,
+) ([]byte, error) {
 	key, err := clearKey(keys)
 	if err != nil {
 		return nil, err
@@ -273,7 +281,7 @@ func (l *playlistFollower) fetch(ctx context.Context, r playlist.Range, limit in
 	}
 	defer res.Body.Close()
 	body, size := io.Reader(res.Body), cmp.Or(r.Size, res.ContentLength)
-	if r.Size > 0 && res.StatusCode == http.StatusOK { // the server knows no ranges, and sends the whole file
+	if r.Size > 0 && res.StatusCode == http.StatusOK { // the server ignores Range, and sends the whole file
 		if _, err := io.CopyN(io.Discard, body, r.Offset); err != nil {
 			return nil, fmt.Errorf("a part of a file: %w", err)
 		}
@@ -284,7 +292,8 @@ func (l *playlistFollower) fetch(ctx context.Context, r playlist.Range, limit in
 
 var errTooLarge = errors.New("too large")
 
-// readAll takes memory once for what says its size, which may be wrong, or uses what there is.
+// readAll reads at most limit bytes, into memory if that is large enough. The declared size is only a hint for the
+// allocation.
 func readAll(body io.Reader, size, limit int64, memory []byte) ([]byte, error) {
 	if room := min(max(size, 0), limit) + bytes.MinRead; int64(cap(memory)) < room {
 		memory = make([]byte, 0, room)

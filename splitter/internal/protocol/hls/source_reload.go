@@ -10,8 +10,8 @@ import (
 	"weir/proxy"
 )
 
-// resume passes over what another life of the source has given, and reports whether it has given the first segment. An encoder that has
-// died leaves its last playlist behind, which would be played again and again.
+// resume skips the segments that the previous connection has delivered, and reports whether those include the first
+// one. A dead encoder leaves its last playlist behind, which would otherwise be replayed at each reconnect.
 func (l *playlistFollower) resume(before *playlistFollower) bool {
 	if before.delivered < l.next || before.delivered > l.latest.Next()+holdBack {
 		return false
@@ -20,19 +20,19 @@ func (l *playlistFollower) resume(before *playlistFollower) bool {
 	return true
 }
 
-// each has play give one segment after the other, from the first one on, and returns why there are no more. The next ones are got
-// meanwhile.
+// forEachSegment calls play for first and each following segment, while the next ones are prefetched. It returns why
+// there are no more.
 func (l *playlistFollower) forEachSegment(ctx context.Context, first *segment, play func(*segment) error) (err error) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	segments, ended := make(chan *segment, 1), make(chan error, 1)
 	go l.prefetch(ctx, segments, ended)
-	for s := first; s != nil; s = <-segments { // the last ones, too, when there are no more
+	for s := first; s != nil; s = <-segments { // drains the channel, even after an error
 		if err == nil {
 			err = play(s)
 		}
 		if err != nil {
-			stop() // nothing more is to be got
+			stop() // stops the prefetching
 			continue
 		}
 		l.release(s)
@@ -40,7 +40,7 @@ func (l *playlistFollower) forEachSegment(ctx context.Context, first *segment, p
 	return cmp.Or(err, <-ended)
 }
 
-// played makes room for others. Nobody has anything of the segment any more.
+// release marks a segment as delivered, and returns its memory to the budget. Its data must no longer be used.
 func (l *playlistFollower) release(s *segment) {
 	l.delivered = s.next
 	select {
@@ -48,21 +48,21 @@ func (l *playlistFollower) release(s *segment) {
 	default:
 	}
 	l.budget.Release(s.size)
-	s.data, s.size = nil, 0 // it may be said again
+	s.data, s.size = nil, 0 // so that a second release does nothing
 }
 
-// follow gives segments as they are listed, and then says why there are no more.
+// prefetch runs prefetchAll, sends its error to ended, and closes segments.
 func (l *playlistFollower) prefetch(ctx context.Context, segments chan<- *segment, ended chan<- error) {
 	defer close(segments)
 	defer proxy.Recover(l.client.Log, proxy.ScopeSource, func(cause error) { ended <- cause })
 	ended <- l.prefetchAll(ctx, segments)
 }
 
-// errEnded says that a playlist has come to its end.
+// errEnded is returned after the last segment of a playlist with EXT-X-ENDLIST.
 var errEnded = errors.New("the playlist has ended")
 
-// getAll gets segments until the playlist ends or is not to be had. A segment that is not there is passed over, as players do, but not
-// as many in a row as have been got before they were due.
+// prefetchAll downloads segments until the playlist ends or fails. It skips a missing segment, as players do, but fails
+// after holdBack in a row, since the buffer is empty then.
 func (l *playlistFollower) prefetchAll(ctx context.Context, segments chan<- *segment) error {
 	for missing := 0; !l.latest.Ended || l.next < l.latest.Next(); {
 		for l.hasNext() {
@@ -88,7 +88,8 @@ func (l *playlistFollower) prefetchAll(ctx context.Context, segments chan<- *seg
 		if err := l.retry(ctx, holdBack*l.latest.Target, l.load); err != nil && (!l.isOptional || ctx.Err() != nil) {
 			return fmt.Errorf("playlist: %w", err)
 		}
-		// It has left us behind, or numbers anew. One that is a little older than the last one comes from a cache.
+		// Restart at the live edge if we have fallen out of the window or the numbering has been reset. A playlist that
+		// is only slightly older than the previous one comes from a cache.
 		if l.next < l.latest.First() || l.next > l.latest.Next()+holdBack {
 			l.next = l.startSequence()
 		}
@@ -96,7 +97,7 @@ func (l *playlistFollower) prefetchAll(ctx context.Context, segments chan<- *seg
 	return errEnded
 }
 
-// segmentInTime is segment, which is tried for as long as it lasts.
+// fetchWithRetry retries fetchSegment for one target duration.
 func (l *playlistFollower) fetchWithRetry(ctx context.Context) (s *segment, err error) {
 	err = l.retry(ctx, l.latest.Target, func(ctx context.Context) (err error) {
 		s, err = l.fetchSegment(ctx)
@@ -106,14 +107,14 @@ func (l *playlistFollower) fetchWithRetry(ctx context.Context) (s *segment, err 
 }
 
 const (
-	// quickest is the least time between two requests for what was not there.
+	// retryInterval is the shortest delay between two requests for the same file.
 	retryInterval = 200 * time.Millisecond
-	// patience is the least time that a request has. It has twice the target duration if that is more: so much has been got before it.
+	// minRequestTimeout is the timeout of a request, unless two target durations are longer: that much is buffered.
 	minRequestTimeout = 5 * time.Second
 )
 
-// again does something until it works, or for some time, but twice at least. Its requests end in time: a connection may be dead, and
-// nobody says so.
+// retry calls do until it succeeds or within has passed, but at least twice. Each call has a timeout, because a
+// connection can die silently.
 func (l *playlistFollower) retry(ctx context.Context, within time.Duration, do func(context.Context) error) error {
 	limit := minRequestTimeout
 	if l.latest != nil {
@@ -124,7 +125,8 @@ func (l *playlistFollower) retry(ctx context.Context, within time.Duration, do f
 		try, end := context.WithTimeout(ctx, limit)
 		err := do(try)
 		end()
-		if err == nil || errors.Is(err, errTooLarge) || tries > 1 && time.Since(since) > within || !proxy.Sleep(ctx, pause) {
+		if err == nil || errors.Is(err, errTooLarge) || tries > 1 && time.Since(since) > within ||
+			!proxy.Sleep(ctx, pause) {
 			return err
 		}
 		if proxy.Refused(err).Reason == proxy.OriginRefused { // servers lock out clients that keep trying

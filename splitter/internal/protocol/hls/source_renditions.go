@@ -17,19 +17,20 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// Renditions are a live playlist of HLS that becomes tracks of pictures and sound: its segments are fragmented MP4, or the sound has a
-// playlist of its own. All is given as it is due, each playlist by a goroutine: none waits for the other.
+// A renditionSource demuxes a live HLS stream into one RTP track per elementary stream. It is used for fragmented MP4,
+// and where the audio has its own playlist. Each playlist is paced by its own goroutine, so that neither waits for the
+// other.
 type renditionSource struct {
 	desc     *sdp.Session
 	all      []*rendition
-	startPTS time.Duration // when the first picture is shown, or the first sound is heard if there is only that, by the encoder's clock
-	missing  string        // what is not given, and why
+	startPTS time.Duration // PTS of the first video frame, or of the first audio frame without video
+	missing  string        // see live.Partial
 	pacer    tsrtp.Pacer
 	cancel   context.CancelFunc
 
 	mu        sync.Mutex
-	offset    time.Duration // of the newest clock
-	newestDTS time.Duration // the newest time of which there has been something
+	offset    time.Duration // the timestamp offset since the last discontinuity
+	newestDTS time.Duration // the highest DTS delivered on any track
 }
 
 var (
@@ -38,22 +39,24 @@ var (
 	_ live.Partial  = (*renditionSource)(nil)
 )
 
-// A rendition is what comes by one playlist.
+// A rendition is the media of one playlist.
 type rendition struct {
 	*playlistFollower
 	reader     segmentReader
-	firstTrack int // of the first track in the description
+	firstTrack int // index of its first track in the SDP
 	first      *segment
-	failures   int // segments in a row that could not be read to the end
+	failures   int // consecutive damaged segments
 
 	begun     bool
-	offset    time.Duration // is added to the encoder's clock
-	endDTS    time.Duration // until when there is media
-	lateSince time.Time     // since when it has been behind the others; zero: it is not
+	offset    time.Duration // added to its timestamps
+	endDTS    time.Duration // where the delivered media ends
+	lateSince time.Time     // since when it has been behind the others; zero if it is not
 }
 
-// openRenditions goes on with the first segment of a playlist. sound is the playlist of that, if there is one.
-func openRenditionSource(ctx context.Context, l *playlistFollower, first *segment, audio *playlistFollower, end context.CancelFunc) (*renditionSource, error) {
+// openRenditionSource continues with the first segment of the main playlist. audio is the audio rendition, or nil.
+func openRenditionSource(
+	ctx context.Context, l *playlistFollower, first *segment, audio *playlistFollower, end context.CancelFunc,
+) (*renditionSource, error) {
 	r := &renditionSource{cancel: end}
 	main, err := r.add(l, first)
 	if err != nil {
@@ -84,10 +87,10 @@ func missingAudio(why error) string {
 
 var errEmpty = errors.New("there is nothing in it")
 
-// hearWithin is how long sound is tried for that is not there. Somebody waits for the pictures.
+// audioRetryTimeout is how long a missing audio rendition is retried, while a viewer waits for the video.
 const audioRetryTimeout = 2 * time.Second
 
-// hear takes in the playlist of the sound, from so long before its end.
+// addAudio adds the audio rendition, starting the given time before the end of its playlist.
 func (r *renditionSource) addAudio(ctx context.Context, audio *playlistFollower, left time.Duration) (err error) {
 	var first *segment
 	err = audio.retry(ctx, audioRetryTimeout, func(ctx context.Context) error {
@@ -104,7 +107,7 @@ func (r *renditionSource) addAudio(ctx context.Context, audio *playlistFollower,
 	return err
 }
 
-// add takes a playlist in, whose first segment has been got.
+// add adds a playlist whose first segment has been downloaded.
 func (r *renditionSource) add(l *playlistFollower, first *segment) (*rendition, error) {
 	kind := "video"
 	if len(r.all) > 0 {
@@ -119,7 +122,7 @@ func (r *renditionSource) add(l *playlistFollower, first *segment) (*rendition, 
 	return s, nil
 }
 
-// tracks are those of all playlists, as they are numbered in the description.
+// tracks returns the tracks of all playlists, in the order of the SDP.
 func (r *renditionSource) tracks() (all []*bmff.Track) {
 	for _, s := range r.all {
 		all = append(all, s.reader.tracks()...)
@@ -127,13 +130,13 @@ func (r *renditionSource) tracks() (all []*bmff.Track) {
 	return all
 }
 
-// Description implements Source.
+// Description implements live.Source.
 func (r *renditionSource) Description() *sdp.Session { return r.desc }
 
-// Missing implements Partial.
+// Missing implements live.Partial.
 func (r *renditionSource) Missing() string { return r.missing }
 
-// Follow implements Follower.
+// Follow implements live.Follower.
 func (r *renditionSource) Follow(before live.Follower) {
 	b, ok := before.(*renditionSource)
 	if !ok || len(b.all) != len(r.all) {
@@ -146,7 +149,7 @@ func (r *renditionSource) Follow(before live.Follower) {
 	}
 }
 
-// Run implements Source. All tracks have one clock, which reports tell.
+// Run implements live.Source. It starts with sender reports that put all tracks on one clock.
 func (r *renditionSource) Run(ctx context.Context, to live.Sink) error {
 	getting, stop := context.WithCancel(ctx)
 	defer stop()
@@ -168,14 +171,14 @@ func (r *renditionSource) Run(ctx context.Context, to live.Sink) error {
 		if why == nil || errors.Is(why, context.Canceled) {
 			why = err
 		}
-		if !errors.Is(err, errEnded) { // else the others have as much to give
+		if !errors.Is(err, errEnded) { // after EXT-X-ENDLIST, the others play to their own end
 			stop()
 		}
 	}
 	return cmp.Or(ctx.Err(), why)
 }
 
-// Close implements Source.
+// Close implements live.Source.
 func (r *renditionSource) Close() { r.cancel() }
 
 func (s *rendition) run(ctx context.Context, r *renditionSource, to live.Sink) error {
@@ -184,10 +187,10 @@ func (s *rendition) run(ctx context.Context, r *renditionSource, to live.Sink) e
 	return s.forEachSegment(ctx, first, func(next *segment) error { return s.play(ctx, r, next, to) })
 }
 
-// errPast is why a segment is not played: the others have gone on.
+// errTooLate skips a segment that the other renditions have already passed.
 var errTooLate = errors.New("it comes too late")
 
-// play gives a segment, or as much as can be read of it.
+// play delivers a segment, or as much of it as can be read.
 func (s *rendition) play(ctx context.Context, r *renditionSource, next *segment, to live.Sink) error {
 	if len(next.data) == 0 {
 		return nil
@@ -223,10 +226,11 @@ func (s *rendition) play(ctx context.Context, r *renditionSource, next *segment,
 	return err
 }
 
-// unheard is by how much sound may be late that is still given. Pictures need those before them.
+// maxAudioLateness is how late audio may be before it is dropped. Video is never dropped, since later frames refer to
+// it.
 const maxAudioLateness = time.Second
 
-// give gives a sample when it is due.
+// emit delivers a sample when it is due.
 func (s *rendition) emit(ctx context.Context, r *renditionSource, x *bmff.Sample, to live.Sink) {
 	by := s.lateness(r, x.Decoded)
 	if by > maxAudioLateness && s.reader.tracks()[x.Track].Type == "audio" {
@@ -244,11 +248,12 @@ func (s *rendition) emit(ctx context.Context, r *renditionSource, x *bmff.Sample
 	}
 }
 
-// catchUp is how long a playlist may be behind the others. Who has only been away has more to give by then.
+// catchUpTimeout is how long a rendition may lag before the others wait for it. One that was only interrupted has
+// caught up by then.
 const catchUpTimeout = 5 * time.Second
 
-// overdue is by how much something is late while others have gone on. It is 0 if they have not, or are to wait for a playlist that stays
-// behind.
+// lateness returns how far a sample lags behind the other renditions. It returns 0 if the lag is negligible, or has
+// lasted longer than catchUpTimeout.
 func (s *rendition) lateness(r *renditionSource, at time.Duration) time.Duration {
 	now := time.Now()
 	r.mu.Lock()
@@ -267,10 +272,11 @@ func (s *rendition) lateness(r *renditionSource, at time.Duration) time.Duration
 	return by
 }
 
-// errTracks says that players would have to begin anew.
+// errTracksChanged ends a source whose codecs have changed, since players would have to restart.
 var errTracksChanged = errors.New("the playlist has other tracks now")
 
-// sameTracks is errTracks if players of some tracks cannot go on with others. Pictures may become others.
+// sameTracks returns errTracksChanged unless players can continue from one set of tracks to the other. Video parameter
+// sets may change.
 func sameTracks(before, now []*bmff.Track) error {
 	if !slices.EqualFunc(before, now, func(a, b *bmff.Track) bool { return b.IsCompatible(a) }) {
 		return errTracksChanged
@@ -278,8 +284,8 @@ func sameTracks(before, now []*bmff.Track) error {
 	return nil
 }
 
-// most is how long a playlist may have nothing before that is another clock. If sound has one of its own, it goes on meanwhile, and
-// pictures must not come earlier for that.
+// maxGap returns the longest gap in a playlist's timestamps that is not a discontinuity. With a separate audio
+// rendition, the audio continues through a gap in the video, so closing that gap would break A/V sync.
 func (r *renditionSource) maxGap() time.Duration {
 	if len(r.all) == 1 {
 		return tsrtp.MaxGap
@@ -287,11 +293,11 @@ func (r *renditionSource) maxGap() time.Duration {
 	return time.Minute
 }
 
-// overlap is how much a segment may have of what the one before had.
+// maxOverlap is how far a segment may start before the end of the previous one.
 const maxOverlap = time.Second
 
-// place finds where a segment goes that begins at a time of its encoder. If that has begun anew, its clock is another one. The
-// first playlist that gets there says by how much, for the others as well: so sound and pictures stay together.
+// align chooses the timestamp offset for a segment that starts at the given DTS. At a discontinuity, the first
+// rendition to reach it sets the offset for all, which keeps audio and video in sync.
 func (s *rendition) align(r *renditionSource, begins time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

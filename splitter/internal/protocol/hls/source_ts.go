@@ -16,13 +16,13 @@ import (
 	"weir/splitter/mpegts"
 )
 
-// A rolling source is a live playlist of HLS whose segments are MPEG-TS. They come at once, and are given as they are due.
+// A tsSource relays the MPEG-TS segments of a live playlist without demuxing them, paced by their PCR.
 type tsSource struct {
 	*playlistFollower
 	*tsrtp.Packetizer
 	first   *segment
 	cancel  context.CancelFunc
-	missing string // what is not given, and why
+	missing string // see live.Partial
 }
 
 var (
@@ -43,8 +43,10 @@ var Format = fetch.Format{
 	},
 }
 
-// roll gets the first segment, and goes by what that is.
-func openPlaylist(ctx context.Context, l *playlistFollower, end context.CancelFunc, res *http.Response, body io.Reader) (live.Source, error) {
+// openPlaylist downloads the first segment, and chooses the source by its format.
+func openPlaylist(
+	ctx context.Context, l *playlistFollower, end context.CancelFunc, res *http.Response, body io.Reader,
+) (live.Source, error) {
 	if err := l.read(res, body); err != nil {
 		return nil, err
 	}
@@ -76,7 +78,7 @@ func openPlaylist(ctx context.Context, l *playlistFollower, end context.CancelFu
 	case !isTS:
 		return nil, err
 	}
-	r := newTSSource(l, first, end) // the stream as it comes may have more than pictures that are known
+	r := newTSSource(l, first, end) // the transport stream may have tracks that cannot be demuxed
 	if err == nil {
 		r.missing = apart.missing
 	} else {
@@ -89,23 +91,23 @@ func newTSSource(l *playlistFollower, first *segment, end context.CancelFunc) *t
 	return &tsSource{playlistFollower: l, Packetizer: tsrtp.NewPacketizer(true), first: first, cancel: end}
 }
 
-// Description implements Source.
+// Description implements live.Source.
 func (r *tsSource) Description() *sdp.Session { return tsrtp.Description() }
 
-// Missing implements Partial.
+// Missing implements live.Partial.
 func (r *tsSource) Missing() string { return r.missing }
 
-// Follow implements Follower.
+// Follow implements live.Follower.
 func (r *tsSource) Follow(before live.Follower) {
 	if b, ok := before.(*tsSource); ok && r.resume(b.playlistFollower) {
 		r.first.data, r.first.next = nil, r.next
 	}
 }
 
-// piece is how much of a segment is looked at in one go, in bytes: the aligner may keep a copy.
+// chunkSize is how much of a segment is aligned at once, in bytes, because the aligner may copy it.
 const chunkSize = 100 * tsrtp.PacketsPerRTP * tsrtp.PacketSize
 
-// Run implements Source.
+// Run implements live.Source.
 func (r *tsSource) Run(ctx context.Context, to live.Sink) error {
 	align, due := tsrtp.Aligner{}, tsrtp.Pacer{PID: tsrtp.UnknownPID, MaxWait: tsrtp.MaxGap}
 	emit := func(ts []byte) {
@@ -128,7 +130,7 @@ func (r *tsSource) Run(ctx context.Context, to live.Sink) error {
 	return cmp.Or(ctx.Err(), err)
 }
 
-// Close implements Source.
+// Close implements live.Source.
 func (r *tsSource) Close() { r.cancel() }
 
 func (r *tsSource) Peek(_ context.Context, show func([]byte) bool) error {

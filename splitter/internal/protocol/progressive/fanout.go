@@ -8,33 +8,34 @@ import (
 	"weir/splitter/flow"
 )
 
-// A rider is a viewer of an endless file who has all of it that there is. The workers that serve viewers over RTSP write to them
-// what comes: to wake a goroutine for each viewer and piece took a quarter of the CPU (Dec 2026). Who does not take a
-// piece at once has their own goroutine again.
+// A fanoutWriter serves a viewer at the live edge from the fan-out workers. Waking one goroutine per viewer and chunk
+// cost 25% of the CPU. After a short write, the viewer falls back to its own goroutine.
 type fanoutWriter[P chunkNode[P]] struct {
 	out      *httpWriter
 	write    func(P) error
-	detached chan struct{} // closed when the viewer needs their goroutine
+	detached chan struct{} // closed when the viewer needs its own goroutine again
 
 	mu         sync.Mutex
-	last       P // what was given last
+	last       P // the chunk written last
 	isDetached bool
 	err        error
 }
 
-// ride has a viewer served in a crowd for as long as that goes well, and returns what they were given last.
-func serveFromWorkers[P chunkNode[P]](ctx context.Context, group *flow.ReceiverGroup, out *httpWriter, p P, write func(P) error) (last P, err error) {
+// serveFromWorkers lets the workers write to a viewer for as long as it keeps up, and returns the last chunk written.
+func serveFromWorkers[P chunkNode[P]](
+	ctx context.Context, group *flow.ReceiverGroup, out *httpWriter, p P, write func(P) error,
+) (last P, err error) {
 	r := &fanoutWriter[P]{out: out, write: write, detached: make(chan struct{}), last: p}
 	out.enterNonblocking()
 	leave := group.Join(r)
 	defer leave()
-	r.Flush(nil) // what came before the crowd knew them
+	r.Flush(nil) // catch up on what arrived before Join
 	select {
 	case <-r.detached:
 	case <-ctx.Done():
 	}
 	r.mu.Lock()
-	r.isDetached = true // a worker may still come by
+	r.isDetached = true // a worker may still call Flush
 	last, err = r.last, r.err
 	r.mu.Unlock()
 	if err == nil {
@@ -72,13 +73,13 @@ func (r *fanoutWriter[P]) Abort(cause error) {
 	}
 }
 
-// ride has writes wait no more. A deadline would end them.
+// enterNonblocking switches to non-blocking writes. It clears the deadline, which would fail them.
 func (o *httpWriter) enterNonblocking() {
 	o.deadline, o.isNonblocking = time.Time{}, true
-	o.conn.SetWriteDeadline(o.deadline) //nolint:errcheck // the write says it
+	o.conn.SetWriteDeadline(o.deadline) //nolint:errcheck // the next write reports the error
 }
 
-// walk has writes wait again, and sends what the viewer has not taken.
+// leaveNonblocking switches back to blocking writes, and sends the backlog.
 func (o *httpWriter) leaveNonblocking() error {
 	o.isNonblocking = false
 	if rest := o.nonblocking.TakeBacklog(); len(rest) > 0 {

@@ -13,37 +13,37 @@ import (
 	"weir/splitter/radio"
 )
 
-// A listener is a viewer of a feed's sound alone, who gets it as old radios know it: HTTP that does not end, with titles in
-// between for whoever asks for them (ICY).
+// A radioViewer receives only a feed's audio frames, as from an Icecast server, with ICY metadata if it requests that.
 type radioViewer struct {
 	*httpViewer
 	titles radio.ICYInterleaver
 }
 
-// serveRadio answers with the sound of a feed.
+// serveRadio serves the feed's audio as MP3 or AAC.
 func (s *server) serveRadio(w http.ResponseWriter, r *http.Request, f *live.Feed) {
 	ext := proxy.ViewerFrom(r.Context()).Route.Suffix
-	serveStream(s, w, r, f, remux.Audio[ext].Of(f), func(of *httpViewer, packager *radio.Packager, first *radio.Chunk) (err error) {
-		ctx, out := s.newRawWriter(w, r, radio.Formats[ext].Type)
-		of.out = out
-		defer out.end(false)
-		x := &radioViewer{of, radio.ICYInterleaver{Every: metaInt(r)}}
-		setICYHeaders(w.Header(), f.SDP, x.titles.Every)
-		if r.Method != http.MethodHead {
-			err = streamChunks(ctx, of, packager, first, func(p *radio.Chunk) error { return x.writeChunk(ctx, p) })
-		}
-		return err
-	})
+	serveStream(s, w, r, f, remux.Audio[ext].Of(f),
+		func(of *httpViewer, packager *radio.Packager, first *radio.Chunk) (err error) {
+			ctx, out := s.newRawWriter(w, r, radio.Formats[ext].Type)
+			of.out = out
+			defer out.end(false)
+			x := &radioViewer{of, radio.ICYInterleaver{Every: metaInt(r)}}
+			setICYHeaders(w.Header(), f.SDP, x.titles.Every)
+			if r.Method != http.MethodHead {
+				err = streamChunks(ctx, of, packager, first, func(p *radio.Chunk) error { return x.writeChunk(ctx, p) })
+			}
+			return err
+		})
 }
 
-// Between two titles there are so many bytes of sound, unless the viewer says otherwise within bounds.
+// The bytes of audio between two ICY metadata blocks. A client may choose a value within these limits.
 const (
 	defaultMetaInt = 16000
 	minMetaInt     = 1000
 	maxMetaInt     = 1 << 20
 )
 
-// interval is how often a viewer wants to know what is on the air; 0: never.
+// metaInt returns the ICY metadata interval for a request, or 0 if it wants no metadata.
 func metaInt(r *http.Request) int {
 	if r.Header.Get("Icy-Metadata") != "1" {
 		return 0
@@ -55,7 +55,7 @@ func metaInt(r *http.Request) int {
 	return min(max(n, minMetaInt), maxMetaInt)
 }
 
-// introduce writes what players show of a station. Some old ones know the names of these fields in lower case only.
+// setICYHeaders describes the station. The names are lower case, since some old players match them exactly.
 func setICYHeaders(h http.Header, desc *sdp.Session, metaInterval int) {
 	h.Set("Access-Control-Expose-Headers", "*")
 	set := func(name, value string) {
@@ -72,7 +72,7 @@ func setICYHeaders(h http.Header, desc *sdp.Session, metaInterval int) {
 	}
 }
 
-// joined lends room to put sound and titles together.
+// interleaveBuffers hold a chunk while ICY metadata is inserted.
 var interleaveBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 func (x *radioViewer) writeChunk(ctx context.Context, p *radio.Chunk) error {

@@ -64,20 +64,23 @@ func (s *server) serveGroup(w http.ResponseWriter, r *http.Request) bool {
 	return true
 }
 
-// serveTransport answers with the transport stream of a feed.
+// serveTS serves the feed as MPEG-TS.
 func (s *server) serveTS(w http.ResponseWriter, r *http.Request, f *live.Feed) {
-	serveStream(s, w, r, f, remux.TS.Of(f), func(x *httpViewer, packager *mpegts.Packager, first *mpegts.Burst) (err error) {
-		ctx, out := s.newRawWriter(w, r, "video/mp2t")
-		x.out = out
-		defer out.end(false)
-		if r.Method != http.MethodHead {
-			err = streamChunks(ctx, x, packager, first, func(b *mpegts.Burst) error { return x.write(ctx, b.Bytes) })
-		}
-		return err
-	})
+	serveStream(s, w, r, f, remux.TS.Of(f),
+		func(x *httpViewer, packager *mpegts.Packager, first *mpegts.Burst) (err error) {
+			ctx, out := s.newRawWriter(w, r, "video/mp2t")
+			x.out = out
+			defer out.end(false)
+			if r.Method != http.MethodHead {
+				err = streamChunks(ctx, x, packager, first, func(b *mpegts.Burst) error {
+					return x.write(ctx, b.Bytes)
+				})
+			}
+			return err
+		})
 }
 
-// serveMP4 answers with the endless MP4 of a feed.
+// serveMP4 serves the feed as fragmented MP4.
 func (s *server) serveMP4(w http.ResponseWriter, r *http.Request, f *live.Feed) {
 	serveStream(s, w, r, f, remux.MP4.Of(f), func(x *httpViewer, packager *mp4.Packager, first *mp4.Fragment) error {
 		out, ctx, err := s.newMP4Writer(w, r, f)

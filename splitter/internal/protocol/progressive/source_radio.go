@@ -14,7 +14,7 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// A radio is a station that plays.
+// A radioSource reads an Icecast or SHOUTcast stream.
 type radioSource struct {
 	*icy.Reader
 	seam   *icy.ResumeState
@@ -30,10 +30,11 @@ func mayBeRadio(res *fetch.Response) bool {
 		return false
 	}
 	media, _, _ := mime.ParseMediaType(res.Header.Get("Content-Type"))
-	return fetch.IsLabeledAudio(res.Response) || media == "application/ogg" || media == "" || media == "application/octet-stream"
+	return fetch.IsLabeledAudio(res.Response) || media == "application/ogg" || media == "" ||
+		media == "application/octet-stream"
 }
 
-// openRadio reads until it is known what the station sends. end ends the answer.
+// openRadio reads until the codec is known.
 func openRadio(ctx context.Context, res *fetch.Response) (live.Source, error) {
 	if res.IsFile() && res.Header.Get("Icy-Name") == "" {
 		return nil, live.BadSourcef("it is a file of %d bytes, not a station", res.ContentLength)
@@ -48,17 +49,17 @@ func openRadio(ctx context.Context, res *fetch.Response) (live.Source, error) {
 	return &radioSource{s, &icy.ResumeState{}, res.Cancel}, nil
 }
 
-// Description implements Source.
+// Description implements live.Source.
 func (r *radioSource) Description() *sdp.Session { return r.About }
 
-// Follow implements Follower.
+// Follow implements live.Follower.
 func (r *radioSource) Follow(before live.Follower) {
 	if b, ok := before.(*radioSource); ok {
 		r.seam = b.seam
 	}
 }
 
-// Run implements Source.
+// Run implements live.Source.
 func (r *radioSource) Run(ctx context.Context, to live.Sink) error {
 	defer context.AfterFunc(ctx, r.cancel)()
 	err := r.Reader.Run(ctx, r.seam, to)
@@ -68,7 +69,7 @@ func (r *radioSource) Run(ctx context.Context, to live.Sink) error {
 	return fmt.Errorf("the station has ended: %w", err)
 }
 
-// Close implements Source. What the next life needs stays.
+// Close implements live.Source. It keeps the state that Follow needs.
 func (r *radioSource) Close() {
 	r.cancel()
 	r.Reader, r.cancel = nil, func() {}

@@ -24,7 +24,7 @@ var TSFormat = fetch.Format{
 	},
 }
 
-// An endless answer is a transport stream.
+// A tsSource reads a continuous MPEG-TS response.
 type tsSource struct {
 	*tsrtp.Packetizer
 	io.Reader
@@ -32,10 +32,10 @@ type tsSource struct {
 	cancel context.CancelFunc
 }
 
-// Description implements Source.
+// Description implements live.Source.
 func (e *tsSource) Description() *sdp.Session { return tsrtp.Description() }
 
-// Run implements Source.
+// Run implements live.Source.
 func (e *tsSource) Run(ctx context.Context, to live.Sink) error {
 	defer context.AfterFunc(ctx, e.cancel)()
 	align, buf := tsrtp.Aligner{}, make([]byte, 64<<10)
@@ -53,10 +53,10 @@ func (e *tsSource) Run(ctx context.Context, to live.Sink) error {
 	return e.Err
 }
 
-// Close implements Source.
+// Close implements live.Source.
 func (e *tsSource) Close() {
 	e.cancel()
-	e.body.Close() //nolint:errcheck // nothing more is wanted
+	e.body.Close() //nolint:errcheck // the body is no longer needed
 }
 
 func (e *tsSource) Peek(ctx context.Context, show func([]byte) bool) error {

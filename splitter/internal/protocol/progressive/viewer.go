@@ -16,7 +16,7 @@ import (
 	"weir/splitter/mp4"
 )
 
-// A watcher is a client of a continuous response.
+// An httpViewer is a client of a continuous response.
 type httpViewer struct {
 	viewer *proxy.Viewer
 	ticket proxy.Ticket
@@ -30,12 +30,14 @@ func (w *httpViewer) Status() live.ViewerStatus {
 	return w.meter.Status("http", w.viewer.Addr.String(), w.viewer.UserAgent)
 }
 
-// serveFile admits a viewer of an endless file, and has play write it from its first piece on, until the viewer goes or the
-// feed ends.
+// serveStream admits a viewer of a continuous stream and waits for its first chunk. It then calls play, which writes
+// until the viewer leaves or the feed ends.
 func serveStream[P interface {
 	remux.Packager
 	Start(context.Context) *F
-}, F any](s *server, w http.ResponseWriter, r *http.Request, f *live.Feed, stream *remux.Stream[P], play func(x *httpViewer, packager P, first *F) error) {
+}, F any](
+	s *server, w http.ResponseWriter, r *http.Request, f *live.Feed, stream *remux.Stream[P], play func(x *httpViewer, packager P, first *F) error,
+) {
 	ticket := s.Router.Admit(w, r)
 	if ticket == nil {
 		return
@@ -48,7 +50,10 @@ func serveStream[P interface {
 		return
 	}
 	defer stream.Release(packager)
-	x := &httpViewer{viewer: proxy.ViewerFrom(r.Context()), ticket: ticket, meter: f.Counters.NewMeter(ticket), group: stream.Viewers}
+	x := &httpViewer{
+		viewer: proxy.ViewerFrom(r.Context()), ticket: ticket, meter: f.Counters.NewMeter(ticket),
+		group: stream.Viewers,
+	}
 	first, err := subscribe(r.Context(), x, f, packager.Start)
 	if err != nil {
 		ticket.Failed()
@@ -60,12 +65,15 @@ func serveStream[P interface {
 	if errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded) {
 		s.Feeds.Metrics.Slow.Inc()
 	}
-	s.Log.Debug("viewer left", zap.String("path", f.Key.Path), zap.Uint64("bytes", x.meter.Bytes()), zap.Uint64("jumps", x.meter.Jumps()),
+	s.Log.Debug("viewer left", zap.String("path", f.Key.Path), zap.Uint64("bytes", x.meter.Bytes()),
+		zap.Uint64("jumps", x.meter.Jumps()),
 		zap.Duration("duration", time.Since(x.meter.Since)), zap.Error(err))
 }
 
-// enter makes a watcher one of the feed's viewers, and waits for what comes first. Without an error it has to leave.
-func subscribe[F any](ctx context.Context, x *httpViewer, f *live.Feed, start func(context.Context) *F) (first *F, err error) {
+// subscribe adds a viewer to the feed, and waits for its first chunk. On success, the caller must unsubscribe it.
+func subscribe[F any](
+	ctx context.Context, x *httpViewer, f *live.Feed, start func(context.Context) *F,
+) (first *F, err error) {
 	if err := x.ticket.Declare(proxy.BitRate(f.SDP.BitRate())); err != nil {
 		return nil, err
 	}
@@ -81,7 +89,7 @@ func subscribe[F any](ctx context.Context, x *httpViewer, f *live.Feed, start fu
 	return first, nil
 }
 
-// show writes fragments.
+// streamMP4 writes fragments, and an init segment before the first one and whenever it changes.
 func (w *httpViewer) streamMP4(ctx context.Context, packager *mp4.Packager, first *mp4.Fragment) error {
 	head := (*mp4.InitSegment)(nil)
 	return streamChunks(ctx, w, packager, first, func(f *mp4.Fragment) error {
@@ -91,10 +99,10 @@ func (w *httpViewer) streamMP4(ctx context.Context, packager *mp4.Packager, firs
 	})
 }
 
-// A skipper says where somebody goes on who has fallen behind: it is the packager of an endless file.
+// A skipper is a packager that can move a slow viewer ahead. Skip returns its argument if the viewer is not behind.
 type skipper[P any] interface{ Skip(P) P }
 
-// A piece is one of an endless file.
+// A chunkNode is one chunk in the linked list of a packager's output.
 type chunkNode[P any] interface {
 	comparable
 	Next(context.Context) P
@@ -102,10 +110,12 @@ type chunkNode[P any] interface {
 	Over() bool
 }
 
-// follow gives a viewer one piece after another until the feed ends, the viewer goes, or takes nothing for the lag. One who
-// falls behind jumps to where a player can begin. One who has all that there is rides in the crowd. Over a WebSocket nobody does: it
-// writes by itself.
-func streamChunks[P chunkNode[P]](ctx context.Context, x *httpViewer, packager skipper[P], p P, write func(P) error) error {
+// streamChunks writes chunk after chunk until the feed ends, the viewer leaves, or a write times out. A viewer that
+// falls behind skips to a later start point. A viewer at the live edge is handed to the fan-out workers, unless it uses
+// TLS, HTTP/2 or a WebSocket.
+func streamChunks[P chunkNode[P]](
+	ctx context.Context, x *httpViewer, packager skipper[P], p P, write func(P) error,
+) error {
 	out, _ := x.out.(*httpWriter)
 	for none := *new(P); p != none; p = p.Next(ctx) {
 		if to := packager.Skip(p); to != p {
@@ -123,7 +133,7 @@ func streamChunks[P chunkNode[P]](ctx context.Context, x *httpViewer, packager s
 	return ctx.Err()
 }
 
-// give writes a fragment, behind its head if that is new to the viewer.
+// writeFragment writes a fragment, preceded by its init segment if declare is set.
 func (w *httpViewer) writeFragment(ctx context.Context, f *mp4.Fragment, declare bool) error {
 	pieces := [][]byte{f.Bytes}
 	if declare {
@@ -140,7 +150,7 @@ func (w *httpViewer) writeFragment(ctx context.Context, f *mp4.Fragment, declare
 	return nil
 }
 
-// write gives the viewer some bytes, and counts what they have got.
+// write sends b and counts it.
 func (w *httpViewer) write(ctx context.Context, b []byte) error {
 	if err := w.out.write(ctx, b); err != nil {
 		return err

@@ -17,21 +17,25 @@ import (
 	"weir/splitter/mp4"
 )
 
-// An outlet is how a feed's MP4 goes to a viewer over HTTP or a WebSocket. Whoever takes nothing for the lag gets an error.
+// A streamWriter sends a continuous stream over HTTP or a WebSocket. A write fails if the viewer accepts no data for
+// the lag.
 type streamWriter interface {
-	setInit(context.Context, *mp4.InitSegment) error // before the bytes of a head
+	setInit(context.Context, *mp4.InitSegment) error // called before the bytes of an init segment
 	write(context.Context, []byte) error
-	end(complete bool) // whole: all has been written that there was
+	end(complete bool) // whole: the stream has ended in good order
 }
 
-// outletFor begins the answer. A page may ask for a WebSocket: browsers have few connections for plain answers, of
-// which an endless one keeps one busy. The context is done when the viewer has gone.
-func (s *server) newMP4Writer(w http.ResponseWriter, r *http.Request, f *live.Feed) (streamWriter, context.Context, error) {
+// newMP4Writer starts the response. The player page requests a WebSocket, because browsers allow only six HTTP/1.1
+// connections per host, and each stream would occupy one. The returned context is done when the viewer has left.
+func (s *server) newMP4Writer(
+	w http.ResponseWriter, r *http.Request, f *live.Feed,
+) (streamWriter, context.Context, error) {
 	if !strings.EqualFold(r.Header.Get("Upgrade"), "websocket") {
 		ctx, leave := context.WithCancel(r.Context())
-		return &httpWriter{w: w, rc: http.NewResponseController(w), lag: s.Lag, cancel: leave, usesNetHTTP: r.ProtoMajor != 1 || r.ProtoMinor == 0, chunks: chunkCaches.Of(f)}, ctx, nil
+		return &httpWriter{w: w, rc: http.NewResponseController(w), lag: s.Lag, cancel: leave,
+			usesNetHTTP: r.ProtoMajor != 1 || r.ProtoMinor == 0, chunks: chunkCaches.Of(f)}, ctx, nil
 	}
-	conn, err := websocket.Accept(w, r, nil) // of pages of other hosts none: cookies come with it
+	conn, err := websocket.Accept(w, r, nil) // rejects cross-origin pages, since the request carries cookies
 	if err != nil {
 		return &websocketWriter{}, r.Context(), err
 	}
@@ -39,23 +43,23 @@ func (s *server) newMP4Writer(w http.ResponseWriter, r *http.Request, f *live.Fe
 	return &websocketWriter{conn, s.Lag}, ctx, nil
 }
 
-// A reply is an answer of HTTP that does not end. It takes the connection from net/http if it can, which would write each piece
-// by three system calls.
+// An httpWriter is a continuous HTTP response. It hijacks the connection if it can, because net/http needs three system
+// calls per chunk.
 type httpWriter struct {
 	w           http.ResponseWriter
 	rc          *http.ResponseController
 	lag         time.Duration
-	cancel      func() // tells that the viewer has gone
-	usesNetHTTP bool   // net/http keeps the connection
-	unchunked   bool   // the answer ends with the connection: old radios know no chunks
+	cancel      func() // cancels the response's context
+	usesNetHTTP bool   // the connection cannot be hijacked
+	unchunked   bool   // no chunked encoding; the body ends with the connection
 	chunks      *chunkCache
 
-	conn     net.Conn      // taken from net/http; nil before
-	closed   chan struct{} // closed when nothing is read from conn any more
-	deadline time.Time     // the write deadline of conn
+	conn     net.Conn      // the hijacked connection; nil before
+	closed   chan struct{} // closed when watchClose has returned
+	deadline time.Time     // the current write deadline of conn
 
-	nonblocking   *netio.NonblockingWriter // writes to conn without waiting; nil: it cannot
-	isNonblocking bool                     // it does
+	nonblocking   *netio.NonblockingWriter // nil if conn supports only blocking writes
+	isNonblocking bool                     // the workers are writing; see enterNonblocking
 }
 
 func (o *httpWriter) setInit(_ context.Context, head *mp4.InitSegment) error {
@@ -63,11 +67,11 @@ func (o *httpWriter) setInit(_ context.Context, head *mp4.InitSegment) error {
 	h.Set("Content-Type", head.Type)
 	h.Set("Cache-Control", "no-store")
 	h.Set("Access-Control-Allow-Origin", "*")
-	h.Set("X-Accel-Buffering", "no") // nginx would hold it back
+	h.Set("X-Accel-Buffering", "no") // disables nginx's response buffering
 	return nil
 }
 
-// take has the header sent, and takes the connection.
+// hijack sends the header and takes over the connection.
 func (o *httpWriter) hijack() {
 	if o.usesNetHTTP {
 		return
@@ -75,18 +79,18 @@ func (o *httpWriter) hijack() {
 	o.w.Header().Set("Connection", "close")
 	o.w.WriteHeader(http.StatusOK)
 	conn, from, err := o.rc.Hijack()
-	if o.usesNetHTTP = err != nil; o.usesNetHTTP { // in process there is none
+	if o.usesNetHTTP = err != nil; o.usesNetHTTP { // an in-process request has no connection
 		return
 	}
 	o.conn, o.closed, o.nonblocking = conn, make(chan struct{}), netio.NewNonblockingWriter(conn)
 	go o.watchClose(from)
 }
 
-// notice waits until the viewer has gone. It ends with the connection.
+// watchClose reads until the client closes the connection.
 func (o *httpWriter) watchClose(from io.Reader) {
 	defer close(o.closed)
 	defer o.cancel()
-	io.Copy(io.Discard, from) //nolint:errcheck // it is over in any case
+	io.Copy(io.Discard, from) //nolint:errcheck // any error means that the client has left
 }
 
 func (o *httpWriter) write(_ context.Context, b []byte) error {
@@ -99,14 +103,15 @@ func (o *httpWriter) write(_ context.Context, b []byte) error {
 	if o.conn != nil {
 		return o.send(o.chunks.encode(b))
 	}
-	o.rc.SetWriteDeadline(time.Now().Add(o.lag)) //nolint:errcheck // there is none in process
+	o.rc.SetWriteDeadline(time.Now().Add(o.lag)) //nolint:errcheck // unsupported for in-process requests
 	if _, err := o.w.Write(b); err != nil {
 		return err
 	}
 	return o.rc.Flush()
 }
 
-// chunks remember the newest piece of a feed as a chunk (RFC 9112 §7.1): it is made once, not for each viewer.
+// A chunkCache holds the newest chunk of a feed in chunked encoding (RFC 9112 §7.1), so that it is encoded once for all
+// viewers.
 type chunkCache struct{ last atomic.Pointer[encodedChunk] }
 
 var chunkCaches = live.Kind[*chunkCache]{New: func(*live.Feed) *chunkCache { return &chunkCache{} }}
@@ -116,7 +121,7 @@ func (*chunkCache) Close(context.Context) {}
 
 type encodedChunk struct{ data, encoded []byte }
 
-// of returns a piece as a chunk. Pieces have bytes, which never change.
+// encode returns data as an HTTP chunk. data must not be empty, and must never change.
 func (c *chunkCache) encode(data []byte) []byte {
 	if last := c.last.Load(); last != nil && &last.data[0] == &data[0] && len(last.data) == len(data) {
 		return last.encoded
@@ -127,14 +132,15 @@ func (c *chunkCache) encode(data []byte) []byte {
 	return text
 }
 
-// send gives the viewer three quarters of the lag at least: to move the deadline costs more than to read the clock.
+// send writes to the hijacked connection. It moves the deadline only when less than three quarters of the lag remain,
+// because that costs more than reading the clock.
 func (o *httpWriter) send(b []byte) error {
 	if o.isNonblocking {
 		return o.nonblocking.Write(b)
 	}
 	if now := time.Now(); o.deadline.Sub(now) < o.lag*3/4 {
 		o.deadline = now.Add(o.lag)
-		o.conn.SetWriteDeadline(o.deadline) //nolint:errcheck // the write says it
+		o.conn.SetWriteDeadline(o.deadline) //nolint:errcheck // the next write reports the error
 	}
 	_, err := o.conn.Write(b)
 	return err
@@ -143,19 +149,19 @@ func (o *httpWriter) send(b []byte) error {
 func (o *httpWriter) end(complete bool) {
 	defer o.cancel()
 	if o.conn == nil {
-		o.rc.SetWriteDeadline(time.Time{}) //nolint:errcheck // likewise
+		o.rc.SetWriteDeadline(time.Time{}) //nolint:errcheck // as above
 		return
 	}
 	if complete && !o.unchunked {
-		o.send([]byte("0\r\n\r\n")) //nolint:errcheck // the viewer may have gone
+		o.send([]byte("0\r\n\r\n")) //nolint:errcheck // the client may have left
 	}
 	o.conn.Close()
 	<-o.closed
 }
 
-// A socket is a WebSocket. The type of what comes stands in a message of text, and each piece is a message.
+// A websocketWriter sends the MIME type as a text message, and each fragment as a binary message.
 type websocketWriter struct {
-	conn *websocket.Conn // nil: it was refused
+	conn *websocket.Conn // nil if the handshake failed
 	lag  time.Duration
 }
 
@@ -175,18 +181,21 @@ func (o *websocketWriter) message(ctx context.Context, kind websocket.MessageTyp
 
 func (o *websocketWriter) end(bool) {
 	if o.conn != nil {
-		o.conn.CloseNow() //nolint:errcheck // the viewer may have gone
+		o.conn.CloseNow() //nolint:errcheck // the client may have left
 	}
 }
 
-// endless begins an answer that does not end. It has no chunks, which televisions and old radios do not know.
+// newRawWriter starts a continuous response without chunked encoding, which TVs and old radios do not support.
 func (s *server) newRawWriter(w http.ResponseWriter, r *http.Request, media string) (context.Context, *httpWriter) {
 	h := w.Header()
 	h.Set("Content-Type", media)
 	h.Set("Cache-Control", "no-store")
 	h.Set("Access-Control-Allow-Origin", "*")
-	h.Set("X-Accel-Buffering", "no")       // nginx would hold it back
-	h.Set("Transfer-Encoding", "identity") // no chunks
+	h.Set("X-Accel-Buffering", "no")       // disables nginx's response buffering
+	h.Set("Transfer-Encoding", "identity") // disables chunked encoding
 	ctx, leave := context.WithCancel(r.Context())
-	return ctx, &httpWriter{w: w, rc: http.NewResponseController(w), lag: s.Lag, cancel: leave, usesNetHTTP: r.ProtoMajor != 1, unchunked: true}
+	return ctx, &httpWriter{
+		w: w, rc: http.NewResponseController(w), lag: s.Lag, cancel: leave, usesNetHTTP: r.ProtoMajor != 1,
+		unchunked: true,
+	}
 }

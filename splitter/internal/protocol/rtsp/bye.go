@@ -9,14 +9,14 @@ import (
 	"weir/splitter/internal/netio"
 )
 
-// For how long the goodbye waits for viewers who are behind, and how often it looks.
+// How long a BYE waits for viewers that are behind, and how often they are checked.
 const (
 	byeTimeout        = time.Second
 	drainPollInterval = 5 * time.Millisecond
 )
 
-// byeWait returns when viewers have got all that there is, as done says, as far as
-// they take it.
+// waitDrained waits until done holds for all viewers, for byeTimeout at most. If any uses UDP, it then waits
+// netio.ByeLeadTime.
 func waitDrained[V interface{ usesUDP() bool }](ctx context.Context, limit time.Duration, left []V, done func(V) bool) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -29,7 +29,7 @@ func waitDrained[V interface{ usesUDP() bool }](ctx context.Context, limit time.
 	}
 }
 
-// Finish implements rtsp.Out. Under TLS another goroutine writes the answers.
+// Finish implements rtsp.ResponseWriter. It waits for the goroutine that writes under TLS.
 func (c *conn) Finish() {
 	ctx, cancel := context.WithTimeout(context.Background(), byeTimeout)
 	defer cancel()
@@ -37,9 +37,8 @@ func (c *conn) Finish() {
 	}
 }
 
-// letGo says goodbye to viewers whose session is about to end though their feed goes
-// on, and returns when they have been told, as far as they take it, a second later at
-// most.
+// sendByes sends RTCP BYE to sessions that end while their feed continues. It waits for the packets to be written, for
+// byeTimeout at most.
 func sendByes(sessions []*session) {
 	now := time.Now()
 	for _, s := range sessions {

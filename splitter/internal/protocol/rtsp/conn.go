@@ -15,44 +15,45 @@ import (
 	"weir/splitter/internal/netio"
 )
 
-// Bounds of what a connection writes and keeps, in bytes.
+// The limits of a connection's writes and buffers, in bytes.
 const (
-	maxWrite         = 256 << 10 // one write
-	maxBlockingWrite = 16 << 10  // one write that waits: each has the whole lag
-	maxResponseBytes = 64 << 10  // answers waiting for a viewer who does not read; more closes
-	maxCopyBytes     = 64 << 10  // about that much is copied at once for a viewer who gets other bytes than stand in the ring
+	maxWrite         = 256 << 10 // one non-blocking write
+	maxBlockingWrite = 16 << 10  // one blocking write, each of which may take the whole lag
+	// responses queued for a client that does not read; beyond it, the connection is closed
+	maxResponseBytes = 64 << 10
+	// roughly the most that is copied at once for a session whose packets must be rewritten
+	maxCopyBytes = 64 << 10
 )
 
 var errSlow = errors.New("viewer took nothing for too long")
 
-// A conn is the way to a viewer: answers, and while a session plays over TCP its media, which flush
-// writes from the ring.
+// A conn writes to one RTSP connection: responses, and the interleaved media of a session that plays over TCP, straight
+// from the ring.
 //
-// All goes through pump, with mu held, by one goroutine at a time (the
-// one that set busy). out goes first: answers, and the rest of a packet that a
-// short write has cut. A viewer who takes no more stays busy and gets a
-// goroutine of its own until it has caught up; workers pass it by. Nobody else
-// may write to the socket meanwhile, answers included.
+// Only the goroutine that has set busy writes, in pump, with mu held. It sends out first, which holds responses and the
+// rest of a packet that a short write has split. If the socket is full, the connection stays busy and gets its own
+// goroutine until it has caught up. The workers skip it meanwhile, and responses wait in out.
 type conn struct {
 	*proxy.RTSPConn
 	s   *Server
 	lag time.Duration
-	raw syscall.RawConn // nil: no writes without waiting (TLS, not unix)
+	raw syscall.RawConn // nil if only blocking writes are possible: under TLS, or not on Unix
 
-	waitWritable ackProgress             // only endStuck uses it
-	described    live.Key                // what DESCRIBE was last answered for; the reading goroutine's
-	lastAsset    weak.Pointer[vodStream] // that was last asked for; likewise. Only sessions keep it
+	waitWritable ackProgress // used only by closeStalled
+	described    live.Key    // of the last successful DESCRIBE; used only by the reading goroutine
+	// of the last request, likewise; weak, so that only sessions keep its index in memory
+	lastAsset weak.Pointer[vodStream]
 
 	mu       sync.Mutex
 	out      []byte
-	pooled   *[]byte  // what out began in, if it was lent by the splitter
-	playing  *session // plays over this connection; nil for none
-	busy     bool     // somebody is in pump, or waits for the socket
+	pooled   *[]byte  // the pooled buffer that backs out, or nil
+	playing  *session // the session that plays over this connection, or nil
+	busy     bool     // a goroutine is in pump, or waits for the socket
 	err      error
-	tryFunc  func(fd uintptr) bool // c.tryPump, made once
-	waitFunc func(fd uintptr) bool // c.waitPump
+	tryFunc  func(fd uintptr) bool // tryPump, bound once to avoid an allocation per write
+	waitFunc func(fd uintptr) bool // waitPump, likewise
 
-	work sync.WaitGroup // what writes to the viewer, and the pacing of sessions made here
+	work sync.WaitGroup // the connection's writers, and the pacing goroutines of its sessions
 }
 
 func newConn(s *Server, rc *proxy.RTSPConn) *conn {
@@ -62,17 +63,17 @@ func newConn(s *Server, rc *proxy.RTSPConn) *conn {
 	return c
 }
 
-// Write takes an answer. It does not wait for the viewer.
+// Write queues an RTSP response. It never blocks.
 func (c *conn) Write(b []byte) (int, error) { return c.queueResponse(b, nil, nil) }
 
-// begin takes PLAY's 200, behind which the media of a session begins.
+// startPlay queues the response to PLAY, and starts the session's media after it.
 func (c *conn) startPlay(response []byte, s *session, o *flow.StartPoint) {
 	if _, err := c.queueResponse(response, s, o); err == nil {
 		s.start(o)
 	}
 }
 
-// say takes an answer, and a session that plays over this connection from there on; nil for none.
+// queueResponse queues a response. If s is not nil, its media follows.
 func (c *conn) queueResponse(b []byte, s *session, o *flow.StartPoint) (int, error) {
 	if err := c.enqueue(b, s, o); err != nil {
 		if errors.Is(err, errSlow) {
@@ -101,7 +102,7 @@ func (c *conn) enqueue(b []byte, s *session, o *flow.StartPoint) error {
 		c.out = s.appendReports(c.out, o.Reports())
 		c.playing = s
 		s.Start(o)
-		if s.isVerbatim { // copies have the ring's channels
+		if s.isVerbatim { // the shared fast-start copies use the ring's channel numbers
 			s.ShareFastStart()
 		}
 		c.out = s.appendFirst(c.out)
@@ -109,7 +110,7 @@ func (c *conn) enqueue(b []byte, s *session, o *flow.StartPoint) error {
 	return nil
 }
 
-// write takes what is neither an answer nor stands in the ring, behind a whole packet.
+// queueFrames queues interleaved frames that are not in the ring, such as RTCP BYE.
 func (c *conn) queueFrames(b []byte) {
 	c.mu.Lock()
 	c.out = append(c.out, b...)
@@ -117,7 +118,7 @@ func (c *conn) queueFrames(b []byte) {
 	c.flush()
 }
 
-// rest stops a session's media. The rest of a packet that is under way follows.
+// stopPlay stops a session's media. A partly written packet is still completed.
 func (c *conn) stopPlay(s *session) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -127,14 +128,13 @@ func (c *conn) stopPlay(s *session) {
 	}
 }
 
-// Flush implements flow.Receiver. What a viewer does not take is left to a goroutine of
-// his own.
+// Flush implements flow.Receiver. What the socket does not accept is left to the connection's own goroutine.
 func (c *conn) Flush(flow.Batch) (left bool) {
 	c.flush()
 	return false
 }
 
-// kick writes what there is, unless somebody does already: he will see it.
+// flush writes what is pending, unless another goroutine is already writing.
 func (c *conn) flush() {
 	if !c.claim() {
 		return
@@ -149,14 +149,14 @@ func (c *conn) claim() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.busy && c.playing != nil {
-		c.playing.catchUp() // he may take long over what is in out
+		c.playing.catchUp() // a stalled writer must not pin old packets in the ring
 	}
 	if c.busy || c.err != nil || !c.hasData() {
 		return false
 	}
 	c.busy = true
 	if c.raw == nil {
-		c.spawn(c.waitBlocking) // with mu held: nobody may begin after Close
+		c.spawn(c.waitBlocking) // under mu, so that no goroutine starts after Close
 	}
 	return c.raw != nil
 }
@@ -172,7 +172,7 @@ func (c *conn) spawn(f func()) {
 // Abort implements flow.Aborter.
 func (c *conn) Abort(cause error) { c.fail(cause) }
 
-// more reports whether there is anything to write; mu is held.
+// hasData reports whether there is anything to write. c.mu must be held.
 func (c *conn) hasData() bool {
 	if len(c.out) > 0 {
 		return true
@@ -180,21 +180,21 @@ func (c *conn) hasData() bool {
 	return c.playing != nil && c.playing.Ready() && c.playing.More()
 }
 
-// served reports whether all that the ring has for a session is written.
+// isCaughtUp reports whether all of the session's packets in the ring have been written, or never will be.
 func (c *conn) isCaughtUp(s *session) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.err != nil || c.playing != s || !c.busy && !c.hasData()
 }
 
-// told reports whether all that does not stand in the ring is written.
+// isDrained reports whether all queued responses and frames have been written, or never will be.
 func (c *conn) isDrained() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.err != nil || !c.busy && len(c.out) == 0
 }
 
-// closeSocket closes the connection after pump has found it dead.
+// closeSocket closes the connection after a write error in pump.
 func (c *conn) closeSocket() {
 	c.mu.Lock()
 	err := c.err
@@ -203,7 +203,7 @@ func (c *conn) closeSocket() {
 	c.RTSPConn.Close()
 }
 
-// ending takes note of a viewer who is too slow.
+// countIfSlow records a disconnect that errSlow has caused.
 func (c *conn) countIfSlow(err error) {
 	if !errors.Is(err, errSlow) {
 		return
@@ -216,7 +216,7 @@ func (c *conn) countIfSlow(err error) {
 	}
 }
 
-// fail closes the connection for a reason.
+// fail closes the connection. The first cause is kept.
 func (c *conn) fail(err error) {
 	c.mu.Lock()
 	first := c.err == nil
@@ -237,7 +237,7 @@ func (c *conn) Close() error {
 	return nil
 }
 
-// tryPump writes without waiting, and leaves a full socket to a goroutine.
+// tryPump writes without blocking. If the socket fills up, it starts waitSocket.
 func (c *conn) tryPump(fd uintptr) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -247,7 +247,7 @@ func (c *conn) tryPump(fd uintptr) bool {
 	return true
 }
 
-// waitSocket serves a viewer whose socket is full until it has caught up.
+// waitSocket writes to a full socket until the connection has caught up.
 func (c *conn) waitSocket() {
 	c.extendDeadline()
 	if err := c.raw.Write(c.waitFunc); err != nil {
@@ -258,14 +258,14 @@ func (c *conn) waitSocket() {
 	}
 }
 
-// waitPump is called whenever the socket takes more, and returns false to wait.
+// waitPump is called whenever the socket is writable. It returns false to wait again.
 func (c *conn) waitPump(fd uintptr) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	n, done := c.pump(fd)
 	switch {
 	case done:
-		c.RTSPConn.SetWriteDeadline(time.Time{}) //nolint:errcheck // a dead socket shows at the next write
+		c.RTSPConn.SetWriteDeadline(time.Time{}) //nolint:errcheck // the next write reports the error
 	case n > 0:
 		c.extendDeadline()
 	}
@@ -273,11 +273,11 @@ func (c *conn) waitPump(fd uintptr) bool {
 }
 
 func (c *conn) extendDeadline() {
-	c.RTSPConn.SetWriteDeadline(time.Now().Add(c.lag)) //nolint:errcheck // as above
+	c.RTSPConn.SetWriteDeadline(time.Now().Add(c.lag)) //nolint:errcheck // the next write reports the error
 }
 
-// pump writes until nothing is left (done: busy is off then), or the socket is
-// full. mu is held.
+// pump writes until the socket is full, or until nothing is left; then it reports done and clears busy. c.mu must be
+// held.
 func (c *conn) pump(fd uintptr) (total int, done bool) {
 	for c.err == nil {
 		b := c.nextChunk()
@@ -287,12 +287,12 @@ func (c *conn) pump(fd uintptr) (total int, done bool) {
 		n, err := netio.WriteSocket(fd, b)
 		if n > 0 {
 			total += n
-			c.Sent(n) // it has gone past the connection that counts
+			c.Sent(n) // the raw write bypasses the front's byte counter
 			c.advance(n)
 		}
 		if err != nil {
 			c.err = err
-			c.spawn(c.closeSocket) // not here: the caller holds the socket
+			c.spawn(c.closeSocket) // closing here would deadlock, since the caller holds the socket's write lock
 			break
 		}
 		if n < len(b) {
@@ -303,7 +303,7 @@ func (c *conn) pump(fd uintptr) (total int, done bool) {
 	return total, true
 }
 
-// chunk is the next bytes to write: out, else a piece of the ring.
+// nextChunk returns the next bytes to write: out, or else a span of the ring.
 func (c *conn) nextChunk() []byte {
 	if len(c.out) > 0 {
 		return c.out
@@ -330,7 +330,7 @@ func (c *conn) nextChunk() []byte {
 	return c.playing.Peek(maxWrite)
 }
 
-// took notes that n bytes of the last chunk have been written.
+// advance consumes n written bytes of the last chunk.
 func (c *conn) advance(n int) {
 	if len(c.out) > 0 {
 		if c.out = c.out[n:]; len(c.out) == 0 {
@@ -339,17 +339,17 @@ func (c *conn) advance(n int) {
 		return
 	}
 	rest := c.playing.Advance(n)
-	c.playing.meter.Sent(n + len(rest)) // what has left the ring goes out, whatever happens
+	c.playing.meter.Sent(n + len(rest)) // a packet that has been started is always completed
 	c.out = append(c.out, rest...)
 }
 
-// borrow makes room in out, which is nil.
+// getBuffer backs out, which must be nil, with a pooled buffer.
 func (c *conn) getBuffer() {
 	c.pooled = c.s.scratch.Get().(*[]byte)
 	c.out = (*c.pooled)[:0]
 }
 
-// giveBack returns what was borrowed; out is empty.
+// putBuffer returns the buffer of an empty out to the pool.
 func (c *conn) putBuffer() {
 	c.out = nil
 	if c.pooled != nil {
@@ -358,8 +358,7 @@ func (c *conn) putBuffer() {
 	}
 }
 
-// waitBlocking is pump for connections that can only wait: one piece at a time,
-// each with a deadline.
+// waitBlocking replaces pump for connections that support only blocking writes. Each write has its own deadline.
 func (c *conn) waitBlocking() {
 	var buf []byte
 	for {

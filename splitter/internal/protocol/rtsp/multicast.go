@@ -24,41 +24,42 @@ import (
 	"weir/splitter/multicast"
 )
 
-// A cast is the multicast of a feed: its packets go to the feed's group, each once, however many viewers are there, while
-// one of them plays.
+// A multicastGroup is the multicast delivery of one feed. While any member plays, each packet is sent once to the
+// group.
 type multicastGroup struct {
 	feed *liveStream
 
 	mu       sync.Mutex
-	addr     netip.Addr        // the group's; none before somebody asks
-	out      *multicast.Sender // nil: nobody is there
-	members  map[*session]bool // and whether they play
+	addr     netip.Addr        // invalid until the first SETUP
+	out      *multicast.Sender // nil while the group is closed
+	members  map[*session]bool // true for those that play
 	sender   *netio.RTPSender
-	claim    *election.Claim         // nil while nobody plays
-	closed   chan struct{}           // closed when nobody is there any more
+	claim    *election.Claim         // nil until a member plays
+	closed   chan struct{}           // closed when the group is closed
 	hasEnded bool                    // the feed has ended
-	payer    atomic.Pointer[session] // who stands for what the group needs; written with mu held
+	payer    atomic.Pointer[session] // the member whose ticket is charged for the bandwidth; written with mu held
 
 	listeners  []*multicast.Listener
 	listenErr  error // why receiver reports cannot be received; logged once mu is released
 	goroutines sync.WaitGroup
-	receivers  map[netip.AddrPort]time.Time // receivers that report, and when they did last
+	receivers  map[netip.AddrPort]time.Time // when each receiver last sent a report
 }
 
 var errFeedEnded = errors.New("its feed has ended")
 
 var errNoGroup = errors.New("all groups of -splitter.multicast are taken")
 
-// Casts implements rtsp.Caster.
+// Casts implements rtsp.MulticastSource.
 func (f *liveStream) Casts() bool { return f.s.groups.isEnabled }
 
-// Cast implements rtsp.Caster.
+// Cast implements rtsp.MulticastSource.
 func (f *liveStream) Cast(context.Context) (rtsp.MulticastStream, error) { return f, nil }
 
-// Casts implements rtsp.Caster. Viewers are on one of the film's channels from SETUP on, wherever they want to go.
+// Casts implements rtsp.MulticastSource. Only near-VOD assets can be multicast, and such a viewer stays on one channel
+// from SETUP on.
 func (f *vodStream) Casts() bool { return f.Near && f.s.groups.isEnabled }
 
-// Cast implements rtsp.Caster. It is the channel that is closest to the beginning.
+// Cast implements rtsp.MulticastSource. It returns the channel that is closest to the start of the asset.
 func (f *vodStream) Cast(ctx context.Context) (rtsp.MulticastStream, error) {
 	on, err := f.s.cfg.Feeds.Open(ctx, live.Key{Path: f.Join(0, time.Now()).Path()})
 	if err != nil {
@@ -67,7 +68,7 @@ func (f *vodStream) Cast(ctx context.Context) (rtsp.MulticastStream, error) {
 	return f.s.streams.Of(on), nil
 }
 
-// Group implements rtsp.Cast.
+// Group implements rtsp.MulticastStream.
 func (f *liveStream) Group(track int) (*rtsp.MulticastGroup, error) {
 	g, warning, err := f.group.describe(track)
 	if warning != nil {
@@ -80,7 +81,7 @@ func (f *liveStream) Group(track int) (*rtsp.MulticastGroup, error) {
 	return g, nil
 }
 
-// group opens the group if necessary. warning is a pending listenErr.
+// describe opens the group if necessary. warning is a pending listenErr.
 func (c *multicastGroup) describe(track int) (g *rtsp.MulticastGroup, warning, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -89,10 +90,11 @@ func (c *multicastGroup) describe(track int) (g *rtsp.MulticastGroup, warning, e
 	}
 	port, _ := c.sender.Ports(track)
 	warning, c.listenErr = c.listenErr, nil
-	return &rtsp.MulticastGroup{Addr: c.addr, Port: port, Source: c.source(), TTL: c.feed.s.groups.Socket.TTL}, warning, nil
+	return &rtsp.MulticastGroup{Addr: c.addr, Port: port, Source: c.source(), TTL: c.feed.s.groups.Socket.TTL},
+		warning, nil
 }
 
-// open makes what a group needs; mu is held. Nothing is sent yet.
+// open allocates the address and the sockets, unless the group is open. It sends nothing. c.mu must be held.
 func (c *multicastGroup) open() error {
 	if c.out != nil {
 		return nil
@@ -114,7 +116,8 @@ func (c *multicastGroup) open() error {
 	}
 	c.closed = make(chan struct{})
 	c.out, c.members, c.receivers = out, map[*session]bool{}, map[netip.AddrPort]time.Time{}
-	c.sender = netio.NewRTPSender(c.feed.Flow, len(c.feed.SDP.Media), c.sockets(), netip.AddrPortFrom(c.addr, uint16(multicast.Port(c.addr))))
+	c.sender = netio.NewRTPSender(c.feed.Flow, len(c.feed.SDP.Media), c.sockets(),
+		netip.AddrPortFrom(c.addr, uint16(multicast.Port(c.addr))))
 	c.sender.Aborted = func(cause error) { c.spawn(func() { c.abort(cause) }) }
 	c.sender.Sent = func(n int) {
 		c.feed.Counters.Sent(n)
@@ -129,7 +132,7 @@ func (c *multicastGroup) open() error {
 	return nil
 }
 
-// listen hears what receivers report of a track. Without that the group works as well.
+// listen receives RTCP on one port of the group. The group also works without that.
 func (c *multicastGroup) listen(port int) {
 	ear, err := c.feed.s.groups.Socket.Listen(c.addr, port)
 	if err != nil {
@@ -140,7 +143,7 @@ func (c *multicastGroup) listen(port int) {
 	c.spawn(func() { ear.Run(c.handleRTCP) })
 }
 
-// close gives back what open has made; mu is held.
+// close releases the sockets and the claim, but keeps the address. c.mu must be held.
 func (c *multicastGroup) close() {
 	if c.out == nil {
 		return
@@ -156,7 +159,7 @@ func (c *multicastGroup) close() {
 	c.out, c.listeners = nil, nil
 }
 
-// end is the end of the feed.
+// end closes the group for good, and releases its address.
 func (c *multicastGroup) end() {
 	c.mu.Lock()
 	c.hasEnded = true
@@ -168,7 +171,7 @@ func (c *multicastGroup) end() {
 	c.goroutines.Wait()
 }
 
-// join takes a viewer. The first one has what the group needs set aside: the others cost nothing.
+// join adds a member. Only the first one reserves bandwidth.
 func (c *multicastGroup) join(s *session) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -191,28 +194,28 @@ func (c *multicastGroup) join(s *session) error {
 	return nil
 }
 
-// refused is for a viewer who was told of the group, and whom the gate has not let in.
+// closeIfUnused is called when admission has refused a viewer for which the group was opened.
 func (c *multicastGroup) closeIfUnused() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.closeIfUnusedLocked()
 }
 
-// rest closes what nobody uses; mu is held.
+// closeIfUnusedLocked closes a group without members. c.mu must be held.
 func (c *multicastGroup) closeIfUnusedLocked() {
 	if len(c.members) == 0 {
 		c.close()
 	}
 }
 
-// leave is the opposite of join. Nothing is sent after the last one.
+// leave removes a member, and moves its bandwidth charge to another. After the last one, the group is closed.
 func (c *multicastGroup) leave(s *session) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.members, s)
 	if c.payer.CompareAndSwap(s, nil) {
 		for next := range c.members {
-			next.ticket.Declare(proxy.BitRate(c.feed.SDP.BitRate())) //nolint:errcheck // it is sent already
+			next.ticket.Declare(proxy.BitRate(c.feed.SDP.BitRate())) //nolint:errcheck // the stream is being sent anyway
 			c.payer.Store(next)
 			break
 		}
@@ -220,18 +223,20 @@ func (c *multicastGroup) leave(s *session) {
 	c.closeIfUnusedLocked()
 }
 
-// play begins to send, unless that has begun. The first viewer's start burst goes to the group: whoever hears nothing
-// else sees a picture at once, too.
+// play starts sending, if this edge is the sender and has not started yet. The first member's start burst goes to the
+// group, so that players that receive only the group also start at once.
 func (c *multicastGroup) play(s *session, o *flow.StartPoint) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if _, is := c.members[s]; !is || c.out == nil {
-		return // it has ended meanwhile
+		return // the session has ended
 	}
 	c.members[s] = true
 	first := c.claim == nil
 	if first {
-		c.claim = &election.Claim{Key: election.ClaimKey(c.feed.ID()), Path: c.feed.Key.Path, Group: c.addr, Source: c.out.Source}
+		c.claim = &election.Claim{
+			Key: election.ClaimKey(c.feed.ID()), Path: c.feed.Key.Path, Group: c.addr, Source: c.out.Source,
+		}
 		c.feed.s.groups.Elector.Enter(c.claim)
 	}
 	sends, changed := c.feed.s.groups.Elector.State(c.claim)
@@ -245,10 +250,11 @@ func (c *multicastGroup) play(s *session, o *flow.StartPoint) {
 	if c.sender.Start(o) {
 		s.conn.spawn(c.sender.Pace)
 	}
-	c.sender.SendReports(o.Reports()) // whoever hears the group only is in step at once, too
+	c.sender.SendReports(o.Reports()) // such players also need reports to synchronize at once
 }
 
-// batch is for what goes to a member alone: it has the same source as the group. It is nil when nobody is there any more.
+// batch returns a batch for unicast packets to one member, from the group's source address. It returns nil if the group
+// is closed.
 func (c *multicastGroup) batch() *netio.Batch {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -265,7 +271,7 @@ func (c *multicastGroup) sockets() *netio.Sockets {
 	return &netio.Sockets{Pair: c.out.Pair, Losses: c.feed.s.cfg.Losses}
 }
 
-// casts reports whether the viewer is in the feed's group.
+// isMulticast reports whether the session receives the feed's multicast group.
 func (s *session) isMulticast() bool { return s.control != nil && s.control.IsMulticast() }
 
 // spawn runs f on a goroutine that end waits for. A panic ends the sessions of the group.
@@ -285,9 +291,9 @@ func (c *multicastGroup) abort(cause error) {
 	}
 }
 
-// follow has this edge send the group while that is its turn, until the group has no viewers here. Edges number a stream
-// alike, so those who hear the group go on when another edge sends it. Players that know a sender by its address do not:
-// they are let go, and dial again.
+// followElection starts and stops the sender as the election changes, until the group is closed. All edges number a
+// stream alike, so receivers continue when another edge takes over. Players that check the source address cannot, and
+// are disconnected so that they reconnect.
 func (c *multicastGroup) followElection(x *election.Claim, changed, gone <-chan struct{}) {
 	for !c.feed.s.groups.Elector.MustMove(x) {
 		select {
@@ -308,7 +314,7 @@ func (c *multicastGroup) followElection(x *election.Claim, changed, gone <-chan 
 	}
 }
 
-// move gives the group up, and returns the viewers who are to dial again: they get another one.
+// abandonAddress gives up the group's address, and returns the members. They must reconnect to get a new one.
 func (c *multicastGroup) abandonAddress(x *election.Claim) (lost []*session) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -322,7 +328,7 @@ func (c *multicastGroup) abandonAddress(x *election.Claim) (lost []*session) {
 	return lost
 }
 
-// turned begins to send, or ends that. It returns the viewers who are to dial again.
+// changeSender starts or stops sending, and returns the members that must reconnect.
 func (c *multicastGroup) changeSender(x *election.Claim, sends bool) (lost []*session) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -343,7 +349,7 @@ func (c *multicastGroup) changeSender(x *election.Claim, sends bool) (lost []*se
 	return lost
 }
 
-// leads reports whether the group is sent from here, so that viewers can have its past.
+// isSender reports whether this edge sends the group. Only then can it send a unicast burst.
 func (c *multicastGroup) isSender() bool {
 	c.mu.Lock()
 	x := c.claim
@@ -355,7 +361,7 @@ func (c *multicastGroup) isSender() bool {
 	return sends
 }
 
-// source is where the group is sent from, as far as that is known; mu is held.
+// source returns the address from which the group is sent, as far as it is known. c.mu must be held.
 func (c *multicastGroup) source() netip.Addr {
 	for _, o := range c.feed.s.groups.Elector.Candidates() {
 		if o.Group == c.addr && o.Sends {
@@ -366,20 +372,23 @@ func (c *multicastGroup) source() netip.Addr {
 }
 
 const (
-	// reporting is for how long a receiver counts that has reported: many share five seconds (RFC 3550 §6.3.1).
+	// receiverTTL is how long a receiver counts after its last report. The report interval is 5 s, or longer in a large
+	// group (RFC 3550 §6.3.1).
 	receiverTTL = 30 * time.Second
-	// maxHeard bounds how many receivers are told apart.
+	// maxReceivers limits the receivers that are tracked per group.
 	maxReceivers = 10000
 )
 
-// senderReport is the type of a report of who sends, such as another edge.
+// rtcpSenderReport is the RTCP packet type that a sender uses, such as another edge.
 const rtcpSenderReport = 200
 
-// hear takes what somebody has sent to the group: members report there. Players of one machine are told apart by
-// nothing. So it is not the word of those whose connection has gone while there are others: they would never end.
+// handleRTCP takes a packet that a receiver has sent to the group, and passes it to the sessions at that IP address as
+// a keepalive. Players on one host cannot be distinguished. So while any of them is connected, those without a
+// connection get no keepalive; otherwise they would never time out.
 func (c *multicastGroup) handleRTCP(from netip.AddrPort, pkt []byte) {
 	c.mu.Lock()
-	if c.out == nil || len(pkt) > 1 && pkt[1] == rtcpSenderReport || from == c.out.RTP.LocalAddr().(*net.UDPAddr).AddrPort() {
+	if c.out == nil || len(pkt) > 1 && pkt[1] == rtcpSenderReport ||
+		from == c.out.RTP.LocalAddr().(*net.UDPAddr).AddrPort() {
 		c.mu.Unlock()
 		return
 	}
@@ -387,7 +396,7 @@ func (c *multicastGroup) handleRTCP(from netip.AddrPort, pkt []byte) {
 		c.receivers[from] = time.Now()
 	}
 	var candidates []*session
-	for s, plays := range c.members { // who is being set up has no ears yet
+	for s, plays := range c.members { // a session that is still being set up has no player yet
 		if plays && s.conn.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap() == from.Addr() {
 			candidates = append(candidates, s)
 		}
@@ -401,15 +410,18 @@ func (c *multicastGroup) handleRTCP(from netip.AddrPort, pkt []byte) {
 	}
 }
 
-// status is nil while nobody is there.
+// status returns nil while the group is closed.
 func (c *multicastGroup) status() *live.GroupStatus {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.out == nil {
 		return nil
 	}
-	st := &live.GroupStatus{Address: fmt.Sprintf("%s:%d", c.addr, multicast.Port(c.addr)), TTL: c.feed.s.groups.Socket.TTL, Viewers: len(c.members)}
-	machines := map[netip.Addr]int{} // each reports from a port for each track
+	st := &live.GroupStatus{
+		Address: fmt.Sprintf("%s:%d", c.addr, multicast.Port(c.addr)), TTL: c.feed.s.groups.Socket.TTL,
+		Viewers: len(c.members),
+	}
+	machines := map[netip.Addr]int{} // a host reports from one port per track
 	for a, at := range c.receivers {
 		if time.Since(at) > receiverTTL {
 			delete(c.receivers, a)

@@ -8,7 +8,7 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// casting is what the multicasts of all feeds share.
+// A groupAllocator assigns multicast addresses to feeds.
 type groupAllocator struct {
 	isEnabled bool
 	MulticastConfig
@@ -28,8 +28,8 @@ func newGroupAllocator(cfg *MulticastConfig) *groupAllocator {
 	return c
 }
 
-// take gives a feed a group that no other one has, in the whole cluster: the one that other edges have for it, if there
-// are any. told is what they say.
+// allocate returns an address that no other stream in the cluster uses, according to the candidates of the other edges.
+// It prefers the address that they use for this stream.
 func (c *groupAllocator) allocate(n live.Key, candidates []election.Candidate) (netip.Addr, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

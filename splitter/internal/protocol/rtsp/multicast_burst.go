@@ -7,19 +7,19 @@ import (
 	"weir/splitter/internal/netio"
 )
 
-// leadTime is for how long a new viewer of a group is sent everything besides: until the switches between have heard
-// that they are in it. What comes twice players drop.
+// joinDelay is how long a new member also gets the stream by unicast, until its IGMP join has reached the switches.
+// Players drop the duplicates.
 const joinDelay = time.Second
 
-// lead sends a viewer of a group the start burst, and what follows until they hear the group, to the group's ports at
-// their own address (as RFC 6285 does). It comes from where the group comes from: players drop what has another source.
+// sendUnicastBurst sends a new member the start burst, and then the live packets for joinDelay, to the group's ports at
+// its own address (as in RFC 6285). They come from the group's source address, because players drop other sources.
 func (u *udpTarget) sendUnicastBurst(s *session, reports [][]byte, stop chan struct{}) {
 	if !s.acceptsUnicastBurst() || !s.feed.group.isSender() {
 		u.halt()
 		return
 	}
 	b := s.feed.group.batch()
-	if b == nil { // they have left meanwhile
+	if b == nil { // the group has been closed
 		u.halt()
 		return
 	}
@@ -52,8 +52,8 @@ func (u *udpTarget) burstOnce(b *netio.Batch, stop chan struct{}) (caughtUp, sto
 	return u.addPackets(b, netio.PacePackets), false
 }
 
-// hearsLead reports whether the viewer's player takes what is not sent to the group. ffmpeg does not: it binds to the
-// group's address.
+// acceptsUnicastBurst reports whether the player receives unicast packets on the group's ports. ffmpeg does not, since
+// it binds to the group's address.
 func (s *session) acceptsUnicastBurst() bool {
 	return !strings.HasPrefix(s.conn.Viewer.UserAgent, "Lavf")
 }

@@ -10,25 +10,25 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// What viewers say of how they receive. It is told in Status and counted, and
-// changes nothing: what a viewer says may be wrong.
+// RTCP receiver reports appear in the status and the metrics. They never affect delivery, since clients may report
+// anything.
 
 const (
-	maxRTCPBytes      = 1500        // bytes of RTCP from a viewer that are looked at
-	minReportInterval = time.Second // of one viewer and track; what comes more often is not counted
-	maxJitter         = time.Minute // more cannot be true
+	maxRTCPBytes      = 1500        // larger RTCP packets are ignored
+	minReportInterval = time.Second // per viewer and track; more frequent reports are ignored
+	maxJitter         = time.Minute // reports with more jitter are ignored
 )
 
-// A hearing is what a viewer has said last of a track.
+// A receiverReport is a viewer's last report block for one track (RFC 3550 §6.4.1).
 type receiverReport struct {
-	at     time.Time // zero: nothing yet
-	loss   float64   // share of packets since its report before
-	lost   int32     // packets since it began
+	at     time.Time // zero before the first report
+	loss   float64   // fraction of packets lost since the previous report
+	lost   int32     // cumulative packets lost
 	jitter time.Duration
-	rtt    time.Duration // 0: not known
+	rtt    time.Duration // 0 if unknown
 }
 
-// listens begins a time of playing.
+// markPlayStart records the time of a PLAY. Round-trip times are computed only from sender reports after it.
 func (s *session) markPlayStart(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -41,11 +41,10 @@ func (s *session) Heard(pkt []byte) bool {
 	return rtp.IsRTCP(pkt)
 }
 
-// Frame implements rtsp.Out.
+// Frame implements rtsp.ResponseWriter.
 func (c *conn) Frame(f *wire.Frame) { c.handleRTCP(f.Payload) }
 
-// heard takes what a viewer sends over TCP besides requests. Media from viewers is
-// dropped.
+// handleRTCP takes an interleaved frame from the client. Anything but a receiver report is dropped.
 func (c *conn) handleRTCP(pkt []byte) {
 	if len(pkt) > maxRTCPBytes {
 		return
@@ -66,7 +65,7 @@ func (s *session) handleRTCP(pkt []byte) {
 	}
 }
 
-// hear takes a report block.
+// handleReportBlock records one report block, if it is plausible.
 func (s *session) handleReportBlock(r rtp.ReportBlock, now time.Time) {
 	i, rate := s.feed.Flow.TrackBySSRC(r.SSRC)
 	if i < 0 {
@@ -80,7 +79,7 @@ func (s *session) handleReportBlock(r rtp.ReportBlock, now time.Time) {
 	s.feed.s.metrics.observe(h)
 }
 
-// notes keeps a hearing and completes it; false if it comes too soon after another.
+// storeReport adds the round-trip time to a report and keeps it. It reports false if the previous one is too recent.
 func (s *session) storeReport(i int, h *receiverReport, r rtp.ReportBlock) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -96,8 +95,7 @@ func (s *session) storeReport(i int, h *receiverReport, r rtp.ReportBlock) bool 
 	return true
 }
 
-// A reception sums up a viewer's hearings: the worst of its tracks, and packets
-// lost on all.
+// reception summarizes the reports of all tracks, or returns nil if there are none. s.mu must be held.
 func (s *session) reception(now time.Time) *live.ReceptionStatus {
 	var st *live.ReceptionStatus
 	for _, h := range s.reports {
@@ -116,7 +114,7 @@ func (s *session) reception(now time.Time) *live.ReceptionStatus {
 	return st
 }
 
-// A heardMetrics is what all viewers of all feeds say.
+// receptionMetrics aggregate the receiver reports of all viewers.
 type receptionMetrics struct {
 	loss, jitter, rtt prometheus.Histogram
 	garbled           prometheus.Counter
@@ -124,17 +122,24 @@ type receptionMetrics struct {
 
 func newReceptionMetrics(reg prometheus.Registerer) receptionMetrics {
 	h := func(name, help string, buckets ...float64) prometheus.Histogram {
-		h := prometheus.NewHistogram(prometheus.HistogramOpts{Name: "weir_splitter_viewer_" + name, Help: help, Buckets: buckets})
+		h := prometheus.NewHistogram(prometheus.HistogramOpts{
+			Name: "weir_splitter_viewer_" + name, Help: help, Buckets: buckets,
+		})
 		reg.MustRegister(h)
 		return h
 	}
-	garbled := prometheus.NewCounter(prometheus.CounterOpts{Name: "weir_splitter_garbled_total", Help: "Datagrams from viewers that made no sense."})
+	garbled := prometheus.NewCounter(prometheus.CounterOpts{
+		Name: "weir_splitter_garbled_total", Help: "Datagrams from viewers that made no sense.",
+	})
 	reg.MustRegister(garbled)
 	return receptionMetrics{
 		garbled: garbled,
-		loss:    h("loss_ratio", "Share of packets lost, by each report of a viewer on a track.", 0, .004, .01, .02, .05, .1, .25, .5),
-		jitter:  h("jitter_seconds", "Jitter between arrivals, by each report of a viewer on a track.", .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1),
-		rtt:     h("rtt_seconds", "Time to a viewer and back, by each report that tells it.", .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5),
+		loss: h("loss_ratio", "Share of packets lost, by each report of a viewer on a track.", 0, .004, .01, .02,
+			.05, .1, .25, .5),
+		jitter: h("jitter_seconds", "Jitter between arrivals, by each report of a viewer on a track.", .0005, .001,
+			.0025, .005, .01, .025, .05, .1, .25, .5, 1),
+		rtt: h("rtt_seconds", "Time to a viewer and back, by each report that tells it.", .001, .0025, .005, .01,
+			.025, .05, .1, .25, .5, 1, 2.5, 5),
 	}
 }
 

@@ -1,7 +1,7 @@
 // Package rtsp pulls streams from RTSP servers, and serves live feeds and VOD assets to RTSP clients over TCP, UDP and
 // multicast. Package proxy/rtsp handles requests and session state; this package moves the media.
 //
-// Lock order: udpTarget.mu, conn.mu, session.mu; and cast.mu, casting.mu. All come before the locks of packages live
+// Lock order: udpTarget.mu, conn.mu, session.mu; and multicastGroup.mu, groupAllocator.mu. All come before the locks of packages live
 // and flow. conn.mu and udpTarget.mu are held across non-blocking writes and the counting of their bytes, which keeps a
 // viewer's packets in order.
 package rtsp
@@ -67,12 +67,15 @@ type Server struct {
 	groups      *groupAllocator
 	vodSessions vodSessionSet
 	batches     sync.Pool // of *netio.Batch, for start bursts and VOD
-	scratch     sync.Pool // of *[]byte, with room for maxMapped bytes and one more packet
+	scratch     sync.Pool // of *[]byte, with room for maxCopyBytes bytes and one more packet
 }
 
 // NewServer returns a server, and registers its metrics and status.
 func NewServer(cfg Config) *Server {
-	s := &Server{Sessions: rtsp.New(), cfg: cfg, metrics: newReceptionMetrics(cfg.Metrics), groups: newGroupAllocator(cfg.Multicast)}
+	s := &Server{
+		Sessions: rtsp.New(), cfg: cfg, metrics: newReceptionMetrics(cfg.Metrics),
+		groups: newGroupAllocator(cfg.Multicast),
+	}
 	s.DrainTimeout = byeTimeout
 	s.streams.New = func(f *live.Feed) *liveStream {
 		stream := &liveStream{Feed: f, s: s}
@@ -110,7 +113,7 @@ func (s *Server) Run(ctx context.Context) {
 	sendByes(s.sessions())
 }
 
-// views returns the sessions of all feeds.
+// sessions returns the sessions of all feeds.
 func (s *Server) sessions() (all []*session) {
 	for _, f := range s.cfg.Feeds.All() {
 		all = append(all, sessionsOf(f)...)
@@ -155,13 +158,14 @@ func playersOf[P rtsp.Player](c *rtsp.Conn) (all []P) {
 	return all
 }
 
-// leaves reports whether a connection belongs to the next mode. That is so for a recording that is not in the VOD
+// isForNextMode reports whether a connection belongs to the next mode. That is so for a recording that is not in the VOD
 // library, for a backchannel or a replay (ONVIF Streaming §5.3 and §6), and for a session that cannot be ours: it may
 // have been created on another connection (RFC 2326 §1.1).
 func (s *Server) isForNextMode(ctx context.Context, rc *proxy.RTSPConn) bool {
 	req, v := rc.First, rc.Viewer
 	switch require := req.Header.Get("Require"); {
-	case strings.Contains(require, "backchannel"), strings.Contains(require, "onvif-replay") && !s.vodSessions.has(v.Path):
+	case strings.Contains(require, "backchannel"),
+		strings.Contains(require, "onvif-replay") && !s.vodSessions.has(v.Path):
 		return true
 	case req.Header.Get("Session") != "":
 		isOurs := func(f *live.Feed) bool { return f.Path == v.Path || f.Asset == v.Path }

@@ -14,30 +14,29 @@ import (
 	"weir/splitter/internal/netio"
 )
 
-// A session is an RTSP session: a viewer of one feed. Its data plane (at, and
-// what depends on it) belongs to its connection, under the connection's lock, or
-// to its udp target, under that one's.
+// A session is one RTSP viewer of a live feed. Its Reader is guarded by the data-plane lock: conn.mu over TCP, or
+// udpTarget.mu over UDP.
 type session struct {
 	feed    *liveStream
-	conn    *conn // that made it; over TCP also the one that carries the media
+	conn    *conn // the connection that created it, and over TCP carries its media
 	control *rtsp.Session
 	ticket  proxy.Ticket
 	udp     *udpTarget // nil over TCP
 	meter   *live.Meter
 
-	// By track. Written by SETUP, before any PLAY.
-	channels   []int // interleaved channel of RTP; -1: not set up
-	isVerbatim bool  // the viewer wants what stands in the ring: no copy, no other channels
+	// These are written by SETUP, before any PLAY.
+	channels   []int // by track: the interleaved RTP channel, or -1 if the track is not set up
+	isVerbatim bool  // all tracks are set up on the ring's channels, so packets need no copy
 
-	flow.Reader                      // its place; guarded like the data plane
-	leaveFlow     func()             // takes it out of the fan-out; nil while it does not play
-	nextPositions []flow.RTPPosition // what comes next for who watches a film, since Stop
+	flow.Reader                      // its position in the ring
+	leaveFlow     func()             // removes it from the fan-out; nil while it does not play
+	nextPositions []flow.RTPPosition // set by Stop, for a near-VOD viewer that continues on another channel
 
 	mu        sync.Mutex
 	state     sessionState
-	reason    string           // why it ended, if the edge ended it
-	playStart time.Time        // when it began to play last
-	reports   []receiverReport // by track; nil: nothing yet
+	reason    string           // why the edge ended it, if it did
+	playStart time.Time        // when it last started to play
+	reports   []receiverReport // by track; nil before the first report
 }
 
 // A sessionState is the state of an RTSP session. Its values appear in the status JSON.
@@ -51,14 +50,17 @@ const (
 )
 
 func newSession(f *liveStream, c *conn, of *rtsp.Session, t proxy.Ticket) *session {
-	s := &session{feed: f, conn: c, control: of, ticket: t, meter: f.Counters.NewMeter(t), state: stateReady, channels: make([]int, len(f.SDP.Media))}
+	s := &session{
+		feed: f, conn: c, control: of, ticket: t, meter: f.Counters.NewMeter(t), state: stateReady,
+		channels: make([]int, len(f.SDP.Media)),
+	}
 	for i := range s.channels {
 		s.channels[i] = -1
 	}
 	return s
 }
 
-// setUp adds a track.
+// setUp adds a track on an interleaved channel.
 func (s *session) setUp(track, channel int) {
 	s.channels[track] = channel
 	s.isVerbatim = true
@@ -69,7 +71,7 @@ func (s *session) setUp(track, channel int) {
 	}
 }
 
-// begin gives the session to the fan-out; its 200 has been written.
+// start begins the media, after the response to PLAY has been queued.
 func (s *session) start(o *flow.StartPoint) {
 	s.setState(statePlaying)
 	if s.isMulticast() {
@@ -80,7 +82,7 @@ func (s *session) start(o *flow.StartPoint) {
 		return
 	}
 	s.joinFlow(s.conn)
-	s.conn.flush() // what was published before the fan-out knew us
+	s.conn.flush() // catch up on what arrived before Join
 }
 
 func (s *session) joinFlow(r flow.Receiver) {
@@ -91,7 +93,7 @@ func (s *session) joinFlow(r flow.Receiver) {
 	}
 }
 
-// rest takes the session out of the fan-out.
+// stop removes the session from the fan-out, and sets its state.
 func (s *session) stop(state sessionState) {
 	s.setState(state)
 	s.mu.Lock()
@@ -107,15 +109,14 @@ func (s *session) stop(state sessionState) {
 	}
 }
 
-// goodbye ends what a session that plays is sent, with a goodbye of each track. It does
-// not wait.
+// sendBye ends a playing session with an RTCP BYE on each track. It does not block.
 func (s *session) sendBye(now time.Time) {
 	if !s.isPlaying() {
 		return
 	}
 	byes := s.feed.Flow.ByePackets(now)
 	if s.udp == nil {
-		b := s.appendReports(nil, byes) // while it plays: no track is set up meanwhile
+		b := s.appendReports(nil, byes) // before stop, since SETUP cannot change the channels while it plays
 		s.stop(stateEnded)
 		s.conn.queueFrames(b)
 		return
@@ -134,7 +135,8 @@ func (s *session) sendBye(now time.Time) {
 	b.Send()
 }
 
-// close ends the session from the edge's side. It does not wait. A viewer of a film may have gone to another channel meanwhile.
+// close ends the session from the server's side, unless its viewer has moved to another near-VOD channel. It does not
+// block.
 func (s *session) close() {
 	if s.feed.HasViewer(s) {
 		s.control.Close("its feed has ended")
@@ -143,10 +145,10 @@ func (s *session) close() {
 
 func (s *session) usesUDP() bool { return s.udp != nil }
 
-// served reports whether all that the ring has is written, or never will be.
+// isCaughtUp reports whether all of its packets in the ring have been sent, or never will be.
 func (s *session) isCaughtUp() bool {
 	if s.isMulticast() {
-		return true // the feed's end leaves all who hear by datagrams the time for it
+		return true // waitDrained gives all UDP viewers the same lead time
 	}
 	if s.udp != nil {
 		return s.udp.isCaughtUp()
@@ -154,7 +156,7 @@ func (s *session) isCaughtUp() bool {
 	return s.conn.isCaughtUp(s)
 }
 
-// told reports whether its goodbye is on its way, or never will be.
+// isDrained reports whether its BYE has been sent, or never will be.
 func (s *session) isDrained() bool { return s.udp != nil || s.conn.isDrained() }
 
 // End implements rtsp.Player.
@@ -166,8 +168,10 @@ func (s *session) End(reason string) {
 	s.feed.Unsubscribe(s)
 	s.ticket.Close()
 	if e := s.conn.s.cfg.Log.Check(zap.DebugLevel, "viewer left"); e != nil {
-		e.Write(zap.Stringer("viewer", s.conn.RemoteAddr()), zap.String("path", s.feed.Key.Path), zap.Uint64("bytes", s.meter.Bytes()),
-			zap.Uint64("jumps", s.meter.Jumps()), zap.Duration("duration", time.Since(s.meter.Since)), zap.String("reason", cmp.Or(s.closeReason(), reason)))
+		e.Write(zap.Stringer("viewer", s.conn.RemoteAddr()), zap.String("path", s.feed.Key.Path),
+			zap.Uint64("bytes", s.meter.Bytes()),
+			zap.Uint64("jumps", s.meter.Jumps()), zap.Duration("duration", time.Since(s.meter.Since)),
+			zap.String("reason", cmp.Or(s.closeReason(), reason)))
 	}
 }
 
@@ -212,16 +216,16 @@ func (s *session) closeReason() string {
 	return s.reason
 }
 
-// What follows is called with the data plane's lock held.
+// The remaining methods require the data-plane lock.
 
-// catchUp moves a viewer who is far behind, and counts that.
+// catchUp moves a viewer that is far behind to the newest keyframe, and counts the jump.
 func (s *session) catchUp() {
 	if s.Reader.CatchUp() {
 		s.meter.Jumped()
 	}
 }
 
-// next is the next packet of a track that is set up, and the channel it is of.
+// next returns the next packet of a track that is set up, and its channel in the ring.
 func (s *session) next() (pkt []byte, channel uint8, needsRewrite bool) {
 	for {
 		pkt, ch, needsRewrite := s.Next()
@@ -231,13 +235,13 @@ func (s *session) next() (pkt []byte, channel uint8, needsRewrite bool) {
 	}
 }
 
-// mapped reports whether what the viewer gets next differs from what stands in the ring.
+// needsCopy reports whether the next packet must be rewritten, and cannot be sent straight from the ring.
 func (s *session) needsCopy() bool { return s.NeedsRewrite() || !s.isVerbatim }
 
-// appendMapped appends what the ring has for a viewer who chose other channels,
-// or some of the tracks only, or who is in his burst; about maxMapped bytes at most.
+// appendCopies appends about maxCopyBytes of rewritten frames. They are needed for other channel numbers, for a subset
+// of the tracks, and for the timestamps of a fast start.
 func (s *session) appendCopies(b []byte) []byte {
-	for len(b) < maxCopyBytes && s.needsCopy() { // else the next packet is the first that goes out as it stands in the ring
+	for len(b) < maxCopyBytes && s.needsCopy() { // stops at the first packet that can be sent from the ring
 		pkt, ch, needsRewrite := s.next()
 		if pkt == nil {
 			break
@@ -251,8 +255,7 @@ func (s *session) appendCopies(b []byte) []byte {
 	return b
 }
 
-// appendFirst appends the first media behind the answer to PLAY, about maxMapped bytes at most: both leave
-// with one write.
+// appendFirst appends about maxCopyBytes of media to the response to PLAY, so that both leave in one write.
 func (s *session) appendFirst(b []byte) []byte {
 	if !s.Ready() {
 		return b
@@ -269,7 +272,7 @@ func (s *session) appendFirst(b []byte) []byte {
 	return b
 }
 
-// appendReports appends RTCP, by track.
+// appendReports appends one RTCP packet per track as interleaved frames.
 func (s *session) appendReports(b []byte, reports [][]byte) []byte {
 	for i, r := range reports {
 		if out := s.channels[i]; out >= 0 && r != nil {

@@ -22,9 +22,9 @@ import (
 
 // Headers between edges.
 const (
-	// startField, with the value flow.StartEdge, requests a start at the live edge instead of at the GOP cache.
+	// startHeader, with the value flow.StartEdge, requests a start at the live edge instead of at the GOP cache.
 	startHeader = "Weir-Start"
-	// queryField confirms the query of a described stream. Older edges omit it, and serve one stream for all queries.
+	// queryHeader confirms the query of a described stream. Older edges omit it, and serve one stream for all queries.
 	queryHeader = "Weir-Query"
 )
 

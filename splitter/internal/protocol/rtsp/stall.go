@@ -5,14 +5,14 @@ import (
 	"time"
 )
 
-// taken is how far a viewer has acknowledged what it was sent, and since when.
+// ackProgress records when a TCP peer last acknowledged new data.
 type ackProgress struct {
 	acked uint64 // bytes
 	since time.Time
 }
 
-// endStuck closes viewers over TCP who have taken nothing for the lag: a socket holds megabytes
-// before it is full, and of a camera's pictures that is a minute.
+// closeStalled disconnects TCP viewers that have acknowledged nothing for the lag, until ctx is done. A write timeout
+// is not enough: the socket buffer holds megabytes, which is a minute of a camera's video.
 func (s *Server) closeStalled(ctx context.Context) {
 	tick := time.NewTicker(min(s.cfg.Lag/4, time.Second))
 	defer tick.Stop()

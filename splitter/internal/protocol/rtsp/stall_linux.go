@@ -9,23 +9,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// takes reports false once the far end has acknowledged nothing for lag of what waits for it.
+// isProgressing reports false once the peer has acknowledged none of the pending data for lag.
 //
-// TCP_USER_TIMEOUT does not serve: it also ends viewers with small buffers who take a little all the
-// time, as their window never opens for the whole of the next segment.
+// TCP_USER_TIMEOUT is not a substitute. It also ends clients with small buffers that read a little all the time,
+// because their window never opens for a full segment.
 func (t *ackProgress) isProgressing(raw syscall.RawConn, now time.Time, lag time.Duration) bool {
 	q := tcpInfoQueries.Get().(*tcpInfoQuery)
 	defer tcpInfoQueries.Put(q)
 	if err := raw.Control(q.run); err != nil || q.errno != 0 {
-		return true // closed, or a full socket is what tells
+		return true // the write timeout remains as a fallback
 	}
-	if info := &q.info; t.since.IsZero() || info.Bytes_acked != t.acked || info.Unacked == 0 && info.Notsent_bytes == 0 {
+	if info := &q.info; t.since.IsZero() || info.Bytes_acked != t.acked ||
+		info.Unacked == 0 && info.Notsent_bytes == 0 {
 		*t = ackProgress{info.Bytes_acked, now}
 	}
 	return now.Sub(t.since) < lag
 }
 
-// A question is what unix.GetsockoptTCPInfo asks, and kept: it is asked about each viewer again and again.
+// A tcpInfoQuery is unix.GetsockoptTCPInfo without allocations, since it runs for every viewer each second.
 type tcpInfoQuery struct {
 	info  unix.TCPInfo
 	errno syscall.Errno

@@ -7,5 +7,5 @@ import (
 	"time"
 )
 
-// takes knows nothing here: a full socket is what tells.
+// isProgressing always reports true on this platform, where only the write timeout detects a stalled viewer.
 func (t *ackProgress) isProgressing(syscall.RawConn, time.Time, time.Duration) bool { return true }

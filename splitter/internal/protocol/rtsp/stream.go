@@ -13,7 +13,7 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// signalling is what viewers ask, by way of package rtsp.
+// backend implements rtsp.Backend: it resolves requests to live feeds and VOD assets.
 type backend struct{ s *Server }
 
 var (
@@ -25,7 +25,7 @@ var (
 	_ rtsp.ResponseWriter  = (*conn)(nil)
 )
 
-// Describe implements rtsp.User. What is stored is the next rung's.
+// Describe implements rtsp.Backend. Recordings outside the VOD library are left to the next mode.
 func (h backend) Describe(ctx context.Context, c *rtsp.Conn, v *proxy.Viewer) (rtsp.Stream, error) {
 	own := c.Out.(*conn)
 	asset, vodErr := own.vodStreamFor(ctx, v)
@@ -36,14 +36,15 @@ func (h backend) Describe(ctx context.Context, c *rtsp.Conn, v *proxy.Viewer) (r
 		return nil, rtsp.ErrOtherMode
 	}
 	n := h.s.cfg.Feeds.KeyOf(v.Path, v.Query, c.Viewer().Taken)
-	if v.Method == "SETUP" && n.Query == "" && own.described.Path == n.Path { // Content-Base says no query again: it may hold a token
+	// Content-Base omits the query, which may hold a token
+	if v.Method == "SETUP" && n.Query == "" && own.described.Path == n.Path {
 		n = own.described
 	}
 	f, err := h.s.cfg.Feeds.OpenFor(ctx, v, n)
 	switch {
 	case errors.Is(err, live.ErrStored):
 		return nil, rtsp.ErrOtherMode
-	case err != nil && vodErr != nil: // a path may be that of a film and of a stream: only if there is neither, that counts
+	case err != nil && vodErr != nil: // the path may name both, so the VOD error counts only without a live stream
 		return nil, vodErr
 	case err != nil:
 		return nil, err
@@ -53,7 +54,7 @@ func (h backend) Describe(ctx context.Context, c *rtsp.Conn, v *proxy.Viewer) (r
 	return h.s.streams.Of(f), nil
 }
 
-// SetUp implements rtsp.User.
+// SetUp implements rtsp.Backend.
 func (h backend) SetUp(ctx context.Context, of *rtsp.Session, t rtsp.Track) error {
 	if f, ok := of.Stream.(*vodStream); ok {
 		return f.setUp(ctx, of, t)
@@ -73,7 +74,7 @@ func (h backend) SetUp(ctx context.Context, of *rtsp.Session, t rtsp.Track) erro
 	return nil
 }
 
-// join makes a viewer of a feed, with the first track.
+// join admits and subscribes a viewer at its first SETUP.
 func (h backend) join(ctx context.Context, of *rtsp.Session, t rtsp.Track) (*session, error) {
 	f := of.Stream.(*liveStream)
 	ticket, err := h.s.cfg.Gate.Admit(ctx, of.Viewer())
@@ -103,7 +104,7 @@ func (h backend) join(ctx context.Context, of *rtsp.Session, t rtsp.Track) (*ses
 	return s, nil
 }
 
-// A feed is the RTSP output of a live feed.
+// A liveStream is the RTSP output of a live feed.
 type liveStream struct {
 	*live.Feed
 	s     *Server
@@ -145,11 +146,13 @@ func (f *liveStream) SSRC(track int) uint32 { return f.Flow.SSRC(track) }
 // Datagrams implements rtsp.Stream.
 func (f *liveStream) Datagrams() bool { return !f.Flow.HasLargePackets() }
 
-// Play implements rtsp.Player. Live is where everybody is: it begins with the last key frame.
-func (s *session) Play(_ context.Context, c *rtsp.Conn, req *wire.Request, ok func(rtsp.NPTRange, []rtsp.TrackStart) []byte) error {
+// Play implements rtsp.Player. It ignores Range, and starts as Config.Start says.
+func (s *session) Play(
+	_ context.Context, c *rtsp.Conn, req *wire.Request, ok func(rtsp.NPTRange, []rtsp.TrackStart) []byte,
+) error {
 	s.markPlayStart(time.Now())
 	start := s.conn.s.cfg.Start
-	if c.Viewer().Peer { // who passes it on needs the times as they are
+	if c.Viewer().Peer { // a peer needs the original timestamps
 		start = flow.StartBurst
 		if v := req.Header.Values(startHeader); len(v) == 1 && v[0] == flow.StartEdge {
 			start = flow.StartEdge
@@ -168,5 +171,5 @@ func startsOf(o *flow.StartPoint) []rtsp.TrackStart {
 	return at
 }
 
-// Pause implements rtsp.Player. The next PLAY begins anew, as -splitter.start says.
+// Pause implements rtsp.Player. The next PLAY starts at the live edge again.
 func (s *session) Pause() { s.stop(statePaused) }

@@ -12,14 +12,14 @@ import (
 	"weir/splitter/internal/netio"
 )
 
-// A udpTarget is where a session's datagrams go.
+// A udpTarget sends one session's media over UDP.
 type udpTarget struct {
 	from netip.Addr // the source address: the one that the viewer dialed
 
 	mu        sync.Mutex
-	rtp, rtcp []*net.UDPAddr // by track; nil: not set up
-	s         *session       // while it plays
-	pacing    bool           // a goroutine of its own is catching up
+	rtp, rtcp []*net.UDPAddr // by track; nil if the track is not set up
+	s         *session       // nil while it does not play
+	pacing    bool           // its own goroutine is sending the start burst
 	stop      chan struct{}  // closed to end the pacing
 }
 
@@ -27,19 +27,19 @@ func newUDPTarget(tracks int) *udpTarget {
 	return &udpTarget{rtp: make([]*net.UDPAddr, tracks), rtcp: make([]*net.UDPAddr, tracks)}
 }
 
-// setUp names where a track goes. A pacing that has been told to end may still look.
+// setUp sets a track's destination. It locks, because the pacing of an earlier PLAY may still be running.
 func (u *udpTarget) setUp(track int, rtp, rtcp *net.UDPAddr) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.rtp[track], u.rtcp[track] = rtp, rtcp
 }
 
-// begin sends the start burst at its own pace and then joins the fan-out.
+// start sends the start burst on its own goroutine, after which the workers take over.
 func (u *udpTarget) start(s *session, o *flow.StartPoint) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.s != nil || !s.isPlaying() {
-		return // it began by a PLAY on another connection, or has ended meanwhile
+		return // a PLAY on another connection has started it, or it has ended
 	}
 	s.Start(o)
 	u.s, u.pacing, u.stop = s, true, make(chan struct{})
@@ -51,15 +51,15 @@ func (u *udpTarget) start(s *session, o *flow.StartPoint) {
 	s.conn.spawn(func() { u.pace(s, o.Reports(), stop) })
 }
 
-// pace owns the cursor until it has caught up; it ends with rest at the latest.
+// pace sends the start burst until the session has caught up or is stopped.
 func (u *udpTarget) pace(s *session, reports [][]byte, stop <-chan struct{}) {
 	b := s.conn.s.batches.Get().(*netio.Batch)
 	defer func() {
-		b.Send() // reports, if it was stopped at once: what comes next is another's
+		b.Send() // a batch must be empty when it is returned to the pool
 		s.conn.s.batches.Put(b)
 	}()
 	u.addReports(b, reports)
-	s.joinFlow(u) // while it paces, the workers pass it by
+	s.joinFlow(u) // the workers skip it while pacing is set
 	tick := time.NewTicker(netio.PaceInterval)
 	defer tick.Stop()
 	for !u.paceOnce(b, stop) {
@@ -74,15 +74,15 @@ func (u *udpTarget) pace(s *session, reports [][]byte, stop <-chan struct{}) {
 func (u *udpTarget) paceOnce(b *netio.Batch, stop <-chan struct{}) (done bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if u.stop != stop { // s may play again by now, with a pacing of its own
+	if u.stop != stop { // a later PLAY has its own pacing goroutine
 		return true
 	}
 	u.pacing = !u.addPackets(b, netio.PacePackets)
-	b.Send() // with mu held: nothing may overtake it
+	b.Send() // under mu, so that the workers' packets cannot overtake it
 	return !u.pacing
 }
 
-// report adds RTCP to b, by track.
+// addReports adds one RTCP packet per track to b.
 func (u *udpTarget) addReports(b *netio.Batch, reports [][]byte) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -93,7 +93,7 @@ func (u *udpTarget) addReports(b *netio.Batch, reports [][]byte) {
 	}
 }
 
-// rest stops sending. A packet being sent may still arrive.
+// halt stops sending. A packet that is already in a batch is still sent.
 func (u *udpTarget) halt() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -104,7 +104,7 @@ func (u *udpTarget) halt() {
 	}
 }
 
-// served reports whether all that the ring has is sent.
+// isCaughtUp reports whether all packets in the ring have been sent.
 func (u *udpTarget) isCaughtUp() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -128,11 +128,11 @@ func (u *udpTarget) Abort(cause error) {
 	}
 }
 
-// some adds at most n packets to b, and reports whether none are left.
+// addPackets adds at most n packets to b, and reports whether none are left. u.mu must be held.
 func (u *udpTarget) addPackets(b *netio.Batch, n int) bool {
 	s := u.s
 	if s.Ready() {
-		s.catchUp() // workers may be behind; a worker's round must not grow with it
+		s.catchUp() // skipping ahead keeps an overloaded worker from falling further behind
 	}
 	if !s.Ready() {
 		return true

@@ -17,11 +17,11 @@ import (
 	"weir/splitter/internal/vod"
 )
 
-// A film is what viewers over RTSP set up who may go where they want in it.
+// A vodStream is a VOD asset as an rtsp.Stream.
 type vodStream struct {
 	*vod.Presentation
 	s        *Server
-	counters *live.PathCounters // what metrics count it as
+	counters *live.PathCounters
 }
 
 var (
@@ -29,8 +29,8 @@ var (
 	_ rtsp.Player = (*vodSession)(nil)
 )
 
-// filmOf opens the film that a viewer asks for over RTSP; nil if the path is that of no film. Configured sources come first,
-// and feeds that run: a library may have the paths of cameras, too.
+// openAsset opens the VOD asset that a viewer requests, or returns nil if the path is not one. Configured sources and
+// running feeds take precedence, since a library's pattern may cover their paths.
 func (s *Server) openAsset(ctx context.Context, v *proxy.Viewer) (*vod.Presentation, error) {
 	if s.cfg.VOD == nil || !s.cfg.VOD.HasRTSPPath(v.Path) || s.cfg.Feeds.IsSource(v.Path) ||
 		slices.ContainsFunc(s.cfg.Feeds.AtPath(v.Path), (*live.Feed).IsOpen) {
@@ -44,7 +44,8 @@ func (s *Server) openAsset(ctx context.Context, v *proxy.Viewer) (*vod.Presentat
 	return s.cfg.VOD.OpenPresentation(ctx, v.Path)
 }
 
-// showing is filmOf for a connection. It stays the same until a DESCRIBE finds that the film's file is another one.
+// vodStreamFor is openAsset with a result that stays the same for the connection, until a DESCRIBE finds that the file
+// has changed.
 func (c *conn) vodStreamFor(ctx context.Context, v *proxy.Viewer) (*vodStream, error) {
 	if f := c.lastAsset.Value(); v.Method == "SETUP" && f != nil && f.Path() == v.Path {
 		return f, nil
@@ -78,7 +79,7 @@ func (f *vodStream) SSRC(track int) uint32 { return flow.SSRC(f.Path(), track) }
 // Datagrams implements rtsp.Stream.
 func (f *vodStream) Datagrams() bool { return true }
 
-// films are those that somebody watches.
+// A vodSessionSet holds the VOD sessions of a server.
 type vodSessionSet struct {
 	mu       sync.Mutex
 	sessions map[*vodSession]struct{}
@@ -99,7 +100,7 @@ func (f *vodSessionSet) remove(v *vodSession) {
 	delete(f.sessions, v)
 }
 
-// onNoChannel are the viewers who watch no channel, which counts its own.
+// onDemand returns the sessions that are not on a near-VOD channel. The channel's feed counts the others.
 func (f *vodSessionSet) onDemand() []*vodSession {
 	f.mu.Lock()
 	all := slices.Collect(maps.Keys(f.sessions))
@@ -107,7 +108,7 @@ func (f *vodSessionSet) onDemand() []*vodSession {
 	return slices.DeleteFunc(all, (*vodSession).isOnChannel)
 }
 
-// has reports whether somebody watches the film of a path.
+// has reports whether the asset at path has a session.
 func (f *vodSessionSet) has(path string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -125,7 +126,10 @@ func (f *vodSessionSet) AddStatus(all *live.Status) {
 	for _, v := range f.onDemand() {
 		st := by[v.stream.Path()]
 		if st == nil {
-			st = &live.FeedStatus{Path: v.stream.Path(), State: string(live.Up), Origin: vod.ChannelOrigin, Tracks: live.TrackList(v.stream.Media())}
+			st = &live.FeedStatus{
+				Path: v.stream.Path(), State: string(live.Up), Origin: vod.ChannelOrigin,
+				Tracks: live.TrackList(v.stream.Media()),
+			}
 			by[st.Path], sessions[st.Path] = st, v.stream.Sessions()
 		}
 		st.Watching++

@@ -13,16 +13,16 @@ import (
 	"weir/splitter/internal/vod/playout"
 )
 
-// A channelPlay is a viewer's on a channel of a film.
+// A channelPlayback is a viewer's playback on a near-VOD channel.
 type channelPlayback struct {
 	v       *vodSession
 	s       *session
 	channel vod.Channel
-	offset  time.Duration // by how much time stamps are later than those of the channel
-	end     *time.Timer   // of the film
+	offset  time.Duration // of the viewer's timestamps from the channel's
+	end     *time.Timer   // fires at the end of the asset
 }
 
-// stop implements play.
+// stop implements playback.
 func (x *channelPlayback) stop(bye bool) resumePoint {
 	now := time.Now()
 	x.end.Stop()
@@ -33,13 +33,14 @@ func (x *channelPlayback) stop(bye bool) resumePoint {
 	x.s.feed.Unsubscribe(x.s)
 	x.v.meter.Include(x.s.meter)
 	rest := resumePoint{at: x.channel.Offset(now), next: x.s.nextPositions, clock: now.Add(x.offset)}
-	if rest.next == nil { // the channel has had nothing for them
+	if rest.next == nil { // the channel has sent the viewer nothing
 		rest.next = x.v.resume.next
 	}
 	return rest
 }
 
-// Stop leaves the ring. Viewers of a film may go on elsewhere, with the numbers that come next.
+// Stop releases the ring. On a near-VOD channel it first saves the RTP positions, so that the viewer can continue on
+// another one.
 func (s *session) Stop() {
 	if s.feed.Asset != "" {
 		s.nextPositions = s.Positions()
@@ -47,8 +48,8 @@ func (s *session) Stop() {
 	s.Reader.Stop()
 }
 
-// playChannel has the viewer join the channel that is closest to a place. They are where that is at once: a player that is
-// given the past first takes its clock for wrong.
+// playChannel joins the channel that is closest to a position. The viewer starts at the channel's live edge, because a
+// player that first gets older frames sets its clock wrong.
 func (v *vodSession) playChannel(ctx context.Context, c *rtsp.Conn, to time.Duration, begin playResponder) error {
 	on := v.stream.Join(to, time.Now())
 	channel, err := v.stream.s.cfg.Feeds.Open(ctx, live.Key{Path: on.Path()})
@@ -61,9 +62,9 @@ func (v *vodSession) playChannel(ctx context.Context, c *rtsp.Conn, to time.Dura
 		return err
 	}
 	x := &channelPlayback{v: v, s: s, channel: on}
-	v.set(x, stateReady) // the channel counts them from here on
+	v.set(x, stateReady) // the channel's feed counts the viewer from here on
 	o := waitForStart(ctx, f, v.stream.ChannelStartTimeout())
-	if o == nil { // its last key frame is too long ago
+	if o == nil { // the channel has no recent keyframe
 		f.Unsubscribe(s)
 		v.set(nil, stateReady)
 		return v.playOnDemand(ctx, c, on.Offset(time.Now()), false, begin)
@@ -82,13 +83,13 @@ func (v *vodSession) playChannel(ctx context.Context, c *rtsp.Conn, to time.Dura
 		out.startPlay(response, s, o)
 		return nil
 	}
-	out.Write(response)           //nolint:errcheck // its reader finds out
-	proxy.Sleep(ctx, seekDelay/4) // by so much the first picture is late
+	out.Write(response)           //nolint:errcheck // the connection's reader detects the error
+	proxy.Sleep(ctx, seekDelay/4) // this delays the first frame
 	s.start(o)
 	return nil
 }
 
-// session is the viewer as one of a channel's.
+// session returns a live session on a channel, with this session's tracks and transport.
 func (v *vodSession) session(f *liveStream) *session {
 	s := newSession(f, v.conn, v.control, v.ticket)
 	s.meter.Since = v.meter.Since
@@ -104,16 +105,17 @@ func (v *vodSession) session(f *liveStream) *session {
 	return s
 }
 
-// beforeNext is how long before a channel begins anew viewers have had the last picture.
+// loopMargin is how long before a channel restarts the asset its viewers are stopped.
 const loopMargin = 20 * time.Millisecond
 
 const (
-	// freshly is how old the newest picture is then: by so much the player's clock is wrong.
+	// maxFrameAge is the most that the newest frame may be old when a viewer joins a channel. The player's clock is off
+	// by that age.
 	maxFrameAge = 20 * time.Millisecond
 )
 
-// opened waits until a channel, which may have begun just now, has a key frame and all tracks, and a picture has come. It
-// returns nil if there is no key frame for long.
+// waitForStart waits until a channel, which may just have started, has a keyframe, all tracks and a recent frame. It
+// returns nil if there is no keyframe within the timeout.
 func waitForStart(ctx context.Context, f *liveStream, long time.Duration) *flow.StartPoint {
 	ctx, cancel := context.WithTimeout(ctx, long)
 	defer cancel()
@@ -137,12 +139,12 @@ func waitForStart(ctx context.Context, f *liveStream, long time.Duration) *flow.
 	}
 }
 
-// momentOf is what a time stamp of the first track of a channel means.
+// wallTime converts an RTP timestamp of a channel's first track to wall-clock time.
 func wallTime(f *liveStream, stamp uint32) time.Time {
 	return playout.TimeOfTimestamp(stamp, f.SDP.Media[0].ClockRate, time.Now())
 }
 
-// news is told when a flow has something new.
+// A flushSignal is a flow.Receiver that only signals new packets.
 type flushSignal chan struct{}
 
 // Flush implements flow.Receiver.

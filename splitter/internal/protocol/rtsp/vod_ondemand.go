@@ -16,34 +16,36 @@ import (
 	"weir/splitter/internal/vod/playout"
 )
 
-// An ownPlay is a film that one viewer has alone: a place in packets that all viewers of the film share, and a pace. It is the taker of
-// a reel.
+// An onDemandPlayback plays an asset to one viewer. It has its own position and pace in packets that all viewers of the
+// asset share.
 type onDemandPlayback struct {
 	v          *vodSession
-	position   playout.Position // where it begins, and once done is closed, where it has come to
-	wallStart  time.Time        // see reel.Began; while it runs, it is written with the viewer's lock
-	rtpStart   time.Time        // the same by the time stamps, whose clock stands still while nothing plays
+	position   playout.Position // the start, and once done is closed, the position reached
+	wallStart  time.Time        // wall-clock time of the asset's start; written under vodSession.mu while playing
+	rtpStart   time.Time        // the same on the RTP clock, which stands still during a pause
 	tracks     []outputTrack
 	to         packetSender
-	bytes      int       // since the last flush
-	lastReport time.Time // when the player was told of the clocks last
+	bytes      int       // since the last Flush
+	lastReport time.Time // when the last sender report was sent
 	cancel     context.CancelFunc
 	done       chan struct{}
 }
 
-// An ownTrack is the numbering of one track.
+// An outputTrack holds the RTP state of one track of an on-demand playback.
 type outputTrack struct {
-	isSetUp         bool // it is set up
+	isSetUp         bool
 	ssrc            uint32
 	rate            int
 	next            uint16 // sequence number
-	last            uint32 // the newest time stamp
-	offset          uint32 // of time stamps to those of the film
-	packets, octets uint32 // as reports count
+	last            uint32 // the highest timestamp so far
+	offset          uint32 // added to the asset's timestamps
+	packets, octets uint32 // for sender reports
 }
 
-// playOwn plays from where a player can begin, or else from the very next packet on.
-func (v *vodSession) playOnDemand(ctx context.Context, c *rtsp.Conn, from time.Duration, resumes bool, begin playResponder) (err error) {
+// playOnDemand starts at the keyframe at or before from. When it resumes, it starts at the next packet instead.
+func (v *vodSession) playOnDemand(
+	ctx context.Context, c *rtsp.Conn, from time.Duration, resumes bool, begin playResponder,
+) (err error) {
 	x := &onDemandPlayback{v: v, position: v.resume.position, done: make(chan struct{})}
 	at := from
 	switch {
@@ -75,15 +77,15 @@ func (v *vodSession) playOnDemand(ctx context.Context, c *rtsp.Conn, from time.D
 	x.to = v.newSender()
 	run, cancel := context.WithCancel(context.Background())
 	x.cancel = cancel
-	c.Out.Write(begin(x, at, starts)) //nolint:errcheck // its reader finds out
+	c.Out.Write(begin(x, at, starts)) //nolint:errcheck // the connection's reader detects the error
 	v.conn.spawn(func() { x.run(run) })
 	return nil
 }
 
-// errNoRoom is for the log: the viewer is told that there is no place left.
+// errPlayoutMemory is logged when a viewer is refused for lack of memory.
 var errPlayoutMemory = errors.New("what is played of films takes all of -splitter.title-memory")
 
-// fits is nil if there is room for what the viewer wants to play.
+// checkBudget returns a refusal unless the playout memory has room for playing from a position.
 func (v *vodSession) checkBudget(ctx context.Context, at playout.Position) error {
 	ok, err := v.stream.HasBudget(ctx, at, v.resume.next == nil)
 	if err == nil && !ok {
@@ -92,20 +94,22 @@ func (v *vodSession) checkBudget(ctx context.Context, at playout.Position) error
 	return err
 }
 
-// answerFirst is how long a player over UDP has for the answer to a seek before packets come. When GStreamer has read it, it forgets what
-// it knows of their times, and would take the next picture for late. After a pause it does not, and its clock runs already.
+// seekDelay separates the response to a seek from the first UDP packet. GStreamer resets its timing when it reads the
+// response, and would treat an earlier frame as late. It does not do that after a pause, when its clock is already
+// running.
 const seekDelay = 40 * time.Millisecond
 
-// afterLast is by how much the first time stamp after a seek is later than any from before.
+// seekGap is how much the first timestamp after a seek exceeds the last one before it.
 const seekGap = 40 * time.Millisecond
 
-// clock is what time stamps say of a moment. It stands still while nothing plays, as the player's own does: GStreamer takes a jump of less
-// than a second for a slow network, and shows all that follows too late.
+// clock converts wall-clock time to the RTP clock. That stands still during a pause, like the player's: GStreamer takes
+// a jump of less than a second for network delay, and plays everything after it late.
 func (x *onDemandPlayback) clock(now time.Time) time.Time {
 	return x.rtpStart.Add(now.Sub(x.wallStart))
 }
 
-// number has all tracks go on with the numbers that come next. It returns those of now, which is what the clock says.
+// initTracks continues the sequence numbers of the previous playback, and returns the values for RTP-Info at the given
+// RTP clock time.
 func (x *onDemandPlayback) initTracks(clock time.Time) []rtsp.TrackStart {
 	v, media := x.v, x.v.stream.Media()
 	x.tracks = make([]outputTrack, len(media))
@@ -141,7 +145,7 @@ func (x *onDemandPlayback) run(ctx context.Context) {
 
 func (x *onDemandPlayback) play(ctx context.Context) error {
 	defer close(x.done)
-	err := x.to.waitWritable(ctx) // or the answers to somebody who seeks all the time would pile up with what follows them
+	err := x.to.waitWritable(ctx) // otherwise a client that keeps seeking piles up responses and media
 	x.report(false)
 	for again := err == nil; again; again = x.waitForOrigin(ctx, err) {
 		x.position, err = x.v.stream.Run(ctx, x.position, x.wallStart, x)
@@ -149,11 +153,11 @@ func (x *onDemandPlayback) play(ctx context.Context) error {
 	return err
 }
 
-// retryEvery is how often an origin is asked again that has failed.
+// retryInterval is the delay between requests to a failed origin.
 const retryInterval = time.Second
 
-// outlasts waits for an origin that has failed, as long as viewers outlive their source. The film stands still meanwhile: if it went on,
-// the player would get all that it has missed at once.
+// waitForOrigin retries a failed origin for Config.Wait, and reports whether it has recovered. Playback is suspended
+// meanwhile; otherwise the player would get everything that it missed in one burst.
 func (x *onDemandPlayback) waitForOrigin(ctx context.Context, err error) bool {
 	stopped := time.Now()
 	defer func() {
@@ -172,23 +176,25 @@ func (x *onDemandPlayback) waitForOrigin(ctx context.Context, err error) bool {
 	return false
 }
 
-// stop implements play.
+// stop implements playback.
 func (x *onDemandPlayback) stop(bye bool) resumePoint {
 	x.cancel()
 	<-x.done
 	if bye {
 		x.report(true)
 	}
-	x.to.send() //nolint:errcheck // who does not take it has gone
+	x.to.send() //nolint:errcheck // the viewer may have left
 	now := time.Now()
-	rest := resumePoint{at: x.v.stream.Offset(x.wallStart, now), hasPosition: true, position: x.position, clock: x.clock(now)}
+	rest := resumePoint{
+		at: x.v.stream.Offset(x.wallStart, now), hasPosition: true, position: x.position, clock: x.clock(now),
+	}
 	for _, t := range x.tracks {
 		rest.next = append(rest.next, flow.NextPosition(t.next-1, t.last, t.rate))
 	}
 	return rest
 }
 
-// Packet implements reel.Taker.
+// Packet implements playout.PacketSink.
 func (x *onDemandPlayback) Packet(track int, pkt []byte) {
 	t := &x.tracks[track]
 	if !t.isSetUp {
@@ -208,10 +214,10 @@ func (x *onDemandPlayback) Packet(track int, pkt []byte) {
 	x.bytes += len(pkt)
 }
 
-// reportEvery is how often players are told of the clocks, as those of live streams are.
+// senderReportInterval is the same as for live streams.
 const senderReportInterval = 4500 * time.Millisecond
 
-// Flush implements reel.Taker.
+// Flush implements playout.PacketSink.
 func (x *onDemandPlayback) Flush(ctx context.Context) error {
 	if time.Since(x.lastReport) > senderReportInterval {
 		x.report(false)
@@ -224,7 +230,7 @@ func (x *onDemandPlayback) Flush(ctx context.Context) error {
 	return x.to.waitWritable(ctx)
 }
 
-// report tells of the clocks, and if so, that nothing comes any more.
+// report sends a sender report on each track, optionally followed by a BYE.
 func (x *onDemandPlayback) report(bye bool) {
 	x.lastReport = time.Now()
 	at := x.clock(x.lastReport)
@@ -233,7 +239,8 @@ func (x *onDemandPlayback) report(bye bool) {
 		if !t.isSetUp {
 			continue
 		}
-		b := rtp.SenderReport{SSRC: t.ssrc, Time: at, RTP: playout.TimestampAt(at, t.rate), Packets: t.packets, Octets: t.octets}.Append(nil, x.v.cname)
+		b := rtp.SenderReport{SSRC: t.ssrc, Time: at, RTP: playout.TimestampAt(at, t.rate), Packets: t.packets,
+			Octets: t.octets}.Append(nil, x.v.cname)
 		if bye {
 			b = rtp.AppendBye(b, t.ssrc)
 		}

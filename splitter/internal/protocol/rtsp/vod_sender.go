@@ -10,13 +10,13 @@ import (
 	"weir/splitter/internal/vod/playout"
 )
 
-// A sender is how packets go to one viewer.
+// A packetSender sends the packets of an on-demand playback to one viewer.
 type packetSender interface {
-	// packet returns a copy of a packet, which leaves with send.
+	// packet queues a copy of pkt and returns it, so that the caller can rewrite its header before send.
 	packet(track int, pkt []byte) (own []byte)
 	report(track int, pkt []byte)
 	send() error
-	// taken waits until the viewer takes more.
+	// waitWritable blocks until more packets may be sent.
 	waitWritable(ctx context.Context) error
 }
 
@@ -28,7 +28,9 @@ func (v *vodSession) newSender() packetSender {
 		}
 		return w
 	}
-	w := &udpSender{c: v.conn, rtp: make([]*net.UDPAddr, len(v.stream.Media())), rtcp: make([]*net.UDPAddr, len(v.stream.Media()))}
+	w := &udpSender{
+		c: v.conn, rtp: make([]*net.UDPAddr, len(v.stream.Media())), rtcp: make([]*net.UDPAddr, len(v.stream.Media())),
+	}
 	w.from = v.conn.DialedAddr()
 	for _, t := range v.tracks {
 		w.rtp[t.Number], w.rtcp[t.Number] = t.RTP, t.RTCP
@@ -36,7 +38,7 @@ func (v *vodSession) newSender() packetSender {
 	return w
 }
 
-// interleaved is the viewer's own connection (RFC 2326 §10.12).
+// An interleavedSender sends on the RTSP connection (RFC 2326 §10.12).
 type interleavedSender struct {
 	c        *conn
 	channels []int // by track
@@ -74,7 +76,7 @@ func (w *interleavedSender) waitWritable(ctx context.Context) error {
 	return nil
 }
 
-// hand takes what was lent by the splitter, to be written behind whole packets.
+// queueBuffer queues a pooled buffer of interleaved frames, and takes ownership of it.
 func (c *conn) queueBuffer(b *[]byte) error {
 	if b == nil {
 		return nil
@@ -86,7 +88,7 @@ func (c *conn) queueBuffer(b *[]byte) error {
 		c.s.scratch.Put(b)
 	case c.out == nil:
 		c.out, c.pooled = *b, b
-	default: // an answer came between
+	default: // a response was queued in between
 		c.out = append(c.out, *b...)
 		c.s.scratch.Put(b)
 	}
@@ -95,13 +97,13 @@ func (c *conn) queueBuffer(b *[]byte) error {
 	return err
 }
 
-// datagrams go to the viewer's ports.
+// A udpSender sends to the viewer's UDP ports.
 type udpSender struct {
 	c         *conn
 	rtp, rtcp []*net.UDPAddr // by track
 	from      netip.Addr
 	b         *netio.Batch
-	n         int // packets since taken
+	n         int // packets since waitWritable
 }
 
 func (w *udpSender) packet(track int, pkt []byte) []byte {
@@ -133,7 +135,7 @@ func (w *udpSender) send() error {
 	return nil
 }
 
-// taken goes by the pace of start bursts: nobody says what has come.
+// waitWritable paces like a start burst, since UDP has no flow control.
 func (w *udpSender) waitWritable(ctx context.Context) error {
 	n := w.n
 	if w.n = 0; n >= playout.MaxBurst && !proxy.Sleep(ctx, netio.PaceInterval) {

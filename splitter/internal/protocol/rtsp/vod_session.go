@@ -18,44 +18,46 @@ import (
 	"weir/splitter/internal/vod/playout"
 )
 
-// A filmViewer is a viewer of a film, who has a place in it. Near on demand they have that on one of the film's channels, which they
-// watch as any live stream. Otherwise they have it alone. To the player it is one stream: numbers and time stamps go on.
+// A vodSession is one RTSP viewer of a VOD asset. In near-VOD mode it joins one of the asset's channels, which is a
+// live feed; otherwise it has its own playback. The player sees one stream, with continuous sequence numbers and
+// timestamps.
 type vodSession struct {
 	stream  *vodStream
 	control *rtsp.Session
-	conn    *conn // that made it
+	conn    *conn // the connection that created it
 	ticket  proxy.Ticket
 	meter   *live.Meter
 	udp     bool
-	tracks  []rtsp.Track // that are set up
-	cname   string       // of all tracks
+	tracks  []rtsp.Track // those that are set up
+	cname   string       // RTCP CNAME of all tracks
 
-	controlMu sync.Mutex  // held while something begins or ends
-	resume    resumePoint // guarded by acting
+	// serializes starting and stopping; held while a seek waits for the origin, so only this session may wait for it
+	controlMu sync.Mutex
+	resume    resumePoint // guarded by controlMu
 
-	mu        sync.Mutex // after acting
-	current   playback   // what plays; nil: nothing
+	mu        sync.Mutex // after controlMu
+	current   playback   // nil while stopped
 	state     sessionState
 	isCounted bool          // it is included in PathCounters.VODViewers
-	pausedAt  time.Duration // where, while nothing plays
+	pausedAt  time.Duration // the position while stopped
 }
 
-// A play is one time of playing.
+// A playback lasts from one PLAY to the next PLAY, PAUSE or end.
 type playback interface {
-	// stop ends it, with a goodbye if there is to be one, and returns where the viewer goes on.
+	// stop ends the playback, optionally with an RTCP BYE, and returns where to resume.
 	stop(bye bool) resumePoint
 }
 
-// A resumePoint is where a viewer has stopped. The zero one is before the beginning.
+// A resumePoint is where a session has stopped. The zero value is the start of the asset.
 type resumePoint struct {
-	at          time.Duration      // in the film
-	hasPosition bool               // spot is
-	position    playout.Position   // the next packet
-	next        []flow.RTPPosition // nil: nothing was sent yet
-	clock       time.Time          // of the time stamps
+	at          time.Duration      // position in the asset
+	hasPosition bool               // position is valid
+	position    playout.Position   // of the next packet
+	next        []flow.RTPPosition // by track; nil if nothing has been sent
+	clock       time.Time          // the time that the RTP timestamps have reached
 }
 
-// setUp adds a track. With the first one the viewer gets a place at the gate.
+// setUp adds a track. The first one takes an admission slot.
 func (f *vodStream) setUp(ctx context.Context, of *rtsp.Session, t rtsp.Track) error {
 	v, ok := of.Player.(*vodSession)
 	if !ok {
@@ -67,7 +69,10 @@ func (f *vodStream) setUp(ctx context.Context, of *rtsp.Session, t rtsp.Track) e
 			ticket.Close()
 			return err
 		}
-		v = &vodSession{stream: f, control: of, conn: of.Conn().Out.(*conn), ticket: ticket, meter: f.counters.NewMeter(ticket), udp: t.RTP != nil, cname: rand.Text()}
+		v = &vodSession{
+			stream: f, control: of, conn: of.Conn().Out.(*conn), ticket: ticket, meter: f.counters.NewMeter(ticket),
+			udp: t.RTP != nil, cname: rand.Text(),
+		}
 		v.set(nil, stateReady)
 		of.Player = v
 		f.s.vodSessions.add(v)
@@ -77,7 +82,9 @@ func (f *vodStream) setUp(ctx context.Context, of *rtsp.Session, t rtsp.Track) e
 }
 
 // Play implements rtsp.Player.
-func (v *vodSession) Play(ctx context.Context, c *rtsp.Conn, req *wire.Request, ok func(rtsp.NPTRange, []rtsp.TrackStart) []byte) error {
+func (v *vodSession) Play(
+	ctx context.Context, c *rtsp.Conn, req *wire.Request, ok func(rtsp.NPTRange, []rtsp.TrackStart) []byte,
+) error {
 	from, err := rtsp.PlayPosition(req, v.stream.Lasts)
 	if err != nil {
 		return err
@@ -106,10 +113,11 @@ func (v *vodSession) Play(ctx context.Context, c *rtsp.Conn, req *wire.Request, 
 	return err
 }
 
-// A beginning notes what plays, and returns the answer to PLAY.
+// A playResponder records the new playback, and returns the response to PLAY.
 type playResponder func(x playback, position time.Duration, at []rtsp.TrackStart) []byte
 
-// keepsTime reports whether the player takes it for granted that a film goes on where it was paused, whatever the answer says.
+// ignoresRange reports whether the player assumes that playback resumes where it was paused, whatever Range the
+// response has.
 func (v *vodSession) ignoresRange() bool {
 	return strings.HasPrefix(v.conn.Viewer.UserAgent, "GStreamer")
 }
@@ -123,7 +131,8 @@ func (v *vodSession) End(reason string) {
 	v.stream.s.vodSessions.remove(v)
 	v.ticket.Close()
 	if e := v.stream.s.cfg.Log.Check(zap.DebugLevel, "viewer left"); e != nil {
-		e.Write(zap.Stringer("viewer", v.conn.RemoteAddr()), zap.String("path", v.stream.Path()), zap.Uint64("bytes", v.meter.Bytes()),
+		e.Write(zap.Stringer("viewer", v.conn.RemoteAddr()), zap.String("path", v.stream.Path()),
+			zap.Uint64("bytes", v.meter.Bytes()),
 			zap.Duration("duration", time.Since(v.meter.Since)), zap.String("reason", reason))
 	}
 }
@@ -145,7 +154,7 @@ func (v *vodSession) halt(state sessionState, bye bool) {
 	v.stop(state, bye)
 }
 
-// stop ends what plays; acting is held.
+// stop ends the current playback, if any. v.controlMu must be held.
 func (v *vodSession) stop(state sessionState, bye bool) {
 	v.mu.Lock()
 	x := v.current
@@ -156,7 +165,7 @@ func (v *vodSession) stop(state sessionState, bye bool) {
 	v.set(nil, state)
 }
 
-// set notes what plays; acting is held.
+// set records the current playback and state. v.controlMu must be held once the session is shared.
 func (v *vodSession) set(x playback, state sessionState) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -173,7 +182,7 @@ func (v *vodSession) set(x playback, state sessionState) {
 	v.isCounted = !v.isCounted
 }
 
-// over ends a play that has come to the end of the film. The next PLAY begins anew.
+// finish ends a playback that has reached the end of the asset. The next PLAY starts from the beginning.
 func (v *vodSession) finish(x playback) {
 	defer proxy.Recover(v.stream.s.cfg.Log, proxy.ScopeVOD, v.conn.fail)
 	v.controlMu.Lock()
@@ -184,7 +193,7 @@ func (v *vodSession) finish(x playback) {
 	if !plays {
 		return
 	}
-	v.control.MarkStopped() // a player who hears the goodbye may begin anew
+	v.control.MarkStopped() // first, because a player may send PLAY as soon as it gets the BYE
 	v.stop(stateReady, true)
 	v.resume = resumePoint{next: v.resume.next, clock: v.resume.clock}
 }
@@ -212,7 +221,7 @@ func (v *vodSession) status() live.ViewerStatus {
 	return st
 }
 
-// letFilmsGo is letGo for those who watch films.
+// sendVODByes is sendByes for VOD sessions.
 func sendVODByes(viewers []*vodSession) {
 	for _, v := range viewers {
 		v.halt(stateEnded, true)
@@ -220,7 +229,7 @@ func sendVODByes(viewers []*vodSession) {
 	waitDrained(context.Background(), byeTimeout, viewers, (*vodSession).isDrained)
 }
 
-// told reports whether the goodbye is on its way, or never will be.
+// isDrained reports whether the BYE has been sent, or never will be.
 func (v *vodSession) isDrained() bool { return v.udp || v.conn.isDrained() }
 
 func (v *vodSession) usesUDP() bool { return v.udp }

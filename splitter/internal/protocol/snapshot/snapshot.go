@@ -56,7 +56,8 @@ func (s server) serve(w http.ResponseWriter, r *http.Request) bool {
 	ticket.Failed() // a preview keeps no slot, since one page shows many
 	w.Header().Set("Access-Control-Allow-Origin", "*")
 	if f == nil {
-		http.Error(w, "The stream is idle. Previews are available while it has a viewer, or with #always.", http.StatusNotFound)
+		http.Error(w, "The stream is idle. Previews are available while it has a viewer, or with #always.",
+			http.StatusNotFound)
 		return true
 	}
 	contentType, body, err := s.preview(r.Context(), f, v.Route.Suffix)
@@ -85,7 +86,8 @@ func (s server) preview(ctx context.Context, f *live.Feed, name string) (content
 func (s server) refuse(w http.ResponseWriter, err error) {
 	switch _, isRefusal := errors.AsType[*proxy.Refusal](err); {
 	case errors.Is(err, still.ErrNoDecoder):
-		http.Error(w, "JPEG snapshots need ffmpeg on this edge (-splitter.decoder). Use snapshot.mp4 instead.", http.StatusNotFound)
+		http.Error(w, "JPEG snapshots need ffmpeg on this edge (-splitter.decoder). Use snapshot.mp4 instead.",
+			http.StatusNotFound)
 	case errors.Is(err, errNoVideo):
 		http.Error(w, "The stream has no video in a supported codec.", http.StatusNotFound)
 	case isRefusal:

@@ -59,7 +59,9 @@ func NewServer(cfg Config) *Server {
 		cfg.Feeds.AddStatusProvider(t.push)
 		s.targets = append(s.targets, t)
 	}
-	cfg.Router.Handle(web.Route{Kind: proxy.RouteSDP, Resolve: s.streamOfSDP, Accepts: web.AcceptAll, Serve: s.serveSDP})
+	cfg.Router.Handle(web.Route{
+		Kind: proxy.RouteSDP, Resolve: s.streamOfSDP, Accepts: web.AcceptAll, Serve: s.serveSDP,
+	})
 	return s
 }
 
@@ -114,7 +116,8 @@ func (t *target) warnOfBroadcast(ctx context.Context) {
 	const interval = 10 * time.Second
 	for before := uint64(0); proxy.Sleep(ctx, interval); before = t.push.Bytes() {
 		if before > 0 {
-			t.push.Log.Warn("a broadcast reaches every host of the network segment, and can saturate Wi-Fi; prefer multicast",
+			t.push.Log.Warn(
+				"a broadcast reaches every host of the network segment, and can saturate Wi-Fi; prefer multicast",
 				zap.Stringer("rate", proxy.BitRate(float64(8*(t.push.Bytes()-before))/interval.Seconds())))
 			return
 		}
@@ -198,7 +201,7 @@ func (t *target) sendTS(ctx context.Context, f *live.Feed, out *multicast.Sender
 	return nil
 }
 
-// announceInterval is shorter than RFC 2974 asks. There, all announcements of a network share 4 kbit/s, which makes
+// announceInterval is shorter than RFC 2974 recommends. There, all announcements of a network share 4 kbit/s, which makes
 // players wait for minutes.
 const announceInterval = 10 * time.Second
 

@@ -10,13 +10,14 @@ import (
 	"weir/splitter/frames"
 )
 
-// An arrival is when something of a medium began by our clock, as far as that can be told by when its packets come. What has
-// several frames of sound leaves when the last one is over, and waiting on the way only makes packets later: the earliest counts.
+// An arrivalClock estimates the capture time of a track's packets from their arrival. A packet with several audio
+// frames is sent after the last one, so their duration is subtracted. Network delay only makes packets later, so the
+// earliest estimate wins.
 type arrivalClock struct {
-	audio *frames.AudioDepacketizer // nil for pictures, and for sound of which nobody knows how long it lasts
+	audio *frames.AudioDepacketizer // nil for video, and for audio whose frame durations are unknown
 	rate  int
-	at    time.Time // zero before the first packet
-	ts    uint32    // its time stamp
+	at    time.Time // the estimated capture time; zero before the first packet
+	ts    uint32    // the RTP timestamp at that time
 }
 
 func newArrivalClock(m *sdp.Media) arrivalClock {
@@ -35,7 +36,7 @@ func (a *arrivalClock) observe(pkt []byte, now time.Time) {
 			frame = a.duration(uint32(ticks))
 			lasts += frame
 		})
-		if a.audio.Voice == frames.AAC { // an encoder gives a frame when it has had the next one
+		if a.audio.Voice == frames.AAC { // AAC encoders have one frame of lookahead
 			lasts += frame
 		}
 		began = now.Add(-lasts)
@@ -49,46 +50,46 @@ func (a *arrivalClock) duration(ticks uint32) time.Duration {
 	return time.Duration(int32(ticks)) * time.Second / time.Duration(a.rate)
 }
 
-// of is when something began that has a time stamp.
+// timeOf returns the estimated capture time of an RTP timestamp.
 func (a *arrivalClock) timeOf(ts uint32) time.Time { return a.at.Add(a.duration(ts - a.ts)) }
 
-// A relation says how the clocks of several media belong together: by the reports of their sender, or if one was missing for too
-// long by when all of them come. Reports that come later are translated then, so that all is still told by one clock.
+// A clockSync puts the tracks of an SDP source on one clock. It uses the sender's reports, or arrival times if a track
+// had none in time. Reports that arrive later are shifted to that first time base, so that timestamps do not jump.
 type clockSync struct {
-	isEstimating atomic.Bool // each packet counts: there are no reports yet
+	isEstimating atomic.Bool // arrival times are in use, so every packet must be observed
 
 	mu     sync.Mutex
 	tracks []trackClock
 	begun  bool
-	offset time.Duration // from the sender's clock to that of what was told first
+	offset time.Duration // from the sender's clock to the time base in use
 }
 
-// A clockOf is what is known of one medium's clock.
+// A trackClock holds the timing information of one track.
 type trackClock struct {
-	sender   uint64       // who sends its packets; 0 before them
-	report   senderReport // the sender's last report; zero: none
+	sender   uint64       // senderID of its packets; 0 before the first
+	report   senderReport // the sender's last report, or zero
 	arrival  arrivalClock
-	since    time.Time    // when came began to be looked at
-	estimate senderReport // the last report that was made of came; zero: none
+	since    time.Time    // start of the current period of arrival
+	estimate senderReport // the last report derived from arrival, or zero
 }
 
-// A told is what is said of a medium's clock.
+// A senderReport maps an RTP timestamp to an NTP time.
 type senderReport struct {
 	ssrc     uint32
 	ntp      uint64
 	ts       uint32
-	hasCNAME bool // the sender says by a name which reports are of one clock (CNAME)
+	hasCNAME bool // it came with a CNAME, which declares that the tracks share a clock
 }
 
-// senderOf is a sender's number as it is never 0: some have that SSRC.
+// senderID maps an SSRC to a nonzero value, since 0 is a valid SSRC.
 func senderID(ssrc uint32) uint64 { return uint64(ssrc) + 1 }
 
-// related reports whether the sender has told of what comes.
+// hasReport reports whether the track's current sender has sent a report.
 func (c *trackClock) hasReport() bool {
 	return c.report.ntp != 0 && senderID(c.report.ssrc) == c.sender
 }
 
-// when is when something came that has a time stamp.
+// timeOf returns the capture time of an RTP timestamp, estimated from arrival times.
 func (c *trackClock) timeOf(ts uint32) time.Time {
 	if c.estimate.ntp != 0 {
 		return rtp.FromNTP(c.estimate.ntp).Add(c.arrival.duration(ts - c.estimate.ts))
@@ -96,12 +97,13 @@ func (c *trackClock) timeOf(ts uint32) time.Time {
 	return c.arrival.timeOf(ts)
 }
 
-// delay is how long after its moment something comes, by the sender's reports. Only the difference of two says anything.
+// delay returns the estimated capture time minus the reported one. Only the difference between two tracks is
+// meaningful.
 func (c *trackClock) delay() time.Duration {
 	return c.timeOf(c.report.ts).Sub(rtp.FromNTP(c.report.ntp))
 }
 
-// guess makes a report of when packets have come, and begins anew to look at them.
+// newEstimate returns a report derived from arrival times, and starts a new period.
 func (c *trackClock) newEstimate(now time.Time) senderReport {
 	c.estimate = senderReport{ntp: rtp.NTP(c.arrival.at), ts: c.arrival.ts}
 	c.arrival.at, c.since = time.Time{}, now
@@ -117,10 +119,11 @@ func newClockSync(desc *sdp.Session) *clockSync {
 	return r
 }
 
-// guessEvery is how often clocks are told of that no sender tells of.
+// estimateInterval is the time between reports derived from arrival times.
 const estimateInterval = 5 * time.Second
 
-// packet takes the first one of a sender, and all while guessing. Before it goes on t is to be told, if it is due.
+// packet observes a sender's first packet, and every packet while estimating. If due is set, the caller must deliver t
+// before the packet.
 func (r *clockSync) packet(track int, pkt []byte, now time.Time) (t senderReport, due bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -138,14 +141,14 @@ func (r *clockSync) packet(track int, pkt []byte, now time.Time) (t senderReport
 	return c.newEstimate(now), true
 }
 
-// known counts the media of which something has come, and those that are related.
+// counts returns the number of tracks that have delivered packets, and how many of those have a sender report.
 func (r *clockSync) counts() (active, reported int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.countsLocked()
 }
 
-// count is known with mu held.
+// countsLocked is counts with r.mu held.
 func (r *clockSync) countsLocked() (active, reported int) {
 	for i := range r.tracks {
 		if c := &r.tracks[i]; c.sender != 0 {
@@ -158,7 +161,7 @@ func (r *clockSync) countsLocked() (active, reported int) {
 	return active, reported
 }
 
-// begin returns what is to be told of each medium first, by its number. One that is alone need not be related.
+// begin returns the initial report of each track. A single track needs no estimate.
 func (r *clockSync) begin(now time.Time) map[int]senderReport {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -177,7 +180,7 @@ func (r *clockSync) begin(now time.Time) map[int]senderReport {
 	return all
 }
 
-// report takes what the sender says of a medium, and returns what is to be told now, which may be of others as well.
+// report records a sender report, and returns the reports to deliver now, by track.
 func (r *clockSync) report(track int, t senderReport) map[int]senderReport {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -202,16 +205,18 @@ func (r *clockSync) report(track int, t senderReport) map[int]senderReport {
 	return r.reports()
 }
 
-// openTime is how long an encoder takes to be opened, at most.
+// maxEncoderSkew is the longest that an encoder takes to initialize.
 const maxEncoderSkew = 100 * time.Millisecond
 
-// trusts reports whether reports relate sound to pictures better than their arrival does. Such without a name need not be of one clock
-// (RFC 3550 §6.5.1): those of ffmpeg count from when each of its encoders was open. So they tell only of greater delays; mu is held.
+// trustsReports reports whether sender reports synchronize audio and video better than arrival times. Reports without a
+// CNAME need not share a clock (RFC 3550 §6.5.1); ffmpeg's count from when each encoder was opened. They are therefore
+// used only for offsets above maxEncoderSkew. r.mu must be held.
 func (r *clockSync) trustsReports() bool {
 	for i := range r.tracks {
 		for k := range r.tracks {
 			p, s := &r.tracks[i], &r.tracks[k]
-			if p.arrival.audio == nil && s.arrival.audio != nil && p.hasReport() && s.hasReport() && !p.report.hasCNAME && !s.report.hasCNAME &&
+			if p.arrival.audio == nil && s.arrival.audio != nil && p.hasReport() && s.hasReport() &&
+				!p.report.hasCNAME && !s.report.hasCNAME &&
 				(p.delay()-s.delay()).Abs() < maxEncoderSkew {
 				return false
 			}
@@ -220,7 +225,7 @@ func (r *clockSync) trustsReports() bool {
 	return true
 }
 
-// all is what the sender has said of what comes; mu is held.
+// reports returns the sender reports of the active tracks. r.mu must be held.
 func (r *clockSync) reports() map[int]senderReport {
 	all := map[int]senderReport{}
 	for i := range r.tracks {
@@ -231,7 +236,7 @@ func (r *clockSync) reports() map[int]senderReport {
 	return all
 }
 
-// ours is a report by the clock that all others are by.
+// translate shifts a report to the time base in use.
 func (r *clockSync) translate(t senderReport) senderReport {
 	if r.offset != 0 {
 		t.ntp = rtp.NTP(rtp.FromNTP(t.ntp).Add(r.offset))

@@ -21,8 +21,7 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// A session is RTP that somebody sends without being asked, as a description has it. Each medium comes to a port of its
-// own, and reports to another one.
+// An sdpSource receives the RTP tracks that an SDP file describes. Each track has its own RTP and RTCP port.
 type sdpSource struct {
 	desc    *sdp.Session
 	log     *zap.Logger
@@ -30,15 +29,17 @@ type sdpSource struct {
 	tracks  []*trackReceiver
 	clocks  *clockSync
 	readers sync.WaitGroup
-	changed chan struct{}             // of one: something has come for the first time
+	changed chan struct{}             // capacity 1; signals a track's first packet, or a report
 	to      atomic.Pointer[live.Sink] // nil before Run
-	ended   chan error                // of one
+	ended   chan error                // capacity 1
 }
 
 var _ live.Source = (*sdpSource)(nil)
 
 func newSDPSource(desc *sdp.Session) *sdpSource {
-	return &sdpSource{desc: desc, clocks: newClockSync(desc), changed: make(chan struct{}, 1), ended: make(chan error, 1)}
+	return &sdpSource{
+		desc: desc, clocks: newClockSync(desc), changed: make(chan struct{}, 1), ended: make(chan error, 1),
+	}
 }
 
 // SDPFormat reads an SDP file from an HTTP server, and receives the streams that it describes.
@@ -63,7 +64,7 @@ func OpenSDPFile(ctx context.Context, l *proxy.Link, o live.OpenOptions) (live.S
 	return openSDP(ctx, text, l.URL.Query().Get("interface"), o.Log)
 }
 
-// openDescribed joins what a description names, on an interface if one is named, and waits for the first packet.
+// openSDP listens on the addresses of an SDP file, on the named interface if there is one, and waits for media.
 func openSDP(ctx context.Context, text []byte, on string, log *zap.Logger) (live.Source, error) {
 	desc, err := sdp.ParseFile(textfile.Clean(text))
 	if err != nil {
@@ -87,11 +88,12 @@ func openSDP(ctx context.Context, text []byte, on string, log *zap.Logger) (live
 	return s, nil
 }
 
-// reportsWithin is how long the senders' reports are waited for, which relate sound and pictures best: some senders gather
-// half a second of sound. Their interval is 5 s, half as much or half as much again, divided by 1.218 (RFC 3550 §6.3.1).
+// senderReportTimeout is how long to wait for sender reports. They synchronize tracks better than arrival times, since
+// some senders buffer half a second of audio. Their interval is 5 s ±50%, divided by 1.218 (RFC 3550 §6.3.1).
 const senderReportTimeout = 6200 * time.Millisecond
 
-// await returns when something comes, and of several media when all have been related, or should have been.
+// waitForMedia returns when a packet has arrived. With several tracks, it also waits for their sender reports until
+// senderReportTimeout.
 func (s *sdpSource) waitForMedia(ctx context.Context) error {
 	within := senderReportTimeout
 	if end, ok := ctx.Deadline(); ok {
@@ -100,7 +102,8 @@ func (s *sdpSource) waitForMedia(ctx context.Context) error {
 	late := time.NewTimer(within)
 	defer late.Stop()
 	for overdue := false; ; {
-		if active, reported := s.clocks.counts(); active > 0 && (overdue || len(s.tracks) == 1 || reported == len(s.tracks)) {
+		if active, reported := s.clocks.counts(); active > 0 &&
+			(overdue || len(s.tracks) == 1 || reported == len(s.tracks)) {
 			return nil
 		}
 		select {
@@ -115,12 +118,12 @@ func (s *sdpSource) waitForMedia(ctx context.Context) error {
 	}
 }
 
-// An ear hears one medium.
+// A trackReceiver receives the RTP and RTCP of one track.
 type trackReceiver struct {
 	s      *sdpSource
 	track  int
 	from   netip.Addr
-	sender atomic.Uint64 // of the packets, as senderOf has it
+	sender atomic.Uint64 // senderID of the last packet; 0 before the first
 	order  rtp.ReorderBuffer
 }
 
@@ -143,8 +146,8 @@ func (s *sdpSource) listen(track int, on string) error {
 	return nil
 }
 
-// hear takes what comes to a port until that is closed: media at one port only, since another medium's may come to the one for
-// reports.
+// readLoop reads a port until it is closed. It accepts RTP only if media is set, because another track's RTP may arrive
+// at this track's RTCP port.
 func (e *trackReceiver) readLoop(conn *net.UDPConn, media bool) {
 	defer proxy.Recover(e.s.log, proxy.ScopeSource, e.s.fail)
 	buf := make([]byte, maxDatagram)
@@ -175,7 +178,7 @@ func (e *trackReceiver) onReport(t senderReport) {
 }
 
 func (e *trackReceiver) onPacket(b []byte, now time.Time) {
-	if rtp.Payload(b) == nil || !e.s.desc.Media[e.track].CarriesMedia(b[1]&0x7f) { // ports may be shared
+	if rtp.Payload(b) == nil || !e.s.desc.Media[e.track].CarriesMedia(b[1]&0x7f) { // tracks may share a port
 		return
 	}
 	to, sender := e.s.to.Load(), senderID(rtp.SSRC(b))
@@ -210,10 +213,10 @@ func (s *sdpSource) notify() {
 	}
 }
 
-// Description implements Source.
+// Description implements live.Source.
 func (s *sdpSource) Description() *sdp.Session { return s.desc }
 
-// Run implements Source.
+// Run implements live.Source.
 func (s *sdpSource) Run(ctx context.Context, to live.Sink) error {
 	for track, t := range s.clocks.begin(time.Now()) {
 		to.Report(track, t.ntp, t.ts)
@@ -228,10 +231,10 @@ func (s *sdpSource) Run(ctx context.Context, to live.Sink) error {
 	}
 }
 
-// Close implements Source. It leaves the groups, and returns when nothing is taken any more.
+// Close implements live.Source. It leaves the groups, and returns when no more packets are delivered.
 func (s *sdpSource) Close() {
 	for _, c := range s.conns {
-		c.Close() //nolint:errcheck // only read from
+		c.Close() //nolint:errcheck // the socket was only read
 	}
 	s.readers.Wait()
 }

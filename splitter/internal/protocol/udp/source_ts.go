@@ -17,24 +17,24 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// datagrams are a transport stream over UDP, which somebody sends without being asked.
+// A tsSource receives MPEG-TS over UDP, with or without RTP.
 type tsSource struct {
 	*tsrtp.Packetizer
 	conn   *net.UDPConn
-	from   netip.Addr // the only sender that counts; zero: any
+	from   netip.Addr // if valid, datagrams of other senders are ignored
 	buf    []byte
-	probed [][]byte // what open has read
+	probed [][]byte // datagrams read while opening, which Run delivers first
 
 	inRTP       bool
-	payloadType uint8 // RTP's payload type of the stream
+	payloadType uint8 // of the stream, if it is in RTP
 	order       rtp.ReorderBuffer
-	last        []byte // the datagram before, where they have no numbers
+	last        []byte // the previous datagram, to detect duplicates without RTP
 	align       tsrtp.Aligner
 }
 
 var _ live.Source = (*tsSource)(nil)
 
-// maxDatagram is the longest one there is.
+// maxDatagram is the size of the largest UDP datagram.
 const maxDatagram = 64 << 10
 
 // OpenTS implements live.OpenFunc for udp:// and rtp:// URLs. It accepts MPEG-TS with or without RTP at either.
@@ -55,13 +55,13 @@ func listenTS(ctx context.Context, in udp.ListenConfig) (live.Source, error) {
 	}
 	d := &tsSource{conn: conn, from: in.From, buf: make([]byte, maxDatagram)}
 	if err := d.probe(ctx); err != nil {
-		conn.Close() //nolint:errcheck // only read from
+		conn.Close() //nolint:errcheck // the socket was only read
 		return nil, err
 	}
 	return d, nil
 }
 
-// recognize reads until it knows what comes.
+// probe reads until it knows whether the stream is MPEG-TS, and whether it is in RTP.
 func (d *tsSource) probe(ctx context.Context) error {
 	defer d.interruptOn(ctx)()
 	probe, size, before := tsrtp.Aligner{}, 0, []byte(nil)
@@ -77,7 +77,9 @@ func (d *tsSource) probe(ctx context.Context) error {
 			d.inRTP, d.payloadType = true, b[1]&0x7f
 		}
 		if !d.inRTP && before != nil && isNextRTP(b, before) {
-			return live.BadSourcef("RTP comes with the payload type %d, and no MPEG-TS in it: an SDP file has to say what it is", b[1]&0x7f)
+			return live.BadSourcef(
+				"RTP comes with the payload type %d, and no MPEG-TS in it: an SDP file has to say what it is",
+				b[1]&0x7f)
 		}
 		before, size = bytes.Clone(b), size+len(b)
 		d.probed = append(d.probed, before)
@@ -89,23 +91,24 @@ func (d *tsSource) probe(ctx context.Context) error {
 	return live.BadSourcef("what comes is no MPEG-TS: it begins with % x", d.probed[0][:min(len(d.probed[0]), 8)])
 }
 
-// hasPacket reports whether a datagram begins with a packet of a transport stream.
+// startsWithTS reports whether b starts with a TS or M2TS packet.
 func startsWithTS(b []byte) bool {
 	return len(b) >= tsrtp.PacketSize && (b[0] == tsrtp.SyncByte || b[4] == tsrtp.SyncByte && len(b)%192 == 0)
 }
 
-// follows reports whether b can be the packet of RTP after another one.
+// isNextRTP reports whether b is the RTP packet that follows before.
 func isNextRTP(b, before []byte) bool {
-	return rtp.Payload(b) != nil && rtp.Payload(before) != nil && rtp.SSRC(b) == rtp.SSRC(before) && rtp.Seq(b) == rtp.Seq(before)+1
+	return rtp.Payload(b) != nil && rtp.Payload(before) != nil && rtp.SSRC(b) == rtp.SSRC(before) &&
+		rtp.Seq(b) == rtp.Seq(before)+1
 }
 
-// until ends reads when the context does, or release is called.
+// interruptOn makes reads fail when ctx is done, until release is called.
 func (d *tsSource) interruptOn(ctx context.Context) (release func()) {
-	stop := context.AfterFunc(ctx, func() { d.conn.SetReadDeadline(time.Now()) }) //nolint:errcheck // the read says it
+	stop := context.AfterFunc(ctx, func() { d.conn.SetReadDeadline(time.Now()) }) //nolint:errcheck // the read reports the error
 	return func() { stop() }
 }
 
-// read returns the next datagram, which is valid until the one after it is read.
+// read returns the next datagram, which is valid until the following read.
 func (d *tsSource) read() ([]byte, error) {
 	for {
 		n, from, err := d.conn.ReadFromUDPAddrPort(d.buf)
@@ -115,10 +118,10 @@ func (d *tsSource) read() ([]byte, error) {
 	}
 }
 
-// Description implements Source.
+// Description implements live.Source.
 func (d *tsSource) Description() *sdp.Session { return tsrtp.Description() }
 
-// Run implements Source.
+// Run implements live.Source.
 func (d *tsSource) Run(ctx context.Context, to live.Sink) error {
 	defer d.interruptOn(ctx)()
 	now := time.Now()
@@ -139,8 +142,8 @@ func (d *tsSource) Run(ctx context.Context, to live.Sink) error {
 	return d.Err
 }
 
-// Close implements Source. The group is left.
-func (d *tsSource) Close() { d.conn.Close() } //nolint:errcheck // only read from
+// Close implements live.Source. It leaves the multicast group.
+func (d *tsSource) Close() { d.conn.Close() } //nolint:errcheck // the socket was only read
 
 func (d *tsSource) receive(b []byte, now time.Time, to live.Sink) {
 	pack := func(ts []byte) { d.Packetize(ts, now, to) }
@@ -150,7 +153,7 @@ func (d *tsSource) receive(b []byte, now time.Time, to live.Sink) {
 		}
 		return
 	}
-	if rtp.Payload(b) == nil || b[1]&0x7f != d.payloadType { // error correction may come to the same port
+	if rtp.Payload(b) == nil || b[1]&0x7f != d.payloadType { // FEC packets may arrive at the same port
 		return
 	}
 	if lost := d.order.Push(b, now, func(b []byte) { d.align.Align(rtp.Payload(b), pack) }); lost > 0 {
@@ -158,10 +161,11 @@ func (d *tsSource) receive(b []byte, now time.Time, to live.Sink) {
 	}
 }
 
-// repeated reports whether a datagram is the one before once more, as some networks deliver all of them. Only stuffing
-// may be alike.
+// isDuplicate reports whether a datagram repeats the previous one; some networks deliver every datagram twice.
+// Datagrams of null packets may legitimately be equal.
 func (d *tsSource) isDuplicate(b []byte) bool {
-	if bytes.Equal(b, d.last) && !(len(b) >= tsrtp.PacketSize && b[0] == tsrtp.SyncByte && tsrtp.PID(b[len(b)-len(b)%tsrtp.PacketSize-tsrtp.PacketSize:]) == tsrtp.NullPID) {
+	if bytes.Equal(b, d.last) && !(len(b) >= tsrtp.PacketSize && b[0] == tsrtp.SyncByte &&
+		tsrtp.PID(b[len(b)-len(b)%tsrtp.PacketSize-tsrtp.PacketSize:]) == tsrtp.NullPID) {
 		return true
 	}
 	d.last = append(d.last[:0], b...)
