@@ -14,27 +14,27 @@ import (
 
 // A source that is always to be pulled is there before the first viewer, and comes
 // back by itself.
-func TestAlways(t *testing.T) {
+func TestAlwaysSourceIsPulledWithoutViewers(t *testing.T) {
 	t.Parallel()
-	or := edgetest.Origin(t, origintest.Options{})
+	origin := edgetest.Origin(t, origintest.Options{})
 	fs := flag.NewFlagSet("", flag.PanicOnError)
 	o := passthrough.OriginFlags(fs)
-	if err := fs.Set("splitter.source", "/cam="+or.URL()+"/live/clock#always"); err != nil {
+	if err := fs.Set("splitter.source", "/cam="+origin.URL()+"/live/clock#always"); err != nil {
 		t.Fatal(err)
 	}
 	up := passthrough.NewBalancer(*o, prometheus.NewRegistry(), proxytest.Logger(t))
 	opt := edgeOptions()
 	opt.Wait = 0 // it ends with its source
-	e := newEdge(t, opt, up)
-	pulls := func(n int) func() bool { return func() bool { return or.Counts().Pulls == n } }
+	e := startEdge(t, opt, up)
+	pulls := func(n int) func() bool { return func() bool { return origin.Counts().Pulls == n } }
 	proxytest.WaitFor(t, "pulled unasked", pulls(1))
-	or.Die()
-	if err := or.Revive(); err != nil {
+	origin.Die()
+	if err := origin.Revive(); err != nil {
 		t.Fatal(err)
 	}
 	proxytest.WaitFor(t, "pulled again unasked", pulls(2))
-	crowd(t, 1, e.url+"/cam", "tcp")
-	if n := or.Counts().Pulls; n != 2 {
+	openViewers(t, 1, e.url+"/cam", "tcp")
+	if n := origin.Counts().Pulls; n != 2 {
 		t.Errorf("%d pulls, want the viewer to join the second", n)
 	}
 }

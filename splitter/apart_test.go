@@ -17,17 +17,17 @@ import (
 )
 
 // broadcast is an origin whose stream is a transport stream, 8 s of which come again and again.
-func broadcast(t testing.TB) (url string, stream []byte) {
+func startTSOrigin(t testing.TB) (url string, stream []byte) {
 	t.Helper()
 	stream, err := os.ReadFile("../proxy/origintest/clip.ts")
 	proxytest.Must(t, err)
 	const piece = 7 * 188
 	at, seq := 0, uint16(0)
-	l := &liar{sdp: "v=0\r\no=- 0 0 IN IP4 127.0.0.1\r\ns=-\r\nt=0 0\r\nm=video 0 RTP/AVP 33\r\na=control:0\r\n",
+	l := &scriptedOrigin{sdp: "v=0\r\no=- 0 0 IN IP4 127.0.0.1\r\ns=-\r\nt=0 0\r\nm=video 0 RTP/AVP 33\r\na=control:0\r\n",
 		play: func(c net.Conn) {
-			every(func(uint16) (b []byte) {
+			writeAt25Hz(func(uint16) (b []byte) {
 				for range 1 + len(stream)/piece/200 {
-					b = append(b, frameOf(0, 33, seq, stream[at:min(at+piece, len(stream))])...)
+					b = append(b, interleavedRTP(0, 33, seq, stream[at:min(at+piece, len(stream))])...)
 					if at += piece; at >= len(stream) {
 						at = 0
 					}
@@ -36,45 +36,45 @@ func broadcast(t testing.TB) (url string, stream []byte) {
 				return b
 			})(c)
 		}}
-	return l.run(t).url, stream
+	return l.start(t).url, stream
 }
 
 // What comes as a transport stream passes as it is to those who know such, and plays in browsers and as HLS as any other. It is
 // taken apart only while somebody asks for that.
-func TestBroadcast(t *testing.T) {
+func TestTSFeedIsDemuxedOnDemand(t *testing.T) {
 	t.Parallel()
-	url, stream := broadcast(t)
+	url, stream := startTSOrigin(t)
 	o := edgeOptions()
 	o.Linger = time.Millisecond
-	e := idleEdge(t, o, proxy.Env{Next: &files{}, Upstream: balancer(t, url), Gate: proxy.Open, Peers: proxy.Alone})
-	e.SetOriginPatience(proxytest.Timeout)
+	e := newUnstartedEdge(t, o, proxy.Env{Next: &fileMode{}, Upstream: newBalancer(t, url), Gate: proxy.Open, Peers: proxy.Alone})
+	e.SetFileTimeout(proxytest.Timeout)
 	proxytest.Background(t, e.Splitter.Run)
 	f, _ := edgetest.Front(t, front.Options{HTTP: "127.0.0.1:0"}, e.Splitter, proxy.Open)
 	at := "http://" + f.HTTPAddr().String() + "/tv"
 
-	_, b := hear(t, at+".ts", 40*188)
+	_, b := readStream(t, at+".ts", 40*188)
 	if twice := append(bytes.Clone(stream), stream...); !bytes.Contains(twice, b) {
 		t.Error("the transport stream comes out as another")
 	}
-	if e.TakenApart("/tv") {
+	if e.IsDemuxing("/tv") {
 		t.Error("a stream is taken apart that nobody wants so")
 	}
 	res := get(t, at+"/live.mp4")
 	if got := res.Header.Get("Content-Type"); res.StatusCode != http.StatusOK || !strings.HasPrefix(got, `video/mp4; codecs="avc1.`) || !strings.Contains(got, "mp4a.40.2") {
 		t.Fatalf("the MP4 is %s, %s", res.Status, got)
 	}
-	film := make([]byte, 100_000)
-	_, err := io.ReadFull(res.Body, film)
+	mp4 := make([]byte, 100_000)
+	_, err := io.ReadFull(res.Body, mp4)
 	proxytest.Must(t, err)
-	if n := bytes.Count(film, []byte("moof")); n < 10 {
-		t.Errorf("%d pictures in %d bytes", n, len(film))
+	if n := bytes.Count(mp4, []byte("moof")); n < 10 {
+		t.Errorf("%d pictures in %d bytes", n, len(mp4))
 	}
 	if res := get(t, at+"/snapshot.mp4"); res.StatusCode != http.StatusOK {
 		t.Errorf("the snapshot: %s", res.Status)
 	}
 	res.Body.Close()
-	proxytest.WaitFor(t, "it is taken apart no more", func() bool { return !e.TakenApart("/tv") })
-	if res := get(t, at+"/index.m3u8"); res.StatusCode != http.StatusOK || !e.TakenApart("/tv") {
+	proxytest.WaitFor(t, "it is taken apart no more", func() bool { return !e.IsDemuxing("/tv") })
+	if res := get(t, at+"/index.m3u8"); res.StatusCode != http.StatusOK || !e.IsDemuxing("/tv") {
 		t.Errorf("the HLS, for which it is taken apart again: %s", res.Status)
 	}
 }

@@ -20,22 +20,22 @@ import (
 )
 
 // ann's password is "sesame".
-var annsHA1 = fmt.Sprintf("%x", md5.Sum([]byte("ann:weir:sesame")))
+var userHA1 = fmt.Sprintf("%x", md5.Sum([]byte("ann:weir:sesame")))
 
 // digest answers a challenge as players do over RTSP, without qop (RFC 2069 §2.1.2).
-func digest(challenge, method, uri string) string {
+func digestHeader(challenge, method, uri string) string {
 	nonce := regexp.MustCompile(`nonce="([^"]*)"`).FindStringSubmatch(challenge)[1]
 	ha2 := fmt.Sprintf("%x", md5.Sum([]byte(method+":"+uri)))
-	response := fmt.Sprintf("%x", md5.Sum([]byte(annsHA1+":"+nonce+":"+ha2)))
+	response := fmt.Sprintf("%x", md5.Sum([]byte(userHA1+":"+nonce+":"+ha2)))
 	return fmt.Sprintf(`Authorization: Digest username="ann", realm="weir", nonce="%s", uri="%s", response="%s"`, nonce, uri, response)
 }
 
 // Players differ in what they take for the URI of a digest, and are let in all the
 // same, on the connection on which they were asked.
-func TestDigestHabits(t *testing.T) {
+func TestDigestURIVariants(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "users")
-	if err := os.WriteFile(file, []byte("ann:weir:"+annsHA1+"\n"), 0o600); err != nil {
+	if err := os.WriteFile(file, []byte("ann:weir:"+userHA1+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	fs := flag.NewFlagSet("", flag.PanicOnError)
@@ -48,61 +48,61 @@ func TestDigestHabits(t *testing.T) {
 	}
 	proxytest.Background(t, gate.Run)
 	origin := edgetest.Origin(t, origintest.Options{})
-	e := newEdgeWith(t, edgeOptions(), balancer(t, origin.URL()), gate)
-	url := e.url + clock
+	e := startEdgeWithGate(t, edgeOptions(), newBalancer(t, origin.URL()), gate)
+	url := e.url + clockPath
 	// f plays with the URIs that a player writes for DESCRIBE, SETUP and PLAY.
 	f := func(what, describe, setup, play string) {
 		t.Helper()
-		c := talk(t, e)
-		challenge := c.unauthorized(t, "DESCRIBE", url)
-		if res := c.ask("DESCRIBE", url, digest(challenge, "DESCRIBE", describe)); res.Code != 200 {
+		c := dialRaw(t, e)
+		challenge := c.digestChallenge(t, "DESCRIBE", url)
+		if res := c.roundTrip("DESCRIBE", url, digestHeader(challenge, "DESCRIBE", describe)); res.Code != 200 {
 			t.Fatalf("%s: DESCRIBE answered %d", what, res.Code)
 		}
-		res := c.ask("SETUP", url+"/trackID=0", overTCP, digest(challenge, "SETUP", setup))
+		res := c.roundTrip("SETUP", url+"/trackID=0", overTCP, digestHeader(challenge, "SETUP", setup))
 		if res.Code != 200 {
 			t.Fatalf("%s: SETUP answered %d", what, res.Code)
 		}
-		if res := c.ask("PLAY", url+"/", sessionID(res), digest(challenge, "PLAY", play)); res.Code != 200 {
+		if res := c.roundTrip("PLAY", url+"/", sessionHeader(res), digestHeader(challenge, "PLAY", play)); res.Code != 200 {
 			t.Errorf("%s: PLAY answered %d", what, res.Code)
 		}
 	}
 	f("ffmpeg", url, url+"/trackID=0", url+"/")
 	f("VLC", url, url+"/", url+"/")
-	f("by paths", clock, clock+"/trackID=0", clock+"/")
-	f("another name of the host", "rtsp://cameras.example"+clock, "rtsp://cameras.example"+clock+"/trackID=0", "rtsp://cameras.example"+clock)
+	f("by paths", clockPath, clockPath+"/trackID=0", clockPath+"/")
+	f("another name of the host", "rtsp://cameras.example"+clockPath, "rtsp://cameras.example"+clockPath+"/trackID=0", "rtsp://cameras.example"+clockPath)
 
 	// SETUP may come on a connection of its own.
-	c := talk(t, e)
-	challenge := c.unauthorized(t, "SETUP", url+"/trackID=0")
-	if res := c.ask("SETUP", url+"/trackID=0", overTCP, digest(challenge, "SETUP", url+"/")); res.Code != 200 {
+	c := dialRaw(t, e)
+	challenge := c.digestChallenge(t, "SETUP", url+"/trackID=0")
+	if res := c.roundTrip("SETUP", url+"/trackID=0", overTCP, digestHeader(challenge, "SETUP", url+"/")); res.Code != 200 {
 		t.Errorf("SETUP first: answered %d", res.Code)
 	}
 	// A nonce that is none of ours, and then the one of the new challenge.
-	c = talk(t, e)
-	res := c.ask("DESCRIBE", url, digest(`nonce="0123456789abcdef"`, "DESCRIBE", url))
+	c = dialRaw(t, e)
+	res := c.roundTrip("DESCRIBE", url, digestHeader(`nonce="0123456789abcdef"`, "DESCRIBE", url))
 	challenge = res.Header.Get("WWW-Authenticate")
 	if res.Code != 401 || !strings.HasPrefix(challenge, "Digest ") {
 		t.Fatalf("a foreign nonce: %q", res.Raw)
 	}
-	if res := c.ask("DESCRIBE", url, digest(challenge, "DESCRIBE", url)); res.Code != 200 {
+	if res := c.roundTrip("DESCRIBE", url, digestHeader(challenge, "DESCRIBE", url)); res.Code != 200 {
 		t.Errorf("the next one: answered %d", res.Code)
 	}
 	// What was let in to one path is asked again for another.
-	if res := c.ask("DESCRIBE", e.url+"/live/radio"); res.Code != 401 || res.Header.Get("WWW-Authenticate") == "" {
+	if res := c.roundTrip("DESCRIBE", e.url+"/live/radio"); res.Code != 401 || res.Header.Get("WWW-Authenticate") == "" {
 		t.Errorf("another path: %q", res.Raw)
 	}
-	if res := c.ask("DESCRIBE", e.url+"/live/radio", digest(challenge, "DESCRIBE", e.url+"/live/radio")); res.Code != 200 {
+	if res := c.roundTrip("DESCRIBE", e.url+"/live/radio", digestHeader(challenge, "DESCRIBE", e.url+"/live/radio")); res.Code != 200 {
 		t.Errorf("another path, with credentials: %d", res.Code)
 	}
-	if res := c.ask("DESCRIBE", e.url+"/live/video", digest(challenge, "DESCRIBE", url)); res.Code != 401 {
+	if res := c.roundTrip("DESCRIBE", e.url+"/live/video", digestHeader(challenge, "DESCRIBE", url)); res.Code != 401 {
 		t.Errorf("a digest for another path: %d", res.Code)
 	}
 }
 
 // unauthorized returns the challenge for Digest that a request is answered with.
-func (c talker) unauthorized(t testing.TB, method, url string) string {
+func (c rawClient) digestChallenge(t testing.TB, method, url string) string {
 	t.Helper()
-	res := c.ask(method, url, overTCP)
+	res := c.roundTrip(method, url, overTCP)
 	if res.Code != 401 {
 		t.Fatalf("%s without credentials answered %d", method, res.Code)
 	}

@@ -22,14 +22,14 @@ import (
 )
 
 // clock is the live stream of package origintest.
-const clock = "/live/clock"
+const clockPath = "/live/clock"
 
 // An edge is a splitter behind a real front, in front of real origins.
 type edge struct {
 	*splitter.Splitter
-	url string // rtsp://host:port
-	web string // host:port, of a peer
-	reg *prometheus.Registry
+	url      string // rtsp://host:port
+	httpAddr string // host:port, of a peer
+	reg      *prometheus.Registry
 
 	stopSplitter, stopFront func() // at the end of the test, the front first, or before
 }
@@ -41,30 +41,30 @@ func edgeOptions() splitter.Options {
 }
 
 // newEdge runs an edge until the test ends.
-func newEdge(t testing.TB, o splitter.Options, up proxy.Upstream) *edge {
+func startEdge(t testing.TB, o splitter.Options, up proxy.Upstream) *edge {
 	t.Helper()
-	return newEdgeWith(t, o, up, proxy.Open)
+	return startEdgeWithGate(t, o, up, proxy.Open)
 }
 
-func newEdgeWith(t testing.TB, o splitter.Options, up proxy.Upstream, gate proxy.Admitter) *edge {
+func startEdgeWithGate(t testing.TB, o splitter.Options, up proxy.Upstream, gate proxy.Admitter) *edge {
 	t.Helper()
-	e := newSplitter(t, o, up, gate, proxy.Alone)
+	e := startSplitter(t, o, up, gate, proxy.Alone)
 	f, stop := edgetest.Front(t, front.Options{}, e.Splitter, gate)
 	e.url, e.stopFront = "rtsp://"+f.RTSPAddr().String(), stop
 	return e
 }
 
 // newSplitter runs an edge that has no front yet.
-func newSplitter(t testing.TB, o splitter.Options, up proxy.Upstream, gate proxy.Admitter, peers proxy.Peers) *edge {
+func startSplitter(t testing.TB, o splitter.Options, up proxy.Upstream, gate proxy.Admitter, peers proxy.Peers) *edge {
 	t.Helper()
-	e := idleEdge(t, o, proxy.Env{Next: &proxytest.NextHandler{}, Upstream: up, Gate: gate, Peers: peers})
-	unhurried(e.Splitter, o)
+	e := newUnstartedEdge(t, o, proxy.Env{Next: &proxytest.NextHandler{}, Upstream: up, Gate: gate, Peers: peers})
+	extendTimeouts(e.Splitter, o)
 	e.stopSplitter = proxytest.Background(t, e.Splitter.Run)
 	return e
 }
 
 // idleEdge makes an edge that does not run yet. It gives it a log and metrics.
-func idleEdge(t testing.TB, o splitter.Options, env proxy.Env) *edge {
+func newUnstartedEdge(t testing.TB, o splitter.Options, env proxy.Env) *edge {
 	t.Helper()
 	e := &edge{reg: prometheus.NewRegistry()}
 	env.Log, env.Metrics = proxytest.Logger(t), e.reg
@@ -75,15 +75,15 @@ func idleEdge(t testing.TB, o splitter.Options, env proxy.Env) *edge {
 }
 
 // unhurried has a splitter wait for other edges, and for viewers who are about to join, as long as tests do.
-func unhurried(s *splitter.Splitter, o splitter.Options) {
-	s.SetEdgePatience(proxytest.Timeout)
+func extendTimeouts(s *splitter.Splitter, o splitter.Options) {
+	s.SetPeerTimeout(proxytest.Timeout)
 	if o.Linger >= proxytest.Timeout { // else the test is about the end of a feed
-		s.SetJoinTime(proxytest.Timeout)
+		s.SetJoinGrace(proxytest.Timeout)
 	}
 }
 
 // balancer is the real upstream of these origins.
-func balancer(t testing.TB, urls ...string) *passthrough.Balancer {
+func newBalancer(t testing.TB, urls ...string) *passthrough.Balancer {
 	t.Helper()
 	fs := flag.NewFlagSet("", flag.PanicOnError)
 	o := passthrough.OriginFlags(fs)
@@ -101,7 +101,7 @@ func balancer(t testing.TB, urls ...string) *passthrough.Balancer {
 }
 
 // crowd opens n viewers at once.
-func crowd(t testing.TB, n int, url, transport string) []*edgetest.Watcher {
+func openViewers(t testing.TB, n int, url, transport string) []*edgetest.Watcher {
 	t.Helper()
 	ws := make([]*edgetest.Watcher, n)
 	errs := make([]error, n)
@@ -122,14 +122,14 @@ func crowd(t testing.TB, n int, url, transport string) []*edgetest.Watcher {
 }
 
 // more waits until each of ws has received n more packets on a track.
-func more(t testing.TB, track, n int, ws ...*edgetest.Watcher) {
+func waitPackets(t testing.TB, track, n int, ws ...*edgetest.Watcher) {
 	t.Helper()
 	edgetest.WaitForPackets(t, ws, track, n)
 }
 
 // ask sends raw requests on a connection of its own and returns the answers, in
 // text, until the connection closes or n have come.
-func ask(t testing.TB, e *edge, n int, requests ...string) []string {
+func sendRaw(t testing.TB, e *edge, n int, requests ...string) []string {
 	t.Helper()
 	c, err := net.Dial("tcp", strings.TrimPrefix(e.url, "rtsp://"))
 	if err != nil {
@@ -138,11 +138,11 @@ func ask(t testing.TB, e *edge, n int, requests ...string) []string {
 	defer c.Close()
 	c.SetDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck
 	io.WriteString(c, strings.Join(requests, ""))    //nolint:errcheck
-	return answers(c, n)
+	return readResponses(c, n)
 }
 
 // feed is what the status says of a path; nil if there is none.
-func (e *edge) feed(path string) *splitter.FeedStatus {
+func (e *edge) feedStatus(path string) *splitter.FeedStatus {
 	for _, f := range e.Status().(splitter.Status).Feeds {
 		if f.Path == path {
 			return &f

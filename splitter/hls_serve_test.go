@@ -15,7 +15,7 @@ import (
 )
 
 // lines are what a playlist names.
-func lines(text string) (names []string) {
+func playlistURIs(text string) (names []string) {
 	for line := range strings.Lines(text) {
 		if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
 			names = append(names, line)
@@ -25,30 +25,30 @@ func lines(text string) (names []string) {
 }
 
 // Ten players of HLS cost the origin one pull, and each is one viewer however much it asks for. What they get is the stream.
-func TestPlaylists(t *testing.T) {
+func TestHLSAndDASHResponses(t *testing.T) {
 	t.Parallel()
 	proxytest.Tries(t, 3, playlists) // who asks for nothing for 9 s has gone
 }
 
 func playlists(t testing.TB) {
 	gate := &proxytest.Gate{}
-	e, url, origin := newWeb(t, edgeOptions(), &files{}, gate)
-	base := url + clock + "/"
-	index := text(t, get(t, base+"index.m3u8"))
+	e, url, origin := startHTTPEdge(t, edgeOptions(), &fileMode{}, gate)
+	base := url + clockPath + "/"
+	index := readBody(t, get(t, base+"index.m3u8"))
 	if !strings.Contains(index, `CODECS="avc1.`) || !strings.Contains(index, "RESOLUTION=640x360,FRAME-RATE=25.000") {
 		t.Errorf("what the stream needs is missing:\n%s", index)
 	}
-	list := text(t, get(t, base+lines(index)[0]))
-	for _, name := range lines(list) {
+	list := readBody(t, get(t, base+playlistURIs(index)[0]))
+	for _, name := range playlistURIs(list) {
 		res := get(t, base+name)
-		if got := text(t, res); res.StatusCode != 200 || !strings.Contains(got[:8], "moof") || !strings.Contains(res.Header.Get("Cache-Control"), "max-age=12") {
+		if got := readBody(t, res); res.StatusCode != 200 || !strings.Contains(got[:8], "moof") || !strings.Contains(res.Header.Get("Cache-Control"), "max-age=12") {
 			t.Errorf("%s: %s, %.8q, %s", name, res.Status, got, res.Header)
 		}
 	}
 	for range 10 {
-		text(t, get(t, base+lines(index)[0]+"?_HLS_msn="+between(list, "MEDIA-SEQUENCE:", "\n")))
+		readBody(t, get(t, base+playlistURIs(index)[0]+"?_HLS_msn="+between(list, "MEDIA-SEQUENCE:", "\n")))
 	}
-	if n := e.feed(clock).Watching; n != 1 {
+	if n := e.feedStatus(clockPath).Watching; n != 1 {
 		t.Errorf("one player counts as %d viewers", n)
 	}
 	if c := origin.Counts(); c.Pulls != 1 {
@@ -64,7 +64,7 @@ func playlists(t testing.TB) {
 	f("weir_low.m3u8?_HLS_msn=99999999999", http.StatusBadRequest)
 	f("weir_x_seg1.m4s", http.StatusNotFound)
 	res := get(t, base+"manifest.mpd")
-	if got := text(t, res); res.Header.Get("Content-Type") != "application/dash+xml" || res.Header.Get("Cache-Control") != "max-age=0, s-maxage=1" || !strings.Contains(got, `width="640"`) {
+	if got := readBody(t, res); res.Header.Get("Content-Type") != "application/dash+xml" || res.Header.Get("Cache-Control") != "max-age=0, s-maxage=1" || !strings.Contains(got, `width="640"`) {
 		t.Errorf("%s\n%s", res.Header, got)
 	} else {
 		template := strings.Replace(between(got, `media="`, `"`), "$Time$", between(got, `<S t="`, `"`), 1)
@@ -72,18 +72,18 @@ func playlists(t testing.TB) {
 			t.Errorf("%s: %s, %s", template, res.Status, res.Header)
 		}
 	}
-	if n := e.feed(clock).Watching; n != 1 {
+	if n := e.feedStatus(clockPath).Watching; n != 1 {
 		t.Errorf("one player of HLS and DASH counts as %d viewers", n)
 	}
-	seg := lines(list)[0]
-	quick := e.Hit(&proxy.FastRequest{Path: clock + "/" + seg, Viewer: &proxy.Viewer{Path: clock + "/" + seg, Addr: netip.MustParseAddrPort("127.0.0.1:9"), UserAgent: "Go-http-client/1.1"}})
-	if quick != nil {
-		quick.Wait(t.Context())
+	seg := playlistURIs(list)[0]
+	hit := e.Hit(&proxy.FastRequest{Path: clockPath + "/" + seg, Viewer: &proxy.Viewer{Path: clockPath + "/" + seg, Addr: netip.MustParseAddrPort("127.0.0.1:9"), UserAgent: "Go-http-client/1.1"}})
+	if hit != nil {
+		hit.Wait(t.Context())
 	}
-	if quick == nil || !strings.Contains(string(quick.Header), "Content-Length: "+strconv.Itoa(len(bytes.Join(quick.Body, nil)))+"\r\n") {
-		t.Fatalf("%s has no quick answer: %v", seg, quick)
+	if hit == nil || !strings.Contains(string(hit.Header), "Content-Length: "+strconv.Itoa(len(bytes.Join(hit.Body, nil)))+"\r\n") {
+		t.Fatalf("%s has no quick answer: %v", seg, hit)
 	}
-	quick.Done(1000)
+	hit.Done(1000)
 	proxytest.WaitFor(t, "all places are given back", func() bool { c := gate.Count(); return c.Admits == c.Closes })
 }
 
@@ -94,12 +94,12 @@ func between(s, from, to string) string {
 }
 
 // ffmpeg plays the playlists and the manifest, and finds nothing odd.
-func TestPlaylistsInFFmpeg(t *testing.T) {
+func TestFFmpegPlaysHLSAndDASH(t *testing.T) {
 	t.Parallel()
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
-	_, url, _ := newWeb(t, edgeOptions(), &files{}, proxy.Open)
+	_, url, _ := startHTTPEdge(t, edgeOptions(), &fileMode{}, proxy.Open)
 	for _, name := range []string{"index.m3u8", "plain.m3u8", "manifest.mpd"} {
-		out, err := exec.CommandContext(t.Context(), "ffmpeg", "-v", "error", "-i", url+clock+"/"+name, "-t", "5", "-f", "null", "-").CombinedOutput()
+		out, err := exec.CommandContext(t.Context(), "ffmpeg", "-v", "error", "-i", url+clockPath+"/"+name, "-t", "5", "-f", "null", "-").CombinedOutput()
 		if err != nil || len(out) > 0 {
 			t.Errorf("%s: %v\n%s", name, err, out)
 		}
@@ -107,28 +107,28 @@ func TestPlaylistsInFFmpeg(t *testing.T) {
 }
 
 // What an HTTP origin has of these names wins, also when it takes its time and when it fails: a player stays with it.
-func TestPlaylistOfOrigin(t *testing.T) {
+func TestOriginPlaylistTakesPrecedence(t *testing.T) {
 	t.Parallel()
-	next := &files{has: map[string]string{clock + "/index.m3u8": "#EXTM3U of the origin", clock + "/manifest.mpd": "the origin's"}}
-	_, url, _ := newWeb(t, edgeOptions(), next, proxy.Open)
-	get(t, url+clock+"/live.mp4") // the feed runs
-	if got := text(t, get(t, url+clock+"/manifest.mpd")); got != "the origin's" {
+	next := &fileMode{content: map[string]string{clockPath + "/index.m3u8": "#EXTM3U of the origin", clockPath + "/manifest.mpd": "the origin's"}}
+	_, url, _ := startHTTPEdge(t, edgeOptions(), next, proxy.Open)
+	get(t, url+clockPath+"/live.mp4") // the feed runs
+	if got := readBody(t, get(t, url+clockPath+"/manifest.mpd")); got != "the origin's" {
 		t.Errorf("got %q, want the origin's manifest", got)
 	}
 	for range 2 {
-		if got := text(t, get(t, url+clock+"/index.m3u8")); got != "#EXTM3U of the origin" {
+		if got := readBody(t, get(t, url+clockPath+"/index.m3u8")); got != "#EXTM3U of the origin" {
 			t.Errorf("got %q, want the origin's", got)
 		}
-		next.late = 500 * time.Millisecond
+		next.delay = 500 * time.Millisecond
 	}
-	if got := text(t, get(t, url+clock+"/index.m3u8?_HLS_msn=7")); got != "#EXTM3U of the origin" {
+	if got := readBody(t, get(t, url+clockPath+"/index.m3u8?_HLS_msn=7")); got != "#EXTM3U of the origin" {
 		t.Errorf("a reload that waits: got %q, want the origin's", got)
 	}
 }
 
 func TestHLSHitAllocations(t *testing.T) {
-	e, url, origin := newWeb(t, edgeOptions(), &files{}, proxy.Open)
-	segment := clock + "/" + lines(text(t, get(t, url+clock+"/weir_plain.m3u8")))[0]
+	e, url, origin := startHTTPEdge(t, edgeOptions(), &fileMode{}, proxy.Open)
+	segment := clockPath + "/" + playlistURIs(readBody(t, get(t, url+clockPath+"/weir_plain.m3u8")))[0]
 	origin.Stall(true) // the segment stays listed, and the pull allocates nothing
 	req := &proxy.FastRequest{Path: segment, Viewer: &proxy.Viewer{
 		Path: segment, Addr: netip.MustParseAddrPort("127.0.0.1:9"), UserAgent: "Go-http-client/1.1",

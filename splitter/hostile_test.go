@@ -15,16 +15,16 @@ import (
 )
 
 // A talker says over one connection what no player would, in whole lines of a header.
-type talker struct{ *proxytest.Player }
+type rawClient struct{ *proxytest.Player }
 
-func talk(t testing.TB, e *edge) talker {
+func dialRaw(t testing.TB, e *edge) rawClient {
 	t.Helper()
-	return talker{proxytest.Dial(t, e.url)}
+	return rawClient{proxytest.Dial(t, e.url)}
 }
 
 // ask returns the answer; one of code 0 if the connection has ended instead.
-func (c talker) ask(method, url string, header ...string) *wire.Response {
-	c.say(method, url, header...)
+func (c rawClient) roundTrip(method, url string, header ...string) *wire.Response {
+	c.send(method, url, header...)
 	res, err := c.TryReadResponse()
 	if err != nil {
 		return &wire.Response{}
@@ -33,21 +33,21 @@ func (c talker) ask(method, url string, header ...string) *wire.Response {
 }
 
 // say sends a request. That the connection has ended shows at the next read.
-func (c talker) say(method, url string, header ...string) {
+func (c rawClient) send(method, url string, header ...string) {
 	c.CSeq++
-	c.Conn.SetDeadline(time.Now().Add(proxytest.Timeout))                                                    //nolint:errcheck // the read says it
-	c.Conn.Write([]byte(request(method, url, append([]string{fmt.Sprint("CSeq: ", c.CSeq)}, header...)...))) //nolint:errcheck // likewise
+	c.Conn.SetDeadline(time.Now().Add(proxytest.Timeout))                                                          //nolint:errcheck // the read says it
+	c.Conn.Write([]byte(formatRequest(method, url, append([]string{fmt.Sprint("CSeq: ", c.CSeq)}, header...)...))) //nolint:errcheck // likewise
 }
 
 // sessionID is the field that names an answer's session.
-func sessionID(res *wire.Response) string {
+func sessionHeader(res *wire.Response) string {
 	id, _, _ := strings.Cut(res.Header.Get("Session"), ";")
 	return "Session: " + id
 }
 
 const (
-	overTCP   = "Transport: RTP/AVP/TCP;unicast;interleaved=0-1"
-	multicast = "Transport: RTP/AVP;multicast"
+	overTCP       = "Transport: RTP/AVP/TCP;unicast;interleaved=0-1"
+	overMulticast = "Transport: RTP/AVP;multicast"
 )
 
 // overUDP asks for ports. Tests name some below those that systems give to sockets by
@@ -58,17 +58,17 @@ func overUDP(port int) string {
 
 // What viewers should not say: each is answered as RFC 2326 §11 has it, or ends that
 // connection, and the edge plays on.
-func TestHostileRequests(t *testing.T) {
+func TestInvalidRequests(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
-	e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
-	url := e.url + clock
+	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
+	url := e.url + clockPath
 	track := url + "/trackID=0"
 	tcp := func(channels string) string { return "Transport: RTP/AVP/TCP;unicast;interleaved=" + channels }
 	ports := func(ports string) string { return "Transport: RTP/AVP;unicast;client_port=" + ports }
-	f := func(what string, c talker, want int, method, url string, header ...string) *wire.Response {
+	f := func(what string, c rawClient, want int, method, url string, header ...string) *wire.Response {
 		t.Helper()
-		res := c.ask(method, url, header...)
+		res := c.roundTrip(method, url, header...)
 		if res.Code != want {
 			t.Errorf("%s: answered %d, want %d", what, res.Code, want)
 		}
@@ -77,7 +77,7 @@ func TestHostileRequests(t *testing.T) {
 		}
 		return res
 	}
-	c := talk(t, e) // all of it on one connection, which stays
+	c := dialRaw(t, e) // all of it on one connection, which stays
 	f("DESCRIBE", c, 200, "DESCRIBE", url)
 	f("an unknown method with a known one in it", c, 501, "XDESCRIBE", url)
 	f("another", c, 501, "XSETUP", track, overTCP)
@@ -95,39 +95,39 @@ func TestHostileRequests(t *testing.T) {
 	f("a feature", c, 551, "SETUP", track, overTCP, "Require: play.scale")
 	f("no transport", c, 400, "SETUP", track)
 	f("an empty one", c, 400, "SETUP", track, "Transport:")
-	c = talk(t, e)
-	f("a relative URL", c, 400, "DESCRIBE", clock)
+	c = dialRaw(t, e)
+	f("a relative URL", c, 400, "DESCRIBE", clockPath)
 	f("a URL of HTTP", c, 400, "DESCRIBE", strings.Replace(url, "rtsp", "http", 1))
 	f("a fragment", c, 400, "DESCRIBE", url+"#x")
-	c = talk(t, e)
+	c = dialRaw(t, e)
 	f("a track that is not there", c, 404, "SETUP", url+"/trackID=9", overTCP)
 	f("a track that is no number", c, 404, "SETUP", url+"/trackID=x", overTCP)
 	f("a track that is no number, behind the query", c, 404, "SETUP", url+"?y/trackID=x", overTCP)
 	f("several tracks at once", c, 459, "SETUP", url, overTCP)
 	f("the same", c, 459, "SETUP", url+"/", overTCP)
-	f("nothing but multicast", c, 461, "SETUP", track, multicast)
+	f("nothing but multicast", c, 461, "SETUP", track, overMulticast)
 	f("encrypted media", c, 461, "SETUP", track, "Transport: RTP/SAVP/TCP;unicast;interleaved=0-1")
 	f("nonsense for a transport", c, 461, "SETUP", track, "Transport: nonsense")
 	f("publishing by SETUP", c, 461, "SETUP", track, overTCP+";mode=record")
 
 	for _, channels := range []string{"3-9", "0-0", "1-0", "255-256", "255", "256-257", "-1-0", "0-", "a-b", "0-1-2", "", "99999999999999999999-1"} {
-		f("channels "+channels, talk(t, e), 400, "SETUP", track, tcp(channels))
+		f("channels "+channels, dialRaw(t, e), 400, "SETUP", track, tcp(channels))
 	}
-	f("channels that begin oddly", talk(t, e), 200, "SETUP", track, tcp("253-254"))
-	f("the last channels", talk(t, e), 200, "SETUP", track, tcp("254-255"))
-	f("one channel", talk(t, e), 200, "SETUP", track, tcp("4"))
+	f("channels that begin oddly", dialRaw(t, e), 200, "SETUP", track, tcp("253-254"))
+	f("the last channels", dialRaw(t, e), 200, "SETUP", track, tcp("254-255"))
+	f("one channel", dialRaw(t, e), 200, "SETUP", track, tcp("4"))
 	for _, p := range []string{"0-1", "80-81", "1023-1024", "65535-65536", "65535", "70000-70001", "5000-5000", "5000-80", "x", "", "2147483647"} {
-		f("ports "+p, talk(t, e), 400, "SETUP", track, ports(p))
+		f("ports "+p, dialRaw(t, e), 400, "SETUP", track, ports(p))
 	}
-	f("no ports", talk(t, e), 400, "SETUP", track, "Transport: RTP/AVP;unicast")
-	f("ports that begin oddly", talk(t, e), 200, "SETUP", track, ports("21005-21006"))
-	f("one port", talk(t, e), 200, "SETUP", track, ports("21008"))
-	f("multicast first", talk(t, e), 200, "SETUP", track, multicast+",RTP/AVP;unicast;client_port=21000-21001")
-	f("what we do not know first", talk(t, e), 200, "SETUP", track, "Transport: RTP/AVPF;unicast;client_port=x, RAW/RAW/UDP ,RTP/AVP/TCP;interleaved=2-3")
+	f("no ports", dialRaw(t, e), 400, "SETUP", track, "Transport: RTP/AVP;unicast")
+	f("ports that begin oddly", dialRaw(t, e), 200, "SETUP", track, ports("21005-21006"))
+	f("one port", dialRaw(t, e), 200, "SETUP", track, ports("21008"))
+	f("multicast first", dialRaw(t, e), 200, "SETUP", track, overMulticast+",RTP/AVP;unicast;client_port=21000-21001")
+	f("what we do not know first", dialRaw(t, e), 200, "SETUP", track, "Transport: RTP/AVPF;unicast;client_port=x, RAW/RAW/UDP ,RTP/AVP/TCP;interleaved=2-3")
 
 	// A session's id in other hands.
-	a, b := talk(t, e), talk(t, e)
-	id := sessionID(f("SETUP", a, 200, "SETUP", track, overTCP))
+	a, b := dialRaw(t, e), dialRaw(t, e)
+	id := sessionHeader(f("SETUP", a, 200, "SETUP", track, overTCP))
 	for _, method := range []string{"SETUP", "PLAY", "PAUSE", "TEARDOWN", "OPTIONS", "GET_PARAMETER"} {
 		f(method+" of another's session", b, 454, method, track, tcp("2-3"), id)
 	}
@@ -148,73 +148,73 @@ func TestHostileRequests(t *testing.T) {
 	f("PAUSE", a, 200, "PAUSE", url+"/", id)
 	f("TEARDOWN", a, 200, "TEARDOWN", url, id)
 	f("PLAY after it", a, 454, "PLAY", url, id)
-	id = sessionID(f("SETUP after it", a, 200, "SETUP", second, overTCP))
+	id = sessionHeader(f("SETUP after it", a, 200, "SETUP", second, overTCP))
 	f("PLAY of the only track", a, 200, "PLAY", second, id)
 
-	more(t, 0, 5, edgetest.Watch(t, url, "tcp"))
+	waitPackets(t, 0, 5, edgetest.Watch(t, url, "tcp"))
 }
 
 // The track stands at the end of the path: a token behind it changes nothing.
 func TestTrackBeforeToken(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
-	e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
-	more(t, 0, 30, edgetest.Watch(t, e.url+clock, "tcp"))
-	a := talk(t, e)
-	id := sessionID(a.ask("SETUP", e.url+clock+"/trackID=1?token=x", "Transport: RTP/AVP/TCP;unicast;interleaved=6-7"))
-	if res := a.ask("PLAY", e.url+clock, id); res.Code != 200 {
+	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
+	waitPackets(t, 0, 30, edgetest.Watch(t, e.url+clockPath, "tcp"))
+	a := dialRaw(t, e)
+	id := sessionHeader(a.roundTrip("SETUP", e.url+clockPath+"/trackID=1?token=x", "Transport: RTP/AVP/TCP;unicast;interleaved=6-7"))
+	if res := a.roundTrip("PLAY", e.url+clockPath, id); res.Code != 200 {
 		t.Fatalf("PLAY answered %d", res.Code)
 	}
-	if frames, others := channels(a.In, 20); frames[6] < 10 || len(others) > 0 {
+	if frames, others := countFrames(a.In, 20); frames[6] < 10 || len(others) > 0 {
 		t.Errorf("sound on channel 6 alone: got %v and others %v", frames, others)
 	}
 }
 
 // A crowd of talkers says anything in any order, with each other's sessions,
 // while the origin comes and goes; somebody who behaves sees nothing of it.
-func TestBabble(t *testing.T) {
+func TestRandomRequests(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
-	e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
-	good := edgetest.Watch(t, e.url+clock, "tcp")
-	more(t, 0, 5, good)
+	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
+	good := edgetest.Watch(t, e.url+clockPath, "tcp")
+	waitPackets(t, 0, 5, good)
 	var mu sync.Mutex
 	ids := []string{"Session: 1"}
 	var wg sync.WaitGroup
 	for seed := range uint64(8) {
-		wg.Go(func() { babble(t, e, rand.New(rand.NewPCG(seed, 1)), &mu, &ids) })
+		wg.Go(func() { sendRandomRequests(t, e, rand.New(rand.NewPCG(seed, 1)), &mu, &ids) })
 	}
 	wg.Wait()
-	more(t, 0, 5, good)
+	waitPackets(t, 0, 5, good)
 	if err := good.Err(); err != nil {
 		t.Errorf("a viewer who behaves ended: %v", err)
 	}
 }
 
-func babble(t testing.TB, e *edge, rng *rand.Rand, mu *sync.Mutex, ids *[]string) {
+func sendRandomRequests(t testing.TB, e *edge, rng *rand.Rand, mu *sync.Mutex, ids *[]string) {
 	pick := func(s ...string) string { return s[rng.IntN(len(s))] }
 	for range 12 {
-		c := talk(t, e)
+		c := dialRaw(t, e)
 		for range 12 {
 			mu.Lock()
 			id := (*ids)[rng.IntN(len(*ids))]
 			mu.Unlock()
-			url := e.url + pick(clock, clock, "/live/radio", "/vod/clip", "/nothing")
+			url := e.url + pick(clockPath, clockPath, "/live/radio", "/vod/clip", "/nothing")
 			method := pick("DESCRIBE", "SETUP", "SETUP", "PLAY", "PLAY", "PAUSE", "TEARDOWN", "OPTIONS", "GET_PARAMETER", "ANNOUNCE", "XPLAY")
 			if method == "SETUP" {
 				url += pick("/trackID=0", "/trackID=1", "/trackID=7", "", "?a/trackID=0", "/trackID=1/")
 			}
-			header := []string{pick(overTCP, overTCP, overUDP(22000+2*rng.IntN(50)), multicast, "Transport: nonsense")}
+			header := []string{pick(overTCP, overTCP, overUDP(22000+2*rng.IntN(50)), overMulticast, "Transport: nonsense")}
 			if rng.IntN(2) == 0 {
 				header = append(header, id)
 			}
-			res := c.ask(method, url, header...)
+			res := c.roundTrip(method, url, header...)
 			if res.Code == 0 {
 				break
 			}
 			if res.Header.Get("Session") != "" {
 				mu.Lock()
-				*ids = append(*ids, sessionID(res))
+				*ids = append(*ids, sessionHeader(res))
 				mu.Unlock()
 			}
 		}

@@ -42,23 +42,23 @@ import (
 //	one datagram and allocation per viewer; packets over 1472 bytes           it sends no media: TestLargePackets
 
 // Multicast is not offered, so that nobody can pause it.
-func TestNoMulticast(t *testing.T) {
+func TestMulticastIsOffByDefault(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
-	e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
-	c := talk(t, e)
-	for _, transport := range []string{multicast, "Transport: RTP/AVP/UDP;multicast;destination=239.1.1.1;port=5000-5001;ttl=127", "Transport: RTP/AVP;unicast;multicast;client_port=5000-5001"} {
-		res := c.ask("SETUP", e.url+clock+"/trackID=0", transport)
+	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
+	c := dialRaw(t, e)
+	for _, transport := range []string{overMulticast, "Transport: RTP/AVP/UDP;multicast;destination=239.1.1.1;port=5000-5001;ttl=127", "Transport: RTP/AVP;unicast;multicast;client_port=5000-5001"} {
+		res := c.roundTrip("SETUP", e.url+clockPath+"/trackID=0", transport)
 		if res.Code != 461 {
 			t.Errorf("%s: SETUP answered %d, want 461", transport, res.Code)
 		}
 		for _, method := range []string{"PLAY", "PAUSE"} {
-			if res := c.ask(method, e.url+clock); res.Code != 454 {
+			if res := c.roundTrip(method, e.url+clockPath); res.Code != 454 {
 				t.Errorf("%s: %s answered %d, want 454", transport, method, res.Code)
 			}
 		}
 	}
-	more(t, 0, 1, edgetest.Watch(t, e.url+clock+"?vlcmulticast", "tcp"))
+	waitPackets(t, 0, 1, edgetest.Watch(t, e.url+clockPath+"?vlcmulticast", "tcp"))
 }
 
 // An origin that refuses a keep-alive has forgotten the session: it is asked anew
@@ -69,13 +69,13 @@ func TestKeepAliveRefused(t *testing.T) {
 	for _, code := range []string{"401 Unauthorized", "454 Session Not Found"} {
 		var mu sync.Mutex
 		playing := false
-		l := (&liar{play: every(func(n uint16) []byte { return frameOf(0, 96, n, key) }), answer: func(req *wire.Request) []byte {
+		l := (&scriptedOrigin{play: writeAt25Hz(func(n uint16) []byte { return interleavedRTP(0, 96, n, key) }), override: func(req *wire.Request) []byte {
 			mu.Lock()
 			defer mu.Unlock()
 			cseq := req.Header.Get("CSeq")
 			switch req.Method {
 			case "SETUP":
-				return fmt.Appendf(nil, "RTSP/1.0 200 OK\r\nCSeq: %s\r\nSession: 1;timeout=1\r\nTransport: RTP/AVP/TCP;unicast;interleaved=%s\r\n\r\n", cseq, joinedChannels(req))
+				return fmt.Appendf(nil, "RTSP/1.0 200 OK\r\nCSeq: %s\r\nSession: 1;timeout=1\r\nTransport: RTP/AVP/TCP;unicast;interleaved=%s\r\n\r\n", cseq, requestedChannels(req))
 			case "PLAY":
 				playing = true
 			case "OPTIONS", "GET_PARAMETER":
@@ -85,11 +85,11 @@ func TestKeepAliveRefused(t *testing.T) {
 				}
 			}
 			return nil
-		}}).run(t)
-		e := newEdge(t, edgeOptions(), balancer(t, l.url))
+		}}).start(t)
+		e := startEdge(t, edgeOptions(), newBalancer(t, l.url))
 		w := edgetest.Watch(t, e.url+"/cam", "tcp")
-		proxytest.WaitFor(t, code+": another pull", func() bool { return e.feed("/cam").Pulls >= 2 })
-		more(t, 0, 5, w)
+		proxytest.WaitFor(t, code+": another pull", func() bool { return e.feedStatus("/cam").Pulls >= 2 })
+		waitPackets(t, 0, 5, w)
 		if err := w.Err(); err != nil {
 			t.Errorf("%s: the viewer ended: %v", code, err)
 		}
@@ -97,30 +97,30 @@ func TestKeepAliveRefused(t *testing.T) {
 }
 
 // Who waits for an origin holds up nobody, whatever session others name meanwhile.
-func TestWaitingHoldsUpNobody(t *testing.T) {
+func TestSlowOriginBlocksNoOtherSession(t *testing.T) {
 	t.Parallel()
 	key := append([]byte{0x65}, make([]byte, 100)...)
-	l := (&liar{play: every(func(n uint16) []byte { return frameOf(0, 96, n, key) }), answer: func(req *wire.Request) []byte {
+	l := (&scriptedOrigin{play: writeAt25Hz(func(n uint16) []byte { return interleavedRTP(0, 96, n, key) }), override: func(req *wire.Request) []byte {
 		if strings.HasSuffix(req.URL, "/slow") && req.Method == "DESCRIBE" {
 			return []byte("\r\n")
 		}
 		return nil
-	}}).run(t)
-	e := newEdge(t, edgeOptions(), balancer(t, l.url))
-	a := talk(t, e)
-	id := sessionID(a.ask("SETUP", e.url+"/cam/trackID=0", overTCP))
-	a.say("SETUP", e.url+"/slow/trackID=0", id, "Transport: RTP/AVP/TCP;unicast") // nothing is to come
-	proxytest.WaitFor(t, "the origin is waited for", func() bool { return e.feed("/slow") != nil })
-	if res := talk(t, e).ask("OPTIONS", e.url+"/cam", id); res.Code != 200 { // by the front: first on its connection
+	}}).start(t)
+	e := startEdge(t, edgeOptions(), newBalancer(t, l.url))
+	a := dialRaw(t, e)
+	id := sessionHeader(a.roundTrip("SETUP", e.url+"/cam/trackID=0", overTCP))
+	a.send("SETUP", e.url+"/slow/trackID=0", id, "Transport: RTP/AVP/TCP;unicast") // nothing is to come
+	proxytest.WaitFor(t, "the origin is waited for", func() bool { return e.feedStatus("/slow") != nil })
+	if res := dialRaw(t, e).roundTrip("OPTIONS", e.url+"/cam", id); res.Code != 200 { // by the front: first on its connection
 		t.Errorf("OPTIONS answered %d", res.Code)
 	}
-	b := talk(t, e)
-	b.ask("DESCRIBE", e.url+"/cam")
-	if res := b.ask("OPTIONS", e.url+"/cam", id); res.Code != 454 {
+	b := dialRaw(t, e)
+	b.roundTrip("DESCRIBE", e.url+"/cam")
+	if res := b.roundTrip("OPTIONS", e.url+"/cam", id); res.Code != 454 {
 		t.Errorf("OPTIONS with another's session answered %d", res.Code)
 	}
-	more(t, 0, 5, edgetest.Watch(t, e.url+"/cam", "tcp"))
-	if f := e.feed("/slow"); f == nil || f.State != "opening" {
+	waitPackets(t, 0, 5, edgetest.Watch(t, e.url+"/cam", "tcp"))
+	if f := e.feedStatus("/slow"); f == nil || f.State != "opening" {
 		t.Error("it is not waited for any more: this tests nothing")
 	}
 }
@@ -129,8 +129,8 @@ func TestWaitingHoldsUpNobody(t *testing.T) {
 func TestStatusDuringSetup(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
-	e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
-	more(t, 0, 1, edgetest.Watch(t, e.url+clock, "tcp"))
+	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
+	waitPackets(t, 0, 1, edgetest.Watch(t, e.url+clockPath, "tcp"))
 	ctx, stop := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -139,12 +139,12 @@ func TestStatusDuringSetup(t *testing.T) {
 		}
 	})
 	for range 10 {
-		c := talk(t, e)
-		id := sessionID(c.ask("SETUP", e.url+clock+"/trackID=0", overTCP))
-		c.ask("SETUP", e.url+clock+"/trackID=1", "Transport: RTP/AVP/TCP;unicast", id)
-		c.ask("PLAY", e.url+clock, id)
-		c.ask("PAUSE", e.url+clock, id)
-		c.ask("TEARDOWN", e.url+clock, id)
+		c := dialRaw(t, e)
+		id := sessionHeader(c.roundTrip("SETUP", e.url+clockPath+"/trackID=0", overTCP))
+		c.roundTrip("SETUP", e.url+clockPath+"/trackID=1", "Transport: RTP/AVP/TCP;unicast", id)
+		c.roundTrip("PLAY", e.url+clockPath, id)
+		c.roundTrip("PAUSE", e.url+clockPath, id)
+		c.roundTrip("TEARDOWN", e.url+clockPath, id)
 	}
 	stop()
 	wg.Wait()
@@ -153,7 +153,7 @@ func TestStatusDuringSetup(t *testing.T) {
 // Feeds share what they know of an origin's TLS: none writes into it.
 func TestSharedTLSConfig(t *testing.T) {
 	t.Parallel()
-	server, client := selfSigned(t)
+	server, client := selfSignedTLS(t)
 	origin := edgetest.Origin(t, origintest.Options{Addr: "127.0.0.1:0", TLS: server})
 	u, _ := url.Parse(origin.URL())
 	shared := client.Clone()
@@ -164,13 +164,13 @@ func TestSharedTLSConfig(t *testing.T) {
 		if err != nil {
 			return nil, err
 		}
-		return &proxy.Link{Conn: c, URL: &url.URL{Scheme: "rtsps", Host: u.Host, Path: clock}, TLS: shared, Origin: u.Host, Fail: func(error) {}}, nil
+		return &proxy.Link{Conn: c, URL: &url.URL{Scheme: "rtsps", Host: u.Host, Path: clockPath}, TLS: shared, Origin: u.Host, Fail: func(error) {}}, nil
 	}}
-	e := newEdge(t, edgeOptions(), up)
+	e := startEdge(t, edgeOptions(), up)
 	var wg sync.WaitGroup
 	for i := range 3 {
 		wg.Go(func() {
-			if res := talk(t, e).ask("DESCRIBE", fmt.Sprint(e.url, "/", i)); res.Code != 200 {
+			if res := dialRaw(t, e).roundTrip("DESCRIBE", fmt.Sprint(e.url, "/", i)); res.Code != 200 {
 				t.Errorf("DESCRIBE answered %d", res.Code)
 			}
 		})
@@ -185,15 +185,15 @@ func TestSharedTLSConfig(t *testing.T) {
 func TestLongRequests(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
-	e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
-	f := func(query string, fields ...string) {
+	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
+	f := func(query string, headers ...string) {
 		t.Helper()
-		c := talk(t, e)
-		if res := c.ask("DESCRIBE", e.url+clock+query, fields...); res.Code != 200 {
+		c := dialRaw(t, e)
+		if res := c.roundTrip("DESCRIBE", e.url+clockPath+query, headers...); res.Code != 200 {
 			t.Errorf("DESCRIBE answered %d", res.Code)
 		}
-		id := sessionID(c.ask("SETUP", e.url+clock+"/trackID=0"+query, append(fields, overTCP)...))
-		if res := c.ask("PLAY", e.url+clock+query, append(fields, id)...); res.Code != 200 {
+		id := sessionHeader(c.roundTrip("SETUP", e.url+clockPath+"/trackID=0"+query, append(headers, overTCP)...))
+		if res := c.roundTrip("PLAY", e.url+clockPath+query, append(headers, id)...); res.Code != 200 {
 			t.Errorf("PLAY answered %d", res.Code)
 		}
 	}

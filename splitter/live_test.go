@@ -31,11 +31,11 @@ func TestMode(t *testing.T) {
 }
 
 // Fifty viewers who come at once cost the origin one connection and one pull.
-func TestOnePullForAll(t *testing.T) {
+func TestViewersShareOnePull(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
-	e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
-	watchers := crowd(t, 50, e.url+clock, "tcp")
+	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
+	watchers := openViewers(t, 50, e.url+clockPath, "tcp")
 	edgetest.WaitForPackets(t, watchers, 0, 10)
 	if c := origin.Counts(); c.Pulls != 1 || c.Connections != 1 {
 		t.Errorf("50 viewers at once: %d pulls on %d connections, want 1 on 1", c.Pulls, c.Connections)
@@ -46,16 +46,16 @@ func TestOnePullForAll(t *testing.T) {
 }
 
 // Fifty requests at once, before anything is known of the path: the origin is asked once.
-func TestOneQuestionForAll(t *testing.T) {
+func TestConcurrentDescribesAreCoalesced(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
-	e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
-	conns := make([]talker, 50)
+	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
+	conns := make([]rawClient, 50)
 	for i := range conns {
-		conns[i] = talk(t, e)
+		conns[i] = dialRaw(t, e)
 	}
 	for _, c := range conns {
-		c.Send("DESCRIBE", clock)
+		c.Send("DESCRIBE", clockPath)
 	}
 	for _, c := range conns {
 		c.WantStatus(200)
@@ -73,15 +73,15 @@ func TestOriginRestart(t *testing.T) {
 		t.Run(transport, func(t *testing.T) {
 			t.Parallel()
 			origin := edgetest.Origin(t, origintest.Options{})
-			e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
-			watchers := crowd(t, 10, e.url+clock, transport)
+			e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
+			watchers := openViewers(t, 10, e.url+clockPath, transport)
 			edgetest.WaitForPackets(t, watchers, 0, 30)
 			origin.Die()
-			proxytest.WaitFor(t, "feed away", func() bool { return e.feed(clock).State == "away" })
+			proxytest.WaitFor(t, "feed away", func() bool { return e.feedStatus(clockPath).State == "away" })
 			if err := origin.Revive(); err != nil {
 				t.Fatal(err)
 			}
-			proxytest.WaitFor(t, "another pull", func() bool { return origin.Counts().Pulls > 1 && e.feed(clock).State == "up" })
+			proxytest.WaitFor(t, "another pull", func() bool { return origin.Counts().Pulls > 1 && e.feedStatus(clockPath).State == "up" })
 			edgetest.WaitForPackets(t, watchers, 0, 60)
 			edgetest.WaitForPackets(t, watchers, 1, 10)
 			for _, w := range watchers {
@@ -89,10 +89,10 @@ func TestOriginRestart(t *testing.T) {
 					t.Errorf("viewer ended: %v", err)
 				}
 				for track, rate := range []float64{90000, 48000} {
-					continues(t, w.Received(track), rate, transport == "tcp")
+					checkContinuity(t, w.Received(track), rate, transport == "tcp")
 				}
 			}
-			if n, most := origin.Counts().Pulls, e.feed(clock).Pulls; n > int(most) {
+			if n, most := origin.Counts().Pulls, e.feedStatus(clockPath).Pulls; n > int(most) {
 				t.Errorf("%d pulls after a restart, the feed knows of %d", n, most)
 			}
 		})
@@ -103,7 +103,7 @@ func TestOriginRestart(t *testing.T) {
 // SSRC, and numbers and time stamps that go on. How exactly they do is for tests in made-up time:
 // TestSourceComesBack, TestStalledOrigin, TestTracksGoOnAfterTheSameGap. Here an origin or a
 // socket whose reader gets too little of the machine may lose some.
-func continues(t testing.TB, ps []edgetest.Packet, rate float64, whole bool) {
+func checkContinuity(t testing.TB, ps []edgetest.Packet, rate float64, whole bool) {
 	t.Helper()
 	for i, p := range ps[1:] {
 		prev := ps[i]
@@ -120,7 +120,7 @@ func continues(t testing.TB, ps []edgetest.Packet, rate float64, whole bool) {
 }
 
 // unharmed checks that viewers go on, and that the edge has left out nothing for them.
-func unharmed(t testing.TB, e *edge, ws ...*edgetest.Watcher) {
+func checkNoLoss(t testing.TB, e *edge, ws ...*edgetest.Watcher) {
 	t.Helper()
 	for _, w := range ws {
 		if err := w.Err(); err != nil {
@@ -130,7 +130,7 @@ func unharmed(t testing.TB, e *edge, ws ...*edgetest.Watcher) {
 			t.Errorf("a viewer who behaves lost %d packets", n)
 		}
 	}
-	for _, v := range e.feed(clock).Viewers {
+	for _, v := range e.feedStatus(clockPath).Viewers {
 		if v.Jumps > 0 {
 			t.Errorf("a viewer who behaves was %d times left behind", v.Jumps)
 		}
@@ -139,33 +139,33 @@ func unharmed(t testing.TB, e *edge, ws ...*edgetest.Watcher) {
 
 // A new viewer gets the last key frame first, without waiting for another, and RTP-Info says
 // so truly.
-func TestStartsAtKeyFrame(t *testing.T) {
+func TestStartsAtKeyframe(t *testing.T) {
 	t.Parallel()
 	proxytest.Tries(t, 3, startsAtKeyFrame) // key frames are kept for 10 s
 }
 
 func startsAtKeyFrame(t testing.TB) {
 	origin := edgetest.Origin(t, origintest.Options{})
-	e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
-	before := edgetest.Watch(t, e.url+clock, "tcp")
+	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
+	before := edgetest.Watch(t, e.url+clockPath, "tcp")
 	for range 3 {
-		nextKeyFrame(t, before)
+		waitNextKeyframe(t, before)
 		origin.Stall(true) // there is nothing to wait for
-		viewers := map[string]*edgetest.Watcher{"tcp": edgetest.Watch(t, e.url+clock, "tcp"), "udp": edgetest.Watch(t, e.url+clock, "udp")}
+		viewers := map[string]*edgetest.Watcher{"tcp": edgetest.Watch(t, e.url+clockPath, "tcp"), "udp": edgetest.Watch(t, e.url+clockPath, "udp")}
 		for transport, w := range viewers {
 			proxytest.WaitFor(t, transport+": a key frame", func() bool { return w.Stats().FirstKeyAfter > 0 })
 		}
 		origin.Stall(false)
 		for transport, w := range viewers {
-			more(t, 1, 5, w)
-			startsAsTold(t, w, transport)
+			waitPackets(t, 1, 5, w)
+			checkStart(t, w, transport)
 			w.Leave()
 		}
 	}
 }
 
 // nextKeyFrame waits until a key frame has come that w did not have yet.
-func nextKeyFrame(t testing.TB, w *edgetest.Watcher) {
+func waitNextKeyframe(t testing.TB, w *edgetest.Watcher) {
 	t.Helper()
 	known := len(w.Received(0))
 	proxytest.WaitFor(t, "the next key frame", func() bool {
@@ -174,13 +174,15 @@ func nextKeyFrame(t testing.TB, w *edgetest.Watcher) {
 }
 
 // begins reports whether a payload is a key frame's, or of what stands before it.
-func begins(payload []byte) bool { return rtp.H264.IsKey(payload) || rtp.H264.IsFramePrefix(payload) }
+func startsKeyframe(payload []byte) bool {
+	return rtp.H264.IsKey(payload) || rtp.H264.IsFramePrefix(payload)
+}
 
 // startsAsTold checks the first packets of a viewer against what he was told of them.
-func startsAsTold(t testing.TB, w *edgetest.Watcher, transport string) {
+func checkStart(t testing.TB, w *edgetest.Watcher, transport string) {
 	t.Helper()
 	first := w.Received(0)[0]
-	if !begins(first.Head) {
+	if !startsKeyframe(first.Head) {
 		t.Errorf("%s: first packet begins with NAL unit type %d, want a key frame's", transport, first.Head[0]&31)
 	}
 	for track, tr := range w.Tracks() {
@@ -204,13 +206,13 @@ func startsAsTold(t testing.TB, w *edgetest.Watcher, transport string) {
 func TestSenderReports(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
-	e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
-	before := edgetest.Watch(t, e.url+clock, "tcp")
+	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
+	before := edgetest.Watch(t, e.url+clockPath, "tcp")
 	proxytest.WaitFor(t, "the feed's clock has settled", func() bool { return len(before.Reports()) >= 2 })
 	for _, transport := range []string{"tcp", "udp"} {
-		w := edgetest.Watch(t, e.url+clock, transport)
-		more(t, 0, 10, w)
-		related(t, w, before)
+		w := edgetest.Watch(t, e.url+clockPath, transport)
+		waitPackets(t, 0, 10, w)
+		checkTrackSync(t, w, before)
 	}
 }
 
@@ -223,13 +225,13 @@ func TestFirstSenderReports(t *testing.T) {
 
 func firstSenderReports(t testing.TB) {
 	origin := edgetest.Origin(t, origintest.Options{})
-	e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
-	var pictures, before atomic.Int64
-	w, err := edgetest.Open(rtspclient.Options{URL: e.url + clock, OnPacket: func(track int, p []byte) {
+	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
+	var frames, before atomic.Int64
+	w, err := edgetest.Open(rtspclient.Options{URL: e.url + clockPath, OnPacket: func(track int, p []byte) {
 		if track == 0 && rtp.Marker(p) {
-			pictures.Add(1)
+			frames.Add(1)
 		}
-	}, OnRTCP: func(int, []byte) { before.CompareAndSwap(0, 1+pictures.Load()) }})
+	}, OnRTCP: func(int, []byte) { before.CompareAndSwap(0, 1+frames.Load()) }})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -238,15 +240,15 @@ func firstSenderReports(t testing.TB) {
 	if n := before.Load() - 1; n > 3*25 {
 		t.Errorf("%d pictures came before the first report", n)
 	}
-	related(t, w, w)
+	checkTrackSync(t, w, w)
 }
 
 // related checks that a viewer's reports put packets of both tracks that came together at
 // about the same time of one clock. order is a viewer over TCP, who sees what came together.
-func related(t testing.TB, w, order *edgetest.Watcher) {
+func checkTrackSync(t testing.TB, w, order *edgetest.Watcher) {
 	t.Helper()
 	proxytest.WaitFor(t, "reports of both tracks", func() bool { return len(w.Reports()) >= 2 })
-	more(t, 1, 1, order)
+	waitPackets(t, 1, 1, order)
 	audio, video := order.Received(1), order.Received(0)
 	a := audio[len(audio)-1]
 	v := video[0]
@@ -269,11 +271,11 @@ func related(t testing.TB, w, order *edgetest.Watcher) {
 		t.Fatalf("reports of %d tracks, want those of both", len(at))
 	}
 	// Exactly they are related in made-up time: here each packet may have been late.
-	pictures, sound := at[v.SSRC](v.Stamp), at[a.SSRC](a.Stamp)
-	if d := pictures.Sub(sound); d.Abs() > time.Second {
+	frames, sound := at[v.SSRC](v.Stamp), at[a.SSRC](a.Stamp)
+	if d := frames.Sub(sound); d.Abs() > time.Second {
 		t.Errorf("reports put the tracks %v apart", d)
 	}
-	if d := time.Since(pictures); d.Abs() > proxytest.Timeout {
+	if d := time.Since(frames); d.Abs() > proxytest.Timeout {
 		t.Errorf("reports are %v off the clock", d)
 	}
 }
@@ -284,12 +286,12 @@ func TestLinger(t *testing.T) {
 	origin := edgetest.Origin(t, origintest.Options{})
 	o := edgeOptions()
 	o.Linger = 300 * time.Millisecond
-	e := newEdge(t, o, balancer(t, origin.URL()))
+	e := startEdge(t, o, newBalancer(t, origin.URL()))
 	if c := origin.Counts(); c.Connections != 0 {
 		t.Fatalf("%d connections before the first viewer", c.Connections)
 	}
-	w := edgetest.Watch(t, e.url+clock, "tcp")
-	more(t, 0, 60, w) // longer than the grace between DESCRIBE and SETUP
+	w := edgetest.Watch(t, e.url+clockPath, "tcp")
+	waitPackets(t, 0, 60, w) // longer than the grace between DESCRIBE and SETUP
 	left := time.Now()
 	w.Leave()
 	proxytest.WaitFor(t, "pull ended", func() bool { return origin.Counts().Playing == 0 })
@@ -298,20 +300,20 @@ func TestLinger(t *testing.T) {
 	}
 	proxytest.WaitFor(t, "connection closed", func() bool { return origin.Counts().Open == 0 })
 	// And it begins anew.
-	more(t, 0, 5, edgetest.Watch(t, e.url+clock, "tcp"))
+	waitPackets(t, 0, 5, edgetest.Watch(t, e.url+clockPath, "tcp"))
 	if c := origin.Counts(); c.Pulls != 2 {
 		t.Errorf("%d pulls, want 2", c.Pulls)
 	}
 }
 
 // A viewer who is there within the linger finds the feed as it was.
-func TestZappingBackIsFree(t *testing.T) {
+func TestReturningViewerReusesPull(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
-	e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
+	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
 	for range 3 {
-		w := edgetest.Watch(t, e.url+clock, "tcp")
-		more(t, 0, 5, w)
+		w := edgetest.Watch(t, e.url+clockPath, "tcp")
+		waitPackets(t, 0, 5, w)
 		w.Leave()
 	}
 	if c := origin.Counts(); c.Pulls != 1 {
@@ -321,11 +323,11 @@ func TestZappingBackIsFree(t *testing.T) {
 
 // Each way in which there is nothing to see has its code. Only a mute origin is waited for:
 // the others are answered long before the time-out.
-func TestRefusals(t *testing.T) {
+func TestErrorStatusCodes(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
-	mute := edgetest.Origin(t, origintest.Options{})
-	mute.Mute(true)
+	silentServer := edgetest.Origin(t, origintest.Options{})
+	silentServer.Mute(true)
 	locked := edgetest.Origin(t, origintest.Options{User: "u", Password: "p"})
 	f := func(what string, up proxy.Upstream, path string, want int) {
 		t.Helper()
@@ -333,8 +335,8 @@ func TestRefusals(t *testing.T) {
 		if want == 504 {
 			o.Timeout = 300 * time.Millisecond
 		}
-		e := newEdge(t, o, up)
-		got := ask(t, e, 1, request("DESCRIBE", e.url+path, "CSeq: 7"))[0]
+		e := startEdge(t, o, up)
+		got := sendRaw(t, e, 1, formatRequest("DESCRIBE", e.url+path, "CSeq: 7"))[0]
 		if !strings.HasPrefix(got, fmt.Sprint(want, " ")) || !strings.Contains(got, "CSeq: 7\n") {
 			t.Errorf("%s: %q, want %d", what, got, want)
 		}
@@ -342,31 +344,31 @@ func TestRefusals(t *testing.T) {
 			t.Errorf("%s: no Retry-After in %q", what, got)
 		}
 	}
-	f("unknown path", balancer(t, origin.URL()), "/live/nothing", 404)
-	f("no origin", balancer(t), clock, 404)
-	f("dead origin", balancer(t, "rtsp://"+proxytest.ClosedAddr(t)), clock, 503)
-	f("mute origin", balancer(t, mute.URL()), clock, 504)
-	f("wrong password", balancer(t, locked.URL()), clock, 502)
-	f("climbing path", balancer(t, origin.URL()), "/live/%2e%2e/clock", 400)
+	f("unknown path", newBalancer(t, origin.URL()), "/live/nothing", 404)
+	f("no origin", newBalancer(t), clockPath, 404)
+	f("dead origin", newBalancer(t, "rtsp://"+proxytest.ClosedAddr(t)), clockPath, 503)
+	f("mute origin", newBalancer(t, silentServer.URL()), clockPath, 504)
+	f("wrong password", newBalancer(t, locked.URL()), clockPath, 502)
+	f("climbing path", newBalancer(t, origin.URL()), "/live/%2e%2e/clock", 400)
 }
 
 // A dead origin is passed over for the next one.
-func TestNextOrigin(t *testing.T) {
+func TestDeadOriginIsSkipped(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
-	e := newEdge(t, edgeOptions(), balancer(t, "rtsp://"+proxytest.ClosedAddr(t), origin.URL()))
-	more(t, 0, 5, edgetest.Watch(t, e.url+clock, "tcp"))
+	e := startEdge(t, edgeOptions(), newBalancer(t, "rtsp://"+proxytest.ClosedAddr(t), origin.URL()))
+	waitPackets(t, 0, 5, edgetest.Watch(t, e.url+clockPath, "tcp"))
 }
 
 // An unknown path asked for by many costs the origin one question a second.
-func TestUnknownPathIsRemembered(t *testing.T) {
+func TestNotFoundIsCached(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
-	e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
+	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
 	start := time.Now()
 	var wg sync.WaitGroup
 	for range 20 {
-		wg.Go(func() { ask(t, e, 1, request("DESCRIBE", e.url+"/live/nothing", "CSeq: 1")) })
+		wg.Go(func() { sendRaw(t, e, 1, formatRequest("DESCRIBE", e.url+"/live/nothing", "CSeq: 1")) })
 	}
 	wg.Wait()
 	if n, most := origin.Counts().Requests["DESCRIBE"], 2+int(time.Since(start)/time.Second); n > most {
@@ -375,24 +377,24 @@ func TestUnknownPathIsRemembered(t *testing.T) {
 }
 
 // Stored streams and back channels are the next rung's.
-func TestLeavesWhatIsNotLive(t *testing.T) {
+func TestNonLiveGoesToNextMode(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
-	e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
+	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
 	for range 3 {
-		if got := ask(t, e, 1, request("DESCRIBE", e.url+"/vod/clip", "CSeq: 1")); !strings.HasPrefix(got[0], "299") {
+		if got := sendRaw(t, e, 1, formatRequest("DESCRIBE", e.url+"/vod/clip", "CSeq: 1")); !strings.HasPrefix(got[0], "299") {
 			t.Errorf("stored stream: %q, want it left", got)
 		}
 	}
 	if n := origin.Counts().Requests["DESCRIBE"]; n != 1 {
 		t.Errorf("the origin was asked %d times what it is, want once", n)
 	}
-	got := ask(t, e, 1, request("DESCRIBE", e.url+clock, "CSeq: 1", "Require: www.onvif.org/ver20/backchannel"))
+	got := sendRaw(t, e, 1, formatRequest("DESCRIBE", e.url+clockPath, "CSeq: 1", "Require: www.onvif.org/ver20/backchannel"))
 	if !strings.HasPrefix(got[0], "299") {
 		t.Errorf("back channel: %q, want it left", got)
 	}
 	// On a connection that is ours already, the viewer has to dial again.
-	if got := ask(t, e, 2, request("DESCRIBE", e.url+clock, "CSeq: 1"), request("DESCRIBE", e.url+"/vod/clip", "CSeq: 2")); len(got) != 2 || !strings.HasPrefix(got[1], "end:") {
+	if got := sendRaw(t, e, 2, formatRequest("DESCRIBE", e.url+clockPath, "CSeq: 1"), formatRequest("DESCRIBE", e.url+"/vod/clip", "CSeq: 2")); len(got) != 2 || !strings.HasPrefix(got[1], "end:") {
 		t.Errorf("stored stream after a live one: %q, want the connection closed", got)
 	}
 }
@@ -401,15 +403,15 @@ func TestLeavesWhatIsNotLive(t *testing.T) {
 func TestPauseAndPlay(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
-	e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
+	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
 	for _, transport := range []string{"tcp", "udp"} {
-		w := edgetest.Watch(t, e.url+clock, transport)
-		more(t, 0, 30, w)
+		w := edgetest.Watch(t, e.url+clockPath, transport)
+		waitPackets(t, 0, 30, w)
 		ctx := context.Background()
 		if err := w.Pause(ctx); err != nil {
 			t.Fatal(err)
 		}
-		if st := e.feed(clock); st.Viewers[len(st.Viewers)-1].State != "paused" {
+		if st := e.feedStatus(clockPath); st.Viewers[len(st.Viewers)-1].State != "paused" {
 			t.Errorf("%s: state %q after PAUSE", transport, st.Viewers[len(st.Viewers)-1].State)
 		}
 		proxytest.WaitFor(t, "silence", func() bool {
@@ -422,7 +424,7 @@ func TestPauseAndPlay(t *testing.T) {
 		if err := w.Play(ctx, "npt=now-"); err != nil {
 			t.Fatal(err)
 		}
-		more(t, 0, 30, w)
+		waitPackets(t, 0, 30, w)
 		first := slices.IndexFunc(w.Received(0)[n:], func(p edgetest.Packet) bool { return p.Seq == *w.Tracks()[0].Seq })
 		if first < 0 {
 			t.Fatalf("%s: the packet that RTP-Info names does not come", transport)
@@ -430,7 +432,7 @@ func TestPauseAndPlay(t *testing.T) {
 		if transport == "tcp" && first > 0 {
 			t.Errorf("%d packets come before the key frame", first)
 		}
-		if p := w.Received(0)[n+first]; !begins(p.Head) {
+		if p := w.Received(0)[n+first]; !startsKeyframe(p.Head) {
 			t.Errorf("%s: PLAY after PAUSE begins with NAL unit type %d", transport, p.Head[0]&31)
 		}
 		if err := w.Play(ctx, "npt=0-"); err != nil { // a second one changes nothing
@@ -444,10 +446,10 @@ func TestPauseAndPlay(t *testing.T) {
 func TestPublishRefused(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
-	e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
-	got := ask(t, e, 3, request("ANNOUNCE", e.url+clock, "CSeq: 1", "Content-Type: application/sdp"),
-		request("RECORD", e.url+clock, "CSeq: 2", "Session: 1"),
-		request("DESCRIBE", e.url+clock, "CSeq: 3"))
+	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
+	got := sendRaw(t, e, 3, formatRequest("ANNOUNCE", e.url+clockPath, "CSeq: 1", "Content-Type: application/sdp"),
+		formatRequest("RECORD", e.url+clockPath, "CSeq: 2", "Session: 1"),
+		formatRequest("DESCRIBE", e.url+clockPath, "CSeq: 3"))
 	for i, want := range []string{"405", "405", "200"} {
 		if i >= len(got) || !strings.HasPrefix(got[i], want) {
 			t.Fatalf("answers %q, want 405, 405, 200", got)
@@ -456,14 +458,14 @@ func TestPublishRefused(t *testing.T) {
 }
 
 // The description that viewers get leaks nothing of the origin.
-func TestDescription(t *testing.T) {
+func TestSDPHidesOrigin(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{User: "cam", Password: "secret"})
 	u, _ := url.Parse(origin.URL())
 	u.User = url.UserPassword("cam", "secret")
-	e := newEdge(t, edgeOptions(), balancer(t, u.String()))
-	got := ask(t, e, 1, request("DESCRIBE", e.url+clock+"?token=abc", "CSeq: 1"))[0]
-	for _, want := range []string{"200 OK", "Content-Base: " + e.url + clock + "/\n", "a=control:trackID=0", "a=control:trackID=1", "a=range:npt=now-", "sprop-parameter-sets", "Server: Weir"} {
+	e := startEdge(t, edgeOptions(), newBalancer(t, u.String()))
+	got := sendRaw(t, e, 1, formatRequest("DESCRIBE", e.url+clockPath+"?token=abc", "CSeq: 1"))[0]
+	for _, want := range []string{"200 OK", "Content-Base: " + e.url + clockPath + "/\n", "a=control:trackID=0", "a=control:trackID=1", "a=range:npt=now-", "sprop-parameter-sets", "Server: Weir"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("description lacks %q:\n%s", want, got)
 		}
@@ -476,14 +478,14 @@ func TestDescription(t *testing.T) {
 }
 
 // A viewer may choose his channels, and one track only.
-func TestChosenChannels(t *testing.T) {
+func TestClientChoosesInterleavedChannels(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
-	e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
-	c := talk(t, e)
-	id := sessionID(c.ask("SETUP", e.url+clock+"/trackID=1", "Transport: RTP/AVP/TCP;unicast;interleaved=6-7"))
-	c.ask("PLAY", e.url+clock, id)
-	if frames, others := channels(c.In, 20); frames[6] < 15 || len(others) > 0 {
+	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
+	c := dialRaw(t, e)
+	id := sessionHeader(c.roundTrip("SETUP", e.url+clockPath+"/trackID=1", "Transport: RTP/AVP/TCP;unicast;interleaved=6-7"))
+	c.roundTrip("PLAY", e.url+clockPath, id)
+	if frames, others := countFrames(c.In, 20); frames[6] < 15 || len(others) > 0 {
 		t.Errorf("audio on channel 6 alone: got channels %v and others %v", frames, others)
 	}
 }
@@ -493,12 +495,12 @@ func TestChosenChannels(t *testing.T) {
 func TestChangedSSRC(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
-	e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
-	w := edgetest.Watch(t, e.url+clock, "tcp")
-	more(t, 0, 10, w)
+	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
+	w := edgetest.Watch(t, e.url+clockPath, "tcp")
+	waitPackets(t, 0, 10, w)
 	origin.ChangeSSRC()
-	more(t, 0, 60, w)
-	continues(t, w.Received(0), 90000, true)
+	waitPackets(t, 0, 60, w)
+	checkContinuity(t, w.Received(0), 90000, true)
 	if err := w.Err(); err != nil || origin.Counts().Pulls != 1 {
 		t.Errorf("viewer ended: %v; %d pulls, want 1", err, origin.Counts().Pulls)
 	}
@@ -508,38 +510,38 @@ func TestChangedSSRC(t *testing.T) {
 func TestUpstreamLossStaysVisible(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
-	e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
-	w := edgetest.Watch(t, e.url+clock, "tcp")
-	more(t, 0, 10, w)
+	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
+	w := edgetest.Watch(t, e.url+clockPath, "tcp")
+	waitPackets(t, 0, 10, w)
 	origin.Lose(20)
 	proxytest.WaitFor(t, "loss", func() bool { return w.Stats().Lost >= 3 })
 }
 
 // After the wait, viewers of a source that stays away are let go.
-func TestWait(t *testing.T) {
+func TestViewersAreDisconnectedAfterWait(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
 	o := edgeOptions()
 	o.Wait = 700 * time.Millisecond
-	e := newEdge(t, o, balancer(t, origin.URL()))
-	tcp, udp := edgetest.Watch(t, e.url+clock, "tcp"), edgetest.Watch(t, e.url+clock, "udp")
-	more(t, 0, 10, tcp)
-	more(t, 0, 10, udp)
+	e := startEdge(t, o, newBalancer(t, origin.URL()))
+	tcp, udp := edgetest.Watch(t, e.url+clockPath, "tcp"), edgetest.Watch(t, e.url+clockPath, "udp")
+	waitPackets(t, 0, 10, tcp)
+	waitPackets(t, 0, 10, udp)
 	origin.Die()
 	for _, w := range []*edgetest.Watcher{tcp, udp} {
 		proxytest.WaitFor(t, "viewer let go", func() bool { return w.Err() != nil })
 	}
-	proxytest.WaitFor(t, "feed gone", func() bool { return e.feed(clock) == nil })
+	proxytest.WaitFor(t, "feed gone", func() bool { return e.feedStatus(clockPath) == nil })
 	if err := origin.Revive(); err != nil {
 		t.Fatal(err)
 	}
-	more(t, 0, 10, edgetest.Watch(t, e.url+clock, "tcp"))
+	waitPackets(t, 0, 10, edgetest.Watch(t, e.url+clockPath, "tcp"))
 }
 
 // A camera behind TLS and Digest, under a path of its own.
-func TestSecureSource(t *testing.T) {
+func TestPullWithTLSAndDigest(t *testing.T) {
 	t.Parallel()
-	cfg, pool := selfSigned(t)
+	cfg, pool := selfSignedTLS(t)
 	origin := edgetest.Origin(t, origintest.Options{Addr: "127.0.0.1:0", TLS: cfg, User: "cam", Password: "secret"})
 	u, _ := url.Parse(origin.URL())
 	up := &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
@@ -548,11 +550,11 @@ func TestSecureSource(t *testing.T) {
 		if err != nil {
 			return nil, err
 		}
-		far := &url.URL{Scheme: "rtsps", User: url.UserPassword("cam", "secret"), Host: u.Host, Path: clock}
+		far := &url.URL{Scheme: "rtsps", User: url.UserPassword("cam", "secret"), Host: u.Host, Path: clockPath}
 		return &proxy.Link{Conn: c, URL: far, TLS: pool, Origin: u.Host, Fail: func(error) {}}, nil
 	}}
-	e := newEdge(t, edgeOptions(), up)
-	more(t, 0, 10, edgetest.Watch(t, e.url+"/cam/door", "tcp"))
+	e := startEdge(t, edgeOptions(), up)
+	waitPackets(t, 0, 10, edgetest.Watch(t, e.url+"/cam/door", "tcp"))
 }
 
 // Media may come from the origin over UDP, or by trial.
@@ -563,11 +565,11 @@ func TestPullOverUDP(t *testing.T) {
 		origin := edgetest.Origin(t, origintest.Options{UDP: offered})
 		o := edgeOptions()
 		o.Transport = transport
-		e := newEdge(t, o, balancer(t, origin.URL()))
-		w := edgetest.Watch(t, e.url+clock, "tcp")
-		more(t, 0, 40, w)
-		more(t, 1, 20, w)
-		continues(t, w.Received(0), 90000, !offered)
+		e := startEdge(t, o, newBalancer(t, origin.URL()))
+		w := edgetest.Watch(t, e.url+clockPath, "tcp")
+		waitPackets(t, 0, 40, w)
+		waitPackets(t, 1, 20, w)
+		checkContinuity(t, w.Received(0), 90000, !offered)
 	}
 	f("udp", true)
 	f("auto", true)
@@ -575,13 +577,13 @@ func TestPullOverUDP(t *testing.T) {
 }
 
 // A viewer who has gone without a word does not keep his port from the next.
-func TestUDPPortIsTakenOver(t *testing.T) {
+func TestClientPortCanBeReused(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
-	e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
-	setup := request("SETUP", e.url+clock+"/trackID=0", "CSeq: 1", "Transport: RTP/AVP;unicast;client_port=20000-20001")
+	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
+	setup := formatRequest("SETUP", e.url+clockPath+"/trackID=0", "CSeq: 1", "Transport: RTP/AVP;unicast;client_port=20000-20001")
 	for range 3 {
-		if got := ask(t, e, 1, setup)[0]; !strings.HasPrefix(got, "200") {
+		if got := sendRaw(t, e, 1, setup)[0]; !strings.HasPrefix(got, "200") {
 			t.Fatalf("SETUP of a port that was used before: %q", got)
 		}
 	}
@@ -589,47 +591,47 @@ func TestUDPPortIsTakenOver(t *testing.T) {
 
 // A viewer that stops reading is closed after the lag, and the others lose
 // nothing.
-func TestSlowViewerHarmsNobody(t *testing.T) {
+func TestStalledViewerAffectsNoOthers(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
 	o := edgeOptions()
 	o.Lag = 2 * time.Second // who reads has room for seconds in his socket, besides
-	e := newEdge(t, o, balancer(t, origin.URL()))
-	others := crowd(t, 4, e.url+clock, "tcp")
-	slow := stuck(t, e)
-	proxytest.WaitFor(t, "stuck viewer closed", func() bool { return len(e.feed(clock).Viewers) == 4 })
+	e := startEdge(t, o, newBalancer(t, origin.URL()))
+	others := openViewers(t, 4, e.url+clockPath, "tcp")
+	slow := dialStalledViewer(t, e)
+	proxytest.WaitFor(t, "stuck viewer closed", func() bool { return len(e.feedStatus(clockPath).Viewers) == 4 })
 	slow.Close()
 	edgetest.WaitForPackets(t, others, 0, 10)
-	unharmed(t, e, others...)
+	checkNoLoss(t, e, others...)
 }
 
 // stuck is a viewer with the smallest buffers who plays and reads nothing more.
-func stuck(t testing.TB, e *edge) net.Conn {
+func dialStalledViewer(t testing.TB, e *edge) net.Conn {
 	t.Helper()
 	d := net.Dialer{Control: smallBuffers}
 	c, err := d.Dial("tcp", strings.TrimPrefix(e.url, "rtsp://"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.Write([]byte(request("SETUP", e.url+clock+"/trackID=0", "CSeq: 1", "Transport: RTP/AVP/TCP;unicast;interleaved=0-1"))) //nolint:errcheck
-	a := answers(c, 1)[0]
+	c.Write([]byte(formatRequest("SETUP", e.url+clockPath+"/trackID=0", "CSeq: 1", "Transport: RTP/AVP/TCP;unicast;interleaved=0-1"))) //nolint:errcheck
+	a := readResponses(c, 1)[0]
 	_, rest, _ := strings.Cut(a, "Session: ")
 	id, _, _ := strings.Cut(rest, ";")
-	c.Write([]byte(request("PLAY", e.url+clock, "CSeq: 2", "Session: "+id))) //nolint:errcheck
+	c.Write([]byte(formatRequest("PLAY", e.url+clockPath, "CSeq: 2", "Session: "+id))) //nolint:errcheck
 	return c
 }
 
 // The status names feeds and their viewers.
-func TestStatusNamesViewers(t *testing.T) {
+func TestStatusListsViewers(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
-	e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
-	w, err := rtspclient.Open(context.Background(), rtspclient.Options{URL: e.url + clock, UserAgent: "a very special player"})
+	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
+	w, err := rtspclient.Open(context.Background(), rtspclient.Options{URL: e.url + clockPath, UserAgent: "a very special player"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer w.Close()
-	st := e.feed(clock)
+	st := e.feedStatus(clockPath)
 	if st.State != "up" || st.Tracks != "H264, mpeg4-generic" || st.Watching != 1 || st.Viewers[0].UserAgent != "a very special player" {
 		t.Errorf("status %+v", st)
 	}

@@ -15,14 +15,14 @@ import (
 
 // The origin of a feed dies and there is another: nobody is disconnected, and every track
 // goes on. How soon is asserted in made-up time, by TestReopen and TestMuteOrigins.
-func TestMovesToTheOtherOrigin(t *testing.T) {
+func TestFailoverWhenOriginDies(t *testing.T) {
 	t.Parallel()
 	for _, transport := range []string{"tcp", "udp"} {
 		t.Run(transport, func(t *testing.T) {
 			t.Parallel()
 			origins := []*origintest.Origin{edgetest.Origin(t, origintest.Options{}), edgetest.Origin(t, origintest.Options{})}
-			e := newEdge(t, edgeOptions(), balancer(t, origins[0].URL(), origins[1].URL()))
-			watchers := crowd(t, 10, e.url+clock, transport)
+			e := startEdge(t, edgeOptions(), newBalancer(t, origins[0].URL(), origins[1].URL()))
+			watchers := openViewers(t, 10, e.url+clockPath, transport)
 			edgetest.WaitForPackets(t, watchers, 0, 30)
 			in := 0
 			if origins[1].Counts().Playing > 0 {
@@ -30,10 +30,10 @@ func TestMovesToTheOtherOrigin(t *testing.T) {
 			}
 			before := origins[1-in].Counts().Pulls
 			origins[in].Die()
-			proxytest.WaitFor(t, "a pull from the other origin", func() bool { return origins[1-in].Counts().Pulls > before && e.feed(clock).State == "up" })
+			proxytest.WaitFor(t, "a pull from the other origin", func() bool { return origins[1-in].Counts().Pulls > before && e.feedStatus(clockPath).State == "up" })
 			edgetest.WaitForPackets(t, watchers, 0, 40)
 			edgetest.WaitForPackets(t, watchers, 1, 10)
-			if n, all := origins[1-in].Counts().Pulls, e.feed(clock).Pulls; n > int(all) {
+			if n, all := origins[1-in].Counts().Pulls, e.feedStatus(clockPath).Pulls; n > int(all) {
 				t.Errorf("%d pulls from the other origin, the feed knows of %d", n, all)
 			}
 			for _, w := range watchers {
@@ -41,7 +41,7 @@ func TestMovesToTheOtherOrigin(t *testing.T) {
 					t.Errorf("viewer ended: %v", err)
 				}
 				for track, rate := range []float64{90000, 48000} {
-					continues(t, w.Received(track), rate, transport == "tcp")
+					checkContinuity(t, w.Received(track), rate, transport == "tcp")
 				}
 			}
 		})
@@ -50,41 +50,41 @@ func TestMovesToTheOtherOrigin(t *testing.T) {
 
 // An origin stops without a word, as one does whose machine hangs: viewers go on with
 // another one. Where there is none, it is waited for.
-func TestLeavesASilentOrigin(t *testing.T) {
+func TestFailoverWhenOriginStalls(t *testing.T) {
 	t.Parallel()
 	proxytest.Slow(t)
 	origins := []*origintest.Origin{edgetest.Origin(t, origintest.Options{}), edgetest.Origin(t, origintest.Options{})}
-	e := newEdge(t, edgeOptions(), balancer(t, origins[0].URL(), origins[1].URL()))
-	watchers := crowd(t, 5, e.url+clock, "tcp")
+	e := startEdge(t, edgeOptions(), newBalancer(t, origins[0].URL(), origins[1].URL()))
+	watchers := openViewers(t, 5, e.url+clockPath, "tcp")
 	edgetest.WaitForPackets(t, watchers, 0, 30)
 	left, other := origins[0], origins[1]
 	if other.Counts().Playing > 0 {
 		left, other = other, left
 	}
-	alone := newEdge(t, edgeOptions(), balancer(t, left.URL()))
-	waiting := edgetest.Watch(t, alone.url+clock, "tcp")
-	more(t, 0, 100, waiting) // for so long that pauses are known
+	alone := startEdge(t, edgeOptions(), newBalancer(t, left.URL()))
+	waiting := edgetest.Watch(t, alone.url+clockPath, "tcp")
+	waitPackets(t, 0, 100, waiting) // for so long that pauses are known
 	left.Mute(true)
 	left.Stall(true)
 	proxytest.WaitFor(t, "a pull from the other origin", func() bool { return other.Counts().Playing > 0 })
 	edgetest.WaitForPackets(t, watchers, 0, 40)
 	for _, w := range watchers {
-		continues(t, w.Received(0), 90000, true)
+		checkContinuity(t, w.Received(0), 90000, true)
 		if err := w.Err(); err != nil {
 			t.Errorf("viewer ended: %v", err)
 		}
 	}
 	left.Mute(false)
 	left.Stall(false)
-	more(t, 0, 20, waiting)
-	if f := alone.feed(clock); f.Pulls != 1 {
+	waitPackets(t, 0, 20, waiting)
+	if f := alone.feedStatus(clockPath); f.Pulls != 1 {
 		t.Errorf("the edge with one origin has pulled %d times, want 1", f.Pulls)
 	}
 }
 
 // An origin takes connections and ends them, as a proxy does whose server is gone: the
 // other one is asked at once, and viewers notice neither before the first packet nor later.
-func TestOriginThatHangsUp(t *testing.T) {
+func TestFailoverWhenOriginHangsUp(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -105,12 +105,12 @@ func TestOriginThatHangsUp(t *testing.T) {
 	good := edgetest.Origin(t, origintest.Options{})
 	o := edgeOptions()
 	o.Linger = time.Millisecond
-	e := newEdge(t, o, balancer(t, "rtsp://"+l.Addr().String(), good.URL()))
+	e := startEdge(t, o, newBalancer(t, "rtsp://"+l.Addr().String(), good.URL()))
 	for try := 0; dials.Load() == 0; try++ { // which one is asked first is drawn
 		if try > 100 {
 			t.Fatal("the bad origin is never asked")
 		}
-		w, err := edgetest.Open(rtspclient.Options{URL: e.url + clock})
+		w, err := edgetest.Open(rtspclient.Options{URL: e.url + clockPath})
 		if err != nil {
 			t.Fatalf("the viewer is told of it: %v", err)
 		}

@@ -14,18 +14,18 @@ import (
 
 // TestQueriesAreStreams: what a viewer asks for behind the "?" reaches the origin, and is pulled once for
 // all who ask for the same. Tokens make no difference.
-func TestQueriesAreStreams(t *testing.T) {
+func TestQuerySelectsStream(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
 	o := edgeOptions()
 	o.Ignore = "token"
-	e := newEdge(t, o, balancer(t, origin.URL()))
+	e := startEdge(t, o, newBalancer(t, origin.URL()))
 	ask := func(query string) int {
-		c := talk(t, e)
-		if code := c.ask("DESCRIBE", e.url+clock+query).Code; code != 200 {
+		c := dialRaw(t, e)
+		if code := c.roundTrip("DESCRIBE", e.url+clockPath+query).Code; code != 200 {
 			return code
 		}
-		return c.ask("SETUP", e.url+clock+"/trackID=0", overTCP).Code // as Content-Base has it
+		return c.roundTrip("SETUP", e.url+clockPath+"/trackID=0", overTCP).Code // as Content-Base has it
 	}
 	for _, query := range []string{"?channel=1", "?channel=2&token=a", "?token=b&channel=2", "?channel=2", "?token=c", ""} {
 		if code := ask(query); code != 200 {
@@ -53,47 +53,47 @@ func TestQueriesAreStreams(t *testing.T) {
 }
 
 // TestZapping: a viewer who goes from channel to channel is not held up by those that only linger.
-func TestZapping(t *testing.T) {
+func TestLingeringFeedsDoNotCountTowardQueryLimit(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
-	e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
+	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
 	for n := range 12 {
-		c, url := talk(t, e), fmt.Sprint(e.url, clock, "?channel=", n)
-		c.ask("DESCRIBE", url)
-		res := c.ask("SETUP", e.url+clock+"/trackID=0", overTCP)
+		c, url := dialRaw(t, e), fmt.Sprint(e.url, clockPath, "?channel=", n)
+		c.roundTrip("DESCRIBE", url)
+		res := c.roundTrip("SETUP", e.url+clockPath+"/trackID=0", overTCP)
 		if res.Code != 200 {
 			t.Fatalf("channel %d is answered %d", n, res.Code)
 		}
-		c.ask("TEARDOWN", e.url+clock, sessionID(res))
+		c.roundTrip("TEARDOWN", e.url+clockPath, sessionHeader(res))
 		proxytest.WaitFor(t, "nobody watches", func() bool { return e.Status().(splitter.Status).Viewers == 0 })
 	}
 }
 
 // TestQueryOfAnEdge: an edge that pulls from another gets the stream of the query that it asked for, and
 // goes to the origin if that edge tells streams apart by their path only.
-func TestQueryOfAnEdge(t *testing.T) {
+func TestQueryIsPassedToPeer(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
-	a := newPeer(t, edgeOptions(), balancer(t, origin.URL()), proxy.Alone)
+	a := startPeer(t, edgeOptions(), newBalancer(t, origin.URL()), proxy.Alone)
 	o := edgeOptions()
-	b := newEdge(t, o, &via{Upstream: balancer(t, origin.URL()), to: strings.TrimPrefix(a.url, "rtsp://")})
-	c := talk(t, b)
-	if code := c.ask("DESCRIBE", b.url+clock+"?channel=2").Code; code != 200 {
+	b := startEdge(t, o, &peerUpstream{Upstream: newBalancer(t, origin.URL()), addr: strings.TrimPrefix(a.url, "rtsp://")})
+	c := dialRaw(t, b)
+	if code := c.roundTrip("DESCRIBE", b.url+clockPath+"?channel=2").Code; code != 200 {
 		t.Fatalf("answered %d", code)
 	}
-	for who, e := range map[string]*edge{"a": a, "b": b} {
+	for name, e := range map[string]*edge{"a": a, "b": b} {
 		fs := e.Status().(splitter.Status).Feeds
 		if len(fs) != 1 || fs[0].Query != "channel=2" {
-			t.Errorf("edge %s has %+v", who, fs)
+			t.Errorf("edge %s has %+v", name, fs)
 		}
 	}
 	o.Ignore = "*" // as an older edge, which knows of no queries
-	old := newPeer(t, o, balancer(t, origin.URL()), proxy.Alone)
-	d := newEdge(t, edgeOptions(), &via{Upstream: balancer(t, origin.URL()), to: strings.TrimPrefix(old.url, "rtsp://")})
-	if code := talk(t, d).ask("DESCRIBE", d.url+clock+"?channel=3").Code; code != 200 {
+	old := startPeer(t, o, newBalancer(t, origin.URL()), proxy.Alone)
+	d := startEdge(t, edgeOptions(), &peerUpstream{Upstream: newBalancer(t, origin.URL()), addr: strings.TrimPrefix(old.url, "rtsp://")})
+	if code := dialRaw(t, d).roundTrip("DESCRIBE", d.url+clockPath+"?channel=3").Code; code != 200 {
 		t.Fatalf("answered %d", code)
 	}
-	if got := d.feed(clock).Origin; got == "edge a" {
+	if got := d.feedStatus(clockPath).Origin; got == "edge a" {
 		t.Error("it takes what an edge has that does not know its query")
 	}
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // mentions fails unless an error says all of these words.
-func mentions(t *testing.T, err error, words ...string) {
+func checkErrorContains(t *testing.T, err error, words ...string) {
 	t.Helper()
 	for _, w := range words {
 		if err == nil || !strings.Contains(err.Error(), w) {
@@ -21,7 +21,7 @@ func mentions(t *testing.T, err error, words ...string) {
 }
 
 // build parses flags and makes what they say.
-func build(t *testing.T, args ...string) (proxy.Mode, error) {
+func buildFromFlags(t *testing.T, args ...string) (proxy.Mode, error) {
 	t.Helper()
 	fs := flag.NewFlagSet("", flag.ContinueOnError)
 	mode := Flags(fs)
@@ -35,8 +35,8 @@ func build(t *testing.T, args ...string) (proxy.Mode, error) {
 func TestValidate(t *testing.T) {
 	f := func(flag, value string) {
 		t.Helper()
-		_, err := build(t, "-splitter.udp=", flag, value)
-		mentions(t, err, flag+" "+value)
+		_, err := buildFromFlags(t, "-splitter.udp=", flag, value)
+		checkErrorContains(t, err, flag+" "+value)
 		if err != nil && strings.Count(err.Error(), "-splitter.") != 1 {
 			t.Errorf("%s %s: %v", flag, value, err)
 		}
@@ -53,14 +53,14 @@ func TestValidate(t *testing.T) {
 	f("-splitter.hls-part", "3s")
 	f("-splitter.hls-window", "-1s")
 
-	_, err := build(t, "-splitter.linger=-1s", "-splitter.wait=-1s", "-splitter.lag=0", "-splitter.timeout=1ms", "-splitter.transport=")
-	mentions(t, err, "-splitter.linger", "-splitter.wait", "-splitter.lag", "-splitter.timeout", "-splitter.transport")
-	_, err = build(t, "-splitter.udp", "127.0.0.1:20001")
-	mentions(t, err, "-splitter.udp", "even")
+	_, err := buildFromFlags(t, "-splitter.linger=-1s", "-splitter.wait=-1s", "-splitter.lag=0", "-splitter.timeout=1ms", "-splitter.transport=")
+	checkErrorContains(t, err, "-splitter.linger", "-splitter.wait", "-splitter.lag", "-splitter.timeout", "-splitter.transport")
+	_, err = buildFromFlags(t, "-splitter.udp", "127.0.0.1:20001")
+	checkErrorContains(t, err, "-splitter.udp", "even")
 }
 
 func TestFlags(t *testing.T) {
-	m, err := build(t, "-splitter.udp=", "-splitter.transport=auto", "-splitter.linger=0")
+	m, err := buildFromFlags(t, "-splitter.udp=", "-splitter.transport=auto", "-splitter.linger=0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +70,7 @@ func TestFlags(t *testing.T) {
 		t.Errorf("options %+v, want %+v", got, want)
 	}
 	for _, past := range []string{"0", "16MiB"} {
-		if _, err := build(t, "-splitter.udp=", "-splitter.past", past); err != nil {
+		if _, err := buildFromFlags(t, "-splitter.udp=", "-splitter.past", past); err != nil {
 			t.Error(err)
 		}
 	}

@@ -28,12 +28,12 @@ import (
 // A buggySource panics in one of its methods. It is its own link.
 type buggySource struct {
 	net.Conn
-	in    string
-	about *sdp.Session
+	panicIn string
+	desc    *sdp.Session
 }
 
 func (s buggySource) fail(method string) {
-	if s.in == method {
+	if s.panicIn == method {
 		panic("injected")
 	}
 }
@@ -43,18 +43,18 @@ func (s buggySource) Open(context.Context) (live.Source, error) {
 	return buggyStream{s}, nil
 }
 
-type buggyStream struct{ of buggySource }
+type buggyStream struct{ source buggySource }
 
-func (s buggyStream) Description() *sdp.Session { s.of.fail("Description"); return s.of.about }
-func (s buggyStream) Close()                    { s.of.fail("Close") }
+func (s buggyStream) Description() *sdp.Session { s.source.fail("Description"); return s.source.desc }
+func (s buggyStream) Close()                    { s.source.fail("Close") }
 
 func (s buggyStream) Run(context.Context, live.Sink) error {
-	s.of.fail("Run")
+	s.source.fail("Run")
 	return io.EOF
 }
 
 // watchedEdge runs an edge for RTSP and HTTP that logs to log.
-func watchedEdge(t *testing.T, log *zap.Logger, up proxy.Upstream, gate proxy.Admitter) *edge {
+func startEdgeWithLog(t *testing.T, log *zap.Logger, up proxy.Upstream, gate proxy.Admitter) *edge {
 	o := edgeOptions()
 	o.Wait = 0
 	s, err := splitter.New(o, proxy.Env{
@@ -63,32 +63,32 @@ func watchedEdge(t *testing.T, log *zap.Logger, up proxy.Upstream, gate proxy.Ad
 	proxytest.Must(t, err)
 	proxytest.Background(t, s.Run)
 	f, _ := edgetest.Front(t, front.Options{RTSP: "127.0.0.1:0", HTTP: "127.0.0.1:0"}, s, proxy.Open)
-	return &edge{Splitter: s, url: "rtsp://" + f.RTSPAddr().String(), web: f.HTTPAddr().String()}
+	return &edge{Splitter: s, url: "rtsp://" + f.RTSPAddr().String(), httpAddr: f.HTTPAddr().String()}
 }
 
 func TestPanicInSourceEndsOneFeed(t *testing.T) {
 	t.Parallel()
-	origins := balancer(t, edgetest.Origin(t, origintest.Options{}).URL())
+	origins := newBalancer(t, edgetest.Origin(t, origintest.Options{}).URL())
 	for _, method := range []string{"Open", "Description", "Run", "Close"} {
 		panics := proxytest.WatchPanics(t, proxy.ScopeSource)
 		link, peer := net.Pipe()
 		up := &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
-			if w.Path == clock {
+			if w.Path == clockPath {
 				return origins.DialRTSP(ctx, w)
 			}
 			source := buggySource{link, method, proxytest.ParseSDP(t, proxytest.SDPVideoAudio)}
 			return &proxy.Link{Conn: source, URL: &url.URL{Scheme: "file"}, Fail: func(error) {}}, nil
 		}}
-		e := watchedEdge(t, panics.Log, up, proxy.Open)
-		healthy := edgetest.Watch(t, e.url+clock, "tcp")
-		talk(t, e).ask("DESCRIBE", e.url+"/buggy")
+		e := startEdgeWithLog(t, panics.Log, up, proxy.Open)
+		healthy := edgetest.Watch(t, e.url+clockPath, "tcp")
+		dialRaw(t, e).roundTrip("DESCRIBE", e.url+"/buggy")
 		panics.Expect("." + method)
 		if _, err := peer.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 			t.Errorf("%s: the link was not closed: %v", method, err)
 		}
-		proxytest.WaitFor(t, "the end of the feed", func() bool { return e.feed("/buggy") == nil })
+		proxytest.WaitFor(t, "the end of the feed", func() bool { return e.feedStatus("/buggy") == nil })
 		e.Ping()
-		more(t, 0, 5, healthy)
+		waitPackets(t, 0, 5, healthy)
 	}
 }
 
@@ -119,18 +119,18 @@ func TestPanicOnWorkerEndsOneViewer(t *testing.T) {
 	origin := edgetest.Origin(t, origintest.Options{})
 	for _, transport := range []string{"tcp", "udp", "/live.mp4", ".ts"} {
 		panics, gate := proxytest.WatchPanics(t, proxy.ScopeFanout), &buggyGate{}
-		e := watchedEdge(t, panics.Log, balancer(t, origin.URL()), gate)
-		healthy := crowd(t, 2*runtime.GOMAXPROCS(0), e.url+clock, "tcp") // on every worker
+		e := startEdgeWithLog(t, panics.Log, newBalancer(t, origin.URL()), gate)
+		healthy := openViewers(t, 2*runtime.GOMAXPROCS(0), e.url+clockPath, "tcp") // on every worker
 		gate.next.Store(true)
 		if transport == "tcp" || transport == "udp" {
-			w := edgetest.Watch(t, e.url+clock, transport)
+			w := edgetest.Watch(t, e.url+clockPath, transport)
 			proxytest.WaitFor(t, transport+": the viewer's end", func() bool { return w.Err() != nil })
 		} else {
-			io.Copy(io.Discard, get(t, "http://"+e.web+clock+transport).Body) //nolint:errcheck // it must end
+			io.Copy(io.Discard, get(t, "http://"+e.httpAddr+clockPath+transport).Body) //nolint:errcheck // it must end
 		}
 		panics.Expect("buggyTicket")
 		proxytest.WaitFor(t, transport+": the release of the slot", func() bool { return gate.Count().Closes == 1 })
-		more(t, 0, 5, healthy...)
-		unharmed(t, e, healthy...)
+		waitPackets(t, 0, 5, healthy...)
+		checkNoLoss(t, e, healthy...)
 	}
 }

@@ -13,12 +13,12 @@ import (
 )
 
 // hear gets so many bytes of an endless answer, whose body is open until the test ends.
-func hear(t testing.TB, url string, n int, fields ...string) (*http.Response, []byte) {
+func readStream(t testing.TB, url string, n int, headers ...string) (*http.Response, []byte) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
 	proxytest.Must(t, err)
-	for i := 0; i < len(fields); i += 2 {
-		req.Header.Set(fields[i], fields[i+1])
+	for i := 0; i < len(headers); i += 2 {
+		req.Header.Set(headers[i], headers[i+1])
 	}
 	res, err := http.DefaultClient.Do(req)
 	proxytest.Must(t, err)
@@ -32,12 +32,12 @@ func hear(t testing.TB, url string, n int, fields ...string) (*http.Response, []
 }
 
 // The sound of a camera plays in radios: all of them get the same frames, for one pull, and are viewers like others.
-func TestSoundOfCamera(t *testing.T) {
+func TestAudioStreamOfCamera(t *testing.T) {
 	t.Parallel()
 	gate := &proxytest.Gate{}
-	e, url, origin := newWeb(t, edgeOptions(), &files{has: map[string]string{"/podcast.mp3": "a file"}}, gate)
-	first, all := hear(t, url+clock+".aac", 1)
-	hasIt := func(some []byte) bool { // whoever comes later may begin later
+	e, url, origin := startHTTPEdge(t, edgeOptions(), &fileMode{content: map[string]string{"/podcast.mp3": "a file"}}, gate)
+	first, all := readStream(t, url+clockPath+".aac", 1)
+	firstViewerHas := func(some []byte) bool { // whoever comes later may begin later
 		for more := make([]byte, 1000); len(all) < 10_000_000; all = append(all, more...) {
 			if bytes.Contains(all, some) {
 				return true
@@ -48,44 +48,44 @@ func TestSoundOfCamera(t *testing.T) {
 		return false
 	}
 	for range 10 {
-		res, b := hear(t, url+clock+".aac", 3000, "Icy-MetaData", "1", "Icy-MetaInt", "4000")
+		res, b := readStream(t, url+clockPath+".aac", 3000, "Icy-MetaData", "1", "Icy-MetaInt", "4000")
 		if got := res.Header; got.Get("Content-Type") != "audio/aac" || got.Get("Icy-Metaint") != "4000" || len(res.TransferEncoding) > 0 {
 			t.Fatalf("%v, %v", got, res.TransferEncoding)
 		}
 		if !bytes.HasPrefix(b, []byte{0xff, 0xf1}) {
 			t.Fatalf("begins with % x", b[:4])
 		}
-		if !hasIt(b[:500]) {
+		if !firstViewerHas(b[:500]) {
 			t.Error("a viewer gets other frames than the first one")
 		}
 	}
 	if n := origin.Counts().Pulls; n != 1 {
 		t.Errorf("%d pulls, want 1", n)
 	}
-	if n := e.feed(clock).Watching; n != 11 {
+	if n := e.feedStatus(clockPath).Watching; n != 11 {
 		t.Errorf("the status has %d viewers, want 11", n)
 	}
-	proxytest.WaitFor(t, "what the viewers have got is counted", func() bool { return e.feed(clock).Viewers[0].SentBytes >= 3000 })
-	if res, _ := hear(t, url+clock+".mp3", 1); res.StatusCode != http.StatusUnsupportedMediaType {
+	proxytest.WaitFor(t, "what the viewers have got is counted", func() bool { return e.feedStatus(clockPath).Viewers[0].SentBytes >= 3000 })
+	if res, _ := readStream(t, url+clockPath+".mp3", 1); res.StatusCode != http.StatusUnsupportedMediaType {
 		t.Errorf("MP3 of a camera that has none: %s", res.Status)
 	}
-	if _, b := hear(t, url+"/podcast.mp3", 6); string(b) != "a file" {
+	if _, b := readStream(t, url+"/podcast.mp3", 6); string(b) != "a file" {
 		t.Errorf("what an origin has of that name: %q", b)
 	}
-	if res, _ := hear(t, url+"/nothing.mp3", 1); res.StatusCode != http.StatusNotFound {
+	if res, _ := readStream(t, url+"/nothing.mp3", 1); res.StatusCode != http.StatusNotFound {
 		t.Errorf("what nobody has: %s", res.Status)
 	}
 }
 
 // An old radio speaks HTTP/1.0, and knows fields of ICY in lower case only.
-func TestOldRadio(t *testing.T) {
+func TestHTTP10RadioClient(t *testing.T) {
 	t.Parallel()
-	_, url, _ := newWeb(t, edgeOptions(), &files{}, &proxytest.Gate{})
+	_, url, _ := startHTTPEdge(t, edgeOptions(), &fileMode{}, &proxytest.Gate{})
 	c, err := net.Dial("tcp", strings.TrimPrefix(url, "http://"))
 	proxytest.Must(t, err)
 	defer c.Close()
 	c.SetDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // it is a test
-	_, err = io.WriteString(c, "GET "+clock+".aac HTTP/1.0\r\nicy-metadata:1\r\n\r\n")
+	_, err = io.WriteString(c, "GET "+clockPath+".aac HTTP/1.0\r\nicy-metadata:1\r\n\r\n")
 	proxytest.Must(t, err)
 	b := make([]byte, 3000)
 	_, err = io.ReadFull(c, b)

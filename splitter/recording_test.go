@@ -26,7 +26,7 @@ func TestRecordingCostsOneConnection(t *testing.T) {
 func recordingCostsOneConnection(t testing.TB) {
 	origin := edgetest.Origin(t, origintest.Options{})
 	env := func(next proxy.Handler) proxy.Env {
-		return proxy.Env{Next: next, Upstream: balancer(t, origin.URL()), Gate: proxy.Open, Peers: proxy.Alone,
+		return proxy.Env{Next: next, Upstream: newBalancer(t, origin.URL()), Gate: proxy.Open, Peers: proxy.Alone,
 			Log: proxytest.Logger(t), Metrics: prometheus.NewRegistry()}
 	}
 	r, err := relay.New(relay.Options{Timeout: proxytest.Timeout, Lag: proxytest.Timeout}, env(proxy.Refuse))
@@ -42,34 +42,34 @@ func recordingCostsOneConnection(t testing.TB) {
 	f, _ := edgetest.Front(t, front.Options{}, s, proxy.Open)
 	url := "rtsp://" + f.RTSPAddr().String() + "/vod/clip"
 	first := edgetest.Watch(t, url, "tcp")
-	more(t, 0, 10, first)
+	waitPackets(t, 0, 10, first)
 	if c := origin.Counts(); c.Connections != 1 || c.Requests["DESCRIBE"] != 1 {
 		t.Errorf("one viewer: %d connections, %d questions, want 1 each", c.Connections, c.Requests["DESCRIBE"])
 	}
-	more(t, 0, 10, edgetest.Watch(t, url, "tcp"))
+	waitPackets(t, 0, 10, edgetest.Watch(t, url, "tcp"))
 	if c := origin.Counts(); c.Connections != 2 || c.Requests["DESCRIBE"] != 2 {
 		t.Errorf("two viewers: %d connections, %d questions, want 2 each", c.Connections, c.Requests["DESCRIBE"])
 	}
 }
 
 // As a title, a recording is played once for all who begin soon after each other, over TCP and UDP.
-func TestRecordingIsPlayedOnce(t *testing.T) {
+func TestRecordingIsPulledOnce(t *testing.T) {
 	t.Parallel()
 	proxytest.Tries(t, 3, recordingIsPlayedOnce) // who reads nothing for 3 s has gone
 }
 
 func recordingIsPlayedOnce(t testing.TB) {
 	origin := edgetest.Origin(t, origintest.Options{})
-	titles, err := vod.New(vod.Options{Titles: []string{"/cinema/*=" + origin.URL() + "/vod/*"}}, &proxytest.Upstream{}, proxytest.Logger(t))
+	library, err := vod.New(vod.Options{Titles: []string{"/cinema/*=" + origin.URL() + "/vod/*"}}, &proxytest.Upstream{}, proxytest.Logger(t))
 	proxytest.Must(t, err)
-	s, err := splitter.New(edgeOptions(), proxy.Env{Next: proxy.Refuse, Upstream: titles, Gate: proxy.Open, Peers: proxy.Alone, Log: proxytest.Logger(t), Metrics: prometheus.NewRegistry()})
+	s, err := splitter.New(edgeOptions(), proxy.Env{Next: proxy.Refuse, Upstream: library, Gate: proxy.Open, Peers: proxy.Alone, Log: proxytest.Logger(t), Metrics: prometheus.NewRegistry()})
 	proxytest.Must(t, err)
 	proxytest.Background(t, s.Run)
 	f, _ := edgetest.Front(t, front.Options{}, s, proxy.Open)
 	url := "rtsp://" + f.RTSPAddr().String() + "/cinema/clip"
 	for range 3 {
 		for _, transport := range []string{"tcp", "udp"} {
-			more(t, 0, 10, edgetest.Watch(t, url, transport))
+			waitPackets(t, 0, 10, edgetest.Watch(t, url, transport))
 		}
 	}
 	if c := origin.Counts(); c.Pulls != 1 {

@@ -18,7 +18,7 @@ import (
 )
 
 // name is the canonical name that a compound packet of a sender gives.
-func name(t testing.TB, compound []byte) string {
+func cnameOf(t testing.TB, compound []byte) string {
 	t.Helper()
 	ps, err := rtcp.Unmarshal(compound)
 	if err != nil || len(ps) < 2 {
@@ -33,7 +33,7 @@ func name(t testing.TB, compound []byte) string {
 
 // Viewers over TCP and UDP are told goodbye when their feed ends for good, before
 // their connection closes, and all reports of a feed give one name.
-func TestGoodbye(t *testing.T) {
+func TestByeWhenFeedEnds(t *testing.T) {
 	t.Parallel()
 	proxytest.Tries(t, 3, goodbye) // viewers have a second for the last word
 }
@@ -42,39 +42,39 @@ func goodbye(t testing.TB) {
 	origin := edgetest.Origin(t, origintest.Options{Live: []string{"/live/other"}})
 	o := edgeOptions()
 	o.Wait = 100 * time.Millisecond
-	e := newEdge(t, o, balancer(t, origin.URL()))
+	e := startEdge(t, o, newBalancer(t, origin.URL()))
 	var feeds [][]*edgetest.Watcher
-	for _, path := range []string{clock, "/live/other"} {
-		ws := append(crowd(t, 5, e.url+path, "tcp"), crowd(t, 5, e.url+path, "udp")...)
+	for _, path := range []string{clockPath, "/live/other"} {
+		ws := append(openViewers(t, 5, e.url+path, "tcp"), openViewers(t, 5, e.url+path, "udp")...)
 		edgetest.WaitForPackets(t, ws, 0, 40)
 		feeds = append(feeds, ws)
 	}
 	origin.Die()
 	names := map[string]int{}
 	for _, ws := range feeds {
-		told(t, ws, names)
+		checkByes(t, ws, names)
 	}
 }
 
 // Viewers of an edge that stops are told goodbye, whichever of its parts stops first.
-func TestGoodbyeOfAnEdge(t *testing.T) {
+func TestByeOnShutdown(t *testing.T) {
 	t.Parallel()
 	f := func(stop func(e *edge)) {
 		t.Helper()
 		origin := edgetest.Origin(t, origintest.Options{})
-		e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
-		ws := append(crowd(t, 5, e.url+clock, "tcp"), crowd(t, 5, e.url+clock, "udp")...)
+		e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
+		ws := append(openViewers(t, 5, e.url+clockPath, "tcp"), openViewers(t, 5, e.url+clockPath, "udp")...)
 		edgetest.WaitForPackets(t, ws, 0, 10)
 		edgetest.WaitForPackets(t, ws, 1, 10)
 		stop(e)
-		told(t, ws, map[string]int{})
+		checkByes(t, ws, map[string]int{})
 	}
 	f(func(e *edge) { e.stopSplitter() })
 	f(func(e *edge) { e.stopFront() })
 }
 
 // told checks that each of ws ends with a goodbye of both tracks.
-func told(t testing.TB, ws []*edgetest.Watcher, names map[string]int) {
+func checkByes(t testing.TB, ws []*edgetest.Watcher, names map[string]int) {
 	t.Helper()
 	before := len(names)
 	for i, w := range ws {
@@ -82,7 +82,7 @@ func told(t testing.TB, ws []*edgetest.Watcher, names map[string]int) {
 		reports := w.Reports()
 		byes := map[uint32]bool{}
 		for _, r := range reports {
-			names[name(t, r)]++
+			names[cnameOf(t, r)]++
 			ps, _ := rtcp.Unmarshal(r)
 			if len(ps) == 3 {
 				_, sr := ps[0].(*rtcp.SenderReport)
@@ -101,7 +101,7 @@ func told(t testing.TB, ws []*edgetest.Watcher, names map[string]int) {
 }
 
 // A talker's report of the first track that it plays.
-func report(ssrc uint32, loss uint8, lsr uint32) []byte {
+func receiverReport(ssrc uint32, loss uint8, lsr uint32) []byte {
 	b, _ := rtcp.Marshal([]rtcp.Packet{&rtcp.ReceiverReport{SSRC: 5, Reports: []rtcp.ReceptionReport{
 		{SSRC: ssrc, FractionLost: loss, TotalLost: 77, Jitter: 450, LastSenderReport: lsr}}}, rtcp.NewCNAMESourceDescription(5, "x")})
 	return b
@@ -109,13 +109,13 @@ func report(ssrc uint32, loss uint8, lsr uint32) []byte {
 
 // What viewers report over TCP and UDP is in the status, with the time there and
 // back, and garbage among it harms nobody.
-func TestReceptionInStatus(t *testing.T) {
+func TestReceiverReportsInStatus(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
-	e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
-	more(t, 0, 40, edgetest.Watch(t, e.url+clock, "tcp")) // the clock has settled: reports come at once
+	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
+	waitPackets(t, 0, 40, edgetest.Watch(t, e.url+clockPath, "tcp")) // the clock has settled: reports come at once
 	status := func(transport string) *splitter.ReceptionStatus {
-		for _, v := range e.feed(clock).Viewers {
+		for _, v := range e.feedStatus(clockPath).Viewers {
 			if v.Transport == transport && v.Reception != nil && v.Reception.Lost > 0 { // the first viewer reports too, in time, and has lost nothing
 				return v.Reception
 			}
@@ -134,9 +134,9 @@ func TestReceptionInStatus(t *testing.T) {
 		return binary.BigEndian.Uint32(b[4:]), binary.BigEndian.Uint32(b[10:])
 	}
 
-	tcp := talk(t, e)
-	set := tcp.ask("SETUP", e.url+clock+"/trackID=0", overTCP)
-	tcp.ask("PLAY", e.url+clock, sessionID(set))
+	tcp := dialRaw(t, e)
+	set := tcp.roundTrip("SETUP", e.url+clockPath+"/trackID=0", overTCP)
+	tcp.roundTrip("PLAY", e.url+clockPath, sessionHeader(set))
 	var sr []byte
 	for sr == nil {
 		m, err := tcp.In.Next()
@@ -149,15 +149,15 @@ func TestReceptionInStatus(t *testing.T) {
 	}
 	ssrc, last := lsr(sr)
 	frames := []byte("$\x01\x00\x03abc$\x07\x00\x00")
-	rr := report(ssrc, 32, last)
+	rr := receiverReport(ssrc, 32, last)
 	frames = append(append(frames, '$', 1, 0, byte(len(rr))), rr...)
 	tcp.Write(string(frames))
 	check("tcp")
 
-	sock, port := udpPair(t)
-	udp := talk(t, e)
-	set = udp.ask("SETUP", e.url+clock+"/trackID=0", overUDP(port))
-	udp.ask("PLAY", e.url+clock, sessionID(set))
+	sock, port := listenUDPPair(t)
+	udp := dialRaw(t, e)
+	set = udp.roundTrip("SETUP", e.url+clockPath+"/trackID=0", overUDP(port))
+	udp.roundTrip("PLAY", e.url+clockPath, sessionHeader(set))
 	buf := make([]byte, 2000)
 	sock.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck
 	n, from, err := sock.ReadFrom(buf)
@@ -165,20 +165,20 @@ func TestReceptionInStatus(t *testing.T) {
 		t.Fatal(err)
 	}
 	ssrc, last = lsr(buf[:n])
-	for _, b := range [][]byte{{}, {0x80}, []byte("garbage"), report(1, 1, 1), report(ssrc, 32, last)} {
+	for _, b := range [][]byte{{}, {0x80}, []byte("garbage"), receiverReport(1, 1, 1), receiverReport(ssrc, 32, last)} {
 		sock.WriteTo(b, from) //nolint:errcheck
 	}
 	check("udp")
-	if n := e.counter(t, "weir_splitter_garbled_total"); n != 3 {
+	if n := e.counterValue(t, "weir_splitter_garbled_total"); n != 3 {
 		t.Errorf("%v datagrams made no sense, want 3", n)
 	}
-	if res := udp.ask("OPTIONS", e.url+clock); res.Code != 200 {
+	if res := udp.roundTrip("OPTIONS", e.url+clockPath); res.Code != 200 {
 		t.Errorf("answer %d after garbage", res.Code)
 	}
 }
 
 // counter is the value of a counter of the edge.
-func (e *edge) counter(t testing.TB, name string) float64 {
+func (e *edge) counterValue(t testing.TB, name string) float64 {
 	t.Helper()
 	families, err := e.reg.Gather()
 	if err != nil {
@@ -194,7 +194,7 @@ func (e *edge) counter(t testing.TB, name string) float64 {
 }
 
 // udpPair binds an RTCP port whose lower neighbour is free, and returns the lower.
-func udpPair(t testing.TB) (rtcp *net.UDPConn, rtp int) {
+func listenUDPPair(t testing.TB) (rtcp *net.UDPConn, rtp int) {
 	t.Helper()
 	for range 100 {
 		a, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})

@@ -38,9 +38,9 @@ func startGuardedEdge(t *testing.T, upstream proxy.Upstream, next proxy.Handler,
 		Options: *o, Peers: proxy.Alone, Metrics: prometheus.NewRegistry(), Log: zap.NewNop(),
 	})
 	proxytest.Must(t, err)
-	e := idleEdge(t, edgeOptions(), proxy.Env{Next: next, Upstream: upstream, Gate: gate, Peers: proxy.Alone})
-	unhurried(e.Splitter, edgeOptions())
-	e.SetOriginPatience(proxytest.Timeout)
+	e := newUnstartedEdge(t, edgeOptions(), proxy.Env{Next: next, Upstream: upstream, Gate: gate, Peers: proxy.Alone})
+	extendTimeouts(e.Splitter, edgeOptions())
+	e.SetFileTimeout(proxytest.Timeout)
 	e.stopSplitter = proxytest.Background(t, e.Splitter.Run)
 	f, stop := edgetest.Front(t, front.Options{HTTP: "127.0.0.1:0"}, gate.Wrap(e.Splitter), gate)
 	e.stopFront = stop
@@ -60,7 +60,7 @@ func signToken(t *testing.T, c admission.Claim) (keyFlag, token string) {
 
 // An accessRecorder is an upstream without streams and a next mode without files. It records what is requested.
 type accessRecorder struct {
-	files
+	fileMode
 	proxytest.Upstream
 
 	mu      sync.Mutex
@@ -75,9 +75,9 @@ func (a *accessRecorder) DialRTSP(_ context.Context, w proxy.DialRequest) (*prox
 }
 
 func (a *accessRecorder) Hit(p *proxy.FastRequest) *proxy.FastResponse {
-	a.files.mu.Lock()
-	defer a.files.mu.Unlock()
-	a.asked = append(a.asked, p.Path)
+	a.fileMode.mu.Lock()
+	defer a.fileMode.mu.Unlock()
+	a.requested = append(a.requested, p.Path)
 	return nil
 }
 
@@ -112,21 +112,21 @@ func TestAuthorizedStreamIsServedStream(t *testing.T) {
 			}
 			res, err := http.DefaultTransport.RoundTrip(req)
 			proxytest.Must(t, err)
-			text(t, res)
+			readBody(t, res)
 		}
 		rec.mu.Lock()
 		defer rec.mu.Unlock()
-		rec.files.mu.Lock()
-		defer rec.files.mu.Unlock()
-		if !slices.Contains(rec.streams, granted) || len(rec.asked) == 0 {
-			t.Errorf("%d pulls and %d file requests do not include the granted stream", len(rec.streams), len(rec.asked))
+		rec.fileMode.mu.Lock()
+		defer rec.fileMode.mu.Unlock()
+		if !slices.Contains(rec.streams, granted) || len(rec.requested) == 0 {
+			t.Errorf("%d pulls and %d file requests do not include the granted stream", len(rec.streams), len(rec.requested))
 		}
 		for _, stream := range rec.streams {
 			if !isAuthorized(stream) || !proxy.IsCleanPath(stream) {
 				t.Errorf("%s: stream %q was pulled", flag, stream)
 			}
 		}
-		for _, file := range rec.asked {
+		for _, file := range rec.requested {
 			if !isBelow(path.Clean(file)) {
 				t.Errorf("%s: file %q was requested", flag, file)
 			}
@@ -148,21 +148,21 @@ func TestAuthorizedStreamIsServedStream(t *testing.T) {
 
 func TestGrantCoversSuffixFormsButNotFiles(t *testing.T) {
 	t.Parallel()
-	next := &files{has: map[string]string{clock + ".ts": "secret", "/live/none.ts": "secret"}}
-	keyFlag, token := signToken(t, admission.Claim{Path: clock})
+	next := &fileMode{content: map[string]string{clockPath + ".ts": "secret", "/live/none.ts": "secret"}}
+	keyFlag, token := signToken(t, admission.Claim{Path: clockPath})
 	_, other := signToken(t, admission.Claim{Path: "/live/none"})
-	_, url := startGuardedEdge(t, balancer(t, edgetest.Origin(t, origintest.Options{}).URL()), next, keyFlag)
+	_, url := startGuardedEdge(t, newBalancer(t, edgetest.Origin(t, origintest.Options{}).URL()), next, keyFlag)
 	for target, want := range map[string]int{
-		clock + ".ts?token=" + token:    http.StatusOK,
-		clock + ".aac?token=" + token:   http.StatusOK,
-		"/live/video.ts?token=" + token: http.StatusForbidden,
-		"/live/none.ts?token=" + other:  http.StatusForbidden,
+		clockPath + ".ts?token=" + token:  http.StatusOK,
+		clockPath + ".aac?token=" + token: http.StatusOK,
+		"/live/video.ts?token=" + token:   http.StatusForbidden,
+		"/live/none.ts?token=" + other:    http.StatusForbidden,
 	} {
 		if res := get(t, url+target); res.StatusCode != want {
 			t.Errorf("%.20s: status %d, want %d", target, res.StatusCode, want)
 		}
 	}
-	if n := next.count(clock+".ts") + next.count("/live/none.ts"); n != 0 {
+	if n := next.count(clockPath+".ts") + next.count("/live/none.ts"); n != 0 {
 		t.Errorf("%d requests reached the HTTP origin", n)
 	}
 }
@@ -170,7 +170,7 @@ func TestGrantCoversSuffixFormsButNotFiles(t *testing.T) {
 // Channels in one folder are separate streams, a page needs no slot, and closing a channel frees its slot.
 func TestChannelChangeWithOneSlot(t *testing.T) {
 	t.Parallel()
-	_, url := startGuardedEdge(t, balancer(t, edgetest.Origin(t, origintest.Options{}).URL()), &files{},
+	_, url := startGuardedEdge(t, newBalancer(t, edgetest.Origin(t, origintest.Options{}).URL()), &fileMode{},
 		"-admission.per-client=1", "-admission.window=1h")
 	expect := func(target string, want int) *http.Response {
 		t.Helper()
@@ -180,9 +180,9 @@ func TestChannelChangeWithOneSlot(t *testing.T) {
 		}
 		return res
 	}
-	first := expect(clock+".ts", http.StatusOK)
+	first := expect(clockPath+".ts", http.StatusOK)
 	expect("/live/video.ts", http.StatusTooManyRequests)
-	expect(clock+".ts?channel=2", http.StatusTooManyRequests)
+	expect(clockPath+".ts?channel=2", http.StatusTooManyRequests)
 	expect("/live/video/", http.StatusOK)
 	first.Body.Close()
 	proxytest.WaitFor(t, "the second channel plays", func() bool {
@@ -197,7 +197,7 @@ func TestPullsWithoutSlotAreLimited(t *testing.T) {
 		<-t.Context().Done()
 		return nil, &proxy.Refusal{Reason: proxy.OriginSlow}
 	}}
-	e, _ := startGuardedEdge(t, silent, &files{})
+	e, _ := startGuardedEdge(t, silent, &fileMode{})
 	codes := make(chan int, requests)
 	for i := range requests {
 		go func() {

@@ -17,25 +17,25 @@ import (
 )
 
 // Live is where everybody is, whatever Range, Scale and Speed were asked for.
-func TestPlayIsLive(t *testing.T) {
+func TestPlayIgnoresRangeScaleAndSpeed(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
-	e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
-	more(t, 0, 30, edgetest.Watch(t, e.url+clock, "tcp"))
-	f := func(want string, fields ...string) {
+	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
+	waitPackets(t, 0, 30, edgetest.Watch(t, e.url+clockPath, "tcp"))
+	f := func(want string, headers ...string) {
 		t.Helper()
-		c := talk(t, e)
-		id := sessionID(c.ask("SETUP", e.url+clock+"/trackID=0", overTCP))
-		res := c.ask("PLAY", e.url+clock+"/", append(fields, id)...)
+		c := dialRaw(t, e)
+		id := sessionHeader(c.roundTrip("SETUP", e.url+clockPath+"/trackID=0", overTCP))
+		res := c.roundTrip("PLAY", e.url+clockPath+"/", append(headers, id)...)
 		got := fmt.Sprintf("%d %s %s %s", res.Code, res.Header.Get("Range"), res.Header.Get("Scale"), res.Header.Get("Speed"))
 		if strings.TrimSpace(got) != want {
-			t.Errorf("PLAY with %q: %q, want %q", fields, got, want)
+			t.Errorf("PLAY with %q: %q, want %q", headers, got, want)
 		}
 		if info := res.Header.Get("RTP-Info"); !strings.Contains(info, ";seq=") || !strings.Contains(info, ";rtptime=") {
-			t.Errorf("PLAY with %q: RTP-Info %q", fields, info)
+			t.Errorf("PLAY with %q: RTP-Info %q", headers, info)
 		}
-		if frames, _ := channels(c.In, 10); frames[0] < 7 { // the others are reports
-			t.Errorf("PLAY with %q plays %v", fields, frames)
+		if frames, _ := countFrames(c.In, 10); frames[0] < 7 { // the others are reports
+			t.Errorf("PLAY with %q plays %v", headers, frames)
 		}
 	}
 	f("200 npt=now-")
@@ -49,20 +49,20 @@ func TestPlayIsLive(t *testing.T) {
 }
 
 // What a viewer writes of tokens and credentials into his URLs is not said again.
-func TestTokensAreNotSaidAgain(t *testing.T) {
+func TestCredentialsAreNotEchoed(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
-	e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
+	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
 	host := strings.TrimPrefix(e.url, "rtsp://")
 	f := func(describe, setup, base, info string) {
 		t.Helper()
-		c := talk(t, e)
-		d := c.ask("DESCRIBE", "rtsp://"+describe)
+		c := dialRaw(t, e)
+		d := c.roundTrip("DESCRIBE", "rtsp://"+describe)
 		if got := d.Header.Get("Content-Base"); got != e.url+base {
 			t.Errorf("%s: Content-Base %q, want %q", describe, got, e.url+base)
 		}
-		s := c.ask("SETUP", "rtsp://"+setup, overTCP)
-		p := c.ask("PLAY", "rtsp://"+describe, sessionID(s))
+		s := c.roundTrip("SETUP", "rtsp://"+setup, overTCP)
+		p := c.roundTrip("PLAY", "rtsp://"+describe, sessionHeader(s))
 		if got := p.Header.Get("RTP-Info"); !strings.HasPrefix(got+";", "url="+e.url+info+";") {
 			t.Errorf("%s: RTP-Info %q, want %q", setup, got, e.url+info)
 		}
@@ -84,17 +84,17 @@ func TestTokensAreNotSaidAgain(t *testing.T) {
 }
 
 // One track needs no name in SETUP, as ffmpeg has it with MPEG-TS.
-func TestOnlyTrack(t *testing.T) {
+func TestSingleTrackNeedsNoControlURL(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
-	e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
+	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
 	for _, end := range []string{"", "/", "?x", "?x/", "/trackID=0"} {
-		c := talk(t, e)
-		id := sessionID(c.ask("SETUP", e.url+"/live/video"+end, "Transport: RTP/AVP/TCP;unicast"))
-		if res := c.ask("PLAY", e.url+"/live/video"+end, id); res.Code != 200 {
+		c := dialRaw(t, e)
+		id := sessionHeader(c.roundTrip("SETUP", e.url+"/live/video"+end, "Transport: RTP/AVP/TCP;unicast"))
+		if res := c.roundTrip("PLAY", e.url+"/live/video"+end, id); res.Code != 200 {
 			t.Errorf("%q: PLAY answered %d", end, res.Code)
 		}
-		if frames, others := channels(c.In, 5); frames[0] < 4 && frames[6] == 0 {
+		if frames, others := countFrames(c.In, 5); frames[0] < 4 && frames[6] == 0 {
 			t.Errorf("%q: frames %v, others %v", end, frames, others)
 		}
 	}
@@ -103,33 +103,33 @@ func TestOnlyTrack(t *testing.T) {
 // Every answer to SETUP names the time-out, and a viewer over TCP who sends nothing but reads
 // stays when a connection without traffic is closed: one who has paused. So does one who has
 // paused and whose requests come in time.
-func TestLiveness(t *testing.T) {
+func TestIdleTimeout(t *testing.T) {
 	t.Parallel()
 	proxytest.Slow(t)
 	const idle = 8 * time.Second
 	origin := edgetest.Origin(t, origintest.Options{})
-	e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
-	others := edgetest.Watch(t, e.url+clock, "tcp")
-	more(t, 0, 30, others) // a key frame is at hand
-	door, _ := edgetest.Front(t, front.Options{Idle: idle}, e.Splitter, proxy.Open)
+	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
+	others := edgetest.Watch(t, e.url+clockPath, "tcp")
+	waitPackets(t, 0, 30, others) // a key frame is at hand
+	shortIdle, _ := edgetest.Front(t, front.Options{Idle: idle}, e.Splitter, proxy.Open)
 	short := *e
-	short.url = "rtsp://" + door.RTSPAddr().String()
-	play := func() (talker, string) {
+	short.url = "rtsp://" + shortIdle.RTSPAddr().String()
+	play := func() (rawClient, string) {
 		t.Helper()
-		c := talk(t, &short)
-		res := c.ask("SETUP", short.url+clock+"/trackID=0", overTCP)
+		c := dialRaw(t, &short)
+		res := c.roundTrip("SETUP", short.url+clockPath+"/trackID=0", overTCP)
 		if s := res.Header.Get("Session"); !strings.HasSuffix(s, ";timeout=60") {
 			t.Errorf("Session: %q", s)
 		}
-		if res := c.ask("PLAY", short.url+clock, sessionID(res)); res.Code != 200 {
+		if res := c.roundTrip("PLAY", short.url+clockPath, sessionHeader(res)); res.Code != 200 {
 			t.Fatalf("PLAY answered %d", res.Code)
 		}
-		return c, sessionID(res)
+		return c, sessionHeader(res)
 	}
 	reads, _ := play()
 	silent, id := play()
 	paused := time.Now()
-	silent.ask("PAUSE", short.url+clock, id)
+	silent.roundTrip("PAUSE", short.url+clockPath, id)
 	gone := make(chan struct{})
 	go func() {
 		defer close(gone)
@@ -139,7 +139,7 @@ func TestLiveness(t *testing.T) {
 		}
 	}()
 	asks, id := play()
-	asks.ask("PAUSE", short.url+clock, id)
+	asks.roundTrip("PAUSE", short.url+clockPath, id)
 	tick := time.NewTicker(idle / 20)
 	defer tick.Stop()
 	for open, start := true, time.Now(); open || time.Since(start) < 3*idle/2; <-tick.C {
@@ -148,11 +148,11 @@ func TestLiveness(t *testing.T) {
 			open = false
 		default:
 		}
-		if res := asks.ask("GET_PARAMETER", short.url+clock, id); res.Code != 200 {
+		if res := asks.roundTrip("GET_PARAMETER", short.url+clockPath, id); res.Code != 200 {
 			t.Fatalf("a paused viewer who asks was answered %d", res.Code)
 		}
 	}
-	proxytest.WaitFor(t, "its session is over", func() bool { return len(e.feed(clock).Viewers) == 3 })
+	proxytest.WaitFor(t, "its session is over", func() bool { return len(e.feedStatus(clockPath).Viewers) == 3 })
 	newest := others.Received(0)
 	for last := newest[len(newest)-1].Seq; ; {
 		if ch, pkt := reads.Frame(); ch == 0 && int16(rtp.Seq(pkt)-last) >= 0 {
@@ -162,17 +162,17 @@ func TestLiveness(t *testing.T) {
 }
 
 // A second PLAY is answered like the first and changes nothing: no burst again, no gap.
-func TestSecondPlay(t *testing.T) {
+func TestRepeatedPlayChangesNothing(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
-	e := newEdge(t, edgeOptions(), balancer(t, origin.URL()))
-	c := talk(t, e)
-	id := sessionID(c.ask("SETUP", e.url+clock+"/trackID=0", overTCP))
-	first := c.ask("PLAY", e.url+clock, id)
+	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
+	c := dialRaw(t, e)
+	id := sessionHeader(c.roundTrip("SETUP", e.url+clockPath+"/trackID=0", overTCP))
+	first := c.roundTrip("PLAY", e.url+clockPath, id)
 	next := uint16(0)
 	for n := range 60 {
 		if n%10 == 9 {
-			c.say("PLAY", e.url+clock, id, "Range: npt=now-")
+			c.send("PLAY", e.url+clockPath, id, "Range: npt=now-")
 		}
 		switch m, err := c.In.Next(); m := m.(type) {
 		case *wire.Frame:
@@ -196,18 +196,18 @@ func TestSecondPlay(t *testing.T) {
 
 // Refusals by the gate and by the edge's state, with the codes that RFC 2326 and the
 // table of reasons have for them.
-func TestSetupRefusedByTheGate(t *testing.T) {
+func TestAdmissionStatusCodes(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
 	f := func(reason proxy.Reason, want int) {
 		t.Helper()
-		e := newEdgeWith(t, edgeOptions(), balancer(t, origin.URL()), &proxytest.Gate{RefuseAdmit: &proxy.Refusal{Reason: reason, RetryAfter: 3 * time.Second}})
-		c := talk(t, e)
-		res := c.ask("SETUP", e.url+clock+"/trackID=0", overTCP)
+		e := startEdgeWithGate(t, edgeOptions(), newBalancer(t, origin.URL()), &proxytest.Gate{RefuseAdmit: &proxy.Refusal{Reason: reason, RetryAfter: 3 * time.Second}})
+		c := dialRaw(t, e)
+		res := c.roundTrip("SETUP", e.url+clockPath+"/trackID=0", overTCP)
 		if res.Code != want || res.Header.Get("Retry-After") != "3" || res.Header.Get("Session") != "" {
 			t.Errorf("%s: %q, want %d", reason, res.Raw, want)
 		}
-		if res := c.ask("OPTIONS", e.url+clock); res.Code != 200 {
+		if res := c.roundTrip("OPTIONS", e.url+clockPath); res.Code != 200 {
 			t.Errorf("%s: the connection does not go on: %d", reason, res.Code)
 		}
 	}

@@ -19,40 +19,40 @@ func TestSnapshot(t *testing.T) {
 	o := edgeOptions()
 	o.Decoder = "ffmpeg"
 	gate := &proxytest.Gate{}
-	e, url, origin := newWeb(t, o, &files{has: map[string]string{"/shop/snapshot.jpg": "the shop's"}}, gate)
-	e.SetDecoderPatience(proxytest.Timeout)
+	e, url, origin := startHTTPEdge(t, o, &fileMode{content: map[string]string{"/shop/snapshot.jpg": "the shop's"}}, gate)
+	e.SetDecoderTimeout(proxytest.Timeout)
 	before := origin.Counts().Connections
 	for _, name := range []string{"/snapshot.jpg", "/snapshot.mp4"} {
-		if res := get(t, url+clock+name); res.StatusCode != http.StatusNotFound {
+		if res := get(t, url+clockPath+name); res.StatusCode != http.StatusNotFound {
 			t.Errorf("%s of an idle stream: %s", name, res.Status)
 		}
 	}
 	if n := origin.Counts().Connections; n != before {
 		t.Errorf("pictures of an idle stream made %d connections to the origin", n-before)
 	}
-	if got := text(t, get(t, url+"/shop/snapshot.jpg")); got != "the shop's" {
+	if got := readBody(t, get(t, url+"/shop/snapshot.jpg")); got != "the shop's" {
 		t.Errorf("got %q, want what the HTTP origin has", got)
 	}
-	get(t, url+clock+"/live.mp4") // it runs
+	get(t, url+clockPath+"/live.mp4") // it runs
 	var all sync.WaitGroup
 	for range 8 {
 		all.Go(func() {
-			res, err := http.Get(url + clock + "/snapshot.jpg")
+			res, err := http.Get(url + clockPath + "/snapshot.jpg")
 			if err != nil {
 				t.Error(err)
 				return
 			}
 			defer res.Body.Close()
-			if shown, err := jpeg.Decode(res.Body); err != nil || shown.Bounds().Dx() != 640 || res.Header.Get("Content-Type") != "image/jpeg" {
+			if image, err := jpeg.Decode(res.Body); err != nil || image.Bounds().Dx() != 640 || res.Header.Get("Content-Type") != "image/jpeg" {
 				t.Errorf("%s: %v", res.Status, err)
 			}
 		})
 	}
 	all.Wait()
-	if got := text(t, get(t, url+clock+"/snapshot.mp4")); !strings.HasPrefix(got[4:], "ftyp") || bytes.Count([]byte(got), []byte("mdat")) != 1 {
+	if got := readBody(t, get(t, url+clockPath+"/snapshot.mp4")); !strings.HasPrefix(got[4:], "ftyp") || bytes.Count([]byte(got), []byte("mdat")) != 1 {
 		t.Errorf("%.20q is no MP4", got)
 	}
-	if n := e.feed(clock).Watching; n != 1 {
+	if n := e.feedStatus(clockPath).Watching; n != 1 {
 		t.Errorf("%d viewers, want the one who watches", n)
 	}
 	proxytest.WaitFor(t, "all places but one are given back", func() bool { c := gate.Count(); return c.Admits == c.Closes+1 })
@@ -61,10 +61,10 @@ func TestSnapshot(t *testing.T) {
 // Without a decoder there is the picture as MP4, and a word about it.
 func TestSnapshotWithoutDecoder(t *testing.T) {
 	t.Parallel()
-	_, url, _ := newWeb(t, edgeOptions(), &files{}, proxy.Open)
-	get(t, url+clock+"/live.mp4")
-	res := get(t, url+clock+"/snapshot.jpg")
-	if got := text(t, res); res.StatusCode != http.StatusNotFound || !strings.Contains(got, "snapshot.mp4") {
+	_, url, _ := startHTTPEdge(t, edgeOptions(), &fileMode{}, proxy.Open)
+	get(t, url+clockPath+"/live.mp4")
+	res := get(t, url+clockPath+"/snapshot.jpg")
+	if got := readBody(t, res); res.StatusCode != http.StatusNotFound || !strings.Contains(got, "snapshot.mp4") {
 		t.Errorf("%s: %s", res.Status, got)
 	}
 }

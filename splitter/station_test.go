@@ -23,34 +23,34 @@ import (
 )
 
 // A radioStation sends numbered frames of MP3, as an Icecast server does: the last ones at once, then each as it comes.
-type radioStation struct {
-	mu     sync.Mutex
-	newest int
-	asked  int
-	cut    chan struct{} // ends the answers that there are, when it is closed
+type icecastServer struct {
+	mu       sync.Mutex
+	newest   int
+	requests int
+	drop     chan struct{} // ends the answers that there are, when it is closed
 }
 
 const (
-	frameSize = 417
-	atOnce    = 150 // frames
+	frameSize   = 417
+	burstFrames = 150 // frames
 )
 
-func numbered(n int) []byte {
+func mp3Frame(n int) []byte {
 	f := make([]byte, frameSize)
 	copy(f, "\xff\xfb\x90\xc4")
 	binary.BigEndian.PutUint32(f[100:], uint32(n))
 	return f
 }
 
-func (s *radioStation) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (s *icecastServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path == "/listen.pls" {
 		w.Header().Set("Content-Type", "audio/x-scpls")
 		io.WriteString(w, "[playlist]\nNumberOfEntries=1\nFile1=http://"+r.Host+"/one\n") //nolint:errcheck // the test sees it
 		return
 	}
 	s.mu.Lock()
-	s.asked++
-	cut, n := s.cut, max(0, s.newest-atOnce)
+	s.requests++
+	cut, n := s.drop, max(0, s.newest-burstFrames)
 	s.mu.Unlock()
 	h := w.Header()
 	h.Set("Content-Type", "audio/mpeg")
@@ -61,7 +61,7 @@ func (s *radioStation) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		live := n >= s.newest
 		s.newest = max(s.newest, n)
 		s.mu.Unlock()
-		w.Write(append(append(numbered(n), 2), "StreamTitle='A quiet song';\x00\x00\x00\x00\x00"...)) //nolint:errcheck // likewise
+		w.Write(append(append(mp3Frame(n), 2), "StreamTitle='A quiet song';\x00\x00\x00\x00\x00"...)) //nolint:errcheck // likewise
 		if !live {
 			continue
 		}
@@ -77,31 +77,31 @@ func (s *radioStation) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // cutOff ends what the station sends.
-func (s *radioStation) cutOff() {
+func (s *icecastServer) dropListeners() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	close(s.cut)
-	s.cut = make(chan struct{})
+	close(s.drop)
+	s.drop = make(chan struct{})
 }
 
 // An Icecast server is asked once, and its listeners here read its titles. When it cuts the line they go on at the very next frame.
-func TestStation(t *testing.T) {
+func TestIcecastMetadata(t *testing.T) {
 	t.Parallel()
 	proxytest.Tries(t, 3, station) // a station has 300 ms for what it repeats
 }
 
 func station(t testing.TB) {
-	station := &radioStation{cut: make(chan struct{})}
+	station := &icecastServer{drop: make(chan struct{})}
 	server := httptest.NewServer(station)
-	t.Cleanup(func() { station.cutOff(); server.Close() })
-	e := idleEdge(t, edgeOptions(), proxy.Env{Next: &files{}, Upstream: balancer(t, "/radio/one="+server.URL+"/listen.pls"),
+	t.Cleanup(func() { station.dropListeners(); server.Close() })
+	e := newUnstartedEdge(t, edgeOptions(), proxy.Env{Next: &fileMode{}, Upstream: newBalancer(t, "/radio/one="+server.URL+"/listen.pls"),
 		Gate: &proxytest.Gate{}, Peers: proxy.Alone})
 	proxytest.Background(t, e.Splitter.Run)
 	f, _ := edgetest.Front(t, front.Options{HTTP: "127.0.0.1:0"}, e.Splitter, &proxytest.Gate{})
 	url := "http://" + f.HTTPAddr().String() + "/radio/one.mp3"
 
 	const every = 10 * frameSize
-	res, b := hear(t, url, every+1, "Icy-MetaData", "1", "Icy-MetaInt", strconv.Itoa(every))
+	res, b := readStream(t, url, every+1, "Icy-MetaData", "1", "Icy-MetaInt", strconv.Itoa(every))
 	if got := res.Header.Get("Icy-Name"); got != "Radio One" {
 		t.Errorf("the station is called %q", got)
 	}
@@ -111,25 +111,25 @@ func station(t testing.TB) {
 	if want := "StreamTitle='A quiet song';"; string(bytes.TrimRight(title, "\x00")) != want {
 		t.Errorf("title %q, want %q", title, want)
 	}
-	if st := e.feed("/radio/one"); st.Title != "A quiet song" {
+	if st := e.feedStatus("/radio/one"); st.Title != "A quiet song" {
 		t.Errorf("the status has the title %q", st.Title)
 	}
-	if got := text(t, get(t, strings.TrimSuffix(url, ".mp3")+"/title.txt")); got != "A quiet song" {
+	if got := readBody(t, get(t, strings.TrimSuffix(url, ".mp3")+"/title.txt")); got != "A quiet song" {
 		t.Errorf("viewers are told the title %q", got)
 	}
 
-	plain, b := hear(t, url, frameSize)
+	plain, b := readStream(t, url, frameSize)
 	number := func(f []byte) int { return int(binary.BigEndian.Uint32(f[100:])) }
 	next := number(b)
-	station.cutOff()
+	station.dropListeners()
 	for back := 0; back == 0 || next < back; {
 		_, err := io.ReadFull(plain.Body, b)
 		proxytest.Must(t, err)
-		if next++; number(b) != next || !slices.Equal(b, numbered(next)) {
+		if next++; number(b) != next || !slices.Equal(b, mp3Frame(next)) {
 			t.Fatalf("frame %d comes behind %d", number(b), next-1)
 		}
 		station.mu.Lock()
-		if back == 0 && station.asked == 2 {
+		if back == 0 && station.requests == 2 {
 			back = station.newest + 10
 		}
 		station.mu.Unlock()
@@ -137,35 +137,35 @@ func station(t testing.TB) {
 }
 
 // A station may be called as its listeners have it from the server, with the ending. One that is off the air is not found.
-func TestStationWithEnding(t *testing.T) {
+func TestSourcePathWithExtension(t *testing.T) {
 	t.Parallel()
-	station := &radioStation{cut: make(chan struct{})}
+	station := &icecastServer{drop: make(chan struct{})}
 	server, off := httptest.NewServer(station), httptest.NewServer(http.NotFoundHandler())
-	t.Cleanup(func() { station.cutOff(); server.Close(); off.Close() })
-	s, err := splitter.New(edgeOptions(), proxy.Env{Next: &files{}, Upstream: balancer(t, "/one.mp3="+server.URL+"/one", "/off="+off.URL+"/one"),
+	t.Cleanup(func() { station.dropListeners(); server.Close(); off.Close() })
+	s, err := splitter.New(edgeOptions(), proxy.Env{Next: &fileMode{}, Upstream: newBalancer(t, "/one.mp3="+server.URL+"/one", "/off="+off.URL+"/one"),
 		Gate: &proxytest.Gate{}, Peers: proxy.Alone, Log: proxytest.Logger(t), Metrics: prometheus.NewRegistry()})
 	proxytest.Must(t, err)
 	proxytest.Background(t, s.Run)
 	f, _ := edgetest.Front(t, front.Options{HTTP: "127.0.0.1:0"}, s, &proxytest.Gate{})
 	for path, want := range map[string]int{"/one.mp3": http.StatusOK, "/one.mp3.mp3": http.StatusOK, "/off.mp3": http.StatusNotFound} {
-		if res, _ := hear(t, "http://"+f.HTTPAddr().String()+path, frameSize); res.StatusCode != want {
+		if res, _ := readStream(t, "http://"+f.HTTPAddr().String()+path, frameSize); res.StatusCode != want {
 			t.Errorf("%s: %s, want %d", path, res.Status, want)
 		}
 	}
 }
 
 // An edge that has a station from another one has its titles, too.
-func TestTitleFromEdge(t *testing.T) {
+func TestTitleFromPeer(t *testing.T) {
 	t.Parallel()
-	station := &radioStation{cut: make(chan struct{})}
+	station := &icecastServer{drop: make(chan struct{})}
 	server := httptest.NewServer(station)
-	t.Cleanup(func() { station.cutOff(); server.Close() })
-	up := balancer(t, "/radio/one="+server.URL+"/one")
-	a := newPeer(t, edgeOptions(), up, proxy.Alone)
-	b := newPeer(t, edgeOptions(), &via{Upstream: up, to: a.host()}, elsewhere{proxy.Alone})
+	t.Cleanup(func() { station.dropListeners(); server.Close() })
+	up := newBalancer(t, "/radio/one="+server.URL+"/one")
+	a := startPeer(t, edgeOptions(), up, proxy.Alone)
+	b := startPeer(t, edgeOptions(), &peerUpstream{Upstream: up, addr: a.rtspAddr()}, remoteOwner{proxy.Alone})
 	edgetest.Watch(t, b.url+"/radio/one", "tcp")
-	proxytest.WaitFor(t, "the title", func() bool { return b.feed("/radio/one").Title == "A quiet song" })
-	if st := b.feed("/radio/one"); st.Origin != "edge a" {
+	proxytest.WaitFor(t, "the title", func() bool { return b.feedStatus("/radio/one").Title == "A quiet song" })
+	if st := b.feedStatus("/radio/one"); st.Origin != "edge a" {
 		t.Errorf("it has the station from %s", st.Origin)
 	}
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // ofStream returns a metric's value for one stream; ok is false where it has none.
-func ofStream(t testing.TB, reg prometheus.Gatherer, name, stream string) (value float64, ok bool) {
+func streamMetric(t testing.TB, reg prometheus.Gatherer, name, stream string) (value float64, ok bool) {
 	t.Helper()
 	families, err := reg.Gather()
 	proxytest.Must(t, err)
@@ -27,40 +27,40 @@ func ofStream(t testing.TB, reg prometheus.Gatherer, name, stream string) (value
 
 // Metrics name a stream with its viewers and bytes, and go on naming it when they have left. A camera
 // that nobody has watched has a name, too; a path that a viewer invents has none.
-func TestMetricsNameStreams(t *testing.T) {
+func TestPerStreamMetrics(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
 	o := edgeOptions()
 	o.Linger = 0
-	e := newEdge(t, o, balancer(t, origin.URL(), "/cam/7="+origin.URL()+clock))
+	e := startEdge(t, o, newBalancer(t, origin.URL(), "/cam/7="+origin.URL()+clockPath))
 	f := func(name, stream string, want float64) {
 		t.Helper()
-		if got, ok := ofStream(t, e.reg, name, stream); !ok || got != want {
+		if got, ok := streamMetric(t, e.reg, name, stream); !ok || got != want {
 			t.Errorf("%s of %s = %v (%t), want %v", name, stream, got, ok, want)
 		}
 	}
-	watchers := crowd(t, 3, e.url+clock, "tcp")
+	watchers := openViewers(t, 3, e.url+clockPath, "tcp")
 	edgetest.WaitForPackets(t, watchers, 0, 10)
-	f("viewers", clock, 3)
-	f("away", clock, 0)
+	f("viewers", clockPath, 3)
+	f("away", clockPath, 0)
 	f("viewers", "/cam/7", 0)
 	f("received_bytes_total", "/cam/7", 0)
-	talk(t, e).ask("DESCRIBE", e.url+"/invented")
-	received, _ := ofStream(t, e.reg, "received_bytes_total", clock)
-	if sent, _ := ofStream(t, e.reg, "sent_bytes_total", clock); received == 0 || sent < received {
+	dialRaw(t, e).roundTrip("DESCRIBE", e.url+"/invented")
+	received, _ := streamMetric(t, e.reg, "received_bytes_total", clockPath)
+	if sent, _ := streamMetric(t, e.reg, "sent_bytes_total", clockPath); received == 0 || sent < received {
 		t.Errorf("%v bytes sent to three viewers, %v received", sent, received)
 	}
 	for _, w := range watchers {
 		w.Leave()
 	}
 	proxytest.WaitFor(t, "the end of all viewers", func() bool {
-		got, ok := ofStream(t, e.reg, "viewers", clock)
+		got, ok := streamMetric(t, e.reg, "viewers", clockPath)
 		return ok && got == 0
 	})
-	if got, _ := ofStream(t, e.reg, "received_bytes_total", clock); got < received {
+	if got, _ := streamMetric(t, e.reg, "received_bytes_total", clockPath); got < received {
 		t.Errorf("bytes received fell from %v to %v", received, got)
 	}
-	if _, ok := ofStream(t, e.reg, "viewers", "/invented"); ok {
+	if _, ok := streamMetric(t, e.reg, "viewers", "/invented"); ok {
 		t.Error("a path that a viewer invented has a name")
 	}
 }

@@ -23,31 +23,31 @@ import (
 )
 
 // A files is the next rung, with what an HTTP origin has.
-type files struct {
-	has   map[string]string
-	hangs bool // the origin does not answer
-	late  time.Duration
+type fileMode struct {
+	content map[string]string
+	hangs   bool // the origin does not answer
+	delay   time.Duration
 
-	mu    sync.Mutex
-	asked []string
+	mu        sync.Mutex
+	requested []string
 }
 
-func (f *files) ServeRTSP(_ context.Context, c *proxy.RTSPConn) { c.Close() }
+func (f *fileMode) ServeRTSP(_ context.Context, c *proxy.RTSPConn) { c.Close() }
 
-func (f *files) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (f *fileMode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	f.mu.Lock()
-	f.asked = append(f.asked, r.URL.Path)
+	f.requested = append(f.requested, r.URL.Path)
 	f.mu.Unlock()
 	if f.hangs {
 		<-r.Context().Done()
 		return
 	}
 	select {
-	case <-time.After(f.late):
+	case <-time.After(f.delay):
 	case <-r.Context().Done():
 		return
 	}
-	text, ok := f.has[r.URL.Path]
+	text, ok := f.content[r.URL.Path]
 	if !ok {
 		w.Header().Set("X-Origin", "yes")
 		http.Error(w, "the origin has no such file", http.StatusNotFound)
@@ -56,10 +56,10 @@ func (f *files) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	io.WriteString(w, text) //nolint:errcheck // the test sees it
 }
 
-func (f *files) count(path string) (n int) {
+func (f *fileMode) count(path string) (n int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for _, p := range f.asked {
+	for _, p := range f.requested {
 		if p == path {
 			n++
 		}
@@ -68,13 +68,13 @@ func (f *files) count(path string) (n int) {
 }
 
 // newWeb runs an edge for HTTP until the test ends, with another rung behind it.
-func newWeb(t testing.TB, o splitter.Options, next proxy.Handler, gate proxy.Admitter) (e *edge, url string, origin *origintest.Origin) {
+func startHTTPEdge(t testing.TB, o splitter.Options, next proxy.Handler, gate proxy.Admitter) (e *edge, url string, origin *origintest.Origin) {
 	t.Helper()
 	origin = edgetest.Origin(t, origintest.Options{})
-	e = idleEdge(t, o, proxy.Env{Next: next, Upstream: balancer(t, origin.URL()), Gate: gate, Peers: proxy.Alone})
-	unhurried(e.Splitter, o)
-	if f, ok := next.(*files); ok && !f.hangs && f.late == 0 {
-		e.SetOriginPatience(proxytest.Timeout)
+	e = newUnstartedEdge(t, o, proxy.Env{Next: next, Upstream: newBalancer(t, origin.URL()), Gate: gate, Peers: proxy.Alone})
+	extendTimeouts(e.Splitter, o)
+	if f, ok := next.(*fileMode); ok && !f.hangs && f.delay == 0 {
+		e.SetFileTimeout(proxytest.Timeout)
 	}
 	e.stopSplitter = proxytest.Background(t, e.Splitter.Run)
 	f, stop := edgetest.Front(t, front.Options{HTTP: "127.0.0.1:0"}, e.Splitter, gate)
@@ -94,7 +94,7 @@ func get(t testing.TB, url string) *http.Response {
 	return res
 }
 
-func text(t testing.TB, res *http.Response) string {
+func readBody(t testing.TB, res *http.Response) string {
 	t.Helper()
 	b, err := io.ReadAll(res.Body)
 	proxytest.Must(t, err)
@@ -103,23 +103,23 @@ func text(t testing.TB, res *http.Response) string {
 
 // Twenty who watch in browsers get the same bytes, and cost the origin one pull. Each is a viewer with a place of
 // its own, and who has left is none any more.
-func TestSameMP4ForAll(t *testing.T) {
+func TestViewersShareOneMP4(t *testing.T) {
 	t.Parallel()
 	gate := &proxytest.Gate{}
-	e, url, origin := newWeb(t, edgeOptions(), &files{}, gate)
+	e, url, origin := startHTTPEdge(t, edgeOptions(), &fileMode{}, gate)
 	all := make([]*http.Response, 20)
 	for i := range all {
-		all[i] = get(t, url+clock+"/live.mp4")
+		all[i] = get(t, url+clockPath+"/live.mp4")
 		if got := all[i].Header.Get("Content-Type"); all[i].StatusCode != 200 || !strings.HasPrefix(got, `video/mp4; codecs="avc1.`) || !strings.Contains(got, "mp4a.40.2") {
 			t.Fatalf("%d, %s", all[i].StatusCode, got)
 		}
 	}
-	if st := e.feed(clock); st.Watching != len(all) || len(st.Viewers) != len(all) || st.Viewers[0].Transport != "http" {
+	if st := e.feedStatus(clockPath); st.Watching != len(all) || len(st.Viewers) != len(all) || st.Viewers[0].Transport != "http" {
 		t.Errorf("status counts %d viewers and shows %d, want %d", st.Watching, len(st.Viewers), len(all))
 	}
 	// Whoever came later may have begun at a later key frame: what the first one gets has all of it.
 	var first []byte
-	hasIt := func(some []byte) bool {
+	firstViewerHas := func(some []byte) bool {
 		for more := make([]byte, 20_000); len(first) < 1000*len(more); first = append(first, more...) {
 			if bytes.Contains(first, some) {
 				return true
@@ -133,7 +133,7 @@ func TestSameMP4ForAll(t *testing.T) {
 		some := make([]byte, 20_000)
 		_, err := io.ReadFull(res.Body, some)
 		proxytest.Must(t, err)
-		if at := bytes.Index(some, []byte("moof")) - 4; !hasIt(some[at:]) {
+		if at := bytes.Index(some, []byte("moof")) - 4; !firstViewerHas(some[at:]) {
 			t.Errorf("viewer %d gets other bytes than the first one", i+1)
 		}
 	}
@@ -143,7 +143,7 @@ func TestSameMP4ForAll(t *testing.T) {
 	for _, res := range all {
 		res.Body.Close()
 	}
-	proxytest.WaitFor(t, "all have left", func() bool { return e.feed(clock).Watching == 0 && gate.Count().Closes >= len(all) })
+	proxytest.WaitFor(t, "all have left", func() bool { return e.feedStatus(clockPath).Watching == 0 && gate.Count().Closes >= len(all) })
 	if c := gate.Count(); c.Admits != len(all) || c.Closes != len(all) {
 		t.Errorf("%d places taken, %d given back, want %d of each", c.Admits, c.Closes, len(all))
 	}
@@ -153,8 +153,8 @@ func TestSameMP4ForAll(t *testing.T) {
 // cookies come with what they ask.
 func TestMP4OverWebSocket(t *testing.T) {
 	t.Parallel()
-	e, url, _ := newWeb(t, edgeOptions(), &files{}, proxy.Open)
-	conn, _, err := websocket.Dial(t.Context(), url+clock+"/live.mp4", nil)
+	e, url, _ := startHTTPEdge(t, edgeOptions(), &fileMode{}, proxy.Open)
+	conn, _, err := websocket.Dial(t.Context(), url+clockPath+"/live.mp4", nil)
 	proxytest.Must(t, err)
 	conn.SetReadLimit(1 << 20)
 	for i, want := range []string{"video/mp4; codecs=", "ftyp", "moof", "moof"} {
@@ -163,8 +163,8 @@ func TestMP4OverWebSocket(t *testing.T) {
 		}
 	}
 	conn.CloseNow()
-	proxytest.WaitFor(t, "the viewer has left", func() bool { return e.feed(clock).Watching == 0 })
-	_, res, err := websocket.Dial(t.Context(), url+clock+"/live.mp4", &websocket.DialOptions{HTTPHeader: http.Header{"Origin": {"http://elsewhere.example"}}})
+	proxytest.WaitFor(t, "the viewer has left", func() bool { return e.feedStatus(clockPath).Watching == 0 })
+	_, res, err := websocket.Dial(t.Context(), url+clockPath+"/live.mp4", &websocket.DialOptions{HTTPHeader: http.Header{"Origin": {"http://elsewhere.example"}}})
 	if err == nil || res == nil || res.StatusCode != http.StatusForbidden {
 		t.Errorf("a page of another host: %v", err)
 	}
@@ -184,110 +184,110 @@ func (s *fullSocket) Write([]byte) (int, error) {
 }
 
 // Somebody who takes nothing is let go after the lag, and holds up nobody.
-func TestStuckBrowser(t *testing.T) {
+func TestStalledHTTPViewerIsClosed(t *testing.T) {
 	t.Parallel()
 	o := edgeOptions()
 	o.Lag = 500 * time.Millisecond
-	e, url, _ := newWeb(t, o, &files{}, proxy.Open)
-	other := get(t, url+clock+"/live.mp4")
+	e, url, _ := startHTTPEdge(t, o, &fileMode{}, proxy.Open)
+	other := get(t, url+clockPath+"/live.mp4")
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		r := httptest.NewRequest(http.MethodGet, clock+"/live.mp4", nil)
-		e.ServeHTTP(&fullSocket{ResponseWriter: httptest.NewRecorder()}, r.WithContext(proxy.WithViewer(t.Context(), &proxy.Viewer{Path: clock + "/live.mp4"})))
+		r := httptest.NewRequest(http.MethodGet, clockPath+"/live.mp4", nil)
+		e.ServeHTTP(&fullSocket{ResponseWriter: httptest.NewRecorder()}, r.WithContext(proxy.WithViewer(t.Context(), &proxy.Viewer{Path: clockPath + "/live.mp4"})))
 	}()
 	some := make([]byte, 100_000)
 	if _, err := io.ReadFull(other.Body, some); err != nil {
 		t.Errorf("the other viewer: %v", err)
 	}
 	<-ended
-	if n := e.feed(clock).Watching; n != 1 {
+	if n := e.feedStatus(clockPath).Watching; n != 1 {
 		t.Errorf("%d viewers are left, want 1", n)
 	}
 }
 
 // A path of a live stream is a page for browsers, and nothing for others.
-func TestPage(t *testing.T) {
+func TestPlayerPage(t *testing.T) {
 	t.Parallel()
-	next := &files{has: map[string]string{"/live/video/": "the origin's page", "/live/radio/live.mp4": "the origin's MP4"}}
-	_, url, _ := newWeb(t, edgeOptions(), next, proxy.Open)
+	next := &fileMode{content: map[string]string{"/live/video/": "the origin's page", "/live/radio/live.mp4": "the origin's MP4"}}
+	_, url, _ := startHTTPEdge(t, edgeOptions(), next, proxy.Open)
 	f := func(path, want string, status int) {
 		t.Helper()
 		res := get(t, url+path)
-		if got := text(t, res); res.StatusCode != status || !strings.Contains(got, want) {
+		if got := readBody(t, res); res.StatusCode != status || !strings.Contains(got, want) {
 			t.Errorf("GET %s: %d, %.300s\nwant %d with %q", path, res.StatusCode, got, status, want)
 		}
 	}
-	get(t, url+clock+"/live.mp4") // a stream that nobody watches would end meanwhile on a slow machine
-	f(clock+"/", "<video", 200)
-	f(clock+"/?embed", "<video", 200)
+	get(t, url+clockPath+"/live.mp4") // a stream that nobody watches would end meanwhile on a slow machine
+	f(clockPath+"/", "<video", 200)
+	f(clockPath+"/?embed", "<video", 200)
 	f("/live/video/", "the origin's page", 200) // what an HTTP origin has comes first
 	f("/live/radio/live.mp4", "the origin's MP4", 200)
 	f("/none/", "the origin has no such file", 404)
 	f("/none/live.mp4", "the origin has no such file", 404)
-	f(clock, "<video", 200) // a forgotten slash
+	f(clockPath, "<video", 200) // a forgotten slash
 	f("/", `<a href="./live/clock/">/live/clock</a>`, 200)
 	for range 3 {
-		f(clock+"/", "<video", 200)
+		f(clockPath+"/", "<video", 200)
 	}
-	res, err := http.Get(url + clock + "/") // a tool takes anything
+	res, err := http.Get(url + clockPath + "/") // a tool takes anything
 	proxytest.Must(t, err)
 	defer res.Body.Close()
 	if res.StatusCode != 200 {
-		t.Errorf("GET %s/ by a tool: %s, want the page", clock, res.Status)
+		t.Errorf("GET %s/ by a tool: %s, want the page", clockPath, res.Status)
 	}
-	if n := next.count(clock + "/"); n != 1 {
+	if n := next.count(clockPath + "/"); n != 1 {
 		t.Errorf("the HTTP origin was asked %d times for a page that it does not have, want 1", n)
 	}
 }
 
 // An HTTP origin that does not answer is not waited for.
-func TestPageWithoutHTTPOrigin(t *testing.T) {
+func TestPlayerPageWithUnresponsiveHTTPOrigin(t *testing.T) {
 	t.Parallel()
-	_, url, _ := newWeb(t, edgeOptions(), &files{hangs: true}, proxy.Open)
-	if res := get(t, url+clock+"/"); res.StatusCode != 200 {
+	_, url, _ := startHTTPEdge(t, edgeOptions(), &fileMode{hangs: true}, proxy.Open)
+	if res := get(t, url+clockPath+"/"); res.StatusCode != 200 {
 		t.Errorf("the page: %s", res.Status)
 	}
 }
 
 // A page of an HTTP origin that takes its time is waited for where there is no feed, and asked for once.
-func TestSlowPageOfOrigin(t *testing.T) {
+func TestSlowOriginPageIsServed(t *testing.T) {
 	t.Parallel()
-	next := &files{has: map[string]string{"/shop/": "the shop"}, late: 600 * time.Millisecond}
-	_, url, _ := newWeb(t, edgeOptions(), next, proxy.Open)
-	if got := text(t, get(t, url+"/shop/")); got != "the shop" || next.count("/shop/") != 1 {
+	next := &fileMode{content: map[string]string{"/shop/": "the shop"}, delay: 600 * time.Millisecond}
+	_, url, _ := startHTTPEdge(t, edgeOptions(), next, proxy.Open)
+	if got := readBody(t, get(t, url+"/shop/")); got != "the shop" || next.count("/shop/") != 1 {
 		t.Errorf("%q after %d requests, want the shop after 1", got, next.count("/shop/"))
 	}
 }
 
 // With -front.index off the edge lists nothing.
-func TestNoIndex(t *testing.T) {
+func TestIndexOff(t *testing.T) {
 	t.Parallel()
 	o := edgeOptions()
 	o.Index = "off"
-	_, url, _ := newWeb(t, o, &files{}, proxy.Open)
+	_, url, _ := startHTTPEdge(t, o, &fileMode{}, proxy.Open)
 	if res := get(t, url+"/"); res.StatusCode != 404 {
 		t.Errorf("GET /: %s, want the next rung's 404", res.Status)
 	}
 }
 
 // A choosy gate keeps a stream from viewers.
-type choosy struct {
+type hidingGate struct {
 	proxy.Admitter
 	hidden string
 }
 
-func (g choosy) May(_ *proxy.Viewer, path string) bool { return path != g.hidden }
+func (g hidingGate) May(_ *proxy.Viewer, path string) bool { return path != g.hidden }
 
 // The list of streams has those only that the viewer may see, and costs no camera a question.
-func TestIndexIsForTheViewer(t *testing.T) {
+func TestIndexListsOnlyAuthorizedStreams(t *testing.T) {
 	t.Parallel()
-	_, url, origin := newWeb(t, edgeOptions(), &files{}, choosy{proxy.Open, "/live/video"})
+	_, url, origin := startHTTPEdge(t, edgeOptions(), &fileMode{}, hidingGate{proxy.Open, "/live/video"})
 	get(t, url+"/live/video/")
-	get(t, url+clock+"/")
+	get(t, url+clockPath+"/")
 	before := origin.Counts().Connections
-	if got := text(t, get(t, url+"/")); !strings.Contains(got, clock) || strings.Contains(got, "/live/video") {
-		t.Errorf("the list has %s, or lacks %s:\n%.300s", "/live/video", clock, got)
+	if got := readBody(t, get(t, url+"/")); !strings.Contains(got, clockPath) || strings.Contains(got, "/live/video") {
+		t.Errorf("the list has %s, or lacks %s:\n%.300s", "/live/video", clockPath, got)
 	}
 	if n := origin.Counts().Connections; n != before {
 		t.Errorf("the list made %d connections to the origin", n-before)
@@ -295,31 +295,31 @@ func TestIndexIsForTheViewer(t *testing.T) {
 }
 
 // A hits has one answer at hand.
-type hits struct {
-	files
+type fastPathMode struct {
+	fileMode
 	header string
 	done   bool
 }
 
-func (h *hits) Hit(*proxy.FastRequest) *proxy.FastResponse {
+func (h *fastPathMode) Hit(*proxy.FastRequest) *proxy.FastResponse {
 	return &proxy.FastResponse{Header: []byte(h.header), Done: func(int64) { h.done = true }}
 }
 
 // Quick hits of the next rung pass, but for a 404 of what may be a feed's.
-func TestHitsPass(t *testing.T) {
+func TestFastPathOfNextMode(t *testing.T) {
 	t.Parallel()
 	f := func(header, path string, passes bool) {
 		t.Helper()
-		next := &hits{header: header}
-		e, _, _ := newWeb(t, edgeOptions(), next, proxy.Open)
+		next := &fastPathMode{header: header}
+		e, _, _ := startHTTPEdge(t, edgeOptions(), next, proxy.Open)
 		if hit := e.Hit(&proxy.FastRequest{Path: path, Viewer: &proxy.Viewer{}}); (hit != nil) != passes || next.done == passes {
 			t.Errorf("%.12s for %s: passes: %v, given back: %v", header, path, hit != nil, next.done)
 		}
 	}
-	f("HTTP/1.1 200 OK\r\n\r\n", clock+"/", true)
+	f("HTTP/1.1 200 OK\r\n\r\n", clockPath+"/", true)
 	f("HTTP/1.1 200 OK\r\n\r\n", "/seg7.ts", true)
 	f("HTTP/1.1 404 Not Found\r\n\r\n", "/seg7.m4s", true)
-	f("HTTP/1.1 404 Not Found\r\n\r\n", clock+".ts", false)
-	f("HTTP/1.1 404 Not Found\r\n\r\n", clock+"/", false)
-	f("HTTP/1.1 404 Not Found\r\n\r\n", clock+"/live.mp4", false)
+	f("HTTP/1.1 404 Not Found\r\n\r\n", clockPath+".ts", false)
+	f("HTTP/1.1 404 Not Found\r\n\r\n", clockPath+"/", false)
+	f("HTTP/1.1 404 Not Found\r\n\r\n", clockPath+"/live.mp4", false)
 }

@@ -20,12 +20,12 @@ import (
 )
 
 // request is an RTSP request in text.
-func request(method, url string, header ...string) string {
+func formatRequest(method, url string, header ...string) string {
 	return method + " " + url + " RTSP/1.0\r\n" + strings.Join(append(header, "", ""), "\r\n")
 }
 
 // answers reads n answers, fewer if the connection ends: "200 OK" and the fields.
-func answers(r io.Reader, n int) (got []string) {
+func readResponses(r io.Reader, n int) (got []string) {
 	wr := wire.NewReader(bufio.NewReader(r))
 	for len(got) < n {
 		m, err := wr.Next()
@@ -45,7 +45,7 @@ func answers(r io.Reader, n int) (got []string) {
 
 // channels reads n frames and counts them by RTP channel; others are channels
 // above 7.
-func channels(wr *wire.Reader, n int) (frames map[byte]int, others []byte) {
+func countFrames(wr *wire.Reader, n int) (frames map[byte]int, others []byte) {
 	frames = map[byte]int{}
 	for range n {
 		m, err := wr.Next()
@@ -71,7 +71,7 @@ func smallBuffers(_, _ string, c syscall.RawConn) error {
 }
 
 // selfSigned makes a server's certificate, and what a client needs to trust it.
-func selfSigned(t testing.TB) (server, client *tls.Config) {
+func selfSignedTLS(t testing.TB) (server, client *tls.Config) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

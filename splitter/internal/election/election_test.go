@@ -13,7 +13,7 @@ import (
 )
 
 // One edge sends what several could. It goes on when the owner comes, and when it dies another one takes over.
-func TestTurns(t *testing.T) {
+func TestOneSenderAndFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := &livetest.Gossip{}
 		type edge struct {
@@ -64,7 +64,7 @@ func TestTurns(t *testing.T) {
 }
 
 // What is told of turns is understood, for as many as there is room for.
-func TestTurnsAreTold(t *testing.T) {
+func TestClaimsAreGossiped(t *testing.T) {
 	v := &livetest.Gossip{}
 	a, b := NewElector(v.Peer("a", "a")), NewElector(v.Peer("b", "a"))
 	const n = 2*claimsPerTopic + 1
@@ -96,7 +96,7 @@ func TestTurnsAreTold(t *testing.T) {
 }
 
 // Two streams never share a group for long, and a stream that has two groups is sent to both.
-func TestTurnsOfGroups(t *testing.T) {
+func TestGroupConflict(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := &livetest.Gossip{}
 		ctx, end := context.WithCancel(t.Context())

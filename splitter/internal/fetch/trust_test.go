@@ -6,7 +6,7 @@ import (
 )
 
 // An origin elsewhere leads to nothing that only this machine can reach.
-func TestMayLead(t *testing.T) {
+func TestCheckDestination(t *testing.T) {
 	const here = "10.0.0.5"
 	f := func(origin, to string, want bool) {
 		t.Helper()

@@ -30,7 +30,7 @@ func addFeed(r *Registry, path string) *Feed {
 }
 
 // upFeed returns the feed /cam in state Up, without a pull and without a join grace.
-func upFeed(t *testing.T, linger time.Duration) *Feed {
+func newUpFeed(t *testing.T, linger time.Duration) *Feed {
 	f := addFeed(newTestRegistry(t, linger), "/cam")
 	f.Attach(proxytest.ParseSDP(t, proxytest.SDPVideoAudio))
 	t.Cleanup(f.Detach)
@@ -48,7 +48,7 @@ type closeCounter struct{ atomic.Int64 }
 func (c *closeCounter) Close(context.Context) { c.Add(1) }
 
 func TestOutputIsCreatedOnceAndClosedOnce(t *testing.T) {
-	f := upFeed(t, time.Second)
+	f := newUpFeed(t, time.Second)
 	newOutput := func(*Feed) *closeCounter { return &closeCounter{} }
 	early, late := &Kind[*closeCounter]{New: newOutput}, &Kind[*closeCounter]{New: newOutput}
 	out := early.Of(f)
@@ -63,21 +63,21 @@ func TestOutputIsCreatedOnceAndClosedOnce(t *testing.T) {
 }
 
 // unwanted returns how long it takes until a feed is idle.
-func unwanted(f *Feed) time.Duration {
+func timeUntilIdle(f *Feed) time.Duration {
 	start := time.Now()
 	f.waitIdle(context.Background())
 	return time.Since(start)
 }
 
 // A feed outlives its last viewer by the linger, and an asker by the grace.
-func TestWanted(t *testing.T) {
+func TestIdleTime(t *testing.T) {
 	f := func(what string, linger, want time.Duration, play func(f *Feed)) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			f := upFeed(t, linger)
+			f := newUpFeed(t, linger)
 			go play(f)
 			synctest.Wait()
-			if got := unwanted(f); got != want {
+			if got := timeUntilIdle(f); got != want {
 				t.Errorf("%s: unwanted after %v, want %v", what, got, want)
 			}
 		})
@@ -116,8 +116,8 @@ func TestWanted(t *testing.T) {
 	})
 }
 
-func TestJoinAfterTheEnd(t *testing.T) {
-	f := upFeed(t, time.Second)
+func TestEndedFeedRefusesViewers(t *testing.T) {
+	f := newUpFeed(t, time.Second)
 	s := testViewer(1)
 	if f.Subscribe(s) != nil || f.State() == Ended {
 		t.Error("a feed that is up takes no viewer")
@@ -130,14 +130,14 @@ func TestJoinAfterTheEnd(t *testing.T) {
 }
 
 // Whoever waits for the end of a feed is told when nobody wants it any more.
-func TestWaitsForTheEnd(t *testing.T) {
+func TestIdleFeedWakesWaitEnded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := upFeed(t, time.Second)
-		told := false
-		go func() { f.WaitEnded(t.Context()); told = t.Context().Err() == nil }()
+		f := newUpFeed(t, time.Second)
+		woken := false
+		go func() { f.WaitEnded(t.Context()); woken = t.Context().Err() == nil }()
 		synctest.Wait()
-		unwanted(f)
-		if synctest.Wait(); !told {
+		timeUntilIdle(f)
+		if synctest.Wait(); !woken {
 			t.Error("nobody is told")
 		}
 	})
@@ -145,7 +145,7 @@ func TestWaitsForTheEnd(t *testing.T) {
 
 // What a feed found out is known before it is noted: nobody asks the origin again
 // between the two.
-func TestRefusedFeedIsAsked(t *testing.T) {
+func TestOpenErrorIsReturnedBeforeItIsCached(t *testing.T) {
 	s := newTestRegistry(t, time.Second)
 	addFeed(s, "/vod").fail(ErrStored)
 	if _, err := s.Open(t.Context(), Key{Path: "/vod"}); !errors.Is(err, ErrStored) {
@@ -154,8 +154,8 @@ func TestRefusedFeedIsAsked(t *testing.T) {
 }
 
 // A stream that plays goes to whoever asks for it, though another query of its path is a recording.
-func TestPlaysBesideARecording(t *testing.T) {
-	f := upFeed(t, time.Second)
+func TestLiveFeedBesideRecordingOfSamePath(t *testing.T) {
+	f := newUpFeed(t, time.Second)
 	s := f.reg
 	s.negative.add(Key{Path: "/cam", Query: "from=monday"}, ErrStored)
 	if got, err := s.Open(t.Context(), f.Key); got != f || err != nil {
@@ -169,7 +169,7 @@ func TestPlaysBesideARecording(t *testing.T) {
 // A collector may block in a send until another collector has returned, so it must hold no lock then.
 func TestCollectorHoldsNoLockWhileSending(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := upFeed(t, time.Second).reg
+		s := newUpFeed(t, time.Second).reg
 		metrics := make(chan prometheus.Metric)
 		go func() { s.paths.Collect(metrics); close(metrics) }()
 		for open := true; open; _, open = <-metrics {

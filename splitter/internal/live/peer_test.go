@@ -10,14 +10,14 @@ import (
 
 // Two edges lose the one that both pull from, and one of them knows it first: it does not go to
 // the origin by itself because the other one was not free yet.
-func TestForEdge(t *testing.T) {
-	f := func(what string, want bool, after time.Duration, goesOn func(f *Feed)) {
+func TestPeerRequestWaitsForFailover(t *testing.T) {
+	f := func(what string, want bool, after time.Duration, event func(f *Feed)) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			f := upFeed(t, time.Second)
+			f := newUpFeed(t, time.Second)
 			f.origin.IsPeer = true // it is pulled from an edge
 			start, over := time.Now(), make(chan struct{})
-			go func() { defer close(over); goesOn(f) }()
+			go func() { defer close(over); event(f) }()
 			_, err := f.reg.OpenFor(t.Context(), &proxy.Viewer{Path: "/cam", Peer: true}, Key{Path: "/cam"})
 			d := time.Since(start)
 			if got := err == nil; got != want || d != after {

@@ -11,7 +11,7 @@ import (
 )
 
 // broadcastOf is a feed of a transport stream, which has come up to now, 8 s of it.
-func broadcastOf(t *testing.T, stream []byte) *Feed {
+func newTSFeed(t *testing.T, stream []byte) *Feed {
 	t.Helper()
 	f := addFeed(newTestRegistry(t, time.Second), "/tv")
 	f.Attach(proxytest.ParseSDP(t, "v=0\r\ns=-\r\nt=0 0\r\nm=video 0 RTP/AVP 33\r\n"))
@@ -19,23 +19,23 @@ func broadcastOf(t *testing.T, stream []byte) *Feed {
 	f.Flow.Begin(f.SDP, at)
 	t.Cleanup(func() { f.Flow.End(time.Now()) })
 	f.state = Up
-	send(f, stream, 0, at)
+	sendTS(f, stream, 0, at)
 	return f
 }
 
 // send has a transport stream of 8 s come in packets, the first one of which has the next number.
-func send(f *Feed, stream []byte, seq uint16, at time.Time) {
+func sendTS(f *Feed, stream []byte, seq uint16, at time.Time) {
 	step := 8 * time.Second / time.Duration(len(stream)/1316)
-	for piece := range slices.Chunk(stream, 1316) {
+	for payload := range slices.Chunk(stream, 1316) {
 		seq++
-		pkt := append([]byte{0x80, 33, byte(seq >> 8), byte(seq), 0, 0, 0, 0, 1, 2, 3, 4}, piece...)
+		pkt := append([]byte{0x80, 33, byte(seq >> 8), byte(seq), 0, 0, 0, 0, 1, 2, 3, 4}, payload...)
 		binary.BigEndian.PutUint32(pkt[4:], uint32(int(seq)*int(step/time.Microsecond)*9/100))
 		f.Flow.Packet(0, pkt, at.Add(time.Duration(seq)*step))
 	}
 }
 
 // retype has the tables of a stream call its AAC something else.
-func retype(stream []byte, is byte) {
+func replaceAACStreamType(stream []byte, streamType byte) {
 	for p := range slices.Chunk(stream, 188) {
 		if p[1]&0x1f != 0x10 || p[2] != 0 || p[5] != 2 {
 			continue
@@ -43,7 +43,7 @@ func retype(stream []byte, is byte) {
 		table := p[5:][:3+int(binary.BigEndian.Uint16(p[6:])&0xfff)]
 		for e := table[12:]; len(e) > 8; e = e[5+int(e[4]):] {
 			if e[0] == 0x0f {
-				e[0] = is
+				e[0] = streamType
 			}
 		}
 		sum := ^uint32(0)
@@ -58,11 +58,11 @@ func retype(stream []byte, is byte) {
 }
 
 // Whoever comes when a channel has changed its tracks gets those that there are now, though the past has others.
-func TestChannelHasChanged(t *testing.T) {
+func TestDemuxUsesCurrentPMT(t *testing.T) {
 	clip, err := os.ReadFile("../../../proxy/origintest/clip.ts")
 	proxytest.Must(t, err)
-	retype(clip[:len(clip)/188/2*188], 0x03)
-	f := broadcastOf(t, clip)
+	replaceAACStreamType(clip[:len(clip)/188/2*188], 0x03)
+	f := newTSFeed(t, clip)
 	ready := f.demux.start()
 	defer f.demux.close()
 	select {
@@ -76,7 +76,7 @@ func TestChannelHasChanged(t *testing.T) {
 }
 
 // Who comes as a feed ends need not wait for pictures.
-func TestNothingToTakeApart(t *testing.T) {
+func TestDemuxOfEndedFeedDoesNotBlock(t *testing.T) {
 	f := addFeed(newTestRegistry(t, time.Second), "/tv")
 	f.state = Ended
 	select {
@@ -88,12 +88,12 @@ func TestNothingToTakeApart(t *testing.T) {
 
 // A transport stream is taken apart for as long as somebody may wait for its first key frame, and for those who have been told what
 // there is and are about to join.
-func TestApartWaitsForWhoHasAsked(t *testing.T) {
+func TestDemuxIdleTimeout(t *testing.T) {
 	clip, err := os.ReadFile("../../../proxy/origintest/clip.ts")
 	proxytest.Must(t, err)
 	f := func(stream []byte, ago time.Duration, joins, want bool) {
 		t.Helper()
-		f := broadcastOf(t, stream)
+		f := newTSFeed(t, stream)
 		a := &f.demux
 		a.start()
 		defer a.close()
@@ -102,8 +102,8 @@ func TestApartWaitsForWhoHasAsked(t *testing.T) {
 			f.Elementary()
 		}
 		a.flush() //nolint:errcheck // the stream has no faults
-		if goes := a.demuxer != nil; goes != want {
-			t.Errorf("%d bytes, asked for %v ago, somebody joins: %v: taken apart: %v", len(stream), ago, joins, goes)
+		if isRunning := a.demuxer != nil; isRunning != want {
+			t.Errorf("%d bytes, asked for %v ago, somebody joins: %v: taken apart: %v", len(stream), ago, joins, isRunning)
 		}
 	}
 	tables := clip[:1316]
@@ -112,11 +112,11 @@ func TestApartWaitsForWhoHasAsked(t *testing.T) {
 	f(clip, 2*DefaultJoinGrace, false, false)
 	f(clip, 2*DefaultJoinGrace, true, true)
 
-	late := broadcastOf(t, tables)
+	late := newTSFeed(t, tables)
 	ready := late.demux.start()
 	defer late.demux.close()
 	late.demux.lastUsed = time.Now().Add(-2 * DefaultJoinGrace)
-	send(late, clip[1316:], 1, time.Now())
+	sendTS(late, clip[1316:], 1, time.Now())
 	late.demux.flush() //nolint:errcheck // likewise
 	select {
 	case <-ready:

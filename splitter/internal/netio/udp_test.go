@@ -11,7 +11,7 @@ import (
 )
 
 // A player that has heard a group before its own packets trusts these when two have come in a row. They are none that it needs.
-func TestHeralds(t *testing.T) {
+func TestProbationPackets(t *testing.T) {
 	t.Parallel()
 	u, err := ListenUDP(nil, "127.0.0.1:0", &Losses{})
 	proxytest.Must(t, err)

@@ -27,7 +27,7 @@ func openURL(t *testing.T, ctx context.Context, from string) (live.Source, error
 }
 
 // get reads the given number of TS packets from a source with credentials, and returns their numbers.
-func get(t *testing.T, server *httptest.Server, path string, want int) (got []int, err error) {
+func readTSFrom(t *testing.T, server *httptest.Server, path string, want int) (got []int, err error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
 	defer cancel()
@@ -41,7 +41,7 @@ func get(t *testing.T, server *httptest.Server, path string, want int) (got []in
 }
 
 // What comes over HTTP is taken for what it is, whatever its name and type say. Requests go where they are sent to.
-func TestWeb(t *testing.T) {
+func TestHTTPSourceDetection(t *testing.T) {
 	var lists atomic.Int64
 	var ending atomic.Bool
 	mux := http.NewServeMux()
@@ -105,7 +105,7 @@ func TestWeb(t *testing.T) {
 
 	f := func(path string, first, n int) {
 		t.Helper()
-		if got, err := get(t, server, path, n); err != nil || !slices.Equal(got, livetest.Sequence(first, n)) {
+		if got, err := readTSFrom(t, server, path, n); err != nil || !slices.Equal(got, livetest.Sequence(first, n)) {
 			t.Errorf("%s: %v, %v", path, got, err)
 		}
 	}
@@ -114,7 +114,7 @@ func TestWeb(t *testing.T) {
 	f("/master.m3u8", 10, 60) // three segments before the end of the first list, and two after it
 	bad := func(path, want string, reason proxy.Reason) {
 		t.Helper()
-		_, err := get(t, server, path, 1)
+		_, err := readTSFrom(t, server, path, 1)
 		if r := (*proxy.Refusal)(nil); !errors.As(err, &r) || r.Reason != reason || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %s with %q", path, err, reason, want)
 		}
@@ -123,16 +123,16 @@ func TestWeb(t *testing.T) {
 	bad("/page", `no MPEG-TS: it begins with "<html>"`, proxy.OriginBad)
 	bad("/ended.m3u8", "has an end", proxy.OriginBad)
 	bad("/file.ts", "a file of 3948 bytes", proxy.OriginBad)
-	if got, err := get(t, server, "/ending.m3u8", 1000); err == nil || !slices.Equal(got, livetest.Sequence(10, 30)) {
+	if got, err := readTSFrom(t, server, "/ending.m3u8", 1000); err == nil || !slices.Equal(got, livetest.Sequence(10, 30)) {
 		t.Errorf("a playlist that ends: %v, %v, want all of it", got, err)
 	}
 }
 
 // What a source's server is told in confidence goes to no other, wherever that leads to.
-func TestSecrets(t *testing.T) {
-	told := make(chan *http.Request, 10)
+func TestCredentialsStayWithTheirOrigin(t *testing.T) {
+	requests := make(chan *http.Request, 10)
 	stream := func(w http.ResponseWriter, r *http.Request) {
-		told <- r
+		requests <- r
 		w.Write(livetest.TSPackets(0, 21)) //nolint:errcheck // the source may have gone
 		w.(http.Flusher).Flush()
 		<-r.Context().Done()
@@ -156,10 +156,10 @@ func TestSecrets(t *testing.T) {
 
 	f := func(path string, trusted bool) {
 		t.Helper()
-		if _, err := get(t, server, path, 21); err != nil {
+		if _, err := readTSFrom(t, server, path, 21); err != nil {
 			t.Fatalf("%s: %v", path, err)
 		}
-		r := <-told
+		r := <-requests
 		if _, password, _ := r.BasicAuth(); (password == "secret") != trusted || (r.Header.Get("X-Key") == "open") != trusted {
 			t.Errorf("%s: %s is told %v", path, r.Host, r.Header)
 		}
@@ -167,7 +167,7 @@ func TestSecrets(t *testing.T) {
 			t.Errorf("%s: %s is told whence the request was sent on, %s", path, r.Host, r.Referer())
 		}
 	}
-	if _, err := get(t, server, "/damaged", 1); err == nil || strings.Contains(err.Error(), "s3cret") {
+	if _, err := readTSFrom(t, server, "/damaged", 1); err == nil || strings.Contains(err.Error(), "s3cret") {
 		t.Errorf("a redirect to what is no URL: %v", err)
 	}
 	f("/one", true)
@@ -177,7 +177,7 @@ func TestSecrets(t *testing.T) {
 }
 
 // A server without TLS says nothing to a handshake: it waits for the end of a request. The error names TLS then.
-func TestNoTLS(t *testing.T) {
+func TestHandshakeTimeoutMentionsTLS(t *testing.T) {
 	addr, conns := proxytest.Listen(t, "127.0.0.1")
 	conn, err := net.Dial("tcp", addr)
 	proxytest.Must(t, err)

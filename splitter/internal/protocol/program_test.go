@@ -19,7 +19,7 @@ import (
 )
 
 // A programme that is not there is refused before anybody watches, with those that are. (TestFirstViewer has endless answers.)
-func TestNoProgramme(t *testing.T) {
+func TestMissingProgram(t *testing.T) {
 	clip := livetest.Clip(t)
 	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
 	defer cancel()

@@ -20,9 +20,9 @@ import (
 
 // Stations are found by the lists that people have of them, and wherever their servers send listeners. SHOUTcast answers as none
 // of HTTP does.
-func TestRadio(t *testing.T) {
+func TestRadioSourceDetection(t *testing.T) {
 	frame := "\xff\xfb\x90\xc4" + strings.Repeat("\x00", 413)
-	answer := func(media, text string) http.HandlerFunc {
+	respond := func(media, text string) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Content-Type", media)
 			io.WriteString(w, strings.ReplaceAll(text, "HOST", r.Host)) //nolint:errcheck // the source may have gone
@@ -32,9 +32,9 @@ func TestRadio(t *testing.T) {
 		}
 	}
 	mux := http.NewServeMux()
-	mux.Handle("/one.m3u", answer("audio/x-mpegurl", "\ufeff#EXTM3U\r\n#EXTINF:-1,Radio One\r\nhttp://HOST/sent\r\nhttp://HOST/second\r\n"))
-	mux.Handle("/one.pls", answer("text/plain", "[playlist]\nTitle1=Radio One\nFile1=http://HOST/one\nLength1=-1\n"))
-	mux.Handle("/bare.m3u", answer("audio/mpegurl", "http://HOST/one"))
+	mux.Handle("/one.m3u", respond("audio/x-mpegurl", "\ufeff#EXTM3U\r\n#EXTINF:-1,Radio One\r\nhttp://HOST/sent\r\nhttp://HOST/second\r\n"))
+	mux.Handle("/one.pls", respond("text/plain", "[playlist]\nTitle1=Radio One\nFile1=http://HOST/one\nLength1=-1\n"))
+	mux.Handle("/bare.m3u", respond("audio/mpegurl", "http://HOST/one"))
 	mux.Handle("/sent", http.RedirectHandler("/one", http.StatusFound))
 	mux.HandleFunc("/one", func(w http.ResponseWriter, _ *http.Request) {
 		c, _, err := w.(http.Hijacker).Hijack()
@@ -45,9 +45,9 @@ func TestRadio(t *testing.T) {
 		defer c.Close()
 		io.WriteString(c, "ICY 200 OK\r\nicy-name:Radio One\r\nicy-br:128\r\n\r\n"+strings.Repeat(frame, 5)) //nolint:errcheck // likewise
 	})
-	mux.Handle("/circle.m3u", answer("audio/x-mpegurl", "http://HOST/circle.m3u"))
-	mux.Handle("/song.mp3", answer("audio/mpeg", frame+frame))
-	mux.Handle("/vorbis", answer("application/ogg", "OggS\x00\x02"+strings.Repeat("\x00", 20)+"\x01\x1e\x01vorbis"+strings.Repeat("\x00", 23)))
+	mux.Handle("/circle.m3u", respond("audio/x-mpegurl", "http://HOST/circle.m3u"))
+	mux.Handle("/song.mp3", respond("audio/mpeg", frame+frame))
+	mux.Handle("/vorbis", respond("application/ogg", "OggS\x00\x02"+strings.Repeat("\x00", 20)+"\x01\x1e\x01vorbis"+strings.Repeat("\x00", 23)))
 	server := httptest.NewServer(mux)
 	defer server.Close()
 
@@ -82,22 +82,22 @@ func TestRadio(t *testing.T) {
 }
 
 // A first is a Sink that tells when something has come.
-type first chan time.Time
+type firstPacketSink chan time.Time
 
-func (f first) Packet(_ int, _ []byte, now time.Time) {
+func (f firstPacketSink) Packet(_ int, _ []byte, now time.Time) {
 	select {
 	case f <- now:
 	default:
 	}
 }
-func (first) Report(int, uint64, uint32) {}
-func (first) Lost(int)                   {}
-func (first) Title(string)               {}
+func (firstPacketSink) Report(int, uint64, uint32) {}
+func (firstPacketSink) Lost(int)                   {}
+func (firstPacketSink) Title(string)               {}
 
 // Who listens first hears a station with its second frame, however little it sends: nothing else is waited for.
-func TestFirstSound(t *testing.T) {
+func TestRadioStartLatency(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const lasts = 26 * time.Millisecond
+		const frameDuration = 26 * time.Millisecond
 		frame := "\xff\xfb\x10\xc4" + strings.Repeat("\x00", 100) // 32 kbit/s
 		near, far := net.Pipe()
 		over := make(chan struct{})
@@ -108,7 +108,7 @@ func TestFirstSound(t *testing.T) {
 			}
 			_, err := io.WriteString(far, "HTTP/1.0 200 OK\r\nContent-Type: audio/mpeg\r\n\r\n")
 			for err == nil {
-				time.Sleep(lasts)
+				time.Sleep(frameDuration)
 				_, err = io.WriteString(far, frame)
 			}
 		}()
@@ -116,9 +116,9 @@ func TestFirstSound(t *testing.T) {
 		s, err := Open(t.Context(), &proxy.Link{Conn: near, URL: &url.URL{Scheme: "http", Host: "radio.example", Path: "/one"}}, live.OpenOptions{})
 		proxytest.Must(t, err)
 		ctx, cancel := context.WithCancel(t.Context())
-		heard, done := make(first, 1), make(chan error, 1)
-		go func() { done <- s.Run(ctx, heard) }()
-		if after := (<-heard).Sub(began); after > 3*lasts {
+		sink, done := make(firstPacketSink, 1), make(chan error, 1)
+		go func() { done <- s.Run(ctx, sink) }()
+		if after := (<-sink).Sub(began); after > 3*frameDuration {
 			t.Errorf("the first sound comes after %v", after)
 		}
 		cancel()

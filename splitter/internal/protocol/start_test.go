@@ -16,12 +16,12 @@ import (
 )
 
 // A newcomer is a Sink that looks after each packet how a viewer would begin who comes now.
-type newcomer struct {
+type joinProbe struct {
 	livetest.FlowSink
-	begins chan []byte // the first packets that one got
+	firstPayloads chan []byte // the first packets that one got
 }
 
-func (n newcomer) Packet(medium int, pkt []byte, now time.Time) {
+func (n joinProbe) Packet(medium int, pkt []byte, now time.Time) {
 	n.FlowSink.Packet(medium, pkt, now)
 	r := n.Flow.NewReader()
 	if !r.Ready() || !r.More() {
@@ -34,14 +34,14 @@ func (n newcomer) Packet(medium int, pkt []byte, now time.Time) {
 		}
 	}
 	select {
-	case n.begins <- first:
+	case n.firstPayloads <- first:
 	default:
 	}
 }
 
 // The first viewer of a transport stream begins with tables and a key frame, wherever the source has come to it. A programme that is
 // not there is refused.
-func TestFirstViewer(t *testing.T) {
+func TestTSStartsAtKeyframe(t *testing.T) {
 	clip := livetest.Clip(t)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Write(clip[300*tsrtp.PacketSize:]) //nolint:errcheck // the source may have gone
@@ -60,10 +60,10 @@ func TestFirstViewer(t *testing.T) {
 		in := flow.NewPool(1, 0).New(s.Description())
 		in.Begin(s.Description(), time.Now())
 		defer func() { in.End(time.Now()) }()
-		sink, done := newcomer{livetest.FlowSink{Flow: in}, make(chan []byte, 1)}, make(chan error, 1)
+		sink, done := joinProbe{livetest.FlowSink{Flow: in}, make(chan []byte, 1)}, make(chan error, 1)
 		go func() { done <- s.Run(ctx, sink) }()
 		select {
-		case first = <-sink.begins:
+		case first = <-sink.firstPayloads:
 			cancel()
 			<-done
 		case err = <-done:

@@ -15,20 +15,20 @@ import (
 )
 
 // A conn from abroad says so.
-type abroad struct{ net.Conn }
+type remoteConn struct{ net.Conn }
 
-func (abroad) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(203, 0, 113, 1), Port: 80} }
+func (remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(203, 0, 113, 1), Port: 80} }
 
 // Where an origin may not lead, nobody is dialed: by a redirect, a list or a playlist.
-func TestLedHere(t *testing.T) {
+func TestRemoteOriginCannotReachLoopback(t *testing.T) {
 	other, dialed := proxytest.Listen(t, "127.0.0.1")
 	mux := http.NewServeMux()
 	mux.Handle("/sent", http.RedirectHandler("http://"+other+"/", http.StatusFound))
-	say := func(path, text string) {
+	serve := func(path, text string) {
 		mux.HandleFunc(path, func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte(text)) }) //nolint:errcheck // the source may have gone
 	}
-	say("/list.m3u", "http://"+other+"/\n")
-	say("/live.m3u8", "#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXTINF:4,\nhttp://"+other+"/\n")
+	serve("/list.m3u", "http://"+other+"/\n")
+	serve("/live.m3u8", "#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXTINF:4,\nhttp://"+other+"/\n")
 	server := httptest.NewServer(mux)
 	defer server.Close()
 	for _, path := range []string{"/sent", "/list.m3u", "/live.m3u8"} {
@@ -39,7 +39,7 @@ func TestLedHere(t *testing.T) {
 		conn, err := net.Dial("tcp", u.Host)
 		proxytest.Must(t, err)
 		defer conn.Close()
-		_, err = Open(ctx, &proxy.Link{Conn: abroad{conn}, URL: u}, live.OpenOptions{})
+		_, err = Open(ctx, &proxy.Link{Conn: remoteConn{conn}, URL: u}, live.OpenOptions{})
 		if err == nil || proxy.Refused(err).Reason != proxy.OriginBad || !strings.Contains(err.Error(), "which only an origin on this machine may") {
 			t.Errorf("%s: %v", path, err)
 		}

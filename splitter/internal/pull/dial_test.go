@@ -29,32 +29,32 @@ import (
 // A fakeOrigin answers as it is told, over pipes, so that time can be faked. Its
 // fields are set before it is used.
 type fakeOrigin struct {
-	sdp    string
-	delay  time.Duration  // before each answer
-	codes  map[string]int // answers by method that are not 200; -1: none; hangsUp
-	header map[string]string
-	refuse string      // the end of a URL that is not to be set up
-	moved  string      // the path that a DESCRIBE of any other one is sent to
-	mute   bool        // plays nothing
-	paused atomic.Bool // the same, for a while
-	basic  string      // the Authorization it wants; "" for none
-	every  time.Duration
+	sdp           string
+	delay         time.Duration  // before each answer
+	codes         map[string]int // answers by method that are not 200; -1: none; hangsUp
+	header        map[string]string
+	refusedTrack  string      // the end of a URL that is not to be set up
+	redirectTo    string      // the path that a DESCRIBE of any other one is sent to
+	sendsNothing  bool        // plays nothing
+	paused        atomic.Bool // the same, for a while
+	authorization string      // the Authorization it wants; "" for none
+	frameInterval time.Duration
 
-	mu    sync.Mutex // guards what follows, and each write
-	down  bool       // refuses to be dialled
-	dials []time.Time
-	asked map[string]int
-	conns []net.Conn
-	fails []error // what links were told
-	wg    sync.WaitGroup
+	mu       sync.Mutex // guards what follows, and each write
+	down     bool       // refuses to be dialled
+	dials    []time.Time
+	requests map[string]int
+	conns    []net.Conn
+	failures []error // what links were told
+	wg       sync.WaitGroup
 }
 
 func newFakeOrigin() *fakeOrigin {
-	return &fakeOrigin{sdp: avSDP, every: 40 * time.Millisecond, asked: map[string]int{}, codes: map[string]int{}, header: map[string]string{}}
+	return &fakeOrigin{sdp: sdpVideoAudio, frameInterval: 40 * time.Millisecond, requests: map[string]int{}, codes: map[string]int{}, header: map[string]string{}}
 }
 
 // hangsUp is an answer by the end of the connection.
-const hangsUp = -2
+const hangUp = -2
 
 // dial is a proxy.Upstream's DialRTSP.
 func (o *fakeOrigin) dial(_ context.Context, w proxy.DialRequest) (*proxy.Link, error) {
@@ -67,13 +67,13 @@ func (o *fakeOrigin) dial(_ context.Context, w proxy.DialRequest) (*proxy.Link, 
 	near, far := net.Pipe()
 	o.conns = append(o.conns, far)
 	o.wg.Go(func() { o.serve(far) })
-	return &proxy.Link{Conn: near, URL: &url.URL{Scheme: "rtsp", Host: "origin:554", Path: w.Path}, Origin: "one", Fail: o.failed}, nil
+	return &proxy.Link{Conn: near, URL: &url.URL{Scheme: "rtsp", Host: "origin:554", Path: w.Path}, Origin: "one", Fail: o.recordFailure}, nil
 }
 
-func (o *fakeOrigin) failed(err error) {
+func (o *fakeOrigin) recordFailure(err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.fails = append(o.fails, err)
+	o.failures = append(o.failures, err)
 }
 
 // kill closes all connections; down says whether new ones are refused.
@@ -97,7 +97,7 @@ func (o *fakeOrigin) close() {
 func (o *fakeOrigin) count(method string) int {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.asked[method]
+	return o.requests[method]
 }
 
 // serve answers until the connection ends.
@@ -118,32 +118,32 @@ func (o *fakeOrigin) serve(c net.Conn) {
 			continue
 		}
 		o.mu.Lock()
-		o.asked[req.Method]++
+		o.requests[req.Method]++
 		code := o.codes[req.Method]
 		o.mu.Unlock()
 		if o.delay > 0 {
 			<-time.After(o.delay)
 		}
-		if code == hangsUp {
+		if code == hangUp {
 			return
 		}
 		if code < 0 {
 			continue
 		}
-		res := o.answer(req, setups, code)
+		res := o.response(req, setups, code)
 		if req.Method == "SETUP" {
 			setups++
 		}
 		if _, err := c.Write(res.Append(nil)); err != nil {
 			return
 		}
-		if req.Method == "PLAY" && res.Code == 200 && !o.mute {
+		if req.Method == "PLAY" && res.Code == 200 && !o.sendsNothing {
 			wg.Go(func() { o.play(c, gone) })
 		}
 	}
 }
 
-func (o *fakeOrigin) answer(req *wire.Request, setups, code int) *wire.Response {
+func (o *fakeOrigin) response(req *wire.Request, setups, code int) *wire.Response {
 	res := &wire.Response{Code: code, Phrase: "So It Is"}
 	if code == 0 {
 		res.Code = 200
@@ -154,12 +154,12 @@ func (o *fakeOrigin) answer(req *wire.Request, setups, code int) *wire.Response 
 	}
 	switch {
 	case res.Code != 200:
-	case req.Method == "SETUP" && o.refuse != "" && strings.HasSuffix(req.URL, o.refuse):
+	case req.Method == "SETUP" && o.refusedTrack != "" && strings.HasSuffix(req.URL, o.refusedTrack):
 		res.Code = 404
-	case req.Method == "DESCRIBE" && o.moved != "" && !strings.HasSuffix(req.URL, o.moved):
+	case req.Method == "DESCRIBE" && o.redirectTo != "" && !strings.HasSuffix(req.URL, o.redirectTo):
 		res.Code = 302
-		res.Header.Add("Location", "rtsp://other:554"+o.moved)
-	case o.basic != "" && req.Header.Get("Authorization") != o.basic:
+		res.Header.Add("Location", "rtsp://other:554"+o.redirectTo)
+	case o.authorization != "" && req.Header.Get("Authorization") != o.authorization:
 		res.Code = 401
 		res.Header.Add("WWW-Authenticate", `Basic realm="camera"`)
 	case req.Method == "OPTIONS":
@@ -179,11 +179,11 @@ func (o *fakeOrigin) answer(req *wire.Request, setups, code int) *wire.Response 
 
 // play writes a key frame of one packet now and then.
 func (o *fakeOrigin) play(c net.Conn, gone <-chan struct{}) {
-	tick := time.NewTicker(o.every)
+	tick := time.NewTicker(o.frameInterval)
 	defer tick.Stop()
 	for n := uint32(0); ; n++ {
 		if !o.paused.Load() {
-			if _, err := c.Write(keyFrame(n)); err != nil {
+			if _, err := c.Write(keyframePacket(n)); err != nil {
 				return
 			}
 		}
@@ -196,7 +196,7 @@ func (o *fakeOrigin) play(c net.Conn, gone <-chan struct{}) {
 }
 
 // keyFrame is an interleaved frame of the video track.
-func keyFrame(n uint32) []byte {
+func keyframePacket(n uint32) []byte {
 	b := []byte{'$', 0, 0, 16, 0x80, 0x80 | 96}
 	b = binary.BigEndian.AppendUint16(b, uint16(n))
 	b = binary.BigEndian.AppendUint32(b, n*3600)
@@ -210,28 +210,28 @@ func (o *fakeOrigin) pause(on bool) { o.paused.Store(on) }
 // upstream makes the origin the only one there is.
 func (o *fakeOrigin) upstream() proxy.Upstream { return &proxytest.Upstream{DialFunc: o.dial} }
 
-func (o *fakeOrigin) puller() *supervisor {
-	return pullerOf(o.upstream())
+func (o *fakeOrigin) supervisor() *supervisor {
+	return newTestSupervisor(o.upstream())
 }
 
 // Another edge is held for bad when it does not answer in its time, not when nobody waits any more.
-func TestEdgeHasItsTime(t *testing.T) {
-	f := func(patience time.Duration, blamed int) {
+func TestPeerFailsOnlyAfterPeerTimeout(t *testing.T) {
+	f := func(timeout time.Duration, blamed int) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			o := newFakeOrigin()
 			o.codes["DESCRIBE"] = -1
-			p := o.puller()
+			p := o.supervisor()
 			p.cfg.Timeout = time.Minute
 			p.feed.Upstream = &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 				link, err := o.dial(ctx, w)
 				link.Mark = "of an edge"
 				return link, err
 			}}
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
-			if _, err := p.dial(ctx, false); err == nil || len(o.fails) != blamed {
-				t.Errorf("after %v: %v, blamed %d times, want %d", patience, err, len(o.fails), blamed)
+			if _, err := p.dial(ctx, false); err == nil || len(o.failures) != blamed {
+				t.Errorf("after %v: %v, blamed %d times, want %d", timeout, err, len(o.failures), blamed)
 			}
 			o.close()
 		})
@@ -241,14 +241,14 @@ func TestEdgeHasItsTime(t *testing.T) {
 }
 
 // What an origin answers reaches viewers as one of the edge's own reasons.
-func TestRefusals(t *testing.T) {
+func TestOriginErrorsMapToReasons(t *testing.T) {
 	f := func(what string, set func(o *fakeOrigin), want proxy.Reason, retry bool) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			o := newFakeOrigin()
 			set(o)
 			start := time.Now()
-			conn, err := o.puller().describe(t.Context())
+			conn, err := o.supervisor().describe(t.Context())
 			if err == nil {
 				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second) // as feed.start does
 				defer cancel()
@@ -287,7 +287,7 @@ func TestRefusals(t *testing.T) {
 	f("sent elsewhere", func(o *fakeOrigin) { o.codes["DESCRIBE"] = 302; o.header["Location"] = "rtsp://evil:554/cam" }, proxy.OriginBad, false)
 }
 
-func TestRefusalOf(t *testing.T) {
+func TestToRefusal(t *testing.T) {
 	f := func(err error, want proxy.Reason, retry time.Duration) {
 		t.Helper()
 		if r := toRefusal(fmt.Errorf("describe: %w", err)); r.Reason != want || r.RetryAfter != retry || !errors.Is(r, err) && r.Err != nil {
@@ -307,15 +307,15 @@ func TestRefusalOf(t *testing.T) {
 }
 
 // newPull makes a pull by hand, of a video, a sound and a metadata track.
-func newPull(t *testing.T) *connection {
-	return &connection{sdp: parseSDP(t, silentSDP), sup: pullerOf(nil), lastPacket: make([]moment.Time, 3)}
+func newIdleConnection(t *testing.T) *connection {
+	return &connection{sdp: parseSDP(t, sdpThreeTracks), sup: newTestSupervisor(nil), lastPacket: make([]moment.Time, 3)}
 }
 
-func TestSilent(t *testing.T) {
+func TestMediaTimeout(t *testing.T) {
 	start := time.Now()
 	f := func(what string, after time.Duration, want bool, delivered ...time.Duration) {
 		t.Helper()
-		conn := newPull(t)
+		conn := newIdleConnection(t)
 		for i, d := range delivered {
 			if d > 0 {
 				conn.lastPacket[i].Store(start.Add(d))
@@ -338,14 +338,14 @@ func TestSilent(t *testing.T) {
 }
 
 // A source that falls silent, or says nothing from the start, is lost in time.
-func TestWatch(t *testing.T) {
+func TestWatchDetectsLostSource(t *testing.T) {
 	f := func(what string, set func(o *fakeOrigin), after func(o *fakeOrigin), soonest, latest time.Duration) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			o := newFakeOrigin()
-			o.sdp = head + h264
+			o.sdp = sdpHead + sdpH264
 			set(o)
-			conn, err := o.puller().describe(t.Context())
+			conn, err := o.supervisor().describe(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -365,24 +365,24 @@ func TestWatch(t *testing.T) {
 		})
 	}
 	nothing := func(*fakeOrigin) {}
-	f("mute", func(o *fakeOrigin) { o.mute = true }, nothing, time.Second, 1500*time.Millisecond)
-	f("a picture every 10 s", func(o *fakeOrigin) { o.every = 10 * time.Second }, nothing, time.Second, 1500*time.Millisecond)
+	f("mute", func(o *fakeOrigin) { o.sendsNothing = true }, nothing, time.Second, 1500*time.Millisecond)
+	f("a picture every 10 s", func(o *fakeOrigin) { o.frameInterval = 10 * time.Second }, nothing, time.Second, 1500*time.Millisecond)
 	f("plays for a minute and hangs up", nothing, func(o *fakeOrigin) { <-time.After(time.Minute); o.kill(true) }, time.Minute, time.Minute+time.Second)
 	f("changes its SSRC, and plays on", nothing, func(o *fakeOrigin) {
 		<-time.After(7 * time.Second)
-		o.strange(40)
+		o.sendOtherSSRC(40)
 		<-time.After(10 * time.Second)
 		o.kill(true)
 	}, 17*time.Second, 17100*time.Millisecond)
 }
 
 // strange plays n packets of another SSRC beside its own.
-func (o *fakeOrigin) strange(n uint32) {
+func (o *fakeOrigin) sendOtherSSRC(n uint32) {
 	o.mu.Lock()
 	c := o.conns[0]
 	o.mu.Unlock()
 	for i := range n {
-		b := keyFrame(i)
+		b := keyframePacket(i)
 		b[15] = 43
 		if _, err := c.Write(b); err != nil {
 			return
@@ -391,12 +391,12 @@ func (o *fakeOrigin) strange(n uint32) {
 }
 
 // One track that the origin refuses costs viewers that one only.
-func TestRefusedTrack(t *testing.T) {
+func TestRefusedAudioTrack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newFakeOrigin()
-		o.sdp = head + h264 + opus
-		o.refuse = strings.TrimSpace(opus[strings.Index(opus, "a=control:")+len("a=control:"):])
-		f := startFeed(t, o, Options{})
+		o.sdp = sdpHead + sdpH264 + sdpOpus
+		o.refusedTrack = strings.TrimSpace(sdpOpus[strings.Index(sdpOpus, "a=control:")+len("a=control:"):])
+		f := startFeed(t, o, testOptions{})
 		if f.err != nil || strings.Contains(string(f.ViewerSDP), "audio") || !strings.Contains(string(f.ViewerSDP), "video") {
 			t.Errorf("%v; viewers are told\n%s", f.err, f.ViewerSDP)
 		}
@@ -404,12 +404,12 @@ func TestRefusedTrack(t *testing.T) {
 }
 
 // The same with the picture: its sound is not held up by waiting for one.
-func TestRefusedPicture(t *testing.T) {
+func TestRefusedVideoTrack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newFakeOrigin()
-		o.sdp = head + h264 + opus
-		o.refuse = strings.TrimSpace(h264[strings.Index(h264, "a=control:")+len("a=control:"):])
-		f := startFeed(t, o, Options{})
+		o.sdp = sdpHead + sdpH264 + sdpOpus
+		o.refusedTrack = strings.TrimSpace(sdpH264[strings.Index(sdpH264, "a=control:")+len("a=control:"):])
+		f := startFeed(t, o, testOptions{})
 		if r := f.Flow.NewReader(); f.err != nil || strings.Contains(string(f.ViewerSDP), "video") || !r.Ready() {
 			t.Errorf("%v; viewers are told\n%s", f.err, f.ViewerSDP)
 		}
@@ -417,12 +417,12 @@ func TestRefusedPicture(t *testing.T) {
 }
 
 // An origin may send us on, with a query of its own, to another one that is known.
-func TestRedirected(t *testing.T) {
+func TestRedirect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newFakeOrigin()
-		o.moved = "/real/1?token=abc"
+		o.redirectTo = "/real/1?token=abc"
 		var asked []string
-		p := o.puller()
+		p := o.supervisor()
 		p.feed.Upstream = &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 			asked = append(asked, w.Origin)
 			return o.dial(ctx, w)
@@ -443,17 +443,17 @@ func TestRedirected(t *testing.T) {
 func TestBasicCredentials(t *testing.T) {
 	f := func(user *url.Userinfo, want bool) {
 		t.Helper()
-		synctest.Test(t, func(t *testing.T) { describesWith(t, user, want) })
+		synctest.Test(t, func(t *testing.T) { checkLogin(t, user, want) })
 	}
 	f(url.UserPassword("cam", "s3cret"), true)
 	f(url.UserPassword("cam", "wrong"), false)
 	f(nil, false)
 }
 
-func describesWith(t *testing.T, user *url.Userinfo, want bool) {
+func checkLogin(t *testing.T, user *url.Userinfo, want bool) {
 	o := newFakeOrigin()
 	defer o.close()
-	o.basic = "Basic Y2FtOnMzY3JldA==" // cam:s3cret
+	o.authorization = "Basic Y2FtOnMzY3JldA==" // cam:s3cret
 	up := &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 		link, err := o.dial(ctx, w)
 		if err == nil {
@@ -461,7 +461,7 @@ func describesWith(t *testing.T, user *url.Userinfo, want bool) {
 		}
 		return link, err
 	}}
-	p := pullerOf(up)
+	p := newTestSupervisor(up)
 	conn, err := p.describe(t.Context())
 	if (err == nil) != want {
 		t.Errorf("describe with %v: %v", user, err)

@@ -12,19 +12,19 @@ import (
 
 // Fifty feeds lose one origin at once. They come back to it one after another,
 // whether it is there at once or after a while, and all do.
-func TestFeedsDoNotComeBackInAHerd(t *testing.T) {
+func TestReconnectsAreStaggered(t *testing.T) {
 	t.Parallel()
 	f := func(down time.Duration, least, most time.Duration) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			o := newFakeOrigin()
-			o.sdp, o.every = head+h264, 200*time.Millisecond
+			o.sdp, o.frameInterval = sdpHead+sdpH264, 200*time.Millisecond
 			t.Cleanup(o.close)
-			s := newNode(t, Options{}, o.upstream())
-			feeds := make([]*feed, 50)
+			s := newNode(t, testOptions{}, o.upstream())
+			feeds := make([]*openedFeed, 50)
 			for i := range feeds {
 				feeds[i] = s.open(t, fmt.Sprint("/cam/", i))
-				feeds[i].watch()
+				feeds[i].addViewer()
 			}
 			<-time.After(10 * time.Second)
 			o.dials = nil
@@ -47,7 +47,7 @@ func TestFeedsDoNotComeBackInAHerd(t *testing.T) {
 			if d := o.dials[len(o.dials)-1].Sub(lost.Add(down)); d < least {
 				t.Errorf("all were back within %v, want them spread over %v", d, least)
 			}
-			if n := densest(o.dials, 100*time.Millisecond); n > len(feeds)/2 { // a herd is all at once; turns are partly chance
+			if n := maxInWindow(o.dials, 100*time.Millisecond); n > len(feeds)/2 { // a herd is all at once; turns are partly chance
 				t.Errorf("%d of %d feeds dialled within 100 ms", n, len(feeds))
 			}
 			if n := s.limiter.waiting("one"); n != 0 {
@@ -60,7 +60,7 @@ func TestFeedsDoNotComeBackInAHerd(t *testing.T) {
 }
 
 // densest is the most of times that lie within d.
-func densest(times []time.Time, d time.Duration) (most int) {
+func maxInWindow(times []time.Time, d time.Duration) (most int) {
 	slices.SortFunc(times, time.Time.Compare)
 	for i := range times {
 		j := i
@@ -73,12 +73,12 @@ func densest(times []time.Time, d time.Duration) (most int) {
 }
 
 // One feed that loses its origin does not wait for its turn.
-func TestLoneFeedIsBackAtOnce(t *testing.T) {
+func TestSingleFeedReconnectsAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newFakeOrigin()
-		o.sdp = head + h264
-		f := startFeed(t, o, Options{})
-		f.watch()
+		o.sdp = sdpHead + sdpH264
+		f := startFeed(t, o, testOptions{})
+		f.addViewer()
 		<-time.After(10 * time.Second)
 		o.kill(false)
 		lost := time.Now()
@@ -92,12 +92,12 @@ func TestLoneFeedIsBackAtOnce(t *testing.T) {
 }
 
 // A source that says goodbye, and sends nothing more, is looked for soon, without waiting for silence.
-func TestOriginSaysGoodbye(t *testing.T) {
+func TestByeTriggersReconnect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newFakeOrigin()
-		o.sdp = head + h264
-		f := startFeed(t, o, Options{})
-		f.watch()
+		o.sdp = sdpHead + sdpH264
+		f := startFeed(t, o, testOptions{})
+		f.addViewer()
 		<-time.After(2 * time.Second)
 		o.mu.Lock()
 		c := o.conns[0]

@@ -18,12 +18,12 @@ import (
 )
 
 // lockedCamera runs a splitter whose only origin wants the password s3cret.
-func lockedCamera(t *testing.T, scheme string, password *atomic.Value) (s node, failedLogins func() int) {
+func startCameraWithPassword(t *testing.T, scheme string, password *atomic.Value) (s node, failedLogins func() int) {
 	o := newFakeOrigin()
-	o.sdp, o.basic = head+h264, "Basic Y2FtOnMzY3JldA=="
+	o.sdp, o.authorization = sdpHead+sdpH264, "Basic Y2FtOnMzY3JldA=="
 	t.Cleanup(o.close)
 	var refusedOverHTTP atomic.Int64
-	s = newNode(t, Options{}, &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
+	s = newNode(t, testOptions{}, &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 		link, err := o.dial(ctx, w)
 		link.URL.Scheme, link.URL.User = scheme, url.UserPassword("cam", password.Load().(string))
 		if scheme == "http" {
@@ -48,7 +48,7 @@ func TestRefusedLoginBacksOff(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var password atomic.Value
 			password.Store("wrong")
-			s, failedLogins := lockedCamera(t, scheme, &password)
+			s, failedLogins := startCameraWithPassword(t, scheme, &password)
 			proxytest.Go(t, func(ctx context.Context) { s.KeepAlive(ctx, "/cam") })
 			time.Sleep(time.Hour)
 			unattended := failedLogins()
@@ -72,7 +72,7 @@ func TestCorrectedPasswordIsTriedAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var password atomic.Value
 		password.Store("wrong")
-		s, _ := lockedCamera(t, "rtsp", &password)
+		s, _ := startCameraWithPassword(t, "rtsp", &password)
 		proxytest.Go(t, func(ctx context.Context) { s.KeepAlive(ctx, "/cam") })
 		time.Sleep(time.Hour)
 		password.Store("s3cret")

@@ -49,7 +49,7 @@ func TestBackoff(t *testing.T) {
 }
 
 // However many feeds lose an origin, their first tries are spread evenly.
-func TestTriesOfALargeHerd(t *testing.T) {
+func TestFirstRetriesAreSpreadEvenly(t *testing.T) {
 	f := func(feeds, most int) {
 		t.Helper()
 		var tries [20]int // by the second
@@ -71,10 +71,10 @@ func TestGivesUpAfterTheWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newFakeOrigin()
 		o.down = true
-		f := upFeed(t, Options{Wait: 30 * time.Second}, o.upstream())
-		f.watch()
+		f := newUpFeed(t, testOptions{Wait: 30 * time.Second}, o.upstream())
+		f.addViewer()
 		start := time.Now()
-		if conn := f.pull.reconnect(t.Context()); conn != nil {
+		if conn := f.sup.reconnect(t.Context()); conn != nil {
 			t.Error("a pull of an origin that is down")
 		}
 		if took := time.Since(start); took != 30*time.Second {
@@ -99,11 +99,11 @@ func TestGivesUpAfterTheWait(t *testing.T) {
 }
 
 // Reconnecting stops when the last viewer has been gone for the linger time.
-func TestGivesUpWhenNobodyWaits(t *testing.T) {
+func TestGivesUpWithoutViewers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newFakeOrigin()
-		f := startFeed(t, o, Options{Linger: 3 * time.Second})
-		v, start := f.watch(), time.Now()
+		f := startFeed(t, o, testOptions{Linger: 3 * time.Second})
+		v, start := f.addViewer(), time.Now()
 		o.kill(true)
 		time.AfterFunc(5*time.Second, func() { f.Unsubscribe(v) })
 		f.WaitEnded(t.Context())
@@ -118,11 +118,11 @@ func TestGivesUpWhenNobodyWaits(t *testing.T) {
 }
 
 // Who waited for a slow origin is given the same time to come back as others.
-func TestSlowOriginIsKeptForItsViewer(t *testing.T) {
+func TestJoinGraceStartsWhenFeedIsUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newFakeOrigin()
 		o.delay = 900 * time.Millisecond
-		f := startFeed(t, o, Options{Timeout: 2 * time.Second})
+		f := startFeed(t, o, testOptions{Timeout: 2 * time.Second})
 		<-time.After(live.DefaultJoinGrace / 2)
 		synctest.Wait()
 		if f.err != nil || f.State() != live.Up {
@@ -137,21 +137,21 @@ func TestSlowOriginIsKeptForItsViewer(t *testing.T) {
 }
 
 // A source that comes back in time goes on: same SSRC, next number, later time.
-func TestSourceComesBack(t *testing.T) {
+func TestContinuityAfterReconnect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newFakeOrigin()
-		o.sdp = head + h264
-		f := startFeed(t, o, Options{})
-		f.watch()
+		o.sdp = sdpHead + sdpH264
+		f := startFeed(t, o, testOptions{})
+		f.addViewer()
 		<-time.After(100 * time.Millisecond) // a picture has come
-		at := livetest.FromHere(f.Feed)
+		at := livetest.NewLiveReader(f.Feed)
 		<-time.After(time.Second)
 		synctest.Wait()
 		before := livetest.ReadAll(at, 0)
 		o.kill(true)
 		synctest.Wait()
-		if f.State() != live.Away || len(o.fails) != 1 {
-			t.Errorf("the source is gone: the feed is %s, the link was blamed %d times", f.State(), len(o.fails))
+		if f.State() != live.Away || len(o.failures) != 1 {
+			t.Errorf("the source is gone: the feed is %s, the link was blamed %d times", f.State(), len(o.failures))
 		}
 		if r := f.Flow.NewReader(); r.Ready() {
 			t.Error("a viewer starts at the picture of a source that is gone")
@@ -176,11 +176,11 @@ func TestSourceComesBack(t *testing.T) {
 func TestStalledOrigin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newFakeOrigin()
-		o.sdp = head + h264
-		f := startFeed(t, o, Options{})
-		f.watch()
+		o.sdp = sdpHead + sdpH264
+		f := startFeed(t, o, testOptions{})
+		f.addViewer()
 		<-time.After(100 * time.Millisecond) // a picture has come
-		at := livetest.FromHere(f.Feed)
+		at := livetest.NewLiveReader(f.Feed)
 		<-time.After(time.Second)
 		o.pause(true)
 		<-time.After(3 * time.Second)
@@ -204,12 +204,12 @@ func TestStalledOrigin(t *testing.T) {
 
 // An origin that takes every pull and soon drops it is not back: it is not dialled
 // without a pause, and viewers are let go after the wait all the same.
-func TestSourceNeverStays(t *testing.T) {
+func TestFlappingOrigin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newFakeOrigin()
-		o.sdp = head + h264
-		f := startFeed(t, o, Options{Wait: 20 * time.Second})
-		f.watch()
+		o.sdp = sdpHead + sdpH264
+		f := startFeed(t, o, testOptions{Wait: 20 * time.Second})
+		f.addViewer()
 		start := time.Now()
 		for f.State() != live.Ended && time.Since(start) < time.Minute {
 			<-time.After(100 * time.Millisecond)
@@ -226,24 +226,24 @@ func TestSourceNeverStays(t *testing.T) {
 }
 
 // A source that comes back as something else ends the feed.
-func TestSourceComesBackChanged(t *testing.T) {
+func TestChangedTracksEndFeed(t *testing.T) {
 	f := func(what string, change func(o *fakeOrigin)) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			o := newFakeOrigin()
-			f := upFeed(t, Options{}, o.upstream())
-			f.watch()
+			f := newUpFeed(t, testOptions{}, o.upstream())
+			f.addViewer()
 			change(o)
 			start := time.Now()
-			if conn := f.pull.reconnect(t.Context()); conn != nil || time.Since(start) > time.Second {
+			if conn := f.sup.reconnect(t.Context()); conn != nil || time.Since(start) > time.Second {
 				t.Errorf("%s: taken back, or tried for %v", what, time.Since(start))
 			}
 			o.close()
 		})
 	}
-	f("another codec", func(o *fakeOrigin) { o.sdp = strings.Replace(avSDP, "H264", "H265", 1) })
-	f("no sound any more", func(o *fakeOrigin) { o.sdp = head + h264 })
-	f("a recording", func(o *fakeOrigin) { o.sdp = strings.Replace(avSDP, "a=control:*", "a=range:npt=0-60", 1) })
+	f("another codec", func(o *fakeOrigin) { o.sdp = strings.Replace(sdpVideoAudio, "H264", "H265", 1) })
+	f("no sound any more", func(o *fakeOrigin) { o.sdp = sdpHead + sdpH264 })
+	f("a recording", func(o *fakeOrigin) { o.sdp = strings.Replace(sdpVideoAudio, "a=control:*", "a=range:npt=0-60", 1) })
 }
 
 func TestOpen(t *testing.T) {
@@ -253,7 +253,7 @@ func TestOpen(t *testing.T) {
 			o := newFakeOrigin()
 			set(o)
 			start := time.Now()
-			f := startFeed(t, o, Options{})
+			f := startFeed(t, o, testOptions{})
 			if d := time.Since(start); d > 4*f.cfg.Timeout {
 				t.Errorf("%s: known after %v", what, d)
 			}
@@ -270,7 +270,7 @@ func TestOpen(t *testing.T) {
 		}
 	}
 	f("live", func(*fakeOrigin) {}, func(err error) bool { return err == nil })
-	f("a recording", func(o *fakeOrigin) { o.sdp = strings.Replace(avSDP, "a=control:*", "a=range:npt=0-60", 1) },
+	f("a recording", func(o *fakeOrigin) { o.sdp = strings.Replace(sdpVideoAudio, "a=control:*", "a=range:npt=0-60", 1) },
 		func(err error) bool { return errors.Is(err, live.ErrStored) })
 	f("nobody there", func(o *fakeOrigin) { o.down = true }, is(proxy.OriginDown))
 	f("not known there", func(o *fakeOrigin) { o.codes["DESCRIBE"] = 404 }, is(proxy.NotFound))
@@ -279,12 +279,12 @@ func TestOpen(t *testing.T) {
 }
 
 // However long somebody watches, only the newest part of the stream is kept.
-func TestLongWatchedStaysSmall(t *testing.T) {
+func TestMemoryOfWatchedFeedIsBounded(t *testing.T) {
 	t.Parallel()
 	o := newFakeOrigin()
-	o.sdp, o.mute = head+h264, true
+	o.sdp, o.sendsNothing = sdpHead+sdpH264, true
 	t.Cleanup(o.close)
-	n := newNode(t, Options{Timeout: proxytest.Timeout}, o.upstream())
+	n := newNode(t, testOptions{Timeout: proxytest.Timeout}, o.upstream())
 	n.JoinGrace = proxytest.Timeout
 
 	viewer := watchTCP(t, n.newRTSPServer(t))
@@ -292,8 +292,8 @@ func TestLongWatchedStaysSmall(t *testing.T) {
 	media := livetest.NewMemoryProbe(f.Feed)
 	payload := append([]byte{0x65}, make([]byte, 4000)...)
 	for n := range uint32(1000) { // 4 MB
-		b := append([]byte{'$', 0, byte((12 + len(payload)) >> 8), byte(12 + len(payload))}, keyFrame(n)[4:16]...)
-		if _, err := o.conn().Write(append(b, payload...)); err != nil {
+		b := append([]byte{'$', 0, byte((12 + len(payload)) >> 8), byte(12 + len(payload))}, keyframePacket(n)[4:16]...)
+		if _, err := o.lastConn().Write(append(b, payload...)); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := viewer.Next(); err != nil {
@@ -307,7 +307,7 @@ func TestLongWatchedStaysSmall(t *testing.T) {
 }
 
 // conn is the newest connection to the origin.
-func (o *fakeOrigin) conn() io.Writer {
+func (o *fakeOrigin) lastConn() io.Writer {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.conns[len(o.conns)-1]

@@ -15,29 +15,29 @@ import (
 
 // several is an upstream of some origins, called 0, 1 and so on: who is asked is the first
 // that is not down, nor to be avoided.
-type several struct {
+type originPool struct {
 	proxy.NoOrigins
 	proxy.Upstream
-	origins []*fakeOrigin
-	avoided [][]string // by each dial
-	heir    bool       // the first one is the process before this one, and ends as it is asked
+	origins           []*fakeOrigin
+	avoided           [][]string // by each dial
+	firstIsOldProcess bool       // the first one is the process before this one, and ends as it is asked
 }
 
-func newSeveral(n int) *several {
-	s := &several{}
+func newOriginPool(n int) *originPool {
+	s := &originPool{}
 	for range n {
 		s.origins = append(s.origins, newFakeOrigin())
 	}
 	return s
 }
 
-func (s *several) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
+func (s *originPool) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 	s.avoided = append(s.avoided, w.Avoid)
 	for i, o := range s.origins {
 		if name := strconv.Itoa(i); !o.isDown() && !slices.Contains(w.Avoid, name) {
 			link, err := o.dial(ctx, w)
 			link.Origin = name
-			if s.heir && i == 0 {
+			if s.firstIsOldProcess && i == 0 {
 				link.Own, link.Mark = true, "borrowed"
 				o.mu.Lock()
 				o.down = true
@@ -50,8 +50,8 @@ func (s *several) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Lin
 }
 
 // Others is as the balancer's.
-func (s *several) Others(_ string, than ...string) bool {
-	if s.heir {
+func (s *originPool) Others(_ string, than ...string) bool {
+	if s.firstIsOldProcess {
 		return false // the process before may have the stream from the only one
 	}
 	for i, o := range s.origins {
@@ -63,19 +63,19 @@ func (s *several) Others(_ string, than ...string) bool {
 }
 
 // playing opens a feed of this upstream, with one viewer.
-func (s *several) playing(t *testing.T, opt Options) *feed {
+func (s *originPool) openFeed(t *testing.T, opt testOptions) *openedFeed {
 	for _, o := range s.origins {
 		t.Cleanup(o.close)
 	}
 	f := newNode(t, opt, s).open(t, "/cam")
-	f.watch()
+	f.addViewer()
 	return f
 }
 
 // sayAll has all origins describe a stream, which they play this often.
-func (s *several) sayAll(sdp string, every time.Duration) {
+func (s *originPool) setStream(sdp string, interval time.Duration) {
 	for _, o := range s.origins {
-		o.sdp, o.every = sdp, every
+		o.sdp, o.frameInterval = sdp, interval
 	}
 }
 
@@ -87,15 +87,15 @@ func (o *fakeOrigin) isDown() bool {
 
 // An origin that dies when it is about to play is not the last word on a feed that begins, and neither is the process before
 // this one.
-func TestBeginsAtTheOther(t *testing.T) {
-	f := func(method string, heir bool) {
+func TestOpenFailsOver(t *testing.T) {
+	f := func(method string, isOldProcess bool) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			up := newSeveral(2)
-			up.heir = heir
-			up.sayAll(head+h264, 40*time.Millisecond)
-			up.origins[0].codes[method] = hangsUp
-			f := up.playing(t, Options{})
+			up := newOriginPool(2)
+			up.firstIsOldProcess = isOldProcess
+			up.setStream(sdpHead+sdpH264, 40*time.Millisecond)
+			up.origins[0].codes[method] = hangUp
+			f := up.openFeed(t, testOptions{})
 			if f.err != nil || f.State() != live.Up || up.origins[1].count("PLAY") != 1 {
 				t.Errorf("it hangs up at %s: %v, the feed is %s", method, f.err, f.State())
 			}
@@ -109,18 +109,18 @@ func TestBeginsAtTheOther(t *testing.T) {
 
 // A feed goes on with the first source that will do: who has another stream now is passed
 // over, and who does not answer soon is not waited for while there is yet another.
-func TestReopen(t *testing.T) {
+func TestReconnectChoosesOrigin(t *testing.T) {
 	f := func(what, want string, after time.Duration, change func(o []*fakeOrigin)) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			up := newSeveral(4)
-			f := upFeed(t, Options{Timeout: 5 * time.Second}, up)
-			f.pull.hasPlayed, f.pull.outage.origin = true, "0"
+			up := newOriginPool(4)
+			f := newUpFeed(t, testOptions{Timeout: 5 * time.Second}, up)
+			f.sup.hasPlayed, f.sup.outage.origin = true, "0"
 			up.origins[0].down = true
-			f.watch()
+			f.addViewer()
 			change(up.origins)
 			start := time.Now()
-			conn, got := f.pull.reconnect(t.Context()), ""
+			conn, got := f.sup.reconnect(t.Context()), ""
 			if conn != nil {
 				got = conn.link.Origin
 				conn.close()
@@ -133,29 +133,29 @@ func TestReopen(t *testing.T) {
 			}
 		})
 	}
-	another := strings.Replace(avSDP, "H264", "H265", 1)
+	otherCodec := strings.Replace(sdpVideoAudio, "H264", "H265", 1)
 	f("all are well", "1", 0, func([]*fakeOrigin) {})
-	f("the next has another stream", "2", 0, func(o []*fakeOrigin) { o[1].sdp = another })
-	f("so have two", "3", 0, func(o []*fakeOrigin) { o[1].sdp, o[2].sdp = another, another })
-	f("so have all", "", 0, func(o []*fakeOrigin) { o[1].sdp, o[2].sdp, o[3].sdp = another, another, another })
-	f("so has the next, and the others are dead", "", 0, func(o []*fakeOrigin) { o[1].sdp, o[2].down, o[3].down = another, true, true })
+	f("the next has another stream", "2", 0, func(o []*fakeOrigin) { o[1].sdp = otherCodec })
+	f("so have two", "3", 0, func(o []*fakeOrigin) { o[1].sdp, o[2].sdp = otherCodec, otherCodec })
+	f("so have all", "", 0, func(o []*fakeOrigin) { o[1].sdp, o[2].sdp, o[3].sdp = otherCodec, otherCodec, otherCodec })
+	f("so has the next, and the others are dead", "", 0, func(o []*fakeOrigin) { o[1].sdp, o[2].down, o[3].down = otherCodec, true, true })
 	f("the next is mute", "2", fastFailoverTimeout, func(o []*fakeOrigin) { o[1].codes["DESCRIBE"] = -1 })
 	const slow = 700 * time.Millisecond // each of DESCRIBE, two SETUP and PLAY
 	f("the others are slow", "1", 4*slow, func(o []*fakeOrigin) { o[1].delay, o[2].delay, o[3].delay = slow, slow, slow })
 }
 
 // Two origins of a stream that comes slowly are no reason to go from one to the other.
-func TestSlowStreamStays(t *testing.T) {
-	for every, dials := range map[time.Duration]int{40 * time.Millisecond: 1, 900 * time.Millisecond: 1, 1500 * time.Millisecond: 1, 4 * time.Second: 1,
+func TestLowFrameRateCausesNoFailoverLoop(t *testing.T) {
+	for interval, dials := range map[time.Duration]int{40 * time.Millisecond: 1, 900 * time.Millisecond: 1, 1500 * time.Millisecond: 1, 4 * time.Second: 1,
 		6 * time.Second: 2, 14 * time.Second: 3} {
 		synctest.Test(t, func(t *testing.T) {
-			up := newSeveral(2)
-			up.sayAll(head+h264, every)
-			f := up.playing(t, Options{Timeout: 20 * time.Second})
+			up := newOriginPool(2)
+			up.setStream(sdpHead+sdpH264, interval)
+			f := up.openFeed(t, testOptions{Timeout: 20 * time.Second})
 			time.Sleep(3 * time.Minute)
 			synctest.Wait()
 			if n := len(up.avoided); n != dials || f.State() != live.Up {
-				t.Errorf("a packet each %v: %d dials, want %d, the feed is %s", every, n, dials, f.State())
+				t.Errorf("a packet each %v: %d dials, want %d, the feed is %s", interval, n, dials, f.State())
 			}
 		})
 	}
@@ -163,12 +163,12 @@ func TestSlowStreamStays(t *testing.T) {
 
 // An origin that only pauses is gone back to, if the other one has another stream; and is
 // not left for that again.
-func TestPauseEndsNoFeed(t *testing.T) {
+func TestFailsBackIfAlternativeIsIncompatible(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		up := newSeveral(2)
-		up.sayAll(head+h264, 40*time.Millisecond)
-		up.origins[1].sdp = head + h261
-		f := up.playing(t, Options{Timeout: 5 * time.Second})
+		up := newOriginPool(2)
+		up.setStream(sdpHead+sdpH264, 40*time.Millisecond)
+		up.origins[1].sdp = sdpHead + sdpH261
+		f := up.openFeed(t, testOptions{Timeout: 5 * time.Second})
 		time.Sleep(5 * time.Second)
 		for range 5 {
 			up.origins[0].pause(true)
@@ -185,14 +185,14 @@ func TestPauseEndsNoFeed(t *testing.T) {
 
 // An origin that takes a pull and sends nothing, or stops to answer, is left for another one
 // soon; and if there is none, it does not hold viewers for longer than the wait.
-func TestMuteOrigins(t *testing.T) {
-	f := func(what string, most time.Duration, harm func(o *fakeOrigin)) {
+func TestUnresponsiveOrigins(t *testing.T) {
+	f := func(what string, most time.Duration, fault func(o *fakeOrigin)) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			up := newSeveral(3)
-			up.sayAll(head+h264, 40*time.Millisecond)
-			harm(up.origins[1])
-			f := up.playing(t, Options{Timeout: 5 * time.Second})
+			up := newOriginPool(3)
+			up.setStream(sdpHead+sdpH264, 40*time.Millisecond)
+			fault(up.origins[1])
+			f := up.openFeed(t, testOptions{Timeout: 5 * time.Second})
 			time.Sleep(4 * time.Second)
 			up.origins[0].kill(true)
 			start := time.Now()
@@ -207,13 +207,13 @@ func TestMuteOrigins(t *testing.T) {
 	f("it describes nothing", fastFailoverTimeout+redialInterval, func(o *fakeOrigin) { o.codes["DESCRIBE"] = -1 })
 	f("it sets up nothing", failoverTimeout+2*redialInterval, func(o *fakeOrigin) { o.codes["SETUP"] = -1 })
 	f("it does not answer PLAY", failoverTimeout+2*redialInterval, func(o *fakeOrigin) { o.codes["PLAY"] = -1 })
-	f("it plays nothing", failoverTimeout+2*redialInterval, func(o *fakeOrigin) { o.mute = true })
+	f("it plays nothing", failoverTimeout+2*redialInterval, func(o *fakeOrigin) { o.sendsNothing = true })
 
-	for _, o := range []Options{{Timeout: 5 * time.Second}, {Wait: 5 * time.Second, Timeout: 5 * time.Second}, {Timeout: 15 * time.Second}} {
+	for _, o := range []testOptions{{Timeout: 5 * time.Second}, {Wait: 5 * time.Second, Timeout: 5 * time.Second}, {Timeout: 15 * time.Second}} {
 		synctest.Test(t, func(t *testing.T) {
-			up := newSeveral(1)
-			up.sayAll(head+h264, 40*time.Millisecond)
-			f := up.playing(t, o)
+			up := newOriginPool(1)
+			up.setStream(sdpHead+sdpH264, 40*time.Millisecond)
+			f := up.openFeed(t, o)
 			time.Sleep(4 * time.Second)
 			up.origins[0].pause(true)
 			up.origins[0].kill(false)
@@ -229,13 +229,13 @@ func TestMuteOrigins(t *testing.T) {
 }
 
 // A loss costs one pull, of the origin that is back or of another one, and none after that.
-func TestOnePullAfterALoss(t *testing.T) {
+func TestOnePullPerOutage(t *testing.T) {
 	f := func(what string, origins int, lose func(o *fakeOrigin), pulls ...int) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			up := newSeveral(origins)
-			up.sayAll(head+h264, 40*time.Millisecond)
-			f := up.playing(t, Options{Timeout: 5 * time.Second})
+			up := newOriginPool(origins)
+			up.setStream(sdpHead+sdpH264, 40*time.Millisecond)
+			f := up.openFeed(t, testOptions{Timeout: 5 * time.Second})
 			time.Sleep(5 * time.Second)
 			lose(up.origins[0])
 			time.Sleep(time.Minute)

@@ -15,11 +15,11 @@ import (
 )
 
 // A silent source is left for another one, and sooner if it is believed to be dead.
-func TestQuiet(t *testing.T) {
+func TestStallThreshold(t *testing.T) {
 	start := time.Unix(1000, 0)
 	last := start.Add(4 * time.Second)
 	for gone, want := range map[bool]time.Duration{false: time.Second, true: 200 * time.Millisecond} {
-		p := pullerOf(&elsewhere{gone: gone})
+		p := newTestSupervisor(&fakeOrigins{gone: gone})
 		for at := start; at.Before(last); {
 			at = at.Add(40 * time.Millisecond)
 			p.stall.Observe(at)
@@ -32,19 +32,19 @@ func TestQuiet(t *testing.T) {
 }
 
 // An origin that is about to go is left for another one, and not held for broken.
-func TestLeavesWhoIsAboutToGo(t *testing.T) {
-	f := func(what string, other bool, tell func(o *fakeOrigin, leave chan struct{}), want error) {
+func TestLeavesDrainingOrigin(t *testing.T) {
+	f := func(what string, other bool, trigger func(o *fakeOrigin, leave chan struct{}), want error) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			o := newFakeOrigin()
-			o.sdp = head + h264
-			p := o.puller()
+			o.sdp = sdpHead + sdpH264
+			p := o.supervisor()
 			leave := make(chan struct{})
-			p.feed.Upstream = &elsewhere{Upstream: &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
+			p.feed.Upstream = &fakeOrigins{Upstream: &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 				l, err := o.dial(ctx, w)
 				l.Leave = leave
 				return l, err
-			}}, other: other}
+			}}, hasOther: other}
 			conn, err := p.describe(t.Context())
 			if err != nil {
 				t.Fatal(err)
@@ -53,7 +53,7 @@ func TestLeavesWhoIsAboutToGo(t *testing.T) {
 			if err := errors.Join(conn.setUp(t.Context()), conn.play(t.Context(), in)); err != nil {
 				t.Fatal(err)
 			}
-			time.AfterFunc(time.Second, func() { tell(o, leave) })
+			time.AfterFunc(time.Second, func() { trigger(o, leave) })
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 			defer cancel()
 			if err := conn.watch(ctx); !errors.Is(err, want) {
@@ -81,12 +81,12 @@ func TestLeavesWhoIsAboutToGo(t *testing.T) {
 }
 
 // elsewhere knows whether there is another origin.
-type elsewhere struct {
+type fakeOrigins struct {
 	proxy.Upstream
 	proxy.NoOrigins
-	other, gone bool
+	hasOther, gone bool
 }
 
-func (e *elsewhere) Gone(string) bool { return e.gone }
+func (e *fakeOrigins) Gone(string) bool { return e.gone }
 
-func (e *elsewhere) Others(string, ...string) bool { return e.other }
+func (e *fakeOrigins) Others(string, ...string) bool { return e.hasOther }

@@ -13,16 +13,16 @@ import (
 )
 
 // Whoever asks for sound that a stream does not have leaves nothing behind that keeps the stream in memory.
-func TestRefusedOutputHoldsNothing(t *testing.T) {
+func TestRefusedOutputRetainsNoMedia(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
 	f, cam := livetest.CameraFeed(t, livetest.NewRegistry(t, live.Config{}, nil), now)
-	picture := func(n int) {
+	sendFrame := func(n int) {
 		now = now.Add(40 * time.Millisecond)
 		cam.SendFrame(n%25 == 0, 8, now)
 	}
 	for n := range 100 {
-		picture(n)
+		sendFrame(n)
 	}
 	if r := f.Flow.NewHistoryReader(); !r.More() {
 		t.Fatal("there is no past to begin with")
@@ -32,7 +32,7 @@ func TestRefusedOutputHoldsNothing(t *testing.T) {
 	}
 	media := livetest.NewMemoryProbe(f)
 	for n := range 1000 { // 8 MB
-		picture(n)
+		sendFrame(n)
 		media.Sample()
 	}
 	proxytest.WaitFor(t, "what nobody needs is collected", func() bool { return media.RetainedBytes() <= 4<<20 })

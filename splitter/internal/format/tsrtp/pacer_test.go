@@ -10,7 +10,7 @@ import (
 )
 
 // Packets leave by their clock, also when another segment has its clock elsewhere.
-func TestPace(t *testing.T) {
+func TestPacerFollowsPCRAcrossSegments(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began, p := time.Now(), tsrtp.Pacer{MaxWait: tsrtp.MaxGap}
 		for segment := range 3 {

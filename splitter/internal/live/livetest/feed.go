@@ -64,7 +64,7 @@ type Viewer struct{ _ byte } // not empty, so that each has its own address
 func (*Viewer) Status() live.ViewerStatus { return live.ViewerStatus{} }
 
 // fromHere is a reader of what comes next.
-func FromHere(f *live.Feed) *flow.Reader {
+func NewLiveReader(f *live.Feed) *flow.Reader {
 	r := f.Flow.NewReader()
 	r.Start(f.Flow.FindStart(flow.StartEdge, time.Now()))
 	return &r
@@ -105,12 +105,12 @@ func WaitPublished(t testing.TB, f *live.Feed, c *proxytest.Camera, track int) {
 
 // A residue samples the media that a feed has had, to see how much of it is still in memory.
 type MemoryProbe struct {
-	newest *flow.Reader
-	pieces []weak.Pointer[byte]
-	size   int // bytes for each of them
+	newest  *flow.Reader
+	samples []weak.Pointer[byte]
+	size    int // bytes for each of them
 }
 
-func NewMemoryProbe(f *live.Feed) *MemoryProbe { return &MemoryProbe{newest: FromHere(f)} }
+func NewMemoryProbe(f *live.Feed) *MemoryProbe { return &MemoryProbe{newest: NewLiveReader(f)} }
 
 // look takes a sample of what has come since the last one.
 func (r *MemoryProbe) Sample() {
@@ -119,7 +119,7 @@ func (r *MemoryProbe) Sample() {
 		r.size += len(p.Bytes)
 	}
 	if len(ps) > 0 {
-		r.pieces = append(r.pieces, weak.Make(&ps[len(ps)-1].Bytes[0]))
+		r.samples = append(r.samples, weak.Make(&ps[len(ps)-1].Bytes[0]))
 	}
 }
 
@@ -127,10 +127,10 @@ func (r *MemoryProbe) Sample() {
 func (r *MemoryProbe) RetainedBytes() int {
 	runtime.GC()
 	live := 0
-	for _, p := range r.pieces {
+	for _, p := range r.samples {
 		if p.Value() != nil {
 			live++
 		}
 	}
-	return r.size / len(r.pieces) * live
+	return r.size / len(r.samples) * live
 }

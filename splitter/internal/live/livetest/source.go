@@ -45,8 +45,8 @@ func Sequence(first, n int) (all []int) {
 }
 
 // inRTP puts each piece into a packet of RTP.
-func RTPPacket(kind byte, seq int, ts []byte) []byte {
-	return append([]byte{0x80, kind, byte(seq >> 8), byte(seq), 0, 0, 0, 0, 1, 2, 3, 4}, ts...)
+func RTPPacket(payloadType byte, seq int, ts []byte) []byte {
+	return append([]byte{0x80, payloadType, byte(seq >> 8), byte(seq), 0, 0, 0, 0, 1, 2, 3, 4}, ts...)
 }
 
 // A taker is a Sink.
@@ -68,9 +68,9 @@ func (*TSSink) Title(string) {}
 // A basin is a Sink: a flow that takes what comes.
 type FlowSink struct{ Flow *flow.Flow }
 
-func (b FlowSink) Packet(medium int, pkt []byte, now time.Time) { b.Flow.Packet(medium, pkt, now) }
+func (b FlowSink) Packet(track int, pkt []byte, now time.Time) { b.Flow.Packet(track, pkt, now) }
 
-func (b FlowSink) Report(medium int, ntp uint64, ts uint32) { b.Flow.SenderReport(medium, ntp, ts) }
+func (b FlowSink) Report(track int, ntp uint64, ts uint32) { b.Flow.SenderReport(track, ntp, ts) }
 
 func (FlowSink) Lost(int) {}
 

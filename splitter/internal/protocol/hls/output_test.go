@@ -21,7 +21,7 @@ import (
 )
 
 // An edge that is restarted now and then goes on packaging for the others. One that fails again and again does not.
-func TestEdgeThatFails(t *testing.T) {
+func TestFailingPeerIsAbandoned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		kept, err := lru.New[live.Key, hls.Continuity](1)
 		if err != nil {

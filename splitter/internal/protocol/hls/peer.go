@@ -102,13 +102,13 @@ func (e *peerBackend) continuity() hls.Continuity {
 }
 
 func (e *peerBackend) respond(ctx context.Context, name string, query url.Values) (*hls.Response, error) {
-	about := url.Values{}
+	desc := url.Values{}
 	for _, directive := range []string{"_HLS_msn", "_HLS_part"} {
 		if v := query.Get(directive); v != "" && strings.HasSuffix(name, ".m3u8") {
-			about.Set(directive, v)
+			desc.Set(directive, v)
 		}
 	}
-	p := e.request(name, about.Encode())
+	p := e.request(name, desc.Encode())
 	select {
 	case <-p.done:
 		return p.res, p.err

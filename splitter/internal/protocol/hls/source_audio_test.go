@@ -17,45 +17,45 @@ import (
 )
 
 // perSegment is how many frames of MP3, of 26 ms each, a segment of two seconds has.
-const perSegment = 77
+const framesPerSegment = 77
 
 // song is a segment of a radio station: a tag with its time, and frames that are numbered through.
-func song(n int) []byte {
+func mp3Segment(n int) []byte {
 	b := append([]byte("ID3\x04\x00\x00\x00\x00\x00\x3f"), make([]byte, 63)...)
-	for i := range perSegment {
+	for i := range framesPerSegment {
 		f := make([]byte, 417)
 		copy(f, "\xff\xfb\x90\xc4")
-		binary.BigEndian.PutUint32(f[100:], uint32(n*perSegment+i))
+		binary.BigEndian.PutUint32(f[100:], uint32(n*framesPerSegment+i))
 		b = append(b, f...)
 	}
 	return b
 }
 
 // An audience is a Sink that notes the numbers of frames until it has had enough.
-type audience struct{ counter }
+type mp3Sink struct{ tsSink }
 
-func (a *audience) Packet(_ int, pkt []byte, now time.Time) {
+func (a *mp3Sink) Packet(_ int, pkt []byte, now time.Time) {
 	if !a.last.IsZero() {
-		a.quiet = max(a.quiet, now.Sub(a.last))
+		a.maxGap = max(a.maxGap, now.Sub(a.last))
 	}
 	a.last = now
-	if a.got = append(a.got, int(binary.BigEndian.Uint32(rtp.Payload(pkt)[4+100:]))); len(a.got) == a.enough {
-		a.end()
+	if a.got = append(a.got, int(binary.BigEndian.Uint32(rtp.Payload(pkt)[4+100:]))); len(a.got) == a.limit {
+		a.cancel()
 	}
 }
 
 // Segments of sound alone are played one after the other, in time. When the source is opened again, it goes on behind what was given.
-func TestSounds(t *testing.T) {
+func TestPackedAudio(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &site{began: time.Now()}
-		s.HandleFunc("/list", func(w http.ResponseWriter, _ *http.Request) { s.list(w, s.newest(), "") })
+		s := &playlistServer{start: time.Now()}
+		s.HandleFunc("/list", func(w http.ResponseWriter, _ *http.Request) { s.writePlaylist(w, s.newest(), "") })
 		s.HandleFunc("/{n}", func(w http.ResponseWriter, r *http.Request) {
 			n := 0
 			fmt.Sscan(r.PathValue("n"), &n) //nolint:errcheck // 0 will do
-			w.Write(song(n))                //nolint:errcheck // it is kept in memory
+			w.Write(mp3Segment(n))          //nolint:errcheck // it is kept in memory
 		})
 		var before live.Source
-		next := perSegment // three segments before the end of the first list
+		next := framesPerSegment // three segments before the end of the first list
 		for _, segments := range []int{5, 3} {
 			ctx, end := context.WithTimeout(t.Context(), time.Minute)
 			defer end()
@@ -64,28 +64,28 @@ func TestSounds(t *testing.T) {
 				source.(live.Follower).Follow(before.(live.Follower))
 			}
 			before = source
-			sink, began := &audience{counter{enough: segments*perSegment + 1, end: end}}, time.Now()
+			sink, began := &mp3Sink{tsSink{limit: segments*framesPerSegment + 1, cancel: end}}, time.Now()
 			err := source.Run(ctx, sink)
 			if took := time.Since(began); !errors.Is(err, context.Canceled) || took.Round(time.Second) != time.Duration(segments)*2*time.Second {
 				t.Errorf("%d segments of 2 s take %v: %v", segments, took, err)
 			}
-			if !slices.Equal(sink.got, livetest.Sequence(next, sink.enough)) || sink.quiet > time.Second {
-				t.Errorf("%d frames from %d on, %v without any, want %d from %d on", len(sink.got), sink.got[0], sink.quiet, sink.enough, next)
+			if !slices.Equal(sink.got, livetest.Sequence(next, sink.limit)) || sink.maxGap > time.Second {
+				t.Errorf("%d frames from %d on, %v without any, want %d from %d on", len(sink.got), sink.got[0], sink.maxGap, sink.limit, next)
 			}
-			next += segments * perSegment // one frame of the next segment was given, which is not whole
+			next += segments * framesPerSegment // one frame of the next segment was given, which is not whole
 		}
 	})
 }
 
 // Where the sound is apart from MPEG-TS it is said to be missing, if the pictures have none.
-func TestSoundApart(t *testing.T) {
+func TestMissingAudioIsReported(t *testing.T) {
 	clip := livetest.Clip(t)
-	for _, segment := range [][]byte{clip, scene(1)} {
-		s := &site{began: time.Now()}
+	for _, segment := range [][]byte{clip, tsSegment(1)} {
+		s := &playlistServer{start: time.Now()}
 		s.HandleFunc("/list", func(w http.ResponseWriter, _ *http.Request) {
 			fmt.Fprint(w, "#EXTM3U\n#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"a\",URI=\"sound\"\n#EXT-X-STREAM-INF:BANDWIDTH=2,AUDIO=\"a\"\npictures\n")
 		})
-		s.HandleFunc("/pictures", func(w http.ResponseWriter, _ *http.Request) { s.list(w, 3, "") })
+		s.HandleFunc("/pictures", func(w http.ResponseWriter, _ *http.Request) { s.writePlaylist(w, 3, "") })
 		s.HandleFunc("/{n}", func(w http.ResponseWriter, _ *http.Request) { w.Write(segment) }) //nolint:errcheck // it is kept in memory
 		ctx, end := context.WithCancel(t.Context())
 		defer end()

@@ -37,12 +37,12 @@ func newSegmentReader(s *segment, kind string, first int, near time.Duration) (s
 		return nil, live.BadSourcef(
 			"the playlist's segments are neither MPEG-TS, fragmented MP4, AAC nor MP3: they begin with %.8q", s.data)
 	}
-	about, err := bmff.ReadInit(s.init)
+	desc, err := bmff.ReadInit(s.init)
 	if err != nil {
 		return nil, live.BadSourcef("%w", err)
 	}
-	b := &fmp4Reader{init: s.init, movie: about}
-	for i, t := range about.Tracks {
+	b := &fmp4Reader{init: s.init, movie: desc}
+	for i, t := range desc.Tracks {
 		b.out = append(b.out, t.NewPacketizer(first+i))
 	}
 	return b, nil
@@ -59,14 +59,14 @@ func (b *fmp4Reader) tracks() []*bmff.Track { return b.movie.Tracks }
 
 func (b *fmp4Reader) read(s *segment, emit func(*bmff.Sample) error) error {
 	if !bytes.Equal(s.init, b.init) {
-		about, err := bmff.ReadInit(s.init)
+		desc, err := bmff.ReadInit(s.init)
 		if err == nil {
-			err = sameTracks(b.movie.Tracks, about.Tracks)
+			err = sameTracks(b.movie.Tracks, desc.Tracks)
 		}
 		if err != nil {
 			return err
 		}
-		b.movie, b.init = about, s.init
+		b.movie, b.init = desc, s.init
 	}
 	samples, err := b.movie.Samples(s.data)
 	for i := range samples {

@@ -23,10 +23,10 @@ import (
 
 // FuzzPlaylist plays any playlist over damaged segments of every supported container.
 func FuzzPlaylist(f *testing.F) {
-	clip, fragments := livetest.Clip(f)[:150*tsrtp.PacketSize], newShow(f)
+	clip, fragments := livetest.Clip(f)[:150*tsrtp.PacketSize], newFMP4Clip(f)
 	files := map[string][]byte{
-		"/ts": clip, "/mp3": song(0)[:3000], "/init": fragments.head.Bytes, "/key": key,
-		"/mp4": bytes.Join(fragments.segments[0][:6], nil), "/aes": lock(clip, key, number7),
+		"/ts": clip, "/mp3": mp3Segment(0)[:3000], "/init": fragments.init.Bytes, "/key": aesKey,
+		"/mp4": bytes.Join(fragments.segments[0][:6], nil), "/aes": encryptSegment(clip, aesKey, testIV),
 	}
 	const head = "#EXTM3U\n#EXT-X-TARGETDURATION:2\n"
 	for _, tags := range []string{
@@ -43,7 +43,7 @@ func FuzzPlaylist(f *testing.F) {
 		synctest.Test(t, func(t *testing.T) {
 			lists := map[string]string{"/list": first, "/other": other}
 			w := fetch.NewClient(&proxy.Link{URL: &url.URL{Scheme: "http", Host: "tv.example", Path: "/list"}}, failOnLog(t))
-			w.HTTP.Transport = handled{http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			w.HTTP.Transport = handlerTransport{http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				w.Write(append(livetest.Damage(files[r.URL.Path], edits), lists[r.URL.Path]...)) //nolint:errcheck // in memory
 				if r.URL.Path == "/list" {
 					lists["/list"] = other // on reload
@@ -66,12 +66,12 @@ func failOnLog(t *testing.T) *zap.Logger {
 }
 
 func TestPanicEndsPlaylistSource(t *testing.T) {
-	fragments := newShow(t)
+	fragments := newFMP4Clip(t)
 	for _, function := range []string{"PanickingSink", "getAll"} {
 		synctest.Test(t, func(t *testing.T) {
-			s := &site{began: time.Now()}
-			s.HandleFunc("/list", func(w http.ResponseWriter, _ *http.Request) { s.list(w, 3, "#EXT-X-MAP:URI=\"init\"\n") })
-			s.HandleFunc("/init", func(w http.ResponseWriter, _ *http.Request) { w.Write(fragments.head.Bytes) }) //nolint:errcheck // in memory
+			s := &playlistServer{start: time.Now()}
+			s.HandleFunc("/list", func(w http.ResponseWriter, _ *http.Request) { s.writePlaylist(w, 3, "#EXT-X-MAP:URI=\"init\"\n") })
+			s.HandleFunc("/init", func(w http.ResponseWriter, _ *http.Request) { w.Write(fragments.init.Bytes) }) //nolint:errcheck // in memory
 			s.HandleFunc("/{n}", func(w http.ResponseWriter, r *http.Request) {
 				if function == "getAll" && r.URL.Path == "/2" {
 					panic("injected")

@@ -23,10 +23,10 @@ import (
 )
 
 // A handled request is answered without a network, so that time can be made up.
-type handled struct{ http.Handler }
+type handlerTransport struct{ http.Handler }
 
 // RoundTrip implements http.RoundTripper.
-func (h handled) RoundTrip(req *http.Request) (*http.Response, error) {
+func (h handlerTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, req)
 	if err := req.Context().Err(); err != nil {
@@ -38,36 +38,36 @@ func (h handled) RoundTrip(req *http.Request) (*http.Response, error) {
 }
 
 // A counter is a Sink that ends the source when it has had enough packets of a transport stream.
-type counter struct {
+type tsSink struct {
 	livetest.TSSink
 	got    []int
 	last   time.Time
-	quiet  time.Duration // the longest time without a packet
-	enough int
-	end    context.CancelFunc
+	maxGap time.Duration // the longest time without a packet
+	limit  int
+	cancel context.CancelFunc
 }
 
-func (c *counter) Packet(_ int, pkt []byte, now time.Time) {
+func (c *tsSink) Packet(_ int, pkt []byte, now time.Time) {
 	if !c.last.IsZero() {
-		c.quiet = max(c.quiet, now.Sub(c.last))
+		c.maxGap = max(c.maxGap, now.Sub(c.last))
 	}
 	c.last = now
-	if c.got = append(c.got, livetest.TSNumbers(pkt[rtp.HeaderLen:])...); len(c.got) >= c.enough {
-		c.end()
+	if c.got = append(c.got, livetest.TSNumbers(pkt[rtp.HeaderLen:])...); len(c.got) >= c.limit {
+		c.cancel()
 	}
 }
-func (*counter) Lost(int) {}
+func (*tsSink) Lost(int) {}
 
 // A site has a live playlist at /list, whose segments last for two seconds, and are named by their numbers.
-type site struct {
-	began time.Time
+type playlistServer struct {
+	start time.Time
 	http.ServeMux
 }
 
 // newest is the number of the segment that was listed last.
-func (s *site) newest() int { return 3 + int(time.Since(s.began)/(2*time.Second)) }
+func (s *playlistServer) newest() int { return 3 + int(time.Since(s.start)/(2*time.Second)) }
 
-func (s *site) list(w http.ResponseWriter, newest int, before string) {
+func (s *playlistServer) writePlaylist(w http.ResponseWriter, newest int, before string) {
 	fmt.Fprintf(w, "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXT-X-MEDIA-SEQUENCE:%d\n%s", newest-3, before)
 	for i := newest - 3; i <= newest; i++ {
 		fmt.Fprintf(w, "#EXTINF:2,\n/%d\n", i)
@@ -75,7 +75,7 @@ func (s *site) list(w http.ResponseWriter, newest int, before string) {
 }
 
 // scene is a segment, with a packet and its clock every 100 ms.
-func scene(n int) (ts []byte) {
+func tsSegment(n int) (ts []byte) {
 	for i := 2000 * n; i < 2000*n+2000; i += 100 {
 		ts = append(ts, livetest.TSPackets(i, 1)...)
 		ts[len(ts)-tsrtp.PacketSize+7] = byte(i * 90 >> 17)
@@ -83,20 +83,20 @@ func scene(n int) (ts []byte) {
 	return ts
 }
 
-func (s *site) segment(w http.ResponseWriter, r *http.Request) {
+func (s *playlistServer) serveSegment(w http.ResponseWriter, r *http.Request) {
 	n := 0
 	if _, err := fmt.Sscanf(r.URL.Path, "/%d", &n); err != nil {
 		http.NotFound(w, r)
 		return
 	}
-	w.Write(scene(n)) //nolint:errcheck // it is kept in memory
+	w.Write(tsSegment(n)) //nolint:errcheck // it is kept in memory
 }
 
 // open opens the site's playlist. Its requests end with a context.
-func (s *site) open(t *testing.T, ctx context.Context, end context.CancelFunc) live.Source {
+func (s *playlistServer) open(t *testing.T, ctx context.Context, end context.CancelFunc) live.Source {
 	t.Helper()
 	w := fetch.NewClient(&proxy.Link{URL: &url.URL{Scheme: "http", Host: "tv.example", Path: "/list"}}, nil)
-	w.HTTP.Transport = handled{s}
+	w.HTTP.Transport = handlerTransport{s}
 	res, err := w.Get(ctx, w.Link.URL, nil)
 	proxytest.Must(t, err)
 	source, err := openPlaylist(ctx, newPlaylistFollower(w), end, res, res.Body)
@@ -105,127 +105,127 @@ func (s *site) open(t *testing.T, ctx context.Context, end context.CancelFunc) l
 }
 
 // Live playlists play on, however odd their servers are.
-func TestOddLists(t *testing.T) {
-	f := func(name string, segments []int, prepare func(s *site)) {
+func TestMisbehavingPlaylistServers(t *testing.T) {
+	f := func(name string, segments []int, prepare func(s *playlistServer)) {
 		var want []int
 		for _, n := range segments {
-			want = append(want, livetest.TSNumbers(scene(n))...)
+			want = append(want, livetest.TSNumbers(tsSegment(n))...)
 		}
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := &site{began: time.Now()}
-				s.HandleFunc("/", s.segment)
+				s := &playlistServer{start: time.Now()}
+				s.HandleFunc("/", s.serveSegment)
 				prepare(s)
 				ctx, end := context.WithTimeout(t.Context(), time.Minute)
 				defer end()
-				sink := &counter{enough: len(want), end: end}
+				sink := &tsSink{limit: len(want), cancel: end}
 				err := s.open(t, ctx, end).Run(ctx, sink)
 				if !slices.Equal(sink.got, want) {
 					t.Errorf("%v (%v), want %v", sink.got, err, want)
 				}
-				if sink.quiet > 4*time.Second {
-					t.Errorf("nothing comes for %v", sink.quiet)
+				if sink.maxGap > 4*time.Second {
+					t.Errorf("nothing comes for %v", sink.maxGap)
 				}
 			})
 		})
 	}
 	from1 := livetest.Sequence(1, 10)
-	f("a cache has an older one at times", from1, func(s *site) {
-		turn := 0
+	f("a cache has an older one at times", from1, func(s *playlistServer) {
+		requests := 0
 		s.HandleFunc("/list", func(w http.ResponseWriter, _ *http.Request) {
-			s.list(w, s.newest()-turn%2, "")
-			turn++
+			s.writePlaylist(w, s.newest()-requests%2, "")
+			requests++
 		})
 	})
-	f("the encoder has begun anew, and named its new key as the old one", from1, func(s *site) {
+	f("the encoder has begun anew, and named its new key as the old one", from1, func(s *playlistServer) {
 		key := func(n int) []byte { return fmt.Appendf(nil, "%016d", n/4) }
 		s.HandleFunc("/list", func(w http.ResponseWriter, _ *http.Request) {
-			s.list(w, s.newest(), "#EXT-X-KEY:METHOD=AES-128,URI=\"key\",IV=0x7\n")
+			s.writePlaylist(w, s.newest(), "#EXT-X-KEY:METHOD=AES-128,URI=\"key\",IV=0x7\n")
 		})
 		newest := 0 // of the segments that were asked for
 
 		s.HandleFunc("/key", func(w http.ResponseWriter, _ *http.Request) { w.Write(key(newest)) }) //nolint:errcheck // it is kept in memory
 		s.HandleFunc("/{n}", func(w http.ResponseWriter, r *http.Request) {
-			fmt.Sscan(r.PathValue("n"), &newest)               //nolint:errcheck // 0 will do
-			w.Write(lock(scene(newest), key(newest), number7)) //nolint:errcheck // likewise
+			fmt.Sscan(r.PathValue("n"), &newest)                            //nolint:errcheck // 0 will do
+			w.Write(encryptSegment(tsSegment(newest), key(newest), testIV)) //nolint:errcheck // likewise
 		})
 	})
-	f("playlists are compressed, asked or not", from1, func(s *site) {
+	f("playlists are compressed, asked or not", from1, func(s *playlistServer) {
 		s.HandleFunc("/list", func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Encoding", "gzip")
 			plain, z := httptest.NewRecorder(), gzip.NewWriter(w)
-			s.list(plain, s.newest(), "")
+			s.writePlaylist(plain, s.newest(), "")
 			z.Write(plain.Body.Bytes()) //nolint:errcheck // it is kept in memory
 			proxytest.Must(t, z.Close())
 		})
 	})
-	f("it is empty while it is written, and a page to log in is where it was led to", from1, func(s *site) {
-		turn := 0
+	f("it is empty while it is written, and a page to log in is where it was led to", from1, func(s *playlistServer) {
+		requests := 0
 		s.HandleFunc("/list", func(w http.ResponseWriter, r *http.Request) {
-			switch turn++; {
-			case turn%3 == 0:
+			switch requests++; {
+			case requests%3 == 0:
 				http.Redirect(w, r, "/login", http.StatusFound)
-			case turn%3 == 1:
-				s.list(w, s.newest(), "")
+			case requests%3 == 1:
+				s.writePlaylist(w, s.newest(), "")
 			}
 		})
 		s.HandleFunc("/login", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "<html>") })
 	})
-	f("it has no segments while it is written", from1, func(s *site) {
-		turn := 0
+	f("it has no segments while it is written", from1, func(s *playlistServer) {
+		requests := 0
 		s.HandleFunc("/list", func(w http.ResponseWriter, _ *http.Request) {
-			if turn++; turn%2 == 0 {
+			if requests++; requests%2 == 0 {
 				fmt.Fprint(w, "#EXTM3U\n#EXT-X-TARGETDURATION:2\n")
 				return
 			}
-			s.list(w, s.newest(), "")
+			s.writePlaylist(w, s.newest(), "")
 		})
 	})
-	f("some requests are never answered", from1, func(s *site) {
+	f("some requests are never answered", from1, func(s *playlistServer) {
 		lists, segments := 0, 0
 		s.HandleFunc("/list", func(w http.ResponseWriter, r *http.Request) {
 			if lists++; lists == 10 {
 				<-r.Context().Done()
 			}
-			s.list(w, s.newest(), "")
+			s.writePlaylist(w, s.newest(), "")
 		})
 		s.HandleFunc("/5", func(w http.ResponseWriter, r *http.Request) {
 			if segments++; segments == 1 {
 				<-r.Context().Done()
 			}
-			s.segment(w, r)
+			s.serveSegment(w, r)
 		})
 	})
-	f("segments are for those who have the playlist's cookie", from1, func(s *site) {
+	f("segments are for those who have the playlist's cookie", from1, func(s *playlistServer) {
 		s.HandleFunc("/list", func(w http.ResponseWriter, _ *http.Request) {
 			http.SetCookie(w, &http.Cookie{Name: "ticket", Value: "one"})
-			s.list(w, s.newest(), "")
+			s.writePlaylist(w, s.newest(), "")
 		})
 		s.HandleFunc("/{n}", func(w http.ResponseWriter, r *http.Request) {
 			if _, err := r.Cookie("ticket"); err != nil {
 				w.WriteHeader(http.StatusForbidden)
 				return
 			}
-			s.segment(w, r)
+			s.serveSegment(w, r)
 		})
 	})
-	f("segments are missing", []int{2, 3, 4, 6, 7, 8, 9}, func(s *site) {
-		s.HandleFunc("/list", func(w http.ResponseWriter, _ *http.Request) { s.list(w, s.newest(), "") })
+	f("segments are missing", []int{2, 3, 4, 6, 7, 8, 9}, func(s *playlistServer) {
+		s.HandleFunc("/list", func(w http.ResponseWriter, _ *http.Request) { s.writePlaylist(w, s.newest(), "") })
 		for _, path := range []string{"/1", "/5"} {
 			s.HandleFunc(path, http.NotFound)
 		}
 	})
-	f("six seconds are missing", []int{1, 2, 3, 4, 8, 9, 10}, func(s *site) {
+	f("six seconds are missing", []int{1, 2, 3, 4, 8, 9, 10}, func(s *playlistServer) {
 		s.HandleFunc("/list", func(w http.ResponseWriter, _ *http.Request) {
 			all := httptest.NewRecorder()
-			s.list(all, s.newest(), "")
+			s.writePlaylist(all, s.newest(), "")
 			for _, missing := range []string{"/5\n", "/6\n", "/7\n"} {
 				all.Body = bytes.NewBuffer(bytes.Replace(all.Body.Bytes(), []byte(missing), []byte("#EXT-X-GAP\n"+missing), 1))
 			}
 			w.Write(all.Body.Bytes()) //nolint:errcheck // it is kept in memory
 		})
 	})
-	f("it is led to places that are good for a while", from1, func(s *site) {
+	f("it is led to places that are good for a while", from1, func(s *playlistServer) {
 		s.HandleFunc("/list", func(w http.ResponseWriter, r *http.Request) {
 			http.Redirect(w, r, fmt.Sprintf("/until/%03d", s.newest()+2), http.StatusFound)
 		})
@@ -234,30 +234,30 @@ func TestOddLists(t *testing.T) {
 				w.WriteHeader(http.StatusForbidden)
 				return
 			}
-			s.list(w, s.newest(), "")
+			s.writePlaylist(w, s.newest(), "")
 		})
 	})
 }
 
 // When an encoder dies, its last playlist stays. A source that is opened again gives nothing twice.
-func TestDeadEncoder(t *testing.T) {
+func TestReconnectRepeatsNoSegment(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, newest := &site{began: time.Now()}, 3
-		s.HandleFunc("/", s.segment)
-		s.HandleFunc("/list", func(w http.ResponseWriter, _ *http.Request) { s.list(w, newest, "") })
+		s, newest := &playlistServer{start: time.Now()}, 3
+		s.HandleFunc("/", s.serveSegment)
+		s.HandleFunc("/list", func(w http.ResponseWriter, _ *http.Request) { s.writePlaylist(w, newest, "") })
 		var before live.Follower
 		f := func(want ...int) {
 			t.Helper()
 			ctx, end := context.WithTimeout(t.Context(), 10*time.Second)
 			defer end()
-			source, sink := s.open(t, ctx, end), &counter{enough: 1000}
+			source, sink := s.open(t, ctx, end), &tsSink{limit: 1000}
 			next := source.(live.Follower)
 			next.Follow(before)
 			before = next
 			source.Run(ctx, sink) //nolint:errcheck // it ends with its time
 			var all []int
 			for _, n := range want {
-				all = append(all, livetest.TSNumbers(scene(n))...)
+				all = append(all, livetest.TSNumbers(tsSegment(n))...)
 			}
 			if !slices.Equal(sink.got, all) {
 				t.Errorf("%v, want segments %v", sink.got, want)

@@ -298,11 +298,11 @@ const maxOverlap = time.Second
 
 // align chooses the timestamp offset for a segment that starts at the given DTS. At a discontinuity, the first
 // rendition to reach it sets the offset for all, which keeps audio and video in sync.
-func (s *rendition) align(r *renditionSource, begins time.Duration) {
+func (s *rendition) align(r *renditionSource, start time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	follows := func(shift time.Duration) bool {
-		at := begins + shift
+		at := start + shift
 		return at > s.endDTS-maxOverlap && at < max(s.endDTS, r.newestDTS)+r.maxGap()
 	}
 	if !s.begun || follows(s.offset) {
@@ -310,7 +310,7 @@ func (s *rendition) align(r *renditionSource, begins time.Duration) {
 		return
 	}
 	if !follows(r.offset) {
-		r.offset = s.endDTS - begins
+		r.offset = s.endDTS - start
 	}
 	s.offset = r.offset
 }

@@ -27,12 +27,12 @@ import (
 )
 
 // A show is the clip as fragmented MP4, in segments that begin with key frames.
-type show struct {
-	head     *mp4.InitSegment
+type fmp4Clip struct {
+	init     *mp4.InitSegment
 	segments [][][]byte // the fragments of each
 }
 
-func newShow(t testing.TB) (s show) {
+func newFMP4Clip(t testing.TB) (s fmp4Clip) {
 	t.Helper()
 	file := livetest.Clip(t)
 	r := &cliptest.Recorder{}
@@ -44,7 +44,7 @@ func newShow(t testing.TB) (s show) {
 	}
 	p.Close()
 	for f := begin.Next(t.Context()); f != nil; f = f.Next(t.Context()) {
-		if s.head = f.Head; f.Key {
+		if s.init = f.Head; f.Key {
 			s.segments = append(s.segments, nil)
 		}
 		last := &s.segments[len(s.segments)-1]
@@ -53,10 +53,10 @@ func newShow(t testing.TB) (s show) {
 	return s
 }
 
-var key, number7 = []byte("sixteen letters!"), append(make([]byte, 15), 7)
+var aesKey, testIV = []byte("sixteen letters!"), append(make([]byte, 15), 7)
 
 // lock encrypts as live playlists have it.
-func lock(b, key, iv []byte) []byte {
+func encryptSegment(b, key, iv []byte) []byte {
 	n := aes.BlockSize - len(b)%aes.BlockSize
 	b = slices.Concat(b, bytes.Repeat([]byte{byte(n)}, n))
 	block, err := aes.NewCipher(key)
@@ -68,42 +68,42 @@ func lock(b, key, iv []byte) []byte {
 }
 
 // heard is what has come of a medium.
-type heard struct {
+type trackStats struct {
 	report, first uint32
 	packets       int
 }
 
 // A listener is a Sink that notes how media are related.
-type listener struct{ events chan func(media []heard) }
+type statsSink struct{ events chan func(media []trackStats) }
 
-func (l listener) Packet(medium int, pkt []byte, _ time.Time) {
+func (l statsSink) Packet(medium int, pkt []byte, _ time.Time) {
 	ts := rtp.Timestamp(pkt)
-	l.events <- func(media []heard) {
+	l.events <- func(media []trackStats) {
 		if m := &media[medium]; m.packets == 0 {
 			m.first = ts
 		}
 		media[medium].packets++
 	}
 }
-func (l listener) Report(medium int, _ uint64, ts uint32) {
-	l.events <- func(media []heard) { media[medium].report = ts }
+func (l statsSink) Report(medium int, _ uint64, ts uint32) {
+	l.events <- func(media []trackStats) { media[medium].report = ts }
 }
-func (listener) Lost(int)     {}
-func (listener) Title(string) {}
+func (statsSink) Lost(int)     {}
+func (statsSink) Title(string) {}
 
 // Live playlists of fragmented MP4 play, also encrypted, and with sound in a playlist of its own. Sound and pictures stay together.
-func TestFragments(t *testing.T) {
-	s := newShow(t)
-	files := map[string][]byte{"init": s.head.Bytes, "init.locked": lock(s.head.Bytes, key, number7), "key": key}
+func TestFMP4Playlists(t *testing.T) {
+	s := newFMP4Clip(t)
+	files := map[string][]byte{"init": s.init.Bytes, "init.locked": encryptSegment(s.init.Bytes, aesKey, testIV), "key": aesKey}
 	n := len(s.segments)
 	for i, fragments := range s.segments {
 		whole := bytes.Join(fragments, nil)
-		files[fmt.Sprint(i)], files[fmt.Sprint(i, ".locked")] = whole, lock(whole, key, number7)
-		for k, track := range s.head.SplitTracks(fragments...) {
+		files[fmt.Sprint(i)], files[fmt.Sprint(i, ".locked")] = whole, encryptSegment(whole, aesKey, testIV)
+		for k, track := range s.init.SplitTracks(fragments...) {
 			files[fmt.Sprint("track", k, "-", i)] = bytes.Join(track.Fragment(int64(i)+1, 0), nil)
 		}
 	}
-	for k, track := range s.head.Tracks() {
+	for k, track := range s.init.Tracks() {
 		files[fmt.Sprint("track", k)] = track.Head
 	}
 	list := func(before, name string) []byte {
@@ -128,21 +128,21 @@ func TestFragments(t *testing.T) {
 	}))
 	defer server.Close()
 
-	about, err := bmff.ReadInit(s.head.Bytes)
+	desc, err := bmff.ReadInit(s.init.Bytes)
 	proxytest.Must(t, err)
 	samples := func(segment int) []bmff.Sample {
-		all, err := about.Samples(files[fmt.Sprint(segment)])
+		all, err := desc.Samples(files[fmt.Sprint(segment)])
 		proxytest.Must(t, err)
 		return all
 	}
 	played := samples(n - holdBack)
-	begins := played[slices.IndexFunc(played, func(x bmff.Sample) bool { return x.Track == 0 })].Shown
-	f := func(name string, sounds []bmff.Sample) {
+	start := played[slices.IndexFunc(played, func(x bmff.Sample) bool { return x.Track == 0 })].Shown
+	f := func(name string, audioSamples []bmff.Sample) {
 		t.Helper()
-		media := listen(t, server.URL+"/"+name+".m3u8")
-		want := sounds[slices.IndexFunc(sounds, func(x bmff.Sample) bool { return x.Track == 1 && x.Shown >= begins })].Shown - begins
+		media := playTwoTracks(t, server.URL+"/"+name+".m3u8")
+		want := audioSamples[slices.IndexFunc(audioSamples, func(x bmff.Sample) bool { return x.Track == 1 && x.Shown >= start })].Shown - start
 		after := func(i int) time.Duration {
-			return time.Duration(int32(media[i].first-media[i].report)) * time.Second / time.Duration(about.Tracks[i].Rate)
+			return time.Duration(int32(media[i].first-media[i].report)) * time.Second / time.Duration(desc.Tracks[i].Rate)
 		}
 		if got := after(1) - after(0); (got-want).Abs() > time.Millisecond || after(0).Abs() > time.Millisecond {
 			t.Errorf("%s: pictures begin after %v, and sound %v later, want %v", name, after(0), got, want)
@@ -160,7 +160,7 @@ func openURL(t *testing.T, ctx context.Context, from string) (live.Source, error
 }
 
 // listen plays a source until there is some of two media.
-func listen(t *testing.T, from string) []heard {
+func playTwoTracks(t *testing.T, from string) []trackStats {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
 	defer cancel()
@@ -169,12 +169,12 @@ func listen(t *testing.T, from string) []heard {
 		t.Fatalf("%s: %v", from, err)
 	}
 	defer s.Close()
-	l, done, media := listener{make(chan func([]heard), 10_000)}, make(chan error, 1), make([]heard, 2)
+	l, done, media := statsSink{make(chan func([]trackStats), 10_000)}, make(chan error, 1), make([]trackStats, 2)
 	go func() { done <- s.Run(ctx, l) }()
 	for media[0].packets < 5 || media[1].packets < 5 {
 		select {
-		case note := <-l.events:
-			note(media)
+		case onFrame := <-l.events:
+			onFrame(media)
 		case err := <-done:
 			t.Fatalf("%s: %v", from, err)
 		}
@@ -186,7 +186,7 @@ func listen(t *testing.T, from string) []heard {
 
 // A transport stream in encrypted segments is read with the key that the playlist names. What somebody sells the keys of is refused
 // by its name.
-func TestLocked(t *testing.T) {
+func TestEncryptedSegments(t *testing.T) {
 	mux := http.NewServeMux()
 	list := func(key string) http.HandlerFunc {
 		return func(w http.ResponseWriter, _ *http.Request) {
@@ -200,13 +200,13 @@ func TestLocked(t *testing.T) {
 	mux.Handle("/login", list(`METHOD=AES-128,URI="page"`))
 	mux.Handle("/film", list(`METHOD=AES-128,URI="long"`))
 	mux.Handle("/sold", list("METHOD=SAMPLE-AES,URI=\"skd://1\",KEYFORMAT=\"com.apple.streamingkeydelivery\"\n#EXT-X-KEY:METHOD=SAMPLE-AES-CTR,KEYFORMAT=\"urn:uuid:EDEF8BA9-79D6-4ACE-A3C8-27DCD51D21ED\""))
-	mux.Handle("/key", file(key))
+	mux.Handle("/key", file(aesKey))
 	mux.Handle("/page", file([]byte("<html>")))
 	mux.Handle("/long", file(make([]byte, maxKeyBytes+1)))
-	mux.Handle("/seven", file(lock(livetest.TSPackets(0, 30), key, number7)))
+	mux.Handle("/seven", file(encryptSegment(livetest.TSPackets(0, 30), aesKey, testIV)))
 	server := httptest.NewServer(mux)
 	defer server.Close()
-	if got, err := play(t, server.URL+"/open", 30); err != nil || !slices.Equal(got, livetest.Sequence(0, 30)) {
+	if got, err := readTS(t, server.URL+"/open", 30); err != nil || !slices.Equal(got, livetest.Sequence(0, 30)) {
 		t.Errorf("%v, %v", got, err)
 	}
 	f := func(path, want string) {
@@ -224,47 +224,47 @@ func TestLocked(t *testing.T) {
 }
 
 // Where an encoder begins anew, as for an advertisement, time goes on, and sound stays with its pictures.
-func TestAnotherClock(t *testing.T) {
-	f, pictures, audio := &renditionSource{}, &rendition{}, &rendition{}
-	play := func(r *rendition, begins, lasts time.Duration, want time.Duration) {
+func TestTimestampDiscontinuities(t *testing.T) {
+	f, video, audio := &renditionSource{}, &rendition{}, &rendition{}
+	play := func(r *rendition, start, duration time.Duration, want time.Duration) {
 		t.Helper()
-		r.align(f, begins)
-		if got := begins + r.offset; got != want {
-			t.Errorf("what begins at %v is played at %v, want %v", begins, got, want)
+		r.align(f, start)
+		if got := start + r.offset; got != want {
+			t.Errorf("what begins at %v is played at %v, want %v", start, got, want)
 		}
-		r.endDTS = begins + r.offset + lasts
+		r.endDTS = start + r.offset + duration
 	}
 	const s, ms = time.Second, time.Millisecond
-	play(pictures, 100*s, 6*s, 100*s)
+	play(video, 100*s, 6*s, 100*s)
 	play(audio, 100*s+10*ms, 6*s, 100*s+10*ms)
-	play(pictures, 106*s, 6*s, 106*s)
-	play(pictures, 3*s, 6*s, 112*s) // another clock
+	play(video, 106*s, 6*s, 106*s)
+	play(video, 3*s, 6*s, 112*s) // another clock
 	play(audio, 106*s+10*ms, 6*s, 106*s+10*ms)
 	play(audio, 3*s-20*ms, 6*s, 112*s-20*ms)
 	play(audio, 118*s, 6*s, 118*s-20*ms) // and back, where the sound has come to
-	play(pictures, 118*s, 6*s, 118*s-20*ms)
-	play(pictures, 130*s, 6*s, 130*s-20*ms) // a segment is missing: sound goes on
-	play(pictures, 154*s, 6*s, 154*s-20*ms) // three are
+	play(video, 118*s, 6*s, 118*s-20*ms)
+	play(video, 130*s, 6*s, 130*s-20*ms) // a segment is missing: sound goes on
+	play(video, 154*s, 6*s, 154*s-20*ms) // three are
 	play(audio, 124*s, 6*s, 124*s-20*ms)
 	f.newestDTS = 400 * s
 	play(audio, 404*s, 6*s, 404*s-20*ms) // it was away for minutes, and pictures went on
 
-	f, pictures = &renditionSource{all: []*rendition{pictures}}, &rendition{}
-	play(pictures, 100*s, 6*s, 100*s)
-	play(pictures, 112*s, 6*s, 106*s) // and nothing goes on
-	play(pictures, 118*s, 6*s, 112*s)
+	f, video = &renditionSource{all: []*rendition{video}}, &rendition{}
+	play(video, 100*s, 6*s, 100*s)
+	play(video, 112*s, 6*s, 106*s) // and nothing goes on
+	play(video, 118*s, 6*s, 112*s)
 }
 
 // A segment that is cut off ends nothing. Several in a row do.
 func TestDamagedSegments(t *testing.T) {
-	s, f := newShow(t), &renditionSource{}
+	s, f := newFMP4Clip(t), &renditionSource{}
 	whole := bytes.Join(s.segments[0], nil)
-	r, err := f.add(&playlistFollower{}, &segment{init: s.head.Bytes, data: whole})
+	r, err := f.add(&playlistFollower{}, &segment{init: s.init.Bytes, data: whole})
 	proxytest.Must(t, err)
-	ctx, l := t.Context(), listener{make(chan func([]heard), 10_000)}
+	ctx, l := t.Context(), statsSink{make(chan func([]trackStats), 10_000)}
 	f.pacer.MaxWait = time.Nanosecond // nothing is waited for
 	for i, data := range [][]byte{whole[:len(whole)-9], whole, whole[:7], whole[:7], whole[:7]} {
-		err := r.play(ctx, f, &segment{init: s.head.Bytes, data: data}, l)
+		err := r.play(ctx, f, &segment{init: s.init.Bytes, data: data}, l)
 		if ends := i == 4; (err != nil) != ends {
 			t.Errorf("segment %d: %v, want the end: %t", i, err, ends)
 		}
@@ -274,7 +274,7 @@ func TestDamagedSegments(t *testing.T) {
 	}
 }
 
-func play(t *testing.T, from string, packets int) ([]int, error) {
+func readTS(t *testing.T, from string, packets int) ([]int, error) {
 	s, err := openURL(t, t.Context(), from)
 	proxytest.Must(t, err)
 	return livetest.ReadTS(t.Context(), s, packets)

@@ -69,18 +69,18 @@ func openPlaylist(
 	if isTS && (audio == nil || mpegts.HasAudio(rest)) {
 		return newTSSource(l, first, end), nil
 	}
-	apart, err := openRenditionSource(ctx, l, first, audio, end)
+	skew, err := openRenditionSource(ctx, l, first, audio, end)
 	switch {
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
-	case err == nil && (apart.missing == "" || !isTS):
-		return apart, nil
+	case err == nil && (skew.missing == "" || !isTS):
+		return skew, nil
 	case !isTS:
 		return nil, err
 	}
 	r := newTSSource(l, first, end) // the transport stream may have tracks that cannot be demuxed
 	if err == nil {
-		r.missing = apart.missing
+		r.missing = skew.missing
 	} else {
 		r.missing = missingAudio(err)
 	}

@@ -16,27 +16,27 @@ import (
 )
 
 // A block is a piece of a made-up file.
-type block struct {
-	chain.Link[block]
+type testChunk struct {
+	chain.Link[testChunk]
 	bytes []byte
 }
 
 // all is a packager that has nobody skip anything.
-type all struct{}
+type noSkip struct{}
 
-func (all) Skip(b *block) *block { return b }
+func (noSkip) Skip(b *testChunk) *testChunk { return b }
 
 // counted is a connection as the front has them.
-type counted struct {
+type countingConn struct {
 	*net.TCPConn
-	past int // bytes that went past it
+	bypassed int // bytes that went past it
 }
 
-func (c *counted) TCP() *net.TCPConn { return c.TCPConn }
-func (c *counted) Sent(n int)        { c.past += n }
+func (c *countingConn) TCP() *net.TCPConn { return c.TCPConn }
+func (c *countingConn) Sent(n int)        { c.bypassed += n }
 
 // A viewer gets all in its order, whoever writes it: a worker while they take it at once, their own goroutine while they do not.
-func TestRides(t *testing.T) {
+func TestOrderAcrossWorkerHandover(t *testing.T) {
 	t.Parallel()
 	pool := flow.NewPool(2, 0)
 	proxytest.Background(t, func(ctx context.Context) error {
@@ -52,13 +52,13 @@ func TestRides(t *testing.T) {
 	defer viewer.Close()
 	accepted, err := l.Accept()
 	proxytest.Must(t, err)
-	conn := &counted{TCPConn: accepted.(*net.TCPConn)}
+	conn := &countingConn{TCPConn: accepted.(*net.TCPConn)}
 
-	first := &block{chain.New[block](), []byte("first")}
+	first := &testChunk{chain.New[testChunk](), []byte("first")}
 	out := &httpWriter{conn: conn, nonblocking: netio.NewNonblockingWriter(conn), lag: proxytest.Timeout, cancel: func() {}}
 	done := make(chan error, 1)
 	go func() {
-		err := streamChunks(t.Context(), &httpViewer{group: group, out: out}, all{}, first, func(b *block) error { return out.send(b.bytes) })
+		err := streamChunks(t.Context(), &httpViewer{group: group, out: out}, noSkip{}, first, func(b *testChunk) error { return out.send(b.bytes) })
 		accepted.Close()
 		done <- err
 	}()
@@ -66,7 +66,7 @@ func TestRides(t *testing.T) {
 	want := bytes.NewBufferString("first")
 	tail := first
 	add := func(size int) {
-		next := &block{chain.New[block](), bytes.Repeat([]byte{byte(want.Len())}, size)}
+		next := &testChunk{chain.New[testChunk](), bytes.Repeat([]byte{byte(want.Len())}, size)}
 		want.Write(next.bytes)
 		tail.Add(next)
 		tail = next
@@ -98,7 +98,7 @@ func TestRides(t *testing.T) {
 	if got := append(some, <-rest...); !bytes.Equal(got, want.Bytes()) {
 		t.Errorf("%d bytes came, and not the %d that were sent", len(got), want.Len())
 	}
-	if conn.past == 0 {
+	if conn.bypassed == 0 {
 		t.Error("no worker has written anything")
 	}
 }

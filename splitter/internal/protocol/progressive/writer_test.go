@@ -2,7 +2,7 @@ package progressive
 
 import "testing"
 
-func TestChunksAreMadeOnce(t *testing.T) {
+func TestChunkIsEncodedOnce(t *testing.T) {
 	var c chunkCache
 	f := func(data []byte, want string) []byte {
 		t.Helper()

@@ -21,7 +21,7 @@ import (
 
 // A sink reads all sockets that it is given, by one goroutine, and throws away
 // what comes.
-type sink struct {
+type discardPoller struct {
 	epoll int
 	conns []net.Conn // kept open
 	bytes atomic.Int64
@@ -29,12 +29,12 @@ type sink struct {
 	wg    sync.WaitGroup
 }
 
-func newSink(b testing.TB) *sink {
+func newDiscardPoller(b testing.TB) *discardPoller {
 	fd, err := unix.EpollCreate1(unix.EPOLL_CLOEXEC)
 	if err != nil {
 		b.Fatal(err)
 	}
-	d := &sink{epoll: fd}
+	d := &discardPoller{epoll: fd}
 	d.wg.Go(d.run)
 	b.Cleanup(func() {
 		d.stop.Store(true)
@@ -47,7 +47,7 @@ func newSink(b testing.TB) *sink {
 	return d
 }
 
-func (d *sink) add(b testing.TB, c *net.TCPConn) {
+func (d *discardPoller) add(b testing.TB, c *net.TCPConn) {
 	raw, err := c.SyscallConn()
 	if err != nil {
 		b.Fatal(err)
@@ -61,7 +61,7 @@ func (d *sink) add(b testing.TB, c *net.TCPConn) {
 	}
 }
 
-func (d *sink) run() {
+func (d *discardPoller) run() {
 	events, buf := make([]unix.EpollEvent, 256), make([]byte, 256<<10)
 	for !d.stop.Load() {
 		n, _ := unix.EpollWait(d.epoll, events, 20)
@@ -74,7 +74,7 @@ func (d *sink) run() {
 }
 
 // wait returns when so much has come in all.
-func (d *sink) wait(b testing.TB, bytes int64) {
+func (d *discardPoller) wait(b testing.TB, bytes int64) {
 	for deadline := time.Now().Add(proxytest.Timeout); d.bytes.Load() < bytes; runtime.Gosched() {
 		if time.Now().After(deadline) {
 			b.Fatalf("%d of %d bytes came", d.bytes.Load(), bytes)
@@ -83,7 +83,7 @@ func (d *sink) wait(b testing.TB, bytes int64) {
 }
 
 // cpu is what this thread has used.
-func cpu(b *testing.B) time.Duration {
+func threadCPUTime(b *testing.B) time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &ts); err != nil {
 		b.Fatal(err)
@@ -92,10 +92,10 @@ func cpu(b *testing.B) time.Duration {
 }
 
 // crowd makes viewers over TCP that play, with these channels, and are served by no worker.
-func crowd(b testing.TB, viewers int, channels []int) (cam *proxytest.Camera, all []flow.Receiver, d *sink) {
-	s := newTestSplitter(b, Options{Idle: true})
-	f, cam := feedOf(b, s, time.Now())
-	d = newSink(b)
+func newTCPViewers(b testing.TB, viewers int, channels []int) (cam *proxytest.Camera, all []flow.Receiver, d *discardPoller) {
+	s := startTestServer(b, testOptions{NoWorkers: true})
+	f, cam := openCameraFeed(b, s, time.Now())
+	d = newDiscardPoller(b)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		b.Fatal(err)
@@ -116,20 +116,20 @@ func crowd(b testing.TB, viewers int, channels []int) (cam *proxytest.Camera, al
 		c := newConn(s, proxy.NewRTSPConn(near, &wire.Request{}, v, near.(*net.TCPConn), nil))
 		b.Cleanup(func() { c.Close(); c.work.Wait() })
 		ticket, _ := proxy.Open.Admit(b.Context(), v)
-		view := newSession(f, c, nil, ticket)
+		sess := newSession(f, c, nil, ticket)
 		for i, ch := range channels {
-			view.setUp(i, ch)
+			sess.setUp(i, ch)
 		}
 		o := f.Flow.FindStart(flow.StartBurst, time.Now())
-		c.startPlay([]byte("RTSP/1.0 200 OK\r\n\r\n"), view, o)
+		c.startPlay([]byte("RTSP/1.0 200 OK\r\n\r\n"), sess, o)
 		all = append(all, c)
 	}
-	d.wait(b, int64(viewers)*(19+frame+1012))
+	d.wait(b, int64(viewers)*(19+interleaveHeaderLen+1012))
 	return cam, all, d
 }
 
 // frame is what a packet over TCP has before it, in bytes.
-const frame = 4
+const interleaveHeaderLen = 4
 
 // BenchmarkFanout is what a packet costs for each viewer: a picture of 16 packets
 // and two of sound, 25 times a second at 4 Mbit/s, to all of them. The CPU is
@@ -138,7 +138,7 @@ const frame = 4
 func BenchmarkFanout(b *testing.B) {
 	f := func(transport string, viewers int, channels []int) {
 		b.Run(fmt.Sprintf("transport=%s/viewers=%d", transport, viewers), func(b *testing.B) {
-			cam, all, d := crowd(b, viewers, channels)
+			cam, all, d := newTCPViewers(b, viewers, channels)
 			runtime.LockOSThread()
 			defer runtime.UnlockOSThread()
 			const packets = 18
@@ -146,16 +146,16 @@ func BenchmarkFanout(b *testing.B) {
 			rounds := 0
 			b.ReportAllocs()
 			for b.Loop() {
-				want := d.bytes.Load() + int64(viewers)*(16*(1012+frame)+2*(16+frame))
+				want := d.bytes.Load() + int64(viewers)*(16*(1012+interleaveHeaderLen)+2*(16+interleaveHeaderLen))
 				cam.SendAudio(time.Now())
 				cam.SendAudio(time.Now())
 				cam.SendFrame(rounds%50 == 0, 16, time.Now())
-				start, before := time.Now(), cpu(b)
+				start, before := time.Now(), threadCPUTime(b)
 				for _, r := range all {
 					r.Flush(nil)
 				}
 				wall += time.Since(start)
-				used += cpu(b) - before
+				used += threadCPUTime(b) - before
 				rounds++
 				d.wait(b, want)
 			}
@@ -173,9 +173,9 @@ func BenchmarkFanout(b *testing.B) {
 // The fan-out allocates nothing for a viewer: a frame costs 50 viewers no more allocations than one.
 func TestFanoutAllocations(t *testing.T) {
 	allocations := func(viewers int) float64 {
-		cam, all, d := crowd(t, viewers, []int{0, 2})
+		cam, all, d := newTCPViewers(t, viewers, []int{0, 2})
 		return testing.AllocsPerRun(100, func() {
-			want := d.bytes.Load() + int64(viewers)*4*(1012+frame)
+			want := d.bytes.Load() + int64(viewers)*4*(1012+interleaveHeaderLen)
 			cam.SendFrame(false, 4, time.Now())
 			for _, r := range all {
 				r.Flush(nil)

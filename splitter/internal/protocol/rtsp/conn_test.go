@@ -22,7 +22,7 @@ import (
 )
 
 // slowPair connects two sockets that take little at once, as a real line does.
-func slowPair(t testing.TB) (client, server *net.TCPConn) {
+func smallBufferPair(t testing.TB) (client, server *net.TCPConn) {
 	t.Helper()
 	set := func(level, opt, value int) func(string, string, syscall.RawConn) error {
 		return func(_, _ string, c syscall.RawConn) (err error) {
@@ -53,70 +53,70 @@ func slowPair(t testing.TB) (client, server *net.TCPConn) {
 }
 
 // A rig is a viewer over TCP and the feed that it watches, put together by hand.
-type rig struct {
+type tcpFixture struct {
 	*conn
-	t      *testing.T
-	cam    *proxytest.Camera
-	feed   *liveStream
-	at     time.Time // for what the camera sends: ahead, so that no group of pictures grows old
-	view   *session
-	ticket *proxytest.Ticket
+	t       *testing.T
+	cam     *proxytest.Camera
+	feed    *liveStream
+	at      time.Time // for what the camera sends: ahead, so that no group of pictures grows old
+	session *session
+	ticket  *proxytest.Ticket
 
-	parked  atomic.Int64 // calls of waitPump
+	waits   atomic.Int64 // calls of waitPump
 	counted atomic.Int64 // bytes that the conn says it sent
 
-	client net.Conn
-	wire   *wire.Reader
-	read   atomic.Int64     // bytes read by the viewer
-	want   flow.Reader      // before the next packet that the viewer may get
-	media  int              // bytes of frames read
-	open   *flow.StartPoint // of the last play
+	client     net.Conn
+	wire       *wire.Reader
+	read       atomic.Int64     // bytes read by the viewer
+	want       flow.Reader      // before the next packet that the viewer may get
+	mediaBytes int              // bytes of frames read
+	startPoint *flow.StartPoint // of the last play
 }
 
 // What a viewer's connection can be like.
-type line struct {
+type connOptions struct {
 	lag      time.Duration
-	plain    bool  // no writes without waiting
+	blocking bool  // no writes without waiting
 	channels []int // by track; nil: as they stand in the ring
 }
 
-func newRig(t *testing.T, l line) *rig {
+func newTCPFixture(t *testing.T, l connOptions) *tcpFixture {
 	t.Helper()
-	s := newTestSplitter(t, Options{Lag: l.lag})
-	r := &rig{t: t, at: time.Now().Add(10 * proxytest.Timeout)}
-	r.feed, r.cam = feedOf(t, s, r.at)
-	client, server := slowPair(t)
+	s := startTestServer(t, testOptions{Lag: l.lag})
+	r := &tcpFixture{t: t, at: time.Now().Add(10 * proxytest.Timeout)}
+	r.feed, r.cam = openCameraFeed(t, s, r.at)
+	client, server := smallBufferPair(t)
 	v := &proxy.Viewer{Path: "/cam", Protocol: "rtsp"}
 	tcp := server
-	if l.plain {
+	if l.blocking {
 		tcp = nil
 	}
 	rc := proxy.NewRTSPConn(countedConn{server, &r.counted}, &wire.Request{}, v, tcp, func(n int) { r.counted.Add(int64(n)) })
 	r.conn = newConn(s, rc)
-	r.conn.waitFunc = func(fd uintptr) bool { r.parked.Add(1); return r.conn.waitPump(fd) }
+	r.conn.waitFunc = func(fd uintptr) bool { r.waits.Add(1); return r.conn.waitPump(fd) }
 	t.Cleanup(func() { r.conn.Close(); r.conn.work.Wait() })
 	r.client = client
-	r.wire = wire.NewReader(bufio.NewReaderSize(io.TeeReader(client, counter{&r.read}), 4096))
+	r.wire = wire.NewReader(bufio.NewReaderSize(io.TeeReader(client, byteCounter{&r.read}), 4096))
 	ticket, _ := s.cfg.Gate.Admit(t.Context(), v)
 	r.ticket = ticket.(*proxytest.Ticket)
-	r.view = newSession(r.feed, r.conn, nil, ticket)
-	proxytest.Must(t, r.feed.Subscribe(r.view))
-	t.Cleanup(func() { r.feed.Unsubscribe(r.view) })
+	r.session = newSession(r.feed, r.conn, nil, ticket)
+	proxytest.Must(t, r.feed.Subscribe(r.session))
+	t.Cleanup(func() { r.feed.Unsubscribe(r.session) })
 	if l.channels == nil {
 		l.channels = []int{0, 2}
 	}
 	for i, ch := range l.channels {
 		if ch >= 0 {
-			r.view.setUp(i, ch)
+			r.session.setUp(i, ch)
 		}
 	}
 	return r
 }
 
 // A counter counts what is written to it.
-type counter struct{ n *atomic.Int64 }
+type byteCounter struct{ n *atomic.Int64 }
 
-func (c counter) Write(b []byte) (int, error) {
+func (c byteCounter) Write(b []byte) (int, error) {
 	c.n.Add(int64(len(b)))
 	return len(b), nil
 }
@@ -124,11 +124,11 @@ func (c counter) Write(b []byte) (int, error) {
 // A viewer who is let go gets a goodbye of each track behind whole packets, whether his
 // connection can be written to without waiting or not, and nothing behind it. One who
 // reads nothing is waited for a second.
-func TestLetGo(t *testing.T) {
+func TestByeOverTCP(t *testing.T) {
 	t.Parallel()
-	f := func(l line) {
+	f := func(l connOptions) {
 		t.Helper()
-		r := newRig(t, l)
+		r := newTCPFixture(t, l)
 		r.cam.SendFrame(true, 1, r.at)
 		r.cam.SendAudio(r.at)
 		r.play()
@@ -136,10 +136,10 @@ func TestLetGo(t *testing.T) {
 			r.cam.SendFrame(false, 20, r.at)
 		}
 		gone := make(chan struct{})
-		go func() { defer close(gone); sendByes([]*session{r.view}) }()
+		go func() { defer close(gone); sendByes([]*session{r.session}) }()
 		byes := map[byte]bool{}
 		for len(byes) < 2 {
-			m, ok := r.next().(*wire.Frame)
+			m, ok := r.nextMessage().(*wire.Frame)
 			if !ok {
 				t.Fatalf("%+v: %d goodbyes came", l, len(byes))
 			}
@@ -151,34 +151,34 @@ func TestLetGo(t *testing.T) {
 		}
 		<-gone
 	}
-	f(line{})
-	f(line{plain: true})
-	f(line{channels: []int{4, 8}})
+	f(connOptions{})
+	f(connOptions{blocking: true})
+	f(connOptions{channels: []int{4, 8}})
 
-	r := newRig(t, line{})
+	r := newTCPFixture(t, connOptions{})
 	r.cam.SendFrame(true, 1, r.at)
 	r.play()
 	for range 40 {
 		r.cam.SendFrame(false, 20, r.at)
 	}
-	proxytest.WaitFor(t, "the socket is full", func() bool { return r.parked.Load() > 0 })
-	sendByes([]*session{r.view}) // it returns
+	proxytest.WaitFor(t, "the socket is full", func() bool { return r.waits.Load() > 0 })
+	sendByes([]*session{r.session}) // it returns
 }
 
 // play answers PLAY.
-func (r *rig) play() {
+func (r *tcpFixture) play() {
 	r.t.Helper()
-	r.open = r.feed.Flow.FindStart(r.view.conn.s.cfg.Start, r.at)
+	r.startPoint = r.feed.Flow.FindStart(r.session.conn.s.cfg.Start, r.at)
 	r.want = r.feed.Flow.NewReader()
-	r.want.Start(r.open)
-	r.startPlay([]byte("RTSP/1.0 200 OK\r\nCSeq: 0\r\n\r\n"), r.view, r.open)
-	if m := r.next(); !bytes.HasPrefix(m.(*wire.Response).Raw, []byte("RTSP/1.0 200")) {
+	r.want.Start(r.startPoint)
+	r.startPlay([]byte("RTSP/1.0 200 OK\r\nCSeq: 0\r\n\r\n"), r.session, r.startPoint)
+	if m := r.nextMessage(); !bytes.HasPrefix(m.(*wire.Response).Raw, []byte("RTSP/1.0 200")) {
 		r.t.Fatalf("PLAY was answered by %v", m)
 	}
 }
 
 // answer sends an answer of a number.
-func (r *rig) answer(n int) {
+func (r *tcpFixture) respond(n int) {
 	r.t.Helper()
 	if _, err := fmt.Fprintf(r.conn, "RTSP/1.0 200 OK\r\nCSeq: %d\r\n\r\n", n); err != nil {
 		r.t.Errorf("answer %d: %v", n, err)
@@ -186,7 +186,7 @@ func (r *rig) answer(n int) {
 }
 
 // next is the next message that the viewer reads.
-func (r *rig) next() any {
+func (r *tcpFixture) nextMessage() any {
 	r.t.Helper()
 	r.client.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
 	m, err := r.wire.Next()
@@ -198,9 +198,9 @@ func (r *rig) next() any {
 
 // match says how many packets of the ring were left out before this frame, which
 // has to be one of them, whole, on the viewer's channel.
-func (r *rig) match(f *wire.Frame) (skipped int) {
+func (r *tcpFixture) match(f *wire.Frame) (skipped int) {
 	r.t.Helper()
-	r.media += 4 + len(f.Payload)
+	r.mediaBytes += 4 + len(f.Payload)
 	for {
 		pkt, ch := []byte(nil), uint8(0)
 		if r.want.Ready() {
@@ -209,7 +209,7 @@ func (r *rig) match(f *wire.Frame) (skipped int) {
 		if pkt == nil {
 			r.t.Fatalf("frame of %d bytes on channel %d is none of the ring", len(f.Payload), f.Channel)
 		}
-		out := r.view.channels[ch/2]
+		out := r.session.channels[ch/2]
 		if out < 0 {
 			continue
 		}
@@ -222,23 +222,23 @@ func (r *rig) match(f *wire.Frame) (skipped int) {
 
 // frames reads n frames, which have to come without a gap, and returns the
 // answers between them.
-func (r *rig) frames(n int) (answers []string) {
+func (r *tcpFixture) readFrames(n int) (responses []string) {
 	r.t.Helper()
 	for n > 0 {
-		switch m := r.next().(type) {
+		switch m := r.nextMessage().(type) {
 		case *wire.Response:
-			answers = append(answers, m.Header.Get("CSeq"))
+			responses = append(responses, m.Header.Get("CSeq"))
 		case *wire.Frame:
 			if n--; r.match(m) > 0 {
 				r.t.Fatalf("%d frames before the end: a gap", n)
 			}
 		}
 	}
-	return answers
+	return responses
 }
 
 // idle waits until nobody writes.
-func (r *rig) idle() {
+func (r *tcpFixture) waitIdle() {
 	r.t.Helper()
 	proxytest.WaitFor(r.t, "the viewer has caught up and nobody waits for it", func() bool {
 		r.conn.mu.Lock()
@@ -248,16 +248,16 @@ func (r *rig) idle() {
 }
 
 // lines are all ways in which a connection is written to.
-var lines = map[string]line{
+var connVariants = map[string]connOptions{
 	"raw":           {},
-	"waiting":       {plain: true},
+	"waiting":       {blocking: true},
 	"mapped":        {channels: []int{8, 4}},
 	"one track":     {channels: []int{2, -1}},
-	"mapped, waits": {plain: true, channels: []int{6, 0}},
+	"mapped, waits": {blocking: true, channels: []int{6, 0}},
 }
 
-func eachLine(t *testing.T, test func(t *testing.T, l line)) {
-	for name, l := range lines {
+func forEachConn(t *testing.T, test func(t *testing.T, l connOptions)) {
+	for name, l := range connVariants {
 		t.Run(name, func(t *testing.T) { t.Parallel(); test(t, l) })
 	}
 }
@@ -276,58 +276,58 @@ func (c countedConn) Write(b []byte) (int, error) {
 
 // A viewer who reads slowly gets every frame and every answer whole, in order,
 // and all is counted.
-func TestSlowViewerGetsAll(t *testing.T) {
+func TestSlowViewerGetsEverything(t *testing.T) {
 	t.Parallel()
-	eachLine(t, func(t *testing.T, l line) {
-		r := newRig(t, l)
+	forEachConn(t, func(t *testing.T, l connOptions) {
+		r := newTCPFixture(t, l)
 		r.play()
-		const pictures, perPicture, replies = 60, 8, 200
+		const frameCount, perFrame, replies = 60, 8, 200
 		var wg sync.WaitGroup
 		wg.Go(func() {
-			for n := range pictures {
-				r.cam.SendFrame(n == 0, perPicture, r.at)
+			for n := range frameCount {
+				r.cam.SendFrame(n == 0, perFrame, r.at)
 				r.cam.SendAudio(r.at)
 			}
 		})
 		wg.Go(func() {
 			for n := range replies {
-				r.answer(n)
+				r.respond(n)
 				r.flush()
 			}
 		})
-		want := pictures * (perPicture + 1)
+		want := frameCount * (perFrame + 1)
 		if l.channels != nil && l.channels[1] < 0 {
-			want = pictures * perPicture
+			want = frameCount * perFrame
 		}
-		answers := r.frames(want)
+		responses := r.readFrames(want)
 		wg.Wait()
-		for len(answers) < replies {
-			answers = append(answers, r.next().(*wire.Response).Header.Get("CSeq"))
+		for len(responses) < replies {
+			responses = append(responses, r.nextMessage().(*wire.Response).Header.Get("CSeq"))
 		}
-		for n, cseq := range answers {
+		for n, cseq := range responses {
 			if cseq != fmt.Sprint(n) {
 				t.Fatalf("answer %d has CSeq %s", n, cseq)
 			}
 		}
-		r.idle()
-		for r.media < int(r.view.meter.Bytes()) { // reports, if it took long
-			r.match(r.next().(*wire.Frame))
+		r.waitIdle()
+		for r.mediaBytes < int(r.session.meter.Bytes()) { // reports, if it took long
+			r.match(r.nextMessage().(*wire.Frame))
 		}
-		if !l.plain && r.parked.Load() == 0 {
+		if !l.blocking && r.waits.Load() == 0 {
 			t.Error("the socket was never full: this tests nothing")
 		}
 		if got, want := r.counted.Load(), r.read.Load(); got != want {
 			t.Errorf("the connection counts %d bytes, the viewer read %d", got, want)
 		}
-		if got := r.view.meter.Bytes(); got != uint64(r.media) || r.ticket.Bytes() != r.media {
-			t.Errorf("the session counts %d bytes, the ticket %d; the viewer got %d of media", got, r.ticket.Bytes(), r.media)
+		if got := r.session.meter.Bytes(); got != uint64(r.mediaBytes) || r.ticket.Bytes() != r.mediaBytes {
+			t.Errorf("the session counts %d bytes, the ticket %d; the viewer got %d of media", got, r.ticket.Bytes(), r.mediaBytes)
 		}
 	})
 }
 
 // fill publishes pictures until the viewer's socket is full and somebody waits, or has waited
 // for too long.
-func (r *rig) fill() {
+func (r *tcpFixture) fillSocket() {
 	r.t.Helper()
 	for range 40 {
 		r.cam.SendFrame(false, 8, r.at)
@@ -341,38 +341,38 @@ func (r *rig) fill() {
 
 // A viewer who has caught up is served by the workers again, also when the time
 // that it was given is long over.
-func TestParkedIsHandedBack(t *testing.T) {
+func TestCaughtUpViewerReturnsToWorkers(t *testing.T) {
 	t.Parallel()
 	proxytest.Slow(t)
-	r := newRig(t, line{lag: 5 * time.Second})
+	r := newTCPFixture(t, connOptions{lag: 5 * time.Second})
 	r.cam.SendFrame(true, 8, r.at)
 	r.play()
-	r.frames(8)
+	r.readFrames(8)
 	for range 2 {
-		r.fill()
-		r.frames(40 * 8)
-		r.idle()
+		r.fillSocket()
+		r.readFrames(40 * 8)
+		r.waitIdle()
 		<-time.After(r.lag + 50*time.Millisecond)
-		before := r.parked.Load()
+		before := r.waits.Load()
 		r.cam.SendFrame(false, 2, r.at)
-		r.frames(2)
-		if r.parked.Load() != before {
+		r.readFrames(2)
+		if r.waits.Load() != before {
 			t.Error("a viewer with room is waited for")
 		}
 	}
 }
 
 // A viewer who takes nothing for the lag is closed and counted, and says why.
-func TestStuckViewerIsClosed(t *testing.T) {
+func TestStalledViewerIsClosed(t *testing.T) {
 	t.Parallel()
-	f := func(l line) {
+	f := func(l connOptions) {
 		t.Helper()
 		l.lag = 300 * time.Millisecond
-		r := newRig(t, l)
+		r := newTCPFixture(t, l)
 		r.cam.SendFrame(true, 8, r.at)
 		start := time.Now()
 		r.play()
-		r.fill()
+		r.fillSocket()
 		proxytest.WaitFor(t, "a stuck viewer is closed", func() bool {
 			r.conn.mu.Lock()
 			defer r.conn.mu.Unlock()
@@ -382,8 +382,8 @@ func TestStuckViewerIsClosed(t *testing.T) {
 		if took := time.Since(start); !errors.Is(r.err, errSlow) || took < l.lag {
 			t.Errorf("closed after %v: %v, want %v after %v", took, r.err, errSlow, l.lag)
 		}
-		if n := metric(t, r.s, "slow_total"); n != 1 || r.view.closeReason() != "too slow" {
-			t.Errorf("%v counted, reason %q", n, r.view.closeReason())
+		if n := metricValue(t, r.s, "slow_total"); n != 1 || r.session.closeReason() != "too slow" {
+			t.Errorf("%v counted, reason %q", n, r.session.closeReason())
 		}
 		if _, err := r.Write([]byte("RTSP/1.0 200 OK\r\n\r\n")); !errors.Is(err, errSlow) {
 			t.Errorf("an answer after that: %v", err)
@@ -392,8 +392,8 @@ func TestStuckViewerIsClosed(t *testing.T) {
 			t.Error("the socket is still open")
 		}
 	}
-	f(line{})
-	f(line{plain: true})
+	f(connOptions{})
+	f(connOptions{blocking: true})
 }
 
 // A viewer who takes a little now and then is not stuck.
@@ -401,14 +401,14 @@ func TestTricklingViewerStays(t *testing.T) {
 	t.Parallel()
 	proxytest.Slow(t)
 	const lag = 8 * time.Second
-	r := newRig(t, line{lag: lag})
+	r := newTCPFixture(t, connOptions{lag: lag})
 	r.cam.SendFrame(true, 8, r.at)
 	r.play()
-	r.fill()
+	r.fillSocket()
 	tick := time.NewTicker(lag / 12)
 	defer tick.Stop()
 	for start := time.Now(); time.Since(start) < 3*lag/2; <-tick.C {
-		r.frames(12)
+		r.readFrames(12)
 	}
 	r.conn.mu.Lock()
 	defer r.conn.mu.Unlock()
@@ -419,10 +419,10 @@ func TestTricklingViewerStays(t *testing.T) {
 
 // A viewer far behind goes on with the newest key frame, at the border of two
 // packets, and that is counted.
-func TestFarBehindJumps(t *testing.T) {
+func TestLaggingViewerSkipsToKeyframe(t *testing.T) {
 	t.Parallel()
-	eachLine(t, func(t *testing.T, l line) {
-		r := newRig(t, l)
+	forEachConn(t, func(t *testing.T, l connOptions) {
+		r := newTCPFixture(t, l)
 		r.cam.SendFrame(true, 8, r.at)
 		r.play()
 		for n := range 60 * 8 { // 4 MB, a key frame every half
@@ -431,7 +431,7 @@ func TestFarBehindJumps(t *testing.T) {
 		last := r.cam.Seq[0] - 1
 		jumps := 0
 		for seq := last + 1; seq != last; {
-			m, ok := r.next().(*wire.Frame)
+			m, ok := r.nextMessage().(*wire.Frame)
 			if !ok {
 				continue
 			}
@@ -446,51 +446,51 @@ func TestFarBehindJumps(t *testing.T) {
 		if jumps == 0 {
 			t.Error("no jump, at 4 MB behind")
 		}
-		if got := r.view.meter.Jumps(); int(got) != jumps || metric(t, r.s, "jumps_total") != float64(jumps) {
+		if got := r.session.meter.Jumps(); int(got) != jumps || metricValue(t, r.s, "jumps_total") != float64(jumps) {
 			t.Errorf("%d jumps counted, %d seen", got, jumps)
 		}
 	})
 }
 
 // Where no newer key frame has come, a viewer far behind goes on where it is.
-func TestFarBehindInOneGroup(t *testing.T) {
+func TestLaggingViewerDoesNotSkipWithinGOP(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, line{})
+	r := newTCPFixture(t, connOptions{})
 	r.cam.SendFrame(true, 8, r.at)
 	r.play()
-	const pictures = 3 << 20 / 8000 // three times what makes a viewer jump
-	for range pictures {
+	const frameCount = 3 << 20 / 8000 // three times what makes a viewer jump
+	for range frameCount {
 		r.cam.SendFrame(false, 8, r.at)
 	}
-	r.frames(8 * (1 + pictures))
-	if n := r.view.meter.Jumps(); n != 0 {
+	r.readFrames(8 * (1 + frameCount))
+	if n := r.session.meter.Jumps(); n != 0 {
 		t.Errorf("%d jumps", n)
 	}
 }
 
 // PAUSE stops the media, but completes the packet that is under way.
-func TestRestCompletesThePacket(t *testing.T) {
+func TestPauseCompletesPacket(t *testing.T) {
 	t.Parallel()
-	eachLine(t, func(t *testing.T, l line) {
-		r := newRig(t, l)
+	forEachConn(t, func(t *testing.T, l connOptions) {
+		r := newTCPFixture(t, l)
 		r.cam.SendFrame(true, 8, r.at)
 		r.play()
-		r.fill()
-		r.view.stop(statePaused)
+		r.fillSocket()
+		r.session.stop(statePaused)
 		r.conn.mu.Lock()
 		cut := len(r.out)
 		r.conn.mu.Unlock()
-		r.answer(77)
+		r.respond(77)
 		r.cam.SendFrame(true, 8, r.at)
 		for {
-			if m, ok := r.next().(*wire.Response); ok {
+			if m, ok := r.nextMessage().(*wire.Response); ok {
 				if m.Header.Get("CSeq") != "77" {
 					t.Errorf("answer %s", m.Header.Get("CSeq"))
 				}
 				break
 			}
 		}
-		r.idle()
+		r.waitIdle()
 		r.flush()
 		if n := r.read.Load(); r.counted.Load() != n {
 			t.Errorf("%d bytes follow PAUSE's answer (%d were under way)", r.counted.Load()-n, cut)
@@ -499,13 +499,13 @@ func TestRestCompletesThePacket(t *testing.T) {
 }
 
 // Close ends whoever waits for the socket.
-func TestCloseWhileParked(t *testing.T) {
+func TestCloseUnblocksWriter(t *testing.T) {
 	t.Parallel()
-	eachLine(t, func(t *testing.T, l line) {
-		r := newRig(t, l)
+	forEachConn(t, func(t *testing.T, l connOptions) {
+		r := newTCPFixture(t, l)
 		r.cam.SendFrame(true, 8, r.at)
 		r.play()
-		r.fill()
+		r.fillSocket()
 		done := make(chan struct{})
 		go func() { r.work.Wait(); close(done) }()
 		r.Close()
@@ -514,7 +514,7 @@ func TestCloseWhileParked(t *testing.T) {
 		case <-time.After(proxytest.Timeout):
 			t.Fatal("somebody still waits for the socket")
 		}
-		if n := metric(t, r.s, "slow_total"); n != 0 {
+		if n := metricValue(t, r.s, "slow_total"); n != 0 {
 			t.Error("counted as too slow")
 		}
 	})
@@ -523,7 +523,7 @@ func TestCloseWhileParked(t *testing.T) {
 // A dead socket shows at the next write, and closes the connection.
 func TestViewerHangsUp(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, line{})
+	r := newTCPFixture(t, connOptions{})
 	r.cam.SendFrame(true, 8, r.at)
 	r.play()
 	r.client.(*net.TCPConn).SetLinger(0) //nolint:errcheck // then it is closed without
@@ -541,19 +541,19 @@ func TestViewerHangsUp(t *testing.T) {
 }
 
 // Media begins right behind PLAY's 200, and with nothing else.
-func TestBegin(t *testing.T) {
+func TestMediaFollowsPlayResponse(t *testing.T) {
 	t.Parallel()
 	f := func(response string, want string) {
 		t.Helper()
-		r := newRig(t, line{})
+		r := newTCPFixture(t, connOptions{})
 		r.cam.SendFrame(true, 1, r.at)
 		o := r.feed.Flow.FindStart(flow.StartBurst, r.at)
 		if strings.HasPrefix(response, "RTSP/1.0 200") {
-			r.startPlay([]byte(response), r.view, o)
+			r.startPlay([]byte(response), r.session, o)
 		} else if _, err := io.WriteString(r.conn, response); err != nil {
 			t.Fatal(err)
 		}
-		r.answer(1)
+		r.respond(1)
 		r.client.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
 		buf := make([]byte, len(want))
 		if _, err := io.ReadFull(r.client, buf); err != nil || string(buf) != want {
@@ -568,10 +568,10 @@ func TestBegin(t *testing.T) {
 
 // The reports that relate the tracks come before the first packet, on the
 // viewer's channels.
-func TestReportsComeFirst(t *testing.T) {
+func TestSenderReportsPrecedeMedia(t *testing.T) {
 	t.Parallel()
-	eachLine(t, func(t *testing.T, l line) {
-		r := newRig(t, l)
+	forEachConn(t, func(t *testing.T, l connOptions) {
+		r := newTCPFixture(t, l)
 		start := time.Now().Add(-2 * time.Second)
 		for n := range 50 { // settled by time, and reported in the ring
 			r.cam.SendFrame(n == 0, 1, start.Add(time.Duration(n)*40*time.Millisecond))
@@ -579,29 +579,29 @@ func TestReportsComeFirst(t *testing.T) {
 		}
 		r.cam.SendFrame(true, 2, time.Now())
 		r.play()
-		for i, ch := range r.view.channels {
+		for i, ch := range r.session.channels {
 			if ch < 0 {
 				continue
 			}
-			m, ok := r.next().(*wire.Frame)
-			if !ok || int(m.Channel) != ch+1 || !bytes.Equal(m.Payload, r.open.Tracks[i].Report) {
+			m, ok := r.nextMessage().(*wire.Frame)
+			if !ok || int(m.Channel) != ch+1 || !bytes.Equal(m.Payload, r.startPoint.Tracks[i].Report) {
 				t.Fatalf("first comes %+v, want the report of track %d", m, i)
 			}
 		}
-		r.frames(2) // the key frame
-		reports := len(r.open.Tracks)
-		if r.view.channels[1] < 0 {
+		r.readFrames(2) // the key frame
+		reports := len(r.startPoint.Tracks)
+		if r.session.channels[1] < 0 {
 			reports--
 		}
 		r.cam.SendFrame(false, 1, time.Now().Add(5*time.Second))
-		r.frames(1 + reports) // later ones stand in the ring
+		r.readFrames(1 + reports) // later ones stand in the ring
 	})
 }
 
 // A viewer who asks and never reads the answers is closed.
-func TestUnreadAnswers(t *testing.T) {
+func TestUnreadResponsesAreBounded(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, line{})
+	r := newTCPFixture(t, connOptions{})
 	response := "RTSP/1.0 200 OK\r\n" + strings.Repeat("X: 1234567890\r\n", 1000) + "\r\n"
 	sent := 0
 	for {
@@ -622,15 +622,15 @@ func TestUnreadAnswers(t *testing.T) {
 }
 
 // A session at rest keeps nothing of the stream.
-func TestPausedKeepsNothing(t *testing.T) {
-	r := newRig(t, line{})
+func TestPausedSessionRetainsNoMedia(t *testing.T) {
+	r := newTCPFixture(t, connOptions{})
 	r.cam.SendFrame(true, 8, time.Now())
 	r.play()
-	r.view.stop(statePaused)
-	if !r.view.hasStopped() {
+	r.session.stop(statePaused)
+	if !r.session.hasStopped() {
 		t.Error("a session at rest keeps the ring alive")
 	}
-	if r.view.leaveFlow != nil {
+	if r.session.leaveFlow != nil {
 		t.Error("it is still served")
 	}
 }

@@ -20,17 +20,17 @@ import (
 )
 
 // Options are the settings that tests vary. Zero fields get defaults.
-type Options struct {
+type testOptions struct {
 	Lag       time.Duration
 	UDP       string // the address of the port pair
 	Gate      proxy.Admitter
 	Multicast *MulticastConfig
 	VOD       *vod.Library // with a library, feeds are pulled from it; otherwise they are silent, see feedOf
-	Idle      bool         // run no workers, and log nothing
+	NoWorkers bool         // run no workers, and log nothing
 }
 
 // newTestSplitter returns a server that runs until the test ends.
-func newTestSplitter(t testing.TB, o Options) *Server {
+func startTestServer(t testing.TB, o testOptions) *Server {
 	t.Helper()
 	env := proxytest.Env(t)
 	cfg := Config{
@@ -45,7 +45,7 @@ func newTestSplitter(t testing.TB, o Options) *Server {
 		t.Cleanup(cfg.UDP.Close)
 	}
 	newBatch := func() flow.Batch { return netio.NewBatch(cfg.UDP) }
-	if o.Idle {
+	if o.NoWorkers {
 		cfg.Log, newBatch = zap.NewNop(), nil
 	}
 	feeds := live.Config{Log: cfg.Log, Metrics: cfg.Metrics}
@@ -68,13 +68,13 @@ func openSource(ctx context.Context, l *proxy.Link, o live.OpenOptions) (live.So
 }
 
 // feedOf opens /cam, and returns a camera that writes to it from the given time on.
-func feedOf(t testing.TB, s *Server, from time.Time) (*liveStream, *proxytest.Camera) {
+func openCameraFeed(t testing.TB, s *Server, from time.Time) (*liveStream, *proxytest.Camera) {
 	f, cam := livetest.CameraFeed(t, s.cfg.Feeds, from)
 	return s.streams.Of(f), cam
 }
 
 // metric is the value of one of the splitter's counters.
-func metric(t testing.TB, s *Server, name string) float64 {
+func metricValue(t testing.TB, s *Server, name string) float64 {
 	t.Helper()
 	families, err := s.cfg.Metrics.(*prometheus.Registry).Gather()
 	if err != nil {

@@ -22,45 +22,45 @@ import (
 )
 
 // castOf is a feed whose group is this machine alone: nothing leaves it.
-func castOf(t *testing.T, gate *proxytest.Gate) *liveStream {
-	s := newTestSplitter(t, Options{Gate: gate, Multicast: &MulticastConfig{
+func newMulticastFeed(t *testing.T, gate *proxytest.Gate) *liveStream {
+	s := startTestServer(t, testOptions{Gate: gate, Multicast: &MulticastConfig{
 		Socket: multicast.SocketConfig{TTL: 1}, Elector: election.NewElector(proxy.Alone),
 	}})
-	f, cam := feedOf(t, s, time.Now())
+	f, cam := openCameraFeed(t, s, time.Now())
 	cam.SendFrame(true, 1, time.Now())
 	f.group.addr = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 	return f
 }
 
 // A caster is a viewer who asks for the group of a feed.
-type caster struct {
-	t  *testing.T
-	to net.Conn
-	in *wire.Reader
+type multicastClient struct {
+	t    *testing.T
+	conn net.Conn
+	in   *wire.Reader
 }
 
-func newCaster(t *testing.T, f *liveStream) *caster {
+func newMulticastClient(t *testing.T, f *liveStream) *multicastClient {
 	t.Helper()
-	first, err := wire.NewReader(bufio.NewReader(strings.NewReader(setUpCast))).Next()
+	first, err := wire.NewReader(bufio.NewReader(strings.NewReader(multicastSetup))).Next()
 	proxytest.Must(t, err)
-	client, server := slowPair(t)
+	client, server := smallBufferPair(t)
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
 		f.s.ServeRTSP(t.Context(), proxy.NewRTSPConn(server, first.(*wire.Request), &proxy.Viewer{Path: "/cam"}, server, nil))
 	}()
 	t.Cleanup(func() { client.Close(); <-served })
-	return &caster{t, client, wire.NewReader(bufio.NewReader(client))}
+	return &multicastClient{t, client, wire.NewReader(bufio.NewReader(client))}
 }
 
 const (
-	setUpCast = "SETUP rtsp://edge/cam/trackID=0 RTSP/1.0\r\nCSeq: 1\r\nTransport: RTP/AVP;multicast\r\n\r\n"
-	playCast  = "PLAY rtsp://edge/cam RTSP/1.0\r\nCSeq: 2\r\nSession: %s\r\n\r\n"
+	multicastSetup = "SETUP rtsp://edge/cam/trackID=0 RTSP/1.0\r\nCSeq: 1\r\nTransport: RTP/AVP;multicast\r\n\r\n"
+	multicastPlay  = "PLAY rtsp://edge/cam RTSP/1.0\r\nCSeq: 2\r\nSession: %s\r\n\r\n"
 )
 
-func (c *caster) ask(text string) *wire.Response {
+func (c *multicastClient) roundTrip(text string) *wire.Response {
 	c.t.Helper()
-	_, err := io.WriteString(c.to, text)
+	_, err := io.WriteString(c.conn, text)
 	proxytest.Must(c.t, err)
 	m, err := c.in.Next()
 	proxytest.Must(c.t, err)
@@ -68,9 +68,9 @@ func (c *caster) ask(text string) *wire.Response {
 }
 
 // Nothing is left of the group of a viewer whom the gate has not let in.
-func TestCastOfRefused(t *testing.T) {
-	f := castOf(t, &proxytest.Gate{RefuseAdmit: &proxy.Refusal{Reason: proxy.Full}})
-	if code := newCaster(t, f).ask(setUpCast).Code; code != 453 {
+func TestGroupClosesAfterRefusedSetup(t *testing.T) {
+	f := newMulticastFeed(t, &proxytest.Gate{RefuseAdmit: &proxy.Refusal{Reason: proxy.Full}})
+	if code := newMulticastClient(t, f).roundTrip(multicastSetup).Code; code != 453 {
 		t.Errorf("SETUP: %d", code)
 	}
 	if st := f.group.status(); st != nil {
@@ -79,9 +79,9 @@ func TestCastOfRefused(t *testing.T) {
 }
 
 // What comes from the machine of a viewer who is being set up is another player's.
-func TestCastHearsDuringSetup(t *testing.T) {
-	f := castOf(t, &proxytest.Gate{})
-	_, server := slowPair(t)
+func TestGroupRTCPDuringSetup(t *testing.T) {
+	f := newMulticastFeed(t, &proxytest.Gate{})
+	_, server := smallBufferPair(t)
 	c := newConn(f.s, proxy.NewRTSPConn(server, &wire.Request{}, &proxy.Viewer{Path: "/cam"}, server, nil))
 	ticket, err := f.s.cfg.Gate.Admit(t.Context(), c.Viewer)
 	proxytest.Must(t, err)
@@ -95,30 +95,30 @@ func TestCastHearsDuringSetup(t *testing.T) {
 }
 
 // A viewer who has gone ends though another player of the machine goes on reporting.
-func TestCastOfGone(t *testing.T) {
-	f := castOf(t, &proxytest.Gate{})
+func TestGroupRTCPDoesNotKeepOrphanAlive(t *testing.T) {
+	f := newMulticastFeed(t, &proxytest.Gate{})
 	f.s.Sessions.SetOrphanTimeout(time.Millisecond)
-	stays, goes := newCaster(t, f), newCaster(t, f)
-	for _, c := range []*caster{stays, goes} {
-		id, _, _ := strings.Cut(c.ask(setUpCast).Header.Get("Session"), ";")
-		if res := c.ask(fmt.Sprintf(playCast, id)); res.Code != 200 {
+	stays, goes := newMulticastClient(t, f), newMulticastClient(t, f)
+	for _, c := range []*multicastClient{stays, goes} {
+		id, _, _ := strings.Cut(c.roundTrip(multicastSetup).Header.Get("Session"), ";")
+		if res := c.roundTrip(fmt.Sprintf(multicastPlay, id)); res.Code != 200 {
 			t.Fatalf("PLAY: %d", res.Code)
 		}
 	}
-	goes.to.Close()
+	goes.conn.Close()
 	proxytest.WaitFor(t, "one viewer is left", func() bool {
 		f.group.handleRTCP(netip.MustParseAddrPort("127.0.0.1:5000"), []byte{0x80, 201, 0, 1, 0, 0, 0, 1})
 		return len(f.s.sessions()) == 1
 	})
-	if res := stays.ask("OPTIONS * RTSP/1.0\r\nCSeq: 3\r\n\r\n"); res.Code != 200 {
+	if res := stays.roundTrip("OPTIONS * RTSP/1.0\r\nCSeq: 3\r\n\r\n"); res.Code != 200 {
 		t.Errorf("OPTIONS: %d", res.Code)
 	}
 }
 
 // A goodbye finds no group where the last viewer leaves just then.
-func TestCastGoodbye(t *testing.T) {
-	f := castOf(t, &proxytest.Gate{})
-	if code := newCaster(t, f).ask(setUpCast).Code; code != 200 {
+func TestByeAfterGroupHasClosed(t *testing.T) {
+	f := newMulticastFeed(t, &proxytest.Gate{})
+	if code := newMulticastClient(t, f).roundTrip(multicastSetup).Code; code != 200 {
 		t.Fatalf("SETUP: %d", code)
 	}
 	for _, s := range f.s.sessions() {
@@ -129,12 +129,12 @@ func TestCastGoodbye(t *testing.T) {
 }
 
 // Viewers are let go whose group is another stream's on another edge, and whoever comes next gets another one.
-func TestCastMoves(t *testing.T) {
-	f := castOf(t, &proxytest.Gate{})
+func TestGroupConflictDisconnectsViewers(t *testing.T) {
+	f := newMulticastFeed(t, &proxytest.Gate{})
 	f.s.groups.waitWritable = map[netip.Addr]live.Key{f.group.addr: f.Key}
 	cluster := &livetest.Gossip{NoExpiry: true}
 	f.s.groups.Elector = election.NewElector(cluster.Peer("a", "a"))
-	if code := newCaster(t, f).ask(setUpCast).Code; code != 200 {
+	if code := newMulticastClient(t, f).roundTrip(multicastSetup).Code; code != 200 {
 		t.Fatalf("SETUP: %d", code)
 	}
 	election.NewElector(cluster.Peer("b", "a")).Enter(&election.Claim{Key: 1, Group: f.group.addr, Source: f.group.addr})
@@ -150,11 +150,11 @@ func TestCastMoves(t *testing.T) {
 }
 
 // A stream gets the group that it has on other edges, but none that another stream or a push has.
-func TestGroupsOfStreams(t *testing.T) {
+func TestGroupAllocation(t *testing.T) {
 	group := func(last byte) netip.Addr { return netip.AddrFrom4([4]byte{239, 20, 7, last}) }
 	groups, err := multicast.ParseGroups("239.20.7.0/30")
 	proxytest.Must(t, err)
-	s := newTestSplitter(t, Options{Multicast: &MulticastConfig{Groups: groups, Reserved: []netip.Addr{group(1)}}})
+	s := startTestServer(t, testOptions{Multicast: &MulticastConfig{Groups: groups, Reserved: []netip.Addr{group(1)}}})
 	cam := live.Key{Path: "/cam"}
 	candidates := []election.Candidate{{Key: 1, Group: group(0)}, {Key: election.ClaimKey(cam.ID()), Group: group(0)}, {Key: election.ClaimKey(cam.ID()), Group: group(1)}, {Key: election.ClaimKey(cam.ID()), Group: group(2)}}
 	if a, ok := s.groups.allocate(cam, candidates); !ok || a != group(2) {

@@ -21,7 +21,7 @@ import (
 )
 
 // says is a viewer's report of tracks, as it comes over the wire.
-func says(t testing.TB, blocks ...rtcp.ReceptionReport) []byte {
+func marshalReport(t testing.TB, blocks ...rtcp.ReceptionReport) []byte {
 	t.Helper()
 	b, err := rtcp.Marshal([]rtcp.Packet{&rtcp.ReceiverReport{SSRC: 99, Reports: blocks}, rtcp.NewCNAMESourceDescription(99, "player")})
 	if err != nil {
@@ -31,7 +31,7 @@ func says(t testing.TB, blocks ...rtcp.ReceptionReport) []byte {
 }
 
 // reportRead is the newest sender report of a track, as a receiver names it.
-func reportRead(r *flow.Reader, track int) (name uint32) {
+func lastSenderReport(r *flow.Reader, track int) (name uint32) {
 	for _, p := range livetest.ReadAll(r, uint8(2*track+1)) {
 		_, ntp, _, _ := rtp.ParseSenderReport(p.Bytes)
 		name = rtp.CompactNTP(ntp)
@@ -40,7 +40,7 @@ func reportRead(r *flow.Reader, track int) (name uint32) {
 }
 
 // settled plays a feed until reports have gone out, and returns when that was.
-func settled(f *liveStream, c *proxytest.Camera, from time.Time) (at time.Time) {
+func playUntilSynced(f *liveStream, c *proxytest.Camera, from time.Time) (at time.Time) {
 	for at = from; f.Flow.FindStart(flow.StartBurst, at).Tracks[0].Report == nil; at = at.Add(40 * time.Millisecond) {
 		c.SendFrame(at.Equal(from), 1, at)
 		c.SendAudio(at)
@@ -49,54 +49,54 @@ func settled(f *liveStream, c *proxytest.Camera, from time.Time) (at time.Time) 
 }
 
 // What a viewer says of his tracks is kept, summed up, and counted.
-func TestHear(t *testing.T) {
-	r := newRig(t, line{})
+func TestReceiverReports(t *testing.T) {
+	r := newTCPFixture(t, connOptions{})
 	start := time.Now().Add(-time.Minute)
 	r.feed.Flow.Begin(r.feed.SDP, start)
-	from := livetest.FromHere(r.feed.Feed)
-	reported := settled(r.feed, r.cam, start)
-	r.view.playStart = start
+	from := livetest.NewLiveReader(r.feed.Feed)
+	reported := playUntilSynced(r.feed, r.cam, start)
+	r.session.playStart = start
 	ssrc := [2]uint32{r.feed.Flow.SSRC(0), r.feed.Flow.SSRC(1)}
-	hear := func(at time.Time, blocks ...rtcp.ReceptionReport) *live.ReceptionStatus {
-		for b := range rtp.ReportBlocks(says(t, blocks...)) {
-			r.view.handleReportBlock(b, at)
+	receive := func(at time.Time, blocks ...rtcp.ReceptionReport) *live.ReceptionStatus {
+		for b := range rtp.ReportBlocks(marshalReport(t, blocks...)) {
+			r.session.handleReportBlock(b, at)
 		}
-		return r.view.reception(at)
+		return r.session.reception(at)
 	}
-	if st := hear(start, rtcp.ReceptionReport{SSRC: 12345, FractionLost: 9}); st != nil {
+	if st := receive(start, rtcp.ReceptionReport{SSRC: 12345, FractionLost: 9}); st != nil {
 		t.Errorf("a report of an unknown source: %+v", st)
 	}
 
 	at := reported.Add(3 * time.Second)
-	st := hear(at,
-		rtcp.ReceptionReport{SSRC: ssrc[0], FractionLost: 64, TotalLost: 10, Jitter: 900, LastSenderReport: reportRead(from, 0), Delay: 65536 * 29 / 10},
+	st := receive(at,
+		rtcp.ReceptionReport{SSRC: ssrc[0], FractionLost: 64, TotalLost: 10, Jitter: 900, LastSenderReport: lastSenderReport(from, 0), Delay: 65536 * 29 / 10},
 		rtcp.ReceptionReport{SSRC: ssrc[1], FractionLost: 8, TotalLost: 3, Jitter: 4800})
 	if st == nil || st.LossRatio != 0.25 || st.Lost != 13 || st.JitterS != 0.1 || st.AgeS != 0 || math.Abs(st.RoundTripS-0.1) > 0.001 {
 		t.Errorf("reception %+v, want a loss of 0.25, 13 lost, jitter 0.1, 0.1 there and back", st)
 	}
 	// Too often: neither kept nor counted.
-	if st = hear(at.Add(minReportInterval/2), rtcp.ReceptionReport{SSRC: ssrc[0], FractionLost: 255}); st.LossRatio != 0.25 {
+	if st = receive(at.Add(minReportInterval/2), rtcp.ReceptionReport{SSRC: ssrc[0], FractionLost: 255}); st.LossRatio != 0.25 {
 		t.Errorf("a report too many was kept: %+v", st)
 	}
 	// What cannot be is not kept.
-	if st = hear(at.Add(2*minReportInterval), rtcp.ReceptionReport{SSRC: ssrc[0], Jitter: math.MaxUint32}); st.JitterS > 1 {
+	if st = receive(at.Add(2*minReportInterval), rtcp.ReceptionReport{SSRC: ssrc[0], Jitter: math.MaxUint32}); st.JitterS > 1 {
 		t.Errorf("hours of jitter: %+v", st)
 	}
-	if st = hear(at.Add(3*minReportInterval), rtcp.ReceptionReport{SSRC: ssrc[0], TotalLost: 0xffffff}, rtcp.ReceptionReport{SSRC: ssrc[1]}); st.Lost != -1 || st.LossRatio != 0 {
+	if st = receive(at.Add(3*minReportInterval), rtcp.ReceptionReport{SSRC: ssrc[0], TotalLost: 0xffffff}, rtcp.ReceptionReport{SSRC: ssrc[1]}); st.Lost != -1 || st.LossRatio != 0 {
 		t.Errorf("one packet twice: %+v", st)
 	}
 	for _, name := range []string{"viewer_loss_ratio", "viewer_jitter_seconds"} {
-		if n := observations(t, r.s, name); n != 4 {
+		if n := sampleCount(t, r.s, name); n != 4 {
 			t.Errorf("%s has %d observations, want 4", name, n)
 		}
 	}
-	if n := observations(t, r.s, "viewer_rtt_seconds"); n != 1 {
+	if n := sampleCount(t, r.s, "viewer_rtt_seconds"); n != 1 {
 		t.Errorf("viewer_rtt_seconds has %d observations, want 1", n)
 	}
 }
 
 // observations is how often one of the splitter's histograms was given something.
-func observations(t testing.TB, s *Server, name string) uint64 {
+func sampleCount(t testing.TB, s *Server, name string) uint64 {
 	t.Helper()
 	families, err := s.cfg.Metrics.(*prometheus.Registry).Gather()
 	if err != nil {
@@ -115,11 +115,11 @@ func observations(t testing.TB, s *Server, name string) uint64 {
 }
 
 // What viewers send over TCP costs no memory and holds nobody up, whatever it is.
-func TestHeardAllocatesNothing(t *testing.T) {
-	r := newRig(t, line{})
-	settled(r.feed, r.cam, time.Now())
+func TestRTCPAllocatesNothing(t *testing.T) {
+	r := newTCPFixture(t, connOptions{})
+	playUntilSynced(r.feed, r.cam, time.Now())
 	r.play()
-	b := says(t, rtcp.ReceptionReport{SSRC: r.feed.Flow.SSRC(0), Jitter: 5})
+	b := marshalReport(t, rtcp.ReceptionReport{SSRC: r.feed.Flow.SSRC(0), Jitter: 5})
 	r.handleRTCP(b)
 	if n := testing.AllocsPerRun(100, func() { r.handleRTCP(b) }); n > 0 {
 		t.Errorf("%v allocations for each report", n)
@@ -127,33 +127,33 @@ func TestHeardAllocatesNothing(t *testing.T) {
 	r.handleRTCP(make([]byte, 65535))
 	r.handleRTCP(append(make([]byte, maxRTCPBytes), b...))
 	r.handleRTCP(nil)
-	if r.view.reports[0].jitter == 0 || r.view.reports[1].at != (time.Time{}) {
-		t.Errorf("heard %+v", r.view.reports)
+	if r.session.reports[0].jitter == 0 || r.session.reports[1].at != (time.Time{}) {
+		t.Errorf("heard %+v", r.session.reports)
 	}
 }
 
 // A viewer's reports find their way through the connection to the session that
 // plays over it.
-func TestReportsAreRead(t *testing.T) {
-	r := newRig(t, line{})
-	settled(r.feed, r.cam, time.Now())
+func TestInterleavedRTCPReachesSession(t *testing.T) {
+	r := newTCPFixture(t, connOptions{})
+	playUntilSynced(r.feed, r.cam, time.Now())
 	r.play()
-	b := says(t, rtcp.ReceptionReport{SSRC: r.feed.Flow.SSRC(1), FractionLost: 128})
+	b := marshalReport(t, rtcp.ReceptionReport{SSRC: r.feed.Flow.SSRC(1), FractionLost: 128})
 	if _, err := r.client.Write(append([]byte{'$', 3, 0, byte(len(b))}, b...)); err != nil {
 		t.Fatal(err)
 	}
 	r.client.(*net.TCPConn).CloseWrite()                             //nolint:errcheck // else Serve says it
 	r.conn.s.Sessions.NewConn(r.RTSPConn, r.conn).Serve(t.Context()) // until the viewer has gone
-	if st := r.view.Status(); st.Reception == nil || st.Reception.LossRatio != 0.5 {
+	if st := r.session.Status(); st.Reception == nil || st.Reception.LossRatio != 0.5 {
 		t.Errorf("status %+v", st)
 	}
 }
 
 // The status of a feed names so many viewers at most: those with trouble first.
 func TestStatusIsBounded(t *testing.T) {
-	s := newTestSplitter(t, Options{})
-	f, _ := feedOf(t, s, time.Now())
-	_, server := slowPair(t)
+	s := startTestServer(t, testOptions{})
+	f, _ := openCameraFeed(t, s, time.Now())
+	_, server := smallBufferPair(t)
 	rc := proxy.NewRTSPConn(server, &wire.Request{}, &proxy.Viewer{}, nil, func(int) {})
 	cn := newConn(s, rc)
 	for i := range 3 * live.MaxListedViewers {
@@ -180,21 +180,21 @@ func TestStatusIsBounded(t *testing.T) {
 }
 
 // The histograms are known by these names.
-func TestHeardMetrics(t *testing.T) {
-	s := newTestSplitter(t, Options{})
+func TestReceptionMetricNames(t *testing.T) {
+	s := startTestServer(t, testOptions{})
 	for _, name := range strings.Fields("viewer_loss_ratio viewer_jitter_seconds viewer_rtt_seconds") {
-		if n := observations(t, s, name); n != 0 {
+		if n := sampleCount(t, s, name); n != 0 {
 			t.Errorf("%s: %d", name, n)
 		}
 	}
 }
 
-func BenchmarkHeard(b *testing.B) {
-	s := newTestSplitter(b, Options{})
-	f, c := feedOf(b, s, time.Now())
-	settled(f, c, time.Now())
+func BenchmarkReceiverReport(b *testing.B) {
+	s := startTestServer(b, testOptions{})
+	f, c := openCameraFeed(b, s, time.Now())
+	playUntilSynced(f, c, time.Now())
 	v := newSession(f, &conn{}, nil, &proxytest.Ticket{})
-	pkt := says(b, rtcp.ReceptionReport{SSRC: f.Flow.SSRC(0)}, rtcp.ReceptionReport{SSRC: f.Flow.SSRC(1)})
+	pkt := marshalReport(b, rtcp.ReceptionReport{SSRC: f.Flow.SSRC(0)}, rtcp.ReceptionReport{SSRC: f.Flow.SSRC(1)})
 	now := time.Now()
 	b.ReportAllocs()
 	for b.Loop() {
@@ -206,7 +206,7 @@ func BenchmarkHeard(b *testing.B) {
 }
 
 // However many viewers take nothing, the end of a feed waits for a second.
-func TestGoodbyeWaitsForASecond(t *testing.T) {
+func TestDrainTimeoutIsShared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
 		waitDrained(t.Context(), byeTimeout, make([]*session, 5), func(*session) bool { return false })
@@ -217,23 +217,23 @@ func TestGoodbyeWaitsForASecond(t *testing.T) {
 }
 
 // Viewers who take nothing hold the end of a feed up.
-func TestStuckViewerAndGoodbye(t *testing.T) {
+func TestStalledViewerDelaysFeedEnd(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, line{})
-	now := settled(r.feed, r.cam, r.at)
+	r := newTCPFixture(t, connOptions{})
+	now := playUntilSynced(r.feed, r.cam, r.at)
 	r.play()
-	r.fill()
+	r.fillSocket()
 	start := time.Now()
 	r.feed.Flow.End(now)
-	if r.view.isCaughtUp() {
+	if r.session.isCaughtUp() {
 		t.Fatal("a viewer who reads nothing has been sent all")
 	}
-	waitDrained(t.Context(), byeTimeout, []*session{r.view}, (*session).isCaughtUp)
+	waitDrained(t.Context(), byeTimeout, []*session{r.session}, (*session).isCaughtUp)
 	if d := time.Since(start); d < byeTimeout {
 		t.Errorf("waited for %v, want %v", d, byeTimeout)
 	}
-	r.view.stop(stateEnded)
-	if !r.view.isCaughtUp() {
+	r.session.stop(stateEnded)
+	if !r.session.isCaughtUp() {
 		t.Error("a session that does not play is waited for")
 	}
 }

@@ -15,14 +15,14 @@ import (
 )
 
 // An addressed is a pipe's end that has a viewer's address.
-type addressed struct{ net.Conn }
+type pipeConn struct{ net.Conn }
 
-func (addressed) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(10, 0, 0, 1), Port: 1} }
+func (pipeConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(10, 0, 0, 1), Port: 1} }
 
 // Nobody who asks for what is there is held up. gortsplib's server had every SETUP of GStreamer wait for a second.
-func TestGStreamerIsNotHeldUp(t *testing.T) {
+func TestGStreamerSetupIsNotDelayed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newTestSplitter(t, Options{})
+		s := startTestServer(t, testOptions{})
 		near, far := net.Pipe()
 		setup := "SETUP rtsp://edge/cam/trackID=0 RTSP/1.0\r\nCSeq: 1\r\nUser-Agent: GStreamer/1.22.0\r\n" +
 			"Transport: RTP/AVP/TCP;unicast;interleaved=0-1\r\n\r\n"
@@ -33,7 +33,7 @@ func TestGStreamerIsNotHeldUp(t *testing.T) {
 		served := make(chan struct{})
 		go func() {
 			defer close(served)
-			s.ServeRTSP(t.Context(), proxy.NewRTSPConn(addressed{far}, first.(*wire.Request), &proxy.Viewer{Path: "/cam"}, nil, nil))
+			s.ServeRTSP(t.Context(), proxy.NewRTSPConn(pipeConn{far}, first.(*wire.Request), &proxy.Viewer{Path: "/cam"}, nil, nil))
 		}()
 		start := time.Now()
 		io.WriteString(near, setup) //nolint:errcheck // the answer shows it
@@ -52,9 +52,9 @@ func TestGStreamerIsNotHeldUp(t *testing.T) {
 
 // A viewer whose connection ends because nobody can read what they say is told so, also where another goroutine writes
 // the answers, as under TLS.
-func TestLastAnswer(t *testing.T) {
+func TestErrorResponseIsFlushedBeforeClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newTestSplitter(t, Options{})
+		s := startTestServer(t, testOptions{})
 		near, far := net.Pipe()
 		options := "OPTIONS rtsp://edge/cam RTSP/1.0\r\nCSeq: 1\r\n\r\n"
 		first, err := wire.NewReader(bufio.NewReader(strings.NewReader(options))).Next()
@@ -62,13 +62,13 @@ func TestLastAnswer(t *testing.T) {
 		served := make(chan struct{})
 		go func() {
 			defer close(served)
-			s.ServeRTSP(t.Context(), proxy.NewRTSPConn(addressed{far}, first.(*wire.Request), &proxy.Viewer{Path: "/cam"}, nil, nil))
+			s.ServeRTSP(t.Context(), proxy.NewRTSPConn(pipeConn{far}, first.(*wire.Request), &proxy.Viewer{Path: "/cam"}, nil, nil))
 		}()
-		answers := wire.NewReader(bufio.NewReader(near))
+		responses := wire.NewReader(bufio.NewReader(near))
 		f := func(request string, want int) {
 			t.Helper()
 			io.WriteString(near, request) //nolint:errcheck // the answer shows it
-			m, err := answers.Next()
+			m, err := responses.Next()
 			if res, ok := m.(*wire.Response); !ok || res.Code != want {
 				t.Errorf("%q is answered %+v, %v, want %d", request, m, err, want)
 			}

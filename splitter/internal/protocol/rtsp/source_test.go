@@ -9,12 +9,12 @@ import (
 
 // An origin that has forgotten the session is left, whatever else it sends; one that does not know
 // the sign of life is not.
-func TestRefusedSignOfLife(t *testing.T) {
-	f := func(code int, another, lost bool) {
+func TestKeepaliveErrorResponses(t *testing.T) {
+	f := func(code int, hasAlternative, lost bool) {
 		t.Helper()
-		s := &source{opt: live.OpenOptions{HasAlternative: func() bool { return another }}}
+		s := &source{opt: live.OpenOptions{HasAlternative: func() bool { return hasAlternative }}}
 		if err := s.onKeepaliveRefused(&rtspclient.StatusError{Code: code}); (err != nil) != lost {
-			t.Errorf("answer %d, another source %v: lost by %v", code, another, err)
+			t.Errorf("answer %d, another source %v: lost by %v", code, hasAlternative, err)
 		}
 	}
 	f(401, false, true)

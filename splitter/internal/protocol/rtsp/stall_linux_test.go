@@ -13,7 +13,7 @@ import (
 // waits for them in vain tells that they are gone. TCP_USER_TIMEOUT would end them after one lost probe.
 func TestIdleViewerStays(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, line{lag: time.Hour})
+	r := newTCPFixture(t, connOptions{lag: time.Hour})
 	raw, now, of := r.conn.raw, time.Now(), ackProgress{}
 	later := func() bool {
 		now = now.Add(2 * time.Second)
@@ -31,6 +31,6 @@ func TestIdleViewerStays(t *testing.T) {
 	}
 	r.cam.SendFrame(true, 8, r.at)
 	r.play()
-	r.fill()
+	r.fillSocket()
 	proxytest.WaitFor(t, "a viewer who takes nothing counts as stuck", func() bool { return !later() })
 }

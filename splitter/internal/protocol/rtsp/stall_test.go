@@ -13,23 +13,23 @@ import (
 
 // A viewer who has stopped reading holds no more of the stream than a new one would
 // be given, whatever comes and however long he is left; and he is told from others.
-func TestStuckViewerHoldsLittle(t *testing.T) {
+func TestStalledViewerMemoryIsBounded(t *testing.T) {
 	t.Parallel()
-	f := func(what string, pictures int) {
+	f := func(what string, frameCount int) {
 		t.Helper()
-		r := newRig(t, line{})
+		r := newTCPFixture(t, connOptions{})
 		now := r.at
 		r.cam.SendFrame(true, 8, now)
 		r.play()
-		r.fill()
-		r.want, r.open = flow.Reader{}, nil // the test's own holds
-		media, served := livetest.NewMemoryProbe(r.feed.Feed), newRounds(r.feed)
+		r.fillSocket()
+		r.want, r.startPoint = flow.Reader{}, nil // the test's own holds
+		media, served := livetest.NewMemoryProbe(r.feed.Feed), newWorkerProbes(r.feed)
 		const packets, rounds = 64, 300 // 19 MB
 		for n := range rounds {
 			if n%50 == 0 {
 				now = now.Add(2 * time.Second)
 			}
-			r.cam.SendFrame(n%pictures == pictures-1, packets, now)
+			r.cam.SendFrame(n%frameCount == frameCount-1, packets, now)
 			media.Sample()
 			if n%20 == 0 { // what is published is seen by the workers before long
 				served.wait(t)
@@ -46,9 +46,9 @@ func TestStuckViewerHoldsLittle(t *testing.T) {
 			t.Errorf("%s: closed before the lag: %v", what, dead)
 		}
 		// One until he reads; what the sockets still took counts as that.
-		n := r.view.Status().Jumps
-		if n < 1 || n > 3 || metric(t, r.s, "jumps_total") != float64(n) {
-			t.Errorf("%s: %d jumps, %v counted", what, n, metric(t, r.s, "jumps_total"))
+		n := r.session.Status().Jumps
+		if n < 1 || n > 3 || metricValue(t, r.s, "jumps_total") != float64(n) {
+			t.Errorf("%s: %d jumps, %v counted", what, n, metricValue(t, r.s, "jumps_total"))
 		}
 		runtime.KeepAlive(r)
 	}
@@ -59,19 +59,19 @@ func TestStuckViewerHoldsLittle(t *testing.T) {
 }
 
 // rounds are receivers that tell when all workers have been round.
-type rounds []*atomic.Int64
+type workerProbes []*atomic.Int64
 
 // A round counts the times that a worker served a feed.
-type round struct{ n *atomic.Int64 }
+type workerProbe struct{ n *atomic.Int64 }
 
-func (r round) Flush(flow.Batch) (left bool) {
+func (r workerProbe) Flush(flow.Batch) (left bool) {
 	r.n.Add(1)
 	return false
 }
 
-func newRounds(f *liveStream) (all rounds) {
+func newWorkerProbes(f *liveStream) (all workerProbes) {
 	for range runtime.GOMAXPROCS(0) { // they are shared out evenly
-		r := round{&atomic.Int64{}}
+		r := workerProbe{&atomic.Int64{}}
 		f.Flow.Join(r)
 		all = append(all, r.n)
 	}
@@ -79,7 +79,7 @@ func newRounds(f *liveStream) (all rounds) {
 }
 
 // wait returns when each worker has served the feed since the last time.
-func (all rounds) wait(t *testing.T) {
+func (all workerProbes) wait(t *testing.T) {
 	t.Helper()
 	for _, n := range all {
 		proxytest.WaitFor(t, "workers have been round", func() bool { return n.Swap(0) > 0 })
@@ -88,13 +88,13 @@ func (all rounds) wait(t *testing.T) {
 
 // One who has stopped reading a slow stream is closed after the lag, though his socket
 // would take all of it for a minute.
-func TestStuckViewerOfASlowStream(t *testing.T) {
+func TestStalledViewerOfLowBitRateStream(t *testing.T) {
 	t.Parallel()
 	if runtime.GOOS != "linux" {
 		t.Skip("the kernel does not tell here")
 	}
 	const lag = time.Second
-	r := newRig(t, line{lag: lag})
+	r := newTCPFixture(t, connOptions{lag: lag})
 	if err := r.conn.TCP().SetWriteBuffer(1 << 20); err != nil {
 		t.Fatal(err)
 	}
@@ -106,7 +106,7 @@ func TestStuckViewerOfASlowStream(t *testing.T) {
 			last = time.Now()
 			r.cam.SendFrame(false, 1, r.at)
 		}
-		return r.view.closeReason() == "too slow"
+		return r.session.closeReason() == "too slow"
 	})
 	if took := time.Since(start); took < lag {
 		t.Errorf("closed after %v", took)

@@ -13,10 +13,10 @@ import (
 )
 
 // group plays a group of pictures and the sound between them, all of which is published.
-func group(t *testing.T, f *liveStream, c *proxytest.Camera, pictures int) {
+func sendGOP(t *testing.T, f *liveStream, c *proxytest.Camera, frameCount int) {
 	t.Helper()
 	now := time.Now()
-	for i := range pictures {
+	for i := range frameCount {
 		c.SendFrame(i == 0, 4, now)
 		c.SendAudio(now)
 		c.SendAudio(now)
@@ -25,7 +25,7 @@ func group(t *testing.T, f *liveStream, c *proxytest.Camera, pictures int) {
 }
 
 // asked is a viewer's packet, of track and RTP only.
-type asked struct {
+type trackPacket struct {
 	track int
 	pkt   []byte
 }
@@ -33,11 +33,11 @@ type asked struct {
 // isInstant fails unless packets are an instant start: the pictures of a group, all
 // within a few milliseconds before the newest one, then everything as it stands in the
 // ring, with nothing missing on any track.
-func isInstant(t *testing.T, o *flow.StartPoint, cam *proxytest.Camera, got []asked, pictures, live int) {
+func checkInstantStart(t *testing.T, o *flow.StartPoint, cam *proxytest.Camera, got []trackPacket, frameCount, live int) {
 	t.Helper()
 	newest := cam.TS[0] - 3600*uint32(live) // of the last picture before PLAY
-	var burst []asked
-	for len(burst) < len(got) && len(burst) < 4*pictures {
+	var burst []trackPacket
+	for len(burst) < len(got) && len(burst) < 4*frameCount {
 		burst = append(burst, got[len(burst)])
 	}
 	var last uint32
@@ -83,25 +83,25 @@ func TestInstantStart(t *testing.T) {
 	t.Parallel()
 	f := func(channels ...int) {
 		t.Helper()
-		r := newRig(t, line{channels: channels})
+		r := newTCPFixture(t, connOptions{channels: channels})
 		r.conn.s.cfg.Start = flow.StartInstant
-		group(t, r.feed, r.cam, 50)
+		sendGOP(t, r.feed, r.cam, 50)
 		r.play()
-		group(t, r.feed, r.cam, 3)
+		sendGOP(t, r.feed, r.cam, 3)
 		const want = 53*4 + 3*2
-		var got []asked
+		var got []trackPacket
 		for len(got) < want {
-			m, ok := r.next().(*wire.Frame)
+			m, ok := r.nextMessage().(*wire.Frame)
 			if !ok || m.Channel%2 == 1 {
 				continue
 			}
-			for track, ch := range r.view.channels {
+			for track, ch := range r.session.channels {
 				if ch == int(m.Channel) {
-					got = append(got, asked{track, bytes.Clone(m.Payload)})
+					got = append(got, trackPacket{track, bytes.Clone(m.Payload)})
 				}
 			}
 		}
-		isInstant(t, r.open, r.cam, got, 50, 3)
+		checkInstantStart(t, r.startPoint, r.cam, got, 50, 3)
 	}
 	f(0, 2)
 	f(2, 0)
@@ -111,50 +111,50 @@ func TestInstantStart(t *testing.T) {
 // The same over UDP.
 func TestInstantStartUDP(t *testing.T) {
 	t.Parallel()
-	r := newUDPRig(t, "127.0.0.1:0")
+	r := newUDPFixture(t, "127.0.0.1:0")
 	r.s.cfg.Start = flow.StartInstant
-	const pictures = 25 // a socket has room for all
-	group(t, r.feed, r.cam, pictures)
+	const frameCount = 25 // a socket has room for all
+	sendGOP(t, r.feed, r.cam, frameCount)
 	r.play()
-	group(t, r.feed, r.cam, 3)
-	var got []asked
-	for range (pictures + 3) * 4 {
-		got = append(got, asked{0, get(r.rtp[0])})
+	sendGOP(t, r.feed, r.cam, 3)
+	var got []trackPacket
+	for range (frameCount + 3) * 4 {
+		got = append(got, trackPacket{0, readDatagram(r.rtp[0])})
 	}
 	for range 3 * 2 {
-		got = append(got, asked{1, get(r.rtp[1])})
+		got = append(got, trackPacket{1, readDatagram(r.rtp[1])})
 	}
-	isInstant(t, r.open, r.cam, got, pictures, 3)
+	checkInstantStart(t, r.startPoint, r.cam, got, frameCount, 3)
 }
 
 // A viewer who only has the sound set up starts with it.
-func TestInstantStartOfSound(t *testing.T) {
-	r := newRig(t, line{channels: []int{-1, 0}})
+func TestInstantStartAudioOnly(t *testing.T) {
+	r := newTCPFixture(t, connOptions{channels: []int{-1, 0}})
 	r.conn.s.cfg.Start = flow.StartInstant
-	group(t, r.feed, r.cam, 50)
+	sendGOP(t, r.feed, r.cam, 50)
 	r.play()
-	group(t, r.feed, r.cam, 1)
-	f, ok := r.next().(*wire.Frame)
+	sendGOP(t, r.feed, r.cam, 1)
+	f, ok := r.nextMessage().(*wire.Frame)
 	for ok && f.Channel%2 == 1 {
-		f, ok = r.next().(*wire.Frame)
+		f, ok = r.nextMessage().(*wire.Frame)
 	}
-	if !ok || f.Channel != 0 || rtp.Seq(f.Payload) != r.open.Tracks[1].Seq {
-		t.Errorf("the first packet is %+v, RTP-Info says %d", f, r.open.Tracks[1].Seq)
+	if !ok || f.Channel != 0 || rtp.Seq(f.Payload) != r.startPoint.Tracks[1].Seq {
+		t.Errorf("the first packet is %+v, RTP-Info says %d", f, r.startPoint.Tracks[1].Seq)
 	}
 }
 
 // A start with the next key frame: nothing before it, and from there on everything.
 func TestKeyframeStart(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, line{})
+	r := newTCPFixture(t, connOptions{})
 	r.conn.s.cfg.Start = flow.StartKeyframe
-	group(t, r.feed, r.cam, 20)
+	sendGOP(t, r.feed, r.cam, 20)
 	r.play()
 	first := r.cam.Seq[0]
 	r.cam.SendFrame(false, 4, time.Now())
-	group(t, r.feed, r.cam, 3)
+	sendGOP(t, r.feed, r.cam, 3)
 	for {
-		f, ok := r.next().(*wire.Frame)
+		f, ok := r.nextMessage().(*wire.Frame)
 		if !ok || f.Channel%2 == 1 {
 			continue
 		}
@@ -163,7 +163,7 @@ func TestKeyframeStart(t *testing.T) {
 		}
 		break
 	}
-	if o := r.open.Tracks; o[0].Known || o[1].Known {
+	if o := r.startPoint.Tracks; o[0].Known || o[1].Known {
 		t.Errorf("RTP-Info says what is not known yet: %+v", o)
 	}
 }
@@ -171,7 +171,7 @@ func TestKeyframeStart(t *testing.T) {
 // Where key frames do not come there is nothing to wait for.
 func TestKeyframeStartWithoutKeyframes(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, line{})
+	r := newTCPFixture(t, connOptions{})
 	r.conn.s.cfg.Start = flow.StartKeyframe
 	late := r.at.Add(11 * time.Second) // the gate opens by itself
 	r.cam.SendFrame(false, 4, late)
@@ -179,7 +179,7 @@ func TestKeyframeStartWithoutKeyframes(t *testing.T) {
 	first := r.cam.Seq[0]
 	r.cam.SendFrame(false, 4, late)
 	for {
-		f, ok := r.next().(*wire.Frame)
+		f, ok := r.nextMessage().(*wire.Frame)
 		if ok && f.Channel == 0 {
 			if rtp.Seq(f.Payload) != first {
 				t.Errorf("the first packet is number %d, want %d", rtp.Seq(f.Payload), first)

@@ -21,34 +21,34 @@ import (
 )
 
 // A udpRig is a viewer over UDP and the feed that it watches.
-type udpRig struct {
-	s    *Server
-	cam  *proxytest.Camera
-	feed *liveStream
-	view *session
-	conn *conn
-	sent atomic.Int64     // bytes that the connection was told of
-	open *flow.StartPoint // of the last play
+type udpFixture struct {
+	s          *Server
+	cam        *proxytest.Camera
+	feed       *liveStream
+	session    *session
+	conn       *conn
+	sent       atomic.Int64     // bytes that the connection was told of
+	startPoint *flow.StartPoint // of the last play
 
 	rtp, rtcp [2]*net.UDPConn // the viewer's, by track
 }
 
-func newUDPRig(t *testing.T, addr string) *udpRig {
+func newUDPFixture(t *testing.T, addr string) *udpFixture {
 	t.Helper()
-	r := &udpRig{s: newTestSplitter(t, Options{UDP: addr})}
-	r.feed, r.cam = feedOf(t, r.s, time.Now())
-	_, server := slowPair(t)
+	r := &udpFixture{s: startTestServer(t, testOptions{UDP: addr})}
+	r.feed, r.cam = openCameraFeed(t, r.s, time.Now())
+	_, server := smallBufferPair(t)
 	v := &proxy.Viewer{Path: "/cam"}
 	r.conn = newConn(r.s, proxy.NewRTSPConn(server, &wire.Request{}, v, server, func(n int) { r.sent.Add(int64(n)) }))
 	ticket, _ := r.s.cfg.Gate.Admit(t.Context(), v)
-	r.view = newSession(r.feed, r.conn, nil, ticket)
-	r.view.udp = newUDPTarget(2)
+	r.session = newSession(r.feed, r.conn, nil, ticket)
+	r.session.udp = newUDPTarget(2)
 	for i := range 2 {
-		r.view.setUp(i, 2*i)
-		r.rtp[i], r.view.udp.rtp[i] = listenLoopback(t)
-		r.rtcp[i], r.view.udp.rtcp[i] = listenLoopback(t)
+		r.session.setUp(i, 2*i)
+		r.rtp[i], r.session.udp.rtp[i] = listenLoopback(t)
+		r.rtcp[i], r.session.udp.rtcp[i] = listenLoopback(t)
 	}
-	t.Cleanup(func() { r.view.stop(stateEnded); r.ended(t) })
+	t.Cleanup(func() { r.session.stop(stateEnded); r.waitPacer(t) })
 	return r
 }
 
@@ -64,13 +64,13 @@ func listenLoopback(t *testing.T) (*net.UDPConn, *net.UDPAddr) {
 }
 
 // play begins as signalling does.
-func (r *udpRig) play() {
-	r.open = r.feed.Flow.FindStart(r.s.cfg.Start, time.Now())
-	r.view.start(r.open)
+func (r *udpFixture) play() {
+	r.startPoint = r.feed.Flow.FindStart(r.s.cfg.Start, time.Now())
+	r.session.start(r.startPoint)
 }
 
 // ended waits until nothing works for the session any more.
-func (r *udpRig) ended(t *testing.T) {
+func (r *udpFixture) waitPacer(t *testing.T) {
 	t.Helper()
 	done := make(chan struct{})
 	go func() { defer close(done); r.conn.work.Wait() }()
@@ -82,10 +82,10 @@ func (r *udpRig) ended(t *testing.T) {
 }
 
 // get returns the next datagram, nil if none comes.
-func get(c *net.UDPConn) []byte { return within(c, proxytest.Timeout) }
+func readDatagram(c *net.UDPConn) []byte { return readDatagramWithin(c, proxytest.Timeout) }
 
 // within returns the next datagram, nil if none comes for so long.
-func within(c *net.UDPConn, d time.Duration) []byte {
+func readDatagramWithin(c *net.UDPConn, d time.Duration) []byte {
 	c.SetReadDeadline(time.Now().Add(d)) //nolint:errcheck // the read says it
 	b := make([]byte, 2048)
 	n, err := c.Read(b)
@@ -120,7 +120,7 @@ func drain(t *testing.T, c *net.UDPConn) (pkts [][]byte) {
 }
 
 // small sends a picture of small packets: a socket has room for hundreds, whoever reads it when.
-func (r *udpRig) small(key bool, packets int) {
+func (r *udpFixture) sendSmallFrame(key bool, packets int) {
 	r.cam.TS[0] += 3600
 	kind := byte(0x41)
 	if key {
@@ -135,16 +135,16 @@ func (r *udpRig) small(key bool, packets int) {
 // 5 ms, whatever is published meanwhile.
 func TestStartBurstIsPaced(t *testing.T) {
 	t.Parallel()
-	r := newUDPRig(t, "127.0.0.1:0")
+	r := newUDPFixture(t, "127.0.0.1:0")
 	const n = 4*64 + 1
-	r.small(true, n-1)
+	r.sendSmallFrame(true, n-1)
 	start := time.Now()
 	r.play()
 	for i := range n {
 		if i == 1 {
-			r.small(false, 1)
+			r.sendSmallFrame(false, 1)
 		}
-		b := get(r.rtp[0])
+		b := readDatagram(r.rtp[0])
 		if b == nil || int(rtp.Seq(b)) != i {
 			t.Fatalf("packet %d: % x", i, b[:min(12, len(b))])
 		}
@@ -152,38 +152,38 @@ func TestStartBurstIsPaced(t *testing.T) {
 			t.Fatalf("packet %d came after %v", i, time.Since(start))
 		}
 	}
-	r.ended(t)
+	r.waitPacer(t)
 	r.cam.SendFrame(false, 3, time.Now()) // from here on the workers send
 	r.cam.SendAudio(time.Now())
 	r.cam.SendFrame(false, 3, time.Now())
 	for i := range uint16(6) {
-		if b := get(r.rtp[0]); b == nil || rtp.Seq(b) != n+i {
+		if b := readDatagram(r.rtp[0]); b == nil || rtp.Seq(b) != n+i {
 			t.Fatalf("packet %d behind the burst: % x", i, b[:min(12, len(b))])
 		}
 	}
-	if b := get(r.rtp[1]); b == nil || string(b[12:]) != "\x01\x02\x03\x04" {
+	if b := readDatagram(r.rtp[1]); b == nil || string(b[12:]) != "\x01\x02\x03\x04" {
 		t.Errorf("sound: % x", b)
 	}
 }
 
 // PAUSE and PLAY in a hurry do not make the burst faster.
-func TestPauseAndPlayKeepThePace(t *testing.T) {
+func TestPauseAndPlayDoNotBypassPacing(t *testing.T) {
 	t.Parallel()
-	r := newUDPRig(t, "127.0.0.1:0")
+	r := newUDPFixture(t, "127.0.0.1:0")
 	const n = 4 * netio.PacePackets
-	r.small(true, n)
+	r.sendSmallFrame(true, n)
 	for range 3 {
 		r.play()
-		r.view.stop(statePaused)
-		r.view.setState(stateReady)
+		r.session.stop(statePaused)
+		r.session.setState(stateReady)
 	}
 	drain(t, r.rtp[0])
 	start := time.Now()
 	r.play()
-	r.view.stop(statePaused)
+	r.session.stop(statePaused)
 	r.play()
 	for i := range n {
-		if get(r.rtp[0]) == nil {
+		if readDatagram(r.rtp[0]) == nil {
 			t.Fatalf("%d packets came, want %d", i, n)
 		}
 		// The burst that was cut short counts as one.
@@ -194,40 +194,40 @@ func TestPauseAndPlayKeepThePace(t *testing.T) {
 }
 
 // rest ends the pacing, and nothing follows.
-func TestRestEndsThePacing(t *testing.T) {
+func TestPauseStopsPacing(t *testing.T) {
 	t.Parallel()
-	r := newUDPRig(t, "127.0.0.1:0")
+	r := newUDPFixture(t, "127.0.0.1:0")
 	const n = 100 * netio.PacePackets
-	r.small(true, n)
+	r.sendSmallFrame(true, n)
 	proxytest.WaitFor(t, "rest before all is sent", func() bool { // else it says nothing
-		before := r.view.meter.Bytes()
+		before := r.session.meter.Bytes()
 		r.play()
-		if get(r.rtp[0]) == nil {
+		if readDatagram(r.rtp[0]) == nil {
 			t.Fatal("nothing came")
 		}
-		r.view.stop(statePaused)
-		r.ended(t)
+		r.session.stop(statePaused)
+		r.waitPacer(t)
 		drain(t, r.rtp[0])
-		return r.view.meter.Bytes()-before < n*16
+		return r.session.meter.Bytes()-before < n*16
 	})
 	r.cam.SendFrame(true, 1, time.Now())
-	if b := within(r.rtp[0], 30*time.Millisecond); b != nil {
+	if b := readDatagramWithin(r.rtp[0], 30*time.Millisecond); b != nil {
 		t.Errorf("after the end came % x", b[:12])
 	}
-	if !r.view.hasStopped() {
+	if !r.session.hasStopped() {
 		t.Error("a session at rest keeps the ring alive")
 	}
 }
 
 // A PLAY that is answered when its session has ended begins nothing.
-func TestPlayAfterTheEnd(t *testing.T) {
-	r := newUDPRig(t, "127.0.0.1:0")
+func TestPlayOnEndedSession(t *testing.T) {
+	r := newUDPFixture(t, "127.0.0.1:0")
 	r.cam.SendFrame(true, 200, time.Now())
-	r.view.stop(stateEnded)
+	r.session.stop(stateEnded)
 	r.play()
-	r.view.udp.mu.Lock()
-	defer r.view.udp.mu.Unlock()
-	if r.view.udp.s != nil || !r.view.hasStopped() {
+	r.session.udp.mu.Lock()
+	defer r.session.udp.mu.Unlock()
+	if r.session.udp.s != nil || !r.session.hasStopped() {
 		t.Error("a session that has ended plays")
 	}
 }
@@ -236,23 +236,23 @@ func TestPlayAfterTheEnd(t *testing.T) {
 // PLAY before it does yet.
 func TestSetUpAfterPause(t *testing.T) {
 	t.Parallel()
-	r := newUDPRig(t, "127.0.0.1:0")
+	r := newUDPFixture(t, "127.0.0.1:0")
 	r.cam.SendFrame(true, 20, time.Now())
 	_, media := listenLoopback(t)
 	_, reports := listenLoopback(t)
 	for range 200 {
 		r.play()
-		r.view.stop(statePaused)
-		r.view.udp.setUp(1, media, reports)
+		r.session.stop(statePaused)
+		r.session.udp.setUp(1, media, reports)
 	}
-	r.ended(t)
+	r.waitPacer(t)
 }
 
 // Reports go to the RTCP port: first those that relate the tracks, then those of
 // the ring.
-func TestReportsGoToTheirPort(t *testing.T) {
+func TestSenderReportsUseRTCPPort(t *testing.T) {
 	t.Parallel()
-	r := newUDPRig(t, "127.0.0.1:0")
+	r := newUDPFixture(t, "127.0.0.1:0")
 	start := time.Now().Add(-2 * time.Second)
 	for n := range 40 {
 		r.cam.SendFrame(n == 0, 1, start.Add(time.Duration(n)*40*time.Millisecond))
@@ -261,12 +261,12 @@ func TestReportsGoToTheirPort(t *testing.T) {
 	r.play()
 	for i, c := range r.rtcp {
 		for range 2 {
-			if ssrc, _, _, _ := rtp.ParseSenderReport(get(c)); ssrc != r.feed.Flow.SSRC(i) {
+			if ssrc, _, _, _ := rtp.ParseSenderReport(readDatagram(c)); ssrc != r.feed.Flow.SSRC(i) {
 				t.Errorf("track %d: report of %08x", i, ssrc)
 			}
 		}
 	}
-	r.ended(t)
+	r.waitPacer(t)
 	for i, c := range r.rtp {
 		if pkts := drain(t, c); len(pkts) < 39 {
 			t.Errorf("track %d: %d packets", i, len(pkts))
@@ -278,21 +278,21 @@ func TestReportsGoToTheirPort(t *testing.T) {
 // up is left out in silence.
 func TestTooLongForUDP(t *testing.T) {
 	t.Parallel()
-	r := newUDPRig(t, "127.0.0.1:0")
-	r.view.udp.rtp[1] = nil
+	r := newUDPFixture(t, "127.0.0.1:0")
+	r.session.udp.rtp[1] = nil
 	r.cam.SendFrame(true, 1, time.Now())
 	r.play()
-	get(r.rtp[0])
+	readDatagram(r.rtp[0])
 	for _, size := range []int{udp.MaxPayload - 12, udp.MaxPayload - 12 + 1, 30000, 100} {
 		r.cam.Send(0, time.Now(), true, append([]byte{0x41}, make([]byte, size-1)...)...)
 		r.cam.SendAudio(time.Now())
 	}
 	for _, want := range []int{udp.MaxPayload, 112} {
-		if b := get(r.rtp[0]); len(b) != want {
+		if b := readDatagram(r.rtp[0]); len(b) != want {
 			t.Errorf("%d bytes came, want %d", len(b), want)
 		}
 	}
-	if n := metric(t, r.s, "udp_too_long_total"); n != 2 {
+	if n := metricValue(t, r.s, "udp_too_long_total"); n != 2 {
 		t.Errorf("%v packets counted, want 2", n)
 	}
 }
@@ -300,17 +300,17 @@ func TestTooLongForUDP(t *testing.T) {
 // All that goes to a viewer is counted as that viewer's.
 func TestDatagramsAreCounted(t *testing.T) {
 	t.Parallel()
-	r := newUDPRig(t, "127.0.0.1:0")
+	r := newUDPFixture(t, "127.0.0.1:0")
 	r.cam.SendFrame(true, 10, time.Now())
 	r.cam.SendAudio(time.Now())
 	r.cam.SendFrame(false, 10, time.Now())
 	r.play()
 	want := 0
 	for range 20 {
-		want += len(get(r.rtp[0]))
+		want += len(readDatagram(r.rtp[0]))
 	}
-	want += len(get(r.rtp[1]))
-	if got, ticket := r.view.meter.Bytes(), r.view.ticket.(*proxytest.Ticket).Bytes(); got != uint64(want) || ticket != want || r.sent.Load() != int64(want) {
+	want += len(readDatagram(r.rtp[1]))
+	if got, ticket := r.session.meter.Bytes(), r.session.ticket.(*proxytest.Ticket).Bytes(); got != uint64(want) || ticket != want || r.sent.Load() != int64(want) {
 		t.Errorf("%d bytes counted, %d by the ticket, %d came", got, ticket, want)
 	}
 }
@@ -318,13 +318,13 @@ func TestDatagramsAreCounted(t *testing.T) {
 // What a source calls RTP and is not never leaves as a datagram of ours.
 func TestInvalidIsNotSent(t *testing.T) {
 	t.Parallel()
-	r := newUDPRig(t, "127.0.0.1:0")
+	r := newUDPFixture(t, "127.0.0.1:0")
 	r.cam.SendFrame(true, 1, time.Now())
 	r.feed.Flow.Packet(0, []byte("no packet at all"), time.Now())
 	r.cam.Send(0, time.Now(), true, 0x41)
 	r.play()
 	for _, want := range []int{1012, 13} {
-		if b := get(r.rtp[0]); len(b) != want {
+		if b := readDatagram(r.rtp[0]); len(b) != want {
 			t.Errorf("%d bytes came, want %d", len(b), want)
 		}
 	}
@@ -333,11 +333,11 @@ func TestInvalidIsNotSent(t *testing.T) {
 // Nothing overtakes anything where the workers take over from the pacing.
 func TestHandOverKeepsOrder(t *testing.T) {
 	t.Parallel()
-	r := newUDPRig(t, "127.0.0.1:0")
+	r := newUDPFixture(t, "127.0.0.1:0")
 	for range 10 {
-		r.small(true, netio.PacePackets+20)
+		r.sendSmallFrame(true, netio.PacePackets+20)
 		r.play()
-		first := r.open.Tracks[0].Seq
+		first := r.startPoint.Tracks[0].Seq
 		const more = 300
 		room := make(chan struct{}, 100) // a socket has no more, if nobody reads it for a while
 		done := make(chan struct{})
@@ -351,12 +351,12 @@ func TestHandOverKeepsOrder(t *testing.T) {
 				case <-t.Context().Done():
 					return
 				}
-				r.small(false, 1)
+				r.sendSmallFrame(false, 1)
 				<-tick.C
 			}
 		}()
 		for n := range uint16(netio.PacePackets + 20 + more) {
-			if b := get(r.rtp[0]); b == nil || rtp.Seq(b) != first+n {
+			if b := readDatagram(r.rtp[0]); b == nil || rtp.Seq(b) != first+n {
 				t.Fatalf("packet %d: % x, want number %d", n, b[:min(12, len(b))], first+n)
 			}
 			if n >= netio.PacePackets+20 {
@@ -364,38 +364,38 @@ func TestHandOverKeepsOrder(t *testing.T) {
 			}
 		}
 		<-done
-		r.view.stop(statePaused)
+		r.session.stop(statePaused)
 	}
 }
 
 // A viewer who is let go gets a goodbye, too, and nothing behind it.
-func TestLetGoOverUDP(t *testing.T) {
+func TestByeOverUDP(t *testing.T) {
 	t.Parallel()
-	r := newUDPRig(t, "127.0.0.1:0")
+	r := newUDPFixture(t, "127.0.0.1:0")
 	r.cam.SendFrame(true, 1, time.Now())
 	r.cam.SendAudio(time.Now())
 	r.play()
-	r.ended(t)
-	sendByes([]*session{r.view})
+	r.waitPacer(t)
+	sendByes([]*session{r.session})
 	for i := range r.rtcp {
-		getsGoodbye(t, r, i)
+		expectBye(t, r, i)
 	}
 	drain(t, r.rtp[0])
 	r.cam.SendFrame(false, 1, time.Now())
-	if b := within(r.rtp[0], 30*time.Millisecond); b != nil {
+	if b := readDatagramWithin(r.rtp[0], 30*time.Millisecond); b != nil {
 		t.Errorf("behind the goodbye came % x", b[:12])
 	}
 }
 
 // What is published at once comes whole, however much more it is than a worker sends
 // in one round, though nothing is published behind it; and so does the goodbye.
-func TestLargeBurstComesWhole(t *testing.T) {
+func TestLargeBurstIsComplete(t *testing.T) {
 	t.Parallel()
-	r := newUDPRig(t, "127.0.0.1:0")
+	r := newUDPFixture(t, "127.0.0.1:0")
 	r.cam.SendFrame(true, 1, time.Now())
 	r.play()
-	get(r.rtp[0])
-	r.ended(t) // from here on the workers send
+	readDatagram(r.rtp[0])
+	r.waitPacer(t) // from here on the workers send
 	const n = 3 * netio.MaxFlushPackets / 2
 	now := time.Now()
 	for range n { // on two sockets: one might not have the room
@@ -405,18 +405,18 @@ func TestLargeBurstComesWhole(t *testing.T) {
 	r.feed.Flow.End(now)
 	for i, c := range r.rtp {
 		for got := range n {
-			if get(c) == nil {
+			if readDatagram(c) == nil {
 				t.Fatalf("track %d: %d packets came, want %d", i, got, n)
 			}
 		}
-		getsGoodbye(t, r, i)
+		expectBye(t, r, i)
 	}
 }
 
 // getsGoodbye fails unless a report with a goodbye comes on a track's RTCP port.
-func getsGoodbye(t *testing.T, r *udpRig, track int) {
+func expectBye(t *testing.T, r *udpFixture, track int) {
 	t.Helper()
-	for b := get(r.rtcp[track]); b != nil; b = get(r.rtcp[track]) {
+	for b := readDatagram(r.rtcp[track]); b != nil; b = readDatagram(r.rtcp[track]) {
 		packets, err := rtcp.Unmarshal(b)
 		if err != nil {
 			t.Fatal(err)
@@ -435,16 +435,16 @@ func getsGoodbye(t *testing.T, r *udpRig, track int) {
 
 // A feed that ends says so on the RTCP port of each track that plays, behind a
 // last report.
-func TestBye(t *testing.T) {
+func TestByeOverUDPWhenFeedEnds(t *testing.T) {
 	t.Parallel()
-	r := newUDPRig(t, "127.0.0.1:0")
+	r := newUDPFixture(t, "127.0.0.1:0")
 	r.cam.SendFrame(true, 1, time.Now())
 	r.cam.SendAudio(time.Now())
 	r.play()
-	get(r.rtp[0])
+	readDatagram(r.rtp[0])
 	r.feed.Flow.End(time.Now())
 	for i := range r.rtcp {
-		getsGoodbye(t, r, i)
+		expectBye(t, r, i)
 	}
 }
 
@@ -454,16 +454,16 @@ func TestUDPLeavesFromDialedAddress(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("needs a second loopback address")
 	}
-	r := newUDPRig(t, ":0")
-	r.view.udp.from = netip.MustParseAddr("127.0.0.2")
+	r := newUDPFixture(t, ":0")
+	r.session.udp.from = netip.MustParseAddr("127.0.0.2")
 	r.cam.SendFrame(true, 3, time.Now())
 	r.play()
-	proxytest.WaitFor(t, "start burst sent", func() bool { return r.view.meter.Bytes() > 0 })
+	proxytest.WaitFor(t, "start burst sent", func() bool { return r.session.meter.Bytes() > 0 })
 	r.feed.Flow.End(time.Now())
 	for _, c := range []*net.UDPConn{r.rtp[0], r.rtcp[0]} {
 		c.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read reports it
-		if _, from, err := c.ReadFromUDPAddrPort(make([]byte, 2048)); err != nil || from.Addr() != r.view.udp.from {
-			t.Errorf("datagram from %v, %v; want %v", from, err, r.view.udp.from)
+		if _, from, err := c.ReadFromUDPAddrPort(make([]byte, 2048)); err != nil || from.Addr() != r.session.udp.from {
+			t.Errorf("datagram from %v, %v; want %v", from, err, r.session.udp.from)
 		}
 	}
 }

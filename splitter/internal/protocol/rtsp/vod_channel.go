@@ -140,8 +140,8 @@ func waitForStart(ctx context.Context, f *liveStream, long time.Duration) *flow.
 }
 
 // wallTime converts an RTP timestamp of a channel's first track to wall-clock time.
-func wallTime(f *liveStream, stamp uint32) time.Time {
-	return playout.TimeOfTimestamp(stamp, f.SDP.Media[0].ClockRate, time.Now())
+func wallTime(f *liveStream, timestamp uint32) time.Time {
+	return playout.TimeOfTimestamp(timestamp, f.SDP.Media[0].ClockRate, time.Now())
 }
 
 // A flushSignal is a flow.Receiver that only signals new packets.

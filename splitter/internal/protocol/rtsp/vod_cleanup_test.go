@@ -18,20 +18,20 @@ import (
 
 // Viewers seek, pause, leave and vanish at any moment, while the origin comes and goes. Nothing is left of them: no place at the
 // gate, no channel, no goroutine.
-func TestNothingIsLeftOfFilmViewers(t *testing.T) {
+func TestVODViewersLeakNothing(t *testing.T) {
 	for _, mode := range []string{"", "#mode=near,every=10s"} {
 		synctest.Test(t, func(t *testing.T) {
-			c := openCinema(t, mode)
-			c.comesAndGoes(t, func() { c.changes(func() { c.away = !c.away }) })
+			c := newVODFixture(t, mode)
+			c.churn(t, func() { c.locked(func() { c.isOriginDown = !c.isOriginDown }) })
 		})
 	}
 }
 
 // Nor is a session at the origin of a recording.
-func TestNothingIsLeftOfRecordings(t *testing.T) {
+func TestRecordingViewersLeakNothing(t *testing.T) {
 	for _, mode := range []string{"", "#mode=near,every=10s"} {
 		synctest.Test(t, func(t *testing.T) {
-			c, origin := openRecording(t, mode)
+			c, origin := newRecordingFixture(t, mode)
 			var away atomic.Bool
 			dial := c.streams.DialFunc
 			c.streams.DialFunc = func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
@@ -40,8 +40,8 @@ func TestNothingIsLeftOfRecordings(t *testing.T) {
 				}
 				return dial(ctx, w)
 			}
-			c.comesAndGoes(t, func() { away.Store(!away.Load()) })
-			if n := origin.playing(); n != 0 {
+			c.churn(t, func() { away.Store(!away.Load()) })
+			if n := origin.viewerCount(); n != 0 {
 				t.Errorf("the origin plays %d sessions", n)
 			}
 		})
@@ -49,13 +49,13 @@ func TestNothingIsLeftOfRecordings(t *testing.T) {
 }
 
 // comesAndGoes has viewers wander through a film, whose origin changes between here and away.
-func (c *cinema) comesAndGoes(t *testing.T, change func()) {
+func (c *vodFixture) churn(t *testing.T, change func()) {
 	var there sync.WaitGroup
 	for n := range 30 {
-		p := c.enter(t, []string{"", "GStreamer/1.22.0"}[n%2])
-		end := c.end
+		p := c.newPlayer(t, []string{"", "GStreamer/1.22.0"}[n%2])
+		end := c.endLastConn
 		go io.Copy(io.Discard, p.Conn) //nolint:errcheck // until it is closed
-		there.Go(func() { wander(p, end, rand.New(rand.NewPCG(2, uint64(n)))) })
+		there.Go(func() { seekRandomly(p, end, rand.New(rand.NewPCG(2, uint64(n)))) })
 	}
 	for range 10 {
 		time.Sleep(5 * time.Second)
@@ -73,14 +73,14 @@ func (c *cinema) comesAndGoes(t *testing.T, change func()) {
 }
 
 // wander does what comes to a viewer's mind, and ends in one of three ways.
-func wander(p *filmPlayer, end func(), random *rand.Rand) {
-	ask := func(method, span string) {
+func seekRandomly(p *vodPlayer, end func(), random *rand.Rand) {
+	ask := func(method, npt string) {
 		p.CSeq++
 		req := wire.Request{Method: method, URL: p.URL}
 		req.Header.Add("CSeq", fmt.Sprint(p.CSeq))
 		req.Header.Add("Session", p.Session)
-		if span != "" {
-			req.Header.Add("Range", span)
+		if npt != "" {
+			req.Header.Add("Range", npt)
 		}
 		p.Conn.Write(req.Append(nil)) //nolint:errcheck // its time may be over
 	}

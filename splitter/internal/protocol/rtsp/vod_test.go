@@ -30,74 +30,74 @@ import (
 )
 
 // A cinema is a splitter with a film at /film, in made-up time.
-type cinema struct {
+type vodFixture struct {
 	*Server
-	streams *proxytest.Upstream // of other origins
-	mu      sync.Mutex
-	reads   map[string]int // of the film, by range
-	etag    string
-	away    bool   // its origin does not answer
-	end     func() // of the last player's time
+	streams      *proxytest.Upstream // of other origins
+	mu           sync.Mutex
+	reads        map[string]int // of the film, by range
+	etag         string
+	isOriginDown bool   // its origin does not answer
+	endLastConn  func() // of the last player's time
 }
 
 // ServeHTTP is what the ladder has of the film.
-func (c *cinema) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (c *vodFixture) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c.mu.Lock()
 	c.reads[r.Header.Get("Range")]++
-	away, etag := c.away, c.etag
+	away, etag := c.isOriginDown, c.etag
 	c.mu.Unlock()
 	if away {
 		w.WriteHeader(http.StatusServiceUnavailable)
 		return
 	}
 	w.Header().Set("Etag", etag)
-	http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(filmOfMinute))
+	http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(oneMinuteMP4))
 }
 
 // changes has the film's origin answer in another way.
-func (c *cinema) changes(how func()) {
+func (c *vodFixture) locked(how func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	how()
 }
 
-var filmOfMinute = vodtest.FragmentedMP4(60)
+var oneMinuteMP4 = vodtest.FragmentedMP4(60)
 
-func openCinema(t *testing.T, mode string, channels ...string) *cinema {
+func newVODFixture(t *testing.T, mode string, channels ...string) *vodFixture {
 	t.Helper()
-	return openCinemaOf(t, vod.Options{Titles: []string{"/film=http://origin/film.mp4" + mode}, Channels: channels})
+	return newVODFixtureWith(t, vod.Options{Titles: []string{"/film=http://origin/film.mp4" + mode}, Channels: channels})
 }
 
-func openCinemaOf(t *testing.T, o vod.Options) *cinema {
+func newVODFixtureWith(t *testing.T, o vod.Options) *vodFixture {
 	t.Helper()
 	streams := &proxytest.Upstream{}
-	titles, err := vod.New(o, streams, proxytest.Logger(t))
+	library, err := vod.New(o, streams, proxytest.Logger(t))
 	proxytest.Must(t, err)
-	c := &cinema{Server: newTestSplitter(t, Options{VOD: titles}), streams: streams, reads: map[string]int{}, etag: `"one"`}
-	titles.ReadThrough(c)
+	c := &vodFixture{Server: startTestServer(t, testOptions{VOD: library}), streams: streams, reads: map[string]int{}, etag: `"one"`}
+	library.ReadThrough(c)
 	return c
 }
 
 // A filmPlayer is a player of the film who knows what it has.
-type filmPlayer struct {
+type vodPlayer struct {
 	*proxytest.Player
-	t     *testing.T
-	place float64   // where the last PLAY begins, s
-	stamp [2]uint32 // the time stamps of that, by track
-	seq   [2]uint16 // what comes next
-	last  [2]uint32 // the newest time stamp
-	shown float64   // the newest picture, s
-	byes  int
-	near  bool
+	t          *testing.T
+	rangeStart float64   // where the last PLAY begins, s
+	rtpTime    [2]uint32 // the time stamps of that, by track
+	seq        [2]uint16 // what comes next
+	last       [2]uint32 // the newest time stamp
+	position   float64   // the newest picture, s
+	byes       int
+	isNearVOD  bool
 }
 
 // connect has a player ask for a path.
-func (c *cinema) connect(t *testing.T, path, agent string) *proxytest.Player {
+func (c *vodFixture) connect(t *testing.T, path, agent string) *proxytest.Player {
 	t.Helper()
 	return c.connectAs(t, &proxy.Viewer{Path: path, UserAgent: agent})
 }
 
-func (c *cinema) connectAs(t *testing.T, v *proxy.Viewer) *proxytest.Player {
+func (c *vodFixture) connectAs(t *testing.T, v *proxy.Viewer) *proxytest.Player {
 	t.Helper()
 	near, far := net.Pipe()
 	path := v.Path
@@ -105,8 +105,8 @@ func (c *cinema) connectAs(t *testing.T, v *proxy.Viewer) *proxytest.Player {
 	options.Header.Add("CSeq", "1")
 	first, err := wire.NewReader(bufio.NewReader(bytes.NewReader(options.Append(nil)))).Next()
 	proxytest.Must(t, err)
-	c.end = proxytest.Go(t, func(ctx context.Context) {
-		c.ServeRTSP(ctx, proxy.NewRTSPConn(addressed{far}, first.(*wire.Request), v, nil, nil))
+	c.endLastConn = proxytest.Go(t, func(ctx context.Context) {
+		c.ServeRTSP(ctx, proxy.NewRTSPConn(pipeConn{far}, first.(*wire.Request), v, nil, nil))
 	})
 	p := proxytest.NewPlayer(t, near, options.URL)
 	near.SetDeadline(time.Time{}) //nolint:errcheck // it is a pipe
@@ -116,9 +116,9 @@ func (c *cinema) connectAs(t *testing.T, v *proxy.Viewer) *proxytest.Player {
 }
 
 // enter connects a player of the film, who sets up both tracks.
-func (c *cinema) enter(t *testing.T, agent string) *filmPlayer {
+func (c *vodFixture) newPlayer(t *testing.T, agent string) *vodPlayer {
 	t.Helper()
-	p := &filmPlayer{Player: c.connect(t, "/film", agent), t: t}
+	p := &vodPlayer{Player: c.connect(t, "/film", agent), t: t}
 	if text := string(p.Request(200, "DESCRIBE", "").Body); !strings.Contains(text, "a=range:npt=0-60.000\r\n") {
 		t.Errorf("the length is not in\n%s", text)
 	}
@@ -129,34 +129,34 @@ func (c *cinema) enter(t *testing.T, agent string) *filmPlayer {
 }
 
 // play asks for a place, "" for none, and notes what is said of it. Numbers go on.
-func (p *filmPlayer) play(span string) {
+func (p *vodPlayer) play(npt string) {
 	p.t.Helper()
 	var header []string
-	if span != "" {
-		header = []string{"Range", span}
+	if npt != "" {
+		header = []string{"Range", npt}
 	}
 	res := p.Request(200, "PLAY", "", header...)
 	for len(p.Frames) > 0 { // what came before the answer
-		p.take(p.Frame())
+		p.check(p.Frame())
 	}
-	if _, err := fmt.Sscanf(res.Header.Get("Range"), "npt=%g-60", &p.place); err != nil {
+	if _, err := fmt.Sscanf(res.Header.Get("Range"), "npt=%g-60", &p.rangeStart); err != nil {
 		p.t.Fatalf("Range: %s (%v)", res.Header.Get("Range"), err)
 	}
 	for i, info := range strings.Split(res.Header.Get("RTP-Info"), ",") {
 		var seq uint16
-		var stamp uint32
-		if _, err := fmt.Sscanf(info, fmt.Sprintf("url=rtsp://edge/film/trackID=%d;seq=%%d;rtptime=%%d", i), &seq, &stamp); err != nil {
+		var timestamp uint32
+		if _, err := fmt.Sscanf(info, fmt.Sprintf("url=rtsp://edge/film/trackID=%d;seq=%%d;rtptime=%%d", i), &seq, &timestamp); err != nil {
 			p.t.Fatalf("RTP-Info: %s (%v)", info, err)
 		}
-		if again := p.last[i] != 0; again && (seq != p.seq[i] || int32(stamp-p.last[i]) < 0) {
-			p.t.Errorf("track %d goes on with number %d and time stamp %d, after %d and %d", i, seq, stamp, p.seq[i]-1, p.last[i])
+		if again := p.last[i] != 0; again && (seq != p.seq[i] || int32(timestamp-p.last[i]) < 0) {
+			p.t.Errorf("track %d goes on with number %d and time stamp %d, after %d and %d", i, seq, timestamp, p.seq[i]-1, p.last[i])
 		}
-		p.seq[i], p.stamp[i] = seq, stamp
+		p.seq[i], p.rtpTime[i] = seq, timestamp
 	}
 }
 
 // take checks what comes: each picture and sound is shown when it has to be, by what PLAY was answered.
-func (p *filmPlayer) take(channel byte, pkt []byte) {
+func (p *vodPlayer) check(channel byte, pkt []byte) {
 	p.t.Helper()
 	if channel%2 == 1 {
 		if bytes.Contains(pkt, []byte{0x81, 203, 0, 1}) {
@@ -182,69 +182,69 @@ func (p *filmPlayer) take(channel byte, pkt []byte) {
 		rate, each = 48000, vodtest.AudioFrameRate
 		is = float64(n)/each - 0.04 // the first picture is shown later than it is decoded
 	}
-	after := float64(int32(ts-p.stamp[i])) / rate
-	shown := p.place + after
-	if p.near && i == 0 && after < 0.01 && is <= shown && is > shown-1 { // the last key frame of a channel, and what followed
+	after := float64(int32(ts-p.rtpTime[i])) / rate
+	presented := p.rangeStart + after
+	if p.isNearVOD && i == 0 && after < 0.01 && is <= presented && is > presented-1 { // the last key frame of a channel, and what followed
 		return
 	}
-	if math.Abs(shown-is) > 0.0001 {
-		p.t.Fatalf("track %d: what belongs to %.4f s is shown at %.4f s", i, is, shown)
+	if math.Abs(presented-is) > 0.0001 {
+		p.t.Fatalf("track %d: what belongs to %.4f s is shown at %.4f s", i, is, presented)
 	}
 	if i == 0 {
-		p.shown = is
+		p.position = is
 	}
 }
 
 // watch takes what comes for a while, and for nothing else.
-func (p *filmPlayer) watch(d time.Duration) {
+func (p *vodPlayer) watch(d time.Duration) {
 	p.t.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); {
-		p.take(p.Frame())
+		p.check(p.Frame())
 	}
 }
 
 // Viewers on demand are exactly where they want to be. Numbers and time stamps go on wherever they go.
-func TestFilmOnDemand(t *testing.T) {
+func TestVODSeekAndPause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := openCinema(t, "")
-		p := c.enter(t, "")
+		c := newVODFixture(t, "")
+		p := c.newPlayer(t, "")
 		at := func(want float64) {
 			t.Helper()
-			if p.place != want {
-				t.Errorf("plays from %v, want %v", p.place, want)
+			if p.rangeStart != want {
+				t.Errorf("plays from %v, want %v", p.rangeStart, want)
 			}
 		}
 		p.play("npt=0.000-")
 		at(0)
 		p.watch(2 * time.Second)
-		if p.shown < 1.9 || p.shown > 2.1 {
-			t.Errorf("after 2 s, the picture of %v s was shown", p.shown)
+		if p.position < 1.9 || p.position > 2.1 {
+			t.Errorf("after 2 s, the picture of %v s was shown", p.position)
 		}
 		p.Request(200, "PAUSE", "")
 		time.Sleep(time.Hour)
 		paused := p.last
 		p.play("")
-		if jump := p.stamp[0] - paused[0]; jump > 90000/20 {
+		if jump := p.rtpTime[0] - paused[0]; jump > 90000/20 {
 			t.Errorf("time stamps have gone on by %d during a pause", jump)
 		}
-		if p.place < 1.9 || p.place > 2.1 {
-			t.Errorf("goes on at %v s", p.place)
+		if p.rangeStart < 1.9 || p.rangeStart > 2.1 {
+			t.Errorf("goes on at %v s", p.rangeStart)
 		}
 		p.watch(time.Second)
 		p.play("npt=30.5-")
 		at(30)
 		p.watch(time.Second)
-		if p.shown < 30.9 || p.shown > 31.1 {
-			t.Errorf("a second after 30 s, the picture of %v s was shown", p.shown)
+		if p.position < 30.9 || p.position > 31.1 {
+			t.Errorf("a second after 30 s, the picture of %v s was shown", p.position)
 		}
 		p.play("npt=55-60")
 		at(55)
 		p.watch(4900 * time.Millisecond)
 		for p.byes < 2 {
-			p.take(p.Frame())
+			p.check(p.Frame())
 		}
-		if p.shown != 59.96 {
-			t.Errorf("the last picture is that of %v s", p.shown)
+		if p.position != 59.96 {
+			t.Errorf("the last picture is that of %v s", p.position)
 		}
 		p.play("") // it begins anew
 		at(0)
@@ -254,11 +254,11 @@ func TestFilmOnDemand(t *testing.T) {
 }
 
 // Viewers of a film share what was read of it.
-func TestFilmIsReadOnce(t *testing.T) {
+func TestVODAssetIsReadOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := openCinema(t, "")
+		c := newVODFixture(t, "")
 		for n := range 5 {
-			p := c.enter(t, "")
+			p := c.newPlayer(t, "")
 			p.play("npt=20-")
 			p.watch(time.Second)
 			if st := c.cfg.Feeds.Status(); st.Viewers != n+1 || len(st.Feeds) != 1 || st.Feeds[0].Path != "/film" || st.Feeds[0].Watching != n+1 || st.Feeds[0].Saved != n || st.SentBytes == 0 {
@@ -274,9 +274,9 @@ func TestFilmIsReadOnce(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
 		delete(c.reads, "bytes=0-0") // that asks whether it is still the same film
-		for span, n := range c.reads {
+		for npt, n := range c.reads {
 			if n > 1 {
-				t.Errorf("%s is read %d times", span, n)
+				t.Errorf("%s is read %d times", npt, n)
 			}
 		}
 		if len(c.reads) < 4 {
@@ -286,10 +286,10 @@ func TestFilmIsReadOnce(t *testing.T) {
 }
 
 // Who finds no room for a place of their own is told so. There is room for all who watch the same, and again when others have left.
-func TestNoRoomForFilm(t *testing.T) {
+func TestVODMemoryLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := openCinemaOf(t, vod.Options{Titles: []string{"/film=http://origin/film.mp4"}, Memory: 1})
-		one, other := c.enter(t, ""), c.enter(t, "")
+		c := newVODFixtureWith(t, vod.Options{Titles: []string{"/film=http://origin/film.mp4"}, Memory: 1})
+		one, other := c.newPlayer(t, ""), c.newPlayer(t, "")
 		one.play("npt=10-")
 		one.watch(200 * time.Millisecond)
 		other.Request(453, "PLAY", "", "Range", "npt=40-")
@@ -311,19 +311,19 @@ func TestNoRoomForFilm(t *testing.T) {
 }
 
 // Viewers near on demand join the closest channel, whose picture is shown at the right time. The channel is made once for all of them.
-func TestFilmNearOnDemand(t *testing.T) {
+func TestNearVOD(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := openCinema(t, "#mode=near,every=10s")
-		p := c.enter(t, "")
-		p.near = true
-		joins := func(span string) {
+		c := newVODFixture(t, "#mode=near,every=10s")
+		p := c.newPlayer(t, "")
+		p.isNearVOD = true
+		joins := func(npt string) {
 			t.Helper()
 			want := 0.0
-			fmt.Sscanf(span, "npt=%g-", &want) //nolint:errcheck // it is the beginning
-			p.play(span)
+			fmt.Sscanf(npt, "npt=%g-", &want) //nolint:errcheck // it is the beginning
+			p.play(npt)
 			p.watch(1500 * time.Millisecond)
-			if off := p.shown - want; math.Abs(off) > 12 {
-				t.Errorf("%s joins a channel that is at %v s", span, p.shown)
+			if off := p.position - want; math.Abs(off) > 12 {
+				t.Errorf("%s joins a channel that is at %v s", npt, p.position)
 			}
 		}
 		joins("npt=0-")
@@ -338,8 +338,8 @@ func TestFilmNearOnDemand(t *testing.T) {
 			if !strings.HasPrefix(f.Path, "/film/near/") {
 				t.Errorf("a feed is called %s", f.Path)
 			}
-			if f.Watching > 0 && math.Abs(*f.PositionS-p.shown) > 0.1 {
-				t.Errorf("%s shows %v s, and says that it is at %v s", f.Path, p.shown, *f.PositionS)
+			if f.Watching > 0 && math.Abs(*f.PositionS-p.position) > 0.1 {
+				t.Errorf("%s shows %v s, and says that it is at %v s", f.Path, p.position, *f.PositionS)
 			}
 			watched += f.Watching
 		}
@@ -348,7 +348,7 @@ func TestFilmNearOnDemand(t *testing.T) {
 		}
 		p.play("npt=55-") // to the end
 		for p.byes < 2 {
-			p.take(p.Frame())
+			p.check(p.Frame())
 		}
 		p.Request(200, "TEARDOWN", "")
 		time.Sleep(time.Minute)
@@ -360,36 +360,36 @@ func TestFilmNearOnDemand(t *testing.T) {
 }
 
 // GStreamer goes on by its own clock after a pause: it gets just what it has paused at.
-func TestGStreamerResumesNearOnDemand(t *testing.T) {
+func TestGStreamerResumesNearVOD(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := openCinema(t, "#mode=near,every=10s")
-		p := c.enter(t, "GStreamer/1.22.0")
-		p.near = true
+		c := newVODFixture(t, "#mode=near,every=10s")
+		p := c.newPlayer(t, "GStreamer/1.22.0")
+		p.isNearVOD = true
 		p.play("npt=12-60")
 		p.watch(2 * time.Second)
 		p.Request(200, "PAUSE", "")
-		paused := p.shown
+		paused := p.position
 		time.Sleep(25 * time.Second)
 		p.play("")
 		p.watch(200 * time.Millisecond)
-		if off := p.shown - paused - 0.2; math.Abs(off) > 0.15 {
-			t.Errorf("paused at %v s, it goes on at %v s", paused, p.shown-0.2)
+		if off := p.position - paused - 0.2; math.Abs(off) > 0.15 {
+			t.Errorf("paused at %v s, it goes on at %v s", paused, p.position-0.2)
 		}
 	})
 }
 
 // Films that a file lists are a live stream, and so is each channel of a film.
-func TestFilmsAreLive(t *testing.T) {
+func TestChannelsAreLiveStreams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "one.yaml")
 		proxytest.Must(t, os.WriteFile(file, []byte("- /film\n"), 0o600))
-		c := openCinema(t, "", "/tv/one="+file)
+		c := newVODFixture(t, "", "/tv/one="+file)
 		for _, path := range []string{"/tv/one", "/film/near/0"} {
 			p := c.connect(t, path, "")
 			p.WatchBoth()
-			for pictures := 0; pictures < 50; {
+			for frameCount := 0; frameCount < 50; {
 				if ch, pkt := p.Frame(); ch == 0 && rtp.Marker(pkt) {
-					pictures++
+					frameCount++
 				}
 			}
 			if text := p.Texts.String(); !strings.Contains(text, "Range: npt=now-") || strings.Contains(text, "npt=0-") {
@@ -408,17 +408,17 @@ func TestFilmsAreLive(t *testing.T) {
 }
 
 // Viewers whose time is over are told goodbye.
-func TestFilmGoodbye(t *testing.T) {
+func TestVODByeWhenSessionExpires(t *testing.T) {
 	for _, mode := range []string{"", "#mode=near"} {
 		synctest.Test(t, func(t *testing.T) {
-			c := openCinema(t, mode)
-			p := c.enter(t, "")
-			p.near = mode != ""
+			c := newVODFixture(t, mode)
+			p := c.newPlayer(t, "")
+			p.isNearVOD = mode != ""
 			p.play("npt=5-")
 			p.watch(time.Second)
-			go c.end()
+			go c.endLastConn()
 			for p.byes < 2 {
-				p.take(p.Frame())
+				p.check(p.Frame())
 			}
 			p.WantEnd()
 		})
@@ -426,7 +426,7 @@ func TestFilmGoodbye(t *testing.T) {
 }
 
 // Players listen no more once their connection has ended: a goodbye over UDP has a head start.
-func TestFilmGoodbyeOverUDP(t *testing.T) {
+func TestVODByeLeadTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
 		sendVODByes([]*vodSession{{udp: true}, {udp: true}})
@@ -439,14 +439,14 @@ func TestFilmGoodbyeOverUDP(t *testing.T) {
 // A viewer who waits for a channel is counted once.
 func TestViewerIsCountedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := openCinema(t, "#mode=near,every=10s")
-		p := c.enter(t, "")
-		p.near = true
+		c := newVODFixture(t, "#mode=near,every=10s")
+		p := c.newPlayer(t, "")
+		p.isNearVOD = true
 		p.Send("PLAY", "", "Range", "npt=30-")
 		for range 20 {
 			synctest.Wait()
-			if st := c.cfg.Feeds.Status(); st.Viewers != 1 || metric(t, c.Server, "viewers") != 1 {
-				t.Fatalf("one viewer is counted as %d, and by metrics as %v", st.Viewers, metric(t, c.Server, "viewers"))
+			if st := c.cfg.Feeds.Status(); st.Viewers != 1 || metricValue(t, c.Server, "viewers") != 1 {
+				t.Fatalf("one viewer is counted as %d, and by metrics as %v", st.Viewers, metricValue(t, c.Server, "viewers"))
 			}
 			time.Sleep(time.Millisecond)
 		}
@@ -455,11 +455,11 @@ func TestViewerIsCountedOnce(t *testing.T) {
 }
 
 // Who has gone to another channel stays when the one before ends.
-func TestChannelEndsBehindViewer(t *testing.T) {
+func TestViewerSurvivesEndOfPreviousChannel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := openCinema(t, "#mode=near,every=10s")
-		p := c.enter(t, "")
-		p.near = true
+		c := newVODFixture(t, "#mode=near,every=10s")
+		p := c.newPlayer(t, "")
+		p.isNearVOD = true
 		p.play("npt=0-")
 		before := c.sessions()
 		p.play("npt=30-")
@@ -469,26 +469,26 @@ func TestChannelEndsBehindViewer(t *testing.T) {
 }
 
 // A film plays while somebody waits for a live stream of its path, which may turn out to be none.
-func TestFilmWaitsForNoStream(t *testing.T) {
+func TestVODDoesNotWaitForLiveLookup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := openCinema(t, "")
+		c := newVODFixture(t, "")
 		c.streams.DialFunc = func(ctx context.Context, _ proxy.DialRequest) (*proxy.Link, error) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}
 		go c.cfg.Feeds.Open(t.Context(), live.Key{Path: "/film"}) //nolint:errcheck // there is none
 		synctest.Wait()
-		p := c.enter(t, "")
+		p := c.newPlayer(t, "")
 		p.play("npt=5-")
 		p.watch(time.Second)
 	})
 }
 
 // Who has only asked for a film does not keep it: its tables take megabytes.
-func TestAskingKeepsNoFilm(t *testing.T) {
+func TestDescribeRetainsNoAsset(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := openCinema(t, "")
-		out := newConn(c.Server, proxy.NewRTSPConn(addressed{}, &wire.Request{}, &proxy.Viewer{}, nil, nil))
+		c := newVODFixture(t, "")
+		out := newConn(c.Server, proxy.NewRTSPConn(pipeConn{}, &wire.Request{}, &proxy.Viewer{}, nil, nil))
 		f, err := out.vodStreamFor(t.Context(), &proxy.Viewer{Method: "DESCRIBE", Path: "/film"})
 		proxytest.Must(t, err)
 		if again, err := out.vodStreamFor(t.Context(), &proxy.Viewer{Method: "SETUP", Path: "/film"}); again != f || err != nil {
@@ -503,48 +503,48 @@ func TestAskingKeepsNoFilm(t *testing.T) {
 }
 
 // A film stands still while its origin is away, and goes on when that is back: no picture is lost, and none comes in a heap.
-func TestFilmOutlivesItsOrigin(t *testing.T) {
+func TestVODSurvivesOriginOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := openCinema(t, "")
-		p := c.enter(t, "")
+		c := newVODFixture(t, "")
+		p := c.newPlayer(t, "")
 		p.play("npt=0-")
 		p.watch(time.Second)
-		c.changes(func() { c.away = true })
+		c.locked(func() { c.isOriginDown = true })
 		start := time.Now()
-		time.AfterFunc(20*time.Second, func() { c.changes(func() { c.away = false }) })
-		for p.shown < 30 && p.byes == 0 {
-			p.take(p.Frame())
+		time.AfterFunc(20*time.Second, func() { c.locked(func() { c.isOriginDown = false }) })
+		for p.position < 30 && p.byes == 0 {
+			p.check(p.Frame())
 		}
 		if took := time.Since(start); p.byes > 0 || took < 35*time.Second || took > 50*time.Second {
 			t.Errorf("29 s of film have taken %v, with %d goodbyes", took, p.byes)
 		}
-		c.changes(func() { c.away = true })
+		c.locked(func() { c.isOriginDown = true })
 		for p.byes < 2 { // it does not come back
-			p.take(p.Frame())
+			p.check(p.Frame())
 		}
 	})
 }
 
 // A film that is stored anew as it was plays on.
-func TestFilmIsStoredAnew(t *testing.T) {
+func TestVODSurvivesETagChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := openCinema(t, "")
-		p := c.enter(t, "")
+		c := newVODFixture(t, "")
+		p := c.newPlayer(t, "")
 		p.play("npt=0-")
 		p.watch(time.Second)
-		c.changes(func() { c.etag = `"two"` })
+		c.locked(func() { c.etag = `"two"` })
 		p.watch(20 * time.Second)
-		if p.shown < 20 || p.byes > 0 {
-			t.Errorf("it has ended at %v s", p.shown)
+		if p.position < 20 || p.byes > 0 {
+			t.Errorf("it has ended at %v s", p.position)
 		}
 	})
 }
 
 // Somebody who seeks all the time and reads nothing meanwhile is no slow viewer yet.
-func TestSeeksPileNothingUp(t *testing.T) {
+func TestRapidSeeksDoNotOverflowQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := openCinema(t, "")
-		p := c.enter(t, "")
+		c := newVODFixture(t, "")
+		p := c.newPlayer(t, "")
 		const seeks = 200
 		for n := range seeks {
 			p.Send("PLAY", "", "Range", fmt.Sprintf("npt=%d-", n%50))
@@ -559,9 +559,9 @@ func TestSeeksPileNothingUp(t *testing.T) {
 }
 
 // Whoever may have recordings only gets films, and no channel of them.
-func TestFilmIsRecorded(t *testing.T) {
+func TestRecordingsOnlyViewer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := openCinema(t, "#mode=near,every=10s")
+		c := newVODFixture(t, "#mode=near,every=10s")
 		p := c.connectAs(t, &proxy.Viewer{Path: "/film", Recorded: true})
 		p.WatchBoth()
 		p.Frame()
@@ -575,11 +575,11 @@ func TestFilmIsRecorded(t *testing.T) {
 }
 
 // A library may have the paths of streams, too: these play though the origin of films is away.
-func TestFilmsHideNoStream(t *testing.T) {
+func TestVODPathDoesNotHideLiveStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, stream := openCinema(t, "").cfg.VOD.Channel("/film/near/0")
-		c := openCinema(t, "")
-		c.away = true
+		_, stream := newVODFixture(t, "").cfg.VOD.Channel("/film/near/0")
+		c := newVODFixture(t, "")
+		c.isOriginDown = true
 		c.connect(t, "/film", "").Request(503, "DESCRIBE", "")
 		c.streams.DialFunc = stream.DialRTSP
 		time.Sleep(time.Minute) // it is remembered for a while that there is none
@@ -589,7 +589,7 @@ func TestFilmsHideNoStream(t *testing.T) {
 		if text := p.Texts.String(); !strings.Contains(text, "Range: npt=now-") {
 			t.Errorf("that is no stream:\n%s", text)
 		}
-		c.changes(func() { c.away = false })
+		c.locked(func() { c.isOriginDown = false })
 		if text := string(c.connect(t, "/film", "").Request(200, "DESCRIBE", "").Body); !strings.Contains(text, "npt=now-") {
 			t.Errorf("a stream that plays is hidden by a film:\n%s", text)
 		}
@@ -598,14 +598,14 @@ func TestFilmsHideNoStream(t *testing.T) {
 
 // Fifty viewers go from place to place. All that comes is shown at its time, numbers go on, and the film's origin is asked for each range
 // once. (TestSeeksInFilms of cmd/weir/e2e/bench does it for as long as it is told, over real sockets.)
-func TestSeeks(t *testing.T) {
+func TestConcurrentSeeks(t *testing.T) {
 	for _, mode := range []string{"", "#mode=near,every=15s"} {
 		synctest.Test(t, func(t *testing.T) {
-			c := openCinema(t, mode)
+			c := newVODFixture(t, mode)
 			var playing sync.WaitGroup
 			for n := range 50 {
-				p := c.enter(t, "")
-				p.near = mode != ""
+				p := c.newPlayer(t, "")
+				p.isNearVOD = mode != ""
 				random := rand.New(rand.NewPCG(1, uint64(n)))
 				playing.Go(func() {
 					for range 5 {
@@ -616,10 +616,10 @@ func TestSeeks(t *testing.T) {
 				})
 			}
 			playing.Wait()
-			c.changes(func() {
-				for span, n := range c.reads {
-					if n > 1 && span != "bytes=0-0" { // whether it is still that film: a cache answers that
-						t.Errorf("%s was asked for %d times", span, n)
+			c.locked(func() {
+				for npt, n := range c.reads {
+					if n > 1 && npt != "bytes=0-0" { // whether it is still that film: a cache answers that
+						t.Errorf("%s was asked for %d times", npt, n)
 					}
 				}
 			})

@@ -31,15 +31,15 @@ func newArrivalClock(m *sdp.Media) arrivalClock {
 func (a *arrivalClock) observe(pkt []byte, now time.Time) {
 	began, ts := now, rtp.Timestamp(pkt)
 	if a.audio != nil {
-		lasts, frame := time.Duration(0), time.Duration(0)
+		duration, frame := time.Duration(0), time.Duration(0)
 		a.audio.Depacketize(pkt, func(_ []byte, _ uint32, ticks int) {
 			frame = a.duration(uint32(ticks))
-			lasts += frame
+			duration += frame
 		})
 		if a.audio.Voice == frames.AAC { // AAC encoders have one frame of lookahead
-			lasts += frame
+			duration += frame
 		}
-		began = now.Add(-lasts)
+		began = now.Add(-duration)
 	}
 	if a.at.IsZero() || began.Before(a.timeOf(ts)) {
 		a.at, a.ts = began, ts

@@ -15,19 +15,19 @@ import (
 )
 
 // A studio sends pictures and sound of the same moments. Three frames of sound leave together, when the one behind them is over.
-type studio struct{ seq uint16 }
+type rtpGenerator struct{ seq uint16 }
 
 const (
-	pictures = 0
-	sound    = 1
+	videoTrack = 0
+	audioTrack = 1
 )
 
 // stamps are the time stamps of a moment.
-func stamps(at time.Duration) [2]uint32 {
+func timestampsAt(at time.Duration) [2]uint32 {
 	return [2]uint32{uint32(7 + at*90000/time.Second), uint32(1<<32 - 1000 + at*48000/time.Second)}
 }
 
-func (s *studio) packet(track int, ts uint32, payload string) []byte {
+func (s *rtpGenerator) packet(track int, ts uint32, payload string) []byte {
 	s.seq++
 	b := binary.BigEndian.AppendUint16([]byte{0x80, 0x80 | 96}, s.seq)
 	b = binary.BigEndian.AppendUint32(b, ts)
@@ -35,16 +35,16 @@ func (s *studio) packet(track int, ts uint32, payload string) []byte {
 }
 
 // Sound and pictures stay together, whether their sender tells of its clocks in time, late or never.
-func TestTogether(t *testing.T) {
+func TestAudioVideoSync(t *testing.T) {
 	const description = "v=0\ns=-\nm=video 5004 RTP/AVP 96\na=rtpmap:96 H264/90000\n" +
 		"m=audio 5006 RTP/AVP 96\na=rtpmap:96 MPEG4-GENERIC/48000/2\na=fmtp:96 sizelength=13;indexlength=3;indexdeltalength=3;config=1190\n"
 	// Reports come from a time on, each by a clock of its own: those of pictures are late by something.
-	f := func(name string, named bool, off, reports, lasts, most time.Duration) {
+	f := func(name string, hasCNAME bool, off, reports, duration, most time.Duration) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				desc, err := sdp.Parse([]byte(description))
 				proxytest.Must(t, err)
-				s, in, from := newSDPSource(desc), flow.NewPool(1, 0).New(desc), &studio{}
+				s, in, from := newSDPSource(desc), flow.NewPool(1, 0).New(desc), &rtpGenerator{}
 				for i := range desc.Media {
 					s.tracks = append(s.tracks, &trackReceiver{s: s, track: i})
 				}
@@ -58,27 +58,27 @@ func TestTogether(t *testing.T) {
 					ended <- s.Run(ctx, livetest.FlowSink{Flow: in})
 				}()
 				const late = 10 * time.Millisecond // pictures take time to be encoded
-				for at := time.Duration(0); at < lasts; at += time.Millisecond {
+				for at := time.Duration(0); at < duration; at += time.Millisecond {
 					time.Sleep(time.Millisecond)
 					synctest.Wait()
 					if at%(40*time.Millisecond) == late {
-						s.tracks[pictures].onPacket(from.packet(pictures, stamps(at - late)[pictures], "\x65picture"), time.Now())
+						s.tracks[videoTrack].onPacket(from.packet(videoTrack, timestampsAt(at - late)[videoTrack], "\x65picture"), time.Now())
 					}
 					if over := at - 85*time.Millisecond; over >= 0 && over%(64*time.Millisecond) == 0 {
-						s.tracks[sound].onPacket(from.packet(sound, stamps(over)[sound], "\x00\x30\x00\x08\x00\x08\x00\x08abc"), time.Now())
+						s.tracks[audioTrack].onPacket(from.packet(audioTrack, timestampsAt(over)[audioTrack], "\x00\x30\x00\x08\x00\x08\x00\x08abc"), time.Now())
 					}
 					if reports > 0 && at >= reports && (at-reports)%(5*time.Second) == 0 {
-						tell := func(track int, ts uint32) { // the sender's clock is an hour late
-							s.tracks[track].onReport(senderReport{uint32(track) + 1, rtp.NTP(time.Now().Add(-time.Hour)), ts, named})
+						sendReport := func(track int, ts uint32) { // the sender's clock is an hour late
+							s.tracks[track].onReport(senderReport{uint32(track) + 1, rtp.NTP(time.Now().Add(-time.Hour)), ts, hasCNAME})
 						}
-						tell(sound, stamps(at)[sound])
-						tell(pictures, stamps(at - off)[pictures])
+						sendReport(audioTrack, timestampsAt(at)[audioTrack])
+						sendReport(videoTrack, timestampsAt(at - off)[videoTrack])
 					}
 				}
-				r, now := in.NewReader(), stamps(lasts)
-				apart := time.Duration(int32(r.Align(now[pictures], pictures, sound)-now[sound])) * time.Second / 48000
-				if apart.Abs() > most {
-					t.Errorf("sound and pictures are %v apart, want %v at most", apart, most)
+				r, now := in.NewReader(), timestampsAt(duration)
+				skew := time.Duration(int32(r.Align(now[videoTrack], videoTrack, audioTrack)-now[audioTrack])) * time.Second / 48000
+				if skew.Abs() > most {
+					t.Errorf("sound and pictures are %v apart, want %v at most", skew, most)
 				}
 				stop()
 				<-ended
@@ -90,7 +90,7 @@ func TestTogether(t *testing.T) {
 	f("never", true, 0, 0, time.Minute, 12*time.Millisecond)
 	f("late, at first", true, 0, 20*time.Second, 21*time.Second, 12*time.Millisecond)
 	f("late, after a while", true, 0, 20*time.Second, 90*time.Second, time.Millisecond)
-	const apart = 60 * time.Millisecond
-	f("of two clocks, in time", false, apart, time.Second, time.Minute, 12*time.Millisecond)
-	f("of two clocks, late", false, -apart, 20*time.Second, time.Minute, 12*time.Millisecond)
+	const skew = 60 * time.Millisecond
+	f("of two clocks, in time", false, skew, time.Second, time.Minute, 12*time.Millisecond)
+	f("of two clocks, late", false, -skew, 20*time.Second, time.Minute, 12*time.Millisecond)
 }

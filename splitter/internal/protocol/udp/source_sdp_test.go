@@ -24,21 +24,21 @@ import (
 )
 
 // A noted is a Sink that tells in words what it gets.
-type noted chan string
+type eventSink chan string
 
-func (n noted) Packet(track int, pkt []byte, _ time.Time) {
+func (n eventSink) Packet(track int, pkt []byte, _ time.Time) {
 	n <- fmt.Sprintf("medium %d: %s", track, pkt[rtp.HeaderLen:])
 }
-func (n noted) Report(track int, ntp uint64, ts uint32) {
+func (n eventSink) Report(track int, ntp uint64, ts uint32) {
 	n <- fmt.Sprintf("medium %d: %d is %d", track, ts, ntp>>32)
 }
-func (n noted) Lost(int) {}
+func (n eventSink) Lost(int) {}
 
-func (noted) Title(string) {}
+func (eventSink) Title(string) {}
 
 // What a file describes is listened for, each medium on its ports, however an editor has saved the file, and though it may
 // say that the stream has an end.
-func TestDescribed(t *testing.T) {
+func TestSDPFileSource(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
 	defer cancel()
 	var ports [2]int
@@ -71,9 +71,9 @@ func TestDescribed(t *testing.T) {
 		opened <- s
 	}()
 	var s live.Source
-	picture := livetest.RTPPacket(96, 1, []byte("picture"))
+	frame := livetest.RTPPacket(96, 1, []byte("picture"))
 	proxytest.WaitFor(t, "what comes is known", func() bool {
-		for track, b := range [][]byte{picture, livetest.RTPPacket(8, 1, []byte("sound"))} {
+		for track, b := range [][]byte{frame, livetest.RTPPacket(8, 1, []byte("sound"))} {
 			send(track, 0, b)
 			send(track, 1, report)
 		}
@@ -90,7 +90,7 @@ func TestDescribed(t *testing.T) {
 	if s.Description().IsVOD() || len(s.Description().Media) != 2 {
 		t.Errorf("description: %+v", s.Description())
 	}
-	to, done := make(noted, 1000), make(chan error, 1)
+	to, done := make(eventSink, 1000), make(chan error, 1)
 	go func() { done <- s.Run(ctx, to) }()
 	await := func(want ...string) { // in any order
 		for len(want) > 0 {
@@ -104,7 +104,7 @@ func TestDescribed(t *testing.T) {
 	}
 	await("medium 0: 7 is 5", "medium 1: 7 is 5") // before anything else comes
 	proxytest.WaitFor(t, "a picture comes", func() bool {
-		send(0, 0, picture)
+		send(0, 0, frame)
 		select {
 		case got := <-to:
 			return got == "medium 0: picture"
@@ -135,13 +135,13 @@ func TestDescribed(t *testing.T) {
 }
 
 // A sender may have any number, also 0.
-func TestNumberZero(t *testing.T) {
+func TestSSRCZero(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		desc, err := sdp.Parse([]byte("v=0\ns=-\nm=video 5004 RTP/AVP 96\na=rtpmap:96 H264/90000\n"))
 		proxytest.Must(t, err)
 		s := newSDPSource(desc)
 		s.tracks = append(s.tracks, &trackReceiver{s: s})
-		s.tracks[0].onPacket((&studio{}).packet(-1, 0, "picture"), time.Now())
+		s.tracks[0].onPacket((&rtpGenerator{}).packet(-1, 0, "picture"), time.Now())
 		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 		defer stop()
 		proxytest.Must(t, s.waitForMedia(ctx))

@@ -18,7 +18,7 @@ import (
 )
 
 // wide puts n bytes before each packet and m behind it.
-func wide(ts []byte, n, m int) (b []byte) {
+func padPackets(ts []byte, n, m int) (b []byte) {
 	for ; len(ts) > 0; ts = ts[tsrtp.PacketSize:] {
 		b = append(append(append(b, make([]byte, n)...), ts[:tsrtp.PacketSize]...), make([]byte, m)...)
 	}
@@ -54,7 +54,7 @@ func receive(t *testing.T, scheme string, want int, datagrams ...[]byte) (got []
 	}()
 	proxytest.WaitFor(t, "the source listens", func() bool {
 		_, err := sender.Write([]byte{})
-		return err == nil && refusesNothing(sender)
+		return err == nil && isListening(sender)
 	})
 	for _, d := range datagrams {
 		if _, err := sender.Write(d); err != nil {
@@ -84,7 +84,7 @@ func receive(t *testing.T, scheme string, want int, datagrams ...[]byte) (got []
 }
 
 // refusesNothing reports whether somebody listens where a connection leads: else an answer says that nobody does.
-func refusesNothing(c net.Conn) bool {
+func isListening(c net.Conn) bool {
 	c.SetReadDeadline(time.Now().Add(10 * time.Millisecond)) //nolint:errcheck // the read says it
 	_, err := c.Read(make([]byte, 1))
 	ne := net.Error(nil)
@@ -93,7 +93,7 @@ func refusesNothing(c net.Conn) bool {
 
 // Whatever the URL says, a transport stream is taken as it comes: raw or in RTP, in packets of any usual size, and cut
 // where it may be.
-func TestDatagrams(t *testing.T) {
+func TestTSEncapsulations(t *testing.T) {
 	f := func(desc, scheme string, datagrams ...[]byte) {
 		t.Helper()
 		got, lost, err := receive(t, scheme, 21, datagrams...)
@@ -111,15 +111,15 @@ func TestDatagrams(t *testing.T) {
 	f("each twice", "rtp", livetest.RTPPacket(33, 1, a), livetest.RTPPacket(33, 1, a), livetest.RTPPacket(33, 2, b), livetest.RTPPacket(33, 2, b), livetest.RTPPacket(33, 3, c))
 	f("each twice, raw", "udp", a, a, b, b, c)
 	f("with error correction", "rtp", livetest.RTPPacket(33, 1, a), livetest.RTPPacket(96, 9, b), livetest.RTPPacket(33, 2, b), livetest.RTPPacket(33, 3, c))
-	f("192 bytes", "udp", wide(a, 4, 0), wide(b, 4, 0), wide(c, 4, 0))
-	f("204 bytes", "udp", wide(a, 0, 16), wide(b, 0, 16), wide(c, 0, 16))
-	f("192 bytes in RTP", "rtp", livetest.RTPPacket(33, 1, wide(a, 4, 0)), livetest.RTPPacket(33, 2, wide(b, 4, 0)), livetest.RTPPacket(33, 3, wide(c, 4, 0)))
+	f("192 bytes", "udp", padPackets(a, 4, 0), padPackets(b, 4, 0), padPackets(c, 4, 0))
+	f("204 bytes", "udp", padPackets(a, 0, 16), padPackets(b, 0, 16), padPackets(c, 0, 16))
+	f("192 bytes in RTP", "rtp", livetest.RTPPacket(33, 1, padPackets(a, 4, 0)), livetest.RTPPacket(33, 2, padPackets(b, 4, 0)), livetest.RTPPacket(33, 3, padPackets(c, 4, 0)))
 	whole := livetest.TSPackets(0, 21)
 	f("cut anywhere", "udp", whole[:1472], whole[1472:2944], whole[2944:])
 }
 
 // What is missing is counted.
-func TestLost(t *testing.T) {
+func TestLossIsCounted(t *testing.T) {
 	f := func(desc string, want int, datagrams ...[]byte) {
 		t.Helper()
 		got, lost, err := receive(t, "udp", 14, datagrams...)
@@ -132,7 +132,7 @@ func TestLost(t *testing.T) {
 }
 
 // What is no transport stream is refused, with what it is.
-func TestNoTransportStream(t *testing.T) {
+func TestNonTSIsRefused(t *testing.T) {
 	f := func(desc, want string, datagrams ...[]byte) {
 		t.Helper()
 		_, _, err := receive(t, "udp", 0, datagrams...)
@@ -140,8 +140,8 @@ func TestNoTransportStream(t *testing.T) {
 			t.Errorf("%s: %v, want %q", desc, err, want)
 		}
 	}
-	picture := make([]byte, 1000)
-	f("H.264", "payload type 96", livetest.RTPPacket(96, 1, picture), livetest.RTPPacket(96, 2, picture))
+	frame := make([]byte, 1000)
+	f("H.264", "payload type 96", livetest.RTPPacket(96, 1, frame), livetest.RTPPacket(96, 2, frame))
 	text := slices.Repeat([][]byte{slices.Repeat([]byte("no stream "), 140)}, 50)
 	f("text", "no MPEG-TS: it begins with 6e 6f", text...)
 }
