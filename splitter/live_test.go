@@ -2,14 +2,12 @@ package splitter_test
 
 import (
 	"context"
-	"encoding/binary"
 	"fmt"
 	"net"
 	"net/url"
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -99,44 +97,6 @@ func TestOriginRestart(t *testing.T) {
 	}
 }
 
-// continues checks that packets of a track are one stream, whatever happened upstream: one
-// SSRC, and numbers and time stamps that go on. How exactly they do is for tests in made-up time:
-// TestSourceComesBack, TestStalledOrigin, TestTracksGoOnAfterTheSameGap. Here an origin or a
-// socket whose reader gets too little of the machine may lose some.
-func checkContinuity(t testing.TB, ps []edgetest.Packet, rate float64, whole bool) {
-	t.Helper()
-	for i, p := range ps[1:] {
-		prev := ps[i]
-		if p.SSRC != prev.SSRC {
-			t.Fatalf("packet %d: SSRC %08x after %08x", i+1, p.SSRC, prev.SSRC)
-		}
-		if step := p.Seq - prev.Seq; step == 0 || step > 1000 || whole && step != 1 {
-			t.Fatalf("packet %d: sequence number %d after %d", i+1, p.Seq, prev.Seq)
-		}
-		if step := float64(int32(p.Stamp-prev.Stamp)) / rate; step < 0 || step > proxytest.Timeout.Seconds() {
-			t.Fatalf("packet %d: time stamp goes on by %.3f s", i+1, step)
-		}
-	}
-}
-
-// unharmed checks that viewers go on, and that the edge has left out nothing for them.
-func checkNoLoss(t testing.TB, e *edge, ws ...*edgetest.Watcher) {
-	t.Helper()
-	for _, w := range ws {
-		if err := w.Err(); err != nil {
-			t.Errorf("a viewer who behaves ended: %v", err)
-		}
-		if n := w.Stats().Lost; n > 0 {
-			t.Errorf("a viewer who behaves lost %d packets", n)
-		}
-	}
-	for _, v := range e.feedStatus(clockPath).Viewers {
-		if v.Jumps > 0 {
-			t.Errorf("a viewer who behaves was %d times left behind", v.Jumps)
-		}
-	}
-}
-
 // A new viewer gets the last key frame first, without waiting for another, and RTP-Info says
 // so truly.
 func TestStartsAtKeyframe(t *testing.T) {
@@ -199,84 +159,6 @@ func checkStart(t testing.TB, w *edgetest.Watcher, transport string) {
 	}
 	if tr := w.Tracks()[0]; tr.RTPTime == nil || *tr.RTPTime != first.Stamp {
 		t.Errorf("%s: first time stamp %d, RTP-Info said %v", transport, first.Stamp, tr.RTPTime)
-	}
-}
-
-// Sender reports come with the start, and relate the tracks by one clock.
-func TestSenderReports(t *testing.T) {
-	t.Parallel()
-	origin := edgetest.Origin(t, origintest.Options{})
-	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
-	before := edgetest.Watch(t, e.url+clockPath, "tcp")
-	proxytest.WaitFor(t, "the feed's clock has settled", func() bool { return len(before.Reports()) >= 2 })
-	for _, transport := range []string{"tcp", "udp"} {
-		w := edgetest.Watch(t, e.url+clockPath, transport)
-		waitPackets(t, 0, 10, w)
-		checkTrackSync(t, w, before)
-	}
-}
-
-// The very first viewer has his reports soon after PLAY: before three seconds of pictures.
-// In made-up time it is one, see package splitter's TestSenderReports.
-func TestFirstSenderReports(t *testing.T) {
-	t.Parallel()
-	proxytest.Tries(t, 3, firstSenderReports) // an origin that has paused sends seconds at once
-}
-
-func firstSenderReports(t testing.TB) {
-	origin := edgetest.Origin(t, origintest.Options{})
-	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
-	var frames, before atomic.Int64
-	w, err := edgetest.Open(rtspclient.Options{URL: e.url + clockPath, OnPacket: func(track int, p []byte) {
-		if track == 0 && rtp.Marker(p) {
-			frames.Add(1)
-		}
-	}, OnRTCP: func(int, []byte) { before.CompareAndSwap(0, 1+frames.Load()) }})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer w.Leave()
-	proxytest.WaitFor(t, "reports of both tracks", func() bool { return len(w.Reports()) >= 2 })
-	if n := before.Load() - 1; n > 3*25 {
-		t.Errorf("%d pictures came before the first report", n)
-	}
-	checkTrackSync(t, w, w)
-}
-
-// related checks that a viewer's reports put packets of both tracks that came together at
-// about the same time of one clock. order is a viewer over TCP, who sees what came together.
-func checkTrackSync(t testing.TB, w, order *edgetest.Watcher) {
-	t.Helper()
-	proxytest.WaitFor(t, "reports of both tracks", func() bool { return len(w.Reports()) >= 2 })
-	waitPackets(t, 1, 1, order)
-	audio, video := order.Received(1), order.Received(0)
-	a := audio[len(audio)-1]
-	v := video[0]
-	for _, p := range video {
-		if p.At.Before(a.At) {
-			v = p
-		}
-	}
-	rate := map[uint32]float64{v.SSRC: 90000, a.SSRC: 48000}
-	at := map[uint32]func(ts uint32) time.Time{}
-	for _, r := range w.Reports() {
-		if r[1] == 200 {
-			ssrc, ntp, ref := binary.BigEndian.Uint32(r[4:]), rtp.FromNTP(binary.BigEndian.Uint64(r[8:])), binary.BigEndian.Uint32(r[16:])
-			at[ssrc] = func(ts uint32) time.Time {
-				return ntp.Add(time.Duration(float64(int32(ts-ref)) / rate[ssrc] * 1e9))
-			}
-		}
-	}
-	if len(at) != 2 || at[v.SSRC] == nil || at[a.SSRC] == nil {
-		t.Fatalf("reports of %d tracks, want those of both", len(at))
-	}
-	// Exactly they are related in made-up time: here each packet may have been late.
-	frames, sound := at[v.SSRC](v.Stamp), at[a.SSRC](a.Stamp)
-	if d := frames.Sub(sound); d.Abs() > time.Second {
-		t.Errorf("reports put the tracks %v apart", d)
-	}
-	if d := time.Since(frames); d.Abs() > proxytest.Timeout {
-		t.Errorf("reports are %v off the clock", d)
 	}
 }
 

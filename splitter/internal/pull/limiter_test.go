@@ -90,26 +90,3 @@ func TestSingleFeedReconnectsAtOnce(t *testing.T) {
 		}
 	})
 }
-
-// A source that says goodbye, and sends nothing more, is looked for soon, without waiting for silence.
-func TestByeTriggersReconnect(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		o := newFakeOrigin()
-		o.sdp = sdpHead + sdpH264
-		f := startFeed(t, o, testOptions{})
-		f.addViewer()
-		<-time.After(2 * time.Second)
-		o.mu.Lock()
-		c := o.conns[0]
-		o.mu.Unlock()
-		at := time.Now()
-		c.Write([]byte{'$', 1, 0, 16, 0x80, 201, 0, 1, 0, 0, 0, 42, 0x81, 203, 0, 1, 0, 0, 0, 42}) //nolint:errcheck
-		o.pause(true)
-		<-time.After(150 * time.Millisecond)
-		o.mu.Lock()
-		defer o.mu.Unlock()
-		if n := len(o.dials); n != 2 {
-			t.Errorf("%d dials %v after the goodbye, want a second one", n, time.Since(at))
-		}
-	})
-}

@@ -82,3 +82,37 @@ func TestCorrectedPasswordIsTriedAtOnce(t *testing.T) {
 		}
 	})
 }
+
+// A camera that knows Basic only is pulled with the URL's credentials.
+func TestBasicCredentials(t *testing.T) {
+	f := func(user *url.Userinfo, want bool) {
+		t.Helper()
+		synctest.Test(t, func(t *testing.T) { checkLogin(t, user, want) })
+	}
+	f(url.UserPassword("cam", "s3cret"), true)
+	f(url.UserPassword("cam", "wrong"), false)
+	f(nil, false)
+}
+
+func checkLogin(t *testing.T, user *url.Userinfo, want bool) {
+	o := newFakeOrigin()
+	defer o.close()
+	o.authorization = "Basic Y2FtOnMzY3JldA==" // cam:s3cret
+	up := &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
+		link, err := o.dial(ctx, w)
+		if err == nil {
+			link.URL.User = user
+		}
+		return link, err
+	}}
+	p := newTestSupervisor(up)
+	conn, err := p.describe(t.Context())
+	if (err == nil) != want {
+		t.Errorf("describe with %v: %v", user, err)
+	}
+	if err == nil {
+		conn.close()
+	} else if r := proxy.Refused(err); r.Reason != proxy.OriginRefused {
+		t.Errorf("describe with %v: %v, want %s", user, err, proxy.OriginRefused)
+	}
+}

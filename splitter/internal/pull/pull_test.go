@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"testing"
@@ -304,13 +303,6 @@ func TestMemoryOfWatchedFeedIsBounded(t *testing.T) {
 	proxytest.WaitFor(t, "what nobody needs is collected", func() bool {
 		return media.RetainedBytes() <= 1<<20
 	})
-}
-
-// conn is the newest connection to the origin.
-func (o *fakeOrigin) lastConn() io.Writer {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.conns[len(o.conns)-1]
 }
 
 // watchTCP plays the first track of /cam, and returns what comes after PLAY.

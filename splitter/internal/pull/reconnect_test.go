@@ -1,89 +1,13 @@
 package pull
 
 import (
-	"context"
-	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"weir/proxy"
 	"weir/splitter/internal/live"
 )
-
-// several is an upstream of some origins, called 0, 1 and so on: who is asked is the first
-// that is not down, nor to be avoided.
-type originPool struct {
-	proxy.NoOrigins
-	proxy.Upstream
-	origins           []*fakeOrigin
-	avoided           [][]string // by each dial
-	firstIsOldProcess bool       // the first one is the process before this one, and ends as it is asked
-}
-
-func newOriginPool(n int) *originPool {
-	s := &originPool{}
-	for range n {
-		s.origins = append(s.origins, newFakeOrigin())
-	}
-	return s
-}
-
-func (s *originPool) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
-	s.avoided = append(s.avoided, w.Avoid)
-	for i, o := range s.origins {
-		if name := strconv.Itoa(i); !o.isDown() && !slices.Contains(w.Avoid, name) {
-			link, err := o.dial(ctx, w)
-			link.Origin = name
-			if s.firstIsOldProcess && i == 0 {
-				link.Own, link.Mark = true, "borrowed"
-				o.mu.Lock()
-				o.down = true
-				o.mu.Unlock()
-			}
-			return link, err
-		}
-	}
-	return nil, &proxy.Refusal{Reason: proxy.OriginDown}
-}
-
-// Others is as the balancer's.
-func (s *originPool) Others(_ string, than ...string) bool {
-	if s.firstIsOldProcess {
-		return false // the process before may have the stream from the only one
-	}
-	for i, o := range s.origins {
-		if !o.isDown() && !slices.Contains(than, strconv.Itoa(i)) {
-			return true
-		}
-	}
-	return false
-}
-
-// playing opens a feed of this upstream, with one viewer.
-func (s *originPool) openFeed(t *testing.T, opt testOptions) *openedFeed {
-	for _, o := range s.origins {
-		t.Cleanup(o.close)
-	}
-	f := newNode(t, opt, s).open(t, "/cam")
-	f.addViewer()
-	return f
-}
-
-// sayAll has all origins describe a stream, which they play this often.
-func (s *originPool) setStream(sdp string, interval time.Duration) {
-	for _, o := range s.origins {
-		o.sdp, o.frameInterval = sdp, interval
-	}
-}
-
-func (o *fakeOrigin) isDown() bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.down
-}
 
 // An origin that dies when it is about to play is not the last word on a feed that begins, and neither is the process before
 // this one.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/moment"
 	"weir/proxy/proxytest"
 	"weir/splitter/flow"
 	"weir/splitter/internal/live"
@@ -80,13 +81,95 @@ func TestLeavesDrainingOrigin(t *testing.T) {
 	f("503, and nobody else is there", false, busy, context.DeadlineExceeded)
 }
 
-// elsewhere knows whether there is another origin.
-type fakeOrigins struct {
-	proxy.Upstream
-	proxy.NoOrigins
-	hasOther, gone bool
+// newPull makes a pull by hand, of a video, a sound and a metadata track.
+func newIdleConnection(t *testing.T) *connection {
+	return &connection{sdp: parseSDP(t, sdpThreeTracks), sup: newTestSupervisor(nil), lastPacket: make([]moment.Time, 3)}
 }
 
-func (e *fakeOrigins) Gone(string) bool { return e.gone }
+func TestMediaTimeout(t *testing.T) {
+	start := time.Now()
+	f := func(what string, after time.Duration, want bool, delivered ...time.Duration) {
+		t.Helper()
+		conn := newIdleConnection(t)
+		for i, d := range delivered {
+			if d > 0 {
+				conn.lastPacket[i].Store(start.Add(d))
+			}
+		}
+		if err := conn.checkTimeout(start, start.Add(after)); (err != nil) != want {
+			t.Errorf("%s: %v", what, err)
+		}
+	}
+	const s = time.Second // the silence of newPull
+	f("nothing yet", s, false)
+	f("nothing for too long", s+1, true)
+	f("all flows", 100*s, false, 100*s, 100*s, 100*s)
+	f("some tracks never came", 100*s, false, 100*s, 0, 0)
+	f("all stopped", 100*s+1, true, 99*s, 99*s, 99*s)
+	f("video stopped", 102*s+1, true, 100*s, 102*s, 102*s)
+	f("video pauses", 102*s, false, 100*s, 102*s, 102*s)
+	f("sound stopped", 102*s+1, true, 102*s, 100*s, 102*s)
+	f("metadata stopped", 200*s, false, 200*s, 200*s, 1*s)
+}
 
-func (e *fakeOrigins) Others(string, ...string) bool { return e.hasOther }
+// A source that falls silent, or says nothing from the start, is lost in time.
+func TestWatchDetectsLostSource(t *testing.T) {
+	f := func(what string, set func(o *fakeOrigin), after func(o *fakeOrigin), soonest, latest time.Duration) {
+		t.Helper()
+		synctest.Test(t, func(t *testing.T) {
+			o := newFakeOrigin()
+			o.sdp = sdpHead + sdpH264
+			set(o)
+			conn, err := o.supervisor().describe(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			in := flow.NewPool(0, 0).New(conn.sdp)
+			if err := errors.Join(conn.setUp(t.Context()), conn.play(t.Context(), in)); err != nil {
+				t.Fatal(err)
+			}
+			start := time.Now()
+			go after(o)
+			err = conn.watch(t.Context())
+			if took := time.Since(start); err == nil || took < soonest || took > latest {
+				t.Errorf("%s: lost after %v (%v), want %v to %v", what, took, err, soonest, latest)
+			}
+			conn.close()
+			in.End(time.Now())
+			o.close()
+		})
+	}
+	nothing := func(*fakeOrigin) {}
+	f("mute", func(o *fakeOrigin) { o.sendsNothing = true }, nothing, time.Second, 1500*time.Millisecond)
+	f("a picture every 10 s", func(o *fakeOrigin) { o.frameInterval = 10 * time.Second }, nothing, time.Second, 1500*time.Millisecond)
+	f("plays for a minute and hangs up", nothing, func(o *fakeOrigin) { <-time.After(time.Minute); o.kill(true) }, time.Minute, time.Minute+time.Second)
+	f("changes its SSRC, and plays on", nothing, func(o *fakeOrigin) {
+		<-time.After(7 * time.Second)
+		o.sendOtherSSRC(40)
+		<-time.After(10 * time.Second)
+		o.kill(true)
+	}, 17*time.Second, 17100*time.Millisecond)
+}
+
+// A source that says goodbye, and sends nothing more, is looked for soon, without waiting for silence.
+func TestByeTriggersReconnect(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := newFakeOrigin()
+		o.sdp = sdpHead + sdpH264
+		f := startFeed(t, o, testOptions{})
+		f.addViewer()
+		<-time.After(2 * time.Second)
+		o.mu.Lock()
+		c := o.conns[0]
+		o.mu.Unlock()
+		at := time.Now()
+		c.Write([]byte{'$', 1, 0, 16, 0x80, 201, 0, 1, 0, 0, 0, 42, 0x81, 203, 0, 1, 0, 0, 0, 42}) //nolint:errcheck
+		o.pause(true)
+		<-time.After(150 * time.Millisecond)
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		if n := len(o.dials); n != 2 {
+			t.Errorf("%d dials %v after the goodbye, want a second one", n, time.Since(at))
+		}
+	})
+}

@@ -299,29 +299,3 @@ func TestVideoPlaysWithoutAudioRendition(t *testing.T) {
 		}
 	})
 }
-
-// What is in memory of a playlist has a limit, however large its segments are.
-func TestSegmentMemoryIsBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l, got := newPlaylistFollower(nil), make(chan *segment, 10)
-		get := func(context.Context) (*segment, error) { return &segment{data: make([]byte, maxSegmentBytes-1)}, nil }
-		ctx, end := context.WithCancel(t.Context())
-		go func() {
-			defer close(got)
-			for s, err := l.withBudget(ctx, get); err == nil; s, err = l.withBudget(ctx, get) {
-				got <- s
-			}
-		}()
-		synctest.Wait()
-		if len(got) != 2 {
-			t.Errorf("%d segments are in memory", len(got))
-		}
-		l.release(<-got)
-		synctest.Wait()
-		if len(got) != 2 {
-			t.Errorf("%d segments are in memory when one has been played", len(got))
-		}
-		end()
-		synctest.Wait()
-	})
-}

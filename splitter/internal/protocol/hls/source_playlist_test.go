@@ -7,102 +7,15 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"net/url"
 	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"weir/proxy"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
-	"weir/splitter/internal/fetch"
-	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
 )
-
-// A handled request is answered without a network, so that time can be made up.
-type handlerTransport struct{ http.Handler }
-
-// RoundTrip implements http.RoundTripper.
-func (h handlerTransport) RoundTrip(req *http.Request) (*http.Response, error) {
-	w := httptest.NewRecorder()
-	h.ServeHTTP(w, req)
-	if err := req.Context().Err(); err != nil {
-		return nil, err
-	}
-	res := w.Result()
-	res.Request = req
-	return res, nil
-}
-
-// A counter is a Sink that ends the source when it has had enough packets of a transport stream.
-type tsSink struct {
-	livetest.TSSink
-	got    []int
-	last   time.Time
-	maxGap time.Duration // the longest time without a packet
-	limit  int
-	cancel context.CancelFunc
-}
-
-func (c *tsSink) Packet(_ int, pkt []byte, now time.Time) {
-	if !c.last.IsZero() {
-		c.maxGap = max(c.maxGap, now.Sub(c.last))
-	}
-	c.last = now
-	if c.got = append(c.got, livetest.TSNumbers(pkt[rtp.HeaderLen:])...); len(c.got) >= c.limit {
-		c.cancel()
-	}
-}
-func (*tsSink) Lost(int) {}
-
-// A site has a live playlist at /list, whose segments last for two seconds, and are named by their numbers.
-type playlistServer struct {
-	start time.Time
-	http.ServeMux
-}
-
-// newest is the number of the segment that was listed last.
-func (s *playlistServer) newest() int { return 3 + int(time.Since(s.start)/(2*time.Second)) }
-
-func (s *playlistServer) writePlaylist(w http.ResponseWriter, newest int, before string) {
-	fmt.Fprintf(w, "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXT-X-MEDIA-SEQUENCE:%d\n%s", newest-3, before)
-	for i := newest - 3; i <= newest; i++ {
-		fmt.Fprintf(w, "#EXTINF:2,\n/%d\n", i)
-	}
-}
-
-// scene is a segment, with a packet and its clock every 100 ms.
-func tsSegment(n int) (ts []byte) {
-	for i := 2000 * n; i < 2000*n+2000; i += 100 {
-		ts = append(ts, livetest.TSPackets(i, 1)...)
-		ts[len(ts)-tsrtp.PacketSize+7] = byte(i * 90 >> 17)
-	}
-	return ts
-}
-
-func (s *playlistServer) serveSegment(w http.ResponseWriter, r *http.Request) {
-	n := 0
-	if _, err := fmt.Sscanf(r.URL.Path, "/%d", &n); err != nil {
-		http.NotFound(w, r)
-		return
-	}
-	w.Write(tsSegment(n)) //nolint:errcheck // it is kept in memory
-}
-
-// open opens the site's playlist. Its requests end with a context.
-func (s *playlistServer) open(t *testing.T, ctx context.Context, end context.CancelFunc) live.Source {
-	t.Helper()
-	w := fetch.NewClient(&proxy.Link{URL: &url.URL{Scheme: "http", Host: "tv.example", Path: "/list"}}, nil)
-	w.HTTP.Transport = handlerTransport{s}
-	res, err := w.Get(ctx, w.Link.URL, nil)
-	proxytest.Must(t, err)
-	source, err := openPlaylist(ctx, newPlaylistFollower(w), end, res, res.Body)
-	proxytest.Must(t, err)
-	return source
-}
 
 // Live playlists play on, however odd their servers are.
 func TestMisbehavingPlaylistServers(t *testing.T) {
@@ -271,5 +184,31 @@ func TestReconnectRepeatsNoSegment(t *testing.T) {
 		f(998, 999, 1000)
 		newest = 3 // it has begun anew
 		f(1, 2, 3)
+	})
+}
+
+// What is in memory of a playlist has a limit, however large its segments are.
+func TestSegmentMemoryIsBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, got := newPlaylistFollower(nil), make(chan *segment, 10)
+		get := func(context.Context) (*segment, error) { return &segment{data: make([]byte, maxSegmentBytes-1)}, nil }
+		ctx, end := context.WithCancel(t.Context())
+		go func() {
+			defer close(got)
+			for s, err := l.withBudget(ctx, get); err == nil; s, err = l.withBudget(ctx, get) {
+				got <- s
+			}
+		}()
+		synctest.Wait()
+		if len(got) != 2 {
+			t.Errorf("%d segments are in memory", len(got))
+		}
+		l.release(<-got)
+		synctest.Wait()
+		if len(got) != 2 {
+			t.Errorf("%d segments are in memory when one has been played", len(got))
+		}
+		end()
+		synctest.Wait()
 	})
 }

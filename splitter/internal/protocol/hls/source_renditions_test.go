@@ -3,9 +3,6 @@ package hls
 import (
 	"bytes"
 	"context"
-	"crypto/aes"
-	"crypto/cipher"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -14,58 +11,10 @@ import (
 	"testing"
 	"time"
 
-	"weir/proxy"
 	"weir/proxy/proxytest"
-	"weir/proxy/proxytest/cliptest"
 	"weir/proxy/rtp"
-	"weir/splitter/internal/fetch"
 	"weir/splitter/internal/format/bmff"
-	"weir/splitter/internal/live"
-	"weir/splitter/internal/live/livetest"
-	"weir/splitter/mp4"
-	"weir/splitter/mpegts"
 )
-
-// A show is the clip as fragmented MP4, in segments that begin with key frames.
-type fmp4Clip struct {
-	init     *mp4.InitSegment
-	segments [][][]byte // the fragments of each
-}
-
-func newFMP4Clip(t testing.TB) (s fmp4Clip) {
-	t.Helper()
-	file := livetest.Clip(t)
-	r := &cliptest.Recorder{}
-	proxytest.Must(t, mpegts.NewDemuxer(r).Demux(file))
-	p, err := mp4.New(&r.Clip, r.Media)
-	proxytest.Must(t, err)
-	begin := p.Newest()
-	for p.Work(1000) {
-	}
-	p.Close()
-	for f := begin.Next(t.Context()); f != nil; f = f.Next(t.Context()) {
-		if s.init = f.Head; f.Key {
-			s.segments = append(s.segments, nil)
-		}
-		last := &s.segments[len(s.segments)-1]
-		*last = append(*last, f.Bytes)
-	}
-	return s
-}
-
-var aesKey, testIV = []byte("sixteen letters!"), append(make([]byte, 15), 7)
-
-// lock encrypts as live playlists have it.
-func encryptSegment(b, key, iv []byte) []byte {
-	n := aes.BlockSize - len(b)%aes.BlockSize
-	b = slices.Concat(b, bytes.Repeat([]byte{byte(n)}, n))
-	block, err := aes.NewCipher(key)
-	if err != nil {
-		panic(err)
-	}
-	cipher.NewCBCEncrypter(block, iv).CryptBlocks(b, b)
-	return b
-}
 
 // heard is what has come of a medium.
 type trackStats struct {
@@ -153,12 +102,6 @@ func TestFMP4Playlists(t *testing.T) {
 	f("apart", append(samples(n-holdBack-1), played...)) // sound may stand in the segment before
 }
 
-// openURL opens the playlist at a URL. The connection is closed when ctx is done.
-func openURL(t *testing.T, ctx context.Context, from string) (live.Source, error) {
-	t.Helper()
-	return fetch.Open(ctx, fetch.NewClient(livetest.Dial(t, ctx, from), nil), []fetch.Format{Format})
-}
-
 // listen plays a source until there is some of two media.
 func playTwoTracks(t *testing.T, from string) []trackStats {
 	t.Helper()
@@ -182,45 +125,6 @@ func playTwoTracks(t *testing.T, from string) []trackStats {
 	cancel()
 	<-done
 	return media
-}
-
-// A transport stream in encrypted segments is read with the key that the playlist names. What somebody sells the keys of is refused
-// by its name.
-func TestEncryptedSegments(t *testing.T) {
-	mux := http.NewServeMux()
-	list := func(key string) http.HandlerFunc {
-		return func(w http.ResponseWriter, _ *http.Request) {
-			fmt.Fprintf(w, "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXT-X-MEDIA-SEQUENCE:7\n#EXT-X-KEY:%s\n#EXTINF:2,\nseven\n", key)
-		}
-	}
-	file := func(b []byte) http.HandlerFunc {
-		return func(w http.ResponseWriter, _ *http.Request) { w.Write(b) } //nolint:errcheck // the source may have gone
-	}
-	mux.Handle("/open", list(`METHOD=AES-128,URI="key"`))
-	mux.Handle("/login", list(`METHOD=AES-128,URI="page"`))
-	mux.Handle("/film", list(`METHOD=AES-128,URI="long"`))
-	mux.Handle("/sold", list("METHOD=SAMPLE-AES,URI=\"skd://1\",KEYFORMAT=\"com.apple.streamingkeydelivery\"\n#EXT-X-KEY:METHOD=SAMPLE-AES-CTR,KEYFORMAT=\"urn:uuid:EDEF8BA9-79D6-4ACE-A3C8-27DCD51D21ED\""))
-	mux.Handle("/key", file(aesKey))
-	mux.Handle("/page", file([]byte("<html>")))
-	mux.Handle("/long", file(make([]byte, maxKeyBytes+1)))
-	mux.Handle("/seven", file(encryptSegment(livetest.TSPackets(0, 30), aesKey, testIV)))
-	server := httptest.NewServer(mux)
-	defer server.Close()
-	if got, err := readTS(t, server.URL+"/open", 30); err != nil || !slices.Equal(got, livetest.Sequence(0, 30)) {
-		t.Errorf("%v, %v", got, err)
-	}
-	f := func(path, want string) {
-		t.Helper()
-		_, err := openURL(t, t.Context(), server.URL+path)
-		if r := (*proxy.Refusal)(nil); !errors.As(err, &r) || r.Reason != proxy.OriginBad || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v, want %q", path, err, want)
-		}
-	}
-	f("/login", "has 6 bytes")
-	if _, err := openURL(t, t.Context(), server.URL+"/film"); err == nil || !strings.Contains(err.Error(), "key: too large") {
-		t.Errorf("a key without an end: %v", err)
-	}
-	f("/sold", "SAMPLE-AES for FairPlay, SAMPLE-AES-CTR for Widevine")
 }
 
 // Where an encoder begins anew, as for an advertisement, time goes on, and sound stays with its pictures.
@@ -272,10 +176,4 @@ func TestDamagedSegments(t *testing.T) {
 			t.Error("what has come of a segment is not played")
 		}
 	}
-}
-
-func readTS(t *testing.T, from string, packets int) ([]int, error) {
-	s, err := openURL(t, t.Context(), from)
-	proxytest.Must(t, err)
-	return livetest.ReadTS(t.Context(), s, packets)
 }

@@ -3,6 +3,7 @@ package rtsp
 import (
 	"cmp"
 	"context"
+	"net"
 	"testing"
 	"time"
 
@@ -87,4 +88,35 @@ func metricValue(t testing.TB, s *Server, name string) float64 {
 	}
 	t.Fatalf("no metric %s", name)
 	return 0
+}
+
+// observations is how often one of the splitter's histograms was given something.
+func sampleCount(t testing.TB, s *Server, name string) uint64 {
+	t.Helper()
+	families, err := s.cfg.Metrics.(*prometheus.Registry).Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, f := range families {
+		if f.GetName() == "weir_splitter_"+name {
+			if len(f.GetMetric()) != 1 || len(f.GetMetric()[0].GetLabel()) != 0 {
+				t.Errorf("%s has labels", name)
+			}
+			return f.GetMetric()[0].GetHistogram().GetSampleCount()
+		}
+	}
+	t.Fatalf("no metric %s", name)
+	return 0
+}
+
+// An addressed is a pipe's end that has a viewer's address.
+type pipeConn struct{ net.Conn }
+
+func (pipeConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(10, 0, 0, 1), Port: 1} }
+
+// hasStopped reports whether the session's place in the flow is nowhere.
+func (s *session) hasStopped() bool {
+	stopped := s.Reader
+	stopped.Stop()
+	return s.Reader == stopped
 }

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/pion/rtcp"
-	"github.com/prometheus/client_golang/prometheus"
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
@@ -93,25 +92,6 @@ func TestReceiverReports(t *testing.T) {
 	if n := sampleCount(t, r.s, "viewer_rtt_seconds"); n != 1 {
 		t.Errorf("viewer_rtt_seconds has %d observations, want 1", n)
 	}
-}
-
-// observations is how often one of the splitter's histograms was given something.
-func sampleCount(t testing.TB, s *Server, name string) uint64 {
-	t.Helper()
-	families, err := s.cfg.Metrics.(*prometheus.Registry).Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, f := range families {
-		if f.GetName() == "weir_splitter_"+name {
-			if len(f.GetMetric()) != 1 || len(f.GetMetric()[0].GetLabel()) != 0 {
-				t.Errorf("%s has labels", name)
-			}
-			return f.GetMetric()[0].GetHistogram().GetSampleCount()
-		}
-	}
-	t.Fatalf("no metric %s", name)
-	return 0
 }
 
 // What viewers send over TCP costs no memory and holds nobody up, whatever it is.

@@ -14,11 +14,6 @@ import (
 	"weir/proxy/wire"
 )
 
-// An addressed is a pipe's end that has a viewer's address.
-type pipeConn struct{ net.Conn }
-
-func (pipeConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(10, 0, 0, 1), Port: 1} }
-
 // Nobody who asks for what is there is held up. gortsplib's server had every SETUP of GStreamer wait for a second.
 func TestGStreamerSetupIsNotDelayed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

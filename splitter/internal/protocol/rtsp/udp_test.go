@@ -4,132 +4,14 @@ import (
 	"net"
 	"net/netip"
 	"runtime"
-	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
-	"github.com/pion/rtcp"
-
-	"weir/proxy"
 	"weir/proxy/proxytest"
 	"weir/proxy/rtp"
 	"weir/proxy/udp"
-	"weir/proxy/wire"
-	"weir/splitter/flow"
 	"weir/splitter/internal/netio"
 )
-
-// A udpRig is a viewer over UDP and the feed that it watches.
-type udpFixture struct {
-	s          *Server
-	cam        *proxytest.Camera
-	feed       *liveStream
-	session    *session
-	conn       *conn
-	sent       atomic.Int64     // bytes that the connection was told of
-	startPoint *flow.StartPoint // of the last play
-
-	rtp, rtcp [2]*net.UDPConn // the viewer's, by track
-}
-
-func newUDPFixture(t *testing.T, addr string) *udpFixture {
-	t.Helper()
-	r := &udpFixture{s: startTestServer(t, testOptions{UDP: addr})}
-	r.feed, r.cam = openCameraFeed(t, r.s, time.Now())
-	_, server := smallBufferPair(t)
-	v := &proxy.Viewer{Path: "/cam"}
-	r.conn = newConn(r.s, proxy.NewRTSPConn(server, &wire.Request{}, v, server, func(n int) { r.sent.Add(int64(n)) }))
-	ticket, _ := r.s.cfg.Gate.Admit(t.Context(), v)
-	r.session = newSession(r.feed, r.conn, nil, ticket)
-	r.session.udp = newUDPTarget(2)
-	for i := range 2 {
-		r.session.setUp(i, 2*i)
-		r.rtp[i], r.session.udp.rtp[i] = listenLoopback(t)
-		r.rtcp[i], r.session.udp.rtcp[i] = listenLoopback(t)
-	}
-	t.Cleanup(func() { r.session.stop(stateEnded); r.waitPacer(t) })
-	return r
-}
-
-func listenLoopback(t *testing.T) (*net.UDPConn, *net.UDPAddr) {
-	t.Helper()
-	c, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	c.SetReadBuffer(4 << 20) //nolint:errcheck // less may do
-	t.Cleanup(func() { c.Close() })
-	return c, c.LocalAddr().(*net.UDPAddr)
-}
-
-// play begins as signalling does.
-func (r *udpFixture) play() {
-	r.startPoint = r.feed.Flow.FindStart(r.s.cfg.Start, time.Now())
-	r.session.start(r.startPoint)
-}
-
-// ended waits until nothing works for the session any more.
-func (r *udpFixture) waitPacer(t *testing.T) {
-	t.Helper()
-	done := make(chan struct{})
-	go func() { defer close(done); r.conn.work.Wait() }()
-	select {
-	case <-done:
-	case <-time.After(proxytest.Timeout):
-		t.Fatal("the pacing does not end")
-	}
-}
-
-// get returns the next datagram, nil if none comes.
-func readDatagram(c *net.UDPConn) []byte { return readDatagramWithin(c, proxytest.Timeout) }
-
-// within returns the next datagram, nil if none comes for so long.
-func readDatagramWithin(c *net.UDPConn, d time.Duration) []byte {
-	c.SetReadDeadline(time.Now().Add(d)) //nolint:errcheck // the read says it
-	b := make([]byte, 2048)
-	n, err := c.Read(b)
-	if err != nil {
-		return nil
-	}
-	return b[:n]
-}
-
-// drain returns what has come already.
-func drain(t *testing.T, c *net.UDPConn) (pkts [][]byte) {
-	t.Helper()
-	c.SetReadDeadline(time.Time{}) //nolint:errcheck // it does not wait
-	raw, err := c.SyscallConn()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for {
-		b, n := make([]byte, 2048), 0
-		var none error
-		if err := raw.Read(func(fd uintptr) bool {
-			n, _, none = syscall.Recvfrom(int(fd), b, syscall.MSG_DONTWAIT)
-			return true
-		}); err != nil {
-			t.Fatal(err)
-		}
-		if none != nil {
-			return pkts
-		}
-		pkts = append(pkts, b[:n])
-	}
-}
-
-// small sends a picture of small packets: a socket has room for hundreds, whoever reads it when.
-func (r *udpFixture) sendSmallFrame(key bool, packets int) {
-	r.cam.TS[0] += 3600
-	kind := byte(0x41)
-	if key {
-		kind = 0x65
-	}
-	for n := range packets {
-		r.cam.Send(0, time.Now(), n == packets-1, kind, 1, 2, 3)
-	}
-}
 
 // A start burst comes in order and complete, and never faster than 64 packets in
 // 5 ms, whatever is published meanwhile.
@@ -411,26 +293,6 @@ func TestLargeBurstIsComplete(t *testing.T) {
 		}
 		expectBye(t, r, i)
 	}
-}
-
-// getsGoodbye fails unless a report with a goodbye comes on a track's RTCP port.
-func expectBye(t *testing.T, r *udpFixture, track int) {
-	t.Helper()
-	for b := readDatagram(r.rtcp[track]); b != nil; b = readDatagram(r.rtcp[track]) {
-		packets, err := rtcp.Unmarshal(b)
-		if err != nil {
-			t.Fatal(err)
-		}
-		bye, ok := packets[len(packets)-1].(*rtcp.Goodbye)
-		if !ok {
-			continue
-		}
-		if len(packets) != 3 || len(bye.Sources) != 1 || bye.Sources[0] != r.feed.Flow.SSRC(track) {
-			t.Errorf("track %d: last came %v, want a goodbye of %08x behind a report", track, packets, r.feed.Flow.SSRC(track))
-		}
-		return
-	}
-	t.Errorf("track %d: no goodbye", track)
 }
 
 // A feed that ends says so on the RTCP port of each track that plays, behind a

@@ -7,7 +7,6 @@ import (
 	"io"
 	"math"
 	"net"
-	"net/url"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -16,36 +15,8 @@ import (
 	"weir/proxy"
 	"weir/proxy/proxytest"
 	"weir/proxy/rtp"
-	"weir/proxy/wire"
-	"weir/splitter/internal/vod"
 	"weir/splitter/internal/vod/vodtest"
 )
-
-// openRecording opens a splitter with a film that another one plays to it over RTSP. It returns how often that was dialled.
-func newRecordingFixture(t *testing.T, mode string) (edge, origin *vodFixture) {
-	t.Helper()
-	origin = newVODFixture(t, "")
-	edge = &vodFixture{streams: &proxytest.Upstream{DialFunc: origin.dialer(t)}}
-	library, err := vod.New(vod.Options{Titles: []string{"/film=rtsp:///film" + mode}}, edge.streams, proxytest.Logger(t))
-	proxytest.Must(t, err)
-	edge.Server = startTestServer(t, testOptions{VOD: library})
-	return edge, origin
-}
-
-// plays is the way to what a cinema plays over RTSP.
-func (c *vodFixture) dialer(t *testing.T) func(context.Context, proxy.DialRequest) (*proxy.Link, error) {
-	return func(_ context.Context, w proxy.DialRequest) (*proxy.Link, error) {
-		near, far := net.Pipe()
-		first := &wire.Request{Method: "OPTIONS", URL: "rtsp://origin" + w.Path}
-		proxytest.Go(t, func(ctx context.Context) {
-			c.ServeRTSP(ctx, proxy.NewRTSPConn(pipeConn{far}, first, &proxy.Viewer{Path: w.Path}, nil, nil))
-		})
-		return &proxy.Link{Conn: near, URL: &url.URL{Scheme: "rtsp", Host: "origin", Path: w.Path}, Origin: "one", Fail: func(error) {}}, nil
-	}
-}
-
-// playing is how many viewers a cinema has, each of which is a session.
-func (c *vodFixture) viewerCount() int { return c.cfg.Feeds.Status().Viewers }
 
 // Viewers of a recording are exactly where they want to be, as those of a film are. The origin plays it once for all who follow.
 func TestRecordingOnDemand(t *testing.T) {

@@ -12,25 +12,6 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// hear gets so many bytes of an endless answer, whose body is open until the test ends.
-func readStream(t testing.TB, url string, n int, headers ...string) (*http.Response, []byte) {
-	t.Helper()
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
-	proxytest.Must(t, err)
-	for i := 0; i < len(headers); i += 2 {
-		req.Header.Set(headers[i], headers[i+1])
-	}
-	res, err := http.DefaultClient.Do(req)
-	proxytest.Must(t, err)
-	t.Cleanup(func() { res.Body.Close() })
-	b := make([]byte, n)
-	if res.StatusCode == http.StatusOK {
-		_, err = io.ReadFull(res.Body, b)
-		proxytest.Must(t, err)
-	}
-	return res, b
-}
-
 // The sound of a camera plays in radios: all of them get the same frames, for one pull, and are viewers like others.
 func TestAudioStreamOfCamera(t *testing.T) {
 	t.Parallel()

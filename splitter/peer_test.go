@@ -1,12 +1,9 @@
 package splitter_test
 
 import (
-	"context"
-	"errors"
 	"net"
 	"net/url"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -15,54 +12,7 @@ import (
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
 	"weir/proxy/rtspclient"
-	"weir/splitter"
 )
-
-// via is an upstream that asks another edge, until that one has failed.
-type peerUpstream struct {
-	proxy.Upstream
-	addr     string // host:port
-	failures atomic.Int64
-}
-
-func (v *peerUpstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
-	if w.Direct || w.Origin != "" || v.failures.Load() > 0 {
-		return v.Upstream.DialRTSP(ctx, w)
-	}
-	c, err := (&net.Dialer{}).DialContext(ctx, "tcp", v.addr)
-	if err != nil {
-		return nil, err
-	}
-	return &proxy.Link{Conn: c, URL: &url.URL{Scheme: "rtsp", Host: v.addr, Path: w.Path}, Origin: "edge a", Mark: edgetest.PeerToken,
-		Fail: v.fail}, nil
-}
-
-// fail counts what another edge did wrong. That it has too little of the machine, or that the
-// one who asks it gives up, is none of that.
-func (v *peerUpstream) fail(err error) {
-	if !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, context.Canceled) {
-		v.failures.Add(1)
-	}
-}
-
-// elsewhere is a cluster in which another edge owns everything.
-type remoteOwner struct{ proxy.Peers }
-
-func (remoteOwner) Owner(string) (string, bool) { return "a", false }
-
-// newPeer runs an edge that others may ask.
-func startPeer(t testing.TB, o splitter.Options, up proxy.Upstream, peers proxy.Peers) *edge {
-	t.Helper()
-	e := newUnstartedEdge(t, o, proxy.Env{Next: proxy.Refuse, Upstream: up, Gate: proxy.Open, Peers: peers})
-	extendTimeouts(e.Splitter, o)
-	e.stopSplitter = proxytest.Background(t, e.Splitter.Run)
-	f, stop := edgetest.PeerFront(t, e.Splitter)
-	e.url, e.httpAddr, e.stopFront = "rtsp://"+f.RTSPAddr().String(), f.HTTPAddr().String(), stop
-	return e
-}
-
-// host is where the edge is, as host:port.
-func (e *edge) rtspAddr() string { return strings.TrimPrefix(e.url, "rtsp://") }
 
 // A camera that dies behind another edge says nothing of that edge, which goes on to be
 // asked for others.

@@ -2,104 +2,19 @@ package splitter_test
 
 import (
 	"bytes"
-	"context"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/coder/websocket"
 
 	"weir/proxy"
-	"weir/proxy/front"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
-	"weir/proxy/proxytest/edgetest"
-	"weir/splitter"
 )
-
-// A files is the next rung, with what an HTTP origin has.
-type fileMode struct {
-	content map[string]string
-	hangs   bool // the origin does not answer
-	delay   time.Duration
-
-	mu        sync.Mutex
-	requested []string
-}
-
-func (f *fileMode) ServeRTSP(_ context.Context, c *proxy.RTSPConn) { c.Close() }
-
-func (f *fileMode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	f.mu.Lock()
-	f.requested = append(f.requested, r.URL.Path)
-	f.mu.Unlock()
-	if f.hangs {
-		<-r.Context().Done()
-		return
-	}
-	select {
-	case <-time.After(f.delay):
-	case <-r.Context().Done():
-		return
-	}
-	text, ok := f.content[r.URL.Path]
-	if !ok {
-		w.Header().Set("X-Origin", "yes")
-		http.Error(w, "the origin has no such file", http.StatusNotFound)
-		return
-	}
-	io.WriteString(w, text) //nolint:errcheck // the test sees it
-}
-
-func (f *fileMode) count(path string) (n int) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for _, p := range f.requested {
-		if p == path {
-			n++
-		}
-	}
-	return n
-}
-
-// newWeb runs an edge for HTTP until the test ends, with another rung behind it.
-func startHTTPEdge(t testing.TB, o splitter.Options, next proxy.Handler, gate proxy.Admitter) (e *edge, url string, origin *origintest.Origin) {
-	t.Helper()
-	origin = edgetest.Origin(t, origintest.Options{})
-	e = newUnstartedEdge(t, o, proxy.Env{Next: next, Upstream: newBalancer(t, origin.URL()), Gate: gate, Peers: proxy.Alone})
-	extendTimeouts(e.Splitter, o)
-	if f, ok := next.(*fileMode); ok && !f.hangs && f.delay == 0 {
-		e.SetFileTimeout(proxytest.Timeout)
-	}
-	e.stopSplitter = proxytest.Background(t, e.Splitter.Run)
-	f, stop := edgetest.Front(t, front.Options{HTTP: "127.0.0.1:0"}, e.Splitter, gate)
-	e.stopFront = stop
-	return e, "http://" + f.HTTPAddr().String(), origin
-}
-
-// get asks as a browser does for a page. The body is open until the test ends.
-func get(t testing.TB, url string) *http.Response {
-	t.Helper()
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
-	proxytest.Must(t, err)
-	req.Header.Set("Accept", "text/html,*/*;q=0.8")
-	res, err := http.DefaultClient.Do(req)
-	proxytest.Must(t, err)
-	t.Cleanup(func() { res.Body.Close() })
-	return res
-}
-
-func readBody(t testing.TB, res *http.Response) string {
-	t.Helper()
-	b, err := io.ReadAll(res.Body)
-	proxytest.Must(t, err)
-	return string(b)
-}
 
 // Twenty who watch in browsers get the same bytes, and cost the origin one pull. Each is a viewer with a place of
 // its own, and who has left is none any more.

@@ -3,8 +3,7 @@ package splitter_test
 import (
 	"bytes"
 	"encoding/binary"
-	"fmt"
-	"net"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -13,6 +12,8 @@ import (
 	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/rtp"
+	"weir/proxy/rtspclient"
 	"weir/proxy/wire"
 	"weir/splitter"
 )
@@ -177,42 +178,80 @@ func TestReceiverReportsInStatus(t *testing.T) {
 	}
 }
 
-// counter is the value of a counter of the edge.
-func (e *edge) counterValue(t testing.TB, name string) float64 {
-	t.Helper()
-	families, err := e.reg.Gather()
+// Sender reports come with the start, and relate the tracks by one clock.
+func TestSenderReports(t *testing.T) {
+	t.Parallel()
+	origin := edgetest.Origin(t, origintest.Options{})
+	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
+	before := edgetest.Watch(t, e.url+clockPath, "tcp")
+	proxytest.WaitFor(t, "the feed's clock has settled", func() bool { return len(before.Reports()) >= 2 })
+	for _, transport := range []string{"tcp", "udp"} {
+		w := edgetest.Watch(t, e.url+clockPath, transport)
+		waitPackets(t, 0, 10, w)
+		checkTrackSync(t, w, before)
+	}
+}
+
+// The very first viewer has his reports soon after PLAY: before three seconds of pictures.
+// In made-up time it is one, see package splitter's TestSenderReports.
+func TestFirstSenderReports(t *testing.T) {
+	t.Parallel()
+	proxytest.Tries(t, 3, firstSenderReports) // an origin that has paused sends seconds at once
+}
+
+func firstSenderReports(t testing.TB) {
+	origin := edgetest.Origin(t, origintest.Options{})
+	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
+	var frames, before atomic.Int64
+	w, err := edgetest.Open(rtspclient.Options{URL: e.url + clockPath, OnPacket: func(track int, p []byte) {
+		if track == 0 && rtp.Marker(p) {
+			frames.Add(1)
+		}
+	}, OnRTCP: func(int, []byte) { before.CompareAndSwap(0, 1+frames.Load()) }})
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, f := range families {
-		if f.GetName() == name {
-			return f.GetMetric()[0].GetCounter().GetValue()
-		}
+	defer w.Leave()
+	proxytest.WaitFor(t, "reports of both tracks", func() bool { return len(w.Reports()) >= 2 })
+	if n := before.Load() - 1; n > 3*25 {
+		t.Errorf("%d pictures came before the first report", n)
 	}
-	t.Fatalf("no metric %s", name)
-	return 0
+	checkTrackSync(t, w, w)
 }
 
-// udpPair binds an RTCP port whose lower neighbour is free, and returns the lower.
-func listenUDPPair(t testing.TB) (rtcp *net.UDPConn, rtp int) {
+// related checks that a viewer's reports put packets of both tracks that came together at
+// about the same time of one clock. order is a viewer over TCP, who sees what came together.
+func checkTrackSync(t testing.TB, w, order *edgetest.Watcher) {
 	t.Helper()
-	for range 100 {
-		a, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
-		if err != nil {
-			t.Fatal(err)
+	proxytest.WaitFor(t, "reports of both tracks", func() bool { return len(w.Reports()) >= 2 })
+	waitPackets(t, 1, 1, order)
+	audio, video := order.Received(1), order.Received(0)
+	a := audio[len(audio)-1]
+	v := video[0]
+	for _, p := range video {
+		if p.At.Before(a.At) {
+			v = p
 		}
-		port := a.LocalAddr().(*net.UDPAddr).Port
-		b, err := net.ListenPacket("udp4", fmt.Sprintf("127.0.0.1:%d", port+1))
-		if err != nil || port%2 == 1 {
-			a.Close()
-			if err == nil {
-				b.Close()
-			}
-			continue
-		}
-		t.Cleanup(func() { a.Close(); b.Close() })
-		return b.(*net.UDPConn), port
 	}
-	t.Fatal("no free pair of ports")
-	return nil, 0
+	rate := map[uint32]float64{v.SSRC: 90000, a.SSRC: 48000}
+	at := map[uint32]func(ts uint32) time.Time{}
+	for _, r := range w.Reports() {
+		if r[1] == 200 {
+			ssrc, ntp, ref := binary.BigEndian.Uint32(r[4:]), rtp.FromNTP(binary.BigEndian.Uint64(r[8:])), binary.BigEndian.Uint32(r[16:])
+			at[ssrc] = func(ts uint32) time.Time {
+				return ntp.Add(time.Duration(float64(int32(ts-ref)) / rate[ssrc] * 1e9))
+			}
+		}
+	}
+	if len(at) != 2 || at[v.SSRC] == nil || at[a.SSRC] == nil {
+		t.Fatalf("reports of %d tracks, want those of both", len(at))
+	}
+	// Exactly they are related in made-up time: here each packet may have been late.
+	frames, sound := at[v.SSRC](v.Stamp), at[a.SSRC](a.Stamp)
+	if d := frames.Sub(sound); d.Abs() > time.Second {
+		t.Errorf("reports put the tracks %v apart", d)
+	}
+	if d := time.Since(frames); d.Abs() > proxytest.Timeout {
+		t.Errorf("reports are %v off the clock", d)
+	}
 }

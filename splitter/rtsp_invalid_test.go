@@ -1,60 +1,18 @@
 package splitter_test
 
 import (
-	"fmt"
 	"math/rand/v2"
+	"net"
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
 	"weir/proxy/wire"
+	"weir/splitter"
 )
-
-// A talker says over one connection what no player would, in whole lines of a header.
-type rawClient struct{ *proxytest.Player }
-
-func dialRaw(t testing.TB, e *edge) rawClient {
-	t.Helper()
-	return rawClient{proxytest.Dial(t, e.url)}
-}
-
-// ask returns the answer; one of code 0 if the connection has ended instead.
-func (c rawClient) roundTrip(method, url string, header ...string) *wire.Response {
-	c.send(method, url, header...)
-	res, err := c.TryReadResponse()
-	if err != nil {
-		return &wire.Response{}
-	}
-	return res
-}
-
-// say sends a request. That the connection has ended shows at the next read.
-func (c rawClient) send(method, url string, header ...string) {
-	c.CSeq++
-	c.Conn.SetDeadline(time.Now().Add(proxytest.Timeout))                                                          //nolint:errcheck // the read says it
-	c.Conn.Write([]byte(formatRequest(method, url, append([]string{fmt.Sprint("CSeq: ", c.CSeq)}, header...)...))) //nolint:errcheck // likewise
-}
-
-// sessionID is the field that names an answer's session.
-func sessionHeader(res *wire.Response) string {
-	id, _, _ := strings.Cut(res.Header.Get("Session"), ";")
-	return "Session: " + id
-}
-
-const (
-	overTCP       = "Transport: RTP/AVP/TCP;unicast;interleaved=0-1"
-	overMulticast = "Transport: RTP/AVP;multicast"
-)
-
-// overUDP asks for ports. Tests name some below those that systems give to sockets by
-// themselves: what is sent there reaches nobody.
-func overUDP(port int) string {
-	return fmt.Sprintf("Transport: RTP/AVP;unicast;client_port=%d-%d", port, port+1)
-}
 
 // What viewers should not say: each is answered as RFC 2326 §11 has it, or ends that
 // connection, and the edge plays on.
@@ -219,5 +177,112 @@ func sendRandomRequests(t testing.TB, e *edge, rng *rand.Rand, mu *sync.Mutex, i
 			}
 		}
 		c.Conn.Close()
+	}
+}
+
+// Half requests, endless ones and noise end one connection each, and leave nothing.
+func TestMalformedInputClosesOneConnection(t *testing.T) {
+	t.Parallel()
+	origin := edgetest.Origin(t, origintest.Options{})
+	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
+	good := edgetest.Watch(t, e.url+clockPath, "tcp")
+	waitPackets(t, 0, 30, good)
+	f := func(what, send string, code int) {
+		t.Helper()
+		for _, plays := range []bool{false, true} {
+			c := dialRaw(t, e)
+			id := sessionHeader(c.roundTrip("SETUP", e.url+clockPath+"/trackID=0", overTCP))
+			if plays {
+				c.roundTrip("PLAY", e.url+clockPath, id)
+			}
+			c.Conn.Write([]byte(send)) //nolint:errcheck // the edge may have closed before the end
+			if code == 0 {
+				c.Conn.(*net.TCPConn).CloseWrite() //nolint:errcheck // the reads say it
+			}
+			got := 0
+			for {
+				m, err := c.In.Next()
+				if err != nil {
+					break
+				}
+				if res, ok := m.(*wire.Response); ok {
+					got = res.Code
+				}
+			}
+			if got != code {
+				t.Errorf("%s, playing %v: answered %d, want %d", what, plays, got, code)
+			}
+		}
+	}
+	f("noise", "\x00\x01\x02\xff\r\n\r\n", 400)
+	f("TLS", "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03\r\n", 400)
+	f("HTTP", "GET / HTTP/1.1\r\nHost: edge\r\n\r\n", 400)
+	f("RTSP 2.0", "PLAY rtsp://edge/cam RTSP/2.0\r\nCSeq: 1\r\n\r\n", 505)
+	f("an endless header", "OPTIONS * RTSP/1.0\r\n"+strings.Repeat("X: y\r\n", 20000), 400)
+	f("an endless line", "OPTIONS * RTSP/1.0\r\nX: "+strings.Repeat("y", 100<<10), 400)
+	f("an endless first line", strings.Repeat("y", 100<<10), 400)
+	f("endless blank lines", strings.Repeat("\r\n", 100<<10), 400)
+	f("two lengths", "OPTIONS * RTSP/1.0\r\nCSeq: 1\r\nContent-Length: 0\r\nContent-Length: 4\r\n\r\n", 400)
+	f("a length that is none", "OPTIONS * RTSP/1.0\r\nCSeq: 1\r\nContent-Length: -4\r\n\r\n", 400)
+	f("a huge body", "OPTIONS * RTSP/1.0\r\nCSeq: 1\r\nContent-Length: 999999999\r\n\r\n", 400)
+	f("half a request", "OPTIONS * RTSP/1.0\r\nCSe", 0)
+	f("half a body", "OPTIONS * RTSP/1.0\r\nCSeq: 1\r\nContent-Length: 4\r\n\r\nab", 0)
+	f("half a frame", "$\x00\xff\xff", 0)
+	proxytest.WaitFor(t, "one viewer is left", func() bool { return e.Status().(splitter.Status).Viewers == 1 })
+	waitPackets(t, 0, 5, good)
+	checkNoLoss(t, e, good)
+}
+
+// Frames that a viewer sends before PLAY, on channels of his own or others', change
+// nothing.
+func TestFramesBeforePlay(t *testing.T) {
+	t.Parallel()
+	origin := edgetest.Origin(t, origintest.Options{})
+	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
+	c := dialRaw(t, e)
+	frames := "$\x00\x00\x04abcd$\xff\x00\x00$\x01\xff\xff" + strings.Repeat("$", 65535)
+	c.roundTrip("DESCRIBE", e.url+clockPath)
+	c.Write(frames)
+	id := sessionHeader(c.roundTrip("SETUP", e.url+clockPath+"/trackID=0", overTCP))
+	c.Write(frames)
+	if res := c.roundTrip("PLAY", e.url+clockPath, id); res.Code != 200 {
+		t.Fatalf("PLAY answered %d", res.Code)
+	}
+	c.Write(frames)
+	if frames, _ := countFrames(c.In, 10); frames[0] < 7 { // the others are reports
+		t.Errorf("plays %v", frames)
+	}
+}
+
+// A path that climbs, or that two servers could read differently, is refused in every
+// request that has one, and the origin never hears of it.
+func TestPathTraversalIsRefused(t *testing.T) {
+	t.Parallel()
+	origin := edgetest.Origin(t, origintest.Options{})
+	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
+	waitPackets(t, 0, 1, edgetest.Watch(t, e.url+clockPath, "tcp"))
+	asked := origin.Counts().Requests["DESCRIBE"]
+	for _, path := range []string{"/live/../vod/clip", "/..", "/live/%2e%2e/clock", "/live/.%2E/clock", "/live%2fclock", "/live%2Fclock", `/live\clock`, "/live%5cclock",
+		"/live/clock%00", "/live/clock%0a", "/%zz", "/live/clock/trackID=0/.."} {
+		for _, method := range []string{"DESCRIBE", "SETUP", "PLAY"} {
+			first, c := dialRaw(t, e), dialRaw(t, e)
+			id := sessionHeader(c.roundTrip("SETUP", e.url+clockPath+"/trackID=0", overTCP))
+			if method == "SETUP" {
+				id = "X: y"
+			} else if res := first.roundTrip(method, e.url+path, overTCP); res.Code != 400 {
+				t.Errorf("%s of %s as the first request: %d, want 400", method, path, res.Code)
+			}
+			if res := c.roundTrip(method, e.url+path, overTCP, id); res.Code != 400 {
+				t.Errorf("%s of %s: %d, want 400", method, path, res.Code)
+			}
+		}
+	}
+	if n := origin.Counts().Requests["DESCRIBE"]; n != asked {
+		t.Errorf("the origin was asked %d times", n-asked)
+	}
+	for _, path := range []string{"//live//clock", "/live/./clock", "/live/clock///", "/%6cive/clock"} {
+		if res := dialRaw(t, e).roundTrip("DESCRIBE", e.url+path); res.Code != 200 {
+			t.Errorf("%s: %d, want 200", path, res.Code)
+		}
 	}
 }

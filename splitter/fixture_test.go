@@ -1,14 +1,15 @@
 package splitter_test
 
 import (
+	"context"
 	"errors"
 	"flag"
-	"io"
 	"net"
+	"net/url"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -127,20 +128,6 @@ func waitPackets(t testing.TB, track, n int, ws ...*edgetest.Watcher) {
 	edgetest.WaitForPackets(t, ws, track, n)
 }
 
-// ask sends raw requests on a connection of its own and returns the answers, in
-// text, until the connection closes or n have come.
-func sendRaw(t testing.TB, e *edge, n int, requests ...string) []string {
-	t.Helper()
-	c, err := net.Dial("tcp", strings.TrimPrefix(e.url, "rtsp://"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	c.SetDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck
-	io.WriteString(c, strings.Join(requests, ""))    //nolint:errcheck
-	return readResponses(c, n)
-}
-
 // feed is what the status says of a path; nil if there is none.
 func (e *edge) feedStatus(path string) *splitter.FeedStatus {
 	for _, f := range e.Status().(splitter.Status).Feeds {
@@ -149,4 +136,104 @@ func (e *edge) feedStatus(path string) *splitter.FeedStatus {
 		}
 	}
 	return nil
+}
+
+// newPeer runs an edge that others may ask.
+func startPeer(t testing.TB, o splitter.Options, up proxy.Upstream, peers proxy.Peers) *edge {
+	t.Helper()
+	e := newUnstartedEdge(t, o, proxy.Env{Next: proxy.Refuse, Upstream: up, Gate: proxy.Open, Peers: peers})
+	extendTimeouts(e.Splitter, o)
+	e.stopSplitter = proxytest.Background(t, e.Splitter.Run)
+	f, stop := edgetest.PeerFront(t, e.Splitter)
+	e.url, e.httpAddr, e.stopFront = "rtsp://"+f.RTSPAddr().String(), f.HTTPAddr().String(), stop
+	return e
+}
+
+// host is where the edge is, as host:port.
+func (e *edge) rtspAddr() string { return strings.TrimPrefix(e.url, "rtsp://") }
+
+// via is an upstream that asks another edge, until that one has failed.
+type peerUpstream struct {
+	proxy.Upstream
+	addr     string // host:port
+	failures atomic.Int64
+}
+
+func (v *peerUpstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
+	if w.Direct || w.Origin != "" || v.failures.Load() > 0 {
+		return v.Upstream.DialRTSP(ctx, w)
+	}
+	c, err := (&net.Dialer{}).DialContext(ctx, "tcp", v.addr)
+	if err != nil {
+		return nil, err
+	}
+	return &proxy.Link{Conn: c, URL: &url.URL{Scheme: "rtsp", Host: v.addr, Path: w.Path}, Origin: "edge a", Mark: edgetest.PeerToken,
+		Fail: v.fail}, nil
+}
+
+// fail counts what another edge did wrong. That it has too little of the machine, or that the
+// one who asks it gives up, is none of that.
+func (v *peerUpstream) fail(err error) {
+	if !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, context.Canceled) {
+		v.failures.Add(1)
+	}
+}
+
+// elsewhere is a cluster in which another edge owns everything.
+type remoteOwner struct{ proxy.Peers }
+
+func (remoteOwner) Owner(string) (string, bool) { return "a", false }
+
+// counter is the value of a counter of the edge.
+func (e *edge) counterValue(t testing.TB, name string) float64 {
+	t.Helper()
+	families, err := e.reg.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, f := range families {
+		if f.GetName() == name {
+			return f.GetMetric()[0].GetCounter().GetValue()
+		}
+	}
+	t.Fatalf("no metric %s", name)
+	return 0
+}
+
+// continues checks that packets of a track are one stream, whatever happened upstream: one
+// SSRC, and numbers and time stamps that go on. How exactly they do is for tests in made-up time:
+// TestSourceComesBack, TestStalledOrigin, TestTracksGoOnAfterTheSameGap. Here an origin or a
+// socket whose reader gets too little of the machine may lose some.
+func checkContinuity(t testing.TB, ps []edgetest.Packet, rate float64, whole bool) {
+	t.Helper()
+	for i, p := range ps[1:] {
+		prev := ps[i]
+		if p.SSRC != prev.SSRC {
+			t.Fatalf("packet %d: SSRC %08x after %08x", i+1, p.SSRC, prev.SSRC)
+		}
+		if step := p.Seq - prev.Seq; step == 0 || step > 1000 || whole && step != 1 {
+			t.Fatalf("packet %d: sequence number %d after %d", i+1, p.Seq, prev.Seq)
+		}
+		if step := float64(int32(p.Stamp-prev.Stamp)) / rate; step < 0 || step > proxytest.Timeout.Seconds() {
+			t.Fatalf("packet %d: time stamp goes on by %.3f s", i+1, step)
+		}
+	}
+}
+
+// unharmed checks that viewers go on, and that the edge has left out nothing for them.
+func checkNoLoss(t testing.TB, e *edge, ws ...*edgetest.Watcher) {
+	t.Helper()
+	for _, w := range ws {
+		if err := w.Err(); err != nil {
+			t.Errorf("a viewer who behaves ended: %v", err)
+		}
+		if n := w.Stats().Lost; n > 0 {
+			t.Errorf("a viewer who behaves lost %d packets", n)
+		}
+	}
+	for _, v := range e.feedStatus(clockPath).Viewers {
+		if v.Jumps > 0 {
+			t.Errorf("a viewer who behaves was %d times left behind", v.Jumps)
+		}
+	}
 }

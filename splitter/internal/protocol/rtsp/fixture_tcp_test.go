@@ -1,0 +1,242 @@
+package rtsp
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+	"weir/proxy/wire"
+	"weir/splitter/flow"
+)
+
+// slowPair connects two sockets that take little at once, as a real line does.
+func smallBufferPair(t testing.TB) (client, server *net.TCPConn) {
+	t.Helper()
+	set := func(level, opt, value int) func(string, string, syscall.RawConn) error {
+		return func(_, _ string, c syscall.RawConn) (err error) {
+			cerr := c.Control(func(fd uintptr) {
+				err = errors.Join(syscall.SetsockoptInt(int(fd), level, opt, value),
+					syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, syscall.TCP_MAXSEG, 1448))
+			})
+			return errors.Join(err, cerr)
+		}
+	}
+	l, err := (&net.ListenConfig{Control: set(syscall.SOL_SOCKET, syscall.SO_SNDBUF, 8<<10)}).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	d := net.Dialer{Control: set(syscall.SOL_SOCKET, syscall.SO_RCVBUF, 8<<10)}
+	cc, err := d.DialContext(t.Context(), "tcp", l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { cc.Close() })
+	sc, err := l.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { sc.Close() })
+	return cc.(*net.TCPConn), sc.(*net.TCPConn)
+}
+
+// A rig is a viewer over TCP and the feed that it watches, put together by hand.
+type tcpFixture struct {
+	*conn
+	t       *testing.T
+	cam     *proxytest.Camera
+	feed    *liveStream
+	at      time.Time // for what the camera sends: ahead, so that no group of pictures grows old
+	session *session
+	ticket  *proxytest.Ticket
+
+	waits   atomic.Int64 // calls of waitPump
+	counted atomic.Int64 // bytes that the conn says it sent
+
+	client     net.Conn
+	wire       *wire.Reader
+	read       atomic.Int64     // bytes read by the viewer
+	want       flow.Reader      // before the next packet that the viewer may get
+	mediaBytes int              // bytes of frames read
+	startPoint *flow.StartPoint // of the last play
+}
+
+// What a viewer's connection can be like.
+type connOptions struct {
+	lag      time.Duration
+	blocking bool  // no writes without waiting
+	channels []int // by track; nil: as they stand in the ring
+}
+
+// lines are all ways in which a connection is written to.
+var connVariants = map[string]connOptions{
+	"raw":           {},
+	"waiting":       {blocking: true},
+	"mapped":        {channels: []int{8, 4}},
+	"one track":     {channels: []int{2, -1}},
+	"mapped, waits": {blocking: true, channels: []int{6, 0}},
+}
+
+func forEachConn(t *testing.T, test func(t *testing.T, l connOptions)) {
+	for name, l := range connVariants {
+		t.Run(name, func(t *testing.T) { t.Parallel(); test(t, l) })
+	}
+}
+
+func newTCPFixture(t *testing.T, l connOptions) *tcpFixture {
+	t.Helper()
+	s := startTestServer(t, testOptions{Lag: l.lag})
+	r := &tcpFixture{t: t, at: time.Now().Add(10 * proxytest.Timeout)}
+	r.feed, r.cam = openCameraFeed(t, s, r.at)
+	client, server := smallBufferPair(t)
+	v := &proxy.Viewer{Path: "/cam", Protocol: "rtsp"}
+	tcp := server
+	if l.blocking {
+		tcp = nil
+	}
+	rc := proxy.NewRTSPConn(countedConn{server, &r.counted}, &wire.Request{}, v, tcp, func(n int) { r.counted.Add(int64(n)) })
+	r.conn = newConn(s, rc)
+	r.conn.waitFunc = func(fd uintptr) bool { r.waits.Add(1); return r.conn.waitPump(fd) }
+	t.Cleanup(func() { r.conn.Close(); r.conn.work.Wait() })
+	r.client = client
+	r.wire = wire.NewReader(bufio.NewReaderSize(io.TeeReader(client, byteCounter{&r.read}), 4096))
+	ticket, _ := s.cfg.Gate.Admit(t.Context(), v)
+	r.ticket = ticket.(*proxytest.Ticket)
+	r.session = newSession(r.feed, r.conn, nil, ticket)
+	proxytest.Must(t, r.feed.Subscribe(r.session))
+	t.Cleanup(func() { r.feed.Unsubscribe(r.session) })
+	if l.channels == nil {
+		l.channels = []int{0, 2}
+	}
+	for i, ch := range l.channels {
+		if ch >= 0 {
+			r.session.setUp(i, ch)
+		}
+	}
+	return r
+}
+
+// play answers PLAY.
+func (r *tcpFixture) play() {
+	r.t.Helper()
+	r.startPoint = r.feed.Flow.FindStart(r.session.conn.s.cfg.Start, r.at)
+	r.want = r.feed.Flow.NewReader()
+	r.want.Start(r.startPoint)
+	r.startPlay([]byte("RTSP/1.0 200 OK\r\nCSeq: 0\r\n\r\n"), r.session, r.startPoint)
+	if m := r.nextMessage(); !bytes.HasPrefix(m.(*wire.Response).Raw, []byte("RTSP/1.0 200")) {
+		r.t.Fatalf("PLAY was answered by %v", m)
+	}
+}
+
+// answer sends an answer of a number.
+func (r *tcpFixture) respond(n int) {
+	r.t.Helper()
+	if _, err := fmt.Fprintf(r.conn, "RTSP/1.0 200 OK\r\nCSeq: %d\r\n\r\n", n); err != nil {
+		r.t.Errorf("answer %d: %v", n, err)
+	}
+}
+
+// next is the next message that the viewer reads.
+func (r *tcpFixture) nextMessage() any {
+	r.t.Helper()
+	r.client.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
+	m, err := r.wire.Next()
+	if err != nil {
+		r.t.Fatalf("the viewer reads: %v", err)
+	}
+	return m
+}
+
+// match says how many packets of the ring were left out before this frame, which
+// has to be one of them, whole, on the viewer's channel.
+func (r *tcpFixture) match(f *wire.Frame) (skipped int) {
+	r.t.Helper()
+	r.mediaBytes += 4 + len(f.Payload)
+	for {
+		pkt, ch := []byte(nil), uint8(0)
+		if r.want.Ready() {
+			pkt, ch, _ = r.want.Next()
+		}
+		if pkt == nil {
+			r.t.Fatalf("frame of %d bytes on channel %d is none of the ring", len(f.Payload), f.Channel)
+		}
+		out := r.session.channels[ch/2]
+		if out < 0 {
+			continue
+		}
+		if byte(out)+ch%2 == f.Channel && bytes.Equal(pkt, f.Payload) {
+			return skipped
+		}
+		skipped++
+	}
+}
+
+// frames reads n frames, which have to come without a gap, and returns the
+// answers between them.
+func (r *tcpFixture) readFrames(n int) (responses []string) {
+	r.t.Helper()
+	for n > 0 {
+		switch m := r.nextMessage().(type) {
+		case *wire.Response:
+			responses = append(responses, m.Header.Get("CSeq"))
+		case *wire.Frame:
+			if n--; r.match(m) > 0 {
+				r.t.Fatalf("%d frames before the end: a gap", n)
+			}
+		}
+	}
+	return responses
+}
+
+// idle waits until nobody writes.
+func (r *tcpFixture) waitIdle() {
+	r.t.Helper()
+	proxytest.WaitFor(r.t, "the viewer has caught up and nobody waits for it", func() bool {
+		r.conn.mu.Lock()
+		defer r.conn.mu.Unlock()
+		return !r.busy && !r.hasData()
+	})
+}
+
+// fill publishes pictures until the viewer's socket is full and somebody waits, or has waited
+// for too long.
+func (r *tcpFixture) fillSocket() {
+	r.t.Helper()
+	for range 40 {
+		r.cam.SendFrame(false, 8, r.at)
+	}
+	proxytest.WaitFor(r.t, "the socket is full", func() bool {
+		r.conn.mu.Lock()
+		defer r.conn.mu.Unlock()
+		return r.busy || r.err != nil
+	})
+}
+
+// A counter counts what is written to it.
+type byteCounter struct{ n *atomic.Int64 }
+
+func (c byteCounter) Write(b []byte) (int, error) {
+	c.n.Add(int64(len(b)))
+	return len(b), nil
+}
+
+// A countedConn counts what is written to it, as front's do.
+type countedConn struct {
+	net.Conn
+	n *atomic.Int64
+}
+
+func (c countedConn) Write(b []byte) (int, error) {
+	n, err := c.Conn.Write(b)
+	c.n.Add(int64(n))
+	return n, err
+}
