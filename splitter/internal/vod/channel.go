@@ -56,7 +56,7 @@ func (l *Library) nvodSchedule(ctx context.Context, item string, number int) (*s
 		return nil, err
 	}
 	if s == nil || int64(number) >= s.carousel.count || !s.carousel.canLoop() {
-		return nil, &proxy.Refusal{Reason: proxy.NotFound, Err: fmt.Errorf("the film has no channel %d", number)}
+		return nil, &proxy.Refusal{Reason: proxy.NotFound, Err: fmt.Errorf("the asset has no near-VOD channel %d", number)}
 	}
 	if s.recording != nil { // two readers: the start is fetched while the end plays
 		s.recording.resetDelay(number)
@@ -83,13 +83,13 @@ func (l *Library) linearSchedule(ctx context.Context, file string) (*schedule, e
 			err = checkSchedulable(all, s)
 		}
 		if err != nil {
-			l.log.Warn("a film of a channel is left out", zap.String("file", file), zap.String("film", at), zap.Error(err))
+			l.log.Warn("skipping a VOD asset in a linear channel", zap.String("file", file), zap.String("film", at), zap.Error(err))
 			continue
 		}
 		all = append(all, s.forChannel())
 	}
 	if len(all) == 0 {
-		return nil, &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: 5 * time.Second, Err: fmt.Errorf("%s: none of its films can be played", file)}
+		return nil, &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: 5 * time.Second, Err: fmt.Errorf("%s: none of the listed assets is playable", file)}
 	}
 	return newSchedule(all, 0), nil
 }
@@ -98,11 +98,11 @@ func (l *Library) linearSchedule(ctx context.Context, file string) (*schedule, e
 func checkSchedulable(others []*Presentation, p *Presentation) error {
 	switch {
 	case p == nil:
-		return errors.New("there is none: the list has paths of -splitter.title, which mostly have no .mp4")
+		return errors.New("asset not found; list paths of -splitter.title, which usually omit .mp4")
 	case !p.carousel.canLoop():
-		return fmt.Errorf("it lasts less than %v", minLoopDuration)
+		return fmt.Errorf("the asset is shorter than %v", minLoopDuration)
 	case len(others) > 0 && !haveSameTracks(others[0].Session, p.Session):
-		return fmt.Errorf("it has other tracks than the first film: %s instead of %s", describeTracks(p), describeTracks(others[0]))
+		return fmt.Errorf("the tracks differ from those of the first asset: %s instead of %s", describeTracks(p), describeTracks(others[0]))
 	}
 	return nil
 }
@@ -133,7 +133,7 @@ func describeTracks(p *Presentation) string {
 	return strings.Join(all, " and ")
 }
 
-var errNotAList = errors.New("it must have a line for each film, such as - /cinema/film")
+var errNotAList = errors.New("must be a YAML list of asset paths, such as - /cinema/film")
 
 // readChannelFile reads a YAML list of asset paths. It accepts tabs, which YAML forbids but editors insert.
 func readChannelFile(file string) (paths []string, err error) {
@@ -154,7 +154,7 @@ func readChannelFile(file string) (paths []string, err error) {
 		}
 		at, err := proxy.CleanPath((&url.URL{Path: n.Value}).EscapedPath())
 		if err != nil || !strings.HasPrefix(n.Value, "/") {
-			return nil, fmt.Errorf("line %d is not the path of a title, such as - /cinema/film", n.Line)
+			return nil, fmt.Errorf("line %d is not an asset path, such as - /cinema/film", n.Line)
 		}
 		paths = append(paths, at)
 	}

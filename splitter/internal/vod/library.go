@@ -153,21 +153,21 @@ func (l *Library) serve(req *http.Request, entry *catalogEntry, name string) (re
 		l.logMissing(entry)
 		res, err := l.Upstream.RoundTrip(req)
 		if err != nil && proxy.Refused(err).Reason == proxy.NoOrigin {
-			return errorResponse(http.StatusNotFound, "There is no such film at its origin.").toHTTP(req), nil
+			return errorResponse(http.StatusNotFound, "The VOD asset was not found at its origin.").toHTTP(req), nil
 		}
 		return res, err
 	case errors.Is(err, errNoSegment):
-		return errorResponse(http.StatusNotFound, "The film has no such segment. If it was replaced, load its playlist again.").toHTTP(req), nil
+		return errorResponse(http.StatusNotFound, "No such segment. If the file was replaced, reload the playlist.").toHTTP(req), nil
 	case errors.As(err, &cause):
 		l.logUnplayable(entry, cause)
-		return errorResponse(http.StatusBadGateway, "The film cannot be played: "+cause.Error()+".").toHTTP(req), nil
+		return errorResponse(http.StatusBadGateway, "The VOD asset cannot be played: "+cause.Error()+".").toHTTP(req), nil
 	}
 	return nil, err
 }
 
 // logMissing logs the URL that was not found, which reveals a mistake in -splitter.title.
 func (l *Library) logMissing(entry *catalogEntry) {
-	if e := l.log.Check(zap.DebugLevel, "no such film"); e != nil {
+	if e := l.log.Check(zap.DebugLevel, "VOD asset not found at the origin"); e != nil {
 		e.Write(zap.String("path", entry.path), zap.String("url", redact("=" + entry.urls[0])[1:]))
 	}
 }
@@ -179,7 +179,7 @@ func (l *Library) logUnplayable(e *catalogEntry, cause error) {
 		level = zap.DebugLevel
 	}
 	l.loggedErrors.Add(e.path, cause.Error())
-	l.log.Log(level, "a film cannot be played", zap.String("path", e.path), zap.Error(cause))
+	l.log.Log(level, "cannot play a VOD asset", zap.String("path", e.path), zap.Error(cause))
 }
 
 // respond generates the response for a name in an entry's directory.

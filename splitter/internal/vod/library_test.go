@@ -122,7 +122,7 @@ func TestReplacedFileGetsNewSegmentNames(t *testing.T) {
 		t.Fatalf("%s: %d, %d bytes", old, code, len(body))
 	}
 	o.put("/film.mp4", append(bytes.Clone(o.files["/film.mp4"]), "\x00\x00\x00\x08free"...))
-	if code, message := get(old); code != 404 || !strings.Contains(message, "load its playlist again") {
+	if code, message := get(old); code != 404 || !strings.Contains(message, "reload the playlist") {
 		t.Errorf("a segment of the old film: %d %s, want 404", code, message)
 	}
 	_, list = get("/film/film_0.m3u8")
@@ -155,7 +155,7 @@ func TestUnplayableFileReportsWhy(t *testing.T) {
 	o.mu.Unlock()
 	o.put("/huge.mp4", append(zeroBox("free", 6<<20), item...))
 	f("/film/index.m3u8", 200, "CODECS=\"avc1")
-	f("/huge/index.m3u8", 502, "gives no ranges")
+	f("/huge/index.m3u8", 502, "does not support range requests")
 }
 
 func zeroBox(kind string, size int) []byte {

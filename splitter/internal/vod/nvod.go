@@ -105,7 +105,7 @@ func (l *Library) nvodPlaylist(ctx context.Context, e *catalogEntry, query strin
 	q, _ := url.ParseQuery(query) // malformed parameters are not ours
 	seconds, err := strconv.ParseFloat(q.Get("t"), 64)
 	if q.Get("t") != "" && (err != nil || !(seconds >= 0 && seconds < 1e6)) {
-		return errorResponse(http.StatusBadRequest, "t is a place in the film, in seconds."), nil
+		return errorResponse(http.StatusBadRequest, "The parameter t must be an offset in seconds."), nil
 	}
 	closest := newCarousel(all[0].Asset, e.stagger).pickChannel(l.join, time.Duration(seconds*float64(time.Second)), time.Now())
 	a := multivariantPlaylist(all, func(variant int) string { return channelPlaylistName(closest, variant) })

@@ -35,12 +35,23 @@ type Options struct {
 // Flags declares the VOD flags on fs.
 func Flags(fs *flag.FlagSet) *Options {
 	o := &Options{}
-	fs.Var((*mountsFlag)(&o.Titles), "splitter.title", "`PATH=URL`: a stored film that viewers get over RTSP, and as HLS and DASH: an MP4, a playlist of HLS with an end, or MPEG-TS, such as /cinema/film=http://10.0.0.7/film.mp4; or a recording at an RTSP origin, whose viewers share what it plays, such as /cinema/film=rtsp://10.0.0.7/vod/film; repeatable, or several between blanks. With * in both it is a library: /cinema/*=http://10.0.0.7/films/*.mp4. film-{720,1080}.mp4 are variants of one film. A URL without a host, /films/*.mp4, is asked of -origin. #mode=near behind the URL: viewers over RTSP share channels. #every=2m: how far apart these and those of near.m3u8 are, 5m by default")
-	fs.StringVar(&o.Join, "splitter.join", joinClosest, "`closest|next|prior`: the channel that viewers of a film near on demand join when they go to a place: the closest one, or the closest of those further on, or of those before")
+	fs.Var((*mountsFlag)(&o.Titles), "splitter.title",
+		"`PATH=URL` serves an MP4, MPEG-TS or HLS file at an HTTP origin as VOD over HLS, DASH and RTSP, or a "+
+			"recording at an RTSP origin over RTSP, as in /cinema/*=http://10.0.0.7/films/*.mp4. Repeatable; "+
+			"{720,1080} in the URL lists variants, and #mode=near,every=2m after it sets up near-VOD")
+	fs.StringVar(&o.Join, "splitter.join", joinClosest,
+		"`closest|next|prior` selects the near-VOD channel that a viewer joins after a seek: the closest one, or "+
+			"the closest one after or before the position")
 	o.Window = defaultWindow
-	fs.Var(&o.Window, "splitter.window", "`TIME,BYTES`: how long a recording that an origin plays over RTSP stays in memory behind each viewer, for those who follow, and how much all recordings may take there together. One of both will do. Little costs the origin more sessions")
-	fs.Var(&o.Memory, "splitter.title-memory", "how many `bytes` of films are kept because viewers over RTSP play them: 2 to 4 MB for each at 4 Mbit/s, but once for all who watch the same. Who finds no room gets 453, Capacity Reached. 0: no bound but -admission.shed-memory")
-	fs.Var((*channelsFlag)(&o.Channels), "splitter.channel", "`PATH=FILE`: a live stream of stored films that follow each other by the clock, over and over; repeatable, or several between blanks. The file is a list in YAML of the paths of -splitter.title, such as - /cinema/film")
+	fs.Var(&o.Window, "splitter.window",
+		"`TIME,BYTES` sets how long a recording from an RTSP origin stays in memory for later viewers, and the "+
+			"total size of that buffer. Either part may be omitted")
+	fs.Var(&o.Memory, "splitter.title-memory",
+		"maximum `bytes` of VOD media held for RTSP viewers, about 2 to 4 MB per viewer at 4 Mbit/s. Further "+
+			"viewers get status 453; 0 means no limit")
+	fs.Var((*channelsFlag)(&o.Channels), "splitter.channel",
+		"`PATH=FILE` serves a linear channel that loops the VOD assets listed in a YAML file, one "+
+			"\"- /cinema/film\" per line. Repeatable")
 	return o
 }
 
@@ -157,7 +168,7 @@ func parseMount(s string) (*mount, error) {
 	}
 	t.pathPrefix, t.pathSuffix, t.hasWildcard = strings.Cut(clean, "*")
 	if strings.Contains(t.pathSuffix, "*") || strings.Count(target, "*") > 1 || t.hasWildcard != strings.Contains(target, "*") {
-		return nil, errors.New("the path and the URL have one * each, or none")
+		return nil, errors.New("the path and the URL must have one * each, or none")
 	}
 	for _, one := range expandBraces(target) {
 		if err := checkURL(one); err != nil {
@@ -169,10 +180,10 @@ func parseMount(s string) (*mount, error) {
 	root, _, _ := strings.Cut(strings.TrimPrefix(path.Dir(u.Path), "/"), "/")
 	t.origin = cmp.Or(u.Host, "/"+root)
 	if len(t.urls) > 1 && isRTSPURL(t.urls[0]) {
-		return nil, errors.New("a recording over RTSP has no variants")
+		return nil, errors.New("an RTSP URL cannot have variants")
 	}
 	if len(t.urls) > maxVariants {
-		return nil, fmt.Errorf("a film has %d variants at most", maxVariants)
+		return nil, fmt.Errorf("an asset can have at most %d variants", maxVariants)
 	}
 	return t, nil
 }
@@ -197,7 +208,7 @@ func (m *mount) parseOptions(options string) (err error) {
 	return nil
 }
 
-var errOptions = errors.New("the options are mode=near, and every, of 10s or more, as in #mode=near,every=5m (a # in a name is written %23)")
+var errOptions = errors.New("the options are mode=near and every (at least 10s), as in #mode=near,every=5m; write a # in a name as %23")
 
 // expandBraces returns the URLs that a URL with {a,b} stands for.
 func expandBraces(s string) (all []string) {
@@ -219,7 +230,7 @@ func checkURL(s string) error {
 	u, err := url.Parse(s)
 	switch {
 	case s == "":
-		return errors.New("it has no URL. In one, a blank is written %20")
+		return errors.New("the URL is missing; write a space as %20")
 	case err != nil && !strings.Contains(s, "://"): // url.Parse takes the host of 10.0.0.7:80/a.mp4 for a scheme
 		return errScheme
 	case err != nil || strings.ContainsAny(s, "{}"):

@@ -49,14 +49,14 @@ func TestInvalidMounts(t *testing.T) {
 	f("/a/*=http://o/film.mp4", "one * each")
 	f("/a=http://u:secret@o/*.mp4", "one * each")
 	f("/a=ftp://u:secret@o/film", "http://")
-	f("/a=rtsp://u:secret@o/{a,b}", "no variants")
+	f("/a=rtsp://u:secret@o/{a,b}", "cannot have variants")
 	f("/a=film.mp4", "http://")
 	f("/a=10.0.0.7:80/film.mp4", "must begin with http://")
 	f("/a=u:secret@o:80/film.mp4", "must begin with http://")
-	f("/a", "a blank is written %20") // the first field of "/a b=http://o/a b.mp4"
+	f("/a", "write a space as %20") // the first field of "/a b=http://o/a b.mp4"
 	f("/a=http://u:secret@o/film.mp4#mode=live", "the options are mode=near")
-	f("/a=http://u:secret@o/film.mp4#mode=near,every=5", "and every, of 10s or more")
-	f("/a=http://u:secret@o/film.mp4#every=1s", "and every, of 10s or more")
+	f("/a=http://u:secret@o/film.mp4#mode=near,every=5", "every (at least 10s)")
+	f("/a=http://u:secret@o/film.mp4#every=1s", "every (at least 10s)")
 	f("/a=http://u:secret@o/{a,b}{c,d}.mp4", "not a URL")
 }
 
@@ -74,12 +74,12 @@ func TestReadChannelFile(t *testing.T) {
 	f("- /a\n- /b # the second one\n", "[/a /b] <nil>")
 	f("\uFEFF-\t/a\r\n\r\n-\t/b c\r\n-\r\n", "[/a /b c] <nil>")
 	f("\t- /a\n\t- /b", "[/a /b] <nil>")
-	f("", "a line for each film, such as - /cinema/film")
-	f("[]", "a line for each film")
-	f("/a\n/b\n", "a line for each film")
-	f("films:\n- /a\n", "a line for each film")
-	f("- /a\n- b.mp4\n", "line 2 is not the path of a title")
-	f("- /a\n- film: /b\n", "line 2 is not the path of a title")
+	f("", "a YAML list of asset paths, such as - /cinema/film")
+	f("[]", "a YAML list of asset paths")
+	f("/a\n/b\n", "a YAML list of asset paths")
+	f("films:\n- /a\n", "a YAML list of asset paths")
+	f("- /a\n- b.mp4\n", "line 2 is not an asset path")
+	f("- /a\n- film: /b\n", "line 2 is not an asset path")
 	f("- '/a\n", "yaml: ")
 }
 

@@ -100,7 +100,7 @@ func (l *Library) packetize(ctx context.Context, r *playout.Program, o *openAsse
 		}
 	}
 	if cause := asset.FormatError(""); errors.As(err, &cause) {
-		l.log.Warn("a film cannot be played on", zap.String("path", o.path), zap.Error(err))
+		l.log.Warn("cannot read a segment of a VOD asset", zap.String("path", o.path), zap.Error(err))
 	}
 	if err != nil {
 		return nil, 0, err

@@ -54,11 +54,11 @@ func (w *RecordingWindow) Set(s string) error {
 	return nil
 }
 
-var errWindow = errors.New("must be a time, a size, or both, as in 1m,256MiB")
+var errWindow = errors.New("must be a duration, a size, or both, as in 1m,256MiB")
 
 func (w *RecordingWindow) validate() error {
 	if *w != (RecordingWindow{}) && (w.Time < 0 || w.Bytes < minWindowBytes) {
-		return fmt.Errorf("-splitter.window %v: the time must be 0 or more, the size 16MiB or more, as in 2m,1GiB", w)
+		return fmt.Errorf("-splitter.window %v: the duration must not be negative, and the size must be at least 16MiB, as in 2m,1GiB", w)
 	}
 	return nil
 }
@@ -122,7 +122,7 @@ func (l *Library) openRecording(ctx context.Context, e *catalogEntry) (*Presenta
 			continue
 		case errors.Is(err, rtspcache.ErrNotFound):
 			l.recordings.removeIf(e.path, r)
-			l.log.Debug("no such recording", zap.String("path", e.path), zap.String("url", redact("=" + e.urls[0])[1:]))
+			l.log.Debug("recording not found at the RTSP origin", zap.String("path", e.path), zap.String("url", redact("=" + e.urls[0])[1:]))
 			return nil, nil
 		}
 		// the balancer logs its own origins

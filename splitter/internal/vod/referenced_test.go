@@ -109,8 +109,8 @@ func TestHLSSourceWithUnreachableSegments(t *testing.T) {
 			t.Errorf("%s: %d %s, want 502 and %q", path, code, message, want)
 		}
 	}
-	f("/missing/index.m3u8", "none.ts is missing at its origin")
-	f("/elsewhere/index.m3u8", "files of another server")
+	f("/missing/index.m3u8", "none.ts was not found at the origin")
+	f("/elsewhere/index.m3u8", "files on another server")
 	if wasRequested {
 		t.Error("another server was asked")
 	}

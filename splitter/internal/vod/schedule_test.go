@@ -166,8 +166,8 @@ func TestCheckSchedulable(t *testing.T) {
 		}
 	}
 	f(first, "<nil>")
-	f(nil, "there is none")
-	f(moment, "less than 2s")
+	f(nil, "asset not found")
+	f(moment, "shorter than 2s")
 	f(&other, "H265/90000 and opus/48000/2 instead of H264/90000 and")
 }
 

@@ -22,9 +22,9 @@ import (
 
 // Errors for missing content.
 var (
-	errNoAsset   = errors.New("there is no such film")
-	errNoSegment = errors.New("the film has no such piece")
-	errChanged   = errors.New("the film has changed")
+	errNoAsset   = errors.New("asset not found")
+	errNoSegment = errors.New("segment not found")
+	errChanged   = errors.New("the source file has changed")
 )
 
 // newTransport returns the transport for source URLs that have a host, and so bypass the balancer.
@@ -75,7 +75,7 @@ func (l *Library) requestOrigin(req *http.Request, at string) (*http.Response, e
 	l.noteOriginHealth(u.Host, nil)
 	if c := res.StatusCode; c >= 300 && c < 400 && c != http.StatusNotModified {
 		res.Body.Close() //nolint:errcheck // the body is not needed
-		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf("%s: it leads elsewhere: %s", proxy.Redact(u), res.Status)}
+		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf("%s: %s; redirects are not followed", proxy.Redact(u), res.Status)}
 	}
 	return res, nil
 }
@@ -87,7 +87,7 @@ func (l *Library) noteOriginHealth(host string, err error) {
 		return
 	}
 	if _, wasLogged := l.downOrigins.LoadOrStore(host, true); !wasLogged {
-		l.log.Warn("an origin of films does not answer", zap.String("origin", host), zap.Error(err))
+		l.log.Warn("VOD origin is unreachable", zap.String("origin", host), zap.Error(err))
 	}
 }
 
@@ -140,10 +140,10 @@ func resolveSameOrigin(at, uri string) (string, error) {
 	}
 	to, err := base.Parse(uri)
 	if err != nil {
-		return "", asset.FormatError("a name in the playlist is no URL")
+		return "", asset.FormatError("the playlist has an invalid URI")
 	}
 	if !strings.EqualFold(to.Host, base.Host) || !strings.EqualFold(to.Scheme, base.Scheme) {
-		return "", asset.FormatError(fmt.Sprintf("the playlist names files of another server, %.100s", to.Host))
+		return "", asset.FormatError(fmt.Sprintf("the playlist references files on another server, %.100s", to.Host))
 	}
 	to.User, to.Fragment = base.User, ""
 	return to.String(), nil
@@ -207,7 +207,7 @@ func (f *cachedFile) readAll(res *http.Response) ([]byte, error) {
 		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf("read %s: %w", asset.DisplayName(f.uri), err)}
 	}
 	if n > asset.WholeFile {
-		return nil, asset.FormatError(fmt.Sprintf("%s has more than %d MiB", asset.DisplayName(f.uri), asset.WholeFile>>20))
+		return nil, asset.FormatError(fmt.Sprintf("%s is larger than %d MiB", asset.DisplayName(f.uri), asset.WholeFile>>20))
 	}
 	err = f.checkVersion(res, max(n, res.ContentLength))
 	if err == nil && f.versions != nil && hls.IsHLS(b.Bytes()) {
@@ -227,14 +227,14 @@ func (f *cachedFile) checkResponse(res *http.Response, from int64) (skip int64, 
 	case http.StatusPartialContent:
 		var last int64
 		if _, err := fmt.Sscanf(res.Header.Get("Content-Range"), "bytes %d-%d/%d", &at, &last, &size); err != nil || at != from {
-			return 0, &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf("asked for bytes from %d, got Content-Range %q", from, res.Header.Get("Content-Range"))}
+			return 0, &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf("requested bytes from %d, got Content-Range %q", from, res.Header.Get("Content-Range"))}
 		}
 	case http.StatusOK:
 		if n, err := fmt.Sscan(res.Header.Get("Content-Length"), &size); n == 0 || err != nil {
-			return 0, asset.FormatError("its origin does not say how long it is")
+			return 0, asset.FormatError("the origin sends no Content-Length")
 		}
 		if skip = from; skip > maxSkip {
-			return 0, asset.FormatError("its origin gives no ranges of it: a film of this size needs a server that does, such as nginx")
+			return 0, asset.FormatError("the origin does not support range requests, which a file of this size needs; use a server such as nginx")
 		}
 	case http.StatusRequestedRangeNotSatisfiable:
 		if strings.HasSuffix(res.Header.Get("Content-Range"), "/0") {
@@ -243,7 +243,7 @@ func (f *cachedFile) checkResponse(res *http.Response, from int64) (skip int64, 
 		return 0, errChanged
 	case http.StatusNotFound, http.StatusGone:
 		if f.uri != "" {
-			return 0, asset.FormatError(asset.DisplayName(f.uri) + " is missing at its origin")
+			return 0, asset.FormatError(asset.DisplayName(f.uri) + " was not found at the origin")
 		}
 		return 0, errNoAsset
 	case http.StatusServiceUnavailable:
@@ -267,5 +267,5 @@ func (f *cachedFile) checkVersion(res *http.Response, size int64) error {
 }
 
 func statusError(res *http.Response) error {
-	return fmt.Errorf("the film's origin, or the way there, says %s", res.Status)
+	return fmt.Errorf("the VOD origin, or a proxy before it, responded %s", res.Status)
 }

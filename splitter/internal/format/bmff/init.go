@@ -77,7 +77,7 @@ func selectTracks(moov *box.MoovBox) (*Init, error) {
 		}
 	}
 	if len(h.Tracks) == 0 {
-		return nil, fmt.Errorf("the MP4 has no track that can be played: it has %q", others)
+		return nil, fmt.Errorf("the MP4 has no track with a supported codec; found %q", others)
 	}
 	return h, nil
 }

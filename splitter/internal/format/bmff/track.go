@@ -37,12 +37,12 @@ func parseSampleEntry(entry box.Box) (*Track, error) {
 	switch x := entry.(type) {
 	case *box.VisualSampleEntryBox:
 		if x.Type() == "encv" {
-			return nil, drmError("pictures", x.Sinf)
+			return nil, drmError("video", x.Sinf)
 		}
 		return videoTrack(x), nil
 	case *box.AudioSampleEntryBox:
 		if x.Type() == "enca" {
-			return nil, drmError("sound", x.Sinf)
+			return nil, drmError("audio", x.Sinf)
 		}
 		return audioTrack(x), nil
 	}
@@ -55,7 +55,7 @@ func drmError(kind string, config *box.SinfBox) error {
 	if config != nil && config.Schm != nil {
 		scheme = config.Schm.SchemeType
 	}
-	return fmt.Errorf("the %s is protected by DRM (%s): only players with a licence can open that", kind, scheme)
+	return fmt.Errorf("the %s is protected by DRM (%s), which is not supported", kind, scheme)
 }
 
 func videoTrack(x *box.VisualSampleEntryBox) *Track {

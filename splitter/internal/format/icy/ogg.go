@@ -25,7 +25,7 @@ type oggReader struct {
 	f           frame
 }
 
-var errOgg = errors.New("the station sends broken Ogg")
+var errOgg = errors.New("malformed Ogg stream")
 
 func (o *oggReader) next() (*frame, error) {
 	for {
@@ -40,7 +40,7 @@ func (o *oggReader) next() (*frame, error) {
 			}
 		case bytes.HasPrefix(p, []byte("OpusHead")):
 		case first:
-			return nil, fmt.Errorf("%w but Ogg with %.8q", ErrFormat, p)
+			return nil, fmt.Errorf("%w: Ogg with %.8q", ErrFormat, p)
 		default:
 			if ticks := frames.OpusTicks(p); ticks > 0 {
 				o.f = frame{data: p, duration: time.Duration(ticks) * time.Second / 48000, format: audioFormat{codec: opus}}

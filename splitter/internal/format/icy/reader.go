@@ -18,10 +18,10 @@ import (
 )
 
 // ErrFormat is returned for a stream in an unsupported format.
-var ErrFormat = errors.New("neither MP3, AAC nor Opus")
+var ErrFormat = errors.New("the audio is not MP3, AAC or Opus")
 
 // errFormatChanged ends a stream whose format changes, because players then need a new SDP.
-var errFormatChanged = errors.New("the station sends another format now")
+var errFormatChanged = errors.New("the audio format has changed")
 
 // A Reader reads one Icecast or SHOUTcast response. It is not safe for concurrent use.
 type Reader struct {

@@ -93,7 +93,7 @@ type segmentReader interface {
 }
 
 // ErrNotFound is returned for a segment, track or variant that the asset does not have.
-var ErrNotFound = errors.New("the film has no such part")
+var ErrNotFound = errors.New("no such segment, track or variant")
 
 // AllTracks selects all tracks in MuxSegment.
 const AllTracks = -1

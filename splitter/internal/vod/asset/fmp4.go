@@ -146,7 +146,7 @@ func (r *fragmentReader) readMoof(s *boxScanner, p boxRange, maxSamples int) (*b
 		return nil, malformed("cannot parse the fragment at offset %d: %v", p.offset, err)
 	}
 	if !x.HasDecodeTimes() {
-		return nil, malformed("its fragments do not say when they begin")
+		return nil, malformed("a fragment has no tfdt box")
 	}
 	return x, nil
 }

@@ -50,7 +50,7 @@ func (r *fragmentReader) accessPoints(s *boxScanner) ([]accessPoint, error) {
 	var end time.Duration // the last fragments may have only audio
 	for n, p := 0, first; ; n++ {
 		if exceedsScanLimit(n, p.offset-first.offset, s.size()) {
-			return nil, malformed("it has more than %d fragments and no index of them (sidx or mfra)", maxScannedFragments)
+			return nil, malformed("the file has more than %d fragments and no index (sidx or mfra)", maxScannedFragments)
 		}
 		from, to, key, err := r.fragmentTimes(s, p)
 		if err != nil {
@@ -70,7 +70,7 @@ func (r *fragmentReader) accessPoints(s *boxScanner) ([]accessPoint, error) {
 		}
 		if p.typ != "moof" || s.next == s.size() {
 			if len(points) == 0 {
-				return nil, malformed("the pictures have no key frame to begin with")
+				return nil, malformed("the video has no keyframe")
 			}
 			return append(points, accessPoint{s.size(), end}), nil
 		}

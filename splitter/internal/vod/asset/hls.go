@@ -93,7 +93,7 @@ func (r *hlsReader) readAudio(ctx context.Context, f File, n int, videoRuns []sa
 		}
 		size, files = size+dataSize(runs[r.audioIndex:][:1]), files+1
 		if size > WholeFile || files > maxSegmentFiles || len(all.samples) > maxSegmentSamples {
-			return malformed("the playlist of its sound goes on for long behind that of the pictures")
+			return malformed("the audio playlist is far longer than the video playlist")
 		}
 		s := runs[r.audioIndex]
 		s.dts -= rtp.Ticks(base, t.Rate)

@@ -65,7 +65,7 @@ func (s *boxScanner) readAll() ([]byte, error) {
 	have, size := int64(len(s.data)), s.size()
 	switch {
 	case size > playlist.MaxSize:
-		return nil, malformed("the playlist has %d bytes", size)
+		return nil, malformed("the playlist is too large: %d bytes", size)
 	case have >= size:
 		return s.data, nil
 	}
@@ -85,7 +85,7 @@ func ReferencedURIs(ctx context.Context, f File) (all []string, err error) {
 	}
 	h, err := playlist.ReadHLS(text)
 	if err != nil {
-		return nil, malformed("the playlist cannot be read: %v", err)
+		return nil, malformed("cannot parse the playlist: %v", err)
 	}
 	for _, v := range h.Variants {
 		all = append(all, v.URI)
@@ -142,7 +142,7 @@ func (o *hlsOpener) parse(text []byte) (*playlist.HLS, error) {
 	o.texts = append(o.texts, text...)
 	h, err := playlist.ReadHLS(text)
 	if err != nil {
-		return nil, malformed("the playlist cannot be read: %v", err)
+		return nil, malformed("cannot parse the playlist: %v", err)
 	}
 	return h, nil
 }
@@ -185,7 +185,7 @@ func (o *hlsOpener) openMediaPlaylist(m **mediaPlaylist, uri string, h *playlist
 		return nil, err
 	}
 	if len(first[0].samples) == 0 {
-		return nil, malformed("%s has nothing to begin with", DisplayName(h.Segments[0].URI))
+		return nil, malformed("the first segment, %s, has no samples", DisplayName(h.Segments[0].URI))
 	}
 	return first, nil
 }
@@ -212,7 +212,7 @@ func (o *hlsOpener) openAudio(uri string) ([]sampleRun, error) {
 	}
 	i := slices.IndexFunc(o.reader.audio.tracks, track.isAudio)
 	if i < 0 {
-		return nil, malformed("%s: there is no sound that players know", DisplayName(uri))
+		return nil, malformed("%s has no audio track with a supported codec", DisplayName(uri))
 	}
 	o.reader.audioIndex, o.reader.audioTrack = i, len(o.asset.tracks)
 	o.asset.tracks = append(slices.Clip(o.asset.tracks), o.reader.audio.tracks[i])
@@ -246,7 +246,7 @@ func (o *hlsOpener) alignEnd(m *mediaPlaylist, last []sampleRun) error {
 	}
 	if off := m.firstPTS(last) - base - m.segments[n].start; n > 0 && len(m.epochs) == 1 {
 		if off.Abs() > maxGapSeconds*time.Second+m.end/10 {
-			return malformed("%s begins %v earlier or later than the playlist says", DisplayName(m.segments[n].URI), off.Abs().Round(time.Second))
+			return malformed("the timestamps of %s are %v off the playlist's timeline", DisplayName(m.segments[n].URI), off.Abs().Round(time.Second))
 		}
 		m.stretch(off)
 	}

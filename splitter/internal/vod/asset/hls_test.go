@@ -31,7 +31,7 @@ func (s *dirFile) Range(_ context.Context, from, to int64) ([]byte, error) {
 	*s.reads++
 	b, err := os.ReadFile(s.path)
 	if err != nil {
-		return nil, malformed("%s is missing at its origin", filepath.Base(s.path))
+		return nil, malformed("%s was not found at the origin", filepath.Base(s.path))
 	}
 	s.size = int64(len(b))
 	return b[min(from, s.size):min(to, s.size)], nil
@@ -207,28 +207,28 @@ func TestMalformedHLS(t *testing.T) {
 		proxytest.Must(t, os.WriteFile(filepath.Join(dir, "ts", name), []byte(content), 0o600))
 		return strings.Replace(whole, "film0.ts", name, 1)
 	}
-	f("without an end", strings.TrimSuffix(strings.Replace(whole, "TYPE:VOD", "TYPE:EVENT", 1), "#EXT-X-ENDLIST\n"), "it is that of a live stream")
+	f("without an end", strings.TrimSuffix(strings.Replace(whole, "TYPE:VOD", "TYPE:EVENT", 1), "#EXT-X-ENDLIST\n"), "no EXT-X-ENDLIST")
 	f("without segments", "#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXT-X-ENDLIST\n", "no segments")
 	f("without variants", "#EXTM3U\n#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"a\",URI=\"film.m3u8\"\n", "no variants")
-	f("a list of songs", "#EXTM3U\n#EXTINF:9,\nsong.mp3\n", "cannot be read")
-	f("the first segment is missing", strings.Replace(whole, "film0.ts", "none.ts", 1), "none.ts is missing")
-	f("another segment is missing", strings.Replace(whole, "film2.ts", "none.ts", 1), "none.ts is missing")
-	f("a variant is missing", "#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\nnone.m3u8\n", "none.m3u8 is missing")
+	f("a list of songs", "#EXTM3U\n#EXTINF:9,\nsong.mp3\n", "cannot parse")
+	f("the first segment is missing", strings.Replace(whole, "film0.ts", "none.ts", 1), "none.ts was not found")
+	f("another segment is missing", strings.Replace(whole, "film2.ts", "none.ts", 1), "none.ts was not found")
+	f("a variant is missing", "#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\nnone.m3u8\n", "none.m3u8 was not found")
 	f("encrypted", strings.Replace(whole, "#EXTINF", "#EXT-X-KEY:METHOD=AES-128,URI=\"key\"\n#EXTINF", 1), "encrypted (AES-128)")
 	f("empty segment", put("empty.ts", ""), "empty.ts is empty")
 	f("text", put("text.ts", "<html>There is no film here.</html>"), "text.ts: no track")
-	f("without key frames", strings.Replace(whole, "film0.ts", "unkeyed.ts", 1), "unkeyed.ts: the pictures have no key frame")
+	f("without key frames", strings.Replace(whole, "film0.ts", "unkeyed.ts", 1), "unkeyed.ts: the video has no keyframe")
 	f("scrambled", put("scrambled.ts", scrambled(first)), "scrambled.ts: the transport stream has no supported tracks, or is encrypted")
-	f("truncated range", strings.Replace(whole, "film0.ts", "#EXT-X-BYTERANGE:100000000@0\nfilm0.ts", 1), "has 100000000 bytes")
+	f("truncated range", strings.Replace(whole, "film0.ts", "#EXT-X-BYTERANGE:100000000@0\nfilm0.ts", 1), "too large: 100000000 bytes")
 	f("a range beyond the end", strings.Replace(whole, "film0.ts", "#EXT-X-BYTERANGE:10000000@0\nfilm0.ts", 1), "film0.ts: the file is truncated")
 	head := func(name string) string {
 		return strings.Replace(whole, "#EXTINF", "#EXT-X-MAP:URI=\""+name+"\"\n#EXTINF", 1)
 	}
-	f("a header for some", strings.Replace(whole, "film3.ts", "film3.ts\n#EXT-X-MAP:URI=\"../clip.mp4\"", 1), "others have none")
+	f("a header for some", strings.Replace(whole, "film3.ts", "film3.ts\n#EXT-X-MAP:URI=\"../clip.mp4\"", 1), "only some segments have an init segment")
 	ffmpeg(t, dir, "-i", "clip.mp4", "-t", "1", "-s", "32x32", "small.mp4")
-	f("other sizes", strings.Replace(head("../clip.mp4"), "film3.ts", "film3.ts\n#EXT-X-MAP:URI=\"../small.mp4\"", 1), "small.mp4 (EXT-X-MAP) have other codecs or sizes")
-	f("without lengths", regexp.MustCompile("#EXTINF:.*").ReplaceAllString(whole, "#EXTINF:0,"), "does not say how long its segments are")
-	f("other clocks", strings.Replace(whole, "film4.ts", "film0.ts", 1)+"", "earlier or later than the playlist says")
+	f("other sizes", strings.Replace(head("../clip.mp4"), "film3.ts", "film3.ts\n#EXT-X-MAP:URI=\"../small.mp4\"", 1), "small.mp4 (EXT-X-MAP) differ in codec or resolution")
+	f("without lengths", regexp.MustCompile("#EXTINF:.*").ReplaceAllString(whole, "#EXTINF:0,"), "all EXTINF durations")
+	f("other clocks", strings.Replace(whole, "film4.ts", "film0.ts", 1)+"", "off the playlist's timeline")
 }
 
 // scrambled sets the scrambling bit on all media packets of a transport stream.

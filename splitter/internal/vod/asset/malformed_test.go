@@ -50,15 +50,15 @@ func TestMalformedMP4(t *testing.T) {
 	first := read(ffmpeg(t, dir, "-i", "clip.mp4", "-c", "copy", "-movflags", "+faststart", "first.mp4"))
 	pieces := read(ffmpeg(t, dir, "-i", "clip.mp4", "-c", "copy", "-movflags", "frag_keyframe+empty_moov+dash+global_sidx", "pieces.mp4"))
 	f("empty", nil, "empty")
-	f("text", []byte("<html>There is no film here.</html>"), "no MP4")
+	f("text", []byte("<html>There is no film here.</html>"), "not MP4")
 	f("truncated, header last", last[:len(last)/2], "truncated")
 	f("truncated, header first", first[:len(first)/2], "truncated")
 	f("truncated fragments", pieces[:len(pieces)/2], "truncated")
 	f("ends in the header", first[:200], "truncated")
-	f("without key frames", withoutKeyframes(last), "no key frame")
-	f("other codecs", bytes.ReplaceAll(bytes.ReplaceAll(last, []byte("avc1"), []byte("xvc1")), []byte("mp4a"), []byte("xp4a")), "no track is of a codec")
-	f("joined", withTwoSampleEntries(t, last, 1, 2), "have other codecs or sizes")
-	f("sound without pictures' tables", bytes.Replace(last, []byte("stsz"), []byte("xtsz"), 1), "lacks a table")
+	f("without key frames", withoutKeyframes(last), "no keyframe")
+	f("other codecs", bytes.ReplaceAll(bytes.ReplaceAll(last, []byte("avc1"), []byte("xvc1")), []byte("mp4a"), []byte("xp4a")), "no track has a supported codec")
+	f("joined", withTwoSampleEntries(t, last, 1, 2), "differ in codec or resolution")
+	f("sound without pictures' tables", bytes.Replace(last, []byte("stsz"), []byte("xtsz"), 1), "lacks a sample table")
 }
 
 // withoutKeyframes returns a copy of an MP4 with an empty stss box.

@@ -53,16 +53,16 @@ func newMediaPlaylist(uri string, h *playlist.HLS) (*mediaPlaylist, error) {
 	case len(h.Segments) > maxSegments:
 		return nil, malformed("the playlist has %d segments; the limit is %d", len(h.Segments), maxSegments)
 	case !h.Stored:
-		return nil, malformed("the playlist has no end (EXT-X-ENDLIST): it is that of a live stream")
+		return nil, malformed("the playlist has no EXT-X-ENDLIST; use -splitter.source for a live stream")
 	}
 	for i, x := range h.Segments {
 		switch {
 		case len(x.Locks)+len(x.InitLocks) > 0:
-			return nil, malformed("its segments are encrypted (%.100s)", append(x.Locks, x.InitLocks...)[0].Method)
+			return nil, malformed("the segments are encrypted (%.100s)", append(x.Locks, x.InitLocks...)[0].Method)
 		case x.Gap:
-			return nil, malformed("the playlist says that %s is missing", DisplayName(x.URI))
+			return nil, malformed("the playlist marks %s as missing (EXT-X-GAP)", DisplayName(x.URI))
 		case (x.Init < 0) != (h.Segments[0].Init < 0):
-			return nil, malformed("some of its segments have a header (EXT-X-MAP), and others have none")
+			return nil, malformed("only some segments have an init segment (EXT-X-MAP)")
 		}
 		if x.Break && i > 0 {
 			s.epochs = append(s.epochs, i)
@@ -72,11 +72,11 @@ func newMediaPlaylist(uri string, h *playlist.HLS) (*mediaPlaylist, error) {
 			return nil, errTooLong
 		}
 		if len(s.inits) > maxInitSegments {
-			return nil, malformed("its segments have more than %d headers (EXT-X-MAP)", maxInitSegments)
+			return nil, malformed("the playlist has more than %d init segments (EXT-X-MAP)", maxInitSegments)
 		}
 	}
 	if s.end == 0 {
-		return nil, malformed("the playlist does not say how long its segments are")
+		return nil, malformed("all EXTINF durations in the playlist are 0")
 	}
 	return s, nil
 }
@@ -132,7 +132,7 @@ func (m *mediaPlaylist) readInit(ctx context.Context, root File, r playlist.Rang
 		m.tracks = tracks
 	}
 	if !slices.EqualFunc(m.tracks, tracks, track.isCompatible) {
-		return malformed("%s and %s (EXT-X-MAP) have other codecs or sizes", DisplayName(m.inits[0].URI), DisplayName(r.URI))
+		return malformed("%s and %s (EXT-X-MAP) differ in codec or resolution", DisplayName(m.inits[0].URI), DisplayName(r.URI))
 	}
 	m.demuxers = append(m.demuxers, demux)
 	return nil
@@ -171,7 +171,7 @@ func (m *mediaPlaylist) fetch(ctx context.Context, root File, r playlist.Range) 
 		p.from, p.to = 0, WholeFile
 	}
 	if p.from < 0 || p.to < p.from || p.to-p.from > WholeFile {
-		return nil, malformed("%s: a segment has %d bytes", DisplayName(r.URI), r.Size)
+		return nil, malformed("%s: the segment is too large: %d bytes", DisplayName(r.URI), r.Size)
 	}
 	if p.data, err = f.Range(ctx, p.from, p.to); err != nil {
 		return nil, err
@@ -181,7 +181,7 @@ func (m *mediaPlaylist) fetch(ctx context.Context, root File, r playlist.Range) 
 	case r.Size > 0 && have < p.to:
 		return nil, withFileName(r.URI, truncated(p.to, have))
 	case r.Size == 0 && f.Size() > have:
-		return nil, malformed("%s: a segment has %d bytes", DisplayName(r.URI), f.Size())
+		return nil, malformed("%s: the segment is too large: %d bytes", DisplayName(r.URI), f.Size())
 	case len(p.data) == 0:
 		return nil, malformed("%s is empty", DisplayName(r.URI))
 	}
@@ -196,7 +196,7 @@ func resolve(f File, uri string) (File, error) {
 	}
 	x, ok := f.(PlaylistFile)
 	if !ok {
-		return nil, malformed("it is a playlist, and %s is out of reach", DisplayName(uri))
+		return nil, malformed("cannot open %s, which the playlist references", DisplayName(uri))
 	}
 	return x.Beside(uri)
 }

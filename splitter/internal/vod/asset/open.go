@@ -153,16 +153,16 @@ func (s *boxScanner) nextBox() (p boxRange, err error) {
 	case size == 0:
 		return p, malformed("the file is empty")
 	case s.next == size:
-		return p, malformed("there is no header (moov): this is no MP4, or only a part of one")
+		return p, malformed("the file has no moov box: it is not an MP4, or is incomplete")
 	case len(head) < 8 && s.next == 0:
-		return p, malformed("this is no MP4")
+		return p, malformed("the file is not MP4, MPEG-TS or an HLS playlist")
 	case len(head) < 8:
 		return p, truncated(s.next+8, size)
 	}
 	p.offset = s.next
 	p.typ, p.size, _ = bmff.ParseHeader(head, size-p.offset)
 	if p.size < 8 || p.end() < p.offset || p.offset == 0 && !slices.Contains(firstBoxTypes, p.typ) {
-		return p, malformed("this is no MP4")
+		return p, malformed("the file is not MP4, MPEG-TS or an HLS playlist")
 	}
 	if p.end() > size {
 		return p, truncated(p.end(), size)
@@ -172,7 +172,7 @@ func (s *boxScanner) nextBox() (p boxRange, err error) {
 }
 
 func truncated(want, have int64) error {
-	return malformed("the file is truncated: it has %d bytes, and should have %d or more", have, want)
+	return malformed("the file is truncated: it has %d bytes, expected at least %d", have, want)
 }
 
 // firstBoxTypes are the boxes with which an MP4 may start.
@@ -215,7 +215,7 @@ func (s *boxScanner) readBox(p boxRange, limit int64) ([]byte, error) {
 	if have := s.data[p.offset-s.from:]; int64(len(have)) < p.size {
 		rest, err := s.file.Range(s.ctx, p.offset+int64(len(have)), p.end())
 		if err != nil {
-			return nil, fmt.Errorf("read the header: %w", err)
+			return nil, fmt.Errorf("read a box: %w", err)
 		}
 		b = append(append(make([]byte, 0, p.size), have...), rest...)
 	}

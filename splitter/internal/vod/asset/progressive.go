@@ -23,7 +23,7 @@ func (a *Asset) openProgressive(size int64, moov *box.MoovBox, selected []select
 	}
 	lead, video := m.tracks[0], a.tracks[0].Width > 0
 	if video && lead.keyframes != nil && len(lead.keyframes) == 0 {
-		return malformed("the pictures have no key frame to begin with")
+		return malformed("the video has no keyframe")
 	}
 	first, err := m.trim(selected, a.tracks)
 	if err != nil {
@@ -156,7 +156,7 @@ func (t *sampleTable) trim(e *selectedTrak, from int64) error {
 		}
 	}
 	if t.from == t.to {
-		return malformed("the edit list shows nothing")
+		return malformed("the edit list selects no samples")
 	}
 	return nil
 }

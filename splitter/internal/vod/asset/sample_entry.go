@@ -19,7 +19,7 @@ func tsTrack(s *mpegts.ElementaryStream) (t track, err error) {
 	stsd.AddChild(entry)
 	stored, name := trackInfo(stsd)
 	if stored == nil {
-		return t, malformed("no track is of a codec that players know: it has %q", name)
+		return t, malformed("no track has a supported codec; found %q", name)
 	}
 	stored.Rate = s.Rate
 	return track{TrackInfo: *stored, config: decoderConfig(stsd), silence: silenceFor(stsd, int64(s.Rate))}, nil
@@ -46,7 +46,7 @@ func tsSampleEntry(s *mpegts.ElementaryStream) (box.Box, error) {
 	case frames.AC3:
 		return ac3Entry(first)
 	}
-	return nil, malformed("no track is of a codec that players know: it has %q", s.Sound.Voice)
+	return nil, malformed("no track has a supported codec; found %q", s.Sound.Voice)
 }
 
 // audioEntry returns an audio sample entry. Its rate field has 16 bits, so higher rates are written as 0; decoders use
@@ -63,10 +63,10 @@ func ac3Entry(frame []byte) (box.Box, error) {
 	var sync ac3.SyncInfo
 	var config ac3.BSI
 	if err := sync.Unmarshal(frame); err != nil {
-		return nil, malformed("its sound cannot be read: %v", err)
+		return nil, malformed("cannot parse the AC-3 header: %v", err)
 	}
 	if err := config.Unmarshal(frame[5:]); err != nil {
-		return nil, malformed("its sound cannot be read: %v", err)
+		return nil, malformed("cannot parse the AC-3 header: %v", err)
 	}
 	d := &box.Dac3Box{FSCod: sync.Fscod, BSID: config.Bsid, BSMod: config.Bsmod, ACMod: config.Acmod, BitRateCode: sync.Frmsizecod >> 1}
 	if config.LfeOn {
@@ -84,13 +84,13 @@ func videoEntry(s *mpegts.ElementaryStream) (box.Box, error) {
 	if s.Codec == rtp.H265 {
 		config, err := box.CreateHvcC(params.SetsOfType(32), params.SetsOfType(33), params.SetsOfType(34), true, true, true, true)
 		if err != nil {
-			return nil, malformed("its pictures cannot be read: %v", err)
+			return nil, malformed("cannot parse the video parameter sets: %v", err)
 		}
 		return box.CreateVisualSampleEntryBox("hvc1", uint16(params.Width), uint16(params.High), config), nil
 	}
 	config, err := box.CreateAvcC(params.SetsOfType(7), params.SetsOfType(8), true)
 	if err != nil {
-		return nil, malformed("its pictures cannot be read: %v", err)
+		return nil, malformed("cannot parse the video parameter sets: %v", err)
 	}
 	return box.CreateVisualSampleEntryBox("avc1", uint16(params.Width), uint16(params.High), config), nil
 }
@@ -106,9 +106,9 @@ func videoParams(s *mpegts.ElementaryStream) (*frames.VideoParams, error) {
 		}
 		params, err := frames.ParseVideoParams(s.Codec, sets)
 		if err != nil {
-			return nil, malformed("its pictures cannot be read: %v", err)
+			return nil, malformed("cannot parse the video parameter sets: %v", err)
 		}
 		return params, nil
 	}
-	return nil, malformed("the pictures have no key frame to begin with")
+	return nil, malformed("the video has no keyframe")
 }

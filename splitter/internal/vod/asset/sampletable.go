@@ -48,7 +48,7 @@ const maxSamples = 10e6
 // newSampleTable reads an stbl box, and checks its tables against each other and against the file's size.
 func newSampleTable(b *box.StblBox, size int64, timescale int) (*sampleTable, error) {
 	if b.Stsz == nil || b.Stts == nil || b.Stsc == nil || b.Stco == nil && b.Co64 == nil {
-		return nil, malformed("the header lacks a table of samples")
+		return nil, malformed("the moov box lacks a sample table")
 	}
 	t := &sampleTable{to: int(b.Stsz.SampleNumber), sizes: b.Stsz.SampleSize, uniformSize: int64(b.Stsz.SampleUniformSize)}
 	if t.to == 0 || t.to > maxSamples {
@@ -66,7 +66,7 @@ func newSampleTable(b *box.StblBox, size int64, timescale int) (*sampleTable, er
 		return nil, errTooLong
 	}
 	if n < t.to {
-		return nil, malformed("the header does not say when all samples are shown")
+		return nil, malformed("the stts box does not cover all samples")
 	}
 	if b.Ctts != nil {
 		t.ctts = make([]cttsRun, len(b.Ctts.SampleOffset))
@@ -104,7 +104,7 @@ func (t *sampleTable) readChunks(b *box.StblBox, size int64) error {
 		}
 	}
 	if n < t.to {
-		return malformed("the header does not say where all samples are")
+		return malformed("the stsc and stco boxes do not cover all samples")
 	}
 	t.chunkOffsets = t.chunkOffsets[:len(t.chunkStarts)]
 	var end int64
@@ -262,7 +262,7 @@ func (p *fileRange) read(ctx context.Context, f File) (err error) {
 		return nil
 	}
 	if p.to-p.from > maxSegmentSize {
-		return malformed("the samples of a segment are %d bytes apart: the file has to be interleaved", p.to-p.from)
+		return malformed("the samples of a segment span %d bytes; remux the file to interleave its tracks", p.to-p.from)
 	}
 	if p.data, err = f.Range(ctx, p.from, p.to); err != nil {
 		return err

@@ -53,11 +53,11 @@ func (a *Asset) selectTracks(moov *box.MoovBox, moovBox []byte) (selected []sele
 				return nil, malformed("%v", err)
 			}
 			if edits.MediaEdits > 1 {
-				return nil, malformed("its edit list has several pieces: it has to be written anew")
+				return nil, malformed("the edit list has several edits, which is not supported; remux the file")
 			}
 			one := track{TrackInfo: *s, config: decoderConfig(t.Mdia.Minf.Stbl.Stsd), id: t.Tkhd.TrackID}
 			if !one.hasUniformEntries(t.Mdia.Minf.Stbl.Stsd) {
-				return nil, malformed("its parts have other codecs or sizes than the first one")
+				return nil, malformed("the sample entries differ in codec or resolution; re-encode the file")
 			}
 			a.tracks = append(a.tracks, one)
 			selected = append(selected, selectedTrak{t, edits})
@@ -65,7 +65,7 @@ func (a *Asset) selectTracks(moov *box.MoovBox, moovBox []byte) (selected []sele
 		}
 	}
 	if len(selected) == 0 {
-		return nil, malformed("no track is of a codec that players know: it has %q", codecs)
+		return nil, malformed("no track has a supported codec; found %q", codecs)
 	}
 	var all []mp4.TrackInfo
 	for _, t := range a.tracks {

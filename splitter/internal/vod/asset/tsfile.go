@@ -206,7 +206,7 @@ func (r *tsReader) dtsAt(ctx context.Context, f File, at int64) (int64, error) {
 			return firstDTS90k(&all[0]), nil
 		}
 		if size > maxProbeSize || at+size >= r.size {
-			return 0, malformed("there is nothing to play for %d bytes at %d", size, at)
+			return 0, malformed("no frames in the %d bytes at offset %d", size, at)
 		}
 	}
 }
@@ -237,7 +237,7 @@ func firstDTS90k(s *mpegts.ElementaryStream) int64 {
 func (r *tsReader) readRaw(ctx context.Context, f File, from, to int64) ([]mpegts.ElementaryStream, error) {
 	p := fileRange{from: r.align(from), to: min(to, r.size)}
 	if p.to-p.from > maxSegmentSize {
-		return nil, malformed("a segment of it has %d bytes", p.to-p.from)
+		return nil, malformed("a segment is too large: %d bytes", p.to-p.from)
 	}
 	if err := p.read(ctx, f); err != nil {
 		return nil, err

@@ -96,7 +96,7 @@ func byteRate(a, b clockSample) float64 {
 // addDiscontinuity records the timestamp jump between two nearby offsets, if there is one.
 func (r *tsReader) addDiscontinuity(ctx context.Context, f File, from, to int64) error {
 	if len(r.discontinuities) == maxDiscontinuities {
-		return malformed("its clock jumps more than %d times", maxDiscontinuities)
+		return malformed("the timestamps jump more than %d times", maxDiscontinuities)
 	}
 	all, err := r.readRaw(ctx, f, from, to+discontinuityPrecision)
 	if err != nil {

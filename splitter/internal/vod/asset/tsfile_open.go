@@ -83,7 +83,7 @@ func (r *tsReader) readHead(s *boxScanner) (*sampleRun, error) {
 	frames := &all[0].Frames
 	key := slices.IndexFunc(*frames, func(x mpegts.Frame) bool { return x.Key })
 	if key < 0 {
-		return nil, malformed("the pictures have no key frame to begin with")
+		return nil, malformed("the video has no keyframe")
 	}
 	*frames = (*frames)[key:]
 	first, rate := (*frames)[0], int64(all[0].Rate)
@@ -112,7 +112,7 @@ func (r *tsReader) readTail(s *boxScanner) (time.Duration, error) {
 			return r.endDTS(all), nil
 		}
 		if p.from == 0 || size >= maxEmptyTailSize {
-			return 0, malformed("there is nothing to play in its last %d bytes", size)
+			return 0, malformed("no frames in the last %d bytes", size)
 		}
 	}
 }

@@ -158,9 +158,9 @@ func TestMalformedTS(t *testing.T) {
 		}
 	}
 	whole := read("film.ts")
-	f("without key frames", read("-bsf:v", "h264_mp4toannexb,filter_units=remove_types=5", "unkeyed.ts"), "the pictures have no key frame")
+	f("without key frames", read("-bsf:v", "h264_mp4toannexb,filter_units=remove_types=5", "unkeyed.ts"), "the video has no keyframe")
 	f("scrambled", []byte(scrambled(string(whole))), "the transport stream has no supported tracks, or is encrypted")
-	f("an empty end", append(bytes.Clone(whole), bytes.Repeat([]byte{9}, 100<<20)...), "there is nothing to play in its last")
+	f("an empty end", append(bytes.Clone(whole), bytes.Repeat([]byte{9}, 100<<20)...), "no frames in the last")
 	half := append(memoryFile(whole[:len(whole)/2/188*188+100]), make([]byte, 4<<20)...) // preallocated by the recorder
 	asset, err := Open(t.Context(), half)
 	proxytest.Must(t, err)

@@ -75,7 +75,7 @@ type track struct {
 }
 
 // ErrNoTracks is returned for an asset with no track that can be sent over RTP.
-var ErrNoTracks = errors.New("no track of the film is of a codec that RTP has")
+var ErrNoTracks = errors.New("no track has a codec that is supported over RTSP")
 
 // New returns the program of an asset. The name becomes the SDP session name.
 func New(f *asset.Asset, name string, loader SegmentLoader) (*Program, error) {

@@ -23,17 +23,17 @@ type DialFunc func(ctx context.Context) (rtspclient.Options, error)
 // Errors for a recording that is unavailable.
 var (
 	// ErrNotFound means that the origin has nothing at the URL, or a live stream.
-	ErrNotFound = errors.New("there is no such recording")
+	ErrNotFound = errors.New("recording not found")
 	// ErrChanged means that the origin now has a different recording at the URL.
 	ErrChanged = errors.New("the recording has changed")
 
-	errNotSeekable = &proxy.Refusal{Reason: proxy.BadRange, Err: errors.New("the origin plays the recording from its beginning only")}
-	errTimeout     = &proxy.Refusal{Reason: proxy.OriginSlow, Err: errors.New("the recording does not come in time")}
-	errStalled     = &proxy.Refusal{Reason: proxy.OriginSlow, Err: errors.New("the origin sends nothing of the recording")}
-	errEmpty       = &proxy.Refusal{Reason: proxy.OriginBad, Err: errors.New("the origin has ended the session at once")}
-	errFlood       = &proxy.Refusal{Reason: proxy.OriginBad, Err: errors.New("the origin sends much more than a recording has")}
-	errCacheFull   = &proxy.Refusal{Reason: proxy.Full, RetryAfter: fullBackoff, Err: errors.New("-splitter.window has no room for one more place")}
-	errBye         = errors.New("the origin has come to the end")
+	errNotSeekable = &proxy.Refusal{Reason: proxy.BadRange, Err: errors.New("the origin does not support seeking in the recording")}
+	errTimeout     = &proxy.Refusal{Reason: proxy.OriginSlow, Err: errors.New("timed out waiting for the recording")}
+	errStalled     = &proxy.Refusal{Reason: proxy.OriginSlow, Err: errors.New("the origin stopped sending the recording")}
+	errEmpty       = &proxy.Refusal{Reason: proxy.OriginBad, Err: errors.New("the origin ended the session without sending media")}
+	errFlood       = &proxy.Refusal{Reason: proxy.OriginBad, Err: errors.New("the origin sends too much data for its timestamps")}
+	errCacheFull   = &proxy.Refusal{Reason: proxy.Full, RetryAfter: fullBackoff, Err: errors.New("the recording buffer is full; raise the size in -splitter.window")}
+	errBye         = errors.New("the origin reached the end of the recording")
 )
 
 // maxDuration is the longest recording. A longer range in an SDP is taken for a placeholder.
@@ -60,7 +60,7 @@ func (c *Cache) Open(ctx context.Context, dial DialFunc) (*Recording, error) {
 		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: err}
 	}
 	if slices.ContainsFunc(t.Session.Media, func(m sdp.Media) bool { return m.ClockRate == 0 }) {
-		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: errors.New("the origin does not say how fast the clock of a track is")}
+		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: errors.New("a track in the origin's SDP has no clock rate")}
 	}
 	t.length = playout.RecordingSegmentCount(t.Lasts)
 	t.entries = make([]*cacheEntry, t.length)

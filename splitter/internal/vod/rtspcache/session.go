@@ -48,7 +48,7 @@ func (r *Recording) newSession(target int, offset time.Duration) *session {
 	return p
 }
 
-var errNotNeeded = errors.New("what follows is in memory, or nobody comes for it")
+var errNotNeeded = errors.New("the following segments are cached, or have no reader")
 
 // run plays until the session reaches cached segments, no reader follows it, or the origin ends it.
 func (s *session) run(ctx context.Context) {
@@ -71,7 +71,7 @@ func (s *session) play(ctx context.Context) (err error) {
 	}
 	defer client.Teardown()
 	if err := client.SetUp(ctx, "tcp"); err != nil {
-		return toRefusal(fmt.Errorf("set up: %w", err))
+		return toRefusal(fmt.Errorf("setup: %w", err))
 	}
 	if err := client.Play(ctx, fmt.Sprintf("npt=%.3f-", s.offset.Seconds())); err != nil {
 		return toRefusal(fmt.Errorf("play from %v: %w", s.offset, err))
@@ -228,7 +228,7 @@ func (s *session) hasFollower() bool {
 // finish unregisters the session, and records what its error says about the recording.
 func (s *session) finish(err error) {
 	t := s.recording
-	t.log.Debug("session for a recording has ended", zap.Duration("from", s.offset), zap.Duration("to", time.Duration(s.next)*playout.RecordingSegmentDuration), zap.Error(err))
+	t.log.Debug("origin session for a recording ended", zap.Duration("from", s.offset), zap.Duration("to", time.Duration(s.next)*playout.RecordingSegmentDuration), zap.Error(err))
 	t.cache.mu.Lock()
 	defer t.cache.mu.Unlock()
 	s.isDone = true
