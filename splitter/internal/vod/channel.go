@@ -28,11 +28,11 @@ import (
 const channelDir = "near"
 
 // splitChannelPath splits the path of a near-VOD channel into the asset's path and the channel number.
-func splitChannelPath(at string) (item string, number int, ok bool) {
+func splitChannelPath(at string) (assetPath string, number int, ok bool) {
 	dir, name := path.Split(at)
-	item, ok = strings.CutSuffix(dir, "/"+channelDir+"/")
+	assetPath, ok = strings.CutSuffix(dir, "/"+channelDir+"/")
 	number, err := strconv.Atoi(name)
-	return item, number, ok && err == nil && number >= 0 && strconv.Itoa(number) == name
+	return assetPath, number, ok && err == nil && number >= 0 && strconv.Itoa(number) == name
 }
 
 // Channel returns the upstream of the near-VOD or linear channel at a path, or nil if the path names none. The result
@@ -40,31 +40,37 @@ func splitChannelPath(at string) (item string, number int, ok bool) {
 // generates its channels locally.
 func (l *Library) Channel(at string) (of string, upstream proxy.Upstream) {
 	if file := l.channelFiles[at]; file != "" {
-		return at, &channelUpstream{path: at, open: func(ctx context.Context) (*schedule, error) { return l.linearSchedule(ctx, file) }}
+		return at, &channelUpstream{path: at, open: func(ctx context.Context) (*schedule, error) {
+			return l.linearSchedule(ctx, file)
+		}}
 	}
-	item, number, ok := splitChannelPath(at)
-	if !ok || !l.HasRTSPPath(item) {
+	assetPath, number, ok := splitChannelPath(at)
+	if !ok || !l.HasRTSPPath(assetPath) {
 		return "", nil
 	}
-	return item, &channelUpstream{path: at, open: func(ctx context.Context) (*schedule, error) { return l.nvodSchedule(ctx, item, number) }}
+	return assetPath, &channelUpstream{path: at, open: func(ctx context.Context) (*schedule, error) {
+		return l.nvodSchedule(ctx, assetPath, number)
+	}}
 }
 
 // nvodSchedule returns the schedule of one near-VOD channel of an asset.
-func (l *Library) nvodSchedule(ctx context.Context, item string, number int) (*schedule, error) {
-	s, err := l.OpenPresentation(ctx, item)
+func (l *Library) nvodSchedule(ctx context.Context, assetPath string, number int) (*schedule, error) {
+	p, err := l.OpenPresentation(ctx, assetPath)
 	if err != nil {
 		return nil, err
 	}
-	if s == nil || int64(number) >= s.carousel.count || !s.carousel.canLoop() {
-		return nil, &proxy.Refusal{Reason: proxy.NotFound, Err: fmt.Errorf("the asset has no near-VOD channel %d", number)}
+	if p == nil || int64(number) >= p.carousel.count || !p.carousel.canLoop() {
+		return nil, &proxy.Refusal{
+			Reason: proxy.NotFound, Err: fmt.Errorf("the asset has no near-VOD channel %d", number),
+		}
 	}
-	if s.recording != nil { // two readers: the start is fetched while the end plays
-		s.recording.resetDelay(number)
-		p := newSchedule([]*Presentation{s.forChannel(), s.forChannel()}, s.carousel.lead(number))
-		p.onDelay = func(by time.Duration) { s.recording.addDelay(number, by) }
-		return p, nil
+	if p.recording != nil { // two readers: the start is fetched while the end plays
+		p.recording.resetDelay(number)
+		sched := newSchedule([]*Presentation{p.forChannel(), p.forChannel()}, p.carousel.lead(number))
+		sched.onDelay = func(by time.Duration) { p.recording.addDelay(number, by) }
+		return sched, nil
 	}
-	return newSchedule([]*Presentation{s}, s.carousel.lead(number)), nil
+	return newSchedule([]*Presentation{p}, p.carousel.lead(number)), nil
 }
 
 // linearSchedule returns the schedule of a channel file. It skips assets that cannot follow the first one.
@@ -75,21 +81,25 @@ func (l *Library) linearSchedule(ctx context.Context, file string) (*schedule, e
 	}
 	var all []*Presentation
 	for _, at := range paths {
-		s, err := l.OpenPresentation(ctx, at)
+		p, err := l.OpenPresentation(ctx, at)
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
 		if err == nil {
-			err = checkSchedulable(all, s)
+			err = checkSchedulable(all, p)
 		}
 		if err != nil {
-			l.log.Warn("skipping a VOD asset in a linear channel", zap.String("file", file), zap.String("film", at), zap.Error(err))
+			l.log.Warn("skipping a VOD asset in a linear channel", zap.String("file", file),
+				zap.String("film", at), zap.Error(err))
 			continue
 		}
-		all = append(all, s.forChannel())
+		all = append(all, p.forChannel())
 	}
 	if len(all) == 0 {
-		return nil, &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: 5 * time.Second, Err: fmt.Errorf("%s: none of the listed assets is playable", file)}
+		return nil, &proxy.Refusal{
+			Reason: proxy.OriginDown, RetryAfter: 5 * time.Second,
+			Err: fmt.Errorf("%s: none of the listed assets is playable", file),
+		}
 	}
 	return newSchedule(all, 0), nil
 }
@@ -102,7 +112,8 @@ func checkSchedulable(others []*Presentation, p *Presentation) error {
 	case !p.carousel.canLoop():
 		return fmt.Errorf("the asset is shorter than %v", minLoopDuration)
 	case len(others) > 0 && !haveSameTracks(others[0].Session, p.Session):
-		return fmt.Errorf("the tracks differ from those of the first asset: %s instead of %s", describeTracks(p), describeTracks(others[0]))
+		return fmt.Errorf("the tracks differ from those of the first asset: %s instead of %s", describeTracks(p),
+			describeTracks(others[0]))
 	}
 	return nil
 }
@@ -110,15 +121,15 @@ func checkSchedulable(others []*Presentation, p *Presentation) error {
 // haveSameTracks reports whether a player can continue from one asset to the other. It ignores the explicit "no SBR"
 // signal that only some AAC encoders append to the AudioSpecificConfig.
 func haveSameTracks(a, b *sdp.Session) bool {
-	const noLayer = "56e500" // sync word 0x2b7, object type 5, sbrPresentFlag 0
-	plain := func(s *sdp.Session) *sdp.Session {
+	const noSBR = "56e500" // sync word 0x2b7, object type 5, sbrPresentFlag 0
+	normalized := func(s *sdp.Session) *sdp.Session {
 		all := slices.Clone(s.Media)
 		for i := range all {
-			all[i].Fmtp = strings.TrimSuffix(all[i].Fmtp, noLayer)
+			all[i].Fmtp = strings.TrimSuffix(all[i].Fmtp, noSBR)
 		}
 		return &sdp.Session{Media: all}
 	}
-	return sdp.Compatible(plain(a), plain(b), false)
+	return sdp.Compatible(normalized(a), normalized(b), false)
 }
 
 func describeTracks(p *Presentation) string {
@@ -141,14 +152,14 @@ func readChannelFile(file string) (paths []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	var page yaml.Node
-	if err := yaml.Unmarshal(bytes.ReplaceAll(textfile.Clean(text), []byte("\t"), []byte(" ")), &page); err != nil {
+	var doc yaml.Node
+	if err := yaml.Unmarshal(bytes.ReplaceAll(textfile.Clean(text), []byte("\t"), []byte(" ")), &doc); err != nil {
 		return nil, err
 	}
-	if len(page.Content) == 0 || page.Content[0].Kind != yaml.SequenceNode {
+	if len(doc.Content) == 0 || doc.Content[0].Kind != yaml.SequenceNode {
 		return nil, errNotAList
 	}
-	for _, n := range page.Content[0].Content {
+	for _, n := range doc.Content[0].Content {
 		if n.Tag == "!!null" { // an empty list item
 			continue
 		}
@@ -191,7 +202,10 @@ func (*channelUpstream) RoundTrip(*http.Request) (*http.Response, error) {
 
 // DialRTSP implements proxy.Upstream.
 func (u *channelUpstream) DialRTSP(context.Context, proxy.DialRequest) (*proxy.Link, error) {
-	return &proxy.Link{Conn: channelConn{upstream: u}, URL: &url.URL{Scheme: "film", Path: u.path}, Origin: ChannelOrigin, Fail: func(error) {}}, nil
+	return &proxy.Link{
+		Conn: channelConn{upstream: u}, URL: &url.URL{Scheme: "film", Path: u.path}, Origin: ChannelOrigin,
+		Fail: func(error) {},
+	}, nil
 }
 
 // A channelConn is a placeholder net.Conn that opens a channel as a source. Its only usable net.Conn method is Close.

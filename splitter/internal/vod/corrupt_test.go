@@ -42,8 +42,8 @@ func exercise(t testing.TB, origin memoryOrigin, name string) error {
 			get(file)
 		}
 		if p, _ := l.OpenPresentation(t.Context(), "/vod/"+name); p != nil {
-			p.Seek(t.Context(), 0)       //nolint:errcheck // it may be refused
-			p.Seek(t.Context(), p.Lasts) //nolint:errcheck // it may be refused
+			p.Seek(t.Context(), 0)       //nolint:errcheck // a refusal is fine
+			p.Seek(t.Context(), p.Lasts) //nolint:errcheck // a refusal is fine
 		}
 	}
 	if all := logged.All(); len(all) > 0 {
@@ -149,7 +149,8 @@ func TestPlaylistLimits(t *testing.T) {
 	origin := testMedia(t)
 	f := func(segment string, count int, want string) {
 		t.Helper()
-		origin["a.m3u8"] = []byte("#EXTM3U\n#EXT-X-TARGETDURATION:4\n" + strings.Repeat(segment, count) + "#EXT-X-ENDLIST\n")
+		origin["a.m3u8"] = []byte("#EXTM3U\n#EXT-X-TARGETDURATION:4\n" + strings.Repeat(segment, count) +
+			"#EXT-X-ENDLIST\n")
 		status, body := httpGet(t.Context(), libraryOver(t, origin, zap.NewNop()), "/vod/a.m3u8/index.m3u8")
 		if status != http.StatusBadGateway || !strings.Contains(body, want) {
 			t.Errorf("%d segments: %d %s, want 502 and %q", count, status, body, want)
@@ -171,8 +172,9 @@ func TestChannelPlaylistIsBounded(t *testing.T) {
 func TestManifestIsBounded(t *testing.T) {
 	proxytest.Slow(t)
 	origin := testMedia(t)
-	origin["long.m3u8"] = []byte("#EXTM3U\n#EXT-X-TARGETDURATION:4\n" + strings.Repeat("#EXTINF:4,\nts0.ts\n", 1<<17-1) +
-		"#EXT-X-DISCONTINUITY\n#EXTINF:4,\nts0.ts\n#EXT-X-ENDLIST\n")
+	origin["long.m3u8"] = []byte(
+		"#EXTM3U\n#EXT-X-TARGETDURATION:4\n" + strings.Repeat("#EXTINF:4,\nts0.ts\n", 1<<17-1) +
+			"#EXT-X-DISCONTINUITY\n#EXTINF:4,\nts0.ts\n#EXT-X-ENDLIST\n")
 	variants := bytes.NewBufferString("#EXTM3U\n")
 	for i := range 4 {
 		fmt.Fprintf(variants, "#EXT-X-STREAM-INF:BANDWIDTH=1000\n%d/long.m3u8\n", i)

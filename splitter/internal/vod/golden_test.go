@@ -120,8 +120,8 @@ func writeOutputs(t *testing.T, w io.Writer, l *Library, dir string) {
 	fmt.Fprintf(w, "--- %s over RTSP\n%s> %d RTP packets, %.8x\n", dir, sdp, d.packets, d.Sum(nil))
 }
 
-// Output bytes must not change between releases. Caches keep a segment for a year under a name that does not depend
-// on how it was muxed, and the edges of a cluster may run different versions.
+// Output bytes must not change between releases. Caches keep a segment for a year under a name that does not depend on
+// the muxer, and the edges of a cluster may run different versions.
 func TestGoldenOutput(t *testing.T) {
 	origin := testMedia(t)
 	origin["synthetic.mp4"] = vodtest.FragmentedMP4(5)

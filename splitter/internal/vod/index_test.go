@@ -114,7 +114,8 @@ func TestIndexCacheScalesWithBudget(t *testing.T) {
 func TestLoadingCacheEvictsAtItsCapacity(t *testing.T) {
 	c, loads := newLoadingCache[int](100, nil), 0
 	for _, key := range []string{"a", "b", "a", "c", "a", "b"} {
-		c.get(t.Context(), key, func(context.Context) (int, int64, error) { loads++; return 0, 50, nil }) //nolint:errcheck // cannot fail
+		_, err := c.get(t.Context(), key, func(context.Context) (int, int64, error) { loads++; return 0, 50, nil })
+		proxytest.Must(t, err)
 	}
 	if loads != 4 || c.size != 100 {
 		t.Errorf("%d loads and %d bytes, want 4 and 100", loads, c.size)

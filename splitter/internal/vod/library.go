@@ -58,9 +58,9 @@ var _ proxy.UpstreamWrapper = (*Library)(nil)
 
 // New returns a library in front of another upstream. Call ReadThrough before the first request.
 func New(o Options, next proxy.Upstream, log *zap.Logger) (*Library, error) {
-	all, err := o.parseMounts()
-	files, cause := o.parseChannels()
-	if err = errors.Join(err, cause); err != nil {
+	mounts, err := o.parseMounts()
+	files, channelsErr := o.parseChannels()
+	if err = errors.Join(err, channelsErr); err != nil {
 		return nil, err
 	}
 	logged, _ := lru.New[string, string](1000) // fails only for a size below 1
@@ -70,11 +70,20 @@ func New(o Options, next proxy.Upstream, log *zap.Logger) (*Library, error) {
 		window = defaultWindow
 	}
 	return &Library{
-		Upstream: next, mounts: all, log: log, transport: newTransport(), loggedErrors: logged, join: o.Join, channelFiles: files,
-		assets: newLoadingCache[*openAsset](minIndexCacheSize+int64(o.MemoryBudget)/4, log), uriTables: newLoadingCache[*uriTable](uriCacheSize, log),
-		packets: newLoadingCache[*playout.Segment](packetCacheSize, log), playoutBudget: playout.NewBudget(int64(o.Memory)),
-		recordings: newLoadingCache[*recording](recordingCacheSize, log), recordingCache: rtspcache.New(window.Bytes, window.Time, log),
-		limiter: newOpenLimiter(max(minOpenLimit, int64(o.MemoryBudget)/2), all),
+		Upstream:       next,
+		mounts:         mounts,
+		log:            log,
+		transport:      newTransport(),
+		loggedErrors:   logged,
+		join:           o.Join,
+		channelFiles:   files,
+		assets:         newLoadingCache[*openAsset](minIndexCacheSize+int64(o.MemoryBudget)/4, log),
+		uriTables:      newLoadingCache[*uriTable](uriCacheSize, log),
+		packets:        newLoadingCache[*playout.Segment](packetCacheSize, log),
+		playoutBudget:  playout.NewBudget(int64(o.Memory)),
+		recordings:     newLoadingCache[*recording](recordingCacheSize, log),
+		recordingCache: rtspcache.New(window.Bytes, window.Time, log),
+		limiter:        newOpenLimiter(max(minOpenLimit, int64(o.MemoryBudget)/2), mounts),
 	}, nil
 }
 
@@ -141,14 +150,14 @@ func (l *Library) serve(req *http.Request, entry *catalogEntry, name string) (re
 	if err == nil {
 		return l.proxyFile(req, at)
 	}
-	var a *response
+	var generated *response
 	if errors.Is(err, errNoAsset) {
-		a, err = l.respond(req.Context(), entry, name, req.URL.RawQuery)
+		generated, err = l.respond(req.Context(), entry, name, req.URL.RawQuery)
 	}
 	var cause *unplayableError
 	switch {
 	case err == nil:
-		return a.toHTTP(req), nil
+		return generated.toHTTP(req), nil
 	case errors.Is(err, errNoAsset):
 		l.logMissing(entry)
 		res, err := l.Upstream.RoundTrip(req)
@@ -157,10 +166,12 @@ func (l *Library) serve(req *http.Request, entry *catalogEntry, name string) (re
 		}
 		return res, err
 	case errors.Is(err, errNoSegment):
-		return errorResponse(http.StatusNotFound, "No such segment. If the file was replaced, reload the playlist.").toHTTP(req), nil
+		return errorResponse(http.StatusNotFound,
+			"No such segment. If the file was replaced, reload the playlist.").toHTTP(req), nil
 	case errors.As(err, &cause):
 		l.logUnplayable(entry, cause)
-		return errorResponse(http.StatusBadGateway, "The VOD asset cannot be played: "+cause.Error()+".").toHTTP(req), nil
+		return errorResponse(http.StatusBadGateway, "The VOD asset cannot be played: "+cause.Error()+".").toHTTP(req),
+			nil
 	}
 	return nil, err
 }

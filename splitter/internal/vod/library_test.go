@@ -81,7 +81,8 @@ func startOrigin(t *testing.T, flags ...string) (*testOrigin, func(path string) 
 	t.Helper()
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	at := filepath.Join(t.TempDir(), "film.mp4")
-	out, err := exec.Command("ffmpeg", "-nostdin", "-v", "error", "-f", "lavfi", "-i", "testsrc2=s=96x64:r=25:d=10", "-c:v", "libx264", "-preset", "ultrafast", "-g", "25", at).CombinedOutput()
+	out, err := exec.Command("ffmpeg", "-nostdin", "-v", "error", "-f", "lavfi", "-i", "testsrc2=s=96x64:r=25:d=10",
+		"-c:v", "libx264", "-preset", "ultrafast", "-g", "25", at).CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
@@ -123,13 +124,13 @@ func TestReplacedFileGetsNewSegmentNames(t *testing.T) {
 	}
 	o.put("/film.mp4", append(bytes.Clone(o.files["/film.mp4"]), "\x00\x00\x00\x08free"...))
 	if code, message := get(old); code != 404 || !strings.Contains(message, "reload the playlist") {
-		t.Errorf("a segment of the old film: %d %s, want 404", code, message)
+		t.Errorf("a segment of the old file: %d %s, want 404", code, message)
 	}
 	_, list = get("/film/film_0.m3u8")
 	if now := "/film/" + secondSegment.FindString(list); now == old {
-		t.Errorf("the new film has the old names: %s", now)
+		t.Errorf("the new file has the old names: %s", now)
 	} else if code, again := get(now); code != 200 || again != body {
-		t.Errorf("%s: %d, %d bytes, want the same pictures", now, code, len(again))
+		t.Errorf("%s: %d, %d bytes, want the same content", now, code, len(again))
 	}
 }
 
@@ -159,7 +160,8 @@ func TestUnplayableFileReportsWhy(t *testing.T) {
 }
 
 func zeroBox(kind string, size int) []byte {
-	return append([]byte{byte(size >> 24), byte(size >> 16), byte(size >> 8), byte(size)}, append([]byte(kind), make([]byte, size-8)...)...)
+	return append([]byte{byte(size >> 24), byte(size >> 16), byte(size >> 8), byte(size)},
+		append([]byte(kind), make([]byte, size-8)...)...)
 }
 
 // The multivariant playlist and the MPD list the variants that exist.
@@ -169,7 +171,8 @@ func TestMissingVariantIsOmitted(t *testing.T) {
 	o.put("/film-360.mp4", o.files["/film.mp4"])
 	o.put("/film-1080.mp4", o.files["/film.mp4"])
 	_, list := get("/film/index.m3u8")
-	if strings.Count(list, "RESOLUTION=96x64,FRAME-RATE=25.000") != 2 || !strings.Contains(list, "film_0.m3u8") || !strings.Contains(list, "film_2.m3u8") {
+	if strings.Count(list, "RESOLUTION=96x64,FRAME-RATE=25.000") != 2 || !strings.Contains(list, "film_0.m3u8") ||
+		!strings.Contains(list, "film_2.m3u8") {
 		t.Errorf("want variants 0 and 2, got\n%s", list)
 	}
 	if _, mpd := get("/film/manifest.mpd"); strings.Count(mpd, "<Representation") != 2 {
@@ -181,9 +184,11 @@ func TestMissingVariantIsOmitted(t *testing.T) {
 func TestOtherPathsGoUpstream(t *testing.T) {
 	t.Parallel()
 	_, get := startOrigin(t, "/cinema/*=ORIGIN/*.mp4")
-	for _, path := range []string{"/cinema/none/index.m3u8", "/cinema/film/poster.jpg", "/other/index.m3u8", "/cinema/film/film_poster.m4s"} {
+	for _, path := range []string{
+		"/cinema/none/index.m3u8", "/cinema/film/poster.jpg", "/other/index.m3u8", "/cinema/film/film_poster.m4s",
+	} {
 		if code, message := get(path); code != http.StatusTeapot {
-			t.Errorf("%s: %d %s, want the answer of another origin", path, code, message)
+			t.Errorf("%s: %d %s, want the next upstream's response", path, code, message)
 		}
 	}
 }

@@ -81,7 +81,8 @@ func TestStalledOriginDoesNotBlockOthers(t *testing.T) {
 		var refused atomic.Int64
 		for i := range running + maxQueuedOpens + 10 {
 			opens.Go(func() {
-				if _, err := l.OpenPresentation(ctx, fmt.Sprint("/slow/", i)); proxy.Refused(err).Reason == proxy.Overloaded {
+				_, err := l.OpenPresentation(ctx, fmt.Sprint("/slow/", i))
+				if proxy.Refused(err).Reason == proxy.Overloaded {
 					refused.Add(1)
 				}
 			})
@@ -91,7 +92,8 @@ func TestStalledOriginDoesNotBlockOthers(t *testing.T) {
 			t.Errorf("%d opens run and %d were refused, want %d and 10", stalled.Load(), refused.Load(), running)
 		}
 		start := time.Now()
-		if status, body := httpGet(ctx, l, "/fast/ts.m3u8/index.m3u8"); status != http.StatusOK || time.Since(start) > 0 {
+		if status, body := httpGet(ctx, l, "/fast/ts.m3u8/index.m3u8"); status != http.StatusOK ||
+			time.Since(start) > 0 {
 			t.Errorf("the other origin: %d %s after %v", status, body, time.Since(start))
 		}
 		time.Sleep(queueTimeout + time.Second)

@@ -42,7 +42,9 @@ type cacheEntry[T comparable] struct {
 
 // get returns the value for a key. The first caller runs fetch, which also returns the value's size in bytes. If that
 // caller's context ends, a waiting caller starts the load again.
-func (c *loadingCache[T]) get(ctx context.Context, name string, fetch func(context.Context) (T, int64, error)) (T, error) {
+func (c *loadingCache[T]) get(
+	ctx context.Context, name string, fetch func(context.Context) (T, int64, error),
+) (T, error) {
 	for {
 		x, revalidate := c.entry(name)
 		if revalidate {
@@ -71,7 +73,9 @@ func (c *loadingCache[T]) entry(name string) (x *cacheEntry[T], revalidate bool)
 	return x, true
 }
 
-func (c *loadingCache[T]) load(ctx context.Context, name string, x *cacheEntry[T], fetch func(context.Context) (T, int64, error)) {
+func (c *loadingCache[T]) load(
+	ctx context.Context, name string, x *cacheEntry[T], fetch func(context.Context) (T, int64, error),
+) {
 	defer close(x.done)
 	value, size, err := func() (value T, size int64, err error) {
 		defer proxy.Recover(c.log, proxy.ScopeVOD, func(e error) { err = internalError(e) })

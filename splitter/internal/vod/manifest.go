@@ -26,8 +26,10 @@ func (l *Library) manifest(ctx context.Context, e *catalogEntry) (*response, err
 		longest = max(longest, v.MaxSegmentDuration())
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, xml.Header+`<MPD xmlns="urn:mpeg:dash:schema:mpd:2011" profiles="urn:mpeg:dash:profile:isoff-live:2011" type="static"`+
-		` mediaPresentationDuration="PT%.3fS" minBufferTime="PT%.3fS" maxSegmentDuration="PT%.3fS">`+"\n<Period>\n", duration.Seconds(), longest.Seconds(), longest.Seconds())
+	fmt.Fprintf(&b, xml.Header+
+		`<MPD xmlns="urn:mpeg:dash:schema:mpd:2011" profiles="urn:mpeg:dash:profile:isoff-live:2011" type="static"`+
+		` mediaPresentationDuration="PT%.3fS" minBufferTime="PT%.3fS" maxSegmentDuration="PT%.3fS">`+"\n<Period>\n",
+		duration.Seconds(), longest.Seconds(), longest.Seconds())
 	for _, kind := range []string{"video", "audio"} {
 		open := false
 		for _, v := range all {
@@ -36,7 +38,8 @@ func (l *Library) manifest(ctx context.Context, e *catalogEntry) (*response, err
 					continue
 				}
 				if !open {
-					fmt.Fprintf(&b, `<AdaptationSet contentType="%s" mimeType="%s/mp4" startWithSAP="1">`+"\n", kind, kind)
+					fmt.Fprintf(&b, `<AdaptationSet contentType="%s" mimeType="%s/mp4" startWithSAP="1">`+"\n", kind,
+						kind)
 				}
 				open = true
 				if writeRepresentation(&b, v, i, track); b.Len() > maxManifestSize {
@@ -57,12 +60,15 @@ func (l *Library) manifest(ctx context.Context, e *catalogEntry) (*response, err
 func writeRepresentation(b *strings.Builder, v variant, i int, track mp4.Track) {
 	peak, _ := v.Bitrates()
 	name := segmentName{variant: v.number, version: v.Version, track: i, number: -1}
-	attrs := fmt.Sprintf(`width="%d" height="%d" frameRate="%d/1000"`, track.Width, track.Height, max(1, int(v.Rate*1000+0.5)))
+	attrs := fmt.Sprintf(`width="%d" height="%d" frameRate="%d/1000"`, track.Width, track.Height,
+		max(1, int(v.Rate*1000+0.5)))
 	if track.Width == 0 {
 		attrs = fmt.Sprintf(`audioSamplingRate="%d"`, track.Rate)
 	}
-	fmt.Fprintf(b, `<Representation id="%d-%d" bandwidth="%d" codecs="%s" %s>`+"\n", v.number, i, peak, track.Codec, attrs)
-	fmt.Fprintf(b, `<SegmentTemplate timescale="1000" presentationTimeOffset="%d" startNumber="0" initialization="%s" media="%s$Number$.m4s"><SegmentTimeline>`+"\n",
+	fmt.Fprintf(b, `<Representation id="%d-%d" bandwidth="%d" codecs="%s" %s>`+"\n", v.number, i, peak,
+		track.Codec, attrs)
+	fmt.Fprintf(b, `<SegmentTemplate timescale="1000" presentationTimeOffset="%d" startNumber="0"`+
+		` initialization="%s" media="%s$Number$.m4s"><SegmentTimeline>`+"\n",
 		milliseconds(v.Segments[0].Begins), name, name.prefix())
 	for _, s := range v.Segments {
 		at := milliseconds(s.Begins)

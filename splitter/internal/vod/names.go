@@ -20,7 +20,8 @@ const (
 
 // isAssetName reports whether name can be in an asset's directory. The empty name is the player page.
 func isAssetName(name string) bool {
-	return name == "" || name == indexName || name == manifestName || name == nvodName || strings.HasPrefix(name, namePrefix)
+	return name == "" || name == indexName || name == manifestName || name == nvodName ||
+		strings.HasPrefix(name, namePrefix)
 }
 
 // fileName returns the local name of a source file. The .m4s extension makes the cluster assign it to the edge that
@@ -70,7 +71,7 @@ func parseVariantName(name, ext string) (variant int, ok bool) {
 type segmentName struct {
 	variant int
 	version string
-	track   int // asset.All, or which
+	track   int // a track index, or asset.AllTracks
 	number  int
 	loop    int64 // on a near-VOD channel, the number of completed loops
 }

@@ -35,8 +35,8 @@ type carousel struct {
 }
 
 // newCarousel spreads channels evenly over the asset, about stagger apart.
-func newCarousel(f *asset.Asset, stagger time.Duration) carousel {
-	return carousel{Asset: f, count: int64(ChannelCount(f.Loop, stagger))}
+func newCarousel(a *asset.Asset, stagger time.Duration) carousel {
+	return carousel{Asset: a, count: int64(ChannelCount(a.Loop, stagger))}
 }
 
 // minChannels is the number of channels of a short asset, unless they would be less than minStagger apart. With a
@@ -107,10 +107,11 @@ func (l *Library) nvodPlaylist(ctx context.Context, e *catalogEntry, query strin
 	if q.Get("t") != "" && (err != nil || !(seconds >= 0 && seconds < 1e6)) {
 		return errorResponse(http.StatusBadRequest, "The parameter t must be an offset in seconds."), nil
 	}
-	closest := newCarousel(all[0].Asset, e.stagger).pickChannel(l.join, time.Duration(seconds*float64(time.Second)), time.Now())
-	a := multivariantPlaylist(all, func(variant int) string { return channelPlaylistName(closest, variant) })
-	a.maxAge = 0
-	return a, nil
+	closest := newCarousel(all[0].Asset, e.stagger).pickChannel(l.join, time.Duration(seconds*float64(time.Second)),
+		time.Now())
+	res := multivariantPlaylist(all, func(variant int) string { return channelPlaylistName(closest, variant) })
+	res.maxAge = 0
+	return res, nil
 }
 
 // channelPlaylist returns the media playlist of one variant of a near-VOD channel.
@@ -123,9 +124,9 @@ func (l *Library) channelPlaylist(ctx context.Context, e *catalogEntry, channel,
 	if int64(channel) >= c.count {
 		return nil, errNoSegment
 	}
-	a := playlistResponse(playlistType, c.playlist(channel, variant, time.Now()))
-	a.maxAge = time.Second
-	return a, nil
+	res := playlistResponse(playlistType, c.playlist(channel, variant, time.Now()))
+	res.maxAge = time.Second
+	return res, nil
 }
 
 // maxChannelSegments bounds a channel's playlist, for assets whose segments are far shorter than the target duration.
@@ -159,11 +160,13 @@ func (c carousel) playlist(channel, variant int, now time.Time) string {
 	}
 	name := segmentName{variant: variant, version: c.Version, track: asset.AllTracks, number: -1}
 	var b strings.Builder
-	fmt.Fprintf(&b, "#EXTM3U\n#EXT-X-VERSION:6\n#EXT-X-TARGETDURATION:%d\n#EXT-X-MEDIA-SEQUENCE:%d\n#EXT-X-MAP:URI=\"%s\"\n",
+	fmt.Fprintf(&b,
+		"#EXTM3U\n#EXT-X-VERSION:6\n#EXT-X-TARGETDURATION:%d\n#EXT-X-MEDIA-SEQUENCE:%d\n#EXT-X-MAP:URI=\"%s\"\n",
 		int(target/time.Second), loop*int64(len(c.Segments))+int64(n), name)
 	for listed := 0; listed < maxChannelSegments && segmentStart().Before(now.Add(3*target)); listed++ {
 		name.number, name.loop = n, loop
-		fmt.Fprintf(&b, "#EXT-X-PROGRAM-DATE-TIME:%s\n#EXTINF:%.5f,\n%s\n", segmentStart().UTC().Format("2006-01-02T15:04:05.000Z"), duration().Seconds(), name)
+		fmt.Fprintf(&b, "#EXT-X-PROGRAM-DATE-TIME:%s\n#EXTINF:%.5f,\n%s\n",
+			segmentStart().UTC().Format("2006-01-02T15:04:05.000Z"), duration().Seconds(), name)
 		if n++; n == len(c.Segments) {
 			n, loop, start = 0, loop+1, start.Add(c.Loop)
 		}

@@ -85,25 +85,28 @@ func TestChannelPlaylistIsContinuous(t *testing.T) {
 		for i, s := range all {
 			at, err := time.Parse(time.RFC3339, s[1])
 			seconds, _ := strconv.ParseFloat(s[2], 64)
-			if p, ok := parseSegmentName(s[3]); !ok || !c.isCurrentLoop(p.loop, now) || !c.isCurrentLoop(p.loop, now.Add(time.Hour)) || c.isCurrentLoop(p.loop+10, now) || c.isCurrentLoop(p.loop-300, now) {
-				t.Fatalf("%s is not to be had, or others are", s[3])
+			if p, ok := parseSegmentName(s[3]); !ok || !c.isCurrentLoop(p.loop, now) || !c.isCurrentLoop(p.loop,
+				now.Add(time.Hour)) || c.isCurrentLoop(p.loop+10, now) || c.isCurrentLoop(p.loop-300, now) {
+				t.Fatalf("%s: its loop is refused, or a distant loop is accepted", s[3])
 			}
 			if old, ok := numbers[s[3]]; err != nil || ok && old != number+i {
-				t.Fatalf("%s has the numbers %d and %d (%v)", s[3], old, number+i, err)
+				t.Fatalf("%s has the sequence numbers %d and %d (%v)", s[3], old, number+i, err)
 			}
 			numbers[s[3]], dates[number+i], duration[number+i] = number+i, at, time.Duration(seconds*1e9)
 		}
 		last := number + len(all) - 1
 		ahead := dates[last].Add(duration[last]).Sub(now)
-		if last < newest || newest > 0 && last > newest+2 || ahead < 15*time.Second || ahead > 20*time.Second || dates[number].After(now) {
-			t.Fatalf("after segment %d come %d to %d, which end in %v; want three target durations", newest, number, last, ahead)
+		if last < newest || newest > 0 && last > newest+2 || ahead < 15*time.Second || ahead > 20*time.Second ||
+			dates[number].After(now) {
+			t.Fatalf("segment %d is followed by %d to %d, ending in %v; want three target durations", newest,
+				number, last, ahead)
 		}
 		newest = last
 		now = now.Add(time.Second)
 	}
 	for n := newest; dates[n-1] != (time.Time{}); n-- {
 		if gap := dates[n].Sub(dates[n-1]) - duration[n-1]; gap.Abs() > 2*time.Millisecond {
-			t.Errorf("segment %d comes %v after the end of the one before", n, gap)
+			t.Errorf("segment %d starts %v after the end of the previous one", n, gap)
 		}
 	}
 }

@@ -53,7 +53,9 @@ func (e *catalogEntry) variantRef(number int) (*variantRef, error) {
 
 // open returns a variant of an entry, and its source file. With revalidate, it checks that the file has not been
 // replaced, which reaches the origin at most once per playlistTTL.
-func (l *Library) open(ctx context.Context, e *catalogEntry, variant int, revalidate bool) (*openAsset, *cachedFile, error) {
+func (l *Library) open(
+	ctx context.Context, e *catalogEntry, variant int, revalidate bool,
+) (*openAsset, *cachedFile, error) {
 	ref, err := e.variantRef(variant)
 	if err != nil {
 		return nil, nil, err
@@ -84,9 +86,9 @@ func (l *Library) evict(o *openAsset) {
 // revalidate returns errChanged if one of an asset's files was replaced. A file that has become unreadable counts as
 // replaced, so that reopening it reports the reason.
 func (l *Library) revalidate(ctx context.Context, o *openAsset) error {
-	for path, e := range o.versions {
-		s := &cachedFile{library: l, path: path, fileVersion: e, mustRevalidate: true}
-		_, err := s.Range(ctx, 0, 1)
+	for path, version := range o.versions {
+		file := &cachedFile{library: l, path: path, fileVersion: version, mustRevalidate: true}
+		_, err := file.Range(ctx, 0, 1)
 		if cause := asset.FormatError(""); errors.As(err, &cause) || errors.Is(err, errNoAsset) && path != o.path {
 			return errChanged
 		}
@@ -99,24 +101,28 @@ func (l *Library) revalidate(ctx context.Context, o *openAsset) error {
 
 // getAsset returns an asset from the index cache, opening it if necessary.
 func (l *Library) getAsset(ctx context.Context, v *variantRef) (*openAsset, error) {
-	return l.assets.get(ctx, v.cacheKey(), func(ctx context.Context) (*openAsset, int64, error) { return l.loadAsset(ctx, v) })
+	return l.assets.get(ctx, v.cacheKey(), func(ctx context.Context) (*openAsset, int64, error) {
+		return l.loadAsset(ctx, v)
+	})
 }
 
 // fileOf returns a reader for the version of the source file that o was parsed from.
 func (l *Library) fileOf(o *openAsset) *cachedFile {
 	// the reader may add to it
-	return &cachedFile{library: l, path: o.path, url: o.url, fileVersion: o.versions[o.path], versions: maps.Clone(o.versions)}
+	return &cachedFile{
+		library: l, path: o.path, url: o.url, fileVersion: o.versions[o.path], versions: maps.Clone(o.versions),
+	}
 }
 
 // loadAsset opens an asset within the memory limit, and returns the size of its index.
 func (l *Library) loadAsset(ctx context.Context, v *variantRef) (*openAsset, int64, error) {
-	var s *cachedFile
-	var f *asset.Asset
+	var file *cachedFile
+	var a *asset.Asset
 	err := l.limiter.do(ctx, v.origin, func(memory *reservation) (err error) {
 		ctx, cancel := context.WithTimeout(ctx, readTimeout)
 		defer cancel()
-		s = &cachedFile{library: l, path: v.path, url: v.url, versions: fileVersions{}, memory: memory}
-		f, err = asset.OpenVariant(ctx, s, v.variant)
+		file = &cachedFile{library: l, path: v.path, url: v.url, versions: fileVersions{}, memory: memory}
+		a, err = asset.OpenVariant(ctx, file, v.variant)
 		return err
 	})
 	if cause := asset.FormatError(""); errors.As(err, &cause) {
@@ -128,20 +134,20 @@ func (l *Library) loadAsset(ctx context.Context, v *variantRef) (*openAsset, int
 	if err != nil {
 		return nil, 0, err
 	}
-	s.versions[s.path] = s.fileVersion
-	return &openAsset{*v, l.intern(v.cacheKey(), f), s.versions}, f.Weight, nil
+	file.versions[file.path] = file.fileVersion
+	return &openAsset{*v, l.intern(v.cacheKey(), a), file.versions}, a.Weight, nil
 }
 
 // intern returns the copy of an asset that viewers still use, if it has the same version. An asset is reopened after an
 // eviction or a re-upload, and a second copy of its index would take megabytes.
-func (l *Library) intern(name string, f *asset.Asset) *asset.Asset {
-	if held, ok := l.inUse.Load(name); ok {
-		if old := held.(weak.Pointer[asset.Asset]).Value(); old != nil && old.Version == f.Version {
+func (l *Library) intern(name string, a *asset.Asset) *asset.Asset {
+	if ref, ok := l.inUse.Load(name); ok {
+		if old := ref.(weak.Pointer[asset.Asset]).Value(); old != nil && old.Version == a.Version {
 			return old
 		}
 	}
-	held := weak.Make(f)
-	l.inUse.Store(name, held)
-	runtime.AddCleanup(f, func(name string) { l.inUse.CompareAndDelete(name, held) }, name)
-	return f
+	ref := weak.Make(a)
+	l.inUse.Store(name, ref)
+	runtime.AddCleanup(a, func(name string) { l.inUse.CompareAndDelete(name, ref) }, name)
+	return a
 }

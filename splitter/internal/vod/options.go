@@ -58,13 +58,13 @@ func Flags(fs *flag.FlagSet) *Options {
 // Validate reports all invalid options. The error contains no credentials.
 func (o *Options) Validate() error {
 	_, err := o.parseMounts()
-	_, cause := o.parseChannels()
-	cause = errors.Join(cause, o.Window.validate())
+	_, otherErr := o.parseChannels()
+	otherErr = errors.Join(otherErr, o.Window.validate())
 	switch o.Join {
 	case "", joinClosest, joinNext, joinPrior:
-		return errors.Join(err, cause)
+		return errors.Join(err, otherErr)
 	}
-	return errors.Join(err, cause, fmt.Errorf("-splitter.join %s: must be closest, next or prior", o.Join))
+	return errors.Join(err, otherErr, fmt.Errorf("-splitter.join %s: must be closest, next or prior", o.Join))
 }
 
 // parseChannels returns the channel files by path, and checks that they can be read. Each is read again when its
@@ -162,30 +162,31 @@ func parseMount(s string) (*mount, error) {
 		return nil, errors.New("must be PATH=URL, as in /cinema/film=http://10.0.0.7/film.mp4")
 	}
 	target, options, _ := strings.Cut(target, "#")
-	t := &mount{stagger: defaultStagger}
-	if err = t.parseOptions(options); err != nil {
+	m := &mount{stagger: defaultStagger}
+	if err = m.parseOptions(options); err != nil {
 		return nil, err
 	}
-	t.pathPrefix, t.pathSuffix, t.hasWildcard = strings.Cut(clean, "*")
-	if strings.Contains(t.pathSuffix, "*") || strings.Count(target, "*") > 1 || t.hasWildcard != strings.Contains(target, "*") {
+	m.pathPrefix, m.pathSuffix, m.hasWildcard = strings.Cut(clean, "*")
+	if strings.Contains(m.pathSuffix, "*") || strings.Count(target, "*") > 1 ||
+		m.hasWildcard != strings.Contains(target, "*") {
 		return nil, errors.New("the path and the URL must have one * each, or none")
 	}
 	for _, one := range expandBraces(target) {
 		if err := checkURL(one); err != nil {
 			return nil, err
 		}
-		t.urls = append(t.urls, one)
+		m.urls = append(m.urls, one)
 	}
-	u, _ := url.Parse(t.urls[0]) // checkURL has parsed it
+	u, _ := url.Parse(m.urls[0]) // checkURL has parsed it
 	root, _, _ := strings.Cut(strings.TrimPrefix(path.Dir(u.Path), "/"), "/")
-	t.origin = cmp.Or(u.Host, "/"+root)
-	if len(t.urls) > 1 && isRTSPURL(t.urls[0]) {
+	m.origin = cmp.Or(u.Host, "/"+root)
+	if len(m.urls) > 1 && isRTSPURL(m.urls[0]) {
 		return nil, errors.New("an RTSP URL cannot have variants")
 	}
-	if len(t.urls) > maxVariants {
+	if len(m.urls) > maxVariants {
 		return nil, fmt.Errorf("an asset can have at most %d variants", maxVariants)
 	}
-	return t, nil
+	return m, nil
 }
 
 // parseOptions parses the options after the # of a mount.
@@ -208,7 +209,8 @@ func (m *mount) parseOptions(options string) (err error) {
 	return nil
 }
 
-var errOptions = errors.New("the options are mode=near and every (at least 10s), as in #mode=near,every=5m; write a # in a name as %23")
+var errOptions = errors.New(
+	"the options are mode=near and every (at least 10s), as in #mode=near,every=5m; write a # in a name as %23")
 
 // expandBraces returns the URLs that a URL with {a,b} stands for.
 func expandBraces(s string) (all []string) {
@@ -255,14 +257,15 @@ func (m *mount) resolve(path string) []string {
 		}
 		return nil
 	}
-	star, itemStart := strings.CutPrefix(path, m.pathPrefix)
-	star, hasSuffix := strings.CutSuffix(star, m.pathSuffix)
-	if !itemStart || !hasSuffix || star == "" {
+	wildcard, hasPrefix := strings.CutPrefix(path, m.pathPrefix)
+	wildcard, hasSuffix := strings.CutSuffix(wildcard, m.pathSuffix)
+	if !hasPrefix || !hasSuffix || wildcard == "" {
 		return nil
 	}
 	var all []string
 	for _, u := range m.urls {
-		all = append(all, strings.Replace(u, "*", strings.TrimPrefix((&url.URL{Path: "/" + star}).EscapedPath(), "/"), 1))
+		all = append(all,
+			strings.Replace(u, "*", strings.TrimPrefix((&url.URL{Path: "/" + wildcard}).EscapedPath(), "/"), 1))
 	}
 	return all
 }

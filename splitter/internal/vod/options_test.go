@@ -85,12 +85,19 @@ func TestReadChannelFile(t *testing.T) {
 
 // A segment name survives a round trip, and no other spelling of it is accepted.
 func TestSegmentNamesAreCanonical(t *testing.T) {
-	for _, p := range []segmentName{{0, "ab12", asset.AllTracks, -1, 0}, {3, "ab12", asset.AllTracks, 700, 0}, {0, "ab12", 1, 0, 0}, {0, "ab12", 0, -1, 0}, {0, "ab12", asset.AllTracks, 3, 70000}} {
+	for _, p := range []segmentName{
+		{0, "ab12", asset.AllTracks, -1, 0}, {3, "ab12", asset.AllTracks, 700, 0}, {0, "ab12", 1, 0, 0},
+		{0, "ab12", 0, -1, 0}, {0, "ab12", asset.AllTracks, 3, 70000},
+	} {
 		if got, ok := parseSegmentName(p.String()); !ok || got != p {
 			t.Errorf("%s: %+v, %v, want %+v", p, got, ok, p)
 		}
 	}
-	for _, name := range []string{"film_0.m4s", "film_0_ab12_all_01.m4s", "film_0_ab12_all_-2.m4s", "film_0_ab12_x_1.m4s", "film_0_ab12_all_1.ts", "film_0_ab12_all_init.m4s", "film_-1_ab12_all_1.m4s", "film_0_ab12_all_1_0.m4s", "film_0_ab12_all_init_3.mp4"} {
+	for _, name := range []string{
+		"film_0.m4s", "film_0_ab12_all_01.m4s", "film_0_ab12_all_-2.m4s", "film_0_ab12_x_1.m4s",
+		"film_0_ab12_all_1.ts", "film_0_ab12_all_init.m4s", "film_-1_ab12_all_1.m4s", "film_0_ab12_all_1_0.m4s",
+		"film_0_ab12_all_init_3.mp4",
+	} {
 		if p, ok := parseSegmentName(name); ok {
 			t.Errorf("%s is %+v, want none", name, p)
 		}

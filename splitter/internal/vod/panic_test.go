@@ -52,7 +52,8 @@ func TestPanicFailsOneRequest(t *testing.T) {
 // A panic on the goroutine that checks a variant omits that variant.
 func TestPanicOmitsOneVariant(t *testing.T) {
 	origin := testMedia(t)
-	origin["all.m3u8"] = []byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\nts.m3u8\n#EXT-X-STREAM-INF:BANDWIDTH=2\nfmp4.m3u8\n")
+	origin["all.m3u8"] = []byte(
+		"#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\nts.m3u8\n#EXT-X-STREAM-INF:BANDWIDTH=2\nfmp4.m3u8\n")
 	w := proxytest.WatchPanics(t, proxy.ScopeVOD)
 	l := libraryOver(t, origin, w.Log)
 	var checks atomic.Int32

@@ -26,17 +26,17 @@ type variant struct {
 // openVariants opens all variants of an entry. It omits missing and unplayable ones, and fails if none is left.
 func (l *Library) openVariants(ctx context.Context, e *catalogEntry) (all []variant, err error) {
 	for file := range e.urls {
-		o, _, cause := l.open(ctx, e, file, true)
-		if isInterrupted(ctx, cause) {
-			return nil, cause
+		o, _, openErr := l.open(ctx, e, file, true)
+		if isInterrupted(ctx, openErr) {
+			return nil, openErr
 		}
-		if cause != nil {
-			err = moreInformative(err, cause)
+		if openErr != nil {
+			err = moreInformative(err, openErr)
 			continue
 		}
-		others, cause := l.openOtherVariants(ctx, e, file, o.asset.Variants)
-		if cause != nil {
-			return nil, cause
+		others, openErr := l.openOtherVariants(ctx, e, file, o.asset.Variants)
+		if openErr != nil {
+			return nil, openErr
 		}
 		all = append(append(all, variant{o.asset, file}), others...)
 	}
@@ -49,14 +49,14 @@ func (l *Library) openVariants(ctx context.Context, e *catalogEntry) (all []vari
 // openOtherVariants opens the variants of a multivariant playlist after the first. It opens a few at a time, because
 // each takes several requests and holds two segments in memory.
 func (l *Library) openOtherVariants(ctx context.Context, e *catalogEntry, file, count int) (all []variant, err error) {
-	urls := make([]*openAsset, count)
+	opened := make([]*openAsset, count)
 	var g errgroup.Group
 	g.SetLimit(4)
 	for i := 1; i < count; i++ {
 		g.Go(func() error {
 			defer proxy.Recover(l.log, proxy.ScopeVOD, nil)
 			var err error
-			if urls[i], _, err = l.open(ctx, e, file+i*maxVariants, true); isInterrupted(ctx, err) {
+			if opened[i], _, err = l.open(ctx, e, file+i*maxVariants, true); isInterrupted(ctx, err) {
 				return err
 			}
 			return nil // an unplayable variant is omitted
@@ -65,7 +65,7 @@ func (l *Library) openOtherVariants(ctx context.Context, e *catalogEntry, file, 
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
-	for i, o := range urls {
+	for i, o := range opened {
 		if o != nil {
 			all = append(all, variant{o.asset, file + i*maxVariants})
 		}
@@ -82,14 +82,14 @@ func isInterrupted(ctx context.Context, err error) bool {
 // openFirstVariant opens the first playable variant of an entry.
 func (l *Library) openFirstVariant(ctx context.Context, e *catalogEntry) (v variant, err error) {
 	for file := range e.urls {
-		o, _, cause := l.open(ctx, e, file, true)
-		if cause == nil {
+		o, _, openErr := l.open(ctx, e, file, true)
+		if openErr == nil {
 			return variant{o.asset, file}, nil
 		}
-		if isInterrupted(ctx, cause) {
-			return v, cause
+		if isInterrupted(ctx, openErr) {
+			return v, openErr
 		}
-		err = moreInformative(err, cause)
+		err = moreInformative(err, openErr)
 	}
 	return v, err
 }
@@ -145,7 +145,9 @@ func hasIndependentSegments(all []variant) bool {
 func playlistResponse(kind, text string) *response {
 	h := fnv.New64a()
 	h.Write([]byte(text)) //nolint:errcheck // a hash never fails
-	return &response{status: 200, contentType: kind, body: []byte(text), maxAge: playlistTTL, etag: fmt.Sprintf("%016x", h.Sum64())}
+	return &response{
+		status: 200, contentType: kind, body: []byte(text), maxAge: playlistTTL, etag: fmt.Sprintf("%016x", h.Sum64()),
+	}
 }
 
 // targetDuration returns the EXT-X-TARGETDURATION for the duration of the longest segment.
@@ -154,13 +156,14 @@ func targetDuration(longest time.Duration) time.Duration {
 }
 
 // mediaPlaylist returns the on-demand HLS media playlist of a variant.
-func mediaPlaylist(f *asset.Asset, number int) *response {
-	name := segmentName{variant: number, version: f.Version, track: asset.AllTracks, number: -1}
+func mediaPlaylist(a *asset.Asset, number int) *response {
+	name := segmentName{variant: number, version: a.Version, track: asset.AllTracks, number: -1}
 	var b strings.Builder
-	b.Grow(200 + 64*len(f.Segments))
-	fmt.Fprintf(&b, "#EXTM3U\n#EXT-X-VERSION:6\n#EXT-X-TARGETDURATION:%d\n#EXT-X-MEDIA-SEQUENCE:0\n#EXT-X-PLAYLIST-TYPE:VOD\n#EXT-X-MAP:URI=\"%s\"\n",
-		targetDuration(f.MaxSegmentDuration())/time.Second, name)
-	for n, s := range f.Segments {
+	b.Grow(200 + 64*len(a.Segments))
+	fmt.Fprintf(&b, "#EXTM3U\n#EXT-X-VERSION:6\n#EXT-X-TARGETDURATION:%d\n#EXT-X-MEDIA-SEQUENCE:0\n"+
+		"#EXT-X-PLAYLIST-TYPE:VOD\n#EXT-X-MAP:URI=\"%s\"\n",
+		targetDuration(a.MaxSegmentDuration())/time.Second, name)
+	for n, s := range a.Segments {
 		name.number = n
 		fmt.Fprintf(&b, "#EXTINF:%.5f,\n%s\n", s.Lasts.Seconds(), name)
 	}
@@ -177,21 +180,22 @@ func (l *Library) mediaResponse(ctx context.Context, e *catalogEntry, name strin
 		}
 		return mediaPlaylist(o.asset, n), nil
 	}
-	p, ok := parseSegmentName(name)
+	seg, ok := parseSegmentName(name)
 	if !ok {
 		return nil, errNoAsset // an unrelated file with a similar name
 	}
-	o, from, err := l.open(ctx, e, p.variant, false)
-	if err == nil && o.asset.Version != p.version { // the file was replaced, perhaps unnoticed by this edge
-		o, from, err = l.open(ctx, e, p.variant, true)
+	o, from, err := l.open(ctx, e, seg.variant, false)
+	if err == nil && o.asset.Version != seg.version { // the file was replaced, perhaps unnoticed by this edge
+		o, from, err = l.open(ctx, e, seg.variant, true)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if o.asset.Version != p.version || p.loop > 0 && !newCarousel(o.asset, e.stagger).isCurrentLoop(p.loop, time.Now()) {
+	if o.asset.Version != seg.version ||
+		seg.loop > 0 && !newCarousel(o.asset, e.stagger).isCurrentLoop(seg.loop, time.Now()) {
 		return nil, errNoSegment
 	}
-	body, err := muxSegment(ctx, o, from, p)
+	body, err := muxSegment(ctx, o, from, seg)
 	var cause asset.FormatError
 	switch {
 	case errors.Is(err, errChanged):
@@ -204,7 +208,10 @@ func (l *Library) mediaResponse(ctx context.Context, e *catalogEntry, name strin
 	case err != nil:
 		return nil, err
 	}
-	return &response{status: 200, contentType: "video/mp4", body: body, maxAge: segmentTTL, etag: strings.TrimPrefix(name, namePrefix)}, nil
+	return &response{
+		status: 200, contentType: "video/mp4", body: body, maxAge: segmentTTL,
+		etag: strings.TrimPrefix(name, namePrefix),
+	}, nil
 }
 
 func muxSegment(ctx context.Context, o *openAsset, from *cachedFile, n segmentName) ([]byte, error) {

@@ -48,7 +48,7 @@ func (l *Library) OpenPresentation(ctx context.Context, at string) (*Presentatio
 	if entry.isRecording() {
 		return l.openRecording(ctx, entry)
 	}
-	s, err := l.presentAsset(ctx, entry)
+	p, err := l.presentAsset(ctx, entry)
 	var cause *unplayableError
 	switch {
 	case errors.Is(err, errNoAsset):
@@ -60,7 +60,7 @@ func (l *Library) OpenPresentation(ctx context.Context, at string) (*Presentatio
 	case err != nil:
 		return nil, proxy.Refused(err)
 	}
-	return s, nil
+	return p, nil
 }
 
 // presentAsset presents the first playable variant of a file. RTSP viewers do not switch variants.
@@ -73,30 +73,34 @@ func (l *Library) presentAsset(ctx context.Context, e *catalogEntry) (*Presentat
 	if err != nil {
 		return nil, err
 	}
-	s := &Presentation{Path: e.path, Version: o.asset.Version, carousel: newCarousel(o.asset, e.stagger), join: l.join}
-	s.Near = e.isNVOD && s.carousel.canLoop()
-	s.Reel, err = playout.New(o.asset, path.Base(e.path), func(ctx context.Context, n int) (*playout.Segment, error) {
-		return l.packets.get(ctx, fmt.Sprint(o.path, " ", o.asset.Version, " ", n), func(ctx context.Context) (*playout.Segment, int64, error) {
-			return l.packetize(ctx, s.Reel, o, n)
+	p := &Presentation{Path: e.path, Version: o.asset.Version, carousel: newCarousel(o.asset, e.stagger), join: l.join}
+	p.Near = e.isNVOD && p.carousel.canLoop()
+	p.Reel, err = playout.New(o.asset, path.Base(e.path), func(ctx context.Context, n int) (*playout.Segment, error) {
+		key := fmt.Sprint(o.path, " ", o.asset.Version, " ", n)
+		return l.packets.get(ctx, key, func(ctx context.Context) (*playout.Segment, int64, error) {
+			return l.packetize(ctx, p.Reel, o, n)
 		})
 	})
 	if err != nil {
 		return nil, err
 	}
-	s.Room, s.Log = l.playoutBudget, l.log
-	return s, nil
+	p.Room, p.Log = l.playoutBudget, l.log
+	return p, nil
 }
 
 // packetize reads a segment and converts it to RTP. It continues with a re-uploaded file of the same content, whose
 // ETag differs because origins derive it from the modification time.
-func (l *Library) packetize(ctx context.Context, r *playout.Program, o *openAsset, segment int) (*playout.Segment, int64, error) {
+func (l *Library) packetize(
+	ctx context.Context, program *playout.Program, o *openAsset, segment int,
+) (*playout.Segment, int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	p, err := r.Packetize(ctx, l.fileOf(o), segment)
+	seg, err := program.Packetize(ctx, l.fileOf(o), segment)
 	if errors.Is(err, errChanged) {
 		l.evict(o)
-		if now, cause := l.getAsset(ctx, &o.variantRef); cause == nil && now.asset.Version == o.asset.Version {
-			p, err = r.Packetize(ctx, l.fileOf(now), segment)
+		if latest, openErr := l.getAsset(ctx, &o.variantRef); openErr == nil &&
+			latest.asset.Version == o.asset.Version {
+			seg, err = program.Packetize(ctx, l.fileOf(latest), segment)
 		}
 	}
 	if cause := asset.FormatError(""); errors.As(err, &cause) {
@@ -105,7 +109,7 @@ func (l *Library) packetize(ctx context.Context, r *playout.Program, o *openAsse
 	if err != nil {
 		return nil, 0, err
 	}
-	return p, p.MemorySize(), nil
+	return seg, seg.MemorySize(), nil
 }
 
 // Join returns the near-VOD channel for a viewer that wants the given offset now.

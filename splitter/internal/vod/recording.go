@@ -58,7 +58,8 @@ var errWindow = errors.New("must be a duration, a size, or both, as in 1m,256MiB
 
 func (w *RecordingWindow) validate() error {
 	if *w != (RecordingWindow{}) && (w.Time < 0 || w.Bytes < minWindowBytes) {
-		return fmt.Errorf("-splitter.window %v: the duration must not be negative, and the size must be at least 16MiB, as in 2m,1GiB", w)
+		return fmt.Errorf("-splitter.window %v: the duration must not be negative, and the size must be at least "+
+			"16MiB, as in 2m,1GiB", w)
 	}
 	return nil
 }
@@ -103,7 +104,9 @@ func (l *Library) openRecording(ctx context.Context, e *catalogEntry) (*Presenta
 		r, err := l.recordings.get(ctx, e.path, func(ctx context.Context) (*recording, int64, error) {
 			var r *rtspcache.Recording
 			err := l.limiter.do(ctx, e.origin, func(*reservation) (err error) {
-				r, err = l.recordingCache.Open(ctx, func(ctx context.Context) (rtspclient.Options, error) { return l.dial(ctx, e.urls[0]) })
+				r, err = l.recordingCache.Open(ctx, func(ctx context.Context) (rtspclient.Options, error) {
+					return l.dial(ctx, e.urls[0])
+				})
 				return err
 			})
 			if err != nil {
@@ -122,11 +125,12 @@ func (l *Library) openRecording(ctx context.Context, e *catalogEntry) (*Presenta
 			continue
 		case errors.Is(err, rtspcache.ErrNotFound):
 			l.recordings.removeIf(e.path, r)
-			l.log.Debug("recording not found at the RTSP origin", zap.String("path", e.path), zap.String("url", redact("=" + e.urls[0])[1:]))
+			l.log.Debug("recording not found at the RTSP origin", zap.String("path", e.path),
+				zap.String("url", redact("=" + e.urls[0])[1:]))
 			return nil, nil
 		}
 		// the balancer logs its own origins
-		if u, cause := url.Parse(e.urls[0]); cause == nil && u.Host != "" && ctx.Err() == nil {
+		if u, parseErr := url.Parse(e.urls[0]); parseErr == nil && u.Host != "" && ctx.Err() == nil {
 			l.noteOriginHealth(u.Host, err)
 		}
 		if err != nil {
@@ -134,7 +138,10 @@ func (l *Library) openRecording(ctx context.Context, e *catalogEntry) (*Presenta
 		}
 		c := newCarousel(&asset.Asset{Loop: r.Lasts}, e.stagger)
 		c.recording = r
-		return &Presentation{Reel: r.NewReader().Program(true), Path: e.path, Version: fmt.Sprintf("%p", r), Near: e.isNVOD && c.canLoop(), carousel: c, join: l.join, recording: r}, nil
+		return &Presentation{
+			Reel: r.NewReader().Program(true), Path: e.path, Version: fmt.Sprintf("%p", r),
+			Near: e.isNVOD && c.canLoop(), carousel: c, join: l.join, recording: r,
+		}, nil
 	}
 }
 

@@ -15,14 +15,16 @@ func TestDownRTSPOriginIsLoggedOnce(t *testing.T) {
 	t.Parallel()
 	origin := proxytest.ClosedAddr(t)
 	core, message := observer.New(zap.WarnLevel)
-	titles, err := New(Options{Titles: []string{"/film=rtsp://user:secret@" + origin + "/film"}}, &proxytest.Upstream{}, zap.New(core))
+	titles, err := New(Options{Titles: []string{"/film=rtsp://user:secret@" + origin + "/film"}},
+		&proxytest.Upstream{}, zap.New(core))
 	proxytest.Must(t, err)
 	for range 2 {
-		if s, err := titles.OpenPresentation(t.Context(), "/film"); s != nil || proxy.Refused(err).Reason != proxy.OriginDown {
+		if s, err := titles.OpenPresentation(t.Context(), "/film"); s != nil ||
+			proxy.Refused(err).Reason != proxy.OriginDown {
 			t.Errorf("got %v and %v", s, err)
 		}
 	}
 	if all := message.All(); len(all) != 1 || all[0].ContextMap()["origin"] != origin {
-		t.Errorf("the log says %v", all)
+		t.Errorf("unexpected log entries: %v", all)
 	}
 }

@@ -47,7 +47,9 @@ func (l *Library) resolveFile(ctx context.Context, e *catalogEntry, name string)
 // file, at most once per second.
 func (l *Library) lookupURI(ctx context.Context, in, file string) (string, error) {
 	get := func(mustRevalidate bool) (*uriTable, error) {
-		return l.uriTables.get(ctx, in, func(ctx context.Context) (*uriTable, int64, error) { return l.loadURITable(ctx, in, mustRevalidate) })
+		return l.uriTables.get(ctx, in, func(ctx context.Context) (*uriTable, int64, error) {
+			return l.loadURITable(ctx, in, mustRevalidate)
+		})
 	}
 	n, err := get(false)
 	if err == nil && n.uris[file] == "" && time.Since(n.fetched) > time.Second {

@@ -25,7 +25,9 @@ const (
 )
 
 func errorResponse(code int, text string) *response {
-	return &response{status: code, contentType: "text/plain; charset=utf-8", body: []byte(text + "\n"), maxAge: time.Second}
+	return &response{
+		status: code, contentType: "text/plain; charset=utf-8", body: []byte(text + "\n"), maxAge: time.Second,
+	}
 }
 
 // toHTTP returns the response to req, which is 304 Not Modified if its If-None-Match header matches.
@@ -34,11 +36,17 @@ func (r *response) toHTTP(req *http.Request) *http.Response {
 	if r.maxAge > 0 {
 		cacheControl = "public, max-age=" + strconv.Itoa(int(r.maxAge/time.Second))
 	}
-	h := http.Header{"Content-Type": {r.contentType}, "Cache-Control": {cacheControl}, "Date": {time.Now().UTC().Format(http.TimeFormat)}}
+	h := http.Header{
+		"Content-Type": {r.contentType}, "Cache-Control": {cacheControl},
+		"Date": {time.Now().UTC().Format(http.TimeFormat)},
+	}
 	for name, values := range r.header {
 		h[name] = values
 	}
-	res := &http.Response{StatusCode: r.status, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, Header: h, Body: http.NoBody, Request: req}
+	res := &http.Response{
+		StatusCode: r.status, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, Header: h,
+		Body: http.NoBody, Request: req,
+	}
 	if r.etag != "" {
 		h.Set("Etag", `"`+r.etag+`"`)
 		if req.Header.Get("If-None-Match") == h.Get("Etag") {

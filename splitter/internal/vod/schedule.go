@@ -29,10 +29,10 @@ type schedule struct {
 	pkt        []byte
 }
 
-func newSchedule(items []*Presentation, ahead time.Duration) *schedule {
-	p := &schedule{items: items, seq: make([]uint16, len(items[0].Session.Media))}
-	p.lead.Store(int64(ahead))
-	return p
+func newSchedule(items []*Presentation, lead time.Duration) *schedule {
+	s := &schedule{items: items, seq: make([]uint16, len(items[0].Session.Media))}
+	s.lead.Store(int64(lead))
+	return s
 }
 
 // position returns the item that plays at a given time, and the offset in it.

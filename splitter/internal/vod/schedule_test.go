@@ -82,18 +82,18 @@ func TestViewersShareOneIndex(t *testing.T) {
 	first := open("one")
 	open("two")
 	if again := open("one"); again == first || again.asset != first.asset {
-		t.Error("a film that had to leave the shelf is kept twice")
+		t.Error("an evicted asset has two indexes")
 	}
 	origin := &reuploadingCache{file: all["one"]}
 	x.ReadThrough(origin)
 	for origin.uploads = range 3 {
 		if again := open("one"); again == first || again.asset != first.asset {
-			t.Errorf("a film that was stored anew %d times is kept twice", origin.uploads+1)
+			t.Errorf("an asset has two indexes after %d uploads", origin.uploads+1)
 		}
 	}
 	origin.file, origin.uploads = all["two"], 3
 	if open("one").asset == first.asset {
-		t.Error("another film is taken for the old one")
+		t.Error("a replaced file kept the old index")
 	}
 }
 
@@ -111,7 +111,7 @@ func (s *clockCheckingSink) Lost(int)                   {}
 func (s *clockCheckingSink) Report(int, uint64, uint32) {}
 func (s *clockCheckingSink) Packet(track int, pkt []byte, now time.Time) {
 	if last, ok := s.seq[track]; ok && rtp.Seq(pkt) != last+1 {
-		s.t.Errorf("track %d: number %d comes after %d", track, rtp.Seq(pkt), last)
+		s.t.Errorf("track %d: sequence number %d follows %d", track, rtp.Seq(pkt), last)
 	}
 	s.seq[track] = rtp.Seq(pkt)
 	n, itemStart := vodtest.FrameNumber(rtp.Payload(pkt))
@@ -121,10 +121,10 @@ func (s *clockCheckingSink) Packet(track int, pkt []byte, now time.Time) {
 	at := playout.TimeOfTimestamp(rtp.Timestamp(pkt), 90000, now)
 	_, offset := s.schedule.position(at.Add(time.Millisecond))
 	if off := offset.Seconds() - float64(n)/vodtest.VideoFrameRate; math.Abs(off) > 0.002 {
-		s.t.Fatalf("picture %d is shown %.3f s after the beginning", n, offset.Seconds())
+		s.t.Fatalf("frame %d has a PTS of %.3f s", n, offset.Seconds())
 	}
 	if late := now.Sub(at); late > 2*time.Second || late < -200*time.Millisecond {
-		s.t.Fatalf("picture %d comes %v late", n, late)
+		s.t.Fatalf("frame %d is %v late", n, late)
 	}
 	s.frames++
 }
@@ -141,10 +141,10 @@ func TestLinearChannelFollowsTheClock(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Second)
 		defer cancel()
 		if err := p.Run(ctx, s); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("it ends: %v", err)
+			t.Errorf("Run returned %v", err)
 		}
 		if s.frames < 50*vodtest.VideoFrameRate || len(s.titles) < 5 || s.titles[0] == s.titles[1] {
-			t.Errorf("%d pictures of %q were shown", s.frames, s.titles)
+			t.Errorf("%d frames of %q", s.frames, s.titles)
 		}
 	})
 }
@@ -176,7 +176,8 @@ func TestEquivalentAACConfigs(t *testing.T) {
 	f := func(a, b string, want bool) {
 		t.Helper()
 		session := func(config string) *sdp.Session {
-			s, err := sdp.Parse([]byte("v=0\r\nm=audio 0 RTP/AVP 97\r\na=rtpmap:97 MPEG4-GENERIC/48000/1\r\na=fmtp:97 mode=AAC-hbr;config=" + config + "\r\n"))
+			s, err := sdp.Parse([]byte("v=0\r\nm=audio 0 RTP/AVP 97\r\na=rtpmap:97 MPEG4-GENERIC/48000/1\r\n" +
+				"a=fmtp:97 mode=AAC-hbr;config=" + config + "\r\n"))
 			proxytest.Must(t, err)
 			return s
 		}
@@ -207,7 +208,7 @@ func TestChannelsShareTheirClock(t *testing.T) {
 			source.Run(ctx, s) //nolint:errcheck // it ends with the context
 			cancel()
 			if s.frames < 45*vodtest.VideoFrameRate {
-				t.Errorf("%s: %d pictures were shown", at, s.frames)
+				t.Errorf("%s: %d frames", at, s.frames)
 			}
 		}
 		for _, at := range []string{"/a/near/x", "/a/near/04", "/b/near/0", "/near/0", "/a"} {
@@ -222,10 +223,10 @@ func TestChannelsShareTheirClock(t *testing.T) {
 func TestShortAssetHasNoChannels(t *testing.T) {
 	x := fakeCache{"a": vodtest.FragmentedMP4(1)}.newLibrary(t, "#mode=near")
 	if s, err := x.OpenPresentation(t.Context(), "/a"); err != nil || s.Near {
-		t.Errorf("viewers share channels of %+v (%v)", s, err)
+		t.Errorf("got %+v, %v; want an on-demand presentation", s, err)
 	}
 	if _, err := x.nvodSchedule(t.Context(), "/a", 0); err == nil || proxy.Refused(err).Reason != proxy.NotFound {
-		t.Errorf("a channel of it: %v", err)
+		t.Errorf("opening a channel: %v, want not-found", err)
 	}
 }
 
@@ -236,10 +237,10 @@ func TestUnplayableAssetIsLoggedOnce(t *testing.T) {
 	x.log = zap.New(core)
 	for range 3 {
 		if _, err := x.OpenPresentation(t.Context(), "/a"); err == nil {
-			t.Fatal("it can be played")
+			t.Fatal("a truncated file was opened")
 		}
 	}
 	if message.Len() != 1 {
-		t.Errorf("that was told %d times", message.Len())
+		t.Errorf("logged %d times, want 1", message.Len())
 	}
 }

@@ -75,7 +75,9 @@ func (l *Library) requestOrigin(req *http.Request, at string) (*http.Response, e
 	l.noteOriginHealth(u.Host, nil)
 	if c := res.StatusCode; c >= 300 && c < 400 && c != http.StatusNotModified {
 		res.Body.Close() //nolint:errcheck // the body is not needed
-		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf("%s: %s; redirects are not followed", proxy.Redact(u), res.Status)}
+		return nil, &proxy.Refusal{
+			Reason: proxy.OriginBad, Err: fmt.Errorf("%s: %s; redirects are not followed", proxy.Redact(u), res.Status),
+		}
 	}
 	return res, nil
 }
@@ -129,7 +131,10 @@ func (f *cachedFile) Beside(uri string) (asset.File, error) {
 		f.versions[f.path] = f.fileVersion
 	}
 	path := referencedName(f.path, f.validator, uri)
-	return &cachedFile{library: f.library, path: path, url: at, uri: uri, versions: f.versions, fileVersion: f.versions[path], memory: f.memory}, nil
+	return &cachedFile{
+		library: f.library, path: path, url: at, uri: uri, versions: f.versions, fileVersion: f.versions[path],
+		memory: f.memory,
+	}, nil
 }
 
 // resolveSameOrigin resolves uri against the URL at, and fails if the result has another scheme or host.
@@ -174,7 +179,7 @@ func (f *cachedFile) Range(ctx context.Context, from, to int64) ([]byte, error) 
 	if err != nil {
 		return nil, proxy.Refused(err)
 	}
-	defer res.Body.Close() //nolint:errcheck // only read
+	defer res.Body.Close() //nolint:errcheck // the body is only read
 	if whole && res.StatusCode == http.StatusOK {
 		return f.readAll(res)
 	}
@@ -191,7 +196,9 @@ func (f *cachedFile) Range(ctx context.Context, from, to int64) ([]byte, error) 
 	}
 	data := make([]byte, size)
 	if _, err := io.ReadFull(res.Body, data); err != nil {
-		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf("read %d bytes at %d: %w", len(data), from, err)}
+		return nil, &proxy.Refusal{
+			Reason: proxy.OriginBad, Err: fmt.Errorf("read %d bytes at %d: %w", len(data), from, err),
+		}
 	}
 	return data, nil
 }
@@ -204,10 +211,13 @@ func (f *cachedFile) readAll(res *http.Response) ([]byte, error) {
 	}
 	n, err := b.ReadFrom(chargedReader{io.LimitReader(res.Body, asset.WholeFile+1), f.memory})
 	if err != nil {
-		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf("read %s: %w", asset.DisplayName(f.uri), err)}
+		return nil, &proxy.Refusal{
+			Reason: proxy.OriginBad, Err: fmt.Errorf("read %s: %w", asset.DisplayName(f.uri), err),
+		}
 	}
 	if n > asset.WholeFile {
-		return nil, asset.FormatError(fmt.Sprintf("%s is larger than %d MiB", asset.DisplayName(f.uri), asset.WholeFile>>20))
+		return nil,
+			asset.FormatError(fmt.Sprintf("%s is larger than %d MiB", asset.DisplayName(f.uri), asset.WholeFile>>20))
 	}
 	err = f.checkVersion(res, max(n, res.ContentLength))
 	if err == nil && f.versions != nil && hls.IsHLS(b.Bytes()) {
@@ -226,15 +236,20 @@ func (f *cachedFile) checkResponse(res *http.Response, from int64) (skip int64, 
 	switch res.StatusCode {
 	case http.StatusPartialContent:
 		var last int64
-		if _, err := fmt.Sscanf(res.Header.Get("Content-Range"), "bytes %d-%d/%d", &at, &last, &size); err != nil || at != from {
-			return 0, &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf("requested bytes from %d, got Content-Range %q", from, res.Header.Get("Content-Range"))}
+		if _, err := fmt.Sscanf(res.Header.Get("Content-Range"), "bytes %d-%d/%d", &at, &last, &size); err != nil ||
+			at != from {
+			return 0, &proxy.Refusal{
+				Reason: proxy.OriginBad, Err: fmt.Errorf("requested bytes from %d, got Content-Range %q", from,
+					res.Header.Get("Content-Range")),
+			}
 		}
 	case http.StatusOK:
 		if n, err := fmt.Sscan(res.Header.Get("Content-Length"), &size); n == 0 || err != nil {
 			return 0, asset.FormatError("the origin sends no Content-Length")
 		}
 		if skip = from; skip > maxSkip {
-			return 0, asset.FormatError("the origin does not support range requests, which a file of this size needs; use a server such as nginx")
+			return 0, asset.FormatError("the origin does not support range requests, which a file of this size " +
+				"needs; use a server such as nginx")
 		}
 	case http.StatusRequestedRangeNotSatisfiable:
 		if strings.HasSuffix(res.Header.Get("Content-Range"), "/0") {

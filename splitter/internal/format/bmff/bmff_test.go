@@ -69,7 +69,8 @@ func TestSamplesRoundTrip(t *testing.T) {
 					if len(rtp.Payload(pkt)) > maxPayload {
 						t.Fatalf("a payload has %d bytes", len(rtp.Payload(pkt)))
 					}
-					again.Packets = append(again.Packets, cliptest.Packet{Track: i, At: s.Decoded.Seconds(), Raw: bytes.Clone(pkt)})
+					again.Packets = append(again.Packets,
+						cliptest.Packet{Track: i, At: s.Decoded.Seconds(), Raw: bytes.Clone(pkt)})
 				})
 			}
 		}
@@ -88,11 +89,13 @@ func TestSamplesRoundTrip(t *testing.T) {
 	for track, least := range []int{190, 300} { // in 8 s
 		a, b := of(samples, track), of(twice, track)
 		if len(a) < least || len(b) < len(a)-3 {
-			t.Fatalf("track %d has %d samples, and then %d", track, len(a), len(b))
+			t.Fatalf("track %d has %d samples, and %d after the round trip", track, len(a), len(b))
 		}
 		for i := range b {
-			if d := (b[i].Shown - b[0].Shown) - (a[i].Shown - a[0].Shown); !bytes.Equal(a[i].Data, b[i].Data) || d.Abs() > time.Millisecond {
-				t.Fatalf("sample %d of track %d: %d bytes, and then %d, which are shown %v later", i, track, len(a[i].Data), len(b[i].Data), d)
+			if d := (b[i].Shown - b[0].Shown) - (a[i].Shown - a[0].Shown); !bytes.Equal(a[i].Data, b[i].Data) ||
+				d.Abs() > time.Millisecond {
+				t.Fatalf("sample %d of track %d: %d bytes became %d, with a PTS error of %v", i, track, len(a[i].Data),
+					len(b[i].Data), d)
 			}
 		}
 	}
@@ -139,7 +142,8 @@ func TestSampleCountIsBounded(t *testing.T) {
 		t.Helper()
 		track := binary.BigEndian.AppendUint32([]byte{0, 2, 0, 0}, h.Tracks[0].id)
 		run := atom("trun", []byte{0, 0, 0, 0, 0, 0, 4, 0}) // 1024 samples with default values
-		segment := atom("moof", atom("mfhd", make([]byte, 8)), atom("traf", atom("tfhd", track), bytes.Repeat(run, runs)))
+		segment := atom("moof", atom("mfhd", make([]byte, 8)),
+			atom("traf", atom("tfhd", track), bytes.Repeat(run, runs)))
 		segment = append(segment, atom("mdat")...)
 		if samples, err := h.Samples(segment); (err == nil) != want || len(samples) > maxSamples {
 			t.Errorf("%d samples of %d bytes: %v", len(samples), len(segment), err)

@@ -18,8 +18,14 @@ func TestFFmpegSegments(t *testing.T) {
 	f := func(name string, config [2]string, args ...string) {
 		t.Helper()
 		dir := t.TempDir()
-		args = slices.Concat([]string{"-v", "error", "-f", "lavfi", "-i", "testsrc=size=160x120:rate=25:duration=2", "-f", "lavfi", "-i", "sine=frequency=440:sample_rate=48000:duration=2"},
-			args, []string{"-g", "25", "-f", "hls", "-hls_segment_type", "fmp4", "-hls_time", "1", "-hls_list_size", "0", "list.m3u8"})
+		args = slices.Concat([]string{
+			"-v", "error", "-f", "lavfi", "-i", "testsrc=size=160x120:rate=25:duration=2", "-f", "lavfi", "-i",
+			"sine=frequency=440:sample_rate=48000:duration=2",
+		},
+			args, []string{
+				"-g", "25", "-f", "hls", "-hls_segment_type", "fmp4", "-hls_time", "1", "-hls_list_size",
+				"0", "list.m3u8",
+			})
 		cmd := exec.Command("ffmpeg", args...)
 		cmd.Dir = dir
 		if out, err := cmd.CombinedOutput(); err != nil {
@@ -44,10 +50,13 @@ func TestFFmpegSegments(t *testing.T) {
 			n[s.Track]++
 			last[s.Track] = max(last[s.Track], s.Shown+s.Lasts)
 		}
-		if skew := first[1] - first[0]; n[0] != 50 || n[1] < 60 || skew.Abs() > 22*time.Millisecond || (last[0]-first[0]).Round(time.Millisecond) != 2*time.Second {
+		if skew := first[1] - first[0]; n[0] != 50 || n[1] < 60 || skew.Abs() > 22*time.Millisecond ||
+			(last[0]-first[0]).Round(time.Millisecond) != 2*time.Second {
 			t.Errorf("%s: %v samples, which begin at %v and end at %v", name, n, first, last)
 		}
 	}
-	f("H.264 with B-frames, AAC", [2]string{"H264/90000", "MPEG4-GENERIC/48000/1"}, "-c:v", "libx264", "-preset", "ultrafast", "-bf", "3", "-c:a", "aac")
-	f("H.265, AC-3", [2]string{"H265/90000", "AC3/48000/1"}, "-c:v", "libx265", "-preset", "ultrafast", "-x265-params", "log-level=none", "-c:a", "ac3")
+	f("H.264 with B-frames, AAC", [2]string{"H264/90000", "MPEG4-GENERIC/48000/1"}, "-c:v", "libx264", "-preset",
+		"ultrafast", "-bf", "3", "-c:a", "aac")
+	f("H.265, AC-3", [2]string{"H265/90000", "AC3/48000/1"}, "-c:v", "libx265", "-preset", "ultrafast", "-x265-params",
+		"log-level=none", "-c:a", "ac3")
 }

@@ -10,7 +10,7 @@ import (
 
 // A Fragment is a decoded moof box.
 type Fragment struct {
-	SampleCount int // of all tracks
+	SampleCount int // summed over all tracks
 
 	moof     *box.MoofBox
 	defaults TrackDefaults

@@ -60,7 +60,10 @@ func (h *Init) appendSamples(all []Sample, f *Fragment, segment []byte) ([]Sampl
 				return all, cmp.Or(err, errMalformed)
 			}
 			pts := dts + int64(s.CompositionTimeOffset)
-			all = append(all, Sample{i, rtp.Duration(dts, t.timescale), rtp.Duration(pts, t.timescale), rtp.Duration(int64(s.Dur), t.timescale), data})
+			all = append(all, Sample{
+				i, rtp.Duration(dts, t.timescale), rtp.Duration(pts, t.timescale),
+				rtp.Duration(int64(s.Dur), t.timescale), data,
+			})
 			dts += int64(s.Dur)
 		}
 	}

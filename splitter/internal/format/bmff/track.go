@@ -49,7 +49,7 @@ func parseSampleEntry(entry box.Box) (*Track, error) {
 	return nil, nil
 }
 
-// drmError returns the error for an encrypted track.
+// drmError returns the error for a track with an encrypted sample entry.
 func drmError(kind string, config *box.SinfBox) error {
 	scheme := "an unknown scheme"
 	if config != nil && config.Schm != nil {

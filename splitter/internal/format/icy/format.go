@@ -63,7 +63,9 @@ func (f audioFormat) rtpmap() (name, parameters string, err error) {
 	case opus:
 		return "opus/48000/2", "sprop-stereo=1", nil
 	}
-	c := mpeg4audio.AudioSpecificConfig{Type: mpeg4audio.ObjectType(f.profile), SampleRate: f.rate, ChannelCount: f.channels}
+	c := mpeg4audio.AudioSpecificConfig{
+		Type: mpeg4audio.ObjectType(f.profile), SampleRate: f.rate, ChannelCount: f.channels,
+	}
 	config, err := c.Marshal()
 	return fmt.Sprintf("MPEG4-GENERIC/%d/%d", f.rate, f.channels), codec.AACFmtp(config), err
 }

@@ -43,7 +43,9 @@ func (o *oggReader) next() (*frame, error) {
 			return nil, fmt.Errorf("%w: Ogg with %.8q", ErrFormat, p)
 		default:
 			if ticks := frames.OpusTicks(p); ticks > 0 {
-				o.f = frame{data: p, duration: time.Duration(ticks) * time.Second / 48000, format: audioFormat{codec: opus}}
+				o.f = frame{
+					data: p, duration: time.Duration(ticks) * time.Second / 48000, format: audioFormat{codec: opus},
+				}
 				return &o.f, nil
 			}
 		}

@@ -54,25 +54,25 @@ const maxFrameSize = 64 << 10
 
 // Open reads a response body up to its first frame, which determines the format.
 func Open(h http.Header, body io.Reader) (*Reader, error) {
-	s := &Reader{onTitle: func(string) {}, body: &blockDetector{Reader: body}}
-	s.raw = bufio.NewReaderSize(s.body, maxFrameSize)
-	s.audio = bufio.NewReaderSize(newMetadataReader(h, s.raw, s.setTitle), maxFrameSize)
-	in := s.audio
+	r := &Reader{onTitle: func(string) {}, body: &blockDetector{Reader: body}}
+	r.raw = bufio.NewReaderSize(r.body, maxFrameSize)
+	r.audio = bufio.NewReaderSize(newMetadataReader(h, r.raw, r.setTitle), maxFrameSize)
+	in := r.audio
 	if magic, err := in.Peek(4); err != nil {
 		return nil, err
 	} else if string(magic) == "OggS" {
-		s.frames = &oggReader{in: in, onTitle: s.setTitle}
+		r.frames = &oggReader{in: in, onTitle: r.setTitle}
 	} else {
-		s.frames = &frameScanner{in: in}
+		r.frames = &frameScanner{in: in}
 	}
 	var err error
-	if s.first, err = s.frames.next(); err != nil {
+	if r.first, err = r.frames.next(); err != nil {
 		return nil, err
 	}
-	s.format = s.first.format
-	s.packetizer = frames.Packetizer{Type: uint8(s.format.payloadType()), Most: maxPayload}
-	s.About, err = s.format.describe(h)
-	return s, err
+	r.format = r.first.format
+	r.packetizer = frames.Packetizer{Type: uint8(r.format.payloadType()), Most: maxPayload}
+	r.About, err = r.format.describe(h)
+	return r, err
 }
 
 // maxTitleSize bounds a title in bytes. An Ogg comment can have megabytes.

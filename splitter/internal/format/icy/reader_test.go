@@ -66,7 +66,9 @@ func (l *testSink) Packet(_ int, pkt []byte, now time.Time) { l.packet(pkt, now)
 func (l *testSink) Title(title string)                      { l.titles = append(l.titles, title) }
 
 // readStream reads a stream to its end, and returns its RTP payloads, its titles and the final error.
-func readStream(t *testing.T, h http.Header, sent []byte, state *ResumeState) (s *Reader, audio [][]byte, titles []string, err error) {
+func readStream(
+	t *testing.T, h http.Header, sent []byte, state *ResumeState,
+) (s *Reader, audio [][]byte, titles []string, err error) {
 	t.Helper()
 	s, err = Open(h, bytes.NewReader(sent))
 	if err != nil {
@@ -83,9 +85,12 @@ func TestMP3(t *testing.T) {
 	info := mp3(0)
 	copy(info[36:], "Xing")
 	audio := slices.Concat([]byte("the end of a frame \xff\xfb\x90"), mp3(1), mp3(2), []byte("TAG"), make([]byte, 125),
-		[]byte("ID3\x04\x00\x00\x00\x00\x00\x05\xff\xfb\x90\xc4-"), info, mp3(3), mp3(4), []byte("noise"), mp3(5), mp3(6), mp3(7), []byte("ID3\x04\x00\x00\x00\x00\x00\x00"))
+		[]byte("ID3\x04\x00\x00\x00\x00\x00\x05\xff\xfb\x90\xc4-"), info, mp3(3), mp3(4), []byte("noise"), mp3(5),
+		mp3(6), mp3(7), []byte("ID3\x04\x00\x00\x00\x00\x00\x00"))
 	var sent []byte
-	for i, metadata := range []string{"", "StreamTitle='Bj\xf6rk - It's Oh So Quiet';StreamUrl='http://example.com';", ""} {
+	for i, metadata := range []string{
+		"", "StreamTitle='Bj\xf6rk - It's Oh So Quiet';StreamUrl='http://example.com';", "",
+	} {
 		sent = append(append(sent, audio[1000*i:min(1000*(i+1), len(audio))]...), byte((len(metadata)+15)/16))
 		sent = append(append(sent, metadata...), make([]byte, (16-len(metadata)%16)%16)...)
 	}
@@ -93,11 +98,11 @@ func TestMP3(t *testing.T) {
 	h := http.Header{"Icy-Metaint": {"1000"}, "Icy-Name": {"Radio  One"}, "Icy-Br": {"128,128"}, "Icy-Genre": {"Pop"}}
 	s, got, titles, err := readStream(t, h, sent, &ResumeState{})
 	if !errors.Is(err, io.EOF) {
-		t.Errorf("ends with %v", err)
+		t.Errorf("Run returned %v, want EOF", err)
 	}
 	for i, p := range got {
 		if !bytes.Equal(p[4:], mp3(i+1)) {
-			t.Errorf("packet %d has something else", i)
+			t.Errorf("packet %d has the wrong payload", i)
 		}
 	}
 	if len(got) != 7 {
@@ -106,8 +111,9 @@ func TestMP3(t *testing.T) {
 	if want := []string{"", "Björk - It's Oh So Quiet"}; !slices.Equal(titles, want) {
 		t.Errorf("titles %q, want %q", titles, want)
 	}
-	if a := s.About; a.Name() != "Radio One" || a.BitRate() != 128000 || a.Attribute("keywds") != "Pop" || a.Media[0].Encoding != "MPA" {
-		t.Errorf("described as %+v", a)
+	if a := s.About; a.Name() != "Radio One" || a.BitRate() != 128000 || a.Attribute("keywds") != "Pop" ||
+		a.Media[0].Encoding != "MPA" {
+		t.Errorf("unexpected SDP: %+v", a)
 	}
 }
 
@@ -116,13 +122,15 @@ func TestAAC(t *testing.T) {
 	if len(got) != 3 || !bytes.Equal(got[1], append([]byte{0, 16, 193 >> 5, 193 << 3 & 0xff}, adts(2)[7:]...)) {
 		t.Errorf("%d packets, %x", len(got), got)
 	}
-	if m := s.About.Media[0]; m.Encoding != "MPEG4-GENERIC" || m.ClockRate != 48000 || !strings.HasSuffix(m.Fmtp, "config=1190") {
+	if m := s.About.Media[0]; m.Encoding != "MPEG4-GENERIC" || m.ClockRate != 48000 ||
+		!strings.HasSuffix(m.Fmtp, "config=1190") {
 		t.Errorf("%+v", m)
 	}
 	low := adts(4)
 	low[2] = 0x58 // 22.05 kHz, which needs a new SDP
-	if _, got, _, err := readStream(t, http.Header{}, slices.Concat(adts(1), adts(2), low, low), &ResumeState{}); !errors.Is(err, errFormatChanged) || len(got) != 2 {
-		t.Errorf("another rate: %d packets, %v", len(got), err)
+	if _, got, _, err := readStream(t, http.Header{}, slices.Concat(adts(1), adts(2), low, low),
+		&ResumeState{}); !errors.Is(err, errFormatChanged) || len(got) != 2 {
+		t.Errorf("after a rate change: %d packets, %v", len(got), err)
 	}
 }
 
@@ -141,7 +149,8 @@ func TestOpus(t *testing.T) {
 	if s.About.Media[0].Encoding != "opus" {
 		t.Errorf("%+v", s.About.Media[0])
 	}
-	if _, err := Open(http.Header{}, bytes.NewReader(ogg(2, "\x01vorbis"))); !errors.Is(err, ErrFormat) || !strings.Contains(err.Error(), "vorbis") {
+	if _, err := Open(http.Header{}, bytes.NewReader(ogg(2, "\x01vorbis"))); !errors.Is(err, ErrFormat) ||
+		!strings.Contains(err.Error(), "vorbis") {
 		t.Errorf("Vorbis: %v", err)
 	}
 	if _, err := Open(http.Header{}, bytes.NewReader(make([]byte, 2*maxGarbageSize))); !errors.Is(err, ErrFormat) {
@@ -151,7 +160,7 @@ func TestOpus(t *testing.T) {
 
 // A reconnect neither loses nor repeats a frame, as long as the server's burst covers the outage.
 func TestResumeAfterReconnect(t *testing.T) {
-	f := func(name string, lost time.Duration, from, sink int, want ...int) {
+	f := func(name string, lost time.Duration, from, to int, want ...int) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				state := &ResumeState{}
@@ -163,32 +172,34 @@ func TestResumeAfterReconnect(t *testing.T) {
 				time.Sleep(lost)
 				in, out := io.Pipe()
 				go func() {
-					for i := from; i < sink; i++ {
+					for i := from; i < to; i++ {
 						out.Write(mp3(i)) //nolint:errcheck // a failure shows as missing frames
 					}
 					time.Sleep(time.Second)
-					out.Write(append(mp3(sink), mp3(sink+1)...)) //nolint:errcheck // a failure shows as missing frames
+					out.Write(append(mp3(to), mp3(to+1)...)) //nolint:errcheck // a failure shows as missing frames
 					out.Close()
 				}()
 				s, err := Open(http.Header{}, in)
 				proxytest.Must(t, err)
 				var got []int
 				last := state.lastFrameAt
-				s.Run(context.Background(), state, &testSink{packet: func(pkt []byte, now time.Time) { //nolint:errcheck // it ends with EOF
+				//nolint:errcheck // it ends with EOF
+				s.Run(context.Background(), state, &testSink{packet: func(pkt []byte, now time.Time) {
 					if got = append(got, int(binary.BigEndian.Uint32(rtp.Payload(pkt)[104:]))); now.Before(last) {
 						t.Errorf("frame %d came %v before the last one", got[len(got)-1], last.Sub(now))
 					}
 					last = now
 				}})
-				if got[0] != want[0] || got[len(got)-1] != sink+1 || len(got) != sink+2-want[0] {
-					t.Errorf("got %d to %d in %d frames, want all from %d to %d", got[0], got[len(got)-1], len(got), want[0], sink+1)
+				if got[0] != want[0] || got[len(got)-1] != to+1 || len(got) != to+2-want[0] {
+					t.Errorf("got %d to %d in %d frames, want all from %d to %d", got[0], got[len(got)-1],
+						len(got), want[0], to+1)
 				}
 			})
 		})
 	}
-	f("the server still has it", 3*time.Second, 50, 215, 100)
+	f("burst covers the outage", 3*time.Second, 50, 215, 100)
 	// 2 s of frames: the outage and the wait for the burst to end
-	f("the server has begun anew", time.Second, 1000, 1100, 1024)
+	f("server restarted", time.Second, 1000, 1100, 1024)
 }
 
 func TestDecodeText(t *testing.T) {
@@ -210,16 +221,17 @@ func FuzzOpen(f *testing.F) {
 	f.Fuzz(func(t *testing.T, interval string, sent []byte) {
 		s, err := Open(http.Header{"Icy-Metaint": {interval}}, bytes.NewReader(sent))
 		if err == nil {
-			s.Run(t.Context(), &ResumeState{}, &testSink{packet: func(pkt []byte, _ time.Time) { //nolint:errcheck // it ends with EOF
+			//nolint:errcheck // it ends with EOF
+			s.Run(t.Context(), &ResumeState{}, &testSink{packet: func(pkt []byte, _ time.Time) {
 				if len(rtp.Payload(pkt)) == 0 {
-					t.Error("a packet without sound")
+					t.Error("empty payload")
 				}
 			}})
 		}
 	})
 }
 
-// After a reconnect, the burst that is searched for the last frame has a bounded size however fast it arrives.
+// After a reconnect, the buffered burst has a bounded size, however fast it arrives.
 func TestResumeBufferIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // the clock stands still, so burstDuration never ends the burst
 		state := &ResumeState{}

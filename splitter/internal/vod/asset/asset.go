@@ -100,7 +100,9 @@ const AllTracks = -1
 
 // MuxSegment returns segment n as fragmented MP4, with shift added to its timestamps. It contains one track or
 // AllTracks. A single track gets track ID 1, as in its own init segment.
-func (a *Asset) MuxSegment(ctx context.Context, from File, n, trackIndex int, shift time.Duration) (segment []byte, err error) {
+func (a *Asset) MuxSegment(
+	ctx context.Context, from File, n, trackIndex int, shift time.Duration,
+) (segment []byte, err error) {
 	if trackIndex < AllTracks || trackIndex >= len(a.tracks) {
 		return nil, ErrNotFound
 	}

@@ -62,8 +62,10 @@ var clip = sync.OnceValues(func() ([]byte, error) {
 	}
 	defer os.RemoveAll(dir)
 	at := filepath.Join(dir, "clip.mp4")
-	out, err := exec.Command("ffmpeg", "-nostdin", "-v", "error", "-f", "lavfi", "-i", "testsrc2=s=96x64:r=25:d=20", "-f", "lavfi", "-i", "sine=r=44100:d=20",
-		"-c:v", "libx264", "-preset", "ultrafast", "-bf", "2", "-g", "50", "-sc_threshold", "0", "-c:a", "aac", at).CombinedOutput()
+	out, err := exec.Command("ffmpeg", "-nostdin", "-v", "error", "-f", "lavfi", "-i", "testsrc2=s=96x64:r=25:d=20",
+		"-f", "lavfi", "-i", "sine=r=44100:d=20",
+		"-c:v", "libx264", "-preset", "ultrafast", "-bf", "2", "-g", "50", "-sc_threshold", "0", "-c:a", "aac",
+		at).CombinedOutput()
 	if err != nil {
 		return nil, errors.New(string(out))
 	}
@@ -108,7 +110,8 @@ type probedPacket struct {
 // probePackets returns the packets of a file by codec type.
 func probePackets(t testing.TB, path string) map[string][]probedPacket {
 	t.Helper()
-	out, err := exec.Command("ffprobe", "-v", "error", "-show_entries", "packet=codec_type,pts_time,size", "-of", "csv=p=0", path).Output()
+	out, err := exec.Command("ffprobe", "-v", "error", "-show_entries", "packet=codec_type,pts_time,size", "-of",
+		"csv=p=0", path).Output()
 	proxytest.Must(t, err)
 	all := map[string][]probedPacket{}
 	for line := range strings.Lines(string(out)) {
@@ -146,7 +149,8 @@ func TestSegmentsMatchSource(t *testing.T) {
 					off = have[i].pts - want[i].pts
 				}
 				if late := have[i].pts - want[i].pts - off; math.Abs(late) > 0.001 || have[i].size != want[i].size {
-					t.Errorf("%s: packet %d of %s has %s bytes and is %.3f s late, want %s bytes in time", name, i, typ, have[i].size, late, want[i].size)
+					t.Errorf("%s: packet %d of %s has %s bytes and is %.3f s late, want %s bytes in time", name, i,
+						typ, have[i].size, late, want[i].size)
 					break
 				}
 			}
@@ -155,7 +159,8 @@ func TestSegmentsMatchSource(t *testing.T) {
 	f("first.mp4", "-c", "copy", "-movflags", "+faststart")
 	f("noedits.mp4", "-c", "copy", "-use_editlist", "0")
 	f("fragments.mp4", "-c", "copy", "-movflags", "frag_keyframe+empty_moov")
-	f("rates.mp4", "-vf", "select='not(mod(n,7))+gt(mod(n,50),20)'", "-fps_mode", "vfr", "-c:v", "libx264", "-preset", "ultrafast", "-bf", "3", "-c:a", "copy")
+	f("rates.mp4", "-vf", "select='not(mod(n,7))+gt(mod(n,50),20)'", "-fps_mode", "vfr", "-c:v", "libx264", "-preset",
+		"ultrafast", "-bf", "3", "-c:a", "copy")
 	f("headed.mp4", "-c", "copy", "-movflags", "frag_keyframe") // the first samples are in the moov box
 	f("group.mp4", "-an", "-t", "1.5", "-c", "copy", "-movflags", "frag_keyframe")
 	f("late.mp4", "-itsoffset", "0.5", "-i", "clip.mp4", "-map", "0:v", "-map", "1:a", "-c", "copy")
@@ -170,13 +175,13 @@ func TestLayoutDoesNotChangeSegments(t *testing.T) {
 		original, want := muxFile(t, filepath.Join(dir, like))
 		asset, got := muxFile(t, ffmpeg(t, dir, append(append([]string{"-i", "clip.mp4"}, args...), name)...))
 		if !bytes.Equal(got, want) {
-			t.Errorf("%s: %d bytes, others than the %d of %s", name, len(got), len(want), like)
+			t.Errorf("%s: its %d bytes differ from the %d of %s", name, len(got), len(want), like)
 		}
 		if asset.Head.Type != original.Head.Type {
 			t.Errorf("%s: %s, want %s as in %s", name, asset.Head.Type, original.Head.Type, like)
 		}
 		if n := len(asset.Segments); n != 5 || !asset.Keyed || asset.Rate != 25 {
-			t.Errorf("%s: %d segments, %.3f pictures per second, keyed: %v, want 5, 25, true", name, n, asset.Rate, asset.Keyed)
+			t.Errorf("%s: %d segments, %.3f fps, keyed: %v, want 5, 25, true", name, n, asset.Rate, asset.Keyed)
 		}
 	}
 	f("clip.mp4", "first.mp4", "-c", "copy", "-movflags", "+faststart")
@@ -192,14 +197,16 @@ func TestLayoutDoesNotChangeSegments(t *testing.T) {
 // A long MP4 is opened with two reads, and a segment takes one more.
 func TestOpenTakesTwoReads(t *testing.T) {
 	t.Parallel()
-	d := openFile(t, ffmpeg(t, clipDir(t), "-stream_loop", "120", "-i", "clip.mp4", "-c", "copy", "-movflags", "+faststart", "long.mp4"))
+	d := openFile(t, ffmpeg(t, clipDir(t), "-stream_loop", "120", "-i", "clip.mp4", "-c", "copy", "-movflags",
+		"+faststart", "long.mp4"))
 	f, err := Open(t.Context(), d)
 	proxytest.Must(t, err)
 	opened := d.reads
 	_, err = f.MuxSegment(t.Context(), d, 300, AllTracks, 0)
 	proxytest.Must(t, err)
 	if opened > 2 || d.reads > opened+1 || f.Weight > 3<<20 {
-		t.Errorf("read %d times to open 40 minutes and %d for a segment, %d bytes in memory, want 2, 1 and less than 3 MiB", opened, d.reads-opened, f.Weight)
+		t.Errorf("%d reads to open, %d for a segment, %d bytes of index; want 2, 1 and under 3 MiB", opened,
+			d.reads-opened, f.Weight)
 	}
 }
 
@@ -207,17 +214,18 @@ func TestOpenTakesTwoReads(t *testing.T) {
 func TestShortAudioIsPadded(t *testing.T) {
 	t.Parallel()
 	dir := clipDir(t)
-	asset, segments := muxFile(t, ffmpeg(t, dir, "-i", "clip.mp4", "-t", "9", "-i", "clip.mp4", "-map", "0:v", "-map", "1:a", "-c", "copy", "short.mp4"))
+	asset, segments := muxFile(t, ffmpeg(t, dir, "-i", "clip.mp4", "-t", "9", "-i", "clip.mp4", "-map", "0:v", "-map",
+		"1:a", "-c", "copy", "short.mp4"))
 	cut := filepath.Join(dir, "cut.mp4")
 	proxytest.Must(t, os.WriteFile(cut, append(bytes.Clone(asset.Head.Bytes), segments...), 0o600))
 	audio := probePackets(t, cut)["audio"]
 	for i, p := range audio[1:] {
 		if step := p.pts - audio[i].pts; math.Abs(step-1024/44100.) > 0.001 {
-			t.Errorf("at %.3f s the next frame of sound comes after %.3f s", audio[i].pts, step)
+			t.Errorf("at %.3f s the next audio frame follows after %.3f s", audio[i].pts, step)
 		}
 	}
 	if end := audio[len(audio)-1].pts; end < 20 {
-		t.Errorf("the sound ends at %.3f s, want it to last as long as the pictures", end)
+		t.Errorf("the audio ends at %.3f s, before the video", end)
 	}
 }
 
@@ -225,7 +233,10 @@ func TestShortAudioIsPadded(t *testing.T) {
 func TestLoopKeepsDTSIncreasing(t *testing.T) {
 	t.Parallel()
 	dir := clipDir(t)
-	for _, path := range []string{filepath.Join(dir, "clip.mp4"), ffmpeg(t, dir, "-i", "clip.mp4", "-c", "copy", "-movflags", "frag_keyframe+empty_moov", "pieces.mp4")} {
+	for _, path := range []string{
+		filepath.Join(dir, "clip.mp4"),
+		ffmpeg(t, dir, "-i", "clip.mp4", "-c", "copy", "-movflags", "frag_keyframe+empty_moov", "pieces.mp4"),
+	} {
 		d := openFile(t, path)
 		f, err := Open(t.Context(), d)
 		proxytest.Must(t, err)
@@ -237,7 +248,7 @@ func TestLoopKeepsDTSIncreasing(t *testing.T) {
 			at, duration := f.Head.SplitTracks(last)[i].Span()
 			again, _ := f.Head.SplitTracks(next)[i].Span()
 			if gap := float64(again-at-duration) / float64(track.Rate); gap < 0 || gap > 0.1 {
-				t.Errorf("%s: %s goes on %.4f s after its end", filepath.Base(path), track.Codec, gap)
+				t.Errorf("%s: %s has a gap of %.4f s at the loop point", filepath.Base(path), track.Codec, gap)
 			}
 		}
 	}
@@ -250,22 +261,24 @@ func TestRotationMatrixIsKept(t *testing.T) {
 	b, err := clip()
 	proxytest.Must(t, err)
 	b = bytes.Clone(b)
-	rotated := []byte("\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\xff\xff\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x40\x00\x00\x00\x00\x00\x00\x40\x00\x00\x00")
+	rotated := []byte("\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\xff\xff\x00\x00\x00\x00" +
+		"\x00\x00\x00\x00\x00\x00\x00\x40\x00\x00\x00\x00\x00\x00\x40\x00\x00\x00")
 	copy(b[bytes.Index(b, []byte("tkhd"))+44:], rotated)
 	asset, err := Open(t.Context(), memoryFile(b))
 	proxytest.Must(t, err)
 	if !bytes.Contains(asset.Head.Bytes, rotated) || !bytes.Contains(asset.Head.Tracks()[0].Head, rotated) {
-		t.Error("the film lies on its side: its head does not say how to turn the pictures")
+		t.Error("an init segment lacks the rotation matrix")
 	}
 }
 
 // Audio that outlasts the video does not extend a fragmented MP4.
 func TestTrailingAudioKeepsDuration(t *testing.T) {
 	t.Parallel()
-	asset, _ := muxFile(t, ffmpeg(t, clipDir(t), "-t", "9", "-i", "clip.mp4", "-i", "clip.mp4", "-map", "0:v", "-map", "1:a", "-c", "copy",
+	asset, _ := muxFile(t, ffmpeg(t, clipDir(t), "-t", "9", "-i", "clip.mp4", "-i", "clip.mp4", "-map", "0:v", "-map",
+		"1:a", "-c", "copy",
 		"-movflags", "frag_keyframe+empty_moov+skip_trailer", "-frag_duration", "1000000", "sound.mp4"))
 	if duration := asset.Duration().Seconds(); math.Abs(duration-9) > 0.5 {
-		t.Errorf("it lasts for %.2f s, want about 9 s", duration)
+		t.Errorf("duration %.2f s, want about 9 s", duration)
 	}
 }
 
@@ -275,9 +288,10 @@ func TestCommonAudioCodecIsPreferred(t *testing.T) {
 	dir := clipDir(t)
 	f := func(name, first string) {
 		t.Helper()
-		asset, _ := muxFile(t, ffmpeg(t, dir, "-i", "clip.mp4", "-map", "0:v", "-map", "0:a", "-map", "0:a", "-c", "copy", "-c:a:0", first, name))
+		asset, _ := muxFile(t, ffmpeg(t, dir, "-i", "clip.mp4", "-map", "0:v", "-map", "0:a", "-map", "0:a", "-c",
+			"copy", "-c:a:0", first, name))
 		if codecs := asset.Head.Codecs; !strings.HasSuffix(codecs, ",mp4a.40.2") {
-			t.Errorf("%s: it plays %s, want AAC and not %s", name, codecs, first)
+			t.Errorf("%s: codecs %s, want AAC instead of %s", name, codecs, first)
 		}
 	}
 	f("ac3.mp4", "ac3")

@@ -19,16 +19,20 @@ type tsDemuxer struct {
 }
 
 // newTSDemuxer selects the first supported video and audio streams, preferring AAC and Opus.
-func newTSDemuxer(read func(int64, ...[]byte) ([]mpegts.ElementaryStream, error), pieces ...[]byte) (*tsDemuxer, error) {
-	m := &tsDemuxer{read: read}
-	all, err := read(0, pieces...)
+func newTSDemuxer(
+	read func(int64, ...[]byte) ([]mpegts.ElementaryStream, error), chunks ...[]byte,
+) (*tsDemuxer, error) {
+	d := &tsDemuxer{read: read}
+	all, err := read(0, chunks...)
 	if err != nil {
 		return nil, malformed("%v", err)
 	}
-	slices.SortStableFunc(all, func(a, b mpegts.ElementaryStream) int { return broadcastAudioRank(&a) - broadcastAudioRank(&b) })
+	slices.SortStableFunc(all, func(a, b mpegts.ElementaryStream) int {
+		return broadcastAudioRank(&a) - broadcastAudioRank(&b)
+	})
 	for _, x := range all {
-		if n := len(m.tracks); n > 0 && (x.Sound == nil || m.tracks[n-1].Width == 0) {
-			m.hasUnusedTracks = true
+		if n := len(d.tracks); n > 0 && (x.Sound == nil || d.tracks[n-1].Width == 0) {
+			d.hasUnusedTracks = true
 			continue
 		}
 		t, err := tsTrack(&x)
@@ -36,9 +40,9 @@ func newTSDemuxer(read func(int64, ...[]byte) ([]mpegts.ElementaryStream, error)
 			return nil, err
 		}
 		x.Frames = nil
-		m.tracks, m.streams = append(m.tracks, t), append(m.streams, x)
+		d.tracks, d.streams = append(d.tracks, t), append(d.streams, x)
 	}
-	return m, nil
+	return d, nil
 }
 
 // broadcastAudioRank returns 1 for MPEG audio and AC-3, which many players lack, and 0 otherwise.

@@ -28,9 +28,9 @@ func newFragmentReader(moov *box.MoovBox, tracks []track) *fragmentReader {
 // openFragmented plans the segments of a fragmented MP4.
 func (a *Asset) openFragmented(s *boxScanner, moovBox boxRange, moov *box.MoovBox, selected []selectedTrak) error {
 	a.align(selected, make([]int64, len(selected)))
-	m := newFragmentReader(moov, a.tracks)
+	r := newFragmentReader(moov, a.tracks)
 	s.next = moovBox.end()
-	points, err := m.accessPoints(s)
+	points, err := r.accessPoints(s)
 	if err != nil {
 		return err
 	}
@@ -38,36 +38,36 @@ func (a *Asset) openFragmented(s *boxScanner, moovBox boxRange, moov *box.MoovBo
 		return err
 	}
 	if selected[0].sampleCount() > 0 {
-		if err := m.readMoovTables(selected, s.size()); err != nil {
+		if err := r.readMoovTables(selected, s.size()); err != nil {
 			return err
 		}
-		points = append([]accessPoint{{0, rtp.Duration(m.moovTables[0].pts(0), a.tracks[0].Rate)}}, points...)
+		points = append([]accessPoint{{0, rtp.Duration(r.moovTables[0].pts(0), a.tracks[0].Rate)}}, points...)
 	}
 	for i, p := range points {
-		if i == 0 || i == len(points)-1 || p.pts-m.points[len(m.points)-1].pts >= minSegmentDuration {
-			m.points = append(m.points, p)
+		if i == 0 || i == len(points)-1 || p.pts-r.points[len(r.points)-1].pts >= minSegmentDuration {
+			r.points = append(r.points, p)
 		}
 	}
 	shift := rtp.Duration(a.tracks[0].dtsOffset, a.tracks[0].Rate)
-	for i, p := range m.points[1:] {
-		from := m.points[i]
+	for i, p := range r.points[1:] {
+		from := r.points[i]
 		a.Segments = append(a.Segments, Segment{from.pts + shift, p.pts - from.pts, p.offset - from.offset})
 	}
-	if m.moovTables == nil {
-		if m.firstDTS, err = m.readFirstDTS(s); err != nil {
+	if r.moovTables == nil {
+		if r.firstDTS, err = r.readFirstDTS(s); err != nil {
 			return err
 		}
 	}
 	if a.tracks[0].Width > 0 {
-		if a.Rate, err = m.frameRate(s, points[0].offset); err != nil {
+		if a.Rate, err = r.frameRate(s, points[0].offset); err != nil {
 			return err
 		}
 	}
-	a.reader, a.Keyed, a.Weight = m, true, int64(64*len(m.points))
-	for _, t := range m.moovTables {
+	a.reader, a.Keyed, a.Weight = r, true, int64(64*len(r.points))
+	for _, t := range r.moovTables {
 		a.Weight += t.memorySize()
 	}
-	a.Loop, err = m.loopDuration(s, a.Duration())
+	a.Loop, err = r.loopDuration(s, a.Duration())
 	return err
 }
 

@@ -13,7 +13,7 @@ import (
 // An accessPoint is a fragment that starts with a keyframe.
 type accessPoint struct {
 	offset int64         // in the source file
-	pts    time.Duration // of the first track
+	pts    time.Duration // in the first track
 }
 
 // maxScannedFragments is the number of fragments that are scanned for keyframes in a file without an index.
@@ -24,7 +24,8 @@ const maxScannedFragments = 200
 // start with a still image.
 func exceedsScanLimit(scanned int, bytes, size int64) bool {
 	const probeCount = 10
-	return scanned == maxScannedFragments || scanned == probeCount && bytes/probeCount >= peekSize && size/(bytes/probeCount) > 4*maxScannedFragments
+	return scanned == maxScannedFragments ||
+		scanned == probeCount && bytes/probeCount >= peekSize && size/(bytes/probeCount) > 4*maxScannedFragments
 }
 
 // accessPoints returns the access points followed by the end of the file. It uses a sidx box, else an mfra box, else it
@@ -50,7 +51,8 @@ func (r *fragmentReader) accessPoints(s *boxScanner) ([]accessPoint, error) {
 	var end time.Duration // the last fragments may have only audio
 	for n, p := 0, first; ; n++ {
 		if exceedsScanLimit(n, p.offset-first.offset, s.size()) {
-			return nil, malformed("the file has more than %d fragments and no index (sidx or mfra)", maxScannedFragments)
+			return nil, malformed("the file has more than %d fragments and no index (sidx or mfra)",
+				maxScannedFragments)
 		}
 		from, to, key, err := r.fragmentTimes(s, p)
 		if err != nil {

@@ -67,7 +67,9 @@ const audioTolerance = time.Second / 2
 
 // readAudio passes the audio that plays during video segment n to sink, from source segments with other boundaries.
 // videoRuns holds the contents of the video segment, if it was already read.
-func (r *hlsReader) readAudio(ctx context.Context, f File, n int, videoRuns []sampleRun, number int, sink SampleSink) error {
+func (r *hlsReader) readAudio(
+	ctx context.Context, f File, n int, videoRuns []sampleRun, number int, sink SampleSink,
+) error {
 	from, to := time.Duration(math.MinInt64/2), time.Duration(math.MaxInt64/2)
 	if n > 0 {
 		from = r.video.segments[n].start

@@ -32,8 +32,8 @@ func (a *Asset) openHLS(s *boxScanner, n int) error {
 	if err != nil {
 		return err
 	}
-	l := &hlsOpener{ctx: s.ctx, root: s.file, asset: a}
-	h, err := l.parse(text)
+	o := &hlsOpener{ctx: s.ctx, root: s.file, asset: a}
+	h, err := o.parse(text)
 	if err != nil {
 		return err
 	}
@@ -41,7 +41,7 @@ func (a *Asset) openHLS(s *boxScanner, n int) error {
 		if n > 0 {
 			return ErrNotFound
 		}
-		return l.open("", h, "")
+		return o.open("", h, "")
 	}
 	variants := playableVariants(h)
 	switch a.Variants = len(variants); {
@@ -51,13 +51,13 @@ func (a *Asset) openHLS(s *boxScanner, n int) error {
 		return ErrNotFound
 	}
 	v := variants[n]
-	l.bandwidth = min(max(0, v.Bandwidth), maxBitrate)
-	one, err := l.readPlaylist(v.URI)
+	o.bandwidth = min(max(0, v.Bandwidth), maxBitrate)
+	one, err := o.readPlaylist(v.URI)
 	if err != nil {
 		return err
 	}
 	one.Independent = one.Independent || h.Independent
-	return l.open(v.URI, one, h.AudioURI(&v))
+	return o.open(v.URI, one, h.AudioURI(&v))
 }
 
 // readAll returns the whole file, which must be small enough for a playlist.
@@ -108,7 +108,9 @@ func playableVariants(h *playlist.HLS) (all []playlist.Variant) {
 			all, seen[v.URI] = append(all, v), true
 		}
 	}
-	slices.SortStableFunc(all, func(a, b playlist.Variant) int { return audioOnlyRank(a.Codecs) - audioOnlyRank(b.Codecs) })
+	slices.SortStableFunc(all, func(a, b playlist.Variant) int {
+		return audioOnlyRank(a.Codecs) - audioOnlyRank(b.Codecs)
+	})
 	return all[:min(len(all), maxVariants)]
 }
 
@@ -246,7 +248,8 @@ func (o *hlsOpener) alignEnd(m *mediaPlaylist, last []sampleRun) error {
 	}
 	if off := m.firstPTS(last) - base - m.segments[n].start; n > 0 && len(m.epochs) == 1 {
 		if off.Abs() > maxGapSeconds*time.Second+m.end/10 {
-			return malformed("the timestamps of %s are %v off the playlist's timeline", DisplayName(m.segments[n].URI), off.Abs().Round(time.Second))
+			return malformed("the timestamps of %s are %v off the playlist's timeline", DisplayName(m.segments[n].URI),
+				off.Abs().Round(time.Second))
 		}
 		m.stretch(off)
 	}

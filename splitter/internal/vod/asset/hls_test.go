@@ -63,7 +63,8 @@ func makeHLS(t testing.TB, dir, name, playlist string, args ...string) string {
 	if playlist == "all.m3u8" {
 		file = "film%v.m3u8"
 	}
-	ffmpeg(t, dir, append(append([]string{"-i", "clip.mp4", "-c", "copy", "-f", "hls", "-hls_time", "4", "-hls_playlist_type", "vod"}, args...), filepath.Join(name, file))...)
+	ffmpeg(t, dir, append(append([]string{"-i", "clip.mp4", "-c", "copy", "-f", "hls", "-hls_time", "4",
+		"-hls_playlist_type", "vod"}, args...), filepath.Join(name, file))...)
 	return filepath.Join(dir, name, playlist)
 }
 
@@ -74,7 +75,7 @@ func checkPackets(t testing.TB, asset *Asset, from File, want map[string][]probe
 	proxytest.Must(t, os.WriteFile(cut, append(bytes.Clone(asset.Head.Bytes), muxAll(t, asset, from)...), 0o600))
 	got := probePackets(t, cut)
 	if len(got["video"]) == 0 {
-		t.Error("there are no pictures")
+		t.Error("no video packets")
 		return
 	}
 	off := got["video"][0].pts - want["video"][0].pts
@@ -92,7 +93,9 @@ func checkPackets(t testing.TB, asset *Asset, from File, want map[string][]probe
 	}
 }
 
-var separateAudio = []string{"-map", "0:v", "-map", "0:a", "-var_stream_map", "v:0,agroup:sound a:0,agroup:sound", "-master_pl_name", "all.m3u8"}
+var separateAudio = []string{
+	"-map", "0:v", "-map", "0:a", "-var_stream_map", "v:0,agroup:sound a:0,agroup:sound", "-master_pl_name", "all.m3u8",
+}
 
 // An HLS source yields the packets of the file that it was made from, however its segments are stored.
 func TestHLSMatchesSource(t *testing.T) {
@@ -106,8 +109,10 @@ func TestHLSMatchesSource(t *testing.T) {
 			proxytest.Must(t, err)
 			opened := *from.reads
 			checkPackets(t, asset, from, want, 0.001)
-			if len(asset.Segments) != 5 || asset.Rate != 25 || (asset.Duration()-20*time.Second).Abs() > 30*time.Millisecond || opened > 9 {
-				t.Errorf("%d segments, %v pictures a second, %v, read %d times, want 5, 25, 20s, 9 at most", len(asset.Segments), asset.Rate, asset.Duration(), opened)
+			if len(asset.Segments) != 5 || asset.Rate != 25 ||
+				(asset.Duration()-20*time.Second).Abs() > 30*time.Millisecond || opened > 9 {
+				t.Errorf("%d segments, %v fps, %v, read %d times, want 5, 25, 20s, 9 at most", len(asset.Segments),
+					asset.Rate, asset.Duration(), opened)
 			}
 		})
 	}
@@ -156,7 +161,8 @@ func TestTSCodecStrings(t *testing.T) {
 			ffmpeg(t, dir, append(append([]string{"-i", "clip.mp4", "-t", "3"}, args...), name+".ts")...)
 			ffmpeg(t, dir, "-i", name+".ts", "-c", "copy", name+".mp4")
 			want := probePackets(t, filepath.Join(dir, name+".mp4"))
-			proxytest.Must(t, os.WriteFile(filepath.Join(dir, name+".m3u8"), []byte("#EXTM3U\n#EXT-X-TARGETDURATION:3\n#EXTINF:3,\n"+name+".ts\n#EXT-X-ENDLIST\n"), 0o600))
+			proxytest.Must(t, os.WriteFile(filepath.Join(dir, name+".m3u8"),
+				[]byte("#EXTM3U\n#EXT-X-TARGETDURATION:3\n#EXTINF:3,\n"+name+".ts\n#EXT-X-ENDLIST\n"), 0o600))
 			from := newDirFile(filepath.Join(dir, name+".m3u8"))
 			asset, err := Open(t.Context(), from)
 			proxytest.Must(t, err)
@@ -165,14 +171,15 @@ func TestTSCodecStrings(t *testing.T) {
 			decode := exec.Command("ffmpeg", "-nostdin", "-v", "error", "-i", "-", "-f", "null", "-")
 			decode.Stdin = bytes.NewReader(file)
 			if out, err := decode.CombinedOutput(); err != nil || len(out) > 0 {
-				t.Errorf("it cannot be decoded: %v\n%.500s", err, out)
+				t.Errorf("decoding failed: %v\n%.500s", err, out)
 			}
 			if asset.Head.Codecs != codecs {
 				t.Errorf("codecs %s, want %s", asset.Head.Codecs, codecs)
 			}
 		})
 	}
-	f("new", "hvc1.1.6.L30.90,ac-3", "-c:v", "libx265", "-preset", "ultrafast", "-x265-params", "log-level=error", "-c:a", "ac3")
+	f("new", "hvc1.1.6.L30.90,ac-3", "-c:v", "libx265", "-preset", "ultrafast", "-x265-params",
+		"log-level=error", "-c:a", "ac3")
 	f("mp3", "avc1.4D400A,mp4a.6B", "-c:v", "copy", "-c:a", "libmp3lame")
 	f("opus", "avc1.4D400A,Opus", "-c:v", "copy", "-c:a", "libopus")
 }
@@ -187,7 +194,8 @@ func TestMalformedHLS(t *testing.T) {
 		proxytest.Must(t, err)
 		return string(b)
 	}
-	ffmpeg(t, dir, "-i", "clip.mp4", "-c", "copy", "-bsf:v", "h264_mp4toannexb,filter_units=remove_types=5", "ts/unkeyed.ts")
+	ffmpeg(t, dir, "-i", "clip.mp4", "-c", "copy", "-bsf:v", "h264_mp4toannexb,filter_units=remove_types=5",
+		"ts/unkeyed.ts")
 	whole, first := read(at), read(filepath.Join(dir, "ts", "film0.ts"))
 	f := func(name, text, want string) {
 		t.Helper()
@@ -200,35 +208,43 @@ func TestMalformedHLS(t *testing.T) {
 		}
 		var formatErr FormatError
 		if !errors.As(err, &formatErr) || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v, want a Broken with %q", name, err, want)
+			t.Errorf("%s: %v, want a FormatError with %q", name, err, want)
 		}
 	}
 	put := func(name, content string) string {
 		proxytest.Must(t, os.WriteFile(filepath.Join(dir, "ts", name), []byte(content), 0o600))
 		return strings.Replace(whole, "film0.ts", name, 1)
 	}
-	f("without an end", strings.TrimSuffix(strings.Replace(whole, "TYPE:VOD", "TYPE:EVENT", 1), "#EXT-X-ENDLIST\n"), "no EXT-X-ENDLIST")
+	f("no ENDLIST", strings.TrimSuffix(strings.Replace(whole, "TYPE:VOD", "TYPE:EVENT", 1), "#EXT-X-ENDLIST\n"),
+		"no EXT-X-ENDLIST")
 	f("without segments", "#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXT-X-ENDLIST\n", "no segments")
 	f("without variants", "#EXTM3U\n#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"a\",URI=\"film.m3u8\"\n", "no variants")
-	f("a list of songs", "#EXTM3U\n#EXTINF:9,\nsong.mp3\n", "cannot parse")
+	f("plain M3U", "#EXTM3U\n#EXTINF:9,\nsong.mp3\n", "cannot parse")
 	f("the first segment is missing", strings.Replace(whole, "film0.ts", "none.ts", 1), "none.ts was not found")
 	f("another segment is missing", strings.Replace(whole, "film2.ts", "none.ts", 1), "none.ts was not found")
 	f("a variant is missing", "#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\nnone.m3u8\n", "none.m3u8 was not found")
-	f("encrypted", strings.Replace(whole, "#EXTINF", "#EXT-X-KEY:METHOD=AES-128,URI=\"key\"\n#EXTINF", 1), "encrypted (AES-128)")
+	f("encrypted", strings.Replace(whole, "#EXTINF", "#EXT-X-KEY:METHOD=AES-128,URI=\"key\"\n#EXTINF", 1),
+		"encrypted (AES-128)")
 	f("empty segment", put("empty.ts", ""), "empty.ts is empty")
-	f("text", put("text.ts", "<html>There is no film here.</html>"), "text.ts: no track")
-	f("without key frames", strings.Replace(whole, "film0.ts", "unkeyed.ts", 1), "unkeyed.ts: the video has no keyframe")
-	f("scrambled", put("scrambled.ts", scrambled(first)), "scrambled.ts: the transport stream has no supported tracks, or is encrypted")
-	f("truncated range", strings.Replace(whole, "film0.ts", "#EXT-X-BYTERANGE:100000000@0\nfilm0.ts", 1), "too large: 100000000 bytes")
-	f("a range beyond the end", strings.Replace(whole, "film0.ts", "#EXT-X-BYTERANGE:10000000@0\nfilm0.ts", 1), "film0.ts: the file is truncated")
+	f("text", put("text.ts", "<html>Not found.</html>"), "text.ts: no track")
+	f("no keyframes", strings.Replace(whole, "film0.ts", "unkeyed.ts", 1), "unkeyed.ts: the video has no keyframe")
+	f("scrambled", put("scrambled.ts", scrambled(first)),
+		"scrambled.ts: the transport stream has no supported tracks, or is encrypted")
+	f("truncated range", strings.Replace(whole, "film0.ts", "#EXT-X-BYTERANGE:100000000@0\nfilm0.ts", 1),
+		"too large: 100000000 bytes")
+	f("a range beyond the end", strings.Replace(whole, "film0.ts", "#EXT-X-BYTERANGE:10000000@0\nfilm0.ts", 1),
+		"film0.ts: the file is truncated")
 	head := func(name string) string {
 		return strings.Replace(whole, "#EXTINF", "#EXT-X-MAP:URI=\""+name+"\"\n#EXTINF", 1)
 	}
-	f("a header for some", strings.Replace(whole, "film3.ts", "film3.ts\n#EXT-X-MAP:URI=\"../clip.mp4\"", 1), "only some segments have an init segment")
+	f("EXT-X-MAP for some segments", strings.Replace(whole, "film3.ts", "film3.ts\n#EXT-X-MAP:URI=\"../clip.mp4\"", 1),
+		"only some segments have an init segment")
 	ffmpeg(t, dir, "-i", "clip.mp4", "-t", "1", "-s", "32x32", "small.mp4")
-	f("other sizes", strings.Replace(head("../clip.mp4"), "film3.ts", "film3.ts\n#EXT-X-MAP:URI=\"../small.mp4\"", 1), "small.mp4 (EXT-X-MAP) differ in codec or resolution")
-	f("without lengths", regexp.MustCompile("#EXTINF:.*").ReplaceAllString(whole, "#EXTINF:0,"), "all EXTINF durations")
-	f("other clocks", strings.Replace(whole, "film4.ts", "film0.ts", 1)+"", "off the playlist's timeline")
+	f("resolution change", strings.Replace(head("../clip.mp4"), "film3.ts",
+		"film3.ts\n#EXT-X-MAP:URI=\"../small.mp4\"", 1), "small.mp4 (EXT-X-MAP) differ in codec or resolution")
+	f("zero durations", regexp.MustCompile("#EXTINF:.*").ReplaceAllString(whole, "#EXTINF:0,"), "all EXTINF durations")
+	f("timestamps off the timeline", strings.Replace(whole, "film4.ts", "film0.ts", 1)+"",
+		"off the playlist's timeline")
 }
 
 // scrambled sets the scrambling bit on all media packets of a transport stream.

@@ -43,22 +43,24 @@ func TestMalformedMP4(t *testing.T) {
 		_, err := Open(t.Context(), memoryFile(file))
 		var formatErr FormatError
 		if !errors.As(err, &formatErr) || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v, want a Broken with %q", name, err, want)
+			t.Errorf("%s: %v, want a FormatError with %q", name, err, want)
 		}
 	}
 	last := read(filepath.Join(dir, "clip.mp4"))
 	first := read(ffmpeg(t, dir, "-i", "clip.mp4", "-c", "copy", "-movflags", "+faststart", "first.mp4"))
-	pieces := read(ffmpeg(t, dir, "-i", "clip.mp4", "-c", "copy", "-movflags", "frag_keyframe+empty_moov+dash+global_sidx", "pieces.mp4"))
+	pieces := read(ffmpeg(t, dir, "-i", "clip.mp4", "-c", "copy", "-movflags",
+		"frag_keyframe+empty_moov+dash+global_sidx", "pieces.mp4"))
 	f("empty", nil, "empty")
-	f("text", []byte("<html>There is no film here.</html>"), "not MP4")
-	f("truncated, header last", last[:len(last)/2], "truncated")
-	f("truncated, header first", first[:len(first)/2], "truncated")
+	f("text", []byte("<html>Not found.</html>"), "not MP4")
+	f("truncated, moov last", last[:len(last)/2], "truncated")
+	f("truncated, moov first", first[:len(first)/2], "truncated")
 	f("truncated fragments", pieces[:len(pieces)/2], "truncated")
-	f("ends in the header", first[:200], "truncated")
-	f("without key frames", withoutKeyframes(last), "no keyframe")
-	f("other codecs", bytes.ReplaceAll(bytes.ReplaceAll(last, []byte("avc1"), []byte("xvc1")), []byte("mp4a"), []byte("xp4a")), "no track has a supported codec")
+	f("truncated in moov", first[:200], "truncated")
+	f("no keyframes", withoutKeyframes(last), "no keyframe")
+	f("unsupported codecs", bytes.ReplaceAll(bytes.ReplaceAll(last, []byte("avc1"), []byte("xvc1")), []byte("mp4a"),
+		[]byte("xp4a")), "no track has a supported codec")
 	f("joined", withTwoSampleEntries(t, last, 1, 2), "differ in codec or resolution")
-	f("sound without pictures' tables", bytes.Replace(last, []byte("stsz"), []byte("xtsz"), 1), "lacks a sample table")
+	f("no video stsz", bytes.Replace(last, []byte("stsz"), []byte("xtsz"), 1), "lacks a sample table")
 }
 
 // withoutKeyframes returns a copy of an MP4 with an empty stss box.
@@ -112,16 +114,18 @@ func TestUsedSampleEntryIsSelected(t *testing.T) {
 	last, err := Open(t.Context(), memoryFile(withTwoSampleEntries(t, b, 2, 2)))
 	proxytest.Must(t, err)
 	if bytes.Equal(first.Head.Bytes, last.Head.Bytes) {
-		t.Error("its pictures are shown by a description that none of them has")
+		t.Error("the init segment has a sample entry that no sample uses")
 	}
 }
 
 // A file with a single keyframe is divided into segments of maxKeyframeWait.
 func TestSingleKeyframe(t *testing.T) {
 	t.Parallel()
-	asset, _ := muxFile(t, ffmpeg(t, clipDir(t), "-f", "lavfi", "-i", "testsrc2=s=96x64:r=10:d=50", "-c:v", "libx264", "-preset", "ultrafast", "-g", "9999", "-sc_threshold", "0", "one.mp4"))
+	asset, _ := muxFile(t, ffmpeg(t, clipDir(t), "-f", "lavfi", "-i", "testsrc2=s=96x64:r=10:d=50", "-c:v", "libx264",
+		"-preset", "ultrafast", "-g", "9999", "-sc_threshold", "0", "one.mp4"))
 	if len(asset.Segments) != 3 || asset.Keyed || asset.MaxSegmentDuration() != maxKeyframeWait {
-		t.Errorf("%d segments of up to %v, each with a key frame: %v, want 3 of up to 20s, false", len(asset.Segments), asset.MaxSegmentDuration(), asset.Keyed)
+		t.Errorf("%d segments of up to %v, keyed: %v, want 3 of up to 20s, false", len(asset.Segments),
+			asset.MaxSegmentDuration(), asset.Keyed)
 	}
 }
 
@@ -179,7 +183,7 @@ func TestOffsetsBeyond4GB(t *testing.T) {
 	proxytest.Must(t, err)
 	proxytest.Must(t, moov.Encode(large))
 	if _, got := muxFile(t, large.Name()); !bytes.Equal(got, want) {
-		t.Errorf("%d bytes of segments, others than the %d of the same film in a small file", len(got), len(want))
+		t.Errorf("the %d bytes of segments differ from the %d of the small file", len(got), len(want))
 	}
 }
 
@@ -231,11 +235,12 @@ func TestUnindexedFragmentsAreRefusedEarly(t *testing.T) {
 	w := &sparseFragments{head: b[:moof], fragment: b[moof:], stride: 20 << 20, count: 1000}
 	binary.BigEndian.PutUint32(b[mdat:], uint32(w.stride)-uint32(mdat-moof))
 	_, err := Open(t.Context(), w)
-	if formatErr := FormatError(""); !errors.As(err, &formatErr) || !strings.Contains(err.Error(), "no index") || w.reads > 15 {
-		t.Errorf("%v after %d reads, want a Broken after 15 at most", err, w.reads)
+	if formatErr := FormatError(""); !errors.As(err, &formatErr) || !strings.Contains(err.Error(), "no index") ||
+		w.reads > 15 {
+		t.Errorf("%v after %d reads, want a FormatError after 15 at most", err, w.reads)
 	}
 	if exceedsScanLimit(10, 10*50_000, 1<<30) {
-		t.Error("a film of 1 GB cannot begin with fragments of 50 kB")
+		t.Error("a 1 GB file that starts with 50 kB fragments is refused early")
 	}
 }
 
@@ -250,7 +255,8 @@ func TestSegmentSampleLimit(t *testing.T) {
 	}
 	moof := wrap("moof", wrap("traf", bytes.Repeat(trun, maxSegmentSamples/1024+1)))
 	copy(file[bytes.Index(file, []byte("moof"))-4:], moof)
-	if _, err := a.MuxSegment(t.Context(), memoryFile(file), 0, AllTracks, 0); !strings.Contains(fmt.Sprint(err), "too many samples") {
+	_, err = a.MuxSegment(t.Context(), memoryFile(file), 0, AllTracks, 0)
+	if !strings.Contains(fmt.Sprint(err), "too many samples") {
 		t.Errorf("got %v", err)
 	}
 }

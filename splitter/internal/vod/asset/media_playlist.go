@@ -46,7 +46,7 @@ type demuxer interface {
 
 // newMediaPlaylist converts a parsed playlist. It must have ended, and have no gaps and no encryption.
 func newMediaPlaylist(uri string, h *playlist.HLS) (*mediaPlaylist, error) {
-	s := &mediaPlaylist{uri: uri, epochs: []int{0}}
+	m := &mediaPlaylist{uri: uri, epochs: []int{0}}
 	switch {
 	case len(h.Segments) == 0:
 		return nil, malformed("the playlist has no segments")
@@ -65,20 +65,20 @@ func newMediaPlaylist(uri string, h *playlist.HLS) (*mediaPlaylist, error) {
 			return nil, malformed("only some segments have an init segment (EXT-X-MAP)")
 		}
 		if x.Break && i > 0 {
-			s.epochs = append(s.epochs, i)
+			m.epochs = append(m.epochs, i)
 		}
-		s.segments = append(s.segments, segmentRef{x.Range, s.end, len(s.epochs) - 1, s.addInit(h, x.Init)})
-		if s.end += x.Length; s.end > maxDuration {
+		m.segments = append(m.segments, segmentRef{x.Range, m.end, len(m.epochs) - 1, m.addInit(h, x.Init)})
+		if m.end += x.Length; m.end > maxDuration {
 			return nil, errTooLong
 		}
-		if len(s.inits) > maxInitSegments {
+		if len(m.inits) > maxInitSegments {
 			return nil, malformed("the playlist has more than %d init segments (EXT-X-MAP)", maxInitSegments)
 		}
 	}
-	if s.end == 0 {
+	if m.end == 0 {
 		return nil, malformed("all EXTINF durations in the playlist are 0")
 	}
-	return s, nil
+	return m, nil
 }
 
 // addInit records a segment's EXT-X-MAP, and returns its index in inits.
@@ -132,7 +132,8 @@ func (m *mediaPlaylist) readInit(ctx context.Context, root File, r playlist.Rang
 		m.tracks = tracks
 	}
 	if !slices.EqualFunc(m.tracks, tracks, track.isCompatible) {
-		return malformed("%s and %s (EXT-X-MAP) differ in codec or resolution", DisplayName(m.inits[0].URI), DisplayName(r.URI))
+		return malformed("%s and %s (EXT-X-MAP) differ in codec or resolution", DisplayName(m.inits[0].URI),
+			DisplayName(r.URI))
 	}
 	m.demuxers = append(m.demuxers, demux)
 	return nil
@@ -140,7 +141,8 @@ func (m *mediaPlaylist) readInit(ctx context.Context, root File, r playlist.Rang
 
 // isCompatible reports whether a decoder that was set up for t can also decode o.
 func (t track) isCompatible(o track) bool {
-	return t.Codec == o.Codec && t.Rate == o.Rate && t.Width == o.Width && t.Height == o.Height && reflect.DeepEqual(t.config, o.config)
+	return t.Codec == o.Codec && t.Rate == o.Rate && t.Width == o.Width && t.Height == o.Height &&
+		reflect.DeepEqual(t.config, o.config)
 }
 
 // read returns the samples of segment n. For near, see demuxer.

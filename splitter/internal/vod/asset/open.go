@@ -176,7 +176,9 @@ func truncated(want, have int64) error {
 }
 
 // firstBoxTypes are the boxes with which an MP4 may start.
-var firstBoxTypes = []string{"ftyp", "moov", "mdat", "free", "skip", "wide", "styp", "pnot", "uuid", "sidx", "emsg", "prft", "moof"}
+var firstBoxTypes = []string{
+	"ftyp", "moov", "mdat", "free", "skip", "wide", "styp", "pnot", "uuid", "sidx", "emsg", "prft", "moof",
+}
 
 // peek returns n bytes at an offset, or fewer at the end of the file.
 func (s *boxScanner) peek(at, n int64) ([]byte, error) {

@@ -12,40 +12,41 @@ import (
 
 // openProgressive plans the segments of an MP4 whose moov box describes all samples, and packs its tables.
 func (a *Asset) openProgressive(size int64, moov *box.MoovBox, selected []selectedTrak) error {
-	m := &segmentPlan{}
+	plan := &segmentPlan{}
 	for i := range selected {
 		t, err := newSampleTable(selected[i].Mdia.Minf.Stbl, size, a.tracks[i].Rate)
 		if err != nil {
 			return err
 		}
 		t.silence = silenceFor(selected[i].Mdia.Minf.Stbl.Stsd, int64(a.tracks[i].Rate))
-		m.tracks = append(m.tracks, t)
+		plan.tracks = append(plan.tracks, t)
 	}
-	lead, video := m.tracks[0], a.tracks[0].Width > 0
+	lead, video := plan.tracks[0], a.tracks[0].Width > 0
 	if video && lead.keyframes != nil && len(lead.keyframes) == 0 {
 		return malformed("the video has no keyframe")
 	}
-	first, err := m.trim(selected, a.tracks)
+	first, err := plan.trim(selected, a.tracks)
 	if err != nil {
 		return err
 	}
-	m.dtsOffsets = a.align(selected, first)
-	a.Keyed = m.planBoundaries(a.tracks)
-	a.Segments = m.segments(a.tracks)
+	plan.dtsOffsets = a.align(selected, first)
+	a.Keyed = plan.planBoundaries(a.tracks)
+	a.Segments = plan.segments(a.tracks)
 	a.Loop = a.Duration()
-	for i, t := range m.tracks {
+	for i, t := range plan.tracks {
 		at, ticks := t.dts(t.to + t.silence.frames - 1)
 		// covers rounding
 		a.Loop = max(a.Loop, rtp.Duration(at+int64(ticks)-first[i], a.tracks[i].Rate)+time.Millisecond)
 	}
 	if video && lead.to-lead.from > 1 {
 		last, _ := lead.dts(lead.to - 1)
-		a.Rate = roundFrameRate(float64(lead.to-lead.from-1) / rtp.Duration(max(last-first[0], 1), a.tracks[0].Rate).Seconds())
+		a.Rate = roundFrameRate(
+			float64(lead.to-lead.from-1) / rtp.Duration(max(last-first[0], 1), a.tracks[0].Rate).Seconds())
 	}
-	index := make(packedIndex, len(m.tracks))
+	index := make(packedIndex, len(plan.tracks))
 	a.reader, a.Weight = index, int64(24*cap(a.Segments))
-	for i, t := range m.tracks {
-		index[i] = t.pack(m.starts[i], m.dtsOffsets[i])
+	for i, t := range plan.tracks {
+		index[i] = t.pack(plan.starts[i], plan.dtsOffsets[i])
 		a.Weight += index[i].memorySize()
 	}
 	return nil

@@ -37,7 +37,9 @@ func tsSampleEntry(s *mpegts.ElementaryStream) (box.Box, error) {
 	case frames.AAC:
 		return audioEntry("mp4a", s.Sound.Channels, s.Rate, box.CreateEsdsBox(s.Sound.Config)), nil
 	case frames.Opus:
-		return audioEntry("Opus", 2, s.Rate, &box.DopsBox{OutputChannelCount: 2, PreSkip: 312, InputSampleRate: 48000}), nil
+		return audioEntry("Opus", 2, s.Rate, &box.DopsBox{
+			OutputChannelCount: 2, PreSkip: 312, InputSampleRate: 48000,
+		}), nil
 	case frames.MPEG:
 		h, _ := frames.MPEGHeader(first)
 		config := box.CreateEsdsBox(nil)
@@ -68,7 +70,10 @@ func ac3Entry(frame []byte) (box.Box, error) {
 	if err := config.Unmarshal(frame[5:]); err != nil {
 		return nil, malformed("cannot parse the AC-3 header: %v", err)
 	}
-	d := &box.Dac3Box{FSCod: sync.Fscod, BSID: config.Bsid, BSMod: config.Bsmod, ACMod: config.Acmod, BitRateCode: sync.Frmsizecod >> 1}
+	d := &box.Dac3Box{
+		FSCod: sync.Fscod, BSID: config.Bsid, BSMod: config.Bsmod, ACMod: config.Acmod,
+		BitRateCode: sync.Frmsizecod >> 1,
+	}
 	if config.LfeOn {
 		d.LFEOn = 1
 	}
@@ -82,7 +87,8 @@ func videoEntry(s *mpegts.ElementaryStream) (box.Box, error) {
 		return nil, err
 	}
 	if s.Codec == rtp.H265 {
-		config, err := box.CreateHvcC(params.SetsOfType(32), params.SetsOfType(33), params.SetsOfType(34), true, true, true, true)
+		config, err := box.CreateHvcC(params.SetsOfType(32), params.SetsOfType(33), params.SetsOfType(34), true,
+			true, true, true)
 		if err != nil {
 			return nil, malformed("cannot parse the video parameter sets: %v", err)
 		}

@@ -52,8 +52,8 @@ func (s *sampleRun) endPTS() (end int64) {
 }
 
 // frameRate returns the number of samples per second, given the timescale.
-func (s *sampleRun) frameRate(ticks int) float64 {
-	return roundFrameRate(float64(len(s.samples)) / rtp.Duration(max(s.endDTS()-s.dts, 1), ticks).Seconds())
+func (s *sampleRun) frameRate(timescale int) float64 {
+	return roundFrameRate(float64(len(s.samples)) / rtp.Duration(max(s.endDTS()-s.dts, 1), timescale).Seconds())
 }
 
 // dataSize returns the total size of the samples in some runs.
@@ -114,7 +114,8 @@ func newSampleRun(x *mpegts.ElementaryStream, maxGap time.Duration) (s sampleRun
 		ticks := typical
 		if i+1 < len(x.Frames) {
 			step := x.Frames[i+1].Decoded - at
-			if off := step - int64(typical); step > 0 && step < rtp.Ticks(maxGap, x.Rate) && (off > small || x.Sound == nil) {
+			if off := step - int64(typical); step > 0 && step < rtp.Ticks(maxGap, x.Rate) &&
+				(off > small || x.Sound == nil) {
 				ticks = int(step)
 			}
 		}

@@ -50,7 +50,9 @@ func newSampleTable(b *box.StblBox, size int64, timescale int) (*sampleTable, er
 	if b.Stsz == nil || b.Stts == nil || b.Stsc == nil || b.Stco == nil && b.Co64 == nil {
 		return nil, malformed("the moov box lacks a sample table")
 	}
-	t := &sampleTable{to: int(b.Stsz.SampleNumber), sizes: b.Stsz.SampleSize, uniformSize: int64(b.Stsz.SampleUniformSize)}
+	t := &sampleTable{
+		to: int(b.Stsz.SampleNumber), sizes: b.Stsz.SampleSize, uniformSize: int64(b.Stsz.SampleUniformSize),
+	}
 	if t.to == 0 || t.to > maxSamples {
 		return nil, malformed("a track has %d samples", t.to)
 	}
@@ -227,7 +229,9 @@ func (t *sampleTable) run(p *fileRange) (s sampleRun, err error) {
 			err = malformed("the moov box has samples that lie after the first fragment")
 			return
 		}
-		s.samples = append(s.samples, sample{p.data[offset:][:size], int(timing.duration), int(timing.ptsOffset), timing.isKey})
+		s.samples = append(s.samples, sample{
+			p.data[offset:][:size], int(timing.duration), int(timing.ptsOffset), timing.isKey,
+		})
 	})
 	return s, err
 }

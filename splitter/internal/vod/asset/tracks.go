@@ -155,7 +155,8 @@ func trackInfo(stsd *box.StsdBox) (s *mp4.TrackInfo, name string) {
 func videoCodec(x *box.VisualSampleEntryBox) string {
 	switch {
 	case x.AvcC != nil:
-		return fmt.Sprintf("%s.%02X%02X%02X", x.Type(), x.AvcC.AVCProfileIndication, x.AvcC.ProfileCompatibility, x.AvcC.AVCLevelIndication)
+		return fmt.Sprintf("%s.%02X%02X%02X", x.Type(), x.AvcC.AVCProfileIndication, x.AvcC.ProfileCompatibility,
+			x.AvcC.AVCLevelIndication)
 	case x.HvcC != nil:
 		sets := x.HvcC.GetNalusForType(hevc.NALU_SPS)
 		if len(sets) == 0 {

@@ -83,7 +83,8 @@ func (r *tsReader) freezeFrame(ctx context.Context, f File, at time.Duration) (s
 			return s, err
 		}
 		if x := lastKeyframe(&all[0], rtp.Ticks(at, rate)); x != nil {
-			return sampleRun{rtp.Ticks(at, rate), []sample{{x.Data, int(rtp.Ticks(r.segmentDuration, rate)), int(x.Shown - x.Decoded), true}}}, nil
+			frozen := sample{x.Data, int(rtp.Ticks(r.segmentDuration, rate)), int(x.Shown - x.Decoded), true}
+			return sampleRun{rtp.Ticks(at, rate), []sample{frozen}}, nil
 		}
 		to = from
 	}
@@ -267,7 +268,8 @@ func (r *tsReader) retime(all []mpegts.ElementaryStream, from, to int64) {
 		shift, before := (expected+off-at)*rate/90000, int64(0)
 		for i := range s.Frames {
 			f := &s.Frames[i]
-			if step := f.Decoded - before; i > 0 && next < len(r.discontinuities) && r.discontinuities[next].offset < to+discontinuityPrecision && isJump(step, rate) {
+			if step := f.Decoded - before; i > 0 && next < len(r.discontinuities) &&
+				r.discontinuities[next].offset < to+discontinuityPrecision && isJump(step, rate) {
 				shift += (r.discontinuities[next].correction - r.discontinuities[next-1].correction) * rate / 90000
 				next++
 			}
@@ -282,7 +284,8 @@ func (r *tsReader) retime(all []mpegts.ElementaryStream, from, to int64) {
 func (r *tsReader) epochAt(at, expected, from int64) (jump int, off int64) {
 	off = math.MaxInt64
 	for i, j := range r.discontinuities {
-		if from < j.offset-discontinuityPrecision || i+1 < len(r.discontinuities) && from > r.discontinuities[i+1].offset+discontinuityPrecision {
+		if from < j.offset-discontinuityPrecision ||
+			i+1 < len(r.discontinuities) && from > r.discontinuities[i+1].offset+discontinuityPrecision {
 			continue
 		}
 		if x := (at + j.correction - r.startDTS - expected) << 31 >> 31; max(x, -x) < max(off, -off) {

@@ -26,7 +26,9 @@ type clockSample struct{ offset, dts int64 }
 
 // findDiscontinuities locates the discontinuities, and returns the asset's duration. last is the duration without
 // correction, and typical is the byte rate per tick at the start of the file.
-func (r *tsReader) findDiscontinuities(ctx context.Context, f File, last time.Duration, typical float64) (time.Duration, error) {
+func (r *tsReader) findDiscontinuities(
+	ctx context.Context, f File, last time.Duration, typical float64,
+) (time.Duration, error) {
 	all := []clockSample{{0, r.startDTS}}
 	for i := int64(1); i < surveyParts && r.size/surveyParts >= minSurveyPartSize; i++ {
 		clock, err := r.dtsAt(ctx, f, r.size/surveyParts*i)
@@ -103,7 +105,9 @@ func (r *tsReader) addDiscontinuity(ctx context.Context, f File, from, to int64)
 		return err
 	}
 	if shift := jumpCorrection(&all[0]); shift != 0 {
-		r.discontinuities = append(r.discontinuities, discontinuity{(from + to) / 2, r.discontinuities[len(r.discontinuities)-1].correction + shift})
+		r.discontinuities = append(r.discontinuities, discontinuity{
+			(from + to) / 2, r.discontinuities[len(r.discontinuities)-1].correction + shift,
+		})
 	}
 	return nil
 }

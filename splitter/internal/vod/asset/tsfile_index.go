@@ -26,8 +26,11 @@ const maxSeekPoints = 1 << 14
 func (x *seekIndex) add(at int64, time time.Duration) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	i, known := slices.BinarySearchFunc(x.points, at, func(m seekPoint, at int64) int { return int(min(max(m.offset-at, -1), 1)) })
-	if known || len(x.points) == maxSeekPoints || i > 0 && x.points[i-1].time >= time || i < len(x.points) && x.points[i].time <= time {
+	i, known := slices.BinarySearchFunc(x.points, at, func(m seekPoint, at int64) int {
+		return int(min(max(m.offset-at, -1), 1))
+	})
+	if known || len(x.points) == maxSeekPoints || i > 0 && x.points[i-1].time >= time ||
+		i < len(x.points) && x.points[i].time <= time {
 		return
 	}
 	x.points = slices.Insert(x.points, i, seekPoint{at, time})

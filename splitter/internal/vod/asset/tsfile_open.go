@@ -66,7 +66,8 @@ func (r *tsReader) readHead(s *boxScanner) (*sampleRun, error) {
 		r.psi = slices.Clone(mpegts.PSIPackets(ts))
 		r.tsDemuxer, err = newTSDemuxer(mpegts.Read, ts)
 		isAtLimit := have >= r.size || have >= maxLeadInSize
-		if err == nil && (isAtLimit || have > peekSize || slices.ContainsFunc(r.tracks, track.isAudio) || !mpegts.HasAudio(ts)) {
+		if err == nil &&
+			(isAtLimit || have > peekSize || slices.ContainsFunc(r.tracks, track.isAudio) || !mpegts.HasAudio(ts)) {
 			break
 		}
 		if formatErr := FormatError(""); err != nil && (isAtLimit || !errors.As(err, &formatErr)) {
@@ -135,8 +136,10 @@ const halfPTSRange = 1 << 32 / 90000 * time.Second
 
 // planSegments sets the segment duration and count. Files with a high bitrate get shorter segments, to save memory.
 func (r *tsReader) planSegments(duration time.Duration) {
-	const typical, targetSize = 8 * time.Second, 24 << 20
-	for r.segmentDuration = typical; r.segmentDuration > typical/4 && float64(r.size)/duration.Seconds()*r.segmentDuration.Seconds() > targetSize; {
+	const longest, targetSize = 8 * time.Second, 24 << 20
+	bytesPerSecond := float64(r.size) / duration.Seconds()
+	r.segmentDuration = longest
+	for r.segmentDuration > longest/4 && bytesPerSecond*r.segmentDuration.Seconds() > targetSize {
 		r.segmentDuration /= 2
 	}
 	r.count = max(1, int((duration+r.segmentDuration/2)/r.segmentDuration))

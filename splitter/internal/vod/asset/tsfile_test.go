@@ -23,7 +23,8 @@ import (
 func TestTSMatchesSource(t *testing.T) {
 	t.Parallel()
 	dir := clipDir(t)
-	ffmpeg(t, dir, "-f", "lavfi", "-i", "testsrc2=s=96x64:r=25:d=60", "-f", "lavfi", "-i", "sine=r=48000:d=60", "-c:v", "libx264", "-preset", "ultrafast", "-bf", "2", "-g", "40", "-c:a", "ac3", "long.mp4")
+	ffmpeg(t, dir, "-f", "lavfi", "-i", "testsrc2=s=96x64:r=25:d=60", "-f", "lavfi", "-i", "sine=r=48000:d=60", "-c:v",
+		"libx264", "-preset", "ultrafast", "-bf", "2", "-g", "40", "-c:a", "ac3", "long.mp4")
 	want := probePackets(t, filepath.Join(dir, "long.mp4"))
 	f := func(name string, args ...string) {
 		t.Run(name, func(t *testing.T) {
@@ -32,8 +33,10 @@ func TestTSMatchesSource(t *testing.T) {
 			proxytest.Must(t, err)
 			opened := d.reads
 			checkPackets(t, asset, d, want, 0.001)
-			if len(asset.Segments) != 8 || asset.Rate != 25 || (asset.Duration()-60*time.Second).Abs() > 100*time.Millisecond || opened > 2 {
-				t.Errorf("%d segments, %v pictures a second, %v, read %d times, want 8, 25, 1m, 2 at most", len(asset.Segments), asset.Rate, asset.Duration(), opened)
+			if len(asset.Segments) != 8 || asset.Rate != 25 ||
+				(asset.Duration()-60*time.Second).Abs() > 100*time.Millisecond || opened > 2 {
+				t.Errorf("%d segments, %v fps, %v, read %d times, want 8, 25, 1m, 2 at most", len(asset.Segments),
+					asset.Rate, asset.Duration(), opened)
 			}
 		})
 	}
@@ -79,7 +82,9 @@ func TestSeekInLongTS(t *testing.T) {
 	t.Parallel()
 	f := func(name string, maxReads int, clock func(n int) int64) {
 		file := func() *vodtest.TSFile {
-			return &vodtest.TSFile{Seconds: 4 * 3600, Late: 1, Clock: clock, Packets: func(n int) int { return 250 + n*7919%1500 + n/1800%3*500 }}
+			return &vodtest.TSFile{Seconds: 4 * 3600, Late: 1, Clock: clock, Packets: func(n int) int {
+				return 250 + n*7919%1500 + n/1800%3*500
+			}}
 		}
 		one, other := file(), file()
 		asset, err := Open(t.Context(), one)
@@ -87,8 +92,10 @@ func TestSeekInLongTS(t *testing.T) {
 		opened := len(one.Reads)
 		again, err := Open(t.Context(), other)
 		proxytest.Must(t, err)
-		if len(asset.Segments) != 1800 || asset.Duration() != 4*time.Hour || asset.Version != again.Version || opened > maxReads {
-			t.Errorf("%s: %d segments of %v, versions %s and %s, opened by %d looks, want 1800 of 4h, the same, and %d", name, len(asset.Segments), asset.Duration(), asset.Version, again.Version, opened, maxReads)
+		if len(asset.Segments) != 1800 || asset.Duration() != 4*time.Hour || asset.Version != again.Version ||
+			opened > maxReads {
+			t.Errorf("%s: %d segments of %v, versions %s and %s, %d reads, want 1800 of 4h, the same, and %d", name,
+				len(asset.Segments), asset.Duration(), asset.Version, again.Version, opened, maxReads)
 		}
 		order := []int{1000, 1001, 1799, 0, 900}
 		for _, n := range order {
@@ -98,14 +105,18 @@ func TestSeekInLongTS(t *testing.T) {
 			before := len(one.Reads)
 			got := segmentFrames(t, asset, one, n)
 			if want := segmentFrames(t, again, other, n); !reflect.DeepEqual(got, want) {
-				t.Errorf("%s: segment %d is another one for somebody who has looked elsewhere before", name, n)
+				t.Errorf("%s: segment %d depends on earlier seeks", name, n)
 			}
 			first, video, audioFrames := 8*n*vodtest.VideoFrameRate, got.numbers[0], got.numbers[1]
-			if start := 8 * n * vodtest.AudioFrameRate; n > 0 && audioFrames[0] != start+2 || n < 1799 && len(audioFrames) < 8*vodtest.AudioFrameRate {
-				t.Errorf("%s: segment %d has %d sounds from %d on, want %d from %d on", name, n, len(audioFrames), audioFrames[0], 8*vodtest.AudioFrameRate, start+2)
+			if start := 8 * n * vodtest.AudioFrameRate; n > 0 && audioFrames[0] != start+2 ||
+				n < 1799 && len(audioFrames) < 8*vodtest.AudioFrameRate {
+				t.Errorf("%s: segment %d has %d audio frames from %d, want %d from %d", name, n, len(audioFrames),
+					audioFrames[0], 8*vodtest.AudioFrameRate, start+2)
 			}
-			if video[0] != first || len(video) != 8*vodtest.VideoFrameRate || got.dts[0] != int64(first)*3600 || len(one.Reads)-before > 9 {
-				t.Errorf("%s: segment %d has %d pictures from %d on, decoded at %d, after %d looks, want %d from %d on", name, n, len(video), video[0], got.dts[0], len(one.Reads)-before, 8*vodtest.VideoFrameRate, first)
+			if video[0] != first || len(video) != 8*vodtest.VideoFrameRate || got.dts[0] != int64(first)*3600 ||
+				len(one.Reads)-before > 9 {
+				t.Errorf("%s: segment %d has %d frames from %d, DTS %d, after %d reads, want %d from %d", name, n,
+					len(video), video[0], got.dts[0], len(one.Reads)-before, 8*vodtest.VideoFrameRate, first)
 			}
 		}
 	}
@@ -125,14 +136,17 @@ func TestSeekInLongTS(t *testing.T) {
 // A gap of minutes in a TS file is filled with the last keyframe, because players stall without video.
 func TestGapInTSFreezesVideo(t *testing.T) {
 	t.Parallel()
-	file := &vodtest.TSFile{Seconds: 3600, Packets: func(n int) int { return 1000 + n%100 }, Clock: func(n int) int64 { return int64(n+n/2005*100) * 90000 }}
+	file := &vodtest.TSFile{Seconds: 3600, Packets: func(n int) int { return 1000 + n%100 }, Clock: func(n int) int64 {
+		return int64(n+n/2005*100) * 90000
+	}}
 	asset, err := Open(t.Context(), file)
 	proxytest.Must(t, err)
 	f := func(n, first, count int) {
 		t.Helper()
 		got := segmentFrames(t, asset, file, n)
 		if video := got.numbers[0]; len(video) != count || video[0] != first*vodtest.VideoFrameRate {
-			t.Errorf("segment %d has %d pictures from %v on, want %d from %d on", n, len(video), video[0], count, first*vodtest.VideoFrameRate)
+			t.Errorf("segment %d has %d frames from %v, want %d from %d", n, len(video), video[0], count,
+				first*vodtest.VideoFrameRate)
 		}
 	}
 	f(249, 1992, 8*vodtest.VideoFrameRate)
@@ -154,19 +168,21 @@ func TestMalformedTS(t *testing.T) {
 		_, err := Open(t.Context(), memoryFile(file))
 		var formatErr FormatError
 		if !errors.As(err, &formatErr) || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v, want a Broken with %q", name, err, want)
+			t.Errorf("%s: %v, want a FormatError with %q", name, err, want)
 		}
 	}
 	whole := read("film.ts")
-	f("without key frames", read("-bsf:v", "h264_mp4toannexb,filter_units=remove_types=5", "unkeyed.ts"), "the video has no keyframe")
-	f("scrambled", []byte(scrambled(string(whole))), "the transport stream has no supported tracks, or is encrypted")
-	f("an empty end", append(bytes.Clone(whole), bytes.Repeat([]byte{9}, 100<<20)...), "no frames in the last")
+	f("no keyframes", read("-bsf:v", "h264_mp4toannexb,filter_units=remove_types=5", "unkeyed.ts"),
+		"the video has no keyframe")
+	f("scrambled", []byte(scrambled(string(whole))),
+		"the transport stream has no supported tracks, or is encrypted")
+	f("garbage at the end", append(bytes.Clone(whole), bytes.Repeat([]byte{9}, 100<<20)...), "no frames in the last")
 	half := append(memoryFile(whole[:len(whole)/2/188*188+100]), make([]byte, 4<<20)...) // preallocated by the recorder
 	asset, err := Open(t.Context(), half)
 	proxytest.Must(t, err)
 	muxAll(t, asset, half)
 	if asset.Duration() < 9*time.Second || asset.Duration() > 11*time.Second {
-		t.Errorf("half of 20 s lasts for %v", asset.Duration())
+		t.Errorf("duration %v, want about 10s", asset.Duration())
 	}
 }
 
@@ -203,7 +219,11 @@ func (p *packagedTS) Beside(uri string) (File, error) {
 // broadcasters do, ends up in the segment of its video.
 func TestLongPlaylist(t *testing.T) {
 	t.Parallel()
-	file := &vodtest.TSFile{Seconds: 4 * 3600, Late: 1, Packets: func(int) int { return 1000 }, Clock: func(n int) int64 { return int64(n+90000) * 90000 & (1<<33 - 1) }}
+	file := &vodtest.TSFile{
+		Seconds: 4 * 3600, Late: 1, Packets: func(int) int { return 1000 }, Clock: func(n int) int64 {
+			return int64(n+90000) * 90000 & (1<<33 - 1)
+		},
+	}
 	text := "#EXTM3U\n#EXT-X-TARGETDURATION:2\n"
 	for n := range file.Seconds / 2 {
 		text += fmt.Sprintf("#EXTINF:2.0,\n%d.ts\n", 2*n)
@@ -213,14 +233,19 @@ func TestLongPlaylist(t *testing.T) {
 	proxytest.Must(t, err)
 	opened := *from.reads
 	got := segmentFrames(t, asset, from, 5000)
-	if len(asset.Segments) != 7200 || asset.Duration() != 4*time.Hour || asset.Weight > 2<<20 || opened != 3 || *from.reads != 5 {
-		t.Errorf("%d segments of %v, %d bytes in memory, read %d times, and %d for a segment, want 7200 of 4h, 2 MiB at most, 3, and 2", len(asset.Segments), asset.Duration(), asset.Weight, opened, *from.reads-opened)
+	if len(asset.Segments) != 7200 || asset.Duration() != 4*time.Hour || asset.Weight > 2<<20 || opened != 3 ||
+		*from.reads != 5 {
+		t.Errorf("%d segments, %v, %d bytes, %d+%d reads; want 7200, 4h, at most 2 MiB, 3+2", len(asset.Segments),
+			asset.Duration(), asset.Weight, opened, *from.reads-opened)
 	}
-	if video := got.numbers[0]; video[0] != 10000*vodtest.VideoFrameRate || len(video) != 2*vodtest.VideoFrameRate || got.dts[0] != int64(video[0])*3600 {
-		t.Errorf("segment 5000 has %d pictures from %d on, decoded at %d", len(video), video[0], got.dts[0])
+	if video := got.numbers[0]; video[0] != 10000*vodtest.VideoFrameRate || len(video) != 2*vodtest.VideoFrameRate ||
+		got.dts[0] != int64(video[0])*3600 {
+		t.Errorf("segment 5000 has %d frames from %d, DTS %d", len(video), video[0], got.dts[0])
 	}
 	// the keyframe's PTS is 40 ms after its DTS
-	if audioFrames, first := got.numbers[1], 10000*vodtest.AudioFrameRate+2; audioFrames[0] != first || len(audioFrames) != 2*vodtest.AudioFrameRate {
-		t.Errorf("segment 5000 has %d sounds from %d on, want %d from %d on", len(audioFrames), audioFrames[0], 2*vodtest.AudioFrameRate, first)
+	if audioFrames, first := got.numbers[1], 10000*vodtest.AudioFrameRate+2; audioFrames[0] != first ||
+		len(audioFrames) != 2*vodtest.AudioFrameRate {
+		t.Errorf("segment 5000 has %d audio frames from %d, want %d from %d", len(audioFrames), audioFrames[0],
+			2*vodtest.AudioFrameRate, first)
 	}
 }

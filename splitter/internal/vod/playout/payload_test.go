@@ -41,14 +41,18 @@ func TestOversizedOpusFrameIsDropped(t *testing.T) {
 
 // gortsplib's depacketizers reassemble frames of any size.
 func TestPacketizersRoundTrip(t *testing.T) {
-	f := func(name string, packetize func([]byte, bool, emitFunc), frame []byte, decode func(*rtp.Packet) ([][]byte, error), want ...[]byte) {
+	type decoder = func(*rtp.Packet) ([][]byte, error)
+	f := func(name string, packetize func([]byte, bool, emitFunc), frame []byte, decode decoder, want ...[]byte) {
 		t.Helper()
 		var packets []*rtp.Packet
 		packetize(frame, true, func(head, body []byte) {
 			if len(head)+len(body) > maxPayload+4 {
 				t.Errorf("%s: a payload of %d bytes", name, len(head)+len(body))
 			}
-			p := &rtp.Packet{Header: rtp.Header{Version: 2, SequenceNumber: uint16(len(packets)), Timestamp: 9}, Payload: slices.Concat(head, body)}
+			p := &rtp.Packet{
+				Header:  rtp.Header{Version: 2, SequenceNumber: uint16(len(packets)), Timestamp: 9},
+				Payload: slices.Concat(head, body),
+			}
 			packets = append(packets, p)
 		})
 		packets[len(packets)-1].Marker = true
@@ -60,23 +64,27 @@ func TestPacketizersRoundTrip(t *testing.T) {
 			}
 		}
 		if !slices.EqualFunc(got, want, bytes.Equal) {
-			t.Errorf("%s: %d units of %d packets, want %d as they were", name, len(got), len(packets), len(want))
+			t.Errorf("%s: %d units from %d packets, want the original %d", name, len(got), len(packets), len(want))
 		}
 	}
 	sps, pps := filled(20, 0x67, 0x42, 0xc0, 0x1e), filled(5, 0x68)
 	isKey, more, sei := filled(9000, 0x65), filled(maxPayload, 0x65), filled(30, 0x06)
 	h264decoder := &rtph264.Decoder{PacketizationMode: 1}
 	proxytest.Must(t, h264decoder.Init())
-	f("H.264", nalPacketizer(weirrtp.H264, [][]byte{sps, pps}), lengthPrefixed(filled(2, 9), sei, isKey, more), h264decoder.Decode, sps, pps, sei, isKey, more)
-	f("H.264 with its sets", nalPacketizer(weirrtp.H264, [][]byte{sps, pps}), lengthPrefixed(sps, pps, isKey), h264decoder.Decode, sps, pps, isKey)
+	f("H.264", nalPacketizer(weirrtp.H264, [][]byte{sps, pps}), lengthPrefixed(filled(2, 9), sei, isKey, more),
+		h264decoder.Decode, sps, pps, sei, isKey, more)
+	f("H.264 with its sets", nalPacketizer(weirrtp.H264, [][]byte{sps, pps}), lengthPrefixed(sps, pps, isKey),
+		h264decoder.Decode, sps, pps, isKey)
 	vps, sps5, key5 := filled(20, 32<<1, 1), filled(20, 33<<1, 1), filled(5000, 19<<1, 1)
 	h265decoder := &rtph265.Decoder{}
 	proxytest.Must(t, h265decoder.Init())
-	f("H.265", nalPacketizer(weirrtp.H265, [][]byte{vps, sps5}), lengthPrefixed(key5), h265decoder.Decode, vps, sps5, key5)
+	f("H.265", nalPacketizer(weirrtp.H265, [][]byte{vps, sps5}), lengthPrefixed(key5), h265decoder.Decode,
+		vps, sps5, key5)
 	av1decoder := &rtpav1.Decoder{}
 	proxytest.Must(t, av1decoder.Init())
 	header, obu := filled(12, 1<<3|2, 10), filled(3000, 6<<3)
-	f("AV1", packetizeAV1, slices.Concat([]byte{2<<3 | 2, 0}, header, obu), av1decoder.Decode, slices.Concat([]byte{1 << 3}, header[2:]), obu)
+	f("AV1", packetizeAV1, slices.Concat([]byte{2<<3 | 2, 0}, header, obu), av1decoder.Decode,
+		slices.Concat([]byte{1 << 3}, header[2:]), obu)
 	vp9decoder := &rtpvp9.Decoder{}
 	proxytest.Must(t, vp9decoder.Init())
 	f("VP9", packetizeVP9, filled(4000, 0x82), func(p *rtp.Packet) ([][]byte, error) {
@@ -93,7 +101,7 @@ func TestPacketizersRoundTrip(t *testing.T) {
 	// gortsplib expects the size of each fragment, unlike RFC 3640 §3.2.1.1
 	f("AAC of many channels", packetizeAAC, filled(3000), func(p *rtp.Packet) ([][]byte, error) {
 		if size := binary.BigEndian.Uint16(p.Payload[2:]) >> 3; size != 3000 {
-			t.Errorf("a part of a frame of 3000 bytes says %d", size)
+			t.Errorf("a fragment gives the frame size as %d, want 3000", size)
 		}
 		if parts = append(parts, p.Payload[4:]...); !p.Marker {
 			return nil, nil

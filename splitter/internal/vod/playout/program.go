@@ -78,28 +78,28 @@ type track struct {
 var ErrNoTracks = errors.New("no track has a codec that is supported over RTSP")
 
 // New returns the program of an asset. The name becomes the SDP session name.
-func New(f *asset.Asset, name string, loader SegmentLoader) (*Program, error) {
-	r := &Program{Lasts: f.Duration(), timeline: assetTimeline(f.Segments), asset: f, loader: loader}
-	limit, _ := f.Bitrates()
+func New(a *asset.Asset, name string, loader SegmentLoader) (*Program, error) {
+	p := &Program{Lasts: a.Duration(), timeline: assetTimeline(a.Segments), asset: a, loader: loader}
+	peak, _ := a.Bitrates()
 	var b strings.Builder
-	fmt.Fprintf(&b, "v=0\r\ns=%s\r\nb=AS:%d\r\n", strings.Map(printable, name), limit/1000+1)
+	fmt.Fprintf(&b, "v=0\r\ns=%s\r\nb=AS:%d\r\n", strings.Map(printable, name), peak/1000+1)
 	number := 0
-	for _, t := range f.Tracks() {
-		p := formatOf(&t)
-		if p == nil {
-			r.tracks = append(r.tracks, nil)
+	for _, t := range a.Tracks() {
+		format := formatOf(&t)
+		if format == nil {
+			p.tracks = append(p.tracks, nil)
 			continue
 		}
-		r.tracks = append(r.tracks, &track{t, p, number})
-		b.WriteString(codec.MediaSection(p.mediaType, p.payloadType, p.rtpmap, p.fmtp))
+		p.tracks = append(p.tracks, &track{t, format, number})
+		b.WriteString(codec.MediaSection(format.mediaType, format.payloadType, format.rtpmap, format.fmtp))
 		number++
 	}
 	if number == 0 {
 		return nil, ErrNoTracks
 	}
 	var err error
-	r.Session, err = sdp.Parse([]byte(b.String()))
-	return r, err
+	p.Session, err = sdp.Parse([]byte(b.String()))
+	return p, err
 }
 
 func printable(r rune) rune {
@@ -111,7 +111,8 @@ func printable(r rune) rune {
 
 // Description returns the SDP for on-demand viewers, which includes the seekable range.
 func (p *Program) Description() []byte {
-	return []byte(strings.Replace(string(p.Session.ForViewers()), "a=range:npt=now-", fmt.Sprintf("a=range:npt=0-%.3f", p.Lasts.Seconds()), 1))
+	return []byte(strings.Replace(string(p.Session.ForViewers()), "a=range:npt=now-",
+		fmt.Sprintf("a=range:npt=0-%.3f", p.Lasts.Seconds()), 1))
 }
 
 // firstPTS returns the start of the first segment on the asset's timeline.

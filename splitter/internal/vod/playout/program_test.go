@@ -66,21 +66,21 @@ func TestRunPacesEveryFrame(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, packetizedSize := openProgram(t, 20)
 		if r.Lasts != 20*time.Second {
-			t.Fatalf("it lasts for %v", r.Lasts)
+			t.Fatalf("duration %v, want 20s", r.Lasts)
 		}
 		const offset = 5500 * time.Millisecond
 		pos, pts, err := r.Seek(t.Context(), offset)
 		if err != nil || pts != 5*time.Second {
-			t.Fatalf("a player who wants %v begins at %v (%v), want the key frame before", offset, pts, err)
+			t.Fatalf("Seek(%v) = %v, %v; want the previous keyframe", offset, pts, err)
 		}
 		got := recorder{start: time.Now()}
 		_, err = r.Run(t.Context(), pos, r.StartTime(time.Now(), pts), &got)
 		if elapsed := time.Since(got.start); err != nil || elapsed != 20*time.Second-pts {
-			t.Errorf("it ends after %v (%v)", elapsed, err)
+			t.Errorf("Run returned after %v (%v)", elapsed, err)
 		}
 		for track, rate := range []int{vodtest.VideoFrameRate, vodtest.AudioFrameRate} {
 			if n := len(got.frames[track]); n < 15*rate-2 {
-				t.Errorf("track %d: %d have come, want %d", track, n, 15*rate)
+				t.Errorf("track %d: %d frames, want %d", track, n, 15*rate)
 			}
 			for i, c := range got.frames[track] {
 				n := 5*rate + i
@@ -92,17 +92,18 @@ func TestRunPacesEveryFrame(t *testing.T) {
 					at += 40 * time.Millisecond
 				}
 				due := at - r.firstPTS() - pts
-				if c.number != n || c.ts != uint32(int64(at)*ticks/int64(time.Second)) || c.at < due || c.at > due+deadline {
+				if c.number != n || c.ts != uint32(int64(at)*ticks/int64(time.Second)) || c.at < due ||
+					c.at > due+deadline {
 					t.Fatalf("track %d: %+v, want number %d, due after %v, of %v", track, c, n, due, at)
 				}
 			}
 		}
 		if got.maxBurst > MaxBurst {
-			t.Errorf("%d packets come at once", got.maxBurst)
+			t.Errorf("%d packets in one burst", got.maxBurst)
 		}
 		// Seek loaded segment 1 too, and the test has no cache
 		if want := map[int]int{1: 2, 2: 1, 3: 1, 4: 1}; !maps.Equal(packetizedSize, want) {
-			t.Errorf("segments were packed %v times, want %v", packetizedSize, want)
+			t.Errorf("segments were packetized %v times, want %v", packetizedSize, want)
 		}
 	})
 }
@@ -118,9 +119,11 @@ func TestSeekWithSparseKeyframes(t *testing.T) {
 		}
 		return p, err
 	}
-	for to, want := range map[time.Duration]time.Duration{9 * time.Second: 3 * time.Second, 17 * time.Second: 15 * time.Second, 39 * time.Second: 36 * time.Second} {
+	for to, want := range map[time.Duration]time.Duration{
+		9 * time.Second: 3 * time.Second, 17 * time.Second: 15 * time.Second, 39 * time.Second: 36 * time.Second,
+	} {
 		if _, at, err := r.Seek(t.Context(), to); err != nil || at != want {
-			t.Errorf("who wants %v begins at %v (%v), want %v", to, at, err, want)
+			t.Errorf("Seek(%v) = %v, %v; want %v", to, at, err, want)
 		}
 	}
 }
@@ -145,11 +148,11 @@ func TestRunResumesAtNextPacket(t *testing.T) {
 		for track, rate := range []int{vodtest.VideoFrameRate, vodtest.AudioFrameRate} {
 			for i, c := range got.frames[track] {
 				if c.number != i {
-					t.Fatalf("track %d: %d comes after %d", track, c.number, i-1)
+					t.Fatalf("track %d: frame %d follows %d", track, c.number, i-1)
 				}
 			}
 			if n := len(got.frames[track]); n != 12*rate {
-				t.Errorf("track %d: %d have come, want %d", track, n, 12*rate)
+				t.Errorf("track %d: %d frames, want %d", track, n, 12*rate)
 			}
 		}
 	})
@@ -167,24 +170,27 @@ func TestRunReleasesSentChunks(t *testing.T) {
 			}
 			return p, err
 		}
-		go r.Run(t.Context(), Position{}, r.StartTime(time.Now(), 0), &recorder{start: time.Now()}) //nolint:errcheck // it ends with the test
+		start := r.StartTime(time.Now(), 0)
+		go r.Run(t.Context(), Position{}, start, &recorder{}) //nolint:errcheck // it ends with the test
 		isHeld := func() bool {
 			synctest.Wait()
 			runtime.GC()
 			return first.Value() != nil
 		}
 		if time.Sleep(time.Second); !isHeld() {
-			t.Error("what is yet to come has gone")
+			t.Error("an unsent chunk was released")
 		}
 		if time.Sleep(2900 * time.Millisecond); isHeld() {
-			t.Error("what has been played is held")
+			t.Error("a sent chunk is still in memory")
 		}
 	})
 }
 
 // The next segment is requested as late as possible, but early enough for a slow loader.
 func TestRunPrefetchesInTime(t *testing.T) {
-	for takes, limit := range map[time.Duration]time.Duration{50 * time.Millisecond: 1500 * time.Millisecond, 3 * time.Second: 4 * time.Second} {
+	for takes, limit := range map[time.Duration]time.Duration{
+		50 * time.Millisecond: 1500 * time.Millisecond, 3 * time.Second: 4 * time.Second,
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			r, _ := openProgram(t, 20)
 			all, requested := r.loader, map[int]time.Time{}
@@ -203,12 +209,13 @@ func TestRunPrefetchesInTime(t *testing.T) {
 			proxytest.Must(t, err)
 			for n, s := range r.asset.Segments[1:] {
 				if ahead := s.Begins - requested[n+1].Sub(got.start); ahead < takes || ahead > limit+maxAudioDelay {
-					t.Errorf("segment %d takes %v to come, and is asked for %v ahead", n+1, takes, ahead)
+					t.Errorf("segment %d takes %v to load, and is requested %v ahead", n+1, takes, ahead)
 				}
 			}
 			for _, c := range got.frames[0] {
-				if deadline := c.at - time.Duration(c.number)*time.Second/vodtest.VideoFrameRate; deadline > maxAudioDelay {
-					t.Fatalf("segments take %v to come, and picture %d comes %v late", takes, c.number, deadline)
+				if deadline := c.at - time.Duration(
+					c.number)*time.Second/vodtest.VideoFrameRate; deadline > maxAudioDelay {
+					t.Fatalf("with a load time of %v, frame %d is %v late", takes, c.number, deadline)
 				}
 			}
 		})
@@ -219,13 +226,16 @@ func TestRunPrefetchesInTime(t *testing.T) {
 func TestDescription(t *testing.T) {
 	r, _ := openProgram(t, 8)
 	text := string(r.Description())
-	for _, want := range []string{"s=a film\r\n", "a=range:npt=0-8.000\r\n", "H264/90000", "profile-level-id=42C01E;sprop-parameter-sets=Z0LAHtkBgA==,aM48gA==", "opus/48000/2", "a=control:trackID=1"} {
+	for _, want := range []string{
+		"s=a film\r\n", "a=range:npt=0-8.000\r\n", "H264/90000",
+		"profile-level-id=42C01E;sprop-parameter-sets=Z0LAHtkBgA==,aM48gA==", "opus/48000/2", "a=control:trackID=1",
+	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("%q is not in\n%s", want, text)
 		}
 	}
 	if r.Session.IsVOD() {
-		t.Error("channels of the film would be taken for stored")
+		t.Error("the SDP for channels has a finite range")
 	}
 }
 
@@ -234,8 +244,9 @@ func TestTimestampRoundTrip(t *testing.T) {
 	now := time.Unix(1_800_000_000, 123456789)
 	for _, rate := range []int{90000, 48000, 44100, 8000} {
 		for _, off := range []time.Duration{0, -10 * time.Second, time.Hour} {
-			if got := TimeOfTimestamp(TimestampAt(now.Add(off), rate), rate, now).Sub(now.Add(off)); got.Abs() > time.Second/time.Duration(rate) {
-				t.Errorf("%d Hz: a moment %v later is off by %v", rate, off, got)
+			if got := TimeOfTimestamp(TimestampAt(now.Add(off), rate), rate, now).Sub(
+				now.Add(off)); got.Abs() > time.Second/time.Duration(rate) {
+				t.Errorf("%d Hz: an offset of %v has an error of %v", rate, off, got)
 			}
 		}
 	}

@@ -34,7 +34,10 @@ type RecordingSource interface {
 // NewRecording returns a program that plays a recording. If canStall is set, Run returns an error when a segment is
 // late, so that the caller can pause. Channels follow the clock and cannot.
 func NewRecording(s *sdp.Session, duration time.Duration, from RecordingSource, canStall bool) *Program {
-	return &Program{Session: s, Lasts: duration, timeline: uniformTimeline(duration), loader: from.Piece, source: from, canStall: canStall}
+	return &Program{
+		Session: s, Lasts: duration, timeline: uniformTimeline(duration), loader: from.Piece, source: from,
+		canStall: canStall,
+	}
 }
 
 // A uniformTimeline divides a duration into segments of RecordingSegmentDuration.

@@ -136,18 +136,18 @@ type prefetch struct {
 }
 
 func (p *Program) startPrefetch(ctx context.Context, segment int, start time.Time) *prefetch {
-	o := &prefetch{done: make(chan struct{})}
-	go p.runPrefetch(ctx, segment, start, o)
-	return o
+	next := &prefetch{done: make(chan struct{})}
+	go p.runPrefetch(ctx, segment, start, next)
+	return next
 }
 
-func (p *Program) runPrefetch(ctx context.Context, segment int, start time.Time, o *prefetch) {
-	defer close(o.done)
-	defer proxy.Recover(p.Log, proxy.ScopeVOD, func(err error) { o.err = err })
+func (p *Program) runPrefetch(ctx context.Context, segment int, start time.Time, next *prefetch) {
+	defer close(next.done)
+	defer proxy.Recover(p.Log, proxy.ScopeVOD, func(err error) { next.err = err })
 	if p.canStall {
 		deadline, cancel := context.WithDeadline(ctx, start.Add(p.timeline.segment(segment).Begins+maxLateness))
 		defer cancel()
 		ctx = deadline
 	}
-	o.segment, o.err = p.loadSegment(ctx, segment)
+	next.segment, next.err = p.loadSegment(ctx, segment)
 }

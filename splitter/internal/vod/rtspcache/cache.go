@@ -32,7 +32,10 @@ type Cache struct {
 
 // New returns a cache. Sessions start only while Run is running.
 func New(size proxy.Bytes, window time.Duration, log *zap.Logger) *Cache {
-	return &Cache{Size: size, Window: window, Log: log, starts: make(chan *session), closed: make(chan struct{}), recordings: map[*Recording]struct{}{}}
+	return &Cache{
+		Size: size, Window: window, Log: log, starts: make(chan *session), closed: make(chan struct{}),
+		recordings: map[*Recording]struct{}{},
+	}
 }
 
 // Run runs sessions and expires segments until ctx is done.
@@ -101,7 +104,8 @@ func (r *Recording) put(n int, e *cacheEntry) {
 		r.cache.recordings[r] = struct{}{}
 		r.cache.used += r.tableSize()
 	}
-	if r.cache.used += e.memorySize(); r.cache.used > int64(r.cache.Size) && time.Since(r.cache.lastFull) >= playout.RecordingSegmentDuration {
+	if r.cache.used += e.memorySize(); r.cache.used > int64(r.cache.Size) &&
+		time.Since(r.cache.lastFull) >= playout.RecordingSegmentDuration {
 		r.cache.evict(e)
 	}
 }

@@ -27,13 +27,24 @@ var (
 	// ErrChanged means that the origin now has a different recording at the URL.
 	ErrChanged = errors.New("the recording has changed")
 
-	errNotSeekable = &proxy.Refusal{Reason: proxy.BadRange, Err: errors.New("the origin does not support seeking in the recording")}
-	errTimeout     = &proxy.Refusal{Reason: proxy.OriginSlow, Err: errors.New("timed out waiting for the recording")}
-	errStalled     = &proxy.Refusal{Reason: proxy.OriginSlow, Err: errors.New("the origin stopped sending the recording")}
-	errEmpty       = &proxy.Refusal{Reason: proxy.OriginBad, Err: errors.New("the origin ended the session without sending media")}
-	errFlood       = &proxy.Refusal{Reason: proxy.OriginBad, Err: errors.New("the origin sends too much data for its timestamps")}
-	errCacheFull   = &proxy.Refusal{Reason: proxy.Full, RetryAfter: fullBackoff, Err: errors.New("the recording buffer is full; raise the size in -splitter.window")}
-	errBye         = errors.New("the origin reached the end of the recording")
+	errNotSeekable = &proxy.Refusal{
+		Reason: proxy.BadRange, Err: errors.New("the origin does not support seeking in the recording"),
+	}
+	errTimeout = &proxy.Refusal{Reason: proxy.OriginSlow, Err: errors.New("timed out waiting for the recording")}
+	errStalled = &proxy.Refusal{
+		Reason: proxy.OriginSlow, Err: errors.New("the origin stopped sending the recording"),
+	}
+	errEmpty = &proxy.Refusal{
+		Reason: proxy.OriginBad, Err: errors.New("the origin ended the session without sending media"),
+	}
+	errFlood = &proxy.Refusal{
+		Reason: proxy.OriginBad, Err: errors.New("the origin sends too much data for its timestamps"),
+	}
+	errCacheFull = &proxy.Refusal{
+		Reason: proxy.Full, RetryAfter: fullBackoff,
+		Err: errors.New("the recording buffer is full; raise the size in -splitter.window"),
+	}
+	errBye = errors.New("the origin reached the end of the recording")
 )
 
 // maxDuration is the longest recording. A longer range in an SDP is taken for a placeholder.
@@ -45,7 +56,10 @@ const responseTimeout = 5 * time.Second
 // Open describes a recording at its origin. Errors are *proxy.Refusal or ErrNotFound.
 func (c *Cache) Open(ctx context.Context, dial DialFunc) (*Recording, error) {
 	now := time.Now()
-	t := &Recording{cache: c, dial: dial, log: c.Log, readers: map[*Reader]struct{}{}, changed: make(chan struct{}), opened: now, checked: now}
+	t := &Recording{
+		cache: c, dial: dial, log: c.Log, readers: map[*Reader]struct{}{}, changed: make(chan struct{}),
+		opened: now, checked: now,
+	}
 	client, err := t.connect(ctx, nil)
 	if err != nil {
 		return nil, err
@@ -60,7 +74,9 @@ func (c *Cache) Open(ctx context.Context, dial DialFunc) (*Recording, error) {
 		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: err}
 	}
 	if slices.ContainsFunc(t.Session.Media, func(m sdp.Media) bool { return m.ClockRate == 0 }) {
-		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: errors.New("a track in the origin's SDP has no clock rate")}
+		return nil, &proxy.Refusal{
+			Reason: proxy.OriginBad, Err: errors.New("a track in the origin's SDP has no clock rate"),
+		}
 	}
 	t.length = playout.RecordingSegmentCount(t.Lasts)
 	t.entries = make([]*cacheEntry, t.length)

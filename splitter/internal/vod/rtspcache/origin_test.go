@@ -132,7 +132,8 @@ func (o *fakeOrigin) respond(req *wire.Request) (res *wire.Response, from int) {
 	res.Header.Add("CSeq", req.Header.Get("CSeq"))
 	switch req.Method {
 	case "DESCRIBE":
-		res.Body = fmt.Appendf(nil, "v=0\r\na=range:npt=0-%d\r\nm=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\n", o.seconds)
+		res.Body = fmt.Appendf(nil, "v=0\r\na=range:npt=0-%d\r\nm=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\n",
+			o.seconds)
 	case "SETUP":
 		if o.maxSessions > 0 && o.playing >= o.maxSessions {
 			res.Code = 453
@@ -192,7 +193,8 @@ func (o *fakeOrigin) play(ctx context.Context, from int, write func([]byte) erro
 		}
 	}
 	if !silent {
-		write(interleaved(1, rtp.AppendBye(rtp.SenderReport{SSRC: 7}.Append(nil, "origin"), 7))) //nolint:errcheck // the session is over anyway
+		bye := rtp.AppendBye(rtp.SenderReport{SSRC: 7}.Append(nil, "origin"), 7)
+		write(interleaved(1, bye)) //nolint:errcheck // the session is over anyway
 	}
 }
 
@@ -290,12 +292,12 @@ func (p *player) Packet(_ int, pkt []byte) {
 	}
 	n := int(binary.BigEndian.Uint32(rtp.Payload(pkt)[1:]))
 	if n != p.next && p.next >= 0 {
-		p.t.Errorf("picture %d comes, want %d", n, p.next)
+		p.t.Errorf("got frame %d, want %d", n, p.next)
 	}
 	p.next = n + 1
 	p.frames++
 	if off := int32(rtp.Timestamp(pkt) - uint32(n*90000/frameRate)); off < -90 || off > 5000 {
-		p.t.Errorf("picture %d has a time stamp that is off by %d", n, off)
+		p.t.Errorf("frame %d has a timestamp error of %d", n, off)
 	}
 }
 

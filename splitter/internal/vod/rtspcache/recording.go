@@ -178,7 +178,9 @@ func (r *Reader) usableEntry(n int) *cacheEntry {
 
 // isOnItsWay reports whether a session will deliver segment n in time for a reader at segment at.
 func (r *Recording) isOnItsWay(n, at int) bool {
-	return slices.ContainsFunc(r.sessions, func(p *session) bool { return !p.isDone && p.next <= n && max(p.next, p.target) >= at-nearbySegments })
+	return slices.ContainsFunc(r.sessions, func(p *session) bool {
+		return !p.isDone && p.next <= n && max(p.next, p.target) >= at-nearbySegments
+	})
 }
 
 // notify wakes all waiting readers.

@@ -30,7 +30,7 @@ func TestFollowersShareOneSession(t *testing.T) {
 					start := time.Now()
 					proxytest.Must(t, p.watch(0, 0))
 					if took := time.Since(start); p.frames != 60*frameRate || took > 61*time.Second || p.stalled > 0 {
-						t.Errorf("%d pictures have come in %v, with stops of %v", p.frames, took, p.stalled)
+						t.Errorf("%d frames in %v, stalled for %v", p.frames, took, p.stalled)
 					}
 				})
 			}
@@ -38,7 +38,7 @@ func TestFollowersShareOneSession(t *testing.T) {
 		}
 		playing.Wait()
 		if c.totalSessions() != 1 {
-			t.Errorf("the origin has played %d times", c.totalSessions())
+			t.Errorf("%d sessions at the origin", c.totalSessions())
 		}
 	})
 }

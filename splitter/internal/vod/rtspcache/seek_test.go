@@ -24,10 +24,11 @@ func TestSeekStartsAtKeyframe(t *testing.T) {
 			t.Helper()
 			proxytest.Must(t, p.watch(to, wait))
 			if first := p.next - p.frames; first != from*frameRate || p.stalled > playout.RecordingSegmentDuration {
-				t.Errorf("who goes to %v begins with picture %d, want %d; stopped for %v", to, first, from*frameRate, p.stalled)
+				t.Errorf("a seek to %v starts at frame %d, want %d; stalled for %v", to, first,
+					from*frameRate, p.stalled)
 			}
 			if c.totalSessions() != sessions {
-				t.Errorf("after a way to %v there were %d sessions, want %d", to, c.totalSessions(), sessions)
+				t.Errorf("after a seek to %v there were %d sessions, want %d", to, c.totalSessions(), sessions)
 			}
 			p.frames, p.stalled = 0, 0
 		}
@@ -49,7 +50,8 @@ func TestWrongRTPInfoAfterSeek(t *testing.T) {
 			p := c.newPlayer(t)
 			proxytest.Must(t, p.watch(time.Duration(to)*time.Second, 5*time.Second))
 			if first := p.next - p.frames; first != to*frameRate || p.stalled > 0 {
-				t.Errorf("who goes to second %d begins with picture %d, want %d; stopped for %v", to, first, to*frameRate, p.stalled)
+				t.Errorf("a seek to %d s starts at frame %d, want %d; stalled for %v", to, first,
+					to*frameRate, p.stalled)
 			}
 		})
 	}
@@ -69,18 +71,18 @@ func TestSessionOutlivesFirstReader(t *testing.T) {
 				}
 				proxytest.Must(t, p.watch(0, 0))
 				if p.frames != 60*frameRate || p.stalled > 0 {
-					t.Errorf("%d pictures have come, with stops of %v", p.frames, p.stalled)
+					t.Errorf("%d frames, stalled for %v", p.frames, p.stalled)
 				}
 			})
 			time.Sleep(5 * time.Second)
 		}
 		playing.Wait()
 		if c.totalSessions() != 1 {
-			t.Errorf("the origin has played %d times", c.totalSessions())
+			t.Errorf("%d sessions at the origin", c.totalSessions())
 		}
 		time.Sleep(time.Minute)
 		if n := c.Sessions(); n > 0 || c.activeSessions() > 0 {
-			t.Errorf("%d sessions go on with nobody there", n)
+			t.Errorf("%d sessions without a reader", n)
 		}
 	})
 }
@@ -88,7 +90,9 @@ func TestSessionOutlivesFirstReader(t *testing.T) {
 // A late reader starts at once from the pinned segments, however slow the origin is. A second session fills the gap up
 // to the cached part. No frame is lost or repeated where the sessions meet, although their timestamps differ.
 func TestLateReaderIsPatched(t *testing.T) {
-	for _, following := range []time.Duration{0, time.Millisecond, 47 * time.Millisecond, 48 * time.Millisecond, 49 * time.Millisecond} {
+	for _, following := range []time.Duration{
+		0, time.Millisecond, 47 * time.Millisecond, 48 * time.Millisecond, 49 * time.Millisecond,
+	} {
 		synctest.Test(t, func(t *testing.T) { testPatching(t, following) })
 	}
 }
@@ -102,10 +106,10 @@ func testPatching(t *testing.T, following time.Duration) {
 		start := time.Now()
 		proxytest.Must(t, p.watch(0, 0))
 		if waited := p.firstFrameAt.Sub(start); waited > maxWait {
-			t.Errorf("the first picture has come after %v", waited)
+			t.Errorf("the first frame arrived after %v", waited)
 		}
 		if took := time.Since(start); p.frames != 120*frameRate || p.stalled > 0 || took > 121*time.Second {
-			t.Errorf("%d pictures have come in %v, with stops of %v", p.frames, took, p.stalled)
+			t.Errorf("%d frames in %v, stalled for %v", p.frames, took, p.stalled)
 		}
 	}
 	playing.Go(func() { watch(time.Second) })
@@ -120,7 +124,7 @@ func testPatching(t *testing.T, following time.Duration) {
 	})
 	playing.Wait()
 	if c.totalSessions() != 2 {
-		t.Errorf("the origin has played %d times", c.totalSessions())
+		t.Errorf("%d sessions at the origin", c.totalSessions())
 	}
 }
 
@@ -135,7 +139,7 @@ func TestCacheSizeIsBounded(t *testing.T) {
 				p := c.newPlayer(t)
 				proxytest.Must(t, p.watch(0, 0))
 				if p.frames != 120*frameRate || p.stalled > 0 {
-					t.Errorf("%d pictures have come, with stops of %v", p.frames, p.stalled)
+					t.Errorf("%d frames, stalled for %v", p.frames, p.stalled)
 				}
 			})
 			for range 18 {
@@ -147,7 +151,7 @@ func TestCacheSizeIsBounded(t *testing.T) {
 		}
 		playing.Wait()
 		if c.totalSessions() < 2 || c.totalSessions() > 12 {
-			t.Errorf("the origin has played %d times", c.totalSessions())
+			t.Errorf("%d sessions at the origin", c.totalSessions())
 		}
 	})
 }
@@ -170,7 +174,7 @@ func TestFullCacheRefusesNewPositions(t *testing.T) {
 				}
 				proxytest.Must(t, err)
 				if p.frames < 58*frameRate || p.stalled > 0 {
-					t.Errorf("%d pictures have come, with stops of %v", p.frames, p.stalled)
+					t.Errorf("%d frames, stalled for %v", p.frames, p.stalled)
 				}
 			})
 			time.Sleep(time.Second)
@@ -184,7 +188,7 @@ func TestFullCacheRefusesNewPositions(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		if n := c.Used() - table; n > (size-table)/2 {
-			t.Errorf("%d bytes are kept with nobody there", n)
+			t.Errorf("%d bytes cached without a reader", n)
 		}
 	})
 }
@@ -202,10 +206,10 @@ func TestOriginFaults(t *testing.T) {
 	refused := func(t *testing.T, err error, want proxy.Reason) {
 		t.Helper()
 		if r := (*proxy.Refusal)(nil); !errors.As(err, &r) || r.Reason != want {
-			t.Errorf("refused by %v, want %s", err, want)
+			t.Errorf("got %v, want %s", err, want)
 		}
 	}
-	f("it plays so many sessions only", func(t *testing.T, c *fixture, p *player) {
+	f("session limit", func(t *testing.T, c *fixture, p *player) {
 		c.set(func() { c.maxSessions = 1 })
 		var playing sync.WaitGroup
 		defer playing.Wait()
@@ -215,11 +219,11 @@ func TestOriginFaults(t *testing.T) {
 		refused(t, second.watch(40*time.Second, time.Second), proxy.Full)
 		proxytest.Must(t, second.watch(2*time.Second, 30*time.Second))
 		if second.stalled > 0 {
-			t.Errorf("a viewer of what is there has stood still for %v", second.stalled)
+			t.Errorf("a reader of cached segments stalled for %v", second.stalled)
 		}
 	})
 	for _, code := range []int{457, 501} {
-		f("it cannot seek", func(t *testing.T, c *fixture, p *player) {
+		f("no seeking", func(t *testing.T, c *fixture, p *player) {
 			c.set(func() { c.seekStatus = code })
 			proxytest.Must(t, p.watch(0, 15*time.Second))
 			time.Sleep(time.Minute)
@@ -227,11 +231,11 @@ func TestOriginFaults(t *testing.T) {
 			p = c.newPlayer(t) // the start is cached, and the rest is played from 0
 			proxytest.Must(t, p.watch(0, 0))
 			if p.frames != 60*frameRate || p.stalled > 2*time.Second {
-				t.Errorf("%d pictures have come, with stops of %v", p.frames, p.stalled)
+				t.Errorf("%d frames, stalled for %v", p.frames, p.stalled)
 			}
 		})
 	}
-	f("it cannot seek, and the viewer has gone before it is there", func(t *testing.T, c *fixture, p *player) {
+	f("no seeking, and the reader leaves while waiting", func(t *testing.T, c *fixture, p *player) {
 		c.set(func() { c.seekStatus = 457 })
 		proxytest.Must(t, p.watch(0, 30*time.Second))
 		time.Sleep(time.Minute)
@@ -239,14 +243,14 @@ func TestOriginFaults(t *testing.T) {
 		defer cancel()
 		p.run(ctx) //nolint:errcheck // it times out while waiting
 		if c.activeSessions() != 1 {
-			t.Errorf("%d sessions play for somebody who goes on", c.activeSessions())
+			t.Errorf("%d sessions for a reader that resumed, want 1", c.activeSessions())
 		}
 		time.Sleep(6 * time.Second)
 		if c.activeSessions() != 0 {
-			t.Errorf("%d sessions play with nobody there", c.activeSessions())
+			t.Errorf("%d sessions without a reader", c.activeSessions())
 		}
 	})
-	f("it has nothing at the end", func(t *testing.T, c *fixture, p *player) {
+	f("seek refused near the end", func(t *testing.T, c *fixture, p *player) {
 		for _, end := range []time.Duration{59500 * time.Millisecond, 55 * time.Second} {
 			c.set(func() { c.seekStatus = 457 })
 			refused(t, p.watch(end, time.Second), proxy.BadRange)
@@ -254,65 +258,65 @@ func TestOriginFaults(t *testing.T) {
 			proxytest.Must(t, p.watch(end-20*time.Second, time.Second)) // other seeks still work
 		}
 	})
-	f("a channel begins with it before its time", func(t *testing.T, c *fixture, p *player) {
+	f("negative offset", func(t *testing.T, c *fixture, p *player) {
 		proxytest.Must(t, p.watch(-time.Second, 2*time.Second))
 		if p.next != p.frames || p.frames < frameRate {
-			t.Errorf("%d pictures have come, the last one was %d", p.frames, p.next-1)
+			t.Errorf("%d frames, the last being %d", p.frames, p.next-1)
 		}
 	})
-	f("it ends early", func(t *testing.T, c *fixture, p *player) {
+	f("shorter than declared", func(t *testing.T, c *fixture, p *player) {
 		c.set(func() { c.actualSeconds = 31 })
 		start := time.Now()
 		proxytest.Must(t, p.watch(0, 0))
 		if took := time.Since(start); p.frames != 31*frameRate || took > 40*time.Second {
-			t.Errorf("%d pictures have come, and the end after %v", p.frames, took)
+			t.Errorf("%d frames, ended after %v", p.frames, took)
 		}
 	})
-	f("it says no goodbye", func(t *testing.T, c *fixture, p *player) {
+	f("no BYE", func(t *testing.T, c *fixture, p *player) {
 		c.set(func() { c.omitsBye = true })
 		start := time.Now()
 		proxytest.Must(t, p.watch(0, 0))
 		if took := time.Since(start); p.frames != 60*frameRate || took > 65*time.Second {
-			t.Errorf("%d pictures have come, and the end after %v", p.frames, took)
+			t.Errorf("%d frames, ended after %v", p.frames, took)
 		}
 	})
-	f("it does not end", func(t *testing.T, c *fixture, p *player) {
+	f("longer than declared", func(t *testing.T, c *fixture, p *player) {
 		c.set(func() { c.actualSeconds = 70 })
 		proxytest.Must(t, p.watch(50*time.Second, 0))
 		if p.next < 60*frameRate || p.next > 60*frameRate+1 {
-			t.Errorf("the last picture was %d", p.next-1)
+			t.Errorf("the last frame was %d", p.next-1)
 		}
 	})
-	f("it has another recording, which no viewer has found out", func(t *testing.T, c *fixture, p *player) {
+	f("replacement found by Check", func(t *testing.T, c *fixture, p *player) {
 		proxytest.Must(t, p.watch(0, 5*time.Second))
 		c.set(func() { c.seconds = 50 })
 		proxytest.Must(t, c.Check(t.Context(), time.Minute)) // the last check is still fresh
 		time.Sleep(time.Minute)
 		if err := c.Check(t.Context(), time.Minute); !errors.Is(err, ErrChanged) {
-			t.Errorf("a new viewer is told %v", err)
+			t.Errorf("Check = %v, want ErrChanged", err)
 		}
 	})
-	f("it has another recording now", func(t *testing.T, c *fixture, p *player) {
+	f("replacement found by a seek", func(t *testing.T, c *fixture, p *player) {
 		proxytest.Must(t, p.watch(0, 5*time.Second))
 		c.set(func() { c.seconds = 50 })
 		if err := p.watch(30*time.Second, time.Second); !errors.Is(err, ErrChanged) {
-			t.Errorf("who goes on in the old one gets %v", err)
+			t.Errorf("got %v, want ErrChanged", err)
 		}
 		if err := c.Check(t.Context(), time.Minute); !errors.Is(err, ErrChanged) {
-			t.Errorf("a new viewer is told %v", err)
+			t.Errorf("Check = %v, want ErrChanged", err)
 		}
 	})
-	f("it still records", func(t *testing.T, c *fixture, p *player) {
+	f("still recording", func(t *testing.T, c *fixture, p *player) {
 		c.set(func() { c.seconds += 5 })
 		proxytest.Must(t, p.watch(0, 30*time.Second))
 		proxytest.Must(t, c.Check(t.Context(), time.Minute))
 		time.Sleep(30 * time.Second)
 		if err := c.Check(t.Context(), time.Minute); !errors.Is(err, ErrChanged) {
-			t.Errorf("a new viewer is told %v, and does not see what has been added", err)
+			t.Errorf("Check = %v, want ErrChanged for a longer recording", err)
 		}
 		proxytest.Must(t, p.watch(45*time.Second, 0))
 	})
-	f("it ends a session at once, and plays the next one", func(t *testing.T, c *fixture, p *player) {
+	f("one empty session", func(t *testing.T, c *fixture, p *player) {
 		c.set(func() { c.actualSeconds = 1 })
 		p.watch(30*time.Second, 0) //nolint:errcheck // either result is fine
 		c.set(func() { c.actualSeconds = 0 })
@@ -320,22 +324,22 @@ func TestOriginFaults(t *testing.T) {
 		proxytest.Must(t, c.Check(t.Context(), time.Minute))
 		p.frames = 0
 		if proxytest.Must(t, p.watch(0, 0)); p.frames != 60*frameRate {
-			t.Errorf("%d pictures have come", p.frames)
+			t.Errorf("%d frames", p.frames)
 		}
 	})
-	f("it sends nothing for a while", func(t *testing.T, c *fixture, p *player) {
+	f("stall", func(t *testing.T, c *fixture, p *player) {
 		time.AfterFunc(20*time.Second, func() { c.set(func() { c.nextStall = 6 * time.Second }) })
 		proxytest.Must(t, p.watch(0, 0))
 		if p.frames != 60*frameRate || c.totalSessions() != 1 || p.stalled > 7*time.Second {
-			t.Errorf("%d pictures have come in %d sessions, with stops of %v", p.frames, c.totalSessions(), p.stalled)
+			t.Errorf("%d frames in %d sessions, stalled for %v", p.frames, c.totalSessions(), p.stalled)
 		}
 	})
-	f("it dies and comes back", func(t *testing.T, c *fixture, p *player) {
+	f("outage", func(t *testing.T, c *fixture, p *player) {
 		time.AfterFunc(20*time.Second, c.disconnect)
 		time.AfterFunc(25*time.Second, func() { c.set(func() { c.isDown = false }) })
 		proxytest.Must(t, p.watch(0, 0))
 		if p.frames != 60*frameRate || p.stalled < 4*time.Second || p.stalled > 10*time.Second {
-			t.Errorf("%d pictures have come, with stops of %v", p.frames, p.stalled)
+			t.Errorf("%d frames, stalled for %v", p.frames, p.stalled)
 		}
 	})
 }

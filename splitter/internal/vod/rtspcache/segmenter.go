@@ -11,8 +11,8 @@ import (
 	"weir/splitter/internal/vod/playout"
 )
 
-// A segmenter divides the packets of a session into segments on the recording's timeline. A segment is complete when
-// all tracks have passed its end.
+// A segmenter divides a session's packets into segments on the recording's timeline. A segment is complete when all
+// tracks have passed its end.
 type segmenter struct {
 	session  *session
 	tracks   []*trackState // by index in the SDP
@@ -60,9 +60,14 @@ type trackState struct {
 func (s *segmenter) start(p *session, from time.Duration, tracks []rtspclient.Track) {
 	s.session, s.next = p, p.first
 	s.hasStart = from <= time.Duration(p.first)*playout.RecordingSegmentDuration+spliceTolerance || p.first > p.target
-	key := max(0, slices.IndexFunc(tracks, func(t rtspclient.Track) bool { return t.Media.Type == "video" && !t.Refused }))
+	key := max(0, slices.IndexFunc(tracks, func(t rtspclient.Track) bool {
+		return t.Media.Type == "video" && !t.Refused
+	}))
 	for i, t := range tracks {
-		x := &trackState{clockRate: t.Media.ClockRate, codec: rtp.CodecOf(t.Media.Encoding), isPrimary: i == key, isAbsent: t.Refused || t.Media.Type == "application", pts: rtp.Ticks(from, t.Media.ClockRate), due: from}
+		x := &trackState{
+			clockRate: t.Media.ClockRate, codec: rtp.CodecOf(t.Media.Encoding), isPrimary: i == key,
+			isAbsent: t.Refused || t.Media.Type == "application", pts: rtp.Ticks(from, t.Media.ClockRate), due: from,
+		}
 		if i < len(p.recording.Session.Media) {
 			x.types = sdp.MapPayloadTypes(&p.recording.Session.Media[i], &t.Media)
 		}
@@ -96,7 +101,8 @@ func (s *segmenter) write(track int, pkt []byte) {
 	}
 	t := s.tracks[track]
 	isNew := s.advance(t, rtp.Timestamp(pkt))
-	s.add(t, playout.TimedPacket{Track: track, Data: t.rewrite(pkt), Due: t.due, Shown: max(0, rtp.Duration(t.pts, t.clockRate))}, isNew)
+	s.add(t, playout.TimedPacket{Track: track, Data: t.rewrite(pkt), Due: t.due,
+		Shown: max(0, rtp.Duration(t.pts, t.clockRate))}, isNew)
 	for len(s.pending) > 0 && s.isPast(time.Duration(s.next+1)*playout.RecordingSegmentDuration) {
 		s.closeSegment()
 	}
@@ -137,7 +143,8 @@ func (s *segmenter) add(t *trackState, x playout.TimedPacket, isNew bool) {
 		t.frame.segment, t.frame.packet, t.frame.isKnown, t.frame.isKeyframe = segment, len(*into), true, false
 	}
 	*into = append(*into, x)
-	if t.isPrimary && !t.frame.isKeyframe && t.frame.segment >= s.next && (t.codec == rtp.Other && isNew || t.codec.IsRandomAccess(rtp.Payload(x.Data))) {
+	if t.isPrimary && !t.frame.isKeyframe && t.frame.segment >= s.next &&
+		(t.codec == rtp.Other && isNew || t.codec.IsRandomAccess(rtp.Payload(x.Data))) {
 		t.frame.isKeyframe = true
 		s.pending[t.frame.segment-s.next][t.frame.packet].Key = true
 	}
@@ -146,7 +153,8 @@ func (s *segmenter) add(t *trackState, x playout.TimedPacket, isNew bool) {
 // correctJump continues a track at the current position if its timestamps jump backward or past the end.
 func (s *segmenter) correctJump(t *trackState) {
 	now := s.latest()
-	if t.pts < rtp.Ticks(now-maxTimestampError, t.clockRate) || t.pts > rtp.Ticks(s.session.recording.Lasts+maxTimestampError, t.clockRate) {
+	if t.pts < rtp.Ticks(now-maxTimestampError, t.clockRate) ||
+		t.pts > rtp.Ticks(s.session.recording.Lasts+maxTimestampError, t.clockRate) {
 		t.pts = rtp.Ticks(now, t.clockRate)
 	}
 }

@@ -35,8 +35,9 @@ func FuzzSegmenter(f *testing.F) {
 				continue
 			}
 			for track := range 2 {
-				if first, last, _, ok := c.SendTimes(track); ok && (first > last || last >= time.Duration(n+1)*time.Second/4 && n < length-1) {
-					t.Errorf("piece %d has what is due from %v to %v", n, first, last)
+				if first, last, _, ok := c.SendTimes(track); ok &&
+					(first > last || last >= time.Duration(n+1)*time.Second/4 && n < length-1) {
+					t.Errorf("segment %d has send times from %v to %v", n, first, last)
 				}
 			}
 		}

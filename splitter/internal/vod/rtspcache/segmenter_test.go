@@ -17,7 +17,11 @@ import (
 // newTestSession returns an unstarted session of a recording with the given number of segments.
 func newTestSession(t testing.TB, segments int) *session {
 	r := New(1<<20, time.Minute, zap.NewNop())
-	x := &Recording{Session: proxytest.ParseSDP(t, proxytest.SDPVideoAudio), Lasts: time.Duration(segments) * playout.RecordingSegmentDuration, cache: r, log: r.Log, entries: make([]*cacheEntry, segments), length: segments, readers: map[*Reader]struct{}{}, changed: make(chan struct{})}
+	x := &Recording{
+		Session: proxytest.ParseSDP(t, proxytest.SDPVideoAudio),
+		Lasts:   time.Duration(segments) * playout.RecordingSegmentDuration, cache: r, log: r.Log, entries: make(
+			[]*cacheEntry, segments), length: segments, readers: map[*Reader]struct{}{}, changed: make(chan struct{}),
+	}
 	x.NewReader().poll(0) //nolint:errcheck // called for the session that it creates
 	p := x.sessions[0]
 	p.stop, p.stallTimer = func(error) {}, time.AfterFunc(time.Hour, func() {})
@@ -52,7 +56,7 @@ func TestOriginStartsAfterTarget(t *testing.T) {
 	v := p.recording.NewReader()
 	for n := range 10 {
 		if segment, _, isNew, err := v.poll(n); segment == nil || isNew != nil || err != nil {
-			t.Errorf("piece %d: %v, another session: %v, %v", n, segment, isNew != nil, err)
+			t.Errorf("segment %d: %v, new session: %v, %v", n, segment, isNew != nil, err)
 		}
 	}
 }
@@ -65,7 +69,7 @@ func TestTimestampJump(t *testing.T) {
 		p.sendPackets(2*time.Second, 0)
 		p.sendPackets(2*time.Second, timestamp)
 		if p.next < 13 || p.next > 16 {
-			t.Errorf("a jump to %d: after 4 s, there are %d pieces", timestamp, p.next)
+			t.Errorf("a jump to %d: after 4 s, there are %d segments", timestamp, p.next)
 		}
 	}
 }
@@ -79,17 +83,18 @@ func TestSegmenterBufferIsBounded(t *testing.T) {
 	p.stop = func(err error) { cause = err }
 	flood := func() {
 		for range 2 * maxBufferedSize / size {
-			p.handlePacket(0, append([]byte{0x80, 96, 0, 0, 0, 0, 0, 1, 0, 0, 0, 7}, make([]byte, size-rtp.HeaderLen)...))
+			p.handlePacket(0,
+				append([]byte{0x80, 96, 0, 0, 0, 0, 0, 1, 0, 0, 0, 7}, make([]byte, size-rtp.HeaderLen)...))
 		}
 	}
 	flood()
 	if n := len(p.segmenter.early); n > maxBufferedSize/size {
-		t.Errorf("%d packets are kept", n)
+		t.Errorf("%d packets buffered", n)
 	}
 	p.startAtZero()
 	flood()
 	if n := len(p.segmenter.pending[0]); cause != errFlood || n > maxBufferedSize/size {
-		t.Errorf("%d packets are kept; the session is ended by %v", n, cause)
+		t.Errorf("%d packets buffered; stop cause %v", n, cause)
 	}
 }
 

@@ -145,7 +145,10 @@ func (s *session) store(all, last, following []playout.TimedPacket, isPartial bo
 	t := s.recording
 	var c *cacheEntry
 	if all, isMissing := s.spliceIfMissing(all, last, following, isPartial); isMissing {
-		c = &cacheEntry{Segment: playout.NewSegment(all, t.Session.Media[0].Type == "video"), source: s, isPartial: isPartial, used: time.Now()}
+		c = &cacheEntry{
+			Segment: playout.NewSegment(all, t.Session.Media[0].Type == "video"), source: s, isPartial: isPartial,
+			used: time.Now(),
+		}
 	}
 	t.cache.mu.Lock()
 	defer t.cache.mu.Unlock()
@@ -162,7 +165,8 @@ func (s *session) store(all, last, following []playout.TimedPacket, isPartial bo
 		t.sweep(now)
 	}
 	switch {
-	case s.next >= t.length, s.next > s.target && (s.hasReachedCached() || !s.hasFollower()), s.next <= s.target && !s.isTargetWanted():
+	case s.next >= t.length, s.next > s.target && (s.hasReachedCached() || !s.hasFollower()),
+		s.next <= s.target && !s.isTargetWanted():
 		s.isDone = true
 		s.stop(errNotNeeded)
 	case s.next >= t.length-finalSegments:
@@ -172,7 +176,9 @@ func (s *session) store(all, last, following []playout.TimedPacket, isPartial bo
 }
 
 // spliceIfMissing returns the spliced packets of the next segment, or false if that segment is already cached.
-func (s *session) spliceIfMissing(all, last, following []playout.TimedPacket, isPartial bool) ([]playout.TimedPacket, bool) {
+func (s *session) spliceIfMissing(
+	all, last, following []playout.TimedPacket, isPartial bool,
+) ([]playout.TimedPacket, bool) {
 	s.recording.cache.mu.Lock()
 	defer s.recording.cache.mu.Unlock()
 	if s.isDone || s.next >= s.recording.length {
@@ -192,7 +198,9 @@ func (s *session) hasReachedCached() bool {
 	}
 	switch n {
 	case s.next: // of two sessions at the same segment, the older one continues
-		i := slices.IndexFunc(t.sessions, func(o *session) bool { return o == s || !o.isDone && o.isPlaying && o.next == n })
+		i := slices.IndexFunc(t.sessions, func(o *session) bool {
+			return o == s || !o.isDone && o.isPlaying && o.next == n
+		})
 		return t.sessions[i] != s
 	case min(s.next+lookaheadSegments, t.length):
 		return true
@@ -204,7 +212,9 @@ func (s *session) hasReachedCached() bool {
 // origin cannot seek.
 func (s *session) isTargetWanted() bool {
 	from := min(s.first, s.target-lookaheadSegments)
-	return slices.ContainsFunc(s.recording.readerPositions(), func(at int) bool { return at >= from && at <= s.target+nearbySegments })
+	return slices.ContainsFunc(s.recording.readerPositions(), func(at int) bool {
+		return at >= from && at <= s.target+nearbySegments
+	})
 }
 
 // hasFollower reports whether a reader can reach the session's position through cached segments alone.
@@ -228,7 +238,8 @@ func (s *session) hasFollower() bool {
 // finish unregisters the session, and records what its error says about the recording.
 func (s *session) finish(err error) {
 	t := s.recording
-	t.log.Debug("origin session for a recording ended", zap.Duration("from", s.offset), zap.Duration("to", time.Duration(s.next)*playout.RecordingSegmentDuration), zap.Error(err))
+	t.log.Debug("origin session for a recording ended", zap.Duration("from", s.offset),
+		zap.Duration("to", time.Duration(s.next)*playout.RecordingSegmentDuration), zap.Error(err))
 	t.cache.mu.Lock()
 	defer t.cache.mu.Unlock()
 	s.isDone = true

@@ -26,7 +26,9 @@ func (s *session) splice(all, last, following []playout.TimedPacket) []playout.T
 	start := time.Duration(s.next)*playout.RecordingSegmentDuration - boundaryLead
 	if c := s.foreignEntry(s.next - 1); c != nil {
 		isCovered := func(x playout.TimedPacket) bool { return x.Due <= c.lastSendTime(x.Track)+spliceTolerance }
-		all = slices.DeleteFunc(all, func(x playout.TimedPacket) bool { return x.Due < start+spliceTolerance && isCovered(x) })
+		all = slices.DeleteFunc(all, func(x playout.TimedPacket) bool {
+			return x.Due < start+spliceTolerance && isCovered(x)
+		})
 		for _, x := range last {
 			if x.Due >= start-spliceTolerance && !isCovered(x) {
 				all = append(all, x)
@@ -36,7 +38,9 @@ func (s *session) splice(all, last, following []playout.TimedPacket) []playout.T
 	end := start + playout.RecordingSegmentDuration
 	if c := s.foreignEntry(s.next + 1); c != nil && !c.isPartial {
 		isCovered := func(x playout.TimedPacket) bool { return x.Due >= c.firstSendTime(x.Track)-spliceTolerance }
-		all = slices.DeleteFunc(all, func(x playout.TimedPacket) bool { return x.Due >= end-spliceTolerance && isCovered(x) })
+		all = slices.DeleteFunc(all, func(x playout.TimedPacket) bool {
+			return x.Due >= end-spliceTolerance && isCovered(x)
+		})
 		for _, x := range following {
 			if x.Due < end+spliceTolerance && !isCovered(x) {
 				all = append(all, x)
@@ -50,7 +54,8 @@ func (s *session) splice(all, last, following []playout.TimedPacket) []playout.T
 // any other offset, some origins, such as GStreamer's, send the frames since the keyframe with one timestamp.
 func (r *Recording) resumeOffset(n int) time.Duration {
 	for last := n - 1; last >= max(0, n-lookaheadSegments) && r.entries[last] != nil; last-- {
-		if _, pts, isKeyframe := r.entries[last].StartPosition(last, time.Duration(n)*playout.RecordingSegmentDuration); isKeyframe {
+		if _, pts, isKeyframe := r.entries[last].StartPosition(last,
+			time.Duration(n)*playout.RecordingSegmentDuration); isKeyframe {
 			return pts + spliceTolerance // any earlier, and the origin would pick the previous keyframe
 		}
 	}

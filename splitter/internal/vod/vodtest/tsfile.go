@@ -71,7 +71,8 @@ func (r *TSFile) appendSecond(b []byte, n int) []byte {
 		for k := 0; k < AudioFrameRate/VideoFrameRate && n >= r.Late; k++ {
 			number := i*AudioFrameRate/VideoFrameRate + k
 			at := r.Clock(n-r.Late) + int64(number*90000/AudioFrameRate)
-			x.appendPES(audioPID, 0xbd, at, at, append([]byte{0x7f, 0xe0, frameSize}, numberedFrame(0xfc, (n-r.Late)*AudioFrameRate+number, frameSize)...))
+			x.appendPES(audioPID, 0xbd, at, at, append([]byte{0x7f, 0xe0, frameSize},
+				numberedFrame(0xfc, (n-r.Late)*AudioFrameRate+number, frameSize)...))
 		}
 		x.pad(packetSize * (r.Packets(n) * (i + 1) / VideoFrameRate))
 	}
@@ -86,7 +87,8 @@ func annexBFrame(n int) []byte {
 	b, size := []byte("\x00\x00\x00\x01\x09\xf0"), frameSize
 	head := byte(0x41)
 	if n%VideoFrameRate == 0 {
-		b = append(b, "\x00\x00\x00\x01\x67\x4d\x40\x0a\xec\xa3\x13\x60\x22\x00\x00\x03\x00\x02\x00\x00\x03\x00\x64\x1e\x24\x4b\x2c\x00\x00\x00\x01\x68\xce\x0f\xc8"...)
+		b = append(b, "\x00\x00\x00\x01\x67\x4d\x40\x0a\xec\xa3\x13\x60\x22\x00\x00\x03\x00\x02"+
+			"\x00\x00\x03\x00\x64\x1e\x24\x4b\x2c\x00\x00\x00\x01\x68\xce\x0f\xc8"...)
 		head, size = 0x65, keyframeSize
 	}
 	b = append(b, 0, 0, 0, 1, head)
@@ -118,7 +120,8 @@ type tsPackets []byte
 func (x *tsPackets) appendPES(pid uint16, id byte, pts, dts int64, data []byte) {
 	head := []byte{0, 0, 1, id, 0, 0, 0x84, 0xc0, 10}
 	for i, at := range []int64{pts, dts} {
-		head = append(head, byte(0x31-0x20*i)|byte(at>>29)&0x0e, byte(at>>22), byte(at>>14)|1, byte(at>>7), byte(at<<1)|1)
+		head = append(head, byte(0x31-0x20*i)|byte(at>>29)&0x0e, byte(at>>22), byte(at>>14)|1,
+			byte(at>>7), byte(at<<1)|1)
 	}
 	first := byte(0x40)
 	for rest := append(head, data...); len(rest) > 0; first = 0 {

@@ -87,7 +87,8 @@ func videoEntry() []byte {
 	binary.BigEndian.PutUint16(entry[26:], 64)
 	entry[41], entry[75] = 1, 24
 	sps, pps := []byte{0x67, 0x42, 0xc0, 0x1e, 0xd9, 0x01, 0x80}, []byte{0x68, 0xce, 0x3c, 0x80}
-	return box("avc1", entry, box("avcC", []byte{1, 0x42, 0xc0, 0x1e, 0xff, 0xe1, 0, byte(len(sps))}, sps, []byte{1, 0, byte(len(pps))}, pps))
+	return box("avc1", entry, box("avcC", []byte{1, 0x42, 0xc0, 0x1e, 0xff, 0xe1, 0, byte(len(sps))}, sps,
+		[]byte{1, 0, byte(len(pps))}, pps))
 }
 
 func audioEntry() []byte {
