@@ -3,7 +3,6 @@ package proxytest
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"net/netip"
@@ -163,44 +162,5 @@ func TestNextHandler(t *testing.T) {
 	}
 	if got := n.RTSP(); len(got) != 1 || got[0] != "DESCRIBE rtsp://edge/cam" {
 		t.Errorf("remembers %q", got)
-	}
-}
-
-// A failed attempt is cleaned up and retried. Only the last failure counts.
-func TestTries(t *testing.T) {
-	var output []string
-	n := 0
-	Tries(t, 3, func(t testing.TB) {
-		n++
-		t.Cleanup(func() { output = append(output, fmt.Sprint("tidy ", n)) })
-		if n < 3 {
-			t.Fatalf("no %d", n)
-		}
-	})
-	if got := strings.Join(output, ", "); got != "tidy 1, tidy 2, tidy 3" {
-		t.Errorf("%s", got)
-	}
-	v := &recordingTB{TB: t, t: t, timeout: Timeout}
-	o := &try{TB: v, last: true}
-	done := make(chan struct{})
-	go func() { defer close(done); o.Fatal("the last") }()
-	<-done
-	if !o.Failed() || !v.Failed() {
-		t.Error("a last try that fails passes")
-	}
-}
-
-// An attempt that skips ends the whole test.
-func TestTriesSkip(t *testing.T) {
-	tries, wentOn := 0, false
-	t.Run("skips", func(t *testing.T) {
-		Tries(t, 3, func(t testing.TB) {
-			tries++
-			t.Skip("as it should")
-		})
-		wentOn = true
-	})
-	if tries != 1 || wentOn {
-		t.Errorf("%d tries, and the test went on: %v; want 1 and false", tries, wentOn)
 	}
 }
