@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// startupSyncRounds is the number of push/pull exchanges, two per second, that a node makes after it starts. Gossip
+	// startupSyncRounds is the number of push/pull exchanges that a node makes after it starts, two per second. Gossip
 	// retransmits only a few times and may miss a node: without these, one in 60 starts of five nodes took 30 s to
 	// converge.
 	startupSyncRounds = 8

@@ -61,7 +61,7 @@ type testFront struct {
 	// The dialers return sockets, or pipes in a synctest bubble.
 	dialRTSP, dialHTTP   func() (net.Conn, error)
 	dialRTSPS, dialHTTPS func() (net.Conn, error) // the caller starts TLS
-	clientTimeout        time.Duration            // 0 for none
+	clientTimeout        time.Duration            // 0 disables it
 }
 
 // startFront runs a front on real sockets, by default with timeouts that no test reaches.

@@ -109,7 +109,7 @@ func TestFirstRequestIsReplayed(t *testing.T) {
 	f(1, 1, describe)
 	f(1, 3, describe+setup)
 	f(5, 1, describe+setup)
-	// more than one buffer
+	// spans several buffers
 	f(1, 1, describe+setup+"$\x00\x00\x04abcd"+strings.Repeat("x", 10<<10))
 	// larger than the buffer
 	f(1, 1, message("DESCRIBE rtsp://edge/cam RTSP/1.0", "CSeq: 3", "X-Long: "+strings.Repeat("x", 6<<10))+setup)

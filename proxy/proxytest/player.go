@@ -26,7 +26,7 @@ type Player struct {
 	In      *wire.Reader
 	URL     string // the stream's URL
 	Session string // sent with each request, if set
-	CSeq    int    // of the last request
+	CSeq    int    // sequence number of the last request
 
 	Frames [][]byte       // interleaved frames received before a response: channel, then payload
 	Asked  []wire.Request // requests from the server received before a response
