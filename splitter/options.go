@@ -72,51 +72,50 @@ type Options struct {
 // Flags declares the splitter's flags. It is a proxy.ModeRegistrar.
 func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 	o := &Options{}
-	fs.StringVar(&o.UDP, "splitter.udp", ":8000",
-		"`address` of the UDP port pair for viewers: an even port, and the next. Empty: no UDP")
-	fs.StringVar(&o.Multicast, "splitter.multicast", "", "`range` of addresses such as 239.20.0.0/16: viewers over "+
-		"RTSP who ask for multicast get the group of their stream, which is sent once for all. Empty: no multicast")
-	fs.IntVar(&o.MulticastTTL, "splitter.multicast-ttl", 1, "how many routers multicast may pass, and one more: 1 "+
-		"stays in the segment, 15 in a site. Much may fill lines that nobody watches behind")
-	fs.StringVar(&o.MulticastInterface, "splitter.multicast-interface", "",
-		"`name` of the network interface that multicast leaves by. Empty: the one that the kernel's routes name")
-	fs.Var((*pushList)(&o.Push), "splitter.push", "`PATH=URL`: a stream that is sent to an address all the time, "+
-		"such as /live/cam=udp://239.1.1.1:5004; repeatable, or several between commas. udp: as MPEG-TS. rtp: the "+
-		"same in RTP. Options stand behind #, between commas. plain: RTP without MPEG-TS, described at /sdp/PATH. "+
-		"rate=8M: constant. ttl, interface: as for -splitter.multicast. broadcast: to all machines of a segment, "+
-		"as 10.0.0.255 is. name: in announcements. silent: none")
-	fs.DurationVar(&o.Linger, "splitter.linger", 10*time.Second, "how long a pull outlives its last viewer. 0 "+
-		"makes zapping expensive for the origin, much pulls what nobody watches")
-	fs.DurationVar(&o.Wait, "splitter.wait", 30*time.Second, "how long viewers outlive their source. Too little "+
-		"drops them when an origin restarts, too much leaves them before a still picture")
-	fs.DurationVar(&o.Lag, "splitter.lag", 5*time.Second, "how long a viewer may accept no data before the "+
-		"connection is closed. Too little cuts viewers on bad lines, too much keeps those who have gone silently")
-	fs.StringVar(&o.Start, "splitter.start", flow.StartInstant, "`instant|burst|keyframe`: what a new viewer over "+
-		"RTSP gets first. instant: the last key frame and what followed, shown at once, so that the viewer is "+
-		"live. burst: the same with true time stamps, which leaves most players as late as the key frame is old. "+
-		"keyframe: nothing until the next key frame")
 	o.Past = 512 << 20
-	fs.Var(&o.Past, "splitter.past", "how many `bytes` all feeds together keep for new viewers to start with, at "+
-		"least 16MiB. Too little makes viewers wait for a key frame, first those of feeds without viewers. 0: only "+
-		"the bound of each feed, 16MiB")
-	fs.DurationVar(&o.Timeout, "splitter.timeout", 5*time.Second, "how long an origin may take for each answer, "+
-		"and how long it may send nothing before it is asked again. Too little refuses slow cameras, too much "+
-		"keeps viewers of a dead one waiting")
+	fs.StringVar(&o.UDP, "splitter.udp", ":8000",
+		"`address` of the RTP port for RTSP viewers over UDP. The port must be even; RTCP uses the next one. Empty "+
+			"disables UDP")
+	fs.StringVar(&o.Multicast, "splitter.multicast", "",
+		"address `range` for RTSP multicast, such as 239.20.0.0/16. Each live stream gets one group. Empty disables"+
+			" multicast")
+	fs.IntVar(&o.MulticastTTL, "splitter.multicast-ttl", 1,
+		"IP time-to-live of multicast packets. 1 keeps them on the local network")
+	fs.StringVar(&o.MulticastInterface, "splitter.multicast-interface", "",
+		"`name` of the network interface for multicast. Empty uses the routing table")
+	fs.Var((*pushList)(&o.Push), "splitter.push",
+		"`PATH=URL` sends a stream continuously over UDP, such as /live/cam=udp://239.1.1.1:5004; repeatable. "+
+			"udp:// is MPEG-TS and rtp:// is MPEG-TS in RTP; options follow #, separated by commas: plain, rate=8M, "+
+			"ttl=N, interface=NAME, broadcast, name=TEXT, silent")
+	fs.DurationVar(&o.Linger, "splitter.linger", 10*time.Second,
+		"how long a stream is still pulled after its last viewer has left")
+	fs.DurationVar(&o.Wait, "splitter.wait", 30*time.Second,
+		"how long viewers stay connected while their source is down")
+	fs.DurationVar(&o.Lag, "splitter.lag", 5*time.Second,
+		"how long a viewer may accept no data before it is disconnected")
+	fs.StringVar(&o.Start, "splitter.start", flow.StartInstant,
+		"`instant|burst|keyframe` selects how a new RTSP viewer starts. instant sends the GOP cache fast-forwarded "+
+			"to the live edge, burst sends it with its original timestamps, and keyframe waits for the next keyframe")
+	fs.Var(&o.Past, "splitter.past",
+		"memory limit in `bytes` for the GOP caches of all streams, at least 16MiB. 0 leaves only the limit of "+
+			"16MiB per stream")
+	fs.DurationVar(&o.Timeout, "splitter.timeout", 5*time.Second,
+		"how long an origin may take to respond, or send no media, before the edge reconnects")
 	fs.StringVar(&o.Transport, "splitter.transport", "tcp",
-		"`tcp|udp|auto`: how media comes from the origin. auto tries UDP, and costs 3s where it is blocked")
+		"`tcp|udp|auto` is the RTSP transport for pulls from origins. auto tries UDP, and falls back to TCP after "+
+			"3s")
 	fs.StringVar(&o.Index, "front.index", "on",
-		"`on|off`: whether browsers that ask for / see a list of the live streams that they may watch")
+		"`on|off`: list the live streams that a viewer may watch at /")
 	fs.DurationVar(&o.Part, "splitter.hls-part", 300*time.Millisecond,
-		"how long a part of low-latency HLS is, 100ms to 2s. Little brings players nearer to the live edge and "+
-			"costs requests; three round trips are the least")
-	fs.DurationVar(&o.Window, "splitter.hls-window", 14*time.Second, "how far back the HLS of a live stream goes, "+
-		"seven segments at least. Much lets viewers go back, and takes memory for each stream that is watched so")
+		"duration of a low-latency HLS part, from 100ms to 2s. It should be at least three round-trip times to the "+
+			"viewers")
+	fs.DurationVar(&o.Window, "splitter.hls-window", 14*time.Second,
+		"duration of a live HLS playlist, which has at least seven segments")
 	fs.Var(&o.HLSMemory, "splitter.hls-memory",
-		"most `bytes` that the live HLS and DASH segments of one stream may take, "+
-			"at least 16MiB; at the limit, playlists get shorter. 0: 256MiB, or 2MiB per second of "+
-			"-splitter.hls-window if that is more")
-	fs.StringVar(&o.Decoder, "splitter.decoder", "ffmpeg", "`program` that makes snapshot.jpg of a key frame, with "+
-		"the arguments of ffmpeg. Empty, or not found: there is only snapshot.mp4")
+		"memory limit in `bytes` for the live HLS and DASH segments of one stream, at least 16MiB; at the limit, "+
+			"playlists get shorter. 0 means 256MiB, or 2MiB per second of -splitter.hls-window if that is more")
+	fs.StringVar(&o.Decoder, "splitter.decoder", "ffmpeg",
+		"path of the ffmpeg `program` that makes snapshot.jpg. Without it, only snapshot.mp4 is available")
 	return func(env proxy.Env) (proxy.Mode, error) {
 		if env.Dry {
 			return nil, o.Validate()

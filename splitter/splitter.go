@@ -122,7 +122,8 @@ func setUpUDP(env *protocol.Env, o Options) (err error) {
 // needsElection reports whether there are multicast groups or pushes, for which the edges elect one sender.
 func (s *Splitter) needsElection() bool { return s.env.Multicast != nil || len(s.env.Pushes) > 0 }
 
-// Run implements proxy.Part. When ctx is done, the remaining RTSP viewers get an RTCP BYE, which takes a second at most.
+// Run implements proxy.Part. When ctx is done, the remaining RTSP viewers get an RTCP BYE, which takes a second at
+// most.
 func (s *Splitter) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -191,7 +192,7 @@ func newAdminMux() *http.ServeMux {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-		io.WriteString(w, "GET picture/PATH    the latest keyframe of a running stream, as MP4\n") //nolint:errcheck // the client has left
+		io.WriteString(w, "GET picture/PATH    the latest keyframe of a running stream, as MP4\n") //nolint:errcheck
 	})
 	return mux
 }

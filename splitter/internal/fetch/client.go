@@ -109,7 +109,7 @@ func (c borrowedConn) Close() error { return c.SetDeadline(time.Now()) }
 func (w *Client) Get(ctx context.Context, u *url.URL, more http.Header) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, u.String(), nil)
 	if err != nil {
-		return nil, errors.New("not a URL")
+		return nil, errors.New("invalid URL")
 	}
 	req.Header.Set("User-Agent", "Weir")
 	req.Header.Set("Icy-MetaData", "1") // requests now-playing titles from radio servers
@@ -118,7 +118,7 @@ func (w *Client) Get(ctx context.Context, u *url.URL, more http.Header) (*http.R
 	res, err := w.HTTP.Do(req)
 	if bad := (*url.Error)(nil); errors.As(err, &bad) {
 		if strings.Contains(bad.Err.Error(), "Location") { // the error quotes the header, which may hold a password
-			return nil, live.BadSourcef("the answer redirects to what is no URL")
+			return nil, live.BadSourcef("the response redirects to an invalid URL")
 		}
 		return nil, bad.Err // without the URL, which may hold a password
 	}
@@ -140,7 +140,7 @@ func decompress(res *http.Response) (*http.Response, error) {
 	z, err := gzip.NewReader(res.Body)
 	if err != nil {
 		res.Body.Close() //nolint:errcheck // the first error is returned
-		return nil, live.BadSourcef("the answer is not compressed as it says: %w", err)
+		return nil, live.BadSourcef("invalid gzip encoding in the response: %w", err)
 	}
 	res.Body = struct {
 		io.Reader
@@ -170,5 +170,5 @@ func statusError(code int) error {
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
 		reason = proxy.OriginDown
 	}
-	return &proxy.Refusal{Reason: reason, Err: fmt.Errorf("the answer is %d %s", code, http.StatusText(code))}
+	return &proxy.Refusal{Reason: reason, Err: fmt.Errorf("the server responded %d %s", code, http.StatusText(code))}
 }

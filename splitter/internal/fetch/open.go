@@ -22,7 +22,8 @@ import (
 type Format struct {
 	// Matches reports whether a response is of this format.
 	Matches func(*Response) bool
-	// Open returns once the tracks are known; ctx bounds only that. The source must call Response.Cancel when it closes.
+	// Open returns once the tracks are known; ctx bounds only that. The source must call Response.Cancel when it
+	// closes.
 	Open func(ctx context.Context, res *Response) (live.Source, error)
 }
 
@@ -57,7 +58,7 @@ func Open(ctx context.Context, c *Client, formats []Format) (_ live.Source, err 
 	if res.Response, res.Reader, err = c.getStream(lasting, c.Link.URL); err != nil {
 		if ctx.Err() != nil && c.inHandshake.Load() { // a server without TLS waits for the end of an HTTP request
 			return nil, fmt.Errorf(
-				"the server does not answer in TLS; if it has none, the URL begins with http://: %w", ctx.Err())
+				"no response to the TLS handshake; if the server has no TLS, use http://: %w", ctx.Err())
 		}
 		return nil, PreferTimeout(ctx, err)
 	}
@@ -70,7 +71,8 @@ func Open(ctx context.Context, c *Client, formats []Format) (_ live.Source, err 
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, PreferTimeout(ctx, err)
 	}
-	return nil, live.BadSourcef("what comes is no MPEG-TS: it begins with %.16q", res.Head)
+	return nil, live.BadSourcef(
+		"unsupported format, want MPEG-TS, HLS, Icecast or SDP: the response starts with %.16q", res.Head)
 }
 
 // sniffSize is how many bytes of a body are read to recognize its format.
@@ -94,13 +96,13 @@ func (w *Client) getStream(ctx context.Context, u *url.URL) (res *http.Response,
 		}
 		res.Body.Close() //nolint:errcheck // the list has been read
 	}
-	return nil, nil, live.BadSourcef("lists lead to lists")
+	return nil, nil, live.BadSourcef("too many nested station lists")
 }
 
 // PreferTimeout returns the error of ctx if it is done, since err is then only a consequence. Otherwise it returns err.
 func PreferTimeout(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
-		return fmt.Errorf("no stream comes: %w", ctx.Err())
+		return fmt.Errorf("no media received: %w", ctx.Err())
 	}
 	return err
 }

@@ -44,7 +44,7 @@ func (w *Client) addCredentials(req *http.Request) {
 // host.
 func (w *Client) checkRedirect(req *http.Request, before []*http.Request) error {
 	if len(before) > maxRedirects {
-		return errors.New("redirects lead to redirects")
+		return errors.New("too many redirects")
 	}
 	if w.isTrusted(req.URL) {
 		return nil
@@ -87,9 +87,11 @@ func checkDestination(origin, here, to netip.Addr) error {
 	case origin.IsLoopback() || origin.IsValid() && origin == here:
 		return nil
 	case to.IsLoopback() || to.IsUnspecified():
-		return live.BadSourcef("it leads to %s on this machine, which only an origin on this machine may", to)
+		return live.BadSourcef(
+			"the source refers to the loopback address %s, which is allowed only for a local origin", to)
 	case to.IsLinkLocalUnicast() && !origin.IsLinkLocalUnicast():
-		return live.BadSourcef("it leads to the link-local address %s, which only an origin with such an address may",
+		return live.BadSourcef(
+			"the source refers to the link-local address %s, which is allowed only for a link-local origin",
 			to)
 	}
 	return nil

@@ -15,8 +15,8 @@ const (
 	// allowanceQueue is how many requests may wait for an allowance, as a multiple of its limit. The queue lets an NVR
 	// or a video wall open hundreds of healthy streams at once. Requests beyond it are refused immediately.
 	allowanceQueue = 4
-	// allowanceTimeout is how long a request waits in that queue. It exceeds the join grace, after which a stream that was
-	// described but never played returns its share.
+	// allowanceTimeout is how long a request waits in that queue. It exceeds the join grace, after which a stream that
+	// was described but never played returns its share.
 	allowanceTimeout = DefaultJoinGrace + time.Second
 )
 

@@ -28,7 +28,8 @@ func (f *Feed) Peer() string {
 	return ""
 }
 
-// mayBeWaitingForPeer reports whether the feed may be opening from another edge. That edge must not wait for it in turn.
+// mayBeWaitingForPeer reports whether the feed may be opening from another edge. That edge must not wait for it in
+// turn.
 func (f *Feed) mayBeWaitingForPeer() bool {
 	if !f.isOpening() {
 		return false

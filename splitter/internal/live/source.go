@@ -76,8 +76,8 @@ type Opener interface {
 	Open(context.Context) (Source, error)
 }
 
-// An OpenFunc opens the source at a link, and returns once its tracks are known. ctx bounds only the opening. The caller
-// still owns the link, and closes it after the source.
+// An OpenFunc opens the source at a link, and returns once its tracks are known. ctx bounds only the opening. The
+// caller still owns the link, and closes it after the source.
 type OpenFunc func(ctx context.Context, l *proxy.Link, o OpenOptions) (Source, error)
 
 // OpenOptions are the parameters of an OpenFunc. Their zero value is valid for sources that are not Negotiators.

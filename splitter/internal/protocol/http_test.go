@@ -120,8 +120,8 @@ func TestHTTPSourceDetection(t *testing.T) {
 		}
 	}
 	bad("/none", "404", proxy.NotFound)
-	bad("/page", `no MPEG-TS: it begins with "<html>"`, proxy.OriginBad)
-	bad("/ended.m3u8", "has an end", proxy.OriginBad)
+	bad("/page", `the response starts with "<html>"`, proxy.OriginBad)
+	bad("/ended.m3u8", "is VOD", proxy.OriginBad)
 	bad("/file.ts", "a file of 3948 bytes", proxy.OriginBad)
 	if got, err := readTSFrom(t, server, "/ending.m3u8", 1000); err == nil || !slices.Equal(got, livetest.Sequence(10, 30)) {
 		t.Errorf("a playlist that ends: %v, %v, want all of it", got, err)

@@ -51,7 +51,7 @@ func selectProgram(ctx context.Context, s live.Source, program string) error {
 	n, err := strconv.ParseUint(program, 10, 16)
 	m, ok := s.(tsrtp.Multiplex)
 	if !ok || err != nil {
-		return live.BadSourcef("there is no programme %.20q to choose: only transport streams have several", program)
+		return live.BadSourcef("cannot select program %.20q: #program= needs a number and an MPEG-TS source", program)
 	}
 	if m.SelectProgram(int(n)); n == 0 {
 		return nil // 0 selects all programs

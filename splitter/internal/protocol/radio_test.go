@@ -76,7 +76,7 @@ func TestRadioSourceDetection(t *testing.T) {
 			t.Errorf("%s: %v, want %q", path, err, want)
 		}
 	}
-	bad("/circle.m3u", "lists lead to lists")
+	bad("/circle.m3u", "too many nested station lists")
 	bad("/song.mp3", "a file of 834 bytes")
 	bad("/vorbis", "vorbis")
 }

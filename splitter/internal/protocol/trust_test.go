@@ -40,7 +40,7 @@ func TestRemoteOriginCannotReachLoopback(t *testing.T) {
 		proxytest.Must(t, err)
 		defer conn.Close()
 		_, err = Open(ctx, &proxy.Link{Conn: remoteConn{conn}, URL: u}, live.OpenOptions{})
-		if err == nil || proxy.Refused(err).Reason != proxy.OriginBad || !strings.Contains(err.Error(), "which only an origin on this machine may") {
+		if err == nil || proxy.Refused(err).Reason != proxy.OriginBad || !strings.Contains(err.Error(), "allowed only for a local origin") {
 			t.Errorf("%s: %v", path, err)
 		}
 	}

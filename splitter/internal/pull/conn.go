@@ -14,7 +14,8 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// A connection is one session with a source. It is also the source's live.Sink, which notes when each track last delivered.
+// A connection is one session with a source. It is also the source's live.Sink, which notes when each track last
+// delivered.
 type connection struct {
 	sup            *supervisor
 	link           *proxy.Link

@@ -141,7 +141,7 @@ func (p *supervisor) start(ctx context.Context, conn *connection) error {
 }
 
 // errTrackMissing is why a source is skipped while there is an alternative.
-var errTrackMissing = errors.New("it does not give a track that viewers have")
+var errTrackMissing = errors.New("the origin refuses a track that viewers are receiving")
 
 // lacksTrack reports whether a source has refused a track that is in the viewers' SDP.
 func (p *supervisor) lacksTrack(s *sdp.Session) bool {

@@ -67,7 +67,7 @@ func (p *supervisor) reconnect(ctx context.Context) *connection {
 }
 
 // errTracksChanged is why a reachable source cannot continue a feed.
-var errTracksChanged = errors.New("it is another stream now")
+var errTracksChanged = errors.New("the stream's tracks have changed")
 
 // mismatchTTL is how long an origin with different tracks is skipped.
 const mismatchTTL = time.Minute

@@ -65,11 +65,11 @@ func (conn *connection) checkTimeout(start, now time.Time) error {
 		}
 		m := conn.sdp.Media[i]
 		if now.Sub(at) > 2*conn.sup.cfg.Timeout && (m.Type == "video" || m.Type == "audio") {
-			return fmt.Errorf("track %d for %v: %w", i, now.Sub(at).Round(time.Second), errNoMedia)
+			return fmt.Errorf("track %d, after %v: %w", i, now.Sub(at).Round(time.Second), errNoMedia)
 		}
 	}
 	if now.Sub(last) > conn.sup.cfg.Timeout {
-		return fmt.Errorf("for %v: %w", now.Sub(last).Round(time.Second), errNoMedia)
+		return fmt.Errorf("after %v: %w", now.Sub(last).Round(time.Second), errNoMedia)
 	}
 	return nil
 }
@@ -90,10 +90,10 @@ const (
 )
 
 // errStalled is wrapped when a stalled source is abandoned for an alternative.
-var errStalled = errors.New("it pauses, and there is another")
+var errStalled = errors.New("stalled, and another origin is available")
 
 // errNoMedia is wrapped when a source has sent nothing for Config.Timeout.
-var errNoMedia = errors.New("it sends nothing")
+var errNoMedia = errors.New("no media received")
 
 // checkStall returns an error if a source that has played since start should be abandoned for an alternative.
 func (conn *connection) checkStall(start, now time.Time) error {

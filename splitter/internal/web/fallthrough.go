@@ -85,7 +85,7 @@ func (o *fileResponse) serve(next http.Handler, r *http.Request) {
 		if o.state.Load() == fileFound {
 			return
 		}
-		if p := recover(); p != nil && p != http.ErrAbortHandler { //nolint:errorlint // net/http compares it the same way
+		if p := recover(); p != nil && p != http.ErrAbortHandler { //nolint:errorlint
 			panic(p)
 		}
 	}()

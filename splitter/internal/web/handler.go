@@ -90,8 +90,8 @@ func WriteBody(
 	return sent
 }
 
-// CacheControl returns the Cache-Control header for a TTL. With 0, browsers revalidate each time, and shared caches once
-// a second.
+// CacheControl returns the Cache-Control header for a TTL. With 0, browsers revalidate each time, and shared caches
+// once a second.
 func CacheControl(ttl time.Duration) string {
 	if ttl == 0 {
 		return "max-age=0, s-maxage=1"

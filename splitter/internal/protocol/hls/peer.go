@@ -53,8 +53,8 @@ type peerResponse struct {
 const continuityHeader = "Weir-Live"
 
 var (
-	errPeerUnavailable = errors.New("the edge does not make playlists of the stream now")
-	errPeerUnsupported = fmt.Errorf("%w, nor later", errPeerUnavailable)
+	errPeerUnavailable = errors.New("the peer edge is not packaging the stream")
+	errPeerUnsupported = fmt.Errorf("%w: it has no HLS output", errPeerUnavailable)
 )
 
 const (

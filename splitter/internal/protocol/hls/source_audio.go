@@ -39,7 +39,7 @@ func isPackedAudio(s *segment) bool {
 func openAudioSource(l *playlistFollower, first *segment, end context.CancelFunc) (live.Source, error) {
 	s, err := icy.Open(http.Header{}, bytes.NewReader(first.data))
 	if err != nil {
-		return nil, live.BadSourcef("the playlist's segments are sound that cannot be read: %w", err)
+		return nil, live.BadSourcef("cannot parse the playlist's packed audio: %w", err)
 	}
 	return &audioSource{l, s.About, first, end}, nil
 }

@@ -24,7 +24,7 @@ type segmentReader interface {
 }
 
 // errStopReading is returned by an emit function that needs no more samples.
-var errStopReading = errors.New("enough has been read")
+var errStopReading = errors.New("stop reading")
 
 // newSegmentReader chooses a reader by the content of a playlist's first segment. Its tracks are numbered from first in
 // the SDP. From MPEG-TS, only one track of the given kind is read, and near is the time of the other tracks, which
@@ -35,7 +35,8 @@ func newSegmentReader(s *segment, kind string, first int, near time.Duration) (s
 	}
 	if s.init == nil {
 		return nil, live.BadSourcef(
-			"the playlist's segments are neither MPEG-TS, fragmented MP4, AAC nor MP3: they begin with %.8q", s.data)
+			"unsupported segment format, want MPEG-TS, fragmented MP4, AAC or MP3: the segment starts with %.8q",
+			s.data)
 	}
 	desc, err := bmff.ReadInit(s.init)
 	if err != nil {

@@ -65,7 +65,7 @@ func (l *playlistFollower) decrypt(ctx context.Context, b []byte, by *playlist.E
 		size := len(l.keyCache.key)
 		l.keyCache = cachedKey{}
 		return nil, live.BadSourcef(
-			"the key of the playlist has %d bytes, not 16: it may be for those only who have logged in", size)
+			"the key of the playlist has %d bytes, not 16; the key server may require a login", size)
 	}
 	block, err := aes.NewCipher(l.keyCache.key)
 	if err != nil {
@@ -73,7 +73,8 @@ func (l *playlistFollower) decrypt(ctx context.Context, b []byte, by *playlist.E
 	}
 	const size = aes.BlockSize
 	if len(b) == 0 || len(b)%size != 0 {
-		return nil, live.BadSourcef("an encrypted segment has %d bytes, which are no whole blocks", len(b))
+		return nil,
+			live.BadSourcef("an encrypted segment has %d bytes, which is not a multiple of the AES block size", len(b))
 	}
 	cipher.NewCBCDecrypter(block, parseIV(by.IV, l.next)).CryptBlocks(b, b)
 	// Check all padding bytes, as browsers do. With only the last one, a wrong key would pass for one segment in 16.

@@ -108,7 +108,7 @@ func (l *playlistFollower) setURL(in *url.URL, uri string) error {
 	return nil
 }
 
-var errNoURL = errors.New("a name in the playlist is no URL")
+var errNoURL = errors.New("the playlist contains an invalid URL")
 
 // firstSegment downloads the first available segment from a media sequence number on.
 func (l *playlistFollower) firstSegment(ctx context.Context, from uint64) (s *segment, err error) {
@@ -116,7 +116,7 @@ func (l *playlistFollower) firstSegment(ctx context.Context, from uint64) (s *se
 	case l.latest.Multivariant || len(l.latest.Segments) == 0:
 		return nil, errNoSegments
 	case l.latest.Stored:
-		return nil, live.BadSourcef("the playlist has an end: only live ones are sources")
+		return nil, live.BadSourcef("the playlist is VOD (EXT-X-ENDLIST), not live; serve it with -splitter.title")
 	}
 	l.next = max(l.latest.First(), from)
 	for l.hasNext() {
@@ -283,7 +283,7 @@ func (l *playlistFollower) fetch(ctx context.Context, r playlist.Range, limit in
 	body, size := io.Reader(res.Body), cmp.Or(r.Size, res.ContentLength)
 	if r.Size > 0 && res.StatusCode == http.StatusOK { // the server ignores Range, and sends the whole file
 		if _, err := io.CopyN(io.Discard, body, r.Offset); err != nil {
-			return nil, fmt.Errorf("a part of a file: %w", err)
+			return nil, fmt.Errorf("skip to a byte range: %w", err)
 		}
 		body = io.LimitReader(body, r.Size)
 	}
@@ -306,7 +306,7 @@ func readAll(body io.Reader, size, limit int64, memory []byte) ([]byte, error) {
 		size = int64(b.Len())
 	}
 	if size > limit {
-		return nil, fmt.Errorf("%w: more than the %d MiB that are read", errTooLarge, limit>>20)
+		return nil, fmt.Errorf("%w: the limit is %d MiB", errTooLarge, limit>>20)
 	}
 	return b.Bytes(), nil
 }

@@ -82,10 +82,10 @@ func openRenditionSource(
 }
 
 func missingAudio(why error) string {
-	return fmt.Sprintf("the sound, which has a playlist of its own: %v", why)
+	return fmt.Sprintf("the audio rendition: %v", why)
 }
 
-var errEmpty = errors.New("there is nothing in it")
+var errEmpty = errors.New("it has no samples")
 
 // audioRetryTimeout is how long a missing audio rendition is retried, while a viewer waits for the video.
 const audioRetryTimeout = 2 * time.Second
@@ -188,7 +188,7 @@ func (s *rendition) run(ctx context.Context, r *renditionSource, to live.Sink) e
 }
 
 // errTooLate skips a segment that the other renditions have already passed.
-var errTooLate = errors.New("it comes too late")
+var errTooLate = errors.New("the segment is too late")
 
 // play delivers a segment, or as much of it as can be read.
 func (s *rendition) play(ctx context.Context, r *renditionSource, next *segment, to live.Sink) error {
@@ -273,7 +273,7 @@ func (s *rendition) lateness(r *renditionSource, at time.Duration) time.Duration
 }
 
 // errTracksChanged ends a source whose codecs have changed, since players would have to restart.
-var errTracksChanged = errors.New("the playlist has other tracks now")
+var errTracksChanged = errors.New("the playlist's tracks have changed")
 
 // sameTracks returns errTracksChanged unless players can continue from one set of tracks to the other. Video parameter
 // sets may change.

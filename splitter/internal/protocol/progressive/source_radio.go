@@ -37,14 +37,14 @@ func mayBeRadio(res *fetch.Response) bool {
 // openRadio reads until the codec is known.
 func openRadio(ctx context.Context, res *fetch.Response) (live.Source, error) {
 	if res.IsFile() && res.Header.Get("Icy-Name") == "" {
-		return nil, live.BadSourcef("it is a file of %d bytes, not a station", res.ContentLength)
+		return nil, live.BadSourcef("the URL is a file of %d bytes, not a live radio stream", res.ContentLength)
 	}
 	s, err := icy.Open(res.Header, res.Reader)
 	if errors.Is(err, icy.ErrFormat) {
 		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: err}
 	}
 	if err != nil {
-		return nil, fetch.PreferTimeout(ctx, fmt.Errorf("the station sends nothing to hear: %w", err))
+		return nil, fetch.PreferTimeout(ctx, fmt.Errorf("no audio received from the radio server: %w", err))
 	}
 	return &radioSource{s, &icy.ResumeState{}, res.Cancel}, nil
 }
@@ -66,7 +66,7 @@ func (r *radioSource) Run(ctx context.Context, to live.Sink) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	return fmt.Errorf("the station has ended: %w", err)
+	return fmt.Errorf("the radio stream ended: %w", err)
 }
 
 // Close implements live.Source. It keeps the state that Follow needs.

@@ -18,7 +18,7 @@ var TSFormat = fetch.Format{
 	Matches: func(res *fetch.Response) bool { _, ok := tsrtp.Find(res.Head); return ok },
 	Open: func(_ context.Context, res *fetch.Response) (live.Source, error) {
 		if res.IsFile() {
-			return nil, live.BadSourcef("it is a file of %d bytes, not a live stream", res.ContentLength)
+			return nil, live.BadSourcef("the URL is a file of %d bytes, not a live stream", res.ContentLength)
 		}
 		return &tsSource{tsrtp.NewPacketizer(true), res.Reader, res.Body, res.Cancel}, nil
 	},
@@ -47,7 +47,7 @@ func (e *tsSource) Run(ctx context.Context, to live.Sink) error {
 			return ctx.Err()
 		}
 		if err != nil {
-			return fmt.Errorf("the answer has ended: %w", err)
+			return fmt.Errorf("the response ended: %w", err)
 		}
 	}
 	return e.Err
@@ -67,7 +67,7 @@ func (e *tsSource) Peek(ctx context.Context, show func([]byte) bool) error {
 		n, err := in.Read(buf)
 		align.Align(buf[:n], func(ts []byte) { enough = show(ts) || enough })
 		if err != nil && !enough {
-			return fetch.PreferTimeout(ctx, fmt.Errorf("the answer has ended: %w", err))
+			return fetch.PreferTimeout(ctx, fmt.Errorf("the response ended: %w", err))
 		}
 	}
 	e.Reader = io.MultiReader(&early, e.Reader)

@@ -36,7 +36,8 @@ func serveStream[P interface {
 	remux.Packager
 	Start(context.Context) *F
 }, F any](
-	s *server, w http.ResponseWriter, r *http.Request, f *live.Feed, stream *remux.Stream[P], play func(x *httpViewer, packager P, first *F) error,
+	s *server, w http.ResponseWriter, r *http.Request, f *live.Feed, stream *remux.Stream[P],
+	play func(x *httpViewer, packager P, first *F) error,
 ) {
 	ticket := s.Router.Admit(w, r)
 	if ticket == nil {

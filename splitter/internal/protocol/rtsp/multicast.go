@@ -45,9 +45,9 @@ type multicastGroup struct {
 	receivers  map[netip.AddrPort]time.Time // when each receiver last sent a report
 }
 
-var errFeedEnded = errors.New("its feed has ended")
+var errFeedEnded = errors.New("the stream ended")
 
-var errNoGroup = errors.New("all groups of -splitter.multicast are taken")
+var errNoGroup = errors.New("no free address in -splitter.multicast; configure a larger range")
 
 // Casts implements rtsp.MulticastSource.
 func (f *liveStream) Casts() bool { return f.s.groups.isEnabled }
@@ -72,10 +72,10 @@ func (f *vodStream) Cast(ctx context.Context) (rtsp.MulticastStream, error) {
 func (f *liveStream) Group(track int) (*rtsp.MulticastGroup, error) {
 	g, warning, err := f.group.describe(track)
 	if warning != nil {
-		f.Log.Warn("receivers of multicast are not heard", zap.Error(warning))
+		f.Log.Warn("cannot receive RTCP reports from the multicast group", zap.Error(warning))
 	}
 	if err != nil {
-		f.Log.Warn("no multicast", zap.Error(err))
+		f.Log.Warn("cannot open the multicast group", zap.Error(err))
 		return nil, &proxy.Refusal{Reason: proxy.BadTransport, Err: err}
 	}
 	return g, nil
@@ -215,7 +215,7 @@ func (c *multicastGroup) leave(s *session) {
 	delete(c.members, s)
 	if c.payer.CompareAndSwap(s, nil) {
 		for next := range c.members {
-			next.ticket.Declare(proxy.BitRate(c.feed.SDP.BitRate())) //nolint:errcheck // the stream is being sent anyway
+			next.ticket.Declare(proxy.BitRate(c.feed.SDP.BitRate())) //nolint:errcheck
 			c.payer.Store(next)
 			break
 		}
@@ -303,14 +303,16 @@ func (c *multicastGroup) followElection(x *election.Claim, changed, gone <-chan 
 		}
 		var sends bool
 		sends, changed = c.feed.s.groups.Elector.State(x)
-		c.feed.Log.Info("another edge sends the group now", zap.Stringer("group", x.Group), zap.Bool("this_one", sends))
+		c.feed.Log.Info("the sender of the multicast group has changed", zap.Stringer("group", x.Group),
+			zap.Bool("this_one", sends))
 		for _, s := range c.changeSender(x, sends) {
-			s.control.Close("its group has another sender")
+			s.control.Close("the sender of its multicast group changed")
 		}
 	}
-	c.feed.Log.Info("another stream has the same group on another edge, and keeps it", zap.Stringer("group", x.Group))
+	c.feed.Log.Info("another edge uses the multicast group for a different stream; moving to a new address",
+		zap.Stringer("group", x.Group))
 	for _, s := range c.abandonAddress(x) {
-		s.control.Close("its group is another stream's")
+		s.control.Close("its multicast group moved to a new address")
 	}
 }
 

@@ -129,16 +129,16 @@ func newReceptionMetrics(reg prometheus.Registerer) receptionMetrics {
 		return h
 	}
 	garbled := prometheus.NewCounter(prometheus.CounterOpts{
-		Name: "weir_splitter_garbled_total", Help: "Datagrams from viewers that made no sense.",
+		Name: "weir_splitter_garbled_total", Help: "Malformed datagrams received from viewers.",
 	})
 	reg.MustRegister(garbled)
 	return receptionMetrics{
 		garbled: garbled,
-		loss: h("loss_ratio", "Share of packets lost, by each report of a viewer on a track.", 0, .004, .01, .02,
+		loss: h("loss_ratio", "Fraction of packets lost, per RTCP receiver report and track.", 0, .004, .01, .02,
 			.05, .1, .25, .5),
-		jitter: h("jitter_seconds", "Jitter between arrivals, by each report of a viewer on a track.", .0005, .001,
+		jitter: h("jitter_seconds", "Interarrival jitter, per RTCP receiver report and track.", .0005, .001,
 			.0025, .005, .01, .025, .05, .1, .25, .5, 1),
-		rtt: h("rtt_seconds", "Time to a viewer and back, by each report that tells it.", .001, .0025, .005, .01,
+		rtt: h("rtt_seconds", "Round-trip time to viewers, from RTCP receiver reports.", .001, .0025, .005, .01,
 			.025, .05, .1, .25, .5, 1, 2.5, 5),
 	}
 }

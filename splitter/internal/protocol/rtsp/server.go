@@ -1,9 +1,9 @@
 // Package rtsp pulls streams from RTSP servers, and serves live feeds and VOD assets to RTSP clients over TCP, UDP and
 // multicast. Package proxy/rtsp handles requests and session state; this package moves the media.
 //
-// Lock order: udpTarget.mu, conn.mu, session.mu; and multicastGroup.mu, groupAllocator.mu. All come before the locks of packages live
-// and flow. conn.mu and udpTarget.mu are held across non-blocking writes and the counting of their bytes, which keeps a
-// viewer's packets in order.
+// Lock order: udpTarget.mu, conn.mu, session.mu; and multicastGroup.mu, groupAllocator.mu. All come before the locks of
+// packages live and flow. conn.mu and udpTarget.mu are held across non-blocking writes and the counting of their bytes,
+// which keeps a viewer's packets in order.
 package rtsp
 
 import (
@@ -158,9 +158,9 @@ func playersOf[P rtsp.Player](c *rtsp.Conn) (all []P) {
 	return all
 }
 
-// isForNextMode reports whether a connection belongs to the next mode. That is so for a recording that is not in the VOD
-// library, for a backchannel or a replay (ONVIF Streaming §5.3 and §6), and for a session that cannot be ours: it may
-// have been created on another connection (RFC 2326 §1.1).
+// isForNextMode reports whether a connection belongs to the next mode. That is so for a recording that is not in the
+// VOD library, for a backchannel or a replay (ONVIF Streaming §5.3 and §6), and for a session that cannot be ours: it
+// may have been created on another connection (RFC 2326 §1.1).
 func (s *Server) isForNextMode(ctx context.Context, rc *proxy.RTSPConn) bool {
 	req, v := rc.First, rc.Viewer
 	switch require := req.Header.Get("Require"); {

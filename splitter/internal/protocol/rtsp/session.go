@@ -139,7 +139,7 @@ func (s *session) sendBye(now time.Time) {
 // block.
 func (s *session) close() {
 	if s.feed.HasViewer(s) {
-		s.control.Close("its feed has ended")
+		s.control.Close("the stream ended")
 	}
 }
 

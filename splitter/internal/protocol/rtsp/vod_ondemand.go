@@ -83,7 +83,7 @@ func (v *vodSession) playOnDemand(
 }
 
 // errPlayoutMemory is logged when a viewer is refused for lack of memory.
-var errPlayoutMemory = errors.New("what is played of films takes all of -splitter.title-memory")
+var errPlayoutMemory = errors.New("VOD playback over RTSP has used up -splitter.title-memory")
 
 // checkBudget returns a refusal unless the playout memory has room for playing from a position.
 func (v *vodSession) checkBudget(ctx context.Context, at playout.Position) error {
@@ -138,7 +138,7 @@ func (x *onDemandPlayback) run(ctx context.Context) {
 		return
 	}
 	if err != nil {
-		x.v.stream.s.cfg.Log.Debug("a film has broken off", zap.String("path", x.v.stream.Path()), zap.Error(err))
+		x.v.stream.s.cfg.Log.Debug("VOD playback failed", zap.String("path", x.v.stream.Path()), zap.Error(err))
 	}
 	x.v.finish(x)
 }

@@ -1,5 +1,5 @@
-// Package udp receives and sends live streams over plain UDP, unicast or multicast: MPEG-TS with or without RTP, and RTP
-// tracks that an SDP file describes. Pushes are announced by SAP (RFC 2974), and their SDP is served at /sdp/PATH.
+// Package udp receives and sends live streams over plain UDP, unicast or multicast: MPEG-TS with or without RTP, and
+// RTP tracks that an SDP file describes. Pushes are announced by SAP (RFC 2974), and their SDP is served at /sdp/PATH.
 package udp
 
 import (
@@ -201,8 +201,8 @@ func (t *target) sendTS(ctx context.Context, f *live.Feed, out *multicast.Sender
 	return nil
 }
 
-// announceInterval is shorter than RFC 2974 recommends. There, all announcements of a network share 4 kbit/s, which makes
-// players wait for minutes.
+// announceInterval is shorter than RFC 2974 recommends. There, all announcements of a network share 4 kbit/s, which
+// makes players wait for minutes.
 const announceInterval = 10 * time.Second
 
 // announce sends SAP announcements until ctx is done, and then a deletion.
@@ -221,5 +221,5 @@ func (t *target) announce(ctx context.Context, source netip.Addr, text string) {
 	for ; ctx.Err() == nil; proxy.Sleep(ctx, announceInterval) {
 		out.RTP.WriteToUDPAddrPort(multicast.SAPPacket(source, text, false), to) //nolint:errcheck // it is repeated
 	}
-	out.RTP.WriteToUDPAddrPort(multicast.SAPPacket(source, text, true), to) //nolint:errcheck // announcements also expire
+	out.RTP.WriteToUDPAddrPort(multicast.SAPPacket(source, text, true), to) //nolint:errcheck
 }

@@ -113,7 +113,7 @@ func (s *sdpSource) waitForMedia(ctx context.Context) error {
 		case err := <-s.ended:
 			return err
 		case <-ctx.Done():
-			return fmt.Errorf("nothing comes of what the SDP file names: %w", ctx.Err())
+			return fmt.Errorf("no packets received at the addresses of the SDP file: %w", ctx.Err())
 		}
 	}
 }

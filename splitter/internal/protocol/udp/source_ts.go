@@ -68,7 +68,7 @@ func (d *tsSource) probe(ctx context.Context) error {
 	for size < tsrtp.MaxUnaligned {
 		b, err := d.read()
 		if ctx.Err() != nil {
-			return fmt.Errorf("no transport stream comes: %w", ctx.Err())
+			return fmt.Errorf("no MPEG-TS datagrams received: %w", ctx.Err())
 		}
 		if err != nil {
 			return err
@@ -78,7 +78,7 @@ func (d *tsSource) probe(ctx context.Context) error {
 		}
 		if !d.inRTP && before != nil && isNextRTP(b, before) {
 			return live.BadSourcef(
-				"RTP comes with the payload type %d, and no MPEG-TS in it: an SDP file has to say what it is",
+				"received RTP with payload type %d that is not MPEG-TS; describe it with an SDP file",
 				b[1]&0x7f)
 		}
 		before, size = bytes.Clone(b), size+len(b)
@@ -88,7 +88,8 @@ func (d *tsSource) probe(ctx context.Context) error {
 			return nil
 		}
 	}
-	return live.BadSourcef("what comes is no MPEG-TS: it begins with % x", d.probed[0][:min(len(d.probed[0]), 8)])
+	return live.BadSourcef("the datagrams are not MPEG-TS: the first starts with % x",
+		d.probed[0][:min(len(d.probed[0]), 8)])
 }
 
 // startsWithTS reports whether b starts with a TS or M2TS packet.
@@ -104,7 +105,7 @@ func isNextRTP(b, before []byte) bool {
 
 // interruptOn makes reads fail when ctx is done, until release is called.
 func (d *tsSource) interruptOn(ctx context.Context) (release func()) {
-	stop := context.AfterFunc(ctx, func() { d.conn.SetReadDeadline(time.Now()) }) //nolint:errcheck // the read reports the error
+	stop := context.AfterFunc(ctx, func() { d.conn.SetReadDeadline(time.Now()) }) //nolint:errcheck
 	return func() { stop() }
 }
 

@@ -143,5 +143,5 @@ func TestNonTSIsRefused(t *testing.T) {
 	frame := make([]byte, 1000)
 	f("H.264", "payload type 96", livetest.RTPPacket(96, 1, frame), livetest.RTPPacket(96, 2, frame))
 	text := slices.Repeat([][]byte{slices.Repeat([]byte("no stream "), 140)}, 50)
-	f("text", "no MPEG-TS: it begins with 6e 6f", text...)
+	f("text", "not MPEG-TS: the first starts with 6e 6f", text...)
 }
