@@ -226,7 +226,7 @@ func TestMalformedHLS(t *testing.T) {
 	f("encrypted", strings.Replace(whole, "#EXTINF", "#EXT-X-KEY:METHOD=AES-128,URI=\"key\"\n#EXTINF", 1),
 		"encrypted (AES-128)")
 	f("empty segment", put("empty.ts", ""), "empty.ts is empty")
-	f("text", put("text.ts", "<html>Not found.</html>"), "text.ts: no track")
+	f("text", put("text.ts", "<html>Not found.</html>"), "text.ts: the transport stream has no supported")
 	f("no keyframes", strings.Replace(whole, "film0.ts", "unkeyed.ts", 1), "unkeyed.ts: the video has no keyframe")
 	f("scrambled", put("scrambled.ts", scrambled(first)),
 		"scrambled.ts: the transport stream has no supported tracks, or is encrypted")
