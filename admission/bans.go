@@ -49,9 +49,9 @@ type ban struct {
 	fromRemote bool // triggered at the halved threshold, because another edge had banned the address
 }
 
-// newBans returns a table that bans an address after limit offenses within a minute, or nil if limit is 0. Exempt
+// newBanTable returns a table that bans an address after limit offenses within a minute, or nil if limit is 0. Exempt
 // addresses are never banned.
-func newBans(limit int, exempt *exemptAddrs, log *zap.Logger) *banTable {
+func newBanTable(limit int, exempt *exemptAddrs, log *zap.Logger) *banTable {
 	if limit == 0 {
 		return nil
 	}

@@ -273,7 +273,7 @@ func TestBansWithoutCluster(t *testing.T) {
 	if n := none.remoteLen(testTime); n != 0 {
 		t.Errorf("nil table has %d remote bans", n)
 	}
-	b := newBans(2, nil, zap.NewNop())
+	b := newBanTable(2, nil, zap.NewNop())
 	if n := b.remoteBanCount(addr4(1), testTime); n != 0 {
 		t.Errorf("%d remote bans before any gossip", n)
 	}
@@ -330,7 +330,7 @@ func TestMalformedBanMessages(t *testing.T) {
 func TestBanMessageKeepsLongestBans(t *testing.T) {
 	f := func(address func(n uint32) netip.Addr, want int) {
 		t.Helper()
-		b := newBans(1, nil, zap.NewNop())
+		b := newBanTable(1, nil, zap.NewNop())
 		for n := range uint32(400) {
 			b.mu.Lock()
 			b.banned.Add(addresses.Client(address(n)), ban{until: testTime.Add(time.Duration(n+1) * time.Second)})

@@ -41,7 +41,7 @@ func TestClientAddress(t *testing.T) {
 func TestBansLimit(t *testing.T) {
 	f := func(limit int, every time.Duration, want int) {
 		t.Helper()
-		b, a := newBans(limit, nil, zap.NewNop()), addr4(1)
+		b, a := newBanTable(limit, nil, zap.NewNop()), addr4(1)
 		got, now := 1, testTime
 		for b.recordOffense(a, proxy.Unauthorized, now); b.check(a, now) == nil && got < 1000; got++ {
 			now = now.Add(every)
@@ -62,7 +62,7 @@ func TestBansLimit(t *testing.T) {
 func TestBansDecay(t *testing.T) {
 	f := func(pause time.Duration, want proxy.Reason) {
 		t.Helper()
-		b, a := newBans(5, nil, zap.NewNop()), addr4(1)
+		b, a := newBanTable(5, nil, zap.NewNop()), addr4(1)
 		for range 4 {
 			b.recordOffense(a, proxy.BadRequest, testTime)
 		}
@@ -79,7 +79,7 @@ func TestBansDecay(t *testing.T) {
 func TestBansReasons(t *testing.T) {
 	f := func(r proxy.Reason, want proxy.Reason) {
 		t.Helper()
-		b, a := newBans(3, nil, zap.NewNop()), addr4(1)
+		b, a := newBanTable(3, nil, zap.NewNop()), addr4(1)
 		for range 100 {
 			b.recordOffense(a, r, testTime)
 		}
@@ -97,7 +97,7 @@ func TestBansReasons(t *testing.T) {
 
 // Each ban lasts twice as long as the previous one, up to an hour. A day without a ban resets that.
 func TestBansDouble(t *testing.T) {
-	b, a, now := newBans(2, nil, zap.NewNop()), addr4(1), testTime
+	b, a, now := newBanTable(2, nil, zap.NewNop()), addr4(1), testTime
 	f := func(want time.Duration) {
 		t.Helper()
 		b.recordOffense(a, proxy.Unauthorized, now)
@@ -125,7 +125,7 @@ func TestBansDouble(t *testing.T) {
 }
 
 func TestOffensesWhileBannedAreIgnored(t *testing.T) {
-	b, a := newBans(2, nil, zap.NewNop()), addr4(1)
+	b, a := newBanTable(2, nil, zap.NewNop()), addr4(1)
 	for range 50 {
 		b.recordOffense(a, proxy.Unauthorized, testTime)
 	}
@@ -138,7 +138,7 @@ func TestOffensesWhileBannedAreIgnored(t *testing.T) {
 }
 
 func TestBansApplyPerClient(t *testing.T) {
-	b := newBans(2, nil, zap.NewNop())
+	b := newBanTable(2, nil, zap.NewNop())
 	f := func(offender, other string, want proxy.Reason) {
 		t.Helper()
 		for range 2 {
@@ -159,7 +159,7 @@ func TestBansApplyPerClient(t *testing.T) {
 // A trusted proxy is never banned, even if another address in its /64 is.
 func TestExemptAddrsAreNotBanned(t *testing.T) {
 	exempt := []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("2001:db8::1/128")}
-	b := newBans(1, newExemptAddrs(exempt, nil), zap.NewNop())
+	b := newBanTable(1, newExemptAddrs(exempt, nil), zap.NewNop())
 	f := func(offender, address string, want proxy.Reason) {
 		t.Helper()
 		b.recordOffense(netip.MustParseAddr(offender), proxy.Unauthorized, testTime)
@@ -178,7 +178,7 @@ func TestExemptAddrsAreNotBanned(t *testing.T) {
 
 // A flood of offending addresses neither exceeds the table sizes nor evicts an existing ban.
 func TestBanTablesAreBounded(t *testing.T) {
-	b, now := newBans(2, nil, zap.NewNop()), time.Now()
+	b, now := newBanTable(2, nil, zap.NewNop()), time.Now()
 	bad := netip.MustParseAddr("192.0.2.1")
 	b.recordOffense(bad, proxy.Unauthorized, now)
 	b.recordOffense(bad, proxy.Unauthorized, now)
@@ -201,7 +201,7 @@ func TestBanTablesAreBounded(t *testing.T) {
 // Concurrent offenses cause one ban and one log line.
 func TestBansLog(t *testing.T) {
 	core, logs := observer.New(zap.DebugLevel)
-	b := newBans(10, nil, zap.New(core))
+	b := newBanTable(10, nil, zap.New(core))
 	var all sync.WaitGroup
 	for range 8 {
 		all.Go(func() {
@@ -223,7 +223,7 @@ func TestBansLog(t *testing.T) {
 }
 
 func TestBansNil(t *testing.T) {
-	b := newBans(0, nil, zap.NewNop())
+	b := newBanTable(0, nil, zap.NewNop())
 	if b != nil {
 		t.Fatal("newBans(0) is not nil")
 	}
@@ -235,7 +235,7 @@ func TestBansNil(t *testing.T) {
 }
 
 func TestBansAllocateNothing(t *testing.T) {
-	b := newBans(1, nil, zap.NewNop())
+	b := newBanTable(1, nil, zap.NewNop())
 	bad, good := netip.MustParseAddr("2001:db8::1"), netip.MustParseAddr("2001:db9::1%eth0")
 	b.recordOffense(bad, proxy.Unauthorized, testTime)
 	for _, a := range []netip.Addr{bad, good} {
@@ -247,7 +247,7 @@ func TestBansAllocateNothing(t *testing.T) {
 
 // check should not allocate, even with full tables.
 func BenchmarkBans(b *testing.B) {
-	bans, now := newBans(2, nil, zap.NewNop()), time.Now()
+	bans, now := newBanTable(2, nil, zap.NewNop()), time.Now()
 	for i := range uint32(maxBans) {
 		bans.recordOffense(addr4(0x0a000000+i), proxy.Unauthorized, now)
 		bans.recordOffense(addr4(0x0b000000+i), proxy.Unauthorized, now)

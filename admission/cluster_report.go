@@ -144,7 +144,7 @@ func (g *usageReport) encode(boot uint64) []byte {
 	b = binary.BigEndian.AppendUint64(b, uint64(g.need))
 	for _, c := range g.counts {
 		b = append(b, c.kind)
-		b = binary.BigEndian.AppendUint64(b, hash(c.name))
+		b = binary.BigEndian.AppendUint64(b, hashName(c.name))
 		b = binary.BigEndian.AppendUint32(b, uint32(c.viewers))
 	}
 	return b

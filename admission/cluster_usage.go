@@ -55,10 +55,10 @@ func (a *clusterUsage) count(of byte, name string) int {
 	if len(a.counts) == 0 || name == "" {
 		return 0
 	}
-	return a.counts[countKey{of, hash(name)}]
+	return a.counts[countKey{of, hashName(name)}]
 }
 
-func hash(name string) uint64 {
+func hashName(name string) uint64 {
 	sum := sha256.Sum256([]byte(name))
 	return binary.BigEndian.Uint64(sum[:])
 }

@@ -106,7 +106,7 @@ func TestEdgeIsNeverBanned(t *testing.T) {
 	f("2001:db8::1", "")
 
 	is := false
-	b := newBans(1, newExemptAddrs(nil, func(netip.Addr) bool { return is }), zap.NewNop())
+	b := newBanTable(1, newExemptAddrs(nil, func(netip.Addr) bool { return is }), zap.NewNop())
 	b.recordOffense(addr4(1), proxy.BadRequest, testTime)
 	wantReason(t, "no edge yet", b.check(addr4(1), testTime), proxy.Banned)
 	is = true

@@ -79,7 +79,7 @@ func New(cfg Config) (*Gate, error) {
 	g.current.Store(r)
 	exempt := newExemptAddrs(cfg.Trusted, cfg.Edge)
 	g.manualBans.exempt = exempt
-	g.bans = newBans(g.o.Ban, exempt, g.log)
+	g.bans = newBanTable(g.o.Ban, exempt, g.log)
 	g.connections = newConnLimiter(g.o.Connections, g.o.ClientConnections, exempt)
 	g.overload = newLoadShedder(&g.o, g.log)
 	g.slots = newSlotTable(&g.o, g.checkNewViewer)
@@ -320,7 +320,7 @@ func (g *Gate) identify(v *proxy.Viewer) viewerIdentity {
 	if r := &v.Route; r.Exists && r.Kind != proxy.RouteVOD { // a VOD pattern may also match an origin's folders
 		id.key.stream, id.stream = r.Stream, r.Stream
 		if r.Query != "" {
-			id.key.query = hash(r.Query)
+			id.key.query = hashName(r.Query)
 		}
 		return id
 	}

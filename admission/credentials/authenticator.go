@@ -101,7 +101,7 @@ func (c *Authenticator) readKeys(o *Options, log *zap.Logger) (err error) {
 func (c *Authenticator) readSources(o *Options, log *zap.Logger) error {
 	var errs [3]error
 	if o.JWT != "" {
-		c.jwt, errs[0] = c.newTokens(o, log)
+		c.jwt, errs[0] = c.newTokenSource(o, log)
 	}
 	if o.Users != "" {
 		c.users, errs[1] = newUserStore(o, c.cache.clear, log)
@@ -112,7 +112,7 @@ func (c *Authenticator) readSources(o *Options, log *zap.Logger) error {
 	return errors.Join(errs[:]...)
 }
 
-func (c *Authenticator) newTokens(o *Options, log *zap.Logger) (tokenSource, error) {
+func (c *Authenticator) newTokenSource(o *Options, log *zap.Logger) (tokenSource, error) {
 	j, err := newJWTVerifier(o, log)
 	if err != nil {
 		return nil, err

@@ -52,7 +52,7 @@ func (c *Authenticator) apply(g *Grant, v *proxy.Viewer, now time.Time) {
 	}
 }
 
-// askHook queries the hook. If the URL can name either a stream or a file, it starts with the likelier one, and tries
+// queryHook queries the hook. If the URL can name either a stream or a file, it starts with the likelier one, and tries
 // the other after a denial. That way the segments of an origin's playlist share one cached result.
 func (c *Authenticator) queryHook(
 	ctx context.Context, v *proxy.Viewer, s *requestCredentials, query string,
@@ -95,7 +95,7 @@ func (h *hookStreamCheck) CheckStream(ctx context.Context, v *proxy.Viewer) erro
 	return nil
 }
 
-// denyStream is the proxy.StreamChecker of credentials that cover a file, but not the stream of the same name.
+// A streamDenier is the proxy.StreamChecker of credentials that cover a file, but not the stream of the same name.
 type streamDenier struct{}
 
 // CheckStream implements proxy.StreamChecker.

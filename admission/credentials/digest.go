@@ -25,7 +25,7 @@ func (u *userStore) digest(v *proxy.Viewer, now time.Time) (*Grant, error) {
 		more = ", stale=true"
 	}
 	r := refuse(proxy.Unauthorized, msg)
-	r.Challenges = u.query(v.Protocol, now, v.Addr.Addr(), more)
+	r.Challenges = u.challengesWith(v.Protocol, now, v.Addr.Addr(), more)
 	return nil, r
 }
 

@@ -168,14 +168,14 @@ func (q *hookRequest) redact(respBody []byte) string {
 	if len(respBody) == maxHookBody {
 		return "" // a secret cut off at the end would not be matched
 	}
-	text := printable(string(respBody))
+	text := keepPrintable(string(respBody))
 	for _, s := range q.secrets() {
 		text = strings.ReplaceAll(text, s, "…")
 	}
 	return strings.ToValidUTF8(text[:min(len(text), maxLoggedHookBody)], "")
 }
 
-func printable(s string) string {
+func keepPrintable(s string) string {
 	return strings.Map(func(r rune) rune {
 		if r == unicode.ReplacementChar || !unicode.IsPrint(r) {
 			return -1
@@ -201,7 +201,7 @@ func (q *hookRequest) secrets() []string {
 		}
 	}
 	for i, s := range secrets {
-		secrets[i] = printable(s)
+		secrets[i] = keepPrintable(s)
 	}
 	slices.SortFunc(secrets, func(a, b string) int { return len(b) - len(a) })
 	return slices.DeleteFunc(secrets, func(s string) bool { return s == "" })

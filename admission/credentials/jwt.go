@@ -39,7 +39,7 @@ func newJWTVerifier(o *Options, log *zap.Logger) (*jwtVerifier, error) {
 	if o.JWT == "" {
 		return nil, nil
 	}
-	algorithms, err := jwtAlgorithms(o.JWTAlgorithms)
+	algorithms, err := parseJWTAlgorithms(o.JWTAlgorithms)
 	if err != nil {
 		return nil, err
 	}
@@ -66,8 +66,8 @@ func isURL(s string) bool {
 	return ok && (strings.EqualFold(scheme, "http") || strings.EqualFold(scheme, "https"))
 }
 
-// jwtAlgorithms parses a list of signature algorithms. It rejects "none" (RFC 8725 §3.2).
-func jwtAlgorithms(list string) ([]string, error) {
+// parseJWTAlgorithms parses a list of signature algorithms. It rejects "none" (RFC 8725 §3.2).
+func parseJWTAlgorithms(list string) ([]string, error) {
 	names := strings.FieldsFunc(list, func(r rune) bool { return r == ',' || r == ' ' })
 	for _, name := range names {
 		switch name {

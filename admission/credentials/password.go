@@ -124,9 +124,9 @@ func parseArgon(s string) (passwordHash, error) {
 	if len(p) != 3 {
 		return nil, errors.New("argon2id parameters must be m, t and p")
 	}
-	memory, memoryOK := argonNumber(p[0], "m=", maxArgonMemory)
-	time, timeOK := argonNumber(p[1], "t=", maxArgonTime)
-	lanes, lanesOK := argonNumber(p[2], "p=", maxArgonLanes)
+	memory, memoryOK := parseArgonParam(p[0], "m=", maxArgonMemory)
+	time, timeOK := parseArgonParam(p[1], "t=", maxArgonTime)
+	lanes, lanesOK := parseArgonParam(p[2], "p=", maxArgonLanes)
 	if !memoryOK || !timeOK || !lanesOK || memory < 8*lanes {
 		return nil, fmt.Errorf("argon2id needs m from 8*p to %d, t from 1 to %d, and p from 1 to %d", maxArgonMemory,
 			maxArgonTime, maxArgonLanes)
@@ -139,8 +139,8 @@ func parseArgon(s string) (passwordHash, error) {
 	return &argonHash{uint32(memory), uint32(time), uint8(lanes), salt, sum}, nil
 }
 
-// argonNumber parses an argon2 parameter such as "t=3", and reports whether it is between 1 and limit.
-func argonNumber(s, name string, limit uint64) (uint64, bool) {
+// parseArgonParam parses an argon2 parameter such as "t=3", and reports whether it is between 1 and limit.
+func parseArgonParam(s, name string, limit uint64) (uint64, bool) {
 	s, named := strings.CutPrefix(s, name)
 	n, err := strconv.ParseUint(s, 10, 32)
 	return n, named && err == nil && n >= 1 && n <= limit

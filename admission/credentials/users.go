@@ -76,11 +76,11 @@ func (u *userStore) has(name string) bool { return u.file.Get().byName[name] != 
 // because ffmpeg and GStreamer always choose it and do not fall back to Basic. For RTSP it omits qop and algorithm,
 // which old players do not understand.
 func (u *userStore) challenges(protocol string, now time.Time, addr netip.Addr) []string {
-	return u.query(protocol, now, addr, "")
+	return u.challengesWith(protocol, now, addr, "")
 }
 
 // challengesWith is like challenges, but appends more to the Digest challenge.
-func (u *userStore) query(protocol string, now time.Time, addr netip.Addr, more string) []string {
+func (u *userStore) challengesWith(protocol string, now time.Time, addr netip.Addr, more string) []string {
 	basic := fmt.Sprintf(`Basic realm="%s"`, u.realm)
 	if protocol == "http" {
 		basic += `, charset="UTF-8"`
