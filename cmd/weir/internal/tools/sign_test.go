@@ -100,7 +100,7 @@ func TestSignCommandErrors(t *testing.T) {
 	f("no such file or directory: a key is a line", false, "-path", "/a", "-keys", filepath.Join(t.TempDir(), "none"))
 	f(`unknown key ID "k9"; the file has k1, k2`, false, "-path", "/a", "-key", "k9")
 	f(`path "/a/": write it as "/a"`, false, "-path", "/a/")
-	f("not acceptable", false, "-path", "/a/../b")
+	f("invalid path", false, "-path", "/a/../b")
 	f("must be at least 1s", true, "-path", "/a", "-for", "-2h")
 	f("neither an address nor a prefix", true, "-path", "/a", "-addr", "10.0.0")
 	f("viewer limit", false, "-path", "/a", "-max", "-1")
