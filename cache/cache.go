@@ -157,8 +157,8 @@ func (c *Cache) Run(ctx context.Context) error {
 	return nil
 }
 
-// Yield implements proxy.Yielder. It flushes the disk queue, switches the directory to read-only use and releases most
-// of the RAM tier. It may be called while Run is running.
+// Yield implements proxy.UpgradeReleaser. It flushes the disk queue, switches the directory to read-only use and
+// releases most of the RAM tier. It may be called while Run is running.
 func (c *Cache) Yield() { c.store.yield() }
 
 // maintenanceInterval is how often purges are exchanged with other edges and expired entries are removed.
@@ -219,7 +219,7 @@ func (c *Cache) Ping() {
 	c.store.tiers.Ping()
 }
 
-// Admin implements proxy.Adminer.
+// Admin implements proxy.AdminProvider.
 func (c *Cache) Admin() http.Handler { return c.purges.handler }
 
 // onDiskChunk registers chunk n, which the disk tier has found in its directory.

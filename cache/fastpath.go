@@ -32,7 +32,7 @@ type renderedHeader struct {
 	text []byte // nil if the object cannot use the fast path
 }
 
-// A fastHit is a pooled proxy.Hit with its buffers.
+// A fastHit is a pooled proxy.FastResponse with its buffers.
 type fastHit struct {
 	proxy.FastResponse
 	cache  *Cache
@@ -58,8 +58,8 @@ func newFastHitPool(c *Cache) fastHitPool {
 	}}}
 }
 
-// Hit implements proxy.Hitter. It serves objects that are fresh, complete in RAM and the same for all viewers, with the
-// same response as ServeHTTP.
+// Hit implements proxy.FastHandler. It serves objects that are fresh, complete in RAM and the same for all viewers,
+// with the same response as ServeHTTP.
 func (c *Cache) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	q, ok := c.fastLookupRequest(p)
 	if !ok {
@@ -177,7 +177,7 @@ func (h *fastHit) admit(p *proxy.FastRequest) bool {
 	return err == nil
 }
 
-// done is the Done callback of the proxy.Hit; n is the number of body bytes sent.
+// done is the Done callback of the proxy.FastResponse; n is the number of body bytes sent.
 func (h *fastHit) done(n int64) {
 	h.ticket.Sent(int(n))
 	if h.failed {

@@ -46,14 +46,14 @@ type Options struct {
 	// Timeout is how long to wait for an origin's response header, and between body reads. Blocking playlist reloads
 	// can take three target durations.
 	Timeout time.Duration // default 30s
-	// Lag is the write timeout for each MiB sent to a viewer. It does not apply to fast-path hits (proxy.Hit), which
-	// the listener closes after 30 s without progress.
+	// Lag is the write timeout for each MiB sent to a viewer. It does not apply to fast-path hits (proxy.FastResponse),
+	// which the listener closes after 30 s without progress.
 	Lag time.Duration // default 30s
 
 	maxLoaded int // overrides loadedLimit in tests
 }
 
-// Flags defines the cache's flags. It is the mode's proxy.Register function.
+// Flags defines the cache's flags. It is the mode's proxy.ModeRegistrar function.
 func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 	o := &Options{Memory: 512 << 20, Slice: 1 << 20}
 	fs.Var(&o.Memory, "cache.memory",

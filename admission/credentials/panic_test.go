@@ -23,13 +23,13 @@ func TestPanicFailsOnlyOneCheck(t *testing.T) {
 	p := newPasswordVerifier(newHashQueue(nil))
 	p.queue.log = panics.Log
 	_, err := p.verify(t.Context(), basicLogin{name: "ann"}, panickingHash{})
-	wantReason(t, "password", err, proxy.NoVerdict)
+	wantReason(t, "password", err, proxy.AuthUnavailable)
 	panics.Expect("panickingHash")
 
 	h := startHook(t, "http://id.example/auth", Options{HookOpen: true}, panics.Log)
 	h.client.Transport = panickingTransport{}
 	_, err = h.query(t.Context(), hookRequest{Path: "a"})
-	wantReason(t, "hook", err, proxy.NoVerdict)
+	wantReason(t, "hook", err, proxy.AuthUnavailable)
 	panics.Expect("(*authHook).post")
 
 	keys, err := newJWKSFetcher("https://id.example/keys", nil, panics.Log)

@@ -152,7 +152,7 @@ func (a *Agent) notify() {
 	}
 }
 
-// Admin implements [proxy.Adminer]. It serves POST /drain and POST /ready.
+// Admin implements [proxy.AdminProvider]. It serves POST /drain and POST /ready.
 func (a *Agent) Admin() http.Handler {
 	mux := http.NewServeMux()
 	set := func(on bool) http.HandlerFunc {

@@ -73,7 +73,7 @@ func (b *Balancer) sessions() (n int) {
 }
 
 // An originCollector exports per-origin metrics. Configured origins always have their own label, even while down.
-// Discovered origins get one within the limit of proxy.Names. All addresses of a hostname share one label.
+// Discovered origins get one within the limit of proxy.LabelValues. All addresses of a hostname share one label.
 type originCollector struct {
 	b               *Balancer
 	discoveredNames proxy.LabelValues

@@ -12,7 +12,7 @@ import (
 	"weir/proxy/udp"
 )
 
-// A multicastAllowlist lists the multicast groups that viewers may request by address (see udp.GroupPath).
+// A multicastAllowlist lists the multicast groups that viewers may request by address (see udp.ParseUDPXYPath).
 type multicastAllowlist struct {
 	networks []netip.Prefix
 	iface    string // interface on which to join; empty means the default route
@@ -50,7 +50,7 @@ func (o Options) groups() (g multicastAllowlist, err error) {
 type multicastGroup struct{ udp.ListenConfig }
 
 // lookup returns the group that path names, if it is allowed. path must be in the canonical form returned by
-// udp.GroupPath.
+// udp.ParseUDPXYPath.
 func (g *multicastAllowlist) lookup(path string) (multicastGroup, bool) {
 	if len(g.networks) == 0 {
 		return multicastGroup{}, false

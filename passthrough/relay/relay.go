@@ -59,7 +59,7 @@ type Options struct {
 	Strict bool
 }
 
-// Flags registers the relay's flags in fs and returns its constructor. It is the mode's proxy.Register.
+// Flags registers the relay's flags in fs and returns its constructor. It is the mode's proxy.ModeRegistrar.
 func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 	o := &Options{}
 	fs.StringVar(&o.UDP, "passthrough.udp", "20000-20999",

@@ -1,5 +1,5 @@
 // Package admin serves a node's admin API: health checks, metrics, the status page and its JSON, profiles, the log
-// level, and the routes of parts that implement [proxy.Adminer].
+// level, and the routes of parts that implement [proxy.AdminProvider].
 //
 // It has no TLS, and knows parts only through Ready, Status and Ping. Its own routes change nothing but the log level;
 // those in Config.Routes may change more.

@@ -73,7 +73,7 @@ func (c *Cluster) Upstream(next proxy.Upstream) proxy.Upstream {
 	return u
 }
 
-// Unwrap implements [proxy.Wrapper]. It returns the direct route to the origins.
+// Unwrap implements [proxy.UpstreamWrapper]. It returns the direct route to the origins.
 func (u *Upstream) Unwrap() proxy.Upstream { return u.next }
 
 // DialRTSP implements proxy.Upstream.

@@ -33,9 +33,9 @@ func (u *Upstream) transport() *http.Transport {
 	}
 }
 
-// RoundTrip implements [http.RoundTripper]. It sends a GET that has a sharing key ([proxy.Shared]) to the owning peer.
-// It falls back to the origin if the peer fails, or returns an error that may be its own rather than the origin's. An
-// interrupted body is resumed at the origin.
+// RoundTrip implements [http.RoundTripper]. It sends a GET that has a sharing key ([proxy.WithSharedKey]) to the owning
+// peer. It falls back to the origin if the peer fails, or returns an error that may be its own rather than the
+// origin's. An interrupted body is resumed at the origin.
 func (u *Upstream) RoundTrip(req *http.Request) (*http.Response, error) {
 	key := proxy.SharedKey(req.Context())
 	if key == "" || req.Method != http.MethodGet || req.Body != nil && req.Body != http.NoBody {
@@ -67,7 +67,7 @@ func (u *Upstream) RoundTrip(req *http.Request) (*http.Response, error) {
 	return u.next.RoundTrip(req)
 }
 
-// AskEdge implements proxy.Edges.
+// AskEdge implements proxy.PeerRequester.
 func (u *Upstream) AskEdge(edge string, req *http.Request) (*http.Response, error) {
 	nodes := u.c.currentView().nodes
 	i := slices.IndexFunc(nodes, func(n Node) bool { return !n.Self && edgeName(&n) == edge })

@@ -90,7 +90,7 @@ func New(o Options, next proxy.Upstream, log *zap.Logger) (*Library, error) {
 // ReadThrough makes the library read source files through the first mode, so that the cache stores them.
 func (l *Library) ReadThrough(first proxy.Handler) { l.cache = proxy.FetchWithLog(first, l.log) }
 
-// Unwrap implements proxy.Wrapper.
+// Unwrap implements proxy.UpstreamWrapper.
 func (l *Library) Unwrap() proxy.Upstream { return l.Upstream }
 
 // HasHTTPPath reports whether an HTTP path can belong to an asset. It does not contact the origin.

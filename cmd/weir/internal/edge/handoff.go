@@ -142,7 +142,7 @@ func (n *Node) withHandoff(u proxy.Upstream) (proxy.Upstream, error) {
 	return &handoffUpstream{Upstream: u, handoffEndpoint: *l.Streams}, nil
 }
 
-// Unwrap implements proxy.Wrapper.
+// Unwrap implements proxy.UpstreamWrapper.
 func (b *handoffUpstream) Unwrap() proxy.Upstream { return b.Upstream }
 
 // oldProcessOrigin is the origin name of a link to the old process.
