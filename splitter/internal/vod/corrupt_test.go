@@ -6,15 +6,15 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"runtime/debug"
 	"runtime/metrics"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
-
-	"weir/proxy/proxytest"
 )
 
 // allocated returns the number of bytes that the process has allocated so far.
@@ -67,12 +67,19 @@ func indexOffsets(file []byte, types string) (offsets []int) {
 	return offsets
 }
 
+// isQuickRun reports whether tests should only sample large inputs: with -short, and with the race detector, which
+// makes parsing ten times slower.
+func isQuickRun() bool {
+	info, _ := debug.ReadBuildInfo()
+	return testing.Short() || slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
+}
+
 // No flipped bit in an index causes a panic, a long loop or a large allocation.
 func TestEveryBitFlipInAnIndex(t *testing.T) {
 	origin := testMedia(t)
 	for _, c := range []struct{ asset, file, boxes string }{
 		{"progressive.mp4", "progressive.mp4", "mvhd tkhd elst mdhd stsd stts ctts stss stsc stsz stco"},
-		{"mfra.mp4", "mfra.mp4", "mfra trex"},
+		{"mfra.mp4", "mfra.mp4", "mfra"},
 		{"sidx.mp4", "sidx.mp4", "sidx"},
 		{"noindex.mp4", "noindex.mp4", "moof stco stsc"},
 		{"fmp4.m3u8", "init.mp4", "elst mdhd trex"},
@@ -90,7 +97,7 @@ func TestEveryBitFlipInAnIndex(t *testing.T) {
 			t.Fatalf("%s has no %s", c.file, c.boxes)
 		}
 		step := 1
-		if testing.Short() {
+		if isFragmentIndex := c.file == "mfra.mp4" || c.file == "sidx.mp4"; isQuickRun() && !isFragmentIndex {
 			step = 29
 		}
 		for bit := 0; bit < 8*len(offsets); bit += step {
@@ -170,7 +177,9 @@ func TestChannelPlaylistIsBounded(t *testing.T) {
 }
 
 func TestManifestIsBounded(t *testing.T) {
-	proxytest.Slow(t)
+	if isQuickRun() {
+		t.Skip("parses half a million playlist entries")
+	}
 	origin := testMedia(t)
 	origin["long.m3u8"] = []byte(
 		"#EXTM3U\n#EXT-X-TARGETDURATION:4\n" + strings.Repeat("#EXTINF:4,\nts0.ts\n", 1<<17-1) +

@@ -102,8 +102,11 @@ func TestIndexCacheScalesWithBudget(t *testing.T) {
 	if n := l.assets.capacity / first.asset.Weight; n < 50 {
 		t.Fatalf("the cache holds %d indexes of %d bytes, want 50 or more", n, first.asset.Weight)
 	}
-	proxytest.Slow(t)
-	for i := range 50 {
+	count := 50
+	if isQuickRun() {
+		count = 2
+	}
+	for i := range count {
 		open(i)
 	}
 	if open(0) != first {

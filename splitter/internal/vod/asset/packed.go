@@ -110,7 +110,7 @@ func (p *packedTrack) unpack(n int, media *fileRange, track int, sink SampleSink
 	}
 }
 
-// gather implements segmentReader. It reads one range if the tracks are interleaved, and else one range per track.
+// readSegment implements segmentReader. It reads one range if the tracks are interleaved, or else one per track.
 func (x packedIndex) readSegment(ctx context.Context, f File, n int, tracks []int, sink SampleSink) error {
 	ranges := make([]fileRange, len(tracks))
 	union, wanted := fileRange{from: 1 << 62}, int64(0)
