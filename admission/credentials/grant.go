@@ -50,7 +50,7 @@ func (u PathPrefixes) allowsStream(stream, path string) bool {
 	return u.Allows(stream) || u.Allows(path)
 }
 
-// A requestAccess is what a grant allows of one request. An HTTP request such as /cam.ts names both a file and a stream.
+// A requestAccess is what a grant allows of one request. A URL such as /cam.ts names both a file and a stream.
 type requestAccess struct {
 	file, stream bool
 	recorded     bool // the file only if it is a recording
