@@ -28,3 +28,10 @@ func (s *Splitter) Orphans() int { return s.servers.RTSP.Sessions.Orphans() }
 func (s *Splitter) IsDemuxing(path string) bool {
 	return s.env.Feeds.Active(live.Key{Path: path}).IsDemuxing()
 }
+
+// SetDrainTimeout sets how long an ended feed waits for its RTSP viewers. Call it before the first request.
+func (s *Splitter) SetDrainTimeout(d time.Duration) { s.servers.RTSP.DrainTimeout = d }
+
+// SetHandoverTimeout sets how long a recording's origin connection is kept for the next mode. Call it before the first
+// request.
+func (s *Splitter) SetHandoverTimeout(d time.Duration) { s.env.Feeds.HandoverTimeout = d }

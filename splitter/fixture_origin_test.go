@@ -2,6 +2,7 @@ package splitter_test
 
 import (
 	"bufio"
+	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -16,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/proxy"
 	"weir/proxy/wire"
 )
 
@@ -73,7 +75,9 @@ func (l *scriptedOrigin) start(t testing.TB) *scriptedOrigin {
 
 func (l *scriptedOrigin) serve(c net.Conn) {
 	defer c.Close()
-	c.Write([]byte(l.greeting)) //nolint:errcheck // the edge may have gone
+	if l.greeting != "" { // on a pipe, even an empty write blocks
+		c.Write([]byte(l.greeting)) //nolint:errcheck // the edge may have gone
+	}
 	if l.hangUp {
 		return
 	}
@@ -168,7 +172,8 @@ func selfSignedTLS(t testing.TB) (server, client *tls.Config) {
 		t.Fatal(err)
 	}
 	tmpl := &x509.Certificate{SerialNumber: big.NewInt(1), NotAfter: time.Now().Add(time.Hour), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageDigitalSignature}
+		DNSNames: []string{"camera.example"},
+		IsCA:     true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageDigitalSignature}
 	der, err := x509.CreateCertificate(rand.Reader, tmpl, tmpl, &key.PublicKey, key)
 	if err != nil {
 		t.Fatal(err)
@@ -181,4 +186,14 @@ func selfSignedTLS(t testing.TB) (server, client *tls.Config) {
 	pool.AddCert(cert)
 	return &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}},
 		&tls.Config{RootCAs: pool, ServerName: "127.0.0.1"}
+}
+
+// untimedDials is an upstream that ignores the pull's timeout while it connects. A short timeout then expires only
+// while the pull waits for a response, even if the process pauses.
+type untimedDials struct{ proxy.Upstream }
+
+func (u untimedDials) Unwrap() proxy.Upstream { return u.Upstream }
+
+func (u untimedDials) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
+	return u.Upstream.DialRTSP(context.WithoutCancel(ctx), w)
 }

@@ -78,6 +78,7 @@ func newUnstartedEdge(t testing.TB, o splitter.Options, env proxy.Env) *edge {
 // unhurried has a splitter wait for other edges, and for viewers who are about to join, as long as tests do.
 func extendTimeouts(s *splitter.Splitter, o splitter.Options) {
 	s.SetPeerTimeout(proxytest.Timeout)
+	s.SetDrainTimeout(proxytest.Timeout)
 	if o.Linger >= proxytest.Timeout { // else the test is about the end of a feed
 		s.SetJoinGrace(proxytest.Timeout)
 	}

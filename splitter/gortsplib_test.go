@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -141,10 +142,13 @@ func TestStatusDuringSetup(t *testing.T) {
 	for range 10 {
 		c := dialRaw(t, e)
 		id := sessionHeader(c.roundTrip("SETUP", e.url+clockPath+"/trackID=0", overTCP))
-		c.roundTrip("SETUP", e.url+clockPath+"/trackID=1", "Transport: RTP/AVP/TCP;unicast", id)
-		c.roundTrip("PLAY", e.url+clockPath, id)
-		c.roundTrip("PAUSE", e.url+clockPath, id)
-		c.roundTrip("TEARDOWN", e.url+clockPath, id)
+		codes := []int{c.roundTrip("SETUP", e.url+clockPath+"/trackID=1", "Transport: RTP/AVP/TCP;unicast", id).Code}
+		for _, method := range []string{"PLAY", "PAUSE", "TEARDOWN"} {
+			codes = append(codes, c.roundTrip(method, e.url+clockPath, id).Code)
+		}
+		if !slices.Equal(codes, []int{200, 200, 200, 200}) {
+			t.Errorf("SETUP, PLAY, PAUSE and TEARDOWN: status %v", codes)
+		}
 	}
 	stop()
 	wg.Wait()
@@ -157,7 +161,7 @@ func TestSharedTLSConfig(t *testing.T) {
 	origin := edgetest.Origin(t, origintest.Options{Addr: "127.0.0.1:0", TLS: server})
 	u, _ := url.Parse(origin.URL())
 	shared := client.Clone()
-	shared.ServerName = "127.0.0.1"
+	shared.ServerName = "camera.example" // differs from the host, so that a write shows
 	up := &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 		var d net.Dialer
 		c, err := d.DialContext(ctx, "tcp", u.Host)
@@ -176,7 +180,7 @@ func TestSharedTLSConfig(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if shared.ServerName != "127.0.0.1" {
+	if shared.ServerName != "camera.example" {
 		t.Errorf("ServerName is %q", shared.ServerName)
 	}
 }

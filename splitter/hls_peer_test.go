@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"weir/proxy"
 	"weir/proxy/origintest"
@@ -48,15 +49,13 @@ func (n *httpPeerUpstream) AskEdge(edge string, req *http.Request) (*http.Respon
 // promised holds, and no number goes back.
 func TestClusterPackagesHLSOnce(t *testing.T) {
 	t.Parallel()
-	proxytest.Tries(t, 3, onePackager) // segments are kept for 12 s
-}
-
-func onePackager(t testing.TB) {
 	origin := edgetest.Origin(t, origintest.Options{})
-	a := startPeer(t, edgeOptions(), newBalancer(t, origin.URL()), proxy.Alone)
+	o := edgeOptions()
+	o.Window = time.Hour // no segment expires during the test
+	a := startPeer(t, o, newBalancer(t, origin.URL()), proxy.Alone)
 	web := a.httpAddr
 	up := &httpPeerUpstream{peerUpstream: &peerUpstream{Upstream: newBalancer(t, origin.URL()), addr: a.rtspAddr()}, httpAddr: web}
-	b := startPeer(t, edgeOptions(), up, remoteOwner{proxy.Alone})
+	b := startPeer(t, o, up, remoteOwner{proxy.Alone})
 	other := b.httpAddr
 	low := func(host, query string) string {
 		t.Helper()

@@ -27,12 +27,10 @@ func playlistURIs(text string) (names []string) {
 // Ten players of HLS cost the origin one pull, and each is one viewer however much it asks for. What they get is the stream.
 func TestHLSAndDASHResponses(t *testing.T) {
 	t.Parallel()
-	proxytest.Tries(t, 3, playlists) // who asks for nothing for 9 s has gone
-}
-
-func playlists(t testing.TB) {
 	gate := &proxytest.Gate{}
-	e, url, origin := startHTTPEdge(t, edgeOptions(), &fileMode{}, gate)
+	o := edgeOptions()
+	o.Window = time.Hour // no segment expires during the test
+	e, url, origin := startHTTPEdge(t, o, &fileMode{}, gate)
 	base := url + clockPath + "/"
 	index := readBody(t, get(t, base+"index.m3u8"))
 	if !strings.Contains(index, `CODECS="avc1.`) || !strings.Contains(index, "RESOLUTION=640x360,FRAME-RATE=25.000") {

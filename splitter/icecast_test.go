@@ -2,15 +2,18 @@ package splitter_test
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -76,6 +79,12 @@ func (s *icecastServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
+func (s *icecastServer) requestCount() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.requests
+}
+
 // cutOff ends what the station sends.
 func (s *icecastServer) dropListeners() {
 	s.mu.Lock()
@@ -87,15 +96,12 @@ func (s *icecastServer) dropListeners() {
 // An Icecast server is asked once, and its listeners here read its titles. When it cuts the line they go on at the very next frame.
 func TestIcecastMetadata(t *testing.T) {
 	t.Parallel()
-	proxytest.Tries(t, 3, station) // a station has 300 ms for what it repeats
-}
-
-func station(t testing.TB) {
 	station := &icecastServer{drop: make(chan struct{})}
 	server := httptest.NewServer(station)
 	t.Cleanup(func() { station.dropListeners(); server.Close() })
 	e := newUnstartedEdge(t, edgeOptions(), proxy.Env{Next: &fileMode{}, Upstream: newBalancer(t, "/radio/one="+server.URL+"/listen.pls"),
 		Gate: &proxytest.Gate{}, Peers: proxy.Alone})
+	extendTimeouts(e.Splitter, edgeOptions())
 	proxytest.Background(t, e.Splitter.Run)
 	f, _ := edgetest.Front(t, front.Options{HTTP: "127.0.0.1:0"}, e.Splitter, &proxytest.Gate{})
 	url := "http://" + f.HTTPAddr().String() + "/radio/one.mp3"
@@ -117,23 +123,41 @@ func station(t testing.TB) {
 	if got := readBody(t, get(t, strings.TrimSuffix(url, ".mp3")+"/title.txt")); got != "A quiet song" {
 		t.Errorf("viewers are told the title %q", got)
 	}
-
-	plain, b := readStream(t, url, frameSize)
-	number := func(f []byte) int { return int(binary.BigEndian.Uint32(f[100:])) }
-	next := number(b)
-	station.dropListeners()
-	for back := 0; back == 0 || next < back; {
-		_, err := io.ReadFull(plain.Body, b)
-		proxytest.Must(t, err)
-		if next++; number(b) != next || !slices.Equal(b, mp3Frame(next)) {
-			t.Fatalf("frame %d comes behind %d", number(b), next-1)
-		}
-		station.mu.Lock()
-		if back == 0 && station.requests == 2 {
-			back = station.newest + 10
-		}
-		station.mu.Unlock()
+	if n := station.requestCount(); n != 1 {
+		t.Errorf("%d requests for the stream, want 1", n)
 	}
+}
+
+// When an Icecast server drops the connection, listeners continue with the next frame, without a gap or a repeat.
+func TestIcecastResume(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		station := &icecastServer{drop: make(chan struct{})}
+		listener := servePipes(t, station)
+		e := startPipeEdge(t, &proxytest.Upstream{DialFunc: func(context.Context, proxy.DialRequest) (*proxy.Link, error) {
+			conn, err := listener.Dial()
+			u := &url.URL{Scheme: "http", Host: "radio.example", Path: "/one"}
+			return &proxy.Link{Conn: conn, URL: u, Origin: u.Host, Fail: func(error) {}}, err
+		}})
+		body, frame := e.get(t, "/one.mp3").Body, make([]byte, frameSize)
+		read := func() int {
+			_, err := io.ReadFull(body, frame)
+			proxytest.Must(t, err)
+			return int(binary.BigEndian.Uint32(frame[100:]))
+		}
+		first := read()
+		for want := first + 1; want < first+600; want++ {
+			if got := read(); got != want || !slices.Equal(frame, mp3Frame(want)) {
+				t.Fatalf("frame %d follows frame %d", got, want-1)
+			}
+			if want == first+200 {
+				station.dropListeners()
+			}
+		}
+		if n := station.requestCount(); n != 2 {
+			t.Errorf("%d requests for the stream, want 2", n)
+		}
+	})
 }
 
 // A station may be called as its listeners have it from the server, with the ending. One that is off the air is not found.

@@ -101,10 +101,6 @@ func TestOriginRestart(t *testing.T) {
 // so truly.
 func TestStartsAtKeyframe(t *testing.T) {
 	t.Parallel()
-	proxytest.Tries(t, 3, startsAtKeyFrame) // key frames are kept for 10 s
-}
-
-func startsAtKeyFrame(t testing.TB) {
 	origin := edgetest.Origin(t, origintest.Options{})
 	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
 	before := edgetest.Watch(t, e.url+clockPath, "tcp")
@@ -229,7 +225,7 @@ func TestErrorStatusCodes(t *testing.T) {
 	f("unknown path", newBalancer(t, origin.URL()), "/live/nothing", 404)
 	f("no origin", newBalancer(t), clockPath, 404)
 	f("dead origin", newBalancer(t, "rtsp://"+proxytest.ClosedAddr(t)), clockPath, 503)
-	f("mute origin", newBalancer(t, silentServer.URL()), clockPath, 504)
+	f("mute origin", untimedDials{newBalancer(t, silentServer.URL())}, clockPath, 504)
 	f("wrong password", newBalancer(t, locked.URL()), clockPath, 502)
 	f("climbing path", newBalancer(t, origin.URL()), "/live/%2e%2e/clock", 400)
 }

@@ -1,7 +1,6 @@
 package splitter_test
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -18,21 +17,16 @@ func TestMisbehavingOrigins(t *testing.T) {
 	f := func(what string, l *scriptedOrigin, want int) {
 		t.Helper()
 		l.start(t)
-		var e *edge
-		var c rawClient
-		var res *wire.Response
-		proxytest.RetryWithLongerLimit(t, 300*time.Millisecond, func(limit time.Duration) error {
-			o := edgeOptions()
-			if want == 504 { // what it does say must come within the limit
-				o.Timeout = limit
-			}
-			e = startEdge(t, o, newBalancer(t, l.url))
-			c = dialRaw(t, e)
-			if res = c.roundTrip("DESCRIBE", e.url+"/cam"); res.Code != want {
-				return fmt.Errorf("%s: DESCRIBE answered %d, want %d", what, res.Code, want)
-			}
-			return nil
-		})
+		o := edgeOptions()
+		if want == 504 {
+			o.Timeout = 300 * time.Millisecond
+		}
+		e := startEdge(t, o, untimedDials{newBalancer(t, l.url)})
+		c := dialRaw(t, e)
+		res := c.roundTrip("DESCRIBE", e.url+"/cam")
+		if res.Code != want {
+			t.Errorf("%s: DESCRIBE: status %d, want %d", what, res.Code, want)
+		}
 		if want >= 503 && res.Header.Get("Retry-After") == "" {
 			t.Errorf("%s: no Retry-After", what)
 		}

@@ -18,10 +18,6 @@ import (
 // asked for others.
 func TestDeadSourceIsNotBlamedOnPeer(t *testing.T) {
 	t.Parallel()
-	proxytest.Tries(t, 3, deadCameraBehindAnEdge) // a feed has a second to say goodbye
-}
-
-func deadCameraBehindAnEdge(t testing.TB) {
 	origin := edgetest.Origin(t, origintest.Options{})
 	o := edgeOptions()
 	o.Wait = 500 * time.Millisecond

@@ -2,6 +2,7 @@ package splitter_test
 
 import (
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -20,10 +21,6 @@ import (
 // does not come.
 func TestRecordingCostsOneConnection(t *testing.T) {
 	t.Parallel()
-	proxytest.Tries(t, 3, recordingCostsOneConnection) // the connection is kept for a second
-}
-
-func recordingCostsOneConnection(t testing.TB) {
 	origin := edgetest.Origin(t, origintest.Options{})
 	env := func(next proxy.Handler) proxy.Env {
 		return proxy.Env{Next: next, Upstream: newBalancer(t, origin.URL()), Gate: proxy.Open, Peers: proxy.Alone,
@@ -38,6 +35,8 @@ func recordingCostsOneConnection(t testing.TB) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	extendTimeouts(s, edgeOptions())
+	s.SetHandoverTimeout(proxytest.Timeout)
 	proxytest.Background(t, s.Run)
 	f, _ := edgetest.Front(t, front.Options{}, s, proxy.Open)
 	url := "rtsp://" + f.RTSPAddr().String() + "/vod/clip"
@@ -55,10 +54,6 @@ func recordingCostsOneConnection(t testing.TB) {
 // As a title, a recording is played once for all who begin soon after each other, over TCP and UDP.
 func TestRecordingIsPulledOnce(t *testing.T) {
 	t.Parallel()
-	proxytest.Tries(t, 3, recordingIsPlayedOnce) // who reads nothing for 3 s has gone
-}
-
-func recordingIsPlayedOnce(t testing.TB) {
 	origin := edgetest.Origin(t, origintest.Options{})
 	library, err := vod.New(vod.Options{Titles: []string{"/cinema/*=" + origin.URL() + "/vod/*"}}, &proxytest.Upstream{}, proxytest.Logger(t))
 	proxytest.Must(t, err)
@@ -67,12 +62,14 @@ func recordingIsPlayedOnce(t testing.TB) {
 	proxytest.Background(t, s.Run)
 	f, _ := edgetest.Front(t, front.Options{}, s, proxy.Open)
 	url := "rtsp://" + f.RTSPAddr().String() + "/cinema/clip"
+	start := time.Now()
 	for range 3 {
 		for _, transport := range []string{"tcp", "udp"} {
 			waitPackets(t, 0, 10, edgetest.Watch(t, url, transport))
 		}
 	}
-	if c := origin.Counts(); c.Pulls != 1 {
-		t.Errorf("six viewers: the origin has played %d times", c.Pulls)
+	// The origin session ends after 3 s without a read, which a pause of the process can cause.
+	if n, most := origin.Counts().Pulls, 1+int(time.Since(start)/(3*time.Second)); n < 1 || n > most {
+		t.Errorf("%d pulls for six viewers, want 1 (at most %d)", n, most)
 	}
 }

@@ -3,8 +3,8 @@ package splitter_test
 import (
 	"bytes"
 	"encoding/binary"
-	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/pion/rtcp"
@@ -13,7 +13,6 @@ import (
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
 	"weir/proxy/rtp"
-	"weir/proxy/rtspclient"
 	"weir/proxy/wire"
 	"weir/splitter"
 )
@@ -36,10 +35,6 @@ func cnameOf(t testing.TB, compound []byte) string {
 // their connection closes, and all reports of a feed give one name.
 func TestByeWhenFeedEnds(t *testing.T) {
 	t.Parallel()
-	proxytest.Tries(t, 3, goodbye) // viewers have a second for the last word
-}
-
-func goodbye(t testing.TB) {
 	origin := edgetest.Origin(t, origintest.Options{Live: []string{"/live/other"}})
 	o := edgeOptions()
 	o.Wait = 100 * time.Millisecond
@@ -192,31 +187,18 @@ func TestSenderReports(t *testing.T) {
 	}
 }
 
-// The very first viewer has his reports soon after PLAY: before three seconds of pictures.
-// In made-up time it is one, see package splitter's TestSenderReports.
+// The first viewer gets sender reports within a second of PLAY, even if the origin sends none.
 func TestFirstSenderReports(t *testing.T) {
 	t.Parallel()
-	proxytest.Tries(t, 3, firstSenderReports) // an origin that has paused sends seconds at once
-}
-
-func firstSenderReports(t testing.TB) {
-	origin := edgetest.Origin(t, origintest.Options{})
-	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
-	var frames, before atomic.Int64
-	w, err := edgetest.Open(rtspclient.Options{URL: e.url + clockPath, OnPacket: func(track int, p []byte) {
-		if track == 0 && rtp.Marker(p) {
-			frames.Add(1)
+	synctest.Test(t, func(t *testing.T) {
+		w := startPipeEdge(t, newPipeCamera(t)).watch(t, "/cam")
+		time.Sleep(time.Second)
+		synctest.Wait()
+		if n := len(w.Reports()); n < 2 {
+			t.Fatalf("%d sender reports in the first second, want one for each track", n)
 		}
-	}, OnRTCP: func(int, []byte) { before.CompareAndSwap(0, 1+frames.Load()) }})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer w.Leave()
-	proxytest.WaitFor(t, "reports of both tracks", func() bool { return len(w.Reports()) >= 2 })
-	if n := before.Load() - 1; n > 3*25 {
-		t.Errorf("%d pictures came before the first report", n)
-	}
-	checkTrackSync(t, w, w)
+		checkTrackSync(t, w, w)
+	})
 }
 
 // related checks that a viewer's reports put packets of both tracks that came together at

@@ -94,8 +94,8 @@ func TestSingleTrackNeedsNoControlURL(t *testing.T) {
 		if res := c.roundTrip("PLAY", e.url+"/live/video"+end, id); res.Code != 200 {
 			t.Errorf("%q: PLAY answered %d", end, res.Code)
 		}
-		if frames, others := countFrames(c.In, 5); frames[0] < 4 && frames[6] == 0 {
-			t.Errorf("%q: frames %v, others %v", end, frames, others)
+		if frames, _ := countFrames(c.In, 10); frames[0] < 7 || frames[0]+frames[1] != 10 {
+			t.Errorf("%q: frames by channel %v, want RTP on 0 and RTCP on 1", end, frames)
 		}
 	}
 }

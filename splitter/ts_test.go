@@ -6,9 +6,9 @@ import (
 	"io"
 	"net/http"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"weir/proxy"
 	"weir/proxy/proxytest"
 	"weir/proxy/sdp"
 	"weir/splitter/mpegts"
@@ -83,30 +83,34 @@ func (l *timeline) position(track int) time.Duration {
 // A player goes on when the origin has been gone: the same answer goes on, and so does its time, for pictures and sound alike.
 func TestTSContinuesAfterOriginRestart(t *testing.T) {
 	t.Parallel()
-	proxytest.Tries(t, 3, transportStreamGoesOn) // a pause between the first packets of two tracks moves them apart
-}
-
-func transportStreamGoesOn(t testing.TB) {
-	_, url, origin := startHTTPEdge(t, edgeOptions(), &fileMode{}, proxy.Open)
-	res, b := readStream(t, url+clockPath+".ts", 400*188)
-	l := &timeline{}
-	d := mpegts.NewDemuxer(l)
-	proxytest.Must(t, d.Demux(b))
-	began, before := time.Now(), l.position(0)
-	origin.Die()
-	proxytest.Must(t, origin.Revive())
-	for l.position(0) < before+3*time.Second || l.position(1) < before+3*time.Second {
-		_, err := io.ReadFull(res.Body, b[:188])
-		proxytest.Must(t, err)
-		proxytest.Must(t, d.Demux(b[:188]))
-	}
-	if l.epochs != 1 {
-		t.Errorf("the clock of the stream has jumped %d times", l.epochs-1)
-	}
-	if took := time.Since(began); l.position(0)-before > took+5*time.Second {
-		t.Errorf("%v of pictures came in %v", l.position(0)-before, took)
-	}
-	if off := l.position(0) - l.position(1); off.Abs() > time.Second {
-		t.Errorf("pictures and sound are %v apart", off)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		camera := newPipeCamera(t)
+		body, l := startPipeEdge(t, camera).get(t, "/cam.ts").Body, &timeline{}
+		d, packet := mpegts.NewDemuxer(l), make([]byte, 188)
+		read := func() {
+			_, err := io.ReadFull(body, packet)
+			proxytest.Must(t, err)
+			proxytest.Must(t, d.Demux(packet))
+		}
+		for range 400 {
+			read()
+		}
+		start, before := time.Now(), l.position(0)
+		camera.restart()
+		for l.position(0) < before+3*time.Second || l.position(1) < before+3*time.Second {
+			read()
+		}
+		if n := camera.Dials(); n != 2 {
+			t.Errorf("%d connections to the origin, want 2", n)
+		}
+		if l.epochs != 1 {
+			t.Errorf("%d timestamp discontinuities, want none", l.epochs-1)
+		}
+		if took := time.Since(start); (l.position(0) - before - took).Abs() > time.Second {
+			t.Errorf("%v of video arrived in %v", l.position(0)-before, took)
+		}
+		if skew := l.position(0) - l.position(1); skew.Abs() > time.Second {
+			t.Errorf("video and audio are %v apart", skew)
+		}
+	})
 }

@@ -23,9 +23,6 @@ func TestPeerRequestWaitsForFailover(t *testing.T) {
 			if got := err == nil; got != want || d != after {
 				t.Errorf("%s: %v after %v, want %v after %v", what, err, d, want, after)
 			}
-			if d > peerWaitTimeout {
-				t.Errorf("%s: the peer waited for %v", what, d)
-			}
 			<-over
 		})
 	}

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+	"time"
 
 	"weir/proxy/proxytest"
 	"weir/proxy/rtp"
@@ -25,6 +26,7 @@ func TestProbationPackets(t *testing.T) {
 		b.AddRTP(append([]byte{0x80, 0xe0, 0, seq, 0, 0, 0, 1, 0, 0, 0, 2}, "picture"...), to, netip.Addr{})
 	}
 	b.Send()
+	proxytest.Must(t, player.SetReadDeadline(time.Now().Add(proxytest.Timeout)))
 	for seq := uint16(0xfffe); seq != 3; seq++ {
 		pkt := make([]byte, 2048)
 		n, err := player.Read(pkt)

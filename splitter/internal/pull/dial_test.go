@@ -10,6 +10,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
+	"weir/splitter/internal/live"
 )
 
 // Another edge is held for bad when it does not answer in its time, not when nobody waits any more.
@@ -84,5 +85,22 @@ func TestRedirect(t *testing.T) {
 			t.Errorf("origins %q are asked for, want %q", asked, want)
 		}
 		o.close()
+	})
+}
+
+// An edge whose feed is away refuses a peer before that peer's DESCRIBE times out and counts as a failure of the edge.
+func TestPeerIsRefusedWithinPeerTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := newFakeOrigin()
+		t.Cleanup(o.close)
+		n := newNode(t, testOptions{}, o.upstream())
+		n.open(t, "/cam").addViewer()
+		o.kill(true)
+		synctest.Wait()
+		start := time.Now()
+		_, err := n.OpenFor(t.Context(), &proxy.Viewer{Peer: true}, live.Key{Path: "/cam"})
+		if took := time.Since(start); err == nil || took >= defaultPeerTimeout {
+			t.Errorf("OpenFor = %v after %v, want a refusal within %v", err, took, defaultPeerTimeout)
+		}
 	})
 }

@@ -259,7 +259,10 @@ func TestOpen(t *testing.T) {
 			if !check(f.err) || f.err != nil && f.State() != live.Ended {
 				t.Errorf("%s: %v, the feed is %s", what, f.err, f.State())
 			}
-			f.WaitEnded(t.Context()) // without viewers
+			time.Sleep(live.DefaultJoinGrace)
+			if synctest.Wait(); f.State() != live.Ended {
+				t.Errorf("%s: the feed is %s after the join grace, want ended", what, f.State())
+			}
 		})
 	}
 	is := func(want proxy.Reason) func(error) bool {

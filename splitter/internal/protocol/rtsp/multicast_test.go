@@ -121,10 +121,12 @@ func TestByeAfterGroupHasClosed(t *testing.T) {
 	if code := newMulticastClient(t, f).roundTrip(multicastSetup).Code; code != 200 {
 		t.Fatalf("SETUP: %d", code)
 	}
-	for _, s := range f.s.sessions() {
-		s.setState(statePlaying)
-		f.group.leave(s)
-		s.sendBye(time.Now())
+	s := f.s.sessions()[0]
+	s.setState(statePlaying)
+	f.group.leave(s)
+	s.sendBye(time.Now())
+	if st := f.group.status(); st != nil || s.isPlaying() {
+		t.Errorf("after BYE: group %+v, playing %v; want neither", st, s.isPlaying())
 	}
 }
 

@@ -1,9 +1,14 @@
 package rtsp
 
 import (
+	"errors"
+	"fmt"
+	"io"
 	"testing"
 
+	"weir/proxy"
 	"weir/proxy/rtspclient"
+	"weir/proxy/wire"
 	"weir/splitter/internal/live"
 )
 
@@ -22,4 +27,26 @@ func TestKeepaliveErrorResponses(t *testing.T) {
 	f(503, false, false)
 	f(503, true, true) // it drains
 	f(501, true, false)
+}
+
+func TestClassify(t *testing.T) {
+	f := func(err error, want proxy.Reason, isRemote bool) {
+		t.Helper()
+		e, ok := errors.AsType[*live.SourceError](classify(fmt.Errorf("describe: %w", err)))
+		if !ok || e.Reason != want || e.IsRemote != isRemote || !errors.Is(e, err) {
+			t.Errorf("classify(%v) = %+v, want %s with IsRemote %v", err, e, want, isRemote)
+		}
+	}
+	for code, want := range map[int]proxy.Reason{
+		404: proxy.NotFound, 410: proxy.NotFound, 401: proxy.OriginRefused, 403: proxy.OriginRefused,
+		453: proxy.OriginDown, 503: proxy.OriginDown, 500: proxy.OriginBad, 302: proxy.OriginBad,
+	} {
+		f(&rtspclient.StatusError{Code: code}, want, true)
+	}
+	f(rtspclient.ErrBye, proxy.OriginDown, true)
+	f(rtspclient.ErrBadResponse, proxy.OriginBad, false)
+	f(wire.ErrMalformed, proxy.OriginBad, false)
+	if _, ok := errors.AsType[*live.SourceError](classify(io.EOF)); ok || classify(nil) != nil {
+		t.Error("classify wraps a network error or nil")
+	}
 }

@@ -120,14 +120,19 @@ func TestSetUpAfterPause(t *testing.T) {
 	t.Parallel()
 	r := newUDPFixture(t, "127.0.0.1:0")
 	r.cam.SendFrame(true, 20, time.Now())
-	_, media := listenLoopback(t)
+	audio, media := listenLoopback(t)
 	_, reports := listenLoopback(t)
 	for range 200 {
 		r.play()
 		r.session.stop(statePaused)
 		r.session.udp.setUp(1, media, reports)
 	}
+	r.play()
 	r.waitPacer(t)
+	r.cam.SendAudio(time.Now())
+	if readDatagram(audio) == nil {
+		t.Error("no audio arrives at the port of the last SETUP")
+	}
 }
 
 // Reports go to the RTCP port: first those that relate the tracks, then those of

@@ -299,8 +299,12 @@ func TestVODDoesNotWaitForLiveLookup(t *testing.T) {
 		}
 		go c.cfg.Feeds.Open(t.Context(), live.Key{Path: "/film"}) //nolint:errcheck // there is none
 		synctest.Wait()
+		start := time.Now()
 		p := c.newPlayer(t, "")
 		p.play("npt=5-")
+		if took := time.Since(start); took > 0 {
+			t.Errorf("playback started after %v, want at once", took)
+		}
 		p.watch(time.Second)
 	})
 }

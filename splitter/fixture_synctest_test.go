@@ -1,0 +1,140 @@
+package splitter_test
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/rtp"
+	"weir/proxy/rtspclient"
+	"weir/proxy/sdp"
+	"weir/proxy/wire"
+	"weir/splitter/internal/live/livetest"
+	"weir/splitter/mpegts"
+)
+
+// A pipeEdge is a splitter whose origins and viewers use in-memory connections, so that it can run under synctest.
+type pipeEdge struct {
+	*edge
+	client *http.Client
+}
+
+func startPipeEdge(t *testing.T, up proxy.Upstream) pipeEdge {
+	o := edgeOptions()
+	o.UDP = ""
+	e := newUnstartedEdge(t, o, proxy.Env{Next: &fileMode{}, Upstream: up, Gate: proxy.Open, Peers: proxy.Alone})
+	proxytest.Background(t, e.Run)
+	transport := &http.Transport{DialContext: servePipes(t, e).DialContext, DisableKeepAlives: true}
+	return pipeEdge{e, &http.Client{Transport: transport}}
+}
+
+// servePipes serves HTTP on in-memory connections until the test ends.
+func servePipes(t *testing.T, h http.Handler) *proxytest.PipeListener {
+	l, server := proxytest.NewPipeListener(), &http.Server{Handler: h}
+	go server.Serve(l) //nolint:errcheck // it returns after Close
+	t.Cleanup(func() { server.Close() })
+	return l
+}
+
+// get requests a path. The body stays open until the test ends.
+func (e pipeEdge) get(t *testing.T, path string) *http.Response {
+	t.Helper()
+	res, err := e.client.Get("http://edge" + path)
+	proxytest.Must(t, err)
+	t.Cleanup(func() { res.Body.Close() })
+	if res.StatusCode != http.StatusOK {
+		t.Fatalf("GET %s: %s", path, res.Status)
+	}
+	return res
+}
+
+// watch starts an RTSP viewer of a path.
+func (e pipeEdge) watch(t *testing.T, path string) *edgetest.Watcher {
+	t.Helper()
+	client, server := net.Pipe()
+	o := rtspclient.Options{URL: "rtsp://edge" + path, Conn: client}
+	first := &wire.Request{Method: "OPTIONS", URL: o.URL}
+	proxytest.Go(t, func(ctx context.Context) {
+		e.ServeRTSP(ctx, proxy.NewRTSPConn(tcpAddrConn{server}, first, &proxy.Viewer{Path: path}, nil, nil))
+	})
+	w, err := edgetest.Open(o)
+	proxytest.Must(t, err)
+	t.Cleanup(w.Leave)
+	return w
+}
+
+// A tcpAddrConn is a pipe with a TCP remote address.
+type tcpAddrConn struct{ net.Conn }
+
+func (tcpAddrConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 1} }
+
+// A pipeCamera is an upstream that plays the 8-second test clip to each connection in real time, over pipes. It sends
+// no RTCP.
+type pipeCamera struct {
+	proxytest.Upstream
+	desc    *sdp.Session
+	start   []uint32 // RTP timestamp of the clip's start, by track
+	packets []timedPacket
+
+	mu   sync.Mutex
+	conn net.Conn // the newest one
+}
+
+type timedPacket struct {
+	at    time.Duration
+	frame []byte // interleaved
+}
+
+func newPipeCamera(t *testing.T) *pipeCamera {
+	c := &pipeCamera{}
+	proxytest.Must(t, mpegts.NewDemuxer(c).Demux(livetest.Clip(t)))
+	slices.SortStableFunc(c.packets, func(a, b timedPacket) int { return cmp.Compare(a.at, b.at) })
+	origin := &scriptedOrigin{sdp: string(c.desc.ForViewers()), play: c.play}
+	t.Cleanup(origin.wg.Wait)
+	c.DialFunc = func(_ context.Context, w proxy.DialRequest) (*proxy.Link, error) {
+		client, server := net.Pipe()
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.conn = server
+		origin.wg.Go(func() { origin.serve(server) })
+		u := &url.URL{Scheme: "rtsp", Host: "camera", Path: w.Path}
+		return &proxy.Link{Conn: client, URL: u, Origin: "camera", Fail: func(error) {}}, nil
+	}
+	return c
+}
+
+// Begin implements mpegts.Sink.
+func (c *pipeCamera) Begin(s *sdp.Session, at []uint32) { c.desc, c.start = s, at }
+
+// Packet implements mpegts.Sink.
+func (c *pipeCamera) Packet(track int, pkt []byte) {
+	ticks := time.Duration(int32(rtp.Timestamp(pkt) - c.start[track]))
+	frame := append([]byte{'$', byte(2 * track), byte(len(pkt) >> 8), byte(len(pkt))}, pkt...)
+	c.packets = append(c.packets, timedPacket{ticks * time.Second / time.Duration(c.desc.Media[track].ClockRate), frame})
+}
+
+func (c *pipeCamera) play(conn net.Conn) {
+	start := time.Now().Add(-c.packets[0].at)
+	for _, p := range c.packets {
+		time.Sleep(time.Until(start.Add(p.at)))
+		if _, err := conn.Write(p.frame); err != nil {
+			return
+		}
+	}
+}
+
+// restart closes the current connection. The next one plays the clip from its start.
+func (c *pipeCamera) restart() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.conn.Close()
+}
