@@ -12,8 +12,7 @@ import (
 	"weir/proxy/proxytest/edgetest"
 )
 
-// A source that is always to be pulled is there before the first viewer, and comes
-// back by itself.
+// An #always source is pulled before the first viewer, and again after the origin restarts.
 func TestAlwaysSourceIsPulledWithoutViewers(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
@@ -24,17 +23,17 @@ func TestAlwaysSourceIsPulledWithoutViewers(t *testing.T) {
 	}
 	up := passthrough.NewBalancer(*o, prometheus.NewRegistry(), proxytest.Logger(t))
 	opt := edgeOptions()
-	opt.Wait = 0 // it ends with its source
+	opt.Wait = 0 // the feed ends with its source
 	e := startEdge(t, opt, up)
 	pulls := func(n int) func() bool { return func() bool { return origin.Counts().Pulls == n } }
-	proxytest.WaitFor(t, "pulled unasked", pulls(1))
+	proxytest.WaitFor(t, "a pull without viewers", pulls(1))
 	origin.Die()
 	if err := origin.Revive(); err != nil {
 		t.Fatal(err)
 	}
-	proxytest.WaitFor(t, "pulled again unasked", pulls(2))
+	proxytest.WaitFor(t, "a second pull without viewers", pulls(2))
 	openViewers(t, 1, e.url+"/cam", "tcp")
 	if n := origin.Counts().Pulls; n != 2 {
-		t.Errorf("%d pulls, want the viewer to join the second", n)
+		t.Errorf("%d pulls, want 2: the viewer must join the running one", n)
 	}
 }

@@ -12,13 +12,13 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// The sound of a camera plays in radios: all of them get the same frames, for one pull, and are viewers like others.
+// A camera's audio is served as an AAC stream. All listeners get the same frames from one pull, and count as viewers.
 func TestAudioStreamOfCamera(t *testing.T) {
 	t.Parallel()
 	gate := &proxytest.Gate{}
 	e, url, origin := startHTTPEdge(t, edgeOptions(), &fileMode{content: map[string]string{"/podcast.mp3": "a file"}}, gate)
 	first, all := readStream(t, url+clockPath+".aac", 1)
-	firstViewerHas := func(some []byte) bool { // whoever comes later may begin later
+	firstViewerHas := func(some []byte) bool { // a later viewer may start at a later frame
 		for more := make([]byte, 1000); len(all) < 10_000_000; all = append(all, more...) {
 			if bytes.Contains(all, some) {
 				return true
@@ -34,10 +34,10 @@ func TestAudioStreamOfCamera(t *testing.T) {
 			t.Fatalf("%v, %v", got, res.TransferEncoding)
 		}
 		if !bytes.HasPrefix(b, []byte{0xff, 0xf1}) {
-			t.Fatalf("begins with % x", b[:4])
+			t.Fatalf("the stream starts with % x, want an ADTS header", b[:4])
 		}
 		if !firstViewerHas(b[:500]) {
-			t.Error("a viewer gets other frames than the first one")
+			t.Error("a viewer's frames differ from the first viewer's")
 		}
 	}
 	if n := origin.Counts().Pulls; n != 1 {
@@ -46,26 +46,26 @@ func TestAudioStreamOfCamera(t *testing.T) {
 	if n := e.feedStatus(clockPath).Watching; n != 11 {
 		t.Errorf("the status has %d viewers, want 11", n)
 	}
-	proxytest.WaitFor(t, "what the viewers have got is counted", func() bool { return e.feedStatus(clockPath).Viewers[0].SentBytes >= 3000 })
+	proxytest.WaitFor(t, "the bytes sent are counted", func() bool { return e.feedStatus(clockPath).Viewers[0].SentBytes >= 3000 })
 	if res, _ := readStream(t, url+clockPath+".mp3", 1); res.StatusCode != http.StatusUnsupportedMediaType {
-		t.Errorf("MP3 of a camera that has none: %s", res.Status)
+		t.Errorf("MP3 of a stream without MP3: %s, want 415", res.Status)
 	}
 	if _, b := readStream(t, url+"/podcast.mp3", 6); string(b) != "a file" {
-		t.Errorf("what an origin has of that name: %q", b)
+		t.Errorf("got %q, want the origin's file", b)
 	}
 	if res, _ := readStream(t, url+"/nothing.mp3", 1); res.StatusCode != http.StatusNotFound {
-		t.Errorf("what nobody has: %s", res.Status)
+		t.Errorf("unknown path: %s, want 404", res.Status)
 	}
 }
 
-// An old radio speaks HTTP/1.0, and knows fields of ICY in lower case only.
+// Old radios use HTTP/1.0, and recognize only lowercase ICY headers.
 func TestHTTP10RadioClient(t *testing.T) {
 	t.Parallel()
 	_, url, _ := startHTTPEdge(t, edgeOptions(), &fileMode{}, &proxytest.Gate{})
 	c, err := net.Dial("tcp", strings.TrimPrefix(url, "http://"))
 	proxytest.Must(t, err)
 	defer c.Close()
-	c.SetDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // it is a test
+	c.SetDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read reports it
 	_, err = io.WriteString(c, "GET "+clockPath+".aac HTTP/1.0\r\nicy-metadata:1\r\n\r\n")
 	proxytest.Must(t, err)
 	b := make([]byte, 3000)

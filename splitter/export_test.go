@@ -6,25 +6,26 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// SetOrphanGrace is for tests that cannot wait. It holds for who gives a word from here on.
+// SetOrphanTimeout sets how long a UDP session outlives its connection. It applies to each session from its next
+// request or RTCP packet.
 func (s *Splitter) SetOrphanTimeout(d time.Duration) { s.servers.RTSP.Sessions.SetOrphanTimeout(d) }
 
-// SetOriginPatience is for tests on machines that are slower than an origin may be. It comes before the first request.
+// SetFileTimeout sets how long a live request waits for an HTTP origin's file. Call it before the first request.
 func (s *Splitter) SetFileTimeout(d time.Duration) { s.env.Router.FileTimeout = d }
 
-// SetEdgePatience is for tests on machines that are slower than another edge may be. It comes before the first request.
+// SetPeerTimeout sets how long a peer may take to describe a stream. Call it before the first request.
 func (s *Splitter) SetPeerTimeout(d time.Duration) { s.puller.PeerTimeout = d }
 
-// SetJoinTime is for tests on machines where viewers are slow to join what they have asked about. It comes before the first request.
+// SetJoinGrace sets how long a feed waits for the SETUP after a DESCRIBE. Call it before the first request.
 func (s *Splitter) SetJoinGrace(d time.Duration) { s.env.Feeds.JoinGrace = d }
 
-// SetDecoderPatience is for tests on machines that are slower than a decoder may be. It comes before the first request.
+// SetDecoderTimeout sets how long the snapshot decoder may run. Call it before the first request.
 func (s *Splitter) SetDecoderTimeout(d time.Duration) { s.env.Decoder.Patience = d }
 
-// Orphans is how many sessions have lost their connection.
+// Orphans returns the number of RTSP sessions without a connection.
 func (s *Splitter) Orphans() int { return s.servers.RTSP.Sessions.Orphans() }
 
-// TakenApart reports whether a feed is a transport stream whose pictures and sound somebody wants apart.
+// IsDemuxing reports whether the MPEG-TS feed at path is being demuxed.
 func (s *Splitter) IsDemuxing(path string) bool {
 	return s.env.Feeds.Active(live.Key{Path: path}).IsDemuxing()
 }

@@ -13,8 +13,8 @@ import (
 	"weir/proxy/rtspclient"
 )
 
-// The origin of a feed dies and there is another: nobody is disconnected, and every track
-// goes on. How soon is asserted in made-up time, by TestReopen and TestMuteOrigins.
+// When a feed's origin dies, its viewers continue from another origin on all tracks. pull.TestReconnectChoosesOrigin
+// and pull.TestUnresponsiveOrigins check how soon.
 func TestFailoverWhenOriginDies(t *testing.T) {
 	t.Parallel()
 	for _, transport := range []string{"tcp", "udp"} {
@@ -34,7 +34,7 @@ func TestFailoverWhenOriginDies(t *testing.T) {
 			edgetest.WaitForPackets(t, watchers, 0, 40)
 			edgetest.WaitForPackets(t, watchers, 1, 10)
 			if n, all := origins[1-in].Counts().Pulls, e.feedStatus(clockPath).Pulls; n > int(all) {
-				t.Errorf("%d pulls from the other origin, the feed knows of %d", n, all)
+				t.Errorf("%d pulls at the other origin, but the feed counts %d", n, all)
 			}
 			for _, w := range watchers {
 				if err := w.Err(); err != nil {
@@ -48,8 +48,8 @@ func TestFailoverWhenOriginDies(t *testing.T) {
 	}
 }
 
-// An origin stops without a word, as one does whose machine hangs: viewers go on with
-// another one. Where there is none, it is waited for.
+// When an origin hangs without closing its connection, viewers continue from another one. An edge with no alternative
+// keeps its connection and waits.
 func TestFailoverWhenOriginStalls(t *testing.T) {
 	t.Parallel()
 	proxytest.Slow(t)
@@ -63,7 +63,7 @@ func TestFailoverWhenOriginStalls(t *testing.T) {
 	}
 	alone := startEdge(t, edgeOptions(), newBalancer(t, left.URL()))
 	waiting := edgetest.Watch(t, alone.url+clockPath, "tcp")
-	waitPackets(t, 0, 100, waiting) // for so long that pauses are known
+	waitPackets(t, 0, 100, waiting) // long enough to learn the usual gaps
 	left.Mute(true)
 	left.Stall(true)
 	proxytest.WaitFor(t, "a pull from the other origin", func() bool { return other.Counts().Playing > 0 })
@@ -78,12 +78,12 @@ func TestFailoverWhenOriginStalls(t *testing.T) {
 	left.Stall(false)
 	waitPackets(t, 0, 20, waiting)
 	if f := alone.feedStatus(clockPath); f.Pulls != 1 {
-		t.Errorf("the edge with one origin has pulled %d times, want 1", f.Pulls)
+		t.Errorf("the edge with one origin pulled %d times, want 1", f.Pulls)
 	}
 }
 
-// An origin takes connections and ends them, as a proxy does whose server is gone: the
-// other one is asked at once, and viewers notice neither before the first packet nor later.
+// An origin that accepts and closes connections, like a proxy without a backend, is skipped without an error for the
+// viewer.
 func TestFailoverWhenOriginHangsUp(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -106,15 +106,15 @@ func TestFailoverWhenOriginHangsUp(t *testing.T) {
 	o := edgeOptions()
 	o.Linger = time.Millisecond
 	e := startEdge(t, o, newBalancer(t, "rtsp://"+l.Addr().String(), good.URL()))
-	for try := 0; dials.Load() == 0; try++ { // which one is asked first is drawn
+	for try := 0; dials.Load() == 0; try++ { // the balancer picks the first origin at random
 		if try > 100 {
-			t.Fatal("the bad origin is never asked")
+			t.Fatal("the failing origin is never tried")
 		}
 		w, err := edgetest.Open(rtspclient.Options{URL: e.url + clockPath})
 		if err != nil {
-			t.Fatalf("the viewer is told of it: %v", err)
+			t.Fatalf("the viewer sees the failure: %v", err)
 		}
 		w.Leave()
-		proxytest.WaitFor(t, "the feed's end", func() bool { return good.Counts().Playing == 0 })
+		proxytest.WaitFor(t, "the end of the feed", func() bool { return good.Counts().Playing == 0 })
 	}
 }

@@ -16,10 +16,10 @@ import (
 	"weir/splitter"
 )
 
-// A files is the next rung, with what an HTTP origin has.
+// A fileMode is a next mode that stands in for an HTTP origin with fixed files.
 type fileMode struct {
 	content map[string]string
-	hangs   bool // the origin does not answer
+	hangs   bool // never respond
 	delay   time.Duration
 
 	mu        sync.Mutex
@@ -47,7 +47,7 @@ func (f *fileMode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "the origin has no such file", http.StatusNotFound)
 		return
 	}
-	io.WriteString(w, text) //nolint:errcheck // the test sees it
+	io.WriteString(w, text) //nolint:errcheck // the client reports it
 }
 
 func (f *fileMode) count(path string) (n int) {
@@ -61,7 +61,7 @@ func (f *fileMode) count(path string) (n int) {
 	return n
 }
 
-// newWeb runs an edge for HTTP until the test ends, with another rung behind it.
+// startHTTPEdge runs an origin and an edge with an HTTP front until the test ends.
 func startHTTPEdge(t testing.TB, o splitter.Options, next proxy.Handler, gate proxy.Admitter) (e *edge, url string, origin *origintest.Origin) {
 	t.Helper()
 	origin = edgetest.Origin(t, origintest.Options{})
@@ -76,7 +76,7 @@ func startHTTPEdge(t testing.TB, o splitter.Options, next proxy.Handler, gate pr
 	return e, "http://" + f.HTTPAddr().String(), origin
 }
 
-// get asks as a browser does for a page. The body is open until the test ends.
+// get sends a GET with a browser's Accept header. The body stays open until the test ends.
 func get(t testing.TB, url string) *http.Response {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
@@ -95,7 +95,8 @@ func readBody(t testing.TB, res *http.Response) string {
 	return string(b)
 }
 
-// hear gets so many bytes of an endless answer, whose body is open until the test ends.
+// readStream sends a GET with the given header names and values. If the status is 200, it reads n bytes of the body,
+// which stays open until the test ends.
 func readStream(t testing.TB, url string, n int, headers ...string) (*http.Response, []byte) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)

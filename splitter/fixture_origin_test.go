@@ -21,14 +21,14 @@ import (
 	"weir/proxy/wire"
 )
 
-// A liar is an origin over TCP that answers as it is told.
+// A scriptedOrigin is a minimal RTSP server for interleaved media, whose responses a test can replace.
 type scriptedOrigin struct {
 	url      string
 	sdp      string
-	override func(req *wire.Request) []byte // instead of what is right, if not nil and not returning nil
-	play     func(c net.Conn)               // after PLAY's answer, until the connection ends
-	greeting string                         // written before anything is asked
-	hangUp   bool                           // and close
+	override func(req *wire.Request) []byte // optional; a non-nil result replaces the default response
+	play     func(c net.Conn)               // optional; writes media after the PLAY response
+	greeting string                         // written before the first request
+	hangUp   bool                           // close after the greeting
 
 	mu    sync.Mutex
 	conns []net.Conn
@@ -38,7 +38,7 @@ type scriptedOrigin struct {
 const videoSDP = "v=0\r\no=- 0 0 IN IP4 127.0.0.1\r\ns=-\r\nt=0 0\r\n" +
 	"m=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\na=fmtp:96 packetization-mode=1\r\na=control:0\r\n"
 
-// run serves until the test ends.
+// start serves on a loopback port until the test ends.
 func (l *scriptedOrigin) start(t testing.TB) *scriptedOrigin {
 	t.Helper()
 	if l.sdp == "" {
@@ -76,7 +76,7 @@ func (l *scriptedOrigin) start(t testing.TB) *scriptedOrigin {
 func (l *scriptedOrigin) serve(c net.Conn) {
 	defer c.Close()
 	if l.greeting != "" { // on a pipe, even an empty write blocks
-		c.Write([]byte(l.greeting)) //nolint:errcheck // the edge may have gone
+		c.Write([]byte(l.greeting)) //nolint:errcheck // the edge may have disconnected
 	}
 	if l.hangUp {
 		return
@@ -107,7 +107,7 @@ func (l *scriptedOrigin) serve(c net.Conn) {
 	}
 }
 
-// right is the answer that the liar gives where it does not lie.
+// defaultResponse returns a valid response to req.
 func (l *scriptedOrigin) defaultResponse(req *wire.Request) []byte {
 	head := "RTSP/1.0 200 OK\r\nCSeq: " + req.Header.Get("CSeq") + "\r\n"
 	switch req.Method {
@@ -129,7 +129,7 @@ func requestedChannels(req *wire.Request) string {
 	return ch
 }
 
-// lie answers one method with something else.
+// respondTo returns an override that responds to method with the given text, in which CSEQ stands for the CSeq.
 func respondTo(method, what string) func(*wire.Request) []byte {
 	return func(req *wire.Request) []byte {
 		if req.Method != method {
@@ -139,7 +139,7 @@ func respondTo(method, what string) func(*wire.Request) []byte {
 	}
 }
 
-// frameOf is an interleaved frame of RTP.
+// interleavedRTP returns an interleaved frame with one RTP packet, whose marker bit is set.
 func interleavedRTP(channel, payloadType byte, seq uint16, payload []byte) []byte {
 	b := []byte{'$', channel}
 	b = binary.BigEndian.AppendUint16(b, uint16(12+len(payload)))
@@ -150,7 +150,7 @@ func interleavedRTP(channel, payloadType byte, seq uint16, payload []byte) []byt
 	return append(b, payload...)
 }
 
-// every writes what next returns, 25 times a second, until the connection ends.
+// writeAt25Hz returns a play function that writes the results of next until the connection fails.
 func writeAt25Hz(next func(n uint16) []byte) func(net.Conn) {
 	return func(c net.Conn) {
 		tick := time.NewTicker(40 * time.Millisecond)
@@ -164,7 +164,7 @@ func writeAt25Hz(next func(n uint16) []byte) func(net.Conn) {
 	}
 }
 
-// selfSigned makes a server's certificate, and what a client needs to trust it.
+// selfSignedTLS returns a server configuration with a new certificate, and a client configuration that trusts it.
 func selfSignedTLS(t testing.TB) (server, client *tls.Config) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

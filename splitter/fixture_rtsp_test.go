@@ -14,12 +14,13 @@ import (
 	"weir/proxy/wire"
 )
 
-// request is an RTSP request in text.
+// formatRequest returns an RTSP request with the given header lines.
 func formatRequest(method, url string, header ...string) string {
 	return method + " " + url + " RTSP/1.0\r\n" + strings.Join(append(header, "", ""), "\r\n")
 }
 
-// answers reads n answers, fewer if the connection ends: "200 OK" and the fields.
+// readResponses reads n responses, each as its status, headers and body. If the connection ends first, the last element
+// is "end: " and the error.
 func readResponses(r io.Reader, n int) (got []string) {
 	wr := wire.NewReader(bufio.NewReader(r))
 	for len(got) < n {
@@ -38,8 +39,8 @@ func readResponses(r io.Reader, n int) (got []string) {
 	return got
 }
 
-// channels reads n frames and counts them by RTP channel; others are channels
-// above 7.
+// countFrames reads n messages, and counts the interleaved frames by channel. others lists the channels of all frames
+// that are not on channel 6 or 7.
 func countFrames(wr *wire.Reader, n int) (frames map[byte]int, others []byte) {
 	frames = map[byte]int{}
 	for range n {
@@ -57,7 +58,7 @@ func countFrames(wr *wire.Reader, n int) (frames map[byte]int, others []byte) {
 	return frames, others
 }
 
-// smallBuffers makes a socket that takes little; loopback takes a lot otherwise.
+// smallBuffers is a Dialer.Control that shrinks the receive buffer and the MSS, which are very large on loopback.
 func smallBuffers(_, _ string, c syscall.RawConn) error {
 	return c.Control(func(fd uintptr) {
 		syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, 4096)   //nolint:errcheck
@@ -65,7 +66,7 @@ func smallBuffers(_, _ string, c syscall.RawConn) error {
 	})
 }
 
-// A talker says over one connection what no player would, in whole lines of a header.
+// A rawClient sends RTSP requests with arbitrary header lines over one connection.
 type rawClient struct{ *proxytest.Player }
 
 func dialRaw(t testing.TB, e *edge) rawClient {
@@ -73,7 +74,7 @@ func dialRaw(t testing.TB, e *edge) rawClient {
 	return rawClient{proxytest.Dial(t, e.url)}
 }
 
-// ask returns the answer; one of code 0 if the connection has ended instead.
+// roundTrip sends a request and returns the response. Its Code is 0 if the connection has closed.
 func (c rawClient) roundTrip(method, url string, header ...string) *wire.Response {
 	c.send(method, url, header...)
 	res, err := c.TryReadResponse()
@@ -83,14 +84,14 @@ func (c rawClient) roundTrip(method, url string, header ...string) *wire.Respons
 	return res
 }
 
-// say sends a request. That the connection has ended shows at the next read.
+// send writes a request. A closed connection shows at the next read.
 func (c rawClient) send(method, url string, header ...string) {
 	c.CSeq++
-	c.Conn.SetDeadline(time.Now().Add(proxytest.Timeout))                                                          //nolint:errcheck // the read says it
+	c.Conn.SetDeadline(time.Now().Add(proxytest.Timeout))                                                          //nolint:errcheck // the read reports it
 	c.Conn.Write([]byte(formatRequest(method, url, append([]string{fmt.Sprint("CSeq: ", c.CSeq)}, header...)...))) //nolint:errcheck // likewise
 }
 
-// sessionID is the field that names an answer's session.
+// sessionHeader returns the Session header line for the session of a response.
 func sessionHeader(res *wire.Response) string {
 	id, _, _ := strings.Cut(res.Header.Get("Session"), ";")
 	return "Session: " + id
@@ -101,14 +102,13 @@ const (
 	overMulticast = "Transport: RTP/AVP;multicast"
 )
 
-// overUDP asks for ports. Tests name some below those that systems give to sockets by
-// themselves: what is sent there reaches nobody.
+// overUDP returns a Transport header line for port and port+1. Tests that read no media choose ports below the
+// ephemeral range, so that it reaches no other test's socket.
 func overUDP(port int) string {
 	return fmt.Sprintf("Transport: RTP/AVP;unicast;client_port=%d-%d", port, port+1)
 }
 
-// ask sends raw requests on a connection of its own and returns the answers, in
-// text, until the connection closes or n have come.
+// sendRaw writes requests to a new connection, and returns up to n responses in the format of readResponses.
 func sendRaw(t testing.TB, e *edge, n int, requests ...string) []string {
 	t.Helper()
 	c, err := net.Dial("tcp", strings.TrimPrefix(e.url, "rtsp://"))
@@ -121,7 +121,7 @@ func sendRaw(t testing.TB, e *edge, n int, requests ...string) []string {
 	return readResponses(c, n)
 }
 
-// udpPair binds an RTCP port whose lower neighbour is free, and returns the lower.
+// listenUDPPair binds an even port and the next until the test ends. It returns the RTCP socket and the RTP port.
 func listenUDPPair(t testing.TB) (rtcp *net.UDPConn, rtp int) {
 	t.Helper()
 	for range 100 {
@@ -141,6 +141,6 @@ func listenUDPPair(t testing.TB) (rtcp *net.UDPConn, rtp int) {
 		t.Cleanup(func() { a.Close(); b.Close() })
 		return b.(*net.UDPConn), port
 	}
-	t.Fatal("no free pair of ports")
+	t.Fatal("no free UDP port pair")
 	return nil, 0
 }

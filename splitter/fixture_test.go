@@ -22,26 +22,26 @@ import (
 	"weir/splitter"
 )
 
-// clock is the live stream of package origintest.
+// clockPath is origintest's live stream with video and audio.
 const clockPath = "/live/clock"
 
-// An edge is a splitter behind a real front, in front of real origins.
+// An edge is a splitter under test, with the addresses of its front.
 type edge struct {
 	*splitter.Splitter
 	url      string // rtsp://host:port
-	httpAddr string // host:port, of a peer
+	httpAddr string // host:port; set only if the front also serves RTSP
 	reg      *prometheus.Registry
 
-	stopSplitter, stopFront func() // at the end of the test, the front first, or before
+	stopSplitter, stopFront func() // optional; both also stop when the test ends
 }
 
-// edgeOptions are what most tests want: nobody is given up for being slow.
+// edgeOptions returns options with timeouts that no test reaches.
 func edgeOptions() splitter.Options {
 	const long = 10 * proxytest.Timeout
 	return splitter.Options{UDP: "127.0.0.1:0", Linger: long, Wait: long, Lag: long, Timeout: long, Transport: "tcp", Start: "instant", Ignore: "token"}
 }
 
-// newEdge runs an edge until the test ends.
+// startEdge runs a splitter behind an RTSP front until the test ends.
 func startEdge(t testing.TB, o splitter.Options, up proxy.Upstream) *edge {
 	t.Helper()
 	return startEdgeWithGate(t, o, up, proxy.Open)
@@ -55,7 +55,7 @@ func startEdgeWithGate(t testing.TB, o splitter.Options, up proxy.Upstream, gate
 	return e
 }
 
-// newSplitter runs an edge that has no front yet.
+// startSplitter runs a splitter without a front until the test ends.
 func startSplitter(t testing.TB, o splitter.Options, up proxy.Upstream, gate proxy.Admitter, peers proxy.Peers) *edge {
 	t.Helper()
 	e := newUnstartedEdge(t, o, proxy.Env{Next: &proxytest.NextHandler{}, Upstream: up, Gate: gate, Peers: peers})
@@ -64,7 +64,7 @@ func startSplitter(t testing.TB, o splitter.Options, up proxy.Upstream, gate pro
 	return e
 }
 
-// idleEdge makes an edge that does not run yet. It gives it a log and metrics.
+// newUnstartedEdge returns a splitter with a test logger and its own metrics registry. The caller runs it.
 func newUnstartedEdge(t testing.TB, o splitter.Options, env proxy.Env) *edge {
 	t.Helper()
 	e := &edge{reg: prometheus.NewRegistry()}
@@ -75,16 +75,16 @@ func newUnstartedEdge(t testing.TB, o splitter.Options, env proxy.Env) *edge {
 	return e
 }
 
-// unhurried has a splitter wait for other edges, and for viewers who are about to join, as long as tests do.
+// extendTimeouts raises the splitter's short internal timeouts, which a paused test process could exceed.
 func extendTimeouts(s *splitter.Splitter, o splitter.Options) {
 	s.SetPeerTimeout(proxytest.Timeout)
 	s.SetDrainTimeout(proxytest.Timeout)
-	if o.Linger >= proxytest.Timeout { // else the test is about the end of a feed
+	if o.Linger >= proxytest.Timeout { // otherwise the test waits for a feed to end
 		s.SetJoinGrace(proxytest.Timeout)
 	}
 }
 
-// balancer is the real upstream of these origins.
+// newBalancer returns a real balancer for the given origin URLs and PATH=URL sources.
 func newBalancer(t testing.TB, urls ...string) *passthrough.Balancer {
 	t.Helper()
 	fs := flag.NewFlagSet("", flag.PanicOnError)
@@ -98,11 +98,11 @@ func newBalancer(t testing.TB, urls ...string) *passthrough.Balancer {
 			t.Fatal(err)
 		}
 	}
-	o.Timeout = proxytest.Timeout // for a dial, on a busy machine
+	o.Timeout = proxytest.Timeout // dials are slow on a busy machine
 	return passthrough.NewBalancer(*o, prometheus.NewRegistry(), proxytest.Logger(t))
 }
 
-// crowd opens n viewers at once.
+// openViewers starts n RTSP viewers concurrently. They run until the test ends.
 func openViewers(t testing.TB, n int, url, transport string) []*edgetest.Watcher {
 	t.Helper()
 	ws := make([]*edgetest.Watcher, n)
@@ -123,13 +123,13 @@ func openViewers(t testing.TB, n int, url, transport string) []*edgetest.Watcher
 	return ws
 }
 
-// more waits until each of ws has received n more packets on a track.
+// waitPackets waits until each viewer has received n more packets on a track.
 func waitPackets(t testing.TB, track, n int, ws ...*edgetest.Watcher) {
 	t.Helper()
 	edgetest.WaitForPackets(t, ws, track, n)
 }
 
-// feed is what the status says of a path; nil if there is none.
+// feedStatus returns the status of the first feed at path, or nil.
 func (e *edge) feedStatus(path string) *splitter.FeedStatus {
 	for _, f := range e.Status().(splitter.Status).Feeds {
 		if f.Path == path {
@@ -139,7 +139,7 @@ func (e *edge) feedStatus(path string) *splitter.FeedStatus {
 	return nil
 }
 
-// newPeer runs an edge that others may ask.
+// startPeer runs an edge that accepts RTSP and HTTP requests from other edges.
 func startPeer(t testing.TB, o splitter.Options, up proxy.Upstream, peers proxy.Peers) *edge {
 	t.Helper()
 	e := newUnstartedEdge(t, o, proxy.Env{Next: proxy.Refuse, Upstream: up, Gate: proxy.Open, Peers: peers})
@@ -150,10 +150,10 @@ func startPeer(t testing.TB, o splitter.Options, up proxy.Upstream, peers proxy.
 	return e
 }
 
-// host is where the edge is, as host:port.
+// rtspAddr returns the edge's RTSP host:port.
 func (e *edge) rtspAddr() string { return strings.TrimPrefix(e.url, "rtsp://") }
 
-// via is an upstream that asks another edge, until that one has failed.
+// A peerUpstream pulls from a peer edge until that has failed, and from the embedded upstream afterward.
 type peerUpstream struct {
 	proxy.Upstream
 	addr     string // host:port
@@ -172,20 +172,19 @@ func (v *peerUpstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*prox
 		Fail: v.fail}, nil
 }
 
-// fail counts what another edge did wrong. That it has too little of the machine, or that the
-// one who asks it gives up, is none of that.
+// fail counts the peer's failures. Timeouts and cancellations are left out, because a busy machine causes them.
 func (v *peerUpstream) fail(err error) {
 	if !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, context.Canceled) {
 		v.failures.Add(1)
 	}
 }
 
-// elsewhere is a cluster in which another edge owns everything.
+// remoteOwner is a cluster in which another edge owns every path.
 type remoteOwner struct{ proxy.Peers }
 
 func (remoteOwner) Owner(string) (string, bool) { return "a", false }
 
-// counter is the value of a counter of the edge.
+// counterValue returns the value of one of the edge's counters.
 func (e *edge) counterValue(t testing.TB, name string) float64 {
 	t.Helper()
 	families, err := e.reg.Gather()
@@ -201,10 +200,9 @@ func (e *edge) counterValue(t testing.TB, name string) float64 {
 	return 0
 }
 
-// continues checks that packets of a track are one stream, whatever happened upstream: one
-// SSRC, and numbers and time stamps that go on. How exactly they do is for tests in made-up time:
-// TestSourceComesBack, TestStalledOrigin, TestTracksGoOnAfterTheSameGap. Here an origin or a
-// socket whose reader gets too little of the machine may lose some.
+// checkContinuity checks that a track has one SSRC, and that its sequence numbers and timestamps advance. Gaps are
+// allowed unless lossless is set, because UDP sockets overflow on a busy machine. The exact steps are tested under
+// synctest, in pull.TestContinuityAfterReconnect, pull.TestStalledOrigin and flow.TestTracksResumeAfterSameGap.
 func checkContinuity(t testing.TB, ps []edgetest.Packet, rate float64, whole bool) {
 	t.Helper()
 	for i, p := range ps[1:] {
@@ -216,25 +214,25 @@ func checkContinuity(t testing.TB, ps []edgetest.Packet, rate float64, whole boo
 			t.Fatalf("packet %d: sequence number %d after %d", i+1, p.Seq, prev.Seq)
 		}
 		if step := float64(int32(p.Stamp-prev.Stamp)) / rate; step < 0 || step > proxytest.Timeout.Seconds() {
-			t.Fatalf("packet %d: time stamp goes on by %.3f s", i+1, step)
+			t.Fatalf("packet %d: the timestamp advances by %.3f s", i+1, step)
 		}
 	}
 }
 
-// unharmed checks that viewers go on, and that the edge has left out nothing for them.
+// checkNoLoss checks that the viewers still run, have lost no packets, and were never skipped ahead.
 func checkNoLoss(t testing.TB, e *edge, ws ...*edgetest.Watcher) {
 	t.Helper()
 	for _, w := range ws {
 		if err := w.Err(); err != nil {
-			t.Errorf("a viewer who behaves ended: %v", err)
+			t.Errorf("a healthy viewer ended: %v", err)
 		}
 		if n := w.Stats().Lost; n > 0 {
-			t.Errorf("a viewer who behaves lost %d packets", n)
+			t.Errorf("a healthy viewer lost %d packets", n)
 		}
 	}
 	for _, v := range e.feedStatus(clockPath).Viewers {
 		if v.Jumps > 0 {
-			t.Errorf("a viewer who behaves was %d times left behind", v.Jumps)
+			t.Errorf("a healthy viewer skipped ahead %d times", v.Jumps)
 		}
 	}
 }

@@ -17,32 +17,33 @@ import (
 	"weir/proxy/wire"
 )
 
-// What gortsplib v4.16.2 does wrong, as others do, and the test that holds that viewers of Weir do not meet
-// it. Weir's server and client were gortsplib's once.
+// The table lists faults of gortsplib v4.16.2, which other RTSP libraries share, and the tests that guard Weir against
+// them.
 //
-//	PAUSE of a multicast session kills the process (server_session.go:1597)   TestNoMulticast
-//	reports with the fraction of NTP in nanoseconds (rtcpsender.go:14)        TestReportsOfTheOrigin; rtp's TestNTP
-//	an origin's new SSRC is dropped for ever (client_media.go:265)            TestChangedSSRC, TestUndecodable
-//	401 to a keep-alive is not noticed (client.go:854)                        TestKeepAliveRefused
-//	a session that waits holds up all connections (server.go:403)             TestWaitingHoldsUpNobody
-//	connections have no time limit (server_conn_reader.go:72)                 TestLiveness; front's TestSlowLoris
-//	garbage is skipped for ever (pkg/conn/conn.go:60)                         TestBrokenConnections, TestLyingOrigins
-//	Session.Stats races with SETUP (server_session.go:560)                    TestStatusDuringSetup
-//	a second's sleep in SETUP of GStreamer (server_session.go:1225)           TestGStreamerIsNotHeldUp
-//	the first report after 10 s (rtcpsender.go)                               TestFirstSenderReports
-//	a digest with a relative URI is refused (pkg/auth)                        TestDigestHabits
-//	panic when a second SETUP returns another stream (server_session.go:1288) TestHostileRequests, "another stream"
-//	packets of unknown payload types: nil dereference (server_stream.go:287)  TestOddPackets
-//	RTP-Info by the origin's clock (server_session.go:351)                    TestStartsAtKeyFrame, TestOpens
-//	the client writes into a shared tls.Config (client.go:1147)               TestSharedTLSConfig
-//	an error of Accept ends the server (server.go:372)                        front's TestAcceptSurvivesEMFILE: it is never told of one
-//	a lookup of host names in Transport (pkg/headers/transport.go:203)        FuzzTransportHeader
-//	URLs and fields over 2048 bytes, 256 fields: it hangs up (pkg/base)       TestLongRequests
-//	one 4xx of its own and it hangs up (server_session.go)                    TestHostileRequests
-//	a line of log per packet that is none (server_session_media.go:438)       TestReceptionInStatus
-//	one datagram and allocation per viewer; packets over 1472 bytes           it sends no media: TestLargePackets
+//	PAUSE of a multicast session crashes (server_session.go:1597)       TestMulticastIsOffByDefault
+//	NTP fraction in nanoseconds (rtcpsender.go:14)                      flow.TestOriginSyncReachesViewers, rtp.TestNTP
+//	packets with a new SSRC are dropped (client_media.go:265)           TestChangedSSRC
+//	401 to a keepalive is ignored (client.go:854)                       TestKeepAliveRefused
+//	a waiting session blocks all connections (server.go:403)            TestSlowOriginBlocksNoOtherSession
+//	connections have no timeout (server_conn_reader.go:72)              TestIdleTimeout, front.TestSlowLoris
+//	garbage is skipped without limit (pkg/conn/conn.go:60)              TestMalformedInputClosesOneConnection,
+//	                                                                    TestMisbehavingOrigins
+//	Session.Stats races with SETUP (server_session.go:560)              TestStatusDuringSetup
+//	GStreamer's SETUP sleeps for 1 s (server_session.go:1225)           rtsp.TestGStreamerSetupIsNotDelayed
+//	the first sender report comes after 10 s (rtcpsender.go)            TestFirstSenderReports
+//	a digest with a relative URI is refused (pkg/auth)                  TestDigestURIVariants
+//	SETUP of a second stream panics (server_session.go:1288)            TestInvalidRequests, "another stream"
+//	an unknown payload type panics (server_stream.go:287)               TestMalformedPacketsAreDropped
+//	RTP-Info uses the origin's clock (server_session.go:351)            TestStartsAtKeyframe, flow.TestStartPointRTPInfo
+//	the client modifies a shared tls.Config (client.go:1147)            TestSharedTLSConfig
+//	an Accept error stops the server (server.go:372)                    front.TestAcceptSurvivesEMFILE
+//	Transport causes DNS lookups (pkg/headers/transport.go:203)         FuzzTransportHeader in proxy/rtsp
+//	a URL or header over 2048 bytes, or 256 headers, closes (pkg/base)  TestLongRequests
+//	any 4xx response closes the connection (server_session.go)          TestInvalidRequests
+//	each invalid packet is logged (server_session_media.go:438)         TestReceiverReportsInStatus
+//	a datagram and allocation per viewer; no packets over 1472 bytes    TestLargePackets
 
-// Multicast is not offered, so that nobody can pause it.
+// Without -splitter.multicast, a multicast SETUP is refused and creates no session.
 func TestMulticastIsOffByDefault(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
@@ -51,19 +52,19 @@ func TestMulticastIsOffByDefault(t *testing.T) {
 	for _, transport := range []string{overMulticast, "Transport: RTP/AVP/UDP;multicast;destination=239.1.1.1;port=5000-5001;ttl=127", "Transport: RTP/AVP;unicast;multicast;client_port=5000-5001"} {
 		res := c.roundTrip("SETUP", e.url+clockPath+"/trackID=0", transport)
 		if res.Code != 461 {
-			t.Errorf("%s: SETUP answered %d, want 461", transport, res.Code)
+			t.Errorf("%s: SETUP: status %d, want 461", transport, res.Code)
 		}
 		for _, method := range []string{"PLAY", "PAUSE"} {
 			if res := c.roundTrip(method, e.url+clockPath); res.Code != 454 {
-				t.Errorf("%s: %s answered %d, want 454", transport, method, res.Code)
+				t.Errorf("%s: %s: status %d, want 454", transport, method, res.Code)
 			}
 		}
 	}
 	waitPackets(t, 0, 1, edgetest.Watch(t, e.url+clockPath+"?vlcmulticast", "tcp"))
 }
 
-// An origin that refuses a keep-alive has forgotten the session: it is asked anew
-// before it falls silent.
+// An origin that refuses a keepalive has lost the session, so the edge reconnects without waiting for the media to
+// stop.
 func TestKeepAliveRefused(t *testing.T) {
 	t.Parallel()
 	key := append([]byte{0x65}, make([]byte, 100)...)
@@ -89,7 +90,7 @@ func TestKeepAliveRefused(t *testing.T) {
 		}}).start(t)
 		e := startEdge(t, edgeOptions(), newBalancer(t, l.url))
 		w := edgetest.Watch(t, e.url+"/cam", "tcp")
-		proxytest.WaitFor(t, code+": another pull", func() bool { return e.feedStatus("/cam").Pulls >= 2 })
+		proxytest.WaitFor(t, code+": a second pull", func() bool { return e.feedStatus("/cam").Pulls >= 2 })
 		waitPackets(t, 0, 5, w)
 		if err := w.Err(); err != nil {
 			t.Errorf("%s: the viewer ended: %v", code, err)
@@ -97,7 +98,7 @@ func TestKeepAliveRefused(t *testing.T) {
 	}
 }
 
-// Who waits for an origin holds up nobody, whatever session others name meanwhile.
+// A request that waits for an origin blocks no other connection, even one that names the same session.
 func TestSlowOriginBlocksNoOtherSession(t *testing.T) {
 	t.Parallel()
 	key := append([]byte{0x65}, make([]byte, 100)...)
@@ -110,23 +111,24 @@ func TestSlowOriginBlocksNoOtherSession(t *testing.T) {
 	e := startEdge(t, edgeOptions(), newBalancer(t, l.url))
 	a := dialRaw(t, e)
 	id := sessionHeader(a.roundTrip("SETUP", e.url+"/cam/trackID=0", overTCP))
-	a.send("SETUP", e.url+"/slow/trackID=0", id, "Transport: RTP/AVP/TCP;unicast") // nothing is to come
-	proxytest.WaitFor(t, "the origin is waited for", func() bool { return e.feedStatus("/slow") != nil })
-	if res := dialRaw(t, e).roundTrip("OPTIONS", e.url+"/cam", id); res.Code != 200 { // by the front: first on its connection
-		t.Errorf("OPTIONS answered %d", res.Code)
+	a.send("SETUP", e.url+"/slow/trackID=0", id, "Transport: RTP/AVP/TCP;unicast") // never gets a response
+	proxytest.WaitFor(t, "the slow feed is opening", func() bool { return e.feedStatus("/slow") != nil })
+	// the front handles a first OPTIONS itself
+	if res := dialRaw(t, e).roundTrip("OPTIONS", e.url+"/cam", id); res.Code != 200 {
+		t.Errorf("OPTIONS: status %d, want 200", res.Code)
 	}
 	b := dialRaw(t, e)
 	b.roundTrip("DESCRIBE", e.url+"/cam")
 	if res := b.roundTrip("OPTIONS", e.url+"/cam", id); res.Code != 454 {
-		t.Errorf("OPTIONS with another's session answered %d", res.Code)
+		t.Errorf("OPTIONS with another connection's session: status %d, want 454", res.Code)
 	}
 	waitPackets(t, 0, 5, edgetest.Watch(t, e.url+"/cam", "tcp"))
 	if f := e.feedStatus("/slow"); f == nil || f.State != "opening" {
-		t.Error("it is not waited for any more: this tests nothing")
+		t.Error("the slow feed stopped opening before the test was done")
 	}
 }
 
-// The status may be asked for at any time.
+// Status is safe to call while sessions change state. The race detector checks that.
 func TestStatusDuringSetup(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
@@ -154,7 +156,7 @@ func TestStatusDuringSetup(t *testing.T) {
 	wg.Wait()
 }
 
-// Feeds share what they know of an origin's TLS: none writes into it.
+// Feeds share an origin's tls.Config, so none may modify it.
 func TestSharedTLSConfig(t *testing.T) {
 	t.Parallel()
 	server, client := selfSignedTLS(t)
@@ -175,17 +177,17 @@ func TestSharedTLSConfig(t *testing.T) {
 	for i := range 3 {
 		wg.Go(func() {
 			if res := dialRaw(t, e).roundTrip("DESCRIBE", fmt.Sprint(e.url, "/", i)); res.Code != 200 {
-				t.Errorf("DESCRIBE answered %d", res.Code)
+				t.Errorf("DESCRIBE: status %d, want 200", res.Code)
 			}
 		})
 	}
 	wg.Wait()
 	if shared.ServerName != "camera.example" {
-		t.Errorf("ServerName is %q", shared.ServerName)
+		t.Errorf("the shared ServerName was changed to %q", shared.ServerName)
 	}
 }
 
-// Within the bounds that we set, it is no matter how long a request is.
+// Long URLs, long headers and many headers are accepted within the limit on a request's size.
 func TestLongRequests(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
@@ -194,11 +196,11 @@ func TestLongRequests(t *testing.T) {
 		t.Helper()
 		c := dialRaw(t, e)
 		if res := c.roundTrip("DESCRIBE", e.url+clockPath+query, headers...); res.Code != 200 {
-			t.Errorf("DESCRIBE answered %d", res.Code)
+			t.Errorf("DESCRIBE: status %d, want 200", res.Code)
 		}
 		id := sessionHeader(c.roundTrip("SETUP", e.url+clockPath+"/trackID=0"+query, append(headers, overTCP)...))
 		if res := c.roundTrip("PLAY", e.url+clockPath+query, append(headers, id)...); res.Code != 200 {
-			t.Errorf("PLAY answered %d", res.Code)
+			t.Errorf("PLAY: status %d, want 200", res.Code)
 		}
 	}
 	f("?token=" + strings.Repeat("q", 4000))

@@ -17,7 +17,7 @@ import (
 	"weir/proxy/proxytest/edgetest"
 )
 
-// near is via with the HTTP door of the other edge.
+// An httpPeerUpstream is a peerUpstream that can also send HTTP requests to the peer.
 type httpPeerUpstream struct {
 	*peerUpstream
 	httpAddr string
@@ -45,8 +45,8 @@ func (n *httpPeerUpstream) AskEdge(edge string, req *http.Request) (*http.Respon
 	return http.DefaultTransport.RoundTrip(req)
 }
 
-// Players at two edges have one packager, and the same names. When its edge dies, those of the other one go on: what they were
-// promised holds, and no number goes back.
+// Two edges serve the same HLS segments from one packager. When the packaging edge dies, the other takes over: the
+// target durations stay the same, and the sequence numbers increase.
 func TestClusterPackagesHLSOnce(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
@@ -66,21 +66,21 @@ func TestClusterPackagesHLSOnce(t *testing.T) {
 		return readBody(t, res)
 	}
 	if index := readBody(t, get(t, "http://"+other+clockPath+"/index.m3u8")); !strings.Contains(index, "RESOLUTION=640x360") {
-		t.Errorf("what the stream needs is missing:\n%s", index)
+		t.Errorf("the multivariant playlist lacks stream attributes:\n%s", index)
 	}
 	here := low(other, "")
 	first := playlistURIs(here)[0]
 	if !strings.Contains(low(web, ""), "_seg") || !strings.Contains(low(web, ""), between(first, "weir_", "_seg")) {
-		t.Errorf("the edges have other names: %s", first)
+		t.Errorf("the edges use different segment names: %s", first)
 	}
 	before := up.requests.Load()
 	for range 10 {
 		if got := readBody(t, get(t, "http://"+other+clockPath+"/"+first)); !strings.Contains(got[:8], "moof") {
-			t.Errorf("%s is %.8q", first, got)
+			t.Errorf("%s starts with %.8q, want a moof box", first, got)
 		}
 	}
 	if n := up.requests.Load() - before; n != 1 {
-		t.Errorf("a segment was asked for %d times, want once", n)
+		t.Errorf("%d requests to the peer for one segment, want 1", n)
 	}
 	if n := origin.Counts().Pulls; n != 1 {
 		t.Errorf("%d pulls, want 1", n)
@@ -95,19 +95,19 @@ func TestClusterPackagesHLSOnce(t *testing.T) {
 	a.stopFront()
 	a.stopSplitter()
 	after := low(other, "?_HLS_msn="+between(here, "MEDIA-SEQUENCE:", "\n"))
-	proxytest.WaitFor(t, "names of another packager", func() bool { // what was made before may be known still
+	proxytest.WaitFor(t, "segment names of a new packager", func() bool { // the old playlist may still be cached
 		after = low(other, "")
 		return after != here && !strings.Contains(after, between(first, "weir_", "_seg"))
 	})
 	for _, tag := range []string{"TARGETDURATION:", "PART-TARGET=", "PART-HOLD-BACK="} {
 		if was, is := between(here, tag, "\n"), between(after, tag, "\n"); was != is {
-			t.Errorf("%s was %s, and is %s now", tag, was, is)
+			t.Errorf("%s changed from %s to %s", tag, was, is)
 		}
 	}
 	for _, counter := range []string{"MEDIA-SEQUENCE:", "DISCONTINUITY-SEQUENCE:"} {
 		was, is := between(here, counter, "\n"), between(after, counter, "\n")
 		if len(is) < len(was) || len(is) == len(was) && is <= was {
-			t.Errorf("%s was %s, and is %s now", counter, was, is)
+			t.Errorf("%s changed from %s to %s", counter, was, is)
 		}
 	}
 	if f := b.feedStatus(clockPath); f.Watching != 1 {
@@ -115,7 +115,7 @@ func TestClusterPackagesHLSOnce(t *testing.T) {
 	}
 }
 
-// An edge of a version that has no HLS is not asked for it again.
+// A peer of an older version without HLS gets one request, and then the edge packages locally.
 func TestPeerWithoutHLSIsNotRetried(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
@@ -126,10 +126,10 @@ func TestPeerWithoutHLSIsNotRetried(t *testing.T) {
 	other := startPeer(t, edgeOptions(), up, remoteOwner{proxy.Alone}).httpAddr
 	for range 3 {
 		if list := readBody(t, get(t, "http://"+other+clockPath+"/weir_low.m3u8")); !strings.Contains(list, "#EXTINF") {
-			t.Errorf("no playlist: %s", list)
+			t.Errorf("no media playlist: %s", list)
 		}
 	}
 	if n := up.requests.Load(); n != 1 {
-		t.Errorf("the edge was asked %d times, want once", n)
+		t.Errorf("%d requests to the peer, want 1", n)
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// lines are what a playlist names.
+// playlistURIs returns the URI lines of an HLS playlist.
 func playlistURIs(text string) (names []string) {
 	for line := range strings.Lines(text) {
 		if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
@@ -24,7 +24,8 @@ func playlistURIs(text string) (names []string) {
 	return names
 }
 
-// Ten players of HLS cost the origin one pull, and each is one viewer however much it asks for. What they get is the stream.
+// Playlists, manifests and segments have the right status and cache headers, also on the fast path. A player costs one
+// pull and counts as one viewer, however many requests it makes.
 func TestHLSAndDASHResponses(t *testing.T) {
 	t.Parallel()
 	gate := &proxytest.Gate{}
@@ -34,7 +35,7 @@ func TestHLSAndDASHResponses(t *testing.T) {
 	base := url + clockPath + "/"
 	index := readBody(t, get(t, base+"index.m3u8"))
 	if !strings.Contains(index, `CODECS="avc1.`) || !strings.Contains(index, "RESOLUTION=640x360,FRAME-RATE=25.000") {
-		t.Errorf("what the stream needs is missing:\n%s", index)
+		t.Errorf("the multivariant playlist lacks stream attributes:\n%s", index)
 	}
 	list := readBody(t, get(t, base+playlistURIs(index)[0]))
 	for _, name := range playlistURIs(list) {
@@ -71,7 +72,7 @@ func TestHLSAndDASHResponses(t *testing.T) {
 		}
 	}
 	if n := e.feedStatus(clockPath).Watching; n != 1 {
-		t.Errorf("one player of HLS and DASH counts as %d viewers", n)
+		t.Errorf("one HLS and DASH player counts as %d viewers", n)
 	}
 	seg := playlistURIs(list)[0]
 	hit := e.Hit(&proxy.FastRequest{Path: clockPath + "/" + seg, Viewer: &proxy.Viewer{Path: clockPath + "/" + seg, Addr: netip.MustParseAddrPort("127.0.0.1:9"), UserAgent: "Go-http-client/1.1"}})
@@ -79,10 +80,10 @@ func TestHLSAndDASHResponses(t *testing.T) {
 		hit.Wait(t.Context())
 	}
 	if hit == nil || !strings.Contains(string(hit.Header), "Content-Length: "+strconv.Itoa(len(bytes.Join(hit.Body, nil)))+"\r\n") {
-		t.Fatalf("%s has no quick answer: %v", seg, hit)
+		t.Fatalf("%s: no valid fast path response: %v", seg, hit)
 	}
 	hit.Done(1000)
-	proxytest.WaitFor(t, "all places are given back", func() bool { c := gate.Count(); return c.Admits == c.Closes })
+	proxytest.WaitFor(t, "all slots are released", func() bool { c := gate.Count(); return c.Admits == c.Closes })
 }
 
 func between(s, from, to string) string {
@@ -91,7 +92,7 @@ func between(s, from, to string) string {
 	return s
 }
 
-// ffmpeg plays the playlists and the manifest, and finds nothing odd.
+// ffmpeg plays both playlists and the DASH manifest without errors.
 func TestFFmpegPlaysHLSAndDASH(t *testing.T) {
 	t.Parallel()
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
@@ -104,23 +105,24 @@ func TestFFmpegPlaysHLSAndDASH(t *testing.T) {
 	}
 }
 
-// What an HTTP origin has of these names wins, also when it takes its time and when it fails: a player stays with it.
+// An HTTP origin's playlist or manifest takes precedence over the generated one. Once it has been served, it also does
+// when the origin is slow, so that a player never switches between the two.
 func TestOriginPlaylistTakesPrecedence(t *testing.T) {
 	t.Parallel()
 	next := &fileMode{content: map[string]string{clockPath + "/index.m3u8": "#EXTM3U of the origin", clockPath + "/manifest.mpd": "the origin's"}}
 	_, url, _ := startHTTPEdge(t, edgeOptions(), next, proxy.Open)
-	get(t, url+clockPath+"/live.mp4") // the feed runs
+	get(t, url+clockPath+"/live.mp4") // starts the feed
 	if got := readBody(t, get(t, url+clockPath+"/manifest.mpd")); got != "the origin's" {
 		t.Errorf("got %q, want the origin's manifest", got)
 	}
 	for range 2 {
 		if got := readBody(t, get(t, url+clockPath+"/index.m3u8")); got != "#EXTM3U of the origin" {
-			t.Errorf("got %q, want the origin's", got)
+			t.Errorf("got %q, want the origin's playlist", got)
 		}
 		next.delay = 500 * time.Millisecond
 	}
 	if got := readBody(t, get(t, url+clockPath+"/index.m3u8?_HLS_msn=7")); got != "#EXTM3U of the origin" {
-		t.Errorf("a reload that waits: got %q, want the origin's", got)
+		t.Errorf("blocking reload: got %q, want the origin's playlist", got)
 	}
 }
 

@@ -16,8 +16,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// Twenty who watch in browsers get the same bytes, and cost the origin one pull. Each is a viewer with a place of
-// its own, and who has left is none any more.
+// Twenty live.mp4 viewers get the same bytes from one pull. Each holds a slot until it disconnects.
 func TestViewersShareOneMP4(t *testing.T) {
 	t.Parallel()
 	gate := &proxytest.Gate{}
@@ -30,9 +29,9 @@ func TestViewersShareOneMP4(t *testing.T) {
 		}
 	}
 	if st := e.feedStatus(clockPath); st.Watching != len(all) || len(st.Viewers) != len(all) || st.Viewers[0].Transport != "http" {
-		t.Errorf("status counts %d viewers and shows %d, want %d", st.Watching, len(st.Viewers), len(all))
+		t.Errorf("the status counts %d viewers and lists %d, want %d", st.Watching, len(st.Viewers), len(all))
 	}
-	// Whoever came later may have begun at a later key frame: what the first one gets has all of it.
+	// A later viewer may start at a later keyframe, so its bytes are searched for in the first viewer's.
 	var first []byte
 	firstViewerHas := func(some []byte) bool {
 		for more := make([]byte, 20_000); len(first) < 1000*len(more); first = append(first, more...) {
@@ -49,7 +48,7 @@ func TestViewersShareOneMP4(t *testing.T) {
 		_, err := io.ReadFull(res.Body, some)
 		proxytest.Must(t, err)
 		if at := bytes.Index(some, []byte("moof")) - 4; !firstViewerHas(some[at:]) {
-			t.Errorf("viewer %d gets other bytes than the first one", i+1)
+			t.Errorf("the bytes of viewer %d differ from the first viewer's", i+1)
 		}
 	}
 	if c := origin.Counts(); c.Pulls != 1 {
@@ -58,14 +57,14 @@ func TestViewersShareOneMP4(t *testing.T) {
 	for _, res := range all {
 		res.Body.Close()
 	}
-	proxytest.WaitFor(t, "all have left", func() bool { return e.feedStatus(clockPath).Watching == 0 && gate.Count().Closes >= len(all) })
+	proxytest.WaitFor(t, "all viewers have left", func() bool { return e.feedStatus(clockPath).Watching == 0 && gate.Count().Closes >= len(all) })
 	if c := gate.Count(); c.Admits != len(all) || c.Closes != len(all) {
-		t.Errorf("%d places taken, %d given back, want %d of each", c.Admits, c.Closes, len(all))
+		t.Errorf("%d slots acquired and %d released, want %d each", c.Admits, c.Closes, len(all))
 	}
 }
 
-// Pages get the same as messages of a WebSocket: the type, and then a piece each. Pages of other hosts get nothing, for
-// cookies come with what they ask.
+// Over a WebSocket, the first message is the MIME type, followed by the init segment and one fragment per message.
+// Cross-origin requests are refused, because browsers send cookies with them.
 func TestMP4OverWebSocket(t *testing.T) {
 	t.Parallel()
 	e, url, _ := startHTTPEdge(t, edgeOptions(), &fileMode{}, proxy.Open)
@@ -81,11 +80,11 @@ func TestMP4OverWebSocket(t *testing.T) {
 	proxytest.WaitFor(t, "the viewer has left", func() bool { return e.feedStatus(clockPath).Watching == 0 })
 	_, res, err := websocket.Dial(t.Context(), url+clockPath+"/live.mp4", &websocket.DialOptions{HTTPHeader: http.Header{"Origin": {"http://elsewhere.example"}}})
 	if err == nil || res == nil || res.StatusCode != http.StatusForbidden {
-		t.Errorf("a page of another host: %v", err)
+		t.Errorf("cross-origin WebSocket: %v, want 403", err)
 	}
 }
 
-// A full socket takes the header, and no more.
+// A fullSocket is a ResponseWriter whose writes block until their deadline.
 type fullSocket struct {
 	http.ResponseWriter
 	until time.Time
@@ -98,7 +97,7 @@ func (s *fullSocket) Write([]byte) (int, error) {
 	return 0, os.ErrDeadlineExceeded
 }
 
-// Somebody who takes nothing is let go after the lag, and holds up nobody.
+// An HTTP viewer that accepts no data is closed after -splitter.lag, and delays no other viewer.
 func TestStalledHTTPViewerIsClosed(t *testing.T) {
 	t.Parallel()
 	o := edgeOptions()
@@ -121,7 +120,7 @@ func TestStalledHTTPViewerIsClosed(t *testing.T) {
 	}
 }
 
-// A path of a live stream is a page for browsers, and nothing for others.
+// A live stream's path with a trailing slash serves the player page, unless an HTTP origin has a page there.
 func TestPlayerPage(t *testing.T) {
 	t.Parallel()
 	next := &fileMode{content: map[string]string{"/live/video/": "the origin's page", "/live/radio/live.mp4": "the origin's MP4"}}
@@ -133,60 +132,59 @@ func TestPlayerPage(t *testing.T) {
 			t.Errorf("GET %s: %d, %.300s\nwant %d with %q", path, res.StatusCode, got, status, want)
 		}
 	}
-	get(t, url+clockPath+"/live.mp4") // a stream that nobody watches would end meanwhile on a slow machine
+	get(t, url+clockPath+"/live.mp4") // keeps the feed alive
 	f(clockPath+"/", "<video", 200)
 	f(clockPath+"/?embed", "<video", 200)
-	f("/live/video/", "the origin's page", 200) // what an HTTP origin has comes first
+	f("/live/video/", "the origin's page", 200) // the HTTP origin takes precedence
 	f("/live/radio/live.mp4", "the origin's MP4", 200)
 	f("/none/", "the origin has no such file", 404)
 	f("/none/live.mp4", "the origin has no such file", 404)
-	f(clockPath, "<video", 200) // a forgotten slash
+	f(clockPath, "<video", 200) // redirected to add the slash
 	f("/", `<a href="./live/clock/">/live/clock</a>`, 200)
 	for range 3 {
 		f(clockPath+"/", "<video", 200)
 	}
-	res, err := http.Get(url + clockPath + "/") // a tool takes anything
+	res, err := http.Get(url + clockPath + "/") // without an Accept header
 	proxytest.Must(t, err)
 	defer res.Body.Close()
 	if res.StatusCode != 200 {
-		t.Errorf("GET %s/ by a tool: %s, want the page", clockPath, res.Status)
+		t.Errorf("GET %s/ without an Accept header: %s, want the page", clockPath, res.Status)
 	}
 	if n := next.count(clockPath + "/"); n != 1 {
-		t.Errorf("the HTTP origin was asked %d times for a page that it does not have, want 1", n)
+		t.Errorf("%d requests to the HTTP origin for a missing page, want 1", n)
 	}
 }
 
-// An HTTP origin that does not answer is not waited for.
 func TestPlayerPageWithUnresponsiveHTTPOrigin(t *testing.T) {
 	t.Parallel()
 	_, url, _ := startHTTPEdge(t, edgeOptions(), &fileMode{hangs: true}, proxy.Open)
 	if res := get(t, url+clockPath+"/"); res.StatusCode != 200 {
-		t.Errorf("the page: %s", res.Status)
+		t.Errorf("player page: %s, want 200", res.Status)
 	}
 }
 
-// A page of an HTTP origin that takes its time is waited for where there is no feed, and asked for once.
+// At a path without a live stream, a slow HTTP origin is waited for, and gets only one request.
 func TestSlowOriginPageIsServed(t *testing.T) {
 	t.Parallel()
 	next := &fileMode{content: map[string]string{"/shop/": "the shop"}, delay: 600 * time.Millisecond}
 	_, url, _ := startHTTPEdge(t, edgeOptions(), next, proxy.Open)
 	if got := readBody(t, get(t, url+"/shop/")); got != "the shop" || next.count("/shop/") != 1 {
-		t.Errorf("%q after %d requests, want the shop after 1", got, next.count("/shop/"))
+		t.Errorf("got %q after %d requests, want the origin's page after 1", got, next.count("/shop/"))
 	}
 }
 
-// With -front.index off the edge lists nothing.
+// With -front.index=off, "/" goes to the next mode.
 func TestIndexOff(t *testing.T) {
 	t.Parallel()
 	o := edgeOptions()
 	o.Index = "off"
 	_, url, _ := startHTTPEdge(t, o, &fileMode{}, proxy.Open)
 	if res := get(t, url+"/"); res.StatusCode != 404 {
-		t.Errorf("GET /: %s, want the next rung's 404", res.Status)
+		t.Errorf("GET /: %s, want the next mode's 404", res.Status)
 	}
 }
 
-// A choosy gate keeps a stream from viewers.
+// A hidingGate denies viewers access to one path.
 type hidingGate struct {
 	proxy.Admitter
 	hidden string
@@ -194,7 +192,7 @@ type hidingGate struct {
 
 func (g hidingGate) May(_ *proxy.Viewer, path string) bool { return path != g.hidden }
 
-// The list of streams has those only that the viewer may see, and costs no camera a question.
+// The index lists only the streams that the viewer may watch, and causes no connection to an origin.
 func TestIndexListsOnlyAuthorizedStreams(t *testing.T) {
 	t.Parallel()
 	_, url, origin := startHTTPEdge(t, edgeOptions(), &fileMode{}, hidingGate{proxy.Open, "/live/video"})
@@ -202,14 +200,14 @@ func TestIndexListsOnlyAuthorizedStreams(t *testing.T) {
 	get(t, url+clockPath+"/")
 	before := origin.Counts().Connections
 	if got := readBody(t, get(t, url+"/")); !strings.Contains(got, clockPath) || strings.Contains(got, "/live/video") {
-		t.Errorf("the list has %s, or lacks %s:\n%.300s", "/live/video", clockPath, got)
+		t.Errorf("the index must omit %s and list %s:\n%.300s", "/live/video", clockPath, got)
 	}
 	if n := origin.Counts().Connections; n != before {
-		t.Errorf("the list made %d connections to the origin", n-before)
+		t.Errorf("the index caused %d connections to the origin", n-before)
 	}
 }
 
-// A hits has one answer at hand.
+// A fastPathMode is a next mode with one fixed fast path response.
 type fastPathMode struct {
 	fileMode
 	header string
@@ -220,7 +218,7 @@ func (h *fastPathMode) Hit(*proxy.FastRequest) *proxy.FastResponse {
 	return &proxy.FastResponse{Header: []byte(h.header), Done: func(int64) { h.done = true }}
 }
 
-// Quick hits of the next rung pass, but for a 404 of what may be a feed's.
+// Fast path responses of the next mode pass through, except for a 404 at a URL that a live stream may have.
 func TestFastPathOfNextMode(t *testing.T) {
 	t.Parallel()
 	f := func(header, path string, passes bool) {
@@ -228,7 +226,7 @@ func TestFastPathOfNextMode(t *testing.T) {
 		next := &fastPathMode{header: header}
 		e, _, _ := startHTTPEdge(t, edgeOptions(), next, proxy.Open)
 		if hit := e.Hit(&proxy.FastRequest{Path: path, Viewer: &proxy.Viewer{}}); (hit != nil) != passes || next.done == passes {
-			t.Errorf("%.12s for %s: passes: %v, given back: %v", header, path, hit != nil, next.done)
+			t.Errorf("%.12s for %s: returned: %v, released: %v", header, path, hit != nil, next.done)
 		}
 	}
 	f("HTTP/1.1 200 OK\r\n\r\n", clockPath+"/", true)

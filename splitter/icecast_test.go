@@ -25,17 +25,17 @@ import (
 	"weir/splitter"
 )
 
-// A radioStation sends numbered frames of MP3, as an Icecast server does: the last ones at once, then each as it comes.
+// An icecastServer streams numbered MP3 frames. Like Icecast, it starts each connection with a burst of recent frames.
 type icecastServer struct {
 	mu       sync.Mutex
 	newest   int
 	requests int
-	drop     chan struct{} // ends the answers that there are, when it is closed
+	drop     chan struct{} // closing it ends the current responses
 }
 
 const (
 	frameSize   = 417
-	burstFrames = 150 // frames
+	burstFrames = 150 // sent on connect
 )
 
 func mp3Frame(n int) []byte {
@@ -48,7 +48,7 @@ func mp3Frame(n int) []byte {
 func (s *icecastServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path == "/listen.pls" {
 		w.Header().Set("Content-Type", "audio/x-scpls")
-		io.WriteString(w, "[playlist]\nNumberOfEntries=1\nFile1=http://"+r.Host+"/one\n") //nolint:errcheck // the test sees it
+		io.WriteString(w, "[playlist]\nNumberOfEntries=1\nFile1=http://"+r.Host+"/one\n") //nolint:errcheck // the client reports it
 		return
 	}
 	s.mu.Lock()
@@ -58,7 +58,7 @@ func (s *icecastServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
 	h.Set("Content-Type", "audio/mpeg")
 	h.Set("Icy-Name", "Radio One")
-	h.Set("Icy-Metaint", strconv.Itoa(frameSize)) // a title behind each frame
+	h.Set("Icy-Metaint", strconv.Itoa(frameSize)) // a title after each frame
 	for ; ; n++ {
 		s.mu.Lock()
 		live := n >= s.newest
@@ -74,7 +74,7 @@ func (s *icecastServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return
 		case <-r.Context().Done():
 			return
-		case <-time.After(10 * time.Millisecond): // faster than it plays, but not by much
+		case <-time.After(10 * time.Millisecond): // somewhat faster than real time
 		}
 	}
 }
@@ -85,7 +85,7 @@ func (s *icecastServer) requestCount() int {
 	return s.requests
 }
 
-// cutOff ends what the station sends.
+// dropListeners ends the current responses.
 func (s *icecastServer) dropListeners() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -93,7 +93,7 @@ func (s *icecastServer) dropListeners() {
 	s.drop = make(chan struct{})
 }
 
-// An Icecast server is asked once, and its listeners here read its titles. When it cuts the line they go on at the very next frame.
+// An Icecast stream is pulled once. Its name and title reach ICY listeners, the status and title.txt.
 func TestIcecastMetadata(t *testing.T) {
 	t.Parallel()
 	station := &icecastServer{drop: make(chan struct{})}
@@ -109,7 +109,7 @@ func TestIcecastMetadata(t *testing.T) {
 	const every = 10 * frameSize
 	res, b := readStream(t, url, every+1, "Icy-MetaData", "1", "Icy-MetaInt", strconv.Itoa(every))
 	if got := res.Header.Get("Icy-Name"); got != "Radio One" {
-		t.Errorf("the station is called %q", got)
+		t.Errorf("Icy-Name is %q", got)
 	}
 	title := make([]byte, 16*int(b[every]))
 	_, err := io.ReadFull(res.Body, title)
@@ -118,10 +118,10 @@ func TestIcecastMetadata(t *testing.T) {
 		t.Errorf("title %q, want %q", title, want)
 	}
 	if st := e.feedStatus("/radio/one"); st.Title != "A quiet song" {
-		t.Errorf("the status has the title %q", st.Title)
+		t.Errorf("the title in the status is %q", st.Title)
 	}
 	if got := readBody(t, get(t, strings.TrimSuffix(url, ".mp3")+"/title.txt")); got != "A quiet song" {
-		t.Errorf("viewers are told the title %q", got)
+		t.Errorf("title.txt is %q", got)
 	}
 	if n := station.requestCount(); n != 1 {
 		t.Errorf("%d requests for the stream, want 1", n)
@@ -160,7 +160,7 @@ func TestIcecastResume(t *testing.T) {
 	})
 }
 
-// A station may be called as its listeners have it from the server, with the ending. One that is off the air is not found.
+// A source's path may end in .mp3, as on its Icecast server. A source that is off the air is a 404.
 func TestSourcePathWithExtension(t *testing.T) {
 	t.Parallel()
 	station := &icecastServer{drop: make(chan struct{})}
@@ -178,7 +178,7 @@ func TestSourcePathWithExtension(t *testing.T) {
 	}
 }
 
-// An edge that has a station from another one has its titles, too.
+// An edge that pulls a radio stream from a peer also gets its titles.
 func TestTitleFromPeer(t *testing.T) {
 	t.Parallel()
 	station := &icecastServer{drop: make(chan struct{})}
@@ -190,6 +190,6 @@ func TestTitleFromPeer(t *testing.T) {
 	edgetest.Watch(t, b.url+"/radio/one", "tcp")
 	proxytest.WaitFor(t, "the title", func() bool { return b.feedStatus("/radio/one").Title == "A quiet song" })
 	if st := b.feedStatus("/radio/one"); st.Origin != "edge a" {
-		t.Errorf("it has the station from %s", st.Origin)
+		t.Errorf("the origin is %s, want the peer", st.Origin)
 	}
 }

@@ -28,7 +28,7 @@ func TestMode(t *testing.T) {
 	})
 }
 
-// Fifty viewers who come at once cost the origin one connection and one pull.
+// Fifty concurrent viewers cost the origin one connection and one pull.
 func TestViewersShareOnePull(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
@@ -36,14 +36,14 @@ func TestViewersShareOnePull(t *testing.T) {
 	watchers := openViewers(t, 50, e.url+clockPath, "tcp")
 	edgetest.WaitForPackets(t, watchers, 0, 10)
 	if c := origin.Counts(); c.Pulls != 1 || c.Connections != 1 {
-		t.Errorf("50 viewers at once: %d pulls on %d connections, want 1 on 1", c.Pulls, c.Connections)
+		t.Errorf("50 concurrent viewers: %d pulls on %d connections, want 1 on 1", c.Pulls, c.Connections)
 	}
 	if st := e.Status().(splitter.Status); st.Viewers != 50 {
-		t.Errorf("status counts %d viewers, want 50", st.Viewers)
+		t.Errorf("the status counts %d viewers, want 50", st.Viewers)
 	}
 }
 
-// Fifty requests at once, before anything is known of the path: the origin is asked once.
+// Fifty concurrent DESCRIBEs of a new path cause one DESCRIBE at the origin.
 func TestConcurrentDescribesAreCoalesced(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
@@ -59,12 +59,11 @@ func TestConcurrentDescribesAreCoalesced(t *testing.T) {
 		c.WantStatus(200)
 	}
 	if c := origin.Counts(); c.Connections != 1 || c.Requests["DESCRIBE"] != 1 || c.Pulls != 1 {
-		t.Errorf("50 requests at once: %d connections, %d questions, %d pulls, want 1 each", c.Connections, c.Requests["DESCRIBE"], c.Pulls)
+		t.Errorf("50 concurrent requests: %d connections, %d DESCRIBEs and %d pulls, want 1 each", c.Connections, c.Requests["DESCRIBE"], c.Pulls)
 	}
 }
 
-// The origin dies under its viewers and comes back: none is disconnected, and
-// SSRC, sequence numbers and time stamps go on.
+// Viewers stay connected while the origin restarts. SSRCs, sequence numbers and timestamps continue.
 func TestOriginRestart(t *testing.T) {
 	t.Parallel()
 	for _, transport := range []string{"tcp", "udp"} {
@@ -75,11 +74,11 @@ func TestOriginRestart(t *testing.T) {
 			watchers := openViewers(t, 10, e.url+clockPath, transport)
 			edgetest.WaitForPackets(t, watchers, 0, 30)
 			origin.Die()
-			proxytest.WaitFor(t, "feed away", func() bool { return e.feedStatus(clockPath).State == "away" })
+			proxytest.WaitFor(t, "the feed is away", func() bool { return e.feedStatus(clockPath).State == "away" })
 			if err := origin.Revive(); err != nil {
 				t.Fatal(err)
 			}
-			proxytest.WaitFor(t, "another pull", func() bool { return origin.Counts().Pulls > 1 && e.feedStatus(clockPath).State == "up" })
+			proxytest.WaitFor(t, "a second pull", func() bool { return origin.Counts().Pulls > 1 && e.feedStatus(clockPath).State == "up" })
 			edgetest.WaitForPackets(t, watchers, 0, 60)
 			edgetest.WaitForPackets(t, watchers, 1, 10)
 			for _, w := range watchers {
@@ -91,14 +90,13 @@ func TestOriginRestart(t *testing.T) {
 				}
 			}
 			if n, most := origin.Counts().Pulls, e.feedStatus(clockPath).Pulls; n > int(most) {
-				t.Errorf("%d pulls after a restart, the feed knows of %d", n, most)
+				t.Errorf("%d pulls after a restart, but the feed counts %d", n, most)
 			}
 		})
 	}
 }
 
-// A new viewer gets the last key frame first, without waiting for another, and RTP-Info says
-// so truly.
+// A new viewer starts at the last keyframe without waiting for the next, and RTP-Info matches its first packets.
 func TestStartsAtKeyframe(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
@@ -106,10 +104,10 @@ func TestStartsAtKeyframe(t *testing.T) {
 	before := edgetest.Watch(t, e.url+clockPath, "tcp")
 	for range 3 {
 		waitNextKeyframe(t, before)
-		origin.Stall(true) // there is nothing to wait for
+		origin.Stall(true) // the keyframe must come from the GOP cache
 		viewers := map[string]*edgetest.Watcher{"tcp": edgetest.Watch(t, e.url+clockPath, "tcp"), "udp": edgetest.Watch(t, e.url+clockPath, "udp")}
 		for transport, w := range viewers {
-			proxytest.WaitFor(t, transport+": a key frame", func() bool { return w.Stats().FirstKeyAfter > 0 })
+			proxytest.WaitFor(t, transport+": a keyframe", func() bool { return w.Stats().FirstKeyAfter > 0 })
 		}
 		origin.Stall(false)
 		for transport, w := range viewers {
@@ -120,45 +118,45 @@ func TestStartsAtKeyframe(t *testing.T) {
 	}
 }
 
-// nextKeyFrame waits until a key frame has come that w did not have yet.
+// waitNextKeyframe waits until w has received another keyframe.
 func waitNextKeyframe(t testing.TB, w *edgetest.Watcher) {
 	t.Helper()
 	known := len(w.Received(0))
-	proxytest.WaitFor(t, "the next key frame", func() bool {
+	proxytest.WaitFor(t, "the next keyframe", func() bool {
 		return slices.ContainsFunc(w.Received(0)[known:], func(p edgetest.Packet) bool { return rtp.H264.IsKey(p.Head) })
 	})
 }
 
-// begins reports whether a payload is a key frame's, or of what stands before it.
+// startsKeyframe reports whether an H.264 payload is a keyframe, or a NAL unit that precedes a frame.
 func startsKeyframe(payload []byte) bool {
 	return rtp.H264.IsKey(payload) || rtp.H264.IsFramePrefix(payload)
 }
 
-// startsAsTold checks the first packets of a viewer against what he was told of them.
+// checkStart checks a viewer's first packets against its Transport, RTP-Info and Range headers.
 func checkStart(t testing.TB, w *edgetest.Watcher, transport string) {
 	t.Helper()
 	first := w.Received(0)[0]
 	if !startsKeyframe(first.Head) {
-		t.Errorf("%s: first packet begins with NAL unit type %d, want a key frame's", transport, first.Head[0]&31)
+		t.Errorf("%s: the first packet has NAL unit type %d, want the start of a keyframe", transport, first.Head[0]&31)
 	}
 	for track, tr := range w.Tracks() {
 		p := w.Received(track)[0]
 		if tr.SSRC == nil || *tr.SSRC != p.SSRC {
-			t.Errorf("%s track %d: SSRC %08x, Transport said %v", transport, track, p.SSRC, tr.SSRC)
+			t.Errorf("%s track %d: SSRC %08x, but Transport has %v", transport, track, p.SSRC, tr.SSRC)
 		}
 		if tr.Seq == nil || *tr.Seq != p.Seq {
-			t.Errorf("%s track %d: first sequence number %d, RTP-Info said %v", transport, track, p.Seq, tr.Seq)
+			t.Errorf("%s track %d: first sequence number %d, but RTP-Info has %v", transport, track, p.Seq, tr.Seq)
 		}
 	}
 	if r := w.PlayResponse().Header.Get("Range"); r != "npt=now-" {
-		t.Errorf("%s: Range %q in the answer to PLAY, want npt=now-", transport, r)
+		t.Errorf("%s: the PLAY response has Range %q, want npt=now-", transport, r)
 	}
 	if tr := w.Tracks()[0]; tr.RTPTime == nil || *tr.RTPTime != first.Stamp {
-		t.Errorf("%s: first time stamp %d, RTP-Info said %v", transport, first.Stamp, tr.RTPTime)
+		t.Errorf("%s: first timestamp %d, but RTP-Info has %v", transport, first.Stamp, tr.RTPTime)
 	}
 }
 
-// The pull begins with the first viewer and ends a linger after the last.
+// A pull starts with the first viewer, and ends the linger time after the last.
 func TestLinger(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
@@ -169,22 +167,22 @@ func TestLinger(t *testing.T) {
 		t.Fatalf("%d connections before the first viewer", c.Connections)
 	}
 	w := edgetest.Watch(t, e.url+clockPath, "tcp")
-	waitPackets(t, 0, 60, w) // longer than the grace between DESCRIBE and SETUP
+	waitPackets(t, 0, 60, w) // longer than the join grace
 	left := time.Now()
 	w.Leave()
-	proxytest.WaitFor(t, "pull ended", func() bool { return origin.Counts().Playing == 0 })
+	proxytest.WaitFor(t, "the end of the pull", func() bool { return origin.Counts().Playing == 0 })
 	if d := time.Since(left); d < o.Linger {
-		t.Errorf("pull ended %v after the last viewer, want %v", d, o.Linger)
+		t.Errorf("the pull ended %v after the last viewer left, want at least %v", d, o.Linger)
 	}
-	proxytest.WaitFor(t, "connection closed", func() bool { return origin.Counts().Open == 0 })
-	// And it begins anew.
+	proxytest.WaitFor(t, "the origin connection is closed", func() bool { return origin.Counts().Open == 0 })
+	// The next viewer starts a new pull.
 	waitPackets(t, 0, 5, edgetest.Watch(t, e.url+clockPath, "tcp"))
 	if c := origin.Counts(); c.Pulls != 2 {
 		t.Errorf("%d pulls, want 2", c.Pulls)
 	}
 }
 
-// A viewer who is there within the linger finds the feed as it was.
+// A viewer that returns within the linger time joins the same pull.
 func TestReturningViewerReusesPull(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
@@ -195,12 +193,12 @@ func TestReturningViewerReusesPull(t *testing.T) {
 		w.Leave()
 	}
 	if c := origin.Counts(); c.Pulls != 1 {
-		t.Errorf("%d pulls for a viewer who came back twice, want 1", c.Pulls)
+		t.Errorf("%d pulls for a viewer that returned twice, want 1", c.Pulls)
 	}
 }
 
-// Each way in which there is nothing to see has its code. Only a mute origin is waited for:
-// the others are answered long before the time-out.
+// Each reason why a stream is unavailable has its status code. Only an unresponsive origin makes the viewer wait for
+// the timeout.
 func TestErrorStatusCodes(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
@@ -225,12 +223,11 @@ func TestErrorStatusCodes(t *testing.T) {
 	f("unknown path", newBalancer(t, origin.URL()), "/live/nothing", 404)
 	f("no origin", newBalancer(t), clockPath, 404)
 	f("dead origin", newBalancer(t, "rtsp://"+proxytest.ClosedAddr(t)), clockPath, 503)
-	f("mute origin", untimedDials{newBalancer(t, silentServer.URL())}, clockPath, 504)
+	f("unresponsive origin", untimedDials{newBalancer(t, silentServer.URL())}, clockPath, 504)
 	f("wrong password", newBalancer(t, locked.URL()), clockPath, 502)
-	f("climbing path", newBalancer(t, origin.URL()), "/live/%2e%2e/clock", 400)
+	f("path traversal", newBalancer(t, origin.URL()), "/live/%2e%2e/clock", 400)
 }
 
-// A dead origin is passed over for the next one.
 func TestDeadOriginIsSkipped(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
@@ -238,7 +235,7 @@ func TestDeadOriginIsSkipped(t *testing.T) {
 	waitPackets(t, 0, 5, edgetest.Watch(t, e.url+clockPath, "tcp"))
 }
 
-// An unknown path asked for by many costs the origin one question a second.
+// Many requests for an unknown path cost the origin at most one DESCRIBE per second.
 func TestNotFoundIsCached(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
@@ -250,34 +247,34 @@ func TestNotFoundIsCached(t *testing.T) {
 	}
 	wg.Wait()
 	if n, most := origin.Counts().Requests["DESCRIBE"], 2+int(time.Since(start)/time.Second); n > most {
-		t.Errorf("20 viewers of an unknown path: the origin was asked %d times, want %d at most", n, most)
+		t.Errorf("%d DESCRIBEs at the origin for 20 viewers of an unknown path, want at most %d", n, most)
 	}
 }
 
-// Stored streams and back channels are the next rung's.
+// Recordings and ONVIF backchannels are passed to the next mode.
 func TestNonLiveGoesToNextMode(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
 	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
 	for range 3 {
 		if got := sendRaw(t, e, 1, formatRequest("DESCRIBE", e.url+"/vod/clip", "CSeq: 1")); !strings.HasPrefix(got[0], "299") {
-			t.Errorf("stored stream: %q, want it left", got)
+			t.Errorf("recording: %q, want the next mode's response", got)
 		}
 	}
 	if n := origin.Counts().Requests["DESCRIBE"]; n != 1 {
-		t.Errorf("the origin was asked %d times what it is, want once", n)
+		t.Errorf("%d DESCRIBEs at the origin, want 1", n)
 	}
 	got := sendRaw(t, e, 1, formatRequest("DESCRIBE", e.url+clockPath, "CSeq: 1", "Require: www.onvif.org/ver20/backchannel"))
 	if !strings.HasPrefix(got[0], "299") {
-		t.Errorf("back channel: %q, want it left", got)
+		t.Errorf("backchannel: %q, want the next mode's response", got)
 	}
-	// On a connection that is ours already, the viewer has to dial again.
+	// A connection that the splitter already serves cannot be passed on, so the client must reconnect.
 	if got := sendRaw(t, e, 2, formatRequest("DESCRIBE", e.url+clockPath, "CSeq: 1"), formatRequest("DESCRIBE", e.url+"/vod/clip", "CSeq: 2")); len(got) != 2 || !strings.HasPrefix(got[1], "end:") {
-		t.Errorf("stored stream after a live one: %q, want the connection closed", got)
+		t.Errorf("recording after a live stream: %q, want the connection closed", got)
 	}
 }
 
-// PAUSE stops the media, PLAY goes on at the live edge with a key frame.
+// PAUSE stops the media, and PLAY resumes at the live edge with a keyframe.
 func TestPauseAndPlay(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
@@ -292,7 +289,7 @@ func TestPauseAndPlay(t *testing.T) {
 		if st := e.feedStatus(clockPath); st.Viewers[len(st.Viewers)-1].State != "paused" {
 			t.Errorf("%s: state %q after PAUSE", transport, st.Viewers[len(st.Viewers)-1].State)
 		}
-		proxytest.WaitFor(t, "silence", func() bool {
+		proxytest.WaitFor(t, "the media stops", func() bool {
 			n := len(w.Received(0))
 			quiet := time.NewTimer(200 * time.Millisecond)
 			<-quiet.C
@@ -305,22 +302,22 @@ func TestPauseAndPlay(t *testing.T) {
 		waitPackets(t, 0, 30, w)
 		first := slices.IndexFunc(w.Received(0)[n:], func(p edgetest.Packet) bool { return p.Seq == *w.Tracks()[0].Seq })
 		if first < 0 {
-			t.Fatalf("%s: the packet that RTP-Info names does not come", transport)
+			t.Fatalf("%s: the packet named in RTP-Info never arrives", transport)
 		}
 		if transport == "tcp" && first > 0 {
-			t.Errorf("%d packets come before the key frame", first)
+			t.Errorf("%d packets precede the keyframe", first)
 		}
 		if p := w.Received(0)[n+first]; !startsKeyframe(p.Head) {
-			t.Errorf("%s: PLAY after PAUSE begins with NAL unit type %d", transport, p.Head[0]&31)
+			t.Errorf("%s: PLAY after PAUSE starts with NAL unit type %d", transport, p.Head[0]&31)
 		}
-		if err := w.Play(ctx, "npt=0-"); err != nil { // a second one changes nothing
+		if err := w.Play(ctx, "npt=0-"); err != nil { // a repeated PLAY is accepted
 			t.Error(err)
 		}
 		w.Leave()
 	}
 }
 
-// Publishing is refused, and the connection stays.
+// ANNOUNCE and RECORD get 405, and the connection stays usable.
 func TestPublishRefused(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
@@ -330,12 +327,12 @@ func TestPublishRefused(t *testing.T) {
 		formatRequest("DESCRIBE", e.url+clockPath, "CSeq: 3"))
 	for i, want := range []string{"405", "405", "200"} {
 		if i >= len(got) || !strings.HasPrefix(got[i], want) {
-			t.Fatalf("answers %q, want 405, 405, 200", got)
+			t.Fatalf("responses %q, want 405, 405 and 200", got)
 		}
 	}
 }
 
-// The description that viewers get leaks nothing of the origin.
+// The DESCRIBE response reveals neither the origin's address nor any credentials.
 func TestSDPHidesOrigin(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{User: "cam", Password: "secret"})
@@ -345,17 +342,17 @@ func TestSDPHidesOrigin(t *testing.T) {
 	got := sendRaw(t, e, 1, formatRequest("DESCRIBE", e.url+clockPath+"?token=abc", "CSeq: 1"))[0]
 	for _, want := range []string{"200 OK", "Content-Base: " + e.url + clockPath + "/\n", "a=control:trackID=0", "a=control:trackID=1", "a=range:npt=now-", "sprop-parameter-sets", "Server: Weir"} {
 		if !strings.Contains(got, want) {
-			t.Errorf("description lacks %q:\n%s", want, got)
+			t.Errorf("the response lacks %q:\n%s", want, got)
 		}
 	}
 	for _, secret := range []string{u.Port(), "secret", "token", "abc"} {
 		if strings.Contains(got, secret) {
-			t.Errorf("description holds %q:\n%s", secret, got)
+			t.Errorf("the response leaks %q:\n%s", secret, got)
 		}
 	}
 }
 
-// A viewer may choose his channels, and one track only.
+// A client may set up a single track, on interleaved channels of its choice.
 func TestClientChoosesInterleavedChannels(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
@@ -364,12 +361,11 @@ func TestClientChoosesInterleavedChannels(t *testing.T) {
 	id := sessionHeader(c.roundTrip("SETUP", e.url+clockPath+"/trackID=1", "Transport: RTP/AVP/TCP;unicast;interleaved=6-7"))
 	c.roundTrip("PLAY", e.url+clockPath, id)
 	if frames, others := countFrames(c.In, 20); frames[6] < 15 || len(others) > 0 {
-		t.Errorf("audio on channel 6 alone: got channels %v and others %v", frames, others)
+		t.Errorf("frames by channel %v with strays %v, want only audio on channel 6", frames, others)
 	}
 }
 
-// The origin changes its SSRCs in the middle of a session: viewers notice nothing, and it is asked
-// nothing more.
+// When the origin changes its SSRCs during a session, viewers see a continuous stream, and there is no new pull.
 func TestChangedSSRC(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
@@ -384,7 +380,7 @@ func TestChangedSSRC(t *testing.T) {
 	}
 }
 
-// Loss upstream stays visible: viewers' reports are about their own line too.
+// Upstream loss remains visible to viewers as gaps in the sequence numbers.
 func TestUpstreamLossStaysVisible(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
@@ -392,10 +388,10 @@ func TestUpstreamLossStaysVisible(t *testing.T) {
 	w := edgetest.Watch(t, e.url+clockPath, "tcp")
 	waitPackets(t, 0, 10, w)
 	origin.Lose(20)
-	proxytest.WaitFor(t, "loss", func() bool { return w.Stats().Lost >= 3 })
+	proxytest.WaitFor(t, "the viewer detects the loss", func() bool { return w.Stats().Lost >= 3 })
 }
 
-// After the wait, viewers of a source that stays away are let go.
+// Viewers are disconnected when their source stays away for -splitter.wait.
 func TestViewersAreDisconnectedAfterWait(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
@@ -407,16 +403,16 @@ func TestViewersAreDisconnectedAfterWait(t *testing.T) {
 	waitPackets(t, 0, 10, udp)
 	origin.Die()
 	for _, w := range []*edgetest.Watcher{tcp, udp} {
-		proxytest.WaitFor(t, "viewer let go", func() bool { return w.Err() != nil })
+		proxytest.WaitFor(t, "the viewer is disconnected", func() bool { return w.Err() != nil })
 	}
-	proxytest.WaitFor(t, "feed gone", func() bool { return e.feedStatus(clockPath) == nil })
+	proxytest.WaitFor(t, "the end of the feed", func() bool { return e.feedStatus(clockPath) == nil })
 	if err := origin.Revive(); err != nil {
 		t.Fatal(err)
 	}
 	waitPackets(t, 0, 10, edgetest.Watch(t, e.url+clockPath, "tcp"))
 }
 
-// A camera behind TLS and Digest, under a path of its own.
+// A source may need RTSPS and credentials, and have another path than the one that viewers request.
 func TestPullWithTLSAndDigest(t *testing.T) {
 	t.Parallel()
 	cfg, pool := selfSignedTLS(t)
@@ -435,7 +431,7 @@ func TestPullWithTLSAndDigest(t *testing.T) {
 	waitPackets(t, 0, 10, edgetest.Watch(t, e.url+"/cam/door", "tcp"))
 }
 
-// Media may come from the origin over UDP, or by trial.
+// The transports udp and auto pull over UDP. auto falls back to TCP if the origin refuses UDP.
 func TestPullOverUDP(t *testing.T) {
 	t.Parallel()
 	f := func(transport string, offered bool) {
@@ -454,7 +450,7 @@ func TestPullOverUDP(t *testing.T) {
 	f("auto", false)
 }
 
-// A viewer who has gone without a word does not keep his port from the next.
+// A session that was not torn down does not block its client ports for the next one.
 func TestClientPortCanBeReused(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
@@ -462,28 +458,27 @@ func TestClientPortCanBeReused(t *testing.T) {
 	setup := formatRequest("SETUP", e.url+clockPath+"/trackID=0", "CSeq: 1", "Transport: RTP/AVP;unicast;client_port=20000-20001")
 	for range 3 {
 		if got := sendRaw(t, e, 1, setup)[0]; !strings.HasPrefix(got, "200") {
-			t.Fatalf("SETUP of a port that was used before: %q", got)
+			t.Fatalf("SETUP with a reused client port: %q", got)
 		}
 	}
 }
 
-// A viewer that stops reading is closed after the lag, and the others lose
-// nothing.
+// A viewer that stops reading is closed after -splitter.lag, and the other viewers lose nothing.
 func TestStalledViewerAffectsNoOthers(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
 	o := edgeOptions()
-	o.Lag = 2 * time.Second // who reads has room for seconds in his socket, besides
+	o.Lag = 2 * time.Second // the other viewers' socket buffers add several seconds
 	e := startEdge(t, o, newBalancer(t, origin.URL()))
 	others := openViewers(t, 4, e.url+clockPath, "tcp")
 	slow := dialStalledViewer(t, e)
-	proxytest.WaitFor(t, "stuck viewer closed", func() bool { return len(e.feedStatus(clockPath).Viewers) == 4 })
+	proxytest.WaitFor(t, "the stalled viewer is closed", func() bool { return len(e.feedStatus(clockPath).Viewers) == 4 })
 	slow.Close()
 	edgetest.WaitForPackets(t, others, 0, 10)
 	checkNoLoss(t, e, others...)
 }
 
-// stuck is a viewer with the smallest buffers who plays and reads nothing more.
+// dialStalledViewer returns a connection with minimal buffers that has sent PLAY and reads nothing more.
 func dialStalledViewer(t testing.TB, e *edge) net.Conn {
 	t.Helper()
 	d := net.Dialer{Control: smallBuffers}
@@ -499,7 +494,6 @@ func dialStalledViewer(t testing.TB, e *edge) net.Conn {
 	return c
 }
 
-// The status names feeds and their viewers.
 func TestStatusListsViewers(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})

@@ -10,7 +10,7 @@ import (
 	"weir/proxy/proxytest/edgetest"
 )
 
-// ofStream returns a metric's value for one stream; ok is false where it has none.
+// streamMetric returns the value of a per-stream metric, and whether the stream has one.
 func streamMetric(t testing.TB, reg prometheus.Gatherer, name, stream string) (value float64, ok bool) {
 	t.Helper()
 	families, err := reg.Gather()
@@ -25,8 +25,8 @@ func streamMetric(t testing.TB, reg prometheus.Gatherer, name, stream string) (v
 	return 0, false
 }
 
-// Metrics name a stream with its viewers and bytes, and go on naming it when they have left. A camera
-// that nobody has watched has a name, too; a path that a viewer invents has none.
+// Per-stream metrics count viewers and bytes, and remain after the viewers have left. A configured source has them
+// before its first viewer, and an unknown path never does.
 func TestPerStreamMetrics(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
@@ -48,12 +48,12 @@ func TestPerStreamMetrics(t *testing.T) {
 	dialRaw(t, e).roundTrip("DESCRIBE", e.url+"/invented")
 	received, _ := streamMetric(t, e.reg, "received_bytes_total", clockPath)
 	if sent, _ := streamMetric(t, e.reg, "sent_bytes_total", clockPath); received == 0 || sent < received {
-		t.Errorf("%v bytes sent to three viewers, %v received", sent, received)
+		t.Errorf("%v bytes sent to three viewers, but %v received", sent, received)
 	}
 	for _, w := range watchers {
 		w.Leave()
 	}
-	proxytest.WaitFor(t, "the end of all viewers", func() bool {
+	proxytest.WaitFor(t, "all viewers have left", func() bool {
 		got, ok := streamMetric(t, e.reg, "viewers", clockPath)
 		return ok && got == 0
 	})
@@ -61,6 +61,6 @@ func TestPerStreamMetrics(t *testing.T) {
 		t.Errorf("bytes received fell from %v to %v", received, got)
 	}
 	if _, ok := streamMetric(t, e.reg, "viewers", "/invented"); ok {
-		t.Error("a path that a viewer invented has a name")
+		t.Error("an unknown path has a metric label")
 	}
 }

@@ -10,17 +10,17 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// mentions fails unless an error says all of these words.
+// checkErrorContains checks that the text of err contains all the words.
 func checkErrorContains(t *testing.T, err error, words ...string) {
 	t.Helper()
 	for _, w := range words {
 		if err == nil || !strings.Contains(err.Error(), w) {
-			t.Errorf("error %v does not say %q", err, w)
+			t.Errorf("error %v does not contain %q", err, w)
 		}
 	}
 }
 
-// build parses flags and makes what they say.
+// buildFromFlags parses args and returns the mode that they configure.
 func buildFromFlags(t *testing.T, args ...string) (proxy.Mode, error) {
 	t.Helper()
 	fs := flag.NewFlagSet("", flag.ContinueOnError)
@@ -31,7 +31,7 @@ func buildFromFlags(t *testing.T, args ...string) (proxy.Mode, error) {
 	return mode(proxytest.Env(t))
 }
 
-// All mistakes are reported at once, each with its flag.
+// Validate reports all invalid values at once, each with its flag.
 func TestValidate(t *testing.T) {
 	f := func(flag, value string) {
 		t.Helper()
@@ -76,6 +76,6 @@ func TestFlags(t *testing.T) {
 	}
 	var o Options
 	if err := o.Validate(); err == nil {
-		t.Error("blank options are good")
+		t.Error("the zero Options are valid")
 	}
 }

@@ -14,15 +14,14 @@ import (
 	"weir/proxy/rtspclient"
 )
 
-// A camera that dies behind another edge says nothing of that edge, which goes on to be
-// asked for others.
+// When a peer's source dies, the peer itself is not marked as failed, so it keeps serving other streams.
 func TestDeadSourceIsNotBlamedOnPeer(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
 	o := edgeOptions()
 	o.Wait = 500 * time.Millisecond
 	a := startPeer(t, o, newBalancer(t, origin.URL()), proxy.Alone)
-	waitPackets(t, 0, 1, edgetest.Watch(t, a.url+clockPath, "tcp")) // it has the feed, and tells of it at once
+	waitPackets(t, 0, 1, edgetest.Watch(t, a.url+clockPath, "tcp")) // with the feed running, a responds at once
 	v := &peerUpstream{Upstream: newBalancer(t, origin.URL()), addr: a.rtspAddr()}
 	b := startPeer(t, o, v, remoteOwner{proxy.Alone})
 	w := edgetest.Watch(t, b.url+clockPath, "tcp")
@@ -30,15 +29,16 @@ func TestDeadSourceIsNotBlamedOnPeer(t *testing.T) {
 	origin.Die()
 	proxytest.WaitFor(t, "the viewer's end", func() bool { return w.Err() != nil })
 	if n := v.failures.Load(); n != 0 {
-		t.Errorf("the edge was said to have failed %d times", n)
+		t.Errorf("the peer was blamed %d times, want 0", n)
 	}
 }
 
-// Two edges lose the one that both pull from: who is back at the origin serves the other one,
-// which does not go there by itself. That it waits for news is TestForEdge's.
+// An edge that has failed over from a dead peer to the origin serves other edges from that pull.
+// live.TestPeerRequestWaitsForFailover covers a request that arrives during the failover.
 func TestEdgeServesPeersAfterFailover(t *testing.T) {
 	t.Parallel()
-	dies, origin := edgetest.Origin(t, origintest.Options{}), edgetest.Origin(t, origintest.Options{}) // the first plays an edge
+	// the first stands in for a peer
+	dies, origin := edgetest.Origin(t, origintest.Options{}), edgetest.Origin(t, origintest.Options{})
 	u, err := url.Parse(dies.URL())
 	if err != nil {
 		t.Fatal(err)
@@ -53,10 +53,10 @@ func TestEdgeServesPeersAfterFailover(t *testing.T) {
 	}
 }
 
-// An edge that itself waits for another says so at once: that one may be the one that asks.
+// An edge that is waiting for a peer refuses other peers at once, since two edges could otherwise wait for each other.
 func TestPeerChainIsRefusedAtOnce(t *testing.T) {
 	t.Parallel()
-	silentServer, err := net.Listen("tcp", "127.0.0.1:0") // takes connections and never answers
+	silentServer, err := net.Listen("tcp", "127.0.0.1:0") // accepts, but never responds
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -71,7 +71,7 @@ func TestPeerChainIsRefusedAtOnce(t *testing.T) {
 		}
 		waiting <- err
 	}()
-	c, err := silentServer.Accept() // b waits for a now
+	c, err := silentServer.Accept() // b is now waiting for its peer
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -80,14 +80,14 @@ func TestPeerChainIsRefusedAtOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer asks.Close()
-	asks.SetDeadline(time.Now().Add(proxytest.Timeout))                                                                           //nolint:errcheck // a read says it
+	asks.SetDeadline(time.Now().Add(proxytest.Timeout))                                                                           //nolint:errcheck // the read reports it
 	asks.Write([]byte("DESCRIBE " + b.url + clockPath + " RTSP/1.0\r\nCSeq: 1\r\nWeir-Peer: " + edgetest.PeerToken + "\r\n\r\n")) //nolint:errcheck
 	got := make([]byte, 100)
 	n, err := asks.Read(got)
 	if !strings.HasPrefix(string(got[:n]), "RTSP/1.0 503 Second Hand\r\n") {
 		t.Errorf("%q, %v", got[:n], err)
 	}
-	c.Close() // then b asks the origin
+	c.Close() // b falls back to the origin
 	if err := <-waiting; err != nil {
 		t.Error(err)
 	}

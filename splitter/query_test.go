@@ -12,8 +12,8 @@ import (
 	"weir/splitter"
 )
 
-// TestQueriesAreStreams: what a viewer asks for behind the "?" reaches the origin, and is pulled once for
-// all who ask for the same. Tokens make no difference.
+// Each distinct query is a stream of its own with one pull, up to eight per path. Ignored parameters, such as tokens,
+// do not count.
 func TestQuerySelectsStream(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
@@ -25,15 +25,15 @@ func TestQuerySelectsStream(t *testing.T) {
 		if code := c.roundTrip("DESCRIBE", e.url+clockPath+query).Code; code != 200 {
 			return code
 		}
-		return c.roundTrip("SETUP", e.url+clockPath+"/trackID=0", overTCP).Code // as Content-Base has it
+		return c.roundTrip("SETUP", e.url+clockPath+"/trackID=0", overTCP).Code // like Content-Base, without the query
 	}
 	for _, query := range []string{"?channel=1", "?channel=2&token=a", "?token=b&channel=2", "?channel=2", "?token=c", ""} {
 		if code := ask(query); code != 200 {
-			t.Errorf("%q is answered %d", query, code)
+			t.Errorf("query %q: status %d", query, code)
 		}
 	}
 	if n := origin.Counts().Requests["DESCRIBE"]; n != 3 {
-		t.Errorf("the origin was asked %d times for two channels and one stream without", n)
+		t.Errorf("%d DESCRIBEs at the origin for two channels and no query, want 3", n)
 	}
 	var got []string
 	for _, f := range e.Status().(splitter.Status).Feeds {
@@ -44,15 +44,15 @@ func TestQuerySelectsStream(t *testing.T) {
 	}
 	for n := 3; n <= 8; n++ {
 		if code := ask(fmt.Sprint("?channel=", n)); code != 200 {
-			t.Errorf("channel %d is answered %d", n, code)
+			t.Errorf("channel %d: status %d", n, code)
 		}
 	}
 	if code := ask("?channel=9"); code != 453 {
-		t.Errorf("the ninth query of one path is answered %d", code)
+		t.Errorf("the ninth query of one path: status %d, want 453", code)
 	}
 }
 
-// TestZapping: a viewer who goes from channel to channel is not held up by those that only linger.
+// A viewer can switch through more channels than the query limit, because feeds that only linger are ended.
 func TestLingeringFeedsDoNotCountTowardQueryLimit(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
@@ -62,15 +62,14 @@ func TestLingeringFeedsDoNotCountTowardQueryLimit(t *testing.T) {
 		c.roundTrip("DESCRIBE", url)
 		res := c.roundTrip("SETUP", e.url+clockPath+"/trackID=0", overTCP)
 		if res.Code != 200 {
-			t.Fatalf("channel %d is answered %d", n, res.Code)
+			t.Fatalf("channel %d: status %d", n, res.Code)
 		}
 		c.roundTrip("TEARDOWN", e.url+clockPath, sessionHeader(res))
-		proxytest.WaitFor(t, "nobody watches", func() bool { return e.Status().(splitter.Status).Viewers == 0 })
+		proxytest.WaitFor(t, "the viewer has left", func() bool { return e.Status().(splitter.Status).Viewers == 0 })
 	}
 }
 
-// TestQueryOfAnEdge: an edge that pulls from another gets the stream of the query that it asked for, and
-// goes to the origin if that edge tells streams apart by their path only.
+// An edge passes the query to its peer. If the peer distinguishes streams only by path, the edge pulls from the origin.
 func TestQueryIsPassedToPeer(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
@@ -79,21 +78,21 @@ func TestQueryIsPassedToPeer(t *testing.T) {
 	b := startEdge(t, o, &peerUpstream{Upstream: newBalancer(t, origin.URL()), addr: strings.TrimPrefix(a.url, "rtsp://")})
 	c := dialRaw(t, b)
 	if code := c.roundTrip("DESCRIBE", b.url+clockPath+"?channel=2").Code; code != 200 {
-		t.Fatalf("answered %d", code)
+		t.Fatalf("status %d, want 200", code)
 	}
 	for name, e := range map[string]*edge{"a": a, "b": b} {
 		fs := e.Status().(splitter.Status).Feeds
 		if len(fs) != 1 || fs[0].Query != "channel=2" {
-			t.Errorf("edge %s has %+v", name, fs)
+			t.Errorf("edge %s has the feeds %+v, want one with the query", name, fs)
 		}
 	}
-	o.Ignore = "*" // as an older edge, which knows of no queries
+	o.Ignore = "*" // like an older version, which ignores queries
 	old := startPeer(t, o, newBalancer(t, origin.URL()), proxy.Alone)
 	d := startEdge(t, edgeOptions(), &peerUpstream{Upstream: newBalancer(t, origin.URL()), addr: strings.TrimPrefix(old.url, "rtsp://")})
 	if code := dialRaw(t, d).roundTrip("DESCRIBE", d.url+clockPath+"?channel=3").Code; code != 200 {
-		t.Fatalf("answered %d", code)
+		t.Fatalf("status %d, want 200", code)
 	}
 	if got := d.feedStatus(clockPath).Origin; got == "edge a" {
-		t.Error("it takes what an edge has that does not know its query")
+		t.Error("the feed is pulled from a peer that ignores its query")
 	}
 }

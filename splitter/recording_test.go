@@ -16,9 +16,8 @@ import (
 	"weir/splitter/internal/vod"
 )
 
-// A recording costs its origin one connection and one DESCRIBE: what finds that it is none of the splitter's is
-// what the next rung goes on with. Those who come behind dial for themselves, and nothing is left open for who
-// does not come.
+// The connection on which the splitter finds a path to be a recording is handed to the relay, so the first viewer costs
+// one connection and one DESCRIBE. Later viewers make their own.
 func TestRecordingCostsOneConnection(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
@@ -43,15 +42,15 @@ func TestRecordingCostsOneConnection(t *testing.T) {
 	first := edgetest.Watch(t, url, "tcp")
 	waitPackets(t, 0, 10, first)
 	if c := origin.Counts(); c.Connections != 1 || c.Requests["DESCRIBE"] != 1 {
-		t.Errorf("one viewer: %d connections, %d questions, want 1 each", c.Connections, c.Requests["DESCRIBE"])
+		t.Errorf("one viewer: %d connections and %d DESCRIBEs, want 1 each", c.Connections, c.Requests["DESCRIBE"])
 	}
 	waitPackets(t, 0, 10, edgetest.Watch(t, url, "tcp"))
 	if c := origin.Counts(); c.Connections != 2 || c.Requests["DESCRIBE"] != 2 {
-		t.Errorf("two viewers: %d connections, %d questions, want 2 each", c.Connections, c.Requests["DESCRIBE"])
+		t.Errorf("two viewers: %d connections and %d DESCRIBEs, want 2 each", c.Connections, c.Requests["DESCRIBE"])
 	}
 }
 
-// As a title, a recording is played once for all who begin soon after each other, over TCP and UDP.
+// A recording in the VOD library is pulled once for all viewers that start at about the same time, over TCP or UDP.
 func TestRecordingIsPulledOnce(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})

@@ -17,7 +17,7 @@ import (
 	"weir/splitter"
 )
 
-// name is the canonical name that a compound packet of a sender gives.
+// cnameOf returns the CNAME in a sender's compound RTCP packet.
 func cnameOf(t testing.TB, compound []byte) string {
 	t.Helper()
 	ps, err := rtcp.Unmarshal(compound)
@@ -26,13 +26,13 @@ func cnameOf(t testing.TB, compound []byte) string {
 	}
 	d, ok := ps[1].(*rtcp.SourceDescription)
 	if !ok || len(d.Chunks) != 1 || len(d.Chunks[0].Items) != 1 {
-		t.Fatalf("no description: %v", ps)
+		t.Fatalf("no SDES with one item: %v", ps)
 	}
 	return d.Chunks[0].Items[0].Text
 }
 
-// Viewers over TCP and UDP are told goodbye when their feed ends for good, before
-// their connection closes, and all reports of a feed give one name.
+// When a feed ends, its TCP and UDP viewers get an RTCP BYE before their connections close. Each feed has one CNAME of
+// its own.
 func TestByeWhenFeedEnds(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{Live: []string{"/live/other"}})
@@ -52,7 +52,7 @@ func TestByeWhenFeedEnds(t *testing.T) {
 	}
 }
 
-// Viewers of an edge that stops are told goodbye, whichever of its parts stops first.
+// Viewers get an RTCP BYE at shutdown, whether the splitter or the front stops first.
 func TestByeOnShutdown(t *testing.T) {
 	t.Parallel()
 	f := func(stop func(e *edge)) {
@@ -69,12 +69,13 @@ func TestByeOnShutdown(t *testing.T) {
 	f(func(e *edge) { e.stopFront() })
 }
 
-// told checks that each of ws ends with a goodbye of both tracks.
+// checkByes checks that each viewer ends after a BYE for both tracks, and that they all see one CNAME that is not yet
+// in names.
 func checkByes(t testing.TB, ws []*edgetest.Watcher, names map[string]int) {
 	t.Helper()
 	before := len(names)
 	for i, w := range ws {
-		proxytest.WaitFor(t, "viewer let go", func() bool { return w.Err() != nil })
+		proxytest.WaitFor(t, "the viewer is disconnected", func() bool { return w.Err() != nil })
 		reports := w.Reports()
 		byes := map[uint32]bool{}
 		for _, r := range reports {
@@ -88,31 +89,33 @@ func checkByes(t testing.TB, ws []*edgetest.Watcher, names map[string]int) {
 			}
 		}
 		if len(byes) != 2 || !byes[w.Received(0)[0].SSRC] || !byes[w.Received(1)[0].SSRC] {
-			t.Errorf("viewer %d ended with goodbyes of %v, want both tracks (%d reports)", i, byes, len(reports))
+			t.Errorf("viewer %d got BYE for %v, want both tracks (%d RTCP packets)", i, byes, len(reports))
 		}
 	}
 	if n := len(names) - before; n != 1 {
-		t.Errorf("a feed has %d names, want one of its own: %v", n, names)
+		t.Errorf("a feed has %d new CNAMEs, want 1: %v", n, names)
 	}
 }
 
-// A talker's report of the first track that it plays.
+// receiverReport returns a compound RTCP packet with one report block for ssrc.
 func receiverReport(ssrc uint32, loss uint8, lsr uint32) []byte {
 	b, _ := rtcp.Marshal([]rtcp.Packet{&rtcp.ReceiverReport{SSRC: 5, Reports: []rtcp.ReceptionReport{
 		{SSRC: ssrc, FractionLost: loss, TotalLost: 77, Jitter: 450, LastSenderReport: lsr}}}, rtcp.NewCNAMESourceDescription(5, "x")})
 	return b
 }
 
-// What viewers report over TCP and UDP is in the status, with the time there and
-// back, and garbage among it harms nobody.
+// Receiver reports over TCP and UDP appear in the status with their round-trip time. Malformed packets between them are
+// ignored.
 func TestReceiverReportsInStatus(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
 	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
-	waitPackets(t, 0, 40, edgetest.Watch(t, e.url+clockPath, "tcp")) // the clock has settled: reports come at once
+	// once the tracks are in sync, PLAY brings sender reports
+	waitPackets(t, 0, 40, edgetest.Watch(t, e.url+clockPath, "tcp"))
 	status := func(transport string) *splitter.ReceptionStatus {
 		for _, v := range e.feedStatus(clockPath).Viewers {
-			if v.Transport == transport && v.Reception != nil && v.Reception.Lost > 0 { // the first viewer reports too, in time, and has lost nothing
+			// the first viewer also reports, but without loss
+			if v.Transport == transport && v.Reception != nil && v.Reception.Lost > 0 {
 				return v.Reception
 			}
 		}
@@ -120,7 +123,7 @@ func TestReceiverReportsInStatus(t *testing.T) {
 	}
 	check := func(transport string) {
 		t.Helper()
-		proxytest.WaitFor(t, transport+": reception in status", func() bool { return status(transport) != nil })
+		proxytest.WaitFor(t, transport+": reception in the status", func() bool { return status(transport) != nil })
 		r := status(transport)
 		if r.LossRatio != 0.125 || r.Lost != 77 || r.JitterS != 0.005 || r.RoundTripS <= 0 || r.RoundTripS > proxytest.Timeout.Seconds() {
 			t.Errorf("%s: %+v", transport, *r)
@@ -166,20 +169,20 @@ func TestReceiverReportsInStatus(t *testing.T) {
 	}
 	check("udp")
 	if n := e.counterValue(t, "weir_splitter_garbled_total"); n != 3 {
-		t.Errorf("%v datagrams made no sense, want 3", n)
+		t.Errorf("%v malformed datagrams counted, want 3", n)
 	}
 	if res := udp.roundTrip("OPTIONS", e.url+clockPath); res.Code != 200 {
-		t.Errorf("answer %d after garbage", res.Code)
+		t.Errorf("status %d after garbage, want 200", res.Code)
 	}
 }
 
-// Sender reports come with the start, and relate the tracks by one clock.
+// A viewer of a running feed gets sender reports that map both tracks to one clock.
 func TestSenderReports(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
 	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
 	before := edgetest.Watch(t, e.url+clockPath, "tcp")
-	proxytest.WaitFor(t, "the feed's clock has settled", func() bool { return len(before.Reports()) >= 2 })
+	proxytest.WaitFor(t, "the feed's tracks are synchronized", func() bool { return len(before.Reports()) >= 2 })
 	for _, transport := range []string{"tcp", "udp"} {
 		w := edgetest.Watch(t, e.url+clockPath, transport)
 		waitPackets(t, 0, 10, w)
@@ -201,11 +204,11 @@ func TestFirstSenderReports(t *testing.T) {
 	})
 }
 
-// related checks that a viewer's reports put packets of both tracks that came together at
-// about the same time of one clock. order is a viewer over TCP, who sees what came together.
+// checkTrackSync checks that w's sender reports map an audio and a video packet that arrived together to about the same
+// time. order is a TCP viewer, which sees the packets in the order of sending.
 func checkTrackSync(t testing.TB, w, order *edgetest.Watcher) {
 	t.Helper()
-	proxytest.WaitFor(t, "reports of both tracks", func() bool { return len(w.Reports()) >= 2 })
+	proxytest.WaitFor(t, "sender reports of both tracks", func() bool { return len(w.Reports()) >= 2 })
 	waitPackets(t, 1, 1, order)
 	audio, video := order.Received(1), order.Received(0)
 	a := audio[len(audio)-1]
@@ -226,14 +229,14 @@ func checkTrackSync(t testing.TB, w, order *edgetest.Watcher) {
 		}
 	}
 	if len(at) != 2 || at[v.SSRC] == nil || at[a.SSRC] == nil {
-		t.Fatalf("reports of %d tracks, want those of both", len(at))
+		t.Fatalf("sender reports of %d tracks, want both", len(at))
 	}
-	// Exactly they are related in made-up time: here each packet may have been late.
+	// The tolerance is wide because either packet may have been delayed. Package flow tests the exact mapping.
 	frames, sound := at[v.SSRC](v.Stamp), at[a.SSRC](a.Stamp)
 	if d := frames.Sub(sound); d.Abs() > time.Second {
-		t.Errorf("reports put the tracks %v apart", d)
+		t.Errorf("the sender reports put the tracks %v apart", d)
 	}
 	if d := time.Since(frames); d.Abs() > proxytest.Timeout {
-		t.Errorf("reports are %v off the clock", d)
+		t.Errorf("the sender reports are %v off the wall clock", d)
 	}
 }

@@ -11,9 +11,8 @@ import (
 	"weir/proxy/proxytest/edgetest"
 )
 
-// A session over UDP is not sent to for long when its viewer has gone without a word, which
-// harms nobody else. That it outlives its connection as long as he reports is
-// TestOrphansWhoReport's, in made-up time.
+// A UDP session without a connection or RTCP times out, and other viewers are unaffected.
+// TestOrphanLivesWhileClientReports in proxy/rtsp covers a session that sends RTCP.
 func TestOrphanedSessionTimesOut(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
@@ -22,12 +21,12 @@ func TestOrphanedSessionTimesOut(t *testing.T) {
 	e.SetOrphanTimeout(300 * time.Millisecond)
 	rtcp, _ := orphanSession(t, e)
 	defer rtcp.Close()
-	proxytest.WaitFor(t, "one viewer", func() bool { return len(e.feedStatus(clockPath).Viewers) == 1 })
+	proxytest.WaitFor(t, "one viewer is left", func() bool { return len(e.feedStatus(clockPath).Viewers) == 1 })
 	waitPackets(t, 0, 10, stays)
 }
 
-// A session over UDP whose viewer goes on over another connection lasts as long as that
-// is open, though he reports nothing, and not for long when that has gone, too.
+// A UDP session that the client continues on a second connection lasts while that is open, even without RTCP, and times
+// out once it closes.
 func TestSessionContinuesOnAnotherConnection(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
@@ -37,17 +36,17 @@ func TestSessionContinuesOnAnotherConnection(t *testing.T) {
 	defer rtcp.Close()
 	c := dialRaw(t, e)
 	keepAlive := func() int { return c.roundTrip("GET_PARAMETER", e.url+clockPath, "Session: "+id).Code }
-	proxytest.WaitFor(t, "its first connection has gone", func() bool { return keepAlive() == 200 })
-	e.SetOrphanTimeout(100 * time.Millisecond) // from here on, and known to the edge by the next request
+	proxytest.WaitFor(t, "the first connection is closed", func() bool { return keepAlive() == 200 })
+	e.SetOrphanTimeout(100 * time.Millisecond) // applies from the next request
 	if code := keepAlive(); code != 200 {
-		t.Errorf("a session that an open connection carries on: answered %d", code)
+		t.Errorf("keepalive on the second connection: status %d", code)
 	}
 	c.Conn.Close()
-	proxytest.WaitFor(t, "no viewer", func() bool { return len(e.feedStatus(clockPath).Viewers) == 0 })
+	proxytest.WaitFor(t, "the session ends", func() bool { return len(e.feedStatus(clockPath).Viewers) == 0 })
 }
 
-// orphan begins to play over UDP and goes, without TEARDOWN. It returns the
-// viewer's socket for RTCP, and the session.
+// orphanSession starts to play over UDP, and closes the connection without TEARDOWN. It returns the client's RTCP
+// socket and the session ID.
 func orphanSession(t testing.TB, e *edge) (rtcp *net.UDPConn, id string) {
 	t.Helper()
 	var pair [2]*net.UDPConn
@@ -60,7 +59,7 @@ func orphanSession(t testing.TB, e *edge) (rtcp *net.UDPConn, id string) {
 		if port%2 == 0 {
 			pair[1], _ = net.ListenUDP("udp4", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1), Port: port + 1})
 		}
-		pair[0].Close() // what comes there is of no interest
+		pair[0].Close() // RTP is not needed
 	}
 	port := pair[1].LocalAddr().(*net.UDPAddr).Port - 1
 	p := proxytest.Dial(t, e.url+clockPath)
@@ -69,8 +68,8 @@ func orphanSession(t testing.TB, e *edge) (rtcp *net.UDPConn, id string) {
 	return pair[1], p.Session
 }
 
-// A report over UDP gives a viewer whose connection has gone the grace anew: here next to nothing
-// instead of an hour. That it lives on by it is TestOrphansWhoReport's.
+// A receiver report restarts the timeout of a session without a connection. The test shows that by shortening the
+// timeout from an hour to a millisecond, so that only the session that reports ends.
 func TestRTCPResetsOrphanTimeout(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
@@ -80,18 +79,18 @@ func TestRTCPResetsOrphanTimeout(t *testing.T) {
 	defer silent.Close()
 	reporting, _ := orphanSession(t, e)
 	defer reporting.Close()
-	proxytest.WaitFor(t, "both connections have gone", func() bool { return e.Orphans() == 2 })
-	reporting.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
-	_, to, err := reporting.ReadFromUDP(make([]byte, 2048))      // a sender report shows the edge's port
+	proxytest.WaitFor(t, "both connections are closed", func() bool { return e.Orphans() == 2 })
+	reporting.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read reports it
+	_, to, err := reporting.ReadFromUDP(make([]byte, 2048))      // a sender report reveals the edge's RTCP port
 	if err != nil {
 		t.Fatal(err)
 	}
 	e.SetOrphanTimeout(time.Millisecond)
-	proxytest.WaitFor(t, "a report is heard", func() bool {
-		reporting.WriteToUDP([]byte{0x80, 201, 0, 1, 0, 0, 0, 1}, to) //nolint:errcheck // the next one may do
+	proxytest.WaitFor(t, "the receiver report takes effect", func() bool {
+		reporting.WriteToUDP([]byte{0x80, 201, 0, 1, 0, 0, 0, 1}, to) //nolint:errcheck // it is repeated
 		return len(e.feedStatus(clockPath).Viewers) == 1
 	})
 	if code := dialRaw(t, e).roundTrip("GET_PARAMETER", e.url+clockPath, "Session: "+id).Code; code != 200 {
-		t.Errorf("the silent one, who has an hour, is answered %d", code)
+		t.Errorf("the silent session with a timeout of one hour: status %d, want 200", code)
 	}
 }

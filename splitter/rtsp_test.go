@@ -16,7 +16,7 @@ import (
 	"weir/proxy/wire"
 )
 
-// Live is where everybody is, whatever Range, Scale and Speed were asked for.
+// PLAY of a live stream starts at the live edge at normal speed, whatever Range, Scale and Speed it has.
 func TestPlayIgnoresRangeScaleAndSpeed(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
@@ -34,8 +34,8 @@ func TestPlayIgnoresRangeScaleAndSpeed(t *testing.T) {
 		if info := res.Header.Get("RTP-Info"); !strings.Contains(info, ";seq=") || !strings.Contains(info, ";rtptime=") {
 			t.Errorf("PLAY with %q: RTP-Info %q", headers, info)
 		}
-		if frames, _ := countFrames(c.In, 10); frames[0] < 7 { // the others are reports
-			t.Errorf("PLAY with %q plays %v", headers, frames)
+		if frames, _ := countFrames(c.In, 10); frames[0] < 7 { // the rest are RTCP
+			t.Errorf("PLAY with %q: frames by channel %v", headers, frames)
 		}
 	}
 	f("200 npt=now-")
@@ -48,7 +48,7 @@ func TestPlayIgnoresRangeScaleAndSpeed(t *testing.T) {
 	f("200 npt=now-  1.0", "Speed: 1.000")
 }
 
-// What a viewer writes of tokens and credentials into his URLs is not said again.
+// Tokens and passwords in request URLs never appear in responses.
 func TestCredentialsAreNotEchoed(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
@@ -68,7 +68,7 @@ func TestCredentialsAreNotEchoed(t *testing.T) {
 		}
 		for _, res := range []*wire.Response{d, s, p} {
 			if strings.Contains(string(res.Raw), "secret") {
-				t.Errorf("a secret is in %q", res.Raw)
+				t.Errorf("the response leaks a credential: %q", res.Raw)
 			}
 		}
 	}
@@ -83,7 +83,7 @@ func TestCredentialsAreNotEchoed(t *testing.T) {
 	f(host+"/live/%63lock", host+"/live/%63lock/trackID=0", "/live/%63lock/", "/live/%63lock/trackID=0")
 }
 
-// One track needs no name in SETUP, as ffmpeg has it with MPEG-TS.
+// A stream with one track can be set up without a track ID, as ffmpeg does for MPEG-TS.
 func TestSingleTrackNeedsNoControlURL(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
@@ -92,7 +92,7 @@ func TestSingleTrackNeedsNoControlURL(t *testing.T) {
 		c := dialRaw(t, e)
 		id := sessionHeader(c.roundTrip("SETUP", e.url+"/live/video"+end, "Transport: RTP/AVP/TCP;unicast"))
 		if res := c.roundTrip("PLAY", e.url+"/live/video"+end, id); res.Code != 200 {
-			t.Errorf("%q: PLAY answered %d", end, res.Code)
+			t.Errorf("%q: PLAY: status %d", end, res.Code)
 		}
 		if frames, _ := countFrames(c.In, 10); frames[0] < 7 || frames[0]+frames[1] != 10 {
 			t.Errorf("%q: frames by channel %v, want RTP on 0 and RTCP on 1", end, frames)
@@ -100,9 +100,8 @@ func TestSingleTrackNeedsNoControlURL(t *testing.T) {
 	}
 }
 
-// Every answer to SETUP names the time-out, and a viewer over TCP who sends nothing but reads
-// stays when a connection without traffic is closed: one who has paused. So does one who has
-// paused and whose requests come in time.
+// The SETUP response states the session timeout. The front's idle timeout closes a paused viewer that is silent, but
+// neither one that sends keepalives nor one that only receives media over TCP.
 func TestIdleTimeout(t *testing.T) {
 	t.Parallel()
 	proxytest.Slow(t)
@@ -110,7 +109,7 @@ func TestIdleTimeout(t *testing.T) {
 	origin := edgetest.Origin(t, origintest.Options{})
 	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
 	others := edgetest.Watch(t, e.url+clockPath, "tcp")
-	waitPackets(t, 0, 30, others) // a key frame is at hand
+	waitPackets(t, 0, 30, others) // fills the GOP cache
 	shortIdle, _ := edgetest.Front(t, front.Options{Idle: idle}, e.Splitter, proxy.Open)
 	short := *e
 	short.url = "rtsp://" + shortIdle.RTSPAddr().String()
@@ -119,10 +118,10 @@ func TestIdleTimeout(t *testing.T) {
 		c := dialRaw(t, &short)
 		res := c.roundTrip("SETUP", short.url+clockPath+"/trackID=0", overTCP)
 		if s := res.Header.Get("Session"); !strings.HasSuffix(s, ";timeout=60") {
-			t.Errorf("Session: %q", s)
+			t.Errorf("Session is %q, want timeout=60", s)
 		}
 		if res := c.roundTrip("PLAY", short.url+clockPath, sessionHeader(res)); res.Code != 200 {
-			t.Fatalf("PLAY answered %d", res.Code)
+			t.Fatalf("PLAY: status %d, want 200", res.Code)
 		}
 		return c, sessionHeader(res)
 	}
@@ -133,7 +132,7 @@ func TestIdleTimeout(t *testing.T) {
 	gone := make(chan struct{})
 	go func() {
 		defer close(gone)
-		io.Copy(io.Discard, silent.Conn) //nolint:errcheck // it ends
+		io.Copy(io.Discard, silent.Conn) //nolint:errcheck // returns when the edge closes the connection
 		if d := time.Since(paused); d < idle/2 {
 			t.Errorf("closed %v after its last request", d)
 		}
@@ -149,19 +148,19 @@ func TestIdleTimeout(t *testing.T) {
 		default:
 		}
 		if res := asks.roundTrip("GET_PARAMETER", short.url+clockPath, id); res.Code != 200 {
-			t.Fatalf("a paused viewer who asks was answered %d", res.Code)
+			t.Fatalf("keepalive of a paused viewer: status %d", res.Code)
 		}
 	}
-	proxytest.WaitFor(t, "its session is over", func() bool { return len(e.feedStatus(clockPath).Viewers) == 3 })
+	proxytest.WaitFor(t, "the silent session ends", func() bool { return len(e.feedStatus(clockPath).Viewers) == 3 })
 	newest := others.Received(0)
 	for last := newest[len(newest)-1].Seq; ; {
 		if ch, pkt := reads.Frame(); ch == 0 && int16(rtp.Seq(pkt)-last) >= 0 {
-			break // he has all, up to after the other one's end
+			break // it still received media after the silent viewer was closed
 		}
 	}
 }
 
-// A second PLAY is answered like the first and changes nothing: no burst again, no gap.
+// A second PLAY gets the same RTP-Info as the first, and causes neither a second start burst nor a gap.
 func TestRepeatedPlayChangesNothing(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
@@ -181,12 +180,12 @@ func TestRepeatedPlayChangesNothing(t *testing.T) {
 			}
 			seq := rtp.Seq(m.Payload)
 			if next != 0 && seq != next {
-				t.Fatalf("packet %d after %d", seq, next-1)
+				t.Fatalf("sequence number %d after %d", seq, next-1)
 			}
 			next = seq + 1
 		case *wire.Response:
 			if m.Code != 200 || m.Header.Get("RTP-Info") != first.Header.Get("RTP-Info") {
-				t.Errorf("a second PLAY is answered %q, the first %q", m.Raw, first.Raw)
+				t.Errorf("the second PLAY response is %q, but the first was %q", m.Raw, first.Raw)
 			}
 		default:
 			t.Fatal(err)
@@ -194,8 +193,8 @@ func TestRepeatedPlayChangesNothing(t *testing.T) {
 	}
 }
 
-// Refusals by the gate and by the edge's state, with the codes that RFC 2326 and the
-// table of reasons have for them.
+// Each refusal by admission control maps to its RFC 2326 status code with Retry-After, and leaves the connection
+// usable.
 func TestAdmissionStatusCodes(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
@@ -208,7 +207,7 @@ func TestAdmissionStatusCodes(t *testing.T) {
 			t.Errorf("%s: %q, want %d", reason, res.Raw, want)
 		}
 		if res := c.roundTrip("OPTIONS", e.url+clockPath); res.Code != 200 {
-			t.Errorf("%s: the connection does not go on: %d", reason, res.Code)
+			t.Errorf("%s: the connection is unusable afterward: status %d", reason, res.Code)
 		}
 	}
 	f(proxy.Full, 453)

@@ -12,7 +12,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// The last key frame of a feed is there for all who ask, and costs the origin nothing. A feed that does not run is not woken.
+// Snapshots come from a running feed's last keyframe. They start no pull, and keep no viewer slot.
 func TestSnapshot(t *testing.T) {
 	t.Parallel()
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
@@ -24,16 +24,16 @@ func TestSnapshot(t *testing.T) {
 	before := origin.Counts().Connections
 	for _, name := range []string{"/snapshot.jpg", "/snapshot.mp4"} {
 		if res := get(t, url+clockPath+name); res.StatusCode != http.StatusNotFound {
-			t.Errorf("%s of an idle stream: %s", name, res.Status)
+			t.Errorf("%s of an idle stream: %s, want 404", name, res.Status)
 		}
 	}
 	if n := origin.Counts().Connections; n != before {
-		t.Errorf("pictures of an idle stream made %d connections to the origin", n-before)
+		t.Errorf("snapshots of an idle stream caused %d connections to the origin", n-before)
 	}
 	if got := readBody(t, get(t, url+"/shop/snapshot.jpg")); got != "the shop's" {
-		t.Errorf("got %q, want what the HTTP origin has", got)
+		t.Errorf("got %q, want the HTTP origin's file", got)
 	}
-	get(t, url+clockPath+"/live.mp4") // it runs
+	get(t, url+clockPath+"/live.mp4") // starts the feed
 	var all sync.WaitGroup
 	for range 8 {
 		all.Go(func() {
@@ -50,15 +50,15 @@ func TestSnapshot(t *testing.T) {
 	}
 	all.Wait()
 	if got := readBody(t, get(t, url+clockPath+"/snapshot.mp4")); !strings.HasPrefix(got[4:], "ftyp") || bytes.Count([]byte(got), []byte("mdat")) != 1 {
-		t.Errorf("%.20q is no MP4", got)
+		t.Errorf("%.20q is not an MP4 file with one mdat", got)
 	}
 	if n := e.feedStatus(clockPath).Watching; n != 1 {
-		t.Errorf("%d viewers, want the one who watches", n)
+		t.Errorf("%d viewers, want 1: snapshots do not count", n)
 	}
-	proxytest.WaitFor(t, "all places but one are given back", func() bool { c := gate.Count(); return c.Admits == c.Closes+1 })
+	proxytest.WaitFor(t, "all slots but one are released", func() bool { c := gate.Count(); return c.Admits == c.Closes+1 })
 }
 
-// Without a decoder there is the picture as MP4, and a word about it.
+// Without a decoder, snapshot.jpg is a 404 that points to snapshot.mp4.
 func TestSnapshotWithoutDecoder(t *testing.T) {
 	t.Parallel()
 	_, url, _ := startHTTPEdge(t, edgeOptions(), &fileMode{}, proxy.Open)

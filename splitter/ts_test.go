@@ -14,8 +14,8 @@ import (
 	"weir/splitter/mpegts"
 )
 
-// A camera plays on televisions: all of them get the same transport stream, for one pull, each from tables and a key frame
-// on. What an HTTP origin has under that name comes first.
+// All MPEG-TS viewers of a camera get the same bytes from one pull, each starting with a PAT, a PMT and a keyframe. An
+// HTTP origin's file of the same name takes precedence.
 func TestTSOverHTTP(t *testing.T) {
 	t.Parallel()
 	gate := &proxytest.Gate{}
@@ -27,21 +27,22 @@ func TestTSOverHTTP(t *testing.T) {
 			t.Fatalf("%s, %v, %d bytes", got, res.TransferEncoding, res.ContentLength)
 		}
 		if !bytes.HasPrefix(b, []byte{0x47, 0x40, 0}) || b[188] != 0x47 || b[2*188+5]&0x40 == 0 {
-			t.Fatalf("begins with % x …, not with tables and a key frame", b[:8])
+			t.Fatalf("the stream starts with % x, want a PAT, a PMT and a keyframe", b[:8])
 		}
 		for !bytes.Contains(all, b) {
 			more := make([]byte, 200*188)
 			_, err := io.ReadFull(first.Body, more)
 			proxytest.Must(t, err)
 			if all = append(all, more...); len(all) > 100_000*188 {
-				t.Fatal("a viewer gets other bytes than the first one")
+				t.Fatal("a viewer's bytes differ from the first viewer's")
 			}
 		}
 	}
 	if n := origin.Counts().Pulls; n != 1 {
 		t.Errorf("%d pulls, want 1", n)
 	}
-	proxytest.WaitFor(t, "the status has 11 viewers with what they got", func() bool { // which is counted once it is written
+	// bytes are counted after they are written
+	proxytest.WaitFor(t, "the status has 11 viewers and their bytes", func() bool {
 		st := e.feedStatus(clockPath)
 		return st.Watching == 11 && st.Viewers[0].SentBytes >= 20*188
 	})
@@ -52,17 +53,17 @@ func TestTSOverHTTP(t *testing.T) {
 		t.Errorf("HEAD: %s, %s", head.Status, got)
 	}
 	if res, b := readStream(t, url+"/vod/segment1.ts", 9); string(b) != "a segment" {
-		t.Errorf("a file of the origin: %s, %q", res.Status, b)
+		t.Errorf("the origin's file: %s, %q", res.Status, b)
 	}
 	if res, _ := readStream(t, url+"/vod/none.ts", 0); res.StatusCode != http.StatusNotFound {
-		t.Errorf("what nobody has: %s", res.Status)
+		t.Errorf("unknown path: %s, want 404", res.Status)
 	}
 }
 
-// A timeline is the tracks of a transport stream, as far as their time goes.
+// A timeline is an mpegts.Sink that tracks the newest timestamp of two tracks, and counts discontinuities.
 type timeline struct {
 	epochs int
-	last   [2]uint32 // the newest time stamp of each track
+	last   [2]uint32 // by track
 	rates  [2]int
 }
 
@@ -75,12 +76,12 @@ func (l *timeline) Packet(track int, pkt []byte) {
 	l.last[track] = max(l.last[track], binary.BigEndian.Uint32(pkt[4:]))
 }
 
-// at is how far a track has come.
+// position returns the newest timestamp of a track as a duration.
 func (l *timeline) position(track int) time.Duration {
 	return time.Duration(l.last[track]) * time.Second / time.Duration(max(1, l.rates[track]))
 }
 
-// A player goes on when the origin has been gone: the same answer goes on, and so does its time, for pictures and sound alike.
+// When the origin restarts, an MPEG-TS response continues without a discontinuity, and with audio and video in sync.
 func TestTSContinuesAfterOriginRestart(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

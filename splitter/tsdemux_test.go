@@ -16,7 +16,7 @@ import (
 	"weir/proxy/proxytest/edgetest"
 )
 
-// broadcast is an origin whose stream is a transport stream, 8 s of which come again and again.
+// startTSOrigin runs an origin that loops 8 s of MPEG-TS over RTP, and returns its URL and those bytes.
 func startTSOrigin(t testing.TB) (url string, stream []byte) {
 	t.Helper()
 	stream, err := os.ReadFile("../proxy/origintest/clip.ts")
@@ -39,8 +39,7 @@ func startTSOrigin(t testing.TB) (url string, stream []byte) {
 	return l.start(t).url, stream
 }
 
-// What comes as a transport stream passes as it is to those who know such, and plays in browsers and as HLS as any other. It is
-// taken apart only while somebody asks for that.
+// An MPEG-TS feed passes unchanged to TS viewers. It is demuxed only while there are MP4 or HLS viewers.
 func TestTSFeedIsDemuxedOnDemand(t *testing.T) {
 	t.Parallel()
 	url, stream := startTSOrigin(t)
@@ -54,27 +53,27 @@ func TestTSFeedIsDemuxedOnDemand(t *testing.T) {
 
 	_, b := readStream(t, at+".ts", 40*188)
 	if twice := append(bytes.Clone(stream), stream...); !bytes.Contains(twice, b) {
-		t.Error("the transport stream comes out as another")
+		t.Error("the TS output differs from the input")
 	}
 	if e.IsDemuxing("/tv") {
-		t.Error("a stream is taken apart that nobody wants so")
+		t.Error("the feed is demuxed for a TS viewer")
 	}
 	res := get(t, at+"/live.mp4")
 	if got := res.Header.Get("Content-Type"); res.StatusCode != http.StatusOK || !strings.HasPrefix(got, `video/mp4; codecs="avc1.`) || !strings.Contains(got, "mp4a.40.2") {
-		t.Fatalf("the MP4 is %s, %s", res.Status, got)
+		t.Fatalf("live.mp4: %s, %s", res.Status, got)
 	}
 	mp4 := make([]byte, 100_000)
 	_, err := io.ReadFull(res.Body, mp4)
 	proxytest.Must(t, err)
 	if n := bytes.Count(mp4, []byte("moof")); n < 10 {
-		t.Errorf("%d pictures in %d bytes", n, len(mp4))
+		t.Errorf("%d fragments in %d bytes", n, len(mp4))
 	}
 	if res := get(t, at+"/snapshot.mp4"); res.StatusCode != http.StatusOK {
-		t.Errorf("the snapshot: %s", res.Status)
+		t.Errorf("snapshot.mp4: %s", res.Status)
 	}
 	res.Body.Close()
-	proxytest.WaitFor(t, "it is taken apart no more", func() bool { return !e.IsDemuxing("/tv") })
+	proxytest.WaitFor(t, "the demuxer stops", func() bool { return !e.IsDemuxing("/tv") })
 	if res := get(t, at+"/index.m3u8"); res.StatusCode != http.StatusOK || !e.IsDemuxing("/tv") {
-		t.Errorf("the HLS, for which it is taken apart again: %s", res.Status)
+		t.Errorf("index.m3u8: %s, want 200 and a restarted demuxer", res.Status)
 	}
 }

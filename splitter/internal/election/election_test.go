@@ -12,7 +12,7 @@ import (
 	"weir/splitter/internal/live/livetest"
 )
 
-// One edge sends what several could. It goes on when the owner comes, and when it dies another one takes over.
+// Exactly one edge sends. It keeps sending when the path's owner joins, and another takes over when it dies or leaves.
 func TestOneSenderAndFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := &livetest.Gossip{}
@@ -40,21 +40,21 @@ func TestOneSenderAndFailover(t *testing.T) {
 		}
 		join("a")
 		if got := senders(); got != "a" {
-			t.Errorf("%q sends alone", got)
+			t.Errorf("one edge: senders %q, want a", got)
 		}
 		join("b")
 		join("c")
 		if got := senders(); got != "a" {
-			t.Errorf("%q sends when the owner has come", got)
+			t.Errorf("after the owner joined: senders %q, want a", got)
 		}
 		edges["a"].die()
 		delete(edges, "a")
 		if got := senders(); got != "b" {
-			t.Errorf("%q takes over, not the owner", got)
+			t.Errorf("after the sender died: senders %q, want the owner b", got)
 		}
 		edges["b"].Leave(edges["b"].x)
 		if got := senders(); got != "c" {
-			t.Errorf("%q takes over from who has left", got)
+			t.Errorf("after the owner left: senders %q, want c", got)
 		}
 		for _, e := range edges {
 			e.die()
@@ -63,7 +63,7 @@ func TestOneSenderAndFailover(t *testing.T) {
 	})
 }
 
-// What is told of turns is understood, for as many as there is room for.
+// Claims reach other edges by gossip, up to a limit, in messages of bounded size.
 func TestClaimsAreGossiped(t *testing.T) {
 	v := &livetest.Gossip{}
 	a, b := NewElector(v.Peer("a", "a")), NewElector(v.Peer("b", "a"))
@@ -75,7 +75,7 @@ func TestClaimsAreGossiped(t *testing.T) {
 	all := b.Candidates()
 	slices.SortFunc(all, func(x, y Candidate) int { return int(x.Key) - int(y.Key) })
 	if len(all) != n || all[n-1].Key != n-1 || !all[0].Sends || all[1].Sends || !all[0].ownsPath || all[0].id != a.id {
-		t.Errorf("%d are heard: %+v", len(all), all[:min(3, len(all))])
+		t.Errorf("%d candidates: %+v", len(all), all[:min(3, len(all))])
 	}
 	for i := n; i < 2*maxTopics*claimsPerTopic; i++ {
 		a.claims[&Claim{Key: uint64(i), changed: make(chan struct{})}] = struct{}{}
@@ -83,7 +83,7 @@ func TestClaimsAreGossiped(t *testing.T) {
 	for range 3 {
 		a.announce()
 		if all := b.Candidates(); len(all) != maxTopics*claimsPerTopic || slices.ContainsFunc(all, func(c Candidate) bool { return c.Key >= maxTopics*claimsPerTopic }) {
-			t.Errorf("of too many, %d are heard, and not the first ones", len(all))
+			t.Errorf("over the limit: %d candidates, want as many as fit, with the lowest keys", len(all))
 		}
 	}
 	for i := range maxTopics {
@@ -95,7 +95,7 @@ func TestClaimsAreGossiped(t *testing.T) {
 	}
 }
 
-// Two streams never share a group for long, and a stream that has two groups is sent to both.
+// If two streams claim one multicast group, one of them must move. A stream with two groups is sent to both.
 func TestGroupConflict(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := &livetest.Gossip{}
@@ -103,7 +103,7 @@ func TestGroupConflict(t *testing.T) {
 		f := func(key uint64, group byte) (*Elector, *Claim) {
 			e := NewElector(v.Peer(fmt.Sprint(key, group), ""))
 			x := &Claim{Key: key, Group: netip.AddrFrom4([4]byte{239, 1, 1, group})}
-			e.claims[x], x.changed = struct{}{}, make(chan struct{}) // all choose before they hear each other
+			e.claims[x], x.changed = struct{}{}, make(chan struct{}) // each claim is made before any gossip arrives
 			go e.Run(ctx)
 			return e, x
 		}
@@ -113,10 +113,10 @@ func TestGroupConflict(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		sends := func(e *Elector, x *Claim) bool { sends, _ := e.State(x); return sends }
 		if !sends(a, inA) || a.MustMove(inA) || sends(b, inB) || !b.MustMove(inB) {
-			t.Errorf("one group: the first stream is sent: %v, moves: %v; the second one: %v, %v", sends(a, inA), a.MustMove(inA), sends(b, inB), b.MustMove(inB))
+			t.Errorf("conflict: the first stream sends: %v, moves: %v; the second: %v, %v", sends(a, inA), a.MustMove(inA), sends(b, inB), b.MustMove(inB))
 		}
 		if !sends(c, inC) || c.MustMove(inC) {
-			t.Errorf("the other group of the second stream is sent: %v, moves: %v", sends(c, inC), c.MustMove(inC))
+			t.Errorf("the second stream's other group sends: %v, moves: %v", sends(c, inC), c.MustMove(inC))
 		}
 		end()
 		synctest.Wait()

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// An origin elsewhere leads to nothing that only this machine can reach.
+// A remote origin cannot send the edge to a loopback, unspecified or link-local address.
 func TestCheckDestination(t *testing.T) {
 	const here = "10.0.0.5"
 	f := func(origin, to string, want bool) {
@@ -31,6 +31,6 @@ func TestCheckDestination(t *testing.T) {
 		f(origin, "127.0.0.1", false)
 	}
 	if checkDestination(netip.Addr{}, netip.Addr{}, netip.MustParseAddr("127.0.0.1")) == nil {
-		t.Error("an origin without an address may lead to this machine")
+		t.Error("an origin without an address may redirect to loopback")
 	}
 }

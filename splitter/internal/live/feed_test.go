@@ -69,7 +69,7 @@ func timeUntilIdle(f *Feed) time.Duration {
 	return time.Since(start)
 }
 
-// A feed outlives its last viewer by the linger, and an asker by the grace.
+// A feed becomes idle the linger time after its last viewer, or the join grace after its last request.
 func TestIdleTime(t *testing.T) {
 	f := func(what string, linger, want time.Duration, play func(f *Feed)) {
 		t.Helper()
@@ -78,18 +78,18 @@ func TestIdleTime(t *testing.T) {
 			go play(f)
 			synctest.Wait()
 			if got := timeUntilIdle(f); got != want {
-				t.Errorf("%s: unwanted after %v, want %v", what, got, want)
+				t.Errorf("%s: idle after %v, want %v", what, got, want)
 			}
 		})
 	}
 	a, b := testViewer(1), testViewer(2)
 	const s = time.Second
-	f("nobody ever", 10*s, 0, func(*Feed) {})
-	f("asked for", 10*s, DefaultJoinGrace, func(f *Feed) { f.extendGrace() })
-	f("asked for again", 10*s, 1*s+DefaultJoinGrace, func(f *Feed) { f.extendGrace(); <-time.After(s); f.extendGrace() })
+	f("never requested", 10*s, 0, func(*Feed) {})
+	f("requested", 10*s, DefaultJoinGrace, func(f *Feed) { f.extendGrace() })
+	f("requested twice", 10*s, 1*s+DefaultJoinGrace, func(f *Feed) { f.extendGrace(); <-time.After(s); f.extendGrace() })
 	f("watched", 10*s, 30*s, func(f *Feed) { f.Subscribe(a); <-time.After(20 * s); f.Unsubscribe(a) })
 	f("watched for hours", 10*s, 5*time.Hour+10*s, func(f *Feed) { f.Subscribe(a); <-time.After(5 * time.Hour); f.Unsubscribe(a) })
-	f("the last one counts", 10*s, 25*s, func(f *Feed) {
+	f("the last viewer counts", 10*s, 25*s, func(f *Feed) {
 		f.Subscribe(a)
 		f.Subscribe(b)
 		<-time.After(5 * s)
@@ -97,7 +97,7 @@ func TestIdleTime(t *testing.T) {
 		<-time.After(10 * s)
 		f.Unsubscribe(b)
 	})
-	f("somebody else comes in time", 10*s, 35*s, func(f *Feed) {
+	f("a new viewer while lingering", 10*s, 35*s, func(f *Feed) {
 		f.Subscribe(a)
 		<-time.After(5 * s)
 		f.Unsubscribe(a)
@@ -107,7 +107,7 @@ func TestIdleTime(t *testing.T) {
 		f.Unsubscribe(b)
 	})
 	f("no linger", time.Nanosecond, 5*s+time.Nanosecond, func(f *Feed) { f.Subscribe(a); <-time.After(5 * s); f.Unsubscribe(a) })
-	f("asked for while lingering", 1*s, 5*s+500*time.Millisecond+DefaultJoinGrace, func(f *Feed) {
+	f("requested while lingering", 1*s, 5*s+500*time.Millisecond+DefaultJoinGrace, func(f *Feed) {
 		f.Subscribe(a)
 		<-time.After(5 * s)
 		f.Unsubscribe(a)
@@ -120,16 +120,15 @@ func TestEndedFeedRefusesViewers(t *testing.T) {
 	f := newUpFeed(t, time.Second)
 	s := testViewer(1)
 	if f.Subscribe(s) != nil || f.State() == Ended {
-		t.Error("a feed that is up takes no viewer")
+		t.Error("a running feed refuses a viewer")
 	}
 	f.Unsubscribe(s)
 	f.end(t.Context(), false)
 	if f.Subscribe(s) == nil || f.State() != Ended {
-		t.Error("a feed that has ended takes viewers")
+		t.Error("an ended feed accepts a viewer")
 	}
 }
 
-// Whoever waits for the end of a feed is told when nobody wants it any more.
 func TestIdleFeedWakesWaitEnded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newUpFeed(t, time.Second)
@@ -138,31 +137,30 @@ func TestIdleFeedWakesWaitEnded(t *testing.T) {
 		synctest.Wait()
 		timeUntilIdle(f)
 		if synctest.Wait(); !woken {
-			t.Error("nobody is told")
+			t.Error("WaitEnded has not returned")
 		}
 	})
 }
 
-// What a feed found out is known before it is noted: nobody asks the origin again
-// between the two.
+// Between a feed's failure and the caching of its error, a request gets that error and starts no second pull.
 func TestOpenErrorIsReturnedBeforeItIsCached(t *testing.T) {
 	s := newTestRegistry(t, time.Second)
 	addFeed(s, "/vod").fail(ErrStored)
 	if _, err := s.Open(t.Context(), Key{Path: "/vod"}); !errors.Is(err, ErrStored) {
-		t.Errorf("lookup = %v, want that it is stored", err)
+		t.Errorf("Open = %v, want ErrStored", err)
 	}
 }
 
-// A stream that plays goes to whoever asks for it, though another query of its path is a recording.
+// A running feed is still served when another query of its path is known to be a recording.
 func TestLiveFeedBesideRecordingOfSamePath(t *testing.T) {
 	f := newUpFeed(t, time.Second)
 	s := f.reg
 	s.negative.add(Key{Path: "/cam", Query: "from=monday"}, ErrStored)
 	if got, err := s.Open(t.Context(), f.Key); got != f || err != nil {
-		t.Errorf("who asks for the stream gets %v, %v", got, err)
+		t.Errorf("Open of the live stream = %v, %v", got, err)
 	}
 	if _, err := s.Open(t.Context(), Key{Path: "/cam", Query: "from=tuesday"}); !errors.Is(err, ErrStored) {
-		t.Errorf("who asks for another recording gets %v", err)
+		t.Errorf("Open of another recording = %v, want ErrStored", err)
 	}
 }
 

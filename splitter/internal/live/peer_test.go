@@ -8,14 +8,14 @@ import (
 	"weir/proxy"
 )
 
-// Two edges lose the one that both pull from, and one of them knows it first: it does not go to
-// the origin by itself because the other one was not free yet.
+// Two edges lose the peer that both pull from, and one notices first and turns to the other. That edge waits briefly
+// for its own failover instead of refusing, so that the origin gets only one pull.
 func TestPeerRequestWaitsForFailover(t *testing.T) {
 	f := func(what string, want bool, after time.Duration, event func(f *Feed)) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			f := newUpFeed(t, time.Second)
-			f.origin.IsPeer = true // it is pulled from an edge
+			f.origin.IsPeer = true
 			start, over := time.Now(), make(chan struct{})
 			go func() { defer close(over); event(f) }()
 			_, err := f.reg.OpenFor(t.Context(), &proxy.Viewer{Path: "/cam", Peer: true}, Key{Path: "/cam"})
@@ -27,22 +27,22 @@ func TestPeerRequestWaitsForFailover(t *testing.T) {
 		})
 	}
 	const ms = time.Millisecond
-	f("nothing happens", false, 200*ms, func(*Feed) {})
-	f("it loses the edge, too, and is back at an origin", true, 450*ms, func(f *Feed) {
+	f("the feed stays on its peer", false, 200*ms, func(*Feed) {})
+	f("the feed fails over to an origin", true, 450*ms, func(f *Feed) {
 		time.Sleep(150 * ms)
 		f.SetAway()
 		time.Sleep(300 * ms)
 		f.SetUp(Origin{Name: "another"})
 	})
-	f("it loses the edge too late", false, 200*ms, func(f *Feed) {
+	f("the feed loses its peer too late", false, 200*ms, func(f *Feed) {
 		time.Sleep(250 * ms)
 		f.SetAway()
 	})
-	f("it stays away", false, time.Second, func(f *Feed) {
+	f("the feed stays away", false, time.Second, func(f *Feed) {
 		time.Sleep(50 * ms)
 		f.SetAway()
 	})
-	f("it ends", false, 100*ms, func(f *Feed) {
+	f("the feed ends", false, 100*ms, func(f *Feed) {
 		time.Sleep(50 * ms)
 		f.SetAway()
 		time.Sleep(50 * ms)

@@ -10,7 +10,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// broadcastOf is a feed of a transport stream, which has come up to now, 8 s of it.
+// newTSFeed returns a running feed that has received stream over the last 8 s.
 func newTSFeed(t *testing.T, stream []byte) *Feed {
 	t.Helper()
 	f := addFeed(newTestRegistry(t, time.Second), "/tv")
@@ -23,7 +23,7 @@ func newTSFeed(t *testing.T, stream []byte) *Feed {
 	return f
 }
 
-// send has a transport stream of 8 s come in packets, the first one of which has the next number.
+// sendTS writes a transport stream to the feed as RTP, spread over 8 s. The first sequence number is seq+1.
 func sendTS(f *Feed, stream []byte, seq uint16, at time.Time) {
 	step := 8 * time.Second / time.Duration(len(stream)/1316)
 	for payload := range slices.Chunk(stream, 1316) {
@@ -34,7 +34,7 @@ func sendTS(f *Feed, stream []byte, seq uint16, at time.Time) {
 	}
 }
 
-// retype has the tables of a stream call its AAC something else.
+// replaceAACStreamType changes the AAC stream type in each PMT, and updates the CRC.
 func replaceAACStreamType(stream []byte, streamType byte) {
 	for p := range slices.Chunk(stream, 188) {
 		if p[1]&0x1f != 0x10 || p[2] != 0 || p[5] != 2 {
@@ -57,7 +57,7 @@ func replaceAACStreamType(stream []byte, streamType byte) {
 	}
 }
 
-// Whoever comes when a channel has changed its tracks gets those that there are now, though the past has others.
+// If the PMT has changed within the GOP cache, the demuxer reports the current tracks.
 func TestDemuxUsesCurrentPMT(t *testing.T) {
 	clip, err := os.ReadFile("../../../proxy/origintest/clip.ts")
 	proxytest.Must(t, err)
@@ -68,26 +68,25 @@ func TestDemuxUsesCurrentPMT(t *testing.T) {
 	select {
 	case <-ready:
 	default:
-		t.Fatal("it is not known what there is")
+		t.Fatal("the tracks are not known")
 	}
 	if _, media := f.Elementary(); len(media) != 2 || !media[1].IsPlayable() || media[1].Encoding != "MPEG4-GENERIC" {
-		t.Errorf("there is %+v", media)
+		t.Errorf("tracks %+v, want video and AAC", media)
 	}
 }
 
-// Who comes as a feed ends need not wait for pictures.
 func TestDemuxOfEndedFeedDoesNotBlock(t *testing.T) {
 	f := addFeed(newTestRegistry(t, time.Second), "/tv")
 	f.state = Ended
 	select {
 	case <-f.demux.start():
 	default:
-		t.Error("a feed that has ended is waited for")
+		t.Error("the demuxer of an ended feed is not ready at once")
 	}
 }
 
-// A transport stream is taken apart for as long as somebody may wait for its first key frame, and for those who have been told what
-// there is and are about to join.
+// The demuxer keeps running while a viewer may be waiting for the first keyframe, or is about to join. Otherwise it
+// stops when idle.
 func TestDemuxIdleTimeout(t *testing.T) {
 	clip, err := os.ReadFile("../../../proxy/origintest/clip.ts")
 	proxytest.Must(t, err)
@@ -101,9 +100,9 @@ func TestDemuxIdleTimeout(t *testing.T) {
 		if joins {
 			f.Elementary()
 		}
-		a.flush() //nolint:errcheck // the stream has no faults
+		a.flush() //nolint:errcheck // the stream is valid
 		if isRunning := a.demuxer != nil; isRunning != want {
-			t.Errorf("%d bytes, asked for %v ago, somebody joins: %v: taken apart: %v", len(stream), ago, joins, isRunning)
+			t.Errorf("%d bytes, last used %v ago, output joins: %v: demuxing: %v", len(stream), ago, joins, isRunning)
 		}
 	}
 	tables := clip[:1316]
@@ -121,9 +120,9 @@ func TestDemuxIdleTimeout(t *testing.T) {
 	select {
 	case <-ready:
 		if late.demux.demuxer == nil {
-			t.Error("it is given up when it is known what there is")
+			t.Error("the demuxer stopped as soon as the tracks were known")
 		}
 	default:
-		t.Error("it is not known what there is")
+		t.Error("the tracks are not known")
 	}
 }

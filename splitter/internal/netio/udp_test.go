@@ -11,7 +11,8 @@ import (
 	"weir/proxy/rtp"
 )
 
-// A player that has heard a group before its own packets trusts these when two have come in a row. They are none that it needs.
+// Two empty probation packets precede the first RTP packet, with the sequence numbers before it. A player needs two in
+// a row to accept an SSRC (RFC 3550 §A.1).
 func TestProbationPackets(t *testing.T) {
 	t.Parallel()
 	u, err := ListenUDP(nil, "127.0.0.1:0", &Losses{})
@@ -38,7 +39,7 @@ func TestProbationPackets(t *testing.T) {
 	}
 }
 
-// The pair is an even port and the next; what cannot be had says which flag.
+// ListenUDP binds an even port and the next. Its errors name the flag.
 func TestListenUDP(t *testing.T) {
 	for range 10 {
 		u, err := ListenUDP(nil, "127.0.0.1:0", &Losses{})
@@ -47,10 +48,10 @@ func TestListenUDP(t *testing.T) {
 		}
 		a, b := u.RTP.LocalAddr().(*net.UDPAddr).Port, u.RTCP.LocalAddr().(*net.UDPAddr).Port
 		if a%2 != 0 || b != a+1 {
-			t.Errorf("ports %d and %d", a, b)
+			t.Errorf("ports %d and %d, want an even port and the next", a, b)
 		}
 		if _, err := ListenUDP(nil, u.RTP.LocalAddr().String(), &Losses{}); err == nil {
-			t.Error("the same pair twice")
+			t.Error("bound the same pair twice")
 		} else if !strings.Contains(err.Error(), "-splitter.udp") {
 			t.Errorf("the error does not name the flag: %v", err)
 		}

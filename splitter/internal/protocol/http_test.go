@@ -40,7 +40,7 @@ func readTSFrom(t *testing.T, server *httptest.Server, path string, want int) (g
 	return livetest.ReadTS(ctx, s, want)
 }
 
-// What comes over HTTP is taken for what it is, whatever its name and type say. Requests go where they are sent to.
+// An HTTP source is recognized by its content, whatever its name and Content-Type. Redirects are followed.
 func TestHTTPSourceDetection(t *testing.T) {
 	var lists atomic.Int64
 	var ending atomic.Bool
@@ -51,8 +51,8 @@ func TestHTTPSourceDetection(t *testing.T) {
 			return
 		}
 		w.Header().Set("Content-Type", "text/html")
-		w.Write(livetest.TSPackets(0, 21)[:2000])            //nolint:errcheck // the source may have gone
-		w.(http.Flusher).Flush()                             // cut within a packet
+		w.Write(livetest.TSPackets(0, 21)[:2000])            //nolint:errcheck // the client may have left
+		w.(http.Flusher).Flush()                             // in the middle of a packet
 		w.Write(append(livetest.TSPackets(0, 21)[2000:], 0)) //nolint:errcheck // likewise
 		w.(http.Flusher).Flush()
 		<-r.Context().Done()
@@ -65,9 +65,9 @@ func TestHTTPSourceDetection(t *testing.T) {
 		first := lists.Add(1) - 1
 		switch first {
 		case 1:
-			return // nothing: it is being written
+			return // empty, as while it is being written
 		case 2:
-			w.WriteHeader(http.StatusBadGateway) // once
+			w.WriteHeader(http.StatusBadGateway) // a transient error
 			return
 		}
 		fmt.Fprintf(w, "#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXT-X-MEDIA-SEQUENCE:%d\n", first)
@@ -77,12 +77,12 @@ func TestHTTPSourceDetection(t *testing.T) {
 	})
 	mux.HandleFunc("/live/{segment}", func(w http.ResponseWriter, r *http.Request) {
 		n := 0
-		fmt.Sscan(r.PathValue("segment"), &n) //nolint:errcheck // 0 will do
+		fmt.Sscan(r.PathValue("segment"), &n) //nolint:errcheck // segment 0 by default
 		w.Write(livetest.TSPackets(10*n, 10)) //nolint:errcheck // likewise
 		if r.Header.Get("Range") == "" {
 			return
 		}
-		for err := error(nil); err == nil; n++ { // it is passed over: all of a file comes that has everything
+		for err := error(nil); err == nil; n++ { // ignore Range, and send a file without an end
 			_, err = w.Write(livetest.TSPackets(10*n+10, 10))
 		}
 	})
@@ -111,7 +111,7 @@ func TestHTTPSourceDetection(t *testing.T) {
 	}
 	f("/endless", 0, 21)
 	f("/sent", 0, 21)
-	f("/master.m3u8", 10, 60) // three segments before the end of the first list, and two after it
+	f("/master.m3u8", 10, 60) // from three segments before the end of the first playlist
 	bad := func(path, want string, reason proxy.Reason) {
 		t.Helper()
 		_, err := readTSFrom(t, server, path, 1)
@@ -124,16 +124,16 @@ func TestHTTPSourceDetection(t *testing.T) {
 	bad("/ended.m3u8", "is VOD", proxy.OriginBad)
 	bad("/file.ts", "a file of 3948 bytes", proxy.OriginBad)
 	if got, err := readTSFrom(t, server, "/ending.m3u8", 1000); err == nil || !slices.Equal(got, livetest.Sequence(10, 30)) {
-		t.Errorf("a playlist that ends: %v, %v, want all of it", got, err)
+		t.Errorf("a playlist that ends: %v, %v; want all its packets and an error", got, err)
 	}
 }
 
-// What a source's server is told in confidence goes to no other, wherever that leads to.
+// Credentials and configured headers go only to the source's own host, not to one that a redirect or a list names.
 func TestCredentialsStayWithTheirOrigin(t *testing.T) {
 	requests := make(chan *http.Request, 10)
 	stream := func(w http.ResponseWriter, r *http.Request) {
 		requests <- r
-		w.Write(livetest.TSPackets(0, 21)) //nolint:errcheck // the source may have gone
+		w.Write(livetest.TSPackets(0, 21)) //nolint:errcheck // the client may have left
 		w.(http.Flusher).Flush()
 		<-r.Context().Done()
 	}
@@ -161,14 +161,14 @@ func TestCredentialsStayWithTheirOrigin(t *testing.T) {
 		}
 		r := <-requests
 		if _, password, _ := r.BasicAuth(); (password == "secret") != trusted || (r.Header.Get("X-Key") == "open") != trusted {
-			t.Errorf("%s: %s is told %v", path, r.Host, r.Header)
+			t.Errorf("%s: %s received the headers %v", path, r.Host, r.Header)
 		}
 		if !trusted && strings.Contains(r.Referer(), "secret") {
-			t.Errorf("%s: %s is told whence the request was sent on, %s", path, r.Host, r.Referer())
+			t.Errorf("%s: %s received a Referer with credentials: %s", path, r.Host, r.Referer())
 		}
 	}
 	if _, err := readTSFrom(t, server, "/damaged", 1); err == nil || strings.Contains(err.Error(), "s3cret") {
-		t.Errorf("a redirect to what is no URL: %v", err)
+		t.Errorf("redirect to an invalid URL: %v, want an error without the password", err)
 	}
 	f("/one", true)
 	f("/back", true)
@@ -176,7 +176,8 @@ func TestCredentialsStayWithTheirOrigin(t *testing.T) {
 	f("/list.m3u", false)
 }
 
-// A server without TLS says nothing to a handshake: it waits for the end of a request. The error names TLS then.
+// A plain HTTP server stays silent in a TLS handshake, because it waits for the end of a request. The resulting error
+// mentions TLS.
 func TestHandshakeTimeoutMentionsTLS(t *testing.T) {
 	addr, conns := proxytest.Listen(t, "127.0.0.1")
 	conn, err := net.Dial("tcp", addr)
@@ -187,10 +188,10 @@ func TestHandshakeTimeoutMentionsTLS(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() {
 		defer cancel()
-		server.Read(make([]byte, 1)) //nolint:errcheck // the handshake has begun, or will never
+		server.Read(make([]byte, 1)) //nolint:errcheck // wait for the ClientHello
 	}()
 	_, err = Open(ctx, &proxy.Link{Conn: conn, URL: &url.URL{Scheme: "https", Host: addr, Path: "/one"}}, live.OpenOptions{})
 	if !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "TLS") {
-		t.Errorf("%v, want a word of TLS", err)
+		t.Errorf("%v, want an error that mentions TLS", err)
 	}
 }

@@ -18,7 +18,8 @@ import (
 	"weir/splitter/internal/live/livetest"
 )
 
-// A programme that is not there is refused before anybody watches, with those that are. (TestFirstViewer has endless answers.)
+// Opening an HLS or UDP source with a missing program fails, and the error lists the existing programs.
+// TestTSStartsAtKeyframe covers continuous HTTP.
 func TestMissingProgram(t *testing.T) {
 	clip := livetest.Clip(t)
 	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
@@ -38,7 +39,7 @@ func TestMissingProgram(t *testing.T) {
 			fmt.Fprint(w, "#EXTM3U\n#EXT-X-TARGETDURATION:8\n#EXTINF:8,\nclip\n")
 			return
 		}
-		w.Write(clip) //nolint:errcheck // the source may have gone
+		w.Write(clip) //nolint:errcheck // the client may have left
 	}))
 	defer server.Close()
 	f(openURL(t, ctx, server.URL+"/list#program=5"))
@@ -54,7 +55,8 @@ func TestMissingProgram(t *testing.T) {
 		defer close(opened)
 		f(Open(ctx, &proxy.Link{URL: group}, live.OpenOptions{}))
 	}()
-	for at := 300 * tsrtp.PacketSize; ; at = (at + tsrtp.PacketsPerRTP*tsrtp.PacketSize) % (len(clip) - tsrtp.PacketsPerRTP*tsrtp.PacketSize) { // somewhere behind the first tables
+	// start after the first PAT and PMT
+	for at := 300 * tsrtp.PacketSize; ; at = (at + tsrtp.PacketsPerRTP*tsrtp.PacketSize) % (len(clip) - tsrtp.PacketsPerRTP*tsrtp.PacketSize) {
 		sender.Write(clip[at:][:tsrtp.PacketsPerRTP*tsrtp.PacketSize]) //nolint:errcheck // nobody may listen yet
 		select {
 		case <-opened:

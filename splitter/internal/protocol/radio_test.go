@@ -18,14 +18,14 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// Stations are found by the lists that people have of them, and wherever their servers send listeners. SHOUTcast answers as none
-// of HTTP does.
+// Radio streams are found through M3U and PLS files and redirects, including SHOUTcast's "ICY 200 OK". Loops, files and
+// unsupported codecs are refused.
 func TestRadioSourceDetection(t *testing.T) {
 	frame := "\xff\xfb\x90\xc4" + strings.Repeat("\x00", 413)
 	respond := func(media, text string) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Content-Type", media)
-			io.WriteString(w, strings.ReplaceAll(text, "HOST", r.Host)) //nolint:errcheck // the source may have gone
+			io.WriteString(w, strings.ReplaceAll(text, "HOST", r.Host)) //nolint:errcheck // the client may have left
 			if strings.HasPrefix(text, "Ogg") {
 				w.(http.Flusher).Flush()
 			}
@@ -81,7 +81,7 @@ func TestRadioSourceDetection(t *testing.T) {
 	bad("/vorbis", "vorbis")
 }
 
-// A first is a Sink that tells when something has come.
+// A firstPacketSink sends the arrival time of the first packet.
 type firstPacketSink chan time.Time
 
 func (f firstPacketSink) Packet(_ int, _ []byte, now time.Time) {
@@ -94,7 +94,7 @@ func (firstPacketSink) Report(int, uint64, uint32) {}
 func (firstPacketSink) Lost(int)                   {}
 func (firstPacketSink) Title(string)               {}
 
-// Who listens first hears a station with its second frame, however little it sends: nothing else is waited for.
+// A radio source delivers audio after its second frame, even at a low bit rate. It waits for no buffer to fill.
 func TestRadioStartLatency(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const frameDuration = 26 * time.Millisecond
@@ -119,7 +119,7 @@ func TestRadioStartLatency(t *testing.T) {
 		sink, done := make(firstPacketSink, 1), make(chan error, 1)
 		go func() { done <- s.Run(ctx, sink) }()
 		if after := (<-sink).Sub(began); after > 3*frameDuration {
-			t.Errorf("the first sound comes after %v", after)
+			t.Errorf("the first packet arrived after %v", after)
 		}
 		cancel()
 		<-done

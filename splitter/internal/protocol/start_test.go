@@ -15,10 +15,10 @@ import (
 	"weir/splitter/internal/live/livetest"
 )
 
-// A newcomer is a Sink that looks after each packet how a viewer would begin who comes now.
+// A joinProbe is a Sink that checks after each packet where a new viewer would start.
 type joinProbe struct {
 	livetest.FlowSink
-	firstPayloads chan []byte // the first packets that one got
+	firstPayloads chan []byte // the first three payloads of the first viewer that could start
 }
 
 func (n joinProbe) Packet(medium int, pkt []byte, now time.Time) {
@@ -39,12 +39,12 @@ func (n joinProbe) Packet(medium int, pkt []byte, now time.Time) {
 	}
 }
 
-// The first viewer of a transport stream begins with tables and a key frame, wherever the source has come to it. A programme that is
-// not there is refused.
+// The first viewer of an MPEG-TS source starts with a PAT and a keyframe, even if the source starts in the middle of a
+// GOP. A missing program is refused.
 func TestTSStartsAtKeyframe(t *testing.T) {
 	clip := livetest.Clip(t)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Write(clip[300*tsrtp.PacketSize:]) //nolint:errcheck // the source may have gone
+		w.Write(clip[300*tsrtp.PacketSize:]) //nolint:errcheck // the client may have left
 		w.(http.Flusher).Flush()
 		<-r.Context().Done()
 	}))
@@ -72,10 +72,10 @@ func TestTSStartsAtKeyframe(t *testing.T) {
 	}
 	for _, path := range []string{"/", "/#program=1"} {
 		if first, err := run(path); err != nil || !rtp.MP2T.HasPAT(first) || !rtp.MP2T.IsKey(first) {
-			t.Errorf("%s: %d bytes without tables or a key frame, %v", path, len(first), err)
+			t.Errorf("%s: the first %d bytes lack a PAT or a keyframe: %v", path, len(first), err)
 		}
 	}
 	if _, err := run("/#program=5"); err == nil || !strings.Contains(err.Error(), "no program 5: it has [1]") {
-		t.Errorf("another programme: %v", err)
+		t.Errorf("missing program: %v", err)
 	}
 }

@@ -14,18 +14,18 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// A conn from abroad says so.
+// A remoteConn is a local connection that reports a remote address.
 type remoteConn struct{ net.Conn }
 
 func (remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(203, 0, 113, 1), Port: 80} }
 
-// Where an origin may not lead, nobody is dialed: by a redirect, a list or a playlist.
+// A remote origin cannot make the edge connect to loopback through a redirect, an M3U list or an HLS playlist.
 func TestRemoteOriginCannotReachLoopback(t *testing.T) {
 	other, dialed := proxytest.Listen(t, "127.0.0.1")
 	mux := http.NewServeMux()
 	mux.Handle("/sent", http.RedirectHandler("http://"+other+"/", http.StatusFound))
 	serve := func(path, text string) {
-		mux.HandleFunc(path, func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte(text)) }) //nolint:errcheck // the source may have gone
+		mux.HandleFunc(path, func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte(text)) }) //nolint:errcheck // the client may have left
 	}
 	serve("/list.m3u", "http://"+other+"/\n")
 	serve("/live.m3u8", "#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXTINF:4,\nhttp://"+other+"/\n")
@@ -46,7 +46,7 @@ func TestRemoteOriginCannotReachLoopback(t *testing.T) {
 	}
 	select {
 	case <-dialed:
-		t.Error("the edge has dialed itself")
+		t.Error("the edge connected to a loopback address")
 	default:
 	}
 }

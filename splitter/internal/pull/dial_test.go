@@ -13,7 +13,7 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// Another edge is held for bad when it does not answer in its time, not when nobody waits any more.
+// A peer is marked as failed when it exceeds the peer timeout, but not when the caller gives up earlier.
 func TestPeerFailsOnlyAfterPeerTimeout(t *testing.T) {
 	f := func(timeout time.Duration, blamed int) {
 		t.Helper()
@@ -30,7 +30,7 @@ func TestPeerFailsOnlyAfterPeerTimeout(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
 			if _, err := p.dial(ctx, false); err == nil || len(o.failures) != blamed {
-				t.Errorf("after %v: %v, blamed %d times, want %d", timeout, err, len(o.failures), blamed)
+				t.Errorf("timeout %v: %v, %d failures reported, want %d", timeout, err, len(o.failures), blamed)
 			}
 			o.close()
 		})
@@ -39,7 +39,7 @@ func TestPeerFailsOnlyAfterPeerTimeout(t *testing.T) {
 	f(2*defaultPeerTimeout, 1)
 }
 
-// One track that the origin refuses costs viewers that one only.
+// If the origin refuses the audio track, viewers get only the video.
 func TestRefusedAudioTrack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newFakeOrigin()
@@ -47,12 +47,12 @@ func TestRefusedAudioTrack(t *testing.T) {
 		o.refusedTrack = strings.TrimSpace(sdpOpus[strings.Index(sdpOpus, "a=control:")+len("a=control:"):])
 		f := startFeed(t, o, testOptions{})
 		if f.err != nil || strings.Contains(string(f.ViewerSDP), "audio") || !strings.Contains(string(f.ViewerSDP), "video") {
-			t.Errorf("%v; viewers are told\n%s", f.err, f.ViewerSDP)
+			t.Errorf("error %v, SDP for viewers:\n%s", f.err, f.ViewerSDP)
 		}
 	})
 }
 
-// The same with the picture: its sound is not held up by waiting for one.
+// If the origin refuses the video track, viewers get the audio without waiting for a keyframe.
 func TestRefusedVideoTrack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newFakeOrigin()
@@ -60,12 +60,12 @@ func TestRefusedVideoTrack(t *testing.T) {
 		o.refusedTrack = strings.TrimSpace(sdpH264[strings.Index(sdpH264, "a=control:")+len("a=control:"):])
 		f := startFeed(t, o, testOptions{})
 		if r := f.Flow.NewReader(); f.err != nil || strings.Contains(string(f.ViewerSDP), "video") || !r.Ready() {
-			t.Errorf("%v; viewers are told\n%s", f.err, f.ViewerSDP)
+			t.Errorf("error %v, SDP for viewers:\n%s", f.err, f.ViewerSDP)
 		}
 	})
 }
 
-// An origin may send us on, with a query of its own, to another one that is known.
+// A redirect is followed to another known origin, with the path and query of its Location.
 func TestRedirect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newFakeOrigin()
@@ -82,7 +82,7 @@ func TestRedirect(t *testing.T) {
 		}
 		conn.close()
 		if want := []string{"", "other:554"}; !slices.Equal(asked, want) {
-			t.Errorf("origins %q are asked for, want %q", asked, want)
+			t.Errorf("dialed origins %q, want %q", asked, want)
 		}
 		o.close()
 	})

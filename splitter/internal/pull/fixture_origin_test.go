@@ -21,26 +21,25 @@ import (
 	"weir/proxy/wire"
 )
 
-// A fakeOrigin answers as it is told, over pipes, so that time can be faked. Its
-// fields are set before it is used.
+// A fakeOrigin is a configurable RTSP server on pipes, for use under synctest. Set its fields before the first dial.
 type fakeOrigin struct {
 	sdp           string
-	delay         time.Duration  // before each answer
-	codes         map[string]int // answers by method that are not 200; -1: none; hangsUp
+	delay         time.Duration  // before each response
+	codes         map[string]int // status by method; 0 means 200, -1 no response, and hangUp a close
 	header        map[string]string
-	refusedTrack  string      // the end of a URL that is not to be set up
-	redirectTo    string      // the path that a DESCRIBE of any other one is sent to
-	sendsNothing  bool        // plays nothing
-	paused        atomic.Bool // the same, for a while
-	authorization string      // the Authorization it wants; "" for none
+	refusedTrack  string      // SETUP of a URL with this suffix gets 404
+	redirectTo    string      // DESCRIBE of any other path is redirected here
+	sendsNothing  bool        // send no media after PLAY
+	paused        atomic.Bool // send no media for now
+	authorization string      // the required Authorization header, if any
 	frameInterval time.Duration
 
-	mu       sync.Mutex // guards what follows, and each write
-	down     bool       // refuses to be dialled
+	mu       sync.Mutex // guards the fields below
+	down     bool       // dials fail
 	dials    []time.Time
 	requests map[string]int
 	conns    []net.Conn
-	failures []error // what links were told
+	failures []error // arguments of Link.Fail
 	wg       sync.WaitGroup
 }
 
@@ -48,10 +47,10 @@ func newFakeOrigin() *fakeOrigin {
 	return &fakeOrigin{sdp: sdpVideoAudio, frameInterval: 40 * time.Millisecond, requests: map[string]int{}, codes: map[string]int{}, header: map[string]string{}}
 }
 
-// hangsUp is an answer by the end of the connection.
+// hangUp is a value of fakeOrigin.codes that closes the connection instead of responding.
 const hangUp = -2
 
-// dial is a proxy.Upstream's DialRTSP.
+// dial implements proxy.Upstream.DialRTSP.
 func (o *fakeOrigin) dial(_ context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -71,7 +70,7 @@ func (o *fakeOrigin) recordFailure(err error) {
 	o.failures = append(o.failures, err)
 }
 
-// kill closes all connections; down says whether new ones are refused.
+// kill closes all connections. If down is set, later dials fail.
 func (o *fakeOrigin) kill(down bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -82,20 +81,20 @@ func (o *fakeOrigin) kill(down bool) {
 	o.conns = nil
 }
 
-// close ends all that the origin does.
+// close stops the origin, and waits for its goroutines.
 func (o *fakeOrigin) close() {
 	o.kill(true)
 	o.wg.Wait()
 }
 
-// count is how often a method was asked.
+// count returns the number of requests with a method.
 func (o *fakeOrigin) count(method string) int {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.requests[method]
 }
 
-// serve answers until the connection ends.
+// serve handles one connection.
 func (o *fakeOrigin) serve(c net.Conn) {
 	defer c.Close()
 	var wg sync.WaitGroup
@@ -172,7 +171,7 @@ func (o *fakeOrigin) response(req *wire.Request, setups, code int) *wire.Respons
 	return res
 }
 
-// play writes a key frame of one packet now and then.
+// play writes a keyframe every frameInterval.
 func (o *fakeOrigin) play(c net.Conn, gone <-chan struct{}) {
 	tick := time.NewTicker(o.frameInterval)
 	defer tick.Stop()
@@ -190,7 +189,7 @@ func (o *fakeOrigin) play(c net.Conn, gone <-chan struct{}) {
 	}
 }
 
-// keyFrame is an interleaved frame of the video track.
+// keyframePacket returns an interleaved frame with the nth video frame, a keyframe of one packet.
 func keyframePacket(n uint32) []byte {
 	b := []byte{'$', 0, 0, 16, 0x80, 0x80 | 96}
 	b = binary.BigEndian.AppendUint16(b, uint16(n))
@@ -199,17 +198,17 @@ func keyframePacket(n uint32) []byte {
 	return append(b, 0x65, 0x88, 0x84, 0x00)
 }
 
-// pause has it send nothing until that is over.
+// pause stops or resumes the media.
 func (o *fakeOrigin) pause(on bool) { o.paused.Store(on) }
 
-// upstream makes the origin the only one there is.
+// upstream returns an upstream with o as its only origin.
 func (o *fakeOrigin) upstream() proxy.Upstream { return &proxytest.Upstream{DialFunc: o.dial} }
 
 func (o *fakeOrigin) supervisor() *supervisor {
 	return newTestSupervisor(o.upstream())
 }
 
-// strange plays n packets of another SSRC beside its own.
+// sendOtherSSRC writes n packets with a second SSRC to the first connection.
 func (o *fakeOrigin) sendOtherSSRC(n uint32) {
 	o.mu.Lock()
 	c := o.conns[0]
@@ -223,7 +222,7 @@ func (o *fakeOrigin) sendOtherSSRC(n uint32) {
 	}
 }
 
-// conn is the newest connection to the origin.
+// lastConn returns the origin's end of the newest connection.
 func (o *fakeOrigin) lastConn() io.Writer {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -236,14 +235,13 @@ func (o *fakeOrigin) isDown() bool {
 	return o.down
 }
 
-// several is an upstream of some origins, called 0, 1 and so on: who is asked is the first
-// that is not down, nor to be avoided.
+// An originPool is an upstream of origins named 0, 1 and so on. It dials the first that is neither down nor avoided.
 type originPool struct {
 	proxy.NoOrigins
 	proxy.Upstream
 	origins           []*fakeOrigin
-	avoided           [][]string // by each dial
-	firstIsOldProcess bool       // the first one is the process before this one, and ends as it is asked
+	avoided           [][]string // DialRequest.Avoid of each dial
+	firstIsOldProcess bool       // origin 0 is the old process of an upgrade, and exits after one dial
 }
 
 func newOriginPool(n int) *originPool {
@@ -272,10 +270,10 @@ func (s *originPool) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.
 	return nil, &proxy.Refusal{Reason: proxy.OriginDown}
 }
 
-// Others is as the balancer's.
+// Others implements proxy.Origins like the real balancer.
 func (s *originPool) Others(_ string, than ...string) bool {
 	if s.firstIsOldProcess {
-		return false // the process before may have the stream from the only one
+		return false // the old process may be pulling from the only origin
 	}
 	for i, o := range s.origins {
 		if !o.isDown() && !slices.Contains(than, strconv.Itoa(i)) {
@@ -295,14 +293,14 @@ func (s *originPool) openFeed(t *testing.T, opt testOptions) *openedFeed {
 	return f
 }
 
-// sayAll has all origins describe a stream, which they play this often.
+// setStream sets the SDP and the frame interval of all origins.
 func (s *originPool) setStream(sdp string, interval time.Duration) {
 	for _, o := range s.origins {
 		o.sdp, o.frameInterval = sdp, interval
 	}
 }
 
-// elsewhere knows whether there is another origin.
+// fakeOrigins is an upstream with fixed results for Others and Gone.
 type fakeOrigins struct {
 	proxy.Upstream
 	proxy.NoOrigins

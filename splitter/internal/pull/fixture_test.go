@@ -17,7 +17,7 @@ import (
 	"weir/splitter/internal/protocol/rtsp"
 )
 
-// Descriptions of what origins have.
+// Parts of the SDP that fake origins serve.
 const (
 	sdpHead        = proxytest.SDPHead
 	sdpH264        = proxytest.SDPH264

@@ -10,8 +10,7 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// Fifty feeds lose one origin at once. They come back to it one after another,
-// whether it is there at once or after a while, and all do.
+// When fifty feeds lose one origin, their reconnects are spread out, whether it recovers at once or later.
 func TestReconnectsAreStaggered(t *testing.T) {
 	t.Parallel()
 	f := func(down time.Duration, least, most time.Duration) {
@@ -36,22 +35,22 @@ func TestReconnectsAreStaggered(t *testing.T) {
 			synctest.Wait()
 			for _, f := range feeds {
 				if f.State() != live.Up {
-					t.Fatalf("%s is %s %v after the origin is back", f.Path, f.State(), most)
+					t.Fatalf("%s is %s %v after the origin recovered", f.Path, f.State(), most)
 				}
 			}
 			o.mu.Lock()
 			defer o.mu.Unlock()
 			if len(o.dials) < 50 {
-				t.Fatalf("%d dials", len(o.dials))
+				t.Fatalf("%d dials, want at least 50", len(o.dials))
 			}
 			if d := o.dials[len(o.dials)-1].Sub(lost.Add(down)); d < least {
-				t.Errorf("all were back within %v, want them spread over %v", d, least)
+				t.Errorf("all feeds reconnected within %v, want them spread over %v", d, least)
 			}
-			if n := maxInWindow(o.dials, 100*time.Millisecond); n > len(feeds)/2 { // a herd is all at once; turns are partly chance
-				t.Errorf("%d of %d feeds dialled within 100 ms", n, len(feeds))
+			if n := maxInWindow(o.dials, 100*time.Millisecond); n > len(feeds)/2 { // a loose bound, because of jitter
+				t.Errorf("%d of %d feeds dialed within 100 ms", n, len(feeds))
 			}
 			if n := s.limiter.waiting("one"); n != 0 {
-				t.Errorf("%d feeds are thought away", n)
+				t.Errorf("the limiter still counts %d feeds", n)
 			}
 		})
 	}
@@ -59,7 +58,7 @@ func TestReconnectsAreStaggered(t *testing.T) {
 	f(5*time.Second, 300*time.Millisecond, 3*time.Second)
 }
 
-// densest is the most of times that lie within d.
+// maxInWindow returns the largest number of times within any interval of length d. It sorts times.
 func maxInWindow(times []time.Time, d time.Duration) (most int) {
 	slices.SortFunc(times, time.Time.Compare)
 	for i := range times {
@@ -72,7 +71,6 @@ func maxInWindow(times []time.Time, d time.Duration) (most int) {
 	return most
 }
 
-// One feed that loses its origin does not wait for its turn.
 func TestSingleFeedReconnectsAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newFakeOrigin()

@@ -83,7 +83,7 @@ func TestCorrectedPasswordIsTriedAtOnce(t *testing.T) {
 	})
 }
 
-// A camera that knows Basic only is pulled with the URL's credentials.
+// A camera that supports only Basic authentication is pulled with the URL's credentials.
 func TestBasicCredentials(t *testing.T) {
 	f := func(user *url.Userinfo, want bool) {
 		t.Helper()

@@ -18,8 +18,7 @@ import (
 	"weir/splitter/internal/protocol/rtsp"
 )
 
-// A lost source is tried at once, then every 250 ms or so for ten seconds, then
-// ever more seldom.
+// A lost source is retried at once, then about every 250 ms for ten seconds, and then with exponential backoff.
 func TestBackoff(t *testing.T) {
 	f := func(try, queued int, away, least, most time.Duration) {
 		t.Helper()
@@ -38,7 +37,7 @@ func TestBackoff(t *testing.T) {
 	f(42, 1, fastRedialPeriod+2*s, 1600*ms, 2400*ms)
 	f(43, 1, fastRedialPeriod+4*s, 3200*ms, 4800*ms)
 	f(99, 1, time.Hour, 6400*ms, 9600*ms)
-	f(0, 10, 0, 160*ms, 240*ms) // behind ten others
+	f(0, 10, 0, 160*ms, 240*ms) // queued behind ten feeds
 	f(1, 12, 0, 200*ms, 300*ms)
 	f(1, 100, 0, 1600*ms, 2400*ms)
 	f(0, 600, 0, 9600*ms, 14400*ms)
@@ -47,25 +46,24 @@ func TestBackoff(t *testing.T) {
 	f(1, 100000, 0, 12000*ms, 18000*ms)
 }
 
-// However many feeds lose an origin, their first tries are spread evenly.
+// However many feeds lose an origin, their first retries are spread evenly.
 func TestFirstRetriesAreSpreadEvenly(t *testing.T) {
 	f := func(feeds, most int) {
 		t.Helper()
-		var tries [20]int // by the second
+		var tries [20]int // per second
 		for i := range feeds {
 			tries[int(backoff(0, i, 0, 15*time.Second)/time.Second)]++
 		}
 		if n := slices.Max(tries[:]); n > most {
-			t.Errorf("%d feeds: %d tries in one second, want %d at most: %d", feeds, n, most, tries)
+			t.Errorf("%d feeds: %d tries in one second, want at most %d: %d", feeds, n, most, tries)
 		}
 	}
-	f(700, 90) // fifty, and chance
+	f(700, 90) // 50 per second, plus jitter
 	f(1000, 110)
 	f(3000, 280)
 }
 
-// A source that stays away is given up after the wait, and has been asked as
-// often as the schedule says.
+// A source that stays down is retried on the backoff schedule, and given up after Config.Wait.
 func TestGivesUpAfterTheWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newFakeOrigin()
@@ -74,7 +72,7 @@ func TestGivesUpAfterTheWait(t *testing.T) {
 		f.addViewer()
 		start := time.Now()
 		if conn := f.sup.reconnect(t.Context()); conn != nil {
-			t.Error("a pull of an origin that is down")
+			t.Error("reconnected to an origin that is down")
 		}
 		if took := time.Since(start); took != 30*time.Second {
 			t.Errorf("gave up after %v", took)
@@ -116,7 +114,7 @@ func TestGivesUpWithoutViewers(t *testing.T) {
 	})
 }
 
-// Who waited for a slow origin is given the same time to come back as others.
+// The join grace starts when the feed is up, so a slow origin does not use it up.
 func TestJoinGraceStartsWhenFeedIsUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newFakeOrigin()
@@ -125,24 +123,24 @@ func TestJoinGraceStartsWhenFeedIsUp(t *testing.T) {
 		<-time.After(live.DefaultJoinGrace / 2)
 		synctest.Wait()
 		if f.err != nil || f.State() != live.Up {
-			t.Errorf("%v after it was opened the feed is %s (%v)", live.DefaultJoinGrace/2, f.State(), f.err)
+			t.Errorf("%v after opening, the feed is %s (%v)", live.DefaultJoinGrace/2, f.State(), f.err)
 		}
 		<-time.After(live.DefaultJoinGrace)
 		synctest.Wait()
 		if f.State() != live.Ended || o.count("TEARDOWN") != 1 {
-			t.Errorf("nobody came: the feed is %s, TEARDOWN was said %d times", f.State(), o.count("TEARDOWN"))
+			t.Errorf("without viewers, the feed is %s after %d TEARDOWNs; want ended after 1", f.State(), o.count("TEARDOWN"))
 		}
 	})
 }
 
-// A source that comes back in time goes on: same SSRC, next number, later time.
+// After a reconnect, the SSRC stays, the sequence numbers continue, and the timestamps advance by the outage.
 func TestContinuityAfterReconnect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newFakeOrigin()
 		o.sdp = sdpHead + sdpH264
 		f := startFeed(t, o, testOptions{})
 		f.addViewer()
-		<-time.After(100 * time.Millisecond) // a picture has come
+		<-time.After(100 * time.Millisecond) // for the first frame
 		at := livetest.NewLiveReader(f.Feed)
 		<-time.After(time.Second)
 		synctest.Wait()
@@ -150,10 +148,10 @@ func TestContinuityAfterReconnect(t *testing.T) {
 		o.kill(true)
 		synctest.Wait()
 		if f.State() != live.Away || len(o.failures) != 1 {
-			t.Errorf("the source is gone: the feed is %s, the link was blamed %d times", f.State(), len(o.failures))
+			t.Errorf("after the loss, the feed is %s with %d failures reported; want away with 1", f.State(), len(o.failures))
 		}
 		if r := f.Flow.NewReader(); r.Ready() {
-			t.Error("a viewer starts at the picture of a source that is gone")
+			t.Error("a new viewer would start at the GOP of a lost source")
 		}
 		<-time.After(3 * time.Second)
 		o.kill(false)
@@ -161,24 +159,24 @@ func TestContinuityAfterReconnect(t *testing.T) {
 		synctest.Wait()
 		after := livetest.ReadAll(at, 0)
 		if f.State() != live.Up || len(before) < 20 || len(after) < 10 {
-			t.Fatalf("the feed is %s, %d pictures before and %d after", f.State(), len(before), len(after))
+			t.Fatalf("the feed is %s, with %d frames before and %d after", f.State(), len(before), len(after))
 		}
 		last, first := before[len(before)-1], after[0]
 		gap := time.Duration(first.Timestamp-last.Timestamp) * time.Second / 90000
 		if first.Seq != last.Seq+1 || first.SSRC != last.SSRC || gap < 3*time.Second || gap > 4*time.Second {
-			t.Errorf("goes on with number %d after %d, SSRC %x after %x, %v later", first.Seq, last.Seq, first.SSRC, last.SSRC, gap)
+			t.Errorf("sequence number %d after %d, SSRC %x after %x, gap of %v", first.Seq, last.Seq, first.SSRC, last.SSRC, gap)
 		}
 	})
 }
 
-// The origin stalls without a word: it is asked again, and viewers go on when it plays.
+// An origin that stalls is redialed, and the stream continues when it sends again.
 func TestStalledOrigin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newFakeOrigin()
 		o.sdp = sdpHead + sdpH264
 		f := startFeed(t, o, testOptions{})
 		f.addViewer()
-		<-time.After(100 * time.Millisecond) // a picture has come
+		<-time.After(100 * time.Millisecond) // for the first frame
 		at := livetest.NewLiveReader(f.Feed)
 		<-time.After(time.Second)
 		o.pause(true)
@@ -186,23 +184,22 @@ func TestStalledOrigin(t *testing.T) {
 		synctest.Wait()
 		before := livetest.ReadAll(at, 0)
 		if n := o.count("PLAY"); n < 2 || f.State() == live.Ended {
-			t.Errorf("asked to play %d times, the feed is %s", n, f.State())
+			t.Errorf("%d PLAY requests, and the feed is %s", n, f.State())
 		}
 		o.pause(false)
 		<-time.After(2 * time.Second)
 		synctest.Wait()
 		after := livetest.ReadAll(at, 0)
 		if f.State() != live.Up || len(before) < 20 || len(after) < 10 {
-			t.Fatalf("the feed is %s, %d pictures before and %d after", f.State(), len(before), len(after))
+			t.Fatalf("the feed is %s, with %d frames before and %d after", f.State(), len(before), len(after))
 		}
 		if last, first := before[len(before)-1], after[0]; first.Seq != last.Seq+1 || first.SSRC != last.SSRC || int32(first.Timestamp-last.Timestamp) <= 0 {
-			t.Errorf("goes on with number %d after %d, SSRC %x after %x, time stamp %d after %d", first.Seq, last.Seq, first.SSRC, last.SSRC, first.Timestamp, last.Timestamp)
+			t.Errorf("sequence number %d after %d, SSRC %x after %x, timestamp %d after %d", first.Seq, last.Seq, first.SSRC, last.SSRC, first.Timestamp, last.Timestamp)
 		}
 	})
 }
 
-// An origin that takes every pull and soon drops it is not back: it is not dialled
-// without a pause, and viewers are let go after the wait all the same.
+// An origin that accepts each pull and soon drops it is retried with backoff, and given up after Config.Wait.
 func TestFlappingOrigin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newFakeOrigin()
@@ -216,7 +213,7 @@ func TestFlappingOrigin(t *testing.T) {
 			synctest.Wait()
 		}
 		if took := time.Since(start); took < 19*time.Second || took > 22*time.Second {
-			t.Errorf("let go after %v", took)
+			t.Errorf("the feed ended after %v", took)
 		}
 		if n := len(o.dials); n < 25 || n > 60 {
 			t.Errorf("%d dials in 20 s", n)
@@ -224,7 +221,6 @@ func TestFlappingOrigin(t *testing.T) {
 	})
 }
 
-// A source that comes back as something else ends the feed.
 func TestChangedTracksEndFeed(t *testing.T) {
 	f := func(what string, change func(o *fakeOrigin)) {
 		t.Helper()
@@ -235,13 +231,13 @@ func TestChangedTracksEndFeed(t *testing.T) {
 			change(o)
 			start := time.Now()
 			if conn := f.sup.reconnect(t.Context()); conn != nil || time.Since(start) > time.Second {
-				t.Errorf("%s: taken back, or tried for %v", what, time.Since(start))
+				t.Errorf("%s: accepted the source, or retried for %v", what, time.Since(start))
 			}
 			o.close()
 		})
 	}
 	f("another codec", func(o *fakeOrigin) { o.sdp = strings.Replace(sdpVideoAudio, "H264", "H265", 1) })
-	f("no sound any more", func(o *fakeOrigin) { o.sdp = sdpHead + sdpH264 })
+	f("no audio", func(o *fakeOrigin) { o.sdp = sdpHead + sdpH264 })
 	f("a recording", func(o *fakeOrigin) { o.sdp = strings.Replace(sdpVideoAudio, "a=control:*", "a=range:npt=0-60", 1) })
 }
 
@@ -254,7 +250,7 @@ func TestOpen(t *testing.T) {
 			start := time.Now()
 			f := startFeed(t, o, testOptions{})
 			if d := time.Since(start); d > 4*f.cfg.Timeout {
-				t.Errorf("%s: known after %v", what, d)
+				t.Errorf("%s: result after %v", what, d)
 			}
 			if !check(f.err) || f.err != nil && f.State() != live.Ended {
 				t.Errorf("%s: %v, the feed is %s", what, f.err, f.State())
@@ -274,13 +270,13 @@ func TestOpen(t *testing.T) {
 	f("live", func(*fakeOrigin) {}, func(err error) bool { return err == nil })
 	f("a recording", func(o *fakeOrigin) { o.sdp = strings.Replace(sdpVideoAudio, "a=control:*", "a=range:npt=0-60", 1) },
 		func(err error) bool { return errors.Is(err, live.ErrStored) })
-	f("nobody there", func(o *fakeOrigin) { o.down = true }, is(proxy.OriginDown))
-	f("not known there", func(o *fakeOrigin) { o.codes["DESCRIBE"] = 404 }, is(proxy.NotFound))
-	f("never answers", func(o *fakeOrigin) { o.codes["OPTIONS"], o.codes["DESCRIBE"] = -1, -1 }, is(proxy.OriginSlow))
-	f("does not play", func(o *fakeOrigin) { o.codes["PLAY"] = 500 }, is(proxy.OriginBad))
+	f("origin down", func(o *fakeOrigin) { o.down = true }, is(proxy.OriginDown))
+	f("not found", func(o *fakeOrigin) { o.codes["DESCRIBE"] = 404 }, is(proxy.NotFound))
+	f("no response", func(o *fakeOrigin) { o.codes["OPTIONS"], o.codes["DESCRIBE"] = -1, -1 }, is(proxy.OriginSlow))
+	f("PLAY fails", func(o *fakeOrigin) { o.codes["PLAY"] = 500 }, is(proxy.OriginBad))
 }
 
-// However long somebody watches, only the newest part of the stream is kept.
+// However long a viewer watches, only the newest media stays in memory.
 func TestMemoryOfWatchedFeedIsBounded(t *testing.T) {
 	t.Parallel()
 	o := newFakeOrigin()
@@ -303,12 +299,12 @@ func TestMemoryOfWatchedFeedIsBounded(t *testing.T) {
 		}
 		media.Sample()
 	}
-	proxytest.WaitFor(t, "what nobody needs is collected", func() bool {
+	proxytest.WaitFor(t, "old media is garbage collected", func() bool {
 		return media.RetainedBytes() <= 1<<20
 	})
 }
 
-// watchTCP plays the first track of /cam, and returns what comes after PLAY.
+// watchTCP plays the first track of /cam, and returns a reader of what follows the PLAY response.
 func watchTCP(t *testing.T, s *rtsp.Server) *wire.Reader {
 	t.Helper()
 	const url = "rtsp://edge/cam"
@@ -316,7 +312,7 @@ func watchTCP(t *testing.T, s *rtsp.Server) *wire.Reader {
 	done := make(chan struct{})
 	go func() { defer close(done); s.ServeRTSP(t.Context(), rc) }()
 	t.Cleanup(func() { client.Close(); <-done })
-	client.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the reads say it
+	client.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the reads report it
 	r := wire.NewReader(bufio.NewReader(client))
 	session := ""
 	for i, req := range []string{

@@ -9,8 +9,7 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// An origin that dies when it is about to play is not the last word on a feed that begins, and neither is the process before
-// this one.
+// If an origin, or the old process of an upgrade, hangs up while a feed is opening, the next origin is tried.
 func TestOpenFailsOver(t *testing.T) {
 	f := func(method string, isOldProcess bool) {
 		t.Helper()
@@ -21,7 +20,7 @@ func TestOpenFailsOver(t *testing.T) {
 			up.origins[0].codes[method] = hangUp
 			f := up.openFeed(t, testOptions{})
 			if f.err != nil || f.State() != live.Up || up.origins[1].count("PLAY") != 1 {
-				t.Errorf("it hangs up at %s: %v, the feed is %s", method, f.err, f.State())
+				t.Errorf("hang-up at %s: %v, the feed is %s", method, f.err, f.State())
 			}
 		})
 	}
@@ -31,8 +30,8 @@ func TestOpenFailsOver(t *testing.T) {
 	}
 }
 
-// A feed goes on with the first source that will do: who has another stream now is passed
-// over, and who does not answer soon is not waited for while there is yet another.
+// A reconnect uses the first origin that works. It skips origins with incompatible tracks, and does not wait long for
+// an unresponsive one while there are others.
 func TestReconnectChoosesOrigin(t *testing.T) {
 	f := func(what, want string, after time.Duration, change func(o []*fakeOrigin)) {
 		t.Helper()
@@ -50,7 +49,7 @@ func TestReconnectChoosesOrigin(t *testing.T) {
 				conn.close()
 			}
 			if took := time.Since(start); got != want || took < after || took > after+redialInterval*3/2 {
-				t.Errorf("%s: goes on with %q after %v, want %q after %v; avoided %q", what, got, took, want, after, up.avoided)
+				t.Errorf("%s: reconnected to %q after %v, want %q after %v; avoided %q", what, got, took, want, after, up.avoided)
 			}
 			for _, o := range up.origins {
 				o.close()
@@ -58,17 +57,17 @@ func TestReconnectChoosesOrigin(t *testing.T) {
 		})
 	}
 	otherCodec := strings.Replace(sdpVideoAudio, "H264", "H265", 1)
-	f("all are well", "1", 0, func([]*fakeOrigin) {})
-	f("the next has another stream", "2", 0, func(o []*fakeOrigin) { o[1].sdp = otherCodec })
-	f("so have two", "3", 0, func(o []*fakeOrigin) { o[1].sdp, o[2].sdp = otherCodec, otherCodec })
-	f("so have all", "", 0, func(o []*fakeOrigin) { o[1].sdp, o[2].sdp, o[3].sdp = otherCodec, otherCodec, otherCodec })
-	f("so has the next, and the others are dead", "", 0, func(o []*fakeOrigin) { o[1].sdp, o[2].down, o[3].down = otherCodec, true, true })
-	f("the next is mute", "2", fastFailoverTimeout, func(o []*fakeOrigin) { o[1].codes["DESCRIBE"] = -1 })
-	const slow = 700 * time.Millisecond // each of DESCRIBE, two SETUP and PLAY
-	f("the others are slow", "1", 4*slow, func(o []*fakeOrigin) { o[1].delay, o[2].delay, o[3].delay = slow, slow, slow })
+	f("all healthy", "1", 0, func([]*fakeOrigin) {})
+	f("one incompatible", "2", 0, func(o []*fakeOrigin) { o[1].sdp = otherCodec })
+	f("two incompatible", "3", 0, func(o []*fakeOrigin) { o[1].sdp, o[2].sdp = otherCodec, otherCodec })
+	f("all incompatible", "", 0, func(o []*fakeOrigin) { o[1].sdp, o[2].sdp, o[3].sdp = otherCodec, otherCodec, otherCodec })
+	f("one incompatible, the others down", "", 0, func(o []*fakeOrigin) { o[1].sdp, o[2].down, o[3].down = otherCodec, true, true })
+	f("one unresponsive", "2", fastFailoverTimeout, func(o []*fakeOrigin) { o[1].codes["DESCRIBE"] = -1 })
+	const slow = 700 * time.Millisecond // for each of DESCRIBE, two SETUPs and PLAY
+	f("all slow", "1", 4*slow, func(o []*fakeOrigin) { o[1].delay, o[2].delay, o[3].delay = slow, slow, slow })
 }
 
-// Two origins of a stream that comes slowly are no reason to go from one to the other.
+// A stream with long gaps between packets does not make the feed switch back and forth between two origins.
 func TestLowFrameRateCausesNoFailoverLoop(t *testing.T) {
 	for interval, dials := range map[time.Duration]int{40 * time.Millisecond: 1, 900 * time.Millisecond: 1, 1500 * time.Millisecond: 1, 4 * time.Second: 1,
 		6 * time.Second: 2, 14 * time.Second: 3} {
@@ -79,14 +78,14 @@ func TestLowFrameRateCausesNoFailoverLoop(t *testing.T) {
 			time.Sleep(3 * time.Minute)
 			synctest.Wait()
 			if n := len(up.avoided); n != dials || f.State() != live.Up {
-				t.Errorf("a packet each %v: %d dials, want %d, the feed is %s", interval, n, dials, f.State())
+				t.Errorf("a packet every %v: %d dials, want %d; the feed is %s", interval, n, dials, f.State())
 			}
 		})
 	}
 }
 
-// An origin that only pauses is gone back to, if the other one has another stream; and is
-// not left for that again.
+// If an origin pauses and the alternative has incompatible tracks, the feed returns to the first origin, and tolerates
+// such pauses from then on.
 func TestFailsBackIfAlternativeIsIncompatible(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		up := newOriginPool(2)
@@ -101,14 +100,14 @@ func TestFailsBackIfAlternativeIsIncompatible(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		synctest.Wait()
-		if n := len(up.avoided); n != 3 || f.State() != live.Up { // the first, the other one, back
+		if n := len(up.avoided); n != 3 || f.State() != live.Up { // the first origin, the second, and the first again
 			t.Errorf("%d dials, the feed is %s", n, f.State())
 		}
 	})
 }
 
-// An origin that takes a pull and sends nothing, or stops to answer, is left for another one
-// soon; and if there is none, it does not hold viewers for longer than the wait.
+// An origin that stops responding or sends no media is soon left for another. Without an alternative, the feed ends
+// after Config.Wait.
 func TestUnresponsiveOrigins(t *testing.T) {
 	f := func(what string, most time.Duration, fault func(o *fakeOrigin)) {
 		t.Helper()
@@ -124,14 +123,14 @@ func TestUnresponsiveOrigins(t *testing.T) {
 				time.Sleep(10 * time.Millisecond)
 			}
 			if d := time.Since(start); d > most || f.State() != live.Up {
-				t.Errorf("%s: the third plays after %v, the feed is %s", what, d, f.State())
+				t.Errorf("%s: the third origin plays after %v, the feed is %s", what, d, f.State())
 			}
 		})
 	}
-	f("it describes nothing", fastFailoverTimeout+redialInterval, func(o *fakeOrigin) { o.codes["DESCRIBE"] = -1 })
-	f("it sets up nothing", failoverTimeout+2*redialInterval, func(o *fakeOrigin) { o.codes["SETUP"] = -1 })
-	f("it does not answer PLAY", failoverTimeout+2*redialInterval, func(o *fakeOrigin) { o.codes["PLAY"] = -1 })
-	f("it plays nothing", failoverTimeout+2*redialInterval, func(o *fakeOrigin) { o.sendsNothing = true })
+	f("no response to DESCRIBE", fastFailoverTimeout+redialInterval, func(o *fakeOrigin) { o.codes["DESCRIBE"] = -1 })
+	f("no response to SETUP", failoverTimeout+2*redialInterval, func(o *fakeOrigin) { o.codes["SETUP"] = -1 })
+	f("no response to PLAY", failoverTimeout+2*redialInterval, func(o *fakeOrigin) { o.codes["PLAY"] = -1 })
+	f("no media", failoverTimeout+2*redialInterval, func(o *fakeOrigin) { o.sendsNothing = true })
 
 	for _, o := range []testOptions{{Timeout: 5 * time.Second}, {Wait: 5 * time.Second, Timeout: 5 * time.Second}, {Timeout: 15 * time.Second}} {
 		synctest.Test(t, func(t *testing.T) {
@@ -146,13 +145,13 @@ func TestUnresponsiveOrigins(t *testing.T) {
 				time.Sleep(100 * time.Millisecond)
 			}
 			if d := time.Since(start); d < f.cfg.Wait || d > f.cfg.Wait+2*f.cfg.Timeout {
-				t.Errorf("wait %v, timeout %v: let go after %v", f.cfg.Wait, f.cfg.Timeout, d)
+				t.Errorf("wait %v, timeout %v: the feed ended after %v", f.cfg.Wait, f.cfg.Timeout, d)
 			}
 		})
 	}
 }
 
-// A loss costs one pull, of the origin that is back or of another one, and none after that.
+// An outage causes exactly one new pull, from the same origin or another.
 func TestOnePullPerOutage(t *testing.T) {
 	f := func(what string, origins int, lose func(o *fakeOrigin), pulls ...int) {
 		t.Helper()
@@ -171,9 +170,9 @@ func TestOnePullPerOutage(t *testing.T) {
 			}
 		})
 	}
-	f("another takes over", 2, func(o *fakeOrigin) { o.kill(true) }, 1, 1)
-	f("it is back at once", 1, func(o *fakeOrigin) { o.kill(false) }, 2)
-	f("it is back after a while", 1, func(o *fakeOrigin) {
+	f("failover", 2, func(o *fakeOrigin) { o.kill(true) }, 1, 1)
+	f("immediate recovery", 1, func(o *fakeOrigin) { o.kill(false) }, 2)
+	f("delayed recovery", 1, func(o *fakeOrigin) {
 		o.kill(true)
 		time.Sleep(3 * time.Second)
 		o.mu.Lock()

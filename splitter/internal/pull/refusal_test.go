@@ -16,7 +16,7 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// What an origin answers reaches viewers as one of the edge's own reasons.
+// An origin's error responses and timeouts map to refusal reasons, and only timeouts take time.
 func TestOriginErrorsMapToReasons(t *testing.T) {
 	f := func(what string, set func(o *fakeOrigin), want proxy.Reason, retry bool) {
 		t.Helper()
@@ -26,7 +26,7 @@ func TestOriginErrorsMapToReasons(t *testing.T) {
 			start := time.Now()
 			conn, err := o.supervisor().describe(t.Context())
 			if err == nil {
-				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second) // as feed.start does
+				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second) // as in supervisor.start
 				defer cancel()
 				if err = conn.setUp(ctx); err == nil {
 					err = conn.play(ctx, flow.NewPool(0, 0).New(conn.sdp))
@@ -35,10 +35,10 @@ func TestOriginErrorsMapToReasons(t *testing.T) {
 			}
 			var r *proxy.Refusal
 			if !errors.As(err, &r) || r.Reason != want || (r.RetryAfter > 0) != retry {
-				t.Errorf("%s: %v, want %s, to be tried again %v", what, err, want, retry)
+				t.Errorf("%s: %v, want %s with Retry-After: %v", what, err, want, retry)
 			}
 			if took := time.Since(start); took > 5*time.Second || want != proxy.OriginSlow && took > 0 {
-				t.Errorf("%s: known after %v", what, took)
+				t.Errorf("%s: result after %v", what, took)
 			}
 			o.close()
 		})
@@ -56,18 +56,18 @@ func TestOriginErrorsMapToReasons(t *testing.T) {
 	f("DESCRIBE 500", code("DESCRIBE", 500), proxy.OriginBad, false)
 	f("SETUP 461", code("SETUP", 461), proxy.OriginBad, false)
 	f("PLAY 455", code("PLAY", 455), proxy.OriginBad, false)
-	f("no answer to DESCRIBE", code("DESCRIBE", -1), proxy.OriginSlow, true)
-	f("no answer to PLAY", code("PLAY", -1), proxy.OriginSlow, true)
-	f("every answer slow", func(o *fakeOrigin) { o.delay = 900 * time.Millisecond }, proxy.OriginSlow, true)
-	f("every answer late", func(o *fakeOrigin) { o.delay = 1500 * time.Millisecond }, proxy.OriginSlow, true)
-	f("sent elsewhere", func(o *fakeOrigin) { o.codes["DESCRIBE"] = 302; o.header["Location"] = "rtsp://evil:554/cam" }, proxy.OriginBad, false)
+	f("no response to DESCRIBE", code("DESCRIBE", -1), proxy.OriginSlow, true)
+	f("no response to PLAY", code("PLAY", -1), proxy.OriginSlow, true)
+	f("slow responses", func(o *fakeOrigin) { o.delay = 900 * time.Millisecond }, proxy.OriginSlow, true)
+	f("late responses", func(o *fakeOrigin) { o.delay = 1500 * time.Millisecond }, proxy.OriginSlow, true)
+	f("redirect loop", func(o *fakeOrigin) { o.codes["DESCRIBE"] = 302; o.header["Location"] = "rtsp://evil:554/cam" }, proxy.OriginBad, false)
 }
 
 func TestToRefusal(t *testing.T) {
 	f := func(err error, want proxy.Reason, retry time.Duration) {
 		t.Helper()
 		if r := toRefusal(fmt.Errorf("describe: %w", err)); r.Reason != want || r.RetryAfter != retry || !errors.Is(r, err) && r.Err != nil {
-			t.Errorf("refusal(%v) = %v after %v, want %v after %v", err, r.Reason, r.RetryAfter, want, retry)
+			t.Errorf("toRefusal(%v) = %v with Retry-After %v, want %v with %v", err, r.Reason, r.RetryAfter, want, retry)
 		}
 	}
 	const later = 5 * time.Second

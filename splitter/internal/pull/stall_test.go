@@ -15,7 +15,7 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// A silent source is left for another one, and sooner if it is believed to be dead.
+// A stalled source is left for an alternative, and sooner if health checks report its origin as down.
 func TestStallThreshold(t *testing.T) {
 	start := time.Unix(1000, 0)
 	last := start.Add(4 * time.Second)
@@ -27,12 +27,12 @@ func TestStallThreshold(t *testing.T) {
 		}
 		conn := &connection{link: &proxy.Link{Origin: "a"}, sup: p, hasAlternative: func() bool { return true }}
 		if conn.checkStall(start, last.Add(want)) != nil || !errors.Is(conn.checkStall(start, last.Add(want+time.Millisecond)), errStalled) {
-			t.Errorf("believed to be dead %v: left after another time than %v", gone, want)
+			t.Errorf("origin reported down: %v: the stall threshold is not %v", gone, want)
 		}
 	}
 }
 
-// An origin that is about to go is left for another one, and not held for broken.
+// An origin that drains, sends REDIRECT, or responds to a keepalive with 503 is left with ErrOriginDraining.
 func TestLeavesDrainingOrigin(t *testing.T) {
 	f := func(what string, other bool, trigger func(o *fakeOrigin, leave chan struct{}), want error) {
 		t.Helper()
@@ -68,20 +68,20 @@ func TestLeavesDrainingOrigin(t *testing.T) {
 	redirect := func(o *fakeOrigin, _ chan struct{}) {
 		o.mu.Lock()
 		defer o.mu.Unlock()
-		io.WriteString(o.conns[0], "REDIRECT rtsp://origin/cam RTSP/1.0\r\nCSeq: 1\r\nLocation: rtsp://other/cam\r\n\r\n") //nolint:errcheck // seen by what follows
+		io.WriteString(o.conns[0], "REDIRECT rtsp://origin/cam RTSP/1.0\r\nCSeq: 1\r\nLocation: rtsp://other/cam\r\n\r\n") //nolint:errcheck // watch reports it
 	}
 	busy := func(o *fakeOrigin, _ chan struct{}) {
 		o.mu.Lock()
 		defer o.mu.Unlock()
 		o.codes["OPTIONS"], o.codes["GET_PARAMETER"] = 503, 503
 	}
-	f("drains", false, func(_ *fakeOrigin, leave chan struct{}) { close(leave) }, live.ErrOriginDraining)
+	f("draining", false, func(_ *fakeOrigin, leave chan struct{}) { close(leave) }, live.ErrOriginDraining)
 	f("REDIRECT", true, redirect, live.ErrOriginDraining)
-	f("503 to a keep-alive", true, busy, live.ErrOriginDraining)
-	f("503, and nobody else is there", false, busy, context.DeadlineExceeded)
+	f("503 to a keepalive", true, busy, live.ErrOriginDraining)
+	f("503 without an alternative", false, busy, context.DeadlineExceeded)
 }
 
-// newPull makes a pull by hand, of a video, a sound and a metadata track.
+// newIdleConnection returns a connection without a source, with a video, an audio and a metadata track.
 func newIdleConnection(t *testing.T) *connection {
 	return &connection{sdp: parseSDP(t, sdpThreeTracks), sup: newTestSupervisor(nil), lastPacket: make([]moment.Time, 3)}
 }
@@ -100,19 +100,19 @@ func TestMediaTimeout(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	const s = time.Second // the silence of newPull
-	f("nothing yet", s, false)
-	f("nothing for too long", s+1, true)
-	f("all flows", 100*s, false, 100*s, 100*s, 100*s)
-	f("some tracks never came", 100*s, false, 100*s, 0, 0)
+	const s = time.Second // the default Timeout of newTestPuller
+	f("no media yet", s, false)
+	f("no media for too long", s+1, true)
+	f("all tracks active", 100*s, false, 100*s, 100*s, 100*s)
+	f("some tracks never started", 100*s, false, 100*s, 0, 0)
 	f("all stopped", 100*s+1, true, 99*s, 99*s, 99*s)
 	f("video stopped", 102*s+1, true, 100*s, 102*s, 102*s)
 	f("video pauses", 102*s, false, 100*s, 102*s, 102*s)
-	f("sound stopped", 102*s+1, true, 102*s, 100*s, 102*s)
+	f("audio stopped", 102*s+1, true, 102*s, 100*s, 102*s)
 	f("metadata stopped", 200*s, false, 200*s, 200*s, 1*s)
 }
 
-// A source that falls silent, or says nothing from the start, is lost in time.
+// watch returns promptly when a source sends no media or disconnects, but not when it changes its SSRC.
 func TestWatchDetectsLostSource(t *testing.T) {
 	f := func(what string, set func(o *fakeOrigin), after func(o *fakeOrigin), soonest, latest time.Duration) {
 		t.Helper()
@@ -140,10 +140,10 @@ func TestWatchDetectsLostSource(t *testing.T) {
 		})
 	}
 	nothing := func(*fakeOrigin) {}
-	f("mute", func(o *fakeOrigin) { o.sendsNothing = true }, nothing, time.Second, 1500*time.Millisecond)
-	f("a picture every 10 s", func(o *fakeOrigin) { o.frameInterval = 10 * time.Second }, nothing, time.Second, 1500*time.Millisecond)
-	f("plays for a minute and hangs up", nothing, func(o *fakeOrigin) { <-time.After(time.Minute); o.kill(true) }, time.Minute, time.Minute+time.Second)
-	f("changes its SSRC, and plays on", nothing, func(o *fakeOrigin) {
+	f("no media", func(o *fakeOrigin) { o.sendsNothing = true }, nothing, time.Second, 1500*time.Millisecond)
+	f("a frame every 10 s", func(o *fakeOrigin) { o.frameInterval = 10 * time.Second }, nothing, time.Second, 1500*time.Millisecond)
+	f("disconnects after a minute", nothing, func(o *fakeOrigin) { <-time.After(time.Minute); o.kill(true) }, time.Minute, time.Minute+time.Second)
+	f("changes its SSRC", nothing, func(o *fakeOrigin) {
 		<-time.After(7 * time.Second)
 		o.sendOtherSSRC(40)
 		<-time.After(10 * time.Second)
@@ -151,7 +151,7 @@ func TestWatchDetectsLostSource(t *testing.T) {
 	}, 17*time.Second, 17100*time.Millisecond)
 }
 
-// A source that says goodbye, and sends nothing more, is looked for soon, without waiting for silence.
+// After an RTCP BYE, the feed reconnects without waiting for the media timeout.
 func TestByeTriggersReconnect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newFakeOrigin()
@@ -169,7 +169,7 @@ func TestByeTriggersReconnect(t *testing.T) {
 		o.mu.Lock()
 		defer o.mu.Unlock()
 		if n := len(o.dials); n != 2 {
-			t.Errorf("%d dials %v after the goodbye, want a second one", n, time.Since(at))
+			t.Errorf("%d dials %v after the BYE, want 2", n, time.Since(at))
 		}
 	})
 }

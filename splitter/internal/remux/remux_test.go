@@ -12,7 +12,7 @@ import (
 	"weir/splitter/internal/live/livetest"
 )
 
-// Whoever asks for sound that a stream does not have leaves nothing behind that keeps the stream in memory.
+// A failed request for an audio format that the stream lacks leaves no reader behind that retains media.
 func TestRefusedOutputRetainsNoMedia(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
@@ -25,17 +25,17 @@ func TestRefusedOutputRetainsNoMedia(t *testing.T) {
 		sendFrame(n)
 	}
 	if r := f.Flow.NewHistoryReader(); !r.More() {
-		t.Fatal("there is no past to begin with")
+		t.Fatal("the GOP cache is empty")
 	}
 	if _, err := Audio[".mp3"].Of(f).Acquire(); err == nil {
-		t.Fatal("a camera without MP3 has some")
+		t.Fatal("got an MP3 packager for a stream without MP3")
 	}
 	media := livetest.NewMemoryProbe(f)
 	for n := range 1000 { // 8 MB
 		sendFrame(n)
 		media.Sample()
 	}
-	proxytest.WaitFor(t, "what nobody needs is collected", func() bool { return media.RetainedBytes() <= 4<<20 })
+	proxytest.WaitFor(t, "old media is garbage collected", func() bool { return media.RetainedBytes() <= 4<<20 })
 }
 
 type buggyPackager struct{ armed, closed bool }

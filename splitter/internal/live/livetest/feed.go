@@ -63,14 +63,14 @@ type Viewer struct{ _ byte } // not empty, so that each has its own address
 // Status implements live.Viewer.
 func (*Viewer) Status() live.ViewerStatus { return live.ViewerStatus{} }
 
-// fromHere is a reader of what comes next.
+// NewLiveReader returns a reader that starts at the feed's live edge.
 func NewLiveReader(f *live.Feed) *flow.Reader {
 	r := f.Flow.NewReader()
 	r.Start(f.Flow.FindStart(flow.StartEdge, time.Now()))
 	return &r
 }
 
-// A packetRead is what a reader finds.
+// A Packet is a packet read from a flow, with its parsed RTP header.
 type Packet struct {
 	Channel   uint8
 	Seq       uint16
@@ -79,7 +79,7 @@ type Packet struct {
 	Bytes     []byte
 }
 
-// readAll reads on and returns the packets of some channels, all if none is named.
+// ReadAll reads all available packets, and returns those on the given channels, or all if none is given.
 func ReadAll(r *flow.Reader, channels ...uint8) (got []Packet) {
 	for r.Ready() {
 		pkt, ch, _ := r.Next()
@@ -93,26 +93,26 @@ func ReadAll(r *flow.Reader, channels ...uint8) (got []Packet) {
 	return got
 }
 
-// published waits until the newest packet of a camera's track can be read.
+// WaitPublished waits until the last packet that c has sent on a track can be read from the feed.
 func WaitPublished(t testing.TB, f *live.Feed, c *proxytest.Camera, track int) {
 	t.Helper()
 	r := f.Flow.NewReader()
-	proxytest.WaitFor(t, "all is published", func() bool {
+	proxytest.WaitFor(t, "all packets are published", func() bool {
 		ps := ReadAll(&r, uint8(2*track))
 		return len(ps) > 0 && ps[len(ps)-1].Seq == c.Seq[track]-1
 	})
 }
 
-// A residue samples the media that a feed has had, to see how much of it is still in memory.
+// A MemoryProbe keeps weak pointers to samples of a feed's media, to estimate how much of it is still in memory.
 type MemoryProbe struct {
 	newest  *flow.Reader
 	samples []weak.Pointer[byte]
-	size    int // bytes for each of them
+	size    int // total bytes seen
 }
 
 func NewMemoryProbe(f *live.Feed) *MemoryProbe { return &MemoryProbe{newest: NewLiveReader(f)} }
 
-// look takes a sample of what has come since the last one.
+// Sample takes one sample of the media since the last call.
 func (r *MemoryProbe) Sample() {
 	ps := ReadAll(r.newest)
 	for _, p := range ps {
@@ -123,7 +123,7 @@ func (r *MemoryProbe) Sample() {
 	}
 }
 
-// bytes is about how much is still in memory.
+// RetainedBytes runs the garbage collector, and returns an estimate of the media that survives it.
 func (r *MemoryProbe) RetainedBytes() int {
 	runtime.GC()
 	live := 0

@@ -19,7 +19,7 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// packets are a transport stream of n packets on one channel, numbered through, each 90 ticks after the other.
+// TSPackets returns n TS packets on one PID, numbered from first. Each has a PCR of its number in milliseconds.
 func TSPackets(first, n int) (ts []byte) {
 	for i := first; i < first+n; i++ {
 		p := make([]byte, tsrtp.PacketSize)
@@ -29,7 +29,7 @@ func TSPackets(first, n int) (ts []byte) {
 	return ts
 }
 
-// numbers are those of packets.
+// TSNumbers returns the numbers of packets made by TSPackets.
 func TSNumbers(ts []byte) (all []int) {
 	for ; len(ts) >= tsrtp.PacketSize; ts = ts[tsrtp.PacketSize:] {
 		all = append(all, int(ts[12])<<8|int(ts[13]))
@@ -44,12 +44,12 @@ func Sequence(first, n int) (all []int) {
 	return all
 }
 
-// inRTP puts each piece into a packet of RTP.
+// RTPPacket returns an RTP packet with timestamp 0 and SSRC 0x01020304.
 func RTPPacket(payloadType byte, seq int, ts []byte) []byte {
 	return append([]byte{0x80, payloadType, byte(seq >> 8), byte(seq), 0, 0, 0, 0, 1, 2, 3, 4}, ts...)
 }
 
-// A taker is a Sink.
+// A TSSink is a live.Sink that sends RTP payloads and loss counts to channels.
 type TSSink struct {
 	Payloads chan []byte
 	Losses   chan int
@@ -65,7 +65,7 @@ func (t *TSSink) Lost(n int) { t.Losses <- n }
 
 func (*TSSink) Title(string) {}
 
-// A basin is a Sink: a flow that takes what comes.
+// A FlowSink is a live.Sink that writes to a flow.
 type FlowSink struct{ Flow *flow.Flow }
 
 func (b FlowSink) Packet(track int, pkt []byte, now time.Time) { b.Flow.Packet(track, pkt, now) }

@@ -25,7 +25,7 @@ import (
 	"weir/splitter/mpegts"
 )
 
-// A handled request is answered without a network, so that time can be made up.
+// A handlerTransport calls a handler without a network, for use under synctest.
 type handlerTransport struct{ http.Handler }
 
 // RoundTrip implements http.RoundTripper.
@@ -40,12 +40,12 @@ func (h handlerTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	return res, nil
 }
 
-// A counter is a Sink that ends the source when it has had enough packets of a transport stream.
+// A tsSink records the numbers of TS packets, and cancels the source when it has limit of them.
 type tsSink struct {
 	livetest.TSSink
 	got    []int
 	last   time.Time
-	maxGap time.Duration // the longest time without a packet
+	maxGap time.Duration // the longest time between packets
 	limit  int
 	cancel context.CancelFunc
 }
@@ -62,13 +62,13 @@ func (c *tsSink) Packet(_ int, pkt []byte, now time.Time) {
 
 func (*tsSink) Lost(int) {}
 
-// A site has a live playlist at /list, whose segments last for two seconds, and are named by their numbers.
+// A playlistServer serves a live playlist at /list, whose two-second segments are named by their sequence numbers.
 type playlistServer struct {
 	start time.Time
 	http.ServeMux
 }
 
-// newest is the number of the segment that was listed last.
+// newest returns the sequence number of the segment at the live edge.
 func (s *playlistServer) newest() int { return 3 + int(time.Since(s.start)/(2*time.Second)) }
 
 func (s *playlistServer) writePlaylist(w http.ResponseWriter, newest int, before string) {
@@ -84,10 +84,10 @@ func (s *playlistServer) serveSegment(w http.ResponseWriter, r *http.Request) {
 		http.NotFound(w, r)
 		return
 	}
-	w.Write(tsSegment(n)) //nolint:errcheck // it is kept in memory
+	w.Write(tsSegment(n)) //nolint:errcheck // in memory
 }
 
-// open opens the site's playlist. Its requests end with a context.
+// open opens /list as a source, whose requests end with ctx.
 func (s *playlistServer) open(t *testing.T, ctx context.Context, end context.CancelFunc) live.Source {
 	t.Helper()
 	w := fetch.NewClient(&proxy.Link{URL: &url.URL{Scheme: "http", Host: "tv.example", Path: "/list"}}, nil)
@@ -99,7 +99,7 @@ func (s *playlistServer) open(t *testing.T, ctx context.Context, end context.Can
 	return source
 }
 
-// scene is a segment, with a packet and its clock every 100 ms.
+// tsSegment returns segment n, which has a numbered TS packet with a PCR every 100 ms.
 func tsSegment(n int) (ts []byte) {
 	for i := 2000 * n; i < 2000*n+2000; i += 100 {
 		ts = append(ts, livetest.TSPackets(i, 1)...)
@@ -108,10 +108,10 @@ func tsSegment(n int) (ts []byte) {
 	return ts
 }
 
-// A show is the clip as fragmented MP4, in segments that begin with key frames.
+// An fmp4Clip is the test clip as fragmented MP4, in segments that start with keyframes.
 type fmp4Clip struct {
 	init     *mp4.InitSegment
-	segments [][][]byte // the fragments of each
+	segments [][][]byte // each a list of fragments
 }
 
 func newFMP4Clip(t testing.TB) (s fmp4Clip) {
@@ -137,7 +137,7 @@ func newFMP4Clip(t testing.TB) (s fmp4Clip) {
 
 var aesKey, testIV = []byte("sixteen letters!"), append(make([]byte, 15), 7)
 
-// lock encrypts as live playlists have it.
+// encryptSegment encrypts with AES-128-CBC and PKCS #7 padding (RFC 8216 §4.3.2.4).
 func encryptSegment(b, key, iv []byte) []byte {
 	n := aes.BlockSize - len(b)%aes.BlockSize
 	b = slices.Concat(b, bytes.Repeat([]byte{byte(n)}, n))

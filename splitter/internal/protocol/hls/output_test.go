@@ -20,7 +20,7 @@ import (
 	"weir/splitter/internal/live/livetest"
 )
 
-// An edge that is restarted now and then goes on packaging for the others. One that fails again and again does not.
+// A peer that fails only occasionally, as on a restart, keeps packaging. One that fails repeatedly is abandoned.
 func TestFailingPeerIsAbandoned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		kept, err := lru.New[live.Key, hls.Continuity](1)
@@ -38,13 +38,13 @@ func TestFailingPeerIsAbandoned(t *testing.T) {
 			<-time.After(peerFailureTTL + time.Second)
 		}
 		if r.badPeer != "" {
-			t.Error("an edge that failed once in a while is not asked any more")
+			t.Error("a peer with occasional failures was abandoned")
 		}
 		for range maxPeerFailures + 1 {
 			fail()
 		}
 		if r.badPeer != "a" {
-			t.Error("an edge that always fails is asked again")
+			t.Error("a peer that always fails is still used")
 		}
 	})
 }

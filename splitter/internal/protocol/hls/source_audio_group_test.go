@@ -27,7 +27,7 @@ const (
 	clipLoops    = 6
 )
 
-// A single is one track of the clip, which is repeated.
+// A loopedTrack reads one track of the clip clipLoops times, with continuous timestamps.
 type loopedTrack struct {
 	*cliptest.Clip
 	track int
@@ -60,7 +60,7 @@ func demuxClip(t *testing.T) *cliptest.Clip {
 	return &r.Clip
 }
 
-// transports are segments of MPEG-TS with one track of the clip, which begin with a key frame if it has pictures.
+// tsSegments returns MPEG-TS segments of one track of the looped clip. Video segments start with a keyframe.
 func tsSegments(t *testing.T, c *cliptest.Clip, track int, duration time.Duration) (all [][]byte) {
 	t.Helper()
 	c.Next = 0
@@ -93,7 +93,7 @@ func tsSegments(t *testing.T, c *cliptest.Clip, track int, duration time.Duratio
 	return all
 }
 
-// earlier has sound heard so many ticks earlier.
+// shiftAudioPTS subtracts ticks from the PTS of each audio PES packet.
 func shiftAudioPTS(ts []byte, ticks int64) {
 	for ; len(ts) > 0; ts = ts[tsrtp.PacketSize:] {
 		i := bytes.Index(ts[:tsrtp.PacketSize], []byte{0, 0, 1, 0xc0})
@@ -107,7 +107,7 @@ func shiftAudioPTS(ts []byte, ticks int64) {
 	}
 }
 
-// packed are segments of AAC alone, behind tags with their times, which are those that transports has.
+// packedAudioSegments returns ADTS segments with ID3 timestamps (RFC 8216 §3.4), on the same timeline as tsSegments.
 func packedAudioSegments(t *testing.T, c *cliptest.Clip, track int, duration time.Duration) (all [][]byte) {
 	t.Helper()
 	in, n, rate := frames.NewAudioDepacketizer(&c.Media[track]), 0, c.Media[track].ClockRate
@@ -123,7 +123,7 @@ func packedAudioSegments(t *testing.T, c *cliptest.Clip, track int, duration tim
 				all = append(all, head)
 			}
 			size := len(frame) + 7
-			head = []byte{0xff, 0xf1, 0x4c, 0x80, byte(size >> 3), byte(size<<5) | 0x1f, 0xfc} // AAC-LC of 48 kHz
+			head = []byte{0xff, 0xf1, 0x4c, 0x80, byte(size >> 3), byte(size<<5) | 0x1f, 0xfc} // AAC-LC at 48 kHz
 			head[3] |= byte(c.Media[track].Channels[0]-'0')<<6 | byte(size>>11)
 			all[len(all)-1] = append(append(all[len(all)-1], head...), frame...)
 		})
@@ -131,13 +131,14 @@ func packedAudioSegments(t *testing.T, c *cliptest.Clip, track int, duration tim
 	return all
 }
 
-// A duo has live playlists of pictures and of sound, whose segments last for different times.
+// A renditionServer serves live video and audio playlists with different segment durations. Its arrays are indexed by
+// track.
 type renditionServer struct {
 	playlistServer
 	media     [2][][]byte
 	durations [2]time.Duration
-	delay     [2]time.Duration    // by how much its segments come later
-	outage    [2][2]time.Duration // from when to when it is not there
+	delay     [2]time.Duration    // by which its segments are listed late
+	outage    [2][2]time.Duration // start and end of a period of 404s
 }
 
 func (s *renditionServer) serve(w http.ResponseWriter, r *http.Request) {
@@ -146,14 +147,14 @@ func (s *renditionServer) serve(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, "#EXTM3U\n#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"a\",DEFAULT=YES,URI=\"/1/list\"\n#EXT-X-STREAM-INF:BANDWIDTH=2,AUDIO=\"a\"\n/0/list\n")
 		return
 	}
-	fmt.Sscanf(r.URL.Path, "/%d/%s", &i, &name) //nolint:errcheck // "" is not found
+	fmt.Sscanf(r.URL.Path, "/%d/%s", &i, &name) //nolint:errcheck // the tests request only valid paths
 	n, since := 0, time.Since(s.start)
 	if since >= s.outage[i][0] && since < s.outage[i][1] {
 		http.NotFound(w, r)
 		return
 	}
 	if _, err := fmt.Sscan(name, &n); err == nil {
-		w.Write(s.media[i][n]) //nolint:errcheck // it is kept in memory
+		w.Write(s.media[i][n]) //nolint:errcheck // in memory
 		return
 	}
 	end := int((12*time.Second + since - s.delay[i]) / s.durations[i])
@@ -164,18 +165,19 @@ func (s *renditionServer) serve(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// An ensemble is a Sink that notes when pictures and sound are played by the clip's time, beside when that was.
+// A syncChecker is a Sink that recognizes the clip's frames, and checks that each track keeps a constant offset from
+// the clip's timeline.
 type syncChecker struct {
 	t           *testing.T
 	clip        *cliptest.Clip
 	desc        *sdp.Session
-	clipTimes   [2]map[string]time.Duration // when something is played in the clip
+	clipTimes   [2]map[string]time.Duration // by frame content: its time in the clip, or -1 if ambiguous
 	depacketize [2]func(pkt []byte, onFrame func(what string, ts uint32))
 	reports     [2]uint32
-	offset      [2]time.Duration // from the clip's time to that of what comes
+	offset      [2]time.Duration // from the clip's timeline to the received one
 	frames      [2]int
 	last        [2]time.Time
-	maxGap      [2]time.Duration // the longest time without a packet
+	maxGap      [2]time.Duration // the longest time between packets
 }
 
 func newDepacketizers(media []sdp.Media) (depacketize [2]func(pkt []byte, onFrame func(string, uint32))) {
@@ -223,7 +225,7 @@ func (e *syncChecker) Packet(i int, pkt []byte, now time.Time) {
 	e.depacketize[i](pkt, func(what string, ts uint32) {
 		at, ok := e.clipTimes[i][what]
 		if !ok || at < 0 {
-			return // it is like another one, or the last one of the clip
+			return // a duplicate, or the clip's last frame
 		}
 		off := (time.Duration(int32(ts-e.reports[i]))*time.Second/time.Duration(e.desc.Media[i].ClockRate) - at) % clipDuration
 		if off < 0 {
@@ -232,7 +234,7 @@ func (e *syncChecker) Packet(i int, pkt []byte, now time.Time) {
 		if e.frames[i]++; e.frames[i] == 1 {
 			e.offset[i] = off
 		} else if (e.offset[i] - off).Abs() > time.Millisecond {
-			e.t.Errorf("medium %d is off by %v, and was by %v", i, off, e.offset[i])
+			e.t.Errorf("the offset of track %d is %v, but was %v", i, off, e.offset[i])
 		}
 	})
 }
@@ -241,8 +243,8 @@ func (e *syncChecker) Report(medium int, _ uint64, ts uint32) { e.reports[medium
 func (*syncChecker) Lost(int)                                 {}
 func (*syncChecker) Title(string)                             {}
 
-// Pictures in MPEG-TS play with the sound of another playlist, whose segments begin elsewhere. They stay together, also when one of them
-// is late, or away for a while: the other one goes on.
+// MPEG-TS video stays in sync with a separate audio rendition that has other segment boundaries. If one rendition is
+// late or unavailable, the other keeps playing.
 func TestSeparateAudioRendition(t *testing.T) {
 	c := demuxClip(t)
 	video, audio, packedAudio := tsSegments(t, c, 0, 2*time.Second), tsSegments(t, c, 1, 3*time.Second), packedAudioSegments(t, c, 1, 3*time.Second)
@@ -256,16 +258,16 @@ func TestSeparateAudioRendition(t *testing.T) {
 				defer end()
 				source := s.open(t, ctx, end)
 				if missing := source.(live.Partial).Missing(); missing != "" || len(source.Description().Media) != 2 {
-					t.Fatalf("%d media, without %s", len(source.Description().Media), missing)
+					t.Fatalf("%d tracks, missing: %s", len(source.Description().Media), missing)
 				}
 				e := newSyncChecker(t, c, source.Description())
 				err := source.Run(ctx, e)
 				if skew := (e.offset[0] - e.offset[1]).Abs(); skew > time.Millisecond || e.frames[0] < 100 || e.frames[1] < 100 {
-					t.Errorf("sound is %v from its pictures, of which %d came, and %d of sound: %v", skew, e.frames[0], e.frames[1], err)
+					t.Errorf("audio is %v off the video, with %d video and %d audio frames: %v", skew, e.frames[0], e.frames[1], err)
 				}
 				for i, limit := range gaps {
 					if e.maxGap[i] > limit {
-						t.Errorf("nothing comes of medium %d for %v, want %v at most", i, e.maxGap[i], limit)
+						t.Errorf("track %d has a gap of %v, want at most %v", i, e.maxGap[i], limit)
 					}
 				}
 			})
@@ -273,14 +275,14 @@ func TestSeparateAudioRendition(t *testing.T) {
 	}
 	const always, s = 200 * time.Millisecond, time.Second
 	f("in MPEG-TS", audio, func(*renditionServer) {}, [2]time.Duration{always, always})
-	f("alone", packedAudio, func(*renditionServer) {}, [2]time.Duration{always, always})
-	f("late", audio, func(s *renditionServer) { s.delay[1] = 2 * time.Second }, [2]time.Duration{always, always})
-	f("away for a while", audio, func(st *renditionServer) { st.outage[1] = [2]time.Duration{8 * s, 20 * s} }, [2]time.Duration{always, 12 * s})
-	f("far behind", audio, func(st *renditionServer) { st.delay[1] = 9 * s }, [2]time.Duration{10 * s, 10 * s})
-	f("pictures away", audio, func(st *renditionServer) { st.outage[0] = [2]time.Duration{8 * s, 13 * s} }, [2]time.Duration{5 * s, always})
+	f("packed audio", packedAudio, func(*renditionServer) {}, [2]time.Duration{always, always})
+	f("audio late", audio, func(s *renditionServer) { s.delay[1] = 2 * time.Second }, [2]time.Duration{always, always})
+	f("audio outage", audio, func(st *renditionServer) { st.outage[1] = [2]time.Duration{8 * s, 20 * s} }, [2]time.Duration{always, 12 * s})
+	f("audio far behind", audio, func(st *renditionServer) { st.delay[1] = 9 * s }, [2]time.Duration{10 * s, 10 * s})
+	f("video outage", audio, func(st *renditionServer) { st.outage[0] = [2]time.Duration{8 * s, 13 * s} }, [2]time.Duration{5 * s, always})
 }
 
-// Where no sound is to be had, the pictures play without it, and the source says so.
+// If the audio rendition is unavailable, the video plays alone, and Missing gives the reason.
 func TestVideoPlaysWithoutAudioRendition(t *testing.T) {
 	video := tsSegments(t, demuxClip(t), 0, 2*time.Second)
 	synctest.Test(t, func(t *testing.T) {
@@ -291,11 +293,11 @@ func TestVideoPlaysWithoutAudioRendition(t *testing.T) {
 		defer end()
 		source := s.open(t, ctx, end)
 		if missing := source.(live.Partial).Missing(); !strings.Contains(missing, "404") {
-			t.Errorf("it lacks %q, want why the sound is not there", missing)
+			t.Errorf("Missing() = %q, want the status of the audio playlist", missing)
 		}
 		sink := &tsSink{limit: 1, cancel: end}
-		if source.Run(ctx, sink); len(sink.got) == 0 { //nolint:errcheck // it ends with the first pictures
-			t.Error("no pictures come")
+		if source.Run(ctx, sink); len(sink.got) == 0 { //nolint:errcheck // the sink cancels it at the first packet
+			t.Error("no video arrives")
 		}
 	})
 }

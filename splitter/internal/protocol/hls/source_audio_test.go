@@ -16,10 +16,10 @@ import (
 	"weir/splitter/internal/live/livetest"
 )
 
-// perSegment is how many frames of MP3, of 26 ms each, a segment of two seconds has.
+// framesPerSegment is the number of 26 ms MP3 frames in a two-second segment.
 const framesPerSegment = 77
 
-// song is a segment of a radio station: a tag with its time, and frames that are numbered through.
+// mp3Segment returns segment n of a packed audio stream: an ID3 tag and consecutively numbered frames.
 func mp3Segment(n int) []byte {
 	b := append([]byte("ID3\x04\x00\x00\x00\x00\x00\x3f"), make([]byte, 63)...)
 	for i := range framesPerSegment {
@@ -31,7 +31,7 @@ func mp3Segment(n int) []byte {
 	return b
 }
 
-// An audience is a Sink that notes the numbers of frames until it has had enough.
+// An mp3Sink is a tsSink that records the numbers of MP3 frames.
 type mp3Sink struct{ tsSink }
 
 func (a *mp3Sink) Packet(_ int, pkt []byte, now time.Time) {
@@ -44,18 +44,18 @@ func (a *mp3Sink) Packet(_ int, pkt []byte, now time.Time) {
 	}
 }
 
-// Segments of sound alone are played one after the other, in time. When the source is opened again, it goes on behind what was given.
+// Packed audio segments are played in order and in real time. After a reconnect, the source resumes where it stopped.
 func TestPackedAudio(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &playlistServer{start: time.Now()}
 		s.HandleFunc("/list", func(w http.ResponseWriter, _ *http.Request) { s.writePlaylist(w, s.newest(), "") })
 		s.HandleFunc("/{n}", func(w http.ResponseWriter, r *http.Request) {
 			n := 0
-			fmt.Sscan(r.PathValue("n"), &n) //nolint:errcheck // 0 will do
-			w.Write(mp3Segment(n))          //nolint:errcheck // it is kept in memory
+			fmt.Sscan(r.PathValue("n"), &n) //nolint:errcheck // segment 0 by default
+			w.Write(mp3Segment(n))          //nolint:errcheck // in memory
 		})
 		var before live.Source
-		next := framesPerSegment // three segments before the end of the first list
+		next := framesPerSegment // playback starts three segments from the end
 		for _, segments := range []int{5, 3} {
 			ctx, end := context.WithTimeout(t.Context(), time.Minute)
 			defer end()
@@ -67,17 +67,17 @@ func TestPackedAudio(t *testing.T) {
 			sink, began := &mp3Sink{tsSink{limit: segments*framesPerSegment + 1, cancel: end}}, time.Now()
 			err := source.Run(ctx, sink)
 			if took := time.Since(began); !errors.Is(err, context.Canceled) || took.Round(time.Second) != time.Duration(segments)*2*time.Second {
-				t.Errorf("%d segments of 2 s take %v: %v", segments, took, err)
+				t.Errorf("%d segments of 2 s took %v: %v", segments, took, err)
 			}
 			if !slices.Equal(sink.got, livetest.Sequence(next, sink.limit)) || sink.maxGap > time.Second {
-				t.Errorf("%d frames from %d on, %v without any, want %d from %d on", len(sink.got), sink.got[0], sink.maxGap, sink.limit, next)
+				t.Errorf("%d frames from %d with a gap of %v, want %d from %d", len(sink.got), sink.got[0], sink.maxGap, sink.limit, next)
 			}
-			next += segments * framesPerSegment // one frame of the next segment was given, which is not whole
+			next += segments * framesPerSegment // the one frame of the next segment does not count as played
 		}
 	})
 }
 
-// Where the sound is apart from MPEG-TS it is said to be missing, if the pictures have none.
+// If the audio rendition cannot be played, Missing reports it, unless the video segments contain audio.
 func TestMissingAudioIsReported(t *testing.T) {
 	clip := livetest.Clip(t)
 	for _, segment := range [][]byte{clip, tsSegment(1)} {
@@ -86,12 +86,12 @@ func TestMissingAudioIsReported(t *testing.T) {
 			fmt.Fprint(w, "#EXTM3U\n#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"a\",URI=\"sound\"\n#EXT-X-STREAM-INF:BANDWIDTH=2,AUDIO=\"a\"\npictures\n")
 		})
 		s.HandleFunc("/pictures", func(w http.ResponseWriter, _ *http.Request) { s.writePlaylist(w, 3, "") })
-		s.HandleFunc("/{n}", func(w http.ResponseWriter, _ *http.Request) { w.Write(segment) }) //nolint:errcheck // it is kept in memory
+		s.HandleFunc("/{n}", func(w http.ResponseWriter, _ *http.Request) { w.Write(segment) }) //nolint:errcheck // in memory
 		ctx, end := context.WithCancel(t.Context())
 		defer end()
 		source := s.open(t, ctx, end).(live.Partial)
 		if missing := source.Missing(); (missing == "") != (len(segment) == len(clip)) {
-			t.Errorf("%d bytes: %q is missing", len(segment), missing)
+			t.Errorf("a segment of %d bytes: Missing() = %q", len(segment), missing)
 		}
 	}
 }

@@ -13,8 +13,8 @@ import (
 	"weir/splitter/internal/live/livetest"
 )
 
-// A transport stream in encrypted segments is read with the key that the playlist names. What somebody sells the keys of is refused
-// by its name.
+// AES-128 segments are decrypted with the playlist's key. Invalid keys are refused, and DRM systems are refused by
+// name.
 func TestEncryptedSegments(t *testing.T) {
 	mux := http.NewServeMux()
 	list := func(key string) http.HandlerFunc {
@@ -23,7 +23,7 @@ func TestEncryptedSegments(t *testing.T) {
 		}
 	}
 	file := func(b []byte) http.HandlerFunc {
-		return func(w http.ResponseWriter, _ *http.Request) { w.Write(b) } //nolint:errcheck // the source may have gone
+		return func(w http.ResponseWriter, _ *http.Request) { w.Write(b) } //nolint:errcheck // the client may have left
 	}
 	mux.Handle("/open", list(`METHOD=AES-128,URI="key"`))
 	mux.Handle("/login", list(`METHOD=AES-128,URI="page"`))
@@ -47,7 +47,7 @@ func TestEncryptedSegments(t *testing.T) {
 	}
 	f("/login", "has 6 bytes")
 	if _, err := openURL(t, t.Context(), server.URL+"/film"); err == nil || !strings.Contains(err.Error(), "key: too large") {
-		t.Errorf("a key without an end: %v", err)
+		t.Errorf("an oversized key: %v", err)
 	}
 	f("/sold", "SAMPLE-AES for FairPlay, SAMPLE-AES-CTR for Widevine")
 }

@@ -17,7 +17,7 @@ import (
 	"weir/splitter/internal/live/livetest"
 )
 
-// Live playlists play on, however odd their servers are.
+// A live playlist keeps playing through the common faults of servers and CDNs.
 func TestMisbehavingPlaylistServers(t *testing.T) {
 	f := func(name string, segments []int, prepare func(s *playlistServer)) {
 		var want []int
@@ -37,42 +37,42 @@ func TestMisbehavingPlaylistServers(t *testing.T) {
 					t.Errorf("%v (%v), want %v", sink.got, err, want)
 				}
 				if sink.maxGap > 4*time.Second {
-					t.Errorf("nothing comes for %v", sink.maxGap)
+					t.Errorf("a gap of %v", sink.maxGap)
 				}
 			})
 		})
 	}
 	from1 := livetest.Sequence(1, 10)
-	f("a cache has an older one at times", from1, func(s *playlistServer) {
+	f("a cache sometimes serves a stale playlist", from1, func(s *playlistServer) {
 		requests := 0
 		s.HandleFunc("/list", func(w http.ResponseWriter, _ *http.Request) {
 			s.writePlaylist(w, s.newest()-requests%2, "")
 			requests++
 		})
 	})
-	f("the encoder has begun anew, and named its new key as the old one", from1, func(s *playlistServer) {
+	f("the encoder restarts and reuses its key URL", from1, func(s *playlistServer) {
 		key := func(n int) []byte { return fmt.Appendf(nil, "%016d", n/4) }
 		s.HandleFunc("/list", func(w http.ResponseWriter, _ *http.Request) {
 			s.writePlaylist(w, s.newest(), "#EXT-X-KEY:METHOD=AES-128,URI=\"key\",IV=0x7\n")
 		})
-		newest := 0 // of the segments that were asked for
+		newest := 0 // the last segment requested
 
-		s.HandleFunc("/key", func(w http.ResponseWriter, _ *http.Request) { w.Write(key(newest)) }) //nolint:errcheck // it is kept in memory
+		s.HandleFunc("/key", func(w http.ResponseWriter, _ *http.Request) { w.Write(key(newest)) }) //nolint:errcheck // in memory
 		s.HandleFunc("/{n}", func(w http.ResponseWriter, r *http.Request) {
-			fmt.Sscan(r.PathValue("n"), &newest)                            //nolint:errcheck // 0 will do
+			fmt.Sscan(r.PathValue("n"), &newest)                            //nolint:errcheck // segment 0 by default
 			w.Write(encryptSegment(tsSegment(newest), key(newest), testIV)) //nolint:errcheck // likewise
 		})
 	})
-	f("playlists are compressed, asked or not", from1, func(s *playlistServer) {
+	f("playlists are gzipped without Accept-Encoding", from1, func(s *playlistServer) {
 		s.HandleFunc("/list", func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Encoding", "gzip")
 			plain, z := httptest.NewRecorder(), gzip.NewWriter(w)
 			s.writePlaylist(plain, s.newest(), "")
-			z.Write(plain.Body.Bytes()) //nolint:errcheck // it is kept in memory
+			z.Write(plain.Body.Bytes()) //nolint:errcheck // in memory
 			proxytest.Must(t, z.Close())
 		})
 	})
-	f("it is empty while it is written, and a page to log in is where it was led to", from1, func(s *playlistServer) {
+	f("the playlist is sometimes empty or a redirect to a login page", from1, func(s *playlistServer) {
 		requests := 0
 		s.HandleFunc("/list", func(w http.ResponseWriter, r *http.Request) {
 			switch requests++; {
@@ -84,7 +84,7 @@ func TestMisbehavingPlaylistServers(t *testing.T) {
 		})
 		s.HandleFunc("/login", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "<html>") })
 	})
-	f("it has no segments while it is written", from1, func(s *playlistServer) {
+	f("the playlist sometimes has no segments", from1, func(s *playlistServer) {
 		requests := 0
 		s.HandleFunc("/list", func(w http.ResponseWriter, _ *http.Request) {
 			if requests++; requests%2 == 0 {
@@ -94,7 +94,7 @@ func TestMisbehavingPlaylistServers(t *testing.T) {
 			s.writePlaylist(w, s.newest(), "")
 		})
 	})
-	f("some requests are never answered", from1, func(s *playlistServer) {
+	f("some requests hang", from1, func(s *playlistServer) {
 		lists, segments := 0, 0
 		s.HandleFunc("/list", func(w http.ResponseWriter, r *http.Request) {
 			if lists++; lists == 10 {
@@ -109,7 +109,7 @@ func TestMisbehavingPlaylistServers(t *testing.T) {
 			s.serveSegment(w, r)
 		})
 	})
-	f("segments are for those who have the playlist's cookie", from1, func(s *playlistServer) {
+	f("segments need the playlist's cookie", from1, func(s *playlistServer) {
 		s.HandleFunc("/list", func(w http.ResponseWriter, _ *http.Request) {
 			http.SetCookie(w, &http.Cookie{Name: "ticket", Value: "one"})
 			s.writePlaylist(w, s.newest(), "")
@@ -135,10 +135,10 @@ func TestMisbehavingPlaylistServers(t *testing.T) {
 			for _, missing := range []string{"/5\n", "/6\n", "/7\n"} {
 				all.Body = bytes.NewBuffer(bytes.Replace(all.Body.Bytes(), []byte(missing), []byte("#EXT-X-GAP\n"+missing), 1))
 			}
-			w.Write(all.Body.Bytes()) //nolint:errcheck // it is kept in memory
+			w.Write(all.Body.Bytes()) //nolint:errcheck // in memory
 		})
 	})
-	f("it is led to places that are good for a while", from1, func(s *playlistServer) {
+	f("redirect targets expire", from1, func(s *playlistServer) {
 		s.HandleFunc("/list", func(w http.ResponseWriter, r *http.Request) {
 			http.Redirect(w, r, fmt.Sprintf("/until/%03d", s.newest()+2), http.StatusFound)
 		})
@@ -152,7 +152,7 @@ func TestMisbehavingPlaylistServers(t *testing.T) {
 	})
 }
 
-// When an encoder dies, its last playlist stays. A source that is opened again gives nothing twice.
+// A dead encoder's last playlist stays on its server. A source that reconnects to it repeats no segment.
 func TestReconnectRepeatsNoSegment(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, newest := &playlistServer{start: time.Now()}, 3
@@ -167,7 +167,7 @@ func TestReconnectRepeatsNoSegment(t *testing.T) {
 			next := source.(live.Follower)
 			next.Follow(before)
 			before = next
-			source.Run(ctx, sink) //nolint:errcheck // it ends with its time
+			source.Run(ctx, sink) //nolint:errcheck // it ends with ctx
 			var all []int
 			for _, n := range want {
 				all = append(all, livetest.TSNumbers(tsSegment(n))...)
@@ -182,12 +182,12 @@ func TestReconnectRepeatsNoSegment(t *testing.T) {
 		f(4, 5)
 		newest = 1000
 		f(998, 999, 1000)
-		newest = 3 // it has begun anew
+		newest = 3 // the encoder has restarted
 		f(1, 2, 3)
 	})
 }
 
-// What is in memory of a playlist has a limit, however large its segments are.
+// The segments that a playlist holds in memory are bounded in bytes.
 func TestSegmentMemoryIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, got := newPlaylistFollower(nil), make(chan *segment, 10)
@@ -201,12 +201,12 @@ func TestSegmentMemoryIsBounded(t *testing.T) {
 		}()
 		synctest.Wait()
 		if len(got) != 2 {
-			t.Errorf("%d segments are in memory", len(got))
+			t.Errorf("%d segments are in memory, want 2", len(got))
 		}
 		l.release(<-got)
 		synctest.Wait()
 		if len(got) != 2 {
-			t.Errorf("%d segments are in memory when one has been played", len(got))
+			t.Errorf("%d segments are in memory after a release, want 2", len(got))
 		}
 		end()
 		synctest.Wait()

@@ -16,13 +16,13 @@ import (
 	"weir/splitter/internal/format/bmff"
 )
 
-// heard is what has come of a medium.
+// trackStats holds the RTP timestamps of a track's last sender report and first packet, and its packet count.
 type trackStats struct {
 	report, first uint32
 	packets       int
 }
 
-// A listener is a Sink that notes how media are related.
+// A statsSink sends updates of the trackStats to the test's goroutine.
 type statsSink struct{ events chan func(media []trackStats) }
 
 func (l statsSink) Packet(medium int, pkt []byte, _ time.Time) {
@@ -40,7 +40,7 @@ func (l statsSink) Report(medium int, _ uint64, ts uint32) {
 func (statsSink) Lost(int)     {}
 func (statsSink) Title(string) {}
 
-// Live playlists of fragmented MP4 play, also encrypted, and with sound in a playlist of its own. Sound and pictures stay together.
+// Live fMP4 playlists play with audio and video in sync: muxed, encrypted, or with a separate audio rendition.
 func TestFMP4Playlists(t *testing.T) {
 	s := newFMP4Clip(t)
 	files := map[string][]byte{"init": s.init.Bytes, "init.locked": encryptSegment(s.init.Bytes, aesKey, testIV), "key": aesKey}
@@ -73,7 +73,7 @@ func TestFMP4Playlists(t *testing.T) {
 		if !ok {
 			w.WriteHeader(http.StatusNotFound)
 		}
-		w.Write(b) //nolint:errcheck // the source may have gone
+		w.Write(b) //nolint:errcheck // the client may have left
 	}))
 	defer server.Close()
 
@@ -94,15 +94,15 @@ func TestFMP4Playlists(t *testing.T) {
 			return time.Duration(int32(media[i].first-media[i].report)) * time.Second / time.Duration(desc.Tracks[i].Rate)
 		}
 		if got := after(1) - after(0); (got-want).Abs() > time.Millisecond || after(0).Abs() > time.Millisecond {
-			t.Errorf("%s: pictures begin after %v, and sound %v later, want %v", name, after(0), got, want)
+			t.Errorf("%s: video starts after %v and audio %v later, want %v", name, after(0), got, want)
 		}
 	}
 	f("muxed", played)
 	f("locked", played)
-	f("apart", append(samples(n-holdBack-1), played...)) // sound may stand in the segment before
+	f("apart", append(samples(n-holdBack-1), played...)) // the first audio may be in the previous segment
 }
 
-// listen plays a source until there is some of two media.
+// playTwoTracks plays a URL until two tracks have five packets each.
 func playTwoTracks(t *testing.T, from string) []trackStats {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
@@ -127,14 +127,14 @@ func playTwoTracks(t *testing.T, from string) []trackStats {
 	return media
 }
 
-// Where an encoder begins anew, as for an advertisement, time goes on, and sound stays with its pictures.
+// When timestamps jump, as at an ad break, the output timeline continues, and audio stays in sync with video.
 func TestTimestampDiscontinuities(t *testing.T) {
 	f, video, audio := &renditionSource{}, &rendition{}, &rendition{}
 	play := func(r *rendition, start, duration time.Duration, want time.Duration) {
 		t.Helper()
 		r.align(f, start)
 		if got := start + r.offset; got != want {
-			t.Errorf("what begins at %v is played at %v, want %v", start, got, want)
+			t.Errorf("a segment that starts at %v is played at %v, want %v", start, got, want)
 		}
 		r.endDTS = start + r.offset + duration
 	}
@@ -142,38 +142,38 @@ func TestTimestampDiscontinuities(t *testing.T) {
 	play(video, 100*s, 6*s, 100*s)
 	play(audio, 100*s+10*ms, 6*s, 100*s+10*ms)
 	play(video, 106*s, 6*s, 106*s)
-	play(video, 3*s, 6*s, 112*s) // another clock
+	play(video, 3*s, 6*s, 112*s) // a discontinuity
 	play(audio, 106*s+10*ms, 6*s, 106*s+10*ms)
 	play(audio, 3*s-20*ms, 6*s, 112*s-20*ms)
-	play(audio, 118*s, 6*s, 118*s-20*ms) // and back, where the sound has come to
+	play(audio, 118*s, 6*s, 118*s-20*ms) // back to the first timeline, audio first
 	play(video, 118*s, 6*s, 118*s-20*ms)
-	play(video, 130*s, 6*s, 130*s-20*ms) // a segment is missing: sound goes on
-	play(video, 154*s, 6*s, 154*s-20*ms) // three are
+	play(video, 130*s, 6*s, 130*s-20*ms) // one segment is missing, while audio continues
+	play(video, 154*s, 6*s, 154*s-20*ms) // three are missing
 	play(audio, 124*s, 6*s, 124*s-20*ms)
 	f.newestDTS = 400 * s
-	play(audio, 404*s, 6*s, 404*s-20*ms) // it was away for minutes, and pictures went on
+	play(audio, 404*s, 6*s, 404*s-20*ms) // audio returns after minutes of video only
 
 	f, video = &renditionSource{all: []*rendition{video}}, &rendition{}
 	play(video, 100*s, 6*s, 100*s)
-	play(video, 112*s, 6*s, 106*s) // and nothing goes on
+	play(video, 112*s, 6*s, 106*s) // a gap in the only rendition is closed
 	play(video, 118*s, 6*s, 112*s)
 }
 
-// A segment that is cut off ends nothing. Several in a row do.
+// One truncated segment is tolerated, but three in a row end the source.
 func TestDamagedSegments(t *testing.T) {
 	s, f := newFMP4Clip(t), &renditionSource{}
 	whole := bytes.Join(s.segments[0], nil)
 	r, err := f.add(&playlistFollower{}, &segment{init: s.init.Bytes, data: whole})
 	proxytest.Must(t, err)
 	ctx, l := t.Context(), statsSink{make(chan func([]trackStats), 10_000)}
-	f.pacer.MaxWait = time.Nanosecond // nothing is waited for
+	f.pacer.MaxWait = time.Nanosecond // disables pacing
 	for i, data := range [][]byte{whole[:len(whole)-9], whole, whole[:7], whole[:7], whole[:7]} {
 		err := r.play(ctx, f, &segment{init: s.init.Bytes, data: data}, l)
 		if ends := i == 4; (err != nil) != ends {
-			t.Errorf("segment %d: %v, want the end: %t", i, err, ends)
+			t.Errorf("segment %d: %v, want an error: %t", i, err, ends)
 		}
 		if i == 0 && len(l.events) == 0 {
-			t.Error("what has come of a segment is not played")
+			t.Error("the intact part of a truncated segment is not played")
 		}
 	}
 }

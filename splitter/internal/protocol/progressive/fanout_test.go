@@ -15,27 +15,27 @@ import (
 	"weir/splitter/internal/netio"
 )
 
-// A block is a piece of a made-up file.
+// A testChunk is one chunk of a synthetic stream.
 type testChunk struct {
 	chain.Link[testChunk]
 	bytes []byte
 }
 
-// all is a packager that has nobody skip anything.
+// noSkip is a packager that never skips a viewer ahead.
 type noSkip struct{}
 
 func (noSkip) Skip(b *testChunk) *testChunk { return b }
 
-// counted is a connection as the front has them.
+// A countingConn is like a connection of the front, which allows direct writes to its socket.
 type countingConn struct {
 	*net.TCPConn
-	bypassed int // bytes that went past it
+	bypassed int // bytes written directly to the socket
 }
 
 func (c *countingConn) TCP() *net.TCPConn { return c.TCPConn }
 func (c *countingConn) Sent(n int)        { c.bypassed += n }
 
-// A viewer gets all in its order, whoever writes it: a worker while they take it at once, their own goroutine while they do not.
+// A viewer gets all bytes in order, while writing moves between the fan-out workers and its own goroutine.
 func TestOrderAcrossWorkerHandover(t *testing.T) {
 	t.Parallel()
 	pool := flow.NewPool(2, 0)
@@ -73,18 +73,18 @@ func TestOrderAcrossWorkerHandover(t *testing.T) {
 		group.Publish()
 	}
 	some := make([]byte, 5+100*1000)
-	for range 100 { // the viewer takes each
+	for range 100 { // the viewer keeps up
 		add(1000)
 	}
 	_, err = io.ReadFull(viewer, some)
 	proxytest.Must(t, err)
-	for range 40 { // and now nothing, until more waits than a socket holds
+	for range 40 { // the viewer stalls, and its socket fills
 		add(256 << 10)
 		<-time.After(time.Millisecond)
 	}
 	rest := make(chan []byte, 1)
 	go func() {
-		b, _ := io.ReadAll(viewer) // what is missing shows
+		b, _ := io.ReadAll(viewer) // the comparison reports it
 		rest <- b
 	}()
 	for range 100 {
@@ -93,12 +93,12 @@ func TestOrderAcrossWorkerHandover(t *testing.T) {
 	tail.End()
 	group.Flush()
 	if err := <-done; err != nil {
-		t.Errorf("the file has ended with %v", err)
+		t.Errorf("streamChunks = %v", err)
 	}
 	if got := append(some, <-rest...); !bytes.Equal(got, want.Bytes()) {
-		t.Errorf("%d bytes came, and not the %d that were sent", len(got), want.Len())
+		t.Errorf("the %d bytes received differ from the %d sent", len(got), want.Len())
 	}
 	if conn.bypassed == 0 {
-		t.Error("no worker has written anything")
+		t.Error("no bytes were written by a worker")
 	}
 }

@@ -8,14 +8,14 @@ func TestChunkIsEncodedOnce(t *testing.T) {
 		t.Helper()
 		got := c.encode(data)
 		if string(got) != want {
-			t.Errorf("%q becomes %q, want %q", data, got, want)
+			t.Errorf("encode(%q) = %q, want %q", data, got, want)
 		}
 		return got
 	}
 	first := []byte("twelve bytes")
 	a, b := f(first, "c\r\ntwelve bytes\r\n"), f(first, "c\r\ntwelve bytes\r\n")
 	if &a[0] != &b[0] {
-		t.Error("the second viewer gets a chunk of their own")
+		t.Error("the chunk was encoded twice")
 	}
 	f([]byte("more"), "4\r\nmore\r\n")
 	f(first[:6], "6\r\ntwelve\r\n")

@@ -19,11 +19,10 @@ import (
 	"weir/splitter/flow"
 )
 
-// A sink reads all sockets that it is given, by one goroutine, and throws away
-// what comes.
+// A discardPoller reads and discards the data of many sockets on one goroutine.
 type discardPoller struct {
 	epoll int
-	conns []net.Conn // kept open
+	conns []net.Conn // to keep them open
 	bytes atomic.Int64
 	stop  atomic.Bool
 	wg    sync.WaitGroup
@@ -53,7 +52,7 @@ func (d *discardPoller) add(b testing.TB, c *net.TCPConn) {
 		b.Fatal(err)
 	}
 	d.conns = append(d.conns, c)
-	raw.Control(func(fd uintptr) { //nolint:errcheck // epoll's error is looked at
+	raw.Control(func(fd uintptr) { //nolint:errcheck // err is checked below
 		err = unix.EpollCtl(d.epoll, unix.EPOLL_CTL_ADD, int(fd), &unix.EpollEvent{Events: unix.EPOLLIN, Fd: int32(fd)})
 	})
 	if err != nil {
@@ -73,16 +72,16 @@ func (d *discardPoller) run() {
 	}
 }
 
-// wait returns when so much has come in all.
+// wait returns once the total of bytes read has reached the given number.
 func (d *discardPoller) wait(b testing.TB, bytes int64) {
 	for deadline := time.Now().Add(proxytest.Timeout); d.bytes.Load() < bytes; runtime.Gosched() {
 		if time.Now().After(deadline) {
-			b.Fatalf("%d of %d bytes came", d.bytes.Load(), bytes)
+			b.Fatalf("%d of %d bytes arrived", d.bytes.Load(), bytes)
 		}
 	}
 }
 
-// cpu is what this thread has used.
+// threadCPUTime returns the CPU time of the calling thread.
 func threadCPUTime(b *testing.B) time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &ts); err != nil {
@@ -91,7 +90,8 @@ func threadCPUTime(b *testing.B) time.Duration {
 	return time.Duration(ts.Nano())
 }
 
-// crowd makes viewers over TCP that play, with these channels, and are served by no worker.
+// newTCPViewers returns playing TCP viewers on the given interleaved channels. No workers run, so the caller flushes
+// them.
 func newTCPViewers(b testing.TB, viewers int, channels []int) (cam *proxytest.Camera, all []flow.Receiver, d *discardPoller) {
 	s := startTestServer(b, testOptions{NoWorkers: true})
 	f, cam := openCameraFeed(b, s, time.Now())
@@ -101,7 +101,7 @@ func newTCPViewers(b testing.TB, viewers int, channels []int) (cam *proxytest.Ca
 		b.Fatal(err)
 	}
 	defer l.Close()
-	cam.SendFrame(true, 1, time.Now()) // opens the gate
+	cam.SendFrame(true, 1, time.Now()) // viewers need a keyframe to start
 	for range viewers {
 		far, err := net.Dial("tcp", l.Addr().String())
 		if err != nil {
@@ -128,13 +128,12 @@ func newTCPViewers(b testing.TB, viewers int, channels []int) (cam *proxytest.Ca
 	return cam, all, d
 }
 
-// frame is what a packet over TCP has before it, in bytes.
+// interleaveHeaderLen is the size of the header before each packet over TCP (RFC 2326 §10.12).
 const interleaveHeaderLen = 4
 
-// BenchmarkFanout is what a packet costs for each viewer: a picture of 16 packets
-// and two of sound, 25 times a second at 4 Mbit/s, to all of them. The CPU is
-// that of the thread that writes, the loopback's way into the viewers' sockets
-// included.
+// BenchmarkFanout measures the cost per packet and viewer. Each round sends a video frame of 16 packets and two audio
+// packets, as a 4 Mbit/s stream does 25 times a second. The CPU time is that of the writing thread, including loopback
+// delivery to the viewers' sockets.
 func BenchmarkFanout(b *testing.B) {
 	f := func(transport string, viewers int, channels []int) {
 		b.Run(fmt.Sprintf("transport=%s/viewers=%d", transport, viewers), func(b *testing.B) {

@@ -17,9 +17,8 @@ import (
 	"weir/splitter/flow"
 )
 
-// A viewer who is let go gets a goodbye of each track behind whole packets, whether his
-// connection can be written to without waiting or not, and nothing behind it. One who
-// reads nothing is waited for a second.
+// A disconnected viewer gets a BYE for each track at a packet boundary, and nothing after it, with both blocking and
+// non-blocking writes. A stalled viewer delays that only briefly.
 func TestByeOverTCP(t *testing.T) {
 	t.Parallel()
 	f := func(l connOptions) {
@@ -28,7 +27,7 @@ func TestByeOverTCP(t *testing.T) {
 		r.cam.SendFrame(true, 1, r.at)
 		r.cam.SendAudio(r.at)
 		r.play()
-		for range 40 { // more than the sockets take: the last packet is cut
+		for range 40 { // overfills the socket, so a packet is partly written
 			r.cam.SendFrame(false, 20, r.at)
 		}
 		gone := make(chan struct{})
@@ -37,12 +36,12 @@ func TestByeOverTCP(t *testing.T) {
 		for len(byes) < 2 {
 			m, ok := r.nextMessage().(*wire.Frame)
 			if !ok {
-				t.Fatalf("%+v: %d goodbyes came", l, len(byes))
+				t.Fatalf("%+v: a response after %d BYEs", l, len(byes))
 			}
 			if p := m.Payload; m.Channel%2 == 1 && p[len(p)-7] == 203 {
 				byes[m.Channel] = true
 			} else if len(byes) > 0 {
-				t.Errorf("%+v: channel %d goes on behind a goodbye", l, m.Channel)
+				t.Errorf("%+v: a frame on channel %d follows a BYE", l, m.Channel)
 			}
 		}
 		<-gone
@@ -58,11 +57,10 @@ func TestByeOverTCP(t *testing.T) {
 		r.cam.SendFrame(false, 20, r.at)
 	}
 	proxytest.WaitFor(t, "the socket is full", func() bool { return r.waits.Load() > 0 })
-	sendByes([]*session{r.session}) // it returns
+	sendByes([]*session{r.session}) // must return
 }
 
-// A viewer who reads slowly gets every frame and every answer whole, in order,
-// and all is counted.
+// A slow viewer gets every frame and every response complete and in order, and all bytes are counted.
 func TestSlowViewerGetsEverything(t *testing.T) {
 	t.Parallel()
 	forEachConn(t, func(t *testing.T, l connOptions) {
@@ -93,27 +91,26 @@ func TestSlowViewerGetsEverything(t *testing.T) {
 		}
 		for n, cseq := range responses {
 			if cseq != fmt.Sprint(n) {
-				t.Fatalf("answer %d has CSeq %s", n, cseq)
+				t.Fatalf("response %d has CSeq %s", n, cseq)
 			}
 		}
 		r.waitIdle()
-		for r.mediaBytes < int(r.session.meter.Bytes()) { // reports, if it took long
+		for r.mediaBytes < int(r.session.meter.Bytes()) { // sender reports, if the test was slow
 			r.match(r.nextMessage().(*wire.Frame))
 		}
 		if !l.blocking && r.waits.Load() == 0 {
-			t.Error("the socket was never full: this tests nothing")
+			t.Error("the socket never filled up, so the slow path was not tested")
 		}
 		if got, want := r.counted.Load(), r.read.Load(); got != want {
-			t.Errorf("the connection counts %d bytes, the viewer read %d", got, want)
+			t.Errorf("the connection counts %d bytes, but the viewer read %d", got, want)
 		}
 		if got := r.session.meter.Bytes(); got != uint64(r.mediaBytes) || r.ticket.Bytes() != r.mediaBytes {
-			t.Errorf("the session counts %d bytes, the ticket %d; the viewer got %d of media", got, r.ticket.Bytes(), r.mediaBytes)
+			t.Errorf("the session counts %d bytes and the ticket %d, but the viewer got %d of media", got, r.ticket.Bytes(), r.mediaBytes)
 		}
 	})
 }
 
-// A viewer who has caught up is served by the workers again, also when the time
-// that it was given is long over.
+// A viewer that has caught up is served by the workers again, even after its old write deadline has passed.
 func TestCaughtUpViewerReturnsToWorkers(t *testing.T) {
 	t.Parallel()
 	proxytest.Slow(t)
@@ -130,12 +127,12 @@ func TestCaughtUpViewerReturnsToWorkers(t *testing.T) {
 		r.cam.SendFrame(false, 2, r.at)
 		r.readFrames(2)
 		if r.waits.Load() != before {
-			t.Error("a viewer with room is waited for")
+			t.Error("a viewer that has caught up is still on the slow path")
 		}
 	}
 }
 
-// A viewer who takes nothing for the lag is closed and counted, and says why.
+// A viewer that accepts no data for Config.Lag is closed, and counted as slow.
 func TestStalledViewerIsClosed(t *testing.T) {
 	t.Parallel()
 	f := func(l connOptions) {
@@ -146,7 +143,7 @@ func TestStalledViewerIsClosed(t *testing.T) {
 		start := time.Now()
 		r.play()
 		r.fillSocket()
-		proxytest.WaitFor(t, "a stuck viewer is closed", func() bool {
+		proxytest.WaitFor(t, "the stalled viewer is closed", func() bool {
 			r.conn.mu.Lock()
 			defer r.conn.mu.Unlock()
 			return r.err != nil
@@ -156,10 +153,10 @@ func TestStalledViewerIsClosed(t *testing.T) {
 			t.Errorf("closed after %v: %v, want %v after %v", took, r.err, errSlow, l.lag)
 		}
 		if n := metricValue(t, r.s, "slow_total"); n != 1 || r.session.closeReason() != "too slow" {
-			t.Errorf("%v counted, reason %q", n, r.session.closeReason())
+			t.Errorf("slow_total is %v, with close reason %q", n, r.session.closeReason())
 		}
 		if _, err := r.Write([]byte("RTSP/1.0 200 OK\r\n\r\n")); !errors.Is(err, errSlow) {
-			t.Errorf("an answer after that: %v", err)
+			t.Errorf("Write after the timeout = %v", err)
 		}
 		if _, err := io.Copy(io.Discard, r.client); errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Error("the socket is still open")
@@ -169,7 +166,7 @@ func TestStalledViewerIsClosed(t *testing.T) {
 	f(connOptions{blocking: true})
 }
 
-// A viewer who takes a little now and then is not stuck.
+// A viewer that accepts a little data now and then is not closed.
 func TestTricklingViewerStays(t *testing.T) {
 	t.Parallel()
 	proxytest.Slow(t)
@@ -190,15 +187,14 @@ func TestTricklingViewerStays(t *testing.T) {
 	}
 }
 
-// A viewer far behind goes on with the newest key frame, at the border of two
-// packets, and that is counted.
+// A viewer that is far behind skips to the newest keyframe at a packet boundary, and the jump is counted.
 func TestLaggingViewerSkipsToKeyframe(t *testing.T) {
 	t.Parallel()
 	forEachConn(t, func(t *testing.T, l connOptions) {
 		r := newTCPFixture(t, l)
 		r.cam.SendFrame(true, 8, r.at)
 		r.play()
-		for n := range 60 * 8 { // 4 MB, a key frame every half
+		for n := range 60 * 8 { // 4 MB, with a keyframe every 500 kB
 			r.cam.SendFrame(n%60 == 0, 8, r.at)
 		}
 		last := r.cam.Seq[0] - 1
@@ -212,12 +208,12 @@ func TestLaggingViewerSkipsToKeyframe(t *testing.T) {
 			if skipped := r.match(m); skipped > 0 {
 				jumps++
 				if m.Payload[12] != 0x65 {
-					t.Errorf("after %d packets left out comes % x, no key frame", skipped, m.Payload[:16])
+					t.Errorf("after %d skipped packets, % x is not a keyframe", skipped, m.Payload[:16])
 				}
 			}
 		}
 		if jumps == 0 {
-			t.Error("no jump, at 4 MB behind")
+			t.Error("no jump at 4 MB behind")
 		}
 		if got := r.session.meter.Jumps(); int(got) != jumps || metricValue(t, r.s, "jumps_total") != float64(jumps) {
 			t.Errorf("%d jumps counted, %d seen", got, jumps)
@@ -225,23 +221,23 @@ func TestLaggingViewerSkipsToKeyframe(t *testing.T) {
 	})
 }
 
-// Where no newer key frame has come, a viewer far behind goes on where it is.
+// Without a newer keyframe, a viewer that is far behind gets every packet.
 func TestLaggingViewerDoesNotSkipWithinGOP(t *testing.T) {
 	t.Parallel()
 	r := newTCPFixture(t, connOptions{})
 	r.cam.SendFrame(true, 8, r.at)
 	r.play()
-	const frameCount = 3 << 20 / 8000 // three times what makes a viewer jump
+	const frameCount = 3 << 20 / 8000 // three times the threshold for a jump
 	for range frameCount {
 		r.cam.SendFrame(false, 8, r.at)
 	}
 	r.readFrames(8 * (1 + frameCount))
 	if n := r.session.meter.Jumps(); n != 0 {
-		t.Errorf("%d jumps", n)
+		t.Errorf("%d jumps, want none", n)
 	}
 }
 
-// PAUSE stops the media, but completes the packet that is under way.
+// PAUSE stops the media, but completes a partly written packet first.
 func TestPauseCompletesPacket(t *testing.T) {
 	t.Parallel()
 	forEachConn(t, func(t *testing.T, l connOptions) {
@@ -258,7 +254,7 @@ func TestPauseCompletesPacket(t *testing.T) {
 		for {
 			if m, ok := r.nextMessage().(*wire.Response); ok {
 				if m.Header.Get("CSeq") != "77" {
-					t.Errorf("answer %s", m.Header.Get("CSeq"))
+					t.Errorf("a response with CSeq %s, want 77", m.Header.Get("CSeq"))
 				}
 				break
 			}
@@ -266,12 +262,12 @@ func TestPauseCompletesPacket(t *testing.T) {
 		r.waitIdle()
 		r.flush()
 		if n := r.read.Load(); r.counted.Load() != n {
-			t.Errorf("%d bytes follow PAUSE's answer (%d were under way)", r.counted.Load()-n, cut)
+			t.Errorf("%d bytes follow the PAUSE response (%d were pending)", r.counted.Load()-n, cut)
 		}
 	})
 }
 
-// Close ends whoever waits for the socket.
+// Close ends the goroutine that waits for a full socket.
 func TestCloseUnblocksWriter(t *testing.T) {
 	t.Parallel()
 	forEachConn(t, func(t *testing.T, l connOptions) {
@@ -285,7 +281,7 @@ func TestCloseUnblocksWriter(t *testing.T) {
 		select {
 		case <-done:
 		case <-time.After(proxytest.Timeout):
-			t.Fatal("somebody still waits for the socket")
+			t.Fatal("a goroutine still waits for the socket")
 		}
 		if n := metricValue(t, r.s, "slow_total"); n != 0 {
 			t.Error("counted as too slow")
@@ -293,15 +289,15 @@ func TestCloseUnblocksWriter(t *testing.T) {
 	})
 }
 
-// A dead socket shows at the next write, and closes the connection.
+// A reset by the client shows at the next write, and closes the connection.
 func TestViewerHangsUp(t *testing.T) {
 	t.Parallel()
 	r := newTCPFixture(t, connOptions{})
 	r.cam.SendFrame(true, 8, r.at)
 	r.play()
-	r.client.(*net.TCPConn).SetLinger(0) //nolint:errcheck // then it is closed without
+	r.client.(*net.TCPConn).SetLinger(0) //nolint:errcheck // only makes the failure come sooner
 	r.client.Close()
-	proxytest.WaitFor(t, "the connection is dead", func() bool {
+	proxytest.WaitFor(t, "the connection has failed", func() bool {
 		r.cam.SendFrame(false, 1, r.at)
 		r.conn.mu.Lock()
 		defer r.conn.mu.Unlock()
@@ -313,7 +309,7 @@ func TestViewerHangsUp(t *testing.T) {
 	}
 }
 
-// Media begins right behind PLAY's 200, and with nothing else.
+// Media starts directly after a successful PLAY response, and not after an error response.
 func TestMediaFollowsPlayResponse(t *testing.T) {
 	t.Parallel()
 	f := func(response string, want string) {
@@ -327,7 +323,7 @@ func TestMediaFollowsPlayResponse(t *testing.T) {
 			t.Fatal(err)
 		}
 		r.respond(1)
-		r.client.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
+		r.client.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read reports it
 		buf := make([]byte, len(want))
 		if _, err := io.ReadFull(r.client, buf); err != nil || string(buf) != want {
 			t.Errorf("after %q the viewer reads %q, %v", response, buf, err)
@@ -339,14 +335,13 @@ func TestMediaFollowsPlayResponse(t *testing.T) {
 	f(good, good+"$\x00\x03\xf4")
 }
 
-// The reports that relate the tracks come before the first packet, on the
-// viewer's channels.
+// A sender report for each track precedes the first packet, on the session's channels.
 func TestSenderReportsPrecedeMedia(t *testing.T) {
 	t.Parallel()
 	forEachConn(t, func(t *testing.T, l connOptions) {
 		r := newTCPFixture(t, l)
 		start := time.Now().Add(-2 * time.Second)
-		for n := range 50 { // settled by time, and reported in the ring
+		for n := range 50 { // long enough for the flow to send reports
 			r.cam.SendFrame(n == 0, 1, start.Add(time.Duration(n)*40*time.Millisecond))
 			r.cam.SendAudio(start.Add(time.Duration(n) * 40 * time.Millisecond))
 		}
@@ -358,20 +353,20 @@ func TestSenderReportsPrecedeMedia(t *testing.T) {
 			}
 			m, ok := r.nextMessage().(*wire.Frame)
 			if !ok || int(m.Channel) != ch+1 || !bytes.Equal(m.Payload, r.startPoint.Tracks[i].Report) {
-				t.Fatalf("first comes %+v, want the report of track %d", m, i)
+				t.Fatalf("the first message is %+v, want the sender report of track %d", m, i)
 			}
 		}
-		r.readFrames(2) // the key frame
+		r.readFrames(2) // the keyframe
 		reports := len(r.startPoint.Tracks)
 		if r.session.channels[1] < 0 {
 			reports--
 		}
 		r.cam.SendFrame(false, 1, time.Now().Add(5*time.Second))
-		r.readFrames(1 + reports) // later ones stand in the ring
+		r.readFrames(1 + reports) // later reports come from the ring
 	})
 }
 
-// A viewer who asks and never reads the answers is closed.
+// A client that sends requests but never reads the responses is closed.
 func TestUnreadResponsesAreBounded(t *testing.T) {
 	t.Parallel()
 	r := newTCPFixture(t, connOptions{})
@@ -386,7 +381,7 @@ func TestUnreadResponsesAreBounded(t *testing.T) {
 			break
 		}
 		if sent += n; sent > 10<<20 {
-			t.Fatal("10 MB of answers wait")
+			t.Fatal("10 MB of responses are queued")
 		}
 	}
 	if sent < maxResponseBytes {
@@ -394,16 +389,15 @@ func TestUnreadResponsesAreBounded(t *testing.T) {
 	}
 }
 
-// A session at rest keeps nothing of the stream.
 func TestPausedSessionRetainsNoMedia(t *testing.T) {
 	r := newTCPFixture(t, connOptions{})
 	r.cam.SendFrame(true, 8, time.Now())
 	r.play()
 	r.session.stop(statePaused)
 	if !r.session.hasStopped() {
-		t.Error("a session at rest keeps the ring alive")
+		t.Error("a paused session retains the ring")
 	}
 	if r.session.leaveFlow != nil {
-		t.Error("it is still served")
+		t.Error("a paused session is still in the fan-out")
 	}
 }

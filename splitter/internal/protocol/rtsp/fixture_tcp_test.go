@@ -18,7 +18,7 @@ import (
 	"weir/splitter/flow"
 )
 
-// slowPair connects two sockets that take little at once, as a real line does.
+// smallBufferPair returns a TCP connection with small buffers and an Ethernet MSS, like one over a real network.
 func smallBufferPair(t testing.TB) (client, server *net.TCPConn) {
 	t.Helper()
 	set := func(level, opt, value int) func(string, string, syscall.RawConn) error {
@@ -49,35 +49,35 @@ func smallBufferPair(t testing.TB) (client, server *net.TCPConn) {
 	return cc.(*net.TCPConn), sc.(*net.TCPConn)
 }
 
-// A rig is a viewer over TCP and the feed that it watches, put together by hand.
+// A tcpFixture is a feed with one interleaved session, assembled without RTSP requests.
 type tcpFixture struct {
 	*conn
 	t       *testing.T
 	cam     *proxytest.Camera
 	feed    *liveStream
-	at      time.Time // for what the camera sends: ahead, so that no group of pictures grows old
+	at      time.Time // the camera's time; in the future, so that the GOP cache never expires
 	session *session
 	ticket  *proxytest.Ticket
 
-	waits   atomic.Int64 // calls of waitPump
-	counted atomic.Int64 // bytes that the conn says it sent
+	waits   atomic.Int64 // calls of waitPump, which waits for a full socket
+	counted atomic.Int64 // bytes that the conn has counted as sent
 
 	client     net.Conn
 	wire       *wire.Reader
-	read       atomic.Int64     // bytes read by the viewer
-	want       flow.Reader      // before the next packet that the viewer may get
-	mediaBytes int              // bytes of frames read
-	startPoint *flow.StartPoint // of the last play
+	read       atomic.Int64     // bytes read by the client
+	want       flow.Reader      // positioned at the next packet that the client should get
+	mediaBytes int              // bytes of interleaved frames read
+	startPoint *flow.StartPoint // of the last PLAY
 }
 
-// What a viewer's connection can be like.
+// connOptions configures the connection of a tcpFixture.
 type connOptions struct {
 	lag      time.Duration
-	blocking bool  // no writes without waiting
-	channels []int // by track; nil: as they stand in the ring
+	blocking bool  // no non-blocking writes, as under TLS
+	channels []int // by track, or -1 to omit it; nil means the ring's channels
 }
 
-// lines are all ways in which a connection is written to.
+// connVariants covers every write path of a connection.
 var connVariants = map[string]connOptions{
 	"raw":           {},
 	"waiting":       {blocking: true},
@@ -125,7 +125,7 @@ func newTCPFixture(t *testing.T, l connOptions) *tcpFixture {
 	return r
 }
 
-// play answers PLAY.
+// play starts the session, and reads the PLAY response.
 func (r *tcpFixture) play() {
 	r.t.Helper()
 	r.startPoint = r.feed.Flow.FindStart(r.session.conn.s.cfg.Start, r.at)
@@ -133,31 +133,31 @@ func (r *tcpFixture) play() {
 	r.want.Start(r.startPoint)
 	r.startPlay([]byte("RTSP/1.0 200 OK\r\nCSeq: 0\r\n\r\n"), r.session, r.startPoint)
 	if m := r.nextMessage(); !bytes.HasPrefix(m.(*wire.Response).Raw, []byte("RTSP/1.0 200")) {
-		r.t.Fatalf("PLAY was answered by %v", m)
+		r.t.Fatalf("the response to PLAY is %v", m)
 	}
 }
 
-// answer sends an answer of a number.
+// respond writes a response with CSeq n.
 func (r *tcpFixture) respond(n int) {
 	r.t.Helper()
 	if _, err := fmt.Fprintf(r.conn, "RTSP/1.0 200 OK\r\nCSeq: %d\r\n\r\n", n); err != nil {
-		r.t.Errorf("answer %d: %v", n, err)
+		r.t.Errorf("response %d: %v", n, err)
 	}
 }
 
-// next is the next message that the viewer reads.
+// nextMessage returns the next response or frame that the client reads.
 func (r *tcpFixture) nextMessage() any {
 	r.t.Helper()
-	r.client.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read says it
+	r.client.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck // the read reports it
 	m, err := r.wire.Next()
 	if err != nil {
-		r.t.Fatalf("the viewer reads: %v", err)
+		r.t.Fatalf("read from the viewer's socket: %v", err)
 	}
 	return m
 }
 
-// match says how many packets of the ring were left out before this frame, which
-// has to be one of them, whole, on the viewer's channel.
+// match checks that f is a complete packet of the ring on the session's channel, and returns how many packets were
+// skipped before it.
 func (r *tcpFixture) match(f *wire.Frame) (skipped int) {
 	r.t.Helper()
 	r.mediaBytes += 4 + len(f.Payload)
@@ -167,7 +167,7 @@ func (r *tcpFixture) match(f *wire.Frame) (skipped int) {
 			pkt, ch, _ = r.want.Next()
 		}
 		if pkt == nil {
-			r.t.Fatalf("frame of %d bytes on channel %d is none of the ring", len(f.Payload), f.Channel)
+			r.t.Fatalf("a frame of %d bytes on channel %d is not in the ring", len(f.Payload), f.Channel)
 		}
 		out := r.session.channels[ch/2]
 		if out < 0 {
@@ -180,8 +180,7 @@ func (r *tcpFixture) match(f *wire.Frame) (skipped int) {
 	}
 }
 
-// frames reads n frames, which have to come without a gap, and returns the
-// answers between them.
+// readFrames reads n consecutive frames, and returns the CSeqs of the responses between them.
 func (r *tcpFixture) readFrames(n int) (responses []string) {
 	r.t.Helper()
 	for n > 0 {
@@ -190,25 +189,24 @@ func (r *tcpFixture) readFrames(n int) (responses []string) {
 			responses = append(responses, m.Header.Get("CSeq"))
 		case *wire.Frame:
 			if n--; r.match(m) > 0 {
-				r.t.Fatalf("%d frames before the end: a gap", n)
+				r.t.Fatalf("a gap %d frames before the end", n)
 			}
 		}
 	}
 	return responses
 }
 
-// idle waits until nobody writes.
+// waitIdle waits until the connection has written everything.
 func (r *tcpFixture) waitIdle() {
 	r.t.Helper()
-	proxytest.WaitFor(r.t, "the viewer has caught up and nobody waits for it", func() bool {
+	proxytest.WaitFor(r.t, "the viewer has caught up and the writer is idle", func() bool {
 		r.conn.mu.Lock()
 		defer r.conn.mu.Unlock()
 		return !r.busy && !r.hasData()
 	})
 }
 
-// fill publishes pictures until the viewer's socket is full and somebody waits, or has waited
-// for too long.
+// fillSocket publishes frames, and waits until the connection is blocked on a full socket or has timed out.
 func (r *tcpFixture) fillSocket() {
 	r.t.Helper()
 	for range 40 {
@@ -221,7 +219,7 @@ func (r *tcpFixture) fillSocket() {
 	})
 }
 
-// A counter counts what is written to it.
+// A byteCounter counts the bytes written to it.
 type byteCounter struct{ n *atomic.Int64 }
 
 func (c byteCounter) Write(b []byte) (int, error) {
@@ -229,7 +227,7 @@ func (c byteCounter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// A countedConn counts what is written to it, as front's do.
+// A countedConn counts the bytes written, like a connection of the front.
 type countedConn struct {
 	net.Conn
 	n *atomic.Int64

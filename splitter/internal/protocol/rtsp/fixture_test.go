@@ -74,7 +74,7 @@ func openCameraFeed(t testing.TB, s *Server, from time.Time) (*liveStream, *prox
 	return s.streams.Of(f), cam
 }
 
-// metric is the value of one of the splitter's counters.
+// metricValue returns the value of a counter or gauge, whose name is given without its prefix.
 func metricValue(t testing.TB, s *Server, name string) float64 {
 	t.Helper()
 	families, err := s.cfg.Metrics.(*prometheus.Registry).Gather()
@@ -90,7 +90,7 @@ func metricValue(t testing.TB, s *Server, name string) float64 {
 	return 0
 }
 
-// observations is how often one of the splitter's histograms was given something.
+// sampleCount returns the number of observations of a histogram, which must have no labels.
 func sampleCount(t testing.TB, s *Server, name string) uint64 {
 	t.Helper()
 	families, err := s.cfg.Metrics.(*prometheus.Registry).Gather()
@@ -109,12 +109,12 @@ func sampleCount(t testing.TB, s *Server, name string) uint64 {
 	return 0
 }
 
-// An addressed is a pipe's end that has a viewer's address.
+// A pipeConn is a pipe with a TCP remote address.
 type pipeConn struct{ net.Conn }
 
 func (pipeConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(10, 0, 0, 1), Port: 1} }
 
-// hasStopped reports whether the session's place in the flow is nowhere.
+// hasStopped reports whether the session's reader has released its position in the ring.
 func (s *session) hasStopped() bool {
 	stopped := s.Reader
 	stopped.Stop()

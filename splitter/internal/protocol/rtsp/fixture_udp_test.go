@@ -15,17 +15,17 @@ import (
 	"weir/splitter/flow"
 )
 
-// A udpRig is a viewer over UDP and the feed that it watches.
+// A udpFixture is a feed with one UDP session, assembled without RTSP requests.
 type udpFixture struct {
 	s          *Server
 	cam        *proxytest.Camera
 	feed       *liveStream
 	session    *session
 	conn       *conn
-	sent       atomic.Int64     // bytes that the connection was told of
-	startPoint *flow.StartPoint // of the last play
+	sent       atomic.Int64     // bytes counted on the RTSP connection
+	startPoint *flow.StartPoint // of the last PLAY
 
-	rtp, rtcp [2]*net.UDPConn // the viewer's, by track
+	rtp, rtcp [2]*net.UDPConn // the client's sockets, by track
 }
 
 func newUDPFixture(t *testing.T, addr string) *udpFixture {
@@ -53,18 +53,18 @@ func listenLoopback(t *testing.T) (*net.UDPConn, *net.UDPAddr) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.SetReadBuffer(4 << 20) //nolint:errcheck // less may do
+	c.SetReadBuffer(4 << 20) //nolint:errcheck // a smaller buffer usually suffices
 	t.Cleanup(func() { c.Close() })
 	return c, c.LocalAddr().(*net.UDPAddr)
 }
 
-// play begins as signalling does.
+// play starts the session, as PLAY does.
 func (r *udpFixture) play() {
 	r.startPoint = r.feed.Flow.FindStart(r.s.cfg.Start, time.Now())
 	r.session.start(r.startPoint)
 }
 
-// ended waits until nothing works for the session any more.
+// waitPacer waits until the goroutines that pace the session's start bursts have ended.
 func (r *udpFixture) waitPacer(t *testing.T) {
 	t.Helper()
 	done := make(chan struct{})
@@ -72,11 +72,11 @@ func (r *udpFixture) waitPacer(t *testing.T) {
 	select {
 	case <-done:
 	case <-time.After(proxytest.Timeout):
-		t.Fatal("the pacing does not end")
+		t.Fatal("the pacing goroutine does not end")
 	}
 }
 
-// small sends a picture of small packets: a socket has room for hundreds, whoever reads it when.
+// sendSmallFrame sends a video frame of tiny packets, hundreds of which fit in a socket buffer.
 func (r *udpFixture) sendSmallFrame(key bool, packets int) {
 	r.cam.TS[0] += 3600
 	kind := byte(0x41)
@@ -88,12 +88,12 @@ func (r *udpFixture) sendSmallFrame(key bool, packets int) {
 	}
 }
 
-// get returns the next datagram, nil if none comes.
+// readDatagram returns the next datagram, or nil after a timeout.
 func readDatagram(c *net.UDPConn) []byte { return readDatagramWithin(c, proxytest.Timeout) }
 
-// within returns the next datagram, nil if none comes for so long.
+// readDatagramWithin returns the next datagram, or nil if none arrives within d.
 func readDatagramWithin(c *net.UDPConn, d time.Duration) []byte {
-	c.SetReadDeadline(time.Now().Add(d)) //nolint:errcheck // the read says it
+	c.SetReadDeadline(time.Now().Add(d)) //nolint:errcheck // the read reports it
 	b := make([]byte, 2048)
 	n, err := c.Read(b)
 	if err != nil {
@@ -102,10 +102,10 @@ func readDatagramWithin(c *net.UDPConn, d time.Duration) []byte {
 	return b[:n]
 }
 
-// drain returns what has come already.
+// drain returns the datagrams that are already queued.
 func drain(t *testing.T, c *net.UDPConn) (pkts [][]byte) {
 	t.Helper()
-	c.SetReadDeadline(time.Time{}) //nolint:errcheck // it does not wait
+	c.SetReadDeadline(time.Time{}) //nolint:errcheck // the reads do not block
 	raw, err := c.SyscallConn()
 	if err != nil {
 		t.Fatal(err)
@@ -126,7 +126,7 @@ func drain(t *testing.T, c *net.UDPConn) (pkts [][]byte) {
 	}
 }
 
-// getsGoodbye fails unless a report with a goodbye comes on a track's RTCP port.
+// expectBye reads a track's RTCP port until a compound packet ends with a BYE for that track.
 func expectBye(t *testing.T, r *udpFixture, track int) {
 	t.Helper()
 	for b := readDatagram(r.rtcp[track]); b != nil; b = readDatagram(r.rtcp[track]) {
@@ -139,9 +139,9 @@ func expectBye(t *testing.T, r *udpFixture, track int) {
 			continue
 		}
 		if len(packets) != 3 || len(bye.Sources) != 1 || bye.Sources[0] != r.feed.Flow.SSRC(track) {
-			t.Errorf("track %d: last came %v, want a goodbye of %08x behind a report", track, packets, r.feed.Flow.SSRC(track))
+			t.Errorf("track %d: got %v, want SR, SDES and a BYE of %08x", track, packets, r.feed.Flow.SSRC(track))
 		}
 		return
 	}
-	t.Errorf("track %d: no goodbye", track)
+	t.Errorf("track %d: no BYE", track)
 }

@@ -23,18 +23,18 @@ import (
 	"weir/splitter/internal/vod/vodtest"
 )
 
-// A cinema is a splitter with a film at /film, in made-up time.
+// A vodFixture is a server with a one-minute VOD asset at /film, and that asset's HTTP origin. It needs synctest.
 type vodFixture struct {
 	*Server
-	streams      *proxytest.Upstream // of other origins
+	streams      *proxytest.Upstream // the upstream for live streams
 	mu           sync.Mutex
-	reads        map[string]int // of the film, by range
+	reads        map[string]int // requests for the asset, by Range
 	etag         string
-	isOriginDown bool   // its origin does not answer
-	endLastConn  func() // of the last player's time
+	isOriginDown bool   // the HTTP origin responds with 503
+	endLastConn  func() // cancels the newest connection's context
 }
 
-// ServeHTTP is what the ladder has of the film.
+// ServeHTTP serves the asset's file, in place of the next mode.
 func (c *vodFixture) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c.mu.Lock()
 	c.reads[r.Header.Get("Range")]++
@@ -48,7 +48,7 @@ func (c *vodFixture) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(oneMinuteMP4))
 }
 
-// changes has the film's origin answer in another way.
+// locked calls f with c.mu held.
 func (c *vodFixture) locked(how func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -72,7 +72,7 @@ func newVODFixtureWith(t *testing.T, o vod.Options) *vodFixture {
 	return c
 }
 
-// connect has a player ask for a path.
+// connect returns a client for path that has sent only OPTIONS.
 func (c *vodFixture) connect(t *testing.T, path, agent string) *proxytest.Player {
 	t.Helper()
 	return c.connectAs(t, &proxy.Viewer{Path: path, UserAgent: agent})
@@ -90,18 +90,18 @@ func (c *vodFixture) connectAs(t *testing.T, v *proxy.Viewer) *proxytest.Player 
 		c.ServeRTSP(ctx, proxy.NewRTSPConn(pipeConn{far}, first.(*wire.Request), v, nil, nil))
 	})
 	p := proxytest.NewPlayer(t, near, options.URL)
-	near.SetDeadline(time.Time{}) //nolint:errcheck // it is a pipe
+	near.SetDeadline(time.Time{}) //nolint:errcheck // cannot fail on an open pipe
 	t.Cleanup(func() { near.Close(); synctest.Wait() })
 	p.Request(200, "OPTIONS", "")
 	return p
 }
 
-// enter connects a player of the film, who sets up both tracks.
+// newPlayer returns a client that has set up both tracks of the asset.
 func (c *vodFixture) newPlayer(t *testing.T, agent string) *vodPlayer {
 	t.Helper()
 	p := &vodPlayer{Player: c.connect(t, "/film", agent), t: t}
 	if text := string(p.Request(200, "DESCRIBE", "").Body); !strings.Contains(text, "a=range:npt=0-60.000\r\n") {
-		t.Errorf("the length is not in\n%s", text)
+		t.Errorf("the SDP lacks the duration:\n%s", text)
 	}
 	for i := range 2 {
 		p.SaveSession(p.Request(200, "SETUP", fmt.Sprintf("/trackID=%d", i), "Transport", fmt.Sprintf("RTP/AVP/TCP;unicast;interleaved=%d-%d", 2*i, 2*i+1)))
@@ -109,20 +109,21 @@ func (c *vodFixture) newPlayer(t *testing.T, agent string) *vodPlayer {
 	return p
 }
 
-// A filmPlayer is a player of the film who knows what it has.
+// A vodPlayer is an RTSP client that checks each packet against the last PLAY response.
 type vodPlayer struct {
 	*proxytest.Player
 	t          *testing.T
-	rangeStart float64   // where the last PLAY begins, s
-	rtpTime    [2]uint32 // the time stamps of that, by track
-	seq        [2]uint16 // what comes next
-	last       [2]uint32 // the newest time stamp
-	position   float64   // the newest picture, s
+	rangeStart float64   // start of the last PLAY's Range, in seconds
+	rtpTime    [2]uint32 // from RTP-Info, by track
+	seq        [2]uint16 // the next expected sequence numbers
+	last       [2]uint32 // the newest timestamps
+	position   float64   // of the newest video frame, in seconds
 	byes       int
 	isNearVOD  bool
 }
 
-// play asks for a place, "" for none, and notes what is said of it. Numbers go on.
+// play sends PLAY with a Range, unless that is empty, and records the response. It checks that sequence numbers and
+// timestamps continue.
 func (p *vodPlayer) play(npt string) {
 	p.t.Helper()
 	var header []string
@@ -130,7 +131,7 @@ func (p *vodPlayer) play(npt string) {
 		header = []string{"Range", npt}
 	}
 	res := p.Request(200, "PLAY", "", header...)
-	for len(p.Frames) > 0 { // what came before the answer
+	for len(p.Frames) > 0 { // frames that preceded the response
 		p.check(p.Frame())
 	}
 	if _, err := fmt.Sscanf(res.Header.Get("Range"), "npt=%g-60", &p.rangeStart); err != nil {
@@ -143,13 +144,14 @@ func (p *vodPlayer) play(npt string) {
 			p.t.Fatalf("RTP-Info: %s (%v)", info, err)
 		}
 		if again := p.last[i] != 0; again && (seq != p.seq[i] || int32(timestamp-p.last[i]) < 0) {
-			p.t.Errorf("track %d goes on with number %d and time stamp %d, after %d and %d", i, seq, timestamp, p.seq[i]-1, p.last[i])
+			p.t.Errorf("track %d continues with sequence number %d and timestamp %d, after %d and %d", i, seq, timestamp, p.seq[i]-1, p.last[i])
 		}
 		p.seq[i], p.rtpTime[i] = seq, timestamp
 	}
 }
 
-// take checks what comes: each picture and sound is shown when it has to be, by what PLAY was answered.
+// check verifies a packet's sequence number, and that its timestamp maps to the frame's true position by the last PLAY
+// response. It also counts BYEs.
 func (p *vodPlayer) check(channel byte, pkt []byte) {
 	p.t.Helper()
 	if channel%2 == 1 {
@@ -160,7 +162,7 @@ func (p *vodPlayer) check(channel byte, pkt []byte) {
 	}
 	i, ts := channel/2, rtp.Timestamp(pkt)
 	if rtp.Seq(pkt) != p.seq[i] {
-		p.t.Fatalf("track %d: number %d, want %d", i, rtp.Seq(pkt), p.seq[i])
+		p.t.Fatalf("track %d: sequence number %d, want %d", i, rtp.Seq(pkt), p.seq[i])
 	}
 	p.seq[i]++
 	if int32(ts-p.last[i]) > 0 || p.last[i] == 0 {
@@ -174,22 +176,23 @@ func (p *vodPlayer) check(channel byte, pkt []byte) {
 	is := float64(n) / each
 	if i == 1 {
 		rate, each = 48000, vodtest.AudioFrameRate
-		is = float64(n)/each - 0.04 // the first picture is shown later than it is decoded
+		is = float64(n)/each - 0.04 // the first video frame has a composition offset
 	}
 	after := float64(int32(ts-p.rtpTime[i])) / rate
 	presented := p.rangeStart + after
-	if p.isNearVOD && i == 0 && after < 0.01 && is <= presented && is > presented-1 { // the last key frame of a channel, and what followed
+	// a channel's GOP cache, with compressed timestamps
+	if p.isNearVOD && i == 0 && after < 0.01 && is <= presented && is > presented-1 {
 		return
 	}
 	if math.Abs(presented-is) > 0.0001 {
-		p.t.Fatalf("track %d: what belongs to %.4f s is shown at %.4f s", i, is, presented)
+		p.t.Fatalf("track %d: the frame of %.4f s is presented at %.4f s", i, is, presented)
 	}
 	if i == 0 {
 		p.position = is
 	}
 }
 
-// watch takes what comes for a while, and for nothing else.
+// watch reads and checks packets for d.
 func (p *vodPlayer) watch(d time.Duration) {
 	p.t.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); {
@@ -197,7 +200,7 @@ func (p *vodPlayer) watch(d time.Duration) {
 	}
 }
 
-// openRecording opens a splitter with a film that another one plays to it over RTSP. It returns how often that was dialled.
+// newRecordingFixture returns an edge whose /film is a recording that it pulls from origin over RTSP.
 func newRecordingFixture(t *testing.T, mode string) (edge, origin *vodFixture) {
 	t.Helper()
 	origin = newVODFixture(t, "")
@@ -208,7 +211,7 @@ func newRecordingFixture(t *testing.T, mode string) (edge, origin *vodFixture) {
 	return edge, origin
 }
 
-// plays is the way to what a cinema plays over RTSP.
+// dialer returns a DialFunc that connects to the fixture's server over pipes.
 func (c *vodFixture) dialer(t *testing.T) func(context.Context, proxy.DialRequest) (*proxy.Link, error) {
 	return func(_ context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 		near, far := net.Pipe()
@@ -220,5 +223,5 @@ func (c *vodFixture) dialer(t *testing.T) func(context.Context, proxy.DialReques
 	}
 }
 
-// playing is how many viewers a cinema has, each of which is a session.
+// viewerCount returns the number of sessions of the fixture's server.
 func (c *vodFixture) viewerCount() int { return c.cfg.Feeds.Status().Viewers }

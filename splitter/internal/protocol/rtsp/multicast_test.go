@@ -21,7 +21,7 @@ import (
 	"weir/splitter/multicast"
 )
 
-// castOf is a feed whose group is this machine alone: nothing leaves it.
+// newMulticastFeed returns a feed whose group address is loopback, so that no packet leaves the host.
 func newMulticastFeed(t *testing.T, gate *proxytest.Gate) *liveStream {
 	s := startTestServer(t, testOptions{Gate: gate, Multicast: &MulticastConfig{
 		Socket: multicast.SocketConfig{TTL: 1}, Elector: election.NewElector(proxy.Alone),
@@ -32,7 +32,7 @@ func newMulticastFeed(t *testing.T, gate *proxytest.Gate) *liveStream {
 	return f
 }
 
-// A caster is a viewer who asks for the group of a feed.
+// A multicastClient is an RTSP connection that requests multicast.
 type multicastClient struct {
 	t    *testing.T
 	conn net.Conn
@@ -67,7 +67,6 @@ func (c *multicastClient) roundTrip(text string) *wire.Response {
 	return m.(*wire.Response)
 }
 
-// Nothing is left of the group of a viewer whom the gate has not let in.
 func TestGroupClosesAfterRefusedSetup(t *testing.T) {
 	f := newMulticastFeed(t, &proxytest.Gate{RefuseAdmit: &proxy.Refusal{Reason: proxy.Full}})
 	if code := newMulticastClient(t, f).roundTrip(multicastSetup).Code; code != 453 {
@@ -78,7 +77,7 @@ func TestGroupClosesAfterRefusedSetup(t *testing.T) {
 	}
 }
 
-// What comes from the machine of a viewer who is being set up is another player's.
+// RTCP from the host of a session that is still being set up is counted for the group, but not passed to that session.
 func TestGroupRTCPDuringSetup(t *testing.T) {
 	f := newMulticastFeed(t, &proxytest.Gate{})
 	_, server := smallBufferPair(t)
@@ -89,12 +88,12 @@ func TestGroupRTCPDuringSetup(t *testing.T) {
 	proxytest.Must(t, f.group.join(s))
 	f.group.handleRTCP(netip.MustParseAddrPort("127.0.0.1:5000"), []byte{0x80, 201, 0, 1, 0, 0, 0, 1})
 	if st := f.group.status(); st == nil || st.Reported != 1 || st.Viewers != 1 {
-		t.Errorf("%+v, want one viewer and one who reports", st)
+		t.Errorf("%+v, want one viewer and one reporting host", st)
 	}
 	f.group.leave(s)
 }
 
-// A viewer who has gone ends though another player of the machine goes on reporting.
+// A session without a connection times out even though another player on the same host keeps sending RTCP.
 func TestGroupRTCPDoesNotKeepOrphanAlive(t *testing.T) {
 	f := newMulticastFeed(t, &proxytest.Gate{})
 	f.s.Sessions.SetOrphanTimeout(time.Millisecond)
@@ -115,7 +114,7 @@ func TestGroupRTCPDoesNotKeepOrphanAlive(t *testing.T) {
 	}
 }
 
-// A goodbye finds no group where the last viewer leaves just then.
+// Sending a BYE is safe after the last viewer has left and closed the group.
 func TestByeAfterGroupHasClosed(t *testing.T) {
 	f := newMulticastFeed(t, &proxytest.Gate{})
 	if code := newMulticastClient(t, f).roundTrip(multicastSetup).Code; code != 200 {
@@ -130,7 +129,7 @@ func TestByeAfterGroupHasClosed(t *testing.T) {
 	}
 }
 
-// Viewers are let go whose group is another stream's on another edge, and whoever comes next gets another one.
+// If another stream has the same group on another edge, the viewers are disconnected and the address is released.
 func TestGroupConflictDisconnectsViewers(t *testing.T) {
 	f := newMulticastFeed(t, &proxytest.Gate{})
 	f.s.groups.waitWritable = map[netip.Addr]live.Key{f.group.addr: f.Key}
@@ -143,15 +142,15 @@ func TestGroupConflictDisconnectsViewers(t *testing.T) {
 	for _, s := range f.s.sessions() {
 		f.group.play(s, f.Flow.FindStart(flow.StartEdge, time.Now()))
 	}
-	proxytest.WaitFor(t, "the viewer is let go", func() bool { return len(f.s.sessions()) == 0 })
+	proxytest.WaitFor(t, "the viewer is disconnected", func() bool { return len(f.s.sessions()) == 0 })
 	f.group.mu.Lock()
 	defer f.group.mu.Unlock()
 	if f.group.addr.IsValid() || len(f.s.groups.waitWritable) > 0 {
-		t.Errorf("the group stays that of the stream: %v", f.s.groups.waitWritable)
+		t.Errorf("the group is still allocated: %v", f.s.groups.waitWritable)
 	}
 }
 
-// A stream gets the group that it has on other edges, but none that another stream or a push has.
+// A stream gets the group that it has on other edges, but never one that another stream or a push uses.
 func TestGroupAllocation(t *testing.T) {
 	group := func(last byte) netip.Addr { return netip.AddrFrom4([4]byte{239, 20, 7, last}) }
 	groups, err := multicast.ParseGroups("239.20.7.0/30")
@@ -166,6 +165,6 @@ func TestGroupAllocation(t *testing.T) {
 		t.Errorf("%v, %v", a, ok)
 	}
 	if a, ok := s.groups.allocate(live.Key{Path: "/yard"}, candidates); ok {
-		t.Errorf("%v is given twice", a)
+		t.Errorf("%v was allocated twice", a)
 	}
 }

@@ -19,7 +19,7 @@ import (
 	"weir/splitter/internal/live/livetest"
 )
 
-// says is a viewer's report of tracks, as it comes over the wire.
+// marshalReport returns a compound RTCP packet with a receiver report of the given blocks.
 func marshalReport(t testing.TB, blocks ...rtcp.ReceptionReport) []byte {
 	t.Helper()
 	b, err := rtcp.Marshal([]rtcp.Packet{&rtcp.ReceiverReport{SSRC: 99, Reports: blocks}, rtcp.NewCNAMESourceDescription(99, "player")})
@@ -29,7 +29,7 @@ func marshalReport(t testing.TB, blocks ...rtcp.ReceptionReport) []byte {
 	return b
 }
 
-// reportRead is the newest sender report of a track, as a receiver names it.
+// lastSenderReport returns the LSR value (RFC 3550 §6.4.1) of the newest sender report of a track.
 func lastSenderReport(r *flow.Reader, track int) (name uint32) {
 	for _, p := range livetest.ReadAll(r, uint8(2*track+1)) {
 		_, ntp, _, _ := rtp.ParseSenderReport(p.Bytes)
@@ -38,7 +38,7 @@ func lastSenderReport(r *flow.Reader, track int) (name uint32) {
 	return name
 }
 
-// settled plays a feed until reports have gone out, and returns when that was.
+// playUntilSynced sends media until the flow has sender reports, and returns the time of the last frame.
 func playUntilSynced(f *liveStream, c *proxytest.Camera, from time.Time) (at time.Time) {
 	for at = from; f.Flow.FindStart(flow.StartBurst, at).Tracks[0].Report == nil; at = at.Add(40 * time.Millisecond) {
 		c.SendFrame(at.Equal(from), 1, at)
@@ -47,7 +47,7 @@ func playUntilSynced(f *liveStream, c *proxytest.Camera, from time.Time) (at tim
 	return at.Add(-40 * time.Millisecond)
 }
 
-// What a viewer says of his tracks is kept, summed up, and counted.
+// Receiver reports are stored per track, summarized per viewer, and counted in the histograms.
 func TestReceiverReports(t *testing.T) {
 	r := newTCPFixture(t, connOptions{})
 	start := time.Now().Add(-time.Minute)
@@ -63,7 +63,7 @@ func TestReceiverReports(t *testing.T) {
 		return r.session.reception(at)
 	}
 	if st := receive(start, rtcp.ReceptionReport{SSRC: 12345, FractionLost: 9}); st != nil {
-		t.Errorf("a report of an unknown source: %+v", st)
+		t.Errorf("a report block with an unknown SSRC was kept: %+v", st)
 	}
 
 	at := reported.Add(3 * time.Second)
@@ -71,18 +71,18 @@ func TestReceiverReports(t *testing.T) {
 		rtcp.ReceptionReport{SSRC: ssrc[0], FractionLost: 64, TotalLost: 10, Jitter: 900, LastSenderReport: lastSenderReport(from, 0), Delay: 65536 * 29 / 10},
 		rtcp.ReceptionReport{SSRC: ssrc[1], FractionLost: 8, TotalLost: 3, Jitter: 4800})
 	if st == nil || st.LossRatio != 0.25 || st.Lost != 13 || st.JitterS != 0.1 || st.AgeS != 0 || math.Abs(st.RoundTripS-0.1) > 0.001 {
-		t.Errorf("reception %+v, want a loss of 0.25, 13 lost, jitter 0.1, 0.1 there and back", st)
+		t.Errorf("reception %+v, want loss 0.25, 13 lost, jitter 0.1 and RTT 0.1", st)
 	}
-	// Too often: neither kept nor counted.
+	// A report within the minimum interval is ignored.
 	if st = receive(at.Add(minReportInterval/2), rtcp.ReceptionReport{SSRC: ssrc[0], FractionLost: 255}); st.LossRatio != 0.25 {
-		t.Errorf("a report too many was kept: %+v", st)
+		t.Errorf("a report within the minimum interval was kept: %+v", st)
 	}
-	// What cannot be is not kept.
+	// So is an implausible jitter.
 	if st = receive(at.Add(2*minReportInterval), rtcp.ReceptionReport{SSRC: ssrc[0], Jitter: math.MaxUint32}); st.JitterS > 1 {
-		t.Errorf("hours of jitter: %+v", st)
+		t.Errorf("an implausible jitter was kept: %+v", st)
 	}
 	if st = receive(at.Add(3*minReportInterval), rtcp.ReceptionReport{SSRC: ssrc[0], TotalLost: 0xffffff}, rtcp.ReceptionReport{SSRC: ssrc[1]}); st.Lost != -1 || st.LossRatio != 0 {
-		t.Errorf("one packet twice: %+v", st)
+		t.Errorf("a negative loss count: %+v", st)
 	}
 	for _, name := range []string{"viewer_loss_ratio", "viewer_jitter_seconds"} {
 		if n := sampleCount(t, r.s, name); n != 4 {
@@ -94,7 +94,7 @@ func TestReceiverReports(t *testing.T) {
 	}
 }
 
-// What viewers send over TCP costs no memory and holds nobody up, whatever it is.
+// Handling interleaved RTCP allocates nothing, and oversized or empty packets are ignored.
 func TestRTCPAllocatesNothing(t *testing.T) {
 	r := newTCPFixture(t, connOptions{})
 	playUntilSynced(r.feed, r.cam, time.Now())
@@ -102,18 +102,16 @@ func TestRTCPAllocatesNothing(t *testing.T) {
 	b := marshalReport(t, rtcp.ReceptionReport{SSRC: r.feed.Flow.SSRC(0), Jitter: 5})
 	r.handleRTCP(b)
 	if n := testing.AllocsPerRun(100, func() { r.handleRTCP(b) }); n > 0 {
-		t.Errorf("%v allocations for each report", n)
+		t.Errorf("%v allocations per report", n)
 	}
 	r.handleRTCP(make([]byte, 65535))
 	r.handleRTCP(append(make([]byte, maxRTCPBytes), b...))
 	r.handleRTCP(nil)
 	if r.session.reports[0].jitter == 0 || r.session.reports[1].at != (time.Time{}) {
-		t.Errorf("heard %+v", r.session.reports)
+		t.Errorf("stored reports: %+v", r.session.reports)
 	}
 }
 
-// A viewer's reports find their way through the connection to the session that
-// plays over it.
 func TestInterleavedRTCPReachesSession(t *testing.T) {
 	r := newTCPFixture(t, connOptions{})
 	playUntilSynced(r.feed, r.cam, time.Now())
@@ -122,14 +120,14 @@ func TestInterleavedRTCPReachesSession(t *testing.T) {
 	if _, err := r.client.Write(append([]byte{'$', 3, 0, byte(len(b))}, b...)); err != nil {
 		t.Fatal(err)
 	}
-	r.client.(*net.TCPConn).CloseWrite()                             //nolint:errcheck // else Serve says it
-	r.conn.s.Sessions.NewConn(r.RTSPConn, r.conn).Serve(t.Context()) // until the viewer has gone
+	r.client.(*net.TCPConn).CloseWrite()                             //nolint:errcheck // otherwise Serve never returns
+	r.conn.s.Sessions.NewConn(r.RTSPConn, r.conn).Serve(t.Context()) // returns at EOF
 	if st := r.session.Status(); st.Reception == nil || st.Reception.LossRatio != 0.5 {
 		t.Errorf("status %+v", st)
 	}
 }
 
-// The status of a feed names so many viewers at most: those with trouble first.
+// A feed's status lists a bounded number of viewers, those with loss or jumps first.
 func TestStatusIsBounded(t *testing.T) {
 	s := startTestServer(t, testOptions{})
 	f, _ := openCameraFeed(t, s, time.Now())
@@ -149,17 +147,16 @@ func TestStatusIsBounded(t *testing.T) {
 	}
 	st := f.Status()
 	if st.Watching != 3*live.MaxListedViewers || len(st.Viewers) != live.MaxListedViewers {
-		t.Fatalf("%d watching, %d named, want %d and %d", st.Watching, len(st.Viewers), 3*live.MaxListedViewers, live.MaxListedViewers)
+		t.Fatalf("%d viewers with %d listed, want %d and %d", st.Watching, len(st.Viewers), 3*live.MaxListedViewers, live.MaxListedViewers)
 	}
 	if v := st.Viewers; v[0].Reception == nil || v[1].Jumps != 3 || v[2].SinceS > 30 || v[live.MaxListedViewers-1].SinceS > 60*live.MaxListedViewers {
-		t.Errorf("first %+v, %+v, %+v", v[0], v[1], v[2])
+		t.Errorf("the first viewers are %+v, %+v, %+v", v[0], v[1], v[2])
 	}
 	for _, v := range f.Viewers() {
 		f.Unsubscribe(v)
 	}
 }
 
-// The histograms are known by these names.
 func TestReceptionMetricNames(t *testing.T) {
 	s := startTestServer(t, testOptions{})
 	for _, name := range strings.Fields("viewer_loss_ratio viewer_jitter_seconds viewer_rtt_seconds") {
@@ -185,7 +182,7 @@ func BenchmarkReceiverReport(b *testing.B) {
 	}
 }
 
-// However many viewers take nothing, the end of a feed waits for a second.
+// An ending feed waits one second in total for its stalled viewers, however many there are.
 func TestDrainTimeoutIsShared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
@@ -196,7 +193,7 @@ func TestDrainTimeoutIsShared(t *testing.T) {
 	})
 }
 
-// Viewers who take nothing hold the end of a feed up.
+// An ending feed waits for a stalled viewer until the timeout, but not for a session that has stopped.
 func TestStalledViewerDelaysFeedEnd(t *testing.T) {
 	t.Parallel()
 	r := newTCPFixture(t, connOptions{})
@@ -206,7 +203,7 @@ func TestStalledViewerDelaysFeedEnd(t *testing.T) {
 	start := time.Now()
 	r.feed.Flow.End(now)
 	if r.session.isCaughtUp() {
-		t.Fatal("a viewer who reads nothing has been sent all")
+		t.Fatal("a stalled viewer counts as caught up")
 	}
 	waitDrained(t.Context(), byeTimeout, []*session{r.session}, (*session).isCaughtUp)
 	if d := time.Since(start); d < byeTimeout {
@@ -214,6 +211,6 @@ func TestStalledViewerDelaysFeedEnd(t *testing.T) {
 	}
 	r.session.stop(stateEnded)
 	if !r.session.isCaughtUp() {
-		t.Error("a session that does not play is waited for")
+		t.Error("an ended session is not caught up")
 	}
 }

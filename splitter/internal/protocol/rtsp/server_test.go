@@ -14,7 +14,7 @@ import (
 	"weir/proxy/wire"
 )
 
-// Nobody who asks for what is there is held up. gortsplib's server had every SETUP of GStreamer wait for a second.
+// A SETUP from GStreamer gets its response at once. gortsplib's server delays each by a second.
 func TestGStreamerSetupIsNotDelayed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := startTestServer(t, testOptions{})
@@ -31,22 +31,22 @@ func TestGStreamerSetupIsNotDelayed(t *testing.T) {
 			s.ServeRTSP(t.Context(), proxy.NewRTSPConn(pipeConn{far}, first.(*wire.Request), &proxy.Viewer{Path: "/cam"}, nil, nil))
 		}()
 		start := time.Now()
-		io.WriteString(near, setup) //nolint:errcheck // the answer shows it
+		io.WriteString(near, setup) //nolint:errcheck // the read reports it
 		m, err := wire.NewReader(bufio.NewReader(near)).Next()
 		res, ok := m.(*wire.Response)
 		if d := time.Since(start); !ok || res.Code != 200 || d > 0 {
-			t.Fatalf("SETUP of GStreamer took %v: %+v, %v", d, m, err)
+			t.Fatalf("GStreamer's SETUP took %v: %+v, %v", d, m, err)
 		}
 		if session := res.Header.Get("Session"); !strings.Contains(session, ";timeout=60") || !strings.Contains(res.Header.Get("Transport"), ";ssrc=") {
-			t.Errorf("SETUP over TCP without timeout or SSRC: %q", res.Raw)
+			t.Errorf("the SETUP response lacks a timeout or an SSRC: %q", res.Raw)
 		}
 		near.Close()
 		<-served
 	})
 }
 
-// A viewer whose connection ends because nobody can read what they say is told so, also where another goroutine writes
-// the answers, as under TLS.
+// The 400 for a malformed request is written before the connection closes, even if another goroutine writes it, as
+// under TLS.
 func TestErrorResponseIsFlushedBeforeClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := startTestServer(t, testOptions{})
@@ -62,10 +62,10 @@ func TestErrorResponseIsFlushedBeforeClose(t *testing.T) {
 		responses := wire.NewReader(bufio.NewReader(near))
 		f := func(request string, want int) {
 			t.Helper()
-			io.WriteString(near, request) //nolint:errcheck // the answer shows it
+			io.WriteString(near, request) //nolint:errcheck // the read reports it
 			m, err := responses.Next()
 			if res, ok := m.(*wire.Response); !ok || res.Code != want {
-				t.Errorf("%q is answered %+v, %v, want %d", request, m, err, want)
+				t.Errorf("%q: response %+v, %v; want %d", request, m, err, want)
 			}
 		}
 		f(options, 200)

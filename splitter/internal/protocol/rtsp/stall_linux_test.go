@@ -9,8 +9,8 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// A viewer over UDP, or in a pause, takes nothing from their connection for hours, and stays. Only what
-// waits for them in vain tells that they are gone. TCP_USER_TIMEOUT would end them after one lost probe.
+// A paused or UDP viewer receives nothing on its connection for hours, and is not stalled: only unacknowledged data
+// counts. TCP_USER_TIMEOUT is not set, because it would close such a viewer after one lost probe.
 func TestIdleViewerStays(t *testing.T) {
 	t.Parallel()
 	r := newTCPFixture(t, connOptions{lag: time.Hour})
@@ -21,7 +21,7 @@ func TestIdleViewerStays(t *testing.T) {
 	}
 	for range 100 {
 		if !later() {
-			t.Fatal("an idle viewer counts as stuck")
+			t.Fatal("an idle viewer counts as stalled")
 		}
 	}
 	var limit int
@@ -32,5 +32,5 @@ func TestIdleViewerStays(t *testing.T) {
 	r.cam.SendFrame(true, 8, r.at)
 	r.play()
 	r.fillSocket()
-	proxytest.WaitFor(t, "a viewer who takes nothing counts as stuck", func() bool { return !later() })
+	proxytest.WaitFor(t, "a viewer that reads nothing counts as stalled", func() bool { return !later() })
 }

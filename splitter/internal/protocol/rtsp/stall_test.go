@@ -11,8 +11,7 @@ import (
 	"weir/splitter/internal/live/livetest"
 )
 
-// A viewer who has stopped reading holds no more of the stream than a new one would
-// be given, whatever comes and however long he is left; and he is told from others.
+// A stalled viewer retains no more media than the GOP cache, whatever the GOP length. Its jumps are counted.
 func TestStalledViewerMemoryIsBounded(t *testing.T) {
 	t.Parallel()
 	f := func(what string, frameCount int) {
@@ -22,7 +21,7 @@ func TestStalledViewerMemoryIsBounded(t *testing.T) {
 		r.cam.SendFrame(true, 8, now)
 		r.play()
 		r.fillSocket()
-		r.want, r.startPoint = flow.Reader{}, nil // the test's own holds
+		r.want, r.startPoint = flow.Reader{}, nil // drop the test's own references
 		media, served := livetest.NewMemoryProbe(r.feed.Feed), newWorkerProbes(r.feed)
 		const packets, rounds = 64, 300 // 19 MB
 		for n := range rounds {
@@ -31,37 +30,37 @@ func TestStalledViewerMemoryIsBounded(t *testing.T) {
 			}
 			r.cam.SendFrame(n%frameCount == frameCount-1, packets, now)
 			media.Sample()
-			if n%20 == 0 { // what is published is seen by the workers before long
+			if n%20 == 0 { // let the workers keep up
 				served.wait(t)
 			}
 		}
-		proxytest.WaitFor(t, what+": what nobody needs is collected", func() bool {
-			r.cam.SendFrame(false, 1, now) // has workers look at the viewers again
+		proxytest.WaitFor(t, what+": old media is garbage collected", func() bool {
+			r.cam.SendFrame(false, 1, now) // makes the workers visit the viewer again
 			return media.RetainedBytes() <= 10<<20
 		})
 		r.conn.mu.Lock()
 		dead := r.err
 		r.conn.mu.Unlock()
 		if dead != nil {
-			t.Errorf("%s: closed before the lag: %v", what, dead)
+			t.Errorf("%s: closed before the write timeout: %v", what, dead)
 		}
-		// One until he reads; what the sockets still took counts as that.
+		// There is one jump until the viewer reads again, and one more each time that its socket accepted data.
 		n := r.session.Status().Jumps
 		if n < 1 || n > 3 || metricValue(t, r.s, "jumps_total") != float64(n) {
-			t.Errorf("%s: %d jumps, %v counted", what, n, metricValue(t, r.s, "jumps_total"))
+			t.Errorf("%s: %d jumps in the status, %v in the metric", what, n, metricValue(t, r.s, "jumps_total"))
 		}
 		runtime.KeepAlive(r)
 	}
-	f("short groups", 10)
-	f("groups of 6 MB", 100)
-	f("groups too long to start at", 200)
-	f("no key frame any more", 1<<20)
+	f("short GOPs", 10)
+	f("GOPs of 6 MB", 100)
+	f("GOPs too large for the GOP cache", 200)
+	f("no more keyframes", 1<<20)
 }
 
-// rounds are receivers that tell when all workers have been round.
+// workerProbes are the flush counts of one receiver on each worker.
 type workerProbes []*atomic.Int64
 
-// A round counts the times that a worker served a feed.
+// A workerProbe is a receiver that counts its flushes.
 type workerProbe struct{ n *atomic.Int64 }
 
 func (r workerProbe) Flush(flow.Batch) (left bool) {
@@ -70,7 +69,7 @@ func (r workerProbe) Flush(flow.Batch) (left bool) {
 }
 
 func newWorkerProbes(f *liveStream) (all workerProbes) {
-	for range runtime.GOMAXPROCS(0) { // they are shared out evenly
+	for range runtime.GOMAXPROCS(0) { // receivers are distributed evenly
 		r := workerProbe{&atomic.Int64{}}
 		f.Flow.Join(r)
 		all = append(all, r.n)
@@ -78,20 +77,20 @@ func newWorkerProbes(f *liveStream) (all workerProbes) {
 	return all
 }
 
-// wait returns when each worker has served the feed since the last time.
+// wait returns once every worker has flushed the feed since the last call.
 func (all workerProbes) wait(t *testing.T) {
 	t.Helper()
 	for _, n := range all {
-		proxytest.WaitFor(t, "workers have been round", func() bool { return n.Swap(0) > 0 })
+		proxytest.WaitFor(t, "every worker has flushed", func() bool { return n.Swap(0) > 0 })
 	}
 }
 
-// One who has stopped reading a slow stream is closed after the lag, though his socket
-// would take all of it for a minute.
+// A viewer that stops reading a low bit rate stream is closed after Config.Lag, although its socket buffer would last a
+// minute.
 func TestStalledViewerOfLowBitRateStream(t *testing.T) {
 	t.Parallel()
 	if runtime.GOOS != "linux" {
-		t.Skip("the kernel does not tell here")
+		t.Skip("needs TCP_INFO")
 	}
 	const lag = time.Second
 	r := newTCPFixture(t, connOptions{lag: lag})
@@ -101,8 +100,8 @@ func TestStalledViewerOfLowBitRateStream(t *testing.T) {
 	r.cam.SendFrame(true, 8, r.at)
 	r.play()
 	start, last := time.Now(), time.Time{}
-	proxytest.WaitFor(t, "closed", func() bool {
-		if time.Since(last) > 200*time.Millisecond { // too little to fill the socket
+	proxytest.WaitFor(t, "the viewer is closed", func() bool {
+		if time.Since(last) > 200*time.Millisecond { // too little to fill the socket buffer
 			last = time.Now()
 			r.cam.SendFrame(false, 1, r.at)
 		}

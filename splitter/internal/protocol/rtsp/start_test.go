@@ -12,7 +12,7 @@ import (
 	"weir/splitter/internal/live/livetest"
 )
 
-// group plays a group of pictures and the sound between them, all of which is published.
+// sendGOP sends a GOP with two audio packets per frame, and waits until it is published.
 func sendGOP(t *testing.T, f *liveStream, c *proxytest.Camera, frameCount int) {
 	t.Helper()
 	now := time.Now()
@@ -24,18 +24,17 @@ func sendGOP(t *testing.T, f *liveStream, c *proxytest.Camera, frameCount int) {
 	livetest.WaitPublished(t, f.Feed, c, c.Sound)
 }
 
-// asked is a viewer's packet, of track and RTP only.
+// A trackPacket is an RTP packet that a viewer received on a track.
 type trackPacket struct {
 	track int
 	pkt   []byte
 }
 
-// isInstant fails unless packets are an instant start: the pictures of a group, all
-// within a few milliseconds before the newest one, then everything as it stands in the
-// ring, with nothing missing on any track.
+// checkInstantStart checks that got starts with the cached GOP, whose timestamps are compressed into the 20 ms before
+// the newest frame. The live frames and audio must follow unchanged and without gaps.
 func checkInstantStart(t *testing.T, o *flow.StartPoint, cam *proxytest.Camera, got []trackPacket, frameCount, live int) {
 	t.Helper()
-	newest := cam.TS[0] - 3600*uint32(live) // of the last picture before PLAY
+	newest := cam.TS[0] - 3600*uint32(live) // of the last frame before PLAY
 	var burst []trackPacket
 	for len(burst) < len(got) && len(burst) < 4*frameCount {
 		burst = append(burst, got[len(burst)])
@@ -45,40 +44,40 @@ func checkInstantStart(t *testing.T, o *flow.StartPoint, cam *proxytest.Camera, 
 		ts := rtp.Timestamp(p.pkt)
 		switch before := int32(newest - ts); {
 		case p.track != 0:
-			t.Fatalf("packet %d of the burst is of track %d", i, p.track)
+			t.Fatalf("packet %d of the burst belongs to track %d", i, p.track)
 		case before < 0 || before > 90*20:
-			t.Fatalf("packet %d of the burst is %d ticks before the edge", i, before)
+			t.Fatalf("packet %d of the burst is %d ticks before the live edge", i, before)
 		case i > 0 && i%4 != 0 && ts != last:
-			t.Fatalf("packet %d of a picture has another time stamp", i)
+			t.Fatalf("packet %d has another timestamp than its frame", i)
 		case i > 0 && i%4 == 0 && int32(ts-last) <= 0:
-			t.Fatalf("picture %d is not behind the one before", i/4)
+			t.Fatalf("the timestamp of frame %d does not increase", i/4)
 		}
 		last = rtp.Timestamp(p.pkt)
 	}
 	if last != newest {
-		t.Errorf("the burst ends at %d, the newest picture is at %d", last, newest)
+		t.Errorf("the burst ends at timestamp %d, but the newest frame has %d", last, newest)
 	}
 	if want := o.Tracks[0]; !want.Known || want.Seq != rtp.Seq(got[0].pkt) || want.Timestamp != rtp.Timestamp(got[0].pkt) {
-		t.Errorf("RTP-Info says seq %d, time %d; the first picture has %d and %d", want.Seq, want.Timestamp, rtp.Seq(got[0].pkt), rtp.Timestamp(got[0].pkt))
+		t.Errorf("RTP-Info has seq %d and rtptime %d, but the first packet has %d and %d", want.Seq, want.Timestamp, rtp.Seq(got[0].pkt), rtp.Timestamp(got[0].pkt))
 	}
 	next := map[int]uint16{0: o.Tracks[0].Seq, 1: o.Tracks[1].Seq}
 	for i, p := range got {
 		if rtp.Seq(p.pkt) != next[p.track] {
-			t.Fatalf("packet %d is number %d of track %d, want %d", i, rtp.Seq(p.pkt), p.track, next[p.track])
+			t.Fatalf("packet %d has sequence number %d on track %d, want %d", i, rtp.Seq(p.pkt), p.track, next[p.track])
 		}
 		next[p.track]++
 	}
 	for track, seq := range cam.Seq[:2] {
 		if int(next[track]) != int(seq) {
-			t.Errorf("the last of track %d is %d, want %d", track, next[track], seq)
+			t.Errorf("track %d ends before sequence number %d, want %d", track, next[track], seq)
 		}
 	}
 	if last := got[len(got)-1]; rtp.Timestamp(last.pkt) != cam.TS[last.track] {
-		t.Errorf("time stamps at the edge are not the origin's")
+		t.Errorf("the timestamps at the live edge differ from the origin's")
 	}
 }
 
-// An instant start over TCP, on the channels of the ring and on others.
+// An instant start works over TCP, with the ring's channels and with others.
 func TestInstantStart(t *testing.T) {
 	t.Parallel()
 	f := func(channels ...int) {
@@ -108,12 +107,11 @@ func TestInstantStart(t *testing.T) {
 	f(8, 16)
 }
 
-// The same over UDP.
 func TestInstantStartUDP(t *testing.T) {
 	t.Parallel()
 	r := newUDPFixture(t, "127.0.0.1:0")
 	r.s.cfg.Start = flow.StartInstant
-	const frameCount = 25 // a socket has room for all
+	const frameCount = 25 // fits in the socket buffer
 	sendGOP(t, r.feed, r.cam, frameCount)
 	r.play()
 	sendGOP(t, r.feed, r.cam, 3)
@@ -127,7 +125,6 @@ func TestInstantStartUDP(t *testing.T) {
 	checkInstantStart(t, r.startPoint, r.cam, got, frameCount, 3)
 }
 
-// A viewer who only has the sound set up starts with it.
 func TestInstantStartAudioOnly(t *testing.T) {
 	r := newTCPFixture(t, connOptions{channels: []int{-1, 0}})
 	r.conn.s.cfg.Start = flow.StartInstant
@@ -139,11 +136,11 @@ func TestInstantStartAudioOnly(t *testing.T) {
 		f, ok = r.nextMessage().(*wire.Frame)
 	}
 	if !ok || f.Channel != 0 || rtp.Seq(f.Payload) != r.startPoint.Tracks[1].Seq {
-		t.Errorf("the first packet is %+v, RTP-Info says %d", f, r.startPoint.Tracks[1].Seq)
+		t.Errorf("the first packet is %+v, but RTP-Info has seq %d", f, r.startPoint.Tracks[1].Seq)
 	}
 }
 
-// A start with the next key frame: nothing before it, and from there on everything.
+// With StartKeyframe, a viewer gets nothing before the next keyframe, and RTP-Info has no positions.
 func TestKeyframeStart(t *testing.T) {
 	t.Parallel()
 	r := newTCPFixture(t, connOptions{})
@@ -159,21 +156,21 @@ func TestKeyframeStart(t *testing.T) {
 			continue
 		}
 		if f.Channel != 0 || rtp.Seq(f.Payload) != first+4 {
-			t.Errorf("the first packet is number %d on channel %d, want %d on 0", rtp.Seq(f.Payload), f.Channel, first+4)
+			t.Errorf("the first packet has sequence number %d on channel %d, want %d on 0", rtp.Seq(f.Payload), f.Channel, first+4)
 		}
 		break
 	}
 	if o := r.startPoint.Tracks; o[0].Known || o[1].Known {
-		t.Errorf("RTP-Info says what is not known yet: %+v", o)
+		t.Errorf("RTP-Info has positions that cannot be known yet: %+v", o)
 	}
 }
 
-// Where key frames do not come there is nothing to wait for.
+// With StartKeyframe, a stream that has no keyframes starts at once.
 func TestKeyframeStartWithoutKeyframes(t *testing.T) {
 	t.Parallel()
 	r := newTCPFixture(t, connOptions{})
 	r.conn.s.cfg.Start = flow.StartKeyframe
-	late := r.at.Add(11 * time.Second) // the gate opens by itself
+	late := r.at.Add(11 * time.Second) // after the flow has stopped waiting for one
 	r.cam.SendFrame(false, 4, late)
 	r.play()
 	first := r.cam.Seq[0]
@@ -182,7 +179,7 @@ func TestKeyframeStartWithoutKeyframes(t *testing.T) {
 		f, ok := r.nextMessage().(*wire.Frame)
 		if ok && f.Channel == 0 {
 			if rtp.Seq(f.Payload) != first {
-				t.Errorf("the first packet is number %d, want %d", rtp.Seq(f.Payload), first)
+				t.Errorf("the first packet has sequence number %d, want %d", rtp.Seq(f.Payload), first)
 			}
 			return
 		}

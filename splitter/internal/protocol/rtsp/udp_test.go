@@ -13,8 +13,7 @@ import (
 	"weir/splitter/internal/netio"
 )
 
-// A start burst comes in order and complete, and never faster than 64 packets in
-// 5 ms, whatever is published meanwhile.
+// A start burst arrives complete and in order, at no more than 64 packets per 5 ms, while new packets are published.
 func TestStartBurstIsPaced(t *testing.T) {
 	t.Parallel()
 	r := newUDPFixture(t, "127.0.0.1:0")
@@ -31,24 +30,24 @@ func TestStartBurstIsPaced(t *testing.T) {
 			t.Fatalf("packet %d: % x", i, b[:min(12, len(b))])
 		}
 		if most := 64 * (1 + int(time.Since(start)/(5*time.Millisecond))); i >= most {
-			t.Fatalf("packet %d came after %v", i, time.Since(start))
+			t.Fatalf("packet %d arrived after only %v", i, time.Since(start))
 		}
 	}
 	r.waitPacer(t)
-	r.cam.SendFrame(false, 3, time.Now()) // from here on the workers send
+	r.cam.SendFrame(false, 3, time.Now()) // from here on, the workers send
 	r.cam.SendAudio(time.Now())
 	r.cam.SendFrame(false, 3, time.Now())
 	for i := range uint16(6) {
 		if b := readDatagram(r.rtp[0]); b == nil || rtp.Seq(b) != n+i {
-			t.Fatalf("packet %d behind the burst: % x", i, b[:min(12, len(b))])
+			t.Fatalf("packet %d after the burst: % x", i, b[:min(12, len(b))])
 		}
 	}
 	if b := readDatagram(r.rtp[1]); b == nil || string(b[12:]) != "\x01\x02\x03\x04" {
-		t.Errorf("sound: % x", b)
+		t.Errorf("audio packet: % x", b)
 	}
 }
 
-// PAUSE and PLAY in a hurry do not make the burst faster.
+// Rapid PAUSE and PLAY requests do not speed up the start burst.
 func TestPauseAndPlayDoNotBypassPacing(t *testing.T) {
 	t.Parallel()
 	r := newUDPFixture(t, "127.0.0.1:0")
@@ -66,26 +65,26 @@ func TestPauseAndPlayDoNotBypassPacing(t *testing.T) {
 	r.play()
 	for i := range n {
 		if readDatagram(r.rtp[0]) == nil {
-			t.Fatalf("%d packets came, want %d", i, n)
+			t.Fatalf("%d packets arrived, want %d", i, n)
 		}
-		// The burst that was cut short counts as one.
+		// The interrupted burst may have sent one batch.
 		if most := netio.PacePackets * (2 + int(time.Since(start)/netio.PaceInterval)); i >= most {
-			t.Fatalf("packet %d came after %v", i, time.Since(start))
+			t.Fatalf("packet %d arrived after only %v", i, time.Since(start))
 		}
 	}
 }
 
-// rest ends the pacing, and nothing follows.
+// PAUSE ends the start burst, and no packet follows.
 func TestPauseStopsPacing(t *testing.T) {
 	t.Parallel()
 	r := newUDPFixture(t, "127.0.0.1:0")
 	const n = 100 * netio.PacePackets
 	r.sendSmallFrame(true, n)
-	proxytest.WaitFor(t, "rest before all is sent", func() bool { // else it says nothing
+	proxytest.WaitFor(t, "a pause before the burst is complete", func() bool { // repeat if the burst finished first
 		before := r.session.meter.Bytes()
 		r.play()
 		if readDatagram(r.rtp[0]) == nil {
-			t.Fatal("nothing came")
+			t.Fatal("no packet arrived")
 		}
 		r.session.stop(statePaused)
 		r.waitPacer(t)
@@ -94,14 +93,14 @@ func TestPauseStopsPacing(t *testing.T) {
 	})
 	r.cam.SendFrame(true, 1, time.Now())
 	if b := readDatagramWithin(r.rtp[0], 30*time.Millisecond); b != nil {
-		t.Errorf("after the end came % x", b[:12])
+		t.Errorf("a packet arrived after the pause: % x", b[:12])
 	}
 	if !r.session.hasStopped() {
-		t.Error("a session at rest keeps the ring alive")
+		t.Error("a paused session retains the ring")
 	}
 }
 
-// A PLAY that is answered when its session has ended begins nothing.
+// A PLAY that completes after its session has ended starts nothing.
 func TestPlayOnEndedSession(t *testing.T) {
 	r := newUDPFixture(t, "127.0.0.1:0")
 	r.cam.SendFrame(true, 200, time.Now())
@@ -110,12 +109,11 @@ func TestPlayOnEndedSession(t *testing.T) {
 	r.session.udp.mu.Lock()
 	defer r.session.udp.mu.Unlock()
 	if r.session.udp.s != nil || !r.session.hasStopped() {
-		t.Error("a session that has ended plays")
+		t.Error("an ended session is playing")
 	}
 }
 
-// Another track may be set up as soon as PAUSE is answered, whatever the pacing of the
-// PLAY before it does yet.
+// A track may be set up directly after PAUSE, while the previous start burst is still ending.
 func TestSetUpAfterPause(t *testing.T) {
 	t.Parallel()
 	r := newUDPFixture(t, "127.0.0.1:0")
@@ -135,8 +133,7 @@ func TestSetUpAfterPause(t *testing.T) {
 	}
 }
 
-// Reports go to the RTCP port: first those that relate the tracks, then those of
-// the ring.
+// The initial sender reports, and then those of the ring, go to each track's RTCP port.
 func TestSenderReportsUseRTCPPort(t *testing.T) {
 	t.Parallel()
 	r := newUDPFixture(t, "127.0.0.1:0")
@@ -149,7 +146,7 @@ func TestSenderReportsUseRTCPPort(t *testing.T) {
 	for i, c := range r.rtcp {
 		for range 2 {
 			if ssrc, _, _, _ := rtp.ParseSenderReport(readDatagram(c)); ssrc != r.feed.Flow.SSRC(i) {
-				t.Errorf("track %d: report of %08x", i, ssrc)
+				t.Errorf("track %d: sender report of SSRC %08x", i, ssrc)
 			}
 		}
 	}
@@ -161,8 +158,7 @@ func TestSenderReportsUseRTCPPort(t *testing.T) {
 	}
 }
 
-// What does not fit a datagram is left out and counted; a track that was not set
-// up is left out in silence.
+// Packets that exceed the datagram size are dropped and counted. Those of a track that is not set up are not counted.
 func TestTooLongForUDP(t *testing.T) {
 	t.Parallel()
 	r := newUDPFixture(t, "127.0.0.1:0")
@@ -176,7 +172,7 @@ func TestTooLongForUDP(t *testing.T) {
 	}
 	for _, want := range []int{udp.MaxPayload, 112} {
 		if b := readDatagram(r.rtp[0]); len(b) != want {
-			t.Errorf("%d bytes came, want %d", len(b), want)
+			t.Errorf("a datagram of %d bytes, want %d", len(b), want)
 		}
 	}
 	if n := metricValue(t, r.s, "udp_too_long_total"); n != 2 {
@@ -184,7 +180,7 @@ func TestTooLongForUDP(t *testing.T) {
 	}
 }
 
-// All that goes to a viewer is counted as that viewer's.
+// The session, its ticket and its connection all count the bytes sent over UDP.
 func TestDatagramsAreCounted(t *testing.T) {
 	t.Parallel()
 	r := newUDPFixture(t, "127.0.0.1:0")
@@ -198,11 +194,11 @@ func TestDatagramsAreCounted(t *testing.T) {
 	}
 	want += len(readDatagram(r.rtp[1]))
 	if got, ticket := r.session.meter.Bytes(), r.session.ticket.(*proxytest.Ticket).Bytes(); got != uint64(want) || ticket != want || r.sent.Load() != int64(want) {
-		t.Errorf("%d bytes counted, %d by the ticket, %d came", got, ticket, want)
+		t.Errorf("the meter counts %d bytes and the ticket %d, but %d arrived", got, ticket, want)
 	}
 }
 
-// What a source calls RTP and is not never leaves as a datagram of ours.
+// Invalid RTP from a source is never sent as a datagram.
 func TestInvalidIsNotSent(t *testing.T) {
 	t.Parallel()
 	r := newUDPFixture(t, "127.0.0.1:0")
@@ -212,12 +208,12 @@ func TestInvalidIsNotSent(t *testing.T) {
 	r.play()
 	for _, want := range []int{1012, 13} {
 		if b := readDatagram(r.rtp[0]); len(b) != want {
-			t.Errorf("%d bytes came, want %d", len(b), want)
+			t.Errorf("a datagram of %d bytes, want %d", len(b), want)
 		}
 	}
 }
 
-// Nothing overtakes anything where the workers take over from the pacing.
+// Packets stay in order when the workers take over from the start burst.
 func TestHandOverKeepsOrder(t *testing.T) {
 	t.Parallel()
 	r := newUDPFixture(t, "127.0.0.1:0")
@@ -226,9 +222,9 @@ func TestHandOverKeepsOrder(t *testing.T) {
 		r.play()
 		first := r.startPoint.Tracks[0].Seq
 		const more = 300
-		room := make(chan struct{}, 100) // a socket has no more, if nobody reads it for a while
+		room := make(chan struct{}, 100) // limits the packets in flight to what the socket buffer holds
 		done := make(chan struct{})
-		go func() { // some go out by the pacing, some by the workers
+		go func() { // some are sent by the pacer, and some by the workers
 			defer close(done)
 			tick := time.NewTicker(30 * time.Microsecond)
 			defer tick.Stop()
@@ -244,7 +240,7 @@ func TestHandOverKeepsOrder(t *testing.T) {
 		}()
 		for n := range uint16(netio.PacePackets + 20 + more) {
 			if b := readDatagram(r.rtp[0]); b == nil || rtp.Seq(b) != first+n {
-				t.Fatalf("packet %d: % x, want number %d", n, b[:min(12, len(b))], first+n)
+				t.Fatalf("packet %d: % x, want sequence number %d", n, b[:min(12, len(b))], first+n)
 			}
 			if n >= netio.PacePackets+20 {
 				<-room
@@ -255,7 +251,7 @@ func TestHandOverKeepsOrder(t *testing.T) {
 	}
 }
 
-// A viewer who is let go gets a goodbye, too, and nothing behind it.
+// A disconnected UDP viewer gets a BYE for each track, and nothing after it.
 func TestByeOverUDP(t *testing.T) {
 	t.Parallel()
 	r := newUDPFixture(t, "127.0.0.1:0")
@@ -270,22 +266,22 @@ func TestByeOverUDP(t *testing.T) {
 	drain(t, r.rtp[0])
 	r.cam.SendFrame(false, 1, time.Now())
 	if b := readDatagramWithin(r.rtp[0], 30*time.Millisecond); b != nil {
-		t.Errorf("behind the goodbye came % x", b[:12])
+		t.Errorf("a packet arrived after the BYE: % x", b[:12])
 	}
 }
 
-// What is published at once comes whole, however much more it is than a worker sends
-// in one round, though nothing is published behind it; and so does the goodbye.
+// A burst that exceeds what a worker sends in one round arrives completely, followed by the BYE, although nothing more
+// is published.
 func TestLargeBurstIsComplete(t *testing.T) {
 	t.Parallel()
 	r := newUDPFixture(t, "127.0.0.1:0")
 	r.cam.SendFrame(true, 1, time.Now())
 	r.play()
 	readDatagram(r.rtp[0])
-	r.waitPacer(t) // from here on the workers send
+	r.waitPacer(t) // from here on, the workers send
 	const n = 3 * netio.MaxFlushPackets / 2
 	now := time.Now()
-	for range n { // on two sockets: one might not have the room
+	for range n { // on two tracks, since one socket buffer may be too small
 		r.cam.Send(0, now, false, 0x41, 1, 2, 3)
 		r.cam.Send(1, now, false, 1, 2, 3, 4)
 	}
@@ -293,15 +289,14 @@ func TestLargeBurstIsComplete(t *testing.T) {
 	for i, c := range r.rtp {
 		for got := range n {
 			if readDatagram(c) == nil {
-				t.Fatalf("track %d: %d packets came, want %d", i, got, n)
+				t.Fatalf("track %d: %d packets arrived, want %d", i, got, n)
 			}
 		}
 		expectBye(t, r, i)
 	}
 }
 
-// A feed that ends says so on the RTCP port of each track that plays, behind a
-// last report.
+// When a feed ends, each track gets a last sender report and a BYE.
 func TestByeOverUDPWhenFeedEnds(t *testing.T) {
 	t.Parallel()
 	r := newUDPFixture(t, "127.0.0.1:0")

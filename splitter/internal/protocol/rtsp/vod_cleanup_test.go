@@ -16,8 +16,8 @@ import (
 	"weir/proxy/wire"
 )
 
-// Viewers seek, pause, leave and vanish at any moment, while the origin comes and goes. Nothing is left of them: no place at the
-// gate, no channel, no goroutine.
+// Viewers seek, pause and disconnect at random while the origin keeps failing and recovering. No slot, channel or
+// goroutine is left afterward.
 func TestVODViewersLeakNothing(t *testing.T) {
 	for _, mode := range []string{"", "#mode=near,every=10s"} {
 		synctest.Test(t, func(t *testing.T) {
@@ -27,7 +27,7 @@ func TestVODViewersLeakNothing(t *testing.T) {
 	}
 }
 
-// Nor is a session at the origin of a recording.
+// The same churn on a recording also leaves no session at its origin.
 func TestRecordingViewersLeakNothing(t *testing.T) {
 	for _, mode := range []string{"", "#mode=near,every=10s"} {
 		synctest.Test(t, func(t *testing.T) {
@@ -42,19 +42,20 @@ func TestRecordingViewersLeakNothing(t *testing.T) {
 			}
 			c.churn(t, func() { away.Store(!away.Load()) })
 			if n := origin.viewerCount(); n != 0 {
-				t.Errorf("the origin plays %d sessions", n)
+				t.Errorf("the origin still has %d sessions", n)
 			}
 		})
 	}
 }
 
-// comesAndGoes has viewers wander through a film, whose origin changes between here and away.
+// churn runs 30 viewers that seek at random, and calls change every 5 s. It then checks that all slots and feeds are
+// released.
 func (c *vodFixture) churn(t *testing.T, change func()) {
 	var there sync.WaitGroup
 	for n := range 30 {
 		p := c.newPlayer(t, []string{"", "GStreamer/1.22.0"}[n%2])
 		end := c.endLastConn
-		go io.Copy(io.Discard, p.Conn) //nolint:errcheck // until it is closed
+		go io.Copy(io.Discard, p.Conn) //nolint:errcheck // until the connection closes
 		there.Go(func() { seekRandomly(p, end, rand.New(rand.NewPCG(2, uint64(n)))) })
 	}
 	for range 10 {
@@ -65,14 +66,14 @@ func (c *vodFixture) churn(t *testing.T, change func()) {
 	time.Sleep(time.Minute)
 	synctest.Wait()
 	if n := c.cfg.Gate.(*proxytest.Gate).Count(); n.Closes != n.Admits || n.Admits != 30 {
-		t.Errorf("%d of %d viewers have given their place back", n.Closes, n.Admits)
+		t.Errorf("%d of %d viewers have released their slot", n.Closes, n.Admits)
 	}
 	if st := c.cfg.Feeds.Status(); st.Viewers != 0 || len(st.Feeds) != 0 {
-		t.Errorf("there are %d viewers, and %+v", st.Viewers, st.Feeds)
+		t.Errorf("%d viewers are left, with the feeds %+v", st.Viewers, st.Feeds)
 	}
 }
 
-// wander does what comes to a viewer's mind, and ends in one of three ways.
+// seekRandomly sends random PLAY and PAUSE requests. It ends with a TEARDOWN, an expired session, or just a close.
 func seekRandomly(p *vodPlayer, end func(), random *rand.Rand) {
 	ask := func(method, npt string) {
 		p.CSeq++
@@ -82,7 +83,7 @@ func seekRandomly(p *vodPlayer, end func(), random *rand.Rand) {
 		if npt != "" {
 			req.Header.Add("Range", npt)
 		}
-		p.Conn.Write(req.Append(nil)) //nolint:errcheck // its time may be over
+		p.Conn.Write(req.Append(nil)) //nolint:errcheck // the session may have expired
 	}
 	for range 20 {
 		switch random.IntN(5) {

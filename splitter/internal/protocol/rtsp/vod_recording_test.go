@@ -18,7 +18,8 @@ import (
 	"weir/splitter/internal/vod/vodtest"
 )
 
-// Viewers of a recording are exactly where they want to be, as those of a film are. The origin plays it once for all who follow.
+// A recording at an RTSP origin supports exact pause and seek like a file. Its origin session ends after the last
+// viewer.
 func TestRecordingOnDemand(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, origin := newRecordingFixture(t, "")
@@ -26,14 +27,14 @@ func TestRecordingOnDemand(t *testing.T) {
 		at := func(want float64) {
 			t.Helper()
 			if p.rangeStart != want {
-				t.Errorf("plays from %v, want %v", p.rangeStart, want)
+				t.Errorf("the range starts at %v, want %v", p.rangeStart, want)
 			}
 		}
 		p.play("npt=0.000-")
 		at(0)
 		p.watch(10 * time.Second)
 		if p.position < 9.8 || p.position > 10.1 {
-			t.Errorf("after 10 s, the picture of %v s was shown", p.position)
+			t.Errorf("the position after 10 s is %v s", p.position)
 		}
 		p.Request(200, "PAUSE", "")
 		time.Sleep(time.Hour)
@@ -49,18 +50,18 @@ func TestRecordingOnDemand(t *testing.T) {
 			p.check(p.Frame())
 		}
 		if p.position != 59.96 {
-			t.Errorf("the last picture is that of %v s", p.position)
+			t.Errorf("the last frame is at %v s", p.position)
 		}
 		p.Request(457, "PLAY", "", "Range", "npt=61-")
 		p.Request(200, "TEARDOWN", "")
 		time.Sleep(10 * time.Second)
 		if n := origin.viewerCount(); n != 0 {
-			t.Errorf("the origin plays to %d with nobody there", n)
+			t.Errorf("the origin still has %d sessions", n)
 		}
 	})
 }
 
-// Many viewers of a recording cost the origin one session.
+// Viewers of a recording that start close together share one origin session.
 func TestRecordingIsShared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, origin := newRecordingFixture(t, "")
@@ -83,7 +84,7 @@ func TestRecordingIsShared(t *testing.T) {
 	})
 }
 
-// Near on demand, a recording runs on channels, which share sessions as viewers do.
+// In near-VOD mode, a recording plays on a few channels, each with at most one origin session.
 func TestRecordingNearVOD(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, origin := newRecordingFixture(t, "#mode=near,every=15s")
@@ -94,17 +95,17 @@ func TestRecordingNearVOD(t *testing.T) {
 			p.play(fmt.Sprintf("npt=%g-", want))
 			p.watch(2 * time.Second)
 			if off := p.position - want; math.Abs(off) > 15 {
-				t.Errorf("who wants %v s joins a channel that is at %v s", want, p.position)
+				t.Errorf("a request for %v s joins a channel that is at %v s", want, p.position)
 			}
-			go io.Copy(io.Discard, p.Conn) //nolint:errcheck // until it is closed
+			go io.Copy(io.Discard, p.Conn) //nolint:errcheck // until the connection closes
 		}
 		if n := len(c.cfg.Feeds.All()); n > 4 || origin.viewerCount() > n {
-			t.Errorf("%d channels take %d sessions", n, origin.viewerCount())
+			t.Errorf("%d channels use %d origin sessions", n, origin.viewerCount())
 		}
 	})
 }
 
-// A channel begins anew without a gap.
+// A channel loops its recording without a gap in frames or timestamps.
 func TestRecordingChannelLoops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := newRecordingFixture(t, "")
@@ -121,7 +122,7 @@ func TestRecordingChannelLoops(t *testing.T) {
 				continue
 			}
 			if step := rtp.Timestamp(pkt) - timestamp; last >= 0 && (n != (last+1)%(60*vodtest.VideoFrameRate) || step < 3590 || step > 3610) {
-				t.Fatalf("picture %d comes after %d, and is shown %d ticks later", n, last, step)
+				t.Fatalf("frame %d follows frame %d, %d ticks later", n, last, step)
 			}
 			last, timestamp = n, rtp.Timestamp(pkt)
 			frameCount++
@@ -129,7 +130,7 @@ func TestRecordingChannelLoops(t *testing.T) {
 	})
 }
 
-// A boaster says that a recording lasts for longer than it does.
+// An overstatingConn makes the origin announce a longer duration than its recording has.
 type overstatingConn struct{ net.Conn }
 
 func (b overstatingConn) Read(p []byte) (int, error) {
@@ -138,7 +139,7 @@ func (b overstatingConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// A channel waits for its time where a recording is shorter than its origin has said, and begins anew then.
+// If a recording is shorter than announced, its channel waits for the announced end and then loops.
 func TestShortRecordingChannelLoops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := newRecordingFixture(t, "")
@@ -164,18 +165,18 @@ func TestShortRecordingChannelLoops(t *testing.T) {
 				longest = max(longest, rtp.Timestamp(pkt)-timestamp)
 			}
 			if last >= 0 && n != last+1 && n != 0 {
-				t.Errorf("picture %d comes after %d", n, last)
+				t.Errorf("frame %d follows frame %d", n, last)
 			}
 			last, timestamp = n, rtp.Timestamp(pkt)
 			frameCount++
 		}
 		if longest > 90000*5/4 {
-			t.Errorf("nothing has come for %d ticks", longest)
+			t.Errorf("a gap of %d ticks", longest)
 		}
 	})
 }
 
-// An origin that plays no more sessions costs a viewer the way to another place, and not the one where they are.
+// If the origin refuses another session, a seek fails, but the viewer can resume at its old position.
 func TestSeekRefusedByFullOrigin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, origin := newRecordingFixture(t, "")
@@ -186,7 +187,7 @@ func TestSeekRefusedByFullOrigin(t *testing.T) {
 		p.Request(453, "PLAY", "", "Range", "npt=40-")
 		p.play("")
 		if p.rangeStart < 4.9 || p.rangeStart > 5.2 {
-			t.Errorf("goes on at %v s", p.rangeStart)
+			t.Errorf("resumed at %v s", p.rangeStart)
 		}
 		p.watch(time.Second)
 	})

@@ -24,7 +24,7 @@ import (
 	"weir/splitter/internal/vod"
 )
 
-// Viewers on demand are exactly where they want to be. Numbers and time stamps go on wherever they go.
+// On-demand viewers pause and seek to exact positions, with continuous sequence numbers and timestamps.
 func TestVODSeekAndPause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newVODFixture(t, "")
@@ -32,31 +32,31 @@ func TestVODSeekAndPause(t *testing.T) {
 		at := func(want float64) {
 			t.Helper()
 			if p.rangeStart != want {
-				t.Errorf("plays from %v, want %v", p.rangeStart, want)
+				t.Errorf("the range starts at %v, want %v", p.rangeStart, want)
 			}
 		}
 		p.play("npt=0.000-")
 		at(0)
 		p.watch(2 * time.Second)
 		if p.position < 1.9 || p.position > 2.1 {
-			t.Errorf("after 2 s, the picture of %v s was shown", p.position)
+			t.Errorf("the position after 2 s is %v s", p.position)
 		}
 		p.Request(200, "PAUSE", "")
 		time.Sleep(time.Hour)
 		paused := p.last
 		p.play("")
 		if jump := p.rtpTime[0] - paused[0]; jump > 90000/20 {
-			t.Errorf("time stamps have gone on by %d during a pause", jump)
+			t.Errorf("the timestamp advanced by %d during a pause", jump)
 		}
 		if p.rangeStart < 1.9 || p.rangeStart > 2.1 {
-			t.Errorf("goes on at %v s", p.rangeStart)
+			t.Errorf("resumed at %v s", p.rangeStart)
 		}
 		p.watch(time.Second)
 		p.play("npt=30.5-")
 		at(30)
 		p.watch(time.Second)
 		if p.position < 30.9 || p.position > 31.1 {
-			t.Errorf("a second after 30 s, the picture of %v s was shown", p.position)
+			t.Errorf("the position 1 s after a seek to 30 s is %v s", p.position)
 		}
 		p.play("npt=55-60")
 		at(55)
@@ -65,16 +65,16 @@ func TestVODSeekAndPause(t *testing.T) {
 			p.check(p.Frame())
 		}
 		if p.position != 59.96 {
-			t.Errorf("the last picture is that of %v s", p.position)
+			t.Errorf("the last frame is at %v s", p.position)
 		}
-		p.play("") // it begins anew
+		p.play("") // after the end, PLAY starts over
 		at(0)
 		p.Request(457, "PLAY", "", "Range", "npt=61-")
 		p.Request(200, "TEARDOWN", "")
 	})
 }
 
-// Viewers of a film share what was read of it.
+// Viewers of one asset share its reads from the origin.
 func TestVODAssetIsReadOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newVODFixture(t, "")
@@ -90,14 +90,14 @@ func TestVODAssetIsReadOnce(t *testing.T) {
 					t.Errorf("viewer %d is at %v s", n, *v.PositionS)
 				}
 			}
-			go io.Copy(io.Discard, p.Conn) //nolint:errcheck // until it is closed
+			go io.Copy(io.Discard, p.Conn) //nolint:errcheck // until the connection closes
 		}
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
-		delete(c.reads, "bytes=0-0") // that asks whether it is still the same film
+		delete(c.reads, "bytes=0-0") // a revalidation
 		for npt, n := range c.reads {
 			if n > 1 {
-				t.Errorf("%s is read %d times", npt, n)
+				t.Errorf("%s was read %d times", npt, n)
 			}
 		}
 		if len(c.reads) < 4 {
@@ -106,7 +106,8 @@ func TestVODAssetIsReadOnce(t *testing.T) {
 	})
 }
 
-// Who finds no room for a place of their own is told so. There is room for all who watch the same, and again when others have left.
+// At the memory limit, a PLAY that needs new media gets 453. Viewers can still share loaded media, and memory is freed
+// when they leave.
 func TestVODMemoryLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newVODFixtureWith(t, vod.Options{Titles: []string{"/film=http://origin/film.mp4"}, Memory: 1})
@@ -120,18 +121,19 @@ func TestVODMemoryLimit(t *testing.T) {
 		other.play("npt=40-")
 		other.watch(200 * time.Millisecond)
 		if c.cfg.VOD.PlayoutBytes() == 0 {
-			t.Error("what is played takes no room")
+			t.Error("playback uses no memory budget")
 		}
 		other.Request(200, "TEARDOWN", "")
 		synctest.Wait()
 		if n := c.cfg.VOD.PlayoutBytes(); n != 0 {
-			t.Errorf("%d bytes are left of viewers who have gone", n)
+			t.Errorf("%d bytes are still held after the viewers have left", n)
 		}
 		one.play("")
 	})
 }
 
-// Viewers near on demand join the closest channel, whose picture is shown at the right time. The channel is made once for all of them.
+// Near-VOD viewers join the channel closest to the requested position, and RTP-Info maps its timestamps correctly.
+// Channels end without viewers.
 func TestNearVOD(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newVODFixture(t, "#mode=near,every=10s")
@@ -140,7 +142,7 @@ func TestNearVOD(t *testing.T) {
 		joins := func(npt string) {
 			t.Helper()
 			want := 0.0
-			fmt.Sscanf(npt, "npt=%g-", &want) //nolint:errcheck // it is the beginning
+			fmt.Sscanf(npt, "npt=%g-", &want) //nolint:errcheck // position 0 by default
 			p.play(npt)
 			p.watch(1500 * time.Millisecond)
 			if off := p.position - want; math.Abs(off) > 12 {
@@ -157,17 +159,17 @@ func TestNearVOD(t *testing.T) {
 		watched := 0
 		for _, f := range st.Feeds {
 			if !strings.HasPrefix(f.Path, "/film/near/") {
-				t.Errorf("a feed is called %s", f.Path)
+				t.Errorf("unexpected feed %s", f.Path)
 			}
 			if f.Watching > 0 && math.Abs(*f.PositionS-p.position) > 0.1 {
-				t.Errorf("%s shows %v s, and says that it is at %v s", f.Path, p.position, *f.PositionS)
+				t.Errorf("%s plays %v s, but its status has %v s", f.Path, p.position, *f.PositionS)
 			}
 			watched += f.Watching
 		}
 		if st.Viewers != 1 || watched != 1 {
 			t.Errorf("one viewer is counted as %d, %d of them on channels", st.Viewers, watched)
 		}
-		p.play("npt=55-") // to the end
+		p.play("npt=55-") // plays to the end
 		for p.byes < 2 {
 			p.check(p.Frame())
 		}
@@ -175,12 +177,13 @@ func TestNearVOD(t *testing.T) {
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		if n := len(c.cfg.Feeds.All()); n > 0 {
-			t.Errorf("%d channels go on with nobody there", n)
+			t.Errorf("%d channels still run without viewers", n)
 		}
 	})
 }
 
-// GStreamer goes on by its own clock after a pause: it gets just what it has paused at.
+// GStreamer ignores the Range of the response after a pause, so it resumes exactly where it paused, even in near-VOD
+// mode.
 func TestGStreamerResumesNearVOD(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newVODFixture(t, "#mode=near,every=10s")
@@ -194,12 +197,12 @@ func TestGStreamerResumesNearVOD(t *testing.T) {
 		p.play("")
 		p.watch(200 * time.Millisecond)
 		if off := p.position - paused - 0.2; math.Abs(off) > 0.15 {
-			t.Errorf("paused at %v s, it goes on at %v s", paused, p.position-0.2)
+			t.Errorf("paused at %v s, resumed at %v s", paused, p.position-0.2)
 		}
 	})
 }
 
-// Films that a file lists are a live stream, and so is each channel of a film.
+// A linear channel from a schedule file is a live stream, and so is each near-VOD channel.
 func TestChannelsAreLiveStreams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "one.yaml")
@@ -214,21 +217,20 @@ func TestChannelsAreLiveStreams(t *testing.T) {
 				}
 			}
 			if text := p.Texts.String(); !strings.Contains(text, "Range: npt=now-") || strings.Contains(text, "npt=0-") {
-				t.Errorf("%s is no live stream:\n%s", path, text)
+				t.Errorf("%s is not a live stream:\n%s", path, text)
 			}
 			p.Request(200, "TEARDOWN", "")
 		}
-		time.Sleep(100 * time.Millisecond) // the first one has gone for sure, and the second one lingers
+		time.Sleep(100 * time.Millisecond) // the first feed has ended, and the second still lingers
 		synctest.Wait()
 		if st := c.cfg.Feeds.Status(); len(st.Feeds) != 1 || st.Feeds[0].Title != "film" {
 			t.Errorf("the status has %+v", st.Feeds)
 		}
-		p := c.connect(t, "/film/near/4", "") // a minute has four channels
+		p := c.connect(t, "/film/near/4", "") // one minute has channels 0 to 3
 		p.Request(404, "DESCRIBE", "")
 	})
 }
 
-// Viewers whose time is over are told goodbye.
 func TestVODByeWhenSessionExpires(t *testing.T) {
 	for _, mode := range []string{"", "#mode=near"} {
 		synctest.Test(t, func(t *testing.T) {
@@ -246,18 +248,18 @@ func TestVODByeWhenSessionExpires(t *testing.T) {
 	}
 }
 
-// Players listen no more once their connection has ended: a goodbye over UDP has a head start.
+// Players stop reading UDP when their connection closes, so the BYE is sent some time before.
 func TestVODByeLeadTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
 		sendVODByes([]*vodSession{{udp: true}, {udp: true}})
 		if took := time.Since(start); took != netio.ByeLeadTime {
-			t.Errorf("the connection ends %v after the goodbye, want %v", took, netio.ByeLeadTime)
+			t.Errorf("the connection closes %v after the BYE, want %v", took, netio.ByeLeadTime)
 		}
 	})
 }
 
-// A viewer who waits for a channel is counted once.
+// A viewer that is waiting for a near-VOD channel to start is counted exactly once.
 func TestViewerIsCountedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newVODFixture(t, "#mode=near,every=10s")
@@ -267,7 +269,7 @@ func TestViewerIsCountedOnce(t *testing.T) {
 		for range 20 {
 			synctest.Wait()
 			if st := c.cfg.Feeds.Status(); st.Viewers != 1 || metricValue(t, c.Server, "viewers") != 1 {
-				t.Fatalf("one viewer is counted as %d, and by metrics as %v", st.Viewers, metricValue(t, c.Server, "viewers"))
+				t.Fatalf("one viewer is counted as %d in the status, and %v in the metric", st.Viewers, metricValue(t, c.Server, "viewers"))
 			}
 			time.Sleep(time.Millisecond)
 		}
@@ -275,7 +277,6 @@ func TestViewerIsCountedOnce(t *testing.T) {
 	})
 }
 
-// Who has gone to another channel stays when the one before ends.
 func TestViewerSurvivesEndOfPreviousChannel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newVODFixture(t, "#mode=near,every=10s")
@@ -289,7 +290,7 @@ func TestViewerSurvivesEndOfPreviousChannel(t *testing.T) {
 	})
 }
 
-// A film plays while somebody waits for a live stream of its path, which may turn out to be none.
+// A VOD asset plays while a lookup of a live stream at the same path is still pending.
 func TestVODDoesNotWaitForLiveLookup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newVODFixture(t, "")
@@ -297,7 +298,7 @@ func TestVODDoesNotWaitForLiveLookup(t *testing.T) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}
-		go c.cfg.Feeds.Open(t.Context(), live.Key{Path: "/film"}) //nolint:errcheck // there is none
+		go c.cfg.Feeds.Open(t.Context(), live.Key{Path: "/film"}) //nolint:errcheck // it never opens
 		synctest.Wait()
 		start := time.Now()
 		p := c.newPlayer(t, "")
@@ -309,7 +310,7 @@ func TestVODDoesNotWaitForLiveLookup(t *testing.T) {
 	})
 }
 
-// Who has only asked for a film does not keep it: its tables take megabytes.
+// A connection without a session does not retain an asset, whose sample tables take megabytes.
 func TestDescribeRetainsNoAsset(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newVODFixture(t, "")
@@ -317,17 +318,18 @@ func TestDescribeRetainsNoAsset(t *testing.T) {
 		f, err := out.vodStreamFor(t.Context(), &proxy.Viewer{Method: "DESCRIBE", Path: "/film"})
 		proxytest.Must(t, err)
 		if again, err := out.vodStreamFor(t.Context(), &proxy.Viewer{Method: "SETUP", Path: "/film"}); again != f || err != nil {
-			t.Errorf("SETUP is about another film than DESCRIBE: %v", err)
+			t.Errorf("SETUP got another asset than DESCRIBE: %v", err)
 		}
 		runtime.KeepAlive(f)
 		runtime.GC()
 		if out.lastAsset.Value() != nil {
-			t.Error("the connection keeps the film")
+			t.Error("the connection retains the asset")
 		}
 	})
 }
 
-// A film stands still while its origin is away, and goes on when that is back: no picture is lost, and none comes in a heap.
+// Playback stands still while the origin is down, and resumes without losing frames or sending a burst. If the origin
+// stays down, the viewer gets a BYE.
 func TestVODSurvivesOriginOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newVODFixture(t, "")
@@ -341,16 +343,16 @@ func TestVODSurvivesOriginOutage(t *testing.T) {
 			p.check(p.Frame())
 		}
 		if took := time.Since(start); p.byes > 0 || took < 35*time.Second || took > 50*time.Second {
-			t.Errorf("29 s of film have taken %v, with %d goodbyes", took, p.byes)
+			t.Errorf("29 s of media took %v, with %d BYEs", took, p.byes)
 		}
 		c.locked(func() { c.isOriginDown = true })
-		for p.byes < 2 { // it does not come back
+		for p.byes < 2 { // the origin stays down
 			p.check(p.Frame())
 		}
 	})
 }
 
-// A film that is stored anew as it was plays on.
+// Playback continues when the file gets a new ETag but has the same content.
 func TestVODSurvivesETagChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newVODFixture(t, "")
@@ -360,12 +362,12 @@ func TestVODSurvivesETagChange(t *testing.T) {
 		c.locked(func() { c.etag = `"two"` })
 		p.watch(20 * time.Second)
 		if p.position < 20 || p.byes > 0 {
-			t.Errorf("it has ended at %v s", p.position)
+			t.Errorf("playback ended at %v s", p.position)
 		}
 	})
 }
 
-// Somebody who seeks all the time and reads nothing meanwhile is no slow viewer yet.
+// A client that seeks many times without reading is not closed as slow.
 func TestRapidSeeksDoNotOverflowQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newVODFixture(t, "")
@@ -377,13 +379,13 @@ func TestRapidSeeksDoNotOverflowQueue(t *testing.T) {
 		}
 		for range seeks {
 			if res := p.ReadResponse(); res.Code != 200 {
-				t.Fatalf("answered %d", res.Code)
+				t.Fatalf("status %d, want 200", res.Code)
 			}
 		}
 	})
 }
 
-// Whoever may have recordings only gets films, and no channel of them.
+// A viewer that is authorized only for recordings gets VOD assets, but neither their channels nor live streams.
 func TestRecordingsOnlyViewer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newVODFixture(t, "#mode=near,every=10s")
@@ -393,13 +395,13 @@ func TestRecordingsOnlyViewer(t *testing.T) {
 		for _, path := range []string{"/film/near/0", "/cam"} {
 			v := &proxy.Viewer{Path: path, Recorded: true}
 			if first := (&wire.Request{Method: "OPTIONS"}); !c.isForNextMode(t.Context(), proxy.NewRTSPConn(nil, first, v, nil, nil)) {
-				t.Errorf("%s is not left to the next rung", path)
+				t.Errorf("%s is not passed to the next mode", path)
 			}
 		}
 	})
 }
 
-// A library may have the paths of streams, too: these play though the origin of films is away.
+// A live stream at a path of the VOD library plays while the VOD origin is down, and stays visible after it recovers.
 func TestVODPathDoesNotHideLiveStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, stream := newVODFixture(t, "").cfg.VOD.Channel("/film/near/0")
@@ -407,16 +409,16 @@ func TestVODPathDoesNotHideLiveStream(t *testing.T) {
 		c.isOriginDown = true
 		c.connect(t, "/film", "").Request(503, "DESCRIBE", "")
 		c.streams.DialFunc = stream.DialRTSP
-		time.Sleep(time.Minute) // it is remembered for a while that there is none
+		time.Sleep(time.Minute) // until the cached error has expired
 		p := c.connect(t, "/film", "")
 		p.WatchBoth()
 		p.Frame()
 		if text := p.Texts.String(); !strings.Contains(text, "Range: npt=now-") {
-			t.Errorf("that is no stream:\n%s", text)
+			t.Errorf("not a live stream:\n%s", text)
 		}
 		c.locked(func() { c.isOriginDown = false })
 		if text := string(c.connect(t, "/film", "").Request(200, "DESCRIBE", "").Body); !strings.Contains(text, "npt=now-") {
-			t.Errorf("a stream that plays is hidden by a film:\n%s", text)
+			t.Errorf("the asset hides a running live stream:\n%s", text)
 		}
 	})
 }
@@ -443,8 +445,8 @@ func TestConcurrentSeeks(t *testing.T) {
 			playing.Wait()
 			c.locked(func() {
 				for npt, n := range c.reads {
-					if n > 1 && npt != "bytes=0-0" { // whether it is still that film: a cache answers that
-						t.Errorf("%s was asked for %d times", npt, n)
+					if n > 1 && npt != "bytes=0-0" { // revalidations, which a cache would absorb
+						t.Errorf("%s was requested %d times", npt, n)
 					}
 				}
 			})

@@ -14,7 +14,7 @@ import (
 	"weir/splitter/internal/live/livetest"
 )
 
-// A studio sends pictures and sound of the same moments. Three frames of sound leave together, when the one behind them is over.
+// An rtpGenerator makes RTP packets with consecutive sequence numbers, and the SSRC track+1.
 type rtpGenerator struct{ seq uint16 }
 
 const (
@@ -22,7 +22,7 @@ const (
 	audioTrack = 1
 )
 
-// stamps are the time stamps of a moment.
+// timestampsAt returns the video and audio RTP timestamps of an instant.
 func timestampsAt(at time.Duration) [2]uint32 {
 	return [2]uint32{uint32(7 + at*90000/time.Second), uint32(1<<32 - 1000 + at*48000/time.Second)}
 }
@@ -34,11 +34,12 @@ func (s *rtpGenerator) packet(track int, ts uint32, payload string) []byte {
 	return append(binary.BigEndian.AppendUint32(b, uint32(track)+1), payload...)
 }
 
-// Sound and pictures stay together, whether their sender tells of its clocks in time, late or never.
+// Audio and video stay in sync whether sender reports come early, late or never. The sender packs three AAC frames into
+// each packet, which delays the audio.
 func TestAudioVideoSync(t *testing.T) {
 	const description = "v=0\ns=-\nm=video 5004 RTP/AVP 96\na=rtpmap:96 H264/90000\n" +
 		"m=audio 5006 RTP/AVP 96\na=rtpmap:96 MPEG4-GENERIC/48000/2\na=fmtp:96 sizelength=13;indexlength=3;indexdeltalength=3;config=1190\n"
-	// Reports come from a time on, each by a clock of its own: those of pictures are late by something.
+	// Sender reports start at the time reports, or never if that is 0. The video's reports are wrong by off.
 	f := func(name string, hasCNAME bool, off, reports, duration, most time.Duration) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -57,7 +58,7 @@ func TestAudioVideoSync(t *testing.T) {
 					}
 					ended <- s.Run(ctx, livetest.FlowSink{Flow: in})
 				}()
-				const late = 10 * time.Millisecond // pictures take time to be encoded
+				const late = 10 * time.Millisecond // the video encoder's delay
 				for at := time.Duration(0); at < duration; at += time.Millisecond {
 					time.Sleep(time.Millisecond)
 					synctest.Wait()
@@ -68,7 +69,7 @@ func TestAudioVideoSync(t *testing.T) {
 						s.tracks[audioTrack].onPacket(from.packet(audioTrack, timestampsAt(over)[audioTrack], "\x00\x30\x00\x08\x00\x08\x00\x08abc"), time.Now())
 					}
 					if reports > 0 && at >= reports && (at-reports)%(5*time.Second) == 0 {
-						sendReport := func(track int, ts uint32) { // the sender's clock is an hour late
+						sendReport := func(track int, ts uint32) { // the sender's clock is an hour slow
 							s.tracks[track].onReport(senderReport{uint32(track) + 1, rtp.NTP(time.Now().Add(-time.Hour)), ts, hasCNAME})
 						}
 						sendReport(audioTrack, timestampsAt(at)[audioTrack])
@@ -78,7 +79,7 @@ func TestAudioVideoSync(t *testing.T) {
 				r, now := in.NewReader(), timestampsAt(duration)
 				skew := time.Duration(int32(r.Align(now[videoTrack], videoTrack, audioTrack)-now[audioTrack])) * time.Second / 48000
 				if skew.Abs() > most {
-					t.Errorf("sound and pictures are %v apart, want %v at most", skew, most)
+					t.Errorf("audio and video are %v apart, want at most %v", skew, most)
 				}
 				stop()
 				<-ended
@@ -86,11 +87,11 @@ func TestAudioVideoSync(t *testing.T) {
 			})
 		})
 	}
-	f("in time", true, 0, time.Second, 10*time.Second, time.Millisecond)
-	f("never", true, 0, 0, time.Minute, 12*time.Millisecond)
-	f("late, at first", true, 0, 20*time.Second, 21*time.Second, 12*time.Millisecond)
-	f("late, after a while", true, 0, 20*time.Second, 90*time.Second, time.Millisecond)
+	f("early reports", true, 0, time.Second, 10*time.Second, time.Millisecond)
+	f("no reports", true, 0, 0, time.Minute, 12*time.Millisecond)
+	f("late reports, soon after", true, 0, 20*time.Second, 21*time.Second, 12*time.Millisecond)
+	f("late reports, long after", true, 0, 20*time.Second, 90*time.Second, time.Millisecond)
 	const skew = 60 * time.Millisecond
-	f("of two clocks, in time", false, skew, time.Second, time.Minute, 12*time.Millisecond)
-	f("of two clocks, late", false, -skew, 20*time.Second, time.Minute, 12*time.Millisecond)
+	f("two clocks, early reports", false, skew, time.Second, time.Minute, 12*time.Millisecond)
+	f("two clocks, late reports", false, -skew, 20*time.Second, time.Minute, 12*time.Millisecond)
 }

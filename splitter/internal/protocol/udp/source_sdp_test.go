@@ -23,7 +23,7 @@ import (
 	"weir/splitter/internal/live/livetest"
 )
 
-// A noted is a Sink that tells in words what it gets.
+// An eventSink sends a description of each packet and sender report.
 type eventSink chan string
 
 func (n eventSink) Packet(track int, pkt []byte, _ time.Time) {
@@ -36,18 +36,18 @@ func (n eventSink) Lost(int) {}
 
 func (eventSink) Title(string) {}
 
-// What a file describes is listened for, each medium on its ports, however an editor has saved the file, and though it may
-// say that the stream has an end.
+// A source receives each track of an SDP file on its own ports. The file may have a BOM, trailing spaces and a range
+// with an end.
 func TestSDPFileSource(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
 	defer cancel()
 	var ports [2]int
 	for i := range ports {
-		p, err := udp.Listen(net.UDPAddr{}) // on all addresses, as the source will
+		p, err := udp.Listen(net.UDPAddr{}) // on all addresses, like the source
 		proxytest.Must(t, err)
 		ports[i] = p.Port()
 		defer p.Close()
-		p.Close() // it is free now
+		p.Close() // frees the ports for the source
 	}
 	text := fmt.Sprintf("v=0\no=- 0 0 IN IP4 127.0.0.1\ns=TV\nc=IN IP4 127.0.0.1\na=range:npt=0-60\n"+
 		"m=video %d RTP/AVP 96\na=rtpmap:96 H264/90000\nm=audio %d RTP/AVP 8\n", ports[0], ports[1])
@@ -72,7 +72,7 @@ func TestSDPFileSource(t *testing.T) {
 	}()
 	var s live.Source
 	frame := livetest.RTPPacket(96, 1, []byte("picture"))
-	proxytest.WaitFor(t, "what comes is known", func() bool {
+	proxytest.WaitFor(t, "the source is open", func() bool {
 		for track, b := range [][]byte{frame, livetest.RTPPacket(8, 1, []byte("sound"))} {
 			send(track, 0, b)
 			send(track, 1, report)
@@ -88,7 +88,7 @@ func TestSDPFileSource(t *testing.T) {
 		return
 	}
 	if s.Description().IsVOD() || len(s.Description().Media) != 2 {
-		t.Errorf("description: %+v", s.Description())
+		t.Errorf("SDP: %+v", s.Description())
 	}
 	to, done := make(eventSink, 1000), make(chan error, 1)
 	go func() { done <- s.Run(ctx, to) }()
@@ -98,12 +98,12 @@ func TestSDPFileSource(t *testing.T) {
 			case got := <-to:
 				want = slices.DeleteFunc(want, func(w string) bool { return w == got })
 			case <-ctx.Done():
-				t.Fatalf("%q do not come", want)
+				t.Fatalf("missing events: %q", want)
 			}
 		}
 	}
-	await("medium 0: 7 is 5", "medium 1: 7 is 5") // before anything else comes
-	proxytest.WaitFor(t, "a picture comes", func() bool {
+	await("medium 0: 7 is 5", "medium 1: 7 is 5") // the reports that arrived before Run
+	proxytest.WaitFor(t, "a video packet arrives", func() bool {
 		send(0, 0, frame)
 		select {
 		case got := <-to:
@@ -115,13 +115,13 @@ func TestSDPFileSource(t *testing.T) {
 	send(1, 0, livetest.RTPPacket(8, 2, []byte("more sound")))
 	await("medium 1: more sound")
 	report[19] = 8
-	proxytest.WaitFor(t, "another report comes", func() bool {
+	proxytest.WaitFor(t, "a second sender report arrives", func() bool {
 		send(0, 1, livetest.RTPPacket(96, 2, []byte("of another stream")))
 		send(0, 1, report)
 		select {
 		case got := <-to:
 			if strings.Contains(got, "of another stream") {
-				t.Error("what comes to the port for reports is taken for media")
+				t.Error("a packet on the RTCP port was taken for media")
 				return true
 			}
 			return got == "medium 0: 8 is 5"
@@ -134,7 +134,7 @@ func TestSDPFileSource(t *testing.T) {
 	s.Close()
 }
 
-// A sender may have any number, also 0.
+// 0 is a valid SSRC.
 func TestSSRCZero(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		desc, err := sdp.Parse([]byte("v=0\ns=-\nm=video 5004 RTP/AVP 96\na=rtpmap:96 H264/90000\n"))

@@ -17,7 +17,7 @@ import (
 	"weir/splitter/internal/live/livetest"
 )
 
-// wide puts n bytes before each packet and m behind it.
+// padPackets adds n bytes before and m bytes after each TS packet.
 func padPackets(ts []byte, n, m int) (b []byte) {
 	for ; len(ts) > 0; ts = ts[tsrtp.PacketSize:] {
 		b = append(append(append(b, make([]byte, n)...), ts[:tsrtp.PacketSize]...), make([]byte, m)...)
@@ -25,8 +25,8 @@ func padPackets(ts []byte, n, m int) (b []byte) {
 	return b
 }
 
-// receive opens a source for a port of this machine, sends it datagrams, and returns what comes of them until there are
-// as many packets as wanted.
+// receive opens a source on a local port and sends it datagrams. It returns the numbers of the first want TS packets,
+// and the loss count.
 func receive(t *testing.T, scheme string, want int, datagrams ...[]byte) (got []int, lost int, err error) {
 	t.Helper()
 	probe, err := net.ListenPacket("udp4", proxytest.Host()+":0")
@@ -34,7 +34,7 @@ func receive(t *testing.T, scheme string, want int, datagrams ...[]byte) (got []
 		t.Fatal(err)
 	}
 	to := probe.LocalAddr()
-	probe.Close() //nolint:errcheck // the port is free now
+	probe.Close() //nolint:errcheck // frees the port for the source
 	u, _ := url.Parse(scheme + "://@" + to.String())
 	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
 	defer cancel()
@@ -58,7 +58,7 @@ func receive(t *testing.T, scheme string, want int, datagrams ...[]byte) (got []
 	})
 	for _, d := range datagrams {
 		if _, err := sender.Write(d); err != nil {
-			break // it has seen enough, and said so
+			break // the source has failed and closed its socket
 		}
 	}
 	o := <-open
@@ -83,16 +83,16 @@ func receive(t *testing.T, scheme string, want int, datagrams ...[]byte) (got []
 	return got, lost, nil
 }
 
-// refusesNothing reports whether somebody listens where a connection leads: else an answer says that nobody does.
+// isListening reports whether the last datagram caused no ICMP port unreachable error.
 func isListening(c net.Conn) bool {
-	c.SetReadDeadline(time.Now().Add(10 * time.Millisecond)) //nolint:errcheck // the read says it
+	c.SetReadDeadline(time.Now().Add(10 * time.Millisecond)) //nolint:errcheck // the read reports it
 	_, err := c.Read(make([]byte, 1))
 	ne := net.Error(nil)
 	return errors.As(err, &ne) && ne.Timeout()
 }
 
-// Whatever the URL says, a transport stream is taken as it comes: raw or in RTP, in packets of any usual size, and cut
-// where it may be.
+// MPEG-TS is detected whatever the URL's scheme: raw or in RTP, in packets of 188, 192 or 204 bytes, and at any
+// alignment.
 func TestTSEncapsulations(t *testing.T) {
 	f := func(desc, scheme string, datagrams ...[]byte) {
 		t.Helper()
@@ -103,22 +103,21 @@ func TestTSEncapsulations(t *testing.T) {
 	}
 	a, b, c := livetest.TSPackets(0, 7), livetest.TSPackets(7, 7), livetest.TSPackets(14, 7)
 	f("raw", "udp", a, b, c)
-	f("raw, called RTP", "rtp", a, b, c)
+	f("raw at an rtp URL", "rtp", a, b, c)
 	f("RTP", "rtp", livetest.RTPPacket(33, 65535, a), livetest.RTPPacket(33, 0, b), livetest.RTPPacket(33, 1, c))
-	f("RTP, called raw", "udp", livetest.RTPPacket(33, 1, a), livetest.RTPPacket(33, 2, b), livetest.RTPPacket(33, 3, c))
-	f("RTP of another type", "rtp", livetest.RTPPacket(96, 1, a), livetest.RTPPacket(96, 2, b), livetest.RTPPacket(96, 3, c))
+	f("RTP at a udp URL", "udp", livetest.RTPPacket(33, 1, a), livetest.RTPPacket(33, 2, b), livetest.RTPPacket(33, 3, c))
+	f("RTP with another payload type", "rtp", livetest.RTPPacket(96, 1, a), livetest.RTPPacket(96, 2, b), livetest.RTPPacket(96, 3, c))
 	f("out of order", "rtp", livetest.RTPPacket(33, 1, a), livetest.RTPPacket(33, 3, c), livetest.RTPPacket(33, 2, b))
-	f("each twice", "rtp", livetest.RTPPacket(33, 1, a), livetest.RTPPacket(33, 1, a), livetest.RTPPacket(33, 2, b), livetest.RTPPacket(33, 2, b), livetest.RTPPacket(33, 3, c))
-	f("each twice, raw", "udp", a, a, b, b, c)
-	f("with error correction", "rtp", livetest.RTPPacket(33, 1, a), livetest.RTPPacket(96, 9, b), livetest.RTPPacket(33, 2, b), livetest.RTPPacket(33, 3, c))
+	f("duplicates", "rtp", livetest.RTPPacket(33, 1, a), livetest.RTPPacket(33, 1, a), livetest.RTPPacket(33, 2, b), livetest.RTPPacket(33, 2, b), livetest.RTPPacket(33, 3, c))
+	f("raw duplicates", "udp", a, a, b, b, c)
+	f("with FEC packets", "rtp", livetest.RTPPacket(33, 1, a), livetest.RTPPacket(96, 9, b), livetest.RTPPacket(33, 2, b), livetest.RTPPacket(33, 3, c))
 	f("192 bytes", "udp", padPackets(a, 4, 0), padPackets(b, 4, 0), padPackets(c, 4, 0))
 	f("204 bytes", "udp", padPackets(a, 0, 16), padPackets(b, 0, 16), padPackets(c, 0, 16))
 	f("192 bytes in RTP", "rtp", livetest.RTPPacket(33, 1, padPackets(a, 4, 0)), livetest.RTPPacket(33, 2, padPackets(b, 4, 0)), livetest.RTPPacket(33, 3, padPackets(c, 4, 0)))
 	whole := livetest.TSPackets(0, 21)
-	f("cut anywhere", "udp", whole[:1472], whole[1472:2944], whole[2944:])
+	f("unaligned datagrams", "udp", whole[:1472], whole[1472:2944], whole[2944:])
 }
 
-// What is missing is counted.
 func TestLossIsCounted(t *testing.T) {
 	f := func(desc string, want int, datagrams ...[]byte) {
 		t.Helper()
@@ -131,7 +130,7 @@ func TestLossIsCounted(t *testing.T) {
 	f("RTP", 100, livetest.RTPPacket(33, 1, livetest.TSPackets(0, 7)), livetest.RTPPacket(33, 102, livetest.TSPackets(14, 7)))
 }
 
-// What is no transport stream is refused, with what it is.
+// Other data is refused with an error that describes it.
 func TestNonTSIsRefused(t *testing.T) {
 	f := func(desc, want string, datagrams ...[]byte) {
 		t.Helper()
