@@ -16,7 +16,8 @@ import (
 func TestAudioStreamOfCamera(t *testing.T) {
 	t.Parallel()
 	gate := &proxytest.Gate{}
-	e, url, origin := startHTTPEdge(t, edgeOptions(), &fileMode{content: map[string]string{"/podcast.mp3": "a file"}}, gate)
+	e, url, origin := startHTTPEdge(t, edgeOptions(), &fileMode{content: map[string]string{"/podcast.mp3": "a file"}},
+		gate)
 	first, all := readStream(t, url+clockPath+".aac", 1)
 	firstViewerHas := func(some []byte) bool { // a later viewer may start at a later frame
 		for more := make([]byte, 1000); len(all) < 10_000_000; all = append(all, more...) {
@@ -30,7 +31,8 @@ func TestAudioStreamOfCamera(t *testing.T) {
 	}
 	for range 10 {
 		res, b := readStream(t, url+clockPath+".aac", 3000, "Icy-MetaData", "1", "Icy-MetaInt", "4000")
-		if got := res.Header; got.Get("Content-Type") != "audio/aac" || got.Get("Icy-Metaint") != "4000" || len(res.TransferEncoding) > 0 {
+		if got := res.Header; got.Get("Content-Type") != "audio/aac" || got.Get("Icy-Metaint") != "4000" ||
+			len(res.TransferEncoding) > 0 {
 			t.Fatalf("%v, %v", got, res.TransferEncoding)
 		}
 		if !bytes.HasPrefix(b, []byte{0xff, 0xf1}) {
@@ -46,7 +48,9 @@ func TestAudioStreamOfCamera(t *testing.T) {
 	if n := e.feedStatus(clockPath).Watching; n != 11 {
 		t.Errorf("the status has %d viewers, want 11", n)
 	}
-	proxytest.WaitFor(t, "the bytes sent are counted", func() bool { return e.feedStatus(clockPath).Viewers[0].SentBytes >= 3000 })
+	proxytest.WaitFor(t, "the bytes sent are counted", func() bool {
+		return e.feedStatus(clockPath).Viewers[0].SentBytes >= 3000
+	})
 	if res, _ := readStream(t, url+clockPath+".mp3", 1); res.StatusCode != http.StatusUnsupportedMediaType {
 		t.Errorf("MP3 of a stream without MP3: %s, want 415", res.Status)
 	}
@@ -71,9 +75,10 @@ func TestHTTP10RadioClient(t *testing.T) {
 	b := make([]byte, 3000)
 	_, err = io.ReadFull(c, b)
 	proxytest.Must(t, err)
-	head, sound, _ := strings.Cut(string(b), "\r\n\r\n")
-	if !strings.HasPrefix(head, "HTTP/1.") || !strings.Contains(head, " 200 OK") || !strings.Contains(head, "\r\nicy-metaint: 16000\r\n") ||
-		strings.Contains(head, "hunked") || !strings.HasPrefix(sound, "\xff\xf1") {
-		t.Errorf("%s\n\n%.4x", head, sound)
+	head, body, _ := strings.Cut(string(b), "\r\n\r\n")
+	if !strings.HasPrefix(head, "HTTP/1.") || !strings.Contains(head, " 200 OK") ||
+		!strings.Contains(head, "\r\nicy-metaint: 16000\r\n") ||
+		strings.Contains(head, "hunked") || !strings.HasPrefix(body, "\xff\xf1") {
+		t.Errorf("%s\n\n%.4x", head, body)
 	}
 }

@@ -20,7 +20,9 @@ func TestFailoverWhenOriginDies(t *testing.T) {
 	for _, transport := range []string{"tcp", "udp"} {
 		t.Run(transport, func(t *testing.T) {
 			t.Parallel()
-			origins := []*origintest.Origin{edgetest.Origin(t, origintest.Options{}), edgetest.Origin(t, origintest.Options{})}
+			origins := []*origintest.Origin{
+				edgetest.Origin(t, origintest.Options{}), edgetest.Origin(t, origintest.Options{}),
+			}
 			e := startEdge(t, edgeOptions(), newBalancer(t, origins[0].URL(), origins[1].URL()))
 			watchers := openViewers(t, 10, e.url+clockPath, transport)
 			edgetest.WaitForPackets(t, watchers, 0, 30)
@@ -30,7 +32,9 @@ func TestFailoverWhenOriginDies(t *testing.T) {
 			}
 			before := origins[1-in].Counts().Pulls
 			origins[in].Die()
-			proxytest.WaitFor(t, "a pull from the other origin", func() bool { return origins[1-in].Counts().Pulls > before && e.feedStatus(clockPath).State == "up" })
+			proxytest.WaitFor(t, "a pull from the other origin", func() bool {
+				return origins[1-in].Counts().Pulls > before && e.feedStatus(clockPath).State == "up"
+			})
 			edgetest.WaitForPackets(t, watchers, 0, 40)
 			edgetest.WaitForPackets(t, watchers, 1, 10)
 			if n, all := origins[1-in].Counts().Pulls, e.feedStatus(clockPath).Pulls; n > int(all) {

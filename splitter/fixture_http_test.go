@@ -62,10 +62,14 @@ func (f *fileMode) count(path string) (n int) {
 }
 
 // startHTTPEdge runs an origin and an edge with an HTTP front until the test ends.
-func startHTTPEdge(t testing.TB, o splitter.Options, next proxy.Handler, gate proxy.Admitter) (e *edge, url string, origin *origintest.Origin) {
+func startHTTPEdge(
+	t testing.TB, o splitter.Options, next proxy.Handler, gate proxy.Admitter,
+) (e *edge, url string, origin *origintest.Origin) {
 	t.Helper()
 	origin = edgetest.Origin(t, origintest.Options{})
-	e = newUnstartedEdge(t, o, proxy.Env{Next: next, Upstream: newBalancer(t, origin.URL()), Gate: gate, Peers: proxy.Alone})
+	e = newUnstartedEdge(t, o, proxy.Env{
+		Next: next, Upstream: newBalancer(t, origin.URL()), Gate: gate, Peers: proxy.Alone,
+	})
 	extendTimeouts(e.Splitter, o)
 	if f, ok := next.(*fileMode); ok && !f.hangs && f.delay == 0 {
 		e.SetFileTimeout(proxytest.Timeout)

@@ -114,7 +114,8 @@ func (l *scriptedOrigin) defaultResponse(req *wire.Request) []byte {
 	case "OPTIONS":
 		head += "Public: DESCRIBE, SETUP, PLAY, TEARDOWN\r\n"
 	case "DESCRIBE":
-		return fmt.Appendf(nil, "%sContent-Base: %s/\r\nContent-Type: application/sdp\r\nContent-Length: %d\r\n\r\n%s", head, req.URL, len(l.sdp), l.sdp)
+		return fmt.Appendf(nil, "%sContent-Base: %s/\r\nContent-Type: application/sdp\r\nContent-Length: %d\r\n\r\n%s",
+			head, req.URL, len(l.sdp), l.sdp)
 	case "SETUP":
 		head += "Session: 1\r\nTransport: RTP/AVP/TCP;unicast;interleaved=" + requestedChannels(req) + "\r\n"
 	default:
@@ -171,9 +172,10 @@ func selfSignedTLS(t testing.TB) (server, client *tls.Config) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	tmpl := &x509.Certificate{SerialNumber: big.NewInt(1), NotAfter: time.Now().Add(time.Hour), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-		DNSNames: []string{"camera.example"},
-		IsCA:     true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageDigitalSignature}
+	tmpl := &x509.Certificate{SerialNumber: big.NewInt(1), NotAfter: time.Now().Add(time.Hour),
+		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+		DNSNames:    []string{"camera.example"},
+		IsCA:        true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageDigitalSignature}
 	der, err := x509.CreateCertificate(rand.Reader, tmpl, tmpl, &key.PublicKey, key)
 	if err != nil {
 		t.Fatal(err)

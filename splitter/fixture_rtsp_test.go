@@ -87,8 +87,10 @@ func (c rawClient) roundTrip(method, url string, header ...string) *wire.Respons
 // send writes a request. A closed connection shows at the next read.
 func (c rawClient) send(method, url string, header ...string) {
 	c.CSeq++
-	c.Conn.SetDeadline(time.Now().Add(proxytest.Timeout))                                                          //nolint:errcheck // the read reports it
-	c.Conn.Write([]byte(formatRequest(method, url, append([]string{fmt.Sprint("CSeq: ", c.CSeq)}, header...)...))) //nolint:errcheck // likewise
+	c.Conn.SetDeadline(time.Now().Add(
+		proxytest.Timeout)) //nolint:errcheck // the read reports it
+	c.Conn.Write([]byte(formatRequest(method, url,
+		append([]string{fmt.Sprint("CSeq: ", c.CSeq)}, header...)...))) //nolint:errcheck // the read reports it
 }
 
 // sessionHeader returns the Session header line for the session of a response.

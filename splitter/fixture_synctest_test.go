@@ -119,7 +119,9 @@ func (c *pipeCamera) Begin(s *sdp.Session, at []uint32) { c.desc, c.start = s, a
 func (c *pipeCamera) Packet(track int, pkt []byte) {
 	ticks := time.Duration(int32(rtp.Timestamp(pkt) - c.start[track]))
 	frame := append([]byte{'$', byte(2 * track), byte(len(pkt) >> 8), byte(len(pkt))}, pkt...)
-	c.packets = append(c.packets, timedPacket{ticks * time.Second / time.Duration(c.desc.Media[track].ClockRate), frame})
+	c.packets = append(c.packets, timedPacket{
+		ticks * time.Second / time.Duration(c.desc.Media[track].ClockRate), frame,
+	})
 }
 
 func (c *pipeCamera) play(conn net.Conn) {

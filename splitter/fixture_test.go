@@ -38,7 +38,10 @@ type edge struct {
 // edgeOptions returns options with timeouts that no test reaches.
 func edgeOptions() splitter.Options {
 	const long = 10 * proxytest.Timeout
-	return splitter.Options{UDP: "127.0.0.1:0", Linger: long, Wait: long, Lag: long, Timeout: long, Transport: "tcp", Start: "instant", Ignore: "token"}
+	return splitter.Options{
+		UDP: "127.0.0.1:0", Linger: long, Wait: long, Lag: long, Timeout: long, Transport: "tcp", Start: "instant",
+		Ignore: "token",
+	}
 }
 
 // startEdge runs a splitter behind an RTSP front until the test ends.
@@ -168,7 +171,8 @@ func (v *peerUpstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*prox
 	if err != nil {
 		return nil, err
 	}
-	return &proxy.Link{Conn: c, URL: &url.URL{Scheme: "rtsp", Host: v.addr, Path: w.Path}, Origin: "edge a", Mark: edgetest.PeerToken,
+	return &proxy.Link{Conn: c, URL: &url.URL{Scheme: "rtsp", Host: v.addr, Path: w.Path}, Origin: "edge a",
+		Mark: edgetest.PeerToken,
 		Fail: v.fail}, nil
 }
 
@@ -203,14 +207,14 @@ func (e *edge) counterValue(t testing.TB, name string) float64 {
 // checkContinuity checks that a track has one SSRC, and that its sequence numbers and timestamps advance. Gaps are
 // allowed unless lossless is set, because UDP sockets overflow on a busy machine. The exact steps are tested under
 // synctest, in pull.TestContinuityAfterReconnect, pull.TestStalledOrigin and flow.TestTracksResumeAfterSameGap.
-func checkContinuity(t testing.TB, ps []edgetest.Packet, rate float64, whole bool) {
+func checkContinuity(t testing.TB, ps []edgetest.Packet, rate float64, lossless bool) {
 	t.Helper()
 	for i, p := range ps[1:] {
 		prev := ps[i]
 		if p.SSRC != prev.SSRC {
 			t.Fatalf("packet %d: SSRC %08x after %08x", i+1, p.SSRC, prev.SSRC)
 		}
-		if step := p.Seq - prev.Seq; step == 0 || step > 1000 || whole && step != 1 {
+		if step := p.Seq - prev.Seq; step == 0 || step > 1000 || lossless && step != 1 {
 			t.Fatalf("packet %d: sequence number %d after %d", i+1, p.Seq, prev.Seq)
 		}
 		if step := float64(int32(p.Stamp-prev.Stamp)) / rate; step < 0 || step > proxytest.Timeout.Seconds() {

@@ -49,7 +49,10 @@ func TestMulticastIsOffByDefault(t *testing.T) {
 	origin := edgetest.Origin(t, origintest.Options{})
 	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
 	c := dialRaw(t, e)
-	for _, transport := range []string{overMulticast, "Transport: RTP/AVP/UDP;multicast;destination=239.1.1.1;port=5000-5001;ttl=127", "Transport: RTP/AVP;unicast;multicast;client_port=5000-5001"} {
+	for _, transport := range []string{
+		overMulticast, "Transport: RTP/AVP/UDP;multicast;destination=239.1.1.1;port=5000-5001;ttl=127",
+		"Transport: RTP/AVP;unicast;multicast;client_port=5000-5001",
+	} {
 		res := c.roundTrip("SETUP", e.url+clockPath+"/trackID=0", transport)
 		if res.Code != 461 {
 			t.Errorf("%s: SETUP: status %d, want 461", transport, res.Code)
@@ -71,23 +74,25 @@ func TestKeepAliveRefused(t *testing.T) {
 	for _, code := range []string{"401 Unauthorized", "454 Session Not Found"} {
 		var mu sync.Mutex
 		playing := false
-		l := (&scriptedOrigin{play: writeAt25Hz(func(n uint16) []byte { return interleavedRTP(0, 96, n, key) }), override: func(req *wire.Request) []byte {
-			mu.Lock()
-			defer mu.Unlock()
-			cseq := req.Header.Get("CSeq")
-			switch req.Method {
-			case "SETUP":
-				return fmt.Appendf(nil, "RTSP/1.0 200 OK\r\nCSeq: %s\r\nSession: 1;timeout=1\r\nTransport: RTP/AVP/TCP;unicast;interleaved=%s\r\n\r\n", cseq, requestedChannels(req))
-			case "PLAY":
-				playing = true
-			case "OPTIONS", "GET_PARAMETER":
-				if req.Header.Get("Session") != "" && playing {
-					playing = false
-					return fmt.Appendf(nil, "RTSP/1.0 %s\r\nCSeq: %s\r\n\r\n", code, cseq)
+		l := (&scriptedOrigin{play: writeAt25Hz(func(n uint16) []byte { return interleavedRTP(0, 96, n, key) }),
+			override: func(req *wire.Request) []byte {
+				mu.Lock()
+				defer mu.Unlock()
+				cseq := req.Header.Get("CSeq")
+				switch req.Method {
+				case "SETUP":
+					return fmt.Appendf(nil, "RTSP/1.0 200 OK\r\nCSeq: %s\r\nSession: 1;timeout=1\r\nTransport: "+
+						"RTP/AVP/TCP;unicast;interleaved=%s\r\n\r\n", cseq, requestedChannels(req))
+				case "PLAY":
+					playing = true
+				case "OPTIONS", "GET_PARAMETER":
+					if req.Header.Get("Session") != "" && playing {
+						playing = false
+						return fmt.Appendf(nil, "RTSP/1.0 %s\r\nCSeq: %s\r\n\r\n", code, cseq)
+					}
 				}
-			}
-			return nil
-		}}).start(t)
+				return nil
+			}}).start(t)
 		e := startEdge(t, edgeOptions(), newBalancer(t, l.url))
 		w := edgetest.Watch(t, e.url+"/cam", "tcp")
 		proxytest.WaitFor(t, code+": a second pull", func() bool { return e.feedStatus("/cam").Pulls >= 2 })
@@ -102,12 +107,13 @@ func TestKeepAliveRefused(t *testing.T) {
 func TestSlowOriginBlocksNoOtherSession(t *testing.T) {
 	t.Parallel()
 	key := append([]byte{0x65}, make([]byte, 100)...)
-	l := (&scriptedOrigin{play: writeAt25Hz(func(n uint16) []byte { return interleavedRTP(0, 96, n, key) }), override: func(req *wire.Request) []byte {
-		if strings.HasSuffix(req.URL, "/slow") && req.Method == "DESCRIBE" {
-			return []byte("\r\n")
-		}
-		return nil
-	}}).start(t)
+	l := (&scriptedOrigin{play: writeAt25Hz(func(n uint16) []byte { return interleavedRTP(0, 96, n, key) }),
+		override: func(req *wire.Request) []byte {
+			if strings.HasSuffix(req.URL, "/slow") && req.Method == "DESCRIBE" {
+				return []byte("\r\n")
+			}
+			return nil
+		}}).start(t)
 	e := startEdge(t, edgeOptions(), newBalancer(t, l.url))
 	a := dialRaw(t, e)
 	id := sessionHeader(a.roundTrip("SETUP", e.url+"/cam/trackID=0", overTCP))
@@ -170,7 +176,10 @@ func TestSharedTLSConfig(t *testing.T) {
 		if err != nil {
 			return nil, err
 		}
-		return &proxy.Link{Conn: c, URL: &url.URL{Scheme: "rtsps", Host: u.Host, Path: clockPath}, TLS: shared, Origin: u.Host, Fail: func(error) {}}, nil
+		return &proxy.Link{
+			Conn: c, URL: &url.URL{Scheme: "rtsps", Host: u.Host, Path: clockPath}, TLS: shared, Origin: u.Host,
+			Fail: func(error) {},
+		}, nil
 	}}
 	e := startEdge(t, edgeOptions(), up)
 	var wg sync.WaitGroup

@@ -54,10 +54,12 @@ func TestClusterPackagesHLSOnce(t *testing.T) {
 	o.Window = time.Hour // no segment expires during the test
 	a := startPeer(t, o, newBalancer(t, origin.URL()), proxy.Alone)
 	web := a.httpAddr
-	up := &httpPeerUpstream{peerUpstream: &peerUpstream{Upstream: newBalancer(t, origin.URL()), addr: a.rtspAddr()}, httpAddr: web}
+	up := &httpPeerUpstream{
+		peerUpstream: &peerUpstream{Upstream: newBalancer(t, origin.URL()), addr: a.rtspAddr()}, httpAddr: web,
+	}
 	b := startPeer(t, o, up, remoteOwner{proxy.Alone})
 	other := b.httpAddr
-	low := func(host, query string) string {
+	playlist := func(host, query string) string {
 		t.Helper()
 		res := get(t, "http://"+host+clockPath+"/weir_low.m3u8"+query)
 		if res.StatusCode != 200 {
@@ -65,12 +67,14 @@ func TestClusterPackagesHLSOnce(t *testing.T) {
 		}
 		return readBody(t, res)
 	}
-	if index := readBody(t, get(t, "http://"+other+clockPath+"/index.m3u8")); !strings.Contains(index, "RESOLUTION=640x360") {
+	if index := readBody(t, get(t, "http://"+other+clockPath+"/index.m3u8")); !strings.Contains(index,
+		"RESOLUTION=640x360") {
 		t.Errorf("the multivariant playlist lacks stream attributes:\n%s", index)
 	}
-	here := low(other, "")
-	first := playlistURIs(here)[0]
-	if !strings.Contains(low(web, ""), "_seg") || !strings.Contains(low(web, ""), between(first, "weir_", "_seg")) {
+	initial := playlist(other, "")
+	first := playlistURIs(initial)[0]
+	if !strings.Contains(playlist(web, ""), "_seg") ||
+		!strings.Contains(playlist(web, ""), between(first, "weir_", "_seg")) {
 		t.Errorf("the edges use different segment names: %s", first)
 	}
 	before := up.requests.Load()
@@ -94,18 +98,18 @@ func TestClusterPackagesHLSOnce(t *testing.T) {
 	up.isDead.Store(true)
 	a.stopFront()
 	a.stopSplitter()
-	after := low(other, "?_HLS_msn="+between(here, "MEDIA-SEQUENCE:", "\n"))
+	after := playlist(other, "?_HLS_msn="+between(initial, "MEDIA-SEQUENCE:", "\n"))
 	proxytest.WaitFor(t, "segment names of a new packager", func() bool { // the old playlist may still be cached
-		after = low(other, "")
-		return after != here && !strings.Contains(after, between(first, "weir_", "_seg"))
+		after = playlist(other, "")
+		return after != initial && !strings.Contains(after, between(first, "weir_", "_seg"))
 	})
 	for _, tag := range []string{"TARGETDURATION:", "PART-TARGET=", "PART-HOLD-BACK="} {
-		if was, is := between(here, tag, "\n"), between(after, tag, "\n"); was != is {
+		if was, is := between(initial, tag, "\n"), between(after, tag, "\n"); was != is {
 			t.Errorf("%s changed from %s to %s", tag, was, is)
 		}
 	}
 	for _, counter := range []string{"MEDIA-SEQUENCE:", "DISCONTINUITY-SEQUENCE:"} {
-		was, is := between(here, counter, "\n"), between(after, counter, "\n")
+		was, is := between(initial, counter, "\n"), between(after, counter, "\n")
 		if len(is) < len(was) || len(is) == len(was) && is <= was {
 			t.Errorf("%s changed from %s to %s", counter, was, is)
 		}
@@ -122,7 +126,10 @@ func TestPeerWithoutHLSIsNotRetried(t *testing.T) {
 	a := startPeer(t, edgeOptions(), newBalancer(t, origin.URL()), proxy.Alone)
 	old := httptest.NewServer(http.NotFoundHandler())
 	defer old.Close()
-	up := &httpPeerUpstream{peerUpstream: &peerUpstream{Upstream: newBalancer(t, origin.URL()), addr: a.rtspAddr()}, httpAddr: strings.TrimPrefix(old.URL, "http://")}
+	up := &httpPeerUpstream{
+		peerUpstream: &peerUpstream{Upstream: newBalancer(t, origin.URL()), addr: a.rtspAddr()},
+		httpAddr:     strings.TrimPrefix(old.URL, "http://"),
+	}
 	other := startPeer(t, edgeOptions(), up, remoteOwner{proxy.Alone}).httpAddr
 	for range 3 {
 		if list := readBody(t, get(t, "http://"+other+clockPath+"/weir_low.m3u8")); !strings.Contains(list, "#EXTINF") {

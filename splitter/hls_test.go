@@ -40,7 +40,8 @@ func TestHLSAndDASHResponses(t *testing.T) {
 	list := readBody(t, get(t, base+playlistURIs(index)[0]))
 	for _, name := range playlistURIs(list) {
 		res := get(t, base+name)
-		if got := readBody(t, res); res.StatusCode != 200 || !strings.Contains(got[:8], "moof") || !strings.Contains(res.Header.Get("Cache-Control"), "max-age=12") {
+		if got := readBody(t, res); res.StatusCode != 200 || !strings.Contains(got[:8], "moof") ||
+			!strings.Contains(res.Header.Get("Cache-Control"), "max-age=12") {
 			t.Errorf("%s: %s, %.8q, %s", name, res.Status, got, res.Header)
 		}
 	}
@@ -63,11 +64,13 @@ func TestHLSAndDASHResponses(t *testing.T) {
 	f("weir_low.m3u8?_HLS_msn=99999999999", http.StatusBadRequest)
 	f("weir_x_seg1.m4s", http.StatusNotFound)
 	res := get(t, base+"manifest.mpd")
-	if got := readBody(t, res); res.Header.Get("Content-Type") != "application/dash+xml" || res.Header.Get("Cache-Control") != "max-age=0, s-maxage=1" || !strings.Contains(got, `width="640"`) {
+	if got := readBody(t, res); res.Header.Get("Content-Type") != "application/dash+xml" ||
+		res.Header.Get("Cache-Control") != "max-age=0, s-maxage=1" || !strings.Contains(got, `width="640"`) {
 		t.Errorf("%s\n%s", res.Header, got)
 	} else {
 		template := strings.Replace(between(got, `media="`, `"`), "$Time$", between(got, `<S t="`, `"`), 1)
-		if res := get(t, base+template); res.StatusCode != 200 || !strings.Contains(res.Header.Get("Cache-Control"), "max-age=12") {
+		if res := get(t, base+template); res.StatusCode != 200 ||
+			!strings.Contains(res.Header.Get("Cache-Control"), "max-age=12") {
 			t.Errorf("%s: %s, %s", template, res.Status, res.Header)
 		}
 	}
@@ -75,11 +78,16 @@ func TestHLSAndDASHResponses(t *testing.T) {
 		t.Errorf("one HLS and DASH player counts as %d viewers", n)
 	}
 	seg := playlistURIs(list)[0]
-	hit := e.Hit(&proxy.FastRequest{Path: clockPath + "/" + seg, Viewer: &proxy.Viewer{Path: clockPath + "/" + seg, Addr: netip.MustParseAddrPort("127.0.0.1:9"), UserAgent: "Go-http-client/1.1"}})
+	hit := e.Hit(&proxy.FastRequest{
+		Path: clockPath + "/" + seg, Viewer: &proxy.Viewer{
+			Path: clockPath + "/" + seg, Addr: netip.MustParseAddrPort("127.0.0.1:9"), UserAgent: "Go-http-client/1.1",
+		},
+	})
 	if hit != nil {
 		hit.Wait(t.Context())
 	}
-	if hit == nil || !strings.Contains(string(hit.Header), "Content-Length: "+strconv.Itoa(len(bytes.Join(hit.Body, nil)))+"\r\n") {
+	if hit == nil ||
+		!strings.Contains(string(hit.Header), "Content-Length: "+strconv.Itoa(len(bytes.Join(hit.Body, nil)))+"\r\n") {
 		t.Fatalf("%s: no valid fast path response: %v", seg, hit)
 	}
 	hit.Done(1000)
@@ -98,7 +106,8 @@ func TestFFmpegPlaysHLSAndDASH(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	_, url, _ := startHTTPEdge(t, edgeOptions(), &fileMode{}, proxy.Open)
 	for _, name := range []string{"index.m3u8", "plain.m3u8", "manifest.mpd"} {
-		out, err := exec.CommandContext(t.Context(), "ffmpeg", "-v", "error", "-i", url+clockPath+"/"+name, "-t", "5", "-f", "null", "-").CombinedOutput()
+		out, err := exec.CommandContext(t.Context(), "ffmpeg", "-v", "error", "-i", url+clockPath+"/"+name, "-t", "5",
+			"-f", "null", "-").CombinedOutput()
 		if err != nil || len(out) > 0 {
 			t.Errorf("%s: %v\n%s", name, err, out)
 		}
@@ -109,7 +118,9 @@ func TestFFmpegPlaysHLSAndDASH(t *testing.T) {
 // when the origin is slow, so that a player never switches between the two.
 func TestOriginPlaylistTakesPrecedence(t *testing.T) {
 	t.Parallel()
-	next := &fileMode{content: map[string]string{clockPath + "/index.m3u8": "#EXTM3U of the origin", clockPath + "/manifest.mpd": "the origin's"}}
+	next := &fileMode{content: map[string]string{
+		clockPath + "/index.m3u8": "#EXTM3U of the origin", clockPath + "/manifest.mpd": "the origin's",
+	}}
 	_, url, _ := startHTTPEdge(t, edgeOptions(), next, proxy.Open)
 	get(t, url+clockPath+"/live.mp4") // starts the feed
 	if got := readBody(t, get(t, url+clockPath+"/manifest.mpd")); got != "the origin's" {

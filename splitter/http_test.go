@@ -24,11 +24,13 @@ func TestViewersShareOneMP4(t *testing.T) {
 	all := make([]*http.Response, 20)
 	for i := range all {
 		all[i] = get(t, url+clockPath+"/live.mp4")
-		if got := all[i].Header.Get("Content-Type"); all[i].StatusCode != 200 || !strings.HasPrefix(got, `video/mp4; codecs="avc1.`) || !strings.Contains(got, "mp4a.40.2") {
+		if got := all[i].Header.Get("Content-Type"); all[i].StatusCode != 200 ||
+			!strings.HasPrefix(got, `video/mp4; codecs="avc1.`) || !strings.Contains(got, "mp4a.40.2") {
 			t.Fatalf("%d, %s", all[i].StatusCode, got)
 		}
 	}
-	if st := e.feedStatus(clockPath); st.Watching != len(all) || len(st.Viewers) != len(all) || st.Viewers[0].Transport != "http" {
+	if st := e.feedStatus(clockPath); st.Watching != len(all) || len(st.Viewers) != len(all) ||
+		st.Viewers[0].Transport != "http" {
 		t.Errorf("the status counts %d viewers and lists %d, want %d", st.Watching, len(st.Viewers), len(all))
 	}
 	// A later viewer may start at a later keyframe, so its bytes are searched for in the first viewer's.
@@ -57,7 +59,9 @@ func TestViewersShareOneMP4(t *testing.T) {
 	for _, res := range all {
 		res.Body.Close()
 	}
-	proxytest.WaitFor(t, "all viewers have left", func() bool { return e.feedStatus(clockPath).Watching == 0 && gate.Count().Closes >= len(all) })
+	proxytest.WaitFor(t, "all viewers have left", func() bool {
+		return e.feedStatus(clockPath).Watching == 0 && gate.Count().Closes >= len(all)
+	})
 	if c := gate.Count(); c.Admits != len(all) || c.Closes != len(all) {
 		t.Errorf("%d slots acquired and %d released, want %d each", c.Admits, c.Closes, len(all))
 	}
@@ -78,7 +82,8 @@ func TestMP4OverWebSocket(t *testing.T) {
 	}
 	conn.CloseNow()
 	proxytest.WaitFor(t, "the viewer has left", func() bool { return e.feedStatus(clockPath).Watching == 0 })
-	_, res, err := websocket.Dial(t.Context(), url+clockPath+"/live.mp4", &websocket.DialOptions{HTTPHeader: http.Header{"Origin": {"http://elsewhere.example"}}})
+	_, res, err := websocket.Dial(t.Context(), url+clockPath+"/live.mp4",
+		&websocket.DialOptions{HTTPHeader: http.Header{"Origin": {"http://elsewhere.example"}}})
 	if err == nil || res == nil || res.StatusCode != http.StatusForbidden {
 		t.Errorf("cross-origin WebSocket: %v, want 403", err)
 	}
@@ -108,7 +113,8 @@ func TestStalledHTTPViewerIsClosed(t *testing.T) {
 	go func() {
 		defer close(ended)
 		r := httptest.NewRequest(http.MethodGet, clockPath+"/live.mp4", nil)
-		e.ServeHTTP(&fullSocket{ResponseWriter: httptest.NewRecorder()}, r.WithContext(proxy.WithViewer(t.Context(), &proxy.Viewer{Path: clockPath + "/live.mp4"})))
+		e.ServeHTTP(&fullSocket{ResponseWriter: httptest.NewRecorder()},
+			r.WithContext(proxy.WithViewer(t.Context(), &proxy.Viewer{Path: clockPath + "/live.mp4"})))
 	}()
 	some := make([]byte, 100_000)
 	if _, err := io.ReadFull(other.Body, some); err != nil {
@@ -123,7 +129,9 @@ func TestStalledHTTPViewerIsClosed(t *testing.T) {
 // A live stream's path with a trailing slash serves the player page, unless an HTTP origin has a page there.
 func TestPlayerPage(t *testing.T) {
 	t.Parallel()
-	next := &fileMode{content: map[string]string{"/live/video/": "the origin's page", "/live/radio/live.mp4": "the origin's MP4"}}
+	next := &fileMode{content: map[string]string{
+		"/live/video/": "the origin's page", "/live/radio/live.mp4": "the origin's MP4",
+	}}
 	_, url, _ := startHTTPEdge(t, edgeOptions(), next, proxy.Open)
 	f := func(path, want string, status int) {
 		t.Helper()
@@ -225,7 +233,8 @@ func TestFastPathOfNextMode(t *testing.T) {
 		t.Helper()
 		next := &fastPathMode{header: header}
 		e, _, _ := startHTTPEdge(t, edgeOptions(), next, proxy.Open)
-		if hit := e.Hit(&proxy.FastRequest{Path: path, Viewer: &proxy.Viewer{}}); (hit != nil) != passes || next.done == passes {
+		if hit := e.Hit(&proxy.FastRequest{Path: path, Viewer: &proxy.Viewer{}}); (hit != nil) != passes ||
+			next.done == passes {
 			t.Errorf("%.12s for %s: returned: %v, released: %v", header, path, hit != nil, next.done)
 		}
 	}

@@ -48,7 +48,7 @@ func mp3Frame(n int) []byte {
 func (s *icecastServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path == "/listen.pls" {
 		w.Header().Set("Content-Type", "audio/x-scpls")
-		io.WriteString(w, "[playlist]\nNumberOfEntries=1\nFile1=http://"+r.Host+"/one\n") //nolint:errcheck // the client reports it
+		io.WriteString(w, "[playlist]\nNumberOfEntries=1\nFile1=http://"+r.Host+"/one\n") //nolint:errcheck
 		return
 	}
 	s.mu.Lock()
@@ -64,11 +64,11 @@ func (s *icecastServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		live := n >= s.newest
 		s.newest = max(s.newest, n)
 		s.mu.Unlock()
-		w.Write(append(append(mp3Frame(n), 2), "StreamTitle='A quiet song';\x00\x00\x00\x00\x00"...)) //nolint:errcheck // likewise
+		w.Write(append(append(mp3Frame(n), 2), "StreamTitle='A quiet song';\x00\x00\x00\x00\x00"...)) //nolint:errcheck
 		if !live {
 			continue
 		}
-		http.NewResponseController(w).Flush() //nolint:errcheck // likewise
+		http.NewResponseController(w).Flush() //nolint:errcheck // the client may have left
 		select {
 		case <-cut:
 			return
@@ -99,8 +99,9 @@ func TestIcecastMetadata(t *testing.T) {
 	station := &icecastServer{drop: make(chan struct{})}
 	server := httptest.NewServer(station)
 	t.Cleanup(func() { station.dropListeners(); server.Close() })
-	e := newUnstartedEdge(t, edgeOptions(), proxy.Env{Next: &fileMode{}, Upstream: newBalancer(t, "/radio/one="+server.URL+"/listen.pls"),
-		Gate: &proxytest.Gate{}, Peers: proxy.Alone})
+	e := newUnstartedEdge(t, edgeOptions(),
+		proxy.Env{Next: &fileMode{}, Upstream: newBalancer(t, "/radio/one="+server.URL+"/listen.pls"),
+			Gate: &proxytest.Gate{}, Peers: proxy.Alone})
 	extendTimeouts(e.Splitter, edgeOptions())
 	proxytest.Background(t, e.Splitter.Run)
 	f, _ := edgetest.Front(t, front.Options{HTTP: "127.0.0.1:0"}, e.Splitter, &proxytest.Gate{})
@@ -134,11 +135,12 @@ func TestIcecastResume(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		station := &icecastServer{drop: make(chan struct{})}
 		listener := servePipes(t, station)
-		e := startPipeEdge(t, &proxytest.Upstream{DialFunc: func(context.Context, proxy.DialRequest) (*proxy.Link, error) {
-			conn, err := listener.Dial()
-			u := &url.URL{Scheme: "http", Host: "radio.example", Path: "/one"}
-			return &proxy.Link{Conn: conn, URL: u, Origin: u.Host, Fail: func(error) {}}, err
-		}})
+		e := startPipeEdge(t,
+			&proxytest.Upstream{DialFunc: func(context.Context, proxy.DialRequest) (*proxy.Link, error) {
+				conn, err := listener.Dial()
+				u := &url.URL{Scheme: "http", Host: "radio.example", Path: "/one"}
+				return &proxy.Link{Conn: conn, URL: u, Origin: u.Host, Fail: func(error) {}}, err
+			}})
 		body, frame := e.get(t, "/one.mp3").Body, make([]byte, frameSize)
 		read := func() int {
 			_, err := io.ReadFull(body, frame)
@@ -166,12 +168,15 @@ func TestSourcePathWithExtension(t *testing.T) {
 	station := &icecastServer{drop: make(chan struct{})}
 	server, off := httptest.NewServer(station), httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(func() { station.dropListeners(); server.Close(); off.Close() })
-	s, err := splitter.New(edgeOptions(), proxy.Env{Next: &fileMode{}, Upstream: newBalancer(t, "/one.mp3="+server.URL+"/one", "/off="+off.URL+"/one"),
-		Gate: &proxytest.Gate{}, Peers: proxy.Alone, Log: proxytest.Logger(t), Metrics: prometheus.NewRegistry()})
+	s, err := splitter.New(edgeOptions(),
+		proxy.Env{Next: &fileMode{}, Upstream: newBalancer(t, "/one.mp3="+server.URL+"/one", "/off="+off.URL+"/one"),
+			Gate: &proxytest.Gate{}, Peers: proxy.Alone, Log: proxytest.Logger(t), Metrics: prometheus.NewRegistry()})
 	proxytest.Must(t, err)
 	proxytest.Background(t, s.Run)
 	f, _ := edgetest.Front(t, front.Options{HTTP: "127.0.0.1:0"}, s, &proxytest.Gate{})
-	for path, want := range map[string]int{"/one.mp3": http.StatusOK, "/one.mp3.mp3": http.StatusOK, "/off.mp3": http.StatusNotFound} {
+	for path, want := range map[string]int{
+		"/one.mp3": http.StatusOK, "/one.mp3.mp3": http.StatusOK, "/off.mp3": http.StatusNotFound,
+	} {
 		if res, _ := readStream(t, "http://"+f.HTTPAddr().String()+path, frameSize); res.StatusCode != want {
 			t.Errorf("%s: %s, want %d", path, res.Status, want)
 		}

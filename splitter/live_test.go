@@ -59,7 +59,8 @@ func TestConcurrentDescribesAreCoalesced(t *testing.T) {
 		c.WantStatus(200)
 	}
 	if c := origin.Counts(); c.Connections != 1 || c.Requests["DESCRIBE"] != 1 || c.Pulls != 1 {
-		t.Errorf("50 concurrent requests: %d connections, %d DESCRIBEs and %d pulls, want 1 each", c.Connections, c.Requests["DESCRIBE"], c.Pulls)
+		t.Errorf("50 concurrent requests: %d connections, %d DESCRIBEs and %d pulls, want 1 each", c.Connections,
+			c.Requests["DESCRIBE"], c.Pulls)
 	}
 }
 
@@ -78,7 +79,9 @@ func TestOriginRestart(t *testing.T) {
 			if err := origin.Revive(); err != nil {
 				t.Fatal(err)
 			}
-			proxytest.WaitFor(t, "a second pull", func() bool { return origin.Counts().Pulls > 1 && e.feedStatus(clockPath).State == "up" })
+			proxytest.WaitFor(t, "a second pull", func() bool {
+				return origin.Counts().Pulls > 1 && e.feedStatus(clockPath).State == "up"
+			})
 			edgetest.WaitForPackets(t, watchers, 0, 60)
 			edgetest.WaitForPackets(t, watchers, 1, 10)
 			for _, w := range watchers {
@@ -105,7 +108,9 @@ func TestStartsAtKeyframe(t *testing.T) {
 	for range 3 {
 		waitNextKeyframe(t, before)
 		origin.Stall(true) // the keyframe must come from the GOP cache
-		viewers := map[string]*edgetest.Watcher{"tcp": edgetest.Watch(t, e.url+clockPath, "tcp"), "udp": edgetest.Watch(t, e.url+clockPath, "udp")}
+		viewers := map[string]*edgetest.Watcher{
+			"tcp": edgetest.Watch(t, e.url+clockPath, "tcp"), "udp": edgetest.Watch(t, e.url+clockPath, "udp"),
+		}
 		for transport, w := range viewers {
 			proxytest.WaitFor(t, transport+": a keyframe", func() bool { return w.Stats().FirstKeyAfter > 0 })
 		}
@@ -123,7 +128,9 @@ func waitNextKeyframe(t testing.TB, w *edgetest.Watcher) {
 	t.Helper()
 	known := len(w.Received(0))
 	proxytest.WaitFor(t, "the next keyframe", func() bool {
-		return slices.ContainsFunc(w.Received(0)[known:], func(p edgetest.Packet) bool { return rtp.H264.IsKey(p.Head) })
+		return slices.ContainsFunc(w.Received(0)[known:], func(p edgetest.Packet) bool {
+			return rtp.H264.IsKey(p.Head)
+		})
 	})
 }
 
@@ -257,19 +264,22 @@ func TestNonLiveGoesToNextMode(t *testing.T) {
 	origin := edgetest.Origin(t, origintest.Options{})
 	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
 	for range 3 {
-		if got := sendRaw(t, e, 1, formatRequest("DESCRIBE", e.url+"/vod/clip", "CSeq: 1")); !strings.HasPrefix(got[0], "299") {
+		if got := sendRaw(t, e, 1, formatRequest("DESCRIBE", e.url+"/vod/clip", "CSeq: 1")); !strings.HasPrefix(got[0],
+			"299") {
 			t.Errorf("recording: %q, want the next mode's response", got)
 		}
 	}
 	if n := origin.Counts().Requests["DESCRIBE"]; n != 1 {
 		t.Errorf("%d DESCRIBEs at the origin, want 1", n)
 	}
-	got := sendRaw(t, e, 1, formatRequest("DESCRIBE", e.url+clockPath, "CSeq: 1", "Require: www.onvif.org/ver20/backchannel"))
+	got := sendRaw(t, e, 1,
+		formatRequest("DESCRIBE", e.url+clockPath, "CSeq: 1", "Require: www.onvif.org/ver20/backchannel"))
 	if !strings.HasPrefix(got[0], "299") {
 		t.Errorf("backchannel: %q, want the next mode's response", got)
 	}
 	// A connection that the splitter already serves cannot be passed on, so the client must reconnect.
-	if got := sendRaw(t, e, 2, formatRequest("DESCRIBE", e.url+clockPath, "CSeq: 1"), formatRequest("DESCRIBE", e.url+"/vod/clip", "CSeq: 2")); len(got) != 2 || !strings.HasPrefix(got[1], "end:") {
+	if got := sendRaw(t, e, 2, formatRequest("DESCRIBE", e.url+clockPath, "CSeq: 1"),
+		formatRequest("DESCRIBE", e.url+"/vod/clip", "CSeq: 2")); len(got) != 2 || !strings.HasPrefix(got[1], "end:") {
 		t.Errorf("recording after a live stream: %q, want the connection closed", got)
 	}
 }
@@ -300,7 +310,9 @@ func TestPauseAndPlay(t *testing.T) {
 			t.Fatal(err)
 		}
 		waitPackets(t, 0, 30, w)
-		first := slices.IndexFunc(w.Received(0)[n:], func(p edgetest.Packet) bool { return p.Seq == *w.Tracks()[0].Seq })
+		first := slices.IndexFunc(w.Received(0)[n:], func(p edgetest.Packet) bool {
+			return p.Seq == *w.Tracks()[0].Seq
+		})
 		if first < 0 {
 			t.Fatalf("%s: the packet named in RTP-Info never arrives", transport)
 		}
@@ -340,7 +352,10 @@ func TestSDPHidesOrigin(t *testing.T) {
 	u.User = url.UserPassword("cam", "secret")
 	e := startEdge(t, edgeOptions(), newBalancer(t, u.String()))
 	got := sendRaw(t, e, 1, formatRequest("DESCRIBE", e.url+clockPath+"?token=abc", "CSeq: 1"))[0]
-	for _, want := range []string{"200 OK", "Content-Base: " + e.url + clockPath + "/\n", "a=control:trackID=0", "a=control:trackID=1", "a=range:npt=now-", "sprop-parameter-sets", "Server: Weir"} {
+	for _, want := range []string{
+		"200 OK", "Content-Base: " + e.url + clockPath + "/\n", "a=control:trackID=0", "a=control:trackID=1",
+		"a=range:npt=now-", "sprop-parameter-sets", "Server: Weir",
+	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("the response lacks %q:\n%s", want, got)
 		}
@@ -358,7 +373,8 @@ func TestClientChoosesInterleavedChannels(t *testing.T) {
 	origin := edgetest.Origin(t, origintest.Options{})
 	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
 	c := dialRaw(t, e)
-	id := sessionHeader(c.roundTrip("SETUP", e.url+clockPath+"/trackID=1", "Transport: RTP/AVP/TCP;unicast;interleaved=6-7"))
+	id := sessionHeader(c.roundTrip("SETUP", e.url+clockPath+"/trackID=1",
+		"Transport: RTP/AVP/TCP;unicast;interleaved=6-7"))
 	c.roundTrip("PLAY", e.url+clockPath, id)
 	if frames, others := countFrames(c.In, 20); frames[6] < 15 || len(others) > 0 {
 		t.Errorf("frames by channel %v with strays %v, want only audio on channel 6", frames, others)
@@ -455,7 +471,8 @@ func TestClientPortCanBeReused(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
 	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
-	setup := formatRequest("SETUP", e.url+clockPath+"/trackID=0", "CSeq: 1", "Transport: RTP/AVP;unicast;client_port=20000-20001")
+	setup := formatRequest("SETUP", e.url+clockPath+"/trackID=0", "CSeq: 1",
+		"Transport: RTP/AVP;unicast;client_port=20000-20001")
 	for range 3 {
 		if got := sendRaw(t, e, 1, setup)[0]; !strings.HasPrefix(got, "200") {
 			t.Fatalf("SETUP with a reused client port: %q", got)
@@ -472,7 +489,9 @@ func TestStalledViewerAffectsNoOthers(t *testing.T) {
 	e := startEdge(t, o, newBalancer(t, origin.URL()))
 	others := openViewers(t, 4, e.url+clockPath, "tcp")
 	slow := dialStalledViewer(t, e)
-	proxytest.WaitFor(t, "the stalled viewer is closed", func() bool { return len(e.feedStatus(clockPath).Viewers) == 4 })
+	proxytest.WaitFor(t, "the stalled viewer is closed", func() bool {
+		return len(e.feedStatus(clockPath).Viewers) == 4
+	})
 	slow.Close()
 	edgetest.WaitForPackets(t, others, 0, 10)
 	checkNoLoss(t, e, others...)
@@ -486,7 +505,8 @@ func dialStalledViewer(t testing.TB, e *edge) net.Conn {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.Write([]byte(formatRequest("SETUP", e.url+clockPath+"/trackID=0", "CSeq: 1", "Transport: RTP/AVP/TCP;unicast;interleaved=0-1"))) //nolint:errcheck
+	c.Write([]byte(formatRequest("SETUP", e.url+clockPath+"/trackID=0", "CSeq: 1",
+		"Transport: RTP/AVP/TCP;unicast;interleaved=0-1"))) //nolint:errcheck
 	a := readResponses(c, 1)[0]
 	_, rest, _ := strings.Cut(a, "Session: ")
 	id, _, _ := strings.Cut(rest, ";")
@@ -498,13 +518,15 @@ func TestStatusListsViewers(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
 	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
-	w, err := rtspclient.Open(context.Background(), rtspclient.Options{URL: e.url + clockPath, UserAgent: "a very special player"})
+	w, err := rtspclient.Open(context.Background(),
+		rtspclient.Options{URL: e.url + clockPath, UserAgent: "a very special player"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer w.Close()
 	st := e.feedStatus(clockPath)
-	if st.State != "up" || st.Tracks != "H264, mpeg4-generic" || st.Watching != 1 || st.Viewers[0].UserAgent != "a very special player" {
+	if st.State != "up" || st.Tracks != "H264, mpeg4-generic" || st.Watching != 1 ||
+		st.Viewers[0].UserAgent != "a very special player" {
 		t.Errorf("status %+v", st)
 	}
 }

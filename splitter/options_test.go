@@ -53,8 +53,10 @@ func TestValidate(t *testing.T) {
 	f("-splitter.hls-part", "3s")
 	f("-splitter.hls-window", "-1s")
 
-	_, err := buildFromFlags(t, "-splitter.linger=-1s", "-splitter.wait=-1s", "-splitter.lag=0", "-splitter.timeout=1ms", "-splitter.transport=")
-	checkErrorContains(t, err, "-splitter.linger", "-splitter.wait", "-splitter.lag", "-splitter.timeout", "-splitter.transport")
+	_, err := buildFromFlags(t, "-splitter.linger=-1s", "-splitter.wait=-1s", "-splitter.lag=0",
+		"-splitter.timeout=1ms", "-splitter.transport=")
+	checkErrorContains(t, err, "-splitter.linger", "-splitter.wait", "-splitter.lag", "-splitter.timeout",
+		"-splitter.transport")
 	_, err = buildFromFlags(t, "-splitter.udp", "127.0.0.1:20001")
 	checkErrorContains(t, err, "-splitter.udp", "even")
 }
@@ -64,7 +66,8 @@ func TestFlags(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := Options{Wait: 30 * time.Second, Lag: 5 * time.Second, Start: "instant", Past: 512 << 20, Timeout: 5 * time.Second, Transport: "auto", Index: "on", MulticastTTL: 1,
+	want := Options{Wait: 30 * time.Second, Lag: 5 * time.Second, Start: "instant", Past: 512 << 20,
+		Timeout: 5 * time.Second, Transport: "auto", Index: "on", MulticastTTL: 1,
 		Part: 300 * time.Millisecond, Window: 14 * time.Second, Decoder: "ffmpeg"}
 	if got := m.(*Splitter).opt; got != want {
 		t.Errorf("options %+v, want %+v", got, want)

@@ -36,21 +36,32 @@ func TestMisbehavingOrigins(t *testing.T) {
 		proxytest.WaitFor(t, what+": the feed is removed", func() bool { return e.feedStatus("/cam") == nil })
 	}
 	f("closes the connection", &scriptedOrigin{hangUp: true}, 503)
-	f("speaks SMTP", &scriptedOrigin{greeting: "220 mail.example ESMTP\r\n", override: func(*wire.Request) []byte { return []byte("500 unknown command\r\n") }}, 502)
-	f("responds with HTTP", &scriptedOrigin{override: respondTo("DESCRIBE", "HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n")}, 502)
-	f("responds with garbage", &scriptedOrigin{override: respondTo("DESCRIBE", strings.Repeat("\x00\xff\x01 \r\n", 20000))}, 502)
+	f("speaks SMTP", &scriptedOrigin{
+		greeting: "220 mail.example ESMTP\r\n", override: func(*wire.Request) []byte {
+			return []byte("500 unknown command\r\n")
+		},
+	}, 502)
+	f("responds with HTTP",
+		&scriptedOrigin{override: respondTo("DESCRIBE", "HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n")}, 502)
+	f("responds with garbage",
+		&scriptedOrigin{override: respondTo("DESCRIBE", strings.Repeat("\x00\xff\x01 \r\n", 20000))}, 502)
 	f("ignores DESCRIBE", &scriptedOrigin{override: respondTo("DESCRIBE", "\r\n")}, 504)
-	f("truncates its response", &scriptedOrigin{override: respondTo("DESCRIBE", "RTSP/1.0 200 OK\r\nCSeq: CSEQ\r\nContent-Length: 500\r\n\r\nv=0")}, 504)
+	f("truncates its response", &scriptedOrigin{override: respondTo("DESCRIBE",
+		"RTSP/1.0 200 OK\r\nCSeq: CSEQ\r\nContent-Length: 500\r\n\r\nv=0")}, 504)
 	f("sends garbage as SDP", &scriptedOrigin{sdp: strings.Repeat("\x00\xff=", 500)}, 502)
 	f("sends SDP without tracks", &scriptedOrigin{sdp: "v=0\r\no=- 0 0 IN IP4 127.0.0.1\r\ns=-\r\nt=0 0\r\n"}, 502)
-	f("sends an empty SDP", &scriptedOrigin{override: respondTo("DESCRIBE", "RTSP/1.0 200 OK\r\nCSeq: CSEQ\r\nContent-Type: application/sdp\r\n\r\n")}, 502)
+	f("sends an empty SDP", &scriptedOrigin{override: respondTo("DESCRIBE",
+		"RTSP/1.0 200 OK\r\nCSeq: CSEQ\r\nContent-Type: application/sdp\r\n\r\n")}, 502)
 	f("sends a truncated m= line", &scriptedOrigin{sdp: "v=0\r\nm=audio\r\n"}, 502)
 	f("lists too many tracks", &scriptedOrigin{sdp: videoSDP + strings.Repeat("m=audio 0 RTP/AVP 0\r\n", 100)}, 502)
 	f("uses an invalid payload type", &scriptedOrigin{sdp: strings.ReplaceAll(videoSDP, "96", "960")}, 502)
-	f("sends HTML as SDP", &scriptedOrigin{override: respondTo("DESCRIBE", "RTSP/1.0 200 OK\r\nCSeq: CSEQ\r\nContent-Type: text/html\r\nContent-Length: 4\r\n\r\n<p/>")}, 502)
+	f("sends HTML as SDP", &scriptedOrigin{override: respondTo("DESCRIBE",
+		"RTSP/1.0 200 OK\r\nCSeq: CSEQ\r\nContent-Type: text/html\r\nContent-Length: 4\r\n\r\n<p/>")}, 502)
 	f("fails SETUP", &scriptedOrigin{override: respondTo("SETUP", "RTSP/1.0 500 Oops\r\nCSeq: CSEQ\r\n\r\n")}, 502)
-	f("omits Transport", &scriptedOrigin{override: respondTo("SETUP", "RTSP/1.0 200 OK\r\nCSeq: CSEQ\r\nSession: 1\r\n\r\n")}, 502)
-	f("chooses another transport", &scriptedOrigin{override: respondTo("SETUP", "RTSP/1.0 200 OK\r\nCSeq: CSEQ\r\nSession: 1\r\nTransport: RTP/AVP;unicast;server_port=1-2\r\n\r\n")}, 502)
+	f("omits Transport",
+		&scriptedOrigin{override: respondTo("SETUP", "RTSP/1.0 200 OK\r\nCSeq: CSEQ\r\nSession: 1\r\n\r\n")}, 502)
+	f("chooses another transport", &scriptedOrigin{override: respondTo("SETUP",
+		"RTSP/1.0 200 OK\r\nCSeq: CSEQ\r\nSession: 1\r\nTransport: RTP/AVP;unicast;server_port=1-2\r\n\r\n")}, 502)
 	f("ignores PLAY", &scriptedOrigin{override: respondTo("PLAY", "\r\n")}, 504)
 	f("refuses PLAY", &scriptedOrigin{override: respondTo("PLAY", "RTSP/1.0 455 Not Now\r\nCSeq: CSEQ\r\n\r\n")}, 502)
 }
@@ -110,7 +121,8 @@ func TestLargePackets(t *testing.T) {
 		break
 	}
 	// 1472 bytes is the largest size that UDP allows.
-	l = (&scriptedOrigin{play: writeAt25Hz(func(n uint16) []byte { return interleavedRTP(0, 96, n, large[:1472-12]) })}).start(t)
+	l = (&scriptedOrigin{play: writeAt25Hz(
+		func(n uint16) []byte { return interleavedRTP(0, 96, n, large[:1472-12]) })}).start(t)
 	e = startEdge(t, edgeOptions(), newBalancer(t, l.url))
 	waitPackets(t, 0, 5, edgetest.Watch(t, e.url+"/cam", "udp"))
 }

@@ -53,7 +53,7 @@ func (s buggyStream) Run(context.Context, live.Sink) error {
 	return io.EOF
 }
 
-// watchedEdge runs an edge for RTSP and HTTP that logs to log.
+// startEdgeWithLog runs an edge for RTSP and HTTP that logs to log.
 func startEdgeWithLog(t *testing.T, log *zap.Logger, up proxy.Upstream, gate proxy.Admitter) *edge {
 	o := edgeOptions()
 	o.Wait = 0

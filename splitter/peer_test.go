@@ -38,15 +38,19 @@ func TestDeadSourceIsNotBlamedOnPeer(t *testing.T) {
 func TestEdgeServesPeersAfterFailover(t *testing.T) {
 	t.Parallel()
 	// the first stands in for a peer
-	dies, origin := edgetest.Origin(t, origintest.Options{}), edgetest.Origin(t, origintest.Options{})
-	u, err := url.Parse(dies.URL())
+	peer, origin := edgetest.Origin(t, origintest.Options{}), edgetest.Origin(t, origintest.Options{})
+	u, err := url.Parse(peer.URL())
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := startPeer(t, edgeOptions(), &peerUpstream{Upstream: newBalancer(t, origin.URL()), addr: u.Host}, remoteOwner{proxy.Alone})
+	b := startPeer(t, edgeOptions(), &peerUpstream{Upstream: newBalancer(t, origin.URL()), addr: u.Host},
+		remoteOwner{proxy.Alone})
 	waitPackets(t, 0, 20, edgetest.Watch(t, b.url+clockPath, "tcp"))
-	dies.Die()
-	proxytest.WaitFor(t, "a pull from the origin", func() bool { f := b.feedStatus(clockPath); return f.Pulls == 2 && f.State == "up" })
+	peer.Die()
+	proxytest.WaitFor(t, "a pull from the origin", func() bool {
+		f := b.feedStatus(clockPath)
+		return f.Pulls == 2 && f.State == "up"
+	})
 	proxytest.Dial(t, b.url+clockPath).Request(200, "DESCRIBE", "", "Weir-Peer", edgetest.PeerToken)
 	if n := origin.Counts().Pulls; n != 1 {
 		t.Errorf("%d pulls, want 1", n)
@@ -62,7 +66,8 @@ func TestPeerChainIsRefusedAtOnce(t *testing.T) {
 	}
 	defer silentServer.Close()
 	origin := edgetest.Origin(t, origintest.Options{})
-	b := startPeer(t, edgeOptions(), &peerUpstream{Upstream: newBalancer(t, origin.URL()), addr: silentServer.Addr().String()}, remoteOwner{proxy.Alone})
+	b := startPeer(t, edgeOptions(), &peerUpstream{Upstream: newBalancer(t, origin.URL()),
+		addr: silentServer.Addr().String()}, remoteOwner{proxy.Alone})
 	waiting := make(chan error, 1)
 	go func() {
 		w, err := edgetest.Open(rtspclient.Options{URL: b.url + clockPath})
@@ -75,15 +80,17 @@ func TestPeerChainIsRefusedAtOnce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	asks, err := net.Dial("tcp", b.rtspAddr())
+	conn, err := net.Dial("tcp", b.rtspAddr())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer asks.Close()
-	asks.SetDeadline(time.Now().Add(proxytest.Timeout))                                                                           //nolint:errcheck // the read reports it
-	asks.Write([]byte("DESCRIBE " + b.url + clockPath + " RTSP/1.0\r\nCSeq: 1\r\nWeir-Peer: " + edgetest.PeerToken + "\r\n\r\n")) //nolint:errcheck
+	defer conn.Close()
+	conn.SetDeadline(time.Now().Add(
+		proxytest.Timeout)) //nolint:errcheck // the read reports it
+	conn.Write([]byte("DESCRIBE " + b.url + clockPath + " RTSP/1.0\r\nCSeq: 1\r\nWeir-Peer: " + edgetest.PeerToken +
+		"\r\n\r\n")) //nolint:errcheck
 	got := make([]byte, 100)
-	n, err := asks.Read(got)
+	n, err := conn.Read(got)
 	if !strings.HasPrefix(string(got[:n]), "RTSP/1.0 503 Second Hand\r\n") {
 		t.Errorf("%q, %v", got[:n], err)
 	}

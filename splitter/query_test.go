@@ -20,15 +20,17 @@ func TestQuerySelectsStream(t *testing.T) {
 	o := edgeOptions()
 	o.Ignore = "token"
 	e := startEdge(t, o, newBalancer(t, origin.URL()))
-	ask := func(query string) int {
+	describeAndSetUp := func(query string) int {
 		c := dialRaw(t, e)
 		if code := c.roundTrip("DESCRIBE", e.url+clockPath+query).Code; code != 200 {
 			return code
 		}
 		return c.roundTrip("SETUP", e.url+clockPath+"/trackID=0", overTCP).Code // like Content-Base, without the query
 	}
-	for _, query := range []string{"?channel=1", "?channel=2&token=a", "?token=b&channel=2", "?channel=2", "?token=c", ""} {
-		if code := ask(query); code != 200 {
+	for _, query := range []string{
+		"?channel=1", "?channel=2&token=a", "?token=b&channel=2", "?channel=2", "?token=c", "",
+	} {
+		if code := describeAndSetUp(query); code != 200 {
 			t.Errorf("query %q: status %d", query, code)
 		}
 	}
@@ -43,11 +45,11 @@ func TestQuerySelectsStream(t *testing.T) {
 		t.Errorf("feeds %q, want %q", got, want)
 	}
 	for n := 3; n <= 8; n++ {
-		if code := ask(fmt.Sprint("?channel=", n)); code != 200 {
+		if code := describeAndSetUp(fmt.Sprint("?channel=", n)); code != 200 {
 			t.Errorf("channel %d: status %d", n, code)
 		}
 	}
-	if code := ask("?channel=9"); code != 453 {
+	if code := describeAndSetUp("?channel=9"); code != 453 {
 		t.Errorf("the ninth query of one path: status %d, want 453", code)
 	}
 }
@@ -75,7 +77,9 @@ func TestQueryIsPassedToPeer(t *testing.T) {
 	origin := edgetest.Origin(t, origintest.Options{})
 	a := startPeer(t, edgeOptions(), newBalancer(t, origin.URL()), proxy.Alone)
 	o := edgeOptions()
-	b := startEdge(t, o, &peerUpstream{Upstream: newBalancer(t, origin.URL()), addr: strings.TrimPrefix(a.url, "rtsp://")})
+	b := startEdge(t, o, &peerUpstream{
+		Upstream: newBalancer(t, origin.URL()), addr: strings.TrimPrefix(a.url, "rtsp://"),
+	})
 	c := dialRaw(t, b)
 	if code := c.roundTrip("DESCRIBE", b.url+clockPath+"?channel=2").Code; code != 200 {
 		t.Fatalf("status %d, want 200", code)
@@ -88,7 +92,9 @@ func TestQueryIsPassedToPeer(t *testing.T) {
 	}
 	o.Ignore = "*" // like an older version, which ignores queries
 	old := startPeer(t, o, newBalancer(t, origin.URL()), proxy.Alone)
-	d := startEdge(t, edgeOptions(), &peerUpstream{Upstream: newBalancer(t, origin.URL()), addr: strings.TrimPrefix(old.url, "rtsp://")})
+	d := startEdge(t, edgeOptions(), &peerUpstream{
+		Upstream: newBalancer(t, origin.URL()), addr: strings.TrimPrefix(old.url, "rtsp://"),
+	})
 	if code := dialRaw(t, d).roundTrip("DESCRIBE", d.url+clockPath+"?channel=3").Code; code != 200 {
 		t.Fatalf("status %d, want 200", code)
 	}

@@ -54,13 +54,17 @@ func TestRecordingCostsOneConnection(t *testing.T) {
 func TestRecordingIsPulledOnce(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
-	library, err := vod.New(vod.Options{Titles: []string{"/cinema/*=" + origin.URL() + "/vod/*"}}, &proxytest.Upstream{}, proxytest.Logger(t))
+	library, err := vod.New(vod.Options{Titles: []string{"/library/*=" + origin.URL() + "/vod/*"}},
+		&proxytest.Upstream{}, proxytest.Logger(t))
 	proxytest.Must(t, err)
-	s, err := splitter.New(edgeOptions(), proxy.Env{Next: proxy.Refuse, Upstream: library, Gate: proxy.Open, Peers: proxy.Alone, Log: proxytest.Logger(t), Metrics: prometheus.NewRegistry()})
+	s, err := splitter.New(edgeOptions(), proxy.Env{
+		Next: proxy.Refuse, Upstream: library, Gate: proxy.Open, Peers: proxy.Alone, Log: proxytest.Logger(t),
+		Metrics: prometheus.NewRegistry(),
+	})
 	proxytest.Must(t, err)
 	proxytest.Background(t, s.Run)
 	f, _ := edgetest.Front(t, front.Options{}, s, proxy.Open)
-	url := "rtsp://" + f.RTSPAddr().String() + "/cinema/clip"
+	url := "rtsp://" + f.RTSPAddr().String() + "/library/clip"
 	start := time.Now()
 	for range 3 {
 		for _, transport := range []string{"tcp", "udp"} {

@@ -86,11 +86,13 @@ func randomTarget(r *rand.Rand) string {
 	pick := func(from ...string) string { return from[r.IntN(len(from))] }
 	target := pick("/cam/sub", "/cam/sub", "/cam", "/sdp/cam/sub", "//cam/./sub", "/cam%2fsub", "/%63am/sub2", "")
 	for range r.IntN(3) {
-		target += "/" + pick("sub", "x", ".", "..", "...", "%2e", "%2e%2e", ".%2E", "..;a", "%c0%ae%c0%ae", "", "%252e%252e",
+		target += "/" + pick("sub", "x", ".", "..", "...", "%2e", "%2e%2e", ".%2E", "..;a", "%c0%ae%c0%ae",
+			"", "%252e%252e",
 			"a.ts", "live.mp4")
 	}
-	return "/" + strings.TrimPrefix(target+pick("", "/", ".ts", ".aac", ".mp3", "%2ets", ".ts/", ".ts.ts", ".sdp", "/live.mp4",
-		"/index.m3u8", "/plain.m3u8", "/manifest.mpd", "/weir_0_seg1.m4s", "/snapshot.jpg", "/title.txt"), "/")
+	return "/" +
+		strings.TrimPrefix(target+pick("", "/", ".ts", ".aac", ".mp3", "%2ets", ".ts/", ".ts.ts", ".sdp", "/live.mp4",
+			"/index.m3u8", "/plain.m3u8", "/manifest.mpd", "/weir_0_seg1.m4s", "/snapshot.jpg", "/title.txt"), "/")
 }
 
 // Whatever the URL, only streams that were authorized are pulled, and only files below the grant are fetched.
@@ -119,7 +121,8 @@ func TestAuthorizedStreamIsServedStream(t *testing.T) {
 		rec.fileMode.mu.Lock()
 		defer rec.fileMode.mu.Unlock()
 		if !slices.Contains(rec.streams, granted) || len(rec.requested) == 0 {
-			t.Errorf("%d pulls and %d file requests do not include the granted stream", len(rec.streams), len(rec.requested))
+			t.Errorf("%d pulls and %d file requests do not include the granted stream", len(rec.streams),
+				len(rec.requested))
 		}
 		for _, stream := range rec.streams {
 			if !isAuthorized(stream) || !proxy.IsCleanPath(stream) {
@@ -202,7 +205,8 @@ func TestPullsWithoutSlotAreLimited(t *testing.T) {
 	for i := range requests {
 		go func() {
 			w := httptest.NewRecorder()
-			e.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, fmt.Sprintf("/cam%d/live.mp4", i), nil))
+			e.ServeHTTP(w,
+				httptest.NewRequestWithContext(t.Context(), http.MethodGet, fmt.Sprintf("/cam%d/live.mp4", i), nil))
 			codes <- w.Code
 		}()
 	}

@@ -100,7 +100,8 @@ func checkByes(t testing.TB, ws []*edgetest.Watcher, names map[string]int) {
 // receiverReport returns a compound RTCP packet with one report block for ssrc.
 func receiverReport(ssrc uint32, loss uint8, lsr uint32) []byte {
 	b, _ := rtcp.Marshal([]rtcp.Packet{&rtcp.ReceiverReport{SSRC: 5, Reports: []rtcp.ReceptionReport{
-		{SSRC: ssrc, FractionLost: loss, TotalLost: 77, Jitter: 450, LastSenderReport: lsr}}}, rtcp.NewCNAMESourceDescription(5, "x")})
+		{SSRC: ssrc, FractionLost: loss, TotalLost: 77, Jitter: 450, LastSenderReport: lsr}}},
+		rtcp.NewCNAMESourceDescription(5, "x")})
 	return b
 }
 
@@ -125,7 +126,8 @@ func TestReceiverReportsInStatus(t *testing.T) {
 		t.Helper()
 		proxytest.WaitFor(t, transport+": reception in the status", func() bool { return status(transport) != nil })
 		r := status(transport)
-		if r.LossRatio != 0.125 || r.Lost != 77 || r.JitterS != 0.005 || r.RoundTripS <= 0 || r.RoundTripS > proxytest.Timeout.Seconds() {
+		if r.LossRatio != 0.125 || r.Lost != 77 || r.JitterS != 0.005 || r.RoundTripS <= 0 ||
+			r.RoundTripS > proxytest.Timeout.Seconds() {
 			t.Errorf("%s: %+v", transport, *r)
 		}
 	}
@@ -222,7 +224,8 @@ func checkTrackSync(t testing.TB, w, order *edgetest.Watcher) {
 	at := map[uint32]func(ts uint32) time.Time{}
 	for _, r := range w.Reports() {
 		if r[1] == 200 {
-			ssrc, ntp, ref := binary.BigEndian.Uint32(r[4:]), rtp.FromNTP(binary.BigEndian.Uint64(r[8:])), binary.BigEndian.Uint32(r[16:])
+			ssrc, ntp, ref := binary.BigEndian.Uint32(r[4:]), rtp.FromNTP(binary.BigEndian.Uint64(r[8:])),
+				binary.BigEndian.Uint32(r[16:])
 			at[ssrc] = func(ts uint32) time.Time {
 				return ntp.Add(time.Duration(float64(int32(ts-ref)) / rate[ssrc] * 1e9))
 			}
@@ -232,11 +235,11 @@ func checkTrackSync(t testing.TB, w, order *edgetest.Watcher) {
 		t.Fatalf("sender reports of %d tracks, want both", len(at))
 	}
 	// The tolerance is wide because either packet may have been delayed. Package flow tests the exact mapping.
-	frames, sound := at[v.SSRC](v.Stamp), at[a.SSRC](a.Stamp)
-	if d := frames.Sub(sound); d.Abs() > time.Second {
+	videoTime, audioTime := at[v.SSRC](v.Stamp), at[a.SSRC](a.Stamp)
+	if d := videoTime.Sub(audioTime); d.Abs() > time.Second {
 		t.Errorf("the sender reports put the tracks %v apart", d)
 	}
-	if d := time.Since(frames); d.Abs() > proxytest.Timeout {
+	if d := time.Since(videoTime); d.Abs() > proxytest.Timeout {
 		t.Errorf("the sender reports are %v off the wall clock", d)
 	}
 }

@@ -27,7 +27,8 @@ func digestHeader(challenge, method, uri string) string {
 	nonce := regexp.MustCompile(`nonce="([^"]*)"`).FindStringSubmatch(challenge)[1]
 	ha2 := fmt.Sprintf("%x", md5.Sum([]byte(method+":"+uri)))
 	response := fmt.Sprintf("%x", md5.Sum([]byte(userHA1+":"+nonce+":"+ha2)))
-	return fmt.Sprintf(`Authorization: Digest username="ann", realm="weir", nonce="%s", uri="%s", response="%s"`, nonce, uri, response)
+	return fmt.Sprintf(`Authorization: Digest username="ann", realm="weir", nonce="%s", uri="%s", response="%s"`,
+		nonce, uri, response)
 }
 
 // Players differ in the URI that they put in a digest. Each variant is accepted on the connection that was challenged.
@@ -61,19 +62,22 @@ func TestDigestURIVariants(t *testing.T) {
 		if res.Code != 200 {
 			t.Fatalf("%s: SETUP: status %d", what, res.Code)
 		}
-		if res := c.roundTrip("PLAY", url+"/", sessionHeader(res), digestHeader(challenge, "PLAY", play)); res.Code != 200 {
+		if res := c.roundTrip("PLAY", url+"/", sessionHeader(res),
+			digestHeader(challenge, "PLAY", play)); res.Code != 200 {
 			t.Errorf("%s: PLAY: status %d", what, res.Code)
 		}
 	}
 	f("ffmpeg", url, url+"/trackID=0", url+"/")
 	f("VLC", url, url+"/", url+"/")
 	f("relative URIs", clockPath, clockPath+"/trackID=0", clockPath+"/")
-	f("another host name", "rtsp://cameras.example"+clockPath, "rtsp://cameras.example"+clockPath+"/trackID=0", "rtsp://cameras.example"+clockPath)
+	f("another host name", "rtsp://cameras.example"+clockPath, "rtsp://cameras.example"+clockPath+"/trackID=0",
+		"rtsp://cameras.example"+clockPath)
 
 	// SETUP may be the first request of a connection.
 	c := dialRaw(t, e)
 	challenge := c.digestChallenge(t, "SETUP", url+"/trackID=0")
-	if res := c.roundTrip("SETUP", url+"/trackID=0", overTCP, digestHeader(challenge, "SETUP", url+"/")); res.Code != 200 {
+	if res := c.roundTrip("SETUP", url+"/trackID=0", overTCP,
+		digestHeader(challenge, "SETUP", url+"/")); res.Code != 200 {
 		t.Errorf("SETUP as the first request: status %d", res.Code)
 	}
 	// An unknown nonce gets a new challenge, whose nonce is accepted.
@@ -87,10 +91,12 @@ func TestDigestURIVariants(t *testing.T) {
 		t.Errorf("retry with the new nonce: status %d", res.Code)
 	}
 	// Credentials for one path do not cover another on the same connection.
-	if res := c.roundTrip("DESCRIBE", e.url+"/live/radio"); res.Code != 401 || res.Header.Get("WWW-Authenticate") == "" {
+	if res := c.roundTrip("DESCRIBE", e.url+"/live/radio"); res.Code != 401 ||
+		res.Header.Get("WWW-Authenticate") == "" {
 		t.Errorf("another path without credentials: %q", res.Raw)
 	}
-	if res := c.roundTrip("DESCRIBE", e.url+"/live/radio", digestHeader(challenge, "DESCRIBE", e.url+"/live/radio")); res.Code != 200 {
+	if res := c.roundTrip("DESCRIBE", e.url+"/live/radio",
+		digestHeader(challenge, "DESCRIBE", e.url+"/live/radio")); res.Code != 200 {
 		t.Errorf("another path with credentials: status %d", res.Code)
 	}
 	if res := c.roundTrip("DESCRIBE", e.url+"/live/video", digestHeader(challenge, "DESCRIBE", url)); res.Code != 401 {

@@ -44,8 +44,10 @@ func TestInvalidRequests(t *testing.T) {
 	for _, method := range []string{"PLAY", "PAUSE", "TEARDOWN"} {
 		f(method+" without a session", c, 454, method, url)
 	}
-	for _, method := range []string{"OPTIONS", "DESCRIBE", "SETUP", "PLAY", "PAUSE", "TEARDOWN", "GET_PARAMETER", "SET_PARAMETER"} {
-		f(method+" of nobody's session", c, 454, method, track, "Session: 1234", overTCP)
+	for _, method := range []string{
+		"OPTIONS", "DESCRIBE", "SETUP", "PLAY", "PAUSE", "TEARDOWN", "GET_PARAMETER", "SET_PARAMETER",
+	} {
+		f(method+" of an unknown session", c, 454, method, track, "Session: 1234", overTCP)
 	}
 	f("keepalive", c, 200, "GET_PARAMETER", url)
 	f("two Session headers", c, 400, "PLAY", url, "Session: 1", "Session: 2")
@@ -67,26 +69,32 @@ func TestInvalidRequests(t *testing.T) {
 	f("unknown transport", c, 461, "SETUP", track, "Transport: nonsense")
 	f("mode=record", c, 461, "SETUP", track, overTCP+";mode=record")
 
-	for _, channels := range []string{"3-9", "0-0", "1-0", "255-256", "255", "256-257", "-1-0", "0-", "a-b", "0-1-2", "", "99999999999999999999-1"} {
+	for _, channels := range []string{
+		"3-9", "0-0", "1-0", "255-256", "255", "256-257", "-1-0", "0-", "a-b", "0-1-2", "", "99999999999999999999-1",
+	} {
 		f("channels "+channels, dialRaw(t, e), 400, "SETUP", track, tcp(channels))
 	}
 	f("odd first channel", dialRaw(t, e), 200, "SETUP", track, tcp("253-254"))
 	f("highest channels", dialRaw(t, e), 200, "SETUP", track, tcp("254-255"))
 	f("one channel", dialRaw(t, e), 200, "SETUP", track, tcp("4"))
-	for _, p := range []string{"0-1", "80-81", "1023-1024", "65535-65536", "65535", "70000-70001", "5000-5000", "5000-80", "x", "", "2147483647"} {
+	for _, p := range []string{
+		"0-1", "80-81", "1023-1024", "65535-65536", "65535", "70000-70001", "5000-5000", "5000-80", "x",
+		"", "2147483647",
+	} {
 		f("ports "+p, dialRaw(t, e), 400, "SETUP", track, ports(p))
 	}
 	f("no ports", dialRaw(t, e), 400, "SETUP", track, "Transport: RTP/AVP;unicast")
 	f("odd first port", dialRaw(t, e), 200, "SETUP", track, ports("21005-21006"))
 	f("one port", dialRaw(t, e), 200, "SETUP", track, ports("21008"))
 	f("multicast first", dialRaw(t, e), 200, "SETUP", track, overMulticast+",RTP/AVP;unicast;client_port=21000-21001")
-	f("unknown transports first", dialRaw(t, e), 200, "SETUP", track, "Transport: RTP/AVPF;unicast;client_port=x, RAW/RAW/UDP ,RTP/AVP/TCP;interleaved=2-3")
+	f("unknown transports first", dialRaw(t, e), 200, "SETUP", track,
+		"Transport: RTP/AVPF;unicast;client_port=x, RAW/RAW/UDP ,RTP/AVP/TCP;interleaved=2-3")
 
 	// Another connection cannot use a TCP session.
 	a, b := dialRaw(t, e), dialRaw(t, e)
 	id := sessionHeader(f("SETUP", a, 200, "SETUP", track, overTCP))
 	for _, method := range []string{"SETUP", "PLAY", "PAUSE", "TEARDOWN", "OPTIONS", "GET_PARAMETER"} {
-		f(method+" of another's session", b, 454, method, track, tcp("2-3"), id)
+		f(method+" of another connection's session", b, 454, method, track, tcp("2-3"), id)
 	}
 	// A session cannot mix transports, or set up a track or a channel twice.
 	second := url + "/trackID=1"
@@ -105,7 +113,7 @@ func TestInvalidRequests(t *testing.T) {
 	f("PAUSE", a, 200, "PAUSE", url+"/", id)
 	f("TEARDOWN", a, 200, "TEARDOWN", url, id)
 	f("PLAY after TEARDOWN", a, 454, "PLAY", url, id)
-	id = sessionHeader(f("SETUP after it", a, 200, "SETUP", second, overTCP))
+	id = sessionHeader(f("SETUP after TEARDOWN", a, 200, "SETUP", second, overTCP))
 	f("PLAY of the only track", a, 200, "PLAY", second, id)
 
 	waitPackets(t, 0, 5, edgetest.Watch(t, url, "tcp"))
@@ -118,7 +126,8 @@ func TestTrackBeforeToken(t *testing.T) {
 	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
 	waitPackets(t, 0, 30, edgetest.Watch(t, e.url+clockPath, "tcp"))
 	a := dialRaw(t, e)
-	id := sessionHeader(a.roundTrip("SETUP", e.url+clockPath+"/trackID=1?token=x", "Transport: RTP/AVP/TCP;unicast;interleaved=6-7"))
+	id := sessionHeader(a.roundTrip("SETUP", e.url+clockPath+"/trackID=1?token=x",
+		"Transport: RTP/AVP/TCP;unicast;interleaved=6-7"))
 	if res := a.roundTrip("PLAY", e.url+clockPath, id); res.Code != 200 {
 		t.Fatalf("PLAY: status %d, want 200", res.Code)
 	}
@@ -156,11 +165,13 @@ func sendRandomRequests(t testing.TB, e *edge, rng *rand.Rand, mu *sync.Mutex, i
 			id := (*ids)[rng.IntN(len(*ids))]
 			mu.Unlock()
 			url := e.url + pick(clockPath, clockPath, "/live/radio", "/vod/clip", "/nothing")
-			method := pick("DESCRIBE", "SETUP", "SETUP", "PLAY", "PLAY", "PAUSE", "TEARDOWN", "OPTIONS", "GET_PARAMETER", "ANNOUNCE", "XPLAY")
+			method := pick("DESCRIBE", "SETUP", "SETUP", "PLAY", "PLAY", "PAUSE", "TEARDOWN", "OPTIONS",
+				"GET_PARAMETER", "ANNOUNCE", "XPLAY")
 			if method == "SETUP" {
 				url += pick("/trackID=0", "/trackID=1", "/trackID=7", "", "?a/trackID=0", "/trackID=1/")
 			}
-			header := []string{pick(overTCP, overTCP, overUDP(22000+2*rng.IntN(50)), overMulticast, "Transport: nonsense")}
+			header := []string{pick(overTCP, overTCP, overUDP(22000+2*rng.IntN(50)), overMulticast,
+				"Transport: nonsense")}
 			if rng.IntN(2) == 0 {
 				header = append(header, id)
 			}
@@ -220,7 +231,8 @@ func TestMalformedInputClosesOneConnection(t *testing.T) {
 	f("oversized header", "OPTIONS * RTSP/1.0\r\nX: "+strings.Repeat("y", 100<<10), 400)
 	f("oversized request line", strings.Repeat("y", 100<<10), 400)
 	f("too many blank lines", strings.Repeat("\r\n", 100<<10), 400)
-	f("two Content-Length headers", "OPTIONS * RTSP/1.0\r\nCSeq: 1\r\nContent-Length: 0\r\nContent-Length: 4\r\n\r\n", 400)
+	f("two Content-Length headers", "OPTIONS * RTSP/1.0\r\nCSeq: 1\r\nContent-Length: 0\r\nContent-Length: 4\r\n\r\n",
+		400)
 	f("negative Content-Length", "OPTIONS * RTSP/1.0\r\nCSeq: 1\r\nContent-Length: -4\r\n\r\n", 400)
 	f("oversized body", "OPTIONS * RTSP/1.0\r\nCSeq: 1\r\nContent-Length: 999999999\r\n\r\n", 400)
 	f("truncated request", "OPTIONS * RTSP/1.0\r\nCSe", 0)
@@ -258,8 +270,9 @@ func TestPathTraversalIsRefused(t *testing.T) {
 	origin := edgetest.Origin(t, origintest.Options{})
 	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
 	waitPackets(t, 0, 1, edgetest.Watch(t, e.url+clockPath, "tcp"))
-	asked := origin.Counts().Requests["DESCRIBE"]
-	for _, path := range []string{"/live/../vod/clip", "/..", "/live/%2e%2e/clock", "/live/.%2E/clock", "/live%2fclock", "/live%2Fclock", `/live\clock`, "/live%5cclock",
+	before := origin.Counts().Requests["DESCRIBE"]
+	for _, path := range []string{"/live/../vod/clip", "/..", "/live/%2e%2e/clock", "/live/.%2E/clock",
+		"/live%2fclock", "/live%2Fclock", `/live\clock`, "/live%5cclock",
 		"/live/clock%00", "/live/clock%0a", "/%zz", "/live/clock/trackID=0/.."} {
 		for _, method := range []string{"DESCRIBE", "SETUP", "PLAY"} {
 			first, c := dialRaw(t, e), dialRaw(t, e)
@@ -274,8 +287,8 @@ func TestPathTraversalIsRefused(t *testing.T) {
 			}
 		}
 	}
-	if n := origin.Counts().Requests["DESCRIBE"]; n != asked {
-		t.Errorf("%d requests reached the origin", n-asked)
+	if n := origin.Counts().Requests["DESCRIBE"]; n != before {
+		t.Errorf("%d requests reached the origin", n-before)
 	}
 	for _, path := range []string{"//live//clock", "/live/./clock", "/live/clock///", "/%6cive/clock"} {
 		if res := dialRaw(t, e).roundTrip("DESCRIBE", e.url+path); res.Code != 200 {

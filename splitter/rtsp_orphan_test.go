@@ -17,12 +17,12 @@ func TestOrphanedSessionTimesOut(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
 	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
-	stays := edgetest.Watch(t, e.url+clockPath, "udp")
+	healthy := edgetest.Watch(t, e.url+clockPath, "udp")
 	e.SetOrphanTimeout(300 * time.Millisecond)
 	rtcp, _ := orphanSession(t, e)
 	defer rtcp.Close()
 	proxytest.WaitFor(t, "one viewer is left", func() bool { return len(e.feedStatus(clockPath).Viewers) == 1 })
-	waitPackets(t, 0, 10, stays)
+	waitPackets(t, 0, 10, healthy)
 }
 
 // A UDP session that the client continues on a second connection lasts while that is open, even without RTCP, and times

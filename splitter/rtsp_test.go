@@ -27,11 +27,13 @@ func TestPlayIgnoresRangeScaleAndSpeed(t *testing.T) {
 		c := dialRaw(t, e)
 		id := sessionHeader(c.roundTrip("SETUP", e.url+clockPath+"/trackID=0", overTCP))
 		res := c.roundTrip("PLAY", e.url+clockPath+"/", append(headers, id)...)
-		got := fmt.Sprintf("%d %s %s %s", res.Code, res.Header.Get("Range"), res.Header.Get("Scale"), res.Header.Get("Speed"))
+		got := fmt.Sprintf("%d %s %s %s", res.Code, res.Header.Get("Range"), res.Header.Get("Scale"),
+			res.Header.Get("Speed"))
 		if strings.TrimSpace(got) != want {
 			t.Errorf("PLAY with %q: %q, want %q", headers, got, want)
 		}
-		if info := res.Header.Get("RTP-Info"); !strings.Contains(info, ";seq=") || !strings.Contains(info, ";rtptime=") {
+		if info := res.Header.Get("RTP-Info"); !strings.Contains(info, ";seq=") ||
+			!strings.Contains(info, ";rtptime=") {
 			t.Errorf("PLAY with %q: RTP-Info %q", headers, info)
 		}
 		if frames, _ := countFrames(c.In, 10); frames[0] < 7 { // the rest are RTCP
@@ -39,7 +41,8 @@ func TestPlayIgnoresRangeScaleAndSpeed(t *testing.T) {
 		}
 	}
 	f("200 npt=now-")
-	for _, r := range []string{"npt=0-", "npt=now-", "npt=0.000-", "npt=0.000-0.000", "npt=0.0-7.5", "npt=-5", "npt=12:05:35.3-", "clock=19961108T143720.25Z-", "smpte=10:07:33-",
+	for _, r := range []string{"npt=0-", "npt=now-", "npt=0.000-", "npt=0.000-0.000", "npt=0.0-7.5", "npt=-5",
+		"npt=12:05:35.3-", "clock=19961108T143720.25Z-", "smpte=10:07:33-",
 		"smpte-30-drop=0:10:20-;time=19970123T153600Z", "nonsense", "npt=", "="} {
 		f("200 npt=now-", "Range: "+r)
 	}
@@ -137,8 +140,8 @@ func TestIdleTimeout(t *testing.T) {
 			t.Errorf("closed %v after its last request", d)
 		}
 	}()
-	asks, id := play()
-	asks.roundTrip("PAUSE", short.url+clockPath, id)
+	keeper, id := play()
+	keeper.roundTrip("PAUSE", short.url+clockPath, id)
 	tick := time.NewTicker(idle / 20)
 	defer tick.Stop()
 	for open, start := true, time.Now(); open || time.Since(start) < 3*idle/2; <-tick.C {
@@ -147,7 +150,7 @@ func TestIdleTimeout(t *testing.T) {
 			open = false
 		default:
 		}
-		if res := asks.roundTrip("GET_PARAMETER", short.url+clockPath, id); res.Code != 200 {
+		if res := keeper.roundTrip("GET_PARAMETER", short.url+clockPath, id); res.Code != 200 {
 			t.Fatalf("keepalive of a paused viewer: status %d", res.Code)
 		}
 	}
@@ -200,7 +203,8 @@ func TestAdmissionStatusCodes(t *testing.T) {
 	origin := edgetest.Origin(t, origintest.Options{})
 	f := func(reason proxy.Reason, want int) {
 		t.Helper()
-		e := startEdgeWithGate(t, edgeOptions(), newBalancer(t, origin.URL()), &proxytest.Gate{RefuseAdmit: &proxy.Refusal{Reason: reason, RetryAfter: 3 * time.Second}})
+		e := startEdgeWithGate(t, edgeOptions(), newBalancer(t, origin.URL()),
+			&proxytest.Gate{RefuseAdmit: &proxy.Refusal{Reason: reason, RetryAfter: 3 * time.Second}})
 		c := dialRaw(t, e)
 		res := c.roundTrip("SETUP", e.url+clockPath+"/trackID=0", overTCP)
 		if res.Code != want || res.Header.Get("Retry-After") != "3" || res.Header.Get("Session") != "" {

@@ -19,7 +19,8 @@ func TestSnapshot(t *testing.T) {
 	o := edgeOptions()
 	o.Decoder = "ffmpeg"
 	gate := &proxytest.Gate{}
-	e, url, origin := startHTTPEdge(t, o, &fileMode{content: map[string]string{"/shop/snapshot.jpg": "the shop's"}}, gate)
+	e, url, origin := startHTTPEdge(t, o, &fileMode{content: map[string]string{"/shop/snapshot.jpg": "the shop's"}},
+		gate)
 	e.SetDecoderTimeout(proxytest.Timeout)
 	before := origin.Counts().Connections
 	for _, name := range []string{"/snapshot.jpg", "/snapshot.mp4"} {
@@ -43,19 +44,24 @@ func TestSnapshot(t *testing.T) {
 				return
 			}
 			defer res.Body.Close()
-			if image, err := jpeg.Decode(res.Body); err != nil || image.Bounds().Dx() != 640 || res.Header.Get("Content-Type") != "image/jpeg" {
+			if image, err := jpeg.Decode(res.Body); err != nil || image.Bounds().Dx() != 640 ||
+				res.Header.Get("Content-Type") != "image/jpeg" {
 				t.Errorf("%s: %v", res.Status, err)
 			}
 		})
 	}
 	all.Wait()
-	if got := readBody(t, get(t, url+clockPath+"/snapshot.mp4")); !strings.HasPrefix(got[4:], "ftyp") || bytes.Count([]byte(got), []byte("mdat")) != 1 {
+	if got := readBody(t, get(t, url+clockPath+"/snapshot.mp4")); !strings.HasPrefix(got[4:], "ftyp") ||
+		bytes.Count([]byte(got), []byte("mdat")) != 1 {
 		t.Errorf("%.20q is not an MP4 file with one mdat", got)
 	}
 	if n := e.feedStatus(clockPath).Watching; n != 1 {
 		t.Errorf("%d viewers, want 1: snapshots do not count", n)
 	}
-	proxytest.WaitFor(t, "all slots but one are released", func() bool { c := gate.Count(); return c.Admits == c.Closes+1 })
+	proxytest.WaitFor(t, "all slots but one are released", func() bool {
+		c := gate.Count()
+		return c.Admits == c.Closes+1
+	})
 }
 
 // Without a decoder, snapshot.jpg is a 404 that points to snapshot.mp4.

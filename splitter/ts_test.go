@@ -19,11 +19,13 @@ import (
 func TestTSOverHTTP(t *testing.T) {
 	t.Parallel()
 	gate := &proxytest.Gate{}
-	e, url, origin := startHTTPEdge(t, edgeOptions(), &fileMode{content: map[string]string{"/vod/segment1.ts": "a segment"}}, gate)
+	e, url, origin := startHTTPEdge(t, edgeOptions(),
+		&fileMode{content: map[string]string{"/vod/segment1.ts": "a segment"}}, gate)
 	first, all := readStream(t, url+clockPath+".ts", 200*188)
 	for range 10 {
 		res, b := readStream(t, url+clockPath+".ts", 20*188)
-		if got := res.Header.Get("Content-Type"); got != "video/mp2t" || len(res.TransferEncoding) > 0 || res.ContentLength >= 0 {
+		if got := res.Header.Get("Content-Type"); got != "video/mp2t" || len(res.TransferEncoding) > 0 ||
+			res.ContentLength >= 0 {
 			t.Fatalf("%s, %v, %d bytes", got, res.TransferEncoding, res.ContentLength)
 		}
 		if !bytes.HasPrefix(b, []byte{0x47, 0x40, 0}) || b[188] != 0x47 || b[2*188+5]&0x40 == 0 {

@@ -23,7 +23,8 @@ func startTSOrigin(t testing.TB) (url string, stream []byte) {
 	proxytest.Must(t, err)
 	const piece = 7 * 188
 	at, seq := 0, uint16(0)
-	l := &scriptedOrigin{sdp: "v=0\r\no=- 0 0 IN IP4 127.0.0.1\r\ns=-\r\nt=0 0\r\nm=video 0 RTP/AVP 33\r\na=control:0\r\n",
+	l := &scriptedOrigin{sdp: "v=0\r\no=- 0 0 IN IP4 127.0.0.1\r\ns=-\r\nt=0 0\r\nm=video 0 RTP/AVP 33\r\n" +
+		"a=control:0\r\n",
 		play: func(c net.Conn) {
 			writeAt25Hz(func(uint16) (b []byte) {
 				for range 1 + len(stream)/piece/200 {
@@ -45,7 +46,9 @@ func TestTSFeedIsDemuxedOnDemand(t *testing.T) {
 	url, stream := startTSOrigin(t)
 	o := edgeOptions()
 	o.Linger = time.Millisecond
-	e := newUnstartedEdge(t, o, proxy.Env{Next: &fileMode{}, Upstream: newBalancer(t, url), Gate: proxy.Open, Peers: proxy.Alone})
+	e := newUnstartedEdge(t, o, proxy.Env{
+		Next: &fileMode{}, Upstream: newBalancer(t, url), Gate: proxy.Open, Peers: proxy.Alone,
+	})
 	e.SetFileTimeout(proxytest.Timeout)
 	proxytest.Background(t, e.Splitter.Run)
 	f, _ := edgetest.Front(t, front.Options{HTTP: "127.0.0.1:0"}, e.Splitter, proxy.Open)
@@ -59,7 +62,8 @@ func TestTSFeedIsDemuxedOnDemand(t *testing.T) {
 		t.Error("the feed is demuxed for a TS viewer")
 	}
 	res := get(t, at+"/live.mp4")
-	if got := res.Header.Get("Content-Type"); res.StatusCode != http.StatusOK || !strings.HasPrefix(got, `video/mp4; codecs="avc1.`) || !strings.Contains(got, "mp4a.40.2") {
+	if got := res.Header.Get("Content-Type"); res.StatusCode != http.StatusOK ||
+		!strings.HasPrefix(got, `video/mp4; codecs="avc1.`) || !strings.Contains(got, "mp4a.40.2") {
 		t.Fatalf("live.mp4: %s, %s", res.Status, got)
 	}
 	mp4 := make([]byte, 100_000)

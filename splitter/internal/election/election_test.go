@@ -24,7 +24,11 @@ func TestOneSenderAndFailover(t *testing.T) {
 		edges := map[string]*edge{}
 		join := func(name string) {
 			ctx, die := context.WithCancel(t.Context())
-			e := &edge{NewElector(v.Peer(name, "b")), &Claim{Key: ClaimKey("/cam"), Path: "/cam", Group: netip.AddrFrom4([4]byte{239, 1, 1, 1})}, die}
+			e := &edge{
+				NewElector(v.Peer(name, "b")), &Claim{
+					Key: ClaimKey("/cam"), Path: "/cam", Group: netip.AddrFrom4([4]byte{239, 1, 1, 1}),
+				}, die,
+			}
 			edges[name] = e
 			e.Enter(e.x)
 			go e.Run(ctx)
@@ -82,7 +86,8 @@ func TestClaimsAreGossiped(t *testing.T) {
 	}
 	for range 3 {
 		a.announce()
-		if all := b.Candidates(); len(all) != maxTopics*claimsPerTopic || slices.ContainsFunc(all, func(c Candidate) bool { return c.Key >= maxTopics*claimsPerTopic }) {
+		if all := b.Candidates(); len(all) != maxTopics*claimsPerTopic ||
+			slices.ContainsFunc(all, func(c Candidate) bool { return c.Key >= maxTopics*claimsPerTopic }) {
 			t.Errorf("over the limit: %d candidates, want as many as fit, with the lowest keys", len(all))
 		}
 	}
@@ -113,7 +118,8 @@ func TestGroupConflict(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		sends := func(e *Elector, x *Claim) bool { sends, _ := e.State(x); return sends }
 		if !sends(a, inA) || a.MustMove(inA) || sends(b, inB) || !b.MustMove(inB) {
-			t.Errorf("conflict: the first stream sends: %v, moves: %v; the second: %v, %v", sends(a, inA), a.MustMove(inA), sends(b, inB), b.MustMove(inB))
+			t.Errorf("conflict: the first stream sends: %v, moves: %v; the second: %v, %v", sends(a, inA),
+				a.MustMove(inA), sends(b, inB), b.MustMove(inB))
 		}
 		if !sends(c, inC) || c.MustMove(inC) {
 			t.Errorf("the second stream's other group sends: %v, moves: %v", sends(c, inC), c.MustMove(inC))

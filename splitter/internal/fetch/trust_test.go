@@ -10,7 +10,8 @@ func TestCheckDestination(t *testing.T) {
 	const here = "10.0.0.5"
 	f := func(origin, to string, want bool) {
 		t.Helper()
-		if err := checkDestination(netip.MustParseAddr(origin), netip.MustParseAddr(here), netip.MustParseAddr(to)); (err == nil) != want {
+		if err := checkDestination(netip.MustParseAddr(origin), netip.MustParseAddr(here),
+			netip.MustParseAddr(to)); (err == nil) != want {
 			t.Errorf("from %s to %s: %v", origin, to, err)
 		}
 	}
@@ -18,7 +19,10 @@ func TestCheckDestination(t *testing.T) {
 		f(origin, "203.0.113.2", true)
 		f(origin, "10.0.0.1", true)
 		f(origin, "fd00::1", true)
-		for _, to := range []string{"127.0.0.1", "127.8.8.8", "::1", "::ffff:127.0.0.1", "0.0.0.0", "::", "169.254.7.7", "::ffff:169.254.7.7", "fe80::7%eth0"} {
+		for _, to := range []string{
+			"127.0.0.1", "127.8.8.8", "::1", "::ffff:127.0.0.1", "0.0.0.0", "::", "169.254.7.7",
+			"::ffff:169.254.7.7", "fe80::7%eth0",
+		} {
 			f(origin, to, false)
 		}
 	}

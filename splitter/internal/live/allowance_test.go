@@ -27,8 +27,10 @@ func TestAllowanceBounds(t *testing.T) {
 		refuse := func(addr string, stream int, want proxy.Reason, after time.Duration) {
 			t.Helper()
 			start := time.Now()
-			if _, err := acquire(addr, stream); err == nil || proxy.Refused(err).Reason != want || time.Since(start) != after {
-				t.Errorf("stream %d for %s: %v after %v, want %s after %v", stream, addr, err, time.Since(start), want, after)
+			if _, err := acquire(addr, stream); err == nil || proxy.Refused(err).Reason != want ||
+				time.Since(start) != after {
+				t.Errorf("stream %d for %s: %v after %v, want %s after %v", stream, addr, err,
+					time.Since(start), want, after)
 			}
 		}
 		hold("2001:db8::1", 0)

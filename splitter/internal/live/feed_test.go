@@ -18,7 +18,8 @@ import (
 func newTestRegistry(t *testing.T, linger time.Duration) *Registry {
 	env := proxytest.Env(t)
 	return NewRegistry(Config{
-		Pool: flow.NewPool(1, 0), Upstream: env.Upstream, Peers: env.Peers, Log: env.Log, Metrics: env.Metrics, Linger: linger,
+		Pool: flow.NewPool(1, 0), Upstream: env.Upstream, Peers: env.Peers, Log: env.Log,
+		Metrics: env.Metrics, Linger: linger,
 	})
 }
 
@@ -29,7 +30,7 @@ func addFeed(r *Registry, path string) *Feed {
 	return f
 }
 
-// upFeed returns the feed /cam in state Up, without a pull and without a join grace.
+// newUpFeed returns the feed /cam in state Up, without a pull and without a join grace.
 func newUpFeed(t *testing.T, linger time.Duration) *Feed {
 	f := addFeed(newTestRegistry(t, linger), "/cam")
 	f.Attach(proxytest.ParseSDP(t, proxytest.SDPVideoAudio))
@@ -62,7 +63,7 @@ func TestOutputIsCreatedOnceAndClosedOnce(t *testing.T) {
 	}
 }
 
-// unwanted returns how long it takes until a feed is idle.
+// timeUntilIdle returns how long it takes until a feed is idle.
 func timeUntilIdle(f *Feed) time.Duration {
 	start := time.Now()
 	f.waitIdle(context.Background())
@@ -86,9 +87,17 @@ func TestIdleTime(t *testing.T) {
 	const s = time.Second
 	f("never requested", 10*s, 0, func(*Feed) {})
 	f("requested", 10*s, DefaultJoinGrace, func(f *Feed) { f.extendGrace() })
-	f("requested twice", 10*s, 1*s+DefaultJoinGrace, func(f *Feed) { f.extendGrace(); <-time.After(s); f.extendGrace() })
+	f("requested twice", 10*s, 1*s+DefaultJoinGrace, func(f *Feed) {
+		f.extendGrace()
+		<-time.After(s)
+		f.extendGrace()
+	})
 	f("watched", 10*s, 30*s, func(f *Feed) { f.Subscribe(a); <-time.After(20 * s); f.Unsubscribe(a) })
-	f("watched for hours", 10*s, 5*time.Hour+10*s, func(f *Feed) { f.Subscribe(a); <-time.After(5 * time.Hour); f.Unsubscribe(a) })
+	f("watched for hours", 10*s, 5*time.Hour+10*s, func(f *Feed) {
+		f.Subscribe(a)
+		<-time.After(5 * time.Hour)
+		f.Unsubscribe(a)
+	})
 	f("the last viewer counts", 10*s, 25*s, func(f *Feed) {
 		f.Subscribe(a)
 		f.Subscribe(b)
@@ -106,7 +115,11 @@ func TestIdleTime(t *testing.T) {
 		<-time.After(11 * s)
 		f.Unsubscribe(b)
 	})
-	f("no linger", time.Nanosecond, 5*s+time.Nanosecond, func(f *Feed) { f.Subscribe(a); <-time.After(5 * s); f.Unsubscribe(a) })
+	f("no linger", time.Nanosecond, 5*s+time.Nanosecond, func(f *Feed) {
+		f.Subscribe(a)
+		<-time.After(5 * s)
+		f.Unsubscribe(a)
+	})
 	f("requested while lingering", 1*s, 5*s+500*time.Millisecond+DefaultJoinGrace, func(f *Feed) {
 		f.Subscribe(a)
 		<-time.After(5 * s)

@@ -116,7 +116,7 @@ func TestDemuxIdleTimeout(t *testing.T) {
 	defer late.demux.close()
 	late.demux.lastUsed = time.Now().Add(-2 * DefaultJoinGrace)
 	sendTS(late, clip[1316:], 1, time.Now())
-	late.demux.flush() //nolint:errcheck // likewise
+	late.demux.flush() //nolint:errcheck // the stream is valid
 	select {
 	case <-ready:
 		if late.demux.demuxer == nil {

@@ -24,7 +24,7 @@ func TestProbationPackets(t *testing.T) {
 	b, to := NewBatch(u), player.LocalAddr().(*net.UDPAddr)
 	b.SendProbation()
 	for seq := range byte(3) {
-		b.AddRTP(append([]byte{0x80, 0xe0, 0, seq, 0, 0, 0, 1, 0, 0, 0, 2}, "picture"...), to, netip.Addr{})
+		b.AddRTP(append([]byte{0x80, 0xe0, 0, seq, 0, 0, 0, 1, 0, 0, 0, 2}, "video"...), to, netip.Addr{})
 	}
 	b.Send()
 	proxytest.Must(t, player.SetReadDeadline(time.Now().Add(proxytest.Timeout)))

@@ -26,7 +26,7 @@ func openURL(t *testing.T, ctx context.Context, from string) (live.Source, error
 	return Open(ctx, livetest.Dial(t, ctx, from), live.OpenOptions{})
 }
 
-// get reads the given number of TS packets from a source with credentials, and returns their numbers.
+// readTSFrom reads the given number of TS packets from a source with credentials, and returns their numbers.
 func readTSFrom(t *testing.T, server *httptest.Server, path string, want int) (got []int, err error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
@@ -45,7 +45,7 @@ func TestHTTPSourceDetection(t *testing.T) {
 	var lists atomic.Int64
 	var ending atomic.Bool
 	mux := http.NewServeMux()
-	mux.HandleFunc("/endless", func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("/continuous", func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("X-Key") != "open" {
 			w.WriteHeader(http.StatusForbidden)
 			return
@@ -53,13 +53,15 @@ func TestHTTPSourceDetection(t *testing.T) {
 		w.Header().Set("Content-Type", "text/html")
 		w.Write(livetest.TSPackets(0, 21)[:2000])            //nolint:errcheck // the client may have left
 		w.(http.Flusher).Flush()                             // in the middle of a packet
-		w.Write(append(livetest.TSPackets(0, 21)[2000:], 0)) //nolint:errcheck // likewise
+		w.Write(append(livetest.TSPackets(0, 21)[2000:], 0)) //nolint:errcheck // the client may have left
 		w.(http.Flusher).Flush()
 		<-r.Context().Done()
 	})
-	mux.Handle("/sent", http.RedirectHandler("/endless", http.StatusFound))
+	mux.Handle("/redirect", http.RedirectHandler("/continuous", http.StatusFound))
 	mux.HandleFunc("/master.m3u8", func(w http.ResponseWriter, _ *http.Request) {
-		io.WriteString(w, "#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\nlow.m3u8\n#EXT-X-STREAM-INF:BANDWIDTH=2\nlive/list.m3u8\n") //nolint:errcheck // likewise
+		//nolint:errcheck // the client may have left
+		io.WriteString(w, "#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\nlow.m3u8\n#EXT-X-STREAM-INF:BANDWIDTH=2\n"+
+			"live/list.m3u8\n")
 	})
 	mux.HandleFunc("/live/list.m3u8", func(w http.ResponseWriter, _ *http.Request) {
 		first := lists.Add(1) - 1
@@ -78,7 +80,7 @@ func TestHTTPSourceDetection(t *testing.T) {
 	mux.HandleFunc("/live/{segment}", func(w http.ResponseWriter, r *http.Request) {
 		n := 0
 		fmt.Sscan(r.PathValue("segment"), &n) //nolint:errcheck // segment 0 by default
-		w.Write(livetest.TSPackets(10*n, 10)) //nolint:errcheck // likewise
+		w.Write(livetest.TSPackets(10*n, 10)) //nolint:errcheck // the client may have left
 		if r.Header.Get("Range") == "" {
 			return
 		}
@@ -87,19 +89,25 @@ func TestHTTPSourceDetection(t *testing.T) {
 		}
 	})
 	mux.HandleFunc("/ended.m3u8", func(w http.ResponseWriter, _ *http.Request) {
-		io.WriteString(w, "#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXTINF:4,\nlive/1.ts\n#EXT-X-ENDLIST\n") //nolint:errcheck // likewise
+		io.WriteString(w, "#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXTINF:4,\nlive/1.ts\n#EXT-X-ENDLIST\n") //nolint:errcheck
 	})
 	mux.HandleFunc("/ending.m3u8", func(w http.ResponseWriter, _ *http.Request) {
-		io.WriteString(w, "#EXTM3U\n#EXT-X-TARGETDURATION:0.4\n#EXT-X-GAP\n#EXTINF:4,\nnone\n#EXTINF:4,\nlive/1.ts\n") //nolint:errcheck // likewise
+		//nolint:errcheck // the client may have left
+		io.WriteString(w, "#EXTM3U\n#EXT-X-TARGETDURATION:0.4\n#EXT-X-GAP\n#EXTINF:4,\nnone\n#EXTINF:4,\nlive/1.ts\n")
 		if ending.Swap(true) {
-			io.WriteString(w, "#EXTINF:4,\n#EXT-X-BYTERANGE:1880@1880\nlive/1.ts\n#EXT-X-GAP\n#EXTINF:4,\nnone\n#EXTINF:4,\nlive/3.ts\n#EXT-X-ENDLIST\n") //nolint:errcheck // likewise
+			//nolint:errcheck // the client may have left
+			io.WriteString(w, "#EXTINF:4,\n#EXT-X-BYTERANGE:1880@1880\nlive/1.ts\n#EXT-X-GAP\n#EXTINF:4,\nnone\n"+
+				"#EXTINF:4,\nlive/3.ts\n#EXT-X-ENDLIST\n")
 		}
 	})
 	mux.HandleFunc("/file.ts", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Length", "3948")
-		w.Write(livetest.TSPackets(0, 21)) //nolint:errcheck // likewise
+		w.Write(livetest.TSPackets(0, 21)) //nolint:errcheck // the client may have left
 	})
-	mux.HandleFunc("/page", func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "<html>") }) //nolint:errcheck // likewise
+	mux.HandleFunc("/page", func(w http.ResponseWriter, _ *http.Request) {
+		io.WriteString(w,
+			"<html>")
+	}) //nolint:errcheck // the client may have left
 	server := httptest.NewServer(mux)
 	defer server.Close()
 
@@ -109,13 +117,14 @@ func TestHTTPSourceDetection(t *testing.T) {
 			t.Errorf("%s: %v, %v", path, got, err)
 		}
 	}
-	f("/endless", 0, 21)
-	f("/sent", 0, 21)
+	f("/continuous", 0, 21)
+	f("/redirect", 0, 21)
 	f("/master.m3u8", 10, 60) // from three segments before the end of the first playlist
 	bad := func(path, want string, reason proxy.Reason) {
 		t.Helper()
 		_, err := readTSFrom(t, server, path, 1)
-		if r := (*proxy.Refusal)(nil); !errors.As(err, &r) || r.Reason != reason || !strings.Contains(err.Error(), want) {
+		if r := (*proxy.Refusal)(nil); !errors.As(err, &r) || r.Reason != reason ||
+			!strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %s with %q", path, err, reason, want)
 		}
 	}
@@ -123,7 +132,8 @@ func TestHTTPSourceDetection(t *testing.T) {
 	bad("/page", `the response starts with "<html>"`, proxy.OriginBad)
 	bad("/ended.m3u8", "is VOD", proxy.OriginBad)
 	bad("/file.ts", "a file of 3948 bytes", proxy.OriginBad)
-	if got, err := readTSFrom(t, server, "/ending.m3u8", 1000); err == nil || !slices.Equal(got, livetest.Sequence(10, 30)) {
+	if got, err := readTSFrom(t, server, "/ending.m3u8", 1000); err == nil ||
+		!slices.Equal(got, livetest.Sequence(10, 30)) {
 		t.Errorf("a playlist that ends: %v, %v; want all its packets and an error", got, err)
 	}
 }
@@ -142,8 +152,11 @@ func TestCredentialsStayWithTheirOrigin(t *testing.T) {
 	elsewhere := strings.Replace(other.URL, "127.0.0.1", "localhost", 1) + "/one"
 	mux := http.NewServeMux()
 	mux.HandleFunc("/one", stream)
-	mux.Handle("/sent", http.RedirectHandler(elsewhere, http.StatusFound))
-	mux.HandleFunc("/list.m3u", func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, elsewhere+"\n") }) //nolint:errcheck // likewise
+	mux.Handle("/redirect", http.RedirectHandler(elsewhere, http.StatusFound))
+	mux.HandleFunc("/list.m3u", func(w http.ResponseWriter, _ *http.Request) {
+		io.WriteString(w,
+			elsewhere+"\n")
+	}) //nolint:errcheck // the client may have left
 	mux.HandleFunc("/damaged", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Location", "http://tv:s3cret@tv.example:port/one")
 		w.WriteHeader(http.StatusFound)
@@ -160,7 +173,8 @@ func TestCredentialsStayWithTheirOrigin(t *testing.T) {
 			t.Fatalf("%s: %v", path, err)
 		}
 		r := <-requests
-		if _, password, _ := r.BasicAuth(); (password == "secret") != trusted || (r.Header.Get("X-Key") == "open") != trusted {
+		if _, password, _ := r.BasicAuth(); (password == "secret") != trusted ||
+			(r.Header.Get("X-Key") == "open") != trusted {
 			t.Errorf("%s: %s received the headers %v", path, r.Host, r.Header)
 		}
 		if !trusted && strings.Contains(r.Referer(), "secret") {
@@ -172,7 +186,7 @@ func TestCredentialsStayWithTheirOrigin(t *testing.T) {
 	}
 	f("/one", true)
 	f("/back", true)
-	f("/sent?user=tv&password=secret", false)
+	f("/redirect?user=tv&password=secret", false)
 	f("/list.m3u", false)
 }
 
@@ -190,7 +204,8 @@ func TestHandshakeTimeoutMentionsTLS(t *testing.T) {
 		defer cancel()
 		server.Read(make([]byte, 1)) //nolint:errcheck // wait for the ClientHello
 	}()
-	_, err = Open(ctx, &proxy.Link{Conn: conn, URL: &url.URL{Scheme: "https", Host: addr, Path: "/one"}}, live.OpenOptions{})
+	_, err = Open(ctx, &proxy.Link{Conn: conn, URL: &url.URL{Scheme: "https", Host: addr, Path: "/one"}},
+		live.OpenOptions{})
 	if !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "TLS") {
 		t.Errorf("%v, want an error that mentions TLS", err)
 	}

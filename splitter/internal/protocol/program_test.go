@@ -29,7 +29,8 @@ func TestMissingProgram(t *testing.T) {
 		if err == nil {
 			s.Close()
 		}
-		if err == nil || proxy.Refused(err).Reason != proxy.OriginBad || !strings.Contains(err.Error(), "no program 5: it has [1]") {
+		if err == nil || proxy.Refused(err).Reason != proxy.OriginBad ||
+			!strings.Contains(err.Error(), "no program 5: it has [1]") {
 			t.Error(err)
 		}
 	}
@@ -56,8 +57,9 @@ func TestMissingProgram(t *testing.T) {
 		f(Open(ctx, &proxy.Link{URL: group}, live.OpenOptions{}))
 	}()
 	// start after the first PAT and PMT
-	for at := 300 * tsrtp.PacketSize; ; at = (at + tsrtp.PacketsPerRTP*tsrtp.PacketSize) % (len(clip) - tsrtp.PacketsPerRTP*tsrtp.PacketSize) {
-		sender.Write(clip[at:][:tsrtp.PacketsPerRTP*tsrtp.PacketSize]) //nolint:errcheck // nobody may listen yet
+	for at := 300 * tsrtp.PacketSize; ; at = (at +
+		tsrtp.PacketsPerRTP*tsrtp.PacketSize) % (len(clip) - tsrtp.PacketsPerRTP*tsrtp.PacketSize) {
+		sender.Write(clip[at:][:tsrtp.PacketsPerRTP*tsrtp.PacketSize]) //nolint:errcheck
 		select {
 		case <-opened:
 			return

@@ -32,10 +32,11 @@ func TestRadioSourceDetection(t *testing.T) {
 		}
 	}
 	mux := http.NewServeMux()
-	mux.Handle("/one.m3u", respond("audio/x-mpegurl", "\ufeff#EXTM3U\r\n#EXTINF:-1,Radio One\r\nhttp://HOST/sent\r\nhttp://HOST/second\r\n"))
+	mux.Handle("/one.m3u", respond("audio/x-mpegurl",
+		"\ufeff#EXTM3U\r\n#EXTINF:-1,Radio One\r\nhttp://HOST/redirect\r\nhttp://HOST/second\r\n"))
 	mux.Handle("/one.pls", respond("text/plain", "[playlist]\nTitle1=Radio One\nFile1=http://HOST/one\nLength1=-1\n"))
 	mux.Handle("/bare.m3u", respond("audio/mpegurl", "http://HOST/one"))
-	mux.Handle("/sent", http.RedirectHandler("/one", http.StatusFound))
+	mux.Handle("/redirect", http.RedirectHandler("/one", http.StatusFound))
 	mux.HandleFunc("/one", func(w http.ResponseWriter, _ *http.Request) {
 		c, _, err := w.(http.Hijacker).Hijack()
 		if err != nil {
@@ -43,11 +44,13 @@ func TestRadioSourceDetection(t *testing.T) {
 			return
 		}
 		defer c.Close()
-		io.WriteString(c, "ICY 200 OK\r\nicy-name:Radio One\r\nicy-br:128\r\n\r\n"+strings.Repeat(frame, 5)) //nolint:errcheck // likewise
+		io.WriteString(c, "ICY 200 OK\r\nicy-name:Radio One\r\nicy-br:128\r\n\r\n"+strings.Repeat(frame,
+			5)) //nolint:errcheck // the client may have left
 	})
-	mux.Handle("/circle.m3u", respond("audio/x-mpegurl", "http://HOST/circle.m3u"))
+	mux.Handle("/loop.m3u", respond("audio/x-mpegurl", "http://HOST/loop.m3u"))
 	mux.Handle("/song.mp3", respond("audio/mpeg", frame+frame))
-	mux.Handle("/vorbis", respond("application/ogg", "OggS\x00\x02"+strings.Repeat("\x00", 20)+"\x01\x1e\x01vorbis"+strings.Repeat("\x00", 23)))
+	mux.Handle("/vorbis", respond("application/ogg",
+		"OggS\x00\x02"+strings.Repeat("\x00", 20)+"\x01\x1e\x01vorbis"+strings.Repeat("\x00", 23)))
 	server := httptest.NewServer(mux)
 	defer server.Close()
 
@@ -65,18 +68,19 @@ func TestRadioSourceDetection(t *testing.T) {
 		defer s.Close()
 		return s.Description().Name(), nil
 	}
-	for _, path := range []string{"/one.m3u", "/one.pls", "/bare.m3u", "/sent", "/one"} {
+	for _, path := range []string{"/one.m3u", "/one.pls", "/bare.m3u", "/redirect", "/one"} {
 		if name, err := open(path); err != nil || name != "Radio One" {
 			t.Errorf("%s: %q, %v", path, name, err)
 		}
 	}
 	bad := func(path, want string) {
 		t.Helper()
-		if _, err := open(path); err == nil || proxy.Refused(err).Reason != proxy.OriginBad || !strings.Contains(err.Error(), want) {
+		if _, err := open(path); err == nil || proxy.Refused(err).Reason != proxy.OriginBad ||
+			!strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", path, err, want)
 		}
 	}
-	bad("/circle.m3u", "too many nested station lists")
+	bad("/loop.m3u", "too many nested station lists")
 	bad("/song.mp3", "a file of 834 bytes")
 	bad("/vorbis", "vorbis")
 }
@@ -113,7 +117,8 @@ func TestRadioStartLatency(t *testing.T) {
 			}
 		}()
 		began := time.Now()
-		s, err := Open(t.Context(), &proxy.Link{Conn: near, URL: &url.URL{Scheme: "http", Host: "radio.example", Path: "/one"}}, live.OpenOptions{})
+		s, err := Open(t.Context(), &proxy.Link{Conn: near,
+			URL: &url.URL{Scheme: "http", Host: "radio.example", Path: "/one"}}, live.OpenOptions{})
 		proxytest.Must(t, err)
 		ctx, cancel := context.WithCancel(t.Context())
 		sink, done := make(firstPacketSink, 1), make(chan error, 1)

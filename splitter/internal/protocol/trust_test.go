@@ -23,15 +23,17 @@ func (remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(203, 
 func TestRemoteOriginCannotReachLoopback(t *testing.T) {
 	other, dialed := proxytest.Listen(t, "127.0.0.1")
 	mux := http.NewServeMux()
-	mux.Handle("/sent", http.RedirectHandler("http://"+other+"/", http.StatusFound))
+	mux.Handle("/redirect", http.RedirectHandler("http://"+other+"/", http.StatusFound))
 	serve := func(path, text string) {
-		mux.HandleFunc(path, func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte(text)) }) //nolint:errcheck // the client may have left
+		mux.HandleFunc(path, func(w http.ResponseWriter, _ *http.Request) {
+			w.Write([]byte(text)) //nolint:errcheck // the client may have left
+		})
 	}
 	serve("/list.m3u", "http://"+other+"/\n")
 	serve("/live.m3u8", "#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXTINF:4,\nhttp://"+other+"/\n")
 	server := httptest.NewServer(mux)
 	defer server.Close()
-	for _, path := range []string{"/sent", "/list.m3u", "/live.m3u8"} {
+	for _, path := range []string{"/redirect", "/list.m3u", "/live.m3u8"} {
 		ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
 		defer cancel()
 		u, err := url.Parse(server.URL + path)
@@ -40,7 +42,8 @@ func TestRemoteOriginCannotReachLoopback(t *testing.T) {
 		proxytest.Must(t, err)
 		defer conn.Close()
 		_, err = Open(ctx, &proxy.Link{Conn: remoteConn{conn}, URL: u}, live.OpenOptions{})
-		if err == nil || proxy.Refused(err).Reason != proxy.OriginBad || !strings.Contains(err.Error(), "allowed only for a local origin") {
+		if err == nil || proxy.Refused(err).Reason != proxy.OriginBad ||
+			!strings.Contains(err.Error(), "allowed only for a local origin") {
 			t.Errorf("%s: %v", path, err)
 		}
 	}

@@ -15,22 +15,23 @@ import (
 
 // A peer is marked as failed when it exceeds the peer timeout, but not when the caller gives up earlier.
 func TestPeerFailsOnlyAfterPeerTimeout(t *testing.T) {
-	f := func(timeout time.Duration, blamed int) {
+	f := func(timeout time.Duration, failures int) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			o := newFakeOrigin()
 			o.codes["DESCRIBE"] = -1
 			p := o.supervisor()
 			p.cfg.Timeout = time.Minute
-			p.feed.Upstream = &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
+			dial := func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 				link, err := o.dial(ctx, w)
-				link.Mark = "of an edge"
+				link.Mark = "peer"
 				return link, err
-			}}
+			}
+			p.feed.Upstream = &proxytest.Upstream{DialFunc: dial}
 			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
-			if _, err := p.dial(ctx, false); err == nil || len(o.failures) != blamed {
-				t.Errorf("timeout %v: %v, %d failures reported, want %d", timeout, err, len(o.failures), blamed)
+			if _, err := p.dial(ctx, false); err == nil || len(o.failures) != failures {
+				t.Errorf("timeout %v: %v, %d failures reported, want %d", timeout, err, len(o.failures), failures)
 			}
 			o.close()
 		})
@@ -46,7 +47,8 @@ func TestRefusedAudioTrack(t *testing.T) {
 		o.sdp = sdpHead + sdpH264 + sdpOpus
 		o.refusedTrack = strings.TrimSpace(sdpOpus[strings.Index(sdpOpus, "a=control:")+len("a=control:"):])
 		f := startFeed(t, o, testOptions{})
-		if f.err != nil || strings.Contains(string(f.ViewerSDP), "audio") || !strings.Contains(string(f.ViewerSDP), "video") {
+		if f.err != nil || strings.Contains(string(f.ViewerSDP), "audio") ||
+			!strings.Contains(string(f.ViewerSDP), "video") {
 			t.Errorf("error %v, SDP for viewers:\n%s", f.err, f.ViewerSDP)
 		}
 	})
@@ -70,19 +72,20 @@ func TestRedirect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newFakeOrigin()
 		o.redirectTo = "/real/1?token=abc"
-		var asked []string
+		var dialed []string
 		p := o.supervisor()
-		p.feed.Upstream = &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
-			asked = append(asked, w.Origin)
+		dial := func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
+			dialed = append(dialed, w.Origin)
 			return o.dial(ctx, w)
-		}}
+		}
+		p.feed.Upstream = &proxytest.Upstream{DialFunc: dial}
 		conn, err := p.describe(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
 		conn.close()
-		if want := []string{"", "other:554"}; !slices.Equal(asked, want) {
-			t.Errorf("dialed origins %q, want %q", asked, want)
+		if want := []string{"", "other:554"}; !slices.Equal(dialed, want) {
+			t.Errorf("dialed origins %q, want %q", dialed, want)
 		}
 		o.close()
 	})

@@ -44,7 +44,10 @@ type fakeOrigin struct {
 }
 
 func newFakeOrigin() *fakeOrigin {
-	return &fakeOrigin{sdp: sdpVideoAudio, frameInterval: 40 * time.Millisecond, requests: map[string]int{}, codes: map[string]int{}, header: map[string]string{}}
+	return &fakeOrigin{
+		sdp: sdpVideoAudio, frameInterval: 40 * time.Millisecond, requests: map[string]int{}, codes: map[string]int{},
+		header: map[string]string{},
+	}
 }
 
 // hangUp is a value of fakeOrigin.codes that closes the connection instead of responding.
@@ -61,7 +64,10 @@ func (o *fakeOrigin) dial(_ context.Context, w proxy.DialRequest) (*proxy.Link, 
 	near, far := net.Pipe()
 	o.conns = append(o.conns, far)
 	o.wg.Go(func() { o.serve(far) })
-	return &proxy.Link{Conn: near, URL: &url.URL{Scheme: "rtsp", Host: "origin:554", Path: w.Path}, Origin: "one", Fail: o.recordFailure}, nil
+	return &proxy.Link{
+		Conn: near, URL: &url.URL{Scheme: "rtsp", Host: "origin:554", Path: w.Path}, Origin: "one",
+		Fail: o.recordFailure,
+	}, nil
 }
 
 func (o *fakeOrigin) recordFailure(err error) {
@@ -138,7 +144,7 @@ func (o *fakeOrigin) serve(c net.Conn) {
 }
 
 func (o *fakeOrigin) response(req *wire.Request, setups, code int) *wire.Response {
-	res := &wire.Response{Code: code, Phrase: "So It Is"}
+	res := &wire.Response{Code: code, Phrase: "Test"}
 	if code == 0 {
 		res.Code = 200
 	}
@@ -283,7 +289,7 @@ func (s *originPool) Others(_ string, than ...string) bool {
 	return false
 }
 
-// playing opens a feed of this upstream, with one viewer.
+// openFeed opens /cam from the pool, with one viewer.
 func (s *originPool) openFeed(t *testing.T, opt testOptions) *openedFeed {
 	for _, o := range s.origins {
 		t.Cleanup(o.close)

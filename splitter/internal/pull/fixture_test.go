@@ -30,12 +30,13 @@ const (
 
 var parseSDP = proxytest.ParseSDP
 
-// Options are the settings that tests vary. Zero fields get defaults.
+// testOptions are the settings that tests vary. Zero fields get defaults.
 type testOptions struct{ Linger, Wait, Timeout time.Duration }
 
 func newTestPuller(o testOptions) *Puller {
 	return New(Config{
-		Open: protocol.Open, Transport: live.TransportTCP, Wait: cmp.Or(o.Wait, 30*time.Second), Timeout: cmp.Or(o.Timeout, time.Second),
+		Open: protocol.Open, Transport: live.TransportTCP, Wait: cmp.Or(o.Wait, 30*time.Second),
+		Timeout: cmp.Or(o.Timeout, time.Second),
 	})
 }
 
@@ -50,12 +51,12 @@ func newNode(t *testing.T, o testOptions, up proxy.Upstream) node {
 	return node{livetest.NewRegistry(t, live.Config{Pull: u.Pull, Upstream: up, Linger: o.Linger}, livetest.NoBatch), u}
 }
 
-// A feed is the result of opening a path.
+// An openedFeed is the result of opening a path.
 type openedFeed struct {
 	*live.Feed
 	err error
 	cfg Config
-	sup *supervisor // only from upFeed
+	sup *supervisor // set only by newUpFeed
 }
 
 func (n node) open(t *testing.T, path string) *openedFeed {
@@ -63,7 +64,7 @@ func (n node) open(t *testing.T, path string) *openedFeed {
 	return &openedFeed{Feed: f, err: err, cfg: n.cfg}
 }
 
-// watch subscribes a viewer.
+// addViewer subscribes a viewer.
 func (f *openedFeed) addViewer() live.Viewer {
 	v := &livetest.Viewer{}
 	f.Subscribe(v) //nolint:errcheck // the tests check the state
@@ -76,15 +77,17 @@ func startFeed(t *testing.T, o *fakeOrigin, opt testOptions) *openedFeed {
 	return newNode(t, opt, o.upstream()).open(t, "/cam")
 }
 
-// upFeed returns a feed that has played, and a puller that the test drives by hand.
+// newUpFeed returns a feed that has played, with a supervisor that the test calls directly.
 func newUpFeed(t *testing.T, o testOptions, up proxy.Upstream) *openedFeed {
 	f, _ := livetest.CameraFeed(t, livetest.NewRegistry(t, live.Config{Upstream: up}, nil), time.Now())
 	return &openedFeed{Feed: f, sup: newTestPuller(o).newSupervisor(f)}
 }
 
-// pullerOf returns a puller of /cam whose feed is in no registry.
+// newTestSupervisor returns a supervisor of /cam, whose feed is in no registry.
 func newTestSupervisor(up proxy.Upstream) *supervisor {
-	return newTestPuller(testOptions{}).newSupervisor(&live.Feed{Key: live.Key{Path: "/cam"}, Upstream: up, Log: zap.NewNop()})
+	return newTestPuller(testOptions{}).newSupervisor(&live.Feed{
+		Key: live.Key{Path: "/cam"}, Upstream: up, Log: zap.NewNop(),
+	})
 }
 
 // newRTSPServer serves the feeds of n until the test ends.

@@ -17,28 +17,29 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// lockedCamera runs a splitter whose only origin wants the password s3cret.
+// startCameraWithPassword runs a node whose only origin requires the password s3cret.
 func startCameraWithPassword(t *testing.T, scheme string, password *atomic.Value) (s node, failedLogins func() int) {
 	o := newFakeOrigin()
 	o.sdp, o.authorization = sdpHead+sdpH264, "Basic Y2FtOnMzY3JldA=="
 	t.Cleanup(o.close)
 	var refusedOverHTTP atomic.Int64
-	s = newNode(t, testOptions{}, &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
-		link, err := o.dial(ctx, w)
-		link.URL.Scheme, link.URL.User = scheme, url.UserPassword("cam", password.Load().(string))
-		if scheme == "http" {
-			near, far := net.Pipe()
-			link.Conn = near
-			go func() {
-				defer far.Close()
-				if _, err := http.ReadRequest(bufio.NewReader(far)); err == nil {
-					refusedOverHTTP.Add(1)
-					io.WriteString(far, "HTTP/1.0 401 Unauthorized\r\n\r\n") //nolint:errcheck // the pull reports it
-				}
-			}()
-		}
-		return link, err
-	}})
+	s = newNode(t, testOptions{},
+		&proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
+			link, err := o.dial(ctx, w)
+			link.URL.Scheme, link.URL.User = scheme, url.UserPassword("cam", password.Load().(string))
+			if scheme == "http" {
+				near, far := net.Pipe()
+				link.Conn = near
+				go func() {
+					defer far.Close()
+					if _, err := http.ReadRequest(bufio.NewReader(far)); err == nil {
+						refusedOverHTTP.Add(1)
+						io.WriteString(far, "HTTP/1.0 401 Unauthorized\r\n\r\n") //nolint:errcheck
+					}
+				}()
+			}
+			return link, err
+		}})
 	// An RTSP login takes two requests: one for the challenge, and one with the credentials.
 	return s, func() int { return o.count("DESCRIBE")/2 + int(refusedOverHTTP.Load()) }
 }
@@ -56,7 +57,8 @@ func TestRefusedLoginBacksOff(t *testing.T) {
 				t.Errorf("%s: %d logins in an hour without viewers, want one every five minutes", scheme, unattended)
 			}
 			for range 120 {
-				if _, err := s.OpenFor(t.Context(), &proxy.Viewer{}, live.Key{Path: "/cam"}); !live.IsLoginRefused(err) {
+				if _, err := s.OpenFor(t.Context(), &proxy.Viewer{},
+					live.Key{Path: "/cam"}); !live.IsLoginRefused(err) {
 					t.Fatalf("%s: a viewer gets %v, want the origin's refusal", scheme, err)
 				}
 				time.Sleep(time.Second / 2)

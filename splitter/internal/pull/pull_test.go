@@ -128,7 +128,8 @@ func TestJoinGraceStartsWhenFeedIsUp(t *testing.T) {
 		<-time.After(live.DefaultJoinGrace)
 		synctest.Wait()
 		if f.State() != live.Ended || o.count("TEARDOWN") != 1 {
-			t.Errorf("without viewers, the feed is %s after %d TEARDOWNs; want ended after 1", f.State(), o.count("TEARDOWN"))
+			t.Errorf("without viewers, the feed is %s after %d TEARDOWNs; want ended after 1", f.State(),
+				o.count("TEARDOWN"))
 		}
 	})
 }
@@ -148,7 +149,8 @@ func TestContinuityAfterReconnect(t *testing.T) {
 		o.kill(true)
 		synctest.Wait()
 		if f.State() != live.Away || len(o.failures) != 1 {
-			t.Errorf("after the loss, the feed is %s with %d failures reported; want away with 1", f.State(), len(o.failures))
+			t.Errorf("after the loss, the feed is %s with %d failures reported; want away with 1", f.State(),
+				len(o.failures))
 		}
 		if r := f.Flow.NewReader(); r.Ready() {
 			t.Error("a new viewer would start at the GOP of a lost source")
@@ -164,7 +166,8 @@ func TestContinuityAfterReconnect(t *testing.T) {
 		last, first := before[len(before)-1], after[0]
 		gap := time.Duration(first.Timestamp-last.Timestamp) * time.Second / 90000
 		if first.Seq != last.Seq+1 || first.SSRC != last.SSRC || gap < 3*time.Second || gap > 4*time.Second {
-			t.Errorf("sequence number %d after %d, SSRC %x after %x, gap of %v", first.Seq, last.Seq, first.SSRC, last.SSRC, gap)
+			t.Errorf("sequence number %d after %d, SSRC %x after %x, gap of %v", first.Seq, last.Seq,
+				first.SSRC, last.SSRC, gap)
 		}
 	})
 }
@@ -193,8 +196,10 @@ func TestStalledOrigin(t *testing.T) {
 		if f.State() != live.Up || len(before) < 20 || len(after) < 10 {
 			t.Fatalf("the feed is %s, with %d frames before and %d after", f.State(), len(before), len(after))
 		}
-		if last, first := before[len(before)-1], after[0]; first.Seq != last.Seq+1 || first.SSRC != last.SSRC || int32(first.Timestamp-last.Timestamp) <= 0 {
-			t.Errorf("sequence number %d after %d, SSRC %x after %x, timestamp %d after %d", first.Seq, last.Seq, first.SSRC, last.SSRC, first.Timestamp, last.Timestamp)
+		if last, first := before[len(before)-1], after[0]; first.Seq != last.Seq+1 || first.SSRC != last.SSRC ||
+			int32(first.Timestamp-last.Timestamp) <= 0 {
+			t.Errorf("sequence number %d after %d, SSRC %x after %x, timestamp %d after %d", first.Seq, last.Seq,
+				first.SSRC, last.SSRC, first.Timestamp, last.Timestamp)
 		}
 	})
 }
@@ -238,7 +243,9 @@ func TestChangedTracksEndFeed(t *testing.T) {
 	}
 	f("another codec", func(o *fakeOrigin) { o.sdp = strings.Replace(sdpVideoAudio, "H264", "H265", 1) })
 	f("no audio", func(o *fakeOrigin) { o.sdp = sdpHead + sdpH264 })
-	f("a recording", func(o *fakeOrigin) { o.sdp = strings.Replace(sdpVideoAudio, "a=control:*", "a=range:npt=0-60", 1) })
+	f("a recording", func(o *fakeOrigin) {
+		o.sdp = strings.Replace(sdpVideoAudio, "a=control:*", "a=range:npt=0-60", 1)
+	})
 }
 
 func TestOpen(t *testing.T) {
@@ -268,7 +275,9 @@ func TestOpen(t *testing.T) {
 		}
 	}
 	f("live", func(*fakeOrigin) {}, func(err error) bool { return err == nil })
-	f("a recording", func(o *fakeOrigin) { o.sdp = strings.Replace(sdpVideoAudio, "a=control:*", "a=range:npt=0-60", 1) },
+	f("a recording", func(o *fakeOrigin) {
+		o.sdp = strings.Replace(sdpVideoAudio, "a=control:*", "a=range:npt=0-60", 1)
+	},
 		func(err error) bool { return errors.Is(err, live.ErrStored) })
 	f("origin down", func(o *fakeOrigin) { o.down = true }, is(proxy.OriginDown))
 	f("not found", func(o *fakeOrigin) { o.codes["DESCRIBE"] = 404 }, is(proxy.NotFound))
@@ -316,7 +325,8 @@ func watchTCP(t *testing.T, s *rtsp.Server) *wire.Reader {
 	r := wire.NewReader(bufio.NewReader(client))
 	session := ""
 	for i, req := range []string{
-		"", "SETUP " + url + "/trackID=0 RTSP/1.0\r\nTransport: RTP/AVP/TCP;unicast;interleaved=0-1\r\n", "PLAY " + url + " RTSP/1.0\r\n",
+		"", "SETUP " + url + "/trackID=0 RTSP/1.0\r\nTransport: RTP/AVP/TCP;unicast;interleaved=0-1\r\n",
+		"PLAY " + url + " RTSP/1.0\r\n",
 	} {
 		if req != "" {
 			fmt.Fprintf(client, "%sCSeq: %d\r\n%s\r\n", req, i+1, session)

@@ -49,7 +49,8 @@ func TestReconnectChoosesOrigin(t *testing.T) {
 				conn.close()
 			}
 			if took := time.Since(start); got != want || took < after || took > after+redialInterval*3/2 {
-				t.Errorf("%s: reconnected to %q after %v, want %q after %v; avoided %q", what, got, took, want, after, up.avoided)
+				t.Errorf("%s: reconnected to %q after %v, want %q after %v; avoided %q", what, got, took, want,
+					after, up.avoided)
 			}
 			for _, o := range up.origins {
 				o.close()
@@ -60,8 +61,12 @@ func TestReconnectChoosesOrigin(t *testing.T) {
 	f("all healthy", "1", 0, func([]*fakeOrigin) {})
 	f("one incompatible", "2", 0, func(o []*fakeOrigin) { o[1].sdp = otherCodec })
 	f("two incompatible", "3", 0, func(o []*fakeOrigin) { o[1].sdp, o[2].sdp = otherCodec, otherCodec })
-	f("all incompatible", "", 0, func(o []*fakeOrigin) { o[1].sdp, o[2].sdp, o[3].sdp = otherCodec, otherCodec, otherCodec })
-	f("one incompatible, the others down", "", 0, func(o []*fakeOrigin) { o[1].sdp, o[2].down, o[3].down = otherCodec, true, true })
+	f("all incompatible", "", 0, func(o []*fakeOrigin) {
+		o[1].sdp, o[2].sdp, o[3].sdp = otherCodec, otherCodec, otherCodec
+	})
+	f("one incompatible, the others down", "", 0, func(o []*fakeOrigin) {
+		o[1].sdp, o[2].down, o[3].down = otherCodec, true, true
+	})
 	f("one unresponsive", "2", fastFailoverTimeout, func(o []*fakeOrigin) { o[1].codes["DESCRIBE"] = -1 })
 	const slow = 700 * time.Millisecond // for each of DESCRIBE, two SETUPs and PLAY
 	f("all slow", "1", 4*slow, func(o []*fakeOrigin) { o[1].delay, o[2].delay, o[3].delay = slow, slow, slow })
@@ -69,7 +74,8 @@ func TestReconnectChoosesOrigin(t *testing.T) {
 
 // A stream with long gaps between packets does not make the feed switch back and forth between two origins.
 func TestLowFrameRateCausesNoFailoverLoop(t *testing.T) {
-	for interval, dials := range map[time.Duration]int{40 * time.Millisecond: 1, 900 * time.Millisecond: 1, 1500 * time.Millisecond: 1, 4 * time.Second: 1,
+	for interval, dials := range map[time.Duration]int{40 * time.Millisecond: 1, 900 * time.Millisecond: 1,
+		1500 * time.Millisecond: 1, 4 * time.Second: 1,
 		6 * time.Second: 2, 14 * time.Second: 3} {
 		synctest.Test(t, func(t *testing.T) {
 			up := newOriginPool(2)
@@ -132,7 +138,9 @@ func TestUnresponsiveOrigins(t *testing.T) {
 	f("no response to PLAY", failoverTimeout+2*redialInterval, func(o *fakeOrigin) { o.codes["PLAY"] = -1 })
 	f("no media", failoverTimeout+2*redialInterval, func(o *fakeOrigin) { o.sendsNothing = true })
 
-	for _, o := range []testOptions{{Timeout: 5 * time.Second}, {Wait: 5 * time.Second, Timeout: 5 * time.Second}, {Timeout: 15 * time.Second}} {
+	for _, o := range []testOptions{
+		{Timeout: 5 * time.Second}, {Wait: 5 * time.Second, Timeout: 5 * time.Second}, {Timeout: 15 * time.Second},
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			up := newOriginPool(1)
 			up.setStream(sdpHead+sdpH264, 40*time.Millisecond)

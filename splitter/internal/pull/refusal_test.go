@@ -60,14 +60,17 @@ func TestOriginErrorsMapToReasons(t *testing.T) {
 	f("no response to PLAY", code("PLAY", -1), proxy.OriginSlow, true)
 	f("slow responses", func(o *fakeOrigin) { o.delay = 900 * time.Millisecond }, proxy.OriginSlow, true)
 	f("late responses", func(o *fakeOrigin) { o.delay = 1500 * time.Millisecond }, proxy.OriginSlow, true)
-	f("redirect loop", func(o *fakeOrigin) { o.codes["DESCRIBE"] = 302; o.header["Location"] = "rtsp://evil:554/cam" }, proxy.OriginBad, false)
+	f("redirect loop", func(o *fakeOrigin) { o.codes["DESCRIBE"] = 302; o.header["Location"] = "rtsp://evil:554/cam" },
+		proxy.OriginBad, false)
 }
 
 func TestToRefusal(t *testing.T) {
 	f := func(err error, want proxy.Reason, retry time.Duration) {
 		t.Helper()
-		if r := toRefusal(fmt.Errorf("describe: %w", err)); r.Reason != want || r.RetryAfter != retry || !errors.Is(r, err) && r.Err != nil {
-			t.Errorf("toRefusal(%v) = %v with Retry-After %v, want %v with %v", err, r.Reason, r.RetryAfter, want, retry)
+		if r := toRefusal(fmt.Errorf("describe: %w", err)); r.Reason != want || r.RetryAfter != retry ||
+			!errors.Is(r, err) && r.Err != nil {
+			t.Errorf("toRefusal(%v) = %v with Retry-After %v, want %v with %v", err, r.Reason,
+				r.RetryAfter, want, retry)
 		}
 	}
 	const later = 5 * time.Second

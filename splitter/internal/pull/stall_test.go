@@ -26,7 +26,8 @@ func TestStallThreshold(t *testing.T) {
 			p.stall.Observe(at)
 		}
 		conn := &connection{link: &proxy.Link{Origin: "a"}, sup: p, hasAlternative: func() bool { return true }}
-		if conn.checkStall(start, last.Add(want)) != nil || !errors.Is(conn.checkStall(start, last.Add(want+time.Millisecond)), errStalled) {
+		if conn.checkStall(start, last.Add(want)) != nil ||
+			!errors.Is(conn.checkStall(start, last.Add(want+time.Millisecond)), errStalled) {
 			t.Errorf("origin reported down: %v: the stall threshold is not %v", gone, want)
 		}
 	}
@@ -41,11 +42,12 @@ func TestLeavesDrainingOrigin(t *testing.T) {
 			o.sdp = sdpHead + sdpH264
 			p := o.supervisor()
 			leave := make(chan struct{})
-			p.feed.Upstream = &fakeOrigins{Upstream: &proxytest.Upstream{DialFunc: func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
+			dial := func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 				l, err := o.dial(ctx, w)
 				l.Leave = leave
 				return l, err
-			}}, hasOther: other}
+			}
+			p.feed.Upstream = &fakeOrigins{Upstream: &proxytest.Upstream{DialFunc: dial}, hasOther: other}
 			conn, err := p.describe(t.Context())
 			if err != nil {
 				t.Fatal(err)
@@ -68,7 +70,8 @@ func TestLeavesDrainingOrigin(t *testing.T) {
 	redirect := func(o *fakeOrigin, _ chan struct{}) {
 		o.mu.Lock()
 		defer o.mu.Unlock()
-		io.WriteString(o.conns[0], "REDIRECT rtsp://origin/cam RTSP/1.0\r\nCSeq: 1\r\nLocation: rtsp://other/cam\r\n\r\n") //nolint:errcheck // watch reports it
+		io.WriteString(o.conns[0],
+			"REDIRECT rtsp://origin/cam RTSP/1.0\r\nCSeq: 1\r\nLocation: rtsp://other/cam\r\n\r\n") //nolint:errcheck
 	}
 	busy := func(o *fakeOrigin, _ chan struct{}) {
 		o.mu.Lock()
@@ -83,7 +86,9 @@ func TestLeavesDrainingOrigin(t *testing.T) {
 
 // newIdleConnection returns a connection without a source, with a video, an audio and a metadata track.
 func newIdleConnection(t *testing.T) *connection {
-	return &connection{sdp: parseSDP(t, sdpThreeTracks), sup: newTestSupervisor(nil), lastPacket: make([]moment.Time, 3)}
+	return &connection{
+		sdp: parseSDP(t, sdpThreeTracks), sup: newTestSupervisor(nil), lastPacket: make([]moment.Time, 3),
+	}
 }
 
 func TestMediaTimeout(t *testing.T) {
@@ -141,8 +146,10 @@ func TestWatchDetectsLostSource(t *testing.T) {
 	}
 	nothing := func(*fakeOrigin) {}
 	f("no media", func(o *fakeOrigin) { o.sendsNothing = true }, nothing, time.Second, 1500*time.Millisecond)
-	f("a frame every 10 s", func(o *fakeOrigin) { o.frameInterval = 10 * time.Second }, nothing, time.Second, 1500*time.Millisecond)
-	f("disconnects after a minute", nothing, func(o *fakeOrigin) { <-time.After(time.Minute); o.kill(true) }, time.Minute, time.Minute+time.Second)
+	f("a frame every 10 s", func(o *fakeOrigin) { o.frameInterval = 10 * time.Second }, nothing, time.Second,
+		1500*time.Millisecond)
+	f("disconnects after a minute", nothing, func(o *fakeOrigin) { <-time.After(time.Minute); o.kill(true) },
+		time.Minute, time.Minute+time.Second)
 	f("changes its SSRC", nothing, func(o *fakeOrigin) {
 		<-time.After(7 * time.Second)
 		o.sendOtherSSRC(40)

@@ -51,7 +51,8 @@ func (p *buggyPackager) Work(int) bool {
 
 func TestPanicInPackagerEndsOneOutput(t *testing.T) {
 	panics := proxytest.WatchPanics(t, proxy.ScopeFanout)
-	f, cam := livetest.CameraFeed(t, livetest.NewRegistry(t, live.Config{Log: panics.Log}, livetest.NoBatch), time.Now())
+	f, cam := livetest.CameraFeed(t, livetest.NewRegistry(t, live.Config{Log: panics.Log}, livetest.NoBatch),
+		time.Now())
 	out := newKind(format[*buggyPackager]{
 		newReader:   (*flow.Flow).NewReader,
 		newPackager: func(*flow.Reader, []sdp.Media) (*buggyPackager, error) { return &buggyPackager{}, nil },

@@ -110,6 +110,7 @@ type MemoryProbe struct {
 	size    int // total bytes seen
 }
 
+// NewMemoryProbe returns a probe of the media that f receives from now on.
 func NewMemoryProbe(f *live.Feed) *MemoryProbe { return &MemoryProbe{newest: NewLiveReader(f)} }
 
 // Sample takes one sample of the media since the last call.

@@ -48,7 +48,8 @@ func (p gossipPeer) Told(topic string) iter.Seq2[string, []byte] {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		for k, m := range p.messages {
-			if k.topic == topic && k.sender != p.name && (p.NoExpiry || time.Now().Before(m.expires)) && !yield(k.sender, m.body) {
+			if k.topic == topic && k.sender != p.name && (p.NoExpiry || time.Now().Before(m.expires)) &&
+				!yield(k.sender, m.body) {
 				return
 			}
 		}

@@ -23,7 +23,10 @@ import (
 func TSPackets(first, n int) (ts []byte) {
 	for i := first; i < first+n; i++ {
 		p := make([]byte, tsrtp.PacketSize)
-		copy(p, []byte{tsrtp.SyncByte, 1, 0, 0x30 | byte(i&0x0f), 7, 0x10, 0, 0, byte(i * 90 >> 9), byte(i * 90 >> 1), byte(i*90&1) << 7, 0, byte(i >> 8), byte(i)})
+		copy(p, []byte{
+			tsrtp.SyncByte, 1, 0, 0x30 | byte(i&0x0f), 7, 0x10, 0, 0, byte(i * 90 >> 9), byte(i * 90 >> 1),
+			byte(i*90&1) << 7, 0, byte(i >> 8), byte(i),
+		})
 		ts = append(ts, p...)
 	}
 	return ts
@@ -37,6 +40,7 @@ func TSNumbers(ts []byte) (all []int) {
 	return all
 }
 
+// Sequence returns n consecutive integers from first.
 func Sequence(first, n int) (all []int) {
 	for i := range n {
 		all = append(all, first+i)
@@ -55,43 +59,56 @@ type TSSink struct {
 	Losses   chan int
 }
 
+// Packet implements live.Sink.
 func (t *TSSink) Packet(_ int, pkt []byte, _ time.Time) {
 	t.Payloads <- slices.Clone(pkt[rtp.HeaderLen:])
 }
 
+// Report implements live.Sink.
 func (t *TSSink) Report(int, uint64, uint32) {}
 
+// Lost implements live.Sink.
 func (t *TSSink) Lost(n int) { t.Losses <- n }
 
+// Title implements live.Sink.
 func (*TSSink) Title(string) {}
 
 // A FlowSink is a live.Sink that writes to a flow.
 type FlowSink struct{ Flow *flow.Flow }
 
+// Packet implements live.Sink.
 func (b FlowSink) Packet(track int, pkt []byte, now time.Time) { b.Flow.Packet(track, pkt, now) }
 
+// Report implements live.Sink.
 func (b FlowSink) Report(track int, ntp uint64, ts uint32) { b.Flow.SenderReport(track, ntp, ts) }
 
+// Lost implements live.Sink.
 func (FlowSink) Lost(int) {}
 
+// Title implements live.Sink.
 func (FlowSink) Title(string) {}
 
-// A discard is a Sink that checks that it gets RTP.
+// A CheckingSink is a live.Sink that fails the test if a packet is not valid RTP.
 type CheckingSink struct{ T *testing.T }
 
+// Packet implements live.Sink.
 func (d CheckingSink) Packet(_ int, pkt []byte, _ time.Time) {
 	if !rtp.Valid(pkt) {
 		d.T.Errorf("a source delivered an invalid RTP packet: % .16x", pkt)
 	}
 }
 
+// Report implements live.Sink.
 func (CheckingSink) Report(int, uint64, uint32) {}
 
+// Lost implements live.Sink.
 func (CheckingSink) Lost(int) {}
 
+// Title implements live.Sink.
 func (CheckingSink) Title(string) {}
 
-// damage applies up to 50 edits of four bytes each to a copy of b: an offset, a position, and a mask or a length.
+// Damage returns a copy of the transport stream b with up to 50 edits, for fuzzing. An edit is four bytes: a packet
+// index, an offset in that packet, and an XOR mask. With an offset beyond the packet, the mask is a length to delete.
 func Damage(b, edits []byte) []byte {
 	b = bytes.Clone(b)
 	for edits = edits[:min(len(edits), 200)]; len(edits) >= 4 && len(b) > 4*tsrtp.PacketSize; edits = edits[4:] {
@@ -105,8 +122,10 @@ func Damage(b, edits []byte) []byte {
 	return b
 }
 
+// A PanickingSink is a live.Sink that panics at its first packet.
 type PanickingSink struct{ CheckingSink }
 
+// Packet implements live.Sink.
 func (PanickingSink) Packet(int, []byte, time.Time) { panic("injected") }
 
 // Clip returns the 8-second MPEG-TS test clip of package origintest, with H.264 video and AAC audio.

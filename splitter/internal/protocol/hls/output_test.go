@@ -78,7 +78,10 @@ func TestRequestsToAPeerAreBounded(t *testing.T) {
 	for size, want := range map[int64]int{1: maxPeerRequests, maxPeerReadBytes / 4: 4, maxPeerReadBytes + 1: 0} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, stop := context.WithCancel(t.Context())
-			e := &peerBackend{client: stalledPeer{size}, ctx: ctx, stop: stop, requests: &sync.WaitGroup{}, responses: map[string]*peerResponse{}}
+			e := &peerBackend{
+				client: stalledPeer{size}, ctx: ctx, stop: stop, requests: &sync.WaitGroup{},
+				responses: map[string]*peerResponse{},
+			}
 			pending := 0
 			for i := range want + 10 {
 				p := e.request(fmt.Sprint("/weir_seg", i), "")

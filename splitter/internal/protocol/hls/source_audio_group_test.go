@@ -43,7 +43,8 @@ func (s *loopedTrack) Packet() ([]byte, int) {
 			s.loop++
 		case track == s.track:
 			again := append([]byte(nil), pkt...)
-			binary.BigEndian.PutUint32(again[4:], rtp.Timestamp(pkt)+uint32(s.loop)*uint32(clipDuration.Seconds())*uint32(s.Media[track].ClockRate))
+			binary.BigEndian.PutUint32(again[4:],
+				rtp.Timestamp(pkt)+uint32(s.loop)*uint32(clipDuration.Seconds())*uint32(s.Media[track].ClockRate))
 			return again, 0
 		}
 	}
@@ -87,7 +88,8 @@ func tsSegments(t *testing.T, c *cliptest.Clip, track int, duration time.Duratio
 	}
 	if track > 0 {
 		for _, ts := range all {
-			shiftAudioPTS(ts, frames.TimelineStart*int64(90000-c.Media[track].ClockRate)/int64(c.Media[track].ClockRate))
+			shiftAudioPTS(ts,
+				frames.TimelineStart*int64(90000-c.Media[track].ClockRate)/int64(c.Media[track].ClockRate))
 		}
 	}
 	return all
@@ -118,7 +120,8 @@ func packedAudioSegments(t *testing.T, c *cliptest.Clip, track int, duration tim
 		in.Depacketize(pkt, func(frame []byte, _ uint32, ticks int) {
 			at := time.Duration(n*ticks) * time.Second / time.Duration(rate)
 			if n++; at >= time.Duration(len(all))*duration {
-				head = append([]byte("ID3\x04\x00\x00\x00\x00\x00\x3f"+"PRIV\x00\x00\x00\x35\x00\x00"), "com.apple.streaming.transportStreamTimestamp\x00"...)
+				head = append([]byte("ID3\x04\x00\x00\x00\x00\x00\x3f"+"PRIV\x00\x00\x00\x35\x00\x00"),
+					"com.apple.streaming.transportStreamTimestamp\x00"...)
 				head = binary.BigEndian.AppendUint64(head, uint64(frames.TimelineStart+int64(at)*9/100_000))
 				all = append(all, head)
 			}
@@ -144,7 +147,8 @@ type renditionServer struct {
 func (s *renditionServer) serve(w http.ResponseWriter, r *http.Request) {
 	i, name := 0, ""
 	if r.URL.Path == "/list" {
-		fmt.Fprint(w, "#EXTM3U\n#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"a\",DEFAULT=YES,URI=\"/1/list\"\n#EXT-X-STREAM-INF:BANDWIDTH=2,AUDIO=\"a\"\n/0/list\n")
+		fmt.Fprint(w, "#EXTM3U\n#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"a\",DEFAULT=YES,URI=\"/1/list\"\n"+
+			"#EXT-X-STREAM-INF:BANDWIDTH=2,AUDIO=\"a\"\n/0/list\n")
 		return
 	}
 	fmt.Sscanf(r.URL.Path, "/%d/%s", &i, &name) //nolint:errcheck // the tests request only valid paths
@@ -159,7 +163,8 @@ func (s *renditionServer) serve(w http.ResponseWriter, r *http.Request) {
 	}
 	end := int((12*time.Second + since - s.delay[i]) / s.durations[i])
 	first := max(0, end-int(12*time.Second/s.durations[i]))
-	fmt.Fprintf(w, "#EXTM3U\n#EXT-X-TARGETDURATION:%d\n#EXT-X-MEDIA-SEQUENCE:%d\n", int(s.durations[i].Seconds()), first)
+	fmt.Fprintf(w, "#EXTM3U\n#EXT-X-TARGETDURATION:%d\n#EXT-X-MEDIA-SEQUENCE:%d\n",
+		int(s.durations[i].Seconds()), first)
 	for n := first; n < end; n++ {
 		fmt.Fprintf(w, "#EXTINF:%v,\n%d\n", s.durations[i].Seconds(), n)
 	}
@@ -181,10 +186,11 @@ type syncChecker struct {
 }
 
 func newDepacketizers(media []sdp.Media) (depacketize [2]func(pkt []byte, onFrame func(string, uint32))) {
-	video, audioSamples, first, begun := frames.NewVideoDepacketizer(&media[0]), frames.NewAudioDepacketizer(&media[1]), uint32(0), false
+	video, audioSamples, first, started := frames.NewVideoDepacketizer(&media[0]),
+		frames.NewAudioDepacketizer(&media[1]), uint32(0), false
 	depacketize[0] = func(pkt []byte, onFrame func(string, uint32)) {
-		if !begun {
-			first, begun = rtp.Timestamp(pkt), true
+		if !started {
+			first, started = rtp.Timestamp(pkt), true
 		}
 		if p := video.Depacketize(pkt); p != nil {
 			onFrame(string(p.Data[max(0, len(p.Data)-200):]), first+uint32(p.Shown-frames.TimelineStart))
@@ -227,7 +233,8 @@ func (e *syncChecker) Packet(i int, pkt []byte, now time.Time) {
 		if !ok || at < 0 {
 			return // a duplicate, or the clip's last frame
 		}
-		off := (time.Duration(int32(ts-e.reports[i]))*time.Second/time.Duration(e.desc.Media[i].ClockRate) - at) % clipDuration
+		off := (time.Duration(int32(ts-e.reports[i]))*time.Second/time.Duration(
+			e.desc.Media[i].ClockRate) - at) % clipDuration
 		if off < 0 {
 			off += clipDuration
 		}
@@ -247,11 +254,15 @@ func (*syncChecker) Title(string)                             {}
 // late or unavailable, the other keeps playing.
 func TestSeparateAudioRendition(t *testing.T) {
 	c := demuxClip(t)
-	video, audio, packedAudio := tsSegments(t, c, 0, 2*time.Second), tsSegments(t, c, 1, 3*time.Second), packedAudioSegments(t, c, 1, 3*time.Second)
+	video, audio, packedAudio := tsSegments(t, c, 0, 2*time.Second), tsSegments(t, c, 1, 3*time.Second),
+		packedAudioSegments(t, c, 1, 3*time.Second)
 	f := func(name string, audio [][]byte, prepare func(s *renditionServer), gaps [2]time.Duration) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := &renditionServer{playlistServer: playlistServer{start: time.Now()}, media: [2][][]byte{video, audio}, durations: [2]time.Duration{2 * time.Second, 3 * time.Second}}
+				s := &renditionServer{
+					playlistServer: playlistServer{start: time.Now()}, media: [2][][]byte{video, audio},
+					durations: [2]time.Duration{2 * time.Second, 3 * time.Second},
+				}
 				s.HandleFunc("/", s.serve)
 				prepare(s)
 				ctx, end := context.WithTimeout(t.Context(), 30*time.Second)
@@ -262,8 +273,10 @@ func TestSeparateAudioRendition(t *testing.T) {
 				}
 				e := newSyncChecker(t, c, source.Description())
 				err := source.Run(ctx, e)
-				if skew := (e.offset[0] - e.offset[1]).Abs(); skew > time.Millisecond || e.frames[0] < 100 || e.frames[1] < 100 {
-					t.Errorf("audio is %v off the video, with %d video and %d audio frames: %v", skew, e.frames[0], e.frames[1], err)
+				if skew := (e.offset[0] - e.offset[1]).Abs(); skew > time.Millisecond || e.frames[0] < 100 ||
+					e.frames[1] < 100 {
+					t.Errorf("audio is %v off the video, with %d video and %d audio frames: %v", skew, e.frames[0],
+						e.frames[1], err)
 				}
 				for i, limit := range gaps {
 					if e.maxGap[i] > limit {
@@ -277,16 +290,21 @@ func TestSeparateAudioRendition(t *testing.T) {
 	f("in MPEG-TS", audio, func(*renditionServer) {}, [2]time.Duration{always, always})
 	f("packed audio", packedAudio, func(*renditionServer) {}, [2]time.Duration{always, always})
 	f("audio late", audio, func(s *renditionServer) { s.delay[1] = 2 * time.Second }, [2]time.Duration{always, always})
-	f("audio outage", audio, func(st *renditionServer) { st.outage[1] = [2]time.Duration{8 * s, 20 * s} }, [2]time.Duration{always, 12 * s})
+	f("audio outage", audio, func(st *renditionServer) { st.outage[1] = [2]time.Duration{8 * s, 20 * s} },
+		[2]time.Duration{always, 12 * s})
 	f("audio far behind", audio, func(st *renditionServer) { st.delay[1] = 9 * s }, [2]time.Duration{10 * s, 10 * s})
-	f("video outage", audio, func(st *renditionServer) { st.outage[0] = [2]time.Duration{8 * s, 13 * s} }, [2]time.Duration{5 * s, always})
+	f("video outage", audio, func(st *renditionServer) { st.outage[0] = [2]time.Duration{8 * s, 13 * s} },
+		[2]time.Duration{5 * s, always})
 }
 
 // If the audio rendition is unavailable, the video plays alone, and Missing gives the reason.
 func TestVideoPlaysWithoutAudioRendition(t *testing.T) {
 	video := tsSegments(t, demuxClip(t), 0, 2*time.Second)
 	synctest.Test(t, func(t *testing.T) {
-		s := &renditionServer{playlistServer: playlistServer{start: time.Now()}, media: [2][][]byte{video, nil}, durations: [2]time.Duration{2 * time.Second, 2 * time.Second}}
+		s := &renditionServer{
+			playlistServer: playlistServer{start: time.Now()}, media: [2][][]byte{video, nil},
+			durations: [2]time.Duration{2 * time.Second, 2 * time.Second},
+		}
 		s.outage[1][1] = time.Hour
 		s.HandleFunc("/", s.serve)
 		ctx, end := context.WithTimeout(t.Context(), 10*time.Second)

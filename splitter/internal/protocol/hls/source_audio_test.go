@@ -66,11 +66,13 @@ func TestPackedAudio(t *testing.T) {
 			before = source
 			sink, began := &mp3Sink{tsSink{limit: segments*framesPerSegment + 1, cancel: end}}, time.Now()
 			err := source.Run(ctx, sink)
-			if took := time.Since(began); !errors.Is(err, context.Canceled) || took.Round(time.Second) != time.Duration(segments)*2*time.Second {
+			if took := time.Since(began); !errors.Is(err, context.Canceled) ||
+				took.Round(time.Second) != time.Duration(segments)*2*time.Second {
 				t.Errorf("%d segments of 2 s took %v: %v", segments, took, err)
 			}
 			if !slices.Equal(sink.got, livetest.Sequence(next, sink.limit)) || sink.maxGap > time.Second {
-				t.Errorf("%d frames from %d with a gap of %v, want %d from %d", len(sink.got), sink.got[0], sink.maxGap, sink.limit, next)
+				t.Errorf("%d frames from %d with a gap of %v, want %d from %d", len(sink.got), sink.got[0],
+					sink.maxGap, sink.limit, next)
 			}
 			next += segments * framesPerSegment // the one frame of the next segment does not count as played
 		}
@@ -83,10 +85,13 @@ func TestMissingAudioIsReported(t *testing.T) {
 	for _, segment := range [][]byte{clip, tsSegment(1)} {
 		s := &playlistServer{start: time.Now()}
 		s.HandleFunc("/list", func(w http.ResponseWriter, _ *http.Request) {
-			fmt.Fprint(w, "#EXTM3U\n#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"a\",URI=\"sound\"\n#EXT-X-STREAM-INF:BANDWIDTH=2,AUDIO=\"a\"\npictures\n")
+			fmt.Fprint(w, "#EXTM3U\n#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"a\",URI=\"audio\"\n"+
+				"#EXT-X-STREAM-INF:BANDWIDTH=2,AUDIO=\"a\"\nvideo\n")
 		})
-		s.HandleFunc("/pictures", func(w http.ResponseWriter, _ *http.Request) { s.writePlaylist(w, 3, "") })
-		s.HandleFunc("/{n}", func(w http.ResponseWriter, _ *http.Request) { w.Write(segment) }) //nolint:errcheck // in memory
+		s.HandleFunc("/video", func(w http.ResponseWriter, _ *http.Request) { s.writePlaylist(w, 3, "") })
+		s.HandleFunc("/{n}", func(w http.ResponseWriter, _ *http.Request) {
+			w.Write(segment) //nolint:errcheck // in memory
+		})
 		ctx, end := context.WithCancel(t.Context())
 		defer end()
 		source := s.open(t, ctx, end).(live.Partial)

@@ -42,9 +42,10 @@ func FuzzPlaylist(f *testing.F) {
 	f.Fuzz(func(t *testing.T, first, other string, edits []byte) {
 		synctest.Test(t, func(t *testing.T) {
 			lists := map[string]string{"/list": first, "/other": other}
-			w := fetch.NewClient(&proxy.Link{URL: &url.URL{Scheme: "http", Host: "tv.example", Path: "/list"}}, failOnLog(t))
+			w := fetch.NewClient(&proxy.Link{URL: &url.URL{Scheme: "http", Host: "tv.example", Path: "/list"}},
+				failOnLog(t))
 			w.HTTP.Transport = handlerTransport{http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				w.Write(append(livetest.Damage(files[r.URL.Path], edits), lists[r.URL.Path]...)) //nolint:errcheck // in memory
+				w.Write(append(livetest.Damage(files[r.URL.Path], edits), lists[r.URL.Path]...)) //nolint:errcheck
 				if r.URL.Path == "/list" {
 					lists["/list"] = other // on reload
 				}
@@ -53,7 +54,8 @@ func FuzzPlaylist(f *testing.F) {
 			defer end()
 			res, err := w.Get(ctx, w.Link.URL, nil)
 			proxytest.Must(t, err)
-			if s, err := openPlaylist(ctx, newPlaylistFollower(w), end, res, res.Body); err == nil && s.Run(ctx, livetest.CheckingSink{T: t}) == nil {
+			if s, err := openPlaylist(ctx, newPlaylistFollower(w), end, res, res.Body); err == nil &&
+				s.Run(ctx, livetest.CheckingSink{T: t}) == nil {
 				t.Error("Run returned nil")
 			}
 		})
@@ -67,20 +69,26 @@ func failOnLog(t *testing.T) *zap.Logger {
 
 func TestPanicEndsPlaylistSource(t *testing.T) {
 	fragments := newFMP4Clip(t)
-	for _, function := range []string{"PanickingSink", "getAll"} {
+	for _, function := range []string{"PanickingSink", "prefetchAll"} {
 		synctest.Test(t, func(t *testing.T) {
 			s := &playlistServer{start: time.Now()}
-			s.HandleFunc("/list", func(w http.ResponseWriter, _ *http.Request) { s.writePlaylist(w, 3, "#EXT-X-MAP:URI=\"init\"\n") })
-			s.HandleFunc("/init", func(w http.ResponseWriter, _ *http.Request) { w.Write(fragments.init.Bytes) }) //nolint:errcheck // in memory
+			s.HandleFunc("/list", func(w http.ResponseWriter, _ *http.Request) {
+				s.writePlaylist(w, 3, "#EXT-X-MAP:URI=\"init\"\n")
+			})
+			s.HandleFunc("/init", func(w http.ResponseWriter, _ *http.Request) {
+				w.Write(
+					fragments.init.Bytes)
+			}) //nolint:errcheck // in memory
 			s.HandleFunc("/{n}", func(w http.ResponseWriter, r *http.Request) {
-				if function == "getAll" && r.URL.Path == "/2" {
+				if function == "prefetchAll" && r.URL.Path == "/2" {
 					panic("injected")
 				}
 				w.Write(bytes.Join(fragments.segments[0], nil)) //nolint:errcheck // in memory
 			})
 			ctx, end := context.WithCancel(t.Context())
 			defer end()
-			source, panics, sink := s.open(t, ctx, end), proxytest.WatchPanics(t, proxy.ScopeSource), live.Sink(livetest.CheckingSink{T: t})
+			source, panics, sink := s.open(t, ctx, end), proxytest.WatchPanics(t, proxy.ScopeSource),
+				live.Sink(livetest.CheckingSink{T: t})
 			source.(*renditionSource).all[0].client.Log = panics.Log
 			if function == "PanickingSink" {
 				sink = livetest.PanickingSink{}

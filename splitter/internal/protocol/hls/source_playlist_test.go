@@ -57,10 +57,12 @@ func TestMisbehavingPlaylistServers(t *testing.T) {
 		})
 		newest := 0 // the last segment requested
 
-		s.HandleFunc("/key", func(w http.ResponseWriter, _ *http.Request) { w.Write(key(newest)) }) //nolint:errcheck // in memory
+		s.HandleFunc("/key", func(w http.ResponseWriter, _ *http.Request) {
+			w.Write(key(newest)) //nolint:errcheck // in memory
+		})
 		s.HandleFunc("/{n}", func(w http.ResponseWriter, r *http.Request) {
 			fmt.Sscan(r.PathValue("n"), &newest)                            //nolint:errcheck // segment 0 by default
-			w.Write(encryptSegment(tsSegment(newest), key(newest), testIV)) //nolint:errcheck // likewise
+			w.Write(encryptSegment(tsSegment(newest), key(newest), testIV)) //nolint:errcheck // in memory
 		})
 	})
 	f("playlists are gzipped without Accept-Encoding", from1, func(s *playlistServer) {
@@ -133,7 +135,8 @@ func TestMisbehavingPlaylistServers(t *testing.T) {
 			all := httptest.NewRecorder()
 			s.writePlaylist(all, s.newest(), "")
 			for _, missing := range []string{"/5\n", "/6\n", "/7\n"} {
-				all.Body = bytes.NewBuffer(bytes.Replace(all.Body.Bytes(), []byte(missing), []byte("#EXT-X-GAP\n"+missing), 1))
+				all.Body = bytes.NewBuffer(bytes.Replace(all.Body.Bytes(), []byte(missing),
+					[]byte("#EXT-X-GAP\n"+missing), 1))
 			}
 			w.Write(all.Body.Bytes()) //nolint:errcheck // in memory
 		})

@@ -43,11 +43,13 @@ func (statsSink) Title(string) {}
 // Live fMP4 playlists play with audio and video in sync: muxed, encrypted, or with a separate audio rendition.
 func TestFMP4Playlists(t *testing.T) {
 	s := newFMP4Clip(t)
-	files := map[string][]byte{"init": s.init.Bytes, "init.locked": encryptSegment(s.init.Bytes, aesKey, testIV), "key": aesKey}
+	files := map[string][]byte{
+		"init": s.init.Bytes, "init.aes": encryptSegment(s.init.Bytes, aesKey, testIV), "key": aesKey,
+	}
 	n := len(s.segments)
 	for i, fragments := range s.segments {
 		whole := bytes.Join(fragments, nil)
-		files[fmt.Sprint(i)], files[fmt.Sprint(i, ".locked")] = whole, encryptSegment(whole, aesKey, testIV)
+		files[fmt.Sprint(i)], files[fmt.Sprint(i, ".aes")] = whole, encryptSegment(whole, aesKey, testIV)
 		for k, track := range s.init.SplitTracks(fragments...) {
 			files[fmt.Sprint("track", k, "-", i)] = bytes.Join(track.Fragment(int64(i)+1, 0), nil)
 		}
@@ -63,11 +65,17 @@ func TestFMP4Playlists(t *testing.T) {
 		return []byte(text)
 	}
 	files["muxed.m3u8"] = list("#EXT-X-MAP:URI=\"init\"\n", "N")
-	files["locked.m3u8"] = list("#EXT-X-KEY:METHOD=AES-128,URI=\"key\",IV=0x7\n#EXT-X-MAP:URI=\"init.locked\"\n", "N.locked")
-	files["pictures.m3u8"], files["sound.m3u8"] = list("#EXT-X-MAP:URI=\"track0\"\n", "track0-N"), list("#EXT-X-MAP:URI=\"track1\"\n", "track1-N")
-	files["apart.m3u8"] = []byte("#EXTM3U\n#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"other\",URI=\"none\"\n#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"a\",URI=\"none\"\n" +
-		"#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"a\",DEFAULT=YES,URI=\"sound.m3u8\"\n#EXT-X-STREAM-INF:BANDWIDTH=2,AUDIO=\"a\"\npictures.m3u8\n" +
-		"#EXT-X-STREAM-INF:BANDWIDTH=4,CODECS=\"avc1.640028,ec-3\",AUDIO=\"other\"\npictures.m3u8\n#EXT-X-STREAM-INF:BANDWIDTH=3,CODECS=\"av01.0.05M.08, mp4a.40.2\",AUDIO=\"a\"\nnone\n")
+	files["encrypted.m3u8"] = list("#EXT-X-KEY:METHOD=AES-128,URI=\"key\",IV=0x7\n#EXT-X-MAP:URI=\"init.aes\"\n",
+		"N.aes")
+	files["video.m3u8"], files["audio.m3u8"] = list("#EXT-X-MAP:URI=\"track0\"\n", "track0-N"),
+		list("#EXT-X-MAP:URI=\"track1\"\n", "track1-N")
+	files["separate.m3u8"] = []byte(
+		"#EXTM3U\n#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"other\",URI=\"none\"\n" +
+			"#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"a\",URI=\"none\"\n" +
+			"#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=\"a\",DEFAULT=YES,URI=\"audio.m3u8\"\n" +
+			"#EXT-X-STREAM-INF:BANDWIDTH=2,AUDIO=\"a\"\nvideo.m3u8\n" +
+			"#EXT-X-STREAM-INF:BANDWIDTH=4,CODECS=\"avc1.640028,ec-3\",AUDIO=\"other\"\nvideo.m3u8\n" +
+			"#EXT-X-STREAM-INF:BANDWIDTH=3,CODECS=\"av01.0.05M.08, mp4a.40.2\",AUDIO=\"a\"\nnone\n")
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		b, ok := files[strings.TrimPrefix(r.URL.Path, "/")]
 		if !ok {
@@ -89,17 +97,19 @@ func TestFMP4Playlists(t *testing.T) {
 	f := func(name string, audioSamples []bmff.Sample) {
 		t.Helper()
 		media := playTwoTracks(t, server.URL+"/"+name+".m3u8")
-		want := audioSamples[slices.IndexFunc(audioSamples, func(x bmff.Sample) bool { return x.Track == 1 && x.Shown >= start })].Shown - start
+		want := audioSamples[slices.IndexFunc(audioSamples,
+			func(x bmff.Sample) bool { return x.Track == 1 && x.Shown >= start })].Shown - start
 		after := func(i int) time.Duration {
-			return time.Duration(int32(media[i].first-media[i].report)) * time.Second / time.Duration(desc.Tracks[i].Rate)
+			return time.Duration(int32(media[i].first-media[i].report)) * time.Second / time.Duration(
+				desc.Tracks[i].Rate)
 		}
 		if got := after(1) - after(0); (got-want).Abs() > time.Millisecond || after(0).Abs() > time.Millisecond {
 			t.Errorf("%s: video starts after %v and audio %v later, want %v", name, after(0), got, want)
 		}
 	}
 	f("muxed", played)
-	f("locked", played)
-	f("apart", append(samples(n-holdBack-1), played...)) // the first audio may be in the previous segment
+	f("encrypted", played)
+	f("separate", append(samples(n-holdBack-1), played...)) // the first audio may be in the previous segment
 }
 
 // playTwoTracks plays a URL until two tracks have five packets each.

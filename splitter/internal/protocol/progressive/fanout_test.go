@@ -55,10 +55,13 @@ func TestOrderAcrossWorkerHandover(t *testing.T) {
 	conn := &countingConn{TCPConn: accepted.(*net.TCPConn)}
 
 	first := &testChunk{chain.New[testChunk](), []byte("first")}
-	out := &httpWriter{conn: conn, nonblocking: netio.NewNonblockingWriter(conn), lag: proxytest.Timeout, cancel: func() {}}
+	out := &httpWriter{
+		conn: conn, nonblocking: netio.NewNonblockingWriter(conn), lag: proxytest.Timeout, cancel: func() {},
+	}
 	done := make(chan error, 1)
 	go func() {
-		err := streamChunks(t.Context(), &httpViewer{group: group, out: out}, noSkip{}, first, func(b *testChunk) error { return out.send(b.bytes) })
+		err := streamChunks(t.Context(), &httpViewer{group: group, out: out}, noSkip{}, first,
+			func(b *testChunk) error { return out.send(b.bytes) })
 		accepted.Close()
 		done <- err
 	}()

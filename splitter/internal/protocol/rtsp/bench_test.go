@@ -92,7 +92,9 @@ func threadCPUTime(b *testing.B) time.Duration {
 
 // newTCPViewers returns playing TCP viewers on the given interleaved channels. No workers run, so the caller flushes
 // them.
-func newTCPViewers(b testing.TB, viewers int, channels []int) (cam *proxytest.Camera, all []flow.Receiver, d *discardPoller) {
+func newTCPViewers(
+	b testing.TB, viewers int, channels []int,
+) (cam *proxytest.Camera, all []flow.Receiver, d *discardPoller) {
 	s := startTestServer(b, testOptions{NoWorkers: true})
 	f, cam := openCameraFeed(b, s, time.Now())
 	d = newDiscardPoller(b)

@@ -66,7 +66,7 @@ func TestSlowViewerGetsEverything(t *testing.T) {
 	forEachConn(t, func(t *testing.T, l connOptions) {
 		r := newTCPFixture(t, l)
 		r.play()
-		const frameCount, perFrame, replies = 60, 8, 200
+		const frameCount, perFrame, responseCount = 60, 8, 200
 		var wg sync.WaitGroup
 		wg.Go(func() {
 			for n := range frameCount {
@@ -75,7 +75,7 @@ func TestSlowViewerGetsEverything(t *testing.T) {
 			}
 		})
 		wg.Go(func() {
-			for n := range replies {
+			for n := range responseCount {
 				r.respond(n)
 				r.flush()
 			}
@@ -86,7 +86,7 @@ func TestSlowViewerGetsEverything(t *testing.T) {
 		}
 		responses := r.readFrames(want)
 		wg.Wait()
-		for len(responses) < replies {
+		for len(responses) < responseCount {
 			responses = append(responses, r.nextMessage().(*wire.Response).Header.Get("CSeq"))
 		}
 		for n, cseq := range responses {
@@ -105,7 +105,8 @@ func TestSlowViewerGetsEverything(t *testing.T) {
 			t.Errorf("the connection counts %d bytes, but the viewer read %d", got, want)
 		}
 		if got := r.session.meter.Bytes(); got != uint64(r.mediaBytes) || r.ticket.Bytes() != r.mediaBytes {
-			t.Errorf("the session counts %d bytes and the ticket %d, but the viewer got %d of media", got, r.ticket.Bytes(), r.mediaBytes)
+			t.Errorf("the session counts %d bytes and the ticket %d, but the viewer got %d of media", got,
+				r.ticket.Bytes(), r.mediaBytes)
 		}
 	})
 }

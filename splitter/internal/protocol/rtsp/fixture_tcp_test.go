@@ -30,7 +30,8 @@ func smallBufferPair(t testing.TB) (client, server *net.TCPConn) {
 			return errors.Join(err, cerr)
 		}
 	}
-	l, err := (&net.ListenConfig{Control: set(syscall.SOL_SOCKET, syscall.SO_SNDBUF, 8<<10)}).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	l, err := (&net.ListenConfig{Control: set(syscall.SOL_SOCKET, syscall.SO_SNDBUF, 8<<10)}).Listen(t.Context(),
+		"tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -103,7 +104,9 @@ func newTCPFixture(t *testing.T, l connOptions) *tcpFixture {
 	if l.blocking {
 		tcp = nil
 	}
-	rc := proxy.NewRTSPConn(countedConn{server, &r.counted}, &wire.Request{}, v, tcp, func(n int) { r.counted.Add(int64(n)) })
+	rc := proxy.NewRTSPConn(countedConn{server, &r.counted}, &wire.Request{}, v, tcp, func(n int) {
+		r.counted.Add(int64(n))
+	})
 	r.conn = newConn(s, rc)
 	r.conn.waitFunc = func(fd uintptr) bool { r.waits.Add(1); return r.conn.waitPump(fd) }
 	t.Cleanup(func() { r.conn.Close(); r.conn.work.Wait() })

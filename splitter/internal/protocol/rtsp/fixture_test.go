@@ -20,17 +20,17 @@ import (
 	"weir/splitter/internal/vod"
 )
 
-// Options are the settings that tests vary. Zero fields get defaults.
+// testOptions are the settings that tests vary. Zero fields get defaults.
 type testOptions struct {
 	Lag       time.Duration
 	UDP       string // the address of the port pair
 	Gate      proxy.Admitter
 	Multicast *MulticastConfig
-	VOD       *vod.Library // with a library, feeds are pulled from it; otherwise they are silent, see feedOf
+	VOD       *vod.Library // with a library, feeds are pulled from it; otherwise they are silent, see openCameraFeed
 	NoWorkers bool         // run no workers, and log nothing
 }
 
-// newTestSplitter returns a server that runs until the test ends.
+// startTestServer returns a server that runs until the test ends.
 func startTestServer(t testing.TB, o testOptions) *Server {
 	t.Helper()
 	env := proxytest.Env(t)
@@ -52,7 +52,9 @@ func startTestServer(t testing.TB, o testOptions) *Server {
 	feeds := live.Config{Log: cfg.Log, Metrics: cfg.Metrics}
 	if o.VOD != nil {
 		feeds.Upstream, feeds.Channel = o.VOD, o.VOD.Channel
-		feeds.Pull = pull.New(pull.Config{Open: openSource, Transport: live.TransportTCP, Timeout: time.Second, Wait: cfg.Wait}).Pull
+		feeds.Pull = pull.New(pull.Config{
+			Open: openSource, Transport: live.TransportTCP, Timeout: time.Second, Wait: cfg.Wait,
+		}).Pull
 		proxytest.Go(t, o.VOD.Run)
 	}
 	cfg.Feeds = livetest.NewRegistry(t, feeds, newBatch)
@@ -68,7 +70,7 @@ func openSource(ctx context.Context, l *proxy.Link, o live.OpenOptions) (live.So
 	return Open(ctx, l, o)
 }
 
-// feedOf opens /cam, and returns a camera that writes to it from the given time on.
+// openCameraFeed opens /cam, and returns a camera that writes to it from the given time on.
 func openCameraFeed(t testing.TB, s *Server, from time.Time) (*liveStream, *proxytest.Camera) {
 	f, cam := livetest.CameraFeed(t, s.cfg.Feeds, from)
 	return s.streams.Of(f), cam

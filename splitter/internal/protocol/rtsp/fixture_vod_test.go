@@ -49,17 +49,19 @@ func (c *vodFixture) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // locked calls f with c.mu held.
-func (c *vodFixture) locked(how func()) {
+func (c *vodFixture) locked(f func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	how()
+	f()
 }
 
 var oneMinuteMP4 = vodtest.FragmentedMP4(60)
 
 func newVODFixture(t *testing.T, mode string, channels ...string) *vodFixture {
 	t.Helper()
-	return newVODFixtureWith(t, vod.Options{Titles: []string{"/film=http://origin/film.mp4" + mode}, Channels: channels})
+	return newVODFixtureWith(t, vod.Options{
+		Titles: []string{"/film=http://origin/film.mp4" + mode}, Channels: channels,
+	})
 }
 
 func newVODFixtureWith(t *testing.T, o vod.Options) *vodFixture {
@@ -67,7 +69,9 @@ func newVODFixtureWith(t *testing.T, o vod.Options) *vodFixture {
 	streams := &proxytest.Upstream{}
 	library, err := vod.New(o, streams, proxytest.Logger(t))
 	proxytest.Must(t, err)
-	c := &vodFixture{Server: startTestServer(t, testOptions{VOD: library}), streams: streams, reads: map[string]int{}, etag: `"one"`}
+	c := &vodFixture{
+		Server: startTestServer(t, testOptions{VOD: library}), streams: streams, reads: map[string]int{}, etag: `"one"`,
+	}
 	library.ReadThrough(c)
 	return c
 }
@@ -104,7 +108,8 @@ func (c *vodFixture) newPlayer(t *testing.T, agent string) *vodPlayer {
 		t.Errorf("the SDP lacks the duration:\n%s", text)
 	}
 	for i := range 2 {
-		p.SaveSession(p.Request(200, "SETUP", fmt.Sprintf("/trackID=%d", i), "Transport", fmt.Sprintf("RTP/AVP/TCP;unicast;interleaved=%d-%d", 2*i, 2*i+1)))
+		p.SaveSession(p.Request(200, "SETUP", fmt.Sprintf("/trackID=%d", i), "Transport",
+			fmt.Sprintf("RTP/AVP/TCP;unicast;interleaved=%d-%d", 2*i, 2*i+1)))
 	}
 	return p
 }
@@ -140,11 +145,13 @@ func (p *vodPlayer) play(npt string) {
 	for i, info := range strings.Split(res.Header.Get("RTP-Info"), ",") {
 		var seq uint16
 		var timestamp uint32
-		if _, err := fmt.Sscanf(info, fmt.Sprintf("url=rtsp://edge/film/trackID=%d;seq=%%d;rtptime=%%d", i), &seq, &timestamp); err != nil {
+		if _, err := fmt.Sscanf(info, fmt.Sprintf("url=rtsp://edge/film/trackID=%d;seq=%%d;rtptime=%%d", i), &seq,
+			&timestamp); err != nil {
 			p.t.Fatalf("RTP-Info: %s (%v)", info, err)
 		}
 		if again := p.last[i] != 0; again && (seq != p.seq[i] || int32(timestamp-p.last[i]) < 0) {
-			p.t.Errorf("track %d continues with sequence number %d and timestamp %d, after %d and %d", i, seq, timestamp, p.seq[i]-1, p.last[i])
+			p.t.Errorf("track %d continues with sequence number %d and timestamp %d, after %d and %d", i, seq,
+				timestamp, p.seq[i]-1, p.last[i])
 		}
 		p.seq[i], p.rtpTime[i] = seq, timestamp
 	}
@@ -205,7 +212,8 @@ func newRecordingFixture(t *testing.T, mode string) (edge, origin *vodFixture) {
 	t.Helper()
 	origin = newVODFixture(t, "")
 	edge = &vodFixture{streams: &proxytest.Upstream{DialFunc: origin.dialer(t)}}
-	library, err := vod.New(vod.Options{Titles: []string{"/film=rtsp:///film" + mode}}, edge.streams, proxytest.Logger(t))
+	library, err := vod.New(vod.Options{Titles: []string{"/film=rtsp:///film" + mode}}, edge.streams,
+		proxytest.Logger(t))
 	proxytest.Must(t, err)
 	edge.Server = startTestServer(t, testOptions{VOD: library})
 	return edge, origin
@@ -219,7 +227,10 @@ func (c *vodFixture) dialer(t *testing.T) func(context.Context, proxy.DialReques
 		proxytest.Go(t, func(ctx context.Context) {
 			c.ServeRTSP(ctx, proxy.NewRTSPConn(pipeConn{far}, first, &proxy.Viewer{Path: w.Path}, nil, nil))
 		})
-		return &proxy.Link{Conn: near, URL: &url.URL{Scheme: "rtsp", Host: "origin", Path: w.Path}, Origin: "one", Fail: func(error) {}}, nil
+		return &proxy.Link{
+			Conn: near, URL: &url.URL{Scheme: "rtsp", Host: "origin", Path: w.Path}, Origin: "one",
+			Fail: func(error) {},
+		}, nil
 	}
 }
 

@@ -47,7 +47,8 @@ func newMulticastClient(t *testing.T, f *liveStream) *multicastClient {
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
-		f.s.ServeRTSP(t.Context(), proxy.NewRTSPConn(server, first.(*wire.Request), &proxy.Viewer{Path: "/cam"}, server, nil))
+		f.s.ServeRTSP(t.Context(),
+			proxy.NewRTSPConn(server, first.(*wire.Request), &proxy.Viewer{Path: "/cam"}, server, nil))
 	}()
 	t.Cleanup(func() { client.Close(); <-served })
 	return &multicastClient{t, client, wire.NewReader(bufio.NewReader(client))}
@@ -97,14 +98,14 @@ func TestGroupRTCPDuringSetup(t *testing.T) {
 func TestGroupRTCPDoesNotKeepOrphanAlive(t *testing.T) {
 	f := newMulticastFeed(t, &proxytest.Gate{})
 	f.s.Sessions.SetOrphanTimeout(time.Millisecond)
-	stays, goes := newMulticastClient(t, f), newMulticastClient(t, f)
-	for _, c := range []*multicastClient{stays, goes} {
+	stays, leaves := newMulticastClient(t, f), newMulticastClient(t, f)
+	for _, c := range []*multicastClient{stays, leaves} {
 		id, _, _ := strings.Cut(c.roundTrip(multicastSetup).Header.Get("Session"), ";")
 		if res := c.roundTrip(fmt.Sprintf(multicastPlay, id)); res.Code != 200 {
 			t.Fatalf("PLAY: %d", res.Code)
 		}
 	}
-	goes.conn.Close()
+	leaves.conn.Close()
 	proxytest.WaitFor(t, "one viewer is left", func() bool {
 		f.group.handleRTCP(netip.MustParseAddrPort("127.0.0.1:5000"), []byte{0x80, 201, 0, 1, 0, 0, 0, 1})
 		return len(f.s.sessions()) == 1
@@ -138,7 +139,8 @@ func TestGroupConflictDisconnectsViewers(t *testing.T) {
 	if code := newMulticastClient(t, f).roundTrip(multicastSetup).Code; code != 200 {
 		t.Fatalf("SETUP: %d", code)
 	}
-	election.NewElector(cluster.Peer("b", "a")).Enter(&election.Claim{Key: 1, Group: f.group.addr, Source: f.group.addr})
+	election.NewElector(cluster.Peer("b", "a")).Enter(&election.Claim{Key: 1, Group: f.group.addr,
+		Source: f.group.addr})
 	for _, s := range f.s.sessions() {
 		f.group.play(s, f.Flow.FindStart(flow.StartEdge, time.Now()))
 	}
@@ -157,7 +159,10 @@ func TestGroupAllocation(t *testing.T) {
 	proxytest.Must(t, err)
 	s := startTestServer(t, testOptions{Multicast: &MulticastConfig{Groups: groups, Reserved: []netip.Addr{group(1)}}})
 	cam := live.Key{Path: "/cam"}
-	candidates := []election.Candidate{{Key: 1, Group: group(0)}, {Key: election.ClaimKey(cam.ID()), Group: group(0)}, {Key: election.ClaimKey(cam.ID()), Group: group(1)}, {Key: election.ClaimKey(cam.ID()), Group: group(2)}}
+	candidates := []election.Candidate{
+		{Key: 1, Group: group(0)}, {Key: election.ClaimKey(cam.ID()), Group: group(0)},
+		{Key: election.ClaimKey(cam.ID()), Group: group(1)}, {Key: election.ClaimKey(cam.ID()), Group: group(2)},
+	}
 	if a, ok := s.groups.allocate(cam, candidates); !ok || a != group(2) {
 		t.Errorf("%v, %v", a, ok)
 	}

@@ -22,7 +22,9 @@ import (
 // marshalReport returns a compound RTCP packet with a receiver report of the given blocks.
 func marshalReport(t testing.TB, blocks ...rtcp.ReceptionReport) []byte {
 	t.Helper()
-	b, err := rtcp.Marshal([]rtcp.Packet{&rtcp.ReceiverReport{SSRC: 99, Reports: blocks}, rtcp.NewCNAMESourceDescription(99, "player")})
+	b, err := rtcp.Marshal([]rtcp.Packet{
+		&rtcp.ReceiverReport{SSRC: 99, Reports: blocks}, rtcp.NewCNAMESourceDescription(99, "player"),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,20 +70,27 @@ func TestReceiverReports(t *testing.T) {
 
 	at := reported.Add(3 * time.Second)
 	st := receive(at,
-		rtcp.ReceptionReport{SSRC: ssrc[0], FractionLost: 64, TotalLost: 10, Jitter: 900, LastSenderReport: lastSenderReport(from, 0), Delay: 65536 * 29 / 10},
+		rtcp.ReceptionReport{
+			SSRC: ssrc[0], FractionLost: 64, TotalLost: 10, Jitter: 900, LastSenderReport: lastSenderReport(from, 0),
+			Delay: 65536 * 29 / 10,
+		},
 		rtcp.ReceptionReport{SSRC: ssrc[1], FractionLost: 8, TotalLost: 3, Jitter: 4800})
-	if st == nil || st.LossRatio != 0.25 || st.Lost != 13 || st.JitterS != 0.1 || st.AgeS != 0 || math.Abs(st.RoundTripS-0.1) > 0.001 {
+	if st == nil || st.LossRatio != 0.25 || st.Lost != 13 || st.JitterS != 0.1 || st.AgeS != 0 ||
+		math.Abs(st.RoundTripS-0.1) > 0.001 {
 		t.Errorf("reception %+v, want loss 0.25, 13 lost, jitter 0.1 and RTT 0.1", st)
 	}
 	// A report within the minimum interval is ignored.
-	if st = receive(at.Add(minReportInterval/2), rtcp.ReceptionReport{SSRC: ssrc[0], FractionLost: 255}); st.LossRatio != 0.25 {
+	if st = receive(at.Add(minReportInterval/2),
+		rtcp.ReceptionReport{SSRC: ssrc[0], FractionLost: 255}); st.LossRatio != 0.25 {
 		t.Errorf("a report within the minimum interval was kept: %+v", st)
 	}
 	// So is an implausible jitter.
-	if st = receive(at.Add(2*minReportInterval), rtcp.ReceptionReport{SSRC: ssrc[0], Jitter: math.MaxUint32}); st.JitterS > 1 {
+	if st = receive(at.Add(2*minReportInterval),
+		rtcp.ReceptionReport{SSRC: ssrc[0], Jitter: math.MaxUint32}); st.JitterS > 1 {
 		t.Errorf("an implausible jitter was kept: %+v", st)
 	}
-	if st = receive(at.Add(3*minReportInterval), rtcp.ReceptionReport{SSRC: ssrc[0], TotalLost: 0xffffff}, rtcp.ReceptionReport{SSRC: ssrc[1]}); st.Lost != -1 || st.LossRatio != 0 {
+	if st = receive(at.Add(3*minReportInterval), rtcp.ReceptionReport{SSRC: ssrc[0], TotalLost: 0xffffff},
+		rtcp.ReceptionReport{SSRC: ssrc[1]}); st.Lost != -1 || st.LossRatio != 0 {
 		t.Errorf("a negative loss count: %+v", st)
 	}
 	for _, name := range []string{"viewer_loss_ratio", "viewer_jitter_seconds"} {
@@ -147,9 +156,11 @@ func TestStatusIsBounded(t *testing.T) {
 	}
 	st := f.Status()
 	if st.Watching != 3*live.MaxListedViewers || len(st.Viewers) != live.MaxListedViewers {
-		t.Fatalf("%d viewers with %d listed, want %d and %d", st.Watching, len(st.Viewers), 3*live.MaxListedViewers, live.MaxListedViewers)
+		t.Fatalf("%d viewers with %d listed, want %d and %d", st.Watching, len(st.Viewers), 3*live.MaxListedViewers,
+			live.MaxListedViewers)
 	}
-	if v := st.Viewers; v[0].Reception == nil || v[1].Jumps != 3 || v[2].SinceS > 30 || v[live.MaxListedViewers-1].SinceS > 60*live.MaxListedViewers {
+	if v := st.Viewers; v[0].Reception == nil || v[1].Jumps != 3 || v[2].SinceS > 30 ||
+		v[live.MaxListedViewers-1].SinceS > 60*live.MaxListedViewers {
 		t.Errorf("the first viewers are %+v, %+v, %+v", v[0], v[1], v[2])
 	}
 	for _, v := range f.Viewers() {

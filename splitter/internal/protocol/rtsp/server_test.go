@@ -28,7 +28,8 @@ func TestGStreamerSetupIsNotDelayed(t *testing.T) {
 		served := make(chan struct{})
 		go func() {
 			defer close(served)
-			s.ServeRTSP(t.Context(), proxy.NewRTSPConn(pipeConn{far}, first.(*wire.Request), &proxy.Viewer{Path: "/cam"}, nil, nil))
+			s.ServeRTSP(t.Context(),
+				proxy.NewRTSPConn(pipeConn{far}, first.(*wire.Request), &proxy.Viewer{Path: "/cam"}, nil, nil))
 		}()
 		start := time.Now()
 		io.WriteString(near, setup) //nolint:errcheck // the read reports it
@@ -37,7 +38,8 @@ func TestGStreamerSetupIsNotDelayed(t *testing.T) {
 		if d := time.Since(start); !ok || res.Code != 200 || d > 0 {
 			t.Fatalf("GStreamer's SETUP took %v: %+v, %v", d, m, err)
 		}
-		if session := res.Header.Get("Session"); !strings.Contains(session, ";timeout=60") || !strings.Contains(res.Header.Get("Transport"), ";ssrc=") {
+		if session := res.Header.Get("Session"); !strings.Contains(session, ";timeout=60") ||
+			!strings.Contains(res.Header.Get("Transport"), ";ssrc=") {
 			t.Errorf("the SETUP response lacks a timeout or an SSRC: %q", res.Raw)
 		}
 		near.Close()
@@ -57,7 +59,8 @@ func TestErrorResponseIsFlushedBeforeClose(t *testing.T) {
 		served := make(chan struct{})
 		go func() {
 			defer close(served)
-			s.ServeRTSP(t.Context(), proxy.NewRTSPConn(pipeConn{far}, first.(*wire.Request), &proxy.Viewer{Path: "/cam"}, nil, nil))
+			s.ServeRTSP(t.Context(),
+				proxy.NewRTSPConn(pipeConn{far}, first.(*wire.Request), &proxy.Viewer{Path: "/cam"}, nil, nil))
 		}()
 		responses := wire.NewReader(bufio.NewReader(near))
 		f := func(request string, want int) {

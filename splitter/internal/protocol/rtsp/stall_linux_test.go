@@ -25,7 +25,9 @@ func TestIdleViewerStays(t *testing.T) {
 		}
 	}
 	var limit int
-	err := raw.Control(func(fd uintptr) { limit, _ = unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT) })
+	err := raw.Control(func(fd uintptr) {
+		limit, _ = unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT)
+	})
 	if err != nil || limit != 0 {
 		t.Errorf("TCP_USER_TIMEOUT is %d ms, %v, want none", limit, err)
 	}

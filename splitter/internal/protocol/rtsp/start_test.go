@@ -32,7 +32,9 @@ type trackPacket struct {
 
 // checkInstantStart checks that got starts with the cached GOP, whose timestamps are compressed into the 20 ms before
 // the newest frame. The live frames and audio must follow unchanged and without gaps.
-func checkInstantStart(t *testing.T, o *flow.StartPoint, cam *proxytest.Camera, got []trackPacket, frameCount, live int) {
+func checkInstantStart(
+	t *testing.T, o *flow.StartPoint, cam *proxytest.Camera, got []trackPacket, frameCount, live int,
+) {
 	t.Helper()
 	newest := cam.TS[0] - 3600*uint32(live) // of the last frame before PLAY
 	var burst []trackPacket
@@ -57,8 +59,10 @@ func checkInstantStart(t *testing.T, o *flow.StartPoint, cam *proxytest.Camera, 
 	if last != newest {
 		t.Errorf("the burst ends at timestamp %d, but the newest frame has %d", last, newest)
 	}
-	if want := o.Tracks[0]; !want.Known || want.Seq != rtp.Seq(got[0].pkt) || want.Timestamp != rtp.Timestamp(got[0].pkt) {
-		t.Errorf("RTP-Info has seq %d and rtptime %d, but the first packet has %d and %d", want.Seq, want.Timestamp, rtp.Seq(got[0].pkt), rtp.Timestamp(got[0].pkt))
+	if want := o.Tracks[0]; !want.Known || want.Seq != rtp.Seq(got[0].pkt) ||
+		want.Timestamp != rtp.Timestamp(got[0].pkt) {
+		t.Errorf("RTP-Info has seq %d and rtptime %d, but the first packet has %d and %d", want.Seq, want.Timestamp,
+			rtp.Seq(got[0].pkt), rtp.Timestamp(got[0].pkt))
 	}
 	next := map[int]uint16{0: o.Tracks[0].Seq, 1: o.Tracks[1].Seq}
 	for i, p := range got {
@@ -156,7 +160,8 @@ func TestKeyframeStart(t *testing.T) {
 			continue
 		}
 		if f.Channel != 0 || rtp.Seq(f.Payload) != first+4 {
-			t.Errorf("the first packet has sequence number %d on channel %d, want %d on 0", rtp.Seq(f.Payload), f.Channel, first+4)
+			t.Errorf("the first packet has sequence number %d on channel %d, want %d on 0", rtp.Seq(f.Payload),
+				f.Channel, first+4)
 		}
 		break
 	}

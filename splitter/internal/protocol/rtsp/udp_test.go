@@ -193,7 +193,8 @@ func TestDatagramsAreCounted(t *testing.T) {
 		want += len(readDatagram(r.rtp[0]))
 	}
 	want += len(readDatagram(r.rtp[1]))
-	if got, ticket := r.session.meter.Bytes(), r.session.ticket.(*proxytest.Ticket).Bytes(); got != uint64(want) || ticket != want || r.sent.Load() != int64(want) {
+	if got, ticket := r.session.meter.Bytes(), r.session.ticket.(*proxytest.Ticket).Bytes(); got != uint64(want) ||
+		ticket != want || r.sent.Load() != int64(want) {
 		t.Errorf("the meter counts %d bytes and the ticket %d, but %d arrived", got, ticket, want)
 	}
 }
@@ -222,7 +223,7 @@ func TestHandOverKeepsOrder(t *testing.T) {
 		r.play()
 		first := r.startPoint.Tracks[0].Seq
 		const more = 300
-		room := make(chan struct{}, 100) // limits the packets in flight to what the socket buffer holds
+		inFlight := make(chan struct{}, 100) // limits the packets in flight to what the socket buffer holds
 		done := make(chan struct{})
 		go func() { // some are sent by the pacer, and some by the workers
 			defer close(done)
@@ -230,7 +231,7 @@ func TestHandOverKeepsOrder(t *testing.T) {
 			defer tick.Stop()
 			for range more {
 				select {
-				case room <- struct{}{}:
+				case inFlight <- struct{}{}:
 				case <-t.Context().Done():
 					return
 				}
@@ -243,7 +244,7 @@ func TestHandOverKeepsOrder(t *testing.T) {
 				t.Fatalf("packet %d: % x, want sequence number %d", n, b[:min(12, len(b))], first+n)
 			}
 			if n >= netio.PacePackets+20 {
-				<-room
+				<-inFlight
 			}
 		}
 		<-done

@@ -51,18 +51,18 @@ func TestRecordingViewersLeakNothing(t *testing.T) {
 // churn runs 30 viewers that seek at random, and calls change every 5 s. It then checks that all slots and feeds are
 // released.
 func (c *vodFixture) churn(t *testing.T, change func()) {
-	var there sync.WaitGroup
+	var viewers sync.WaitGroup
 	for n := range 30 {
 		p := c.newPlayer(t, []string{"", "GStreamer/1.22.0"}[n%2])
 		end := c.endLastConn
 		go io.Copy(io.Discard, p.Conn) //nolint:errcheck // until the connection closes
-		there.Go(func() { seekRandomly(p, end, rand.New(rand.NewPCG(2, uint64(n)))) })
+		viewers.Go(func() { seekRandomly(p, end, rand.New(rand.NewPCG(2, uint64(n)))) })
 	}
 	for range 10 {
 		time.Sleep(5 * time.Second)
 		change()
 	}
-	there.Wait()
+	viewers.Wait()
 	time.Sleep(time.Minute)
 	synctest.Wait()
 	if n := c.cfg.Gate.(*proxytest.Gate).Count(); n.Closes != n.Admits || n.Admits != 30 {
@@ -75,7 +75,7 @@ func (c *vodFixture) churn(t *testing.T, change func()) {
 
 // seekRandomly sends random PLAY and PAUSE requests. It ends with a TEARDOWN, an expired session, or just a close.
 func seekRandomly(p *vodPlayer, end func(), random *rand.Rand) {
-	ask := func(method, npt string) {
+	send := func(method, npt string) {
 		p.CSeq++
 		req := wire.Request{Method: method, URL: p.URL}
 		req.Header.Add("CSeq", fmt.Sprint(p.CSeq))
@@ -88,17 +88,17 @@ func seekRandomly(p *vodPlayer, end func(), random *rand.Rand) {
 	for range 20 {
 		switch random.IntN(5) {
 		case 0:
-			ask("PAUSE", "")
+			send("PAUSE", "")
 		case 1:
-			ask("PLAY", "")
+			send("PLAY", "")
 		default:
-			ask("PLAY", fmt.Sprintf("npt=%.3f-", 60*random.Float64()))
+			send("PLAY", fmt.Sprintf("npt=%.3f-", 60*random.Float64()))
 		}
 		time.Sleep(time.Duration(random.Int64N(int64(3 * time.Second >> random.IntN(12)))))
 	}
 	switch random.IntN(3) {
 	case 0:
-		ask("TEARDOWN", "")
+		send("TEARDOWN", "")
 	case 1:
 		end()
 	}

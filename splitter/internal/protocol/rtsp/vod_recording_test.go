@@ -121,7 +121,8 @@ func TestRecordingChannelLoops(t *testing.T) {
 			if !begins {
 				continue
 			}
-			if step := rtp.Timestamp(pkt) - timestamp; last >= 0 && (n != (last+1)%(60*vodtest.VideoFrameRate) || step < 3590 || step > 3610) {
+			if step := rtp.Timestamp(pkt) - timestamp; last >= 0 &&
+				(n != (last+1)%(60*vodtest.VideoFrameRate) || step < 3590 || step > 3610) {
 				t.Fatalf("frame %d follows frame %d, %d ticks later", n, last, step)
 			}
 			last, timestamp = n, rtp.Timestamp(pkt)

@@ -82,7 +82,8 @@ func TestVODAssetIsReadOnce(t *testing.T) {
 			p := c.newPlayer(t, "")
 			p.play("npt=20-")
 			p.watch(time.Second)
-			if st := c.cfg.Feeds.Status(); st.Viewers != n+1 || len(st.Feeds) != 1 || st.Feeds[0].Path != "/film" || st.Feeds[0].Watching != n+1 || st.Feeds[0].Saved != n || st.SentBytes == 0 {
+			if st := c.cfg.Feeds.Status(); st.Viewers != n+1 || len(st.Feeds) != 1 || st.Feeds[0].Path != "/film" ||
+				st.Feeds[0].Watching != n+1 || st.Feeds[0].Saved != n || st.SentBytes == 0 {
 				t.Errorf("with %d viewers the status is %+v", n+1, st)
 			}
 			for _, v := range c.cfg.Feeds.Status().Feeds[0].Viewers {
@@ -216,7 +217,8 @@ func TestChannelsAreLiveStreams(t *testing.T) {
 					frameCount++
 				}
 			}
-			if text := p.Texts.String(); !strings.Contains(text, "Range: npt=now-") || strings.Contains(text, "npt=0-") {
+			if text := p.Texts.String(); !strings.Contains(text, "Range: npt=now-") ||
+				strings.Contains(text, "npt=0-") {
 				t.Errorf("%s is not a live stream:\n%s", path, text)
 			}
 			p.Request(200, "TEARDOWN", "")
@@ -269,7 +271,8 @@ func TestViewerIsCountedOnce(t *testing.T) {
 		for range 20 {
 			synctest.Wait()
 			if st := c.cfg.Feeds.Status(); st.Viewers != 1 || metricValue(t, c.Server, "viewers") != 1 {
-				t.Fatalf("one viewer is counted as %d in the status, and %v in the metric", st.Viewers, metricValue(t, c.Server, "viewers"))
+				t.Fatalf("one viewer is counted as %d in the status, and %v in the metric", st.Viewers,
+					metricValue(t, c.Server, "viewers"))
 			}
 			time.Sleep(time.Millisecond)
 		}
@@ -317,7 +320,8 @@ func TestDescribeRetainsNoAsset(t *testing.T) {
 		out := newConn(c.Server, proxy.NewRTSPConn(pipeConn{}, &wire.Request{}, &proxy.Viewer{}, nil, nil))
 		f, err := out.vodStreamFor(t.Context(), &proxy.Viewer{Method: "DESCRIBE", Path: "/film"})
 		proxytest.Must(t, err)
-		if again, err := out.vodStreamFor(t.Context(), &proxy.Viewer{Method: "SETUP", Path: "/film"}); again != f || err != nil {
+		if again, err := out.vodStreamFor(t.Context(), &proxy.Viewer{Method: "SETUP", Path: "/film"}); again != f ||
+			err != nil {
 			t.Errorf("SETUP got another asset than DESCRIBE: %v", err)
 		}
 		runtime.KeepAlive(f)
@@ -394,7 +398,8 @@ func TestRecordingsOnlyViewer(t *testing.T) {
 		p.Frame()
 		for _, path := range []string{"/film/near/0", "/cam"} {
 			v := &proxy.Viewer{Path: path, Recorded: true}
-			if first := (&wire.Request{Method: "OPTIONS"}); !c.isForNextMode(t.Context(), proxy.NewRTSPConn(nil, first, v, nil, nil)) {
+			if first := (&wire.Request{Method: "OPTIONS"}); !c.isForNextMode(t.Context(),
+				proxy.NewRTSPConn(nil, first, v, nil, nil)) {
 				t.Errorf("%s is not passed to the next mode", path)
 			}
 		}
@@ -417,14 +422,15 @@ func TestVODPathDoesNotHideLiveStream(t *testing.T) {
 			t.Errorf("not a live stream:\n%s", text)
 		}
 		c.locked(func() { c.isOriginDown = false })
-		if text := string(c.connect(t, "/film", "").Request(200, "DESCRIBE", "").Body); !strings.Contains(text, "npt=now-") {
+		if text := string(c.connect(t, "/film", "").Request(200, "DESCRIBE", "").Body); !strings.Contains(text,
+			"npt=now-") {
 			t.Errorf("the asset hides a running live stream:\n%s", text)
 		}
 	})
 }
 
-// Fifty viewers go from place to place. All that comes is shown at its time, numbers go on, and the film's origin is asked for each range
-// once. (TestSeeksInFilms of cmd/weir/e2e/bench does it for as long as it is told, over real sockets.)
+// Fifty viewers seek at random. Timestamps and sequence numbers stay correct, and each byte range is read from the
+// origin once. TestManyViewersSeek in cmd/weir does the same over real sockets.
 func TestConcurrentSeeks(t *testing.T) {
 	for _, mode := range []string{"", "#mode=near,every=15s"} {
 		synctest.Test(t, func(t *testing.T) {

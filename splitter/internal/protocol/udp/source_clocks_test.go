@@ -38,7 +38,8 @@ func (s *rtpGenerator) packet(track int, ts uint32, payload string) []byte {
 // each packet, which delays the audio.
 func TestAudioVideoSync(t *testing.T) {
 	const description = "v=0\ns=-\nm=video 5004 RTP/AVP 96\na=rtpmap:96 H264/90000\n" +
-		"m=audio 5006 RTP/AVP 96\na=rtpmap:96 MPEG4-GENERIC/48000/2\na=fmtp:96 sizelength=13;indexlength=3;indexdeltalength=3;config=1190\n"
+		"m=audio 5006 RTP/AVP 96\na=rtpmap:96 MPEG4-GENERIC/48000/2\na=fmtp:96 " +
+		"sizelength=13;indexlength=3;indexdeltalength=3;config=1190\n"
 	// Sender reports start at the time reports, or never if that is 0. The video's reports are wrong by off.
 	f := func(name string, hasCNAME bool, off, reports, duration, most time.Duration) {
 		t.Run(name, func(t *testing.T) {
@@ -63,21 +64,26 @@ func TestAudioVideoSync(t *testing.T) {
 					time.Sleep(time.Millisecond)
 					synctest.Wait()
 					if at%(40*time.Millisecond) == late {
-						s.tracks[videoTrack].onPacket(from.packet(videoTrack, timestampsAt(at - late)[videoTrack], "\x65picture"), time.Now())
+						s.tracks[videoTrack].onPacket(from.packet(videoTrack, timestampsAt(at - late)[videoTrack],
+							"\x65video"), time.Now())
 					}
 					if over := at - 85*time.Millisecond; over >= 0 && over%(64*time.Millisecond) == 0 {
-						s.tracks[audioTrack].onPacket(from.packet(audioTrack, timestampsAt(over)[audioTrack], "\x00\x30\x00\x08\x00\x08\x00\x08abc"), time.Now())
+						s.tracks[audioTrack].onPacket(from.packet(audioTrack, timestampsAt(over)[audioTrack],
+							"\x00\x30\x00\x08\x00\x08\x00\x08abc"), time.Now())
 					}
 					if reports > 0 && at >= reports && (at-reports)%(5*time.Second) == 0 {
 						sendReport := func(track int, ts uint32) { // the sender's clock is an hour slow
-							s.tracks[track].onReport(senderReport{uint32(track) + 1, rtp.NTP(time.Now().Add(-time.Hour)), ts, hasCNAME})
+							s.tracks[track].onReport(senderReport{
+								uint32(track) + 1, rtp.NTP(time.Now().Add(-time.Hour)), ts, hasCNAME,
+							})
 						}
 						sendReport(audioTrack, timestampsAt(at)[audioTrack])
 						sendReport(videoTrack, timestampsAt(at - off)[videoTrack])
 					}
 				}
 				r, now := in.NewReader(), timestampsAt(duration)
-				skew := time.Duration(int32(r.Align(now[videoTrack], videoTrack, audioTrack)-now[audioTrack])) * time.Second / 48000
+				skew := time.Duration(
+					int32(r.Align(now[videoTrack], videoTrack, audioTrack)-now[audioTrack])) * time.Second / 48000
 				if skew.Abs() > most {
 					t.Errorf("audio and video are %v apart, want at most %v", skew, most)
 				}

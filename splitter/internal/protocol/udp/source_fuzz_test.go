@@ -36,10 +36,12 @@ func FuzzDatagrams(f *testing.F) {
 
 // FuzzSession sends any datagrams to the tracks of any SDP file.
 func FuzzSession(f *testing.F) {
-	report := rtp.SenderReport{SSRC: 0x01020304, Time: time.Unix(1, 0)}.Append(nil, "studio")
+	report := rtp.SenderReport{SSRC: 0x01020304, Time: time.Unix(1, 0)}.Append(nil, "encoder")
 	f.Add("v=0\ns=-\nc=IN IP4 127.0.0.1\nm=video 5004 RTP/AVP 96\na=rtpmap:96 H264/90000\n"+
-		"m=audio 5006 RTP/AVP 97\na=rtpmap:97 MPEG4-GENERIC/48000/2\na=fmtp:97 sizelength=13;indexlength=3;config=1190\n",
-		bytes.Join([][]byte{livetest.RTPPacket(96, 1, []byte{0x65, 1}), report, livetest.RTPPacket(97, 9, []byte{1})}, []byte("||")))
+		"m=audio 5006 RTP/AVP 97\na=rtpmap:97 MPEG4-GENERIC/48000/2\na=fmtp:97 "+
+		"sizelength=13;indexlength=3;config=1190\n",
+		bytes.Join([][]byte{livetest.RTPPacket(96, 1, []byte{0x65, 1}), report, livetest.RTPPacket(97, 9, []byte{1})},
+			[]byte("||")))
 	f.Fuzz(func(t *testing.T, text string, datagrams []byte) {
 		desc, err := sdp.ParseFile([]byte(text))
 		if err != nil {

@@ -27,10 +27,10 @@ import (
 type eventSink chan string
 
 func (n eventSink) Packet(track int, pkt []byte, _ time.Time) {
-	n <- fmt.Sprintf("medium %d: %s", track, pkt[rtp.HeaderLen:])
+	n <- fmt.Sprintf("track %d: %s", track, pkt[rtp.HeaderLen:])
 }
 func (n eventSink) Report(track int, ntp uint64, ts uint32) {
-	n <- fmt.Sprintf("medium %d: %d is %d", track, ts, ntp>>32)
+	n <- fmt.Sprintf("track %d: %d is %d", track, ts, ntp>>32)
 }
 func (n eventSink) Lost(int) {}
 
@@ -57,9 +57,9 @@ func TestSDPFileSource(t *testing.T) {
 		c, err := net.Dial("udp4", fmt.Sprint("127.0.0.1:", ports[track]+offset))
 		proxytest.Must(t, err)
 		defer c.Close()
-		c.Write(b) //nolint:errcheck // nobody may listen yet
+		c.Write(b) //nolint:errcheck // the source may not be listening yet
 	}
-	report := rtp.SenderReport{SSRC: 0x01020304}.Append(nil, "studio")
+	report := rtp.SenderReport{SSRC: 0x01020304}.Append(nil, "encoder")
 	binary.BigEndian.PutUint64(report[8:], 5<<32)
 	binary.BigEndian.PutUint32(report[16:], 7)
 	opened := make(chan live.Source, 1)
@@ -71,9 +71,9 @@ func TestSDPFileSource(t *testing.T) {
 		opened <- s
 	}()
 	var s live.Source
-	frame := livetest.RTPPacket(96, 1, []byte("picture"))
+	frame := livetest.RTPPacket(96, 1, []byte("video"))
 	proxytest.WaitFor(t, "the source is open", func() bool {
-		for track, b := range [][]byte{frame, livetest.RTPPacket(8, 1, []byte("sound"))} {
+		for track, b := range [][]byte{frame, livetest.RTPPacket(8, 1, []byte("audio"))} {
 			send(track, 0, b)
 			send(track, 1, report)
 		}
@@ -102,18 +102,18 @@ func TestSDPFileSource(t *testing.T) {
 			}
 		}
 	}
-	await("medium 0: 7 is 5", "medium 1: 7 is 5") // the reports that arrived before Run
+	await("track 0: 7 is 5", "track 1: 7 is 5") // the reports that arrived before Run
 	proxytest.WaitFor(t, "a video packet arrives", func() bool {
 		send(0, 0, frame)
 		select {
 		case got := <-to:
-			return got == "medium 0: picture"
+			return got == "track 0: video"
 		case <-time.After(5 * time.Millisecond):
 			return false
 		}
 	})
-	send(1, 0, livetest.RTPPacket(8, 2, []byte("more sound")))
-	await("medium 1: more sound")
+	send(1, 0, livetest.RTPPacket(8, 2, []byte("more audio")))
+	await("track 1: more audio")
 	report[19] = 8
 	proxytest.WaitFor(t, "a second sender report arrives", func() bool {
 		send(0, 1, livetest.RTPPacket(96, 2, []byte("of another stream")))
@@ -124,7 +124,7 @@ func TestSDPFileSource(t *testing.T) {
 				t.Error("a packet on the RTCP port was taken for media")
 				return true
 			}
-			return got == "medium 0: 8 is 5"
+			return got == "track 0: 8 is 5"
 		case <-time.After(5 * time.Millisecond):
 			return false
 		}
@@ -141,7 +141,7 @@ func TestSSRCZero(t *testing.T) {
 		proxytest.Must(t, err)
 		s := newSDPSource(desc)
 		s.tracks = append(s.tracks, &trackReceiver{s: s})
-		s.tracks[0].onPacket((&rtpGenerator{}).packet(-1, 0, "picture"), time.Now())
+		s.tracks[0].onPacket((&rtpGenerator{}).packet(-1, 0, "video"), time.Now())
 		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 		defer stop()
 		proxytest.Must(t, s.waitForMedia(ctx))

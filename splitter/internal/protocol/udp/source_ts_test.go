@@ -105,15 +105,20 @@ func TestTSEncapsulations(t *testing.T) {
 	f("raw", "udp", a, b, c)
 	f("raw at an rtp URL", "rtp", a, b, c)
 	f("RTP", "rtp", livetest.RTPPacket(33, 65535, a), livetest.RTPPacket(33, 0, b), livetest.RTPPacket(33, 1, c))
-	f("RTP at a udp URL", "udp", livetest.RTPPacket(33, 1, a), livetest.RTPPacket(33, 2, b), livetest.RTPPacket(33, 3, c))
-	f("RTP with another payload type", "rtp", livetest.RTPPacket(96, 1, a), livetest.RTPPacket(96, 2, b), livetest.RTPPacket(96, 3, c))
+	f("RTP at a udp URL", "udp", livetest.RTPPacket(33, 1, a), livetest.RTPPacket(33, 2, b),
+		livetest.RTPPacket(33, 3, c))
+	f("RTP with another payload type", "rtp", livetest.RTPPacket(96, 1, a), livetest.RTPPacket(96, 2, b),
+		livetest.RTPPacket(96, 3, c))
 	f("out of order", "rtp", livetest.RTPPacket(33, 1, a), livetest.RTPPacket(33, 3, c), livetest.RTPPacket(33, 2, b))
-	f("duplicates", "rtp", livetest.RTPPacket(33, 1, a), livetest.RTPPacket(33, 1, a), livetest.RTPPacket(33, 2, b), livetest.RTPPacket(33, 2, b), livetest.RTPPacket(33, 3, c))
+	f("duplicates", "rtp", livetest.RTPPacket(33, 1, a), livetest.RTPPacket(33, 1, a), livetest.RTPPacket(33, 2, b),
+		livetest.RTPPacket(33, 2, b), livetest.RTPPacket(33, 3, c))
 	f("raw duplicates", "udp", a, a, b, b, c)
-	f("with FEC packets", "rtp", livetest.RTPPacket(33, 1, a), livetest.RTPPacket(96, 9, b), livetest.RTPPacket(33, 2, b), livetest.RTPPacket(33, 3, c))
+	f("with FEC packets", "rtp", livetest.RTPPacket(33, 1, a), livetest.RTPPacket(96, 9, b),
+		livetest.RTPPacket(33, 2, b), livetest.RTPPacket(33, 3, c))
 	f("192 bytes", "udp", padPackets(a, 4, 0), padPackets(b, 4, 0), padPackets(c, 4, 0))
 	f("204 bytes", "udp", padPackets(a, 0, 16), padPackets(b, 0, 16), padPackets(c, 0, 16))
-	f("192 bytes in RTP", "rtp", livetest.RTPPacket(33, 1, padPackets(a, 4, 0)), livetest.RTPPacket(33, 2, padPackets(b, 4, 0)), livetest.RTPPacket(33, 3, padPackets(c, 4, 0)))
+	f("192 bytes in RTP", "rtp", livetest.RTPPacket(33, 1, padPackets(a, 4, 0)),
+		livetest.RTPPacket(33, 2, padPackets(b, 4, 0)), livetest.RTPPacket(33, 3, padPackets(c, 4, 0)))
 	whole := livetest.TSPackets(0, 21)
 	f("unaligned datagrams", "udp", whole[:1472], whole[1472:2944], whole[2944:])
 }
@@ -122,12 +127,14 @@ func TestLossIsCounted(t *testing.T) {
 	f := func(desc string, want int, datagrams ...[]byte) {
 		t.Helper()
 		got, lost, err := receive(t, "udp", 14, datagrams...)
-		if err != nil || !slices.Equal(got, append(livetest.Sequence(0, 7), livetest.Sequence(14, 7)...)) || lost != want {
+		if err != nil || !slices.Equal(got, append(livetest.Sequence(0, 7), livetest.Sequence(14, 7)...)) ||
+			lost != want {
 			t.Errorf("%s: %v, %d lost, want %d, %v", desc, got, lost, want, err)
 		}
 	}
 	f("raw", 7, livetest.TSPackets(0, 7), livetest.TSPackets(14, 7))
-	f("RTP", 100, livetest.RTPPacket(33, 1, livetest.TSPackets(0, 7)), livetest.RTPPacket(33, 102, livetest.TSPackets(14, 7)))
+	f("RTP", 100, livetest.RTPPacket(33, 1, livetest.TSPackets(0, 7)),
+		livetest.RTPPacket(33, 102, livetest.TSPackets(14, 7)))
 }
 
 // Other data is refused with an error that describes it.
@@ -135,7 +142,8 @@ func TestNonTSIsRefused(t *testing.T) {
 	f := func(desc, want string, datagrams ...[]byte) {
 		t.Helper()
 		_, _, err := receive(t, "udp", 0, datagrams...)
-		if r := (*proxy.Refusal)(nil); !errors.As(err, &r) || r.Reason != proxy.OriginBad || !strings.Contains(err.Error(), want) {
+		if r := (*proxy.Refusal)(nil); !errors.As(err, &r) || r.Reason != proxy.OriginBad ||
+			!strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", desc, err, want)
 		}
 	}
