@@ -11,8 +11,16 @@ import (
 // for upright video.
 func trackMatrix(moov []byte, n int) []byte {
 	const fromEnd, size = 44, 36 // only the width and the height follow it
-	tkhd := bmff.Find(bmff.Find(moov, "moov", "trak")[n], "tkhd")[0]
-	return nonIdentity(tkhd[len(tkhd)-fromEnd:][:size])
+	traks := bmff.Find(moov, "moov", "trak")
+	if n >= len(traks) {
+		return nil
+	}
+	for _, tkhd := range bmff.Find(traks[n], "tkhd") {
+		if len(tkhd) >= fromEnd {
+			return nonIdentity(tkhd[len(tkhd)-fromEnd:][:size])
+		}
+	}
+	return nil
 }
 
 // nonIdentity returns a copy of a tkhd matrix, or nil if it neither rotates nor scales. An all-zero matrix also yields
