@@ -21,10 +21,9 @@ type AccessUnit struct {
 // A pendingFrame is a video frame that is being assembled, or that waits for the next frame to give it a duration.
 type pendingFrame struct {
 	nalAssembler
+	frameTimes
 	params    *VideoParams
-	pts, dts  int64
 	decodable bool // as far as is known
-	afterGap  bool // a timeline gap precedes it, as after a source outage
 }
 
 func newPendingFrame(codec rtp.Codec) *pendingFrame {
@@ -46,13 +45,12 @@ type VideoDepacketizer struct {
 	codec           rtp.Codec
 	params          *VideoParams // nil until a keyframe arrives with valid parameter sets
 	sets            [][]byte     // the latest parameter sets, from the SDP or in band
-	dts             dtsEstimator
+	timing          videoTiming
 	unit            rtp.AccessUnitTracker
 	lastSeq         uint16
 	current         *pendingFrame
 	previous        *pendingFrame
-	hasPTS          bool  // current has its timestamps
-	frameDuration   int64 // in ticks
+	hasPTS          bool // current has its timestamps
 	output          AccessUnit
 	inLeadingFrames bool // only the keyframe and its leading frames have followed the last gap
 
@@ -99,8 +97,7 @@ func (v *VideoDepacketizer) Depacketize(pkt []byte) (done *AccessUnit) {
 	return nil
 }
 
-// startFrame assigns PTS and DTS to the current frame, and returns the previous one if it is decodable. A step of more
-// than half a second and more than four frame durations counts as a gap.
+// startFrame assigns PTS and DTS to the current frame, and returns the previous one if it is decodable.
 func (v *VideoDepacketizer) startFrame(ts uint32) (done *AccessUnit) {
 	v.promoteRecoveryPoint(ts)
 	if v.current.key && (v.params == nil || !slices.EqualFunc(v.params.Sets, v.sets, slices.Equal[[]byte])) {
@@ -109,16 +106,12 @@ func (v *VideoDepacketizer) startFrame(ts uint32) (done *AccessUnit) {
 	if v.current.decodable = v.params != nil && (v.On || v.current.key); !v.current.decodable {
 		return nil
 	}
-	at, contiguous := v.Advance(ts, v.Rate, max(int64(v.Rate/2), 4*v.frameDuration))
-	if !contiguous {
-		v.dts.reset(at, v.params.reorderDepth, v.Rate/25)
-	}
-	v.current.params, v.current.pts, v.current.dts, v.current.afterGap = v.params, at, v.dts.next(at), !contiguous
+	v.current.params, v.current.frameTimes = v.params, v.stamp(ts, v.current.key)
 	if v.previous.decodable {
-		done = v.finish(contiguous)
+		done = v.finish()
 	}
 	v.On = true
-	v.inLeadingFrames = !contiguous || v.inLeadingFrames && (v.current.key || v.current.isLeading)
+	v.inLeadingFrames = v.current.resumes || v.inLeadingFrames && (v.current.key || v.current.isLeading)
 	v.current.decodable = !v.inLeadingFrames || !v.current.isLeading
 	return done
 }
@@ -146,19 +139,10 @@ func (v *VideoDepacketizer) updateParams() {
 	}
 }
 
-// finish returns the previous frame. If the current frame is contiguous with it, its duration is the difference of
-// their DTS.
-func (v *VideoDepacketizer) finish(contiguous bool) *AccessUnit {
+// finish returns the previous frame.
+func (v *VideoDepacketizer) finish() *AccessUnit {
 	f := v.previous
-	if contiguous || v.frameDuration == 0 {
-		v.frameDuration = v.current.dts - f.dts
-	}
-	v.output = AccessUnit{
-		Data: f.data, Look: f.params, Key: f.key, Away: f.afterGap, Shown: f.pts, Decoded: f.dts,
-		Lasts: v.frameDuration,
-	}
+	v.output = AccessUnit{Data: f.data, Look: f.params, Key: f.key}
+	v.setTimes(&v.output, f.frameTimes)
 	return &v.output
 }
-
-// FrameDuration returns the duration of the last frame in ticks, or 0 before there is one.
-func (v *VideoDepacketizer) FrameDuration() int64 { return v.frameDuration }
