@@ -34,7 +34,8 @@ import (
 //	a digest with a relative URI is refused (pkg/auth)                  TestDigestURIVariants
 //	SETUP of a second stream panics (server_session.go:1288)            TestInvalidRequests, "another stream"
 //	an unknown payload type panics (server_stream.go:287)               TestMalformedPacketsAreDropped
-//	RTP-Info uses the origin's clock (server_session.go:351)            TestStartsAtKeyframe, flow.TestStartPointRTPInfo
+//	RTP-Info uses the origin's clock (server_session.go:351)            TestStartsAtKeyframe,
+//	                                                                    flow.TestStartPointRTPInfo
 //	the client modifies a shared tls.Config (client.go:1147)            TestSharedTLSConfig
 //	an Accept error stops the server (server.go:372)                    front.TestAcceptSurvivesEMFILE
 //	Transport causes DNS lookups (pkg/headers/transport.go:203)         FuzzTransportHeader in proxy/rtsp

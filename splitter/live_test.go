@@ -264,8 +264,8 @@ func TestNonLiveGoesToNextMode(t *testing.T) {
 	origin := edgetest.Origin(t, origintest.Options{})
 	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
 	for range 3 {
-		if got := sendRaw(t, e, 1, formatRequest("DESCRIBE", e.url+"/vod/clip", "CSeq: 1")); !strings.HasPrefix(got[0],
-			"299") {
+		got := sendRaw(t, e, 1, formatRequest("DESCRIBE", e.url+"/vod/clip", "CSeq: 1"))
+		if !strings.HasPrefix(got[0], "299") {
 			t.Errorf("recording: %q, want the next mode's response", got)
 		}
 	}

@@ -86,13 +86,12 @@ func randomTarget(r *rand.Rand) string {
 	pick := func(from ...string) string { return from[r.IntN(len(from))] }
 	target := pick("/cam/sub", "/cam/sub", "/cam", "/sdp/cam/sub", "//cam/./sub", "/cam%2fsub", "/%63am/sub2", "")
 	for range r.IntN(3) {
-		target += "/" + pick("sub", "x", ".", "..", "...", "%2e", "%2e%2e", ".%2E", "..;a", "%c0%ae%c0%ae",
-			"", "%252e%252e",
-			"a.ts", "live.mp4")
+		target += "/" + pick("sub", "x", ".", "..", "...", "%2e", "%2e%2e", ".%2E", "..;a", "%c0%ae%c0%ae", "",
+			"%252e%252e", "a.ts", "live.mp4")
 	}
-	return "/" +
-		strings.TrimPrefix(target+pick("", "/", ".ts", ".aac", ".mp3", "%2ets", ".ts/", ".ts.ts", ".sdp", "/live.mp4",
-			"/index.m3u8", "/plain.m3u8", "/manifest.mpd", "/weir_0_seg1.m4s", "/snapshot.jpg", "/title.txt"), "/")
+	target += pick("", "/", ".ts", ".aac", ".mp3", "%2ets", ".ts/", ".ts.ts", ".sdp", "/live.mp4", "/index.m3u8",
+		"/plain.m3u8", "/manifest.mpd", "/weir_0_seg1.m4s", "/snapshot.jpg", "/title.txt")
+	return "/" + strings.TrimPrefix(target, "/")
 }
 
 // Whatever the URL, only streams that were authorized are pulled, and only files below the grant are fetched.
