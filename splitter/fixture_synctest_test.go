@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -18,6 +19,7 @@ import (
 	"weir/proxy/rtspclient"
 	"weir/proxy/sdp"
 	"weir/proxy/wire"
+	"weir/splitter"
 	"weir/splitter/internal/live/livetest"
 	"weir/splitter/mpegts"
 )
@@ -28,8 +30,7 @@ type pipeEdge struct {
 	client *http.Client
 }
 
-func startPipeEdge(t *testing.T, up proxy.Upstream) pipeEdge {
-	o := edgeOptions()
+func startPipeEdge(t *testing.T, o splitter.Options, up proxy.Upstream) pipeEdge {
 	o.UDP = ""
 	e := newUnstartedEdge(t, o, proxy.Env{Next: &fileMode{}, Upstream: up, Gate: proxy.Open, Peers: proxy.Alone})
 	proxytest.Background(t, e.Run)
@@ -84,6 +85,7 @@ type pipeCamera struct {
 	desc    *sdp.Session
 	start   []uint32 // RTP timestamp of the clip's start, by track
 	packets []timedPacket
+	open    atomic.Int64 // connections
 
 	mu   sync.Mutex
 	conn net.Conn // the newest one
@@ -105,7 +107,8 @@ func newPipeCamera(t *testing.T) *pipeCamera {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.conn = server
-		origin.wg.Go(func() { origin.serve(server) })
+		c.open.Add(1)
+		origin.wg.Go(func() { origin.serve(server); c.open.Add(-1) })
 		u := &url.URL{Scheme: "rtsp", Host: "camera", Path: w.Path}
 		return &proxy.Link{Conn: client, URL: u, Origin: "camera", Fail: func(error) {}}, nil
 	}

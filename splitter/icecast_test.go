@@ -135,12 +135,12 @@ func TestIcecastResume(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		station := &icecastServer{drop: make(chan struct{})}
 		listener := servePipes(t, station)
-		e := startPipeEdge(t,
-			&proxytest.Upstream{DialFunc: func(context.Context, proxy.DialRequest) (*proxy.Link, error) {
-				conn, err := listener.Dial()
-				u := &url.URL{Scheme: "http", Host: "radio.example", Path: "/one"}
-				return &proxy.Link{Conn: conn, URL: u, Origin: u.Host, Fail: func(error) {}}, err
-			}})
+		dial := func(context.Context, proxy.DialRequest) (*proxy.Link, error) {
+			conn, err := listener.Dial()
+			u := &url.URL{Scheme: "http", Host: "radio.example", Path: "/one"}
+			return &proxy.Link{Conn: conn, URL: u, Origin: u.Host, Fail: func(error) {}}, err
+		}
+		e := startPipeEdge(t, edgeOptions(), &proxytest.Upstream{DialFunc: dial})
 		body, frame := e.get(t, "/one.mp3").Body, make([]byte, frameSize)
 		read := func() int {
 			_, err := io.ReadFull(body, frame)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"weir/proxy"
@@ -18,6 +19,7 @@ import (
 	"weir/proxy/rtp"
 	"weir/proxy/rtspclient"
 	"weir/splitter"
+	"weir/splitter/internal/live"
 )
 
 func TestMode(t *testing.T) {
@@ -166,27 +168,28 @@ func checkStart(t testing.TB, w *edgetest.Watcher, transport string) {
 // A pull starts with the first viewer, and ends the linger time after the last.
 func TestLinger(t *testing.T) {
 	t.Parallel()
-	origin := edgetest.Origin(t, origintest.Options{})
-	o := edgeOptions()
-	o.Linger = 300 * time.Millisecond
-	e := startEdge(t, o, newBalancer(t, origin.URL()))
-	if c := origin.Counts(); c.Connections != 0 {
-		t.Fatalf("%d connections before the first viewer", c.Connections)
-	}
-	w := edgetest.Watch(t, e.url+clockPath, "tcp")
-	waitPackets(t, 0, 60, w) // longer than the join grace
-	left := time.Now()
-	w.Leave()
-	proxytest.WaitFor(t, "the end of the pull", func() bool { return origin.Counts().Playing == 0 })
-	if d := time.Since(left); d < o.Linger {
-		t.Errorf("the pull ended %v after the last viewer left, want at least %v", d, o.Linger)
-	}
-	proxytest.WaitFor(t, "the origin connection is closed", func() bool { return origin.Counts().Open == 0 })
-	// The next viewer starts a new pull.
-	waitPackets(t, 0, 5, edgetest.Watch(t, e.url+clockPath, "tcp"))
-	if c := origin.Counts(); c.Pulls != 2 {
-		t.Errorf("%d pulls, want 2", c.Pulls)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		camera, o := newPipeCamera(t), edgeOptions()
+		o.Linger = 300 * time.Millisecond
+		e := startPipeEdge(t, o, camera)
+		expect := func(when string, dials, open int) {
+			t.Helper()
+			if synctest.Wait(); camera.Dials() != dials || int(camera.open.Load()) != open {
+				t.Errorf("%s: %d connections with %d open, want %d with %d", when, camera.Dials(), camera.open.Load(),
+					dials, open)
+			}
+		}
+		expect("before the first viewer", 0, 0)
+		w := e.watch(t, "/cam")
+		time.Sleep(2 * live.DefaultJoinGrace)
+		w.Leave()
+		time.Sleep(o.Linger - time.Millisecond)
+		expect("within the linger time", 1, 1)
+		time.Sleep(time.Millisecond)
+		expect("after the linger time", 1, 0)
+		waitPackets(t, 0, 5, e.watch(t, "/cam"))
+		expect("with a new viewer", 2, 1)
+	})
 }
 
 // A viewer that returns within the linger time joins the same pull.

@@ -46,10 +46,12 @@ func TestPerStreamMetrics(t *testing.T) {
 	f("viewers", "/cam/7", 0)
 	f("received_bytes_total", "/cam/7", 0)
 	dialRaw(t, e).roundTrip("DESCRIBE", e.url+"/invented")
-	received, _ := streamMetric(t, e.reg, "received_bytes_total", clockPath)
-	if sent, _ := streamMetric(t, e.reg, "sent_bytes_total", clockPath); received == 0 || sent < received {
-		t.Errorf("%v bytes sent to three viewers, but %v received", sent, received)
-	}
+	var received float64
+	proxytest.WaitFor(t, "three viewers are sent more bytes than the feed receives", func() bool {
+		sent, _ := streamMetric(t, e.reg, "sent_bytes_total", clockPath)
+		received, _ = streamMetric(t, e.reg, "received_bytes_total", clockPath)
+		return received > 0 && sent > received
+	})
 	for _, w := range watchers {
 		w.Leave()
 	}

@@ -196,7 +196,7 @@ func TestSenderReports(t *testing.T) {
 func TestFirstSenderReports(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := startPipeEdge(t, newPipeCamera(t)).watch(t, "/cam")
+		w := startPipeEdge(t, edgeOptions(), newPipeCamera(t)).watch(t, "/cam")
 		time.Sleep(time.Second)
 		synctest.Wait()
 		if n := len(w.Reports()); n < 2 {

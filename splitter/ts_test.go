@@ -88,7 +88,7 @@ func TestTSContinuesAfterOriginRestart(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		camera := newPipeCamera(t)
-		body, l := startPipeEdge(t, camera).get(t, "/cam.ts").Body, &timeline{}
+		body, l := startPipeEdge(t, edgeOptions(), camera).get(t, "/cam.ts").Body, &timeline{}
 		d, packet := mpegts.NewDemuxer(l), make([]byte, 188)
 		read := func() {
 			_, err := io.ReadFull(body, packet)
