@@ -330,3 +330,11 @@ func TestUDPLeavesFromDialedAddress(t *testing.T) {
 		}
 	}
 }
+
+func TestNearVODLeavesFromDialedAddress(t *testing.T) {
+	r := newUDPFixture(t, "127.0.0.1:0")
+	v := &vodSession{conn: r.conn, meter: r.session.meter, udp: true}
+	if got, want := v.session(r.feed).udp.from, netip.MustParseAddr("127.0.0.1"); got != want {
+		t.Errorf("a channel's datagrams leave from %v, want %v", got, want)
+	}
+}
