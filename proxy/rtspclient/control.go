@@ -41,12 +41,21 @@ func resolveControl(base, control string) string {
 	return strings.TrimRight(base, "/") + "/" + strings.TrimLeft(control, "/")
 }
 
+// rootedControl returns the URL for an a=control value that starts with a slash, resolved by RFC 3986 §5.2 as GStreamer
+// does: its path replaces that of base. It returns "" for other values.
+func rootedControl(base, control string) string {
+	if !strings.HasPrefix(control, "/") {
+		return ""
+	}
+	return resolveReference(base, control)
+}
+
 func isAbsolute(s string) bool {
 	scheme, _, ok := strings.Cut(s, "://")
 	return ok && (strings.EqualFold(scheme, "rtsp") || strings.EqualFold(scheme, "rtsps"))
 }
 
-// resolveReference resolves a relative Content-Base against requestURL. It returns requestURL if either is invalid.
+// resolveReference resolves a relative URL against requestURL. It returns requestURL if either is invalid.
 func resolveReference(requestURL, ref string) string {
 	a, err := url.Parse(requestURL)
 	if err != nil {

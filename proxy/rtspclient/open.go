@@ -216,7 +216,7 @@ func (v *Client) SetUp(ctx context.Context, transport string) error {
 func (v *Client) setUpAll(ctx context.Context) (refused error) {
 	left := len(v.tracks)
 	for _, t := range v.tracks {
-		err := v.setup(ctx, t)
+		err := v.setUpTrack(ctx, t)
 		t.refused = err != nil
 		if err == nil {
 			continue
@@ -250,6 +250,7 @@ func (v *Client) describe(ctx context.Context) error {
 		}
 		t := &track{
 			url: resolveControl(base, m.Control), media: m, codec: rtp.CodecOf(m.Encoding), index: len(v.tracks),
+			rootedURL: rootedControl(base, m.Control),
 		}
 		if !isSendable(t.url) {
 			return fmt.Errorf("DESCRIBE: %w: invalid control URL", ErrBadResponse)
@@ -263,8 +264,36 @@ func (v *Client) describe(ctx context.Context) error {
 	if !isSendable(session) {
 		return fmt.Errorf("DESCRIBE: %w: invalid control URL", ErrBadResponse)
 	}
-	v.session.url = session
+	v.session.url, v.session.rootedURL = session, rootedControl(base, sessionControl(res.Body))
 	return nil
+}
+
+// setUpTrack sends SETUP for t. Servers disagree on what a control URL with a leading slash means, so if one reading is
+// refused, it tries the other.
+func (v *Client) setUpTrack(ctx context.Context, t *track) error {
+	refused := v.setup(ctx, t)
+	if !mayBeWrongURL(refused) || t.rootedURL == "" || t.rootedURL == t.url || !isSendable(t.rootedURL) {
+		return refused
+	}
+	t.udp.close()
+	appended := t.url
+	t.url = t.rootedURL
+	err := v.setup(ctx, t)
+	if mayBeWrongURL(err) {
+		t.url = appended
+		return refused
+	}
+	if v.session.rootedURL != "" && isSendable(v.session.rootedURL) {
+		v.session.url = v.session.rootedURL
+	}
+	return err
+}
+
+// mayBeWrongURL reports whether err is an error response about anything but the credentials or the transport. Cameras
+// refuse an unknown track with 400, 404, 451, 454, 500 and more.
+func mayBeWrongURL(err error) bool {
+	s, ok := errors.AsType[*StatusError](err)
+	return ok && s.Code >= 400 && s.Code != 401 && s.Code != 461
 }
 
 func (v *Client) setup(ctx context.Context, t *track) error {

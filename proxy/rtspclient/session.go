@@ -9,9 +9,10 @@ import (
 
 // A session holds the identity and the keepalive state of the RTSP session.
 type session struct {
-	url     string // aggregate control URL
-	id      string
-	timeout time.Duration // the server's session timeout
+	url       string // aggregate control URL
+	rootedURL string // replaces url once a track has been set up at its rootedURL; may be empty
+	id        string
+	timeout   time.Duration // the server's session timeout
 
 	// Used only by Run.
 	keepAliveMethod string // OPTIONS or GET_PARAMETER

@@ -11,6 +11,7 @@ import (
 type track struct {
 	index         int
 	url           string
+	rootedURL     string // tried if SETUP is refused for url; see rootedControl
 	media         sdp.Media
 	codec         rtp.Codec
 	announcedSSRC *uint32
