@@ -22,7 +22,7 @@ func (uc *upstreamConn) viewerTracks() *viewerTracks {
 	}
 	t := &viewerTracks{sdp: uc.sdp}
 	for _, m := range uc.sdp.Media {
-		t.controls = append(t.controls, uc.urls.toViewer(m.Control))
+		t.controls = append(t.controls, uc.urls.toViewer(uc.urls.absoluteControl(m.Control)))
 	}
 	return t
 }
@@ -53,7 +53,7 @@ func (m *migration) mapControls(t *viewerTracks, res *wire.Response) bool {
 	}
 	var all []controlAlias
 	for i, name := range t.controls {
-		control := m.sdp.Media[i].Control
+		control := m.next.urls.absoluteControl(m.sdp.Media[i].Control)
 		if m.next.urls.toViewer(control) == name {
 			continue
 		}

@@ -147,7 +147,7 @@ func sdpControl(line string, u *urlMapper) (mapped string, is bool) {
 	}
 	control := strings.Trim(value, " \t")
 	u.learnControl(control)
-	return strings.Replace(line, control, u.toViewer(control), 1), true
+	return strings.Replace(line, control, u.toViewer(u.absoluteControl(control)), 1), true
 }
 
 // originAddrs returns the hostnames and addresses of the origin that appear in the SDP or in the link.

@@ -251,6 +251,16 @@ func (u *urlMapper) learn(originURL string) {
 	}
 }
 
+// absoluteControl returns a control that repeats the stream's path at the origin as an absolute URL, and any other
+// unchanged. Appended to the base, as ffmpeg does, it would have the path twice. Resolved by RFC 3986, it would have
+// the origin's path where the viewer must use the edge's.
+func (u *urlMapper) absoluteControl(control string) string {
+	if u.originClean != "/" && strings.HasPrefix(control, "/") && isUnder(canonical(pathOf(control)), u.originClean) {
+		return u.origin + control
+	}
+	return control
+}
+
 // learnControl records an absolute or relative control URL from the SDP.
 func (u *urlMapper) learnControl(control string) {
 	_, _, rest, absolute := splitURL(control)

@@ -258,3 +258,17 @@ func TestOwns(t *testing.T) {
 	f(axis, "/live/stream=0", true)
 	f(axis, "/live/private", false)
 }
+
+func TestControlWithLeadingSlash(t *testing.T) {
+	u := newTestMapper(t, "rtsp://edge/cam", "/cam", "rtsp://origin/media/1")
+	for control, want := range map[string]string{
+		"/media/1/t0": "rtsp://edge/cam/t0", "/media/1": "rtsp://edge/cam", "/t0": "/t0", "/media/10": "/media/10",
+	} {
+		if got, _ := sdpControl("a=control:"+control, u); got != "a=control:"+want {
+			t.Errorf("%s becomes %s, want %s", control, got, want)
+		}
+	}
+	if got, err := u.toOrigin("rtsp://edge/cam/t0"); got != "rtsp://origin/media/1/t0" {
+		t.Errorf("the origin is asked for %s (%v)", got, err)
+	}
+}
