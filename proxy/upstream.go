@@ -6,6 +6,9 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"time"
+
+	"weir/proxy/moment"
 )
 
 // An Upstream connects to the next server toward the origin. It is safe for concurrent use.
@@ -44,6 +47,17 @@ type Link struct {
 	Own      bool            // the server is another process of this node, and counts as the origin
 	Leave    <-chan struct{} // closed when a draining origin wants this session moved; may be nil
 	Fail     func(error)     // reports a stall or an error on this link, or success if passed nil; never nil
+
+	// LastMedia is where the upstream learns when media last arrived; see ObserveMedia. It may be nil.
+	LastMedia *moment.Time
+}
+
+// ObserveMedia records that media arrived on the link at the given time. The link's user calls it at least once a
+// second while that is so, which spares a source its health checks.
+func (l *Link) ObserveMedia(at time.Time) {
+	if l.LastMedia != nil {
+		l.LastMedia.Store(at)
+	}
 }
 
 // A PeerRequester is an Upstream that can send HTTP requests to a specific edge.

@@ -13,6 +13,7 @@ import (
 	"weir/passthrough/health"
 	"weir/proxy"
 	"weir/proxy/forward"
+	"weir/proxy/moment"
 	"weir/proxy/tcp"
 )
 
@@ -182,6 +183,7 @@ type linkConn struct {
 	b            *Balancer
 	o            *origin
 	release      func()
+	lastMedia    moment.Time // set by the user of the link
 }
 
 // Read implements [net.Conn].
@@ -210,6 +212,8 @@ func (b *Balancer) newLink(conn *net.TCPConn, release func(), o *origin, path st
 		TLS:    o.tlsConfig(),
 		Origin: o.name,
 		Fail:   func(err error) { b.recordFailure(o, err) },
+
+		LastMedia: &c.lastMedia,
 	}
 }
 

@@ -12,16 +12,12 @@ import (
 )
 
 // Intervals at which a probe sends DESCRIBE to verify a source's URL and credentials. Cameras lock out clients after
-// repeated failed logins, so a rejected login is rarely retried, unless a session appears to be receiving the stream.
+// repeated failed logins, so a rejected login is rarely retried.
 const (
 	loginCheckInterval    = time.Hour
 	rejectedLoginInterval = 5 * time.Minute
 	missingStreamInterval = 30 * time.Second // the source responded with 404 or 410
-	inUseLoginInterval    = 10 * time.Second
 )
-
-// minSessionAge distinguishes a playing session from one whose login is about to be rejected.
-const minSessionAge = 3 * time.Second
 
 // loginState is the result of the last DESCRIBE check of a source. The regular probe cannot detect wrong credentials,
 // because cameras accept OPTIONS without them. Balancer.mu guards it.
@@ -35,12 +31,10 @@ type loginState struct {
 func (l *loginState) isFailing() bool  { return l.status != 0 }
 func (l *loginState) isRejected() bool { return l.status == 401 || l.status == 403 }
 
-// due reports whether the next probe should send DESCRIBE. inUse says that a session seems to receive the stream.
-func (l *loginState) isDue(now time.Time, inUse bool) bool {
+// isDue reports whether the next probe should send DESCRIBE.
+func (l *loginState) isDue(now time.Time) bool {
 	pause := loginCheckInterval
 	switch {
-	case l.isFailing() && inUse:
-		pause = inUseLoginInterval
 	case l.isRejected():
 		pause = rejectedLoginInterval
 	case l.isFailing():
@@ -55,11 +49,7 @@ func (b *Balancer) isLoginCheckDue(o *origin) bool {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	inUse := false
-	for _, l := range o.links {
-		inUse = inUse || time.Since(l.opened) >= minSessionAge
-	}
-	return o.login.isDue(time.Now(), inUse)
+	return o.login.isDue(time.Now())
 }
 
 // recordLoginCheck records the status with which a source responded to DESCRIBE, or 0 for no response, and logs any

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"net/http"
 	"net/url"
 	"slices"
 	"time"
@@ -54,12 +55,62 @@ func (b *Balancer) probeLoop(ctx context.Context, o *origin, done chan<- struct{
 	defer close(done)
 	for {
 		began := time.Now()
-		b.probe(ctx, o)
+		if o.awaitHandshakes(ctx); o.isDelivering() {
+			b.recordDelivery(o)
+		} else {
+			b.probe(ctx, o)
+		}
 		if !o.waitForProbe(ctx, b.probeInterval(o)) ||
 			!health.SleepUntil(ctx, began.Add(min(health.MinProbeInterval, b.opts.Check))) {
 			return
 		}
 	}
+}
+
+// Some cameras serve one connection, and drop it for a newer one. A source is therefore not probed while it delivers
+// media, which proves more than a probe does. An -origin is, since it may serve its sessions but accept no new ones.
+const (
+	deliveryTTL      = 5 * time.Second // how long after its last media a session counts as delivering
+	handshakeTimeout = 3 * time.Second // how long a probe waits for a new session to deliver
+	handshakePoll    = 50 * time.Millisecond
+)
+
+// isDelivering reports whether o is a source with a session that receives media.
+func (o *origin) isDelivering() bool {
+	return o.hasSourceLink(func(lastMedia, _ time.Time) bool { return time.Since(lastMedia) < deliveryTTL })
+}
+
+// awaitHandshakes waits until the new sessions of a source have delivered media or ended.
+func (o *origin) awaitHandshakes(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
+	defer cancel()
+	isNew := func(lastMedia, opened time.Time) bool {
+		return lastMedia.IsZero() && time.Since(opened) < handshakeTimeout
+	}
+	for o.hasSourceLink(isNew) && proxy.Sleep(ctx, handshakePoll) {
+	}
+}
+
+// hasSourceLink reports whether o is a source with an open link that matches.
+func (o *origin) hasSourceLink(matches func(lastMedia, opened time.Time) bool) bool {
+	if o.source == "" {
+		return false
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for c, l := range o.links {
+		if matches(c.lastMedia.Load(), l.opened) {
+			return true
+		}
+	}
+	return false
+}
+
+// recordDelivery counts a source's media as a successful probe and login check.
+func (b *Balancer) recordDelivery(o *origin) {
+	b.updateState(o, nil, func(now time.Time) { o.health.Probed(true, true, now, b.opts.Rise, b.opts.Fall) })
+	b.finishProbeLogin(o, nil)
+	b.recordLoginCheck(o, http.StatusOK)
 }
 
 // waitForProbe waits for d or until a probe is requested. It returns false if ctx ended.

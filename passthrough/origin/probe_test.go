@@ -362,3 +362,26 @@ func TestRunEnds(t *testing.T) {
 		}
 	}
 }
+
+func TestDeliveringSourceIsNotProbed(t *testing.T) {
+	withFakeClock(t, func(t *testing.T, b *Balancer, n *fakeNetwork) {
+		const addr = "192.0.2.7:554"
+		n.kill(addr, true)
+		time.Sleep(time.Minute)
+		link := b.newLink(nil, func() {}, b.all()[0], "/cam")
+		defer link.Close()
+		n.gaps(addr)
+		time.Sleep(2 * time.Second) // the handshake
+		for range 60 {
+			link.ObserveMedia(time.Now())
+			time.Sleep(time.Second)
+		}
+		if probes, state := len(n.gaps(addr)), status(b)[0].State; probes != 0 || state != "up" {
+			t.Errorf("while it delivers: %d probes, state %s; want none, and up", probes, state)
+		}
+		time.Sleep(time.Minute)
+		if state := status(b)[0].State; state != "down" {
+			t.Errorf("with a silent session: state %s, want down", state)
+		}
+	}, "-splitter.source", "/cam=rtsp://192.0.2.7/s")
+}

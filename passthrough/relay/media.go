@@ -229,6 +229,7 @@ func (uc *upstreamConn) flush(rt *routingTable, buf []byte) {
 	}
 	if active {
 		uc.stall.Observe(now)
+		uc.link.ObserveMedia(now)
 	}
 }
 

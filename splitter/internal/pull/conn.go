@@ -29,6 +29,7 @@ type connection struct {
 
 	flow       *flow.Flow    // set before the source plays
 	lastPacket []moment.Time // by track: when the last packet arrived
+	videoGap   time.Duration // the longest that video has paused while other tracks delivered; used only by watch
 
 	stop  context.CancelFunc // stops Source.Run
 	ended chan struct{}      // closed when Source.Run has returned; nil while it has not started

@@ -28,6 +28,7 @@ func (conn *connection) watch(ctx context.Context) error {
 		case <-conn.link.Leave:
 			return live.ErrOriginDraining
 		case now := <-tick.C:
+			conn.observeTracks()
 			if err := cmp.Or(conn.checkTimeout(start, now), conn.checkStall(start, now)); err != nil {
 				return streamError{err}
 			}
@@ -51,25 +52,41 @@ func (conn *connection) hasDelivered(start time.Time, d time.Duration) bool {
 	return false
 }
 
-// checkTimeout returns an error if no track has delivered for Config.Timeout, or if an audio or video track that once
-// delivered has stopped for twice as long.
-func (conn *connection) checkTimeout(start, now time.Time) error {
-	last := start
+// lastDelivery returns when the last packet arrived on any track, and on a video track. Zero means never.
+func (conn *connection) lastDelivery() (last, video time.Time) {
 	for i := range conn.lastPacket {
 		at := conn.lastPacket[i].Load()
-		if at.IsZero() {
-			continue // metadata tracks and backchannels may never deliver
-		}
 		if at.After(last) {
 			last = at
 		}
-		m := conn.sdp.Media[i]
-		if now.Sub(at) > 2*conn.sup.cfg.Timeout && (m.Type == "video" || m.Type == "audio") {
+		if at.After(video) && conn.sdp.Media[i].Type == "video" {
+			video = at
+		}
+	}
+	return last, video
+}
+
+// observeTracks reports the last packet to the upstream, and updates videoGap.
+func (conn *connection) observeTracks() {
+	last, video := conn.lastDelivery()
+	conn.link.ObserveMedia(last)
+	if !video.IsZero() {
+		conn.videoGap = max(conn.videoGap, last.Sub(video))
+	}
+}
+
+// checkTimeout returns an error if no track has delivered for Config.Timeout, or if a video track that once delivered
+// has stopped for twice as long. Audio may pause for any time, as it does when a microphone is switched off.
+func (conn *connection) checkTimeout(start, now time.Time) error {
+	for i := range conn.lastPacket {
+		at := conn.lastPacket[i].Load()
+		if conn.sdp.Media[i].Type == "video" && !at.IsZero() && now.Sub(at) > 2*conn.sup.cfg.Timeout {
 			return fmt.Errorf("track %d, after %v: %w", i, now.Sub(at).Round(time.Second), errNoMedia)
 		}
 	}
-	if now.Sub(last) > conn.sup.cfg.Timeout {
-		return fmt.Errorf("after %v: %w", now.Sub(last).Round(time.Second), errNoMedia)
+	last, _ := conn.lastDelivery()
+	if d := min(now.Sub(last), now.Sub(start)); d > conn.sup.cfg.Timeout {
+		return fmt.Errorf("after %v: %w", d.Round(time.Second), errNoMedia)
 	}
 	return nil
 }
@@ -104,6 +121,7 @@ func (conn *connection) checkStall(start, now time.Time) error {
 		return nil
 	}
 	d, limit, gone := conn.sup.stall.Silence(now)
+	limit = max(limit, 2*conn.videoGap) // when audio pauses, the gaps between slow video frames are no stall
 	if conn.isPeer() {
 		limit, gone = max(limit, minPeerStall), max(limit, minPeerStall)
 	}

@@ -113,8 +113,32 @@ func TestMediaTimeout(t *testing.T) {
 	f("all stopped", 100*s+1, true, 99*s, 99*s, 99*s)
 	f("video stopped", 102*s+1, true, 100*s, 102*s, 102*s)
 	f("video pauses", 102*s, false, 100*s, 102*s, 102*s)
-	f("audio stopped", 102*s+1, true, 102*s, 100*s, 102*s)
+	f("audio stopped", 200*s, false, 200*s, 1*s, 200*s)
 	f("metadata stopped", 200*s, false, 200*s, 200*s, 1*s)
+}
+
+// The audio of a camera with one frame in 2 s stops, while another origin is available.
+func TestAudioPauseIsNoStall(t *testing.T) {
+	conn := newIdleConnection(t)
+	conn.link, conn.hasAlternative = &proxy.Link{LastMedia: new(moment.Time)}, func() bool { return true }
+	conn.sup = newTestSupervisor(&fakeOrigins{})
+	start := time.Now()
+	for d := time.Duration(0); d <= time.Minute; d += stallCheckInterval {
+		now := start.Add(d)
+		for track, delivers := range []bool{d%(2*time.Second) == 0, d < 5*time.Second} {
+			if delivers {
+				conn.lastPacket[track].Store(now)
+				conn.sup.stall.Observe(now)
+			}
+		}
+		conn.observeTracks()
+		if err := conn.checkStall(start, now); err != nil {
+			t.Fatalf("after %v: %v", d, err)
+		}
+	}
+	if d := conn.link.LastMedia.Load().Sub(start); d != time.Minute {
+		t.Errorf("the upstream knows of media after %v, want 1m", d)
+	}
 }
 
 // watch returns promptly when a source sends no media or disconnects, but not when it changes its SSRC.
