@@ -14,7 +14,8 @@ func NewMPEG2Depacketizer(m *sdp.Media) *VideoDepacketizer {
 		return nil
 	}
 	return &VideoDepacketizer{
-		Rate: 90000, codec: rtp.MPEG, current: newPendingFrame(rtp.MPEG), previous: newPendingFrame(rtp.MPEG),
+		Rate: 90000, encoding: m.Encoding, codec: rtp.MPEG, current: newPendingFrame(rtp.MPEG),
+		previous: newPendingFrame(rtp.MPEG),
 	}
 }
 

@@ -1,17 +1,17 @@
 package frames
 
 import (
-	"errors"
 	"fmt"
 
 	"github.com/bluenviron/mediacommon/v2/pkg/codecs/h264"
 	"github.com/bluenviron/mediacommon/v2/pkg/codecs/h265"
 
 	"weir/proxy/rtp"
+	"weir/splitter/internal/format/codec"
 )
 
 // ErrNoParameterSets means that a parameter set that decoders need is missing.
-var ErrNoParameterSets = errors.New("no parameter sets yet")
+var ErrNoParameterSets = codec.ErrNoParameterSets
 
 // VideoParams holds a video track's parameter sets and the values parsed from them. It is immutable.
 type VideoParams struct {
@@ -45,7 +45,7 @@ func (l *VideoParams) parseH264() error {
 	}
 	l.H264 = &h264.SPS{}
 	if err := l.H264.Unmarshal(s[0]); err != nil {
-		return fmt.Errorf("sequence parameter set: %w", err)
+		return fmt.Errorf("%w: %w", codec.ErrBadSPS, err)
 	}
 	l.Width, l.High = l.H264.Width(), l.H264.Height()
 	if v := l.H264.VUI; v != nil && v.BitstreamRestriction != nil {
@@ -64,7 +64,7 @@ func (l *VideoParams) parseH265() error {
 	}
 	l.H265 = &h265.SPS{}
 	if err := l.H265.Unmarshal(s[0]); err != nil || len(h264.EmulationPreventionRemove(s[0])) < h265ProfileEnd {
-		return fmt.Errorf("sequence parameter set: %w", err)
+		return fmt.Errorf("%w: %w", codec.ErrBadSPS, err)
 	}
 	l.Width, l.High = l.H265.Width(), l.H265.Height()
 	if n := len(l.H265.MaxNumReorderPics); n > 0 {

@@ -2,9 +2,11 @@ package frames
 
 import (
 	"slices"
+	"sync/atomic"
 
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
+	"weir/splitter/internal/format/codec"
 )
 
 // An AccessUnit is one video frame. Its times are in ticks of its track, counted from TimelineStart.
@@ -57,6 +59,9 @@ type VideoDepacketizer struct {
 	lastKeyTS      uint32 // timestamp of the last keyframe, or of the first frame
 	hasLastKeyTS   bool
 	lacksKeyframes bool // no keyframe for keyframeTimeout
+
+	encoding string
+	err      atomic.Pointer[error]
 }
 
 // maxVideoRate is the highest RTP clock rate that is believed. Higher ones overflow tick conversions.
@@ -73,7 +78,7 @@ func NewVideoDepacketizer(m *sdp.Media) *VideoDepacketizer {
 		rate = 90000
 	}
 	return &VideoDepacketizer{
-		Rate: rate, codec: codec, sets: rtp.ParseParameterSets(m.Fmtp), current: newPendingFrame(codec),
+		Rate: rate, encoding: m.Encoding, codec: codec, sets: rtp.ParseParameterSets(m.Fmtp), current: newPendingFrame(codec),
 		previous: newPendingFrame(codec),
 	}
 }
@@ -136,13 +141,33 @@ func (v *VideoDepacketizer) promoteRecoveryPoint(ts uint32) {
 func (v *VideoDepacketizer) updateParams() {
 	if l, err := ParseVideoParams(v.codec, v.sets); err == nil {
 		v.params = l
+	} else if v.params == nil {
+		v.setErr(err)
 	}
 }
 
 // finish returns the previous frame.
 func (v *VideoDepacketizer) finish() *AccessUnit {
 	f := v.previous
+	v.err.Store(&noError)
 	v.output = AccessUnit{Data: f.data, Look: f.params, Key: f.key}
 	v.setTimes(&v.output, f.frameTimes)
 	return &v.output
+}
+
+var noError error
+
+func (v *VideoDepacketizer) setErr(reason error) { v.err.Store(&reason) }
+
+// Err returns nil once Depacketize has returned a frame. Until then it says why there is none, and names the codec. It
+// is safe for concurrent use.
+func (v *VideoDepacketizer) Err() error {
+	reason := codec.ErrNoKeyframe
+	if p := v.err.Load(); p != nil {
+		reason = *p
+	}
+	if reason == nil {
+		return nil
+	}
+	return codec.NewTrackError("video", v.encoding, reason)
 }

@@ -41,6 +41,7 @@ var ErrTracks = errors.New("no H.264, H.265, AAC, MPEG audio, Opus or G.711 trac
 // Newest are safe for concurrent use.
 type Packager struct {
 	src   Source
+	media []sdp.Media
 	video *videoTrack  // nil for an audio-only stream
 	audio *audioTrack  // nil for a video-only stream
 	init  *InitSegment // nil until the codec configuration is known
@@ -53,7 +54,7 @@ type Packager struct {
 
 // New returns a packager for the flow that media describes.
 func New(src Source, media []sdp.Media) (*Packager, error) {
-	p := &Packager{src: src, tail: &Fragment{Link: chain.New[Fragment]()}}
+	p := &Packager{src: src, media: media, tail: &Fragment{Link: chain.New[Fragment]()}}
 	p.tracker = backlog.New(p.tail, func(f *Fragment) (int64, time.Duration) { return f.offset, f.Begins })
 	for i := range media {
 		m := &media[i]
