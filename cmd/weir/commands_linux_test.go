@@ -14,18 +14,21 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// skippedCommands matches the manual's commands that other tests cover, or that only build or install.
-var skippedCommands = regexp.MustCompile(`^(go build|make (dist|test)|apt|docker|haproxy|xdg-open)\b`)
+// skippedCommands matches the manual's commands that other tests cover, or that build, install or change the host.
+var skippedCommands = regexp.MustCompile(`^(go build|make (dist|test)|apt|docker|haproxy|sysctl|xdg-open)\b`)
 
 // TestCommandsOfManual runs every shell command in the README and the manual as written, page by page, in network
-// namespaces. The hosts 10.0.0.1 to 10.0.0.4 are origins, and the user is at 10.0.0.5.
+// namespaces. The hosts 10.0.0.1 to 10.0.0.4 are origins, and the user is at 10.0.0.5. A YAML block that starts with
+// "# weir.yaml" is available to the page's commands as that file.
 func TestCommandsOfManual(t *testing.T) {
 	t.Parallel()
 	harness.NeedPlayer(t, "ffplay")
 	site := originFiles(t)
-	manual, err := filepath.Glob(filepath.Join("..", "..", "docs", "*.md"))
-	proxytest.Must(t, err)
-	for _, file := range append(manual, filepath.Join("..", "..", "README.md")) {
+	for _, file := range markdownFiles(t) {
+		if name := filepath.Base(file); name == "ARCHITECTURE.md" || name == "CONTRIBUTING.md" ||
+			filepath.Base(filepath.Dir(file)) == "design" {
+			continue
+		}
 		page, err := os.ReadFile(file)
 		proxytest.Must(t, err)
 		blocks := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(page), -1)
@@ -35,6 +38,9 @@ func TestCommandsOfManual(t *testing.T) {
 		t.Run(filepath.Base(file), func(t *testing.T) {
 			t.Parallel()
 			r := newManualRunner(t, site, string(page))
+			if m := configPattern.FindSubmatch(page); m != nil {
+				proxytest.Must(t, os.WriteFile(filepath.Join(r.dir, "weir.yaml"), m[1], 0o600))
+			}
 			for _, block := range blocks {
 				for command := range strings.SplitSeq(strings.ReplaceAll(block[1], "\\\n", " "), "\n") {
 					r.run(strings.TrimSpace(command))
@@ -50,7 +56,7 @@ func originFiles(t *testing.T) string {
 	site := t.TempDir()
 	clip, err := os.ReadFile(filepath.Join("..", "..", "proxy", "origintest", "clip.ts"))
 	proxytest.Must(t, err)
-	for _, name := range []string{"live/index.m3u8", "live/news.m3u8", "vod/film/main.m3u8"} {
+	for _, name := range []string{"live/index.m3u8", "live/news.m3u8", "vod/movie/main.m3u8"} {
 		folder := filepath.Join(site, filepath.Dir(name))
 		proxytest.Must(t, os.MkdirAll(folder, 0o755))
 		proxytest.Must(t, os.WriteFile(filepath.Join(folder, "clip.ts"), clip, 0o600))
@@ -58,8 +64,8 @@ func originFiles(t *testing.T) string {
 			"#EXT-X-ENDLIST\n"
 		proxytest.Must(t, os.WriteFile(filepath.Join(site, name), []byte(playlist), 0o600))
 	}
-	proxytest.Must(t, os.Mkdir(filepath.Join(site, "films"), 0o755))
-	harness.RunFFmpeg(t, filepath.Join(site, "films"), "-i", harness.ClipPath(), "-c", "copy", "-bsf:a",
+	proxytest.Must(t, os.Mkdir(filepath.Join(site, "videos"), 0o755))
+	harness.RunFFmpeg(t, filepath.Join(site, "videos"), "-i", harness.ClipPath(), "-c", "copy", "-bsf:a",
 		"aac_adtstoasc", "alien.mp4")
 	return site
 }
@@ -115,10 +121,11 @@ func (r *manualRunner) command(host, line string) *exec.Cmd {
 
 var (
 	serverPattern = regexp.MustCompile(
-		`^(\./|go run \./cmd/)?weir (-origin|-mode|-cluster|-splitter|demo|agent -rtsp|agent -http)`)
+		`^(\./|go run \./cmd/)?weir (-origin|-source|-vod|-udpxy|-config|-mode|-cluster|demo|agent -rtsp|agent -http)`)
+	configPattern    = regexp.MustCompile("(?s)```yaml\n(# weir.yaml\n.*?)```")
 	adminPattern     = regexp.MustCompile(`-admin (127\.0\.0\.1:\d+)`)
 	multicastPattern = regexp.MustCompile(`(?:=udp://@|-i udp://|localhost:\d+/udp/)(239\.[\d.]+:\d+)`)
-	playlistPattern  = regexp.MustCompile(`-splitter\.source \S+=http://10\.0\.0\.1(/\S+\.m3u8)`)
+	playlistPattern  = regexp.MustCompile(`-source \S+=http://10\.0\.0\.1(/\S+\.m3u8)`)
 	gossipPattern    = regexp.MustCompile(`-cluster\.listen 10\.0\.0\.(\d)`)
 )
 

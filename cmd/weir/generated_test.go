@@ -55,8 +55,9 @@ func markdownCode(text string) string {
 func flagsPage() string {
 	var b strings.Builder
 	fmt.Fprint(&b,
-		"# Flags\n\n```sh\nweir -h            # the most important ones\nweir help origin   # all about one\n```\n\n"+
-			"Each flag can also stand in the environment, or in a [configuration file](operations.md#configuration).\n")
+		"# Flags\n\n```sh\nweir -h            # common flags and all commands\n"+
+			"weir help origin   # one flag, group or command\n```\n\n"+
+			"Every flag can also be set in the environment or in a [configuration file](configuration.md).\n")
 	flags := edge.NewConfig("weir").Flags
 	for _, g := range flagGroups {
 		var of []*flag.Flag
@@ -74,13 +75,13 @@ func flagsPage() string {
 		}
 	})
 	flagTable(&b, "weir agent", own)
-	fmt.Fprint(&b, "\n`-config`, `-admin` and `-cluster.…` are as above; `-admin` is `127.0.0.1:9091` here. The "+
-		"other commands explain their flags with `-h`.\n")
+	fmt.Fprint(&b, "\nThe agent also takes `-config`, `-admin` (default `127.0.0.1:9091`) and the `-cluster.*` "+
+		"flags.\nFor other commands, run `weir COMMAND -h`.\n")
 	return b.String()
 }
 
 func flagTable(b *strings.Builder, title string, all []*flag.Flag) {
-	fmt.Fprintf(b, "\n## %s\n\n| flag | default | meaning |\n|---|---|---|\n", title)
+	fmt.Fprintf(b, "\n## %s\n\n| Flag | Default | Meaning |\n|---|---|---|\n", title)
 	for _, f := range all {
 		name := "`-" + f.Name + "`"
 		if alias := cli.Alias(f.Name); alias != "" {
@@ -124,29 +125,31 @@ func metricsPage(t *testing.T) string {
 		}
 		if strings.HasPrefix(m[1], "weir_") {
 			rows = append(rows, fmt.Sprintf("| `%s` | %s | %s |\n", m[1], strings.ReplaceAll(m[4], ",", ", "),
-				markdownCell(strings.ReplaceAll(m[2], `\"`, `"`))))
+				markdownCell(cli.PreferAliases(strings.ReplaceAll(m[2], `\"`, `"`)))))
 		}
 	}
 	slices.Sort(rows)
 	return "# Metrics\n\n```sh\ncurl http://127.0.0.1:9090/metrics\n```\n\n" +
-		"Names ending in `_total` only grow. Go's and the process' own metrics are there as well.\nAn agent has " +
-		"those of `weir_passthrough_agent_…`, at its own door, `127.0.0.1:9091`.\n\n" +
-		"| metric | labels | meaning |\n|---|---|---|\n" + strings.Join(slices.Compact(rows), "")
+		"Metrics are in the Prometheus format, and include the standard Go and process metrics. Names that end in " +
+		"`_total` are\ncounters. An agent serves `weir_passthrough_agent_*` on its own admin address, " +
+		"`127.0.0.1:9091`.\n\n" +
+		"| Metric | Labels | Meaning |\n|---|---|---|\n" + strings.Join(slices.Compact(rows), "")
 }
 
 func codesPage() string {
 	var b strings.Builder
-	fmt.Fprint(&b, "# Status codes\n\n```sh\ncurl -s http://127.0.0.1:9090/metrics | grep refused      # who was "+
-		"refused, by reason\n```\n\n"+
-		"Players and logs show the phrase, metrics and `/status.json` the reason. Where it makes sense to come "+
-		"back, `Retry-After` says when, and RTSP connections stay open.\n"+
-		"Other answers are the origin's own.\n\n| reason | RTSP | HTTP | phrase | what has happened "+
-		"|\n|---|---|---|---|---|\n")
+	fmt.Fprint(&b, "# Status codes\n\n```sh\ncurl -s http://127.0.0.1:9090/metrics | grep refused      # refusals "+
+		"by reason\n```\n\n"+
+		"Players show the phrase; metrics and `/status.json` use the reason. If a retry can succeed, the response "+
+		"has\n`Retry-After`, and an RTSP connection stays open. Weir also returns 415 if an HTTP output supports "+
+		"none of a stream's\ncodecs, and passes on the errors of origins. See [Troubleshooting](troubleshooting.md) "+
+		"for remedies.\n\n| Reason | RTSP | HTTP | Phrase | Meaning |\n|---|---|---|---|---|\n")
 	for _, r := range proxy.Reasons() {
 		refusal := &proxy.Refusal{Reason: r}
 		rtsp, phrase := refusal.RTSP()
 		http, _ := refusal.HTTP()
-		fmt.Fprintf(&b, "| `%s` | %d | %d | %s | %s |\n", r, rtsp, http, phrase, markdownCell(r.Description()))
+		fmt.Fprintf(&b, "| `%s` | %d | %d | %s | %s |\n", r, rtsp, http, phrase,
+			markdownCell(cli.PreferAliases(r.Description())))
 	}
 	return b.String()
 }

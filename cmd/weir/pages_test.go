@@ -108,3 +108,47 @@ func TestPagesShowValidConfigurations(t *testing.T) {
 		}
 	}
 }
+
+// sourceText returns the contents of all files in the repository whose name satisfies match.
+func sourceText(t *testing.T, match func(name string) bool) string {
+	t.Helper()
+	var all strings.Builder
+	proxytest.Must(t, filepath.WalkDir(filepath.Join("..", ".."), func(path string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() || !match(d.Name()) {
+			return err
+		}
+		text, err := os.ReadFile(path)
+		all.Write(text)
+		return err
+	}))
+	return all.String()
+}
+
+// Users search the troubleshooting page for a message, so each one in the first column must match the code.
+func TestTroubleshootingQuotesExistingMessages(t *testing.T) {
+	t.Parallel()
+	source := sourceText(t, func(name string) bool {
+		return strings.HasSuffix(name, ".js") || strings.HasSuffix(name, ".go") && !strings.HasSuffix(name, "_test.go")
+	})
+	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "troubleshooting.md"))
+	proxytest.Must(t, err)
+	for _, cell := range regexp.MustCompile(`(?m)^\|[^|]*`).FindAllString(string(page), -1) {
+		for _, m := range regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(cell, -1) {
+			if !strings.Contains(source, m[1]) {
+				t.Errorf("troubleshooting.md quotes %q, which is not in the code", m[1])
+			}
+		}
+	}
+}
+
+func TestBoundsPageNamesExistingTests(t *testing.T) {
+	t.Parallel()
+	tests := sourceText(t, func(name string) bool { return strings.HasSuffix(name, "_test.go") })
+	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "design", "bounds.md"))
+	proxytest.Must(t, err)
+	for _, name := range regexp.MustCompile(`\b(Test|Fuzz)[A-Z]\w+`).FindAllString(string(page), -1) {
+		if !strings.Contains(tests, "func "+name+"(") {
+			t.Errorf("bounds.md names %s, which does not exist", name)
+		}
+	}
+}

@@ -14,7 +14,7 @@ import (
 
 // The example in the manual matches the command's output.
 func TestGroupInManual(t *testing.T) {
-	page, err := os.ReadFile("../../../../docs/titles.md")
+	page, err := os.ReadFile("../../../../docs/design/vod-delivery.md")
 	proxytest.Must(t, err)
 	_, rest, _ := strings.Cut(string(page), "\nweir group ")
 	line, _, _ := strings.Cut(rest, "#")
