@@ -258,3 +258,16 @@ func TestPageActions(t *testing.T) {
 		`data-path="admission/drain" data-sure="">undrain this node<`,
 		`data-path="cache/purge"`, `<option selected>info</option>`)
 }
+
+func TestPageShowsStreamProblems(t *testing.T) {
+	snap := &snapshot{}
+	snap.Splitter.Feeds = []feedStatus{
+		{Path: "/cam", State: "up", Origin: "a", Problem: "no keyframe", Warnings: []string{"no audio"}},
+	}
+	if got := new(Admin).problems(snap, nil); len(got) != 1 || got[0] != "Stream /cam: no keyframe." {
+		t.Errorf("problems %q", got)
+	}
+	if got := snap.streamRows(nil)[0]; !got.Bad || got.Note != "from a; no audio" {
+		t.Errorf("row %+v", got)
+	}
+}

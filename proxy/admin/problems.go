@@ -67,6 +67,11 @@ func (a *Admin) problems(snap *snapshot, checks []checkResult) (all []string) {
 			all = append(all, fmt.Sprintf("Origin %s %s.", o.Name, reason))
 		}
 	}
+	for _, f := range snap.Splitter.Feeds {
+		if f.Problem != "" {
+			all = append(all, fmt.Sprintf("Stream %s: %s.", f.name(), f.Problem))
+		}
+	}
 	for i := range all {
 		all[i] = truncate(all[i])
 	}

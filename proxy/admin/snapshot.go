@@ -42,6 +42,9 @@ type feedStatus struct {
 	Received uint64  `json:"in_bytes"`
 	Watching int     `json:"watching"`
 
+	Problem  string   `json:"problem"`
+	Warnings []string `json:"warnings"`
+
 	Position *float64 `json:"position_s"` // playback position of a linear channel
 	Saved    int      `json:"saved"`      // upstream streams saved by sharing
 }
@@ -166,7 +169,10 @@ func (snap *snapshot) streamRows(rates map[string]float64) (rows []row) {
 		if f.Saved > 0 {
 			note += fmt.Sprintf(", upstream streams saved: %d", f.Saved)
 		}
-		bad := f.State == "away"
+		for _, warning := range f.Warnings {
+			note += "; " + warning
+		}
+		bad := f.State == "away" || f.Problem != ""
 		if f.Origin == "" {
 			note = f.State + " for " + formatDuration(float64(int(f.Since)))
 		}

@@ -8,11 +8,12 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 
 	"weir/cmd/weir/internal/cli"
 )
 
-// A streamList is the response of GET /admission/streams.
+// A streamList is the response of GET /admission/streams, and the problems of the feeds.
 type streamList struct {
 	Streams []struct {
 		Path    string `json:"path"`
@@ -21,6 +22,37 @@ type streamList struct {
 	} `json:"streams"`
 	Total int  `json:"total"`
 	More  bool `json:"more"`
+
+	Problems []streamProblem `json:"problems,omitempty"`
+}
+
+type streamProblem struct {
+	Path    string `json:"path"`
+	Problem string `json:"problem"`
+}
+
+// A feedList is the part of GET /status.json that has the problems of the feeds.
+type feedList struct {
+	Parts struct {
+		Splitter struct {
+			Feeds []struct {
+				streamProblem
+				Warnings []string `json:"warnings"`
+			} `json:"feeds"`
+		} `json:"splitter"`
+	} `json:"parts"`
+}
+
+func (l *feedList) problems() (all []streamProblem) {
+	for _, f := range l.Parts.Splitter.Feeds {
+		if f.Problem != "" {
+			all = append(all, f.streamProblem)
+		}
+		for _, warning := range f.Warnings {
+			all = append(all, streamProblem{f.Path, warning})
+		}
+	}
+	return all
 }
 
 // StreamsCommand runs weir streams, which lists the streams that have viewers.
@@ -38,6 +70,11 @@ func StreamsCommand(ctx context.Context, in cli.Invocation) error {
 			query: url.Values{"limit": {strconv.Itoa(*limit)}}}, &l); err != nil {
 			return nil, nil, err
 		}
+		var feeds feedList
+		if err := b.do(ctx, adminRequest{method: http.MethodGet, path: "status.json"}, &feeds); err != nil {
+			return nil, nil, err
+		}
+		l.Problems = feeds.problems()
 		return l, l.table(), nil
 	})
 }
@@ -54,6 +91,9 @@ func (l *streamList) table() *cli.Table {
 	t.Footer = cli.Plural(l.Total, "stream") + " with viewers"
 	if l.More {
 		t.Footer += fmt.Sprintf(", of which %d are listed", len(l.Streams))
+	}
+	for _, p := range l.Problems { // also of streams whose viewers were all refused
+		t.Footer += "\n" + strings.Map(cli.SanitizeRune, p.Path+": "+p.Problem)
 	}
 	return t
 }
