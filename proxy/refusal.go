@@ -53,6 +53,10 @@ const (
 	NeedsSplitter   Reason = "only-split"       // the source is not an RTSP server, and cannot be relayed
 	Loop            Reason = "loop"             // the request has already passed through this edge
 	PeerChain       Reason = "second-hand"      // a peer requested a stream that this edge pulls from a peer
+
+	MediaNotReady    Reason = "media-not-ready"   // media arrives, but the output waits, usually for a keyframe
+	BadMedia         Reason = "bad-media"         // media arrives, but cannot be parsed
+	UnsupportedCodec Reason = "unsupported-codec" // the output can carry no track of the stream
 )
 
 // statusByReason maps each Reason to its RTSP and HTTP status. ffmpeg and other players show the reason phrase to their
@@ -91,6 +95,12 @@ var statusByReason = map[Reason]struct {
 		"The origin sent an invalid response, or redirected to a server that is not configured."},
 	OriginSlow: {504, 504, "Origin Timed Out",
 		"The origin did not respond in time."},
+	MediaNotReady: {503, 503, "Media Not Ready",
+		"The source delivers, but the output still waits, usually for a keyframe. The body says for what."},
+	BadMedia: {502, 502, "Unusable Media",
+		"The source delivers video that cannot be packaged, such as with an invalid SPS. The body says why."},
+	UnsupportedCodec: {415, 415, "Unsupported Codec",
+		"This output cannot carry the codecs of the stream. The body names them."},
 	OriginRefused: {502, 502, "Origin Refused",
 		"The origin rejected the edge's credentials."},
 	AuthUnavailable: {503, 503, "Authorization Unavailable",
@@ -137,6 +147,7 @@ type Refusal struct {
 	RetryAfter time.Duration // value of Retry-After; 0 omits the header
 	Challenges []string      // WWW-Authenticate values (RFC 9110 §11.6.1), for Unauthorized
 	Err        error         // the cause, for logs only; may be nil
+	Detail     string        // follows the phrase in an HTTP body, so it must reveal nothing of the origin
 }
 
 // Error returns the reason and the cause. The text is for logs, not for viewers.
@@ -220,6 +231,9 @@ func (r *Refusal) WriteHTTP(w http.ResponseWriter) {
 	}
 	if code == http.StatusMethodNotAllowed { // RFC 9110 §15.5.6
 		w.Header().Set("Allow", "GET, HEAD, POST, OPTIONS")
+	}
+	if r.Detail != "" {
+		phrase += ": " + r.Detail
 	}
 	http.Error(w, phrase, code)
 }

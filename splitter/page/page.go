@@ -43,8 +43,8 @@ func parse(html string) *template.Template { return template.Must(template.New("
 
 // policy is the Content-Security-Policy of the player and list pages. It allows only the inline code and same-origin
 // media, and lets any site embed the page.
-var policy = "default-src 'none'; connect-src 'self'; media-src 'self' blob:; img-src 'self'; style-src " + hash(css) +
-	"; script-src " + hash(playerJS) +
+var policy = "default-src 'none'; connect-src 'self'; media-src 'self' blob:; img-src 'self' blob:; style-src " +
+	hash(css) + "; script-src " + hash(playerJS) +
 	"; base-uri 'none'; form-action 'none'"
 
 // hash returns the Content-Security-Policy hash source for an inline script or style.

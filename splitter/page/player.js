@@ -8,6 +8,7 @@ const withQuery = url => query ? url + '?' + query : url;
 const $ = id => document.getElementById(id);
 const pause = ms => new Promise(done => setTimeout(done, ms));
 const once = (target, event) => new Promise(done => target.addEventListener(event, done, { once: true }));
+const sentence = text => text[0].toUpperCase() + text.slice(1) + '.';
 
 const minLatency = 0.2; // target distance from the live edge, in seconds
 const maxLatency = 2;   // the target grows to this on a bad connection
@@ -25,30 +26,58 @@ class Player {
 		setInterval(() => { if (this.began || Date.now() - this.opened > 500) this.trackLiveEdge(); }, 200);
 	}
 
-	// run plays the stream, and reconnects with backoff for as long as the page is open.
-	async run() {
-		for (let wait = 250; ; wait = Math.min(wait * 2, 8000)) {
-			if (document.hidden && this.video.muted) await once(document, 'visibilitychange');
-			const began = Date.now();
-			try {
-				await this.play();
-			} catch (err) {
-				if (err instanceof FatalError) return showMessage(err.message);
-				if (err.name !== 'AbortError') showMessage(err.message);
-			}
-			if (Date.now() - began > 10000) wait = 250;
-			await pause(wait * (0.5 + Math.random()));
+	// run plays the stream for as long as the page is open. Next to Motion JPEG it plays only the audio, and stays quiet
+	// about errors.
+	run() {
+		return retry(() => this.play(), () => this.video.muted, text => this.isMJPEG || showMessage(text));
+	}
+
+	// connect opens live.mp4. While that takes long, it shows why.
+	async connect(signal) {
+		let isWaiting = true;
+		const timer = setInterval(async () => {
+			const { problem } = await this.fetchHints(signal);
+			if (problem && isWaiting) showMessage(sentence(problem));
+		}, 2000);
+		try {
+			return await openWebSocket(signal) || await openFetch(signal);
+		} catch (err) {
+			if (err instanceof FatalError) await this.fetchHints(signal);
+			throw err;
+		} finally {
+			isWaiting = false;
+			clearInterval(timer);
 		}
+	}
+
+	// fetchHints returns what the server knows about the video, and starts to show it if it is Motion JPEG.
+	async fetchHints(signal) {
+		const hints = await fetch(withQuery('player.json'), { signal, cache: 'no-store' })
+			.then(response => response.json()).catch(() => ({}));
+		if (hints.mjpeg && !this.isMJPEG) {
+			this.isMJPEG = this.video.hidden = true;
+			$('frame').hidden = $('codec').hidden = false;
+			retry(playMJPEG, () => true, showMessage);
+		}
+		return hints;
+	}
+
+	// describeAudio shows the title of an audio-only stream, or why its video is missing.
+	async describeAudio(signal) {
+		const hints = await this.fetchHints(signal);
+		if (hints.mjpeg) return;
+		if (hints.no_video) $('title').textContent = 'Audio only: ' + hints.no_video + '.';
+		else pollTitle(signal);
 	}
 
 	async play() {
 		this.abort = new AbortController();
-		const chunks = await openWebSocket(this.abort.signal) || await openFetch(this.abort.signal);
+		const chunks = await this.connect(this.abort.signal);
 		try {
 			const [type, unheard] = (await chunks.next()).value.split('; unheard=');
 			updateAudioButton(type, unheard, this.video);
 			if (/mp4a\.6/.test(type)) return await this.playMP3();
-			if (/^audio/.test(type)) pollTitle(this.abort.signal);
+			if (/^audio/.test(type)) this.describeAudio(this.abort.signal);
 			const buffer = await this.open(type);
 			for await (const chunk of chunks) {
 				this.resetIdleTimer();
@@ -73,7 +102,7 @@ class Player {
 		this.abort = new AbortController();
 		this.type = null;
 		this.isMP3 = true;
-		pollTitle(this.abort.signal);
+		this.describeAudio(this.abort.signal);
 		const v = this.video, over = [once(v, 'error'), once(v, 'ended'), once(this.abort.signal, 'abort')];
 		v.src = withQuery(location.pathname.replace(/\/$/, '.mp3'));
 		v.play().catch(() => showMessage('Click to play'));
@@ -149,6 +178,72 @@ class Player {
 	}
 }
 
+// retry calls play again and again with backoff, until it fails with a FatalError. It waits while the page is hidden,
+// if mayPause allows that.
+async function retry(play, mayPause, report) {
+	for (let wait = 250; ; wait = Math.min(wait * 2, 8000)) {
+		if (document.hidden && mayPause()) await once(document, 'visibilitychange');
+		const began = Date.now();
+		try {
+			await play();
+		} catch (err) {
+			if (err instanceof FatalError) return report(err.message);
+			if (err.name !== 'AbortError') report(err.message);
+		}
+		if (Date.now() - began > 10000) wait = 250;
+		await pause(wait * (0.5 + Math.random()));
+	}
+}
+
+// playMJPEG shows live.mjpeg until it ends or the page is hidden. An <img> could load it directly, but would not
+// report its end.
+async function playMJPEG() {
+	const abort = new AbortController(), image = $('frame');
+	const response = await request('live.mjpeg', abort.signal).catch(err => {
+		if (err.status === 415) location.reload(); // the camera has another codec now
+		throw err;
+	});
+	let idleTimer, isDecoding = false;
+	try {
+		for await (const jpeg of multipartBodies(response.body.getReader())) {
+			if (document.hidden) return;
+			clearTimeout(idleTimer);
+			idleTimer = setTimeout(() => abort.abort(), idleTimeout * 1000);
+			if (isDecoding) continue;
+			isDecoding = true;
+			const url = image.src = URL.createObjectURL(new Blob([jpeg], { type: 'image/jpeg' }));
+			image.decode().then(() => showMessage(''), () => {}).finally(() => {
+				URL.revokeObjectURL(url);
+				isDecoding = false;
+			});
+		}
+	} finally {
+		clearTimeout(idleTimer);
+		abort.abort();
+	}
+	throw new Error('The stream has ended. Trying again …');
+}
+
+// multipartBodies yields the parts of a multipart response. The last header of each must be its Content-Length.
+async function* multipartBodies(reader) {
+	let data = new Uint8Array(0);
+	for (;;) {
+		const header = /Content-Length: (\d+)\r\n\r\n/.exec(String.fromCharCode(...data.subarray(0, 200)));
+		const start = header && header.index + header[0].length, end = header && start + Number(header[1]);
+		if (header && end <= data.length) {
+			yield data.subarray(start, end);
+			data = data.subarray(end);
+			continue;
+		}
+		const { value, done } = await reader.read();
+		if (done) return;
+		const joined = new Uint8Array(data.length + value.length);
+		joined.set(data);
+		joined.set(value, data.length);
+		data = joined;
+	}
+}
+
 // openWebSocket opens the stream as a WebSocket, because browsers allow only six HTTP connections per host. The result
 // yields the MIME type and then the data. It is null if the connection is refused, as it is by some proxies.
 async function openWebSocket(signal) {
@@ -178,11 +273,7 @@ async function openWebSocket(signal) {
 
 // openFetch is like openWebSocket, over a plain HTTP response.
 async function openFetch(signal) {
-	const response = await fetch(withQuery('live.mp4'), { signal, cache: 'no-store' })
-		.catch(err => {
-			throw err.name === 'AbortError' ? err : new Error('The server is not responding. Trying again …');
-		});
-	if (!response.ok) throw statusError(response.status);
+	const response = await request('live.mp4', signal);
 	return (async function* () {
 		yield response.headers.get('Content-Type');
 		const from = response.body.getReader();
@@ -190,15 +281,27 @@ async function openFetch(signal) {
 	})();
 }
 
-// statusError converts an HTTP status to a message for the viewer, fatal if retrying cannot help.
-function statusError(status) {
+// request fetches a file of the stream. It throws an error with a message for the viewer, and the status if any.
+async function request(name, signal) {
+	const response = await fetch(withQuery(name), { signal, cache: 'no-store' })
+		.catch(err => {
+			throw err.name === 'AbortError' ? err : new Error('The server is not responding. Trying again …');
+		});
+	if (response.ok) return response;
+	throw Object.assign(statusError(response.status, await response.text()), { status: response.status });
+}
+
+// statusError converts an HTTP error to a message for the viewer, fatal if retrying cannot help.
+function statusError(status, body) {
+	const [, detail] = /^[\w ]+: (.+)\n$/.exec(body) || []; // the edge's explanation; a proxy's error page has none
 	switch (status) {
 	case 401: case 403: return new FatalError('Access denied: the URL of this page needs a valid token.');
 	case 404: return new Error('There is no such stream now. Trying again …');
-	case 415: return new FatalError('Browsers cannot play the codecs of this stream. Use a player such as VLC over RTSP.');
+	case 415: return new FatalError(sentence(detail || 'browsers cannot play the codecs of this stream') +
+		' Use a player such as VLC over RTSP.');
 	case 429: case 453: return new Error('There are too many viewers. Trying again …');
 	}
-	return new Error('The source is not responding. Trying again …');
+	return new Error(sentence(detail || 'the source is not responding') + ' Trying again …');
 }
 
 // unsupported explains why the browser cannot play a MIME type, and what to do instead.
@@ -244,7 +347,7 @@ function controls(player) {
 		else video.webkitEnterFullscreen(); // iPhones
 	};
 	video.addEventListener('volumechange', sound);
-	video.addEventListener('playing', () => showMessage(''));
+	video.addEventListener('playing', () => player.isMJPEG || showMessage(''));
 	video.addEventListener('click', () => { player.began = false; video.play(); });
 	// Disconnect while the page is hidden and muted.
 	document.addEventListener('visibilitychange', async () => {

@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/moment"
 	"weir/proxy/sdp"
 	"weir/splitter/flow"
 )
@@ -47,6 +48,9 @@ type Feed struct {
 	collected inputCounts   // what Counters includes so far; guarded by pathMetrics.mu
 	outputs   sync.Map      // Output by *Kind
 	demux     tsDemux
+	problems  problemSet
+
+	lastMedia, lastVideo moment.Time // see ObserveMedia
 
 	mu           sync.Mutex
 	state        State
@@ -151,6 +155,13 @@ func (f *Feed) SetAway() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.setState(Away, Origin{IsPeer: f.origin.IsPeer})
+}
+
+// ObserveMedia records when the source last delivered a packet of any track, and of a video track. The flow does not
+// know, since it drops packets until a keyframe.
+func (f *Feed) ObserveMedia(last, video time.Time) {
+	f.lastMedia.Store(last)
+	f.lastVideo.Store(video)
 }
 
 // CountLost counts packets that were lost upstream.

@@ -69,6 +69,7 @@ func (f *Feed) closeOutputs(ctx context.Context) {
 }
 
 func (f *Feed) resetOutputs() {
+	f.problems.reset()
 	for _, out := range f.allOutputs() {
 		if r, ok := out.(Resetter); ok {
 			r.Reset()
@@ -82,6 +83,6 @@ func (f *Feed) NewGroup() *flow.ReceiverGroup { return f.reg.cfg.Pool.NewGroup()
 const (
 	// WorkQuantum is how many bytes of packets an output processes in one Flush, before its worker serves others.
 	WorkQuantum = 256 << 10
-	// KeyframeTimeout is how long a new viewer waits for its first keyframe. It exceeds the GOP of any usable camera.
+	// KeyframeTimeout is how long a new viewer waits for its first keyframe. See Selection.Await.
 	KeyframeTimeout = 15 * time.Second
 )

@@ -33,6 +33,9 @@ type FeedStatus struct {
 	Group    *GroupStatus   `json:"multicast,omitempty"` // nil without multicast viewers
 	Viewers  []ViewerStatus `json:"viewers"`             // see TopViewers
 
+	Problem  string   `json:"problem,omitempty"`  // why HTTP viewers cannot start although media arrives
+	Warnings []string `json:"warnings,omitempty"` // tracks that outputs leave out
+
 	// These fields are set only for VOD assets and their channels.
 	PositionS *float64 `json:"position_s,omitempty"` // a channel's position in its current asset
 	Saved     int      `json:"saved,omitempty"`      // upstream sessions saved by sharing
@@ -132,6 +135,7 @@ func (f *Feed) Status() FeedStatus {
 	}
 	st.Tracks, st.Title = TrackList(f.SDP.Media), f.Flow.Title()
 	st.InBytes, st.InLost = f.Flow.BytesReceived(), f.lost.Load()
+	st.Problem, st.Warnings = f.currentProblem(), f.problems.warnings()
 	for _, out := range f.allOutputs() {
 		if p, ok := out.(FeedStatusProvider); ok {
 			p.AddFeedStatus(&st)

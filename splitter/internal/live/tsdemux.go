@@ -28,6 +28,8 @@ type tsDemux struct {
 	ready     chan struct{}   // closed when the tracks are known, or the demuxer has stopped
 	leave     func()          // removes it from the feed's fan-out
 	lastUsed  time.Time
+
+	pending, unsupported []sdp.Media // the last result of Demuxer.Program
 }
 
 var _ mpegts.Sink = (*tsDemux)(nil)
@@ -49,6 +51,24 @@ func (f *Feed) Elementary() (*flow.Flow, []sdp.Media) {
 		return f.demux.flow, f.demux.media
 	}
 	return f.Flow, f.SDP.Media
+}
+
+// ElementaryTracks is like Elementary, but includes the streams of an MPEG-TS that cannot be demuxed, or have not been
+// yet. It is for messages.
+func (f *Feed) ElementaryTracks() []sdp.Media {
+	a := &f.demux
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.demuxer != nil {
+		a.pending, a.unsupported = a.demuxer.Program()
+	}
+	switch {
+	case a.flow != nil:
+		return slices.Concat(a.media, a.unsupported)
+	case len(a.pending)+len(a.unsupported) > 0:
+		return slices.Concat(a.pending, a.unsupported)
+	}
+	return f.SDP.Media
 }
 
 // WaitElementary starts to demux an MPEG-TS feed, and waits until Elementary can return its tracks. For other feeds it
@@ -194,6 +214,7 @@ func (a *tsDemux) stop() {
 	default:
 		close(a.ready)
 	}
+	a.pending, a.unsupported = a.demuxer.Program()
 	a.demuxer, a.leave = nil, nil
 }
 

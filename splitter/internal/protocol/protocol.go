@@ -14,6 +14,7 @@ import (
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/netio"
 	"weir/splitter/internal/protocol/hls"
+	"weir/splitter/internal/protocol/mjpeg"
 	"weir/splitter/internal/protocol/progressive"
 	"weir/splitter/internal/protocol/rtsp"
 	"weir/splitter/internal/protocol/snapshot"
@@ -47,8 +48,11 @@ var protocols = []registration{
 	{
 		formats: []fetch.Format{progressive.TSFormat, progressive.RadioFormat},
 		serve: func(e *Env, _ *Servers) {
-			progressive.Register(progressive.Config{Feeds: e.Feeds, Router: e.Router, Log: e.Log, Lag: e.Lag})
+			progressive.Register(progressive.Config{Feeds: e.Feeds, Router: e.Router, Lag: e.Lag})
 		},
+	},
+	{
+		serve: func(e *Env, _ *Servers) { mjpeg.Register(mjpeg.Config{Router: e.Router, Lag: e.Lag}) },
 	},
 	{
 		formats: []fetch.Format{hls.Format},

@@ -66,10 +66,11 @@ func (conn *connection) lastDelivery() (last, video time.Time) {
 	return last, video
 }
 
-// observeTracks reports the last packet to the upstream, and updates videoGap.
+// observeTracks reports the last packet to the upstream and the feed, and updates videoGap.
 func (conn *connection) observeTracks() {
 	last, video := conn.lastDelivery()
 	conn.link.ObserveMedia(last)
+	conn.sup.feed.ObserveMedia(last, video)
 	if !video.IsZero() {
 		conn.videoGap = max(conn.videoGap, last.Sub(video))
 	}

@@ -1,14 +1,19 @@
-// Package remux runs the packagers that turn a feed into one continuous stream: fragmented MP4, MPEG-TS, or audio
-// frames. Each runs once per feed, for as long as it has users, and protocols share it.
+// Package remux runs the packagers that turn a feed into one continuous stream: fragmented MP4, MPEG-TS, JPEG or
+// audio frames. Each runs once per feed, for as long as it has users, and protocols share it.
 package remux
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"sync"
 	"time"
 
+	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 	"weir/splitter/flow"
+	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/rtpjpeg"
 	"weir/splitter/internal/live"
 	"weir/splitter/mp4"
 	"weir/splitter/mpegts"
@@ -39,7 +44,9 @@ type Packager interface {
 
 // A format says how to start the packager of one kind of stream.
 type format[P Packager] struct {
-	passesTS bool // the packager takes an MPEG-TS feed as it is, without demuxing
+	name      string // of the output, in messages
+	mediaType string // "video" or "audio" if the output carries only that
+	passesTS  bool   // the packager takes an MPEG-TS feed as it is, without demuxing
 
 	newReader   func(*flow.Flow) flow.Reader // chooses where in the flow to start
 	newPackager func(from *flow.Reader, media []sdp.Media) (P, error)
@@ -48,11 +55,18 @@ type format[P Packager] struct {
 // The kinds of streams.
 var (
 	MP4 = newKind(format[*mp4.Packager]{
+		name:        "MP4",
 		newReader:   (*flow.Flow).NewReader,
 		newPackager: func(from *flow.Reader, media []sdp.Media) (*mp4.Packager, error) { return mp4.New(from, media) },
 	})
 	TS = newKind(format[*mpegts.Packager]{
-		passesTS: true, newReader: (*flow.Flow).NewReader, newPackager: newTSPackager,
+		name: "MPEG-TS", passesTS: true, newReader: (*flow.Flow).NewReader, newPackager: newTSPackager,
+	})
+	JPEG = newKind(format[*rtpjpeg.Packager]{
+		name: "live.mjpeg", mediaType: "video", newReader: (*flow.Flow).NewReader,
+		newPackager: func(from *flow.Reader, media []sdp.Media) (*rtpjpeg.Packager, error) {
+			return rtpjpeg.NewPackager(from, media)
+		},
 	})
 	// Audio has a kind for each file extension of radio.Formats.
 	Audio = audioKinds()
@@ -78,15 +92,47 @@ func newTSPackager(from *flow.Reader, media []sdp.Media) (*mpegts.Packager, erro
 
 func audioKinds() map[string]*live.Kind[*Stream[*radio.Packager]] {
 	kinds := map[string]*live.Kind[*Stream[*radio.Packager]]{}
-	for ext, codec := range radio.Formats {
+	for ext, audio := range radio.Formats {
 		kinds[ext] = newKind(format[*radio.Packager]{
-			newReader: (*flow.Flow).NewHistoryReader,
+			name: "the " + ext + " stream", mediaType: "audio", newReader: (*flow.Flow).NewHistoryReader,
 			newPackager: func(from *flow.Reader, media []sdp.Media) (*radio.Packager, error) {
-				return radio.New(from, media, codec)
+				return radio.New(from, media, audio)
 			},
 		})
 	}
 	return kinds
+}
+
+// Select returns the tracks that the stream carries, and those that it leaves out. It starts nothing.
+func (f *Stream[P]) Select() live.Selection {
+	media := f.feed.SDP.Media
+	if !f.passesTS {
+		media = f.feed.ElementaryTracks()
+	}
+	s := live.Selection{Feed: f.feed, Output: f.name}
+	isTS := func(m sdp.Media) bool { return m.IsPlayable() && rtp.CodecOf(m.Encoding) == rtp.MP2T }
+	if i := slices.IndexFunc(media, isTS); i >= 0 && f.mediaType != "video" { // passed through, or not demuxed yet
+		s.Carried = []sdp.Media{media[i]}
+		return s
+	}
+	for _, mediaType := range []string{"video", "audio"} {
+		if f.mediaType == "" || f.mediaType == mediaType {
+			s.Choose(media, mediaType, f.carries)
+		}
+	}
+	return s
+}
+
+// carries reports whether the packager takes a track next to others. It asks a packager that never
+// runs, so that there is no second list of codecs.
+func (f *Stream[P]) carries(track sdp.Media, others []sdp.Media) bool {
+	unread := f.feed.Flow.NewReader()
+	if _, err := f.newPackager(&unread, []sdp.Media{track}); err != nil {
+		return false
+	}
+	packager, _ := f.newPackager(&unread, append(slices.Clone(others), track))
+	p, ok := any(packager).(*mp4.Packager) // only MP4 refuses combinations
+	return !ok || !errors.Is(errors.Join(p.TrackErrors()...), codec.ErrUnsupported)
 }
 
 // Acquire returns the packager, and starts it if necessary; it has then processed the GOP cache. Each successful call

@@ -11,6 +11,7 @@ import (
 
 	"weir/proxy"
 	"weir/splitter/hls"
+	"weir/splitter/internal/live"
 	"weir/splitter/internal/web"
 )
 
@@ -46,7 +47,7 @@ func (s *server) serveFast(p *proxy.FastRequest, route proxy.Route) (h *proxy.Fa
 		a, err := out.respond(ctx, suffix, directives(query))
 		if err != nil {
 			ticket.Failed()
-			h.Header, h.Body = s.encodeRefusal(err)
+			h.Header, h.Body = s.encodeRefusal(out.feed, err)
 		} else {
 			h.Header, h.Body = encodeHeader(a), a.Pieces
 		}
@@ -81,9 +82,9 @@ func encodeHeader(a *hls.Response) []byte {
 }
 
 // encodeRefusal returns the HTTP/1.1 response that refuse would send.
-func (s *server) encodeRefusal(err error) (head []byte, body net.Buffers) {
+func (s *server) encodeRefusal(f *live.Feed, err error) (head []byte, body net.Buffers) {
 	rec := &responseRecorder{header: http.Header{}}
-	s.refuse(rec, err)
+	s.refuse(rec, f, err)
 	rec.header.Set("Content-Length", strconv.Itoa(rec.body.Len()))
 	var b bytes.Buffer
 	b.WriteString("HTTP/1.1 " + strconv.Itoa(rec.code) + " " + http.StatusText(rec.code) + "\r\n")

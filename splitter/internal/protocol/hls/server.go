@@ -5,6 +5,8 @@
 package hls
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"net/http"
 	"strings"
@@ -16,6 +18,7 @@ import (
 	"weir/splitter/dash"
 	"weir/splitter/hls"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/remux"
 	"weir/splitter/internal/web"
 	"weir/splitter/mp4"
 )
@@ -99,17 +102,17 @@ func (s *server) serveFeed(w http.ResponseWriter, r *http.Request, f *live.Feed,
 	p, err := out.enter(v)
 	if err != nil {
 		ticket.Failed()
-		s.refuse(w, err)
+		s.refuse(w, f, err)
 		return
 	}
 	defer out.players.done(p)
-	a, err := out.respond(r.Context(), name, r.URL.Query())
+	a, err := respond(w, r, out, name)
 	if v.Peer && !errors.Is(err, hls.ErrEnded) {
 		w.Header().Set(continuityHeader, out.continuity().String())
 	}
 	if err != nil {
 		ticket.Failed()
-		s.refuse(w, err)
+		s.refuse(w, f, err)
 		return
 	}
 	n := web.WriteBody(w, r, a.Type, a.Keeps, a.Pieces...)
@@ -117,15 +120,39 @@ func (s *server) serveFeed(w http.ResponseWriter, r *http.Request, f *live.Feed,
 	p.meter.Sent(n)
 }
 
+// startTimeout is how long a new player waits for the first segment.
+const startTimeout = 25 * time.Second
+
+// respond returns the file with the given route suffix. For an entry point, it explains missing tracks and timeouts.
+func respond(w http.ResponseWriter, r *http.Request, out *output, name string) (a *hls.Response, err error) {
+	if name != indexName && name != plainName && name != manifestName {
+		return out.respond(r.Context(), name, r.URL.Query())
+	}
+	tracks := tracksOf(out.feed)
+	web.WarnOfOmitted(w, &tracks)
+	refused := tracks.Await(r.Context(), startTimeout, func(ctx context.Context) bool {
+		a, err = out.respond(ctx, name, r.URL.Query())
+		return !errors.Is(err, hls.ErrTimeout)
+	})
+	return a, cmp.Or(refused, err)
+}
+
+func tracksOf(f *live.Feed) live.Selection {
+	tracks := remux.MP4.Of(f).Select()
+	tracks.Output = "HLS and DASH"
+	return tracks
+}
+
 // refuse writes an error with the status code that players expect (draft-pantos-hls-rfc8216bis §6.2.5.2).
-func (s *server) refuse(w http.ResponseWriter, err error) {
+func (s *server) refuse(w http.ResponseWriter, f *live.Feed, err error) {
 	w.Header().Set("Access-Control-Allow-Origin", "*")
 	refusal := (*proxy.Refusal)(nil)
 	switch {
 	case errors.As(err, &refusal):
 	case errors.Is(err, mp4.ErrTracks):
-		http.Error(w, "The stream has "+err.Error(), http.StatusUnsupportedMediaType)
-		return
+		tracks := tracksOf(f)
+		tracks.ReportOmitted()
+		refusal = tracks.Refusal()
 	case errors.Is(err, dash.ErrRetry):
 		w.Header().Set("Cache-Control", "no-store")
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
@@ -134,6 +161,8 @@ func (s *server) refuse(w http.ResponseWriter, err error) {
 		refusal = &proxy.Refusal{Reason: proxy.BadRequest, Err: err}
 	case errors.Is(err, hls.ErrNotFound):
 		refusal = &proxy.Refusal{Reason: proxy.NotFound, Err: err}
+	case errors.Is(err, hls.ErrTimeout) && f.State() == live.Up:
+		refusal = &proxy.Refusal{Reason: proxy.MediaNotReady, RetryAfter: time.Second, Detail: err.Error(), Err: err}
 	default:
 		refusal = &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: time.Second, Err: err}
 	}

@@ -22,7 +22,7 @@ type radioViewer struct {
 // serveRadio serves the feed's audio as MP3 or AAC.
 func (s *server) serveRadio(w http.ResponseWriter, r *http.Request, f *live.Feed) {
 	ext := proxy.ViewerFrom(r.Context()).Route.Suffix
-	serveStream(s, w, r, f, remux.Audio[ext].Of(f),
+	serveStream(s, w, r, remux.Audio[ext].Of(f),
 		func(of *httpViewer, packager *radio.Packager, first *radio.Chunk) (err error) {
 			ctx, out := s.newRawWriter(w, r, radio.Formats[ext].Type)
 			of.out = out

@@ -6,8 +6,6 @@ import (
 	"net/http"
 	"time"
 
-	"go.uber.org/zap"
-
 	"weir/proxy"
 	"weir/proxy/udp"
 	"weir/splitter/hls"
@@ -23,7 +21,6 @@ import (
 type Config struct {
 	Feeds  *live.Registry
 	Router *web.Router
-	Log    *zap.Logger
 	Lag    time.Duration // how long a viewer may accept no data
 }
 
@@ -66,7 +63,7 @@ func (s *server) serveGroup(w http.ResponseWriter, r *http.Request) bool {
 
 // serveTS serves the feed as MPEG-TS.
 func (s *server) serveTS(w http.ResponseWriter, r *http.Request, f *live.Feed) {
-	serveStream(s, w, r, f, remux.TS.Of(f),
+	serveStream(s, w, r, remux.TS.Of(f),
 		func(x *httpViewer, packager *mpegts.Packager, first *mpegts.Burst) (err error) {
 			ctx, out := s.newRawWriter(w, r, "video/mp2t")
 			x.out = out
@@ -82,7 +79,7 @@ func (s *server) serveTS(w http.ResponseWriter, r *http.Request, f *live.Feed) {
 
 // serveMP4 serves the feed as fragmented MP4.
 func (s *server) serveMP4(w http.ResponseWriter, r *http.Request, f *live.Feed) {
-	serveStream(s, w, r, f, remux.MP4.Of(f), func(x *httpViewer, packager *mp4.Packager, first *mp4.Fragment) error {
+	serveStream(s, w, r, remux.MP4.Of(f), func(x *httpViewer, packager *mp4.Packager, first *mp4.Fragment) error {
 		out, ctx, err := s.newMP4Writer(w, r, f)
 		x.out = out
 		complete := false

@@ -2,92 +2,33 @@ package progressive
 
 import (
 	"context"
-	"errors"
 	"net/http"
-	"os"
-	"time"
 
-	"go.uber.org/zap"
-
-	"weir/proxy"
 	"weir/splitter/flow"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/remux"
+	"weir/splitter/internal/web"
 	"weir/splitter/mp4"
 )
 
 // An httpViewer is a client of a continuous response.
 type httpViewer struct {
-	viewer *proxy.Viewer
-	ticket proxy.Ticket
-	meter  *live.Meter
-	group  *flow.ReceiverGroup
-	out    streamWriter // set before the first write
+	meter *live.Meter
+	group *flow.ReceiverGroup
+	out   streamWriter // set before the first write
 }
 
-// Status implements live.Viewer.
-func (w *httpViewer) Status() live.ViewerStatus {
-	return w.meter.Status("http", w.viewer.Addr.String(), w.viewer.UserAgent)
-}
-
-// serveStream admits a viewer of a continuous stream and waits for its first chunk. It then calls play, which writes
-// until the viewer leaves or the feed ends.
+// serveStream is web.ServeContinuous for an httpViewer.
 func serveStream[P interface {
 	remux.Packager
 	Start(context.Context) *F
 }, F any](
-	s *server, w http.ResponseWriter, r *http.Request, f *live.Feed, stream *remux.Stream[P],
+	s *server, w http.ResponseWriter, r *http.Request, stream *remux.Stream[P],
 	play func(x *httpViewer, packager P, first *F) error,
 ) {
-	ticket := s.Router.Admit(w, r)
-	if ticket == nil {
-		return
-	}
-	defer ticket.Close()
-	packager, err := stream.Acquire()
-	if err != nil {
-		ticket.Failed()
-		http.Error(w, "The stream has "+err.Error(), http.StatusUnsupportedMediaType)
-		return
-	}
-	defer stream.Release(packager)
-	x := &httpViewer{
-		viewer: proxy.ViewerFrom(r.Context()), ticket: ticket, meter: f.Counters.NewMeter(ticket),
-		group: stream.Viewers,
-	}
-	first, err := subscribe(r.Context(), x, f, packager.Start)
-	if err != nil {
-		ticket.Failed()
-		s.Router.Refuse(w, err)
-		return
-	}
-	defer f.Unsubscribe(x)
-	err = play(x, packager, first)
-	if errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded) {
-		s.Feeds.Metrics.Slow.Inc()
-	}
-	s.Log.Debug("viewer left", zap.String("path", f.Key.Path), zap.Uint64("bytes", x.meter.Bytes()),
-		zap.Uint64("jumps", x.meter.Jumps()),
-		zap.Duration("duration", time.Since(x.meter.Since)), zap.Error(err))
-}
-
-// subscribe adds a viewer to the feed, and waits for its first chunk. On success, the caller must unsubscribe it.
-func subscribe[F any](
-	ctx context.Context, x *httpViewer, f *live.Feed, start func(context.Context) *F,
-) (first *F, err error) {
-	if err := x.ticket.Declare(proxy.BitRate(f.SDP.BitRate())); err != nil {
-		return nil, err
-	}
-	if err := f.Subscribe(x); err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, live.KeyframeTimeout)
-	defer cancel()
-	if first = start(ctx); first == nil {
-		f.Unsubscribe(x)
-		return nil, &proxy.Refusal{Reason: proxy.OriginSlow, RetryAfter: time.Second}
-	}
-	return first, nil
+	web.ServeContinuous(s.Router, w, r, stream, func(meter *live.Meter, packager P, first *F) error {
+		return play(&httpViewer{meter: meter, group: stream.Viewers}, packager, first)
+	})
 }
 
 // streamMP4 writes fragments, and an init segment before the first one and whenever it changes.

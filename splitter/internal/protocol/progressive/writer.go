@@ -14,6 +14,7 @@ import (
 
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/netio"
+	"weir/splitter/internal/web"
 	"weir/splitter/mp4"
 )
 
@@ -63,11 +64,7 @@ type httpWriter struct {
 }
 
 func (o *httpWriter) setInit(_ context.Context, head *mp4.InitSegment) error {
-	h := o.w.Header()
-	h.Set("Content-Type", head.Type)
-	h.Set("Cache-Control", "no-store")
-	h.Set("Access-Control-Allow-Origin", "*")
-	h.Set("X-Accel-Buffering", "no") // disables nginx's response buffering
+	web.SetContinuousHeaders(o.w.Header(), head.Type)
 	return nil
 }
 
@@ -187,12 +184,8 @@ func (o *websocketWriter) end(bool) {
 
 // newRawWriter starts a continuous response without chunked encoding, which TVs and old radios do not support.
 func (s *server) newRawWriter(w http.ResponseWriter, r *http.Request, media string) (context.Context, *httpWriter) {
-	h := w.Header()
-	h.Set("Content-Type", media)
-	h.Set("Cache-Control", "no-store")
-	h.Set("Access-Control-Allow-Origin", "*")
-	h.Set("X-Accel-Buffering", "no")       // disables nginx's response buffering
-	h.Set("Transfer-Encoding", "identity") // disables chunked encoding
+	web.SetContinuousHeaders(w.Header(), media)
+	w.Header().Set("Transfer-Encoding", "identity") // disables chunked encoding
 	ctx, leave := context.WithCancel(r.Context())
 	return ctx, &httpWriter{
 		w: w, rc: http.NewResponseController(w), lag: s.Lag, cancel: leave, usesNetHTTP: r.ProtoMajor != 1,

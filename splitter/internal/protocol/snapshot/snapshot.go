@@ -1,15 +1,19 @@
-// Package snapshot serves previews of running feeds: the latest keyframe as MP4 or JPEG, and the now-playing title.
-// A preview never starts a pull.
+// Package snapshot serves previews of running feeds: the latest keyframe as MP4 or JPEG, the now-playing title, and
+// hints for the player page. A preview never starts a pull.
 package snapshot
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"net/http"
+	"slices"
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/sdp"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/remux"
 	"weir/splitter/internal/web"
@@ -21,6 +25,7 @@ const (
 	jpegName  = "/snapshot.jpg"
 	mp4Name   = "/snapshot.mp4" // for clients with a video decoder, such as browsers
 	titleName = "/title.txt"
+	hintsName = "/player.json"
 )
 
 // Config configures the previews.
@@ -36,7 +41,7 @@ type server struct{ Config }
 // Register adds the routes of the previews, and GET /picture/PATH of the admin API.
 func Register(cfg Config) {
 	s := server{cfg}
-	for _, name := range []string{jpegName, mp4Name, titleName} {
+	for _, name := range []string{jpegName, mp4Name, titleName, hintsName} {
 		cfg.Router.Handle(web.Route{Kind: proxy.RoutePreview, Suffix: name, Serve: s.serve})
 	}
 	cfg.Admin.HandleFunc("GET /picture/{path...}", s.serveAdmin)
@@ -75,25 +80,95 @@ func (s server) preview(ctx context.Context, f *live.Feed, name string) (content
 	switch name {
 	case titleName:
 		return "text/plain; charset=utf-8", []byte(f.Flow.Title()), nil
+	case hintsName:
+		body, err = json.Marshal(hintsOf(f))
+		return "application/json", body, err
 	case jpegName:
-		body, err = caches.Of(f).get(ctx, s.Decoder)
+		if hasJPEG(f) {
+			body, err = latestJPEG(ctx, f)
+		} else {
+			body, err = awaitKeyframe(ctx, f, s.Decoder)
+		}
 		return "image/jpeg", body, err
 	}
-	body, err = caches.Of(f).get(ctx, nil)
+	body, err = awaitKeyframe(ctx, f, nil)
 	return "video/mp4", body, err
 }
 
+// playerHints are what the player page cannot learn from live.mp4, because a browser hides the response to a WebSocket
+// handshake.
+type playerHints struct {
+	MJPEG   bool   `json:"mjpeg"`              // the video plays only as live.mjpeg
+	NoVideo string `json:"no_video,omitempty"` // why live.mp4 lacks the stream's video
+	Problem string `json:"problem,omitempty"`  // why live.mp4 does not start
+}
+
+func hintsOf(f *live.Feed) playerHints {
+	tracks := videoOf(f)
+	return playerHints{
+		MJPEG: len(tracks.Carried) == 0 && hasJPEG(f), NoVideo: tracks.Warning(), Problem: tracks.Problem(),
+	}
+}
+
+// videoOf returns the video track of the feed's MP4.
+func videoOf(f *live.Feed) live.Selection {
+	tracks := remux.MP4.Of(f).Select()
+	isAudio := func(m sdp.Media) bool { return m.Type == "audio" }
+	tracks.Carried = slices.DeleteFunc(tracks.Carried, isAudio)
+	tracks.Omitted = slices.DeleteFunc(tracks.Omitted, isAudio)
+	return tracks
+}
+
+func hasJPEG(f *live.Feed) bool { return len(remux.JPEG.Of(f).Select().Carried) > 0 }
+
+// latestJPEG returns the latest frame of a Motion JPEG feed, and waits for one if necessary.
+func latestJPEG(ctx context.Context, f *live.Feed) (jpeg []byte, err error) {
+	stream := remux.JPEG.Of(f)
+	packager, err := stream.Acquire()
+	if err != nil {
+		return nil, err
+	}
+	defer stream.Release(packager)
+	tracks := stream.Select()
+	err = tracks.Await(ctx, live.KeyframeTimeout, func(ctx context.Context) bool {
+		if frame := packager.Start(ctx); frame != nil {
+			jpeg = frame.JPEG
+		}
+		return jpeg != nil
+	})
+	return jpeg, err
+}
+
+// awaitKeyframe is like keyframeCache.get, but limits the wait, and explains why there is no keyframe.
+func awaitKeyframe(ctx context.Context, f *live.Feed, decoder *still.Decoder) (image []byte, err error) {
+	f.WaitElementary(ctx)
+	tracks := videoOf(f)
+	if len(tracks.Carried) == 0 {
+		tracks.Output = "snapshots"
+		if hasJPEG(f) {
+			tracks.Output = mp4Name[1:]
+		}
+		tracks.ReportOmitted()
+		return nil, tracks.Refusal()
+	}
+	refused := tracks.Await(ctx, live.KeyframeTimeout, func(wait context.Context) bool {
+		image, err = caches.Of(f).get(ctx, wait, decoder)
+		return !errors.Is(err, errNoKeyframe)
+	})
+	return image, cmp.Or(refused, err)
+}
+
 func (s server) refuse(w http.ResponseWriter, err error) {
-	switch _, isRefusal := errors.AsType[*proxy.Refusal](err); {
+	switch r, isRefusal := errors.AsType[*proxy.Refusal](err); {
 	case errors.Is(err, still.ErrNoDecoder):
 		http.Error(w, "JPEG snapshots need ffmpeg on this edge (-splitter.decoder). Use snapshot.mp4 instead.",
 			http.StatusNotFound)
-	case errors.Is(err, errNoVideo):
-		http.Error(w, "The stream has no video in a supported codec.", http.StatusNotFound)
+	case isRefusal && r.Reason == proxy.UnsupportedCodec:
+		http.Error(w, "No snapshot: "+r.Detail, http.StatusNotFound)
 	case isRefusal:
 		s.Router.Refuse(w, err)
 	default:
-		s.Router.Refuse(w, &proxy.Refusal{Reason: proxy.OriginBad, Err: err})
+		s.Router.Refuse(w, &proxy.Refusal{Reason: proxy.BadMedia, Detail: "cannot decode the keyframe", Err: err})
 	}
 }
 
@@ -103,7 +178,10 @@ func (s server) serveAdmin(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "no such stream is running", http.StatusNotFound)
 		return
 	}
-	b, err := caches.Of(f).get(r.Context(), nil)
+	f.WaitElementary(r.Context())
+	ctx, cancel := context.WithTimeout(r.Context(), live.KeyframeTimeout)
+	defer cancel()
+	b, err := caches.Of(f).get(ctx, ctx, nil)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusNotFound)
 		return
@@ -115,7 +193,7 @@ func (s server) serveAdmin(w http.ResponseWriter, r *http.Request) {
 // snapshotTTL is how long a keyframe is served before the feed is checked for a newer one.
 const snapshotTTL = time.Second
 
-var errNoVideo = errors.New("the stream has no video")
+var errNoKeyframe = errors.New("the stream has no usable keyframe")
 
 var caches = live.Kind[*keyframeCache]{New: func(f *live.Feed) *keyframeCache {
 	return &keyframeCache{feed: f, busy: make(chan struct{}, 1)}
@@ -134,16 +212,17 @@ type keyframeCache struct {
 // Close implements live.Output.
 func (*keyframeCache) Close(context.Context) {}
 
-// get returns the latest keyframe as an MP4 file, or as a JPEG if decoder is not nil.
-func (c *keyframeCache) get(ctx context.Context, decoder *still.Decoder) ([]byte, error) {
+// get returns the latest keyframe as an MP4 file, or as a JPEG if decoder is not nil. wait limits the wait for the
+// keyframe, and ctx the decoder.
+func (c *keyframeCache) get(ctx, wait context.Context, decoder *still.Decoder) ([]byte, error) {
 	select {
 	case c.busy <- struct{}{}:
 		defer func() { <-c.busy }()
-	case <-ctx.Done():
-		return nil, ctx.Err()
+	case <-wait.Done():
+		return nil, errNoKeyframe
 	}
 	if time.Since(c.at) > snapshotTTL {
-		latest, err := latestKeyframe(ctx, c.feed)
+		latest, err := latestKeyframe(wait, c.feed)
 		if err != nil {
 			return nil, err
 		}
@@ -167,21 +246,18 @@ func (c *keyframeCache) get(ctx context.Context, decoder *still.Decoder) ([]byte
 
 // latestKeyframe packages the feed's latest keyframe as an MP4 file, and waits for one if necessary.
 func latestKeyframe(ctx context.Context, f *live.Feed) ([]byte, error) {
-	f.WaitElementary(ctx)
 	stream := remux.MP4.Of(f)
 	packager, err := stream.Acquire()
 	if err != nil {
-		return nil, errNoVideo
+		return nil, errNoKeyframe
 	}
 	defer stream.Release(packager)
-	ctx, cancel := context.WithTimeout(ctx, live.KeyframeTimeout)
-	defer cancel()
 	first := packager.Start(ctx)
 	if first == nil {
-		return nil, &proxy.Refusal{Reason: proxy.OriginSlow, RetryAfter: time.Second}
+		return nil, errNoKeyframe
 	}
 	if b := first.Snapshot(); b != nil {
 		return b, nil
 	}
-	return nil, errNoVideo
+	return nil, errNoKeyframe
 }

@@ -177,6 +177,8 @@ func (t *target) sendTS(ctx context.Context, f *live.Feed, out *multicast.Sender
 		return err
 	}
 	defer stream.Release(packager)
+	tracks := stream.Select()
+	tracks.ReportOmitted()
 	t.pacer.Write = func(b []byte) {
 		switch _, err := out.RTP.WriteToUDPAddrPort(b, t.To); {
 		case err == nil:

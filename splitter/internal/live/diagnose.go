@@ -1,0 +1,122 @@
+package live
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/rtp"
+	"weir/proxy/sdp"
+	"weir/splitter/frames"
+	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/rtpjpeg"
+)
+
+// silenceTimeout is how long after its last packet a source or a track counts as silent.
+const silenceTimeout = 10 * time.Second
+
+func refusal(why proxy.Reason, retryAfter time.Duration, detail string) *proxy.Refusal {
+	return &proxy.Refusal{Reason: why, RetryAfter: retryAfter, Detail: detail, Err: errors.New(detail)}
+}
+
+// diagnose returns why a new viewer of a track would get nothing now, or nil if it finds no cause.
+func (f *Feed) diagnose(m *sdp.Media) *proxy.Refusal {
+	switch name := trackName(m); {
+	case f.State() != Up:
+		return refusal(proxy.OriginDown, time.Second, "the source is disconnected")
+	case time.Since(f.lastMedia.Load()) > silenceTimeout:
+		return refusal(proxy.OriginSlow, time.Second, "the source is connected, but sends no media")
+	case m.Type != "video":
+		return nil
+	case time.Since(f.lastVideo.Load()) > silenceTimeout:
+		return refusal(proxy.MediaNotReady, time.Second, "the source announces "+name+", but sends none")
+	case rtp.CodecOf(m.Encoding) == rtp.MP2T:
+		return refusal(proxy.MediaNotReady, time.Second, "waiting for the PMT of the MPEG-TS")
+	}
+	switch err := f.checkGOP(m); {
+	case err == nil:
+		return nil
+	case errors.Is(err, codec.ErrPacketLoss):
+		return refusal(proxy.MediaNotReady, time.Second, "the last keyframe of the "+trackName(m)+" has lost packets")
+	case !errors.Is(err, codec.ErrNoKeyframe):
+		return refusal(proxy.BadMedia, 0, fmt.Sprintf("the %s is unusable: %.200v", trackName(m), err))
+	case rtpjpeg.IsTrack(m):
+		return refusal(proxy.MediaNotReady, time.Second, "waiting for a complete frame of the "+trackName(m))
+	}
+	return refusal(proxy.MediaNotReady, time.Second,
+		"waiting for a keyframe of the "+trackName(m)+"; a shorter keyframe interval at the source helps")
+}
+
+// checkGOP reads a video track from the GOP cache as a packager would, and returns why it has no usable frame, or nil.
+// That needs no packager, which may be at another edge.
+func (f *Feed) checkGOP(m *sdp.Media) (err error) {
+	src, media := f.Elementary()
+	index := slices.IndexFunc(media, func(o sdp.Media) bool { return o.IsPlayable() && o.Encoding == m.Encoding })
+	check := newFrameCheck(m)
+	if err = codec.ErrNoKeyframe; check == nil {
+		return err
+	}
+	r := src.NewReader()
+	defer r.Stop()
+	for isFinal := false; !isFinal; {
+		pkt, track := r.Packet()
+		if pkt == nil {
+			break
+		}
+		if track == index {
+			isFinal, err = check(pkt)
+		}
+	}
+	return err
+}
+
+// newFrameCheck returns a function that depacketizes a video track until it has a frame, and meanwhile says what is
+// wrong. It returns nil for other codecs.
+func newFrameCheck(m *sdp.Media) func(pkt []byte) (hasFrame bool, err error) {
+	if rtpjpeg.IsTrack(m) {
+		var d rtpjpeg.Depacketizer
+		return func(pkt []byte) (bool, error) {
+			if d.Depacketize(pkt) != nil {
+				return true, nil
+			}
+			return false, cmp.Or(d.Err(), codec.ErrNoKeyframe)
+		}
+	}
+	d := frames.NewVideoDepacketizer(m)
+	if d == nil {
+		return nil
+	}
+	return func(pkt []byte) (bool, error) {
+		hasFrame := d.Depacketize(pkt) != nil
+		if err := errors.Unwrap(d.Err()); !d.On || !errors.Is(err, codec.ErrNoKeyframe) {
+			return hasFrame, err
+		}
+		return false, nil // the keyframe is returned when the next frame starts
+	}
+}
+
+// describeOmission says that outputs leave out a track.
+func describeOmission(m *sdp.Media, outputs string) string {
+	text := "the " + trackName(m) + " is not supported in " + outputs
+	switch {
+	case rtpjpeg.IsTrack(m):
+		text += ", but plays as live.mjpeg"
+	case codec.Name(m.Encoding) == "AAC" && frames.NewAudioDepacketizer(m) == nil:
+		text += ", because its configuration in the SDP is unusable"
+	}
+	return text
+}
+
+// trackName returns a name such as "H.264 video". It is safe in a header and on a terminal, whatever the SDP says.
+func trackName(m *sdp.Media) string {
+	if m.Encoding == "" || len(m.Encoding) > 32 || strings.ContainsFunc(m.Encoding, isNotASCIIText) {
+		return fmt.Sprintf("%s of payload type %d", m.Type, m.PayloadType)
+	}
+	return codec.Name(m.Encoding) + " " + m.Type
+}
+
+func isNotASCIIText(r rune) bool { return r < ' ' || r > '~' }

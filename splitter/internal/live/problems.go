@@ -1,0 +1,184 @@
+package live
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.uber.org/zap"
+
+	"weir/proxy"
+	"weir/proxy/sdp"
+)
+
+// A Selection is what one output takes from a feed. It explains to viewers and operators why the output lacks a track,
+// or cannot start.
+type Selection struct {
+	Feed    *Feed
+	Output  string      // its name in messages
+	Carried []sdp.Media // video first
+	Omitted []sdp.Media
+}
+
+// Choose adds the first track of a media type that the output carries next to those in Carried. If there is none, it
+// adds the first track of that type, if any, to Omitted.
+func (s *Selection) Choose(media []sdp.Media, mediaType string, carries func(sdp.Media, []sdp.Media) bool) {
+	isOther := func(m sdp.Media) bool { return m.Type != mediaType || !m.IsPlayable() }
+	media = slices.DeleteFunc(slices.Clone(media), isOther)
+	if i := slices.IndexFunc(media, func(m sdp.Media) bool { return carries(m, s.Carried) }); i >= 0 {
+		s.Carried = append(s.Carried, media[i])
+	} else if len(media) > 0 {
+		s.Omitted = append(s.Omitted, media[0])
+	}
+}
+
+// Warning says which tracks the output leaves out, or returns "".
+func (s *Selection) Warning() string {
+	var all []string
+	for i := range s.Omitted {
+		all = append(all, describeOmission(&s.Omitted[i], s.Output))
+	}
+	return strings.Join(all, "; ")
+}
+
+// ReportOmitted shows the omitted tracks in the feed's status. It logs each track once, however many outputs omit it.
+func (s *Selection) ReportOmitted() {
+	for i := range s.Omitted {
+		if m := &s.Omitted[i]; s.Feed.problems.addOmission(m, s.Output) {
+			s.Feed.Log.Warn("an output omits a track", zap.String("reason", describeOmission(m, s.Output)))
+		}
+	}
+}
+
+// Refusal returns why the output has nothing to send. If the cause is the media, the status and the log show it too.
+func (s *Selection) Refusal() *proxy.Refusal {
+	if len(s.Carried) == 0 {
+		detail := s.Warning()
+		if detail == "" {
+			detail = "the stream has no track for " + s.Output
+		}
+		return refusal(proxy.UnsupportedCodec, 0, detail)
+	}
+	if r := s.Feed.reportProblem(&s.Carried[0]); r != nil {
+		return r
+	}
+	return refusal(proxy.MediaNotReady, time.Second, "too little usable "+trackName(&s.Carried[0])+" has arrived")
+}
+
+// Problem says why a new viewer would have to wait now, or returns "". Unlike Refusal, it reports nothing.
+func (s *Selection) Problem() string {
+	if len(s.Carried) > 0 {
+		if r := s.Feed.diagnose(&s.Carried[0]); r != nil {
+			return r.Detail
+		}
+	}
+	return ""
+}
+
+// reportDelay is how long a viewer waits before the cause is reported. Most cameras send keyframes more often.
+const reportDelay = 5 * time.Second
+
+// Await waits for the output's first media, and returns the Refusal if there is none within timeout. start must block
+// until there is media or its context is done, and report which. It may be called twice.
+func (s *Selection) Await(ctx context.Context, timeout time.Duration, start func(context.Context) bool) error {
+	var refused error
+	for _, d := range []time.Duration{reportDelay, timeout - reportDelay} {
+		limited, cancel := context.WithTimeout(ctx, d)
+		ok := start(limited)
+		cancel()
+		switch {
+		case ok:
+			return nil
+		case ctx.Err() != nil:
+			return &proxy.Refusal{Reason: proxy.MediaNotReady, Err: ctx.Err()}
+		}
+		refused = s.Refusal()
+	}
+	return refused
+}
+
+// reportProblem diagnoses a track. It logs a problem with the media once per reason, and keeps it for the status. The
+// pull logs problems with the source.
+func (f *Feed) reportProblem(m *sdp.Media) *proxy.Refusal {
+	r := f.diagnose(m)
+	if isMediaProblem(r) && f.problems.addBlocked(m, r.Reason) {
+		f.Log.Warn("viewers cannot start", zap.String("reason", r.Detail))
+	}
+	return r
+}
+
+// currentProblem returns the last reported problem if it persists, and otherwise "".
+func (f *Feed) currentProblem() string {
+	m := f.problems.blocked.Load()
+	if m == nil {
+		return ""
+	}
+	if r := f.diagnose(m); isMediaProblem(r) {
+		return r.Detail
+	}
+	f.problems.blocked.CompareAndSwap(m, nil)
+	return ""
+}
+
+func isMediaProblem(r *proxy.Refusal) bool {
+	return r != nil && (r.Reason == proxy.MediaNotReady || r.Reason == proxy.BadMedia)
+}
+
+// A problemSet holds what the outputs of a feed have reported.
+type problemSet struct {
+	blocked atomic.Pointer[sdp.Media] // the track that viewers last waited for in vain
+
+	mu      sync.Mutex
+	logged  []proxy.Reason
+	omitted []omission
+}
+
+// An omission is a track, and the outputs that leave it out.
+type omission struct {
+	track   sdp.Media
+	outputs []string
+}
+
+// addBlocked records that viewers wait for a track, and reports whether the reason is new.
+func (p *problemSet) addBlocked(m *sdp.Media, why proxy.Reason) (isNew bool) {
+	p.blocked.Store(m)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if isNew = !slices.Contains(p.logged, why); isNew {
+		p.logged = append(p.logged, why)
+	}
+	return isNew
+}
+
+// addOmission records that an output leaves out a track, and reports whether it is the first to do so.
+func (p *problemSet) addOmission(m *sdp.Media, output string) (isNew bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	i := slices.IndexFunc(p.omitted, func(o omission) bool { return o.track.Encoding == m.Encoding })
+	if i < 0 {
+		p.omitted = append(p.omitted, omission{*m, []string{output}})
+	} else if o := &p.omitted[i]; !slices.Contains(o.outputs, output) {
+		o.outputs = append(o.outputs, output)
+	}
+	return i < 0
+}
+
+func (p *problemSet) warnings() (all []string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, o := range p.omitted {
+		all = append(all, describeOmission(&o.track, strings.Join(o.outputs, ", ")))
+	}
+	return all
+}
+
+// reset forgets what was reported about tracks that have changed.
+func (p *problemSet) reset() {
+	p.blocked.Store(nil)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.omitted = nil
+}

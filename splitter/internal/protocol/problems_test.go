@@ -1,0 +1,182 @@
+package protocol
+
+import (
+	"encoding/binary"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/proxy/proxytest"
+)
+
+const (
+	sdpH264     = "m=video 0 RTP/AVP 96\na=rtpmap:96 H264/90000\na=fmtp:96 sprop-parameter-sets="
+	sdpGoodH264 = sdpH264 + "Z0LAHtkAoC/5cBEAAAMAAQAAAwAyDxYuSA==,aMuMsg==\n"
+	sdpG711     = "m=audio 0 RTP/AVP 97\na=rtpmap:97 PCMA/8000\n"
+)
+
+var videoOutputs = []string{"/live.mp4", ".ts", "/index.m3u8", "/manifest.mpd", "/snapshot.mp4"}
+
+// sendH264 returns a camera's send function, with a keyframe every so many frames.
+func sendH264(gop int) func(*proxytest.Camera, int) {
+	return func(c *proxytest.Camera, frame int) {
+		c.TS[0] += 9000
+		c.Send(0, time.Now(), true, map[bool]byte{true: 0x65, false: 0x41}[frame%gop == 0], 0x88, 0x84)
+	}
+}
+
+// wantRefusals requests outputs at the same time, and checks that each is refused with a status and a text.
+func (e *outputEdge) wantRefusals(suffixes []string, code int, text string) {
+	var all sync.WaitGroup
+	for _, suffix := range suffixes {
+		all.Go(func() {
+			if w := e.get(suffix, time.Minute, 0); w.Code != code || !strings.Contains(w.Body.String(), text) {
+				e.t.Errorf("%s: %d %.200q, want %d with %q", suffix, w.Code, w.Body, code, text)
+			}
+		})
+	}
+	all.Wait()
+}
+
+// wantReported checks that the status and exactly one log line have a text. If it is empty, there must be neither.
+func (e *outputEdge) wantReported(text string) {
+	e.t.Helper()
+	s := e.feed.Status()
+	if got := s.Problem + strings.Join(s.Warnings, ""); !strings.Contains(got, text) || text == "" && got != "" {
+		e.t.Errorf("the status has %q, want %q", got, text)
+	}
+	lines := e.warnings.All()
+	if len(lines) != min(len(text), 1) || !strings.Contains(fmt.Sprint(lines), text) {
+		e.t.Errorf("logged %v, want %q once", lines, text)
+	}
+}
+
+func TestOutputsSayWhyTheyCannotStart(t *testing.T) {
+	for name, c := range map[string]struct {
+		media string
+		send  func(*proxytest.Camera, int)
+		code  int
+		text  string
+	}{
+		"long GOP": {sdpGoodH264, sendH264(600), 503, "waiting for a keyframe of the H.264 video"},
+		"invalid SPS": {
+			sdpH264 + "Z0LAHgA=,aMuMsg==\n", sendH264(10), 502, "H.264 video is unusable: cannot parse the SPS",
+		},
+		"only audio": {
+			sdpGoodH264 + "m=audio 0 RTP/AVP 97\na=rtpmap:97 opus/48000/2\n",
+			func(c *proxytest.Camera, _ int) { c.SendAudio(time.Now()) }, 503, "announces H.264 video, but sends none",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				e := startOutputs(t, c.media, c.send)
+				<-time.After(12 * time.Second)
+				e.wantRefusals(videoOutputs, c.code, c.text)
+				e.wantReported(c.text)
+				if hints := e.get("/player.json", time.Minute, 0).Body.String(); !strings.Contains(hints, c.text) {
+					t.Errorf("the player page gets %s, want %q", hints, c.text)
+				}
+			})
+		})
+	}
+}
+
+func TestSilentSourceTimesOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e := startOutputs(t, sdpGoodH264, func(*proxytest.Camera, int) {})
+		e.wantRefusals(videoOutputs, 504, "Origin Timed Out")
+		e.wantReported("")
+	})
+}
+
+func TestProblemEndsWithKeyframe(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e := startOutputs(t, sdpGoodH264, sendH264(200))
+		<-time.After(12 * time.Second)
+		if w := e.get("/live.mp4", 10*time.Second, 0); w.Code != 200 || w.Body.Len() == 0 {
+			t.Errorf("%d %.100q, want video from the next keyframe on", w.Code, w.Body)
+		}
+		if got, logged := e.feed.Status().Problem, e.warnings.Len(); got != "" || logged != 1 {
+			t.Errorf("problem %q and %d log lines, want none and 1", got, logged)
+		}
+	})
+}
+
+func TestOutputsNameUnsupportedCodec(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const text = "the MJPEG video is not supported in"
+		e := startJPEG(t)
+		e.wantRefusals(videoOutputs[:4], 415, text)
+		e.wantRefusals(videoOutputs[4:], 404, text)
+		e.wantReported(text)
+	})
+	synctest.Test(t, func(t *testing.T) {
+		e := startOutputs(t, sdpGoodH264+sdpG711, sendH264(10))
+		e.wantRefusals([]string{".mp3", ".aac"}, 415, "G.711")
+		e.wantReported("G.711")
+		e.wantRefusals([]string{"/live.mjpeg"}, 415, "H.264")
+	})
+}
+
+func TestOutputsNameOmittedTrack(t *testing.T) {
+	f := func(media string, send func(*proxytest.Camera, int), text, hints string) {
+		synctest.Test(t, func(t *testing.T) {
+			e := startOutputs(t, media, send)
+			for _, suffix := range []string{"/live.mp4", "/index.m3u8", "/manifest.mpd"} {
+				w := e.get(suffix, 10*time.Second, 0)
+				if got := w.Header().Get("Weir-Warning"); w.Code != 200 || !strings.Contains(got, text) {
+					t.Errorf("%s: %d with warning %q, want 200 with %q", suffix, w.Code, got, text)
+				}
+			}
+			e.wantReported(text)
+			if got := e.get("/player.json", time.Minute, 0).Body.String(); !strings.Contains(got, hints) {
+				t.Errorf("the player page gets %s, want %s", got, hints)
+			}
+		})
+	}
+	audio := func(c *proxytest.Camera, _ int) { sendG711(c) }
+	f(sdpGoodH264+"m=audio 0 RTP/AVP 97\na=rtpmap:97 G726-32/8000\n", sendH264(10), "G726-32 audio", `{"mjpeg":false}`)
+	f(sdpGoodH264+"m=audio 0 RTP/AVP 14\n", sendH264(10), "MPEG audio", `{"mjpeg":false}`)
+	f("m=video 0 RTP/AVP 96\na=rtpmap:96 H263/90000\n"+sdpG711, audio, "H263 video", `"no_video":"the H263 video`)
+	both := func(c *proxytest.Camera, n int) { sendJPEG(t, c, n); sendG711(c) }
+	f(sdpJPEG+sdpG711, both, "live.mjpeg", `"mjpeg":true`)
+}
+
+// The demuxer of an MPEG-TS feed skips MPEG-2 video.
+func TestOutputsNameCodecInsideTS(t *testing.T) {
+	clip, err := os.ReadFile("../../../proxy/origintest/clip.ts")
+	proxytest.Must(t, err)
+	for p := range slices.Chunk(clip, 188) {
+		if p[1]&0x1f == 0x10 && p[2] == 0 { // the PMT, whose first stream is the video
+			table := p[5:][:3+int(p[7])]
+			table[12] = 0x02
+			sum := ^uint32(0)
+			for _, b := range table[:len(table)-4] {
+				sum ^= uint32(b) << 24
+				for range 8 {
+					sum = sum<<1 ^ sum>>31*0x04c11db7
+				}
+			}
+			binary.BigEndian.PutUint32(table[len(table)-4:], sum)
+		}
+	}
+	synctest.Test(t, func(t *testing.T) {
+		const perFrame = 20 * 188
+		e := startOutputs(t, "m=video 0 RTP/AVP 96\na=rtpmap:96 MP2T/90000\n", func(c *proxytest.Camera, frame int) {
+			if end := (frame + 1) * perFrame; end <= len(clip) {
+				c.TS[0] += 9000
+				c.Send(0, time.Now(), false, clip[end-perFrame:end]...)
+			}
+		})
+		w := e.get("/live.mp4", 10*time.Second, 0)
+		if !strings.Contains(w.Header().Get("Weir-Warning"), "MPEG-2 video") {
+			t.Errorf("%d with header %v, want a warning about MPEG-2 video", w.Code, w.Header())
+		}
+		e.wantReported("MPEG-2 video")
+	})
+}

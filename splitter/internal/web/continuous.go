@@ -1,0 +1,104 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"os"
+	"time"
+
+	"go.uber.org/zap"
+
+	"weir/proxy"
+	"weir/splitter/internal/live"
+)
+
+// A Stream shares one packager among the viewers of a feed, as remux.Stream does.
+type Stream[P any] interface {
+	Acquire() (P, error)
+	Release(P)
+	Select() live.Selection
+}
+
+// A starter is a packager whose output begins with an F. Start returns nil if the stream ends or ctx is done first.
+type starter[F any] interface{ Start(context.Context) *F }
+
+// ServeContinuous serves a response that lasts until the viewer leaves. It takes a slot, subscribes the viewer and
+// waits for the first output of the stream, or refuses the request and says why. It then calls play, which writes the
+// response with deadlines, and counts it on the meter.
+func ServeContinuous[P starter[F], F any](
+	s *Router, w http.ResponseWriter, r *http.Request, stream Stream[P], play func(*live.Meter, P, *F) error,
+) {
+	ticket := s.Admit(w, r)
+	if ticket == nil {
+		return
+	}
+	defer ticket.Close()
+	refuse := func(err error) {
+		ticket.Failed()
+		w.Header().Set("Access-Control-Allow-Origin", "*")
+		s.Refuse(w, err)
+	}
+	tracks := stream.Select()
+	WarnOfOmitted(w, &tracks)
+	packager, err := stream.Acquire()
+	if err != nil {
+		refuse(tracks.Refusal())
+		return
+	}
+	defer stream.Release(packager)
+	f := tracks.Feed
+	v := &continuousViewer{proxy.ViewerFrom(r.Context()), f.Counters.NewMeter(ticket)}
+	if err = ticket.Declare(proxy.BitRate(f.SDP.BitRate())); err == nil {
+		err = f.Subscribe(v)
+	}
+	if err != nil {
+		refuse(err)
+		return
+	}
+	defer f.Unsubscribe(v)
+	var first *F
+	if err := tracks.Await(r.Context(), live.KeyframeTimeout, func(ctx context.Context) bool {
+		first = packager.Start(ctx)
+		return first != nil
+	}); err != nil {
+		refuse(err)
+		return
+	}
+	s.recordExit(f, v.meter, play(v.meter, packager, first))
+}
+
+// recordExit logs that a viewer has left, and counts it if it was too slow.
+func (s *Router) recordExit(f *live.Feed, meter *live.Meter, err error) {
+	if errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded) {
+		s.cfg.Feeds.Metrics.Slow.Inc()
+	}
+	s.cfg.Log.Debug("viewer left", zap.String("path", f.Key.Path), zap.Uint64("bytes", meter.Bytes()),
+		zap.Uint64("jumps", meter.Jumps()), zap.Duration("duration", time.Since(meter.Since)), zap.Error(err))
+}
+
+type continuousViewer struct {
+	viewer *proxy.Viewer
+	meter  *live.Meter
+}
+
+// Status implements live.Viewer.
+func (v *continuousViewer) Status() live.ViewerStatus {
+	return v.meter.Status("http", v.viewer.Addr.String(), v.viewer.UserAgent)
+}
+
+// SetContinuousHeaders sets the headers of a continuous response that any web page may read.
+func SetContinuousHeaders(h http.Header, contentType string) {
+	h.Set("Content-Type", contentType)
+	h.Set("Cache-Control", "no-store")
+	h.Set("Access-Control-Allow-Origin", "*")
+	h.Set("X-Accel-Buffering", "no") // disables nginx's response buffering
+}
+
+// WarnOfOmitted reports the tracks that an output leaves out, and names them in the Weir-Warning header.
+func WarnOfOmitted(w http.ResponseWriter, tracks *live.Selection) {
+	tracks.ReportOmitted()
+	if text := tracks.Warning(); text != "" {
+		w.Header().Set("Weir-Warning", text)
+	}
+}
