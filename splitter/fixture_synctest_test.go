@@ -85,7 +85,7 @@ type pipeCamera struct {
 	desc    *sdp.Session
 	start   []uint32 // RTP timestamp of the clip's start, by track
 	packets []timedPacket
-	open    atomic.Int64 // connections
+	open    atomic.Int64 // number of open connections
 
 	mu   sync.Mutex
 	conn net.Conn // the newest one
