@@ -240,7 +240,7 @@ func errorReason(err error, of *url.URL) string {
 		what := op.Op + ": "
 		s = strings.Replace(s, op.Error(), what+strings.TrimPrefix(op.Err.Error(), what), 1)
 	}
-	s = strings.TrimPrefix(s, "view "+proxy.Redact(of)+": ")
+	s = strings.TrimPrefix(s, "play "+proxy.Redact(of)+": ")
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		s += " (-insecure skips this check)"
 	}

@@ -72,7 +72,7 @@ func TestLoadReasonOf(t *testing.T) {
 	f(op(2000), "connection ended: read: i/o timeout")
 	f(fmt.Errorf("x: %w", &net.OpError{Op: "read", Net: "tcp", Err: os.NewSyscallError("read", syscall.ECONNRESET)}),
 		"x: read: connection reset by peer")
-	f(errors.New("view rtsp://h:8554/live: DESCRIBE: 404"), "DESCRIBE: 404")
+	f(errors.New("play rtsp://h:8554/live: DESCRIBE: 404"), "DESCRIBE: 404")
 	f(fmt.Errorf("view: %w", &tls.CertificateVerificationError{Err: errors.New("old")}),
 		"view: tls: failed to verify certificate: old (-insecure skips this check)")
 	f(errors.New(strings.Repeat("é", maxReason)), strings.Repeat("é", maxReason/2))
