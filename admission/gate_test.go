@@ -406,7 +406,7 @@ func TestDisconnectFreesContinuousSlot(t *testing.T) {
 			w.Header().Set("Content-Length", length)
 		}})
 		for i, path := range paths {
-			ctx, disconnect := context.WithCancel(proxy.WithViewer(t.Context(), proxytest.Asks("http", path, 1)))
+			ctx, disconnect := context.WithCancel(proxy.WithViewer(t.Context(), proxytest.NewViewer("http", path, 1)))
 			if i == len(paths)-1 {
 				disconnect()
 			}
@@ -449,7 +449,7 @@ func TestGossipPanicIsRecovered(t *testing.T) {
 func TestKickListIsBounded(t *testing.T) {
 	g := newTestGate(t)
 	for n := range maxKicked + 1 {
-		ticket, err := g.Admit(t.Context(), proxytest.Asks("rtsp", "/cam", n))
+		ticket, err := g.Admit(t.Context(), proxytest.NewViewer("rtsp", "/cam", n))
 		proxytest.Must(t, err)
 		g.slots.kick(formatID(ticket.(*slot).id), time.Now().Add(time.Hour))
 	}

@@ -89,7 +89,7 @@ var statusByReason = map[Reason]struct {
 		"No origin or source is configured for this path. A multicast group must be in -splitter.groups."},
 	OriginDown: {503, 503, "Origin Down",
 		"No origin for this path is reachable."},
-	PeerChain: {503, 503, "Second Hand",
+	PeerChain: {503, 503, "Peer Pulls From Peer",
 		"A peer requested a stream that this edge itself pulls from a peer. The peer falls back to an origin."},
 	OriginBad: {502, 502, "Bad Origin",
 		"The origin sent an invalid response, or redirected to a server that is not configured."},

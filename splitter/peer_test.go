@@ -91,7 +91,7 @@ func TestPeerChainIsRefusedAtOnce(t *testing.T) {
 		"\r\n\r\n")) //nolint:errcheck
 	got := make([]byte, 100)
 	n, err := conn.Read(got)
-	if !strings.HasPrefix(string(got[:n]), "RTSP/1.0 503 Second Hand\r\n") {
+	if !strings.HasPrefix(string(got[:n]), "RTSP/1.0 503 Peer Pulls From Peer\r\n") {
 		t.Errorf("%q, %v", got[:n], err)
 	}
 	c.Close() // b falls back to the origin

@@ -28,7 +28,7 @@ import (
 	"weir/splitter/still"
 )
 
-// A Splitter is a proxy.Mode.
+// A Splitter is the proxy.Mode that serves live streams and VOD assets.
 type Splitter struct {
 	opt     Options
 	env     *protocol.Env

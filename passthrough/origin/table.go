@@ -41,7 +41,7 @@ func (t *originTable) all() (all []*origin) {
 	return all
 }
 
-// named returns the first origin with the given name, or nil.
+// lookup returns the first origin with the given name, or nil.
 func (t *originTable) lookup(name string) *origin {
 	if t.byName == nil {
 		t.byName = map[string]*origin{}

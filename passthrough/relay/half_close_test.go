@@ -13,5 +13,5 @@ func TestResponseIsSentAfterHalfClose(t *testing.T) {
 	p.Send("TEARDOWN", "")
 	proxytest.Must(t, p.Conn.(*net.TCPConn).CloseWrite())
 	l.reply(l.request("TEARDOWN"), 200, "")
-	p.Want(200)
+	p.WantStatus(200)
 }

@@ -134,7 +134,7 @@ type Relay struct {
 	idle     chan struct{} // closed when the last connection ends after stop
 }
 
-// timing holds the time limits that have no flag. Tests on real sockets extend them, so that a busy machine does not
+// timeouts holds the time limits that have no flag. Tests on real sockets extend them, so that a busy machine does not
 // look like a slow origin.
 type timeouts struct {
 	stallCheck, teardown                  time.Duration

@@ -60,7 +60,7 @@ func (uc *upstreamConn) newTrack(c *viewerConn, tr transport) (*track, error) {
 	return t, nil
 }
 
-// claim reserves a pair of interleaved channels on the origin connection, preferably want.
+// claimChannels reserves a pair of interleaved channels on the origin connection, preferably want.
 func (uc *upstreamConn) claimChannels(want [2]int) (pair [2]int, ok bool) {
 	uc.locked(func() { pair, ok = claimPair(&uc.channels, want) })
 	return pair, ok

@@ -1,6 +1,6 @@
 // Package sources opens live streams other than RTSP ones, and delivers them as RTP.
 //
-// Deprecated: The splitter opens its sources itself. This package remains for programs written against earlier releases.
+// Deprecated: The splitter opens its sources itself. This package remains for compatibility.
 package sources
 
 import (

@@ -138,7 +138,7 @@ func openLivePlayers(t testing.TB, plays ...string) *tab {
 	return openTab(t, server.URL+"/live.html?"+query.Encode())
 }
 
-// awaitPlayers polls the players of a page that liveTab opened until done returns true. It returns an error if a player
+// awaitPlayers polls the players of an open page until done returns true. It returns an error if a player
 // gives up, which hls.js, dash.js and Shaka do when the machine pauses.
 func (b *tab) awaitPlayers(what string, reports *[]liveReport, done func() bool) (err error) {
 	b.t.Helper()

@@ -186,13 +186,13 @@ func TestGoldenOutput(t *testing.T) {
 		description, err := Describe(h.Tracks)
 		proxytest.Must(t, err)
 		digest := sha256.New()
-		digest.Write(description.Edge())
+		digest.Write(description.ForViewers())
 		for _, s := range samples {
 			track := h.Tracks[s.Track]
 			track.Packetize(track.NewPacketizer(s.Track), &s, func(pkt []byte) { digest.Write(pkt) })
 		}
 		if got := fmt.Sprintf("%.8x", digest.Sum(nil)); got != want {
-			t.Errorf("%s: digest %s, want %s, with this SDP:\n%s", init, got, want, description.Edge())
+			t.Errorf("%s: digest %s, want %s, with this SDP:\n%s", init, got, want, description.ForViewers())
 		}
 	}
 	f("init.mp4", file("fmp4_0.m4s"), "5f60548927aeb53f")
