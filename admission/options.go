@@ -154,10 +154,11 @@ func Flags(fs *flag.FlagSet) *Options {
 		"`sum|off`: whether limits apply to the whole cluster, and edges share their bans. Viewers on other edges are"+
 			" counted after two to four seconds")
 	fs.Var(&o.Pace, "admission.pace",
-		"maximum `rate` of each file download after -admission.burst; live streams and segments are exempt. 0 means "+
-			"no limit")
+		"maximum `rate` of each file download after -admission.download-burst; live streams and segments are "+
+			"exempt. 0 means no limit")
 	o.Burst = 8 << 20
-	fs.Var(&o.Burst, "admission.burst", "`size` sent at full speed before -admission.pace applies to a download")
+	fs.Var(&o.Burst, "admission.burst",
+		"`size` sent at full speed before -admission.download-rate applies to a download")
 	return o
 }
 
@@ -188,7 +189,7 @@ func (o *Options) Validate() error {
 	bad(!(o.ClientRate >= 0), "-admission.client-rate %v: must not be negative", o.ClientRate)
 	bad(o.Bandwidth > 0 && o.Bandwidth < 1000,
 		"-admission.bandwidth %v: too low for any viewer; did you mean %d Mbit/s?", o.Bandwidth, int64(o.Bandwidth))
-	bad(o.Window < time.Second, "-admission.window %v: must be at least 1s", o.Window)
+	bad(o.Window < time.Second, "-admission.session-timeout %v: must be at least 1s", o.Window)
 	bad(o.Hook != "" && o.HookTimeout <= 0, "-admission.hook-timeout %v: must be more than 0", o.HookTimeout)
 	bad(o.Cluster != "off" && o.Cluster != "sum", "-admission.cluster %q: must be off or sum", o.Cluster)
 	bad(o.Carry != "cookie" && o.Carry != "query" && o.Carry != "off",

@@ -155,7 +155,7 @@ func (l *slotTable) checkLimits(id *viewerIdentity) error {
 	case isAtLimit(l.streamViewers(id.stream)+a.count(countByStream, id.stream), share(o.PerStream)):
 		return refuseAtLimit(proxy.Full, "per-stream viewer limit reached (-admission.per-stream)")
 	case isAtLimit(len(l.slots)+a.viewers, share(o.Viewers)):
-		return refuseAtLimit(proxy.Full, "viewer limit reached (-admission.viewers)")
+		return refuseAtLimit(proxy.Full, "viewer limit reached (-admission.max-viewers)")
 	}
 	if id.key == (httpSlotKey{}) {
 		return l.checkBandwidth(id.class, 0, 0) // an RTSP session declares its bitrate later

@@ -107,7 +107,7 @@ func (o *Options) Validate() error {
 	bad(o.Frozen != "serve" && o.Frozen != "404", "-cache.frozen %s: must be serve or 404", o.Frozen)
 	bad(o.Prefetch < 0 || o.Prefetch > 8, "-cache.prefetch %d: must be 0 to 8", o.Prefetch)
 	bad(o.Timeout < 100*time.Millisecond, "-cache.timeout %v: must be 100ms or more", o.Timeout)
-	bad(o.Lag < 100*time.Millisecond, "-cache.lag %v: must be 100ms or more", o.Lag)
+	bad(o.Lag < 100*time.Millisecond, "-cache.write-timeout %v: must be 100ms or more", o.Lag)
 	return errors.Join(errs...)
 }
 

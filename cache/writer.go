@@ -92,8 +92,8 @@ func (w *bodyWriter) writeString(s string) {
 	w.err = cmp.Or(w.err, err)
 }
 
-// extendDeadline gives the viewer -cache.lag to accept the next write. The deadline stays set when the handler
-// returns, because net/http then flushes what it has buffered.
+// extendDeadline gives the viewer -cache.write-timeout to accept the next write. The deadline stays set when the
+// handler returns, because net/http then flushes what it has buffered.
 func (v *viewerRequest) extendDeadline() { v.setWriteDeadline(time.Now().Add(v.c.opt.Lag)) }
 
 // setWriteDeadline ignores errors: an in-process ResponseWriter (proxy.Fetch) has neither deadlines nor a slow client.

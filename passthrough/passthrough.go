@@ -49,7 +49,7 @@ const (
 // OriginFlags registers the balancer's flags in fs.
 func OriginFlags(fs *flag.FlagSet) *OriginOptions { return origin.Flags(fs) }
 
-// ValidateSource checks a -splitter.source value of the form PATH=URL#options.
+// ValidateSource checks a -source value of the form PATH=URL#options.
 func ValidateSource(s string) error { return origin.ValidateSource(s) }
 
 // NewBalancer returns a Balancer for o. It panics if o is not valid.

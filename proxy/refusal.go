@@ -79,14 +79,14 @@ var statusByReason = map[Reason]struct {
 	TooFast: {503, 429, "Too Many Requests",
 		"The rate limit for new viewers is exceeded. See Retry-After."},
 	Full: {453, 503, "Capacity Reached",
-		"A limit is reached: -admission.viewers, the viewers of the stream or its origins, VOD memory " +
-			"(-splitter.title-memory, -splitter.window), or connections."},
+		"A limit is reached: -admission.max-viewers, the viewers of the stream or its origins, VOD memory " +
+			"(-vod.memory, -vod.rtsp-buffer), or connections."},
 	NoBandwidth: {453, 503, "Not Enough Bandwidth",
 		"The stream's bit rate would exceed -admission.bandwidth."},
 	Draining: {503, 503, "Shutting Down",
 		"This node is draining. The viewer should connect to another one."},
 	NoOrigin: {404, 404, "No Origin For This Path",
-		"No origin or source is configured for this path. A multicast group must be in -splitter.groups."},
+		"No origin or source is configured for this path. A multicast group must be in -udpxy."},
 	OriginDown: {503, 503, "Origin Down",
 		"No origin for this path is reachable."},
 	PeerChain: {503, 503, "Peer Pulls From Peer",

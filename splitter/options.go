@@ -146,7 +146,7 @@ func (l *pushList) Set(s string) error {
 func (o *Options) Validate() error {
 	var errs []error
 	bad := func(flag string, v any, want string) {
-		errs = append(errs, fmt.Errorf("-splitter.%s %v: must be %s", flag, v, want))
+		errs = append(errs, fmt.Errorf("%s %v: must be %s", flag, v, want))
 	}
 	if o.Multicast != "" {
 		if _, err := multicast.ParseGroups(o.Multicast); err != nil {
@@ -157,36 +157,36 @@ func (o *Options) Validate() error {
 		}
 	}
 	if _, err := multicast.ParsePushes(o.Push); err != nil {
-		errs = append(errs, fmt.Errorf("-splitter.push %w", err))
+		errs = append(errs, fmt.Errorf("-push %w", err))
 	}
 	if o.Linger < 0 {
-		bad("linger", o.Linger, "0 or more")
+		bad("-splitter.linger", o.Linger, "0 or more")
 	}
 	if o.Wait < 0 {
-		bad("wait", o.Wait, "0 or more")
+		bad("-splitter.reconnect-timeout", o.Wait, "0 or more")
 	}
 	if o.Lag < 100*time.Millisecond {
-		bad("lag", o.Lag, "100ms or more")
+		bad("-splitter.write-timeout", o.Lag, "100ms or more")
 	}
 	if o.Timeout < 100*time.Millisecond {
-		bad("timeout", o.Timeout, "100ms or more")
+		bad("-splitter.timeout", o.Timeout, "100ms or more")
 	}
 	if o.Past != 0 && o.Past < flow.MinCacheBytes {
-		bad("past", o.Past, "0, or 16MiB or more")
+		bad("-gop-cache", o.Past, "0, or 16MiB or more")
 	}
 	if o.Part != 0 && (o.Part < 100*time.Millisecond || o.Part > 2*time.Second) {
-		bad("hls-part", o.Part, "100ms to 2s")
+		bad("-splitter.hls-part", o.Part, "100ms to 2s")
 	}
 	if o.Window < 0 || o.Window > 12*time.Hour {
-		bad("hls-window", o.Window, "0 to 12h")
+		bad("-splitter.hls-window", o.Window, "0 to 12h")
 	}
 	if o.HLSMemory != 0 && o.HLSMemory < 16<<20 {
-		bad("hls-memory", o.HLSMemory, "0, or 16MiB or more")
+		bad("-splitter.hls-memory", o.HLSMemory, "0, or 16MiB or more")
 	}
 	switch o.Start {
 	case flow.StartInstant, flow.StartBurst, flow.StartKeyframe:
 	default:
-		bad("start", o.Start, "instant, burst or keyframe")
+		bad("-splitter.start", o.Start, "instant, burst or keyframe")
 	}
 	if o.Index != "" && o.Index != "on" && o.Index != "off" {
 		errs = append(errs, fmt.Errorf("-front.index %s: must be on or off", o.Index))
@@ -194,7 +194,7 @@ func (o *Options) Validate() error {
 	switch o.Transport {
 	case "tcp", "udp", "auto":
 	default:
-		bad("transport", o.Transport, "tcp, udp or auto")
+		bad("-splitter.transport", o.Transport, "tcp, udp or auto")
 	}
 	return errors.Join(errs...)
 }

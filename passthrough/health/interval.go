@@ -9,7 +9,8 @@ import (
 	"weir/proxy"
 )
 
-// MinProbeInterval is the shortest interval between probes of a failing origin, unless -origin.check is shorter.
+// MinProbeInterval is the shortest interval between probes of a failing origin, unless -origin.health-interval is
+// shorter.
 const MinProbeInterval = 200 * time.Millisecond
 
 // Sleep waits for d, or until ctx is done if d is not positive. It returns false if ctx ended.

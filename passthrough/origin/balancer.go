@@ -45,7 +45,7 @@ const (
 type Balancer struct {
 	opts      Options
 	groups    multicastAllowlist
-	groupHint rate.Sometimes // rate-limits the log hint about -splitter.groups
+	groupHint rate.Sometimes // rate-limits the log hint about -udpxy
 	log       *zap.Logger
 	metrics   *metrics
 
@@ -108,14 +108,14 @@ func (b *Balancer) Always() (paths []string) {
 	return paths
 }
 
-// Sources returns the paths that have a -splitter.source, sorted.
+// Sources returns the paths that have a -source, sorted.
 func (b *Balancer) Sources() []string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return slices.Sorted(maps.Keys(b.table.sources))
 }
 
-// Source reports whether path has a -splitter.source or names an allowed multicast group.
+// Source reports whether path has a -source or names an allowed multicast group.
 func (b *Balancer) Source(path string) bool {
 	if _, ok := b.groups.lookup(path); ok {
 		return true
@@ -153,7 +153,7 @@ func (b *Balancer) Run(ctx context.Context) error {
 		if b.IsAwaitingDiscovery() {
 			code = http.StatusServiceUnavailable
 		}
-		b.log.Warn("no origin is configured or discovered yet; set -origin or -splitter.source",
+		b.log.Warn("no origin is configured or discovered yet; set -origin or -source",
 			zap.Int("viewers_are_answered", code))
 	}
 	b.setProbing(b.opts.Check > 0)

@@ -17,7 +17,7 @@ import (
 	"weir/proxy"
 )
 
-// An originConfig is one parsed -origin or -splitter.source entry, or a discovered origin. Its host may resolve to
+// An originConfig is one parsed -origin or -source entry, or a discovered origin. Its host may resolve to
 // several addresses, each of which is an origin. It is immutable.
 type originConfig struct {
 	raw    string // the entry as configured, including credentials
@@ -58,7 +58,7 @@ func parseConfig(raw string) (*originConfig, []error) {
 	if port == "" || u.Opaque != "" {
 		err := schemeError(slices.Collect(maps.Keys(defaultPorts())))
 		if known && port == "" {
-			err = fmt.Errorf("%w; for multicast, use -splitter.source /tv/one=udp://@239.1.1.1:5004", err)
+			err = fmt.Errorf("%w; for multicast, use -source /tv/one=udp://@239.1.1.1:5004", err)
 		}
 		return nil, []error{err}
 	}
@@ -121,7 +121,7 @@ func (s *originConfig) isTLS() bool      { return proxy.Schemes[s.url.Scheme].TL
 func (s *originConfig) finishOrigin(raw string) (problems []error) {
 	if ext := path.Ext(s.url.Path); ext == ".m3u8" || ext == ".mpd" {
 		problems = append(problems,
-			errors.New("an origin is a server, not a playlist; use -splitter.source to pull one stream"))
+			errors.New("an origin is a server, not a playlist; use -source to pull one stream"))
 	}
 	raw, _, _ = strings.Cut(raw, "#")
 	if s.url.RawQuery != "" || s.url.ForceQuery || strings.Contains(s.url.EscapedPath(), "@") ||
@@ -133,10 +133,10 @@ func (s *originConfig) finishOrigin(raw string) (problems []error) {
 		problems = append(problems, errors.New("probe: describe needs a path, as in describe:/live/clock"))
 	}
 	if s.always {
-		problems = append(problems, errors.New("always: only valid for -splitter.source"))
+		problems = append(problems, errors.New("always: only valid for -source"))
 	}
 	if s.url.Fragment != "" {
-		problems = append(problems, errors.New("program: only valid for -splitter.source"))
+		problems = append(problems, errors.New("program: only valid for -source"))
 	}
 	if len(s.paths) == 0 {
 		s.paths = []string{"/"}

@@ -254,7 +254,7 @@ func (b *Balancer) IsAwaitingDiscovery() bool {
 	return !b.discoveryDeadline.IsZero() && len(b.table.sites) == 0 && !b.opts.Optional
 }
 
-var errNoRoute = errors.New("no -origin or -splitter.source matches this path and protocol")
+var errNoRoute = errors.New("no -origin or -source matches this path and protocol")
 
 // noOriginError returns the error for a path that matches no pool. b.mu must be held.
 func (b *Balancer) noOriginError(now time.Time) error {

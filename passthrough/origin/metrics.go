@@ -86,9 +86,9 @@ func originDesc(name, help string) *prometheus.Desc {
 var (
 	originUp = originDesc("up",
 		"1 while an origin is usable or draining; 0 while it is down, ejected or refuses its stream. "+
-			"source is the path of a -splitter.source.")
+			"source is the path of a -source.")
 	originInUse    = originDesc("in_use", "Sessions and requests in progress at an origin.")
-	originRejected = originDesc("password_refused", "1 while a -splitter.source rejects the edge's credentials.")
+	originRejected = originDesc("password_refused", "1 while a -source rejects the edge's credentials.")
 )
 
 // originLabels holds the label values of the per-origin metrics.

@@ -18,7 +18,7 @@ type multicastAllowlist struct {
 	iface    string // interface on which to join; empty means the default route
 }
 
-// groups parses -splitter.groups.
+// groups parses -udpxy.
 func (o Options) groups() (g multicastAllowlist, err error) {
 	networks, options, _ := strings.Cut(o.Groups, "#")
 	for text := range strings.SplitSeq(networks, ",") {
@@ -34,14 +34,14 @@ func (o Options) groups() (g multicastAllowlist, err error) {
 			least = 8 // ff00::/8
 		}
 		if err != nil || !network.Addr().IsMulticast() || network.Addr().Is4In6() || network.Bits() < least {
-			return g, fmt.Errorf("-splitter.groups %s: must be a multicast network, such as 239.1.0.0/16", text)
+			return g, fmt.Errorf("-udpxy %s: must be a multicast network, such as 239.1.0.0/16", text)
 		}
 		g.networks = append(g.networks, network)
 	}
 	if on, ok := strings.CutPrefix(options, "interface="); ok && on != "" && !strings.Contains(on, ",") {
 		g.iface = on
 	} else if options != "" {
-		return g, fmt.Errorf("-splitter.groups: #%s: the only option is #interface=NAME, once and at the end", options)
+		return g, fmt.Errorf("-udpxy: #%s: the only option is #interface=NAME, once and at the end", options)
 	}
 	return g, nil
 }
@@ -77,12 +77,12 @@ func (g multicastGroup) link(w proxy.DialRequest) (*proxy.Link, error) {
 }
 
 // hintAtGroups logs, at most once a minute, that a request failed because its multicast group is not in
-// -splitter.groups.
+// -udpxy.
 func (b *Balancer) hintAtGroups(path string, detail error) {
 	one, _, named := udp.ParseUDPXYPath(path)
 	if _, may := b.groups.lookup(one); named && !may && proxy.Refused(detail).Reason == proxy.NoOrigin {
 		b.groupHint.Do(func() {
-			b.log.Info("requested multicast group is not allowed; add it to -splitter.groups", zap.String("path", path))
+			b.log.Info("requested multicast group is not allowed; add it to -udpxy", zap.String("path", path))
 		})
 	}
 }
@@ -93,7 +93,7 @@ type nopConn struct{ net.Conn }
 // Close implements [net.Conn].
 func (nopConn) Close() error { return nil }
 
-// hasSource reports whether a path has a -splitter.source.
+// hasSource reports whether a path has a -source.
 func (b *Balancer) hasSource(path string) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()

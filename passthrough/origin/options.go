@@ -108,13 +108,13 @@ func (o Options) validateScalars() error {
 		}
 	}
 	must(slices.Contains(strategies, o.Balance), "origin.balance", o.Balance, "one of "+strings.Join(strategies, ", "))
-	must(o.Check == 0 || o.Check >= MinInterval, "origin.check", o.Check, "0 or at least 10ms")
+	must(o.Check == 0 || o.Check >= MinInterval, "origin.health-interval", o.Check, "0 or at least 10ms")
 	must(o.Rise >= 1, "origin.rise", o.Rise, "at least 1")
 	must(o.Fall >= 1, "origin.fall", o.Fall, "at least 1")
 	must(o.Timeout > 0, "origin.timeout", o.Timeout, "more than 0")
 	must(o.SlowStart >= 0, "origin.slow-start", o.SlowStart, "0 or more")
 	must(o.Handover >= 0, "origin.handover", o.Handover, "0 or more")
-	must(o.Resolve == 0 || o.Resolve >= MinInterval, "origin.resolve", o.Resolve, "0 or at least 10ms")
+	must(o.Resolve == 0 || o.Resolve >= MinInterval, "origin.dns-interval", o.Resolve, "0 or at least 10ms")
 	must(o.Host == "origin" || o.Host == "preserve", "origin.host", o.Host, "origin or preserve")
 	return errors.Join(errs...)
 }
@@ -142,7 +142,7 @@ func (o Options) origins() (configs []*originConfig, err error) {
 	return configs, errors.Join(errs...)
 }
 
-// sources parses the -splitter.source entries, in order.
+// sources parses the -source entries, in order.
 func (o Options) sources() (configs []*originConfig, err error) {
 	var errs []error
 	seen := map[string]bool{}
@@ -152,7 +152,7 @@ func (o Options) sources() (configs []*originConfig, err error) {
 			problems = append(problems, errors.New("the path is given twice"))
 		}
 		for _, err := range problems {
-			errs = append(errs, fmt.Errorf("-splitter.source %s: %w", redactSource(raw), err))
+			errs = append(errs, fmt.Errorf("-source %s: %w", redactSource(raw), err))
 		}
 		if s != nil {
 			s.raw = raw

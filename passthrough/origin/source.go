@@ -87,7 +87,7 @@ func parseFileSource(raw string) (*originConfig, []error) {
 	return s, problems
 }
 
-// finishSource applies the checks and defaults that are specific to -splitter.source.
+// finishSource applies the checks and defaults that are specific to -source.
 func (s *originConfig) finishSource() (problems []error) {
 	if s.name = s.hostport(); s.url.Scheme == "file" {
 		s.name = s.url.Path

@@ -88,13 +88,13 @@ func (o *Options) Validate() error {
 	if _, _, err := o.ports(); err != nil {
 		errs = append(errs, err)
 	}
-	for name, d := range map[string]time.Duration{"timeout": o.Timeout, "lag": o.Lag} {
+	for name, d := range map[string]time.Duration{"timeout": o.Timeout, "write-timeout": o.Lag} {
 		if d < 100*time.Millisecond {
 			errs = append(errs, fmt.Errorf("-passthrough.%s %v: must be 100ms or more", name, d))
 		}
 	}
 	if o.Beat < 0 || o.Beat > time.Second {
-		errs = append(errs, fmt.Errorf("-passthrough.beat %v: must be 0 to 1s", o.Beat))
+		errs = append(errs, fmt.Errorf("-passthrough.flush-interval %v: must be 0 to 1s", o.Beat))
 	}
 	return errors.Join(errs...)
 }

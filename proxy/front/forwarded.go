@@ -111,7 +111,7 @@ func (o *Options) forwardedHeader(a netip.Addr) (header string) {
 	return header
 }
 
-// A forwardedFlag parses -front.forwarded: prefixes, each optionally followed by "#" and the header that the proxy
+// A forwardedFlag parses -trusted-proxies: prefixes, each optionally followed by "#" and the header that the proxy
 // sets. It points only at its own two fields, because a reload compares flag values deeply.
 type forwardedFlag struct {
 	proxies *Prefixes

@@ -84,7 +84,7 @@ func Flags(fs *flag.FlagSet) *Options {
 		"how long health checks fail after SIGTERM before the listeners close. Set it above the time that your "+
 			"load balancer needs to mark a node as down")
 	fs.DurationVar(&o.DrainTimeout, "drain.timeout", 5*time.Minute,
-		"how long viewers may stay after -drain.notice. During the last tenth, the remaining ones are "+
+		"how long viewers may stay after -drain.delay. During the last tenth, the remaining ones are "+
 			"disconnected one by one")
 	return o
 }
@@ -125,9 +125,9 @@ func (o *Options) Validate() error {
 			errs = append(errs, fmt.Errorf("%s %v: must %s", name, d, want))
 		}
 	}
-	check(o.FirstByte <= 0, "-front.first-byte", o.FirstByte, "be more than 0")
-	check(o.Idle <= 0, "-front.idle", o.Idle, "be more than 0")
-	check(o.DrainNotice < 0, "-drain.notice", o.DrainNotice, "not be negative")
+	check(o.FirstByte <= 0, "-request-timeout", o.FirstByte, "be more than 0")
+	check(o.Idle <= 0, "-idle-timeout", o.Idle, "be more than 0")
+	check(o.DrainNotice < 0, "-drain.delay", o.DrainNotice, "not be negative")
 	check(o.DrainTimeout < 0, "-drain.timeout", o.DrainTimeout, "not be negative")
 	return errors.Join(errs...)
 }

@@ -34,7 +34,7 @@ func (r *Registry) registerMetrics() {
 	}
 	r.Metrics = &Metrics{
 		Slow: auto.NewCounter(counter("slow_total",
-			"Viewers disconnected because they accepted no data for -splitter.lag.")),
+			"Viewers disconnected because they accepted no data for -splitter.write-timeout.")),
 		pulls:   auto.NewCounter(counter("pulls_total", "Pulls that started to play, including reconnects.")),
 		jumps:   auto.NewCounter(counter("jumps_total", "Times a slow viewer skipped to the newest keyframe.")),
 		refused: auto.NewCounterVec(counter("refused_total", "Requests refused."), []string{"reason"}),

@@ -14,7 +14,7 @@ type Status struct {
 	Viewers   int          `json:"viewers"`
 	SentBytes uint64       `json:"sent_bytes"`
 	Feeds     []FeedStatus `json:"feeds"`
-	Pushes    []PushStatus `json:"pushes,omitempty"` // in the order of -splitter.push
+	Pushes    []PushStatus `json:"pushes,omitempty"` // in the order of -push
 }
 
 // FeedStatus describes a live stream, or a VOD asset that is played over RTSP.

@@ -108,7 +108,7 @@ func (l *Library) linearSchedule(ctx context.Context, file string) (*schedule, e
 func checkSchedulable(others []*Presentation, p *Presentation) error {
 	switch {
 	case p == nil:
-		return errors.New("asset not found; list paths of -splitter.title, which usually omit .mp4")
+		return errors.New("asset not found; list paths of -vod, which usually omit .mp4")
 	case !p.carousel.canLoop():
 		return fmt.Errorf("the asset is shorter than %v", minLoopDuration)
 	case len(others) > 0 && !haveSameTracks(others[0].Session, p.Session):

@@ -176,7 +176,7 @@ func (l *Library) serve(req *http.Request, entry *catalogEntry, name string) (re
 	return nil, err
 }
 
-// logMissing logs the URL that was not found, which reveals a mistake in -splitter.title.
+// logMissing logs the URL that was not found, which reveals a mistake in -vod.
 func (l *Library) logMissing(entry *catalogEntry) {
 	if e := l.log.Check(zap.DebugLevel, "VOD asset not found at the origin"); e != nil {
 		e.Write(zap.String("path", entry.path), zap.String("url", redact("=" + entry.urls[0])[1:]))

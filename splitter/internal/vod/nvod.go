@@ -72,7 +72,7 @@ func (c carousel) isCurrentLoop(loop int64, now time.Time) bool {
 	return loop <= first+3+int64(4*c.MaxSegmentDuration()/c.Loop) && loop >= first-2-int64(time.Hour/c.Loop)
 }
 
-// Values of -splitter.join.
+// Values of -vod.nvod-join.
 const (
 	joinClosest = "closest"
 	joinNext    = "next"  // the closest channel at or after the position

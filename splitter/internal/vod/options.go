@@ -64,7 +64,7 @@ func (o *Options) Validate() error {
 	case "", joinClosest, joinNext, joinPrior:
 		return errors.Join(err, otherErr)
 	}
-	return errors.Join(err, otherErr, fmt.Errorf("-splitter.join %s: must be closest, next or prior", o.Join))
+	return errors.Join(err, otherErr, fmt.Errorf("-vod.nvod-join %s: must be closest, next or prior", o.Join))
 }
 
 // parseChannels returns the channel files by path, and checks that they can be read. Each is read again when its
@@ -81,7 +81,7 @@ func (o *Options) parseChannels() (map[string]string, error) {
 			_, err = readChannelFile(file)
 		}
 		if err != nil {
-			errs = append(errs, fmt.Errorf("-splitter.channel %s: %w", s, err))
+			errs = append(errs, fmt.Errorf("-channel %s: %w", s, err))
 		}
 		files[clean] = file
 	}
@@ -128,7 +128,7 @@ func redact(s string) string {
 	return at + "=" + strings.ReplaceAll(proxy.Redact(u), "%2A", "*")
 }
 
-// A mount maps a path, or a path pattern, to source URLs. It is one value of -splitter.title.
+// A mount maps a path, or a path pattern, to source URLs. It is one value of -vod.
 type mount struct {
 	pathPrefix, pathSuffix string // the path before and after the *
 	hasWildcard            bool
@@ -145,7 +145,7 @@ func (o *Options) parseMounts() (all []*mount, err error) {
 	for _, s := range o.Titles {
 		t, err := parseMount(s)
 		if err != nil {
-			errs = append(errs, fmt.Errorf("-splitter.title %s: %w", redact(s), err))
+			errs = append(errs, fmt.Errorf("-vod %s: %w", redact(s), err))
 		}
 		all = append(all, t)
 	}

@@ -58,7 +58,7 @@ var errWindow = errors.New("must be a duration, a size, or both, as in 1m,256MiB
 
 func (w *RecordingWindow) validate() error {
 	if *w != (RecordingWindow{}) && (w.Time < 0 || w.Bytes < minWindowBytes) {
-		return fmt.Errorf("-splitter.window %v: the duration must not be negative, and the size must be at least "+
+		return fmt.Errorf("-vod.rtsp-buffer %v: the duration must not be negative, and the size must be at least "+
 			"16MiB, as in 2m,1GiB", w)
 	}
 	return nil

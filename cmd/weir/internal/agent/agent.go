@@ -105,7 +105,7 @@ func (c *Config) validate() error {
 			"-cluster.join, -cluster.listen or -agent-check: one is needed, or the agent has nowhere to report to"))
 	}
 	if c.drainNotice < 0 {
-		errs = append(errs, fmt.Errorf("-drain.notice %v: must not be negative", c.drainNotice))
+		errs = append(errs, fmt.Errorf("-drain.delay %v: must not be negative", c.drainNotice))
 	}
 	errs = append(errs, c.ValidateLog())
 	return errors.Join(errs...)

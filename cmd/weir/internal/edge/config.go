@@ -97,7 +97,7 @@ func (c *Config) validate() error {
 		errs = append(errs, errors.New("-mode is empty: name at least one mode"))
 	}
 	if paths := c.Origins.NonRelayableSources(); len(paths) > 0 && !slices.Contains(c.modeChain(), "splitter") {
-		errs = append(errs, fmt.Errorf("-splitter.source %s: a non-RTSP source needs splitter in -mode", paths[0]))
+		errs = append(errs, fmt.Errorf("-source %s: a non-RTSP source needs splitter in -mode", paths[0]))
 	}
 	errs = append(errs, c.ValidateLog())
 	for _, m := range c.modeChain() {

@@ -21,7 +21,7 @@ import (
 )
 
 // A sourceStore holds the sources that were added through the admin API. Its file has one line PATH=URL#options per
-// source, in the syntax of -splitter.source.
+// source, in the syntax of -source.
 type sourceStore struct {
 	file   string            // empty if sources cannot be added
 	byPath map[string]string // URL with options, by canonical path
@@ -31,7 +31,7 @@ type sourceStore struct {
 const sourceFileHeader = "# Sources that came by request. Weir writes this file.\n"
 
 // errSourceFileFull rejects a change after which the next start could not read the source file.
-var errSourceFileFull = errors.New("-splitter.source-file would exceed its limit of 4 MiB; delete other sources first")
+var errSourceFileFull = errors.New("-source-file would exceed its limit of 4 MiB; delete other sources first")
 
 // readSources reads the source file, which need not exist yet.
 func readSources(file string) (sourceStore, error) {
@@ -44,7 +44,7 @@ func readSources(file string) (sourceStore, error) {
 		return k, nil
 	}
 	if err != nil {
-		return k, fmt.Errorf("-splitter.source-file: %w", err)
+		return k, fmt.Errorf("-source-file: %w", err)
 	}
 	n := 0
 	for line := range strings.Lines(string(textfile.Clean(text))) {
@@ -58,7 +58,7 @@ func readSources(file string) (sourceStore, error) {
 			err = passthrough.ValidateSource(sourceFlag(path, target))
 		}
 		if err != nil {
-			return k, fmt.Errorf("-splitter.source-file %s: line %d: %w", file, n, err)
+			return k, fmt.Errorf("-source-file %s: line %d: %w", file, n, err)
 		}
 		k.byPath[path] = target
 	}
@@ -120,7 +120,7 @@ func configuredSources(o passthrough.OriginOptions) map[string]bool {
 	return paths
 }
 
-// sourceFlag formats a source as a value of -splitter.source.
+// sourceFlag formats a source as a value of -source.
 func sourceFlag(path, target string) string {
 	return strings.ReplaceAll((&url.URL{Path: path}).EscapedPath(), "=", "%3D") + "=" + target
 }

@@ -69,7 +69,7 @@ func (r *reloader) writeSource(w http.ResponseWriter, code int, path string) {
 	writeJSON(w, all[0])
 }
 
-// putSource handles PUT /sources/PATH. The body is the source's URL with options, as in -splitter.source.
+// putSource handles PUT /sources/PATH. The body is the source's URL with options, as in -source.
 func (r *reloader) putSource(w http.ResponseWriter, req *http.Request, path string) {
 	body, err := io.ReadAll(http.MaxBytesReader(w, req.Body, maxSourceLength))
 	target := strings.TrimSpace(string(body))
@@ -100,7 +100,7 @@ func (r *reloader) deleteSource(w http.ResponseWriter, _ *http.Request, path str
 // These errors map to 409: the request is valid, but conflicts with the edge's configuration.
 var (
 	errSourceInConfig = errors.New("this source is defined in the configuration; change it there")
-	errNoSourceFile   = errors.New("sources cannot be stored: set -source-file (-splitter.source-file)")
+	errNoSourceFile   = errors.New("sources cannot be stored: set -source-file")
 )
 
 // errInvalidSource is wrapped by errors in a source URL.

@@ -38,7 +38,7 @@ func parseWorkload(in cli.Invocation) (*vodWorkload, error) {
 		"number of `viewers` that start the asset within its duration, which is about the number of concurrent viewers")
 	fs.DurationVar(&a.length, "length", 2*time.Hour, "duration of the VOD asset")
 	fs.DurationVar(&a.window, "window", 30*time.Second, "how far a viewer may trail another and still share its stream")
-	fs.DurationVar(&a.channelInterval, "every", 5*time.Minute, "interval between NVOD channels, as in -splitter.title")
+	fs.DurationVar(&a.channelInterval, "every", 5*time.Minute, "interval between NVOD channels, as in -vod")
 	fs.Var(&a.rate, "rate", "bit `rate` of the asset, which determines the buffer sizes")
 	err := cli.ParseCommand(fs, in, "[flags] -arrivals N",
 		"Compares ways to deliver a VOD asset to many viewers: the concurrent streams from the origin,\n"+
@@ -67,7 +67,7 @@ func (a *vodWorkload) validate() error {
 	case a.window < 0 || a.window > a.length:
 		return fmt.Errorf("-window %v: must be 0s to %v, the asset's -length", a.window, a.length)
 	case a.channelInterval < 10*time.Second:
-		return fmt.Errorf("-every %v: must be 10s or more, as in -splitter.title", a.channelInterval)
+		return fmt.Errorf("-every %v: must be 10s or more, as in -vod", a.channelInterval)
 	case a.rate == 0:
 		return errors.New("-rate 0: must be more than 0")
 	}

@@ -74,7 +74,7 @@ func parseSignOptions(in cli.Invocation) (*signOptions, error) {
 	fs.StringVar(&s.claim.Class, "class", "", "viewer `class`, one of -admission.class")
 	fs.IntVar(&s.claim.Max, "max", 0, "maximum number of concurrent viewers with this token; 0 means no limit")
 	fs.StringVar(&s.claim.Subject, "subject", "",
-		"user `name`. -max and -admission.per-subject count all tokens with the same name together")
+		"user `name`. -max and -admission.per-user count all tokens with the same name together")
 	fs.StringVar(&s.url, "url", "", "`URL` to add the token to; without it, only the token is printed")
 	err := cli.ParseCommand(fs, in, "[flags] -keys FILE -path PATH",
 		"Creates a token that grants access on edges with the same key file. Viewers pass it in the URL as ?token=.")

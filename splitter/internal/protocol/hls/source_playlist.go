@@ -116,7 +116,7 @@ func (l *playlistFollower) firstSegment(ctx context.Context, from uint64) (s *se
 	case l.latest.Multivariant || len(l.latest.Segments) == 0:
 		return nil, errNoSegments
 	case l.latest.Stored:
-		return nil, live.BadSourcef("the playlist is VOD (EXT-X-ENDLIST), not live; serve it with -splitter.title")
+		return nil, live.BadSourcef("the playlist is VOD (EXT-X-ENDLIST), not live; serve it with -vod")
 	}
 	l.next = max(l.latest.First(), from)
 	for l.hasNext() {

@@ -25,7 +25,7 @@ const (
 	maxCopyBytes = 64 << 10
 )
 
-var errSlow = errors.New("the viewer accepted no data for -splitter.lag")
+var errSlow = errors.New("the viewer accepted no data for -splitter.write-timeout")
 
 // A conn writes to one RTSP connection: responses, and the interleaved media of a session that plays over TCP, straight
 // from the ring.

@@ -83,7 +83,7 @@ func (v *vodSession) playOnDemand(
 }
 
 // errPlayoutMemory is logged when a viewer is refused for lack of memory.
-var errPlayoutMemory = errors.New("VOD playback over RTSP has used up -splitter.title-memory")
+var errPlayoutMemory = errors.New("VOD playback over RTSP has used up -vod.memory")
 
 // checkBudget returns a refusal unless the playout memory has room for playing from a position.
 func (v *vodSession) checkBudget(ctx context.Context, at playout.Position) error {

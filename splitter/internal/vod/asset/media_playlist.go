@@ -53,7 +53,7 @@ func newMediaPlaylist(uri string, h *playlist.HLS) (*mediaPlaylist, error) {
 	case len(h.Segments) > maxSegments:
 		return nil, malformed("the playlist has %d segments; the limit is %d", len(h.Segments), maxSegments)
 	case !h.Stored:
-		return nil, malformed("the playlist has no EXT-X-ENDLIST; use -splitter.source for a live stream")
+		return nil, malformed("the playlist has no EXT-X-ENDLIST; use -source for a live stream")
 	}
 	for i, x := range h.Segments {
 		switch {

@@ -42,7 +42,7 @@ var (
 	}
 	errCacheFull = &proxy.Refusal{
 		Reason: proxy.Full, RetryAfter: fullBackoff,
-		Err: errors.New("the recording buffer is full; raise the size in -splitter.window"),
+		Err: errors.New("the recording buffer is full; raise the size in -vod.rtsp-buffer"),
 	}
 	errBye = errors.New("the origin reached the end of the recording")
 )
