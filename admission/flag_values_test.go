@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"cmp"
 	"flag"
 	"io"
 	"strings"
@@ -80,8 +81,9 @@ func TestValidateReportsAllErrors(t *testing.T) {
 	if err == nil {
 		t.Fatal("Validate succeeded")
 	}
+	aliases := map[string]string{"viewers": "max-viewers", "per-subject": "per-user", "window": "session-timeout"}
 	for name := range wrong {
-		if !strings.Contains(err.Error(), "-admission."+name+" ") {
+		if name = cmp.Or(aliases[name], name); !strings.Contains(err.Error(), "-admission."+name+" ") {
 			t.Errorf("-admission.%s is missing from:\n%v", name, err)
 		}
 	}

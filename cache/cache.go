@@ -209,7 +209,8 @@ func (c *Cache) Ping() {
 	}
 	for _, l := range locks {
 		l.Lock()
-		l.Unlock() //nolint:staticcheck // acquiring the lock is the check
+		//lint:ignore SA2001 acquiring the lock is the check
+		l.Unlock()
 	}
 	c.live.streams.Lookup("") // these lookups take the lock of their table
 	c.live.latest.Len()

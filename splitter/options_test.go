@@ -1,6 +1,7 @@
 package splitter
 
 import (
+	"cmp"
 	"flag"
 	"strings"
 	"testing"
@@ -33,11 +34,13 @@ func buildFromFlags(t *testing.T, args ...string) (proxy.Mode, error) {
 
 // Validate reports all invalid values at once, each with its flag.
 func TestValidate(t *testing.T) {
+	aliases := map[string]string{"-splitter.wait": "-splitter.reconnect-timeout",
+		"-splitter.lag": "-splitter.write-timeout", "-splitter.past": "-gop-cache"}
 	f := func(flag, value string) {
 		t.Helper()
 		_, err := buildFromFlags(t, "-splitter.udp=", flag, value)
-		checkErrorContains(t, err, flag+" "+value)
-		if err != nil && strings.Count(err.Error(), "-splitter.") != 1 {
+		checkErrorContains(t, err, cmp.Or(aliases[flag], flag)+" "+value)
+		if err != nil && strings.Contains(err.Error(), "\n") {
 			t.Errorf("%s %s: %v", flag, value, err)
 		}
 	}
@@ -55,8 +58,8 @@ func TestValidate(t *testing.T) {
 
 	_, err := buildFromFlags(t, "-splitter.linger=-1s", "-splitter.wait=-1s", "-splitter.lag=0",
 		"-splitter.timeout=1ms", "-splitter.transport=")
-	checkErrorContains(t, err, "-splitter.linger", "-splitter.wait", "-splitter.lag", "-splitter.timeout",
-		"-splitter.transport")
+	checkErrorContains(t, err, "-splitter.linger", "-splitter.reconnect-timeout", "-splitter.write-timeout",
+		"-splitter.timeout", "-splitter.transport")
 	_, err = buildFromFlags(t, "-splitter.udp", "127.0.0.1:20001")
 	checkErrorContains(t, err, "-splitter.udp", "even")
 }

@@ -86,5 +86,6 @@ func (t *Tiers) Ping() {
 
 func ping(mu *sync.Mutex) {
 	mu.Lock()
-	mu.Unlock() //nolint:staticcheck // acquiring the lock is the check
+	//lint:ignore SA2001 acquiring the lock is the check
+	mu.Unlock()
 }

@@ -161,7 +161,7 @@ func TestProbeHTTP(t *testing.T) {
 	f("http:/up?key=s3cr=204-299", "http probe: status 200 OK")
 	f("http:/up", "http probe: status 404 Not Found")
 	f("http:/up=404", "")
-	f("hls:/up?key=s3cr", "hls probe: not a playlist")
+	f("hls:/up?key=s3cr", "hls probe: not an HLS playlist")
 	f("hls:/up", "hls probe: status 404")
 	delete(server.Header, "X-Key")
 	f("http:/up?key=s3cr", "status 403")
@@ -191,8 +191,8 @@ func TestPlaylistMustAdvance(t *testing.T) {
 	f(200*time.Second, live(1, "4", "a.ts"), "") // the packager was restarted
 	f(time.Hour, live(1, "4", "a.ts")+"#EXT-X-ENDLIST\n", "")
 	f(0, "#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\nlow.m3u8\n", "probe one of its media playlists")
-	f(0, "<html>", "not a playlist")
-	f(0, "", "not a playlist")
+	f(0, "<html>", "not an HLS playlist")
+	f(0, "", "not an HLS playlist")
 }
 
 func TestProbeHLS(t *testing.T) {

@@ -83,7 +83,7 @@ func TestBadGroups(t *testing.T) {
 		"::ffff:239.1.1.1/128", "tv", "239.1.0.0/16#eth1",
 	} {
 		if err := parse(t, "-splitter.groups", bad).Validate(); err == nil ||
-			!strings.HasPrefix(err.Error(), "-splitter.groups") {
+			!strings.HasPrefix(err.Error(), "-udpxy") {
 			t.Errorf("-splitter.groups %s: %v", bad, err)
 		}
 	}

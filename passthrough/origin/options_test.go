@@ -1,6 +1,7 @@
 package origin
 
 import (
+	"cmp"
 	"encoding/hex"
 	"flag"
 	"io"
@@ -119,9 +120,12 @@ func TestAlways(t *testing.T) {
 }
 
 func TestValidate(t *testing.T) {
+	aliases := map[string]string{"-splitter.source": "-source", "-origin.check": "-origin.health-interval",
+		"-origin.resolve": "-origin.dns-interval"}
 	f := func(flag, value, want string) {
 		t.Helper()
 		err := parse(t, flag, value).Validate()
+		flag = cmp.Or(aliases[flag], flag)
 		if err == nil {
 			t.Errorf("%s %q is accepted, want %q", flag, value, want)
 			return
@@ -139,7 +143,7 @@ func TestValidate(t *testing.T) {
 	f("-origin", "", "is missing before the host")
 	f("-origin", "cam:554", "rtsp:// is missing before the host")
 	f("-origin", "udp://cam", "must begin with one of http:// https:// rtsp:// rtsps://")
-	f("-origin", "udp://@239.1.1.1:5004", "for multicast, use -splitter.source")
+	f("-origin", "udp://@239.1.1.1:5004", "for multicast, use -source")
 	f("-origin", "rtsp:cam", "is missing before the host")
 	f("-origin", "rtsp://", "no host")
 	f("-origin", "http://cdn/live/index.m3u8", "not a playlist")
@@ -177,7 +181,7 @@ func TestValidate(t *testing.T) {
 	f("-origin", "http://cam#fingerprint="+strings.Repeat("0a", 32), "only for rtsps:// and https://")
 	f("-origin", "https://cam#ca=/no/such/file", "ca: stat /no/such/file: no such file")
 	f("-origin", "https://cam#ca=/dev/zero", "ca: not a file")
-	f("-origin", "https://cam#always", "always: only valid for -splitter.source")
+	f("-origin", "https://cam#always", "always: only valid for -source")
 	f("-origin", "rtsp://cam#probe=", "probe: must be one of")
 	f("-origin", "rtsp://cam#probe=ping", "probe: must be one of")
 	f("-origin", "rtsp://cam#probe=tcp:/x", "probe: tcp takes no path")
@@ -206,7 +210,7 @@ func TestValidate(t *testing.T) {
 	f("-splitter.source", "/cam=rtsp://cam#interface=eth1", "interface: only for udp://, rtp:// and SDP files")
 	f("-splitter.source", "/cam=rtsp://cam#program=5", "program: not for rtsp://")
 	f("-splitter.source", "/tv=udp://@239.1.1.1:5004#program=x", "program: must be a number from 1 to 65535")
-	f("-origin", "http://cam#program=5", "program: only valid for -splitter.source")
+	f("-origin", "http://cam#program=5", "program: only valid for -source")
 	f("-splitter.source", "/cam=rtsp://u:s3cr@cam/user=a_password=s3cr#x", "x: unknown option")
 	f("-splitter.source", "/cam=rtsp://cam/user=a@s3cr#x", "x: unknown option")
 	f("-splitter.source", "/cam=rtsp://u:s3cr@cam:bad/s3cr", "not a URL")
@@ -259,7 +263,7 @@ func TestValidateReportsAll(t *testing.T) {
 	}
 	want := []string{"-origin rtsp://A: given twice", "-origin http://a: given twice", "-origin ftp://b: must begin",
 		"-origin http://c: weight: must be", "-origin http://c: max: must be",
-		"-splitter.source x/=rtsp://d: the path is given twice", "-origin.rise 0: must be",
+		"-source x/=rtsp://d: the path is given twice", "-origin.rise 0: must be",
 		"-origin.timeout 0s: must be"}
 	lines := strings.Split(err.Error(), "\n")
 	if len(lines) != len(want) {

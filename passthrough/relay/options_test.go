@@ -34,9 +34,9 @@ func TestRelayOptions(t *testing.T) {
 	f("-passthrough.udp=20000", "-passthrough.udp")
 	f("-passthrough.udp=5-5", "-passthrough.udp")
 	f("-passthrough.udp=20000-70000", "-passthrough.udp")
-	f("-passthrough.udp=0-10 -passthrough.beat=2s", "-passthrough.udp", "-passthrough.beat")
-	f("-passthrough.beat=-1ms -passthrough.lag=1ms -passthrough.timeout=0", "-passthrough.beat", "-passthrough.lag",
-		"-passthrough.timeout")
+	f("-passthrough.udp=0-10 -passthrough.beat=2s", "-passthrough.udp", "-passthrough.flush-interval")
+	f("-passthrough.beat=-1ms -passthrough.lag=1ms -passthrough.timeout=0", "-passthrough.flush-interval",
+		"-passthrough.write-timeout", "-passthrough.timeout")
 }
 
 // The relay's readiness is that of its upstream.

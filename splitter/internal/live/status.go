@@ -128,7 +128,8 @@ func (f *Feed) Status() FeedStatus {
 	}
 	st.Watching, st.Viewers = len(st.Viewers), TopViewers(st.Viewers)
 	if channel, ok := f.Upstream.(playoutUpstream); ok {
-		st.PositionS, st.Saved = new(Seconds(channel.Offset(time.Now()))), max(0, st.Watching-1)
+		position := Seconds(channel.Offset(time.Now()))
+		st.PositionS, st.Saved = &position, max(0, st.Watching-1)
 	}
 	if !f.IsOpen() {
 		return st

@@ -47,7 +47,7 @@ func TestAgentReportsAllFlagErrors(t *testing.T) {
 		"-cluster.join, -cluster.listen or -agent-check: one is needed")
 	f("-rtsp h:1 -cluster.join edge1", "-cluster.key-file: required on a non-loopback")
 	f("-rtsp h:1 -cluster.listen nowhere -weight 0 -drain.notice -1s", "-cluster.listen nowhere", "-weight 0",
-		"-drain.notice -1s")
+		"-drain.delay -1s")
 	f("-rtsp h:1 -agent-check :0 -log.level loud -log.format xml", "-log.level", `-log.format "xml"`)
 	f("-rtsp h:1 -agent-check :0 -cluster.key-file k", "-cluster.key-file: has no effect without -cluster.listen")
 	f("-drain -ready", "-drain and -ready: use only one")

@@ -217,7 +217,8 @@ func (v *vodSession) status() live.ViewerStatus {
 	if x, ok := v.current.(*onDemandPlayback); ok {
 		at = v.stream.Offset(x.wallStart, time.Now())
 	}
-	st.PositionS = new(live.Seconds(at))
+	position := live.Seconds(at)
+	st.PositionS = &position
 	return st
 }
 
