@@ -80,7 +80,7 @@ func TestValidate(t *testing.T) {
 	f(Options{FirstByte: 1, Idle: 1}, "-http, -rtsp, -https and -rtsps are all empty: set at least one")
 	f(Options{FirstByte: -1, DrainNotice: -2, DrainTimeout: -3 * time.Second}, strings.Join([]string{
 		"-http, -rtsp, -https and -rtsps are all empty: set at least one",
-		"-front.first-byte -1ns: must be more than 0",
+		"-request-timeout -1ns: must be more than 0",
 		"-idle-timeout 0s: must be more than 0",
 		"-drain.delay -2ns: must not be negative",
 		"-drain.timeout -3s: must not be negative",
