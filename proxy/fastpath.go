@@ -25,6 +25,8 @@ type FastRequest struct {
 	Query  string  // as received
 	Viewer *Viewer // has passed Check
 	Served Stopper // ends a long-lived response; nil if that is not possible
+
+	AcceptEncoding string // the header's value
 }
 
 // RawPath returns the equivalent of URL.RawPath. It is rarely needed, and so is computed on demand.

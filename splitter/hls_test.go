@@ -94,6 +94,42 @@ func TestHLSAndDASHResponses(t *testing.T) {
 	proxytest.WaitFor(t, "all slots are released", func() bool { c := gate.Count(); return c.Admits == c.Closes })
 }
 
+// Playlists are compressed for players that accept gzip, on the fast path as on the regular one. Media never is.
+func TestPlaylistsAreGzipped(t *testing.T) {
+	t.Parallel()
+	o := edgeOptions()
+	o.Window = time.Hour // no segment expires during the test
+	e, url, _ := startHTTPEdge(t, o, &fileMode{}, proxy.Open)
+	segment := playlistURIs(readBody(t, get(t, url+clockPath+"/weir_plain.m3u8")))[0]
+	for _, name := range []string{"index.m3u8", "plain.m3u8", "weir_low.m3u8", "weir_plain.m3u8", segment} {
+		path, isPlaylist := clockPath+"/"+name, name != segment
+		res := get(t, url+path) // net/http asks for gzip, and decompresses
+		if res.Uncompressed != isPlaylist || (res.Header.Get("Vary") == "Accept-Encoding") != isPlaylist ||
+			strings.HasPrefix(readBody(t, res), "#EXTM3U") != isPlaylist {
+			t.Errorf("%s: compressed %v, %v", name, res.Uncompressed, res.Header)
+		}
+		if !strings.HasPrefix(name, "weir_") {
+			continue // entry points do not take the fast path
+		}
+		for _, accept := range []string{"", "gzip"} {
+			hit := e.Hit(&proxy.FastRequest{Path: path, AcceptEncoding: accept, Viewer: &proxy.Viewer{
+				Path: path, Addr: netip.MustParseAddrPort("127.0.0.1:9"), UserAgent: "Go-http-client/1.1",
+			}})
+			if hit == nil {
+				t.Fatalf("%s missed the fast path", name)
+			}
+			hit.Wait(t.Context())
+			header, body, gzipped := string(hit.Header), bytes.Join(hit.Body, nil), isPlaylist && accept != ""
+			if strings.Contains(header, "\r\nVary: Accept-Encoding\r\n") != isPlaylist ||
+				strings.Contains(header, "\r\nContent-Encoding: gzip\r\n") != gzipped ||
+				between(header, "Content-Length: ", "\r") != strconv.Itoa(len(body)) || (body[0] == 0x1f) != gzipped {
+				t.Errorf("%s, accepting %q:\n%s%.10q", name, accept, header, body)
+			}
+			hit.Done(0)
+		}
+	}
+}
+
 func between(s, from, to string) string {
 	_, s, _ = strings.Cut(s, from)
 	s, _, _ = strings.Cut(s, to)

@@ -50,11 +50,12 @@ type fastRequest struct {
 	raw                     bool // see proxy.FastRequest
 	host                    string
 	hosts                   int
-	headers                 [len(viewerHeaders)]headerValue
+	headers                 [len(keptHeaders)]headerValue
 }
 
-// viewerHeaders identify the viewer. A request that repeats one, or has both forwarding headers, goes to net/http.
-var viewerHeaders = [...]string{"Authorization", "Cookie", "User-Agent", xForwardedFor, forwarded}
+// keptHeaders identify the viewer or select the response. A request that repeats one, or has both forwarding headers,
+// goes to net/http.
+var keptHeaders = [...]string{"Accept-Encoding", "Authorization", "Cookie", "User-Agent", xForwardedFor, forwarded}
 
 type headerValue struct {
 	value string
@@ -138,7 +139,7 @@ func (r *fastRequest) parseHeader(line string) bool {
 	case equalFold(name, "Connection"):
 		return equalFold(value, "keep-alive")
 	}
-	for i, cached := range viewerHeaders {
+	for i, cached := range keptHeaders {
 		if equalFold(name, cached) {
 			r.headers[i] = headerValue{value, r.headers[i].count + 1}
 			return true
@@ -164,9 +165,9 @@ func isSlowPathHeader(name string) bool {
 // equalFold is [strings.EqualFold] with a shortcut: nearly all header names differ in length.
 func equalFold(a, b string) bool { return len(a) == len(b) && strings.EqualFold(a, b) }
 
-// get returns the value of one of viewerHeaders, like [http.Header.Get].
+// get returns the value of one of keptHeaders, like [http.Header.Get].
 func (r *fastRequest) get(name string) string {
-	i := slices.Index(viewerHeaders[:], name)
+	i := slices.Index(keptHeaders[:], name)
 	if i < 0 {
 		panic("BUG: " + name + " is not kept")
 	}
@@ -188,6 +189,7 @@ func (r *fastRequest) newHitQuery(remote netip.AddrPort) *hitQuery {
 	q := &hitQuery{viewer: newHTTPViewer(remote, method, r.target, r.viewerPath, r.query, r.get)}
 	q.request = proxy.FastRequest{
 		Head: r.head, Raw: r.raw, Host: r.host, Path: r.path, Query: r.query, Viewer: &q.viewer,
+		AcceptEncoding: r.get("Accept-Encoding"),
 	}
 	return q
 }

@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"weir/proxy"
-	"weir/splitter/hls"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/web"
 )
@@ -41,7 +40,7 @@ func (s *server) serveFast(p *proxy.FastRequest, route proxy.Route) (h *proxy.Fa
 		out.players.done(x)
 		return nil // the regular handler writes the refusal
 	}
-	head, query, suffix := p.Head, p.Query, route.Suffix
+	head, query, suffix, acceptEncoding := p.Head, p.Query, route.Suffix, p.AcceptEncoding
 	h = &proxy.FastResponse{}
 	h.Wait = func(ctx context.Context) {
 		a, err := out.respond(ctx, suffix, directives(query))
@@ -49,7 +48,8 @@ func (s *server) serveFast(p *proxy.FastRequest, route proxy.Route) (h *proxy.Fa
 			ticket.Failed()
 			h.Header, h.Body = s.encodeRefusal(out.feed, err)
 		} else {
-			h.Header, h.Body = encodeHeader(a), a.Pieces
+			e := out.gzip.encode(a, suffix, acceptEncoding)
+			h.Header, h.Body = encodeHeader(&e), e.Pieces
 		}
 		if head {
 			h.Body = nil
@@ -73,10 +73,16 @@ func directives(query string) url.Values {
 	return v
 }
 
-// encodeHeader returns the HTTP/1.1 header that web.WriteBody would send.
-func encodeHeader(a *hls.Response) []byte {
-	b := append(make([]byte, 0, 200), "HTTP/1.1 200 OK\r\nContent-Type: "...)
+// encodeHeader returns the HTTP/1.1 header that writeResponse would send.
+func encodeHeader(a *encodedResponse) []byte {
+	b := append(make([]byte, 0, 224), "HTTP/1.1 200 OK\r\nContent-Type: "...)
 	b = strconv.AppendInt(append(append(b, a.Type...), "\r\nContent-Length: "...), int64(a.Size()), 10)
+	if a.varies {
+		b = append(b, "\r\nVary: Accept-Encoding"...)
+	}
+	if a.gzipped {
+		b = append(b, "\r\nContent-Encoding: gzip"...)
+	}
 	b = append(b, "\r\nAccess-Control-Allow-Origin: *\r\nCache-Control: "...)
 	return append(append(b, web.CacheControl(a.Keeps)...), "\r\n\r\n"...)
 }

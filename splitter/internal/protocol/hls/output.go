@@ -35,6 +35,7 @@ type output struct {
 	requests     sync.WaitGroup // requests to peers
 
 	players playerSet
+	gzip    gzipCache
 }
 
 // A backend produces playlists and segments: a localBackend, or a peerBackend that fetches them from another edge.

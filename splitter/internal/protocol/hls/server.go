@@ -115,7 +115,11 @@ func (s *server) serveFeed(w http.ResponseWriter, r *http.Request, f *live.Feed,
 		s.refuse(w, f, err)
 		return
 	}
-	n := web.WriteBody(w, r, a.Type, a.Keeps, a.Pieces...)
+	acceptEncoding := strings.Join(r.Header.Values("Accept-Encoding"), ",")
+	if v.Peer {
+		acceptEncoding = "" // a peerBackend passes the body on as it is
+	}
+	n := writeResponse(w, r, out.gzip.encode(a, name, acceptEncoding))
 	ticket.Sent(n)
 	p.meter.Sent(n)
 }
@@ -141,6 +145,17 @@ func tracksOf(f *live.Feed) live.Selection {
 	tracks := remux.MP4.Of(f).Select()
 	tracks.Output = "HLS and DASH"
 	return tracks
+}
+
+// writeResponse writes a response, and returns the bytes of the body that were written.
+func writeResponse(w http.ResponseWriter, r *http.Request, a encodedResponse) int {
+	if a.varies {
+		w.Header().Add("Vary", "Accept-Encoding")
+	}
+	if a.gzipped {
+		w.Header().Set("Content-Encoding", "gzip")
+	}
+	return web.WriteBody(w, r, a.Type, a.Keeps, a.Pieces...)
 }
 
 // refuse writes an error with the status code that players expect (draft-pantos-hls-rfc8216bis §6.2.5.2).

@@ -1,0 +1,48 @@
+package hls
+
+import (
+	"bytes"
+	"compress/gzip"
+	"fmt"
+	"io"
+	"testing"
+
+	"weir/proxy/proxytest"
+	"weir/splitter/hls"
+)
+
+func TestAcceptsGzip(t *testing.T) {
+	for header, want := range map[string]bool{
+		"": false, "identity": false, "br, zstd": false, "gzipped": false, "gzip;q=0": false, "gzip; q=0.000 ": false,
+		"*;q=0": false, "*, gzip;q=0": false, "gzip;q=0, *": false,
+		"gzip": true, "deflate, GZIP, br": true, "gzip;q=0.001": true, "gzip;q=1.0": true, "*": true, "*;q=0,gzip": true,
+	} {
+		if got := acceptsGzip(header); got != want {
+			t.Errorf("acceptsGzip(%q) = %v, want %v", header, got, want)
+		}
+	}
+}
+
+// Each version of a playlist is compressed once, also while some players still get the previous one.
+func TestPlaylistIsCompressedOnce(t *testing.T) {
+	var c gzipCache
+	const name = "/" + hls.LowLatencyPlaylist
+	previous := &hls.Response{Pieces: [][]byte{[]byte("#EXTM3U\n")}}
+	first := c.encode(previous, name, "gzip").Pieces[0]
+	for i := range 10 {
+		a := &hls.Response{Pieces: [][]byte{fmt.Appendf(nil, "#EXTM3U\n#EXT-X-MEDIA-SEQUENCE:%d\n", i)}}
+		gzipped := c.encode(a, name, "gzip").Pieces[0]
+		r, err := gzip.NewReader(bytes.NewReader(gzipped))
+		proxytest.Must(t, err)
+		if text, err := io.ReadAll(r); err != nil || !bytes.Equal(text, a.Pieces[0]) {
+			t.Errorf("version %d decompresses to %q, %v", i, text, err)
+		}
+		if &c.encode(previous, name, "gzip").Pieces[0][0] != &first[0] {
+			t.Errorf("the version before %d was compressed again", i)
+		}
+		previous, first = a, gzipped
+	}
+	if n := testing.AllocsPerRun(10, func() { c.encode(previous, name, "gzip, deflate") }); n > 0 {
+		t.Errorf("%v allocations for a version that is already compressed", n)
+	}
+}
