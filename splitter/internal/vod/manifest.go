@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/splitter/internal/format/codec"
 	"weir/splitter/mp4"
 )
 
@@ -64,6 +65,8 @@ func writeRepresentation(b *strings.Builder, v variant, i int, track mp4.Track) 
 		max(1, int(v.Rate*1000+0.5)))
 	if track.Width == 0 {
 		attrs = fmt.Sprintf(`audioSamplingRate="%d"`, track.Rate)
+	} else if d := codec.DisplayOf(track.Width, track.Height, track.Head); d.IsAnamorphic() {
+		attrs += fmt.Sprintf(` sar="%s"`, d.SAR())
 	}
 	fmt.Fprintf(b, `<Representation id="%d-%d" bandwidth="%d" codecs="%s" %s>`+"\n", v.number, i, peak,
 		track.Codec, attrs)

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weir/proxy"
+	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/vod/asset"
 )
 
@@ -122,7 +123,7 @@ func multivariantPlaylist(all []variant, name func(variant int) string) *respons
 		peak, average := v.Bitrates()
 		fmt.Fprintf(&b, "#EXT-X-STREAM-INF:BANDWIDTH=%d,AVERAGE-BANDWIDTH=%d,CODECS=%q", peak, average, v.Head.Codecs)
 		if v.Head.Width > 0 {
-			fmt.Fprintf(&b, ",RESOLUTION=%dx%d", v.Head.Width, v.Head.Height)
+			b.WriteString(",RESOLUTION=" + codec.DisplayOf(v.Head.Width, v.Head.Height, v.Head.Bytes).Resolution())
 		}
 		if v.Rate >= 0.001 { // otherwise it is a still image
 			fmt.Fprintf(&b, ",FRAME-RATE=%.3f", v.Rate)
