@@ -13,12 +13,14 @@ import (
 	"weir/splitter/internal/format/codec"
 )
 
-// A period is a DASH Period: the segments that share an init segment. Its attributes never change.
+// A period is a DASH Period: the segments that share an init segment. Its attributes never change, except
+// that it stops claiming a type of stream access point once a segment lacks it.
 type period struct {
 	initNumber int
 	id         string
 	start      time.Duration // since the Unix epoch
 	attributes []string      // Representation attributes, by track
+	sapType    int           // the highest among its video segments so far; 0 if one started without a keyframe
 }
 
 // render returns the manifest for the given segments, without its footer.
@@ -46,6 +48,7 @@ func (mux *Muxer) render(all []hls.Segment) []byte {
 			to++
 		}
 		p := mux.period(all[from:to])
+		p.updateSAPType(all[from:to])
 		periods = append(periods, p)
 		mux.writePeriod(&b, p, all[from:to])
 		from = to
@@ -70,7 +73,7 @@ func (mux *Muxer) period(all []hls.Segment) *period {
 			return p
 		}
 	}
-	p := &period{initNumber: all[0].Inits, id: fmt.Sprintf("%08x", crc32.ChecksumIEEE(all[0].Head.Bytes))}
+	p := &period{initNumber: all[0].Inits, id: fmt.Sprintf("%08x", crc32.ChecksumIEEE(all[0].Head.Bytes)), sapType: 1}
 	if len(mux.periods) > 0 {
 		at, _, _ := trackSpan(&all[0], 0)
 		p.start = rtp.Duration(at, all[0].Head.Tracks()[0].Rate).Truncate(time.Millisecond)
@@ -80,6 +83,14 @@ func (mux *Muxer) period(all []hls.Segment) *period {
 		p.attributes = append(p.attributes, representationAttrs(all, i))
 	}
 	return p
+}
+
+func (p *period) updateSAPType(all []hls.Segment) {
+	for i := 0; i < len(all) && p.sapType > 0; i++ {
+		if t := all[i].SAPType(); t == 0 || t > p.sapType {
+			p.sapType = t
+		}
+	}
 }
 
 // representationAttrs returns the attributes of a track's Representation. The bandwidth is 25% above the peak of the
@@ -101,6 +112,9 @@ func representationAttrs(all []hls.Segment, track int) string {
 	if t.Width == 0 {
 		return attrs + fmt.Sprintf(` audioSamplingRate="%d"`, t.Hertz)
 	}
+	if d := codec.DisplayOf(t.Width, t.Height, t.Head); d.IsAnamorphic() {
+		attrs += fmt.Sprintf(` sar="%s"`, d.SAR())
+	}
 	return attrs + fmt.Sprintf(` width="%d" height="%d" frameRate="%s"`, t.Width, t.Height,
 		frameRate(float64(samples)/length))
 }
@@ -117,14 +131,19 @@ func frameRate(rate float64) string {
 func (mux *Muxer) writePeriod(b *strings.Builder, p *period, all []hls.Segment) {
 	fmt.Fprintf(b, "<Period id=\"%s\" start=\"PT%.3fS\">\n", p.id, p.start.Seconds())
 	for i, t := range all[0].Head.Tracks() {
-		kind, channels := "video", ""
+		kind, channels, attrs := "video", "", ""
 		if t.Width == 0 {
-			kind = "audio"
+			kind, attrs = "audio", ` startWithSAP="1"`
 			channels = fmt.Sprintf(`<AudioChannelConfiguration`+
 				` schemeIdUri="urn:mpeg:dash:23003:3:audio_channel_configuration:2011" value="%d"/>`, t.Channels)
+		} else if p.sapType > 0 {
+			attrs = fmt.Sprintf(` startWithSAP="%d"`, p.sapType)
 		}
-		fmt.Fprintf(b, `<AdaptationSet id="%d" contentType="%s" mimeType="%s/mp4"`+
-			` segmentAlignment="true" startWithSAP="1">`+"\n", i, kind, kind)
+		if d := codec.DisplayOf(t.Width, t.Height, t.Head); d.IsAnamorphic() {
+			attrs += fmt.Sprintf(` par="%s"`, d.PAR())
+		}
+		fmt.Fprintf(b, `<AdaptationSet id="%d" contentType="%s" mimeType="%s/mp4" segmentAlignment="true"%s>`+"\n",
+			i, kind, kind, attrs)
 		fmt.Fprintf(b, `<SegmentTemplate timescale="%d" presentationTimeOffset="%d"`+
 			` initialization="%s%d.mp4%s" media="%s$Time$.m4s%s"><SegmentTimeline>`+"\n",
 			t.Rate, codec.Ticks(p.start, t.Rate), mux.filePrefix(i, "init"), p.initNumber, mux.escapedQuery(),

@@ -71,7 +71,8 @@ func TestSegmentCountIsBounded(t *testing.T) {
 		camera.init = &mp4.InitSegment{}
 		m.Add(camera.next(1)...)
 	}
-	if all, listed, err := m.Segments(t.Context()); err != nil || listed != 28 || len(all) != listed+extraRetained {
-		t.Errorf("%d segments, %d listed, want 28 listed: %v", len(all), listed, err)
+	if all, listed, err := m.Segments(t.Context()); err != nil || listed != maxShortSegments ||
+		len(all) != listed+extraRetained {
+		t.Errorf("%d segments, %d listed, want %d listed: %v", len(all), listed, maxShortSegments, err)
 	}
 }

@@ -12,7 +12,7 @@ import (
 // the discontinuity sequence. Players stop if a target changes or a sequence number goes back.
 type Continuity struct {
 	Part    time.Duration // part target duration; 0 if the targets are not chosen yet
-	Segment int           // target duration in seconds; exceeded only if keyframes stop
+	Segment int           // target duration in seconds
 	Number  int64         // media sequence number of the first segment
 	Breaks  int64         // discontinuity sequence number
 
@@ -24,8 +24,10 @@ type Continuity struct {
 const (
 	minStartDuration   = 2900 * time.Millisecond // needed for the first playlist; with less, hls.js stalls or lags
 	minSegmentDuration = 1900 * time.Millisecond // a segment ends at the first keyframe after this
-	maxSegmentDuration = 10 * time.Second        // or here without a keyframe, unless the target is longer
-	targetTolerance    = 400 * time.Millisecond  // EXTINF must round to at most the target duration
+	minCutDuration     = 1100 * time.Millisecond // or after this, if the next keyframe would come too late
+	maxStartDuration   = 10 * time.Second        // the first playlist waits this long for a second keyframe
+	maxGOP             = 30 * time.Second        // a longer GOP does not raise the target duration
+	targetTolerance    = 400 * time.Millisecond  // how far a segment is planned to exceed the target duration
 	minListed          = 7                       // fewest complete segments in a full window
 	extraRetained      = 2                       // unlisted segments kept for players with an older playlist
 )
@@ -79,8 +81,8 @@ func (m *Muxer) maybeStart(fs []*mp4.Fragment) bool {
 	}
 	m.startup = m.startup[first:]
 	edge -= first
-	if m.startup[edge].Begins-m.startup[0].Begins < minStartDuration {
-		if d := last.Begins - m.startup[0].Begins; d < maxSegmentDuration &&
+	if totalDuration(m.startup[:edge]) < minStartDuration {
+		if d := last.Begins - m.startup[0].Begins; d < maxStartDuration &&
 			(size <= m.windowLimit(d) || len(m.startup) == 1) {
 			return false
 		}
@@ -99,23 +101,29 @@ func (m *Muxer) maybeStart(fs []*mp4.Fragment) bool {
 	return true
 }
 
+// totalDuration returns the duration of fragments without the gaps between them.
+func totalDuration(fragments []*mp4.Fragment) (d time.Duration) {
+	for _, f := range fragments {
+		d += f.Lasts
+	}
+	return d
+}
+
 // chooseTargets derives the bandwidth, the frame rate and, unless they are inherited, the target durations from the
 // first fragments.
 func (m *Muxer) chooseTargets(fragments []*mp4.Fragment) {
 	t := &m.continuity
-	var frame, gop time.Duration // longest frame and longest GOP
+	var gop, sinceKey time.Duration // gop is the longest
 	var size int64
-	key := fragments[0].Begins
 	for _, f := range fragments {
 		if f.Key {
-			gop, key = max(gop, f.Begins-key), f.Begins
+			sinceKey = 0
 		}
+		sinceKey += f.Lasts
 		size += int64(len(f.Bytes))
-		frame = max(frame, f.Lasts)
+		gop = min(max(gop, sinceKey), maxGOP)
 	}
-	last := fragments[len(fragments)-1]
-	length := max(last.Begins+last.Lasts-fragments[0].Begins, time.Millisecond)
-	gop = max(gop, last.Begins+last.Lasts-key)
+	length := max(totalDuration(fragments), time.Millisecond)
 	average := max(length/time.Duration(len(fragments)), 1)
 	if fragments[0].Head.Width > 0 {
 		t.frameRate = 1 / average.Seconds()
@@ -130,10 +138,22 @@ func (m *Muxer) chooseTargets(fragments []*mp4.Fragment) {
 	}
 	if t.Part == 0 { // no inherited targets
 		t.Segment = max(2, int(gop.Seconds()+0.75))
-		n := time.Duration(partFrames(m.opt.Part, average, gop))
-		t.Part = (max(n*average, frame)*51/50 + time.Millisecond).Truncate(time.Millisecond) // 2% for timestamp jitter
+		t.Part = partTarget(fragments, partFrames(m.opt.Part, average, gop), average)
 	}
 	m.framesPerPart, m.expectedFrames = max(1, int(t.Part/average)), int((gop+average/2)/average)
+}
+
+// partTarget returns a part target that fits n frames of average duration, and any one of the fragments. A fragment
+// that is far longer covers lost frames, and must not raise the latency for good.
+func partTarget(fragments []*mp4.Fragment, n int, average time.Duration) time.Duration {
+	part := time.Duration(n) * average
+	limit := max(part*3/2, 3*average)
+	for _, f := range fragments {
+		if f.Lasts <= limit {
+			part = max(part, f.Lasts)
+		}
+	}
+	return (part*51/50 + time.Millisecond).Truncate(time.Millisecond) // 2% for timestamp jitter
 }
 
 // partFrames returns the number of frames per part for a desired part duration. Parts may be up to a quarter longer if

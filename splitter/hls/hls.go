@@ -53,12 +53,13 @@ type Muxer struct {
 	segments       []segment // the last one is still open
 	listed         int       // number of complete segments in the playlist
 	pending        []*mp4.Fragment
-	partDuration   time.Duration // total of gathered
-	partCount      int           // parts so far
-	lastKey        time.Duration // start of the last keyframe
-	framesPerPart  int           // how many frames fit in a part
-	frameCount     int           // frames in the open segment
-	expectedFrames int           // frames in the last regular segment
+	partDuration   time.Duration    // of the open part
+	partCount      int              // parts so far
+	lastKey        time.Duration    // start of the last keyframe
+	gops           [2]time.Duration // durations of the last two GOPs
+	framesPerPart  int              // how many frames fit in a part
+	frameCount     int              // frames in the open segment
+	expectedFrames int              // frames in the last regular segment
 	clock          wallClock
 
 	current atomic.Pointer[state]

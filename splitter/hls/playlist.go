@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"weir/splitter/internal/format/codec"
 )
 
 // Names of the media playlists, and the prefix of all generated names.
@@ -123,13 +125,19 @@ func (m *Muxer) query() string {
 }
 
 // renderMultivariant returns the multivariant playlist. Players need to load it only once per muxer.
+//
+// EXT-X-INDEPENDENT-SEGMENTS would cover all future segments. Only audio can promise that, since the next GOP of any
+// video may outgrow the target duration.
 func (m *Muxer) renderMultivariant(s *state, name string) []byte {
 	head := s.segments[len(s.segments)-1].init
 	attrs := fmt.Sprintf("BANDWIDTH=%d,AVERAGE-BANDWIDTH=%d,CODECS=\"%s\"", m.continuity.peakBandwidth,
 		m.continuity.averageBandwidth, codecString(head))
+	independent := "#EXT-X-INDEPENDENT-SEGMENTS\n"
 	if head.Width > 0 {
-		attrs += fmt.Sprintf(",RESOLUTION=%dx%d,FRAME-RATE=%.3f", head.Width, head.Height, m.continuity.frameRate)
+		independent = ""
+		attrs += fmt.Sprintf(",RESOLUTION=%s,FRAME-RATE=%.3f",
+			codec.DisplayOf(head.Width, head.Height, head.Bytes).Resolution(), m.continuity.frameRate)
 	}
-	return []byte("#EXTM3U\n#EXT-X-VERSION:6\n#EXT-X-INDEPENDENT-SEGMENTS\n#EXT-X-STREAM-INF:" + attrs + "\n" + name +
+	return []byte("#EXTM3U\n#EXT-X-VERSION:6\n" + independent + "#EXT-X-STREAM-INF:" + attrs + "\n" + name +
 		m.query() + "\n")
 }

@@ -153,7 +153,7 @@ func (s *state) init(number int64) [][]byte {
 }
 
 // segment returns the buffers of a complete segment, or nil.
-func (s *state) segment(number int64) (pieces [][]byte) {
+func (s *state) segment(number int64) [][]byte {
 	i := number - s.segments[0].number
 	if i < 0 || i >= int64(len(s.segments)-1) {
 		return nil
@@ -162,10 +162,7 @@ func (s *state) segment(number int64) (pieces [][]byte) {
 	if isPacked(g.init) {
 		return [][]byte{g.pack()}
 	}
-	for _, p := range g.parts {
-		pieces = append(pieces, p.bytes)
-	}
-	return pieces
+	return g.media()
 }
 
 // partCount returns the number of parts so far, which is also the number of the next part.

@@ -7,14 +7,6 @@ import (
 	"weir/splitter/mp4"
 )
 
-// A part is an LL-HLS partial segment: consecutive fragments in one buffer.
-type part struct {
-	number   int // counted across segments, so the preload hint needs no segment number
-	duration time.Duration
-	key      bool // it contains a keyframe
-	bytes    []byte
-}
-
 // A segment is a list of parts. It starts with a keyframe, unless a duration or byte limit forced the cut.
 type segment struct {
 	number          int64
@@ -24,81 +16,91 @@ type segment struct {
 	start           time.Duration
 	duration        time.Duration
 	size            int64  // bytes, including the part that is not closed yet
+	keySize         int    // bytes of its first fragment if that is a keyframe, or else 0
 	parts           []part // append only, because states share it
 	zero            time.Time
 	derived         *derivedForms
 }
 
-// addFragment adds f to the open part, first ending the part or the segment if that is due. If edge is set, f starts a
-// new segment.
+// media returns the segment's fragments, in one buffer per part.
+func (g *segment) media() (pieces [][]byte) {
+	for _, p := range g.parts {
+		if !p.filler {
+			pieces = append(pieces, p.bytes)
+		}
+	}
+	return pieces
+}
+
+// open returns the segment that is not complete yet.
+func (m *Muxer) open() *segment { return &m.segments[len(m.segments)-1] }
+
+// elapsed returns the duration of the open segment, including the open part.
+func (m *Muxer) elapsed() time.Duration { return m.open().duration + m.partDuration }
+
+// longestSegment returns the longest duration that rounds to the target duration (RFC 8216 §4.3.3.1).
+func (m *Muxer) longestSegment() time.Duration { return m.TargetDuration() + 490*time.Millisecond }
+
+// addFragment adds f to the open segment, first starting a new one if that is due or edge is set. A hole before f
+// counts toward the open segment if it fits there, and is a discontinuity otherwise.
 func (m *Muxer) addFragment(f *mp4.Fragment, edge bool) {
-	open := &m.segments[len(m.segments)-1]
-	elapsed := f.Begins - open.start
-	newInit := f.Head != open.init
-	limit := m.segmentLimit(elapsed)
-	full := open.size+int64(len(f.Bytes)) > limit || f.Key && open.size > limit/2 // cut at a keyframe if possible
-	switch {
+	newInit := f.Head != m.open().init
+	hole := f.Begins - m.open().start - m.elapsed()
+	switch hasHole := hole >= timeResolution; {
 	case m.frameCount == 0:
-	case newInit || f.Away && f.Key:
+	case newInit || f.Away || hasHole && m.elapsed()+hole > m.longestSegment():
 		m.startSegment(f, true, newInit)
-	case edge || full || f.Key && (elapsed >= minSegmentDuration || elapsed+f.Begins-m.lastKey > m.TargetDuration()+
-		targetTolerance) || elapsed >= max(maxSegmentDuration, m.TargetDuration()):
-		m.startSegment(f, false, false)
-	case f.Away:
-		m.closePart() // so that no part spans the gap
+	default:
+		if hasHole {
+			m.extendPart(hole)
+		}
+		if edge || m.isFull(f) || m.shouldEndSegment(f) {
+			m.startSegment(f, false, false)
+		}
 	}
-	if m.partDuration+f.Lasts > m.continuity.Part {
-		m.closePart()
-	}
-	if m.pending = append(m.pending, f); f.Key {
-		m.lastKey = f.Begins
+	if f.Key {
+		m.lastKey, m.gops = f.Begins, [2]time.Duration{f.Begins - m.lastKey, m.gops[0]}
+		if m.frameCount == 0 {
+			m.open().keySize = len(f.Bytes)
+		}
 	}
 	m.frameCount++
-	m.partDuration += f.Lasts
-	m.segments[len(m.segments)-1].size += int64(len(f.Bytes))
-	// no further frame fits, so do not wait for it
-	if m.partDuration+f.Lasts > m.continuity.Part || m.shouldEndFirstPart() {
-		m.closePart()
-	}
+	m.open().size += int64(len(f.Bytes))
+	m.addToPart(f, min(f.Lasts, m.longestSegment()))
 }
 
-// shouldEndFirstPart reports whether the segment's first part should end now, so that the remaining frames fill whole
-// parts. Only the first part may be short (rfc8216bis §4.4.4.9). A short last part must be avoided: if hls.js is busy
-// when the last 0.2 s arrive, it considers the segment loaded without them, and then stalls for seconds.
-func (m *Muxer) shouldEndFirstPart() bool {
-	return m.frameCount == len(m.pending) && m.pending[0].Key && m.frameCount == m.expectedFrames%m.framesPerPart
+// isFull reports whether the byte limit ends the open segment before f. It prefers a keyframe.
+func (m *Muxer) isFull(f *mp4.Fragment) bool {
+	size, limit := m.open().size, m.segmentLimit(m.elapsed())
+	return size+int64(len(f.Bytes)) > limit || f.Key && size > limit/2
 }
 
-// closePart joins the pending fragments into a new part of the open segment.
-func (m *Muxer) closePart() {
-	if len(m.pending) == 0 {
-		return
+// shouldEndSegment reports whether the open segment's duration ends it before f. The target duration cannot change, so
+// a GOP that outgrows it is cut between keyframes. If such GOPs recur, they are cut into equal pieces, so that the next
+// keyframe starts a segment again.
+func (m *Muxer) shouldEndSegment(f *mp4.Fragment) bool {
+	elapsed, longest := m.elapsed(), m.longestSegment()
+	switch {
+	case elapsed+f.Lasts > longest:
+		return true
+	case elapsed < minCutDuration:
+		return false
+	case f.Key:
+		return elapsed >= minSegmentDuration || m.open().keySize == 0 ||
+			elapsed+f.Begins-m.lastKey > m.TargetDuration()+targetTolerance
 	}
-	p, size := part{number: m.partCount, duration: m.partDuration}, 0
-	for _, f := range m.pending {
-		size += len(f.Bytes)
-	}
-	p.bytes = make([]byte, 0, size)
-	for _, f := range m.pending {
-		p.bytes = append(p.bytes, f.Bytes...)
-		p.key = p.key || f.Key
-	}
-	clear(m.pending) // a fragment keeps all later ones alive
-	m.pending, m.partDuration = m.pending[:0], 0
-	m.partCount++
-	open := &m.segments[len(m.segments)-1]
-	open.parts = append(open.parts, p)
-	open.duration += p.duration
+	nextKey := m.lastKey + min(m.gops[0], m.gops[1]) - m.open().start
+	return nextKey > longest && elapsed >= nextKey/(nextKey/longest+1)
 }
 
 // startSegment completes the open segment and opens a new one that starts at f.
 func (m *Muxer) startSegment(f *mp4.Fragment, discontinuity, newInit bool) {
 	m.closePart()
-	last := m.segments[len(m.segments)-1]
+	last := m.open()
 	if !discontinuity && last.duration >= minSegmentDuration {
 		m.expectedFrames = m.frameCount
 	}
-	m.frameCount = 0
+	m.frameCount, m.partDuration = 0, 0
 	s := segment{
 		number: last.number + 1, discontinuities: last.discontinuities, initNumber: last.initNumber, init: f.Head,
 		start: f.Begins, zero: m.clock.next(), derived: &derivedForms{},
@@ -117,9 +119,14 @@ func (m *Muxer) startSegment(f *mp4.Fragment, discontinuity, newInit bool) {
 // ask for. The window is bounded by duration, by count and in bytes.
 func (m *Muxer) slideWindow() {
 	complete := m.segments[:len(m.segments)-1]
-	limit := min(m.listed+1, max(minListed, int(m.opt.Window/minAverageSegment))) // the media sequence never goes back
+	most := max(minListed, int(m.opt.Window/minAverageSegment))
+	limit := min(m.listed+1, max(most, maxShortSegments)) // the media sequence never goes back
 	var length time.Duration
-	for m.listed = 0; m.listed < limit && (m.listed < minListed || length < m.opt.Window); m.listed++ {
+	for m.listed = 0; m.listed < limit; m.listed++ {
+		if length >= minWindowSegments*m.TargetDuration() && // RFC 8216 §6.2.2
+			(m.listed >= most || m.listed >= minListed && length >= m.opt.Window) {
+			break
+		}
 		length += complete[len(complete)-1-m.listed].duration
 	}
 	retained := min(len(complete), m.listed+extraRetained)
@@ -150,6 +157,7 @@ const (
 	// complete segments that fit in MaxBytes besides the open one (RFC 8216 §6.2.2)
 	minWindowSegments = 3
 	minAverageSegment = 500 * time.Millisecond // bounds the segment count when every keyframe is a discontinuity
+	maxShortSegments  = 256                    // bounds it while the playlist is shorter than three target durations
 	maxByteRate       = 200e6 / 8
 	segmentAllowance  = 16 << 20 // bytes that a segment may have above maxByteRate: the largest frame
 )

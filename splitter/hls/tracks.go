@@ -55,14 +55,22 @@ type derivedForms struct {
 // Tracks returns the segment's samples by track. They are computed once, and the media is not copied.
 func (s *Segment) Tracks() []mp4.TrackRun { return s.source.tracks() }
 
+// SAPType returns the highest type of stream access point (ISO/IEC 14496-12 §I.3) that the segment may start with: 1
+// for a keyframe, 3 for a keyframe with leading frames, or 0 if it starts with another frame.
+func (s *Segment) SAPType() int {
+	g := s.source
+	if g.keySize == 0 {
+		return 0
+	}
+	key, _ := g.init.SplitTracks(g.parts[0].bytes[:g.keySize])[0].Span()
+	if earliest, _ := g.tracks()[0].Span(); earliest < key {
+		return 3
+	}
+	return 1
+}
+
 func (g *segment) tracks() []mp4.TrackRun {
-	g.derived.once.Do(func() {
-		var pieces [][]byte
-		for _, p := range g.parts {
-			pieces = append(pieces, p.bytes)
-		}
-		g.derived.tracks = g.init.SplitTracks(pieces...)
-	})
+	g.derived.once.Do(func() { g.derived.tracks = g.init.SplitTracks(g.media()...) })
 	return g.derived.tracks
 }
 

@@ -6,7 +6,6 @@ import (
 	"regexp"
 	"runtime/metrics"
 	"slices"
-	"strconv"
 	"testing"
 
 	"github.com/bluenviron/mediacommon/v2/pkg/formats/fmp4"
@@ -149,31 +148,17 @@ func checkMP4(t *testing.T, c cliptest.Clip) {
 	}
 }
 
-var (
-	mediaSequence = regexp.MustCompile(`MEDIA-SEQUENCE:(\d+)`)
-	badNumber     = regexp.MustCompile(`[:="]-\d|NaN|Inf\b`)
-)
+var badNumber = regexp.MustCompile(`[:="]-\d|NaN|Inf\b`)
 
-// checkHLS checks that every listed file exists, the media sequence never goes back, and all numbers are valid.
 func checkHLS(t *testing.T, c cliptest.Clip) {
 	fragments, m := muxMP4(c)
-	sequence := 0
+	if m == nil {
+		return
+	}
+	checker := newPlaylistChecker(t, m)
 	for batch := range slices.Chunk(fragments, 8) {
 		m.Add(batch...)
-		index, err := m.Index(canceled(), "")
-		if err != nil {
-			continue // not enough media yet
-		}
-		playlist := fetchHLS(t, m, func(name string, file []byte) {
-			if len(file) == 0 {
-				t.Fatalf("%s is empty", name)
-			}
-		})
-		n, _ := strconv.Atoi(string(mediaSequence.FindSubmatch(playlist)[1]))
-		if n < sequence || badNumber.Match(playlist) || badNumber.Match(index.Pieces[0]) {
-			t.Fatalf("after media sequence %d:\n%s%s", sequence, index.Pieces[0], playlist)
-		}
-		sequence = n
+		checker.reload()
 	}
 }
 

@@ -1,0 +1,106 @@
+package hls
+
+import (
+	"slices"
+	"time"
+
+	"weir/splitter/internal/format/codec"
+	"weir/splitter/mp4"
+)
+
+// A part is an LL-HLS partial segment: consecutive fragments in one buffer.
+//
+// A part may not exceed the part target, and must reach 85% of it unless it has a keyframe or ends its segment
+// (rfc8216bis §4.4.4.9). AVPlayer refuses a playlist with a longer part, and stops if the target changes. After a
+// change of the frame rate, there may be no whole number of frames within those bounds. The boundary between two parts
+// then lies inside a frame, and a frame that outlasts its part is followed by fillers. The parts of a segment always
+// add up to its true duration.
+type part struct {
+	number   int // counted across segments, so the preload hint needs no segment number
+	duration time.Duration
+	key      bool // it contains a keyframe
+	filler   bool // no frame starts in it; bytes is a fragment without samples, which the segment leaves out
+	bytes    []byte
+}
+
+// timeResolution is the shortest hole or filler. Anything shorter is a rounding error.
+const timeResolution = time.Millisecond
+
+// addToPart adds f, which has duration d, to the open part, or to a new one if it does not fit.
+func (m *Muxer) addToPart(f *mp4.Fragment, d time.Duration) {
+	target := m.continuity.Part
+	if excess := m.partDuration + d - target; excess > 0 && len(m.pending) > 0 {
+		// The part takes as much of f's time as it needs, or as saves f a filler.
+		m.cutPart(min(max(m.partDuration, m.shortestPart(), excess), target))
+	}
+	m.pending = append(m.pending, f)
+	m.extendPart(d)
+	// If no further frame fits, do not wait for it.
+	if m.partDuration+d > target && m.partDuration >= m.shortestPart() || m.shouldEndFirstPart() {
+		m.closePart()
+	}
+}
+
+// shortestPart returns the least duration at which the open part may end while its segment continues.
+func (m *Muxer) shortestPart() time.Duration {
+	if m.hasPendingKey() {
+		return 0
+	}
+	return m.continuity.Part * 851 / 1000 // still 85% after rounding
+}
+
+func (m *Muxer) hasPendingKey() bool {
+	return slices.ContainsFunc(m.pending, func(f *mp4.Fragment) bool { return f.Key })
+}
+
+// shouldEndFirstPart reports whether the segment's first part should end now, so that the remaining frames fill whole
+// parts. A short last part must be avoided: if hls.js is busy when the last 0.2 s arrive, it considers the segment
+// loaded without them, and then stalls for seconds.
+func (m *Muxer) shouldEndFirstPart() bool {
+	return m.frameCount == len(m.pending) && m.pending[0].Key && m.frameCount == m.expectedFrames%m.framesPerPart
+}
+
+// extendPart adds d to the open part's duration. What exceeds the part target goes to the following parts.
+func (m *Muxer) extendPart(d time.Duration) {
+	for m.partDuration += d; m.partDuration > m.continuity.Part; {
+		m.cutPart(m.continuity.Part)
+	}
+}
+
+// closePart ends the open part, unless it is empty.
+func (m *Muxer) closePart() {
+	if len(m.pending) > 0 || m.partDuration >= timeResolution {
+		m.cutPart(m.partDuration)
+	}
+}
+
+// cutPart joins the pending fragments into a part of duration d. The next part makes up for the difference between d
+// and the open part's duration.
+func (m *Muxer) cutPart(d time.Duration) {
+	open := m.open()
+	p, size := part{number: m.partCount, duration: d, key: m.hasPendingKey(), filler: len(m.pending) == 0}, 0
+	for _, f := range m.pending {
+		size += len(f.Bytes)
+	}
+	p.bytes = make([]byte, 0, size)
+	for _, f := range m.pending {
+		p.bytes = append(p.bytes, f.Bytes...)
+	}
+	if p.filler {
+		p.bytes = emptyFragment(open.init, open.start+open.duration)
+	}
+	clear(m.pending) // a fragment keeps all later ones alive
+	m.pending, m.partDuration = m.pending[:0], m.partDuration-d
+	m.partCount++
+	open.parts = append(open.parts, p)
+	open.duration += d
+}
+
+// emptyFragment returns a fragment without samples at the given decode time. It has a traf box for the first track,
+// because Media Source Extensions require one.
+func emptyFragment(h *mp4.InitSegment, at time.Duration) []byte {
+	if len(h.Tracks()) == 0 {
+		return nil
+	}
+	return h.SplitTracks()[0].Fragment(0, codec.Ticks(at, h.Tracks()[0].Rate))[0]
+}
