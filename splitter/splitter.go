@@ -178,9 +178,7 @@ func (s *Splitter) Ready() error {
 // Feeds reports whether the stream at path is being pulled from an origin. During an upgrade, the new process takes
 // such streams from this one.
 func (s *Splitter) Feeds(path string) bool {
-	return slices.ContainsFunc(s.env.Feeds.AtPath(path), func(f *live.Feed) bool {
-		return f.State() == live.Up && f.Peer() == ""
-	})
+	return slices.ContainsFunc(s.env.Feeds.AtPath(path), (*live.Feed).IsUpFromOrigin)
 }
 
 // Admin implements proxy.AdminProvider:

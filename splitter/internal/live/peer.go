@@ -28,6 +28,12 @@ func (f *Feed) Peer() string {
 	return ""
 }
 
+// IsUpFromOrigin reports whether a source is playing, and is not another edge.
+func (f *Feed) IsUpFromOrigin() bool {
+	state, from, _ := f.watchState()
+	return state == Up && !from.IsPeer
+}
+
 // mayBeWaitingForPeer reports whether the feed may be opening from another edge. That edge must not wait for it in
 // turn.
 func (f *Feed) mayBeWaitingForPeer() bool {

@@ -160,6 +160,9 @@ func (r *Registry) open(ctx context.Context, req openRequest) (*Feed, error) {
 		case <-ctx.Done():
 			err = proxy.Refused(ctx.Err())
 		case <-r.draining:
+			if f.IsOpen() {
+				return f, nil
+			}
 			err = &proxy.Refusal{Reason: proxy.Draining}
 		}
 	}

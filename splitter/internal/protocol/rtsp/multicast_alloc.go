@@ -13,16 +13,16 @@ type groupAllocator struct {
 	isEnabled bool
 	MulticastConfig
 
-	mu           sync.Mutex
-	waitWritable map[netip.Addr]live.Key
+	mu        sync.Mutex
+	allocated map[netip.Addr]live.Key
 }
 
 func newGroupAllocator(cfg *MulticastConfig) *groupAllocator {
 	c := &groupAllocator{}
 	if cfg != nil {
-		c.isEnabled, c.MulticastConfig, c.waitWritable = true, *cfg, map[netip.Addr]live.Key{}
+		c.isEnabled, c.MulticastConfig, c.allocated = true, *cfg, map[netip.Addr]live.Key{}
 		for _, group := range cfg.Reserved {
-			c.waitWritable[group] = live.Key{}
+			c.allocated[group] = live.Key{}
 		}
 	}
 	return c
@@ -38,16 +38,16 @@ func (c *groupAllocator) allocate(n live.Key, candidates []election.Candidate) (
 	for _, o := range candidates {
 		others[o.Group] = others[o.Group] || o.Key != key
 	}
-	taken := func(a netip.Addr) bool { _, is := c.waitWritable[a]; return is || others[a] }
+	taken := func(a netip.Addr) bool { _, is := c.allocated[a]; return is || others[a] }
 	for _, o := range candidates {
 		if o.Key == key && c.Groups.Has(o.Group) && !taken(o.Group) {
-			c.waitWritable[o.Group] = n
+			c.allocated[o.Group] = n
 			return o.Group, true
 		}
 	}
 	a, ok := c.Groups.Choose(n.ID(), taken)
 	if ok {
-		c.waitWritable[a] = n
+		c.allocated[a] = n
 	}
 	return a, ok
 }
@@ -55,5 +55,5 @@ func (c *groupAllocator) allocate(n live.Key, candidates []election.Candidate) (
 func (c *groupAllocator) release(a netip.Addr) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delete(c.waitWritable, a)
+	delete(c.allocated, a)
 }

@@ -133,7 +133,7 @@ func TestByeAfterGroupHasClosed(t *testing.T) {
 // If another stream has the same group on another edge, the viewers are disconnected and the address is released.
 func TestGroupConflictDisconnectsViewers(t *testing.T) {
 	f := newMulticastFeed(t, &proxytest.Gate{})
-	f.s.groups.waitWritable = map[netip.Addr]live.Key{f.group.addr: f.Key}
+	f.s.groups.allocated = map[netip.Addr]live.Key{f.group.addr: f.Key}
 	cluster := &livetest.Gossip{NoExpiry: true}
 	f.s.groups.Elector = election.NewElector(cluster.Peer("a", "a"))
 	if code := newMulticastClient(t, f).roundTrip(multicastSetup).Code; code != 200 {
@@ -147,8 +147,8 @@ func TestGroupConflictDisconnectsViewers(t *testing.T) {
 	proxytest.WaitFor(t, "the viewer is disconnected", func() bool { return len(f.s.sessions()) == 0 })
 	f.group.mu.Lock()
 	defer f.group.mu.Unlock()
-	if f.group.addr.IsValid() || len(f.s.groups.waitWritable) > 0 {
-		t.Errorf("the group is still allocated: %v", f.s.groups.waitWritable)
+	if f.group.addr.IsValid() || len(f.s.groups.allocated) > 0 {
+		t.Errorf("the group is still allocated: %v", f.s.groups.allocated)
 	}
 }
 

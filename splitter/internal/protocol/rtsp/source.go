@@ -141,7 +141,10 @@ func (s *source) Run(ctx context.Context, _ live.Sink) error {
 }
 
 // Close implements live.Source.
-func (s *source) Close() { s.teardown.Do(s.client.Teardown) }
+func (s *source) Close() {
+	defer proxy.Recover(s.opt.Log, proxy.ScopeSource, nil) // Run calls it on a goroutine of its own
+	s.teardown.Do(s.client.Teardown)
+}
 
 // onPacket may be called concurrently for different tracks over UDP.
 func (s *source) onPacket(track int, pkt []byte) {

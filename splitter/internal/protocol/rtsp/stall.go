@@ -22,7 +22,7 @@ func (s *Server) closeStalled(ctx context.Context) {
 			return
 		case now := <-tick.C:
 			for _, v := range s.sessions() {
-				if c := v.conn; v.udp == nil && c.raw != nil && !c.waitWritable.isProgressing(c.raw, now, s.cfg.Lag) {
+				if c := v.conn; v.udp == nil && c.raw != nil && !c.progress.isProgressing(c.raw, now, s.cfg.Lag) {
 					c.fail(errSlow)
 				}
 			}
