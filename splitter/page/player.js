@@ -198,7 +198,7 @@ async function retry(play, mayPause, report) {
 // playMJPEG shows live.mjpeg until it ends or the page is hidden. An <img> could load it directly, but would not
 // report its end.
 async function playMJPEG() {
-	const abort = new AbortController(), image = $('frame');
+	const abort = new AbortController();
 	const response = await request('live.mjpeg', abort.signal).catch(err => {
 		if (err.status === 415) location.reload(); // the camera has another codec now
 		throw err;
@@ -211,17 +211,21 @@ async function playMJPEG() {
 			idleTimer = setTimeout(() => abort.abort(), idleTimeout * 1000);
 			if (isDecoding) continue;
 			isDecoding = true;
-			const url = image.src = URL.createObjectURL(new Blob([jpeg], { type: 'image/jpeg' }));
-			image.decode().then(() => showMessage(''), () => {}).finally(() => {
-				URL.revokeObjectURL(url);
-				isDecoding = false;
-			});
+			showFrame(jpeg).then(() => { isDecoding = false; });
 		}
 	} finally {
 		clearTimeout(idleTimer);
 		abort.abort();
 	}
 	throw new Error('The stream has ended. Trying again …');
+}
+
+// showFrame replaces the image once a JPEG has been decoded, so that it does not flicker.
+async function showFrame(jpeg) {
+	const src = URL.createObjectURL(new Blob([jpeg], { type: 'image/jpeg' }));
+	const image = Object.assign(new Image(), { id: 'frame', alt: '', src });
+	await image.decode().then(() => { $('frame').replaceWith(image); showMessage(''); }, () => {});
+	URL.revokeObjectURL(src);
 }
 
 // multipartBodies yields the parts of a multipart response. The last header of each must be its Content-Length.
