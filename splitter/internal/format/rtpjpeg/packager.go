@@ -83,7 +83,7 @@ func (p *Packager) Start(ctx context.Context) *Frame {
 func (p *Packager) Next(ctx context.Context, f *Frame) *Frame {
 	select {
 	case <-f.superseded:
-		if newest := p.newest.Load(); newest != f {
+		if newest := p.newest.Load(); newest != f && ctx.Err() == nil {
 			return newest
 		}
 	case <-ctx.Done():
