@@ -1,6 +1,7 @@
 package rtp
 
 import (
+	"bytes"
 	"encoding/binary"
 	"strings"
 )
@@ -147,11 +148,14 @@ func h264Any(p []byte, is func(t byte, unit []byte) bool) bool {
 	}
 	switch t := p[0] & 31; t {
 	case 24: // STAP-A
-		return anyAggregatedNAL(p[1:], func(u []byte) bool { return is(u[0]&31, u[1:]) })
-	case 28, 29: // FU-A, FU-B: only the first fragment counts
-		return p[1]&0x80 != 0 && is(p[1]&31, p[2:])
+		return anyAggregatedNAL(p[1:], func(u []byte) bool { return H264.anyInUnit(u, is) })
+	case 28, 29: // FU-A, FU-B
+		if t = p[1] & 31; H264.isSlice(t) {
+			return p[1]&0x80 != 0 && is(t, p[2:])
+		}
+		return H264.anyInFragment(t, p[1]&0x80 != 0, p[2:], is)
 	default:
-		return is(t, p[1:])
+		return H264.anyInUnit(p, is)
 	}
 }
 
@@ -165,12 +169,71 @@ func h265Any(p []byte, is func(t byte, unit []byte) bool) bool {
 	}
 	switch t := p[0] >> 1 & 63; t {
 	case 48: // aggregation packet
-		return anyAggregatedNAL(p[2:], func(u []byte) bool { return is(u[0]>>1&63, u[min(2, len(u)):]) })
+		return anyAggregatedNAL(p[2:], func(u []byte) bool { return H265.anyInUnit(u, is) })
 	case 49: // fragmentation unit
-		return p[2]&0x80 != 0 && is(p[2]&63, p[3:])
+		if t = p[2] & 63; H265.isSlice(t) && t|p[1] != 0 {
+			return p[2]&0x80 != 0 && is(t, p[3:])
+		}
+		return H265.anyInFragment(t, p[2]&0x80 != 0, p[3:], is)
 	default:
-		return is(t, p[2:])
+		return H265.anyInUnit(p, is)
 	}
+}
+
+// startCode precedes each NAL unit in an Annex B byte stream. RTP forbids it, but some cameras packetize a piece of
+// such a stream as if it were one NAL unit.
+var startCode = []byte{0, 0, 1}
+
+// noNAL stands in for the type of bytes that do not start with a NAL unit header.
+const noNAL = 0xff
+
+// isSlice reports whether NAL type t is coded video.
+func (c Codec) isSlice(t byte) bool { return c == H265 && t < 32 || t >= 1 && t <= 5 }
+
+// cutHeader returns the type of a NAL unit and the bytes after its header. If unit is empty or begins with a start
+// code, it returns noNAL and all of unit.
+func (c Codec) cutHeader(unit []byte) (t byte, body []byte) {
+	switch {
+	case len(unit) == 0, len(unit) > 1 && unit[0]|unit[1] == 0:
+		return noNAL, unit
+	case c == H265:
+		return unit[0] >> 1 & 63, unit[min(2, len(unit)):]
+	}
+	return unit[0] & 31, unit[1:]
+}
+
+func (c Codec) anyInUnit(unit []byte, is func(t byte, unit []byte) bool) bool {
+	t, body := c.cutHeader(unit)
+	return c.anyInBody(t, body, is)
+}
+
+// anyInFragment handles a fragment that is not labeled as a slice. Type 0 means that the sender took the first bytes
+// of a start code for the NAL unit header.
+func (c Codec) anyInFragment(t byte, isFirst bool, data []byte, is func(t byte, unit []byte) bool) bool {
+	switch {
+	case !isFirst:
+		return c.anyInBody(noNAL, data, is)
+	case t == 0:
+		unit, ok := bytes.CutPrefix(bytes.TrimLeft(data, "\x00"), startCode[2:])
+		return ok && c.anyInUnit(unit, is)
+	}
+	return c.anyInBody(t, data, is)
+}
+
+// anyInBody calls is for a NAL unit, and for those that follow start codes within it. It stops at the first slice,
+// which tells the type of the frame, so slice data is not searched.
+func (c Codec) anyInBody(t byte, body []byte, is func(t byte, unit []byte) bool) bool {
+	for !c.isSlice(t) {
+		own, rest, found := bytes.Cut(body, startCode)
+		if !found {
+			break
+		}
+		if t != noNAL && is(t, own) {
+			return true
+		}
+		t, body = c.cutHeader(rest)
+	}
+	return t != noNAL && is(t, body)
 }
 
 // isH265IRAP reports whether NAL type t is a BLA, IDR or CRA slice.

@@ -1,9 +1,12 @@
 package rtp
 
-import "bytes"
+import (
+	"bytes"
+	"encoding/binary"
+)
 
 // isAV1Keyframe reports whether a payload starts a coded video sequence (RTP Payload Format for AV1 §4.4). Some senders
-// do not set the N bit, so a leading sequence header OBU counts too.
+// do not set the N bit, so a leading sequence header OBU counts too, also after a temporal delimiter.
 func isAV1Keyframe(p []byte) bool {
 	if len(p) < 2 || p[0]&0x80 != 0 { // Z bit: continues an OBU of the previous packet
 		return false
@@ -11,14 +14,25 @@ func isAV1Keyframe(p []byte) bool {
 	if p[0]&0x08 != 0 {
 		return true
 	}
-	unit := p[1:]
-	if p[0]&0x30 != 0x10 { // unless W is 1, a LEB128 size precedes the first OBU
-		for len(unit) > 0 && unit[0]&0x80 != 0 {
-			unit = unit[1:]
+	const sequenceHeader, temporalDelimiter = 1, 2
+	last := int(p[0] >> 4 & 3) // W: the number of the OBU that has no LEB128 size before it
+	for i, p := 1, p[1:]; ; i++ {
+		size := uint64(len(p))
+		if i != last {
+			var n int
+			if size, n = binary.Uvarint(p); n <= 0 {
+				return false
+			}
+			p = p[n:]
 		}
-		unit = unit[min(1, len(unit)):]
+		if len(p) == 0 {
+			return false
+		}
+		if kind := p[0] >> 3 & 15; kind != temporalDelimiter {
+			return kind == sequenceHeader
+		}
+		p = p[min(size, uint64(len(p))):]
 	}
-	return len(unit) > 0 && unit[0]>>3&15 == 1
 }
 
 // isVP8Keyframe reports whether a payload is the first packet of a VP8 keyframe (RFC 7741 §4.2, §4.3).

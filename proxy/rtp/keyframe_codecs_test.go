@@ -94,6 +94,8 @@ func TestIsKeyAV1(t *testing.T) {
 	f("a sequence header of two units", true, 0x20, 0x0b, 0x0a, 0x0b)
 	f("a sequence header, size of two bytes", true, 0x00, 0x80, 0x01, 0x0a)
 	f("a frame of two units", false, 0x20, 0x0b, 0x32, 0x0a)
+	f("a sequence header after a temporal delimiter", true, 0x20, 1, 0x10, 0x08, 0)
+	f("a frame after a temporal delimiter", false, 0x20, 1, 0x10, 0x30, 0)
 	f("a size without a unit", false, 0x20, 0x0b)
 	f("a size without an end", false, 0x20, 0x80, 0x80)
 	f("nothing", false, 0x18)

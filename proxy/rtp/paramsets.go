@@ -25,9 +25,12 @@ func ParseParameterSets(fmtp string) (sets [][]byte) {
 				continue
 			}
 			for s := range strings.SplitSeq(v, ",") {
-				b, err := base64.StdEncoding.DecodeString(strings.TrimSpace(s))
-				if err == nil && len(b) > 0 && len(b) <= maxParameterSetSize && len(sets) < maxParameterSets {
-					sets = append(sets, b)
+				b, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(strings.TrimSpace(s), "="))
+				for err == nil && len(b) > 0 && len(sets) < maxParameterSets {
+					var set []byte
+					if set, b = cutAtStartCode(b); len(set) > 0 && len(set) <= maxParameterSetSize {
+						sets = append(sets, set)
+					}
 				}
 			}
 		}
@@ -35,14 +38,39 @@ func ParseParameterSets(fmtp string) (sets [][]byte) {
 	return sets
 }
 
+// cutAtStartCode returns the bytes before and after the first start code, or all of b if it has none.
+func cutAtStartCode(b []byte) (unit, rest []byte) {
+	unit, rest, found := bytes.Cut(b, startCode)
+	if found {
+		unit = bytes.TrimRight(unit, "\x00")
+	}
+	return unit, rest
+}
+
 // UpdateParameterSets returns sets updated with the parameter sets in payload, in the order VPS, SPS, PPS. It does not
-// modify sets. It ignores parameter sets that are fragmented or exceed the limits.
+// modify sets. It ignores parameter sets that span packets or exceed the limits.
 func (c Codec) UpdateParameterSets(sets [][]byte, payload []byte) [][]byte {
-	learn := func(unit []byte) bool {
-		if t, _ := c.parameterSetID(unit); t != 0 && len(unit) <= maxParameterSetSize {
-			sets = c.withParameterSet(sets, unit)
+	learn := func(units []byte) bool {
+		for len(units) > 0 {
+			if t, _ := c.cutHeader(units); c.isSlice(t) {
+				break
+			}
+			var unit []byte
+			unit, units = cutAtStartCode(units)
+			if t, _ := c.parameterSetID(unit); t != 0 && len(unit) <= maxParameterSetSize {
+				sets = c.withParameterSet(sets, unit)
+			}
 		}
 		return false // continue with the next NAL unit
+	}
+	// Of a first fragment, the NAL units before its last start code are complete.
+	learnFragment := func(data []byte, header ...byte) {
+		if t, _ := c.cutHeader(header); c.isSlice(t) {
+			return
+		}
+		if end := bytes.LastIndex(data, startCode); end >= 0 {
+			learn(slices.Concat(header, data[:end+len(startCode)]))
+		}
 	}
 	switch {
 	case len(payload) < 2:
@@ -50,6 +78,14 @@ func (c Codec) UpdateParameterSets(sets [][]byte, payload []byte) [][]byte {
 		anyAggregatedNAL(payload[1:], learn)
 	case c == H265 && payload[0]>>1&63 == 48: // aggregation packet
 		anyAggregatedNAL(payload[2:], learn)
+	case c == H264 && payload[0]&31 == 28: // FU-A
+		if payload[1]&0x80 != 0 {
+			learnFragment(payload[2:], payload[0]&0xe0|payload[1]&31)
+		}
+	case c == H265 && payload[0]>>1&63 == 49: // fragmentation unit
+		if len(payload) > 2 && payload[2]&0x80 != 0 {
+			learnFragment(payload[3:], payload[0]&0x81|payload[2]&63<<1, payload[1])
+		}
 	case c == H264, c == H265:
 		learn(payload)
 	}
