@@ -1,8 +1,8 @@
 package frames
 
 import (
-	"encoding/hex"
 	"strings"
+	"sync/atomic"
 
 	"github.com/bluenviron/mediacommon/v2/pkg/codecs/mpeg4audio"
 
@@ -16,7 +16,7 @@ type AudioCodec string
 
 // The supported audio codecs.
 const (
-	AAC   AudioCodec = "MPEG4-GENERIC" // RFC 3640
+	AAC   AudioCodec = "MPEG4-GENERIC" // RFC 3640; also stands for MP4A-LATM (RFC 6416)
 	MPEG  AudioCodec = "MPA"           // MPEG audio, including MP3 (RFC 2250)
 	AC3   AudioCodec = "AC3"           // RFC 4184
 	Opus  AudioCodec = "OPUS"          // RFC 7587
@@ -30,11 +30,17 @@ type AudioDepacketizer struct {
 	Rate     int // RTP clock rate
 	Channels int // from the SDP; at least 1
 
-	Config []byte // the encoded AudioSpecificConfig, for AAC
+	// Config is the encoded AudioSpecificConfig, for AAC. It and AAC change if the stream signals another one in band.
+	Config []byte
 	AAC    mpeg4audio.AudioSpecificConfig
 
-	aac     aacDepacketizer
-	partial []byte // a fragmented MPEG audio or AC-3 frame
+	layout      auLayout
+	latm        *latmDepacketizer // nil for other payload formats
+	lacksConfig atomic.Bool       // Config is a placeholder
+
+	sequence  sequenceTracker
+	partial   []byte // a fragmented frame
+	partialTS uint32
 }
 
 // NewAudioDepacketizer returns a depacketizer for an audio track, or nil if its codec or configuration is unsupported.
@@ -52,6 +58,9 @@ func NewAudioDepacketizer(m *sdp.Media) *AudioDepacketizer {
 		if !s.configureAAC(m.Fmtp) {
 			return nil
 		}
+	case "MP4A-LATM":
+		s.Voice = AAC
+		s.configureLATM(m.Fmtp)
 	case MPEG, AC3, Mulaw, Alaw:
 	default:
 		return nil
@@ -66,27 +75,17 @@ func NewAudioDepacketizer(m *sdp.Media) *AudioDepacketizer {
 // and rely on every frame lasting at least one tick.
 func isAudioRate(rate int) bool { return rate >= 1000 && rate <= 384000 }
 
-// configureAAC reads the AAC parameters from an fmtp attribute. Without a valid config it assumes AAC-LC.
-func (s *AudioDepacketizer) configureAAC(fmtp string) (ok bool) {
-	var err error
-	s.aac = aacDepacketizer{
-		sizeLength: atoi(fmtpValue(fmtp, "sizelength")), indexLength: atoi(fmtpValue(fmtp, "indexlength")),
-	}
-	if s.Config, err = hex.DecodeString(fmtpValue(fmtp, "config")); err != nil || s.AAC.Unmarshal(s.Config) != nil {
-		s.AAC = mpeg4audio.AudioSpecificConfig{
-			Type: mpeg4audio.ObjectTypeAACLC, SampleRate: s.Rate, ChannelCount: s.Channels,
-		}
-		if s.Config, err = s.AAC.Marshal(); err != nil {
-			return false
-		}
-	}
-	return isAudioRate(s.AAC.SampleRate) && s.aac.sizeLength >= 0 && s.aac.indexLength >= 0
-}
-
 // Depacketize consumes an RTP packet, and calls put for each complete frame with its RTP timestamp and its duration in
 // ticks. The frame is valid only during that call.
 func (s *AudioDepacketizer) Depacketize(pkt []byte, put func(frame []byte, ts uint32, ticks int)) {
 	ts := rtp.Timestamp(pkt)
+	afterLoss, isStale := s.sequence.observe(pkt)
+	if isStale {
+		return
+	}
+	if afterLoss || s.Voice == AAC && ts != s.partialTS {
+		s.partial, s.partialTS = s.partial[:0], ts
+	}
 	emit := func(frame []byte, ticks int) {
 		if ticks > 0 && len(frame) > 0 && (s.Voice != AAC || len(frame) <= codec.MaxAACFrame) {
 			put(frame, ts, ticks)
@@ -95,8 +94,12 @@ func (s *AudioDepacketizer) Depacketize(pkt []byte, put func(frame []byte, ts ui
 	}
 	switch p := rtp.Payload(pkt); s.Voice {
 	case AAC:
-		ticks := 1024 * s.Rate / s.AAC.SampleRate
-		s.aac.split(p, func(frame []byte) { emit(frame, ticks) })
+		emitAAC := func(frame []byte) { s.stripADTS(frame, emit) }
+		if s.latm != nil {
+			s.depacketizeLATM(pkt, afterLoss, emitAAC)
+		} else {
+			s.depacketizeAAC(p, emitAAC)
+		}
 	case Opus:
 		emit(p, OpusTicks(p))
 	case Mulaw, Alaw:
@@ -108,49 +111,12 @@ func (s *AudioDepacketizer) Depacketize(pkt []byte, put func(frame []byte, ts ui
 	}
 }
 
-// An aacDepacketizer extracts AAC frames from RTP payloads (RFC 3640 §3.2).
-type aacDepacketizer struct {
-	sizeLength, indexLength int // AU header fields, in bits; both 0 if there are no headers
-	partial                 []byte
-}
-
-func (a *aacDepacketizer) split(p []byte, put func(frame []byte)) {
-	bits := a.sizeLength + a.indexLength
-	if bits == 0 {
-		put(p)
-		return
+// Err returns an error that names the codec while the track's configuration is unknown. It is safe for concurrent use.
+func (s *AudioDepacketizer) Err() error {
+	if s.lacksConfig.Load() {
+		return codec.NewTrackError("audio", string(s.Voice), codec.ErrNoAudioConfig)
 	}
-	if bits != 8 && bits != 16 || len(p) < 2 {
-		return
-	}
-	n := (int(p[0])<<8 | int(p[1])) / bits
-	headers, data := p[2:], p[min(len(p), 2+n*bits/8):]
-	for i := range n {
-		if len(headers) < (i+1)*bits/8 || len(data) == 0 {
-			return
-		}
-		size := int(headers[i*bits/8])
-		if bits == 16 {
-			size = size<<8 | int(headers[2*i+1])
-		}
-		if size >>= a.indexLength; size > len(data) { // a fragment
-			a.reassemble(data, size, put)
-			return
-		}
-		a.partial = a.partial[:0]
-		put(data[:size])
-		data = data[size:]
-	}
-}
-
-// reassemble joins the fragments of a frame. Each fragment's header gives the size of the whole frame.
-func (a *aacDepacketizer) reassemble(part []byte, size int, put func(frame []byte)) {
-	if a.partial = append(a.partial, part...); len(a.partial) >= size {
-		if len(a.partial) == size {
-			put(a.partial)
-		}
-		a.partial = a.partial[:0]
-	}
+	return nil
 }
 
 // OpusTicks returns the duration of an Opus packet at 48 kHz, from its TOC byte (RFC 6716 §3.1).

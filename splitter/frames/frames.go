@@ -4,9 +4,10 @@
 //	    └─► AudioDepacketizer ──► audio frame, timestamp, duration
 //
 // Packetizer does the reverse. Each track needs its own value, and none is safe for concurrent use. The package decodes
-// nothing and knows no containers. Unlike gortsplib's packetizers, it does not allocate per packet.
+// nothing and knows no containers. AV1, VP9 and LATM go through gortsplib's depacketizers. The other codecs do not,
+// because those allocate per packet and reject what many cameras send.
 //
-// Video is H.264, H.265 or, for MPEG-TS output, MPEG-2. Audio is AAC, MPEG audio, AC-3, Opus or G.711.
+// Video is H.264, H.265, AV1, VP9 or, for MPEG-TS output, MPEG-2. Audio is AAC, MPEG audio, AC-3, Opus or G.711.
 package frames
 
 import (

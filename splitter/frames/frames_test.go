@@ -1,7 +1,6 @@
 package frames
 
 import (
-	"encoding/binary"
 	"testing"
 
 	"weir/proxy/rtp"
@@ -85,75 +84,20 @@ func TestFragmentedMPEGAudio(t *testing.T) {
 	take(packet(0, append(frame[:len(frame):len(frame)], frame...)...), 2)
 }
 
-func FuzzPackets(f *testing.F) {
-	f.Add([]byte{0x18, 0, 2, 0x67, 0, 0, 3, 0x65, 1, 2}, true)
-	f.Add([]byte{0x7c, 0x85, 1, 2}, false)
-	f.Add([]byte{0x62, 1, 0x93, 1, 2}, true)
-	f.Add([]byte{0, 16, 0, 8, 1}, true)
-	f.Add([]byte{0, 0, 0, 0, 0xff, 0xfb, 0x90, 0x64}, true)
-	f.Add([]byte{0, 0, 0x0b, 0x77, 0, 0, 0x14, 0x40, 0x40}, true)
-	f.Fuzz(func(t *testing.T, payload []byte, contiguous bool) {
-		for _, codec := range []rtp.Codec{rtp.H264, rtp.H265} {
-			u := nalAssembler{codec: codec, fragmentStart: -1}
-			u.add(payload, contiguous)
-			u.add(payload, contiguous)
-			u.end()
-			for data := u.data; len(data) > 0; {
-				n := int(binary.BigEndian.Uint32(data))
-				if n == 0 || 4+n > len(data) {
-					t.Fatalf("a NAL unit of %d bytes in %x", n, u.data)
-				}
-				data = data[4+n:]
-			}
-		}
-		put := func([]byte) {}
-		for _, a := range []*aacDepacketizer{{sizeLength: 13, indexLength: 3}, {sizeLength: 6, indexLength: 2}, {}} {
-			a.split(payload, put)
-			a.split(payload, put)
-		}
-		OpusTicks(payload)
-		for _, s := range []*AudioDepacketizer{{Voice: MPEG, Rate: 90000}, {Voice: AC3, Rate: 48000}} {
-			pkt := append(append([]byte{0x80}, make([]byte, rtp.HeaderLen-1)...), payload...)
-			s.Depacketize(pkt, func([]byte, uint32, int) {})
-			s.Depacketize(pkt, func([]byte, uint32, int) {})
-		}
-		ParseVideoParams(rtp.H264,
-			[][]byte{append([]byte{0x67}, payload...), {0x68, 1}}) //nolint:errcheck // only panics matter
-		ParseVideoParams(rtp.H265,
-			[][]byte{{0x40, 1}, append([]byte{0x42, 1}, payload...), {0x44, 1}}) //nolint:errcheck // only panics matter
-	})
-}
-
-// A camera whose timestamps stand still sends one frame that never ends. Its buffer stops at maxFrameSize.
-func TestUnendingFrameIsBounded(t *testing.T) {
-	s, err := sdp.Parse([]byte("v=0\r\nm=video 0 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\n"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	v, pkt := NewVideoDepacketizer(&s.Media[0]), make([]byte, 60000)
-	pkt[0], pkt[rtp.HeaderLen] = 0x80, 0x65
-	for range 2 * maxFrameSize / len(pkt) {
-		v.Depacketize(pkt)
-	}
-	if n := len(v.current.data); n > maxFrameSize+len(pkt) {
-		t.Errorf("the frame has %d MiB", n>>20)
-	}
-}
-
 // Fragments of an audio frame that never completes are not kept beyond the size that the frame declares.
 func TestAudioReassemblyIsBounded(t *testing.T) {
 	aac := NewAudioDepacketizer(parseMedia(t, "audio", "MPEG4-GENERIC/48000/2", "sizelength=16;config=1190"))
 	mp3 := NewAudioDepacketizer(parseMedia(t, "audio", "MPA/90000", ""))
 	send := func(d *AudioDepacketizer, header string) {
-		pkt := append(append([]byte{0x80}, make([]byte, rtp.HeaderLen-1)...), header...)
+		pkt := newPacket(int(d.sequence.seq+1), 0, false, []byte(header))
 		d.Depacketize(append(pkt, make([]byte, 100)...), func([]byte, uint32, int) {})
 	}
 	send(mp3, "\x00\x00\x00\x00\xff\xfb\x90\x64")
 	for range 5000 {
-		send(aac, "\x00\x10\xff\xff")
+		send(aac, "\x00\x10\x1f\xff")
 		send(mp3, "\x00\x00\x00\x01")
-		if len(aac.aac.partial) > 0xffff || len(mp3.partial) > 417 {
-			t.Fatalf("%d bytes of AAC and %d of MP3 are buffered", len(aac.aac.partial), len(mp3.partial))
+		if len(aac.partial) > 0x1fff || len(mp3.partial) > 417 {
+			t.Fatalf("%d bytes of AAC and %d of MP3 are buffered", len(aac.partial), len(mp3.partial))
 		}
 	}
 }

@@ -13,40 +13,31 @@ func NewMPEG2Depacketizer(m *sdp.Media) *VideoDepacketizer {
 	if m.Type != "video" || rtp.CodecOf(m.Encoding) != rtp.MPEG {
 		return nil
 	}
-	return &VideoDepacketizer{
-		Rate: 90000, encoding: m.Encoding, codec: rtp.MPEG, current: newPendingFrame(rtp.MPEG),
-		previous: newPendingFrame(rtp.MPEG),
-	}
+	return &VideoDepacketizer{Rate: 90000, encoding: m.Encoding, current: assembler{codec: rtp.MPEG}}
 }
 
-// addMPEG2 appends an MPEG video payload (RFC 2250 §3.4). After packet loss it waits for the next slice. It reads the
-// picture type from the picture header, because ffmpeg's RTP header is wrong for pictures that fit in one packet.
-func (u *nalAssembler) addMPEG2(p []byte, contiguous bool) {
+// addMPEG2 appends an MPEG video payload (RFC 2250 §3.4). It reads the picture type from the picture header, because
+// ffmpeg's RTP header is wrong for pictures that fit in one packet.
+func (u *assembler) addMPEG2(p []byte) {
 	const (
-		more     = 4    // T bit, in byte 0: an MPEG-2 extension header follows
-		begins   = 0x10 // B bit, in byte 2: the payload starts with a slice or its headers
-		backward = 3    // picture type of a B-frame
+		more                   = 4             // T bit, in byte 0: an MPEG-2 extension header follows
+		backward               = 3             // picture type of a B-frame
+		picture, sequence, gop = 0, 0xb3, 0xb8 // start codes
 	)
 	header := 4
-	if len(p) > 0 && p[0]&more != 0 {
+	if p[0]&more != 0 {
 		header = 8
 	}
 	if len(p) <= header {
 		return
 	}
-	if p[2]&begins != 0 {
-		u.fragmentStart = 0
-	} else if !contiguous {
-		u.fragmentStart = -1
-	}
-	if u.fragmentStart < 0 {
-		return
-	}
 	p = p[header:]
-	if i := bytes.Index(p, []byte{0, 0, 1, 0}); !u.hasSlice && i >= 0 && i+5 < len(p) {
-		u.isLeading = p[i+5]>>3&7 == backward
+	if u.slices++; u.slices == 1 {
+		if i := bytes.Index(p, []byte{0, 0, 1, picture}); i >= 0 && i+5 < len(p) {
+			u.isLeading = p[i+5]>>3&7 == backward
+		}
+		u.hasStart = len(p) > 3 && bytes.HasPrefix(p, startCode) && (p[3] == picture || p[3] == sequence || p[3] == gop)
 	}
-	u.hasSlice = true
-	u.key = u.key || bytes.HasPrefix(p, []byte{0, 0, 1, 0xb3})
+	u.key = u.key || bytes.HasPrefix(p, []byte{0, 0, 1, sequence})
 	u.data = append(u.data, p...)
 }

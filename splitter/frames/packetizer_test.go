@@ -62,14 +62,14 @@ func TestNALFragmentation(t *testing.T) {
 	f := func(codec rtp.Codec, head string) {
 		t.Helper()
 		whole := append([]byte(head), bytes.Repeat([]byte("picture"), 100)...)
-		w, n, u := Packetizer{Type: 96, Most: 100}, 0, nalAssembler{codec: codec, fragmentStart: -1}
+		w, n, u := Packetizer{Type: 96, Most: 100}, 0, assembler{codec: codec}
 		w.WriteNAL(codec, whole, 5, true, func(pkt []byte) {
 			n++
 			if len(rtp.Payload(pkt)) > 100 || rtp.Marker(pkt) != (n == 8) || rtp.Timestamp(pkt) != 5 ||
 				int(rtp.Seq(pkt)) != n {
 				t.Errorf("packet %d of %d: % x", rtp.Seq(pkt), n, pkt[:16])
 			}
-			u.add(rtp.Payload(pkt), true)
+			u.add(pkt)
 		})
 		if n != 8 || len(u.data) < 4 || !bytes.Equal(u.data[4:], whole) || !u.key {
 			t.Errorf("%d packets, %d bytes, want 8 and %d", n, len(u.data)-4, len(whole))

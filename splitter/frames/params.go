@@ -1,7 +1,10 @@
 package frames
 
 import (
+	"bytes"
+	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"github.com/bluenviron/mediacommon/v2/pkg/codecs/h264"
 	"github.com/bluenviron/mediacommon/v2/pkg/codecs/h265"
@@ -16,7 +19,7 @@ var ErrNoParameterSets = codec.ErrNoParameterSets
 // VideoParams holds a video track's parameter sets and the values parsed from them. It is immutable.
 type VideoParams struct {
 	Codec rtp.Codec
-	Sets  [][]byte // VPS, SPS and PPS, in that order
+	Sets  [][]byte // VPS, SPS and PPS, in that order; for AV1 the sequence header; for VP9 an opaque record
 
 	Width, High int       // width and height in pixels
 	H264        *h264.SPS // nil unless the codec is H.264
@@ -25,12 +28,17 @@ type VideoParams struct {
 	reorderDepth int // most frames that precede a frame in decode order and follow it in output order
 }
 
-// ParseVideoParams parses parameter sets, which must be in the order VPS, SPS, PPS.
-func ParseVideoParams(codec rtp.Codec, sets [][]byte) (*VideoParams, error) {
-	l := &VideoParams{Codec: codec, Sets: sets}
-	switch codec {
+// ParseVideoParams parses parameter sets, which must be in the order VPS, SPS, PPS. It accepts an SPS that cannot be
+// parsed to its end, as decoders do, provided that the picture's size and format are known by then.
+func ParseVideoParams(c rtp.Codec, sets [][]byte) (*VideoParams, error) {
+	l := &VideoParams{Codec: c, Sets: sets}
+	switch c {
 	case rtp.H265:
 		return l, l.parseH265()
+	case rtp.AV1:
+		return l, l.parseAV1()
+	case rtp.VP9:
+		return l, l.parseVP9()
 	case rtp.MPEG: // has no parameter sets
 		l.reorderDepth = 1
 		return l, nil
@@ -40,16 +48,25 @@ func ParseVideoParams(codec rtp.Codec, sets [][]byte) (*VideoParams, error) {
 
 func (l *VideoParams) parseH264() error {
 	s, p := l.SetsOfType(7), l.SetsOfType(8)
-	if len(s) == 0 || len(p) == 0 || len(s[0]) < 4 {
+	if len(s) == 0 || len(p) == 0 {
 		return ErrNoParameterSets
 	}
-	l.H264 = &h264.SPS{}
-	if err := l.H264.Unmarshal(s[0]); err != nil {
+	sps := &h264.SPS{}
+	err := sps.Unmarshal(s[0]) // fills in the fields up to the error
+	if err != nil && sps.VUI == nil && sps.PicHeightInMapUnitsMinus1 == 0 {
 		return fmt.Errorf("%w: %w", codec.ErrBadSPS, err)
 	}
-	l.Width, l.High = l.H264.Width(), l.H264.Height()
-	if v := l.H264.VUI; v != nil && v.BitstreamRestriction != nil {
-		l.reorderDepth = min(int(v.BitstreamRestriction.MaxNumReorderFrames), MaxReorderDepth)
+	l.H264, l.Width, l.High = sps, sps.Width(), sps.Height()
+	if v := sps.VUI; err == nil && v != nil && v.BitstreamRestriction != nil {
+		l.reorderDepth = int(min(v.BitstreamRestriction.MaxNumReorderFrames, MaxReorderDepth))
+	}
+	return l.checkSize(codec.ErrBadSPS)
+}
+
+// checkSize returns reason if the picture size does not fit a sample entry.
+func (l *VideoParams) checkSize(reason error) error {
+	if min(l.Width, l.High) <= 0 || max(l.Width, l.High) > 0xffff {
+		return fmt.Errorf("%w: the size is %dx%d", reason, l.Width, l.High)
 	}
 	return nil
 }
@@ -62,15 +79,55 @@ func (l *VideoParams) parseH265() error {
 	if len(s) == 0 || len(l.SetsOfType(32)) == 0 || len(l.SetsOfType(34)) == 0 {
 		return ErrNoParameterSets
 	}
-	l.H265 = &h265.SPS{}
-	if err := l.H265.Unmarshal(s[0]); err != nil || len(h264.EmulationPreventionRemove(s[0])) < h265ProfileEnd {
+	plain := h264.EmulationPreventionRemove(s[0])
+	if len(plain) < h265ProfileEnd+2 {
+		return fmt.Errorf("%w: it has only %d bytes", codec.ErrBadSPS, len(plain))
+	}
+	sps := &h265.SPS{}
+	// Unmarshal fills in the fields up to an error, and expects emulation prevention bytes.
+	err := sps.Unmarshal(bytes.ReplaceAll(withoutSubLayerProfiles(plain), []byte{0, 0}, []byte{0, 0, 3}))
+	n := len(sps.MaxNumReorderPics)
+	if n == 0 {
 		return fmt.Errorf("%w: %w", codec.ErrBadSPS, err)
 	}
-	l.Width, l.High = l.H265.Width(), l.H265.Height()
-	if n := len(l.H265.MaxNumReorderPics); n > 0 {
-		l.reorderDepth = min(int(l.H265.MaxNumReorderPics[n-1]), MaxReorderDepth)
+	l.H265, l.Width, l.High = sps, sps.Width(), sps.Height()
+	l.reorderDepth = int(min(sps.MaxNumReorderPics[n-1], MaxReorderDepth))
+	return l.checkSize(codec.ErrBadSPS)
+}
+
+// withoutSubLayerProfiles removes the profiles and levels of temporal sub-layers (H.265 §7.3.3), which mediacommon
+// cannot skip, from an SPS without emulation prevention bytes.
+func withoutSubLayerProfiles(sps []byte) []byte {
+	subLayers := int(sps[2] >> 1 & 7)
+	if subLayers == 0 {
+		return sps
 	}
-	return nil
+	flags, end := codec.BitReader{Data: sps[h265ProfileEnd:]}, h265ProfileEnd+2
+	for range subLayers {
+		end += 11*flags.Read(1) + flags.Read(1)
+	}
+	return slices.Concat(sps[:h265ProfileEnd], []byte{0, 0}, sps[min(end, len(sps)):])
+}
+
+func (l *VideoParams) parseAV1() error {
+	if len(l.Sets) == 0 {
+		return ErrNoParameterSets
+	}
+	c, ok := codec.ParseAV1(l.Sets[0])
+	if !ok {
+		return codec.ErrBadHeader
+	}
+	l.Width, l.High = c.Width, c.Height
+	return l.checkSize(codec.ErrBadHeader)
+}
+
+func (l *VideoParams) parseVP9() error {
+	if len(l.Sets) == 0 || len(l.Sets[0]) != codec.VP9RecordLen+4 {
+		return ErrNoParameterSets
+	}
+	size := l.Sets[0][codec.VP9RecordLen:]
+	l.Width, l.High = int(binary.BigEndian.Uint16(size)), int(binary.BigEndian.Uint16(size[2:]))
+	return l.checkSize(codec.ErrBadHeader)
 }
 
 // SetsOfType returns the parameter sets with the given NAL unit type.

@@ -11,7 +11,7 @@ import (
 
 // An AccessUnit is one video frame. Its times are in ticks of its track, counted from TimelineStart.
 type AccessUnit struct {
-	Data []byte       // NAL units, each after its four-byte length
+	Data []byte       // an MP4 sample: for H.264 and H.265, NAL units after their four-byte lengths
 	Look *VideoParams // the pointer changes when the parameter sets do
 	Key  bool         // a decoder can start here
 	Away bool         // a timeline gap precedes it, as after a source outage
@@ -20,105 +20,169 @@ type AccessUnit struct {
 	Lasts          int64 // duration; before a gap, that of the previous frame
 }
 
-// A pendingFrame is a video frame that is being assembled, or that waits for the next frame to give it a duration.
-type pendingFrame struct {
-	nalAssembler
+// A stampedFrame is a decodable video frame that waits for the next one to give it a duration.
+type stampedFrame struct {
 	frameTimes
-	params    *VideoParams
-	decodable bool // as far as is known
+	params *VideoParams // nil if there is no frame
+	key    bool
 }
 
-func newPendingFrame(codec rtp.Codec) *pendingFrame {
-	return &pendingFrame{nalAssembler: nalAssembler{codec: codec, fragmentStart: -1}}
-}
-
-// clear empties f for the next frame.
-func (f *pendingFrame) clear() {
-	f.reset()
-	f.decodable = false
-}
-
-// A VideoDepacketizer assembles the RTP packets of one video track into access units.
+// A VideoDepacketizer assembles the RTP packets of one video track into access units. It returns only frames that are
+// complete and decodable: after packet loss it drops all up to the next keyframe, because browsers and hardware
+// decoders stop at an error that ffmpeg would conceal.
 type VideoDepacketizer struct {
 	Rate int  // ticks per second
 	On   bool // a keyframe has arrived, so frames are being returned
 	Line      // of the frames' PTS
 
-	codec           rtp.Codec
-	params          *VideoParams // nil until a keyframe arrives with valid parameter sets
-	sets            [][]byte     // the latest parameter sets, from the SDP or in band
-	timing          videoTiming
-	unit            rtp.AccessUnitTracker
-	lastSeq         uint16
-	current         *pendingFrame
-	previous        *pendingFrame
-	hasPTS          bool // current has its timestamps
-	output          AccessUnit
+	encoding string
+	params   *VideoParams // nil until a keyframe arrives with valid parameter sets
+	timing   videoTiming
+	err      atomic.Pointer[error] // nil before the first frame or error
+
+	unit     rtp.AccessUnitTracker
+	sequence sequenceTracker
+	marker   markerTracker
+	rhythm   frameRhythm
+
+	current   assembler
+	currentTS uint32
+	isJudged  bool         // admit has seen current
+	admitted  stampedFrame // current, if admit has accepted it
+	held      stampedFrame // the frame before it
+	heldData  []byte
+	output    AccessUnit
+
+	needsKeyframe   bool // a frame has been lost since the last one
+	hasHole         bool // a frame was dropped after the one before it had been returned
 	inLeadingFrames bool // only the keyframe and its leading frames have followed the last gap
 
 	lastKeyTS      uint32 // timestamp of the last keyframe, or of the first frame
 	hasLastKeyTS   bool
 	lacksKeyframes bool // no keyframe for keyframeTimeout
-
-	encoding string
-	err      atomic.Pointer[error]
 }
 
 // maxVideoRate is the highest RTP clock rate that is believed. Higher ones overflow tick conversions.
 const maxVideoRate = 100_000_000
 
-// NewVideoDepacketizer returns a depacketizer for an H.264 or H.265 track, and nil for any other.
+// NewVideoDepacketizer returns a depacketizer for an H.264, H.265, AV1 or VP9 track, and nil for any other.
 func NewVideoDepacketizer(m *sdp.Media) *VideoDepacketizer {
-	codec := rtp.CodecOf(m.Encoding)
-	if m.Type != "video" || codec != rtp.H264 && codec != rtp.H265 {
+	c := rtp.CodecOf(m.Encoding)
+	if m.Type != "video" || c != rtp.H264 && c != rtp.H265 && c != rtp.AV1 && c != rtp.VP9 {
 		return nil
 	}
-	rate := m.ClockRate
-	if rate <= 0 || rate > maxVideoRate {
-		rate = 90000
+	v := &VideoDepacketizer{Rate: m.ClockRate, encoding: m.Encoding, current: assembler{codec: c}}
+	if v.Rate <= 0 || v.Rate > maxVideoRate {
+		v.Rate = 90000
 	}
-	return &VideoDepacketizer{
-		Rate: rate, encoding: m.Encoding, codec: codec, sets: rtp.ParseParameterSets(m.Fmtp), current: newPendingFrame(codec),
-		previous: newPendingFrame(codec),
+	if c == rtp.H264 || c == rtp.H265 {
+		v.current.sets = rtp.ParseParameterSets(m.Fmtp)
 	}
+	return v
 }
 
-// Depacketize consumes an RTP packet. If the packet has the first slice of a frame, Depacketize returns the previous
-// frame, whose duration is only now known. The result is valid until the next call.
+// Depacketize consumes an RTP packet. If the packet completes a frame, Depacketize returns the previous frame, whose
+// duration is only now known. Without reliable marker bits it does so after the first slice. The result is valid until
+// the next call.
 func (v *VideoDepacketizer) Depacketize(pkt []byte) (done *AccessUnit) {
-	payload := rtp.Payload(pkt)
-	v.sets = v.codec.UpdateParameterSets(v.sets, payload)
-	if v.unit.Observe(v.codec, pkt); v.unit.Begins {
-		v.current.end()
-		v.previous, v.current, v.hasPTS = v.current, v.previous, false
-		v.current.clear()
+	f := &v.current
+	afterLoss, isStale := v.sequence.observe(pkt)
+	if isStale {
+		return nil
 	}
-	v.current.add(payload, rtp.Seq(pkt) == v.lastSeq+1)
-	v.lastSeq = rtp.Seq(pkt)
-	if !v.hasPTS && v.current.hasSlice {
-		v.hasPTS = true
-		return v.startFrame(rtp.Timestamp(pkt))
+	if v.unit.Observe(f.codec, pkt); v.unit.Begins {
+		done = v.endFrame(afterLoss)
 	}
-	return nil
+	if afterLoss {
+		f.lose()
+	}
+	if f.slices == 0 {
+		v.currentTS = rtp.Timestamp(pkt)
+	}
+	f.add(pkt)
+	v.marker.observe(pkt, f.slices)
+	if done == nil && !v.isJudged && f.slices > 0 && (v.marker.markedAt > 0 || !v.marker.isReliable) {
+		return v.admit()
+	}
+	return done
 }
 
-// startFrame assigns PTS and DTS to the current frame, and returns the previous one if it is decodable.
-func (v *VideoDepacketizer) startFrame(ts uint32) (done *AccessUnit) {
-	v.promoteRecoveryPoint(ts)
-	if v.current.key && (v.params == nil || !slices.EqualFunc(v.params.Sets, v.sets, slices.Equal[[]byte])) {
+// endFrame holds the current frame if it is intact, and starts the next. It returns a frame if the current one had not
+// been admitted yet.
+func (v *VideoDepacketizer) endFrame(beforeLoss bool) (done *AccessUnit) {
+	f := &v.current
+	if f.inFragment && !beforeLoss && v.marker.lastMarker && (f.codec == rtp.H264 || f.codec == rtp.H265) {
+		f.endNAL() // the source does not set the end bit of fragments
+		v.marker.markedAt = f.slices
+	}
+	if v.marker.endFrame(&f.partialFrame, beforeLoss) || f.inFragment {
+		f.lose()
+	}
+	if f.slices > 0 && !v.isJudged {
+		done = v.admit()
+	}
+	if f.damaged {
+		v.needsKeyframe, v.hasHole = true, v.hasHole || v.admitted.params != nil
+		if v.err.Load() == nil {
+			v.setErr(codec.ErrPacketLoss)
+		}
+	} else if v.admitted.params != nil {
+		if f.codec == rtp.VP9 && f.slices > 1 {
+			f.appendSuperframeIndex()
+		}
+		v.held, v.heldData, f.data = v.admitted, f.data, v.heldData
+	}
+	if done != nil {
+		f.data = nil // it may be the buffer of done
+	}
+	afterLoss := f.afterLoss && f.slices == 0
+	f.reset()
+	f.afterLoss, v.isJudged, v.admitted = afterLoss, false, stampedFrame{}
+	return done
+}
+
+// admit assigns PTS and DTS to the current frame if it is decodable so far, and then returns the held frame.
+func (v *VideoDepacketizer) admit() (done *AccessUnit) {
+	f := &v.current
+	v.isJudged = true
+	if !v.isDecodable() {
+		return nil
+	}
+	times := v.stamp(v.currentTS, f.key)
+	times.afterGap = times.afterGap || v.hasHole
+	if v.held.params != nil {
+		v.output = AccessUnit{Data: v.heldData, Look: v.held.params, Key: v.held.key}
+		v.setTimes(&v.output, v.held.frameTimes)
+		v.held, done = stampedFrame{}, &v.output
+		if v.err.Load() != &noError {
+			v.err.Store(&noError)
+		}
+	}
+	v.inLeadingFrames = times.resumes || v.needsKeyframe || v.inLeadingFrames && (f.key || f.isLeading)
+	v.On, v.needsKeyframe, v.hasHole = true, false, false
+	if !v.inLeadingFrames || !f.isLeading {
+		v.admitted = stampedFrame{times, v.params, f.key}
+	}
+	return done
+}
+
+// isDecodable reports whether the current frame, its parameter sets and the frames that it refers to have arrived.
+func (v *VideoDepacketizer) isDecodable() bool {
+	f := &v.current
+	v.promoteRecoveryPoint(v.currentTS)
+	hasNewSets := f.key && (v.params == nil || !slices.EqualFunc(v.params.Sets, f.sets, slices.Equal[[]byte]))
+	if isNext := v.rhythm.observe(v.currentTS); f.afterLoss {
+		v.needsKeyframe = v.needsKeyframe || !isNext
+		// If some parameter sets have changed, the lost ones may have too.
+		f.damaged = f.damaged || !f.hasStart || hasNewSets && v.params != nil && f.inBandSets < len(f.sets)
+	}
+	if f.damaged {
+		return false
+	}
+	if hasNewSets {
 		v.updateParams()
 	}
-	if v.current.decodable = v.params != nil && (v.On || v.current.key); !v.current.decodable {
-		return nil
-	}
-	v.current.params, v.current.frameTimes = v.params, v.stamp(ts, v.current.key)
-	if v.previous.decodable {
-		done = v.finish()
-	}
-	v.On = true
-	v.inLeadingFrames = v.current.resumes || v.inLeadingFrames && (v.current.key || v.current.isLeading)
-	v.current.decodable = !v.inLeadingFrames || !v.current.isLeading
-	return done
+	return v.params != nil && (f.key || v.On && (!v.needsKeyframe || v.lacksKeyframes && f.isIntra))
 }
 
 // keyframeTimeout is how many seconds must pass without a keyframe before recovery points are used instead. Most
@@ -139,22 +203,14 @@ func (v *VideoDepacketizer) promoteRecoveryPoint(ts uint32) {
 
 // updateParams parses the current parameter sets. If they are invalid, the previous ones stay in use.
 func (v *VideoDepacketizer) updateParams() {
-	if l, err := ParseVideoParams(v.codec, v.sets); err == nil {
+	if l, err := ParseVideoParams(v.current.codec, v.current.sets); err == nil {
 		v.params = l
 	} else if v.params == nil {
 		v.setErr(err)
 	}
 }
 
-// finish returns the previous frame.
-func (v *VideoDepacketizer) finish() *AccessUnit {
-	f := v.previous
-	v.err.Store(&noError)
-	v.output = AccessUnit{Data: f.data, Look: f.params, Key: f.key}
-	v.setTimes(&v.output, f.frameTimes)
-	return &v.output
-}
-
+// noError is the target of VideoDepacketizer.err once a frame has been returned.
 var noError error
 
 func (v *VideoDepacketizer) setErr(reason error) { v.err.Store(&reason) }

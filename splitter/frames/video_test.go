@@ -2,42 +2,379 @@ package frames
 
 import (
 	"bytes"
+	"encoding/base64"
 	"encoding/binary"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
 	"testing"
 
+	"github.com/bluenviron/gortsplib/v4/pkg/format/rtpav1"
+	"github.com/bluenviron/gortsplib/v4/pkg/format/rtpvp9"
+	pion "github.com/pion/rtp"
+
+	"weir/proxy/proxytest"
 	"weir/proxy/rtp"
-	"weir/proxy/sdp"
+	"weir/splitter/internal/format/codec"
 )
 
-// If the last packets of a frame are lost, as when the source dies, the frame keeps only its complete NAL units.
-func TestIncompleteNALIsDropped(t *testing.T) {
-	f := func(encoding string, header ...byte) {
-		t.Helper()
-		m := &sdp.Media{Type: "video"}
-		m.Encoding = encoding
-		v := NewVideoDepacketizer(m)
-		v.params, v.On = &VideoParams{Codec: v.codec}, true
-		whole := append(bytes.Clone(header), 0x80, 1, 2, 3)
-		broken := append(bytes.Clone(header), bytes.Repeat([]byte{0x41}, 300)...)
-		w := &Packetizer{Type: 96, Most: 100}
-		var got [][]byte
-		take := func(pkt []byte) {
-			if p := v.Depacketize(pkt); p != nil {
-				got = append(got, bytes.Clone(p.Data))
-			}
-		}
-		w.WriteNAL(v.codec, whole, 0, false, take)
-		w.WriteNAL(v.codec, broken, 0, true, func(pkt []byte) {
-			if !rtp.Marker(pkt) {
-				take(pkt)
-			}
-		})
-		w.WriteNAL(v.codec, whole, 3600, true, take)
-		want := append(binary.BigEndian.AppendUint32(nil, uint32(len(whole))), whole...)
-		if len(got) != 1 || !bytes.Equal(got[0], want) {
-			t.Errorf("%s: frames %.20x, want %x alone", encoding, got, want)
+func newPacket(seq int, ts uint32, marker bool, payload []byte) []byte {
+	pkt := binary.BigEndian.AppendUint32([]byte{0x80, 96, byte(seq >> 8), byte(seq)}, ts)
+	if marker {
+		pkt[1] |= 0x80
+	}
+	return append(append(pkt, 0, 0, 0, 1), payload...)
+}
+
+func fromBase64(list string) (sets [][]byte) {
+	for s := range strings.SplitSeq(list, ",") {
+		b, _ := base64.StdEncoding.DecodeString(s)
+		sets = append(sets, b)
+	}
+	return sets
+}
+
+// A testCodec has the parameter sets of a codec, and the first bytes of its slices.
+type testCodec struct {
+	name               string
+	sets               [][]byte
+	key, delta         string
+	moreKey, moreDelta string // slices other than a frame's first
+}
+
+var (
+	testH264 = testCodec{"H264", fromBase64("Z0LAKNkAeAIn5YQAAAMABAAAAwDwPGDJIA==,aMuDyyA="),
+		"\x65\x88", "\x41\x9a", "\x65\x41", "\x41\x41"}
+	testH265 = testCodec{"H265", fromBase64("QAEMAf//AWAAAAMAkAAAAwAAAwAelZgJ," +
+		"QgEBAWAAAAMAkAAAAwAAAwAeoCCBBZZWaSTK8BaAgAAAAwCAAAADAoQ=,RAHBcrQiQA=="),
+		"\x26\x01\xaf", "\x02\x01\xd0", "\x26\x01\x2f", "\x02\x01\x50"}
+	testAV1 = testCodec{"AV1", [][]byte{{8, 0, 0, 0, 66, 167, 191, 228, 96, 13, 0, 64}},
+		"\x30\x10", "\x30\x30", "\x20\x01", "\x20\x01"}
+	testVP9 = testCodec{"VP9", nil, "\x82\x49\x83\x42\x00\x77\xf0\x32\x34", "\x86\x00", "\x86\x01", "\x86\x01"}
+)
+
+const (
+	testGOP    = 4
+	testFrames = 4*testGOP + 1
+)
+
+// units returns the NAL units, OBUs or VP9 frames of frame n. Even frames need several packets per slice.
+func (c *testCodec) units(n, slicesPerFrame int) (units [][]byte) {
+	first, more := c.delta, c.moreDelta
+	if n%testGOP == 0 {
+		first, more, units = c.key, c.moreKey, slices.Clone(c.sets)
+	}
+	for i := range slicesPerFrame {
+		text := fmt.Sprintf("frame %02d, slice %d;", n, i)
+		units, first = append(units, []byte(first+strings.Repeat(text, 13-n%2*12))), more
+	}
+	return units
+}
+
+// payloads packetizes the units of one frame.
+func (c *testCodec) payloads(t testing.TB, units [][]byte) (all [][]byte) {
+	add := func(packets []*pion.Packet, err error) {
+		proxytest.Must(t, err)
+		for _, p := range packets {
+			all = append(all, p.Payload)
 		}
 	}
-	f("H264", 0x41)
-	f("H265", 1<<1, 1)
+	if c.name == "AV1" {
+		e := rtpav1.Encoder{PayloadMaxSize: 100}
+		proxytest.Must(t, e.Init())
+		add(e.Encode(units))
+		return all
+	}
+	for _, unit := range units {
+		if c.name == "VP9" {
+			e := rtpvp9.Encoder{PayloadMaxSize: 100}
+			proxytest.Must(t, e.Init())
+			add(e.Encode(unit))
+			continue
+		}
+		(&Packetizer{Most: 100}).WriteNAL(rtp.CodecOf(c.name), unit, 0, false, func(pkt []byte) {
+			all = append(all, bytes.Clone(rtp.Payload(pkt)))
+		})
+	}
+	return all
+}
+
+// stream returns the packets of testFrames frames, 3600 ticks apart.
+func stream(payloads func(frame int) [][]byte, hasMarkers bool) (packets [][]byte) {
+	for n := range testFrames {
+		all := payloads(n)
+		for i, p := range all {
+			packets = append(packets, newPacket(len(packets)-20, uint32(3600*n), hasMarkers && i == len(all)-1, p))
+		}
+	}
+	return packets
+}
+
+func (c *testCodec) stream(t testing.TB, slicesPerFrame int, hasMarkers bool) [][]byte {
+	return stream(func(n int) [][]byte { return c.payloads(t, c.units(n, slicesPerFrame)) }, hasMarkers)
+}
+
+func (c *testCodec) depacketize(t *testing.T, packets [][]byte) (all []AccessUnit, err error) {
+	v := NewVideoDepacketizer(parseMedia(t, "video", c.name+"/90000", "x=y"))
+	for _, pkt := range packets {
+		if u := v.Depacketize(pkt); u != nil {
+			all = append(all, *u)
+			all[len(all)-1].Data = bytes.Clone(u.Data)
+		}
+	}
+	return all, v.Err()
+}
+
+// frameNumber returns the number that a test frame carries in its slices.
+func frameNumber(u AccessUnit) int {
+	_, rest, _ := bytes.Cut(u.Data, []byte("frame "))
+	return atoi(string(rest[:min(2, len(rest))]))
+}
+
+// Whichever packets are lost, the frames that come out are whole, follow the frames that they refer to, and resume at
+// the next keyframe.
+func TestPacketLoss(t *testing.T) {
+	for _, c := range []testCodec{testH264, testH265, testAV1, testVP9} {
+		for variant := range 4 {
+			slicesPerFrame, hasMarkers := 1+variant%2*2, variant < 2
+			packets := c.stream(t, slicesPerFrame, hasMarkers)
+			whole, err := c.depacketize(t, packets)
+			if len(whole) != testFrames-1 || err != nil {
+				t.Fatalf("%s, variant %d: %d frames without loss: %v", c.name, variant, len(whole), err)
+			}
+			for i := 0; int(rtp.Timestamp(packets[i])) < 2*testGOP*3600; i++ {
+				for _, n := range []int{1, 2, 5} {
+					got, _ := c.depacketize(t, slices.Delete(slices.Clone(packets), i, i+n))
+					if err := checkRecovery(got, whole, int(rtp.Timestamp(packets[i+n-1]))/3600); err != nil {
+						t.Fatalf("%s, variant %d, %d packets lost from %d on: %v", c.name, variant, n, i, err)
+					}
+				}
+			}
+		}
+	}
+}
+
+func checkRecovery(got, whole []AccessUnit, lastDamaged int) error {
+	resumeAt, resumed := (lastDamaged/testGOP+1)*testGOP, 0
+	for i, u := range got {
+		n := frameNumber(u)
+		want := whole[n]
+		_, gotSlices, _ := bytes.Cut(u.Data, []byte("frame ")) // in-band parameter sets may differ
+		_, wantSlices, _ := bytes.Cut(want.Data, []byte("frame "))
+		switch {
+		case !bytes.Equal(gotSlices, wantSlices) || u.Key != want.Key:
+			return fmt.Errorf("frame %d is damaged: %q", n, u.Data)
+		case !u.Key && (i == 0 || frameNumber(got[i-1]) != n-1):
+			return fmt.Errorf("frame %d lacks its reference", n)
+		case i > 0 && !u.Away && u.Decoded != got[i-1].Decoded+got[i-1].Lasts:
+			return fmt.Errorf("an unmarked gap precedes frame %d", n)
+		case n >= resumeAt:
+			resumed++
+		}
+	}
+	if resumed != len(whole)-resumeAt {
+		return fmt.Errorf("only %d frames from keyframe %d on", resumed, resumeAt)
+	}
+	return nil
+}
+
+// Irregular packets that lose no video cost no frame.
+func TestHarmlessIrregularities(t *testing.T) {
+	c := testH264
+	want, _ := c.depacketize(t, c.stream(t, 2, true))
+	f := func(name string, change func(i int, pkt []byte) [][]byte) {
+		t.Helper()
+		var packets [][]byte
+		for i, pkt := range c.stream(t, 2, true) {
+			packets = append(packets, change(i, pkt)...)
+		}
+		got, _ := c.depacketize(t, packets)
+		if !slices.EqualFunc(got, want, isSameFrame) {
+			t.Errorf("%s: %d frames, or other ones", name, len(got))
+		}
+	}
+	f("duplicates", func(_ int, pkt []byte) [][]byte { return [][]byte{pkt, pkt} })
+	f("markers on all packets", func(_ int, pkt []byte) [][]byte { pkt[1] |= 0x80; return [][]byte{pkt} })
+	f("one marker missing", func(_ int, pkt []byte) [][]byte {
+		if rtp.Timestamp(pkt) == 6*3600 {
+			pkt[1] &= 0x7f
+		}
+		return [][]byte{pkt}
+	})
+	f("sequence numbers skipped between frames", func(i int, pkt []byte) [][]byte {
+		binary.BigEndian.PutUint16(pkt[2:], uint16(i+max(0, int(rtp.Timestamp(pkt)/3600)-1)))
+		return [][]byte{pkt}
+	})
+}
+
+func isSameFrame(a, b AccessUnit) bool {
+	return bytes.Equal(a.Data, b.Data) && a.Key == b.Key && a.Shown == b.Shown
+}
+
+// A source that disconnects leaves a frame unfinished, but no gap in the sequence numbers.
+func TestFrameCutOffWithoutGap(t *testing.T) {
+	c := testH265
+	whole, _ := c.depacketize(t, c.stream(t, 2, true))
+	for keep := 1; keep < len(c.payloads(t, c.units(testGOP, 2))); keep++ {
+		got, _ := c.depacketize(t, slices.Collect(func(yield func([]byte) bool) {
+			seq, kept := 0, 0
+			for _, pkt := range c.stream(t, 2, true) {
+				if n := rtp.Timestamp(pkt) / 3600; n/testGOP == 1 {
+					if kept++; kept > keep {
+						continue
+					}
+				}
+				seq++
+				yield(newPacket(seq, rtp.Timestamp(pkt), rtp.Marker(pkt), rtp.Payload(pkt)))
+			}
+		}))
+		if err := checkRecovery(got, whole, testGOP); err != nil {
+			t.Errorf("cut after %d packets: %v", keep, err)
+		}
+	}
+}
+
+// NAL units with start codes before or between them give the same frames as separate ones, and the GOP cache finds
+// their keyframes and parameter sets.
+func TestStartCodesInPayloads(t *testing.T) {
+	for _, c := range []testCodec{testH264, testH265} {
+		kind := rtp.CodecOf(c.name)
+		want, _ := c.depacketize(t, c.stream(t, 2, true))
+		forms := map[string]func(b []byte) [][]byte{
+			"single":     func(b []byte) [][]byte { return [][]byte{b} },
+			"fragmented": func(b []byte) [][]byte { return c.payloads(t, [][]byte{b}) },
+			"aggregated": func(b []byte) [][]byte {
+				header := map[rtp.Codec][]byte{rtp.H264: {24}, rtp.H265: {48 << 1, 1}}[kind]
+				return [][]byte{append(binary.BigEndian.AppendUint16(header, uint16(len(b))), b...)}
+			},
+		}
+		for name, packetize := range forms {
+			for _, codes := range [][2]string{
+				{"", "\x00\x00\x01"}, {"", "\x00\x00\x00\x01"}, {"\x00\x00\x01", "\x00\x00\x01"},
+				{"\x00\x00\x00\x01", "\x00\x00\x00\x01"},
+			} {
+				payloads := func(n int) [][]byte {
+					return packetize(append([]byte(codes[0]), bytes.Join(c.units(n, 2), []byte(codes[1]))...))
+				}
+				got, _ := c.depacketize(t, stream(payloads, true))
+				key := payloads(0)[0]
+				if !slices.EqualFunc(got, want, isSameFrame) {
+					t.Errorf("%s, %s, %q: %d frames, or other ones", c.name, name, codes, len(got))
+				}
+				if !kind.IsKey(key) || kind.IsFramePrefix(key) || !kind.HasParameterSets(key) ||
+					slices.ContainsFunc(payloads(2), kind.IsKey) ||
+					!slices.EqualFunc(kind.UpdateParameterSets(nil, key), c.sets, bytes.Equal) {
+					t.Errorf("%s, %s, %q: keyframe detection fails", c.name, name, codes)
+				}
+			}
+		}
+		sprop := base64.RawStdEncoding.EncodeToString(append([]byte{0, 0, 0, 1}, bytes.Join(c.sets, startCode)...))
+		if got := rtp.ParseParameterSets("sprop-parameter-sets=" + sprop); !slices.EqualFunc(got, c.sets, bytes.Equal) {
+			t.Errorf("%s: the SDP has the parameter sets %x", c.name, got)
+		}
+	}
+}
+
+func TestLenientSPS(t *testing.T) {
+	f := func(name string, c testCodec, sps []byte, width int) {
+		t.Helper()
+		sets := slices.Clone(c.sets)
+		sets[len(sets)-2] = sps
+		if l, err := ParseVideoParams(rtp.CodecOf(c.name), sets); l.Width != width ||
+			errors.Is(err, codec.ErrBadSPS) != (width == 0) {
+			t.Errorf("%s, %s: width %d, %v", c.name, name, l.Width, err)
+		}
+	}
+	avc, hevc := testH264.sets[0], testH265.sets[1]
+	for n := 12; n <= len(avc); n++ {
+		f("cut within the VUI", testH264, avc[:n], 1920)
+	}
+	for n := 24; n <= len(hevc); n++ {
+		f("cut after the size", testH265, hevc[:n], 64)
+	}
+	f("cut before the size", testH264, avc[:6], 0)
+	f("cut before the size", testH265, hevc[:20], 0)
+	f("a sub-layer with a profile and a level", testH265,
+		slices.Concat([]byte{0x42, 1, 3}, hevc[3:18], []byte{0xc0, 0}, bytes.Repeat([]byte{1}, 12), hevc[18:]), 64)
+}
+
+// Until there is a frame, Err gives the reason and the codec.
+func TestVideoErr(t *testing.T) {
+	f := func(c testCodec, change func(packets [][]byte) [][]byte, want string) {
+		t.Helper()
+		_, err := c.depacketize(t, change(c.stream(t, 1, true)))
+		if err == nil || !strings.HasPrefix(err.Error(), want) {
+			t.Errorf("got %v, want %s", err, want)
+		}
+	}
+	all := func(p [][]byte) [][]byte { return p }
+	noSets, badSPS := testH265, testH264
+	noSets.sets, badSPS.sets = nil, [][]byte{testH264.sets[0][:6], testH264.sets[1]}
+	f(testVP9, func([][]byte) [][]byte { return nil }, "VP9 video: waiting for a keyframe")
+	f(noSets, all, "H.265 video: no parameter sets yet")
+	f(badSPS, all, "H.264 video: cannot parse the SPS")
+	f(testH264, func(p [][]byte) [][]byte { return slices.Delete(p, 3, 4)[:8] },
+		"H.264 video: waiting for a keyframe without packet loss")
+}
+
+// A camera whose timestamps stand still sends one frame that never ends. Its buffer stops at maxFrameSize.
+func TestUnendingFrameIsBounded(t *testing.T) {
+	for name, start := range map[string]string{"H264": "\x65\x88", "AV1": "\x10\x30\x10"} {
+		v := NewVideoDepacketizer(parseMedia(t, "video", name+"/90000", "x=y"))
+		pkt := newPacket(0, 0, false, []byte(start+strings.Repeat("x", 60000)))
+		for i := range 2 * maxFrameSize / len(pkt) {
+			binary.BigEndian.PutUint16(pkt[2:], uint16(i))
+			v.Depacketize(pkt)
+		}
+		if n := len(v.current.data); n < maxFrameSize/2 || n > maxFrameSize+len(pkt) {
+			t.Errorf("%s: the frame has %d MiB", name, n>>20)
+		}
+	}
+}
+
+// FuzzVideo puts a payload into a valid stream, and parses it as an SPS and as a sequence header.
+func FuzzVideo(f *testing.F) {
+	codecs := []testCodec{testH264, testH265, testAV1, testVP9}
+	var streams [][][]byte
+	for i, c := range codecs {
+		streams = append(streams, c.stream(f, 2, true))
+		for at, pkt := range streams[i][:8] {
+			f.Add(byte(i), byte(at+1), rtp.Payload(pkt))
+		}
+	}
+	f.Add(byte(0), byte(9), []byte{0x18, 0, 2, 0x67, 0, 0, 5, 0, 0, 1, 0x65, 2})
+	f.Fuzz(func(t *testing.T, which, at byte, payload []byte) {
+		c, packets := codecs[which%4], slices.Clone(streams[which%4])
+		i := int(at) % len(packets)
+		packets[i] = append(packets[i][:rtp.HeaderLen:rtp.HeaderLen], payload...)
+		got, _ := c.depacketize(t, packets)
+		for _, u := range got {
+			var again []byte
+			for nal := range codec.NALUnits(u.Data) {
+				again = codec.AppendNAL(again, nal)
+			}
+			if len(u.Data) == 0 || which%4 < 2 && !bytes.Equal(again, u.Data) {
+				t.Fatalf("invalid sample %x", u.Data)
+			}
+		}
+		for kind, sets := range map[rtp.Codec][][]byte{
+			rtp.H264: {append([]byte{0x67}, payload...), {0x68, 1}}, rtp.AV1: {payload}, rtp.VP9: {payload},
+			rtp.H265: {{0x40, 1}, append([]byte{0x42, 1}, payload...), {0x44, 1}},
+		} {
+			ParseVideoParams(kind, sets) //nolint:errcheck // only panics matter
+		}
+	})
+}
+
+func BenchmarkDepacketizeH264(b *testing.B) {
+	v := &VideoDepacketizer{Rate: 90000, current: assembler{codec: rtp.H264, sets: testH264.sets}}
+	w, nal := Packetizer{Most: 1400}, make([]byte, 28000)
+	rand.NewChaCha8([32]byte{}).Read(nal) //nolint:errcheck // never fails
+	copy(nal, testH264.key)
+	b.SetBytes(int64(len(nal)))
+	for ts := uint32(0); b.Loop(); ts += 3600 {
+		w.WriteNAL(rtp.H264, nal, ts, true, func(pkt []byte) { v.Depacketize(pkt) })
+	}
 }

@@ -39,6 +39,8 @@ func (p *Packager) writeAudio(pkt []byte) {
 	a.Depacketize(pkt, func(frame []byte, ts uint32, ticks int) {
 		if a.Voice == frames.MPEG {
 			p.updateMPEGInit(frame)
+		} else if !p.followAACConfig() {
+			return
 		}
 		a.place(p.audioPTS(ts), frame, ticks)
 	})

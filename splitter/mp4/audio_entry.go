@@ -2,6 +2,7 @@ package mp4
 
 import (
 	"bytes"
+	"cmp"
 	"strconv"
 
 	"github.com/bluenviron/mediacommon/v2/pkg/codecs/g711"
@@ -23,6 +24,8 @@ type audioFormat struct {
 	*frames.AudioDepacketizer
 	pack    func(frame []byte) []byte        // converts a frame to a newly allocated sample
 	silence func() (frame []byte, ticks int) // nil if gaps cannot be filled
+
+	aacConfig []byte // the AudioSpecificConfig in trackConfig
 }
 
 // newAudioFormat returns nil for codecs that browsers do not play in MP4 next to video.
@@ -61,14 +64,24 @@ func audioSampleEntry(kind string, channels, rate int, config []byte) []byte {
 
 func (v *audioFormat) aac() *audioFormat {
 	ticks := 1024 * v.Rate / v.AAC.SampleRate
+	v.silence, v.aacConfig = nil, v.Config
 	switch v.AAC.ChannelCount {
 	case 1:
 		v.silence = func() ([]byte, int) { return SilentMono, ticks }
 	case 2:
 		v.silence = func() ([]byte, int) { return SilentStereo, ticks }
 	}
-	return v.setConfig("mp4a.40."+strconv.Itoa(int(v.AAC.Type)), "mp4a", v.AAC.ChannelCount, esds(0x40, v.Config))
+	name, config := "mp4a.40."+strconv.Itoa(int(cmp.Or(v.AAC.ExtensionType, v.AAC.Type))), esds(0x40, v.Config)
+	v.setConfig(name, "mp4a", v.AAC.ChannelCount, config)
+	if v.Rate != v.AAC.SampleRate && v.Rate != 2*v.AAC.SampleRate { // the RTP clock is not the sample rate
+		v.sampleRate = cmp.Or(v.AAC.ExtensionSampleRate, v.AAC.SampleRate)
+		v.entry = audioSampleEntry("mp4a", v.channels, v.sampleRate, config)
+	}
+	return v
 }
+
+// isOutdated reports whether the stream has signaled another AAC configuration than the sample entry has.
+func (v *audioFormat) isOutdated() bool { return !bytes.Equal(v.Config, v.aacConfig) }
 
 // esds returns an esds box (ISO/IEC 14496-14 §5.6) for an object type. config is the AudioSpecificConfig for AAC, and
 // otherwise nil.
@@ -86,7 +99,7 @@ func esds(object byte, config []byte) []byte {
 func (v *audioFormat) opus() *audioFormat {
 	v.silence = func() ([]byte, int) { return SilentOpus, 960 }
 	info := append([]byte{0, 2}, uint16s(312)...) // pre-skip in samples
-	return v.setConfig("opus", "Opus", 2, box("dOps", info, uint32s(48000), uint16s(0), []byte{0}))
+	return v.setConfig("Opus", "Opus", 2, box("dOps", info, uint32s(48000), uint16s(0), []byte{0}))
 }
 
 // g711 configures the track for G.711, which browsers do not play in MP4. It is decoded and stored as uncompressed
@@ -105,6 +118,6 @@ func (v *audioFormat) g711(decode func([]byte) []byte) *audioFormat {
 	}
 	v.pack = func(frame []byte) []byte { return pack(decode(frame)) }
 	v.silence = func() ([]byte, int) { return pack(make([]byte, 2*channels*(rate/50))), rate / 50 }
-	return v.setConfig("flac", "fLaC", channels,
+	return v.setConfig("fLaC", "fLaC", channels,
 		fullBox("dfLa", 0, 0, []byte{0x80, 0, 0, 34}, flacStreamInfo(rate, channels)))
 }

@@ -12,6 +12,8 @@ func (p *Packager) TrackErrors() (errs []error) {
 	}
 	if p.audio == nil {
 		errs = codec.AppendUnsupported(errs, p.media, "audio")
+	} else if err := p.audio.Err(); err != nil {
+		errs = append(errs, err)
 	}
 	return errs
 }

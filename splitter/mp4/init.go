@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"weir/splitter/internal/format/codec"
 )
 
 // A trackConfig is what an init segment declares about one track.
@@ -71,9 +73,10 @@ var emptyTables = slices.Concat(fullBox("stts", 0, 0, uint32s(0)), fullBox("stsc
 // trak returns a trak box with the given sample tables. The duration is given both in milliseconds and in the track's
 // ticks.
 func (f *trackConfig) trak(id, length, ticks int, tables []byte) []byte {
-	volume, header := 1<<8, fullBox("smhd", 0, 0, uint32s(0))
+	width, volume, header := 0, 1<<8, fullBox("smhd", 0, 0, uint32s(0))
 	if f.handler == "vide" {
 		volume, header = 0, fullBox("vmhd", 0, 1, uint32s(0, 0))
+		width = int(min(codec.DisplayOf(f.width, f.height, f.entry).Width(), 0xffff))
 	}
 	transform := f.matrix
 	if transform == nil {
@@ -82,7 +85,7 @@ func (f *trackConfig) trak(id, length, ticks int, tables []byte) []byte {
 	table := box("stbl", fullBox("stsd", 0, 0, uint32s(1), f.entry), tables)
 	return box("trak",
 		fullBox("tkhd", 0, 3, uint32s(0, 0, id, 0, length, 0, 0, 0), uint16s(volume, 0), transform,
-			uint32s(f.width<<16, f.height<<16)),
+			uint32s(width<<16, f.height<<16)),
 		box("mdia",
 			fullBox("mdhd", 0, 0, uint32s(0, 0, f.timescale, ticks), uint16s(0x55c4, 0)), // language "und"
 			fullBox("hdlr", 0, 0, uint32s(0), []byte(f.handler), uint32s(0, 0, 0), []byte("\x00")),

@@ -3,9 +3,9 @@
 //
 //	RTP ──► video and audio frames ──► fragment ──► fragment ──► …   (a list; each viewer has a position in it)
 //
-// The output has at most one video track, H.264 or H.265, and one audio track: AAC (RFC 3640), Opus, or G.711 as FLAC.
-// MPEG audio is used only if the flow has none of these. A frame is published when the next one starts, since only then
-// is its duration known.
+// The output has at most one video track (H.264, H.265, AV1 or VP9) and one audio track (AAC, Opus, or G.711 as FLAC).
+// MPEG audio is used only if the flow has none of these. A frame is published when the next one arrives, since only
+// then is its duration known.
 //
 // The package starts no goroutines and knows nothing of HTTP. The caller calls Work when the flow has new packets.
 // Boxes are written by hand, so that a fragment takes one buffer of the exact size.
@@ -35,7 +35,7 @@ type Source interface {
 }
 
 // ErrTracks is returned by New if the flow has no supported track.
-var ErrTracks = errors.New("no H.264, H.265, AAC, MPEG audio, Opus or G.711 track")
+var ErrTracks = errors.New("no H.264, H.265, AV1, VP9, AAC, MPEG audio, Opus or G.711 track")
 
 // A Packager turns one flow into fragments. Work, Date and Close must not be called concurrently. Start, Skip and
 // Newest are safe for concurrent use.
@@ -46,6 +46,7 @@ type Packager struct {
 	audio *audioTrack  // nil for a video-only stream
 	init  *InitSegment // nil until the codec configuration is known
 
+	probe        aacProbe
 	omittedAudio string // name of an unsupported audio codec, or ""
 
 	tail    *Fragment
@@ -69,13 +70,14 @@ func New(src Source, media []sdp.Media) (*Packager, error) {
 		}
 	}
 	if p.video != nil {
+		p.startProbe()
 		if p.audio == nil {
 			p.omittedAudio = omittedAudioName(media)
 		}
 		return p, nil
 	}
 	if p.audio != nil {
-		p.init = newInitSegment([]*trackConfig{&p.audio.trackConfig})
+		p.init = newInitSegment([]*trackConfig{new(p.audio.trackConfig)})
 	} else if p.audio = findMPEGAudio(media); p.audio == nil {
 		return nil, ErrTracks
 	}
@@ -86,7 +88,7 @@ func New(src Source, media []sdp.Media) (*Packager, error) {
 // Work packages up to about limit bytes of packets from the source, and reports whether more may be waiting.
 func (p *Packager) Work(limit int) (more bool) {
 	for n := 0; n < limit; {
-		pkt, track := p.src.Packet()
+		pkt, track := p.nextPacket()
 		if pkt == nil {
 			return false
 		}

@@ -30,7 +30,10 @@ func (p *Packager) updateInit(l *frames.VideoParams) {
 	p.video.params = l
 	configs := []*trackConfig{videoConfig(l, p.video.Rate)}
 	if p.audio != nil {
-		configs = append(configs, &p.audio.trackConfig)
+		if p.audio.isOutdated() {
+			p.audio.aac()
+		}
+		configs = append(configs, new(p.audio.trackConfig))
 	}
 	if p.init = newInitSegment(configs); p.omittedAudio != "" {
 		p.init.Type += fmt.Sprintf("; unheard=%q", p.omittedAudio)
@@ -39,7 +42,7 @@ func (p *Packager) updateInit(l *frames.VideoParams) {
 
 // publishFrame publishes a video frame and the pending audio as one fragment.
 func (p *Packager) publishFrame(f *frames.AccessUnit) {
-	if f.Look != p.video.params {
+	if f.Look != p.video.params || f.Key && p.audio != nil && p.audio.isOutdated() {
 		p.updateInit(f.Look)
 	}
 	runs := []sampleRun{{1, f.Decoded, []sample{{f.Data, int(f.Lasts), int(f.Shown - f.Decoded), f.Key}}}}

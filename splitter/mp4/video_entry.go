@@ -6,18 +6,47 @@ import (
 
 	"github.com/bluenviron/mediacommon/v2/pkg/codecs/h264"
 
+	"weir/proxy/rtp"
 	"weir/splitter/frames"
+	"weir/splitter/internal/format/codec"
 )
 
 // videoConfig returns the track configuration for the given parameter sets.
 func videoConfig(l *frames.VideoParams, rate int) *trackConfig {
 	f := &trackConfig{handler: "vide", timescale: rate, width: l.Width, height: l.High}
-	if l.H265 != nil {
+	switch l.Codec {
+	case rtp.H265:
 		f.setH265(l)
-	} else {
+	case rtp.AV1:
+		f.setAV1(l)
+	case rtp.VP9:
+		f.setVP9(l)
+	default:
 		f.setH264(l)
 	}
 	return f
+}
+
+// setAV1 sets the codec string and a sample entry with an av1C box ("AV1 Codec ISO Media File Format Binding" §2.3).
+func (f *trackConfig) setAV1(l *frames.VideoParams) {
+	c, _ := codec.ParseAV1(l.Sets[0])
+	f.codec, f.entry = c.Codec, f.visualSampleEntry("av01", box("av1C", c.Record[:], l.Sets[0]))
+}
+
+// setVP9 sets the codec string and a sample entry with a vpcC box ("VP Codec ISO Media File Format Binding" §2.2).
+func (f *trackConfig) setVP9(l *frames.VideoParams) {
+	record := l.Sets[0][:codec.VP9RecordLen]
+	f.codec = fmt.Sprintf("vp09.%02d.%02d.%02d", record[0], record[1], record[2]>>4)
+	f.entry = f.visualSampleEntry("vp09", fullBox("vpcC", 1, 0, record))
+}
+
+// pasp returns a box with the pixel aspect ratio (ISO/IEC 14496-12 §12.1.4), or nil for square pixels. Browsers ignore
+// the ratio in the SPS.
+func pasp(l *frames.VideoParams) []byte {
+	if h, v, ok := codec.PixelAspect(l.H264, l.H265); ok {
+		return box("pasp", uint32s(h, v))
+	}
+	return nil
 }
 
 // setH264 sets the codec string and a sample entry with an avcC box (ISO/IEC 14496-15 §5.3.3).
@@ -32,7 +61,7 @@ func (f *trackConfig) setH264(l *frames.VideoParams) {
 		config = append(config, 0xfc|byte(sps.ChromaFormatIdc), 0xf8|byte(sps.BitDepthLumaMinus8),
 			0xf8|byte(sps.BitDepthChromaMinus8), 0)
 	}
-	f.entry = f.visualSampleEntry("avc1", box("avcC", config))
+	f.entry = f.visualSampleEntry("avc1", append(box("avcC", config), pasp(l)...))
 }
 
 // setH265 sets the codec string and a sample entry with an hvcC box (ISO/IEC 14496-15 §8.3.3).
@@ -48,7 +77,7 @@ func (f *trackConfig) setH265(l *frames.VideoParams) {
 		of := l.SetsOfType(kind)
 		config = append(be16(append(config, 0x80|kind), len(of)), lengthPrefixed(of)...)
 	}
-	f.entry = f.visualSampleEntry("hvc1", box("hvcC", config))
+	f.entry = f.visualSampleEntry("hvc1", append(box("hvcC", config), pasp(l)...))
 }
 
 // h265Codec returns the codec string for an H.265 profile_tier_level (ISO/IEC 14496-15 §E.3).
@@ -70,7 +99,7 @@ func h265Codec(info []byte) string {
 	return name
 }
 
-// visualSampleEntry returns a video sample entry (ISO/IEC 14496-12 §12.1.3) that ends with the box config.
+// visualSampleEntry returns a video sample entry (ISO/IEC 14496-12 §12.1.3) that ends with the boxes in config.
 func (f *trackConfig) visualSampleEntry(kind string, config []byte) []byte {
 	return box(kind, uint16s(0, 0, 0, 1), make([]byte, 16), uint16s(f.width, f.height),
 		uint32s(72<<16, 72<<16, 0), uint16s(1),

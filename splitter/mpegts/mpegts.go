@@ -52,7 +52,6 @@ type Packager struct {
 	Gather time.Duration
 
 	src    Source
-	media  []sdp.Media
 	stream interface {
 		consume(pkt []byte, track int)
 		flush() // called when the source has no more packets for now
@@ -64,7 +63,7 @@ type Packager struct {
 
 // New returns a packager for the flow that media describes.
 func New(src Source, media []sdp.Media) (*Packager, error) {
-	p := &Packager{src: src, media: media, tail: &Burst{Link: chain.New[Burst]()}}
+	p := &Packager{src: src, tail: &Burst{Link: chain.New[Burst]()}}
 	p.tracker = backlog.New(p.tail, func(b *Burst) (int64, time.Duration) { return b.offset, b.At })
 	for i := range media {
 		if m := &media[i]; m.IsPlayable() && rtp.CodecOf(m.Encoding) == rtp.MP2T {

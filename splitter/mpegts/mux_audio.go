@@ -46,11 +46,13 @@ func newAudioStream(m *sdp.Media) *audioStream {
 	}}
 	switch s.Voice {
 	case frames.AAC:
-		adts, ok := codec.NewADTS(&s.AAC)
-		if !ok {
+		if _, ok := codec.NewADTS(&s.AAC); !ok {
 			return nil
 		}
-		a.streamType, a.wrap = streamType{0x0f, nil}, adts.AppendFrame
+		a.streamType, a.wrap = streamType{0x0f, nil}, func(b, frame []byte) []byte {
+			adts, _ := codec.NewADTS(&s.AAC) // the configuration may change in band
+			return adts.AppendFrame(b, frame)
+		}
 	case frames.MPEG:
 		a.streamType = streamType{0x03, nil}
 	case frames.AC3:

@@ -7,6 +7,14 @@ import (
 	"weir/splitter/internal/format/codec"
 )
 
+// newVideoDepacketizer returns nil for video that TS players do not support.
+func newVideoDepacketizer(m *sdp.Media) *frames.VideoDepacketizer {
+	if c := rtp.CodecOf(m.Encoding); c == rtp.H264 || c == rtp.H265 {
+		return frames.NewVideoDepacketizer(m)
+	}
+	return frames.NewMPEG2Depacketizer(m)
+}
+
 func videoStreamType(m *sdp.Media) streamType {
 	switch rtp.CodecOf(m.Encoding) {
 	case rtp.H265:

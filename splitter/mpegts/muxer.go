@@ -1,7 +1,6 @@
 package mpegts
 
 import (
-	"cmp"
 	"encoding/binary"
 	"slices"
 	"time"
@@ -78,8 +77,7 @@ func newMuxer(p *Packager, media []sdp.Media) *muxer {
 		if len(m.pmtBody)+maxPMTEntry > maxPMTEntries {
 			break
 		}
-		if v := cmp.Or(frames.NewVideoDepacketizer(&media[i]), frames.NewMPEG2Depacketizer(&media[i])); v != nil &&
-			m.video == nil {
+		if v := newVideoDepacketizer(&media[i]); v != nil && m.video == nil {
 			m.video = &videoStream{v, pidWriter{pid: pid}, i}
 			m.pmtBody = appendPMTEntry(m.pmtBody, pid, videoStreamType(&media[i]))
 			m.pcr = &m.video.pidWriter

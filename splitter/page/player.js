@@ -117,13 +117,15 @@ class Player {
 	async open(type) {
 		this.began = this.isMP3 = false;
 		this.opened = Date.now();
+		const Source = window.ManagedMediaSource || window.MediaSource;
+		if (!Source) throw new FatalError('This browser cannot play live streams. An iPhone needs iOS 17.1.');
+		// Safari knows only "Opus" and "fLaC", and older versions of Chrome and Firefox only the lower case.
+		if (!Source.isTypeSupported(type)) type = type.replace(/Opus|fLaC/, name => name.toLowerCase());
 		if (this.type === type && this.source.readyState === 'open' && !this.video.error) {
 			await this.change(this.buffer, () => this.buffer.abort());
 			await this.change(this.buffer, () => this.buffer.remove(0, Infinity));
 			return this.buffer;
 		}
-		const Source = window.ManagedMediaSource || window.MediaSource;
-		if (!Source) throw new FatalError('This browser cannot play live streams. An iPhone needs iOS 17.1.');
 		if (!Source.isTypeSupported(type)) throw new FatalError(unsupported(type));
 		this.source = new Source();
 		this.video.disableRemotePlayback = true; // required by ManagedMediaSource on iOS

@@ -69,7 +69,6 @@ type Packager struct {
 	src   Source
 	audio *frames.AudioDepacketizer
 	track int
-	adts  codec.ADTS // only for AAC
 
 	data     []byte        // the chunk being built
 	duration time.Duration // parts so far
@@ -89,8 +88,7 @@ func New(src Source, media []sdp.Media, f Format) (*Packager, error) {
 		}
 		p := &Packager{src: src, audio: s, track: i, title: &Title{}, tail: &Chunk{Link: chain.New[Chunk]()}}
 		if s.Voice == frames.AAC {
-			var ok bool
-			if p.adts, ok = codec.NewADTS(&s.AAC); !ok {
+			if _, ok := codec.NewADTS(&s.AAC); !ok {
 				return nil, ErrTracks
 			}
 		}
@@ -127,7 +125,8 @@ func (p *Packager) setTitle(title string) {
 
 func (p *Packager) addFrame(frame []byte, _ uint32, ticks int) {
 	if p.audio.Voice == frames.AAC {
-		p.data = p.adts.AppendFrame(p.data, frame)
+		adts, _ := codec.NewADTS(&p.audio.AAC) // the configuration may change in band
+		p.data = adts.AppendFrame(p.data, frame)
 	} else {
 		p.data = append(p.data, frame...)
 	}

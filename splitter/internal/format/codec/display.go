@@ -24,9 +24,12 @@ func DisplayOf(width, height int, init []byte) Display {
 	return d
 }
 
+// Width returns the width in square pixels.
+func (d Display) Width() int64 { return max((d.width*d.hSpacing+d.vSpacing/2)/d.vSpacing, 1) }
+
 // Resolution returns the RESOLUTION attribute of HLS: the size at which to display the video (RFC 8216 §4.3.4.2).
 func (d Display) Resolution() string {
-	return fmt.Sprintf("%dx%d", max((d.width*d.hSpacing+d.vSpacing/2)/d.vSpacing, 1), d.height)
+	return fmt.Sprintf("%dx%d", d.Width(), d.height)
 }
 
 // IsAnamorphic reports whether the pixels are not square.

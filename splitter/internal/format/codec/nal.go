@@ -1,7 +1,8 @@
 // Package codec has the bitstream helpers that containers and RTP payload formats share: NAL units, ADTS headers,
-// ID3 tags, RTP payload headers and tick conversion. It keeps no state.
+// codec configurations, ID3 tags, RTP payload headers and tick conversion. It keeps no state.
 //
-// It does not use mediacommon's ADTS parser, which rejects headers with a CRC and profiles other than AAC-LC.
+// It does not use mediacommon's ADTS parser, which rejects headers with a CRC and profiles other than AAC-LC, nor
+// its AV1 parser, which rejects sequence headers with a decoder model or a display delay.
 package codec
 
 import (
@@ -26,6 +27,12 @@ func NALHeaderLen(c rtp.Codec) int {
 		return 2
 	}
 	return 1
+}
+
+// IsSlice reports whether a NAL unit is coded video.
+func IsSlice(c rtp.Codec, nal []byte) bool {
+	t := NALType(c, nal[0])
+	return c == rtp.H265 && t < 32 || t >= 1 && t <= 5
 }
 
 // IsDelimiter reports whether a NAL unit is an access unit delimiter.

@@ -1,0 +1,78 @@
+package frames
+
+import (
+	"github.com/bluenviron/gortsplib/v4/pkg/format/rtpav1"
+	"github.com/bluenviron/gortsplib/v4/pkg/format/rtpvp9"
+
+	"weir/proxy/rtp"
+)
+
+// maxFrameSize bounds a video frame, in bytes. A source whose timestamps stand still never starts a new frame.
+const maxFrameSize = 16 << 20
+
+// An assembler builds one video frame at a time from RTP payloads, in the form of an MP4 sample.
+type assembler struct {
+	partialFrame
+	codec   rtp.Codec
+	sets    [][]byte // the latest parameter sets, from the SDP or in band
+	scratch []byte
+	av1     rtpav1.Decoder
+	vp9     rtpvp9.Decoder
+}
+
+// A partialFrame is what an assembler knows of the current frame. Its slices are those of H.264 and H.265, the frame
+// and tile group OBUs of AV1, the frames of a VP9 superframe, or the payloads of MPEG-2.
+type partialFrame struct {
+	data          []byte
+	inFragment    bool // a fragmented unit is unfinished
+	fragmentStart int  // the offset of an unfinished NAL unit in data
+	buffered      int  // bytes given to the AV1 or VP9 decoder, overhead included
+	vp9Ends       [maxSuperframe]int
+
+	slices     int // complete ones
+	inBandSets int // parameter sets
+
+	key           bool
+	recoveryPoint bool // the frame starts an intra refresh
+	isIntra       bool // its first slice is an H.264 I slice
+	isLeading     bool // it may refer to frames before the last keyframe (H.265 RASL)
+	hasStart      bool // the first slice that arrived is known to be the frame's first
+
+	afterLoss bool // packets were lost between the last frame's slices and this one's
+	damaged   bool // a part of its slices was lost
+}
+
+// reset starts a new frame, and reuses the buffer.
+func (u *assembler) reset() { u.partialFrame = partialFrame{data: u.data[:0]} }
+
+// add appends the payload of an RTP packet.
+func (u *assembler) add(pkt []byte) {
+	switch p := rtp.Payload(pkt); {
+	case len(p) == 0:
+	case len(u.data) > maxFrameSize || u.buffered > maxFrameSize:
+		u.damaged = true
+	case u.codec == rtp.MPEG:
+		u.addMPEG2(p)
+	case u.codec == rtp.AV1:
+		u.addAV1(p, rtp.Seq(pkt))
+	case u.codec == rtp.VP9:
+		u.addVP9(p, rtp.Seq(pkt))
+	default:
+		u.addNALs(p)
+	}
+}
+
+// lose records that something is missing at this point. What precedes the first slice is discarded, because it may
+// belong to a lost frame; its parameter sets have been learned.
+func (u *assembler) lose() {
+	if u.inFragment {
+		u.damaged = u.damaged || u.codec == rtp.AV1 || u.codec == rtp.VP9 || u.isSlice(u.data[u.fragmentStart+4:])
+		u.data, u.inFragment = u.data[:u.fragmentStart], false
+	}
+	u.av1, u.vp9 = rtpav1.Decoder{}, rtpvp9.Decoder{}
+	if u.slices > 0 {
+		u.damaged = true
+	} else {
+		u.afterLoss, u.recoveryPoint, u.data = true, false, u.data[:0]
+	}
+}

@@ -1,0 +1,121 @@
+package frames
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+
+	"github.com/bluenviron/gortsplib/v4/pkg/format/rtpav1"
+	"github.com/bluenviron/gortsplib/v4/pkg/format/rtpvp9"
+	"github.com/bluenviron/mediacommon/v2/pkg/codecs/vp9"
+	pion "github.com/pion/rtp"
+
+	"weir/splitter/internal/format/codec"
+)
+
+// fragmentOverhead is the memory that gortsplib's decoders take for a fragment besides its data, in bytes.
+const fragmentOverhead = 64
+
+// decoderPacket returns a packet for gortsplib's decoders, which retain payloads.
+func decoderPacket(p []byte, seq uint16, marker bool) *pion.Packet {
+	return &pion.Packet{Header: pion.Header{SequenceNumber: seq, Marker: marker}, Payload: bytes.Clone(p)}
+}
+
+// OBU types (AV1 §6.2.2).
+const (
+	obuSequenceHeader    = 1
+	obuTemporalDelimiter = 2
+	obuFrameHeader       = 3
+	obuTileGroup         = 4
+	obuFrame             = 6
+	obuTileList          = 8
+	obuPadding           = 15
+)
+
+// addAV1 appends the OBUs that a payload completes. The decoder sees a marker bit on every packet, because it would
+// otherwise refuse temporal units of more than ten OBUs.
+func (u *assembler) addAV1(p []byte, seq uint16) {
+	const continues, isContinued = 0x80, 0x40 // the Z and Y bits
+	if u.inFragment && p[0]&continues == 0 {
+		u.lose()
+	}
+	u.buffered += len(p) + fragmentOverhead
+	obus, err := u.av1.Decode(decoderPacket(p, seq, true))
+	if err != nil && !errors.Is(err, rtpav1.ErrMorePacketsNeeded) {
+		u.lose()
+		u.damaged = true
+		return
+	}
+	for _, obu := range obus {
+		u.addOBU(obu)
+	}
+	u.inFragment, u.fragmentStart = p[0]&isContinued != 0, len(u.data)
+}
+
+// maxSequenceHeader bounds an AV1 sequence header, in bytes. The syntax allows about 400.
+const maxSequenceHeader = 1024
+
+// addOBU appends an OBU as MP4 requires it: a keyframe has a sequence header, and there are no delimiters.
+func (u *assembler) addOBU(obu []byte) {
+	payload := codec.OBUPayload(obu)
+	if len(payload) == 0 {
+		return
+	}
+	switch kind := obu[0] >> 3 & 15; kind {
+	case obuTemporalDelimiter, obuTileList, obuPadding:
+		return
+	case obuSequenceHeader:
+		if len(obu) <= maxSequenceHeader {
+			u.sets = [][]byte{codec.AppendOBU(nil, obu)}
+			u.inBandSets++
+		}
+	case obuFrameHeader, obuTileGroup, obuFrame:
+		if u.slices++; u.slices > 1 {
+			break
+		}
+		u.key = kind != obuTileGroup && payload[0]>>4 == 1 // not show_existing_frame, KEY_FRAME, show_frame
+		u.hasStart = u.key
+		if u.key && len(u.sets) > 0 && !bytes.Contains(u.data, u.sets[0]) {
+			u.data = append(bytes.Clone(u.sets[0]), u.data...)
+		}
+	}
+	u.data = codec.AppendOBU(u.data, obu)
+}
+
+// maxSuperframe is the largest number of frames in a VP9 superframe.
+const maxSuperframe = 8
+
+// addVP9 appends the frame that a payload completes (RFC 9628).
+func (u *assembler) addVP9(p []byte, seq uint16) {
+	const begins = 0x08 // the B bit
+	if u.inFragment && p[0]&begins != 0 {
+		u.lose()
+	}
+	u.buffered += len(p) + fragmentOverhead
+	frame, err := u.vp9.Decode(decoderPacket(p, seq, false))
+	if u.inFragment, u.fragmentStart = errors.Is(err, rtpvp9.ErrMorePacketsNeeded), len(u.data); u.inFragment {
+		return
+	}
+	var h vp9.Header
+	if err != nil || h.Unmarshal(frame) != nil || u.slices == maxSuperframe {
+		u.lose()
+		u.damaged = true
+		return
+	}
+	if u.slices == 0 && h.FrameSize != nil { // only keyframes have it
+		u.key, u.hasStart, u.sets, u.inBandSets = true, true, [][]byte{codec.VP9Config(&h)}, 1
+	}
+	u.data = append(u.data, frame...)
+	u.vp9Ends[u.slices] = len(u.data)
+	u.slices++
+}
+
+// appendSuperframeIndex makes one sample of several VP9 frames with the same timestamp (VP9 Annex B).
+func (u *assembler) appendSuperframeIndex() {
+	marker, start := 0xd8|byte(u.slices-1), 0 // sizes of four bytes
+	u.data = append(u.data, marker)
+	for _, end := range u.vp9Ends[:u.slices] {
+		u.data, start = binary.LittleEndian.AppendUint32(u.data, uint32(end-start)), end
+	}
+	u.data = append(u.data, marker)
+}

@@ -1,0 +1,83 @@
+package frames
+
+import "weir/proxy/rtp"
+
+// maxMisorder is how many sequence numbers a late packet may be behind (RFC 3550 §A.1).
+const maxMisorder = 100
+
+// A sequenceTracker finds gaps in the sequence numbers of a track.
+type sequenceTracker struct {
+	started bool
+	seq     uint16
+	ts      uint32
+	size    int
+}
+
+// observe processes the next packet. A stale one is a duplicate or comes too late, and must be ignored. The first
+// packet counts as following a loss.
+func (t *sequenceTracker) observe(pkt []byte) (afterLoss, isStale bool) {
+	seq, ts := rtp.Seq(pkt), rtp.Timestamp(pkt)
+	step := int16(seq - t.seq)
+	if t.started && (step == 0 && ts == t.ts && len(pkt) == t.size ||
+		step < 0 && step > -maxMisorder && int32(ts-t.ts) <= 0) {
+		return false, true
+	}
+	afterLoss = !t.started || step != 1 && step != 0
+	*t = sequenceTracker{true, seq, ts, len(pkt)}
+	return afterLoss, false
+}
+
+// A frameRhythm tells from timestamps whether a loss between two frames can have included a whole frame. Not every gap
+// does: some cameras number metadata packets together with the video, and the flow drops those.
+type frameRhythm struct {
+	ts        uint32
+	steps     [2]int64 // the last two, in ticks
+	frames    int
+	reordered bool // there are B-frames, so the steps tell nothing
+}
+
+// observe processes the timestamp of the next frame, and reports whether that directly follows the last one.
+func (r *frameRhythm) observe(ts uint32) (isNext bool) {
+	step := int64(int32(ts - r.ts))
+	if r.frames++; r.frames == 2 {
+		r.steps = [2]int64{step, step}
+	}
+	r.reordered = r.reordered || r.frames > 1 && step < 0
+	isNext = r.frames > 2 && !r.reordered && 2*step < 3*min(r.steps[0], r.steps[1])
+	r.ts, r.steps = ts, [2]int64{r.steps[1], step}
+	return isNext
+}
+
+// A markerTracker learns whether a source's marker bit ends its frames, as it should. Some sources never set it, and
+// some set it after every slice.
+type markerTracker struct {
+	isReliable bool
+	wasEarly   bool // a slice has followed the marker bit
+	lastSlices int  // of the last frame
+	markedAt   int  // slices of the current frame up to its first marker bit; 0 before that
+	lastMarker bool // of the last packet
+}
+
+// observe processes a packet, after which the frame has the given number of slices.
+func (m *markerTracker) observe(pkt []byte, slices int) {
+	if m.lastMarker = rtp.Marker(pkt); m.lastMarker && m.markedAt == 0 {
+		m.markedAt = slices
+	}
+}
+
+// endFrame reports whether the frame may lack its last slices. beforeLoss says that packets are missing after it. A
+// frame is cut off without such a gap when its source disconnects.
+func (m *markerTracker) endFrame(f *partialFrame, beforeLoss bool) (isCut bool) {
+	if f.slices == 0 {
+		return beforeLoss
+	}
+	isMarked := m.markedAt == f.slices
+	isCut = beforeLoss && !(isMarked && m.isReliable) || !isMarked && m.isReliable && f.slices < m.lastSlices
+	m.wasEarly = m.wasEarly || m.markedAt > 0 && !isMarked
+	if !isCut && !f.damaged {
+		m.isReliable = isMarked
+	}
+	m.isReliable = m.isReliable && !m.wasEarly
+	m.lastSlices, m.markedAt = f.slices, 0
+	return isCut
+}

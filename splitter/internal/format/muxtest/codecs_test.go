@@ -1,0 +1,184 @@
+package muxtest
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/bluenviron/gortsplib/v4/pkg/format/rtpav1"
+	"github.com/bluenviron/gortsplib/v4/pkg/format/rtpvp9"
+	"github.com/bluenviron/mediacommon/v2/pkg/codecs/av1"
+	pion "github.com/pion/rtp"
+
+	"weir/proxy/proxytest"
+	"weir/proxy/proxytest/cliptest"
+	"weir/proxy/rtp"
+	"weir/splitter/mp4"
+	"weir/splitter/mpegts"
+)
+
+// mp4File returns the fragments of a clip after the first one's init segment, as a viewer of live.mp4 gets them.
+func mp4File(t *testing.T, c cliptest.Clip) (file []byte, head *mp4.InitSegment) {
+	t.Helper()
+	fragments, _ := muxMP4(c)
+	if len(fragments) == 0 {
+		t.Fatal("there are no fragments")
+	}
+	head, file = fragments[0].Head, bytes.Clone(fragments[0].Head.Bytes)
+	for _, f := range fragments {
+		if file = append(file, f.Bytes...); f.Head != head {
+			t.Fatal("the init segment changes")
+		}
+	}
+	return file, head
+}
+
+// After the loss of any one packet, every output is valid, has no empty sample, and goes on to the end.
+func TestOutputsAfterPacketLoss(t *testing.T) {
+	for _, video := range []track{h264, h265} {
+		whole := generate(t, 5, video, aac)
+		all, _ := muxMP4(*whole)
+		for i := len(whole.Packets) / 5; i < 2*len(whole.Packets)/5+1; i++ {
+			c := *whole
+			c.Packets = slices.Delete(slices.Clone(c.Packets), i, i+1)
+			for _, check := range []func(*testing.T, cliptest.Clip){checkMP4, checkHLS, checkDASH, checkTS} {
+				check(t, c)
+			}
+			fragments, _ := muxMP4(c)
+			for _, f := range fragments {
+				if data := f.Head.SplitTracks(f.Bytes)[0].Append(nil); f.Key && len(data) < 250 ||
+					!f.Key && !bytes.HasSuffix(data, []byte("a delta frame")) {
+					t.Fatalf("%s without packet %d: sample %q", video.rtpmap, i, data)
+				}
+			}
+			if n := bytes.Count(joinBursts(muxTS(c)), []byte("\x00\x00\x01\xe0")); min(n, len(fragments)) < len(all)-5 {
+				t.Errorf("%s without packet %d: %d frames in MP4 and %d in TS", video.rtpmap, i, len(fragments), n)
+			}
+		}
+	}
+}
+
+// withAudioPayloads returns a clip of 8 kHz mono AAC whose audio has another description and other payloads.
+func withAudioPayloads(t *testing.T, tracks []track, rtpmap, fmtp, payload string) cliptest.Clip {
+	c, last := *generate(t, 3, tracks...), len(tracks)-1
+	c.Media = describe(t, append(tracks[:last:last], track{kind: "audio", rtpmap: rtpmap, fmtp: fmtp})...)
+	for i, p := range c.Packets {
+		if p.Track == last {
+			c.Packets[i].Raw = append(p.Raw[:rtp.HeaderLen:rtp.HeaderLen], payload...)
+		}
+	}
+	return c
+}
+
+// Every form of AAC gives the same outputs, even if only the stream itself has the right configuration.
+func TestAACFormsInAllOutputs(t *testing.T) {
+	f := func(name, rtpmap, fmtp, payload string) {
+		t.Helper()
+		for _, tracks := range [][]track{{h264, aac}, {aac}} {
+			plain := withAudioPayloads(t, tracks, aac.rtpmap, aac.fmtp, "\x00\x10\x00\x10\x21\x42")
+			c := withAudioPayloads(t, tracks, rtpmap, fmtp, payload)
+			want, _ := mp4File(t, plain)
+			if got, _ := mp4File(t, c); !bytes.Equal(got, want) ||
+				!bytes.Equal(joinBursts(muxTS(c)), joinBursts(muxTS(plain))) ||
+				!bytes.Equal(muxRadio(c, ".aac"), muxRadio(plain, ".aac")) {
+				t.Errorf("%s, %d tracks: an output differs", name, len(tracks))
+			}
+		}
+	}
+	f("ADTS", "MPEG4-GENERIC/8000/2", "sizelength=13;indexlength=3;config=1190",
+		"\x00\x10\x00\x48\xff\xf1\x6c\x40\x01\x3f\xfc\x21\x42")
+	f("LATM", "MP4A-LATM/8000/1", "cpresent=0;config=40002b103fc0", "\x02\x21\x42")
+	f("LATM in band", "MP4A-LATM/8000/2", "cpresent=1", "\x20\x00\x15\x88\x1f\xe0\x11\x0a\x10")
+}
+
+// AV1 and VP9 are for MP4 only.
+func TestTrackErrors(t *testing.T) {
+	c := cliptest.Clip{Media: describe(t, track{kind: "video", rtpmap: "VP9/90000", fmtp: "x=y"}, ac3)}
+	p, err := mp4.New(&c, c.Media)
+	proxytest.Must(t, err)
+	const want = "[VP9 video: waiting for a keyframe AC-3 audio: the codec is not supported in this format]"
+	if got := fmt.Sprint(p.TrackErrors()); got != want {
+		t.Errorf("got %s", got)
+	}
+	if _, err := mpegts.New(&c, c.Media[:1]); !errors.Is(err, mpegts.ErrTracks) {
+		t.Errorf("MPEG-TS with VP9: %v", err)
+	}
+}
+
+// The init segment has the SPS's pixel aspect ratio, and the track's width in square pixels.
+func TestPixelAspectRatio(t *testing.T) {
+	wide := h264 // the same SPS with aspect_ratio_idc 14, which is 4:3
+	wide.fmtp = "sprop-parameter-sets=Z0LAKNkAeAIn5cOA,aMuDyyA="
+	_, head := mp4File(t, *generate(t, 1, wide))
+	size := binary.BigEndian.AppendUint64(nil, 2560<<48|1080<<16)
+	if !bytes.Contains(head.Bytes, []byte("pasp\x00\x00\x00\x04\x00\x00\x00\x03")) ||
+		!bytes.Contains(head.Bytes, size) {
+		t.Errorf("init segment %q", head.Bytes)
+	}
+}
+
+func runFFmpeg(t *testing.T, input []byte, args string) []byte {
+	t.Helper()
+	var stderr bytes.Buffer
+	cmd := exec.Command("ffmpeg", strings.Fields("-v error -threads 1 "+args+" -")...)
+	cmd.Stdin, cmd.Stderr = bytes.NewReader(input), &stderr
+	out, err := cmd.Output()
+	if err != nil || stderr.Len() > 0 {
+		t.Fatalf("ffmpeg %s: %v\n%s", args, err, &stderr)
+	}
+	return out
+}
+
+// ffmpeg decodes the same pictures from Weir's MP4 as from libaom's and libvpx's own output.
+func TestAV1AndVP9WithFFmpeg(t *testing.T) {
+	t.Parallel()
+	proxytest.Need(t, "ffmpeg", "ffmpeg")
+	f := func(encoding, encoder, codecs string, packetize func(frame []byte) ([]*pion.Packet, error)) {
+		t.Helper()
+		const frames, decode = 31, "-i - -fps_mode passthrough -frames:v 30 -f rawvideo"
+		ivf := runFFmpeg(t, nil, "-f lavfi -i testsrc2=s=96x64:r=5 -frames:v 31 -g 5 -keyint_min 5 -cpu-used 8 -c:v "+
+			encoder+" -f ivf")
+		c := cliptest.Clip{Media: describe(t, track{kind: "video", rtpmap: encoding + "/90000", fmtp: "x=y"})}
+		c.First = []uint32{0}
+		for n, rest := 0, ivf[32:]; n < frames; n++ {
+			size := binary.LittleEndian.Uint32(rest)
+			packets, err := packetize(rest[12:][:size])
+			proxytest.Must(t, err)
+			if isKey := rtp.CodecOf(encoding).IsKey(packets[0].Payload); isKey != (n%5 == 0) {
+				t.Errorf("%s: IsKey is %v for frame %d", encoding, isKey, n)
+			}
+			for _, p := range packets {
+				p.Timestamp = uint32(18000 * n)
+				raw, err := p.Marshal()
+				proxytest.Must(t, err)
+				c.Packets = append(c.Packets, cliptest.Packet{At: float64(n) / 5, Raw: raw})
+			}
+			rest = rest[12+size:]
+		}
+		file, head := mp4File(t, c)
+		if head.Codecs != codecs || head.Width != 96 || head.Height != 64 {
+			t.Errorf("%s is described as %s in %dx%d", encoding, head.Codecs, head.Width, head.Height)
+		}
+		if !bytes.Equal(runFFmpeg(t, file, decode), runFFmpeg(t, ivf, decode)) {
+			t.Errorf("%s: the pictures differ", encoding)
+		}
+		checkHLS(t, c)
+		checkDASH(t, c)
+	}
+	aom := rtpav1.Encoder{PayloadType: 96, PayloadMaxSize: 300}
+	vpx := rtpvp9.Encoder{PayloadType: 96, PayloadMaxSize: 300}
+	proxytest.Must(t, aom.Init())
+	proxytest.Must(t, vpx.Init())
+	f("VP9", "libvpx-vp9 -pix_fmt yuv420p", "vp09.00.10.08", vpx.Encode)
+	f("AV1", "libaom-av1 -pix_fmt yuv420p10le -aom-params timing-info=model", "av01.0.00M.10",
+		func(frame []byte) ([]*pion.Packet, error) {
+			var obus av1.Bitstream
+			proxytest.Must(t, obus.Unmarshal(frame))
+			return aom.Encode(obus)
+		})
+}

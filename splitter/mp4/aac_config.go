@@ -1,0 +1,92 @@
+package mp4
+
+import (
+	"bytes"
+	"time"
+
+	"weir/proxy/rtp"
+	"weir/splitter/frames"
+)
+
+// Limits of the look-ahead for the first AAC frame.
+const (
+	probeTimeout       = 300 * time.Millisecond // of video
+	inBandProbeTimeout = 2 * time.Second        // if the SDP has no configuration
+	maxProbeSize       = 4 << 20                // in bytes
+)
+
+// An aacProbe holds back the start of a stream with video and AAC until the first audio frame. Its ADTS header or LATM
+// configuration overrides the SDP, and some players read only the first init segment.
+type aacProbe struct {
+	audio    *frames.AudioDepacketizer // nil once the look-ahead has ended
+	held     []heldPacket
+	size     int
+	firstTS  uint32
+	hasVideo bool
+}
+
+type heldPacket struct {
+	pkt   []byte
+	track int
+}
+
+// startProbe starts the look-ahead if the packager's tracks need it.
+func (p *Packager) startProbe() {
+	if p.video != nil && p.audio != nil && p.audio.Voice == frames.AAC {
+		p.probe.audio = frames.NewAudioDepacketizer(&p.media[p.audio.track])
+	}
+}
+
+// nextPacket is like Source.Packet, but returns nothing during the look-ahead.
+func (p *Packager) nextPacket() (pkt []byte, track int) {
+	s := &p.probe
+	for s.audio != nil {
+		if pkt, track = p.src.Packet(); pkt == nil {
+			return nil, 0
+		}
+		s.held, s.size = append(s.held, heldPacket{bytes.Clone(pkt), track}), s.size+len(pkt)+sampleOverhead
+		if p.endsProbe(pkt, track) || s.size > maxProbeSize {
+			p.audio.Config, p.audio.AAC, s.audio = s.audio.Config, s.audio.AAC, nil
+		}
+	}
+	if s.held == nil {
+		return p.src.Packet()
+	}
+	next := s.held[0]
+	if s.held = s.held[1:]; len(s.held) == 0 {
+		s.held = nil
+	}
+	return next.pkt, next.track
+}
+
+// endsProbe reports whether a packet has the first audio frame, or shows that the wait for it is over.
+func (p *Packager) endsProbe(pkt []byte, track int) (ends bool) {
+	switch s := &p.probe; track {
+	case p.audio.track:
+		s.audio.Depacketize(pkt, func([]byte, uint32, int) { ends = true })
+	case p.video.track:
+		if !s.hasVideo {
+			s.hasVideo, s.firstTS = true, rtp.Timestamp(pkt)
+		}
+		waited := p.duration(int64(int32(rtp.Timestamp(pkt) - s.firstTS))).Abs()
+		ends = waited > inBandProbeTimeout || waited > probeTimeout && s.audio.Err() == nil
+	}
+	return ends
+}
+
+// followAACConfig updates the init segment if the AAC configuration has changed, and reports whether audio frames fit
+// the init segment. Next to video, a new one can start only at a keyframe.
+func (p *Packager) followAACConfig() (fits bool) {
+	a := p.audio
+	switch {
+	case !a.isOutdated():
+	case p.video == nil:
+		p.publishAudio()
+		p.init = newInitSegment([]*trackConfig{new(a.aac().trackConfig)})
+	case p.init == nil:
+		a.aac()
+	default:
+		return false
+	}
+	return true
+}
