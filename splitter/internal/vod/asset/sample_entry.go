@@ -6,6 +6,7 @@ import (
 
 	"weir/proxy/rtp"
 	"weir/splitter/frames"
+	"weir/splitter/internal/format/codec"
 	"weir/splitter/mpegts"
 )
 
@@ -92,13 +93,22 @@ func videoEntry(s *mpegts.ElementaryStream) (box.Box, error) {
 		if err != nil {
 			return nil, malformed("cannot parse the video parameter sets: %v", err)
 		}
-		return box.CreateVisualSampleEntryBox("hvc1", uint16(params.Width), uint16(params.High), config), nil
+		return visualEntry("hvc1", params, config), nil
 	}
 	config, err := box.CreateAvcC(params.SetsOfType(7), params.SetsOfType(8), true)
 	if err != nil {
 		return nil, malformed("cannot parse the video parameter sets: %v", err)
 	}
-	return box.CreateVisualSampleEntryBox("avc1", uint16(params.Width), uint16(params.High), config), nil
+	return visualEntry("avc1", params, config), nil
+}
+
+// visualEntry returns a video sample entry, with a pasp box if the pixels are not square.
+func visualEntry(typ string, params *frames.VideoParams, config box.Box) box.Box {
+	entry := box.CreateVisualSampleEntryBox(typ, uint16(params.Width), uint16(params.High), config)
+	if h, v, ok := codec.PixelAspect(params.H264, params.H265); ok {
+		entry.AddChild(&box.PaspBox{HSpacing: uint32(h), VSpacing: uint32(v)})
+	}
+	return entry
 }
 
 func videoParams(s *mpegts.ElementaryStream) (*frames.VideoParams, error) {
