@@ -9,6 +9,7 @@ const MaxReorderDepth = 16
 // n, a frame's DTS is the (n+1)th largest PTS seen so far, so no look-ahead is needed.
 type dtsEstimator struct {
 	depth     int
+	needed    [2]int  // the depth that this GOP and the one before it have needed
 	recentPTS []int64 // the largest PTS values so far, in ascending order
 	lastDTS   int64
 }
@@ -22,12 +23,19 @@ func (o *dtsEstimator) reset(at int64, depth, step int) {
 	}
 }
 
+// startGOP forgets a learned depth that the last two GOPs did not need, because one stray timestamp can cause it.
+func (o *dtsEstimator) startGOP(declared int) {
+	o.depth = min(o.depth, max(declared, o.needed[0], o.needed[1]))
+	o.needed = [2]int{0, o.needed[0]}
+}
+
 // next returns the DTS of a frame with PTS at. The results strictly increase. If the SPS gives no reorder depth, it is
 // learned from the first frames.
 func (o *dtsEstimator) next(at int64) int64 {
 	i, _ := slices.BinarySearch(o.recentPTS, at)
 	o.recentPTS = slices.Insert(o.recentPTS, i, at)
-	o.depth = min(max(o.depth, len(o.recentPTS)-1-i), MaxReorderDepth)
+	o.needed[0] = min(max(o.needed[0], len(o.recentPTS)-1-i), MaxReorderDepth)
+	o.depth = max(o.depth, o.needed[0])
 	if len(o.recentPTS) > MaxReorderDepth+1 {
 		o.recentPTS = slices.Delete(o.recentPTS, 0, 1)
 	}

@@ -12,19 +12,39 @@ type videoTiming struct {
 	dts           dtsEstimator
 	newest        frameTimes
 	frameDuration int64 // in ticks
+	lastStep      int64 // the last increase of the highest PTS
 }
 
-// stamp returns the times of the next frame in decoding order, which has RTP timestamp ts. A step of more than half a
-// second and more than four frame durations counts as a gap.
-func (v *VideoDepacketizer) stamp(ts uint32, _ bool) frameTimes {
-	t := &v.timing
-	at, contiguous := v.Advance(ts, v.Rate, max(int64(v.Rate/2), 4*t.frameDuration))
+// stamp returns the times of the next frame in decoding order, which has RTP timestamp ts.
+func (v *VideoDepacketizer) stamp(ts uint32, key bool) frameTimes {
+	t, step := &v.timing, v.Unwrap(ts)-v.At
+	at, contiguous := v.Advance(ts, v.Rate, v.longestStep(key))
 	if !contiguous {
 		t.dts.reset(at, v.params.reorderDepth, v.Rate/25)
+	} else if key {
+		t.dts.startGOP(v.params.reorderDepth)
 	}
-	t.newest = frameTimes{at, t.dts.next(at), !contiguous, !contiguous}
+	if step > 0 && t.newest != (frameTimes{}) {
+		t.lastStep = step
+	}
+	resumes := !contiguous || key && step > max(int64(v.Rate/2), 4*t.frameDuration)
+	t.newest = frameTimes{at, t.dts.next(at), !contiguous, resumes}
 	return t.newest
 }
+
+// longestStep returns the longest PTS step that is not a gap. A camera may fall to 1 fps at any time, and a step that
+// repeats is a frame rate too. A frame that is not a keyframe may also skip the B-frames that follow it.
+func (v *VideoDepacketizer) longestStep(key bool) int64 {
+	t, second := &v.timing, int64(v.Rate)
+	usual := 4 * t.lastStep
+	if !key && t.dts.depth > 0 {
+		usual = max(usual, 5*second)
+	}
+	return max(second*5/4, min(usual, 10*second), 4*t.frameDuration)
+}
+
+// HasBFrames reports whether the parameter sets declare that frames may be reordered.
+func (l *VideoParams) HasBFrames() bool { return l.reorderDepth > 0 }
 
 // setTimes sets the times of the frame before the one that was stamped last. Its duration is the difference of their
 // DTS, unless a gap separates them.
