@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"weir/proxy/rtp"
+	"weir/splitter/internal/format/timeline"
 )
 
 // settleTimeout is how long a flow waits for the origin's sender reports before it synchronizes its tracks by arrival
@@ -20,6 +21,7 @@ type mediaClock struct {
 	settled    bool      // the time source is chosen, so sender reports may be sent
 	fromOrigin bool      // media time follows the origin's sender reports
 	epoch      int
+	normalizer timeline.Normalizer
 
 	shift      time.Duration // media time minus the origin's clock
 	shiftEpoch int           // the epoch in which shift was measured
@@ -33,6 +35,9 @@ func (c *mediaClock) newEpoch() {
 		t.started, t.open = false, false
 		t.lastInput, t.origin = inputHeader{}, originReport{}
 		t.delay = arrivalDelay{}
+		if t.line != nil {
+			t.line.Stop()
+		}
 	}
 }
 
@@ -47,7 +52,7 @@ func (c *mediaClock) startTrack(t *track, pkt []byte, now time.Time) {
 		c.epoch++
 	}
 	at := c.media.Add(now.Sub(c.arrival))
-	if (c.hasReferenceStarted() || t == c.reference()) && now.Sub(c.arrival) > driftAge {
+	if age := now.Sub(c.arrival); c.hasReferenceStarted() && age > lateStart || t == c.reference() && age > driftAge {
 		at = c.now(now)
 	}
 	if reported, ok := c.reportedTime(t, rtp.Timestamp(pkt)); ok && reported.Sub(at).Abs() < rtp.MaxTrackSkew {
@@ -79,9 +84,12 @@ func (c *mediaClock) reportedTime(t *track, inTS uint32) (time.Time, bool) {
 	return time.Time{}, false
 }
 
-// driftAge is the age of an epoch after which media time may have drifted from the wall clock. A track that starts
-// later is aligned to the current media time.
-const driftAge = time.Minute
+// A track that starts late in an epoch is aligned to the current media time, which may have left the wall clock by
+// then: after lateStart if the reference track is running, and after driftAge for the reference track itself.
+const (
+	lateStart = 2 * time.Second
+	driftAge  = time.Minute
+)
 
 // hasReferenceStarted reports whether the reference track has sent a packet in this epoch.
 func (c *mediaClock) hasReferenceStarted() bool {
@@ -131,7 +139,9 @@ func (c *mediaClock) settle(now time.Time) bool {
 		c.adoptOriginClock()
 		c.settled, c.fromOrigin, c.shiftEpoch = true, true, 1
 	}
-	c.settled = c.settled || late
+	if c.settled = c.settled || late; c.settled {
+		c.normalizer.Settle(c.fromOrigin)
+	}
 	return c.settled
 }
 

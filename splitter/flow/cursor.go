@@ -18,11 +18,12 @@ const headerLen = 4
 // A slab is a block of consecutive packets, each preceded by its interleaved header. The garbage collector frees it
 // when neither the ring nor a cursor refers to it or to an earlier slab.
 type slab struct {
-	buf   []byte   // never resized, because readers use it while the writer appends
-	ends  []uint32 // end offset of packet i in buf
-	chans []uint8  // channel of packet i: 2×track for RTP, plus 1 for RTCP
-	base  int64    // bytes in the ring before this slab
-	first int64    // packets in the ring before this slab
+	buf    []byte   // never resized, because readers use it while the writer appends
+	ends   []uint32 // end offset of packet i in buf
+	chans  []uint8  // channel of packet i: 2×track for RTP, plus 1 for RTCP
+	shifts []uint32 // normalized minus stored timestamp of packet i
+	base   int64    // bytes in the ring before this slab
+	first  int64    // packets in the ring before this slab
 
 	n           int                  // packets written; writer only
 	used        int                  // bytes written; writer only
@@ -125,5 +126,8 @@ func (c cursor) packet() (pkt []byte, channel uint8, after cursor) {
 func newSlab(size int, base int64) *slab {
 	// Packets are rarely smaller than 64 bytes. If they are, the slab runs out of entries before it is full.
 	n := min(slabPkts, size/64)
-	return &slab{buf: make([]byte, size), ends: make([]uint32, n), chans: make([]uint8, n), base: base}
+	return &slab{
+		buf: make([]byte, size), ends: make([]uint32, n), chans: make([]uint8, n), shifts: make([]uint32, n),
+		base: base,
+	}
 }

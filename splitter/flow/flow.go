@@ -28,6 +28,7 @@ import (
 
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
+	"weir/splitter/internal/format/timeline"
 )
 
 // A Flow is the media of one live stream. It takes RTP packets from successive sources, renumbers them into one
@@ -72,9 +73,14 @@ func newFlow(s *sdp.Session, cname string, publish func()) *Flow {
 		}
 	}
 	f.clock.tracks = sortByClockPriority(s.Media, f.tracks)
+	for _, t := range f.clock.tracks {
+		if m := &s.Media[slices.Index(f.tracks, t)]; !t.data && rtp.CodecOf(m.Encoding) != rtp.MP2T {
+			t.line = f.clock.normalizer.Add(timeline.Config{Rate: t.Rate, Video: m.Type == "video", Date: t.date})
+		}
+	}
 	if f.video.track >= 0 {
 		announced := rtp.ParseParameterSets(s.Media[f.video.track].Fmtp)
-		f.video.sets = parameterSets{announced: announced, current: announced}
+		f.video.sets = parameterSets{announced: announced, current: announced, changed: true}
 	}
 	f.ring.hasKeyframes.Store(f.video.codec != rtp.Other)
 	f.ring.audioOnly = f.video.track < 0

@@ -60,14 +60,20 @@ func (f *Flow) store(i int, pkt []byte, key bool, now time.Time) {
 	switch since := now.Sub(t.arrived); {
 	case !t.started:
 		f.clock.startTrack(t, b, now)
+		t.startTimeline(pkt, now)
 	case since > longSilence:
 		t.reanchor(rtp.Timestamp(b), f.clock.now(now))
+		t.startTimeline(pkt, now)
 	case t.isClockJump(rtp.Timestamp(b), since):
 		t.bridgeJump(b, since)
 	}
 	t.num.Apply(b)
 	t.pace.Observe(rtp.Timestamp(b))
-	t.delay.note(now.Sub(t.Time(rtp.Timestamp(b))), now)
+	codec := t.codec
+	if i == f.video.track {
+		codec = f.video.codec
+	}
+	f.ring.setShift(t.normalize(pkt, rtp.Timestamp(b), codec, now))
 	t.arrived = now
 	t.packets++
 	t.octets += uint32(len(rtp.Payload(b)))

@@ -81,6 +81,9 @@ func (f *Flow) openGate(key bool, now time.Time) {
 func (f *Flow) storeVideo(pkt []byte, key bool, now time.Time) {
 	f.video.frame.unit.Observe(f.video.codec, pkt)
 	if key {
+		if f.video.sets.changed {
+			f.declareReordering()
+		}
 		f.insertParameterSets(pkt, now)
 	}
 	f.store(f.video.track, pkt, key, now)

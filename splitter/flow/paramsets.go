@@ -16,6 +16,7 @@ type parameterSets struct {
 	announced [][]byte // in the viewers' SDP
 	current   [][]byte // of the current source
 	differ    bool     // current has differed from announced at some time
+	changed   bool     // current has changed since the last declareReordering
 }
 
 // setSourceSDP takes the payload types and parameter sets of a new source from its SDP. Once the sets have differed
@@ -55,7 +56,7 @@ func (s *parameterSets) learn(codec rtp.Codec, payload []byte) {
 
 // set replaces the current parameter sets, and records whether they differ from the announced ones.
 func (s *parameterSets) set(sets [][]byte) {
-	s.current = sets
+	s.current, s.changed = sets, true
 	s.differ = s.differ || !slices.EqualFunc(sets, s.announced, slices.Equal[[]byte])
 }
 

@@ -1,6 +1,11 @@
 package flow
 
-import "time"
+import (
+	"encoding/binary"
+	"time"
+
+	"weir/proxy/rtp"
+)
 
 // maxLagBytes is how far a reader may fall behind before it skips to a newer keyframe.
 const maxLagBytes = 1 << 20
@@ -9,7 +14,7 @@ const maxLagBytes = 1 << 20
 // returned true.
 //
 // The bytes that it returns belong to the ring and must not be modified. They stay valid indefinitely, except after
-// ShareFastStart: then they are valid only until the next Start, Stop, Ready or CatchUp.
+// ShareFastStart: then they are valid only until the next Start, Stop, Ready or CatchUp. Packet has its own rule.
 type Reader struct {
 	flow      *Flow
 	at        cursor
@@ -18,6 +23,7 @@ type Reader struct {
 	fastStart *fastStart // set while timestamps must be compressed
 	shared    *fastStart // set while reading a fastStartCache instead of the ring
 	splice    *splice    // set for a viewer that came from another flow
+	scratch   *[]byte    // holds a packet whose timestamp Packet has changed
 	channel   uint8      // of the last packet
 	jumped    bool       // nothing has been read since the last skip
 }
@@ -150,29 +156,47 @@ func (r *Reader) Restamp(pkt []byte) {
 	}
 }
 
-// Packet returns the next RTP packet and its track index, or nil if there is none yet. It skips RTCP.
+// Packet returns the next RTP packet and its track index, or nil if there is none yet. It skips RTCP. The packet's
+// timestamp is normalized: it is free of the source's jumps, strays and drift. The packet is valid until the next call.
 func (r *Reader) Packet() (pkt []byte, track int) {
 	for r.Ready() {
 		pkt, ch, _ := r.Next()
-		if pkt == nil || ch%2 == 0 {
-			return pkt, int(ch / 2)
+		if pkt == nil {
+			break
+		}
+		if ch%2 == 0 {
+			return r.shifted(pkt, r.at.s.shifts[r.at.i-1]), int(ch / 2)
 		}
 	}
 	return nil, 0
 }
 
-// Align converts a timestamp of track from to the timestamp of track to for the same instant.
+// shifted returns pkt with shift added to its timestamp.
+func (r *Reader) shifted(pkt []byte, shift uint32) []byte {
+	if shift == 0 {
+		return pkt
+	}
+	if r.scratch == nil {
+		r.scratch = new([]byte)
+	}
+	*r.scratch = append((*r.scratch)[:0], pkt...)
+	binary.BigEndian.PutUint32((*r.scratch)[4:], rtp.Timestamp(pkt)+shift)
+	return *r.scratch
+}
+
+// Align converts a normalized timestamp of track from to that of track to for the same instant.
 func (r *Reader) Align(ts uint32, from, to int) uint32 {
 	r.flow.mu.Lock()
 	defer r.flow.mu.Unlock()
-	return r.flow.tracks[to].Timestamp(r.flow.tracks[from].Time(ts))
+	t := r.flow.tracks[to]
+	return t.Timestamp(r.flow.tracks[from].date(ts)) + t.shift
 }
 
-// Date returns the media time of a track's timestamp, which approximates the capture time.
+// Date returns the media time of a track's normalized timestamp, which approximates the capture time.
 func (r *Reader) Date(ts uint32, track int) time.Time {
 	r.flow.mu.Lock()
 	defer r.flow.mu.Unlock()
-	return r.flow.tracks[track].Time(ts)
+	return r.flow.tracks[track].date(ts)
 }
 
 // Title returns the now-playing title, or "" if the source has sent none.

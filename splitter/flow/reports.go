@@ -107,6 +107,9 @@ func (f *Flow) SenderReport(i int, ntp uint64, rtpTime uint32) {
 	if i < len(f.tracks) && ntp != 0 {
 		t := f.tracks[i]
 		t.origin = originReport{rtp.FromNTP(ntp), rtpTime, true}
+		if t.line != nil && t.started {
+			t.line.Report(t.origin.at, rtpTime)
+		}
 	}
 }
 

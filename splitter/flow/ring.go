@@ -58,6 +58,9 @@ func (r *ring) append(channel uint8, size int) []byte {
 	return t.append(channel, size)
 }
 
+// setShift records what normalizes the timestamp of the packet that was appended last.
+func (r *ring) setShift(shift uint32) { r.tail.shifts[r.tail.n-1] = shift }
+
 // addSlab starts a new slab of at least need bytes.
 func (r *ring) addSlab(need int) {
 	size := min(2*len(r.tail.buf), maxSlab)

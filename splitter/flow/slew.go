@@ -6,9 +6,8 @@ import (
 	"weir/proxy/rtp"
 )
 
-// A source's audio and video clocks drift from each other and from the wall clock. RTP timestamps are forwarded
-// unchanged, so sender reports must follow the drift, or players lose sync over hours. They follow slowly, because a
-// step is audible and visible.
+// A source's clock drifts from the wall clock, so media time follows it slowly. The normalizer keeps audio and video in
+// sync with each other; here they move together. Other tracks move on their own.
 
 // maxSlew is how far a track's mapping to media time may move between two sender reports. That is 0.5 ms per second,
 // several times the error of a quartz clock.
@@ -45,20 +44,37 @@ func (l *arrivalDelay) drift(now time.Time) time.Duration {
 	return l.minimum - l.baseline
 }
 
-// slew moves each track's clock mapping toward the origin's sender reports, or toward arrival time if those are not
+// slew moves the tracks' clock mappings toward the origin's sender reports, or toward arrival time if those are not
 // used.
 func (c *mediaClock) slew(now time.Time) {
+	var common time.Duration
+	ref := c.reference()
+	if ref != nil {
+		common = c.slewOf(ref, now)
+	}
 	for _, t := range c.tracks {
-		if !t.started {
+		if !t.num.Started() {
 			continue
 		}
 		t.anchor() // keeps timestamp differences small
-		off := t.delay.drift(now)
-		if c.fromOrigin && !t.origin.at.IsZero() {
-			off = c.reportedOffset(t)
+		if t == ref || t.line != nil {
+			t.At = t.At.Add(common)
+		} else {
+			t.At = t.At.Add(c.slewOf(t, now))
 		}
-		t.At = t.At.Add(min(max(off, -maxSlew), maxSlew))
 	}
+}
+
+// slewOf returns how far a track's mapping should move now.
+func (c *mediaClock) slewOf(t *track, now time.Time) time.Duration {
+	if !t.started {
+		return 0
+	}
+	off := t.delay.drift(now)
+	if c.fromOrigin && !t.origin.at.IsZero() {
+		off = c.reportedOffset(t)
+	}
+	return min(max(off, -maxSlew), maxSlew)
 }
 
 // reportedOffset returns how much later the origin's newest sender report places a track than media time does. The

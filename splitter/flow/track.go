@@ -28,6 +28,7 @@ type track struct {
 	packets, octets uint32    // totals for sender reports
 	origin          originReport
 	delay           arrivalDelay
+	normalizedTrack
 }
 
 // An inputHeader holds the RTP header fields of a packet as the source sent it.
@@ -82,8 +83,8 @@ func (t *track) detectNewEncoder(pkt []byte) bool {
 	return another
 }
 
-// clockJumpThreshold is the smallest timestamp step that counts as the source setting its clock. Smaller steps affect
-// all tracks equally.
+// clockJumpThreshold is the smallest timestamp step that counts as the source setting its clock. Smaller steps reach
+// RTSP viewers unchanged.
 const clockJumpThreshold = time.Minute
 
 // isClockJump reports whether the source has set its clock since the last packet. Such a jump differs between tracks,

@@ -3,6 +3,7 @@ package mp4
 import (
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/timeline"
 )
 
 // audioTrack is the state of the packager's audio track. Browsers stall the video wherever a declared audio track has a
@@ -10,11 +11,11 @@ import (
 type audioTrack struct {
 	audioFormat
 	track           int
-	frames.Timeline       // used only without video
-	started         bool  // set at the first keyframe, or at once without video
-	end             int64 // end of the audio so far, in ticks
-	lastAudioAt     int64 // video time at which audio last arrived
-	silent          bool  // audio has stopped, and silence is being generated
+	frames.Timeline      // used only without video
+	started         bool // set at the first keyframe, or at once without video
+	placer          timeline.AudioPlacer
+	arrived         bool  // audio has arrived since the last video frame
+	lastAudioAt     int64 // stream time at which audio last arrived, in ticks
 	afterGap        bool  // a gap precedes the pending samples
 	samples         []sample
 	starts          []int64 // start time of each pending sample
@@ -23,7 +24,8 @@ type audioTrack struct {
 
 // start starts the audio track at video time at, in ticks of rate.
 func (a *audioTrack) start(at int64, rate int) {
-	a.started, a.end, a.lastAudioAt = true, a.rescale(at, rate), at
+	a.started, a.lastAudioAt = true, a.rescale(at, rate)
+	a.placer = timeline.AudioPlacer{Rate: a.Rate, End: a.lastAudioAt}
 }
 
 // rescale converts ticks of another clock rate to the audio track's.
@@ -35,17 +37,17 @@ func (p *Packager) writeAudio(pkt []byte) {
 	if !a.started {
 		return
 	}
-	a.silent = false
+	a.arrived = true
 	a.Depacketize(pkt, func(frame []byte, ts uint32, ticks int) {
 		if a.Voice == frames.MPEG {
 			p.updateMPEGInit(frame)
 		} else if !p.followAACConfig() {
 			return
 		}
-		a.place(p.audioPTS(ts), frame, ticks)
+		a.place(p.audioPTS(ts), frame, ticks, p.maxSilence())
 	})
 	switch full := a.size > maxPendingAudio; {
-	case p.video == nil && (full || len(a.starts) > 0 && a.end-a.starts[0] >= int64(a.Rate/10)):
+	case p.video == nil && (full || len(a.starts) > 0 && a.placer.End-a.starts[0] >= int64(a.Rate/10)):
 		p.publishAudio()
 	case full:
 		a.reset()
@@ -73,30 +75,40 @@ func (p *Packager) publishAudio() {
 	p.publish(a.drain(nil, 1), true, afterGap)
 }
 
-// audioPTS converts an RTP timestamp to a PTS in audio ticks. If there is video, it goes through the video clock,
-// because the two clocks drift apart.
+// audioPTS converts an RTP timestamp to a PTS in audio ticks. If there is video, it shares the video's timeline.
 func (p *Packager) audioPTS(ts uint32) int64 {
 	a, v := p.audio, p.video
 	if v == nil {
 		at, _ := a.Advance(ts, a.Rate, 0)
 		return at
 	}
-	a.lastAudioAt = v.At
 	return a.rescale(v.Unwrap(p.src.Align(ts, a.track, v.track)), v.Rate)
 }
 
-// place queues a frame at PTS at. It ignores jitter of up to 10 ms, and fills gaps of up to a second with silence.
-func (a *audioTrack) place(at int64, frame []byte, ticks int) {
-	switch off := at - a.end; {
-	case off <= -int64(ticks):
-		return // that time is already covered
-	case off > int64(a.Rate): // a source outage
+// maxSilence returns the longest gap that is filled with silence, in audio ticks. A longer one is a source outage. At
+// low frame rates a pause is noticed late, so more must be filled.
+func (p *Packager) maxSilence() int64 {
+	second := int64(p.audio.Rate)
+	if v := p.video; v != nil {
+		return second + 2*min(p.audio.rescale(v.FrameDuration(), v.Rate), second)
+	}
+	return second
+}
+
+// place queues a frame with the given PTS, after silence if there is a gap of up to maxSilence.
+func (a *audioTrack) place(pts int64, frame []byte, ticks int, maxSilence int64) {
+	at, ok := a.placer.Place(pts, int64(ticks))
+	switch gap := at - a.placer.End; {
+	case !ok:
+		return
+	case gap > maxSilence:
 		a.reset()
 		a.afterGap = true
-	case off >= int64(ticks):
+	case !a.placer.Started:
 		a.appendSilence(at - int64(ticks))
-	case off <= int64(a.Rate/100) && off >= -int64(a.Rate/100):
-		at = a.end
+	case gap > 0 && a.silence != nil:
+		a.appendSilence(at - int64(ticks/2))
+		at = a.placer.End
 	}
 	a.enqueue(at, a.pack(frame), ticks)
 }
@@ -104,25 +116,26 @@ func (a *audioTrack) place(at int64, frame []byte, ticks int) {
 func (a *audioTrack) enqueue(at int64, frame []byte, ticks int) {
 	a.samples = append(a.samples, sample{data: frame, duration: ticks, key: true})
 	a.starts = append(a.starts, at)
-	a.end = at + int64(ticks)
+	a.placer.Add(at, int64(ticks))
 	a.size += len(frame) + sampleOverhead
 }
 
 // appendSilence queues silent frames until the audio extends past until.
 func (a *audioTrack) appendSilence(until int64) {
-	for a.silence != nil && a.end <= until {
+	for a.silence != nil && a.placer.End <= until {
 		frame, ticks := a.silence()
-		a.enqueue(a.end, frame, ticks)
+		a.enqueue(a.placer.End, frame, ticks)
 	}
 }
 
-// fillIfSilent adds silence up to video time until, from the moment when audio has been missing for half a second until
-// it returns.
-func (a *audioTrack) fillIfSilent(until int64, rate int) {
-	if a.silent = a.silent || until-a.lastAudioAt > int64(rate/2); a.silent {
-		to := a.rescale(until, rate)
-		a.end = max(a.end, to-int64(a.Rate))
-		a.appendSilence(to)
+// fillIfSilent adds silence up to until, the end of a video frame, if audio has been missing for half a second.
+func (a *audioTrack) fillIfSilent(until, maxSilence int64) {
+	if a.arrived {
+		a.arrived, a.lastAudioAt = false, max(until, a.placer.End)
+	}
+	if until-a.lastAudioAt > int64(a.Rate/2) {
+		a.placer.End = max(a.placer.End, until-maxSilence)
+		a.appendSilence(until)
 	}
 }
 

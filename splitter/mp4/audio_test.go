@@ -11,7 +11,6 @@ import (
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/cliptest"
 	"weir/proxy/sdp"
-	"weir/splitter/frames"
 )
 
 // When audio stops, as with a muted microphone, silence is added up to the newest video frame so that playback
@@ -82,25 +81,4 @@ func TestG711IsLossless(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	f("PCMU", func(b []byte) []byte { var c g711.Mulaw; c.Unmarshal(b); return c })
 	f("PCMA", func(b []byte) []byte { var c g711.Alaw; c.Unmarshal(b); return c })
-}
-
-// Audio stays within 20 ms of its true PTS when its clock drifts in either direction.
-func TestAudioFollowsDrift(t *testing.T) {
-	f := func(drift float64) {
-		t.Helper()
-		const rate, ticks = 48000, 1024
-		a := &audioTrack{audioFormat: audioFormat{
-			AudioDepacketizer: &frames.AudioDepacketizer{Rate: rate}, pack: bytes.Clone,
-		}}
-		for i := range 60 * rate / ticks {
-			at := int64(float64(i*ticks) * drift)
-			a.place(at, []byte{1}, ticks)
-			if n := len(a.starts); n == 0 || max(a.starts[n-1]-at, at-a.starts[n-1]) > rate/50 {
-				t.Fatalf("drift %v: frame %d should start at %d, not at %v", drift, i, at, a.starts[max(0, n-1):])
-			}
-		}
-	}
-	f(1)
-	f(1.001)
-	f(0.999)
 }

@@ -81,7 +81,7 @@ func New(src Source, media []sdp.Media) (*Packager, error) {
 	} else if p.audio = findMPEGAudio(media); p.audio == nil {
 		return nil, ErrTracks
 	}
-	p.audio.started = true
+	p.audio.start(0, p.audio.Rate)
 	return p, nil
 }
 

@@ -47,7 +47,7 @@ func (p *Packager) publishFrame(f *frames.AccessUnit) {
 	}
 	runs := []sampleRun{{1, f.Decoded, []sample{{f.Data, int(f.Lasts), int(f.Shown - f.Decoded), f.Key}}}}
 	if a := p.audio; a != nil {
-		a.fillIfSilent(f.Shown+f.Lasts, p.video.Rate)
+		a.fillIfSilent(a.rescale(f.Decoded+f.Lasts, p.video.Rate), p.maxSilence())
 		runs = a.drain(runs, 2)
 	}
 	p.publish(runs, f.Key, f.Away)

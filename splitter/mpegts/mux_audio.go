@@ -4,6 +4,7 @@ import (
 	"weir/proxy/sdp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/timeline"
 )
 
 // audioStream is the state of one of the muxer's audio tracks. The audio between two video frames forms one PES packet.
@@ -18,9 +19,10 @@ type audioStream struct {
 	prefix     func(data []byte) []byte     // returns a header for the PES payload; may be nil
 
 	runs    []audioRun
-	pending int    // bytes that runs hold, plus one packet for each
-	frame   []byte // scratch buffer for wrap
-	end     int64  // end of the audio so far, at 90 kHz
+	pending int                  // bytes that runs hold, plus one packet for each
+	frame   []byte               // scratch buffer for wrap
+	placer  timeline.AudioPlacer // at 90 kHz
+	samples int64                // duration of all frames so far, in the track's own ticks
 }
 
 // An audioRun is contiguous audio for one PES packet, starting at PTS at.
@@ -44,6 +46,7 @@ func newAudioStream(m *sdp.Media) *audioStream {
 	a := &audioStream{AudioDepacketizer: s, streamID: 0xc0, wrap: func(b, frame []byte) []byte {
 		return append(b, frame...)
 	}}
+	a.placer.Rate = 90000
 	switch s.Voice {
 	case frames.AAC:
 		if _, ok := codec.NewADTS(&s.AAC); !ok {
@@ -70,34 +73,34 @@ func newAudioStream(m *sdp.Media) *audioStream {
 	return a
 }
 
-// add queues a frame with PTS at. It ignores jitter of up to 10 ms.
-func (a *audioStream) add(at int64, frame []byte, ticks int) {
-	const small = 90000 / 100
-	if off := at - a.end; off <= small && off >= -small {
-		at = a.end
-	} else if off < 0 && off > -90000 {
-		return // that time is already covered
+// add queues a frame with the given PTS.
+func (a *audioStream) add(pts int64, frame []byte, ticks int) {
+	length := to90kHz(a.samples+int64(ticks), a.Rate) - to90kHz(a.samples, a.Rate) // rounding does not add up
+	at, ok := a.placer.Place(pts, length)
+	if !ok {
+		return
 	}
 	a.frame = a.wrap(a.frame[:0], frame)
 	if len(a.frame) > maxPESAudio {
 		return
 	}
-	if n := len(a.runs); n == 0 || at != a.end || len(a.runs[n-1].data)+len(a.frame) > maxRunSize {
+	if n := len(a.runs); n == 0 || at != a.placer.End || len(a.runs[n-1].data)+len(a.frame) > maxRunSize {
 		a.runs = append(a.runs[:n], audioRun{at: at})
 		a.pending += packetSize
 	}
 	c := &a.runs[len(a.runs)-1]
 	c.data = append(c.data, a.frame...)
 	a.pending += len(a.frame)
-	a.end = at + int64(ticks)*90000/int64(a.Rate)
+	a.placer.Add(at, length)
+	a.samples += int64(ticks)
 }
 
 // pendingSpan returns the start and end PTS of the pending audio. They are equal if there is none.
 func (a *audioStream) pendingSpan() (from, to int64) {
 	if len(a.runs) == 0 {
-		return a.end, a.end
+		return a.placer.End, a.placer.End
 	}
-	return a.runs[0].at, a.end
+	return a.runs[0].at, a.placer.End
 }
 
 // appendPending appends the pending audio as TS packets. If clock is set, the first has a PCR and is a random access

@@ -81,7 +81,13 @@ func TestAudioVideoSync(t *testing.T) {
 						sendReport(videoTrack, timestampsAt(at - off)[videoTrack])
 					}
 				}
-				r, now := in.NewReader(), timestampsAt(duration)
+				r, now := in.NewHistoryReader(), [2]uint32{}
+				for raw := r; raw.More(); { // find the normalized timestamps of the last instant
+					if sent, channel, _ := raw.Next(); channel%2 == 0 {
+						pkt, track := r.Packet()
+						now[track] = timestampsAt(duration)[track] + rtp.Timestamp(pkt) - rtp.Timestamp(sent)
+					}
+				}
 				skew := time.Duration(
 					int32(r.Align(now[videoTrack], videoTrack, audioTrack)-now[audioTrack])) * time.Second / 48000
 				if skew.Abs() > most {

@@ -1,0 +1,307 @@
+package muxtest
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"flag"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/proxy/proxytest"
+	"weir/proxy/rtp"
+	"weir/proxy/sdp"
+	"weir/splitter/flow"
+	"weir/splitter/mp4"
+	"weir/splitter/mpegts"
+)
+
+var timelineSeeds = flag.Uint64("timeline-seeds", 50, "number of random cameras in TestDisturbedTimelines")
+
+// An outputFrame is a frame of the packaged output. Its times are in seconds. captured is -1 for silence.
+type outputFrame struct{ captured, pts, dts, duration float64 }
+
+// An output holds the video and audio frames of one packager.
+type output struct {
+	name   string
+	tracks [2][]outputFrame
+	gaps   int // that an MP4 packager has announced
+}
+
+func capturedAt(data []byte) float64 {
+	_, tag, ok := bytes.Cut(data, []byte("@0"))
+	if at, err := strconv.ParseFloat(string(tag[:min(len(tag), 8)]), 64); ok && err == nil {
+		return at
+	}
+	return -1
+}
+
+// startPackagers starts an MP4 and a TS packager from the flow's history.
+func startPackagers(t *testing.T, f *flow.Flow, media []sdp.Media) (work func(), outputs func() []output) {
+	a, b := f.NewHistoryReader(), f.NewHistoryReader()
+	toMP4, err := mp4.New(&a, media)
+	proxytest.Must(t, err)
+	toTS, err := mpegts.New(&b, media)
+	proxytest.Must(t, err)
+	before, first := toMP4.Newest(), (*mpegts.Burst)(nil)
+	work = func() {
+		for toMP4.Work(1 << 30); first == nil && toTS.Work(1); {
+			first = toTS.Start(canceled())
+		}
+		toTS.Work(1 << 30)
+	}
+	return work, func() []output {
+		return []output{
+			readMP4(collect(before.After(), (*mp4.Fragment).After), media),
+			readTS(joinBursts(collect(first, (*mpegts.Burst).After)), media),
+		}
+	}
+}
+
+// readMP4 relies on the fixed layout of fragments, because a general parser takes most of the test's time.
+func readMP4(fragments []*mp4.Fragment, media []sdp.Media) output {
+	o, u32 := output{name: "MP4"}, binary.BigEndian.Uint32
+	for i, f := range fragments {
+		if f.Away && i > 0 {
+			o.gaps++
+		}
+		for traf := f.Bytes[24:u32(f.Bytes)]; len(traf) > 0; traf = traf[u32(traf):] {
+			track, dts, data := u32(traf[20:])-1, float64(binary.BigEndian.Uint64(traf[36:])), f.Bytes[u32(traf[60:]):]
+			rate := float64(media[track].ClockRate)
+			for s := range slices.Chunk(traf[64:u32(traf)], 16) {
+				duration, size, pts := float64(u32(s)), u32(s[4:]), dts+float64(int32(u32(s[12:])))
+				frame := outputFrame{capturedAt(data[:size]), pts / rate, dts / rate, duration / rate}
+				o.tracks[track], dts, data = append(o.tracks[track], frame), dts+duration, data[size:]
+			}
+		}
+	}
+	return o
+}
+
+func readTS(ts []byte, media []sdp.Media) output {
+	var packets [2][][]byte // PES packets
+	for p := range slices.Chunk(ts, 188) {
+		if p[1]&0x1f != 1 || p[3]&0x10 == 0 {
+			continue
+		}
+		all, payload := &packets[p[2]], p[4:]
+		if p[3]&0x20 != 0 {
+			payload = payload[1+payload[0]:]
+		}
+		if p[1]&0x40 != 0 {
+			*all = append(*all, nil)
+		}
+		(*all)[len(*all)-1] = append((*all)[len(*all)-1], payload...)
+	}
+	seconds := func(b []byte) float64 {
+		return float64(int64(b[0]>>1&7)<<30|int64(b[1])<<22|int64(b[2]>>1)<<15|int64(b[3])<<7|int64(b[4]>>1)) / 90000
+	}
+	o := output{name: "TS"}
+	for _, p := range packets[0] {
+		o.tracks[0] = append(o.tracks[0], outputFrame{capturedAt(p[9+p[8]:]), seconds(p[9:]), seconds(p[4+p[8]:]), 0})
+	}
+	for _, p := range packets[1] {
+		pts, step := seconds(p[9:]), 1024/float64(media[1].ClockRate)
+		for frame := range slices.Chunk(p[9+p[8]:], 7+len(captureTag(0))) {
+			o.tracks[1] = append(o.tracks[1], outputFrame{capturedAt(frame), pts, pts, step})
+			pts += step
+		}
+	}
+	return o
+}
+
+// play sends the camera's events through a flow, and returns the outputs of packagers that start at the given times.
+func (c *unsteadyCamera) play(t *testing.T, starts ...float64) (outputs []output) {
+	synctest.Test(t, func(t *testing.T) {
+		s, zero := &sdp.Session{Media: describe(t, c.tracks[:]...)}, time.Now()
+		at := func(seconds float64) time.Time { return zero.Add(time.Duration(seconds * 1e9)) }
+		f := flow.NewPool(1, 0).New(s)
+		f.Begin(s, zero)
+		defer func() { f.End(time.Now()) }()
+		var workers []func()
+		for _, e := range c.events() {
+			if len(starts) > 0 && e.at >= starts[0] {
+				work, read := startPackagers(t, f, s.Media)
+				defer func() { outputs = append(read(), outputs...) }()
+				workers, starts = append(workers, work), starts[1:]
+			}
+			time.Sleep(time.Until(at(e.at)))
+			synctest.Wait()
+			if e.pkt == nil {
+				f.SenderReport(e.track, rtp.NTP(at(e.ntp)), e.ts)
+			} else {
+				f.Packet(e.track, e.pkt, time.Now())
+			}
+			for _, work := range workers {
+				work()
+			}
+		}
+	})
+	return outputs
+}
+
+// check tests the invariants of an output. Audio and video must be within limit of each other, except while a
+// correction is in progress.
+func (c *unsteadyCamera) check(o output, limit float64, corrections []disturbance) error {
+	for track, all := range o.tracks {
+		if len(all) == 0 || slices.MaxFunc(all, byCapture).captured < c.length-10 {
+			return fmt.Errorf("track %d ends early", track)
+		}
+		for i, f := range all[1:] {
+			if f.dts <= all[i].dts || f.dts < all[i].dts+all[i].duration-0.001 {
+				return fmt.Errorf("track %d: %+v follows %+v", track, f, all[i])
+			}
+		}
+	}
+	video := slices.SortedFunc(slices.Values(o.tracks[0]), byCapture)
+	for i, f := range video[1:] {
+		_, excused := during(corrections, f.captured)
+		step := f.captured - video[i].captured
+		if off := f.pts - video[i].pts - step*(1+c.drift[0]); !excused && math.Abs(off) > limit {
+			return fmt.Errorf("the video steps by %.3f s too much from %+v to %+v", off, video[i], f)
+		}
+	}
+	heard := -1.0
+	for _, a := range o.tracks[1] {
+		i, _ := slices.BinarySearchFunc(video, a, byCapture)
+		_, excused := during(corrections, a.captured)
+		if i == 0 || i == len(video) {
+			continue
+		}
+		v, next := video[i-1], video[i]
+		offset := func(v outputFrame) float64 {
+			return math.Abs(a.pts - v.pts - (a.captured-v.captured)*(1+c.drift[0]))
+		}
+		if _, paused := during(c.pauses[0], a.captured); !excused && !paused && min(offset(v), offset(next)) > limit {
+			return fmt.Errorf("audio %+v is %.3f s from video %+v", a, offset(v), v)
+		}
+		if middle := (heard + a.captured) / 2; heard >= 0 && a.captured-heard > 0.5 && !excused {
+			if _, paused := during(slices.Concat(c.pauses[:]...), middle); !paused {
+				return fmt.Errorf("no audio from %.3f to %.3f s", heard, a.captured)
+			}
+		}
+		heard = a.captured
+	}
+	return nil
+}
+
+func byCapture(a, b outputFrame) int { return cmp.Compare(a.captured, b.captured) }
+
+// disturb adds a disturbance of a random class. It returns the time that it takes, and the time for which sync may be
+// off: a step that looks like jitter, B-frames or another frame rate shows only in the next sender reports.
+func (c *unsteadyCamera) disturb(at float64) (takes, correction float64) {
+	track, size, frame := c.IntN(2), c.anySize(), 1/c.frameRate(at)
+	if subtle := 0.3 + frame; math.Abs(size) < subtle || c.bFrames > 0 {
+		correction = 1.2*c.reports + 4 + 4*frame
+	}
+	switch c.IntN(9) {
+	case 0:
+		c.add(&c.jumps[track], fmt.Sprint("jump of track ", track), at, size)
+		return 0, correction
+	case 1:
+		c.add(&c.jumps[0], "jump of track 0", at, size)
+		c.add(&c.jumps[1], "jump of track 1", at, size)
+		return 0, correction
+	case 2:
+		c.add(&c.strays[track], fmt.Sprint("stray in track ", track), at, size)
+		return 0, min(correction, 0.5+5*frame)
+	case 3, 4:
+		c.add(&c.frameRates, "frame rate", at, pick(c.Rand, 1.0, 2, 5, 12.5, 25, 30, 60))
+		return 4 * max(frame, 1/c.frameRate(at)), 0
+	case 5:
+		takes = 2 + 10*c.Float64()
+		if c.add(&c.pauses[1], "audio pause", at, takes); c.IntN(2) == 0 {
+			c.add(&c.jumps[1], "with a clock that stands still", at+takes, -takes)
+			return takes, takes + correction
+		}
+	case 6:
+		takes = 2 + 10*c.Float64()
+		if c.add(&c.pauses[0], "video pause", at, takes); c.IntN(2) == 0 {
+			c.add(&c.pauses[1], "audio pause", at, takes)
+		}
+	case 7:
+		takes = 3 * c.Float64()
+		c.add(&c.stalls, "network stall", at, takes)
+		return takes + 12, 0 // until arrival times count as steady again
+	case 8:
+		c.add(&c.wallClockSteps, "wall clock step", at, size)
+		if takes = 1.2 * c.reports; math.Abs(size) < 0.25 { // it looks like drift
+			return takes, takes
+		}
+	}
+	return takes, 0
+}
+
+// Whatever a camera does to its timestamps, output time is monotonic and follows capture time, and audio stays within
+// 100 ms of its video. That holds too for packagers that start from the history.
+func TestDisturbedTimelines(t *testing.T) {
+	t.Parallel()
+	for seed := range *timelineSeeds {
+		c := newUnsteadyCamera(seed, 80)
+		var corrections []disturbance
+		at := 3.0
+		if c.IntN(4) == 0 {
+			at += 12 * c.Float64()
+			c.add(&c.pauses[1], "audio pause", -1, at-2)
+		}
+		if c.IntN(2) == 0 { // a drift is known after two reports
+			c.drift[0] = pick(c.Rand, 0, 0.04*c.Float64()-0.02)
+			c.drift[1] = min(max(c.drift[0]+pick(c.Rand, -0.02, -0.005, 0, 0.01, 0.02), -0.02), 0.02)
+			at += 2.4 * c.reports
+			corrections = append(corrections, disturbance{0, at})
+		}
+		for ; at < c.length-25; at += 2 + 2*c.Float64() {
+			takes, correction := c.disturb(at)
+			if correction > 0 {
+				lead := float64(c.bFrames) / c.frameRate(at)
+				corrections = append(corrections, disturbance{at - lead - 0.1, lead + correction})
+			}
+			at += max(takes, correction)
+		}
+		c.verify(t, fmt.Sprint("seed ", seed), 0.1, corrections, c.play(t, 0, 10+45*c.Float64()))
+	}
+}
+
+// verify checks outputs, and describes the camera if one fails.
+func (c *unsteadyCamera) verify(t *testing.T, name string, limit float64, corrections []disturbance, all []output) {
+	t.Helper()
+	for _, o := range all {
+		if err := c.check(o, limit, corrections); err != nil {
+			t.Errorf("%s, %s: %v\n%d B-frames, drift %.4f, jitter %v, reports every %v s, audio at %v Hz\n%s", name,
+				o.name, err, c.bFrames, c.drift, c.jitter, c.reports, c.rates[1], strings.Join(c.log, "; "))
+			return
+		}
+	}
+}
+
+// A change of the frame rate is no gap, and costs no audio.
+func TestFrameRateChanges(t *testing.T) {
+	for seed := range uint64(8) {
+		c := newUnsteadyCamera(seed, 45)
+		c.frameRates = []disturbance{{0, 25}, {5, 1}, {15, 60}, {20, 1}, {30, 5}}
+		outputs := c.play(t, 0)
+		c.verify(t, fmt.Sprint("seed ", seed), 0.002, nil, outputs)
+		o := outputs[0]
+		audio := o.tracks[1][:len(o.tracks[1])*9/10] // the last GOP outlasts the audio
+		silent := slices.IndexFunc(audio, func(f outputFrame) bool { return f.captured < 0 })
+		if o.gaps > 0 || silent >= 0 {
+			t.Errorf("seed %d: %d gaps, silence at audio frame %d", seed, o.gaps, silent)
+		}
+	}
+}
+
+// Without sender reports, arrival times alone reveal jumps and drift.
+func TestTimelineWithoutReports(t *testing.T) {
+	for _, drift := range []float64{-0.02, 0, 0.02} {
+		c := newUnsteadyCamera(1, 60)
+		c.tracks[0], c.bFrames, c.reports, c.drift[1] = h264, 0, 0, drift
+		c.jumps = [2][]disturbance{{{10, 40}, {30, -0.5}}, {{20, -3}, {40, 7000}}}
+		c.verify(t, "no reports", 0.2, nil, c.play(t, 0, 35))
+	}
+}

@@ -1,0 +1,141 @@
+// Package timeline normalizes the RTP timestamps of a live source, so that packagers see continuous, synchronized
+// tracks.
+//
+//	source timestamp ──► remove jumps and strays ──► follow the reference track ──► normalized timestamp
+//	                     (jumps.go)                  (sync.go)
+//
+// The first track is the reference, and keeps its own clock. The evidence is arrival time and RTCP sender reports.
+// Nothing is buffered, so normalizing adds no latency, and tidy timestamps pass unchanged. An [AudioPlacer] then lays
+// audio frames end to end on the normalized timeline.
+//
+// No type in this package is safe for concurrent use.
+package timeline
+
+import (
+	"time"
+
+	"weir/proxy/rtp"
+)
+
+// maxDrift is the largest relative error of a source's clock that is followed.
+const maxDrift = 0.025
+
+// A Normalizer holds the tracks of one stream. The zero value is ready to use.
+type Normalizer struct {
+	tracks      []*Track
+	periodStart time.Time // of the period over which arrival delays are measured
+	settled     bool      // the tracks' initial sync is final
+	trusts      bool      // sender reports give the offset between tracks, and not only its changes
+}
+
+// A Config describes an audio or video track.
+type Config struct {
+	Rate  int // RTP clock rate; must be positive
+	Video bool
+	// Date returns the time at which packagers present a normalized timestamp, on a clock that all tracks share.
+	Date func(ts uint32) time.Time
+}
+
+// Add adds a track. The first one is the reference.
+func (n *Normalizer) Add(c Config) *Track {
+	t := &Track{cfg: c, n: n}
+	n.tracks = append(n.tracks, t)
+	return t
+}
+
+// Settle starts to hold the tracks in sync, once their Date functions are final. If trustReports is false, the sync
+// at this moment counts as right, and sender reports only reveal drift.
+func (n *Normalizer) Settle(trustReports bool) { n.settled, n.trusts = true, trustReports }
+
+// A Track normalizes the timestamps of one track.
+type Track struct {
+	// Reorders declares that the track may have B-frames. If it is false, they are learned from the timestamps.
+	Reorders bool
+
+	cfg Config
+	n   *Normalizer
+	run
+}
+
+// A run is a track's state between Start and Stop.
+type run struct {
+	began   time.Time // zero if the track is stopped
+	arrived time.Time // of the last timestamp
+	jumpFilter
+	delays delayWindow
+	clock  senderClock
+	sync   syncState
+}
+
+// Start starts the track, or restarts it for a new source. Source timestamp in becomes normalized timestamp out.
+func (t *Track) Start(in, out uint32, now time.Time) {
+	t.run = run{began: now, arrived: now, jumpFilter: jumpFilter{offset: out - in, high: out, floor: out}}
+	if t.cfg.Video {
+		t.floor -= t.ticks(time.Second) // the leading frames of an open GOP
+	}
+	t.previousHigh = t.floor
+	t.pace.Observe(out)
+	t.delays.note(0)
+	t.peerAt = t.peer().position(now)
+	for _, o := range t.n.tracks {
+		if o.peer() == t {
+			o.peerAt, o.sync = 0, syncState{correction: o.sync.correction}
+		}
+	}
+}
+
+// Stop ends the track's run, as when its source is lost.
+func (t *Track) Stop() { t.run = run{} }
+
+func (t *Track) isRunning() bool { return t != nil && !t.began.IsZero() }
+
+// Normalize returns the normalized timestamp of the next frame or audio packet, in the order of arrival. Call it once
+// per source timestamp. lasting is false if the result was made up for this timestamp alone, so that its difference
+// from in says nothing about later ones.
+func (t *Track) Normalize(in uint32, now time.Time) (out uint32, lasting bool) {
+	t.n.endPeriod(now)
+	before := t.elapsed
+	ts, lasting := t.filter(in, now)
+	t.arrived, t.peerAt = now, t.peer().position(now)
+	t.follow(rtp.Duration(t.elapsed-before, t.cfg.Rate))
+	return ts + t.ticks(t.sync.correction), lasting
+}
+
+// Newest returns the highest normalized timestamp so far.
+func (t *Track) Newest() uint32 { return t.high + t.ticks(t.sync.correction) }
+
+// peer returns the track that t is compared with: the reference, or for the reference the second track. It returns
+// nil if t is alone.
+func (t *Track) peer() *Track {
+	for _, o := range t.n.tracks {
+		if o != t {
+			return o
+		}
+	}
+	return nil
+}
+
+// position returns how much media the track has delivered. It advances smoothly between frames.
+func (t *Track) position(now time.Time) time.Duration {
+	if !t.isRunning() {
+		return 0
+	}
+	return t.sinceStart(t.high) + min(now.Sub(t.arrived), t.interval())
+}
+
+// sinceStart returns the media time from the track's start to a timestamp from which jumps have been removed.
+func (t *Track) sinceStart(ts uint32) time.Duration {
+	return rtp.Duration(t.elapsed+int64(int32(ts-t.high)), t.cfg.Rate)
+}
+
+// interval returns the usual step between timestamps.
+func (t *Track) interval() time.Duration { return t.duration(t.pace.Step()) }
+
+// duration converts a signed difference of timestamps.
+func (t *Track) duration(ticks uint32) time.Duration {
+	return time.Duration(int32(ticks)) * time.Second / time.Duration(t.cfg.Rate)
+}
+
+func (t *Track) ticks(d time.Duration) uint32 { return uint32(rtp.Ticks(d, t.cfg.Rate)) }
+
+func scale(d time.Duration, by float64) time.Duration { return time.Duration(float64(d) * by) }

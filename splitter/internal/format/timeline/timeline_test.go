@@ -1,0 +1,87 @@
+package timeline
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"weir/proxy/proxytest"
+)
+
+func TestMain(m *testing.M) { proxytest.Main(m) }
+
+// A frame has a timestamp and an arrival time, in milliseconds.
+type frame struct{ ts, arrives int }
+
+// normalize returns the normalized timestamps of video frames that follow 5 s at 25 fps. All times count from the last
+// of those.
+func normalize(reorders bool, frames []frame) (out []int) {
+	var n Normalizer
+	track, zero := n.Add(Config{Rate: 1000, Video: true}), time.Unix(1e9, 0)
+	track.Reorders = reorders
+	at := func(ms int) time.Time { return zero.Add(time.Duration(ms) * time.Millisecond) }
+	for ms := -5000; ms <= 0; ms += 40 {
+		if ms == -5000 {
+			track.Start(uint32(ms), uint32(ms), at(ms))
+		} else {
+			track.Normalize(uint32(ms), at(ms))
+		}
+	}
+	for _, f := range frames {
+		ts, _ := track.Normalize(uint32(f.ts), at(f.arrives))
+		out = append(out, int(int32(ts)))
+	}
+	return out
+}
+
+func TestNormalize(t *testing.T) {
+	// Without want, the timestamps must pass unchanged.
+	f := func(name string, reorders bool, frames []frame, want ...int) {
+		t.Helper()
+		if want == nil {
+			for _, f := range frames {
+				want = append(want, f.ts)
+			}
+		}
+		if got := normalize(reorders, frames); !slices.Equal(got, want) {
+			t.Errorf("%s: got %v, want %v", name, got, want)
+		}
+	}
+	f("real gap", false, []frame{{600_000, 600_000}, {600_040, 600_040}})
+	f("1 fps", false, []frame{{1000, 1000}, {2000, 2000}, {2040, 2040}})
+	f("stall, then a burst with a real gap", false, []frame{{40, 5000}, {80, 5000}, {4960, 5000}, {5000, 5000}})
+	f("declared B-frames, sent at the decoding rate", true, []frame{{320, 40}, {160, 80}, {40, 120}, {640, 360}})
+	f("undeclared B-frames", false, []frame{{160, 160}, {80, 160}, {40, 160}, {120, 160}, {320, 320}, {240, 320}})
+	f("undeclared B-frames, sent at the decoding rate, cost one PTS", false,
+		[]frame{{160, 40}, {80, 80}, {40, 120}, {120, 160}, {320, 200}, {240, 240}}, 40, 80, 40, 120, 320, 240)
+	for _, by := range []int{200, -200, 40_000, -40_000, 1 << 30} {
+		f("jump", false, []frame{{by + 40, 40}, {by + 80, 80}, {by + 120, 120}}, 40, 80, 120)
+		f("stray", false, []frame{{by + 40, 45}, {80, 80}, {120, 120}}, 40, 80, 120)
+		f("two equal strays", false, []frame{{by + 40, 40}, {by + 80, 80}, {120, 120}, {160, 160}}, 40, 80, 120, 160)
+	}
+	f("stray in a stall", false, []frame{{40_000, 5000}, {80, 5000}, {120, 5000}}, 40, 80, 120)
+}
+
+// However a clock drifts, frames stay end to end or leave a gap, and within 30 ms of their PTS.
+func TestAudioPlacerFollowsDrift(t *testing.T) {
+	for _, drift := range []float64{0.98, 0.999, 1, 1.001, 1.02} {
+		p, breaks := AudioPlacer{Rate: 48000}, 0
+		for i := range 3000 {
+			pts := int64(float64(i*1024) * drift)
+			at, ok := p.Place(pts, 1024)
+			if !ok || at != p.End {
+				breaks++
+			}
+			if !ok {
+				continue
+			}
+			if at < p.End || max(at-pts, pts-at) > 48*30 {
+				t.Fatalf("drift %v: a frame with PTS %d starts at %d, after audio until %d", drift, pts, at, p.End)
+			}
+			p.Add(at, 1024)
+		}
+		if most := int(3000 * max(drift-1, 1-drift)); breaks > most {
+			t.Errorf("drift %v: %d drops and gaps, want at most %d", drift, breaks, most)
+		}
+	}
+}
