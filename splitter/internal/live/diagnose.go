@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
+	"weir/splitter/flow"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/rtpjpeg"
@@ -54,24 +56,48 @@ func (f *Feed) diagnose(m *sdp.Media) *proxy.Refusal {
 // checkGOP reads a video track from the GOP cache as a packager would, and returns why it has no usable frame, or nil.
 // That needs no packager, which may be at another edge.
 func (f *Feed) checkGOP(m *sdp.Media) (err error) {
-	src, media := f.Elementary()
-	index := slices.IndexFunc(media, func(o sdp.Media) bool { return o.IsPlayable() && o.Encoding == m.Encoding })
 	check := newFrameCheck(m)
 	if err = codec.ErrNoKeyframe; check == nil {
 		return err
 	}
-	r := src.NewReader()
-	defer r.Stop()
-	for isFinal := false; !isFinal; {
-		pkt, track := r.Packet()
-		if pkt == nil {
+	for pkt := range f.cachedPackets(m, (*flow.Flow).NewReader) {
+		var hasFrame bool
+		if hasFrame, err = check(pkt); hasFrame {
 			break
-		}
-		if track == index {
-			isFinal, err = check(pkt)
 		}
 	}
 	return err
+}
+
+// maxConfigGap is how many packets may pass without an in-band audio configuration, about 2 s.
+const maxConfigGap = 100
+
+// lacksAudioConfig reports whether an audio track has a usable configuration neither in the SDP nor in band.
+func (f *Feed) lacksAudioConfig(m *sdp.Media) bool {
+	d, n := frames.NewAudioDepacketizer(m), 0
+	if d == nil || d.Err() == nil {
+		return false
+	}
+	for pkt := range f.cachedPackets(m, (*flow.Flow).NewHistoryReader) {
+		d.Depacketize(pkt, func([]byte, uint32, int) {})
+		if n++; d.Err() == nil {
+			return false
+		}
+	}
+	return n > maxConfigGap
+}
+
+// cachedPackets yields the packets of a track that are in memory, from where a new reader starts.
+func (f *Feed) cachedPackets(m *sdp.Media, newReader func(*flow.Flow) flow.Reader) iter.Seq[[]byte] {
+	src, media := f.Elementary()
+	index := slices.IndexFunc(media, func(o sdp.Media) bool { return o.IsPlayable() && o.Encoding == m.Encoding })
+	return func(yield func([]byte) bool) {
+		r := newReader(src)
+		defer r.Stop()
+		for pkt, track := r.Packet(); pkt != nil && (track != index || yield(pkt)); {
+			pkt, track = r.Packet()
+		}
+	}
 }
 
 // newFrameCheck returns a function that depacketizes a video track until it has a frame, and meanwhile says what is
@@ -102,11 +128,11 @@ func newFrameCheck(m *sdp.Media) func(pkt []byte) (hasFrame bool, err error) {
 // describeOmission says that outputs leave out a track.
 func describeOmission(m *sdp.Media, outputs string) string {
 	text := "the " + trackName(m) + " is not supported in " + outputs
-	switch {
+	switch audio := frames.NewAudioDepacketizer(m); {
 	case rtpjpeg.IsTrack(m):
 		text += ", but plays as live.mjpeg"
-	case codec.Name(m.Encoding) == "AAC" && frames.NewAudioDepacketizer(m) == nil:
-		text += ", because its configuration in the SDP is unusable"
+	case codec.Name(m.Encoding) == "AAC" && (audio == nil || audio.Err() != nil):
+		text += ", and its SDP has no usable configuration"
 	}
 	return text
 }

@@ -28,7 +28,8 @@ type Selection struct {
 func (s *Selection) Choose(media []sdp.Media, mediaType string, carries func(sdp.Media, []sdp.Media) bool) {
 	isOther := func(m sdp.Media) bool { return m.Type != mediaType || !m.IsPlayable() }
 	media = slices.DeleteFunc(slices.Clone(media), isOther)
-	if i := slices.IndexFunc(media, func(m sdp.Media) bool { return carries(m, s.Carried) }); i >= 0 {
+	isUsable := func(m sdp.Media) bool { return carries(m, s.Carried) && !s.Feed.lacksAudioConfig(&m) }
+	if i := slices.IndexFunc(media, isUsable); i >= 0 {
 		s.Carried = append(s.Carried, media[i])
 	} else if len(media) > 0 {
 		s.Omitted = append(s.Omitted, media[0])

@@ -147,6 +147,24 @@ func TestOutputsNameOmittedTrack(t *testing.T) {
 	f(sdpJPEG+sdpG711, both, "live.mjpeg", `"mjpeg":true`)
 }
 
+func TestOutputsNameAudioWithoutConfig(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const latm = "m=audio 0 RTP/AVP 97\na=rtpmap:97 MP4A-LATM/48000/2\na=fmtp:97 cpresent=1\n"
+		e := startOutputs(t, sdpGoodH264+latm, func(c *proxytest.Camera, frame int) {
+			sendH264(10)(c, frame)
+			for range 5 {
+				c.TS[1] += 960
+				c.Send(1, time.Now(), true, 0x80, 0x80, 0) // useSameStreamMux
+			}
+		})
+		<-time.After(5 * time.Second)
+		if w := e.get("/live.mp4", 5*time.Second, 0); w.Code != 200 || w.Header().Get("Weir-Warning") == "" {
+			t.Errorf("%d with header %v, want 200 and a warning", w.Code, w.Header())
+		}
+		e.wantReported("no usable configuration")
+	})
+}
+
 // The demuxer of an MPEG-TS feed skips MPEG-2 video.
 func TestOutputsNameCodecInsideTS(t *testing.T) {
 	clip, err := os.ReadFile("../../../proxy/origintest/clip.ts")
