@@ -176,7 +176,8 @@ func (v *VideoDepacketizer) isDecodable() bool {
 		// If some parameter sets have changed, the lost ones may have too.
 		f.damaged = f.damaged || !f.hasStart || hasNewSets && v.params != nil && f.inBandSets < len(f.sets)
 	}
-	if f.damaged {
+	// A new connection to the source may begin within a keyframe, and leaves no gap in the sequence numbers.
+	if f.damaged = f.damaged || f.key && !f.hasStart && !v.held.key; f.damaged {
 		return false
 	}
 	if hasNewSets {

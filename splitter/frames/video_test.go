@@ -203,6 +203,12 @@ func TestHarmlessIrregularities(t *testing.T) {
 		}
 		return [][]byte{pkt}
 	})
+	f("no end bit on a frame's last fragment", func(_ int, pkt []byte) [][]byte {
+		if p := rtp.Payload(pkt); rtp.Marker(pkt) && p[0]&31 == 28 {
+			p[1] &^= 0x40
+		}
+		return [][]byte{pkt}
+	})
 	f("sequence numbers skipped between frames", func(i int, pkt []byte) [][]byte {
 		binary.BigEndian.PutUint16(pkt[2:], uint16(i+max(0, int(rtp.Timestamp(pkt)/3600)-1)))
 		return [][]byte{pkt}
@@ -232,6 +238,48 @@ func TestFrameCutOffWithoutGap(t *testing.T) {
 		}))
 		if err := checkRecovery(got, whole, testGOP); err != nil {
 			t.Errorf("cut after %d packets: %v", keep, err)
+		}
+	}
+}
+
+// A source that reconnects may begin at a keyframe's second slice, with no gap in the sequence numbers.
+func TestKeyframeWithoutFirstSlice(t *testing.T) {
+	c := testH264
+	got, _ := c.depacketize(t, stream(func(n int) [][]byte {
+		units := c.units(n, 2)
+		if n == testGOP {
+			units = units[len(units)-1:]
+		}
+		return c.payloads(t, units)
+	}, true))
+	if n := frameNumber(got[testGOP]); n != 2*testGOP {
+		t.Errorf("frame %d follows the first GOP", n)
+	}
+}
+
+// A stream with only one keyframe resumes at a recovery point or an I-frame.
+func TestLossWithoutKeyframes(t *testing.T) {
+	for _, resume := range [][]string{{"\x06\x06\x01\xc4\x80", "\x41\x9aframe 12"}, {"\x41\x88frame 12"}} {
+		c := testH264
+		packets := stream(func(n int) (units [][]byte) {
+			switch n {
+			case 0:
+				return c.payloads(t, c.units(0, 1))
+			case 12:
+				for _, unit := range resume {
+					units = append(units, []byte(unit))
+				}
+				return units
+			}
+			return [][]byte{fmt.Appendf(nil, "%sframe %02d", c.delta, n)}
+		}, true)
+		for _, pkt := range packets {
+			binary.BigEndian.PutUint32(pkt[4:], 25*rtp.Timestamp(pkt)) // 1 fps
+		}
+		packets = slices.DeleteFunc(packets, func(p []byte) bool { return rtp.Timestamp(p) == 10*90000 })
+		got, _ := c.depacketize(t, packets)
+		if len(got) != 14 || frameNumber(got[10]) != 12 {
+			t.Errorf("%q: %d frames", resume, len(got))
 		}
 	}
 }
