@@ -235,7 +235,7 @@ func (c *playlistChecker) checkMultivariant(init string) {
 	c.require(len(codecs) == len(tracks), "%d tracks, but\n%s", len(tracks), text)
 	for i, track := range tracks {
 		entry := string(boxes(track, "mdia", "minf", "stbl", "stsd")[0][12:16])
-		c.require(strings.EqualFold(codecs[i][:4], entry), "the sample entry is %s, but\n%s", entry, text)
+		c.require(strings.Split(codecs[i], ".")[0] == entry, "the sample entry is %s, but\n%s", entry, text)
 	}
 	size, want := boxes(tracks[0], "tkhd")[0][76:], ""
 	if width := be32(size) >> 16; width > 0 {

@@ -29,6 +29,8 @@ type unsteadyCamera struct {
 	jumps, strays, pauses [2][]disturbance
 	frameRates, stalls    []disturbance
 	wallClockSteps        []disturbance
+	gops, losses, outages []disturbance // the source reconnects after an outage
+	audioOnly             bool          // the audio is track 0, and there is no video
 	log                   []string
 }
 
@@ -53,6 +55,7 @@ func newUnsteadyCamera(seed uint64, length float64) *unsteadyCamera {
 	c := &unsteadyCamera{
 		Rand: r, tracks: [2]track{h264, audio}, rates: [2]float64{90000, float64(rate)}, length: length,
 		jitter: pick(r, 0, 0.005, 0.02), reports: pick(r, 1.0, 2, 5), frameRates: []disturbance{{0, 25}},
+		gops: []disturbance{{0, 1}},
 	}
 	if c.bFrames = pick(r, 0, 0, 0, 1, 3); c.bFrames > 0 {
 		c.tracks[0] = pick(r, h264, h265) // only the second declares them
@@ -89,14 +92,17 @@ func during(all []disturbance, at float64) (disturbance, bool) {
 	return disturbance{}, false
 }
 
-func (c *unsteadyCamera) frameRate(at float64) (fps float64) {
-	for _, d := range c.frameRates {
+// latest returns the size of the last disturbance up to a time.
+func latest(all []disturbance, at float64) (size float64) {
+	for _, d := range all {
 		if d.at <= at {
-			fps = d.size
+			size = d.size
 		}
 	}
-	return fps
+	return size
 }
+
+func (c *unsteadyCamera) frameRate(at float64) float64 { return latest(c.frameRates, at) }
 
 // timestamp returns a track's clock at a time. It wraps around after a few seconds.
 func (c *unsteadyCamera) timestamp(track int, at float64) uint32 {
@@ -118,6 +124,11 @@ func (c *unsteadyCamera) events() []cameraEvent {
 			}
 		}
 	}
+	all = slices.DeleteFunc(all, func(e cameraEvent) bool {
+		_, lost := during(c.losses, e.at)
+		_, away := during(c.outages, e.at)
+		return lost || away || c.audioOnly && e.track == 0
+	})
 	slices.SortStableFunc(all, func(a, b cameraEvent) int { return cmp.Compare(a.at, b.at) })
 	last := 0.0
 	for i := range all {
@@ -142,7 +153,7 @@ func (c *unsteadyCamera) addStrays(all []cameraEvent, track int) {
 	}
 }
 
-// video returns closed GOPs of about a second. B-frames are sent after the frame that follows them.
+// video returns closed GOPs. B-frames are sent after the frame that follows them.
 func (c *unsteadyCamera) video() (all []cameraEvent) {
 	x, w := c.tracks[0], frames.Packetizer{Type: 96, Most: 100}
 	send := func(nal string, captured, sent float64) {
@@ -156,7 +167,7 @@ func (c *unsteadyCamera) video() (all []cameraEvent) {
 			at = pause.at + pause.size
 		}
 		send(x.key, at, at)
-		for end := at + 1; at < end; {
+		for start := at; at < min(start+latest(c.gops, at), c.length+1); {
 			step := 1 / c.frameRate(at)
 			at += step * float64(c.bFrames+1)
 			send(x.delta, at, at)

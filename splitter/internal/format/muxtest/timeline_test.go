@@ -116,31 +116,52 @@ func readTS(ts []byte, media []sdp.Media) output {
 	return o
 }
 
-// play sends the camera's events through a flow, and returns the outputs of packagers that start at the given times.
+// stream sends the camera's events through a flow, and calls step before each one and at the end. It must run in a
+// synctest bubble.
+func (c *unsteadyCamera) stream(t *testing.T, step func(f *flow.Flow, media []sdp.Media, at float64)) {
+	skipped := 0
+	if c.audioOnly {
+		skipped = 1
+	}
+	s, zero := &sdp.Session{Media: describe(t, c.tracks[skipped:]...)}, time.Now()
+	at := func(seconds float64) time.Time { return zero.Add(time.Duration(seconds * 1e9)) }
+	f := flow.NewPool(1, 0).New(s)
+	f.Begin(s, zero)
+	defer func() { f.End(time.Now()) }()
+	outages := c.outages
+	for _, e := range c.events() {
+		step(f, s.Media, e.at)
+		time.Sleep(time.Until(at(e.at)))
+		synctest.Wait()
+		if len(outages) > 0 && e.at >= outages[0].at+outages[0].size {
+			f.Begin(s, time.Now())
+			outages = outages[1:]
+		}
+		if e.pkt == nil {
+			f.SenderReport(e.track-skipped, rtp.NTP(at(e.ntp)), e.ts)
+		} else {
+			f.Packet(e.track-skipped, e.pkt, time.Now())
+		}
+	}
+	step(f, s.Media, c.length)
+}
+
+// play streams the camera, and returns the outputs of packagers that start at the given times.
 func (c *unsteadyCamera) play(t *testing.T, starts ...float64) (outputs []output) {
 	synctest.Test(t, func(t *testing.T) {
-		s, zero := &sdp.Session{Media: describe(t, c.tracks[:]...)}, time.Now()
-		at := func(seconds float64) time.Time { return zero.Add(time.Duration(seconds * 1e9)) }
-		f := flow.NewPool(1, 0).New(s)
-		f.Begin(s, zero)
-		defer func() { f.End(time.Now()) }()
 		var workers []func()
-		for _, e := range c.events() {
-			if len(starts) > 0 && e.at >= starts[0] {
-				work, read := startPackagers(t, f, s.Media)
-				defer func() { outputs = append(read(), outputs...) }()
-				workers, starts = append(workers, work), starts[1:]
-			}
-			time.Sleep(time.Until(at(e.at)))
-			synctest.Wait()
-			if e.pkt == nil {
-				f.SenderReport(e.track, rtp.NTP(at(e.ntp)), e.ts)
-			} else {
-				f.Packet(e.track, e.pkt, time.Now())
-			}
+		var readers []func() []output
+		c.stream(t, func(f *flow.Flow, media []sdp.Media, at float64) {
 			for _, work := range workers {
 				work()
 			}
+			if len(starts) > 0 && at >= starts[0] {
+				work, read := startPackagers(t, f, media)
+				workers, readers, starts = append(workers, work), append(readers, read), starts[1:]
+			}
+		})
+		for _, read := range readers {
+			outputs = append(outputs, read()...)
 		}
 	})
 	return outputs
