@@ -17,7 +17,8 @@ type broadcaster struct {
 	urgent, bulk *memberlist.TransmitLimitedQueue // include relayed records
 }
 
-// newBroadcaster returns a broadcaster that starts at epoch. The queues call nodes with their locks held.
+// newBroadcaster returns a broadcaster that starts at epoch. nodes returns the cluster size; it is called with
+// a queue's lock held, so it must not call the broadcaster.
 func newBroadcaster(epoch uint64, nodes func() int) broadcaster {
 	queue := func(times int) *memberlist.TransmitLimitedQueue {
 		return &memberlist.TransmitLimitedQueue{NumNodes: nodes, RetransmitMult: times}

@@ -96,15 +96,20 @@ func (a *tsDemux) start() (ready <-chan struct{}) {
 		return a.ready
 	}
 	a.demuxer, a.reader = mpegts.NewDemuxer(a), a.feed.Flow.NewHistoryReader()
+	a.catchUp()
+	a.leave = a.feed.Flow.Join(a)
+	a.catchUp() // on what arrived before Join
+	return a.ready
+}
+
+// catchUp demuxes all waiting packets, and starts over where the tracks change. a.mu must be held.
+func (a *tsDemux) catchUp() {
 	for more, err := true, error(nil); more; {
-		if more, err = a.work(); err != nil { // the tracks changed within the GOP cache
+		if more, err = a.work(); err != nil {
 			a.endFlow()
 			a.demuxer, more = mpegts.NewDemuxer(a), true
 		}
 	}
-	a.leave = a.feed.Flow.Join(a)
-	a.work() //nolint:errcheck // catches up on what arrived before Join; the next Flush reports an error
-	return a.ready
 }
 
 // work demuxes up to WorkQuantum bytes, and reports whether more are waiting. An error is final. a.mu must be held.
@@ -159,7 +164,7 @@ func (a *tsDemux) Packet(track int, pkt []byte) { a.flow.Packet(track, pkt, time
 func (a *tsDemux) Flush(flow.Batch) (more bool) {
 	more, err := a.flush()
 	if err != nil {
-		a.feed.Log.Warn("the transport stream cannot be taken apart any more", zap.Error(err))
+		a.feed.Log.Warn("cannot demux the MPEG-TS stream any further; restarting its outputs", zap.Error(err))
 		a.feed.resetOutputs() // without a.mu, because outputs call Elementary under their own locks
 	}
 	return more

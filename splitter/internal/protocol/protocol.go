@@ -95,7 +95,7 @@ type Env struct {
 	Multicast *MulticastConfig // may be nil
 	Pushes    []multicast.Push
 
-	// These are the splitter's options of the same names.
+	// These are copies of the splitter's options.
 	Start              string
 	Lag, Wait, Linger  time.Duration
 	HLSPart, HLSWindow time.Duration

@@ -8,8 +8,8 @@ import (
 )
 
 // reconnectLimiter staggers the reconnects of feeds that lost the same origin, to avoid a thundering herd. They are
-// live.ReconnectSpacing apart as long as all fit in half of Config.Wait, which is 750 feeds by default. More than that
-// share the time evenly.
+// live.ReconnectSpacing apart. If that would take longer than half the reconnect timeout (750 feeds by default), the
+// rest are spread randomly over that time.
 type reconnectLimiter struct {
 	mu      sync.Mutex
 	outages map[string]originOutage // by origin name

@@ -23,7 +23,7 @@ import (
 type streamWriter interface {
 	setInit(context.Context, *mp4.InitSegment) error // called before the bytes of an init segment
 	write(context.Context, []byte) error
-	end(complete bool) // whole: the stream has ended in good order
+	end(complete bool) // complete: the stream has ended in good order
 }
 
 // newMP4Writer starts the response. The player page requests a WebSocket, because browsers allow only six HTTP/1.1
@@ -101,6 +101,7 @@ func (o *httpWriter) write(_ context.Context, b []byte) error {
 		return o.send(o.chunks.encode(b))
 	}
 	o.rc.SetWriteDeadline(time.Now().Add(o.lag)) //nolint:errcheck // unsupported for in-process requests
+	defer o.rc.SetWriteDeadline(time.Time{})     //nolint:errcheck // HTTP/2 would reset the stream during an outage
 	if _, err := o.w.Write(b); err != nil {
 		return err
 	}

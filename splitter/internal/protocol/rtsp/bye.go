@@ -15,7 +15,7 @@ const (
 	drainPollInterval = 5 * time.Millisecond
 )
 
-// waitDrained waits until done holds for all viewers, for byeTimeout at most. If any uses UDP, it then waits
+// waitDrained waits until done holds for all viewers, for limit at most. If any uses UDP, it then waits
 // netio.ByeLeadTime.
 func waitDrained[V interface{ usesUDP() bool }](ctx context.Context, limit time.Duration, left []V, done func(V) bool) {
 	ctx, cancel := context.WithTimeout(ctx, limit)

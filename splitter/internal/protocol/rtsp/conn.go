@@ -30,9 +30,10 @@ var errSlow = errors.New("the viewer accepted no data for -splitter.write-timeou
 // A conn writes to one RTSP connection: responses, and the interleaved media of a session that plays over TCP, straight
 // from the ring.
 //
-// Only the goroutine that has set busy writes, in pump, with mu held. It sends out first, which holds responses and the
-// rest of a packet that a short write has split. If the socket is full, the connection stays busy and gets its own
-// goroutine until it has caught up. The workers skip it meanwhile, and responses wait in out.
+// Only the goroutine that has set busy writes, in pump, with mu held unless the write can block (TLS). It sends out
+// first, which holds responses and the rest of a packet that a short write has split. If the socket is full, the
+// connection stays busy and gets its own goroutine until it has caught up. The workers skip it meanwhile, and responses
+// wait in out.
 type conn struct {
 	*proxy.RTSPConn
 	s   *Server

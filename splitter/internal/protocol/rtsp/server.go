@@ -3,7 +3,8 @@
 //
 // Lock order: udpTarget.mu, conn.mu, session.mu; and multicastGroup.mu, groupAllocator.mu. All come before the locks of
 // packages live and flow. conn.mu and udpTarget.mu are held across non-blocking writes and the counting of their bytes,
-// which keeps a viewer's packets in order.
+// which keeps a viewer's packets in order. vodSession.controlMu comes before vodSession.mu. It serializes the requests
+// of one session, and is the only lock that is held while waiting.
 package rtsp
 
 import (

@@ -238,8 +238,8 @@ func (s *session) next() (pkt []byte, channel uint8, needsRewrite bool) {
 // needsCopy reports whether the next packet must be rewritten, and cannot be sent straight from the ring.
 func (s *session) needsCopy() bool { return s.NeedsRewrite() || !s.isVerbatim }
 
-// appendCopies appends about maxCopyBytes of rewritten frames. They are needed for other channel numbers, for a subset
-// of the tracks, and for the timestamps of a fast start.
+// appendCopies appends about maxCopyBytes of interleaved packets, copied from the ring. A copy is needed if the
+// viewer chose other channel numbers, set up only some tracks, or gets fast-start timestamps.
 func (s *session) appendCopies(b []byte) []byte {
 	for len(b) < maxCopyBytes && s.needsCopy() { // stops at the first packet that can be sent from the ring
 		pkt, ch, needsRewrite := s.next()

@@ -11,8 +11,8 @@ type ackProgress struct {
 	since time.Time
 }
 
-// closeStalled disconnects TCP viewers that have acknowledged nothing for the lag, until ctx is done. A write timeout
-// is not enough: the socket buffer holds megabytes, which is a minute of a camera's video.
+// closeStalled disconnects the TCP viewers of feeds that have acknowledged nothing for the write timeout, until ctx is
+// done. A write deadline is not enough: the socket buffer holds megabytes, which is a minute of a camera's video.
 func (s *Server) closeStalled(ctx context.Context) {
 	tick := time.NewTicker(min(s.cfg.Lag/4, time.Second))
 	defer tick.Stop()

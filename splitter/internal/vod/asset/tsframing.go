@@ -42,7 +42,7 @@ func (f tsFraming) strip(b []byte) []byte {
 	return all
 }
 
-// resync skips to the next packet boundary, because parts of a file may be missing.
+// resync skips to the next TS packet boundary. A gap in the file can leave b in the middle of a packet.
 func (f tsFraming) resync(b []byte) []byte {
 	for len(b) >= tsPacketSize && (b[0] != 0x47 || len(b) > f.stride && b[f.stride] != 0x47) {
 		b = b[1:]
