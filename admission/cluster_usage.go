@@ -37,9 +37,9 @@ const (
 	countBySubject
 )
 
-// A countKey identifies a stream or user in a usage report by a truncated SHA-256 hash. That keeps long names out of
-// the message, and user names private.
-type countKey struct {
+// A usageReportKey identifies a stream or user in a usage report by a truncated SHA-256 hash. That keeps long names out
+// of the message, and user names private.
+type usageReportKey struct {
 	kind byte
 	hash uint64
 }
@@ -48,14 +48,14 @@ type countKey struct {
 type clusterUsage struct {
 	edges, viewers int
 	need           proxy.BitRate
-	counts         map[countKey]int // only the busiest streams and users of each edge
+	counts         map[usageReportKey]int // only the busiest streams and users of each edge
 }
 
 func (a *clusterUsage) count(of byte, name string) int {
 	if len(a.counts) == 0 || name == "" {
 		return 0
 	}
-	return a.counts[countKey{of, hashName(name)}]
+	return a.counts[usageReportKey{of, hashName(name)}]
 }
 
 func hashName(name string) uint64 {
@@ -74,9 +74,10 @@ func (a *clusterUsage) add(b []byte, boot uint64) {
 	a.need += proxy.BitRate(min(binary.BigEndian.Uint64(b[13:]), 1<<42))
 	for b = b[reportHeaderLen:]; len(b) >= reportCountLen; b = b[reportCountLen:] {
 		if a.counts == nil {
-			a.counts = map[countKey]int{}
+			a.counts = map[usageReportKey]int{}
 		}
-		a.counts[countKey{b[0], binary.BigEndian.Uint64(b[1:])}] += int(min(binary.BigEndian.Uint32(b[9:]), 1<<24))
+		a.counts[usageReportKey{b[0], binary.BigEndian.Uint64(b[1:])}] += int(min(binary.BigEndian.Uint32(b[9:]),
+			1<<24))
 	}
 }
 

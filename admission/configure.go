@@ -16,8 +16,8 @@ import (
 	"weir/proxy"
 )
 
-// A policy is the part of a Gate that Configure replaces atomically.
-type policy struct {
+// A reloadablePolicy is the part of a Gate that Configure replaces atomically.
+type reloadablePolicy struct {
 	o           *Options
 	acl         *acl
 	credentials *credentials.Authenticator
@@ -26,8 +26,8 @@ type policy struct {
 
 // newPolicy builds the policy for o. Components whose options are unchanged are taken from before, which may be nil, so
 // that their caches survive a reload.
-func newPolicy(o *Options, before *policy, log *zap.Logger) (*policy, error) {
-	r := &policy{o: o}
+func newPolicy(o *Options, before *reloadablePolicy, log *zap.Logger) (*reloadablePolicy, error) {
+	r := &reloadablePolicy{o: o}
 	var listErr, credErr error
 	if before != nil && reflect.DeepEqual(before.o.aclOptions(), o.aclOptions()) {
 		r.acl = before.acl
@@ -54,7 +54,7 @@ func newPolicy(o *Options, before *policy, log *zap.Logger) (*policy, error) {
 func (o *Options) aclOptions() any { return [...]StringList{o.Allow, o.Deny} }
 
 // policy returns the current policy.
-func (g *Gate) policy() *policy { return g.current.Load() }
+func (g *Gate) policy() *reloadablePolicy { return g.current.Load() }
 
 // Configure applies new options to a running Gate. Admitted viewers stay even if they exceed the new limits. Ban and
 // Cluster cannot be changed. Configure reads the files that o names, and changes nothing if it returns an error.
@@ -111,17 +111,17 @@ type policyRunner struct {
 	stop      context.CancelFunc // nil until the first component starts
 }
 
-// switchTo starts rule unless it is already running. The previous component is stopped after policyGracePeriod.
-func (p *policyRunner) switchTo(ctx context.Context, wg *sync.WaitGroup, rule any, run func(context.Context)) {
+// switchTo starts component unless it is already running. The previous component is stopped after policyGracePeriod.
+func (p *policyRunner) switchTo(ctx context.Context, wg *sync.WaitGroup, component any, run func(context.Context)) {
 	if p.stop != nil {
-		if p.component == rule {
+		if p.component == component {
 			return
 		}
 		before := p.stop
 		wg.Go(func() { stopLater(ctx, before) })
 	}
 	running, stop := context.WithCancel(ctx)
-	p.component, p.stop = rule, stop
+	p.component, p.stop = component, stop
 	wg.Go(func() { run(running) })
 }
 

@@ -42,8 +42,8 @@ type Gate struct {
 	o           Options
 	log         *zap.Logger
 	peers       proxy.Peers
-	current     atomic.Pointer[policy] // replaced by Configure
-	changed     chan struct{}          // signals a new policy; capacity 1
+	current     atomic.Pointer[reloadablePolicy] // replaced by Configure
+	changed     chan struct{}                    // signals a new policy; capacity 1
 	bans        *banTable
 	manualBans  manualBans
 	draining    atomic.Bool // set through the admin API

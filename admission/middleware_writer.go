@@ -28,8 +28,8 @@ type responseWriter struct {
 	length      int64
 	playlistBuf []byte // body so far, while parsePlaylist is true
 
-	pacer    *pacer    // nil if the response is not paced
-	deadline time.Time // write deadline set by the next handler; zero if none
+	pacer    *downloadPacer // nil if the response is not paced
+	deadline time.Time      // write deadline set by the next handler; zero if none
 }
 
 // Unwrap lets http.ResponseController reach the underlying writer.

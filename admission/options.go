@@ -174,8 +174,9 @@ func (o *Options) Validate() error {
 		flag string
 		n    int
 	}{
-		{"max-viewers", o.Viewers}, {"per-client", o.PerClient}, {"per-stream", o.PerStream}, {"per-user", o.PerSubject},
-		{"connections", o.Connections}, {"client-connections", o.ClientConnections}, {"ban", o.Ban},
+		{"max-viewers", o.Viewers}, {"per-client", o.PerClient}, {"per-stream", o.PerStream},
+		{"per-user", o.PerSubject}, {"connections", o.Connections}, {"client-connections", o.ClientConnections},
+		{"ban", o.Ban},
 	} {
 		bad(n.n < 0, "-admission.%s %d: must not be negative", n.flag, n.n)
 	}

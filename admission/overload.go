@@ -15,20 +15,20 @@ import (
 const (
 	shedHysteresis = 5                // percentage points below the limit at which shedding stops
 	unreadyDelay   = 10 * time.Second // shedding must last this long to fail readiness, to avoid flapping
-	unknown        = -1.0             // a resourceUsage value that has not been or cannot be measured
+	unknown        = -1.0             // a processLoad value that has not been or cannot be measured
 )
 
-// A resourceUsage is the process's use of each resource, as a percentage of what is available to it.
-type resourceUsage struct{ cpu, memory, files float64 }
+// A processLoad is the process's use of each resource, as a percentage of what is available to it.
+type processLoad struct{ cpu, memory, files float64 }
 
 // A loadShedder refuses new viewers while the node is short of CPU, memory or file descriptors.
 type loadShedder struct {
-	limits  []*watermark
-	measure func(now time.Time) resourceUsage // called once a second
+	limits  []*overloadThreshold
+	measure func(now time.Time) processLoad // called once a second
 	log     *zap.Logger
 
 	newOptions atomic.Pointer[Options] // limits for the next update to apply; nil if unchanged
-	last       atomic.Pointer[resourceUsage]
+	last       atomic.Pointer[processLoad]
 	state      atomic.Pointer[overloadState] // nil while not overloaded
 }
 
@@ -38,24 +38,24 @@ type overloadState struct {
 	reason string
 }
 
-// A watermark is an overload threshold with hysteresis, which keeps the node from flapping around its limit. Only
-// loadShedder.run uses it.
-type watermark struct {
+// An overloadThreshold is an overload threshold with hysteresis, which keeps the node from flapping around its limit.
+// Only loadShedder.run uses it.
+type overloadThreshold struct {
 	resource string
 	limit    float64 // percent; 0 disables it
-	usage    func(resourceUsage) float64
+	usage    func(processLoad) float64
 	over     bool
 }
 
 // newLoadShedder returns a shedder that refuses no viewer until run has measured an overload.
 func newLoadShedder(o *Options, log *zap.Logger) *loadShedder {
 	return &loadShedder{
-		limits: []*watermark{
-			{resource: "cpu", limit: float64(o.ShedCPU), usage: func(l resourceUsage) float64 { return l.cpu }},
-			{resource: "memory", limit: float64(o.ShedMemory), usage: func(l resourceUsage) float64 {
+		limits: []*overloadThreshold{
+			{resource: "cpu", limit: float64(o.ShedCPU), usage: func(l processLoad) float64 { return l.cpu }},
+			{resource: "memory", limit: float64(o.ShedMemory), usage: func(l processLoad) float64 {
 				return l.memory
 			}},
-			{resource: "files", limit: float64(o.ShedFiles), usage: func(l resourceUsage) float64 { return l.files }},
+			{resource: "files", limit: float64(o.ShedFiles), usage: func(l processLoad) float64 { return l.files }},
 		},
 		measure: newSampler(),
 		log:     log,
@@ -99,7 +99,7 @@ func (p *loadShedder) update(now time.Time) {
 }
 
 // cross updates w with a new measurement, and reports whether its state has changed.
-func (w *watermark) cross(percent float64) bool {
+func (w *overloadThreshold) cross(percent float64) bool {
 	prev := w.over
 	switch {
 	case w.limit == 0:
@@ -111,7 +111,7 @@ func (w *watermark) cross(percent float64) bool {
 	return w.over != prev
 }
 
-func (p *loadShedder) logTransition(w *watermark, percent float64) {
+func (p *loadShedder) logTransition(w *overloadThreshold, percent float64) {
 	what := []zap.Field{
 		zap.String("of", w.resource), zap.Float64("percent", math.Round(percent)), zap.Float64("limit", w.limit),
 	}

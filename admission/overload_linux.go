@@ -25,11 +25,11 @@ type usageSampler struct {
 	counted     time.Time
 }
 
-func newSampler() func(time.Time) resourceUsage {
+func newSampler() func(time.Time) processLoad {
 	m := &usageSampler{totalMemory: 1024 * fieldValue(readFile("/proc/meminfo"), "MemTotal:")}
 	cpu, memory := cgroupStats{cgroup.Of("cpu")}, cgroupStats{cgroup.Of("memory")}
-	return func(now time.Time) resourceUsage {
-		return resourceUsage{m.cpuPercent(cpu, now), m.memory(memory), m.files(now)}
+	return func(now time.Time) processLoad {
+		return processLoad{m.cpuPercent(cpu, now), m.memory(memory), m.files(now)}
 	}
 }
 

@@ -22,7 +22,7 @@ const (
 
 // pacerFor returns a pacer for a response, or nil unless it is a download of more than burst bytes. Live streams have
 // no Content-Length, and segments are recognized by name.
-func pacerFor(k playlist.Kind, code int, h http.Header, r proxy.BitRate, burst proxy.Bytes) *pacer {
+func pacerFor(k playlist.Kind, code int, h http.Header, r proxy.BitRate, burst proxy.Bytes) *downloadPacer {
 	length, err := strconv.ParseInt(h.Get("Content-Length"), 10, 64)
 	switch {
 	case code != http.StatusOK && code != http.StatusPartialContent:
@@ -40,23 +40,25 @@ func isMedia(contentType string) bool {
 	return strings.HasPrefix(t, "video/") || strings.HasPrefix(t, "audio/") || t == "application/octet-stream"
 }
 
-// A pacer limits the rate of one download after an initial burst. It is not safe for concurrent use.
-type pacer struct {
+// A downloadPacer limits the rate of one download after an initial burst. It is not safe for concurrent use.
+type downloadPacer struct {
 	burst, length int64 // remaining bytes
 	chunk         int64
 	limiter       *rate.Limiter // one token per byte
 }
 
-func newPacer(r proxy.BitRate, burst proxy.Bytes, length int64) *pacer {
+func newPacer(r proxy.BitRate, burst proxy.Bytes, length int64) *downloadPacer {
 	perSecond := float64(r) / 8
 	perInterval := int64(perSecond * paceInterval.Seconds())
 	chunk := min(max(perInterval, minChunk), maxChunk)
-	return &pacer{int64(burst), length, chunk, rate.NewLimiter(rate.Limit(perSecond), int(max(perInterval, chunk)))}
+	return &downloadPacer{
+		int64(burst), length, chunk, rate.NewLimiter(rate.Limit(perSecond), int(max(perInterval, chunk))),
+	}
 }
 
 // take returns how many of n bytes may be written, and after what delay. Bytes beyond Content-Length are not delayed,
 // so that net/http rejects them immediately.
-func (p *pacer) take(n int64) (int64, time.Duration) {
+func (p *downloadPacer) take(n int64) (int64, time.Duration) {
 	if p.length == 0 {
 		return n, 0
 	}

@@ -20,24 +20,24 @@ const (
 	recheckBatchSize = 1024
 )
 
-// A requester holds what is needed to recheck an admitted viewer and to disconnect it.
-type requester struct {
+// An admittedViewer holds what is needed to recheck an admitted viewer and to disconnect it.
+type admittedViewer struct {
 	addr        netip.Addr    // the full address; viewerIdentity.client may be a /64
 	altAddr     *netip.Addr   // from proxy.Viewer.Otherwise
 	inUsersFile bool          // from credentials.Grant.Listed
 	served      proxy.Stopper // nil for responses that complete immediately, and in an HTTP slot itself
 }
 
-func newRequester(ctx context.Context, v *proxy.Viewer) requester {
+func newRequester(ctx context.Context, v *proxy.Viewer) admittedViewer {
 	c, ok := v.Grant.(*credentials.Grant)
-	return requester{
+	return admittedViewer{
 		addr: v.Addr.Addr(), altAddr: v.Otherwise, inUsersFile: ok && c.Listed, served: proxy.StopperFrom(ctx),
 	}
 }
 
 // isStillAllowed reports whether an admitted viewer may stay: its address is neither denied nor manually banned, and
 // its user still exists. Limits and token expiry apply only at admission.
-func (g *Gate) isStillAllowed(w *requester, subject string) bool {
+func (g *Gate) isStillAllowed(w *admittedViewer, subject string) bool {
 	r := g.policy()
 	for _, a := range []*netip.Addr{&w.addr, w.altAddr} {
 		if a != nil && (r.acl.check(*a) != nil || g.manualBans.check(*a) != nil) {
@@ -71,18 +71,20 @@ func (l *slotTable) len() int {
 // recheckBatch checks the last recheckBatchSize of the first n slots. It frees idle HTTP slots that are no longer
 // allowed, and returns the sessions and responses that the caller must end. Iterating backward is safe because a
 // removed slot is replaced by the last one, which has been checked.
-func (l *slotTable) recheckBatch(n int, isAllowed func(w *requester, subject string) bool) (served []proxy.Stopper) {
+func (l *slotTable) recheckBatch(
+	n int, isAllowed func(w *admittedViewer, subject string) bool,
+) (served []proxy.Stopper) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	n = min(n, len(l.slots))
 	for _, p := range slices.Backward(l.slots[max(n-recheckBatchSize, 0):n]) {
 		for v := p.requests; v != nil; v = v.next {
-			if !isAllowed(&v.requester, p.subject) {
+			if !isAllowed(&v.admittedViewer, p.subject) {
 				served = append(served, v.served)
 			}
 		}
 		switch {
-		case p.key != (httpSlotKey{}) && p.open > 0, isAllowed(&p.requester, p.subject):
+		case p.key != (httpSlotKey{}) && p.open > 0, isAllowed(&p.admittedViewer, p.subject):
 		case p.key != (httpSlotKey{}):
 			l.remove(p)
 		case p.served != nil:

@@ -13,10 +13,10 @@ import (
 type slot struct {
 	table *slotTable
 	viewerIdentity
-	requester // for HTTP, that of the first request
-	id        uint64
-	since     time.Time
-	sent      atomic.Int64 // bytes since the last sample
+	admittedViewer // for HTTP, that of the first request
+	id             uint64
+	since          time.Time
+	sent           atomic.Int64 // bytes since the last sample
 
 	// table.mu guards the fields below.
 	released   bool
@@ -104,7 +104,7 @@ func (unlimitedTicket) Close()                      {}
 // Short requests use the slot itself as their ticket, which avoids an allocation.
 type requestTicket struct {
 	*slot
-	requester
+	admittedViewer
 	prev, next *requestTicket // links in slot.requests; guarded by the slot table's mutex, like closed
 	closed     bool
 }
@@ -112,11 +112,11 @@ type requestTicket struct {
 var _ proxy.Ticket = (*requestTicket)(nil)
 
 // ticket returns the ticket for one session or request on the slot.
-func (p *slot) ticket(req requester) proxy.Ticket {
+func (p *slot) ticket(req admittedViewer) proxy.Ticket {
 	if req.served == nil || p.key == (httpSlotKey{}) {
 		return p
 	}
-	t := &requestTicket{slot: p, requester: req}
+	t := &requestTicket{slot: p, admittedViewer: req}
 	p.table.mu.Lock()
 	defer p.table.mu.Unlock()
 	if t.next = p.requests; t.next != nil {

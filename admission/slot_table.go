@@ -87,7 +87,7 @@ func (l *slotTable) reserve(p *slot, rate proxy.BitRate) {
 }
 
 // admit returns the viewer's existing slot, or takes a new one.
-func (l *slotTable) admit(id *viewerIdentity, req requester, now time.Time) (*slot, error) {
+func (l *slotTable) admit(id *viewerIdentity, req admittedViewer, now time.Time) (*slot, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	isHTTP := id.key != (httpSlotKey{})
@@ -207,11 +207,11 @@ func (l *slotTable) estimateRate(stream string, rate proxy.BitRate) proxy.BitRat
 
 // add creates a slot. It clones the strings that it keeps, which would otherwise pin the whole request in memory. l.mu
 // must be held.
-func (l *slotTable) add(id viewerIdentity, req requester, now time.Time) *slot {
+func (l *slotTable) add(id viewerIdentity, req admittedViewer, now time.Time) *slot {
 	l.lastID++
 	id.stream, id.subject = strings.Clone(id.stream), strings.Clone(id.subject)
 	p := &slot{
-		table: l, viewerIdentity: id, requester: req, id: l.lastID, since: now,
+		table: l, viewerIdentity: id, admittedViewer: req, id: l.lastID, since: now,
 		estimated: id.rate == 0 && !id.download, index: len(l.slots),
 	}
 	if id.key != (httpSlotKey{}) {

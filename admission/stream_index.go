@@ -29,19 +29,19 @@ const (
 // the subfolders that the playlist references for variants, renditions and segments. It is safe for concurrent use.
 type streamIndex struct {
 	mu       sync.Mutex
-	folders  *simplelru.LRU[string, folderEntry]
+	folders  *simplelru.LRU[string, streamFolder]
 	variants *simplelru.LRU[string, proxy.BitRate] // keyed by the path of the variant playlist
 }
 
-// A folderEntry assigns a folder to a stream.
-type folderEntry struct {
+// A streamFolder assigns a folder to a stream.
+type streamFolder struct {
 	stream   string        // the folder itself or an ancestor
 	rate     proxy.BitRate // declared bitrate; 0 to inherit that of stream; or renditionRate
 	playlist string        // path of the playlist that references the folder
 }
 
 func newStreamIndex() *streamIndex {
-	folders, _ := simplelru.NewLRU[string, folderEntry](maxFolders, nil) // fails only for size 0
+	folders, _ := simplelru.NewLRU[string, streamFolder](maxFolders, nil) // fails only for size 0
 	variants, _ := simplelru.NewLRU[string, proxy.BitRate](maxVariants, nil)
 	return &streamIndex{folders: folders, variants: variants}
 }
@@ -116,19 +116,19 @@ func (s *streamIndex) addPlaylist(path string, text []byte) {
 		if rate == 0 {
 			rate = own
 		}
-		s.put(folder, folderEntry{l.folder, rate, path})
+		s.put(folder, streamFolder{l.folder, rate, path})
 	}
 	for variant, rate := range l.variants {
 		s.variants.Add(variant, rate)
 	}
 	if l.highest > 0 {
-		s.put(l.folder, folderEntry{l.folder, l.highest, path})
+		s.put(l.folder, streamFolder{l.folder, l.highest, path})
 	}
 }
 
 // put assigns a folder to a stream. The outermost stream that claims it wins, and within that stream the playlist with
 // the highest bitrate, so that the entry does not alternate. s.mu must be held.
-func (s *streamIndex) put(folder string, p folderEntry) {
+func (s *streamIndex) put(folder string, p streamFolder) {
 	old, ok := s.folders.Get(folder)
 	switch {
 	case !ok || len(p.stream) < len(old.stream):

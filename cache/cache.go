@@ -116,7 +116,7 @@ func New(o Options, env proxy.Env) (*Cache, error) {
 		Upstream: forwardTransport{c}, ID: c.id, Lag: o.Lag, Timeout: o.Timeout, Log: c.log,
 	})
 	c.purges.broadcaster = purge.NewBroadcaster(env.Peers, func(p purge.Order) { c.purge(p) })
-	c.purges.handler = purge.NewHandler(adminStore{c}, c.purges.broadcaster.Send)
+	c.purges.handler = purge.NewHandler(purgeAdapter{c}, c.purges.broadcaster.Send)
 	c.metrics.registerWith(env.Metrics, c)
 	return c, nil
 }

@@ -51,18 +51,18 @@ func (l *originHints) requiredFor(a *fillRequest) []string {
 // directory returns the key under which required headers are remembered.
 func (a *fillRequest) directory() string { return a.key.Host() + path.Dir(a.path) }
 
-// A denialCertainty says how likely a response is to mean "access denied".
-type denialCertainty uint8
+// An accessDeniedLevel says how likely a response is to mean "access denied".
+type accessDeniedLevel uint8
 
 const (
-	notDenied   denialCertainty = iota
-	maybeDenied                 // the status may have its ordinary meaning
+	notDenied   accessDeniedLevel = iota
+	maybeDenied                   // the status may have its ordinary meaning
 	certainlyDenied
 )
 
 // classifyDenial estimates whether a response denies access. Origins with hotlink protection often return an HTML page,
 // a redirect or a 404 instead of a 403.
-func classifyDenial(cl media.Class, status int, h http.Header) denialCertainty {
+func classifyDenial(cl media.Class, status int, h http.Header) accessDeniedLevel {
 	switch status {
 	case http.StatusUnauthorized, http.StatusForbidden:
 		return certainlyDenied
@@ -87,7 +87,7 @@ func isHTML(h http.Header) bool { return strings.HasPrefix(h.Get("Content-Type")
 
 // isDenial reports whether to treat a response as a denial. An ambiguous one does not count once a request in the
 // directory has succeeded, or too many retries there have failed.
-func (l *originHints) isDenial(r denialCertainty, dir string) bool {
+func (l *originHints) isDenial(r accessDeniedLevel, dir string) bool {
 	if r != maybeDenied {
 		return r == certainlyDenied
 	}
@@ -97,7 +97,7 @@ func (l *originHints) isDenial(r denialCertainty, dir string) bool {
 
 // hasUnsentHeaders reports whether the viewer has withheld headers that could overcome a denial. User-Agent alone does
 // not justify retrying an ambiguous one, because nearly every player sends it.
-func hasUnsentHeaders(r denialCertainty, left http.Header, sent []string) bool {
+func hasUnsentHeaders(r accessDeniedLevel, left http.Header, sent []string) bool {
 	for name := range left {
 		if stepOf(name) > 0 && !slices.Contains(sent, name) && (r == certainlyDenied || name != "User-Agent") {
 			return true
@@ -138,7 +138,7 @@ func (l *originHints) shouldSkipSteps(dir string) bool {
 
 // record remembers which headers made a request succeed, or that a retry failed. more is true if the request was
 // retried with extra headers, and allSteps if it then sent all of them at once.
-func (l *originHints) record(a *fillRequest, r denialCertainty, more, allSteps bool) {
+func (l *originHints) record(a *fillRequest, r accessDeniedLevel, more, allSteps bool) {
 	now := time.Now()
 	w, _ := l.required.Get(a.directory())
 	if !now.Before(w.expires) {

@@ -53,7 +53,7 @@ func (t *fillResponse) handleSlice() {
 }
 
 // joinRest extends the response body, which holds range s, to the wanted range. The rest is fetched as it is read.
-func (t *fillResponse) joinRest(s rules.ByteRange, of objectVersion, wanted rules.ByteRange) *joinedBody {
+func (t *fillResponse) joinRest(s rules.ByteRange, of objectVersion, wanted rules.ByteRange) *rangeSequenceBody {
 	j := t.c.newJoinedBody(t.refetchRequest, of, wanted)
 	j.body, j.end = t.res.Body, s.To
 	t.body = t.idle.wrap(j)

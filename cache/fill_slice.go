@@ -30,7 +30,7 @@ func (c *Cache) readRange(
 }
 
 // newRangeBody returns a reader for a range of a cached object. The origin request is sent on the first read.
-func (c *Cache) newRangeBody(ctx context.Context, m *meta, s rules.ByteRange) *joinedBody {
+func (c *Cache) newRangeBody(ctx context.Context, m *meta, s rules.ByteRange) *rangeSequenceBody {
 	a := c.newRefetchRequest(m)
 	request := func() *http.Request { return a.httpRequest(c.withOwner(ctx, a)) }
 	return c.newJoinedBody(request, objectVersion{m.Header, m.Size}, s)

@@ -12,20 +12,20 @@ import (
 	"weir/proxy/forward"
 )
 
-// A passRequest is a request that is proxied for one viewer, without caching.
-type passRequest struct {
+// An uncachedRequest is a request that is proxied for one viewer, without caching.
+type uncachedRequest struct {
 	request  *viewerRequest
 	response *http.Response // a response that a fill has already received, or nil
 }
 
-type passRequestKey struct{}
+type uncachedRequestKey struct{}
 
 // forward proxies the request without caching. reason is the fwd parameter of Cache-Status (RFC 9211). If given is not
 // nil, it is served instead of contacting the origin.
 func (v *viewerRequest) forward(reason string, given *http.Response) {
 	v.status = cacheStatus{fwd: reason}
 	v.c.metrics.passed.inc()
-	ctx := context.WithValue(v.req.Context(), passRequestKey{}, &passRequest{v, given})
+	ctx := context.WithValue(v.req.Context(), uncachedRequestKey{}, &uncachedRequest{v, given})
 	v.c.forward.Serve(v.w, v.req.WithContext(ctx), v.ticket)
 }
 
@@ -35,7 +35,7 @@ type forwardTransport struct{ c *Cache }
 
 // RoundTrip implements http.RoundTripper.
 func (p forwardTransport) RoundTrip(req *http.Request) (*http.Response, error) {
-	c, ps := p.c, req.Context().Value(passRequestKey{}).(*passRequest)
+	c, ps := p.c, req.Context().Value(uncachedRequestKey{}).(*uncachedRequest)
 	v := ps.request
 	k := c.keys.Of(v.req)
 	if safe := v.req.Method == http.MethodGet || v.req.Method == http.MethodHead; safe {

@@ -14,9 +14,9 @@ import (
 	"weir/proxy/forward"
 )
 
-// A joinedBody reads one byte range from a sequence of 206 responses, because an origin may return less than was
+// A rangeSequenceBody reads one byte range from a sequence of 206 responses, because an origin may return less than was
 // requested (RFC 9110 §15.3.7). It fetches the rest on demand, and must be closed.
-type joinedBody struct {
+type rangeSequenceBody struct {
 	fetch func(from int64) (body io.ReadCloser, to int64, err error)
 	body  io.ReadCloser // of the latest response; nil before the first
 	pos   int64         // offset of the next byte
@@ -25,7 +25,7 @@ type joinedBody struct {
 }
 
 // Read implements io.Reader.
-func (j *joinedBody) Read(b []byte) (n int, err error) {
+func (j *rangeSequenceBody) Read(b []byte) (n int, err error) {
 	if j.pos >= j.to {
 		return 0, io.EOF
 	}
@@ -47,14 +47,14 @@ func (j *joinedBody) Read(b []byte) (n int, err error) {
 }
 
 // next requests the rest of the range.
-func (j *joinedBody) next() (err error) {
+func (j *rangeSequenceBody) next() (err error) {
 	j.Close()
 	j.body, j.end, err = j.fetch(j.pos)
 	return err
 }
 
 // Close implements io.Closer.
-func (j *joinedBody) Close() error {
+func (j *rangeSequenceBody) Close() error {
 	if j.body == nil {
 		return nil
 	}
@@ -71,20 +71,21 @@ type objectVersion struct {
 
 // newJoinedBody returns a reader for range s of one version of an object. newRequest returns the request for the whole
 // object.
-func (c *Cache) newJoinedBody(newRequest func() *http.Request, of objectVersion, s rules.ByteRange) *joinedBody {
-	return &joinedBody{pos: s.From, end: s.From, to: s.To, fetch: func(from int64) (io.ReadCloser, int64, error) {
-		requested := rules.ByteRange{From: from, To: s.To}
-		res, err := c.roundTrip(forward.ResumeRequest(newRequest(), from, s.To-1, rules.StrongValidator(of.header)))
-		if err != nil {
-			return nil, 0, err
-		}
-		to, err := of.checkPartial(res, requested)
-		if err != nil {
-			res.Body.Close() //nolint:errcheck // the body is not needed
-			return nil, 0, err
-		}
-		return res.Body, to, nil
-	}}
+func (c *Cache) newJoinedBody(newRequest func() *http.Request, of objectVersion, s rules.ByteRange) *rangeSequenceBody {
+	return &rangeSequenceBody{pos: s.From, end: s.From, to: s.To,
+		fetch: func(from int64) (io.ReadCloser, int64, error) {
+			requested := rules.ByteRange{From: from, To: s.To}
+			res, err := c.roundTrip(forward.ResumeRequest(newRequest(), from, s.To-1, rules.StrongValidator(of.header)))
+			if err != nil {
+				return nil, 0, err
+			}
+			to, err := of.checkPartial(res, requested)
+			if err != nil {
+				res.Body.Close() //nolint:errcheck // the body is not needed
+				return nil, 0, err
+			}
+			return res.Body, to, nil
+		}}
 }
 
 // maxUnrequestedPartial is the largest unrequested 206 body, in bytes, that a fill buffers. Origins that send such

@@ -25,16 +25,16 @@ type purgeState struct {
 	recent []purgeRule // newest last; copy-on-write
 }
 
-// An adminStore adapts a Cache to purge.Store.
-type adminStore struct{ c *Cache }
+// A purgeAdapter adapts a Cache to purge.Store.
+type purgeAdapter struct{ c *Cache }
 
-var _ purge.Store = adminStore{}
+var _ purge.Store = purgeAdapter{}
 
 // Purge implements purge.Store.
-func (s adminStore) Purge(p purge.Order) int { return s.c.purge(p) }
+func (s purgeAdapter) Purge(p purge.Order) int { return s.c.purge(p) }
 
 // Look implements purge.Store.
-func (s adminStore) Look(prefix string, limit int) ([]purge.Object, bool) {
+func (s purgeAdapter) Look(prefix string, limit int) ([]purge.Object, bool) {
 	return s.c.listObjects(prefix, limit)
 }
 

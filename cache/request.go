@@ -237,11 +237,11 @@ func (v *viewerRequest) isWrongRange(f *fill, res *http.Response) bool {
 	return false
 }
 
-// A waitResult says why a request stopped waiting for a fill.
-type waitResult uint8
+// A fillWaitResult says why a request stopped waiting for a fill.
+type fillWaitResult uint8
 
 const (
-	fillDone waitResult = iota
+	fillDone fillWaitResult = iota
 	viewerLeft
 	waitTimedOut
 )
@@ -250,7 +250,7 @@ const (
 // the fill's leader, and only if that response cannot be shared.
 func (v *viewerRequest) waitForFill(
 	f *fill, first bool, timeout <-chan time.Time,
-) (res *http.Response, end waitResult) {
+) (res *http.Response, end fillWaitResult) {
 	private := f.private
 	if !first {
 		private = nil

@@ -18,7 +18,7 @@ import (
 type storage struct {
 	table        *objectTable
 	tiers        store.Tiers
-	diskLifetime *diskLifetime
+	diskLifetime *diskWriteControl
 	budget       *store.MemoryBudget
 	unloadCursor int         // the next table shard for unloadIdle; only maintain uses it
 	hasLegacy    atomic.Bool // the disk has files from an earlier release
@@ -47,15 +47,15 @@ type rangeFetcher interface {
 	readRange(ctx context.Context, m *meta, s rules.ByteRange, read func(context.Context, io.Reader) error) error
 }
 
-// A diskLifetime controls how long the disk tier may write to its directory.
-type diskLifetime struct {
+// A diskWriteControl controls how long the disk tier may write to its directory.
+type diskWriteControl struct {
 	ctx    context.Context // canceled when Run ends or Yield is called
 	cancel context.CancelFunc
 	done   chan struct{} // closed when the last write has finished
 }
 
-func newDiskLifetime() *diskLifetime {
-	u := &diskLifetime{done: make(chan struct{})}
+func newDiskLifetime() *diskWriteControl {
+	u := &diskWriteControl{done: make(chan struct{})}
 	u.ctx, u.cancel = context.WithCancel(context.Background())
 	return u
 }

@@ -69,7 +69,8 @@ func New(o Options, node proxy.Env) (*Splitter, error) {
 	node.Log = node.Log.Named("splitter")
 	env := &protocol.Env{
 		Env: node, Admin: newAdminMux(), Elector: election.NewElector(node.Peers), Decoder: still.New(o.Decoder),
-		Losses: netio.NewLosses(node.Metrics), Start: o.Start, Lag: o.Lag, Wait: o.Wait, Linger: o.Linger,
+		Losses: netio.NewLosses(node.Metrics), Start: o.Start, WriteTimeout: o.Lag, ReconnectTimeout: o.Wait,
+		Linger:  o.Linger,
 		HLSPart: o.Part, HLSWindow: o.Window, HLSMemory: int64(o.HLSMemory),
 	}
 	env.VOD, _ = proxy.As[*vod.Library](node.Upstream)
@@ -79,7 +80,8 @@ func New(o Options, node proxy.Env) (*Splitter, error) {
 	s := &Splitter{opt: o, env: env, pool: flow.NewPool(runtime.GOMAXPROCS(0), int64(o.Past))}
 	s.pool.SetLogger(env.Log)
 	s.puller = pull.New(pull.Config{
-		Open: protocol.Open, Transport: live.Transport(o.Transport), Timeout: o.Timeout, Wait: o.Wait, Strict: o.Strict,
+		Open: protocol.Open, Transport: live.Transport(o.Transport), Timeout: o.Timeout, ReconnectTimeout: o.Wait,
+		Strict: o.Strict,
 	})
 	feeds := live.Config{
 		Pull: s.puller.Pull, Pool: s.pool, Upstream: env.Upstream, Peers: env.Peers, Log: env.Log, Metrics: env.Metrics,

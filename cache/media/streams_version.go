@@ -50,13 +50,13 @@ func newStream(name string, now time.Time) *trackedStream {
 		fetched: now, advanced: now}
 }
 
-// A versionOrder relates a fetched playlist to the newest known version.
-type versionOrder uint8
+// A playlistAge relates a fetched playlist to the newest known version.
+type playlistAge uint8
 
 const (
-	newerVersion    versionOrder = iota // or equal
-	lateVersion                         // an older version that arrived out of order
-	restartedStream                     // a version of a restarted stream
+	newerVersion    playlistAge = iota // or equal
+	lateVersion                        // an older version that arrived out of order
+	restartedStream                    // a version of a restarted stream
 )
 
 // compare relates m to the newest known version. A sequence number always denotes the same segment and never decreases
@@ -65,7 +65,7 @@ const (
 //
 // A restart goes undetected if the new stream has the same names, numbers and durations, has no program date-time, and
 // catches up with the old one between two fetches.
-func (t *trackedStream) compare(m *Playlist, now time.Time) versionOrder {
+func (t *trackedStream) compare(m *Playlist, now time.Time) playlistAge {
 	if t.hasNewEpoch(m, now) || t.newest.Stored && m.Live() {
 		return restartedStream
 	}

@@ -40,7 +40,7 @@ var (
 type Disk struct {
 	o       DiskOptions
 	index   *evictionIndex[fileRef] // its locks, and those of stubs, are acquired after mu
-	stubs   *stubTable              // objects that are not in files
+	stubs   *unloadedIndex          // objects that are not in files
 	fs      fileSystem
 	backoff diskBackoff
 	backlog writeBacklog
@@ -53,20 +53,20 @@ type Disk struct {
 	mu      sync.Mutex
 	changed sync.Cond // signals new work, freed space or shutdown
 	lock    *os.File
-	files   diskFiles
-	work    diskWork
+	files   diskInventory
+	work    writerQueues
 }
 
-// diskFiles tracks the loaded objects and the space in use. It is guarded by Disk.mu.
-type diskFiles struct {
+// diskInventory tracks the loaded objects and the space in use. It is guarded by Disk.mu.
+type diskInventory struct {
 	objects         map[uint64]*diskObject
 	addedDuringScan map[uint64]struct{} // objects that the scan must skip; nil after the scan
 	bytes           int64               // size of all known files, including those being written
 	unscanned       int64               // size of the files that the scan has not reached
 }
 
-// diskWork holds the job queues of the writer goroutines. It is guarded by Disk.mu.
-type diskWork struct {
+// writerQueues holds the job queues of the writer goroutines. It is guarded by Disk.mu.
+type writerQueues struct {
 	queue       []*diskWrite  // chunks to write
 	queuedBytes int64         // bytes queued or being written
 	removals    []*diskFile   // files to delete
@@ -130,7 +130,7 @@ func OpenDisk(o DiskOptions) (*Disk, error) {
 	}
 	d := &Disk{
 		o: o, opened: time.Now(), tempTag: rand.Text(), stubs: newStubTable(), scanned: make(chan struct{}),
-		files: diskFiles{objects: map[uint64]*diskObject{}, addedDuringScan: map[uint64]struct{}{}},
+		files: diskInventory{objects: map[uint64]*diskObject{}, addedDuringScan: map[uint64]struct{}{}},
 	}
 	d.index = newIndex[fileRef](o.Policy, o.Limit, diskBlocks(o.Largest)+diskBlock)
 	d.fs = fileSystem{create: createFile, rename: os.Rename, remove: os.Remove, free: freeSpace}

@@ -6,9 +6,9 @@ import (
 	"sync/atomic"
 )
 
-// An objectStub is all that stays in memory of an idle object on disk; its metadata is in its files. It has no
+// An unloadedObject is all that stays in memory of an idle object on disk; its metadata is in its files. It has no
 // pointers, so that the garbage collector need not scan it.
-type objectStub struct {
+type unloadedObject struct {
 	id       uint64
 	chunks   uint32 // bit n is set if chunk n is on disk
 	verified bool   // all checksums have been verified since startup
@@ -19,7 +19,7 @@ type objectStub struct {
 const maxStubChunks = 32
 
 // numbers returns the numbers of the chunks on disk.
-func (n objectStub) numbers() []int {
+func (n unloadedObject) numbers() []int {
 	numbers := make([]int, 0, bits.OnesCount32(n.chunks))
 	for left := n.chunks; left != 0; left &= left - 1 {
 		numbers = append(numbers, bits.TrailingZeros32(left))
@@ -28,7 +28,7 @@ func (n objectStub) numbers() []int {
 }
 
 // names returns the names of the object's files.
-func (n objectStub) names() []chunkName {
+func (n unloadedObject) names() []chunkName {
 	names := make([]chunkName, 0, bits.OnesCount32(n.chunks))
 	for _, k := range n.numbers() {
 		names = append(names, chunkName{n.id, k})
@@ -36,32 +36,33 @@ func (n objectStub) names() []chunkName {
 	return names
 }
 
-// A stubTable maps key hashes (DiskOptions.Hash) to the stubs of unloaded objects.
-type stubTable struct {
+// An unloadedIndex maps key hashes (DiskOptions.Hash) to the stubs of unloaded objects.
+type unloadedIndex struct {
 	count  atomic.Int64 // including stubs that are being loaded
-	shards [256]stubShard
+	shards [256]unloadedIndexShard
 }
 
-type stubShard struct {
+type unloadedIndexShard struct {
 	mu      sync.Mutex
-	first   map[uint64]objectStub
-	others  map[uint64][]objectStub  // further stubs with the same hash: variants and other spellings
-	loading map[uint64]chan struct{} // closed when the hash's stubs have been loaded
+	first   map[uint64]unloadedObject
+	others  map[uint64][]unloadedObject // further stubs with the same hash: variants and other spellings
+	loading map[uint64]chan struct{}    // closed when the hash's stubs have been loaded
 }
 
-func newStubTable() *stubTable {
-	ns := &stubTable{}
+func newStubTable() *unloadedIndex {
+	ns := &unloadedIndex{}
 	for i := range ns.shards {
-		ns.shards[i] = stubShard{
-			first: map[uint64]objectStub{}, others: map[uint64][]objectStub{}, loading: map[uint64]chan struct{}{},
+		ns.shards[i] = unloadedIndexShard{
+			first: map[uint64]unloadedObject{}, others: map[uint64][]unloadedObject{},
+			loading: map[uint64]chan struct{}{},
 		}
 	}
 	return ns
 }
 
-func (ns *stubTable) shard(hash uint64) *stubShard { return &ns.shards[hash>>56] }
+func (ns *unloadedIndex) shard(hash uint64) *unloadedIndexShard { return &ns.shards[hash>>56] }
 
-func (ns *stubTable) add(hash uint64, n objectStub) {
+func (ns *unloadedIndex) add(hash uint64, n unloadedObject) {
 	s := ns.shard(hash)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -76,7 +77,7 @@ func (ns *stubTable) add(hash uint64, n objectStub) {
 // take removes and returns the stubs of a hash. The caller must call done once their objects are loaded. If another
 // goroutine is already loading them, take returns only busy, a channel to wait on. If there are none, all results are
 // nil.
-func (ns *stubTable) take(hash uint64) (all []objectStub, done func(), busy <-chan struct{}) {
+func (ns *unloadedIndex) take(hash uint64) (all []unloadedObject, done func(), busy <-chan struct{}) {
 	s := ns.shard(hash)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -87,7 +88,7 @@ func (ns *stubTable) take(hash uint64) (all []objectStub, done func(), busy <-ch
 	if !ok {
 		return nil, nil, nil
 	}
-	all = append([]objectStub{n}, s.others[hash]...)
+	all = append([]unloadedObject{n}, s.others[hash]...)
 	delete(s.first, hash)
 	delete(s.others, hash)
 	c := make(chan struct{})
@@ -102,7 +103,7 @@ func (ns *stubTable) take(hash uint64) (all []objectStub, done func(), busy <-ch
 }
 
 // has reports whether a hash has stubs, including ones that are being loaded.
-func (ns *stubTable) has(hash uint64) bool {
+func (ns *unloadedIndex) has(hash uint64) bool {
 	s := ns.shard(hash)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -111,7 +112,7 @@ func (ns *stubTable) has(hash uint64) bool {
 }
 
 // drop removes a stub if it is the only one of its hash and c is its only chunk. It reports whether it did.
-func (ns *stubTable) drop(hash uint64, c chunkName) bool {
+func (ns *unloadedIndex) drop(hash uint64, c chunkName) bool {
 	s := ns.shard(hash)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -124,10 +125,10 @@ func (ns *stubTable) drop(hash uint64, c chunkName) bool {
 }
 
 // list returns a copy of the shard's stubs.
-func (s *stubShard) list() (all []objectStub) {
+func (s *unloadedIndexShard) list() (all []unloadedObject) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all = make([]objectStub, 0, len(s.first))
+	all = make([]unloadedObject, 0, len(s.first))
 	for hash, n := range s.first {
 		all = append(append(all, n), s.others[hash]...)
 	}

@@ -13,7 +13,7 @@ type diskObject struct {
 	meta     Record // the current metadata
 	revision uint32 // of meta
 	current  int    // number of files that hold this revision
-	stale    bool   // queued in diskWork.stale
+	stale    bool   // queued in writerQueues.stale
 	files    []*diskFile
 }
 

@@ -56,7 +56,7 @@ func (d *Disk) replaceWithStub(o *diskObject, busy bool) bool {
 		return false
 	}
 	m := o.meta.Stored()
-	n := objectStub{id: m.ID, verified: true}
+	n := unloadedObject{id: m.ID, verified: true}
 	for _, f := range o.files {
 		if !f.isLive() || f.busy != busy || f.n >= maxStubChunks {
 			return false
@@ -93,7 +93,7 @@ func (d *Disk) LoadStubs(key string) (any bool) {
 }
 
 // loadStub loads one object from its file headers. After a transient read error it keeps the stub.
-func (d *Disk) loadStub(hash uint64, n objectStub, buf []byte) {
+func (d *Disk) loadStub(hash uint64, n unloadedObject, buf []byte) {
 	later := false
 	o := d.readObject(n.names(), buf, func(c chunkName, size int64, err error) {
 		if err != errIncomplete {

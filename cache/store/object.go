@@ -29,9 +29,10 @@ type Object struct {
 	lastAccess atomic.Int64 // Unix seconds
 	unloaded   atomic.Bool  // replaced by a stub; see Unload
 
-	mu      sync.Mutex
-	slots   []chunkSlot // sorted by chunk number; sparse, so that its size does not depend on the size of the object
-	fills   []*Fill     // running
+	mu sync.Mutex
+	// sorted by chunk number; sparse, so that its size does not depend on the size of the object
+	slots   []chunkLocation
+	fills   []*Fill // running
 	readers readerSet
 	pinned  int           // number of slots with pinned set
 	invalid bool          // removed from lookups; the chunks are freed after the last reader and fill
@@ -48,8 +49,8 @@ type readerSet struct {
 	idleSince time.Time            // when the last reader closed, or the object was created
 }
 
-// A chunkSlot records where one chunk of an object is stored.
-type chunkSlot struct {
+// A chunkLocation records where one chunk of an object is stored.
+type chunkLocation struct {
 	n        int // chunk number
 	ram      *Chunk
 	disk     bool
@@ -88,26 +89,26 @@ func (o *Object) search(n int) (i int, ok bool) {
 	if n < len(o.slots) && o.slots[n].n == n {
 		return n, true
 	}
-	return slices.BinarySearchFunc(o.slots, n, func(s chunkSlot, n int) int { return cmp.Compare(s.n, n) })
+	return slices.BinarySearchFunc(o.slots, n, func(s chunkLocation, n int) int { return cmp.Compare(s.n, n) })
 }
 
 // peek returns a copy of the slot of chunk n, which is empty if there is none. mu must be held.
-func (o *Object) peek(n int) chunkSlot {
+func (o *Object) peek(n int) chunkLocation {
 	if i, ok := o.search(n); ok {
 		return o.slots[i]
 	}
-	return chunkSlot{}
+	return chunkLocation{}
 }
 
 // slot returns the slot of chunk n, adding it if necessary. The pointer is valid until the next call. mu must be held.
-func (o *Object) slot(n int) *chunkSlot {
+func (o *Object) slot(n int) *chunkLocation {
 	i, ok := o.search(n)
 	if !ok {
 		if len(o.slots) == cap(o.slots) {
-			o.slots = slices.DeleteFunc(o.slots, chunkSlot.isEmpty)
+			o.slots = slices.DeleteFunc(o.slots, chunkLocation.isEmpty)
 			i, _ = o.search(n)
 		}
-		o.slots = slices.Insert(o.slots, i, chunkSlot{n: n})
+		o.slots = slices.Insert(o.slots, i, chunkLocation{n: n})
 	}
 	return &o.slots[i]
 }
@@ -346,4 +347,4 @@ func (o *Object) hasChunk(n int) bool {
 	return !o.peek(n).isEmpty()
 }
 
-func (s chunkSlot) isEmpty() bool { return s.ram == nil && !s.disk && !s.loading }
+func (s chunkLocation) isEmpty() bool { return s.ram == nil && !s.disk && !s.loading }

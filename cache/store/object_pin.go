@@ -10,7 +10,7 @@ import (
 // pinIfNeeded pins a complete chunk that is not on disk. For an unsliced object the pin lasts while it has readers or
 // fills, because the chunk cannot be refetched. For a sliced one it lasts until a reader reaches the chunk. mu must be
 // held.
-func (o *Object) pinIfNeeded(s *chunkSlot) {
+func (o *Object) pinIfNeeded(s *chunkLocation) {
 	if o.readers.count == 0 && (o.isSliced() || len(o.fills) == 0) || s.disk {
 		return
 	}
@@ -18,7 +18,7 @@ func (o *Object) pinIfNeeded(s *chunkSlot) {
 }
 
 // setPinned pins or unpins the chunk of a slot on behalf of future reads. mu must be held.
-func (o *Object) setPinned(s *chunkSlot, hold bool) {
+func (o *Object) setPinned(s *chunkLocation, hold bool) {
 	if s.pinned == hold || s.ram == nil || !s.complete {
 		return
 	}
@@ -54,7 +54,7 @@ func (o *Object) unpinUnneeded() {
 }
 
 // vacate removes the chunk in s from RAM. mu must be held.
-func (o *Object) vacate(s *chunkSlot) {
+func (o *Object) vacate(s *chunkLocation) {
 	o.setPinned(s, false)
 	c := s.ram
 	s.ram, s.complete = nil, false

@@ -157,7 +157,7 @@ func (b *Balancer) Run(ctx context.Context) error {
 			zap.Int("viewers_are_answered", code))
 	}
 	b.setProbing(b.opts.Check > 0)
-	running := monitorSet{}
+	running := healthMonitorSet{}
 	start := func(s *originConfig) *goroutineHandle {
 		ctx, stop := context.WithCancel(ctx)
 		w := &goroutineHandle{stop, make(chan struct{})}

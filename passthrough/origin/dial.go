@@ -24,7 +24,7 @@ func (b *Balancer) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Li
 	if in, ok := b.groups.lookup(w.Path); ok && !b.hasSource(w.Path) {
 		return in.link(w)
 	}
-	q := originQuery{path: w.Path, origin: w.Origin, avoid: w.Avoid}
+	q := selectionCriteria{path: w.Path, origin: w.Origin, avoid: w.Avoid}
 	all, err := b.candidates(q)
 	if err != nil {
 		b.hintAtGroups(w.Path, err)

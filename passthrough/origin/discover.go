@@ -209,11 +209,11 @@ func (b *Balancer) remove(s *originConfig) {
 	}
 }
 
-// A monitorSet holds the monitor goroutine of each configuration entry while Run is active.
-type monitorSet map[*originConfig]*goroutineHandle
+// A healthMonitorSet holds the monitor goroutine of each configuration entry while Run is active.
+type healthMonitorSet map[*originConfig]*goroutineHandle
 
 // syncMonitors starts monitors for new entries and stops those of removed ones.
-func (b *Balancer) syncMonitors(start func(*originConfig) *goroutineHandle, running monitorSet) {
+func (b *Balancer) syncMonitors(start func(*originConfig) *goroutineHandle, running healthMonitorSet) {
 	b.mu.Lock()
 	configs := slices.Clone(b.table.sites)
 	b.mu.Unlock()

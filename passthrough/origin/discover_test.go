@@ -101,7 +101,7 @@ func TestDrainOfOnlyHTTPOrigin(t *testing.T) {
 		b.Discover(append(others, report.DiscoveredOrigin{
 			Node: "a", URL: "http://192.0.2.1:80", Weight: 1, Draining: true,
 		}))
-		all, err := b.candidates(originQuery{http: true, path: "/live/index.m3u8"})
+		all, err := b.candidates(selectionCriteria{http: true, path: "/live/index.m3u8"})
 		if err != nil || all[0].name != want {
 			t.Errorf("%v, %v, want %s first", all, err, want)
 		}
@@ -340,7 +340,7 @@ func BenchmarkCandidates(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
 			for range b.N {
-				if _, err := bal.candidates(originQuery{path: "/cam", dryRun: true}); err != nil {
+				if _, err := bal.candidates(selectionCriteria{path: "/cam", dryRun: true}); err != nil {
 					b.Fatal(err)
 				}
 			}

@@ -58,7 +58,9 @@ func (b *Balancer) RoundTrip(req *http.Request) (*http.Response, error) {
 }
 
 func (b *Balancer) tryOrigins(req *http.Request, body *retryableBody) (*http.Response, error) {
-	q := originQuery{http: true, path: req.URL.Path, stickyKey: b.streams.streamKey(req.URL.Path), origin: req.URL.Host}
+	q := selectionCriteria{
+		http: true, path: req.URL.Path, stickyKey: b.streams.streamKey(req.URL.Path), origin: req.URL.Host,
+	}
 	rr := &retryRequest{b: b, req: req, body: body, hardTimeout: headerTimeoutOf(req, body), start: time.Now()}
 	if body.isEmpty() { // a request with a body cannot safely be duplicated
 		rr.pool = b.failoverPool(q, req)
@@ -98,7 +100,7 @@ func (b *Balancer) tryOrigins(req *http.Request, body *retryableBody) (*http.Res
 }
 
 // otherOrigins returns the candidates for q other than o, without reserving any.
-func (b *Balancer) otherOrigins(q originQuery, o *origin) []*origin {
+func (b *Balancer) otherOrigins(q selectionCriteria, o *origin) []*origin {
 	q.avoid, q.dryRun = []string{o.name}, true
 	others, err := b.candidates(q)
 	if err != nil {

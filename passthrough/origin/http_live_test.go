@@ -122,7 +122,8 @@ func dirPreferring(t testing.TB, b *Balancer, i int) string {
 	t.Helper()
 	for n := range 1000 {
 		dir := fmt.Sprintf("/live/%d", n)
-		if all, err := b.candidates(originQuery{http: true, path: dir, stickyKey: dir, dryRun: true}); err == nil &&
+		if all, err := b.candidates(selectionCriteria{http: true, path: dir, stickyKey: dir,
+			dryRun: true}); err == nil &&
 			all[0] == b.all()[i] {
 			return dir
 		}

@@ -303,7 +303,7 @@ func TestStreamTablesAreBounded(t *testing.T) {
 	m, now := b.streams, time.Now()
 	for i := range 3 * maxStreamEntries {
 		req := newRequest(t, "GET", fmt.Sprintf("/%d/%d/index.m3u8?x=%s", i, i, strings.Repeat("x", 100)), nil)
-		q := originQuery{http: true, path: req.URL.Path, stickyKey: b.streams.streamKey(req.URL.Path)}
+		q := selectionCriteria{http: true, path: req.URL.Path, stickyKey: b.streams.streamKey(req.URL.Path)}
 		s := b.newStreamRequest(b.failoverPool(q, req), q, req)
 		m.recordPlaylist(s.playlistID, playlistInfo{}, "o", now)
 		m.pin(s.streamID, "o", now)

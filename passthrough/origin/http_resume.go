@@ -88,7 +88,7 @@ func (v resumeValidator) request(req *http.Request, next int64) *http.Request {
 
 // makeResumable wraps the body of res so that it continues on another origin after a failure, if that is enabled and
 // safe.
-func makeResumable(b *Balancer, req *http.Request, o *origin, res *http.Response, q originQuery) {
+func makeResumable(b *Balancer, req *http.Request, o *origin, res *http.Response, q selectionCriteria) {
 	if !b.opts.Failover.Has("http") {
 		return
 	}
@@ -98,7 +98,7 @@ func makeResumable(b *Balancer, req *http.Request, o *origin, res *http.Response
 		return
 	}
 	r := &resumableBody{fetcher: rangeFetcher{b, req, o, q, p}, next: p.First, retryOffset: p.First}
-	_ = r.attach(bodySource{o, src}) // fails only after Close
+	_ = r.attach(originBody{o, src}) // fails only after Close
 	res.Body = r
 }
 
@@ -113,18 +113,18 @@ type resumableBody struct {
 	pauses      stallEstimate
 
 	mu         sync.Mutex
-	src        bodySource
+	src        originBody
 	closed     bool
 	stallTimer *time.Timer      // calls onStall
 	reads      int              // number of reads started
 	reading    bool             // a read is blocked; next and pauses.longest do not change meanwhile
 	searching  bool             // a check is in progress
 	mismatched map[*origin]bool // origins that have a different version of the file
-	standby    bodySource       // replacement opened while src is stalled
+	standby    originBody       // replacement opened while src is stalled
 }
 
-// A bodySource is the response body from one origin. The zero value means none.
-type bodySource struct {
+// An originBody is the response body from one origin. The zero value means none.
+type originBody struct {
 	from *origin
 	body *responseBody
 }
@@ -142,7 +142,7 @@ func (p *stallEstimate) timeout() time.Duration {
 }
 
 // attach makes src the current source. It fails if the body has been closed.
-func (r *resumableBody) attach(src bodySource) error {
+func (r *resumableBody) attach(src originBody) error {
 	r.mu.Lock()
 	if r.closed {
 		r.mu.Unlock()
@@ -188,9 +188,9 @@ func (r *resumableBody) read(p []byte) (int, error) {
 	r.mu.Lock()
 	r.reading = false
 	r.stallTimer.Stop()
-	var unused bodySource
+	var unused originBody
 	if n > 0 {
-		unused, r.standby = r.standby, bodySource{}
+		unused, r.standby = r.standby, originBody{}
 	}
 	r.mu.Unlock()
 	unused.close()
@@ -201,7 +201,7 @@ func (r *resumableBody) read(p []byte) (int, error) {
 }
 
 // close closes the part's body, if there is one.
-func (p bodySource) close() {
+func (p originBody) close() {
 	if p.body != nil {
 		p.body.Close() //nolint:errcheck // the response is discarded
 	}
@@ -237,7 +237,7 @@ func (r *resumableBody) onStall() {
 }
 
 // findStandby requests the rest of the body from the other origins. The timeout grows with each search.
-func (r *resumableBody) findStandby(at int64, searches int) bodySource {
+func (r *resumableBody) findStandby(at int64, searches int) originBody {
 	defer proxy.Recover(r.fetcher.b.log, proxy.ScopeHTTP, nil) // the body stays with its current origin
 	for _, o := range r.fetcher.others() {
 		if r.isClosed() || r.fetcher.req.Context().Err() != nil {
@@ -258,7 +258,7 @@ func (r *resumableBody) findStandby(at int64, searches int) bodySource {
 			r.mismatched[o] = true
 		}
 	}
-	return bodySource{}
+	return originBody{}
 }
 
 // resume switches to another source after the current one has failed.
@@ -277,7 +277,7 @@ func (r *resumableBody) resume(cause error) error {
 	r.src.body.Close() //nolint:errcheck // the body has already failed
 	r.mu.Lock()
 	found := r.standby
-	r.standby = bodySource{}
+	r.standby = originBody{}
 	r.mu.Unlock()
 	if found.body != nil {
 		r.logResume(cause)
@@ -344,7 +344,7 @@ type rangeFetcher struct {
 	b         *Balancer
 	req       *http.Request
 	first     *origin // origin of the initial response
-	query     originQuery
+	query     selectionCriteria
 	validator resumeValidator
 }
 
@@ -352,16 +352,16 @@ type rangeFetcher struct {
 func (r *rangeFetcher) others() []*origin { return r.b.otherOrigins(r.query, r.first) }
 
 // fetch requests the body from o, starting at the given offset.
-func (r *rangeFetcher) fetch(o *origin, at int64, w headerTimeout) (bodySource, error) {
+func (r *rangeFetcher) fetch(o *origin, at int64, w headerTimeout) (originBody, error) {
 	res, err := r.b.send(o, r.b.originRequest(r.validator.request(r.req, at), o), w)
 	if err != nil {
-		return bodySource{}, err
+		return originBody{}, err
 	}
 	if body, ok := res.Body.(*responseBody); ok && r.validator.isContinuation(res, at) {
-		return bodySource{o, body}, nil
+		return originBody{o, body}, nil
 	}
 	res.Body.Close() //nolint:errcheck // the response is discarded
-	return bodySource{}, errVersionMismatch
+	return originBody{}, errVersionMismatch
 }
 
 // isClosed reports whether Close was called. A read error after that is not the origin's fault.
@@ -375,7 +375,7 @@ func (r *resumableBody) isClosed() bool {
 func (r *resumableBody) Close() error {
 	r.mu.Lock()
 	src, found := r.src, r.standby
-	r.closed, r.standby = true, bodySource{}
+	r.closed, r.standby = true, originBody{}
 	r.mu.Unlock()
 	found.close()
 	return src.body.Close()

@@ -345,7 +345,7 @@ func TestBodyIsGivenUp(t *testing.T) {
 	}))
 	defer origin.Close()
 	b := httpBalancer(t, "-origin", origin.URL)
-	origins, err := b.candidates(originQuery{http: true, path: "/a"})
+	origins, err := b.candidates(selectionCriteria{http: true, path: "/a"})
 	if err != nil {
 		t.Fatal(err)
 	}

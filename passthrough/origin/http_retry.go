@@ -145,7 +145,7 @@ func (rr *retryRequest) closeFallback() {
 
 // finish completes the request with the response from o. Server errors count against the other origins only now that
 // one has succeeded. Otherwise a path that fails everywhere could get all origins ejected.
-func (rr *retryRequest) finish(o *origin, res *http.Response, q originQuery) *http.Response {
+func (rr *retryRequest) finish(o *origin, res *http.Response, q selectionCriteria) *http.Response {
 	rr.closeFallback()
 	if rr.spent > 0 && !isOtherVersion(rr.req, res) { // refund a successful search
 		rr.b.streams.credit(rr.pool, float64(rr.spent), time.Now())

@@ -24,7 +24,7 @@ type streamRequest struct {
 
 // failoverPool returns the pool of origins that can serve req interchangeably. It returns nil if there is only one, if
 // req names an origin, or if the method is not GET or HEAD.
-func (b *Balancer) failoverPool(q originQuery, req *http.Request) *pool {
+func (b *Balancer) failoverPool(q selectionCriteria, req *http.Request) *pool {
 	if !b.opts.Failover.Has("http") || q.origin != "" || req.Method != http.MethodGet && req.Method != http.MethodHead {
 		return nil
 	}
@@ -39,7 +39,7 @@ func (b *Balancer) failoverPool(q originQuery, req *http.Request) *pool {
 }
 
 // isMirrored reports whether more than one origin can serve the GET request req.
-func (b *Balancer) isMirrored(q originQuery, req *http.Request) bool {
+func (b *Balancer) isMirrored(q selectionCriteria, req *http.Request) bool {
 	if q.origin != "" || req.Method != http.MethodGet {
 		return false
 	}
@@ -50,7 +50,7 @@ func (b *Balancer) isMirrored(q originQuery, req *http.Request) bool {
 }
 
 // newStreamRequest returns nil if p is nil or req is not part of a stream.
-func (b *Balancer) newStreamRequest(p *pool, q originQuery, req *http.Request) *streamRequest {
+func (b *Balancer) newStreamRequest(p *pool, q selectionCriteria, req *http.Request) *streamRequest {
 	if p == nil || q.stickyKey == "" {
 		return nil
 	}

@@ -19,12 +19,12 @@ type pool struct {
 	sites   []*originConfig
 	origins []*origin
 	rr      roundRobinState
-	index   sampleIndex
+	index   originSampler
 	budget  retryBudget // guarded by streamTracker.mu
 }
 
-// An originQuery holds the criteria for selecting an origin.
-type originQuery struct {
+// A selectionCriteria holds the criteria for selecting an origin.
+type selectionCriteria struct {
 	http      bool     // false selects RTSP
 	path      string   // in canonical form
 	stickyKey string   // requests with equal keys go to the same origin; empty for none
@@ -41,7 +41,7 @@ const maxLastResort = 2
 // returns only the best few (sample.go). Down and ejected origins are included as a last resort, since they may have
 // recovered. The error is a *proxy.Refusal: NoOrigin if no pool matches the path, or Full if all usable origins are at
 // their limit.
-func (b *Balancer) candidates(q originQuery) ([]*origin, error) {
+func (b *Balancer) candidates(q selectionCriteria) ([]*origin, error) {
 	now := time.Now()
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -77,7 +77,7 @@ func (b *Balancer) candidates(q originQuery) ([]*origin, error) {
 }
 
 // sort orders the usable candidates by the balancing strategy, best first. b.mu must be held.
-func (b *Balancer) sort(p *pool, q originQuery, set *candidateSet) {
+func (b *Balancer) sort(p *pool, q selectionCriteria, set *candidateSet) {
 	cs := set.usable
 	switch {
 	case q.stickyKey != "":
@@ -114,7 +114,7 @@ type candidateSet struct {
 }
 
 // classify groups the given origins of p by state. Balancer.mu must be held.
-func (p *pool) classify(sampled []*origin, q originQuery, now time.Time, slowStart time.Duration) *candidateSet {
+func (p *pool) classify(sampled []*origin, q selectionCriteria, now time.Time, slowStart time.Duration) *candidateSet {
 	set := &candidateSet{usable: make([]candidate, 0, len(sampled))}
 	for _, o := range sampled {
 		if q.origin != "" && !p.source && !o.matches(q.origin) {

@@ -15,7 +15,7 @@ import (
 )
 
 // candidateNames returns the sorted names of the candidates for q.
-func candidateNames(t testing.TB, b *Balancer, q originQuery) (all []string) {
+func candidateNames(t testing.TB, b *Balancer, q selectionCriteria) (all []string) {
 	t.Helper()
 	origins, err := b.candidates(q)
 	if err != nil {
@@ -34,7 +34,7 @@ func TestPools(t *testing.T) {
 		"-origin", "http://web#path=/web", "-origin", "https://both#path=/web,path=/vod")
 	f := func(isHTTP bool, path string, want ...string) {
 		t.Helper()
-		if got := candidateNames(t, b, originQuery{http: isHTTP, path: path}); !slices.Equal(got, want) {
+		if got := candidateNames(t, b, selectionCriteria{http: isHTTP, path: path}); !slices.Equal(got, want) {
 			t.Errorf("web %v, %s: %q, want %q", isHTTP, path, got, want)
 		}
 	}
@@ -80,7 +80,8 @@ func TestNamedOrigin(t *testing.T) {
 	b := balancer(t, "-origin", "http://Cdn.example/base", "-origin", "http://[::1]", "-origin", "http://other:8080")
 	f := func(origin string, want ...string) {
 		t.Helper()
-		if got := candidateNames(t, b, originQuery{http: true, path: "/", origin: origin}); !slices.Equal(got, want) {
+		if got := candidateNames(t, b, selectionCriteria{http: true, path: "/", origin: origin}); !slices.Equal(got,
+			want) {
 			t.Errorf("origin %q: %q, want %q", origin, got, want)
 		}
 	}
@@ -108,15 +109,15 @@ func TestLastResort(t *testing.T) {
 	take(1)
 	take(0)
 	take(2)
-	if got := candidateNames(t, b, originQuery{path: "/"}); !slices.Equal(got, []string{"d:554"}) {
+	if got := candidateNames(t, b, selectionCriteria{path: "/"}); !slices.Equal(got, []string{"d:554"}) {
 		t.Errorf("one of four is up: candidates = %q", got)
 	}
 	take(3)
-	if got := candidateNames(t, b, originQuery{path: "/"}); !slices.Equal(got, []string{"a:554", "b:554"}) {
+	if got := candidateNames(t, b, selectionCriteria{path: "/"}); !slices.Equal(got, []string{"a:554", "b:554"}) {
 		t.Errorf("all are down: candidates = %q, want the two tried longest ago", got)
 	}
 	b.recordDial(b.all()[0], nil, true)
-	if got := candidateNames(t, b, originQuery{path: "/"}); !slices.Equal(got, []string{"a:554"}) ||
+	if got := candidateNames(t, b, selectionCriteria{path: "/"}); !slices.Equal(got, []string{"a:554"}) ||
 		status(b)[0].State != "up" {
 		t.Errorf("a was there after all: candidates = %q", got)
 	}
@@ -129,7 +130,7 @@ func TestEjectedComesLast(t *testing.T) {
 		b.recordFailure(b.all()[0], errors.New("reset"))
 	}
 	for range 20 {
-		all, err := b.candidates(originQuery{http: true, path: "/"})
+		all, err := b.candidates(selectionCriteria{http: true, path: "/"})
 		if err != nil || len(all) != 2 || all[0].name != "b:80" {
 			t.Fatalf("candidates = %v, %v, want b and then a", all, err)
 		}
@@ -163,7 +164,7 @@ func TestCap(t *testing.T) {
 // A fallback dial does not consume another caller's reservation.
 func TestFallbackKeepsReservation(t *testing.T) {
 	b := balancer(t, "-origin", "rtsp://127.0.0.1:1#max=2")
-	all, err := b.candidates(originQuery{path: "/"})
+	all, err := b.candidates(selectionCriteria{path: "/"})
 	if err != nil {
 		t.Fatal(err)
 	}

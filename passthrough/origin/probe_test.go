@@ -152,7 +152,7 @@ func TestKillAndReturn(t *testing.T) {
 			t.Errorf("after the first dial: %+v, want down, and a probe at once", s)
 		}
 		for range 100 {
-			if all, err := b.candidates(originQuery{http: true, path: "/"}); err != nil || len(all) != 1 ||
+			if all, err := b.candidates(selectionCriteria{http: true, path: "/"}); err != nil || len(all) != 1 ||
 				all[0] == a {
 				t.Fatalf("candidates = %v, %v, want b alone", all, err)
 			}
@@ -212,7 +212,7 @@ func TestSlowStartOfReturned(t *testing.T) {
 		share := func() float64 {
 			got := 0
 			for range 1000 {
-				all, err := b.candidates(originQuery{http: true, path: "/"})
+				all, err := b.candidates(selectionCriteria{http: true, path: "/"})
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -254,7 +254,7 @@ func TestCheckOff(t *testing.T) {
 		if s := status(b)[0]; s.Probes != 0 || s.Probe != "off" || s.State != "ejected" {
 			t.Errorf("after a dial that failed: %+v", s)
 		}
-		if got := candidateNames(t, b, originQuery{http: true, path: "/"}); fmt.Sprint(got) != "[a:80 b:80]" {
+		if got := candidateNames(t, b, selectionCriteria{http: true, path: "/"}); fmt.Sprint(got) != "[a:80 b:80]" {
 			t.Errorf("candidates = %v", got)
 		}
 		time.Sleep(5 * time.Second)

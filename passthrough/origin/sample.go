@@ -20,15 +20,15 @@ const (
 	maxRendezvousKeys = 1024
 )
 
-// A sampleIndex selects origins from a large pool without scanning it. Small pools use the zero value, which disables
-// sampling.
-type sampleIndex struct {
+// An originSampler selects origins from a large pool without scanning it. Small pools use the zero value, which
+// disables sampling.
+type originSampler struct {
 	cumWeights []float64 // cumulative weights, parallel to pool.origins
 	names      map[string]*origin
 	nearest    *simplelru.LRU[string, []*origin] // top origins by rendezvous key
 }
 
-func newSampleIndex(all []*origin) (r sampleIndex) {
+func newSampleIndex(all []*origin) (r originSampler) {
 	if len(all) <= sampleSize {
 		return r
 	}
@@ -45,7 +45,7 @@ func newSampleIndex(all []*origin) (r sampleIndex) {
 
 // collect returns the candidates in p for q. In a large pool it examines only a sample of the likeliest choices. b.mu
 // must be held.
-func (b *Balancer) collect(p *pool, q originQuery, now time.Time) *candidateSet {
+func (b *Balancer) collect(p *pool, q selectionCriteria, now time.Time) *candidateSet {
 	if sampled := b.sample(p, q, now); sampled != nil {
 		if set := p.classify(sampled, q, now, b.opts.SlowStart); len(set.usable) >= minUsableSample {
 			set.sampled = true
@@ -56,7 +56,7 @@ func (b *Balancer) collect(p *pool, q originQuery, now time.Time) *candidateSet 
 }
 
 // sample returns a few origins of p, or nil if the whole pool must be scanned.
-func (b *Balancer) sample(p *pool, q originQuery, now time.Time) (sampled []*origin) {
+func (b *Balancer) sample(p *pool, q selectionCriteria, now time.Time) (sampled []*origin) {
 	switch {
 	case p.index.cumWeights == nil || q.origin != "" || len(q.avoid) > minUsableSample:
 		return nil

@@ -21,7 +21,7 @@ func largeBalancer(t *testing.T, flags ...string) *Balancer {
 	return balancer(t, flags...)
 }
 
-func candidatesOf(t *testing.T, b *Balancer, q originQuery) []*origin {
+func candidatesOf(t *testing.T, b *Balancer, q selectionCriteria) []*origin {
 	t.Helper()
 	q.http, q.dryRun = true, true
 	all, err := b.candidates(q)
@@ -36,7 +36,7 @@ func TestManyOriginsShareByWeight(t *testing.T) {
 	b := largeBalancer(t)
 	got := map[string]int{}
 	for range 4000 {
-		got[candidatesOf(t, b, originQuery{path: "/"})[0].name]++
+		got[candidatesOf(t, b, selectionCriteria{path: "/"})[0].name]++
 	}
 	if n := got["10.0.0.100:80"]; n < 1700 || n > 2400 || len(got) != 100 {
 		t.Errorf("%d of 4000 requests went to the one that has half of the weight, and all to %d origins", n, len(got))
@@ -54,7 +54,7 @@ func TestStreamsAmongManyOrigins(t *testing.T) {
 		}
 		rendezvous(all, key)
 		for range 2 { // the second round uses the cache
-			for j, o := range candidatesOf(t, b, originQuery{path: key, stickyKey: key})[:minUsableSample] {
+			for j, o := range candidatesOf(t, b, selectionCriteria{path: key, stickyKey: key})[:minUsableSample] {
 				if o != all[j].origin {
 					t.Errorf("%s: choice %d is %s, want %s", key, j, o.name, all[j].name)
 				}
@@ -70,7 +70,7 @@ func TestFewOfManyOriginsLive(t *testing.T) {
 		o.health.Down = true
 	}
 	for _, key := range []string{"", "/live/a"} {
-		all := candidatesOf(t, b, originQuery{path: "/", stickyKey: key})
+		all := candidatesOf(t, b, selectionCriteria{path: "/", stickyKey: key})
 		if len(all) != 2 || all[0].health.Down || all[1].health.Down {
 			t.Errorf("stick %q: %d candidates", key, len(all))
 		}
@@ -81,7 +81,7 @@ func TestFewOfManyOriginsLive(t *testing.T) {
 func TestPreferredOfMany(t *testing.T) {
 	b := largeBalancer(t)
 	for _, o := range b.all() {
-		if all := candidatesOf(t, b, originQuery{path: "/", prefer: o.name}); all[0] != o {
+		if all := candidatesOf(t, b, selectionCriteria{path: "/", prefer: o.name}); all[0] != o {
 			t.Errorf("%s is not the first", o.name)
 		}
 	}
@@ -94,7 +94,7 @@ func TestSlowStartAmongMany(t *testing.T) {
 	heavy.health.Recovered = time.Now()
 	n := 0
 	for range 1000 {
-		if all := candidatesOf(t, b, originQuery{path: "/"}); slices.Index(all, heavy) == 0 {
+		if all := candidatesOf(t, b, selectionCriteria{path: "/"}); slices.Index(all, heavy) == 0 {
 			n++
 		}
 	}

@@ -20,7 +20,7 @@ import (
 func spread(t testing.TB, b *Balancer, n int) (counts []int) {
 	t.Helper()
 	for i := range n {
-		all, err := b.candidates(originQuery{path: fmt.Sprintf("/live/%d", i)})
+		all, err := b.candidates(selectionCriteria{path: fmt.Sprintf("/live/%d", i)})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -92,7 +92,7 @@ func TestReservationsCount(t *testing.T) {
 		b := balancer(t, "-origin.balance", strategy, "-origin", "rtsp://a#weight=2", "-origin", "rtsp://b")
 		var chosen []*origin
 		for range 300 {
-			all, err := b.candidates(originQuery{path: "/"})
+			all, err := b.candidates(selectionCriteria{path: "/"})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -114,7 +114,7 @@ func TestOneByOne(t *testing.T) {
 		b := balancer(t, "-origin.balance", strategy, "-origin", "http://a#weight=2", "-origin", "http://b")
 		picks := map[string]int{}
 		for range 3000 {
-			all, err := b.candidates(originQuery{http: true, path: "/"})
+			all, err := b.candidates(selectionCriteria{http: true, path: "/"})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -131,7 +131,7 @@ func TestRoundRobinIsSmooth(t *testing.T) {
 	b := balancer(t, roundRobinFlag, "-origin", "http://a#weight=2", "-origin", "http://b")
 	got := ""
 	for range 6 {
-		all, err := b.candidates(originQuery{http: true, path: "/"})
+		all, err := b.candidates(selectionCriteria{http: true, path: "/"})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -210,7 +210,7 @@ func TestHashIsStable(t *testing.T) {
 // A popular stream fills its origin up to the load bound, and then spills over to the next.
 func TestHashBound(t *testing.T) {
 	b := balancer(t, "-origin", "http://a", "-origin", "http://b", "-origin", "http://c")
-	q := originQuery{http: true, path: "/", stickyKey: "/famous"}
+	q := selectionCriteria{http: true, path: "/", stickyKey: "/famous"}
 	all, err := b.candidates(q)
 	if err != nil {
 		t.Fatal(err)
@@ -236,7 +236,7 @@ func TestHashBound(t *testing.T) {
 
 // A sticky key is hashed under every strategy. Without one, the hash strategy uses the path.
 func TestStickyKey(t *testing.T) {
-	first := func(b *Balancer, q originQuery) string {
+	first := func(b *Balancer, q selectionCriteria) string {
 		all, err := b.candidates(q)
 		if err != nil {
 			t.Fatal(err)
@@ -248,9 +248,9 @@ func TestStickyKey(t *testing.T) {
 	seen := map[string]bool{}
 	for i := range 20 {
 		key := fmt.Sprintf("/%d", i)
-		want := first(h, originQuery{path: key})
+		want := first(h, selectionCriteria{path: key})
 		seen[want] = true
-		if got := first(b, originQuery{path: "/", stickyKey: key}); got != want {
+		if got := first(b, selectionCriteria{path: "/", stickyKey: key}); got != want {
 			t.Errorf("stick %s = %s, want %s", key, got, want)
 		}
 	}
@@ -261,13 +261,13 @@ func TestStickyKey(t *testing.T) {
 
 func TestReservationsExpire(t *testing.T) {
 	b := balancer(t, "-origin", "rtsp://a#max=1")
-	if _, err := b.candidates(originQuery{path: "/"}); err != nil {
+	if _, err := b.candidates(selectionCriteria{path: "/"}); err != nil {
 		t.Fatal(err)
 	}
-	_, err := b.candidates(originQuery{path: "/"})
+	_, err := b.candidates(selectionCriteria{path: "/"})
 	wantRefusal(t, err, proxy.Full, 5*time.Second)
 	b.all()[0].reservedAt = time.Now().Add(-2 * reservationTTL)
-	if _, err := b.candidates(originQuery{path: "/"}); err != nil {
+	if _, err := b.candidates(selectionCriteria{path: "/"}); err != nil {
 		t.Errorf("an unused reservation did not expire: %v", err)
 	}
 }
@@ -285,7 +285,7 @@ func BenchmarkPick(b *testing.B) {
 				bal := balancer(b, args...)
 				b.ReportAllocs()
 				for b.Loop() {
-					all, err := bal.candidates(originQuery{http: true, path: "/live/stream/segment1.ts"})
+					all, err := bal.candidates(selectionCriteria{http: true, path: "/live/stream/segment1.ts"})
 					if err != nil {
 						b.Fatal(err)
 					}

@@ -56,7 +56,7 @@ type heldBye struct {
 
 // A heldResponse is a 503 response that is withheld during a handover, so that the next origin can serve the request.
 type heldResponse struct {
-	ex  *exchange
+	ex  *originExchange
 	res *wire.Response
 }
 
@@ -214,7 +214,7 @@ func (m *migration) isCurrent() bool {
 }
 
 // holdResponse withholds a 503 response to a keep-alive and starts a handover. It reports whether it did.
-func (uc *upstreamConn) holdResponse(ex *exchange, res *wire.Response) bool {
+func (uc *upstreamConn) holdResponse(ex *originExchange, res *wire.Response) bool {
 	isKeepalive := ex.req.Method == "OPTIONS" || ex.req.Method == "GET_PARAMETER" ||
 		ex.req.Method == "SET_PARAMETER" && len(ex.req.Body) == 0
 	if res.Code != 503 || ex.session == nil || !isKeepalive || !uc.canHandOver() {

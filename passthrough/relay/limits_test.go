@@ -126,7 +126,7 @@ func TestIdleUpstreamIsClosed(t *testing.T) {
 
 // Spontaneous failures and timeouts count against an origin. A disconnect during a viewer's request does not.
 func TestUpstreamFailureReporting(t *testing.T) {
-	f := func(want bool, err error, waiting ...*exchange) {
+	f := func(want bool, err error, waiting ...*originExchange) {
 		t.Helper()
 		var blamed atomic.Bool
 		l := &upstreamConn{link: &proxy.Link{Fail: func(error) { blamed.Store(true) }}}
@@ -136,9 +136,10 @@ func TestUpstreamFailureReporting(t *testing.T) {
 		}
 	}
 	f(true, net.ErrClosed)
-	f(true, net.ErrClosed, &exchange{}) // a request of the relay's own
-	f(false, net.ErrClosed, &exchange{conn: &viewerConn{}})
-	f(true, &proxy.Refusal{Reason: proxy.OriginSlow, Err: errors.New("no answer")}, &exchange{conn: &viewerConn{}})
+	f(true, net.ErrClosed, &originExchange{}) // a request of the relay's own
+	f(false, net.ErrClosed, &originExchange{conn: &viewerConn{}})
+	f(true, &proxy.Refusal{Reason: proxy.OriginSlow, Err: errors.New("no answer")},
+		&originExchange{conn: &viewerConn{}})
 }
 
 // A request on which every origin disconnects counts against none of them. A disconnect does count if another origin

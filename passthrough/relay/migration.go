@@ -201,7 +201,7 @@ func (uc *upstreamConn) teardownOrphan(origin string) {
 	req.Header.Add("User-Agent", userAgent)
 	req.Header.Add("CSeq", "")
 	req.Header.Add("Session", "")
-	uc.send(&exchange{req: req, originSessionID: origin, upstream: uc}) //nolint:errcheck // best effort
+	uc.send(&originExchange{req: req, originSessionID: origin, upstream: uc}) //nolint:errcheck // best effort
 }
 
 // A migratingSession is a session that has been set up on the new origin but is not yet bound to it.
@@ -274,7 +274,7 @@ func (m *migration) prepare(ctx context.Context) error {
 }
 
 // roundTrip sends a request to the new origin and waits for a 200 response.
-func (m *migration) roundTrip(ctx context.Context, ex *exchange) (*wire.Response, error) {
+func (m *migration) roundTrip(ctx context.Context, ex *originExchange) (*wire.Response, error) {
 	ex.upstream, ex.done = m.next, make(chan exchangeResult, 1)
 	if err := m.next.send(ex); err != nil {
 		return nil, &migrationError{reasonRefused, err}
@@ -299,7 +299,7 @@ func (m *migration) roundTrip(ctx context.Context, ex *exchange) (*wire.Response
 
 // firstRoundTrip is roundTrip for the first request to an origin. It uses a short timeout while other origins remain to
 // be tried.
-func (m *migration) firstRoundTrip(ctx context.Context, ex *exchange) (*wire.Response, error) {
+func (m *migration) firstRoundTrip(ctx context.Context, ex *originExchange) (*wire.Response, error) {
 	if m.tried.fullTimeout ||
 		!proxy.OriginsOf(m.old.relay.Env.Upstream).Others(m.old.viewer.rc.Viewer.Path, m.tried.avoid...) {
 		return m.roundTrip(ctx, ex)
@@ -318,7 +318,7 @@ func (m *migration) describe(ctx context.Context) error {
 	var describe *wire.Request
 	var original *viewerTracks
 	m.old.locked(func() { describe, original = m.old.describeRequest, m.old.viewerTracks() })
-	res, err := m.firstRoundTrip(ctx, &exchange{req: cloneRequest(describe)})
+	res, err := m.firstRoundTrip(ctx, &originExchange{req: cloneRequest(describe)})
 	if err != nil {
 		return err
 	}
@@ -327,7 +327,7 @@ func (m *migration) describe(ctx context.Context) error {
 	}
 	m.next.handleDescribe(res)
 	// teaches the URL mapper the base and control URLs
-	m.next.rewriteResponse(&exchange{req: describe}, res, responseRewrite{})
+	m.next.rewriteResponse(&originExchange{req: describe}, res, responseRewrite{})
 	m.next.mu.Lock()
 	m.next.describeRequest, m.next.originalTracks = describe, original
 	m.sdp = m.next.sdp
@@ -355,7 +355,7 @@ func (m *migration) setUp(ctx context.Context, s *session) error {
 		}
 		req := cloneRequest(t.setupRequest)
 		setHeader(&req.Header, "User-Agent", userAgent)
-		res, err := m.roundTrip(ctx, &exchange{
+		res, err := m.roundTrip(ctx, &originExchange{
 			req: req, originSessionID: ms.id, transport: t.transport.forOrigin(channels),
 		})
 		if err != nil {
@@ -432,7 +432,7 @@ func (m *migration) play(ctx context.Context, ms *migratingSession) error {
 			ms.session.onPlay(m.next, req, res, false)
 		}
 	}
-	_, err := m.roundTrip(ctx, &exchange{req: req, originSessionID: ms.id, onResponse: onResponse})
+	_, err := m.roundTrip(ctx, &originExchange{req: req, originSessionID: ms.id, onResponse: onResponse})
 	return err
 }
 
@@ -470,7 +470,7 @@ func (m *migration) replayParked(ctx context.Context) error {
 		switch err := m.next.forward(ctx, ex); {
 		case err != nil && m.next.isClosed():
 			ex.dropSetup()
-			m.old.requeue([]*exchange{ex})
+			m.old.requeue([]*originExchange{ex})
 			return &migrationError{reasonRefused, err}
 		case err != nil:
 			ex.conn.refuse(ex, proxy.Refused(err))
@@ -480,7 +480,7 @@ func (m *migration) replayParked(ctx context.Context) error {
 
 // commit binds the sessions to the new connection, unless a request is still parked, in which case it returns that
 // request. It tears down sessions that ended during the migration.
-func (m *migration) commit() (*exchange, error) {
+func (m *migration) commit() (*originExchange, error) {
 	ex, ended, err := m.swap()
 	for _, origin := range ended {
 		m.next.teardownOrphan(origin)
@@ -488,7 +488,7 @@ func (m *migration) commit() (*exchange, error) {
 	return ex, err
 }
 
-func (m *migration) swap() (parked *exchange, ended []string, err error) {
+func (m *migration) swap() (parked *originExchange, ended []string, err error) {
 	m.old.mu.Lock()
 	defer m.old.mu.Unlock()
 	if len(m.old.parked) > 0 {

@@ -17,10 +17,10 @@ type migrationState struct {
 	originalTracks  *viewerTracks // tracks as an earlier origin described them; nil before a failover
 	viewerDigest    bool          // the viewer has used Digest authentication with the origin
 
-	migrating bool          // the connection has closed, and the sessions are moving
-	parked    []*exchange   // requests that wait for the migration
-	successor *upstreamConn // connection that took over the sessions
-	wake      chan struct{} // signals a parked request; capacity 1
+	migrating bool              // the connection has closed, and the sessions are moving
+	parked    []*originExchange // requests that wait for the migration
+	successor *upstreamConn     // connection that took over the sessions
+	wake      chan struct{}     // signals a parked request; capacity 1
 }
 
 // unsavedHeaders lists the headers that are meaningless when a request is replayed.
@@ -63,7 +63,7 @@ func (m *migrationState) noteDigest(req *wire.Request) {
 
 // park queues a request that arrives during a migration and returns true. A TEARDOWN is completed immediately instead.
 // If the migration has finished, park returns the successor.
-func (uc *upstreamConn) park(ex *exchange) (next *upstreamConn, parked bool) {
+func (uc *upstreamConn) park(ex *originExchange) (next *upstreamConn, parked bool) {
 	uc.mu.Lock()
 	if !uc.migrating || ex.conn == nil || ex.done != nil {
 		defer uc.mu.Unlock()
@@ -86,7 +86,7 @@ func (uc *upstreamConn) park(ex *exchange) (next *upstreamConn, parked bool) {
 
 // requeue takes back the requests that were sent to a failed migration target. They go before the parked requests,
 // which are newer.
-func (uc *upstreamConn) requeue(back []*exchange) {
+func (uc *upstreamConn) requeue(back []*originExchange) {
 	uc.mu.Lock()
 	if uc.migrating {
 		uc.parked, back = append(back, uc.parked...), nil
@@ -110,7 +110,7 @@ var idempotentMethods = []string{"OPTIONS", "DESCRIBE", "GET_PARAMETER", "SETUP"
 
 // partitionPending sorts the pending requests of a failed connection. It parks those that can be replayed, and returns
 // those that must fail and those that the closing has fulfilled (TEARDOWN and PAUSE). uc.mu must be held.
-func (uc *upstreamConn) partitionPending(waiting []*exchange) (fail, settled []*exchange) {
+func (uc *upstreamConn) partitionPending(waiting []*originExchange) (fail, settled []*originExchange) {
 	for _, ex := range waiting {
 		switch method := ex.req.Method; {
 		case ex.done != nil || ex.conn == nil:

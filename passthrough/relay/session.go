@@ -204,8 +204,8 @@ func (s *session) onPlay(uc *upstreamConn, req *wire.Request, res *wire.Response
 		t.firstSeq = expectedSeq{f.HasSeq, f.Seq}
 		t.base = syncPoint{known: true, ts: f.Timestamp}
 		if t.splicer == nil {
-			if t.announced = (announcedPacket{}); forwarded && f.HasSeq {
-				t.announced = announcedPacket{time.Now(), f.Seq, f.Timestamp}
+			if t.announced = (rtpInfoPosition{}); forwarded && f.HasSeq {
+				t.announced = rtpInfoPosition{time.Now(), f.Seq, f.Timestamp}
 			}
 			continue
 		}

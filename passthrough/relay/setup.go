@@ -43,7 +43,7 @@ func (su *pendingSetup) release() {
 }
 
 // prepareSetup reserves the admission slot and the channels or ports for a SETUP before it is sent to the origin.
-func (uc *upstreamConn) prepareSetup(ctx context.Context, ex *exchange) error {
+func (uc *upstreamConn) prepareSetup(ctx context.Context, ex *originExchange) error {
 	c := ex.conn
 	t, err := chooseTransport(ex.req.Header.Get("Transport"), c.viewerIP(), uc.relay.ports != nil && !c.isSecure())
 	if err != nil {
@@ -71,7 +71,7 @@ func (uc *upstreamConn) prepareSetup(ctx context.Context, ex *exchange) error {
 }
 
 // admit obtains an admission ticket for a new session.
-func (uc *upstreamConn) admit(ctx context.Context, ex *exchange) error {
+func (uc *upstreamConn) admit(ctx context.Context, ex *originExchange) error {
 	if err := uc.checkVODOnly(); err != nil {
 		return err
 	}
@@ -107,7 +107,7 @@ func (uc *upstreamConn) storeSDP(body []byte) {
 
 // finishSetup applies the origin's response to a SETUP. It adds the track, creating the session if this is the first
 // one, and returns the Transport header for the viewer.
-func (uc *upstreamConn) finishSetup(ex *exchange, res *wire.Response) (string, error) {
+func (uc *upstreamConn) finishSetup(ex *originExchange, res *wire.Response) (string, error) {
 	su := ex.setup
 	ex.setup = nil
 	if res.Code != 200 {
@@ -163,7 +163,7 @@ func parseInterleaved(header string, offered [2]int) *transport {
 // findOrCreateSession sets ex.session for a SETUP without a Session header. Some origins use one session per
 // connection, so the response may name an existing session.
 func (uc *upstreamConn) findOrCreateSession(
-	ex *exchange, su *pendingSetup, origin string, timeout time.Duration,
+	ex *originExchange, su *pendingSetup, origin string, timeout time.Duration,
 ) error {
 	if ex.session != nil {
 		return nil

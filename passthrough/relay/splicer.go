@@ -232,7 +232,7 @@ func (g *splicerGroup) add(t *track, now time.Time) *splicer {
 		last.ts = high
 	}
 	if last.at.IsZero() { // no packet has arrived, so continue from the values in RTP-Info
-		last = packetSample{at: t.announced.at, ssrc: t.ssrc, seq: t.announced.seq - 1, ts: t.announced.ts}
+		last = lastSentHeader{at: t.announced.at, ssrc: t.ssrc, seq: t.announced.seq - 1, ts: t.announced.ts}
 		if last.at.IsZero() { // only the SSRC was announced
 			last.at = now
 		}

@@ -9,7 +9,7 @@ import (
 )
 
 // newTestTrack returns a track whose most recent packet is last.
-func newTestTrack(kind, encoding string, rate int, last packetSample) *track {
+func newTestTrack(kind, encoding string, rate int, last lastSentHeader) *track {
 	t := &track{}
 	t.media = sdp.Media{Type: kind, Format: sdp.Format{Encoding: encoding, ClockRate: rate, PayloadType: 96}}
 	t.last = last
@@ -18,8 +18,8 @@ func newTestTrack(kind, encoding string, rate int, last packetSample) *track {
 
 // twoTracks returns a session with 90 kHz video and 48 kHz audio whose last packets both arrived at now.
 func twoTracks(now time.Time) (s *session, video, audio *track) {
-	video = newTestTrack("video", "H264", 90000, packetSample{at: now, ssrc: 1, seq: 10, ts: 1000})
-	audio = newTestTrack("audio", "OPUS", 48000, packetSample{at: now, ssrc: 2, seq: 65535, ts: 0xfffffff0})
+	video = newTestTrack("video", "H264", 90000, lastSentHeader{at: now, ssrc: 1, seq: 10, ts: 1000})
+	audio = newTestTrack("audio", "OPUS", 48000, lastSentHeader{at: now, ssrc: 2, seq: 65535, ts: 0xfffffff0})
 	return &session{tracks: []*track{video, audio}}, video, audio
 }
 
@@ -90,11 +90,11 @@ func TestSplicerAvoidsOverlap(t *testing.T) {
 // The first packets match the announced RTP-Info, even though a different origin sends them.
 func TestSplicerKeepsRTPInfo(t *testing.T) {
 	now := time.Now()
-	video, audio := newTestTrack("video", "H264", 90000, packetSample{}),
-		newTestTrack("audio", "OPUS", 48000, packetSample{})
+	video, audio := newTestTrack("video", "H264", 90000, lastSentHeader{}),
+		newTestTrack("audio", "OPUS", 48000, lastSentHeader{})
 	s := &session{tracks: []*track{video, audio}}
-	video.announced, video.ssrc = announcedPacket{now, 500, 9000}, 7
-	audio.announced = announcedPacket{now, 65535, 0xfffffff0}
+	video.announced, video.ssrc = rtpInfoPosition{now, 500, 9000}, 7
+	audio.announced = rtpInfoPosition{now, 65535, 0xfffffff0}
 	s.beginSplice(now)
 	f := func(tr *track, seq uint16, ts uint32, unit byte, ssrc uint32, wantSeq uint16, wantTS uint32) {
 		t.Helper()

@@ -93,10 +93,10 @@ type trackState struct {
 	index        int       // of the media section in the SDP; -1 if unknown
 	media        sdp.Media // media section in the viewer's SDP
 	lastOffset   int       // offset of the track's last packet in the read buffer; 0 if none
-	last         packetSample
+	last         lastSentHeader
 	pace         rtp.TimestampTracker // timestamp spacing of the packets sent to the viewer
 	ssrc         uint32               // announced in the SETUP response; 0 if none
-	announced    announcedPacket      // first packet according to RTP-Info
+	announced    rtpInfoPosition      // first packet according to RTP-Info
 	base         syncPoint            // origin timestamp that corresponds to the playhead's start
 	awaitingPlay bool                 // no packet for the last PLAY has arrived yet
 	firstSeq     expectedSeq          // first sequence number for the last PLAY
@@ -104,9 +104,9 @@ type trackState struct {
 	splicer      *splicer             // nil before the first failover
 }
 
-// An announcedPacket is the sequence number and timestamp that RTP-Info announced to the viewer for a track's first
+// An rtpInfoPosition is the sequence number and timestamp that RTP-Info announced to the viewer for a track's first
 // packet.
-type announcedPacket struct {
+type rtpInfoPosition struct {
 	at  time.Time // time of the announcement; zero if none
 	seq uint16
 	ts  uint32
@@ -139,9 +139,9 @@ func (t *track) observe(pkt []byte) {
 	}
 }
 
-// A packetSample holds the RTP header fields of a packet sent to the viewer. Only the last packet of each read is
+// A lastSentHeader holds the RTP header fields of a packet sent to the viewer. Only the last packet of each read is
 // sampled, which keeps the per-packet cost low.
-type packetSample struct {
+type lastSentHeader struct {
 	at    time.Time // zero before the first sample
 	ssrc  uint32
 	seq   uint16
@@ -161,7 +161,7 @@ func (t *track) takeSample(buf []byte, now time.Time) {
 	if !had.at.IsZero() && had.ssrc != rtp.SSRC(pkt) && !t.isPrimary(pkt) {
 		return
 	}
-	t.last = packetSample{at: now, ssrc: rtp.SSRC(pkt), seq: rtp.Seq(pkt), ts: rtp.Timestamp(pkt), ticks: had.ticks}
+	t.last = lastSentHeader{at: now, ssrc: rtp.SSRC(pkt), seq: rtp.Seq(pkt), ts: rtp.Timestamp(pkt), ticks: had.ticks}
 	step := int32(t.last.ts - had.ts)
 	switch {
 	case t.awaitingPlay && (!t.session.playhead.queued || t.reachedSeek()):

@@ -60,8 +60,8 @@ type upstreamConn struct {
 
 	mu                   sync.Mutex // acquired before Relay.mu, session.mu and the successor's mu
 	cseq                 int
-	pending              []*exchange // sent requests that await a response, in order
-	responseTimer        *time.Timer // runs while pending is not empty
+	pending              []*originExchange // sent requests that await a response, in order
+	responseTimer        *time.Timer       // runs while pending is not empty
 	responses            int
 	responsesAtIdleCheck int                 // value of responses at the last closeIfIdle
 	idleTimer            *time.Timer         // calls closeIfIdle
@@ -173,7 +173,7 @@ func handshake(ctx context.Context, link *proxy.Link, limit time.Duration) (net.
 }
 
 // send rewrites the request in ex for the origin and writes it.
-func (uc *upstreamConn) send(ex *exchange) error {
+func (uc *upstreamConn) send(ex *originExchange) error {
 	target, err := uc.urls.toOrigin(ex.req.URL)
 	if err != nil {
 		return &proxy.Refusal{Reason: proxy.BadRequest, Err: err}
@@ -188,7 +188,7 @@ func (uc *upstreamConn) send(ex *exchange) error {
 }
 
 // enqueue assigns ex its CSeq and adds it to the pending requests. It fails if the connection has ended.
-func (uc *upstreamConn) enqueue(ex *exchange) error {
+func (uc *upstreamConn) enqueue(ex *originExchange) error {
 	uc.mu.Lock()
 	defer uc.mu.Unlock()
 	if uc.err != nil {
@@ -209,7 +209,7 @@ func (uc *upstreamConn) enqueue(ex *exchange) error {
 }
 
 // droppedHeaders returns the headers to remove from a request because the relay has no upstream value for them.
-func (uc *upstreamConn) droppedHeaders(ex *exchange) (names []string) {
+func (uc *upstreamConn) droppedHeaders(ex *originExchange) (names []string) {
 	if ex.session == nil && ex.originSessionID == "" {
 		names = append(names, "Session")
 	}
@@ -220,7 +220,7 @@ func (uc *upstreamConn) droppedHeaders(ex *exchange) (names []string) {
 }
 
 // headerRewrite returns the header changes for sending ex to the origin.
-func (uc *upstreamConn) headerRewrite(ex *exchange, target string) requestRewrite {
+func (uc *upstreamConn) headerRewrite(ex *originExchange, target string) requestRewrite {
 	c := requestRewrite{cseq: ex.cseq, via: uc.relay.id, credentials: uc.hasCredentials, urls: uc.urls,
 		authorization: uc.creds.Authorization(ex.req.Method, target)}
 	if c.session = ex.originSessionID; c.session == "" && ex.session != nil {
@@ -244,7 +244,7 @@ func (uc *upstreamConn) sendInternal(method string, s *session) {
 	req.Header.Add("User-Agent", "Weir")
 	req.Header.Add("CSeq", "")
 	req.Header.Add("Session", "")
-	uc.send(&exchange{req: req, session: s, upstream: uc}) //nolint:errcheck // the session ends with the connection
+	uc.send(&originExchange{req: req, session: s, upstream: uc}) //nolint:errcheck
 }
 
 // handleRequest processes a server-to-client request from the origin.
@@ -441,11 +441,11 @@ func (uc *upstreamConn) handleResponse(res *wire.Response) {
 
 // dequeue removes and returns the pending request with the given CSeq, or the oldest one if cseq is empty. It returns
 // nil if there is none.
-func (uc *upstreamConn) dequeue(cseq string) *exchange {
+func (uc *upstreamConn) dequeue(cseq string) *originExchange {
 	uc.mu.Lock()
 	defer uc.mu.Unlock()
 	uc.responses++
-	i := slices.IndexFunc(uc.pending, func(ex *exchange) bool { return cseq == "" || ex.cseq == cseq })
+	i := slices.IndexFunc(uc.pending, func(ex *originExchange) bool { return cseq == "" || ex.cseq == cseq })
 	if i < 0 {
 		return nil
 	}
@@ -462,7 +462,7 @@ func (uc *upstreamConn) dequeue(cseq string) *exchange {
 }
 
 // complete delivers the result of ex to the waiting goroutine or to the viewer.
-func (uc *upstreamConn) complete(ex *exchange, o exchangeResult) {
+func (uc *upstreamConn) complete(ex *originExchange, o exchangeResult) {
 	if ex.onResponse != nil && o.err == nil {
 		ex.onResponse(o.res)
 	}
@@ -501,15 +501,15 @@ func (uc *upstreamConn) onResponseTimeout() {
 	uc.fail(&proxy.Refusal{Reason: proxy.OriginSlow, RetryAfter: retryAfter, Err: errors.New("response timeout")})
 }
 
-// closeState is the snapshot that markClosed takes under the lock, for fail to act on afterward.
-type closeState struct {
+// teardownSnapshot is the snapshot that markClosed takes under the lock, for fail to act on afterward.
+type teardownSnapshot struct {
 	sessions, responses int
-	blocker             string        // why the sessions cannot fail over, or empty
-	pending             []*exchange   // all requests that awaited a response
-	failed              []*exchange   // pending requests that fail
-	succeeded           []*exchange   // pending TEARDOWN and PAUSE requests, which the closing fulfills
-	predecessor         *upstreamConn // connection whose sessions were migrating here, or nil
-	requeue             []*exchange   // requests to return to the predecessor
+	blocker             string            // why the sessions cannot fail over, or empty
+	pending             []*originExchange // all requests that awaited a response
+	failed              []*originExchange // pending requests that fail
+	succeeded           []*originExchange // pending TEARDOWN and PAUSE requests, which the closing fulfills
+	predecessor         *upstreamConn     // connection whose sessions were migrating here, or nil
+	requeue             []*originExchange // requests to return to the predecessor
 }
 
 // fail closes the connection; only the first call has an effect. The sessions migrate to another origin if they can.
@@ -542,14 +542,14 @@ func (uc *upstreamConn) fail(err error) {
 
 // markClosed records err as the cause and sorts the pending requests. first is false if the connection was already
 // closed.
-func (uc *upstreamConn) markClosed(err error) (e closeState, first bool) {
+func (uc *upstreamConn) markClosed(err error) (e teardownSnapshot, first bool) {
 	uc.mu.Lock()
 	defer uc.mu.Unlock()
 	if uc.err != nil {
 		return e, false
 	}
 	uc.err = toRefusal(err)
-	e = closeState{sessions: len(uc.sessions), responses: uc.responses, pending: uc.pending, failed: uc.pending}
+	e = teardownSnapshot{sessions: len(uc.sessions), responses: uc.responses, pending: uc.pending, failed: uc.pending}
 	uc.pending = nil
 	if err != errClosed && e.sessions > 0 {
 		e.blocker = uc.sdpMigrationBlocker()
@@ -569,13 +569,13 @@ func (uc *upstreamConn) markClosed(err error) (e closeState, first bool) {
 // reportFailure reports a failed connection to the balancer's passive health check. If a viewer's request was pending,
 // that request may have caused the failure, and the viewer must not be able to eject an origin by repeating it.
 // forwardSessionless reports such failures once another origin has accepted the request.
-func (uc *upstreamConn) reportFailure(err error, waiting []*exchange) {
+func (uc *upstreamConn) reportFailure(err error, waiting []*originExchange) {
 	if errors.Is(err, errRedirect) || errors.Is(err, errEnded) || errors.Is(err, errUnavailable) ||
 		errors.Is(err, errNoMedia) {
 		return // the origin announced this itself, or the stream has no publisher
 	}
 	slow := proxy.Refused(toRefusal(err)).Reason == proxy.OriginSlow || errors.Is(err, errStalled)
-	if slow || !slices.ContainsFunc(waiting, func(ex *exchange) bool { return ex.conn != nil }) {
+	if slow || !slices.ContainsFunc(waiting, func(ex *originExchange) bool { return ex.conn != nil }) {
 		uc.link.Fail(err)
 	}
 }
@@ -719,7 +719,7 @@ func (uc *upstreamConn) teardownsDone() <-chan struct{} {
 	uc.mu.Lock()
 	defer uc.mu.Unlock()
 	quiet := make(chan struct{})
-	if slices.ContainsFunc(uc.pending, func(ex *exchange) bool {
+	if slices.ContainsFunc(uc.pending, func(ex *originExchange) bool {
 		return ex.conn == nil && ex.req.Method == "TEARDOWN"
 	}) {
 		uc.drained = quiet

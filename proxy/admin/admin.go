@@ -82,7 +82,7 @@ type Admin struct {
 	ln              net.Listener
 	auth            *authorizer
 	page            *statusPage
-	history         history
+	history         trafficHistory
 	probes          map[string]*livenessProbe // by part name
 	started         time.Time
 	shutdownTimeout time.Duration // changed only by tests

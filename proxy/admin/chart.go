@@ -14,8 +14,8 @@ const (
 	maxSamples     = 120
 )
 
-// A history holds samples of the viewer count and the egress bit rate, oldest first.
-type history struct {
+// A trafficHistory holds samples of the viewer count and the egress bit rate, oldest first.
+type trafficHistory struct {
 	mu            sync.Mutex
 	viewers, sent []float64
 }
@@ -35,7 +35,7 @@ func (a *Admin) sampleHistory(ctx context.Context) {
 	}
 }
 
-func (h *history) add(viewers, sent float64) {
+func (h *trafficHistory) add(viewers, sent float64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.viewers, h.sent = lastSamples(append(h.viewers, viewers)), lastSamples(append(h.sent, sent))
@@ -48,7 +48,7 @@ type chart struct {
 	Title, Now, Points, Text string
 }
 
-func (h *history) charts() []chart {
+func (h *trafficHistory) charts() []chart {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if len(h.viewers) < 2 {

@@ -37,7 +37,7 @@ type statusPage struct {
 	mu        sync.Mutex        // held while taking the snapshot and rendering
 	refreshed time.Time         // time of the snapshot
 	cache     map[string][]byte // rendered pages by search
-	snapshot  *snapshot
+	snapshot  *statusPageModel
 	lastBytes map[string]uint64  // bytes received per feed at the snapshot
 	rates     map[string]float64 // bits per second per feed
 }
@@ -61,7 +61,7 @@ type pageData struct {
 	MoreProblems            int
 	Streams, Origins, Nodes table
 	Viewers, Bans           table
-	Drain                   action // starts or ends draining
+	Drain                   pageButton // starts or ends draining
 	Levels                  []string
 	Level                   string // current log level
 	Cache                   cacheView
@@ -142,12 +142,12 @@ func (a *Admin) pageData(search string) *pageData {
 		},
 	}
 	v.Viewers, v.Bans = a.viewersAndBans(search)
-	v.Drain = action{
+	v.Drain = pageButton{
 		"drain this node", http.MethodPut, "admission/drain",
 		"Fail health checks, so that load balancers stop sending viewers?",
 	}
 	if a.isDrainRequested() {
-		v.Drain = action{"undrain this node", http.MethodDelete, "admission/drain", ""}
+		v.Drain = pageButton{"undrain this node", http.MethodDelete, "admission/drain", ""}
 	}
 	v.Levels, v.Level = []string{"debug", "info", "warn", "error"}, a.conf.Level.String()
 	for _, n := range snap.Admission.Refused {

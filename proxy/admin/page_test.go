@@ -190,7 +190,7 @@ func TestRates(t *testing.T) {
 	p := newStatusPage()
 	f := func(received uint64, elapsed time.Duration, want float64) {
 		t.Helper()
-		p.snapshot = &snapshot{}
+		p.snapshot = &statusPageModel{}
 		p.snapshot.Splitter.Feeds = []feedStatus{{Path: "/a", Since: 100, Received: received}}
 		if p.updateRates(elapsed); p.rates["/a"] != want {
 			t.Errorf("%v after %v, want %v", p.rates["/a"], elapsed, want)
@@ -202,7 +202,7 @@ func TestRates(t *testing.T) {
 }
 
 func TestChartsKeepLastHour(t *testing.T) {
-	var h history
+	var h trafficHistory
 	if h.charts() != nil {
 		t.Error("a chart of nothing")
 	}
@@ -260,7 +260,7 @@ func TestPageActions(t *testing.T) {
 }
 
 func TestPageShowsStreamProblems(t *testing.T) {
-	snap := &snapshot{}
+	snap := &statusPageModel{}
 	snap.Splitter.Feeds = []feedStatus{
 		{Path: "/cam", State: "up", Origin: "a", Problem: "no keyframe", Warnings: []string{"no audio"}},
 	}

@@ -41,7 +41,7 @@ func sinceSuffix(t time.Time) string {
 }
 
 // problems returns one sentence per problem, the most severe first.
-func (a *Admin) problems(snap *snapshot, checks []checkResult) (all []string) {
+func (a *Admin) problems(snap *statusPageModel, checks []checkResult) (all []string) {
 	if a.draining.Load() {
 		all = append(all, "This edge is shutting down, and accepts no new viewers.")
 	}
@@ -79,7 +79,7 @@ func (a *Admin) problems(snap *snapshot, checks []checkResult) (all []string) {
 }
 
 // hasOriginProblem reports whether any origin has a problem.
-func (snap *snapshot) hasOriginProblem() bool {
+func (snap *statusPageModel) hasOriginProblem() bool {
 	for i := range snap.Origins.Origins {
 		if snap.Origins.Origins[i].problem() != "" {
 			return true

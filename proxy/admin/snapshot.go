@@ -17,8 +17,9 @@ const (
 	maxText     = 200 // bytes per text; viewers and origins control some texts
 )
 
-// A snapshot is the subset of /status.json that the status page shows. For other parts, the page shows only readiness.
-type snapshot struct {
+// A statusPageModel is the subset of /status.json that the status page shows. For other parts, the page shows only
+// readiness.
+type statusPageModel struct {
 	Splitter struct {
 		Feeds []feedStatus `json:"feeds"`
 	} `json:"splitter"`
@@ -98,8 +99,8 @@ type gateStatus struct {
 }
 
 // takeSnapshot reads the status of the named parts. It skips fields of an unexpected type.
-func (a *Admin) takeSnapshot(names ...string) *snapshot {
-	snap := &snapshot{}
+func (a *Admin) takeSnapshot(names ...string) *statusPageModel {
+	snap := &statusPageModel{}
 	parts := map[string]any{
 		"splitter": &snap.Splitter, "origins": &snap.Origins, "cache": &snap.Cache, "admission": &snap.Admission,
 		"cluster": &snap.Cluster,
@@ -118,7 +119,7 @@ type row struct {
 	Bad        bool
 	Count      int
 	Rate       string
-	Actions    []action
+	Actions    []pageButton
 	Preview    string // relative URL of a thumbnail, or ""
 
 	rank int
@@ -155,7 +156,7 @@ func newRow(name, note string, bad bool, count int, rate string) row {
 }
 
 // streamRows returns a row for each feed, and for each configured source without one.
-func (snap *snapshot) streamRows(rates map[string]float64) (rows []row) {
+func (snap *statusPageModel) streamRows(rates map[string]float64) (rows []row) {
 	seen := map[string]bool{}
 	for _, f := range snap.Splitter.Feeds {
 		seen[f.Path] = true
@@ -203,7 +204,7 @@ func (snap *snapshot) streamRows(rates map[string]float64) (rows []row) {
 }
 
 // originRows returns a row for each origin server, leaving out single-stream sources.
-func (snap *snapshot) originRows() (rows []row) {
+func (snap *statusPageModel) originRows() (rows []row) {
 	for _, o := range snap.Origins.Origins {
 		if o.Path != "" {
 			continue
@@ -218,19 +219,19 @@ func (snap *snapshot) originRows() (rows []row) {
 			note += ", " + o.AgentState
 		}
 		r := newRow(o.Name, note, bad, o.Sessions, "")
-		r.Actions = []action{{
+		r.Actions = []pageButton{{
 			"drain", http.MethodPut, escapedPath("origins/drain", o.Name),
 			"Stop sending new viewers to " + o.Name + "?",
 		}}
 		if o.AgentState == "draining" {
-			r.Actions = []action{{"undrain", http.MethodDelete, escapedPath("origins/drain", o.Name), ""}}
+			r.Actions = []pageButton{{"undrain", http.MethodDelete, escapedPath("origins/drain", o.Name), ""}}
 		}
 		rows = append(rows, r)
 	}
 	return rows
 }
 
-func (snap *snapshot) nodeRows() (rows []row) {
+func (snap *statusPageModel) nodeRows() (rows []row) {
 	for _, n := range snap.Cluster.Nodes {
 		rows = append(rows, newRow(n.Name,
 			fmt.Sprintf("%s at %s, %s%s", n.Role, n.Address, n.State, sinceSuffix(n.Since)), n.State != "alive", 0, ""))

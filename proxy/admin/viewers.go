@@ -11,8 +11,8 @@ import (
 	"weir/proxy"
 )
 
-// An action is a button on the status page. It sends the same admin API request as the corresponding command.
-type action struct {
+// A pageButton is a button on the status page. It sends the same admin API request as the corresponding command.
+type pageButton struct {
 	Label, Method string
 	Path          string // relative to the admin API's root
 	Confirm       string // confirmation prompt; "" if the action is easily undone
@@ -64,7 +64,7 @@ func (a *Admin) viewersAndBans(search string) (viewers, bans table) {
 			client += ", " + v.User
 		}
 		r := newRow(v.Path, fmt.Sprintf("%s over %s%s", client, v.Protocol, sinceSuffix(v.Since)), false, 0, "")
-		r.Actions = []action{
+		r.Actions = []pageButton{
 			{"disconnect", http.MethodDelete, escapedPath("admission/viewers", v.ID), "Disconnect " + client + "?"},
 			{"ban", http.MethodPut, escapedPath("admission/bans", v.Address), "Ban " + v.Address + " for a day?"},
 		}
@@ -76,7 +76,7 @@ func (a *Admin) viewersAndBans(search string) (viewers, bans table) {
 			note = "by an " + b.By
 		}
 		r := newRow(b.Address, fmt.Sprintf("%s, for another %s", note, formatDuration(b.Left)), false, 0, "")
-		r.Actions = []action{{"unban", http.MethodDelete, escapedPath("admission/bans", b.Address), ""}}
+		r.Actions = []pageButton{{"unban", http.MethodDelete, escapedPath("admission/bans", b.Address), ""}}
 		out = append(out, r)
 	}
 	viewers = newTable(in, search, "viewer", "", "")

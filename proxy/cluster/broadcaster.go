@@ -27,18 +27,18 @@ func newBroadcaster(epoch uint64, nodes func() int) broadcaster {
 }
 
 // stamp gives r this node's epoch and next sequence number.
-func (v *broadcaster) stamp(r *record) {
+func (v *broadcaster) stamp(r *gossipRecord) {
 	v.seq++
 	r.epoch, r.seq = v.epoch, v.seq
 }
 
 // isEcho reports whether a record with this node's ID is no newer than the last one published.
-func (v *broadcaster) isEcho(r *record) bool {
+func (v *broadcaster) isEcho(r *gossipRecord) bool {
 	return r.epoch < v.epoch || r.epoch == v.epoch && r.seq <= v.seq
 }
 
 // queue adds a record to the urgent or the bulk queue. The queues call nothing that takes Cluster.mu.
-func (v *broadcaster) queue(e *tableEntry) {
+func (v *broadcaster) queue(e *storedRecord) {
 	b := &broadcast{string(e.id[:]) + e.topic, e.append(nil), e}
 	if e.urgent {
 		v.urgent.QueueBroadcast(b)

@@ -54,13 +54,13 @@ type Config struct {
 // and after Run.
 type Cluster struct {
 	opt        Options
-	tuning     tuning
+	tuning     timings
 	log        *zap.Logger
 	self       localNode
 	transport  *transport
 	list       atomic.Pointer[memberlist.Memberlist] // nil before Run
 	views      viewCache
-	syncs      syncGroup
+	syncs      stateSyncSet
 	rejections map[rejectReason]*atomic.Uint64
 	upstream   *Upstream // nil if edges do not share pulls and fills
 
@@ -82,7 +82,7 @@ var (
 // New loads the keys and binds the sockets, but starts nothing. Its errors name the responsible flag.
 func New(cfg Config) (*Cluster, error) { return newCluster(cfg, defaultTuning) }
 
-func newCluster(cfg Config, t tuning) (*Cluster, error) {
+func newCluster(cfg Config, t timings) (*Cluster, error) {
 	if err := cfg.Options.Validate(); err != nil {
 		return nil, err
 	}
@@ -113,7 +113,7 @@ func newCluster(cfg Config, t tuning) (*Cluster, error) {
 	if err := c.bind(cfg.Estate); err != nil {
 		return nil, err
 	}
-	cfg.Metrics.MustRegister(collector{c})
+	cfg.Metrics.MustRegister(metricsCollector{c})
 	return c, nil
 }
 

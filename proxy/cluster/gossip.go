@@ -30,11 +30,11 @@ func (c *Cluster) Tell(topic string, b []byte, ttl time.Duration) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.publish(record{kind: kindMessage, topic: topic, body: bytes.Clone(b), ttl: min(ttl, maxTTL)}, time.Now())
+	c.publish(gossipRecord{kind: kindMessage, topic: topic, body: bytes.Clone(b), ttl: min(ttl, maxTTL)}, time.Now())
 }
 
 // publish stores and broadcasts a record of this node. c.mu must be held.
-func (c *Cluster) publish(r record, now time.Time) {
+func (c *Cluster) publish(r gossipRecord, now time.Time) {
 	r.id = c.self.ID
 	c.broadcaster.stamp(&r)
 	old := c.table.get(r.id, r.topic, now)
@@ -51,7 +51,7 @@ func (c *Cluster) publish(r record, now time.Time) {
 func (c *Cluster) republishSettled(now time.Time) {
 	for _, e := range c.table.nodes[c.self.ID] {
 		if e.isLive(now) && !e.urgent && now.Sub(e.received) >= settleDelay {
-			r := e.record
+			r := e.gossipRecord
 			r.urgent, r.ttl = true, e.expires.Sub(now)
 			c.publish(r, now)
 		}
@@ -93,7 +93,7 @@ func (c *Cluster) receive(b []byte, relay bool) {
 	now := time.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	var e *tableEntry
+	var e *storedRecord
 	before := c.table.nodes[r.id][""]
 	switch {
 	case reason != accepted:
@@ -118,7 +118,7 @@ func (c *Cluster) receive(b []byte, relay bool) {
 type broadcast struct {
 	name  string
 	wire  []byte
-	entry *tableEntry
+	entry *storedRecord
 }
 
 var _ memberlist.NamedBroadcast = (*broadcast)(nil)
@@ -149,7 +149,7 @@ func (b *broadcast) Message() []byte {
 }
 
 // enqueue queues a record for broadcast. c.mu must be held, so that an older record cannot replace a newer one.
-func (c *Cluster) enqueue(e *tableEntry) {
+func (c *Cluster) enqueue(e *storedRecord) {
 	if e.size() > maxRecordInPacket { // it would stay in the queue forever
 		c.reject(rejectOversize)
 		return
@@ -157,33 +157,33 @@ func (c *Cluster) enqueue(e *tableEntry) {
 	c.broadcaster.queue(e)
 }
 
-// A delegate connects memberlist to the record table.
-type delegate struct{ c *Cluster }
+// A memberlistDelegate connects memberlist to the record table.
+type memberlistDelegate struct{ c *Cluster }
 
-var _ memberlist.Delegate = delegate{}
+var _ memberlist.Delegate = memberlistDelegate{}
 
 // NodeMeta implements memberlist.Delegate.
-func (d delegate) NodeMeta(int) []byte { return d.c.self.meta }
+func (d memberlistDelegate) NodeMeta(int) []byte { return d.c.self.meta }
 
 // NotifyMsg implements memberlist.Delegate.
-func (d delegate) NotifyMsg(b []byte) { d.c.receive(b, true) }
+func (d memberlistDelegate) NotifyMsg(b []byte) { d.c.receive(b, true) }
 
 // GetBroadcasts implements memberlist.Delegate.
-func (d delegate) GetBroadcasts(overhead, limit int) [][]byte {
+func (d memberlistDelegate) GetBroadcasts(overhead, limit int) [][]byte {
 	defer proxy.Recover(d.c.log, proxy.ScopeCluster, nil)
 	return d.c.broadcaster.broadcasts(overhead, limit)
 }
 
 // LocalState implements [memberlist.Delegate]. The state is a version byte, followed by all live records, each with a
 // length prefix.
-func (d delegate) LocalState(bool) []byte {
+func (d memberlistDelegate) LocalState(bool) []byte {
 	defer proxy.Recover(d.c.log, proxy.ScopeCluster, nil)
 	now := time.Now()
 	d.c.mu.Lock()
 	defer d.c.mu.Unlock()
 	b := []byte{recordVersion}
 	for e := range d.c.table.all(now) {
-		r := e.record
+		r := e.gossipRecord
 		r.ttl = e.expires.Sub(now)
 		b = binary.BigEndian.AppendUint16(b, uint16(r.size()))
 		b = r.append(b)
@@ -193,7 +193,7 @@ func (d delegate) LocalState(bool) []byte {
 
 // MergeRemoteState implements [memberlist.Delegate]. New records are relayed, because other nodes may have been
 // partitioned too. A node that has just started does not relay them, because the others already have them.
-func (d delegate) MergeRemoteState(b []byte, _ bool) {
+func (d memberlistDelegate) MergeRemoteState(b []byte, _ bool) {
 	defer proxy.Recover(d.c.log, proxy.ScopeCluster, nil)
 	d.c.mu.Lock()
 	relay := len(d.c.table.nodes) > 1

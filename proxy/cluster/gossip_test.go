@@ -8,9 +8,9 @@ import (
 )
 
 // nextBroadcasts returns the records of the node's next datagram.
-func (p *testNode) nextBroadcasts(t *testing.T) (all []record) {
+func (p *testNode) nextBroadcasts(t *testing.T) (all []gossipRecord) {
 	t.Helper()
-	for _, b := range (delegate{p.Cluster}).GetBroadcasts(3, maxPacket) {
+	for _, b := range (memberlistDelegate{p.Cluster}).GetBroadcasts(3, maxPacket) {
 		r, reason := decodeRecord(b)
 		if reason != accepted {
 			t.Errorf("%q is sent, and is %s", b, reason)
@@ -36,7 +36,7 @@ func TestLastSampleIsRepublishedAsUrgent(t *testing.T) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if body != "" {
-			p.publish(record{kind: kindMessage, topic: "t", body: []byte(body), ttl: time.Minute}, now.Add(at))
+			p.publish(gossipRecord{kind: kindMessage, topic: "t", body: []byte(body), ttl: time.Minute}, now.Add(at))
 		}
 		p.republishSettled(now.Add(at))
 		e := p.table.get(p.self.ID, "t", now.Add(at))
@@ -74,7 +74,7 @@ func TestBroadcastPriority(t *testing.T) {
 		t.Errorf("%d queued after all was sent often enough", n)
 	}
 	p.mu.Lock()
-	p.publish(record{kind: kindMessage, topic: "over", ttl: time.Second}, time.Now().Add(-2*time.Second))
+	p.publish(gossipRecord{kind: kindMessage, topic: "over", ttl: time.Second}, time.Now().Add(-2*time.Second))
 	p.mu.Unlock()
 	if got := p.nextBroadcasts(t); len(got) != 0 {
 		t.Errorf("sent after expiry: %+v", got)
@@ -117,8 +117,8 @@ func TestPushPullState(t *testing.T) {
 	a.mu.Lock()
 	a.table.nodes[a.self.ID]["t3"].expires = time.Now()
 	a.mu.Unlock()
-	state := delegate{a.Cluster}.LocalState(false)
-	delegate{b.Cluster}.MergeRemoteState(state, true)
+	state := memberlistDelegate{a.Cluster}.LocalState(false)
+	memberlistDelegate{b.Cluster}.MergeRemoteState(state, true)
 	b.mu.Lock()
 	n, e := b.table.countLive(time.Now()), b.table.get(a.self.ID, "t7", time.Now())
 	b.mu.Unlock()
@@ -130,14 +130,14 @@ func TestPushPullState(t *testing.T) {
 	}
 	a.Tell("t7", []byte("newer"), time.Minute)
 	b.Tell("own", nil, time.Minute)
-	delegate{b.Cluster}.MergeRemoteState(delegate{a.Cluster}.LocalState(false), false)
+	memberlistDelegate{b.Cluster}.MergeRemoteState(memberlistDelegate{a.Cluster}.LocalState(false), false)
 	if got := len(b.nextBroadcasts(t)); got != 2 {
 		t.Errorf("%d queued, want its own and the newer one", got)
 	}
 	f := func(what string, b2 []byte, reason rejectReason) {
 		t.Helper()
 		before := b.rejections[reason].Load()
-		delegate{b.Cluster}.MergeRemoteState(b2, false)
+		memberlistDelegate{b.Cluster}.MergeRemoteState(b2, false)
 		if b.rejections[reason].Load() == before {
 			t.Errorf("%s: not counted as %s", what, reason)
 		}

@@ -6,8 +6,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// A collector reads the cluster's metrics at scrape time.
-type collector struct{ c *Cluster }
+// A metricsCollector reads the cluster's metrics at scrape time.
+type metricsCollector struct{ c *Cluster }
 
 func desc(name, help string, labels ...string) *prometheus.Desc {
 	return prometheus.NewDesc("weir_cluster_"+name, help, labels, nil)
@@ -28,7 +28,7 @@ var (
 )
 
 // Describe implements prometheus.Collector.
-func (m collector) Describe(ch chan<- *prometheus.Desc) {
+func (m metricsCollector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		nodesDesc, recordsDesc, bytesDesc, queuedDesc, healthDesc, rejectedDesc, pullsDesc, fillsDesc, fallbacksDesc,
 		sentDesc, receivedDesc,
@@ -38,7 +38,7 @@ func (m collector) Describe(ch chan<- *prometheus.Desc) {
 }
 
 // Collect implements prometheus.Collector.
-func (m collector) Collect(ch chan<- prometheus.Metric) {
+func (m metricsCollector) Collect(ch chan<- prometheus.Metric) {
 	gauge := func(d *prometheus.Desc, v int, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(v), labels...)
 	}

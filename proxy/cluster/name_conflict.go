@@ -119,7 +119,7 @@ func (e eventDelegate) NotifyConflict(is, other *memberlist.Node) {
 
 // updateSameNameState records the state that a same-name member has announced. States only advance, because records may
 // arrive out of order. c.mu must be held.
-func (c *Cluster) updateSameNameState(r record) {
+func (c *Cluster) updateSameNameState(r gossipRecord) {
 	if r.kind != kindState || len(r.body) < 9 {
 		return
 	}
@@ -133,7 +133,7 @@ func (c *Cluster) updateSameNameState(r record) {
 // receiveOwn handles a record that carries this node's ID. Echoes and records of earlier instances are ignored. A
 // record that looks newer dates from before the clock was set back, and would suppress this node's messages. The node
 // then continues from that epoch, unless another member has its name. c.mu must be held.
-func (c *Cluster) receiveOwn(r record, now time.Time) rejectReason {
+func (c *Cluster) receiveOwn(r gossipRecord, now time.Time) rejectReason {
 	c.updateSameNameState(r)
 	if c.broadcaster.isEcho(&r) {
 		return rejectDuplicate
@@ -142,7 +142,7 @@ func (c *Cluster) receiveOwn(r record, now time.Time) rejectReason {
 		c.broadcaster.epoch = r.epoch + 1
 		for _, e := range c.table.nodes[c.self.ID] {
 			if e.isLive(now) {
-				again := e.record
+				again := e.gossipRecord
 				again.ttl = e.expires.Sub(now)
 				c.publish(again, now)
 			}

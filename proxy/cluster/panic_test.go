@@ -33,14 +33,14 @@ func TestPanicInGossipHandlerIsRecovered(t *testing.T) {
 	p.log = panics.Log
 	r := sampleRecord()
 	p.table.nodes, p.members.all = nil, nil // storing into them panics
-	delegate{p.Cluster}.NotifyMsg(r.append(nil))
+	memberlistDelegate{p.Cluster}.NotifyMsg(r.append(nil))
 	panics.Expect("NotifyMsg")
 	p.injectJoin(t, "x", 1)
 	panics.Expect("NotifyJoin")
 
 	p.table, p.members.all = newRecordTable(p.self.ID), map[string]*member{}
 	p.injectJoin(t, "a", 1)
-	delegate{p.Cluster}.NotifyMsg(r.append(nil))
+	memberlistDelegate{p.Cluster}.NotifyMsg(r.append(nil))
 	if got := p.messages(r.topic); got != "a=/a.ts" {
 		t.Errorf("after the panics, received %q", got)
 	}

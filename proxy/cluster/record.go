@@ -5,12 +5,12 @@ import (
 	"time"
 )
 
-// A record is a node's latest message on one topic. Its wire format is, in bytes and big-endian:
+// A gossipRecord is a node's latest message on one topic. Its wire format is, in bytes and big-endian:
 //
 //	version 1 | kind 1 | flags 1 | id 16 | epoch 8 | seq 8 | ttl 4 (ms) | topic 1+n | body 2+n
 //
 // ttl is the remaining lifetime, so clocks need not be synchronized.
-type record struct {
+type gossipRecord struct {
 	kind       byte
 	urgent     bool // sent first, and retransmitted more often
 	id         ID
@@ -58,7 +58,7 @@ var countedReasons = []rejectReason{
 }
 
 // append appends the record's wire format to b.
-func (r *record) append(b []byte) []byte {
+func (r *gossipRecord) append(b []byte) []byte {
 	var flags byte
 	if r.urgent {
 		flags |= flagUrgent
@@ -74,10 +74,10 @@ func (r *record) append(b []byte) []byte {
 }
 
 // size returns the length of the record's wire format.
-func (r *record) size() int { return recordHeaderLen + 1 + len(r.topic) + 2 + len(r.body) }
+func (r *gossipRecord) size() int { return recordHeaderLen + 1 + len(r.topic) + 2 + len(r.body) }
 
 // decodeRecord parses b, which must be exactly one record. It copies the body.
-func decodeRecord(b []byte) (r record, reason rejectReason) {
+func decodeRecord(b []byte) (r gossipRecord, reason rejectReason) {
 	switch {
 	case len(b) > maxRecord:
 		return r, rejectOversize
@@ -106,7 +106,7 @@ func decodeRecord(b []byte) (r record, reason rejectReason) {
 	return r, accepted
 }
 
-func (r *record) isValid() bool {
+func (r *gossipRecord) isValid() bool {
 	if r.ttl > maxTTL || r.epoch >= maxEpoch {
 		return false
 	}

@@ -9,15 +9,15 @@ import (
 	"time"
 )
 
-func sampleRecord() record {
-	return record{
+func sampleRecord() gossipRecord {
+	return gossipRecord{
 		kind: kindMessage, urgent: true, id: newID("a"), epoch: 7, seq: 9, ttl: 90 * time.Second,
 		topic: "cache.purge.0", body: []byte("/a.ts"),
 	}
 }
 
 func TestRecordWire(t *testing.T) {
-	f := func(r record) {
+	f := func(r gossipRecord) {
 		t.Helper()
 		b := r.append(nil)
 		got, reason := decodeRecord(b)
@@ -33,7 +33,7 @@ func TestRecordWire(t *testing.T) {
 	longest.topic, longest.body, longest.ttl = strings.Repeat("t", maxTopic),
 		bytes.Repeat([]byte{0xff}, maxBody), maxTTL
 	f(longest)
-	f(record{kind: kindState, id: newID("b"), ttl: time.Millisecond, body: []byte{}})
+	f(gossipRecord{kind: kindState, id: newID("b"), ttl: time.Millisecond, body: []byte{}})
 }
 
 func TestRecordRefused(t *testing.T) {
@@ -75,7 +75,7 @@ func TestRecordRefused(t *testing.T) {
 func FuzzRecord(f *testing.F) {
 	r := sampleRecord()
 	f.Add(r.append(nil))
-	r = record{kind: kindState, id: newID("b"), ttl: stateTTL, body: []byte{0, 0, 0, 0, 0, 0, 0, 1, 1}}
+	r = gossipRecord{kind: kindState, id: newID("b"), ttl: stateTTL, body: []byte{0, 0, 0, 0, 0, 0, 0, 1, 1}}
 	f.Add(r.append(nil))
 	f.Add([]byte{recordVersion})
 	f.Fuzz(func(t *testing.T, b []byte) {

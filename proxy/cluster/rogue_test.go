@@ -153,16 +153,16 @@ func TestRogueRecords(t *testing.T) {
 	r := newRogue(t, rogueIdentity("mad"), func(*memberlist.Config) {})
 	r.joinUntil(t, a, "the rogue is seen", func() bool { return len(a.alive()) == 3 })
 
-	stale := record{
+	stale := gossipRecord{
 		kind: kindMessage, id: b.self.ID, epoch: b.self.Epoch - 1, seq: math.MaxUint64, ttl: maxTTL, topic: "t",
 		body: []byte("stale epoch"),
 	}
-	forged := record{
+	forged := gossipRecord{
 		kind: kindMessage, id: a.self.ID, epoch: a.self.Epoch + 1e9, seq: 1, ttl: maxTTL, topic: "t",
 		body: []byte("in a's name"),
 	}
-	dead := record{kind: kindMessage, id: newID("nobody"), epoch: 1, seq: 1, topic: "t", body: []byte("over")}
-	last := record{
+	dead := gossipRecord{kind: kindMessage, id: newID("nobody"), epoch: 1, seq: 1, topic: "t", body: []byte("over")}
+	last := gossipRecord{
 		kind: kindMessage, id: newID("mad"), epoch: 1, seq: 2, ttl: maxTTL, topic: "last", body: []byte("done"),
 	}
 	good := sampleRecord()

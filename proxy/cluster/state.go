@@ -40,7 +40,7 @@ func (c *Cluster) publishState(now time.Time) {
 		b = append(b, id[:]...)
 	}
 	c.broadcaster.statePublished = now
-	c.publish(record{kind: kindState, urgent: true, body: b, ttl: stateTTL}, now)
+	c.publish(gossipRecord{kind: kindState, urgent: true, body: b, ttl: stateTTL}, now)
 }
 
 // stateOf returns the last state that this instance of a member announced, by default stateAlive. c.mu must be held.
@@ -62,7 +62,7 @@ func (c *Cluster) keyIDsOf(id ID, now time.Time) (ids [][]byte) {
 }
 
 // isSameState reports whether two state records have the same epoch and state.
-func isSameState(a, b *tableEntry) bool {
+func isSameState(a, b *storedRecord) bool {
 	return a != nil && !a.isTombstone && len(a.body) >= 9 && len(b.body) >= 9 &&
 		string(a.body[:9]) == string(b.body[:9])
 }

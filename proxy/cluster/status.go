@@ -45,7 +45,7 @@ type status struct {
 	Sent       proxy.Bytes             `json:"sent_bytes"`
 	Received   proxy.Bytes             `json:"received_bytes"`
 	Rejected   map[rejectReason]uint64 `json:"rejected_total"`
-	Sharing    *sharingStatus          `json:"sharing,omitempty"`
+	Sharing    *peerFetchStatus        `json:"sharing,omitempty"`
 }
 
 type nodeStatus struct {

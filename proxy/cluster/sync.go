@@ -61,14 +61,14 @@ func (c *Cluster) startSync(ctx context.Context, list *memberlist.Memberlist, at
 	})
 }
 
-// A syncGroup runs at most one exchange per address at a time.
-type syncGroup struct {
+// A stateSyncSet runs at most one exchange per address at a time.
+type stateSyncSet struct {
 	busy    sync.Map
 	running sync.WaitGroup
 }
 
 // start runs f on a new goroutine, unless one is already running for the address. It reports whether it did.
-func (c *syncGroup) start(at netip.AddrPort, f func()) bool {
+func (c *stateSyncSet) start(at netip.AddrPort, f func()) bool {
 	if _, busy := c.busy.LoadOrStore(at, true); busy {
 		return false
 	}
@@ -79,7 +79,7 @@ func (c *syncGroup) start(at netip.AddrPort, f func()) bool {
 	return true
 }
 
-func (c *syncGroup) wait() { c.running.Wait() }
+func (c *stateSyncSet) wait() { c.running.Wait() }
 
 // syncWithNext starts an exchange with a live member, preferring those not yet contacted, so that a small cluster is
 // covered completely. It returns false if there is none, or if that member is already being contacted.

@@ -18,25 +18,25 @@ const (
 
 // A recordTable holds the latest record for each node and topic. Cluster.mu guards it.
 type recordTable struct {
-	nodes map[ID]map[string]*tableEntry
+	nodes map[ID]map[string]*storedRecord
 	own   ID // exempt from the node and byte limits
 	bytes int
 }
 
-// A tableEntry is a record with its local receive and expiry times. A tombstone has no body.
-type tableEntry struct {
-	record
+// A storedRecord is a record with its local receive and expiry times. A tombstone has no body.
+type storedRecord struct {
+	gossipRecord
 	received, expires time.Time
 	isTombstone       bool
 	replaced          atomic.Bool // a newer record exists; also read without the lock
 }
 
 func newRecordTable(own ID) *recordTable {
-	return &recordTable{nodes: map[ID]map[string]*tableEntry{}, own: own}
+	return &recordTable{nodes: map[ID]map[string]*storedRecord{}, own: own}
 }
 
 // accept stores r if it is newer than the node's previous record on that topic, and fits within the limits.
-func (t *recordTable) accept(r record, now time.Time) (*tableEntry, rejectReason) {
+func (t *recordTable) accept(r gossipRecord, now time.Time) (*storedRecord, rejectReason) {
 	topics := t.nodes[r.id]
 	old := topics[r.topic]
 	if old != nil && (r.epoch < old.epoch || r.epoch == old.epoch && r.seq <= old.seq) {
@@ -50,14 +50,14 @@ func (t *recordTable) accept(r record, now time.Time) (*tableEntry, rejectReason
 		return nil, rejectFull
 	}
 	if topics == nil {
-		topics = map[string]*tableEntry{}
+		topics = map[string]*storedRecord{}
 		t.nodes[r.id] = topics
 	}
 	if old != nil {
 		old.replaced.Store(true)
 	}
 	t.bytes += grows
-	e := &tableEntry{record: r, received: now, expires: now.Add(r.ttl)}
+	e := &storedRecord{gossipRecord: r, received: now, expires: now.Add(r.ttl)}
 	topics[r.topic] = e
 	return e, accepted
 }
@@ -69,7 +69,7 @@ func (t *recordTable) hasRoom(id ID) bool {
 }
 
 // memorySize returns the bytes that e counts against maxBytes.
-func (e *tableEntry) memorySize() int {
+func (e *storedRecord) memorySize() int {
 	if e.isTombstone {
 		return recordHeaderLen
 	}
@@ -77,12 +77,12 @@ func (e *tableEntry) memorySize() int {
 }
 
 // isLive reports whether e exists and has not expired. An expired entry keeps its body until the next sweep.
-func (e *tableEntry) isLive(now time.Time) bool {
+func (e *storedRecord) isLive(now time.Time) bool {
 	return e != nil && !e.isTombstone && now.Before(e.expires)
 }
 
 // get returns the live entry for a node and topic, or nil.
-func (t *recordTable) get(id ID, topic string, now time.Time) *tableEntry {
+func (t *recordTable) get(id ID, topic string, now time.Time) *storedRecord {
 	if e := t.nodes[id][topic]; e.isLive(now) {
 		return e
 	}
@@ -90,8 +90,8 @@ func (t *recordTable) get(id ID, topic string, now time.Time) *tableEntry {
 }
 
 // all yields the live entries in no particular order.
-func (t *recordTable) all(now time.Time) iter.Seq[*tableEntry] {
-	return func(yield func(*tableEntry) bool) {
+func (t *recordTable) all(now time.Time) iter.Seq[*storedRecord] {
+	return func(yield func(*storedRecord) bool) {
 		for _, topics := range t.nodes {
 			for _, e := range topics {
 				if e.isLive(now) && !yield(e) {

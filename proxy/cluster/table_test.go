@@ -60,7 +60,7 @@ func TestTableExpires(t *testing.T) {
 func TestSweepReportsExpiredState(t *testing.T) {
 	start := time.Unix(1000, 0)
 	tb := newRecordTable(newID("me"))
-	tb.accept(record{kind: kindState, id: newID("a"), seq: 1, ttl: time.Second}, start)
+	tb.accept(gossipRecord{kind: kindState, id: newID("a"), seq: 1, ttl: time.Second}, start)
 	if tb.sweep(start) {
 		t.Error("expiry reported too early")
 	}
@@ -79,7 +79,7 @@ func TestTableIsBounded(t *testing.T) {
 	tb := newRecordTable(me)
 	valid := sampleRecord()
 	tb.accept(valid, now)
-	r := record{kind: kindMessage, epoch: 1, ttl: maxTTL, body: bytes.Repeat([]byte{1}, maxBody)}
+	r := gossipRecord{kind: kindMessage, epoch: 1, ttl: maxTTL, body: bytes.Repeat([]byte{1}, maxBody)}
 	for n := range maxNodes + 100 {
 		binary.BigEndian.PutUint64(r.id[:], uint64(n+1))
 		for i := range maxTopics + 3 {

@@ -33,8 +33,8 @@ const (
 	bulkRetransmits   = 3
 )
 
-// tuning holds the intervals and timeouts that tests shorten.
-type tuning struct {
+// timings holds the intervals and timeouts that tests shorten.
+type timings struct {
 	probeInterval, probeTimeout time.Duration // of memberlist's failure detector
 	gossipInterval              time.Duration // each round sends to three nodes
 	pushPullInterval            time.Duration // full state exchange with one node
@@ -50,7 +50,7 @@ type tuning struct {
 
 // defaultTuning is for a LAN. A dead node is detected after 6 to 7 s, or after 15 to 25 s with fewer than four nodes,
 // where no other node can confirm it. A message reaches 100 nodes within 1 to 2 s.
-var defaultTuning = tuning{
+var defaultTuning = timings{
 	probeInterval: time.Second, probeTimeout: 300 * time.Millisecond, gossipInterval: 100 * time.Millisecond,
 	pushPullInterval: 30 * time.Second,
 	suspicionMult:    4, gossipToDeadTTL: 30 * time.Second, rejoinInterval: 10 * time.Second, tickInterval: time.Second,
@@ -66,7 +66,8 @@ func (c *Cluster) config() *memberlist.Config {
 	if c.keyring.ring != nil {
 		m.Keyring = c.keyring.ring
 	}
-	m.Delegate, m.Events, m.Alive, m.Conflict = delegate{c}, eventDelegate{c}, eventDelegate{c}, eventDelegate{c}
+	m.Delegate, m.Events, m.Alive, m.Conflict = memberlistDelegate{c}, eventDelegate{c}, eventDelegate{c},
+		eventDelegate{c}
 	m.DelegateProtocolMin, m.DelegateProtocolMax, m.DelegateProtocolVersion = delegateVersion,
 		delegateVersion, delegateVersion
 	m.Logger = newMemberlistLogger(c.log)

@@ -166,11 +166,11 @@ func (u *Upstream) exclude(n *Node, err error) {
 }
 
 // status returns the sharing section of the cluster's status, or nil if u is nil.
-func (u *Upstream) status() *sharingStatus {
+func (u *Upstream) status() *peerFetchStatus {
 	if u == nil {
 		return nil
 	}
-	s := &sharingStatus{Pulls: u.pulls.Load(), Fills: u.fills.Load(), Fallbacks: u.fallbacks.Load()}
+	s := &peerFetchStatus{Pulls: u.pulls.Load(), Fills: u.fills.Load(), Fallbacks: u.fallbacks.Load()}
 	now := time.Now()
 	for _, n := range u.c.currentView().nodes {
 		if u.isExcluded(n.ID, now) {
@@ -180,20 +180,20 @@ func (u *Upstream) status() *sharingStatus {
 	return s
 }
 
-type sharingStatus struct {
+type peerFetchStatus struct {
 	Pulls     uint64   `json:"pulls_from_edges_total"`
 	Fills     uint64   `json:"fills_from_edges_total"`
 	Fallbacks uint64   `json:"edges_failed_total"`
 	Excluded  []string `json:"edges_passed_over,omitempty"`
 }
 
-// An edgeError is the error of a request to a peer.
-type edgeError struct {
+// A peerError is the error of a request to a peer.
+type peerError struct {
 	edge string
 	err  error
 }
 
-func (e *edgeError) Error() string {
+func (e *peerError) Error() string {
 	return fmt.Sprintf("edge %s: %s", e.edge, strings.TrimPrefix(e.err.Error(), "net/http: "))
 }
-func (e *edgeError) Unwrap() error { return e.err }
+func (e *peerError) Unwrap() error { return e.err }

@@ -132,7 +132,7 @@ func (u *Upstream) roundTripPeer(n *Node, req *http.Request, timeout time.Durati
 			err = cause
 		}
 		cancel(nil)
-		return nil, &edgeError{n.Name, err}
+		return nil, &peerError{n.Name, err}
 	}
 	res.Request = req
 	res.Body = &peerBody{

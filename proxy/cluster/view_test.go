@@ -38,7 +38,7 @@ func (p *testNode) injectJoin(t *testing.T, name string, epoch uint64) *memberli
 
 // injectState delivers the state record of a node instance to p.
 func (p *testNode) injectState(name string, epoch uint64, s nodeState) {
-	r := record{
+	r := gossipRecord{
 		kind: kindState, id: newID(name), epoch: epoch, seq: uint64(s), ttl: time.Minute,
 		body: []byte{0, 0, 0, 0, 0, 0, 0, byte(epoch), byte(s)},
 	}
@@ -197,7 +197,7 @@ func TestDrainingInstanceIsNoNameConflict(t *testing.T) {
 		t.Error("a node of the same name is overlooked")
 	}
 	publishState := func(seq uint64, s nodeState) {
-		p.receiveOwn(record{kind: kindState, id: p.self.ID, epoch: 7, seq: seq,
+		p.receiveOwn(gossipRecord{kind: kindState, id: p.self.ID, epoch: 7, seq: seq,
 			body: append(binary.BigEndian.AppendUint64(nil, 7), byte(s))}, time.Now())
 	}
 	publishState(3, stateDraining)

@@ -75,7 +75,7 @@ func (c *conn) ReadFrom(r io.Reader) (n int64, err error) {
 		limited = &io.LimitedReader{R: r, N: math.MaxInt64}
 	}
 	socket, hasSendfile := c.Conn.(io.ReaderFrom)
-	if _, isFile := limited.R.(file); !isFile || !hasSendfile {
+	if _, isFile := limited.R.(sendfileSource); !isFile || !hasSendfile {
 		return io.Copy(struct{ io.Writer }{c}, r)
 	}
 	if err := c.beginWrite(); err != nil {
@@ -94,8 +94,8 @@ func (c *conn) ReadFrom(r io.Reader) (n int64, err error) {
 	}
 }
 
-// A file is an [os.File], or the wrapper that its WriteTo method passes on.
-type file interface {
+// A sendfileSource is an [os.File], or the wrapper that its WriteTo method passes on.
+type sendfileSource interface {
 	syscall.Conn
 	io.Seeker
 }

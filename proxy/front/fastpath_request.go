@@ -174,19 +174,19 @@ func (r *fastRequest) get(name string) string {
 	return r.headers[i].value
 }
 
-// A hitQuery combines the arguments of Hit into one allocation. The only other one on the fast path is the copy of the
-// header block.
-type hitQuery struct {
+// A fastPathArgs combines the arguments of Hit into one allocation. The only other one on the fast path is the copy of
+// the header block.
+type fastPathArgs struct {
 	request proxy.FastRequest
 	viewer  proxy.Viewer
 }
 
-func (r *fastRequest) newHitQuery(remote netip.AddrPort) *hitQuery {
+func (r *fastRequest) newHitQuery(remote netip.AddrPort) *fastPathArgs {
 	method := "GET"
 	if r.head {
 		method = "HEAD"
 	}
-	q := &hitQuery{viewer: newHTTPViewer(remote, method, r.target, r.viewerPath, r.query, r.get)}
+	q := &fastPathArgs{viewer: newHTTPViewer(remote, method, r.target, r.viewerPath, r.query, r.get)}
 	q.request = proxy.FastRequest{
 		Head: r.head, Raw: r.raw, Host: r.host, Path: r.path, Query: r.query, Viewer: &q.viewer,
 		AcceptEncoding: r.get("Accept-Encoding"),

@@ -40,7 +40,7 @@ func fileHandler(opt *Options, seen *counters) http.Handler {
 }
 
 // serveFiles serves HTTP until the listener is closed, and then waits for its connections.
-func (l *instance) serveFiles() {
+func (l *originInstance) serveFiles() {
 	if l.http == nil {
 		return
 	}

@@ -12,9 +12,9 @@ import (
 	"go.uber.org/zap"
 )
 
-// An instance simulates one origin process, from binding its sockets until its connections have ended. Each Revive
-// creates a new one.
-type instance struct {
+// An originInstance simulates one origin process, from binding its sockets until its connections have ended. Each
+// Revive creates a new one.
+type originInstance struct {
 	rtsp, http *listener // http is nil without Options.HTTP
 	udp        *udpPair  // nil without UDP
 	server     *gortsplib.Server
@@ -26,9 +26,9 @@ type instance struct {
 }
 
 // newInstance creates an instance and binds its sockets.
-func newInstance(o *Origin) (*instance, error) {
+func newInstance(o *Origin) (*originInstance, error) {
 	names := &ssrcPatcher{}
-	l := &instance{
+	l := &originInstance{
 		live: &liveSource{clip: o.clip, faults: &o.faults, ssrcs: names, packetizers: newPacketizers(o.clip)},
 		handler: &rtspHandler{opt: &o.opt, clip: o.clip, seen: &o.counters, faults: &o.faults, ssrcs: names,
 			streams: map[string]*stream{}},
@@ -54,7 +54,7 @@ func newInstance(o *Origin) (*instance, error) {
 	return l, nil
 }
 
-func (l *instance) bind(o *Origin) (err error) {
+func (l *originInstance) bind(o *Origin) (err error) {
 	if l.rtsp, err = listen(o.opt.Addr); err != nil {
 		return fmt.Errorf("bind RTSP: %w", err)
 	}
@@ -75,7 +75,7 @@ func (l *instance) bind(o *Origin) (err error) {
 
 // listen is gortsplib's Listen hook. It creates the streams, which need a partly started server and must exist before
 // the first connection.
-func (l *instance) listen(_, _ string) (net.Listener, error) {
+func (l *originInstance) listen(_, _ string) (net.Listener, error) {
 	if err := l.addStreams(); err != nil {
 		l.closeStreams()
 		return nil, err
@@ -83,7 +83,7 @@ func (l *instance) listen(_, _ string) (net.Listener, error) {
 	return l.rtsp, nil
 }
 
-func (l *instance) addStreams() error {
+func (l *originInstance) addStreams() error {
 	for path, which := range map[string][]int{
 		clockPath: {video, audio}, "/live/video": {video}, "/live/radio": {audio},
 		vodPath: {video, audio},
@@ -109,14 +109,14 @@ func (l *instance) addStreams() error {
 	return nil
 }
 
-func (l *instance) closeStreams() {
+func (l *originInstance) closeStreams() {
 	for _, s := range l.streams {
 		s.Close()
 	}
 }
 
 // run serves until ctx is done or the instance is killed.
-func (l *instance) run(ctx context.Context) error {
+func (l *originInstance) run(ctx context.Context) error {
 	if err := l.server.Start(); err != nil {
 		l.closeListeners()
 		return fmt.Errorf("start RTSP: %w", err)
@@ -138,13 +138,13 @@ func (l *instance) run(ctx context.Context) error {
 	return err
 }
 
-func (l *instance) closeListenersAfter(ctx context.Context) {
+func (l *originInstance) closeListenersAfter(ctx context.Context) {
 	<-ctx.Done()
 	l.closeListeners()
 }
 
 // closeListeners closes the bound sockets, which makes the servers close their connections.
-func (l *instance) closeListeners() {
+func (l *originInstance) closeListeners() {
 	for _, s := range []*listener{l.rtsp, l.http} {
 		if s != nil {
 			s.Close()
@@ -156,7 +156,7 @@ func (l *instance) closeListeners() {
 }
 
 // kill resets all connections and then closes the listeners.
-func (l *instance) kill() {
+func (l *originInstance) kill() {
 	for _, s := range []*listener{l.rtsp, l.http} {
 		if s != nil {
 			s.kill()

@@ -45,9 +45,9 @@ type Origin struct {
 	started  chan struct{} // signals a new instance to Run
 
 	mu      sync.Mutex
-	current *instance // nil after Die
-	lastRun *instance // the instance that Run started last
-	ended   bool      // Run has returned
+	current *originInstance // nil after Die
+	lastRun *originInstance // the instance that Run started last
+	ended   bool            // Run has returned
 }
 
 // New validates the options and binds the sockets. Call Run to serve them, or Die to release them.
@@ -135,7 +135,7 @@ func (o *Origin) startInstance() error {
 
 // nextInstance returns the instance for Run to start. It returns nil if the signaled instance has died or has already
 // been started.
-func (o *Origin) nextInstance() *instance {
+func (o *Origin) nextInstance() *originInstance {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.current == o.lastRun {
@@ -145,7 +145,7 @@ func (o *Origin) nextInstance() *instance {
 	return o.lastRun
 }
 
-func (o *Origin) running() *instance {
+func (o *Origin) running() *originInstance {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.current

@@ -5,10 +5,10 @@ import "sync/atomic"
 // MinCacheBytes is the smallest usable limit for a Pool's GOP caches, in bytes: two GOPs of the largest size.
 const MinCacheBytes = 2 * maxGOPBytes
 
-// A budget limits the total size of all rings' GOP caches. When it runs low, rings without viewers drop their cache
-// first, then rings that hold more than an even share. New viewers of such a ring wait for a keyframe. The memory that
-// slow viewers hold is bounded separately, by maxLagBytes.
-type budget struct {
+// A gopCacheBudget limits the total size of all rings' GOP caches. When it runs low, rings without viewers drop their
+// cache first, then rings that hold more than an even share. New viewers of such a ring wait for a keyframe. The memory
+// that slow viewers hold is bounded separately, by maxLagBytes.
+type gopCacheBudget struct {
 	max     int64 // bytes; 0 means unlimited
 	used    atomic.Int64
 	rings   atomic.Int64 // number of rings with a reservation
@@ -16,7 +16,7 @@ type budget struct {
 }
 
 // reserve sets r's reservation to size bytes and reports whether r may keep that much.
-func (b *budget) reserve(r *ring, size int64) bool {
+func (b *gopCacheBudget) reserve(r *ring, size int64) bool {
 	if b == nil {
 		return true
 	}
@@ -43,6 +43,6 @@ func (b *budget) reserve(r *ring, size int64) bool {
 
 // canAfford reports whether r may hold size bytes, including optional history, and still leave a quarter of the budget
 // free.
-func (b *budget) canAfford(r *ring, size int64) bool {
+func (b *gopCacheBudget) canAfford(r *ring, size int64) bool {
 	return b == nil || b.max == 0 || b.used.Load()-r.reserved+size <= b.max-b.max/4
 }

@@ -24,7 +24,7 @@ func hasGOP(r *ring) bool { return r.key.Load() != nil }
 func TestBudgetEvictionOrder(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
-	b := &budget{max: 1 << 20}
+	b := &gopCacheBudget{max: 1 << 20}
 	ring := func(watched bool) *ring {
 		r := newRing()
 		r.budget, r.hasReceivers = b, func() bool { return watched }
@@ -72,7 +72,7 @@ func TestBudgetEvictionOrder(t *testing.T) {
 // The budget bounds the real heap of many streams without viewers.
 func TestBudgetBoundsHeap(t *testing.T) {
 	now := time.Now()
-	b := &budget{max: 4 << 20}
+	b := &gopCacheBudget{max: 4 << 20}
 	rings := make([]*ring, 64)
 	for i := range rings {
 		rings[i] = newRing()
@@ -138,7 +138,7 @@ func TestFlowReservesAndReleasesBudget(t *testing.T) {
 // With the smallest allowed budget, a viewer can still start at a GOP of the largest size.
 func TestMinCacheBytesFitsLargestGOP(t *testing.T) {
 	c := newCamera(t, avSDP)
-	c.ring.budget, c.ring.hasReceivers = &budget{max: MinCacheBytes}, func() bool { return true }
+	c.ring.budget, c.ring.hasReceivers = &gopCacheBudget{max: MinCacheBytes}, func() bool { return true }
 	now := time.Now()
 	c.newEpoch(now)
 	r := c.NewReader()
@@ -155,7 +155,7 @@ func TestHistoryRetention(t *testing.T) {
 	f := func(every time.Duration, want int) {
 		t.Helper()
 		r, now := newRing(), time.Now()
-		r.budget = &budget{max: 1 << 20}
+		r.budget = &gopCacheBudget{max: 1 << 20}
 		for range 20 {
 			cacheGOP(r, 10, now)
 			now = now.Add(every)

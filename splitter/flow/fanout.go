@@ -36,11 +36,11 @@ type worker struct {
 	log  *zap.Logger   // for panics; may be nil
 
 	mu    sync.Mutex
-	queue []*shard
+	queue []*receiverShard
 }
 
-// A shard is the subset of a flow's receivers that one worker serves.
-type shard struct {
+// A receiverShard is the subset of a flow's receivers that one worker serves.
+type receiverShard struct {
 	w      *worker
 	queued atomic.Bool
 
@@ -88,7 +88,7 @@ func (w *worker) send(b Batch) (ok bool) {
 	return true
 }
 
-func (w *worker) dequeue() []*shard {
+func (w *worker) dequeue() []*receiverShard {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	q := w.queue
@@ -96,7 +96,7 @@ func (w *worker) dequeue() []*shard {
 	return q
 }
 
-func (w *worker) push(s *shard) {
+func (w *worker) push(s *receiverShard) {
 	w.mu.Lock()
 	w.queue = append(w.queue, s)
 	w.mu.Unlock()
@@ -108,7 +108,7 @@ func (w *worker) push(s *shard) {
 
 // flush flushes receivers and reports whether any has more to write. A receiver that panics is aborted, and the rest
 // are still flushed. There is one deferred call per round, not per receiver, to keep it off the hot path.
-func (s *shard) flush(receivers []Receiver, b Batch) (more bool) {
+func (s *receiverShard) flush(receivers []Receiver, b Batch) (more bool) {
 	i := 0
 	defer func() {
 		if v := recover(); v != nil {
@@ -123,7 +123,7 @@ func (s *shard) flush(receivers []Receiver, b Batch) (more bool) {
 }
 
 // abort removes and ends a receiver that has panicked.
-func (s *shard) abort(r Receiver, err error) {
+func (s *receiverShard) abort(r Receiver, err error) {
 	defer proxy.Recover(s.w.log, proxy.ScopeFanout, nil)
 	s.remove(r)
 	if a, ok := r.(Aborter); ok {
@@ -132,7 +132,7 @@ func (s *shard) abort(r Receiver, err error) {
 }
 
 // enqueue queues the shard on its worker, unless it is queued already.
-func (s *shard) enqueue() {
+func (s *receiverShard) enqueue() {
 	if !s.queued.Swap(true) {
 		s.w.push(s)
 	}
@@ -140,13 +140,13 @@ func (s *shard) enqueue() {
 
 // snapshot copies the receivers into b, so that they can join and leave during a flush. One copy per flush is cheaper
 // than copying the list on every join and leave.
-func (s *shard) snapshot(b []Receiver) []Receiver {
+func (s *receiverShard) snapshot(b []Receiver) []Receiver {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return append(b[:0], s.receivers...)
 }
 
-func (s *shard) hasReceivers() bool {
+func (s *receiverShard) hasReceivers() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.receivers) > 0
@@ -154,14 +154,14 @@ func (s *shard) hasReceivers() bool {
 
 // A fanout holds a flow's receivers, in one shard per worker.
 type fanout struct {
-	shards []*shard
+	shards []*receiverShard
 	next   atomic.Uint32
 }
 
 func newFanout(workers []*worker) *fanout {
 	f := &fanout{}
 	for _, w := range workers {
-		f.shards = append(f.shards, &shard{w: w})
+		f.shards = append(f.shards, &receiverShard{w: w})
 	}
 	return f
 }
@@ -176,7 +176,7 @@ func (f *fanout) publish() {
 }
 
 func (f *fanout) hasReceivers() bool {
-	return slices.ContainsFunc(f.shards, (*shard).hasReceivers)
+	return slices.ContainsFunc(f.shards, (*receiverShard).hasReceivers)
 }
 
 // add assigns a receiver to the next worker, round robin, and returns a function that removes it.
@@ -188,7 +188,7 @@ func (f *fanout) add(r Receiver) (remove func()) {
 	return func() { s.remove(r) }
 }
 
-func (s *shard) remove(r Receiver) {
+func (s *receiverShard) remove(r Receiver) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if i := slices.Index(s.receivers, r); i >= 0 {

@@ -12,8 +12,8 @@ const videoHistory = 3 * time.Second
 // audioHistory is how much of an audio-only stream is kept, for the initial burst of radio listeners.
 const audioHistory = 8 * time.Second
 
-// A historyMark is the ring position and arrival time of a keyframe. An audio-only stream has one per second.
-type historyMark struct {
+// A keyframeMark is the ring position and arrival time of a keyframe. An audio-only stream has one per second.
+type keyframeMark struct {
 	cursor
 	at time.Time
 }
@@ -23,7 +23,7 @@ func (r *ring) archiveGOP(now time.Time) {
 	if r.gop.s == nil {
 		return
 	}
-	r.history = append(r.history, historyMark{r.gop, r.gopTime})
+	r.history = append(r.history, keyframeMark{r.gop, r.gopTime})
 	for len(r.history) > 1 && now.Sub(r.history[1].at) >= videoHistory {
 		r.history = slices.Delete(r.history, 0, 1)
 	}
@@ -55,7 +55,7 @@ func (r *ring) dropHistory() {
 // head.
 func (r *ring) updateAudioHistory(before, head cursor, now time.Time) {
 	if n := len(r.history); n == 0 || now.Sub(r.history[n-1].at) >= time.Second {
-		r.history = append(r.history, historyMark{before, now})
+		r.history = append(r.history, keyframeMark{before, now})
 	}
 	for len(r.history) > 1 && now.Sub(r.history[1].at) >= audioHistory {
 		r.history = slices.Delete(r.history, 0, 1)

@@ -12,14 +12,14 @@ import (
 // A Pool holds what all flows of an edge share: the fan-out workers and the memory budget for GOP caches.
 type Pool struct {
 	workers []*worker
-	budget  budget
+	budget  gopCacheBudget
 	log     *zap.Logger
 }
 
 // NewPool returns a pool with the given number of workers, which Run starts. past limits the GOP caches of all flows
 // together, in bytes; 0 leaves only the per-flow limit.
 func NewPool(workers int, past int64) *Pool {
-	return &Pool{workers: newWorkers(workers), budget: budget{max: past}}
+	return &Pool{workers: newWorkers(workers), budget: gopCacheBudget{max: past}}
 }
 
 // SetLogger sets the logger for recovered panics. Call it before Run and New.

@@ -18,14 +18,14 @@ const maxLagBytes = 1 << 20
 type Reader struct {
 	flow      *Flow
 	at        cursor
-	waiting   bool       // for a keyframe; at is zero meanwhile
-	after     int64      // ring offset of a keyframe that is too old to use, or -1
-	fastStart *fastStart // set while timestamps must be compressed
-	shared    *fastStart // set while reading a fastStartCache instead of the ring
-	splice    *splice    // set for a viewer that came from another flow
-	scratch   *[]byte    // holds a packet whose timestamp Packet has changed
-	channel   uint8      // of the last packet
-	jumped    bool       // nothing has been read since the last skip
+	waiting   bool        // for a keyframe; at is zero meanwhile
+	after     int64       // ring offset of a keyframe that is too old to use, or -1
+	fastStart *fastStart  // set while timestamps must be compressed
+	shared    *fastStart  // set while reading a fastStartCache instead of the ring
+	splice    *rtpOffsets // set for a viewer that came from another flow
+	scratch   *[]byte     // holds a packet whose timestamp Packet has changed
+	channel   uint8       // of the last packet
+	jumped    bool        // nothing has been read since the last skip
 }
 
 // NewReader returns a reader that starts at the last keyframe, or at the next one if the GOP cache is empty.

@@ -23,7 +23,7 @@ type ring struct {
 
 	gop     cursor // start of the last keyframe's access unit; writer only
 	gopTime time.Time
-	history []historyMark // earlier keyframes that are kept; writer only
+	history []keyframeMark // earlier keyframes that are kept; writer only
 
 	head         atomic.Pointer[cursor] // end of the published packets
 	key          atomic.Pointer[cursor] // where a new viewer starts; nil if no GOP is cached
@@ -32,9 +32,9 @@ type ring struct {
 	hasKeyframes atomic.Bool // keyframes can be detected, and do arrive
 	audioOnly    bool
 
-	budget       *budget     // may be nil; writer only, like the next two fields
-	reserved     int64       // bytes reserved in budget
-	hasReceivers func() bool // nil counts as true
+	budget       *gopCacheBudget // may be nil; writer only, like the next two fields
+	reserved     int64           // bytes reserved in budget
+	hasReceivers func() bool     // nil counts as true
 }
 
 func newRing() *ring {

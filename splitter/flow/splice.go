@@ -70,7 +70,7 @@ func (o *StartPoint) ContinueFrom(next []RTPPosition) {
 			later = max(later, o.flow.tracks[i].Duration(next[i].Timestamp-t.Timestamp))
 		}
 	}
-	o.splice = &splice{make([]RTPPosition, len(next))}
+	o.splice = &rtpOffsets{make([]RTPPosition, len(next))}
 	for i := range o.Tracks {
 		t, m := &o.Tracks[i], &o.splice.offsets[i]
 		*m = RTPPosition{next[i].Seq - t.Seq, uint32(int64(later) * int64(o.flow.tracks[i].Rate) / int64(time.Second))}
@@ -80,12 +80,12 @@ func (o *StartPoint) ContinueFrom(next []RTPPosition) {
 	}
 }
 
-// A splice holds the per-track offsets between the ring's sequence numbers and timestamps and those that one viewer
-// receives.
-type splice struct{ offsets []RTPPosition }
+// An rtpOffsets holds the per-track offsets between the ring's sequence numbers and timestamps and those that one
+// viewer receives.
+type rtpOffsets struct{ offsets []RTPPosition }
 
 // rewrite applies the offsets to a copy of an RTP or RTCP packet.
-func (m *splice) rewrite(channel uint8, pkt []byte) {
+func (m *rtpOffsets) rewrite(channel uint8, pkt []byte) {
 	by := &m.offsets[channel/2]
 	if channel%2 == 1 {
 		by.shiftReport(pkt)

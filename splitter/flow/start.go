@@ -22,7 +22,7 @@ type StartPoint struct {
 	waiting   bool         // for a keyframe; at is then zero
 	after     int64        // ring offset of a keyframe that is too old to use, or -1
 	fastStart *fastStart   // nil if timestamps are not compressed
-	splice    *splice      // set by ContinueFrom
+	splice    *rtpOffsets  // set by ContinueFrom
 	Tracks    []TrackStart // indexed by track
 	Newest    uint32       // highest video timestamp in the initial burst, if there is video
 }

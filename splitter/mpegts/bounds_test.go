@@ -26,7 +26,8 @@ func TestPESReassemblyIsBounded(t *testing.T) {
 	for i, limit := range []int{maxVideoPES, maxOtherPES} {
 		w := pidWriter{pid: firstPID + uint16(i)}
 		proxytest.Must(t,
-			d.Demux(w.appendPES(nil, appendPESHeader(nil, 0xe0, 0, 0, 0), make([]byte, limit+1<<20), startFlags{})))
+			d.Demux(w.appendPES(nil, appendPESHeader(nil, 0xe0, 0, 0, 0), make([]byte, limit+1<<20),
+				adaptationFlags{})))
 		if n := len(d.tracks[i].pes); n < limit || n > limit+packetSize {
 			t.Errorf("track %d buffers %d bytes, want %d", i, n, limit)
 		}
@@ -43,7 +44,7 @@ func TestProbingIsBounded(t *testing.T) {
 	proxytest.Must(t, d.Demux(pmt.appendSection(pat.appendSection(nil, 0, 1, []byte{0, 1, 0xf0, 0}), 2, 1, body)))
 	frame := append([]byte{0, 0, 1}, bytes.Repeat([]byte{0x41}, 64<<10)...)
 	for range probeSize/len(frame) + 1 {
-		proxytest.Must(t, d.Demux(video.appendPES(nil, appendPESHeader(nil, 0xe0, 0, 0, 0), frame, startFlags{})))
+		proxytest.Must(t, d.Demux(video.appendPES(nil, appendPESHeader(nil, 0xe0, 0, 0, 0), frame, adaptationFlags{})))
 	}
 	if len(d.held) > 0 || len(r.Packets) == 0 {
 		t.Errorf("%d packets are still held, and %d were released", len(d.held), len(r.Packets))
@@ -72,7 +73,7 @@ func TestPSIIsBounded(t *testing.T) {
 func TestStartFilterIsBounded(t *testing.T) {
 	var filter StartFilter
 	pat := pidWriter{pid: patPID}
-	out, err := filter.Filter(pat.appendPES(nil, nil, make([]byte, maxHeld), startFlags{}), time.Now())
+	out, err := filter.Filter(pat.appendPES(nil, nil, make([]byte, maxHeld), adaptationFlags{}), time.Now())
 	if err != nil || len(out) < maxHeld || filter.held != nil {
 		t.Errorf("%d bytes passed, want all: %v", len(out), err)
 	}

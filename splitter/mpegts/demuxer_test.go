@@ -226,7 +226,7 @@ func TestAudioFormatChange(t *testing.T) {
 			frame := adts.AppendFrame(nil, make([]byte, 100))
 			at += 1920
 			err = cmp.Or(err,
-				d.Demux(audio.appendPES(nil, appendPESHeader(nil, 0xc0, len(frame), at, at), frame, startFlags{})))
+				d.Demux(audio.appendPES(nil, appendPESHeader(nil, 0xc0, len(frame), at, at), frame, adaptationFlags{})))
 		}
 		if err != want {
 			t.Errorf("%d frames of %x: %v, want %v", frames, config, err, want)

@@ -112,7 +112,7 @@ func (a *audioStream) appendPending(b []byte, clock bool) []byte {
 			begin = a.prefix(c.data)
 		}
 		head := append(appendPESHeader(nil, a.streamID, len(begin)+len(c.data), c.at, c.at), begin...)
-		b = a.appendPES(b, head, c.data, startFlags{pcr: clock, key: clock})
+		b = a.appendPES(b, head, c.data, adaptationFlags{pcr: clock, key: clock})
 		clock = false
 	}
 	clear(a.runs)

@@ -157,7 +157,7 @@ func (m *muxer) writeFrame(f *frames.AccessUnit) {
 	pts, dts := to90kHz(f.Shown, v.Rate), to90kHz(f.Decoded, v.Rate)
 	m.beginFrame(f.Key, duration(dts)-muxDelay)
 	m.pes = appendAnnexB(appendPESHeader(m.pes[:0], 0xe0, 0, pts, dts), f)
-	m.buf = v.appendPES(m.buf, m.pes, nil, startFlags{pcr: true, key: f.Key})
+	m.buf = v.appendPES(m.buf, m.pes, nil, adaptationFlags{pcr: true, key: f.Key})
 	m.finishFrame(duration(dts)-muxDelay, min(duration(to90kHz(f.Lasts, v.Rate)), maxFrameSpread), f.Key)
 }
 

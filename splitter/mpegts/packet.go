@@ -45,14 +45,14 @@ type pidWriter struct {
 	continuity byte // for the next packet with a payload
 }
 
-// startFlags select the adaptation field of a PES packet's first TS packet.
-type startFlags struct {
+// adaptationFlags select the adaptation field of a PES packet's first TS packet.
+type adaptationFlags struct {
 	pcr bool // reserve a PCR, to be stamped later
 	key bool // set random_access_indicator
 }
 
 // appendPES appends head followed by data as TS packets, with stuffing in the last.
-func (c *pidWriter) appendPES(b, head, data []byte, s startFlags) []byte {
+func (c *pidWriter) appendPES(b, head, data []byte, s adaptationFlags) []byte {
 	first := byte(0x40)
 	for left := len(head) + len(data); left > 0; {
 		at, room := len(b), payloadSize
@@ -76,7 +76,7 @@ func (c *pidWriter) appendPES(b, head, data []byte, s startFlags) []byte {
 }
 
 // appendAdaptationField appends the adaptation field for s to the TS header at the end of b.
-func (s startFlags) appendAdaptationField(b []byte) []byte {
+func (s adaptationFlags) appendAdaptationField(b []byte) []byte {
 	b[len(b)-1] |= 0x20
 	flags := byte(0)
 	if s.key {

@@ -30,7 +30,7 @@ type Frame struct {
 // the first track of each codec in the first program with video, video tracks first, and skips damaged data. If near is
 // positive, timestamps are unwrapped to be closest to it, in 90 kHz ticks.
 func Read(near int64, pieces ...[]byte) ([]ElementaryStream, error) {
-	r := storedReader{streams: map[*streamFormat]*ElementaryStream{}}
+	r := frameCollector{streams: map[*streamFormat]*ElementaryStream{}}
 	r.near, r.onPES = near, r.consume
 	// If the PAT lists absent programs, the program is selected only after several PMTs. Select it in advance, so that
 	// the frames before that point are not lost.
@@ -66,8 +66,8 @@ func PSIPackets(ts []byte) (packets []byte) {
 	return t.find(ts)
 }
 
-// A storedReader collects the frames that a Demuxer finds, for Read.
-type storedReader struct {
+// A frameCollector collects the frames that a Demuxer finds, for Read.
+type frameCollector struct {
 	Demuxer
 	streams map[*streamFormat]*ElementaryStream
 }
@@ -85,7 +85,7 @@ func (s *ElementaryStream) describe(t *demuxTrack) bool {
 	return s.Sound != nil
 }
 
-func (r *storedReader) consume(t *demuxTrack, unit []byte, at int64, hasPTS bool) {
+func (r *frameCollector) consume(t *demuxTrack, unit []byte, at int64, hasPTS bool) {
 	first := slices.IndexFunc(r.tracks, t.hasSameCodec)
 	if r.tracks[first] != t {
 		return // another language

@@ -97,7 +97,7 @@ func TestStartFilter(t *testing.T) {
 func TestStartFilterWithoutVideo(t *testing.T) {
 	var c, list, program pidWriter
 	list.pid, program.pid, c.pid = patPID, pmtPID, firstPID
-	audio := c.appendPES(nil, appendPESHeader(nil, 0xc0, 100, 0, 0), make([]byte, 100), startFlags{})
+	audio := c.appendPES(nil, appendPESHeader(nil, 0xc0, 100, 0, 0), make([]byte, 100), adaptationFlags{})
 	if got := filterAll(t, &StartFilter{}, audio); !bytes.Equal(got, audio) {
 		t.Errorf("%d bytes pass of %d", len(got), len(audio))
 	}
@@ -198,7 +198,7 @@ func FuzzStartFilter(f *testing.F) {
 		list, pmt, video := pidWriter{pid: patPID}, pidWriter{pid: pmtPID}, pidWriter{pid: firstPID}
 		stream := pmt.appendSection(list.appendSection(nil, 0, 1, before), 2, 1, info)
 		stream = video.appendPES(stream, appendPESHeader(nil, 0xe0, 100, 0, 0),
-			[]byte("\x00\x00\x01\x67"), startFlags{})
+			[]byte("\x00\x00\x01\x67"), adaptationFlags{})
 		stream = list.appendSection(list.appendSection(stream, 0, 1, after), 0, 1, after)
 		e := StartFilter{Program: program}
 		for p := range slices.Chunk(append(stream, stream...), packetSize) {

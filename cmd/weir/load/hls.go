@@ -17,11 +17,11 @@ const maxBufferAhead = 30 * time.Second
 // no keys. Playback is simulated by the clock: a late segment counts as a stall. A VOD playlist restarts at its end.
 type hlsPlayer struct {
 	*httpClient
-	list    *url.URL // the media playlist
-	init    resource // the init segment fetched last
-	started bool     // next is valid
-	next    uint64   // media sequence number to fetch next
-	end     uint64   // media sequence number after the previous playlist's last segment
+	list    *url.URL    // the media playlist
+	init    fetchTarget // the init segment fetched last
+	started bool        // next is valid
+	next    uint64      // media sequence number to fetch next
+	end     uint64      // media sequence number after the previous playlist's last segment
 }
 
 // play plays the stream whose first playlist is first. It returns nil when ctx is done.
@@ -57,7 +57,7 @@ func (p *hlsPlayer) follow(ctx context.Context, list *mediaPlaylist) error {
 		if !proxy.Sleep(ctx, time.Until(again)) {
 			return nil
 		}
-		if list, err = p.reload(ctx, resource{url: p.list}); err != nil {
+		if list, err = p.reload(ctx, fetchTarget{url: p.list}); err != nil {
 			return err
 		}
 	}
@@ -76,12 +76,12 @@ func (p *hlsPlayer) selectVariant(
 		return list, nil, nil
 	}
 	p.list = variant.video
-	list, err = p.reload(ctx, resource{url: p.list})
+	list, err = p.reload(ctx, fetchTarget{url: p.list})
 	return list, variant.audio, err
 }
 
 // reload fetches the media playlist, with retries.
-func (p *hlsPlayer) reload(ctx context.Context, w resource) (*mediaPlaylist, error) {
+func (p *hlsPlayer) reload(ctx context.Context, w fetchTarget) (*mediaPlaylist, error) {
 	w.playlist, w.kind = true, "playlist"
 	var t retryCounter
 	for {
@@ -151,7 +151,7 @@ func (p *hlsPlayer) segment(ctx context.Context, s *hlsSegment) error {
 		}
 		p.init = s.init
 	}
-	if err := p.getWithRetry(ctx, s.resource); err != nil {
+	if err := p.getWithRetry(ctx, s.fetchTarget); err != nil {
 		return err
 	}
 	p.markMilestone(milestonePlayable)
@@ -159,7 +159,7 @@ func (p *hlsPlayer) segment(ctx context.Context, s *hlsSegment) error {
 }
 
 // getWithRetry fetches a resource, and retries after a failure.
-func (p *hlsPlayer) getWithRetry(ctx context.Context, w resource) error {
+func (p *hlsPlayer) getWithRetry(ctx context.Context, w fetchTarget) error {
 	var t retryCounter
 	for {
 		_, err := p.get(ctx, w)
@@ -199,6 +199,6 @@ func (p *hlsPlayer) finish() (over time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	over, p.due = p.due, time.Time{}
-	p.started, p.init = false, resource{}
+	p.started, p.init = false, fetchTarget{}
 	return over
 }

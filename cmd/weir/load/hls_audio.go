@@ -19,7 +19,7 @@ func (p *hlsPlayer) playAudio(ctx context.Context, list *url.URL) (stop func()) 
 	var playing sync.WaitGroup
 	playing.Go(func() {
 		player := &hlsPlayer{httpClient: audio, list: list}
-		if first, err := player.reload(ctx, resource{url: list}); err == nil {
+		if first, err := player.reload(ctx, fetchTarget{url: list}); err == nil {
 			player.follow(ctx, first) //nolint:errcheck // the errors are counted
 		}
 	})

@@ -26,7 +26,7 @@ func (p *hlsPlayer) playParts(ctx context.Context, list *mediaPlaylist) (*mediaP
 				p.due = time.Now().Add(partHoldBack * list.part)
 			}
 		})
-		next, err := p.reload(ctx, resource{url: list.blockingReloadURL(p.list), isBlocking: true})
+		next, err := p.reload(ctx, fetchTarget{url: list.blockingReloadURL(p.list), isBlocking: true})
 		if err != nil {
 			return nil, err
 		}
@@ -82,7 +82,7 @@ func (l *mediaPlaylist) blockingReloadURL(at *url.URL) *url.URL {
 func (l *mediaPlaylist) partsSince(old *mediaPlaylist) (fresh []hlsSegment, missed uint64) {
 	last := &old.parts[len(old.parts)-1]
 	for i := len(l.parts) - 1; i >= 0; i-- {
-		if l.parts[i].equal(&last.resource) {
+		if l.parts[i].equal(&last.fetchTarget) {
 			return l.parts[i+1:], 0
 		}
 	}

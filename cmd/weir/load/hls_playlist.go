@@ -25,8 +25,8 @@ type mediaPlaylist struct {
 
 // An hlsSegment is a media segment or part, with its init segment if it has one.
 type hlsSegment struct {
-	resource
-	init     resource
+	fetchTarget
+	init     fetchTarget
 	duration time.Duration
 	gap      bool // EXT-X-GAP
 }
@@ -100,12 +100,12 @@ func bestVariant(base *url.URL, h *playlist.HLS) (*variant, error) {
 func newMediaPlaylist(base *url.URL, h *playlist.HLS) (*mediaPlaylist, error) {
 	l := &mediaPlaylist{first: h.First(), target: max(h.Target, time.Second), ended: h.Ended}
 	r := uriResolver{base: base}
-	inits := make([]resource, len(h.Inits))
+	inits := make([]fetchTarget, len(h.Inits))
 	for i, m := range h.Inits {
 		inits[i] = r.resolve(m, "init segment")
 	}
 	for _, s := range h.Segments {
-		next := hlsSegment{resource: r.resolve(s.Range, "segment"), duration: s.Length, gap: s.Gap}
+		next := hlsSegment{fetchTarget: r.resolve(s.Range, "segment"), duration: s.Length, gap: s.Gap}
 		if s.Init >= 0 {
 			next.init = inits[s.Init]
 		}
@@ -115,7 +115,7 @@ func newMediaPlaylist(base *url.URL, h *playlist.HLS) (*mediaPlaylist, error) {
 		l.part, l.openParts = h.PartTarget, h.Open
 	}
 	for _, p := range h.Parts {
-		next := hlsSegment{resource: r.resolve(playlist.Range{URI: p.URI}, "part"), duration: p.Length, gap: p.Gap}
+		next := hlsSegment{fetchTarget: r.resolve(playlist.Range{URI: p.URI}, "part"), duration: p.Length, gap: p.Gap}
 		if n := len(inits); n > 0 { // parts are only fetched at the live edge, so the newest init segment applies
 			next.init = inits[n-1]
 		}
@@ -133,7 +133,7 @@ type uriResolver struct {
 	err  error // the first error
 }
 
-func (r *uriResolver) resolve(part playlist.Range, what string) resource {
+func (r *uriResolver) resolve(part playlist.Range, what string) fetchTarget {
 	u, err := r.base.Parse(part.URI)
 	if err == nil && (u.Host == "" || u.Scheme != "http" && u.Scheme != "https") {
 		err = errors.New("not HTTP or HTTPS")
@@ -141,10 +141,10 @@ func (r *uriResolver) resolve(part playlist.Range, what string) resource {
 	if err != nil && r.err == nil {
 		r.err = errors.New("the playlist has an invalid or non-HTTP URI")
 	}
-	return resource{url: u, offset: part.Offset, limit: part.Size, kind: what}
+	return fetchTarget{url: u, offset: part.Offset, limit: part.Size, kind: what}
 }
 
 // equal reports whether two resources have the same URL and byte range.
-func (w *resource) equal(o *resource) bool {
+func (w *fetchTarget) equal(o *fetchTarget) bool {
 	return w.offset == o.offset && w.limit == o.limit && o.url != nil && w.url.String() == o.url.String()
 }

@@ -113,7 +113,7 @@ func (s *httpClient) markMilestone(which int) {
 func (s *httpClient) watch(ctx context.Context) error {
 	defer s.http.CloseIdleConnections()
 	s.start, s.buf = time.Now(), make([]byte, answer.ChunkSize)
-	first, err := s.get(ctx, resource{url: s.url, playlist: true})
+	first, err := s.get(ctx, fetchTarget{url: s.url, playlist: true})
 	switch {
 	case err != nil:
 	case first.playlist == nil:
@@ -132,7 +132,7 @@ func (s *httpClient) watch(ctx context.Context) error {
 func (s *httpClient) refetch(ctx context.Context) error {
 	var t retryCounter
 	for ctx.Err() == nil {
-		_, err := s.get(ctx, resource{url: s.url})
+		_, err := s.get(ctx, fetchTarget{url: s.url})
 		if err := t.after(ctx, err); err != nil {
 			return err
 		}
@@ -157,8 +157,8 @@ func (t *retryCounter) after(ctx context.Context, err error) error {
 	return nil
 }
 
-// A resource is a URL, or a byte range of one, to fetch.
-type resource struct {
+// A fetchTarget is a URL, or a byte range of one, to fetch.
+type fetchTarget struct {
 	url           *url.URL
 	offset, limit int64 // byte range, if limit is not 0
 	playlist      bool  // keep the body if it is a playlist
@@ -173,7 +173,7 @@ type response struct {
 }
 
 // get fetches a resource completely, and records its latency or error.
-func (s *httpClient) get(ctx context.Context, w resource) (g response, err error) {
+func (s *httpClient) get(ctx context.Context, w fetchTarget) (g response, err error) {
 	began := time.Now()
 	g, err = s.fetch(ctx, w)
 	if ctx.Err() != nil {
@@ -198,7 +198,7 @@ func (s *httpClient) get(ctx context.Context, w resource) (g response, err error
 	return g, err
 }
 
-func (s *httpClient) fetch(ctx context.Context, w resource) (g response, err error) {
+func (s *httpClient) fetch(ctx context.Context, w fetchTarget) (g response, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	idle := time.AfterFunc(answer.IdleTimeout, func() { cancel(answer.ErrIdle) })
@@ -223,7 +223,7 @@ func (s *httpClient) fetch(ctx context.Context, w resource) (g response, err err
 	return g, s.discard(body)
 }
 
-func (w *resource) request(ctx context.Context) *http.Request {
+func (w *fetchTarget) request(ctx context.Context) *http.Request {
 	r := (&http.Request{Method: http.MethodGet, URL: w.url,
 		Header: http.Header{"User-Agent": {userAgent}}}).WithContext(ctx)
 	if w.limit > 0 {
@@ -232,7 +232,7 @@ func (w *resource) request(ctx context.Context) *http.Request {
 	return r
 }
 
-func (w *resource) check(res *http.Response) error {
+func (w *fetchTarget) check(res *http.Response) error {
 	want := http.StatusOK
 	if w.limit > 0 {
 		want = http.StatusPartialContent

@@ -17,7 +17,7 @@ func (r *Report) Print(w io.Writer, asJSON bool) error {
 	if asJSON {
 		return json.NewEncoder(w).Encode(r)
 	}
-	t := &table{tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)}
+	t := &reportTable{tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)}
 	stalled := ""
 	if r.Stalled > 0 {
 		stalled = fmt.Sprintf(", %d stalled on purpose", r.Stalled)
@@ -39,14 +39,14 @@ func (r *Report) Print(w io.Writer, asJSON bool) error {
 	return t.Flush()
 }
 
-type table struct{ *tabwriter.Writer }
+type reportTable struct{ *tabwriter.Writer }
 
 // row writes a label and a formatted text, which does not affect the alignment of later columns.
-func (t *table) row(name, format string, args ...any) {
+func (t *reportTable) row(name, format string, args ...any) {
 	fmt.Fprintf(t, name+"\t"+format+"\n", args...) //nolint:errcheck // Flush returns the error
 }
 
-func (t *table) rtsp(r *rtspReport) {
+func (t *reportTable) rtsp(r *rtspReport) {
 	t.row("packets", "%d, %d lost, %d reordered", r.Packets, r.Lost, r.Reordered)
 	t.quantileHeader()
 	t.times("PLAY response", r.PlayMs)
@@ -54,7 +54,7 @@ func (t *table) rtsp(r *rtspReport) {
 	t.times("first keyframe", r.KeyFrameMs)
 }
 
-func (t *table) http(r *httpReport) {
+func (t *reportTable) http(r *httpReport) {
 	t.row("requests", "%d, %d failed", r.Requests, r.Errors)
 	t.reasons(r.ErrorReasons)
 	if r.PlaylistMs != nil {
@@ -73,7 +73,7 @@ func (t *table) http(r *httpReport) {
 }
 
 // reasons writes one row per error message, the most frequent first.
-func (t *table) reasons(r errorCounts) {
+func (t *reportTable) reasons(r errorCounts) {
 	sorted := slices.SortedFunc(maps.Keys(r), func(a, b string) int {
 		return cmp.Or(cmp.Compare(r[b], r[a]), cmp.Compare(a, b))
 	})
@@ -82,9 +82,9 @@ func (t *table) reasons(r errorCounts) {
 	}
 }
 
-func (t *table) quantileHeader() { fmt.Fprint(t, "\tp50\tp99\tmax\n") }
+func (t *reportTable) quantileHeader() { fmt.Fprint(t, "\tp50\tp99\tmax\n") }
 
-func (t *table) times(name string, q *quantiles) {
+func (t *reportTable) times(name string, q *quantiles) {
 	if q == nil {
 		fmt.Fprintf(t, "%s\t-\t-\t-\n", name)
 		return

@@ -10,42 +10,42 @@ import (
 )
 
 var (
-	// ErrStored is the error for a path that is a recording and not a live stream. The next mode serves it.
-	ErrStored = errors.New("stored stream")
+	// ErrVOD is the error for a path that is a recording and not a live stream. The next mode serves it.
+	ErrVOD = errors.New("stored stream")
 	// ErrOriginDraining ends a Source whose origin wants its sessions to move to another one.
 	ErrOriginDraining = errors.New("the origin is draining")
 	// ErrRetryOverTCP is the error of Negotiator.Setup if only a new connection can fall back to TCP.
 	ErrRetryOverTCP = errors.New("the origin set up another transport than requested")
 )
 
-// A StoredError matches ErrStored. It carries the open connection to the origin, for the first viewer that is passed
+// A VODError matches ErrVOD. It carries the open connection to the origin, for the first viewer that is passed
 // to the next mode.
-type StoredError struct {
+type VODError struct {
 	described atomic.Pointer[proxy.DescribeResult]
 }
 
 // NewStoredError returns an error that carries d, which may be nil.
-func NewStoredError(d *proxy.DescribeResult) *StoredError {
-	e := &StoredError{}
+func NewStoredError(d *proxy.DescribeResult) *VODError {
+	e := &VODError{}
 	e.described.Store(d)
 	return e
 }
 
 // Take returns the connection to its first caller, which must close it, and nil to all others.
-func (e *StoredError) Take() *proxy.DescribeResult { return e.described.Swap(nil) }
+func (e *VODError) Take() *proxy.DescribeResult { return e.described.Swap(nil) }
 
-func (*StoredError) Error() string { return ErrStored.Error() }
+func (*VODError) Error() string { return ErrVOD.Error() }
 
-// Is reports whether target is ErrStored.
-func (*StoredError) Is(target error) bool { return target == ErrStored }
+// Is reports whether target is ErrVOD.
+func (*VODError) Is(target error) bool { return target == ErrVOD }
 
 // A SourceError classifies a protocol's error, so that failover needs no knowledge of the protocol.
 type SourceError struct {
 	Reason proxy.Reason // reported to viewers
-	// IsRemote reports that the server refused or ended this stream in good order, so it may still serve others.
-	IsRemote bool
-	Location *url.URL // the target of a redirect, or nil
-	Err      error
+	// IsStreamOnly reports that the server refused or ended this stream in good order, so it may still serve others.
+	IsStreamOnly bool
+	Location     *url.URL // the target of a redirect, or nil
+	Err          error
 }
 
 func (e *SourceError) Error() string { return e.Err.Error() }

@@ -28,10 +28,10 @@ const (
 // A Feed is one live stream on this node. It runs in the registry's context, not in that of the viewer that started it.
 type Feed struct {
 	Key
-	Log      *zap.Logger
-	Upstream proxy.Upstream // where to pull from
-	Asset    string         // for a near-VOD channel, the path of its VOD asset
-	Demanded time.Time      // when a refused login last turned a viewer of the path away
+	Log            *zap.Logger
+	Upstream       proxy.Upstream // where to pull from
+	Asset          string         // for a near-VOD channel, the path of its VOD asset
+	LoginRefusedAt time.Time      // when a refused login last turned a viewer of the path away
 
 	// These fields are set while the feed is opening, and are constant once IsOpen reports true.
 	SDP       *sdp.Session // of the first source; later sources must be compatible
@@ -83,7 +83,7 @@ func newFeed(r *Registry, req openRequest) *Feed {
 			f.Asset, f.Upstream = asset, up
 		}
 	}
-	f.Demanded, _ = r.negative.demanded.Peek(f.Path)
+	f.LoginRefusedAt, _ = r.negative.demanded.Peek(f.Path)
 	f.direct.Store(req.forPeer)
 	f.demux.feed = f
 	f.extendGrace()
@@ -109,7 +109,7 @@ func (f *Feed) pull(ctx context.Context) (err error) {
 }
 
 // Attach prepares the feed for a source that is about to play, and returns the flow that takes its packets. The first
-// source determines the tracks. Only the PullFunc may call Attach, Detach, SetUp and SetAway.
+// source determines the tracks. Only the PullFunc may call Attach, Detach, MarkUp and MarkAway.
 func (f *Feed) Attach(desc *sdp.Session) *flow.Flow {
 	if f.Flow == nil {
 		f.SDP, f.ViewerSDP, f.Flow = desc, desc.ForViewers(), f.reg.cfg.Pool.New(desc)
@@ -132,8 +132,8 @@ func (f *Feed) Detach() {
 	}
 }
 
-// SetUp records that the attached source is playing. The first call opens the feed to the waiting viewers.
-func (f *Feed) SetUp(from Origin) {
+// MarkUp records that the attached source is playing. The first call opens the feed to the waiting viewers.
+func (f *Feed) MarkUp(from Origin) {
 	f.reg.Metrics.pulls.Inc()
 	isConfigured := proxy.OriginsOf(f.Upstream).Source(f.Path)
 	f.mu.Lock()
@@ -149,8 +149,8 @@ func (f *Feed) SetUp(from Origin) {
 	}
 }
 
-// SetAway records that the source is lost. The viewers stay.
-func (f *Feed) SetAway() {
+// MarkAway records that the source is lost. The viewers stay.
+func (f *Feed) MarkAway() {
 	f.Flow.SourceLost()
 	f.mu.Lock()
 	defer f.mu.Unlock()

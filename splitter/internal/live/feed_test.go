@@ -35,7 +35,7 @@ func newUpFeed(t *testing.T, linger time.Duration) *Feed {
 	f := addFeed(newTestRegistry(t, linger), "/cam")
 	f.Attach(proxytest.ParseSDP(t, proxytest.SDPVideoAudio))
 	t.Cleanup(f.Detach)
-	f.SetUp(Origin{Name: "camera"})
+	f.MarkUp(Origin{Name: "camera"})
 	f.viewers.graceUntil = time.Time{}
 	return f
 }
@@ -158,9 +158,9 @@ func TestIdleFeedWakesWaitEnded(t *testing.T) {
 // Between a feed's failure and the caching of its error, a request gets that error and starts no second pull.
 func TestOpenErrorIsReturnedBeforeItIsCached(t *testing.T) {
 	s := newTestRegistry(t, time.Second)
-	addFeed(s, "/vod").fail(ErrStored)
-	if _, err := s.Open(t.Context(), Key{Path: "/vod"}); !errors.Is(err, ErrStored) {
-		t.Errorf("Open = %v, want ErrStored", err)
+	addFeed(s, "/vod").fail(ErrVOD)
+	if _, err := s.Open(t.Context(), Key{Path: "/vod"}); !errors.Is(err, ErrVOD) {
+		t.Errorf("Open = %v, want ErrVOD", err)
 	}
 }
 
@@ -168,12 +168,12 @@ func TestOpenErrorIsReturnedBeforeItIsCached(t *testing.T) {
 func TestLiveFeedBesideRecordingOfSamePath(t *testing.T) {
 	f := newUpFeed(t, time.Second)
 	s := f.reg
-	s.negative.add(Key{Path: "/cam", Query: "from=monday"}, ErrStored)
+	s.negative.add(Key{Path: "/cam", Query: "from=monday"}, ErrVOD)
 	if got, err := s.Open(t.Context(), f.Key); got != f || err != nil {
 		t.Errorf("Open of the live stream = %v, %v", got, err)
 	}
-	if _, err := s.Open(t.Context(), Key{Path: "/cam", Query: "from=tuesday"}); !errors.Is(err, ErrStored) {
-		t.Errorf("Open of another recording = %v, want ErrStored", err)
+	if _, err := s.Open(t.Context(), Key{Path: "/cam", Query: "from=tuesday"}); !errors.Is(err, ErrVOD) {
+		t.Errorf("Open of another recording = %v, want ErrVOD", err)
 	}
 }
 

@@ -19,7 +19,7 @@ const (
 type negativeCache struct {
 	errors   *lru.Cache[Key, cachedError]
 	logged   *lru.Cache[Key, proxy.Reason] // the reason that was logged last
-	demanded *lru.Cache[string, time.Time] // Feed.Demanded, by path
+	demanded *lru.Cache[string, time.Time] // Feed.LoginRefusedAt, by path
 }
 
 type cachedError struct {
@@ -36,7 +36,7 @@ func newNegativeCache() (c negativeCache) {
 
 // get returns the cached error of k, or nil.
 func (c *negativeCache) get(k Key) error {
-	for _, k := range []Key{k, {Path: k.Path}} { // ErrStored applies to every query of a path
+	for _, k := range []Key{k, {Path: k.Path}} { // ErrVOD applies to every query of a path
 		if e, ok := c.errors.Get(k); ok && time.Now().Before(e.expires) {
 			return e.err
 		}
@@ -45,7 +45,7 @@ func (c *negativeCache) get(k Key) error {
 }
 
 func (c *negativeCache) add(k Key, err error) {
-	if errors.Is(err, ErrStored) {
+	if errors.Is(err, ErrVOD) {
 		c.errors.Add(Key{Path: k.Path}, cachedError{err, time.Now().Add(storedTTL)})
 		return
 	}

@@ -30,21 +30,21 @@ func TestPeerRequestWaitsForFailover(t *testing.T) {
 	f("the feed stays on its peer", false, 200*ms, func(*Feed) {})
 	f("the feed fails over to an origin", true, 450*ms, func(f *Feed) {
 		time.Sleep(150 * ms)
-		f.SetAway()
+		f.MarkAway()
 		time.Sleep(300 * ms)
-		f.SetUp(Origin{Name: "another"})
+		f.MarkUp(Origin{Name: "another"})
 	})
 	f("the feed loses its peer too late", false, 200*ms, func(f *Feed) {
 		time.Sleep(250 * ms)
-		f.SetAway()
+		f.MarkAway()
 	})
 	f("the feed stays away", false, time.Second, func(f *Feed) {
 		time.Sleep(50 * ms)
-		f.SetAway()
+		f.MarkAway()
 	})
 	f("the feed ends", false, 100*ms, func(f *Feed) {
 		time.Sleep(50 * ms)
-		f.SetAway()
+		f.MarkAway()
 		time.Sleep(50 * ms)
 		f.markEnded()
 	})

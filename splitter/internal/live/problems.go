@@ -134,11 +134,11 @@ type problemSet struct {
 
 	mu      sync.Mutex
 	logged  []proxy.Reason
-	omitted []omission
+	omitted []omittedTrack
 }
 
-// An omission is a track, and the outputs that leave it out.
-type omission struct {
+// An omittedTrack is a track, and the outputs that leave it out.
+type omittedTrack struct {
 	track   sdp.Media
 	outputs []string
 }
@@ -158,9 +158,9 @@ func (p *problemSet) addBlocked(m *sdp.Media, why proxy.Reason) (isNew bool) {
 func (p *problemSet) addOmission(m *sdp.Media, output string) (isNew bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	i := slices.IndexFunc(p.omitted, func(o omission) bool { return o.track.Encoding == m.Encoding })
+	i := slices.IndexFunc(p.omitted, func(o omittedTrack) bool { return o.track.Encoding == m.Encoding })
 	if i < 0 {
-		p.omitted = append(p.omitted, omission{*m, []string{output}})
+		p.omitted = append(p.omitted, omittedTrack{*m, []string{output}})
 	} else if o := &p.omitted[i]; !slices.Contains(o.outputs, output) {
 		o.outputs = append(o.outputs, output)
 	}

@@ -26,8 +26,8 @@ import (
 )
 
 // A PullFunc supplies a feed with media until ctx is done or it gives up. It calls Feed.Attach for each source, and
-// Feed.SetUp once that source plays. An error before the first SetUp is returned to the waiting viewers: it is a
-// *proxy.Refusal or matches ErrStored.
+// Feed.MarkUp once that source plays. An error before the first MarkUp is returned to the waiting viewers: it is a
+// *proxy.Refusal or matches ErrVOD.
 type PullFunc func(ctx context.Context, f *Feed) error
 
 // Config configures a Registry.
@@ -104,7 +104,7 @@ func (r *Registry) Drain() { close(r.draining) }
 func (r *Registry) Ping() { r.viewerCount() }
 
 // Open returns the feed of k for the node's own use, starts it if necessary, and waits until it plays. Its error is a
-// *proxy.Refusal or matches ErrStored.
+// *proxy.Refusal or matches ErrVOD.
 func (r *Registry) Open(ctx context.Context, k Key) (*Feed, error) {
 	f, err := r.open(ctx, openRequest{Key: k})
 	if err == nil {
@@ -253,7 +253,7 @@ func (r *Registry) makeRoom(k Key) (pending *Feed, err error) {
 	return nil, nil
 }
 
-// handoverTimeout is how long the origin connection of a StoredError is kept for a viewer that may have left.
+// handoverTimeout is how long the origin connection of a VODError is kept for a viewer that may have left.
 const handoverTimeout = time.Second
 
 func (r *Registry) runFeed(ctx context.Context, f *Feed) {
@@ -268,7 +268,7 @@ func (r *Registry) runFeed(ctx context.Context, f *Feed) {
 	}
 	f.fail(err)
 	isCurrent := r.remove(f, err)
-	if stored, ok := errors.AsType[*StoredError](err); ok {
+	if stored, ok := errors.AsType[*VODError](err); ok {
 		proxy.Sleep(ctx, r.HandoverTimeout)
 		stored.Take().Close()
 	} else if isCurrent {

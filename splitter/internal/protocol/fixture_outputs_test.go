@@ -52,7 +52,7 @@ func startOutputs(t *testing.T, media string, send func(c *proxytest.Camera, fra
 			}
 			f.ObserveMedia(now, lastVideo)
 		})
-		f.SetUp(live.Origin{Name: "camera"})
+		f.MarkUp(live.Origin{Name: "camera"})
 		for frame := 0; proxy.Sleep(ctx, frameInterval); frame++ {
 			send(camera, frame)
 		}
@@ -63,7 +63,7 @@ func startOutputs(t *testing.T, media string, send func(c *proxytest.Camera, fra
 	e.router = web.NewRouter(web.Config{
 		Feeds: e.feeds, Gate: e.gate, Next: proxy.Refuse, Log: zap.NewNop(), IsVOD: func(string) bool { return false },
 	})
-	progressive.Register(progressive.Config{Feeds: e.feeds, Router: e.router, Lag: lag})
+	progressive.Register(progressive.Config{Feeds: e.feeds, Router: e.router, WriteTimeout: lag})
 	mjpeg.Register(mjpeg.Config{Router: e.router, Lag: lag})
 	snapshot.Register(snapshot.Config{
 		Feeds: e.feeds, Router: e.router, Admin: http.NewServeMux(), Decoder: still.New(""),

@@ -56,15 +56,15 @@ func selectProgram(ctx context.Context, s live.Source, program string) error {
 	if m.SelectProgram(int(n)); n == 0 {
 		return nil // 0 selects all programs
 	}
-	door, now, wrong := mpegts.StartFilter{Program: int(n)}, time.Now(), error(nil)
+	filter, now, filterErr := mpegts.StartFilter{Program: int(n)}, time.Now(), error(nil)
 	err = m.Peek(ctx, func(ts []byte) bool {
-		if wrong == nil {
-			_, wrong = door.Filter(ts, now)
+		if filterErr == nil {
+			_, filterErr = filter.Filter(ts, now)
 		}
-		return wrong != nil || door.HasProgram()
+		return filterErr != nil || filter.HasProgram()
 	})
-	if wrong != nil {
-		return live.BadSourcef("%w", wrong)
+	if filterErr != nil {
+		return live.BadSourcef("%w", filterErr)
 	}
 	return err
 }

@@ -40,7 +40,8 @@ var protocols = []registration{
 		serve: func(e *Env, s *Servers) {
 			s.RTSP = rtsp.NewServer(rtsp.Config{
 				Feeds: e.Feeds, VOD: e.VOD, Next: e.Next, Gate: e.Gate, Log: e.Log, Metrics: e.Metrics,
-				Start: e.Start, Lag: e.Lag, Wait: e.Wait, UDP: e.UDP, Losses: e.Losses, Multicast: e.Multicast,
+				Start: e.Start, WriteTimeout: e.WriteTimeout, ReconnectTimeout: e.ReconnectTimeout, UDP: e.UDP,
+				Losses: e.Losses, Multicast: e.Multicast,
 			})
 			s.runners = append(s.runners, s.RTSP.Run)
 		},
@@ -48,11 +49,11 @@ var protocols = []registration{
 	{
 		formats: []fetch.Format{progressive.TSFormat, progressive.RadioFormat},
 		serve: func(e *Env, _ *Servers) {
-			progressive.Register(progressive.Config{Feeds: e.Feeds, Router: e.Router, Lag: e.Lag})
+			progressive.Register(progressive.Config{Feeds: e.Feeds, Router: e.Router, WriteTimeout: e.WriteTimeout})
 		},
 	},
 	{
-		serve: func(e *Env, _ *Servers) { mjpeg.Register(mjpeg.Config{Router: e.Router, Lag: e.Lag}) },
+		serve: func(e *Env, _ *Servers) { mjpeg.Register(mjpeg.Config{Router: e.Router, Lag: e.WriteTimeout}) },
 	},
 	{
 		formats: []fetch.Format{hls.Format},
@@ -96,10 +97,10 @@ type Env struct {
 	Pushes    []multicast.Push
 
 	// These are copies of the splitter's options.
-	Start              string
-	Lag, Wait, Linger  time.Duration
-	HLSPart, HLSWindow time.Duration
-	HLSMemory          int64
+	Start                                  string
+	WriteTimeout, ReconnectTimeout, Linger time.Duration
+	HLSPart, HLSWindow                     time.Duration
+	HLSMemory                              int64
 }
 
 // MulticastConfig configures the groups of RTSP multicast viewers.

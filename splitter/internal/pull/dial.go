@@ -91,7 +91,7 @@ func (p *supervisor) dialOnce(ctx context.Context, w proxy.DialRequest, target *
 		return p.hasAlternative(others...)
 	}
 	p.current = conn
-	if err := p.logins.check(link, p.feed.Demanded); err != nil {
+	if err := p.logins.check(link, p.feed.LoginRefusedAt); err != nil {
 		conn.close()
 		p.avoid = link.Origin
 		return conn, err
@@ -136,7 +136,7 @@ func (p *supervisor) isUrgent() bool { return p.outage.tries > 0 && p.outage.tri
 // isRemoteError reports whether err is a response of the server, as opposed to a failure of the server or the network.
 func isRemoteError(err error) bool {
 	e, ok := errors.AsType[*live.SourceError](err)
-	return ok && e.IsRemote
+	return ok && e.IsStreamOnly
 }
 
 // hasAlternative reports whether the path has a healthy origin or peer besides those named.

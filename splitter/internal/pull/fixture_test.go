@@ -35,7 +35,7 @@ type testOptions struct{ Linger, Wait, Timeout time.Duration }
 
 func newTestPuller(o testOptions) *Puller {
 	return New(Config{
-		Open: protocol.Open, Transport: live.TransportTCP, Wait: cmp.Or(o.Wait, 30*time.Second),
+		Open: protocol.Open, Transport: live.TransportTCP, ReconnectTimeout: cmp.Or(o.Wait, 30*time.Second),
 		Timeout: cmp.Or(o.Timeout, time.Second),
 	})
 }
@@ -94,7 +94,7 @@ func newTestSupervisor(up proxy.Upstream) *supervisor {
 func (n node) newRTSPServer(t *testing.T) *rtsp.Server {
 	s := rtsp.NewServer(rtsp.Config{
 		Feeds: n.Registry, Gate: proxy.Open, Log: proxytest.Logger(t), Metrics: prometheus.NewRegistry(),
-		Start: flow.StartBurst, Lag: proxytest.Timeout,
+		Start: flow.StartBurst, WriteTimeout: proxytest.Timeout,
 	})
 	proxytest.Go(t, s.Run)
 	return s

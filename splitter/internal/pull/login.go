@@ -44,7 +44,7 @@ func (b *loginBackoff) loginKey(l *proxy.Link) uint64 {
 	return maphash.String(b.seed, fmt.Sprintln(l.Origin, l.URL, l.Header))
 }
 
-// check returns the last refusal if it is too early to log in over l again. See live.Feed.Demanded.
+// check returns the last refusal if it is too early to log in over l again. See live.Feed.LoginRefusedAt.
 func (b *loginBackoff) check(l *proxy.Link, demanded time.Time) error {
 	last, ok := b.refused.Get(b.loginKey(l))
 	if !ok {

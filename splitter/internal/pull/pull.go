@@ -17,11 +17,11 @@ import (
 
 // Config configures a Puller.
 type Config struct {
-	Open      live.OpenFunc
-	Transport live.Transport
-	Timeout   time.Duration // for each response, and for a source that sends nothing
-	Wait      time.Duration // how long viewers wait for a lost source
-	Strict    bool          // a replacement source must have the same parameter sets, too
+	Open             live.OpenFunc
+	Transport        live.Transport
+	Timeout          time.Duration // for each response, and for a source that sends nothing
+	ReconnectTimeout time.Duration // how long viewers wait for a lost source
+	Strict           bool          // a replacement source must have the same parameter sets, too
 }
 
 // defaultPeerTimeout is how long a peer edge may take to describe a stream that it owns.
@@ -59,7 +59,7 @@ func (u *Puller) Pull(ctx context.Context, f *live.Feed) error {
 		f.Log.Warn("some tracks of the source are not relayed", zap.String("missing", conn.missing))
 	}
 	for conn != nil {
-		if err = p.play(ctx, conn); err == nil || ctx.Err() != nil {
+		if err = p.supervise(ctx, conn); err == nil || ctx.Err() != nil {
 			return nil
 		}
 		f.Log.Warn("feed away", zap.String("origin", conn.link.Origin), zap.Error(err))
@@ -136,7 +136,7 @@ func (p *supervisor) start(ctx context.Context, conn *connection) error {
 		return err
 	}
 	p.hasPlayed = true
-	p.feed.SetUp(live.Origin{Name: conn.link.Origin, IsPeer: conn.isPeer() && !conn.link.Own})
+	p.feed.MarkUp(live.Origin{Name: conn.link.Origin, IsPeer: conn.isPeer() && !conn.link.Own})
 	return nil
 }
 
@@ -156,9 +156,9 @@ func (p *supervisor) lacksTrack(s *sdp.Session) bool {
 	return false
 }
 
-// play watches a connection until it is lost, which returns an error, or until the feed is idle, which returns nil. It
-// then closes the connection.
-func (p *supervisor) play(ctx context.Context, conn *connection) error {
+// supervise watches a connection until it is lost, which returns an error, or until the feed is idle, which returns
+// nil. It then closes the connection.
+func (p *supervisor) supervise(ctx context.Context, conn *connection) error {
 	defer conn.close()
 	began := time.Now()
 	err := conn.watch(ctx)
@@ -177,6 +177,6 @@ func (p *supervisor) play(ctx context.Context, conn *connection) error {
 		errors.Is(err, live.ErrOriginDraining) {
 		p.avoid = conn.link.Origin
 	}
-	p.feed.SetAway()
+	p.feed.MarkAway()
 	return err
 }

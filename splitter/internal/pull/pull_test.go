@@ -63,7 +63,7 @@ func TestFirstRetriesAreSpreadEvenly(t *testing.T) {
 	f(3000, 280)
 }
 
-// A source that stays down is retried on the backoff schedule, and given up after Config.Wait.
+// A source that stays down is retried on the backoff schedule, and given up after Config.ReconnectTimeout.
 func TestGivesUpAfterTheWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newFakeOrigin()
@@ -204,7 +204,8 @@ func TestStalledOrigin(t *testing.T) {
 	})
 }
 
-// An origin that accepts each pull and soon drops it is retried with backoff, and given up after Config.Wait.
+// An origin that accepts each pull and soon drops it is retried with backoff, and given up after
+// Config.ReconnectTimeout.
 func TestFlappingOrigin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newFakeOrigin()
@@ -278,7 +279,7 @@ func TestOpen(t *testing.T) {
 	f("a recording", func(o *fakeOrigin) {
 		o.sdp = strings.Replace(sdpVideoAudio, "a=control:*", "a=range:npt=0-60", 1)
 	},
-		func(err error) bool { return errors.Is(err, live.ErrStored) })
+		func(err error) bool { return errors.Is(err, live.ErrVOD) })
 	f("origin down", func(o *fakeOrigin) { o.down = true }, is(proxy.OriginDown))
 	f("not found", func(o *fakeOrigin) { o.codes["DESCRIBE"] = 404 }, is(proxy.NotFound))
 	f("no response", func(o *fakeOrigin) { o.codes["OPTIONS"], o.codes["DESCRIBE"] = -1, -1 }, is(proxy.OriginSlow))

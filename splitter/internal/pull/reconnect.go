@@ -28,15 +28,15 @@ type outage struct {
 // every pull, and short enough to fail over at once when a second origin dies soon after the first.
 const stableAfter = time.Second
 
-// reconnect redials until a source plays. It returns nil if none does within Config.Wait, if the tracks have changed,
-// or if ctx is done.
+// reconnect redials until a source plays. It returns nil if none does within Config.ReconnectTimeout, if the tracks
+// have changed, or if ctx is done.
 func (p *supervisor) reconnect(ctx context.Context) *connection {
 	if p.outage.since.IsZero() {
 		p.outage.since = time.Now()
 	}
 	lost := p.outage.since
-	deadline := lost.Add(p.cfg.Wait)
-	if soon := time.Now().Add(min(p.cfg.Wait, p.cfg.Timeout)); p.outage.hadMedia && soon.After(deadline) {
+	deadline := lost.Add(p.cfg.ReconnectTimeout)
+	if soon := time.Now().Add(min(p.cfg.ReconnectTimeout, p.cfg.Timeout)); p.outage.hadMedia && soon.After(deadline) {
 		deadline = soon // the source came back briefly, so it gets one more chance
 	}
 	ctx, cancel := context.WithDeadline(ctx, deadline)
@@ -48,7 +48,8 @@ func (p *supervisor) reconnect(ctx context.Context) *connection {
 		if p.outage.tries == 0 {
 			queued = before
 		}
-		if !proxy.Sleep(ctx, backoff(p.outage.tries, queued, time.Since(lost), max(p.cfg.Wait/2, maxRedialInterval))) {
+		if !proxy.Sleep(ctx,
+			backoff(p.outage.tries, queued, time.Since(lost), max(p.cfg.ReconnectTimeout/2, maxRedialInterval))) {
 			return nil
 		}
 		p.outage.tries++

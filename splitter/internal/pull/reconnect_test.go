@@ -113,7 +113,7 @@ func TestFailsBackIfAlternativeIsIncompatible(t *testing.T) {
 }
 
 // An origin that stops responding or sends no media is soon left for another. Without an alternative, the feed ends
-// after Config.Wait.
+// after Config.ReconnectTimeout.
 func TestUnresponsiveOrigins(t *testing.T) {
 	f := func(what string, most time.Duration, fault func(o *fakeOrigin)) {
 		t.Helper()
@@ -152,8 +152,8 @@ func TestUnresponsiveOrigins(t *testing.T) {
 			for f.State() != live.Ended && time.Since(start) < time.Hour {
 				time.Sleep(100 * time.Millisecond)
 			}
-			if d := time.Since(start); d < f.cfg.Wait || d > f.cfg.Wait+2*f.cfg.Timeout {
-				t.Errorf("wait %v, timeout %v: the feed ended after %v", f.cfg.Wait, f.cfg.Timeout, d)
+			if d := time.Since(start); d < f.cfg.ReconnectTimeout || d > f.cfg.ReconnectTimeout+2*f.cfg.Timeout {
+				t.Errorf("wait %v, timeout %v: the feed ended after %v", f.cfg.ReconnectTimeout, f.cfg.Timeout, d)
 			}
 		})
 	}

@@ -56,10 +56,10 @@ func newOpenLimiter(limit int64, mounts []*mount) *openLimiter {
 
 // do calls open with a reservation, and again with a larger one if it fails with errNeedMemory. It returns errBusy
 // if the origin's queue is full, or does not advance within queueTimeout.
-func (l *openLimiter) do(ctx context.Context, origin string, open func(*reservation) error) error {
+func (l *openLimiter) do(ctx context.Context, origin string, open func(*memoryReservation) error) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, queueTimeout, errBusy)
 	defer cancel()
-	r := &reservation{limiter: l, queue: l.origins[origin]}
+	r := &memoryReservation{limiter: l, queue: l.origins[origin]}
 	defer r.release()
 	for need := int64(minOpenMemory); ; {
 		if err := r.wait(ctx, need); err != nil {
@@ -73,15 +73,15 @@ func (l *openLimiter) do(ctx context.Context, origin string, open func(*reservat
 	}
 }
 
-// A reservation is the memory that one open holds. A nil reservation is unlimited.
-type reservation struct {
+// A memoryReservation is the memory that one open holds. A nil reservation is unlimited.
+type memoryReservation struct {
 	limiter    *openLimiter
 	queue      *originQueue
 	held, used int64
 }
 
 // tryAcquire adds n bytes to the reservation if they are free and no other open is waiting.
-func (r *reservation) tryAcquire(n int64) bool {
+func (r *memoryReservation) tryAcquire(n int64) bool {
 	if !r.queue.memory.TryAcquire(n) {
 		return false
 	}
@@ -94,7 +94,7 @@ func (r *reservation) tryAcquire(n int64) bool {
 }
 
 // wait queues for n bytes. The reservation must be empty.
-func (r *reservation) wait(ctx context.Context, n int64) error {
+func (r *memoryReservation) wait(ctx context.Context, n int64) error {
 	if r.tryAcquire(n) {
 		return nil
 	}
@@ -113,14 +113,14 @@ func (r *reservation) wait(ctx context.Context, n int64) error {
 	return nil
 }
 
-func (r *reservation) release() {
+func (r *memoryReservation) release() {
 	r.limiter.total.Release(r.held)
 	r.queue.memory.Release(r.held)
 	r.held, r.used = 0, 0
 }
 
 // charge accounts for n bytes read from the file. An open that needs more than its origin's limit runs alone.
-func (r *reservation) charge(n int64) error {
+func (r *memoryReservation) charge(n int64) error {
 	if r == nil {
 		return nil
 	}
@@ -131,14 +131,14 @@ func (r *reservation) charge(n int64) error {
 	return nil
 }
 
-// chargedReader charges a response body of unknown length to a reservation as it is read.
-type chargedReader struct {
+// meteredReader charges a response body of unknown length to a reservation as it is read.
+type meteredReader struct {
 	io.Reader
-	memory *reservation
+	memory *memoryReservation
 }
 
 // Read implements io.Reader.
-func (r chargedReader) Read(b []byte) (int, error) {
+func (r meteredReader) Read(b []byte) (int, error) {
 	n, err := r.Reader.Read(b)
 	if err := r.memory.charge(int64(n)); err != nil {
 		return n, err

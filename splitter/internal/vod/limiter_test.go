@@ -26,7 +26,7 @@ func TestOpensAreLimitedByMemory(t *testing.T) {
 		var opens sync.WaitGroup
 		for i := range 60 {
 			opens.Go(func() {
-				proxytest.Must(t, l.do(t.Context(), "a", func(r *reservation) error {
+				proxytest.Must(t, l.do(t.Context(), "a", func(r *memoryReservation) error {
 					size := int64(i%6+1) << 20
 					if i == 30 {
 						size = 1 << 30

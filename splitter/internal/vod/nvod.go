@@ -27,16 +27,16 @@ const (
 	minStagger     = 10 * time.Second
 )
 
-// A carousel is the set of near-VOD channels of one asset.
-type carousel struct {
+// An nvodChannelSet is the set of near-VOD channels of one asset.
+type nvodChannelSet struct {
 	*asset.Asset
 	count     int64
 	recording *recording // nil for a file
 }
 
 // newCarousel spreads channels evenly over the asset, about stagger apart.
-func newCarousel(a *asset.Asset, stagger time.Duration) carousel {
-	return carousel{Asset: a, count: int64(ChannelCount(a.Loop, stagger))}
+func newCarousel(a *asset.Asset, stagger time.Duration) nvodChannelSet {
+	return nvodChannelSet{Asset: a, count: int64(ChannelCount(a.Loop, stagger))}
 }
 
 // minChannels is the number of channels of a short asset, unless they would be less than minStagger apart. With a
@@ -52,22 +52,22 @@ func ChannelCount(duration, stagger time.Duration) int {
 // minLoopDuration is the shortest asset that has channels. A single frame would loop a thousand times per second.
 const minLoopDuration = 2 * time.Second
 
-func (c carousel) canLoop() bool { return c.Loop >= minLoopDuration }
+func (c nvodChannelSet) canLoop() bool { return c.Loop >= minLoopDuration }
 
 // position returns the number of loops that a channel has completed since the Unix epoch, and its offset in the asset.
-func (c carousel) position(channel int, now time.Time) (loops int64, offset time.Duration) {
+func (c nvodChannelSet) position(channel int, now time.Time) (loops int64, offset time.Duration) {
 	since := time.Duration(now.UnixNano()) + c.lead(channel)
 	return int64(since / c.Loop), since % c.Loop
 }
 
 // lead returns how far a channel is ahead of channel 0.
-func (c carousel) lead(channel int) time.Duration {
+func (c nvodChannelSet) lead(channel int) time.Duration {
 	return time.Duration(int64(c.Loop)/c.count*int64(channel)) - c.recording.delay(channel)
 }
 
 // isCurrentLoop reports whether a loop number is about to play, or has played within the last hour. Serving arbitrary
 // numbers would let a client fill caches with copies of the same media.
-func (c carousel) isCurrentLoop(loop int64, now time.Time) bool {
+func (c nvodChannelSet) isCurrentLoop(loop int64, now time.Time) bool {
 	first, _ := c.position(0, now)
 	return loop <= first+3+int64(4*c.MaxSegmentDuration()/c.Loop) && loop >= first-2-int64(time.Hour/c.Loop)
 }
@@ -81,7 +81,7 @@ const (
 
 // pickChannel returns the channel closest to an offset in the asset, and the earlier one in a tie. It picks a channel
 // on the wrong side of the offset only if the policy leaves no other.
-func (c carousel) pickChannel(policy string, to time.Duration, now time.Time) (best int) {
+func (c nvodChannelSet) pickChannel(policy string, to time.Duration, now time.Time) (best int) {
 	bestDistance := time.Duration(math.MaxInt64)
 	for k := range int(c.count) {
 		_, offset := c.position(k, now)
@@ -134,7 +134,7 @@ const maxChannelSegments = 4096
 
 // playlist returns a channel's live media playlist. It extends three target durations into the future, because players
 // start that far before the end (RFC 8216 §6.3.3).
-func (c carousel) playlist(channel, variant int, now time.Time) string {
+func (c nvodChannelSet) playlist(channel, variant int, now time.Time) string {
 	last := c.Loop - c.Segments[len(c.Segments)-1].Begins + c.Segments[0].Begins
 	target := targetDuration(max(c.MaxSegmentDuration(), last))
 	loop, offset := c.position(channel, now)

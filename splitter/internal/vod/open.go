@@ -118,7 +118,7 @@ func (l *Library) fileOf(o *openAsset) *cachedFile {
 func (l *Library) loadAsset(ctx context.Context, v *variantRef) (*openAsset, int64, error) {
 	var file *cachedFile
 	var a *asset.Asset
-	err := l.limiter.do(ctx, v.origin, func(memory *reservation) (err error) {
+	err := l.limiter.do(ctx, v.origin, func(memory *memoryReservation) (err error) {
 		ctx, cancel := context.WithTimeout(ctx, readTimeout)
 		defer cancel()
 		file = &cachedFile{library: l, path: v.path, url: v.url, versions: fileVersions{}, memory: memory}

@@ -25,7 +25,7 @@ type Presentation struct {
 	Version string // changes when the asset is replaced
 	Near    bool   // viewers share near-VOD channels instead of playing on demand
 
-	carousel  carousel
+	carousel  nvodChannelSet
 	join      string
 	recording *recording // nil for a file
 	reader    *rtspcache.Reader

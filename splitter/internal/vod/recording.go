@@ -103,7 +103,7 @@ func (l *Library) openRecording(ctx context.Context, e *catalogEntry) (*Presenta
 	for {
 		r, err := l.recordings.get(ctx, e.path, func(ctx context.Context) (*recording, int64, error) {
 			var r *rtspcache.Recording
-			err := l.limiter.do(ctx, e.origin, func(*reservation) (err error) {
+			err := l.limiter.do(ctx, e.origin, func(*memoryReservation) (err error) {
 				r, err = l.recordingCache.Open(ctx, func(ctx context.Context) (rtspclient.Options, error) {
 					return l.dial(ctx, e.urls[0])
 				})

@@ -111,7 +111,7 @@ type cachedFile struct {
 	uri            string // as a playlist references it; empty for the source file
 	mustRevalidate bool   // accept only a cached copy younger than playlistTTL
 	versions       fileVersions
-	memory         *reservation // set while the asset is being opened
+	memory         *memoryReservation // set while the asset is being opened
 	fileVersion
 }
 
@@ -209,7 +209,7 @@ func (f *cachedFile) readAll(res *http.Response) ([]byte, error) {
 	if n := res.ContentLength; n > 0 {
 		b.Grow(int(min(n, asset.WholeFile)) + bytes.MinRead)
 	}
-	n, err := b.ReadFrom(chargedReader{io.LimitReader(res.Body, asset.WholeFile+1), f.memory})
+	n, err := b.ReadFrom(meteredReader{io.LimitReader(res.Body, asset.WholeFile+1), f.memory})
 	if err != nil {
 		return nil, &proxy.Refusal{
 			Reason: proxy.OriginBad, Err: fmt.Errorf("read %s: %w", asset.DisplayName(f.uri), err),

@@ -20,13 +20,14 @@ type Stream[P any] interface {
 	Select() live.Selection
 }
 
-// A starter is a packager whose output begins with an F. Start returns nil if the stream ends or ctx is done first.
-type starter[F any] interface{ Start(context.Context) *F }
+// A startablePackager is a packager whose output begins with an F. Start returns nil if the stream ends or ctx is done
+// first.
+type startablePackager[F any] interface{ Start(context.Context) *F }
 
 // ServeContinuous serves a response that lasts until the viewer leaves. It takes a slot, subscribes the viewer and
 // waits for the first output of the stream, or refuses the request and says why. It then calls play, which writes the
 // response with deadlines, and counts it on the meter.
-func ServeContinuous[P starter[F], F any](
+func ServeContinuous[P startablePackager[F], F any](
 	s *Router, w http.ResponseWriter, r *http.Request, stream Stream[P], play func(*live.Meter, P, *F) error,
 ) {
 	ticket := s.Admit(w, r)

@@ -13,10 +13,10 @@ import (
 	"weir/proxy"
 )
 
-// A fileResponse is the http.ResponseWriter for the next mode's attempt to serve a file at a stream's URL. A success is
-// passed to the client. A response that says there is no such file is buffered, so that the stream can be served
-// instead.
-type fileResponse struct {
+// A fallthroughWriter is the http.ResponseWriter for the next mode's attempt to serve a file at a stream's URL. A
+// success is passed to the client. A response that says there is no such file is buffered, so that the stream can be
+// served instead.
+type fallthroughWriter struct {
 	http.ResponseWriter
 	header      http.Header // used until the response is committed
 	state       atomic.Int32
@@ -30,7 +30,7 @@ type fileResponse struct {
 	hasStream func() bool
 }
 
-// The states of a fileResponse.
+// The states of a fallthroughWriter.
 const (
 	filePending int32 = iota
 	fileFound
@@ -43,13 +43,15 @@ const maxBufferedError = 64 << 10
 
 // tryFile lets the next mode serve a file at the request's URL, and reports whether it did. It skips a file that is
 // known to be missing, and cancels a slow attempt if the stream is live. o holds a buffered error response, or is nil.
-func (s *Router) tryFile(w http.ResponseWriter, r *http.Request, route proxy.Route) (o *fileResponse, served bool) {
+func (s *Router) tryFile(
+	w http.ResponseWriter, r *http.Request, route proxy.Route,
+) (o *fallthroughWriter, served bool) {
 	key := r.Host + r.URL.EscapedPath()
 	if s.files.isAbsent(key) {
 		return nil, false
 	}
 	ctx, cancel := context.WithCancel(r.Context())
-	o = &fileResponse{ResponseWriter: w, header: w.Header().Clone(), wasPresent: s.files.present.Contains(key)}
+	o = &fallthroughWriter{ResponseWriter: w, header: w.Header().Clone(), wasPresent: s.files.present.Contains(key)}
 	o.hasStream = func() bool { return route.Stream == "" || route.IsPage() || s.IsKnown(route.Stream) }
 	if o.header == nil {
 		o.header = http.Header{}
@@ -80,7 +82,7 @@ func (s *Router) tryFile(w http.ResponseWriter, r *http.Request, route proxy.Rou
 }
 
 // serve runs the next mode. It swallows http.ErrAbortHandler unless the response has been committed.
-func (o *fileResponse) serve(next http.Handler, r *http.Request) {
+func (o *fallthroughWriter) serve(next http.Handler, r *http.Request) {
 	defer func() {
 		if o.state.Load() == fileFound {
 			return
@@ -94,10 +96,10 @@ func (o *fileResponse) serve(next http.Handler, r *http.Request) {
 }
 
 // Unwrap supports http.ResponseController.
-func (o *fileResponse) Unwrap() http.ResponseWriter { return o.ResponseWriter }
+func (o *fallthroughWriter) Unwrap() http.ResponseWriter { return o.ResponseWriter }
 
 // Header implements http.ResponseWriter.
-func (o *fileResponse) Header() http.Header {
+func (o *fallthroughWriter) Header() http.Header {
 	if o.state.Load() == fileFound {
 		return o.ResponseWriter.Header()
 	}
@@ -105,7 +107,7 @@ func (o *fileResponse) Header() http.Header {
 }
 
 // WriteHeader implements http.ResponseWriter.
-func (o *fileResponse) WriteHeader(code int) {
+func (o *fallthroughWriter) WriteHeader(code int) {
 	if code < http.StatusOK || o.code != 0 {
 		return
 	}
@@ -119,7 +121,7 @@ func (o *fileResponse) WriteHeader(code int) {
 	}
 }
 
-func (o *fileResponse) commit() {
+func (o *fallthroughWriter) commit() {
 	h := o.ResponseWriter.Header()
 	clear(h)
 	maps.Copy(h, o.header)
@@ -127,7 +129,7 @@ func (o *fileResponse) commit() {
 }
 
 // Write implements io.Writer.
-func (o *fileResponse) Write(b []byte) (int, error) {
+func (o *fallthroughWriter) Write(b []byte) (int, error) {
 	o.WriteHeader(http.StatusOK)
 	if o.state.Load() == fileFound {
 		return o.ResponseWriter.Write(b)
@@ -139,7 +141,7 @@ func (o *fileResponse) Write(b []byte) (int, error) {
 }
 
 // ReadFrom implements io.ReaderFrom, so that files are still sent with sendfile.
-func (o *fileResponse) ReadFrom(src io.Reader) (int64, error) {
+func (o *fallthroughWriter) ReadFrom(src io.Reader) (int64, error) {
 	o.WriteHeader(http.StatusOK)
 	if o.state.Load() == fileFound {
 		return io.Copy(o.ResponseWriter, src)
@@ -148,7 +150,7 @@ func (o *fileResponse) ReadFrom(src io.Reader) (int64, error) {
 }
 
 // Hijack supports http.ResponseController. A protocol upgrade commits the response.
-func (o *fileResponse) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+func (o *fallthroughWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	if !o.state.CompareAndSwap(filePending, fileFound) {
 		return nil, nil, http.ErrNotSupported
 	}
@@ -157,7 +159,7 @@ func (o *fileResponse) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 }
 
 // FlushError supports http.ResponseController.
-func (o *fileResponse) FlushError() error {
+func (o *fallthroughWriter) FlushError() error {
 	o.WriteHeader(http.StatusOK)
 	if o.state.Load() != fileFound {
 		return nil
@@ -167,7 +169,7 @@ func (o *fileResponse) FlushError() error {
 
 // replay sends the buffered error response, if there is no stream either. It reports false if o is nil or has no
 // complete response.
-func (o *fileResponse) replay() bool {
+func (o *fallthroughWriter) replay() bool {
 	if o == nil || o.state.Load() != fileAbsent || o.isTruncated {
 		return false
 	}

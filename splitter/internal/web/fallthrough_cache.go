@@ -16,30 +16,30 @@ const (
 	defaultFileTimeout = 250 * time.Millisecond
 )
 
-// maxFiles bounds the entries of each table in a fileCache.
+// maxFiles bounds the entries of each table in a fileExistenceCache.
 const maxFiles = 4096
 
-// A fileCache remembers which files the next mode has, by host and path.
-type fileCache struct {
+// A fileExistenceCache remembers which files the next mode has, by host and path.
+type fileExistenceCache struct {
 	absent  *lru.Cache[string, time.Time] // missing files, with the expiry of that result
 	present *lru.Cache[string, struct{}]  // files that existed at their last request
 }
 
-func newFileCache() fileCache {
-	n := fileCache{}
+func newFileCache() fileExistenceCache {
+	n := fileExistenceCache{}
 	n.absent, _ = lru.New[string, time.Time](maxFiles) // fails only for a size below 1
 	n.present, _ = lru.New[string, struct{}](maxFiles)
 	return n
 }
 
 // isAbsent reports whether the file is known to be missing.
-func (n *fileCache) isAbsent(key string) bool {
+func (n *fileExistenceCache) isAbsent(key string) bool {
 	until, ok := n.absent.Get(key)
 	return ok && time.Now().Before(until)
 }
 
 // recordError caches an error response: a missing file for longer than a failed origin.
-func (n *fileCache) recordError(key string, code int) {
+func (n *fileExistenceCache) recordError(key string, code int) {
 	switch code {
 	case http.StatusNotFound, http.StatusGone, http.StatusForbidden:
 		n.absent.Add(key, time.Now().Add(absentTTL))

@@ -45,7 +45,7 @@ func IsUnknownStream(err error) bool {
 	case proxy.NotFound, proxy.NoOrigin, proxy.NotLive:
 		return true
 	}
-	return errors.Is(err, live.ErrStored)
+	return errors.Is(err, live.ErrVOD)
 }
 
 // Admit takes a slot for a request. If there is none, it writes and counts the refusal, and returns nil.

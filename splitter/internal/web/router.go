@@ -33,7 +33,7 @@ type Router struct {
 
 	cfg    Config
 	routes []Route
-	files  fileCache
+	files  fileExistenceCache
 }
 
 // NewRouter returns a router that has only the route of the player page.
@@ -52,7 +52,7 @@ func (s *Router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s.serveNext(w, r, route)
 		return
 	}
-	var held *fileResponse
+	var held *fallthroughWriter
 	if !v.Peer && !v.StreamOnly && s.mayBeFile(route) { // a peer has already looked for the file
 		var served bool
 		if held, served = s.tryFile(w, r, route); served {

@@ -38,7 +38,7 @@ func (c *Config) allErrors(parsed error) (texts []string) {
 		return []string{parsed.Error()}
 	}
 	all := slices.Clone(c.Errors)
-	c.isolated = map[*cli.Setting][]isolatedValue{}
+	c.isolated = map[*cli.Setting][]flagValidation{}
 	for _, err := range []error{c.validate(), c.validateModes(), c.Front.ReadFiles(), c.validateAdmission()} {
 		if err == nil {
 			continue
@@ -126,18 +126,18 @@ func (c *Config) lineOfValue(s *cli.Setting, text string) int {
 	return line
 }
 
-// An isolatedValue is the result of validating one value of a repeatable flag without the others.
-type isolatedValue struct {
+// A flagValidation is the result of validating one value of a repeatable flag without the others.
+type flagValidation struct {
 	err      string
 	redacted []string // the value as error messages quote it, without secrets
 }
 
-func validateIsolated(flag, value string) isolatedValue {
+func validateIsolated(flag, value string) flagValidation {
 	c := NewConfig("weir")
 	if err := c.Flags.Set(flag, value); err != nil {
-		return isolatedValue{}
+		return flagValidation{}
 	}
-	a := isolatedValue{redacted: strings.Fields(c.Flags.Lookup(flag).Value.String())}
+	a := flagValidation{redacted: strings.Fields(c.Flags.Lookup(flag).Value.String())}
 	if err := errors.Join(c.validate(), c.validateAdmission()); err != nil {
 		a.err = err.Error()
 	}

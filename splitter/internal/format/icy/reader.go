@@ -30,7 +30,7 @@ type Reader struct {
 	frames     frameReader
 	audio      *bufio.Reader // the body without ICY metadata
 	raw        *bufio.Reader // the body with ICY metadata
-	body       *blockDetector
+	body       *liveEdgeDetector
 	first      *frame // read by Open; nil once it is delivered
 	format     audioFormat
 	packetizer frames.Packetizer
@@ -54,7 +54,7 @@ const maxFrameSize = 64 << 10
 
 // Open reads a response body up to its first frame, which determines the format.
 func Open(h http.Header, body io.Reader) (*Reader, error) {
-	r := &Reader{onTitle: func(string) {}, body: &blockDetector{Reader: body}}
+	r := &Reader{onTitle: func(string) {}, body: &liveEdgeDetector{Reader: body}}
 	r.raw = bufio.NewReaderSize(r.body, maxFrameSize)
 	r.audio = bufio.NewReaderSize(newMetadataReader(h, r.raw, r.setTitle), maxFrameSize)
 	in := r.audio
@@ -116,14 +116,14 @@ func (r *Reader) isDrained(f *frame) bool {
 	return true
 }
 
-// blockDetector is a reader that records whether a Read had to wait for data.
-type blockDetector struct {
+// liveEdgeDetector is a reader that records whether a Read had to wait for data.
+type liveEdgeDetector struct {
 	io.Reader
 	hasBlocked bool
 }
 
 // Read implements io.Reader.
-func (d *blockDetector) Read(b []byte) (int, error) {
+func (d *liveEdgeDetector) Read(b []byte) (int, error) {
 	since := time.Now()
 	n, err := d.Reader.Read(b)
 	if time.Since(since) > time.Millisecond {

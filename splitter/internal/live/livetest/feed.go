@@ -27,7 +27,7 @@ func NewRegistry(t testing.TB, cfg live.Config, newBatch func() flow.Batch) *liv
 		grace = 1000 * time.Hour
 		cfg.Pull = func(ctx context.Context, f *live.Feed) error {
 			f.Attach(proxytest.ParseSDP(t, proxytest.SDPVideoAudio))
-			f.SetUp(live.Origin{Name: "camera"})
+			f.MarkUp(live.Origin{Name: "camera"})
 			<-ctx.Done()
 			return nil
 		}

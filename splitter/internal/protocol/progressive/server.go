@@ -19,9 +19,9 @@ import (
 
 // Config configures the outputs.
 type Config struct {
-	Feeds  *live.Registry
-	Router *web.Router
-	Lag    time.Duration // how long a viewer may accept no data
+	Feeds        *live.Registry
+	Router       *web.Router
+	WriteTimeout time.Duration // how long a viewer may accept no data
 }
 
 type server struct{ Config }

@@ -41,8 +41,9 @@ func (w *httpViewer) streamMP4(ctx context.Context, packager *mp4.Packager, firs
 	})
 }
 
-// A skipper is a packager that can move a slow viewer ahead. Skip returns its argument if the viewer is not behind.
-type skipper[P any] interface{ Skip(P) P }
+// A skippingPackager is a packager that can move a slow viewer ahead. Skip returns its argument if the viewer is not
+// behind.
+type skippingPackager[P any] interface{ Skip(P) P }
 
 // A chunkNode is one chunk in the linked list of a packager's output.
 type chunkNode[P any] interface {
@@ -56,7 +57,7 @@ type chunkNode[P any] interface {
 // falls behind skips to a later start point. A viewer at the live edge is handed to the fan-out workers, unless it uses
 // TLS, HTTP/2 or a WebSocket.
 func streamChunks[P chunkNode[P]](
-	ctx context.Context, x *httpViewer, packager skipper[P], p P, write func(P) error,
+	ctx context.Context, x *httpViewer, packager skippingPackager[P], p P, write func(P) error,
 ) error {
 	out, _ := x.out.(*httpWriter)
 	for none := *new(P); p != none; p = p.Next(ctx) {

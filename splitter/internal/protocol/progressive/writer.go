@@ -33,7 +33,7 @@ func (s *server) newMP4Writer(
 ) (streamWriter, context.Context, error) {
 	if !strings.EqualFold(r.Header.Get("Upgrade"), "websocket") {
 		ctx, leave := context.WithCancel(r.Context())
-		return &httpWriter{w: w, rc: http.NewResponseController(w), lag: s.Lag, cancel: leave,
+		return &httpWriter{w: w, rc: http.NewResponseController(w), lag: s.WriteTimeout, cancel: leave,
 			usesNetHTTP: r.ProtoMajor != 1 || r.ProtoMinor == 0, chunks: chunkCaches.Of(f)}, ctx, nil
 	}
 	conn, err := websocket.Accept(w, r, nil) // rejects cross-origin pages, since the request carries cookies
@@ -41,7 +41,7 @@ func (s *server) newMP4Writer(
 		return &websocketWriter{}, r.Context(), err
 	}
 	ctx := conn.CloseRead(r.Context())
-	return &websocketWriter{conn, s.Lag}, ctx, nil
+	return &websocketWriter{conn, s.WriteTimeout}, ctx, nil
 }
 
 // An httpWriter is a continuous HTTP response. It hijacks the connection if it can, because net/http needs three system
@@ -189,7 +189,7 @@ func (s *server) newRawWriter(w http.ResponseWriter, r *http.Request, media stri
 	w.Header().Set("Transfer-Encoding", "identity") // disables chunked encoding
 	ctx, leave := context.WithCancel(r.Context())
 	return ctx, &httpWriter{
-		w: w, rc: http.NewResponseController(w), lag: s.Lag, cancel: leave, usesNetHTTP: r.ProtoMajor != 1,
+		w: w, rc: http.NewResponseController(w), lag: s.WriteTimeout, cancel: leave, usesNetHTTP: r.ProtoMajor != 1,
 		unchunked: true,
 	}
 }

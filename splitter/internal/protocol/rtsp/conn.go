@@ -58,7 +58,7 @@ type conn struct {
 }
 
 func newConn(s *Server, rc *proxy.RTSPConn) *conn {
-	c := &conn{RTSPConn: rc, s: s, lag: s.cfg.Lag}
+	c := &conn{RTSPConn: rc, s: s, lag: s.cfg.WriteTimeout}
 	c.tryFunc, c.waitFunc = c.tryPump, c.waitPump
 	c.raw = netio.RawConn(rc.TCP())
 	return c

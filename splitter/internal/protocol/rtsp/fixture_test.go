@@ -36,7 +36,7 @@ func startTestServer(t testing.TB, o testOptions) *Server {
 	env := proxytest.Env(t)
 	cfg := Config{
 		VOD: o.VOD, Next: env.Next, Gate: cmp.Or(o.Gate, env.Gate), Log: env.Log, Metrics: env.Metrics,
-		Start: flow.StartBurst, Lag: cmp.Or(o.Lag, 10*proxytest.Timeout), Wait: 30 * time.Second,
+		Start: flow.StartBurst, WriteTimeout: cmp.Or(o.Lag, 10*proxytest.Timeout), ReconnectTimeout: 30 * time.Second,
 		Losses: netio.NewLosses(env.Metrics), Multicast: o.Multicast,
 	}
 	if o.UDP != "" {
@@ -53,7 +53,8 @@ func startTestServer(t testing.TB, o testOptions) *Server {
 	if o.VOD != nil {
 		feeds.Upstream, feeds.Channel = o.VOD, o.VOD.Channel
 		feeds.Pull = pull.New(pull.Config{
-			Open: openSource, Transport: live.TransportTCP, Timeout: time.Second, Wait: cfg.Wait,
+			Open: openSource, Transport: live.TransportTCP, Timeout: time.Second,
+			ReconnectTimeout: cfg.ReconnectTimeout,
 		}).Pull
 		proxytest.Go(t, o.VOD.Run)
 	}

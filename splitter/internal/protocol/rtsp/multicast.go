@@ -134,13 +134,13 @@ func (c *multicastGroup) open() error {
 
 // listen receives RTCP on one port of the group. The group also works without that.
 func (c *multicastGroup) listen(port int) {
-	ear, err := c.feed.s.groups.Socket.Listen(c.addr, port)
+	listener, err := c.feed.s.groups.Socket.Listen(c.addr, port)
 	if err != nil {
 		c.listenErr = err
 		return
 	}
-	c.listeners = append(c.listeners, ear)
-	c.spawn(func() { ear.Run(c.handleRTCP) })
+	c.listeners = append(c.listeners, listener)
+	c.spawn(func() { listener.Run(c.handleRTCP) })
 }
 
 // close releases the sockets and the claim, but keeps the address. c.mu must be held.

@@ -39,9 +39,9 @@ type Config struct {
 	Log     *zap.Logger
 	Metrics prometheus.Registerer
 
-	Start string        // a start mode of package flow
-	Lag   time.Duration // how long a viewer may accept no data
-	Wait  time.Duration // how long a VOD viewer waits for a failed origin
+	Start            string        // a start mode of package flow
+	WriteTimeout     time.Duration // how long a viewer may accept no data
+	ReconnectTimeout time.Duration // how long a VOD viewer waits for a failed origin
 
 	UDP       *netio.Sockets // nil disables unicast UDP
 	Losses    *netio.Losses
@@ -178,8 +178,8 @@ func (s *Server) isForNextMode(ctx context.Context, rc *proxy.RTSPConn) bool {
 		return asset == nil
 	}
 	_, err := s.cfg.Feeds.OpenFor(ctx, v, s.cfg.Feeds.KeyOf(v.Path, v.Query, v.Taken))
-	if stored, ok := errors.AsType[*live.StoredError](err); ok {
+	if stored, ok := errors.AsType[*live.VODError](err); ok {
 		rc.SetDescribeResult(stored.Take())
 	}
-	return errors.Is(err, live.ErrStored)
+	return errors.Is(err, live.ErrVOD)
 }

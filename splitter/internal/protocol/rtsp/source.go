@@ -66,7 +66,7 @@ func Open(ctx context.Context, l *proxy.Link, o live.OpenOptions) (live.Source, 
 	}
 	if s.isPeer() && o.Query != "" && s.client.Header().Get(queryHeader) != o.Query {
 		s.Close()
-		return nil, &live.SourceError{Reason: proxy.PeerChain, IsRemote: true, Err: errOldPeer}
+		return nil, &live.SourceError{Reason: proxy.PeerChain, IsStreamOnly: true, Err: errOldPeer}
 	}
 	for i, m := range s.Description().Media {
 		if !m.BackChannel {
@@ -198,13 +198,13 @@ func classify(err error) error {
 	res, isResponse := errors.AsType[*rtspclient.StatusError](err)
 	switch {
 	case isResponse:
-		e := &live.SourceError{Reason: reasonOf(res.Code), IsRemote: true, Err: err}
+		e := &live.SourceError{Reason: reasonOf(res.Code), IsStreamOnly: true, Err: err}
 		if to, err := url.Parse(res.Location); err == nil && to.Host != "" {
 			e.Location = to
 		}
 		return e
 	case errors.Is(err, rtspclient.ErrBye):
-		return &live.SourceError{Reason: proxy.OriginDown, IsRemote: true, Err: err}
+		return &live.SourceError{Reason: proxy.OriginDown, IsStreamOnly: true, Err: err}
 	case errors.Is(err, rtspclient.ErrBadResponse), errors.Is(err, wire.ErrMalformed):
 		return &live.SourceError{Reason: proxy.OriginBad, Err: err}
 	}

@@ -33,8 +33,8 @@ func TestClassify(t *testing.T) {
 	f := func(err error, want proxy.Reason, isRemote bool) {
 		t.Helper()
 		e, ok := errors.AsType[*live.SourceError](classify(fmt.Errorf("describe: %w", err)))
-		if !ok || e.Reason != want || e.IsRemote != isRemote || !errors.Is(e, err) {
-			t.Errorf("classify(%v) = %+v, want %s with IsRemote %v", err, e, want, isRemote)
+		if !ok || e.Reason != want || e.IsStreamOnly != isRemote || !errors.Is(e, err) {
+			t.Errorf("classify(%v) = %+v, want %s with IsStreamOnly %v", err, e, want, isRemote)
 		}
 	}
 	for code, want := range map[int]proxy.Reason{

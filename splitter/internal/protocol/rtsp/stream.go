@@ -42,7 +42,7 @@ func (h backend) Describe(ctx context.Context, c *rtsp.Conn, v *proxy.Viewer) (r
 	}
 	f, err := h.s.cfg.Feeds.OpenFor(ctx, v, n)
 	switch {
-	case errors.Is(err, live.ErrStored):
+	case errors.Is(err, live.ErrVOD):
 		return nil, rtsp.ErrOtherMode
 	case err != nil && vodErr != nil: // the path may name both, so the VOD error counts only without a live stream
 		return nil, vodErr

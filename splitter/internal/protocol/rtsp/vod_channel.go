@@ -50,7 +50,7 @@ func (s *session) Stop() {
 
 // playChannel joins the channel that is closest to a position. The viewer starts at the channel's live edge, because a
 // player that first gets older frames sets its clock wrong.
-func (v *vodSession) playChannel(ctx context.Context, c *rtsp.Conn, to time.Duration, begin playResponder) error {
+func (v *vodSession) playChannel(ctx context.Context, c *rtsp.Conn, to time.Duration, begin beginPlayFunc) error {
 	on := v.stream.Join(to, time.Now())
 	channel, err := v.stream.s.cfg.Feeds.Open(ctx, live.Key{Path: on.Path()})
 	if err != nil {

@@ -44,7 +44,7 @@ type outputTrack struct {
 
 // playOnDemand starts at the keyframe at or before from. When it resumes, it starts at the next packet instead.
 func (v *vodSession) playOnDemand(
-	ctx context.Context, c *rtsp.Conn, from time.Duration, resumes bool, begin playResponder,
+	ctx context.Context, c *rtsp.Conn, from time.Duration, resumes bool, begin beginPlayFunc,
 ) (err error) {
 	x := &onDemandPlayback{v: v, position: v.resume.position, done: make(chan struct{})}
 	at := from
@@ -156,8 +156,8 @@ func (x *onDemandPlayback) play(ctx context.Context) error {
 // retryInterval is the delay between requests to a failed origin.
 const retryInterval = time.Second
 
-// waitForOrigin retries a failed origin for Config.Wait, and reports whether it has recovered. Playback is suspended
-// meanwhile; otherwise the player would get everything that it missed in one burst.
+// waitForOrigin retries a failed origin for Config.ReconnectTimeout, and reports whether it has recovered. Playback is
+// suspended meanwhile; otherwise the player would get everything that it missed in one burst.
 func (x *onDemandPlayback) waitForOrigin(ctx context.Context, err error) bool {
 	stopped := time.Now()
 	defer func() {
@@ -165,7 +165,8 @@ func (x *onDemandPlayback) waitForOrigin(ctx context.Context, err error) bool {
 		defer x.v.mu.Unlock()
 		x.wallStart = x.wallStart.Add(time.Since(stopped))
 	}()
-	for refused := (*proxy.Refusal)(nil); errors.As(err, &refused) && time.Since(stopped) < x.v.stream.s.cfg.Wait; {
+	for refused := (*proxy.Refusal)(nil); errors.As(err, &refused) &&
+		time.Since(stopped) < x.v.stream.s.cfg.ReconnectTimeout; {
 		if err = x.v.stream.Load(ctx, x.position); err == nil {
 			return true
 		}

@@ -113,8 +113,8 @@ func (v *vodSession) Play(
 	return err
 }
 
-// A playResponder records the new playback, and returns the response to PLAY.
-type playResponder func(x playback, position time.Duration, at []rtsp.TrackStart) []byte
+// A beginPlayFunc records the new playback, and returns the response to PLAY.
+type beginPlayFunc func(x playback, position time.Duration, at []rtsp.TrackStart) []byte
 
 // ignoresRange reports whether the player assumes that playback resumes where it was paused, whatever Range the
 // response has.

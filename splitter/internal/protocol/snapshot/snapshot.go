@@ -95,17 +95,17 @@ func (s server) preview(ctx context.Context, f *live.Feed, name string) (content
 	return "video/mp4", body, err
 }
 
-// playerHints are what the player page cannot learn from live.mp4, because a browser hides the response to a WebSocket
-// handshake.
-type playerHints struct {
+// playerPageInfo are what the player page cannot learn from live.mp4, because a browser hides the response to a
+// WebSocket handshake.
+type playerPageInfo struct {
 	MJPEG   bool   `json:"mjpeg"`              // the video plays only as live.mjpeg
 	NoVideo string `json:"no_video,omitempty"` // why live.mp4 lacks the stream's video
 	Problem string `json:"problem,omitempty"`  // why live.mp4 does not start
 }
 
-func hintsOf(f *live.Feed) playerHints {
+func hintsOf(f *live.Feed) playerPageInfo {
 	tracks := videoOf(f)
-	return playerHints{
+	return playerPageInfo{
 		MJPEG: len(tracks.Carried) == 0 && hasJPEG(f), NoVideo: tracks.Warning(), Problem: tracks.Problem(),
 	}
 }
