@@ -150,7 +150,7 @@ func h264Any(p []byte, is func(t byte, unit []byte) bool) bool {
 	case 24: // STAP-A
 		return anyAggregatedNAL(p[1:], func(u []byte) bool { return H264.anyInUnit(u, is) })
 	case 28, 29: // FU-A, FU-B
-		if t = p[1] & 31; H264.isSlice(t) {
+		if t = p[1] & 31; H264.isBulk(t) {
 			return p[1]&0x80 != 0 && is(t, p[2:])
 		}
 		return H264.anyInFragment(t, p[1]&0x80 != 0, p[2:], is)
@@ -171,7 +171,7 @@ func h265Any(p []byte, is func(t byte, unit []byte) bool) bool {
 	case 48: // aggregation packet
 		return anyAggregatedNAL(p[2:], func(u []byte) bool { return H265.anyInUnit(u, is) })
 	case 49: // fragmentation unit
-		if t = p[2] & 63; H265.isSlice(t) && t|p[1] != 0 {
+		if t = p[2] & 63; H265.isBulk(t) && t|p[1] != 0 {
 			return p[2]&0x80 != 0 && is(t, p[3:])
 		}
 		return H265.anyInFragment(t, p[2]&0x80 != 0, p[3:], is)
@@ -187,8 +187,13 @@ var startCode = []byte{0, 0, 1}
 // noNAL stands in for the type of bytes that do not start with a NAL unit header.
 const noNAL = 0xff
 
-// isSlice reports whether NAL type t is coded video.
-func (c Codec) isSlice(t byte) bool { return c == H265 && t < 32 || t >= 1 && t <= 5 }
+// isBulk reports whether NAL type t is a slice or filler data. Those make up nearly all bytes of a stream.
+func (c Codec) isBulk(t byte) bool {
+	if c == H265 {
+		return t < 32 || t == 38
+	}
+	return t >= 1 && t <= 5 || t == 12
+}
 
 // cutHeader returns the type of a NAL unit and the bytes after its header. If unit is empty or begins with a start
 // code, it returns noNAL and all of unit.
@@ -207,8 +212,8 @@ func (c Codec) anyInUnit(unit []byte, is func(t byte, unit []byte) bool) bool {
 	return c.anyInBody(t, body, is)
 }
 
-// anyInFragment handles a fragment that is not labeled as a slice. Type 0 means that the sender took the first bytes
-// of a start code for the NAL unit header.
+// anyInFragment handles a fragment that is not labeled as bulk data. Type 0 means that the sender took the first
+// bytes of a start code for the NAL unit header.
 func (c Codec) anyInFragment(t byte, isFirst bool, data []byte, is func(t byte, unit []byte) bool) bool {
 	switch {
 	case !isFirst:
@@ -221,9 +226,9 @@ func (c Codec) anyInFragment(t byte, isFirst bool, data []byte, is func(t byte, 
 }
 
 // anyInBody calls is for a NAL unit, and for those that follow start codes within it. It stops at the first slice,
-// which tells the type of the frame, so slice data is not searched.
+// which tells the type of the frame, so bulk data is not searched.
 func (c Codec) anyInBody(t byte, body []byte, is func(t byte, unit []byte) bool) bool {
-	for !c.isSlice(t) {
+	for !c.isBulk(t) {
 		own, rest, found := bytes.Cut(body, startCode)
 		if !found {
 			break

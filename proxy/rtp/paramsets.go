@@ -52,7 +52,7 @@ func cutAtStartCode(b []byte) (unit, rest []byte) {
 func (c Codec) UpdateParameterSets(sets [][]byte, payload []byte) [][]byte {
 	learn := func(units []byte) bool {
 		for len(units) > 0 {
-			if t, _ := c.cutHeader(units); c.isSlice(t) {
+			if t, _ := c.cutHeader(units); c.isBulk(t) {
 				break
 			}
 			var unit []byte
@@ -65,7 +65,7 @@ func (c Codec) UpdateParameterSets(sets [][]byte, payload []byte) [][]byte {
 	}
 	// Of a first fragment, the NAL units before its last start code are complete.
 	learnFragment := func(data []byte, header ...byte) {
-		if t, _ := c.cutHeader(header); c.isSlice(t) {
+		if t, _ := c.cutHeader(header); c.isBulk(t) {
 			return
 		}
 		if end := bytes.LastIndex(data, startCode); end >= 0 {

@@ -18,6 +18,9 @@ type assembler struct {
 	scratch []byte
 	av1     rtpav1.Decoder
 	vp9     rtpvp9.Decoder
+
+	cleanNALs     int  // NAL units searched for start codes in vain, up to trustedAfter
+	hasStartCodes bool // a search has found one
 }
 
 // A partialFrame is what an assembler knows of the current frame. Its slices are those of H.264 and H.265, the frame

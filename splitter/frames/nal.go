@@ -85,7 +85,7 @@ var startCode = []byte{0, 0, 1}
 func (u *assembler) endNAL() {
 	nal := u.data[u.fragmentStart+4:]
 	u.inFragment = false
-	if !bytes.Contains(nal, startCode) {
+	if !u.containsStartCode(nal) {
 		binary.BigEndian.PutUint32(u.data[u.fragmentStart:], uint32(len(nal)))
 		u.noteNAL(nal)
 		return
@@ -100,6 +100,30 @@ func (u *assembler) endNAL() {
 	}
 }
 
+// trustedAfter is the number of NAL units without start codes after which a source is believed to send none.
+const trustedAfter = 500
+
+// containsStartCode searches a NAL unit. That reads every byte once more, so for a trusted source it skips filler data
+// and the slices between keyframes.
+func (u *assembler) containsStartCode(nal []byte) bool {
+	if u.cleanNALs == trustedAfter && !u.hasStartCodes && nal[0] != 0 &&
+		(u.isSlice(nal) && !u.isKey(nal) || codec.IsFiller(u.codec, nal)) {
+		return false
+	}
+	found := bytes.Contains(nal, startCode)
+	u.cleanNALs, u.hasStartCodes = min(u.cleanNALs+1, trustedAfter), u.hasStartCodes || found
+	return found
+}
+
+// isKey reports whether a NAL unit is an IDR slice, or for H.265 also a BLA or CRA slice.
+func (u *assembler) isKey(nal []byte) bool {
+	kind := NALType(u.codec, nal[0])
+	if u.codec == rtp.H265 {
+		return kind >= 16 && kind <= 21
+	}
+	return kind == 5
+}
+
 // noteNAL updates the frame's flags and the parameter sets from a complete NAL unit.
 func (u *assembler) noteNAL(nal []byte) {
 	kind, header := NALType(u.codec, nal[0]), codec.NALHeaderLen(u.codec)
@@ -110,7 +134,7 @@ func (u *assembler) noteNAL(nal []byte) {
 			first := nal[header] // starts with the slice's address, and for H.264 goes on with slice_type
 			u.hasStart, u.isIntra = first&0x80 != 0, !isH265 && (first&0xf0 == 0xb0 || first == 0x88)
 		}
-		u.key = u.key || isH265 && kind >= 16 && kind <= 21 || !isH265 && kind == 5
+		u.key = u.key || u.isKey(nal)
 		u.isLeading = u.isLeading || kind == 8 || kind == 9
 	case isH265 && kind >= 32 && kind <= 34, kind == 7, kind == 8:
 		u.sets = u.codec.UpdateParameterSets(u.sets, nal)

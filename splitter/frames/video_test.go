@@ -325,6 +325,20 @@ func TestStartCodesInPayloads(t *testing.T) {
 	}
 }
 
+// A source that begins to send start codes late is noticed at its next keyframe.
+func TestLateStartCodes(t *testing.T) {
+	u, c := assembler{codec: rtp.H264}, testH264
+	for range 2 * trustedAfter {
+		u.addNAL([]byte(c.delta))
+	}
+	for _, pair := range [][2]string{{c.key, c.moreKey}, {c.delta, c.moreDelta}} {
+		u.reset()
+		if u.addNAL([]byte(pair[0] + "\x00\x00\x01" + pair[1])); u.slices != 2 {
+			t.Errorf("%q: %d slices", pair, u.slices)
+		}
+	}
+}
+
 func TestLenientSPS(t *testing.T) {
 	f := func(name string, c testCodec, sps []byte, width int) {
 		t.Helper()
@@ -420,9 +434,11 @@ func BenchmarkDepacketizeH264(b *testing.B) {
 	v := &VideoDepacketizer{Rate: 90000, current: assembler{codec: rtp.H264, sets: testH264.sets}}
 	w, nal := Packetizer{Most: 1400}, make([]byte, 28000)
 	rand.NewChaCha8([32]byte{}).Read(nal) //nolint:errcheck // never fails
-	copy(nal, testH264.key)
 	b.SetBytes(int64(len(nal)))
 	for ts := uint32(0); b.Loop(); ts += 3600 {
+		if copy(nal, testH264.delta); ts%(50*3600) == 0 {
+			copy(nal, testH264.key)
+		}
 		w.WriteNAL(rtp.H264, nal, ts, true, func(pkt []byte) { v.Depacketize(pkt) })
 	}
 }
