@@ -23,8 +23,9 @@ type AccessUnit struct {
 // A stampedFrame is a decodable video frame that waits for the next one to give it a duration.
 type stampedFrame struct {
 	frameTimes
-	params *VideoParams // nil if there is no frame
-	key    bool
+	params     *VideoParams // nil if there is no frame
+	key        bool
+	lacksStart bool // a keyframe whose first slice is not at the start of the picture
 }
 
 // A VideoDepacketizer assembles the RTP packets of one video track into access units. It returns only frames that are
@@ -150,6 +151,7 @@ func (v *VideoDepacketizer) admit() (done *AccessUnit) {
 	}
 	times := v.stamp(v.currentTS, f.key)
 	times.afterGap = times.afterGap || v.hasHole
+	lacksStart := f.key && !f.hasStart && !v.held.key
 	if v.held.params != nil {
 		v.output = AccessUnit{Data: v.heldData, Look: v.held.params, Key: v.held.key}
 		v.setTimes(&v.output, v.held.frameTimes)
@@ -161,7 +163,7 @@ func (v *VideoDepacketizer) admit() (done *AccessUnit) {
 	v.inLeadingFrames = times.resumes || v.needsKeyframe || v.inLeadingFrames && (f.key || f.isLeading)
 	v.On, v.needsKeyframe, v.hasHole = true, false, false
 	if !v.inLeadingFrames || !f.isLeading {
-		v.admitted = stampedFrame{times, v.params, f.key}
+		v.admitted = stampedFrame{times, v.params, f.key, lacksStart}
 	}
 	return done
 }
@@ -176,8 +178,12 @@ func (v *VideoDepacketizer) isDecodable() bool {
 		// If some parameter sets have changed, the lost ones may have too.
 		f.damaged = f.damaged || !f.hasStart || hasNewSets && v.params != nil && f.inBandSets < len(f.sets)
 	}
-	// A new connection to the source may begin within a keyframe, and leaves no gap in the sequence numbers.
-	if f.damaged = f.damaged || f.key && !f.hasStart && !v.held.key; f.damaged {
+	// A new connection to the source may begin within a keyframe, and leaves no gap in the sequence numbers. The next
+	// frame distinguishes that from a source whose frames never begin with the first macroblock.
+	if v.held.lacksStart && f.hasStart {
+		v.held, v.needsKeyframe, v.hasHole = stampedFrame{}, true, true
+	}
+	if f.damaged {
 		return false
 	}
 	if hasNewSets {

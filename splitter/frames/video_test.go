@@ -257,6 +257,25 @@ func TestKeyframeWithoutFirstSlice(t *testing.T) {
 	}
 }
 
+// If no frame seems to begin at macroblock 0, as with scrambled slice headers, that is no sign of damage.
+func TestFramesThatNeverStartAtTheFirstMacroblock(t *testing.T) {
+	c := testH264
+	var count [2]int
+	for i := range count {
+		got, _ := c.depacketize(t, stream(func(n int) [][]byte {
+			units := c.units(n, 2)
+			if i == 1 {
+				units = slices.Delete(units, len(units)-2, len(units)-1)
+			}
+			return c.payloads(t, units)
+		}, true))
+		count[i] = len(got)
+	}
+	if count[0] == 0 || count[1] != count[0] {
+		t.Errorf("got %d frames without first slices, and %d with", count[1], count[0])
+	}
+}
+
 // A stream with only one keyframe resumes at a recovery point or an I-frame.
 func TestLossWithoutKeyframes(t *testing.T) {
 	for _, resume := range [][]string{{"\x06\x06\x01\xc4\x80", "\x41\x9aframe 12"}, {"\x41\x88frame 12"}} {
