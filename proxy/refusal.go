@@ -134,7 +134,7 @@ var statusByReason = map[Reason]struct {
 	BadRange: {457, 416, "Invalid Range",
 		"The requested range is invalid, or outside the VOD asset."},
 	NotLive: {404, 404, "Not A Live Stream",
-		"The stream is a recording. Add passthrough to -mode to serve it."},
+		"The stream is a recording. Over RTSP it needs passthrough in -mode; over HTTP, use -vod or -channel."},
 	NeedsSplitter: {501, 501, "Splitter Mode Required",
 		"The source is not an RTSP server and cannot be relayed. Add splitter to -mode."},
 	Loop: {502, 508, "Loop Detected",

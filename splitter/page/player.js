@@ -302,7 +302,7 @@ function statusError(status, body) {
 	const [, detail] = /^[\w ]+: (.+)\n$/.exec(body) || []; // the edge's explanation; a proxy's error page has none
 	switch (status) {
 	case 401: case 403: return new FatalError('Access denied: the URL of this page needs a valid token.');
-	case 404: return new Error('There is no such stream now. Trying again …');
+	case 404: return new Error((detail ? sentence(detail) : 'There is no such stream now.') + ' Trying again …');
 	case 415: return new FatalError(sentence(detail || 'browsers cannot play the codecs of this stream') +
 		' Use a player such as VLC over RTSP.');
 	case 429: case 453: return new Error('There are too many viewers. Trying again …');

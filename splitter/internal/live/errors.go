@@ -11,12 +11,16 @@ import (
 
 var (
 	// ErrVOD is the error for a path that is a recording and not a live stream. The next mode serves it.
-	ErrVOD = errors.New("stored stream")
+	ErrVOD = errors.New("the stream is a recording")
 	// ErrOriginDraining ends a Source whose origin wants its sessions to move to another one.
 	ErrOriginDraining = errors.New("the origin is draining")
 	// ErrRetryOverTCP is the error of Negotiator.Setup if only a new connection can fall back to TCP.
 	ErrRetryOverTCP = errors.New("the origin set up another transport than requested")
 )
+
+// SourceIsRecording explains ErrVOD for a configured source, to viewers and in the log.
+const SourceIsRecording = "the source is a recording (its SDP has an end time), so it plays only over RTSP; " +
+	"for HTTP, serve its file with -vod or -channel"
 
 // A VODError matches ErrVOD. It carries the open connection to the origin, for the first viewer that is passed
 // to the next mode.

@@ -269,6 +269,9 @@ func (r *Registry) runFeed(ctx context.Context, f *Feed) {
 	f.fail(err)
 	isCurrent := r.remove(f, err)
 	if stored, ok := errors.AsType[*VODError](err); ok {
+		if r.IsSource(f.Path) && !r.negative.isRepeated(f.Key, proxy.NotLive) {
+			r.cfg.Log.Warn(SourceIsRecording, zap.String("path", f.Path))
+		}
 		proxy.Sleep(ctx, r.HandoverTimeout)
 		stored.Take().Close()
 	} else if isCurrent {

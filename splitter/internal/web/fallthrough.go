@@ -46,7 +46,7 @@ const maxBufferedError = 64 << 10
 func (s *Router) tryFile(
 	w http.ResponseWriter, r *http.Request, route proxy.Route,
 ) (o *fallthroughWriter, served bool) {
-	key := r.Host + r.URL.EscapedPath()
+	key := fileKey(r)
 	if s.files.isAbsent(key) {
 		return nil, false
 	}

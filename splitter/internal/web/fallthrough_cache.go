@@ -21,30 +21,44 @@ const maxFiles = 4096
 
 // A fileExistenceCache remembers which files the next mode has, by host and path.
 type fileExistenceCache struct {
-	absent  *lru.Cache[string, time.Time] // missing files, with the expiry of that result
+	absent  *lru.Cache[string, absentFile]
 	present *lru.Cache[string, struct{}]  // files that existed at their last request
 }
 
+// An absentFile is the next mode's error response for a file.
+type absentFile struct {
+	code    int
+	expires time.Time
+}
+
+func fileKey(r *http.Request) string { return r.Host + r.URL.EscapedPath() }
+
 func newFileCache() fileExistenceCache {
 	n := fileExistenceCache{}
-	n.absent, _ = lru.New[string, time.Time](maxFiles) // fails only for a size below 1
+	n.absent, _ = lru.New[string, absentFile](maxFiles) // fails only for a size below 1
 	n.present, _ = lru.New[string, struct{}](maxFiles)
 	return n
 }
 
 // isAbsent reports whether the file is known to be missing.
 func (n *fileExistenceCache) isAbsent(key string) bool {
-	until, ok := n.absent.Get(key)
-	return ok && time.Now().Before(until)
+	f, ok := n.absent.Get(key)
+	return ok && time.Now().Before(f.expires)
+}
+
+// hasFailed reports whether the last error for the file was other than 404.
+func (n *fileExistenceCache) hasFailed(key string) bool {
+	f, ok := n.absent.Get(key)
+	return ok && f.code != http.StatusNotFound
 }
 
 // recordError caches an error response: a missing file for longer than a failed origin.
 func (n *fileExistenceCache) recordError(key string, code int) {
 	switch code {
 	case http.StatusNotFound, http.StatusGone, http.StatusForbidden:
-		n.absent.Add(key, time.Now().Add(absentTTL))
+		n.absent.Add(key, absentFile{code, time.Now().Add(absentTTL)})
 		n.present.Remove(key)
 	default:
-		n.absent.Add(key, time.Now().Add(errorTTL))
+		n.absent.Add(key, absentFile{code, time.Now().Add(errorTTL)})
 	}
 }

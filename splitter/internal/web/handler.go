@@ -14,10 +14,34 @@ import (
 // OpenFeed returns the feed of a Handler's viewer, and starts it if necessary.
 func (s *Router) OpenFeed(ctx context.Context, v *proxy.Viewer) (*live.Feed, error) {
 	f, err := s.cfg.Feeds.OpenFor(ctx, v, KeyOf(v))
-	if err == nil && s.entry(v.Route).Elementary {
+	if err != nil {
+		return f, explain(err, s.cfg.Feeds.IsSource(v.Route.Stream))
+	}
+	if s.entry(v.Route).Elementary {
 		f.WaitElementary(ctx)
 	}
-	return f, err
+	return f, nil
+}
+
+// explain adds the cause to the response for a feed that cannot be opened. The texts are fixed, because the error may
+// quote the source's URL.
+func explain(err error, isSource bool) error {
+	r := *proxy.Refused(err) // viewers share the original
+	switch {
+	case r.Detail != "":
+		return err
+	case isSource && errors.Is(err, live.ErrVOD):
+		return &proxy.Refusal{Reason: proxy.NotLive, Err: err, Detail: live.SourceIsRecording}
+	case isSource && r.Reason == proxy.NotFound:
+		r.Detail = "stream not found at the source; check the path in the source's URL"
+	case r.Reason == proxy.OriginRefused:
+		r.Detail = "authentication failed at the source; check the credentials in the source's URL"
+	case r.Reason == proxy.OriginBad:
+		r.Detail = "the source sent an invalid response; the server's log has the details"
+	default:
+		return err
+	}
+	return &r
 }
 
 // WithFeed returns a Handler that opens the feed of the request and passes it to serve. A configured source that is
@@ -29,7 +53,7 @@ func (s *Router) WithFeed(serve func(http.ResponseWriter, *http.Request, *live.F
 		switch {
 		case err == nil:
 			serve(w, r, f)
-		case IsUnknownStream(err) &&
+		case s.IsForNextMode(r, err) &&
 			(proxy.Refused(err).Reason != proxy.NotFound || !s.cfg.Feeds.IsSource(v.Route.Stream)):
 			return false
 		default:
@@ -39,8 +63,16 @@ func (s *Router) WithFeed(serve func(http.ResponseWriter, *http.Request, *live.F
 	}
 }
 
-// IsUnknownStream reports whether an error of OpenFeed says that the origins have no such live stream.
-func IsUnknownStream(err error) bool {
+// IsForNextMode reports whether the next mode should respond to a request for which OpenFeed returned err. Its 404
+// would hide what is wrong with a configured source.
+func (s *Router) IsForNextMode(r *http.Request, err error) bool {
+	v := proxy.ViewerFrom(r.Context())
+	return isUnknownStream(err) &&
+		(!s.cfg.Feeds.IsSource(v.Route.Stream) || v.StreamOnly || s.files.hasFailed(fileKey(r)))
+}
+
+// isUnknownStream reports whether an error of OpenFeed says that the origins have no such live stream.
+func isUnknownStream(err error) bool {
 	switch proxy.Refused(err).Reason {
 	case proxy.NotFound, proxy.NoOrigin, proxy.NotLive:
 		return true

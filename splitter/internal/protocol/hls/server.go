@@ -79,7 +79,7 @@ func (s *server) serve(w http.ResponseWriter, r *http.Request) bool {
 	switch {
 	case err == nil:
 		s.serveFeed(w, r, f, v.Route.Suffix)
-	case web.IsUnknownStream(err):
+	case s.Router.IsForNextMode(r, err):
 		return false
 	default:
 		s.Router.Refuse(w, err)
