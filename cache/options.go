@@ -100,7 +100,9 @@ func (o *Options) Validate() error {
 	bad(o.Memory != 0 && o.Memory < minMemory, "-cache.memory %v: must be 0, or 4MiB or more", o.Memory)
 	bad(o.Slice < 64<<10 || o.Slice > 16<<20 || o.Slice&(o.Slice-1) != 0,
 		"-cache.slice %v: must be 64KiB to 16MiB, a power of two", o.Slice)
-	bad(o.Dir != "" && o.Disk < 16<<20, "-cache.disk %v: -cache.dir needs it to be 16MiB or more", o.Disk)
+	bad(o.Dir != "" && o.Disk == 0, "-cache.dir %s: requires -cache.disk, the size of the disk cache", o.Dir)
+	bad(o.Dir != "" && o.Disk != 0 && o.Disk < 16<<20,
+		"-cache.disk %v: -cache.dir needs it to be 16MiB or more", o.Disk)
 	bad(o.Dir == "" && o.Disk != 0, "-cache.disk %v: requires -cache.dir", o.Disk)
 	bad(o.Policy != "2q" && o.Policy != "lru", "-cache.policy %s: must be 2q or lru", o.Policy)
 	bad(o.Media != mediaAware && o.Media != mediaOrigin, "-cache.media %s: must be hls-aware or origin", o.Media)

@@ -158,6 +158,10 @@ func unknownKey(fs *flag.FlagSet, key string) error {
 	if !isName {
 		return errors.New("the text before the colon is not an option name; write OPTION: VALUE")
 	}
+	if strings.HasPrefix(key, "source.") && key != "source.file" {
+		return fmt.Errorf("unknown option %q: source is a list of PATH=URL, as in source: [/door=rtsp://10.0.0.1/main]",
+			key)
+	}
 	return fmt.Errorf("unknown option %q%s", key, DidYouMean(Suggest(key, flagNames(fs))))
 }
 

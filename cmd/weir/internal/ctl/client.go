@@ -34,9 +34,16 @@ type adminClient struct {
 	timeout time.Duration
 }
 
+// clientFlags declares the flags of the admin API, with help for a command that connects to it.
+func clientFlags(fs *flag.FlagSet) *admin.Options {
+	o := admin.Flags(fs)
+	fs.Lookup("admin").Usage = cli.AdminClientUsage
+	return o
+}
+
 // newAdminClient declares the flags that locate the admin API, and returns a client that uses their values.
 func newAdminClient(fs *flag.FlagSet) *adminClient {
-	return &adminClient{admin.Flags(fs), requestTimeout}
+	return &adminClient{clientFlags(fs), requestTimeout}
 }
 
 // An adminRequest is one call of the admin API.

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"weir/cmd/weir/internal/cli"
-	"weir/proxy/admin"
 )
 
 const (
@@ -52,14 +51,14 @@ func PurgeCommand(ctx context.Context, in cli.Invocation) error {
 	fmt.Fprintf(in.Stdout, "%s %s\n", cli.Plural(n, "object"), what)
 	if n == 0 && len(p.urls) > 0 {
 		fmt.Fprintln(in.Stderr,
-			"weir: no cached object has that URL; to purge everything below a path, use -prefix /live/")
+			"weir: no cached object has that URL, and * is not a wildcard; to purge below a path, use -prefix /live/")
 	}
 	return nil
 }
 
 func (p *purgeCommand) parse(in cli.Invocation) (err error) {
 	fs := flag.NewFlagSet("weir purge", flag.ContinueOnError)
-	p.client = &adminClient{admin.Flags(fs), purgeTimeout}
+	p.client = &adminClient{clientFlags(fs), purgeTimeout}
 	fs.BoolVar(&p.request.Soft, "soft", false,
 		"keep the objects, but revalidate them with the origin before their next use")
 	fs.StringVar(&p.request.Prefix, "prefix", "",
@@ -87,8 +86,8 @@ func (p *purgeCommand) parse(in cli.Invocation) (err error) {
 
 // purgeAll sends as many requests as the URLs need, and returns the number of purged objects.
 func (p *purgeCommand) purgeAll(ctx context.Context) (n int, err error) {
-	for first := true; first || len(p.urls) > 0; first = false {
-		p.request.URLs, p.urls = nextBatch(p.urls)
+	for first, rest := true, p.urls; first || len(rest) > 0; first = false {
+		p.request.URLs, rest = nextBatch(rest)
 		purged, err := p.call(ctx)
 		if err != nil {
 			return n, err

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"weir/cmd/weir/internal/cli"
-	"weir/proxy/admin"
 )
 
 // upgradeTimeout exceeds the time that an edge waits for its new process.
@@ -24,7 +23,7 @@ SIGUSR2 has the same effect.`
 // UpgradeCommand runs weir upgrade, which replaces a running edge with a new process.
 func UpgradeCommand(ctx context.Context, in cli.Invocation) error {
 	fs := flag.NewFlagSet("weir upgrade", flag.ContinueOnError)
-	client := &adminClient{admin.Flags(fs), upgradeTimeout}
+	client := &adminClient{clientFlags(fs), upgradeTimeout}
 	if err := cli.ParseCommand(fs, in, "[flags]", upgradeText); err != nil {
 		return err
 	}

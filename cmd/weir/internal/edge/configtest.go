@@ -24,8 +24,12 @@ func testConfig(file string, w io.Writer) error {
 	for _, text := range c.Ignored {
 		fmt.Fprintf(w, "%s: warning: %s\n", file, text)
 	}
-	if len(errs) > 0 {
-		return fmt.Errorf("%s has %s:\n%s", file, cli.Plural(len(errs), "error"), strings.Join(errs, "\n"))
+	if n := len(errs); n > 0 {
+		if slices.ContainsFunc(c.Settings, func(s *cli.Setting) bool { return strings.HasPrefix(s.Name, "paths.") }) {
+			errs = append(errs,
+				"this looks like a MediaMTX configuration; docs/migrate/mediamtx.md shows how to port it")
+		}
+		return fmt.Errorf("%s has %s:\n%s", file, cli.Plural(n, "error"), strings.Join(errs, "\n"))
 	}
 	fmt.Fprintf(w, "%s is valid\n", file)
 	return nil

@@ -93,6 +93,9 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 		return nil, err
 	}
 	env.Upstream = library
+	if n.Peers == nil && len(origins.Origins) == 0 {
+		warnOfLocalVOD(c.vod.Titles, log)
+	}
 	if n.Peers != nil {
 		balancer.ExpectDiscovery()
 		n.peerUpstream = n.Peers.Upstream(library)
@@ -135,6 +138,16 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 		n.reloader.removeTempFiles()
 	}
 	return n, nil
+}
+
+// warnOfLocalVOD warns of each -vod whose URL is only a path, on an edge that has no origin to fetch it from.
+func warnOfLocalVOD(mounts []string, log *zap.Logger) {
+	for _, m := range mounts {
+		if path, target, _ := strings.Cut(m, "="); strings.HasPrefix(target, "/") {
+			log.Warn("-vod does not read local directories: a path is fetched from an HTTP origin, and none is set; "+
+				"serve the files over HTTP, and set -origin or use their full URL", zap.String("path", path))
+		}
+	}
 }
 
 // addModes builds the handler chain from its end, and returns its first handler.

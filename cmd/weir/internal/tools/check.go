@@ -28,6 +28,7 @@ func CheckCommand(ctx context.Context, in cli.Invocation) error {
 func checkReadiness(ctx context.Context, in cli.Invocation) error {
 	fs := flag.NewFlagSet("weir check", flag.ContinueOnError)
 	api := admin.Flags(fs)
+	fs.Lookup("admin").Usage = cli.AdminClientUsage
 	edge.NewConfig("weir").Flags.VisitAll(func(f *flag.Flag) {
 		if fs.Lookup(f.Name) == nil && f.Name != "config" {
 			fs.Var(ignoredFlag(cli.IsBoolFlag(f)), f.Name, "")
