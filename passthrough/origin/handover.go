@@ -77,6 +77,18 @@ func (b *Balancer) Others(path string, excluded ...string) bool {
 	return b.hasAlternative(path, excluded, (*origin).isReachable)
 }
 
+// HasOrigins reports whether there is any origin that is not the source of a single path.
+func (b *Balancer) HasOrigins() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, s := range b.table.sites {
+		if s.source == "" {
+			return true
+		}
+	}
+	return false
+}
+
 // Gone reports whether dials, probes or its agent indicate that the named origin is dead. A stall on such an origin is
 // unlikely to be a mere pause.
 func (b *Balancer) Gone(origin string) bool {

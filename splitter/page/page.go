@@ -35,6 +35,7 @@ var PlayerParams = []string{"embed", "latency"}
 type templateData struct {
 	Name    string
 	Streams []Stream
+	HasMore bool // origins may have streams that are not listed
 	CSS     template.CSS
 	JS      template.JS
 }
@@ -67,8 +68,13 @@ type Stream struct {
 // Link returns the URL of the stream's player page, relative to the list.
 func (s Stream) Link() string { return (&url.URL{Path: "." + s.Path + "/"}).String() }
 
-// List serves a page with links to streams.
+// List serves a page with links to streams, and says how to play the other streams of the origins.
 func List(w http.ResponseWriter, r *http.Request, streams []Stream) {
+	write(w, r, list, templateData{Streams: streams, HasMore: true})
+}
+
+// CompleteList is like List, for an edge without origins.
+func CompleteList(w http.ResponseWriter, r *http.Request, streams []Stream) {
 	write(w, r, list, templateData{Streams: streams})
 }
 

@@ -351,6 +351,12 @@ func (r *Registry) All() []*Feed {
 // IsSource reports whether path is a configured source, or a multicast group that clients may request.
 func (r *Registry) IsSource(path string) bool { return r.origins.Source(path) }
 
+// HasOrigins reports whether there may be streams besides the configured sources.
+func (r *Registry) HasOrigins() bool {
+	o, ok := r.origins.(interface{ HasOrigins() bool })
+	return !ok || o.HasOrigins()
+}
+
 // Sources returns the paths of the configured sources.
 func (r *Registry) Sources() []string { return r.origins.Sources() }
 

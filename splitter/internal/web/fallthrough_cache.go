@@ -22,7 +22,7 @@ const maxFiles = 4096
 // A fileExistenceCache remembers which files the next mode has, by host and path.
 type fileExistenceCache struct {
 	absent  *lru.Cache[string, absentFile]
-	present *lru.Cache[string, struct{}]  // files that existed at their last request
+	present *lru.Cache[string, struct{}] // files that existed at their last request
 }
 
 // An absentFile is the next mode's error response for a file.

@@ -58,6 +58,10 @@ func (s *Router) serveIndex(w http.ResponseWriter, r *http.Request) bool {
 			streams = append(streams, page.Stream{Path: path, State: string(states[path])})
 		}
 	}
-	page.List(w, r, streams)
+	if s.cfg.Feeds.HasOrigins() {
+		page.List(w, r, streams)
+	} else {
+		page.CompleteList(w, r, streams)
+	}
 	return true
 }
