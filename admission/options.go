@@ -194,7 +194,7 @@ func (o *Options) Validate() error {
 	bad(o.Hook != "" && o.HookTimeout <= 0, "-admission.hook-timeout %v: must be more than 0", o.HookTimeout)
 	bad(o.Cluster != "off" && o.Cluster != "sum", "-admission.cluster %q: must be off or sum", o.Cluster)
 	bad(o.Carry != "cookie" && o.Carry != "query" && o.Carry != "off",
-		"-admission.carry %q: must be cookie, query or off", o.Carry)
+		"-admission.token-transport %q: must be cookie, query or off", o.Carry)
 	bad(o.JWTPaths != "" && o.JWTPaths != "optional" && o.JWTPaths != "required",
 		"-admission.jwt-paths %q: must be optional or required", o.JWTPaths)
 	bad(o.Cookie == "" || strings.ContainsAny(o.Cookie, "=;, \t\""), "-admission.cookie %q: invalid cookie name",

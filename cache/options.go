@@ -106,7 +106,7 @@ func (o *Options) Validate() error {
 	bad(o.Dir == "" && o.Disk != 0, "-cache.disk %v: requires -cache.dir", o.Disk)
 	bad(o.Policy != "2q" && o.Policy != "lru", "-cache.policy %s: must be 2q or lru", o.Policy)
 	bad(o.Media != mediaAware && o.Media != mediaOrigin, "-cache.media %s: must be hls-aware or origin", o.Media)
-	bad(o.Frozen != "serve" && o.Frozen != "404", "-cache.frozen %s: must be serve or 404", o.Frozen)
+	bad(o.Frozen != "serve" && o.Frozen != "404", "-cache.stalled-playlist %s: must be serve or 404", o.Frozen)
 	bad(o.Prefetch < 0 || o.Prefetch > 8, "-cache.prefetch %d: must be 0 to 8", o.Prefetch)
 	bad(o.Timeout < 100*time.Millisecond, "-cache.timeout %v: must be 100ms or more", o.Timeout)
 	bad(o.Lag < 100*time.Millisecond, "-cache.write-timeout %v: must be 100ms or more", o.Lag)

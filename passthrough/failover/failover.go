@@ -45,7 +45,7 @@ func Flag(fs *flag.FlagSet, f *Kinds) {
 			"recorders that read them only from the SDP. Otherwise differing sets are sent before each keyframe")
 	fs.Var(f, failoverName,
 		"`kinds` of session that fail over to another origin: a comma-separated list of live, vod and http, or "+
-			"off. Other sessions are disconnected when their origin dies")
+			"off. Other sessions are disconnected when their origin fails")
 }
 
 // Set implements [flag.Value].

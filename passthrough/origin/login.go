@@ -69,21 +69,23 @@ func (b *Balancer) recordLoginCheck(o *origin, status int) {
 	switch fields := []zap.Field{zap.String("path", o.source), zap.String("origin", o.name)}; {
 	case now.status == was.status:
 	case now.isFailing():
-		b.log.Warn("source "+o.loginProblem(now), fields...)
+		_, cause := o.loginProblem(now)
+		b.log.Warn("source refuses the stream: "+cause, fields...)
 	default:
 		b.log.Info("source provides the stream again", fields...)
 	}
 }
 
-// loginProblem describes why the source refuses the stream.
-func (s *originConfig) loginProblem(l loginState) string {
+// loginProblem describes why the source refuses the stream: as the value of "trouble" in the API, which scripts may
+// compare, and as the cause in the log.
+func (s *originConfig) loginProblem(l loginState) (trouble, cause string) {
 	switch {
 	case !l.isRejected():
-		return "has no such stream" // omit the path: some cameras put the password in it
+		return "has no such stream", "stream not found" // omit the path: some cameras put the password in it
 	case s.url.User == nil:
-		return "wants a password, and its URL has none"
+		return "wants a password, and its URL has none", "credentials required"
 	}
-	return "refuses the password"
+	return "refuses the password", "authentication failed"
 }
 
 // resetLogin clears the login state and backoff after the credentials have changed.
@@ -124,7 +126,8 @@ func (b *Balancer) failingSources() string {
 	for _, s := range b.table.sites {
 		for _, o := range b.table.origins[s] {
 			if o.login.isFailing() {
-				all = append(all, fmt.Sprintf("source %s (%s) %s", s.source, o.name, s.loginProblem(o.login)))
+				trouble, _ := s.loginProblem(o.login)
+				all = append(all, fmt.Sprintf("source %s (%s) %s", s.source, o.name, trouble))
 			}
 		}
 	}

@@ -114,7 +114,8 @@ func TestSourceRefusesPassword(t *testing.T) {
 		if n := cam.asked.Load(); n > 26 { // two requests per login, the first without credentials
 			t.Errorf("it got %d requests in an hour", n)
 		}
-		if got := logs.FilterMessage("source refuses the password").FilterLevelExact(zap.WarnLevel).Len(); got != 1 {
+		const warning = "source refuses the stream: authentication failed"
+		if got := logs.FilterMessage(warning).FilterLevelExact(zap.WarnLevel).Len(); got != 1 {
 			t.Errorf("%d warnings, want 1", got)
 		}
 		cam.off.Store(true)

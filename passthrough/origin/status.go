@@ -80,7 +80,7 @@ func (b *Balancer) status(o *origin) OriginStatus {
 		s.Reason = o.downReason
 	}
 	if o.login.isFailing() {
-		s.Trouble = o.loginProblem(o.login)
+		s.Trouble, _ = o.loginProblem(o.login)
 	}
 	o.agent.fillStatus(&s, time.Now())
 	return s

@@ -325,7 +325,7 @@ function updateAudioButton(type, unheard, video) {
 	button.disabled = !!unheard;
 	button.title = '';
 	if (!unheard) return video.dispatchEvent(new Event('volumechange'));
-	button.textContent = 'No sound: ' + unheard.replace(/"/g, '');
+	button.textContent = 'No audio: ' + unheard.replace(/"/g, '');
 	button.title = 'Browsers cannot play this audio codec together with video. A player such as VLC can.';
 }
 
@@ -341,7 +341,7 @@ async function pollTitle(signal) {
 
 function controls(player) {
 	const video = player.video;
-	const sound = () => { $('sound').textContent = video.muted ? 'Sound on' : 'Sound off'; };
+	const sound = () => { $('sound').textContent = video.muted ? 'Unmute' : 'Mute'; };
 	const latency = on => { $('latency').hidden = !on; };
 	document.body.classList.toggle('embed', params.has('embed'));
 	latency(params.has('latency'));

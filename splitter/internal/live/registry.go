@@ -303,7 +303,7 @@ func (r *Registry) logFailure(k Key, err error) {
 	if r.negative.isRepeated(k, reason) || reason == proxy.NotFound && !r.IsSource(k.Path) || reason == proxy.NoOrigin {
 		level = zap.DebugLevel
 	}
-	r.cfg.Log.Log(level, "no feed", zap.String("path", k.Path), zap.Error(err))
+	r.cfg.Log.Log(level, "cannot pull source", zap.String("path", k.Path), zap.Error(err))
 }
 
 // find returns the feed of k in any state, or nil. r.mu must be held.

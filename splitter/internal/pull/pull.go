@@ -62,7 +62,7 @@ func (u *Puller) Pull(ctx context.Context, f *live.Feed) error {
 		if err = p.supervise(ctx, conn); err == nil || ctx.Err() != nil {
 			return nil
 		}
-		f.Log.Warn("feed away", zap.String("origin", conn.link.Origin), zap.Error(err))
+		f.Log.Warn("source disconnected", zap.String("origin", conn.link.Origin), zap.Error(err))
 		conn = p.reconnect(ctx)
 	}
 	return errGaveUp

@@ -56,11 +56,11 @@ func (p *supervisor) reconnect(ctx context.Context) *connection {
 		conn, err := p.redial(ctx)
 		switch {
 		case err == nil:
-			p.feed.Log.Info("feed back", zap.String("origin", conn.link.Origin),
+			p.feed.Log.Info("source reconnected", zap.String("origin", conn.link.Origin),
 				zap.Duration("after", time.Since(lost).Round(time.Millisecond)))
 			return conn
 		case errors.Is(err, errTracksChanged):
-			p.feed.Log.Warn("feed not back", zap.Error(err))
+			p.feed.Log.Warn("source did not return", zap.Error(err))
 			return nil
 		}
 		p.feed.Log.Debug("redial", zap.Error(err))

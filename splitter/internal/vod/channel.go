@@ -144,7 +144,7 @@ func describeTracks(p *Presentation) string {
 	return strings.Join(all, " and ")
 }
 
-var errNotAList = errors.New("must be a YAML list of asset paths, such as - /cinema/film")
+var errNotAList = errors.New("must be a YAML list of asset paths, such as - /vod/movie")
 
 // readChannelFile reads a YAML list of asset paths. It accepts tabs, which YAML forbids but editors insert.
 func readChannelFile(file string) (paths []string, err error) {
@@ -165,7 +165,7 @@ func readChannelFile(file string) (paths []string, err error) {
 		}
 		at, err := proxy.CleanPath((&url.URL{Path: n.Value}).EscapedPath())
 		if err != nil || !strings.HasPrefix(n.Value, "/") {
-			return nil, fmt.Errorf("line %d is not an asset path, such as - /cinema/film", n.Line)
+			return nil, fmt.Errorf("line %d is not an asset path, such as - /vod/movie", n.Line)
 		}
 		paths = append(paths, at)
 	}

@@ -37,7 +37,7 @@ func Flags(fs *flag.FlagSet) *Options {
 	o := &Options{}
 	fs.Var((*mountsFlag)(&o.Titles), "splitter.title",
 		"`PATH=URL` serves an MP4, MPEG-TS or HLS file at an HTTP origin as VOD over HLS, DASH and RTSP, or a "+
-			"recording at an RTSP origin over RTSP, as in /cinema/*=http://10.0.0.7/films/*.mp4. Repeatable; "+
+			"recording at an RTSP origin over RTSP, as in /vod/*=http://10.0.0.7/videos/*.mp4. Repeatable; "+
 			"{720,1080} in the URL lists variants, and #mode=near,every=2m after it sets up near-VOD")
 	fs.StringVar(&o.Join, "splitter.join", joinClosest,
 		"`closest|next|prior` selects the near-VOD channel that a viewer joins after a seek: the closest one, or "+
@@ -51,7 +51,7 @@ func Flags(fs *flag.FlagSet) *Options {
 			"viewers get status 453; 0 means no limit")
 	fs.Var((*channelsFlag)(&o.Channels), "splitter.channel",
 		"`PATH=FILE` serves a linear channel that loops the VOD assets listed in a YAML file, one "+
-			"\"- /cinema/film\" per line. Repeatable")
+			"\"- /vod/movie\" per line. Repeatable")
 	return o
 }
 
@@ -159,7 +159,7 @@ func parseMount(s string) (*mount, error) {
 	at, target, _ := strings.Cut(s, "=")
 	clean, err := proxy.CleanPath((&url.URL{Path: at}).EscapedPath())
 	if err != nil || !strings.HasPrefix(at, "/") || clean == "/" {
-		return nil, errors.New("must be PATH=URL, as in /cinema/film=http://10.0.0.7/film.mp4")
+		return nil, errors.New("must be PATH=URL, as in /vod/movie=http://10.0.0.7/movie.mp4")
 	}
 	target, options, _ := strings.Cut(target, "#")
 	m := &mount{stagger: defaultStagger}

@@ -74,7 +74,7 @@ func TestReadChannelFile(t *testing.T) {
 	f("- /a\n- /b # the second one\n", "[/a /b] <nil>")
 	f("\uFEFF-\t/a\r\n\r\n-\t/b c\r\n-\r\n", "[/a /b c] <nil>")
 	f("\t- /a\n\t- /b", "[/a /b] <nil>")
-	f("", "a YAML list of asset paths, such as - /cinema/film")
+	f("", "a YAML list of asset paths, such as - /vod/movie")
 	f("[]", "a YAML list of asset paths")
 	f("/a\n/b\n", "a YAML list of asset paths")
 	f("films:\n- /a\n", "a YAML list of asset paths")

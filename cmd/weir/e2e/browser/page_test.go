@@ -200,6 +200,6 @@ func TestPageNamesUnsupportedAudioCodec(t *testing.T) {
 		var button string
 		page.eval(pageReportScript, &now)
 		page.eval("document.getElementById('sound')?.textContent || ''", &button)
-		return now.Frames > 25 && now.Message == "" && button == "No sound: AC-3"
+		return now.Frames > 25 && now.Message == "" && button == "No audio: AC-3"
 	})
 }

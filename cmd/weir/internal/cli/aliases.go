@@ -35,6 +35,11 @@ var aliases = map[string]string{
 	"admission.window":      "admission.session-timeout",
 	"admission.pace":        "admission.download-rate",
 	"admission.burst":       "admission.download-burst",
+	"admission.carry":       "admission.token-transport",
+	"admission.assume":      "admission.default-bitrate",
+	"admission.hook-open":   "admission.hook-fail-open",
+	"cache.frozen":          "cache.stalled-playlist",
+	"splitter.decoder":      "ffmpeg",
 	"drain.notice":          "drain.delay",
 }
 

@@ -58,7 +58,7 @@ func (b *listCommand) fetchOrigins(ctx context.Context) (any, *cli.Table, error)
 		if o.Word != "" && o.Word != "ready" {
 			state = o.Word
 		}
-		why := cmp.Or(o.Reason, o.Trouble)
+		why := cmp.Or(o.Reason, troubleCauses[o.Trouble], o.Trouble)
 		if why != "" && !since.IsZero() {
 			why += ", for " + cli.FormatAge(time.Since(since))
 		}
@@ -79,4 +79,11 @@ func firstOf(all []string) string {
 		return all[0]
 	}
 	return all[0] + " …"
+}
+
+// troubleCauses translates the API's values of "trouble" to the terms of the log.
+var troubleCauses = map[string]string{
+	"refuses the password":                   "authentication failed",
+	"wants a password, and its URL has none": "credentials required",
+	"has no such stream":                     "stream not found",
 }

@@ -88,8 +88,8 @@ var flagPattern = regexp.MustCompile(`(?:^|\s)-([a-z][\w.-]*\w)`)
 // flagsIn returns the flags that an error message mentions.
 func (c *Config) flagsIn(text string) (names []string) {
 	for _, m := range flagPattern.FindAllStringSubmatch(text, -1) {
-		if c.Flags.Lookup(m[1]) != nil {
-			names = append(names, m[1])
+		if f := cli.Lookup(c.Flags, m[1]); f != nil {
+			names = append(names, f.Name)
 		}
 	}
 	return names

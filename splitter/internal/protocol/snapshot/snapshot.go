@@ -161,7 +161,7 @@ func awaitKeyframe(ctx context.Context, f *live.Feed, decoder *still.Decoder) (i
 func (s server) refuse(w http.ResponseWriter, err error) {
 	switch r, isRefusal := errors.AsType[*proxy.Refusal](err); {
 	case errors.Is(err, still.ErrNoDecoder):
-		http.Error(w, "JPEG snapshots need ffmpeg on this edge (-splitter.decoder). Use snapshot.mp4 instead.",
+		http.Error(w, "JPEG snapshots need ffmpeg on this edge (-ffmpeg). Use snapshot.mp4 instead.",
 			http.StatusNotFound)
 	case isRefusal && r.Reason == proxy.UnsupportedCodec:
 		http.Error(w, "No snapshot: "+r.Detail, http.StatusNotFound)
