@@ -16,7 +16,7 @@ type AccessUnit struct {
 	Key  bool         // a decoder can start here
 	Away bool         // a timeline gap precedes it, as after a source outage
 
-	Shown, Decoded int64
+	Shown, Decoded int64 // PTS and DTS
 	Lasts          int64 // duration; before a gap, that of the previous frame
 }
 
@@ -176,7 +176,7 @@ func (v *VideoDepacketizer) isDecodable() bool {
 	if isNext := v.rhythm.observe(v.currentTS); f.afterLoss {
 		v.needsKeyframe = v.needsKeyframe || !isNext
 		// If some parameter sets have changed, the lost ones may have too.
-		f.damaged = f.damaged || !f.hasStart || hasNewSets && v.params != nil && f.inBandSets < len(f.sets)
+		f.damaged = f.damaged || v.On && !f.hasStart || hasNewSets && v.params != nil && f.inBandSets < len(f.sets)
 	}
 	// A new connection to the source may begin within a keyframe, and leaves no gap in the sequence numbers. The next
 	// frame distinguishes that from a source whose frames never begin with the first macroblock.
