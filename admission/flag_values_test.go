@@ -81,7 +81,8 @@ func TestValidateReportsAllErrors(t *testing.T) {
 	if err == nil {
 		t.Fatal("Validate succeeded")
 	}
-	aliases := map[string]string{"viewers": "max-viewers", "per-subject": "per-user", "window": "session-timeout"}
+	aliases := map[string]string{"viewers": "max-viewers", "per-subject": "per-user", "window": "session-timeout",
+		"carry": "token-transport"}
 	for name := range wrong {
 		if name = cmp.Or(aliases[name], name); !strings.Contains(err.Error(), "-admission."+name+" ") {
 			t.Errorf("-admission.%s is missing from:\n%v", name, err)
