@@ -73,7 +73,7 @@ func (l *acl) run(ctx context.Context) {
 	}
 }
 
-// ready returns proxy.Degraded if a list file cannot be reloaded.
+// ready returns proxy.DegradedError if a list file cannot be reloaded.
 func (l *acl) ready() error {
 	if l == nil {
 		return nil

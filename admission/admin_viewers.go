@@ -158,7 +158,7 @@ func (g *Gate) listStreams(w http.ResponseWriter, r *http.Request) {
 	}{all[:min(limit, len(all))], len(all), len(all) > limit})
 }
 
-func (l *slotTable) streamStatuses() []streamStatus {
+func (l *viewerSlotTable) streamStatuses() []streamStatus {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	all := make([]streamStatus, 0, len(l.streams))

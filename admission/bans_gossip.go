@@ -24,6 +24,7 @@ const (
 // remoteBans maps clients to their bans on other edges. The map is immutable and replaced as a whole.
 type remoteBans map[netip.Addr]remoteBan
 
+// remoteBan summarizes one client's bans on other edges.
 type remoteBan struct {
 	until time.Time // latest expiry among those edges
 	edges int
@@ -55,7 +56,7 @@ func (b *banTable) gossip(ctx context.Context, peers proxy.Peers, boot uint64) {
 	if b == nil {
 		return
 	}
-	s := &banGossiper{bans: b, peers: peers, boot: boot, received: map[string]receivedBans{}}
+	s := &banGossiper{bans: b, peers: peers, boot: boot, received: map[string]peerBanMessage{}}
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for {
@@ -77,15 +78,15 @@ type banGossiper struct {
 	boot        uint64
 	publishedAt time.Time
 	hadBans     bool // the last message listed at least one ban
-	received    map[string]receivedBans
+	received    map[string]peerBanMessage
 }
 
-// receivedBans is the last ban message of one node. Remaining times are relative to its arrival, so clocks need not be
-// synchronized.
-type receivedBans struct {
+// peerBanMessage is the last ban message of one node. Remaining times are relative to its arrival, so clocks need not
+// be synchronized.
+type peerBanMessage struct {
 	body string
 	at   time.Time
-	bans []gossipBan
+	bans []banMessageEntry
 }
 
 func (s *banGossiper) publish(now time.Time) {
@@ -107,12 +108,12 @@ func (b *banTable) hasChanged() bool {
 // receive decodes changed messages and drops those of nodes that have stopped publishing. The cluster layer bounds
 // their number.
 func (s *banGossiper) receive(now time.Time) {
-	all, changed := map[string]receivedBans{}, false
+	all, changed := map[string]peerBanMessage{}, false
 	for name, b := range s.peers.Told(bansTopic) {
 		h := s.received[name]
 		if h.at.IsZero() || h.body != string(b) {
 			changed = true
-			h = receivedBans{body: string(b), at: now}
+			h = peerBanMessage{body: string(b), at: now}
 			if boot, bans, ok := decodeBans(b); ok && boot != s.boot {
 				h.bans = bans
 			}
@@ -126,7 +127,7 @@ func (s *banGossiper) receive(now time.Time) {
 }
 
 // setRemote merges the messages of all nodes into b.remote.
-func (b *banTable) setRemote(all map[string]receivedBans) {
+func (b *banTable) setRemote(all map[string]peerBanMessage) {
 	now := remoteBans{}
 	for _, h := range all {
 		for _, t := range h.bans {
@@ -158,33 +159,33 @@ const (
 // Compile-time check that the number of IPv4 entries fits in one byte.
 const _ = uint(255 - maxGossipBans)
 
-// A gossipBan is one entry of a ban message.
-type gossipBan struct {
+// A banMessageEntry is one entry of a ban message.
+type banMessageEntry struct {
 	client    netip.Addr
 	remaining uint16 // seconds
 }
 
 // snapshot returns the longest-lasting bans that fit in one message. It omits bans triggered by a remote ban, or two
 // edges would keep each other's bans alive.
-func (b *banTable) snapshot(now time.Time) []gossipBan {
+func (b *banTable) snapshot(now time.Time) []banMessageEntry {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.changed = false
-	top := make([]gossipBan, 0, maxGossipBans)
+	top := make([]banMessageEntry, 0, maxGossipBans)
 	for _, c := range slices.Backward(b.banned.Keys()) {
 		ban, _ := b.banned.Peek(c)
 		if left := ban.until.Sub(now); left > 0 && !ban.fromRemote {
 			seconds := uint16((left + time.Second - 1) / time.Second)
-			top = insertTop(top, gossipBan{c, seconds}, compareRemaining)
+			top = insertTop(top, banMessageEntry{c, seconds}, compareRemaining)
 		}
 	}
 	return top
 }
 
-func compareRemaining(a, b gossipBan) int { return cmp.Compare(b.remaining, a.remaining) }
+func compareRemaining(a, b banMessageEntry) int { return cmp.Compare(b.remaining, a.remaining) }
 
 // encodeBans returns a ban message, dropping the entries that do not fit.
-func encodeBans(boot uint64, bans []gossipBan) []byte {
+func encodeBans(boot uint64, bans []banMessageEntry) []byte {
 	var four, six []byte
 	for _, t := range bans {
 		a := t.client.AsSlice()
@@ -201,7 +202,7 @@ func encodeBans(boot uint64, bans []gossipBan) []byte {
 }
 
 // decodeBans parses a ban message. It rejects the whole message if an entry is expired, too long or duplicated.
-func decodeBans(b []byte) (boot uint64, bans []gossipBan, ok bool) {
+func decodeBans(b []byte) (boot uint64, bans []banMessageEntry, ok bool) {
 	if len(b) < bansHeaderLen || len(b) > maxGossipSize || b[0] != bansVersion {
 		return 0, nil, false
 	}
@@ -211,10 +212,10 @@ func decodeBans(b []byte) (boot uint64, bans []gossipBan, ok bool) {
 		return 0, nil, false
 	}
 	for e := range slices.Chunk(b[:four], ban4Len) {
-		bans = append(bans, gossipBan{netip.AddrFrom4([4]byte(e)), binary.BigEndian.Uint16(e[4:])})
+		bans = append(bans, banMessageEntry{netip.AddrFrom4([4]byte(e)), binary.BigEndian.Uint16(e[4:])})
 	}
 	for e := range slices.Chunk(b[four:], ban6Len) {
-		bans = append(bans, gossipBan{
+		bans = append(bans, banMessageEntry{
 			netip.AddrFrom16([16]byte(append(e[:8:8], make([]byte, 8)...))), binary.BigEndian.Uint16(e[8:]),
 		})
 	}

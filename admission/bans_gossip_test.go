@@ -158,7 +158,7 @@ func TestBanIsRepublished(t *testing.T) {
 }
 
 // receivedFrom returns the bans in the current message of node, and whether there is such a message.
-func (b banEdge) receivedFrom(node string) (bans []gossipBan, any bool) {
+func (b banEdge) receivedFrom(node string) (bans []banMessageEntry, any bool) {
 	for name, m := range b.Told(bansTopic) {
 		if name == node {
 			_, bans, any = decodeBans(m)
@@ -222,9 +222,9 @@ func (b *banTable) ban(n uint32, d time.Duration) {
 func TestRogueBanGossipIsBounded(t *testing.T) {
 	withBanCluster(t, []string{"-admission.ban=4"}, func(edge func(string, ...string) banEdge) {
 		b := edge("b")
-		var all []gossipBan
+		var all []banMessageEntry
 		for n := range uint32(maxGossipBans) {
-			all = append(all, gossipBan{addr4(n), 3600})
+			all = append(all, banMessageEntry{addr4(n), 3600})
 		}
 		for n := range 500 { // more entries than maxRemoteBans
 			for i := range all {
@@ -280,7 +280,7 @@ func TestBansWithoutCluster(t *testing.T) {
 }
 
 func TestBanMessageEncoding(t *testing.T) {
-	bans := []gossipBan{
+	bans := []banMessageEntry{
 		{netip.MustParseAddr("2001:db8:1:2::"), 3600}, {netip.MustParseAddr("192.0.2.1"), 61},
 		{netip.MustParseAddr("10.0.0.1"), 1},
 	}
@@ -355,7 +355,7 @@ func TestBanMessageKeepsLongestBans(t *testing.T) {
 
 // A ban message is either rejected, or decodes to bans that encode to the same bytes.
 func FuzzDecodeBans(f *testing.F) {
-	f.Add(encodeBans(7, []gossipBan{{addr4(1), 60}, {netip.MustParseAddr("2001:db8::"), 3600}}))
+	f.Add(encodeBans(7, []banMessageEntry{{addr4(1), 60}, {netip.MustParseAddr("2001:db8::"), 3600}}))
 	f.Add(encodeBans(7, nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		boot, bans, ok := decodeBans(b)

@@ -64,7 +64,7 @@ func insertTop[T any](top []T, c T, order func(a, b T) int) []T {
 
 // report returns the current usage with at most the given number of counts. It includes only the kinds of counts that
 // have a limit.
-func (l *slotTable) report(counts int) *usageReport {
+func (l *viewerSlotTable) report(counts int) *usageReport {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	g := &usageReport{len(l.slots), max(l.reserved, l.egress), make([]viewerCount, 0, counts)}
@@ -82,7 +82,7 @@ func (l *slotTable) report(counts int) *usageReport {
 }
 
 // limit returns the lowest limit on a kind of count, or 0 if there is none. l.mu must be held.
-func (l *slotTable) limit(of byte) int {
+func (l *viewerSlotTable) limit(of byte) int {
 	switch {
 	case of == countByStream:
 		return l.o.PerStream
@@ -99,7 +99,7 @@ func hasDrifted[T int | proxy.BitRate](published, current, unit, limit T) bool {
 }
 
 // hasDrifted reports whether any value of the published report g has drifted from the current report.
-func (l *slotTable) hasDrifted(g, is *usageReport) bool {
+func (l *viewerSlotTable) hasDrifted(g, is *usageReport) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if hasDrifted(g.viewers, is.viewers, 1, l.o.Viewers) || hasDrifted(g.need, is.need, l.o.Assume, l.o.Bandwidth) {
@@ -114,7 +114,7 @@ func (l *slotTable) hasDrifted(g, is *usageReport) bool {
 }
 
 // currentCount returns the current number of viewers of the stream or user of c. l.mu must be held.
-func (l *slotTable) currentCount(c viewerCount) int {
+func (l *viewerSlotTable) currentCount(c viewerCount) int {
 	if c.kind == countByStream {
 		return l.streamViewers(c.name)
 	}
@@ -152,7 +152,7 @@ func (g *usageReport) encode(boot uint64) []byte {
 
 // A usagePublisher gossips usage reports, periodically and after significant changes. It is used by one goroutine.
 type usagePublisher struct {
-	slots       *slotTable
+	slots       *viewerSlotTable
 	peers       proxy.Peers
 	boot        uint64
 	changed     bool // a viewer has joined or left since checkedAt
@@ -179,7 +179,7 @@ func (t *usagePublisher) publish(g *usageReport) {
 }
 
 // edges returns the number of edges that publish reports, including this one.
-func (l *slotTable) edges() int {
+func (l *viewerSlotTable) edges() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.remote.edges + 1

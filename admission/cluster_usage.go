@@ -82,7 +82,7 @@ func (a *clusterUsage) add(b []byte, boot uint64) {
 }
 
 // gossip publishes and receives usage reports until ctx is done. It then publishes an empty report.
-func (l *slotTable) gossip(ctx context.Context, peers proxy.Peers, boot uint64) {
+func (l *viewerSlotTable) gossip(ctx context.Context, peers proxy.Peers, boot uint64) {
 	t := &usagePublisher{slots: l, peers: peers, boot: boot}
 	defer t.publish(&usageReport{})
 	tick := time.NewTicker(receiveInterval)
@@ -102,7 +102,7 @@ func (l *slotTable) gossip(ctx context.Context, peers proxy.Peers, boot uint64) 
 }
 
 // receive replaces l.remote with the sum of the other edges' current reports.
-func (l *slotTable) receive(peers proxy.Peers, boot uint64) {
+func (l *viewerSlotTable) receive(peers proxy.Peers, boot uint64) {
 	others := &clusterUsage{}
 	for _, b := range peers.Told(usageTopic) {
 		others.add(b, boot)

@@ -78,7 +78,7 @@ func (g *Gate) Configure(o Options) error {
 	return nil
 }
 
-func (l *slotTable) configure(o *Options) {
+func (l *viewerSlotTable) configure(o *Options) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.o = o
@@ -92,7 +92,7 @@ const policyGracePeriod = 10 * time.Second
 func (g *Gate) runPolicy(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	var lists, sources policyRunner
+	var lists, sources componentRunner
 	for ctx.Err() == nil {
 		r := g.policy()
 		lists.switchTo(ctx, &wg, r.acl, r.acl.run)
@@ -104,15 +104,15 @@ func (g *Gate) runPolicy(ctx context.Context) {
 	}
 }
 
-// A policyRunner runs one component of the policy. A component that survives a reload must not be restarted, because an
-// auth hook accepts no requests after it has been stopped.
-type policyRunner struct {
+// A componentRunner runs one component of the policy. A component that survives a reload must not be restarted, because
+// an auth hook accepts no requests after it has been stopped.
+type componentRunner struct {
 	component any
 	stop      context.CancelFunc // nil until the first component starts
 }
 
 // switchTo starts component unless it is already running. The previous component is stopped after policyGracePeriod.
-func (p *policyRunner) switchTo(ctx context.Context, wg *sync.WaitGroup, component any, run func(context.Context)) {
+func (p *componentRunner) switchTo(ctx context.Context, wg *sync.WaitGroup, component any, run func(context.Context)) {
 	if p.stop != nil {
 		if p.component == component {
 			return

@@ -52,16 +52,16 @@ type Gate struct {
 	next        proxy.Handler      // the argument of Wrap
 	handler     *reloadableHandler // the result of Wrap; nil before it is called
 	resolver    proxy.Resolver     // next, if it is one
-	streams     *streamIndex
-	slots       *slotTable
+	streams     *urlStreamIndex
+	slots       *viewerSlotTable
 	refusals    refusalCounter
 }
 
 var (
-	_ proxy.Admitter       = (*Gate)(nil)
-	_ proxy.PathAuthorizer = (*Gate)(nil)
-	_ proxy.Part           = (*Gate)(nil)
-	_ proxy.Pinger         = (*Gate)(nil)
+	_ proxy.Admitter        = (*Gate)(nil)
+	_ proxy.PathAuthorizer  = (*Gate)(nil)
+	_ proxy.Part            = (*Gate)(nil)
+	_ proxy.LivenessChecker = (*Gate)(nil)
 )
 
 // New returns a Gate. It reads the files that the options name, and starts nothing. The error lists every invalid
@@ -144,7 +144,7 @@ func (g *Gate) restartOnPanic(ctx context.Context, run func()) {
 	}
 }
 
-// Ping implements proxy.Pinger.
+// Ping implements proxy.LivenessChecker.
 func (g *Gate) Ping() {
 	r := g.policy()
 	g.slots.len()
@@ -155,8 +155,8 @@ func (g *Gate) Ping() {
 	r.credentials.CacheSize()
 }
 
-// Ready implements proxy.Part. It returns proxy.Degraded after a failed auth hook request or for a file that cannot be
-// reloaded. The node is unready while it drains, is overloaded, or cannot authenticate viewers.
+// Ready implements proxy.Part. It returns proxy.DegradedError after a failed auth hook request or for a file that
+// cannot be reloaded. The node is unready while it drains, is overloaded, or cannot authenticate viewers.
 func (g *Gate) Ready() error {
 	if g.IsDraining() {
 		return errDraining
@@ -236,11 +236,11 @@ func requestPath(v *proxy.Viewer) string {
 // Admit implements proxy.Admitter.
 func (g *Gate) Admit(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, error) {
 	if v.Peer || v.Protocol == "http" && v.Method == http.MethodOptions || v.Route.Exists && v.Route.IsPage() {
-		return unlimitedTicket{}, nil
+		return slotlessTicket{}, nil
 	}
 	t, err := g.takeSlot(ctx, v)
 	if err == nil && v.Route.Exists && v.Route.Kind == proxy.RouteContinuous {
-		t = continuousTicket{t}
+		t = connectionTicket{t}
 	}
 	return t, err
 }

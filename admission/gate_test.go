@@ -442,7 +442,7 @@ func TestGossipPanicIsRecovered(t *testing.T) {
 	g := newTestGate(t, "-admission.ban=1")
 	g.log, g.peers = panics.Log, panickingPeers{fakePeer{newFakeGossip(0), "a"}}
 	proxytest.Background(t, g.Run)
-	panics.Expect("(*slotTable).receive")
+	panics.Expect("(*viewerSlotTable).receive")
 	panics.Expect("(*banGossiper).receive")
 }
 
@@ -451,7 +451,7 @@ func TestKickListIsBounded(t *testing.T) {
 	for n := range maxKicked + 1 {
 		ticket, err := g.Admit(t.Context(), proxytest.NewViewer("rtsp", "/cam", n))
 		proxytest.Must(t, err)
-		g.slots.kick(formatID(ticket.(*slot).id), time.Now().Add(time.Hour))
+		g.slots.kick(formatID(ticket.(*viewerSlot).id), time.Now().Add(time.Hour))
 	}
 	if n := g.slots.kicked.Len(); n != maxKicked {
 		t.Errorf("%d entries, want %d", n, maxKicked)

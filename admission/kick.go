@@ -28,7 +28,7 @@ type viewerStatus struct {
 }
 
 // status returns the admin API entry for the slot. The slot table's mutex must be held.
-func (p *slot) status() viewerStatus {
+func (p *viewerSlot) status() viewerStatus {
 	s := viewerStatus{ID: formatID(p.id), Address: p.addr.String(), User: p.subject, Path: p.stream, Protocol: "rtsp",
 		Since: p.since, Bytes: p.total + p.sent.Load()}
 	if p.key != (httpSlotKey{}) {
@@ -50,19 +50,19 @@ type viewerFilter struct {
 	path   string // matches this path and everything below it
 }
 
-func (w *viewerFilter) matches(p *slot) bool {
+func (w *viewerFilter) matches(p *viewerSlot) bool {
 	return (!w.prefix.IsValid() || w.prefix.Contains(p.addr.Unmap().WithZone(""))) &&
 		(w.user == "" || w.user == p.subject) &&
 		(w.path == "" || credentials.PathPrefixes{w.path}.Allows(p.stream))
 }
 
 // list returns up to limit viewers that match w, newest first, and the total number of matches.
-func (l *slotTable) list(w viewerFilter, limit int) (list []viewerStatus, total int) {
+func (l *viewerSlotTable) list(w viewerFilter, limit int) (list []viewerStatus, total int) {
 	l.mu.Lock()
 	all := slices.Clone(l.slots)
 	l.mu.Unlock()
-	all = slices.DeleteFunc(all, func(p *slot) bool { return !w.matches(p) }) // reads only immutable fields
-	slices.SortFunc(all, func(a, b *slot) int { return cmp.Compare(b.id, a.id) })
+	all = slices.DeleteFunc(all, func(p *viewerSlot) bool { return !w.matches(p) }) // reads only immutable fields
+	slices.SortFunc(all, func(a, b *viewerSlot) int { return cmp.Compare(b.id, a.id) })
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	list = []viewerStatus{}
@@ -74,11 +74,11 @@ func (l *slotTable) list(w viewerFilter, limit int) (list []viewerStatus, total 
 
 // kick frees the slot with the given ID and blocks its viewer from that stream until the given time, because players
 // reconnect immediately. It returns the connections and responses that the caller must end.
-func (l *slotTable) kick(id string, until time.Time) (viewer viewerStatus, served []proxy.Stopper, ok bool) {
+func (l *viewerSlotTable) kick(id string, until time.Time) (viewer viewerStatus, served []proxy.Stopper, ok bool) {
 	n, err := strconv.ParseUint(id, 36, 64)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	i := slices.IndexFunc(l.slots, func(p *slot) bool { return p.id == n })
+	i := slices.IndexFunc(l.slots, func(p *viewerSlot) bool { return p.id == n })
 	if err != nil || i < 0 {
 		return viewer, nil, false
 	}
@@ -104,7 +104,7 @@ func (id *viewerIdentity) kickKey() httpSlotKey {
 }
 
 // checkKicked returns a refusal if the viewer was kicked and is still blocked. l.mu must be held.
-func (l *slotTable) checkKicked(id *viewerIdentity, now time.Time) error {
+func (l *viewerSlotTable) checkKicked(id *viewerIdentity, now time.Time) error {
 	if l.kicked == nil {
 		return nil
 	}

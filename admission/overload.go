@@ -15,20 +15,20 @@ import (
 const (
 	shedHysteresis = 5                // percentage points below the limit at which shedding stops
 	unreadyDelay   = 10 * time.Second // shedding must last this long to fail readiness, to avoid flapping
-	unknown        = -1.0             // a processLoad value that has not been or cannot be measured
+	unknown        = -1.0             // a resourceUtilization value that has not been or cannot be measured
 )
 
-// A processLoad is the process's use of each resource, as a percentage of what is available to it.
-type processLoad struct{ cpu, memory, files float64 }
+// A resourceUtilization is the process's use of each resource, as a percentage of what is available to it.
+type resourceUtilization struct{ cpu, memory, files float64 }
 
 // A loadShedder refuses new viewers while the node is short of CPU, memory or file descriptors.
 type loadShedder struct {
 	limits  []*overloadThreshold
-	measure func(now time.Time) processLoad // called once a second
+	measure func(now time.Time) resourceUtilization // called once a second
 	log     *zap.Logger
 
 	newOptions atomic.Pointer[Options] // limits for the next update to apply; nil if unchanged
-	last       atomic.Pointer[processLoad]
+	last       atomic.Pointer[resourceUtilization]
 	state      atomic.Pointer[overloadState] // nil while not overloaded
 }
 
@@ -43,7 +43,7 @@ type overloadState struct {
 type overloadThreshold struct {
 	resource string
 	limit    float64 // percent; 0 disables it
-	usage    func(processLoad) float64
+	usage    func(resourceUtilization) float64
 	over     bool
 }
 
@@ -51,11 +51,13 @@ type overloadThreshold struct {
 func newLoadShedder(o *Options, log *zap.Logger) *loadShedder {
 	return &loadShedder{
 		limits: []*overloadThreshold{
-			{resource: "cpu", limit: float64(o.ShedCPU), usage: func(l processLoad) float64 { return l.cpu }},
-			{resource: "memory", limit: float64(o.ShedMemory), usage: func(l processLoad) float64 {
+			{resource: "cpu", limit: float64(o.ShedCPU), usage: func(l resourceUtilization) float64 { return l.cpu }},
+			{resource: "memory", limit: float64(o.ShedMemory), usage: func(l resourceUtilization) float64 {
 				return l.memory
 			}},
-			{resource: "files", limit: float64(o.ShedFiles), usage: func(l processLoad) float64 { return l.files }},
+			{resource: "files", limit: float64(o.ShedFiles), usage: func(l resourceUtilization) float64 {
+				return l.files
+			}},
 		},
 		measure: newSampler(),
 		log:     log,

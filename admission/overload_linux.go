@@ -17,25 +17,25 @@ const (
 	manyFilesInterval = 5 * time.Second
 )
 
-// A usageSampler measures the resource usage of this process. It is not safe for concurrent use.
-type usageSampler struct {
-	cpu         cpuWindow
+// A resourceSampler measures the resource usage of this process. It is not safe for concurrent use.
+type resourceSampler struct {
+	cpu         cpuSampleWindow
 	totalMemory float64 // bytes; 0 if unknown
 	open        int     // open files at the last count
 	counted     time.Time
 }
 
-func newSampler() func(time.Time) processLoad {
-	m := &usageSampler{totalMemory: 1024 * fieldValue(readFile("/proc/meminfo"), "MemTotal:")}
+func newSampler() func(time.Time) resourceUtilization {
+	m := &resourceSampler{totalMemory: 1024 * fieldValue(readFile("/proc/meminfo"), "MemTotal:")}
 	cpu, memory := cgroupStats{cgroup.Of("cpu")}, cgroupStats{cgroup.Of("memory")}
-	return func(now time.Time) processLoad {
-		return processLoad{m.cpuPercent(cpu, now), m.memory(memory), m.files(now)}
+	return func(now time.Time) resourceUtilization {
+		return resourceUtilization{m.cpuPercent(cpu, now), m.memory(memory), m.files(now)}
 	}
 }
 
 // cpuPercent returns the CPU usage relative to GOMAXPROCS, or to the cgroup quota if that is lower. The runtime rounds
 // the quota up, and to at least 2.
-func (m *usageSampler) cpuPercent(g cgroupStats, now time.Time) float64 {
+func (m *resourceSampler) cpuPercent(g cgroupStats, now time.Time) float64 {
 	var u unix.Rusage
 	if err := unix.Getrusage(unix.RUSAGE_SELF, &u); err != nil {
 		return unknown
@@ -44,9 +44,10 @@ func (m *usageSampler) cpuPercent(g cgroupStats, now time.Time) float64 {
 	return m.cpu.add(cpuTime{now, used}, min(float64(runtime.GOMAXPROCS(0)), g.cpuQuota()))
 }
 
-// A cpuWindow holds the CPU time samples of the last five seconds, plus the one before.
-type cpuWindow []cpuTime
+// A cpuSampleWindow holds the CPU time samples of the last five seconds, plus the one before.
+type cpuSampleWindow []cpuTime
 
+// cpuTime is one sample of the process's CPU time.
 type cpuTime struct {
 	at   time.Time
 	used time.Duration // CPU time since the process started
@@ -56,7 +57,7 @@ const cpuSpan = 5 * time.Second
 
 // add records a sample and returns the usage of procs CPUs over the last five seconds, in percent. It returns unknown
 // during the first five seconds, when startup work would look like overload.
-func (w *cpuWindow) add(t cpuTime, procs float64) float64 {
+func (w *cpuSampleWindow) add(t cpuTime, procs float64) float64 {
 	*w = append(*w, t)
 	// Allow 5% for timer jitter, so that the window spans five ticks.
 	for len(*w) > 1 && t.at.Sub((*w)[1].at) >= cpuSpan-cpuSpan/20 {
@@ -71,7 +72,7 @@ func (w *cpuWindow) add(t cpuTime, procs float64) float64 {
 }
 
 // memory returns the memory usage in percent: of the cgroup limit, or without one, RSS relative to physical memory.
-func (m *usageSampler) memory(g cgroupStats) float64 {
+func (m *resourceSampler) memory(g cgroupStats) float64 {
 	if percent := g.memory(m.totalMemory); percent >= 0 {
 		return percent
 	}
@@ -82,7 +83,7 @@ func (m *usageSampler) memory(g cgroupStats) float64 {
 	return 100 * parseNumber(f[1]) * float64(os.Getpagesize()) / m.totalMemory
 }
 
-func (m *usageSampler) files(now time.Time) float64 {
+func (m *resourceSampler) files(now time.Time) float64 {
 	var limit unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil || limit.Cur == 0 {
 		return unknown

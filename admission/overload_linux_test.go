@@ -16,7 +16,7 @@ import (
 )
 
 func TestCPUWindow(t *testing.T) {
-	var w cpuWindow
+	var w cpuSampleWindow
 	f := func(at, used time.Duration, procs, want float64) {
 		t.Helper()
 		if got := w.add(cpuTime{testTime.Add(at), used}, procs); math.Abs(got-want) > 0.01 {
@@ -115,7 +115,7 @@ func TestSamplerMeasuresProcess(t *testing.T) {
 	debug.FreeOSMemory() // otherwise the allocation below may reuse resident pages
 	measure, now := newSampler(), time.Now()
 	own := func() float64 { // measure RSS, since other processes affect the cgroup
-		m := usageSampler{totalMemory: 1024 * fieldValue(readFile("/proc/meminfo"), "MemTotal:")}
+		m := resourceSampler{totalMemory: 1024 * fieldValue(readFile("/proc/meminfo"), "MemTotal:")}
 		return m.memory(cgroupStats{})
 	}
 	first, before := measure(now), own()
@@ -182,7 +182,7 @@ func TestOpenFileCountsAgree(t *testing.T) {
 
 // Above manyFiles, open files are counted only every manyFilesInterval.
 func TestManyFilesAreCountedLessOften(t *testing.T) {
-	m := &usageSampler{open: manyFiles, counted: testTime}
+	m := &resourceSampler{open: manyFiles, counted: testTime}
 	m.files(testTime.Add(4 * time.Second))
 	if m.open != manyFiles {
 		t.Error("many files are counted again after 4 s")

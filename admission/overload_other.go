@@ -5,6 +5,6 @@ package admission
 import "time"
 
 // newSampler returns a sampler that measures nothing. Load shedding works only on Linux.
-func newSampler() func(time.Time) processLoad {
-	return func(time.Time) processLoad { return processLoad{unknown, unknown, unknown} }
+func newSampler() func(time.Time) resourceUtilization {
+	return func(time.Time) resourceUtilization { return resourceUtilization{unknown, unknown, unknown} }
 }

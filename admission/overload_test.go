@@ -15,10 +15,10 @@ import (
 )
 
 // newTestShedder returns a loadShedder whose measurements are read from *now.
-func newTestShedder(o *Options, log *zap.Logger) (p *loadShedder, now *processLoad) {
-	now = &processLoad{unknown, unknown, unknown}
+func newTestShedder(o *Options, log *zap.Logger) (p *loadShedder, now *resourceUtilization) {
+	now = &resourceUtilization{unknown, unknown, unknown}
 	p = newLoadShedder(o, log)
-	p.measure = func(time.Time) processLoad { return *now }
+	p.measure = func(time.Time) resourceUtilization { return *now }
 	return p, now
 }
 
@@ -26,7 +26,7 @@ func TestShedderWatermarks(t *testing.T) {
 	p, now := newTestShedder(&Options{ShedCPU: 95, ShedMemory: 90, ShedFiles: 80}, zap.NewNop())
 	f := func(cpu, memory, files float64, want string) {
 		t.Helper()
-		*now = processLoad{cpu, memory, files}
+		*now = resourceUtilization{cpu, memory, files}
 		p.update(testTime)
 		err := p.check()
 		if want == "" {
@@ -57,7 +57,7 @@ func TestShedderWatermarks(t *testing.T) {
 
 func TestShedderSmallLimits(t *testing.T) {
 	p, now := newTestShedder(&Options{}, zap.NewNop())
-	*now = processLoad{100, 100, 100}
+	*now = resourceUtilization{100, 100, 100}
 	p.update(testTime)
 	wantReason(t, "limits of 0", p.check(), "")
 	// Shedding also ends if the limit is below shedHysteresis.
@@ -76,16 +76,16 @@ func TestShedderSmallLimits(t *testing.T) {
 // Sustained overload fails the readiness check, but a short peak does not.
 func TestShedderReadiness(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var now atomic.Pointer[processLoad]
+		var now atomic.Pointer[resourceUtilization]
 		p := newLoadShedder(&Options{ShedCPU: 95, ShedMemory: 90}, zap.NewNop())
-		p.measure = func(time.Time) processLoad { return *now.Load() }
-		now.Store(&processLoad{})
+		p.measure = func(time.Time) resourceUtilization { return *now.Load() }
+		now.Store(&resourceUtilization{})
 		if p.check() != nil || p.ready() != nil {
 			t.Error("overloaded before anything was measured")
 		}
 		go p.run(t.Context())
 		synctest.Wait()
-		f := func(l processLoad, after time.Duration, want bool) {
+		f := func(l resourceUtilization, after time.Duration, want bool) {
 			t.Helper()
 			time.Sleep(100 * time.Millisecond) // change the usage between two ticks
 			now.Store(&l)
@@ -95,19 +95,19 @@ func TestShedderReadiness(t *testing.T) {
 				t.Errorf("load %v for %v: ready = %v", l, after, err)
 			}
 		}
-		f(processLoad{99, 0, 0}, 2*time.Second, true)
-		f(processLoad{99, 0, 0}, 8*time.Second, true)
-		f(processLoad{0, 0, 0}, 2*time.Second, true)
-		f(processLoad{99, 0, 0}, 9*time.Second, true)
-		f(processLoad{0, 95, 0}, 4*time.Second, false) // another resource continues the same overload
-		f(processLoad{0, 0, 0}, 1500*time.Millisecond, true)
+		f(resourceUtilization{99, 0, 0}, 2*time.Second, true)
+		f(resourceUtilization{99, 0, 0}, 8*time.Second, true)
+		f(resourceUtilization{0, 0, 0}, 2*time.Second, true)
+		f(resourceUtilization{99, 0, 0}, 9*time.Second, true)
+		f(resourceUtilization{0, 95, 0}, 4*time.Second, false) // another resource continues the same overload
+		f(resourceUtilization{0, 0, 0}, 1500*time.Millisecond, true)
 	})
 }
 
 func TestShedderLog(t *testing.T) {
 	core, logs := observer.New(zap.DebugLevel)
 	p, now := newTestShedder(&Options{ShedCPU: 95, ShedFiles: 90}, zap.New(core))
-	f := func(l processLoad, want ...string) {
+	f := func(l resourceUtilization, want ...string) {
 		t.Helper()
 		*now = l
 		p.update(testTime)
@@ -121,13 +121,13 @@ func TestShedderLog(t *testing.T) {
 			t.Errorf("load %v logged %q, want %q", l, got, want)
 		}
 	}
-	f(processLoad{50, 0, 50})
-	f(processLoad{96.4, 0, 50}, `overloaded, new viewers are refused {"limit":95,"of":"cpu","percent":96}`)
-	f(processLoad{99, 0, 50})
-	f(processLoad{92, 0, 91}, `overloaded, new viewers are refused {"limit":90,"of":"files","percent":91}`)
-	f(processLoad{80, 0, 91}, `no longer overloaded {"limit":95,"of":"cpu","percent":80}`)
-	f(processLoad{80, 0, 10}, `no longer overloaded {"limit":90,"of":"files","percent":10}`)
-	f(processLoad{80, 0, 10})
+	f(resourceUtilization{50, 0, 50})
+	f(resourceUtilization{96.4, 0, 50}, `overloaded, new viewers are refused {"limit":95,"of":"cpu","percent":96}`)
+	f(resourceUtilization{99, 0, 50})
+	f(resourceUtilization{92, 0, 91}, `overloaded, new viewers are refused {"limit":90,"of":"files","percent":91}`)
+	f(resourceUtilization{80, 0, 91}, `no longer overloaded {"limit":95,"of":"cpu","percent":80}`)
+	f(resourceUtilization{80, 0, 10}, `no longer overloaded {"limit":90,"of":"files","percent":10}`)
+	f(resourceUtilization{80, 0, 10})
 }
 
 func TestShedderStatus(t *testing.T) {
@@ -141,9 +141,9 @@ func TestShedderStatus(t *testing.T) {
 		p.update(testTime)
 	}
 	f(`{"shedding":false}`)
-	*now = processLoad{12.345, unknown, 0}
+	*now = resourceUtilization{12.345, unknown, 0}
 	f(`{"shedding":false}`)
-	*now = processLoad{97, 3, 1}
+	*now = resourceUtilization{97, 3, 1}
 	f(`{"cpu_percent":12.3,"files_percent":0,"shedding":false}`)
 	f(`{"cpu_percent":97,"memory_percent":3,"files_percent":1,"shedding":true,"why":"cpu at 97 % of at most 95"}`)
 }

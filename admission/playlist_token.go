@@ -139,7 +139,7 @@ func (w *middleware) serveWithToken(rw http.ResponseWriter, r *http.Request, tok
 	for _, name := range []string{"Accept-Encoding", "Range", "If-Range"} {
 		r.Header.Del(name)
 	}
-	c := &tokenRewriter{
+	c := &playlistTokenInjector{
 		ResponseWriter: rw, name: w.tokenParam, token: token, head: r.Method == http.MethodHead, rewrite: addTokenToHLS,
 	}
 	if isMPD(r.URL.Path) {
@@ -149,9 +149,9 @@ func (w *middleware) serveWithToken(rw http.ResponseWriter, r *http.Request, tok
 	c.finish()
 }
 
-// A tokenRewriter is an http.ResponseWriter that buffers a playlist and adds a token to its URIs. Error responses and
-// compressed bodies pass through.
-type tokenRewriter struct {
+// A playlistTokenInjector is an http.ResponseWriter that buffers a playlist and adds a token to its URIs. Error
+// responses and compressed bodies pass through.
+type playlistTokenInjector struct {
 	http.ResponseWriter
 	name, token   string
 	rewrite       func(text []byte, name, token string) []byte
@@ -163,10 +163,10 @@ type tokenRewriter struct {
 }
 
 // Unwrap lets http.ResponseController reach the underlying writer.
-func (c *tokenRewriter) Unwrap() http.ResponseWriter { return c.ResponseWriter }
+func (c *playlistTokenInjector) Unwrap() http.ResponseWriter { return c.ResponseWriter }
 
 // WriteHeader implements http.ResponseWriter. It removes the validators and length of a body that will be rewritten.
-func (c *tokenRewriter) WriteHeader(code int) {
+func (c *playlistTokenInjector) WriteHeader(code int) {
 	if code < http.StatusOK || c.wroteHeader {
 		c.ResponseWriter.WriteHeader(code)
 		return
@@ -191,7 +191,7 @@ func (c *tokenRewriter) WriteHeader(code int) {
 }
 
 // Write implements io.Writer.
-func (c *tokenRewriter) Write(b []byte) (int, error) {
+func (c *playlistTokenInjector) Write(b []byte) (int, error) {
 	if !c.wroteHeader {
 		c.WriteHeader(http.StatusOK)
 	}
@@ -213,14 +213,14 @@ func (c *tokenRewriter) Write(b []byte) (int, error) {
 }
 
 // FlushError flushes the response unless it is being buffered. http.ResponseController calls it.
-func (c *tokenRewriter) FlushError() error {
+func (c *playlistTokenInjector) FlushError() error {
 	if c.buffering {
 		return nil
 	}
 	return http.NewResponseController(c.ResponseWriter).Flush()
 }
 
-func (c *tokenRewriter) finish() {
+func (c *playlistTokenInjector) finish() {
 	if !c.buffering || c.head {
 		return
 	}

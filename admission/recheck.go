@@ -62,7 +62,7 @@ func (g *Gate) recheckViewers() {
 	}
 }
 
-func (l *slotTable) len() int {
+func (l *viewerSlotTable) len() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.slots)
@@ -71,7 +71,7 @@ func (l *slotTable) len() int {
 // recheckBatch checks the last recheckBatchSize of the first n slots. It frees idle HTTP slots that are no longer
 // allowed, and returns the sessions and responses that the caller must end. Iterating backward is safe because a
 // removed slot is replaced by the last one, which has been checked.
-func (l *slotTable) recheckBatch(
+func (l *viewerSlotTable) recheckBatch(
 	n int, isAllowed func(w *admittedViewer, subject string) bool,
 ) (served []proxy.Stopper) {
 	l.mu.Lock()

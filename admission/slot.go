@@ -8,10 +8,10 @@ import (
 	"weir/proxy"
 )
 
-// A slot is one admitted viewer: an RTSP session, or all HTTP requests of one client for one stream. It implements
-// proxy.Ticket.
-type slot struct {
-	table *slotTable
+// A viewerSlot is one admitted viewer: an RTSP session, or all HTTP requests of one client for one stream. It
+// implements proxy.Ticket.
+type viewerSlot struct {
+	table *viewerSlotTable
 	viewerIdentity
 	admittedViewer // for HTTP, that of the first request
 	id             uint64
@@ -29,7 +29,7 @@ type slot struct {
 	failed     int            // number of those that have failed
 	succeeded  bool           // at least one request has succeeded
 	seen       time.Time      // end of the last request
-	prev, next *slot          // links in the idle list; nil while a request is open
+	prev, next *viewerSlot    // links in the idle list; nil while a request is open
 	index      int            // position in table.slots
 }
 
@@ -56,16 +56,16 @@ type httpSlotKey struct {
 	query           uint64 // hash of proxy.Route.Query; 0 for none
 }
 
-var _ proxy.Ticket = (*slot)(nil)
+var _ proxy.Ticket = (*viewerSlot)(nil)
 
 // Declare implements proxy.Ticket. A rate of 0 reserves the bitrate measured for other viewers of the stream.
-func (p *slot) Declare(rate proxy.BitRate) error { return p.table.declare(p, rate) }
+func (p *viewerSlot) Declare(rate proxy.BitRate) error { return p.table.declare(p, rate) }
 
 // Sent implements proxy.Ticket.
-func (p *slot) Sent(n int) { p.sent.Add(int64(n)) }
+func (p *viewerSlot) Sent(n int) { p.sent.Add(int64(n)) }
 
 // Failed implements proxy.Ticket.
-func (p *slot) Failed() {
+func (p *viewerSlot) Failed() {
 	p.table.mu.Lock()
 	defer p.table.mu.Unlock()
 	p.failed++
@@ -73,7 +73,7 @@ func (p *slot) Failed() {
 
 // Close implements proxy.Ticket. An RTSP slot is freed immediately. An HTTP slot is kept for Options.Window if any of
 // its requests has succeeded.
-func (p *slot) Close() {
+func (p *viewerSlot) Close() {
 	if p.key != (httpSlotKey{}) {
 		p.table.endRequest(p)
 		return
@@ -81,42 +81,42 @@ func (p *slot) Close() {
 	p.table.release(p)
 }
 
-// A continuousTicket is the ticket of a response that lasts as long as its connection. No further request follows, so
+// A connectionTicket is the ticket of a response that lasts as long as its connection. No further request follows, so
 // it does not keep the slot for Options.Window.
-type continuousTicket struct{ proxy.Ticket }
+type connectionTicket struct{ proxy.Ticket }
 
-func (continuousTicket) Failed() {}
+func (connectionTicket) Failed() {}
 
-func (t continuousTicket) Close() {
+func (t connectionTicket) Close() {
 	t.Ticket.Failed()
 	t.Ticket.Close()
 }
 
-// An unlimitedTicket is the ticket of a request that takes no slot.
-type unlimitedTicket struct{}
+// A slotlessTicket is the ticket of a request that takes no slot.
+type slotlessTicket struct{}
 
-func (unlimitedTicket) Declare(proxy.BitRate) error { return nil }
-func (unlimitedTicket) Sent(int)                    {}
-func (unlimitedTicket) Failed()                     {}
-func (unlimitedTicket) Close()                      {}
+func (slotlessTicket) Declare(proxy.BitRate) error { return nil }
+func (slotlessTicket) Sent(int)                    {}
+func (slotlessTicket) Failed()                     {}
+func (slotlessTicket) Close()                      {}
 
 // A requestTicket is the ticket of a long-lived HTTP request. Its slot links to it, so that the request can be aborted.
 // Short requests use the slot itself as their ticket, which avoids an allocation.
 type requestTicket struct {
-	*slot
+	*viewerSlot
 	admittedViewer
-	prev, next *requestTicket // links in slot.requests; guarded by the slot table's mutex, like closed
+	prev, next *requestTicket // links in viewerSlot.requests; guarded by the slot table's mutex, like closed
 	closed     bool
 }
 
 var _ proxy.Ticket = (*requestTicket)(nil)
 
 // ticket returns the ticket for one session or request on the slot.
-func (p *slot) ticket(req admittedViewer) proxy.Ticket {
+func (p *viewerSlot) ticket(req admittedViewer) proxy.Ticket {
 	if req.served == nil || p.key == (httpSlotKey{}) {
 		return p
 	}
-	t := &requestTicket{slot: p, admittedViewer: req}
+	t := &requestTicket{viewerSlot: p, admittedViewer: req}
 	p.table.mu.Lock()
 	defer p.table.mu.Unlock()
 	if t.next = p.requests; t.next != nil {
@@ -128,7 +128,7 @@ func (p *slot) ticket(req admittedViewer) proxy.Ticket {
 
 // Close implements proxy.Ticket.
 func (t *requestTicket) Close() {
-	l := t.slot.table
+	l := t.viewerSlot.table
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if t.closed {
@@ -141,7 +141,7 @@ func (t *requestTicket) Close() {
 	if t.prev != nil {
 		t.prev.next = t.next
 	} else {
-		t.slot.requests = t.next
+		t.viewerSlot.requests = t.next
 	}
-	l.endRequestLocked(t.slot)
+	l.endRequestLocked(t.viewerSlot)
 }

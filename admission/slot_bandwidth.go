@@ -13,7 +13,7 @@ import (
 const egressSmoothing = 3
 
 // sample measures the bytes sent during the last sampleInterval, and frees expired HTTP slots.
-func (l *slotTable) sample(now time.Time) {
+func (l *viewerSlotTable) sample(now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.expireIdle(now)
@@ -35,7 +35,7 @@ func (l *slotTable) sample(now time.Time) {
 
 // setMeasured replaces a slot's reservation with its measured bitrate, and updates the average of its stream. l.mu must
 // be held.
-func (l *slotTable) setMeasured(p *slot, rate proxy.BitRate) {
+func (l *viewerSlotTable) setMeasured(p *viewerSlot, rate proxy.BitRate) {
 	l.reserve(p, rate)
 	s := l.streams[p.stream]
 	if s.rate == 0 {
@@ -49,7 +49,7 @@ const downloadShare = 4
 
 // requestRate returns the bandwidth to reserve for an HTTP viewer with an open request. Downloads ignore the measured
 // bitrate of the stream. l.mu must be held.
-func (l *slotTable) requestRate(id *viewerIdentity) proxy.BitRate {
+func (l *viewerSlotTable) requestRate(id *viewerIdentity) proxy.BitRate {
 	if !id.download {
 		return l.estimateRate(id.stream, id.rate)
 	}
@@ -61,7 +61,7 @@ func (l *slotTable) requestRate(id *viewerIdentity) proxy.BitRate {
 }
 
 // sampleDownload lowers the reservation of a download that turns out to be slower than reserved. l.mu must be held.
-func (l *slotTable) sampleDownload(p *slot, bytes int64) {
+func (l *viewerSlotTable) sampleDownload(p *viewerSlot, bytes int64) {
 	if p.open > 0 && p.meter.add(bytes, true) {
 		l.reserve(p, min(p.meter.rate(), l.requestRate(&p.viewerIdentity)))
 	}
@@ -69,7 +69,7 @@ func (l *slotTable) sampleDownload(p *slot, bytes int64) {
 
 // promote turns a download slot into a stream slot when its viewer requests a playlist or segment, provided that there
 // is enough bandwidth. l.mu must be held.
-func (l *slotTable) promote(p *slot, id *viewerIdentity) error {
+func (l *viewerSlotTable) promote(p *viewerSlot, id *viewerIdentity) error {
 	if !p.download || id.download {
 		return nil
 	}

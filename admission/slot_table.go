@@ -15,23 +15,23 @@ import (
 // if every path has the maximum length.
 const maxHTTPSlots = 1 << 17
 
-// A slotTable tracks admitted viewers and enforces the viewer and bandwidth limits. One mutex guards everything, so
-// checking for a free slot and taking it is atomic.
-type slotTable struct {
+// A viewerSlotTable tracks admitted viewers and enforces the viewer and bandwidth limits. One mutex guards everything,
+// so checking for a free slot and taking it is atomic.
+type viewerSlotTable struct {
 	o        *Options
 	checkNew func(netip.Addr) error // final check of a new viewer that fits the limits; may be nil
 	changes  chan struct{}          // signals that usage has changed; capacity 1; nil if usage is not gossiped
 
 	mu              sync.Mutex
-	slots           []*slot // unordered
+	slots           []*viewerSlot // unordered
 	lastID          uint64
 	kicked          *simplelru.LRU[httpSlotKey, time.Time] // end of the block by kickKey; nil until the first kick
 	clients         map[netip.Addr]int
 	streams         map[string]*streamUsage
 	subjects        map[string]int
-	http            map[httpSlotKey]*slot
-	idle            slot          // sentinel of the circular list of idle HTTP slots
-	reserved        proxy.BitRate // sum of slot.reserved
+	http            map[httpSlotKey]*viewerSlot
+	idle            viewerSlot    // sentinel of the circular list of idle HTTP slots
+	reserved        proxy.BitRate // sum of viewerSlot.reserved
 	egress          proxy.BitRate // measured total, without downloads
 	minSubjectLimit int           // lowest viewerIdentity.max seen so far; 0 if none
 	remote          *clusterUsage // usage reported by other edges
@@ -43,10 +43,10 @@ type streamUsage struct {
 	rate    proxy.BitRate // measured bitrate per viewer; 0 until the first measurement
 }
 
-func newSlotTable(o *Options, begin func(netip.Addr) error) *slotTable {
-	l := &slotTable{o: o, checkNew: begin, lastID: firstID(time.Now()), clients: map[netip.Addr]int{},
+func newSlotTable(o *Options, begin func(netip.Addr) error) *viewerSlotTable {
+	l := &viewerSlotTable{o: o, checkNew: begin, lastID: firstID(time.Now()), clients: map[netip.Addr]int{},
 		streams:  map[string]*streamUsage{},
-		subjects: map[string]int{}, http: map[httpSlotKey]*slot{}, remote: &clusterUsage{}}
+		subjects: map[string]int{}, http: map[httpSlotKey]*viewerSlot{}, remote: &clusterUsage{}}
 	l.idle.prev, l.idle.next = &l.idle, &l.idle
 	if o.Cluster == "sum" {
 		l.changes = make(chan struct{}, 1)
@@ -56,7 +56,7 @@ func newSlotTable(o *Options, begin func(netip.Addr) error) *slotTable {
 
 // reuse starts a request on the existing slot of an HTTP viewer, and reports whether its reservation is only an
 // estimate. It returns nil if there is no slot, or if a download slot must first be promoted.
-func (l *slotTable) reuse(id *viewerIdentity) (p *slot, estimated bool) {
+func (l *viewerSlotTable) reuse(id *viewerIdentity) (p *viewerSlot, estimated bool) {
 	if id.key == (httpSlotKey{}) {
 		return nil, false
 	}
@@ -72,7 +72,7 @@ func (l *slotTable) reuse(id *viewerIdentity) (p *slot, estimated bool) {
 
 // correctEstimate replaces a slot's estimated reservation with a declared bitrate. That may exceed the bandwidth limit,
 // which then refuses new viewers but not this one.
-func (l *slotTable) correctEstimate(p *slot, rate proxy.BitRate) {
+func (l *viewerSlotTable) correctEstimate(p *viewerSlot, rate proxy.BitRate) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !p.released && p.estimated && rate > 0 {
@@ -81,13 +81,13 @@ func (l *slotTable) correctEstimate(p *slot, rate proxy.BitRate) {
 }
 
 // reserve sets the bandwidth reserved for a slot. l.mu must be held.
-func (l *slotTable) reserve(p *slot, rate proxy.BitRate) {
+func (l *viewerSlotTable) reserve(p *viewerSlot, rate proxy.BitRate) {
 	l.reserved += rate - p.reserved
 	p.reserved, p.estimated = rate, false
 }
 
 // admit returns the viewer's existing slot, or takes a new one.
-func (l *slotTable) admit(id *viewerIdentity, req admittedViewer, now time.Time) (*slot, error) {
+func (l *viewerSlotTable) admit(id *viewerIdentity, req admittedViewer, now time.Time) (*viewerSlot, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	isHTTP := id.key != (httpSlotKey{})
@@ -120,14 +120,14 @@ func (l *slotTable) admit(id *viewerIdentity, req admittedViewer, now time.Time)
 }
 
 // hasSlot reports whether an HTTP viewer holds a slot.
-func (l *slotTable) hasSlot(k httpSlotKey) bool {
+func (l *viewerSlotTable) hasSlot(k httpSlotKey) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.http[k] != nil
 }
 
 // isPlaying reports whether an HTTP viewer holds a slot and has requested a playlist or segment.
-func (l *slotTable) isPlaying(k httpSlotKey) bool {
+func (l *viewerSlotTable) isPlaying(k httpSlotKey) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	p := l.http[k]
@@ -135,7 +135,7 @@ func (l *slotTable) isPlaying(k httpSlotKey) bool {
 }
 
 // hasClient reports whether a client holds any slot.
-func (l *slotTable) hasClient(client netip.Addr) bool {
+func (l *viewerSlotTable) hasClient(client netip.Addr) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.clients[client] > 0
@@ -143,7 +143,7 @@ func (l *slotTable) hasClient(client netip.Addr) bool {
 
 // checkLimits returns a refusal if a new viewer would exceed a limit. The viewer's own limits come first, because it
 // can act on those. l.mu must be held.
-func (l *slotTable) checkLimits(id *viewerIdentity) error {
+func (l *viewerSlotTable) checkLimits(id *viewerIdentity) error {
 	o, a := l.o, l.remote
 	subject := l.subjects[id.subject] + a.count(countBySubject, id.subject)
 	share := func(n int) int { return int(o.Classes.share(id.class, int64(n))) }
@@ -168,7 +168,7 @@ func isAtLimit(n, limit int) bool { return limit > 0 && n >= limit }
 
 // checkBandwidth returns a refusal if a reservation cannot change from prev to next. When the limit is used up, it
 // refuses even a viewer whose bitrate is still unknown. l.mu must be held.
-func (l *slotTable) checkBandwidth(class string, prev, next proxy.BitRate) error {
+func (l *viewerSlotTable) checkBandwidth(class string, prev, next proxy.BitRate) error {
 	limit := l.bandwidthLimit(class)
 	if limit == 0 {
 		return nil
@@ -181,12 +181,12 @@ func (l *slotTable) checkBandwidth(class string, prev, next proxy.BitRate) error
 }
 
 // bandwidthLimit returns the bandwidth that a class may use, or 0 if there is no limit.
-func (l *slotTable) bandwidthLimit(class string) proxy.BitRate {
+func (l *viewerSlotTable) bandwidthLimit(class string) proxy.BitRate {
 	return proxy.BitRate(l.o.Classes.share(class, int64(l.o.Bandwidth)))
 }
 
 // streamViewers returns the number of local viewers of a stream. l.mu must be held.
-func (l *slotTable) streamViewers(stream string) int {
+func (l *viewerSlotTable) streamViewers(stream string) int {
 	if s := l.streams[stream]; s != nil {
 		return s.viewers
 	}
@@ -195,7 +195,7 @@ func (l *slotTable) streamViewers(stream string) int {
 
 // estimateRate returns rate if it is known, or else the measured bitrate of the stream, or else Options.Assume. l.mu
 // must be held.
-func (l *slotTable) estimateRate(stream string, rate proxy.BitRate) proxy.BitRate {
+func (l *viewerSlotTable) estimateRate(stream string, rate proxy.BitRate) proxy.BitRate {
 	if rate > 0 {
 		return rate
 	}
@@ -207,10 +207,10 @@ func (l *slotTable) estimateRate(stream string, rate proxy.BitRate) proxy.BitRat
 
 // add creates a slot. It clones the strings that it keeps, which would otherwise pin the whole request in memory. l.mu
 // must be held.
-func (l *slotTable) add(id viewerIdentity, req admittedViewer, now time.Time) *slot {
+func (l *viewerSlotTable) add(id viewerIdentity, req admittedViewer, now time.Time) *viewerSlot {
 	l.lastID++
 	id.stream, id.subject = strings.Clone(id.stream), strings.Clone(id.subject)
-	p := &slot{
+	p := &viewerSlot{
 		table: l, viewerIdentity: id, admittedViewer: req, id: l.lastID, since: now,
 		estimated: id.rate == 0 && !id.download, index: len(l.slots),
 	}
@@ -243,7 +243,7 @@ func (l *slotTable) add(id viewerIdentity, req admittedViewer, now time.Time) *s
 }
 
 // notify signals the usage publisher that counts have changed. It never blocks.
-func (l *slotTable) notify() {
+func (l *viewerSlotTable) notify() {
 	select {
 	case l.changes <- struct{}{}:
 	default:
@@ -251,14 +251,14 @@ func (l *slotTable) notify() {
 }
 
 // release frees a slot. Releasing it again does nothing.
-func (l *slotTable) release(p *slot) {
+func (l *viewerSlotTable) release(p *viewerSlot) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.remove(p)
 }
 
 // remove is release with l.mu held.
-func (l *slotTable) remove(p *slot) {
+func (l *viewerSlotTable) remove(p *viewerSlot) {
 	if p.released {
 		return
 	}
@@ -287,7 +287,7 @@ func (l *slotTable) remove(p *slot) {
 }
 
 // declare reserves the bitrate that a stream declares, or an estimate if rate is 0.
-func (l *slotTable) declare(p *slot, rate proxy.BitRate) error {
+func (l *viewerSlotTable) declare(p *viewerSlot, rate proxy.BitRate) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	declared := withOverhead(rate)
@@ -307,11 +307,11 @@ func (l *slotTable) declare(p *slot, rate proxy.BitRate) error {
 // withOverhead adds 10% for packet and container overhead to a media bitrate.
 func withOverhead(rate proxy.BitRate) proxy.BitRate { return rate + rate/10 }
 
-// Idle HTTP slots form a circular list through slotTable.idle, most recently used first. The methods below require
-// l.mu, except for endRequest.
+// Idle HTTP slots form a circular list through viewerSlotTable.idle, most recently used first. The methods below
+// require l.mu, except for endRequest.
 
 // beginRequest counts an open request on an HTTP slot.
-func (l *slotTable) beginRequest(p *slot) {
+func (l *viewerSlotTable) beginRequest(p *viewerSlot) {
 	if p.open++; p.open > 1 {
 		return
 	}
@@ -323,13 +323,13 @@ func (l *slotTable) beginRequest(p *slot) {
 }
 
 // endRequest counts the end of a request on an HTTP slot. A surplus call only makes the slot expire earlier.
-func (l *slotTable) endRequest(p *slot) {
+func (l *viewerSlotTable) endRequest(p *viewerSlot) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.endRequestLocked(p)
 }
 
-func (l *slotTable) endRequestLocked(p *slot) {
+func (l *viewerSlotTable) endRequestLocked(p *viewerSlot) {
 	if p.released || p.open == 0 {
 		return
 	}
@@ -355,7 +355,7 @@ func (l *slotTable) endRequestLocked(p *slot) {
 	p.prev.next, p.next.prev = p, p
 }
 
-func (p *slot) unlink() {
+func (p *viewerSlot) unlink() {
 	if p.next != nil {
 		p.prev.next, p.next.prev = p.next, p.prev
 		p.prev, p.next = nil, nil
@@ -363,14 +363,14 @@ func (p *slot) unlink() {
 }
 
 // expireIdle frees the HTTP slots that have been idle for Options.Window.
-func (l *slotTable) expireIdle(now time.Time) {
+func (l *viewerSlotTable) expireIdle(now time.Time) {
 	for p := l.idle.prev; p != &l.idle && now.Sub(p.seen) >= l.o.Window; p = l.idle.prev {
 		l.remove(p)
 	}
 }
 
 // evictOldest frees the longest-idle HTTP slot, and reports whether there was one.
-func (l *slotTable) evictOldest() bool {
+func (l *viewerSlotTable) evictOldest() bool {
 	if l.idle.prev == &l.idle {
 		return false
 	}

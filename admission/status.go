@@ -44,7 +44,7 @@ func (g *Gate) registerMetrics(reg prometheus.Registerer) {
 	g.refusals.metric = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "weir_admission_refused_total", Help: "Refused viewers, requests and connections. The reason " +
 			"challenged counts requests without credentials."}, []string{"reason"})
-	gauge := func(name, help string, f func(*slotTable) float64) prometheus.Collector {
+	gauge := func(name, help string, f func(*viewerSlotTable) float64) prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 {
 			g.slots.mu.Lock()
 			defer g.slots.mu.Unlock()
@@ -52,37 +52,37 @@ func (g *Gate) registerMetrics(reg prometheus.Registerer) {
 		})
 	}
 	reg.MustRegister(g.refusals.metric,
-		gauge("weir_admission_viewers", "Current number of admitted viewers.", func(l *slotTable) float64 {
+		gauge("weir_admission_viewers", "Current number of admitted viewers.", func(l *viewerSlotTable) float64 {
 			return float64(len(l.slots))
 		}),
 		gauge("weir_admission_needed_bits_per_second", "Bandwidth reserved for admitted viewers.",
-			func(l *slotTable) float64 { return float64(l.reserved) }),
+			func(l *viewerSlotTable) float64 { return float64(l.reserved) }),
 		gauge("weir_admission_sent_bits_per_second", "Measured egress to admitted viewers, without downloads.",
-			func(l *slotTable) float64 { return float64(l.egress) }),
+			func(l *viewerSlotTable) float64 { return float64(l.egress) }),
 	)
 }
 
 // A gateStatus is the admission section of the status JSON.
 type gateStatus struct {
-	Viewers     int                     `json:"viewers"`
-	RTSP        int                     `json:"viewers_rtsp"`
-	HTTP        int                     `json:"viewers_http"`
-	Classes     map[string]int          `json:"viewers_by_class,omitempty"`
-	Clients     int                     `json:"clients"`
-	Streams     int                     `json:"streams"`
-	Subjects    int                     `json:"subjects"`
-	Needed      proxy.BitRate           `json:"needed_bits_per_second"`
-	Sent        proxy.BitRate           `json:"sent_bits_per_second"`
-	Refused     map[proxy.Reason]uint64 `json:"refused_total"`
-	Connections int                     `json:"connections"`
-	Banned      int                     `json:"banned_addresses"`
-	Tables      map[string]tableStatus  `json:"tables"`
-	Pressure    any                     `json:"pressure"`
-	Others      *clusterStatus          `json:"other_edges,omitempty"`
+	Viewers     int                        `json:"viewers"`
+	RTSP        int                        `json:"viewers_rtsp"`
+	HTTP        int                        `json:"viewers_http"`
+	Classes     map[string]int             `json:"viewers_by_class,omitempty"`
+	Clients     int                        `json:"clients"`
+	Streams     int                        `json:"streams"`
+	Subjects    int                        `json:"subjects"`
+	Needed      proxy.BitRate              `json:"needed_bits_per_second"`
+	Sent        proxy.BitRate              `json:"sent_bits_per_second"`
+	Refused     map[proxy.Reason]uint64    `json:"refused_total"`
+	Connections int                        `json:"connections"`
+	Banned      int                        `json:"banned_addresses"`
+	Tables      map[string]tableSizeStatus `json:"tables"`
+	Pressure    any                        `json:"pressure"`
+	Others      *clusterStatus             `json:"other_edges,omitempty"`
 }
 
-// A tableStatus is the current and maximum size of a table that clients can grow.
-type tableStatus struct {
+// A tableSizeStatus is the current and maximum size of a table that clients can grow.
+type tableSizeStatus struct {
 	Entries int `json:"entries"`
 	Max     int `json:"most"`
 }
@@ -101,7 +101,7 @@ func (g *Gate) Status() any {
 	var watched int
 	watched, s.Banned = g.bans.len()
 	folders, variants := g.streams.size()
-	s.Tables = map[string]tableStatus{
+	s.Tables = map[string]tableSizeStatus{
 		"viewers over http":    {s.HTTP, maxHTTPSlots},
 		"addresses for a ban":  {watched, maxBans},
 		"addresses banned":     {s.Banned, maxBans},
@@ -112,7 +112,7 @@ func (g *Gate) Status() any {
 	}
 	if known := g.policy().credentials; known != nil {
 		n, high := known.CacheSize()
-		s.Tables["verified credentials"] = tableStatus{n, high}
+		s.Tables["verified credentials"] = tableSizeStatus{n, high}
 	}
 	s.Pressure = g.overload.status()
 	g.refusals.mu.Lock()
@@ -124,7 +124,7 @@ func (g *Gate) Status() any {
 	return s
 }
 
-func (l *slotTable) status() gateStatus {
+func (l *viewerSlotTable) status() gateStatus {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := gateStatus{Viewers: len(l.slots), HTTP: len(l.http), RTSP: len(l.slots) - len(l.http),

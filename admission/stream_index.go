@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// maxFolders and maxVariants bound the LRU tables of streamIndex. An entry takes about 300 bytes, or 3 KiB with
+	// maxFolders and maxVariants bound the LRU tables of urlStreamIndex. An entry takes about 300 bytes, or 3 KiB with
 	// paths of the maximum length.
 	maxFolders  = 1 << 14
 	maxVariants = 1 << 14
@@ -25,29 +25,30 @@ const (
 	renditionRate proxy.BitRate = -1
 )
 
-// A streamIndex groups the URLs of an HTTP origin into streams. A stream is the folder of its playlist, together with
-// the subfolders that the playlist references for variants, renditions and segments. It is safe for concurrent use.
-type streamIndex struct {
+// A urlStreamIndex groups the URLs of an HTTP origin into streams. A stream is the folder of its playlist, together
+// with the subfolders that the playlist references for variants, renditions and segments. It is safe for concurrent
+// use.
+type urlStreamIndex struct {
 	mu       sync.Mutex
-	folders  *simplelru.LRU[string, streamFolder]
+	folders  *simplelru.LRU[string, folderAssignment]
 	variants *simplelru.LRU[string, proxy.BitRate] // keyed by the path of the variant playlist
 }
 
-// A streamFolder assigns a folder to a stream.
-type streamFolder struct {
+// A folderAssignment assigns a folder to a stream.
+type folderAssignment struct {
 	stream   string        // the folder itself or an ancestor
 	rate     proxy.BitRate // declared bitrate; 0 to inherit that of stream; or renditionRate
 	playlist string        // path of the playlist that references the folder
 }
 
-func newStreamIndex() *streamIndex {
-	folders, _ := simplelru.NewLRU[string, streamFolder](maxFolders, nil) // fails only for size 0
+func newStreamIndex() *urlStreamIndex {
+	folders, _ := simplelru.NewLRU[string, folderAssignment](maxFolders, nil) // fails only for size 0
 	variants, _ := simplelru.NewLRU[string, proxy.BitRate](maxVariants, nil)
-	return &streamIndex{folders: folders, variants: variants}
+	return &urlStreamIndex{folders: folders, variants: variants}
 }
 
 // streamOf returns the stream that path belongs to. That is a folder, or path itself if it is a standalone file.
-func (s *streamIndex) streamOf(path string) (stream string, single bool) {
+func (s *urlStreamIndex) streamOf(path string) (stream string, single bool) {
 	if isStandalone(playlist.Of(path)) {
 		return path, true
 	}
@@ -56,7 +57,7 @@ func (s *streamIndex) streamOf(path string) (stream string, single bool) {
 
 // folderStream returns the stream of the folder that contains path, even if path is a standalone file. Players may
 // fetch a whole stream from one file with range requests.
-func (s *streamIndex) folderStream(path string) string {
+func (s *urlStreamIndex) folderStream(path string) string {
 	folder := folderOf(path)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -71,7 +72,7 @@ func (s *streamIndex) folderStream(path string) string {
 
 // rate returns the declared bitrate for a path of a stream: that of its variant, or else the stream's highest. It
 // returns 0 if the bitrate is unknown, and for renditions, which their variants include.
-func (s *streamIndex) rate(stream, path string) proxy.BitRate {
+func (s *urlStreamIndex) rate(stream, path string) proxy.BitRate {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if r, ok := s.variants.Get(path); ok {
@@ -85,7 +86,7 @@ func (s *streamIndex) rate(stream, path string) proxy.BitRate {
 }
 
 // folderRate returns the bitrate declared for a folder or its nearest ancestor in the stream. s.mu must be held.
-func (s *streamIndex) folderRate(folder string) proxy.BitRate {
+func (s *urlStreamIndex) folderRate(folder string) proxy.BitRate {
 	for {
 		p, ok := s.folders.Get(folder)
 		if !ok || p.rate != 0 || p.stream == folder {
@@ -96,12 +97,14 @@ func (s *streamIndex) folderRate(folder string) proxy.BitRate {
 }
 
 // addPlaylist parses the playlist or manifest at path, and indexes the folders and variants that it references.
-func (s *streamIndex) addPlaylist(path string, text []byte) {
+func (s *urlStreamIndex) addPlaylist(path string, text []byte) {
 	if len(text) > maxPlaylist {
 		return
 	}
 	path = strings.Clone(path) // do not pin the request in memory
-	l := playlistInfo{folder: folderOf(path), folders: map[string]proxy.BitRate{}, variants: map[string]proxy.BitRate{}}
+	l := playlistReferences{
+		folder: folderOf(path), folders: map[string]proxy.BitRate{}, variants: map[string]proxy.BitRate{},
+	}
 	if playlist.Of(path) == playlist.MPD {
 		if d, err := playlist.ReadMPD(text); err == nil {
 			l.addMPD(d)
@@ -116,19 +119,19 @@ func (s *streamIndex) addPlaylist(path string, text []byte) {
 		if rate == 0 {
 			rate = own
 		}
-		s.put(folder, streamFolder{l.folder, rate, path})
+		s.put(folder, folderAssignment{l.folder, rate, path})
 	}
 	for variant, rate := range l.variants {
 		s.variants.Add(variant, rate)
 	}
 	if l.highest > 0 {
-		s.put(l.folder, streamFolder{l.folder, l.highest, path})
+		s.put(l.folder, folderAssignment{l.folder, l.highest, path})
 	}
 }
 
 // put assigns a folder to a stream. The outermost stream that claims it wins, and within that stream the playlist with
 // the highest bitrate, so that the entry does not alternate. s.mu must be held.
-func (s *streamIndex) put(folder string, p streamFolder) {
+func (s *urlStreamIndex) put(folder string, p folderAssignment) {
 	old, ok := s.folders.Get(folder)
 	switch {
 	case !ok || len(p.stream) < len(old.stream):
@@ -141,7 +144,7 @@ func (s *streamIndex) put(folder string, p streamFolder) {
 }
 
 // size returns the number of indexed folders and variants.
-func (s *streamIndex) size() (folders, variants int) {
+func (s *urlStreamIndex) size() (folders, variants int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.folders.Len(), s.variants.Len()
@@ -161,9 +164,9 @@ func folderOf(path string) string {
 	return "/"
 }
 
-// A playlistInfo holds the folders and variant bitrates that one playlist references. Only URIs on this host and below
-// the playlist's folder count, so that a playlist cannot claim the viewers of another stream.
-type playlistInfo struct {
+// playlistReferences holds the folders and variant bitrates that one playlist references. Only URIs on this host and
+// below the playlist's folder count, so that a playlist cannot claim the viewers of another stream.
+type playlistReferences struct {
 	folder   string                   // folder of the playlist
 	folders  map[string]proxy.BitRate // referenced subfolders; at most maxPlaylistEntries, like variants
 	variants map[string]proxy.BitRate // keyed by the path of the variant playlist
@@ -171,7 +174,7 @@ type playlistInfo struct {
 }
 
 // addHLS adds the variants, renditions and segments of an HLS playlist.
-func (l *playlistInfo) addHLS(h *playlist.HLS) {
+func (l *playlistReferences) addHLS(h *playlist.HLS) {
 	for _, v := range h.Variants {
 		if v.Rendition {
 			l.add(v.URI, renditionRate)
@@ -185,7 +188,7 @@ func (l *playlistInfo) addHLS(h *playlist.HLS) {
 }
 
 // addMPD adds the folders and bandwidth of a DASH manifest.
-func (l *playlistInfo) addMPD(d *playlist.DASH) {
+func (l *playlistReferences) addMPD(d *playlist.DASH) {
 	l.highest = max(l.highest, proxy.BitRate(d.Bandwidth))
 	for _, folder := range d.Folders {
 		l.add(folder+"segment", 0)
@@ -193,7 +196,7 @@ func (l *playlistInfo) addMPD(d *playlist.DASH) {
 }
 
 // add adds one URI with its declared bitrate.
-func (l *playlistInfo) add(uri string, rate proxy.BitRate) {
+func (l *playlistReferences) add(uri string, rate proxy.BitRate) {
 	l.highest = max(l.highest, rate)
 	if rate == 0 && !strings.Contains(uri, "/") {
 		return // the common case: a segment in the playlist's own folder
@@ -220,7 +223,7 @@ func setMax(m map[string]proxy.BitRate, key string, rate proxy.BitRate) {
 
 // resolve returns the canonical path of a URI, or false if it is on another host or outside the playlist's folder. URIs
 // that contain ".." are rejected.
-func (l *playlistInfo) resolve(uri string) (path string, ok bool) {
+func (l *playlistReferences) resolve(uri string) (path string, ok bool) {
 	if i := strings.IndexAny(uri, "?#"); i >= 0 {
 		uri = uri[:i]
 	}

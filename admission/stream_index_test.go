@@ -153,15 +153,15 @@ func TestPlaylistCannotClaimOtherFolders(t *testing.T) {
 // A folder that two playlists reference belongs to the outer one in any parsing order. Otherwise viewers would be
 // counted twice.
 func TestOutermostPlaylistWins(t *testing.T) {
-	outer := func(s *streamIndex) {
+	outer := func(s *urlStreamIndex) {
 		s.addPlaylist("/m.m3u8",
 			[]byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\na/b/x.m3u8\n#EXT-X-STREAM-INF:BANDWIDTH=2\na/x.m3u8"))
 	}
-	inner := func(s *streamIndex) {
+	inner := func(s *urlStreamIndex) {
 		s.addPlaylist("/a/m.m3u8",
 			[]byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=5\nb/x.m3u8\n#EXT-X-STREAM-INF:BANDWIDTH=3\nc/x.m3u8"))
 	}
-	f := func(learn ...func(*streamIndex)) {
+	f := func(learn ...func(*urlStreamIndex)) {
 		t.Helper()
 		s := newStreamIndex()
 		for _, l := range learn {

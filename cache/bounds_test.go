@@ -129,9 +129,9 @@ func TestRequiredHeaderNamesAreBounded(t *testing.T) {
 }
 
 func TestRecentPurgesAreBounded(t *testing.T) {
-	r := purgeRule{time.Now(), true, func(*meta) bool { return false }}
+	r := purgeRule{time.Now(), true, func(*objectMetadata) bool { return false }}
 	p := &purgeState{recent: slices.Repeat([]purgeRule{r}, maxPurges)}
-	if p.remember(r); len(p.recent) != 2 || !p.recent[0].matches(&meta{}) {
+	if p.remember(r); len(p.recent) != 2 || !p.recent[0].matches(&objectMetadata{}) {
 		t.Errorf("%d purges are remembered, want the newest and one that matches everything", len(p.recent))
 	}
 }

@@ -21,7 +21,7 @@ const (
 // isOngoingBroadcast reports whether o is a continuous live stream that started too long ago for a new viewer to join
 // at its first byte. Radio and TV over HTTP look like files without a Content-Length. They are recognized by their low
 // bit rate, by the lack of a validator, and because neither their name nor a playlist marks them as a segment.
-func (c *Cache) isOngoingBroadcast(o *object, m *meta, now time.Time) bool {
+func (c *Cache) isOngoingBroadcast(o *object, m *objectMetadata, now time.Time) bool {
 	if !m.mayBeBroadcast() {
 		return false
 	}
@@ -37,7 +37,7 @@ func (c *Cache) isOngoingBroadcast(o *object, m *meta, now time.Time) bool {
 }
 
 // mayBeBroadcast reports whether the object's headers and name are consistent with a continuous live stream.
-func (m *meta) mayBeBroadcast() bool {
+func (m *objectMetadata) mayBeBroadcast() bool {
 	return m.Size < 0 && m.Class == media.Segment && !m.Verdict.Explicit && rules.ConditionalHeader(m.Header) == nil &&
 		!playlist.IsSegmentName(m.Path)
 }

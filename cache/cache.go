@@ -71,10 +71,10 @@ type Cache struct {
 	keys     keys.Rules
 
 	store      *storage
-	live       liveStreams
-	hints      *originHints
+	live       livePlaylistTracker
+	hints      *learnedOriginBehavior
 	purges     purgeState
-	fastPath   fastHitPool
+	fastPath   fastPathResponsePool
 	buffering  atomic.Int64 // see readAll
 	forward    *forward.Handler
 	background *taskGroup
@@ -83,7 +83,7 @@ type Cache struct {
 var (
 	_ proxy.Mode            = (*Cache)(nil)
 	_ proxy.UpgradeReleaser = (*Cache)(nil)
-	_ proxy.Pinger          = (*Cache)(nil)
+	_ proxy.LivenessChecker = (*Cache)(nil)
 )
 
 // New returns a cache and locks its disk directory. Call Run to start it.
@@ -113,7 +113,7 @@ func New(o Options, env proxy.Env) (*Cache, error) {
 		}
 	}
 	c.forward = forward.New(forward.Options{
-		Upstream: forwardTransport{c}, ID: c.id, Lag: o.Lag, Timeout: o.Timeout, Log: c.log,
+		Upstream: uncachedTransport{c}, ID: c.id, Lag: o.Lag, Timeout: o.Timeout, Log: c.log,
 	})
 	c.purges.broadcaster = purge.NewBroadcaster(env.Peers, func(p purge.Order) { c.purge(p) })
 	c.purges.handler = purge.NewHandler(purgeAdapter{c}, c.purges.broadcaster.Send)
@@ -136,8 +136,9 @@ func (c *Cache) diskOptions() store.DiskOptions {
 	return store.DiskOptions{
 		Dir: o.Dir, Limit: int64(o.Disk), Largest: max(o.slice(), store.MinChunk), Policy: o.Policy,
 		Queue: max(int64(o.Memory)/8, 1), Log: c.log, Estate: c.env.Estate,
-		New: func() store.Record { return new(meta) }, Hash: keys.Hash, Known: o.loadedLimit(), Wanted: c.mustLoad,
-		Gone: c.onDiskEvict,
+		New: func() store.Record { return new(objectMetadata) }, Hash: keys.Hash, Known: o.loadedLimit(),
+		Wanted: c.mustLoad,
+		Gone:   c.onDiskEvict,
 	}
 }
 
@@ -184,21 +185,21 @@ func (c *Cache) maintain(ctx context.Context) {
 func (c *Cache) Ready() error {
 	if c.store.tiers.Disk != nil {
 		if c.store.tiers.Disk.Paused() {
-			return proxy.Degraded("cannot write to the cache directory " + c.opt.Dir)
+			return proxy.DegradedError("cannot write to the cache directory " + c.opt.Dir)
 		}
 	}
 	if err := proxy.OriginsOf(c.env.Upstream).Usable(); err != nil {
-		return proxy.Degraded(err.Error())
+		return proxy.DegradedError(err.Error())
 	}
 	if names := c.live.frozenPlaylists(time.Now()); len(names) > 0 {
-		return proxy.Degraded(fmt.Sprintf("%d live playlist(s) stopped advancing, including %s; check the encoder",
+		return proxy.DegradedError(fmt.Sprintf("%d live playlist(s) stopped advancing, including %s; check the encoder",
 			len(names), names[0]))
 	}
 	return nil
 }
 
-// Ping implements proxy.Pinger. None of the locks that it takes is held over I/O, so a slow disk does not delay it.
-// It skips the locks of individual objects.
+// Ping implements proxy.LivenessChecker. None of the locks that it takes is held over I/O, so a slow disk does not
+// delay it. It skips the locks of individual objects.
 func (c *Cache) Ping() {
 	locks := []sync.Locker{&c.background.mu, &c.purges.mu}
 	if c.purges.bans != nil {
@@ -225,7 +226,7 @@ func (c *Cache) Admin() http.Handler { return c.purges.handler }
 
 // onDiskChunk registers chunk n, which the disk tier has found in its directory.
 func (c *Cache) onDiskChunk(r store.Record, n int) {
-	m := r.(*meta)
+	m := r.(*objectMetadata)
 	o := c.restore(m)
 	if o == nil {
 		c.store.tiers.Disk.Remove(m.ID) // the object's other chunks are obsolete too
@@ -236,7 +237,7 @@ func (c *Cache) onDiskChunk(r store.Record, n int) {
 
 // restore returns the object for metadata read from disk, creating it if necessary. It returns nil if the object has
 // been purged or the table has a better copy.
-func (c *Cache) restore(m *meta) *object {
+func (c *Cache) restore(m *objectMetadata) *object {
 	for _, o := range c.store.table.variants(m.Key) {
 		old := o.meta.Load()
 		switch {
@@ -266,7 +267,7 @@ func (c *Cache) restore(m *meta) *object {
 // isBetterCopy reports whether a should be kept instead of b, where both are on disk. The newer one wins, unless they
 // have the same content: then the more complete one does. A request during the startup scan can start a second copy,
 // which a crash may leave incomplete.
-func (c *Cache) isBetterCopy(a, b *meta) bool {
+func (c *Cache) isBetterCopy(a, b *objectMetadata) bool {
 	if v := rules.StrongValidator(a.Header); v != "" && v == rules.StrongValidator(b.Header) && a.Size == b.Size &&
 		a.Status == b.Status {
 		if has, other := c.store.tiers.Disk.BodyBytes(a.ID), c.store.tiers.Disk.BodyBytes(b.ID); has != other {

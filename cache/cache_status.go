@@ -65,7 +65,7 @@ func (r *cacheStatus) appendMember(b []byte, id string, ttl time.Duration) []byt
 }
 
 // forwardReason returns the fwd parameter (RFC 9211) for a request that needs a fill.
-func forwardReason(o *object, m *meta, all []*object) string {
+func forwardReason(o *object, m *objectMetadata, all []*object) string {
 	switch {
 	case o != nil && m.Size < 0:
 		return "partial"

@@ -25,34 +25,34 @@ const maxHitChunks = 32
 // socket buffer takes it at once for all but the slowest viewers.
 const maxUntrackedSize = 256 << 10
 
-// A renderedHeader is the serialized response header for one meta, without Age and Cache-Status, which change with each
-// hit.
-type renderedHeader struct {
-	meta *meta
+// A serializedHeader is the serialized response header for one objectMetadata, without Age and Cache-Status, which
+// change with each hit.
+type serializedHeader struct {
+	meta *objectMetadata
 	text []byte // nil if the object cannot use the fast path
 }
 
-// A fastHit is a pooled proxy.FastResponse with its buffers.
-type fastHit struct {
+// A fastPathResponse is a pooled proxy.FastResponse with its buffers.
+type fastPathResponse struct {
 	proxy.FastResponse
 	cache  *Cache
 	ticket proxy.Ticket
 	buf    []byte
 	bufs   [maxHitChunks][]byte
 	pinned []*store.Chunk
-	size   int64 // its share of fastHitPool.bytes
+	size   int64 // its share of fastPathResponsePool.bytes
 	failed bool  // the response has an error status
 }
 
-// A fastHitPool recycles fastHits, and counts the bytes pinned by those being sent.
-type fastHitPool struct {
-	pool  *sync.Pool // of *fastHit
+// A fastPathResponsePool recycles fastPathResponses, and counts the bytes pinned by those being sent.
+type fastPathResponsePool struct {
+	pool  *sync.Pool // of *fastPathResponse
 	bytes atomic.Int64
 }
 
-func newFastHitPool(c *Cache) fastHitPool {
-	return fastHitPool{pool: &sync.Pool{New: func() any {
-		h := &fastHit{cache: c}
+func newFastHitPool(c *Cache) fastPathResponsePool {
+	return fastPathResponsePool{pool: &sync.Pool{New: func() any {
+		h := &fastPathResponse{cache: c}
 		h.Done = h.done
 		return h
 	}}}
@@ -75,7 +75,7 @@ func (c *Cache) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	if text == nil {
 		return nil
 	}
-	h := c.fastPath.pool.Get().(*fastHit)
+	h := c.fastPath.pool.Get().(*fastPathResponse)
 	if !p.Head && !(h.reserve(m.Size) && h.pin(o, m)) || !h.admit(p) {
 		h.release()
 		return nil
@@ -111,23 +111,23 @@ func (c *Cache) fastLookupRequest(p *proxy.FastRequest) (q lookupRequest, ok boo
 }
 
 // canUseFastPath reports whether the object is complete and every viewer gets the same bytes of it.
-func (c *Cache) canUseFastPath(m *meta, now time.Time) bool {
+func (c *Cache) canUseFastPath(m *objectMetadata, now time.Time) bool {
 	return m.Size >= 0 && !(m.isGzipSize() && c.canGzip(m)) && !c.isRejectedAsFrozen(m, now)
 }
 
 // cachedHeader returns the serialized header for m, rendering it on first use.
-func (c *Cache) cachedHeader(o *object, m *meta) []byte {
+func (c *Cache) cachedHeader(o *object, m *objectMetadata) []byte {
 	if h := o.header.Load(); h != nil && h.meta == m {
 		return h.text
 	}
-	h := &renderedHeader{m, c.renderHeader(m)}
+	h := &serializedHeader{m, c.renderHeader(m)}
 	o.header.Store(h)
 	return h.text
 }
 
 // renderHeader serializes the status line and the constant headers (RFC 9112 §4, §5). It returns nil if they need
 // net/http.
-func (c *Cache) renderHeader(m *meta) []byte {
+func (c *Cache) renderHeader(m *objectMetadata) []byte {
 	status := http.StatusText(m.Status)
 	if status == "" || m.Status < 200 || m.Status == http.StatusNoContent {
 		return nil
@@ -151,7 +151,7 @@ func (c *Cache) renderHeader(m *meta) []byte {
 }
 
 // pin pins all chunks of o. It returns false unless all are complete and in RAM.
-func (h *fastHit) pin(o *object, m *meta) (ok bool) {
+func (h *fastPathResponse) pin(o *object, m *objectMetadata) (ok bool) {
 	var bufs [][]byte
 	h.pinned, bufs, ok = o.PinAll(&m.Meta, h.pinned, h.bufs[:0])
 	h.Body = net.Buffers(bufs)
@@ -160,7 +160,7 @@ func (h *fastHit) pin(o *object, m *meta) (ok bool) {
 
 // reserve accounts for n bytes that stay pinned until the viewer has received them. Fast-path hits together pin at most
 // an eighth of the RAM tier, so that slow viewers leave room for new objects.
-func (h *fastHit) reserve(n int64) bool {
+func (h *fastPathResponse) reserve(n int64) bool {
 	c := h.cache
 	if c.fastPath.bytes.Add(n) > c.store.tiers.RAM.Limit()/8 {
 		c.fastPath.bytes.Add(-n)
@@ -171,14 +171,14 @@ func (h *fastHit) reserve(n int64) bool {
 }
 
 // admit requests the viewer's admission ticket. A rejected request falls back to ServeHTTP, which sends the error.
-func (h *fastHit) admit(p *proxy.FastRequest) bool {
+func (h *fastPathResponse) admit(p *proxy.FastRequest) bool {
 	var err error
 	h.ticket, err = proxy.AdmitFast(h.cache.env.Gate, p, h.size > maxUntrackedSize)
 	return err == nil
 }
 
 // done is the Done callback of the proxy.FastResponse; n is the number of body bytes sent.
-func (h *fastHit) done(n int64) {
+func (h *fastPathResponse) done(n int64) {
 	h.ticket.Sent(int(n))
 	if h.failed {
 		h.ticket.Failed()
@@ -188,7 +188,7 @@ func (h *fastHit) done(n int64) {
 	h.release()
 }
 
-func (h *fastHit) release() {
+func (h *fastPathResponse) release() {
 	h.cache.fastPath.bytes.Add(-h.size)
 	h.size = 0
 	for _, c := range h.pinned {

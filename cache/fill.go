@@ -14,9 +14,9 @@ import (
 	"weir/proxy"
 )
 
-// A fill is one origin request on behalf of all viewers that want the same object. They wait for its result. The viewer
-// whose request started the fill is its leader.
-type fill struct {
+// A cacheFill is one origin request on behalf of all viewers that want the same object. They wait for its result. The
+// viewer whose request started the fill is its leader.
+type cacheFill struct {
 	c          *Cache
 	request    *fillRequest
 	cached     *object          // the cached object that needs replacing, or nil
@@ -58,8 +58,10 @@ const (
 )
 
 // newFill returns a fill that has not started. leader is true if a viewer will wait for it.
-func (c *Cache) newFill(a *fillRequest, stale *object, want *rules.ByteRange, leader bool) *fill {
-	f := &fill{c: c, request: a, stale: stale, slice: want, done: make(chan struct{}), hints: make(chan http.Header, 4)}
+func (c *Cache) newFill(a *fillRequest, stale *object, want *rules.ByteRange, leader bool) *cacheFill {
+	f := &cacheFill{
+		c: c, request: a, stale: stale, slice: want, done: make(chan struct{}), hints: make(chan http.Header, 4),
+	}
 	if leader {
 		f.private, f.leaderGone = make(chan *http.Response), make(chan struct{})
 	}
@@ -70,8 +72,8 @@ func (c *Cache) newFill(a *fillRequest, stale *object, want *rules.ByteRange, le
 // caller's lookup. It returns nil if they have changed since, or if too many fills are pending; the caller then repeats
 // the lookup.
 func (c *Cache) joinFill(
-	a *fillRequest, req http.Header, cached *object, of *meta, want *rules.ByteRange, leader bool,
-) (f *fill, first bool) {
+	a *fillRequest, req http.Header, cached *object, of *objectMetadata, want *rules.ByteRange, leader bool,
+) (f *cacheFill, first bool) {
 	until, _ := c.hints.decodableUntil.Get(a.key.ID)
 	c.store.table.update(a.key.ID, func(e *tableEntry) {
 		if now := selectVariant(e.objects, req); now != cached || now != nil && now.meta.Load() != of {
@@ -104,7 +106,7 @@ func (c *Cache) joinFill(
 
 // run sends the origin request, publishes the result and reads the body into the cache. It outlives the request that
 // started it.
-func (f *fill) run() {
+func (f *cacheFill) run() {
 	defer proxy.Recover(f.c.log, proxy.ScopeFill, f.abort)
 	ctx := httptrace.WithClientTrace(f.c.background.ctx, &httptrace.ClientTrace{Got1xxResponse: f.onEarlyHints})
 	ctx, idle := withIdleTimeout(ctx, f.c.opt.Timeout)
@@ -131,14 +133,14 @@ func (f *fill) run() {
 	}
 	f.result.status = res.StatusCode
 	t := &fillResponse{
-		fill: f, ctx: ctx, res: res, body: idle.wrap(res.Body), idle: idle, requestTime: requested,
+		cacheFill: f, ctx: ctx, res: res, body: idle.wrap(res.Body), idle: idle, requestTime: requested,
 		responseTime: time.Now(),
 	}
 	t.handle()
 }
 
 // onEarlyHints passes a 103 response on to one of the waiting viewers.
-func (f *fill) onEarlyHints(code int, h textproto.MIMEHeader) error {
+func (f *cacheFill) onEarlyHints(code int, h textproto.MIMEHeader) error {
 	if code == http.StatusEarlyHints && f.private != nil {
 		select {
 		case f.hints <- http.Header(h):
@@ -149,7 +151,7 @@ func (f *fill) onEarlyHints(code int, h textproto.MIMEHeader) error {
 }
 
 // originRequest builds the HTTP request of the fill, including its validators and range.
-func (f *fill) originRequest(ctx context.Context) *http.Request {
+func (f *cacheFill) originRequest(ctx context.Context) *http.Request {
 	if f.stale != nil && !f.request.canValidate(f.stale.meta.Load()) {
 		f.stale = nil
 	}
@@ -184,7 +186,7 @@ func rangeHeader(s rules.ByteRange) string {
 
 // finish removes the fill from the table and wakes its waiters. The other fields of the result must already be set. If
 // mark is not nil, it updates the table entry under the same lock.
-func (f *fill) finish(how fillOutcome, mark func(*tableEntry)) {
+func (f *cacheFill) finish(how fillOutcome, mark func(*tableEntry)) {
 	f.result.outcome = how
 	f.c.store.table.update(f.request.key.ID, func(e *tableEntry) {
 		if mark != nil {
@@ -196,13 +198,13 @@ func (f *fill) finish(how fillOutcome, mark func(*tableEntry)) {
 }
 
 // fail finishes the fill with an error.
-func (f *fill) fail(err error) {
+func (f *cacheFill) fail(err error) {
 	f.result.err = err
 	f.finish(outcomeFailed, nil)
 }
 
 // failOrServeStale finishes a fill that got no usable response. It serves the stale object if that is allowed.
-func (f *fill) failOrServeStale(err error) {
+func (f *cacheFill) failOrServeStale(err error) {
 	f.c.metrics.failures.inc()
 	if f.serveStale(true) {
 		return
@@ -212,7 +214,7 @@ func (f *fill) failOrServeStale(err error) {
 
 // serveStale finishes the fill with the cached object if that may be served on an origin error, and reports whether it
 // did.
-func (f *fill) serveStale(gone bool) bool {
+func (f *cacheFill) serveStale(gone bool) bool {
 	o := f.cached
 	if o == nil || o.IsInvalid() {
 		return false
@@ -227,7 +229,7 @@ func (f *fill) serveStale(gone bool) bool {
 }
 
 // abort ends a fill that panicked. Its waiters and readers get an error, and the incomplete object is dropped.
-func (f *fill) abort(err error) {
+func (f *cacheFill) abort(err error) {
 	err = &proxy.Refusal{Reason: proxy.OriginBad, Err: err}
 	f.c.metrics.failures.inc()
 	select {

@@ -28,8 +28,8 @@ const (
 	maxFailedRetries = 3
 )
 
-// requiredHeaders records which viewer headers the origin requires for the files of one directory.
-type requiredHeaders struct {
+// originRequiredHeaders records which viewer headers the origin requires for the files of one directory.
+type originRequiredHeaders struct {
 	names         []string // in addition to those that are always forwarded
 	expires       time.Time
 	succeeded     bool // a request in the directory has succeeded
@@ -37,7 +37,7 @@ type requiredHeaders struct {
 }
 
 // requiredFor returns the names of the extra headers that the origin is known to require for a request.
-func (l *originHints) requiredFor(a *fillRequest) []string {
+func (l *learnedOriginBehavior) requiredFor(a *fillRequest) []string {
 	if a.fromPeer {
 		return nil
 	}
@@ -51,18 +51,18 @@ func (l *originHints) requiredFor(a *fillRequest) []string {
 // directory returns the key under which required headers are remembered.
 func (a *fillRequest) directory() string { return a.key.Host() + path.Dir(a.path) }
 
-// An accessDeniedLevel says how likely a response is to mean "access denied".
-type accessDeniedLevel uint8
+// A denialLikelihood says how likely a response is to mean "access denied".
+type denialLikelihood uint8
 
 const (
-	notDenied   accessDeniedLevel = iota
-	maybeDenied                   // the status may have its ordinary meaning
+	notDenied   denialLikelihood = iota
+	maybeDenied                  // the status may have its ordinary meaning
 	certainlyDenied
 )
 
 // classifyDenial estimates whether a response denies access. Origins with hotlink protection often return an HTML page,
 // a redirect or a 404 instead of a 403.
-func classifyDenial(cl media.Class, status int, h http.Header) accessDeniedLevel {
+func classifyDenial(cl media.Class, status int, h http.Header) denialLikelihood {
 	switch status {
 	case http.StatusUnauthorized, http.StatusForbidden:
 		return certainlyDenied
@@ -87,7 +87,7 @@ func isHTML(h http.Header) bool { return strings.HasPrefix(h.Get("Content-Type")
 
 // isDenial reports whether to treat a response as a denial. An ambiguous one does not count once a request in the
 // directory has succeeded, or too many retries there have failed.
-func (l *originHints) isDenial(r accessDeniedLevel, dir string) bool {
+func (l *learnedOriginBehavior) isDenial(r denialLikelihood, dir string) bool {
 	if r != maybeDenied {
 		return r == certainlyDenied
 	}
@@ -97,7 +97,7 @@ func (l *originHints) isDenial(r accessDeniedLevel, dir string) bool {
 
 // hasUnsentHeaders reports whether the viewer has withheld headers that could overcome a denial. User-Agent alone does
 // not justify retrying an ambiguous one, because nearly every player sends it.
-func hasUnsentHeaders(r accessDeniedLevel, left http.Header, sent []string) bool {
+func hasUnsentHeaders(r denialLikelihood, left http.Header, sent []string) bool {
 	for name := range left {
 		if stepOf(name) > 0 && !slices.Contains(sent, name) && (r == certainlyDenied || name != "User-Agent") {
 			return true
@@ -107,7 +107,7 @@ func hasUnsentHeaders(r accessDeniedLevel, left http.Header, sent []string) bool
 }
 
 // retryDenied repeats the request with more of the viewer's headers until the origin accepts it or none are left.
-func (f *fill) retryDenied(ctx context.Context, res *http.Response) (*http.Response, error) {
+func (f *cacheFill) retryDenied(ctx context.Context, res *http.Response) (*http.Response, error) {
 	c, first := f.c, f.request
 	r := classifyDenial(first.class, res.StatusCode, res.Header)
 	allSteps := c.hints.shouldSkipSteps(first.directory())
@@ -131,18 +131,18 @@ func (f *fill) retryDenied(ctx context.Context, res *http.Response) (*http.Respo
 
 // shouldSkipSteps reports whether so many retries have failed in a directory that the next one should send all headers
 // at once.
-func (l *originHints) shouldSkipSteps(dir string) bool {
+func (l *learnedOriginBehavior) shouldSkipSteps(dir string) bool {
 	w, _ := l.required.Get(dir)
 	return w.failedRetries >= maxFailedRetries && time.Now().Before(w.expires)
 }
 
 // record remembers which headers made a request succeed, or that a retry failed. more is true if the request was
 // retried with extra headers, and allSteps if it then sent all of them at once.
-func (l *originHints) record(a *fillRequest, r accessDeniedLevel, more, allSteps bool) {
+func (l *learnedOriginBehavior) record(a *fillRequest, r denialLikelihood, more, allSteps bool) {
 	now := time.Now()
 	w, _ := l.required.Get(a.directory())
 	if !now.Before(w.expires) {
-		w = requiredHeaders{expires: now.Add(requiredHeadersTTL)}
+		w = originRequiredHeaders{expires: now.Add(requiredHeadersTTL)}
 	}
 	names := union(w.names, a.viewer.extra)
 	switch {
@@ -168,7 +168,7 @@ func (a *fillRequest) isDeniedWithHiddenHeaders(res *http.Response) bool {
 
 // isSharedResponse reports whether a cached response applies to all viewers regardless of their headers. A cached
 // denial does not.
-func (c *Cache) isSharedResponse(k keys.Key, m *meta) bool {
+func (c *Cache) isSharedResponse(k keys.Key, m *objectMetadata) bool {
 	if m.Status == http.StatusOK && !isHTML(m.Header) {
 		return true // the common case
 	}
@@ -179,7 +179,7 @@ func (c *Cache) isSharedResponse(k keys.Key, m *meta) bool {
 
 // differsFromDenied reports whether f was denied and this request has headers that the origin has not seen. Such
 // requests start a new fill together instead of being proxied separately.
-func (a *fillRequest) differsFromDenied(f *fill) bool {
+func (a *fillRequest) differsFromDenied(f *cacheFill) bool {
 	if f.result.status != http.StatusUnauthorized && f.result.status != http.StatusForbidden {
 		return false
 	}
@@ -189,7 +189,7 @@ func (a *fillRequest) differsFromDenied(f *fill) bool {
 
 // canServe reports whether a cached response may be served to a viewer. A cached denial may not if the viewer has
 // headers that could overcome it. viewerHeader is nil on the fast path.
-func (c *Cache) canServe(k keys.Key, m *meta, viewerHeader http.Header) bool {
+func (c *Cache) canServe(k keys.Key, m *objectMetadata, viewerHeader http.Header) bool {
 	if all := c.isSharedResponse(k, m); all || viewerHeader == nil {
 		return all
 	}

@@ -153,7 +153,7 @@ func (a *fillRequest) varyHeaders(named []string, response http.Header) []string
 // canValidate reports whether a 304 for this request would hold for every viewer that may use the object. It would not
 // if the request has headers that the object does not vary by: the origin may since have restricted a file that was
 // public when it was cached.
-func (a *fillRequest) canValidate(m *meta) bool {
+func (a *fillRequest) canValidate(m *objectMetadata) bool {
 	received := a.viewer.extra
 	if !m.Verdict.Shared {
 		received = union(received, a.viewer.credentials)

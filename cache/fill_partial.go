@@ -53,7 +53,7 @@ func (t *fillResponse) handleSlice() {
 }
 
 // joinRest extends the response body, which holds range s, to the wanted range. The rest is fetched as it is read.
-func (t *fillResponse) joinRest(s rules.ByteRange, of objectVersion, wanted rules.ByteRange) *rangeSequenceBody {
+func (t *fillResponse) joinRest(s rules.ByteRange, of objectVersion, wanted rules.ByteRange) *chainedRangeReader {
 	j := t.c.newJoinedBody(t.refetchRequest, of, wanted)
 	j.body, j.end = t.res.Body, s.To
 	t.body = t.idle.wrap(j)
@@ -62,7 +62,7 @@ func (t *fillResponse) joinRest(s rules.ByteRange, of objectVersion, wanted rule
 
 // discardSlice finishes a fill whose slice cannot be stored. The waiters then fetch the whole object if it is
 // cacheable, and are proxied separately otherwise.
-func (t *fillResponse) discardSlice(m *meta, size int64) {
+func (t *fillResponse) discardSlice(m *objectMetadata, size int64) {
 	switch {
 	case size < 0:
 		t.finish(outcomeBypass, nil)

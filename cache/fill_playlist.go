@@ -32,7 +32,7 @@ func (t *fillResponse) isUndecodablePlaylist() bool {
 
 // readPlaylist buffers and parses the body if the URL, the Content-Type or the first bytes identify it as a playlist or
 // MPD.
-func (t *fillResponse) readPlaylist(m *meta) error {
+func (t *fillResponse) readPlaylist(m *objectMetadata) error {
 	if m.Status != http.StatusOK || t.c.options().Media != mediaAware || t.res.ContentLength > playlist.MaxSize {
 		return nil
 	}
@@ -58,7 +58,7 @@ func (t *fillResponse) readPlaylist(m *meta) error {
 
 // parsePlaylist parses the buffered playlist. A compressed one is stored decoded, so that every client can be served
 // from it.
-func (t *fillResponse) parsePlaylist(m *meta, cl media.Class) {
+func (t *fillResponse) parsePlaylist(m *objectMetadata, cl media.Class) {
 	text, ok := rules.Decode(t.data, m.Header.Get("Content-Encoding"))
 	if !ok {
 		return

@@ -134,7 +134,7 @@ func (a *fillRequest) httpRequest(ctx context.Context) *http.Request {
 }
 
 // newRefetchRequest rebuilds the request for a cached object, to fetch missing ranges of it.
-func (c *Cache) newRefetchRequest(m *meta) *fillRequest {
+func (c *Cache) newRefetchRequest(m *objectMetadata) *fillRequest {
 	a := c.newInternalRequest(keys.Target{Path: m.Path}, m.Host)
 	a.key = m.key()
 	for _, name := range m.Vary {

@@ -24,11 +24,11 @@ import (
 
 // A fillResponse is the origin's response to a fill, with the state needed to store it.
 type fillResponse struct {
-	*fill
+	*cacheFill
 	ctx                       context.Context
 	res                       *http.Response
 	body                      io.Reader
-	idle                      *idleTimeout
+	idle                      *originIdleTimer
 	requestTime, responseTime time.Time
 	playlist                  *media.Playlist
 	data                      []byte // the buffered body of a playlist
@@ -82,7 +82,7 @@ func (t *fillResponse) handleNotModified() {
 	}
 	forward.Response(t.res, t.c.id)
 	t.res.Header.Del("Set-Cookie") // the cookie belongs to the viewer that triggered the revalidation
-	m := o.update(func(m *meta) {
+	m := o.update(func(m *objectMetadata) {
 		m.Header = rules.Freshened(m.Header, t.res.Header)
 		m.Asked, m.Answered = t.requestTime, t.responseTime
 		t.setVerdict(m, m.Status, t.res.Header)
@@ -132,7 +132,7 @@ func (t *fillResponse) handleComplete() {
 
 // store caches the response if it is storable and there is memory for it. If it returns false, the fill is unfinished
 // and the body can still be read from its start.
-func (t *fillResponse) store(m *meta) bool {
+func (t *fillResponse) store(m *objectMetadata) bool {
 	m.Size = t.res.ContentLength
 	sliceable := rules.StrongValidator(m.Header) != "" && acceptsRanges(m.Header)
 	if t.data != nil {
@@ -148,7 +148,7 @@ func (t *fillResponse) store(m *meta) bool {
 
 // canRefetch reports whether the edge can later request ranges of the same object by itself. That needs a strong
 // validator, and the edge keeps a viewer's credentials only if the object varies by them.
-func (t *fillResponse) canRefetch(m *meta) bool {
+func (t *fillResponse) canRefetch(m *objectMetadata) bool {
 	return t.request.isAnonymous() && rules.StrongValidator(m.Header) != "" &&
 		!slices.ContainsFunc(t.request.viewer.credentials, func(name string) bool {
 			return !slices.Contains(m.Vary, name)
@@ -159,13 +159,13 @@ func acceptsRanges(h http.Header) bool { return h.Get("Accept-Ranges") == "bytes
 
 // newMeta builds object metadata from the response. It leaves the response unchanged, because the leader may still get
 // it.
-func (t *fillResponse) newMeta() *meta {
+func (t *fillResponse) newMeta() *objectMetadata {
 	viewers := *t.res
 	viewers.Header = t.res.Header.Clone()
 	forward.Response(&viewers, t.c.id)
 	h := viewers.Header
 	rules.Strip(h)
-	m := &meta{
+	m := &objectMetadata{
 		Meta: store.Meta{
 			ID: rand.Uint64(), Key: t.request.key.ID, Size: -1, Chunk: t.c.store.tiers.ChunkFor(-1),
 			Answered: t.responseTime,
@@ -186,7 +186,7 @@ func (t *fillResponse) newMeta() *meta {
 
 // setVariant removes the per-viewer headers from a media response, and records which request headers the response
 // varies by.
-func (t *fillResponse) setVariant(m *meta) {
+func (t *fillResponse) setVariant(m *objectMetadata) {
 	if t.c.hasMediaRules(m.Class) {
 		media.StripCORS(m.Header)
 		if !t.c.options().Cookies {
@@ -213,14 +213,14 @@ func (t *fillResponse) setVariant(m *meta) {
 }
 
 // evaluateSlice decides the cacheability of an object from one slice of it.
-func (t *fillResponse) evaluateSlice(m *meta, status int) {
+func (t *fillResponse) evaluateSlice(m *objectMetadata, status int) {
 	t.setVerdict(m, status, t.res.Header)
 	t.checkStorable(m)
 }
 
 // setVerdict sets the cacheability and the initial age of m; h is the origin's original header. If the edge chose the
 // lifetime, the age ignores the Date header, so that a wrong origin clock cannot shorten it.
-func (t *fillResponse) setVerdict(m *meta, status int, h http.Header) {
+func (t *fillResponse) setVerdict(m *objectMetadata, status int, h http.Header) {
 	byOrigin := rules.Evaluate(&http.Request{Header: t.request.header}, status, m.Header, t.responseTime)
 	m.Verdict = t.c.applyMediaRules(m.Class, t.playlist, m, byOrigin, t.request)
 	if byOrigin.Explicit && m.Verdict.Fresh == byOrigin.Fresh {
@@ -240,7 +240,7 @@ const maxCoalescedSize = 16 << 20
 
 // allowCoalescing lets concurrent requests share a response that has neither a lifetime nor a validator. It excludes
 // non-media responses to requests with unrecognized headers, which may be personalized.
-func (t *fillResponse) allowCoalescing(m *meta) {
+func (t *fillResponse) allowCoalescing(m *objectMetadata) {
 	v := &m.Verdict
 	if m.Class == media.Other && t.request.viewer.hasUnknown {
 		return
@@ -252,7 +252,7 @@ func (t *fillResponse) allowCoalescing(m *meta) {
 }
 
 // checkStorable applies the edge's own reasons not to store a response.
-func (t *fillResponse) checkStorable(m *meta) {
+func (t *fillResponse) checkStorable(m *objectMetadata) {
 	switch v := &m.Verdict; {
 	case !v.Store:
 	case t.isContinuous():
@@ -297,7 +297,7 @@ func (t *fillResponse) handToLeader() {
 		t.idle.limit = 0 // an event stream may be idle for hours
 	}
 	read := make(chan struct{})
-	t.res.Body = &handoffBody{Reader: t.body, done: read}
+	t.res.Body = &leaderResponseBody{Reader: t.body, done: read}
 	select {
 	case t.private <- t.res:
 		<-read // until the leader closes the body
@@ -305,22 +305,22 @@ func (t *fillResponse) handToLeader() {
 	}
 }
 
-// A handoffBody is a response body that a fill has passed to its leader. Closing it signals the fill.
-type handoffBody struct {
+// A leaderResponseBody is a response body that a fill has passed to its leader. Closing it signals the fill.
+type leaderResponseBody struct {
 	io.Reader
 	done chan struct{}
 	once sync.Once
 }
 
 // Close implements io.Closer. It is safe for concurrent use.
-func (h *handoffBody) Close() error {
+func (h *leaderResponseBody) Close() error {
 	h.once.Do(func() { close(h.done) })
 	return nil
 }
 
 // fillObject creates the object, wakes the waiters and reads the body into it. It returns false if there is no memory
 // to start with; the fill is then unfinished and the body can still be read from its start.
-func (t *fillResponse) fillObject(m *meta, b *store.Fill) bool {
+func (t *fillResponse) fillObject(m *objectMetadata, b *store.Fill) bool {
 	o := newObject(t.c.store, m)
 	b.Begin(&o.Object)
 	t.incoming = b
@@ -360,7 +360,7 @@ func (t *fillResponse) publish(o *object) {
 	t.result.object, t.result.outcome = o, outcomeStored
 	m := o.meta.Load()
 	t.c.onPlaylist(o, t.playlist, t.cached) // first, before any viewer can request the segments that it lists
-	for _, old := range t.c.store.table.insert(o, t.fill) {
+	for _, old := range t.c.store.table.insert(o, t.cacheFill) {
 		old.Invalidate()
 	}
 	// load older copies that the startup scan has found meanwhile, so that they are discarded

@@ -19,7 +19,7 @@ func (s *storage) ReadPart(
 
 // readRange implements rangeFetcher with range requests to the origin.
 func (c *Cache) readRange(
-	ctx context.Context, m *meta, s rules.ByteRange, read func(context.Context, io.Reader) error,
+	ctx context.Context, m *objectMetadata, s rules.ByteRange, read func(context.Context, io.Reader) error,
 ) (err error) {
 	defer proxy.Recover(c.log, proxy.ScopeFill, func(e error) { err = e })
 	ctx, idle := withIdleTimeout(ctx, c.opt.Timeout)
@@ -30,7 +30,7 @@ func (c *Cache) readRange(
 }
 
 // newRangeBody returns a reader for a range of a cached object. The origin request is sent on the first read.
-func (c *Cache) newRangeBody(ctx context.Context, m *meta, s rules.ByteRange) *rangeSequenceBody {
+func (c *Cache) newRangeBody(ctx context.Context, m *objectMetadata, s rules.ByteRange) *chainedRangeReader {
 	a := c.newRefetchRequest(m)
 	request := func() *http.Request { return a.httpRequest(c.withOwner(ctx, a)) }
 	return c.newJoinedBody(request, objectVersion{m.Header, m.Size}, s)

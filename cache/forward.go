@@ -29,12 +29,12 @@ func (v *viewerRequest) forward(reason string, given *http.Response) {
 	v.c.forward.Serve(v.w, v.req.WithContext(ctx), v.ticket)
 }
 
-// A forwardTransport is the http.RoundTripper for uncached requests. It inspects each response: those to unsafe methods
-// invalidate objects, and others may show that a key has become cacheable.
-type forwardTransport struct{ c *Cache }
+// An uncachedTransport is the http.RoundTripper for uncached requests. It inspects each response: those to unsafe
+// methods invalidate objects, and others may show that a key has become cacheable.
+type uncachedTransport struct{ c *Cache }
 
 // RoundTrip implements http.RoundTripper.
-func (p forwardTransport) RoundTrip(req *http.Request) (*http.Response, error) {
+func (p uncachedTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	c, ps := p.c, req.Context().Value(uncachedRequestKey{}).(*uncachedRequest)
 	v := ps.request
 	k := c.keys.Of(v.req)
@@ -77,7 +77,7 @@ func (c *Cache) clearUncacheable(k keys.Key, req *http.Request, res *http.Respon
 	if _, until := c.store.table.find(k.ID, req.Header); until.IsZero() {
 		return
 	}
-	m := &meta{Status: res.StatusCode, Header: res.Header, Class: media.Classify(req.URL.Path, res.Header)}
+	m := &objectMetadata{Status: res.StatusCode, Header: res.Header, Class: media.Classify(req.URL.Path, res.Header)}
 	bare := req.Clone(context.Background())
 	delete(bare.Header, "Cache-Control") // this viewer's directives do not apply to others
 	v := c.applyMediaRules(m.Class, nil, m, rules.Evaluate(bare, res.StatusCode, res.Header, time.Now()),

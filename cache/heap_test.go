@@ -18,11 +18,11 @@ import (
 
 // A storedFile is a store.ChunkOwner for writing a single-chunk object directly to disk.
 type storedFile struct {
-	*meta
+	*objectMetadata
 	written chan<- bool
 }
 
-func (f storedFile) Record() store.Record             { return f.meta }
+func (f storedFile) Record() store.Record             { return f.objectMetadata }
 func (storedFile) Evicted(int, *store.Chunk)          {}
 func (storedFile) Unwritten(int) (*store.Chunk, bool) { return nil, false }
 func (f storedFile) Written(_ int, ok bool) bool      { f.written <- ok; return false }
@@ -31,7 +31,7 @@ func (f storedFile) Written(_ int, ok bool) bool      { f.written <- ok; return 
 func populateDisk(t testing.TB, dir string, n int) {
 	t.Helper()
 	d, err := store.OpenDisk(store.DiskOptions{Dir: dir, Limit: 4 << 30, Policy: "lru", Log: proxytest.Logger(t),
-		New: func() store.Record { return new(meta) }, Hash: keys.Hash, Gone: func(store.Record, int) {}})
+		New: func() store.Record { return new(objectMetadata) }, Hash: keys.Hash, Gone: func(store.Record, int) {}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,16 +56,16 @@ func populateDisk(t testing.TB, dir string, n int) {
 }
 
 // storedMeta returns the metadata of the i-th object that populateDisk writes.
-func storedMeta(i int) *meta {
+func storedMeta(i int) *objectMetadata {
 	path := fmt.Sprintf("/site/%08d.js", i)
 	now := time.Now()
-	return &meta{
+	return &objectMetadata{
 		Meta: store.Meta{ID: xxhash.Sum64String(path), Key: path, Size: 4, Chunk: store.MinChunk, Answered: now},
 		Path: path, Status: 200, Asked: now,
 		Header: http.Header{"Content-Type": {"text/javascript"}, "Etag": {fmt.Sprintf("\"%x\"", i)},
 			"Cache-Control": {"max-age=86400"},
 			"Date":          {now.UTC().Format(http.TimeFormat)}, "Surrogate-Key": {fmt.Sprintf("site tag%d", i%100)}},
-		Verdict: rules.Verdict{Store: true, Fresh: 24 * time.Hour},
+		Verdict: rules.Cacheability{Store: true, Fresh: 24 * time.Hour},
 		Tags:    []string{"site", fmt.Sprintf("tag%d", i%100)}, Written: true,
 	}
 }

@@ -8,36 +8,36 @@ import (
 	"weir/proxy"
 )
 
-// An idleTimeout cancels an origin request if the header, or any read of the body, takes too long. The timer does not
-// run between reads.
-type idleTimeout struct {
+// An originIdleTimer cancels an origin request if the header, or any read of the body, takes too long. The timer does
+// not run between reads.
+type originIdleTimer struct {
 	timer  *time.Timer
 	limit  time.Duration // 0 disables the timeout for further reads
 	cancel context.CancelCauseFunc
 }
 
 // withIdleTimeout returns a context that is canceled when the origin has sent nothing for limit. The caller must stop
-// the idleTimeout.
-func withIdleTimeout(ctx context.Context, limit time.Duration) (context.Context, *idleTimeout) {
+// the originIdleTimer.
+func withIdleTimeout(ctx context.Context, limit time.Duration) (context.Context, *originIdleTimer) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	timer := time.AfterFunc(limit, func() { cancel(&proxy.Refusal{Reason: proxy.OriginSlow, RetryAfter: time.Second}) })
-	return ctx, &idleTimeout{timer, limit, cancel}
+	return ctx, &originIdleTimer{timer, limit, cancel}
 }
 
 // stop stops the timer and cancels the context, which the cache's long-lived context would otherwise retain.
-func (s *idleTimeout) stop() {
+func (s *originIdleTimer) stop() {
 	s.timer.Stop()
 	s.cancel(nil)
 }
 
 // wrap ends the wait for the header, and returns a reader that applies the timeout to each read of r.
-func (s *idleTimeout) wrap(r io.Reader) io.Reader {
+func (s *originIdleTimer) wrap(r io.Reader) io.Reader {
 	s.timer.Stop()
 	return idleTimeoutReader{s, r}
 }
 
 type idleTimeoutReader struct {
-	*idleTimeout
+	*originIdleTimer
 	r io.Reader
 }
 

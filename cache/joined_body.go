@@ -14,9 +14,9 @@ import (
 	"weir/proxy/forward"
 )
 
-// A rangeSequenceBody reads one byte range from a sequence of 206 responses, because an origin may return less than was
-// requested (RFC 9110 §15.3.7). It fetches the rest on demand, and must be closed.
-type rangeSequenceBody struct {
+// A chainedRangeReader reads one byte range from a sequence of 206 responses, because an origin may return less than
+// was requested (RFC 9110 §15.3.7). It fetches the rest on demand, and must be closed.
+type chainedRangeReader struct {
 	fetch func(from int64) (body io.ReadCloser, to int64, err error)
 	body  io.ReadCloser // of the latest response; nil before the first
 	pos   int64         // offset of the next byte
@@ -25,7 +25,7 @@ type rangeSequenceBody struct {
 }
 
 // Read implements io.Reader.
-func (j *rangeSequenceBody) Read(b []byte) (n int, err error) {
+func (j *chainedRangeReader) Read(b []byte) (n int, err error) {
 	if j.pos >= j.to {
 		return 0, io.EOF
 	}
@@ -47,14 +47,14 @@ func (j *rangeSequenceBody) Read(b []byte) (n int, err error) {
 }
 
 // next requests the rest of the range.
-func (j *rangeSequenceBody) next() (err error) {
+func (j *chainedRangeReader) next() (err error) {
 	j.Close()
 	j.body, j.end, err = j.fetch(j.pos)
 	return err
 }
 
 // Close implements io.Closer.
-func (j *rangeSequenceBody) Close() error {
+func (j *chainedRangeReader) Close() error {
 	if j.body == nil {
 		return nil
 	}
@@ -71,8 +71,10 @@ type objectVersion struct {
 
 // newJoinedBody returns a reader for range s of one version of an object. newRequest returns the request for the whole
 // object.
-func (c *Cache) newJoinedBody(newRequest func() *http.Request, of objectVersion, s rules.ByteRange) *rangeSequenceBody {
-	return &rangeSequenceBody{pos: s.From, end: s.From, to: s.To,
+func (c *Cache) newJoinedBody(
+	newRequest func() *http.Request, of objectVersion, s rules.ByteRange,
+) *chainedRangeReader {
+	return &chainedRangeReader{pos: s.From, end: s.From, to: s.To,
 		fetch: func(from int64) (io.ReadCloser, int64, error) {
 			requested := rules.ByteRange{From: from, To: s.To}
 			res, err := c.roundTrip(forward.ResumeRequest(newRequest(), from, s.To-1, rules.StrongValidator(of.header)))

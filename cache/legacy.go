@@ -27,7 +27,7 @@ func (c *Cache) adoptLegacy(k keys.Key, req *http.Request) *object {
 	if o == nil {
 		return nil
 	}
-	o.update(func(m *meta) { m.Key, m.Path, m.Query, m.Written = k.ID, name, k.Query, true })
+	o.update(func(m *objectMetadata) { m.Key, m.Path, m.Query, m.Written = k.ID, name, k.Query, true })
 	for _, old := range c.store.table.insert(o, nil) {
 		old.Invalidate()
 	}
@@ -46,7 +46,7 @@ func (c *Cache) mayHaveUnscannedChunks(o *object) bool {
 }
 
 // detectLegacy enables lookups by legacy key if m was written by an earlier release.
-func (c *Cache) detectLegacy(m *meta) {
+func (c *Cache) detectLegacy(m *objectMetadata) {
 	if !m.Written {
 		c.store.hasLegacy.Store(true)
 	}

@@ -15,17 +15,17 @@ import (
 	"weir/proxy/playlist"
 )
 
-// liveStreams tracks the playlists in use and the newest cached version of each live one.
-type liveStreams struct {
+// livePlaylistTracker tracks the playlists in use and the newest cached version of each live one.
+type livePlaylistTracker struct {
 	streams *media.StreamTracker
-	latest  *hashedLRU[latestPlaylist] // by key without _HLS_* parameters
+	latest  *hashedKeyLRU[latestPlaylist] // by key without _HLS_* parameters
 }
 
 // maxStreams is the most playlists that are tracked at once.
 const maxStreams = 4096
 
-func newLiveStreams(o *Options) liveStreams {
-	return liveStreams{
+func newLiveStreams(o *Options) livePlaylistTracker {
+	return livePlaylistTracker{
 		media.NewStreamTracker(maxStreams, max(int64(o.Memory)/16, 4<<20)), newHashedLRU[latestPlaylist](maxStreams),
 	}
 }
@@ -39,8 +39,8 @@ type latestPlaylist struct {
 
 // applyMediaRules adjusts an RFC 9111 verdict by the HLS and DASH rules.
 func (c *Cache) applyMediaRules(
-	cl media.Class, info *media.Playlist, m *meta, v rules.Verdict, a *fillRequest,
-) rules.Verdict {
+	cl media.Class, info *media.Playlist, m *objectMetadata, v rules.Cacheability, a *fillRequest,
+) rules.Cacheability {
 	if !c.hasMediaRules(cl) && cl != media.EncryptionKey || c.options().Media != mediaAware {
 		return v
 	}
@@ -98,7 +98,7 @@ func (c *Cache) onPlaylist(o *object, info *media.Playlist, was *object) {
 }
 
 // setLatest records a version of a live playlist unless a newer one is cached. Responses can arrive out of order.
-func (l *liveStreams) setLatest(name string, o *object, p *media.Playlist) {
+func (l *livePlaylistTracker) setLatest(name string, o *object, p *media.Playlist) {
 	if old, q := l.getLatest(name); old != nil && q.First <= p.Last && q.Contains(p.Last+1, p.Parts) {
 		return
 	}
@@ -107,7 +107,7 @@ func (l *liveStreams) setLatest(name string, o *object, p *media.Playlist) {
 }
 
 // getLatest returns the newest version of a live playlist, or nil if that is no longer cached.
-func (l *liveStreams) getLatest(name string) (*object, *media.Playlist) {
+func (l *livePlaylistTracker) getLatest(name string) (*object, *media.Playlist) {
 	n, _ := l.latest.Get(name)
 	if o := n.object.Value(); o != nil && !o.IsInvalid() {
 		return o, n.position
@@ -182,7 +182,7 @@ func (c *Cache) prefetch(targets []keys.Target, host string) {
 
 // newerVersion returns the newest version of a live playlist if it is cached under another key and satisfies the
 // request: it contains what a blocking reload waits for, or it is recent enough for a plain reload.
-func (c *Cache) newerVersion(k keys.Key, path string, h http.Header, now time.Time) (*object, *meta) {
+func (c *Cache) newerVersion(k keys.Key, path string, h http.Header, now time.Time) (*object, *objectMetadata) {
 	if c.options().Media != mediaAware || !playlist.MayBeManifest(path) {
 		return nil, nil
 	}
@@ -204,14 +204,14 @@ func (c *Cache) newerVersion(k keys.Key, path string, h http.Header, now time.Ti
 }
 
 // key returns the cache key of the object.
-func (m *meta) key() keys.Key { return keys.Key{ID: m.Key, Query: m.Query} }
+func (m *objectMetadata) key() keys.Key { return keys.Key{ID: m.Key, Query: m.Query} }
 
 // streamName returns the name by which the stream tracker knows the object.
-func (m *meta) streamName() string { return m.key().Stream() }
+func (m *objectMetadata) streamName() string { return m.key().Stream() }
 
 // onAccess marks the object's stream as watched and prefetches the next segments. It is called at most once a second
 // per object.
-func (c *Cache) onAccess(o *object, m *meta, now time.Time) {
+func (c *Cache) onAccess(o *object, m *objectMetadata, now time.Time) {
 	if !c.hasMediaRules(m.Class) {
 		return
 	}
@@ -222,12 +222,12 @@ func (c *Cache) onAccess(o *object, m *meta, now time.Time) {
 }
 
 // isRejectedAsFrozen reports whether -cache.frozen requires a 404 because the live playlist has stopped advancing.
-func (c *Cache) isRejectedAsFrozen(m *meta, now time.Time) bool {
+func (c *Cache) isRejectedAsFrozen(m *objectMetadata, now time.Time) bool {
 	return c.options().Frozen == "404" && m.Class == media.LivePlaylist && c.live.streams.IsFrozen(m.streamName(), now)
 }
 
 // frozenPlaylists returns the names of the live playlists in use that have stopped advancing.
-func (l *liveStreams) frozenPlaylists(now time.Time) (names []string) {
+func (l *livePlaylistTracker) frozenPlaylists(now time.Time) (names []string) {
 	for _, name := range l.streams.Paths() {
 		if l.streams.IsFrozen(name, now) {
 			names = append(names, name)

@@ -382,7 +382,7 @@ func TestMarkStaleScansTableOnce(t *testing.T) {
 	c := &Cache{store: &storage{table: newObjectTable()}}
 	for n := range 1000 {
 		o := &object{store: c.store}
-		o.meta.Store(&meta{
+		o.meta.Store(&objectMetadata{
 			Meta: store.Meta{Key: fmt.Sprintf("/vod/%d.m4s", n)}, Path: "/vod/1.m4s", Class: media.Segment,
 		})
 		c.store.table.insert(o, nil)

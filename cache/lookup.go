@@ -19,9 +19,9 @@ type lookupRequest struct {
 // A lookupResult is the cached object for a request, and how it may be used.
 type lookupResult struct {
 	object           *object // nil on a miss
-	meta             *meta
-	usability        rules.Usability // MustValidate unless the object may be served
-	uncacheableUntil time.Time       // until then, requests for this key bypass the cache
+	meta             *objectMetadata
+	usability        rules.ReusePolicy // MustValidate unless the object may be served
+	uncacheableUntil time.Time         // until then, requests for this key bypass the cache
 }
 
 var noDirectives = rules.Directives{MaxAge: -1, MinFresh: -1, MaxStale: -1}
@@ -45,7 +45,9 @@ func (c *Cache) lookup(q *lookupRequest, now time.Time) (f lookupResult) {
 
 // find returns the cached object for a request, and until when its key is marked uncacheable. A playlist cached under
 // another key is returned only if it needs no validation, because a fill for this key could not refresh it.
-func (c *Cache) find(k keys.Key, req *http.Request, d rules.Directives, now time.Time) (*object, *meta, time.Time) {
+func (c *Cache) find(
+	k keys.Key, req *http.Request, d rules.Directives, now time.Time,
+) (*object, *objectMetadata, time.Time) {
 	if o, m := c.newerVersion(k, req.URL.Path, req.Header, now); o != nil &&
 		m.Verdict.Usability(m.age(now), d) != rules.MustValidate {
 		return o, m, time.Time{}
@@ -62,7 +64,7 @@ func (c *Cache) find(k keys.Key, req *http.Request, d rules.Directives, now time
 
 // findInvariant returns the object that every request for the key gets, or nil if the choice depends on request
 // headers.
-func (c *Cache) findInvariant(q *lookupRequest, now time.Time) (*object, *meta) {
+func (c *Cache) findInvariant(q *lookupRequest, now time.Time) (*object, *objectMetadata) {
 	o, m := c.newerVersion(q.key, q.path, nil, now)
 	if o == nil {
 		all := c.store.table.variants(q.key.ID)

@@ -11,9 +11,9 @@ import (
 	"weir/cache/store"
 )
 
-// A meta is the immutable metadata of an object; a 304 produces a new one. The disk tier stores it as JSON, so the
-// field names are part of the file format.
-type meta struct {
+// objectMetadata is the immutable metadata of an object; a 304 produces a new one. The disk tier stores it as JSON, so
+// the field names are part of the file format.
+type objectMetadata struct {
 	store.Meta               // Key is the key ID; Answered is the time of the last origin response
 	Path       string        // the name that is requested from the origin; see keys.NameOf
 	Query      string        // the query that is sent upstream
@@ -25,14 +25,14 @@ type meta struct {
 	Header     http.Header   // response headers (see rules.Storable); shared, so never modified
 	Asked      time.Time     // time of the last origin request
 	Age        time.Duration // age at the time of Answered; see rules.InitialAge
-	Verdict    rules.Verdict
+	Verdict    rules.Cacheability
 	Class      media.Class
 	Tags       []string
 	Written    bool // Key, Path and Query have the client's spelling; false in old files (see legacy.go)
 }
 
 // age returns the current_age of the response (RFC 9111 §4.2.3).
-func (m *meta) age(now time.Time) time.Duration { return m.Age + max(0, now.Sub(m.Answered)) }
+func (m *objectMetadata) age(now time.Time) time.Duration { return m.Age + max(0, now.Sub(m.Answered)) }
 
 // credentialWords are substrings of header names that suggest a credential.
 var credentialWords = []string{
@@ -51,16 +51,16 @@ func isCredentialHeader(name string) bool {
 
 // hasCredentials reports whether the metadata contains a viewer's credentials, which are never listed or written to
 // disk.
-func (m *meta) hasCredentials() bool { return slices.ContainsFunc(m.Vary, m.isSecretHeader) }
+func (m *objectMetadata) hasCredentials() bool { return slices.ContainsFunc(m.Vary, m.isSecretHeader) }
 
 // isSecretHeader reports whether the value of a Vary header must be kept secret. A cookie counts only for media, where
 // the edge added it to Vary. For other objects, the origin chose to vary by it.
-func (m *meta) isSecretHeader(name string) bool {
+func (m *objectMetadata) isSecretHeader(name string) bool {
 	return isCredentialHeader(name) || name == "Cookie" && m.Class != media.Other
 }
 
 // redactedVariant returns the variant for the admin API, with credentials removed.
-func (m *meta) redactedVariant() string {
+func (m *objectMetadata) redactedVariant() string {
 	if !m.hasCredentials() {
 		return m.Variant
 	}

@@ -48,9 +48,9 @@ func fillValue(v reflect.Value) {
 // Every field of meta survives a round trip through a file, including fields added later.
 func TestMetaRoundTrip(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "meta")
-	f := func(m meta) {
+	f := func(m objectMetadata) {
 		t.Helper()
-		var got meta
+		var got objectMetadata
 		err := store.Save(file, m)
 		if err == nil {
 			err = store.Load(file, &got)
@@ -59,8 +59,8 @@ func TestMetaRoundTrip(t *testing.T) {
 			t.Errorf("of %+v the file has %+v, %v", m, got, err)
 		}
 	}
-	f(meta{})
-	var full meta
+	f(objectMetadata{})
+	var full objectMetadata
 	fillValue(reflect.ValueOf(&full).Elem())
 	f(full)
 }
@@ -71,7 +71,7 @@ func TestMetaNames(t *testing.T) {
 	if err := os.WriteFile(file, []byte(`{"ID":1,"Slice":7,"Verdict":{"Why":"no lifetime"}}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	var m meta
+	var m objectMetadata
 	if err := store.Load(file, &m); err != nil || m.ID != 1 || m.Chunk != 7 || m.Verdict.Why != rules.LacksLifetime {
 		t.Errorf("%+v, %v", m, err)
 	}

@@ -13,11 +13,11 @@ import (
 type object struct {
 	store.Object
 	store  *storage
-	meta   atomic.Pointer[meta]
-	header atomic.Pointer[renderedHeader]
+	meta   atomic.Pointer[objectMetadata]
+	header atomic.Pointer[serializedHeader]
 }
 
-func newObject(s *storage, m *meta) *object {
+func newObject(s *storage, m *objectMetadata) *object {
 	o := &object{store: s}
 	o.meta.Store(m)
 	o.Init(&s.tiers, o, m.Key+"\x00"+m.Variant)
@@ -30,7 +30,7 @@ var _ store.ObjectInfo = (*object)(nil)
 func (o *object) Record() store.Record { return o.meta.Load() }
 
 // Ended implements store.ObjectInfo.
-func (o *object) Ended(size int64) { o.update(func(m *meta) { m.Size = size }) }
+func (o *object) Ended(size int64) { o.update(func(m *objectMetadata) { m.Size = size }) }
 
 // Weight implements store.ObjectInfo.
 func (o *object) Weight() int64 {
@@ -63,13 +63,13 @@ func (o *object) Lasting() bool {
 func (o *object) Endless() bool { return o.meta.Load().mayBeBroadcast() }
 
 // isDurable reports whether the object should be written to disk. Live manifests are not, because they expire too soon.
-func (m *meta) isDurable() bool {
+func (m *objectMetadata) isDurable() bool {
 	return m.Status == http.StatusOK && !m.hasCredentials() && m.Class != media.LivePlaylist &&
 		m.Class != media.LiveMPD && (m.Verdict.Fresh > 0 || rules.ConditionalHeader(m.Header) != nil)
 }
 
 // update atomically replaces the metadata with a changed copy, and returns that copy.
-func (o *object) update(change func(m *meta)) *meta {
+func (o *object) update(change func(m *objectMetadata)) *objectMetadata {
 	for {
 		old := o.meta.Load()
 		m := *old

@@ -15,17 +15,19 @@ import (
 const minGzipSize = 4 << 10
 
 // canGzip reports whether the object is a playlist or MPD that the edge may compress.
-func (c *Cache) canGzip(m *meta) bool {
+func (c *Cache) canGzip(m *objectMetadata) bool {
 	return m.Class.IsManifest() && c.hasMediaRules(m.Class) && m.Status == http.StatusOK &&
 		m.Header["Content-Encoding"] == nil && !rules.HasNoTransform(m.Header)
 }
 
 // isGzipSize reports whether the object's size makes compression worthwhile.
-func (m *meta) isGzipSize() bool { return m.Size >= minGzipSize && m.Size <= playlist.MaxSize }
+func (m *objectMetadata) isGzipSize() bool {
+	return m.Size >= minGzipSize && m.Size <= playlist.MaxSize
+}
 
 // selectGzip switches b to the gzip variant if the viewer accepts it and it is available. If it returns true, the
 // caller must unpin b.gzipped.
-func (v *viewerRequest) selectGzip(b *responseBody, m *meta) bool {
+func (v *viewerRequest) selectGzip(b *responseBodyPlan, m *objectMetadata) bool {
 	if !m.isGzipSize() || !v.c.canGzip(m) || !strings.Contains(rules.NormalizeAcceptEncoding(v.req.Header), "gzip") {
 		return false
 	}
@@ -37,7 +39,7 @@ func (v *viewerRequest) selectGzip(b *responseBody, m *meta) bool {
 }
 
 // sendGzipped writes the header and the compressed body.
-func (v *viewerRequest) sendGzipped(m *meta, b *responseBody, now time.Time) (done bool) {
+func (v *viewerRequest) sendGzipped(m *objectMetadata, b *responseBodyPlan, now time.Time) (done bool) {
 	out := bodyWriter{viewerRequest: v}
 	out.extendDeadline()
 	v.setHeader(m, b, now)

@@ -18,8 +18,8 @@ import (
 type purgeState struct {
 	handler     http.Handler // the admin API
 	broadcaster *purge.Broadcaster
-	bans        *banList     // nil without a disk tier
-	lastPurge   atomic.Int64 // Unix nanoseconds
+	bans        *deferredPurgeList // nil without a disk tier
+	lastPurge   atomic.Int64       // Unix nanoseconds
 
 	mu     sync.Mutex
 	recent []purgeRule // newest last; copy-on-write
@@ -40,23 +40,23 @@ func (s purgeAdapter) Look(prefix string, limit int) ([]purge.Object, bool) {
 
 // expire marks the object stale, so that it is revalidated before its next use.
 func (o *object) expire() {
-	o.update(func(m *meta) {
+	o.update(func(m *objectMetadata) {
 		m.Verdict.Fresh, m.Verdict.SWR, m.Verdict.Immutable = 0, -1, false
 	})
 }
 
 // purgeMatcher returns a function that reports whether an object matches p. A URL matches all variants and equivalent
 // spellings, disregarding ignored query parameters.
-func (c *Cache) purgeMatcher(p purge.Order) func(m *meta) bool {
+func (c *Cache) purgeMatcher(p purge.Order) func(m *objectMetadata) bool {
 	switch {
 	case p.Tag != "":
-		return func(m *meta) bool { return slices.Contains(m.Tags, p.Tag) }
+		return func(m *objectMetadata) bool { return slices.Contains(m.Tags, p.Tag) }
 	case p.Prefix != "":
-		return func(m *meta) bool { return strings.HasPrefix(keys.CanonicalPath(m.Key), p.Prefix) }
+		return func(m *objectMetadata) bool { return strings.HasPrefix(keys.CanonicalPath(m.Key), p.Prefix) }
 	}
 	t := keys.ParseTarget(p.URL)
 	id := keys.TrimHost(c.keys.From("", t.Path, t.Query).ID)
-	return func(m *meta) bool { return keys.Equivalent(keys.TrimHost(m.Key), id) }
+	return func(m *objectMetadata) bool { return keys.Equivalent(keys.TrimHost(m.Key), id) }
 }
 
 const (
@@ -71,11 +71,11 @@ const (
 type purgeRule struct {
 	at      time.Time
 	soft    bool
-	matches func(m *meta) bool
+	matches func(m *objectMetadata) bool
 }
 
 // applyRecent purges o if a matching purge arrived while it was being fetched.
-func (p *purgeState) applyRecent(o *object, m *meta) {
+func (p *purgeState) applyRecent(o *object, m *objectMetadata) {
 	p.mu.Lock()
 	recent := p.recent
 	p.mu.Unlock()
@@ -113,7 +113,7 @@ func (p *purgeState) remember(r purgeRule) {
 		}
 	}
 	if len(kept) >= maxPurges {
-		kept = append(kept[:0], purgeRule{r.at, false, func(*meta) bool { return true }})
+		kept = append(kept[:0], purgeRule{r.at, false, func(*objectMetadata) bool { return true }})
 	}
 	p.recent = append(kept, r)
 }
@@ -166,7 +166,7 @@ func (c *Cache) listObjects(prefix string, limit int) (objects []purge.Object, m
 	ctx, cancel := context.WithTimeout(c.background.ctx, listTimeout)
 	defer cancel()
 	all := c.store.tiers.Disk.EachStub(ctx, false, func(r store.Record, chunks []int) bool {
-		m := r.(*meta)
+		m := r.(*objectMetadata)
 		if !strings.HasPrefix(keys.CanonicalPath(m.Key), prefix) {
 			return true
 		}
@@ -182,7 +182,7 @@ func (c *Cache) listObjects(prefix string, limit int) (objects []purge.Object, m
 const listTimeout = 2 * time.Second
 
 // objectFromStub returns a temporary object for listing an unloaded one. It is not added to the table.
-func (c *Cache) objectFromStub(m *meta, chunks []int) *object {
+func (c *Cache) objectFromStub(m *objectMetadata, chunks []int) *object {
 	o := newObject(c.store, m)
 	for _, n := range chunks {
 		o.MarkOnDisk(n)
@@ -191,7 +191,7 @@ func (c *Cache) objectFromStub(m *meta, chunks []int) *object {
 }
 
 // status describes the object for the admin API.
-func (o *object) status(m *meta, now time.Time) purge.Object {
+func (o *object) status(m *objectMetadata, now time.Time) purge.Object {
 	age := m.age(now)
 	s := purge.Object{Key: keys.Display(m.Key), Variant: m.redactedVariant(), Status: m.Status,
 		Type: m.Header.Get("Content-Type"), Class: m.Class.String(), Tags: m.Tags,

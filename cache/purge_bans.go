@@ -16,12 +16,12 @@ import (
 	"weir/proxy"
 )
 
-// A banList holds the purges that apply to unloaded objects, whose stubs have no path or tags. Each object is checked
-// against the bans when it is loaded, so a purge takes effect immediately. A background sweep checks all stubs and then
-// removes the bans. They are saved in a file, so that a restart does not bring purged objects back.
+// A deferredPurgeList holds the purges that apply to unloaded objects, whose stubs have no path or tags. Each object is
+// checked against the bans when it is loaded, so a purge takes effect immediately. A background sweep checks all stubs
+// and then removes the bans. They are saved in a file, so that a restart does not bring purged objects back.
 //
 // Above maxPurges bans, prefixes are merged into wider ones, and finally tags into a purge of everything.
-type banList struct {
+type deferredPurgeList struct {
 	c     *Cache
 	file  string
 	added chan struct{} // signals the sweeper; capacity 1
@@ -36,8 +36,8 @@ type banList struct {
 }
 
 // loadBanList reads the bans from file, which need not exist. The list is usable even if there is an error.
-func loadBanList(c *Cache, file string) (*banList, error) {
-	r := &banList{
+func loadBanList(c *Cache, file string) (*deferredPurgeList, error) {
+	r := &deferredPurgeList{
 		c: c, file: file, added: make(chan struct{}, 1), saving: make(chan struct{}, 1),
 		log: purge.Log{Most: maxPurges},
 	}
@@ -63,7 +63,7 @@ func loadBanList(c *Cache, file string) (*banList, error) {
 const softSweepDelay = time.Hour
 
 // add adds a ban, and returns when it has been saved.
-func (r *banList) add(p purge.Order) error {
+func (r *deferredPurgeList) add(p purge.Order) error {
 	r.record(p)
 	if !p.Soft {
 		defer r.wake()
@@ -72,7 +72,7 @@ func (r *banList) add(p purge.Order) error {
 }
 
 // record puts a ban into effect in memory.
-func (r *banList) record(p purge.Order) {
+func (r *deferredPurgeList) record(p purge.Order) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.log.Add(p, p.At)
@@ -84,7 +84,7 @@ func (r *banList) record(p purge.Order) {
 }
 
 // rebuildRules compiles the log into rules. mu must be held.
-func (r *banList) rebuildRules() {
+func (r *deferredPurgeList) rebuildRules() {
 	list := make([]purgeRule, 0, len(r.log.Purges))
 	for _, n := range r.log.Purges {
 		list = append(list, purgeRule{n.At, n.Soft, r.c.purgeMatcher(n.Order)})
@@ -93,7 +93,7 @@ func (r *banList) rebuildRules() {
 }
 
 // wake requests a sweep.
-func (r *banList) wake() {
+func (r *deferredPurgeList) wake() {
 	select {
 	case r.added <- struct{}{}:
 	default:
@@ -101,7 +101,7 @@ func (r *banList) wake() {
 }
 
 // wakeLater requests the sweep that was postponed for soft bans.
-func (r *banList) wakeLater() {
+func (r *deferredPurgeList) wakeLater() {
 	r.mu.Lock()
 	r.sweepScheduled = false
 	r.mu.Unlock()
@@ -110,7 +110,7 @@ func (r *banList) wakeLater() {
 
 // save writes the current bans to the file, or removes the file if there are none. It reads them after taking its
 // turn, so the newest state is written last.
-func (r *banList) save() error {
+func (r *deferredPurgeList) save() error {
 	r.saving <- struct{}{}
 	defer func() { <-r.saving }()
 	if orders := r.orders(); len(orders) > 0 {
@@ -123,7 +123,7 @@ func (r *banList) save() error {
 }
 
 // orders returns the bans, oldest first.
-func (r *banList) orders() (orders []purge.Order) {
+func (r *deferredPurgeList) orders() (orders []purge.Order) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, n := range slices.Backward(r.log.Purges) {
@@ -133,7 +133,7 @@ func (r *banList) orders() (orders []purge.Order) {
 }
 
 // matching returns the bans that apply to an object.
-func (r *banList) matching(m *meta) (all []purgeRule) {
+func (r *deferredPurgeList) matching(m *objectMetadata) (all []purgeRule) {
 	for _, p := range *r.rules.Load() {
 		if m.Asked.Before(p.at) && p.matches(m) {
 			all = append(all, p)
@@ -143,7 +143,7 @@ func (r *banList) matching(m *meta) (all []purgeRule) {
 }
 
 // run sweeps the stubs whenever bans are added, once the startup scan is complete.
-func (r *banList) run(ctx context.Context) {
+func (r *deferredPurgeList) run(ctx context.Context) {
 	select {
 	case <-r.c.store.tiers.Disk.Scanned():
 	case <-ctx.Done():
@@ -166,7 +166,7 @@ const sweepBatch = 2048
 
 // sweep applies the bans to all unloaded objects, and then removes those bans. It returns false if it could not check
 // every object.
-func (r *banList) sweep(ctx context.Context) bool {
+func (r *deferredPurgeList) sweep(ctx context.Context) bool {
 	defer proxy.Recover(r.c.log, proxy.ScopeFill, nil)
 	r.mu.Lock()
 	last, none := r.log.Last, len(r.log.Purges) == 0
@@ -176,7 +176,7 @@ func (r *banList) sweep(ctx context.Context) bool {
 	}
 	loaded := 0
 	if !r.c.store.tiers.Disk.EachStub(ctx, true, func(m store.Record, _ []int) bool {
-		if len(r.matching(m.(*meta))) == 0 {
+		if len(r.matching(m.(*objectMetadata))) == 0 {
 			return true
 		}
 		r.c.store.tiers.Disk.LoadStubs(m.Stored().Key) // loading applies the bans
@@ -195,7 +195,7 @@ func (r *banList) sweep(ctx context.Context) bool {
 }
 
 // drop removes the bans numbered up to last.
-func (r *banList) drop(last uint64) {
+func (r *deferredPurgeList) drop(last uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.log.Purges = slices.DeleteFunc(r.log.Purges, func(n purge.LogEntry) bool { return n.Number <= last })
@@ -214,7 +214,7 @@ func (c *Cache) ban(p purge.Order) {
 }
 
 // applyBans purges an object that was loaded from disk if a ban matches it.
-func (c *Cache) applyBans(o *object, m *meta) {
+func (c *Cache) applyBans(o *object, m *objectMetadata) {
 	for _, p := range c.purges.bans.matching(m) {
 		c.metrics.purged.inc()
 		o.purge(p.soft)
@@ -223,7 +223,7 @@ func (c *Cache) applyBans(o *object, m *meta) {
 
 // mustLoad reports whether the startup scan must load an object instead of keeping a stub, because a ban matches it.
 func (c *Cache) mustLoad(r store.Record) bool {
-	m := r.(*meta)
+	m := r.(*objectMetadata)
 	c.detectLegacy(m)
 	return len(c.purges.bans.matching(m)) > 0
 }

@@ -112,7 +112,7 @@ func (v *viewerRequest) tryServe(q *lookupRequest) (served bool) {
 
 // serveHit serves a usable object, and revalidates it in the background if it is stale. It returns false if the object
 // is gone.
-func (v *viewerRequest) serveHit(o *object, m *meta, use rules.Usability, now time.Time) (served bool) {
+func (v *viewerRequest) serveHit(o *object, m *objectMetadata, use rules.ReusePolicy, now time.Time) (served bool) {
 	if use == rules.StaleWhileRevalidate {
 		v.c.revalidateAsync(v.req, o, m)
 	}
@@ -147,7 +147,7 @@ const livePlaylistWait = time.Second
 
 // serveMiss starts or joins a fill and serves its result. why is the fwd parameter (RFC 9211). If timeout is not nil
 // and fires first, the stale object o is served. It returns false if the lookup must be repeated.
-func (v *viewerRequest) serveMiss(o *object, m *meta, why string, timeout <-chan time.Time) (served bool) {
+func (v *viewerRequest) serveMiss(o *object, m *objectMetadata, why string, timeout <-chan time.Time) (served bool) {
 	c := v.c
 	a := c.newFillRequest(v.req)
 	f, first := c.joinFill(a, v.req.Header, o, m, c.firstSlice(v.req, o, a), true)
@@ -168,7 +168,7 @@ func (v *viewerRequest) serveMiss(o *object, m *meta, why string, timeout <-chan
 
 // respondFromFill serves the result of a finished fill. res is the private response if this request led the fill, and
 // otherwise nil. It returns false if the lookup must be repeated.
-func (v *viewerRequest) respondFromFill(f *fill, a *fillRequest, res *http.Response) (served bool) {
+func (v *viewerRequest) respondFromFill(f *cacheFill, a *fillRequest, res *http.Response) (served bool) {
 	switch f.result.outcome {
 	case outcomePrivate, outcomeBypass:
 		switch {
@@ -219,7 +219,7 @@ func (v *viewerRequest) servePrivate(res *http.Response) {
 
 // isWrongRange reports whether a fill's private response does not fit the viewer's Range request, because the fill
 // requested different bytes.
-func (v *viewerRequest) isWrongRange(f *fill, res *http.Response) bool {
+func (v *viewerRequest) isWrongRange(f *cacheFill, res *http.Response) bool {
 	switch {
 	case v.req.Header["Range"] == nil:
 		return false
@@ -249,7 +249,7 @@ const (
 // waitForFill blocks until the fill finishes, the viewer disconnects or timeout fires. It returns a response only to
 // the fill's leader, and only if that response cannot be shared.
 func (v *viewerRequest) waitForFill(
-	f *fill, first bool, timeout <-chan time.Time,
+	f *cacheFill, first bool, timeout <-chan time.Time,
 ) (res *http.Response, end fillWaitResult) {
 	private := f.private
 	if !first {
@@ -295,7 +295,7 @@ func (v *viewerRequest) sendEarlyHints(hint http.Header) {
 }
 
 // revalidateAsync revalidates o in the background.
-func (c *Cache) revalidateAsync(req *http.Request, o *object, m *meta) {
+func (c *Cache) revalidateAsync(req *http.Request, o *object, m *objectMetadata) {
 	c.joinFill(c.newFillRequest(req), req.Header, o, m, nil, false)
 }
 

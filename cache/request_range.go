@@ -35,7 +35,7 @@ const sizeTTL = time.Second
 
 // isRangePastEnd reports whether the request is for bytes beyond the cached object that the origin may have by now.
 // That is any unsatisfiable range, or a partly satisfiable one of an object that may be growing.
-func (c *Cache) isRangePastEnd(m *meta, viewerHeader http.Header, d rules.Directives) bool {
+func (c *Cache) isRangePastEnd(m *objectMetadata, viewerHeader http.Header, d rules.Directives) bool {
 	headers := viewerHeader["Range"]
 	if len(headers) != 1 || m.Size < 0 || m.Status != http.StatusOK || d.OnlyIfCached ||
 		rules.IsSimpleRangeWithin(headers[0], m.Size) || time.Since(m.Answered) < sizeTTL ||
@@ -55,13 +55,13 @@ func (c *Cache) isRangePastEnd(m *meta, viewerHeader http.Header, d rules.Direct
 
 // isRefetchTooLarge reports whether a range past the end would refetch the whole of a large object that cannot be
 // sliced.
-func (v *viewerRequest) isRefetchTooLarge(m *meta, d rules.Directives) bool {
+func (v *viewerRequest) isRefetchTooLarge(m *objectMetadata, d rules.Directives) bool {
 	return !m.Sliced && m.Size >= v.c.opt.slice() && v.c.isRangePastEnd(m, v.req.Header, d)
 }
 
 // mayGrow reports whether the file may still be appended to: a live playlist lists it, or it had just been modified
 // when it was fetched.
-func (c *Cache) mayGrow(m *meta) bool {
+func (c *Cache) mayGrow(m *objectMetadata) bool {
 	if of := c.live.streams.Lookup(m.streamName()); of != nil && of.Live() {
 		return true
 	}

@@ -19,8 +19,8 @@ import (
 // §2.1).
 const openRangeEnd = 1 << 53
 
-// A responseBody describes which bytes of an object a response carries.
-type responseBody struct {
+// A responseBodyPlan describes which bytes of an object a response carries.
+type responseBodyPlan struct {
 	o            *object
 	ranges       []rules.ByteRange // several only with multipart; To is -1 if the end is unknown
 	multipart    *rules.Multipart
@@ -32,7 +32,7 @@ type responseBody struct {
 
 // respond serves the request from o, which may still be filling. It returns false if o became unusable before anything
 // was written; the caller then repeats the lookup.
-func (v *viewerRequest) respond(o *object, m *meta, now time.Time) (done bool) {
+func (v *viewerRequest) respond(o *object, m *objectMetadata, now time.Time) (done bool) {
 	v.c.touch(o, m, now)
 	if o.IsUnloaded() && o.IsInvalid() { // unloaded since the lookup
 		return false
@@ -41,7 +41,7 @@ func (v *viewerRequest) respond(o *object, m *meta, now time.Time) (done bool) {
 		v.respondError(http.StatusNotFound, "Live Playlist Has Stopped Advancing")
 		return true
 	}
-	b := responseBody{o: o, code: m.Status, length: m.Size, ranges: []rules.ByteRange{{To: m.Size}}}
+	b := responseBodyPlan{o: o, code: m.Status, length: m.Size, ranges: []rules.ByteRange{{To: m.Size}}}
 	if m.Status == http.StatusOK {
 		if !v.selectBody(&b, o, m) {
 			return true
@@ -80,16 +80,16 @@ func (v *viewerRequest) isOnlyIfCached() bool {
 
 // selectBody applies the request's preconditions and Range header to b. It returns false if the request has already
 // been handled or the viewer has disconnected.
-func (v *viewerRequest) selectBody(b *responseBody, o *object, m *meta) bool {
+func (v *viewerRequest) selectBody(b *responseBodyPlan, o *object, m *objectMetadata) bool {
 	switch rules.EvaluatePreconditions(v.req.Header, m.Header) {
 	case rules.NotModified:
-		*b = responseBody{code: http.StatusNotModified, length: -1}
+		*b = responseBodyPlan{code: http.StatusNotModified, length: -1}
 	case rules.PreconditionFailed:
 		if v.status.hit && !v.isOnlyIfCached() { // the origin may have a newer version
 			v.forward("request", nil)
 			return false
 		}
-		*b = responseBody{code: http.StatusPreconditionFailed}
+		*b = responseBodyPlan{code: http.StatusPreconditionFailed}
 	default:
 		return v.selectRanges(b, o, m)
 	}
@@ -97,7 +97,7 @@ func (v *viewerRequest) selectBody(b *responseBody, o *object, m *meta) bool {
 }
 
 // touch records an access to o.
-func (c *Cache) touch(o *object, m *meta, now time.Time) {
+func (c *Cache) touch(o *object, m *objectMetadata, now time.Time) {
 	if o.Touch(now) {
 		c.onAccess(o, m, now)
 	}
@@ -105,7 +105,7 @@ func (c *Cache) touch(o *object, m *meta, now time.Time) {
 
 // selectRanges applies the Range header to b, waiting for the bytes of a growing object if necessary. It returns false
 // if that wait failed, and has then handled the request.
-func (v *viewerRequest) selectRanges(b *responseBody, o *object, m *meta) bool {
+func (v *viewerRequest) selectRanges(b *responseBodyPlan, o *object, m *objectMetadata) bool {
 	headers := v.req.Header["Range"]
 	if len(headers) != 1 || v.req.Method != http.MethodGet || !rules.IfRangeMatches(v.req.Header, m.Header) {
 		return true
@@ -133,7 +133,7 @@ func (v *viewerRequest) selectRanges(b *responseBody, o *object, m *meta) bool {
 }
 
 // setOpenRange makes b a 206 response for a range of an object whose size is unknown.
-func (b *responseBody) setOpenRange(s rules.ByteRange) {
+func (b *responseBodyPlan) setOpenRange(s rules.ByteRange) {
 	b.code, b.ranges, b.length = http.StatusPartialContent, []rules.ByteRange{s}, s.To-s.From
 	b.contentRange = rules.ContentRange(s, -1)
 	if s.To == openRangeEnd {
@@ -142,12 +142,12 @@ func (b *responseBody) setOpenRange(s rules.ByteRange) {
 }
 
 // setRanges resolves the requested ranges into a 206 or 416 response, or leaves b as the whole object.
-func (b *responseBody) setRanges(specs []rules.RangeSpec, m *meta) {
+func (b *responseBodyPlan) setRanges(specs []rules.RangeSpec, m *objectMetadata) {
 	spans, whole := rules.Resolve(specs, m.Size)
 	switch {
 	case whole:
 	case len(spans) == 0:
-		*b = responseBody{
+		*b = responseBodyPlan{
 			code: http.StatusRequestedRangeNotSatisfiable, contentRange: "bytes */" + strconv.FormatInt(m.Size, 10),
 		}
 	case len(spans) == 1:
@@ -160,7 +160,7 @@ func (b *responseBody) setRanges(specs []rules.RangeSpec, m *meta) {
 }
 
 // waitForRange blocks until a growing object has the requested bytes or is complete, and returns its current metadata.
-func (o *object) waitForRange(ctx context.Context, want rules.RangeSpec) (*meta, error) {
+func (o *object) waitForRange(ctx context.Context, want rules.RangeSpec) (*objectMetadata, error) {
 	need := want.To
 	if need == openRangeEnd {
 		need = want.From + 1
@@ -170,7 +170,7 @@ func (o *object) waitForRange(ctx context.Context, want rules.RangeSpec) (*meta,
 }
 
 // setCommonHeader sets the headers that are the same in every response from an object.
-func (c *Cache) setCommonHeader(h http.Header, m *meta) {
+func (c *Cache) setCommonHeader(h http.Header, m *objectMetadata) {
 	maps.Copy(h, m.Header)
 	if m.Header["Content-Type"] == nil {
 		h["Content-Type"] = nil // keeps net/http from sniffing a type
@@ -184,7 +184,7 @@ func (c *Cache) setCommonHeader(h http.Header, m *meta) {
 }
 
 // setHeader sets the response headers and counts the hit or miss. Call it once per response.
-func (v *viewerRequest) setHeader(m *meta, b *responseBody, now time.Time) {
+func (v *viewerRequest) setHeader(m *objectMetadata, b *responseBodyPlan, now time.Time) {
 	switch met := v.c.metrics; {
 	case !v.status.hit:
 		met.misses.inc()
@@ -227,7 +227,7 @@ func (v *viewerRequest) setHeader(m *meta, b *responseBody, now time.Time) {
 
 // send writes the header and the body. It waits for the first body bytes before it writes the header, so that an
 // immediate failure can still get an error status.
-func (v *viewerRequest) send(m *meta, b *responseBody, now time.Time) (done bool) {
+func (v *viewerRequest) send(m *objectMetadata, b *responseBodyPlan, now time.Time) (done bool) {
 	out := bodyWriter{viewerRequest: v, object: b.o}
 	for i := range b.ranges {
 		started, err := out.sendSpan(m, b, i, now)
@@ -248,7 +248,7 @@ func (v *viewerRequest) send(m *meta, b *responseBody, now time.Time) (done bool
 
 // sendSpan writes span i of b, preceded by the response header if it is the first. started is false if it failed
 // before the header was written.
-func (w *bodyWriter) sendSpan(m *meta, b *responseBody, i int, now time.Time) (started bool, err error) {
+func (w *bodyWriter) sendSpan(m *objectMetadata, b *responseBodyPlan, i int, now time.Time) (started bool, err error) {
 	s := b.ranges[i]
 	r := b.o.NewReader(s.From, s.To)
 	defer r.Close()

@@ -18,7 +18,7 @@ import (
 type storage struct {
 	table        *objectTable
 	tiers        store.Tiers
-	diskLifetime *diskWriteControl
+	diskLifetime *diskWriteLease
 	budget       *store.MemoryBudget
 	unloadCursor int         // the next table shard for unloadIdle; only maintain uses it
 	hasLegacy    atomic.Bool // the disk has files from an earlier release
@@ -44,18 +44,20 @@ func (s *storage) Spawn(work func(context.Context)) bool {
 // A rangeFetcher fetches missing ranges of cached objects.
 type rangeFetcher interface {
 	// readRange calls read with the bytes of range s. The context passed to read is canceled if the origin stalls.
-	readRange(ctx context.Context, m *meta, s rules.ByteRange, read func(context.Context, io.Reader) error) error
+	readRange(
+		ctx context.Context, m *objectMetadata, s rules.ByteRange, read func(context.Context, io.Reader) error,
+	) error
 }
 
-// A diskWriteControl controls how long the disk tier may write to its directory.
-type diskWriteControl struct {
+// A diskWriteLease controls how long the disk tier may write to its directory.
+type diskWriteLease struct {
 	ctx    context.Context // canceled when Run ends or Yield is called
 	cancel context.CancelFunc
 	done   chan struct{} // closed when the last write has finished
 }
 
-func newDiskLifetime() *diskWriteControl {
-	u := &diskWriteControl{done: make(chan struct{})}
+func newDiskLifetime() *diskWriteLease {
+	u := &diskWriteLease{done: make(chan struct{})}
 	u.ctx, u.cancel = context.WithCancel(context.Background())
 	return u
 }

@@ -38,10 +38,10 @@ type tableEntry struct {
 	id         string
 	prev, next *tableEntry // list of the entries with the same canonical path
 
-	objects          []*object // variants, newest first; copy-on-write
-	fills            []*fill   // at most one per coalescing key
-	uncacheableUntil time.Time // until then, requests bypass the cache
-	noSliceUntil     time.Time // until then, fills fetch the whole object, because its slices cannot be combined
+	objects          []*object    // variants, newest first; copy-on-write
+	fills            []*cacheFill // at most one per coalescing key
+	uncacheableUntil time.Time    // until then, requests bypass the cache
+	noSliceUntil     time.Time    // until then, fills fetch the whole object, because its slices cannot be combined
 }
 
 func (e *tableEntry) isEmpty(now time.Time) bool {
@@ -197,7 +197,7 @@ func (t *objectTable) invalidate(id string) {
 
 // insert adds o as the newest variant of its key, and returns the objects that it replaces. If f is not nil, it is
 // removed from the entry under the same lock.
-func (t *objectTable) insert(o *object, f *fill) (replaced []*object) {
+func (t *objectTable) insert(o *object, f *cacheFill) (replaced []*object) {
 	m := o.meta.Load()
 	t.update(m.Key, func(e *tableEntry) {
 		objects := []*object{o}
@@ -222,8 +222,8 @@ func (t *objectTable) insert(o *object, f *fill) (replaced []*object) {
 // table.
 const maxVariants = 32
 
-func (e *tableEntry) removeFill(f *fill) {
-	e.fills = slices.DeleteFunc(e.fills, func(g *fill) bool { return g == f })
+func (e *tableEntry) removeFill(f *cacheFill) {
+	e.fills = slices.DeleteFunc(e.fills, func(g *cacheFill) bool { return g == f })
 }
 
 // remove removes o from the table.

@@ -187,19 +187,20 @@ func (t *ConsumedCredentials) consumesHeader(f wire.Field) bool {
 // Open is an Admitter that admits every client.
 var Open Admitter = admitAll{}
 
+// admitAll is an Admitter that accepts every viewer.
 type admitAll struct{}
 
 func (admitAll) Accept(netip.Addr) (func(), error)              { return func() {}, nil }
 func (admitAll) Check(context.Context, *Viewer) error           { return nil }
-func (admitAll) Admit(context.Context, *Viewer) (Ticket, error) { return freeTicket{}, nil }
+func (admitAll) Admit(context.Context, *Viewer) (Ticket, error) { return noopTicket{}, nil }
 func (admitAll) Offend(netip.Addr, Reason)                      {}
 
-type freeTicket struct{}
+type noopTicket struct{}
 
-func (freeTicket) Declare(BitRate) error { return nil }
-func (freeTicket) Sent(int)              {}
-func (freeTicket) Failed()               {}
-func (freeTicket) Close()                {}
+func (noopTicket) Declare(BitRate) error { return nil }
+func (noopTicket) Sent(int)              {}
+func (noopTicket) Failed()               {}
+func (noopTicket) Close()                {}
 
 type viewerKey struct{}
 

@@ -28,10 +28,11 @@ func AdmitFast(g Admitter, p *FastRequest, isLongLived bool) (Ticket, error) {
 	return g.Admit(ctx, p.Viewer)
 }
 
-type trialKey struct{}
+// trialContextKey is the context key that IsTrialAdmit checks.
+type trialContextKey struct{}
 
-var trialContext = context.WithValue(context.Background(), trialKey{}, true)
+var trialContext = context.WithValue(context.Background(), trialContextKey{}, true)
 
 // IsTrialAdmit reports whether ctx is that of an Admit call whose refusal does not reach the client. Such a refusal
 // must not be counted, because the request will be admitted again on the regular path.
-func IsTrialAdmit(ctx context.Context) bool { return ctx.Value(trialKey{}) != nil }
+func IsTrialAdmit(ctx context.Context) bool { return ctx.Value(trialContextKey{}) != nil }

@@ -84,7 +84,7 @@ func TestRTSPConn(t *testing.T) {
 }
 
 func TestDegraded(t *testing.T) {
-	if got := proxy.Degraded("no origin").Error(); got != "no origin" {
+	if got := proxy.DegradedError("no origin").Error(); got != "no origin" {
 		t.Errorf("Degraded = %q", got)
 	}
 }

@@ -54,11 +54,11 @@ func ServedFrom(ctx context.Context) Stopper { return StopperFrom(ctx) }
 // Deprecated: Use [PathAuthorizer].
 type Chooser = PathAuthorizer
 
-// Deprecated: Use [LabelValues].
-type Names = LabelValues
+// Deprecated: Use [LabelLimiter].
+type Names = LabelLimiter
 
-// Deprecated: Use [LabelValues.Label].
-func (n *LabelValues) Of(name string) string { return n.Label(name) }
+// Deprecated: Use [LabelLimiter.Label].
+func (n *LabelLimiter) Of(name string) string { return n.Label(name) }
 
 // Deprecated: Use [MaxLabelValues].
 const MaxNames = MaxLabelValues
@@ -119,3 +119,18 @@ const SecondHand = PeerChain
 
 // Deprecated: Use [NeedsSplitter].
 const OnlySplit = NeedsSplitter
+
+// LabelValues is the former name of LabelLimiter.
+//
+// Deprecated: Use [LabelLimiter].
+type LabelValues = LabelLimiter
+
+// Pinger is the former name of LivenessChecker.
+//
+// Deprecated: Use [LivenessChecker].
+type Pinger = LivenessChecker
+
+// Degraded is the former name of DegradedError.
+//
+// Deprecated: Use [DegradedError].
+type Degraded = DegradedError

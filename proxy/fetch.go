@@ -15,17 +15,18 @@ import (
 func Fetch(h Handler) http.RoundTripper { return FetchWithLog(h, nil) }
 
 // FetchWithLog is like Fetch, and logs panics of h to log.
-func FetchWithLog(h Handler, log *zap.Logger) http.RoundTripper { return fetcher{h, log} }
+func FetchWithLog(h Handler, log *zap.Logger) http.RoundTripper { return handlerTransport{h, log} }
 
-type fetcher struct {
+// handlerTransport sends HTTP requests to a Handler in this process.
+type handlerTransport struct {
 	h   Handler
 	log *zap.Logger
 }
 
-func (f fetcher) RoundTrip(req *http.Request) (*http.Response, error) {
+func (f handlerTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	ctx, cancel := context.WithCancel(req.Context())
 	pr, pw := io.Pipe()
-	w := &pipeWriter{header: http.Header{}, body: pw, started: make(chan struct{})}
+	w := &pipeResponseWriter{header: http.Header{}, body: pw, started: make(chan struct{})}
 	stop := context.AfterFunc(req.Context(), func() { pw.CloseWithError(req.Context().Err()) })
 	go f.serve(w, req.Clone(ctx))
 	select {
@@ -41,7 +42,7 @@ func (f fetcher) RoundTrip(req *http.Request) (*http.Response, error) {
 	}, nil
 }
 
-func (f fetcher) serve(w *pipeWriter, req *http.Request) {
+func (f handlerTransport) serve(w *pipeResponseWriter, req *http.Request) {
 	defer func() {
 		if p := recover(); p != nil { // as in net/http, the client sees a truncated response
 			if p != http.ErrAbortHandler { //nolint:errorlint // net/http compares it the same way
@@ -61,18 +62,18 @@ func (f fetcher) serve(w *pipeWriter, req *http.Request) {
 	f.h.ServeHTTP(w, req)
 }
 
-// A pipeWriter is the http.ResponseWriter of Fetch. Only the handler's goroutine writes to it. RoundTrip reads
+// A pipeResponseWriter is the http.ResponseWriter of Fetch. Only the handler's goroutine writes to it. RoundTrip reads
 // sentHeader and code after started is closed.
-type pipeWriter struct {
+type pipeResponseWriter struct {
 	header, sentHeader http.Header
 	code               int
 	body               *io.PipeWriter
 	started            chan struct{}
 }
 
-func (w *pipeWriter) Header() http.Header { return w.header }
+func (w *pipeResponseWriter) Header() http.Header { return w.header }
 
-func (w *pipeWriter) WriteHeader(code int) {
+func (w *pipeResponseWriter) WriteHeader(code int) {
 	if w.sentHeader != nil || code < 200 { // informational responses are dropped
 		return
 	}
@@ -80,14 +81,15 @@ func (w *pipeWriter) WriteHeader(code int) {
 	close(w.started)
 }
 
-func (w *pipeWriter) Write(b []byte) (int, error) {
+func (w *pipeResponseWriter) Write(b []byte) (int, error) {
 	w.WriteHeader(http.StatusOK)
 	return w.body.Write(b)
 }
 
 // Flush implements http.Flusher. The pipe is unbuffered, so only the header needs sending.
-func (w *pipeWriter) Flush() { w.WriteHeader(http.StatusOK) }
+func (w *pipeResponseWriter) Flush() { w.WriteHeader(http.StatusOK) }
 
+// pipeBody is the body of a response that a pipeResponseWriter writes.
 type pipeBody struct {
 	*io.PipeReader
 	cancel context.CancelFunc

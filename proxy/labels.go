@@ -11,16 +11,16 @@ const MaxLabelValues = 500
 // OverflowLabel is the label value for all further names. It cannot be a path or a host.
 const OverflowLabel = "(other)"
 
-// LabelValues bounds the cardinality of a metric label. The first MaxLabelValues names keep their own value for good,
+// LabelLimiter bounds the cardinality of a metric label. The first MaxLabelValues names keep their own value for good,
 // so that a time series does not end while its stream continues. Configured names bypass it. The zero value is ready to
 // use, and is safe for concurrent use.
-type LabelValues struct {
+type LabelLimiter struct {
 	mu       sync.Mutex
 	assigned map[string]bool
 }
 
 // Label returns the label value for an unconfigured path or origin.
-func (n *LabelValues) Label(name string) string {
+func (n *LabelLimiter) Label(name string) string {
 	name = RedactPath(name)
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -6,7 +6,7 @@ import (
 )
 
 func TestLabelValuesAreBounded(t *testing.T) {
-	var n LabelValues
+	var n LabelLimiter
 	for i := range MaxLabelValues {
 		if got, want := n.Label(fmt.Sprintf("/live/%d", i)), fmt.Sprintf("/live/%d", i); got != want {
 			t.Fatalf("Of(%q) = %q", want, got)

@@ -39,7 +39,7 @@ type Part interface {
 	Run(ctx context.Context) error
 	// Status returns a snapshot for the status page that can be marshaled to JSON.
 	Status() any
-	// Ready returns the reason why the component is not ready, or nil. A Degraded error counts as ready.
+	// Ready returns the reason why the component is not ready, or nil. A DegradedError error counts as ready.
 	Ready() error
 }
 
@@ -53,8 +53,9 @@ type Mode interface {
 // stripped.
 type AdminProvider interface{ Admin() http.Handler }
 
-// A Pinger is a Part that can deadlock. /livez and the systemd watchdog fail while a call of Ping does not return.
-type Pinger interface {
+// A LivenessChecker is a Part that can deadlock. /livez and the systemd watchdog fail while a call of Ping does not
+// return.
+type LivenessChecker interface {
 	// Ping acquires and releases each lock that new requests depend on. It does no I/O and allocates little.
 	Ping()
 }
@@ -89,9 +90,9 @@ type ModeBuilder func(Env) (Mode, error)
 // A ModeRegistrar declares a mode's flags on fs. Call the ModeBuilder that it returns after fs has been parsed.
 type ModeRegistrar func(fs *flag.FlagSet) ModeBuilder
 
-// Degraded is an error from Part.Ready that leaves the node ready. The component works, but needs the operator's
+// DegradedError is an error from Part.Ready that leaves the node ready. The component works, but needs the operator's
 // attention.
-type Degraded string
+type DegradedError string
 
 // Error implements error.
-func (d Degraded) Error() string { return string(d) }
+func (d DegradedError) Error() string { return string(d) }

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// JoinReadiness combines results of Part.Ready. If any is a real failure, it omits the Degraded errors, because
+// JoinReadiness combines results of Part.Ready. If any is a real failure, it omits the DegradedError errors, because
 // errors.As would find one of them and treat the whole result as ready.
 func JoinReadiness(errs ...error) error {
 	var failed []error
@@ -14,14 +14,14 @@ func JoinReadiness(errs ...error) error {
 		if err == nil {
 			continue
 		}
-		if d, ok := errors.AsType[Degraded](err); ok {
+		if d, ok := errors.AsType[DegradedError](err); ok {
 			degraded = append(degraded, d.Error())
 		} else {
 			failed = append(failed, err)
 		}
 	}
 	if len(failed) == 0 && len(degraded) > 0 {
-		return Degraded(strings.Join(degraded, "; "))
+		return DegradedError(strings.Join(degraded, "; "))
 	}
 	return errors.Join(failed...)
 }

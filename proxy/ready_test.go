@@ -7,9 +7,9 @@ import (
 	"weir/proxy"
 )
 
-// A Degraded error must not mask a failure that makes the node unready.
+// A DegradedError error must not mask a failure that makes the node unready.
 func TestJoinReadiness(t *testing.T) {
-	down, slow := errors.New("down"), proxy.Degraded("slow")
+	down, slow := errors.New("down"), proxy.DegradedError("slow")
 	f := func(want string, degraded bool, errs ...error) {
 		t.Helper()
 		got := proxy.JoinReadiness(errs...)
@@ -17,7 +17,7 @@ func TestJoinReadiness(t *testing.T) {
 		if got != nil {
 			text = got.Error()
 		}
-		if _, is := errors.AsType[proxy.Degraded](got); text != want || is != degraded {
+		if _, is := errors.AsType[proxy.DegradedError](got); text != want || is != degraded {
 			t.Errorf("Worst(%v) = %v, want %q", errs, got, want)
 		}
 	}

@@ -12,15 +12,15 @@ type Bytes int64
 // BitRate is a rate in bits per second. As a flag it accepts "8Gbit/s", "1Gbps", "500kbit/s", "4M" or a plain number.
 type BitRate int64
 
-var byteUnits = []unit{{"TiB", 1 << 40}, {"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10},
+var byteUnits = []unitSuffix{{"TiB", 1 << 40}, {"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10},
 	{"TB", 1e12}, {"GB", 1e9}, {"MB", 1e6}, {"kB", 1e3}, {"T", 1e12}, {"G", 1e9}, {"M", 1e6}, {"k", 1e3}, {"B", 1}}
 
-var bitUnits = []unit{{"Tbit/s", 1e12}, {"Gbit/s", 1e9}, {"Mbit/s", 1e6}, {"kbit/s", 1e3}, {"bit/s", 1},
+var bitUnits = []unitSuffix{{"Tbit/s", 1e12}, {"Gbit/s", 1e9}, {"Mbit/s", 1e6}, {"kbit/s", 1e3}, {"bit/s", 1},
 	{"Tbps", 1e12}, {"Gbps", 1e9}, {"Mbps", 1e6}, {"kbps", 1e3}, {"bps", 1},
 	{"Tb/s", 1e12}, {"Gb/s", 1e9}, {"Mb/s", 1e6}, {"kb/s", 1e3},
 	{"T", 1e12}, {"G", 1e9}, {"M", 1e6}, {"k", 1e3}}
 
-type unit struct {
+type unitSuffix struct {
 	name string
 	n    float64
 }
@@ -48,7 +48,7 @@ func (r *BitRate) Set(s string) error {
 // String implements flag.Value. Set parses the result back to the same value.
 func (r BitRate) String() string { return formatUnit(int64(r), bitUnits[:4], "bit/s") }
 
-func parseUnit(s string, units []unit, want string) (int64, error) {
+func parseUnit(s string, units []unitSuffix, want string) (int64, error) {
 	num, mul := strings.TrimSpace(s), 1.0
 	for _, u := range units {
 		if t, ok := cutSuffixFold(num, u.name); ok {
@@ -74,7 +74,7 @@ func cutSuffixFold(s, suffix string) (string, bool) {
 }
 
 // formatUnit formats n in the largest unit that divides it.
-func formatUnit(n int64, units []unit, base string) string {
+func formatUnit(n int64, units []unitSuffix, base string) string {
 	for _, u := range units {
 		if m := int64(u.n); n != 0 && n%m == 0 {
 			return strconv.FormatInt(n/m, 10) + u.name

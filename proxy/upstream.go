@@ -127,16 +127,17 @@ func As[T any](u Upstream) (found T, ok bool) {
 	return found, false
 }
 
-type sharedKey struct{}
+// sharedContextKey is the context key of WithSharedKey.
+type sharedContextKey struct{}
 
 // WithSharedKey marks an HTTP request whose response is the same for all viewers. It may be sent to the edge that owns
 // key; see Peers.Owner.
 func WithSharedKey(ctx context.Context, key string) context.Context {
-	return context.WithValue(ctx, sharedKey{}, key)
+	return context.WithValue(ctx, sharedContextKey{}, key)
 }
 
 // SharedKey returns the key set by WithSharedKey, or "".
 func SharedKey(ctx context.Context) string {
-	key, _ := ctx.Value(sharedKey{}).(string)
+	key, _ := ctx.Value(sharedContextKey{}).(string)
 	return key
 }

@@ -109,7 +109,7 @@ func (g *buggyGate) Admit(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, e
 type buggyTicket struct{ proxy.Ticket }
 
 func (buggyTicket) Sent(int) {
-	if bytes.Contains(debug.Stack(), []byte("flow.(*worker)")) {
+	if bytes.Contains(debug.Stack(), []byte("flow.(*fanoutWorker)")) {
 		panic("injected")
 	}
 }

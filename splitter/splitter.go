@@ -38,11 +38,11 @@ type Splitter struct {
 }
 
 var (
-	_ proxy.Mode          = (*Splitter)(nil)
-	_ proxy.Pinger        = (*Splitter)(nil)
-	_ proxy.Resolver      = (*Splitter)(nil)
-	_ proxy.FastHandler   = (*Splitter)(nil)
-	_ proxy.AdminProvider = (*Splitter)(nil)
+	_ proxy.Mode            = (*Splitter)(nil)
+	_ proxy.LivenessChecker = (*Splitter)(nil)
+	_ proxy.Resolver        = (*Splitter)(nil)
+	_ proxy.FastHandler     = (*Splitter)(nil)
+	_ proxy.AdminProvider   = (*Splitter)(nil)
 )
 
 // The types of Splitter.Status.
@@ -56,7 +56,7 @@ type (
 	// ReceptionStatus summarizes a viewer's RTCP receiver reports.
 	ReceptionStatus = live.ReceptionStatus
 	// GroupStatus describes the multicast group of a feed.
-	GroupStatus = live.GroupStatus
+	GroupStatus = live.MulticastGroupStatus
 	// PushStatus describes one push target.
 	PushStatus = live.PushStatus
 )
@@ -161,7 +161,7 @@ func (s *Splitter) Resolve(method, path string) proxy.Route {
 	return s.env.Router.Resolve(method, path)
 }
 
-// Ping implements proxy.Pinger.
+// Ping implements proxy.LivenessChecker.
 func (s *Splitter) Ping() { s.env.Feeds.Ping() }
 
 // Status implements proxy.Part. It returns a Status.
@@ -171,7 +171,7 @@ func (s *Splitter) Status() any { return s.env.Feeds.Status() }
 func (s *Splitter) Ready() error {
 	for _, f := range s.env.Feeds.All() {
 		if f.State() == live.Away {
-			return proxy.Degraded("source of " + f.Path + " is away")
+			return proxy.DegradedError("source of " + f.Path + " is away")
 		}
 	}
 	return nil

@@ -33,9 +33,9 @@ type Authenticator struct {
 	realm       string
 
 	keys  *reload.File[keyring] // nil if not configured, like the three below
-	jwt   tokenSource
-	users passwordSource
-	hook  hookSource
+	jwt   jwtAuthenticator
+	users passwordAuthenticator
+	hook  hookAuthenticator
 	cache *grantCache // verified tokens and certificates
 	class *unknownClassLogger
 
@@ -43,30 +43,30 @@ type Authenticator struct {
 	keepHeader, consumeHeader *proxy.ConsumedCredentials
 }
 
-// A credentialSource is the lifecycle that all sources of credentials share.
-type credentialSource interface {
+// An authBackend is the lifecycle that all sources of credentials share.
+type authBackend interface {
 	run(ctx context.Context)
-	ready() error // proxy.Degraded if the source is impaired but usable
+	ready() error // proxy.DegradedError if the source is impaired but usable
 }
 
-// A tokenSource verifies JWTs. Like the other sources, it returns *proxy.Refusal errors.
-type tokenSource interface {
-	credentialSource
+// A jwtAuthenticator verifies JWTs. Like the other sources, it returns *proxy.Refusal errors.
+type jwtAuthenticator interface {
+	authBackend
 	verify(token string, now time.Time) (*Grant, error)
 }
 
-// A passwordSource verifies Basic and Digest credentials.
-type passwordSource interface {
-	credentialSource
+// A passwordAuthenticator verifies Basic and Digest credentials.
+type passwordAuthenticator interface {
+	authBackend
 	basic(ctx context.Context, l basicLogin) (*Grant, error)
 	digest(v *proxy.Viewer, now time.Time) (*Grant, error)
 	challenges(protocol string, now time.Time, addr netip.Addr) []string
 	has(name string) bool
 }
 
-// A hookSource delegates the decision to an external server.
-type hookSource interface {
-	credentialSource
+// A hookAuthenticator delegates the decision to an external server.
+type hookAuthenticator interface {
+	authBackend
 	query(ctx context.Context, q hookRequest) (*Grant, error)
 }
 
@@ -112,7 +112,7 @@ func (c *Authenticator) readSources(o *Options, log *zap.Logger) error {
 	return errors.Join(errs[:]...)
 }
 
-func (c *Authenticator) newTokenSource(o *Options, log *zap.Logger) (tokenSource, error) {
+func (c *Authenticator) newTokenSource(o *Options, log *zap.Logger) (jwtAuthenticator, error) {
 	j, err := newJWTVerifier(o, log)
 	if err != nil {
 		return nil, err

@@ -38,7 +38,7 @@ func (c *Authenticator) authorize(
 	case c.hook != nil:
 		v.StreamCheck = &hookStreamCheck{c, *s, query}
 	default:
-		v.StreamCheck = streamDenier{}
+		v.StreamCheck = denyAllStreamChecker{}
 	}
 	return nil
 }
@@ -95,11 +95,12 @@ func (h *hookStreamCheck) CheckStream(ctx context.Context, v *proxy.Viewer) erro
 	return nil
 }
 
-// A streamDenier is the proxy.StreamChecker of credentials that cover a file, but not the stream of the same name.
-type streamDenier struct{}
+// A denyAllStreamChecker is the proxy.StreamChecker of credentials that cover a file, but not the stream of the same
+// name.
+type denyAllStreamChecker struct{}
 
 // CheckStream implements proxy.StreamChecker.
-func (streamDenier) CheckStream(context.Context, *proxy.Viewer) error {
+func (denyAllStreamChecker) CheckStream(context.Context, *proxy.Viewer) error {
 	return refuse(proxy.Forbidden, "credentials are for another stream")
 }
 
@@ -118,7 +119,7 @@ type authResult struct {
 	v       *proxy.Viewer
 	now     time.Time
 	grant   *Grant
-	access  requestAccess
+	access  accessLevel
 	refusal error // the most informative refusal so far
 }
 

@@ -110,7 +110,7 @@ func TestCredentialsHook(t *testing.T) {
 }
 
 func TestCredentialsChallenges(t *testing.T) {
-	f := func(u passwordSource, h hookSource, protocol, authorization string, want ...string) {
+	f := func(u passwordAuthenticator, h hookAuthenticator, protocol, authorization string, want ...string) {
 		t.Helper()
 		c := withKeys(t)
 		c.users, c.hook = u, h

@@ -9,7 +9,7 @@ import (
 	"weir/proxy"
 )
 
-// fakeTokens is a tokenSource that accepts one token.
+// fakeTokens is a jwtAuthenticator that accepts one token.
 type fakeTokens struct {
 	token string
 	grant *Grant
@@ -27,7 +27,8 @@ func (f *fakeTokens) verify(token string, _ time.Time) (*Grant, error) {
 func (f *fakeTokens) run(ctx context.Context) { <-ctx.Done() }
 func (f *fakeTokens) ready() error            { return f.down }
 
-// fakeUsers is a passwordSource with the single user bob. It accepts any Digest header that does not contain "stale".
+// fakeUsers is a passwordAuthenticator with the single user bob. It accepts any Digest header that does not contain
+// "stale".
 type fakeUsers struct{ header string }
 
 func (f *fakeUsers) basic(_ context.Context, l basicLogin) (*Grant, error) {
@@ -49,7 +50,7 @@ func (f *fakeUsers) has(name string) bool                              { return 
 func (f *fakeUsers) run(ctx context.Context)                           { <-ctx.Done() }
 func (f *fakeUsers) ready() error                                      { return nil }
 
-// A fakeHook is a hookSource that always accepts bob. It accepts other viewers unless refusal is set.
+// A fakeHook is a hookAuthenticator that always accepts bob. It accepts other viewers unless refusal is set.
 type fakeHook struct {
 	refusal  error
 	requests []hookRequest

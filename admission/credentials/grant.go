@@ -50,8 +50,8 @@ func (u PathPrefixes) allowsStream(stream, path string) bool {
 	return u.Allows(stream) || u.Allows(path)
 }
 
-// A requestAccess is what a grant allows of one request. A URL such as /cam.ts names both a file and a stream.
-type requestAccess struct {
+// An accessLevel is what a grant allows of one request. A URL such as /cam.ts names both a file and a stream.
+type accessLevel struct {
 	file, stream bool
 	recorded     bool // the file only if it is a recording
 }
@@ -63,15 +63,15 @@ func (g *Grant) Authorize(v *proxy.Viewer, now time.Time) error {
 }
 
 // access returns what g allows of the request of v, or a refusal if that is nothing.
-func (g *Grant) access(v *proxy.Viewer, now time.Time) (requestAccess, error) {
+func (g *Grant) access(v *proxy.Viewer, now time.Time) (accessLevel, error) {
 	switch {
 	case !g.Until.IsZero() && !now.Before(g.Until):
-		return requestAccess{}, refuse(proxy.Forbidden, "credentials have expired")
+		return accessLevel{}, refuse(proxy.Forbidden, "credentials have expired")
 	case g.clientPrefix.IsValid() && !g.clientPrefix.Contains(v.Addr.Addr()):
-		return requestAccess{}, refuse(proxy.Forbidden, "credentials are for another address")
+		return accessLevel{}, refuse(proxy.Forbidden, "credentials are for another address")
 	}
 	stream := v.Route.Stream
-	a := requestAccess{
+	a := accessLevel{
 		file:   g.scope == nil || g.scope.Allows(v.Path),
 		stream: stream != "" && (g.scope == nil || g.scope.allowsStream(stream, v.Path)),
 	}

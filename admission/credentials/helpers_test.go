@@ -9,9 +9,9 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// isUnready reports whether a readiness error fails the health check, as opposed to being proxy.Degraded.
+// isUnready reports whether a readiness error fails the health check, as opposed to being proxy.DegradedError.
 func isUnready(err error) bool {
-	_, degraded := errors.AsType[proxy.Degraded](err)
+	_, degraded := errors.AsType[proxy.DegradedError](err)
 	return err != nil && !degraded
 }
 

@@ -79,19 +79,19 @@ func (q *hookRequest) hasCredentials() bool { return q.User != "" || q.Password 
 // grant returns the grant for an approved request. It covers only the requested path.
 func (q *hookRequest) grant() *Grant {
 	path := cmp.Or(q.grantPath, "/"+q.Path)
-	g := &Grant{scope: hookScope(path), Token: q.Token}
+	g := &Grant{scope: hookApprovedPath(path), Token: q.Token}
 	if q.Token != "" {
 		g.Path = path
 	}
 	return g
 }
 
-// A hookScope is the path that a hook has approved. It covers the files below that path, but no other stream.
-type hookScope string
+// A hookApprovedPath is the path that a hook has approved. It covers the files below that path, but no other stream.
+type hookApprovedPath string
 
-func (h hookScope) Allows(path string) bool { return PathPrefixes{string(h)}.Allows(path) }
+func (h hookApprovedPath) Allows(path string) bool { return PathPrefixes{string(h)}.Allows(path) }
 
-func (h hookScope) allowsStream(stream, _ string) bool { return stream == string(h) }
+func (h hookApprovedPath) allowsStream(stream, _ string) bool { return stream == string(h) }
 
 // An authHook delegates authorization to an external HTTP server, as MediaMTX's authHTTPAddress does.
 type authHook struct {
@@ -105,7 +105,7 @@ type authHook struct {
 	flight   singleflight.Group
 	inFlight chan struct{} // semaphore for requests to the hook
 	cache    *hookCache
-	health   hookBreaker
+	health   hookCircuitBreaker
 }
 
 // newAuthHook returns the hook that o configures, or nil if there is none. It sends no request.
@@ -131,7 +131,7 @@ func newAuthHook(o *Options, log *zap.Logger) (*authHook, error) {
 	return &authHook{
 		url: u, client: client, timeout: o.HookTimeout, failOpen: o.HookOpen, log: log, seed: uuid.New(),
 		inFlight: make(chan struct{}, maxHookConcurrency), cache: newHookCache(),
-		health: hookBreaker{log: log, url: proxy.Redact(u)},
+		health: hookCircuitBreaker{log: log, url: proxy.Redact(u)},
 	}, nil
 }
 
@@ -148,8 +148,8 @@ func (h *authHook) run(ctx context.Context) {
 	h.client.CloseIdleConnections()
 }
 
-// ready reports since when the hook has been failing. The error is proxy.Degraded, unless the hook is down and viewers
-// are being refused because of it.
+// ready reports since when the hook has been failing. The error is proxy.DegradedError, unless the hook is down and
+// viewers are being refused because of it.
 func (h *authHook) ready() error {
 	if h == nil {
 		return nil

@@ -27,9 +27,9 @@ const (
 	hookWarnInterval = time.Minute
 )
 
-// A hookBreaker is a circuit breaker for the auth hook. It also logs the start and end of an outage. One viewer might
-// craft requests that make the hook fail, so error responses open the breaker only if several clients get them.
-type hookBreaker struct {
+// A hookCircuitBreaker is a circuit breaker for the auth hook. It also logs the start and end of an outage. One viewer
+// might craft requests that make the hook fail, so error responses open the breaker only if several clients get them.
+type hookCircuitBreaker struct {
 	log *zap.Logger
 	url string // redacted, for logs
 
@@ -46,7 +46,7 @@ type hookBreaker struct {
 
 // allowRequest reports whether a request may be sent now. While the hook is down it returns true once per
 // hookProbeInterval, and the caller must then send the request.
-func (h *hookBreaker) allowRequest(now time.Time) bool {
+func (h *hookCircuitBreaker) allowRequest(now time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if !h.isDown() {
@@ -60,12 +60,12 @@ func (h *hookBreaker) allowRequest(now time.Time) bool {
 }
 
 // isDown reports whether the breaker is open. h.mu must be held.
-func (h *hookBreaker) isDown() bool {
+func (h *hookCircuitBreaker) isDown() bool {
 	return h.unreachable >= hookFailures || h.failures >= hookFailures && len(h.clients) == hookClients
 }
 
 // record records the outcome of a hook request for a client, and reports whether the hook is down.
-func (h *hookBreaker) record(err error, from netip.Addr, now time.Time) (down bool) {
+func (h *hookCircuitBreaker) record(err error, from netip.Addr, now time.Time) (down bool) {
 	var begins, ends bool
 	h.mu.Lock()
 	since := h.since
@@ -87,7 +87,7 @@ func (h *hookBreaker) record(err error, from netip.Addr, now time.Time) (down bo
 }
 
 // recordFailure counts a failure, and reports whether to log it. h.mu must be held.
-func (h *hookBreaker) recordFailure(err error, c netip.Addr, now time.Time) bool {
+func (h *hookCircuitBreaker) recordFailure(err error, c netip.Addr, now time.Time) bool {
 	if h.failures++; h.failures == 1 {
 		h.since = now
 	}
@@ -106,7 +106,7 @@ func (h *hookBreaker) recordFailure(err error, c netip.Addr, now time.Time) bool
 }
 
 // outageErr returns an error if the hook is down and has failed within hookUnreadyTTL.
-func (h *hookBreaker) outageErr(now time.Time) error {
+func (h *hookCircuitBreaker) outageErr(now time.Time) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if !h.isDown() || now.Sub(h.last) >= hookUnreadyTTL {
@@ -115,17 +115,17 @@ func (h *hookBreaker) outageErr(now time.Time) error {
 	return errors.New(h.describe())
 }
 
-// degradedErr returns proxy.Degraded if the latest hook request failed.
-func (h *hookBreaker) degradedErr() error {
+// degradedErr returns proxy.DegradedError if the latest hook request failed.
+func (h *hookCircuitBreaker) degradedErr() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.failures == 0 {
 		return nil
 	}
-	return proxy.Degraded(h.describe())
+	return proxy.DegradedError(h.describe())
 }
 
 // describe returns the readiness message for a failing hook. h.mu must be held.
-func (h *hookBreaker) describe() string {
+func (h *hookCircuitBreaker) describe() string {
 	return fmt.Sprintf("-admission.hook %s has been failing since %s", h.url, h.since.Format(time.RFC3339))
 }

@@ -297,7 +297,7 @@ func TestHookReadyAgain(t *testing.T) {
 
 // After hookProbeInterval, only one of the waiting requests is let through.
 func TestHookBreakerSendsOneProbe(t *testing.T) {
-	h := hookBreaker{log: zap.NewNop()}
+	h := hookCircuitBreaker{log: zap.NewNop()}
 	now := time.Now()
 	for range hookFailures {
 		h.record(errUnreachable, netip.Addr{}, now)

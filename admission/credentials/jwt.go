@@ -130,7 +130,7 @@ func (j *jwtVerifier) run(ctx context.Context) {
 	j.remote.run(ctx)
 }
 
-// ready returns an error if no keys have been fetched yet, or proxy.Degraded if the key file cannot be reloaded.
+// ready returns an error if no keys have been fetched yet, or proxy.DegradedError if the key file cannot be reloaded.
 func (j *jwtVerifier) ready() error {
 	switch {
 	case j == nil:

@@ -113,7 +113,7 @@ func parsePermission(name string) pathScope {
 			return nil
 		}
 		if re, err := regexp.Compile(expression); err == nil {
-			return streamPattern{re}
+			return streamRegexpScope{re}
 		}
 		return nil
 	}
@@ -121,23 +121,23 @@ func parsePermission(name string) pathScope {
 	if err != nil || clean == "/" { // in MediaMTX, only the empty path means all paths
 		return nil
 	}
-	return streamName(clean)
+	return singleStreamScope(clean)
 }
 
-// A streamName is a scope that covers one stream, and the playlists and segments in its folder.
-type streamName string
+// A singleStreamScope is a scope that covers one stream, and the playlists and segments in its folder.
+type singleStreamScope string
 
-func (n streamName) Allows(p string) bool {
+func (n singleStreamScope) Allows(p string) bool {
 	return p == string(n) || path.Dir(p) == string(n) && isStreamFile(p)
 }
 
-func (n streamName) allowsStream(stream, _ string) bool { return stream == string(n) }
+func (n singleStreamScope) allowsStream(stream, _ string) bool { return stream == string(n) }
 
-// A streamPattern is a scope that covers the streams whose names match a regular expression, and their playlists and
-// segments. Names are matched without the leading slash.
-type streamPattern struct{ *regexp.Regexp }
+// A streamRegexpScope is a scope that covers the streams whose names match a regular expression, and their playlists
+// and segments. Names are matched without the leading slash.
+type streamRegexpScope struct{ *regexp.Regexp }
 
-func (m streamPattern) Allows(p string) bool {
+func (m streamRegexpScope) Allows(p string) bool {
 	if m.MatchString(strings.TrimPrefix(p, "/")) {
 		return true
 	}
@@ -145,6 +145,6 @@ func (m streamPattern) Allows(p string) bool {
 	return isStreamFile(p) && dir != "/" && m.MatchString(strings.TrimPrefix(dir, "/"))
 }
 
-func (m streamPattern) allowsStream(stream, _ string) bool {
+func (m streamRegexpScope) allowsStream(stream, _ string) bool {
 	return m.MatchString(strings.TrimPrefix(stream, "/"))
 }

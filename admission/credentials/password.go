@@ -30,10 +30,10 @@ type passwordHash interface {
 	cost() int // approximate µs per check; 0 if too cheap to queue or cache
 }
 
-// A decoyHash takes as long as the hash that it wraps, but never matches. It hides whether a user exists.
-type decoyHash struct{ passwordHash }
+// A timingDecoyHash takes as long as the hash that it wraps, but never matches. It hides whether a user exists.
+type timingDecoyHash struct{ passwordHash }
 
-func (h decoyHash) matches(password string) bool {
+func (h timingDecoyHash) matches(password string) bool {
 	h.passwordHash.matches(password)
 	return false
 }

@@ -23,9 +23,9 @@ const (
 	maxWait = 10 * time.Second
 )
 
-// A hashQueue limits concurrent password hashing to half of the CPUs, so that logins cannot starve media delivery.
-// Waiting checks run in FIFO order.
-type hashQueue struct {
+// A passwordHashLimiter limits concurrent password hashing to half of the CPUs, so that logins cannot starve media
+// delivery. Waiting checks run in FIFO order.
+type passwordHashLimiter struct {
 	slots  chan struct{}
 	log    *zap.Logger // for panics; may be nil
 	shared *bart.Lite  // trusted proxies; exempt from maxWaitingPerClient
@@ -35,8 +35,8 @@ type hashQueue struct {
 	byClient map[netip.Addr]int // waiting checks per client; no zero entries
 }
 
-func newHashQueue(shared []netip.Prefix) *hashQueue {
-	return &hashQueue{
+func newHashQueue(shared []netip.Prefix) *passwordHashLimiter {
+	return &passwordHashLimiter{
 		slots:  make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)),
 		shared: addresses.Table(shared), byClient: map[netip.Addr]int{},
 	}
@@ -44,7 +44,7 @@ func newHashQueue(shared []netip.Prefix) *hashQueue {
 
 // matches waits for a free worker slot and then checks the password. Errors are errCanceled, clientQueueFullError or
 // *proxy.Refusal.
-func (h *hashQueue) matches(ctx context.Context, hash passwordHash, l basicLogin) (bool, error) {
+func (h *passwordHashLimiter) matches(ctx context.Context, hash passwordHash, l basicLogin) (bool, error) {
 	select {
 	case h.slots <- struct{}{}:
 	default:
@@ -57,7 +57,7 @@ func (h *hashQueue) matches(ctx context.Context, hash passwordHash, l basicLogin
 }
 
 // wait blocks until it has acquired one of h.slots.
-func (h *hashQueue) wait(ctx context.Context, from netip.Addr) error {
+func (h *passwordHashLimiter) wait(ctx context.Context, from netip.Addr) error {
 	if err := h.enqueue(from); err != nil {
 		return err
 	}
@@ -75,7 +75,7 @@ func (h *hashQueue) wait(ctx context.Context, from netip.Addr) error {
 }
 
 // enqueue counts a waiting check until dequeue is called, or fails if the queue is full.
-func (h *hashQueue) enqueue(from netip.Addr) error {
+func (h *passwordHashLimiter) enqueue(from netip.Addr) error {
 	c, shared := addresses.Client(from), h.shared.Contains(from.Unmap())
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -90,7 +90,7 @@ func (h *hashQueue) enqueue(from netip.Addr) error {
 	return nil
 }
 
-func (h *hashQueue) dequeue(c netip.Addr) {
+func (h *passwordHashLimiter) dequeue(c netip.Addr) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.waiting--

@@ -82,7 +82,7 @@ func verifyAsyncAs(ctx context.Context, p *passwordVerifier, l basicLogin, h pas
 }
 
 // queued returns the number of waiting checks, or -1 if the per-client counts do not add up to it.
-func (h *hashQueue) queued() int {
+func (h *passwordHashLimiter) queued() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	n := 0

@@ -19,12 +19,12 @@ import (
 // by a keyed hash and stores no passwords.
 type passwordVerifier struct {
 	key    [32]byte
-	queue  *hashQueue
+	queue  *passwordHashLimiter
 	flight singleflight.Group
 	cache  *passwordCache
 }
 
-func newPasswordVerifier(queue *hashQueue) *passwordVerifier {
+func newPasswordVerifier(queue *passwordHashLimiter) *passwordVerifier {
 	p := &passwordVerifier{queue: queue, cache: newPasswordCache()}
 	rand.Read(p.key[:]) //nolint:errcheck // never fails
 	return p

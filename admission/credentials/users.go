@@ -45,7 +45,7 @@ func (u *userStore) run(ctx context.Context) {
 	}
 }
 
-// ready returns proxy.Degraded if the users file cannot be reloaded.
+// ready returns proxy.DegradedError if the users file cannot be reloaded.
 func (u *userStore) ready() error { return u.file.Ready() }
 
 // basic verifies a user name and password, possibly after waiting in the hash queue. Its timing does not reveal whether

@@ -39,7 +39,7 @@ type user struct {
 // line number, since a malformed line may contain a password anywhere.
 //
 // A file without users is an error, so that reading a file while it is being rewritten does not lock out every user.
-func parseUsers(text []byte, realm string, classes []string, queue *hashQueue) (*userList, error) {
+func parseUsers(text []byte, realm string, classes []string, queue *passwordHashLimiter) (*userList, error) {
 	l := &userList{byName: map[string]*user{}, allDigest: true, passwords: newPasswordVerifier(queue)}
 	r := userParser{realm, classes}
 	n := 0
@@ -58,7 +58,7 @@ func parseUsers(text []byte, realm string, classes []string, queue *hashQueue) (
 		l.byName[name] = u
 		l.anyDigest = l.anyDigest || u.ha1 != ""
 		l.allDigest = l.allDigest && u.ha1 != ""
-		l.decoys = append(l.decoys, decoyHash{u.hash})
+		l.decoys = append(l.decoys, timingDecoyHash{u.hash})
 	}
 	if l.decoys == nil {
 		return nil, errors.New("no users; add one with weir passwd")

@@ -124,7 +124,7 @@ func TestDecoyHashOrder(t *testing.T) {
 		t.Helper()
 		var kinds []string
 		for _, h := range newTestUsers(t, lines...).file.Get().decoys {
-			kinds = append(kinds, strings.TrimPrefix(fmt.Sprintf("%T", h.(decoyHash).passwordHash), "*"))
+			kinds = append(kinds, strings.TrimPrefix(fmt.Sprintf("%T", h.(timingDecoyHash).passwordHash), "*"))
 		}
 		if got := strings.Join(kinds, " "); got != want {
 			t.Errorf("%s, want %s", got, want)

@@ -133,7 +133,7 @@ func TestUsersCost(t *testing.T) {
 		l := u.file.Get()
 		l.byName["ann"].hash = countedHash{&costly, "sesame", 100}
 		l.byName["bob"] = &user{grant: &Grant{Subject: "bob"}, hash: countedHash{&cheap, "sesame", 10}}
-		l.decoys = []passwordHash{decoyHash{countedHash{&costly, "sesame", 100}}}
+		l.decoys = []passwordHash{timingDecoyHash{countedHash{&costly, "sesame", 100}}}
 		f := func(name, password string, wantDear, wantCheap int32) {
 			t.Helper()
 			costly.Store(0)

@@ -80,14 +80,14 @@ func (f *File[T]) Watch(ctx context.Context) {
 	}
 }
 
-// Ready returns proxy.Degraded while the file is missing or invalid. A nil File is ready.
+// Ready returns proxy.DegradedError while the file is missing or invalid. A nil File is ready.
 func (f *File[T]) Ready() error {
 	switch {
 	case f == nil:
 	case f.missing.Load():
-		return proxy.Degraded(fmt.Sprintf("-%s %s is missing; using its previous contents", f.flag, f.Name))
+		return proxy.DegradedError(fmt.Sprintf("-%s %s is missing; using its previous contents", f.flag, f.Name))
 	case f.readErr.Load() != nil:
-		return proxy.Degraded(fmt.Sprintf("reload failed; using the previous contents: %v", *f.readErr.Load()))
+		return proxy.DegradedError(fmt.Sprintf("reload failed; using the previous contents: %v", *f.readErr.Load()))
 	}
 	return nil
 }

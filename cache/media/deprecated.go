@@ -45,8 +45,8 @@ func Reflects(h http.Header) bool { return ReflectsOrigin(h) }
 
 // Deprecated: Use [AdjustVerdict].
 func Verdict(
-	c Class, m *Playlist, status int, v rules.Verdict, blocked, live bool, target time.Duration,
-) rules.Verdict {
+	c Class, m *Playlist, status int, v rules.Cacheability, blocked, live bool, target time.Duration,
+) rules.Cacheability {
 	return AdjustVerdict(c, m, status, v, blocked, live, target)
 }
 

@@ -32,8 +32,8 @@ const (
 //
 // A response that is unstorable for any reason but a missing lifetime, such as no-store or private, stays unstorable.
 func AdjustVerdict(
-	c Class, m *Playlist, status int, v rules.Verdict, blocked, live bool, target time.Duration,
-) rules.Verdict {
+	c Class, m *Playlist, status int, v rules.Cacheability, blocked, live bool, target time.Duration,
+) rules.Cacheability {
 	if m != nil {
 		c = m.Class
 	}
@@ -65,7 +65,7 @@ func AdjustVerdict(
 }
 
 // keyVerdict keeps keys and licenses out of the cache unless the origin marks them public.
-func keyVerdict(v rules.Verdict) rules.Verdict {
+func keyVerdict(v rules.Cacheability) rules.Cacheability {
 	if v.Store && !v.Shared {
 		v.Store, v.Why = false, rules.KeyOrLicence
 	}
@@ -78,7 +78,7 @@ func keyVerdict(v rules.Verdict) rules.Verdict {
 // It overrides no-cache, max-age=0 and must-revalidate. Origins such as gohlslib and MediaMTX set those on every live
 // playlist, and honoring them would cost one origin request per viewer. A shorter nonzero lifetime is honored, as are
 // no-store and private.
-func livePlaylistVerdict(m *Playlist, v rules.Verdict) rules.Verdict {
+func livePlaylistVerdict(m *Playlist, v rules.Cacheability) rules.Cacheability {
 	target := m.Duration()
 	v = withForcedTTL(v, min(max(target/2, MinLiveTTL), MaxLiveTTL))
 	return withStaleDefaults(v, target, 3*target)
@@ -86,7 +86,7 @@ func livePlaylistVerdict(m *Playlist, v rules.Verdict) rules.Verdict {
 
 // blockingReloadVerdict caches the response to a blocking reload for six target durations. Its URL names a fixed
 // position in the stream, so it does not change, and it is never worth serving stale.
-func blockingReloadVerdict(m *Playlist, v rules.Verdict) rules.Verdict {
+func blockingReloadVerdict(m *Playlist, v rules.Cacheability) rules.Cacheability {
 	v = withForcedTTL(v, 6*m.Duration())
 	v.SWR, v.SIE = 0, 0
 	return v
@@ -94,7 +94,7 @@ func blockingReloadVerdict(m *Playlist, v rules.Verdict) rules.Verdict {
 
 // liveMPDVerdict caches a dynamic MPD for half its update period or segment duration. Like livePlaylistVerdict, it
 // overrides no-cache.
-func liveMPDVerdict(m *Playlist, v rules.Verdict) rules.Verdict {
+func liveMPDVerdict(m *Playlist, v rules.Cacheability) rules.Cacheability {
 	period := m.Update
 	if m.Target > 0 {
 		period = min(period, m.Target)
@@ -110,7 +110,7 @@ func liveMPDVerdict(m *Playlist, v rules.Verdict) rules.Verdict {
 // segmentVerdict gives media a default lifetime if the origin gave none, and allows serving it stale on errors. A
 // segment that a playlist lists is treated as immutable. An unlisted file (target 0) is not, because it may be
 // replaced.
-func segmentVerdict(v rules.Verdict, live bool, target time.Duration) rules.Verdict {
+func segmentVerdict(v rules.Cacheability, live bool, target time.Duration) rules.Cacheability {
 	ttl := vodSegmentTTL
 	switch {
 	case live:
@@ -128,7 +128,9 @@ func segmentVerdict(v rules.Verdict, live bool, target time.Duration) rules.Verd
 // errorVerdict caches error responses briefly even without caching headers, because thousands of players may request a
 // segment just before it exists. A cached error is dropped as soon as a playlist lists the segment (see
 // playlistChange.Listed).
-func errorVerdict(c Class, status int, v rules.Verdict, blocked, live bool, target time.Duration) rules.Verdict {
+func errorVerdict(
+	c Class, status int, v rules.Cacheability, blocked, live bool, target time.Duration,
+) rules.Cacheability {
 	blocked = blocked && c == LivePlaylist
 	ttl := liveErrorTTL
 	switch {
@@ -153,7 +155,7 @@ func errorVerdict(c Class, status int, v rules.Verdict, blocked, live bool, targ
 }
 
 // withDefaultTTL makes v storable, and sets its lifetime unless the origin gave one.
-func withDefaultTTL(v rules.Verdict, ttl time.Duration) rules.Verdict {
+func withDefaultTTL(v rules.Cacheability, ttl time.Duration) rules.Cacheability {
 	v.Store, v.Why = true, rules.NoObstacle
 	if !v.Explicit && !v.NoCache {
 		v.Fresh = ttl
@@ -162,7 +164,7 @@ func withDefaultTTL(v rules.Verdict, ttl time.Duration) rules.Verdict {
 }
 
 // withForcedTTL makes v storable with the given lifetime. The origin can shorten it, but not to zero.
-func withForcedTTL(v rules.Verdict, ttl time.Duration) rules.Verdict {
+func withForcedTTL(v rules.Cacheability, ttl time.Duration) rules.Cacheability {
 	v.Store, v.Why, v.NoCache, v.Must = true, rules.NoObstacle, false, false
 	if v.Explicit && v.Fresh > 0 {
 		ttl = min(ttl, v.Fresh)
@@ -173,7 +175,7 @@ func withForcedTTL(v rules.Verdict, ttl time.Duration) rules.Verdict {
 
 // withStaleDefaults sets the stale-while-revalidate and stale-if-error periods that the origin neither set nor forbade.
 // A duration of -1 changes nothing.
-func withStaleDefaults(v rules.Verdict, swr, sie time.Duration) rules.Verdict {
+func withStaleDefaults(v rules.Cacheability, swr, sie time.Duration) rules.Cacheability {
 	if v.Must || v.NoCache {
 		return v
 	}

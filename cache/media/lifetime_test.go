@@ -9,16 +9,16 @@ import (
 )
 
 // explicitTTL returns the verdict for a response with an explicit lifetime.
-func explicitTTL(fresh time.Duration) rules.Verdict {
-	return rules.Verdict{Store: true, Fresh: fresh, Explicit: true, SWR: -1, SIE: -1}
+func explicitTTL(fresh time.Duration) rules.Cacheability {
+	return rules.Cacheability{Store: true, Fresh: fresh, Explicit: true, SWR: -1, SIE: -1}
 }
 
 var (
-	noDirectives = rules.Verdict{Store: true, SWR: -1, SIE: -1}
-	noLifetime   = rules.Verdict{Why: "no lifetime", SWR: -1, SIE: -1}
-	noCache      = rules.Verdict{Store: true, NoCache: true, SWR: -1, SIE: -1}
-	noStore      = rules.Verdict{Why: "no-store", SWR: -1, SIE: -1}
-	mustAfter5s  = rules.Verdict{Store: true, Fresh: 5 * time.Second, Explicit: true, Must: true, SWR: -1, SIE: -1}
+	noDirectives = rules.Cacheability{Store: true, SWR: -1, SIE: -1}
+	noLifetime   = rules.Cacheability{Why: "no lifetime", SWR: -1, SIE: -1}
+	noCache      = rules.Cacheability{Store: true, NoCache: true, SWR: -1, SIE: -1}
+	noStore      = rules.Cacheability{Why: "no-store", SWR: -1, SIE: -1}
+	mustAfter5s  = rules.Cacheability{Store: true, Fresh: 5 * time.Second, Explicit: true, Must: true, SWR: -1, SIE: -1}
 )
 
 func livePlaylistOf(target time.Duration) *Playlist {
@@ -26,7 +26,7 @@ func livePlaylistOf(target time.Duration) *Playlist {
 }
 
 func TestMediaVerdictFresh(t *testing.T) {
-	f := func(c Class, m *Playlist, v rules.Verdict, blocked, live bool, target, want time.Duration) {
+	f := func(c Class, m *Playlist, v rules.Cacheability, blocked, live bool, target, want time.Duration) {
 		t.Helper()
 		got := AdjustVerdict(c, m, http.StatusOK, v, blocked, live, target)
 		if !got.Store || got.Why != "" {
@@ -37,7 +37,7 @@ func TestMediaVerdictFresh(t *testing.T) {
 		}
 	}
 	s := time.Second
-	playlist := func(m *Playlist, v rules.Verdict, blocked bool, want time.Duration) {
+	playlist := func(m *Playlist, v rules.Cacheability, blocked bool, want time.Duration) {
 		t.Helper()
 		f(LivePlaylist, m, v, blocked, false, 0, want)
 	}
@@ -67,7 +67,7 @@ func TestMediaVerdictFresh(t *testing.T) {
 	playlist(multivariant, explicitTTL(30*s), false, 30*s)
 	playlist(multivariant, noCache, false, 0)
 
-	mpd := func(update, target time.Duration, v rules.Verdict, want time.Duration) {
+	mpd := func(update, target time.Duration, v rules.Cacheability, want time.Duration) {
 		t.Helper()
 		f(LiveMPD, &Playlist{Class: LiveMPD, Update: update, Target: target}, v, false, false, 0, want)
 	}
@@ -89,13 +89,13 @@ func TestMediaVerdictFresh(t *testing.T) {
 }
 
 func TestMediaVerdictForbidden(t *testing.T) {
-	f := func(c Class, m *Playlist, status int, v rules.Verdict, blocked bool) {
+	f := func(c Class, m *Playlist, status int, v rules.Cacheability, blocked bool) {
 		t.Helper()
 		if got := AdjustVerdict(c, m, status, v, blocked, true, time.Second); got.Store {
 			t.Errorf("class %d, status %d, %+v: stored", c, status, v)
 		}
 	}
-	private := rules.Verdict{Why: "private", SWR: -1, SIE: -1}
+	private := rules.Cacheability{Why: "private", SWR: -1, SIE: -1}
 	f(LivePlaylist, livePlaylistOf(time.Second), 200, noStore, false)
 	f(LivePlaylist, livePlaylistOf(time.Second), 200, private, true)
 	f(LivePlaylist, nil, 200, noLifetime, false) // not parsable as a playlist
@@ -118,7 +118,7 @@ func TestMediaVerdictForbidden(t *testing.T) {
 }
 
 func TestMediaVerdictStale(t *testing.T) {
-	f := func(m *Playlist, v rules.Verdict, blocked bool, swr, sie time.Duration) {
+	f := func(m *Playlist, v rules.Cacheability, blocked bool, swr, sie time.Duration) {
 		t.Helper()
 		c := Segment
 		if m != nil {
@@ -150,7 +150,7 @@ func TestMediaVerdictStale(t *testing.T) {
 }
 
 func TestMediaVerdictNegative(t *testing.T) {
-	f := func(c Class, status int, v rules.Verdict, blocked, live bool, target, want time.Duration) {
+	f := func(c Class, status int, v rules.Cacheability, blocked, live bool, target, want time.Duration) {
 		t.Helper()
 		got := AdjustVerdict(c, nil, status, v, blocked, live, target)
 		if !got.Store || got.Fresh != want || got.SWR != 0 || got.SIE != 0 || got.Immutable {

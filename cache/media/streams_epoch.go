@@ -92,15 +92,15 @@ func (t *trackedStream) hasNewEpoch(m *Playlist, now time.Time) bool {
 	return !slices.Contains(t.epochs, m.Life) && !t.restarts.isTooFrequent(now)
 }
 
-// A restartLimiter counts the signs of a restart in one stream, to ignore them if they are too frequent.
-type restartLimiter struct {
+// A streamRestartLimiter counts the signs of a restart in one stream, to ignore them if they are too frequent.
+type streamRestartLimiter struct {
 	last  time.Time
 	rapid int // consecutive signs less than a minute apart
 }
 
 // isTooFrequent records a sign of a restart and reports whether to ignore it. Some origins produce one in every
 // response, which would cause all segments to be revalidated constantly.
-func (n *restartLimiter) isTooFrequent(now time.Time) bool {
+func (n *streamRestartLimiter) isTooFrequent(now time.Time) bool {
 	if now.Sub(n.last) < time.Minute {
 		n.rapid++
 	} else {

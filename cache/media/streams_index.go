@@ -60,7 +60,7 @@ func (s *StreamTracker) setNewest(t *trackedStream, m *Playlist, now time.Time) 
 	}
 	for _, to := range slices.Concat(m.Pieces, m.Variants) {
 		note(t.unnumbered[to.Path].Target, to)
-		t.unnumbered[to.Path] = listedURI{to, m.Last}
+		t.unnumbered[to.Path] = unsequencedURI{to, m.Last}
 	}
 	s.indexUnnumbered(t, m.Pieces) // not the variants, which are tracked as separate streams
 	t.newest = m

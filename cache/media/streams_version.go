@@ -15,13 +15,13 @@ type trackedStream struct {
 	wasLive bool // some version was live, so an ended playlist may resume
 	// by media sequence number, including those that recently left the playlist
 	segments          map[int64]listedSegment
-	unnumbered        map[string]listedURI // partial segments, init segments and variants, by path
-	inits             []keys.Target        // from the newest version that listed any
-	weight            int64                // estimated bytes
-	maxWindow         int                  // number of segments in the longest version
-	epochs            []string             // past values of Playlist.Life, newest last
-	discontinuity     string               // the last non-empty Playlist.Turn
-	restarts          restartLimiter
+	unnumbered        map[string]unsequencedURI // partial segments, init segments and variants, by path
+	inits             []keys.Target             // from the newest version that listed any
+	weight            int64                     // estimated bytes
+	maxWindow         int                       // number of segments in the longest version
+	epochs            []string                  // past values of Playlist.Life, newest last
+	discontinuity     string                    // the last non-empty Playlist.Turn
+	restarts          streamRestartLimiter
 	lastBeforeRestart int64 // highest sequence number before a restart, or -1
 
 	fetched, advanced time.Time // when the playlist was last fetched, and when it last advanced
@@ -38,25 +38,26 @@ type listedSegment struct {
 	since time.Time
 }
 
-// A listedURI is a URI without a sequence number, and the playlist's last sequence number when it was last listed.
-type listedURI struct {
+// An unsequencedURI is a URI without a sequence number, and the playlist's last sequence number when it was last
+// listed.
+type unsequencedURI struct {
 	keys.Target
 	last int64
 }
 
 func newStream(name string, now time.Time) *trackedStream {
 	return &trackedStream{name: name, host: keys.HostPrefix(name), segments: map[int64]listedSegment{},
-		unnumbered: map[string]listedURI{}, lastBeforeRestart: -1,
+		unnumbered: map[string]unsequencedURI{}, lastBeforeRestart: -1,
 		fetched: now, advanced: now}
 }
 
-// A playlistAge relates a fetched playlist to the newest known version.
-type playlistAge uint8
+// A playlistRecency relates a fetched playlist to the newest known version.
+type playlistRecency uint8
 
 const (
-	newerVersion    playlistAge = iota // or equal
-	lateVersion                        // an older version that arrived out of order
-	restartedStream                    // a version of a restarted stream
+	newerVersion    playlistRecency = iota // or equal
+	lateVersion                            // an older version that arrived out of order
+	restartedStream                        // a version of a restarted stream
 )
 
 // compare relates m to the newest known version. A sequence number always denotes the same segment and never decreases
@@ -65,7 +66,7 @@ const (
 //
 // A restart goes undetected if the new stream has the same names, numbers and durations, has no program date-time, and
 // catches up with the old one between two fetches.
-func (t *trackedStream) compare(m *Playlist, now time.Time) playlistAge {
+func (t *trackedStream) compare(m *Playlist, now time.Time) playlistRecency {
 	if t.hasNewEpoch(m, now) || t.newest.Stored && m.Live() {
 		return restartedStream
 	}

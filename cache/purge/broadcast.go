@@ -45,21 +45,21 @@ type Broadcaster struct {
 	epoch   uint64 // random; identifies this run of the node
 	count   uint64 // purges sent so far
 	topics  [purgeTopics]Log
-	cursors *simplelru.LRU[topicID, uint64] // the last purge number received
+	cursors *simplelru.LRU[gossipTopicID, uint64] // the last purge number received
 
 	mu      sync.Mutex
 	pending []Order // to be sent on the next tick
 }
 
-// A topicID identifies one gossip topic of one run of a node.
-type topicID struct {
+// A gossipTopicID identifies one gossip topic of one run of a node.
+type gossipTopicID struct {
 	epoch uint64
 	topic int
 }
 
 // NewBroadcaster returns a Broadcaster that passes the purges of other nodes to apply.
 func NewBroadcaster(peers proxy.Peers, apply func(Order)) *Broadcaster {
-	cursors, err := simplelru.NewLRU[topicID, uint64](maxCursors, nil)
+	cursors, err := simplelru.NewLRU[gossipTopicID, uint64](maxCursors, nil)
 	if err != nil {
 		panic("BUG: invalid size of the cursor table: " + err.Error())
 	}
@@ -120,7 +120,7 @@ func (s *Broadcaster) newOrders(topic int, b []byte) []Order {
 	if !ok || epoch == s.epoch || len(entries) == 0 {
 		return nil
 	}
-	id := topicID{epoch, topic}
+	id := gossipTopicID{epoch, topic}
 	last, _ := s.cursors.Get(id)
 	var fresh []Order
 	for _, t := range slices.Backward(entries) {

@@ -66,7 +66,7 @@ func decodePurges(b []byte) (epoch uint64, purges []LogEntry, ok bool) {
 		return 0, nil, false
 	}
 	epoch = binary.BigEndian.Uint64(b[1:])
-	r := messageReader{rest: b[9:], ok: true}
+	r := gossipDecoder{rest: b[9:], ok: true}
 	var last uint64
 	for len(r.rest) > 0 && r.ok {
 		n := r.next()
@@ -79,14 +79,14 @@ func decodePurges(b []byte) (epoch uint64, purges []LogEntry, ok bool) {
 	return epoch, purges, r.ok
 }
 
-// A messageReader decodes the purges of a gossip message. ok stays false after the first error.
-type messageReader struct {
+// A gossipDecoder decodes the purges of a gossip message. ok stays false after the first error.
+type gossipDecoder struct {
 	rest []byte
 	prev string
 	ok   bool
 }
 
-func (r *messageReader) next() LogEntry {
+func (r *gossipDecoder) next() LogEntry {
 	number := r.uvarint()
 	kind := r.bytes(1)
 	shared := r.uvarint()
@@ -102,7 +102,7 @@ func (r *messageReader) next() LogEntry {
 	return LogEntry{Order: p, Number: number}
 }
 
-func (r *messageReader) uvarint() uint64 {
+func (r *gossipDecoder) uvarint() uint64 {
 	v, n := binary.Uvarint(r.rest)
 	if n <= 0 {
 		r.ok = false
@@ -112,7 +112,7 @@ func (r *messageReader) uvarint() uint64 {
 	return v
 }
 
-func (r *messageReader) bytes(n uint64) []byte {
+func (r *gossipDecoder) bytes(n uint64) []byte {
 	if !r.ok || n > uint64(len(r.rest)) {
 		r.ok = false
 		return nil

@@ -14,8 +14,8 @@ import (
 	"weir/proxy"
 )
 
-// A purgeRequest holds the unvalidated parameters of a request to /purge.
-type purgeRequest struct {
+// A rawPurgeParams holds the unvalidated parameters of a request to /purge.
+type rawPurgeParams struct {
 	URL    string   `json:"url"`
 	URLs   []string `json:"urls"`
 	Prefix string   `json:"prefix"`
@@ -27,7 +27,7 @@ type purgeRequest struct {
 // Content-Type, because curl -d labels both as a form. Unknown parameters are errors: a partly understood request could
 // purge the wrong objects.
 func parseRequest(query string, body []byte) ([]Order, error) {
-	var c purgeRequest
+	var c rawPurgeParams
 	if err := c.parseForm(query); err != nil {
 		return nil, err
 	}
@@ -42,7 +42,7 @@ func parseRequest(query string, body []byte) ([]Order, error) {
 	return c.orders()
 }
 
-func (c *purgeRequest) parseJSON(body []byte) error {
+func (c *rawPurgeParams) parseJSON(body []byte) error {
 	dec := json.NewDecoder(bytes.NewReader(body))
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(c); err != nil {
@@ -54,7 +54,7 @@ func (c *purgeRequest) parseJSON(body []byte) error {
 	return nil
 }
 
-func (c *purgeRequest) parseForm(s string) error {
+func (c *rawPurgeParams) parseForm(s string) error {
 	values, err := url.ParseQuery(s)
 	if err != nil {
 		return fmt.Errorf("invalid request: %w", err)
@@ -82,7 +82,7 @@ func (c *purgeRequest) parseForm(s string) error {
 }
 
 // orders validates the request and converts it to purge orders.
-func (c *purgeRequest) orders() ([]Order, error) {
+func (c *rawPurgeParams) orders() ([]Order, error) {
 	if c.URL != "" {
 		c.URLs = append(c.URLs, c.URL)
 	}
@@ -111,7 +111,7 @@ func (c *purgeRequest) orders() ([]Order, error) {
 // isTagSeparator reports whether r cannot be part of a tag.
 func isTagSeparator(r rune) bool { return r <= ' ' || r == ',' || r == 0x7f }
 
-func (c *purgeRequest) urlOrders() ([]Order, error) {
+func (c *rawPurgeParams) urlOrders() ([]Order, error) {
 	var all []Order
 	for _, u := range c.URLs {
 		t, err := parseTarget(u)

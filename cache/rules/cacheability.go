@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// A Verdict describes the cacheability of a response: whether it may be stored, and how long it may be reused. It is
+// Cacheability describes whether a response may be stored, and how long it may be reused. It is
 // stored on disk as JSON, so its field names are part of the file format.
-type Verdict struct {
+type Cacheability struct {
 	Store  bool          // the response may be stored
 	Why    noStoreReason // the reason if Store is false
 	Shared bool          // public or s-maxage: shareable even if the request had a cookie
@@ -51,13 +51,13 @@ const (
 
 // Evaluate returns the cacheability of a response to a GET request under RFC 9111 §3 and §4.2, RFC 9213 and RFC 5861.
 // For a 206, it describes the whole object. All fields are set even if the response may not be stored.
-func Evaluate(req *http.Request, status int, h http.Header, responseTime time.Time) Verdict {
+func Evaluate(req *http.Request, status int, h http.Header, responseTime time.Time) Cacheability {
 	statusReason := checkStatus(status, h)
 	if status == http.StatusPartialContent {
 		status = http.StatusOK
 	}
 	p := cacheControlOf(h)
-	v := Verdict{
+	v := Cacheability{
 		Shared:    p.isPublic(),
 		NoCache:   p.noCache,
 		Must:      p.must || p.sMaxAge >= 0, // s-maxage implies proxy-revalidate (RFC 9111 §5.2.2.10)
@@ -126,7 +126,7 @@ func checkDirectives(p *cacheControl, req *http.Request, status int, h http.Head
 
 // checkLifetime returns LacksLifetime for a response that could never be reused, because it has neither a lifetime nor
 // a validator.
-func checkLifetime(v *Verdict, p *cacheControl, status int, h http.Header) noStoreReason {
+func checkLifetime(v *Cacheability, p *cacheControl, status int, h http.Header) noStoreReason {
 	if v.Explicit || v.Fresh > 0 || allowsHeuristic(p, status) && ConditionalHeader(h) != nil {
 		return NoObstacle
 	}

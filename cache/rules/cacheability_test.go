@@ -23,7 +23,7 @@ func headerOf(lines ...string) http.Header {
 // dateAt formats testTime plus an offset as an HTTP date.
 func dateAt(after time.Duration) string { return testTime.Add(after).Format(http.TimeFormat) }
 
-func evaluate(request http.Header, status int, lines ...string) Verdict {
+func evaluate(request http.Header, status int, lines ...string) Cacheability {
 	return Evaluate(&http.Request{Method: "GET", Header: request}, status, headerOf(lines...), testTime)
 }
 
@@ -162,7 +162,7 @@ func TestRFC9111Section5_2_2_7(t *testing.T) { // private
 }
 
 func TestVerdictFlags(t *testing.T) {
-	f := func(cacheControl string, want Verdict) {
+	f := func(cacheControl string, want Cacheability) {
 		t.Helper()
 		got := evaluate(nil, 200, "Cache-Control: "+cacheControl)
 		if want.SWR == 0 {
@@ -177,16 +177,16 @@ func TestVerdictFlags(t *testing.T) {
 		}
 	}
 	const s = time.Second
-	f("max-age=9", Verdict{Fresh: 9 * s})
-	f("max-age=9, public", Verdict{Fresh: 9 * s, Shared: true})
-	f("max-age=9, must-revalidate", Verdict{Fresh: 9 * s, Must: true})
-	f("max-age=9, proxy-revalidate", Verdict{Fresh: 9 * s, Must: true})
-	f("max-age=5, s-maxage=9", Verdict{Fresh: 9 * s, Must: true, Shared: true})
-	f("max-age=9, no-cache", Verdict{Fresh: 9 * s, NoCache: true})
-	f(`max-age=9, no-cache="Set-Cookie"`, Verdict{Fresh: 9 * s, NoCache: true})
-	f("max-age=9, no-cache=Set-Cookie", Verdict{Fresh: 9 * s, NoCache: true})
-	f("max-age=9, immutable", Verdict{Fresh: 9 * s, Immutable: true})
-	f("max-age=9, stale-while-revalidate=2, stale-if-error=3", Verdict{Fresh: 9 * s, SWR: 2 * s, SIE: 3 * s})
-	f("max-age=x, must-revalidate, stale-if-error=3", Verdict{Must: true})
-	f("max-age=9, immutable=1, no-cache", Verdict{NoCache: true})
+	f("max-age=9", Cacheability{Fresh: 9 * s})
+	f("max-age=9, public", Cacheability{Fresh: 9 * s, Shared: true})
+	f("max-age=9, must-revalidate", Cacheability{Fresh: 9 * s, Must: true})
+	f("max-age=9, proxy-revalidate", Cacheability{Fresh: 9 * s, Must: true})
+	f("max-age=5, s-maxage=9", Cacheability{Fresh: 9 * s, Must: true, Shared: true})
+	f("max-age=9, no-cache", Cacheability{Fresh: 9 * s, NoCache: true})
+	f(`max-age=9, no-cache="Set-Cookie"`, Cacheability{Fresh: 9 * s, NoCache: true})
+	f("max-age=9, no-cache=Set-Cookie", Cacheability{Fresh: 9 * s, NoCache: true})
+	f("max-age=9, immutable", Cacheability{Fresh: 9 * s, Immutable: true})
+	f("max-age=9, stale-while-revalidate=2, stale-if-error=3", Cacheability{Fresh: 9 * s, SWR: 2 * s, SIE: 3 * s})
+	f("max-age=x, must-revalidate, stale-if-error=3", Cacheability{Must: true})
+	f("max-age=9, immutable=1, no-cache", Cacheability{NoCache: true})
 }

@@ -6,7 +6,7 @@ import (
 )
 
 // Deprecated: Use [Evaluate].
-func Judge(req *http.Request, status int, h http.Header, responseTime time.Time) Verdict {
+func Judge(req *http.Request, status int, h http.Header, responseTime time.Time) Cacheability {
 	return Evaluate(req, status, h, responseTime)
 }
 
@@ -69,5 +69,17 @@ func Conditions(req, stored http.Header) preconditionResult {
 // Deprecated: Use [ByteRange].
 type Span = ByteRange
 
-// Deprecated: Use [Verdict.CanServeOnError].
-func (v *Verdict) OnError(age time.Duration, gone bool) bool { return v.CanServeOnError(age, gone) }
+// Deprecated: Use [Cacheability.CanServeOnError].
+func (v *Cacheability) OnError(age time.Duration, gone bool) bool {
+	return v.CanServeOnError(age, gone)
+}
+
+// Verdict is the former name of Cacheability.
+//
+// Deprecated: Use [Cacheability].
+type Verdict = Cacheability
+
+// Usability is the former name of ReusePolicy.
+//
+// Deprecated: Use [ReusePolicy].
+type Usability = ReusePolicy

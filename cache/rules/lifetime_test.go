@@ -166,7 +166,7 @@ func TestRFC9213(t *testing.T) { // CDN-Cache-Control
 
 	v := evaluate(nil, 200, "CDN-Cache-Control: max-age=9, no-cache, must-revalidate, immutable, "+
 		"stale-while-revalidate=2, stale-if-error=3")
-	want := Verdict{
+	want := Cacheability{
 		Store: true, Fresh: 9 * s, Explicit: true, NoCache: true, Must: true, Immutable: true, SWR: 2 * s, SIE: 3 * s,
 	}
 	if v != want {

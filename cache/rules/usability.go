@@ -8,18 +8,18 @@ import (
 	"github.com/pquerna/cachecontrol/cacheobject"
 )
 
-// A Usability says whether a cached response may be served with or without revalidation.
-type Usability uint8
+// A ReusePolicy says whether a cached response may be served with or without revalidation.
+type ReusePolicy uint8
 
 const (
-	MustValidate         Usability = iota // serve only after revalidation
-	StaleWhileRevalidate                  // serve now, and revalidate in the background (RFC 5861 §3)
-	Usable                                // serve now
+	MustValidate         ReusePolicy = iota // serve only after revalidation
+	StaleWhileRevalidate                    // serve now, and revalidate in the background (RFC 5861 §3)
+	Usable                                  // serve now
 )
 
 // Usability returns how a response of the given age may be used for a request with directives d (RFC 9111 §4.2,
 // §5.2.1.1-4).
-func (v *Verdict) Usability(age time.Duration, d Directives) Usability {
+func (v *Cacheability) Usability(age time.Duration, d Directives) ReusePolicy {
 	fresh := age < v.Fresh
 	// a normal reload (RFC 8246 §2); no-cache still forces revalidation (§2.1)
 	if fresh && v.Immutable && d.MaxAge == 0 {
@@ -46,7 +46,7 @@ func (v *Verdict) Usability(age time.Duration, d Directives) Usability {
 // §4.2.4, RFC 5861 §4). gone is true if the origin was unreachable, and false if it returned a 5xx status.
 //
 // It ignores the request's directives, which are only preferences (RFC 9111 §5.2.1).
-func (v *Verdict) CanServeOnError(age time.Duration, gone bool) bool {
+func (v *Cacheability) CanServeOnError(age time.Duration, gone bool) bool {
 	switch {
 	case v.NoCache:
 		return false

@@ -7,7 +7,7 @@ import (
 )
 
 func TestUsability(t *testing.T) {
-	f := func(cacheControl string, age time.Duration, request string, want Usability) {
+	f := func(cacheControl string, age time.Duration, request string, want ReusePolicy) {
 		t.Helper()
 		v := evaluate(nil, 200, "Cache-Control: "+cacheControl)
 		if got := v.Usability(age, DirectivesOf(headerOf(request))); got != want {

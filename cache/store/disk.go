@@ -40,10 +40,10 @@ var (
 type Disk struct {
 	o       DiskOptions
 	index   *evictionIndex[fileRef] // its locks, and those of stubs, are acquired after mu
-	stubs   *unloadedIndex          // objects that are not in files
+	stubs   *diskStubIndex          // objects that are not in files
 	fs      fileSystem
 	backoff diskBackoff
-	backlog writeBacklog
+	backlog writeRetryBacklog
 	tempTag string            // identifies this process's temporary files
 	found   func(Record, int) // see Run
 	opened  time.Time
@@ -69,7 +69,7 @@ type diskInventory struct {
 type writerQueues struct {
 	queue       []*diskWrite  // chunks to write
 	queuedBytes int64         // bytes queued or being written
-	removals    []*diskFile   // files to delete
+	removals    []*chunkFile  // files to delete
 	stale       []*diskObject // objects whose current metadata is in none of their files
 	updating    int           // metadata updates in progress
 	closing     bool          // accept no more chunks
@@ -86,13 +86,13 @@ type fileSystem struct {
 
 // A diskWrite is a queued chunk write and its completion callback.
 type diskWrite struct {
-	f    *diskFile
+	f    *chunkFile
 	body []byte
 	done func(ok bool)
 }
 
-// A diskChunk is one chunk to write, with the metadata of its object.
-type diskChunk struct {
+// A chunkWriteRequest is one chunk to write, with the metadata of its object.
+type chunkWriteRequest struct {
 	Meta Record
 	N    int // chunk number
 	Body []byte
@@ -220,13 +220,13 @@ func (d *Disk) setFlag(flag *bool) {
 
 // put queues a chunk for writing. done is called, with whether the chunk is on disk, once p.Body is no longer needed.
 // If the queue is full, done is called before put returns.
-func (d *Disk) put(p diskChunk, done func(ok bool)) {
+func (d *Disk) put(p chunkWriteRequest, done func(ok bool)) {
 	if there, queued := d.enqueue(p, done); !queued {
 		done(there)
 	}
 }
 
-func (d *Disk) enqueue(p diskChunk, done func(ok bool)) (there, queued bool) {
+func (d *Disk) enqueue(p chunkWriteRequest, done func(ok bool)) (there, queued bool) {
 	paused := d.backoff.isPaused()
 	d.mu.Lock()
 	defer d.mu.Unlock()

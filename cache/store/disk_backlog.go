@@ -14,24 +14,24 @@ const (
 // errTooSlow reports a chunk that was dropped from the backlog without being written.
 var errTooSlow = errors.New("the disk cannot keep up with fills; some chunks were not written")
 
-// A writeBacklog lists the chunks that the write queue has rejected. They are retried later if they are still in RAM;
-// the backlog does not pin them.
-type writeBacklog struct {
+// A writeRetryBacklog lists the chunks that the write queue has rejected. They are retried later if they are still in
+// RAM; the backlog does not pin them.
+type writeRetryBacklog struct {
 	writing   atomic.Bool
 	postponed atomic.Uint64 // total number of postponements
 	unwritten atomic.Int64  // complete chunks that are queued or postponed
 	mu        sync.Mutex
-	queue     []postponedChunk // oldest first
+	queue     []writeBacklogEntry // oldest first
 }
 
-// A postponedChunk refers to a chunk in the write backlog.
-type postponedChunk struct {
+// A writeBacklogEntry refers to a chunk in the write backlog.
+type writeBacklogEntry struct {
 	o     ChunkOwner
 	n     int
 	tries int
 }
 
-func (b *writeBacklog) add(l postponedChunk) bool {
+func (b *writeRetryBacklog) add(l writeBacklogEntry) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.queue) >= backlogLen || l.tries > backlogTries {
@@ -41,22 +41,22 @@ func (b *writeBacklog) add(l postponedChunk) bool {
 	return true
 }
 
-func (b *writeBacklog) take() (l postponedChunk, ok bool) {
+func (b *writeRetryBacklog) take() (l writeBacklogEntry, ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.queue) == 0 {
 		return l, false
 	}
-	l, b.queue[0] = b.queue[0], postponedChunk{}
+	l, b.queue[0] = b.queue[0], writeBacklogEntry{}
 	b.queue = b.queue[1:]
 	return l, true
 }
 
 // Write queues a complete chunk for writing, or postpones it if the disk is busy. It takes over the caller's pin on c.
-func (d *Disk) Write(o ChunkOwner, n int, c *Chunk) { d.tryWrite(postponedChunk{o: o, n: n}, c) }
+func (d *Disk) Write(o ChunkOwner, n int, c *Chunk) { d.tryWrite(writeBacklogEntry{o: o, n: n}, c) }
 
-func (d *Disk) tryWrite(l postponedChunk, c *Chunk) {
-	d.put(diskChunk{l.o.Record(), l.n, c.Bytes()}, func(ok bool) {
+func (d *Disk) tryWrite(l writeBacklogEntry, c *Chunk) {
+	d.put(chunkWriteRequest{l.o.Record(), l.n, c.Bytes()}, func(ok bool) {
 		c.Unpin()
 		wanted := l.o.Written(l.n, ok)
 		switch {
@@ -64,7 +64,7 @@ func (d *Disk) tryWrite(l postponedChunk, c *Chunk) {
 			d.backlog.unwritten.Add(-1)
 			d.FlushBacklog()
 		case wanted:
-			d.postpone(postponedChunk{l.o, l.n, l.tries + 1})
+			d.postpone(writeBacklogEntry{l.o, l.n, l.tries + 1})
 		default:
 			d.backlog.unwritten.Add(-1)
 		}
@@ -72,7 +72,7 @@ func (d *Disk) tryWrite(l postponedChunk, c *Chunk) {
 }
 
 // postpone adds a rejected chunk to the backlog, or counts it as lost if the backlog does not accept it.
-func (d *Disk) postpone(l postponedChunk) {
+func (d *Disk) postpone(l writeBacklogEntry) {
 	if d.backlog.add(l) {
 		d.backlog.postponed.Add(1)
 	} else {

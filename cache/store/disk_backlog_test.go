@@ -88,9 +88,9 @@ func TestChunkEvictedBeforeWriteCountsAsFailure(t *testing.T) {
 }
 
 func TestBacklogIsBounded(t *testing.T) {
-	var b writeBacklog
+	var b writeRetryBacklog
 	for n := range backlogLen + 1 {
-		if got := b.add(postponedChunk{n: n}); got != (n < backlogLen) {
+		if got := b.add(writeBacklogEntry{n: n}); got != (n < backlogLen) {
 			t.Fatalf("add of chunk %d = %v", n, got)
 		}
 	}

@@ -17,7 +17,7 @@ func BenchmarkDiskPut(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				slots <- struct{}{}
-				r.put(diskChunk{diskMetaOf(newDiskID()), 0, body}, func(bool) { <-slots })
+				r.put(chunkWriteRequest{diskMetaOf(newDiskID()), 0, body}, func(bool) { <-slots })
 			}
 			for range cap(slots) {
 				slots <- struct{}{}

@@ -78,7 +78,7 @@ func TestDiskReportsEvictions(t *testing.T) {
 	}
 	for n := range 40 {
 		_, _, err := r.Open(m.ID, n)
-		if evicted := r.goneCount(chunkName{m.ID, n}); evicted > 1 || (evicted == 1) != errors.Is(err, errNotOnDisk) {
+		if evicted := r.goneCount(chunkFileID{m.ID, n}); evicted > 1 || (evicted == 1) != errors.Is(err, errNotOnDisk) {
 			t.Errorf("chunk %d: Gone was called %d times, open: %v", n, evicted, err)
 		}
 	}
@@ -117,7 +117,7 @@ func TestDiskFlushesOnShutdown(t *testing.T) {
 		var calls [200]atomic.Int32
 		var stored atomic.Int32
 		for n := range calls {
-			r.put(diskChunk{diskMetaOf(uint64(n) << 56), n, diskBodyOf(1, n)}, func(ok bool) {
+			r.put(chunkWriteRequest{diskMetaOf(uint64(n) << 56), n, diskBodyOf(1, n)}, func(ok bool) {
 				calls[n].Add(1)
 				if ok {
 					stored.Add(1)
@@ -154,19 +154,19 @@ func TestDiskConcurrentUse(t *testing.T) {
 					switch rand.IntN(6) {
 					case 0, 1:
 						put.Add(1)
-						r.put(diskChunk{&m, n, diskBodyOf(id, n)}, func(bool) { called.Add(1) })
+						r.put(chunkWriteRequest{&m, n, diskBodyOf(id, n)}, func(bool) { called.Add(1) })
 					case 2:
 						m.Header = http.Header{"X-Long": {strings.Repeat("x", rand.IntN(5000))}}
 						r.Update(&m)
 					case 3:
 						if got, err := r.Read(id, n, b); err == nil && !bytes.Equal(b[:got], diskBodyOf(id, n)) {
-							t.Errorf("read %v: other bytes", chunkName{id, n})
+							t.Errorf("read %v: other bytes", chunkFileID{id, n})
 						}
 					case 4:
 						if f, length, err := r.Open(id, n); err == nil {
 							got, err := io.ReadAll(io.LimitReader(f, length))
 							if err != nil || !bytes.Equal(got, diskBodyOf(id, n)) {
-								t.Errorf("open %v: other bytes, %v", chunkName{id, n}, err)
+								t.Errorf("open %v: other bytes, %v", chunkFileID{id, n}, err)
 							}
 							f.Close() //nolint:errcheck // read-only
 						}

@@ -9,12 +9,12 @@ import (
 
 // restartWithCorruptFile writes two objects, applies change to the file of one, and restarts the disk. It checks that
 // the other object survived, and returns the disk and the damaged chunk's name.
-func restartWithCorruptFile(t *testing.T, change func(file string)) (*testDisk, chunkName) {
+func restartWithCorruptFile(t *testing.T, change func(file string)) (*testDisk, chunkFileID) {
 	t.Helper()
 	dir := t.TempDir()
 	r := startDisk(t, DiskOptions{Dir: dir})
-	good, bad := chunkName{newDiskID(), 0}, chunkName{newDiskID(), 3}
-	for _, c := range []chunkName{good, bad} {
+	good, bad := chunkFileID{newDiskID(), 0}, chunkFileID{newDiskID(), 3}
+	for _, c := range []chunkFileID{good, bad} {
 		r.mustWrite(diskMetaOf(c.id), c.n, diskBodyOf(1, 1))
 	}
 	r.stop()
@@ -115,7 +115,7 @@ func TestDiskChangedWhileRunning(t *testing.T) {
 	f := func(what string, change func(file string) error) {
 		t.Helper()
 		r := startDisk(t, DiskOptions{Dir: t.TempDir()})
-		c := chunkName{newDiskID(), 0}
+		c := chunkFileID{newDiskID(), 0}
 		r.mustWrite(diskMetaOf(c.id), 0, diskBodyOf(1, 1))
 		if err := change(r.path(c)); err != nil {
 			t.Fatal(err)
@@ -185,10 +185,10 @@ func TestDiskForeignFiles(t *testing.T) {
 // A cache file under another chunk's name is rejected.
 func TestDiskRenamedFile(t *testing.T) {
 	t.Parallel()
-	other := chunkName{newDiskID(), 9}
+	other := chunkFileID{newDiskID(), 9}
 	r, bad := restartWithCorruptFile(t, func(file string) {
 		if err := os.Rename(file,
-			filepath.Join(filepath.Dir(file), chunkName{other.id, other.n}.String())); err != nil {
+			filepath.Join(filepath.Dir(file), chunkFileID{other.id, other.n}.String())); err != nil {
 			t.Fatal(err)
 		}
 	})

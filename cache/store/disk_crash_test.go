@@ -50,7 +50,7 @@ func crashPut(d *Disk, acks chan<- string) {
 		m := diskMetaOf(newDiskID())
 		for n := range 1 + rand.IntN(4) {
 			slots <- struct{}{}
-			d.put(diskChunk{m, n, diskBodyOf(m.ID, n)}, func(ok bool) {
+			d.put(chunkWriteRequest{m, n, diskBodyOf(m.ID, n)}, func(ok bool) {
 				if ok {
 					acks <- fmt.Sprintf("%x %d", m.ID, n)
 				}
@@ -67,7 +67,7 @@ func crashPut(d *Disk, acks chan<- string) {
 func TestDiskCrash(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	acknowledged := map[chunkName]bool{}
+	acknowledged := map[chunkFileID]bool{}
 	for n := range 6 {
 		crash(t, dir, 5*n, acknowledged)
 	}
@@ -103,7 +103,7 @@ func TestDiskCrash(t *testing.T) {
 
 // crash starts the child process, and kills it at a random time once it has acknowledged after chunks. It adds all that
 // the child acknowledged to the map.
-func crash(t *testing.T, dir string, after int, acknowledged map[chunkName]bool) {
+func crash(t *testing.T, dir string, after int, acknowledged map[chunkFileID]bool) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0], "-test.run=^TestDiskCrashChild$", "-test.timeout=5m")
 	cmd.Env = append(os.Environ(), crashDir+"="+dir)
@@ -138,6 +138,6 @@ func crash(t *testing.T, dir string, after int, acknowledged map[chunkName]bool)
 			t.Errorf("the child process printed %q", line)
 			continue
 		}
-		acknowledged[chunkName{id, chunk}] = true
+		acknowledged[chunkFileID{id, chunk}] = true
 	}
 }

@@ -149,7 +149,7 @@ func TestDiskRemoveFails(t *testing.T) {
 		if got := dirSize(t, dir); got > 1<<20 || got != r.Used() {
 			t.Errorf("files take %d, used = %d", got, r.Used())
 		}
-		r.eventually("Gone is called", func() bool { return r.goneCount(chunkName{m.ID, 0}) == 1 })
+		r.eventually("Gone is called", func() bool { return r.goneCount(chunkFileID{m.ID, 0}) == 1 })
 		if _, _, err := r.Open(m.ID, 0); !errors.Is(err, errNotOnDisk) {
 			t.Errorf("open what was evicted: %v", err)
 		}
@@ -204,7 +204,7 @@ func TestDiskDirectoryRemoved(t *testing.T) {
 		if _, _, err := r.Open(m.ID, 0); err == nil {
 			t.Error("opened what was removed")
 		}
-		r.eventually("Gone is called", func() bool { return r.goneCount(chunkName{m.ID, 0}) == 1 })
+		r.eventually("Gone is called", func() bool { return r.goneCount(chunkFileID{m.ID, 0}) == 1 })
 		if _, err := OpenDisk(DiskOptions{Dir: dir, Limit: 1 << 20, Policy: "lru"}); !errors.Is(err, errDirInUse) {
 			t.Errorf("open the new directory: %v, want that it is in use", err)
 		}
@@ -220,7 +220,7 @@ func TestDiskHangsDuringShutdown(t *testing.T) {
 		})
 		var yes, no atomic.Int32
 		for n := range 10 {
-			r.put(diskChunk{diskMetaOf(1), n, nil}, func(ok bool) {
+			r.put(chunkWriteRequest{diskMetaOf(1), n, nil}, func(ok bool) {
 				if ok {
 					yes.Add(1)
 				} else {
@@ -252,7 +252,7 @@ func TestPingIgnoresHungDisk(t *testing.T) {
 		}
 		defer ram.Close()
 		for n := range 2 * diskWriters {
-			r.put(diskChunk{diskMetaOf(1), n, nil}, func(bool) {})
+			r.put(chunkWriteRequest{diskMetaOf(1), n, nil}, func(bool) {})
 		}
 		synctest.Wait()
 		(&Tiers{RAM: ram, Disk: r.Disk}).Ping()

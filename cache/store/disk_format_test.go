@@ -29,29 +29,29 @@ func TestFileHeaderRoundTrip(t *testing.T) {
 }
 
 func TestDiskNames(t *testing.T) {
-	f := func(name string, want chunkName, tag string, ok bool) {
+	f := func(name string, want chunkFileID, tag string, ok bool) {
 		t.Helper()
 		got, gotMark, gotOK := parseName(name)
 		if gotOK != ok || ok && (got != want || gotMark != tag) {
 			t.Errorf("parseName(%q) = %v, %q, %v, want %v, %q, %v", name, got, gotMark, gotOK, want, tag, ok)
 		}
 	}
-	c := chunkName{0x0123456789abcdef, 12}
+	c := chunkFileID{0x0123456789abcdef, 12}
 	f("0123456789abcdef.12", c, "", true)
 	f("0123456789abcdef.12.MARK.tmp", c, "MARK", true)
-	f("0123456789abcdef.0", chunkName{c.id, 0}, "", true)
-	f("0123456789abcdef.012", chunkName{}, "", false)
-	f("0123456789abcdef.-1", chunkName{}, "", false)
-	f("0123456789abcdef.+1", chunkName{}, "", false)
-	f("0123456789abcdef.2147483648", chunkName{}, "", false)
-	f("0123456789ABCDEF.1", chunkName{}, "", false)
-	f("123456789abcdef.1", chunkName{}, "", false)
-	f("0123456789abcdef", chunkName{}, "", false)
-	f("0123456789abcdef.1.tmp", chunkName{}, "", false)
-	f("0123456789abcdef.1.x", chunkName{}, "", false)
-	f("holiday.jpg", chunkName{}, "", false)
-	f(".tmp", chunkName{}, "", false)
-	f("", chunkName{}, "", false)
+	f("0123456789abcdef.0", chunkFileID{c.id, 0}, "", true)
+	f("0123456789abcdef.012", chunkFileID{}, "", false)
+	f("0123456789abcdef.-1", chunkFileID{}, "", false)
+	f("0123456789abcdef.+1", chunkFileID{}, "", false)
+	f("0123456789abcdef.2147483648", chunkFileID{}, "", false)
+	f("0123456789ABCDEF.1", chunkFileID{}, "", false)
+	f("123456789abcdef.1", chunkFileID{}, "", false)
+	f("0123456789abcdef", chunkFileID{}, "", false)
+	f("0123456789abcdef.1.tmp", chunkFileID{}, "", false)
+	f("0123456789abcdef.1.x", chunkFileID{}, "", false)
+	f("holiday.jpg", chunkFileID{}, "", false)
+	f(".tmp", chunkFileID{}, "", false)
+	f("", chunkFileID{}, "", false)
 	if got := c.subdir(); got != "01" {
 		t.Errorf("subdirectory of %v = %q", c, got)
 	}

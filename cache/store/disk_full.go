@@ -43,7 +43,7 @@ const maxFullRetries = 3
 
 // createEvicting creates a file, and evicts others and retries on ENOSPC or EDQUOT. Quotas and concurrent writers can
 // cause these although the file system reported free space.
-func (d *Disk) createEvicting(f *diskFile, h *fileHeader, head, body []byte) error {
+func (d *Disk) createEvicting(f *chunkFile, h *fileHeader, head, body []byte) error {
 	err := d.create(h, head, body)
 	for range maxFullRetries {
 		if !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT) {

@@ -19,7 +19,7 @@ func TestClosedDiskIsReadOnly(t *testing.T) {
 	if old.write(a, 1, []byte("more")) {
 		t.Error("a closed disk accepted a write")
 	}
-	old.removeStubFile(chunkName{a.ID, 0}, diskBlock)
+	old.removeStubFile(chunkFileID{a.ID, 0}, diskBlock)
 	next.mustRead(a.ID, 0, []byte("a"))
 	next.Remove(b.ID)
 	next.eventually("the chunk is gone", func() bool { return len(dirFiles(t, dir)) == 1 })

@@ -28,14 +28,14 @@ type testDisk struct {
 	stop func()
 
 	mu    sync.Mutex
-	found map[chunkName]*testRecord
-	gone  map[chunkName]int
+	found map[chunkFileID]*testRecord
+	gone  map[chunkFileID]int
 }
 
 // startDisk runs a Disk until stop is called or the test ends. It returns after the startup scan.
 func startDisk(t testing.TB, o DiskOptions, prepare ...func(*Disk)) *testDisk {
 	t.Helper()
-	r := &testDisk{t: t, found: map[chunkName]*testRecord{}, gone: map[chunkName]int{}}
+	r := &testDisk{t: t, found: map[chunkFileID]*testRecord{}, gone: map[chunkFileID]int{}}
 	if o.Limit == 0 {
 		o.Limit = 1 << 30
 	}
@@ -77,13 +77,13 @@ func (r *testDisk) eventually(what string, cond func() bool) {
 func (r *testDisk) onFound(m Record, n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.found[chunkName{m.Stored().ID, n}] = m.(*testRecord)
+	r.found[chunkFileID{m.Stored().ID, n}] = m.(*testRecord)
 }
 
 func (r *testDisk) onGone(m Record, n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.gone[chunkName{m.Stored().ID, n}]++
+	r.gone[chunkFileID{m.Stored().ID, n}]++
 }
 
 // names returns the sorted file names of the chunks that were found.
@@ -98,7 +98,7 @@ func (r *testDisk) names() []string {
 	return names
 }
 
-func (r *testDisk) goneCount(c chunkName) int {
+func (r *testDisk) goneCount(c chunkFileID) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.gone[c]
@@ -108,7 +108,7 @@ func (r *testDisk) goneCount(c chunkName) int {
 func (r *testDisk) write(m *testRecord, n int, body []byte) bool {
 	r.t.Helper()
 	done := make(chan bool, 2)
-	r.put(diskChunk{m, n, body}, func(ok bool) { done <- ok })
+	r.put(chunkWriteRequest{m, n, body}, func(ok bool) { done <- ok })
 	select {
 	case ok := <-done:
 		return ok
@@ -121,7 +121,7 @@ func (r *testDisk) write(m *testRecord, n int, body []byte) bool {
 func (r *testDisk) mustWrite(m *testRecord, n int, body []byte) {
 	r.t.Helper()
 	if !r.write(m, n, body) {
-		r.t.Fatalf("put %v: refused", chunkName{m.ID, n})
+		r.t.Fatalf("put %v: refused", chunkFileID{m.ID, n})
 	}
 }
 
@@ -183,7 +183,7 @@ func (r *testDisk) mustRead(id uint64, n int, want []byte) {
 	r.t.Helper()
 	b := make([]byte, 1<<20)
 	if got, err := r.Read(id, n, b); err != nil || !bytes.Equal(b[:got], want) {
-		r.t.Errorf("read %v: %d bytes, %v, want %d", chunkName{id, n}, got, err, len(want))
+		r.t.Errorf("read %v: %d bytes, %v, want %d", chunkFileID{id, n}, got, err, len(want))
 	}
 }
 
@@ -191,12 +191,12 @@ func (r *testDisk) mustOpen(id uint64, n int, want []byte) {
 	r.t.Helper()
 	f, length, err := r.Open(id, n)
 	if err != nil {
-		r.t.Errorf("open %v: %v", chunkName{id, n}, err)
+		r.t.Errorf("open %v: %v", chunkFileID{id, n}, err)
 		return
 	}
 	defer f.Close() //nolint:errcheck // read-only
 	got, err := io.ReadAll(io.LimitReader(f, length))
 	if err != nil || !bytes.Equal(got, want) {
-		r.t.Errorf("open %v: %d bytes, %v, want %d", chunkName{id, n}, len(got), err, len(want))
+		r.t.Errorf("open %v: %d bytes, %v, want %d", chunkFileID{id, n}, len(got), err, len(want))
 	}
 }

@@ -48,7 +48,7 @@ func (d *Disk) Read(id uint64, n int, b []byte) (int, error) {
 	return len(b), nil
 }
 
-func (d *Disk) readFile(c *diskFile, b []byte) error {
+func (d *Disk) readFile(c *chunkFile, b []byte) error {
 	f, at, err := d.openFile(c)
 	if err != nil {
 		return err
@@ -76,7 +76,7 @@ func (d *Disk) Verify(id uint64, n int) error {
 	return nil
 }
 
-func (d *Disk) verifyFile(c *diskFile) error {
+func (d *Disk) verifyFile(c *chunkFile) error {
 	f, at, err := d.openFile(c)
 	if err != nil {
 		return err
@@ -94,7 +94,7 @@ func (d *Disk) verifyFile(c *diskFile) error {
 
 // openFile opens a chunk's file and returns the body offset. It reads the offset from the file, because replaceFile can
 // swap in one with another offset at any time.
-func (d *Disk) openFile(c *diskFile) (*os.File, int64, error) {
+func (d *Disk) openFile(c *chunkFile) (*os.File, int64, error) {
 	f, err := os.Open(d.path(c.name()))
 	if err != nil {
 		return nil, 0, err
@@ -128,7 +128,7 @@ func readFixedHeader(f *os.File) (fileHeader, error) {
 }
 
 // handleReadError counts a failed read, and removes the file unless the error may be transient, such as EMFILE.
-func (d *Disk) handleReadError(f *diskFile, err error) error {
+func (d *Disk) handleReadError(f *chunkFile, err error) error {
 	var removed bool
 	d.locked(func() {
 		removed = f.removing // removed while it was being read

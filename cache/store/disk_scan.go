@@ -46,7 +46,7 @@ func (d *Disk) AwaitScan(ctx context.Context) bool {
 func (d *Disk) measure(ctx context.Context) {
 	var sum int64
 	for i := range 256 {
-		d.walk(ctx, fmt.Sprintf("%02x", i), func(_ chunkName, e fs.DirEntry) {
+		d.walk(ctx, fmt.Sprintf("%02x", i), func(_ chunkFileID, e fs.DirEntry) {
 			if info, err := e.Info(); err == nil {
 				sum += diskBlocks(info.Size())
 			}
@@ -75,13 +75,13 @@ func (d *Disk) scan(ctx context.Context) {
 // scanSubdir scans one subdirectory, object by object; all chunks of an object are in the same one. It needs 16 bytes
 // of memory per file.
 func (d *Disk) scanSubdir(ctx context.Context, subdir string) {
-	var names []chunkName
-	d.walk(ctx, subdir, func(c chunkName, _ fs.DirEntry) {
+	var names []chunkFileID
+	d.walk(ctx, subdir, func(c chunkFileID, _ fs.DirEntry) {
 		if c.subdir() == subdir {
 			names = append(names, c)
 		}
 	})
-	slices.SortFunc(names, func(a, b chunkName) int { return cmp.Or(cmp.Compare(a.id, b.id), a.n-b.n) })
+	slices.SortFunc(names, func(a, b chunkFileID) int { return cmp.Or(cmp.Compare(a.id, b.id), a.n-b.n) })
 	buf := make([]byte, diskBlock)
 	for len(names) > 0 && ctx.Err() == nil {
 		n := 1
@@ -96,7 +96,7 @@ func (d *Disk) scanSubdir(ctx context.Context, subdir string) {
 }
 
 // walk calls f for each cache file in a subdirectory.
-func (d *Disk) walk(ctx context.Context, subdir string, f func(chunkName, fs.DirEntry)) {
+func (d *Disk) walk(ctx context.Context, subdir string, f func(chunkFileID, fs.DirEntry)) {
 	dir, err := os.Open(filepath.Join(d.o.Dir, subdir))
 	if errors.Is(err, fs.ErrNotExist) {
 		return
@@ -120,7 +120,7 @@ func (d *Disk) walk(ctx context.Context, subdir string, f func(chunkName, fs.Dir
 }
 
 // visit calls f for a regular cache file. It deletes temporary files with another tag, whose process has exited.
-func (d *Disk) visit(subdir string, c chunkName, tag string, e fs.DirEntry, f func(chunkName, fs.DirEntry)) {
+func (d *Disk) visit(subdir string, c chunkFileID, tag string, e fs.DirEntry, f func(chunkFileID, fs.DirEntry)) {
 	switch tag {
 	case d.tempTag:
 	case "":
@@ -131,7 +131,7 @@ func (d *Disk) visit(subdir string, c chunkName, tag string, e fs.DirEntry, f fu
 }
 
 // scanObject reads the headers of an object's files, and registers the valid ones.
-func (d *Disk) scanObject(names []chunkName, buf []byte) {
+func (d *Disk) scanObject(names []chunkFileID, buf []byte) {
 	if d.wasAddedDuringScan(names[0].id) {
 		return
 	}
@@ -142,7 +142,7 @@ func (d *Disk) scanObject(names []chunkName, buf []byte) {
 
 // readObject builds an object from the headers of its files, which it marks busy. It calls bad with the size of each
 // invalid or unusable file, and returns nil if none is left.
-func (d *Disk) readObject(names []chunkName, buf []byte, bad func(chunkName, int64, error)) *diskObject {
+func (d *Disk) readObject(names []chunkFileID, buf []byte, bad func(chunkFileID, int64, error)) *diskObject {
 	o := &diskObject{}
 	var newest []byte
 	for _, c := range names {
@@ -151,7 +151,7 @@ func (d *Disk) readObject(names []chunkName, buf []byte, bad func(chunkName, int
 			bad(c, size, err)
 			continue
 		}
-		o.insert(&diskFile{id: h.id, n: h.n, length: h.length, sum: h.sum, revision: h.revision,
+		o.insert(&chunkFile{id: h.id, n: h.n, length: h.length, sum: h.sum, revision: h.revision,
 			bodyOffset: h.bodyOffset, weight: h.size(),
 			stored: true, busy: true})
 		if newest == nil || h.revision > o.revision {
@@ -187,7 +187,7 @@ func (d *Disk) wasAddedDuringScan(id uint64) bool {
 }
 
 // readFileHeader reads and verifies the header of a chunk's file, and returns the file's size on disk.
-func (d *Disk) readFileHeader(c chunkName, buf []byte) (h fileHeader, size int64, err error) {
+func (d *Disk) readFileHeader(c chunkFileID, buf []byte) (h fileHeader, size int64, err error) {
 	f, err := os.Open(d.path(c))
 	if err != nil {
 		return h, 0, err
@@ -198,7 +198,7 @@ func (d *Disk) readFileHeader(c chunkName, buf []byte) (h fileHeader, size int64
 		return h, 0, err
 	}
 	h, err = readHeader(f, info.Size(), buf)
-	if err == nil && (chunkName{h.id, h.n}) != c {
+	if err == nil && (chunkFileID{h.id, h.n}) != c {
 		err = fmt.Errorf("%w: %s holds a different chunk", errCorrupt, f.Name())
 	}
 	return h, diskBlocks(info.Size()), err
@@ -209,7 +209,7 @@ func (d *Disk) readFileHeader(c chunkName, buf []byte) (h fileHeader, size int64
 var errIncomplete = errors.New("incomplete object that cannot be fetched in slices")
 
 // reject deletes a file that the scan found corrupt or unusable. It keeps the file if the error may be transient.
-func (d *Disk) reject(c chunkName, size int64, err error) {
+func (d *Disk) reject(c chunkFileID, size int64, err error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return
 	}
@@ -260,7 +260,7 @@ func (d *Disk) stubScanned(o *diskObject) bool {
 }
 
 // announce calls found for each of the busy files, and releases them.
-func (d *Disk) announce(files []*diskFile) {
+func (d *Disk) announce(files []*chunkFile) {
 	for _, f := range files {
 		if m := d.metaToAnnounce(f); m != nil && d.protect(func() { d.found(m, f.n) }) != nil {
 			d.locked(func() { d.markRemoving(f, true) })
@@ -297,7 +297,7 @@ func (o *diskObject) countCurrent() {
 }
 
 // metaToAnnounce returns the metadata to pass to found, or nil if f is being removed.
-func (d *Disk) metaToAnnounce(f *diskFile) Record {
+func (d *Disk) metaToAnnounce(f *chunkFile) Record {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if f.removing {

@@ -21,7 +21,7 @@ func writeSmallFiles(t testing.TB, dir string, files int) {
 	for range files {
 		slots <- struct{}{}
 		puts.Add(1)
-		r.put(diskChunk{diskMetaOf(newDiskID()), 0, []byte("small")}, func(ok bool) {
+		r.put(chunkWriteRequest{diskMetaOf(newDiskID()), 0, []byte("small")}, func(ok bool) {
 			if !ok {
 				t.Error("refused")
 			}
@@ -71,17 +71,17 @@ func TestDiskChangesDuringScan(t *testing.T) {
 
 	d, err := OpenDisk(DiskOptions{Dir: dir, Limit: 1 << 30, Policy: "lru", Log: proxytest.Logger(t),
 		New: newTestRecord, Hash: xxhash.Sum64String,
-		Gone: func(r Record, n int) { t.Errorf("gone: %v", chunkName{r.Stored().ID, n}) }})
+		Gone: func(r Record, n int) { t.Errorf("gone: %v", chunkFileID{r.Stored().ID, n}) }})
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	found, removed, put := map[chunkName]*testRecord{}, map[chunkName]bool{}, map[uint64]bool{}
+	found, removed, put := map[chunkFileID]*testRecord{}, map[chunkFileID]bool{}, map[uint64]bool{}
 	var puts sync.WaitGroup
 	last := make(chan struct{})
 	onFound := func(r Record, n int) {
 		m := r.(*testRecord)
-		c := chunkName{m.ID, n}
+		c := chunkFileID{m.ID, n}
 		if found[c] != nil || removed[c] || put[c.id] {
 			t.Errorf("found %v: twice, or after it was removed, or it was put", c)
 		}
@@ -90,12 +90,12 @@ func TestDiskChangesDuringScan(t *testing.T) {
 		case n == 1:
 		case len(found)%3 == 0: // the object's second chunk must then not be found
 			d.Remove(m.ID)
-			removed[c], removed[chunkName{m.ID, 1}] = true, true
+			removed[c], removed[chunkFileID{m.ID, 1}] = true, true
 		case len(found)%3 == 1: // lands in a scanned or an unscanned subdirectory
 			id := newDiskID()
 			put[id] = true
 			puts.Add(1)
-			d.put(diskChunk{diskMetaOf(id), 0, []byte("new")}, func(ok bool) {
+			d.put(chunkWriteRequest{diskMetaOf(id), 0, []byte("new")}, func(ok bool) {
 				if !ok {
 					t.Error("refused")
 				}
@@ -147,7 +147,7 @@ func TestDiskScanOfFullDisk(t *testing.T) {
 		}
 		ctx, cancel := context.WithCancel(context.Background())
 		done := make(chan bool, 1)
-		d.put(diskChunk{diskMetaOf(newDiskID()), 0, make([]byte, 60<<10)}, func(ok bool) { done <- ok })
+		d.put(chunkWriteRequest{diskMetaOf(newDiskID()), 0, make([]byte, 60<<10)}, func(ok bool) { done <- ok })
 		ended := make(chan struct{})
 		go func() {
 			defer close(ended)
@@ -190,7 +190,7 @@ func TestDiskScanCancelled(t *testing.T) {
 			cancel()
 		}
 		called := 0
-		d.put(diskChunk{diskMetaOf(newDiskID()), 0, []byte("body")}, func(bool) { called++ })
+		d.put(chunkWriteRequest{diskMetaOf(newDiskID()), 0, []byte("body")}, func(bool) { called++ })
 		found := 0
 		if err := d.Run(ctx, func(Record, int) {
 			if found++; found == stopAt {

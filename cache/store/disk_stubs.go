@@ -6,9 +6,9 @@ import (
 	"sync/atomic"
 )
 
-// An unloadedObject is all that stays in memory of an idle object on disk; its metadata is in its files. It has no
+// A diskObjectStub is all that stays in memory of an idle object on disk; its metadata is in its files. It has no
 // pointers, so that the garbage collector need not scan it.
-type unloadedObject struct {
+type diskObjectStub struct {
 	id       uint64
 	chunks   uint32 // bit n is set if chunk n is on disk
 	verified bool   // all checksums have been verified since startup
@@ -19,7 +19,7 @@ type unloadedObject struct {
 const maxStubChunks = 32
 
 // numbers returns the numbers of the chunks on disk.
-func (n unloadedObject) numbers() []int {
+func (n diskObjectStub) numbers() []int {
 	numbers := make([]int, 0, bits.OnesCount32(n.chunks))
 	for left := n.chunks; left != 0; left &= left - 1 {
 		numbers = append(numbers, bits.TrailingZeros32(left))
@@ -28,41 +28,41 @@ func (n unloadedObject) numbers() []int {
 }
 
 // names returns the names of the object's files.
-func (n unloadedObject) names() []chunkName {
-	names := make([]chunkName, 0, bits.OnesCount32(n.chunks))
+func (n diskObjectStub) names() []chunkFileID {
+	names := make([]chunkFileID, 0, bits.OnesCount32(n.chunks))
 	for _, k := range n.numbers() {
-		names = append(names, chunkName{n.id, k})
+		names = append(names, chunkFileID{n.id, k})
 	}
 	return names
 }
 
-// An unloadedIndex maps key hashes (DiskOptions.Hash) to the stubs of unloaded objects.
-type unloadedIndex struct {
+// A diskStubIndex maps key hashes (DiskOptions.Hash) to the stubs of unloaded objects.
+type diskStubIndex struct {
 	count  atomic.Int64 // including stubs that are being loaded
-	shards [256]unloadedIndexShard
+	shards [256]diskStubIndexShard
 }
 
-type unloadedIndexShard struct {
+type diskStubIndexShard struct {
 	mu      sync.Mutex
-	first   map[uint64]unloadedObject
-	others  map[uint64][]unloadedObject // further stubs with the same hash: variants and other spellings
+	first   map[uint64]diskObjectStub
+	others  map[uint64][]diskObjectStub // further stubs with the same hash: variants and other spellings
 	loading map[uint64]chan struct{}    // closed when the hash's stubs have been loaded
 }
 
-func newStubTable() *unloadedIndex {
-	ns := &unloadedIndex{}
+func newStubTable() *diskStubIndex {
+	ns := &diskStubIndex{}
 	for i := range ns.shards {
-		ns.shards[i] = unloadedIndexShard{
-			first: map[uint64]unloadedObject{}, others: map[uint64][]unloadedObject{},
+		ns.shards[i] = diskStubIndexShard{
+			first: map[uint64]diskObjectStub{}, others: map[uint64][]diskObjectStub{},
 			loading: map[uint64]chan struct{}{},
 		}
 	}
 	return ns
 }
 
-func (ns *unloadedIndex) shard(hash uint64) *unloadedIndexShard { return &ns.shards[hash>>56] }
+func (ns *diskStubIndex) shard(hash uint64) *diskStubIndexShard { return &ns.shards[hash>>56] }
 
-func (ns *unloadedIndex) add(hash uint64, n unloadedObject) {
+func (ns *diskStubIndex) add(hash uint64, n diskObjectStub) {
 	s := ns.shard(hash)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -77,7 +77,7 @@ func (ns *unloadedIndex) add(hash uint64, n unloadedObject) {
 // take removes and returns the stubs of a hash. The caller must call done once their objects are loaded. If another
 // goroutine is already loading them, take returns only busy, a channel to wait on. If there are none, all results are
 // nil.
-func (ns *unloadedIndex) take(hash uint64) (all []unloadedObject, done func(), busy <-chan struct{}) {
+func (ns *diskStubIndex) take(hash uint64) (all []diskObjectStub, done func(), busy <-chan struct{}) {
 	s := ns.shard(hash)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -88,7 +88,7 @@ func (ns *unloadedIndex) take(hash uint64) (all []unloadedObject, done func(), b
 	if !ok {
 		return nil, nil, nil
 	}
-	all = append([]unloadedObject{n}, s.others[hash]...)
+	all = append([]diskObjectStub{n}, s.others[hash]...)
 	delete(s.first, hash)
 	delete(s.others, hash)
 	c := make(chan struct{})
@@ -103,7 +103,7 @@ func (ns *unloadedIndex) take(hash uint64) (all []unloadedObject, done func(), b
 }
 
 // has reports whether a hash has stubs, including ones that are being loaded.
-func (ns *unloadedIndex) has(hash uint64) bool {
+func (ns *diskStubIndex) has(hash uint64) bool {
 	s := ns.shard(hash)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -112,7 +112,7 @@ func (ns *unloadedIndex) has(hash uint64) bool {
 }
 
 // drop removes a stub if it is the only one of its hash and c is its only chunk. It reports whether it did.
-func (ns *unloadedIndex) drop(hash uint64, c chunkName) bool {
+func (ns *diskStubIndex) drop(hash uint64, c chunkFileID) bool {
 	s := ns.shard(hash)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -125,10 +125,10 @@ func (ns *unloadedIndex) drop(hash uint64, c chunkName) bool {
 }
 
 // list returns a copy of the shard's stubs.
-func (s *unloadedIndexShard) list() (all []unloadedObject) {
+func (s *diskStubIndexShard) list() (all []diskObjectStub) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all = make([]unloadedObject, 0, len(s.first))
+	all = make([]diskObjectStub, 0, len(s.first))
 	for hash, n := range s.first {
 		all = append(append(all, n), s.others[hash]...)
 	}

@@ -14,15 +14,15 @@ type diskObject struct {
 	revision uint32 // of meta
 	current  int    // number of files that hold this revision
 	stale    bool   // queued in writerQueues.stale
-	files    []*diskFile
+	files    []*chunkFile
 }
 
-// A diskFile is a chunk that is on disk or queued for writing. Its mutable fields are guarded by Disk.mu.
+// A chunkFile is a chunk that is on disk or queued for writing. Its mutable fields are guarded by Disk.mu.
 //
 // The goroutine that sets busy owns the file until it calls release. Only the owner writes, replaces or deletes it,
 // even if it is evicted meanwhile. The entry stays in the table until the file is deleted, so that two files never have
 // the same name.
-type diskFile struct {
+type chunkFile struct {
 	object *diskObject
 	id     uint64
 	n      int
@@ -39,24 +39,24 @@ type diskFile struct {
 	notifyGone bool // call Gone after deleting it
 }
 
-func (f *diskFile) name() chunkName { return chunkName{f.id, f.n} }
+func (f *chunkFile) name() chunkFileID { return chunkFileID{f.id, f.n} }
 
-func (f *diskFile) key() uint64 { return f.name().key() }
+func (f *chunkFile) key() uint64 { return f.name().key() }
 
 // isLive reports whether the file is stored and not being removed.
-func (f *diskFile) isLive() bool { return f.stored && !f.removing }
+func (f *chunkFile) isLive() bool { return f.stored && !f.removing }
 
 // search returns the index in o.files at which chunk n is or would be.
 func (o *diskObject) search(n int) (int, bool) {
-	return slices.BinarySearchFunc(o.files, n, func(f *diskFile, n int) int { return f.n - n })
+	return slices.BinarySearchFunc(o.files, n, func(f *chunkFile, n int) int { return f.n - n })
 }
 
 // selectFiles returns the files of the given chunks, or all files if n is empty.
-func (o *diskObject) selectFiles(n []int) []*diskFile {
+func (o *diskObject) selectFiles(n []int) []*chunkFile {
 	if len(n) == 0 {
 		return slices.Clone(o.files)
 	}
-	var files []*diskFile
+	var files []*chunkFile
 	for _, n := range n {
 		if i, ok := o.search(n); ok {
 			files = append(files, o.files[i])
@@ -66,7 +66,7 @@ func (o *diskObject) selectFiles(n []int) []*diskFile {
 }
 
 // find returns the file of a chunk, or nil. mu must be held.
-func (d *Disk) find(id uint64, n int) *diskFile {
+func (d *Disk) find(id uint64, n int) *chunkFile {
 	o := d.files.objects[id]
 	if o == nil {
 		return nil
@@ -80,7 +80,7 @@ func (d *Disk) find(id uint64, n int) *diskFile {
 
 // lookup returns the readable file of a chunk. If verified is set, it fails for a file whose checksum has not been
 // checked.
-func (d *Disk) lookup(id uint64, n int, verified bool) (*diskFile, error) {
+func (d *Disk) lookup(id uint64, n int, verified bool) (*chunkFile, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	switch f := d.find(id, n); {
@@ -93,14 +93,14 @@ func (d *Disk) lookup(id uint64, n int, verified bool) (*diskFile, error) {
 	}
 }
 
-func (d *Disk) markVerified(f *diskFile) {
+func (d *Disk) markVerified(f *chunkFile) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	f.verified = true
 }
 
 // addFile adds a busy file for p to the table. mu must be held.
-func (d *Disk) addFile(p diskChunk) *diskFile {
+func (d *Disk) addFile(p chunkWriteRequest) *chunkFile {
 	id := p.Meta.Stored().ID
 	o := d.files.objects[id]
 	if o == nil {
@@ -112,10 +112,10 @@ func (d *Disk) addFile(p diskChunk) *diskFile {
 	} else if isNewer(p.Meta.Stored(), o.meta.Stored()) {
 		d.setMeta(o, p.Meta)
 	}
-	return o.insert(&diskFile{id: id, n: p.N, length: int64(len(p.Body)), busy: true})
+	return o.insert(&chunkFile{id: id, n: p.N, length: int64(len(p.Body)), busy: true})
 }
 
-func (o *diskObject) insert(f *diskFile) *diskFile {
+func (o *diskObject) insert(f *chunkFile) *chunkFile {
 	f.object = o
 	i, _ := o.search(f.n)
 	o.files = slices.Insert(o.files, i, f)
@@ -147,7 +147,7 @@ func (d *Disk) scheduleUpdate(o *diskObject) {
 }
 
 // firstIdleFile returns the first live file that is not busy, or nil.
-func (o *diskObject) firstIdleFile() *diskFile {
+func (o *diskObject) firstIdleFile() *chunkFile {
 	for _, f := range o.files {
 		if f.isLive() && !f.busy {
 			return f
@@ -158,7 +158,7 @@ func (o *diskObject) firstIdleFile() *diskFile {
 
 // markStored makes a newly written file readable. It returns false if the file was removed during the write. mu must be
 // held.
-func (d *Disk) markStored(f *diskFile) bool {
+func (d *Disk) markStored(f *chunkFile) bool {
 	if f.removing {
 		return false
 	}
@@ -171,7 +171,7 @@ func (d *Disk) markStored(f *diskFile) bool {
 
 // markRemoving marks a file for deletion, and reports whether the caller must delete it. If the file is busy, release
 // does that. mu must be held.
-func (d *Disk) markRemoving(f *diskFile, report bool) (owned bool) {
+func (d *Disk) markRemoving(f *chunkFile, report bool) (owned bool) {
 	if f.removing {
 		return false
 	}
@@ -185,7 +185,7 @@ func (d *Disk) markRemoving(f *diskFile, report bool) (owned bool) {
 }
 
 // scheduleRemoval queues a file for deletion by a writer. mu must be held.
-func (d *Disk) scheduleRemoval(f *diskFile, report bool) {
+func (d *Disk) scheduleRemoval(f *chunkFile, report bool) {
 	if d.markRemoving(f, report) {
 		d.index.remove(f.key())
 		d.work.removals = append(d.work.removals, f)
@@ -193,7 +193,7 @@ func (d *Disk) scheduleRemoval(f *diskFile, report bool) {
 }
 
 // release clears a file's busy flag, and deletes the file if it was marked for deletion meanwhile.
-func (d *Disk) release(f *diskFile) {
+func (d *Disk) release(f *chunkFile) {
 	var removing bool
 	d.locked(func() {
 		f.busy = false
@@ -208,7 +208,7 @@ func (d *Disk) release(f *diskFile) {
 }
 
 // dropFile removes a deleted file from the table. mu must be held.
-func (d *Disk) dropFile(f *diskFile) {
+func (d *Disk) dropFile(f *chunkFile) {
 	o := f.object
 	if i, ok := o.search(f.n); ok {
 		o.files = slices.Delete(o.files, i, i+1)
@@ -222,7 +222,7 @@ func (d *Disk) dropFile(f *diskFile) {
 
 // removeFile deletes a file that the caller has marked for deletion. On failure, it pauses writes and queues the file
 // again.
-func (d *Disk) removeFile(f *diskFile) {
+func (d *Disk) removeFile(f *chunkFile) {
 	var err error
 	if f.weight > 0 {
 		err = d.unlink(d.path(f.name()))

@@ -36,7 +36,7 @@ func TestDiskRoundTrip(t *testing.T) {
 	if got := len(r.names()); got != len(bodies) {
 		t.Errorf("found %d chunks after the restart, want %d: %v", got, len(bodies), r.names())
 	}
-	if got := r.found[chunkName{m.ID, 2}]; got == nil || got.Key != m.Key || !got.Answered.Equal(m.Answered) ||
+	if got := r.found[chunkFileID{m.ID, 2}]; got == nil || got.Key != m.Key || !got.Answered.Equal(m.Answered) ||
 		got.Header.Get("Etag") != m.Header.Get("Etag") {
 		t.Errorf("found %+v, want %+v", got, m)
 	}
@@ -101,7 +101,7 @@ func TestDiskRemoveWhileWritten(t *testing.T) {
 		}
 	})
 	done := make(chan bool, 2)
-	r.put(diskChunk{diskMetaOf(5), 0, []byte("body")}, func(ok bool) { done <- ok })
+	r.put(chunkWriteRequest{diskMetaOf(5), 0, []byte("body")}, func(ok bool) { done <- ok })
 	<-renaming
 	r.Remove(5, 0)
 	if r.write(diskMetaOf(5), 0, []byte("other")) {
@@ -134,12 +134,12 @@ func TestDiskQueueFull(t *testing.T) {
 		}
 		body := make([]byte, 1<<20)
 		for n := range 70 {
-			d.put(diskChunk{diskMetaOf(9), n, body}, done)
+			d.put(chunkWriteRequest{diskMetaOf(9), n, body}, done)
 		}
 		if no.Load() != 6 {
 			t.Errorf("of 70 MiB %d are refused before run, want 6", no.Load())
 		}
-		d.put(diskChunk{diskMetaOf(9), 3, body}, done) // already queued
+		d.put(chunkWriteRequest{diskMetaOf(9), 3, body}, done) // already queued
 		if no.Load() != 7 {
 			t.Error("a chunk that is queued was queued again")
 		}
@@ -151,7 +151,7 @@ func TestDiskQueueFull(t *testing.T) {
 		if yes.Load() != 64 || no.Load() != 7 {
 			t.Errorf("done: %d on the disk and %d not, want 64 and 7", yes.Load(), no.Load())
 		}
-		d.put(diskChunk{diskMetaOf(10), 0, nil}, done)
+		d.put(chunkWriteRequest{diskMetaOf(10), 0, nil}, done)
 		if no.Load() != 8 {
 			t.Error("put after the end was not refused at once")
 		}

@@ -56,7 +56,7 @@ func (d *Disk) replaceWithStub(o *diskObject, busy bool) bool {
 		return false
 	}
 	m := o.meta.Stored()
-	n := unloadedObject{id: m.ID, verified: true}
+	n := diskObjectStub{id: m.ID, verified: true}
 	for _, f := range o.files {
 		if !f.isLive() || f.busy != busy || f.n >= maxStubChunks {
 			return false
@@ -93,9 +93,9 @@ func (d *Disk) LoadStubs(key string) (any bool) {
 }
 
 // loadStub loads one object from its file headers. After a transient read error it keeps the stub.
-func (d *Disk) loadStub(hash uint64, n unloadedObject, buf []byte) {
+func (d *Disk) loadStub(hash uint64, n diskObjectStub, buf []byte) {
 	later := false
-	o := d.readObject(n.names(), buf, func(c chunkName, size int64, err error) {
+	o := d.readObject(n.names(), buf, func(c chunkFileID, size int64, err error) {
 		if err != errIncomplete {
 			d.backoff.count(err)
 		}
@@ -126,14 +126,14 @@ type fileRef struct {
 	n, blocks uint32
 }
 
-func (f *diskFile) ref(weight int64) fileRef {
+func (f *chunkFile) ref(weight int64) fileRef {
 	return fileRef{f.id, uint32(f.n), uint32(weight / diskBlock)}
 }
 
-func (s fileRef) name() chunkName { return chunkName{s.id, int(s.n)} }
+func (s fileRef) name() chunkFileID { return chunkFileID{s.id, int(s.n)} }
 
 // removeStubFile deletes a file of an unloaded object.
-func (d *Disk) removeStubFile(c chunkName, size int64) {
+func (d *Disk) removeStubFile(c chunkFileID, size int64) {
 	if s, ok := d.index.remove(c.key()); ok {
 		size = int64(s.blocks) * diskBlock
 	}
@@ -146,7 +146,7 @@ func (d *Disk) removeStubFile(c chunkName, size int64) {
 
 // resolveEvicted returns the file that an evicted index entry refers to, loading its object if necessary. If the file
 // is all that an unloaded object has, it deletes the file itself and returns nil.
-func (d *Disk) resolveEvicted(s fileRef) *diskFile {
+func (d *Disk) resolveEvicted(s fileRef) *chunkFile {
 	c := s.name()
 	if f := d.findLocked(c); f != nil {
 		return f
@@ -162,14 +162,14 @@ func (d *Disk) resolveEvicted(s fileRef) *diskFile {
 	return nil
 }
 
-func (d *Disk) findLocked(c chunkName) *diskFile {
+func (d *Disk) findLocked(c chunkFileID) *chunkFile {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.find(c.id, c.n)
 }
 
 // readRecord reads the header and the metadata of a chunk's file.
-func (d *Disk) readRecord(c chunkName, buf []byte) (h fileHeader, m Record, err error) {
+func (d *Disk) readRecord(c chunkFileID, buf []byte) (h fileHeader, m Record, err error) {
 	if h, _, err = d.readFileHeader(c, buf); err == nil {
 		m, err = decode(h.meta, d.o.New())
 	}

@@ -45,7 +45,7 @@ func (d *Disk) updateMeta(o *diskObject, buf []byte) []byte {
 
 // pickForUpdate returns the file that should receive the object's metadata, marked busy. It returns nil if there is
 // none or no update is needed.
-func (d *Disk) pickForUpdate(o *diskObject) *diskFile {
+func (d *Disk) pickForUpdate(o *diskObject) *chunkFile {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	o.stale = false
@@ -60,7 +60,7 @@ func (d *Disk) pickForUpdate(o *diskObject) *diskFile {
 }
 
 // markRewritten records that f now has the header h.
-func (d *Disk) markRewritten(f *diskFile, h *fileHeader) {
+func (d *Disk) markRewritten(f *chunkFile, h *fileHeader) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	f.revision, f.bodyOffset = h.revision, h.bodyOffset
@@ -71,7 +71,7 @@ func (d *Disk) markRewritten(f *diskFile, h *fileHeader) {
 
 // rewrite replaces a file's header. A single block is overwritten in place, because a process crash cannot tear it. A
 // longer header needs a new file.
-func (d *Disk) rewrite(f *diskFile, h *fileHeader, head []byte) error {
+func (d *Disk) rewrite(f *chunkFile, h *fileHeader, head []byte) error {
 	if len(head) > diskBlock || f.bodyOffset != diskBlock {
 		return d.replaceFile(f, h, head)
 	}
@@ -85,7 +85,7 @@ func (d *Disk) rewrite(f *diskFile, h *fileHeader, head []byte) error {
 
 // replaceFile copies f to a new file with another header, and renames that over f. Both briefly count against the
 // limit.
-func (d *Disk) replaceFile(f *diskFile, h *fileHeader, head []byte) error {
+func (d *Disk) replaceFile(f *chunkFile, h *fileHeader, head []byte) error {
 	body := make([]byte, f.length)
 	if err := d.readFile(f, body); err != nil {
 		return err
@@ -108,7 +108,7 @@ func (d *Disk) replaceFile(f *diskFile, h *fileHeader, head []byte) error {
 
 // reserveError returns errRetryLater if a failed reserve was caused by a pause, an abort or the removal of f, and
 // errUnwritable otherwise.
-func (d *Disk) reserveError(f *diskFile) error {
+func (d *Disk) reserveError(f *chunkFile) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if f.removing || d.isBlocked() {

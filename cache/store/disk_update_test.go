@@ -144,7 +144,7 @@ func TestDiskUpdatesCoalesce(t *testing.T) {
 		return os.Rename(from, to)
 	}
 	for n := 1; n <= diskWriters; n++ {
-		r.put(diskChunk{m, n, nil}, func(bool) {})
+		r.put(chunkWriteRequest{m, n, nil}, func(bool) {})
 		<-renaming
 	}
 	for range 1000 {
@@ -159,7 +159,7 @@ func TestDiskUpdatesCoalesce(t *testing.T) {
 	close(resume)
 	r.waitForMeta(m.ID)
 	r.stop()
-	b, err := os.ReadFile(r.path(chunkName{m.ID, 0}))
+	b, err := os.ReadFile(r.path(chunkFileID{m.ID, 0}))
 	if err != nil || !bytes.HasSuffix(b, []byte("body")) || bytes.Contains(b, []byte("not this")) {
 		t.Errorf("file: %v", err)
 	}
@@ -177,7 +177,7 @@ func TestDiskUpdateImpossible(t *testing.T) {
 	}
 	r.Update(changedMeta(m, "too long", maxMetaSize))
 	for n := range 3 {
-		r.eventually("Gone is called", func() bool { return r.goneCount(chunkName{m.ID, n}) == 1 })
+		r.eventually("Gone is called", func() bool { return r.goneCount(chunkFileID{m.ID, n}) == 1 })
 	}
 	if files := dirFiles(t, dir); len(files) > 0 {
 		t.Errorf("%v is left", files)

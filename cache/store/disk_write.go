@@ -36,7 +36,7 @@ func (d *Disk) runWriter() {
 
 // nextJob waits for a job, and returns one of a file to delete, an object whose metadata to update, or a chunk to
 // write, in that order of priority. All results are nil at shutdown.
-func (d *Disk) nextJob() (*diskFile, *diskObject, *diskWrite) {
+func (d *Disk) nextJob() (*chunkFile, *diskObject, *diskWrite) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for {
@@ -84,7 +84,7 @@ func (d *Disk) handleWrite(w *diskWrite, buf []byte) []byte {
 }
 
 // writeChunk makes room for a chunk and creates its file.
-func (d *Disk) writeChunk(f *diskFile, body, buf []byte) ([]byte, bool) {
+func (d *Disk) writeChunk(f *chunkFile, body, buf []byte) ([]byte, bool) {
 	h, buf, err := d.buildHeader(f, xxhash.Sum64(body), buf)
 	if err != nil {
 		d.backoff.count(err)
@@ -109,7 +109,7 @@ func (d *Disk) writeChunk(f *diskFile, body, buf []byte) ([]byte, bool) {
 }
 
 // buildHeader encodes a file header with the object's current metadata into buf, including the padding.
-func (d *Disk) buildHeader(f *diskFile, sum uint64, buf []byte) (fileHeader, []byte, error) {
+func (d *Disk) buildHeader(f *chunkFile, sum uint64, buf []byte) (fileHeader, []byte, error) {
 	d.mu.Lock()
 	m, revision := f.object.meta, f.object.revision
 	d.mu.Unlock()
@@ -130,7 +130,7 @@ func (d *Disk) buildHeader(f *diskFile, sum uint64, buf []byte) (fileHeader, []b
 
 // waitForScan blocks until the startup scan ends if the file may not fit, because only then are the eviction candidates
 // known. It returns false if the file cannot be written.
-func (d *Disk) waitForScan(f *diskFile, weight int64) bool {
+func (d *Disk) waitForScan(f *chunkFile, weight int64) bool {
 	full := d.shortfall(weight) > 0
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -149,7 +149,7 @@ func (d *Disk) isBlocked() bool { return d.work.aborted || d.backoff.isPaused() 
 
 // makeRoom adds f to the eviction index or changes its weight, and deletes the files evicted for it. It returns how
 // often the index returned f itself: once if f was already indexed, plus once if it is too large.
-func (d *Disk) makeRoom(f *diskFile, weight int64) (self int) {
+func (d *Disk) makeRoom(f *chunkFile, weight int64) (self int) {
 	evicted := d.index.add(f.key(), weight, f.ref(weight))
 	others := slices.DeleteFunc(evicted, func(g fileRef) bool { return g.name() == f.name() })
 	d.evict(others)
@@ -158,7 +158,7 @@ func (d *Disk) makeRoom(f *diskFile, weight int64) (self int) {
 
 // reserve waits until pending deletions have freed enough space, and charges weight to f. It returns false if f is
 // being removed, writes are blocked, or the Disk closes before the scan has ended.
-func (d *Disk) reserve(f *diskFile, weight int64) bool {
+func (d *Disk) reserve(f *chunkFile, weight int64) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for d.files.bytes+d.files.unscanned+weight > d.o.Limit {
@@ -180,7 +180,7 @@ func (d *Disk) reserve(f *diskFile, weight int64) bool {
 }
 
 // unreserve undoes reserve.
-func (d *Disk) unreserve(f *diskFile, weight int64) {
+func (d *Disk) unreserve(f *chunkFile, weight int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	f.weight -= weight
@@ -190,7 +190,7 @@ func (d *Disk) unreserve(f *diskFile, weight int64) {
 
 // create writes a cache file under a temporary name and renames it.
 func (d *Disk) create(h *fileHeader, head, body []byte) error {
-	name := d.path(chunkName{h.id, h.n})
+	name := d.path(chunkFileID{h.id, h.n})
 	temp := d.tempName(name)
 	f, err := d.createWithDir(temp)
 	if err != nil {

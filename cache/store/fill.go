@@ -21,15 +21,15 @@ type Fill struct {
 	published bool  // viewers may already have received the first bytes
 	began     time.Time
 
-	n       int            // number of the current chunk
-	c       *Chunk         // the current chunk; nil if this fill is not writing it
-	full    int            // length of the current chunk when complete
-	discard []byte         // scratch buffer for bytes that the object already has
-	pending []pendingChunk // to be passed to the disk tier
+	n       int                 // number of the current chunk
+	c       *Chunk              // the current chunk; nil if this fill is not writing it
+	full    int                 // length of the current chunk when complete
+	discard []byte              // scratch buffer for bytes that the object already has
+	pending []chunkAwaitingDisk // to be passed to the disk tier
 }
 
-// A pendingChunk is a complete chunk that stays pinned until it is passed to the disk tier.
-type pendingChunk struct {
+// A chunkAwaitingDisk is a complete chunk that stays pinned until it is passed to the disk tier.
+type chunkAwaitingDisk struct {
 	n int
 	c *Chunk
 }
@@ -222,7 +222,7 @@ func (b *Fill) complete() (evicted []RAMEntry) {
 	o := b.o
 	evicted = o.addComplete(b.n, c)
 	if o.tiers.Disk != nil && !o.invalid && b.n <= maxDiskChunk && o.info.Durable() {
-		b.pending = append(b.pending, pendingChunk{b.n, c}) // keeps the pin
+		b.pending = append(b.pending, chunkAwaitingDisk{b.n, c}) // keeps the pin
 		o.tiers.Disk.backlog.unwritten.Add(1)
 	} else {
 		c.Unpin()

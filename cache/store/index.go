@@ -18,8 +18,8 @@ const (
 //
 // An item must keep its ID when it is added again, so that 2Q recognizes it.
 type evictionIndex[V any] struct {
-	shards []*indexShard[V] // the length is a power of two
-	shift  int              // right shift from a hashed ID to its shard number
+	shards []*evictionShard[V] // the length is a power of two
+	shift  int                 // right shift from a hashed ID to its shard number
 }
 
 // newIndex returns an index with a budget in bytes. policy is "2q" or "lru", and largest is the weight of the largest
@@ -48,7 +48,7 @@ func (x *evictionIndex[V]) setBusyFunc(busy func(V) bool) {
 }
 
 // shardOf returns the shard of an ID. It uses Fibonacci hashing, so IDs need not be random.
-func (x *evictionIndex[V]) shardOf(id uint64) *indexShard[V] {
+func (x *evictionIndex[V]) shardOf(id uint64) *evictionShard[V] {
 	return x.shards[id*0x9E3779B97F4A7C15>>x.shift]
 }
 

@@ -15,7 +15,7 @@ const (
 	burstTouches   = 8
 )
 
-// An indexShard is one independently locked part of an evictionIndex, with its own share of the budget.
+// An evictionShard is one independently locked part of an evictionIndex, with its own share of the budget.
 //
 // "2q" is the policy of Johnson and Shasha (VLDB 1994), weighted by bytes. New items enter a FIFO queue of a quarter of
 // the budget, which absorbs scans. An item is promoted to the frequent list, an LRU, in any of these cases:
@@ -27,7 +27,7 @@ const (
 //     first.
 //
 // "lru" uses only the frequent list.
-type indexShard[V any] struct {
+type evictionShard[V any] struct {
 	mu         sync.Mutex
 	budget     int64
 	queue      int64 // the share of budget that recent keeps when the shard is full
@@ -42,16 +42,16 @@ type indexShard[V any] struct {
 	burst      int            // consecutive touches of last
 }
 
-// An indexItem is the entry of one ID in an indexShard.
-type indexItem[V any] struct {
+// An evictionEntry is the entry of one ID in an evictionShard.
+type evictionEntry[V any] struct {
 	v       V
 	addedAt int64  // the shard's addedBytes when the item entered recent
 	weight  uint32 // shares a word with touches, because there may be millions of items
 	touches int8   // while in recent
 }
 
-func newIndexShard[V any](twoQueue bool, budget int64) *indexShard[V] {
-	return &indexShard[V]{
+func newIndexShard[V any](twoQueue bool, budget int64) *evictionShard[V] {
+	return &evictionShard[V]{
 		budget:   budget,
 		queue:    budget / 4,
 		twoQueue: twoQueue,
@@ -62,13 +62,13 @@ func newIndexShard[V any](twoQueue bool, budget int64) *indexShard[V] {
 	}
 }
 
-func (s *indexShard[V]) weight() int64 {
+func (s *evictionShard[V]) weight() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.recent.weight + s.frequent.weight
 }
 
-func (s *indexShard[V]) add(id uint64, weight int64, v V) (evicted []V) {
+func (s *evictionShard[V]) add(id uint64, weight int64, v V) (evicted []V) {
 	s.lastValid = false
 	old, known := s.take(id)
 	if old != nil {
@@ -86,7 +86,7 @@ func (s *indexShard[V]) add(id uint64, weight int64, v V) (evicted []V) {
 	for s.recent.weight+s.frequent.weight+weight > s.budget {
 		evicted = append(evicted, s.evict(queued))
 	}
-	it := &indexItem[V]{v: v, weight: uint32(weight)}
+	it := &evictionEntry[V]{v: v, weight: uint32(weight)}
 	if known {
 		s.frequent.add(id, it)
 		return evicted
@@ -97,7 +97,7 @@ func (s *indexShard[V]) add(id uint64, weight int64, v V) (evicted []V) {
 	return evicted
 }
 
-func (s *indexShard[V]) touch(id uint64) {
+func (s *evictionShard[V]) touch(id uint64) {
 	if s.isBurstTouch(id) { // already at the front, or already counted
 		return
 	}
@@ -116,7 +116,7 @@ func (s *indexShard[V]) touch(id uint64) {
 }
 
 // isBurstTouch reports whether to ignore a touch because it continues a run of touches of the same ID.
-func (s *indexShard[V]) isBurstTouch(id uint64) bool {
+func (s *evictionShard[V]) isBurstTouch(id uint64) bool {
 	if id != s.last || !s.lastValid {
 		s.last, s.lastValid, s.burst = id, true, 0
 		return false
@@ -126,7 +126,7 @@ func (s *indexShard[V]) isBurstTouch(id uint64) bool {
 }
 
 // take removes and returns an item, or nil if it is absent.
-func (s *indexShard[V]) take(id uint64) (it *indexItem[V], frequent bool) {
+func (s *evictionShard[V]) take(id uint64) (it *evictionEntry[V], frequent bool) {
 	s.lastValid = s.lastValid && id != s.last
 	if it = s.frequent.take(id); it != nil {
 		return it, true
@@ -136,13 +136,13 @@ func (s *indexShard[V]) take(id uint64) (it *indexItem[V], frequent bool) {
 
 // evict evicts one item to make room for a new one that adds queued bytes to recent. It evicts a busy item only if all
 // are busy. The shard must not be empty.
-func (s *indexShard[V]) evict(queued int64) V {
+func (s *evictionShard[V]) evict(queued int64) V {
 	l, _ := s.victimList(queued)
 	return s.evictOldest(l)
 }
 
 // victimList returns the list whose oldest item should be evicted, and whether that item is not busy.
-func (s *indexShard[V]) victimList(queued int64) (l *weightedLRU[V], idle bool) {
+func (s *evictionShard[V]) victimList(queued int64) (l *weightedLRU[V], idle bool) {
 	first, second := &s.recent, &s.frequent
 	if first.lru.Len() == 0 || second.lru.Len() > 0 && first.weight+queued <= s.queue {
 		first, second = second, first
@@ -157,7 +157,7 @@ func (s *indexShard[V]) victimList(queued int64) (l *weightedLRU[V], idle bool) 
 }
 
 // evictOldest evicts the oldest item of a non-empty list.
-func (s *indexShard[V]) evictOldest(l *weightedLRU[V]) V {
+func (s *evictionShard[V]) evictOldest(l *weightedLRU[V]) V {
 	id, it := l.takeOldest()
 	if l == &s.frequent {
 		return it.v
@@ -169,7 +169,7 @@ func (s *indexShard[V]) evictOldest(l *weightedLRU[V]) V {
 	return it.v
 }
 
-func (s *indexShard[V]) shed(n int64) (evicted []V, freed int64) {
+func (s *evictionShard[V]) shed(n int64) (evicted []V, freed int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	before := s.recent.weight + s.frequent.weight
@@ -186,23 +186,23 @@ func (s *indexShard[V]) shed(n int64) (evicted []V, freed int64) {
 
 // A weightedLRU is an LRU list that tracks the total weight of its items.
 type weightedLRU[V any] struct {
-	lru    *simplelru.LRU[uint64, *indexItem[V]]
+	lru    *simplelru.LRU[uint64, *evictionEntry[V]]
 	weight int64
 }
 
 func newWeightedLRU[V any]() weightedLRU[V] {
-	lru, _ := simplelru.NewLRU[uint64, *indexItem[V]](math.MaxInt, nil) // fails only if the size is not positive
+	lru, _ := simplelru.NewLRU[uint64, *evictionEntry[V]](math.MaxInt, nil) // fails only if the size is not positive
 	return weightedLRU[V]{lru: lru}
 }
 
 // add inserts an item as the newest. Its ID must not be present.
-func (l *weightedLRU[V]) add(id uint64, it *indexItem[V]) {
+func (l *weightedLRU[V]) add(id uint64, it *evictionEntry[V]) {
 	l.lru.Add(id, it)
 	l.weight += int64(it.weight)
 }
 
 // take removes and returns an item, or nil if it is absent.
-func (l *weightedLRU[V]) take(id uint64) *indexItem[V] {
+func (l *weightedLRU[V]) take(id uint64) *evictionEntry[V] {
 	it, ok := l.lru.Peek(id)
 	if !ok {
 		return nil
@@ -225,7 +225,7 @@ func (l *weightedLRU[V]) rotateToIdle(busy func(V) bool) bool {
 }
 
 // takeOldest removes and returns the oldest item, or nil if the list is empty.
-func (l *weightedLRU[V]) takeOldest() (id uint64, it *indexItem[V]) {
+func (l *weightedLRU[V]) takeOldest() (id uint64, it *evictionEntry[V]) {
 	id, it, ok := l.lru.RemoveOldest()
 	if ok {
 		l.weight -= int64(it.weight)

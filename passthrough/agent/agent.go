@@ -184,7 +184,7 @@ func (a *Agent) Ready() error {
 		}
 	}
 	if len(bad) > 0 {
-		return proxy.Degraded(strings.Join(bad, "; "))
+		return proxy.DegradedError(strings.Join(bad, "; "))
 	}
 	return nil
 }

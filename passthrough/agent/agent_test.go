@@ -28,7 +28,7 @@ func TestAgentReportsHealth(t *testing.T) {
 	}
 	server.Die()
 	ear.await(t, "both services unwell", func(r report.Report) bool { return r.Well == 0 })
-	err, degraded := a.Ready().(proxy.Degraded)
+	err, degraded := a.Ready().(proxy.DegradedError)
 	if !degraded || !strings.Contains(string(err), "rtsp is unhealthy: describe probe: ") ||
 		!strings.Contains(string(err), "; http is unhealthy: ") {
 		t.Errorf("ready: %v", a.Ready())
@@ -192,7 +192,7 @@ func TestAgentStatus(t *testing.T) {
 	if s.Sessions != nil || s.Told != nil || s.Services[0].State != "idle" {
 		t.Errorf("before: %+v", s)
 	}
-	if err, ok := a.Ready().(proxy.Degraded); !ok || err != "http has not been probed yet" {
+	if err, ok := a.Ready().(proxy.DegradedError); !ok || err != "http has not been probed yet" {
 		t.Errorf("ready before: %v", a.Ready())
 	}
 	a.machine = hostStats{sessions: 3, counted: true}

@@ -6,9 +6,9 @@ import (
 	"weir/passthrough/report"
 )
 
-// agentState is the state of an origin as reported by its agent or set by an operator. The zero value means that there
-// is neither. Balancer.mu guards it.
-type agentState struct {
+// reportedOriginState is the state of an origin as reported by its agent or set by an operator. The zero value means
+// that there is neither. Balancer.mu guards it.
+type reportedOriginState struct {
 	node                             string // name of the agent; empty if there is none
 	draining, unreachable, unhealthy bool
 	adminDrain                       bool // drained through the admin API
@@ -27,7 +27,7 @@ const maxReportInterval = 3 * time.Second
 const fullLoad = 0.95
 
 // update applies the latest discovery data.
-func (a *agentState) update(f report.DiscoveredOrigin, now time.Time) {
+func (a *reportedOriginState) update(f report.DiscoveredOrigin, now time.Time) {
 	a.node, a.capacity = f.Node, f.Capacity
 	a.draining, a.unreachable, a.unhealthy = f.Draining || f.Gone, f.Silent, f.Unwell
 	switch {
@@ -44,21 +44,23 @@ func (a *agentState) update(f report.DiscoveredOrigin, now time.Time) {
 }
 
 // load returns the origin's session count across all edges. ok is false if the count is unknown.
-func (a *agentState) load() (n int, ok bool) { return a.report.Sessions + a.opened, a.hasCount }
+func (a *reportedOriginState) load() (n int, ok bool) {
+	return a.report.Sessions + a.opened, a.hasCount
+}
 
 // rejectsSessions reports whether the origin is draining or its agent considers it unhealthy.
-func (a *agentState) rejectsSessions() bool { return a.isDraining() || a.unhealthy }
+func (a *reportedOriginState) rejectsSessions() bool { return a.isDraining() || a.unhealthy }
 
 // isDraining reports whether the agent or an operator has taken the origin out of rotation.
-func (a *agentState) isDraining() bool { return a.draining || a.adminDrain }
+func (a *reportedOriginState) isDraining() bool { return a.draining || a.adminDrain }
 
 // isDeprioritized reports whether the origin should get new sessions only when no other origin can take them.
-func (a *agentState) isDeprioritized() bool {
+func (a *reportedOriginState) isDeprioritized() bool {
 	return a.unreachable || a.node != "" && a.report.Load >= fullLoad
 }
 
 // label returns the state as shown in the status and the log, or "" if there is nothing to show.
-func (a *agentState) label() string {
+func (a *reportedOriginState) label() string {
 	switch {
 	case a.adminDrain:
 		return "draining"
@@ -75,7 +77,7 @@ func (a *agentState) label() string {
 }
 
 // fillStatus copies the agent's data into s.
-func (a *agentState) fillStatus(s *OriginStatus, now time.Time) {
+func (a *reportedOriginState) fillStatus(s *OriginStatus, now time.Time) {
 	s.Agent, s.Word = a.node, a.label()
 	if a.node == "" {
 		return

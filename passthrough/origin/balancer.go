@@ -11,8 +11,8 @@
 // origins (discover.go).
 //
 // Locking: Balancer.mu guards the pools and the state of all origins. It is never held during I/O, logging or sending
-// metrics. Discover and Configure are serialized by configMu, which is acquired first. streamTracker.mu is never held
-// together with another lock.
+// metrics. Discover and Configure are serialized by configMu, which is acquired first. httpStreamTracker.mu is never
+// held together with another lock.
 package origin
 
 import (
@@ -54,7 +54,7 @@ type Balancer struct {
 	lookup func(ctx context.Context, host string) ([]netip.Addr, error)
 
 	resumed atomic.Uint64 // response bodies resumed with a range request
-	streams *streamTracker
+	streams *httpStreamTracker
 
 	discoveryState
 	changed chan struct{} // signals that origins were added or removed; capacity 1
@@ -67,10 +67,10 @@ type Balancer struct {
 }
 
 var (
-	_ proxy.Upstream = (*Balancer)(nil)
-	_ proxy.Origins  = (*Balancer)(nil)
-	_ proxy.Part     = (*Balancer)(nil)
-	_ proxy.Pinger   = (*Balancer)(nil)
+	_ proxy.Upstream        = (*Balancer)(nil)
+	_ proxy.Origins         = (*Balancer)(nil)
+	_ proxy.Part            = (*Balancer)(nil)
+	_ proxy.LivenessChecker = (*Balancer)(nil)
 )
 
 // NewBalancer returns a Balancer for o. It panics if o is not valid; see [Options.Validate].
@@ -193,7 +193,7 @@ func (b *Balancer) Run(ctx context.Context) error {
 	return nil
 }
 
-// Ping implements [proxy.Pinger].
+// Ping implements [proxy.LivenessChecker].
 func (b *Balancer) Ping() {
 	b.streams.progressOf(0) // takes the lock of the HTTP stream tables
 	b.mu.Lock()

@@ -31,7 +31,7 @@ type originConfig struct {
 	max        int         // session limit; 0 means unlimited
 	header     http.Header // added to HTTP requests; a Host header overrides the URL's host
 	probe      health.Probe
-	trust      tlsTrust
+	trust      tlsVerifyPolicy
 	always     bool
 	discovered bool // reported by an agent rather than configured
 

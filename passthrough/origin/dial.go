@@ -60,7 +60,7 @@ func (b *Balancer) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Li
 	if link == nil {
 		return nil, dialRefusal(ctx, errs)
 	}
-	if o := link.Conn.(*linkConn).o; o.hasCredentials() && !w.AnySource {
+	if o := link.Conn.(*originConn).o; o.hasCredentials() && !w.AnySource {
 		b.trackLogin(link, o, w.Path)
 	}
 	return link, nil
@@ -176,8 +176,8 @@ func withDeadlineOnly(ctx context.Context) (context.Context, context.CancelFunc)
 	return ctx, func() { stop(); cancel() }
 }
 
-// A linkConn is a connection to an origin. Closing it releases its session from the origin's count.
-type linkConn struct {
+// An originConn is a connection to an origin. Closing it releases its session from the origin's count.
+type originConn struct {
 	*net.TCPConn // nil for sources that are not dialed
 	reader       io.Reader
 	b            *Balancer
@@ -187,10 +187,10 @@ type linkConn struct {
 }
 
 // Read implements [net.Conn].
-func (c *linkConn) Read(b []byte) (int, error) { return c.reader.Read(b) }
+func (c *originConn) Read(b []byte) (int, error) { return c.reader.Read(b) }
 
 // Close implements [net.Conn].
-func (c *linkConn) Close() error {
+func (c *originConn) Close() error {
 	c.release()
 	c.b.linkClosed(c.o, c)
 	if c.TCPConn == nil {
@@ -200,7 +200,7 @@ func (c *linkConn) Close() error {
 }
 
 func (b *Balancer) newLink(conn *net.TCPConn, release func(), o *origin, path string) *proxy.Link {
-	c := &linkConn{TCPConn: conn, b: b, o: o, release: release}
+	c := &originConn{TCPConn: conn, b: b, o: o, release: release}
 	if conn != nil {
 		c.reader = tcp.Of(conn)
 	}

@@ -15,14 +15,14 @@ import (
 	"weir/proxy/textfile"
 )
 
-// tlsTrust selects how an origin's certificate is verified: against the system roots, a CA file, or a pinned
+// tlsVerifyPolicy selects how an origin's certificate is verified: against the system roots, a CA file, or a pinned
 // fingerprint. Pinning suits cameras with self-signed certificates.
-type tlsTrust struct {
+type tlsVerifyPolicy struct {
 	roots       *x509.CertPool
 	fingerprint []byte // SHA-256 of the leaf certificate
 }
 
-func (t *tlsTrust) readCA(file string) error {
+func (t *tlsVerifyPolicy) readCA(file string) error {
 	info, err := os.Stat(file)
 	if err != nil {
 		return err
@@ -41,7 +41,7 @@ func (t *tlsTrust) readCA(file string) error {
 	return nil
 }
 
-func (t *tlsTrust) readFingerprint(s string) error {
+func (t *tlsVerifyPolicy) readFingerprint(s string) error {
 	sum, err := hex.DecodeString(strings.ReplaceAll(s, ":", "")) // openssl prints fingerprints with colons
 	if err != nil || len(sum) != sha256.Size {
 		return errors.New("must be 64 hexadecimal digits, the SHA-256 of the certificate")
@@ -50,7 +50,7 @@ func (t *tlsTrust) readFingerprint(s string) error {
 	return nil
 }
 
-func (t *tlsTrust) check(secure bool) error {
+func (t *tlsVerifyPolicy) check(secure bool) error {
 	switch {
 	case t.roots != nil && t.fingerprint != nil:
 		return errors.New("ca, fingerprint: use only one of them")
@@ -63,7 +63,7 @@ func (t *tlsTrust) check(secure bool) error {
 var errFingerprint = errors.New("the certificate does not match the configured fingerprint")
 
 // verify checks the leaf certificate against the pinned fingerprint.
-func (t *tlsTrust) verify(cs tls.ConnectionState) error {
+func (t *tlsVerifyPolicy) verify(cs tls.ConnectionState) error {
 	if len(cs.PeerCertificates) == 0 {
 		return errFingerprint
 	}

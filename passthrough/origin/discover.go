@@ -192,7 +192,7 @@ func (b *Balancer) pruneDiscovered(kept map[*originConfig]bool, reported map[*or
 	for _, o := range b.all() {
 		b.mu.Lock()
 		if !reported[o.originState] {
-			o.agent = agentState{adminDrain: o.agent.adminDrain}
+			o.agent = reportedOriginState{adminDrain: o.agent.adminDrain}
 		}
 		b.mu.Unlock()
 	}

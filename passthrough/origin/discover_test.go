@@ -215,7 +215,7 @@ func TestCapacity(t *testing.T) {
 // An unchanged report does not reset the count of recently opened sessions until it is certain to be a new report.
 func TestOpenedSinceTheReport(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var w agentState
+		var w reportedOriginState
 		f := reporting(rtspAt("10.0.0.1:554"), 5, 0)
 		load := func(want int) {
 			t.Helper()

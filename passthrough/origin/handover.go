@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// handoverState schedules the move of one link away from a draining origin. Balancer.mu guards it.
-type handoverState struct {
+// drainHandoverSchedule schedules the move of one link away from a draining origin. Balancer.mu guards it.
+type drainHandoverSchedule struct {
 	path   string
 	opened time.Time
 	due    time.Time     // time of the handover; zero unless the origin is draining
@@ -15,19 +15,19 @@ type handoverState struct {
 }
 
 // linkOpened registers a link and returns the channel that signals its handover.
-func (b *Balancer) linkOpened(o *origin, c *linkConn, path string) <-chan struct{} {
-	l := &handoverState{path: path, opened: time.Now(), leave: make(chan struct{})}
+func (b *Balancer) linkOpened(o *origin, c *originConn, path string) <-chan struct{} {
+	l := &drainHandoverSchedule{path: path, opened: time.Now(), leave: make(chan struct{})}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if o.links == nil {
-		o.links = map[*linkConn]*handoverState{}
+		o.links = map[*originConn]*drainHandoverSchedule{}
 	}
 	o.links[c] = l
 	return l.leave
 }
 
 // linkClosed unregisters a link.
-func (b *Balancer) linkClosed(o *origin, c *linkConn) {
+func (b *Balancer) linkClosed(o *origin, c *originConn) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	delete(o.links, c)

@@ -61,7 +61,7 @@ func (b *Balancer) tryOrigins(req *http.Request, body *retryableBody) (*http.Res
 	q := selectionCriteria{
 		http: true, path: req.URL.Path, stickyKey: b.streams.streamKey(req.URL.Path), origin: req.URL.Host,
 	}
-	rr := &retryRequest{b: b, req: req, body: body, hardTimeout: headerTimeoutOf(req, body), start: time.Now()}
+	rr := &retryableRequest{b: b, req: req, body: body, hardTimeout: headerTimeoutOf(req, body), start: time.Now()}
 	if body.isEmpty() { // a request with a body cannot safely be duplicated
 		rr.pool = b.failoverPool(q, req)
 		rr.stream = b.newStreamRequest(rr.pool, q, req)

@@ -20,17 +20,17 @@ const (
 	budgetPollInterval = 250 * time.Millisecond
 )
 
-// A latencyEstimate is a decaying maximum of recent latencies. A larger sample takes effect at once and decays over a
-// few dozen smaller ones. Concurrent updates may be lost.
-type latencyEstimate struct{ ns atomic.Int64 }
+// A peakLatencyEstimator is a decaying maximum of recent latencies. A larger sample takes effect at once and decays
+// over a few dozen smaller ones. Concurrent updates may be lost.
+type peakLatencyEstimator struct{ ns atomic.Int64 }
 
-func (e *latencyEstimate) observe(d time.Duration) {
+func (e *peakLatencyEstimator) observe(d time.Duration) {
 	old := e.ns.Load()
 	e.ns.Store(max(int64(d), old-old/32))
 }
 
 // threshold returns the latency above which a request counts as slow, between minHedgeDelay and limit.
-func (e *latencyEstimate) threshold(limit time.Duration) time.Duration {
+func (e *peakLatencyEstimator) threshold(limit time.Duration) time.Duration {
 	return min(max(minHedgeDelay, hedgeFactor*time.Duration(e.ns.Load())), limit)
 }
 
@@ -39,7 +39,7 @@ func (e *latencyEstimate) threshold(limit time.Duration) time.Duration {
 // retry budget, because hedging adds load to origins that may already be overloaded. Hedging is free once the primary
 // is known to be down.
 type hedgedRequest struct {
-	parent         *retryRequest
+	parent         *retryableRequest
 	primary        *origin
 	others         []*origin
 	attemptTimeout time.Duration // header timeout for each hedge except the last
@@ -48,9 +48,9 @@ type hedgedRequest struct {
 
 	mu         sync.Mutex
 	settled    bool
-	done       chan struct{} // closed when run returns; nil until it starts
-	hedgeCtx   cancelScope   // context of the hedges; if one wins, it ends with the request
-	primaryCtx cancelScope   // canceled when the primary attempt finishes
+	done       chan struct{}     // closed when run returns; nil until it starts
+	hedgeCtx   cancelableContext // context of the hedges; if one wins, it ends with the request
+	primaryCtx cancelableContext // canceled when the primary attempt finishes
 
 	won atomic.Bool // set by the first attempt with a good response
 
@@ -60,15 +60,15 @@ type hedgedRequest struct {
 	fallback originResponse // best error response, such as a 404
 }
 
-// A cancelScope is a context together with its cancel function.
-type cancelScope struct {
+// A cancelableContext is a context together with its cancel function.
+type cancelableContext struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 }
 
-func newCancelScope(within context.Context) cancelScope {
+func newCancelScope(within context.Context) cancelableContext {
 	ctx, end := context.WithCancel(within)
-	return cancelScope{ctx, end}
+	return cancelableContext{ctx, end}
 }
 
 // An originResponse is a response and the origin that sent it. The zero value means no response.
@@ -85,7 +85,7 @@ func (r originResponse) close() {
 
 // sendHedged sends the request to o, and hedges it to others if o is slow. If the fallback already holds another
 // version of the file, it does not hedge and limits o to the dial timeout.
-func (rr *retryRequest) sendHedged(o *origin, others []*origin) (*origin, *http.Response, error) {
+func (rr *retryableRequest) sendHedged(o *origin, others []*origin) (*origin, *http.Response, error) {
 	if rr.fallback != nil && responseRank(rr.fallback) == rankSuccess {
 		rr.timeout = headerTimeout{soft: rr.b.opts.Timeout}
 		res, err := rr.attempt(o)
@@ -103,7 +103,7 @@ func (rr *retryRequest) sendHedged(o *origin, others []*origin) (*origin, *http.
 
 // newHedge sets the header timeout for o and returns the hedge that it triggers, or nil if the request must not be
 // hedged.
-func (rr *retryRequest) newHedge(o *origin, others []*origin) *hedgedRequest {
+func (rr *retryableRequest) newHedge(o *origin, others []*origin) *hedgedRequest {
 	if rr.pool == nil || len(others) == 0 || !rr.body.isEmpty() || rr.req.Header.Get("Upgrade") != "" {
 		return nil
 	}

@@ -272,7 +272,7 @@ func TestHedgeWhileDialing(t *testing.T) {
 func TestLatencyEstimate(t *testing.T) {
 	f := func(limit, want time.Duration, elapsed ...time.Duration) {
 		t.Helper()
-		var u latencyEstimate
+		var u peakLatencyEstimator
 		for _, d := range elapsed {
 			u.observe(d)
 		}

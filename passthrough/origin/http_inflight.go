@@ -70,6 +70,7 @@ func (r *inflightRequest) wrapBody(body io.ReadCloser) io.ReadCloser {
 	return &responseBody{body, r}
 }
 
+// responseBody is a response body that ends its inflightRequest when it ends.
 type responseBody struct {
 	io.ReadCloser
 	*inflightRequest
@@ -124,16 +125,16 @@ func headerTimeoutOf(req *http.Request, body *retryableBody) time.Duration {
 }
 
 // isExpired reports whether the request has taken too long to try another origin.
-func (rr *retryRequest) isExpired() bool {
+func (rr *retryableRequest) isExpired() bool {
 	return rr.hardTimeout > 0 && time.Since(rr.start) >= slowRequestFactor*rr.hardTimeout
 }
 
 // isTimeout reports whether the balancer aborted an attempt because the origin did not respond in time.
 func isTimeout(err error) bool { return errors.Is(err, errStalled) || errors.Is(err, errHedged) }
 
-// A pausableTimer aborts a request whose response headers are overdue. It pauses while an upload waits for the client,
-// and restarts after each chunk of the upload.
-type pausableTimer struct {
+// A pausableHeaderTimer aborts a request whose response headers are overdue. It pauses while an upload waits for the
+// client, and restarts after each chunk of the upload.
+type pausableHeaderTimer struct {
 	timeout time.Duration
 
 	mu    sync.Mutex
@@ -141,11 +142,11 @@ type pausableTimer struct {
 }
 
 // startTimer returns a running timer that aborts the request after limit.
-func (r *inflightRequest) startTimer(limit time.Duration) *pausableTimer {
-	return &pausableTimer{timeout: limit, timer: time.AfterFunc(limit, r.timeOut)}
+func (r *inflightRequest) startTimer(limit time.Duration) *pausableHeaderTimer {
+	return &pausableHeaderTimer{timeout: limit, timer: time.AfterFunc(limit, r.timeOut)}
 }
 
-func (c *pausableTimer) stop(over bool) {
+func (c *pausableHeaderTimer) stop(over bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.timer != nil {
@@ -156,7 +157,7 @@ func (c *pausableTimer) stop(over bool) {
 	}
 }
 
-func (c *pausableTimer) restart() {
+func (c *pausableHeaderTimer) restart() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.timer != nil {
@@ -167,7 +168,7 @@ func (c *pausableTimer) restart() {
 // An uploadBody is a request body that pauses the header timer while it waits for the client.
 type uploadBody struct {
 	io.ReadCloser
-	timer *pausableTimer
+	timer *pausableHeaderTimer
 }
 
 func (b *uploadBody) Read(p []byte) (int, error) {

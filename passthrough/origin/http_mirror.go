@@ -15,14 +15,14 @@ import (
 // maxMirrors limits the number of tracked downloads, at about 100 bytes each.
 const maxMirrors = 16384
 
-// A downloadKey identifies a file that is being downloaded in ranges.
-type downloadKey struct {
+// A rangeDownloadKey identifies a file that is being downloaded in ranges.
+type rangeDownloadKey struct {
 	path string // with its original escaping
 	tag  string // the file's validator, or else the clientKey
 }
 
 // downloadOf returns the key of the download that req continues. ok is false if req starts a new download.
-func downloadOf(req *http.Request) (r downloadKey, ok bool) {
+func downloadOf(req *http.Request) (r rangeDownloadKey, ok bool) {
 	h := req.Header
 	r.path = proxy.OriginalPath(req.URL)
 	for _, name := range []string{"If-Range", "If-None-Match", "If-Modified-Since"} {
@@ -47,7 +47,7 @@ func clientKey(req *http.Request) string {
 
 // mirrorOf returns the name of the origin on which the download in req began. It returns "" if that is unknown or
 // several origins have the same version.
-func (m *streamTracker) mirrorOf(req *http.Request) string {
+func (m *httpStreamTracker) mirrorOf(req *http.Request) string {
 	r, ok := downloadOf(req)
 	if !ok {
 		return ""
@@ -58,12 +58,12 @@ func (m *streamTracker) mirrorOf(req *http.Request) string {
 	return name
 }
 
-func (m *streamTracker) downloadID(r downloadKey) uint64 {
+func (m *httpStreamTracker) downloadID(r rangeDownloadKey) uint64 {
 	return m.id(resourceKey{path: r.path, query: r.tag})
 }
 
 // recordDownload records which origin served the file in res.
-func (m *streamTracker) recordDownload(req *http.Request, res *http.Response, o *origin) {
+func (m *httpStreamTracker) recordDownload(req *http.Request, res *http.Response, o *origin) {
 	if req.Method != http.MethodGet ||
 		res.StatusCode != http.StatusOK && res.StatusCode != http.StatusPartialContent || res.ContentLength <= 0 {
 		return
@@ -75,7 +75,7 @@ func (m *streamTracker) recordDownload(req *http.Request, res *http.Response, o 
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, is := range []string{res.Header.Get("Etag"), res.Header.Get("Last-Modified")} {
-		id, name := m.downloadID(downloadKey{path, is}), o.name
+		id, name := m.downloadID(rangeDownloadKey{path, is}), o.name
 		if old, ok := m.mirrors.Get(id); ok && old != name {
 			name = "" // both origins have this version, so either may continue
 		}
@@ -84,7 +84,7 @@ func (m *streamTracker) recordDownload(req *http.Request, res *http.Response, o 
 		}
 	}
 	if by := clientKey(req); by != "" {
-		m.mirrors.Add(m.downloadID(downloadKey{path, by}), o.name)
+		m.mirrors.Add(m.downloadID(rangeDownloadKey{path, by}), o.name)
 	}
 }
 

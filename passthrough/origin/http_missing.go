@@ -16,7 +16,7 @@ const (
 	retryBurst = 20.0
 )
 
-// A retryBudget is a token bucket that limits a pool's duplicate requests. streamTracker.mu guards it.
+// A retryBudget is a token bucket that limits a pool's duplicate requests. httpStreamTracker.mu guards it.
 type retryBudget struct {
 	tokens float64
 	at     time.Time
@@ -28,8 +28,8 @@ func (u *retryBudget) refill(now time.Time) {
 	u.at = now
 }
 
-// budgetOf returns the pool's refilled budget, which starts out full. streamTracker.mu must be held.
-func (*streamTracker) budgetOf(p *pool, now time.Time) *retryBudget {
+// budgetOf returns the pool's refilled budget, which starts out full. httpStreamTracker.mu must be held.
+func (*httpStreamTracker) budgetOf(p *pool, now time.Time) *retryBudget {
 	u := &p.budget
 	if u.at.IsZero() {
 		u.tokens, u.at = retryBurst, now
@@ -39,10 +39,10 @@ func (*streamTracker) budgetOf(p *pool, now time.Time) *retryBudget {
 }
 
 // earn credits the pool's budget for one regular request.
-func (m *streamTracker) earn(p *pool, now time.Time) { m.credit(p, retryRatio, now) }
+func (m *httpStreamTracker) earn(p *pool, now time.Time) { m.credit(p, retryRatio, now) }
 
 // credit adds n tokens to the pool's budget.
-func (m *streamTracker) credit(p *pool, n float64, now time.Time) {
+func (m *httpStreamTracker) credit(p *pool, n float64, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	u := m.budgetOf(p, now)
@@ -50,7 +50,7 @@ func (m *streamTracker) credit(p *pool, n float64, now time.Time) {
 }
 
 // spend takes one token from the pool's budget, and reports whether there was one.
-func (m *streamTracker) spend(p *pool, now time.Time) (ok bool) {
+func (m *httpStreamTracker) spend(p *pool, now time.Time) (ok bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	u := m.budgetOf(p, now)
@@ -68,7 +68,7 @@ func (b *Balancer) isNotFound(res *http.Response) bool {
 // retryMissing requests a file that o lacks from one other origin, provided that its directory is known. Origins lag
 // behind each other, and a restarted one has no old segments. If the retry fails too, o's response is returned. A
 // missing file does not count against an origin.
-func (rr *retryRequest) retryMissing(o *origin, res *http.Response, origins []*origin) (*origin, *http.Response) {
+func (rr *retryableRequest) retryMissing(o *origin, res *http.Response, origins []*origin) (*origin, *http.Response) {
 	s, m, now := rr.stream, rr.b.streams, time.Now()
 	others := rr.untried(rr.b.filterUsable(origins), 1)
 	if len(others) == 0 || !m.hasDir(s.pool, s.path, now) || !m.spend(s.pool, now) {
@@ -90,14 +90,14 @@ func (rr *retryRequest) retryMissing(o *origin, res *http.Response, origins []*o
 }
 
 // untried returns up to limit origins that this request has not tried yet.
-func (rr *retryRequest) untried(origins []*origin, limit int) []*origin {
+func (rr *retryableRequest) untried(origins []*origin, limit int) []*origin {
 	fresh := slices.DeleteFunc(slices.Clone(origins), func(o *origin) bool { return slices.Contains(rr.log.tried, o) })
 	return fresh[:min(limit, len(fresh))]
 }
 
 // sendExtra tries o although a usable response already exists. It therefore waits only for the dial timeout, or longer
 // for a blocking playlist reload.
-func (rr *retryRequest) sendExtra(o *origin) (*http.Response, error) {
+func (rr *retryableRequest) sendExtra(o *origin) (*http.Response, error) {
 	rr.timeout = headerTimeout{soft: rr.b.opts.Timeout}
 	if rr.stream.blocking {
 		rr.timeout.soft = maxStallTimeout

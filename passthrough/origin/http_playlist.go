@@ -39,7 +39,7 @@ func playlistInfoOf(res *http.Response) (s playlistInfo, ok bool) {
 
 // scanResponse buffers and parses res if it is a playlist that should be compared. An error counts against the origin,
 // and the request may be retried elsewhere.
-func (rr *retryRequest) scanResponse(o *origin, out *http.Request, res *http.Response, watched bool) error {
+func (rr *retryableRequest) scanResponse(o *origin, out *http.Request, res *http.Response, watched bool) error {
 	if rr.stream == nil || !rr.stream.compare || !canCompare(res) {
 		return nil
 	}

@@ -36,7 +36,7 @@ type cachedPlaylist struct {
 
 // cachePlaylist stores a served playlist, for use if its origin dies and the others lag behind. It skips responses that
 // are specific to one request.
-func (m *streamTracker) cachePlaylist(s *streamRequest, l cachedPlaylist) {
+func (m *httpStreamTracker) cachePlaylist(s *replicatedRequest, l cachedPlaylist) {
 	if s.hasDirectives || s.cacheID == 0 || l.info.ended || len(l.text) > maxCachedPlaylistBytes {
 		return
 	}
@@ -49,7 +49,7 @@ func (m *streamTracker) cachePlaylist(s *streamRequest, l cachedPlaylist) {
 }
 
 // cachedInsteadOf returns the cached playlist to serve in place of one that lags slightly behind it.
-func (m *streamTracker) cachedInsteadOf(s *streamRequest, behind playlistInfo) (l cachedPlaylist, ok bool) {
+func (m *httpStreamTracker) cachedInsteadOf(s *replicatedRequest, behind playlistInfo) (l cachedPlaylist, ok bool) {
 	if s.hasDirectives || s.cacheID == 0 {
 		return cachedPlaylist{}, false
 	}
@@ -61,7 +61,7 @@ func (m *streamTracker) cachedInsteadOf(s *streamRequest, behind playlistInfo) (
 
 // findListing looks for a recent cached playlist of the stream that references name and came from an origin other than
 // o. It returns that playlist's target duration.
-func (m *streamTracker) findListing(key uint64, name string, o *origin) (target time.Duration, ok bool) {
+func (m *httpStreamTracker) findListing(key uint64, name string, o *origin) (target time.Duration, ok bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, id := range m.lastPlaylists.Keys() {
@@ -91,7 +91,7 @@ func (l *cachedPlaylist) references(name string) bool {
 
 // serveCached replaces a slightly outdated playlist in res with the cached one, so that players see a pause rather than
 // a jump backward. It reports whether it did.
-func (rr *retryRequest) serveCached(res *http.Response, best playlistInfo) bool {
+func (rr *retryableRequest) serveCached(res *http.Response, best playlistInfo) bool {
 	l, ok := rr.b.streams.cachedInsteadOf(rr.stream, best)
 	if !ok {
 		return false
@@ -119,7 +119,7 @@ func bufferBody(res *http.Response) {
 
 // retrySegment polls o for a missing segment that viewers know from the playlist of an origin that was ahead and has
 // failed. o should have the segment soon.
-func (rr *retryRequest) retrySegment(o *origin, res *http.Response) *http.Response {
+func (rr *retryableRequest) retrySegment(o *origin, res *http.Response) *http.Response {
 	s, m := rr.stream, rr.b.streams
 	name := path.Base(s.path)
 	target, ok := m.findListing(s.streamID, name, o)

@@ -12,7 +12,7 @@ import (
 const maxPlaylistOrigins = 3
 
 // improve returns res, or a response from another origin that has the missing file or a newer playlist.
-func (rr *retryRequest) improve(o *origin, res *http.Response, origins []*origin) (*origin, *http.Response) {
+func (rr *retryableRequest) improve(o *origin, res *http.Response, origins []*origin) (*origin, *http.Response) {
 	if rr.stream == nil {
 		return o, res
 	}
@@ -34,7 +34,7 @@ func (rr *retryRequest) improve(o *origin, res *http.Response, origins []*origin
 // it tries that playlist's origin and then the others, and pins the stream to the best one. If all of them lag
 // slightly, it serves the cached playlist until one catches up. If they lag further, the stream has probably restarted,
 // and it serves the best available, because players handle a jump better than an error.
-func (rr *retryRequest) newestPlaylist(o *origin, res *http.Response, origins []*origin) (*origin, *http.Response) {
+func (rr *retryableRequest) newestPlaylist(o *origin, res *http.Response, origins []*origin) (*origin, *http.Response) {
 	s, m, now := rr.stream, rr.b.streams, time.Now()
 	best, _ := playlistInfoOf(res)
 	if !s.isStale(best, now) {
@@ -61,7 +61,7 @@ func (rr *retryRequest) newestPlaylist(o *origin, res *http.Response, origins []
 }
 
 // recordPlaylist records the position of a playlist that is being served, and caches it if allowed.
-func (rr *retryRequest) recordPlaylist(o *origin, res *http.Response, p playlistInfo, now time.Time) {
+func (rr *retryableRequest) recordPlaylist(o *origin, res *http.Response, p playlistInfo, now time.Time) {
 	s, m := rr.stream, rr.b.streams
 	m.recordPlaylist(s.playlistID, p, o.name, now)
 	if body, ok := res.Body.(*playlistBody); ok &&
@@ -71,12 +71,12 @@ func (rr *retryRequest) recordPlaylist(o *origin, res *http.Response, p playlist
 }
 
 // isStale reports whether the viewer may already have seen a newer playlist than p.
-func (s *streamRequest) isStale(p playlistInfo, now time.Time) bool {
+func (s *replicatedRequest) isStale(p playlistInfo, now time.Time) bool {
 	return s.progress.isCurrent(now) && p.isBefore(s.progress.playlistPosition)
 }
 
 // searchPlaylist tries other origins until one has a playlist that is not stale, and returns the newest response.
-func (rr *retryRequest) searchPlaylist(o *origin, res *http.Response, origins []*origin) (*origin, *http.Response) {
+func (rr *retryableRequest) searchPlaylist(o *origin, res *http.Response, origins []*origin) (*origin, *http.Response) {
 	s := rr.stream
 	best, _ := playlistInfoOf(res)
 	usable, limit := rr.b.filterUsable(origins), maxPlaylistOrigins
@@ -101,7 +101,7 @@ func (rr *retryRequest) searchPlaylist(o *origin, res *http.Response, origins []
 }
 
 // recordRegression counts and logs a stale playlist that is served because no origin has a newer one.
-func (rr *retryRequest) recordRegression(o *origin, p playlistInfo, searched bool, now time.Time) {
+func (rr *retryableRequest) recordRegression(o *origin, p playlistInfo, searched bool, now time.Time) {
 	s, m := rr.stream, rr.b.streams
 	m.regressed.Add(1)
 	if searched && m.recordFailedSearch(s.playlistID, now) {

@@ -110,7 +110,7 @@ type resumableBody struct {
 	retryOffset int64 // file offset at which tries was last reset
 	tries       int
 	err         error
-	pauses      stallEstimate
+	pauses      stallTimeoutEstimator
 
 	mu         sync.Mutex
 	src        originBody
@@ -129,15 +129,15 @@ type originBody struct {
 	body *responseBody
 }
 
-// A stallEstimate derives the stall timeout of a body from the pauses seen so far.
-type stallEstimate struct {
+// A stallTimeoutEstimator derives the stall timeout of a body from the pauses seen so far.
+type stallTimeoutEstimator struct {
 	longest  time.Duration // longest pause in this body that ended normally
 	typical  time.Duration // longest recent pause in other bodies from this origin
 	searches int           // stalls so far; guarded by resumableBody.mu
 }
 
 // timeout returns how long a read may block before the origin counts as stalled.
-func (p *stallEstimate) timeout() time.Duration {
+func (p *stallTimeoutEstimator) timeout() time.Duration {
 	return min(max(minStallTimeout<<min(p.searches, 4), stallFactor*max(p.longest, p.typical)), maxStallTimeout)
 }
 

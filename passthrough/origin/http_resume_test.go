@@ -285,7 +285,7 @@ func TestSilentOriginIsReplaced(t *testing.T) {
 func TestStallTimeout(t *testing.T) {
 	f := func(gap time.Duration, moves int, want time.Duration) {
 		t.Helper()
-		if got := (&stallEstimate{longest: gap, searches: moves}).timeout(); got != want {
+		if got := (&stallTimeoutEstimator{longest: gap, searches: moves}).timeout(); got != want {
 			t.Errorf("gap %v, %d moves: quiet = %v, want %v", gap, moves, got, want)
 		}
 	}

@@ -25,15 +25,15 @@ func isServerFailure(code int) bool {
 	return false
 }
 
-// A retryRequest is the state of one HTTP request across its attempts at different origins.
-type retryRequest struct {
+// A retryableRequest is the state of one HTTP request across its attempts at different origins.
+type retryableRequest struct {
 	b    *Balancer
 	req  *http.Request
 	body *retryableBody
 
-	pool    *pool          // origins that can serve the request; nil disables failover
-	stream  *streamRequest // nil unless responses of different origins are compared
-	timeout headerTimeout  // for the next attempt
+	pool    *pool              // origins that can serve the request; nil disables failover
+	stream  *replicatedRequest // nil unless responses of different origins are compared
+	timeout headerTimeout      // for the next attempt
 
 	hardTimeout time.Duration // header timeout of each attempt; 0 disables it
 	start       time.Time
@@ -58,7 +58,7 @@ func (r *attemptLog) add(more attemptLog) {
 	r.errs = append(r.errs, more.errs...)
 }
 
-func (rr *retryRequest) attempt(o *origin) (*http.Response, error) {
+func (rr *retryableRequest) attempt(o *origin) (*http.Response, error) {
 	out := rr.b.originRequest(rr.req, o)
 	var err error
 	if out.Body, err = rr.body.next(rr.req.GetBody); err != nil {
@@ -75,7 +75,7 @@ func (rr *retryRequest) attempt(o *origin) (*http.Response, error) {
 }
 
 // send performs one attempt. A hedged request calls it concurrently.
-func (rr *retryRequest) send(o *origin, out *http.Request, w headerTimeout) (*http.Response, error) {
+func (rr *retryableRequest) send(o *origin, out *http.Request, w headerTimeout) (*http.Response, error) {
 	began := time.Now()
 	w.hard = rr.hardTimeout
 	res, err := rr.b.send(o, out, w)
@@ -93,7 +93,7 @@ func (rr *retryRequest) send(o *origin, out *http.Request, w headerTimeout) (*ht
 
 // seeksOtherVersion reports whether to try another origin because res lacks the file version that the range request
 // names. It spends one token of the retry budget, which finish refunds on success.
-func (rr *retryRequest) seeksOtherVersion(res *http.Response) bool {
+func (rr *retryableRequest) seeksOtherVersion(res *http.Response) bool {
 	if rr.pool == nil || !isOtherVersion(rr.req, res) || !rr.b.streams.spend(rr.pool, time.Now()) {
 		return false
 	}
@@ -120,7 +120,7 @@ func responseRank(res *http.Response) int {
 
 // keepFallback stores res as the fallback unless the current one is better. If no origin has the requested file
 // version, the client thus receives another version in full.
-func (rr *retryRequest) keepFallback(res *http.Response) {
+func (rr *retryableRequest) keepFallback(res *http.Response) {
 	if rr.discardIfWorse(res) {
 		return
 	}
@@ -129,7 +129,7 @@ func (rr *retryRequest) keepFallback(res *http.Response) {
 }
 
 // discardIfWorse closes res and returns true if the fallback ranks higher.
-func (rr *retryRequest) discardIfWorse(res *http.Response) bool {
+func (rr *retryableRequest) discardIfWorse(res *http.Response) bool {
 	if rr.fallback == nil || responseRank(rr.fallback) <= responseRank(res) {
 		return false
 	}
@@ -137,7 +137,7 @@ func (rr *retryRequest) discardIfWorse(res *http.Response) bool {
 	return true
 }
 
-func (rr *retryRequest) closeFallback() {
+func (rr *retryableRequest) closeFallback() {
 	if rr.fallback != nil {
 		rr.fallback.Body.Close() //nolint:errcheck // the response is discarded
 	}
@@ -145,7 +145,7 @@ func (rr *retryRequest) closeFallback() {
 
 // finish completes the request with the response from o. Server errors count against the other origins only now that
 // one has succeeded. Otherwise a path that fails everywhere could get all origins ejected.
-func (rr *retryRequest) finish(o *origin, res *http.Response, q selectionCriteria) *http.Response {
+func (rr *retryableRequest) finish(o *origin, res *http.Response, q selectionCriteria) *http.Response {
 	rr.closeFallback()
 	if rr.spent > 0 && !isOtherVersion(rr.req, res) { // refund a successful search
 		rr.b.streams.credit(rr.pool, float64(rr.spent), time.Now())
@@ -169,7 +169,7 @@ func (rr *retryRequest) finish(o *origin, res *http.Response, q selectionCriteri
 var errServerFailure = errors.New("server error for a request that another origin served")
 
 // canRetry reports whether the request may be sent to another origin after err.
-func (rr *retryRequest) canRetry(err error) bool {
+func (rr *retryableRequest) canRetry(err error) bool {
 	var dial *dialError
 	var refused *proxy.Refusal
 	switch {
@@ -192,7 +192,7 @@ var idempotent = map[string]bool{
 }
 
 // giveUp returns the fallback response or, without one, the error for the viewer.
-func (rr *retryRequest) giveUp() (*http.Response, error) {
+func (rr *retryableRequest) giveUp() (*http.Response, error) {
 	if rr.fallback != nil {
 		return rr.fallback, nil
 	}

@@ -9,8 +9,8 @@ import (
 	"weir/proxy"
 )
 
-// A streamRequest describes a request for a playlist, segment or progressive stream that several origins can serve.
-type streamRequest struct {
+// A replicatedRequest describes a request for a playlist, segment or progressive stream that several origins can serve.
+type replicatedRequest struct {
 	pool          *pool
 	path          string
 	streamID      uint64           // hash of the stream's sticky key
@@ -50,11 +50,11 @@ func (b *Balancer) isMirrored(q selectionCriteria, req *http.Request) bool {
 }
 
 // newStreamRequest returns nil if p is nil or req is not part of a stream.
-func (b *Balancer) newStreamRequest(p *pool, q selectionCriteria, req *http.Request) *streamRequest {
+func (b *Balancer) newStreamRequest(p *pool, q selectionCriteria, req *http.Request) *replicatedRequest {
 	if p == nil || q.stickyKey == "" {
 		return nil
 	}
-	s := &streamRequest{pool: p, path: q.path, streamID: b.streams.id(resourceKey{pool: p, path: q.stickyKey})}
+	s := &replicatedRequest{pool: p, path: q.path, streamID: b.streams.id(resourceKey{pool: p, path: q.stickyKey})}
 	if b.streams.isPlaylist(q.path) {
 		name := resourceKey{pool: p, path: proxy.OriginalPath(req.URL), query: perViewerParams.Strip(req.URL.RawQuery)}
 		if b.opts.Host == "preserve" {
@@ -105,7 +105,7 @@ func moveToFront(origins, usable []*origin, name string) []*origin {
 
 // dropSkipDirective requests a full playlist instead of a delta update if the viewer's copy came from another origin,
 // where the skipped segments may differ.
-func (rr *retryRequest) dropSkipDirective(o *origin, out *http.Request) {
+func (rr *retryableRequest) dropSkipDirective(o *origin, out *http.Request) {
 	if s := rr.stream; s == nil || s.progress.origin == "" || s.progress.origin == o.name ||
 		!strings.Contains(out.URL.RawQuery, blockingPrefix) {
 		return

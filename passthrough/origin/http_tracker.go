@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// maxStreamEntries limits each table of a streamTracker. Keys are hashes, so an entry takes about 200 bytes for any
-	// URL. After eviction, a playlist may move backward once.
+	// maxStreamEntries limits each table of an httpStreamTracker. Keys are hashes, so an entry takes about 200 bytes
+	// for any URL. After eviction, a playlist may move backward once.
 	maxStreamEntries = 4096
 
 	// minPlaylistTTL is the shortest time for which the position of a stalled or unavailable playlist is enforced. It
@@ -48,9 +48,9 @@ func (m *playlistProgress) isCurrent(now time.Time) bool {
 	return !m.advanced.IsZero() && now.Sub(m.advanced) <= max(3*m.target, minPlaylistTTL)
 }
 
-// A streamTracker holds the balancer's state about HTTP streams: playlist positions, pinned origins and known
+// An httpStreamTracker holds the balancer's state about HTTP streams: playlist positions, pinned origins and known
 // directories. All of its tables are bounded LRU caches.
-type streamTracker struct {
+type httpStreamTracker struct {
 	seed maphash.Seed
 
 	withheld, regressed, sought, found, hedged atomic.Uint64 // counters; see their help texts in newStreamTracker
@@ -58,21 +58,21 @@ type streamTracker struct {
 	mu            sync.Mutex
 	progress      *simplelru.LRU[uint64, playlistProgress]
 	lastPlaylists *simplelru.LRU[uint64, cachedPlaylist] // limited by maxCachedPlaylists
-	pins          *simplelru.LRU[uint64, originPin]
+	pins          *simplelru.LRU[uint64, originAffinity]
 	dirs          *simplelru.LRU[uint64, time.Time] // time of the last successful request
 	mirrors       *simplelru.LRU[uint64, string]    // name of the origin that serves a download
 	playlists     *simplelru.LRU[uint64, struct{}]  // paths recognized as playlists by their content
 	warned        time.Time                         // time of the last warning about a playlist that moved backward
 }
 
-// An originPin routes a stream's requests to one origin until it expires.
-type originPin struct {
+// An originAffinity routes a stream's requests to one origin until it expires.
+type originAffinity struct {
 	origin string
 	until  time.Time
 }
 
-func newStreamTracker(reg prometheus.Registerer) *streamTracker {
-	m := &streamTracker{seed: maphash.MakeSeed()}
+func newStreamTracker(reg prometheus.Registerer) *httpStreamTracker {
+	m := &httpStreamTracker{seed: maphash.MakeSeed()}
 	counter := func(n *atomic.Uint64, name, help string) {
 		reg.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "weir_passthrough_" + name + "_total",
 			Help: help},
@@ -86,7 +86,7 @@ func newStreamTracker(reg prometheus.Registerer) *streamTracker {
 	// fails only if the size is not positive
 	m.progress, _ = simplelru.NewLRU[uint64, playlistProgress](maxStreamEntries, nil)
 	m.lastPlaylists, _ = simplelru.NewLRU[uint64, cachedPlaylist](maxCachedPlaylists, nil)
-	m.pins, _ = simplelru.NewLRU[uint64, originPin](maxStreamEntries, nil)
+	m.pins, _ = simplelru.NewLRU[uint64, originAffinity](maxStreamEntries, nil)
 	m.dirs, _ = simplelru.NewLRU[uint64, time.Time](maxStreamEntries, nil)
 	m.mirrors, _ = simplelru.NewLRU[uint64, string](maxMirrors, nil)
 	m.playlists, _ = simplelru.NewLRU[uint64, struct{}](maxStreamEntries, nil)
@@ -100,10 +100,10 @@ type resourceKey struct {
 }
 
 // id hashes a key for use in the tables. The seed is random, so clients cannot construct collisions.
-func (m *streamTracker) id(n resourceKey) uint64 { return maphash.Comparable(m.seed, n) }
+func (m *httpStreamTracker) id(n resourceKey) uint64 { return maphash.Comparable(m.seed, n) }
 
 // progressOf returns the furthest served position of a playlist.
-func (m *streamTracker) progressOf(id uint64) playlistProgress {
+func (m *httpStreamTracker) progressOf(id uint64) playlistProgress {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	at, _ := m.progress.Get(id)
@@ -112,7 +112,7 @@ func (m *streamTracker) progressOf(id uint64) playlistProgress {
 
 // recordPlaylist records the position of a served playlist. Responses may complete out of order, so an older position
 // is ignored while the newer one is current.
-func (m *streamTracker) recordPlaylist(id uint64, s playlistInfo, origin string, now time.Time) {
+func (m *httpStreamTracker) recordPlaylist(id uint64, s playlistInfo, origin string, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	old, _ := m.progress.Peek(id)
@@ -132,7 +132,7 @@ func (m *streamTracker) recordPlaylist(id uint64, s playlistInfo, origin string,
 
 // recordFailedSearch records that no origin has caught up with the playlist's served position. It reports whether to
 // log a warning, which happens at most once a minute across all streams.
-func (m *streamTracker) recordFailedSearch(id uint64, now time.Time) (shouldLog bool) {
+func (m *httpStreamTracker) recordFailedSearch(id uint64, now time.Time) (shouldLog bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if old, ok := m.progress.Peek(id); ok {
@@ -146,14 +146,14 @@ func (m *streamTracker) recordFailedSearch(id uint64, now time.Time) (shouldLog 
 }
 
 // pin routes a stream's requests to the named origin for pinTTL.
-func (m *streamTracker) pin(key uint64, origin string, now time.Time) {
+func (m *httpStreamTracker) pin(key uint64, origin string, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.pins.Add(key, originPin{origin, now.Add(pinTTL)})
+	m.pins.Add(key, originAffinity{origin, now.Add(pinTTL)})
 }
 
 // pinnedOrigin returns the name of the origin to which a stream is pinned, or "".
-func (m *streamTracker) pinnedOrigin(key uint64, now time.Time) string {
+func (m *httpStreamTracker) pinnedOrigin(key uint64, now time.Time) string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if h, ok := m.pins.Get(key); ok && now.Before(h.until) {
@@ -163,7 +163,7 @@ func (m *streamTracker) pinnedOrigin(key uint64, now time.Time) string {
 }
 
 // recordDir records that the directory of p and its parent exist.
-func (m *streamTracker) recordDir(in *pool, p string, now time.Time) {
+func (m *httpStreamTracker) recordDir(in *pool, p string, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, dir := range dirsOf(p) {
@@ -173,7 +173,7 @@ func (m *streamTracker) recordDir(in *pool, p string, now time.Time) {
 
 // hasDir reports whether a request recently succeeded in the directory of p or a sibling directory. Siblings count
 // because packagers often start a new directory every hour.
-func (m *streamTracker) hasDir(in *pool, p string, now time.Time) bool {
+func (m *httpStreamTracker) hasDir(in *pool, p string, now time.Time) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, dir := range dirsOf(p) {
@@ -201,7 +201,7 @@ func dirsOf(p string) []string {
 //
 // Numbered files are assumed to be segments, so a directory of numbered VOD files sticks to one origin, up to that
 // origin's load bound.
-func (m *streamTracker) streamKey(p string) string {
+func (m *httpStreamTracker) streamKey(p string) string {
 	switch k := playlist.Of(p); {
 	case playlist.MayBeContinuous(p):
 		return p
@@ -212,7 +212,7 @@ func (m *streamTracker) streamKey(p string) string {
 }
 
 // isPlaylist reports whether p is an HLS playlist, judging by its extension or by its content when it was last fetched.
-func (m *streamTracker) isPlaylist(p string) bool {
+func (m *httpStreamTracker) isPlaylist(p string) bool {
 	if k := playlist.Of(p); k == playlist.Playlist || !playlist.MayBeManifest(p) {
 		return k == playlist.Playlist
 	}
@@ -223,21 +223,21 @@ func (m *streamTracker) isPlaylist(p string) bool {
 }
 
 // sniff arranges to inspect the first bytes of res if p might be a playlist without a playlist extension.
-func (m *streamTracker) sniff(p string, res *http.Response) {
+func (m *httpStreamTracker) sniff(p string, res *http.Response) {
 	if res.StatusCode == http.StatusOK && playlist.MayBeManifest(p) && !playlist.Of(p).IsManifest() {
-		res.Body = &sniffedBody{ReadCloser: res.Body, m: m, path: p}
+		res.Body = &playlistSniffingBody{ReadCloser: res.Body, m: m, path: p}
 	}
 }
 
-// A sniffedBody is a response body that marks its path as a playlist if it starts with #EXTM3U.
-type sniffedBody struct {
+// A playlistSniffingBody is a response body that marks its path as a playlist if it starts with #EXTM3U.
+type playlistSniffingBody struct {
 	io.ReadCloser
-	m    *streamTracker
+	m    *httpStreamTracker
 	path string
 	seen bool
 }
 
-func (s *sniffedBody) Read(b []byte) (int, error) {
+func (s *playlistSniffingBody) Read(b []byte) (int, error) {
 	n, err := s.ReadCloser.Read(b)
 	if !s.seen && n > 0 {
 		s.seen = true

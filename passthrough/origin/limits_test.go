@@ -44,12 +44,12 @@ func TestErrorTextIsBounded(t *testing.T) {
 
 func TestPlaylistCacheIsBounded(t *testing.T) {
 	m := newStreamTracker(prometheus.NewRegistry())
-	m.cachePlaylist(&streamRequest{cacheID: 1}, cachedPlaylist{text: make([]byte, maxCachedPlaylistBytes+1)})
+	m.cachePlaylist(&replicatedRequest{cacheID: 1}, cachedPlaylist{text: make([]byte, maxCachedPlaylistBytes+1)})
 	if m.lastPlaylists.Len() != 0 {
 		t.Error("kept an oversized playlist")
 	}
 	for i := range uint64(2 * maxCachedPlaylists) {
-		m.cachePlaylist(&streamRequest{cacheID: i + 1}, cachedPlaylist{})
+		m.cachePlaylist(&replicatedRequest{cacheID: i + 1}, cachedPlaylist{})
 	}
 	if n := m.lastPlaylists.Len(); n != maxCachedPlaylists {
 		t.Errorf("kept %d playlists, want %d", n, maxCachedPlaylists)

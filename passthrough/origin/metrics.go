@@ -73,10 +73,10 @@ func (b *Balancer) sessions() (n int) {
 }
 
 // An originCollector exports per-origin metrics. Configured origins always have their own label, even while down.
-// Discovered origins get one within the limit of proxy.LabelValues. All addresses of a hostname share one label.
+// Discovered origins get one within the limit of proxy.LabelLimiter. All addresses of a hostname share one label.
 type originCollector struct {
 	b               *Balancer
-	discoveredNames proxy.LabelValues
+	discoveredNames proxy.LabelLimiter
 }
 
 func originDesc(name, help string) *prometheus.Desc {

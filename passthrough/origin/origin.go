@@ -29,16 +29,16 @@ type originState struct {
 	wake chan struct{} // requests an immediate probe; capacity 1
 
 	health     health.Health
-	agent      agentState
-	login      loginState
+	agent      reportedOriginState
+	login      credentialCheck
 	backoff    loginBackoff
-	links      map[*linkConn]*handoverState
+	links      map[*originConn]*drainHandoverSchedule
 	logged     string // health state that was last logged
 	sessions   int
 	reserved   int       // sessions that selected this origin but have not started
 	reservedAt time.Time // time of the last reservation
 
-	headerLatency, bodyLatency latencyEstimate // HTTP time to headers, and pauses within bodies
+	headerLatency, bodyLatency peakLatencyEstimator // HTTP time to headers, and pauses within bodies
 	// HTTP requests without a response; they do not count as working sessions
 	awaitingHeader atomic.Int64
 

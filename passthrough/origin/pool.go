@@ -20,7 +20,7 @@ type pool struct {
 	origins []*origin
 	rr      roundRobinState
 	index   originSampler
-	budget  retryBudget // guarded by streamTracker.mu
+	budget  retryBudget // guarded by httpStreamTracker.mu
 }
 
 // A selectionCriteria holds the criteria for selecting an origin.

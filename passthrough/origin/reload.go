@@ -39,21 +39,21 @@ func (b *Balancer) Configure(o Options) error {
 	return nil
 }
 
-// A configKey identifies a configured origin across changes of its options.
-type configKey struct {
+// An originConfigKey identifies a configured origin across changes of its options.
+type originConfigKey struct {
 	http   bool
 	source string
 	name   string
 }
 
-func (s *originConfig) key() configKey { return configKey{s.isHTTP(), s.source, s.name} }
+func (s *originConfig) key() originConfigKey { return originConfigKey{s.isHTTP(), s.source, s.name} }
 
 // diffConfig compares given with the current configuration. Unchanged entries are reused. For new and changed entries
 // it creates the origins, which keep their state if only options have changed. added counts the new entries.
 func (b *Balancer) diffConfig(
 	given []*originConfig,
 ) (configs []*originConfig, successors map[*originConfig][]*origin, added int) {
-	before := map[configKey]*originConfig{}
+	before := map[originConfigKey]*originConfig{}
 	b.mu.Lock()
 	for _, s := range b.table.sites {
 		if !s.discovered {
@@ -105,7 +105,7 @@ func (b *Balancer) inherit(s *originConfig, from []*origin) (all []*origin) {
 func (b *Balancer) applyConfig(
 	configs []*originConfig, successors map[*originConfig][]*origin,
 ) (left []*origin, removed int) {
-	kept, known, inherited := map[*originConfig]bool{}, map[configKey]bool{}, map[*originState]bool{}
+	kept, known, inherited := map[*originConfig]bool{}, map[originConfigKey]bool{}, map[*originState]bool{}
 	for _, s := range configs {
 		kept[s], known[s.key()] = true, true
 		for _, o := range successors[s] {

@@ -98,7 +98,7 @@ func (b *Balancer) Ready() error {
 		if b.opts.Optional {
 			return nil
 		}
-		return proxy.Degraded(errNoOrigins.Error())
+		return proxy.DegradedError(errNoOrigins.Error())
 	}
 	pools := slices.Clone(b.table.pools)
 	for _, s := range b.table.sites {
@@ -107,7 +107,7 @@ func (b *Balancer) Ready() error {
 		}
 	}
 	if problems := strings.Trim(outages(pools)+"; "+b.failingSources(), "; "); problems != "" {
-		return proxy.Degraded(problems)
+		return proxy.DegradedError(problems)
 	}
 	return nil
 }

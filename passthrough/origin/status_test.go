@@ -115,7 +115,7 @@ func TestSuccessResetsFailures(t *testing.T) {
 }
 
 func TestReady(t *testing.T) {
-	var degraded proxy.Degraded
+	var degraded proxy.DegradedError
 	if err := balancer(t).Ready(); !errors.As(err, &degraded) {
 		t.Errorf("without an origin: %v, want degraded", err)
 	}

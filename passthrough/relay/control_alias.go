@@ -8,19 +8,19 @@ import (
 	"weir/proxy/wire"
 )
 
-// viewerTracks is the SDP and the control URLs that the viewer received from its first origin. After a failover, the
-// new origin may use different control URLs and payload types. It is immutable.
-type viewerTracks struct {
+// advertisedTracks is the SDP and the control URLs that the viewer received from its first origin. After a failover,
+// the new origin may use different control URLs and payload types. It is immutable.
+type advertisedTracks struct {
 	sdp      *sdp.Session
 	controls []string // control URL of each media section, in the viewer's form
 }
 
 // viewerTracks returns the viewer's view of the stream, or nil if there is no SDP. uc.mu must be held.
-func (uc *upstreamConn) viewerTracks() *viewerTracks {
+func (uc *upstreamConn) viewerTracks() *advertisedTracks {
 	if uc.originalTracks != nil || uc.sdp == nil {
 		return uc.originalTracks
 	}
-	t := &viewerTracks{sdp: uc.sdp}
+	t := &advertisedTracks{sdp: uc.sdp}
 	for _, m := range uc.sdp.Media {
 		t.controls = append(t.controls, uc.urls.toViewer(uc.urls.absoluteControl(m.Control)))
 	}
@@ -46,12 +46,12 @@ func (uc *upstreamConn) findMedia(url string) (index int, m sdp.Media, types *sd
 
 // mapControls aliases the viewer's control URLs to those in the new origin's DESCRIBE response res. It returns false if
 // a track cannot be mapped.
-func (m *migration) mapControls(t *viewerTracks, res *wire.Response) bool {
+func (m *sessionMigration) mapControls(t *advertisedTracks, res *wire.Response) bool {
 	base := cmp.Or(res.Header.Get("Content-Base"), res.Header.Get("Content-Location"))
 	if _, _, _, absolute := splitURL(base); !absolute {
 		base = m.next.urls.originURL()
 	}
-	var all []controlAlias
+	var all []controlURLMapping
 	for i, name := range t.controls {
 		control := m.next.urls.absoluteControl(m.sdp.Media[i].Control)
 		if m.next.urls.toViewer(control) == name {
@@ -63,21 +63,21 @@ func (m *migration) mapControls(t *viewerTracks, res *wire.Response) bool {
 		if _, _, _, absolute := splitURL(control); !absolute {
 			control = strings.TrimSuffix(base, "/") + "/" + strings.TrimPrefix(control, "/")
 		}
-		all = append(all, controlAlias{name, name, control})
+		all = append(all, controlURLMapping{name, name, control})
 	}
 	m.next.urls.setAliases(all)
 	return true
 }
 
-// A controlAlias maps the control URL that the viewer knows for a track to that of the current origin.
-type controlAlias struct {
+// A controlURLMapping maps the control URL that the viewer knows for a track to that of the current origin.
+type controlURLMapping struct {
 	name   string // from the viewer's SDP; absolute or relative
 	viewer string // initially name; later the URL that the viewer requested
 	origin string // absolute URL on the current origin
 }
 
 // setAliases replaces the control URL aliases.
-func (u *urlMapper) setAliases(all []controlAlias) {
+func (u *urlMapper) setAliases(all []controlURLMapping) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.aliases = all

@@ -20,25 +20,25 @@ const (
 	maxRedirects = 3
 )
 
-// An originExchange is one RTSP request to an origin, together with the state needed to deliver its response.
-type originExchange struct {
-	conn            *viewerConn          // receives the response; nil for the relay's own requests
-	req             *wire.Request        // as sent by the viewer
-	session         *session             // named by the Session header; nil if none
-	upstream        *upstreamConn        // connection on which it is sent
-	setup           *pendingSetup        // resources reserved for a SETUP
-	transport       string               // Transport header for the origin
-	cseq            string               // CSeq on the upstream connection, to match the response
-	authRetried     bool                 // already resent with credentials
-	paused          bool                 // this PAUSE cleared session.playing; undone if the origin refuses
-	originSessionID string               // overrides the session's upstream ID, during a migration
-	onResponse      func(*wire.Response) // optional; called on the upstream goroutine
-	done            chan exchangeResult  // receives the result of a synchronous request; otherwise nil
-	response        []byte               // encoded response for the viewer; guarded by conn.mu
+// An originTransaction is one RTSP request to an origin, together with the state needed to deliver its response.
+type originTransaction struct {
+	conn            *viewerConn            // receives the response; nil for the relay's own requests
+	req             *wire.Request          // as sent by the viewer
+	session         *session               // named by the Session header; nil if none
+	upstream        *upstreamConn          // connection on which it is sent
+	setup           *pendingSetup          // resources reserved for a SETUP
+	transport       string                 // Transport header for the origin
+	cseq            string                 // CSeq on the upstream connection, to match the response
+	authRetried     bool                   // already resent with credentials
+	paused          bool                   // this PAUSE cleared session.playing; undone if the origin refuses
+	originSessionID string                 // overrides the session's upstream ID, during a migration
+	onResponse      func(*wire.Response)   // optional; called on the upstream goroutine
+	done            chan transactionResult // receives the result of a synchronous request; otherwise nil
+	response        []byte                 // encoded response for the viewer; guarded by conn.mu
 }
 
-// An exchangeResult is the response to an exchange, or its error.
-type exchangeResult struct {
+// A transactionResult is the response to an exchange, or its error.
+type transactionResult struct {
 	res *wire.Response
 	err error
 }
@@ -46,7 +46,7 @@ type exchangeResult struct {
 // forwardSessionless forwards a request on a connection that has no session yet, and waits for the response. If the
 // origin fails before responding, it tries the next one. It follows redirects itself, because many players cannot and
 // origin addresses must stay hidden.
-func (c *viewerConn) forwardSessionless(ctx context.Context, ex *originExchange) error {
+func (c *viewerConn) forwardSessionless(ctx context.Context, ex *originTransaction) error {
 	want := proxy.DialRequest{Path: c.rc.Viewer.Path}
 	var target *url.URL        // set by a redirect
 	var silent []*upstreamConn // connections that closed without any response
@@ -105,7 +105,7 @@ func isRedirect(res *wire.Response) bool {
 // ensureUpstream assigns ex an open upstream connection, dialing one if necessary. The previous one may be gone, since
 // origins close idle and unauthenticated connections.
 func (c *viewerConn) ensureUpstream(
-	ctx context.Context, ex *originExchange, want proxy.DialRequest, target *url.URL,
+	ctx context.Context, ex *originTransaction, want proxy.DialRequest, target *url.URL,
 ) error {
 	if uc := c.upstream.Load(); uc != nil && !uc.isClosed() {
 		ex.upstream = uc
@@ -140,8 +140,8 @@ func (uc *upstreamConn) cachedDescribe(req *wire.Request) *wire.Response {
 }
 
 // roundTrip sends a request and waits for its response.
-func (uc *upstreamConn) roundTrip(ctx context.Context, ex *originExchange) (*wire.Response, error) {
-	ex.done, ex.authRetried = make(chan exchangeResult, 1), false
+func (uc *upstreamConn) roundTrip(ctx context.Context, ex *originTransaction) (*wire.Response, error) {
+	ex.done, ex.authRetried = make(chan transactionResult, 1), false
 	if err := uc.forward(ctx, ex); err != nil {
 		return nil, err
 	}
@@ -149,7 +149,7 @@ func (uc *upstreamConn) roundTrip(ctx context.Context, ex *originExchange) (*wir
 }
 
 // wait blocks until the result arrives on ex.done or ctx ends.
-func (ex *originExchange) wait(ctx context.Context) (*wire.Response, error) {
+func (ex *originTransaction) wait(ctx context.Context) (*wire.Response, error) {
 	select {
 	case o := <-ex.done:
 		return o.res, o.err
@@ -160,7 +160,7 @@ func (ex *originExchange) wait(ctx context.Context) (*wire.Response, error) {
 
 // forward sends a viewer's request to the origin. Unless ex.done is set, the upstream goroutine delivers the response
 // through finishExchange. During a migration the request is parked until the new origin is ready.
-func (uc *upstreamConn) forward(ctx context.Context, ex *originExchange) error {
+func (uc *upstreamConn) forward(ctx context.Context, ex *originTransaction) error {
 	for {
 		next, parked := uc.park(ex)
 		switch {
@@ -184,7 +184,7 @@ func (uc *upstreamConn) forward(ctx context.Context, ex *originExchange) error {
 }
 
 // finishExchange applies an origin's response to the session state, rewrites it and sends it to the viewer.
-func (uc *upstreamConn) finishExchange(ex *originExchange, res *wire.Response) error {
+func (uc *upstreamConn) finishExchange(ex *originTransaction, res *wire.Response) error {
 	out := responseRewrite{session: uc.sessionHeader(ex.session)}
 	switch { // update the state first, because the viewer may send its next request immediately
 	case isRedirect(res): // a redirect cannot be followed within a session
@@ -221,7 +221,7 @@ func (uc *upstreamConn) finishExchange(ex *originExchange, res *wire.Response) e
 }
 
 // rewriteResponse returns the viewer's version of an origin's response.
-func (uc *upstreamConn) rewriteResponse(ex *originExchange, res *wire.Response, f responseRewrite) *wire.Response {
+func (uc *upstreamConn) rewriteResponse(ex *originTransaction, res *wire.Response, f responseRewrite) *wire.Response {
 	f.cseq, f.urls, f.credentials = ex.req.Header.Get("CSeq"), uc.urls, uc.hasCredentials
 	h := headerForViewer(res.Header, f)
 	// responses to PLAY are handled on the upstream goroutine, which owns splicers
@@ -263,7 +263,7 @@ func isSDP(res *wire.Response) bool {
 	return strings.EqualFold(strings.TrimSpace(kind), "application/sdp")
 }
 
-func (ex *originExchange) dropSetup() {
+func (ex *originTransaction) dropSetup() {
 	if ex.setup != nil {
 		ex.setup.release()
 		ex.setup = nil

@@ -41,22 +41,23 @@ var (
 // goroutine may use it.
 type handoverState struct {
 	cause     error
-	result    chan *migration // receives the result of the running search; nil if none
-	retryAt   time.Time       // earliest time for the next search
+	result    chan *sessionMigration // receives the result of the running search; nil if none
+	retryAt   time.Time              // earliest time for the next search
 	backoff   time.Duration
-	byes      []heldBye      // withheld from the viewer during the search
-	responses []heldResponse // withheld from the viewer during the search
+	byes      []withheldRTCPBye     // withheld from the viewer during the search
+	responses []withheld503Response // withheld from the viewer during the search
 }
 
-// A heldBye is an RTCP BYE that is withheld during a handover, because the player would stop on receiving it.
-type heldBye struct {
+// A withheldRTCPBye is an RTCP BYE that is withheld during a handover, because the player would stop on receiving it.
+type withheldRTCPBye struct {
 	to  *channelRoute
 	pkt []byte
 }
 
-// A heldResponse is a 503 response that is withheld during a handover, so that the next origin can serve the request.
-type heldResponse struct {
-	ex  *originExchange
+// A withheld503Response is a 503 response that is withheld during a handover, so that the next origin can serve the
+// request.
+type withheld503Response struct {
+	ex  *originTransaction
 	res *wire.Response
 }
 
@@ -65,7 +66,7 @@ func isInterrupt(err error) bool { return errors.Is(err, os.ErrDeadlineExceeded)
 
 // pollHandover runs on the upstream goroutine after an interrupt. It starts a search for another origin if needed, or
 // collects the result of one. It returns the migration to complete, or nil to continue reading.
-func (uc *upstreamConn) pollHandover(ctx, connCtx context.Context) *migration {
+func (uc *upstreamConn) pollHandover(ctx, connCtx context.Context) *sessionMigration {
 	uc.reader.clearInterrupt()
 	w, now := &uc.handover, time.Now()
 	select {
@@ -113,7 +114,7 @@ func (uc *upstreamConn) startSearch(ctx, connCtx context.Context) {
 	if errors.Is(m.cause, errStalled) {
 		m.stallGrace = uc.stallGrace()
 	}
-	w.result = make(chan *migration, 1)
+	w.result = make(chan *sessionMigration, 1)
 	found := w.result
 	uc.viewer.spawn(func() { uc.search(ctx, connCtx, m, found) })
 }
@@ -132,7 +133,7 @@ func (uc *upstreamConn) migrationBlocker() string {
 
 // search prepares the sessions on another origin while the current one is still being read. It then interrupts the
 // upstream goroutine.
-func (uc *upstreamConn) search(ctx, connCtx context.Context, m *migration, found chan<- *migration) {
+func (uc *upstreamConn) search(ctx, connCtx context.Context, m *sessionMigration, found chan<- *sessionMigration) {
 	defer func() {
 		found <- m
 		uc.reader.interrupt()
@@ -143,7 +144,7 @@ func (uc *upstreamConn) search(ctx, connCtx context.Context, m *migration, found
 
 // cancelHandover stays with the current origin and delivers the withheld packets and responses to the viewer. If m is
 // not nil, it abandons m and backs off.
-func (uc *upstreamConn) cancelHandover(m *migration) {
+func (uc *upstreamConn) cancelHandover(m *sessionMigration) {
 	w := &uc.handover
 	if m != nil {
 		if m.err == nil {
@@ -168,7 +169,7 @@ func (uc *upstreamConn) cancelHandover(m *migration) {
 }
 
 // teardownForHandover closes the connection to the old origin, after sending TEARDOWN unless it has stalled.
-func (uc *upstreamConn) teardownForHandover(m *migration) {
+func (uc *upstreamConn) teardownForHandover(m *sessionMigration) {
 	if !errors.Is(m.cause, errStalled) {
 		for _, s := range uc.listSessions() {
 			uc.sendInternal("TEARDOWN", s)
@@ -182,7 +183,7 @@ func (uc *upstreamConn) teardownForHandover(m *migration) {
 func (uc *upstreamConn) releaseHeld() {
 	for _, h := range uc.handover.responses {
 		if _, parked := uc.park(h.ex); !parked {
-			uc.complete(h.ex, exchangeResult{err: uc.cause()})
+			uc.complete(h.ex, transactionResult{err: uc.cause()})
 		}
 	}
 	uc.handover.responses, uc.handover.byes = nil, nil
@@ -200,7 +201,7 @@ func (uc *upstreamConn) canHandOver() bool {
 }
 
 // isCurrent reports whether the sessions and tracks that m has prepared still match those of the old connection.
-func (m *migration) isCurrent() bool {
+func (m *sessionMigration) isCurrent() bool {
 	all := m.old.listSessions()
 	if len(all) != len(m.sessions) {
 		return false
@@ -214,14 +215,14 @@ func (m *migration) isCurrent() bool {
 }
 
 // holdResponse withholds a 503 response to a keep-alive and starts a handover. It reports whether it did.
-func (uc *upstreamConn) holdResponse(ex *originExchange, res *wire.Response) bool {
+func (uc *upstreamConn) holdResponse(ex *originTransaction, res *wire.Response) bool {
 	isKeepalive := ex.req.Method == "OPTIONS" || ex.req.Method == "GET_PARAMETER" ||
 		ex.req.Method == "SET_PARAMETER" && len(ex.req.Body) == 0
 	if res.Code != 503 || ex.session == nil || !isKeepalive || !uc.canHandOver() {
 		return false
 	}
 	if ex.conn != nil {
-		uc.handover.responses = append(uc.handover.responses, heldResponse{ex, res})
+		uc.handover.responses = append(uc.handover.responses, withheld503Response{ex, res})
 	}
 	uc.requestHandover(fmt.Errorf("%w: status 503 for %s", errUnavailable, ex.req.Method))
 	return true
@@ -233,7 +234,7 @@ func (uc *upstreamConn) holdBye(to *channelRoute, pkt []byte) bool {
 	if len(uc.handover.byes) > maxTracks || !uc.canHandOver() {
 		return false
 	}
-	uc.handover.byes = append(uc.handover.byes, heldBye{to, slices.Clone(pkt)})
+	uc.handover.byes = append(uc.handover.byes, withheldRTCPBye{to, slices.Clone(pkt)})
 	uc.requestHandover(errEnded)
 	return true
 }

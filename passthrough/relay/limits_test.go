@@ -126,7 +126,7 @@ func TestIdleUpstreamIsClosed(t *testing.T) {
 
 // Spontaneous failures and timeouts count against an origin. A disconnect during a viewer's request does not.
 func TestUpstreamFailureReporting(t *testing.T) {
-	f := func(want bool, err error, waiting ...*originExchange) {
+	f := func(want bool, err error, waiting ...*originTransaction) {
 		t.Helper()
 		var blamed atomic.Bool
 		l := &upstreamConn{link: &proxy.Link{Fail: func(error) { blamed.Store(true) }}}
@@ -136,10 +136,10 @@ func TestUpstreamFailureReporting(t *testing.T) {
 		}
 	}
 	f(true, net.ErrClosed)
-	f(true, net.ErrClosed, &originExchange{}) // a request of the relay's own
-	f(false, net.ErrClosed, &originExchange{conn: &viewerConn{}})
+	f(true, net.ErrClosed, &originTransaction{}) // a request of the relay's own
+	f(false, net.ErrClosed, &originTransaction{conn: &viewerConn{}})
 	f(true, &proxy.Refusal{Reason: proxy.OriginSlow, Err: errors.New("no answer")},
-		&originExchange{conn: &viewerConn{}})
+		&originTransaction{conn: &viewerConn{}})
 }
 
 // A request on which every origin disconnects counts against none of them. A disconnect does count if another origin
@@ -180,7 +180,7 @@ func TestPoisonRequestDoesNotEject(t *testing.T) {
 // Once maxTracks+1 RTCP BYE packets are held back, the next one passes to the viewer.
 func TestHeldByesAreBounded(t *testing.T) {
 	l := &upstreamConn{}
-	l.handover.byes = make([]heldBye, maxTracks+1)
+	l.handover.byes = make([]withheldRTCPBye, maxTracks+1)
 	if l.holdBye(&channelRoute{}, nil) {
 		t.Error("held back one more BYE")
 	}

@@ -9,9 +9,9 @@ import (
 	"weir/proxy/udp"
 )
 
-// A routingTable maps interleaved channels between the origin and the viewer. It is immutable and replaced atomically,
-// so forwarding a packet takes no lock.
-type routingTable struct {
+// An interleavedChannelMap maps interleaved channels between the origin and the viewer. It is immutable and replaced
+// atomically, so forwarding a packet takes no lock.
+type interleavedChannelMap struct {
 	down   [256]channelRoute // indexed by the origin's channel
 	up     [256]int16        // the origin's channel for each viewer channel, or -1
 	tracks []*track          // all tracks that have routes
@@ -23,19 +23,19 @@ type channelRoute struct {
 	channel byte                // the viewer's interleaved channel
 	kind    byte                // 0 for RTP, 1 for RTCP
 	fast    bool                // only the channel number needs rewriting
-	splicer *splicer            // nil if packets keep the origin's numbering
+	splicer *rtpSplicer         // nil if packets keep the origin's numbering
 	types   *sdp.PayloadTypeMap // nil if packets keep the origin's payload types
 }
 
-func newRoutingTable() *routingTable {
-	r := &routingTable{}
+func newRoutingTable() *interleavedChannelMap {
+	r := &interleavedChannelMap{}
 	for i := range r.up {
 		r.up[i] = -1
 	}
 	return r
 }
 
-func (r *routingTable) with(t *track) *routingTable {
+func (r *interleavedChannelMap) with(t *track) *interleavedChannelMap {
 	next := *r
 	next.tracks = append(slices.Clone(r.tracks), t)
 	w := t.source.Load()
@@ -51,7 +51,7 @@ func (r *routingTable) with(t *track) *routingTable {
 	return &next
 }
 
-func (r *routingTable) without(s *session) *routingTable {
+func (r *interleavedChannelMap) without(s *session) *interleavedChannelMap {
 	next := newRoutingTable()
 	for _, t := range r.tracks {
 		if t.session != s {
@@ -186,7 +186,7 @@ func (to *channelRoute) rewriteRTCP(uc *upstreamConn, pkt []byte) (n int) {
 			return 0
 		}
 	} else if _, ntp, ts, ok := rtp.ParseSenderReport(pkt); ok {
-		to.track.lastReport = syncPoint{true, rtp.FromNTP(ntp), ts}
+		to.track.lastReport = rtpClockAnchor{true, rtp.FromNTP(ntp), ts}
 	}
 	if rtp.HasBye(pkt) && uc.holdBye(to, pkt) {
 		return rtp.RemoveBye(pkt)
@@ -198,7 +198,7 @@ func (to *channelRoute) rewriteRTCP(uc *upstreamConn, pkt []byte) (n int) {
 func (to *channelRoute) rewriteFeedback(pkt []byte) { to.splicer.rewriteFeedback(to.kind, pkt) }
 
 // flush sends the queued datagrams and updates the byte counters and the stall detector.
-func (uc *upstreamConn) flush(rt *routingTable, buf []byte) {
+func (uc *upstreamConn) flush(rt *interleavedChannelMap, buf []byte) {
 	var now time.Time
 	active := uc.gotMedia
 	uc.gotMedia = false

@@ -196,14 +196,14 @@ func TestMediaEnd(t *testing.T) {
 func TestRoutes(t *testing.T) {
 	s, other := &session{}, &session{}
 	a := &track{session: s, viewerChannels: [2]int{4, 5}}
-	a.source.Store(&trackSource{channels: [2]int{0, 1}})
+	a.source.Store(&originTrack{channels: [2]int{0, 1}})
 	b := &track{session: other, viewerChannels: [2]int{6, 7}}
-	b.source.Store(&trackSource{channels: [2]int{2, 3}})
+	b.source.Store(&originTrack{channels: [2]int{2, 3}})
 	none := newRoutingTable()
 	one := none.with(a)
 	two := one.with(b)
 	left := two.without(s)
-	f := func(r *routingTable, up4, up6 int16, down0, down2 *track) {
+	f := func(r *interleavedChannelMap, up4, up6 int16, down0, down2 *track) {
 		t.Helper()
 		if r.up[4] != up4 || r.up[6] != up6 || r.down[0].track != down0 || r.down[2].track != down2 {
 			t.Errorf("up %d, %d, down %p, %p", r.up[4], r.up[6], r.down[0].track, r.down[2].track)

@@ -31,9 +31,9 @@ const (
 // response by a second for GStreamer clients.
 const userAgent = "Weir"
 
-// A migration moves the sessions of an upstream connection to another origin. It runs on the goroutine of the old
-// connection, which owns the sessions' media state.
-type migration struct {
+// A sessionMigration moves the sessions of an upstream connection to another origin. It runs on the goroutine of the
+// old connection, which owns the sessions' media state.
+type sessionMigration struct {
 	old        *upstreamConn
 	start      time.Time
 	tried      attemptHistory
@@ -57,13 +57,13 @@ type attemptHistory struct {
 	retried     bool     // the second round has begun
 }
 
-func (uc *upstreamConn) newMigration() *migration {
-	return &migration{old: uc, start: time.Now(), tried: attemptHistory{avoid: []string{uc.link.Origin}}}
+func (uc *upstreamConn) newMigration() *sessionMigration {
+	return &sessionMigration{old: uc, start: time.Now(), tried: attemptHistory{avoid: []string{uc.link.Origin}}}
 }
 
 // migrate runs after the connection has closed. It moves the sessions to another origin, or ends them. m is a migration
 // that a handover has already prepared, or nil.
-func (uc *upstreamConn) migrate(ctx, connCtx context.Context, m *migration) {
+func (uc *upstreamConn) migrate(ctx, connCtx context.Context, m *sessionMigration) {
 	migrating := uc.isMigrating()
 	if !migrating {
 		uc.cancelMigration()
@@ -110,7 +110,7 @@ func (uc *upstreamConn) awaitActivity(ctx context.Context) error {
 }
 
 // run tries origins until the sessions are playing on one of them, or none is left.
-func (m *migration) run(ctx, connCtx context.Context) error {
+func (m *sessionMigration) run(ctx, connCtx context.Context) error {
 	if reason := m.old.migrationBlocker(); reason != "" {
 		m.abandon()
 		return &migrationError{reason, nil}
@@ -134,7 +134,7 @@ func (m *migration) run(ctx, connCtx context.Context) error {
 }
 
 // find tries origins until one has set up all sessions, or none is left.
-func (m *migration) find(ctx, connCtx context.Context) error {
+func (m *sessionMigration) find(ctx, connCtx context.Context) error {
 	for {
 		err := m.tryOrigin(ctx, connCtx)
 		if err == nil {
@@ -174,7 +174,7 @@ func (t *attemptHistory) reset(gone bool) bool {
 }
 
 // abandon tears down the current attempt and releases its slots.
-func (m *migration) abandon() {
+func (m *sessionMigration) abandon() {
 	if m.next != nil {
 		for _, ms := range m.sessions {
 			if ms.id != "" {
@@ -188,7 +188,7 @@ func (m *migration) abandon() {
 }
 
 // logSuccess counts and logs a completed migration.
-func (m *migration) logSuccess() {
+func (m *sessionMigration) logSuccess() {
 	m.old.relay.metrics.moves.Add(1)
 	m.old.log.Info("sessions moved to another origin", zap.String("to", m.next.link.Origin),
 		zap.NamedError("cause", m.old.cause()),
@@ -201,7 +201,7 @@ func (uc *upstreamConn) teardownOrphan(origin string) {
 	req.Header.Add("User-Agent", userAgent)
 	req.Header.Add("CSeq", "")
 	req.Header.Add("Session", "")
-	uc.send(&originExchange{req: req, originSessionID: origin, upstream: uc}) //nolint:errcheck // best effort
+	uc.send(&originTransaction{req: req, originSessionID: origin, upstream: uc}) //nolint:errcheck // best effort
 }
 
 // A migratingSession is a session that has been set up on the new origin but is not yet bound to it.
@@ -215,7 +215,7 @@ type migratingSession struct {
 
 // tryOrigin dials the next origin, verifies that it has the same stream, and sets up the sessions. It does not send
 // PLAY.
-func (m *migration) tryOrigin(ctx, connCtx context.Context) error {
+func (m *sessionMigration) tryOrigin(ctx, connCtx context.Context) error {
 	c := m.old.viewer
 	ctx, cancel, err := m.begin(ctx)
 	if err != nil {
@@ -241,7 +241,7 @@ func (m *migration) tryOrigin(ctx, connCtx context.Context) error {
 }
 
 // begin waits for a slot to migrate away from the old origin, and returns a context with the migration's deadline.
-func (m *migration) begin(ctx context.Context) (context.Context, context.CancelFunc, error) {
+func (m *sessionMigration) begin(ctx context.Context) (context.Context, context.CancelFunc, error) {
 	end := m.deadline
 	if end.IsZero() {
 		end = m.start.Add(m.old.relay.timeouts.queue)
@@ -259,7 +259,7 @@ func (m *migration) begin(ctx context.Context) (context.Context, context.CancelF
 }
 
 // prepare sends DESCRIBE and all SETUP requests to the new origin.
-func (m *migration) prepare(ctx context.Context) error {
+func (m *sessionMigration) prepare(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, m.old.relay.timeouts.step)
 	defer cancel()
 	if err := m.describe(ctx); err != nil {
@@ -274,8 +274,8 @@ func (m *migration) prepare(ctx context.Context) error {
 }
 
 // roundTrip sends a request to the new origin and waits for a 200 response.
-func (m *migration) roundTrip(ctx context.Context, ex *originExchange) (*wire.Response, error) {
-	ex.upstream, ex.done = m.next, make(chan exchangeResult, 1)
+func (m *sessionMigration) roundTrip(ctx context.Context, ex *originTransaction) (*wire.Response, error) {
+	ex.upstream, ex.done = m.next, make(chan transactionResult, 1)
 	if err := m.next.send(ex); err != nil {
 		return nil, &migrationError{reasonRefused, err}
 	}
@@ -299,7 +299,7 @@ func (m *migration) roundTrip(ctx context.Context, ex *originExchange) (*wire.Re
 
 // firstRoundTrip is roundTrip for the first request to an origin. It uses a short timeout while other origins remain to
 // be tried.
-func (m *migration) firstRoundTrip(ctx context.Context, ex *originExchange) (*wire.Response, error) {
+func (m *sessionMigration) firstRoundTrip(ctx context.Context, ex *originTransaction) (*wire.Response, error) {
 	if m.tried.fullTimeout ||
 		!proxy.OriginsOf(m.old.relay.Env.Upstream).Others(m.old.viewer.rc.Viewer.Path, m.tried.avoid...) {
 		return m.roundTrip(ctx, ex)
@@ -314,11 +314,11 @@ func (m *migration) firstRoundTrip(ctx context.Context, ex *originExchange) (*wi
 }
 
 // describe fetches the new origin's SDP and checks that it is compatible with the viewer's.
-func (m *migration) describe(ctx context.Context) error {
+func (m *sessionMigration) describe(ctx context.Context) error {
 	var describe *wire.Request
-	var original *viewerTracks
+	var original *advertisedTracks
 	m.old.locked(func() { describe, original = m.old.describeRequest, m.old.viewerTracks() })
-	res, err := m.firstRoundTrip(ctx, &originExchange{req: cloneRequest(describe)})
+	res, err := m.firstRoundTrip(ctx, &originTransaction{req: cloneRequest(describe)})
 	if err != nil {
 		return err
 	}
@@ -327,7 +327,7 @@ func (m *migration) describe(ctx context.Context) error {
 	}
 	m.next.handleDescribe(res)
 	// teaches the URL mapper the base and control URLs
-	m.next.rewriteResponse(&originExchange{req: describe}, res, responseRewrite{})
+	m.next.rewriteResponse(&originTransaction{req: describe}, res, responseRewrite{})
 	m.next.mu.Lock()
 	m.next.describeRequest, m.next.originalTracks = describe, original
 	m.sdp = m.next.sdp
@@ -345,7 +345,7 @@ func (m *migration) describe(ctx context.Context) error {
 }
 
 // setUp creates one session with all of its tracks on the new origin.
-func (m *migration) setUp(ctx context.Context, s *session) error {
+func (m *sessionMigration) setUp(ctx context.Context, s *session) error {
 	ms := &migratingSession{session: s, tracks: s.listTracks()}
 	m.sessions = append(m.sessions, ms)
 	for _, t := range ms.tracks {
@@ -355,7 +355,7 @@ func (m *migration) setUp(ctx context.Context, s *session) error {
 		}
 		req := cloneRequest(t.setupRequest)
 		setHeader(&req.Header, "User-Agent", userAgent)
-		res, err := m.roundTrip(ctx, &originExchange{
+		res, err := m.roundTrip(ctx, &originTransaction{
 			req: req, originSessionID: ms.id, transport: t.transport.forOrigin(channels),
 		})
 		if err != nil {
@@ -380,7 +380,7 @@ func (m *migration) setUp(ctx context.Context, s *session) error {
 }
 
 // hasDuplicateID reports whether the new origin has given the same ID to another session.
-func (m *migration) hasDuplicateID(ms *migratingSession) bool {
+func (m *sessionMigration) hasDuplicateID(ms *migratingSession) bool {
 	return slices.ContainsFunc(m.sessions, func(o *migratingSession) bool { return o != ms && o.id == ms.id })
 }
 
@@ -395,7 +395,7 @@ func (ms *migratingSession) keepaliveInterval() time.Duration {
 
 // switchOver sends PLAY to the new origin, replays the parked requests and binds the sessions to the new connection.
 // Media flows from the first PLAY on.
-func (m *migration) switchOver(ctx context.Context) error {
+func (m *sessionMigration) switchOver(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, m.old.relay.timeouts.migration)
 	defer cancel()
 	now := time.Now()
@@ -416,7 +416,7 @@ func (m *migration) switchOver(ctx context.Context) error {
 }
 
 // play resumes one session on the new origin, at its current position if the stream is seekable.
-func (m *migration) play(ctx context.Context, ms *migratingSession) error {
+func (m *sessionMigration) play(ctx context.Context, ms *migratingSession) error {
 	ctx, cancel := context.WithTimeout(ctx, m.old.relay.timeouts.step)
 	defer cancel()
 	ms.session.mu.Lock()
@@ -432,12 +432,12 @@ func (m *migration) play(ctx context.Context, ms *migratingSession) error {
 			ms.session.onPlay(m.next, req, res, false)
 		}
 	}
-	_, err := m.roundTrip(ctx, &originExchange{req: req, originSessionID: ms.id, onResponse: onResponse})
+	_, err := m.roundTrip(ctx, &originTransaction{req: req, originSessionID: ms.id, onResponse: onResponse})
 	return err
 }
 
 // install routes the new origin's media for one session to the viewer.
-func (m *migration) install(ms *migratingSession) {
+func (m *sessionMigration) install(ms *migratingSession) {
 	m.next.mu.Lock()
 	defer m.next.mu.Unlock()
 	rt := m.next.routes.Load()
@@ -446,7 +446,7 @@ func (m *migration) install(ms *migratingSession) {
 		if t.splicer != nil {
 			t.splicer.gate.updateParamSets(t.media.Fmtp, has.Fmtp)
 		}
-		t.source.Store(&trackSource{m.next, ms.channels[i], t.splicer, sdp.MapPayloadTypes(&t.media, has)})
+		t.source.Store(&originTrack{m.next, ms.channels[i], t.splicer, sdp.MapPayloadTypes(&t.media, has)})
 		m.next.channels[byte(ms.channels[i][0])], m.next.channels[byte(ms.channels[i][1])] = true, true
 		rt = rt.with(t)
 	}
@@ -454,7 +454,7 @@ func (m *migration) install(ms *migratingSession) {
 }
 
 // replayParked sends the parked requests to the new origin in order, and then commits the migration.
-func (m *migration) replayParked(ctx context.Context) error {
+func (m *sessionMigration) replayParked(ctx context.Context) error {
 	for {
 		ex, err := m.commit()
 		if ex == nil {
@@ -470,7 +470,7 @@ func (m *migration) replayParked(ctx context.Context) error {
 		switch err := m.next.forward(ctx, ex); {
 		case err != nil && m.next.isClosed():
 			ex.dropSetup()
-			m.old.requeue([]*originExchange{ex})
+			m.old.requeue([]*originTransaction{ex})
 			return &migrationError{reasonRefused, err}
 		case err != nil:
 			ex.conn.refuse(ex, proxy.Refused(err))
@@ -480,7 +480,7 @@ func (m *migration) replayParked(ctx context.Context) error {
 
 // commit binds the sessions to the new connection, unless a request is still parked, in which case it returns that
 // request. It tears down sessions that ended during the migration.
-func (m *migration) commit() (*originExchange, error) {
+func (m *sessionMigration) commit() (*originTransaction, error) {
 	ex, ended, err := m.swap()
 	for _, origin := range ended {
 		m.next.teardownOrphan(origin)
@@ -488,7 +488,7 @@ func (m *migration) commit() (*originExchange, error) {
 	return ex, err
 }
 
-func (m *migration) swap() (parked *originExchange, ended []string, err error) {
+func (m *sessionMigration) swap() (parked *originTransaction, ended []string, err error) {
 	m.old.mu.Lock()
 	defer m.old.mu.Unlock()
 	if len(m.old.parked) > 0 {

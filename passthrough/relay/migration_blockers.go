@@ -86,7 +86,7 @@ func (uc *upstreamConn) failSessions(err error) {
 		if ex.session != nil && sessions == 0 {
 			cause = &proxy.Refusal{Reason: proxy.NoSession} // the session has already ended
 		}
-		uc.complete(ex, exchangeResult{err: cause})
+		uc.complete(ex, transactionResult{err: cause})
 	}
 	if sessions == 0 {
 		return

@@ -69,7 +69,7 @@ func (l *migrationLimiter) unref(name string, sem *originSemaphore) {
 }
 
 // acquireSlot waits for a slot in the named semaphore. releaseSlots releases all acquired slots.
-func (m *migration) acquireSlot(ctx context.Context, name string) error {
+func (m *sessionMigration) acquireSlot(ctx context.Context, name string) error {
 	leave, err := m.old.relay.migrations.acquire(ctx, name)
 	if err != nil {
 		return &migrationError{reasonTimeout, err}
@@ -83,7 +83,7 @@ func (m *migration) acquireSlot(ctx context.Context, name string) error {
 	return nil
 }
 
-func (m *migration) releaseSlots() {
+func (m *sessionMigration) releaseSlots() {
 	for _, leave := range m.releases {
 		leave()
 	}

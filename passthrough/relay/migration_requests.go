@@ -13,14 +13,14 @@ const maxSavedRequestBytes = 8 << 10
 
 // migrationState is the part of an upstreamConn that supports failover. upstreamConn.mu guards it.
 type migrationState struct {
-	describeRequest *wire.Request // the viewer's DESCRIBE; nil if not seen or too large
-	originalTracks  *viewerTracks // tracks as an earlier origin described them; nil before a failover
-	viewerDigest    bool          // the viewer has used Digest authentication with the origin
+	describeRequest *wire.Request     // the viewer's DESCRIBE; nil if not seen or too large
+	originalTracks  *advertisedTracks // tracks as an earlier origin described them; nil before a failover
+	viewerDigest    bool              // the viewer has used Digest authentication with the origin
 
-	migrating bool              // the connection has closed, and the sessions are moving
-	parked    []*originExchange // requests that wait for the migration
-	successor *upstreamConn     // connection that took over the sessions
-	wake      chan struct{}     // signals a parked request; capacity 1
+	migrating bool                 // the connection has closed, and the sessions are moving
+	parked    []*originTransaction // requests that wait for the migration
+	successor *upstreamConn        // connection that took over the sessions
+	wake      chan struct{}        // signals a parked request; capacity 1
 }
 
 // unsavedHeaders lists the headers that are meaningless when a request is replayed.
@@ -63,7 +63,7 @@ func (m *migrationState) noteDigest(req *wire.Request) {
 
 // park queues a request that arrives during a migration and returns true. A TEARDOWN is completed immediately instead.
 // If the migration has finished, park returns the successor.
-func (uc *upstreamConn) park(ex *originExchange) (next *upstreamConn, parked bool) {
+func (uc *upstreamConn) park(ex *originTransaction) (next *upstreamConn, parked bool) {
 	uc.mu.Lock()
 	if !uc.migrating || ex.conn == nil || ex.done != nil {
 		defer uc.mu.Unlock()
@@ -79,14 +79,14 @@ func (uc *upstreamConn) park(ex *originExchange) (next *upstreamConn, parked boo
 	}
 	uc.mu.Unlock()
 	if ends {
-		uc.complete(ex, exchangeResult{res: &wire.Response{Code: 200, Phrase: "OK"}})
+		uc.complete(ex, transactionResult{res: &wire.Response{Code: 200, Phrase: "OK"}})
 	}
 	return nil, true
 }
 
 // requeue takes back the requests that were sent to a failed migration target. They go before the parked requests,
 // which are newer.
-func (uc *upstreamConn) requeue(back []*originExchange) {
+func (uc *upstreamConn) requeue(back []*originTransaction) {
 	uc.mu.Lock()
 	if uc.migrating {
 		uc.parked, back = append(back, uc.parked...), nil
@@ -94,7 +94,7 @@ func (uc *upstreamConn) requeue(back []*originExchange) {
 	err := uc.err
 	uc.mu.Unlock()
 	for _, ex := range back {
-		uc.complete(ex, exchangeResult{err: err})
+		uc.complete(ex, transactionResult{err: err})
 	}
 }
 
@@ -110,7 +110,7 @@ var idempotentMethods = []string{"OPTIONS", "DESCRIBE", "GET_PARAMETER", "SETUP"
 
 // partitionPending sorts the pending requests of a failed connection. It parks those that can be replayed, and returns
 // those that must fail and those that the closing has fulfilled (TEARDOWN and PAUSE). uc.mu must be held.
-func (uc *upstreamConn) partitionPending(waiting []*originExchange) (fail, settled []*originExchange) {
+func (uc *upstreamConn) partitionPending(waiting []*originTransaction) (fail, settled []*originTransaction) {
 	for _, ex := range waiting {
 		switch method := ex.req.Method; {
 		case ex.done != nil || ex.conn == nil:

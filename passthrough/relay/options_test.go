@@ -46,12 +46,12 @@ func TestRelayReady(t *testing.T) {
 		t.Error(err)
 	}
 	env := proxytest.Env(t)
-	env.Upstream = readyUpstream{err: proxy.Degraded("one is down")}
+	env.Upstream = readyUpstream{err: proxy.DegradedError("one is down")}
 	r, err := New(testOptions, env)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := r.Ready(); err != proxy.Degraded("one is down") {
+	if err := r.Ready(); err != proxy.DegradedError("one is down") {
 		t.Errorf("ready: %v", err)
 	}
 }

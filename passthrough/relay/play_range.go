@@ -104,8 +104,8 @@ func isLiveRange(value string) bool {
 	return from == "now" || from == "" || num && at == 0
 }
 
-// playState records the viewer's last PLAY request. session.mu guards it.
-type playState struct {
+// lastPlayRequest records the viewer's last PLAY request. session.mu guards it.
+type lastPlayRequest struct {
 	target      string        // request URL, verbatim
 	request     *wire.Request // nil if there was none or it was too large to save
 	perTrack    bool          // the viewer sends a separate PLAY for each track

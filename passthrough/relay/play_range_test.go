@@ -96,9 +96,9 @@ func TestPosition(t *testing.T) {
 		for i, n := range ticks {
 			tr := &track{}
 			tr.media.ClockRate = 1000 * (i + 1)
-			tr.last = lastSentHeader{at: now, ticks: n}
+			tr.last = sentRTPHeader{at: now, ticks: n}
 			if n < 0 {
-				tr.last = lastSentHeader{at: now.Add(-time.Minute), ticks: -n}
+				tr.last = sentRTPHeader{at: now.Add(-time.Minute), ticks: -n}
 			}
 			s.tracks = append(s.tracks, tr)
 		}

@@ -147,8 +147,8 @@ var defaultTimeouts = timeouts{
 }
 
 var (
-	_ proxy.Mode   = (*Relay)(nil)
-	_ proxy.Pinger = (*Relay)(nil)
+	_ proxy.Mode            = (*Relay)(nil)
+	_ proxy.LivenessChecker = (*Relay)(nil)
 )
 
 // New validates the options and returns a Relay. UDP ports are bound later, per session.
@@ -288,7 +288,7 @@ func (r *Relay) listSessions() []*session {
 // Ready implements [proxy.Part]. It fails if there is no usable origin.
 func (r *Relay) Ready() error { return proxy.OriginsOf(r.Env.Upstream).Usable() }
 
-// Ping implements [proxy.Pinger].
+// Ping implements [proxy.LivenessChecker].
 func (r *Relay) Ping() {
 	r.ports.inUse() // takes the port allocator's lock
 	r.mu.Lock()

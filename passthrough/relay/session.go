@@ -25,12 +25,12 @@ type session struct {
 	playing   atomic.Bool
 
 	mu       sync.Mutex
-	play     playState
+	play     lastPlayRequest
 	tracks   []*track
-	ended    bool          // no more tracks may be added
-	done     chan struct{} // closed when the session has ended
-	splicers *splicerGroup // owned by the upstream goroutine; nil before a failover
-	playhead playhead      // owned by the upstream goroutine
+	ended    bool             // no more tracks may be added
+	done     chan struct{}    // closed when the session has ended
+	splicers *rtpSplicerGroup // owned by the upstream goroutine; nil before a failover
+	playhead playhead         // owned by the upstream goroutine
 	once     sync.Once
 }
 
@@ -143,7 +143,7 @@ func (s *session) onResponse(uc *upstreamConn, req *wire.Request, res *wire.Resp
 		saved := saveRequest(req)
 		s.mu.Lock()
 		perTrack := s.play.perTrack || s.playing.Load() && s.play.target != req.URL
-		s.play = playState{target: req.URL, request: saved, perTrack: perTrack}
+		s.play = lastPlayRequest{target: req.URL, request: saved, perTrack: perTrack}
 		s.mu.Unlock()
 		s.onPlay(uc, req, res, true)
 		s.playing.Store(true)
@@ -196,13 +196,13 @@ func (s *session) onPlay(uc *upstreamConn, req *wire.Request, res *wire.Response
 	infos := parseRTPInfo(res.Header.Get("RTP-Info"))
 	tracks := s.listTracks()
 	for i, t := range tracks {
-		t.awaitingPlay, t.base, t.firstSeq = true, syncPoint{}, expectedSeq{}
+		t.awaitingPlay, t.base, t.firstSeq = true, rtpClockAnchor{}, expectedSeq{}
 		f := findRTPInfo(infos, i, len(tracks), func(url string) bool { return t.hasURL(uc.urls.toViewer(url)) })
 		if f == nil || !f.HasTimestamp {
 			continue
 		}
 		t.firstSeq = expectedSeq{f.HasSeq, f.Seq}
-		t.base = syncPoint{known: true, ts: f.Timestamp}
+		t.base = rtpClockAnchor{known: true, ts: f.Timestamp}
 		if t.splicer == nil {
 			if t.announced = (rtpInfoPosition{}); forwarded && f.HasSeq {
 				t.announced = rtpInfoPosition{time.Now(), f.Seq, f.Timestamp}

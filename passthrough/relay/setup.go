@@ -21,7 +21,7 @@ const maxTracks = 16
 // A pendingSetup holds the resources reserved for a SETUP until the origin responds.
 type pendingSetup struct {
 	upstream  *upstreamConn
-	transport transport // selected from the viewer's offers
+	transport transportSpec // selected from the viewer's offers
 	track     *track
 	ticket    proxy.Ticket // for a new session; nil if the session exists
 }
@@ -43,7 +43,7 @@ func (su *pendingSetup) release() {
 }
 
 // prepareSetup reserves the admission slot and the channels or ports for a SETUP before it is sent to the origin.
-func (uc *upstreamConn) prepareSetup(ctx context.Context, ex *originExchange) error {
+func (uc *upstreamConn) prepareSetup(ctx context.Context, ex *originTransaction) error {
 	c := ex.conn
 	t, err := chooseTransport(ex.req.Header.Get("Transport"), c.viewerIP(), uc.relay.ports != nil && !c.isSecure())
 	if err != nil {
@@ -71,7 +71,7 @@ func (uc *upstreamConn) prepareSetup(ctx context.Context, ex *originExchange) er
 }
 
 // admit obtains an admission ticket for a new session.
-func (uc *upstreamConn) admit(ctx context.Context, ex *originExchange) error {
+func (uc *upstreamConn) admit(ctx context.Context, ex *originTransaction) error {
 	if err := uc.checkVODOnly(); err != nil {
 		return err
 	}
@@ -107,7 +107,7 @@ func (uc *upstreamConn) storeSDP(body []byte) {
 
 // finishSetup applies the origin's response to a SETUP. It adds the track, creating the session if this is the first
 // one, and returns the Transport header for the viewer.
-func (uc *upstreamConn) finishSetup(ex *originExchange, res *wire.Response) (string, error) {
+func (uc *upstreamConn) finishSetup(ex *originTransaction, res *wire.Response) (string, error) {
 	su := ex.setup
 	ex.setup = nil
 	if res.Code != 200 {
@@ -147,7 +147,7 @@ func (uc *upstreamConn) finishSetup(ex *originExchange, res *wire.Response) (str
 
 // parseInterleaved returns the interleaved transport in a SETUP response, or nil if there is none. Some origins omit
 // the channels, which means that they accept the offered ones.
-func parseInterleaved(header string, offered [2]int) *transport {
+func parseInterleaved(header string, offered [2]int) *transportSpec {
 	for _, t := range parseTransports(header) {
 		if !t.TCP {
 			continue
@@ -163,7 +163,7 @@ func parseInterleaved(header string, offered [2]int) *transport {
 // findOrCreateSession sets ex.session for a SETUP without a Session header. Some origins use one session per
 // connection, so the response may name an existing session.
 func (uc *upstreamConn) findOrCreateSession(
-	ex *originExchange, su *pendingSetup, origin string, timeout time.Duration,
+	ex *originTransaction, su *pendingSetup, origin string, timeout time.Duration,
 ) error {
 	if ex.session != nil {
 		return nil
@@ -205,7 +205,7 @@ func (uc *upstreamConn) newSession(origin string, timeout time.Duration, ticket 
 func (uc *upstreamConn) applyChannels(t *track, agreed [2]int, types *sdp.PayloadTypeMap) {
 	if w := t.source.Load(); agreed != w.channels || types != nil {
 		releasePair(&uc.channels, w.channels)
-		t.source.Store(&trackSource{conn: uc, channels: agreed, types: types})
+		t.source.Store(&originTrack{conn: uc, channels: agreed, types: types})
 		uc.channels[byte(agreed[0])], uc.channels[byte(agreed[1])] = true, true
 	}
 }

@@ -19,11 +19,12 @@ const (
 	maxGapExtension = time.Second
 )
 
-// A splicer keeps one track continuous across an origin failover: the SSRC stays the same, sequence numbers continue,
-// and timestamps advance by the elapsed time. Only the upstream goroutine may use it, except for rewriteFeedback.
-type splicer struct {
+// An rtpSplicer keeps one track continuous across an origin failover: the SSRC stays the same, sequence numbers
+// continue, and timestamps advance by the elapsed time. Only the upstream goroutine may use it, except for
+// rewriteFeedback.
+type rtpSplicer struct {
 	rtp.ClockMapping // maps the viewer's RTP timestamps to the session's common clock
-	group            *splicerGroup
+	group            *rtpSplicerGroup
 	payloadType      int
 	gate             keyframeGate
 	num              rtp.Rewriter
@@ -34,22 +35,22 @@ type splicer struct {
 	hasSSRC     bool // inSSRC is that of the current origin
 	independent bool // only this track restarted; the others continue
 
-	lastArrival    time.Time // arrival of the last packet
-	info           syncPoint // from RTP-Info, in the origin's timestamps
-	report         syncPoint // from the last sender report, in the origin's timestamps
-	lastSentReport syncPoint // last sender report forwarded, in the viewer's timestamps
+	lastArrival    time.Time      // arrival of the last packet
+	info           rtpClockAnchor // from RTP-Info, in the origin's timestamps
+	report         rtpClockAnchor // from the last sender report, in the origin's timestamps
+	lastSentReport rtpClockAnchor // last sender report forwarded, in the viewer's timestamps
 
 	shift atomic.Pointer[rtp.RTCPRewriter] // for rewriteFeedback; nil before the first packet
 }
 
 // reset makes the splicer wait for the first packet from a new source.
-func (sp *splicer) reset(now time.Time) {
+func (sp *rtpSplicer) reset(now time.Time) {
 	sp.started, sp.hasSSRC, sp.independent = false, false, false
 	sp.gate.reset(now)
 }
 
 // anchor ties the last timestamp sent to the viewer to its arrival time.
-func (sp *splicer) anchor() {
+func (sp *rtpSplicer) anchor() {
 	_, last := sp.num.Last()
 	if sp.started || sp.At.IsZero() { // otherwise no packet has arrived since the last anchor
 		sp.At, sp.TS = sp.lastArrival, last
@@ -58,7 +59,7 @@ func (sp *splicer) anchor() {
 
 // rewrite renumbers an RTP packet in place. It returns any packets that must be sent before it. ok is false if the
 // packet must be dropped.
-func (sp *splicer) rewrite(pkt []byte, now time.Time) (ahead [][]byte, ok bool) {
+func (sp *rtpSplicer) rewrite(pkt []byte, now time.Time) (ahead [][]byte, ok bool) {
 	if !rtp.Valid(pkt) {
 		return nil, false
 	}
@@ -68,7 +69,7 @@ func (sp *splicer) rewrite(pkt []byte, now time.Time) (ahead [][]byte, ok bool) 
 		}
 		sp.anchor()
 		sp.reset(now)
-		sp.independent, sp.info, sp.report = true, syncPoint{}, syncPoint{}
+		sp.independent, sp.info, sp.report = true, rtpClockAnchor{}, rtpClockAnchor{}
 	}
 	before, key, ok := sp.gate.filter(pkt, now)
 	if !ok {
@@ -99,7 +100,7 @@ func (sp *splicer) rewrite(pkt []byte, now time.Time) (ahead [][]byte, ok bool) 
 
 // start fixes the offsets from the first packet of a new origin. All tracks resume after the same gap: the real elapsed
 // time, extended so that no track overlaps its previous packet.
-func (sp *splicer) start(seq uint16, inTS uint32, now time.Time) {
+func (sp *rtpSplicer) start(seq uint16, inTS uint32, now time.Time) {
 	extra := &sp.group.extraGap
 	if sp.independent {
 		extra = new(time.Duration)
@@ -115,12 +116,12 @@ func (sp *splicer) start(seq uint16, inTS uint32, now time.Time) {
 // syncedTime converts an origin timestamp to the session's clock, using sender reports or RTP-Info to relate it to a
 // track that has already started. Arrival times cannot do that, because an origin may start with buffered video and
 // live audio.
-func (sp *splicer) syncedTime(ts uint32) (time.Time, bool) {
+func (sp *rtpSplicer) syncedTime(ts uint32) (time.Time, bool) {
 	for _, o := range sp.group.list {
 		if o == sp || !o.started {
 			continue
 		}
-		for _, pair := range [][2]syncPoint{{sp.report, o.report}, {sp.info, o.info}} {
+		for _, pair := range [][2]rtpClockAnchor{{sp.report, o.report}, {sp.info, o.info}} {
 			if mine, theirs := pair[0], pair[1]; mine.known && theirs.known {
 				at := o.Time(o.num.MapTimestamp(theirs.ts))
 				return at.Add(mine.at.Sub(theirs.at)).Add(sp.Duration(ts - mine.ts)), true
@@ -131,7 +132,7 @@ func (sp *splicer) syncedTime(ts uint32) (time.Time, bool) {
 }
 
 // publishShift makes the current offsets available to rewriteFeedback.
-func (sp *splicer) publishShift() {
+func (sp *rtpSplicer) publishShift() {
 	s := sp.num.RTCPRewriter(sp.inSSRC)
 	s.Wall = sp.group.ntpOffset
 	sp.shift.Store(&s)
@@ -139,7 +140,7 @@ func (sp *splicer) publishShift() {
 
 // insertParamSets returns parameter set packets to send before a keyframe that lacks them (RFC 6184 §8.4, RFC 7798
 // §7.1). They consume sequence numbers, so later packets are shifted accordingly.
-func (sp *splicer) insertParamSets(pkt []byte) (ahead [][]byte) {
+func (sp *rtpSplicer) insertParamSets(pkt []byte) (ahead [][]byte) {
 	sets := sp.gate.missingParamSets()
 	if len(sets) == 0 {
 		return nil
@@ -161,10 +162,10 @@ func (sp *splicer) insertParamSets(pkt []byte) (ahead [][]byte) {
 
 // rewriteRTCP rewrites a compound RTCP packet from the origin in place. It returns false to drop the packet if no RTP
 // has arrived yet, because the offsets are still unknown.
-func (sp *splicer) rewriteRTCP(pkt []byte) (ok bool) {
+func (sp *rtpSplicer) rewriteRTCP(pkt []byte) (ok bool) {
 	ssrc, ntp, ts, is := rtp.ParseSenderReport(pkt)
 	if is && (!sp.hasSSRC || ssrc == sp.inSSRC) {
-		sp.report = syncPoint{true, rtp.FromNTP(ntp), ts}
+		sp.report = rtpClockAnchor{true, rtp.FromNTP(ntp), ts}
 	}
 	if !sp.hasSSRC {
 		return false
@@ -178,7 +179,7 @@ func (sp *splicer) rewriteRTCP(pkt []byte) (ok bool) {
 
 // rewriteFeedback converts the viewer's RTCP in place to the numbering of the current origin. It is safe for concurrent
 // use, and the receiver may be nil.
-func (sp *splicer) rewriteFeedback(kind byte, pkt []byte) {
+func (sp *rtpSplicer) rewriteFeedback(kind byte, pkt []byte) {
 	if sp == nil || kind != 1 {
 		return
 	}
@@ -187,16 +188,16 @@ func (sp *splicer) rewriteFeedback(kind byte, pkt []byte) {
 	}
 }
 
-// A syncPoint pairs an RTP timestamp with a time on a clock that all tracks of an origin share.
-type syncPoint struct {
+// An rtpClockAnchor pairs an RTP timestamp with a time on a clock that all tracks of an origin share.
+type rtpClockAnchor struct {
 	known bool
 	at    time.Time
 	ts    uint32
 }
 
-// A splicerGroup holds the splicers of one session and keeps their tracks synchronized.
-type splicerGroup struct {
-	list      []*splicer
+// An rtpSplicerGroup holds the splicers of one session and keeps their tracks synchronized.
+type rtpSplicerGroup struct {
+	list      []*rtpSplicer
 	ntpOffset time.Duration // added to the NTP times of the current origin
 	hasOffset bool          // ntpOffset is set for the current origin
 	extraGap  time.Duration // added to the elapsed time of the current failover
@@ -207,7 +208,7 @@ type splicerGroup struct {
 func (s *session) beginSplice(now time.Time) {
 	tracks := s.listTracks()
 	if s.splicers == nil {
-		s.splicers = &splicerGroup{}
+		s.splicers = &rtpSplicerGroup{}
 	}
 	for _, t := range tracks {
 		if t.splicer == nil && (!t.last.at.IsZero() || !t.announced.at.IsZero() || t.ssrc != 0) {
@@ -221,23 +222,23 @@ func (s *session) beginSplice(now time.Time) {
 	s.splicers.hasOffset, s.splicers.extraGap = false, 0
 	for _, sp := range s.splicers.list {
 		sp.reset(now)
-		sp.info, sp.report = syncPoint{}, syncPoint{}
+		sp.info, sp.report = rtpClockAnchor{}, rtpClockAnchor{}
 	}
 }
 
 // add creates the splicer for a track on its first failover.
-func (g *splicerGroup) add(t *track, now time.Time) *splicer {
+func (g *rtpSplicerGroup) add(t *track, now time.Time) *rtpSplicer {
 	last := t.last
 	if high, ok := t.pace.Highest(); ok && int32(high-last.ts) > 0 {
 		last.ts = high
 	}
 	if last.at.IsZero() { // no packet has arrived, so continue from the values in RTP-Info
-		last = lastSentHeader{at: t.announced.at, ssrc: t.ssrc, seq: t.announced.seq - 1, ts: t.announced.ts}
+		last = sentRTPHeader{at: t.announced.at, ssrc: t.ssrc, seq: t.announced.seq - 1, ts: t.announced.ts}
 		if last.at.IsZero() { // only the SSRC was announced
 			last.at = now
 		}
 	}
-	sp := &splicer{
+	sp := &rtpSplicer{
 		group: g, ClockMapping: rtp.ClockMapping{Rate: t.media.ClockRate}, payloadType: t.media.PayloadType,
 		num: rtp.Rewriter{SSRC: last.ssrc}, pace: &t.pace, inSSRC: last.ssrc, lastArrival: last.at,
 		report: t.lastReport, lastSentReport: t.lastReport,
@@ -245,7 +246,7 @@ func (g *splicerGroup) add(t *track, now time.Time) *splicer {
 	if sp.Rate <= 0 {
 		sp.Rate = 90000 // the SDP has no clock rate; a wrong guess only distorts the gap
 	}
-	if t.media.Type == "video" && !slices.ContainsFunc(g.list, func(o *splicer) bool { return o.gate.enabled }) {
+	if t.media.Type == "video" && !slices.ContainsFunc(g.list, func(o *rtpSplicer) bool { return o.gate.enabled }) {
 		sp.gate.codec = rtp.CodecOf(t.media.Encoding)
 		sp.gate.enabled = sp.gate.codec != rtp.Other
 	}
@@ -257,8 +258,8 @@ func (g *splicerGroup) add(t *track, now time.Time) *splicer {
 
 // alignAnchors adjusts the anchors of all tracks to match the old origin's sender reports, if every track has one. This
 // removes the skew caused by the order in which packets arrived.
-func (g *splicerGroup) alignAnchors() {
-	var lead *splicer
+func (g *rtpSplicerGroup) alignAnchors() {
+	var lead *rtpSplicer
 	for _, sp := range g.list {
 		if !sp.started || !sp.report.known {
 			return
@@ -270,7 +271,7 @@ func (g *splicerGroup) alignAnchors() {
 	if lead == nil {
 		return
 	}
-	at := func(sp *splicer) time.Time {
+	at := func(sp *rtpSplicer) time.Time {
 		return sp.report.at.Add(sp.Duration(sp.TS - sp.num.MapTimestamp(sp.report.ts)))
 	}
 	moved := make([]time.Time, len(g.list))
@@ -288,7 +289,7 @@ func (g *splicerGroup) alignAnchors() {
 // alignReport computes the NTP offset for a sender report. Players synchronize to the latest report, so a new origin's
 // clock, or any error in the gap, would make them jump. The first report is therefore shifted to continue the old
 // origin's timeline. If the two clocks agree, later reports slew back to real time by slewStep each.
-func (sp *splicer) alignReport(at time.Time, out uint32) {
+func (sp *rtpSplicer) alignReport(at time.Time, out uint32) {
 	g := sp.group
 	switch {
 	case !g.hasOffset && sp.lastSentReport.known:
@@ -297,5 +298,5 @@ func (sp *splicer) alignReport(at time.Time, out uint32) {
 		g.ntpOffset -= min(max(g.ntpOffset, -slewStep), slewStep)
 	}
 	sp.publishShift()
-	sp.lastSentReport = syncPoint{true, at.Add(g.ntpOffset), out}
+	sp.lastSentReport = rtpClockAnchor{true, at.Add(g.ntpOffset), out}
 }

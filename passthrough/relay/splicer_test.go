@@ -9,7 +9,7 @@ import (
 )
 
 // newTestTrack returns a track whose most recent packet is last.
-func newTestTrack(kind, encoding string, rate int, last lastSentHeader) *track {
+func newTestTrack(kind, encoding string, rate int, last sentRTPHeader) *track {
 	t := &track{}
 	t.media = sdp.Media{Type: kind, Format: sdp.Format{Encoding: encoding, ClockRate: rate, PayloadType: 96}}
 	t.last = last
@@ -18,8 +18,8 @@ func newTestTrack(kind, encoding string, rate int, last lastSentHeader) *track {
 
 // twoTracks returns a session with 90 kHz video and 48 kHz audio whose last packets both arrived at now.
 func twoTracks(now time.Time) (s *session, video, audio *track) {
-	video = newTestTrack("video", "H264", 90000, lastSentHeader{at: now, ssrc: 1, seq: 10, ts: 1000})
-	audio = newTestTrack("audio", "OPUS", 48000, lastSentHeader{at: now, ssrc: 2, seq: 65535, ts: 0xfffffff0})
+	video = newTestTrack("video", "H264", 90000, sentRTPHeader{at: now, ssrc: 1, seq: 10, ts: 1000})
+	audio = newTestTrack("audio", "OPUS", 48000, sentRTPHeader{at: now, ssrc: 2, seq: 65535, ts: 0xfffffff0})
 	return &session{tracks: []*track{video, audio}}, video, audio
 }
 
@@ -90,8 +90,8 @@ func TestSplicerAvoidsOverlap(t *testing.T) {
 // The first packets match the announced RTP-Info, even though a different origin sends them.
 func TestSplicerKeepsRTPInfo(t *testing.T) {
 	now := time.Now()
-	video, audio := newTestTrack("video", "H264", 90000, lastSentHeader{}),
-		newTestTrack("audio", "OPUS", 48000, lastSentHeader{})
+	video, audio := newTestTrack("video", "H264", 90000, sentRTPHeader{}),
+		newTestTrack("audio", "OPUS", 48000, sentRTPHeader{})
 	s := &session{tracks: []*track{video, audio}}
 	video.announced, video.ssrc = rtpInfoPosition{now, 500, 9000}, 7
 	audio.announced = rtpInfoPosition{now, 65535, 0xfffffff0}
@@ -112,7 +112,7 @@ func TestSplicerKeepsRTPInfo(t *testing.T) {
 
 // If the new origin starts with buffered video and live audio, sender reports or RTP-Info keep the tracks in sync.
 func TestSplicerSyncsTracks(t *testing.T) {
-	f := func(tell func(video, audio *splicer)) {
+	f := func(tell func(video, audio *rtpSplicer)) {
 		t.Helper()
 		now := time.Now()
 		s, video, audio := twoTracks(now)
@@ -129,12 +129,14 @@ func TestSplicerSyncsTracks(t *testing.T) {
 			t.Errorf("video at %d, want %d", got, 90000+1000)
 		}
 	}
-	f(func(video, audio *splicer) {
+	f(func(video, audio *rtpSplicer) {
 		ntp := time.Unix(1e9, 0)
 		video.rewriteRTCP(senderReport(98, ntp, 0))
 		audio.rewriteRTCP(senderReport(99, ntp.Add(time.Second), 48000))
 	})
-	f(func(video, audio *splicer) { video.info, audio.info = syncPoint{known: true}, syncPoint{known: true} })
+	f(func(video, audio *rtpSplicer) {
+		video.info, audio.info = rtpClockAnchor{known: true}, rtpClockAnchor{known: true}
+	})
 }
 
 // A difference between the origins' NTP clocks causes no jump in sender reports and keeps the tracks in sync. A small
@@ -144,7 +146,7 @@ func TestSplicerSlewsNTP(t *testing.T) {
 		t.Helper()
 		now, ntp := time.Now(), time.Unix(1e9, 0)
 		s, video, audio := twoTracks(now)
-		video.lastReport = syncPoint{true, ntp, 1000}
+		video.lastReport = rtpClockAnchor{true, ntp, 1000}
 		s.beginSplice(now)
 		// report returns the offset of a track's sender report from the timeline before the failover.
 		report := func(tr *track, after time.Duration) time.Duration {

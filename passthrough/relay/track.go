@@ -16,36 +16,36 @@ import (
 type track struct {
 	session        *session
 	conn           *viewerConn
-	source         atomic.Pointer[trackSource]
+	source         atomic.Pointer[originTrack]
 	viewerChannels [2]int // interleaved channels of a TCP viewer
 
-	setupRequest *wire.Request // saved for failover; nil if too large
-	transport    transport     // negotiated with the viewer
-	trackState                 // owned by the upstream goroutine
+	setupRequest       *wire.Request // saved for failover; nil if too large
+	transport          transportSpec // negotiated with the viewer
+	trackFailoverState               // owned by the upstream goroutine
 
-	pair        *udp.Pair     // nil for a TCP viewer
-	lanes       [2]*udp.Batch // owned by the upstream goroutine
-	latches     [2]*addrLatch // destinations of RTP and RTCP
-	backChannel bool          // the viewer also sends media (ONVIF Streaming Specification §5.3)
+	pair        *udp.Pair             // nil for a TCP viewer
+	lanes       [2]*udp.Batch         // owned by the upstream goroutine
+	latches     [2]*symmetricRTPLatch // destinations of RTP and RTCP
+	backChannel bool                  // the viewer also sends media (ONVIF Streaming Specification §5.3)
 	freed       sync.Once
 }
 
-// A trackSource identifies the upstream side of a track. It is replaced on failover.
-type trackSource struct {
+// An originTrack identifies the upstream side of a track. It is replaced on failover.
+type originTrack struct {
 	conn     *upstreamConn
 	channels [2]int              // the origin's RTP and RTCP channels
-	splicer  *splicer            // nil if packets keep the origin's numbering
+	splicer  *rtpSplicer         // nil if packets keep the origin's numbering
 	types    *sdp.PayloadTypeMap // nil if packets keep the origin's payload types
 }
 
 // newTrack reserves interleaved channels toward the origin, and channels or UDP ports toward the viewer.
-func (uc *upstreamConn) newTrack(c *viewerConn, tr transport) (*track, error) {
+func (uc *upstreamConn) newTrack(c *viewerConn, tr transportSpec) (*track, error) {
 	t := &track{conn: c, viewerChannels: [2]int{-1, -1}}
 	pair, ok := uc.claimChannels(tr.Channels)
 	if !ok {
 		return nil, &proxy.Refusal{Reason: proxy.BadTransport}
 	}
-	t.source.Store(&trackSource{conn: uc, channels: pair})
+	t.source.Store(&originTrack{conn: uc, channels: pair})
 	if tr.TCP {
 		if t.viewerChannels, ok = c.claimChannels(tr.Channels); !ok {
 			t.free()
@@ -87,21 +87,21 @@ func (t *track) free() {
 	})
 }
 
-// trackState is the media state that a track needs to continue on another origin. Only the upstream goroutine may use
-// it.
-type trackState struct {
+// trackFailoverState is the media state that a track needs to continue on another origin. Only the upstream goroutine
+// may use it.
+type trackFailoverState struct {
 	index        int       // of the media section in the SDP; -1 if unknown
 	media        sdp.Media // media section in the viewer's SDP
 	lastOffset   int       // offset of the track's last packet in the read buffer; 0 if none
-	last         lastSentHeader
+	last         sentRTPHeader
 	pace         rtp.TimestampTracker // timestamp spacing of the packets sent to the viewer
 	ssrc         uint32               // announced in the SETUP response; 0 if none
 	announced    rtpInfoPosition      // first packet according to RTP-Info
-	base         syncPoint            // origin timestamp that corresponds to the playhead's start
+	base         rtpClockAnchor       // origin timestamp that corresponds to the playhead's start
 	awaitingPlay bool                 // no packet for the last PLAY has arrived yet
 	firstSeq     expectedSeq          // first sequence number for the last PLAY
-	lastReport   syncPoint            // last sender report before the first failover
-	splicer      *splicer             // nil before the first failover
+	lastReport   rtpClockAnchor       // last sender report before the first failover
+	splicer      *rtpSplicer          // nil before the first failover
 }
 
 // An rtpInfoPosition is the sequence number and timestamp that RTP-Info announced to the viewer for a track's first
@@ -139,9 +139,9 @@ func (t *track) observe(pkt []byte) {
 	}
 }
 
-// A lastSentHeader holds the RTP header fields of a packet sent to the viewer. Only the last packet of each read is
+// A sentRTPHeader holds the RTP header fields of a packet sent to the viewer. Only the last packet of each read is
 // sampled, which keeps the per-packet cost low.
-type lastSentHeader struct {
+type sentRTPHeader struct {
 	at    time.Time // zero before the first sample
 	ssrc  uint32
 	seq   uint16
@@ -161,7 +161,7 @@ func (t *track) takeSample(buf []byte, now time.Time) {
 	if !had.at.IsZero() && had.ssrc != rtp.SSRC(pkt) && !t.isPrimary(pkt) {
 		return
 	}
-	t.last = lastSentHeader{at: now, ssrc: rtp.SSRC(pkt), seq: rtp.Seq(pkt), ts: rtp.Timestamp(pkt), ticks: had.ticks}
+	t.last = sentRTPHeader{at: now, ssrc: rtp.SSRC(pkt), seq: rtp.Seq(pkt), ts: rtp.Timestamp(pkt), ticks: had.ticks}
 	step := int32(t.last.ts - had.ts)
 	switch {
 	case t.awaitingPlay && (!t.session.playhead.queued || t.reachedSeek()):

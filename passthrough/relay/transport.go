@@ -11,16 +11,16 @@ import (
 	"weir/proxy/wire"
 )
 
-// A transport is one entry of a Transport header.
-type transport struct{ rtsp.Transport }
+// A transportSpec is one entry of a Transport header.
+type transportSpec struct{ rtsp.Transport }
 
 var noChannels = rtsp.NoPair
 
 // parseTransports returns the well-formed entries of a Transport header, in order of preference.
-func parseTransports(value string) (all []transport) {
+func parseTransports(value string) (all []transportSpec) {
 	for _, t := range rtsp.ParseTransports(value) {
 		if !t.Garbled {
-			all = append(all, transport{t})
+			all = append(all, transportSpec{t})
 		}
 	}
 	return all
@@ -28,18 +28,18 @@ func parseTransports(value string) (all []transport) {
 
 // chooseTransport returns the viewer's first offer that the relay supports: unicast RTP over TCP, or over UDP if udp is
 // true. The error is a *proxy.Refusal.
-func chooseTransport(value string, viewer netip.Addr, udp bool) (transport, error) {
+func chooseTransport(value string, viewer netip.Addr, udp bool) (transportSpec, error) {
 	for _, t := range parseTransports(value) {
 		if t.isUnicastTo(viewer) && (t.TCP || udp && t.Ports != noChannels) {
 			return t, nil
 		}
 	}
-	return transport{}, &proxy.Refusal{Reason: proxy.BadTransport}
+	return transportSpec{}, &proxy.Refusal{Reason: proxy.BadTransport}
 }
 
 // isUnicastTo reports whether t requests unicast RTP to the viewer's own address. Honoring other destinations would let
 // clients use the server for denial-of-service attacks (RFC 2326 §12.39).
-func (t transport) isUnicastTo(viewer netip.Addr) bool {
+func (t transportSpec) isUnicastTo(viewer netip.Addr) bool {
 	if t.Multicast || len(t.Profile) < 4 || !strings.EqualFold(t.Profile[:4], "RTP/") {
 		return false
 	}
@@ -51,24 +51,24 @@ func (t transport) isUnicastTo(viewer netip.Addr) bool {
 }
 
 // forOrigin returns the Transport header for the origin: the viewer's offer, converted to interleaved TCP.
-func (t transport) forOrigin(channels [2]int) string {
+func (t transportSpec) forOrigin(channels [2]int) string {
 	return joinParams(t.Profile+"/TCP;unicast;interleaved="+formatPair(channels), t.Kept)
 }
 
 // responseTCP returns the Transport header that accepts the viewer's interleaved offer t. It carries over parameters
 // such as ssrc from the origin's response.
-func (t transport) responseTCP(origin transport, channels [2]int) string {
+func (t transportSpec) responseTCP(origin transportSpec, channels [2]int) string {
 	return joinParams(t.Profile+t.Lower+";unicast;interleaved="+formatPair(channels), origin.Kept)
 }
 
 // responseUDP is like responseTCP for a UDP offer.
-func (t transport) responseUDP(origin transport, server [2]int) string {
+func (t transportSpec) responseUDP(origin transportSpec, server [2]int) string {
 	return joinParams(t.Profile+t.Lower+";unicast;client_port="+formatPair(t.Ports)+";server_port="+formatPair(server),
 		origin.Kept)
 }
 
 // ssrc returns the ssrc parameter (RFC 2326 §12.39), or 0 if it is absent.
-func (t *transport) ssrc() uint32 {
+func (t *transportSpec) ssrc() uint32 {
 	for _, p := range t.Kept {
 		if name, v, _ := strings.Cut(p, "="); strings.EqualFold(strings.TrimSpace(name), "ssrc") {
 			n, err := strconv.ParseUint(strings.Trim(v, " \t\""), 16, 32)

@@ -143,7 +143,7 @@ func FuzzTransport(f *testing.F) {
 		if err != nil {
 			return
 		}
-		var origin transport
+		var origin transportSpec
 		if all := parseTransports(answer); len(all) > 0 {
 			origin = all[0]
 		}

@@ -63,11 +63,11 @@ func (t *track) readUDP(c *net.UDPConn, kind byte) {
 
 func isRTCP(b []byte) bool { return len(b) >= 8 && b[0]>>6 == 2 && b[1] >= 192 && b[1] <= 223 }
 
-// An addrLatch holds the UDP destination of one port (symmetric RTP). It starts as the port from SETUP and latches onto
-// the source of the first packet, because a NAT may have changed the port. The IP address must match that of the RTSP
-// connection. After that, only RTCP from the same SSRC changes the port, at most once per relatchInterval. Only the
-// readUDP goroutine modifies it.
-type addrLatch struct {
+// A symmetricRTPLatch holds the UDP destination of one port (symmetric RTP). It starts as the port from SETUP and
+// latches onto the source of the first packet, because a NAT may have changed the port. The IP address must match that
+// of the RTSP connection. After that, only RTCP from the same SSRC changes the port, at most once per relatchInterval.
+// Only the readUDP goroutine modifies it.
+type symmetricRTPLatch struct {
 	ip        netip.Addr
 	addr      atomic.Pointer[net.UDPAddr]
 	latched   bool      // a packet has been received
@@ -76,18 +76,18 @@ type addrLatch struct {
 	remote    netip.AddrPort
 }
 
-func newAddrLatch(viewer net.Addr, port int) *addrLatch {
+func newAddrLatch(viewer net.Addr, port int) *symmetricRTPLatch {
 	a, ok := viewer.(*net.TCPAddr)
 	if !ok {
-		return &addrLatch{}
+		return &symmetricRTPLatch{}
 	}
-	l := &addrLatch{ip: addrOf(viewer)}
+	l := &symmetricRTPLatch{ip: addrOf(viewer)}
 	l.addr.Store(&net.UDPAddr{IP: a.IP, Port: port, Zone: a.Zone})
 	return l
 }
 
 // accept reports whether a packet comes from the viewer, and updates the latched address.
-func (l *addrLatch) accept(a netip.AddrPort, pkt []byte, now time.Time) bool {
+func (l *symmetricRTPLatch) accept(a netip.AddrPort, pkt []byte, now time.Time) bool {
 	a = netip.AddrPortFrom(a.Addr().Unmap(), a.Port())
 	if a.Addr().WithZone("") != l.ip.WithZone("") {
 		return false

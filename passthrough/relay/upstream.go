@@ -52,7 +52,7 @@ type upstreamConn struct {
 	gotMedia        bool                  // RTP has arrived since the last flush
 	gotMessage      bool                  // an RTSP message has arrived
 	described       *proxy.DescribeResult // DESCRIBE result from an earlier mode; nil once used
-	routes          atomic.Pointer[routingTable]
+	routes          atomic.Pointer[interleavedChannelMap]
 	done            chan struct{}     // closed when run returns
 	stall           rtp.StallDetector // tracks the gaps in media after PLAY
 	nextStallCheck  moment.Time       // stalls are ignored until then
@@ -60,8 +60,8 @@ type upstreamConn struct {
 
 	mu                   sync.Mutex // acquired before Relay.mu, session.mu and the successor's mu
 	cseq                 int
-	pending              []*originExchange // sent requests that await a response, in order
-	responseTimer        *time.Timer       // runs while pending is not empty
+	pending              []*originTransaction // sent requests that await a response, in order
+	responseTimer        *time.Timer          // runs while pending is not empty
 	responses            int
 	responsesAtIdleCheck int                 // value of responses at the last closeIfIdle
 	idleTimer            *time.Timer         // calls closeIfIdle
@@ -173,7 +173,7 @@ func handshake(ctx context.Context, link *proxy.Link, limit time.Duration) (net.
 }
 
 // send rewrites the request in ex for the origin and writes it.
-func (uc *upstreamConn) send(ex *originExchange) error {
+func (uc *upstreamConn) send(ex *originTransaction) error {
 	target, err := uc.urls.toOrigin(ex.req.URL)
 	if err != nil {
 		return &proxy.Refusal{Reason: proxy.BadRequest, Err: err}
@@ -188,7 +188,7 @@ func (uc *upstreamConn) send(ex *originExchange) error {
 }
 
 // enqueue assigns ex its CSeq and adds it to the pending requests. It fails if the connection has ended.
-func (uc *upstreamConn) enqueue(ex *originExchange) error {
+func (uc *upstreamConn) enqueue(ex *originTransaction) error {
 	uc.mu.Lock()
 	defer uc.mu.Unlock()
 	if uc.err != nil {
@@ -209,7 +209,7 @@ func (uc *upstreamConn) enqueue(ex *originExchange) error {
 }
 
 // droppedHeaders returns the headers to remove from a request because the relay has no upstream value for them.
-func (uc *upstreamConn) droppedHeaders(ex *originExchange) (names []string) {
+func (uc *upstreamConn) droppedHeaders(ex *originTransaction) (names []string) {
 	if ex.session == nil && ex.originSessionID == "" {
 		names = append(names, "Session")
 	}
@@ -220,7 +220,7 @@ func (uc *upstreamConn) droppedHeaders(ex *originExchange) (names []string) {
 }
 
 // headerRewrite returns the header changes for sending ex to the origin.
-func (uc *upstreamConn) headerRewrite(ex *originExchange, target string) requestRewrite {
+func (uc *upstreamConn) headerRewrite(ex *originTransaction, target string) requestRewrite {
 	c := requestRewrite{cseq: ex.cseq, via: uc.relay.id, credentials: uc.hasCredentials, urls: uc.urls,
 		authorization: uc.creds.Authorization(ex.req.Method, target)}
 	if c.session = ex.originSessionID; c.session == "" && ex.session != nil {
@@ -244,7 +244,7 @@ func (uc *upstreamConn) sendInternal(method string, s *session) {
 	req.Header.Add("User-Agent", "Weir")
 	req.Header.Add("CSeq", "")
 	req.Header.Add("Session", "")
-	uc.send(&originExchange{req: req, session: s, upstream: uc}) //nolint:errcheck
+	uc.send(&originTransaction{req: req, session: s, upstream: uc}) //nolint:errcheck
 }
 
 // handleRequest processes a server-to-client request from the origin.
@@ -328,7 +328,7 @@ func (uc *upstreamConn) run(ctx, connCtx context.Context) {
 
 // readLoop reads until the connection fails, or until a handover is ready, in which case it returns the prepared
 // migration.
-func (uc *upstreamConn) readLoop(ctx, connCtx context.Context) (*migration, error) {
+func (uc *upstreamConn) readLoop(ctx, connCtx context.Context) (*sessionMigration, error) {
 	for {
 		err := uc.readNext()
 		if isInterrupt(err) {
@@ -421,7 +421,7 @@ func (uc *upstreamConn) handleResponse(res *wire.Response) {
 	case res.Code == 401 && !ex.authRetried && uc.creds.HandleChallenge(res.Header):
 		ex.authRetried = true
 		if err := uc.send(ex); err != nil {
-			uc.complete(ex, exchangeResult{err: err})
+			uc.complete(ex, transactionResult{err: err})
 		}
 	case res.Code == 401 && uc.hasCredentials: // the origin rejected the edge's credentials
 		err := &proxy.Refusal{Reason: proxy.OriginRefused}
@@ -429,23 +429,23 @@ func (uc *upstreamConn) handleResponse(res *wire.Response) {
 			uc.link.Fail(err)
 			uc.fail(errClosed)
 		}
-		uc.complete(ex, exchangeResult{err: err})
+		uc.complete(ex, transactionResult{err: err})
 	case uc.holdResponse(ex, res):
 	default:
 		if uc.hasCredentials && res.Code == 200 && (ex.req.Method == "DESCRIBE" || ex.req.Method == "SETUP") {
 			uc.link.Fail(nil) // reports a successful login
 		}
-		uc.complete(ex, exchangeResult{res: res})
+		uc.complete(ex, transactionResult{res: res})
 	}
 }
 
 // dequeue removes and returns the pending request with the given CSeq, or the oldest one if cseq is empty. It returns
 // nil if there is none.
-func (uc *upstreamConn) dequeue(cseq string) *originExchange {
+func (uc *upstreamConn) dequeue(cseq string) *originTransaction {
 	uc.mu.Lock()
 	defer uc.mu.Unlock()
 	uc.responses++
-	i := slices.IndexFunc(uc.pending, func(ex *originExchange) bool { return cseq == "" || ex.cseq == cseq })
+	i := slices.IndexFunc(uc.pending, func(ex *originTransaction) bool { return cseq == "" || ex.cseq == cseq })
 	if i < 0 {
 		return nil
 	}
@@ -462,7 +462,7 @@ func (uc *upstreamConn) dequeue(cseq string) *originExchange {
 }
 
 // complete delivers the result of ex to the waiting goroutine or to the viewer.
-func (uc *upstreamConn) complete(ex *originExchange, o exchangeResult) {
+func (uc *upstreamConn) complete(ex *originTransaction, o transactionResult) {
 	if ex.onResponse != nil && o.err == nil {
 		ex.onResponse(o.res)
 	}
@@ -504,12 +504,12 @@ func (uc *upstreamConn) onResponseTimeout() {
 // teardownSnapshot is the snapshot that markClosed takes under the lock, for fail to act on afterward.
 type teardownSnapshot struct {
 	sessions, responses int
-	blocker             string            // why the sessions cannot fail over, or empty
-	pending             []*originExchange // all requests that awaited a response
-	failed              []*originExchange // pending requests that fail
-	succeeded           []*originExchange // pending TEARDOWN and PAUSE requests, which the closing fulfills
-	predecessor         *upstreamConn     // connection whose sessions were migrating here, or nil
-	requeue             []*originExchange // requests to return to the predecessor
+	blocker             string               // why the sessions cannot fail over, or empty
+	pending             []*originTransaction // all requests that awaited a response
+	failed              []*originTransaction // pending requests that fail
+	succeeded           []*originTransaction // pending TEARDOWN and PAUSE requests, which the closing fulfills
+	predecessor         *upstreamConn        // connection whose sessions were migrating here, or nil
+	requeue             []*originTransaction // requests to return to the predecessor
 }
 
 // fail closes the connection; only the first call has an effect. The sessions migrate to another origin if they can.
@@ -528,10 +528,10 @@ func (uc *upstreamConn) fail(err error) {
 		uc.reportFailure(err, e.pending)
 	}
 	for _, ex := range e.succeeded {
-		uc.complete(ex, exchangeResult{res: &wire.Response{Code: 200, Phrase: "OK"}})
+		uc.complete(ex, transactionResult{res: &wire.Response{Code: 200, Phrase: "OK"}})
 	}
 	for _, ex := range e.failed {
-		uc.complete(ex, exchangeResult{err: uc.err})
+		uc.complete(ex, transactionResult{err: uc.err})
 	}
 	if e.blocker != "" {
 		uc.failSessions(&migrationError{reason: e.blocker})
@@ -569,13 +569,13 @@ func (uc *upstreamConn) markClosed(err error) (e teardownSnapshot, first bool) {
 // reportFailure reports a failed connection to the balancer's passive health check. If a viewer's request was pending,
 // that request may have caused the failure, and the viewer must not be able to eject an origin by repeating it.
 // forwardSessionless reports such failures once another origin has accepted the request.
-func (uc *upstreamConn) reportFailure(err error, waiting []*originExchange) {
+func (uc *upstreamConn) reportFailure(err error, waiting []*originTransaction) {
 	if errors.Is(err, errRedirect) || errors.Is(err, errEnded) || errors.Is(err, errUnavailable) ||
 		errors.Is(err, errNoMedia) {
 		return // the origin announced this itself, or the stream has no publisher
 	}
 	slow := proxy.Refused(toRefusal(err)).Reason == proxy.OriginSlow || errors.Is(err, errStalled)
-	if slow || !slices.ContainsFunc(waiting, func(ex *originExchange) bool { return ex.conn != nil }) {
+	if slow || !slices.ContainsFunc(waiting, func(ex *originTransaction) bool { return ex.conn != nil }) {
 		uc.link.Fail(err)
 	}
 }
@@ -719,7 +719,7 @@ func (uc *upstreamConn) teardownsDone() <-chan struct{} {
 	uc.mu.Lock()
 	defer uc.mu.Unlock()
 	quiet := make(chan struct{})
-	if slices.ContainsFunc(uc.pending, func(ex *originExchange) bool {
+	if slices.ContainsFunc(uc.pending, func(ex *originTransaction) bool {
 		return ex.conn == nil && ex.req.Method == "TEARDOWN"
 	}) {
 		uc.drained = quiet

@@ -24,9 +24,9 @@ func TestResponsesKeepOrder(t *testing.T) {
 		v := &proxy.Viewer{Addr: netip.MustParseAddrPort("192.0.2.1:5000")}
 		r := &Relay{opts: Options{Lag: time.Minute}, log: zap.NewNop()}
 		c := newViewerConn(r, proxy.NewRTSPConn(near, &wire.Request{}, v, nil, nil), func() {})
-		var all []*originExchange
+		var all []*originTransaction
 		for range 3 {
-			ex := &originExchange{conn: c}
+			ex := &originTransaction{conn: c}
 			all, c.queue = append(all, ex), append(c.queue, ex)
 			c.slots <- struct{}{}
 		}

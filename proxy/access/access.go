@@ -210,7 +210,7 @@ func (l *Log) Ready() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.lastErr != nil {
-		return proxy.Degraded("cannot write the access log: " + l.lastErr.Error())
+		return proxy.DegradedError("cannot write the access log: " + l.lastErr.Error())
 	}
 	return nil
 }

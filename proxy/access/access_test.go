@@ -175,7 +175,7 @@ func TestFullDisk(t *testing.T) {
 	proxytest.Must(t, err)
 	logEachKind(t, l)
 	l.flush()
-	var degraded proxy.Degraded
+	var degraded proxy.DegradedError
 	if err := l.Ready(); !errors.As(err, &degraded) {
 		t.Errorf("Ready() = %v, want that it is degraded", err)
 	}

@@ -23,7 +23,7 @@ type handler struct {
 func (l *Log) Wrap(next proxy.Handler) proxy.Handler {
 	h := handler{next, l}
 	if hitter, ok := next.(proxy.FastHandler); ok {
-		return &hitHandler{handler: h, hitter: hitter}
+		return &fastPathLogHandler{handler: h, hitter: hitter}
 	}
 	return &h
 }
@@ -130,30 +130,30 @@ func cacheResult(status string) string {
 	return ""
 }
 
-// A hitHandler is a handler that also logs fast-path responses.
-type hitHandler struct {
+// A fastPathLogHandler is a handler that also logs fast-path responses.
+type fastPathLogHandler struct {
 	handler
 	hitter proxy.FastHandler
-	hits   sync.Pool // of *loggingHit
+	hits   sync.Pool // of *loggingFastResponse
 }
 
-// A loggingHit wraps a fast-path response and logs it when it is done. It is pooled.
-type loggingHit struct {
+// A loggingFastResponse wraps a fast-path response and logs it when it is done. It is pooled.
+type loggingFastResponse struct {
 	proxy.FastResponse
 	entry
 	inner *proxy.FastResponse
-	h     *hitHandler
+	h     *fastPathLogHandler
 }
 
 // Hit implements proxy.FastHandler.
-func (h *hitHandler) Hit(p *proxy.FastRequest) *proxy.FastResponse {
+func (h *fastPathLogHandler) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	inner := h.hitter.Hit(p)
 	if inner == nil {
 		return nil
 	}
-	x, _ := h.hits.Get().(*loggingHit)
+	x, _ := h.hits.Get().(*loggingFastResponse)
 	if x == nil {
-		x = &loggingHit{h: h}
+		x = &loggingFastResponse{h: h}
 		x.Done = x.done
 	}
 	x.inner, x.entry, x.Header, x.Body = inner, newEntry(p.Viewer, "HTTP/1.1"), inner.Header, inner.Body
@@ -164,7 +164,7 @@ func (h *hitHandler) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 }
 
 // wait implements FastResponse.Wait.
-func (x *loggingHit) wait(ctx context.Context) {
+func (x *loggingFastResponse) wait(ctx context.Context) {
 	x.inner.Wait(ctx)
 	x.Header, x.Body = x.inner.Header, x.inner.Body
 }
@@ -172,7 +172,7 @@ func (x *loggingHit) wait(ctx context.Context) {
 var cacheStatus = []byte("\r\nCache-Status: ")
 
 // done implements FastResponse.Done. It reads the header first, because the cache reuses it after the inner Done.
-func (x *loggingHit) done(n int64) {
+func (x *loggingFastResponse) done(n int64) {
 	x.status = http.StatusInternalServerError // if Wait has panicked, there is no header
 	if len(x.Header) >= len("HTTP/1.1 200") {
 		x.status = int(x.Header[9]-'0')*100 + int(x.Header[10]-'0')*10 + int(x.Header[11]-'0')
@@ -193,4 +193,4 @@ func (x *loggingHit) done(n int64) {
 var _ interface {
 	proxy.FastHandler
 	ServeRTSP(context.Context, *proxy.RTSPConn)
-} = (*hitHandler)(nil)
+} = (*fastPathLogHandler)(nil)

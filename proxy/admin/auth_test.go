@@ -19,7 +19,7 @@ var healthPaths = []string{"/livez", "/healthz", "/readyz", "/readyz?verbose"}
 
 func guardedConfig() Config {
 	pages := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "part") })
-	return config(NamedPart{"cache", adminerPart{fakePart{ready: proxy.Degraded("10.9.8.7 is away")}, pages}})
+	return config(NamedPart{"cache", adminerPart{fakePart{ready: proxy.DegradedError("10.9.8.7 is away")}, pages}})
 }
 
 // expectStatus requests each path and checks the status code. It returns the last response.

@@ -43,21 +43,21 @@ func (h *trafficHistory) add(viewers, sent float64) {
 
 func lastSamples(all []float64) []float64 { return all[max(0, len(all)-maxSamples):] }
 
-// A chart is an SVG polyline of 240 by 40 pixels, with a text for screen readers.
-type chart struct {
+// A sparkline is an SVG polyline of 240 by 40 pixels, with a text for screen readers.
+type sparkline struct {
 	Title, Now, Points, Text string
 }
 
-func (h *trafficHistory) charts() []chart {
+func (h *trafficHistory) charts() []sparkline {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if len(h.viewers) < 2 {
 		return nil // a line needs two points
 	}
-	return []chart{newChart("Viewers", h.viewers, formatNumber), newChart("Sent to viewers", h.sent, formatBitRate)}
+	return []sparkline{newChart("Viewers", h.viewers, formatNumber), newChart("Sent to viewers", h.sent, formatBitRate)}
 }
 
-func newChart(title string, all []float64, unit func(float64) string) chart {
+func newChart(title string, all []float64, unit func(float64) string) sparkline {
 	peak := 1.0
 	for _, v := range all {
 		peak = max(peak, v)
@@ -67,5 +67,7 @@ func newChart(title string, all []float64, unit func(float64) string) chart {
 		fmt.Fprintf(&b, "%.1f,%.1f ", 240-2*float64(len(all)-1-i), 39-38*v/peak)
 	}
 	now := unit(all[len(all)-1])
-	return chart{title, now, b.String(), fmt.Sprintf("%s in the last hour: at most %s, now %s", title, unit(peak), now)}
+	return sparkline{
+		title, now, b.String(), fmt.Sprintf("%s in the last hour: at most %s, now %s", title, unit(peak), now),
+	}
 }

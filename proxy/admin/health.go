@@ -11,29 +11,29 @@ import (
 	"weir/proxy"
 )
 
-// A checkState is the outcome of a readiness check, as shown to operators.
-type checkState string
+// A readinessState is the outcome of a readiness check, as shown to operators.
+type readinessState string
 
 const (
-	stateOK       checkState = "ok"
-	stateDegraded checkState = "degraded" // counts as ready
-	stateFailed   checkState = "failed"
+	stateOK       readinessState = "ok"
+	stateDegraded readinessState = "degraded" // counts as ready
+	stateFailed   readinessState = "failed"
 )
 
-// A checkResult is the readiness of one part.
-type checkResult struct {
+// A readinessResult is the readiness of one part.
+type readinessResult struct {
 	Name   string
-	State  checkState
+	State  readinessState
 	Reason string // a single line; empty if ok
 }
 
-func (a *Admin) checkPart(p NamedPart) checkResult {
+func (a *Admin) checkPart(p NamedPart) readinessResult {
 	if a.probes[p.Name].isStuck() { // Ready could block, too
-		return checkResult{p.Name, stateFailed, "not responding"}
+		return readinessResult{p.Name, stateFailed, "not responding"}
 	}
 	err := p.Part.Ready()
 	if err == nil {
-		return checkResult{p.Name, stateOK, ""}
+		return readinessResult{p.Name, stateOK, ""}
 	}
 	// The error may quote a remote server, including line breaks.
 	reason := strings.Map(func(r rune) rune {
@@ -42,14 +42,14 @@ func (a *Admin) checkPart(p NamedPart) checkResult {
 		}
 		return r
 	}, err.Error())
-	if _, ok := errors.AsType[proxy.Degraded](err); ok {
-		return checkResult{p.Name, stateDegraded, reason}
+	if _, ok := errors.AsType[proxy.DegradedError](err); ok {
+		return readinessResult{p.Name, stateDegraded, reason}
 	}
-	return checkResult{p.Name, stateFailed, reason}
+	return readinessResult{p.Name, stateFailed, reason}
 }
 
 // line formats c for /readyz?verbose, with the reason if reveal is set.
-func (c checkResult) line(reveal bool) string {
+func (c readinessResult) line(reveal bool) string {
 	var s string
 	switch c.State {
 	case stateOK:
@@ -66,7 +66,7 @@ func (c checkResult) line(reveal bool) string {
 }
 
 // checks returns the readiness of each part, and of the node as a whole.
-func (a *Admin) checks() (all []checkResult, ready bool) {
+func (a *Admin) checks() (all []readinessResult, ready bool) {
 	ready = !a.draining.Load()
 	for _, p := range a.conf.Parts {
 		c := a.checkPart(p)
@@ -91,7 +91,7 @@ func (a *Admin) readyz(w http.ResponseWriter, r *http.Request) {
 	writeText(w, code, body)
 }
 
-func (a *Admin) verbose(all []checkResult, reveal bool) string {
+func (a *Admin) verbose(all []readinessResult, reveal bool) string {
 	var b strings.Builder
 	for _, c := range all {
 		fmt.Fprintln(&b, c.line(reveal))

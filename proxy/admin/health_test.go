@@ -31,8 +31,8 @@ func TestReady(t *testing.T) {
 	}
 	f(200, "")
 	f(200, "[+] p0 ok\n", nil)
-	f(200, "[+] p0 ok\n[~] p1 degraded: no origin answers\n", nil, proxy.Degraded("no origin answers"))
-	f(200, "[~] p0 degraded: feeds: slow\n", fmt.Errorf("feeds: %w", proxy.Degraded("slow")))
+	f(200, "[+] p0 ok\n[~] p1 degraded: no origin answers\n", nil, proxy.DegradedError("no origin answers"))
+	f(200, "[~] p0 degraded: feeds: slow\n", fmt.Errorf("feeds: %w", proxy.DegradedError("slow")))
 	f(503, "[-] p0: no origin\n[+] p1 ok\n", errors.New("no origin"), nil)
 	f(503, "[-] p0: it said  [+] p0 ok\n", errors.New("it said\r\n[+] p0 ok"))
 }
@@ -66,7 +66,7 @@ func TestCheck(t *testing.T) {
 			t.Errorf("Check(%q, %q) = %q, want %q", base, token, got, want)
 		}
 	}
-	parts := []NamedPart{{"splitter", fakePart{ready: proxy.Degraded("slow")}}, {"passthrough", fakePart{}}}
+	parts := []NamedPart{{"splitter", fakePart{ready: proxy.DegradedError("slow")}}, {"passthrough", fakePart{}}}
 	up := start(t, Options{}, config(parts...))
 	addr := up.Addr().String()
 	_, port, _ := net.SplitHostPort(addr)

@@ -25,15 +25,15 @@ const (
 
 // A livenessProbe detects a deadlock in one part. At most one Ping is in flight.
 type livenessProbe struct {
-	pinger proxy.Pinger
+	pinger proxy.LivenessChecker
 	missed atomic.Int64 // ticks since the current Ping began; 0 if none is in flight
 }
 
-// newProbes returns a probe for each part that is a [proxy.Pinger], by name.
+// newProbes returns a probe for each part that is a [proxy.LivenessChecker], by name.
 func newProbes(parts []NamedPart) map[string]*livenessProbe {
 	probes := map[string]*livenessProbe{}
 	for _, p := range parts {
-		if pinger, ok := p.Part.(proxy.Pinger); ok {
+		if pinger, ok := p.Part.(proxy.LivenessChecker); ok {
 			probes[p.Name] = &livenessProbe{pinger: pinger}
 		}
 	}
@@ -77,8 +77,8 @@ func goroutineStacks() string {
 	return b.String()[:min(b.Len(), maxStackDump)]
 }
 
-// Live returns an error that names each [proxy.Pinger] whose Ping has not returned for 10 s, or nil if there is none.
-// It never blocks. The parts are pinged only while Run runs.
+// Live returns an error that names each [proxy.LivenessChecker] whose Ping has not returned for 10 s, or nil if there
+// is none. It never blocks. The parts are pinged only while Run runs.
 func (a *Admin) Live() error {
 	var stuck []string
 	for _, p := range a.conf.Parts {

@@ -13,7 +13,7 @@ import (
 func TestMetricsOfReadiness(t *testing.T) {
 	reg := prometheus.NewPedanticRegistry()
 	c := config(NamedPart{"splitter", fakePart{}}, NamedPart{
-		"cache", fakePart{ready: proxy.Degraded("the disk is full")},
+		"cache", fakePart{ready: proxy.DegradedError("the disk is full")},
 	})
 	c.Metrics = reg
 	a := start(t, Options{}, c)

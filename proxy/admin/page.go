@@ -59,25 +59,27 @@ type pageData struct {
 	Search                  string
 	Problems                []string
 	MoreProblems            int
-	Streams, Origins, Nodes table
-	Viewers, Bans           table
+	Streams, Origins, Nodes statusTable
+	Viewers, Bans           statusTable
 	Drain                   pageButton // starts or ends draining
 	Levels                  []string
 	Level                   string // current log level
 	Cache                   cacheView
-	Gate                    gateView
-	Charts                  []chart
-	Parts                   []checkResult
+	Gate                    admissionView
+	Charts                  []sparkline
+	Parts                   []readinessResult
 	PartsWithPages          []string // names of parts with their own routes
 }
 
+// cacheView is the cache's summary on the status page.
 type cacheView struct {
 	HitPercent int // share of requests served from the cache
 	Objects    int
 	RAM, Disk  string
 }
 
-type gateView struct {
+// admissionView is admission control's summary on the status page.
+type admissionView struct {
 	Viewers, RTSP, HTTP, Banned int
 	Sent                        string
 	Refused                     uint64
@@ -136,7 +138,7 @@ func (a *Admin) pageData(search string) *pageData {
 		Origins: newTable(snap.originRows(), search, "origin", "in use", ""),
 		Nodes:   newTable(snap.nodeRows(), search, "node", "", ""),
 		Charts:  a.history.charts(),
-		Gate: gateView{
+		Gate: admissionView{
 			snap.Admission.Viewers, snap.Admission.RTSP, snap.Admission.HTTP, snap.Admission.Banned,
 			formatBitRate(snap.Admission.Sent), 0,
 		},

@@ -65,13 +65,13 @@ func TestPage(t *testing.T) {
 		NamedPart{
 			"origins", fakePart{
 				status: json.RawMessage(fmt.Sprintf(originsJSON, since.Format(time.RFC3339))),
-				ready:  proxy.Degraded("no origin for http /"),
+				ready:  proxy.DegradedError("no origin for http /"),
 			},
 		},
 		NamedPart{"admission", fakePart{status: json.RawMessage(admissionJSON)}},
 		NamedPart{
 			"cache", fakePart{
-				status: json.RawMessage(cacheJSON), ready: proxy.Degraded("nothing can be written to /disk"),
+				status: json.RawMessage(cacheJSON), ready: proxy.DegradedError("nothing can be written to /disk"),
 			},
 		})
 	if dir := os.Getenv("ADMIN_PAGE_DIR"); dir != "" { // for viewing the page in a browser
@@ -112,7 +112,7 @@ func TestPageEscapes(t *testing.T) {
 	}}}
 	origins := map[string]any{"origins": []any{map[string]any{"name": evil, "state": "down", "reason": evil}}}
 	body := fetchPage(t, "?q=%3Cscript%3Ealert", NamedPart{"splitter",
-		fakePart{status: status, ready: proxy.Degraded(evil)}}, NamedPart{"origins", fakePart{status: origins}})
+		fakePart{status: status, ready: proxy.DegradedError(evil)}}, NamedPart{"origins", fakePart{status: origins}})
 	if strings.Contains(body, "<script>alert") || strings.Contains(body, "<img") ||
 		strings.Contains(body, `"alert(2)"`) {
 		t.Errorf("a hostile string reached the page:\n%s", body)

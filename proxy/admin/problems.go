@@ -41,7 +41,7 @@ func sinceSuffix(t time.Time) string {
 }
 
 // problems returns one sentence per problem, the most severe first.
-func (a *Admin) problems(snap *statusPageModel, checks []checkResult) (all []string) {
+func (a *Admin) problems(snap *statusPageModel, checks []readinessResult) (all []string) {
 	if a.draining.Load() {
 		all = append(all, "This edge is shutting down, and accepts no new viewers.")
 	}

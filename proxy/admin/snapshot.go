@@ -26,8 +26,8 @@ type statusPageModel struct {
 	Origins struct {
 		Origins []originStatus `json:"origins"`
 	} `json:"origins"`
-	Cache     cacheStatus `json:"cache"`
-	Admission gateStatus  `json:"admission"`
+	Cache     cacheStatus     `json:"cache"`
+	Admission admissionStatus `json:"admission"`
 	Cluster   struct {
 		Nodes []nodeStatus `json:"nodes"`
 	} `json:"cluster"`
@@ -89,7 +89,7 @@ type cacheStatus struct {
 	DiskLimit float64 `json:"disk_limit"`
 }
 
-type gateStatus struct {
+type admissionStatus struct {
 	Viewers int               `json:"viewers"`
 	RTSP    int               `json:"viewers_rtsp"`
 	HTTP    int               `json:"viewers_http"`
@@ -113,8 +113,8 @@ func (a *Admin) takeSnapshot(names ...string) *statusPageModel {
 	return snap
 }
 
-// A row is a table row of the status page: a name, a note in small print, and two figures.
-type row struct {
+// A statusTableRow is a table row of the status page: a name, a note in small print, and two figures.
+type statusTableRow struct {
 	Name, Note string
 	Bad        bool
 	Count      int
@@ -125,30 +125,30 @@ type row struct {
 	rank int
 }
 
-// A table holds the first rows that match a search.
-type table struct {
+// A statusTable holds the first rows that match a search.
+type statusTable struct {
 	First, Second, Third string // column headings
 	Search               string
-	Rows                 []row
+	Rows                 []statusTableRow
 	Found, More          int
 }
 
 // newTable filters rows by search, and sorts them with problems first, then by count.
-func newTable(rows []row, search, first, second, third string) table {
-	t := table{First: first, Second: second, Third: third, Search: search}
+func newTable(rows []statusTableRow, search, first, second, third string) statusTable {
+	t := statusTable{First: first, Second: second, Third: third, Search: search}
 	search = strings.ToLower(search)
-	rows = slices.DeleteFunc(rows, func(r row) bool {
+	rows = slices.DeleteFunc(rows, func(r statusTableRow) bool {
 		return !strings.Contains(strings.ToLower(r.Name+" "+r.Note), search)
 	})
-	slices.SortStableFunc(rows, func(a, b row) int {
+	slices.SortStableFunc(rows, func(a, b statusTableRow) int {
 		return cmp.Or(cmp.Compare(b.rank, a.rank), cmp.Compare(b.Count, a.Count), cmp.Compare(a.Name, b.Name))
 	})
 	t.Rows, t.Found, t.More = rows[:min(len(rows), maxRows)], len(rows), len(rows)-maxRows
 	return t
 }
 
-func newRow(name, note string, bad bool, count int, rate string) row {
-	r := row{Name: truncate(name), Note: truncate(note), Bad: bad, Count: count, Rate: rate}
+func newRow(name, note string, bad bool, count int, rate string) statusTableRow {
+	r := statusTableRow{Name: truncate(name), Note: truncate(note), Bad: bad, Count: count, Rate: rate}
 	if bad {
 		r.rank = 1
 	}
@@ -156,7 +156,7 @@ func newRow(name, note string, bad bool, count int, rate string) row {
 }
 
 // streamRows returns a row for each feed, and for each configured source without one.
-func (snap *statusPageModel) streamRows(rates map[string]float64) (rows []row) {
+func (snap *statusPageModel) streamRows(rates map[string]float64) (rows []statusTableRow) {
 	seen := map[string]bool{}
 	for _, f := range snap.Splitter.Feeds {
 		seen[f.Path] = true
@@ -204,7 +204,7 @@ func (snap *statusPageModel) streamRows(rates map[string]float64) (rows []row) {
 }
 
 // originRows returns a row for each origin server, leaving out single-stream sources.
-func (snap *statusPageModel) originRows() (rows []row) {
+func (snap *statusPageModel) originRows() (rows []statusTableRow) {
 	for _, o := range snap.Origins.Origins {
 		if o.Path != "" {
 			continue
@@ -231,7 +231,7 @@ func (snap *statusPageModel) originRows() (rows []row) {
 	return rows
 }
 
-func (snap *statusPageModel) nodeRows() (rows []row) {
+func (snap *statusPageModel) nodeRows() (rows []statusTableRow) {
 	for _, n := range snap.Cluster.Nodes {
 		rows = append(rows, newRow(n.Name,
 			fmt.Sprintf("%s at %s, %s%s", n.Role, n.Address, n.State, sinceSuffix(n.Since)), n.State != "alive", 0, ""))

@@ -49,7 +49,7 @@ type viewerList struct {
 }
 
 // viewersAndBans returns the tables of viewers and bans. They are empty without admission control.
-func (a *Admin) viewersAndBans(search string) (viewers, bans table) {
+func (a *Admin) viewersAndBans(search string) (viewers, bans statusTable) {
 	var l viewerList
 	limit := maxListedViewers
 	if search != "" {
@@ -57,7 +57,7 @@ func (a *Admin) viewersAndBans(search string) (viewers, bans table) {
 	}
 	a.queryPart("admission", fmt.Sprint("/viewers?limit=", limit), &l)
 	a.queryPart("admission", fmt.Sprint("/bans?limit=", maxListedBans), &l)
-	var in, out []row
+	var in, out []statusTableRow
 	for _, v := range l.Viewers {
 		client := v.Address
 		if v.User != "" {

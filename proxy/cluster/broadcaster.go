@@ -11,7 +11,7 @@ import (
 // which have their own locks.
 type broadcaster struct {
 	epoch, seq     uint64 // of this node's last record
-	state          nodeState
+	state          nodeLifecycleState
 	statePublished time.Time
 
 	urgent, bulk *memberlist.TransmitLimitedQueue // include relayed records
@@ -38,7 +38,7 @@ func (v *broadcaster) isEcho(r *gossipRecord) bool {
 }
 
 // queue adds a record to the urgent or the bulk queue. The queues call nothing that takes Cluster.mu.
-func (v *broadcaster) queue(e *storedRecord) {
+func (v *broadcaster) queue(e *storedGossipRecord) {
 	b := &broadcast{string(e.id[:]) + e.topic, e.append(nil), e}
 	if e.urgent {
 		v.urgent.QueueBroadcast(b)

@@ -59,17 +59,17 @@ type Cluster struct {
 	self       localNode
 	transport  *transport
 	list       atomic.Pointer[memberlist.Memberlist] // nil before Run
-	views      viewCache
-	syncs      stateSyncSet
+	views      membershipCache
+	syncs      inFlightSyncs
 	rejections map[rejectReason]*atomic.Uint64
 	upstream   *Upstream // nil if edges do not share pulls and fills
 
 	mu          sync.Mutex // guards the fields below, except where their types say otherwise
 	members     memberTable
-	table       *recordTable
+	table       *gossipRecordTable
 	broadcaster broadcaster
 	keyring     keyring
-	seeds       seedState
+	seeds       seedJoinState
 	conflict    nameConflict
 }
 
@@ -92,7 +92,7 @@ func newCluster(cfg Config, t timings) (*Cluster, error) {
 	now := time.Now()
 	c := &Cluster{
 		opt: cfg.Options, tuning: t, log: cfg.Log.Named("cluster"), rejections: map[rejectReason]*atomic.Uint64{},
-		views: viewCache{changed: make(chan struct{}, 1)}, members: memberTable{all: map[string]*member{}},
+		views: membershipCache{changed: make(chan struct{}, 1)}, members: memberTable{all: map[string]*member{}},
 	}
 	for _, reason := range countedReasons {
 		c.rejections[reason] = &atomic.Uint64{}
@@ -220,7 +220,7 @@ func (c *Cluster) expire(now time.Time) []netip.AddrPort {
 // Drain implements [proxy.Drainer]. It announces that this node accepts no new work.
 func (c *Cluster) Drain() { c.setState(stateDraining) }
 
-func (c *Cluster) setState(s nodeState) {
+func (c *Cluster) setState(s nodeLifecycleState) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.broadcaster.state < s {

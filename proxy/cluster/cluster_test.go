@@ -147,7 +147,7 @@ func TestReadyWithoutSeeds(t *testing.T) {
 	p := nodeConfig{name: "alone", options: Options{Join: AddrList{proxytest.ClosedAddr(t)}},
 		tuning: fast}.build(t).run()
 	proxytest.WaitFor(t, "ready nevertheless", func() bool {
-		_, degraded := p.Ready().(proxy.Degraded)
+		_, degraded := p.Ready().(proxy.DegradedError)
 		return degraded
 	})
 }

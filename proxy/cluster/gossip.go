@@ -93,7 +93,7 @@ func (c *Cluster) receive(b []byte, relay bool) {
 	now := time.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	var e *storedRecord
+	var e *storedGossipRecord
 	before := c.table.nodes[r.id][""]
 	switch {
 	case reason != accepted:
@@ -118,7 +118,7 @@ func (c *Cluster) receive(b []byte, relay bool) {
 type broadcast struct {
 	name  string
 	wire  []byte
-	entry *storedRecord
+	entry *storedGossipRecord
 }
 
 var _ memberlist.NamedBroadcast = (*broadcast)(nil)
@@ -149,7 +149,7 @@ func (b *broadcast) Message() []byte {
 }
 
 // enqueue queues a record for broadcast. c.mu must be held, so that an older record cannot replace a newer one.
-func (c *Cluster) enqueue(e *storedRecord) {
+func (c *Cluster) enqueue(e *storedGossipRecord) {
 	if e.size() > maxRecordInPacket { // it would stay in the queue forever
 		c.reject(rejectOversize)
 		return

@@ -33,8 +33,8 @@ type member struct {
 	synced         bool // contacted by syncWithNext
 
 	// Used only for a member that has this node's name:
-	pingsAnswered  int       // consecutive
-	state          nodeState // its announced state
+	pingsAnswered  int                // consecutive
+	state          nodeLifecycleState // its announced state
 	conflictLogged bool
 }
 

@@ -125,7 +125,7 @@ func (c *Cluster) updateSameNameState(r gossipRecord) {
 	}
 	for _, m := range c.members.all {
 		if m.ID == r.id && m.Epoch == binary.BigEndian.Uint64(r.body) {
-			m.state = max(m.state, nodeState(r.body[8]))
+			m.state = max(m.state, nodeLifecycleState(r.body[8]))
 		}
 	}
 }

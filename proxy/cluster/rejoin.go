@@ -31,15 +31,15 @@ const (
 
 var errJoining = errors.New("no node of -cluster.join has responded yet")
 
-// seedState is the outcome of contacting the seed nodes of -cluster.join.
-type seedState struct {
+// seedJoinState is the outcome of contacting the seed nodes of -cluster.join.
+type seedJoinState struct {
 	joined     atomic.Bool // a seed has responded
 	timedOut   atomic.Bool // the join timeout has passed
 	unresolved []string    // seeds whose names do not resolve; guarded by Cluster.mu
 }
 
 // setResolved records whether a seed's name resolves, and reports whether that has changed.
-func (s *seedState) setResolved(name string, ok bool) (changed bool) {
+func (s *seedJoinState) setResolved(name string, ok bool) (changed bool) {
 	was := slices.Contains(s.unresolved, name)
 	switch {
 	case !ok && !was:
@@ -53,12 +53,12 @@ func (s *seedState) setResolved(name string, ok bool) (changed bool) {
 }
 
 // ready returns the readiness of a node that has seeds but no other live member.
-func (s *seedState) ready() error {
+func (s *seedJoinState) ready() error {
 	switch {
 	case s.joined.Load():
-		return proxy.Degraded("no other cluster node is reachable")
+		return proxy.DegradedError("no other cluster node is reachable")
 	case s.timedOut.Load():
-		return proxy.Degraded("no node of -cluster.join has responded yet")
+		return proxy.DegradedError("no node of -cluster.join has responded yet")
 	}
 	return errJoining
 }

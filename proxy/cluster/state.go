@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-// A nodeState is the lifecycle state that a node announces. memberlist alone cannot distinguish a graceful leave from a
-// failure.
-type nodeState byte
+// A nodeLifecycleState is the lifecycle state that a node announces. memberlist alone cannot distinguish a graceful
+// leave from a failure.
+type nodeLifecycleState byte
 
 const (
-	stateAlive nodeState = 1 + iota
+	stateAlive nodeLifecycleState = 1 + iota
 	stateDraining
 	stateLeaving
 )
@@ -24,7 +24,7 @@ const (
 )
 
 // state converts s to a membership state. Unknown values of later versions count as Draining.
-func (s nodeState) state() State {
+func (s nodeLifecycleState) state() State {
 	if s <= stateAlive {
 		return Alive
 	}
@@ -44,12 +44,12 @@ func (c *Cluster) publishState(now time.Time) {
 }
 
 // stateOf returns the last state that this instance of a member announced, by default stateAlive. c.mu must be held.
-func (c *Cluster) stateOf(m *member, now time.Time) nodeState {
+func (c *Cluster) stateOf(m *member, now time.Time) nodeLifecycleState {
 	e := c.table.get(m.ID, "", now)
 	if e == nil || len(e.body) < 9 || binary.BigEndian.Uint64(e.body) != m.Epoch {
 		return stateAlive
 	}
-	return nodeState(e.body[8])
+	return nodeLifecycleState(e.body[8])
 }
 
 // keyIDsOf returns the key fingerprints that a node has announced. c.mu must be held.
@@ -62,7 +62,7 @@ func (c *Cluster) keyIDsOf(id ID, now time.Time) (ids [][]byte) {
 }
 
 // isSameState reports whether two state records have the same epoch and state.
-func isSameState(a, b *storedRecord) bool {
+func isSameState(a, b *storedGossipRecord) bool {
 	return a != nil && !a.isTombstone && len(a.body) >= 9 && len(b.body) >= 9 &&
 		string(a.body[:9]) == string(b.body[:9])
 }

@@ -22,7 +22,7 @@ func (c *Cluster) Ready() error {
 	c.mu.Unlock()
 	switch {
 	case conflict.IsValid():
-		return proxy.Degraded(fmt.Sprintf("the node at %v has this node's name, so neither asks the other: give "+
+		return proxy.DegradedError(fmt.Sprintf("the node at %v has this node's name, so neither asks the other: give "+
 			"one of them another -cluster.name", conflict))
 	case len(c.opt.Join) == 0 || c.members.alive.Load() > 1:
 		return nil

@@ -61,14 +61,14 @@ func (c *Cluster) startSync(ctx context.Context, list *memberlist.Memberlist, at
 	})
 }
 
-// A stateSyncSet runs at most one exchange per address at a time.
-type stateSyncSet struct {
+// An inFlightSyncs runs at most one exchange per address at a time.
+type inFlightSyncs struct {
 	busy    sync.Map
 	running sync.WaitGroup
 }
 
 // start runs f on a new goroutine, unless one is already running for the address. It reports whether it did.
-func (c *stateSyncSet) start(at netip.AddrPort, f func()) bool {
+func (c *inFlightSyncs) start(at netip.AddrPort, f func()) bool {
 	if _, busy := c.busy.LoadOrStore(at, true); busy {
 		return false
 	}
@@ -79,7 +79,7 @@ func (c *stateSyncSet) start(at netip.AddrPort, f func()) bool {
 	return true
 }
 
-func (c *stateSyncSet) wait() { c.running.Wait() }
+func (c *inFlightSyncs) wait() { c.running.Wait() }
 
 // syncWithNext starts an exchange with a live member, preferring those not yet contacted, so that a small cluster is
 // covered completely. It returns false if there is none, or if that member is already being contacted.
@@ -113,14 +113,14 @@ func (c *Cluster) recentlyLeft(now time.Time) (all []netip.AddrPort) {
 	return all
 }
 
-// An unknownPacket is a datagram from an address that belongs to no known member.
-type unknownPacket struct {
+// A nonMemberPacket is a datagram from an address that belongs to no known member.
+type nonMemberPacket struct {
 	from   netip.AddrPort
 	packet []byte
 }
 
 // verifiedSender returns the packet's source address if it was sent by a node of this cluster.
-func (c *Cluster) verifiedSender(s unknownPacket) []netip.AddrPort {
+func (c *Cluster) verifiedSender(s nonMemberPacket) []netip.AddrPort {
 	defer proxy.Recover(c.log, proxy.ScopeCluster, nil)
 	if !c.isAuthentic(s.packet) {
 		return nil

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Limits of a recordTable. A misbehaving node can fill only its own topics, and a full table keeps its records.
+// Limits of a gossipRecordTable. A misbehaving node can fill only its own topics, and a full table keeps its records.
 const (
 	maxNodes  = 1024
 	maxTopics = 32      // per node
@@ -16,27 +16,27 @@ const (
 	tombstoneTTL = 2 * time.Minute
 )
 
-// A recordTable holds the latest record for each node and topic. Cluster.mu guards it.
-type recordTable struct {
-	nodes map[ID]map[string]*storedRecord
+// A gossipRecordTable holds the latest record for each node and topic. Cluster.mu guards it.
+type gossipRecordTable struct {
+	nodes map[ID]map[string]*storedGossipRecord
 	own   ID // exempt from the node and byte limits
 	bytes int
 }
 
-// A storedRecord is a record with its local receive and expiry times. A tombstone has no body.
-type storedRecord struct {
+// A storedGossipRecord is a record with its local receive and expiry times. A tombstone has no body.
+type storedGossipRecord struct {
 	gossipRecord
 	received, expires time.Time
 	isTombstone       bool
 	replaced          atomic.Bool // a newer record exists; also read without the lock
 }
 
-func newRecordTable(own ID) *recordTable {
-	return &recordTable{nodes: map[ID]map[string]*storedRecord{}, own: own}
+func newRecordTable(own ID) *gossipRecordTable {
+	return &gossipRecordTable{nodes: map[ID]map[string]*storedGossipRecord{}, own: own}
 }
 
 // accept stores r if it is newer than the node's previous record on that topic, and fits within the limits.
-func (t *recordTable) accept(r gossipRecord, now time.Time) (*storedRecord, rejectReason) {
+func (t *gossipRecordTable) accept(r gossipRecord, now time.Time) (*storedGossipRecord, rejectReason) {
 	topics := t.nodes[r.id]
 	old := topics[r.topic]
 	if old != nil && (r.epoch < old.epoch || r.epoch == old.epoch && r.seq <= old.seq) {
@@ -50,26 +50,26 @@ func (t *recordTable) accept(r gossipRecord, now time.Time) (*storedRecord, reje
 		return nil, rejectFull
 	}
 	if topics == nil {
-		topics = map[string]*storedRecord{}
+		topics = map[string]*storedGossipRecord{}
 		t.nodes[r.id] = topics
 	}
 	if old != nil {
 		old.replaced.Store(true)
 	}
 	t.bytes += grows
-	e := &storedRecord{gossipRecord: r, received: now, expires: now.Add(r.ttl)}
+	e := &storedGossipRecord{gossipRecord: r, received: now, expires: now.Add(r.ttl)}
 	topics[r.topic] = e
 	return e, accepted
 }
 
 // hasRoom reports whether a node may add another topic.
-func (t *recordTable) hasRoom(id ID) bool {
+func (t *gossipRecordTable) hasRoom(id ID) bool {
 	topics, present := t.nodes[id]
 	return len(topics) < maxTopics && (present || len(t.nodes) < maxNodes || id == t.own)
 }
 
 // memorySize returns the bytes that e counts against maxBytes.
-func (e *storedRecord) memorySize() int {
+func (e *storedGossipRecord) memorySize() int {
 	if e.isTombstone {
 		return recordHeaderLen
 	}
@@ -77,12 +77,12 @@ func (e *storedRecord) memorySize() int {
 }
 
 // isLive reports whether e exists and has not expired. An expired entry keeps its body until the next sweep.
-func (e *storedRecord) isLive(now time.Time) bool {
+func (e *storedGossipRecord) isLive(now time.Time) bool {
 	return e != nil && !e.isTombstone && now.Before(e.expires)
 }
 
 // get returns the live entry for a node and topic, or nil.
-func (t *recordTable) get(id ID, topic string, now time.Time) *storedRecord {
+func (t *gossipRecordTable) get(id ID, topic string, now time.Time) *storedGossipRecord {
 	if e := t.nodes[id][topic]; e.isLive(now) {
 		return e
 	}
@@ -90,8 +90,8 @@ func (t *recordTable) get(id ID, topic string, now time.Time) *storedRecord {
 }
 
 // all yields the live entries in no particular order.
-func (t *recordTable) all(now time.Time) iter.Seq[*storedRecord] {
-	return func(yield func(*storedRecord) bool) {
+func (t *gossipRecordTable) all(now time.Time) iter.Seq[*storedGossipRecord] {
+	return func(yield func(*storedGossipRecord) bool) {
 		for _, topics := range t.nodes {
 			for _, e := range topics {
 				if e.isLive(now) && !yield(e) {
@@ -103,7 +103,7 @@ func (t *recordTable) all(now time.Time) iter.Seq[*storedRecord] {
 }
 
 // sweep turns expired entries into tombstones and drops old tombstones. It reports whether a state record expired.
-func (t *recordTable) sweep(now time.Time) (state bool) {
+func (t *gossipRecordTable) sweep(now time.Time) (state bool) {
 	for id, topics := range t.nodes {
 		for topic, e := range topics {
 			switch {
@@ -125,7 +125,7 @@ func (t *recordTable) sweep(now time.Time) (state bool) {
 }
 
 // countLive returns the number of live entries.
-func (t *recordTable) countLive(now time.Time) (n int) {
+func (t *gossipRecordTable) countLive(now time.Time) (n int) {
 	for range t.all(now) {
 		n++
 	}

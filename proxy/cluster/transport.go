@@ -41,7 +41,7 @@ type transport struct {
 	isBlocked func(to string) bool           // simulates a partition in tests; may be nil
 
 	packets        chan *memberlist.Packet
-	unknownPackets chan unknownPacket // capacity 1; read by syncLoop
+	unknownPackets chan nonMemberPacket // capacity 1; read by syncLoop
 	streams        chan net.Conn
 	conns          connSet
 	traffic        trafficCounters
@@ -59,7 +59,7 @@ var _ memberlist.NodeAwareTransport = (*transport)(nil)
 // bind opens the UDP and TCP sockets on the same port.
 func bind(inherited *inherit.State, listen, advertise netip.AddrPort) (*transport, error) {
 	t := &transport{
-		packets: make(chan *memberlist.Packet), unknownPackets: make(chan unknownPacket, 1),
+		packets: make(chan *memberlist.Packet), unknownPackets: make(chan nonMemberPacket, 1),
 		streams: make(chan net.Conn),
 		done:    make(chan struct{}), conns: connSet{streams: map[*gossipConn]struct{}{}},
 		reject:    func(rejectReason) {},
@@ -124,7 +124,7 @@ func (t *transport) readPackets() {
 		}
 		if from = netip.AddrPortFrom(from.Addr().Unmap(), from.Port()); t.isUnknown(from) {
 			select {
-			case t.unknownPackets <- unknownPacket{from, bytes.Clone(p.Buf)}:
+			case t.unknownPackets <- nonMemberPacket{from, bytes.Clone(p.Buf)}:
 			default: // one is already queued
 			}
 		}

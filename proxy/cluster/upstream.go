@@ -47,7 +47,7 @@ type Upstream struct {
 
 	mu       sync.Mutex
 	excluded map[ID]time.Time // failed peers, and when their exclusion ends
-	links    map[*peerLink]bool
+	links    map[*peerRTSPConn]bool
 }
 
 var _ interface {
@@ -65,7 +65,7 @@ func (c *Cluster) Upstream(next proxy.Upstream) proxy.Upstream {
 	}
 	u := &Upstream{
 		c: c, next: next, headerTimeout: peerHeaderTimeout, probeTimeout: peerProbeTimeout,
-		excluded: map[ID]time.Time{}, links: map[*peerLink]bool{},
+		excluded: map[ID]time.Time{}, links: map[*peerRTSPConn]bool{},
 	}
 	u.http = u.transport()
 	c.OnChange(u.migrateLinks)
@@ -180,6 +180,7 @@ func (u *Upstream) status() *peerFetchStatus {
 	return s
 }
 
+// peerFetchStatus counts the pulls and fills that went through other edges.
 type peerFetchStatus struct {
 	Pulls     uint64   `json:"pulls_from_edges_total"`
 	Fills     uint64   `json:"fills_from_edges_total"`

@@ -135,7 +135,7 @@ func (u *Upstream) roundTripPeer(n *Node, req *http.Request, timeout time.Durati
 		return nil, &peerError{n.Name, err}
 	}
 	res.Request = req
-	res.Body = &peerBody{
+	res.Body = &peerResponseBody{
 		ReadCloser: res.Body, u: u, n: n, req: req, res: res, detector: detector, ctx: ctx, cancel: cancel,
 	}
 	return res, nil
@@ -143,14 +143,14 @@ func (u *Upstream) roundTripPeer(n *Node, req *http.Request, timeout time.Durati
 
 var errPeerTimeout = errors.New("timeout awaiting the response header")
 
-// A peerBody is a peer's response body that resumes at the origin if the peer fails.
-type peerBody struct {
+// A peerResponseBody is a peer's response body that resumes at the origin if the peer fails.
+type peerResponseBody struct {
 	io.ReadCloser
 	u        *Upstream
 	n        *Node
 	req      *http.Request
 	res      *http.Response
-	detector *hangDetector
+	detector *peerHangDetector
 	ctx      context.Context // of the request to the peer
 	cancel   context.CancelCauseFunc
 	offset   int64
@@ -158,7 +158,7 @@ type peerBody struct {
 }
 
 // Read implements io.Reader.
-func (b *peerBody) Read(p []byte) (int, error) {
+func (b *peerResponseBody) Read(p []byte) (int, error) {
 	n, err := b.readWatched(p)
 	b.offset += int64(n)
 	if err == nil || err == io.EOF || b.resumed || b.req.Context().Err() != nil {
@@ -173,7 +173,7 @@ func (b *peerBody) Read(p []byte) (int, error) {
 }
 
 // readWatched reads from the body, and fails if the peer hangs.
-func (b *peerBody) readWatched(p []byte) (int, error) {
+func (b *peerResponseBody) readWatched(p []byte) (int, error) {
 	if b.resumed {
 		return b.ReadCloser.Read(p)
 	}
@@ -188,7 +188,7 @@ func (b *peerBody) readWatched(p []byte) (int, error) {
 
 // resume requests the rest of the body from the origin, if a strong ETag can prove that it is the same file (RFC 9110
 // §13.1.5, §14.4).
-func (b *peerBody) resume() bool {
+func (b *peerResponseBody) resume() bool {
 	span, ok := forward.BodyRange(b.res)
 	etag := b.res.Header.Get("Etag")
 	if !ok || etag == "" || strings.HasPrefix(etag, "W/") || b.res.Uncompressed {
@@ -211,7 +211,7 @@ func (b *peerBody) resume() bool {
 }
 
 // Close implements io.Closer.
-func (b *peerBody) Close() error {
+func (b *peerResponseBody) Close() error {
 	b.cancel(nil)
 	return b.ReadCloser.Close()
 }

@@ -11,20 +11,21 @@ import (
 // once.
 const migrationSpread = 2 * time.Second
 
-// A peerLink is an RTSP connection to another edge. It signals its user to reconnect elsewhere when that edge drains.
-type peerLink struct {
+// A peerRTSPConn is an RTSP connection to another edge. It signals its user to reconnect elsewhere when that edge
+// drains.
+type peerRTSPConn struct {
 	*net.TCPConn
 	u          *Upstream
 	peer       ID
-	detector   *hangDetector
+	detector   *peerHangDetector
 	hung       atomic.Bool
 	leave      chan struct{}
 	leaveTimer *time.Timer // nil unless the peer is draining
 }
 
 // trackLink wraps a connection to a peer, and tracks it until it is closed.
-func (u *Upstream) trackLink(n *Node, c net.Conn) *peerLink {
-	l := &peerLink{TCPConn: c.(*net.TCPConn), u: u, peer: n.ID, leave: make(chan struct{})}
+func (u *Upstream) trackLink(n *Node, c net.Conn) *peerRTSPConn {
+	l := &peerRTSPConn{TCPConn: c.(*net.TCPConn), u: u, peer: n.ID, leave: make(chan struct{})}
 	l.detector = u.newHangDetector(n, l.abort)
 	u.mu.Lock()
 	u.links[l] = true
@@ -34,13 +35,13 @@ func (u *Upstream) trackLink(n *Node, c net.Conn) *peerLink {
 }
 
 // abort fails a Read that is blocked on a hung peer.
-func (l *peerLink) abort() {
+func (l *peerRTSPConn) abort() {
 	l.hung.Store(true)
 	l.TCPConn.Close() //nolint:errcheck // the peer does not respond
 }
 
 // Read implements net.Conn.
-func (l *peerLink) Read(b []byte) (int, error) {
+func (l *peerRTSPConn) Read(b []byte) (int, error) {
 	l.detector.begin()
 	defer l.detector.end()
 	n, err := l.TCPConn.Read(b)
@@ -52,7 +53,7 @@ func (l *peerLink) Read(b []byte) (int, error) {
 }
 
 // Close implements net.Conn.
-func (l *peerLink) Close() error {
+func (l *peerRTSPConn) Close() error {
 	l.u.mu.Lock()
 	delete(l.u.links, l)
 	if l.leaveTimer != nil {

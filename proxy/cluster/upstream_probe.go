@@ -26,9 +26,9 @@ const (
 
 var errHung = errors.New("not responding: it accepts connections but sends nothing")
 
-// A hangDetector watches a peer while a read waits for it. Silence alone is no failure, because the peer's origin may
-// be slow. A peer that also fails a probe is hung: its process is stopped, or its host is gone.
-type hangDetector struct {
+// A peerHangDetector watches a peer while a read waits for it. Silence alone is no failure, because the peer's origin
+// may be slow. A peer that also fails a probe is hung: its process is stopped, or its host is gone.
+type peerHangDetector struct {
 	u      *Upstream
 	n      *Node
 	onHang func() // called at most once per wait
@@ -39,12 +39,12 @@ type hangDetector struct {
 	generation int // counts the waits
 }
 
-func (u *Upstream) newHangDetector(n *Node, hung func()) *hangDetector {
-	return &hangDetector{u: u, n: n, onHang: hung}
+func (u *Upstream) newHangDetector(n *Node, hung func()) *peerHangDetector {
+	return &peerHangDetector{u: u, n: n, onHang: hung}
 }
 
 // begin marks the start of a blocking read, and end marks its end.
-func (p *hangDetector) begin() {
+func (p *peerHangDetector) begin() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.waiting = true
@@ -56,7 +56,7 @@ func (p *hangDetector) begin() {
 	}
 }
 
-func (p *hangDetector) end() {
+func (p *peerHangDetector) end() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.waiting = false
@@ -64,7 +64,7 @@ func (p *hangDetector) end() {
 }
 
 // onSilence probes the peer after probeDelay without data, and calls onHang if there is no response.
-func (p *hangDetector) onSilence() {
+func (p *peerHangDetector) onSilence() {
 	p.mu.Lock()
 	wait, waits := p.generation, p.waiting
 	p.mu.Unlock()

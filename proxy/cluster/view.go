@@ -16,15 +16,15 @@ type membershipView struct {
 	names map[ID]string
 }
 
-// A viewCache holds the current membershipView, and the functions to call when it changes.
-type viewCache struct {
+// A membershipCache holds the current membershipView, and the functions to call when it changes.
+type membershipCache struct {
 	last     atomic.Pointer[membershipView] // nil if it must be rebuilt
 	changed  chan struct{}                  // capacity 1; signaled by invalidate
 	watchers []func()                       // not modified after Run starts
 }
 
 // invalidate discards the cached view. Cluster.mu must be held, so that a stale view cannot be stored afterward.
-func (v *viewCache) invalidate() {
+func (v *membershipCache) invalidate() {
 	v.last.Store(nil)
 	select {
 	case v.changed <- struct{}{}:

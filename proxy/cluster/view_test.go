@@ -37,7 +37,7 @@ func (p *testNode) injectJoin(t *testing.T, name string, epoch uint64) *memberli
 }
 
 // injectState delivers the state record of a node instance to p.
-func (p *testNode) injectState(name string, epoch uint64, s nodeState) {
+func (p *testNode) injectState(name string, epoch uint64, s nodeLifecycleState) {
 	r := gossipRecord{
 		kind: kindState, id: newID(name), epoch: epoch, seq: uint64(s), ttl: time.Minute,
 		body: []byte{0, 0, 0, 0, 0, 0, 0, byte(epoch), byte(s)},
@@ -144,7 +144,7 @@ func TestNameConflictDegradesBothNodes(t *testing.T) {
 	c := startNode(t, "other", a)
 	for _, p := range []*testNode{a, b} {
 		proxytest.WaitFor(t, "name conflict reported", func() bool {
-			_, degraded := errors.AsType[proxy.Degraded](p.Ready())
+			_, degraded := errors.AsType[proxy.DegradedError](p.Ready())
 			return degraded && strings.Contains(p.Ready().Error(), "has this node's name")
 		})
 	}
@@ -196,7 +196,7 @@ func TestDrainingInstanceIsNoNameConflict(t *testing.T) {
 	if len(p.conflictingMembers(time.Now())) != 1 {
 		t.Error("a node of the same name is overlooked")
 	}
-	publishState := func(seq uint64, s nodeState) {
+	publishState := func(seq uint64, s nodeLifecycleState) {
 		p.receiveOwn(gossipRecord{kind: kindState, id: p.self.ID, epoch: 7, seq: seq,
 			body: append(binary.BigEndian.AppendUint64(nil, 7), byte(s))}, time.Now())
 	}

@@ -67,7 +67,7 @@ func New(opts Options) *Handler {
 	}
 	h.proxy = &httputil.ReverseProxy{
 		Rewrite:       restoreRequest,
-		Transport:     cleaningTransport{opts.Upstream, opts.ID},
+		Transport:     headerFilterTransport{opts.Upstream, opts.ID},
 		FlushInterval: flushInterval,
 		BufferPool:    new(bufferPool),
 		ErrorHandler:  h.handleError,
@@ -156,14 +156,14 @@ func (h *Handler) handleError(w http.ResponseWriter, req *http.Request, err erro
 	proxy.Refused(err).WriteHTTP(w)
 }
 
-// A cleaningTransport applies Response to each upstream response, before ReverseProxy's simpler removal of hop-by-hop
-// headers runs.
-type cleaningTransport struct {
+// A headerFilterTransport applies Response to each upstream response, before ReverseProxy's simpler removal of
+// hop-by-hop headers runs.
+type headerFilterTransport struct {
 	upstream http.RoundTripper
 	id       string
 }
 
-func (c cleaningTransport) RoundTrip(req *http.Request) (*http.Response, error) {
+func (c headerFilterTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	res, err := c.upstream.RoundTrip(req)
 	if err == nil {
 		Response(res, c.id)

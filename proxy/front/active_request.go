@@ -9,8 +9,8 @@ import (
 	"weir/proxy"
 )
 
-// An activeRequest lets admission control abort an HTTP request or an RTSP connection that a handler is serving.
-type activeRequest struct {
+// An abortableRequest lets admission control abort an HTTP request or an RTSP connection that a handler is serving.
+type abortableRequest struct {
 	cancel context.CancelFunc
 	socket *conn // set only for HTTP/1
 
@@ -19,10 +19,10 @@ type activeRequest struct {
 	ended bool
 }
 
-var _ proxy.Stopper = (*activeRequest)(nil)
+var _ proxy.Stopper = (*abortableRequest)(nil)
 
 // End implements [proxy.Stopper]. It also expires the write deadline, because a blocked write ignores the context.
-func (s *activeRequest) End() {
+func (s *abortableRequest) End() {
 	s.cancel()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -34,7 +34,7 @@ func (s *activeRequest) End() {
 }
 
 // finish releases the ResponseWriter when the handler has returned, and reports whether End aborted the response.
-func (s *activeRequest) finish() (ended bool) {
+func (s *abortableRequest) finish() (ended bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.w = nil
@@ -43,7 +43,7 @@ func (s *activeRequest) finish() (ended bool) {
 
 // closeOnPanic closes an HTTP/1 connection whose handler panics, because net/http does not close one that was
 // hijacked. It must be deferred.
-func (s *activeRequest) closeOnPanic() {
+func (s *abortableRequest) closeOnPanic() {
 	if v := recover(); v != nil {
 		if v != http.ErrAbortHandler && s.socket != nil {
 			s.socket.Close()
@@ -58,7 +58,7 @@ func http1Conn(r *http.Request) *conn {
 		return nil
 	}
 	switch c := r.Context().Value(connKey{}).(type) {
-	case *fastConn:
+	case *fastPathConn:
 		return c.conn
 	case *conn:
 		return c

@@ -198,14 +198,14 @@ func (p *certStore) expiry() zap.Field { return zap.Time("not_after", p.notAfter
 
 func (p *certStore) ready() error {
 	if p.current.Load() == nil {
-		return proxy.Degraded(strings.TrimSuffix("no ACME certificate has been issued yet: "+
+		return proxy.DegradedError(strings.TrimSuffix("no ACME certificate has been issued yet: "+
 			p.errorText(), ": "))
 	}
 	if end := p.notAfter(); time.Now().After(end) {
-		return proxy.Degraded(fmt.Sprintf("the certificate expired at %s", end.UTC().Format(time.RFC3339)))
+		return proxy.DegradedError(fmt.Sprintf("the certificate expired at %s", end.UTC().Format(time.RFC3339)))
 	}
 	if problem := p.errorText(); problem != "" {
-		return proxy.Degraded("still using the previous certificate: " + problem)
+		return proxy.DegradedError("still using the previous certificate: " + problem)
 	}
 	return nil
 }

@@ -113,7 +113,7 @@ func TestKeyPairIsReloaded(t *testing.T) {
 			if got := commonName(d.certs); got != name {
 				t.Errorf("certificate of %s, want %s", got, name)
 			}
-			var degraded proxy.Degraded
+			var degraded proxy.DegradedError
 			if got := errors.As(d.Ready(), &degraded); got != invalid {
 				t.Errorf("Ready: %v", d.Ready())
 			}
@@ -183,7 +183,7 @@ func TestExpiredCertificateIsDegraded(t *testing.T) {
 			t.Errorf("an hour before: %v", err)
 		}
 		advanceClock(time.Hour + time.Second)
-		var degraded proxy.Degraded
+		var degraded proxy.DegradedError
 		if err := d.Ready(); !errors.As(err, &degraded) ||
 			!strings.Contains(err.Error(), "expired at 2000-01-01T01:00:00Z") {
 			t.Errorf("after: %v", err)

@@ -19,7 +19,7 @@ func (f *Front) shutdown(srv *http.Server) {
 	go f.shutdownHTTP(ctx, srv, done)
 	f.drainViewers(ctx, timeout/10)
 	<-done
-	f.drainViewers(ctx, timeout/10) // fast-path connections, which net/http considers idle: see fastConn.Close
+	f.drainViewers(ctx, timeout/10) // fast-path connections, which net/http considers idle: see fastPathConn.Close
 }
 
 // waitAfterHandOver waits until the last connection has closed or SetDrainTimeout is called. It returns at once unless

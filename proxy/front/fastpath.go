@@ -22,28 +22,29 @@ func (f *Front) withFastPath(ctx context.Context, l *listener) net.Listener {
 	if !ok {
 		return l
 	}
-	return &fastListener{listener: l, f: f, handler: h, check: func(v *proxy.Viewer) error {
+	return &fastPathListener{listener: l, f: f, handler: h, check: func(v *proxy.Viewer) error {
 		return f.cfg.Gate.Check(ctx, v)
 	}}
 }
 
-type fastListener struct {
+// fastPathListener accepts connections that can serve cache hits without net/http.
+type fastPathListener struct {
 	*listener
 	f       *Front
 	handler proxy.FastHandler
 	check   func(*proxy.Viewer) error // Gate.Check, with the front's context
 }
 
-// Accept implements [net.Listener]. It returns a *fastConn.
-func (l *fastListener) Accept() (net.Conn, error) {
+// Accept implements [net.Listener]. It returns a *fastPathConn.
+func (l *fastPathListener) Accept() (net.Conn, error) {
 	c, err := l.listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return &fastConn{conn: c.(*conn), l: l, addr: addrPort(c.RemoteAddr())}, nil
+	return &fastPathConn{conn: c.(*conn), l: l, addr: addrPort(c.RemoteAddr())}, nil
 }
 
-// A fastConn serves cache hits on a connection that belongs to net/http. While net/http waits for the next request,
+// A fastPathConn serves cache hits on a connection that belongs to net/http. While net/http waits for the next request,
 // Read serves qualifying requests itself and returns only when another kind arrives. The first request always goes to
 // net/http, so that Shutdown sees a connection on the fast path as idle.
 //
@@ -54,9 +55,9 @@ func (l *fastListener) Accept() (net.Conn, error) {
 // This relies on the behavior of net/http in Go 1.26 (server.go), which the tests verify.
 //
 // The fields above mu belong to net/http's reading goroutine. Where net/http uses two in turn, it synchronizes them.
-type fastConn struct {
+type fastPathConn struct {
 	*conn
-	l    *fastListener
+	l    *fastPathListener
 	addr netip.AddrPort
 
 	state           parseState    // how far net/http has read
@@ -78,11 +79,11 @@ var _ interface { // optional interfaces that net/http uses
 	net.Conn
 	io.ReaderFrom
 	CloseWrite() error
-} = (*fastConn)(nil)
+} = (*fastPathConn)(nil)
 
-// connState tracks whether a fastConn is between requests. It is the server's ConnState.
+// connState tracks whether a fastPathConn is between requests. It is the server's ConnState.
 func connState(nc net.Conn, s http.ConnState) {
-	c, ok := nc.(*fastConn)
+	c, ok := nc.(*fastPathConn)
 	switch {
 	case !ok:
 	case s == http.StateHijacked:
@@ -97,7 +98,7 @@ func connState(nc net.Conn, s http.ConnState) {
 }
 
 // Read implements net.Conn.
-func (c *fastConn) Read(b []byte) (int, error) {
+func (c *fastPathConn) Read(b []byte) (int, error) {
 	if c.betweenRequests {
 		return c.readFast(b)
 	}
@@ -111,7 +112,7 @@ func (c *fastConn) Read(b []byte) (int, error) {
 // trackRead advances the parse state over the n bytes of b that net/http receives. While a handler runs, net/http reads
 // one byte to detect a disconnect, which often catches the start of the next request. No other read has a length of 1,
 // because all others go into an empty buffer.
-func (c *fastConn) trackRead(b []byte, n int) {
+func (c *fastPathConn) trackRead(b []byte, n int) {
 	if c.state == atHeaderEnd && len(b) == 1 && b[0] > ' ' {
 		c.state = oneByteAhead
 		return
@@ -121,7 +122,7 @@ func (c *fastConn) trackRead(b []byte, n int) {
 
 // readFast serves requests until one needs net/http, and returns that one's bytes. b is net/http's 4 KiB buffer, which
 // fits most requests.
-func (c *fastConn) readFast(b []byte) (int, error) {
+func (c *fastPathConn) readFast(b []byte) (int, error) {
 	for {
 		n, err := c.conn.Read(b)
 		if n == 0 && c.extendIdle(err) {
@@ -142,7 +143,7 @@ func (c *fastConn) readFast(b []byte) (int, error) {
 
 // extendIdle reports whether a read timed out too early, and then moves the deadline. net/http's idle deadline does not
 // account for fast-path responses, and moving it when it expires is cheaper than moving it for each response.
-func (c *fastConn) extendIdle(err error) bool {
+func (c *fastPathConn) extendIdle(err error) bool {
 	if c.lastResponse.IsZero() || !errors.Is(err, os.ErrDeadlineExceeded) {
 		return false
 	}
@@ -152,7 +153,7 @@ func (c *fastConn) extendIdle(err error) bool {
 
 // passToNetHTTP moves rest to the start of b for net/http, and sets the deadlines as if net/http had sent the previous
 // responses.
-func (c *fastConn) passToNetHTTP(b, rest []byte) int {
+func (c *fastPathConn) passToNetHTTP(b, rest []byte) int {
 	c.betweenRequests, c.state = false, inLine.advance(rest)
 	if !c.lastResponse.IsZero() {
 		c.SetReadDeadline(c.lastResponse.Add(c.l.f.cfg.Idle)) //nolint:errcheck // the next read reports it
@@ -164,14 +165,14 @@ func (c *fastConn) passToNetHTTP(b, rest []byte) int {
 
 // Close implements [net.Conn]. During a drain, net/http calls it because it considers the connection idle. If a
 // response is in progress, the connection is instead drained like any other viewer.
-func (c *fastConn) Close() error {
+func (c *fastPathConn) Close() error {
 	if c.deferClose() {
 		return nil
 	}
 	return c.conn.Close()
 }
 
-func (c *fastConn) deferClose() bool {
+func (c *fastPathConn) deferClose() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.busy && !c.closing {
@@ -182,13 +183,13 @@ func (c *fastConn) deferClose() bool {
 }
 
 // End implements [proxy.Stopper] for a fast-path response.
-func (c *fastConn) End() {
+func (c *fastPathConn) End() {
 	c.resetOnClose()
 	c.abort()
 }
 
 // abort closes the connection, even in the middle of a response.
-func (c *fastConn) abort() {
+func (c *fastPathConn) abort() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.aborted = true
@@ -199,7 +200,7 @@ func (c *fastConn) abort() {
 }
 
 // waitForHit blocks until a pending response, such as an LL-HLS part, is ready. A disconnect is noticed only afterward.
-func (c *fastConn) waitForHit(h *proxy.FastResponse) {
+func (c *fastPathConn) waitForHit(h *proxy.FastResponse) {
 	ctx, cancel := context.WithCancel(context.Background()) // the front's context ends too late
 	defer cancel()
 	c.setCancelWait(cancel)
@@ -207,7 +208,7 @@ func (c *fastConn) waitForHit(h *proxy.FastResponse) {
 	c.setCancelWait(nil)
 }
 
-func (c *fastConn) setCancelWait(notify func()) {
+func (c *fastPathConn) setCancelWait(notify func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.cancelWait = notify; c.aborted && notify != nil {
@@ -215,14 +216,14 @@ func (c *fastConn) setCancelWait(notify func()) {
 	}
 }
 
-func (c *fastConn) beginRequest() {
+func (c *fastPathConn) beginRequest() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.busy = true
 }
 
 // endRequest also carries out a deferred Close, which the next read then reports.
-func (c *fastConn) endRequest() {
+func (c *fastPathConn) endRequest() {
 	c.mu.Lock()
 	closing := c.closing
 	c.busy = false
@@ -243,7 +244,7 @@ const minProgress = 16 << 10
 
 // serveAll serves the requests in b up to the first that needs net/http, and returns the number of bytes consumed. An
 // error ends the connection.
-func (c *fastConn) serveAll(b []byte) (done int, err error) {
+func (c *fastPathConn) serveAll(b []byte) (done int, err error) {
 	for done < len(b) {
 		n, err := c.serveOne(b[done:])
 		if err != nil || n == 0 {
@@ -255,7 +256,7 @@ func (c *fastConn) serveAll(b []byte) (done int, err error) {
 }
 
 // serveOne serves the request at the start of b and returns its length, or 0 if it needs net/http.
-func (c *fastConn) serveOne(b []byte) (n int, err error) {
+func (c *fastPathConn) serveOne(b []byte) (n int, err error) {
 	if c.l.f.draining.Load() {
 		return 0, nil // net/http handles graceful shutdown
 	}
@@ -284,7 +285,7 @@ func (c *fastConn) serveOne(b []byte) (n int, err error) {
 }
 
 // writeHit sends a response. It fails if the client stalls, but not if it is merely slow.
-func (c *fastConn) writeHit(h *proxy.FastResponse) (err error) {
+func (c *fastPathConn) writeHit(h *proxy.FastResponse) (err error) {
 	var sent int64
 	defer func() { h.Done(max(sent, 0)) }() // also if Wait panics
 	if h.Wait != nil {
@@ -292,7 +293,7 @@ func (c *fastConn) writeHit(h *proxy.FastResponse) (err error) {
 	}
 	c.vec = append(append(c.vec[:0], h.Header), h.Body...)
 	c.out = c.vec
-	var expectName ackProgress
+	var expectName tcpAckProgress
 	sent = int64(-len(h.Header))
 	for more := true; more; {
 		c.refreshDeadline()
@@ -309,7 +310,7 @@ func (c *fastConn) writeHit(h *proxy.FastResponse) (err error) {
 
 // refreshDeadline moves the write deadline once less than half of the timeout is left. Reading the clock is cheaper
 // than moving the deadline for each write.
-func (c *fastConn) refreshDeadline() {
+func (c *fastPathConn) refreshDeadline() {
 	d := min(stallTimeout, c.l.f.cfg.Idle)
 	if now := time.Now(); c.stallDeadline.Sub(now) < d/2 {
 		c.stallDeadline = now.Add(d)
@@ -319,7 +320,7 @@ func (c *fastConn) refreshDeadline() {
 
 // takeCheckResult returns the viewer and the admission result if the fast path has already checked the request for
 // target, and otherwise nil. Only that request's handler may call it.
-func (c *fastConn) takeCheckResult(target string) (v *proxy.Viewer, refusal error) {
+func (c *fastPathConn) takeCheckResult(target string) (v *proxy.Viewer, refusal error) {
 	v, refusal = c.checked, c.refusal
 	c.checked, c.refusal = nil, nil
 	if v == nil || v.Target != target {

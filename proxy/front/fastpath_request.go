@@ -41,9 +41,9 @@ func (p parseState) advance(b []byte) parseState {
 	return p
 }
 
-// A fastRequest is a parsed GET or HEAD that qualifies for the fast path; see [proxy.FastRequest]. Its strings share
-// one copy of the header block.
-type fastRequest struct {
+// A fastPathRequest is a parsed GET or HEAD that qualifies for the fast path; see [proxy.FastRequest]. Its strings
+// share one copy of the header block.
+type fastPathRequest struct {
 	head                    bool
 	target                  string // as received
 	viewerPath, path, query string
@@ -57,6 +57,7 @@ type fastRequest struct {
 // goes to net/http.
 var keptHeaders = [...]string{"Accept-Encoding", "Authorization", "Cookie", "User-Agent", xForwardedFor, forwarded}
 
+// headerValue holds a request header's value and its number of occurrences.
 type headerValue struct {
 	value string
 	count int
@@ -73,7 +74,7 @@ var (
 // parseFastRequest parses the request at the start of b and returns its length, or 0 if it is incomplete, malformed or
 // does not qualify for the fast path. It is stricter than net/http, which gets everything rejected here, so that no
 // request can be parsed in two ways (RFC 9112 §2.2, §5, §11).
-func parseFastRequest(b []byte) (r fastRequest, n int) {
+func parseFastRequest(b []byte) (r fastPathRequest, n int) {
 	if len(b) < 4 || b[0] != 'G' && b[0] != 'H' {
 		return r, 0
 	}
@@ -101,7 +102,7 @@ func parseFastRequest(b []byte) (r fastRequest, n int) {
 func (f headerValue) isRepeated() bool { return f.count > 1 }
 
 // parseRequestLine accepts only the origin-form (RFC 9112 §3.2.1).
-func (r *fastRequest) parseRequestLine(line string) bool {
+func (r *fastPathRequest) parseRequestLine(line string) bool {
 	target, get := strings.CutPrefix(line, "GET ")
 	if !get {
 		if target, r.head = strings.CutPrefix(line, "HEAD "); !r.head {
@@ -125,7 +126,7 @@ func (r *fastRequest) parseRequestLine(line string) bool {
 }
 
 // parseHeader parses a header line. It rejects folded lines and headers that need net/http.
-func (r *fastRequest) parseHeader(line string) bool {
+func (r *fastPathRequest) parseHeader(line string) bool {
 	i := strings.IndexByte(line, ':')
 	if i <= 0 || !allInClass(line[:i], inToken) || !allInClass(line[i:], inValue) {
 		return false
@@ -166,7 +167,7 @@ func isSlowPathHeader(name string) bool {
 func equalFold(a, b string) bool { return len(a) == len(b) && strings.EqualFold(a, b) }
 
 // get returns the value of one of keptHeaders, like [http.Header.Get].
-func (r *fastRequest) get(name string) string {
+func (r *fastPathRequest) get(name string) string {
 	i := slices.Index(keptHeaders[:], name)
 	if i < 0 {
 		panic("BUG: " + name + " is not kept")
@@ -181,7 +182,7 @@ type fastPathArgs struct {
 	viewer  proxy.Viewer
 }
 
-func (r *fastRequest) newHitQuery(remote netip.AddrPort) *fastPathArgs {
+func (r *fastPathRequest) newHitQuery(remote netip.AddrPort) *fastPathArgs {
 	method := "GET"
 	if r.head {
 		method = "HEAD"
@@ -194,20 +195,20 @@ func (r *fastRequest) newHitQuery(remote netip.AddrPort) *fastPathArgs {
 	return q
 }
 
-// A byteClass is a bit mask of character classes.
-type byteClass uint8
+// A charClassMask is a bit mask of character classes.
+type charClassMask uint8
 
 const (
-	inToken   byteClass = 1 << iota // RFC 9110 §5.6.2
-	inValue                         // header values, without the tab that RFC 9110 §5.5 allows
-	inTarget                        // visible ASCII except "#"
-	inHost                          // host names, IP addresses and ports
-	inSegment                       // segments of a canonical path, except the dot
-	inPath                          // bytes that url.URL does not escape in a path
+	inToken   charClassMask = 1 << iota // RFC 9110 §5.6.2
+	inValue                             // header values, without the tab that RFC 9110 §5.5 allows
+	inTarget                            // visible ASCII except "#"
+	inHost                              // host names, IP addresses and ports
+	inSegment                           // segments of a canonical path, except the dot
+	inPath                              // bytes that url.URL does not escape in a path
 )
 
-var byteClasses = func() (t [256]byteClass) {
-	add := func(c byteClass, bytes string) {
+var byteClasses = func() (t [256]charClassMask) {
+	add := func(c charClassMask, bytes string) {
 		for i := range len(bytes) {
 			t[bytes[i]] |= c
 		}
@@ -228,7 +229,7 @@ var byteClasses = func() (t [256]byteClass) {
 	return t
 }()
 
-func allInClass(s string, c byteClass) bool {
+func allInClass(s string, c charClassMask) bool {
 	for i := range len(s) {
 		if byteClasses[s[i]]&c == 0 {
 			return false

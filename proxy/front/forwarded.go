@@ -111,15 +111,15 @@ func (o *Options) forwardedHeader(a netip.Addr) (header string) {
 	return header
 }
 
-// A forwardedFlag parses -trusted-proxies: prefixes, each optionally followed by "#" and the header that the proxy
+// A trustedProxiesFlag parses -trusted-proxies: prefixes, each optionally followed by "#" and the header that the proxy
 // sets. It points only at its own two fields, because a reload compares flag values deeply.
-type forwardedFlag struct {
+type trustedProxiesFlag struct {
 	proxies *Prefixes
 	headers *[]ForwardingProxy
 }
 
 // Set implements flag.Value.
-func (f forwardedFlag) Set(s string) error {
+func (f trustedProxiesFlag) Set(s string) error {
 	for _, word := range strings.FieldsFunc(s, isListSeparator) {
 		prefix, header, named := strings.Cut(word, "#")
 		var one Prefixes
@@ -143,7 +143,7 @@ func (f forwardedFlag) Set(s string) error {
 }
 
 // String implements flag.Value.
-func (f forwardedFlag) String() string {
+func (f trustedProxiesFlag) String() string {
 	if f.proxies == nil {
 		return ""
 	}

@@ -4,7 +4,7 @@
 // It knows nothing about media.
 //
 // Simple unencrypted HTTP/1.1 requests for which the handler has a response ready ([proxy.FastHandler]) take a fast
-// path that bypasses net/http; see fastConn.
+// path that bypasses net/http; see fastPathConn.
 //
 // The client's address comes from a PROXY protocol header, X-Forwarded-For or Forwarded only if the sender is a
 // configured proxy. Credentials that admission control has consumed are removed before the handler sees an HTTP
@@ -68,14 +68,14 @@ type Front struct {
 
 	mu      sync.Mutex
 	tunnels rtsp.TunnelRegistry
-	viewers map[any]context.CancelFunc // keyed by *conn, *fastConn or *http.Request
+	viewers map[any]context.CancelFunc // keyed by *conn, *fastPathConn or *http.Request
 	empty   chan struct{}              // closed when viewers becomes empty; nil without a waiter
 }
 
 var (
-	_ proxy.Part    = (*Front)(nil)
-	_ proxy.Drainer = (*Front)(nil)
-	_ proxy.Pinger  = (*Front)(nil)
+	_ proxy.Part            = (*Front)(nil)
+	_ proxy.Drainer         = (*Front)(nil)
+	_ proxy.LivenessChecker = (*Front)(nil)
 )
 
 // New loads the certificate and binds the listeners.
@@ -206,7 +206,7 @@ func (f *Front) Ready() error {
 	return nil
 }
 
-// Ping implements [proxy.Pinger].
+// Ping implements [proxy.LivenessChecker].
 func (f *Front) Ping() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -224,6 +224,7 @@ func (f *Front) Status() any {
 	}{f.rtsp.status(), f.http.status(), f.rtsps.status(), f.https.status(), f.certs.status(), f.draining.Load()}
 }
 
+// addrString formats the address of a listener, or "off" if there is none.
 type addrString struct{ l *listener }
 
 func (a addrString) String() string {

@@ -88,7 +88,7 @@ func (f *Front) serveHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if r.ProtoMajor == 2 {
-		h2 := &http2Writer{ResponseWriter: w, timeout: f.cfg.Idle}
+		h2 := &http2TimeoutWriter{ResponseWriter: w, timeout: f.cfg.Idle}
 		defer h2.finish()
 		w = h2
 	}
@@ -145,7 +145,7 @@ func (f *Front) serve(w http.ResponseWriter, r *http.Request, v *proxy.Viewer, p
 	f.track(r, cancel)
 	defer f.untrack(r)
 	defer cancel()
-	s := &activeRequest{cancel: cancel, socket: http1Conn(r), w: w}
+	s := &abortableRequest{cancel: cancel, socket: http1Conn(r), w: w}
 	defer s.finish()
 	defer s.closeOnPanic()
 	f.cfg.Handler.ServeHTTP(w, r.WithContext(proxy.WithStopper(ctx, s)))
@@ -186,7 +186,7 @@ func netHTTPErrorStatus(b []byte) []byte {
 
 // checkHTTP identifies the viewer of r and checks it with admission control, unless the fast path already has.
 func (f *Front) checkHTTP(r *http.Request, path string) (*proxy.Viewer, error) {
-	if c, ok := r.Context().Value(connKey{}).(*fastConn); ok {
+	if c, ok := r.Context().Value(connKey{}).(*fastPathConn); ok {
 		if v, err := c.takeCheckResult(r.RequestURI); v != nil {
 			return v, err
 		}
@@ -255,7 +255,7 @@ type connKey struct{}
 // withConn stores the client connection in the request context. It is the server's ConnContext.
 func withConn(ctx context.Context, nc net.Conn) context.Context {
 	switch c := nc.(type) {
-	case *fastConn, *conn:
+	case *fastPathConn, *conn:
 		return context.WithValue(ctx, connKey{}, c)
 	case *tls.Conn:
 		if below, ok := c.NetConn().(*conn); ok {

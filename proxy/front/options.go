@@ -71,7 +71,7 @@ func Flags(fs *flag.FlagSet) *Options {
 	fs.Var(&o.ProxyProtocol, "front.proxy-protocol",
 		"IP `prefix` of load balancers trusted to send a PROXY protocol header (v1 or v2), such as 10.0.0.0/24; "+
 			"repeatable. These hosts can claim any client address")
-	fs.Var(forwardedFlag{&o.Forwarded, &o.Writers}, "front.forwarded",
+	fs.Var(trustedProxiesFlag{&o.Forwarded, &o.Writers}, "front.forwarded",
 		"IP `prefix` of reverse proxies trusted to set X-Forwarded-For or Forwarded; repeatable. Append "+
 			"#x-forwarded-for or #forwarded to name the header that the proxy sets, because clients can forge the "+
 			"other")

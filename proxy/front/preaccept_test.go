@@ -213,7 +213,7 @@ func TestConflictingForwardedHeaders(t *testing.T) {
 func withForwarded(t *testing.T, s string) func(*Config) {
 	t.Helper()
 	return func(c *Config) {
-		if err := (forwardedFlag{&c.Forwarded, &c.Writers}).Set(s); err != nil {
+		if err := (trustedProxiesFlag{&c.Forwarded, &c.Writers}).Set(s); err != nil {
 			t.Fatal(err)
 		}
 	}

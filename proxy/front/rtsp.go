@@ -36,7 +36,7 @@ func (f *Front) serveRTSP(ctx context.Context, cancel context.CancelFunc, c *con
 	defer proxy.Recover(f.log, proxy.ScopeRTSP, nil)
 	defer f.closeRTSP(c, cancel)
 	if rc := f.admitRTSP(ctx, c, tunnel); rc != nil {
-		f.cfg.Handler.ServeRTSP(proxy.WithStopper(ctx, &activeRequest{cancel: cancel}), rc)
+		f.cfg.Handler.ServeRTSP(proxy.WithStopper(ctx, &abortableRequest{cancel: cancel}), rc)
 	}
 }
 
@@ -70,7 +70,7 @@ func (f *Front) admitRTSP(ctx context.Context, c *conn, tunnel func() net.Conn) 
 	rc := &rtspConn{Conn: stream, socket: c, idleTimeout: f.cfg.Idle}
 	for range maxRefusals {
 		first, err := f.readFirst(ctx, rc, deadline)
-		if h := (*tunnelLeg)(nil); errors.As(err, &h) && c.tunnel == nil {
+		if h := (*rtspTunnelHalf)(nil); errors.As(err, &h) && c.tunnel == nil {
 			if stream = f.joinTunnel(c, stream, h); stream == nil {
 				return nil
 			}

@@ -17,19 +17,19 @@ import (
 // tunnelCookieHeader pairs the GET and the POST of an RTSP-over-HTTP tunnel.
 const tunnelCookieHeader = "X-Sessioncookie"
 
-// A tunnelLeg is the GET or a POST request of an RTSP-over-HTTP tunnel.
-type tunnelLeg struct {
+// An rtspTunnelHalf is the GET or a POST request of an RTSP-over-HTTP tunnel.
+type rtspTunnelHalf struct {
 	isPost bool
 	cookie string
 	rest   []byte // bytes already read after the header
 }
 
-// Error lets firstRequest return a tunnelLeg in place of an RTSP request.
-func (*tunnelLeg) Error() string { return "HTTP request for an RTSP tunnel" }
+// Error lets firstRequest return an rtspTunnelHalf in place of an RTSP request.
+func (*rtspTunnelHalf) Error() string { return "HTTP request for an RTSP tunnel" }
 
 // parseTunnelLeg returns nil unless r belongs to an RTSP tunnel.
-func parseTunnelLeg(r *http.Request) *tunnelLeg {
-	h := &tunnelLeg{isPost: r.Method == http.MethodPost, cookie: r.Header.Get(tunnelCookieHeader)}
+func parseTunnelLeg(r *http.Request) *rtspTunnelHalf {
+	h := &rtspTunnelHalf{isPost: r.Method == http.MethodPost, cookie: r.Header.Get(tunnelCookieHeader)}
 	kind := r.Header.Get("Accept")
 	if h.isPost {
 		kind = r.Header.Get("Content-Type")
@@ -43,7 +43,7 @@ func parseTunnelLeg(r *http.Request) *tunnelLeg {
 
 // peekTunnelLeg returns the tunnel request with which a connection on the RTSP port begins, or nil if it begins with
 // anything else. The header must fit into br's buffer.
-func peekTunnelLeg(br *bufio.Reader) *tunnelLeg {
+func peekTunnelLeg(br *bufio.Reader) *rtspTunnelHalf {
 	if b, err := br.Peek(5); err != nil || string(b[:4]) != "GET " && string(b) != "POST " {
 		return nil
 	}
@@ -68,7 +68,7 @@ func peekTunnelLeg(br *bufio.Reader) *tunnelLeg {
 
 // joinTunnel opens a tunnel for a GET and returns it. It attaches a POST to its GET's tunnel and returns nil, as it
 // does on failure.
-func (f *Front) joinTunnel(c *conn, stream net.Conn, h *tunnelLeg) net.Conn {
+func (f *Front) joinTunnel(c *conn, stream net.Conn, h *rtspTunnelHalf) net.Conn {
 	remote := addrPort(c.RemoteAddr()).Addr()
 	if h.isPost {
 		body := io.MultiReader(bytes.NewReader(h.rest), stream)

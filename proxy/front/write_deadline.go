@@ -8,17 +8,17 @@ import (
 	"time"
 )
 
-// An ackProgress distinguishes a slow client from a stalled one after a write has timed out. The kernel wakes a writer
-// only when a third of the send buffer is free, and that buffer can grow to megabytes. At 300 kbit/s this takes longer
-// than the write timeout, although data flows all the time.
-type ackProgress struct {
+// A tcpAckProgress distinguishes a slow client from a stalled one after a write has timed out. The kernel wakes a
+// writer only when a third of the send buffer is free, and that buffer can grow to megabytes. At 300 kbit/s this takes
+// longer than the write timeout, although data flows all the time.
+type tcpAckProgress struct {
 	sampled bool
 	acked   int64 // bytes acknowledged at the last sample
 }
 
 // hasAdvanced reports whether the client has acknowledged at least minProgress bytes since the last call. The first
 // call only takes a sample and returns true. written is the total number of bytes written to the socket.
-func (p *ackProgress) hasAdvanced(c *net.TCPConn, written int64) bool {
+func (p *tcpAckProgress) hasAdvanced(c *net.TCPConn, written int64) bool {
 	if c == nil {
 		return false
 	}
@@ -39,7 +39,7 @@ type writeDeadline struct {
 	timeout  time.Duration // by which the deadline is extended; 0 or less: not at all
 	writers  int           // writes in progress
 	expired  bool          // the client has stalled
-	ackProgress
+	tcpAckProgress
 }
 
 // SetWriteDeadline implements [net.Conn]. An HTTP client that is still reading at t gets the same time again.
@@ -50,7 +50,7 @@ func (c *conn) SetWriteDeadline(t time.Time) error {
 	if d.explicit = !t.IsZero(); !d.explicit {
 		return c.setDefaultDeadline()
 	}
-	d.timeout, d.ackProgress = time.Until(t), ackProgress{}
+	d.timeout, d.tcpAckProgress = time.Until(t), tcpAckProgress{}
 	return c.Conn.SetWriteDeadline(t)
 }
 
@@ -61,7 +61,7 @@ func (c *conn) setDefaultDeadline() error {
 	if d.writers == 0 {
 		return c.Conn.SetWriteDeadline(time.Time{})
 	}
-	d.timeout, d.ackProgress = c.l.idleTimeout, ackProgress{}
+	d.timeout, d.tcpAckProgress = c.l.idleTimeout, tcpAckProgress{}
 	return c.Conn.SetWriteDeadline(time.Now().Add(d.timeout))
 }
 

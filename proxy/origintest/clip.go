@@ -105,7 +105,7 @@ func (c *clip) readVideo(r *mpegts.Reader, t *mpegts.Track) error {
 		return err
 	}
 	c.formats[video] = f
-	s := trackReader{track: video, clock: videoClock, step: videoStep, encoder: enc}
+	s := clipPacketizer{track: video, clock: videoClock, step: videoStep, encoder: enc}
 	r.OnDataH264(t, func(_, _ int64, units [][]byte) error {
 		for _, u := range units {
 			switch h264.NALUType(u[0] & 0x1f) {
@@ -128,7 +128,7 @@ func (c *clip) readAudio(r *mpegts.Reader, t *mpegts.Track, codec *mpegts.CodecM
 		return err
 	}
 	c.formats[audio] = f
-	s := trackReader{track: audio, clock: audioClock, step: audioStep, encoder: enc}
+	s := clipPacketizer{track: audio, clock: audioClock, step: audioStep, encoder: enc}
 	r.OnDataMPEG4Audio(t, func(_ int64, frames [][]byte) error {
 		for _, frame := range frames {
 			if err := c.add(&s, [][]byte{frame}, false); err != nil {
@@ -140,9 +140,9 @@ func (c *clip) readAudio(r *mpegts.Reader, t *mpegts.Track, codec *mpegts.CodecM
 	return nil
 }
 
-// A trackReader packetizes one track while the clip is loaded. It derives timestamps from the sample count, because the
-// container uses another clock.
-type trackReader struct {
+// A clipPacketizer packetizes one track while the clip is loaded. It derives timestamps from the sample count, because
+// the container uses another clock.
+type clipPacketizer struct {
 	track       int
 	clock, step uint32
 	encoder     interface {
@@ -151,7 +151,7 @@ type trackReader struct {
 	next uint32 // timestamp of the next sample
 }
 
-func (c *clip) add(s *trackReader, units [][]byte, key bool) error {
+func (c *clip) add(s *clipPacketizer, units [][]byte, key bool) error {
 	packets, err := s.encoder.Encode(units)
 	if err != nil {
 		return err

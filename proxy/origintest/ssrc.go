@@ -15,29 +15,29 @@ import (
 // they are written.
 type ssrcPatcher struct {
 	live    [tracks][]uint32 // gortsplib's SSRCs by track; liveSource.mu guards them and calls of change
-	aliases atomic.Pointer[map[uint32]*ssrcAlias]
+	aliases atomic.Pointer[map[uint32]*ssrcOverride]
 }
 
-// An ssrcAlias replaces an SSRC from a given timestamp on.
-type ssrcAlias struct {
+// An ssrcOverride replaces an SSRC from a given timestamp on.
+type ssrcOverride struct {
 	ssrc   uint32
-	from   uint32     // first timestamp that uses the alias; older packets may still be queued
-	before *ssrcAlias // alias for older packets; nil means gortsplib's SSRC
+	from   uint32        // first timestamp that uses the alias; older packets may still be queued
+	before *ssrcOverride // alias for older packets; nil means gortsplib's SSRC
 }
 
 // change picks new SSRCs for the packets of each track whose timestamp is at least from[track].
 func (s *ssrcPatcher) change(from [tracks]uint32) {
-	m := map[uint32]*ssrcAlias{}
+	m := map[uint32]*ssrcOverride{}
 	for i, all := range s.live {
 		for _, ssrc := range all {
-			m[ssrc] = &ssrcAlias{rand.Uint32(), from[i], s.newest(ssrc)}
+			m[ssrc] = &ssrcOverride{rand.Uint32(), from[i], s.newest(ssrc)}
 		}
 	}
 	s.aliases.Store(&m)
 }
 
 // newest returns the latest alias of ssrc, or nil.
-func (s *ssrcPatcher) newest(ssrc uint32) *ssrcAlias {
+func (s *ssrcPatcher) newest(ssrc uint32) *ssrcOverride {
 	if m := s.aliases.Load(); m != nil {
 		return (*m)[ssrc]
 	}

@@ -118,7 +118,7 @@ func (p *Player) Answer() *wire.Response { return p.ReadResponse() }
 // Deprecated: Use [Player.TryReadResponse].
 func (p *Player) NextAnswer() (*wire.Response, error) { return p.TryReadResponse() }
 
-// Said is the former name of Output.
+// Said is the former name of TailBuffer.
 //
 // Deprecated: Use [Process.Output].
 func (p *Process) Said() string { return p.Output() }
@@ -244,3 +244,8 @@ func (o *try) Fatalf(format string, args ...any) {
 	o.Errorf(format, args...)
 	runtime.Goexit()
 }
+
+// Output is the former name of TailBuffer.
+//
+// Deprecated: Use [TailBuffer].
+type Output = TailBuffer

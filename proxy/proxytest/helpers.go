@@ -38,10 +38,10 @@ func BasicAuth(user, password string) string {
 	return "Basic " + base64.StdEncoding.EncodeToString([]byte(user+":"+password))
 }
 
-// WantDegraded checks that err is a [proxy.Degraded] whose text contains all the words.
+// WantDegraded checks that err is a [proxy.DegradedError] whose text contains all the words.
 func WantDegraded(t testing.TB, when string, err error, words ...string) {
 	t.Helper()
-	if _, ok := errors.AsType[proxy.Degraded](err); !ok {
+	if _, ok := errors.AsType[proxy.DegradedError](err); !ok {
 		t.Errorf("%s: %v, want degraded", when, err)
 		return
 	}

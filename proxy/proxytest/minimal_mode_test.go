@@ -61,7 +61,7 @@ func (m *minimalMode) Status() any {
 	return struct{}{}
 }
 
-func (m *minimalMode) Ready() error { return proxy.Degraded("tiny") }
+func (m *minimalMode) Ready() error { return proxy.DegradedError("tiny") }
 
 func (m *minimalMode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if m.faults.onHTTP != nil {

@@ -171,7 +171,7 @@ func checkStatus(t testing.TB, m proxy.Mode) {
 		t.Errorf("Status does not marshal: %v", err)
 	}
 	// The mode need not be ready, but an error must have a text.
-	var degraded proxy.Degraded
+	var degraded proxy.DegradedError
 	if err := m.Ready(); err != nil && !errors.As(err, &degraded) && err.Error() == "" {
 		t.Error("Ready is an error with an empty text")
 	}

@@ -20,7 +20,7 @@ type Process struct {
 	Cmd *exec.Cmd
 
 	t      testing.TB
-	output Output
+	output TailBuffer
 	done   chan struct{} // closed when it has exited
 	err    error         // result of Wait; valid after done
 }
@@ -108,14 +108,14 @@ func (p *Process) Wait() error {
 	return p.err
 }
 
-// An Output is a writer that keeps the last 256 KiB.
-type Output struct {
+// A TailBuffer is a writer that keeps the last 256 KiB.
+type TailBuffer struct {
 	mu sync.Mutex
 	b  []byte
 }
 
 // Write implements io.Writer.
-func (o *Output) Write(b []byte) (int, error) {
+func (o *TailBuffer) Write(b []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.b = append(o.b, b...)
@@ -126,7 +126,7 @@ func (o *Output) Write(b []byte) (int, error) {
 }
 
 // String returns the retained output.
-func (o *Output) String() string {
+func (o *TailBuffer) String() string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return string(o.b)

@@ -23,7 +23,7 @@ const (
 func Retry(t testing.TB, step func(t testing.TB) error) {
 	t.Helper()
 	for n := 1; ; n++ {
-		a := &attempt{TB: t}
+		a := &retryAttempt{TB: t}
 		t.Cleanup(a.cleanUp)
 		err := step(a)
 		if err == nil {
@@ -54,21 +54,21 @@ func recordRetry(t testing.TB, cause error) {
 	}
 }
 
-// An attempt is a test with its own list of cleanup functions.
-type attempt struct {
+// A retryAttempt is a test with its own list of cleanup functions.
+type retryAttempt struct {
 	testing.TB
 
 	mu       sync.Mutex
 	cleanups []func()
 }
 
-func (a *attempt) Cleanup(f func()) {
+func (a *retryAttempt) Cleanup(f func()) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.cleanups = append(a.cleanups, f)
 }
 
-func (a *attempt) cleanUp() {
+func (a *retryAttempt) cleanUp() {
 	a.mu.Lock()
 	cleanups := a.cleanups
 	a.cleanups = nil

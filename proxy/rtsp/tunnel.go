@@ -60,7 +60,7 @@ func (ts *TunnelRegistry) Join(from netip.Addr, cookie string, post net.Conn, bo
 	ts.mu.Lock()
 	t := ts.open[tunnelKey{from, cookie}]
 	ts.mu.Unlock()
-	if t == nil || !t.addPost(&postBody{Conn: post, body: body}) {
+	if t == nil || !t.addPost(&tunnelPostDecoder{Conn: post, body: body}) {
 		return errNoTunnel
 	}
 	return nil
@@ -73,8 +73,8 @@ type Tunnel struct {
 	key      tunnelKey
 
 	mu       sync.Mutex
-	posts    []*postBody // oldest first; Read uses the first
-	deadline time.Time   // for reads
+	posts    []*tunnelPostDecoder // oldest first; Read uses the first
+	deadline time.Time            // for reads
 	closed   bool
 }
 
@@ -103,7 +103,7 @@ func (t *Tunnel) Read(b []byte) (int, error) {
 
 // currentPost returns the POST to read from. If there is none, it blocks in a read of the GET connection, which ends
 // when that closes or when addPost interrupts it.
-func (t *Tunnel) currentPost() (*postBody, error) {
+func (t *Tunnel) currentPost() (*tunnelPostDecoder, error) {
 	var ignored [64]byte
 	for {
 		if post := t.firstPost(); post != nil {
@@ -116,7 +116,7 @@ func (t *Tunnel) currentPost() (*postBody, error) {
 }
 
 // firstPost returns the oldest POST, or nil, and applies the read deadline.
-func (t *Tunnel) firstPost() *postBody {
+func (t *Tunnel) firstPost() *tunnelPostDecoder {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.applyDeadline() //nolint:errcheck // the read reports it
@@ -152,7 +152,7 @@ func (t *Tunnel) isWakeup(err error) bool {
 }
 
 // addPost queues a POST. It returns false if the tunnel is closed or has maxPosts already.
-func (t *Tunnel) addPost(post *postBody) bool {
+func (t *Tunnel) addPost(post *tunnelPostDecoder) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.closed || len(t.posts) == maxPosts {
@@ -165,7 +165,7 @@ func (t *Tunnel) addPost(post *postBody) bool {
 }
 
 // dropPost closes and removes the oldest POST.
-func (t *Tunnel) dropPost(post *postBody) {
+func (t *Tunnel) dropPost(post *tunnelPostDecoder) {
 	post.Close() //nolint:errcheck // it has ended
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -205,9 +205,9 @@ func (t *Tunnel) Close() error {
 // errBase64 reports a POST body that is not valid base64.
 var errBase64 = errors.New("tunnel: not base64")
 
-// A postBody decodes the base64 body of a tunnel's POST. Clients may encode each message separately, so padding can
-// occur anywhere.
-type postBody struct {
+// A tunnelPostDecoder decodes the base64 body of a tunnel's POST. Clients may encode each message separately, so
+// padding can occur anywhere.
+type tunnelPostDecoder struct {
 	net.Conn
 	body    io.Reader
 	quantum [4]byte // the current base64 quantum
@@ -217,7 +217,7 @@ type postBody struct {
 }
 
 // Read implements io.Reader.
-func (u *postBody) Read(b []byte) (int, error) {
+func (u *tunnelPostDecoder) Read(b []byte) (int, error) {
 	if len(b) == 0 {
 		return 0, nil
 	}

@@ -67,7 +67,7 @@ func FuzzPostBody(f *testing.F) {
 			strings.NewReader(text), iotest.OneByteReader(strings.NewReader(text)),
 			iotest.DataErrReader(strings.NewReader(text)),
 		} {
-			u := &postBody{body: from}
+			u := &tunnelPostDecoder{body: from}
 			var got []byte
 			buf := make([]byte, int(size)+1)
 			for {
@@ -84,7 +84,7 @@ func FuzzPostBody(f *testing.F) {
 				t.Fatalf("%q in pieces of %d is read as %q", text, len(buf), got)
 			}
 		}
-		u := &postBody{body: strings.NewReader(a)}
+		u := &tunnelPostDecoder{body: strings.NewReader(a)}
 		if _, err := io.Copy(io.Discard, u); err != nil && !errors.Is(err, errBase64) {
 			t.Fatalf("%q: %v", a, err)
 		}

@@ -102,11 +102,11 @@ type Client struct {
 	reportInterval   time.Duration
 
 	allBye   chan struct{} // signaled when all tracks have received an RTCP BYE
-	progress playProgress
+	progress startupTimings
 }
 
-// playProgress records the PLAY responses and the startup times of a Client.
-type playProgress struct {
+// startupTimings records the PLAY responses and the startup times of a Client.
+type startupTimings struct {
 	// incremented by each PLAY and its response; either may restart the sequence
 	plays                            atomic.Uint32
 	response                         atomic.Pointer[wire.Response]
@@ -114,7 +114,7 @@ type playProgress struct {
 }
 
 // recordPlay records a successful response to PLAY.
-func (p *playProgress) recordPlay(res *wire.Response, now time.Duration) {
+func (p *startupTimings) recordPlay(res *wire.Response, now time.Duration) {
 	p.playAfter.CompareAndSwap(0, int64(now))
 	p.response.Store(res)
 	p.plays.Add(1)

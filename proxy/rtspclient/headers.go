@@ -17,8 +17,8 @@ func parseSession(s string) (id string, timeout time.Duration) {
 	return id, cmp.Or(timeout, time.Minute)
 }
 
-// A transportReply holds the parameters of a SETUP response's Transport header that the client uses.
-type transportReply struct {
+// A setupTransportParams holds the parameters of a SETUP response's Transport header that the client uses.
+type setupTransportParams struct {
 	tcp         bool
 	hasChannels bool       // the header has a valid interleaved parameter
 	rtp, rtcp   int        // channels (-1 if absent) or server ports (0 if absent)
@@ -26,7 +26,7 @@ type transportReply struct {
 	ssrc        *uint32
 }
 
-func parseTransport(s string) (t transportReply) {
+func parseTransport(s string) (t setupTransportParams) {
 	s, _, _ = strings.Cut(s, ",")
 	for k, v := range wire.Params(s) {
 		switch k {

@@ -348,7 +348,7 @@ func (v *Client) applyTransport(t *track, chosen string) error {
 }
 
 // routeChannels records the interleaved channels of t. If the server named none, it accepted those of the request.
-func (v *Client) routeChannels(t *track, tr transportReply) {
+func (v *Client) routeChannels(t *track, tr setupTransportParams) {
 	if !tr.hasChannels {
 		tr.rtp, tr.rtcp = 2*t.index, 2*t.index+1
 	}

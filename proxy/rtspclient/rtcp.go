@@ -56,8 +56,8 @@ func appendReport(b []byte, ownSSRC uint32, r *reportBlock) []byte {
 	return append(b, 1, 4, 'w', 'e', 'i', 'r', 0, 0)
 }
 
-// reportState holds what a track's RTCP receiver reports need in addition to its receiveStats.
-type reportState struct {
+// receiverReportState holds what a track's RTCP receiver reports need in addition to its receiveStats.
+type receiverReportState struct {
 	channel int // interleaved channel for outgoing RTCP; -1 if none
 
 	lastSR   atomic.Uint32 // compact NTP time of the last sender report
@@ -68,7 +68,7 @@ type reportState struct {
 }
 
 // observeSR records the arrival of a sender report.
-func (r *reportState) observeSR(sr []byte, at time.Duration) {
+func (r *receiverReportState) observeSR(sr []byte, at time.Duration) {
 	if len(sr) >= 20 {
 		r.lastSR.Store(be32(sr[10:]))
 		r.lastSRAt.Store(int64(at))
@@ -76,7 +76,7 @@ func (r *reportState) observeSR(sr []byte, at time.Duration) {
 }
 
 // nextBlock returns the report block for the next receiver report.
-func (r *reportState) nextBlock(stats *receiveStats, now time.Duration) reportBlock {
+func (r *receiverReportState) nextBlock(stats *receiveStats, now time.Duration) reportBlock {
 	next := reportBlock{
 		ssrc: stats.ssrc.Load(), highest: stats.highest.Load(), lost: stats.lost.Load(), lastSR: r.lastSR.Load(),
 	}

@@ -19,7 +19,7 @@ type track struct {
 	cipher        *srtpCipher // nil without SRTP
 	udp           udpPair     // unused for interleaved transport
 	stats         receiveStats
-	reports       reportState
+	reports       receiverReportState
 }
 
 // observeRTCP records the sender reports in a compound RTCP packet, and reports whether it has a BYE for the track's

@@ -57,7 +57,7 @@ func listenPair(ip net.IP, zone string) (even, odd *net.UDPConn, err error) {
 func portOf(c *net.UDPConn) int { return c.LocalAddr().(*net.UDPAddr).Port }
 
 // setPeer records the server's addresses from the RTSP connection and the Transport header.
-func (p *udpPair) setPeer(conn net.Conn, tr transportReply) {
+func (p *udpPair) setPeer(conn net.Conn, tr setupTransportParams) {
 	p.peer = conn.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap()
 	p.source = p.peer
 	if tr.source.IsValid() {

@@ -36,8 +36,8 @@ func Of(c net.Conn) net.Conn {
 	return &conn{tcpConn, raw}
 }
 
-// A rawCall holds the arguments and results of a read or write system call.
-type rawCall struct {
+// A syscallArgs holds the arguments and results of a read or write system call.
+type syscallArgs struct {
 	trap     uintptr // system call number
 	ptr      unsafe.Pointer
 	size     int  // bytes at ptr, or iovecs for writev
@@ -50,13 +50,13 @@ type rawCall struct {
 }
 
 var callPool = sync.Pool{New: func() any {
-	c := &rawCall{}
+	c := &syscallArgs{}
 	c.try = c.attempt
 	return c
 }}
 
 // attempt makes the system call. If it returns false, the poller calls it again when the socket is ready.
-func (c *rawCall) attempt(fd uintptr) (done bool) {
+func (c *syscallArgs) attempt(fd uintptr) (done bool) {
 	c.n, c.errno = 0, syscall.EINTR
 	for c.errno == syscall.EINTR {
 		n, _, errno := syscall.RawSyscall(c.trap, fd, uintptr(c.ptr), uintptr(c.size))
@@ -73,7 +73,7 @@ func (c *conn) Read(b []byte) (int, error) {
 	if len(b) == 0 {
 		return c.TCPConn.Read(b)
 	}
-	x := callPool.Get().(*rawCall)
+	x := callPool.Get().(*syscallArgs)
 	defer callPool.Put(x)
 	x.trap, x.ptr, x.size, x.blocking = syscall.SYS_READ, unsafe.Pointer(&b[0]), len(b), true
 	err := c.raw.Read(x.try)
@@ -99,7 +99,7 @@ func (c *conn) Read(b []byte) (int, error) {
 // Write implements net.Conn.
 func (c *conn) Write(b []byte) (n int, err error) {
 	if len(b) > 0 && len(b) <= maxWriteSize {
-		x := callPool.Get().(*rawCall)
+		x := callPool.Get().(*syscallArgs)
 		x.trap, x.ptr, x.size = syscall.SYS_WRITE, unsafe.Pointer(&b[0]), len(b)
 		if n = c.write(x); n == len(b) {
 			return n, nil
@@ -110,7 +110,7 @@ func (c *conn) Write(b []byte) (n int, err error) {
 }
 
 // write makes one non-blocking system call, and returns the number of bytes written.
-func (c *conn) write(x *rawCall) int {
+func (c *conn) write(x *syscallArgs) int {
 	defer callPool.Put(x)
 	x.blocking = false
 	err := c.raw.Write(x.try)
@@ -143,7 +143,7 @@ func (c *conn) writev(v *net.Buffers) (taken int64) {
 	if size == 0 || size > maxWriteSize {
 		return 0
 	}
-	x := callPool.Get().(*rawCall)
+	x := callPool.Get().(*syscallArgs)
 	x.trap, x.ptr, x.size = syscall.SYS_WRITEV, unsafe.Pointer(&x.iovs[0]), 0
 	for _, b := range *v {
 		if len(b) > 0 {

@@ -63,7 +63,7 @@ func Clean(b []byte) []byte {
 func NewReader(r io.Reader) io.Reader {
 	br := bufio.NewReader(r)
 	head, _ := br.Peek(2) // the next read repeats the error
-	return &newlineReader{r: transform.NewReader(br, unicode.BOMOverride(guessDecoder(head)))}
+	return &newlineNormalizer{r: transform.NewReader(br, unicode.BOMOverride(guessDecoder(head)))}
 }
 
 // guessDecoder returns the decoder for text without a byte order mark. A zero byte beside the first character indicates
@@ -78,14 +78,14 @@ func guessDecoder(head []byte) transform.Transformer {
 	return transform.Nop
 }
 
-// A newlineReader converts CRLF and CR to LF.
-type newlineReader struct {
+// A newlineNormalizer converts CRLF and CR to LF.
+type newlineNormalizer struct {
 	r       io.Reader
 	afterCR bool // the last byte was CR, so a following LF is dropped
 }
 
 // Read implements io.Reader.
-func (l *newlineReader) Read(b []byte) (int, error) {
+func (l *newlineNormalizer) Read(b []byte) (int, error) {
 	n, err := l.r.Read(b)
 	kept := b[:0]
 	for _, c := range b[:n] {

@@ -21,7 +21,7 @@ const (
 	datagramOverhead = 128
 )
 
-// A backlog holds the datagrams that did not fit in a port's send buffer.
+// A sendBacklog holds the datagrams that did not fit in a port's send buffer.
 //
 // The kernel charges a datagram to its socket until the NIC has sent it. A keyframe for many viewers therefore exceeds
 // any send buffer, and the default net.core.wmem_max holds less than two keyframes of 1080p.
@@ -29,28 +29,28 @@ const (
 // Each destination host has its own queue, drained by a goroutine that exists while the queue does. The goroutines
 // borrow sockets from a pool and return them at most half full. A host behind a slow link, or one that has stopped
 // answering ARP, thus blocks one socket of the pool, and the other hosts use the rest.
-type backlog struct {
+type sendBacklog struct {
 	limit  int
 	v6     bool
-	pool   chan *pooledSocket
+	pool   chan *backlogSocket
 	hosts  atomic.Int32 // len(queues), for the hot path
 	lost   atomic.Int64
 	drains sync.WaitGroup
 
 	mu     sync.Mutex
-	queues map[netip.Addr]*hostQueue
+	queues map[netip.Addr]*perHostSendQueue
 	bytes  int
 	closed bool
 }
 
-// A pooledSocket is a socket that drains queues. Its writer is created on first use.
-type pooledSocket struct {
+// A backlogSocket is a socket that drains queues. Its writer is created on first use.
+type backlogSocket struct {
 	conn syscall.Conn
 	writer
 }
 
-// A hostQueue is the backlog of one destination host. backlog.mu guards it.
-type hostQueue struct {
+// A perHostSendQueue is the backlog of one destination host. sendBacklog.mu guards it.
+type perHostSendQueue struct {
 	host    netip.Addr
 	waiting []queuedMessage
 	bytes   int // includes the messages that the drain goroutine has taken but not yet sent
@@ -63,10 +63,10 @@ type queuedMessage struct {
 	expires time.Time
 }
 
-func newBacklog(limit int, v6 bool, sockets ...syscall.Conn) *backlog {
-	b := &backlog{limit: limit, v6: v6, pool: make(chan *pooledSocket, len(sockets))}
+func newBacklog(limit int, v6 bool, sockets ...syscall.Conn) *sendBacklog {
+	b := &sendBacklog{limit: limit, v6: v6, pool: make(chan *backlogSocket, len(sockets))}
 	for _, c := range sockets {
-		b.pool <- &pooledSocket{conn: c}
+		b.pool <- &backlogSocket{conn: c}
 	}
 	return b
 }
@@ -75,7 +75,7 @@ func hostOf(p *message) netip.Addr { return p.to.AddrPort().Addr().Unmap() }
 
 // divert queues the messages for hosts that already have a queue, so that they keep their order, and returns the
 // others. It reorders msgs.
-func (b *backlog) divert(msgs []message) (direct []message) {
+func (b *sendBacklog) divert(msgs []message) (direct []message) {
 	if b.hosts.Load() == 0 {
 		return msgs
 	}
@@ -94,20 +94,20 @@ func (b *backlog) divert(msgs []message) (direct []message) {
 }
 
 // add queues copies of msgs.
-func (b *backlog) add(msgs []message) {
+func (b *sendBacklog) add(msgs []message) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.closed {
 		return
 	}
 	if b.queues == nil {
-		b.queues = map[netip.Addr]*hostQueue{}
+		b.queues = map[netip.Addr]*perHostSendQueue{}
 	}
 	for i := range msgs {
 		host := hostOf(&msgs[i])
 		q := b.queues[host]
 		if q == nil {
-			q = &hostQueue{host: host}
+			q = &perHostSendQueue{host: host}
 			b.queues[host] = q
 			b.hosts.Add(1)
 			b.drains.Go(func() { b.drain(q) })
@@ -118,7 +118,7 @@ func (b *backlog) add(msgs []message) {
 
 // push appends a copy of p to q. It drops p if q would then hold more than remains free, so that long queues leave
 // room for short ones. b.mu must be held.
-func (b *backlog) push(q *hostQueue, p *message) {
+func (b *sendBacklog) push(q *perHostSendQueue, p *message) {
 	size := p.length + len(p.bufs)*datagramOverhead
 	if q.bytes+size > b.limit-b.bytes-size {
 		b.lost.Add(int64(len(p.bufs)))
@@ -137,7 +137,7 @@ func (b *backlog) push(q *hostQueue, p *message) {
 }
 
 // drain sends q's messages until there are none left.
-func (b *backlog) drain(q *hostQueue) {
+func (b *sendBacklog) drain(q *perHostSendQueue) {
 	for taken := b.take(q); len(taken) > 0; {
 		s := <-b.pool
 		if s.out == nil {
@@ -175,7 +175,7 @@ func (w *writer) writeQueued(queued []queuedMessage) (n int) {
 }
 
 // take returns the messages that wait in q. If there are none, it removes q.
-func (b *backlog) take(q *hostQueue) []queuedMessage {
+func (b *sendBacklog) take(q *perHostSendQueue) []queuedMessage {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	taken := q.waiting
@@ -187,7 +187,7 @@ func (b *backlog) take(q *hostQueue) []queuedMessage {
 }
 
 // release frees messages that have left q.
-func (b *backlog) release(q *hostQueue, done []queuedMessage) {
+func (b *sendBacklog) release(q *perHostSendQueue, done []queuedMessage) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for i := range done {
@@ -198,7 +198,7 @@ func (b *backlog) release(q *hostQueue, done []queuedMessage) {
 }
 
 // takeLost returns the number of datagrams dropped since the last call.
-func (b *backlog) takeLost() int {
+func (b *sendBacklog) takeLost() int {
 	if b.lost.Load() == 0 { // cheaper than Swap, which would make all workers contend for the cache line
 		return 0
 	}
@@ -206,7 +206,7 @@ func (b *backlog) takeLost() int {
 }
 
 // close waits for the drain goroutines. The sockets must be closed first.
-func (b *backlog) close() {
+func (b *sendBacklog) close() {
 	b.mu.Lock()
 	b.closed = true
 	b.mu.Unlock()

@@ -53,9 +53,9 @@ func (s *fakeSocket) wait() {
 // newFakeBatch returns a Batch with two spare sockets on a network where the given hosts are stalled.
 func newFakeBatch(limit int, stalled ...net.IP) (*Batch, *fakeNetwork) {
 	n := &fakeNetwork{stalled: stalled, resumed: make(chan struct{}), received: map[string][]uint32{}}
-	b := &backlog{limit: limit, pool: make(chan *pooledSocket, 2)}
+	b := &sendBacklog{limit: limit, pool: make(chan *backlogSocket, 2)}
 	for range cap(b.pool) {
-		b.pool <- &pooledSocket{writer: writer{out: &fakeSocket{net: n}}}
+		b.pool <- &backlogSocket{writer: writer{out: &fakeSocket{net: n}}}
 	}
 	return &Batch{writer: writer{out: &fakeSocket{net: n}}, backlog: b}, n
 }

@@ -27,7 +27,7 @@ const (
 // The order per destination is preserved.
 type Batch struct {
 	writer
-	backlog  *backlog
+	backlog  *sendBacklog
 	wildcard bool // the socket is bound to the unspecified address, so each datagram can choose its source
 	messages [batchSize]message
 	n        int
@@ -43,8 +43,8 @@ type message struct {
 	sealed      bool // no datagram may be added
 }
 
-// A sender is the platform's interface to one socket.
-type sender interface {
+// A platformSender is the platform's interface to one socket.
+type platformSender interface {
 	// send sends up to batchSize messages without blocking, and returns how many it sent. If it sent none, err may
 	// give the reason.
 	send(msgs []message) (n int, err error)
@@ -56,7 +56,7 @@ type sender interface {
 func NewBatch(c *net.UDPConn) *Batch { return newBatch(c, c, newBacklog(smallBacklog, isIPv6(c), c)) }
 
 // newBatch returns a Batch that sends through out, which is bound to the same address as c.
-func newBatch(c *net.UDPConn, out syscall.Conn, b *backlog) *Batch {
+func newBatch(c *net.UDPConn, out syscall.Conn, b *sendBacklog) *Batch {
 	ip := c.LocalAddr().(*net.UDPAddr).IP
 	return &Batch{writer: newWriter(out, isIPv6(c)), backlog: b, wildcard: ip.IsUnspecified()}
 }
@@ -122,7 +122,7 @@ func (l *Batch) flush() {
 
 // A writer sends messages through one socket and handles their errors.
 type writer struct {
-	out   sender
+	out   platformSender
 	lost  int  // datagrams that the kernel rejected
 	noGSO bool // GSO is not available
 }

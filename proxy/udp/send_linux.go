@@ -15,7 +15,7 @@ import (
 type mmsgSender struct {
 	raw  syscall.RawConn
 	v6   bool
-	zone zoneCache
+	zone ipv6ZoneCache
 	ms   [batchSize]mmsghdr
 	to   [batchSize]unix.RawSockaddrInet6 // holds a RawSockaddrInet4 for an IPv4 socket
 	iovs []unix.Iovec
@@ -32,27 +32,27 @@ type mmsghdr struct {
 	len uint32
 }
 
-// A zoneCache remembers the index of the last IPv6 zone, because a lookup costs a system call.
-type zoneCache struct {
+// An ipv6ZoneCache remembers the index of the last IPv6 zone, because a lookup costs a system call.
+type ipv6ZoneCache struct {
 	name  string
 	index uint32
 }
 
-func newSender(c syscall.Conn, v6 bool) sender {
+func newSender(c syscall.Conn, v6 bool) platformSender {
 	raw, err := c.SyscallConn()
 	if err != nil {
-		return failedSender{err}
+		return closedSocketSender{err}
 	}
 	s := &mmsgSender{raw: raw, v6: v6}
 	s.call = s.sendmmsg
 	return s
 }
 
-// A failedSender stands in for a socket that is already closed.
-type failedSender struct{ err error }
+// A closedSocketSender stands in for a socket that is already closed.
+type closedSocketSender struct{ err error }
 
-func (b failedSender) send([]message) (int, error) { return 0, b.err }
-func (failedSender) wait()                         {}
+func (b closedSocketSender) send([]message) (int, error) { return 0, b.err }
+func (closedSocketSender) wait()                         {}
 
 // send implements sender.
 func (s *mmsgSender) send(msgs []message) (int, error) {
@@ -148,12 +148,12 @@ func bigEndian(port int) (n uint16) {
 	return n
 }
 
-func (z *zoneCache) indexOf(name string) uint32 {
+func (z *ipv6ZoneCache) indexOf(name string) uint32 {
 	if name == "" {
 		return 0
 	}
 	if name != z.name {
-		*z = zoneCache{name: name}
+		*z = ipv6ZoneCache{name: name}
 		if i, err := net.InterfaceByName(name); err == nil {
 			z.index = uint32(i.Index)
 		}

@@ -22,7 +22,7 @@ type batchSender struct {
 	ms []ipv4.Message
 }
 
-func newSender(c syscall.Conn, v6 bool) sender {
+func newSender(c syscall.Conn, v6 bool) platformSender {
 	s := &batchSender{}
 	if u := c.(*net.UDPConn); v6 {
 		s.pc = ipv6.NewPacketConn(u)

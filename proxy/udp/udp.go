@@ -31,7 +31,7 @@ type Pair struct {
 	spares   []*os.File // drain the RTP backlog; without any, RTP does
 
 	once                    sync.Once
-	rtpBacklog, rtcpBacklog *backlog
+	rtpBacklog, rtcpBacklog *sendBacklog
 }
 
 // Listen binds a port pair. The port must be even; 0 picks a free pair.

@@ -137,12 +137,12 @@ func TestGSOPreservesDatagrams(t *testing.T) {
 	}
 	f("as the kernel can", func(*Batch) {})
 	f("whole", func(l *Batch) { l.noGSO = true })
-	f("where the card cannot", func(l *Batch) { l.out = &noGSOSender{sender: l.out} })
+	f("where the card cannot", func(l *Batch) { l.out = &noGSOSender{platformSender: l.out} })
 }
 
 // A noGSOSender rejects GSO messages with EIO, as a NIC without checksum offload does.
 type noGSOSender struct {
-	sender
+	platformSender
 	refused int
 }
 
@@ -152,12 +152,12 @@ func (c *noGSOSender) send(msgs []message) (int, error) {
 			continue
 		}
 		if i > 0 {
-			return c.sender.send(msgs[:i])
+			return c.platformSender.send(msgs[:i])
 		}
 		if c.refused++; c.refused > batchSize {
 			return 0, errors.New("asked again and again to cut")
 		}
 		return 0, os.NewSyscallError("sendmmsg", syscall.EIO)
 	}
-	return c.sender.send(msgs)
+	return c.platformSender.send(msgs)
 }

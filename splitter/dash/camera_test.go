@@ -21,7 +21,7 @@ const (
 		"sizelength=13;indexlength=3;indexdeltalength=3;config=1190\r\n"
 )
 
-// A camera is an mp4.Source with audio, and 25 fps video that has a keyframe every second.
+// A camera is an mp4.PacketReader with audio, and 25 fps video that has a keyframe every second.
 type camera struct {
 	skew        float64 // relative error of its clock
 	videoFrames int
@@ -65,7 +65,7 @@ func (c *camera) send(track int, marker byte, ts uint32, payload []byte) {
 	c.packets = append(c.packets, packet{track, append(raw, payload...)})
 }
 
-// Packet implements mp4.Source.
+// Packet implements mp4.PacketReader.
 func (c *camera) Packet() ([]byte, int) {
 	if len(c.packets) == 0 {
 		return nil, 0
@@ -75,13 +75,13 @@ func (c *camera) Packet() ([]byte, int) {
 	return p.raw, p.track
 }
 
-// Align implements mp4.Source.
+// Align implements mp4.PacketReader.
 func (c *camera) Align(ts uint32, from, to int) uint32 {
 	rates := []uint64{90000, 48000}
 	return uint32(uint64(ts) * rates[to] / rates[from])
 }
 
-// Date implements mp4.Source. It is constant, because DASH must not depend on the camera's date.
+// Date implements mp4.PacketReader. It is constant, because DASH must not depend on the camera's date.
 func (c *camera) Date(uint32, int) time.Time { return time.Unix(0, 0) }
 
 // A pipeline feeds a camera through an MP4 packager into an HLS muxer.

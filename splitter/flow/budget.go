@@ -16,7 +16,7 @@ type gopCacheBudget struct {
 }
 
 // reserve sets r's reservation to size bytes and reports whether r may keep that much.
-func (b *gopCacheBudget) reserve(r *ring, size int64) bool {
+func (b *gopCacheBudget) reserve(r *packetRing, size int64) bool {
 	if b == nil {
 		return true
 	}
@@ -43,6 +43,6 @@ func (b *gopCacheBudget) reserve(r *ring, size int64) bool {
 
 // canAfford reports whether r may hold size bytes, including optional history, and still leave a quarter of the budget
 // free.
-func (b *gopCacheBudget) canAfford(r *ring, size int64) bool {
+func (b *gopCacheBudget) canAfford(r *packetRing, size int64) bool {
 	return b == nil || b.max == 0 || b.used.Load()-r.reserved+size <= b.max-b.max/4
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // cacheGOP adds a GOP of n packets of 1 KiB to a ring, publishing each.
-func cacheGOP(r *ring, n int, now time.Time) {
+func cacheGOP(r *packetRing, n int, now time.Time) {
 	r.markKeyframe(r.writePosition(), now)
 	for range n {
 		r.append(0, 1<<10-headerLen)
@@ -17,7 +17,7 @@ func cacheGOP(r *ring, n int, now time.Time) {
 	}
 }
 
-func hasGOP(r *ring) bool { return r.key.Load() != nil }
+func hasGOP(r *packetRing) bool { return r.key.Load() != nil }
 
 // When the budget runs low, rings without viewers drop their GOP cache first, then rings that hold more than an even
 // share.
@@ -25,7 +25,7 @@ func TestBudgetEvictionOrder(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
 	b := &gopCacheBudget{max: 1 << 20}
-	ring := func(watched bool) *ring {
+	ring := func(watched bool) *packetRing {
 		r := newRing()
 		r.budget, r.hasReceivers = b, func() bool { return watched }
 		return r
@@ -73,7 +73,7 @@ func TestBudgetEvictionOrder(t *testing.T) {
 func TestBudgetBoundsHeap(t *testing.T) {
 	now := time.Now()
 	b := &gopCacheBudget{max: 4 << 20}
-	rings := make([]*ring, 64)
+	rings := make([]*packetRing, 64)
 	for i := range rings {
 		rings[i] = newRing()
 		rings[i].budget, rings[i].hasReceivers = b, func() bool { return false }

@@ -15,8 +15,8 @@ const (
 	firstHoldDelay = 50 * time.Millisecond  // until the frame interval is known
 )
 
-// A burstTimer decides how long packets may wait for the end of a video frame before they are published.
-type burstTimer struct {
+// A publishDelayTimer decides how long packets may wait for the end of a video frame before they are published.
+type publishDelayTimer struct {
 	lastFrame time.Time     // when the last video frame ended
 	interval  time.Duration // smoothed frame interval
 	timer     *time.Timer   // publishes the burst if no frame ends in time; nil until first used
@@ -24,7 +24,7 @@ type burstTimer struct {
 }
 
 // noteFrame records the end of a video frame.
-func (r *burstTimer) noteFrame(now time.Time) {
+func (r *publishDelayTimer) noteFrame(now time.Time) {
 	if d := now.Sub(r.lastFrame); !r.lastFrame.IsZero() && d < time.Second {
 		if r.interval == 0 {
 			r.interval = d
@@ -35,7 +35,7 @@ func (r *burstTimer) noteFrame(now time.Time) {
 }
 
 // holdDelay returns how long a packet may stay unpublished.
-func (r *burstTimer) holdDelay(frameCount bool) time.Duration {
+func (r *publishDelayTimer) holdDelay(frameCount bool) time.Duration {
 	switch {
 	case !frameCount:
 		return audioHoldDelay

@@ -23,9 +23,9 @@ type mediaClock struct {
 	epoch      int
 	normalizer timeline.Normalizer
 
-	shift      time.Duration // media time minus the origin's clock
-	shiftEpoch int           // the epoch in which shift was measured
-	offsets    [8]wallOffset // newest first
+	shift      time.Duration      // media time minus the origin's clock
+	shiftEpoch int                // the epoch in which shift was measured
+	offsets    [8]wallClockOffset // newest first
 }
 
 // newEpoch resets the per-connection state when the source reconnects.
@@ -33,7 +33,7 @@ func (c *mediaClock) newEpoch() {
 	c.arrival = time.Time{}
 	for _, t := range c.tracks {
 		t.started, t.open = false, false
-		t.lastInput, t.origin = inputHeader{}, originReport{}
+		t.lastInput, t.origin = sourceRTPHeader{}, originSenderReport{}
 		t.delay = arrivalDelay{}
 		if t.line != nil {
 			t.line.Stop()
@@ -183,8 +183,9 @@ func (c *mediaClock) adoptOriginClock() {
 	}
 }
 
-// A wallOffset is the difference between media time and the wall clock that sender reports use from a given time on.
-type wallOffset struct {
+// A wallClockOffset is the difference between media time and the wall clock that sender reports use from a given time
+// on.
+type wallClockOffset struct {
 	since time.Time // zero if unset
 	off   time.Duration
 }
@@ -193,7 +194,7 @@ type wallOffset struct {
 // change freely, because a report only maps media time to RTP timestamps.
 func (c *mediaClock) recordOffset(now time.Time) {
 	copy(c.offsets[1:], c.offsets[:])
-	c.offsets[0] = wallOffset{now, c.now(now).Sub(now)}
+	c.offsets[0] = wallClockOffset{now, c.now(now).Sub(now)}
 }
 
 // reportAt returns the media time to put in a sender report that is built now.

@@ -15,9 +15,9 @@ const (
 // headerLen is the length of the RTSP interleaved header before each packet: '$', channel and length (RFC 2326 §10.12).
 const headerLen = 4
 
-// A slab is a block of consecutive packets, each preceded by its interleaved header. The garbage collector frees it
-// when neither the ring nor a cursor refers to it or to an earlier slab.
-type slab struct {
+// A packetSlab is a block of consecutive packets, each preceded by its interleaved header. The garbage collector frees
+// it when neither the ring nor a cursor refers to it or to an earlier slab.
+type packetSlab struct {
 	buf    []byte   // never resized, because readers use it while the writer appends
 	ends   []uint32 // end offset of packet i in buf
 	chans  []uint8  // channel of packet i: 2×track for RTP, plus 1 for RTCP
@@ -25,18 +25,20 @@ type slab struct {
 	base   int64    // bytes in the ring before this slab
 	first  int64    // packets in the ring before this slab
 
-	n           int                  // packets written; writer only
-	used        int                  // bytes written; writer only
-	pendingNext *slab                // the next slab, published or not; writer only
-	ready       atomic.Int32         // packets published
-	next        atomic.Pointer[slab] // set after this slab's last packet is published
+	n           int                        // packets written; writer only
+	used        int                        // bytes written; writer only
+	pendingNext *packetSlab                // the next slab, published or not; writer only
+	ready       atomic.Int32               // packets published
+	next        atomic.Pointer[packetSlab] // set after this slab's last packet is published
 }
 
 // fits reports whether the slab has room for a packet of size bytes.
-func (s *slab) fits(size int) bool { return s.n < len(s.ends) && len(s.buf)-s.used >= headerLen+size }
+func (s *packetSlab) fits(size int) bool {
+	return s.n < len(s.ends) && len(s.buf)-s.used >= headerLen+size
+}
 
 // append reserves space for a packet that fits, writes its interleaved header, and returns the space.
-func (s *slab) append(channel uint8, size int) []byte {
+func (s *packetSlab) append(channel uint8, size int) []byte {
 	p := s.buf[s.used : s.used+headerLen+size]
 	s.used += len(p)
 	p[0], p[1], p[2], p[3] = '$', channel, byte(size>>8), byte(size)
@@ -47,28 +49,28 @@ func (s *slab) append(channel uint8, size int) []byte {
 }
 
 // start returns the offset of packet i in buf.
-func (s *slab) start(i int) int {
+func (s *packetSlab) start(i int) int {
 	if i == 0 {
 		return 0
 	}
 	return int(s.ends[i-1])
 }
 
-// A cursor is a position between two packets of a ring. The zero cursor means no position.
-type cursor struct {
-	s *slab
+// A ringCursor is a position between two packets of a ring. The zero cursor means no position.
+type ringCursor struct {
+	s *packetSlab
 	i int
 }
 
 // offset returns the number of bytes in the ring before the cursor.
-func (c cursor) offset() int64 { return c.s.base + int64(c.s.start(c.i)) }
+func (c ringCursor) offset() int64 { return c.s.base + int64(c.s.start(c.i)) }
 
 // count returns the number of packets in the ring before the cursor.
-func (c cursor) count() int64 { return c.s.first + int64(c.i) }
+func (c ringCursor) count() int64 { return c.s.first + int64(c.i) }
 
 // normalize moves a cursor at the end of a finished slab to the start of the next. It also returns the number of
 // published packets in the resulting slab.
-func (c cursor) normalize() (cursor, int) {
+func (c ringCursor) normalize() (ringCursor, int) {
 	for {
 		n := int(c.s.ready.Load())
 		if c.i < n {
@@ -80,14 +82,14 @@ func (c cursor) normalize() (cursor, int) {
 		}
 		// Packets may have been published between the loads of ready and next, so check ready again.
 		if c.i >= int(c.s.ready.Load()) {
-			c = cursor{next, 0}
+			c = ringCursor{next, 0}
 		}
 	}
 }
 
 // contiguous returns the published packets after c that are contiguous in memory, and the cursor after them. It returns
 // whole packets up to limit bytes, but at least one if there is any.
-func (c cursor) contiguous(limit int) ([]byte, cursor) {
+func (c ringCursor) contiguous(limit int) ([]byte, ringCursor) {
 	c, n := c.normalize()
 	if c.i >= n {
 		return nil, c
@@ -96,12 +98,12 @@ func (c cursor) contiguous(limit int) ([]byte, cursor) {
 	if int(c.s.ends[n-1])-from > limit {
 		j = max(c.i+1, c.s.find(from+limit))
 	}
-	return c.s.buf[from:c.s.ends[j-1]], cursor{c.s, j}
+	return c.s.buf[from:c.s.ends[j-1]], ringCursor{c.s, j}
 }
 
 // find returns the index of the packet that contains offset off of buf, which is the number of packets that end at or
 // before off.
-func (s *slab) find(off int) int {
+func (s *packetSlab) find(off int) int {
 	lo, hi := 0, int(s.ready.Load())
 	for lo < hi {
 		if m := int(uint(lo+hi) >> 1); int(s.ends[m]) <= off {
@@ -115,18 +117,18 @@ func (s *slab) find(off int) int {
 
 // packet returns the packet after c without its interleaved header, its channel, and the cursor after it. pkt is nil if
 // nothing more is published.
-func (c cursor) packet() (pkt []byte, channel uint8, after cursor) {
+func (c ringCursor) packet() (pkt []byte, channel uint8, after ringCursor) {
 	c, n := c.normalize()
 	if c.i >= n {
 		return nil, 0, c
 	}
-	return c.s.buf[c.s.start(c.i)+headerLen : c.s.ends[c.i]], c.s.chans[c.i], cursor{c.s, c.i + 1}
+	return c.s.buf[c.s.start(c.i)+headerLen : c.s.ends[c.i]], c.s.chans[c.i], ringCursor{c.s, c.i + 1}
 }
 
-func newSlab(size int, base int64) *slab {
+func newSlab(size int, base int64) *packetSlab {
 	// Packets are rarely smaller than 64 bytes. If they are, the slab runs out of entries before it is full.
 	n := min(slabPkts, size/64)
-	return &slab{
+	return &packetSlab{
 		buf: make([]byte, size), ends: make([]uint32, n), chans: make([]uint8, n), shifts: make([]uint32, n),
 		base: base,
 	}

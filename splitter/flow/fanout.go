@@ -30,8 +30,9 @@ type Aborter interface {
 // receivers of one flow.
 type Batch interface{ Send() }
 
-// A worker wakes when a flow publishes, and flushes its shard of that flow's receivers. It never blocks on a receiver.
-type worker struct {
+// A fanoutWorker wakes when a flow publishes, and flushes its shard of that flow's receivers. It never blocks on a
+// receiver.
+type fanoutWorker struct {
 	wake chan struct{} // capacity 1
 	log  *zap.Logger   // for panics; may be nil
 
@@ -41,23 +42,23 @@ type worker struct {
 
 // A receiverShard is the subset of a flow's receivers that one worker serves.
 type receiverShard struct {
-	w      *worker
+	w      *fanoutWorker
 	queued atomic.Bool
 
 	mu        sync.Mutex
 	receivers []Receiver
 }
 
-func newWorkers(n int) []*worker {
-	ws := make([]*worker, n)
+func newWorkers(n int) []*fanoutWorker {
+	ws := make([]*fanoutWorker, n)
 	for i := range ws {
-		ws[i] = &worker{wake: make(chan struct{}, 1)}
+		ws[i] = &fanoutWorker{wake: make(chan struct{}, 1)}
 	}
 	return ws
 }
 
 // run serves queued shards until ctx is done.
-func (w *worker) run(ctx context.Context, newBatch func() Batch) {
+func (w *fanoutWorker) run(ctx context.Context, newBatch func() Batch) {
 	b := newBatch()
 	var receivers []Receiver // reused for each shard
 	for {
@@ -82,13 +83,13 @@ func (w *worker) run(ctx context.Context, newBatch func() Batch) {
 }
 
 // send sends a batch. It reports false after a panic, which leaves the batch in an unknown state.
-func (w *worker) send(b Batch) (ok bool) {
+func (w *fanoutWorker) send(b Batch) (ok bool) {
 	defer proxy.Recover(w.log, proxy.ScopeFanout, nil)
 	b.Send()
 	return true
 }
 
-func (w *worker) dequeue() []*receiverShard {
+func (w *fanoutWorker) dequeue() []*receiverShard {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	q := w.queue
@@ -96,7 +97,7 @@ func (w *worker) dequeue() []*receiverShard {
 	return q
 }
 
-func (w *worker) push(s *receiverShard) {
+func (w *fanoutWorker) push(s *receiverShard) {
 	w.mu.Lock()
 	w.queue = append(w.queue, s)
 	w.mu.Unlock()
@@ -158,7 +159,7 @@ type fanout struct {
 	next   atomic.Uint32
 }
 
-func newFanout(workers []*worker) *fanout {
+func newFanout(workers []*fanoutWorker) *fanout {
 	f := &fanout{}
 	for _, w := range workers {
 		f.shards = append(f.shards, &receiverShard{w: w})

@@ -60,7 +60,7 @@ func (n *recordingReceiver) wait(t *testing.T, want int64) {
 }
 
 // runWorkers runs n workers until the test ends.
-func runWorkers(t *testing.T, n int) []*worker {
+func runWorkers(t *testing.T, n int) []*fanoutWorker {
 	ws := newWorkers(n)
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup

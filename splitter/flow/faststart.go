@@ -7,13 +7,13 @@ import (
 	"weir/proxy/rtp"
 )
 
-// A fastStart lets a new viewer start at the last keyframe and still have no added latency. The cached GOP is sent with
-// timestamps compressed into a few milliseconds before the live edge, and all other tracks start at the live edge to
-// stay in sync. With true timestamps, a player whose first frame is a second old would stay a second behind.
+// A gopCatchUp lets a new viewer start at the last keyframe and still have no added latency. The cached GOP is sent
+// with timestamps compressed into a few milliseconds before the live edge, and all other tracks start at the live edge
+// to stay in sync. With true timestamps, a player whose first frame is a second old would stay a second behind.
 //
 // The mapping is affine, so B-frames keep their presentation order. All viewers that start between the same two
-// publications share one fastStart.
-type fastStart struct {
+// publications share one gopCatchUp.
+type gopCatchUp struct {
 	end     int64  // ring offset of the live edge
 	track   int    // index of the video track
 	lastPTS uint32 // highest video timestamp before the live edge
@@ -21,7 +21,7 @@ type fastStart struct {
 	others []TrackStart // next sequence number of each non-video track, by track index
 
 	isShared atomic.Bool // more than one viewer uses it
-	cache    fastStartCache
+	cache    catchUpPacketCache
 }
 
 // fastStartFactor is the timestamp compression of a fast start. A 2 s GOP plays in 8 ms, and at 90 kHz frames keep
@@ -33,22 +33,22 @@ const fastStartFactor = 256
 const maxReorder = 10 * 90000
 
 // compress returns the compressed timestamp of a video frame.
-func (q *fastStart) compress(ts uint32) uint32 {
+func (q *gopCatchUp) compress(ts uint32) uint32 {
 	return q.lastPTS - uint32(int32(q.lastPTS-ts)/fastStartFactor)
 }
 
 // isVideo reports whether channel carries the video RTP packets.
-func (q *fastStart) isVideo(channel uint8) bool { return int(channel) == 2*q.track }
+func (q *gopCatchUp) isVideo(channel uint8) bool { return int(channel) == 2*q.track }
 
 // omits reports whether the packet at a ring offset is left out, as all non-video packets before the live edge are.
-func (q *fastStart) omits(channel uint8, offset int64) bool {
+func (q *gopCatchUp) omits(channel uint8, offset int64) bool {
 	return !q.isVideo(channel) && offset < q.end
 }
 
 // endsAt reports whether the packet at a ring offset is the first after the fast start, that is, of the first frame
 // presented after lastPTS. B-frames that arrive after the live edge but are presented before lastPTS are still
 // compressed, or they would be out of order.
-func (q *fastStart) endsAt(offset int64, channel uint8, pkt []byte) bool {
+func (q *gopCatchUp) endsAt(offset int64, channel uint8, pkt []byte) bool {
 	if offset < q.end || !q.isVideo(channel) || !rtp.Valid(pkt) {
 		return false
 	}
@@ -57,13 +57,13 @@ func (q *fastStart) endsAt(offset int64, channel uint8, pkt []byte) bool {
 }
 
 // rewrite compresses a packet's timestamp in place.
-func (q *fastStart) rewrite(pkt []byte) {
+func (q *gopCatchUp) rewrite(pkt []byte) {
 	binary.BigEndian.PutUint32(pkt[4:], q.compress(rtp.Timestamp(pkt)))
 }
 
 // currentFastStart returns the fast start for a viewer that starts now, or nil if there is no cached keyframe or the
 // stream cannot be compressed. f.mu must be held.
-func (f *Flow) currentFastStart() *fastStart {
+func (f *Flow) currentFastStart() *gopCatchUp {
 	switch {
 	case f.video.track < 0 || f.ring.key.Load() == nil:
 		return nil
@@ -76,7 +76,7 @@ func (f *Flow) currentFastStart() *fastStart {
 		f.fastStart.isShared.Store(true)
 		return f.fastStart
 	}
-	f.fastStart = &fastStart{end: f.ring.writePosition().offset(), track: f.video.track, lastPTS: f.video.frame.maxPTS}
+	f.fastStart = &gopCatchUp{end: f.ring.writePosition().offset(), track: f.video.track, lastPTS: f.video.frame.maxPTS}
 	for i, t := range f.tracks {
 		seq, _ := t.num.Last()
 		f.fastStart.others = append(f.fastStart.others,

@@ -8,12 +8,12 @@ import (
 // maxSharedBytes is how much of a fast start is rewritten once for all viewers. Each viewer rewrites the rest itself.
 const maxSharedBytes = 1 << 20
 
-// A fastStartCache holds the packets of a fast start with their timestamps already rewritten. It is built once for all
-// viewers that share the fast start, and is read like the ring.
-type fastStartCache struct {
+// A catchUpPacketCache holds the packets of a fast start with their timestamps already rewritten. It is built once for
+// all viewers that share the fast start, and is read like the ring.
+type catchUpPacketCache struct {
 	mu      sync.Mutex
-	slab    *slab  // nil until built, and after recycling
-	resume  cursor // ring position after the last cached packet
+	slab    *packetSlab // nil until built, and after recycling
+	resume  ringCursor  // ring position after the last cached packet
 	readers int
 	closed  bool // no further viewer will use this fast start
 }
@@ -29,47 +29,47 @@ const maxSlabsInUse = 64
 
 // acquire returns the start of the cache, building it from ring position from if necessary. The caller must call
 // release. If no cache can be built any more, acquire returns the zero cursor and needs no release.
-func (c *fastStartCache) acquire(q *fastStart, from cursor) cursor {
+func (c *catchUpPacketCache) acquire(q *gopCatchUp, from ringCursor) ringCursor {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.slab == nil && !c.closed && slabsInUse.Load() < maxSlabsInUse {
 		slabsInUse.Add(1)
-		c.slab = slabPool.Get().(*slab)
+		c.slab = slabPool.Get().(*packetSlab)
 		c.resume = q.copy(c.slab, from)
 	}
 	if c.slab == nil {
-		return cursor{}
+		return ringCursor{}
 	}
 	c.readers++
-	return cursor{c.slab, 0}
+	return ringCursor{c.slab, 0}
 }
 
 // release ends a reader's use of the cache.
-func (c *fastStartCache) release() {
+func (c *catchUpPacketCache) release() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.readers--
 	c.maybeRecycle()
 }
 
-func (c *fastStartCache) close() {
+func (c *catchUpPacketCache) close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.closed = true
 	c.maybeRecycle()
 }
 
-func (c *fastStartCache) maybeRecycle() {
+func (c *catchUpPacketCache) maybeRecycle() {
 	if c.closed && c.readers == 0 && c.slab != nil {
 		slabPool.Put(c.slab)
 		slabsInUse.Add(-1)
-		c.slab, c.resume = nil, cursor{}
+		c.slab, c.resume = nil, ringCursor{}
 	}
 }
 
 // copy fills a slab with the published video packets of the fast start, rewritten, and returns the ring position after
 // them.
-func (q *fastStart) copy(to *slab, at cursor) (edge cursor) {
+func (q *gopCatchUp) copy(to *packetSlab, at ringCursor) (edge ringCursor) {
 	to.n, to.used = 0, 0
 	for {
 		pkt, ch, after := at.packet()

@@ -10,7 +10,7 @@ import (
 
 // Timestamp compression preserves the presentation order of B-frames.
 func TestFastStartKeepsPTSOrder(t *testing.T) {
-	b := fastStart{lastPTS: 5000} // earlier timestamps wrap around
+	b := gopCatchUp{lastPTS: 5000} // earlier timestamps wrap around
 	order := []uint32{
 		b.lastPTS - 180000, b.lastPTS - 172800, b.lastPTS - 176400, b.lastPTS - 165600, b.lastPTS - 169200,
 		b.lastPTS - 3600, b.lastPTS,
@@ -76,7 +76,7 @@ func TestFastStartWithBFrames(t *testing.T) {
 
 // A fast start ends at the first later timestamp after the live edge, or when the source's clock is set back.
 func TestFastStartEnd(t *testing.T) {
-	b := fastStart{end: 100, lastPTS: 1 << 31}
+	b := gopCatchUp{end: 100, lastPTS: 1 << 31}
 	f := func(offset int64, channel uint8, ts uint32, want bool) {
 		t.Helper()
 		pkt := make([]byte, rtp.HeaderLen)

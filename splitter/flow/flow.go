@@ -15,7 +15,8 @@
 // Packets have at most 65535 bytes. The GOP cache holds at most 8 MiB, 16384 packets or 10 s. A reader that is more
 // than 1 MiB behind skips to the newest keyframe.
 //
-// Lock order: Flow.mu comes before shard.mu, worker.mu and fastStartCache.mu. Callers may hold their own locks.
+// Lock order: Flow.mu comes before shard.mu, fanoutWorker.mu and catchUpPacketCache.mu. Callers may hold their own
+// locks.
 package flow
 
 import (
@@ -34,7 +35,7 @@ import (
 // A Flow is the media of one live stream. It takes RTP packets from successive sources, renumbers them into one
 // continuous stream, finds keyframes, and publishes the packets in bursts.
 type Flow struct {
-	ring         *ring // written only with mu held
+	ring         *packetRing // written only with mu held
 	fanout       *fanout
 	log          *zap.Logger            // for panics on timer goroutines; may be nil
 	publish      func()                 // called after each publication with mu held; must not block
@@ -46,19 +47,19 @@ type Flow struct {
 	tracks    []*track
 	clock     mediaClock
 	video     primaryVideo
-	bursts    burstTimer
-	reports   reportSchedule
-	fastStart *fastStart // shared by viewers that start before the next publication; may be nil
-	ended     bool       // End has been called
-	bytes     uint64     // RTP bytes received
-	dropped   uint64     // packets dropped as oversized or malformed
+	bursts    publishDelayTimer
+	reports   senderReportSchedule
+	fastStart *gopCatchUp // shared by viewers that start before the next publication; may be nil
+	ended     bool        // End has been called
+	bytes     uint64      // RTP bytes received
+	dropped   uint64      // packets dropped as oversized or malformed
 }
 
 // newFlow returns a flow for the tracks of an SDP. Back channels get a track too, which stays empty.
 func newFlow(s *sdp.Session, cname string, publish func()) *Flow {
 	f := &Flow{
 		ring: newRing(), publish: publish, media: s.Media, video: primaryVideo{track: -1},
-		reports: reportSchedule{cname: cname},
+		reports: senderReportSchedule{cname: cname},
 	}
 	for i, m := range s.Media {
 		t := newTrack(m.ClockRate)

@@ -12,18 +12,18 @@ const videoHistory = 3 * time.Second
 // audioHistory is how much of an audio-only stream is kept, for the initial burst of radio listeners.
 const audioHistory = 8 * time.Second
 
-// A keyframeMark is the ring position and arrival time of a keyframe. An audio-only stream has one per second.
-type keyframeMark struct {
-	cursor
+// A keyframePosition is the ring position and arrival time of a keyframe. An audio-only stream has one per second.
+type keyframePosition struct {
+	ringCursor
 	at time.Time
 }
 
 // archiveGOP moves the current GOP into the history when a new one starts, and trims the history to videoHistory.
-func (r *ring) archiveGOP(now time.Time) {
+func (r *packetRing) archiveGOP(now time.Time) {
 	if r.gop.s == nil {
 		return
 	}
-	r.history = append(r.history, keyframeMark{r.gop, r.gopTime})
+	r.history = append(r.history, keyframePosition{r.gop, r.gopTime})
 	for len(r.history) > 1 && now.Sub(r.history[1].at) >= videoHistory {
 		r.history = slices.Delete(r.history, 0, 1)
 	}
@@ -31,11 +31,11 @@ func (r *ring) archiveGOP(now time.Time) {
 
 // updateHistory publishes the start of the history and returns its size in bytes. It drops the history if that is too
 // large or the budget is low, so that history goes before any flow loses its current GOP.
-func (r *ring) updateHistory(head cursor) int64 {
+func (r *packetRing) updateHistory(head ringCursor) int64 {
 	if len(r.history) == 0 {
 		return 0
 	}
-	first := r.history[0].cursor
+	first := r.history[0].ringCursor
 	if size := head.offset() - first.offset(); size > 2*maxGOPBytes || !r.budget.canAfford(r, size) {
 		r.dropHistory()
 		return 0
@@ -46,21 +46,21 @@ func (r *ring) updateHistory(head cursor) int64 {
 	return r.gop.offset() - first.offset()
 }
 
-func (r *ring) dropHistory() {
+func (r *packetRing) dropHistory() {
 	r.history = nil
 	r.historyStart.Store(nil)
 }
 
 // updateAudioHistory maintains the history of an audio-only flow. The burst just published lies between before and
 // head.
-func (r *ring) updateAudioHistory(before, head cursor, now time.Time) {
+func (r *packetRing) updateAudioHistory(before, head ringCursor, now time.Time) {
 	if n := len(r.history); n == 0 || now.Sub(r.history[n-1].at) >= time.Second {
-		r.history = append(r.history, keyframeMark{before, now})
+		r.history = append(r.history, keyframePosition{before, now})
 	}
 	for len(r.history) > 1 && now.Sub(r.history[1].at) >= audioHistory {
 		r.history = slices.Delete(r.history, 0, 1)
 	}
-	first := r.history[0].cursor
+	first := r.history[0].ringCursor
 	if size := head.offset() - first.offset(); size > maxGOPBytes || !r.budget.reserve(r, size) {
 		r.dropCache()
 	} else if old := r.historyStart.Load(); old == nil || *old != first {

@@ -62,7 +62,7 @@ func checkStartPoint(t *testing.T, c *camera, now time.Time) {
 	t.Helper()
 	o := c.FindStart(StartBurst, now)
 	if o.waiting {
-		if o.at != (cursor{}) {
+		if o.at != (ringCursor{}) {
 			t.Fatal("a waiting viewer has a position")
 		}
 		return
@@ -83,7 +83,7 @@ func checkStartPoint(t *testing.T, c *camera, now time.Time) {
 }
 
 // checkRing checks that reading by bytes and by packets agree, and that every packet has its track's SSRC.
-func checkRing(t *testing.T, c *camera, byRun, byPacket cursor) {
+func checkRing(t *testing.T, c *camera, byRun, byPacket ringCursor) {
 	t.Helper()
 	var stream []byte
 	for {

@@ -63,7 +63,7 @@ type ringPacket struct {
 }
 
 // readPackets advances at to the live edge and returns the packets of the given channels, or of all if none is given.
-func readPackets(at *cursor, channels ...uint8) (got []ringPacket) {
+func readPackets(at *ringCursor, channels ...uint8) (got []ringPacket) {
 	for {
 		pkt, ch, after := at.packet()
 		if pkt == nil {
@@ -154,7 +154,7 @@ func TestSourceLostDropsGOPCache(t *testing.T) {
 	c.SendFrame(true, 1, now)
 	c.SendFrame(false, 1, now)
 	c.SourceLost()
-	if o := c.FindStart(StartBurst, now); !o.waiting || o.at != (cursor{}) {
+	if o := c.FindStart(StartBurst, now); !o.waiting || o.at != (ringCursor{}) {
 		t.Error("a viewer starts at the old source's keyframe")
 	}
 	c.reconnect(now)

@@ -30,9 +30,9 @@ type keyframeGate struct {
 // currentFrame is the video access unit that is being received.
 type currentFrame struct {
 	unit   rtp.AccessUnitTracker
-	at     cursor // its ring position; zero before the epoch's first frame
-	isKey  bool   // it has been marked as a keyframe
-	maxPTS uint32 // highest timestamp so far, allowing for wraparound
+	at     ringCursor // its ring position; zero before the epoch's first frame
+	isKey  bool       // it has been marked as a keyframe
+	maxPTS uint32     // highest timestamp so far, allowing for wraparound
 }
 
 // isKey reports whether viewers can start at the frame that payload belongs to. For intra refresh, a recovery point
@@ -90,7 +90,7 @@ func (f *Flow) storeVideo(pkt []byte, key bool, now time.Time) {
 }
 
 // trackFrame finds the access unit boundaries of the primary video track, and marks start points in the ring.
-func (f *Flow) trackFrame(pkt []byte, at cursor, key bool, now time.Time) {
+func (f *Flow) trackFrame(pkt []byte, at ringCursor, key bool, now time.Time) {
 	p, codec := &f.video.frame, f.video.codec
 	ts, payload := rtp.Timestamp(pkt), rtp.Payload(pkt)
 	begins, tables := p.unit.Begins, codec.HasPAT(payload)
@@ -116,7 +116,7 @@ func (f *Flow) trackFrame(pkt []byte, at cursor, key bool, now time.Time) {
 // restartTrack treats a track as new after its encoder changed within one source connection.
 func (f *Flow) restartTrack(i int, now time.Time) {
 	t := f.tracks[i]
-	t.started, t.open, t.origin = false, false, originReport{}
+	t.started, t.open, t.origin = false, false, originSenderReport{}
 	if i == f.video.track {
 		f.flush(now)
 		f.closeGate(now)

@@ -28,7 +28,7 @@ func TestRandomAccessPoints(t *testing.T) {
 			c.Send(0, now, false, payloads[unit]...)
 		}
 		c.flushNow(now)
-		read := func(at cursor) (got string) {
+		read := func(at ringCursor) (got string) {
 			for _, p := range readPackets(&at, 0) {
 				got += letters[p.bytes[12]&31]
 			}

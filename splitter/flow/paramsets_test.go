@@ -21,7 +21,7 @@ const (
 
 // describeNALs returns one letter per video packet, with a space after each marker. It also checks that sequence
 // numbers have no gaps.
-func describeNALs(t *testing.T, at *cursor) (got string) {
+func describeNALs(t *testing.T, at *ringCursor) (got string) {
 	t.Helper()
 	var last *ringPacket
 	for _, p := range readPackets(at, 0) {

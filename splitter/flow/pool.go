@@ -11,7 +11,7 @@ import (
 
 // A Pool holds what all flows of an edge share: the fan-out workers and the memory budget for GOP caches.
 type Pool struct {
-	workers []*worker
+	workers []*fanoutWorker
 	budget  gopCacheBudget
 	log     *zap.Logger
 }

@@ -17,11 +17,11 @@ const maxLagBytes = 1 << 20
 // ShareFastStart: then they are valid only until the next Start, Stop, Ready or CatchUp. Packet has its own rule.
 type Reader struct {
 	flow      *Flow
-	at        cursor
+	at        ringCursor
 	waiting   bool        // for a keyframe; at is zero meanwhile
 	after     int64       // ring offset of a keyframe that is too old to use, or -1
-	fastStart *fastStart  // set while timestamps must be compressed
-	shared    *fastStart  // set while reading a fastStartCache instead of the ring
+	fastStart *gopCatchUp // set while timestamps must be compressed
+	shared    *gopCatchUp // set while reading a catchUpPacketCache instead of the ring
 	splice    *rtpOffsets // set for a viewer that came from another flow
 	scratch   *[]byte     // holds a packet whose timestamp Packet has changed
 	channel   uint8       // of the last packet
@@ -50,7 +50,7 @@ func (r *Reader) Start(o *StartPoint) {
 // Stop releases the reader's position. An idle reader must be stopped, because a position keeps all later packets in
 // memory.
 func (r *Reader) Stop() {
-	r.at, r.waiting = cursor{}, false
+	r.at, r.waiting = ringCursor{}, false
 	r.releaseShared()
 }
 
@@ -109,7 +109,7 @@ func (r *Reader) Advance(n int) (rest []byte) {
 		rest = c.s.buf[off:c.s.ends[i]]
 		i++
 	}
-	r.at = cursor{c.s, i}
+	r.at = ringCursor{c.s, i}
 	return rest
 }
 

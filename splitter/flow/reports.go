@@ -18,8 +18,8 @@ const (
 	maxReportInterval = 5 * time.Second         // when no media arrives
 )
 
-// reportSchedule is the state for sending periodic sender reports.
-type reportSchedule struct {
+// senderReportSchedule is the state for sending periodic sender reports.
+type senderReportSchedule struct {
 	cname string // RTCP CNAME of all tracks
 	last  time.Time
 	timer *time.Timer // sends reports when there are no bursts; nil until the first burst
@@ -106,7 +106,7 @@ func (f *Flow) SenderReport(i int, ntp uint64, rtpTime uint32) {
 	defer f.mu.Unlock()
 	if i < len(f.tracks) && ntp != 0 {
 		t := f.tracks[i]
-		t.origin = originReport{rtp.FromNTP(ntp), rtpTime, true}
+		t.origin = originSenderReport{rtp.FromNTP(ntp), rtpTime, true}
 		if t.line != nil && t.started {
 			t.line.Report(t.origin.at, rtpTime)
 		}

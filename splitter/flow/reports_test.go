@@ -9,7 +9,7 @@ import (
 )
 
 // lastReport returns the LSR value of a track's newest sender report after at.
-func lastReport(at cursor, track int) (name uint32) {
+func lastReport(at ringCursor, track int) (name uint32) {
 	for _, p := range readPackets(&at, uint8(2*track+1)) {
 		name = rtp.CompactNTP(uint64(be32(p.bytes[8:]))<<32 | uint64(be32(p.bytes[12:])))
 	}

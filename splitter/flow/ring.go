@@ -12,22 +12,22 @@ const (
 	maxGOPAge     = 10 * time.Second
 )
 
-// A ring is a flow's packet log, a linked list of slabs. It serves as both the GOP cache and the send queue of every
-// viewer, each of which is only a cursor into it. One writer appends and publishes; readers take no lock and copy
+// A packetRing is a flow's packet log, a linked list of slabs. It serves as both the GOP cache and the send queue of
+// every viewer, each of which is only a cursor into it. One writer appends and publishes; readers take no lock and copy
 // nothing.
-type ring struct {
-	tail      *slab // the slab being written; writer only
-	published *slab // the slab where the last publication ended; writer only
-	burst     int   // bytes appended since the last publication
-	peakBurst int   // decaying maximum of the burst size, in bytes
+type packetRing struct {
+	tail      *packetSlab // the slab being written; writer only
+	published *packetSlab // the slab where the last publication ended; writer only
+	burst     int         // bytes appended since the last publication
+	peakBurst int         // decaying maximum of the burst size, in bytes
 
-	gop     cursor // start of the last keyframe's access unit; writer only
+	gop     ringCursor // start of the last keyframe's access unit; writer only
 	gopTime time.Time
-	history []keyframeMark // earlier keyframes that are kept; writer only
+	history []keyframePosition // earlier keyframes that are kept; writer only
 
-	head         atomic.Pointer[cursor] // end of the published packets
-	key          atomic.Pointer[cursor] // where a new viewer starts; nil if no GOP is cached
-	historyStart atomic.Pointer[cursor] // where a history reader starts; nil if there is none
+	head         atomic.Pointer[ringCursor] // end of the published packets
+	key          atomic.Pointer[ringCursor] // where a new viewer starts; nil if no GOP is cached
+	historyStart atomic.Pointer[ringCursor] // where a history reader starts; nil if there is none
 
 	hasKeyframes atomic.Bool // keyframes can be detected, and do arrive
 	audioOnly    bool
@@ -37,18 +37,18 @@ type ring struct {
 	hasReceivers func() bool     // nil counts as true
 }
 
-func newRing() *ring {
+func newRing() *packetRing {
 	s := newSlab(minSlab, 0)
-	r := &ring{tail: s, published: s}
-	r.head.Store(&cursor{s, 0})
+	r := &packetRing{tail: s, published: s}
+	r.head.Store(&ringCursor{s, 0})
 	return r
 }
 
 // writePosition returns the position of the next packet to be appended.
-func (r *ring) writePosition() cursor { return cursor{r.tail, r.tail.n} }
+func (r *packetRing) writePosition() ringCursor { return ringCursor{r.tail, r.tail.n} }
 
 // append reserves space for a packet of size bytes on a channel. The caller fills it before publish.
-func (r *ring) append(channel uint8, size int) []byte {
+func (r *packetRing) append(channel uint8, size int) []byte {
 	t := r.tail
 	if !t.fits(size) {
 		r.addSlab(headerLen + size)
@@ -59,10 +59,10 @@ func (r *ring) append(channel uint8, size int) []byte {
 }
 
 // setShift records what normalizes the timestamp of the packet that was appended last.
-func (r *ring) setShift(shift uint32) { r.tail.shifts[r.tail.n-1] = shift }
+func (r *packetRing) setShift(shift uint32) { r.tail.shifts[r.tail.n-1] = shift }
 
 // addSlab starts a new slab of at least need bytes.
-func (r *ring) addSlab(need int) {
+func (r *packetRing) addSlab(need int) {
 	size := min(2*len(r.tail.buf), maxSlab)
 	for size < need || size < 2*r.peakBurst && size < maxSlab {
 		size *= 2
@@ -74,27 +74,27 @@ func (r *ring) addSlab(need int) {
 }
 
 // markKeyframe records that a keyframe's access unit starts at c.
-func (r *ring) markKeyframe(c cursor, now time.Time) {
+func (r *packetRing) markKeyframe(c ringCursor, now time.Time) {
 	r.markStart(c, now)
 	r.hasKeyframes.Store(true)
 }
 
 // markStart makes c the start point for new viewers, whether or not it is a keyframe.
-func (r *ring) markStart(c cursor, now time.Time) {
+func (r *packetRing) markStart(c ringCursor, now time.Time) {
 	r.archiveGOP(now)
 	r.gop, r.gopTime = c, now
 }
 
 // dropCache drops the GOP cache and the history. There is no start point until the next keyframe.
-func (r *ring) dropCache() {
-	r.gop = cursor{}
+func (r *packetRing) dropCache() {
+	r.gop = ringCursor{}
 	r.key.Store(nil)
 	r.dropHistory()
 	r.budget.reserve(r, 0)
 }
 
 // publish makes all appended packets visible to readers.
-func (r *ring) publish(now time.Time) {
+func (r *packetRing) publish(now time.Time) {
 	if r.burst == 0 {
 		return
 	}
@@ -120,7 +120,7 @@ func (r *ring) publish(now time.Time) {
 	}
 }
 
-func (r *ring) updateGOPCache(head cursor, now time.Time) {
+func (r *packetRing) updateGOPCache(head ringCursor, now time.Time) {
 	if r.gop.s == nil {
 		return
 	}
@@ -138,7 +138,7 @@ func (r *ring) updateGOPCache(head cursor, now time.Time) {
 }
 
 // walk calls visit for each packet after c, published or not, until it returns false. Only the writer may call it.
-func (r *ring) walk(c cursor, visit func(channel uint8, pkt []byte) (more bool)) {
+func (r *packetRing) walk(c ringCursor, visit func(channel uint8, pkt []byte) (more bool)) {
 	for s, i := c.s, c.i; s != nil; s, i = s.pendingNext, 0 {
 		for ; i < s.n; i++ {
 			if !visit(s.chans[i], s.buf[s.start(i)+headerLen:s.ends[i]]) {
@@ -150,12 +150,12 @@ func (r *ring) walk(c cursor, visit func(channel uint8, pkt []byte) (more bool))
 
 // start returns where a new viewer starts: at the cached keyframe. If there is none, the viewer must wait for the next.
 // In a stream without detectable keyframes, it starts at the last PAT of an MPEG-TS, or else at the live edge.
-func (r *ring) start() (at cursor, waiting bool) {
+func (r *packetRing) start() (at ringCursor, waiting bool) {
 	if k := r.key.Load(); k != nil {
 		return *k, false
 	}
 	if r.hasKeyframes.Load() {
-		return cursor{}, true
+		return ringCursor{}, true
 	}
 	return *r.head.Load(), false
 }

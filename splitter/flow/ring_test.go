@@ -13,7 +13,7 @@ import (
 )
 
 // startCursor returns the ring's start point, or the live edge if a viewer would have to wait.
-func startCursor(r *ring) cursor {
+func startCursor(r *packetRing) ringCursor {
 	at, waiting := r.start()
 	if waiting {
 		return *r.head.Load()
@@ -23,7 +23,7 @@ func startCursor(r *ring) cursor {
 
 // A modelRing is a ring together with a trivial model of it: one byte slice with all interleaved packets.
 type modelRing struct {
-	*ring
+	*packetRing
 	rng            *rand.Rand
 	noise          []byte // random bytes for packet contents
 	stream         []byte
@@ -32,7 +32,7 @@ type modelRing struct {
 }
 
 func newModelRing(seed uint64) *modelRing {
-	r := &modelRing{ring: newRing(), rng: rand.New(rand.NewPCG(seed, 0)), noise: make([]byte, 65535+1009)}
+	r := &modelRing{packetRing: newRing(), rng: rand.New(rand.NewPCG(seed, 0)), noise: make([]byte, 65535+1009)}
 	for i := range r.noise {
 		r.noise[i] = byte(r.rng.Uint32())
 	}
@@ -45,7 +45,7 @@ func (r *modelRing) put(channel uint8, size int) {
 	r.stream = append(r.stream, '$', channel, byte(size>>8), byte(size))
 	r.stream = append(r.stream, r.noise[at%1009:at%1009+size]...)
 	r.ends = append(r.ends, len(r.stream))
-	copy(r.ring.append(channel, size), r.stream[at+headerLen:])
+	copy(r.packetRing.append(channel, size), r.stream[at+headerLen:])
 }
 
 func (r *modelRing) publishAll(now time.Time) {
@@ -71,7 +71,7 @@ func (r *modelRing) burst() {
 
 // A modelCursor reads a ring and compares the result with the model.
 type modelCursor struct {
-	cursor
+	ringCursor
 	pos int // byte offset in the model
 	n   int // packet index in the model
 }
@@ -98,7 +98,7 @@ func (c *modelCursor) byRun(t *testing.T, r *modelRing, limit int) {
 		if after.i < int(after.s.ready.Load()) && len(b)+r.ends[c.n]-c.pos <= limit {
 			t.Fatalf("run(%d) gave %d bytes, the next packet of %d has room", limit, len(b), r.ends[c.n]-c.pos)
 		}
-		c.cursor = after
+		c.ringCursor = after
 	}
 	c.atEnd(t, r)
 }
@@ -115,7 +115,7 @@ func (c *modelCursor) byPacket(t *testing.T, r *modelRing) {
 			t.Fatalf("packet %d at %d, channel %d, is not what was published", c.n, c.pos, ch)
 		}
 		c.pos = r.ends[c.n]
-		c.cursor, c.n = after, c.n+1
+		c.ringCursor, c.n = after, c.n+1
 	}
 	c.atEnd(t, r)
 }
@@ -133,7 +133,7 @@ func TestRingIsAListOfPackets(t *testing.T) {
 	for seed := range uint64(3) {
 		r := newModelRing(seed)
 		start := *r.head.Load()
-		cursors := []*modelCursor{{cursor: start}, {cursor: start}, {cursor: start}}
+		cursors := []*modelCursor{{ringCursor: start}, {ringCursor: start}, {ringCursor: start}}
 		limits := []int{1, 100, 1500, 9000, 1 << 20}
 		for range 60 {
 			r.burst()
@@ -207,7 +207,7 @@ func TestRingWithManyReaders(t *testing.T) {
 }
 
 // readAndCompare reads from c until it has seen all of want.
-func readAndCompare(t *testing.T, c cursor, want []byte, byRun bool) {
+func readAndCompare(t *testing.T, c ringCursor, want []byte, byRun bool) {
 	for len(want) > 0 {
 		b, after := c.contiguous(5000)
 		if !byRun {
@@ -284,13 +284,13 @@ func TestFind(t *testing.T) {
 func TestStartIsLastKeyframe(t *testing.T) {
 	now := time.Now()
 	r := newModelRing(7)
-	f := func(what string, want cursor) {
+	f := func(what string, want ringCursor) {
 		t.Helper()
-		if got := startCursor(r.ring); got.offset() != want.offset() {
+		if got := startCursor(r.packetRing); got.offset() != want.offset() {
 			t.Errorf("%s: a viewer starts at %d, want %d of %d", what, got.offset(), want.offset(), r.publishedBytes)
 		}
 	}
-	put := func() (at cursor) {
+	put := func() (at ringCursor) {
 		at = r.writePosition()
 		r.put(0, 1000)
 		return at
@@ -354,12 +354,12 @@ func TestBurstsAreContiguous(t *testing.T) {
 	f := func(packets, size int, swing int) {
 		t.Helper()
 		r := newModelRing(uint64(packets))
-		c := startCursor(r.ring)
+		c := startCursor(r.packetRing)
 		cut := 0
 		const warm, bursts = 40, 250
 		for n := range warm + bursts {
 			for range packets + r.rng.IntN(swing+1) {
-				r.ring.append(0, size)
+				r.packetRing.append(0, size)
 			}
 			r.publish(time.Time{})
 			_, c = c.contiguous(1 << 20)
@@ -417,7 +417,7 @@ type slabCount struct {
 }
 
 // observe counts the ring's tail slab if it is new. Call it at least once per slab.
-func (c *slabCount) observe(r *ring) {
+func (c *slabCount) observe(r *packetRing) {
 	if c.live == nil {
 		c.live = &atomic.Int64{}
 	}

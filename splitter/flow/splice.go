@@ -36,7 +36,7 @@ func (r *Reader) Positions() []RTPPosition {
 		next[i] = NextPosition(seq, ts, t.Rate)
 	}
 	found, missing := make([]bool, len(next)), len(next)
-	look := func(from cursor, q *fastStart) {
+	look := func(from ringCursor, q *gopCatchUp) {
 		at := from.offset()
 		f.ring.walk(from, func(ch uint8, pkt []byte) (more bool) {
 			omitted := q != nil && q.omits(ch, at)

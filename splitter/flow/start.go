@@ -18,10 +18,10 @@ const (
 // viewer has started, because it keeps all later packets in memory.
 type StartPoint struct {
 	flow      *Flow
-	at        cursor
+	at        ringCursor
 	waiting   bool         // for a keyframe; at is then zero
 	after     int64        // ring offset of a keyframe that is too old to use, or -1
-	fastStart *fastStart   // nil if timestamps are not compressed
+	fastStart *gopCatchUp  // nil if timestamps are not compressed
 	splice    *rtpOffsets  // set by ContinueFrom
 	Tracks    []TrackStart // indexed by track
 	Newest    uint32       // highest video timestamp in the initial burst, if there is video
@@ -58,7 +58,7 @@ func (f *Flow) FindStart(start string, now time.Time) *StartPoint {
 			o.Newest = o.fastStart.lastPTS
 		}
 	case start == StartKeyframe && f.ring.key.Load() != nil:
-		o.at, o.waiting, o.after = cursor{}, true, o.at.offset()
+		o.at, o.waiting, o.after = ringCursor{}, true, o.at.offset()
 	case start == StartEdge && !o.waiting:
 		o.at = f.ring.writePosition()
 	}

@@ -23,24 +23,24 @@ type track struct {
 	accepted         *[128]bool          // payload types that are forwarded; nil for all
 
 	started         bool // a packet has been stored in this epoch
-	lastInput       inputHeader
+	lastInput       sourceRTPHeader
 	arrived         time.Time // arrival time of the last stored packet
 	packets, octets uint32    // totals for sender reports
-	origin          originReport
+	origin          originSenderReport
 	delay           arrivalDelay
 	normalizedTrack
 }
 
-// An inputHeader holds the RTP header fields of a packet as the source sent it.
-type inputHeader struct {
+// A sourceRTPHeader holds the RTP header fields of a packet as the source sent it.
+type sourceRTPHeader struct {
 	known bool // a packet has arrived in this epoch
 	ssrc  uint32
 	seq   uint16
 	ts    uint32
 }
 
-// An originReport is the origin's last sender report in this epoch.
-type originReport struct {
+// An originSenderReport is the origin's last sender report in this epoch.
+type originSenderReport struct {
 	at    time.Time // zero if unset
 	ts    uint32    // the origin's RTP timestamp
 	fresh bool      // not yet used for slewing
@@ -79,7 +79,7 @@ func (t *track) detectNewEncoder(pkt []byte) bool {
 	ahead := int16(seq - t.lastInput.seq)
 	another := t.lastInput.known && ssrc != t.lastInput.ssrc &&
 		(ahead < -100 || ahead > 1000 || t.Duration(ts-t.lastInput.ts).Abs() > 10*time.Second)
-	t.lastInput = inputHeader{true, ssrc, seq, ts}
+	t.lastInput = sourceRTPHeader{true, ssrc, seq, ts}
 	return another
 }
 
@@ -100,7 +100,7 @@ func (t *track) isClockJump(inTS uint32, since time.Duration) bool {
 func (t *track) bridgeJump(pkt []byte, since time.Duration) {
 	_, last := t.num.Last()
 	t.num.Begin(rtp.Seq(pkt), rtp.Timestamp(pkt), last+max(t.pace.Step(), uint32(rtp.Ticks(since, t.Rate))))
-	t.origin = originReport{}
+	t.origin = originSenderReport{}
 }
 
 // anchor moves the clock mapping's anchor to the last timestamp. Differences from the anchor must stay below 2^31

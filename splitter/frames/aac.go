@@ -8,9 +8,9 @@ import (
 	"weir/splitter/internal/format/codec"
 )
 
-// An auLayout holds the widths of the fields before the frames of an AAC payload, in bits (RFC 3640 §3.2.1, §3.2.2).
-// gortsplib's decoder knows only the first three, and needs marker bits.
-type auLayout struct {
+// An aacAUHeaderLayout holds the widths of the fields before the frames of an AAC payload, in bits (RFC 3640 §3.2.1,
+// §3.2.2). gortsplib's decoder knows only the first three, and needs marker bits.
+type aacAUHeaderLayout struct {
 	size, index, indexDelta int
 	ctsDelta, dtsDelta      int // each follows a flag that says whether it is present
 	flags                   int // RAP-flag and Stream-state
@@ -21,14 +21,14 @@ type auLayout struct {
 }
 
 // parseAULayout reads a layout from an fmtp attribute.
-func parseAULayout(fmtp string) (l auLayout, ok bool) {
+func parseAULayout(fmtp string) (l aacAUHeaderLayout, ok bool) {
 	ok = true
 	width := func(name string) int {
 		n := atoi(fmtpValue(fmtp, name))
 		ok = ok && n >= 0 && n <= 32
 		return n
 	}
-	l = auLayout{
+	l = aacAUHeaderLayout{
 		size: width("sizelength"), index: width("indexlength"), indexDelta: width("indexdeltalength"),
 		ctsDelta: width("ctsdeltalength"), dtsDelta: width("dtsdeltalength"),
 		flags:         width("randomaccessindication") + width("streamstateindication"),
@@ -40,7 +40,7 @@ func parseAULayout(fmtp string) (l auLayout, ok bool) {
 
 // readHeader reads an AU header, and returns the size of its frame, or 0 if the layout does not give one. Like ffmpeg,
 // it ignores the index and the time deltas, so interleaved frames are not put in order.
-func (l *auLayout) readHeader(r *codec.BitReader, indexWidth int) (size int) {
+func (l *aacAUHeaderLayout) readHeader(r *codec.BitReader, indexWidth int) (size int) {
 	size = r.Read(l.size)
 	r.Pos += indexWidth
 	for _, width := range [...]int{l.ctsDelta, l.dtsDelta} {
@@ -57,7 +57,7 @@ func (l *auLayout) readHeader(r *codec.BitReader, indexWidth int) (size int) {
 
 // indexDeltaWidth returns the width of the index in all AU headers but the first. Many sources give it the width of the
 // first without declaring that, so the length of the section decides.
-func (l *auLayout) indexDeltaWidth(sectionBits int) int {
+func (l *aacAUHeaderLayout) indexDeltaWidth(sectionBits int) int {
 	if n := l.size + l.index + l.flags; l.indexDelta == 0 && l.ctsDelta+l.dtsDelta == 0 && n > 0 && sectionBits%n == 0 {
 		return l.index
 	}

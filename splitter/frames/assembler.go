@@ -10,8 +10,8 @@ import (
 // maxFrameSize bounds a video frame, in bytes. A source whose timestamps stand still never starts a new frame.
 const maxFrameSize = 16 << 20
 
-// An assembler builds one video frame at a time from RTP payloads, in the form of an MP4 sample.
-type assembler struct {
+// A videoFrameAssembler builds one video frame at a time from RTP payloads, in the form of an MP4 sample.
+type videoFrameAssembler struct {
 	partialFrame
 	codec   rtp.Codec
 	sets    [][]byte // the latest parameter sets, from the SDP or in band
@@ -46,10 +46,10 @@ type partialFrame struct {
 }
 
 // reset starts a new frame, and reuses the buffer.
-func (u *assembler) reset() { u.partialFrame = partialFrame{data: u.data[:0]} }
+func (u *videoFrameAssembler) reset() { u.partialFrame = partialFrame{data: u.data[:0]} }
 
 // add appends the payload of an RTP packet.
-func (u *assembler) add(pkt []byte) {
+func (u *videoFrameAssembler) add(pkt []byte) {
 	switch p := rtp.Payload(pkt); {
 	case len(p) == 0:
 	case len(u.data) > maxFrameSize || u.buffered > maxFrameSize:
@@ -67,7 +67,7 @@ func (u *assembler) add(pkt []byte) {
 
 // lose records that something is missing at this point. What precedes the first slice is discarded, because it may
 // belong to a lost frame; its parameter sets have been learned.
-func (u *assembler) lose() {
+func (u *videoFrameAssembler) lose() {
 	if u.inFragment {
 		u.damaged = u.damaged || u.codec == rtp.AV1 || u.codec == rtp.VP9 || u.isSlice(u.data[u.fragmentStart+4:])
 		u.data, u.inFragment = u.data[:u.fragmentStart], false

@@ -34,7 +34,7 @@ type AudioDepacketizer struct {
 	Config []byte
 	AAC    mpeg4audio.AudioSpecificConfig
 
-	layout      auLayout
+	layout      aacAUHeaderLayout
 	latm        *latmDepacketizer // nil for other payload formats
 	lacksConfig atomic.Bool       // Config is a placeholder
 

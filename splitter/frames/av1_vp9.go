@@ -34,7 +34,7 @@ const (
 
 // addAV1 appends the OBUs that a payload completes. The decoder sees a marker bit on every packet, because it would
 // otherwise refuse temporal units of more than ten OBUs.
-func (u *assembler) addAV1(p []byte, seq uint16) {
+func (u *videoFrameAssembler) addAV1(p []byte, seq uint16) {
 	const continues, isContinued = 0x80, 0x40 // the Z and Y bits
 	if u.inFragment && p[0]&continues == 0 {
 		u.lose()
@@ -56,7 +56,7 @@ func (u *assembler) addAV1(p []byte, seq uint16) {
 const maxSequenceHeader = 1024
 
 // addOBU appends an OBU as MP4 requires it: a keyframe has a sequence header, and there are no delimiters.
-func (u *assembler) addOBU(obu []byte) {
+func (u *videoFrameAssembler) addOBU(obu []byte) {
 	payload := codec.OBUPayload(obu)
 	if len(payload) == 0 {
 		return
@@ -86,7 +86,7 @@ func (u *assembler) addOBU(obu []byte) {
 const maxSuperframe = 8
 
 // addVP9 appends the frame that a payload completes (RFC 9628).
-func (u *assembler) addVP9(p []byte, seq uint16) {
+func (u *videoFrameAssembler) addVP9(p []byte, seq uint16) {
 	const begins = 0x08 // the B bit
 	if u.inFragment && p[0]&begins != 0 {
 		u.lose()
@@ -111,7 +111,7 @@ func (u *assembler) addVP9(p []byte, seq uint16) {
 }
 
 // appendSuperframeIndex makes one sample of several VP9 frames with the same timestamp (VP9 Annex B).
-func (u *assembler) appendSuperframeIndex() {
+func (u *videoFrameAssembler) appendSuperframeIndex() {
 	marker, start := 0xd8|byte(u.slices-1), 0 // sizes of four bytes
 	u.data = append(u.data, marker)
 	for _, end := range u.vp9Ends[:u.slices] {

@@ -27,9 +27,9 @@ func (t *sequenceTracker) observe(pkt []byte) (afterLoss, isStale bool) {
 	return afterLoss, false
 }
 
-// A frameRhythm tells from timestamps whether a loss between two frames can have included a whole frame. Not every gap
-// does: some cameras number metadata packets together with the video, and the flow drops those.
-type frameRhythm struct {
+// A frameLossDetector tells from timestamps whether a loss between two frames can have included a whole frame. Not
+// every gap does: some cameras number metadata packets together with the video, and the flow drops those.
+type frameLossDetector struct {
 	ts        uint32
 	steps     [2]int64 // the last two, in ticks
 	frames    int
@@ -37,7 +37,7 @@ type frameRhythm struct {
 }
 
 // observe processes the timestamp of the next frame, and reports whether that directly follows the last one.
-func (r *frameRhythm) observe(ts uint32) (isNext bool) {
+func (r *frameLossDetector) observe(ts uint32) (isNext bool) {
 	step := int64(int32(ts - r.ts))
 	if r.frames++; r.frames == 2 {
 		r.steps = [2]int64{step, step}
@@ -48,9 +48,9 @@ func (r *frameRhythm) observe(ts uint32) (isNext bool) {
 	return isNext
 }
 
-// A markerTracker learns whether a source's marker bit ends its frames, as it should. Some sources never set it, and
+// A markerBitTracker learns whether a source's marker bit ends its frames, as it should. Some sources never set it, and
 // some set it after every slice.
-type markerTracker struct {
+type markerBitTracker struct {
 	isReliable bool
 	wasEarly   bool // a slice has followed the marker bit
 	lastSlices int  // of the last frame
@@ -59,7 +59,7 @@ type markerTracker struct {
 }
 
 // observe processes a packet, after which the frame has the given number of slices.
-func (m *markerTracker) observe(pkt []byte, slices int) {
+func (m *markerBitTracker) observe(pkt []byte, slices int) {
 	if m.lastMarker = rtp.Marker(pkt); m.lastMarker && m.markedAt == 0 {
 		m.markedAt = slices
 	}
@@ -67,7 +67,7 @@ func (m *markerTracker) observe(pkt []byte, slices int) {
 
 // endFrame reports whether the frame may lack its last slices. beforeLoss says that packets are missing after it. A
 // frame is cut off without such a gap when its source disconnects.
-func (m *markerTracker) endFrame(f *partialFrame, beforeLoss bool) (isCut bool) {
+func (m *markerBitTracker) endFrame(f *partialFrame, beforeLoss bool) (isCut bool) {
 	if f.slices == 0 {
 		return beforeLoss
 	}

@@ -13,12 +13,12 @@ func NewMPEG2Depacketizer(m *sdp.Media) *VideoDepacketizer {
 	if m.Type != "video" || rtp.CodecOf(m.Encoding) != rtp.MPEG {
 		return nil
 	}
-	return &VideoDepacketizer{Rate: 90000, encoding: m.Encoding, current: assembler{codec: rtp.MPEG}}
+	return &VideoDepacketizer{Rate: 90000, encoding: m.Encoding, current: videoFrameAssembler{codec: rtp.MPEG}}
 }
 
 // addMPEG2 appends an MPEG video payload (RFC 2250 §3.4). It reads the picture type from the picture header, because
 // ffmpeg's RTP header is wrong for pictures that fit in one packet.
-func (u *assembler) addMPEG2(p []byte) {
+func (u *videoFrameAssembler) addMPEG2(p []byte) {
 	const (
 		more                   = 4             // T bit, in byte 0: an MPEG-2 extension header follows
 		backward               = 3             // picture type of a B-frame

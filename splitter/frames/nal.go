@@ -12,7 +12,7 @@ import (
 func NALType(c rtp.Codec, first byte) byte { return codec.NALType(c, first) }
 
 // addNALs appends the NAL units of a payload (RFC 6184 §5.6 to §5.8, RFC 7798 §4.4), each after its length.
-func (u *assembler) addNALs(p []byte) {
+func (u *videoFrameAssembler) addNALs(p []byte) {
 	header, aggregation, fragment := 1, byte(24), byte(28)
 	if u.codec == rtp.H265 {
 		header, aggregation, fragment = 2, 48, 49
@@ -40,14 +40,14 @@ func (u *assembler) addNALs(p []byte) {
 	}
 }
 
-func (u *assembler) addNAL(nal []byte) {
+func (u *videoFrameAssembler) addNAL(nal []byte) {
 	u.beginNAL()
 	u.data = append(u.data, nal...)
 	u.endNAL()
 }
 
 // addFragment appends a fragmentation unit. From the first one it reconstructs the NAL unit header.
-func (u *assembler) addFragment(p []byte, header int) {
+func (u *videoFrameAssembler) addFragment(p []byte, header int) {
 	flags := p[header]
 	nalHeader := [2]byte{p[0]&0xe0 | flags&31}
 	if u.codec == rtp.H265 {
@@ -67,10 +67,10 @@ func (u *assembler) addFragment(p []byte, header int) {
 	}
 }
 
-func (u *assembler) isSlice(nal []byte) bool { return codec.IsSlice(u.codec, nal) }
+func (u *videoFrameAssembler) isSlice(nal []byte) bool { return codec.IsSlice(u.codec, nal) }
 
 // beginNAL leaves room for the length of the next NAL unit.
-func (u *assembler) beginNAL() {
+func (u *videoFrameAssembler) beginNAL() {
 	if u.inFragment {
 		u.lose()
 	}
@@ -82,7 +82,7 @@ var startCode = []byte{0, 0, 1}
 
 // endNAL completes the NAL unit at the end of data. Some cameras send several as one, with Annex B start codes before
 // or between them. Those are separated.
-func (u *assembler) endNAL() {
+func (u *videoFrameAssembler) endNAL() {
 	nal := u.data[u.fragmentStart+4:]
 	u.inFragment = false
 	if !u.containsStartCode(nal) {
@@ -105,7 +105,7 @@ const trustedAfter = 500
 
 // containsStartCode searches a NAL unit. That reads every byte once more, so for a trusted source it skips filler data
 // and the slices between keyframes.
-func (u *assembler) containsStartCode(nal []byte) bool {
+func (u *videoFrameAssembler) containsStartCode(nal []byte) bool {
 	if u.cleanNALs == trustedAfter && !u.hasStartCodes && nal[0] != 0 &&
 		(u.isSlice(nal) && !u.isKey(nal) || codec.IsFiller(u.codec, nal)) {
 		return false
@@ -116,7 +116,7 @@ func (u *assembler) containsStartCode(nal []byte) bool {
 }
 
 // isKey reports whether a NAL unit is an IDR slice, or for H.265 also a BLA or CRA slice.
-func (u *assembler) isKey(nal []byte) bool {
+func (u *videoFrameAssembler) isKey(nal []byte) bool {
 	kind := NALType(u.codec, nal[0])
 	if u.codec == rtp.H265 {
 		return kind >= 16 && kind <= 21
@@ -125,7 +125,7 @@ func (u *assembler) isKey(nal []byte) bool {
 }
 
 // noteNAL updates the frame's flags and the parameter sets from a complete NAL unit.
-func (u *assembler) noteNAL(nal []byte) {
+func (u *videoFrameAssembler) noteNAL(nal []byte) {
 	kind, header := NALType(u.codec, nal[0]), codec.NALHeaderLen(u.codec)
 	switch isH265 := u.codec == rtp.H265; {
 	case len(nal) <= header:

@@ -62,7 +62,7 @@ func TestNALFragmentation(t *testing.T) {
 	f := func(codec rtp.Codec, head string) {
 		t.Helper()
 		whole := append([]byte(head), bytes.Repeat([]byte("picture"), 100)...)
-		w, n, u := Packetizer{Type: 96, Most: 100}, 0, assembler{codec: codec}
+		w, n, u := Packetizer{Type: 96, Most: 100}, 0, videoFrameAssembler{codec: codec}
 		w.WriteNAL(codec, whole, 5, true, func(pkt []byte) {
 			n++
 			if len(rtp.Payload(pkt)) > 100 || rtp.Marker(pkt) != (n == 8) || rtp.Timestamp(pkt) != 5 ||

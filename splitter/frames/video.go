@@ -43,10 +43,10 @@ type VideoDepacketizer struct {
 
 	unit     rtp.AccessUnitTracker
 	sequence sequenceTracker
-	marker   markerTracker
-	rhythm   frameRhythm
+	marker   markerBitTracker
+	rhythm   frameLossDetector
 
-	current   assembler
+	current   videoFrameAssembler
 	currentTS uint32
 	isJudged  bool         // admit has seen current
 	admitted  stampedFrame // current, if admit has accepted it
@@ -72,7 +72,7 @@ func NewVideoDepacketizer(m *sdp.Media) *VideoDepacketizer {
 	if m.Type != "video" || c != rtp.H264 && c != rtp.H265 && c != rtp.AV1 && c != rtp.VP9 {
 		return nil
 	}
-	v := &VideoDepacketizer{Rate: m.ClockRate, encoding: m.Encoding, current: assembler{codec: c}}
+	v := &VideoDepacketizer{Rate: m.ClockRate, encoding: m.Encoding, current: videoFrameAssembler{codec: c}}
 	if v.Rate <= 0 || v.Rate > maxVideoRate {
 		v.Rate = 90000
 	}

@@ -346,7 +346,7 @@ func TestStartCodesInPayloads(t *testing.T) {
 
 // A source that begins to send start codes late is noticed at its next keyframe.
 func TestLateStartCodes(t *testing.T) {
-	u, c := assembler{codec: rtp.H264}, testH264
+	u, c := videoFrameAssembler{codec: rtp.H264}, testH264
 	for range 2 * trustedAfter {
 		u.addNAL([]byte(c.delta))
 	}
@@ -450,7 +450,7 @@ func FuzzVideo(f *testing.F) {
 }
 
 func BenchmarkDepacketizeH264(b *testing.B) {
-	v := &VideoDepacketizer{Rate: 90000, current: assembler{codec: rtp.H264, sets: testH264.sets}}
+	v := &VideoDepacketizer{Rate: 90000, current: videoFrameAssembler{codec: rtp.H264, sets: testH264.sets}}
 	w, nal := Packetizer{Most: 1400}, make([]byte, 28000)
 	rand.NewChaCha8([32]byte{}).Read(nal) //nolint:errcheck // never fails
 	b.SetBytes(int64(len(nal)))

@@ -92,7 +92,7 @@ func (m *Muxer) maybeStart(fs []*mp4.Fragment) bool {
 	m.date = m.opt.Date(last).Add(-last.Begins)
 	m.segments = []segment{{
 		number: m.continuity.Number, discontinuities: m.continuity.Breaks, init: m.startup[0].Head,
-		start: m.startup[0].Begins, zero: m.clock.next(), derived: &derivedForms{},
+		start: m.startup[0].Begins, zero: m.clock.next(), derived: &segmentFormatCache{},
 	}}
 	for i, f := range m.startup {
 		m.addFragment(f, i == edge)

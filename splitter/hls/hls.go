@@ -60,9 +60,9 @@ type Muxer struct {
 	framesPerPart  int              // how many frames fit in a part
 	frameCount     int              // frames in the open segment
 	expectedFrames int              // frames in the last regular segment
-	clock          wallClock
+	clock          wallClockEstimator
 
-	current atomic.Pointer[state]
+	current atomic.Pointer[playlistSnapshot]
 }
 
 // New returns an empty muxer.
@@ -72,7 +72,7 @@ func New(o Options) *Muxer {
 	o.Part = cmp.Or(o.Part, 300*time.Millisecond)
 	o.MaxBytes = cmp.Or(o.MaxBytes, max(256<<20, int64(o.Window/time.Second)*(2<<20)))
 	m := &Muxer{opt: o, continuity: o.Terms, id: hex.EncodeToString(b[:])}
-	m.current.Store(&state{next: make(chan struct{})})
+	m.current.Store(&playlistSnapshot{next: make(chan struct{})})
 	return m
 }
 
@@ -98,7 +98,7 @@ func (m *Muxer) Add(fs ...*mp4.Fragment) {
 
 // Close wakes all blocked requests and releases the media.
 func (m *Muxer) Close() {
-	old := m.current.Swap(&state{ended: true})
+	old := m.current.Swap(&playlistSnapshot{ended: true})
 	if old.next != nil {
 		close(old.next)
 	}
@@ -116,7 +116,9 @@ var (
 const startTimeout = 25 * time.Second
 
 // wait returns the first state for which ready is true, waiting at most limit.
-func (m *Muxer) wait(ctx context.Context, limit time.Duration, ready func(*state) bool) (*state, error) {
+func (m *Muxer) wait(
+	ctx context.Context, limit time.Duration, ready func(*playlistSnapshot) bool,
+) (*playlistSnapshot, error) {
 	s := m.current.Load()
 	if s.segments != nil && ready(s) {
 		return s, nil
@@ -139,6 +141,6 @@ func (m *Muxer) wait(ctx context.Context, limit time.Duration, ready func(*state
 }
 
 // waitReady returns the current state, waiting for the first one if necessary.
-func (m *Muxer) waitReady(ctx context.Context) (*state, error) {
-	return m.wait(ctx, startTimeout, func(*state) bool { return true })
+func (m *Muxer) waitReady(ctx context.Context) (*playlistSnapshot, error) {
+	return m.wait(ctx, startTimeout, func(*playlistSnapshot) bool { return true })
 }

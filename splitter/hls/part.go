@@ -8,14 +8,14 @@ import (
 	"weir/splitter/mp4"
 )
 
-// A part is an LL-HLS partial segment: consecutive fragments in one buffer.
+// A partialSegment is an LL-HLS partial segment: consecutive fragments in one buffer.
 //
 // A part may not exceed the part target, and must reach 85% of it unless it has a keyframe or ends its segment
 // (rfc8216bis §4.4.4.9). AVPlayer refuses a playlist with a longer part, and stops if the target changes. After a
 // change of the frame rate, there may be no whole number of frames within those bounds. The boundary between two parts
 // then lies inside a frame, and a frame that outlasts its part is followed by fillers. The parts of a segment always
 // add up to its true duration.
-type part struct {
+type partialSegment struct {
 	number   int // counted across segments, so the preload hint needs no segment number
 	duration time.Duration
 	key      bool // it contains a keyframe
@@ -78,7 +78,7 @@ func (m *Muxer) closePart() {
 // and the open part's duration.
 func (m *Muxer) cutPart(d time.Duration) {
 	open := m.open()
-	p, size := part{number: m.partCount, duration: d, key: m.hasPendingKey(), filler: len(m.pending) == 0}, 0
+	p, size := partialSegment{number: m.partCount, duration: d, key: m.hasPendingKey(), filler: len(m.pending) == 0}, 0
 	for _, f := range m.pending {
 		size += len(f.Bytes)
 	}

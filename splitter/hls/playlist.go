@@ -15,8 +15,8 @@ const (
 	Prefix             = "weir_"           // of every URI in a playlist
 )
 
-// A state is an immutable snapshot of the playlists and the media that requests can fetch.
-type state struct {
+// A playlistSnapshot is an immutable snapshot of the playlists and the media that requests can fetch.
+type playlistSnapshot struct {
 	segments []segment // the last one is still open
 	listed   int       // number of complete segments in the playlists
 	low      []byte
@@ -26,7 +26,7 @@ type state struct {
 }
 
 // newest returns the segment number of the last listed part, and the part's index in that segment.
-func (s *state) newest() (number int64, partIndex int) {
+func (s *playlistSnapshot) newest() (number int64, partIndex int) {
 	open := &s.segments[len(s.segments)-1]
 	if len(open.parts) > 0 {
 		return open.number, len(open.parts) - 1
@@ -37,7 +37,7 @@ func (s *state) newest() (number int64, partIndex int) {
 // publish renders the playlists, stores a new state, and wakes the blocked requests.
 func (m *Muxer) publish() {
 	old := m.current.Load()
-	s := &state{segments: append([]segment(nil), m.segments...), listed: m.listed, next: make(chan struct{})}
+	s := &playlistSnapshot{segments: append([]segment(nil), m.segments...), listed: m.listed, next: make(chan struct{})}
 	s.low = m.renderPlaylist(s, true)
 	if n := len(old.segments); n > 0 && old.segments[n-1].number == m.segments[len(m.segments)-1].number {
 		s.plain = old.plain
@@ -49,7 +49,7 @@ func (m *Muxer) publish() {
 }
 
 // renderPlaylist returns a media playlist, with parts if low is set.
-func (m *Muxer) renderPlaylist(s *state, low bool) []byte {
+func (m *Muxer) renderPlaylist(s *playlistSnapshot, low bool) []byte {
 	n := len(s.segments) - 1
 	low = low && !isPacked(s.segments[n].init)
 	first := &s.segments[n-s.listed]
@@ -128,7 +128,7 @@ func (m *Muxer) query() string {
 //
 // EXT-X-INDEPENDENT-SEGMENTS would cover all future segments. Only audio can promise that, since the next GOP of any
 // video may outgrow the target duration.
-func (m *Muxer) renderMultivariant(s *state, name string) []byte {
+func (m *Muxer) renderMultivariant(s *playlistSnapshot, name string) []byte {
 	head := s.segments[len(s.segments)-1].init
 	attrs := fmt.Sprintf("BANDWIDTH=%d,AVERAGE-BANDWIDTH=%d,CODECS=\"%s\"", m.continuity.peakBandwidth,
 		m.continuity.averageBandwidth, codecString(head))

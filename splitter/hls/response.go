@@ -58,7 +58,8 @@ func (m *Muxer) Get(ctx context.Context, name string, query url.Values) (*Respon
 	}
 	kind, number := m.parseFileName(name)
 	if kind == "part" && number == s.partCount() { // the preload hint
-		if s, err = m.wait(ctx, m.blockTimeout(), func(s *state) bool { return s.partCount() > number }); err != nil {
+		if s, err = m.wait(ctx, m.blockTimeout(),
+			func(s *playlistSnapshot) bool { return s.partCount() > number }); err != nil {
 			return nil, err
 		}
 	}
@@ -82,7 +83,7 @@ func (m *Muxer) parseFileName(name string) (kind string, number int64) {
 
 // blockingReload returns the low-latency playlist once it contains the part that query names, or a later one
 // (rfc8216bis §6.2.5.2).
-func (m *Muxer) blockingReload(ctx context.Context, s *state, query url.Values) (*Response, error) {
+func (m *Muxer) blockingReload(ctx context.Context, s *playlistSnapshot, query url.Values) (*Response, error) {
 	a := &Response{Type: playlistType}
 	segment, partIndex := query.Get("_HLS_msn"), query.Get("_HLS_part")
 	if segment != "" || partIndex != "" {
@@ -98,7 +99,7 @@ func (m *Muxer) blockingReload(ctx context.Context, s *state, query url.Values) 
 		if number > last+2 || number == last && at > lastPart+m.maxPartsAhead() {
 			return nil, ErrDirectives
 		}
-		s, err = m.wait(ctx, m.blockTimeout(), func(s *state) bool {
+		s, err = m.wait(ctx, m.blockTimeout(), func(s *playlistSnapshot) bool {
 			last, lastPart := s.newest()
 			return last > number || last == number && lastPart >= at
 		})
@@ -125,7 +126,7 @@ func (m *Muxer) TargetDuration() time.Duration {
 }
 
 // file returns the init segment, segment or part with the given number, or nil.
-func (m *Muxer) file(s *state, kind string, number int64) *Response {
+func (m *Muxer) file(s *playlistSnapshot, kind string, number int64) *Response {
 	a := &Response{Type: "video/mp4", Keeps: 2 * m.blockTimeout()}
 	switch kind {
 	case "init":
@@ -143,7 +144,7 @@ func (m *Muxer) file(s *state, kind string, number int64) *Response {
 	return a
 }
 
-func (s *state) init(number int64) [][]byte {
+func (s *playlistSnapshot) init(number int64) [][]byte {
 	for i := range s.segments {
 		if int64(s.segments[i].initNumber) == number {
 			return [][]byte{s.segments[i].init.Bytes}
@@ -153,7 +154,7 @@ func (s *state) init(number int64) [][]byte {
 }
 
 // segment returns the buffers of a complete segment, or nil.
-func (s *state) segment(number int64) [][]byte {
+func (s *playlistSnapshot) segment(number int64) [][]byte {
 	i := number - s.segments[0].number
 	if i < 0 || i >= int64(len(s.segments)-1) {
 		return nil
@@ -166,7 +167,7 @@ func (s *state) segment(number int64) [][]byte {
 }
 
 // partCount returns the number of parts so far, which is also the number of the next part.
-func (s *state) partCount() int64 {
+func (s *playlistSnapshot) partCount() int64 {
 	for i := len(s.segments) - 1; i >= 0; i-- {
 		if ps := s.segments[i].parts; len(ps) > 0 {
 			return int64(ps[len(ps)-1].number) + 1
@@ -175,7 +176,7 @@ func (s *state) partCount() int64 {
 	return 0
 }
 
-func (s *state) part(number int64) [][]byte {
+func (s *playlistSnapshot) part(number int64) [][]byte {
 	for i := range s.segments {
 		ps := s.segments[i].parts
 		if len(ps) > 0 && number >= int64(ps[0].number) && number <= int64(ps[len(ps)-1].number) {

@@ -15,11 +15,11 @@ type segment struct {
 	init            *mp4.InitSegment
 	start           time.Duration
 	duration        time.Duration
-	size            int64  // bytes, including the part that is not closed yet
-	keySize         int    // bytes of its first fragment if that is a keyframe, or else 0
-	parts           []part // append only, because states share it
+	size            int64            // bytes, including the part that is not closed yet
+	keySize         int              // bytes of its first fragment if that is a keyframe, or else 0
+	parts           []partialSegment // append only, because states share it
 	zero            time.Time
-	derived         *derivedForms
+	derived         *segmentFormatCache
 }
 
 // media returns the segment's fragments, in one buffer per part.
@@ -103,7 +103,7 @@ func (m *Muxer) startSegment(f *mp4.Fragment, discontinuity, newInit bool) {
 	m.frameCount, m.partDuration = 0, 0
 	s := segment{
 		number: last.number + 1, discontinuities: last.discontinuities, initNumber: last.initNumber, init: f.Head,
-		start: f.Begins, zero: m.clock.next(), derived: &derivedForms{},
+		start: f.Begins, zero: m.clock.next(), derived: &segmentFormatCache{},
 	}
 	if discontinuity {
 		s.discontinuities++

@@ -37,14 +37,14 @@ func (m *Muxer) Segments(ctx context.Context) (all []Segment, listed int, err er
 
 // WaitSegment waits until a segment after the given number is complete.
 func (m *Muxer) WaitSegment(ctx context.Context, number int64) error {
-	_, err := m.wait(ctx, m.blockTimeout(), func(s *state) bool {
+	_, err := m.wait(ctx, m.blockTimeout(), func(s *playlistSnapshot) bool {
 		return s.segments[len(s.segments)-1].number > number+1
 	})
 	return err
 }
 
-// derivedForms caches other representations of a complete segment, each built on first use.
-type derivedForms struct {
+// segmentFormatCache caches other representations of a complete segment, each built on first use.
+type segmentFormatCache struct {
 	once   sync.Once
 	tracks []mp4.TrackRun
 
@@ -81,19 +81,19 @@ const (
 	minDrift = 10 * time.Millisecond
 )
 
-// A wallClock estimates the wall-clock time of media time 0. It uses the earliest estimate during each segment, since
-// network delay can only make an estimate later.
-type wallClock struct{ zero, earliest time.Time }
+// A wallClockEstimator estimates the wall-clock time of media time 0. It uses the earliest estimate during each
+// segment, since network delay can only make an estimate later.
+type wallClockEstimator struct{ zero, earliest time.Time }
 
 // note records the estimate from a fragment that has just arrived.
-func (c *wallClock) note(zero time.Time) {
+func (c *wallClockEstimator) note(zero time.Time) {
 	if c.earliest.IsZero() || zero.Before(c.earliest) {
 		c.earliest = zero
 	}
 }
 
 // next returns the time of media time 0 for a new segment.
-func (c *wallClock) next() time.Time {
+func (c *wallClockEstimator) next() time.Time {
 	off := c.earliest.Sub(c.zero)
 	switch {
 	case c.zero.IsZero():

@@ -15,17 +15,17 @@ const (
 	maxProbeSize       = 4 << 20                // in bytes
 )
 
-// An aacProbe holds back the start of a stream with video and AAC until the first audio frame. Its ADTS header or LATM
-// configuration overrides the SDP, and some players read only the first init segment.
-type aacProbe struct {
+// An aacConfigProbe holds back the start of a stream with video and AAC until the first audio frame. Its ADTS header or
+// LATM configuration overrides the SDP, and some players read only the first init segment.
+type aacConfigProbe struct {
 	audio    *frames.AudioDepacketizer // nil once the look-ahead has ended
-	held     []heldPacket
+	held     []bufferedPacket
 	size     int
 	firstTS  uint32
 	hasVideo bool
 }
 
-type heldPacket struct {
+type bufferedPacket struct {
 	pkt   []byte
 	track int
 }
@@ -37,14 +37,14 @@ func (p *Packager) startProbe() {
 	}
 }
 
-// nextPacket is like Source.Packet, but returns nothing during the look-ahead.
+// nextPacket is like PacketReader.Packet, but returns nothing during the look-ahead.
 func (p *Packager) nextPacket() (pkt []byte, track int) {
 	s := &p.probe
 	for s.audio != nil {
 		if pkt, track = p.src.Packet(); pkt == nil {
 			return nil, 0
 		}
-		s.held, s.size = append(s.held, heldPacket{bytes.Clone(pkt), track}), s.size+len(pkt)+sampleOverhead
+		s.held, s.size = append(s.held, bufferedPacket{bytes.Clone(pkt), track}), s.size+len(pkt)+sampleOverhead
 		if p.endsProbe(pkt, track) || s.size > maxProbeSize {
 			p.audio.Config, p.audio.AAC, s.audio = s.audio.Config, s.audio.AAC, nil
 		}

@@ -13,7 +13,7 @@ type audioTrack struct {
 	track           int
 	frames.Timeline      // used only without video
 	started         bool // set at the first keyframe, or at once without video
-	placer          timeline.AudioPlacer
+	placer          timeline.GaplessAudioAligner
 	arrived         bool  // audio has arrived since the last video frame
 	lastAudioAt     int64 // stream time at which audio last arrived, in ticks
 	afterGap        bool  // a gap precedes the pending samples
@@ -25,7 +25,7 @@ type audioTrack struct {
 // start starts the audio track at video time at, in ticks of rate.
 func (a *audioTrack) start(at int64, rate int) {
 	a.started, a.lastAudioAt = true, a.rescale(at, rate)
-	a.placer = timeline.AudioPlacer{Rate: a.Rate, End: a.lastAudioAt}
+	a.placer = timeline.GaplessAudioAligner{Rate: a.Rate, End: a.lastAudioAt}
 }
 
 // rescale converts ticks of another clock rate to the audio track's.

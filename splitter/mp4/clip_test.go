@@ -13,7 +13,7 @@ import (
 )
 
 // packageAll returns the MP4 stream that a viewer of src receives.
-func packageAll(t testing.TB, src Source, media []sdp.Media) (file []byte) {
+func packageAll(t testing.TB, src PacketReader, media []sdp.Media) (file []byte) {
 	t.Helper()
 	p, err := New(src, media)
 	proxytest.Must(t, err)

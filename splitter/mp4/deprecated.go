@@ -49,3 +49,8 @@ func (c *FragmentBuilder) Move(number int, ticks int64) { c.Shift(number, ticks)
 //
 // Deprecated: Use [Fragment.Snapshot].
 func (f *Fragment) Still() []byte { return f.Snapshot() }
+
+// Source is the former name of PacketReader.
+//
+// Deprecated: Use [PacketReader].
+type Source = PacketReader

@@ -23,8 +23,8 @@ import (
 	"weir/splitter/internal/format/backlog"
 )
 
-// A Source provides the RTP packets of a flow and the sync between its tracks.
-type Source interface {
+// A PacketReader provides the RTP packets of a flow and the sync between its tracks.
+type PacketReader interface {
 	// Packet returns the next RTP packet and its track index, or nil if there is none yet. The packet is valid until
 	// the next call.
 	Packet() (pkt []byte, track int)
@@ -40,21 +40,21 @@ var ErrTracks = errors.New("no H.264, H.265, AV1, VP9, AAC, MPEG audio, Opus or 
 // A Packager turns one flow into fragments. Work, Date and Close must not be called concurrently. Start, Skip and
 // Newest are safe for concurrent use.
 type Packager struct {
-	src   Source
+	src   PacketReader
 	media []sdp.Media
 	video *videoTrack  // nil for an audio-only stream
 	audio *audioTrack  // nil for a video-only stream
 	init  *InitSegment // nil until the codec configuration is known
 
-	probe        aacProbe
+	probe        aacConfigProbe
 	omittedAudio string // name of an unsupported audio codec, or ""
 
 	tail    *Fragment
-	tracker *backlog.Tracker[Fragment]
+	tracker *backlog.LiveEdgeTracker[Fragment]
 }
 
 // New returns a packager for the flow that media describes.
-func New(src Source, media []sdp.Media) (*Packager, error) {
+func New(src PacketReader, media []sdp.Media) (*Packager, error) {
 	p := &Packager{src: src, media: media, tail: &Fragment{Link: chain.New[Fragment]()}}
 	p.tracker = backlog.New(p.tail, func(f *Fragment) (int64, time.Duration) { return f.offset, f.Begins })
 	for i := range media {

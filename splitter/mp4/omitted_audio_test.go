@@ -14,7 +14,7 @@ import (
 func TestTypeNamesOmittedAudio(t *testing.T) {
 	file, err := os.ReadFile("../../proxy/origintest/clip.ts")
 	proxytest.Must(t, err)
-	r := &cliptest.Recorder{}
+	r := &cliptest.DemuxSink{}
 	proxytest.Must(t, mpegts.NewDemuxer(r).Demux(file))
 	f := func(encoding, want string) {
 		t.Helper()

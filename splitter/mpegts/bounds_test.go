@@ -12,7 +12,7 @@ import (
 
 // PES packets that never end, in more streams than the demuxer accepts, take bounded memory.
 func TestPESReassemblyIsBounded(t *testing.T) {
-	d := NewDemuxer(&cliptest.Recorder{})
+	d := NewDemuxer(&cliptest.DemuxSink{})
 	d.onPES = func(*demuxTrack, []byte, int64, bool) {}
 	pat, pmt := pidWriter{pid: patPID}, pidWriter{pid: pmtPID}
 	body := []byte{0xe1, 0, 0xf0, 0}
@@ -36,7 +36,7 @@ func TestPESReassemblyIsBounded(t *testing.T) {
 
 // Packets that wait for a silent track are released after a bounded amount of input, even if the clock stands still.
 func TestProbingIsBounded(t *testing.T) {
-	r := &cliptest.Recorder{}
+	r := &cliptest.DemuxSink{}
 	d := NewDemuxer(r)
 	pat, pmt, video := pidWriter{pid: patPID}, pidWriter{pid: pmtPID}, pidWriter{pid: firstPID}
 	body := appendPMTEntry(appendPMTEntry([]byte{0xe1, 0, 0xf0, 0}, firstPID, streamType{0x1b, nil}), firstPID+1,
@@ -71,7 +71,7 @@ func TestPSIIsBounded(t *testing.T) {
 
 // A PAT that never ends opens the start filter instead of filling memory.
 func TestStartFilterIsBounded(t *testing.T) {
-	var filter StartFilter
+	var filter KeyframeGate
 	pat := pidWriter{pid: patPID}
 	out, err := filter.Filter(pat.appendPES(nil, nil, make([]byte, maxHeld), adaptationFlags{}), time.Now())
 	if err != nil || len(out) < maxHeld || filter.held != nil {

@@ -52,9 +52,9 @@ type Demuxer struct {
 	psi     psiParser
 	tracks  []*demuxTrack
 	byPID   map[uint16]*demuxTrack
-	session *sdp.Session // nil while probing
-	probed  int          // bytes read while probing
-	held    []heldPacket // output held back while probing
+	session *sdp.Session     // nil while probing
+	probed  int              // bytes read while probing
+	held    []bufferedPacket // output held back while probing
 
 	// if set, receives PES payloads in place of the sink; see Read
 	onPES func(t *demuxTrack, unit []byte, at int64, hasPTS bool)
@@ -66,7 +66,7 @@ type Demuxer struct {
 	firstPTS int64
 }
 
-type heldPacket struct {
+type bufferedPacket struct {
 	track int
 	data  []byte
 	at    FrameTime
@@ -287,7 +287,7 @@ func (d *Demuxer) emit(t *demuxTrack, pkt []byte) {
 		d.deliver(t.index, pkt, t.frameTime())
 		return
 	}
-	d.held = append(d.held, heldPacket{t.index, bytes.Clone(pkt), t.frameTime()})
+	d.held = append(d.held, bufferedPacket{t.index, bytes.Clone(pkt), t.frameTime()})
 	if d.lastPTS-d.firstPTS > probeTimeout || !slices.ContainsFunc(d.tracks, func(t *demuxTrack) bool {
 		return !t.hasFrames
 	}) {

@@ -23,7 +23,7 @@ func demuxFile(t testing.TB, name string) *cliptest.Clip {
 	t.Helper()
 	file, err := os.ReadFile(name)
 	proxytest.Must(t, err)
-	r := &cliptest.Recorder{}
+	r := &cliptest.DemuxSink{}
 	d := NewDemuxer(r)
 	for b := range slices.Chunk(file, 7*packetSize) {
 		proxytest.Must(t, d.Demux(b))
@@ -71,7 +71,7 @@ func TestClockJumps(t *testing.T) {
 	proxytest.Must(t, err)
 	f := func(name string, stream []byte, epochs int) {
 		t.Helper()
-		r := &cliptest.Recorder{}
+		r := &cliptest.DemuxSink{}
 		proxytest.Must(t, NewDemuxer(r).Demux(stream))
 		if r.Lives != epochs {
 			t.Errorf("%s: %d epochs, want %d", name, r.Lives, epochs)
@@ -134,7 +134,7 @@ func TestPMTChanges(t *testing.T) {
 	aac, ac3, mpeg := streamType{0x0f, nil}, streamType{0x81, nil}, streamType{0x03, nil}
 	f := func(name string, before, after []byte, want error) {
 		t.Helper()
-		r := &cliptest.Recorder{}
+		r := &cliptest.DemuxSink{}
 		d := NewDemuxer(r)
 		proxytest.Must(t, d.Demux(before))
 		r.Packets = nil
@@ -184,7 +184,7 @@ func TestPATListsMissingPrograms(t *testing.T) {
 			stream = append(stream, p...)
 		}
 	}
-	r := &cliptest.Recorder{}
+	r := &cliptest.DemuxSink{}
 	d := NewDemuxer(r)
 	proxytest.Must(t, d.Demux(stream))
 	if len(r.Media) != 2 || len(r.Packets) < 300 {
@@ -212,7 +212,7 @@ func TestPATListsMissingPrograms(t *testing.T) {
 // are not.
 func TestAudioFormatChange(t *testing.T) {
 	list, program, audio := pidWriter{pid: patPID}, pidWriter{pid: pmtPID}, pidWriter{pid: firstPID}
-	d := NewDemuxer(&cliptest.Recorder{})
+	d := NewDemuxer(&cliptest.DemuxSink{})
 	proxytest.Must(t, d.Demux(list.appendSection(nil, 0, 1, []byte{0, 1, 0xe0 | pmtPID>>8, pmtPID & 0xff})))
 	proxytest.Must(t, d.Demux(program.appendSection(nil, 2, 1,
 		appendPMTEntry([]byte{0xe0 | firstPID>>8, firstPID & 0xff, 0xf0, 0}, firstPID, streamType{0x0f, nil}))))
@@ -290,7 +290,7 @@ func fuzzDamagedClip(f *testing.F, read func(t *testing.T, stream []byte)) {
 
 func FuzzDemuxer(f *testing.F) {
 	fuzzDamagedClip(f, func(_ *testing.T, stream []byte) {
-		d := NewDemuxer(&cliptest.Recorder{})
+		d := NewDemuxer(&cliptest.DemuxSink{})
 		if d.Demux(stream) == nil {
 			d.Demux(stream) //nolint:errcheck // only panics matter
 		}

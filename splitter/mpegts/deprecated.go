@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// Entrance is the former name of StartFilter.
+// Entrance is the former name of KeyframeGate.
 //
-// Deprecated: Use [StartFilter].
-type Entrance = StartFilter
+// Deprecated: Use [KeyframeGate].
+type Entrance = KeyframeGate
 
 // Strand is the former name of ElementaryStream.
 //
@@ -32,18 +32,18 @@ func (d *Demuxer) Take(b []byte) error { return d.Demux(b) }
 
 // Take is the former name of Filter.
 //
-// Deprecated: Use [StartFilter.Filter].
-func (e *StartFilter) Take(ts []byte, now time.Time) ([]byte, error) { return e.Filter(ts, now) }
+// Deprecated: Use [KeyframeGate.Filter].
+func (e *KeyframeGate) Take(ts []byte, now time.Time) ([]byte, error) { return e.Filter(ts, now) }
 
 // Mark is the former name of MarkRandomAccess.
 //
-// Deprecated: Use [StartFilter.MarkRandomAccess].
-func (e *StartFilter) Mark(p []byte) { e.MarkRandomAccess(p) }
+// Deprecated: Use [KeyframeGate.MarkRandomAccess].
+func (e *KeyframeGate) Mark(p []byte) { e.MarkRandomAccess(p) }
 
 // Found is the former name of HasProgram.
 //
-// Deprecated: Use [StartFilter.HasProgram].
-func (e *StartFilter) Found() bool { return e.HasProgram() }
+// Deprecated: Use [KeyframeGate.HasProgram].
+func (e *KeyframeGate) Found() bool { return e.HasProgram() }
 
 // HasSound is the former name of HasAudio.
 //
@@ -76,3 +76,13 @@ var ErrNone = ErrNoSupportedTracks
 //
 // Deprecated: Use [Frame.NALUnits].
 func (f *Frame) Units() iter.Seq[[]byte] { return f.NALUnits() }
+
+// Source is the former name of PacketReader.
+//
+// Deprecated: Use [PacketReader].
+type Source = PacketReader
+
+// StartFilter is the former name of KeyframeGate.
+//
+// Deprecated: Use [KeyframeGate].
+type StartFilter = KeyframeGate

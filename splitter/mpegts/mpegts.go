@@ -32,8 +32,8 @@ import (
 	"weir/splitter/internal/format/backlog"
 )
 
-// A Source provides the RTP packets of a flow and the sync between its tracks.
-type Source interface {
+// A PacketReader provides the RTP packets of a flow and the sync between its tracks.
+type PacketReader interface {
 	// Packet returns the next RTP packet and its track index, or nil if there is none yet. The packet is valid until
 	// the next call.
 	Packet() (pkt []byte, track int)
@@ -51,23 +51,23 @@ type Packager struct {
 	// cheaper to send over TCP. A paced sender leaves it at 0, which gives one burst per frame.
 	Gather time.Duration
 
-	src    Source
+	src    PacketReader
 	stream interface {
 		consume(pkt []byte, track int)
 		flush() // called when the source has no more packets for now
 	}
 
 	tail    *Burst
-	tracker *backlog.Tracker[Burst]
+	tracker *backlog.LiveEdgeTracker[Burst]
 }
 
 // New returns a packager for the flow that media describes.
-func New(src Source, media []sdp.Media) (*Packager, error) {
+func New(src PacketReader, media []sdp.Media) (*Packager, error) {
 	p := &Packager{src: src, tail: &Burst{Link: chain.New[Burst]()}}
 	p.tracker = backlog.New(p.tail, func(b *Burst) (int64, time.Duration) { return b.offset, b.At })
 	for i := range media {
 		if m := &media[i]; m.IsPlayable() && rtp.CodecOf(m.Encoding) == rtp.MP2T {
-			p.stream = &passthrough{p: p, track: i}
+			p.stream = &passthroughChunker{p: p, track: i}
 			return p, nil
 		}
 	}

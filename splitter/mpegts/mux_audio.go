@@ -18,15 +18,15 @@ type audioStream struct {
 	wrap       func(b, frame []byte) []byte // appends a frame in its TS framing
 	prefix     func(data []byte) []byte     // returns a header for the PES payload; may be nil
 
-	runs    []audioRun
-	pending int                  // bytes that runs hold, plus one packet for each
-	frame   []byte               // scratch buffer for wrap
-	placer  timeline.AudioPlacer // at 90 kHz
-	samples int64                // duration of all frames so far, in the track's own ticks
+	runs    []audioPESPayload
+	pending int                          // bytes that runs hold, plus one packet for each
+	frame   []byte                       // scratch buffer for wrap
+	placer  timeline.GaplessAudioAligner // at 90 kHz
+	samples int64                        // duration of all frames so far, in the track's own ticks
 }
 
-// An audioRun is contiguous audio for one PES packet, starting at PTS at.
-type audioRun struct {
+// An audioPESPayload is contiguous audio for one PES packet, starting at PTS at.
+type audioPESPayload struct {
 	at   int64
 	data []byte
 }
@@ -85,7 +85,7 @@ func (a *audioStream) add(pts int64, frame []byte, ticks int) {
 		return
 	}
 	if n := len(a.runs); n == 0 || at != a.placer.End || len(a.runs[n-1].data)+len(a.frame) > maxRunSize {
-		a.runs = append(a.runs[:n], audioRun{at: at})
+		a.runs = append(a.runs[:n], audioPESPayload{at: at})
 		a.pending += packetSize
 	}
 	c := &a.runs[len(a.runs)-1]

@@ -8,8 +8,8 @@ import (
 	"weir/splitter/internal/format/backlog"
 )
 
-// passthrough cuts a flow that is already MPEG-TS into bursts, without changing its bytes.
-type passthrough struct {
+// passthroughChunker cuts a flow that is already MPEG-TS into bursts, without changing its bytes.
+type passthroughChunker struct {
 	p        *Packager
 	track    int
 	timeline frames.Timeline // of RTP timestamps, which are send times
@@ -30,7 +30,7 @@ const (
 	keylessTimeout = 3 * 90000
 )
 
-func (v *passthrough) consume(pkt []byte, track int) {
+func (v *passthroughChunker) consume(pkt []byte, track int) {
 	if track != v.track {
 		return
 	}
@@ -57,7 +57,7 @@ func (v *passthrough) consume(pkt []byte, track int) {
 	}
 }
 
-func (v *passthrough) add(p []byte, at int64) {
+func (v *passthroughChunker) add(p []byte, at int64) {
 	if len(p) == 0 {
 		return
 	}
@@ -71,7 +71,7 @@ func (v *passthrough) add(p []byte, at int64) {
 }
 
 // flush publishes the buffered packets. If they contain a keyframe, the newest PAT becomes the start point.
-func (v *passthrough) flush() {
+func (v *passthroughChunker) flush() {
 	if len(v.buf) == 0 {
 		return
 	}

@@ -10,9 +10,9 @@ import (
 	"weir/proxy/rtp"
 )
 
-// A StartFilter withholds the PAT and PMT until the first keyframe, so that players start at a decodable point. Other
+// A KeyframeGate withholds the PAT and PMT until the first keyframe, so that players start at a decodable point. Other
 // packets pass through. If Program is set, it also reduces an MPTS to that program. It is not safe for concurrent use.
-type StartFilter struct {
+type KeyframeGate struct {
 	Program int // program number to keep; 0 keeps all
 
 	psi             psiParser
@@ -34,7 +34,7 @@ const maxHeld = 1 << 20
 
 // Filter returns the packets of ts that pass. The result is valid until the next call. An error means that the stream
 // has no such Program.
-func (e *StartFilter) Filter(ts []byte, now time.Time) ([]byte, error) {
+func (e *KeyframeGate) Filter(ts []byte, now time.Time) ([]byte, error) {
 	if e.open && e.Program == 0 {
 		return ts, nil
 	}
@@ -54,9 +54,9 @@ func (e *StartFilter) Filter(ts []byte, now time.Time) ([]byte, error) {
 }
 
 // HasProgram reports whether Program has been found in the PAT.
-func (e *StartFilter) HasProgram() bool { return len(e.programPIDs) > 0 }
+func (e *KeyframeGate) HasProgram() bool { return len(e.programPIDs) > 0 }
 
-func (e *StartFilter) filterPacket(p []byte) error {
+func (e *KeyframeGate) filterPacket(p []byte) error {
 	pid, begins, data := uint16(p[1]&0x1f)<<8|uint16(p[2]), p[1]&0x40 != 0, payloadOf(p)
 	if pid == patPID || slices.Contains(e.psi.pmtPIDs, pid) {
 		if e.psi.consume(pid, begins, data) && e.Program != 0 {
@@ -104,7 +104,7 @@ func payloadOf(p []byte) []byte {
 }
 
 // selectProgram collects the PMT, PCR and elementary PIDs of Program.
-func (e *StartFilter) selectProgram() error {
+func (e *KeyframeGate) selectProgram() error {
 	i := slices.Index(e.psi.numbers, uint16(e.Program))
 	if i < 0 {
 		e.programPIDs = nil
@@ -119,14 +119,14 @@ func (e *StartFilter) selectProgram() error {
 }
 
 // singleProgramPAT returns a PAT packet that lists only Program.
-func (e *StartFilter) singleProgramPAT() []byte {
+func (e *KeyframeGate) singleProgramPAT() []byte {
 	i := slices.Index(e.psi.numbers, uint16(e.Program))
 	body := binary.BigEndian.AppendUint16(nil, uint16(e.Program))
 	return e.pat.appendSection(nil, 0, 1, binary.BigEndian.AppendUint16(body, 0xe000|e.psi.pmtPIDs[i]))
 }
 
 // passPSI passes a PAT or PMT packet on, or withholds it until the filter opens.
-func (e *StartFilter) passPSI(pid uint16, begins bool, p []byte) {
+func (e *KeyframeGate) passPSI(pid uint16, begins bool, p []byte) {
 	if e.open {
 		e.out = append(e.out, p...)
 		return
@@ -144,7 +144,7 @@ func (e *StartFilter) passPSI(pid uint16, begins bool, p []byte) {
 }
 
 // isAudioOnly reports whether all relevant PMTs have arrived and none lists video.
-func (e *StartFilter) isAudioOnly() bool {
+func (e *KeyframeGate) isAudioOnly() bool {
 	for i, pid := range e.psi.pmtPIDs {
 		if e.Program != 0 && e.psi.numbers[i] != uint16(e.Program) {
 			continue
@@ -163,7 +163,7 @@ func (e pmtEntry) isAnyVideo() bool {
 }
 
 // release opens the filter and outputs the withheld PAT and PMTs.
-func (e *StartFilter) release() {
+func (e *KeyframeGate) release() {
 	e.open = true
 	e.out = append(e.out, e.held[patPID]...)
 	for _, pid := range e.psi.pmtPIDs {
@@ -196,7 +196,7 @@ func hasParameterSets(unit []byte) bool {
 // MarkRandomAccess sets random_access_indicator in a TS packet that starts a frame with parameter sets, if it has an
 // adaptation field. Players and outputs rely on that flag. A frame is not marked if the previous one also had parameter
 // sets, because they then do not indicate keyframes.
-func (e *StartFilter) MarkRandomAccess(p []byte) {
+func (e *KeyframeGate) MarkRandomAccess(p []byte) {
 	if p[1]&0x40 == 0 || p[3]&0x30 != 0x30 || p[4] == 0 {
 		return
 	}

@@ -22,7 +22,7 @@ func clipFile(t *testing.T) []byte {
 }
 
 // filterAll passes stream through a filter, seven packets at a time as in UDP, and returns the output.
-func filterAll(t *testing.T, e *StartFilter, stream []byte) (passes []byte) {
+func filterAll(t *testing.T, e *KeyframeGate, stream []byte) (passes []byte) {
 	t.Helper()
 	now := time.Now()
 	for b := range slices.Chunk(stream, 7*packetSize) {
@@ -61,7 +61,7 @@ func TestStartFilter(t *testing.T) {
 	f := func(name string, stream []byte) {
 		t.Helper()
 		for _, from := range []int{0, 30, 1000} { // packets
-			passes := filterAll(t, &StartFilter{}, stream[from*packetSize:])
+			passes := filterAll(t, &KeyframeGate{}, stream[from*packetSize:])
 			begins := 0
 			for begins < len(passes) && pidOf(passes[begins:]) != patPID {
 				begins += packetSize
@@ -84,7 +84,7 @@ func TestStartFilter(t *testing.T) {
 	f("one that does not say where to begin", silent)
 
 	videoFrames, want := countFrames(clip)
-	var e StartFilter
+	var e KeyframeGate
 	for p := range slices.Chunk(silent, packetSize) {
 		e.MarkRandomAccess(p)
 	}
@@ -98,7 +98,7 @@ func TestStartFilterWithoutVideo(t *testing.T) {
 	var c, list, program pidWriter
 	list.pid, program.pid, c.pid = patPID, pmtPID, firstPID
 	audio := c.appendPES(nil, appendPESHeader(nil, 0xc0, 100, 0, 0), make([]byte, 100), adaptationFlags{})
-	if got := filterAll(t, &StartFilter{}, audio); !bytes.Equal(got, audio) {
+	if got := filterAll(t, &KeyframeGate{}, audio); !bytes.Equal(got, audio) {
 		t.Errorf("%d bytes pass of %d", len(got), len(audio))
 	}
 	info := append([]byte{0xe0 | firstPID>>8, firstPID & 0xff, 0xf0, 0},
@@ -106,7 +106,7 @@ func TestStartFilterWithoutVideo(t *testing.T) {
 	stream := program.appendSection(list.appendSection(nil, 0, 1, []byte{0, 1, 0xe0 | pmtPID>>8, pmtPID & 0xff}), 2, 1,
 		info)
 	stream = append(stream, audio...)
-	if got := filterAll(t, &StartFilter{}, stream); !bytes.Equal(got, stream) {
+	if got := filterAll(t, &KeyframeGate{}, stream); !bytes.Equal(got, stream) {
 		t.Errorf("with PSI, %d of %d bytes pass", len(got), len(stream))
 	}
 }
@@ -148,14 +148,14 @@ func twoPrograms(t *testing.T) (stream []byte) {
 func TestProgramSelection(t *testing.T) {
 	stream := twoPrograms(t)
 	for n := range 2 {
-		passes := filterAll(t, &StartFilter{Program: n + 1}, stream)
+		passes := filterAll(t, &KeyframeGate{Program: n + 1}, stream)
 		channels := map[uint16]bool{}
 		for p := range slices.Chunk(passes, packetSize) {
 			if pid := pidOf(p); pid >= firstProgramPID {
 				channels[pid] = true
 			}
 		}
-		r := &cliptest.Recorder{}
+		r := &cliptest.DemuxSink{}
 		proxytest.Must(t, NewDemuxer(r).Demux(passes))
 		if videoFrames, _ := countFrames(passes); len(channels) != 3 || len(r.Media) != 2 || videoFrames < 190 ||
 			len(r.Packets) < 500 {
@@ -163,12 +163,12 @@ func TestProgramSelection(t *testing.T) {
 				videoFrames, len(channels), len(r.Packets), len(r.Media))
 		}
 	}
-	e := StartFilter{Program: 5}
+	e := KeyframeGate{Program: 5}
 	if _, err := e.Filter(stream[:20*packetSize], time.Now()); err == nil ||
 		!strings.Contains(err.Error(), "no program 5: it has [1 2]") {
 		t.Errorf("%v", err)
 	}
-	e, list := StartFilter{Program: 1}, pidWriter{pid: patPID}
+	e, list := KeyframeGate{Program: 1}, pidWriter{pid: patPID}
 	for _, number := range []byte{1, 3} { // with the same PMT PID
 		_, err := e.Filter(list.appendSection(nil, 0, 1, []byte{0, number, 0xe0 | pmtPID>>8, pmtPID & 0xff}),
 			time.Now())
@@ -200,7 +200,7 @@ func FuzzStartFilter(f *testing.F) {
 		stream = video.appendPES(stream, appendPESHeader(nil, 0xe0, 100, 0, 0),
 			[]byte("\x00\x00\x01\x67"), adaptationFlags{})
 		stream = list.appendSection(list.appendSection(stream, 0, 1, after), 0, 1, after)
-		e := StartFilter{Program: program}
+		e := KeyframeGate{Program: program}
 		for p := range slices.Chunk(append(stream, stream...), packetSize) {
 			if out, _ := e.Filter(p, time.Now()); len(out)%packetSize != 0 { //nolint:errcheck // may be absent
 				t.Errorf("%d bytes are not whole packets", len(out))

@@ -7,10 +7,10 @@ import "net/netip"
 // Deprecated: Use [SocketConfig].
 type Way = SocketConfig
 
-// Ear is the former name of Listener.
+// Ear is the former name of GroupReceiver.
 //
-// Deprecated: Use [Listener].
-type Ear = Listener
+// Deprecated: Use [GroupReceiver].
+type Ear = GroupReceiver
 
 // Groups is the former name of GroupRange.
 //
@@ -28,3 +28,8 @@ func (p *Push) Announced() netip.AddrPort { return p.SAPAddr() }
 func Announcement(source netip.Addr, text string, deletion bool) []byte {
 	return SAPPacket(source, text, deletion)
 }
+
+// Listener is the former name of GroupReceiver.
+//
+// Deprecated: Use [GroupReceiver].
+type Listener = GroupReceiver

@@ -6,11 +6,11 @@ import (
 	"net/netip"
 )
 
-// A Listener receives the datagrams sent to a multicast group, such as RTCP receiver reports.
-type Listener struct{ c *net.UDPConn }
+// A GroupReceiver receives the datagrams sent to a multicast group, such as RTCP receiver reports.
+type GroupReceiver struct{ c *net.UDPConn }
 
 // Listen joins a group on a port. Call it before there are receivers, so that their first reports are not missed.
-func (w SocketConfig) Listen(group netip.Addr, port int) (*Listener, error) {
+func (w SocketConfig) Listen(group netip.Addr, port int) (*GroupReceiver, error) {
 	dev, err := w.device()
 	if err != nil {
 		return nil, err
@@ -23,11 +23,11 @@ func (w SocketConfig) Listen(group netip.Addr, port int) (*Listener, error) {
 		c.Close()
 		return nil, err
 	}
-	return &Listener{c}, nil
+	return &GroupReceiver{c}, nil
 }
 
-// Run calls handle for each datagram until the Listener is closed. pkt is valid only during the call.
-func (e *Listener) Run(handle func(from netip.AddrPort, pkt []byte)) {
+// Run calls handle for each datagram until the GroupReceiver is closed. pkt is valid only during the call.
+func (e *GroupReceiver) Run(handle func(from netip.AddrPort, pkt []byte)) {
 	b := make([]byte, 1500)
 	for {
 		n, from, err := e.c.ReadFromUDPAddrPort(b)
@@ -41,7 +41,7 @@ func (e *Listener) Run(handle func(from netip.AddrPort, pkt []byte)) {
 }
 
 // Close leaves the group. It does nothing on a nil Listener.
-func (e *Listener) Close() {
+func (e *GroupReceiver) Close() {
 	if e != nil {
 		e.c.Close()
 	}

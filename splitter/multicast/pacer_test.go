@@ -15,7 +15,7 @@ import (
 	"weir/splitter/mpegts"
 )
 
-// A videoSource is an mpegts.Source of H.264 keyframes of a given size.
+// A videoSource is an mpegts.PacketReader of H.264 keyframes of a given size.
 type videoSource struct {
 	pkt  [][]byte
 	seq  uint16

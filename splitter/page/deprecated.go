@@ -18,3 +18,8 @@ func Segments(name, playlist, media string) (header http.Header, html []byte) {
 //
 // Deprecated: Use [PlayerParams].
 var Own = PlayerParams
+
+// Stream is the former name of StreamListEntry.
+//
+// Deprecated: Use [StreamListEntry].
+type Stream = StreamListEntry

@@ -34,7 +34,7 @@ var PlayerParams = []string{"embed", "latency"}
 // templateData is the input of the player and list templates.
 type templateData struct {
 	Name    string
-	Streams []Stream
+	Streams []StreamListEntry
 	HasMore bool // origins may have streams that are not listed
 	CSS     template.CSS
 	JS      template.JS
@@ -59,22 +59,22 @@ func Player(w http.ResponseWriter, r *http.Request, path string) {
 	write(w, r, player, templateData{Name: strings.TrimPrefix(path, "/")})
 }
 
-// A Stream is an entry of the stream list.
-type Stream struct {
+// A StreamListEntry is an entry of the stream list.
+type StreamListEntry struct {
 	Path  string // canonical path
 	State string // feed state as in the status API, such as "up"; "" if there is no feed
 }
 
 // Link returns the URL of the stream's player page, relative to the list.
-func (s Stream) Link() string { return (&url.URL{Path: "." + s.Path + "/"}).String() }
+func (s StreamListEntry) Link() string { return (&url.URL{Path: "." + s.Path + "/"}).String() }
 
 // List serves a page with links to streams, and says how to play the other streams of the origins.
-func List(w http.ResponseWriter, r *http.Request, streams []Stream) {
+func List(w http.ResponseWriter, r *http.Request, streams []StreamListEntry) {
 	write(w, r, list, templateData{Streams: streams, HasMore: true})
 }
 
 // CompleteList is like List, for an edge without origins.
-func CompleteList(w http.ResponseWriter, r *http.Request, streams []Stream) {
+func CompleteList(w http.ResponseWriter, r *http.Request, streams []StreamListEntry) {
 	write(w, r, list, templateData{Streams: streams})
 }
 

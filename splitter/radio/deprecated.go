@@ -9,3 +9,8 @@ type Piece = Chunk
 //
 // Deprecated: Use [ICYInterleaver].
 type Metadata = ICYInterleaver
+
+// Source is the former name of PacketReader.
+//
+// Deprecated: Use [PacketReader].
+type Source = PacketReader

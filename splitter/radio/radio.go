@@ -22,8 +22,8 @@ import (
 	"weir/splitter/internal/format/codec"
 )
 
-// A Source provides the RTP packets of a flow and its now-playing title.
-type Source interface {
+// A PacketReader provides the RTP packets of a flow and its now-playing title.
+type PacketReader interface {
 	// Packet returns the next RTP packet and its track index, or nil if there is none yet. The packet is valid until
 	// the next call.
 	Packet() (pkt []byte, track int)
@@ -66,7 +66,7 @@ const (
 // A Packager turns the audio of one flow into chunks. Work and Close must not be called concurrently. Start and Skip
 // are safe for concurrent use.
 type Packager struct {
-	src   Source
+	src   PacketReader
 	audio *frames.AudioDepacketizer
 	track int
 
@@ -80,7 +80,7 @@ type Packager struct {
 }
 
 // New returns a packager for the first track in media that has the format's codec.
-func New(src Source, media []sdp.Media, f Format) (*Packager, error) {
+func New(src PacketReader, media []sdp.Media, f Format) (*Packager, error) {
 	for i := range media {
 		s := frames.NewAudioDepacketizer(&media[i])
 		if s == nil || s.Voice != f.codec || !media[i].IsPlayable() {

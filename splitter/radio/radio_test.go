@@ -14,7 +14,7 @@ import (
 	"weir/splitter/frames"
 )
 
-// An mp3Source is a Source of 128 kbit/s MP3 with one frame per packet.
+// An mp3Source is a PacketReader of 128 kbit/s MP3 with one frame per packet.
 type mp3Source struct {
 	sent, available int
 	title           string

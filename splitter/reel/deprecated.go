@@ -13,11 +13,11 @@ import (
 
 // Aliases of the types that moved.
 type (
-	Reel   = playout.Program
+	Reel   = playout.RTPAsset
 	Piece  = playout.Segment
 	Pieces = playout.SegmentLoader
 	Spot   = playout.Position
-	Room   = playout.Budget
+	Room   = playout.MemoryBudget
 	Taker  = playout.PacketSink
 	Source = playout.RecordingSource
 	Loose  = playout.TimedPacket

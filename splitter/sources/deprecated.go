@@ -18,11 +18,11 @@ type (
 	// A Sink receives the packets of a Source.
 	Sink = live.Sink
 	// A Follower is a Source that can resume where the previous one stopped.
-	Follower = live.Follower
+	Follower = live.ResumableSource
 	// A Partial is a Source that may omit tracks.
-	Partial = live.Partial
+	Partial = live.PartialSource
 	// An Opener is the Conn of a link to a stream that is produced in this process.
-	Opener = live.Opener
+	Opener = live.InProcessOpener
 )
 
 // Open opens the source at a link.

@@ -19,7 +19,7 @@ type (
 	Show    = vod.Presentation
 	Channel = vod.Channel
 	Options = vod.Options
-	Window  = vod.RecordingWindow
+	Window  = vod.RecordingBufferLimits
 )
 
 // Constants that moved.

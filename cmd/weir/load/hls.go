@@ -83,7 +83,7 @@ func (p *hlsPlayer) selectVariant(
 // reload fetches the media playlist, with retries.
 func (p *hlsPlayer) reload(ctx context.Context, w fetchTarget) (*mediaPlaylist, error) {
 	w.playlist, w.kind = true, "playlist"
-	var t retryCounter
+	var t failureStreak
 	for {
 		g, err := p.get(ctx, w)
 		if err == nil {
@@ -160,7 +160,7 @@ func (p *hlsPlayer) segment(ctx context.Context, s *hlsSegment) error {
 
 // getWithRetry fetches a resource, and retries after a failure.
 func (p *hlsPlayer) getWithRetry(ctx context.Context, w fetchTarget) error {
-	var t retryCounter
+	var t failureStreak
 	for {
 		_, err := p.get(ctx, w)
 		if err == nil || ctx.Err() != nil {

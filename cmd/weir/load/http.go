@@ -130,7 +130,7 @@ func (s *httpClient) watch(ctx context.Context) error {
 
 // refetch downloads the URL repeatedly until ctx is done.
 func (s *httpClient) refetch(ctx context.Context) error {
-	var t retryCounter
+	var t failureStreak
 	for ctx.Err() == nil {
 		_, err := s.get(ctx, fetchTarget{url: s.url})
 		if err := t.after(ctx, err); err != nil {
@@ -140,12 +140,12 @@ func (s *httpClient) refetch(ctx context.Context) error {
 	return nil
 }
 
-// A retryCounter counts consecutive failures.
-type retryCounter int
+// A failureStreak counts consecutive failures.
+type failureStreak int
 
 // after records the result of an attempt. After a failure it waits for retryDelay, or returns err if maxAttempts is
 // reached.
-func (t *retryCounter) after(ctx context.Context, err error) error {
+func (t *failureStreak) after(ctx context.Context, err error) error {
 	if err == nil {
 		*t = 0
 		return nil

@@ -89,7 +89,7 @@ func (r *Load) report() *Report {
 		Seconds: rounded(now.Sub(r.start).Seconds()), Viewers: r.viewers, Reasons: errorCounts{},
 		isSecondHalf: !r.halfTime.IsZero(),
 	}
-	var s totals
+	var s aggregateStats
 	var alive []float64 // Mbit/s
 	for i, c := range r.clients {
 		seen := c.stats()
@@ -146,13 +146,13 @@ func (r *Load) failureReason(i int, opened bool, bytes uint64, now time.Time) st
 	return ""
 }
 
-// totals sums the statistics of all viewers.
-type totals struct {
+// aggregateStats sums the statistics of all viewers.
+type aggregateStats struct {
 	clientStats
 	milestoneSamples [numMilestones][]time.Duration
 }
 
-func (s *totals) add(v *clientStats) {
+func (s *aggregateStats) add(v *clientStats) {
 	for i, d := range v.milestones {
 		if d > 0 {
 			s.milestoneSamples[i] = append(s.milestoneSamples[i], d)
@@ -177,7 +177,7 @@ func (s *totals) add(v *clientStats) {
 }
 
 // reports returns the report of the protocol in use, and nil for the other.
-func (s *totals) reports(rtsp bool) (*rtspReport, *httpReport) {
+func (s *aggregateStats) reports(rtsp bool) (*rtspReport, *httpReport) {
 	responded, first, whole := quantilesOf(s.milestoneSamples[milestoneResponse]),
 		quantilesOf(s.milestoneSamples[milestoneFirstData]), quantilesOf(s.milestoneSamples[milestonePlayable])
 	if rtsp {

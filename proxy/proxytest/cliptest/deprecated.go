@@ -16,3 +16,8 @@ func Television(t testing.TB) *Clip { return MPEG2Video(t) }
 //
 // Deprecated: Use [TransportStream].
 func Transport(t testing.TB, stream []byte) *Clip { return TransportStream(t, stream) }
+
+// Recorder is the former name of DemuxSink.
+//
+// Deprecated: Use [DemuxSink].
+type Recorder = DemuxSink

@@ -6,14 +6,14 @@ import (
 	"weir/proxy/sdp"
 )
 
-// A Recorder collects the output of the MPEG-TS demuxer into a Clip. It implements mpegts.Sink.
-type Recorder struct {
+// A DemuxSink collects the output of the MPEG-TS demuxer into a Clip. It implements mpegts.Sink.
+type DemuxSink struct {
 	Clip
 	Lives int // calls of Begin: one more after each discontinuity
 }
 
 // Begin implements mpegts.Sink.
-func (r *Recorder) Begin(s *sdp.Session, at []uint32) {
+func (r *DemuxSink) Begin(s *sdp.Session, at []uint32) {
 	r.Lives++
 	if r.Lives == 1 {
 		r.Media, r.First = s.Media, at
@@ -21,6 +21,6 @@ func (r *Recorder) Begin(s *sdp.Session, at []uint32) {
 }
 
 // Packet implements mpegts.Sink. Use Clip.Packet to read the recording.
-func (r *Recorder) Packet(track int, pkt []byte) {
+func (r *DemuxSink) Packet(track int, pkt []byte) {
 	r.Packets = append(r.Packets, Packet{Track: track, Raw: bytes.Clone(pkt)})
 }

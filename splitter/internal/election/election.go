@@ -33,13 +33,13 @@ type Elector struct {
 	id    uint64 // random; identifies this edge in announcements
 
 	mu         sync.Mutex
-	claims     map[*Claim]struct{}
+	claims     map[*Candidacy]struct{}
 	topicsUsed int // number of topics in the last announcement
 }
 
-// A Claim is this edge's candidacy for one group or push. Its exported fields are constant after Enter, and Elector.mu
-// guards the others.
-type Claim struct {
+// A Candidacy is this edge's candidacy for one group or push. Its exported fields are constant after Enter, and
+// Elector.mu guards the others.
+type Candidacy struct {
 	Key           uint64
 	Path          string
 	Group, Source netip.Addr // Group is invalid for a push
@@ -58,7 +58,7 @@ type Candidate struct {
 }
 
 func NewElector(peers proxy.Peers) *Elector {
-	return &Elector{peers: peers, id: rand.Uint64() | 1, claims: map[*Claim]struct{}{}}
+	return &Elector{peers: peers, id: rand.Uint64() | 1, claims: map[*Candidacy]struct{}{}}
 }
 
 func ClaimKey(what string) uint64 {
@@ -69,7 +69,7 @@ func ClaimKey(what string) uint64 {
 
 // Enter adds a claim. A multicast group is decided at once, since a viewer is waiting. A push is decided in the next
 // round, so that edges that start together learn of each other first.
-func (t *Elector) Enter(x *Claim) {
+func (t *Elector) Enter(x *Candidacy) {
 	x.changed = make(chan struct{})
 	t.mu.Lock()
 	t.claims[x] = struct{}{}
@@ -81,7 +81,7 @@ func (t *Elector) Enter(x *Claim) {
 }
 
 // Leave withdraws a claim, which may be nil.
-func (t *Elector) Leave(x *Claim) {
+func (t *Elector) Leave(x *Candidacy) {
 	if x == nil {
 		return
 	}
@@ -93,14 +93,14 @@ func (t *Elector) Leave(x *Claim) {
 }
 
 // State reports whether this edge is the sender, and returns a channel that is closed when the claim's outcome changes.
-func (t *Elector) State(x *Claim) (sends bool, news <-chan struct{}) {
+func (t *Elector) State(x *Candidacy) (sends bool, news <-chan struct{}) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return x.sends, x.changed
 }
 
 // MustMove reports whether the claim's group belongs to another stream, so that its stream needs a new one.
-func (t *Elector) MustMove(x *Claim) bool {
+func (t *Elector) MustMove(x *Candidacy) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return x.hasConflict
@@ -108,7 +108,7 @@ func (t *Elector) MustMove(x *Claim) bool {
 
 // Await blocks until this edge is the sender or ctx is done. It returns a context that is canceled when the edge ceases
 // to be the sender. The caller must call done.
-func (t *Elector) Await(ctx context.Context, x *Claim) (turn context.Context, done func()) {
+func (t *Elector) Await(ctx context.Context, x *Candidacy) (turn context.Context, done func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	over := make(chan struct{})
 	t.waitUntil(ctx, x, true)
@@ -121,7 +121,7 @@ func (t *Elector) Await(ctx context.Context, x *Claim) (turn context.Context, do
 }
 
 // waitUntil returns when this edge has become, or has ceased to be, the sender of x, or when ctx is done.
-func (t *Elector) waitUntil(ctx context.Context, x *Claim, isSender bool) {
+func (t *Elector) waitUntil(ctx context.Context, x *Candidacy, isSender bool) {
 	for sends, changed := t.State(x); sends != isSender; sends, changed = t.State(x) {
 		select {
 		case <-changed:
@@ -147,7 +147,7 @@ func (t *Elector) Run(ctx context.Context) {
 // elect decides a claim. Candidates with a different group for the same stream do not compete: both groups are sent.
 // Edges that allocate at the same time may give one group to two streams; the stream with the higher key then moves.
 // t.mu must be held.
-func (t *Elector) elect(x *Claim, all []Candidate) {
+func (t *Elector) elect(x *Candidacy, all []Candidate) {
 	best, taken := t.candidateFor(x), x.hasConflict
 	for _, c := range all {
 		switch {
@@ -167,7 +167,7 @@ func (t *Elector) elect(x *Claim, all []Candidate) {
 }
 
 // candidateFor returns this edge's claim as a Candidate.
-func (t *Elector) candidateFor(x *Claim) Candidate {
+func (t *Elector) candidateFor(x *Candidacy) Candidate {
 	_, owns := t.peers.Owner(live.OwnerKey(x.Path))
 	return Candidate{t.id, x.Key, x.Group, x.Source, x.sends, owns}
 }
@@ -210,7 +210,7 @@ func (t *Elector) Candidates() (all []Candidate) {
 func (t *Elector) announce() {
 	t.mu.Lock()
 	var topics [maxTopics][]byte
-	all := slices.SortedFunc(maps.Keys(t.claims), func(x, y *Claim) int { return cmp.Compare(x.Key, y.Key) })
+	all := slices.SortedFunc(maps.Keys(t.claims), func(x, y *Candidacy) int { return cmp.Compare(x.Key, y.Key) })
 	all = all[:min(len(all), maxTopics*claimsPerTopic)]
 	for i, x := range all {
 		b := &topics[i/claimsPerTopic]

@@ -18,14 +18,14 @@ func TestOneSenderAndFailover(t *testing.T) {
 		v := &livetest.Gossip{}
 		type edge struct {
 			*Elector
-			x   *Claim
+			x   *Candidacy
 			die func()
 		}
 		edges := map[string]*edge{}
 		join := func(name string) {
 			ctx, die := context.WithCancel(t.Context())
 			e := &edge{
-				NewElector(v.Peer(name, "b")), &Claim{
+				NewElector(v.Peer(name, "b")), &Candidacy{
 					Key: ClaimKey("/cam"), Path: "/cam", Group: netip.AddrFrom4([4]byte{239, 1, 1, 1}),
 				}, die,
 			}
@@ -73,7 +73,7 @@ func TestClaimsAreGossiped(t *testing.T) {
 	a, b := NewElector(v.Peer("a", "a")), NewElector(v.Peer("b", "a"))
 	const n = 2*claimsPerTopic + 1
 	for i := range n {
-		a.claims[&Claim{Key: uint64(i), sends: i%2 == 0, changed: make(chan struct{})}] = struct{}{}
+		a.claims[&Candidacy{Key: uint64(i), sends: i%2 == 0, changed: make(chan struct{})}] = struct{}{}
 	}
 	a.announce()
 	all := b.Candidates()
@@ -82,7 +82,7 @@ func TestClaimsAreGossiped(t *testing.T) {
 		t.Errorf("%d candidates: %+v", len(all), all[:min(3, len(all))])
 	}
 	for i := n; i < 2*maxTopics*claimsPerTopic; i++ {
-		a.claims[&Claim{Key: uint64(i), changed: make(chan struct{})}] = struct{}{}
+		a.claims[&Candidacy{Key: uint64(i), changed: make(chan struct{})}] = struct{}{}
 	}
 	for range 3 {
 		a.announce()
@@ -105,9 +105,9 @@ func TestGroupConflict(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := &livetest.Gossip{}
 		ctx, end := context.WithCancel(t.Context())
-		f := func(key uint64, group byte) (*Elector, *Claim) {
+		f := func(key uint64, group byte) (*Elector, *Candidacy) {
 			e := NewElector(v.Peer(fmt.Sprint(key, group), ""))
-			x := &Claim{Key: key, Group: netip.AddrFrom4([4]byte{239, 1, 1, group})}
+			x := &Candidacy{Key: key, Group: netip.AddrFrom4([4]byte{239, 1, 1, group})}
 			e.claims[x], x.changed = struct{}{}, make(chan struct{}) // each claim is made before any gossip arrives
 			go e.Run(ctx)
 			return e, x
@@ -116,7 +116,7 @@ func TestGroupConflict(t *testing.T) {
 		b, inB := f(2, 1)
 		c, inC := f(2, 2)
 		time.Sleep(5 * time.Second)
-		sends := func(e *Elector, x *Claim) bool { sends, _ := e.State(x); return sends }
+		sends := func(e *Elector, x *Candidacy) bool { sends, _ := e.State(x); return sends }
 		if !sends(a, inA) || a.MustMove(inA) || sends(b, inB) || !b.MustMove(inB) {
 			t.Errorf("conflict: the first stream sends: %v, moves: %v; the second: %v, %v", sends(a, inA),
 				a.MustMove(inA), sends(b, inB), b.MustMove(inB))

@@ -25,40 +25,41 @@ var (
 	errNodeAllowance   = errors.New("too many streams are being opened at once")
 )
 
-// allowances bound the work that clients can cause before they hold a viewer slot. Each kind of work has its own, so
-// that a scan of silent multicast groups does not keep viewers from a camera.
-type allowances struct{ pulls, groups, vod allowance }
+// preAdmissionLimits bound the work that clients can cause before they hold a viewer slot. Each kind of work has its
+// own, so that a scan of silent multicast groups does not keep viewers from a camera.
+type preAdmissionLimits struct{ pulls, groups, vod preAdmissionQuota }
 
-func newAllowances() *allowances {
-	return &allowances{
-		pulls:  allowance{perClient: 48, perNode: 256},
-		groups: allowance{perClient: 16, perNode: 48},
-		vod:    allowance{perClient: 48, perNode: 256},
+func newAllowances() *preAdmissionLimits {
+	return &preAdmissionLimits{
+		pulls:  preAdmissionQuota{perClient: 48, perNode: 256},
+		groups: preAdmissionQuota{perClient: 16, perNode: 48},
+		vod:    preAdmissionQuota{perClient: 48, perNode: 256},
 	}
 }
 
-// An allowance limits how many distinct streams are held open for clients without a slot. A stream is charged to the
-// first client that requests it; further requests for it are free.
-type allowance struct {
+// A preAdmissionQuota limits how many distinct streams are held open for clients without a slot. A stream is charged to
+// the first client that requests it; further requests for it are free.
+type preAdmissionQuota struct {
 	perClient, perNode int
 
 	mu      sync.Mutex
-	streams map[Key]*allowanceShare
-	clients map[netip.Prefix]allowanceUse
+	streams map[Key]*streamCharge
+	clients map[netip.Prefix]clientQuotaUsage
 	waiting int
 	changed chan struct{} // closed when streams changes; nil while no request waits
 }
 
-type allowanceShare struct {
+// streamCharge records the client to which a stream is charged.
+type streamCharge struct {
 	client netip.Prefix
 	refs   int
 }
 
-type allowanceUse struct{ streams, waiting int }
+type clientQuotaUsage struct{ streams, waiting int }
 
 // acquire charges the stream n to the client at addr until release is called, which may be done more than once.
 // Its errors are *proxy.Refusal.
-func (a *allowance) acquire(ctx context.Context, addr netip.Addr, n Key) (release func(), err error) {
+func (a *preAdmissionQuota) acquire(ctx context.Context, addr netip.Addr, n Key) (release func(), err error) {
 	client, _ := addr.Unmap().Prefix(min(addr.Unmap().BitLen(), 64)) // an IPv6 client is a /64
 	changed, err := a.try(client, n)
 	if changed != nil {
@@ -80,7 +81,7 @@ func (a *allowance) acquire(ctx context.Context, addr netip.Addr, n Key) (releas
 
 // try charges n to client, or returns the reason why not. If the queue has room, it also enqueues the request and
 // returns a channel to wait on; the caller must then call dequeue.
-func (a *allowance) try(client netip.Prefix, n Key) (changed <-chan struct{}, err error) {
+func (a *preAdmissionQuota) try(client netip.Prefix, n Key) (changed <-chan struct{}, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if share := a.streams[n]; share != nil {
@@ -88,7 +89,7 @@ func (a *allowance) try(client netip.Prefix, n Key) (changed <-chan struct{}, er
 		return nil, nil
 	}
 	if a.streams == nil {
-		a.streams, a.clients = map[Key]*allowanceShare{}, map[netip.Prefix]allowanceUse{}
+		a.streams, a.clients = map[Key]*streamCharge{}, map[netip.Prefix]clientQuotaUsage{}
 	}
 	use := a.clients[client]
 	switch {
@@ -97,7 +98,7 @@ func (a *allowance) try(client netip.Prefix, n Key) (changed <-chan struct{}, er
 	case len(a.streams) >= a.perNode:
 		err = &proxy.Refusal{Reason: proxy.Overloaded, RetryAfter: allowanceTimeout, Err: errNodeAllowance}
 	default:
-		a.streams[n] = &allowanceShare{client, 1}
+		a.streams[n] = &streamCharge{client, 1}
 		a.update(client, 1, 0)
 		return nil, nil
 	}
@@ -111,13 +112,13 @@ func (a *allowance) try(client netip.Prefix, n Key) (changed <-chan struct{}, er
 	return a.changed, err
 }
 
-func (a *allowance) dequeue(client netip.Prefix) {
+func (a *preAdmissionQuota) dequeue(client netip.Prefix) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.update(client, 0, -1)
 }
 
-func (a *allowance) release(n Key) {
+func (a *preAdmissionQuota) release(n Key) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	share := a.streams[n]
@@ -128,12 +129,12 @@ func (a *allowance) release(n Key) {
 }
 
 // update adjusts the counts of a client, and wakes the queue if the set of streams has changed. a.mu must be held.
-func (a *allowance) update(client netip.Prefix, streams, waiting int) {
+func (a *preAdmissionQuota) update(client netip.Prefix, streams, waiting int) {
 	use := a.clients[client]
 	use.streams += streams
 	use.waiting += waiting
 	a.waiting += waiting
-	if a.clients[client] = use; use == (allowanceUse{}) {
+	if a.clients[client] = use; use == (clientQuotaUsage{}) {
 		delete(a.clients, client)
 	}
 	if streams != 0 && a.changed != nil {

@@ -13,7 +13,7 @@ import (
 
 func TestAllowanceBounds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := &allowance{perClient: 2, perNode: 3}
+		a := &preAdmissionQuota{perClient: 2, perNode: 3}
 		acquire := func(addr string, stream int) (func(), error) {
 			return a.acquire(t.Context(), netip.MustParseAddr(addr), Key{Path: "/" + strconv.Itoa(stream)})
 		}

@@ -14,7 +14,7 @@ var (
 	ErrVOD = errors.New("the stream is a recording")
 	// ErrOriginDraining ends a Source whose origin wants its sessions to move to another one.
 	ErrOriginDraining = errors.New("the origin is draining")
-	// ErrRetryOverTCP is the error of Negotiator.Setup if only a new connection can fall back to TCP.
+	// ErrRetryOverTCP is the error of HandshakeSource.Setup if only a new connection can fall back to TCP.
 	ErrRetryOverTCP = errors.New("the origin set up another transport than requested")
 )
 

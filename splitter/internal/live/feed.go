@@ -14,15 +14,15 @@ import (
 	"weir/splitter/flow"
 )
 
-// A State is the stage of a feed's lifecycle. Its values appear in the status JSON.
-type State string
+// A FeedState is the stage of a feed's lifecycle. Its values appear in the status JSON.
+type FeedState string
 
 // A feed starts as Opening, alternates between Up and Away, and finishes as Ended.
 const (
-	Opening State = "opening" // no source has played yet
-	Up      State = "up"      // a source is playing
-	Away    State = "away"    // the source is lost, and viewers wait for a reconnect
-	Ended   State = "ended"
+	Opening FeedState = "opening" // no source has played yet
+	Up      FeedState = "up"      // a source is playing
+	Away    FeedState = "away"    // the source is lost, and viewers wait for a reconnect
+	Ended   FeedState = "ended"
 )
 
 // A Feed is one live stream on this node. It runs in the registry's context, not in that of the viewer that started it.
@@ -46,14 +46,14 @@ type Feed struct {
 	direct    atomic.Bool   // see IsDirect
 	lost      atomic.Uint64 // packets lost upstream
 	collected inputCounts   // what Counters includes so far; guarded by pathMetrics.mu
-	outputs   sync.Map      // Output by *Kind
+	outputs   sync.Map      // Output by *OutputKind
 	demux     tsDemux
-	problems  problemSet
+	problems  outputProblemSet
 
 	lastMedia, lastVideo moment.Time // see ObserveMedia
 
 	mu           sync.Mutex
-	state        State
+	state        FeedState
 	since        time.Time     // of the last change of state
 	stateChanged chan struct{} // closed and replaced when the state changes
 	origin       Origin
@@ -194,7 +194,7 @@ func (f *Feed) markEnded() {
 }
 
 // setState wakes those that wait for a change. Ended is final. f.mu must be held.
-func (f *Feed) setState(s State, from Origin) {
+func (f *Feed) setState(s FeedState, from Origin) {
 	if f.state != Ended {
 		f.state, f.origin, f.since = s, from, time.Now()
 		close(f.stateChanged)
@@ -203,14 +203,14 @@ func (f *Feed) setState(s State, from Origin) {
 }
 
 // watchState returns the state, the origin, and a channel that is closed when they change.
-func (f *Feed) watchState() (State, Origin, <-chan struct{}) {
+func (f *Feed) watchState() (FeedState, Origin, <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.state, f.origin, f.stateChanged
 }
 
 // State returns the current state.
-func (f *Feed) State() State {
+func (f *Feed) State() FeedState {
 	s, _, _ := f.watchState()
 	return s
 }

@@ -51,7 +51,7 @@ func (c *closeCounter) Close(context.Context) { c.Add(1) }
 func TestOutputIsCreatedOnceAndClosedOnce(t *testing.T) {
 	f := newUpFeed(t, time.Second)
 	newOutput := func(*Feed) *closeCounter { return &closeCounter{} }
-	early, late := &Kind[*closeCounter]{New: newOutput}, &Kind[*closeCounter]{New: newOutput}
+	early, late := &OutputKind[*closeCounter]{New: newOutput}, &OutputKind[*closeCounter]{New: newOutput}
 	out := early.Of(f)
 	if early.Of(f) != out || out.Load() != 0 {
 		t.Error("a running feed has two outputs of one kind, or a closed one")

@@ -99,7 +99,7 @@ func (r *Registry) Counters(path string) *PathCounters {
 // rest is read at scrape time.
 type pathMetrics struct {
 	reg    *Registry
-	labels proxy.LabelValues
+	labels proxy.LabelLimiter
 
 	mu      sync.Mutex
 	byLabel map[string]*PathCounters // entries are never removed, since a counter must not decrease

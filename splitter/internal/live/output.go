@@ -17,21 +17,21 @@ type Output interface {
 	Close(ctx context.Context)
 }
 
-// A Resetter is an Output that reads Feed.Elementary.
-type Resetter interface {
+// A ResettableOutput is an Output that reads Feed.Elementary.
+type ResettableOutput interface {
 	// Reset is called when the tracks of an MPEG-TS feed have changed. The output stops, and starts over with its next
 	// viewer. Reset must not block.
 	Reset()
 }
 
-// A Kind identifies a type of Output. Each feed has at most one output of a kind.
-type Kind[T Output] struct {
+// An OutputKind identifies a type of Output. Each feed has at most one output of a kind.
+type OutputKind[T Output] struct {
 	// New returns an idle output. It must start nothing, since its result is discarded if another call wins a race.
 	New func(*Feed) T
 }
 
 // Of returns the feed's output of this kind, and creates it on first use. Only the first call takes a lock.
-func (k *Kind[T]) Of(f *Feed) T {
+func (k *OutputKind[T]) Of(f *Feed) T {
 	if out, ok := f.outputs.Load(k); ok {
 		return out.(T)
 	}
@@ -71,7 +71,7 @@ func (f *Feed) closeOutputs(ctx context.Context) {
 func (f *Feed) resetOutputs() {
 	f.problems.reset()
 	for _, out := range f.allOutputs() {
-		if r, ok := out.(Resetter); ok {
+		if r, ok := out.(ResettableOutput); ok {
 			r.Reset()
 		}
 	}
@@ -83,6 +83,6 @@ func (f *Feed) NewGroup() *flow.ReceiverGroup { return f.reg.cfg.Pool.NewGroup()
 const (
 	// WorkQuantum is how many bytes of packets an output processes in one Flush, before its worker serves others.
 	WorkQuantum = 256 << 10
-	// KeyframeTimeout is how long a new viewer waits for its first keyframe. See Selection.Await.
+	// KeyframeTimeout is how long a new viewer waits for its first keyframe. See TrackSelection.Await.
 	KeyframeTimeout = 15 * time.Second
 )

@@ -14,9 +14,9 @@ import (
 	"weir/proxy/sdp"
 )
 
-// A Selection is what one output takes from a feed. It explains to viewers and operators why the output lacks a track,
-// or cannot start.
-type Selection struct {
+// A TrackSelection is what one output takes from a feed. It explains to viewers and operators why the output lacks a
+// track, or cannot start.
+type TrackSelection struct {
 	Feed    *Feed
 	Output  string      // its name in messages
 	Carried []sdp.Media // video first
@@ -25,7 +25,7 @@ type Selection struct {
 
 // Choose adds the first track of a media type that the output carries next to those in Carried. If there is none, it
 // adds the first track of that type, if any, to Omitted.
-func (s *Selection) Choose(media []sdp.Media, mediaType string, carries func(sdp.Media, []sdp.Media) bool) {
+func (s *TrackSelection) Choose(media []sdp.Media, mediaType string, carries func(sdp.Media, []sdp.Media) bool) {
 	isOther := func(m sdp.Media) bool { return m.Type != mediaType || !m.IsPlayable() }
 	media = slices.DeleteFunc(slices.Clone(media), isOther)
 	isUsable := func(m sdp.Media) bool { return carries(m, s.Carried) && !s.Feed.lacksAudioConfig(&m) }
@@ -37,7 +37,7 @@ func (s *Selection) Choose(media []sdp.Media, mediaType string, carries func(sdp
 }
 
 // Warning says which tracks the output leaves out, or returns "".
-func (s *Selection) Warning() string {
+func (s *TrackSelection) Warning() string {
 	var all []string
 	for i := range s.Omitted {
 		all = append(all, describeOmission(&s.Omitted[i], s.Output))
@@ -46,7 +46,7 @@ func (s *Selection) Warning() string {
 }
 
 // ReportOmitted shows the omitted tracks in the feed's status. It logs each track once, however many outputs omit it.
-func (s *Selection) ReportOmitted() {
+func (s *TrackSelection) ReportOmitted() {
 	for i := range s.Omitted {
 		if m := &s.Omitted[i]; s.Feed.problems.addOmission(m, s.Output) {
 			s.Feed.Log.Warn("an output omits a track", zap.String("reason", describeOmission(m, s.Output)))
@@ -55,7 +55,7 @@ func (s *Selection) ReportOmitted() {
 }
 
 // Refusal returns why the output has nothing to send. If the cause is the media, the status and the log show it too.
-func (s *Selection) Refusal() *proxy.Refusal {
+func (s *TrackSelection) Refusal() *proxy.Refusal {
 	if len(s.Carried) == 0 {
 		detail := s.Warning()
 		if detail == "" {
@@ -70,7 +70,7 @@ func (s *Selection) Refusal() *proxy.Refusal {
 }
 
 // Problem says why a new viewer would have to wait now, or returns "". Unlike Refusal, it reports nothing.
-func (s *Selection) Problem() string {
+func (s *TrackSelection) Problem() string {
 	if len(s.Carried) > 0 {
 		if r := s.Feed.diagnose(&s.Carried[0]); r != nil {
 			return r.Detail
@@ -84,7 +84,7 @@ const reportDelay = 5 * time.Second
 
 // Await waits for the output's first media, and returns the Refusal if there is none within timeout. start must block
 // until there is media or its context is done, and report which. It may be called twice.
-func (s *Selection) Await(ctx context.Context, timeout time.Duration, start func(context.Context) bool) error {
+func (s *TrackSelection) Await(ctx context.Context, timeout time.Duration, start func(context.Context) bool) error {
 	var refused error
 	for _, d := range []time.Duration{reportDelay, timeout - reportDelay} {
 		limited, cancel := context.WithTimeout(ctx, d)
@@ -128,8 +128,8 @@ func isMediaProblem(r *proxy.Refusal) bool {
 	return r != nil && (r.Reason == proxy.MediaNotReady || r.Reason == proxy.BadMedia)
 }
 
-// A problemSet holds what the outputs of a feed have reported.
-type problemSet struct {
+// An outputProblemSet holds what the outputs of a feed have reported.
+type outputProblemSet struct {
 	blocked atomic.Pointer[sdp.Media] // the track that viewers last waited for in vain
 
 	mu      sync.Mutex
@@ -144,7 +144,7 @@ type omittedTrack struct {
 }
 
 // addBlocked records that viewers wait for a track, and reports whether the reason is new.
-func (p *problemSet) addBlocked(m *sdp.Media, why proxy.Reason) (isNew bool) {
+func (p *outputProblemSet) addBlocked(m *sdp.Media, why proxy.Reason) (isNew bool) {
 	p.blocked.Store(m)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -155,7 +155,7 @@ func (p *problemSet) addBlocked(m *sdp.Media, why proxy.Reason) (isNew bool) {
 }
 
 // addOmission records that an output leaves out a track, and reports whether it is the first to do so.
-func (p *problemSet) addOmission(m *sdp.Media, output string) (isNew bool) {
+func (p *outputProblemSet) addOmission(m *sdp.Media, output string) (isNew bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	i := slices.IndexFunc(p.omitted, func(o omittedTrack) bool { return o.track.Encoding == m.Encoding })
@@ -167,7 +167,7 @@ func (p *problemSet) addOmission(m *sdp.Media, output string) (isNew bool) {
 	return i < 0
 }
 
-func (p *problemSet) warnings() (all []string) {
+func (p *outputProblemSet) warnings() (all []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, o := range p.omitted {
@@ -177,7 +177,7 @@ func (p *problemSet) warnings() (all []string) {
 }
 
 // reset forgets what was reported about tracks that have changed.
-func (p *problemSet) reset() {
+func (p *outputProblemSet) reset() {
 	p.blocked.Store(nil)
 	p.mu.Lock()
 	defer p.mu.Unlock()

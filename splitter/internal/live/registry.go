@@ -60,7 +60,7 @@ type Registry struct {
 	cfg        Config
 	origins    proxy.Origins
 	paths      *pathMetrics
-	allowances *allowances
+	allowances *preAdmissionLimits
 	negative   negativeCache
 	providers  []StatusProvider
 	start      chan *Feed    // hands a new feed to Run, whose context it runs in
@@ -100,7 +100,7 @@ func (r *Registry) Run(ctx context.Context) {
 // Drain refuses the requests that wait for a feed, now and later. Running feeds continue. It may be called once.
 func (r *Registry) Drain() { close(r.draining) }
 
-// Ping acquires the locks that a new stream or viewer needs. See proxy.Pinger.
+// Ping acquires the locks that a new stream or viewer needs. See proxy.LivenessChecker.
 func (r *Registry) Ping() { r.viewerCount() }
 
 // Open returns the feed of k for the node's own use, starts it if necessary, and waits until it plays. Its error is a
@@ -133,6 +133,7 @@ func (r *Registry) OpenFor(ctx context.Context, v *proxy.Viewer, k Key) (*Feed, 
 	return f, err
 }
 
+// openRequest holds the parameters for finding or creating a feed.
 type openRequest struct {
 	Key
 	forPeer   bool   // a new feed pulls from origins only

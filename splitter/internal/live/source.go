@@ -34,8 +34,8 @@ type Sink interface {
 	Title(title string)
 }
 
-// A Negotiator is a Source that needs a handshake before Run, as RTSP does. Setup is called first, then Play.
-type Negotiator interface {
+// A HandshakeSource is a Source that needs a handshake before Run, as RTSP does. Setup is called first, then Play.
+type HandshakeSource interface {
 	// Setup requests the tracks, and marks those that are refused in the description. It returns the transport in use,
 	// which is TransportAuto for UDP that has yet to get through.
 	Setup(ctx context.Context, want Transport) (Transport, error)
@@ -43,7 +43,7 @@ type Negotiator interface {
 	Play(ctx context.Context, to Sink) error
 }
 
-// A Transport is how a Negotiator receives media.
+// A Transport is how a HandshakeSource receives media.
 type Transport string
 
 // The values of -splitter.transport.
@@ -53,26 +53,27 @@ const (
 	TransportAuto Transport = "auto" // UDP, and TCP if that fails
 )
 
-// A Hijacker is a Source whose connection the next mode can take over, if the stream turns out to be a recording.
-type Hijacker interface {
+// A HijackableSource is a Source whose connection the next mode can take over, if the stream turns out to be a
+// recording.
+type HijackableSource interface {
 	// Hijack replaces Close, unless it returns nil. The caller fills in the link and the query.
 	Hijack() *proxy.DescribeResult
 }
 
-// A Follower is a Source that can resume where the previous connection stopped, so that no media is repeated.
-type Follower interface {
+// A ResumableSource is a Source that can resume where the previous connection stopped, so that no media is repeated.
+type ResumableSource interface {
 	// Follow is called before Run. previous may be nil.
-	Follow(previous Follower)
+	Follow(previous ResumableSource)
 }
 
-// A Partial is a Source that may omit tracks of the stream.
-type Partial interface {
+// A PartialSource is a Source that may omit tracks of the stream.
+type PartialSource interface {
 	// Missing describes the omitted tracks and the reason, or returns "" if there are none.
 	Missing() string
 }
 
-// An Opener is the Conn of a link to a stream that is produced in this process, such as a linear channel.
-type Opener interface {
+// An InProcessOpener is the Conn of a link to a stream that is produced in this process, such as a linear channel.
+type InProcessOpener interface {
 	Open(context.Context) (Source, error)
 }
 

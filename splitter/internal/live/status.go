@@ -19,19 +19,19 @@ type Status struct {
 
 // FeedStatus describes a live stream, or a VOD asset that is played over RTSP.
 type FeedStatus struct {
-	Path     string         `json:"path"`
-	Query    string         `json:"query,omitempty"` // without values that may be secret
-	State    string         `json:"state"`           // opening, up, away or ended
-	SinceS   float64        `json:"since_s"`
-	Origin   string         `json:"origin,omitempty"`
-	Pulls    int            `json:"pulls"` // pulls that started to play, including reconnects
-	Tracks   string         `json:"tracks"`
-	Title    string         `json:"title,omitempty"` // the now-playing title
-	InBytes  uint64         `json:"in_bytes"`
-	InLost   uint64         `json:"in_lost,omitempty"` // packets lost upstream
-	Watching int            `json:"watching"`
-	Group    *GroupStatus   `json:"multicast,omitempty"` // nil without multicast viewers
-	Viewers  []ViewerStatus `json:"viewers"`             // see TopViewers
+	Path     string                `json:"path"`
+	Query    string                `json:"query,omitempty"` // without values that may be secret
+	State    string                `json:"state"`           // opening, up, away or ended
+	SinceS   float64               `json:"since_s"`
+	Origin   string                `json:"origin,omitempty"`
+	Pulls    int                   `json:"pulls"` // pulls that started to play, including reconnects
+	Tracks   string                `json:"tracks"`
+	Title    string                `json:"title,omitempty"` // the now-playing title
+	InBytes  uint64                `json:"in_bytes"`
+	InLost   uint64                `json:"in_lost,omitempty"` // packets lost upstream
+	Watching int                   `json:"watching"`
+	Group    *MulticastGroupStatus `json:"multicast,omitempty"` // nil without multicast viewers
+	Viewers  []ViewerStatus        `json:"viewers"`             // see TopViewers
 
 	Problem  string   `json:"problem,omitempty"`  // why HTTP viewers cannot start although media arrives
 	Warnings []string `json:"warnings,omitempty"` // tracks that outputs leave out
@@ -64,8 +64,8 @@ type ReceptionStatus struct {
 	RoundTripS float64 `json:"rtt_s,omitzero"` // 0 if unknown
 }
 
-// GroupStatus describes the multicast group of a feed.
-type GroupStatus struct {
+// MulticastGroupStatus describes the multicast group of a feed.
+type MulticastGroupStatus struct {
 	Address  string `json:"address"` // with the port of the first track
 	TTL      int    `json:"ttl"`
 	Viewers  int    `json:"viewers"`  // viewers with an RTSP session

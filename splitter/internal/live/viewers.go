@@ -129,8 +129,9 @@ func (f *Feed) idleIn() time.Duration {
 	return d
 }
 
-// A Meter counts what one viewer is sent: for the viewer, for its admission ticket and for the stream's metrics.
-type Meter struct {
+// A ViewerTrafficMeter counts what one viewer is sent: for the viewer, for its admission ticket and for the stream's
+// metrics.
+type ViewerTrafficMeter struct {
 	Since time.Time // when the viewer connected
 
 	ticket       proxy.Ticket
@@ -139,12 +140,12 @@ type Meter struct {
 }
 
 // NewMeter returns a meter for a viewer of the path. The ticket is nil for a viewer that has one per request.
-func (c *PathCounters) NewMeter(t proxy.Ticket) *Meter {
-	return &Meter{Since: time.Now(), ticket: t, path: c}
+func (c *PathCounters) NewMeter(t proxy.Ticket) *ViewerTrafficMeter {
+	return &ViewerTrafficMeter{Since: time.Now(), ticket: t, path: c}
 }
 
 // Sent counts n bytes of media.
-func (m *Meter) Sent(n int) {
+func (m *ViewerTrafficMeter) Sent(n int) {
 	m.bytes.Add(uint64(n))
 	m.path.Sent(n)
 	if m.ticket != nil {
@@ -153,22 +154,22 @@ func (m *Meter) Sent(n int) {
 }
 
 // Jumped counts that the viewer fell behind and skipped to a later keyframe.
-func (m *Meter) Jumped() {
+func (m *ViewerTrafficMeter) Jumped() {
 	m.jumps.Add(1)
 	m.path.Jumped()
 }
 
 // Include adds the bytes that another meter has counted for the same viewer.
-func (m *Meter) Include(other *Meter) { m.bytes.Add(other.Bytes()) }
+func (m *ViewerTrafficMeter) Include(other *ViewerTrafficMeter) { m.bytes.Add(other.Bytes()) }
 
 // Bytes returns the bytes of media sent.
-func (m *Meter) Bytes() uint64 { return m.bytes.Load() }
+func (m *ViewerTrafficMeter) Bytes() uint64 { return m.bytes.Load() }
 
 // Jumps returns how often Jumped was called.
-func (m *Meter) Jumps() uint64 { return m.jumps.Load() }
+func (m *ViewerTrafficMeter) Jumps() uint64 { return m.jumps.Load() }
 
 // Status returns the status of a playing viewer with the meter's figures.
-func (m *Meter) Status(transport, address, userAgent string) ViewerStatus {
+func (m *ViewerTrafficMeter) Status(transport, address, userAgent string) ViewerStatus {
 	return ViewerStatus{
 		Address: address, Transport: transport, State: "playing", UserAgent: userAgent,
 		SinceS: Seconds(time.Since(m.Since)), SentBytes: m.Bytes(), Jumps: m.Jumps(),

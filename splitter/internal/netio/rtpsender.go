@@ -21,7 +21,7 @@ type RTPSender struct {
 	to   []trackAddrs // by track
 
 	mu     sync.Mutex
-	batch  *Batch
+	batch  *DatagramBatch
 	reader flow.Reader
 	leave  func() // removes it from the fan-out; nil while stopped
 	pacing bool   // the start burst is being sent
@@ -32,7 +32,7 @@ type trackAddrs struct{ rtp, rtcp *net.UDPAddr }
 
 // NewRTPSender returns a stopped sender. The first track goes to the port of to, and each further track two ports
 // higher.
-func NewRTPSender(f *flow.Flow, tracks int, out *Sockets, to netip.AddrPort) *RTPSender {
+func NewRTPSender(f *flow.Flow, tracks int, out *RTPSocketPair, to netip.AddrPort) *RTPSender {
 	o := &RTPSender{flow: f, batch: NewBatch(out)}
 	for i := range tracks {
 		port := int(to.Port()) + 2*i

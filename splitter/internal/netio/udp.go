@@ -32,8 +32,8 @@ const (
 // MaxFlushPackets is how many packets a worker sends to one viewer before it serves the next.
 const MaxFlushPackets = 256
 
-// Sockets are an RTP and RTCP port pair, with the counters of what could not be sent from it.
-type Sockets struct {
+// RTPSocketPair are an RTP and RTCP port pair, with the counters of what could not be sent from it.
+type RTPSocketPair struct {
 	*udp.Pair
 	*Losses
 }
@@ -45,7 +45,7 @@ type Losses struct {
 }
 
 // ListenUDP binds the port pair for unicast viewers. Port 0 chooses a free pair.
-func ListenUDP(inherited *inherit.State, addr string, losses *Losses) (*Sockets, error) {
+func ListenUDP(inherited *inherit.State, addr string, losses *Losses) (*RTPSocketPair, error) {
 	a, err := net.ResolveUDPAddr("udp", addr)
 	if err != nil {
 		return nil, fmt.Errorf("-splitter.udp %s: %w", addr, err)
@@ -55,35 +55,36 @@ func ListenUDP(inherited *inherit.State, addr string, losses *Losses) (*Sockets,
 		return nil, fmt.Errorf("%w (choose another pair with -splitter.udp)", err)
 	}
 	p.OpenSendSockets()
-	return &Sockets{p, losses}, nil
+	return &RTPSocketPair{p, losses}, nil
 }
 
 // Close closes both sockets. u may be nil.
-func (u *Sockets) Close() {
+func (u *RTPSocketPair) Close() {
 	if u != nil {
 		u.Pair.Close()
 	}
 }
 
-// A Batch collects datagrams for many viewers, and sends them with few system calls. It is not safe for concurrent use.
-type Batch struct {
-	sockets   *Sockets
+// A DatagramBatch collects datagrams for many viewers, and sends them with few system calls. It is not safe for
+// concurrent use.
+type DatagramBatch struct {
+	sockets   *RTPSocketPair
 	rtp, rtcp *udp.Batch
-	copies    []byte       // rewritten packets; emptied by Send
-	probation probationSet // nil unless SendProbation was called
+	copies    []byte             // rewritten packets; emptied by Send
+	probation primedDestinations // nil unless SendProbation was called
 }
 
-func NewBatch(u *Sockets) *Batch {
+func NewBatch(u *RTPSocketPair) *DatagramBatch {
 	if u == nil {
-		return &Batch{}
+		return &DatagramBatch{}
 	}
 	rtp, rtcp := u.Batches()
-	return &Batch{sockets: u, rtp: rtp, rtcp: rtcp}
+	return &DatagramBatch{sockets: u, rtp: rtp, rtcp: rtcp}
 }
 
 // Copy returns a copy of pkt that the caller may modify and add. If the batch has no room for it, Copy sends the batch
 // first.
-func (b *Batch) Copy(pkt []byte) []byte {
+func (b *DatagramBatch) Copy(pkt []byte) []byte {
 	switch {
 	case b.copies == nil:
 		b.copies = make([]byte, 0, PacePackets*udp.MaxPayload)
@@ -96,7 +97,7 @@ func (b *Batch) Copy(pkt []byte) []byte {
 }
 
 // AddRTP adds an RTP packet, which must stay valid until Send. If from is valid, it is the source address.
-func (b *Batch) AddRTP(pkt []byte, to *net.UDPAddr, from netip.Addr) {
+func (b *DatagramBatch) AddRTP(pkt []byte, to *net.UDPAddr, from netip.Addr) {
 	if b.probation != nil {
 		b.probation.sendOnce(pkt, to, b.rtp)
 	}
@@ -104,23 +105,25 @@ func (b *Batch) AddRTP(pkt []byte, to *net.UDPAddr, from netip.Addr) {
 }
 
 // AddRTCP is AddRTP for the RTCP port.
-func (b *Batch) AddRTCP(pkt []byte, to *net.UDPAddr, from netip.Addr) { b.rtcp.AddFrom(pkt, to, from) }
+func (b *DatagramBatch) AddRTCP(pkt []byte, to *net.UDPAddr, from netip.Addr) {
+	b.rtcp.AddFrom(pkt, to, from)
+}
 
 // Send implements Batch. It sends what was added, without blocking.
-func (b *Batch) Send() {
+func (b *DatagramBatch) Send() {
 	if b.sockets != nil {
 		b.sockets.Dropped.Add(uint64(b.rtp.Send() + b.rtcp.Send()))
 		b.copies = b.copies[:0]
 	}
 }
 
-// A probationSet holds the destinations that have been sent two padding-only packets before their first one. GStreamer
-// accepts an SSRC only after two consecutive sequence numbers (RFC 3550 §A.1). If it has already received the multicast
-// group, it otherwise drops the first packet of the unicast burst, and then waits two seconds for it.
-type probationSet map[*net.UDPAddr]bool
+// primedDestinations holds the destinations that have been sent two padding-only packets before their first one.
+// GStreamer accepts an SSRC only after two consecutive sequence numbers (RFC 3550 §A.1). If it has already received the
+// multicast group, it otherwise drops the first packet of the unicast burst, and then waits two seconds for it.
+type primedDestinations map[*net.UDPAddr]bool
 
 // sendOnce adds the two packets that precede pkt, unless the destination has had them.
-func (h probationSet) sendOnce(pkt []byte, to *net.UDPAddr, in *udp.Batch) {
+func (h primedDestinations) sendOnce(pkt []byte, to *net.UDPAddr, in *udp.Batch) {
 	if h[to] {
 		return
 	}
@@ -150,7 +153,7 @@ func NewLosses(reg prometheus.Registerer) *Losses {
 }
 
 // CountTooLong counts a packet that does not fit in a datagram.
-func (b *Batch) CountTooLong() { b.sockets.TooLong.Add(1) }
+func (b *DatagramBatch) CountTooLong() { b.sockets.TooLong.Add(1) }
 
 // SendProbation makes the batch send two padding-only packets before the first packet to each destination.
-func (b *Batch) SendProbation() { b.probation = probationSet{} }
+func (b *DatagramBatch) SendProbation() { b.probation = primedDestinations{} }

@@ -30,7 +30,7 @@ func Open(ctx context.Context, l *proxy.Link, o live.OpenOptions) (live.Source, 
 }
 
 func open(ctx context.Context, l *proxy.Link, o live.OpenOptions) (live.Source, error) {
-	if local, ok := l.Conn.(live.Opener); ok {
+	if local, ok := l.Conn.(live.InProcessOpener); ok {
 		return local.Open(ctx)
 	}
 	var formats []fetch.Format
@@ -49,14 +49,14 @@ func open(ctx context.Context, l *proxy.Link, o live.OpenOptions) (live.Source, 
 // selectProgram reduces an MPEG-TS source to one program. If that does not exist, the error lists those that do.
 func selectProgram(ctx context.Context, s live.Source, program string) error {
 	n, err := strconv.ParseUint(program, 10, 16)
-	m, ok := s.(tsrtp.Multiplex)
+	m, ok := s.(tsrtp.TSSource)
 	if !ok || err != nil {
 		return live.BadSourcef("cannot select program %.20q: #program= needs a number and an MPEG-TS source", program)
 	}
 	if m.SelectProgram(int(n)); n == 0 {
 		return nil // 0 selects all programs
 	}
-	filter, now, filterErr := mpegts.StartFilter{Program: int(n)}, time.Now(), error(nil)
+	filter, now, filterErr := mpegts.KeyframeGate{Program: int(n)}, time.Now(), error(nil)
 	err = m.Peek(ctx, func(ts []byte) bool {
 		if filterErr == nil {
 			_, filterErr = filter.Filter(ts, now)

@@ -91,7 +91,7 @@ type Env struct {
 	Elector *election.Elector
 	Decoder *still.Decoder
 
-	UDP       *netio.Sockets // may be nil
+	UDP       *netio.RTPSocketPair // may be nil
 	Losses    *netio.Losses
 	Multicast *MulticastConfig // may be nil
 	Pushes    []multicast.Push

@@ -17,12 +17,12 @@ import (
 // A connection is one session with a source. It is also the source's live.Sink, which notes when each track last
 // delivered.
 type connection struct {
-	sup            *supervisor
+	sup            *reconnectSupervisor
 	link           *proxy.Link
 	upstreamURL    *url.URL // the link's URL as the upstream returned it; nil after a redirect
 	source         live.Source
 	sdp            *sdp.Session
-	missing        string // see live.Partial
+	missing        string // see live.PartialSource
 	transport      live.Transport
 	isReconnect    bool        // viewers were already watching when the connection was made
 	hasAlternative func() bool // reports whether another origin could serve the feed
@@ -53,7 +53,7 @@ func (conn *connection) describe(ctx context.Context) error {
 		return toRefusal(fmt.Errorf("describe at %s: %w", conn.link.Origin, err))
 	}
 	conn.source = source
-	if partial, ok := source.(live.Partial); ok {
+	if partial, ok := source.(live.PartialSource); ok {
 		conn.missing = partial.Missing()
 	}
 	if !conn.link.RTSP() { // no health check covers such a source
@@ -69,7 +69,7 @@ func (conn *connection) describe(ctx context.Context) error {
 // peer, or one that was redirected, is closed instead, and the result is nil.
 func (conn *connection) handOver() *proxy.DescribeResult {
 	var d *proxy.DescribeResult
-	if h, ok := conn.source.(live.Hijacker); ok && !conn.isPeer() && conn.upstreamURL != nil {
+	if h, ok := conn.source.(live.HijackableSource); ok && !conn.isPeer() && conn.upstreamURL != nil {
 		d = h.Hijack()
 	}
 	if d == nil {
@@ -84,7 +84,7 @@ func (conn *connection) handOver() *proxy.DescribeResult {
 }
 
 func (conn *connection) setUp(ctx context.Context) (err error) {
-	n, ok := conn.source.(live.Negotiator)
+	n, ok := conn.source.(live.HandshakeSource)
 	if !ok {
 		return nil
 	}
@@ -100,7 +100,7 @@ func (conn *connection) setUp(ctx context.Context) (err error) {
 // play starts the source. If no packet arrives with TransportAuto, it falls back to TCP.
 func (conn *connection) play(ctx context.Context, into *flow.Flow) error {
 	conn.flow = into
-	n, negotiates := conn.source.(live.Negotiator)
+	n, negotiates := conn.source.(live.HandshakeSource)
 	if negotiates {
 		if err := n.Play(ctx, conn); err != nil {
 			return toRefusal(fmt.Errorf("play at %s: %w", conn.link.Origin, err))
@@ -118,7 +118,7 @@ func (conn *connection) play(ctx context.Context, into *flow.Flow) error {
 }
 
 func (conn *connection) startRun() {
-	if f, ok := conn.source.(live.Follower); ok {
+	if f, ok := conn.source.(live.ResumableSource); ok {
 		f.Follow(conn.sup.previous)
 		conn.sup.previous = f
 	}

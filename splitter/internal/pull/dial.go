@@ -14,7 +14,7 @@ import (
 
 // describe connects to the edge that owns the path, or else to an origin, and reads the SDP. On success the caller
 // closes the connection. Errors are *proxy.Refusal.
-func (p *supervisor) describe(ctx context.Context) (*connection, error) {
+func (p *reconnectSupervisor) describe(ctx context.Context) (*connection, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*p.cfg.Timeout)
 	defer cancel()
 	conn, err := p.dial(ctx, p.feed.IsDirect())
@@ -38,7 +38,7 @@ const maxRedirects = 3
 // dial connects and describes, following redirects. With an error it returns the closed connection, or nil if no server
 // could be dialed. A redirect is followed only to a configured origin, so that an origin cannot choose what the edge
 // connects to.
-func (p *supervisor) dial(ctx context.Context, direct bool) (*connection, error) {
+func (p *reconnectSupervisor) dial(ctx context.Context, direct bool) (*connection, error) {
 	w := proxy.DialRequest{Path: p.feed.Path, Direct: direct, Avoid: slices.Clone(p.mismatched), AnySource: true}
 	if p.avoid != "" && p.hasAlternative(append(w.Avoid, p.avoid)...) {
 		w.Avoid = append(w.Avoid, p.avoid)
@@ -70,7 +70,7 @@ func redirectTarget(err error) *url.URL {
 }
 
 // dialOnce is one step of dial. target is the Location of a redirect, or nil.
-func (p *supervisor) dialOnce(ctx context.Context, w proxy.DialRequest, target *url.URL) (*connection, error) {
+func (p *reconnectSupervisor) dialOnce(ctx context.Context, w proxy.DialRequest, target *url.URL) (*connection, error) {
 	link, err := p.feed.Upstream.DialRTSP(ctx, w)
 	if err != nil {
 		return nil, proxy.Refused(err)
@@ -115,7 +115,7 @@ func (p *supervisor) dialOnce(ctx context.Context, w proxy.DialRequest, target *
 }
 
 // describeTimeout returns how long a connection may take to describe the stream.
-func (p *supervisor) describeTimeout(conn *connection) time.Duration {
+func (p *reconnectSupervisor) describeTimeout(conn *connection) time.Duration {
 	d := 2 * p.cfg.Timeout
 	switch {
 	case conn.isPeer():
@@ -131,7 +131,9 @@ func (p *supervisor) describeTimeout(conn *connection) time.Duration {
 }
 
 // isUrgent reports whether a failover has just begun. Slow origins are skipped then, and waited for later.
-func (p *supervisor) isUrgent() bool { return p.outage.tries > 0 && p.outage.tries <= urgentTries }
+func (p *reconnectSupervisor) isUrgent() bool {
+	return p.outage.tries > 0 && p.outage.tries <= urgentTries
+}
 
 // isRemoteError reports whether err is a response of the server, as opposed to a failure of the server or the network.
 func isRemoteError(err error) bool {
@@ -140,6 +142,6 @@ func isRemoteError(err error) bool {
 }
 
 // hasAlternative reports whether the path has a healthy origin or peer besides those named.
-func (p *supervisor) hasAlternative(than ...string) bool {
+func (p *reconnectSupervisor) hasAlternative(than ...string) bool {
 	return proxy.OriginsOf(p.feed.Upstream).Others(p.feed.Path, than...)
 }

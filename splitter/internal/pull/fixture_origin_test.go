@@ -210,7 +210,7 @@ func (o *fakeOrigin) pause(on bool) { o.paused.Store(on) }
 // upstream returns an upstream with o as its only origin.
 func (o *fakeOrigin) upstream() proxy.Upstream { return &proxytest.Upstream{DialFunc: o.dial} }
 
-func (o *fakeOrigin) supervisor() *supervisor {
+func (o *fakeOrigin) supervisor() *reconnectSupervisor {
 	return newTestSupervisor(o.upstream())
 }
 

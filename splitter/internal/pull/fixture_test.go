@@ -56,7 +56,7 @@ type openedFeed struct {
 	*live.Feed
 	err error
 	cfg Config
-	sup *supervisor // set only by newUpFeed
+	sup *reconnectSupervisor // set only by newUpFeed
 }
 
 func (n node) open(t *testing.T, path string) *openedFeed {
@@ -84,7 +84,7 @@ func newUpFeed(t *testing.T, o testOptions, up proxy.Upstream) *openedFeed {
 }
 
 // newTestSupervisor returns a supervisor of /cam, whose feed is in no registry.
-func newTestSupervisor(up proxy.Upstream) *supervisor {
+func newTestSupervisor(up proxy.Upstream) *reconnectSupervisor {
 	return newTestPuller(testOptions{}).newSupervisor(&live.Feed{
 		Key: live.Key{Path: "/cam"}, Upstream: up, Log: zap.NewNop(),
 	})

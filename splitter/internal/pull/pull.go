@@ -68,8 +68,8 @@ func (u *Puller) Pull(ctx context.Context, f *live.Feed) error {
 	return errGaveUp
 }
 
-// A supervisor manages the successive connections of one feed. It belongs to the goroutine that calls Pull.
-type supervisor struct {
+// A reconnectSupervisor manages the successive connections of one feed. It belongs to the goroutine that calls Pull.
+type reconnectSupervisor struct {
 	*Puller
 	feed      *live.Feed
 	transport live.Transport // becomes TCP for good once UDP has been blocked
@@ -79,18 +79,18 @@ type supervisor struct {
 	avoid        string    // an origin that stalled or failed, and is tried last
 	mismatched   []string  // origins whose tracks differ from the feed's; they are not tried
 	mismatchedAt time.Time // when mismatched last grew
-	outage       outage
-	stall        rtp.StallDetector // learns the stream's usual gaps across connections
-	previous     live.Follower     // the previous source
+	outage       reconnectState
+	stall        rtp.StallDetector    // learns the stream's usual gaps across connections
+	previous     live.ResumableSource // the previous source
 }
 
-func (u *Puller) newSupervisor(f *live.Feed) *supervisor {
-	return &supervisor{Puller: u, feed: f, transport: u.cfg.Transport}
+func (u *Puller) newSupervisor(f *live.Feed) *reconnectSupervisor {
+	return &reconnectSupervisor{Puller: u, feed: f, transport: u.cfg.Transport}
 }
 
 // open makes the first connection, which determines the feed's tracks. If the origin fails between DESCRIBE and PLAY,
 // another one is tried. The same applies if the source was the previous process of this node, and has exited.
-func (p *supervisor) open(ctx context.Context) (*connection, error) {
+func (p *reconnectSupervisor) open(ctx context.Context) (*connection, error) {
 	conn, err := p.openOnce(ctx)
 	if err == nil || conn == nil || isRemoteError(err) || ctx.Err() != nil || !conn.hasAlternative() && !conn.link.Own {
 		return conn, err
@@ -101,7 +101,7 @@ func (p *supervisor) open(ctx context.Context) (*connection, error) {
 
 // openOnce describes and starts one connection. If it was described but does not play, openOnce returns it closed,
 // together with the error.
-func (p *supervisor) openOnce(ctx context.Context) (*connection, error) {
+func (p *reconnectSupervisor) openOnce(ctx context.Context) (*connection, error) {
 	conn, err := p.describe(ctx)
 	if err != nil {
 		return nil, err
@@ -116,7 +116,7 @@ func (p *supervisor) openOnce(ctx context.Context) (*connection, error) {
 }
 
 // start sets up a connection and plays it into the feed. On an error, the connection is closed.
-func (p *supervisor) start(ctx context.Context, conn *connection) error {
+func (p *reconnectSupervisor) start(ctx context.Context, conn *connection) error {
 	limit := 2 * p.cfg.Timeout
 	if p.isUrgent() && conn.hasAlternative() {
 		limit = min(limit, failoverTimeout)
@@ -144,7 +144,7 @@ func (p *supervisor) start(ctx context.Context, conn *connection) error {
 var errTrackMissing = errors.New("the origin refuses a track that viewers are receiving")
 
 // lacksTrack reports whether a source has refused a track that is in the viewers' SDP.
-func (p *supervisor) lacksTrack(s *sdp.Session) bool {
+func (p *reconnectSupervisor) lacksTrack(s *sdp.Session) bool {
 	if p.feed.Flow == nil {
 		return false
 	}
@@ -158,7 +158,7 @@ func (p *supervisor) lacksTrack(s *sdp.Session) bool {
 
 // supervise watches a connection until it is lost, which returns an error, or until the feed is idle, which returns
 // nil. It then closes the connection.
-func (p *supervisor) supervise(ctx context.Context, conn *connection) error {
+func (p *reconnectSupervisor) supervise(ctx context.Context, conn *connection) error {
 	defer conn.close()
 	began := time.Now()
 	err := conn.watch(ctx)
@@ -170,7 +170,7 @@ func (p *supervisor) supervise(ctx context.Context, conn *connection) error {
 	}
 	wasStable := conn.hasDelivered(began, stableAfter)
 	if wasStable {
-		p.outage = outage{}
+		p.outage = reconnectState{}
 	}
 	p.outage.origin, p.outage.hadMedia = conn.link.Origin, conn.hasDelivered(began, 0)
 	if p.avoid = ""; !wasStable || errors.Is(err, errStalled) || errors.Is(err, errNoMedia) ||

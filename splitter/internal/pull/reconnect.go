@@ -15,9 +15,9 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// An outage tracks the attempts to replace a lost source. It lasts until media has arrived for stableAfter, so an
-// origin that accepts each pull and then drops it does not count as recovered.
-type outage struct {
+// A reconnectState tracks the attempts to replace a lost source. It lasts until media has arrived for stableAfter, so
+// an origin that accepts each pull and then drops it does not count as recovered.
+type reconnectState struct {
 	since    time.Time // zero while there is no outage
 	origin   string    // the origin that was lost
 	hadMedia bool      // it had delivered media
@@ -30,7 +30,7 @@ const stableAfter = time.Second
 
 // reconnect redials until a source plays. It returns nil if none does within Config.ReconnectTimeout, if the tracks
 // have changed, or if ctx is done.
-func (p *supervisor) reconnect(ctx context.Context) *connection {
+func (p *reconnectSupervisor) reconnect(ctx context.Context) *connection {
 	if p.outage.since.IsZero() {
 		p.outage.since = time.Now()
 	}
@@ -75,7 +75,7 @@ const mismatchTTL = time.Minute
 
 // redial makes one attempt to continue the feed. It skips origins with different tracks, and returns errTracksChanged
 // if only those are left.
-func (p *supervisor) redial(ctx context.Context) (*connection, error) {
+func (p *reconnectSupervisor) redial(ctx context.Context) (*connection, error) {
 	if time.Since(p.mismatchedAt) > mismatchTTL {
 		p.mismatched = nil
 	}

@@ -11,10 +11,10 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// A truncatedError limits the length of an error that quotes an origin.
-type truncatedError struct{ error }
+// A lengthLimitedError limits the length of an error that quotes an origin.
+type lengthLimitedError struct{ error }
 
-func (e truncatedError) Error() string {
+func (e lengthLimitedError) Error() string {
 	s := e.error.Error()
 	if len(s) > maxErrorLength {
 		s = strings.ToValidUTF8(s[:maxErrorLength], "") + "…"
@@ -22,16 +22,16 @@ func (e truncatedError) Error() string {
 	return s
 }
 
-func (e truncatedError) Unwrap() error { return e.error }
+func (e lengthLimitedError) Unwrap() error { return e.error }
 
-// maxErrorLength is the limit of a truncatedError, in bytes.
+// maxErrorLength is the limit of a lengthLimitedError, in bytes.
 const maxErrorLength = 300
 
 // toRefusal converts a source's error to the refusal that viewers get.
 func toRefusal(err error) *proxy.Refusal {
 	r := classify(err)
 	if r.Err != nil {
-		r.Err = truncatedError{r.Err}
+		r.Err = lengthLimitedError{r.Err}
 	}
 	return r
 }

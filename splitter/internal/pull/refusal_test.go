@@ -26,7 +26,7 @@ func TestOriginErrorsMapToReasons(t *testing.T) {
 			start := time.Now()
 			conn, err := o.supervisor().describe(t.Context())
 			if err == nil {
-				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second) // as in supervisor.start
+				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second) // as in reconnectSupervisor.start
 				defer cancel()
 				if err = conn.setUp(ctx); err == nil {
 					err = conn.play(ctx, flow.NewPool(0, 0).New(conn.sdp))

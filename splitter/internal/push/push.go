@@ -53,7 +53,7 @@ func (p *Push) Run(ctx context.Context) {
 	defer wg.Wait()
 	p.cfg.Elector.AwaitPeers(ctx) // all edges then pull from the path's owner, and have the same sequence numbers
 	wg.Go(func() { p.cfg.Feeds.KeepAlive(ctx, p.path) })
-	claim := &election.Claim{Key: election.ClaimKey(p.path + " " + p.target.String()), Path: p.path}
+	claim := &election.Candidacy{Key: election.ClaimKey(p.path + " " + p.target.String()), Path: p.path}
 	p.cfg.Elector.Enter(claim)
 	defer p.cfg.Elector.Leave(claim)
 	for ; ctx.Err() == nil; proxy.Sleep(ctx, time.Second) {

@@ -26,7 +26,7 @@ type Stream[P Packager] struct {
 	Viewers *flow.ReceiverGroup // receivers to flush whenever the packager has produced output
 
 	feed *live.Feed
-	format[P]
+	packagerFactory[P]
 
 	mu       sync.Mutex
 	reader   flow.Reader
@@ -42,8 +42,8 @@ type Packager interface {
 	Close()
 }
 
-// A format says how to start the packager of one kind of stream.
-type format[P Packager] struct {
+// A packagerFactory says how to start the packager of one kind of stream.
+type packagerFactory[P Packager] struct {
 	name      string // of the output, in messages
 	mediaType string // "video" or "audio" if the output carries only that
 	passesTS  bool   // the packager takes an MPEG-TS feed as it is, without demuxing
@@ -54,15 +54,15 @@ type format[P Packager] struct {
 
 // The kinds of streams.
 var (
-	MP4 = newKind(format[*mp4.Packager]{
+	MP4 = newKind(packagerFactory[*mp4.Packager]{
 		name:        "MP4",
 		newReader:   (*flow.Flow).NewReader,
 		newPackager: func(from *flow.Reader, media []sdp.Media) (*mp4.Packager, error) { return mp4.New(from, media) },
 	})
-	TS = newKind(format[*mpegts.Packager]{
+	TS = newKind(packagerFactory[*mpegts.Packager]{
 		name: "MPEG-TS", passesTS: true, newReader: (*flow.Flow).NewReader, newPackager: newTSPackager,
 	})
-	JPEG = newKind(format[*rtpjpeg.Packager]{
+	JPEG = newKind(packagerFactory[*rtpjpeg.Packager]{
 		name: "live.mjpeg", mediaType: "video", newReader: (*flow.Flow).NewReader,
 		newPackager: func(from *flow.Reader, media []sdp.Media) (*rtpjpeg.Packager, error) {
 			return rtpjpeg.NewPackager(from, media)
@@ -72,9 +72,9 @@ var (
 	Audio = audioKinds()
 )
 
-func newKind[P Packager](of format[P]) *live.Kind[*Stream[P]] {
-	return &live.Kind[*Stream[P]]{New: func(f *live.Feed) *Stream[P] {
-		return &Stream[P]{Viewers: f.NewGroup(), feed: f, format: of}
+func newKind[P Packager](of packagerFactory[P]) *live.OutputKind[*Stream[P]] {
+	return &live.OutputKind[*Stream[P]]{New: func(f *live.Feed) *Stream[P] {
+		return &Stream[P]{Viewers: f.NewGroup(), feed: f, packagerFactory: of}
 	}}
 }
 
@@ -90,10 +90,10 @@ func newTSPackager(from *flow.Reader, media []sdp.Media) (*mpegts.Packager, erro
 	return p, err
 }
 
-func audioKinds() map[string]*live.Kind[*Stream[*radio.Packager]] {
-	kinds := map[string]*live.Kind[*Stream[*radio.Packager]]{}
+func audioKinds() map[string]*live.OutputKind[*Stream[*radio.Packager]] {
+	kinds := map[string]*live.OutputKind[*Stream[*radio.Packager]]{}
 	for ext, audio := range radio.Formats {
-		kinds[ext] = newKind(format[*radio.Packager]{
+		kinds[ext] = newKind(packagerFactory[*radio.Packager]{
 			name: "the " + ext + " stream", mediaType: "audio", newReader: (*flow.Flow).NewHistoryReader,
 			newPackager: func(from *flow.Reader, media []sdp.Media) (*radio.Packager, error) {
 				return radio.New(from, media, audio)
@@ -104,12 +104,12 @@ func audioKinds() map[string]*live.Kind[*Stream[*radio.Packager]] {
 }
 
 // Select returns the tracks that the stream carries, and those that it leaves out. It starts nothing.
-func (f *Stream[P]) Select() live.Selection {
+func (f *Stream[P]) Select() live.TrackSelection {
 	media := f.feed.SDP.Media
 	if !f.passesTS {
 		media = f.feed.ElementaryTracks()
 	}
-	s := live.Selection{Feed: f.feed, Output: f.name}
+	s := live.TrackSelection{Feed: f.feed, Output: f.name}
 	isTS := func(m sdp.Media) bool { return m.IsPlayable() && rtp.CodecOf(m.Encoding) == rtp.MP2T }
 	if i := slices.IndexFunc(media, isTS); i >= 0 && f.mediaType != "video" { // passed through, or not demuxed yet
 		s.Carried = []sdp.Media{media[i]}
@@ -213,7 +213,7 @@ func (f *Stream[P]) Abort(error) { f.end() }
 // Close implements live.Output.
 func (f *Stream[P]) Close(context.Context) { f.end() }
 
-// Reset implements live.Resetter.
+// Reset implements live.ResettableOutput.
 func (f *Stream[P]) Reset() {
 	if !f.passesTS {
 		f.end()

@@ -53,7 +53,7 @@ func TestPanicInPackagerEndsOneOutput(t *testing.T) {
 	panics := proxytest.WatchPanics(t, proxy.ScopeFanout)
 	f, cam := livetest.CameraFeed(t, livetest.NewRegistry(t, live.Config{Log: panics.Log}, livetest.NoBatch),
 		time.Now())
-	out := newKind(format[*buggyPackager]{
+	out := newKind(packagerFactory[*buggyPackager]{
 		newReader:   (*flow.Flow).NewReader,
 		newPackager: func(*flow.Reader, []sdp.Media) (*buggyPackager, error) { return &buggyPackager{}, nil },
 	}).Of(f)

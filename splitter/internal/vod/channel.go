@@ -40,7 +40,7 @@ func splitChannelPath(at string) (assetPath string, number int, ok bool) {
 // generates its channels locally.
 func (l *Library) Channel(at string) (of string, upstream proxy.Upstream) {
 	if file := l.channelFiles[at]; file != "" {
-		return at, &channelUpstream{path: at, open: func(ctx context.Context) (*schedule, error) {
+		return at, &channelUpstream{path: at, open: func(ctx context.Context) (*playoutSource, error) {
 			return l.linearSchedule(ctx, file)
 		}}
 	}
@@ -48,13 +48,13 @@ func (l *Library) Channel(at string) (of string, upstream proxy.Upstream) {
 	if !ok || !l.HasRTSPPath(assetPath) {
 		return "", nil
 	}
-	return assetPath, &channelUpstream{path: at, open: func(ctx context.Context) (*schedule, error) {
+	return assetPath, &channelUpstream{path: at, open: func(ctx context.Context) (*playoutSource, error) {
 		return l.nvodSchedule(ctx, assetPath, number)
 	}}
 }
 
 // nvodSchedule returns the schedule of one near-VOD channel of an asset.
-func (l *Library) nvodSchedule(ctx context.Context, assetPath string, number int) (*schedule, error) {
+func (l *Library) nvodSchedule(ctx context.Context, assetPath string, number int) (*playoutSource, error) {
 	p, err := l.OpenPresentation(ctx, assetPath)
 	if err != nil {
 		return nil, err
@@ -74,7 +74,7 @@ func (l *Library) nvodSchedule(ctx context.Context, assetPath string, number int
 }
 
 // linearSchedule returns the schedule of a channel file. It skips assets that cannot follow the first one.
-func (l *Library) linearSchedule(ctx context.Context, file string) (*schedule, error) {
+func (l *Library) linearSchedule(ctx context.Context, file string) (*playoutSource, error) {
 	paths, err := readChannelFile(file)
 	if err != nil {
 		return nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf("%s: %w", file, err)}
@@ -178,8 +178,8 @@ func readChannelFile(file string) (paths []string, err error) {
 // A channelUpstream is a proxy.Upstream whose only stream is one channel.
 type channelUpstream struct {
 	path    string
-	open    func(context.Context) (*schedule, error)
-	current atomic.Pointer[schedule] // the most recently opened schedule
+	open    func(context.Context) (*playoutSource, error)
+	current atomic.Pointer[playoutSource] // the most recently opened schedule
 }
 
 // ChannelOrigin is the origin that the status shows for VOD assets and their channels.
@@ -214,12 +214,12 @@ type channelConn struct {
 	upstream *channelUpstream
 }
 
-var _ live.Opener = channelConn{}
+var _ live.InProcessOpener = channelConn{}
 
 // Close implements net.Conn.
 func (channelConn) Close() error { return nil }
 
-// Open implements sources.Opener.
+// Open implements live.InProcessOpener.
 func (c channelConn) Open(ctx context.Context) (live.Source, error) {
 	p, err := c.upstream.open(ctx)
 	if err != nil {

@@ -91,7 +91,7 @@ func TestIndexCacheScalesWithBudget(t *testing.T) {
 		&proxytest.Upstream{RoundTripFunc: file.RoundTrip}, proxytest.Logger(t))
 	proxytest.Must(t, err)
 	l.cache = l
-	open := func(i int) *openAsset {
+	open := func(i int) *parsedAsset {
 		entry, _ := l.find(fmt.Sprintf("/vod/%d/", i))
 		o, _, err := l.open(t.Context(), entry, 0, false)
 		proxytest.Must(t, err)

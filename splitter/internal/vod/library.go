@@ -40,18 +40,18 @@ type Library struct {
 	log            *zap.Logger
 	transport      http.RoundTripper               // for source URLs with a host
 	cache          http.RoundTripper               // this edge's own handler chain
-	assets         *loadingCache[*openAsset]       // the index cache, by variantRef.cacheKey
+	assets         *loadingCache[*parsedAsset]     // the index cache, by variantRef.cacheKey
 	inUse          sync.Map                        // weak pointers to all live assets, by the same key
-	uriTables      *loadingCache[*uriTable]        // by the playlist's cache path
+	uriTables      *loadingCache[*playlistURIMap]  // by the playlist's cache path
 	packets        *loadingCache[*playout.Segment] // segments packetized for RTSP
-	playoutBudget  *playout.Budget                 // bounds the packets that are being played
+	playoutBudget  *playout.MemoryBudget           // bounds the packets that are being played
 	join           string                          // see Options.Join
 	channelFiles   map[string]string               // by the linear channel's path
 	downOrigins    sync.Map                        // set of hosts that were logged as down
 	loggedErrors   *lru.Cache[string, string]      // the last logged error, by asset path
-	recordings     *loadingCache[*recording]       // by asset path
+	recordings     *loadingCache[*rtspRecording]   // by asset path
 	recordingCache *rtspcache.Cache
-	limiter        *openLimiter
+	limiter        *assetOpenLimiter
 }
 
 var _ proxy.UpstreamWrapper = (*Library)(nil)
@@ -66,7 +66,7 @@ func New(o Options, next proxy.Upstream, log *zap.Logger) (*Library, error) {
 	logged, _ := lru.New[string, string](1000) // fails only for a size below 1
 	log = log.Named("title")
 	window := o.Window
-	if window == (RecordingWindow{}) {
+	if window == (RecordingBufferLimits{}) {
 		window = defaultWindow
 	}
 	return &Library{
@@ -77,11 +77,11 @@ func New(o Options, next proxy.Upstream, log *zap.Logger) (*Library, error) {
 		loggedErrors:   logged,
 		join:           o.Join,
 		channelFiles:   files,
-		assets:         newLoadingCache[*openAsset](minIndexCacheSize+int64(o.MemoryBudget)/4, log),
-		uriTables:      newLoadingCache[*uriTable](uriCacheSize, log),
+		assets:         newLoadingCache[*parsedAsset](minIndexCacheSize+int64(o.MemoryBudget)/4, log),
+		uriTables:      newLoadingCache[*playlistURIMap](uriCacheSize, log),
 		packets:        newLoadingCache[*playout.Segment](packetCacheSize, log),
 		playoutBudget:  playout.NewBudget(int64(o.Memory)),
-		recordings:     newLoadingCache[*recording](recordingCacheSize, log),
+		recordings:     newLoadingCache[*rtspRecording](recordingCacheSize, log),
 		recordingCache: rtspcache.New(window.Bytes, window.Time, log),
 		limiter:        newOpenLimiter(max(minOpenLimit, int64(o.MemoryBudget)/2), mounts),
 	}, nil

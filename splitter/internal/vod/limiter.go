@@ -28,35 +28,37 @@ var (
 	errNeedMemory = errors.New("the open needs a larger reservation")
 )
 
-// An openLimiter bounds the memory of the assets that are being opened. Each origin may use half of it, so one that
-// stalls cannot block the others.
+// An assetOpenLimiter bounds the memory of the assets that are being opened. Each origin may use half of it, so one
+// that stalls cannot block the others.
 //
 // The size of an index is unknown until the open is under way, so its reservation grows as it reads. Waiting for more
 // memory while holding some could deadlock. Instead the open is abandoned, queues for the larger amount, and starts
 // again from the cache.
-type openLimiter struct {
+type assetOpenLimiter struct {
 	total       *semaphore.Weighted
 	originLimit int64
-	origins     map[string]*originQueue // read-only
+	origins     map[string]*originOpenQueue // read-only
 }
 
-// An originQueue limits the opens of one origin.
-type originQueue struct {
+// An originOpenQueue limits the opens of one origin.
+type originOpenQueue struct {
 	memory  *semaphore.Weighted
 	waiting atomic.Int32
 }
 
-func newOpenLimiter(limit int64, mounts []*mount) *openLimiter {
-	l := &openLimiter{total: semaphore.NewWeighted(limit), originLimit: limit / 2, origins: map[string]*originQueue{}}
+func newOpenLimiter(limit int64, mounts []*mount) *assetOpenLimiter {
+	l := &assetOpenLimiter{
+		total: semaphore.NewWeighted(limit), originLimit: limit / 2, origins: map[string]*originOpenQueue{},
+	}
 	for _, m := range mounts {
-		l.origins[m.origin] = &originQueue{memory: semaphore.NewWeighted(l.originLimit)}
+		l.origins[m.origin] = &originOpenQueue{memory: semaphore.NewWeighted(l.originLimit)}
 	}
 	return l
 }
 
 // do calls open with a reservation, and again with a larger one if it fails with errNeedMemory. It returns errBusy
 // if the origin's queue is full, or does not advance within queueTimeout.
-func (l *openLimiter) do(ctx context.Context, origin string, open func(*memoryReservation) error) error {
+func (l *assetOpenLimiter) do(ctx context.Context, origin string, open func(*memoryReservation) error) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, queueTimeout, errBusy)
 	defer cancel()
 	r := &memoryReservation{limiter: l, queue: l.origins[origin]}
@@ -75,8 +77,8 @@ func (l *openLimiter) do(ctx context.Context, origin string, open func(*memoryRe
 
 // A memoryReservation is the memory that one open holds. A nil reservation is unlimited.
 type memoryReservation struct {
-	limiter    *openLimiter
-	queue      *originQueue
+	limiter    *assetOpenLimiter
+	queue      *originOpenQueue
 	held, used int64
 }
 
@@ -131,14 +133,14 @@ func (r *memoryReservation) charge(n int64) error {
 	return nil
 }
 
-// meteredReader charges a response body of unknown length to a reservation as it is read.
-type meteredReader struct {
+// memoryChargingReader charges a response body of unknown length to a reservation as it is read.
+type memoryChargingReader struct {
 	io.Reader
 	memory *memoryReservation
 }
 
 // Read implements io.Reader.
-func (r meteredReader) Read(b []byte) (int, error) {
+func (r memoryChargingReader) Read(b []byte) (int, error) {
 	n, err := r.Reader.Read(b)
 	if err := r.memory.charge(int64(n)); err != nil {
 		return n, err

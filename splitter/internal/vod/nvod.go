@@ -31,7 +31,7 @@ const (
 type nvodChannelSet struct {
 	*asset.Asset
 	count     int64
-	recording *recording // nil for a file
+	recording *rtspRecording // nil for a file
 }
 
 // newCarousel spreads channels evenly over the asset, about stagger apart.

@@ -21,8 +21,8 @@ const (
 	readTimeout        = 25 * time.Second // for opening an asset, or reading a segment for RTSP
 )
 
-// An openAsset is a parsed asset with the versions of the files that it was read from.
-type openAsset struct {
+// A parsedAsset is a parsed asset with the versions of the files that it was read from.
+type parsedAsset struct {
 	variantRef
 	asset    *asset.Asset
 	versions fileVersions // of the source file and the playlists that it references
@@ -55,7 +55,7 @@ func (e *catalogEntry) variantRef(number int) (*variantRef, error) {
 // replaced, which reaches the origin at most once per playlistTTL.
 func (l *Library) open(
 	ctx context.Context, e *catalogEntry, variant int, revalidate bool,
-) (*openAsset, *cachedFile, error) {
+) (*parsedAsset, *cachedFile, error) {
 	ref, err := e.variantRef(variant)
 	if err != nil {
 		return nil, nil, err
@@ -76,7 +76,7 @@ func (l *Library) open(
 }
 
 // evict removes a replaced asset and the URI tables of its playlists.
-func (l *Library) evict(o *openAsset) {
+func (l *Library) evict(o *parsedAsset) {
 	l.assets.removeIf(o.cacheKey(), o)
 	for path := range o.versions {
 		l.uriTables.remove(path)
@@ -85,7 +85,7 @@ func (l *Library) evict(o *openAsset) {
 
 // revalidate returns errChanged if one of an asset's files was replaced. A file that has become unreadable counts as
 // replaced, so that reopening it reports the reason.
-func (l *Library) revalidate(ctx context.Context, o *openAsset) error {
+func (l *Library) revalidate(ctx context.Context, o *parsedAsset) error {
 	for path, version := range o.versions {
 		file := &cachedFile{library: l, path: path, fileVersion: version, mustRevalidate: true}
 		_, err := file.Range(ctx, 0, 1)
@@ -100,14 +100,14 @@ func (l *Library) revalidate(ctx context.Context, o *openAsset) error {
 }
 
 // getAsset returns an asset from the index cache, opening it if necessary.
-func (l *Library) getAsset(ctx context.Context, v *variantRef) (*openAsset, error) {
-	return l.assets.get(ctx, v.cacheKey(), func(ctx context.Context) (*openAsset, int64, error) {
+func (l *Library) getAsset(ctx context.Context, v *variantRef) (*parsedAsset, error) {
+	return l.assets.get(ctx, v.cacheKey(), func(ctx context.Context) (*parsedAsset, int64, error) {
 		return l.loadAsset(ctx, v)
 	})
 }
 
 // fileOf returns a reader for the version of the source file that o was parsed from.
-func (l *Library) fileOf(o *openAsset) *cachedFile {
+func (l *Library) fileOf(o *parsedAsset) *cachedFile {
 	// the reader may add to it
 	return &cachedFile{
 		library: l, path: o.path, url: o.url, fileVersion: o.versions[o.path], versions: maps.Clone(o.versions),
@@ -115,7 +115,7 @@ func (l *Library) fileOf(o *openAsset) *cachedFile {
 }
 
 // loadAsset opens an asset within the memory limit, and returns the size of its index.
-func (l *Library) loadAsset(ctx context.Context, v *variantRef) (*openAsset, int64, error) {
+func (l *Library) loadAsset(ctx context.Context, v *variantRef) (*parsedAsset, int64, error) {
 	var file *cachedFile
 	var a *asset.Asset
 	err := l.limiter.do(ctx, v.origin, func(memory *memoryReservation) (err error) {
@@ -135,7 +135,7 @@ func (l *Library) loadAsset(ctx context.Context, v *variantRef) (*openAsset, int
 		return nil, 0, err
 	}
 	file.versions[file.path] = file.fileVersion
-	return &openAsset{*v, l.intern(v.cacheKey(), a), file.versions}, a.Weight, nil
+	return &parsedAsset{*v, l.intern(v.cacheKey(), a), file.versions}, a.Weight, nil
 }
 
 // intern returns the copy of an asset that viewers still use, if it has the same version. An asset is reopened after an

@@ -21,7 +21,7 @@ type Options struct {
 	// Join selects the channel that a near-VOD viewer joins: closest, next or prior.
 	Join string // default closest
 	// Window bounds the buffer for recordings at RTSP origins.
-	Window RecordingWindow // default 1m,256MiB
+	Window RecordingBufferLimits // default 1m,256MiB
 	// Channels are linear channels of the form PATH=FILE, where FILE lists the assets to play.
 	Channels []string
 	// Memory bounds the packets that RTSP viewers are playing. An on-demand viewer holds one or two segments, which
@@ -135,7 +135,7 @@ type mount struct {
 	stagger                time.Duration
 	isNVOD                 bool // RTSP viewers share near-VOD channels
 	urls                   []string
-	// origin identifies the server for the openLimiter. It is the host or, for a URL without one, the first path
+	// origin identifies the server for the assetOpenLimiter. It is the host or, for a URL without one, the first path
 	// element, by which -origin may select a pool.
 	origin string
 }

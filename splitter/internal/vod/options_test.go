@@ -105,16 +105,16 @@ func TestSegmentNamesAreCanonical(t *testing.T) {
 }
 
 func TestRecordingWindowFlag(t *testing.T) {
-	f := func(s string, want RecordingWindow, text string) {
+	f := func(s string, want RecordingBufferLimits, text string) {
 		t.Helper()
 		w := defaultWindow
 		if err := w.Set(s); err != nil || w != want || w.String() != text {
 			t.Errorf("%s is %v (%v), want %s", s, w, err, text)
 		}
 	}
-	f("30s", RecordingWindow{30 * time.Second, 256 << 20}, "30s,256MiB")
-	f("1GiB", RecordingWindow{time.Minute, 1 << 30}, "1m0s,1GiB")
-	f("2m, 512MiB", RecordingWindow{2 * time.Minute, 512 << 20}, "2m0s,512MiB")
+	f("30s", RecordingBufferLimits{30 * time.Second, 256 << 20}, "30s,256MiB")
+	f("1GiB", RecordingBufferLimits{time.Minute, 1 << 30}, "1m0s,1GiB")
+	f("2m, 512MiB", RecordingBufferLimits{2 * time.Minute, 512 << 20}, "2m0s,512MiB")
 	for _, s := range []string{"", "soon", "1m,2m", "1MiB", "-5s"} {
 		w := defaultWindow
 		if err := errors.Join(w.Set(s), w.validate()); err == nil {

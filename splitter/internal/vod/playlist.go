@@ -50,7 +50,7 @@ func (l *Library) openVariants(ctx context.Context, e *catalogEntry) (all []vari
 // openOtherVariants opens the variants of a multivariant playlist after the first. It opens a few at a time, because
 // each takes several requests and holds two segments in memory.
 func (l *Library) openOtherVariants(ctx context.Context, e *catalogEntry, file, count int) (all []variant, err error) {
-	opened := make([]*openAsset, count)
+	opened := make([]*parsedAsset, count)
 	var g errgroup.Group
 	g.SetLimit(4)
 	for i := 1; i < count; i++ {
@@ -215,7 +215,7 @@ func (l *Library) mediaResponse(ctx context.Context, e *catalogEntry, name strin
 	}, nil
 }
 
-func muxSegment(ctx context.Context, o *openAsset, from *cachedFile, n segmentName) ([]byte, error) {
+func muxSegment(ctx context.Context, o *parsedAsset, from *cachedFile, n segmentName) ([]byte, error) {
 	if n.number >= 0 {
 		return o.asset.MuxSegment(ctx, from, n.number, n.track, time.Duration(n.loop)*o.asset.Loop)
 	}

@@ -16,7 +16,7 @@ import (
 )
 
 // Reel is the field name under which a Presentation embeds its program. It is part of the released API.
-type Reel = playout.Program
+type Reel = playout.RTPAsset
 
 // A Presentation is a VOD asset as an RTSP viewer sees it.
 type Presentation struct {
@@ -27,7 +27,7 @@ type Presentation struct {
 
 	carousel  nvodChannelSet
 	join      string
-	recording *recording // nil for a file
+	recording *rtspRecording // nil for a file
 	reader    *rtspcache.Reader
 }
 
@@ -91,7 +91,7 @@ func (l *Library) presentAsset(ctx context.Context, e *catalogEntry) (*Presentat
 // packetize reads a segment and converts it to RTP. It continues with a re-uploaded file of the same content, whose
 // ETag differs because origins derive it from the modification time.
 func (l *Library) packetize(
-	ctx context.Context, program *playout.Program, o *openAsset, segment int,
+	ctx context.Context, program *playout.RTPAsset, o *parsedAsset, segment int,
 ) (*playout.Segment, int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()

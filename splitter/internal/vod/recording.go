@@ -17,27 +17,27 @@ import (
 	"weir/splitter/internal/vod/rtspcache"
 )
 
-// A RecordingWindow bounds the buffer for recordings at RTSP origins.
-type RecordingWindow struct {
+// A RecordingBufferLimits bounds the buffer for recordings at RTSP origins.
+type RecordingBufferLimits struct {
 	Time  time.Duration // how long media stays after a viewer has played it
 	Bytes proxy.Bytes   // for all recordings together
 }
 
-var defaultWindow = RecordingWindow{time.Minute, 256 << 20}
+var defaultWindow = RecordingBufferLimits{time.Minute, 256 << 20}
 
 // minWindowBytes is the smallest buffer that holds what a few viewers need at once.
 const minWindowBytes = 16 << 20
 
 // String implements flag.Value.
-func (w *RecordingWindow) String() string {
-	if w == nil || *w == (RecordingWindow{}) {
+func (w *RecordingBufferLimits) String() string {
+	if w == nil || *w == (RecordingBufferLimits{}) {
 		return ""
 	}
 	return fmt.Sprint(w.Time, ",", w.Bytes)
 }
 
 // Set implements flag.Value. An omitted part keeps its value.
-func (w *RecordingWindow) Set(s string) error {
+func (w *RecordingBufferLimits) Set(s string) error {
 	first, second, both := strings.Cut(s, ",")
 	if d, err := time.ParseDuration(strings.TrimSpace(first)); err == nil {
 		w.Time = d
@@ -56,8 +56,8 @@ func (w *RecordingWindow) Set(s string) error {
 
 var errWindow = errors.New("must be a duration, a size, or both, as in 1m,256MiB")
 
-func (w *RecordingWindow) validate() error {
-	if *w != (RecordingWindow{}) && (w.Time < 0 || w.Bytes < minWindowBytes) {
+func (w *RecordingBufferLimits) validate() error {
+	if *w != (RecordingBufferLimits{}) && (w.Time < 0 || w.Bytes < minWindowBytes) {
 		return fmt.Errorf("-vod.rtsp-buffer %v: the duration must not be negative, and the size must be at least "+
 			"16MiB, as in 2m,1GiB", w)
 	}
@@ -69,22 +69,22 @@ func isRTSPURL(s string) bool {
 	return strings.HasPrefix(s, "rtsp://") || strings.HasPrefix(s, "rtsps://")
 }
 
-// A recording is an asset at an RTSP origin, with the delays of its near-VOD channels.
-type recording struct {
+// An rtspRecording is an asset at an RTSP origin, with the delays of its near-VOD channels.
+type rtspRecording struct {
 	*rtspcache.Recording
 	delays sync.Map // channel number to time.Duration behind the wall clock
 }
 
 // resetDelay aligns a channel with the wall clock again.
-func (r *recording) resetDelay(channel int) { r.delays.Delete(channel) }
+func (r *rtspRecording) resetDelay(channel int) { r.delays.Delete(channel) }
 
 // addDelay moves a channel further behind the wall clock.
-func (r *recording) addDelay(channel int, by time.Duration) {
+func (r *rtspRecording) addDelay(channel int, by time.Duration) {
 	r.delays.Store(channel, r.delay(channel)+by)
 }
 
 // delay returns how far a channel is behind the wall clock. It is 0 for a nil recording, that is, for a file.
-func (r *recording) delay(channel int) time.Duration {
+func (r *rtspRecording) delay(channel int) time.Duration {
 	if r == nil {
 		return 0
 	}
@@ -101,7 +101,7 @@ func (l *Library) Run(ctx context.Context) { l.recordingCache.Run(ctx) }
 // openRecording opens a recording for one viewer. It returns nil if the origin has none at that URL.
 func (l *Library) openRecording(ctx context.Context, e *catalogEntry) (*Presentation, error) {
 	for {
-		r, err := l.recordings.get(ctx, e.path, func(ctx context.Context) (*recording, int64, error) {
+		r, err := l.recordings.get(ctx, e.path, func(ctx context.Context) (*rtspRecording, int64, error) {
 			var r *rtspcache.Recording
 			err := l.limiter.do(ctx, e.origin, func(*memoryReservation) (err error) {
 				r, err = l.recordingCache.Open(ctx, func(ctx context.Context) (rtspclient.Options, error) {
@@ -112,7 +112,7 @@ func (l *Library) openRecording(ctx context.Context, e *catalogEntry) (*Presenta
 			if err != nil {
 				return nil, 0, err
 			}
-			return &recording{Recording: r}, r.MemorySize(), nil
+			return &rtspRecording{Recording: r}, r.MemorySize(), nil
 		})
 		if err == nil {
 			err = r.Check(ctx, playlistTTL)

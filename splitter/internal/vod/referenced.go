@@ -14,8 +14,8 @@ import (
 // as part of the asset. A request for such a name is resolved by reading the playlist. An edge therefore serves only
 // what the playlist references, and nothing else from its server.
 
-// A uriTable maps the local names of the files that a playlist references to their URIs in the playlist.
-type uriTable struct {
+// A playlistURIMap maps the local names of the files that a playlist references to their URIs in the playlist.
+type playlistURIMap struct {
 	uris    map[string]string
 	fetched time.Time
 }
@@ -46,8 +46,8 @@ func (l *Library) resolveFile(ctx context.Context, e *catalogEntry, name string)
 // lookupURI returns the URI under which the playlist at path in references file. It reloads the playlist for an unknown
 // file, at most once per second.
 func (l *Library) lookupURI(ctx context.Context, in, file string) (string, error) {
-	get := func(mustRevalidate bool) (*uriTable, error) {
-		return l.uriTables.get(ctx, in, func(ctx context.Context) (*uriTable, int64, error) {
+	get := func(mustRevalidate bool) (*playlistURIMap, error) {
+		return l.uriTables.get(ctx, in, func(ctx context.Context) (*playlistURIMap, int64, error) {
 			return l.loadURITable(ctx, in, mustRevalidate)
 		})
 	}
@@ -66,7 +66,7 @@ func (l *Library) lookupURI(ctx context.Context, in, file string) (string, error
 }
 
 // loadURITable reads a playlist and returns its table, with the table's size in bytes.
-func (l *Library) loadURITable(ctx context.Context, at string, mustRevalidate bool) (*uriTable, int64, error) {
+func (l *Library) loadURITable(ctx context.Context, at string, mustRevalidate bool) (*playlistURIMap, int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	s := &cachedFile{library: l, path: at, uri: path.Base(at), mustRevalidate: mustRevalidate}
@@ -77,7 +77,7 @@ func (l *Library) loadURITable(ctx context.Context, at string, mustRevalidate bo
 	if err != nil {
 		return nil, 0, err
 	}
-	n, size := &uriTable{map[string]string{}, time.Now()}, int64(0)
+	n, size := &playlistURIMap{map[string]string{}, time.Now()}, int64(0)
 	for _, uri := range all {
 		n.uris[referencedName(at, s.validator, uri)] = uri
 		size += int64(len(at) + len(uri) + 100)

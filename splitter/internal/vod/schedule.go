@@ -13,8 +13,8 @@ import (
 	"weir/splitter/internal/vod/playout"
 )
 
-// A schedule is a live source that plays a list of assets in a loop. Its position follows the wall clock.
-type schedule struct {
+// A playoutSource is a live source that plays a list of assets in a loop. Its position follows the wall clock.
+type playoutSource struct {
 	items   []*Presentation
 	lead    atomic.Int64           // nanoseconds ahead of a loop started at the Unix epoch
 	onDelay func(by time.Duration) // called when the schedule falls behind; may be nil
@@ -24,19 +24,19 @@ type schedule struct {
 	upcoming   *Presentation
 	end        time.Time // of the current item
 	prefetched time.Time // when the upcoming item was last prefetched
-	start      time.Time // see playout.Program.StartTime
+	start      time.Time // see playout.RTPAsset.StartTime
 	seq        []uint16  // next RTP sequence number, by track
 	pkt        []byte
 }
 
-func newSchedule(items []*Presentation, lead time.Duration) *schedule {
-	s := &schedule{items: items, seq: make([]uint16, len(items[0].Session.Media))}
+func newSchedule(items []*Presentation, lead time.Duration) *playoutSource {
+	s := &playoutSource{items: items, seq: make([]uint16, len(items[0].Session.Media))}
 	s.lead.Store(int64(lead))
 	return s
 }
 
 // position returns the item that plays at a given time, and the offset in it.
-func (s *schedule) position(now time.Time) (item int, offset time.Duration) {
+func (s *playoutSource) position(now time.Time) (item int, offset time.Duration) {
 	var all time.Duration
 	for _, presentation := range s.items {
 		all += presentation.carousel.Loop
@@ -50,13 +50,13 @@ func (s *schedule) position(now time.Time) (item int, offset time.Duration) {
 }
 
 // Description implements sources.Source.
-func (s *schedule) Description() *sdp.Session { return s.items[0].Session }
+func (s *playoutSource) Description() *sdp.Session { return s.items[0].Session }
 
 // Close implements sources.Source.
-func (*schedule) Close() {}
+func (*playoutSource) Close() {}
 
 // Run implements sources.Source. It starts at the last keyframe before the current position.
-func (s *schedule) Run(ctx context.Context, to live.Sink) error {
+func (s *playoutSource) Run(ctx context.Context, to live.Sink) error {
 	now := time.Now()
 	item, offset := s.position(now)
 	pos, itemStart, err := s.seek(ctx, item, now.Add(-offset))
@@ -87,7 +87,7 @@ func (s *schedule) Run(ctx context.Context, to live.Sink) error {
 
 // seek finds the start position in an item that began at the given time. An RTSP origin sends a recording only in real
 // time, so a late start can never be made up. The schedule is delayed instead.
-func (s *schedule) seek(ctx context.Context, item int, itemStart time.Time) (playout.Position, time.Time, error) {
+func (s *playoutSource) seek(ctx context.Context, item int, itemStart time.Time) (playout.Position, time.Time, error) {
 	const tolerance = 20 * time.Millisecond
 	presentation := s.items[item]
 	pos, at, err := presentation.Seek(ctx, time.Since(itemStart))
@@ -102,10 +102,10 @@ func (s *schedule) seek(ctx context.Context, item int, itemStart time.Time) (pla
 }
 
 // clockRate returns the RTP clock rate of a track.
-func (s *schedule) clockRate(track int) int { return s.items[0].Session.Media[track].ClockRate }
+func (s *playoutSource) clockRate(track int) int { return s.items[0].Session.Media[track].ClockRate }
 
 // Packet implements playout.PacketSink.
-func (s *schedule) Packet(track int, pkt []byte) {
+func (s *playoutSource) Packet(track int, pkt []byte) {
 	s.pkt = append(s.pkt[:0], pkt...)
 	binary.BigEndian.PutUint16(s.pkt[2:], s.seq[track])
 	binary.BigEndian.PutUint32(s.pkt[4:], rtp.Timestamp(pkt)+playout.TimestampAt(s.start, s.clockRate(track)))
@@ -114,7 +114,7 @@ func (s *schedule) Packet(track int, pkt []byte) {
 }
 
 // Flush implements playout.PacketSink.
-func (s *schedule) Flush(context.Context) error {
+func (s *playoutSource) Flush(context.Context) error {
 	if now := time.Now(); s.end.Sub(now) < prefetchLead && now.Sub(s.prefetched) > time.Second {
 		s.prefetched = now
 		s.upcoming.prefetch()

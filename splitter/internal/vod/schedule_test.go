@@ -72,7 +72,7 @@ func TestViewersShareOneIndex(t *testing.T) {
 	all := fakeCache{"one": vodtest.FragmentedMP4(8), "two": vodtest.FragmentedMP4(9)}
 	x := all.newLibrary(t, "")
 	x.assets.capacity = 1
-	open := func(name string) *openAsset {
+	open := func(name string) *parsedAsset {
 		t.Helper()
 		entry, _ := x.find("/" + name + "/")
 		o, _, err := x.open(t.Context(), entry, 0, true)
@@ -100,7 +100,7 @@ func TestViewersShareOneIndex(t *testing.T) {
 // clockCheckingSink checks that every video frame arrives when the schedule says it should.
 type clockCheckingSink struct {
 	t        *testing.T
-	schedule *schedule
+	schedule *playoutSource
 	seq      map[int]uint16
 	titles   []string
 	frames   int
@@ -155,7 +155,7 @@ func TestCheckSchedulable(t *testing.T) {
 	first, err := x.OpenPresentation(t.Context(), "/a")
 	proxytest.Must(t, err)
 	other := *first
-	other.Reel = &playout.Program{Session: &sdp.Session{Media: slices.Clone(first.Session.Media)}}
+	other.Reel = &playout.RTPAsset{Session: &sdp.Session{Media: slices.Clone(first.Session.Media)}}
 	other.Session.Media[0].Encoding = "H265"
 	moment, err := x.OpenPresentation(t.Context(), "/moment")
 	proxytest.Must(t, err)
@@ -203,7 +203,7 @@ func TestChannelsShareTheirClock(t *testing.T) {
 			proxytest.Must(t, err)
 			source, err := link.Conn.(channelConn).Open(t.Context())
 			proxytest.Must(t, err)
-			s := &clockCheckingSink{t: t, schedule: source.(*schedule), seq: map[int]uint16{}}
+			s := &clockCheckingSink{t: t, schedule: source.(*playoutSource), seq: map[int]uint16{}}
 			ctx, cancel := context.WithTimeout(t.Context(), 45*time.Second)
 			source.Run(ctx, s) //nolint:errcheck // it ends with the context
 			cancel()

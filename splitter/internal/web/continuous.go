@@ -13,11 +13,11 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// A Stream shares one packager among the viewers of a feed, as remux.Stream does.
-type Stream[P any] interface {
+// A SharedPackager shares one packager among the viewers of a feed, as remux.Stream does.
+type SharedPackager[P any] interface {
 	Acquire() (P, error)
 	Release(P)
-	Select() live.Selection
+	Select() live.TrackSelection
 }
 
 // A startablePackager is a packager whose output begins with an F. Start returns nil if the stream ends or ctx is done
@@ -28,7 +28,8 @@ type startablePackager[F any] interface{ Start(context.Context) *F }
 // waits for the first output of the stream, or refuses the request and says why. It then calls play, which writes the
 // response with deadlines, and counts it on the meter.
 func ServeContinuous[P startablePackager[F], F any](
-	s *Router, w http.ResponseWriter, r *http.Request, stream Stream[P], play func(*live.Meter, P, *F) error,
+	s *Router, w http.ResponseWriter, r *http.Request, stream SharedPackager[P],
+	play func(*live.ViewerTrafficMeter, P, *F) error,
 ) {
 	ticket := s.Admit(w, r)
 	if ticket == nil {
@@ -49,7 +50,7 @@ func ServeContinuous[P startablePackager[F], F any](
 	}
 	defer stream.Release(packager)
 	f := tracks.Feed
-	v := &continuousViewer{proxy.ViewerFrom(r.Context()), f.Counters.NewMeter(ticket)}
+	v := &progressiveViewer{proxy.ViewerFrom(r.Context()), f.Counters.NewMeter(ticket)}
 	if err = ticket.Declare(proxy.BitRate(f.SDP.BitRate())); err == nil {
 		err = f.Subscribe(v)
 	}
@@ -70,7 +71,7 @@ func ServeContinuous[P startablePackager[F], F any](
 }
 
 // recordExit logs that a viewer has left, and counts it if it was too slow.
-func (s *Router) recordExit(f *live.Feed, meter *live.Meter, err error) {
+func (s *Router) recordExit(f *live.Feed, meter *live.ViewerTrafficMeter, err error) {
 	if errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded) {
 		s.cfg.Feeds.Metrics.Slow.Inc()
 	}
@@ -78,13 +79,13 @@ func (s *Router) recordExit(f *live.Feed, meter *live.Meter, err error) {
 		zap.Uint64("jumps", meter.Jumps()), zap.Duration("duration", time.Since(meter.Since)), zap.Error(err))
 }
 
-type continuousViewer struct {
+type progressiveViewer struct {
 	viewer *proxy.Viewer
-	meter  *live.Meter
+	meter  *live.ViewerTrafficMeter
 }
 
 // Status implements live.Viewer.
-func (v *continuousViewer) Status() live.ViewerStatus {
+func (v *progressiveViewer) Status() live.ViewerStatus {
 	return v.meter.Status("http", v.viewer.Addr.String(), v.viewer.UserAgent)
 }
 
@@ -97,7 +98,7 @@ func SetContinuousHeaders(h http.Header, contentType string) {
 }
 
 // WarnOfOmitted reports the tracks that an output leaves out, and names them in the Weir-Warning header.
-func WarnOfOmitted(w http.ResponseWriter, tracks *live.Selection) {
+func WarnOfOmitted(w http.ResponseWriter, tracks *live.TrackSelection) {
 	tracks.ReportOmitted()
 	if text := tracks.Warning(); text != "" {
 		w.Header().Set("Weir-Warning", text)

@@ -21,12 +21,12 @@ const maxFiles = 4096
 
 // A fileExistenceCache remembers which files the next mode has, by host and path.
 type fileExistenceCache struct {
-	absent  *lru.Cache[string, absentFile]
+	absent  *lru.Cache[string, notFoundResponse]
 	present *lru.Cache[string, struct{}] // files that existed at their last request
 }
 
-// An absentFile is the next mode's error response for a file.
-type absentFile struct {
+// A notFoundResponse is the next mode's error response for a file.
+type notFoundResponse struct {
 	code    int
 	expires time.Time
 }
@@ -35,7 +35,7 @@ func fileKey(r *http.Request) string { return r.Host + r.URL.EscapedPath() }
 
 func newFileCache() fileExistenceCache {
 	n := fileExistenceCache{}
-	n.absent, _ = lru.New[string, absentFile](maxFiles) // fails only for a size below 1
+	n.absent, _ = lru.New[string, notFoundResponse](maxFiles) // fails only for a size below 1
 	n.present, _ = lru.New[string, struct{}](maxFiles)
 	return n
 }
@@ -56,9 +56,9 @@ func (n *fileExistenceCache) hasFailed(key string) bool {
 func (n *fileExistenceCache) recordError(key string, code int) {
 	switch code {
 	case http.StatusNotFound, http.StatusGone, http.StatusForbidden:
-		n.absent.Add(key, absentFile{code, time.Now().Add(absentTTL)})
+		n.absent.Add(key, notFoundResponse{code, time.Now().Add(absentTTL)})
 		n.present.Remove(key)
 	default:
-		n.absent.Add(key, absentFile{code, time.Now().Add(errorTTL)})
+		n.absent.Add(key, notFoundResponse{code, time.Now().Add(errorTTL)})
 	}
 }

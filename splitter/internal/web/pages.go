@@ -42,7 +42,7 @@ func (s *Router) servePlayer(w http.ResponseWriter, r *http.Request) bool {
 
 // serveIndex lists the configured sources and running feeds that the viewer may watch. It starts no pull.
 func (s *Router) serveIndex(w http.ResponseWriter, r *http.Request) bool {
-	states := map[string]live.State{}
+	states := map[string]live.FeedState{}
 	for _, path := range s.cfg.Feeds.Sources() {
 		states[path] = ""
 	}
@@ -52,10 +52,10 @@ func (s *Router) serveIndex(w http.ResponseWriter, r *http.Request) bool {
 		}
 	}
 	gate, restricts := s.cfg.Gate.(proxy.PathAuthorizer)
-	var streams []page.Stream
+	var streams []page.StreamListEntry
 	for _, path := range slices.Sorted(maps.Keys(states)) {
 		if !restricts || gate.May(proxy.ViewerFrom(r.Context()), path) {
-			streams = append(streams, page.Stream{Path: path, State: string(states[path])})
+			streams = append(streams, page.StreamListEntry{Path: path, State: string(states[path])})
 		}
 	}
 	if s.cfg.Feeds.HasOrigins() {

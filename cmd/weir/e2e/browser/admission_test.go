@@ -36,7 +36,7 @@ func TestSignedHLSPlays(t *testing.T) {
 				http.ServeFile(w, r, filepath.Join(playerDir, name))
 			})
 		}
-		var request harness.RequestLog // requests that contain a token
+		var request harness.HeaderLoggingOrigin // requests that contain a token
 		mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 			if strings.Contains(fmt.Sprint(r.URL, r.Header), "token") {
 				request.ServeHTTP(httptest.NewRecorder(), r)

@@ -18,7 +18,7 @@ import (
 // A changingOrigin serves objects that keep getting new versions. Content is a function of path and version, and the
 // ETag names the version, so every response can be checked for completeness, consistency and age.
 type changingOrigin struct {
-	*harness.CacheOrigin
+	*harness.RequestLoggingOrigin
 	items []changingItem
 	start time.Time
 
@@ -46,7 +46,7 @@ func newChangingOrigin(t testing.TB) *changingOrigin {
 			changeInterval: time.Duration(3000+random.IntN(27000)) * time.Millisecond,
 		})
 	}
-	s.CacheOrigin = harness.NewCacheOrigin(t, s.serve)
+	s.RequestLoggingOrigin = harness.NewCacheOrigin(t, s.serve)
 	return s
 }
 

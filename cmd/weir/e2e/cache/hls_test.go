@@ -152,35 +152,35 @@ func newBrowserClient(client *http.Client, i int) browserClient {
 // get fetches ref, resolved against path, with the client's own token. It checks the status and the CORS header.
 func (s *browserClient) get(
 	ctx context.Context, path, ref string,
-) (body []byte, sum harness.Hash, at *url.URL, err error) {
+) (body []byte, sum harness.BodyHash, at *url.URL, err error) {
 	u, err := url.Parse("http://edge.example" + path)
 	if err == nil {
 		u, err = u.Parse(ref)
 	}
 	if err != nil {
-		return nil, harness.Hash{}, nil, err
+		return nil, harness.BodyHash{}, nil, err
 	}
 	q := u.Query()
 	q.Set("token", s.token)
 	u.RawQuery = q.Encode()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, u.String(), nil)
 	if err != nil {
-		return nil, harness.Hash{}, nil, err
+		return nil, harness.BodyHash{}, nil, err
 	}
 	req.Header.Set("Origin", s.site)
 	res, err := s.client.Do(req)
 	if err != nil {
-		return nil, harness.Hash{}, nil, err
+		return nil, harness.BodyHash{}, nil, err
 	}
 	defer res.Body.Close()
 	body, sum, err = readAll(res.Body)
 	switch allowed := res.Header.Get("Access-Control-Allow-Origin"); {
 	case err != nil:
-		return nil, harness.Hash{}, nil, fmt.Errorf("%s: %w", u, err)
+		return nil, harness.BodyHash{}, nil, fmt.Errorf("%s: %w", u, err)
 	case res.StatusCode != http.StatusOK:
-		return nil, harness.Hash{}, nil, fmt.Errorf("%s: %s", u, res.Status)
+		return nil, harness.BodyHash{}, nil, fmt.Errorf("%s: %s", u, res.Status)
 	case allowed != "*" && allowed != s.site:
-		return nil, harness.Hash{}, nil, fmt.Errorf("%s: only %q may read it, not %s", u, allowed, s.site)
+		return nil, harness.BodyHash{}, nil, fmt.Errorf("%s: only %q may read it, not %s", u, allowed, s.site)
 	}
 	return body, sum, u, nil
 }
@@ -307,7 +307,7 @@ func cachingClient(t testing.TB, origin http.Handler) *http.Client {
 }
 
 // readAll returns a body and its hash.
-func readAll(r io.Reader) ([]byte, harness.Hash, error) {
+func readAll(r io.Reader) ([]byte, harness.BodyHash, error) {
 	b, err := io.ReadAll(r)
 	return b, sha256.Sum256(b), err
 }

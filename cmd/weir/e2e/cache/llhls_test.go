@@ -31,7 +31,7 @@ func runLLHLSViewers(t *testing.T) {
 	all := make([]*llhlsViewer, viewers)
 	var wg sync.WaitGroup
 	for i := range all {
-		all[i] = &llhlsViewer{browserClient: newBrowserClient(client, i), bodies: map[string]harness.Hash{}}
+		all[i] = &llhlsViewer{browserClient: newBrowserClient(client, i), bodies: map[string]harness.BodyHash{}}
 		// offset from the moment when a part appears
 		join := start.Add(time.Millisecond + time.Duration(i)*2*time.Second/time.Duration(viewers))
 		wg.Go(func() { all[i].watch(t.Context(), join, end) })
@@ -80,8 +80,8 @@ type llhlsViewer struct {
 	list string // path of the media playlist
 
 	mu     sync.Mutex
-	bodies map[string]harness.Hash // by path, without the query
-	part   int                     // number of the newest part; 0 before the first
+	bodies map[string]harness.BodyHash // by path, without the query
+	part   int                         // number of the newest part; 0 before the first
 	err    error
 }
 

@@ -102,7 +102,7 @@ func TestExpiredObjectIsRevalidatedOnce(t *testing.T) {
 }
 
 // staticOrigin serves one small object that is fresh for a minute.
-func staticOrigin(t testing.TB, body []byte) *harness.CacheOrigin {
+func staticOrigin(t testing.TB, body []byte) *harness.RequestLoggingOrigin {
 	return harness.NewCacheOrigin(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Etag", `"f"`)
 		w.Header().Set("Cache-Control", "max-age=60")

@@ -24,7 +24,7 @@ type download struct {
 	size   int64
 
 	mu   sync.Mutex
-	gaps harness.GapMeter // between reads
+	gaps harness.MaxIntervalMeter // between reads
 	err  error
 }
 

@@ -70,7 +70,7 @@ type vodViewer struct {
 
 	mu       sync.Mutex
 	received []vodPacket // video packets
-	gaps     harness.GapMeter
+	gaps     harness.MaxIntervalMeter
 	plays    []playResponse
 	err      error // why playback ended
 }

@@ -34,7 +34,7 @@ type securedEdge struct {
 	n          *edge.Node
 	rtsp, http string // host:port
 	log        *logBuffer
-	upstream   harness.RequestLog // requests to the HTTP origin
+	upstream   harness.HeaderLoggingOrigin // requests to the HTTP origin
 
 	keys []byte          // key file for signed URLs
 	rsa  *rsa.PrivateKey // signs JWTs

@@ -122,8 +122,8 @@ func (c *Config) identity() cluster.Identity {
 	return id
 }
 
-// A node is a running agent.
-type node struct {
+// A runningAgent is a running agent.
+type runningAgent struct {
 	log         *zap.Logger
 	admin       *admin.Admin
 	parts       []admin.NamedPart // in start order, without the admin API
@@ -132,9 +132,9 @@ type node struct {
 }
 
 // newNode builds all parts and binds their sockets, but starts nothing.
-func newNode(c *Config, log *zap.Logger, level zap.AtomicLevel) (*node, error) {
+func newNode(c *Config, log *zap.Logger, level zap.AtomicLevel) (*runningAgent, error) {
 	reg := service.NewRegistry()
-	n := &node{log: log, drainNotice: c.drainNotice}
+	n := &runningAgent{log: log, drainNotice: c.drainNotice}
 	peers := proxy.Alone
 	if !c.cluster.Off() {
 		gossip, err := cluster.New(cluster.Config{Options: *c.cluster, Identity: c.identity(), Metrics: reg, Log: log})
@@ -157,7 +157,7 @@ func newNode(c *Config, log *zap.Logger, level zap.AtomicLevel) (*node, error) {
 
 // run runs the agent until a signal arrives, ctx is done or a part fails. It then reports the origin as draining, and
 // returns. A second signal returns [cli.ErrAborted] at once, with parts still running.
-func (n *node) run(ctx context.Context, signals <-chan os.Signal) error {
+func (n *runningAgent) run(ctx context.Context, signals <-chan os.Signal) error {
 	serving, stopServing := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopServing()
 	go service.OnHangup(serving, func() error { return service.ReloadClusterKeys(n.peers) }, n.log)

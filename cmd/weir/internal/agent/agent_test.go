@@ -153,7 +153,7 @@ func newEdgePeer(t testing.TB) *cluster.Cluster {
 }
 
 // newJoinedAgent returns an agent for origin that joins edge.
-func newJoinedAgent(t testing.TB, origin net.Listener, edge *cluster.Cluster) *node {
+func newJoinedAgent(t testing.TB, origin net.Listener, edge *cluster.Cluster) *runningAgent {
 	t.Helper()
 	c := NewConfig()
 	err := c.Parse([]string{"-http", origin.Addr().String(), "-path", "/vod/", "-admin", "127.0.0.1:0",

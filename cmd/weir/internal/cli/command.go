@@ -30,7 +30,7 @@ func ParseCommand(fs *flag.FlagSet, in Invocation, synopsis, text string) error 
 		err = readEnv(fs)
 	}
 	if err == nil {
-		err = new(parsedFile).readFile(fs, true) // the file may be an edge's, which reports what it ignores
+		err = new(parsedConfigFile).readFile(fs, true) // the file may be an edge's, which reports what it ignores
 	}
 	if err != nil {
 		return fmt.Errorf("%w (%w)", err, ErrUsage)

@@ -20,7 +20,7 @@ type Config struct {
 	Help                func() Help // returns the command's help
 
 	onCommandLine []string // flags set on the command line
-	parsedFile
+	parsedConfigFile
 }
 
 // NewConfig declares -config and the log flags in a new flag set.

@@ -23,41 +23,41 @@ var CommaListFlags = []string{
 // keyPattern matches the names of flags and environment variables.
 var keyPattern = regexp.MustCompile(`^[\w.-]+$`)
 
-// A parsedFile is what reading the configuration file yields besides flag values.
-type parsedFile struct {
+// A parsedConfigFile is what reading the configuration file yields besides flag values.
+type parsedConfigFile struct {
 	Settings []*Setting
 	Ignored  []string // descriptions of the parts that have no effect
-	Errors   []LineError
+	Errors   []ConfigLineError
 }
 
-// A LineError is an error in one line of the configuration file.
-type LineError struct {
+// A ConfigLineError is an error in one line of the configuration file.
+type ConfigLineError struct {
 	Line int    // 0 if unknown
 	Flag string // the flag whose value is invalid; empty for other errors
 	Err  error
 }
 
-func (m LineError) Error() string {
+func (m ConfigLineError) Error() string {
 	if m.Line == 0 {
 		return m.Err.Error()
 	}
 	return fmt.Sprintf("line %d: %v", m.Line, m.Err)
 }
 
-// A FileError reports that the configuration file is unreadable or invalid.
-type FileError struct{ error }
+// A ConfigFileError reports that the configuration file is unreadable or invalid.
+type ConfigFileError struct{ error }
 
 // readFile sets the flags that are not set yet from the file that -config names, and returns all its errors together.
 // A repeated key or a list sets a repeatable flag once per value; other flags take the last value. If isShared, the
 // file is also another command's, and unknown keys are ignored.
-func (r *parsedFile) readFile(fs *flag.FlagSet, isShared bool) error {
+func (r *parsedConfigFile) readFile(fs *flag.FlagSet, isShared bool) error {
 	name := fs.Lookup("config").Value.String()
 	if name == "" {
 		return nil
 	}
 	text, err := textfile.ReadFile(name, textfile.SmallLimit)
 	if err != nil {
-		return FileError{fmt.Errorf("-config: %w", err)}
+		return ConfigFileError{fmt.Errorf("-config: %w", err)}
 	}
 	err = r.read(fs, textfile.Clean(text), isShared)
 	var errs []error
@@ -70,7 +70,7 @@ func (r *parsedFile) readFile(fs *flag.FlagSet, isShared bool) error {
 	if len(errs) == 0 {
 		return nil
 	}
-	return FileError{errors.Join(errs...)}
+	return ConfigFileError{errors.Join(errs...)}
 }
 
 // topLevelKey matches the start of a line that begins a top-level YAML key.
@@ -81,12 +81,12 @@ func SalvageFile(fs *flag.FlagSet) {
 	text, _ := textfile.ReadFile(fs.Lookup("config").Value.String(), textfile.SmallLimit) // readFile reported the error
 	text = textfile.Clean(text)
 	for _, key := range slices.Backward(topLevelKey.FindAllIndex(text, -1)) { // backwards, because the last value wins
-		new(parsedFile).read(fs, text[key[0]:], true) //nolint:errcheck // invalid keys are skipped
+		new(parsedConfigFile).read(fs, text[key[0]:], true) //nolint:errcheck // invalid keys are skipped
 		text = text[:key[0]]
 	}
 }
 
-func (r *parsedFile) read(fs *flag.FlagSet, text []byte, isShared bool) error {
+func (r *parsedConfigFile) read(fs *flag.FlagSet, text []byte, isShared bool) error {
 	if n := textfile.FirstInvalidLine(text); n > 0 {
 		return fmt.Errorf("line %d is not valid UTF-8: save the file as UTF-8", n)
 	}
@@ -109,7 +109,7 @@ func (r *parsedFile) read(fs *flag.FlagSet, text []byte, isShared bool) error {
 		f := fs.Lookup(s.Name)
 		if f == nil {
 			if !isShared {
-				r.Errors = append(r.Errors, LineError{Line: s.Values[0].Line, Err: unknownKey(fs, s.Name)})
+				r.Errors = append(r.Errors, ConfigLineError{Line: s.Values[0].Line, Err: unknownKey(fs, s.Name)})
 			}
 			continue
 		}
@@ -122,7 +122,7 @@ func (r *parsedFile) read(fs *flag.FlagSet, text []byte, isShared bool) error {
 		}
 		for _, v := range s.Values {
 			if err := v.apply(func(text string) error { return fs.Set(s.Name, text) }); err != nil {
-				r.Errors = append(r.Errors, LineError{v.Line, s.Name, invalidValue(f, v.Text, err)})
+				r.Errors = append(r.Errors, ConfigLineError{v.Line, s.Name, invalidValue(f, v.Text, err)})
 			}
 		}
 	}

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/term"
 )
 
-// A Table is text in aligned columns for a terminal.
-type Table struct {
+// A TextTable is text in aligned columns for a terminal.
+type TextTable struct {
 	Header         []string
 	Rows           [][]string
 	TruncateColumn int    // the column to shorten if the terminal is too narrow
@@ -24,7 +24,7 @@ type Table struct {
 const columnGap = "  "
 
 // Print writes the table, in at most width characters per line if possible. A width of 0 means no limit.
-func (t *Table) Print(w io.Writer, width int) {
+func (t *TextTable) Print(w io.Writer, width int) {
 	all := append([][]string{t.Header}, t.Rows...)
 	for _, row := range all {
 		for i := range row {

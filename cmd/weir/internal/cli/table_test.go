@@ -9,7 +9,7 @@ import (
 
 // A table fits the terminal, keeps both ends of a long path, and passes no escape sequence through.
 func TestTableFitsWidthAndIsSanitized(t *testing.T) {
-	l := &Table{Header: []string{"ID", "PATH", "SENT"}, TruncateColumn: 1, Footer: "2 viewers",
+	l := &TextTable{Header: []string{"ID", "PATH", "SENT"}, TruncateColumn: 1, Footer: "2 viewers",
 		Rows: [][]string{
 			{"a1", "/vod/" + strings.Repeat("é", 100) + "/last.mp4", FormatBytes(1.25e9)},
 			{"a2", "/x\x1b[2J", FormatBytes(999)},

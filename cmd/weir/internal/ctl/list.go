@@ -44,7 +44,7 @@ func (b *listCommand) parse(fs *flag.FlagSet, text string) error {
 
 // show prints the result of fetch: the response with -json, and otherwise the table.
 func (b *listCommand) show(
-	ctx context.Context, fetch func(context.Context) (response any, t *cli.Table, err error),
+	ctx context.Context, fetch func(context.Context) (response any, t *cli.TextTable, err error),
 ) error {
 	if !b.watch {
 		return b.printOnce(ctx, fetch)
@@ -65,7 +65,7 @@ func (b *listCommand) show(
 	}
 }
 
-func (b *listCommand) printOnce(ctx context.Context, fetch func(context.Context) (any, *cli.Table, error)) error {
+func (b *listCommand) printOnce(ctx context.Context, fetch func(context.Context) (any, *cli.TextTable, error)) error {
 	response, t, err := fetch(ctx)
 	if err != nil {
 		return err

@@ -38,12 +38,12 @@ func OriginsCommand(ctx context.Context, in cli.Invocation) error {
 	return nil
 }
 
-func (b *listCommand) fetchOrigins(ctx context.Context) (any, *cli.Table, error) {
+func (b *listCommand) fetchOrigins(ctx context.Context) (any, *cli.TextTable, error) {
 	var s origin.Status
 	if err := b.do(ctx, adminRequest{method: http.MethodGet, path: "origins/list"}, &s); err != nil {
 		return nil, nil, err
 	}
-	t := &cli.Table{
+	t := &cli.TextTable{
 		Header: []string{"ORIGIN", "SERVES", "STATE", "SESSIONS", "CONNECTS", "FAILED", "REASON"}, TruncateColumn: 6,
 	}
 	up := 0

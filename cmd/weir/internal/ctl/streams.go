@@ -23,10 +23,10 @@ type streamList struct {
 	Total int  `json:"total"`
 	More  bool `json:"more"`
 
-	Problems []streamProblem `json:"problems,omitempty"`
+	Problems []feedProblem `json:"problems,omitempty"`
 }
 
-type streamProblem struct {
+type feedProblem struct {
 	Path    string `json:"path"`
 	Problem string `json:"problem"`
 }
@@ -36,20 +36,20 @@ type feedList struct {
 	Parts struct {
 		Splitter struct {
 			Feeds []struct {
-				streamProblem
+				feedProblem
 				Warnings []string `json:"warnings"`
 			} `json:"feeds"`
 		} `json:"splitter"`
 	} `json:"parts"`
 }
 
-func (l *feedList) problems() (all []streamProblem) {
+func (l *feedList) problems() (all []feedProblem) {
 	for _, f := range l.Parts.Splitter.Feeds {
 		if f.Problem != "" {
-			all = append(all, f.streamProblem)
+			all = append(all, f.feedProblem)
 		}
 		for _, warning := range f.Warnings {
-			all = append(all, streamProblem{f.Path, warning})
+			all = append(all, feedProblem{f.Path, warning})
 		}
 	}
 	return all
@@ -64,7 +64,7 @@ func StreamsCommand(ctx context.Context, in cli.Invocation) error {
 		"Lists the RTSP and HTTP streams that have viewers on a running edge, the most watched first."); err != nil {
 		return err
 	}
-	return b.show(ctx, func(ctx context.Context) (any, *cli.Table, error) {
+	return b.show(ctx, func(ctx context.Context) (any, *cli.TextTable, error) {
 		var l streamList
 		if err := b.do(ctx, adminRequest{method: http.MethodGet, path: "admission/streams",
 			query: url.Values{"limit": {strconv.Itoa(*limit)}}}, &l); err != nil {
@@ -79,8 +79,8 @@ func StreamsCommand(ctx context.Context, in cli.Invocation) error {
 	})
 }
 
-func (l *streamList) table() *cli.Table {
-	t := &cli.Table{Header: []string{"PATH", "VIEWERS", "BITRATE"}}
+func (l *streamList) table() *cli.TextTable {
+	t := &cli.TextTable{Header: []string{"PATH", "VIEWERS", "BITRATE"}}
 	for _, s := range l.Streams {
 		rate := ""
 		if s.Rate > 0 {

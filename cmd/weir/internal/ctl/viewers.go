@@ -80,7 +80,7 @@ func (v *viewersCommand) modify(ctx context.Context, method, path, done string) 
 	return nil
 }
 
-func (v *viewersCommand) fetch(ctx context.Context) (any, *cli.Table, error) {
+func (v *viewersCommand) fetch(ctx context.Context) (any, *cli.TextTable, error) {
 	query := url.Values{"limit": {strconv.Itoa(v.limit)}}
 	for name, value := range map[string]string{"path": v.path, "user": v.user, "address": v.address} {
 		if value != "" {
@@ -91,7 +91,7 @@ func (v *viewersCommand) fetch(ctx context.Context) (any, *cli.Table, error) {
 	if err := v.do(ctx, adminRequest{method: http.MethodGet, path: "admission/viewers", query: query}, &l); err != nil {
 		return nil, nil, err
 	}
-	t := &cli.Table{Header: []string{"ID", "ADDRESS", "USER", "PATH", "PROTOCOL", "AGE", "SENT"}, TruncateColumn: 3}
+	t := &cli.TextTable{Header: []string{"ID", "ADDRESS", "USER", "PATH", "PROTOCOL", "AGE", "SENT"}, TruncateColumn: 3}
 	for _, w := range l.Viewers {
 		t.Rows = append(t.Rows, []string{
 			w.ID, w.Address, cmp.Or(w.User, "-"), w.Path, w.Protocol, cli.FormatAge(time.Since(w.Since)),

@@ -78,7 +78,7 @@ type demo struct {
 	node    *edge.Node
 	start   time.Time
 
-	gaps   gapTracker // since the last kill
+	gaps   packetGapTracker // since the last kill
 	killed atomic.Int64
 
 	mu         sync.Mutex

@@ -8,15 +8,15 @@ import (
 	"go.uber.org/zap"
 )
 
-// A gapTracker measures the longest gap between two packets of any viewer. The zero value is ready to use.
-type gapTracker struct {
+// A packetGapTracker measures the longest gap between two packets of any viewer. The zero value is ready to use.
+type packetGapTracker struct {
 	mu      sync.Mutex
 	last    map[int]time.Time // arrival of the latest packet, by viewer
 	longest time.Duration
 }
 
 // record notes that a viewer received a packet.
-func (p *gapTracker) record(viewer int) {
+func (p *packetGapTracker) record(viewer int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
@@ -29,14 +29,14 @@ func (p *gapTracker) record(viewer int) {
 }
 
 // remove stops tracking a viewer.
-func (p *gapTracker) remove(viewer int) {
+func (p *packetGapTracker) remove(viewer int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.last, viewer)
 }
 
 // take returns the longest gap since the previous call, counting gaps still in progress, and the number of viewers.
-func (p *gapTracker) take() (longest time.Duration, viewers int) {
+func (p *packetGapTracker) take() (longest time.Duration, viewers int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	longest = p.longest

@@ -49,7 +49,7 @@ type Config struct {
 	mode          string
 	printVersion  bool
 	sourceFile    string
-	storedSources sourceStore                       // read from sourceFile by validate
+	storedSources dynamicSourceStore                // read from sourceFile by validate
 	inherited     *inherit.State                    // sockets and state that pass from process to process in an upgrade
 	parseErr      error                             // from Parse; New reports it with the other errors
 	reread        func() (*Config, error)           // reads the configuration again; nil if it cannot be reloaded

@@ -49,13 +49,13 @@ func (c *Config) allErrors(parsed error) (texts []string) {
 		}
 		for text := range strings.SplitSeq(err.Error(), "\n") {
 			named := c.flagsIn(text)
-			known := func(m cli.LineError) bool { return m.Err.Error() == text || slices.Contains(named, m.Flag) }
+			known := func(m cli.ConfigLineError) bool { return m.Err.Error() == text || slices.Contains(named, m.Flag) }
 			if !slices.ContainsFunc(all, known) {
-				all = append(all, cli.LineError{Line: c.lineOf(text, named), Err: errors.New(text)})
+				all = append(all, cli.ConfigLineError{Line: c.lineOf(text, named), Err: errors.New(text)})
 			}
 		}
 	}
-	slices.SortStableFunc(all, func(a, b cli.LineError) int { return cmp.Compare(a.Line, b.Line) })
+	slices.SortStableFunc(all, func(a, b cli.ConfigLineError) int { return cmp.Compare(a.Line, b.Line) })
 	for _, m := range all {
 		texts = append(texts, m.Error())
 	}

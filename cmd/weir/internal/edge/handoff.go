@@ -39,8 +39,8 @@ const (
 	maxHandoffLine        = 8 << 10 // bytes
 )
 
-// A liveMode is a mode that pulls live streams.
-type liveMode interface {
+// A liveStreamProvider is a mode that pulls live streams.
+type liveStreamProvider interface {
 	proxy.Handler
 	// Feeds reports whether the stream at path is being pulled from an origin.
 	Feeds(path string) bool
@@ -50,14 +50,14 @@ type liveMode interface {
 type handoffServer struct {
 	handoffEndpoint
 	net.Listener
-	mode liveMode
+	mode liveStreamProvider
 	log  *zap.Logger
 }
 
 // newHandoffServer returns nil if no mode has live streams, or if it cannot listen.
 func (n *Node) newHandoffServer() *handoffServer {
 	for _, p := range n.Parts {
-		f, ok := p.Part.(liveMode)
+		f, ok := p.Part.(liveStreamProvider)
 		if !ok {
 			continue
 		}
@@ -112,17 +112,17 @@ func (l *handoffServer) serveConn(ctx context.Context, c *net.TCPConn) {
 	if err != nil {
 		return
 	}
-	again := replayConn{c, io.MultiReader(strings.NewReader(string(first.Raw)), in)}
+	again := prefixedConn{c, io.MultiReader(strings.NewReader(string(first.Raw)), in)}
 	l.mode.ServeRTSP(ctx, proxy.NewRTSPConn(again, first, v, c, nil))
 }
 
-// A replayConn is a connection whose reads start with bytes that were already consumed.
-type replayConn struct {
+// A prefixedConn is a connection whose reads start with bytes that were already consumed.
+type prefixedConn struct {
 	*net.TCPConn
 	in io.Reader
 }
 
-func (c replayConn) Read(b []byte) (int, error) { return c.in.Read(b) }
+func (c prefixedConn) Read(b []byte) (int, error) { return c.in.Read(b) }
 
 // A handoffUpstream dials the old process for a live stream first, and then the wrapped Upstream.
 type handoffUpstream struct {

@@ -37,12 +37,12 @@ type Node struct {
 	Peers                     *cluster.Cluster  // nil without a cluster
 	peerUpstream              proxy.Upstream    // fetches through the edge that owns a path; nil without a cluster
 	Parts                     []admin.NamedPart // in start order, without the admin API
-	reloader                  *reloader
+	reloader                  *configReloader
 	discovery                 *originDiscovery // nil without a cluster
 	drainNotice, drainTimeout time.Duration
 	Metrics                   *prometheus.Registry
 	startFields               []zap.Field // of the first log line
-	*upgrader
+	*binaryUpgrader
 }
 
 // New builds all parts and binds their sockets, but starts nothing. It returns all configuration errors together.
@@ -51,7 +51,7 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 	reg.MustRegister(proxy.PanicMetrics())
 	n := &Node{
 		log: log, drainNotice: c.Front.DrainNotice, drainTimeout: c.Front.DrainTimeout, Metrics: reg,
-		upgrader: newUpgrader(c.inherited),
+		binaryUpgrader: newUpgrader(c.inherited),
 	}
 	env := proxy.Env{
 		Next: proxy.Refuse, Gate: proxy.Open, Peers: proxy.Alone, Log: log, Metrics: reg, Estate: c.inherited,

@@ -29,8 +29,8 @@ func isReloadable(name string) bool {
 	return strings.HasPrefix(name, "admission.")
 }
 
-// A reloader applies a changed configuration to a running edge.
-type reloader struct {
+// A configReloader applies a changed configuration to a running edge.
+type configReloader struct {
 	log       *zap.Logger
 	level     zap.AtomicLevel
 	peers     *cluster.Cluster // nil without a cluster
@@ -42,7 +42,7 @@ type reloader struct {
 	reread        func() (*Config, error)
 	effective     map[string]effectiveFlag
 	configured    passthrough.OriginOptions
-	storedSources sourceStore
+	storedSources dynamicSourceStore
 }
 
 // A reloadableMode is a mode that can apply some of its flags without a restart.
@@ -66,7 +66,7 @@ type reloadResult struct {
 var errInvalidConfig = errors.New("the configuration is invalid; keeping the previous one")
 
 // reload rereads the command line, the environment and the configuration file, and applies the changes.
-func (r *reloader) reload() (done reloadResult, err error) {
+func (r *configReloader) reload() (done reloadResult, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	keys := service.ReloadClusterKeys(r.peers) // even if the configuration is invalid
@@ -96,7 +96,7 @@ func (r *reloader) reload() (done reloadResult, err error) {
 }
 
 // compare returns the changed flags: those that a reload applies, and those that need a restart.
-func (r *reloader) compare(next *Config) (changed, restart []string) {
+func (r *configReloader) compare(next *Config) (changed, restart []string) {
 	changed, restart = []string{}, []string{}
 	next.Flags.VisitAll(func(f *flag.Flag) {
 		switch {
@@ -110,7 +110,7 @@ func (r *reloader) compare(next *Config) (changed, restart []string) {
 	return changed, restart
 }
 
-func (r *reloader) apply(next *Config, changed []string) error {
+func (r *configReloader) apply(next *Config, changed []string) error {
 	if err := r.admission.Configure(*next.Admission); err != nil {
 		return err
 	}
@@ -132,7 +132,7 @@ func (r *reloader) apply(next *Config, changed []string) error {
 }
 
 // recordEffective stores the values that are in effect after a reload.
-func (r *reloader) recordEffective(next *Config, done reloadResult) {
+func (r *configReloader) recordEffective(next *Config, done reloadResult) {
 	next.Flags.VisitAll(func(f *flag.Flag) {
 		if slices.Contains(done.Restart, f.Name) {
 			old := r.effective[f.Name]
@@ -147,7 +147,7 @@ func (r *reloader) recordEffective(next *Config, done reloadResult) {
 func (n *Node) initReloader(
 	c *Config, gate *admission.Gate, origins *passthrough.Balancer, level zap.AtomicLevel,
 ) map[string]http.HandlerFunc {
-	r := &reloader{
+	r := &configReloader{
 		log: n.log, level: level, peers: n.Peers, admission: gate, origins: origins, reread: c.reread,
 		effective: map[string]effectiveFlag{}, configured: *c.Origins, storedSources: c.storedSources,
 	}

@@ -17,7 +17,7 @@ import (
 )
 
 // routes returns the admin API routes for the configuration and the sources.
-func (r *reloader) routes() map[string]http.HandlerFunc {
+func (r *configReloader) routes() map[string]http.HandlerFunc {
 	return map[string]http.HandlerFunc{
 		"GET /config":               r.serveConfig,
 		"POST /config/reload":       r.serveReload,
@@ -29,7 +29,7 @@ func (r *reloader) routes() map[string]http.HandlerFunc {
 }
 
 // serveReload handles POST /config/reload. It responds with 422 if the configuration is invalid.
-func (r *reloader) serveReload(w http.ResponseWriter, _ *http.Request) {
+func (r *configReloader) serveReload(w http.ResponseWriter, _ *http.Request) {
 	done, err := r.reload()
 	w.Header().Set("Content-Type", "application/json")
 	switch {
@@ -51,13 +51,13 @@ func writeJSON(w io.Writer, v any) {
 
 // serveConfig handles GET /config. It lists the effective flags in YAML, first those that were set and then the
 // defaults.
-func (r *reloader) serveConfig(w http.ResponseWriter, _ *http.Request) {
+func (r *configReloader) serveConfig(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	io.WriteString(w, r.effectiveConfig()) //nolint:errcheck // the client has gone
 }
 
 // effectiveConfig renders the response of GET /config, so that r.mu is not held while a client reads it.
-func (r *reloader) effectiveConfig() string {
+func (r *configReloader) effectiveConfig() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var set, defaults strings.Builder

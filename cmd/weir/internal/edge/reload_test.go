@@ -15,7 +15,7 @@ import (
 )
 
 // newTestReloader builds an edge from a configuration file, without starting it. write replaces the file.
-func newTestReloader(t testing.TB, text string) (r *reloader, write func(string)) {
+func newTestReloader(t testing.TB, text string) (r *configReloader, write func(string)) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "weir.yaml")
 	write = func(text string) { proxytest.Must(t, os.WriteFile(file, []byte(text), 0o600)) }
@@ -67,7 +67,7 @@ func TestReloadDetectsHiddenChanges(t *testing.T) {
 			next.Flags.Set(f.Name, "/a=http://me:two@10.0.0.1/a") != nil {
 			return // the flag takes no URL
 		}
-		r := &reloader{effective: map[string]effectiveFlag{}}
+		r := &configReloader{effective: map[string]effectiveFlag{}}
 		r.recordEffective(before, reloadResult{})
 		changed, restart := r.compare(next)
 		if got := slices.Concat(changed, restart); !slices.Equal(got, []string{f.Name}) {

@@ -20,9 +20,9 @@ import (
 	"weir/proxy/textfile"
 )
 
-// A sourceStore holds the sources that were added through the admin API. Its file has one line PATH=URL#options per
-// source, in the syntax of -source.
-type sourceStore struct {
+// A dynamicSourceStore holds the sources that were added through the admin API. Its file has one line PATH=URL#options
+// per source, in the syntax of -source.
+type dynamicSourceStore struct {
 	file   string            // empty if sources cannot be added
 	byPath map[string]string // URL with options, by canonical path
 }
@@ -34,8 +34,8 @@ const sourceFileHeader = "# Sources that came by request. Weir writes this file.
 var errSourceFileFull = errors.New("-source-file would exceed its limit of 4 MiB; delete other sources first")
 
 // readSources reads the source file, which need not exist yet.
-func readSources(file string) (sourceStore, error) {
-	k := sourceStore{file, map[string]string{}}
+func readSources(file string) (dynamicSourceStore, error) {
+	k := dynamicSourceStore{file, map[string]string{}}
 	if file == "" {
 		return k, nil
 	}
@@ -66,7 +66,7 @@ func readSources(file string) (sourceStore, error) {
 }
 
 // write replaces the source file atomically.
-func (k sourceStore) write() error {
+func (k dynamicSourceStore) write() error {
 	var b strings.Builder
 	b.WriteString(sourceFileHeader)
 	for _, path := range slices.Sorted(maps.Keys(k.byPath)) {
@@ -88,7 +88,7 @@ func (k sourceStore) write() error {
 }
 
 // with returns a copy in which path has the given target. An empty target removes the path.
-func (k sourceStore) with(path, target string) sourceStore {
+func (k dynamicSourceStore) with(path, target string) dynamicSourceStore {
 	k.byPath = maps.Clone(k.byPath)
 	if k.byPath[path] = target; target == "" {
 		delete(k.byPath, path)
@@ -98,7 +98,7 @@ func (k sourceStore) with(path, target string) sourceStore {
 
 // mergeInto returns o with the stored sources added. A source in the configuration wins over a stored one with the same
 // path.
-func (k sourceStore) mergeInto(o passthrough.OriginOptions) passthrough.OriginOptions {
+func (k dynamicSourceStore) mergeInto(o passthrough.OriginOptions) passthrough.OriginOptions {
 	configured := configuredSources(o)
 	o.Sources = slices.Clone(o.Sources)
 	for _, path := range slices.Sorted(maps.Keys(k.byPath)) {

@@ -23,13 +23,13 @@ type sourceStatus struct {
 	passthrough.OriginStatus
 }
 
-func (r *reloader) listSources(w http.ResponseWriter, _ *http.Request) {
+func (r *configReloader) listSources(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
 	writeJSON(w, r.sources(""))
 }
 
 // sources returns the source of path, or all sources if path is empty.
-func (r *reloader) sources(path string) []sourceStatus {
+func (r *configReloader) sources(path string) []sourceStatus {
 	r.mu.Lock()
 	configured := configuredSources(r.configured)
 	r.mu.Unlock()
@@ -54,11 +54,11 @@ func withSourcePath(h func(w http.ResponseWriter, req *http.Request, path string
 	}
 }
 
-func (r *reloader) showSource(w http.ResponseWriter, _ *http.Request, path string) {
+func (r *configReloader) showSource(w http.ResponseWriter, _ *http.Request, path string) {
 	r.writeSource(w, http.StatusOK, path)
 }
 
-func (r *reloader) writeSource(w http.ResponseWriter, code int, path string) {
+func (r *configReloader) writeSource(w http.ResponseWriter, code int, path string) {
 	all := r.sources(path)
 	if len(all) == 0 {
 		http.Error(w, "This path has no source.", http.StatusNotFound)
@@ -70,7 +70,7 @@ func (r *reloader) writeSource(w http.ResponseWriter, code int, path string) {
 }
 
 // putSource handles PUT /sources/PATH. The body is the source's URL with options, as in -source.
-func (r *reloader) putSource(w http.ResponseWriter, req *http.Request, path string) {
+func (r *configReloader) putSource(w http.ResponseWriter, req *http.Request, path string) {
 	body, err := io.ReadAll(http.MaxBytesReader(w, req.Body, maxSourceLength))
 	target := strings.TrimSpace(string(body))
 	if err != nil || target == "" || strings.ContainsAny(target, "\r\n") {
@@ -87,7 +87,7 @@ func (r *reloader) putSource(w http.ResponseWriter, req *http.Request, path stri
 	}
 }
 
-func (r *reloader) deleteSource(w http.ResponseWriter, _ *http.Request, path string) {
+func (r *configReloader) deleteSource(w http.ResponseWriter, _ *http.Request, path string) {
 	if len(r.sources(path)) == 0 {
 		r.writeSource(w, http.StatusNotFound, path)
 		return
@@ -122,7 +122,7 @@ func writeSourceError(w http.ResponseWriter, err error) bool {
 }
 
 // setSource sets the source of path, or removes it if target is empty. It writes the file before it applies the change.
-func (r *reloader) setSource(path, target string) error {
+func (r *configReloader) setSource(path, target string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {
@@ -149,7 +149,7 @@ func (r *reloader) setSource(path, target string) error {
 }
 
 // removeTempFiles cleans up next to the source file. The lock keeps it from deleting the file of a write in progress.
-func (r *reloader) removeTempFiles() {
+func (r *configReloader) removeTempFiles() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	removeTempFiles(r.storedSources.file, r.log)

@@ -26,9 +26,9 @@ import (
 	"weir/proxy/inherit"
 )
 
-// An upgrader holds the state for replacing this process with a new one. This process continues unchanged until the new
-// one serves.
-type upgrader struct {
+// A binaryUpgrader holds the state for replacing this process with a new one. This process continues unchanged until
+// the new one serves.
+type binaryUpgrader struct {
 	inherited *inherit.State
 	// held while a new process starts, and forever once it serves; only ever taken with TryLock
 	mu         sync.Mutex
@@ -51,8 +51,8 @@ var (
 		"this process is PID 1, so its container would exit with it: replace the container instead")
 )
 
-func newUpgrader(inherited *inherit.State) *upgrader {
-	s := &upgrader{inherited: inherited, successors: make(chan *inherit.Successor, 1)}
+func newUpgrader(inherited *inherit.State) *binaryUpgrader {
+	s := &binaryUpgrader{inherited: inherited, successors: make(chan *inherit.Successor, 1)}
 	if program, err := executablePath(); err == nil {
 		s.executable, _ = os.Stat(program) //nolint:errcheck // nil means unknown
 	}
@@ -238,20 +238,20 @@ func (n *Node) deferGossip(parts []admin.NamedPart) []admin.NamedPart {
 	parts = slices.Clone(parts)
 	for i, p := range parts {
 		if c, ok := p.Part.(*cluster.Cluster); ok {
-			parts[i].Part = deferredCluster{c, n.inherited.Released()}
+			parts[i].Part = delayedStartCluster{c, n.inherited.Released()}
 		}
 	}
 	return parts
 }
 
-// A deferredCluster is a cluster that starts only after a channel is closed.
-type deferredCluster struct {
+// A delayedStartCluster is a cluster that starts only after a channel is closed.
+type delayedStartCluster struct {
 	*cluster.Cluster
 	released <-chan struct{}
 }
 
 // Run implements proxy.Part.
-func (l deferredCluster) Run(ctx context.Context) error {
+func (l delayedStartCluster) Run(ctx context.Context) error {
 	select {
 	case <-l.released:
 		return l.Cluster.Run(ctx)
@@ -261,7 +261,7 @@ func (l deferredCluster) Run(ctx context.Context) error {
 }
 
 // hasNewExecutable reports whether the executable has been replaced since startup.
-func (s *upgrader) hasNewExecutable() bool {
+func (s *binaryUpgrader) hasNewExecutable() bool {
 	program, err := executablePath()
 	if err != nil || s.executable == nil {
 		return false

@@ -35,7 +35,7 @@ func OriginMain() {
 	window := fs.Int64("window", ReplicaWindow, "")
 	fs.Parse(os.Args[1:]) //nolint:errcheck // exits on error
 	if *web != "" {
-		go (&replicaOrigin{lag: *lag, window: *window}).serve(*web) //nolint:errcheck // clients see the failure
+		go (&deterministicOrigin{lag: *lag, window: *window}).serve(*web) //nolint:errcheck // clients see the failure
 	}
 	if *radio != "" {
 		//nolint:errcheck,gosec // the client sees the failure
@@ -111,14 +111,14 @@ func (o *FileOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	http.ServeFile(w, r, name)
 }
 
-// A RequestLog is an HTTP origin that records every request line and header.
-type RequestLog struct {
+// A HeaderLoggingOrigin is an HTTP origin that records every request line and header.
+type HeaderLoggingOrigin struct {
 	Count atomic.Int64
 	mu    sync.Mutex
 	all   strings.Builder
 }
 
-func (s *RequestLog) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (s *HeaderLoggingOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.Count.Add(1)
 	s.mu.Lock()
 	fmt.Fprintf(&s.all, "%s %s %v\n", r.Method, r.RequestURI, r.Header)
@@ -127,7 +127,7 @@ func (s *RequestLog) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintf(w, "this is %s", r.URL.Path)
 }
 
-func (s *RequestLog) String() string {
+func (s *HeaderLoggingOrigin) String() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.all.String()

@@ -14,16 +14,16 @@ import (
 	"testing"
 )
 
-// A CacheOrigin is an HTTP origin that records its requests.
-type CacheOrigin struct {
+// A RequestLoggingOrigin is an HTTP origin that records its requests.
+type RequestLoggingOrigin struct {
 	*httptest.Server
 	mu       sync.Mutex
 	requests []*http.Request
 }
 
 // NewCacheOrigin serves h until the test ends.
-func NewCacheOrigin(t testing.TB, h http.HandlerFunc) *CacheOrigin {
-	o := &CacheOrigin{}
+func NewCacheOrigin(t testing.TB, h http.HandlerFunc) *RequestLoggingOrigin {
+	o := &RequestLoggingOrigin{}
 	o.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/ready" { // the readiness probe for nginx and Varnish
 			http.NotFound(w, r)
@@ -39,7 +39,7 @@ func NewCacheOrigin(t testing.TB, h http.HandlerFunc) *CacheOrigin {
 }
 
 // Requests returns the requests for path so far.
-func (o *CacheOrigin) Requests(path string) (got []*http.Request) {
+func (o *RequestLoggingOrigin) Requests(path string) (got []*http.Request) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, r := range o.requests {
@@ -51,7 +51,7 @@ func (o *CacheOrigin) Requests(path string) (got []*http.Request) {
 }
 
 // WantRequests fails the test unless path was requested exactly want times.
-func (o *CacheOrigin) WantRequests(t testing.TB, path string, want int) {
+func (o *RequestLoggingOrigin) WantRequests(t testing.TB, path string, want int) {
 	t.Helper()
 	got := o.Requests(path)
 	if len(got) == want {
@@ -65,22 +65,22 @@ func (o *CacheOrigin) WantRequests(t testing.TB, path string, want int) {
 	t.Errorf("%s: %d requests at the origin, want %d: %q", path, len(got), want, what)
 }
 
-// A patternReader generates seekable pseudo-random content from a seed, so that truncated, mixed or misplaced bytes are
-// detected. It is cheap and stores nothing.
-type patternReader struct {
+// A seededContentReader generates seekable pseudo-random content from a seed, so that truncated, mixed or misplaced
+// bytes are detected. It is cheap and stores nothing.
+type seededContentReader struct {
 	size   int64
 	at     int64
 	key    cipher.Block
 	stream cipher.Stream // nil after a Seek
 }
 
-func NewPattern(seed string, size int64) *patternReader {
+func NewPattern(seed string, size int64) *seededContentReader {
 	sum := sha256.Sum256([]byte(seed))
 	key, err := aes.NewCipher(sum[:16])
 	if err != nil {
 		panic(fmt.Sprintf("BUG: %v", err))
 	}
-	return &patternReader{size: size, key: key}
+	return &seededContentReader{size: size, key: key}
 }
 
 // PatternBytes returns the bytes [from, to) of the pattern for seed.
@@ -92,7 +92,7 @@ func PatternBytes(seed string, from, to int64) []byte {
 }
 
 // Read implements io.Reader.
-func (p *patternReader) Read(b []byte) (int, error) {
+func (p *seededContentReader) Read(b []byte) (int, error) {
 	if p.at >= p.size {
 		return 0, io.EOF
 	}
@@ -111,7 +111,7 @@ func (p *patternReader) Read(b []byte) (int, error) {
 }
 
 // Seek implements io.Seeker.
-func (p *patternReader) Seek(offset int64, whence int) (int64, error) {
+func (p *seededContentReader) Seek(offset int64, whence int) (int64, error) {
 	p.at = offset + map[int]int64{io.SeekCurrent: p.at, io.SeekEnd: p.size}[whence]
 	p.stream = nil
 	return p.at, nil

@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// A Hash is the SHA-256 of a response body.
-type Hash [sha256.Size]byte
+// A BodyHash is the SHA-256 of a response body.
+type BodyHash [sha256.Size]byte
 
 // A CountingOrigin wraps an HTTP handler, counts its requests, and records a hash of each 200 response.
 type CountingOrigin struct {
@@ -20,14 +20,14 @@ type CountingOrigin struct {
 	handler http.Handler
 
 	mu     sync.Mutex
-	counts map[string]int    // by request URI, followed by a space and the Range header
-	bodies map[string][]Hash // by path
-	leaked []string          // requests with viewer-specific data that the edge should have removed
+	counts map[string]int        // by request URI, followed by a space and the Range header
+	bodies map[string][]BodyHash // by path
+	leaked []string              // requests with viewer-specific data that the edge should have removed
 }
 
 // NewCountingOrigin returns a CountingOrigin without a listener.
 func NewCountingOrigin(h http.Handler) *CountingOrigin {
-	return &CountingOrigin{handler: h, counts: map[string]int{}, bodies: map[string][]Hash{}}
+	return &CountingOrigin{handler: h, counts: map[string]int{}, bodies: map[string][]BodyHash{}}
 }
 
 // StartCountingOrigin serves h through a CountingOrigin until the test ends.
@@ -112,7 +112,7 @@ func (o *CountingOrigin) Total(path string) (n int) {
 }
 
 // HasSent reports whether the origin ever sent this body for path.
-func (o *CountingOrigin) HasSent(path string, body Hash) bool {
+func (o *CountingOrigin) HasSent(path string, body BodyHash) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, h := range o.bodies[path] {

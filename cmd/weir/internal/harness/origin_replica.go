@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Parameters of replicaOrigin.
+// Parameters of deterministicOrigin.
 const (
 	ReplicaTarget  = 2 * time.Second       // target duration of the live stream
 	ReplicaWindow  = 60                    // default playlist length, so large that no player falls behind
@@ -18,15 +18,15 @@ const (
 	replicaEpoch   = 1_700_000_000         // Unix time of live segment 0
 )
 
-// A replicaOrigin is an HTTP origin whose content is the same in every process. It serves a live stream, with segments
-// numbered by the wall clock, at /live/index.m3u8, and slowly sent files at /files/BYTES/NAME.
-type replicaOrigin struct {
+// A deterministicOrigin is an HTTP origin whose content is the same in every process. It serves a live stream, with
+// segments numbered by the wall clock, at /live/index.m3u8, and slowly sent files at /files/BYTES/NAME.
+type deterministicOrigin struct {
 	lag    time.Duration // delay of the live stream
 	window int64         // segments in the playlist
 }
 
 // serve listens on addr, and returns only on failure.
-func (o *replicaOrigin) serve(addr string) error {
+func (o *deterministicOrigin) serve(addr string) error {
 	l, err := net.Listen("tcp", addr)
 	if err != nil {
 		return err
@@ -35,7 +35,7 @@ func (o *replicaOrigin) serve(addr string) error {
 }
 
 // ServeHTTP implements http.Handler.
-func (o *replicaOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (o *deterministicOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var n int64
 	var name string
 	switch path := r.URL.Path; {
@@ -56,18 +56,18 @@ func matchPath(s, format string, to ...any) bool {
 	return err == nil && n == len(to)
 }
 
-func (o *replicaOrigin) send(w http.ResponseWriter, r *http.Request, kind, path string, size int64) {
+func (o *deterministicOrigin) send(w http.ResponseWriter, r *http.Request, kind, path string, size int64) {
 	w.Header().Set("Content-Type", kind)
 	w.Header().Set("Etag", fmt.Sprintf("%q", fmt.Sprint(path, size)))
 	http.ServeContent(w, r, "", time.Time{}, NewPattern(path, size))
 }
 
 // newest returns the number of the playlist's last segment.
-func (o *replicaOrigin) newest(now time.Time) int64 {
+func (o *deterministicOrigin) newest(now time.Time) int64 {
 	return int64(now.Add(-o.lag).Sub(time.Unix(replicaEpoch, 0)) / ReplicaTarget)
 }
 
-func (o *replicaOrigin) playlist(last int64) []byte {
+func (o *deterministicOrigin) playlist(last int64) []byte {
 	var b bytes.Buffer
 	first := last - o.window + 1
 	fmt.Fprintf(&b, "#EXTM3U\n#EXT-X-VERSION:3\n#EXT-X-TARGETDURATION:%.0f\n#EXT-X-MEDIA-SEQUENCE:%d\n",

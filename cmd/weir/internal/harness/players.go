@@ -91,7 +91,7 @@ func PlayGStreamer(
 		"audio-sink=fakesink name=audio sync=true silent=false")
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	cmd.WaitDelay = proxytest.Timeout
-	out := &renderCounter{wantVideo: frames, wantAudio: audioFrames, stop: cancel}
+	out := &renderedFrameCounter{wantVideo: frames, wantAudio: audioFrames, stop: cancel}
 	cmd.Stdout, cmd.Stderr = out, out
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -121,8 +121,8 @@ const (
 
 var renderedLine = regexp.MustCompile(`.*last-message = chain.*\n`)
 
-// A renderCounter collects gst-launch-1.0's output, and calls stop once enough frames have been rendered.
-type renderCounter struct {
+// A renderedFrameCounter collects gst-launch-1.0's output, and calls stop once enough frames have been rendered.
+type renderedFrameCounter struct {
 	wantVideo, wantAudio int
 	stop                 func()
 
@@ -133,13 +133,13 @@ type renderCounter struct {
 }
 
 // count returns the number of video frames so far.
-func (s *renderCounter) count() int {
+func (s *renderedFrameCounter) count() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.video
 }
 
-func (s *renderCounter) Write(b []byte) (int, error) {
+func (s *renderedFrameCounter) Write(b []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.text.Write(b)
@@ -156,7 +156,7 @@ func (s *renderCounter) Write(b []byte) (int, error) {
 
 // lacksTrack reports whether one track has played for a long time without the other. On a busy machine, playbin may
 // link the second track seconds late or never.
-func (s *renderCounter) lacksTrack() bool {
+func (s *renderedFrameCounter) lacksTrack() bool {
 	return s.video == 0 && s.audio > 5*s.wantAudio || s.audio == 0 && s.video > 5*s.wantVideo
 }
 

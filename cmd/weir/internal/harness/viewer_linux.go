@@ -27,11 +27,11 @@ type Viewer struct {
 	mu            sync.Mutex
 	err           error
 	ended         bool
-	packets       GapMeter // gaps on any track
-	video         GapMeter // gaps on the video track
-	frames        int      // video frames received
-	brokenGOPs    int      // times that video resumed without a keyframe
-	backwardSteps int      // times that a timestamp went backwards
+	packets       MaxIntervalMeter // gaps on any track
+	video         MaxIntervalMeter // gaps on the video track
+	frames        int              // video frames received
+	brokenGOPs    int              // times that video resumed without a keyframe
+	backwardSteps int              // times that a timestamp went backwards
 	reports       [8]senderReport
 	reportStep    time.Duration // largest disagreement between two consecutive sender reports
 	timestamps    [8]uint32
@@ -41,13 +41,13 @@ type Viewer struct {
 // MaxFrameGap is the longest gap between video packets that does not count as an interruption.
 const MaxFrameGap = 300 * time.Millisecond
 
-// A GapMeter measures the longest time between two events.
-type GapMeter struct {
+// A MaxIntervalMeter measures the longest time between two events.
+type MaxIntervalMeter struct {
 	Last time.Time
 	Gap  time.Duration
 }
 
-func (p *GapMeter) Record(now time.Time) {
+func (p *MaxIntervalMeter) Record(now time.Time) {
 	if d := now.Sub(p.Last); !p.Last.IsZero() {
 		p.Gap = max(p.Gap, d)
 	}
@@ -55,7 +55,7 @@ func (p *GapMeter) Record(now time.Time) {
 }
 
 // longest returns the longest gap, counting the one in progress.
-func (p *GapMeter) longest() time.Duration { return max(p.Gap, time.Since(p.Last)) }
+func (p *MaxIntervalMeter) longest() time.Duration { return max(p.Gap, time.Since(p.Last)) }
 
 // Watch starts n RTSP viewers over TCP that run until the test ends, and waits until each receives media.
 func (h *Host) Watch(url string, n int) (all []*Viewer) { return h.WatchOver("tcp", url, n) }

@@ -22,15 +22,15 @@ import (
 // A Group is the running parts of a process.
 type Group struct {
 	log    *zap.Logger
-	parts  []*runningPart // in start order
-	failed chan error     // holds the first failure
+	parts  []*runningComponent // in start order
+	failed chan error          // holds the first failure
 }
 
 // A runner is what a Group needs of a part. It may also be a [proxy.Drainer].
 type runner interface{ Run(context.Context) error }
 
-// A runningPart is a part and the goroutine that runs it.
-type runningPart struct {
+// A runningComponent is a part and the goroutine that runs it.
+type runningComponent struct {
 	name string
 	runner
 	cancel context.CancelFunc
@@ -50,7 +50,7 @@ func Start(ctx context.Context, api *admin.Admin, parts []admin.NamedPart, log *
 
 func (g *Group) start(ctx context.Context, name string, r runner) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	p := &runningPart{name, r, cancel, make(chan error, 1)}
+	p := &runningComponent{name, r, cancel, make(chan error, 1)}
 	g.parts = append(g.parts, p)
 	go func() {
 		defer close(p.done)

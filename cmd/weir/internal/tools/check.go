@@ -36,7 +36,7 @@ func checkReadiness(ctx context.Context, in cli.Invocation) error {
 	})
 	err := cli.ParseCommand(fs, in, "[flags]", "Checks whether a running edge or agent is ready, as a health check "+
 		"for Docker or keepalived. The exit code is 0 or 1.")
-	if fileErr, ok := errors.AsType[cli.FileError](err); ok {
+	if fileErr, ok := errors.AsType[cli.ConfigFileError](err); ok {
 		fmt.Fprintf(in.Stderr, "weir: warning: %v\n", fileErr)
 		cli.SalvageFile(fs)
 	} else if err != nil {

@@ -75,8 +75,8 @@ func (a *vodWorkload) validate() error {
 }
 
 // compare returns a table with one row per delivery method.
-func (a *vodWorkload) compare() *cli.Table {
-	t := &cli.Table{Header: []string{"METHOD", "STREAMS", "EDGE BUFFER", "VIEWERS MISS"},
+func (a *vodWorkload) compare() *cli.TextTable {
+	t := &cli.TextTable{Header: []string{"METHOD", "STREAMS", "EDGE BUFFER", "VIEWERS MISS"},
 		Footer: "Assets at HTTP origins are cached, whichever way viewers play them. Assets at\nRTSP origins are " +
 			"grouped and patched if they are configured with -vod, and\notherwise relayed with one stream per viewer."}
 	add := func(way, streams string, kept float64, miss string) {

@@ -31,8 +31,8 @@ const (
 	maxParallel = 256
 )
 
-// A warmer requests URLs from an edge like a viewer, so that the edge caches them.
-type warmer struct {
+// A cacheWarmer requests URLs from an edge like a viewer, so that the edge caches them.
+type cacheWarmer struct {
 	edge     *url.URL
 	parallel int
 	follow   bool
@@ -61,7 +61,7 @@ func WarmCommand(ctx context.Context, in cli.Invocation) error {
 
 func warm(ctx context.Context, in cli.Invocation, stdin io.Reader) error {
 	fs := flag.NewFlagSet("weir warm", flag.ContinueOnError)
-	w := &warmer{}
+	w := &cacheWarmer{}
 	edge := fs.String("edge", "http://127.0.0.1:8080",
 		"`URL` of the edge to preload. Every request goes there, with the Host of the listed URL")
 	fs.IntVar(&w.parallel, "parallel", 4, "number of concurrent `requests`")
@@ -90,7 +90,7 @@ func warm(ctx context.Context, in cli.Invocation, stdin io.Reader) error {
 	return w.report(ctx, in, time.Since(start))
 }
 
-func (w *warmer) validate(edge string, args int) (err error) {
+func (w *cacheWarmer) validate(edge string, args int) (err error) {
 	if w.parallel < 1 || w.parallel > maxParallel {
 		err = fmt.Errorf("-parallel %d: must be 1 to %d (%w)", w.parallel, maxParallel, cli.ErrUsage)
 	}
@@ -110,7 +110,7 @@ func newWarmBar(stderr io.Writer) *progressbar.ProgressBar {
 }
 
 // read sends the URLs in args, and in the files that args name, to list. It then closes list.
-func (w *warmer) read(ctx context.Context, args []string, stdin io.Reader, list chan<- warmJob) {
+func (w *cacheWarmer) read(ctx context.Context, args []string, stdin io.Reader, list chan<- warmJob) {
 	defer close(list)
 	for _, arg := range args {
 		file, isFile := strings.CutPrefix(arg, "@")
@@ -129,7 +129,7 @@ func (w *warmer) read(ctx context.Context, args []string, stdin io.Reader, list 
 	}
 }
 
-func (w *warmer) readFile(ctx context.Context, name string, list chan<- warmJob) error {
+func (w *cacheWarmer) readFile(ctx context.Context, name string, list chan<- warmJob) error {
 	f, err := os.Open(name)
 	if err != nil {
 		return err
@@ -138,7 +138,7 @@ func (w *warmer) readFile(ctx context.Context, name string, list chan<- warmJob)
 	return w.readLines(ctx, f, list)
 }
 
-func (w *warmer) readLines(ctx context.Context, r io.Reader, list chan<- warmJob) error {
+func (w *cacheWarmer) readLines(ctx context.Context, r io.Reader, list chan<- warmJob) error {
 	sc := bufio.NewScanner(textfile.NewReader(r))
 	for sc.Scan() {
 		line := strings.TrimSpace(sc.Text())
@@ -152,7 +152,7 @@ func (w *warmer) readLines(ctx context.Context, r io.Reader, list chan<- warmJob
 	return sc.Err()
 }
 
-func (w *warmer) send(ctx context.Context, e warmJob, list chan<- warmJob) error {
+func (w *cacheWarmer) send(ctx context.Context, e warmJob, list chan<- warmJob) error {
 	select {
 	case list <- e:
 		w.listed.Add(1)
@@ -163,7 +163,7 @@ func (w *warmer) send(ctx context.Context, e warmJob, list chan<- warmJob) error
 }
 
 // newJob resolves a URL or path from a list against the edge's URL.
-func (w *warmer) newJob(s string) warmJob {
+func (w *cacheWarmer) newJob(s string) warmJob {
 	u, err := w.edge.Parse(s)
 	if err == nil && (u.Host == "" || u.Scheme != "http" && u.Scheme != "https") {
 		err = errors.New("neither a path nor an HTTP or HTTPS URL")
@@ -175,7 +175,7 @@ func (w *warmer) newJob(s string) warmJob {
 }
 
 // report prints the summary, and returns an error if any request failed.
-func (w *warmer) report(ctx context.Context, in cli.Invocation, took time.Duration) error {
+func (w *cacheWarmer) report(ctx context.Context, in cli.Invocation, took time.Duration) error {
 	t := &w.stats
 	fmt.Fprintf(in.Stdout, "%s: %d stored, %d already cached, %d not cacheable, %d failed; %.1f MB in %.1f s\n",
 		cli.Plural(t.done, "URL"),

@@ -47,7 +47,7 @@ const (
 
 // dispatch runs all jobs, and the jobs that playlists lead to. Those go first, which bounds the backlog to one playlist
 // per request in flight. It returns when all jobs are done, or soon after ctx is.
-func (w *warmer) dispatch(ctx context.Context, list <-chan warmJob) {
+func (w *cacheWarmer) dispatch(ctx context.Context, list <-chan warmJob) {
 	jobs, done := make(chan warmJob), make(chan warmResult)
 	var wg sync.WaitGroup
 	for range w.parallel {
@@ -84,7 +84,7 @@ func (w *warmer) dispatch(ctx context.Context, list <-chan warmJob) {
 	}
 }
 
-func (w *warmer) work(ctx context.Context, jobs <-chan warmJob, done chan<- warmResult) {
+func (w *cacheWarmer) work(ctx context.Context, jobs <-chan warmJob, done chan<- warmResult) {
 	for e := range jobs {
 		select {
 		case done <- w.fetch(ctx, e):
@@ -96,7 +96,7 @@ func (w *warmer) work(ctx context.Context, jobs <-chan warmJob, done chan<- warm
 
 // record counts a result and advances the progress bar. The bar's total stays one ahead until the end, because a full
 // bar stops updating.
-func (w *warmer) record(f warmResult, listed bool) {
+func (w *cacheWarmer) record(f warmResult, listed bool) {
 	t := &w.stats
 	t.done++
 	t.found += len(f.found)
@@ -118,7 +118,7 @@ func (w *warmer) record(f warmResult, listed bool) {
 }
 
 // fetch runs one job.
-func (w *warmer) fetch(ctx context.Context, e warmJob) (f warmResult) {
+func (w *cacheWarmer) fetch(ctx context.Context, e warmJob) (f warmResult) {
 	f.warmJob = e
 	if e.err != nil {
 		return f
@@ -140,7 +140,7 @@ func (w *warmer) fetch(ctx context.Context, e warmJob) (f warmResult) {
 }
 
 // request returns a request to the edge with the path, query and Host of u.
-func (w *warmer) request(ctx context.Context, u *url.URL) *http.Request {
+func (w *cacheWarmer) request(ctx context.Context, u *url.URL) *http.Request {
 	at := *u
 	at.Scheme, at.Host, at.User, at.Fragment = w.edge.Scheme, w.edge.Host, nil, ""
 	return (&http.Request{Method: http.MethodGet, URL: &at, Host: u.Host,
@@ -148,7 +148,7 @@ func (w *warmer) request(ctx context.Context, u *url.URL) *http.Request {
 }
 
 // consume reads a response to its end and, with -follow, collects the links of a playlist.
-func (w *warmer) consume(f *warmResult, res *http.Response, body io.Reader) (err error) {
+func (w *cacheWarmer) consume(f *warmResult, res *http.Response, body io.Reader) (err error) {
 	if res.StatusCode != http.StatusOK {
 		return errors.New(res.Status)
 	}

@@ -17,7 +17,7 @@ func playlistLinks(body []byte, parent warmJob) ([]warmJob, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &linkCollector{parent: parent, seen: map[string]bool{}}
+	l := &playlistURLCollector{parent: parent, seen: map[string]bool{}}
 	if h.Multivariant {
 		if parent.depth > 0 {
 			return nil, errors.New("a multivariant playlist lists another")
@@ -39,14 +39,14 @@ func playlistLinks(body []byte, parent warmJob) ([]warmJob, error) {
 	return l.found, nil
 }
 
-// A linkCollector gathers the distinct URLs of one playlist.
-type linkCollector struct {
+// A playlistURLCollector gathers the distinct URLs of one playlist.
+type playlistURLCollector struct {
 	parent warmJob
 	seen   map[string]bool
 	found  []warmJob
 }
 
-func (l *linkCollector) add(uri string) {
+func (l *playlistURLCollector) add(uri string) {
 	if uri == "" || l.seen[uri] {
 		return
 	}

@@ -246,7 +246,7 @@ func FuzzLinks(f *testing.F) {
 	f.Add([]byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\na.m3u8\n"))
 	f.Add([]byte("#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXT-X-MAP:URI=\"i\"\n#EXTINF:4,\nhttp://x/a.ts\n#EXTINF:4,\n" +
 		"//y/b\n#EXT-X-KEY:METHOD=NONE\nx\n"))
-	w := &warmer{}
+	w := &cacheWarmer{}
 	w.edge, _ = cli.ParseServerURL("-edge", "http://x")
 	f.Fuzz(func(t *testing.T, body []byte) {
 		for depth := range 2 {

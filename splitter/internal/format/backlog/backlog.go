@@ -21,9 +21,9 @@ const (
 	maxLagBytes = 2 * MaxGOPBytes
 )
 
-// A Tracker holds the newest item and the newest start point of a list. One goroutine calls Add; the other methods
-// are safe for concurrent use.
-type Tracker[T any] struct {
+// A LiveEdgeTracker holds the newest item and the newest start point of a list. One goroutine calls Add; the other
+// methods are safe for concurrent use.
+type LiveEdgeTracker[T any] struct {
 	position func(*T) (offset int64, at time.Duration)
 	newest   atomic.Pointer[T]
 	start    atomic.Pointer[T] // nil if there is no recent keyframe
@@ -31,18 +31,18 @@ type Tracker[T any] struct {
 
 // New returns a tracker for the list that follows the empty item head. position returns the number of bytes before
 // an item, and its media time.
-func New[T any](head *T, position func(*T) (offset int64, at time.Duration)) *Tracker[T] {
-	t := &Tracker[T]{position: position}
+func New[T any](head *T, position func(*T) (offset int64, at time.Duration)) *LiveEdgeTracker[T] {
+	t := &LiveEdgeTracker[T]{position: position}
 	t.newest.Store(head)
 	return t
 }
 
 // Newest returns the item that was added last.
-func (t *Tracker[T]) Newest() *T { return t.newest.Load() }
+func (t *LiveEdgeTracker[T]) Newest() *T { return t.newest.Load() }
 
 // Add records a new item, and the new start point unless that is nil. Call it before linking the item into the list,
 // because linking wakes the viewers that wait in Start.
-func (t *Tracker[T]) Add(item, start *T) {
+func (t *LiveEdgeTracker[T]) Add(item, start *T) {
 	t.newest.Store(item)
 	if start != nil {
 		t.start.Store(start)
@@ -55,7 +55,7 @@ func (t *Tracker[T]) Add(item, start *T) {
 
 // Start returns the newest start point. If there is none, it calls next to wait for more items, and returns nil if
 // next does.
-func (t *Tracker[T]) Start(ctx context.Context, next func(*T, context.Context) *T) *T {
+func (t *LiveEdgeTracker[T]) Start(ctx context.Context, next func(*T, context.Context) *T) *T {
 	for item := t.newest.Load(); item != nil; item = next(item, ctx) {
 		if start := t.start.Load(); start != nil {
 			return start
@@ -65,7 +65,7 @@ func (t *Tracker[T]) Start(ctx context.Context, next func(*T, context.Context) *
 }
 
 // Skip returns the item to send to a viewer whose next item is item: the same one, unless the viewer is far behind.
-func (t *Tracker[T]) Skip(item *T) *T {
+func (t *LiveEdgeTracker[T]) Skip(item *T) *T {
 	start, newest := t.start.Load(), t.newest.Load()
 	bytes, lag := t.distance(item, newest)
 	if start != nil && (bytes > maxLagBytes || lag >= maxLag) {
@@ -79,7 +79,7 @@ func (t *Tracker[T]) Skip(item *T) *T {
 	return item
 }
 
-func (t *Tracker[T]) distance(from, to *T) (bytes int64, d time.Duration) {
+func (t *LiveEdgeTracker[T]) distance(from, to *T) (bytes int64, d time.Duration) {
 	fromOffset, fromTime := t.position(from)
 	toOffset, toTime := t.position(to)
 	return toOffset - fromOffset, toTime - fromTime

@@ -38,7 +38,7 @@ func sampleClip(t testing.TB) (head, segment []byte) {
 	t.Helper()
 	file, err := os.ReadFile("../../../../proxy/origintest/clip.ts")
 	proxytest.Must(t, err)
-	r := &cliptest.Recorder{}
+	r := &cliptest.DemuxSink{}
 	proxytest.Must(t, mpegts.NewDemuxer(r).Demux(file))
 	return muxClip(t, &r.Clip)
 }

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/text/encoding/charmap"
 )
 
-// metadataReader removes the ICY metadata blocks that a server inserts after every interval bytes of audio.
-type metadataReader struct {
+// metadataStripper removes the ICY metadata blocks that a server inserts after every interval bytes of audio.
+type metadataStripper struct {
 	io.Reader
 	interval, remaining int
 	onTitle             func(string)
@@ -24,11 +24,11 @@ func newMetadataReader(h http.Header, body io.Reader, onTitle func(string)) io.R
 	if err != nil || interval <= 0 {
 		return body
 	}
-	return &metadataReader{body, interval, interval, onTitle}
+	return &metadataStripper{body, interval, interval, onTitle}
 }
 
 // Read implements io.Reader.
-func (m *metadataReader) Read(b []byte) (int, error) {
+func (m *metadataStripper) Read(b []byte) (int, error) {
 	if m.remaining == 0 {
 		if err := m.readMetadata(); err != nil {
 			return 0, err
@@ -41,7 +41,7 @@ func (m *metadataReader) Read(b []byte) (int, error) {
 }
 
 // readMetadata reads one metadata block. An empty block means that the title has not changed.
-func (m *metadataReader) readMetadata() error {
+func (m *metadataStripper) readMetadata() error {
 	var block [1 + 255*16]byte
 	if _, err := io.ReadFull(m.Reader, block[:1]); err != nil {
 		return err

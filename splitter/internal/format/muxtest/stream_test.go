@@ -168,7 +168,7 @@ func muxRadio(c cliptest.Clip, extension string) (file []byte) {
 
 // demux returns the RTP packets of a transport stream, up to the first error.
 func demux(ts []byte) cliptest.Clip {
-	r := &cliptest.Recorder{}
+	r := &cliptest.DemuxSink{}
 	mpegts.NewDemuxer(r).Demux(ts) //nolint:errcheck // the packets before an error still count
 	return r.Clip
 }

@@ -8,8 +8,8 @@ import (
 	"weir/proxy/sdp"
 )
 
-// A Source provides the RTP packets of a flow.
-type Source interface {
+// A PacketReader provides the RTP packets of a flow.
+type PacketReader interface {
 	// Packet returns the next RTP packet and its track index, or nil if there is none yet.
 	Packet() (pkt []byte, track int)
 }
@@ -22,7 +22,7 @@ var ErrTracks = errors.New("no Motion JPEG track")
 //
 // Work and Close must not be called concurrently. Start and Next are safe for concurrent use.
 type Packager struct {
-	src          Source
+	src          PacketReader
 	track        int
 	depacketizer Depacketizer
 	newest       atomic.Pointer[Frame] // has no JPEG before the first frame
@@ -37,7 +37,7 @@ type Frame struct {
 }
 
 // NewPackager returns a packager for the first RTP/JPEG track in media.
-func NewPackager(src Source, media []sdp.Media) (*Packager, error) {
+func NewPackager(src PacketReader, media []sdp.Media) (*Packager, error) {
 	for i := range media {
 		if media[i].IsPlayable() && IsTrack(&media[i]) {
 			p := &Packager{src: src, track: i}

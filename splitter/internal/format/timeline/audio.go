@@ -1,9 +1,9 @@
 package timeline
 
-// An AudioPlacer lays the frames of an audio track end to end. Browsers play audio by counting samples, so timestamps
-// that are merely stretched do not keep it in sync. Instead, once the frames are off their timestamps by 30 ms and by
-// more than half a frame, the placer drops a frame or leaves a gap. All times are in ticks.
-type AudioPlacer struct {
+// A GaplessAudioAligner lays the frames of an audio track end to end. Browsers play audio by counting samples, so
+// timestamps that are merely stretched do not keep it in sync. Instead, once the frames are off their timestamps by 30
+// ms and by more than half a frame, the placer drops a frame or leaves a gap. All times are in ticks.
+type GaplessAudioAligner struct {
 	Rate    int   // ticks per second
 	End     int64 // of the audio so far, or where it should start
 	Started bool  // End is the end of a frame
@@ -11,7 +11,7 @@ type AudioPlacer struct {
 
 // Place returns the start of a frame with the given PTS and duration, or false if the frame must be dropped because its
 // time is already covered. If the start is after End, there is a gap.
-func (p *AudioPlacer) Place(pts int64, ticks int64) (start int64, ok bool) {
+func (p *GaplessAudioAligner) Place(pts int64, ticks int64) (start int64, ok bool) {
 	tolerance := max(int64(p.Rate)*30/1000, ticks*11/20)
 	overlap := tolerance
 	if !p.Started { // the first frame sets the phase, and has no earlier one to overlap
@@ -28,4 +28,4 @@ func (p *AudioPlacer) Place(pts int64, ticks int64) (start int64, ok bool) {
 }
 
 // Add records a frame that has been written, which may also be silence.
-func (p *AudioPlacer) Add(start, ticks int64) { p.End, p.Started = start+ticks, true }
+func (p *GaplessAudioAligner) Add(start, ticks int64) { p.End, p.Started = start+ticks, true }

@@ -23,12 +23,12 @@ const (
 	reorderTTL = time.Minute
 )
 
-// A jumpFilter removes jumps and stray values from a track's timestamps. A timestamp that does not fit is replaced by
-// the expected one, and the offset that this implies becomes a candidate. The candidate is adopted only if a later
-// timestamp fits it and not the current offset, so a stray value leaves no trace.
+// A timestampJumpFilter removes jumps and stray values from a track's timestamps. A timestamp that does not fit is
+// replaced by the expected one, and the offset that this implies becomes a candidate. The candidate is adopted only if
+// a later timestamp fits it and not the current offset, so a stray value leaves no trace.
 //
 // Its timestamps are the source's plus offset.
-type jumpFilter struct {
+type timestampJumpFilter struct {
 	offset       uint32
 	candidate    uint32
 	candidateTTL int           // timestamps for which candidate stays valid

@@ -26,16 +26,16 @@ const (
 	reportTTL = 30 * time.Second
 )
 
-// A report relates a track's media time to the sender's wall clock (RFC 3550 §6.4.1).
-type report struct {
+// A senderReport relates a track's media time to the sender's wall clock (RFC 3550 §6.4.1).
+type senderReport struct {
 	ntp time.Time     // zero if unset
 	at  time.Duration // since the track's start
 }
 
 // A senderClock models a track's clock from its sender reports.
 type senderClock struct {
-	last, base report  // drift is measured from base
-	drift      float64 // how much faster the sender's wall clock runs than the track's
+	last, base senderReport // drift is measured from base
+	drift      float64      // how much faster the sender's wall clock runs than the track's
 	hasDrift   bool
 }
 
@@ -45,7 +45,7 @@ func (c *senderClock) time(at time.Duration) time.Time {
 }
 
 // add records a report, and returns whether it continues the earlier ones.
-func (c *senderClock) add(r report) (continues bool) {
+func (c *senderClock) add(r senderReport) (continues bool) {
 	first := c.last.ntp.IsZero()
 	uncertain := (r.at - c.last.at).Abs()
 	if c.hasDrift {
@@ -82,7 +82,7 @@ type syncState struct {
 
 // Report records a sender report, which maps source timestamp in to the sender's wall clock.
 func (t *Track) Report(ntp time.Time, in uint32) {
-	if !t.isRunning() || t.clock.add(report{ntp, t.sinceStart(in + t.offset)}) {
+	if !t.isRunning() || t.clock.add(senderReport{ntp, t.sinceStart(in + t.offset)}) {
 		return
 	}
 	for _, o := range t.n.tracks {

@@ -5,8 +5,8 @@
 //	                     (jumps.go)                  (sync.go)
 //
 // The first track is the reference, and keeps its own clock. The evidence is arrival time and RTCP sender reports.
-// Nothing is buffered, so normalizing adds no latency, and tidy timestamps pass unchanged. An [AudioPlacer] then lays
-// audio frames end to end on the normalized timeline.
+// Nothing is buffered, so normalizing adds no latency, and tidy timestamps pass unchanged. A [GaplessAudioAligner] then
+// lays audio frames end to end on the normalized timeline.
 //
 // No type in this package is safe for concurrent use.
 package timeline
@@ -54,22 +54,24 @@ type Track struct {
 
 	cfg Config
 	n   *Normalizer
-	run
+	trackRunState
 }
 
-// A run is a track's state between Start and Stop.
-type run struct {
+// A trackRunState is a track's state between Start and Stop.
+type trackRunState struct {
 	began   time.Time // zero if the track is stopped
 	arrived time.Time // of the last timestamp
-	jumpFilter
-	delays delayWindow
+	timestampJumpFilter
+	delays arrivalDelayWindow
 	clock  senderClock
 	sync   syncState
 }
 
 // Start starts the track, or restarts it for a new source. Source timestamp in becomes normalized timestamp out.
 func (t *Track) Start(in, out uint32, now time.Time) {
-	t.run = run{began: now, arrived: now, jumpFilter: jumpFilter{offset: out - in, high: out, floor: out}}
+	t.trackRunState = trackRunState{
+		began: now, arrived: now, timestampJumpFilter: timestampJumpFilter{offset: out - in, high: out, floor: out},
+	}
 	if t.cfg.Video {
 		t.floor -= t.ticks(time.Second) // the leading frames of an open GOP
 	}
@@ -85,7 +87,7 @@ func (t *Track) Start(in, out uint32, now time.Time) {
 }
 
 // Stop ends the track's run, as when its source is lost.
-func (t *Track) Stop() { t.run = run{} }
+func (t *Track) Stop() { t.trackRunState = trackRunState{} }
 
 func (t *Track) isRunning() bool { return t != nil && !t.began.IsZero() }
 

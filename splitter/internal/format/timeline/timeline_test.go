@@ -65,7 +65,7 @@ func TestNormalize(t *testing.T) {
 // However a clock drifts, frames stay end to end or leave a gap, and within 30 ms of their PTS.
 func TestAudioPlacerFollowsDrift(t *testing.T) {
 	for _, drift := range []float64{0.98, 0.999, 1, 1.001, 1.02} {
-		p, breaks := AudioPlacer{Rate: 48000}, 0
+		p, breaks := GaplessAudioAligner{Rate: 48000}, 0
 		for i := range 3000 {
 			pts := int64(float64(i*1024) * drift)
 			at, ok := p.Place(pts, 1024)

@@ -9,8 +9,9 @@ const (
 // bytes of Reed-Solomon parity after it.
 var strides = []int{PacketSize, 192, 204}
 
-// An Aligner extracts TS packets from a byte stream that is split at arbitrary points. The zero value is ready to use.
-type Aligner struct {
+// A PacketAligner extracts TS packets from a byte stream that is split at arbitrary points. The zero value is ready to
+// use.
+type PacketAligner struct {
 	stride   int // 0 until the stream is synchronized
 	skip     int // bytes to skip before the next packet
 	partial  []byte
@@ -22,7 +23,7 @@ const MaxUnaligned = 64 << 10
 
 // Align calls emit with runs of whole 188-byte packets, and keeps an incomplete packet for the next call. The runs are
 // valid only during emit.
-func (a *Aligner) Align(b []byte, emit func(ts []byte)) {
+func (a *PacketAligner) Align(b []byte, emit func(ts []byte)) {
 	if len(a.partial) > 0 {
 		a.partial = append(a.partial, b...)
 		b = a.partial
@@ -51,7 +52,7 @@ func (a *Aligner) Align(b []byte, emit func(ts []byte)) {
 
 // sync looks for a position from which sync bytes repeat at one of the strides. It advances b to there, or to the bytes
 // that may still contain such a position.
-func (a *Aligner) sync(b *[]byte) bool {
+func (a *PacketAligner) sync(b *[]byte) bool {
 	const sure = 3 // consecutive packets
 	for i, c := range *b {
 		if c != SyncByte {
@@ -79,7 +80,7 @@ func hasSyncBytes(b []byte, stride int) bool {
 }
 
 // countPackets returns the number of complete packets at the start of b.
-func (a *Aligner) countPackets(b []byte) (n int) {
+func (a *PacketAligner) countPackets(b []byte) (n int) {
 	for at := 0; at+PacketSize <= len(b) && b[at] == SyncByte; at += a.stride {
 		n++
 	}
@@ -87,7 +88,7 @@ func (a *Aligner) countPackets(b []byte) (n int) {
 }
 
 // strip returns the first n packets of b without timestamps or parity bytes.
-func (a *Aligner) strip(b []byte, n int) []byte {
+func (a *PacketAligner) strip(b []byte, n int) []byte {
 	if a.stride == PacketSize {
 		return b[:n*PacketSize]
 	}
@@ -99,10 +100,10 @@ func (a *Aligner) strip(b []byte, n int) []byte {
 }
 
 // IsSynced reports whether the packet boundaries are known.
-func (a *Aligner) IsSynced() bool { return a.stride != 0 }
+func (a *PacketAligner) IsSynced() bool { return a.stride != 0 }
 
 // Find returns b from its first TS packet on, and false if b is not a transport stream.
 func Find(b []byte) ([]byte, bool) {
-	ok := new(Aligner).sync(&b)
+	ok := new(PacketAligner).sync(&b)
 	return b, ok
 }

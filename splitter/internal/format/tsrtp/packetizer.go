@@ -32,7 +32,7 @@ const (
 type Packetizer struct {
 	clock      pcrClock
 	continuity *continuityCounters // nil if loss is not counted
-	filter     mpegts.StartFilter
+	filter     mpegts.KeyframeGate
 	pending    []byte // of a selected program: too few packets to fill an RTP packet
 	Err        error  // set if the selected program does not exist
 	seq        uint16
@@ -182,15 +182,15 @@ func (c *pcrClock) timestamp(now time.Time) uint32 {
 	return c.last
 }
 
-// A Multiplex is a source of MPEG-TS, which may carry several programs.
-type Multiplex interface {
+// A TSSource is a source of MPEG-TS, which may carry several programs.
+type TSSource interface {
 	// SelectProgram drops all programs but the one with this number.
 	SelectProgram(program int)
 	// Peek passes the start of the stream to show until that returns true. Run delivers the same bytes again.
 	Peek(ctx context.Context, show func(ts []byte) (enough bool)) error
 }
 
-// MaxPeek limits Multiplex.Peek, in bytes. It is half a second of a full satellite transponder.
+// MaxPeek limits TSSource.Peek, in bytes. It is half a second of a full satellite transponder.
 const MaxPeek = 4 << 20
 
 // A Sink receives the RTP packets of a Packetizer, and the number of TS packets that were lost.

@@ -117,7 +117,7 @@ type fmp4Clip struct {
 func newFMP4Clip(t testing.TB) (s fmp4Clip) {
 	t.Helper()
 	file := livetest.Clip(t)
-	r := &cliptest.Recorder{}
+	r := &cliptest.DemuxSink{}
 	proxytest.Must(t, mpegts.NewDemuxer(r).Demux(file))
 	p, err := mp4.New(&r.Clip, r.Media)
 	proxytest.Must(t, err)

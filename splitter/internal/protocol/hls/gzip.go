@@ -12,10 +12,10 @@ import (
 
 // A gzipCache holds the compressed playlists of one feed. Apple's HLS authoring specification requires gzip (§10.1).
 // The DASH manifest is not compressed, because it contains the time of the request.
-type gzipCache struct{ index, plainIndex, lowLatency, standard gzipVersions }
+type gzipCache struct{ index, plainIndex, lowLatency, standard gzipPlaylistHistory }
 
 // playlist returns the versions of the file with the given route suffix, or nil if it is not a playlist.
-func (c *gzipCache) playlist(name string) *gzipVersions {
+func (c *gzipCache) playlist(name string) *gzipPlaylistHistory {
 	switch name {
 	case indexName:
 		return &c.index
@@ -29,21 +29,21 @@ func (c *gzipCache) playlist(name string) *gzipVersions {
 	return nil
 }
 
-// gzipVersions holds the last few versions of a playlist, each compressed once for all players. One would not be
+// gzipPlaylistHistory holds the last few versions of a playlist, each compressed once for all players. One would not be
 // enough: a peerBackend answers different blocking reloads with different versions.
-type gzipVersions struct {
+type gzipPlaylistHistory struct {
 	mu     sync.Mutex // held to add a version
 	added  int
-	recent [4]atomic.Pointer[gzipVersion]
+	recent [4]atomic.Pointer[gzippedPlaylist]
 }
 
-type gzipVersion struct {
+type gzippedPlaylist struct {
 	text    []byte
 	gzipped [][]byte // one piece
 }
 
 // compress returns text in gzip format.
-func (v *gzipVersions) compress(text []byte) [][]byte {
+func (v *gzipPlaylistHistory) compress(text []byte) [][]byte {
 	if b := v.find(text); b != nil {
 		return b
 	}
@@ -52,14 +52,14 @@ func (v *gzipVersions) compress(text []byte) [][]byte {
 	b := v.find(text)
 	if b == nil {
 		b = [][]byte{gzipBytes(text)}
-		v.recent[v.added%len(v.recent)].Store(&gzipVersion{text, b})
+		v.recent[v.added%len(v.recent)].Store(&gzippedPlaylist{text, b})
 		v.added++
 	}
 	return b
 }
 
 // find returns the compressed form of text, or nil. Players share a version's buffer, so a match reads no bytes.
-func (v *gzipVersions) find(text []byte) [][]byte {
+func (v *gzipPlaylistHistory) find(text []byte) [][]byte {
 	for i := range v.recent {
 		if x := v.recent[i].Load(); x != nil && bytes.Equal(x.text, text) {
 			return x.gzipped

@@ -183,7 +183,7 @@ func (r *output) Close(context.Context) {
 	r.requests.Wait()
 }
 
-// Reset implements live.Resetter.
+// Reset implements live.ResettableOutput.
 func (r *output) Reset() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

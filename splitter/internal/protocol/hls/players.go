@@ -27,7 +27,7 @@ func idOf(v *proxy.Viewer) playerID { return playerID{v.Addr.Addr(), v.Subject, 
 // A player is a viewer of HLS or DASH.
 type player struct {
 	viewer   *proxy.Viewer // of its first request
-	meter    *live.Meter
+	meter    *live.ViewerTrafficMeter
 	pending  int       // requests in progress; guarded by playerSet.mu
 	lastSeen time.Time // when the last request ended; guarded by playerSet.mu
 }

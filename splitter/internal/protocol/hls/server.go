@@ -44,7 +44,7 @@ type Config struct {
 
 type server struct {
 	Config
-	outputs live.Kind[*output]
+	outputs live.OutputKind[*output]
 }
 
 // maxContinuities is the number of streams whose playlist state is remembered after their feed has ended.
@@ -141,7 +141,7 @@ func respond(w http.ResponseWriter, r *http.Request, out *output, name string) (
 	return a, cmp.Or(refused, err)
 }
 
-func tracksOf(f *live.Feed) live.Selection {
+func tracksOf(f *live.Feed) live.TrackSelection {
 	tracks := remux.MP4.Of(f).Select()
 	tracks.Output = "HLS and DASH"
 	return tracks

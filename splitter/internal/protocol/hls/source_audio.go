@@ -16,9 +16,9 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// An audioSource reads a live playlist of packed AAC or MP3 segments (RFC 8216 §3.4). It parses them as one radio
+// A packedAudioSource reads a live playlist of packed AAC or MP3 segments (RFC 8216 §3.4). It parses them as one radio
 // stream, and paces the frames.
-type audioSource struct {
+type packedAudioSource struct {
 	*playlistFollower
 	desc   *sdp.Session
 	first  *segment
@@ -26,8 +26,8 @@ type audioSource struct {
 }
 
 var (
-	_ live.Source   = (*audioSource)(nil)
-	_ live.Follower = (*audioSource)(nil)
+	_ live.Source          = (*packedAudioSource)(nil)
+	_ live.ResumableSource = (*packedAudioSource)(nil)
 )
 
 // isPackedAudio reports whether a segment starts with an audio frame, or with the ID3 tag that holds its timestamp.
@@ -41,26 +41,26 @@ func openAudioSource(l *playlistFollower, first *segment, end context.CancelFunc
 	if err != nil {
 		return nil, live.BadSourcef("cannot parse the playlist's packed audio: %w", err)
 	}
-	return &audioSource{l, s.About, first, end}, nil
+	return &packedAudioSource{l, s.About, first, end}, nil
 }
 
 // Description implements live.Source.
-func (s *audioSource) Description() *sdp.Session { return s.desc }
+func (s *packedAudioSource) Description() *sdp.Session { return s.desc }
 
-// Follow implements live.Follower.
-func (s *audioSource) Follow(before live.Follower) {
-	if b, ok := before.(*audioSource); ok && s.resume(b.playlistFollower) {
+// Follow implements live.ResumableSource.
+func (s *packedAudioSource) Follow(before live.ResumableSource) {
+	if b, ok := before.(*packedAudioSource); ok && s.resume(b.playlistFollower) {
 		s.first.data, s.first.next = nil, s.next
 	}
 }
 
 // Run implements live.Source. The next segment is downloaded while one plays.
-func (s *audioSource) Run(ctx context.Context, to live.Sink) error {
+func (s *packedAudioSource) Run(ctx context.Context, to live.Sink) error {
 	getting, stop := context.WithCancel(ctx)
 	defer stop()
 	segments, ended := make(chan *segment, 1), make(chan error, 1)
 	go s.prefetch(getting, segments, ended)
-	err := s.play(ctx, &segmentStream{s.playlistFollower, s.first, segments}, to)
+	err := s.play(ctx, &segmentConcatReader{s.playlistFollower, s.first, segments}, to)
 	s.first = nil
 	if !errors.Is(err, io.EOF) {
 		stop() // stops the prefetching
@@ -71,7 +71,7 @@ func (s *audioSource) Run(ctx context.Context, to live.Sink) error {
 	return cmp.Or(ctx.Err(), err)
 }
 
-func (s *audioSource) play(ctx context.Context, from io.Reader, to live.Sink) error {
+func (s *packedAudioSource) play(ctx context.Context, from io.Reader, to live.Sink) error {
 	in, err := icy.Open(http.Header{}, from)
 	if err != nil {
 		return err
@@ -86,10 +86,10 @@ func (s *audioSource) play(ctx context.Context, from io.Reader, to live.Sink) er
 }
 
 // Close implements live.Source.
-func (s *audioSource) Close() { s.cancel() }
+func (s *packedAudioSource) Close() { s.cancel() }
 
-// A segmentStream concatenates segments.
-type segmentStream struct {
+// A segmentConcatReader concatenates segments.
+type segmentConcatReader struct {
 	playlist *playlistFollower
 	current  *segment
 	more     <-chan *segment
@@ -97,7 +97,7 @@ type segmentStream struct {
 
 // Read implements io.Reader. It returns at most 1 KiB, because a segment counts as delivered once it has been read to
 // its end.
-func (t *segmentStream) Read(b []byte) (int, error) {
+func (t *segmentConcatReader) Read(b []byte) (int, error) {
 	for len(t.current.data) == 0 {
 		t.playlist.release(t.current)
 		next, ok := <-t.more

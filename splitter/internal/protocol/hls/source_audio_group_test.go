@@ -56,7 +56,7 @@ func (s *loopedTrack) Title() string                    { return "" }
 
 func demuxClip(t *testing.T) *cliptest.Clip {
 	file := livetest.Clip(t)
-	r := &cliptest.Recorder{}
+	r := &cliptest.DemuxSink{}
 	proxytest.Must(t, mpegts.NewDemuxer(r).Demux(file))
 	return &r.Clip
 }
@@ -268,7 +268,8 @@ func TestSeparateAudioRendition(t *testing.T) {
 				ctx, end := context.WithTimeout(t.Context(), 30*time.Second)
 				defer end()
 				source := s.open(t, ctx, end)
-				if missing := source.(live.Partial).Missing(); missing != "" || len(source.Description().Media) != 2 {
+				if missing := source.(live.PartialSource).Missing(); missing != "" ||
+					len(source.Description().Media) != 2 {
 					t.Fatalf("%d tracks, missing: %s", len(source.Description().Media), missing)
 				}
 				e := newSyncChecker(t, c, source.Description())
@@ -310,7 +311,7 @@ func TestVideoPlaysWithoutAudioRendition(t *testing.T) {
 		ctx, end := context.WithTimeout(t.Context(), 10*time.Second)
 		defer end()
 		source := s.open(t, ctx, end)
-		if missing := source.(live.Partial).Missing(); !strings.Contains(missing, "404") {
+		if missing := source.(live.PartialSource).Missing(); !strings.Contains(missing, "404") {
 			t.Errorf("Missing() = %q, want the status of the audio playlist", missing)
 		}
 		sink := &tsSink{limit: 1, cancel: end}

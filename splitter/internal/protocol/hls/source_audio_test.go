@@ -61,7 +61,7 @@ func TestPackedAudio(t *testing.T) {
 			defer end()
 			source := s.open(t, ctx, end)
 			if before != nil {
-				source.(live.Follower).Follow(before.(live.Follower))
+				source.(live.ResumableSource).Follow(before.(live.ResumableSource))
 			}
 			before = source
 			sink, began := &mp3Sink{tsSink{limit: segments*framesPerSegment + 1, cancel: end}}, time.Now()
@@ -94,7 +94,7 @@ func TestMissingAudioIsReported(t *testing.T) {
 		})
 		ctx, end := context.WithCancel(t.Context())
 		defer end()
-		source := s.open(t, ctx, end).(live.Partial)
+		source := s.open(t, ctx, end).(live.PartialSource)
 		if missing := source.Missing(); (missing == "") != (len(segment) == len(clip)) {
 			t.Errorf("a segment of %d bytes: Missing() = %q", len(segment), missing)
 		}

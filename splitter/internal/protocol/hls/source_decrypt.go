@@ -15,8 +15,8 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// A cachedKey is the last AES key that was downloaded.
-type cachedKey struct {
+// A cachedAESKey is the last AES key that was downloaded.
+type cachedAESKey struct {
 	uri string
 	key []byte
 }
@@ -59,11 +59,11 @@ func (l *playlistFollower) decrypt(ctx context.Context, b []byte, by *playlist.E
 		if err != nil {
 			return nil, fmt.Errorf("the playlist's key: %w", err)
 		}
-		l.keyCache = cachedKey{by.URI, key}
+		l.keyCache = cachedAESKey{by.URI, key}
 	}
 	if len(l.keyCache.key) != 16 {
 		size := len(l.keyCache.key)
-		l.keyCache = cachedKey{}
+		l.keyCache = cachedAESKey{}
 		return nil, live.BadSourcef(
 			"the key of the playlist has %d bytes, not 16; the key server may require a login", size)
 	}
@@ -80,7 +80,7 @@ func (l *playlistFollower) decrypt(ctx context.Context, b []byte, by *playlist.E
 	// Check all padding bytes, as browsers do. With only the last one, a wrong key would pass for one segment in 16.
 	padding := int(b[len(b)-1])
 	if padding == 0 || padding > size || bytes.Count(b[len(b)-padding:], b[len(b)-1:]) != padding {
-		l.keyCache = cachedKey{} // the key may have been rotated
+		l.keyCache = cachedAESKey{} // the key may have been rotated
 		return nil, live.BadSourcef("a segment cannot be decrypted with its key")
 	}
 	return b[:len(b)-padding], nil

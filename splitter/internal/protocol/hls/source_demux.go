@@ -70,7 +70,7 @@ func (d *tsReader) demux(s *segment) (err error) {
 		return cmp.Or(d.demuxer.DemuxPackedAudio(s.data, int64((d.last+d.step)/time.Microsecond*9/100)),
 			d.demuxer.Flush())
 	}
-	align := tsrtp.Aligner{}
+	align := tsrtp.PacketAligner{}
 	for _, part := range [][]byte{s.init, s.data} { // an EXT-X-MAP may hold the PAT and PMT
 		for b := range slices.Chunk(part, chunkSize) {
 			align.Align(b, func(ts []byte) { err = cmp.Or(err, d.demuxer.Demux(ts)) })

@@ -42,8 +42,8 @@ type playlistFollower struct {
 
 	budget   *semaphore.Weighted // bytes of segments in memory
 	recycled chan []byte         // the buffer of a delivered segment, for reuse
-	init     cachedInit
-	keyCache cachedKey
+	init     cachedInitSegment
+	keyCache cachedAESKey
 }
 
 func newPlaylistFollower(w *fetch.Client) *playlistFollower {
@@ -60,8 +60,8 @@ type segment struct {
 	size          int64 // its share of the budget
 }
 
-// A cachedInit is the last EXT-X-MAP section that was downloaded.
-type cachedInit struct {
+// A cachedInitSegment is the last EXT-X-MAP section that was downloaded.
+type cachedInitSegment struct {
 	of   playlist.Range
 	data []byte
 }
@@ -216,7 +216,7 @@ func (l *playlistFollower) withBudget(
 func (l *playlistFollower) fetchSegment(ctx context.Context) (*segment, error) {
 	s := l.latest.Segments[l.next-l.latest.First()]
 	if s.Break {
-		l.keyCache = cachedKey{} // some encoders reuse the key's URI after a restart
+		l.keyCache = cachedAESKey{} // some encoders reuse the key's URI after a restart
 	}
 	head, err := l.fetchInit(ctx, &s)
 	if err != nil {
@@ -246,7 +246,7 @@ func (l *playlistFollower) fetchInit(ctx context.Context, s *playlist.MediaSegme
 		if b, err = l.fetchDecrypted(ctx, of, s.InitLocks, nil); err != nil {
 			return nil, err
 		}
-		l.init = cachedInit{of, b}
+		l.init = cachedInitSegment{of, b}
 	}
 	return l.init.data, nil
 }

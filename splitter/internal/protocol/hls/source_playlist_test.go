@@ -161,13 +161,13 @@ func TestReconnectRepeatsNoSegment(t *testing.T) {
 		s, newest := &playlistServer{start: time.Now()}, 3
 		s.HandleFunc("/", s.serveSegment)
 		s.HandleFunc("/list", func(w http.ResponseWriter, _ *http.Request) { s.writePlaylist(w, newest, "") })
-		var before live.Follower
+		var before live.ResumableSource
 		f := func(want ...int) {
 			t.Helper()
 			ctx, end := context.WithTimeout(t.Context(), 10*time.Second)
 			defer end()
 			source, sink := s.open(t, ctx, end), &tsSink{limit: 1000}
-			next := source.(live.Follower)
+			next := source.(live.ResumableSource)
 			next.Follow(before)
 			before = next
 			source.Run(ctx, sink) //nolint:errcheck // it ends with ctx

@@ -24,7 +24,7 @@ type renditionSource struct {
 	desc     *sdp.Session
 	all      []*rendition
 	startPTS time.Duration // PTS of the first video frame, or of the first audio frame without video
-	missing  string        // see live.Partial
+	missing  string        // see live.PartialSource
 	pacer    tsrtp.Pacer
 	cancel   context.CancelFunc
 
@@ -34,9 +34,9 @@ type renditionSource struct {
 }
 
 var (
-	_ live.Source   = (*renditionSource)(nil)
-	_ live.Follower = (*renditionSource)(nil)
-	_ live.Partial  = (*renditionSource)(nil)
+	_ live.Source          = (*renditionSource)(nil)
+	_ live.ResumableSource = (*renditionSource)(nil)
+	_ live.PartialSource   = (*renditionSource)(nil)
 )
 
 // A rendition is the media of one playlist.
@@ -133,11 +133,11 @@ func (r *renditionSource) tracks() (all []*bmff.Track) {
 // Description implements live.Source.
 func (r *renditionSource) Description() *sdp.Session { return r.desc }
 
-// Missing implements live.Partial.
+// Missing implements live.PartialSource.
 func (r *renditionSource) Missing() string { return r.missing }
 
-// Follow implements live.Follower.
-func (r *renditionSource) Follow(before live.Follower) {
+// Follow implements live.ResumableSource.
+func (r *renditionSource) Follow(before live.ResumableSource) {
 	b, ok := before.(*renditionSource)
 	if !ok || len(b.all) != len(r.all) {
 		return

@@ -22,13 +22,13 @@ type tsSource struct {
 	*tsrtp.Packetizer
 	first   *segment
 	cancel  context.CancelFunc
-	missing string // see live.Partial
+	missing string // see live.PartialSource
 }
 
 var (
-	_ live.Source   = (*tsSource)(nil)
-	_ live.Follower = (*tsSource)(nil)
-	_ live.Partial  = (*tsSource)(nil)
+	_ live.Source          = (*tsSource)(nil)
+	_ live.ResumableSource = (*tsSource)(nil)
+	_ live.PartialSource   = (*tsSource)(nil)
 )
 
 // Format reads live HLS playlists.
@@ -94,11 +94,11 @@ func newTSSource(l *playlistFollower, first *segment, end context.CancelFunc) *t
 // Description implements live.Source.
 func (r *tsSource) Description() *sdp.Session { return tsrtp.Description() }
 
-// Missing implements live.Partial.
+// Missing implements live.PartialSource.
 func (r *tsSource) Missing() string { return r.missing }
 
-// Follow implements live.Follower.
-func (r *tsSource) Follow(before live.Follower) {
+// Follow implements live.ResumableSource.
+func (r *tsSource) Follow(before live.ResumableSource) {
 	if b, ok := before.(*tsSource); ok && r.resume(b.playlistFollower) {
 		r.first.data, r.first.next = nil, r.next
 	}
@@ -109,7 +109,7 @@ const chunkSize = 100 * tsrtp.PacketsPerRTP * tsrtp.PacketSize
 
 // Run implements live.Source.
 func (r *tsSource) Run(ctx context.Context, to live.Sink) error {
-	align, due := tsrtp.Aligner{}, tsrtp.Pacer{PID: tsrtp.UnknownPID, MaxWait: tsrtp.MaxGap}
+	align, due := tsrtp.PacketAligner{}, tsrtp.Pacer{PID: tsrtp.UnknownPID, MaxWait: tsrtp.MaxGap}
 	emit := func(ts []byte) {
 		for len(ts) > 0 && ctx.Err() == nil && r.Err == nil {
 			n := min(len(ts), tsrtp.PacketsPerRTP*tsrtp.PacketSize)
@@ -134,6 +134,6 @@ func (r *tsSource) Run(ctx context.Context, to live.Sink) error {
 func (r *tsSource) Close() { r.cancel() }
 
 func (r *tsSource) Peek(_ context.Context, show func([]byte) bool) error {
-	(&tsrtp.Aligner{}).Align(r.first.data, func(ts []byte) { show(ts) })
+	(&tsrtp.PacketAligner{}).Align(r.first.data, func(ts []byte) { show(ts) })
 	return nil
 }

@@ -35,7 +35,7 @@ const boundary = "weir-frame"
 
 func (s server) serve(w http.ResponseWriter, r *http.Request, f *live.Feed) {
 	web.ServeContinuous(s.Router, w, r, remux.JPEG.Of(f),
-		func(meter *live.Meter, packager *rtpjpeg.Packager, first *rtpjpeg.Frame) error {
+		func(meter *live.ViewerTrafficMeter, packager *rtpjpeg.Packager, first *rtpjpeg.Frame) error {
 			web.SetContinuousHeaders(w.Header(), "multipart/x-mixed-replace; boundary="+boundary)
 			w.Header().Set("Transfer-Encoding", "identity") // simple clients look for the boundary in the raw bytes
 			if r.Method == http.MethodHead {
@@ -51,7 +51,7 @@ type viewer struct {
 	w     http.ResponseWriter
 	rc    *http.ResponseController
 	lag   time.Duration
-	meter *live.Meter
+	meter *live.ViewerTrafficMeter
 }
 
 // stream writes the newest frame until the feed ends, the viewer leaves, or a write times out.

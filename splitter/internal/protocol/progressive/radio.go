@@ -13,8 +13,9 @@ import (
 	"weir/splitter/radio"
 )
 
-// A radioViewer receives only a feed's audio frames, as from an Icecast server, with ICY metadata if it requests that.
-type radioViewer struct {
+// An icecastViewer receives only a feed's audio frames, as from an Icecast server, with ICY metadata if it requests
+// that.
+type icecastViewer struct {
 	*httpViewer
 	titles radio.ICYInterleaver
 }
@@ -27,7 +28,7 @@ func (s *server) serveRadio(w http.ResponseWriter, r *http.Request, f *live.Feed
 			ctx, out := s.newRawWriter(w, r, radio.Formats[ext].Type)
 			of.out = out
 			defer out.end(false)
-			x := &radioViewer{of, radio.ICYInterleaver{Every: metaInt(r)}}
+			x := &icecastViewer{of, radio.ICYInterleaver{Every: metaInt(r)}}
 			setICYHeaders(w.Header(), f.SDP, x.titles.Every)
 			if r.Method != http.MethodHead {
 				err = streamChunks(ctx, of, packager, first, func(p *radio.Chunk) error { return x.writeChunk(ctx, p) })
@@ -75,7 +76,7 @@ func setICYHeaders(h http.Header, desc *sdp.Session, metaInterval int) {
 // interleaveBuffers hold a chunk while ICY metadata is inserted.
 var interleaveBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
-func (x *radioViewer) writeChunk(ctx context.Context, p *radio.Chunk) error {
+func (x *icecastViewer) writeChunk(ctx context.Context, p *radio.Chunk) error {
 	b := p.Bytes
 	if x.titles.Due(len(b)) {
 		buf := interleaveBuffers.Get().(*[]byte)

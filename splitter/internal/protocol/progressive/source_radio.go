@@ -14,8 +14,8 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// A radioSource reads an Icecast or SHOUTcast stream.
-type radioSource struct {
+// An icecastSource reads an Icecast or SHOUTcast stream.
+type icecastSource struct {
 	*icy.Reader
 	seam   *icy.ResumeState
 	cancel func()
@@ -46,21 +46,21 @@ func openRadio(ctx context.Context, res *fetch.Response) (live.Source, error) {
 	if err != nil {
 		return nil, fetch.PreferTimeout(ctx, fmt.Errorf("no audio received from the radio server: %w", err))
 	}
-	return &radioSource{s, &icy.ResumeState{}, res.Cancel}, nil
+	return &icecastSource{s, &icy.ResumeState{}, res.Cancel}, nil
 }
 
 // Description implements live.Source.
-func (r *radioSource) Description() *sdp.Session { return r.About }
+func (r *icecastSource) Description() *sdp.Session { return r.About }
 
-// Follow implements live.Follower.
-func (r *radioSource) Follow(before live.Follower) {
-	if b, ok := before.(*radioSource); ok {
+// Follow implements live.ResumableSource.
+func (r *icecastSource) Follow(before live.ResumableSource) {
+	if b, ok := before.(*icecastSource); ok {
 		r.seam = b.seam
 	}
 }
 
 // Run implements live.Source.
-func (r *radioSource) Run(ctx context.Context, to live.Sink) error {
+func (r *icecastSource) Run(ctx context.Context, to live.Sink) error {
 	defer context.AfterFunc(ctx, r.cancel)()
 	err := r.Reader.Run(ctx, r.seam, to)
 	if ctx.Err() != nil {
@@ -70,7 +70,7 @@ func (r *radioSource) Run(ctx context.Context, to live.Sink) error {
 }
 
 // Close implements live.Source. It keeps the state that Follow needs.
-func (r *radioSource) Close() {
+func (r *icecastSource) Close() {
 	r.cancel()
 	r.Reader, r.cancel = nil, func() {}
 }

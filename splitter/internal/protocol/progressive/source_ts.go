@@ -38,7 +38,7 @@ func (e *tsSource) Description() *sdp.Session { return tsrtp.Description() }
 // Run implements live.Source.
 func (e *tsSource) Run(ctx context.Context, to live.Sink) error {
 	defer context.AfterFunc(ctx, e.cancel)()
-	align, buf := tsrtp.Aligner{}, make([]byte, 64<<10)
+	align, buf := tsrtp.PacketAligner{}, make([]byte, 64<<10)
 	for e.Err == nil {
 		n, err := e.Read(buf)
 		now := time.Now()
@@ -62,7 +62,7 @@ func (e *tsSource) Close() {
 func (e *tsSource) Peek(ctx context.Context, show func([]byte) bool) error {
 	defer context.AfterFunc(ctx, e.cancel)()
 	var early bytes.Buffer
-	in, align, buf := io.TeeReader(e.Reader, &early), tsrtp.Aligner{}, make([]byte, 64<<10)
+	in, align, buf := io.TeeReader(e.Reader, &early), tsrtp.PacketAligner{}, make([]byte, 64<<10)
 	for enough := false; !enough && early.Len() < tsrtp.MaxPeek; {
 		n, err := in.Read(buf)
 		align.Align(buf[:n], func(ts []byte) { enough = show(ts) || enough })

@@ -13,7 +13,7 @@ import (
 
 // An httpViewer is a client of a continuous response.
 type httpViewer struct {
-	meter *live.Meter
+	meter *live.ViewerTrafficMeter
 	group *flow.ReceiverGroup
 	out   streamWriter // set before the first write
 }
@@ -26,7 +26,7 @@ func serveStream[P interface {
 	s *server, w http.ResponseWriter, r *http.Request, stream *remux.Stream[P],
 	play func(x *httpViewer, packager P, first *F) error,
 ) {
-	web.ServeContinuous(s.Router, w, r, stream, func(meter *live.Meter, packager P, first *F) error {
+	web.ServeContinuous(s.Router, w, r, stream, func(meter *live.ViewerTrafficMeter, packager P, first *F) error {
 		return play(&httpViewer{meter: meter, group: stream.Viewers}, packager, first)
 	})
 }
@@ -41,9 +41,9 @@ func (w *httpViewer) streamMP4(ctx context.Context, packager *mp4.Packager, firs
 	})
 }
 
-// A skippingPackager is a packager that can move a slow viewer ahead. Skip returns its argument if the viewer is not
+// A skipAheadPackager is a packager that can move a slow viewer ahead. Skip returns its argument if the viewer is not
 // behind.
-type skippingPackager[P any] interface{ Skip(P) P }
+type skipAheadPackager[P any] interface{ Skip(P) P }
 
 // A chunkNode is one chunk in the linked list of a packager's output.
 type chunkNode[P any] interface {
@@ -57,7 +57,7 @@ type chunkNode[P any] interface {
 // falls behind skips to a later start point. A viewer at the live edge is handed to the fan-out workers, unless it uses
 // TLS, HTTP/2 or a WebSocket.
 func streamChunks[P chunkNode[P]](
-	ctx context.Context, x *httpViewer, packager skippingPackager[P], p P, write func(P) error,
+	ctx context.Context, x *httpViewer, packager skipAheadPackager[P], p P, write func(P) error,
 ) error {
 	out, _ := x.out.(*httpWriter)
 	for none := *new(P); p != none; p = p.Next(ctx) {

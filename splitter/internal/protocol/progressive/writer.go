@@ -112,7 +112,7 @@ func (o *httpWriter) write(_ context.Context, b []byte) error {
 // viewers.
 type chunkCache struct{ last atomic.Pointer[encodedChunk] }
 
-var chunkCaches = live.Kind[*chunkCache]{New: func(*live.Feed) *chunkCache { return &chunkCache{} }}
+var chunkCaches = live.OutputKind[*chunkCache]{New: func(*live.Feed) *chunkCache { return &chunkCache{} }}
 
 // Close implements live.Output.
 func (*chunkCache) Close(context.Context) {}

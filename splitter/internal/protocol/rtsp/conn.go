@@ -40,8 +40,8 @@ type conn struct {
 	lag time.Duration
 	raw syscall.RawConn // nil if only blocking writes are possible: under TLS, or not on Unix
 
-	progress  ackProgress // used only by closeStalled
-	described live.Key    // of the last successful DESCRIBE; used only by the reading goroutine
+	progress  tcpAckProgress // used only by closeStalled
+	described live.Key       // of the last successful DESCRIBE; used only by the reading goroutine
 	// of the last request, likewise; weak, so that only sessions keep its index in memory
 	lastAsset weak.Pointer[vodStream]
 

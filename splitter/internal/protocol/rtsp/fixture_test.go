@@ -65,7 +65,7 @@ func startTestServer(t testing.TB, o testOptions) *Server {
 }
 
 func openSource(ctx context.Context, l *proxy.Link, o live.OpenOptions) (live.Source, error) {
-	if channel, ok := l.Conn.(live.Opener); ok {
+	if channel, ok := l.Conn.(live.InProcessOpener); ok {
 		return channel.Open(ctx)
 	}
 	return Open(ctx, l, o)

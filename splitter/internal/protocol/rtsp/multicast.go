@@ -34,12 +34,12 @@ type multicastGroup struct {
 	out      *multicast.Sender // nil while the group is closed
 	members  map[*session]bool // true for those that play
 	sender   *netio.RTPSender
-	claim    *election.Claim         // nil until a member plays
+	claim    *election.Candidacy     // nil until a member plays
 	closed   chan struct{}           // closed when the group is closed
 	hasEnded bool                    // the feed has ended
 	payer    atomic.Pointer[session] // the member whose ticket is charged for the bandwidth; written with mu held
 
-	listeners  []*multicast.Listener
+	listeners  []*multicast.GroupReceiver
 	listenErr  error // why receiver reports cannot be received; logged once mu is released
 	goroutines sync.WaitGroup
 	receivers  map[netip.AddrPort]time.Time // when each receiver last sent a report
@@ -234,7 +234,7 @@ func (c *multicastGroup) play(s *session, o *flow.StartPoint) {
 	c.members[s] = true
 	first := c.claim == nil
 	if first {
-		c.claim = &election.Claim{
+		c.claim = &election.Candidacy{
 			Key: election.ClaimKey(c.feed.ID()), Path: c.feed.Key.Path, Group: c.addr, Source: c.out.Source,
 		}
 		c.feed.s.groups.Elector.Enter(c.claim)
@@ -255,7 +255,7 @@ func (c *multicastGroup) play(s *session, o *flow.StartPoint) {
 
 // batch returns a batch for unicast packets to one member, from the group's source address. It returns nil if the group
 // is closed.
-func (c *multicastGroup) batch() *netio.Batch {
+func (c *multicastGroup) batch() *netio.DatagramBatch {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.out == nil {
@@ -267,8 +267,8 @@ func (c *multicastGroup) batch() *netio.Batch {
 }
 
 // sockets returns the group's sockets. c.mu must be held, and the group open.
-func (c *multicastGroup) sockets() *netio.Sockets {
-	return &netio.Sockets{Pair: c.out.Pair, Losses: c.feed.s.cfg.Losses}
+func (c *multicastGroup) sockets() *netio.RTPSocketPair {
+	return &netio.RTPSocketPair{Pair: c.out.Pair, Losses: c.feed.s.cfg.Losses}
 }
 
 // isMulticast reports whether the session receives the feed's multicast group.
@@ -294,7 +294,7 @@ func (c *multicastGroup) abort(cause error) {
 // followElection starts and stops the sender as the election changes, until the group is closed. All edges number a
 // stream alike, so receivers continue when another edge takes over. Players that check the source address cannot, and
 // are disconnected so that they reconnect.
-func (c *multicastGroup) followElection(x *election.Claim, changed, gone <-chan struct{}) {
+func (c *multicastGroup) followElection(x *election.Candidacy, changed, gone <-chan struct{}) {
 	for !c.feed.s.groups.Elector.MustMove(x) {
 		select {
 		case <-changed:
@@ -317,7 +317,7 @@ func (c *multicastGroup) followElection(x *election.Claim, changed, gone <-chan 
 }
 
 // abandonAddress gives up the group's address, and returns the members. They must reconnect to get a new one.
-func (c *multicastGroup) abandonAddress(x *election.Claim) (lost []*session) {
+func (c *multicastGroup) abandonAddress(x *election.Candidacy) (lost []*session) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.claim != x {
@@ -331,7 +331,7 @@ func (c *multicastGroup) abandonAddress(x *election.Claim) (lost []*session) {
 }
 
 // changeSender starts or stops sending, and returns the members that must reconnect.
-func (c *multicastGroup) changeSender(x *election.Claim, sends bool) (lost []*session) {
+func (c *multicastGroup) changeSender(x *election.Candidacy, sends bool) (lost []*session) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.claim != x || c.feed.s.groups.Elector.MustMove(x) {
@@ -413,13 +413,13 @@ func (c *multicastGroup) handleRTCP(from netip.AddrPort, pkt []byte) {
 }
 
 // status returns nil while the group is closed.
-func (c *multicastGroup) status() *live.GroupStatus {
+func (c *multicastGroup) status() *live.MulticastGroupStatus {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.out == nil {
 		return nil
 	}
-	st := &live.GroupStatus{
+	st := &live.MulticastGroupStatus{
 		Address: fmt.Sprintf("%s:%d", c.addr, multicast.Port(c.addr)), TTL: c.feed.s.groups.Socket.TTL,
 		Viewers: len(c.members),
 	}

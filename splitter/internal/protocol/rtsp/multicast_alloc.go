@@ -8,8 +8,8 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// A groupAllocator assigns multicast addresses to feeds.
-type groupAllocator struct {
+// A multicastAddrAllocator assigns multicast addresses to feeds.
+type multicastAddrAllocator struct {
 	isEnabled bool
 	MulticastConfig
 
@@ -17,8 +17,8 @@ type groupAllocator struct {
 	allocated map[netip.Addr]live.Key
 }
 
-func newGroupAllocator(cfg *MulticastConfig) *groupAllocator {
-	c := &groupAllocator{}
+func newGroupAllocator(cfg *MulticastConfig) *multicastAddrAllocator {
+	c := &multicastAddrAllocator{}
 	if cfg != nil {
 		c.isEnabled, c.MulticastConfig, c.allocated = true, *cfg, map[netip.Addr]live.Key{}
 		for _, group := range cfg.Reserved {
@@ -30,7 +30,7 @@ func newGroupAllocator(cfg *MulticastConfig) *groupAllocator {
 
 // allocate returns an address that no other stream in the cluster uses, according to the candidates of the other edges.
 // It prefers the address that they use for this stream.
-func (c *groupAllocator) allocate(n live.Key, candidates []election.Candidate) (netip.Addr, bool) {
+func (c *multicastAddrAllocator) allocate(n live.Key, candidates []election.Candidate) (netip.Addr, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	key := election.ClaimKey(n.ID())
@@ -52,7 +52,7 @@ func (c *groupAllocator) allocate(n live.Key, candidates []election.Candidate) (
 	return a, ok
 }
 
-func (c *groupAllocator) release(a netip.Addr) {
+func (c *multicastAddrAllocator) release(a netip.Addr) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.allocated, a)

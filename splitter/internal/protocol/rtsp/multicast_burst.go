@@ -42,7 +42,7 @@ func (u *udpTarget) sendUnicastBurst(s *session, reports [][]byte, stop chan str
 	}
 }
 
-func (u *udpTarget) burstOnce(b *netio.Batch, stop chan struct{}) (caughtUp, stopped bool) {
+func (u *udpTarget) burstOnce(b *netio.DatagramBatch, stop chan struct{}) (caughtUp, stopped bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.stop != stop {

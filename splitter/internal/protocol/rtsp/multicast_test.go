@@ -139,7 +139,7 @@ func TestGroupConflictDisconnectsViewers(t *testing.T) {
 	if code := newMulticastClient(t, f).roundTrip(multicastSetup).Code; code != 200 {
 		t.Fatalf("SETUP: %d", code)
 	}
-	election.NewElector(cluster.Peer("b", "a")).Enter(&election.Claim{Key: 1, Group: f.group.addr,
+	election.NewElector(cluster.Peer("b", "a")).Enter(&election.Candidacy{Key: 1, Group: f.group.addr,
 		Source: f.group.addr})
 	for _, s := range f.s.sessions() {
 		f.group.play(s, f.Flow.FindStart(flow.StartEdge, time.Now()))

@@ -1,10 +1,10 @@
 // Package rtsp pulls streams from RTSP servers, and serves live feeds and VOD assets to RTSP clients over TCP, UDP and
 // multicast. Package proxy/rtsp handles requests and session state; this package moves the media.
 //
-// Lock order: udpTarget.mu, conn.mu, session.mu; and multicastGroup.mu, groupAllocator.mu. All come before the locks of
-// packages live and flow. conn.mu and udpTarget.mu are held across non-blocking writes and the counting of their bytes,
-// which keeps a viewer's packets in order. vodSession.controlMu comes before vodSession.mu. It serializes the requests
-// of one session, and is the only lock that is held while waiting.
+// Lock order: udpTarget.mu, conn.mu, session.mu; and multicastGroup.mu, multicastAddrAllocator.mu. All come before the
+// locks of packages live and flow. conn.mu and udpTarget.mu are held across non-blocking writes and the counting of
+// their bytes, which keeps a viewer's packets in order. vodSession.controlMu comes before vodSession.mu. It serializes
+// the requests of one session, and is the only lock that is held while waiting.
 package rtsp
 
 import (
@@ -43,7 +43,7 @@ type Config struct {
 	WriteTimeout     time.Duration // how long a viewer may accept no data
 	ReconnectTimeout time.Duration // how long a VOD viewer waits for a failed origin
 
-	UDP       *netio.Sockets // nil disables unicast UDP
+	UDP       *netio.RTPSocketPair // nil disables unicast UDP
 	Losses    *netio.Losses
 	Multicast *MulticastConfig // nil disables multicast
 }
@@ -63,11 +63,11 @@ type Server struct {
 	DrainTimeout time.Duration
 
 	cfg         Config
-	streams     live.Kind[*liveStream]
+	streams     live.OutputKind[*liveStream]
 	metrics     receptionMetrics
-	groups      *groupAllocator
+	groups      *multicastAddrAllocator
 	vodSessions vodSessionSet
-	batches     sync.Pool // of *netio.Batch, for start bursts and VOD
+	batches     sync.Pool // of *netio.DatagramBatch, for start bursts and VOD
 	scratch     sync.Pool // of *[]byte, with room for maxCopyBytes bytes and one more packet
 }
 

@@ -22,7 +22,7 @@ type session struct {
 	control *rtsp.Session
 	ticket  proxy.Ticket
 	udp     *udpTarget // nil over TCP
-	meter   *live.Meter
+	meter   *live.ViewerTrafficMeter
 
 	// These are written by SETUP, before any PLAY.
 	channels   []int // by track: the interleaved RTP channel, or -1 if the track is not set up
@@ -129,7 +129,7 @@ func (s *session) sendBye(now time.Time) {
 		}
 		return
 	}
-	b := s.conn.s.batches.Get().(*netio.Batch)
+	b := s.conn.s.batches.Get().(*netio.DatagramBatch)
 	defer s.conn.s.batches.Put(b)
 	s.udp.addReports(b, byes)
 	b.Send()

@@ -45,8 +45,8 @@ type source struct {
 }
 
 var (
-	_ live.Negotiator = (*source)(nil)
-	_ live.Hijacker   = (*source)(nil)
+	_ live.HandshakeSource  = (*source)(nil)
+	_ live.HijackableSource = (*source)(nil)
 )
 
 // Open implements live.OpenFunc. It sends DESCRIBE.
@@ -92,7 +92,7 @@ func (s *source) header(method string) (h wire.Header) {
 // Description implements live.Source.
 func (s *source) Description() *sdp.Session { return s.client.SDP() }
 
-// Hijack implements live.Hijacker.
+// Hijack implements live.HijackableSource.
 func (s *source) Hijack() *proxy.DescribeResult {
 	conn, res, cseq := s.client.Hijack()
 	if conn == nil {
@@ -101,7 +101,7 @@ func (s *source) Hijack() *proxy.DescribeResult {
 	return &proxy.DescribeResult{Conn: conn, Answer: res, CSeq: cseq}
 }
 
-// Setup implements live.Negotiator. Between edges and under TLS, media always stays in the connection.
+// Setup implements live.HandshakeSource. Between edges and under TLS, media always stays in the connection.
 func (s *source) Setup(ctx context.Context, transport live.Transport) (_ live.Transport, err error) {
 	if s.isPeer() || s.link.TLS != nil {
 		transport = live.TransportTCP
@@ -126,7 +126,7 @@ func (s *source) Setup(ctx context.Context, transport live.Transport) (_ live.Tr
 	return transport, nil
 }
 
-// Play implements live.Negotiator.
+// Play implements live.HandshakeSource.
 func (s *source) Play(ctx context.Context, to live.Sink) error {
 	s.sink.Store(&to)
 	return classify(s.client.Play(ctx, "npt=0.000-"))

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// ackProgress records when a TCP peer last acknowledged new data.
-type ackProgress struct {
+// tcpAckProgress records when a TCP peer last acknowledged new data.
+type tcpAckProgress struct {
 	acked uint64 // bytes
 	since time.Time
 }

@@ -13,7 +13,7 @@ import (
 //
 // TCP_USER_TIMEOUT is not a substitute. It also ends clients with small buffers that read a little all the time,
 // because their window never opens for a full segment.
-func (t *ackProgress) isProgressing(raw syscall.RawConn, now time.Time, lag time.Duration) bool {
+func (t *tcpAckProgress) isProgressing(raw syscall.RawConn, now time.Time, lag time.Duration) bool {
 	q := tcpInfoQueries.Get().(*tcpInfoQuery)
 	defer tcpInfoQueries.Put(q)
 	if err := raw.Control(q.run); err != nil || q.errno != 0 {
@@ -21,7 +21,7 @@ func (t *ackProgress) isProgressing(raw syscall.RawConn, now time.Time, lag time
 	}
 	if info := &q.info; t.since.IsZero() || info.Bytes_acked != t.acked ||
 		info.Unacked == 0 && info.Notsent_bytes == 0 {
-		*t = ackProgress{info.Bytes_acked, now}
+		*t = tcpAckProgress{info.Bytes_acked, now}
 	}
 	return now.Sub(t.since) < lag
 }

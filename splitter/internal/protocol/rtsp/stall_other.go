@@ -8,4 +8,4 @@ import (
 )
 
 // isProgressing always reports true on this platform, where only the write timeout detects a stalled viewer.
-func (t *ackProgress) isProgressing(syscall.RawConn, time.Time, time.Duration) bool { return true }
+func (t *tcpAckProgress) isProgressing(syscall.RawConn, time.Time, time.Duration) bool { return true }

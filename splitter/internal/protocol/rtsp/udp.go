@@ -53,7 +53,7 @@ func (u *udpTarget) start(s *session, o *flow.StartPoint) {
 
 // pace sends the start burst until the session has caught up or is stopped.
 func (u *udpTarget) pace(s *session, reports [][]byte, stop <-chan struct{}) {
-	b := s.conn.s.batches.Get().(*netio.Batch)
+	b := s.conn.s.batches.Get().(*netio.DatagramBatch)
 	defer func() {
 		b.Send() // a batch must be empty when it is returned to the pool
 		s.conn.s.batches.Put(b)
@@ -71,7 +71,7 @@ func (u *udpTarget) pace(s *session, reports [][]byte, stop <-chan struct{}) {
 }
 
 // paceOnce sends the next part of the start burst, and reports whether the pacing is over.
-func (u *udpTarget) paceOnce(b *netio.Batch, stop <-chan struct{}) (done bool) {
+func (u *udpTarget) paceOnce(b *netio.DatagramBatch, stop <-chan struct{}) (done bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.stop != stop { // a later PLAY has its own pacing goroutine
@@ -83,7 +83,7 @@ func (u *udpTarget) paceOnce(b *netio.Batch, stop <-chan struct{}) (done bool) {
 }
 
 // addReports adds one RTCP packet per track to b.
-func (u *udpTarget) addReports(b *netio.Batch, reports [][]byte) {
+func (u *udpTarget) addReports(b *netio.DatagramBatch, reports [][]byte) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for i, r := range reports {
@@ -115,7 +115,7 @@ func (u *udpTarget) isCaughtUp() bool {
 func (u *udpTarget) Flush(b flow.Batch) (left bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return u.s != nil && !u.pacing && !u.addPackets(b.(*netio.Batch), netio.MaxFlushPackets)
+	return u.s != nil && !u.pacing && !u.addPackets(b.(*netio.DatagramBatch), netio.MaxFlushPackets)
 }
 
 // Abort implements flow.Aborter.
@@ -129,7 +129,7 @@ func (u *udpTarget) Abort(cause error) {
 }
 
 // addPackets adds at most n packets to b, and reports whether none are left. u.mu must be held.
-func (u *udpTarget) addPackets(b *netio.Batch, n int) bool {
+func (u *udpTarget) addPackets(b *netio.DatagramBatch, n int) bool {
 	s := u.s
 	if s.Ready() {
 		s.catchUp() // skipping ahead keeps an overloaded worker from falling further behind

@@ -13,8 +13,8 @@ import (
 	"weir/splitter/internal/vod/playout"
 )
 
-// A channelPlayback is a viewer's playback on a near-VOD channel.
-type channelPlayback struct {
+// A nearVODPlayback is a viewer's playback on a near-VOD channel.
+type nearVODPlayback struct {
 	v       *vodSession
 	s       *session
 	channel vod.Channel
@@ -23,7 +23,7 @@ type channelPlayback struct {
 }
 
 // stop implements playback.
-func (x *channelPlayback) stop(bye bool) resumePoint {
+func (x *nearVODPlayback) stop(bye bool) resumePoint {
 	now := time.Now()
 	x.end.Stop()
 	if bye {
@@ -61,7 +61,7 @@ func (v *vodSession) playChannel(ctx context.Context, c *rtsp.Conn, to time.Dura
 	if err := f.Subscribe(s); err != nil {
 		return err
 	}
-	x := &channelPlayback{v: v, s: s, channel: on}
+	x := &nearVODPlayback{v: v, s: s, channel: on}
 	v.set(x, stateReady) // the channel's feed counts the viewer from here on
 	o := waitForStart(ctx, f, v.stream.ChannelStartTimeout())
 	if o == nil { // the channel has no recent keyframe
@@ -120,7 +120,7 @@ const (
 func waitForStart(ctx context.Context, f *liveStream, long time.Duration) *flow.StartPoint {
 	ctx, cancel := context.WithTimeout(ctx, long)
 	defer cancel()
-	more := make(flushSignal, 1)
+	more := make(newPacketNotifier, 1)
 	defer f.Flow.Join(more)()
 	for {
 		now := time.Now()
@@ -145,11 +145,11 @@ func wallTime(f *liveStream, timestamp uint32) time.Time {
 	return playout.TimeOfTimestamp(timestamp, f.SDP.Media[0].ClockRate, time.Now())
 }
 
-// A flushSignal is a flow.Receiver that only signals new packets.
-type flushSignal chan struct{}
+// A newPacketNotifier is a flow.Receiver that only signals new packets.
+type newPacketNotifier chan struct{}
 
 // Flush implements flow.Receiver.
-func (n flushSignal) Flush(flow.Batch) (left bool) {
+func (n newPacketNotifier) Flush(flow.Batch) (left bool) {
 	select {
 	case n <- struct{}{}:
 	default:

@@ -102,7 +102,7 @@ type udpSender struct {
 	c         *conn
 	rtp, rtcp []*net.UDPAddr // by track
 	from      netip.Addr
-	b         *netio.Batch
+	b         *netio.DatagramBatch
 	n         int // packets since waitWritable
 }
 
@@ -121,7 +121,7 @@ func (w *udpSender) report(track int, pkt []byte) {
 
 func (w *udpSender) copy(pkt []byte) []byte {
 	if w.b == nil {
-		w.b = w.c.s.batches.Get().(*netio.Batch)
+		w.b = w.c.s.batches.Get().(*netio.DatagramBatch)
 	}
 	return w.b.Copy(pkt)
 }

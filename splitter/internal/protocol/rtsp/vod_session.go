@@ -26,7 +26,7 @@ type vodSession struct {
 	control *rtsp.Session
 	conn    *conn // the connection that created it
 	ticket  proxy.Ticket
-	meter   *live.Meter
+	meter   *live.ViewerTrafficMeter
 	udp     bool
 	tracks  []rtsp.Track // those that are set up
 	cname   string       // RTCP CNAME of all tracks
@@ -142,7 +142,7 @@ func (v *vodSession) Heard(pkt []byte) bool {
 	v.mu.Lock()
 	x := v.current
 	v.mu.Unlock()
-	if on, ok := x.(*channelPlayback); ok {
+	if on, ok := x.(*nearVODPlayback); ok {
 		return on.s.Heard(pkt)
 	}
 	return rtp.IsRTCP(pkt)
@@ -170,7 +170,7 @@ func (v *vodSession) set(x playback, state sessionState) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.current, v.state, v.pausedAt = x, state, v.resume.at
-	_, onChannel := x.(*channelPlayback) // the channel's feed counts it then
+	_, onChannel := x.(*nearVODPlayback) // the channel's feed counts it then
 	switch counts := !onChannel && state != stateEnded; {
 	case counts && !v.isCounted:
 		v.stream.counters.VODViewers.Add(1)
@@ -201,7 +201,7 @@ func (v *vodSession) finish(x playback) {
 func (v *vodSession) isOnChannel() bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	_, on := v.current.(*channelPlayback)
+	_, on := v.current.(*nearVODPlayback)
 	return on
 }
 

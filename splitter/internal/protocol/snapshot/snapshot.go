@@ -111,7 +111,7 @@ func hintsOf(f *live.Feed) playerPageInfo {
 }
 
 // videoOf returns the video track of the feed's MP4.
-func videoOf(f *live.Feed) live.Selection {
+func videoOf(f *live.Feed) live.TrackSelection {
 	tracks := remux.MP4.Of(f).Select()
 	isAudio := func(m sdp.Media) bool { return m.Type == "audio" }
 	tracks.Carried = slices.DeleteFunc(tracks.Carried, isAudio)
@@ -195,7 +195,7 @@ const snapshotTTL = time.Second
 
 var errNoKeyframe = errors.New("the stream has no usable keyframe")
 
-var caches = live.Kind[*keyframeCache]{New: func(f *live.Feed) *keyframeCache {
+var caches = live.OutputKind[*keyframeCache]{New: func(f *live.Feed) *keyframeCache {
 	return &keyframeCache{feed: f, busy: make(chan struct{}, 1)}
 }}
 

@@ -38,11 +38,11 @@ type Config struct {
 // A Server runs the UDP pushes of a node.
 type Server struct {
 	cfg     Config
-	targets []*target
+	targets []*pushTarget
 }
 
-// A target is the destination of one push.
-type target struct {
+// A pushTarget is the destination of one push.
+type pushTarget struct {
 	multicast.Push
 	push   *push.Push
 	losses *netio.Losses
@@ -54,7 +54,7 @@ type target struct {
 func NewServer(cfg Config) *Server {
 	s := &Server{cfg: cfg}
 	for _, p := range cfg.Pushes {
-		t := &target{Push: p, losses: cfg.Losses, pacer: &multicast.Pacer{RTP: p.RTP, Rate: p.Rate}}
+		t := &pushTarget{Push: p, losses: cfg.Losses, pacer: &multicast.Pacer{RTP: p.RTP, Rate: p.Rate}}
 		t.push = push.New(cfg.Config, p.Path, t)
 		cfg.Feeds.AddStatusProvider(t.push)
 		s.targets = append(s.targets, t)
@@ -91,7 +91,7 @@ func (s *Server) streamOfSDP(path string) string {
 
 // serveSDP prefers a push of plain RTP, since players can open the others without an SDP file.
 func (s *Server) serveSDP(w http.ResponseWriter, r *http.Request) bool {
-	var found *target
+	var found *pushTarget
 	for _, t := range s.targets {
 		if t.Path == proxy.ViewerFrom(r.Context()).Route.Stream && (found == nil || t.Plain) {
 			found = t
@@ -112,7 +112,7 @@ func (s *Server) serveSDP(w http.ResponseWriter, r *http.Request) bool {
 }
 
 // warnOfBroadcast logs the bit rate of a broadcast once, after measuring it for ten seconds.
-func (t *target) warnOfBroadcast(ctx context.Context) {
+func (t *pushTarget) warnOfBroadcast(ctx context.Context) {
 	const interval = 10 * time.Second
 	for before := uint64(0); proxy.Sleep(ctx, interval); before = t.push.Bytes() {
 		if before > 0 {
@@ -125,7 +125,7 @@ func (t *target) warnOfBroadcast(ctx context.Context) {
 }
 
 // Send implements push.Target.
-func (t *target) Send(ctx context.Context, f *live.Feed, p *push.Push) error {
+func (t *pushTarget) Send(ctx context.Context, f *live.Feed, p *push.Push) error {
 	out, err := t.Way.Open(t.To.Addr())
 	if err != nil {
 		return err
@@ -149,10 +149,10 @@ func (t *target) Send(ctx context.Context, f *live.Feed, p *push.Push) error {
 }
 
 // sendRTP sends the feed's RTP packets unchanged.
-func (t *target) sendRTP(ctx context.Context, f *live.Feed, out *multicast.Sender) {
+func (t *pushTarget) sendRTP(ctx context.Context, f *live.Feed, out *multicast.Sender) {
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
-	sender := netio.NewRTPSender(f.Flow, len(f.SDP.Media), &netio.Sockets{Pair: out.Pair, Losses: t.losses}, t.To)
+	sender := netio.NewRTPSender(f.Flow, len(f.SDP.Media), &netio.RTPSocketPair{Pair: out.Pair, Losses: t.losses}, t.To)
 	sender.Aborted = abort
 	sender.Sent = func(n int) {
 		f.Counters.Sent(n)
@@ -170,7 +170,7 @@ func (t *target) sendRTP(ctx context.Context, f *live.Feed, out *multicast.Sende
 var errRate = errors.New("frames are dropped: the stream exceeds the push's constant rate, or the host is overloaded")
 
 // sendTS sends the feed as MPEG-TS.
-func (t *target) sendTS(ctx context.Context, f *live.Feed, out *multicast.Sender) error {
+func (t *pushTarget) sendTS(ctx context.Context, f *live.Feed, out *multicast.Sender) error {
 	stream := remux.TS.Of(f)
 	packager, err := stream.Acquire()
 	if err != nil {
@@ -208,7 +208,7 @@ func (t *target) sendTS(ctx context.Context, f *live.Feed, out *multicast.Sender
 const announceInterval = 10 * time.Second
 
 // announce sends SAP announcements until ctx is done, and then a deletion.
-func (t *target) announce(ctx context.Context, source netip.Addr, text string) {
+func (t *pushTarget) announce(ctx context.Context, source netip.Addr, text string) {
 	to := t.SAPAddr()
 	if !to.IsValid() {
 		return

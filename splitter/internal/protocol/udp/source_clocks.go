@@ -10,25 +10,25 @@ import (
 	"weir/splitter/frames"
 )
 
-// An arrivalClock estimates the capture time of a track's packets from their arrival. A packet with several audio
-// frames is sent after the last one, so their duration is subtracted. Network delay only makes packets later, so the
-// earliest estimate wins.
-type arrivalClock struct {
+// A captureTimeEstimator estimates the capture time of a track's packets from their arrival. A packet with several
+// audio frames is sent after the last one, so their duration is subtracted. Network delay only makes packets later, so
+// the earliest estimate wins.
+type captureTimeEstimator struct {
 	audio *frames.AudioDepacketizer // nil for video, and for audio whose frame durations are unknown
 	rate  int
 	at    time.Time // the estimated capture time; zero before the first packet
 	ts    uint32    // the RTP timestamp at that time
 }
 
-func newArrivalClock(m *sdp.Media) arrivalClock {
-	a := arrivalClock{audio: frames.NewAudioDepacketizer(m), rate: m.ClockRate}
+func newArrivalClock(m *sdp.Media) captureTimeEstimator {
+	a := captureTimeEstimator{audio: frames.NewAudioDepacketizer(m), rate: m.ClockRate}
 	if a.rate <= 0 {
 		a.rate = 90000
 	}
 	return a
 }
 
-func (a *arrivalClock) observe(pkt []byte, now time.Time) {
+func (a *captureTimeEstimator) observe(pkt []byte, now time.Time) {
 	began, ts := now, rtp.Timestamp(pkt)
 	if a.audio != nil {
 		duration, frame := time.Duration(0), time.Duration(0)
@@ -46,12 +46,12 @@ func (a *arrivalClock) observe(pkt []byte, now time.Time) {
 	}
 }
 
-func (a *arrivalClock) duration(ticks uint32) time.Duration {
+func (a *captureTimeEstimator) duration(ticks uint32) time.Duration {
 	return time.Duration(int32(ticks)) * time.Second / time.Duration(a.rate)
 }
 
 // timeOf returns the estimated capture time of an RTP timestamp.
-func (a *arrivalClock) timeOf(ts uint32) time.Time { return a.at.Add(a.duration(ts - a.ts)) }
+func (a *captureTimeEstimator) timeOf(ts uint32) time.Time { return a.at.Add(a.duration(ts - a.ts)) }
 
 // A clockSync puts the tracks of an SDP source on one clock. It uses the sender's reports, or arrival times if a track
 // had none in time. Reports that arrive later are shifted to that first time base, so that timestamps do not jump.
@@ -68,7 +68,7 @@ type clockSync struct {
 type trackClock struct {
 	sender   uint64       // senderID of its packets; 0 before the first
 	report   senderReport // the sender's last report, or zero
-	arrival  arrivalClock
+	arrival  captureTimeEstimator
 	since    time.Time    // start of the current period of arrival
 	estimate senderReport // the last report derived from arrival, or zero
 }

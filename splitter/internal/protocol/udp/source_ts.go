@@ -29,7 +29,7 @@ type tsSource struct {
 	payloadType uint8 // of the stream, if it is in RTP
 	order       rtp.ReorderBuffer
 	last        []byte // the previous datagram, to detect duplicates without RTP
-	align       tsrtp.Aligner
+	align       tsrtp.PacketAligner
 }
 
 var _ live.Source = (*tsSource)(nil)
@@ -64,7 +64,7 @@ func listenTS(ctx context.Context, in udp.ListenConfig) (live.Source, error) {
 // probe reads until it knows whether the stream is MPEG-TS, and whether it is in RTP.
 func (d *tsSource) probe(ctx context.Context) error {
 	defer d.interruptOn(ctx)()
-	probe, size, before := tsrtp.Aligner{}, 0, []byte(nil)
+	probe, size, before := tsrtp.PacketAligner{}, 0, []byte(nil)
 	for size < tsrtp.MaxUnaligned {
 		b, err := d.read()
 		if ctx.Err() != nil {
@@ -175,7 +175,7 @@ func (d *tsSource) isDuplicate(b []byte) bool {
 
 func (d *tsSource) Peek(ctx context.Context, show func([]byte) bool) error {
 	defer d.interruptOn(ctx)()
-	align, enough, size := tsrtp.Aligner{}, false, 0
+	align, enough, size := tsrtp.PacketAligner{}, false, 0
 	look := func(b []byte) {
 		if size += len(b); d.inRTP {
 			b = rtp.Payload(b)

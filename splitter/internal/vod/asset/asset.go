@@ -1,9 +1,9 @@
 // Package asset indexes a stored media file and muxes fragmented MP4 segments from it (ISO/IEC 14496-12). It reads the
 // file by byte ranges:
 //
-//	MP4 ───────────► packedIndex, fragmentReader ─┐
-//	HLS playlist ──► hlsReader ───────────────────┼──► Asset ──► MuxSegment, Samples
-//	MPEG-TS ───────► tsReader ────────────────────┘
+//	MP4 ───────────► compactSampleIndex, fragmentReader ─┐
+//	HLS playlist ──► hlsReader ──────────────────────────┼──► Asset ──► MuxSegment, Samples
+//	MPEG-TS ───────► tsReader ───────────────────────────┘
 //
 // An MP4 may have its moov box first or last, 64-bit offsets, edit lists, B-frames and a variable frame rate. It may be
 // fragmented if it has an index of its fragments, or few of them. An HLS playlist must have EXT-X-ENDLIST, and its
@@ -81,9 +81,9 @@ type Segment struct {
 type track struct {
 	mp4.TrackInfo
 	config    DecoderConfig
-	id        uint32  // in the source file
-	dtsOffset int64   // added to the file's timestamps, in ticks
-	silence   silence // used for HLS and TS sources; a sampleTable has its own
+	id        uint32         // in the source file
+	dtsOffset int64          // added to the file's timestamps, in ticks
+	silence   silencePadding // used for HLS and TS sources; a sampleTable has its own
 }
 
 // A segmentReader reads the samples of segments from one kind of container.

@@ -16,9 +16,9 @@ import (
 type fragmentReader struct {
 	tracks     []track
 	defaults   bmff.TrackDefaults
-	points     []accessPoint  // the start of each segment, and the end of the last
-	firstDTS   time.Duration  // the earliest DTS of all tracks
-	moovTables []*sampleTable // samples in the moov box, by track; nil if there are none
+	points     []keyframeFragment // the start of each segment, and the end of the last
+	firstDTS   time.Duration      // the earliest DTS of all tracks
+	moovTables []*sampleTable     // samples in the moov box, by track; nil if there are none
 }
 
 func newFragmentReader(moov *box.MoovBox, tracks []track) *fragmentReader {
@@ -41,7 +41,7 @@ func (a *Asset) openFragmented(s *boxScanner, moovBox boxRange, moov *box.MoovBo
 		if err := r.readMoovTables(selected, s.size()); err != nil {
 			return err
 		}
-		points = append([]accessPoint{{0, rtp.Duration(r.moovTables[0].pts(0), a.tracks[0].Rate)}}, points...)
+		points = append([]keyframeFragment{{0, rtp.Duration(r.moovTables[0].pts(0), a.tracks[0].Rate)}}, points...)
 	}
 	for i, p := range points {
 		if i == 0 || i == len(points)-1 || p.pts-r.points[len(r.points)-1].pts >= minSegmentDuration {

@@ -10,8 +10,8 @@ import (
 	"weir/proxy/rtp"
 )
 
-// An accessPoint is a fragment that starts with a keyframe.
-type accessPoint struct {
+// A keyframeFragment is a fragment that starts with a keyframe.
+type keyframeFragment struct {
 	offset int64         // in the source file
 	pts    time.Duration // in the first track
 }
@@ -30,7 +30,7 @@ func exceedsScanLimit(scanned int, bytes, size int64) bool {
 
 // accessPoints returns the access points followed by the end of the file. It uses a sidx box, else an mfra box, else it
 // scans the fragments.
-func (r *fragmentReader) accessPoints(s *boxScanner) ([]accessPoint, error) {
+func (r *fragmentReader) accessPoints(s *boxScanner) ([]keyframeFragment, error) {
 	var first boxRange
 	for first.typ != "moof" {
 		p, err := s.nextBox()
@@ -47,7 +47,7 @@ func (r *fragmentReader) accessPoints(s *boxScanner) ([]accessPoint, error) {
 	if points, err := r.readMfra(s); points != nil || err != nil {
 		return points, err
 	}
-	var points []accessPoint
+	var points []keyframeFragment
 	var end time.Duration // the last fragments may have only audio
 	for n, p := 0, first; ; n++ {
 		if exceedsScanLimit(n, p.offset-first.offset, s.size()) {
@@ -60,7 +60,7 @@ func (r *fragmentReader) accessPoints(s *boxScanner) ([]accessPoint, error) {
 		}
 		end = max(end, to)
 		if key && to > from {
-			points = append(points, accessPoint{p.offset, from})
+			points = append(points, keyframeFragment{p.offset, from})
 		}
 		for s.next < s.size() {
 			if p, err = s.nextBox(); err != nil {
@@ -74,24 +74,24 @@ func (r *fragmentReader) accessPoints(s *boxScanner) ([]accessPoint, error) {
 			if len(points) == 0 {
 				return nil, malformed("the video has no keyframe")
 			}
-			return append(points, accessPoint{s.size(), end}), nil
+			return append(points, keyframeFragment{s.size(), end}), nil
 		}
 	}
 }
 
 // readSidx returns the access points in a sidx box, or nil if the box does not cover the whole file.
-func (r *fragmentReader) readSidx(s *boxScanner, p boxRange) ([]accessPoint, error) {
+func (r *fragmentReader) readSidx(s *boxScanner, p boxRange) ([]keyframeFragment, error) {
 	x, _, err := decodeBox[*box.SidxBox](s, p, maxIndexSize)
 	if err != nil || x.Timescale == 0 {
 		return nil, err
 	}
 	at, time := p.end()+int64(x.FirstOffset), int64(x.EarliestPresentationTime)
-	var points []accessPoint
+	var points []keyframeFragment
 	for _, ref := range x.SidxRefs {
 		if ref.ReferenceType != 0 {
 			return nil, nil // a hierarchical index
 		}
-		points = append(points, accessPoint{at, rtp.Duration(time, int(x.Timescale))})
+		points = append(points, keyframeFragment{at, rtp.Duration(time, int(x.Timescale))})
 		at, time = at+int64(ref.ReferencedSize), time+int64(ref.SubSegmentDuration)
 	}
 	switch size := s.size(); {
@@ -100,11 +100,11 @@ func (r *fragmentReader) readSidx(s *boxScanner, p boxRange) ([]accessPoint, err
 	case len(points) == 0 || size-at > size/10: // each fragment has its own sidx
 		return nil, nil
 	}
-	return append(points, accessPoint{at, rtp.Duration(time, int(x.Timescale))}), nil
+	return append(points, keyframeFragment{at, rtp.Duration(time, int(x.Timescale))}), nil
 }
 
 // readMfra returns the access points in the mfra box at the end of the file, or nil if there is none.
-func (r *fragmentReader) readMfra(s *boxScanner) ([]accessPoint, error) {
+func (r *fragmentReader) readMfra(s *boxScanner) ([]keyframeFragment, error) {
 	const size = 16 // of the mfro box, which gives the size of mfra
 	b, err := s.peek(s.size()-size, size)
 	if err != nil || len(b) < size || string(b[4:8]) != "mfro" {
@@ -121,14 +121,14 @@ func (r *fragmentReader) readMfra(s *boxScanner) ([]accessPoint, error) {
 	if err != nil {
 		return nil, err
 	}
-	var points []accessPoint
+	var points []keyframeFragment
 	for _, t := range x.Tfras {
 		if t.TrackID != r.tracks[0].id {
 			continue
 		}
 		for _, e := range t.Entries {
 			if at := int64(e.MoofOffset); len(points) == 0 || points[len(points)-1].offset < at {
-				points = append(points, accessPoint{at, rtp.Duration(int64(e.Time), r.tracks[0].Rate)})
+				points = append(points, keyframeFragment{at, rtp.Duration(int64(e.Time), r.tracks[0].Rate)})
 			}
 		}
 	}
@@ -153,11 +153,11 @@ func (r *fragmentReader) readMfra(s *boxScanner) ([]accessPoint, error) {
 			}
 		}
 	}
-	return append(points, accessPoint{list.offset, end}), nil
+	return append(points, keyframeFragment{list.offset, end}), nil
 }
 
 // checkOffsets checks that the offsets from an index do not decrease, and lie in [0, size].
-func checkOffsets(points []accessPoint, size int64) error {
+func checkOffsets(points []keyframeFragment, size int64) error {
 	previous := int64(0)
 	for _, p := range points {
 		if p.offset < previous || p.offset > size {

@@ -34,15 +34,15 @@ func (a *Asset) validate() error {
 	return nil
 }
 
-// limitedSink passes samples on until a segment exceeds the limits.
-type limitedSink struct {
+// sizeLimitedSink passes samples on until a segment exceeds the limits.
+type sizeLimitedSink struct {
 	SampleSink
 	samples int
 	bytes   int64
 }
 
 // Add implements SampleSink.
-func (s *limitedSink) Add(data []byte, duration, ptsOffset int, isKey bool) {
+func (s *sizeLimitedSink) Add(data []byte, duration, ptsOffset int, isKey bool) {
 	s.samples++
 	s.bytes += int64(len(data))
 	if !s.isExceeded() {
@@ -50,6 +50,6 @@ func (s *limitedSink) Add(data []byte, duration, ptsOffset int, isKey bool) {
 	}
 }
 
-func (s *limitedSink) isExceeded() bool {
+func (s *sizeLimitedSink) isExceeded() bool {
 	return s.samples > maxSegmentSamples || s.bytes > maxSegmentSize
 }

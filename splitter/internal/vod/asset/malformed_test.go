@@ -141,7 +141,7 @@ func TestSilenceIsBounded(t *testing.T) {
 	asset, err := Open(t.Context(), memoryFile(b))
 	proxytest.Must(t, err)
 	var total, largest uint32
-	for _, run := range asset.reader.(packedIndex)[1].runs {
+	for _, run := range asset.reader.(compactSampleIndex)[1].runs {
 		total, largest = total+run.silence, max(largest, run.silence)
 	}
 	if total == 0 || total > maxSilentFrames || largest > maxSegmentSilence {
@@ -263,7 +263,7 @@ func TestSegmentSampleLimit(t *testing.T) {
 
 func TestLimitedSinkStopsAtItsLimits(t *testing.T) {
 	for size, fit := range map[int]int{0: maxSegmentSamples, 1 << 20: maxSegmentSize >> 20} {
-		sink, data := limitedSink{SampleSink: &frameNumbers{}}, make([]byte, size)
+		sink, data := sizeLimitedSink{SampleSink: &frameNumbers{}}, make([]byte, size)
 		sink.samples, sink.bytes = fit-1, int64((fit-1)*size)
 		if sink.Add(nil, 1, 0, true); sink.isExceeded() {
 			t.Errorf("%d samples of %d bytes are refused", fit, size)

@@ -6,40 +6,40 @@ import (
 	"slices"
 )
 
-// packedIndex is the segmentReader of a progressive MP4, with one element per track. It takes about a quarter of the
-// memory of the sample tables that it replaces once the segments are planned.
-type packedIndex []packedTrack
+// compactSampleIndex is the segmentReader of a progressive MP4, with one element per track. It takes about a quarter of
+// the memory of the sample tables that it replaces once the segments are planned.
+type compactSampleIndex []compactTrackIndex
 
-// A packedTrack stores the samples of a track as varints, which can be decoded from the start of any segment.
+// A compactTrackIndex stores the samples of a track as varints, which can be decoded from the start of any segment.
 // Each sample is
 //
 //	size<<2 | newTiming<<1 | hasGap
 //	index into timings          if newTiming; else as for the previous sample
 //	signed gap in bytes         if hasGap; else the data follows that of the previous sample
-type packedTrack struct {
+type compactTrackIndex struct {
 	data    []byte
-	timings []sampleTiming // the distinct values, of which most files have few
-	runs    []packedRun    // by segment
-	silence silence
+	timings []sampleTiming     // the distinct values, of which most files have few
+	runs    []compactSampleRun // by segment
+	silence silencePadding
 }
 
-// A packedRun locates the samples that a track has in one segment.
-type packedRun struct {
+// A compactSampleRun locates the samples that a track has in one segment.
+type compactSampleRun struct {
 	dts      int64  // of the first sample
 	from, to int64  // the range of the file that contains the samples
-	end      uint32 // offset in packedTrack.data, where the next run starts
+	end      uint32 // offset in compactTrackIndex.data, where the next run starts
 	silence  uint32 // silent frames after the samples
 }
 
 // pack encodes the samples of t. starts has the first sample of each segment, and the end of the last one.
 // dtsOffset is added to all timestamps.
-func (t *sampleTable) pack(starts []int, dtsOffset int64) packedTrack {
-	p := packedTrack{silence: t.silence, runs: make([]packedRun, 0, len(starts)-1)}
+func (t *sampleTable) pack(starts []int, dtsOffset int64) compactTrackIndex {
+	p := compactTrackIndex{silence: t.silence, runs: make([]compactSampleRun, 0, len(starts)-1)}
 	indexes := map[sampleTiming]uint64{}
 	for n, to := range starts[1:] {
 		from := starts[n]
 		dts, _ := t.dts(from)
-		run := packedRun{dts: dts + dtsOffset, from: 1 << 62}
+		run := compactSampleRun{dts: dts + dtsOffset, from: 1 << 62}
 		var previous sampleTiming
 		next, isFirst := int64(0), true
 		t.each(from, to, func(offset, size int64, timing sampleTiming) {
@@ -74,12 +74,12 @@ func bit(b bool) uint64 {
 	return 0
 }
 
-func (p *packedTrack) memorySize() int64 {
+func (p *compactTrackIndex) memorySize() int64 {
 	return int64(cap(p.data) + 12*cap(p.timings) + 32*cap(p.runs))
 }
 
 // unpack passes the samples of segment n to sink, as the given track. media must contain the run's range.
-func (p *packedTrack) unpack(n int, media *fileRange, track int, sink SampleSink) {
+func (p *compactTrackIndex) unpack(n int, media *fileRange, track int, sink SampleSink) {
 	run := &p.runs[n]
 	b := p.data[:run.end]
 	if n > 0 {
@@ -111,7 +111,7 @@ func (p *packedTrack) unpack(n int, media *fileRange, track int, sink SampleSink
 }
 
 // readSegment implements segmentReader. It reads one range if the tracks are interleaved, or else one per track.
-func (x packedIndex) readSegment(ctx context.Context, f File, n int, tracks []int, sink SampleSink) error {
+func (x compactSampleIndex) readSegment(ctx context.Context, f File, n int, tracks []int, sink SampleSink) error {
 	ranges := make([]fileRange, len(tracks))
 	union, wanted := fileRange{from: 1 << 62}, int64(0)
 	for k, i := range tracks {

@@ -12,7 +12,7 @@ import (
 
 // openProgressive plans the segments of an MP4 whose moov box describes all samples, and packs its tables.
 func (a *Asset) openProgressive(size int64, moov *box.MoovBox, selected []selectedTrak) error {
-	plan := &segmentPlan{}
+	plan := &segmentPlanner{}
 	for i := range selected {
 		t, err := newSampleTable(selected[i].Mdia.Minf.Stbl, size, a.tracks[i].Rate)
 		if err != nil {
@@ -43,7 +43,7 @@ func (a *Asset) openProgressive(size int64, moov *box.MoovBox, selected []select
 		a.Rate = roundFrameRate(
 			float64(lead.to-lead.from-1) / rtp.Duration(max(last-first[0], 1), a.tracks[0].Rate).Seconds())
 	}
-	index := make(packedIndex, len(plan.tracks))
+	index := make(compactSampleIndex, len(plan.tracks))
 	a.reader, a.Weight = index, int64(24*cap(a.Segments))
 	for i, t := range plan.tracks {
 		index[i] = t.pack(plan.starts[i], plan.dtsOffsets[i])
@@ -54,7 +54,7 @@ func (a *Asset) openProgressive(size int64, moov *box.MoovBox, selected []select
 
 // trim applies the edit lists, and returns the DTS of the first remaining sample of each track. Video before the edit
 // stays if it is needed to decode the first frame, and so does the audio of that time.
-func (p *segmentPlan) trim(selected []selectedTrak, tracks []track) (first []int64, err error) {
+func (p *segmentPlanner) trim(selected []selectedTrak, tracks []track) (first []int64, err error) {
 	var from time.Duration
 	for i, t := range p.tracks {
 		e := &selected[i]
@@ -76,7 +76,7 @@ func (p *segmentPlan) trim(selected []selectedTrak, tracks []track) (first []int
 
 // planBoundaries chooses the first sample of each segment: by keyframes in the first track, and by time in the others.
 // It returns Asset.Keyed.
-func (p *segmentPlan) planBoundaries(tracks []track) (isKeyed bool) {
+func (p *segmentPlanner) planBoundaries(tracks []track) (isKeyed bool) {
 	p.starts = make([][]int, len(p.tracks))
 	lead, rate := p.tracks[0], tracks[0].Rate
 	p.starts[0], isKeyed = lead.segmentStarts(rate, tracks[0].Width > 0)
@@ -97,7 +97,7 @@ func (p *segmentPlan) planBoundaries(tracks []track) (isKeyed bool) {
 }
 
 // segments returns the timeline of the first track. The last segment lasts until all tracks have ended.
-func (p *segmentPlan) segments(tracks []track) (all []Segment) {
+func (p *segmentPlanner) segments(tracks []track) (all []Segment) {
 	var end time.Duration
 	for i, t := range p.tracks {
 		end = max(end, rtp.Duration(t.ptsOrEnd(t.to)+p.dtsOffsets[i], tracks[i].Rate))

@@ -22,7 +22,7 @@ type sampleTable struct {
 	keyframes    []uint32  // nil if every sample is a keyframe
 	chunkStarts  []uint32  // the first sample of each chunk
 	chunkOffsets []int64
-	silence      silence // its frames are numbered after the last sample
+	silence      silencePadding // its frames are numbered after the last sample
 }
 
 // An sttsRun is a sequence of samples with the same duration.
@@ -32,6 +32,7 @@ type sttsRun struct {
 	dts      int64 // of the first sample
 }
 
+// cttsRun is a sequence of samples with the same offset from DTS to PTS.
 type cttsRun struct {
 	first     uint32
 	ptsOffset int32
@@ -236,8 +237,8 @@ func (t *sampleTable) run(p *fileRange) (s sampleRun, err error) {
 	return s, err
 }
 
-// A segmentPlan divides the sample tables of a progressive MP4 into segments. It is discarded after the open.
-type segmentPlan struct {
+// A segmentPlanner divides the sample tables of a progressive MP4 into segments. It is discarded after the open.
+type segmentPlanner struct {
 	tracks     []*sampleTable
 	dtsOffsets []int64
 	starts     [][]int // by track: the first sample of each segment, then the end

@@ -6,16 +6,16 @@ import (
 	"weir/splitter/mp4"
 )
 
-// silence describes the silent frames that pad an audio track that ends before the video. Players stall when one track
-// runs out before the end. The zero value adds none.
-type silence struct {
+// silencePadding describes the silent frames that pad an audio track that ends before the video. Players stall when one
+// track runs out before the end. The zero value adds none.
+type silencePadding struct {
 	frame    []byte
 	duration int64
 	frames   int // number of frames after the last sample
 }
 
 // silenceFor returns the silent frame for a sample entry, or the zero value if none is known for its codec.
-func silenceFor(stsd *box.StsdBox, rate int64) (q silence) {
+func silenceFor(stsd *box.StsdBox, rate int64) (q silencePadding) {
 	x, ok := stsd.Children[0].(*box.AudioSampleEntryBox)
 	if !ok || x.SampleRate == 0 {
 		return q
@@ -49,7 +49,7 @@ func (t *sampleTable) extendWithSilence(until int64) {
 
 // pad appends silent frames to a run that should span [from, to). It leaves a gap of up to minGap, because audio and
 // video segments need not end together.
-func (s *silence) pad(run *sampleRun, from, to, minGap int64) {
+func (s *silencePadding) pad(run *sampleRun, from, to, minGap int64) {
 	if len(run.samples) == 0 {
 		run.dts = from
 	}

@@ -21,23 +21,23 @@ const (
 	surveyTolerance = 60 * 90000
 )
 
-// A clockSample is the source DTS at a file offset, at 90 kHz.
-type clockSample struct{ offset, dts int64 }
+// A dtsAtOffset is the source DTS at a file offset, at 90 kHz.
+type dtsAtOffset struct{ offset, dts int64 }
 
 // findDiscontinuities locates the discontinuities, and returns the asset's duration. last is the duration without
 // correction, and typical is the byte rate per tick at the start of the file.
 func (r *tsReader) findDiscontinuities(
 	ctx context.Context, f File, last time.Duration, typical float64,
 ) (time.Duration, error) {
-	all := []clockSample{{0, r.startDTS}}
+	all := []dtsAtOffset{{0, r.startDTS}}
 	for i := int64(1); i < surveyParts && r.size/surveyParts >= minSurveyPartSize; i++ {
 		clock, err := r.dtsAt(ctx, f, r.size/surveyParts*i)
 		if err != nil {
 			return 0, err
 		}
-		all = append(all, clockSample{r.size / surveyParts * i, clock})
+		all = append(all, dtsAtOffset{r.size / surveyParts * i, clock})
 	}
-	all = append(all, clockSample{r.size, r.startDTS + rtp.Ticks(last, 90000)})
+	all = append(all, dtsAtOffset{r.size, r.startDTS + rtp.Ticks(last, 90000)})
 	typical = medianByteRate(all, typical)
 	r.index.points = []seekPoint{{0, 0}}
 	for i, x := range all[1:] {
@@ -57,7 +57,7 @@ func (r *tsReader) findDiscontinuities(
 func elapsedTicks(from, to int64) int64 { return (to - from) & (1<<33 - 1) }
 
 // medianByteRate returns the median of first and the byte rates between consecutive samples.
-func medianByteRate(all []clockSample, first float64) float64 {
+func medianByteRate(all []dtsAtOffset, first float64) float64 {
 	rates := []float64{first}
 	for i, x := range all[1:] {
 		rates = append(rates, byteRate(all[i], x))
@@ -67,7 +67,7 @@ func medianByteRate(all []clockSample, first float64) float64 {
 }
 
 // bisect searches for discontinuities between a and b if the time between them does not match their distance.
-func (r *tsReader) bisect(ctx context.Context, f File, a, b clockSample, typical float64) error {
+func (r *tsReader) bisect(ctx context.Context, f File, a, b dtsAtOffset, typical float64) error {
 	size, duration := b.offset-a.offset, float64(elapsedTicks(a.dts, b.dts))
 	expected := float64(size) / typical
 	switch {
@@ -80,7 +80,7 @@ func (r *tsReader) bisect(ctx context.Context, f File, a, b clockSample, typical
 	if err != nil {
 		return err
 	}
-	middle := clockSample{(a.offset + b.offset) / 2, clock}
+	middle := dtsAtOffset{(a.offset + b.offset) / 2, clock}
 	if duration > expected { // the half without the jump gives the local rate
 		typical = max(byteRate(a, middle), byteRate(middle, b))
 	}
@@ -91,7 +91,7 @@ func (r *tsReader) bisect(ctx context.Context, f File, a, b clockSample, typical
 }
 
 // byteRate returns the number of bytes per tick between two samples.
-func byteRate(a, b clockSample) float64 {
+func byteRate(a, b dtsAtOffset) float64 {
 	return float64(b.offset-a.offset) / float64(max(elapsedTicks(a.dts, b.dts), 1))
 }
 

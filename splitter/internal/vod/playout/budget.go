@@ -5,32 +5,32 @@ import (
 	"sync/atomic"
 )
 
-// A Budget bounds the total size of the segments that are being played. A segment counts once, however many viewers
-// play it. A nil Budget has no limit.
-type Budget struct {
+// A MemoryBudget bounds the total size of the segments that are being played. A segment counts once, however many
+// viewers play it. A nil MemoryBudget has no limit.
+type MemoryBudget struct {
 	limit int64 // in bytes; 0 means no limit
 	held  atomic.Int64
 }
 
 // NewBudget returns a budget of limit bytes. Zero means no limit.
-func NewBudget(limit int64) *Budget { return &Budget{limit: limit} }
+func NewBudget(limit int64) *MemoryBudget { return &MemoryBudget{limit: limit} }
 
 // Held returns the size in bytes of the segments that are being played.
-func (b *Budget) Held() int64 { return b.held.Load() }
+func (b *MemoryBudget) Held() int64 { return b.held.Load() }
 
-// segmentUsage counts the viewers of a segment, without keeping the segment in memory.
-type segmentUsage struct {
+// segmentRefCount counts the viewers of a segment, without keeping the segment in memory.
+type segmentRefCount struct {
 	size    int64
 	players atomic.Int64
 }
 
-func (b *Budget) acquire(s *segmentUsage) {
+func (b *MemoryBudget) acquire(s *segmentRefCount) {
 	if b != nil && s != nil && s.players.Add(1) == 1 {
 		b.held.Add(s.size)
 	}
 }
 
-func (b *Budget) release(s *segmentUsage) {
+func (b *MemoryBudget) release(s *segmentRefCount) {
 	if b != nil && s != nil && s.players.Add(-1) == 0 {
 		b.held.Add(-s.size)
 	}
@@ -38,7 +38,7 @@ func (b *Budget) release(s *segmentUsage) {
 
 // canFit reports whether one more viewer can play a segment. A new viewer must leave an eighth of the budget for
 // existing viewers that resume or seek. One segment always fits.
-func (b *Budget) canFit(s *segmentUsage, isNew bool) bool {
+func (b *MemoryBudget) canFit(s *segmentRefCount, isNew bool) bool {
 	if s.players.Load() > 0 {
 		return true
 	}
@@ -50,7 +50,7 @@ func (b *Budget) canFit(s *segmentUsage, isNew bool) bool {
 }
 
 // HasBudget reports whether one more viewer can play from a position. isNew says that the viewer has not played yet.
-func (p *Program) HasBudget(ctx context.Context, at Position, isNew bool) (bool, error) {
+func (p *RTPAsset) HasBudget(ctx context.Context, at Position, isNew bool) (bool, error) {
 	if p.Room == nil || p.Room.limit == 0 {
 		return true, nil
 	}

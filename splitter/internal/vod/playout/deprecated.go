@@ -9,27 +9,27 @@ import (
 
 // Pack is the former name of Packetize.
 //
-// Deprecated: Use [Program.Packetize].
-func (p *Program) Pack(ctx context.Context, from asset.File, segment int) (*Segment, error) {
+// Deprecated: Use [RTPAsset.Packetize].
+func (p *RTPAsset) Pack(ctx context.Context, from asset.File, segment int) (*Segment, error) {
 	return p.Packetize(ctx, from, segment)
 }
 
 // Began is the former name of StartTime.
 //
-// Deprecated: Use [Program.StartTime].
-func (p *Program) Began(now time.Time, offset time.Duration) time.Time {
+// Deprecated: Use [RTPAsset.StartTime].
+func (p *RTPAsset) Began(now time.Time, offset time.Duration) time.Time {
 	return p.StartTime(now, offset)
 }
 
 // Place is the former name of Offset.
 //
-// Deprecated: Use [Program.Offset].
-func (p *Program) Place(start, now time.Time) time.Duration { return p.Offset(start, now) }
+// Deprecated: Use [RTPAsset.Offset].
+func (p *RTPAsset) Place(start, now time.Time) time.Duration { return p.Offset(start, now) }
 
 // Fits is the former name of HasBudget.
 //
-// Deprecated: Use [Program.HasBudget].
-func (p *Program) Fits(ctx context.Context, at Position, isNew bool) (bool, error) {
+// Deprecated: Use [RTPAsset.HasBudget].
+func (p *RTPAsset) Fits(ctx context.Context, at Position, isNew bool) (bool, error) {
 	return p.HasBudget(ctx, at, isNew)
 }
 

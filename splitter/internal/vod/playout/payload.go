@@ -20,11 +20,11 @@ type payloadFormat struct {
 	rtpmap      string // the value of a=rtpmap
 	fmtp        string // the value of a=fmtp
 	setsMarker  bool   // the last packet of a frame has the marker bit
-	packetize   func(frame []byte, isKey bool, emit emitFunc)
+	packetize   func(frame []byte, isKey bool, emit emitPayloadFunc)
 }
 
-// emitFunc receives an RTP payload as a header and a body. It copies both.
-type emitFunc func(head, body []byte)
+// emitPayloadFunc receives an RTP payload as a header and a body. It copies both.
+type emitPayloadFunc func(head, body []byte)
 
 // maxPayload leaves room for tunnel headers in an MTU of 1500 bytes.
 const maxPayload = 1400
@@ -80,7 +80,7 @@ const maxOpusFrameSize = 62000
 
 // packetizeOpus emits a frame as one packet. It drops an oversized frame, which is invalid and could overflow the
 // length field of interleaved RTP.
-func packetizeOpus(frame []byte, _ bool, emit emitFunc) {
+func packetizeOpus(frame []byte, _ bool, emit emitPayloadFunc) {
 	if len(frame) <= maxOpusFrameSize {
 		emit(nil, frame)
 	}
@@ -94,23 +94,23 @@ func fragment(frame []byte, do func(at int, part []byte)) {
 }
 
 // packetizeAAC follows RFC 3640 §3.3.6: every fragment carries the size of the whole frame.
-func packetizeAAC(frame []byte, _ bool, emit emitFunc) {
+func packetizeAAC(frame []byte, _ bool, emit emitPayloadFunc) {
 	head := codec.AppendAACHeader(nil, len(frame))
 	fragment(frame, func(_ int, part []byte) { emit(head, part) })
 }
 
 // packetizeMPEGAudio follows RFC 2250 §3.5.
-func packetizeMPEGAudio(frame []byte, _ bool, emit emitFunc) {
+func packetizeMPEGAudio(frame []byte, _ bool, emit emitPayloadFunc) {
 	fragment(frame, func(at int, part []byte) { emit(codec.AppendMPEGAudioHeader(nil, at), part) })
 }
 
 // packetizeAC3 follows RFC 4184 §4.1.
-func packetizeAC3(frame []byte, _ bool, emit emitFunc) {
+func packetizeAC3(frame []byte, _ bool, emit emitPayloadFunc) {
 	fragment(frame, func(at int, part []byte) { emit(codec.AppendAC3Header(nil, len(frame), at, maxPayload), part) })
 }
 
 // packetizeVP9 follows RFC 9628 §4.2, without picture IDs.
-func packetizeVP9(frame []byte, isKey bool, emit emitFunc) {
+func packetizeVP9(frame []byte, isKey bool, emit emitPayloadFunc) {
 	fragment(frame, func(at int, part []byte) {
 		descriptor := byte(0)
 		if !isKey {

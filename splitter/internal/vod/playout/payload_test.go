@@ -42,7 +42,9 @@ func TestOversizedOpusFrameIsDropped(t *testing.T) {
 // gortsplib's depacketizers reassemble frames of any size.
 func TestPacketizersRoundTrip(t *testing.T) {
 	type decoder = func(*rtp.Packet) ([][]byte, error)
-	f := func(name string, packetize func([]byte, bool, emitFunc), frame []byte, decode decoder, want ...[]byte) {
+	f := func(
+		name string, packetize func([]byte, bool, emitPayloadFunc), frame []byte, decode decoder, want ...[]byte,
+	) {
 		t.Helper()
 		var packets []*rtp.Packet
 		packetize(frame, true, func(head, body []byte) {

@@ -9,8 +9,8 @@ import (
 
 // nalPacketizer returns the packetizer for H.264 or H.265. It sends the parameter sets before every keyframe, because
 // a viewer that joins a multicast group may have no other source for them.
-func nalPacketizer(c rtp.Codec, sets [][]byte) func(frame []byte, isKey bool, emit emitFunc) {
-	return func(frame []byte, isKey bool, emit emitFunc) {
+func nalPacketizer(c rtp.Codec, sets [][]byte) func(frame []byte, isKey bool, emit emitPayloadFunc) {
+	return func(frame []byte, isKey bool, emit emitPayloadFunc) {
 		if isKey && !codec.HasSPS(c, frame) {
 			for _, nal := range sets {
 				packetizeNAL(c, nal, emit)
@@ -25,7 +25,7 @@ func nalPacketizer(c rtp.Codec, sets [][]byte) func(frame []byte, isKey bool, em
 }
 
 // packetizeNAL emits a NAL unit as one packet, or as fragmentation units if it is too large.
-func packetizeNAL(c rtp.Codec, nal []byte, emit emitFunc) {
+func packetizeNAL(c rtp.Codec, nal []byte, emit emitPayloadFunc) {
 	if len(nal) <= maxPayload {
 		emit(nil, nal)
 		return
@@ -43,7 +43,7 @@ const (
 )
 
 // packetizeAV1 sends each OBU in its own packets, without its size field (RTP payload format for AV1, §4.4).
-func packetizeAV1(frame []byte, isKey bool, emit emitFunc) {
+func packetizeAV1(frame []byte, isKey bool, emit emitPayloadFunc) {
 	first := byte(0)
 	if isKey {
 		first = 0x08

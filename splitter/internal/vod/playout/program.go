@@ -29,14 +29,14 @@ import (
 	"weir/splitter/internal/vod/asset"
 )
 
-// A Program is a VOD asset that can be played as RTP. It is safe for concurrent use.
-type Program struct {
+// An RTPAsset is a VOD asset that can be played as RTP. It is safe for concurrent use.
+type RTPAsset struct {
 	Session *sdp.Session  // the SDP, without a range, as for a live stream
 	Lasts   time.Duration // the duration; it and all offsets count from the first PTS
-	Room    *Budget       // shared with other programs; may be nil
+	Room    *MemoryBudget // shared with other programs; may be nil
 	Log     *zap.Logger   // for recovered panics; may be nil
 
-	timeline timeline
+	timeline segmentTimeline
 	asset    *asset.Asset // nil for a recording
 	tracks   []*track     // by the asset's track index; nil if omitted
 	loader   SegmentLoader
@@ -45,8 +45,8 @@ type Program struct {
 	canStall bool            // see NewRecording
 }
 
-// A timeline divides a program into segments.
-type timeline interface {
+// A segmentTimeline divides a program into segments.
+type segmentTimeline interface {
 	count() int
 	segment(n int) asset.Segment
 }
@@ -56,11 +56,11 @@ type assetTimeline []asset.Segment
 func (s assetTimeline) count() int                  { return len(s) }
 func (s assetTimeline) segment(n int) asset.Segment { return s[n] }
 
-// A SegmentLoader returns a segment made by Program.Packetize, usually from a cache. It is called concurrently.
+// A SegmentLoader returns a segment made by RTPAsset.Packetize, usually from a cache. It is called concurrently.
 type SegmentLoader func(ctx context.Context, segment int) (*Segment, error)
 
 // loadSegment loads a segment and updates loadTime.
-func (p *Program) loadSegment(ctx context.Context, segment int) (*Segment, error) {
+func (p *RTPAsset) loadSegment(ctx context.Context, segment int) (*Segment, error) {
 	start := time.Now()
 	seg, err := p.loader(ctx, segment)
 	p.loadTime.Store(max(int64(time.Since(start)), p.loadTime.Load()*7/8))
@@ -78,8 +78,8 @@ type track struct {
 var ErrNoTracks = errors.New("no track has a codec that is supported over RTSP")
 
 // New returns the program of an asset. The name becomes the SDP session name.
-func New(a *asset.Asset, name string, loader SegmentLoader) (*Program, error) {
-	p := &Program{Lasts: a.Duration(), timeline: assetTimeline(a.Segments), asset: a, loader: loader}
+func New(a *asset.Asset, name string, loader SegmentLoader) (*RTPAsset, error) {
+	p := &RTPAsset{Lasts: a.Duration(), timeline: assetTimeline(a.Segments), asset: a, loader: loader}
 	peak, _ := a.Bitrates()
 	var b strings.Builder
 	fmt.Fprintf(&b, "v=0\r\ns=%s\r\nb=AS:%d\r\n", strings.Map(printable, name), peak/1000+1)
@@ -110,13 +110,13 @@ func printable(r rune) rune {
 }
 
 // Description returns the SDP for on-demand viewers, which includes the seekable range.
-func (p *Program) Description() []byte {
+func (p *RTPAsset) Description() []byte {
 	return []byte(strings.Replace(string(p.Session.ForViewers()), "a=range:npt=now-",
 		fmt.Sprintf("a=range:npt=0-%.3f", p.Lasts.Seconds()), 1))
 }
 
 // firstPTS returns the start of the first segment on the asset's timeline.
-func (p *Program) firstPTS() time.Duration { return p.timeline.segment(0).Begins }
+func (p *RTPAsset) firstPTS() time.Duration { return p.timeline.segment(0).Begins }
 
 // A Position identifies the next packet to send. The zero value is the start of the program.
 type Position struct{ segment, packet int }
@@ -127,7 +127,7 @@ const maxSeekBack = 3
 
 // Seek returns the position and the offset of the last keyframe at or before an offset. If none is near, it returns the
 // start of the segment. A negative offset, as for a channel item that is about to start, means 0.
-func (p *Program) Seek(ctx context.Context, to time.Duration) (Position, time.Duration, error) {
+func (p *RTPAsset) Seek(ctx context.Context, to time.Duration) (Position, time.Duration, error) {
 	to = min(max(0, to), p.Lasts)
 	if p.source != nil {
 		return p.source.Seek(ctx, to)
@@ -147,27 +147,27 @@ func (p *Program) Seek(ctx context.Context, to time.Duration) (Position, time.Du
 
 // Find returns the position of the first packet due at or after an offset. It need not be a keyframe, so it suits only
 // a player that resumes.
-func (p *Program) Find(ctx context.Context, to time.Duration) (Position, error) {
+func (p *RTPAsset) Find(ctx context.Context, to time.Duration) (Position, error) {
 	at, n := p.segmentAt(to)
 	seg, err := p.loadSegment(ctx, n)
 	if err != nil {
 		return Position{}, err
 	}
 	i := 0
-	for x := seg.cursorAt(0); x.chunk != nil && x.due() < at; x.skip() {
+	for x := seg.cursorAt(0); x.packetChunk != nil && x.due() < at; x.skip() {
 		i++
 	}
 	return Position{n, i}, nil
 }
 
 // Load loads the segment at a position, to check that Run can continue there.
-func (p *Program) Load(ctx context.Context, at Position) error {
+func (p *RTPAsset) Load(ctx context.Context, at Position) error {
 	_, err := p.loadSegment(ctx, at.segment)
 	return err
 }
 
 // segmentAt converts an offset to the asset's timeline, and returns the segment that contains it.
-func (p *Program) segmentAt(to time.Duration) (at time.Duration, n int) {
+func (p *RTPAsset) segmentAt(to time.Duration) (at time.Duration, n int) {
 	at = min(to, p.Lasts) + p.firstPTS()
 	return at, sort.Search(p.timeline.count()-1, func(i int) bool { return p.timeline.segment(i+1).Begins > at })
 }

@@ -19,7 +19,7 @@ import (
 )
 
 // openProgram returns a program of the given length, and a map that counts how often each segment is packetized.
-func openProgram(t *testing.T, seconds int) (r *Program, packetizedSize map[int]int) {
+func openProgram(t *testing.T, seconds int) (r *RTPAsset, packetizedSize map[int]int) {
 	t.Helper()
 	file := vodtest.MemoryFile(vodtest.FragmentedMP4(seconds))
 	f, err := asset.Open(t.Context(), file)
@@ -162,7 +162,7 @@ func TestRunResumesAtNextPacket(t *testing.T) {
 func TestRunReleasesSentChunks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, _ := openProgram(t, 12)
-		all, first := r.loader, weak.Pointer[chunk]{}
+		all, first := r.loader, weak.Pointer[packetChunk]{}
 		r.loader = func(ctx context.Context, n int) (*Segment, error) {
 			p, err := all(ctx, n)
 			if n == 0 {
@@ -271,7 +271,7 @@ func TestCorruptTimestampDoesNotStallRun(t *testing.T) {
 		audio[7] ^= 1                                       // adds 2^32 ticks, which is a day
 		a, err := asset.Open(t.Context(), file)
 		proxytest.Must(t, err)
-		var r *Program
+		var r *RTPAsset
 		r, err = New(a, "", func(ctx context.Context, n int) (*Segment, error) { return r.Packetize(ctx, file, n) })
 		proxytest.Must(t, err)
 		start := time.Now()

@@ -33,8 +33,8 @@ type RecordingSource interface {
 
 // NewRecording returns a program that plays a recording. If canStall is set, Run returns an error when a segment is
 // late, so that the caller can pause. Channels follow the clock and cannot.
-func NewRecording(s *sdp.Session, duration time.Duration, from RecordingSource, canStall bool) *Program {
-	return &Program{
+func NewRecording(s *sdp.Session, duration time.Duration, from RecordingSource, canStall bool) *RTPAsset {
+	return &RTPAsset{
 		Session: s, Lasts: duration, timeline: uniformTimeline(duration), loader: from.Piece, source: from,
 		canStall: canStall,
 	}
@@ -75,7 +75,7 @@ func NewSegment(all []TimedPacket, hasVideo bool) *Segment {
 	if len(all) == 0 {
 		return p
 	}
-	p.first = &chunk{data: make([]byte, 0, size), packets: make([]packetRef, 0, len(all))}
+	p.first = &packetChunk{data: make([]byte, 0, size), packets: make([]packetRef, 0, len(all))}
 	for i, x := range all {
 		if x.Key {
 			p.keyframes = append(p.keyframes, keyframe{i, x.Shown})

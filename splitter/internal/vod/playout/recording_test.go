@@ -16,7 +16,7 @@ func TestNewSegmentOrdersPackets(t *testing.T) {
 		at(1, 60, "e", false), at(0, 120, "f", true),
 	}, true)
 	got := ""
-	for x := p.cursorAt(0); x.chunk != nil; {
+	for x := p.cursorAt(0); x.packetChunk != nil; {
 		_, pkt := x.pop()
 		got += string(pkt)
 	}

@@ -34,22 +34,22 @@ const (
 )
 
 // StartTime returns the start argument of Run for a program that is at the given offset now.
-func (p *Program) StartTime(now time.Time, offset time.Duration) time.Time {
+func (p *RTPAsset) StartTime(now time.Time, offset time.Duration) time.Time {
 	return now.Add(-offset - p.firstPTS())
 }
 
 // Offset is the inverse of StartTime: it returns the program's offset at time now.
-func (p *Program) Offset(start, now time.Time) time.Duration {
+func (p *RTPAsset) Offset(start, now time.Time) time.Duration {
 	return min(max(0, now.Sub(start)-p.firstPTS()), p.Lasts)
 }
 
 // Run plays the program from a position until its end or an error, and returns the position reached. Packets that are
 // already overdue are sent at once.
-func (p *Program) Run(ctx context.Context, at Position, start time.Time, to PacketSink) (Position, error) {
+func (p *RTPAsset) Run(ctx context.Context, at Position, start time.Time, to PacketSink) (Position, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	next := p.startPrefetch(ctx, at.segment, start)
 	defer func() { cancel(); <-next.done }()
-	var usage *segmentUsage
+	var usage *segmentRefCount
 	defer func() { p.Room.release(usage) }()
 	for {
 		<-next.done
@@ -86,18 +86,20 @@ func (p *Program) Run(ctx context.Context, at Position, start time.Time, to Pack
 }
 
 // prefetchLead returns how long before the end of a segment the next one is requested.
-func (p *Program) prefetchLead() time.Duration {
+func (p *RTPAsset) prefetchLead() time.Duration {
 	return min(minPrefetchLead+2*time.Duration(p.loadTime.Load()), maxPrefetchLead)
 }
 
 // play sends the packets that are due before a time, and returns their number.
-func (c *cursor) play(ctx context.Context, before time.Duration, start time.Time, to PacketSink) (sent int, err error) {
-	for c.chunk != nil && c.due() < before {
+func (c *packetCursor) play(
+	ctx context.Context, before time.Duration, start time.Time, to PacketSink,
+) (sent int, err error) {
+	for c.packetChunk != nil && c.due() < before {
 		if !proxy.Sleep(ctx, time.Until(roundUpToTick(start.Add(c.nextSendTime())))) {
 			return sent, ctx.Err()
 		}
 		now := time.Since(start)
-		for n := 0; n < MaxBurst && c.chunk != nil && c.due() <= now; n++ {
+		for n := 0; n < MaxBurst && c.packetChunk != nil && c.due() <= now; n++ {
 			to.Packet(c.pop())
 			sent++
 		}
@@ -118,9 +120,9 @@ func roundUpToTick(due time.Time) time.Time {
 }
 
 // nextSendTime returns the time of the next write: that of the next video frame, or after maxAudioDelay.
-func (c cursor) nextSendTime() time.Duration {
+func (c packetCursor) nextSendTime() time.Duration {
 	deadline := c.due() + maxAudioDelay
-	for ; c.chunk != nil; c.skip() {
+	for ; c.packetChunk != nil; c.skip() {
 		if due := c.due(); due >= deadline || c.hasVideo && c.packets[c.i].track == 0 {
 			return min(due, deadline)
 		}
@@ -135,13 +137,13 @@ type prefetch struct {
 	err     error
 }
 
-func (p *Program) startPrefetch(ctx context.Context, segment int, start time.Time) *prefetch {
+func (p *RTPAsset) startPrefetch(ctx context.Context, segment int, start time.Time) *prefetch {
 	next := &prefetch{done: make(chan struct{})}
 	go p.runPrefetch(ctx, segment, start, next)
 	return next
 }
 
-func (p *Program) runPrefetch(ctx context.Context, segment int, start time.Time, next *prefetch) {
+func (p *RTPAsset) runPrefetch(ctx context.Context, segment int, start time.Time, next *prefetch) {
 	defer close(next.done)
 	defer proxy.Recover(p.Log, proxy.ScopeVOD, func(err error) { next.err = err })
 	if p.canStall {

@@ -14,17 +14,17 @@ import (
 
 // A Segment holds the RTP packets of one media segment in sending order. It is immutable.
 type Segment struct {
-	first     *chunk // nil if there are no packets
+	first     *packetChunk // nil if there are no packets
 	keyframes []keyframe
-	hasVideo  bool          // track 0 is video
-	usage     *segmentUsage // nil if it does not count against a Budget
+	hasVideo  bool             // track 0 is video
+	usage     *segmentRefCount // nil if it does not count against a MemoryBudget
 }
 
-// A chunk is part of a Segment. Chunks are linked forward only, so a viewer keeps just the unsent ones in memory.
-type chunk struct {
+// A packetChunk is part of a Segment. Chunks are linked forward only, so a viewer keeps just the unsent ones in memory.
+type packetChunk struct {
 	data    []byte // packets without sequence number and SSRC
 	packets []packetRef
-	next    *chunk
+	next    *packetChunk
 }
 
 // chunkSize is the size of a chunk in bytes, unless a single frame is larger.
@@ -52,38 +52,38 @@ func (s *Segment) MemorySize() (n int64) {
 	return n
 }
 
-// A cursor points to the next unsent packet of a segment. Its chunk is nil at the end.
-type cursor struct {
-	*chunk
-	i        int // index in chunk.packets
+// A packetCursor points to the next unsent packet of a segment. Its chunk is nil at the end.
+type packetCursor struct {
+	*packetChunk
+	i        int // index in packetChunk.packets
 	hasVideo bool
 }
 
 // cursorAt returns a cursor that has skipped the given number of packets.
-func (s *Segment) cursorAt(packets int) cursor {
-	r := cursor{s.first, packets, s.hasVideo}
+func (s *Segment) cursorAt(packets int) packetCursor {
+	r := packetCursor{s.first, packets, s.hasVideo}
 	r.normalize()
 	return r
 }
 
 // normalize advances to the chunk that contains the next packet.
-func (c *cursor) normalize() {
-	for c.chunk != nil && c.i >= len(c.packets) {
+func (c *packetCursor) normalize() {
+	for c.packetChunk != nil && c.i >= len(c.packets) {
 		c.i -= len(c.packets)
-		c.chunk = c.next
+		c.packetChunk = c.next
 	}
 }
 
-func (c *cursor) skip() {
+func (c *packetCursor) skip() {
 	c.i++
 	c.normalize()
 }
 
 // due returns the send time of the next packet.
-func (c *cursor) due() time.Duration { return c.packets[c.i].due }
+func (c *packetCursor) due() time.Duration { return c.packets[c.i].due }
 
 // pop returns the next packet with its track, and advances.
-func (c *cursor) pop() (int, []byte) {
+func (c *packetCursor) pop() (int, []byte) {
 	from, p := int32(0), c.packets[c.i]
 	if c.i > 0 {
 		from = c.packets[c.i-1].end
@@ -150,7 +150,7 @@ const (
 const errSegmentTooLarge = asset.FormatError("a segment is too large to send over RTP")
 
 // Packetize reads a segment from the asset's file and converts it to RTP packets.
-func (p *Program) Packetize(ctx context.Context, from asset.File, segment int) (*Segment, error) {
+func (p *RTPAsset) Packetize(ctx context.Context, from asset.File, segment int) (*Segment, error) {
 	f := frameCollector{tracks: p.tracks}
 	if err := p.asset.Samples(ctx, from, segment, &f); err != nil {
 		return nil, err
@@ -165,14 +165,14 @@ func (p *Program) Packetize(ctx context.Context, from asset.File, segment int) (
 			return nil, errSegmentTooLarge
 		}
 	}
-	seg.usage = &segmentUsage{size: seg.MemorySize()}
+	seg.usage = &segmentRefCount{size: seg.MemorySize()}
 	return seg.Segment, nil
 }
 
 // A segmentBuilder appends packetized frames to a Segment.
 type segmentBuilder struct {
 	*Segment
-	last      *chunk
+	last      *packetChunk
 	size      int // bytes of the packets so far, with their index
 	count     int // packets so far
 	remaining int // bytes of frames still to be added
@@ -199,10 +199,10 @@ func (b *segmentBuilder) add(f *frame) {
 }
 
 // chunkFor returns a chunk with room for a frame of the given size.
-func (b *segmentBuilder) chunkFor(size int) *chunk {
+func (b *segmentBuilder) chunkFor(size int) *packetChunk {
 	packetizedSize := func(size int) int { return size + size/32 + 128 } // allows for headers and parameter sets
 	if b.last == nil || len(b.last.data)+packetizedSize(size) > cap(b.last.data) {
-		x := &chunk{data: make([]byte, 0, packetizedSize(max(size, min(b.remaining, chunkSize))))}
+		x := &packetChunk{data: make([]byte, 0, packetizedSize(max(size, min(b.remaining, chunkSize))))}
 		if b.last == nil {
 			b.first = x
 		} else {

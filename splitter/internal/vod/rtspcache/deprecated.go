@@ -17,7 +17,7 @@ func (r *Recording) Weight() int64 { return r.MemorySize() }
 // Reel is the former name of Program.
 //
 // Deprecated: Use [Reader.Program].
-func (r *Reader) Reel(canStall bool) *playout.Program { return r.Program(canStall) }
+func (r *Reader) Reel(canStall bool) *playout.RTPAsset { return r.Program(canStall) }
 
 // Prepare is the former name of Prefetch.
 //

@@ -234,7 +234,7 @@ func newFixture(t *testing.T, seconds int, size proxy.Bytes, window time.Duratio
 // A player plays a recording, and checks the order and the timestamps of its frames.
 type player struct {
 	t            testing.TB
-	program      *playout.Program
+	program      *playout.RTPAsset
 	pos          playout.Position
 	start        time.Time
 	next         int // the expected frame number

@@ -90,8 +90,8 @@ var _ playout.RecordingSource = (*Reader)(nil)
 // NewReader returns a new reader of the recording.
 func (r *Recording) NewReader() *Reader { return &Reader{recording: r} }
 
-// Program returns a program that plays through the reader. For canStall, see playout.NewRecording.
-func (r *Reader) Program(canStall bool) *playout.Program {
+// Program returns an RTPAsset that plays through the reader. For canStall, see playout.NewRecording.
+func (r *Reader) Program(canStall bool) *playout.RTPAsset {
 	p := playout.NewRecording(r.recording.Session, r.recording.Lasts, r, canStall)
 	p.Log = r.recording.log
 	return p

@@ -16,7 +16,7 @@ import (
 type segmenter struct {
 	session  *session
 	tracks   []*trackState // by index in the SDP
-	early    []earlyPacket
+	early    []prePlayPacket
 	pending  [][]playout.TimedPacket // incomplete segments, starting at next
 	next     int                     // number of the first pending segment
 	buffered int                     // bytes in early and pending
@@ -24,8 +24,8 @@ type segmenter struct {
 	previous []playout.TimedPacket   // the last completed segment
 }
 
-// An earlyPacket is a packet that arrived before the PLAY response.
-type earlyPacket struct {
+// A prePlayPacket is a packet that arrived before the PLAY response.
+type prePlayPacket struct {
 	track int
 	pkt   []byte
 }
@@ -92,7 +92,7 @@ func (s *segmenter) write(track int, pkt []byte) {
 		return
 	}
 	if s.session == nil {
-		s.early = append(s.early, earlyPacket{track, slices.Clone(pkt)})
+		s.early = append(s.early, prePlayPacket{track, slices.Clone(pkt)})
 		return
 	}
 	if s.next >= len(s.session.recording.entries) { // the recording is longer than declared
