@@ -1,6 +1,7 @@
 package frames
 
 import (
+	"cmp"
 	"encoding/hex"
 
 	"github.com/bluenviron/mediacommon/v2/pkg/codecs/mpeg4audio"
@@ -71,8 +72,10 @@ func (s *AudioDepacketizer) configureAAC(fmtp string) (ok bool) {
 		return false
 	}
 	var err error
-	if s.Config, err = hex.DecodeString(fmtpValue(fmtp, "config")); err == nil && s.AAC.Unmarshal(s.Config) == nil {
-		return isAudioRate(s.AAC.SampleRate)
+	if s.Config, err = hex.DecodeString(fmtpValue(fmtp, "config")); err == nil {
+		if s.AAC, ok = codec.ParseAACConfig(s.Config); ok {
+			return isAudioRate(s.AAC.SampleRate)
+		}
 	}
 	if s.AAC.Type == lowDelay || s.AAC.Type == escape {
 		return false
@@ -150,19 +153,21 @@ func (s *AudioDepacketizer) reassembleAAC(part []byte, size int, put func(frame 
 func hasADTSSync(b []byte) bool { return len(b) > 1 && b[0] == 0xff && b[1]&0xf6 == 0xf0 }
 
 // stripADTS emits an AAC frame, or the frames within it if the source has left ADTS headers on. Those headers describe
-// the audio better than the SDP does, except for the profile, which cameras often get wrong.
+// the audio better than the SDP does, except for a profile other than AAC-LC, which is often a camera's mistake.
 func (s *AudioDepacketizer) stripADTS(b []byte, emit func(frame []byte, ticks int)) {
 	if !hasADTSSync(b) {
 		emit(b, s.aacTicks())
 		return
 	}
 	for {
-		h, headerLen, size := codec.ParseADTS(b)
+		h, headerLen, size := codec.ParseADTSAnyLayout(b)
 		if size == 0 || size > len(b) {
 			return
 		}
-		if h.SampleRate() != s.AAC.SampleRate || h.Channels() != s.AAC.ChannelCount {
-			s.setAACConfig(aacLC(h.SampleRate(), h.Channels()))
+		channels := cmp.Or(h.Channels(), s.AAC.ChannelCount)
+		if h.SampleRate() != s.AAC.SampleRate || channels != s.AAC.ChannelCount ||
+			h.ObjectType() == int(mpeg4audio.ObjectTypeAACLC) && s.AAC.Type != mpeg4audio.ObjectTypeAACLC {
+			s.setAACConfig(aacLC(h.SampleRate(), channels))
 		}
 		emit(b[headerLen:size], s.aacTicks())
 		b = b[size:]

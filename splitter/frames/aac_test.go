@@ -3,6 +3,7 @@ package frames
 import (
 	"bytes"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -90,6 +91,48 @@ var aacTests = []aacTest{
 		[]string{"\x04ab|cd", "\x04ef|", "|\x01x", "\x04ij|kl"}, "abcd ijkl"},
 	{"LATM in band", "MP4A-LATM/90000", "cpresent=1",
 		[]string{inBandLATM(false, "x"), inBandLATM(true, "abc"), inBandLATM(false, "de")}, "abc de"},
+	{"LATM in band, padded", "MP4A-LATM/90000", "cpresent=1",
+		[]string{inBandLATM(true, "abc") + "\x00", inBandLATM(false, "de") + "\x00\x00\x00"}, "abc de"},
+	{"LATM in band, two elements", "MP4A-LATM/90000", "cpresent=1",
+		[]string{inBandLATM(true, "abc") + inBandLATM(false, "de"), inBandLATM(false, "x") + "\xff"}, "abc de"},
+	{"ADTS without a channel configuration", generic, hbr, []string{adts(48000, 0, "abc")}, "abc"},
+	{"ADTS that corrects the profile", generic, "config=0990", []string{adts(48000, 2, "abc")}, "abc"},
+}
+
+// A valid configuration is kept as it is, whatever the rtpmap says. Any other is replaced by AAC-LC.
+func TestAACConfig(t *testing.T) {
+	f := func(name, config, want string) {
+		t.Helper()
+		s := NewAudioDepacketizer(parseMedia(t, "audio", generic, "config="+config))
+		if got := fmt.Sprintf("%x %d %d %d", s.Config, s.AAC.Type, s.AAC.SampleRate, s.AAC.ChannelCount); got != want {
+			t.Errorf("%s: got %s, want %s", name, got, want)
+		}
+	}
+	pce := hex.EncodeToString(packBits("00010 0100 0000 000 0000 01 0100 0010 0001 0000 01 000 0000 0 0 0" +
+		"10000 00000 10001 0000 000 00000000"))
+	f("Main", "0a08", "0a08 1 44100 1")
+	f("LTP", "2410", "2410 4 16000 2")
+	f("HE-AAC", "2b118800", "2b118800 2 24000 2")
+	f("5.1 in a PCE", pce, pce+" 2 44100 6")
+	f("missing PCE", "1200", "1190 2 48000 2")
+	f("truncated", "12", "1190 2 48000 2")
+	f("absent", "", "1190 2 48000 2")
+}
+
+// ADTS frames with several raw data blocks cannot be split without decoding them, so Err reports them.
+func TestUnusableAAC(t *testing.T) {
+	s, frame := NewAudioDepacketizer(parseMedia(t, "audio", generic, hbr)), []byte(adts(48000, 2, "abc"))
+	frame[6] |= 1
+	for i := range 2 * maxBarrenPackets {
+		if errors.Is(s.Err(), codec.ErrBadAudio) != (i >= maxBarrenPackets) {
+			t.Fatalf("after %d packets, Err is %v", i, s.Err())
+		}
+		s.Depacketize(newPacket(i, 0, true, frame), func([]byte, uint32, int) { t.Error("a frame came out") })
+	}
+	frame[6] &^= 1
+	if s.Depacketize(newPacket(2*maxBarrenPackets, 0, true, frame), func([]byte, uint32, int) {}); s.Err() != nil {
+		t.Errorf("after a frame, Err is %v", s.Err())
+	}
 }
 
 func TestAAC(t *testing.T) {

@@ -37,6 +37,7 @@ type AudioDepacketizer struct {
 	layout      aacAUHeaderLayout
 	latm        *latmDepacketizer // nil for other payload formats
 	lacksConfig atomic.Bool       // Config is a placeholder
+	barren      atomic.Int32      // AAC packets since the last frame, up to maxBarrenPackets
 
 	sequence  sequenceTracker
 	partial   []byte // a fragmented frame
@@ -86,9 +87,11 @@ func (s *AudioDepacketizer) Depacketize(pkt []byte, put func(frame []byte, ts ui
 	if afterLoss || s.Voice == AAC && ts != s.partialTS {
 		s.partial, s.partialTS = s.partial[:0], ts
 	}
+	hasFrame := false
 	emit := func(frame []byte, ticks int) {
 		if ticks > 0 && len(frame) > 0 && (s.Voice != AAC || len(frame) <= codec.MaxAACFrame) {
 			put(frame, ts, ticks)
+			hasFrame = true
 		}
 		ts += uint32(ticks)
 	}
@@ -100,6 +103,7 @@ func (s *AudioDepacketizer) Depacketize(pkt []byte, put func(frame []byte, ts ui
 		} else {
 			s.depacketizeAAC(p, emitAAC)
 		}
+		s.countBarren(hasFrame)
 	case Opus:
 		emit(p, OpusTicks(p))
 	case Mulaw, Alaw:
@@ -111,10 +115,25 @@ func (s *AudioDepacketizer) Depacketize(pkt []byte, put func(frame []byte, ts ui
 	}
 }
 
-// Err returns an error that names the codec while the track's configuration is unknown. It is safe for concurrent use.
+// maxBarrenPackets is how many AAC packets in a row may complete no frame before Err reports it, about a second.
+const maxBarrenPackets = 50
+
+func (s *AudioDepacketizer) countBarren(hasFrame bool) {
+	if n := s.barren.Load(); hasFrame && n > 0 {
+		s.barren.Store(0)
+	} else if !hasFrame && n < maxBarrenPackets {
+		s.barren.Store(n + 1)
+	}
+}
+
+// Err returns an error that names the codec while the track's configuration is unknown, or its AAC packets yield no
+// frames. It is safe for concurrent use.
 func (s *AudioDepacketizer) Err() error {
 	if s.lacksConfig.Load() {
 		return codec.NewTrackError("audio", string(s.Voice), codec.ErrNoAudioConfig)
+	}
+	if s.barren.Load() == maxBarrenPackets {
+		return codec.NewTrackError("audio", string(s.Voice), codec.ErrBadAudio)
 	}
 	return nil
 }

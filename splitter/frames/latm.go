@@ -1,6 +1,7 @@
 package frames
 
 import (
+	"bytes"
 	"encoding/hex"
 	"errors"
 
@@ -10,8 +11,11 @@ import (
 	"weir/proxy/rtp"
 )
 
-// maxLATMElement bounds a fragmented audioMuxElement, in bytes.
-const maxLATMElement = 64 << 10
+const (
+	maxLATMElement  = 64 << 10 // bytes of a fragmented audioMuxElement
+	maxLATMHeader   = 16       // bytes before the first frame's length, in an element that does not end its packet
+	maxLATMElements = 16       // in one packet with in-band configuration
+)
 
 // A latmDepacketizer holds the state of an MP4A-LATM track (RFC 6416 §6).
 type latmDepacketizer struct {
@@ -81,17 +85,53 @@ func (s *AudioDepacketizer) depacketizeLATM(pkt []byte, afterLoss bool, put func
 	}
 }
 
-// splitInBandLATM extracts the frames of an element that may start with a configuration, and reports whether it is one.
+// splitInBandLATM extracts the frames of elements that may start with a configuration. It extracts none, and returns
+// false, unless b consists of such elements and zero padding.
 func (s *AudioDepacketizer) splitInBandLATM(b []byte, put func(frame []byte)) (ok bool) {
-	e := mpeg4audio.AudioMuxElement{MuxConfigPresent: true, StreamMuxConfig: s.latm.config}
-	if e.Unmarshal(b) != nil || !s.setLATMConfig(e.StreamMuxConfig) {
-		return false
+	elements := make([]mpeg4audio.AudioMuxElement, 0, maxLATMElements)
+	for config := s.latm.config; len(bytes.TrimLeft(b, "\x00")) > 0; {
+		e, size := parseLATMElement(b, config)
+		if size == 0 || len(elements) == maxLATMElements {
+			return false
+		}
+		elements, config, b = append(elements, e), e.StreamMuxConfig, b[size:]
 	}
-	s.latm.config = e.StreamMuxConfig
+	for _, e := range elements {
+		if !s.setLATMConfig(e.StreamMuxConfig) {
+			return false
+		}
+		s.latm.config = e.StreamMuxConfig
+		for _, subframe := range e.Payloads {
+			put(subframe[0][0])
+		}
+	}
+	return len(elements) > 0
+}
+
+// parseLATMElement parses the element at the start of b, and returns its size, or 0 if it is invalid. mediacommon
+// rejects trailing bytes without saying where they start, so the sizes just above that of the frames are tried.
+func parseLATMElement(b []byte, config *mpeg4audio.StreamMuxConfig) (e mpeg4audio.AudioMuxElement, size int) {
+	parses := func(n int) bool {
+		e = mpeg4audio.AudioMuxElement{MuxConfigPresent: true, StreamMuxConfig: config}
+		return e.Unmarshal(b[:n]) == nil
+	}
+	if parses(len(b)) {
+		return e, len(b)
+	}
+	least := 0
 	for _, subframe := range e.Payloads {
-		put(subframe[0][0])
+		if len(subframe) == 0 || len(subframe[0]) == 0 {
+			return e, 0
+		}
+		n := len(subframe[0][0])
+		least += n + n/255 + 1
 	}
-	return true
+	for size = least + 1; least > 0 && size < min(len(b), least+maxLATMHeader); size++ {
+		if parses(size) {
+			return e, size
+		}
+	}
+	return e, 0
 }
 
 // splitLATM extracts the frames of elements without configuration, and reports whether they fill b exactly. Each frame

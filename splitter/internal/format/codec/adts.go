@@ -31,8 +31,18 @@ func NewADTS(c *mpeg4audio.AudioSpecificConfig) (ADTS, bool) {
 }
 
 // ParseADTS parses the ADTS header at the start of b. It returns the length of the header and the size of the frame
-// including the header. size is 0 if b starts with no valid header, or with one that covers several AAC frames.
+// including the header. size is 0 if b starts with no valid header, or with one that covers several AAC frames or gives
+// no channel configuration.
 func ParseADTS(b []byte) (a ADTS, headerLen, size int) {
+	if a, headerLen, size = ParseADTSAnyLayout(b); a.channelConfig == 0 {
+		return ADTS{}, 0, 0
+	}
+	return a, headerLen, size
+}
+
+// ParseADTSAnyLayout is like ParseADTS, but also accepts a header that leaves the channel layout to a
+// program_config_element. Channels is then 0.
+func ParseADTSAnyLayout(b []byte) (a ADTS, headerLen, size int) {
 	if len(b) < ADTSHeaderLen || b[0] != 0xff || b[1]&0xf6 != 0xf0 || b[6]&3 != 0 {
 		return ADTS{}, 0, 0
 	}
@@ -41,7 +51,7 @@ func ParseADTS(b []byte) (a ADTS, headerLen, size int) {
 	if b[1]&1 == 0 {
 		headerLen += 2 // CRC
 	}
-	if int(a.rateIndex) >= len(aacSampleRates) || a.channelConfig == 0 || size <= headerLen {
+	if int(a.rateIndex) >= len(aacSampleRates) || size <= headerLen {
 		return ADTS{}, 0, 0
 	}
 	return a, headerLen, size

@@ -16,6 +16,7 @@ var (
 	ErrBadSPS          = errors.New("cannot parse the SPS")
 	ErrBadHeader       = errors.New("cannot parse the keyframe's header") // AV1 and VP9
 	ErrNoAudioConfig   = errors.New("no usable audio configuration in the SDP or in band")
+	ErrBadAudio        = errors.New("the packets contain no usable frames")
 )
 
 // A TrackError says why a track yields no frames.
