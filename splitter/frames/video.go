@@ -16,6 +16,9 @@ type AccessUnit struct {
 	Key  bool         // a decoder can start here
 	Away bool         // a timeline gap precedes it, as after a source outage
 
+	// IntraRefresh qualifies Key: the frame is only a recovery point, and the picture is complete some frames later.
+	IntraRefresh bool
+
 	Shown, Decoded int64 // PTS and DTS
 	Lasts          int64 // duration; before a gap, that of the previous frame
 }
@@ -26,6 +29,7 @@ type stampedFrame struct {
 	params     *VideoParams // nil if there is no frame
 	key        bool
 	lacksStart bool // a keyframe whose first slice is not at the start of the picture
+	isRefresh  bool // see AccessUnit.IntraRefresh
 }
 
 // A VideoDepacketizer assembles the RTP packets of one video track into access units. It returns only frames that are
@@ -40,6 +44,8 @@ type VideoDepacketizer struct {
 	params   *VideoParams // nil until a keyframe arrives with valid parameter sets
 	timing   videoTiming
 	err      atomic.Pointer[error] // nil before the first frame or error
+
+	hasBadSets bool // the last keyframe's parameter sets cannot be parsed
 
 	unit     rtp.AccessUnitTracker
 	sequence sequenceTracker
@@ -153,17 +159,17 @@ func (v *VideoDepacketizer) admit() (done *AccessUnit) {
 	times.afterGap = times.afterGap || v.hasHole
 	lacksStart := f.key && !f.hasStart && !v.held.key
 	if v.held.params != nil {
-		v.output = AccessUnit{Data: v.heldData, Look: v.held.params, Key: v.held.key}
+		v.output = AccessUnit{Data: v.heldData, Look: v.held.params, Key: v.held.key, IntraRefresh: v.held.isRefresh}
 		v.setTimes(&v.output, v.held.frameTimes)
 		v.held, done = stampedFrame{}, &v.output
-		if v.err.Load() != &noError {
+		if !v.hasBadSets && v.err.Load() != &noError {
 			v.err.Store(&noError)
 		}
 	}
 	v.inLeadingFrames = times.resumes || v.needsKeyframe || v.inLeadingFrames && (f.key || f.isLeading)
 	v.On, v.needsKeyframe, v.hasHole = true, false, false
 	if !v.inLeadingFrames || !f.isLeading {
-		v.admitted = stampedFrame{times, v.params, f.key, lacksStart}
+		v.admitted = stampedFrame{times, v.params, f.key, lacksStart, f.key && v.lacksKeyframes && !f.isIntra}
 	}
 	return done
 }
@@ -186,8 +192,8 @@ func (v *VideoDepacketizer) isDecodable() bool {
 	if f.damaged {
 		return false
 	}
-	if hasNewSets {
-		v.updateParams()
+	if f.key {
+		v.hasBadSets = hasNewSets && !v.updateParams()
 	}
 	return v.params != nil && (f.key || v.On && (!v.needsKeyframe || v.lacksKeyframes && f.isIntra))
 }
@@ -209,12 +215,14 @@ func (v *VideoDepacketizer) promoteRecoveryPoint(ts uint32) {
 }
 
 // updateParams parses the current parameter sets. If they are invalid, the previous ones stay in use.
-func (v *VideoDepacketizer) updateParams() {
-	if l, err := ParseVideoParams(v.current.codec, v.current.sets); err == nil {
-		v.params = l
-	} else if v.params == nil {
+func (v *VideoDepacketizer) updateParams() (ok bool) {
+	params, err := ParseVideoParams(v.current.codec, v.current.sets)
+	if err != nil {
 		v.setErr(err)
+		return false
 	}
+	v.params = params
+	return true
 }
 
 // noError is the target of VideoDepacketizer.err once a frame has been returned.
@@ -222,8 +230,9 @@ var noError error
 
 func (v *VideoDepacketizer) setErr(reason error) { v.err.Store(&reason) }
 
-// Err returns nil once Depacketize has returned a frame. Until then it says why there is none, and names the codec. It
-// is safe for concurrent use.
+// Err says why Depacketize has not returned a frame yet, and names the codec. After the first frame it returns nil,
+// except while the stream's parameter sets cannot be parsed and frames carry the previous ones. It is safe for
+// concurrent use.
 func (v *VideoDepacketizer) Err() error {
 	reason := codec.ErrNoKeyframe
 	if p := v.err.Load(); p != nil {

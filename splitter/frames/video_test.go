@@ -461,3 +461,46 @@ func BenchmarkDepacketizeH264(b *testing.B) {
 		w.WriteNAL(rtp.H264, nal, ts, true, func(pkt []byte) { v.Depacketize(pkt) })
 	}
 }
+
+// A new SPS that cannot be parsed is reported until a valid one follows, and no frame is dropped.
+func TestBadSPSInMidstream(t *testing.T) {
+	c := testH264
+	packets := stream(func(n int) [][]byte {
+		units := c.units(n, 1)
+		if n == testGOP {
+			units[0] = units[0][:5]
+		}
+		return c.payloads(t, units)
+	}, true)
+	secondGOP := slices.IndexFunc(packets, func(pkt []byte) bool { return rtp.Timestamp(pkt) == 2*testGOP*3600 })
+	if _, err := c.depacketize(t, packets[:secondGOP]); !errors.Is(err, codec.ErrBadSPS) {
+		t.Errorf("during the GOP with the bad SPS, Err is %v", err)
+	}
+	if got, err := c.depacketize(t, packets); err != nil || len(got) != testFrames-1 {
+		t.Errorf("%d frames, want %d: %v", len(got), testFrames-1, err)
+	}
+}
+
+// A recovery point that stands in for a keyframe is marked as an intra refresh, unless it is an I-frame.
+func TestIntraRefresh(t *testing.T) {
+	const sei = "\x06\x06\x01\xc4\x80"
+	c := testH264
+	var packets [][]byte
+	for n, units := range [][][]byte{
+		c.units(0, 1), {[]byte(sei), []byte(c.delta)}, {[]byte(sei), []byte("\x41\x88")}, c.units(0, 1), c.units(1, 1),
+	} {
+		all := c.payloads(t, units)
+		for i, p := range all {
+			packets = append(packets, newPacket(len(packets), uint32(n*(keyframeTimeout+1)*90000), i == len(all)-1, p))
+		}
+	}
+	got, err := c.depacketize(t, packets)
+	if err != nil || len(got) != 4 {
+		t.Fatalf("%d frames: %v", len(got), err)
+	}
+	for i, u := range got {
+		if !u.Key || u.IntraRefresh != (i == 1) {
+			t.Errorf("frame %d: Key is %v, and IntraRefresh is %v", i, u.Key, u.IntraRefresh)
+		}
+	}
+}

@@ -72,7 +72,7 @@ func (p *Packager) publishAudio() {
 	}
 	afterGap := a.afterGap
 	a.afterGap = false
-	p.publish(a.drain(nil, 1), true, afterGap)
+	p.publish(a.drain(nil, 1), &Fragment{Key: true, Away: afterGap})
 }
 
 // audioPTS converts an RTP timestamp to a PTS in audio ticks. If there is video, it shares the video's timeline.

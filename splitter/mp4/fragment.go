@@ -16,6 +16,9 @@ type Fragment struct {
 	Away  bool         // a timeline gap precedes it, as after a source outage
 	Bytes []byte
 
+	// IntraRefresh qualifies Key: a player can start here, but the frame is not independently decodable.
+	IntraRefresh bool
+
 	Begins, Lasts time.Duration // decode time and duration
 
 	number int64

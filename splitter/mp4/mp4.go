@@ -141,13 +141,13 @@ func (p *Packager) timescale() int {
 	return p.audio.Rate
 }
 
-// publish builds a fragment from runs and appends it to the list.
-func (p *Packager) publish(runs []sampleRun, key, afterGap bool) {
-	f := &Fragment{Link: chain.New[Fragment](), Head: p.init, Key: key, Away: afterGap, number: p.tail.number + 1}
+// publish completes f, which has only its flags, from runs and appends it to the list.
+func (p *Packager) publish(runs []sampleRun, f *Fragment) {
+	f.Link, f.Head, f.number = chain.New[Fragment](), p.init, p.tail.number+1
 	f.Begins, f.Lasts = p.duration(runs[0].dts), p.duration(runs[0].duration())
 	f.Bytes = marshalFragment(f.number, runs)
 	f.offset = p.tail.offset + int64(len(p.tail.Bytes))
-	if key {
+	if f.Key {
 		p.tracker.Add(f, f)
 	} else {
 		p.tracker.Add(f, nil)

@@ -50,5 +50,5 @@ func (p *Packager) publishFrame(f *frames.AccessUnit) {
 		a.fillIfSilent(a.rescale(f.Decoded+f.Lasts, p.video.Rate), p.maxSilence())
 		runs = a.drain(runs, 2)
 	}
-	p.publish(runs, f.Key, f.Away)
+	p.publish(runs, &Fragment{Key: f.Key, IntraRefresh: f.IntraRefresh, Away: f.Away})
 }
