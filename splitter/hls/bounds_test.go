@@ -76,3 +76,32 @@ func TestSegmentCountIsBounded(t *testing.T) {
 		t.Errorf("%d segments, %d listed, want %d listed: %v", len(all), listed, maxShortSegments, err)
 	}
 }
+
+// A peer's Continuity is accepted only if a muxer can start with it.
+func FuzzParseContinuity(f *testing.F) {
+	for text, isValid := range map[string]bool{
+		"part=0 segment=0 number=0 breaks=0":                     true,
+		"part=327 segment=2 number=1798253200 breaks=3 later=1":  true,
+		"part=61201 segment=60 number=1798253200 breaks=0":       true,
+		"part=300 segment=0 number=1 breaks=0":                   false,
+		"part=-1 segment=2 number=1 breaks=0":                    false,
+		"part=9223372036855 segment=2 number=1 breaks=0":         false,
+		"part=300 segment=2000000000 number=1 breaks=0":          false,
+		"part=300 segment=2 number=9223372036854775807 breaks=0": false,
+		"part=300 segment=2 number=1 breaks=9223372036854775807": false,
+	} {
+		if _, err := ParseContinuity(text); (err == nil) != isValid {
+			f.Errorf("%s: the error is %v", text, err)
+		}
+		f.Add(text)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		c, err := ParseContinuity(text)
+		if err != nil {
+			return
+		}
+		if again, err := ParseContinuity(c.String()); err != nil || again != c || c.Part > 0 && c.Segment < 1 {
+			t.Fatalf("%v became %v: %v", c, again, err)
+		}
+	})
+}

@@ -15,9 +15,6 @@ type Continuity struct {
 	Segment int           // target duration in seconds
 	Number  int64         // media sequence number of the first segment
 	Breaks  int64         // discontinuity sequence number
-
-	peakBandwidth, averageBandwidth int64   // bits per second
-	frameRate                       float64 // 0 without video
 }
 
 // Limits for segments and playlists.
@@ -48,6 +45,12 @@ func (t Continuity) String() string {
 	return fmt.Sprintf("part=%d segment=%d number=%d breaks=%d", t.Part.Milliseconds(), t.Segment, t.Number, t.Breaks)
 }
 
+// Bounds for a peer's Continuity. They are far above what a muxer chooses, and far below an overflow.
+const (
+	maxTarget   = time.Hour
+	maxSequence = 1 << 53
+)
+
 // ParseContinuity decodes the result of Continuity.String. It ignores trailing fields, which later versions may add.
 func ParseContinuity(text string) (t Continuity, err error) {
 	var part int64
@@ -55,9 +58,12 @@ func ParseContinuity(text string) (t Continuity, err error) {
 		&t.Breaks); err != nil {
 		return Continuity{}, fmt.Errorf("parse HLS continuity %q: %w", text, err)
 	}
-	if t.Part = time.Duration(part) * time.Millisecond; part < 0 || t.Segment < 0 || t.Number < 0 || t.Breaks < 0 {
-		return Continuity{}, fmt.Errorf("parse HLS continuity %q: negative value", text)
+	inRange := func(n, limit int64) bool { return n >= 0 && n <= limit }
+	if !inRange(part, maxTarget.Milliseconds()) || !inRange(int64(t.Segment), int64(maxTarget/time.Second)) ||
+		!inRange(t.Number, maxSequence) || !inRange(t.Breaks, maxSequence) || part > 0 && t.Segment == 0 {
+		return Continuity{}, fmt.Errorf("parse HLS continuity %q: value out of range", text)
 	}
+	t.Part = time.Duration(part) * time.Millisecond
 	return t, nil
 }
 
@@ -126,13 +132,10 @@ func (m *Muxer) chooseTargets(fragments []*mp4.Fragment) {
 	length := max(totalDuration(fragments), time.Millisecond)
 	average := max(length/time.Duration(len(fragments)), 1)
 	if fragments[0].Head.Width > 0 {
-		t.frameRate = 1 / average.Seconds()
-		if whole := math.Round(t.frameRate); math.Abs(t.frameRate-whole) < whole/2000 { // keep 29.97 distinct from 30
-			t.frameRate = whole
-		}
+		m.rates.frameRate = frameRate(average)
 	}
-	t.averageBandwidth = bitRate(size, length)
-	t.peakBandwidth = max(t.averageBandwidth, peakBitRate(fragments)) * 5 / 4
+	m.rates.averageBandwidth = bitRate(size, length)
+	m.rates.peakBandwidth = max(m.rates.averageBandwidth, peakBitRate(fragments)) * 5 / 4
 	if gop < minSegmentDuration { // a segment has several GOPs
 		gop *= (minSegmentDuration + gop - 1) / max(gop, 1)
 	}
@@ -167,6 +170,33 @@ func partFrames(part, frame, segment time.Duration) int {
 		}
 	}
 	return n
+}
+
+// streamRates are the rates in the multivariant playlist.
+type streamRates struct {
+	peakBandwidth, averageBandwidth int64   // bits per second
+	frameRate                       float64 // the highest; 0 without video
+}
+
+// observe raises the maxima to the rates of a complete segment. One of under a second is mostly its keyframe, and is
+// ignored. So is one frame more than the known rate explains, which is timestamp jitter.
+func (r *streamRates) observe(g *segment, frames int) {
+	if g.duration < time.Second {
+		return
+	}
+	r.peakBandwidth = max(r.peakBandwidth, bitRate(g.size, g.duration))
+	if g.init.Width > 0 && float64(frames-1) > r.frameRate*g.duration.Seconds() {
+		r.frameRate = frameRate(g.duration / time.Duration(frames))
+	}
+}
+
+// frameRate returns the frames per second for an average frame duration.
+func frameRate(average time.Duration) float64 {
+	rate := 1 / average.Seconds()
+	if whole := math.Round(rate); math.Abs(rate-whole) < whole/2000 { // keep 29.97 distinct from 30
+		return whole
+	}
+	return rate
 }
 
 // peakBitRate returns the highest bit rate among the segments that the fragments would form.

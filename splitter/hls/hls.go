@@ -61,6 +61,7 @@ type Muxer struct {
 	frameCount     int              // frames in the open segment
 	expectedFrames int              // frames in the last regular segment
 	clock          wallClockEstimator
+	rates          streamRates
 
 	current atomic.Pointer[playlistSnapshot]
 }

@@ -73,6 +73,49 @@ func TestMultivariantPlaylist(t *testing.T) {
 	}
 }
 
+// BANDWIDTH and FRAME-RATE are the maxima of all segments so far.
+func TestMultivariantPlaylistFollowsPeaks(t *testing.T) {
+	t.Parallel()
+	m, camera := newTestMuxer(Options{}), newFragmentSource(40*time.Millisecond, 50)
+	for _, ms := range []time.Duration{40, 20, 40} {
+		camera.frameDuration = ms * time.Millisecond
+		for _, f := range camera.next(300) {
+			f.Bytes = make([]byte, 1000)
+			m.Add(f)
+		}
+	}
+	a, err := m.Index(t.Context(), LowLatencyPlaylist)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if text := string(a.Pieces[0]); attribute(text, "FRAME-RATE") != "50.000" ||
+		int(number(t, attribute(text, "BANDWIDTH"))/1000+0.5) != 400 {
+		t.Errorf("want 50 fps and 400 kbit/s:\n%s", text)
+	}
+}
+
+// Segments start at an intra refresh, but it is neither independent nor a stream access point.
+func TestIntraRefreshIsNotIndependent(t *testing.T) {
+	t.Parallel()
+	m, camera := newTestMuxer(Options{}), newFragmentSource(40*time.Millisecond, 50)
+	for _, f := range camera.next(300) {
+		f.IntraRefresh = f.Key
+		m.Add(f)
+	}
+	if text := get(t, m, LowLatencyPlaylist); strings.Contains(text, "INDEPENDENT") {
+		t.Errorf("a part is marked as independent:\n%s", text)
+	}
+	all, _, err := m.Segments(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, s := range all {
+		if s.Lasts.Round(10*time.Millisecond) != 2*time.Second || s.SAPType() != 0 {
+			t.Errorf("segment %d lasts %v, and has SAP type %d", s.Number, s.Lasts, s.SAPType())
+		}
+	}
+}
+
 // eighthOfSegment is a part duration that gives parts of seven frames, so that a segment of 50 frames has eight. The
 // first part has the remainder.
 const eighthOfSegment = 250 * time.Millisecond

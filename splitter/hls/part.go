@@ -49,15 +49,18 @@ func (m *Muxer) shortestPart() time.Duration {
 	return m.continuity.Part * 851 / 1000 // still 85% after rounding
 }
 
-func (m *Muxer) hasPendingKey() bool {
-	return slices.ContainsFunc(m.pending, func(f *mp4.Fragment) bool { return f.Key })
-}
+func (m *Muxer) hasPendingKey() bool { return slices.ContainsFunc(m.pending, isIndependent) }
+
+// isIndependent reports whether f can be decoded without earlier frames. Segments also start at an intra refresh, which
+// cannot.
+func isIndependent(f *mp4.Fragment) bool { return f.Key && !f.IntraRefresh }
 
 // shouldEndFirstPart reports whether the segment's first part should end now, so that the remaining frames fill whole
 // parts. A short last part must be avoided: if hls.js is busy when the last 0.2 s arrive, it considers the segment
 // loaded without them, and then stalls for seconds.
 func (m *Muxer) shouldEndFirstPart() bool {
-	return m.frameCount == len(m.pending) && m.pending[0].Key && m.frameCount == m.expectedFrames%m.framesPerPart
+	return m.frameCount == len(m.pending) && isIndependent(m.pending[0]) &&
+		m.frameCount == m.expectedFrames%m.framesPerPart
 }
 
 // extendPart adds d to the open part's duration. What exceeds the part target goes to the following parts.

@@ -21,6 +21,7 @@ type playlistSnapshot struct {
 	listed   int       // number of complete segments in the playlists
 	low      []byte
 	plain    []byte
+	rates    streamRates
 	ended    bool          // the muxer is closed
 	next     chan struct{} // closed when a newer state is published
 }
@@ -38,7 +39,7 @@ func (s *playlistSnapshot) newest() (number int64, partIndex int) {
 func (m *Muxer) publish() {
 	old := m.current.Load()
 	s := &playlistSnapshot{segments: append([]segment(nil), m.segments...), listed: m.listed, next: make(chan struct{})}
-	s.low = m.renderPlaylist(s, true)
+	s.rates, s.low = m.rates, m.renderPlaylist(s, true)
 	if n := len(old.segments); n > 0 && old.segments[n-1].number == m.segments[len(m.segments)-1].number {
 		s.plain = old.plain
 	} else {
@@ -130,13 +131,13 @@ func (m *Muxer) query() string {
 // video may outgrow the target duration.
 func (m *Muxer) renderMultivariant(s *playlistSnapshot, name string) []byte {
 	head := s.segments[len(s.segments)-1].init
-	attrs := fmt.Sprintf("BANDWIDTH=%d,AVERAGE-BANDWIDTH=%d,CODECS=\"%s\"", m.continuity.peakBandwidth,
-		m.continuity.averageBandwidth, codecString(head))
+	attrs := fmt.Sprintf("BANDWIDTH=%d,AVERAGE-BANDWIDTH=%d,CODECS=\"%s\"", s.rates.peakBandwidth,
+		s.rates.averageBandwidth, codecString(head))
 	independent := "#EXT-X-INDEPENDENT-SEGMENTS\n"
 	if head.Width > 0 {
 		independent = ""
 		attrs += fmt.Sprintf(",RESOLUTION=%s,FRAME-RATE=%.3f",
-			codec.DisplayOf(head.Width, head.Height, head.Bytes).Resolution(), m.continuity.frameRate)
+			codec.DisplayOf(head.Width, head.Height, head.Bytes).Resolution(), s.rates.frameRate)
 	}
 	return []byte("#EXTM3U\n#EXT-X-VERSION:6\n" + independent + "#EXT-X-STREAM-INF:" + attrs + "\n" + name +
 		m.query() + "\n")

@@ -17,6 +17,7 @@ type segment struct {
 	duration        time.Duration
 	size            int64            // bytes, including the part that is not closed yet
 	keySize         int              // bytes of its first fragment if that is a keyframe, or else 0
+	isRefresh       bool             // that keyframe is only an intra refresh
 	parts           []partialSegment // append only, because states share it
 	zero            time.Time
 	derived         *segmentFormatCache
@@ -61,7 +62,7 @@ func (m *Muxer) addFragment(f *mp4.Fragment, edge bool) {
 	if f.Key {
 		m.lastKey, m.gops = f.Begins, [2]time.Duration{f.Begins - m.lastKey, m.gops[0]}
 		if m.frameCount == 0 {
-			m.open().keySize = len(f.Bytes)
+			m.open().keySize, m.open().isRefresh = len(f.Bytes), f.IntraRefresh
 		}
 	}
 	m.frameCount++
@@ -97,6 +98,7 @@ func (m *Muxer) shouldEndSegment(f *mp4.Fragment) bool {
 func (m *Muxer) startSegment(f *mp4.Fragment, discontinuity, newInit bool) {
 	m.closePart()
 	last := m.open()
+	m.rates.observe(last, m.frameCount)
 	if !discontinuity && last.duration >= minSegmentDuration {
 		m.expectedFrames = m.frameCount
 	}

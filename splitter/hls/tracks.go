@@ -59,7 +59,7 @@ func (s *Segment) Tracks() []mp4.TrackRun { return s.source.tracks() }
 // for a keyframe, 3 for a keyframe with leading frames, or 0 if it starts with another frame.
 func (s *Segment) SAPType() int {
 	g := s.source
-	if g.keySize == 0 {
+	if g.keySize == 0 || g.isRefresh {
 		return 0
 	}
 	key, _ := g.init.SplitTracks(g.parts[0].bytes[:g.keySize])[0].Span()
