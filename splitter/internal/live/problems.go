@@ -101,11 +101,11 @@ func (s *TrackSelection) Await(ctx context.Context, timeout time.Duration, start
 	return refused
 }
 
-// reportProblem diagnoses a track. It logs a problem with the media once per reason, and keeps it for the status. The
+// reportProblem diagnoses a track. It logs a problem with the media once per cause, and keeps it for the status. The
 // pull logs problems with the source.
 func (f *Feed) reportProblem(m *sdp.Media) *proxy.Refusal {
 	r := f.diagnose(m)
-	if isMediaProblem(r) && f.problems.addBlocked(m, r.Reason) {
+	if isMediaProblem(r) && f.problems.addBlocked(m, r.Detail) {
 		f.Log.Warn("viewers cannot start", zap.String("reason", r.Detail))
 	}
 	return r
@@ -133,7 +133,7 @@ type outputProblemSet struct {
 	blocked atomic.Pointer[sdp.Media] // the track that viewers last waited for in vain
 
 	mu      sync.Mutex
-	logged  []proxy.Reason
+	logged  []string // causes, at most maxLoggedCauses
 	omitted []omittedTrack
 }
 
@@ -143,13 +143,16 @@ type omittedTrack struct {
 	outputs []string
 }
 
-// addBlocked records that viewers wait for a track, and reports whether the reason is new.
-func (p *outputProblemSet) addBlocked(m *sdp.Media, why proxy.Reason) (isNew bool) {
+// maxLoggedCauses bounds the log lines for one set of tracks, since a cause may quote values from the stream.
+const maxLoggedCauses = 16
+
+// addBlocked records that viewers wait for a track, and reports whether the cause should be logged.
+func (p *outputProblemSet) addBlocked(m *sdp.Media, cause string) (isNew bool) {
 	p.blocked.Store(m)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if isNew = !slices.Contains(p.logged, why); isNew {
-		p.logged = append(p.logged, why)
+	if isNew = len(p.logged) < maxLoggedCauses && !slices.Contains(p.logged, cause); isNew {
+		p.logged = append(p.logged, cause)
 	}
 	return isNew
 }
@@ -181,5 +184,5 @@ func (p *outputProblemSet) reset() {
 	p.blocked.Store(nil)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.omitted = nil
+	p.logged, p.omitted = nil, nil
 }
