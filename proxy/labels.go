@@ -5,7 +5,7 @@ import (
 	"sync"
 )
 
-// MaxLabelValues is the number of unconfigured streams or origins that get their own metric label value.
+// MaxLabelValues is how many streams or origins get their own metric label value, besides those in the configuration.
 const MaxLabelValues = 500
 
 // OverflowLabel is the label value for all further names. It cannot be a path or a host.
@@ -19,7 +19,8 @@ type LabelLimiter struct {
 	assigned map[string]bool
 }
 
-// Label returns the label value for an unconfigured path or origin.
+// Label returns the label value for a path or origin that comes from a request rather than from the configuration. The
+// first MaxLabelValues distinct names are returned as RedactPath leaves them, and all others as OverflowLabel.
 func (n *LabelLimiter) Label(name string) string {
 	name = RedactPath(name)
 	n.mu.Lock()

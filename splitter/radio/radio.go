@@ -131,7 +131,9 @@ func (p *Packager) addFrame(frame []byte, _ uint32, ticks int) {
 		p.data = append(p.data, frame...)
 	}
 	p.duration += rtp.Duration(int64(ticks), p.audio.Rate)
-	// The first chunks are short, so that audio starts at once even if the flow has no history.
+	// p.end is the duration published so far. A chunk ends at a quarter of that, so chunks grow from one frame to
+	// chunkDuration. Audio then starts at once even if the flow has no history, and the wait for the next chunk is
+	// short compared with the audio that precedes it.
 	if p.duration >= min(chunkDuration, p.end/4) || len(p.data) >= maxChunkSize {
 		p.publish()
 	}

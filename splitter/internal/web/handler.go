@@ -11,7 +11,8 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// OpenFeed returns the feed of a Handler's viewer, and starts it if necessary.
+// OpenFeed returns the feed that v requests, and starts it if necessary. If the route needs elementary streams, it also
+// waits for an MPEG-TS feed to be demuxed.
 func (s *Router) OpenFeed(ctx context.Context, v *proxy.Viewer) (*live.Feed, error) {
 	f, err := s.cfg.Feeds.OpenFor(ctx, v, KeyOf(v))
 	if err != nil {

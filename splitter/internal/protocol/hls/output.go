@@ -199,7 +199,9 @@ func (r *output) continuity() hls.Continuity {
 	return state
 }
 
-// adoptContinuity stores the playlist state that a peer's players have seen, for when this edge starts to package.
+// adoptContinuity saves the target durations and sequence numbers that a peer sent with its request. This edge's next
+// muxer starts from them, so that the peer's players can continue. It ignores a state that has no targets yet, or whose
+// media sequence number is not above the saved one.
 func (r *output) adoptContinuity(state hls.Continuity) {
 	if known, _ := r.continuities.Get(r.feed.Key); state.Part > 0 && state.Number > known.Number {
 		r.continuities.Add(r.feed.Key, state)
