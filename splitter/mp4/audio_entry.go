@@ -71,7 +71,11 @@ func (v *audioFormat) aac() *audioFormat {
 	case 2:
 		v.silence = func() ([]byte, int) { return SilentStereo, ticks }
 	}
-	name, config := "mp4a.40."+strconv.Itoa(int(cmp.Or(v.AAC.ExtensionType, v.AAC.Type))), esds(0x40, v.Config)
+	objectType := int(cmp.Or(v.AAC.ExtensionType, v.AAC.Type))
+	if objectType <= 4 { // browsers reject the codec strings of Main, SSR and LTP, which cameras declare for AAC-LC
+		objectType = 2
+	}
+	name, config := "mp4a.40."+strconv.Itoa(objectType), esds(0x40, v.Config)
 	v.setConfig(name, "mp4a", v.AAC.ChannelCount, config)
 	if v.Rate != v.AAC.SampleRate && v.Rate != 2*v.AAC.SampleRate { // the RTP clock is not the sample rate
 		v.sampleRate = cmp.Or(v.AAC.ExtensionSampleRate, v.AAC.SampleRate)
