@@ -85,7 +85,8 @@ func (mux *Muxer) Get(ctx context.Context, name string) (*hls.Response, error) {
 	return nil, hls.ErrNotFound
 }
 
-// file returns one track's init segment, or its media if s starts at time number. It returns nil if s does not match.
+// file returns one track of s as a file: its init segment if kind is "init", or its media segment if kind is "seg".
+// number is the init segment's number or the media's start time. file returns nil if s does not match.
 func file(s *hls.Segment, track int, kind string, number int64) [][]byte {
 	switch {
 	case !hasTrack(s, track):
@@ -128,8 +129,8 @@ func (mux *Muxer) parseFileName(name string) (track int, kind string, number int
 	return track, fields[1], number
 }
 
-// trackSpan returns the start and duration of one track of a segment on the manifest's timeline, and that timeline's
-// offset from media time, all in the track's ticks. The duration is 0 if the track has no samples.
+// trackSpan returns the start and duration of one track of s on the manifest's timeline. offset is manifest time minus
+// media time. All three are in the track's ticks, and the duration is 0 if the track has no samples.
 func trackSpan(s *hls.Segment, track int) (at, duration, offset int64) {
 	offset = codec.Ticks(time.Duration(s.Zero.UnixNano()), s.Head.Tracks()[track].Rate)
 	at, duration = s.Tracks()[track].Span()

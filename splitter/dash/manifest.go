@@ -13,8 +13,8 @@ import (
 	"weir/splitter/internal/format/codec"
 )
 
-// A period is a DASH Period: the segments that share an init segment. Its attributes never change, except
-// that it stops claiming a type of stream access point once a segment lacks it.
+// A period is a DASH Period: the segments that share an init segment. Its attributes never change, except for sapType,
+// the type of stream access point, which must hold for every video segment so far.
 type period struct {
 	initNumber int
 	id         string

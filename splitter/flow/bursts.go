@@ -6,8 +6,8 @@ import (
 	"weir/proxy"
 )
 
-// Limits that end a burst before the end of a video frame does. Each burst costs one write per viewer, and the number
-// of writes dominates the CPU cost.
+// A burst is the packets that are published together, normally one video frame. These limits end a burst earlier. Each
+// burst costs one write per viewer, and the number of writes dominates the CPU cost.
 const (
 	maxBurst       = 64 << 10               // bytes
 	maxHoldDelay   = 100 * time.Millisecond // longest time that a packet stays unpublished

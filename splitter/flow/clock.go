@@ -41,7 +41,8 @@ func (c *mediaClock) newEpoch() {
 	}
 }
 
-// maxGapExtension limits how far the gap between two epochs is extended because one track had run ahead of the others.
+// maxGapExtension limits how much one track can lengthen the timestamp gap at a source reconnect. A track needs a
+// longer gap if its timestamps had run ahead of the other tracks'.
 const maxGapExtension = time.Second
 
 // startTrack sets the sequence and timestamp offsets from a track's first packet in an epoch. All tracks resume after
@@ -71,8 +72,9 @@ func (c *mediaClock) startTrack(t *track, pkt []byte, now time.Time) {
 	t.started = true
 }
 
-// reportedTime returns the media time of an input timestamp, using the origin's sender reports for t and for a track
-// that has already started. Only the reports give the right sync when a source starts with cached video and live audio.
+// reportedTime returns the media time of t's source timestamp inTS. It uses the origin's sender reports to relate t to
+// a track that has already started. Arrival times would give the wrong sync when a source starts with cached video and
+// live audio.
 func (c *mediaClock) reportedTime(t *track, inTS uint32) (time.Time, bool) {
 	for _, o := range c.tracks {
 		if o == t || !o.started || o.origin.at.IsZero() || t.origin.at.IsZero() {
@@ -84,8 +86,9 @@ func (c *mediaClock) reportedTime(t *track, inTS uint32) (time.Time, bool) {
 	return time.Time{}, false
 }
 
-// A track that starts late in an epoch is aligned to the current media time, which may have left the wall clock by
-// then: after lateStart if the reference track is running, and after driftAge for the reference track itself.
+// Media time drifts from the wall clock, so a track that starts long after the source connected is aligned to the
+// current media time. lateStart is that delay for a track that joins the running reference track, which drives media
+// time. driftAge is that delay for the reference track itself.
 const (
 	lateStart = 2 * time.Second
 	driftAge  = time.Minute
@@ -145,8 +148,8 @@ func (c *mediaClock) settle(now time.Time) bool {
 	return c.settled
 }
 
-// hasOriginReports reports whether the origin has sent mutually plausible sender reports for all tracks. If late is
-// set, tracks without packets are ignored, because a metadata track may never send any.
+// hasOriginReports reports whether the origin has sent sender reports for all tracks, and they agree within
+// rtp.MaxTrackSkew. If late is set, tracks without packets are ignored, because a metadata track may never send any.
 func (c *mediaClock) hasOriginReports(late bool) bool {
 	var first time.Duration
 	related := 0
@@ -183,8 +186,7 @@ func (c *mediaClock) adoptOriginClock() {
 	}
 }
 
-// A wallClockOffset is the difference between media time and the wall clock that sender reports use from a given time
-// on.
+// A wallClockOffset is media time minus wall-clock time. Sender reports that are built after since use this offset.
 type wallClockOffset struct {
 	since time.Time // zero if unset
 	off   time.Duration

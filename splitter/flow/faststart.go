@@ -40,14 +40,15 @@ func (q *gopCatchUp) compress(ts uint32) uint32 {
 // isVideo reports whether channel carries the video RTP packets.
 func (q *gopCatchUp) isVideo(channel uint8) bool { return int(channel) == 2*q.track }
 
-// omits reports whether the packet at a ring offset is left out, as all non-video packets before the live edge are.
+// omits reports whether a fast start skips the packet at a ring offset. It skips all non-video packets before the live
+// edge.
 func (q *gopCatchUp) omits(channel uint8, offset int64) bool {
 	return !q.isVideo(channel) && offset < q.end
 }
 
-// endsAt reports whether the packet at a ring offset is the first after the fast start, that is, of the first frame
-// presented after lastPTS. B-frames that arrive after the live edge but are presented before lastPTS are still
-// compressed, or they would be out of order.
+// endsAt reports whether the packet at a ring offset ends the fast start, because its frame is presented after lastPTS.
+// B-frames that arrive after the live edge but are presented before lastPTS still get compressed timestamps, or they
+// would be out of order.
 func (q *gopCatchUp) endsAt(offset int64, channel uint8, pkt []byte) bool {
 	if offset < q.end || !q.isVideo(channel) || !rtp.Valid(pkt) {
 		return false

@@ -67,8 +67,8 @@ func (c *catchUpPacketCache) maybeRecycle() {
 	}
 }
 
-// copy fills a slab with the published video packets of the fast start, rewritten, and returns the ring position after
-// them.
+// copy copies the fast start's video packets from ring position at into a slab, and compresses their timestamps. It
+// returns the ring position after the last packet that it has read.
 func (q *gopCatchUp) copy(to *packetSlab, at ringCursor) (edge ringCursor) {
 	to.n, to.used = 0, 0
 	for {

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// videoHistory is how much media is kept before the newest keyframe, in at least one whole GOP. HLS players start badly
-// with less.
+// videoHistory is how much media a flow keeps before its newest keyframe. It always keeps at least one whole GOP. HLS
+// players start badly with less.
 const videoHistory = 3 * time.Second
 
 // audioHistory is how much of an audio-only stream is kept, for the initial burst of radio listeners.
@@ -29,8 +29,9 @@ func (r *packetRing) archiveGOP(now time.Time) {
 	}
 }
 
-// updateHistory publishes the start of the history and returns its size in bytes. It drops the history if that is too
-// large or the budget is low, so that history goes before any flow loses its current GOP.
+// updateHistory publishes the start of the history, the media before the current GOP, and returns its size in bytes. It
+// drops the history if that is too large or the memory budget is low, so that no flow has to drop its current GOP
+// first.
 func (r *packetRing) updateHistory(head ringCursor) int64 {
 	if len(r.history) == 0 {
 		return 0

@@ -52,8 +52,9 @@ func (g *keyframeGate) isKey(codec rtp.Codec, payload []byte) bool {
 // hasTimedOut reports whether the gate was closed more than gateTimeout ago.
 func (g *keyframeGate) hasTimedOut(now time.Time) bool { return now.Sub(g.closedAt) > gateTimeout }
 
-// ingestVideo handles a packet of the primary video track. In a new epoch it drops packets until a keyframe. MPEG-TS
-// passes from its first PAT instead, because many such streams never signal random access, and some have no video.
+// ingestVideo handles a packet of the primary video track. After a source connects, it drops packets until the first
+// keyframe. For MPEG-TS it waits only for the first PAT, because many such streams never signal random access, and some
+// have no video.
 func (f *Flow) ingestVideo(pkt []byte, now time.Time) {
 	l, payload := &f.video, rtp.Payload(pkt)
 	l.sets.learn(l.codec, payload) // also from dropped packets: some sources send them only once

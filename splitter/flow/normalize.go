@@ -12,7 +12,7 @@ import (
 // source's timestamps for RTSP viewers, and next to each packet the shift that normalizes it for packagers. A packager
 // that starts from the history therefore sees the same timeline as one that has been running.
 
-// normalizedTrack is a track's relation to the normalized timeline.
+// normalizedTrack holds the state for normalizing one track's timestamps, which removes the source's jumps and drift.
 type normalizedTrack struct {
 	line    *timeline.Track // nil for data tracks, and for MPEG-TS, whose timestamps are in the payload
 	shift   uint32          // normalized minus outgoing timestamp, strays aside
@@ -26,7 +26,8 @@ const maxMisorder = 100
 // date returns the media time of a normalized timestamp.
 func (t *track) date(ts uint32) time.Time { return t.Time(ts - t.shift) }
 
-// startTimeline continues the normalized timeline with a source packet that the clock has just placed.
+// startTimeline starts or resumes timestamp normalization at the source packet pkt. The media clock must already have
+// set the track's timestamp offset for pkt.
 func (t *track) startTimeline(pkt []byte, now time.Time) {
 	if t.line == nil {
 		return
@@ -39,7 +40,8 @@ func (t *track) startTimeline(pkt []byte, now time.Time) {
 	}
 }
 
-// normalize returns what must be added to ts, the outgoing timestamp of the source's packet pkt, to normalize it.
+// normalize returns the normalized timestamp of the source packet pkt minus ts, the timestamp that RTSP viewers get for
+// it.
 func (t *track) normalize(pkt []byte, ts uint32, codec rtp.Codec, now time.Time) (shift uint32) {
 	if t.line == nil {
 		t.delay.note(now.Sub(t.Time(ts)), now)
@@ -76,8 +78,8 @@ func continuesNAL(codec rtp.Codec, p []byte) bool {
 		codec == rtp.H265 && p[0]>>1&63 == 49 && p[2]&0x80 == 0
 }
 
-// declareReordering passes on to the normalizer whether the primary video may have B-frames, after its parameter sets
-// have changed.
+// declareReordering records in the timestamp normalizer whether the primary video may have B-frames. Call it after the
+// parameter sets have changed.
 func (f *Flow) declareReordering() {
 	v := &f.video
 	v.sets.changed = false

@@ -157,7 +157,7 @@ func (r *Reader) Restamp(pkt []byte) {
 }
 
 // Packet returns the next RTP packet and its track index, or nil if there is none yet. It skips RTCP. The packet's
-// timestamp is normalized: it is free of the source's jumps, strays and drift. The packet is valid until the next call.
+// timestamp is normalized: the source's jumps, outliers and drift are removed. The packet is valid until the next call.
 func (r *Reader) Packet() (pkt []byte, track int) {
 	for r.Ready() {
 		pkt, ch, _ := r.Next()

@@ -58,7 +58,7 @@ func (r *packetRing) append(channel uint8, size int) []byte {
 	return t.append(channel, size)
 }
 
-// setShift records what normalizes the timestamp of the packet that was appended last.
+// setShift records the offset that normalizes the RTP timestamp of the last appended packet.
 func (r *packetRing) setShift(shift uint32) { r.tail.shifts[r.tail.n-1] = shift }
 
 // addSlab starts a new slab of at least need bytes.

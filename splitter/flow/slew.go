@@ -6,8 +6,9 @@ import (
 	"weir/proxy/rtp"
 )
 
-// A source's clock drifts from the wall clock, so media time follows it slowly. The normalizer keeps audio and video in
-// sync with each other; here they move together. Other tracks move on their own.
+// A source's clock drifts from the wall clock, so the mapping from RTP timestamps to media time is corrected in small
+// steps. Audio and video get the same correction, because timestamp normalization already keeps them in sync. Each
+// other track gets its own.
 
 // maxSlew is how far a track's mapping to media time may move between two sender reports. That is 0.5 ms per second,
 // several times the error of a quartz clock.
@@ -77,8 +78,9 @@ func (c *mediaClock) slewOf(t *track, now time.Time) time.Duration {
 	return min(max(off, -maxSlew), maxSlew)
 }
 
-// reportedOffset returns how much later the origin's newest sender report places a track than media time does. The
-// first report of an epoch, or the first after the origin's clock was set, only calibrates shift.
+// reportedOffset returns the time in the origin's newest sender report for t, minus the media time of the same RTP
+// timestamp. For the first report of a connection, or the first after the origin's clock was set, it only calibrates
+// c.shift and returns 0.
 func (c *mediaClock) reportedOffset(t *track) time.Duration {
 	if !t.origin.fresh {
 		return 0

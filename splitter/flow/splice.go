@@ -95,7 +95,7 @@ func (m *rtpOffsets) rewrite(channel uint8, pkt []byte) {
 	binary.BigEndian.PutUint32(pkt[4:], rtp.Timestamp(pkt)+by.Timestamp)
 }
 
-// shiftReport adds n's timestamp to the RTP timestamp of a sender report.
+// shiftReport adds the offset n.Timestamp to the RTP timestamp of a sender report.
 func (n *RTPPosition) shiftReport(pkt []byte) {
 	if _, _, ts, ok := rtp.ParseSenderReport(pkt); ok {
 		binary.BigEndian.PutUint32(pkt[16:], ts+n.Timestamp)

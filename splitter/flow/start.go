@@ -44,8 +44,9 @@ func (o *StartPoint) Reports() [][]byte {
 	return all
 }
 
-// FindStart returns where a new viewer starts in the given start mode. For each track it gives the first packet's
-// sequence number, and the timestamp of the instant at which the very first packet is presented.
+// FindStart returns where a new viewer starts in the given start mode. For each track it gives the sequence number of
+// the first packet, and an RTP timestamp. All the timestamps denote the same instant: the presentation time of the
+// viewer's first packet.
 func (f *Flow) FindStart(start string, now time.Time) *StartPoint {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -80,8 +81,8 @@ func (f *Flow) FindStart(start string, now time.Time) *StartPoint {
 	return o
 }
 
-// findFirstPackets records each track's first packet after the start point. It returns the media time and track of the
-// earliest in the ring; the time is zero if there is no packet.
+// findFirstPackets records in o each track's first packet after the start point. It returns the media time and the
+// track of the packet that comes first in the ring. The time is zero if there is no packet.
 func (f *Flow) findFirstPackets(o *StartPoint) (first time.Time, leader int) {
 	missing := 1 // tracks still to find
 	if o.fastStart == nil {
@@ -106,8 +107,9 @@ func (f *Flow) findFirstPackets(o *StartPoint) (first time.Time, leader int) {
 	return first, leader
 }
 
-// fill completes a TrackStart. A track with no packet after the start point continues with its next sequence number.
-// leads is set for the track of the very first packet, whose timestamp is already right.
+// fill completes a track's RTP-Info values. A track with no packet after the start point gets its next sequence number.
+// The timestamp is set to media time first, unless leads is set: that track has the viewer's first packet, and keeps
+// its timestamp.
 func (to *TrackStart) fill(t *track, first time.Time, leads bool) {
 	if !to.Known {
 		seq, _ := t.num.Last()

@@ -87,9 +87,9 @@ func (t *track) detectNewEncoder(pkt []byte) bool {
 // RTSP viewers unchanged.
 const clockJumpThreshold = time.Minute
 
-// isClockJump reports whether the source has set its clock since the last packet. Such a jump differs between tracks,
-// because timestamps wrap after 13 hours at 90 kHz but after 149 at 8 kHz. During a pause, timestamps may either
-// advance or stand still; neither is a jump.
+// isClockJump reports whether the source has set its clock since the last packet. The size of such a jump differs
+// between tracks, because timestamps wrap after 13 hours at 90 kHz but after 149 hours at 8 kHz. During a pause,
+// timestamps may either advance or stand still; neither is a jump.
 func (t *track) isClockJump(inTS uint32, since time.Duration) bool {
 	_, last := t.num.Last()
 	step := t.Duration(t.num.MapTimestamp(inTS) - last)

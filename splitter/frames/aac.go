@@ -9,8 +9,8 @@ import (
 	"weir/splitter/internal/format/codec"
 )
 
-// An aacAUHeaderLayout holds the widths of the fields before the frames of an AAC payload, in bits (RFC 3640 §3.2.1,
-// §3.2.2). gortsplib's decoder knows only the first three, and needs marker bits.
+// An aacAUHeaderLayout holds the widths in bits of the header fields in an AAC RTP payload (RFC 3640 §3.2.1, §3.2.2).
+// gortsplib's decoder is not used, because it supports only size, index and indexDelta, and needs marker bits.
 type aacAUHeaderLayout struct {
 	size, index, indexDelta int
 	ctsDelta, dtsDelta      int // each follows a flag that says whether it is present
@@ -56,8 +56,8 @@ func (l *aacAUHeaderLayout) readHeader(r *codec.BitReader, indexWidth int) (size
 	return size
 }
 
-// indexDeltaWidth returns the width of the index in all AU headers but the first. Many sources give it the width of the
-// first without declaring that, so the length of the section decides.
+// indexDeltaWidth returns the width of AU-Index-delta, the index field of all AU headers but the first. Many sources
+// make it as wide as AU-Index without declaring that. The length of the AU header section shows whether they do.
 func (l *aacAUHeaderLayout) indexDeltaWidth(sectionBits int) int {
 	if n := l.size + l.index + l.flags; l.indexDelta == 0 && l.ctsDelta+l.dtsDelta == 0 && n > 0 && sectionBits%n == 0 {
 		return l.index
@@ -89,7 +89,8 @@ func aacLC(rate, channels int) mpeg4audio.AudioSpecificConfig {
 	return mpeg4audio.AudioSpecificConfig{Type: mpeg4audio.ObjectTypeAACLC, SampleRate: rate, ChannelCount: channels}
 }
 
-// setAACConfig switches to a configuration, unless it is one that not all containers can express.
+// setAACConfig switches to the AAC configuration c. It returns false if c is invalid or an ADTS header cannot express
+// it.
 func (s *AudioDepacketizer) setAACConfig(c mpeg4audio.AudioSpecificConfig) (ok bool) {
 	if c == s.AAC {
 		return true

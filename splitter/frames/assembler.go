@@ -23,8 +23,8 @@ type videoFrameAssembler struct {
 	hasStartCodes bool // a search has found one
 }
 
-// A partialFrame is what an assembler knows of the current frame. Its slices are those of H.264 and H.265, the frame
-// and tile group OBUs of AV1, the frames of a VP9 superframe, or the payloads of MPEG-2.
+// A partialFrame is the state of the video frame that is being assembled. Its fields use "slice" for every codec: an
+// H.264 or H.265 slice, an AV1 frame or tile group OBU, a frame of a VP9 superframe, or an MPEG-2 payload.
 type partialFrame struct {
 	data          []byte
 	inFragment    bool // a fragmented unit is unfinished
@@ -65,8 +65,8 @@ func (u *videoFrameAssembler) add(pkt []byte) {
 	}
 }
 
-// lose records that something is missing at this point. What precedes the first slice is discarded, because it may
-// belong to a lost frame; its parameter sets have been learned.
+// lose records a loss at the current position in the frame. If the frame has no slice yet, its data is discarded,
+// because it may belong to a lost frame. Parameter sets in that data have already been saved.
 func (u *videoFrameAssembler) lose() {
 	if u.inFragment {
 		u.damaged = u.damaged || u.codec == rtp.AV1 || u.codec == rtp.VP9 || u.isSlice(u.data[u.fragmentStart+4:])

@@ -23,7 +23,8 @@ func (o *dtsEstimator) reset(at int64, depth, step int) {
 	}
 }
 
-// startGOP forgets a learned depth that the last two GOPs did not need, because one stray timestamp can cause it.
+// startGOP lowers the reorder depth to what the SPS declares or the last two GOPs needed, whichever is more. One wrong
+// timestamp would otherwise raise the depth permanently.
 func (o *dtsEstimator) startGOP(declared int) {
 	o.depth = min(o.depth, max(declared, o.needed[0], o.needed[1]))
 	o.needed = [2]int{0, o.needed[0]}

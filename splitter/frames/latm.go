@@ -57,8 +57,8 @@ func (s *AudioDepacketizer) setLATMConfig(c *mpeg4audio.StreamMuxConfig) (ok boo
 	return ok
 }
 
-// depacketizeLATM extracts the frames of the element that a packet completes. Only the marker bit delimits elements, so
-// after a loss the next one is dropped if it may be the rest of a fragmented one.
+// depacketizeLATM extracts the AAC frames of the AudioMuxElement that a packet completes. Only the marker bit delimits
+// elements. If the source fragments them, packets after a loss are therefore dropped through the next marker bit.
 func (s *AudioDepacketizer) depacketizeLATM(pkt []byte, afterLoss bool, put func(frame []byte)) {
 	l, p, marker := s.latm, rtp.Payload(pkt), rtp.Marker(pkt)
 	if afterLoss || l.buffered > maxLATMElement {
@@ -85,8 +85,8 @@ func (s *AudioDepacketizer) depacketizeLATM(pkt []byte, afterLoss bool, put func
 	}
 }
 
-// splitInBandLATM extracts the frames of elements that may start with a configuration. It extracts none, and returns
-// false, unless b consists of such elements and zero padding.
+// splitInBandLATM extracts the AAC frames from AudioMuxElements that may carry their configuration in band. If b holds
+// anything but such elements and zero padding, it extracts nothing and returns false.
 func (s *AudioDepacketizer) splitInBandLATM(b []byte, put func(frame []byte)) (ok bool) {
 	elements := make([]mpeg4audio.AudioMuxElement, 0, maxLATMElements)
 	for config := s.latm.config; len(bytes.TrimLeft(b, "\x00")) > 0; {
@@ -108,8 +108,9 @@ func (s *AudioDepacketizer) splitInBandLATM(b []byte, put func(frame []byte)) (o
 	return len(elements) > 0
 }
 
-// parseLATMElement parses the element at the start of b, and returns its size, or 0 if it is invalid. mediacommon
-// rejects trailing bytes without saying where they start, so the sizes just above that of the frames are tried.
+// parseLATMElement parses the AudioMuxElement at the start of b, and returns its size, or 0 if it is invalid. The
+// mediacommon parser rejects trailing bytes without saying where they start. parseLATMElement therefore tries each size
+// upward from the total size of the element's frames.
 func parseLATMElement(b []byte, config *mpeg4audio.StreamMuxConfig) (e mpeg4audio.AudioMuxElement, size int) {
 	parses := func(n int) bool {
 		e = mpeg4audio.AudioMuxElement{MuxConfigPresent: true, StreamMuxConfig: config}
@@ -134,8 +135,9 @@ func parseLATMElement(b []byte, config *mpeg4audio.StreamMuxConfig) (e mpeg4audi
 	return e, 0
 }
 
-// splitLATM extracts the frames of elements without configuration, and reports whether they fill b exactly. Each frame
-// follows its length, a sum of bytes of which all but the last are 255. mediacommon accepts only one such element.
+// splitLATM extracts the AAC frames from AudioMuxElements that carry no configuration, and reports whether they fill b
+// exactly. Each frame is preceded by length bytes, which are summed up to and including the first that is not 255. The
+// mediacommon parser accepts only one such element.
 func splitLATM(b []byte, put func(frame []byte)) (ok bool) {
 	for len(b) > 0 {
 		size := 0

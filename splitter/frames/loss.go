@@ -27,8 +27,8 @@ func (t *sequenceTracker) observe(pkt []byte) (afterLoss, isStale bool) {
 	return afterLoss, false
 }
 
-// A frameLossDetector tells from timestamps whether a loss between two frames can have included a whole frame. Not
-// every gap does: some cameras number metadata packets together with the video, and the flow drops those.
+// A frameLossDetector uses timestamps to decide whether a gap in sequence numbers may hide a whole lost frame. Not
+// every gap does: some cameras number metadata packets together with the video, and the flow drops those packets.
 type frameLossDetector struct {
 	ts        uint32
 	steps     [2]int64 // the last two, in ticks
@@ -58,15 +58,15 @@ type markerBitTracker struct {
 	lastMarker bool // of the last packet
 }
 
-// observe processes a packet, after which the frame has the given number of slices.
+// observe records a packet's marker bit. slices is the number of complete slices in the frame, including that packet.
 func (m *markerBitTracker) observe(pkt []byte, slices int) {
 	if m.lastMarker = rtp.Marker(pkt); m.lastMarker && m.markedAt == 0 {
 		m.markedAt = slices
 	}
 }
 
-// endFrame reports whether the frame may lack its last slices. beforeLoss says that packets are missing after it. A
-// frame is cut off without such a gap when its source disconnects.
+// endFrame reports whether the frame may lack its last slices. beforeLoss means that a gap in sequence numbers follows
+// the frame. A source that disconnects can also truncate a frame, and leaves no such gap.
 func (m *markerBitTracker) endFrame(f *partialFrame, beforeLoss bool) (isCut bool) {
 	if f.slices == 0 {
 		return beforeLoss

@@ -100,11 +100,12 @@ func (u *videoFrameAssembler) endNAL() {
 	}
 }
 
-// trustedAfter is the number of NAL units without start codes after which a source is believed to send none.
+// trustedAfter is how many NAL units must arrive without an Annex B start code before most later ones are no longer
+// searched for one.
 const trustedAfter = 500
 
-// containsStartCode searches a NAL unit. That reads every byte once more, so for a trusted source it skips filler data
-// and the slices between keyframes.
+// containsStartCode reports whether a NAL unit contains an Annex B start code. The search reads every byte. Once a
+// source has sent trustedAfter units and no start code, filler data and non-keyframe slices are therefore not searched.
 func (u *videoFrameAssembler) containsStartCode(nal []byte) bool {
 	if u.cleanNALs == trustedAfter && !u.hasStartCodes && nal[0] != 0 &&
 		(u.isSlice(nal) && !u.isKey(nal) || codec.IsFiller(u.codec, nal)) {

@@ -84,7 +84,8 @@ func (l *VideoParams) parseH265() error {
 		return fmt.Errorf("%w: it has only %d bytes", codec.ErrBadSPS, len(plain))
 	}
 	sps := &h265.SPS{}
-	// Unmarshal fills in the fields up to an error, and expects emulation prevention bytes.
+	// Unmarshal expects emulation prevention bytes, so insert them again. If it fails, the fields before the error are
+	// still set.
 	err := sps.Unmarshal(bytes.ReplaceAll(withoutSubLayerProfiles(plain), []byte{0, 0}, []byte{0, 0, 3}))
 	n := len(sps.MaxNumReorderPics)
 	if n == 0 {

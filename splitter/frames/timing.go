@@ -32,8 +32,9 @@ func (v *VideoDepacketizer) stamp(ts uint32, key bool) frameTimes {
 	return t.newest
 }
 
-// longestStep returns the longest PTS step that is not a gap. A camera may fall to 1 fps at any time, and a step that
-// repeats is a frame rate too. A frame that is not a keyframe may also skip the B-frames that follow it.
+// longestStep returns the largest PTS difference between consecutive frames that does not count as a gap. It allows for
+// a camera that falls to 1 fps at any time, and for a long step that repeats, which is a low frame rate. It also allows
+// a non-keyframe's PTS to jump past the B-frames that follow it.
 func (v *VideoDepacketizer) longestStep(key bool) int64 {
 	t, second := &v.timing, int64(v.Rate)
 	usual := 4 * t.lastStep
@@ -46,8 +47,8 @@ func (v *VideoDepacketizer) longestStep(key bool) int64 {
 // HasBFrames reports whether the parameter sets declare that frames may be reordered.
 func (l *VideoParams) HasBFrames() bool { return l.reorderDepth > 0 }
 
-// setTimes sets the times of the frame before the one that was stamped last. Its duration is the difference of their
-// DTS, unless a gap separates them.
+// setTimes sets u's PTS, DTS and duration from f, the times of the second-newest frame. The duration is the DTS
+// difference to the newest frame. If a gap separates the two, the previous duration is reused.
 func (v *VideoDepacketizer) setTimes(u *AccessUnit, f frameTimes) {
 	t := &v.timing
 	if !t.newest.afterGap || t.frameDuration == 0 {

@@ -114,8 +114,8 @@ func (v *VideoDepacketizer) Depacketize(pkt []byte) (done *AccessUnit) {
 	return done
 }
 
-// endFrame holds the current frame if it is intact, and starts the next. It returns a frame if the current one had not
-// been admitted yet.
+// endFrame finishes the current frame and starts the next. An intact frame is held until its duration is known. If
+// admit has not yet run for the current frame, endFrame calls it and returns its result.
 func (v *VideoDepacketizer) endFrame(beforeLoss bool) (done *AccessUnit) {
 	f := &v.current
 	if f.inFragment && !beforeLoss && v.marker.lastMarker && (f.codec == rtp.H264 || f.codec == rtp.H265) {
@@ -148,7 +148,8 @@ func (v *VideoDepacketizer) endFrame(beforeLoss bool) (done *AccessUnit) {
 	return done
 }
 
-// admit assigns PTS and DTS to the current frame if it is decodable so far, and then returns the held frame.
+// admit assigns PTS and DTS to the current frame, and returns the previous frame, whose duration is now known. It
+// returns nil if the current frame is not decodable or no previous frame is held.
 func (v *VideoDepacketizer) admit() (done *AccessUnit) {
 	f := &v.current
 	v.isJudged = true
@@ -181,11 +182,12 @@ func (v *VideoDepacketizer) isDecodable() bool {
 	hasNewSets := f.key && (v.params == nil || !slices.EqualFunc(v.params.Sets, f.sets, slices.Equal[[]byte]))
 	if isNext := v.rhythm.observe(v.currentTS); f.afterLoss {
 		v.needsKeyframe = v.needsKeyframe || !isNext
-		// If some parameter sets have changed, the lost ones may have too.
+		// After a loss, a keyframe with changed parameter sets must carry all of them, because a lost set may have
+		// changed too.
 		f.damaged = f.damaged || v.On && !f.hasStart || hasNewSets && v.params != nil && f.inBandSets < len(f.sets)
 	}
-	// A new connection to the source may begin within a keyframe, and leaves no gap in the sequence numbers. The next
-	// frame distinguishes that from a source whose frames never begin with the first macroblock.
+	// A new source connection may begin in the middle of a keyframe, without a gap in sequence numbers. Some sources
+	// never begin a frame at the first macroblock, so drop the held keyframe only if this frame does begin there.
 	if v.held.lacksStart && f.hasStart {
 		v.held, v.needsKeyframe, v.hasHole = stampedFrame{}, true, true
 	}
@@ -225,7 +227,7 @@ func (v *VideoDepacketizer) updateParams() (ok bool) {
 	return true
 }
 
-// noError is the target of VideoDepacketizer.err once a frame has been returned.
+// noError is a nil error. VideoDepacketizer.err points to it once Depacketize has returned a frame.
 var noError error
 
 func (v *VideoDepacketizer) setErr(reason error) { v.err.Store(&reason) }

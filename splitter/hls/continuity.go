@@ -146,8 +146,8 @@ func (m *Muxer) chooseTargets(fragments []*mp4.Fragment) {
 	m.framesPerPart, m.expectedFrames = max(1, int(t.Part/average)), int((gop+average/2)/average)
 }
 
-// partTarget returns a part target that fits n frames of average duration, and any one of the fragments. A fragment
-// that is far longer covers lost frames, and must not raise the latency for good.
+// partTarget returns a part target duration that fits n frames of average duration, and also the longest single
+// fragment. It ignores far longer fragments: they span lost frames, and would raise the latency permanently.
 func partTarget(fragments []*mp4.Fragment, n int, average time.Duration) time.Duration {
 	part := time.Duration(n) * average
 	limit := max(part*3/2, 3*average)
@@ -178,8 +178,9 @@ type streamRates struct {
 	frameRate                       float64 // the highest; 0 without video
 }
 
-// observe raises the maxima to the rates of a complete segment. One of under a second is mostly its keyframe, and is
-// ignored. So is one frame more than the known rate explains, which is timestamp jitter.
+// observe raises the peak bandwidth and the frame rate to those of a complete segment. It ignores a segment shorter
+// than a second, whose size is mostly its keyframe. It also ignores an excess of one frame over the known frame rate,
+// which is timestamp jitter.
 func (r *streamRates) observe(g *segment, frames int) {
 	if g.duration < time.Second {
 		return

@@ -116,7 +116,7 @@ var (
 // startTimeout is how long a request waits for the first playlist.
 const startTimeout = 25 * time.Second
 
-// wait returns the first state for which ready is true, waiting at most limit.
+// wait returns the first playlist snapshot for which ready is true, waiting at most limit.
 func (m *Muxer) wait(
 	ctx context.Context, limit time.Duration, ready func(*playlistSnapshot) bool,
 ) (*playlistSnapshot, error) {
@@ -141,7 +141,7 @@ func (m *Muxer) wait(
 	return nil, ErrEnded
 }
 
-// waitReady returns the current state, waiting for the first one if necessary.
+// waitReady returns the current playlist snapshot, waiting for the first one if necessary.
 func (m *Muxer) waitReady(ctx context.Context) (*playlistSnapshot, error) {
 	return m.wait(ctx, startTimeout, func(*playlistSnapshot) bool { return true })
 }

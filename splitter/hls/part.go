@@ -23,19 +23,21 @@ type partialSegment struct {
 	bytes    []byte
 }
 
-// timeResolution is the shortest hole or filler. Anything shorter is a rounding error.
+// timeResolution is the shortest gap between fragments, and the shortest duration of an empty filler part. Anything
+// shorter is a rounding error.
 const timeResolution = time.Millisecond
 
 // addToPart adds f, which has duration d, to the open part, or to a new one if it does not fit.
 func (m *Muxer) addToPart(f *mp4.Fragment, d time.Duration) {
 	target := m.continuity.Part
 	if excess := m.partDuration + d - target; excess > 0 && len(m.pending) > 0 {
-		// The part takes as much of f's time as it needs, or as saves f a filler.
+		// End the open part before f. Count some of f's duration toward that part if it would be too short, or if f
+		// would otherwise exceed the part target and need an empty filler part.
 		m.cutPart(min(max(m.partDuration, m.shortestPart(), excess), target))
 	}
 	m.pending = append(m.pending, f)
 	m.extendPart(d)
-	// If no further frame fits, do not wait for it.
+	// Close the part now if another frame of this duration would not fit.
 	if m.partDuration+d > target && m.partDuration >= m.shortestPart() || m.shouldEndFirstPart() {
 		m.closePart()
 	}

@@ -35,7 +35,7 @@ func (s *playlistSnapshot) newest() (number int64, partIndex int) {
 	return open.number - 1, len(s.segments[len(s.segments)-2].parts) - 1
 }
 
-// publish renders the playlists, stores a new state, and wakes the blocked requests.
+// publish renders the playlists, stores them in a new snapshot, and wakes the blocked requests.
 func (m *Muxer) publish() {
 	old := m.current.Load()
 	s := &playlistSnapshot{segments: append([]segment(nil), m.segments...), listed: m.listed, next: make(chan struct{})}

@@ -42,8 +42,8 @@ func (m *Muxer) elapsed() time.Duration { return m.open().duration + m.partDurat
 // longestSegment returns the longest duration that rounds to the target duration (RFC 8216 §4.3.3.1).
 func (m *Muxer) longestSegment() time.Duration { return m.TargetDuration() + 490*time.Millisecond }
 
-// addFragment adds f to the open segment, first starting a new one if that is due or edge is set. A hole before f
-// counts toward the open segment if it fits there, and is a discontinuity otherwise.
+// addFragment adds f to the open segment. It first starts a new segment if one is due, or if edge is set to force one.
+// A time gap before f extends the open segment if it fits there, and is a discontinuity otherwise.
 func (m *Muxer) addFragment(f *mp4.Fragment, edge bool) {
 	newInit := f.Head != m.open().init
 	hole := f.Begins - m.open().start - m.elapsed()
@@ -70,7 +70,8 @@ func (m *Muxer) addFragment(f *mp4.Fragment, edge bool) {
 	m.addToPart(f, min(f.Lasts, m.longestSegment()))
 }
 
-// isFull reports whether the byte limit ends the open segment before f. It prefers a keyframe.
+// isFull reports whether the open segment must end before f because of its byte limit. If f is a keyframe, half the
+// limit is enough.
 func (m *Muxer) isFull(f *mp4.Fragment) bool {
 	size, limit := m.open().size, m.segmentLimit(m.elapsed())
 	return size+int64(len(f.Bytes)) > limit || f.Key && size > limit/2
@@ -153,10 +154,10 @@ func (m *Muxer) countFitting(complete []segment) (n int) {
 	return max(n, 1)
 }
 
-// Byte limits. Besides Options.MaxBytes, media may not exceed maxByteRate by its own timestamps, so that a source
-// with a slow or stopped clock costs less than a valid stream does.
+// Limits on the media that a muxer holds, besides Options.MaxBytes. It holds at most maxByteRate bytes per second of
+// media time, so that a source with a slow or stopped clock takes less memory than a valid stream may.
 const (
-	// complete segments that fit in MaxBytes besides the open one (RFC 8216 §6.2.2)
+	// minWindowSegments is how many complete segments must fit in MaxBytes besides the open one (RFC 8216 §6.2.2).
 	minWindowSegments = 3
 	minAverageSegment = 500 * time.Millisecond // bounds the segment count when every keyframe is a discontinuity
 	maxShortSegments  = 256                    // bounds it while the playlist is shorter than three target durations

@@ -21,8 +21,8 @@ type Segment struct {
 	source *segment
 }
 
-// Segments returns the complete segments that can be fetched, of which the last listed are in the playlists. It waits
-// until there is one.
+// Segments returns all complete segments that can be fetched, oldest first. listed is how many of the newest are in the
+// playlists. Segments waits until there is a complete segment.
 func (m *Muxer) Segments(ctx context.Context) (all []Segment, listed int, err error) {
 	s, err := m.waitReady(ctx)
 	if err != nil {
@@ -74,8 +74,9 @@ func (g *segment) tracks() []mp4.TrackRun {
 	return g.derived.tracks
 }
 
-// Limits for following the source's clock. Segment.Zero moves by at most maxDrift per segment, ten times what a quartz
-// clock needs. It stays fixed while the error is below minDrift, so that most segments follow each other to the tick.
+// Limits for following the source's clock. Segment.Zero moves by at most maxDrift per segment, ten times the drift of a
+// quartz clock. It stays fixed while the error is below minDrift, so that most segments start exactly where the
+// previous one ends.
 const (
 	maxDrift = 3 * time.Millisecond
 	minDrift = 10 * time.Millisecond

@@ -37,7 +37,8 @@ func (p *Packager) startProbe() {
 	}
 }
 
-// nextPacket is like PacketReader.Packet, but returns nothing during the look-ahead.
+// nextPacket is like PacketReader.Packet, but holds packets back while the packager waits for the first AAC frame. It
+// then returns them in order.
 func (p *Packager) nextPacket() (pkt []byte, track int) {
 	s := &p.probe
 	for s.audio != nil {
@@ -59,7 +60,8 @@ func (p *Packager) nextPacket() (pkt []byte, track int) {
 	return next.pkt, next.track
 }
 
-// endsProbe reports whether a packet has the first audio frame, or shows that the wait for it is over.
+// endsProbe reports whether the wait for the first AAC frame ends with pkt: either pkt completes that frame, or its
+// video timestamp is past the timeout.
 func (p *Packager) endsProbe(pkt []byte, track int) (ends bool) {
 	switch s := &p.probe; track {
 	case p.audio.track:
@@ -74,8 +76,8 @@ func (p *Packager) endsProbe(pkt []byte, track int) (ends bool) {
 	return ends
 }
 
-// followAACConfig updates the init segment if the AAC configuration has changed, and reports whether audio frames fit
-// the init segment. Next to video, a new one can start only at a keyframe.
+// followAACConfig updates the init segment if the AAC configuration has changed, and reports whether audio frames match
+// the init segment. In a stream with video, a new init segment must wait for a keyframe.
 func (p *Packager) followAACConfig() (fits bool) {
 	a := p.audio
 	switch {

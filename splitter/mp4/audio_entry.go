@@ -28,7 +28,8 @@ type audioFormat struct {
 	aacConfig []byte // the AudioSpecificConfig in trackConfig
 }
 
-// newAudioFormat returns nil for codecs that browsers do not play in MP4 next to video.
+// newAudioFormat returns the MP4 format of an audio track, or nil if browsers do not play its codec in an MP4 with
+// video.
 func newAudioFormat(m *sdp.Media) *audioFormat {
 	s := frames.NewAudioDepacketizer(m)
 	if s == nil {

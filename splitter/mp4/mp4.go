@@ -141,7 +141,8 @@ func (p *Packager) timescale() int {
 	return p.audio.Rate
 }
 
-// publish completes f, which has only its flags, from runs and appends it to the list.
+// publish builds fragment f from runs and appends it to the list of fragments. The caller sets only f's flags, such as
+// Key.
 func (p *Packager) publish(runs []sampleRun, f *Fragment) {
 	f.Link, f.Head, f.number = chain.New[Fragment](), p.init, p.tail.number+1
 	f.Begins, f.Lasts = p.duration(runs[0].dts), p.duration(runs[0].duration())

@@ -9,8 +9,8 @@ import (
 	"weir/splitter/frames"
 )
 
-// findMPEGAudio returns the first MPEG audio track, or nil. It is used only as the sole track, because browsers refuse
-// MP4 that has it next to video.
+// findMPEGAudio returns the first MPEG audio track, or nil. Such a track is used only in audio-only output, because
+// browsers refuse an MP4 with both MPEG audio and video.
 func findMPEGAudio(media []sdp.Media) *audioTrack {
 	for i := range media {
 		if s := frames.NewAudioDepacketizer(&media[i]); s != nil && s.Voice == frames.MPEG && media[i].IsPlayable() {

@@ -56,9 +56,9 @@ type Demuxer struct {
 	probed  int              // bytes read while probing
 	held    []bufferedPacket // output held back while probing
 
-	// if set, receives PES payloads in place of the sink; see Read
+	// onPES, if set, receives the PES payloads, and the sink gets no packets. Read uses it.
 	onPES func(t *demuxTrack, unit []byte, at int64, hasPTS bool)
-	// if positive, the first PTS is unwrapped to be near it
+	// near, if positive, is a time in 90 kHz ticks. The first 33-bit PTS is unwrapped to the value closest to it.
 	near int64
 
 	hasClock bool  // a PTS has been seen

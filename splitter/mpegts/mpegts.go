@@ -109,7 +109,7 @@ func (p *Packager) Skip(b *Burst) *Burst {
 	return p.tracker.Skip(b)
 }
 
-// newBurst returns the burst that follows the list's tail, for publish.
+// newBurst returns a burst of packets that follows the last published burst. The caller passes it to publish.
 func (p *Packager) newBurst(packets []byte, at, length time.Duration) *Burst {
 	return &Burst{
 		Link: chain.New[Burst](), Bytes: packets, At: at, Lasts: length,
@@ -117,7 +117,7 @@ func (p *Packager) newBurst(packets []byte, at, length time.Duration) *Burst {
 	}
 }
 
-// publish appends a burst to the list. If begins is not nil, it becomes the start point for new viewers.
+// publish appends b to the list of bursts. If begins is not nil, new viewers start at that burst.
 func (p *Packager) publish(b, begins *Burst) {
 	p.tracker.Add(b, begins)
 	p.tail.Add(b)

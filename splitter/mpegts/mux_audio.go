@@ -37,7 +37,7 @@ const maxRunSize = 60000
 // maxPESAudio is the largest frame that fits a PES packet with a PTS and an SMPTE 302M header. Larger ones are dropped.
 const maxPESAudio = 0xffff - 12
 
-// newAudioStream returns nil for audio that TS players do not support.
+// newAudioStream returns the muxer's state for an audio track, or nil if TS players do not support its codec.
 func newAudioStream(m *sdp.Media) *audioStream {
 	s := frames.NewAudioDepacketizer(m)
 	if s == nil {

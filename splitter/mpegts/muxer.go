@@ -66,7 +66,7 @@ type videoStream struct {
 	track int
 }
 
-// newMuxer returns nil if media has no supported track.
+// newMuxer returns a muxer for the supported tracks in media, or nil if there are none.
 func newMuxer(p *Packager, media []sdp.Media) *muxer {
 	m := &muxer{p: p, pat: pidWriter{pid: patPID}, pmt: pidWriter{pid: pmtPID}}
 	pid := uint16(firstPID)
@@ -132,8 +132,8 @@ func (m *muxer) consume(pkt []byte, track int) {
 
 func (m *muxer) flush() {}
 
-// audioPTS converts an audio RTP timestamp to a 90 kHz PTS, by way of the video clock, or else of the first audio
-// track's.
+// audioPTS converts an audio RTP timestamp to a 90 kHz PTS on the video track's timeline. Without video, it uses the
+// first audio track's timeline.
 func (m *muxer) audioPTS(a *audioStream, ts uint32) int64 {
 	if v := m.video; v != nil {
 		return to90kHz(v.Unwrap(m.p.src.Align(ts, a.track, v.track)), v.Rate)
@@ -162,7 +162,8 @@ func (m *muxer) writeFrame(f *frames.AccessUnit) {
 }
 
 // maybeFlushAudio sends pending audio without a video frame, if the stream has no video or its video has stalled. In an
-// audio-only stream, the other tracks go out with the first, and wait longer in case the first has stopped.
+// audio-only stream, the first track normally triggers the flush for all tracks. Another track triggers it only after
+// audioWaitTimeout, in case the first has stopped.
 func (m *muxer) maybeFlushAudio(a *audioStream) {
 	from, to := a.pendingSpan()
 	wait := 100 * time.Millisecond

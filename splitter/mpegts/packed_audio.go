@@ -4,8 +4,8 @@ import (
 	"weir/splitter/internal/format/codec"
 )
 
-// DemuxPackedAudio consumes an HLS packed audio segment (RFC 8216 §3.4): whole AAC, MPEG audio or AC-3 frames after an
-// ID3 tag with the first PTS. Without that tag, the first PTS is near, in 90 kHz ticks.
+// DemuxPackedAudio consumes an HLS packed audio segment (RFC 8216 §3.4): an ID3 tag with the first PTS, then whole AAC,
+// MPEG audio or AC-3 frames. If the tag is missing, the argument near is used as the first PTS, in 90 kHz ticks.
 func (d *Demuxer) DemuxPackedAudio(b []byte, near int64) error {
 	b, at := codec.CutTimestampTags(b, near)
 	if d.tracks == nil {

@@ -111,8 +111,8 @@ func (t *psiParser) parsePMT(pid uint16, b []byte) (changed bool) {
 	return t.notePMT(pid) || changed
 }
 
-// notePMT counts a PMT, and reports whether that ruled out other programs. Some tuners pass one program but keep the
-// full PAT, so a program with no PMT by the time another's has arrived three times counts as absent.
+// notePMT counts a PMT, and reports whether other programs now count as absent. Some tuners pass one program but keep
+// the full PAT. Once one PMT has arrived three times, every program whose PMT has never arrived is therefore absent.
 func (t *psiParser) notePMT(pid uint16) (changed bool) {
 	if t.pmtCounts[pid]++; t.pmtCounts[pid] != 3 {
 		return false

@@ -26,10 +26,10 @@ type KeyframeGate struct {
 	previousHadSets bool // Mark's previous frame had parameter sets but no random access flag
 }
 
-// keyframeTimeout is how long the filter waits for a keyframe. Some streams never signal one.
+// keyframeTimeout is how long a KeyframeGate waits for a keyframe. Some streams never signal one.
 const keyframeTimeout = 5 * time.Second
 
-// maxHeld is how many bytes of PSI are withheld before the filter opens without a keyframe.
+// maxHeld is how many bytes of PSI a KeyframeGate withholds before it opens without a keyframe.
 const maxHeld = 1 << 20
 
 // Filter returns the packets of ts that pass. The result is valid until the next call. An error means that the stream
@@ -125,7 +125,7 @@ func (e *KeyframeGate) singleProgramPAT() []byte {
 	return e.pat.appendSection(nil, 0, 1, binary.BigEndian.AppendUint16(body, 0xe000|e.psi.pmtPIDs[i]))
 }
 
-// passPSI passes a PAT or PMT packet on, or withholds it until the filter opens.
+// passPSI passes a PAT or PMT packet on, or withholds it until the gate opens.
 func (e *KeyframeGate) passPSI(pid uint16, begins bool, p []byte) {
 	if e.open {
 		e.out = append(e.out, p...)
@@ -162,7 +162,7 @@ func (e pmtEntry) isAnyVideo() bool {
 		e.streamType) >= 0 || e.isVideo()
 }
 
-// release opens the filter and outputs the withheld PAT and PMTs.
+// release opens the gate and outputs the withheld PAT and PMTs.
 func (e *KeyframeGate) release() {
 	e.open = true
 	e.out = append(e.out, e.held[patPID]...)

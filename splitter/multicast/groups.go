@@ -64,7 +64,8 @@ func (g GroupRange) Choose(name string, taken func(netip.Addr) bool) (netip.Addr
 	return netip.Addr{}, false
 }
 
-// maxTries bounds the search in a large range. It must exceed 256, the longest run of flooded groups.
+// maxTries bounds the search for a free group in a large range. It must exceed 256, the longest run of addresses that
+// isFlooded rejects.
 const maxTries = 1 << 16
 
 // isFlooded reports whether a group shares its MAC address with one in 224.0.0.0/24, which switches flood to all ports.

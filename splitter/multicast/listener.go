@@ -40,7 +40,7 @@ func (e *GroupReceiver) Run(handle func(from netip.AddrPort, pkt []byte)) {
 	}
 }
 
-// Close leaves the group. It does nothing on a nil Listener.
+// Close leaves the group. It does nothing on a nil GroupReceiver.
 func (e *GroupReceiver) Close() {
 	if e != nil {
 		e.c.Close()

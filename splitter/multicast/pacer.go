@@ -14,12 +14,14 @@ const (
 	packetSize         = 188
 	packetsPerDatagram = 7                      // the most that fit in an Ethernet frame
 	jitterDelay        = 100 * time.Millisecond // sending is delayed by this much to absorb arrival jitter
-	// consecutive late bursts before the clock is reset; one is normal before a pause
+	// maxLateBursts is how many bursts in a row may arrive late before the pacer resets its clock. One late burst is
+	// normal before a pause.
 	maxLateBursts = 5
 	maxClockError = time.Second // a burst that is earlier than this resets the clock
-	// at a constant rate, how long a frame may queue; its DTS is 400 ms after its send time
+	// maxLateness is how long a frame may queue in constant bit rate mode. Its DTS is 400 ms after its scheduled send
+	// time.
 	maxLateness = 300 * time.Millisecond
-	// longest time over which a burst is spread; later bursts stay in memory meanwhile
+	// maxSpread is the longest time over which one burst's packets are sent. Later bursts stay in memory meanwhile.
 	maxSpread = 5 * time.Second
 	slewStep  = 4 * time.Microsecond // correction per burst toward the source's clock
 )

@@ -62,8 +62,8 @@ func printable(r rune) rune {
 // sapPort is the UDP port of the Session Announcement Protocol.
 const sapPort = 9875
 
-// SAPAddr returns the SAP address for the scope of the push's group (RFC 2974 §3). The result is invalid for a push
-// that is silent or not multicast.
+// SAPAddr returns the SAP address for the scope of the push's group (RFC 2974 §3). It returns the zero address if the
+// push has the silent option or is not multicast.
 func (p *Push) SAPAddr() netip.AddrPort {
 	a := p.To.Addr()
 	to := netip.AddrFrom4([4]byte{224, 2, 127, 254})

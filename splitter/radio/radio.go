@@ -56,7 +56,8 @@ const (
 	maxLag = 3 * burstDuration
 )
 
-// The same bounds in bytes. They apply above 1 Mbit/s, which no valid stereo stream reaches.
+// Limits in bytes that correspond to the durations above. They take effect only above 1 Mbit/s, which no valid stereo
+// stream reaches.
 const (
 	maxChunkSize = 512 << 10
 	maxBurstSize = 2 * maxChunkSize

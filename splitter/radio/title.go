@@ -11,8 +11,8 @@ type Title struct {
 	block []byte // ICY metadata block: its length in units of 16 bytes, then the padded text
 }
 
-// maxTitleBytes is where titles are truncated. A metadata block holds 4080 bytes, and escaping can triple a quote's
-// size.
+// maxTitleBytes is the length at which titles are truncated. An ICY metadata block holds 4080 bytes, and newTitle may
+// replace a one-byte quote with a three-byte one.
 const maxTitleBytes = 1024
 
 func newTitle(text string) *Title {

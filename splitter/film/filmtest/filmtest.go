@@ -6,13 +6,13 @@ import (
 	"weir/splitter/internal/vod/vodtest"
 )
 
-// Aliases of the types that moved.
+// Aliases of types in package vodtest.
 type (
 	Memory    = vodtest.MemoryFile
 	Recording = vodtest.TSFile
 )
 
-// Constants that moved.
+// The video and audio frame rates of the synthetic assets.
 const (
 	Pictures = vodtest.VideoFrameRate
 	Sounds   = vodtest.AudioFrameRate
