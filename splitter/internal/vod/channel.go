@@ -35,9 +35,9 @@ func splitChannelPath(at string) (assetPath string, number int, ok bool) {
 	return assetPath, number, ok && err == nil && number >= 0 && strconv.Itoa(number) == name
 }
 
-// Channel returns the upstream of the near-VOD or linear channel at a path, or nil if the path names none. The result
-// of is the same for all channels that a viewer may switch between: for near-VOD, it is the asset's path. Every edge
-// generates its channels locally.
+// Channel returns the upstream of the near-VOD or linear channel at a path, or nil if the path names none. The first
+// result identifies the group of channels that a viewer may switch between: for near-VOD, it is the asset's path. Every
+// edge generates its channels locally.
 func (l *Library) Channel(at string) (of string, upstream proxy.Upstream) {
 	if file := l.channelFiles[at]; file != "" {
 		return at, &channelUpstream{path: at, open: func(ctx context.Context) (*playoutSource, error) {

@@ -87,7 +87,8 @@ func New(o Options, next proxy.Upstream, log *zap.Logger) (*Library, error) {
 	}, nil
 }
 
-// ReadThrough makes the library read source files through the first mode, so that the cache stores them.
+// ReadThrough makes the library fetch source files through first, the proxy's first request handler, so that the HTTP
+// cache stores them.
 func (l *Library) ReadThrough(first proxy.Handler) { l.cache = proxy.FetchWithLog(first, l.log) }
 
 // Unwrap implements proxy.UpstreamWrapper.
@@ -108,7 +109,8 @@ func (l *Library) HasRTSPPath(path string) bool {
 // PlayoutBytes returns the size of the packets that RTSP viewers are playing.
 func (l *Library) PlayoutBytes() int64 { return l.playoutBudget.Held() }
 
-// A catalogEntry is the asset that a path selects within a mount.
+// A catalogEntry describes the asset at one request path: its source URLs and the options of the -vod value that
+// matched.
 type catalogEntry struct {
 	path    string        // without a trailing slash
 	urls    []string      // one per source file

@@ -121,7 +121,8 @@ func (r *memoryReservation) release() {
 	r.held, r.used = 0, 0
 }
 
-// charge accounts for n bytes read from the file. An open that needs more than its origin's limit runs alone.
+// charge grows the reservation for n more bytes read from the file, or returns errNeedMemory. A reservation is capped
+// at the per-origin limit, so an open that needs more can still run, as the only one for its origin.
 func (r *memoryReservation) charge(n int64) error {
 	if r == nil {
 		return nil

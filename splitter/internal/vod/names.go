@@ -24,8 +24,8 @@ func isAssetName(name string) bool {
 		strings.HasPrefix(name, namePrefix)
 }
 
-// fileName returns the local name of a source file. The .m4s extension makes the cluster assign it to the edge that
-// owns the directory.
+// fileName returns the name under which the edge caches a source file. The .m4s extension makes the cluster assign the
+// file to the edge that owns the asset's directory.
 func fileName(variant int) string { return fmt.Sprintf("%s%d.m4s", namePrefix, variant) }
 
 func playlistName(variant int) string { return fmt.Sprintf("%s%d.m3u8", namePrefix, variant) }
@@ -43,8 +43,8 @@ func parseChannelPlaylistName(name string) (channel, variant int, ok bool) {
 	return channel, variant, near && channel >= 0 && variant >= 0 && channelPlaylistName(channel, variant) == name
 }
 
-// referencedName returns the local name of the file that playlist in references by uri. The name includes the
-// playlist's validator, so it changes when the playlist is replaced.
+// referencedName returns the local name of a file that a playlist references by uri. in is the playlist's own local
+// name. The result depends on the playlist's validator, so it changes when the playlist is replaced.
 func referencedName(in, validator, uri string) string {
 	h := fnv.New64a()
 	io.WriteString(h, validator+"\x00"+uri) //nolint:errcheck // a hash never fails

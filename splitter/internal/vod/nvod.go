@@ -79,8 +79,8 @@ const (
 	joinPrior   = "prior" // the closest channel at or before the position
 )
 
-// pickChannel returns the channel closest to an offset in the asset, and the earlier one in a tie. It picks a channel
-// on the wrong side of the offset only if the policy leaves no other.
+// pickChannel returns the channel closest to an offset in the asset, and the earlier one in a tie. The policy joinNext
+// prefers channels at or after the offset, and joinPrior those at or before it.
 func (c nvodChannelSet) pickChannel(policy string, to time.Duration, now time.Time) (best int) {
 	bestDistance := time.Duration(math.MaxInt64)
 	for k := range int(c.count) {

@@ -42,7 +42,8 @@ func (v *variantRef) cacheKey() string { return fmt.Sprint(v.path, " ", v.varian
 // An unplayableError is a defect of a source file. Its text is safe to show to viewers.
 type unplayableError struct{ asset.FormatError }
 
-// variantRef resolves a variant number, which is file + maxVariants*(index within that file).
+// variantRef returns the variant that a number in a URL denotes. number%maxVariants selects one of the entry's source
+// files, and number/maxVariants selects a variant in that file's multivariant playlist.
 func (e *catalogEntry) variantRef(number int) (*variantRef, error) {
 	file := number % maxVariants
 	if file >= len(e.urls) {
@@ -108,7 +109,7 @@ func (l *Library) getAsset(ctx context.Context, v *variantRef) (*parsedAsset, er
 
 // fileOf returns a reader for the version of the source file that o was parsed from.
 func (l *Library) fileOf(o *parsedAsset) *cachedFile {
-	// the reader may add to it
+	// versions is cloned because the reader may add entries to it.
 	return &cachedFile{
 		library: l, path: o.path, url: o.url, fileVersion: o.versions[o.path], versions: maps.Clone(o.versions),
 	}

@@ -15,7 +15,7 @@ import (
 	"weir/splitter/internal/vod/rtspcache"
 )
 
-// Reel is the field name under which a Presentation embeds its program. It is part of the released API.
+// Reel is the field name under which a Presentation embeds its playout.RTPAsset. It is part of the released API.
 type Reel = playout.RTPAsset
 
 // A Presentation is a VOD asset as an RTSP viewer sees it.
@@ -88,8 +88,8 @@ func (l *Library) presentAsset(ctx context.Context, e *catalogEntry) (*Presentat
 	return p, nil
 }
 
-// packetize reads a segment and converts it to RTP. It continues with a re-uploaded file of the same content, whose
-// ETag differs because origins derive it from the modification time.
+// packetize reads a segment and converts it to RTP. If the file was uploaded again with the same content, it retries
+// with the new copy. Such a copy has a new ETag, because origins derive the ETag from the modification time.
 func (l *Library) packetize(
 	ctx context.Context, program *playout.RTPAsset, o *parsedAsset, segment int,
 ) (*playout.Segment, int64, error) {

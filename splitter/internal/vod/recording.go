@@ -179,7 +179,7 @@ func (p *Presentation) forChannel() *Presentation {
 	return &c
 }
 
-// prefetchLead is how long before its start on a channel a recording is requested from its origin.
+// prefetchLead is how early a channel requests a recording from its origin, before the recording is due to play.
 const prefetchLead = 4 * time.Second
 
 func (p *Presentation) prefetch() {

@@ -43,8 +43,8 @@ func (l *Library) resolveFile(ctx context.Context, e *catalogEntry, name string)
 	return resolveSameOrigin(at, uri)
 }
 
-// lookupURI returns the URI under which the playlist at path in references file. It reloads the playlist for an unknown
-// file, at most once per second.
+// lookupURI maps the local name file back to its URI in a playlist. in is the playlist's path. If the name is unknown,
+// lookupURI reloads the playlist, at most once per second.
 func (l *Library) lookupURI(ctx context.Context, in, file string) (string, error) {
 	get := func(mustRevalidate bool) (*playlistURIMap, error) {
 		return l.uriTables.get(ctx, in, func(ctx context.Context) (*playlistURIMap, int64, error) {

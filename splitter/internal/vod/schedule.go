@@ -85,8 +85,9 @@ func (s *playoutSource) Run(ctx context.Context, to live.Sink) error {
 	}
 }
 
-// seek finds the start position in an item that began at the given time. An RTSP origin sends a recording only in real
-// time, so a late start can never be made up. The schedule is delayed instead.
+// seek returns the position at which to start playing an item that began at itemStart, and the updated start time. An
+// RTSP origin sends a recording only in real time, so playback that starts late cannot catch up. seek delays the
+// schedule instead.
 func (s *playoutSource) seek(ctx context.Context, item int, itemStart time.Time) (playout.Position, time.Time, error) {
 	const tolerance = 20 * time.Millisecond
 	presentation := s.items[item]

@@ -163,7 +163,7 @@ func (f *cachedFile) Range(ctx context.Context, from, to int64) ([]byte, error) 
 	if from >= to {
 		return nil, nil
 	}
-	// The request counts as a peer's, which is already admitted and takes no viewer slot.
+	// Mark the request as coming from a cluster peer, so that it counts as already admitted and takes no viewer slot.
 	ctx = proxy.WithViewer(ctx, &proxy.Viewer{Peer: true, Protocol: "http", Method: http.MethodGet, Path: f.path})
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, (&url.URL{Path: f.path}).String(), http.NoBody)
 	if err != nil {

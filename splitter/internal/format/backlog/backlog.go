@@ -9,9 +9,10 @@ import (
 )
 
 const (
-	// MaxGOPBytes bounds what a new viewer receives at once. After a larger GOP, new viewers wait for a keyframe.
+	// MaxGOPBytes bounds the cached GOP that a new viewer receives on joining. If the current GOP is larger, new
+	// viewers wait for the next keyframe.
 	MaxGOPBytes = 8 << 20
-	// maxGOPDuration bounds the same in media time.
+	// maxGOPDuration bounds the duration of the cached GOP that a new viewer receives on joining.
 	maxGOPDuration = 10 * time.Second
 	// maxLag is how far a viewer may fall behind before it skips to a newer keyframe. It is longer than most GOPs, so
 	// that a viewer does not count as slow because it started at an old keyframe.
@@ -21,8 +22,8 @@ const (
 	maxLagBytes = 2 * MaxGOPBytes
 )
 
-// A LiveEdgeTracker holds the newest item and the newest start point of a list. One goroutine calls Add; the other
-// methods are safe for concurrent use.
+// A LiveEdgeTracker holds the newest item of a stream and its newest start point, which is the item at which a new
+// viewer can begin. One goroutine calls Add; the other methods are safe for concurrent use.
 type LiveEdgeTracker[T any] struct {
 	position func(*T) (offset int64, at time.Duration)
 	newest   atomic.Pointer[T]
@@ -64,7 +65,8 @@ func (t *LiveEdgeTracker[T]) Start(ctx context.Context, next func(*T, context.Co
 	return nil
 }
 
-// Skip returns the item to send to a viewer whose next item is item: the same one, unless the viewer is far behind.
+// Skip returns the item to send to a viewer that has reached item. That is item itself, unless the viewer is so far
+// behind that it must skip ahead.
 func (t *LiveEdgeTracker[T]) Skip(item *T) *T {
 	start, newest := t.start.Load(), t.newest.Load()
 	bytes, lag := t.distance(item, newest)

@@ -36,7 +36,8 @@ func DecodeFragment(b []byte, offset int64, defaults TrackDefaults, maxSamples i
 	return &Fragment{int(n), moof, defaults}, nil
 }
 
-// countSamples sums the sample counts of the trun boxes in b below the path of box types.
+// countSamples sums the sample counts of the trun boxes in b. path lists the types of the boxes that enclose them,
+// outermost first.
 func countSamples(b []byte, path ...string) (n int64, err error) {
 	for x, err := range boxes(b) {
 		switch {

@@ -47,8 +47,8 @@ func (h *Init) readSamples(segment []byte) (all []Sample, err error) {
 	return all, nil
 }
 
-// appendSamples appends the samples of a fragment. Samples that overlap are rejected once they exceed the size of
-// the segment, which bounds the work of packetizing them.
+// appendSamples appends the samples of a fragment to all. It fails if their total size exceeds that of the segment,
+// because overlapping samples could otherwise cause unbounded packetizing work.
 func (h *Init) appendSamples(all []Sample, f *Fragment, segment []byte) ([]Sample, error) {
 	size := 0
 	for i, t := range h.Tracks {

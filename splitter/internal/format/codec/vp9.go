@@ -6,7 +6,8 @@ import (
 	"github.com/bluenviron/mediacommon/v2/pkg/codecs/vp9"
 )
 
-// vp9Levels has the largest picture of each level that allows 60 fps or its size's usual rate.
+// vp9Levels lists VP9 levels with their maximum picture size in pixels. Where levels share a size, it has the one that
+// allows 60 fps.
 var vp9Levels = []struct{ pixels, level int }{
 	{36864, 10}, {73728, 11}, {122880, 20}, {245760, 21}, {552960, 30}, {983040, 31}, {2228224, 41}, {8912896, 51},
 }

@@ -103,7 +103,8 @@ func (r *Reader) next() (*frame, error) {
 	return f, nil
 }
 
-// isDrained reports whether less than a frame is buffered, and a read has blocked since it last returned true.
+// isDrained reports whether the reader has caught up with the server: less than one frame is buffered, and a read has
+// had to wait for data since isDrained last returned true.
 func (r *Reader) isDrained(f *frame) bool {
 	left := r.audio.Buffered() + r.raw.Buffered()
 	if scan, ok := r.frames.(*frameScanner); ok {

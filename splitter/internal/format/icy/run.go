@@ -102,8 +102,9 @@ func (r *Reader) resume(state *ResumeState, sink Sink) error {
 	return nil
 }
 
-// unplayed returns the frames of a burst after those with the given hashes. Without a match, it returns as many of the
-// newest frames as cover the outage.
+// unplayed returns the frames of the server's initial burst that were not delivered before a reconnect. hashes
+// identifies the last delivered frames. If the burst lacks them, unplayed returns enough of its newest frames to cover
+// the outage.
 func unplayed(burst []*frame, hashes []uint64, outage time.Duration) []*frame {
 	sums := make([]uint64, len(burst))
 	for i, f := range burst {

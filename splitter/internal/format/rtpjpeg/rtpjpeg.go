@@ -46,7 +46,7 @@ type Depacketizer struct {
 	restartInterval []byte // two bytes, or nil
 }
 
-// Err returns why the stream's frames are unusable, or nil. Packet loss is no such error.
+// Err returns the reason why the stream's frames cannot be assembled, or nil. Packet loss does not count as an error.
 func (d *Depacketizer) Err() error { return d.err }
 
 // Depacketize consumes an RTP packet, and returns the frame that it completes, or nil. It drops a frame that lacks a
@@ -60,7 +60,8 @@ func (d *Depacketizer) Depacketize(pkt []byte) (jpeg []byte) {
 	if isFirst {
 		d.isIntact, d.timestamp, d.size = true, rtp.Timestamp(pkt), 0
 	}
-	// The decoder checks only the offsets, which may also fit after a loss that spans two frames.
+	// Drop fragments of another frame. The decoder checks only fragment offsets, which can line up by chance after a
+	// packet loss that spans two frames.
 	if d.isIntact = d.isIntact && rtp.Timestamp(pkt) == d.timestamp; !d.isIntact {
 		return nil
 	}
@@ -111,8 +112,8 @@ func (d *Depacketizer) simplify(payload []byte, isFirst bool) (_ []byte, err err
 	return slices.Concat(header[:], tables, data), nil
 }
 
-// cutTables splits the quantization table header from data, and returns one with one or two tables. A header without
-// tables refers to the last ones that had the same Q.
+// cutTables removes the quantization table header from the start of data, and returns it with at most two tables. If
+// the header has no tables, cutTables reuses those last received for the same Q value.
 func (d *Depacketizer) cutTables(q byte, data []byte) (tables, rest []byte, err error) {
 	if len(data) < 4 || len(data) < 4+int(binary.BigEndian.Uint16(data[2:])) {
 		return nil, nil, errTruncated

@@ -1,8 +1,8 @@
 package timeline
 
 // A GaplessAudioAligner lays the frames of an audio track end to end. Browsers play audio by counting samples, so
-// timestamps that are merely stretched do not keep it in sync. Instead, once the frames are off their timestamps by 30
-// ms and by more than half a frame, the placer drops a frame or leaves a gap. All times are in ticks.
+// adjusting timestamps alone does not keep it in sync. Instead, the aligner drops a frame or leaves a gap when a
+// frame's position differs from its PTS by more than both 30 ms and half a frame. All times are in ticks.
 type GaplessAudioAligner struct {
 	Rate    int   // ticks per second
 	End     int64 // of the audio so far, or where it should start

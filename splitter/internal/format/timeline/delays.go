@@ -35,14 +35,14 @@ func (w *arrivalDelayWindow) note(d time.Duration) {
 
 func (w *arrivalDelayWindow) least() time.Duration { return w.current.union(w.previous).least }
 
-// jitter returns how much the delay has varied of late. It is large for a source that sends in bursts, whose arrival
-// times say little.
+// jitter returns how much the arrival delay has varied recently. It is large for a source that sends in bursts, whose
+// arrival times are unreliable.
 func (w *arrivalDelayWindow) jitter() time.Duration {
 	r := w.current.union(w.previous)
 	return max(r.most-r.least, w.pastJitter)
 }
 
-// endPeriod starts a new period if one is due.
+// endPeriod ends the current period of arrival delay measurements and starts a new one, if a full period has passed.
 func (n *Normalizer) endPeriod(now time.Time) {
 	if now.Sub(n.periodStart).Abs() < period {
 		return

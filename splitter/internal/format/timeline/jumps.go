@@ -7,19 +7,22 @@ import (
 )
 
 const (
-	// minTolerance is how far a timestamp may be from where arrival time puts it, on a network without jitter.
+	// minTolerance is how far a timestamp may differ from the value that its arrival time predicts, on a network
+	// without jitter.
 	minTolerance = 50 * time.Millisecond
-	// During startup the tolerance is at least startupTolerance, because many sources begin with a burst of cached
-	// media. The very first step may be up to maxFirstStep, since the frame rate is unknown.
+	// During a track's startup, timestamps may differ from arrival time by at least startupTolerance, because many
+	// sources begin with a burst of cached media. The first two timestamps may be up to maxFirstStep apart, since the
+	// frame rate is still unknown.
 	startup          = 2 * time.Second
 	startupTolerance = 1500 * time.Millisecond
 	maxFirstStep     = 10 * time.Second
-	// minFrozenPause is the shortest pause of one track during which its clock is believed to have stood still. In
-	// MPEG-TS, a track may be that late and still catch up (ISO/IEC 13818-1 §2.4.2.6).
+	// minFrozenPause is how long a track must pause, while the other track continues, before its clock is assumed to
+	// have stopped too. In MPEG-TS, a track may be this late and still catch up (ISO/IEC 13818-1 §2.4.2.6).
 	minFrozenPause = time.Second
 	// maxBFrames is the longest run of B-frames that encoders produce.
 	maxBFrames = 16
-	// reorderTTL is how long a track that does not declare B-frames is expected to have more after the last one.
+	// reorderTTL is how long after its last B-frame a track is still assumed to use B-frames, if it does not declare
+	// them.
 	reorderTTL = time.Minute
 )
 
@@ -44,7 +47,8 @@ type timestampJumpFilter struct {
 	peerAt             time.Duration // the peer's position when the last timestamp arrived
 }
 
-// filter returns a source timestamp without jumps. lasting is false if it was replaced.
+// filter returns source timestamp in with jumps removed. lasting is false if the timestamp was implausible and filter
+// substituted another.
 func (t *Track) filter(in uint32, now time.Time) (ts uint32, lasting bool) {
 	hasCandidate := t.candidateTTL > 0
 	t.candidateTTL = max(t.candidateTTL-1, 0)
@@ -72,15 +76,15 @@ func (t *Track) filter(in uint32, now time.Time) (ts uint32, lasting bool) {
 	return ts, true
 }
 
-// isFirstBFrame reports whether ts shows that the last jump was the step to a P-frame, in a track that had no B-frames
-// before.
+// isFirstBFrame reports whether ts belongs to the track's first B-frame. If so, what looked like a timestamp jump was
+// only the step to a P-frame that was sent ahead of its B-frames.
 func (t *Track) isFirstBFrame(ts uint32, now time.Time) bool {
 	return t.cfg.Video && t.jump < 0 && -t.jump < t.reorderSpan(now) &&
 		int32(ts-t.jumpedFrom) > 0 && t.duration(ts-t.high) < t.interval()/2
 }
 
-// fits reports whether a timestamp can follow the earlier ones. A long step forward is a real gap if as much time has
-// passed, on the wall clock or in the peer track.
+// fits reports whether ts plausibly follows the track's earlier timestamps. A long step forward is accepted as a real
+// gap if as much time has passed on the wall clock or in the other track.
 func (t *Track) fits(ts uint32, now time.Time) bool {
 	step := t.duration(ts - t.high)
 	due, progress, tolerance := t.due(now), t.peerProgress(now), t.tolerance(now)
@@ -99,8 +103,9 @@ func (t *Track) fits(ts uint32, now time.Time) bool {
 	return step <= usual || step <= max(due, progress)+tolerance
 }
 
-// replace returns the expected timestamp in place of one that does not fit, and records the candidate offset. If the
-// peer has just jumped about as far, both use the same amount, which keeps their sync exact.
+// replace returns the expected timestamp as a substitute for an implausible one, and records their difference as the
+// candidate offset. If the other track has just jumped about as far, replace applies the same correction, which keeps
+// the two exactly in sync.
 func (t *Track) replace(in uint32, now time.Time) uint32 {
 	ts := t.high + max(t.ticks(t.expectedStep(now)), 1)
 	if p := t.peer(); p.isRunning() && now.Sub(p.jumpedAt) < startup {
@@ -115,8 +120,9 @@ func (t *Track) replace(in uint32, now time.Time) uint32 {
 	return ts
 }
 
-// expectedStep returns the step to a timestamp that arrives now. It exceeds the usual interval only if the peer
-// has advanced too, because a packet that is merely late must not move the timeline ahead.
+// expectedStep returns how far a timestamp that arrives now should be ahead of the highest one so far. A longer step
+// than usual is expected only if the other track has advanced too, because a packet that is merely late must not move
+// the timeline ahead.
 func (t *Track) expectedStep(now time.Time) time.Duration {
 	step, due, tolerance := t.interval(), t.due(now), t.tolerance(now)
 	passed := t.peerProgress(now)
@@ -134,7 +140,8 @@ func (t *Track) expectedStep(now time.Time) time.Duration {
 	return step
 }
 
-// advance makes ts the highest timestamp, if it is higher. leavesHole says that frames before it may still arrive.
+// advance records ts if it is the track's highest timestamp so far. leavesHole means that frames with earlier
+// timestamps may still arrive.
 func (t *Track) advance(ts uint32, leavesHole bool, now time.Time) {
 	step := int32(ts - t.high)
 	switch {
@@ -151,17 +158,17 @@ func (t *Track) advance(ts uint32, leavesHole bool, now time.Time) {
 	t.elapsed += int64(step)
 }
 
-// due returns the step from the highest timestamp to the live edge.
+// due returns how far the track's highest timestamp is behind the live edge, as estimated from arrival times.
 func (t *Track) due(now time.Time) time.Duration {
 	return now.Sub(t.began) - t.delays.least() - t.sinceStart(t.high)
 }
 
-// peerProgress returns how much media the peer has delivered since t's last timestamp.
+// peerProgress returns the duration of the media that the other track has delivered since t's last timestamp arrived.
 func (t *Track) peerProgress(now time.Time) time.Duration {
 	return max(t.peer().position(now)-t.peerAt, 0)
 }
 
-// tolerance returns how far a timestamp may be from where arrival time puts it.
+// tolerance returns how far a timestamp may differ from the value that its arrival time predicts.
 func (t *Track) tolerance(now time.Time) time.Duration {
 	d := minTolerance + t.delays.jitter() + scale(now.Sub(t.arrived), maxDrift)
 	if now.Sub(t.began) < startup {
@@ -174,8 +181,8 @@ func (t *Track) isReordering(now time.Time) bool {
 	return t.Reorders || !t.reorderedAt.IsZero() && now.Sub(t.reorderedAt) < reorderTTL
 }
 
-// reorderSpan returns the longest step that B-frames could fill. At low frame rates, long runs of them would mean
-// seconds of latency, so it allows fewer.
+// reorderSpan returns the longest forward timestamp step that B-frames could explain. It assumes fewer consecutive
+// B-frames at low frame rates, where a long run would mean seconds of latency.
 func (t *Track) reorderSpan(now time.Time) time.Duration {
 	frame := max(t.interval(), min(now.Sub(t.arrived), time.Second))
 	return min((maxBFrames+1)*frame, max(time.Second, 5*frame))

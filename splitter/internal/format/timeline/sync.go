@@ -7,9 +7,10 @@ import (
 	"weir/proxy/rtp"
 )
 
-// A sync error within the noise of its measurement is corrected at slowSlew, which is several times the error of a
-// quartz clock. A larger one is corrected at fastSlew, which outruns two clocks that drift in opposite directions, and
-// one that exceeds the noise by more than maxSlewed is corrected at once.
+// These constants set how fast an A/V sync error is corrected. An error within the measurement noise is corrected at
+// the rate slowSlew, which is several times the drift of a quartz clock. A larger one is corrected at fastSlew, which
+// is faster than two clocks can drift apart. An error that exceeds the noise by more than maxSlewed is corrected at
+// once.
 const (
 	minSyncError = 500 * time.Microsecond
 	reportNoise  = 15 * time.Millisecond
@@ -44,7 +45,7 @@ func (c *senderClock) time(at time.Duration) time.Time {
 	return c.last.ntp.Add(at - c.last.at + scale(at-c.last.at, c.drift))
 }
 
-// add records a report, and returns whether it continues the earlier ones.
+// add records a sender report, and returns whether its wall-clock time is consistent with the earlier reports.
 func (c *senderClock) add(r senderReport) (continues bool) {
 	first := c.last.ntp.IsZero()
 	uncertain := (r.at - c.last.at).Abs()
@@ -67,7 +68,7 @@ func (c *senderClock) add(r senderReport) (continues bool) {
 	return continues
 }
 
-// syncState is how a track relates to the reference track.
+// syncState holds the measurements and the correction that keep a track in sync with the reference track.
 type syncState struct {
 	correction time.Duration // added to the track's timestamps
 
@@ -80,7 +81,8 @@ type syncState struct {
 	hasBaseline bool
 }
 
-// Report records a sender report, which maps source timestamp in to the sender's wall clock.
+// Report records an RTCP sender report, which says that the source's RTP timestamp in corresponds to the wall-clock
+// time ntp.
 func (t *Track) Report(ntp time.Time, in uint32) {
 	if !t.isRunning() || t.clock.add(senderReport{ntp, t.sinceStart(in + t.offset)}) {
 		return
@@ -90,8 +92,8 @@ func (t *Track) Report(ntp time.Time, in uint32) {
 	}
 }
 
-// follow moves a track toward the reference, after it has advanced by step. It first adds the known drift, and
-// then corrects the error that remains.
+// follow adjusts t's timestamp correction to keep it in sync with the reference track. step is how far t has just
+// advanced. follow first compensates for known clock drift, and then reduces the remaining error.
 func (t *Track) follow(step time.Duration) {
 	ref := t.n.tracks[0]
 	if t == ref || !t.n.settled || !ref.isRunning() {
@@ -115,9 +117,10 @@ func (t *Track) follow(step time.Duration) {
 	t.sync.correction += min(max(off, -limit), limit)
 }
 
-// syncError returns how much later the track should be presented, and the noise of that measurement. Sender reports
-// decide if both tracks have them. A break in the reports is followed only if arrival time shows it too: it may be a
-// jump that was too small to detect, but also a camera that sets its wall clock, or one bad report.
+// syncError returns how much later t should be presented to be in sync with ref, and the noise of that measurement. It
+// uses RTCP sender reports if both tracks have them, and arrival times otherwise. A sudden change in the reports counts
+// only if arrival times confirm it. It may be a timestamp jump too small to detect, but it may also be a camera setting
+// its wall clock, or one bad report.
 func (t *Track) syncError(ref *Track) (off, noise time.Duration) {
 	s := &t.sync
 	arrived, noise := s.arrivalError(), arrivalNoise
@@ -138,7 +141,8 @@ func (t *Track) syncError(ref *Track) (off, noise time.Duration) {
 	return reported, reportNoise
 }
 
-// calibrate handles the first error that sender reports give, and returns the error to correct.
+// calibrate takes the first sync error measured from sender reports, and returns how much of it to correct. If the
+// reports are untrusted or implausible, it returns 0 and records a bias to subtract from later ones.
 func (t *Track) calibrate(reported, arrived time.Duration) time.Duration {
 	s := &t.sync
 	s.calibrated = true
@@ -157,12 +161,14 @@ func (t *Track) hasReport() bool {
 	return !c.last.ntp.IsZero() && (!c.hasDrift || t.sinceStart(t.high)-c.last.at < reportTTL)
 }
 
-// reportedLag returns how much later the sender dates the newest timestamp than packagers do.
+// reportedLag returns the wall-clock time of the newest timestamp according to the sender reports, minus the time at
+// which packagers present it.
 func (t *Track) reportedLag() time.Duration {
 	return t.clock.time(t.sinceStart(t.high)).Sub(t.cfg.Date(t.Newest()))
 }
 
-// arrivalError returns how much later the track should be presented, as far as the last two periods agree.
+// arrivalError returns how much later the track should be presented, judging by arrival times. It returns the smaller
+// error of the last two measurement periods, or 0 if their signs differ.
 func (s *syncState) arrivalError() time.Duration {
 	if !s.hasBaseline {
 		return 0
@@ -171,8 +177,9 @@ func (s *syncState) arrivalError() time.Duration {
 	return max(min(a, b), min(max(a, b), 0))
 }
 
-// measureSkew compares the track's arrival delay with the reference's at the end of a period. While sender reports
-// keep the tracks in sync, the baseline follows slowly.
+// measureSkew records the difference between the arrival delays of t and the reference track, at the end of a
+// measurement period. While sender reports keep the tracks in sync, it also slowly updates the baseline, which is the
+// difference that counts as in sync.
 func (t *Track) measureSkew(now time.Time) {
 	s, ref := &t.sync, t.n.tracks[0]
 	if !t.delays.current.known || !ref.delays.current.known || min(now.Sub(t.began), now.Sub(ref.began)) < startup {

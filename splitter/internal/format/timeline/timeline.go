@@ -17,7 +17,7 @@ import (
 	"weir/proxy/rtp"
 )
 
-// maxDrift is the largest relative error of a source's clock that is followed.
+// maxDrift is the largest clock drift of a source that is compensated, as a fraction of elapsed time.
 const maxDrift = 0.025
 
 // A Normalizer holds the tracks of one stream. The zero value is ready to use.
@@ -43,8 +43,8 @@ func (n *Normalizer) Add(c Config) *Track {
 	return t
 }
 
-// Settle starts to hold the tracks in sync, once their Date functions are final. If trustReports is false, the sync
-// at this moment counts as right, and sender reports only reveal drift.
+// Settle enables A/V sync correction. Call it once the tracks' Config.Date functions are final. If trustReports is
+// false, the tracks are assumed to be in sync now, and RTCP sender reports are used only to detect drift.
 func (n *Normalizer) Settle(trustReports bool) { n.settled, n.trusts = true, trustReports }
 
 // A Track normalizes the timestamps of one track.
@@ -91,9 +91,9 @@ func (t *Track) Stop() { t.trackRunState = trackRunState{} }
 
 func (t *Track) isRunning() bool { return t != nil && !t.began.IsZero() }
 
-// Normalize returns the normalized timestamp of the next frame or audio packet, in the order of arrival. Call it once
-// per source timestamp. lasting is false if the result was made up for this timestamp alone, so that its difference
-// from in says nothing about later ones.
+// Normalize returns the normalized timestamp of the next frame or audio packet. Call it once per source timestamp, in
+// the order of arrival. lasting is false if out is a one-time substitute for an implausible timestamp; the caller must
+// then not apply the offset out-in to later timestamps.
 func (t *Track) Normalize(in uint32, now time.Time) (out uint32, lasting bool) {
 	t.n.endPeriod(now)
 	before := t.elapsed
@@ -106,8 +106,8 @@ func (t *Track) Normalize(in uint32, now time.Time) (out uint32, lasting bool) {
 // Newest returns the highest normalized timestamp so far.
 func (t *Track) Newest() uint32 { return t.high + t.ticks(t.sync.correction) }
 
-// peer returns the track that t is compared with: the reference, or for the reference the second track. It returns
-// nil if t is alone.
+// peer returns the track that t is compared with. That is the reference (first) track, or the second track if t is the
+// reference. It returns nil if t is the only track.
 func (t *Track) peer() *Track {
 	for _, o := range t.n.tracks {
 		if o != t {
@@ -133,7 +133,7 @@ func (t *Track) sinceStart(ts uint32) time.Duration {
 // interval returns the usual step between timestamps.
 func (t *Track) interval() time.Duration { return t.duration(t.pace.Step()) }
 
-// duration converts a signed difference of timestamps.
+// duration converts the difference of two RTP timestamps, which may be negative, to a time.Duration.
 func (t *Track) duration(ticks uint32) time.Duration {
 	return time.Duration(int32(ticks)) * time.Second / time.Duration(t.cfg.Rate)
 }

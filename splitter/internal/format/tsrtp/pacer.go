@@ -21,8 +21,8 @@ type Pacer struct {
 const (
 	// MaxLateness is how late a packet may be before a Pacer shifts its schedule.
 	MaxLateness = 100 * time.Millisecond
-	// MaxGap is the MaxWait for a source with a single playlist. Waiting out missing segments would take longer, and
-	// the source would time out.
+	// MaxGap is the Pacer.MaxWait for an HLS source with a single playlist. A longer gap, as missing segments leave, is
+	// skipped because the source would time out while waiting.
 	MaxGap = 2 * time.Second
 )
 

@@ -135,7 +135,7 @@ const (
 	ClockRate = 90000
 	// maxPCRInterval is the longest time between two PCRs that ISO 13818-1 allows.
 	maxPCRInterval = 100 * time.Millisecond
-	// maxPCRJump is the step, in ticks, from which a PCR is a discontinuity.
+	// maxPCRJump is the difference between two PCRs, in ticks, at which they count as a discontinuity.
 	maxPCRJump = ClockRate
 )
 
@@ -186,7 +186,8 @@ func (c *pcrClock) timestamp(now time.Time) uint32 {
 type TSSource interface {
 	// SelectProgram drops all programs but the one with this number.
 	SelectProgram(program int)
-	// Peek passes the start of the stream to show until that returns true. Run delivers the same bytes again.
+	// Peek calls show with the first bytes of the stream until show returns true. The bytes are not consumed: Run
+	// delivers them again.
 	Peek(ctx context.Context, show func(ts []byte) (enough bool)) error
 }
 

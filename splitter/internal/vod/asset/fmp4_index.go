@@ -19,17 +19,17 @@ type keyframeFragment struct {
 // maxScannedFragments is the number of fragments that are scanned for keyframes in a file without an index.
 const maxScannedFragments = 200
 
-// exceedsScanLimit reports whether a scan has reached maxScannedFragments, or clearly will. It gives up early only if
-// the fragments are far apart, so that each costs a request to the origin. Small fragments say little, since a file may
-// start with a still image.
+// exceedsScanLimit reports whether a scan for keyframes has reached maxScannedFragments, or clearly will. It gives up
+// early only if the fragments are so large that each costs a request to the origin. Small first fragments do not
+// predict the total, since a file may start with a still image.
 func exceedsScanLimit(scanned int, bytes, size int64) bool {
 	const probeCount = 10
 	return scanned == maxScannedFragments ||
 		scanned == probeCount && bytes/probeCount >= peekSize && size/(bytes/probeCount) > 4*maxScannedFragments
 }
 
-// accessPoints returns the access points followed by the end of the file. It uses a sidx box, else an mfra box, else it
-// scans the fragments.
+// accessPoints returns the fragments that start with a keyframe, followed by an entry for the end of the file. It reads
+// them from a sidx or mfra box, and scans the fragments if there is neither.
 func (r *fragmentReader) accessPoints(s *boxScanner) ([]keyframeFragment, error) {
 	var first boxRange
 	for first.typ != "moof" {

@@ -49,7 +49,8 @@ func (r *hlsReader) readSegment(ctx context.Context, f File, n int, tracks []int
 	return nil
 }
 
-// epochBase returns the source timestamp that corresponds to the start of the asset, for the segments of an epoch.
+// epochBase returns the offset to subtract from source timestamps to put them on the asset's timeline. The offset is
+// constant within an epoch, which is a run of segments between discontinuities.
 func (r *hlsReader) epochBase(ctx context.Context, f File, epoch int) (time.Duration, error) {
 	if epoch == 0 {
 		return r.startDTS, nil
@@ -65,8 +66,8 @@ func (r *hlsReader) epochBase(ctx context.Context, f File, epoch int) (time.Dura
 // audioTolerance is how far the start of an audio segment may differ from its time in the playlist.
 const audioTolerance = time.Second / 2
 
-// readAudio passes the audio that plays during video segment n to sink, from source segments with other boundaries.
-// videoRuns holds the contents of the video segment, if it was already read.
+// readAudio passes the audio that plays during video segment n to sink. It is used when audio and video have different
+// segment boundaries. videoRuns holds the samples of the video segment, if they were already read.
 func (r *hlsReader) readAudio(
 	ctx context.Context, f File, n int, videoRuns []sampleRun, number int, sink SampleSink,
 ) error {
@@ -115,8 +116,8 @@ func (r *hlsReader) mayHaveAudio(i, segment int, from, to time.Duration) bool {
 	return r.audio.segments[i].start < to+audioTolerance && r.audio.segmentEnd(i) > from-audioTolerance
 }
 
-// padWithSilence fills a run with silence up to time to, if more audio is missing than the next segment could bring.
-// Players stall when one track runs out.
+// padWithSilence appends silence to samples that should span [from, to), because players stall when one track runs out.
+// It leaves a gap of up to the duration more, since that audio may be in the next segment.
 func (t *track) padWithSilence(s *sampleRun, from, to, more time.Duration) {
 	t.silence.pad(s, rtp.Ticks(from, t.Rate), rtp.Ticks(to, t.Rate), rtp.Ticks(more, t.Rate))
 }
@@ -158,7 +159,8 @@ func (m *mediaPlaylist) shift(by time.Duration) {
 	m.end += by
 }
 
-// stretch delays the last segment, and the earlier ones in proportion. It corrects rounded EXTINF durations.
+// stretch delays the start of the last segment by the given duration, and the earlier segments in proportion. This
+// corrects the error that rounded EXTINF durations accumulate.
 func (m *mediaPlaylist) stretch(by time.Duration) {
 	first, last := m.segments[0].start, m.segments[len(m.segments)-1].start
 	if last == first {

@@ -178,7 +178,7 @@ func (o *hlsOpener) open(uri string, h *playlist.HLS, audioURI string) error {
 	return nil
 }
 
-// openMediaPlaylist opens a media playlist into *s, and returns the samples of its first segment.
+// openMediaPlaylist opens a media playlist, stores it in *m, and returns the samples of its first segment.
 func (o *hlsOpener) openMediaPlaylist(m **mediaPlaylist, uri string, h *playlist.HLS) (first []sampleRun, err error) {
 	if *m, err = newMediaPlaylist(uri, h); err != nil {
 		return nil, withFileName(uri, err)

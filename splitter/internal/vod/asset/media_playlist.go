@@ -145,7 +145,7 @@ func (t track) isCompatible(o track) bool {
 		reflect.DeepEqual(t.config, o.config)
 }
 
-// read returns the samples of segment n. For near, see demuxer.
+// read returns the samples of segment n. near is the segment's approximate source timestamp, or 0 if it is unknown.
 func (m *mediaPlaylist) read(ctx context.Context, root File, n int, near time.Duration) ([]sampleRun, error) {
 	p, err := m.fetch(ctx, root, m.segments[n].Range)
 	if err != nil {

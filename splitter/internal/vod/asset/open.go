@@ -83,8 +83,8 @@ func (a *Asset) openMP4(s *boxScanner) error {
 	return a.openProgressive(s.size(), moov, entries)
 }
 
-// versionHash derives Asset.Version from the file's size and its index. The other arguments are further inputs that
-// affect the segments, so that a cache never mixes segments that differ.
+// versionHash computes Asset.Version from the file's size and its index. more holds any other input that affects the
+// segments, so that different segments never share a version in a cache.
 func versionHash(size int64, moovBox []byte, more ...[]byte) string {
 	h := fnv.New64a()
 	for _, b := range append([][]byte{moovBox}, more...) {

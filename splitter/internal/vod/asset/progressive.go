@@ -35,7 +35,7 @@ func (a *Asset) openProgressive(size int64, moov *box.MoovBox, selected []select
 	a.Loop = a.Duration()
 	for i, t := range plan.tracks {
 		at, ticks := t.dts(t.to + t.silence.frames - 1)
-		// covers rounding
+		// The extra millisecond covers rounding errors.
 		a.Loop = max(a.Loop, rtp.Duration(at+int64(ticks)-first[i], a.tracks[i].Rate)+time.Millisecond)
 	}
 	if video && lead.to-lead.from > 1 {
@@ -52,8 +52,8 @@ func (a *Asset) openProgressive(size int64, moov *box.MoovBox, selected []select
 	return nil
 }
 
-// trim applies the edit lists, and returns the DTS of the first remaining sample of each track. Video before the edit
-// stays if it is needed to decode the first frame, and so does the audio of that time.
+// trim drops the samples outside the edit lists, and returns the DTS of each track's first remaining sample. It keeps
+// earlier video that is needed to decode the first frame, and the audio that accompanies that video.
 func (p *segmentPlanner) trim(selected []selectedTrak, tracks []track) (first []int64, err error) {
 	var from time.Duration
 	for i, t := range p.tracks {
@@ -75,7 +75,7 @@ func (p *segmentPlanner) trim(selected []selectedTrak, tracks []track) (first []
 }
 
 // planBoundaries chooses the first sample of each segment: by keyframes in the first track, and by time in the others.
-// It returns Asset.Keyed.
+// It reports whether every segment starts with a keyframe.
 func (p *segmentPlanner) planBoundaries(tracks []track) (isKeyed bool) {
 	p.starts = make([][]int, len(p.tracks))
 	lead, rate := p.tracks[0], tracks[0].Rate

@@ -47,8 +47,8 @@ func (t *sampleTable) extendWithSilence(until int64) {
 	}
 }
 
-// pad appends silent frames to a run that should span [from, to). It leaves a gap of up to minGap, because audio and
-// video segments need not end together.
+// pad appends silent frames to a run that should span [from, to). It adds none if at most minGap is missing, because
+// audio and video segments need not end together.
 func (s *silencePadding) pad(run *sampleRun, from, to, minGap int64) {
 	if len(run.samples) == 0 {
 		run.dts = from

@@ -29,7 +29,7 @@ func (t *selectedTrak) sampleCount() int {
 }
 
 // selectTracks selects one video and one audio track with supported codecs. It prefers common audio codecs, then
-// enabled tracks, then file order. The byte slice is the moov box before decoding.
+// enabled tracks, then file order. moovBox holds the raw bytes of moov.
 func (a *Asset) selectTracks(moov *box.MoovBox, moovBox []byte) (selected []selectedTrak, err error) {
 	traks := slices.Clone(moov.Traks)
 	slices.SortStableFunc(traks, func(x, y *box.TrakBox) int {
@@ -91,7 +91,8 @@ func dropUnusedEntries(b *box.StblBox) {
 	b.Stsd.Children = append(used, b.Stsd.Children[0])[:max(len(used), 1)]
 }
 
-// hasUniformEntries reports whether all sample entries are compatible with the first, which alone goes to players.
+// hasUniformEntries reports whether all sample entries are compatible with the first, which is the only one that
+// players receive.
 func (t track) hasUniformEntries(stsd *box.StsdBox) bool {
 	for i := range stsd.Children[1:] {
 		next := &box.StsdBox{Children: stsd.Children[i+1:]}

@@ -33,8 +33,8 @@ const (
 	maxAudioLead = time.Second
 	// keyframeLookback is how far before a boundary the search for a keyframe starts.
 	keyframeLookback = 3 * time.Second
-	// audioRounding is the rounding error of audio timestamps. Boundaries are moved by it, so that every read puts an
-	// audio frame on the same side.
+	// audioRounding is the rounding error of audio timestamps. Segment boundaries are shifted by this much, so that
+	// rounding never moves an audio frame from one segment to the next.
 	audioRounding = time.Millisecond / 2
 )
 
@@ -156,8 +156,8 @@ func covers(all []mpegts.ElementaryStream, at time.Duration) bool {
 	return true
 }
 
-// seek returns a file offset shortly before a given time, by interpolation search. The caller reads on from there, so
-// it need not be exact. Guesses lean early, because an early one is often good enough.
+// seek returns a file offset shortly before a given time, by interpolation search. The caller reads forward from there,
+// so the offset need not be exact. Each guess is biased early, because an offset slightly too early is still usable.
 func (r *tsReader) seek(ctx context.Context, f File, to time.Duration) (int64, error) {
 	for n := 1; ; n++ {
 		a, b := r.index.bracket(func(m seekPoint) bool { return m.time > to })
@@ -250,7 +250,8 @@ func (r *tsReader) parse(b []byte) ([]mpegts.ElementaryStream, error) {
 	return r.tsDemuxer.frames(0, r.psi, r.strip(b))
 }
 
-// A discontinuity is a file offset after which correction, at 90 kHz, is added to the source timestamps.
+// A discontinuity is a timestamp jump at a file offset. correction, in 90 kHz ticks, is added to the source timestamps
+// after it.
 type discontinuity struct{ offset, correction int64 }
 
 // discontinuityPrecision is the accuracy of a discontinuity's offset, in bytes.
@@ -279,8 +280,9 @@ func (r *tsReader) retime(all []mpegts.ElementaryStream, from, to int64) {
 	}
 }
 
-// epochAt returns the discontinuity that precedes source DTS at, and how far the corrected DTS is from the expected
-// time. Near a discontinuity the file offset is ambiguous, so the better match wins.
+// epochAt returns the index of the last discontinuity before a frame, and the frame's corrected DTS minus expected. at
+// is the frame's source DTS, and from is the file offset of the read. Offsets of discontinuities are approximate, so
+// near one epochAt picks the side whose corrected DTS is closer to expected.
 func (r *tsReader) epochAt(at, expected, from int64) (jump int, off int64) {
 	off = math.MaxInt64
 	for i, j := range r.discontinuities {

@@ -16,16 +16,16 @@ const (
 	surveyParts        = 4       // parts of the file whose rates are compared
 	minSurveyPartSize  = 4 << 20 // bytes
 	maxDiscontinuities = 32
-	// surveyTolerance is the error allowed in a part's duration, at 90 kHz, in addition to a proportional error for
-	// variable bitrates.
+	// surveyTolerance is how far the duration of a part of the file may differ from what its size predicts, in 90 kHz
+	// ticks. A proportional margin for variable bitrates is added to it.
 	surveyTolerance = 60 * 90000
 )
 
 // A dtsAtOffset is the source DTS at a file offset, at 90 kHz.
 type dtsAtOffset struct{ offset, dts int64 }
 
-// findDiscontinuities locates the discontinuities, and returns the asset's duration. last is the duration without
-// correction, and typical is the byte rate per tick at the start of the file.
+// findDiscontinuities locates the timestamp jumps in the file, and returns the asset's duration. last is the duration
+// that the uncorrected timestamps give, and typical is the number of bytes per tick at the start of the file.
 func (r *tsReader) findDiscontinuities(
 	ctx context.Context, f File, last time.Duration, typical float64,
 ) (time.Duration, error) {
@@ -56,7 +56,8 @@ func (r *tsReader) findDiscontinuities(
 // elapsedTicks returns the difference of two 33-bit timestamps, allowing for wraparound.
 func elapsedTicks(from, to int64) int64 { return (to - from) & (1<<33 - 1) }
 
-// medianByteRate returns the median of first and the byte rates between consecutive samples.
+// medianByteRate returns the median byte rate of the intervals between the given points. first is one more rate to
+// include.
 func medianByteRate(all []dtsAtOffset, first float64) float64 {
 	rates := []float64{first}
 	for i, x := range all[1:] {
@@ -66,7 +67,8 @@ func medianByteRate(all []dtsAtOffset, first float64) float64 {
 	return rates[len(rates)/2]
 }
 
-// bisect searches for discontinuities between a and b if the time between them does not match their distance.
+// bisect searches for discontinuities between a and b if their DTS difference does not match the number of bytes
+// between them. typical is the expected number of bytes per tick.
 func (r *tsReader) bisect(ctx context.Context, f File, a, b dtsAtOffset, typical float64) error {
 	size, duration := b.offset-a.offset, float64(elapsedTicks(a.dts, b.dts))
 	expected := float64(size) / typical
@@ -90,7 +92,7 @@ func (r *tsReader) bisect(ctx context.Context, f File, a, b dtsAtOffset, typical
 	return r.bisect(ctx, f, middle, b, typical)
 }
 
-// byteRate returns the number of bytes per tick between two samples.
+// byteRate returns the number of bytes per tick between two points in the file.
 func byteRate(a, b dtsAtOffset) float64 {
 	return float64(b.offset-a.offset) / float64(max(elapsedTicks(a.dts, b.dts), 1))
 }

@@ -6,7 +6,7 @@ import (
 	"weir/proxy/rtp"
 )
 
-// TimestampAt returns the RTP timestamp of a wall-clock time. It is the same for every program and every viewer.
+// TimestampAt returns the RTP timestamp of a wall-clock time. It is the same for every asset and every viewer.
 func TimestampAt(at time.Time, rate int) uint32 {
 	return uint32(rtp.Ticks(time.Duration(at.UnixNano()), rate))
 }

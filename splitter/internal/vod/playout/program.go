@@ -45,7 +45,7 @@ type RTPAsset struct {
 	canStall bool            // see NewRecording
 }
 
-// A segmentTimeline divides a program into segments.
+// A segmentTimeline divides an RTPAsset into segments.
 type segmentTimeline interface {
 	count() int
 	segment(n int) asset.Segment
@@ -77,7 +77,7 @@ type track struct {
 // ErrNoTracks is returned for an asset with no track that can be sent over RTP.
 var ErrNoTracks = errors.New("no track has a codec that is supported over RTSP")
 
-// New returns the program of an asset. The name becomes the SDP session name.
+// New prepares an asset for playing as RTP. The name becomes the SDP session name.
 func New(a *asset.Asset, name string, loader SegmentLoader) (*RTPAsset, error) {
 	p := &RTPAsset{Lasts: a.Duration(), timeline: assetTimeline(a.Segments), asset: a, loader: loader}
 	peak, _ := a.Bitrates()
@@ -118,7 +118,7 @@ func (p *RTPAsset) Description() []byte {
 // firstPTS returns the start of the first segment on the asset's timeline.
 func (p *RTPAsset) firstPTS() time.Duration { return p.timeline.segment(0).Begins }
 
-// A Position identifies the next packet to send. The zero value is the start of the program.
+// A Position identifies the next packet to send. The zero value is the start of the asset.
 type Position struct{ segment, packet int }
 
 // maxSeekBack is the number of earlier segments that Seek searches for a keyframe. Segments lack one if the GOP is

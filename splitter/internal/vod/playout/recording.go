@@ -31,8 +31,8 @@ type RecordingSource interface {
 	Seek(ctx context.Context, to time.Duration) (Position, time.Duration, error)
 }
 
-// NewRecording returns a program that plays a recording. If canStall is set, Run returns an error when a segment is
-// late, so that the caller can pause. Channels follow the clock and cannot.
+// NewRecording returns an RTPAsset that plays a recording. If canStall is set, Run returns an error when a segment is
+// late, so that the caller can pause. Channels leave it unset, because they follow the wall clock and cannot pause.
 func NewRecording(s *sdp.Session, duration time.Duration, from RecordingSource, canStall bool) *RTPAsset {
 	return &RTPAsset{
 		Session: s, Lasts: duration, timeline: uniformTimeline(duration), loader: from.Piece, source: from,

@@ -25,7 +25,7 @@ const MaxBurst = 64
 const (
 	// maxAudioDelay is how long audio waits to be sent with the next video frame. The cost of sending is per write.
 	maxAudioDelay = 50 * time.Millisecond
-	// tick is the granularity of send times, across all programs.
+	// tick is the granularity of send times, for all assets and viewers.
 	tick = 5 * time.Millisecond
 	// minPrefetchLead and maxPrefetchLead bound how long before the end of a segment the next one is requested. Later
 	// is better: a viewer holds the segment from then on, and many seek away before they need it.
@@ -33,17 +33,17 @@ const (
 	maxPrefetchLead = 4 * time.Second
 )
 
-// StartTime returns the start argument of Run for a program that is at the given offset now.
+// StartTime returns the start argument to pass to Run, so that playback is at the given offset at time now.
 func (p *RTPAsset) StartTime(now time.Time, offset time.Duration) time.Time {
 	return now.Add(-offset - p.firstPTS())
 }
 
-// Offset is the inverse of StartTime: it returns the program's offset at time now.
+// Offset is the inverse of StartTime: it returns the playback offset at time now.
 func (p *RTPAsset) Offset(start, now time.Time) time.Duration {
 	return min(max(0, now.Sub(start)-p.firstPTS()), p.Lasts)
 }
 
-// Run plays the program from a position until its end or an error, and returns the position reached. Packets that are
+// Run plays the asset from a position until its end or an error, and returns the position reached. Packets that are
 // already overdue are sent at once.
 func (p *RTPAsset) Run(ctx context.Context, at Position, start time.Time, to PacketSink) (Position, error) {
 	ctx, cancel := context.WithCancel(ctx)
@@ -119,7 +119,7 @@ func roundUpToTick(due time.Time) time.Time {
 	return due
 }
 
-// nextSendTime returns the time of the next write: that of the next video frame, or after maxAudioDelay.
+// nextSendTime returns the time of the next write. Audio waits for the next video frame, but at most maxAudioDelay.
 func (c packetCursor) nextSendTime() time.Duration {
 	deadline := c.due() + maxAudioDelay
 	for ; c.packetChunk != nil; c.skip() {

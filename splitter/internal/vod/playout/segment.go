@@ -139,7 +139,7 @@ func (c *frameCollector) Add(data []byte, ticks, shift int, isKey bool) {
 }
 
 const (
-	// maxOverhang is how long after the end of its segment a packet is sent at the latest. A corrupt timestamp would
+	// maxOverhang limits how far a packet's send time may lie beyond the end of its segment. A corrupt timestamp would
 	// otherwise stall a channel for years.
 	maxOverhang = 10 * time.Minute
 	// maxSegmentSize bounds the packets of a segment in bytes. They can be much larger than the samples, because

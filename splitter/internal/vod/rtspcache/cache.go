@@ -142,7 +142,8 @@ func (r *Reader) isIdle(now time.Time) bool {
 // noReader is the distance to the next reader for a segment that no reader is heading for.
 const noReader = math.MaxInt
 
-// each visits the cached segments, with the distance in segments to the closest reader at or before each.
+// each calls do for every cached segment. ahead is the number of segments by which it is ahead of the nearest reader,
+// or noReader if all readers have passed it.
 func (r *Recording) each(do func(n, ahead int, c *cacheEntry)) {
 	positions := r.readerPositions()
 	readerAt := -1

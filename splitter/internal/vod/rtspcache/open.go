@@ -113,8 +113,8 @@ func (r *Recording) Check(ctx context.Context, within time.Duration) error {
 	return nil
 }
 
-// claimCheck reports whether the recording was checked recently, and whether any of it is cached. If a check is due,
-// only one caller gets false.
+// claimCheck reports whether the recording was checked against the origin recently, and whether any of it is cached. If
+// a check is due, only one caller gets isNew == false, and that caller must perform the check.
 func (r *Recording) claimCheck(within time.Duration) (isNew, isCached bool) {
 	r.cache.mu.Lock()
 	defer r.cache.mu.Unlock()
@@ -124,7 +124,8 @@ func (r *Recording) claimCheck(within time.Duration) (isNew, isCached bool) {
 	return isNew, r.count > 0
 }
 
-// resetLimits forgets an early end or a refused seek, which a server that was shutting down may have caused.
+// resetLimits forgets that the origin ended the recording early or refused a seek. It may have done so only because it
+// was shutting down.
 func (r *Recording) resetLimits() {
 	r.cache.mu.Lock()
 	defer r.cache.mu.Unlock()

@@ -24,15 +24,18 @@ import (
 )
 
 const (
-	// a session opens this early, since origins start at an earlier keyframe
+	// lookaheadSegments is how far ahead of a reader a session is opened for a missing segment. The lead is needed
+	// because origins start at an earlier keyframe.
 	lookaheadSegments = int(12 * time.Second / playout.RecordingSegmentDuration)
-	// a segment this close is waited for, without a new session
+	// nearbySegments is how close a session must be to a segment for a reader to wait for it instead of opening a new
+	// session.
 	nearbySegments = int(2 * time.Second / playout.RecordingSegmentDuration)
-	// buffered after the first one before playing, against jitter
+	// prebufferSegments is the number of segments to buffer after the first one before playback starts, to absorb
+	// jitter.
 	prebufferSegments = 2
-	// the start of a recording, which does not expire
+	// pinnedSegments is the number of segments at the start of a recording that do not expire.
 	pinnedSegments = int(10 * time.Second / playout.RecordingSegmentDuration)
-	// a reader without requests for this long has left or paused
+	// idleTimeout is how long a reader may request nothing before it counts as gone or paused.
 	idleTimeout = 3 * time.Second
 	retryDelay  = time.Second // before a new session after a failure
 )
@@ -107,7 +110,8 @@ func (r *Reader) Prefetch() {
 // MemorySize estimates the memory that the recording uses apart from its segments, which the Cache counts.
 func (r *Recording) MemorySize() int64 { return 16<<10 + r.tableSize() }
 
-// tableSize returns the size of entries in bytes. For a day of audio it exceeds that of the pinned segments.
+// tableSize returns the size of the entries slice in bytes. For a day-long audio recording, the slice takes more memory
+// than the pinned segments.
 func (r *Recording) tableSize() int64 { return int64(8 * len(r.entries)) }
 
 // Sessions returns the number of open sessions at the origin.

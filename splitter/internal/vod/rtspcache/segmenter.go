@@ -54,9 +54,9 @@ type trackState struct {
 	}
 }
 
-// start initializes the tracks from the PLAY response, which relates RTP timestamps to the offset from. The first
-// segment counts as complete if the session starts at its beginning, or after the requested segment, because the origin
-// then has nothing earlier.
+// start initializes the tracks from the PLAY response, which gives their RTP timestamps at the offset from. The first
+// segment counts as complete if the session starts at that segment's beginning. It also does if the session starts
+// after the requested segment, because the origin then has nothing earlier.
 func (s *segmenter) start(p *session, from time.Duration, tracks []rtspclient.Track) {
 	s.session, s.next = p, p.first
 	s.hasStart = from <= time.Duration(p.first)*playout.RecordingSegmentDuration+spliceTolerance || p.first > p.target
@@ -132,7 +132,9 @@ func (t *trackState) rewrite(pkt []byte) []byte {
 	return own
 }
 
-// add appends a packet to the segment in which it is due. For a keyframe, it marks the frame's first packet.
+// add appends a packet to the pending segment that contains its send time. isNew means that the packet starts a frame.
+// If the packet shows that its frame is a keyframe, add sets Key on the frame's first packet, so that players can start
+// there.
 func (s *segmenter) add(t *trackState, x playout.TimedPacket, isNew bool) {
 	segment := min(max(s.next, segmentAt(x.Due)), len(s.session.recording.entries)-1)
 	for len(s.pending) <= segment-s.next {
@@ -150,7 +152,8 @@ func (s *segmenter) add(t *trackState, x playout.TimedPacket, isNew bool) {
 	}
 }
 
-// correctJump continues a track at the current position if its timestamps jump backward or past the end.
+// correctJump resets a track's PTS to the position of the most advanced track if its timestamps jump far backward, or
+// past the end of the recording.
 func (s *segmenter) correctJump(t *trackState) {
 	now := s.latest()
 	if t.pts < rtp.Ticks(now-maxTimestampError, t.clockRate) ||

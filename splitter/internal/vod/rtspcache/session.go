@@ -208,8 +208,8 @@ func (s *session) hasReachedCached() bool {
 	return slices.ContainsFunc(t.sessions, func(o *session) bool { return o != s && !o.isDone && o.next == n })
 }
 
-// isTargetWanted reports whether a reader still waits for the session to reach its target. That takes long if the
-// origin cannot seek.
+// isTargetWanted reports whether a reader still waits for the segment that the session was opened for. Reaching that
+// segment takes long if the origin cannot seek.
 func (s *session) isTargetWanted() bool {
 	from := min(s.first, s.target-lookaheadSegments)
 	return slices.ContainsFunc(s.recording.readerPositions(), func(at int) bool {

@@ -50,8 +50,9 @@ func (s *session) splice(all, last, following []playout.TimedPacket) []playout.T
 	return all
 }
 
-// resumeOffset returns the offset at which a session should start to deliver segment n: the last cached keyframe. From
-// any other offset, some origins, such as GStreamer's, send the frames since the keyframe with one timestamp.
+// resumeOffset returns the offset at which a session should start in order to deliver segment n: that of the last
+// cached keyframe before it. If asked to start between keyframes, some origins, such as GStreamer's, give all frames
+// since the previous keyframe the same timestamp.
 func (r *Recording) resumeOffset(n int) time.Duration {
 	for last := n - 1; last >= max(0, n-lookaheadSegments) && r.entries[last] != nil; last-- {
 		if _, pts, isKeyframe := r.entries[last].StartPosition(last,

@@ -150,7 +150,8 @@ func (x *tsPackets) appendPSI(pid uint16, id byte, body []byte) {
 	*x = append(append(*x, p...), bytes.Repeat([]byte{0xff}, packetSize-len(p))...)
 }
 
-// setContinuityCounters numbers the packets of each PID, assuming that every second has as many.
+// setContinuityCounters sets the continuity counters in one second of packets. It assumes that each PID has the same
+// number of packets in every second.
 func (x tsPackets) setContinuityCounters(second int) {
 	all, next := map[uint16]int{}, map[uint16]int{}
 	each := func(do func(pid uint16, p []byte)) {
