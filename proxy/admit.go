@@ -66,10 +66,11 @@ type Viewer struct {
 
 	// Route is the stream that an HTTP request reads. Check sets it if the handler is a Resolver.
 	Route Route
-	// StreamOnly reports that the credentials cover Route.Stream, but not a file at Path.
+	// StreamOnly reports that the viewer's credentials allow access to the stream Route.Stream, but not to a file at
+	// Path.
 	StreamOnly bool
-	// StreamCheck is set if the credentials cover a file at Path, but are not known to cover Route.Stream. It must
-	// succeed before the stream is served.
+	// StreamCheck is set if the viewer's credentials allow access to a file at Path, but may not allow the stream
+	// Route.Stream. The handler must call it, and serve the stream only if it succeeds.
 	StreamCheck StreamChecker
 }
 
@@ -174,8 +175,8 @@ func (t *ConsumedCredentials) StripRequest(req *wire.Request) {
 	req.URL = base + query + control
 }
 
-// consumesHeader reports whether f must be removed. That includes a bearer token in a later request, if the checked
-// request had its token in the query.
+// consumesHeader reports whether f is an Authorization header that must be removed from an RTSP request. If admission
+// control took a token from the query of an earlier request, any bearer token is removed too.
 func (t *ConsumedCredentials) consumesHeader(f wire.Field) bool {
 	if !strings.EqualFold(f.Name, "Authorization") {
 		return false

@@ -33,6 +33,6 @@ type trialContextKey struct{}
 
 var trialContext = context.WithValue(context.Background(), trialContextKey{}, true)
 
-// IsTrialAdmit reports whether ctx is that of an Admit call whose refusal does not reach the client. Such a refusal
-// must not be counted, because the request will be admitted again on the regular path.
+// IsTrialAdmit reports whether ctx comes from AdmitFast, whose refusals are not sent to the client. Such a refusal must
+// not be counted, because Admit is called again for the same request on the regular path.
 func IsTrialAdmit(ctx context.Context) bool { return ctx.Value(trialContextKey{}) != nil }

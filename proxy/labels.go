@@ -19,8 +19,9 @@ type LabelLimiter struct {
 	assigned map[string]bool
 }
 
-// Label returns the label value for a path or origin that comes from a request rather than from the configuration. The
-// first MaxLabelValues distinct names are returned as RedactPath leaves them, and all others as OverflowLabel.
+// Label returns the metric label value for a path or origin that comes from a request rather than from the
+// configuration. It returns RedactPath(name) for the first MaxLabelValues distinct names, and OverflowLabel for all
+// others.
 func (n *LabelLimiter) Label(name string) string {
 	name = RedactPath(name)
 	n.mu.Lock()

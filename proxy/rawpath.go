@@ -10,7 +10,7 @@ import (
 const PathHeader = "Weir-Path"
 
 // OriginalPath returns the path to send upstream, exactly as the viewer wrote it. Unlike url.URL.EscapedPath, it uses
-// u.RawPath even if that does not encode u.Path, which has been cleaned.
+// u.RawPath even if that is not an encoding of u.Path. The two may differ, because u.Path has been cleaned.
 func OriginalPath(u *url.URL) string {
 	if u.RawPath != "" {
 		return u.RawPath
@@ -47,8 +47,8 @@ func RawPath(received *url.URL, clean string) string {
 
 func needsEscape(r rune) bool { return r <= ' ' || r == '#' || r >= 0x7f }
 
-// SetPath sets the path of u so that an http.Transport sends original byte for byte. Only a path that starts with two
-// slashes gets url.URL's escaping.
+// SetPath sets the path of u so that an http.Transport sends original byte for byte. The exception is a path that
+// starts with two slashes, which url.URL may escape.
 func SetPath(u *url.URL, original string) {
 	u.Path, u.RawPath, u.Opaque = original, original, ""
 	if p, err := url.PathUnescape(original); err == nil {

@@ -48,12 +48,13 @@ type Link struct {
 	Leave    <-chan struct{} // closed when a draining origin wants this session moved; may be nil
 	Fail     func(error)     // reports a stall or an error on this link, or success if passed nil; never nil
 
-	// LastMedia is where the upstream learns when media last arrived; see ObserveMedia. It may be nil.
+	// LastMedia, if not nil, is where ObserveMedia stores the time at which media last arrived, for the Upstream to
+	// read.
 	LastMedia *moment.Time
 }
 
 // ObserveMedia records that media arrived on the link at the given time. The link's user calls it at least once a
-// second while that is so, which spares a source its health checks.
+// second while media arrives, so that the Upstream can skip health checks of the source.
 func (l *Link) ObserveMedia(at time.Time) {
 	if l.LastMedia != nil {
 		l.LastMedia.Store(at)

@@ -171,7 +171,8 @@ func (x *loggingFastResponse) wait(ctx context.Context) {
 
 var cacheStatus = []byte("\r\nCache-Status: ")
 
-// done implements FastResponse.Done. It reads the header first, because the cache reuses it after the inner Done.
+// done implements FastResponse.Done, and logs the response. It reads the header before it calls Done on the wrapped
+// response, because the cache then reuses the header's memory.
 func (x *loggingFastResponse) done(n int64) {
 	x.status = http.StatusInternalServerError // if Wait has panicked, there is no header
 	if len(x.Header) >= len("HTTP/1.1 200") {

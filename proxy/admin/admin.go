@@ -31,8 +31,8 @@ import (
 	"weir/proxy/inherit"
 )
 
-// shutdownTimeout is how long requests may continue at shutdown, and then again how long closed connections may take to
-// finish. Run returns within twice this time.
+// shutdownTimeout limits each of the two steps of a shutdown: waiting for running requests, and waiting for the
+// goroutines of closed connections. Run therefore returns within twice this time.
 const shutdownTimeout = 400 * time.Millisecond
 
 // Options holds the admin API's flags.
@@ -175,8 +175,8 @@ func serve(srv *http.Server, ln net.Listener, served chan<- error) {
 }
 
 // server returns the HTTP server, whose requests end with ctx. It has no ReadTimeout or WriteTimeout, because either
-// would cancel a long profile. conns counts connection goroutines: Serve reports StateNew before it starts one, and
-// each reports its final state last.
+// would cancel a long pprof profile. conns counts the connection goroutines. The count is exact, because net/http
+// reports StateNew before it starts such a goroutine, and the final state as the goroutine ends.
 func (a *Admin) server(ctx context.Context, conns *sync.WaitGroup) *http.Server {
 	return &http.Server{
 		Handler:           a.routes(),

@@ -26,7 +26,8 @@ type authorizer struct {
 	crossOrigin *http.CrossOriginProtection
 }
 
-// newAuthorizer takes the listener's address, because -admin may contain a name or no host at all.
+// newAuthorizer returns the authorizer for a listener. It uses the bound address to detect loopback, because the -admin
+// flag may contain a host name or no host at all.
 func newAuthorizer(o Options, bound net.Addr) *authorizer {
 	g := &authorizer{crossOrigin: http.NewCrossOriginProtection()}
 	if tcp, ok := bound.(*net.TCPAddr); ok {

@@ -11,8 +11,8 @@ var (
 
 var _ prometheus.Collector = (*Admin)(nil)
 
-// Describe implements [prometheus.Collector]. The caller of New registers the Admin, which has only read access to the
-// registry.
+// Describe implements [prometheus.Collector]. The caller of New must register the Admin as a collector, because the
+// Admin itself can only read the registry.
 func (a *Admin) Describe(to chan<- *prometheus.Desc) { to <- readyDesc; to <- healthyDesc }
 
 // Collect implements prometheus.Collector.

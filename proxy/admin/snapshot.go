@@ -155,7 +155,7 @@ func newRow(name, note string, bad bool, count int, rate string) statusTableRow 
 	return r
 }
 
-// streamRows returns a row for each feed, and for each configured source without one.
+// streamRows returns a status page row for each feed, and for each configured source that has no running feed.
 func (snap *statusPageModel) streamRows(rates map[string]float64) (rows []statusTableRow) {
 	seen := map[string]bool{}
 	for _, f := range snap.Splitter.Feeds {
@@ -203,7 +203,8 @@ func (snap *statusPageModel) streamRows(rates map[string]float64) (rows []status
 	return rows
 }
 
-// originRows returns a row for each origin server, leaving out single-stream sources.
+// originRows returns a status page row for each origin server. It leaves out sources that are configured for a single
+// path, such as cameras.
 func (snap *statusPageModel) originRows() (rows []statusTableRow) {
 	for _, o := range snap.Origins.Origins {
 		if o.Path != "" {

@@ -58,8 +58,8 @@ func findMount(mounts, controller, group string) Group {
 	return Group{}
 }
 
-// relativePath returns the path of group relative to the mount's root. In a container, the mount's root is the
-// container's own cgroup, although the group's path may be that on the host.
+// relativePath returns the path of a cgroup relative to the root of the cgroup mount. In a container, that root is the
+// container's own cgroup, while group may be the full path on the host.
 func relativePath(group, root string) string {
 	rest, ok := strings.CutPrefix(group, strings.TrimSuffix(root, "/"))
 	if !ok || rest != "" && rest[0] != '/' {

@@ -32,7 +32,8 @@ func (v *broadcaster) stamp(r *gossipRecord) {
 	r.epoch, r.seq = v.epoch, v.seq
 }
 
-// isEcho reports whether a record with this node's ID is no newer than the last one published.
+// isEcho reports whether r, a received record with this node's own ID, is no newer than the last record that this node
+// published.
 func (v *broadcaster) isEcho(r *gossipRecord) bool {
 	return r.epoch < v.epoch || r.epoch == v.epoch && r.seq <= v.seq
 }

@@ -193,7 +193,7 @@ func (c *Cluster) maintenanceLoop(ctx context.Context) {
 	}
 }
 
-// maintain does the periodic work of expire, and logs name conflicts.
+// maintain calls expire, and logs each newly found node that has the same name as this one.
 func (c *Cluster) maintain(now time.Time) {
 	defer proxy.Recover(c.log, proxy.ScopeCluster, nil)
 	for _, at := range c.expire(now) {
@@ -201,8 +201,8 @@ func (c *Cluster) maintain(now time.Time) {
 	}
 }
 
-// expire drops expired records and members, republishes what is due, and returns the addresses of newly found nodes
-// that have this node's name.
+// expire drops expired records and members, and republishes this node's records and state when they are due. It returns
+// the addresses of newly found nodes that have the same name as this one.
 func (c *Cluster) expire(now time.Time) []netip.AddrPort {
 	c.mu.Lock()
 	defer c.mu.Unlock()

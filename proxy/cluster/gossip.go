@@ -14,8 +14,8 @@ import (
 	"go.uber.org/zap"
 )
 
-// settleDelay is the time after which the last of a series of frequent updates is republished as urgent. Frequent
-// updates are retransmitted less, because the next one repairs a loss.
+// settleDelay is how long a topic must go without updates before its last record is republished as urgent. Frequent
+// updates get fewer retransmissions, because the next update replaces a lost one.
 const settleDelay = 3 * time.Second
 
 // Tell implements [proxy.Peers]. It publishes b under topic. A message within three seconds of the previous one on its
@@ -47,7 +47,8 @@ func (c *Cluster) publish(r gossipRecord, now time.Time) {
 	c.enqueue(e)
 }
 
-// republishSettled republishes as urgent each low-priority record that no newer one has followed. c.mu must be held.
+// republishSettled republishes this node's low-priority records as urgent, once they have not been updated for
+// settleDelay. c.mu must be held.
 func (c *Cluster) republishSettled(now time.Time) {
 	for _, e := range c.table.nodes[c.self.ID] {
 		if e.isLive(now) && !e.urgent && now.Sub(e.received) >= settleDelay {

@@ -110,8 +110,8 @@ func installKeys(ring *memberlist.Keyring, keys [][]byte) error {
 			}
 			continue
 		}
-		// UseKey moves a key to the front. Until the right primary is back, a packet may be encrypted with a key that
-		// some node lacks.
+		// UseKey moves a key to the front of the ring, which makes it the primary key. Until the second call restores
+		// keys[0], a packet may be encrypted with a key that some node lacks.
 		for _, k := range [][]byte{last, keys[0]} {
 			if err := ring.UseKey(k); err != nil {
 				return err

@@ -181,7 +181,7 @@ func (c *Cluster) pruneMembers(now time.Time) {
 	left := 0
 	var first string
 	for name, m := range c.members.all {
-		// the leaving state may arrive after the leave
+		// A node's announcement of a graceful leave may arrive after memberlist has reported it gone.
 		if graceful := m.left && (m.graceful || c.stateOf(m, now) == stateLeaving); graceful != m.graceful {
 			m.graceful = graceful
 			c.views.invalidate()

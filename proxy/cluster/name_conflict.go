@@ -45,8 +45,9 @@ func (c *nameConflict) update(others []*member) (unlogged []netip.AddrPort) {
 	return unlogged
 }
 
-// conflictLoop pings same-name members until ctx is done. A killed previous instance stays listed as alive for a while,
-// but does not respond, and neither does a new instance on its behalf.
+// conflictLoop pings the members that have this node's name, until ctx is done. The pings tell a real conflict from a
+// killed previous instance of this node. That instance stays listed as alive for a while, but pings for it get no
+// response, even if a new instance has its address.
 func (c *Cluster) conflictLoop(ctx context.Context, list *memberlist.Memberlist) {
 	tick := time.NewTicker(c.tuning.tickInterval)
 	defer tick.Stop()
@@ -130,9 +131,10 @@ func (c *Cluster) updateSameNameState(r gossipRecord) {
 	}
 }
 
-// receiveOwn handles a record that carries this node's ID. Echoes and records of earlier instances are ignored. A
-// record that looks newer dates from before the clock was set back, and would suppress this node's messages. The node
-// then continues from that epoch, unless another member has its name. c.mu must be held.
+// receiveOwn handles a received record that carries this node's ID. It ignores records that this node or an earlier
+// instance published. A record that looks newer was published before the clock was set back, and would make other nodes
+// discard this node's messages. This node then republishes its records with a higher epoch, unless another member has
+// its name. c.mu must be held.
 func (c *Cluster) receiveOwn(r gossipRecord, now time.Time) rejectReason {
 	c.updateSameNameState(r)
 	if c.broadcaster.isEcho(&r) {

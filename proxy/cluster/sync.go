@@ -21,9 +21,9 @@ const (
 	rejoinFanout = 3
 )
 
-// syncLoop speeds up membership convergence with extra push/pull exchanges. It contacts other members just after
-// startup, nodes that have recently left, because most are being restarted, and unknown senders, because a restarted
-// node receives packets meant for its previous instance.
+// syncLoop speeds up membership convergence with extra push/pull exchanges. Just after startup, it contacts other
+// members. It also contacts nodes that have recently left, because most of them are restarting. And it contacts unknown
+// senders of packets, because a restarted node receives the packets meant for its previous instance.
 func (c *Cluster) syncLoop(ctx context.Context, list *memberlist.Memberlist) {
 	rounds := time.NewTicker(c.tuning.rejoinInterval / 20)
 	defer rounds.Stop()
@@ -99,8 +99,8 @@ func (c *Cluster) syncWithNext(ctx context.Context, list *memberlist.Memberlist)
 	return true
 }
 
-// recentlyLeft returns a random sample of the nodes that left within the last minute, so that about rejoinFanout
-// members contact each.
+// recentlyLeft returns a random sample of the nodes that left within the last minute. The sample is sized so that,
+// across the cluster, about rejoinFanout members pick each of these nodes.
 func (c *Cluster) recentlyLeft(now time.Time) (all []netip.AddrPort) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -128,8 +128,9 @@ func (c *Cluster) verifiedSender(s nonMemberPacket) []netip.AddrPort {
 	return []netip.AddrPort{s.from}
 }
 
-// isUnknownAddr reports whether no live member has the address. It does so only while this node is new or alone: later
-// all members are known, and a node may send from another address than it advertises.
+// isUnknownAddr reports whether no live member has the given address. It always returns false once this node has run
+// for a minute and has peers. By then all members are known, and a member may send from an address other than the one
+// it advertises.
 func (c *Cluster) isUnknownAddr(at netip.AddrPort) bool {
 	if c.members.alive.Load() > 1 && time.Since(c.self.since) > leftNodeTTL {
 		return false

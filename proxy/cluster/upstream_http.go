@@ -33,9 +33,9 @@ func (u *Upstream) transport() *http.Transport {
 	}
 }
 
-// RoundTrip implements [http.RoundTripper]. It sends a GET that has a sharing key ([proxy.WithSharedKey]) to the owning
-// peer. It falls back to the origin if the peer fails, or returns an error that may be its own rather than the
-// origin's. An interrupted body is resumed at the origin.
+// RoundTrip implements [http.RoundTripper]. It sends a GET that has a sharing key ([proxy.WithSharedKey]) to the peer
+// that owns the key. It falls back to the origin if that peer fails, or responds with an error that may not have come
+// from the origin. If the peer's response body is cut off, the rest is requested from the origin.
 func (u *Upstream) RoundTrip(req *http.Request) (*http.Response, error) {
 	key := proxy.SharedKey(req.Context())
 	if key == "" || req.Method != http.MethodGet || req.Body != nil && req.Body != http.NoBody {

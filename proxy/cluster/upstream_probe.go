@@ -138,8 +138,8 @@ func requestOptions(c net.Conn, host, protocol string) (code int) {
 	return code
 }
 
-// probeLoop probes the excluded peers every second until ctx is done. A restarted peer gets its keys back at once, and
-// no viewer has to wait for one that still hangs.
+// probeLoop probes the excluded peers every second until ctx is done. A restarted peer is thus used again at once, and
+// no viewer's request has to wait for a peer that still hangs.
 func (u *Upstream) probeLoop(ctx context.Context) {
 	tick := time.NewTicker(u.c.tuning.tickInterval)
 	defer tick.Stop()
@@ -178,7 +178,7 @@ func (u *Upstream) updateExclusion(n *Node, code int) {
 	}
 }
 
-// prune drops expired entries, which would otherwise pile up as peers come and go.
+// prune drops expired probe results and peer exclusions, which would otherwise pile up as peers come and go.
 func (u *Upstream) prune(now time.Time) {
 	for id, last := range u.lastProbes.Range {
 		if now.Sub(last.(probeResult).at) >= probeResultTTL {

@@ -102,7 +102,8 @@ func (h *Handler) Serve(w http.ResponseWriter, req *http.Request, t StatsRecorde
 	}
 	if IsLoop(req.Header, h.id) {
 		a.extendDeadline()
-		// After a 502 or 503, the calling edge would try its next origin and loop again.
+		// Respond with 508: after a 502 or 503, the edge that sent the request would try its next origin and loop
+		// again.
 		t.Failed()
 		http.Error(w, "Loop Detected", http.StatusLoopDetected)
 		return
@@ -129,8 +130,8 @@ func (h *Handler) Serve(w http.ResponseWriter, req *http.Request, t StatsRecorde
 	a.extendDeadline() // for the last chunk and the trailers, which net/http sends when the handler returns
 }
 
-// withServerContext makes ReverseProxy abort truncated responses, which it does only under an http.Server. A request
-// from proxy.Fetch would otherwise see a clean EOF.
+// withServerContext adds an http.Server to the request's context, because ReverseProxy aborts a truncated response only
+// if it finds one there. A caller of proxy.Fetch would otherwise see a clean EOF.
 func withServerContext(req *http.Request) *http.Request {
 	if req.Context().Value(http.ServerContextKey) != nil {
 		return req

@@ -83,7 +83,7 @@ func (u *requestBody) end(req *http.Request, a *deadlineWriter) {
 		_ = a.FlushError() // the viewer may wait for the response before it sends more
 	}
 	if req.ProtoMajor == 1 && req.Header.Get("Expect") == "" && !u.drain() {
-		// net/http would parse the rest of the body as the next request.
+		// Close the connection, or net/http would parse the rest of the body as the next request.
 		defer panic(http.ErrAbortHandler)
 	}
 	u.mu.Lock()

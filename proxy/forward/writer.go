@@ -66,7 +66,7 @@ func (a *deadlineWriter) Write(b []byte) (int, error) {
 
 // FlushError flushes with a deadline. http.ResponseController calls it.
 func (a *deadlineWriter) FlushError() (err error) {
-	// ReverseProxy also flushes from a timer, where net/http does not recover.
+	// ReverseProxy also flushes from a timer goroutine, where net/http does not recover panics.
 	defer proxy.Recover(a.log, proxy.ScopeHTTP, func(e error) { a.panicked, err = e, e })
 	a.extendDeadline()
 	defer a.clearDeadline()
@@ -90,8 +90,8 @@ func (a *deadlineWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 		return nil, nil, err
 	}
 	_ = c.SetWriteDeadline(time.Now().Add(a.timeout)) // for the 101 response; Hijack has cleared the deadlines
-	// Take only the buffered bytes from net/http's reader. At EOF it would cancel the request, and so close the other
-	// direction too.
+	// Take only the buffered bytes from net/http's reader, and read the rest from c. If that reader saw EOF, it would
+	// cancel the request, which also stops the data going to the viewer.
 	early := io.LimitReader(buf.Reader, int64(buf.Reader.Buffered()))
 	return &upgradedConn{Conn: c, r: io.MultiReader(early, c), timeout: a.timeout, stats: a.stats, log: a.log}, buf, nil
 }
@@ -107,7 +107,8 @@ type upgradedConn struct {
 
 func (t *upgradedConn) Read(b []byte) (int, error) { return t.r.Read(b) }
 
-// Write runs on a goroutine of ReverseProxy, where net/http does not recover.
+// Write implements net.Conn. It recovers panics itself, because it runs on a goroutine of ReverseProxy, where net/http
+// does not.
 func (t *upgradedConn) Write(b []byte) (n int, err error) {
 	defer proxy.Recover(t.log, proxy.ScopeHTTP, func(e error) { err = e })
 	if err := t.SetWriteDeadline(time.Now().Add(t.timeout)); err != nil {

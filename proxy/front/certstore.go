@@ -66,7 +66,7 @@ func loadCertStore(certFile, keyFile, clientFile string, log *zap.Logger) (*cert
 	return p, nil
 }
 
-// ReadFiles loads the certificate files and returns the error that New would.
+// ReadFiles checks that the certificate files can be loaded. It returns the same error as New would.
 func (o *Options) ReadFiles() error {
 	if !o.hasTLS() || o.ACME == "" && (o.Cert == "" || o.Key == "") {
 		return nil // Validate reports the missing flags
@@ -221,7 +221,7 @@ func (p *certStore) errorText() string {
 	return strings.Join(all, "; ")
 }
 
-// status returns nil if p is nil.
+// status returns the certificate's expiry time and current errors, or nil if p is nil.
 func (p *certStore) status() *certStatus {
 	if p == nil {
 		return nil

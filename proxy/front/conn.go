@@ -87,7 +87,8 @@ func (c *conn) ReadFrom(r io.Reader) (n int64, err error) {
 		m, err := socket.ReadFrom(limited)
 		c.Sent(int(m))
 		n += m
-		// If the system copied instead of using sendfile, bytes that were read but not sent are lost.
+		// Retry after a timeout only if every byte read from the file was sent. If the system copied instead of using
+		// sendfile, the unsent bytes are lost.
 		if before-limited.N != m || !c.extendDeadline(m, err) {
 			return n, err
 		}

@@ -141,8 +141,9 @@ func (c *fastPathConn) readFast(b []byte) (int, error) {
 	}
 }
 
-// extendIdle reports whether a read timed out too early, and then moves the deadline. net/http's idle deadline does not
-// account for fast-path responses, and moving it when it expires is cheaper than moving it for each response.
+// extendIdle reports whether err is an idle timeout that came too early, and if so extends the read deadline. net/http
+// sets that deadline without knowing of fast-path responses. Extending it when it expires is cheaper than doing so
+// after each response.
 func (c *fastPathConn) extendIdle(err error) bool {
 	if c.lastResponse.IsZero() || !errors.Is(err, os.ErrDeadlineExceeded) {
 		return false
@@ -151,8 +152,8 @@ func (c *fastPathConn) extendIdle(err error) bool {
 	return time.Now().Before(deadline) && c.SetReadDeadline(deadline) == nil
 }
 
-// passToNetHTTP moves rest to the start of b for net/http, and sets the deadlines as if net/http had sent the previous
-// responses.
+// passToNetHTTP copies the unserved request bytes in rest to b, net/http's read buffer, and returns their number. It
+// sets the deadlines as if net/http had sent the previous responses itself.
 func (c *fastPathConn) passToNetHTTP(b, rest []byte) int {
 	c.betweenRequests, c.state = false, inLine.advance(rest)
 	if !c.lastResponse.IsZero() {
@@ -222,7 +223,8 @@ func (c *fastPathConn) beginRequest() {
 	c.busy = true
 }
 
-// endRequest also carries out a deferred Close, which the next read then reports.
+// endRequest marks the connection as no longer serving a fast-path request. If Close was called during the request,
+// endRequest now closes the connection, and the next read fails.
 func (c *fastPathConn) endRequest() {
 	c.mu.Lock()
 	closing := c.closing

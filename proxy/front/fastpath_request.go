@@ -175,8 +175,8 @@ func (r *fastPathRequest) get(name string) string {
 	return r.headers[i].value
 }
 
-// A fastPathArgs combines the arguments of Hit into one allocation. The only other one on the fast path is the copy of
-// the header block.
+// A fastPathArgs holds the request and the viewer for FastHandler.Hit, so that both take one allocation. The fast
+// path's only other allocation is the copy of the header block.
 type fastPathArgs struct {
 	request proxy.FastRequest
 	viewer  proxy.Viewer

@@ -27,8 +27,9 @@ func (f *Front) clientAddr(remote netip.AddrPort, headers func(name string) stri
 	return f.addrFromHeader(name, remote, headers)
 }
 
-// alternateAddr returns the client's address according to Forwarded, if the request also has X-Forwarded-For and it is
-// not configured which of the two the proxy sets. It returns nil if the two agree or Forwarded names no client.
+// alternateAddr returns a second candidate for the client's address, taken from the Forwarded header. There is one only
+// if a trusted proxy sent both Forwarded and X-Forwarded-For, and the configuration does not say which of them that
+// proxy sets. It returns nil if the two headers agree or Forwarded names no client.
 func (f *Front) alternateAddr(remote netip.AddrPort, headers func(name string) string) *netip.Addr {
 	if !f.cfg.Forwarded.contains(remote.Addr()) || f.cfg.forwardedHeader(remote.Addr()) != "" ||
 		headers(xForwardedFor) == "" || headers(forwarded) == "" {
@@ -111,8 +112,9 @@ func (o *Options) forwardedHeader(a netip.Addr) (header string) {
 	return header
 }
 
-// A trustedProxiesFlag parses -trusted-proxies: prefixes, each optionally followed by "#" and the header that the proxy
-// sets. It points only at its own two fields, because a reload compares flag values deeply.
+// A trustedProxiesFlag parses -trusted-proxies: IP prefixes, each optionally followed by "#" and the header that the
+// proxy sets. It points at two fields of Options rather than at the whole struct, because a configuration reload
+// compares flag values deeply.
 type trustedProxiesFlag struct {
 	proxies *Prefixes
 	headers *[]ForwardingProxy

@@ -9,8 +9,8 @@ import (
 	"weir/proxy"
 )
 
-// cleanPath returns the canonical path for admission control, and the one to request. The second keeps a trailing
-// slash, by which origins distinguish a directory from a file.
+// cleanPath returns two canonical forms of a request path: one for admission control, and one to request from the
+// origin. Only the second keeps a trailing slash, by which origins distinguish a directory from a file.
 func cleanPath(escaped string) (viewer, requested string, err error) {
 	if isCanonical(escaped) {
 		return strings.TrimSuffix(escaped, "/"), escaped, nil
@@ -22,8 +22,9 @@ func cleanPath(escaped string) (viewer, requested string, err error) {
 	return viewer, requested, err
 }
 
-// upstreamPath returns the raw path to send upstream (see [proxy.RawPath]). For a viewer with credentials it collapses
-// leading slashes: some servers read //a/b as host a and path /b, which would bypass the grant.
+// upstreamPath returns the raw path to send upstream (see [proxy.RawPath]). For a viewer with credentials, it collapses
+// leading slashes. Some servers read //a/b as host a and path /b, and would serve a path that the credentials do not
+// allow.
 func upstreamPath(raw, path string, v *proxy.Viewer) string {
 	if !needsSlashGuard(v, raw) {
 		return raw

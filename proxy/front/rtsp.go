@@ -30,8 +30,9 @@ func (f *Front) acceptRTSP(ctx context.Context, l *listener) {
 	}
 }
 
-// serveRTSP serves a tracked connection. For RTSP over HTTP, tunnel returns the tunneled stream. The function keeps its
-// stack frame small, because each viewer holds one for hours.
+// serveRTSP checks an RTSP connection with admission control, passes it to the handler, and then closes it. For RTSP
+// over HTTP, tunnel returns the tunneled stream. serveRTSP keeps its stack frame small, because each viewer holds one
+// for hours.
 func (f *Front) serveRTSP(ctx context.Context, cancel context.CancelFunc, c *conn, tunnel func() net.Conn) {
 	defer proxy.Recover(f.log, proxy.ScopeRTSP, nil)
 	defer f.closeRTSP(c, cancel)
@@ -170,8 +171,9 @@ func (f *Front) isPeer(token, path string) (bool, error) {
 // readerPool holds the readers for first RTSP requests.
 var readerPool = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, 4096) }}
 
-// firstRequest responds to OPTIONS until another request arrives. That request and everything after it is replayed by
-// c. The very first request must arrive before the deadline.
+// firstRequest responds to OPTIONS requests itself, and returns the first request with another method. Later reads of c
+// return that request's bytes again, followed by the rest of the input. The client must send its initial request, of
+// any method, before the deadline.
 func (f *Front) firstRequest(c *rtspConn, deadline time.Time) (*wire.Request, error) {
 	br := readerPool.Get().(*bufio.Reader)
 	br.Reset(c)
@@ -210,8 +212,8 @@ func (f *Front) firstRequest(c *rtspConn, deadline time.Time) (*wire.Request, er
 	}
 }
 
-// optionsResponse returns the response to RTSP OPTIONS, which load balancers use as a health check. While draining,
-// Retry-After is the drain notice, after which the listener closes.
+// optionsResponse returns the response to RTSP OPTIONS, which load balancers use as a health check. While the node
+// drains, the response is an error whose Retry-After is Options.DrainNotice, the delay before the listener closes.
 func (f *Front) optionsResponse(req *wire.Request) *wire.Response {
 	if f.draining.Load() && !f.handedOver.Load() { // after an upgrade, clients that are already connected are served
 		return (&proxy.Refusal{Reason: proxy.Draining, RetryAfter: f.cfg.DrainNotice}).Response(req)

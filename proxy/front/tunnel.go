@@ -66,8 +66,8 @@ func peekTunnelLeg(br *bufio.Reader) *rtspTunnelHalf {
 	}
 }
 
-// joinTunnel opens a tunnel for a GET and returns it. It attaches a POST to its GET's tunnel and returns nil, as it
-// does on failure.
+// joinTunnel handles one request of an RTSP-over-HTTP tunnel. For a GET, it opens a tunnel and returns it, or nil on
+// failure. For a POST, it adds the connection to the matching GET's tunnel and returns nil.
 func (f *Front) joinTunnel(c *conn, stream net.Conn, h *rtspTunnelHalf) net.Conn {
 	remote := addrPort(c.RemoteAddr()).Addr()
 	if h.isPost {

@@ -42,7 +42,8 @@ type writeDeadline struct {
 	tcpAckProgress
 }
 
-// SetWriteDeadline implements [net.Conn]. An HTTP client that is still reading at t gets the same time again.
+// SetWriteDeadline implements [net.Conn]. If an HTTP client is still reading when t passes, the deadline is extended by
+// its original duration.
 func (c *conn) SetWriteDeadline(t time.Time) error {
 	d := &c.deadline
 	d.mu.Lock()
@@ -54,8 +55,8 @@ func (c *conn) SetWriteDeadline(t time.Time) error {
 	return c.Conn.SetWriteDeadline(t)
 }
 
-// setDefaultDeadline sets the idle timeout if a write is in progress, and otherwise clears the deadline.
-// c.deadline.mu must be held.
+// setDefaultDeadline sets the write deadline to the idle timeout from now if a write is in progress, and otherwise
+// clears it. c.deadline.mu must be held.
 func (c *conn) setDefaultDeadline() error {
 	d := &c.deadline
 	if d.writers == 0 {

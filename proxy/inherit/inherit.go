@@ -25,7 +25,7 @@ import (
 // envVar marks a process as a successor. The details arrive through a pipe.
 const envVar = "WEIR_INHERITS"
 
-// The descriptors that a successor receives after standard error.
+// The file descriptors that the new process of an upgrade inherits. They are numbered from 3, after standard error.
 const (
 	fdToParent       = 3 + iota // carries readyMessage or an error text
 	fdFromParent                // carries a handoffMessage; EOF means released

@@ -35,7 +35,8 @@ type session struct {
 	player  *vodPlayer // nil until the first PLAY of the VOD stream
 }
 
-// gortsplib accepts any handler, and would silently ignore a misspelled method.
+// Check the callbacks at compile time: gortsplib accepts any value as a handler, and would silently ignore a misspelled
+// method.
 var (
 	_ gortsplib.ServerHandlerOnRequest          = (*rtspHandler)(nil)
 	_ gortsplib.ServerHandlerOnResponse         = (*rtspHandler)(nil)

@@ -36,7 +36,7 @@ func (s *ssrcPatcher) change(from [tracks]uint32) {
 	s.aliases.Store(&m)
 }
 
-// newest returns the latest alias of ssrc, or nil.
+// newest returns the latest replacement for gortsplib's SSRC ssrc, or nil if there is none.
 func (s *ssrcPatcher) newest(ssrc uint32) *ssrcOverride {
 	if m := s.aliases.Load(); m != nil {
 		return (*m)[ssrc]

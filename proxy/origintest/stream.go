@@ -26,7 +26,7 @@ type stream struct {
 	vodSDP []byte // SDP with a duration; nil for a live stream
 }
 
-// newStream creates a stream with the given tracks. The server must have begun to start.
+// newStream creates a stream with the given tracks. gortsplib allows this only during or after the server's Start.
 func newStream(server *gortsplib.Server, c *clip, which ...int) (*stream, error) {
 	s := &stream{}
 	desc := &description.Session{Title: "clip"}
@@ -111,7 +111,8 @@ func (n *packetizer) packetize(s *sample, timestamp uint32) []*rtp.Packet {
 	return packets
 }
 
-// report returns a sender report that maps now to position. gortsplib's own reports have a wrong NTP fraction.
+// report returns an RTCP sender report that maps the wall-clock time now to the given position in the stream.
+// gortsplib's own reports are not used, because the fraction of their NTP timestamp is wrong.
 func (n *packetizer) report(ssrc uint32, now time.Time, position time.Duration) rtcp.Packet {
 	r := wrtp.SenderReport{SSRC: ssrc, Time: now, RTP: n.offset + ticks(position, n.clock),
 		Packets: n.packets, Octets: n.octets}

@@ -87,8 +87,8 @@ func parseRange(v base.HeaderValue) (start, end time.Duration, err error) {
 	return start, end, nil
 }
 
-// addPosition adds Range and RTP-Info to res. The position is truncated to the milliseconds of Range, and rtptime
-// refers to exactly that position.
+// addPosition adds the Range and RTP-Info headers to a PLAY response. Range has millisecond precision, so the position
+// is truncated to that, and rtptime refers to the truncated position.
 func (p *vodPlayer) addPosition(u *base.URL, res *base.Response) {
 	at := p.clip.samples[p.next].at.Truncate(time.Millisecond)
 	res.Header["Range"] = base.HeaderValue{fmt.Sprintf("npt=%.3f-%.3f", at.Seconds(), p.end.Seconds())}

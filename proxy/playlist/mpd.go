@@ -141,7 +141,7 @@ func (w *mpdParser) hashElement(e xml.StartElement) {
 	io.WriteString(w.hash, e.Name.Local) //nolint:errcheck // a hash never fails
 	for _, a := range e.Attr {
 		switch a.Name.Local {
-		// may hold tokens or the current time
+		// These attributes are not hashed, because they may hold access tokens or the current time.
 		case "media", "initialization", "index", "sourceURL", "href", "schemaLocation", "publishTime":
 		default:
 			io.WriteString(w.hash, " "+a.Name.Local+"="+a.Value) //nolint:errcheck // a hash never fails
@@ -215,7 +215,7 @@ func (w *mpdParser) segment(ticks string) {
 	w.mpd.Segment = max(w.mpd.Segment, time.Duration(min(n/scale, MaxDuration.Seconds())*float64(time.Second)))
 }
 
-// innermost returns the non-empty template of the deepest level.
+// innermost returns the segment URL template of the most deeply nested MPD element that has one.
 func innermost(templates [levels]string) (template string) {
 	for _, t := range templates {
 		if t != "" {
@@ -225,8 +225,8 @@ func innermost(templates [levels]string) (template string) {
 	return template
 }
 
-// addFolder records the directory of a segment URL of the current Representation; "" means the BaseURL itself. It skips
-// directories that vary per segment.
+// addFolder adds the directory of the segment URL media to DASH.Folders. An empty media stands for the current
+// Representation's BaseURL. addFolder skips directories whose names vary per segment.
 func (w *mpdParser) addFolder(media string) {
 	uri := ""
 	for _, b := range w.base {

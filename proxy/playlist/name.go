@@ -81,8 +81,8 @@ func Of(path string) Kind {
 	}
 }
 
-// extensionKind returns the usual kind for a lower-case file extension. Extensions that both segments and whole files
-// use give Download.
+// extensionKind returns the usual Kind for a lower-case file extension. It returns Download for extensions such as mp4,
+// which both segments and whole files use.
 func extensionKind(ext string) Kind {
 	switch ext {
 	case "m3u8", "m3u":
@@ -139,8 +139,8 @@ func segmentKind(stem string) Kind {
 	return Segment
 }
 
-// ambiguousKind classifies a base name with an ambiguous extension by the words that packagers use. It ignores "part",
-// which also occurs in movie titles.
+// ambiguousKind classifies a file whose extension, such as mp4, is used for both segments and whole files. It looks for
+// words such as "seg" or "chunk" in the base name, but not for "part", which also occurs in movie titles.
 func ambiguousKind(stem string) Kind {
 	switch {
 	case isInit(stem):

@@ -91,7 +91,7 @@ func (w *rtspViewer) expectRefusal() {
 	}
 }
 
-// discard closes done after the first message, or when the connection ends.
+// discard reads and drops one RTSP message. It closes done afterward, or when the connection ends.
 func (w *rtspViewer) discard(done chan<- struct{}) {
 	defer close(done)
 	_, _ = w.In.Next()

@@ -50,8 +50,8 @@ func findLeaks(opts ...goleak.Option) (err error) {
 	return err
 }
 
-// TimedOut reports whether err is a timeout. A dial may return either kind, because the socket's and the context's
-// deadlines coincide.
+// TimedOut reports whether err is a timeout of a context or of a socket. A dial may return either, because both
+// deadlines expire at the same time.
 func TimedOut(err error) bool {
 	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
 }

@@ -31,8 +31,9 @@ func (s *ClockMapping) Timestamp(at time.Time) uint32 {
 	return s.TS + uint32(sec*int64(s.Rate)+rest*int64(s.Rate)/int64(time.Second))
 }
 
-// Splice continues the track with a new source. Its first packet is placed at time at, but not before the end of the
-// previous packet. Splice returns the delay that this adds, which the caller must apply to the other tracks too.
+// Splice continues the track with a new source, whose first packet has sequence number inSeq and timestamp inTS. That
+// packet gets the outgoing timestamp for time at, or a later one if it would overlap the previous packet. Splice
+// returns this extra delay, which the caller must apply to the other tracks too.
 func (n *Rewriter) Splice(
 	s *ClockMapping, tracker *TimestampTracker, inSeq uint16, inTS uint32, at time.Time,
 ) (later time.Duration) {

@@ -63,7 +63,8 @@ func (c Codec) UpdateParameterSets(sets [][]byte, payload []byte) [][]byte {
 		}
 		return false // continue with the next NAL unit
 	}
-	// Of a first fragment, the NAL units before its last start code are complete.
+	// The first fragment of a NAL unit may hold several units separated by start codes. Only those before the last
+	// start code are complete.
 	learnFragment := func(data []byte, header ...byte) {
 		if t, _ := c.cutHeader(header); c.isBulk(t) {
 			return

@@ -28,8 +28,8 @@ func (n *Rewriter) Begin(inSeq uint16, inTS, ts uint32) {
 	n.lastSeq, n.lastTS = inSeq-1, ts
 }
 
-// Insert reserves sequence numbers for packets that the caller inserts before the next one. The caller gives them the
-// incoming numbers that precede that packet's own.
+// Insert reserves outgoing sequence numbers for packets that the caller inserts before the source's next packet. If
+// that packet has sequence number s, the caller numbers them s-packets to s-1 and passes them to Apply.
 func (n *Rewriter) Insert(packets uint16) { n.seqOff += packets }
 
 // SetLastTimestamp overrides the highest outgoing timestamp. Call it after a gap so long that timestamps may have

@@ -22,7 +22,8 @@ type RTCPRewriter struct {
 	Wall    time.Duration // added to the NTP timestamps of sender reports
 }
 
-// RTCPRewriter returns the RTCP counterpart of what Apply currently does, for the source with SSRC in.
+// RTCPRewriter returns a rewriter for the RTCP of the source whose SSRC is in. It uses the same outgoing SSRC and
+// offsets as Apply currently uses for RTP.
 func (n *Rewriter) RTCPRewriter(in uint32) RTCPRewriter {
 	return RTCPRewriter{In: in, Out: n.SSRC, Seq: n.seqOff, TS: n.tsOff}
 }

@@ -10,13 +10,13 @@ import (
 // A source counts as stalled when it is silent for much longer than its typical gap. A crashed host or a cut link
 // causes no other signal.
 const (
-	// A stall lasts at least minStall, and stallFactor times the typical gap. The typical gap is the longest recent
-	// one, and decays with gapHalfLife.
+	// A source is stalled when its silence exceeds both minStall and stallFactor times its typical gap between packets.
+	// The typical gap is the longest recent one, and decays with gapHalfLife.
 	minStall    = time.Second
 	stallFactor = 5
 	gapHalfLife = 30 * time.Second
-	// minDeadStall and deadStallFactor apply instead if health checks or agents report the source as dead. Either
-	// signal alone may be wrong, but hardly both.
+	// minDeadStall and deadStallFactor replace minStall and stallFactor if health checks or agents report the source as
+	// dead. A short silence or such a report may each be a false alarm, but rarely both together.
 	minDeadStall    = 200 * time.Millisecond
 	deadStallFactor = 2
 	// learnTime is how long packets must arrive before the typical gap is trusted, because many sources send a burst
@@ -94,8 +94,8 @@ func (p *StallDetector) Silence(now time.Time) (silence, limit, deadLimit time.D
 	return silence, max(minStall, stallFactor*typical), max(minDeadStall, deadStallFactor*typical)
 }
 
-// TolerateGap records that a source was abandoned after the given pause. If the typical gap is still unknown, the next
-// source may pause twice as long, because all sources of the stream may behave that way.
+// TolerateGap records that a source was abandoned after being silent for pause. If the typical gap between packets is
+// still unknown, the next source may be silent twice as long, because all sources of the stream may pause that way.
 func (p *StallDetector) TolerateGap(pause time.Duration) {
 	if !p.known.Load() {
 		p.typicalGap.Store(int64(pause))

@@ -211,8 +211,8 @@ func (c *Conn) Sessions() []*Session {
 	return slices.Clone(c.owned)
 }
 
-// detachSessions marks the connection as disconnected, and ends the sessions that have no other connection. Only
-// sessions that are playing over UDP survive.
+// detachSessions marks the connection as disconnected, and ends the sessions that have no other connection, unless they
+// are playing over UDP.
 func (c *Conn) detachSessions(reason string) {
 	now := time.Now()
 	c.server.mu.Lock()

@@ -95,7 +95,7 @@ func (s *Session) MarkStopped() { s.playing.Store(false) }
 // Close ends the session and closes the connections attached to it.
 func (s *Session) Close(reason string) { s.closeExcept(nil, reason) }
 
-// closeExcept is like Close, but leaves the connection open untouched.
+// closeExcept is like Close, but does not close the connection passed as open.
 func (s *Session) closeExcept(open *Conn, reason string) {
 	for _, c := range s.end(reason) {
 		if c != open {
@@ -133,7 +133,8 @@ func (s *Session) end(reason string) []*Conn {
 	return over
 }
 
-// endPlayer contains a panic in Player.End, because the caller may be serving another session.
+// endPlayer calls Player.End and recovers any panic in it, because the calling goroutine may be serving another
+// session.
 func (s *Session) endPlayer(reason string) {
 	defer proxy.Recover(s.server.Log, proxy.ScopeRTSP, nil)
 	if s.Player != nil {

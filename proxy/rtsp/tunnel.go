@@ -81,8 +81,8 @@ type Tunnel struct {
 const (
 	// maxPosts is the maximum number of open POSTs per tunnel.
 	maxPosts = 4
-	// stalePostTimeout is how long a POST may be idle while a newer one waits. A network failure may have left the old
-	// one open.
+	// stalePostTimeout is how long the tunnel waits for data on a POST request once the client has opened a newer one.
+	// A network failure may have left the old one open.
 	stalePostTimeout = time.Second
 )
 
@@ -101,8 +101,8 @@ func (t *Tunnel) Read(b []byte) (int, error) {
 	}
 }
 
-// currentPost returns the POST to read from. If there is none, it blocks in a read of the GET connection, which ends
-// when that closes or when addPost interrupts it.
+// currentPost returns the HTTP POST request from which the tunnel reads the client's data. If none is open, it waits by
+// reading the GET connection, until that connection closes or addPost interrupts the read.
 func (t *Tunnel) currentPost() (*tunnelPostDecoder, error) {
 	var ignored [64]byte
 	for {
@@ -115,7 +115,8 @@ func (t *Tunnel) currentPost() (*tunnelPostDecoder, error) {
 	}
 }
 
-// firstPost returns the oldest POST, or nil, and applies the read deadline.
+// firstPost returns the tunnel's oldest open POST request, from which Read takes the client's data, or nil if none is
+// open. It also sets the read deadline on the connection that will be read next.
 func (t *Tunnel) firstPost() *tunnelPostDecoder {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -137,7 +138,7 @@ func (t *Tunnel) applyDeadline() error {
 	return t.posts[0].SetReadDeadline(time.Now().Add(stalePostTimeout))
 }
 
-// hasNextPost reports whether a newer POST is waiting.
+// hasNextPost reports whether the client has opened another POST request after the one that the tunnel is reading.
 func (t *Tunnel) hasNextPost() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -151,7 +152,8 @@ func (t *Tunnel) isWakeup(err error) bool {
 	return errors.Is(err, os.ErrDeadlineExceeded) && len(t.posts) > 0
 }
 
-// addPost queues a POST. It returns false if the tunnel is closed or has maxPosts already.
+// addPost adds a POST request to those that the tunnel reads from. It returns false if the tunnel is closed or already
+// has maxPosts of them.
 func (t *Tunnel) addPost(post *tunnelPostDecoder) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -164,7 +166,7 @@ func (t *Tunnel) addPost(post *tunnelPostDecoder) bool {
 	return true
 }
 
-// dropPost closes and removes the oldest POST.
+// dropPost closes post, which must be the tunnel's oldest POST request, and removes it from the tunnel.
 func (t *Tunnel) dropPost(post *tunnelPostDecoder) {
 	post.Close() //nolint:errcheck // it has ended
 	t.mu.Lock()

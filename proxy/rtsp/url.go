@@ -73,8 +73,8 @@ func stripSecrets(url string) string {
 // contentBase returns the Content-Base header for the URL of a DESCRIBE.
 func contentBase(url string) string { return strings.TrimRight(stripSecrets(url), "/") + "/" }
 
-// trackURL returns a track's URL for RTP-Info. That is the SETUP URL without secrets, with the control moved to the
-// path if it followed the query.
+// trackURL returns a track's URL for the RTP-Info header: the SETUP URL without userinfo and query. If the client put
+// "/trackID=N" after the query, trackURL appends it to the path.
 func trackURL(url string, track int) string {
 	if _, query, _ := strings.Cut(url, "?"); strings.Contains(query, "/trackID=") {
 		return contentBase(url) + "trackID=" + strconv.Itoa(track)

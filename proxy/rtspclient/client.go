@@ -107,7 +107,8 @@ type Client struct {
 
 // startupTimings records the PLAY responses and the startup times of a Client.
 type startupTimings struct {
-	// incremented by each PLAY and its response; either may restart the sequence
+	// plays is incremented by each PLAY request and by its response, because the RTP sequence numbers may restart at
+	// either.
 	plays                            atomic.Uint32
 	response                         atomic.Pointer[wire.Response]
 	playAfter, firstPacket, firstKey atomic.Int64 // nanoseconds since Client.start

@@ -48,7 +48,8 @@ func parseTransport(s string) (t setupTransportParams) {
 	return t
 }
 
-// parsePair parses "4-5" or "4". It returns none for a missing or invalid number.
+// parsePair parses a port or channel range such as "4-5" or "4". In place of a missing or invalid number, it returns
+// the argument none.
 func parsePair(s string, limit uint64, none int) (a, b int) {
 	first, second, _ := strings.Cut(s, "-")
 	read := func(s string) int {
@@ -80,8 +81,9 @@ func rtpInfos(h wire.Header) []wire.RTPInfo {
 	return slices.DeleteFunc(infos, func(i wire.RTPInfo) bool { return i.URL == "" })
 }
 
-// findRTPInfo returns the RTP-Info entry for t, the nth of all tracks. Servers differ in the URLs that they send, so it
-// matches the URL, its suffix, or finally the position if every track has an entry.
+// findRTPInfo returns the RTP-Info entry for t, which is track n of a session that has all tracks in total. Servers
+// differ in the URLs that they send, so it accepts the track's full URL or one that ends in its a=control value.
+// Failing that, it returns entry n if there is one entry per track.
 func findRTPInfo(infos []wire.RTPInfo, t *track, n, all int) *wire.RTPInfo {
 	control := strings.TrimLeft(t.media.Control, "/")
 	for i := range infos {

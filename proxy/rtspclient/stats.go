@@ -21,7 +21,8 @@ type receiveStats struct {
 	resyncSeq int32 // the sequence number that would confirm a restart; -1 if none
 }
 
-// observe counts a valid packet. A change of plays starts a new sequence, because a PLAY may seek.
+// observe counts a valid RTP packet. plays is the client's PLAY counter. When it changes, loss tracking restarts at
+// this packet, because a PLAY may seek.
 func (a *receiveStats) observe(pkt []byte, plays uint32) {
 	a.bytes.Add(uint64(len(pkt)))
 	a.packets.Add(1)
@@ -61,8 +62,8 @@ func (a *receiveStats) advance(d uint64) {
 	}
 }
 
-// observeLate handles a packet shortly before the highest. It was either counted as lost, or is a duplicate and is
-// ignored.
+// observeLate handles a packet whose sequence number is slightly below the highest one received. If the packet was
+// counted as lost, it now counts as reordered. Otherwise it is a duplicate and is ignored.
 func (a *receiveStats) observeLate(behind uint) {
 	bit := uint64(1) << behind
 	if a.window&bit != 0 {
@@ -73,8 +74,8 @@ func (a *receiveStats) observeLate(behind uint) {
 	a.lost.Add(^uint64(0)) // decrement
 }
 
-// observeStray handles a packet far before the highest. Two in sequence mean that the source has restarted (RFC 3550
-// §A.1).
+// observeStray handles a packet whose sequence number is far below the highest one received. Two such packets with
+// consecutive numbers mean that the source has restarted (RFC 3550 §A.1).
 func (a *receiveStats) observeStray(seq uint16) {
 	if int32(seq) == a.resyncSeq {
 		a.restart(seq)

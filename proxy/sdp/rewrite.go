@@ -57,7 +57,8 @@ func WithAddressFamily(text []byte, viewer netip.Addr) []byte {
 	return bytes.ReplaceAll(text, six, four)
 }
 
-// copyLines passes the i=, b= and end-to-end a= lines of the media section to pass.
+// copyLines calls pass for each i= and b= line of the media section, and for each a= line that may be forwarded to
+// viewers.
 func (m *Media) copyLines(pass func(string)) {
 	copyLinesOfType(m.lines, "i", pass)
 	copyLinesOfType(m.lines, "b", pass)
@@ -191,8 +192,8 @@ func isHopByHop(a string) bool {
 	return HasURL(a)
 }
 
-// SplitTrack removes a control of ForViewers from the end of a path or query: "/cam/trackID=1" yields "/cam", 1, true.
-// ffmpeg appends the control to the query.
+// SplitTrack removes the "/trackID=N" suffix, the track control that ForViewers assigns, from a path or query:
+// "/cam/trackID=1" yields "/cam", 1, true. ffmpeg appends this suffix to the query.
 func SplitTrack(s string) (rest string, track int, ok bool) {
 	i := strings.LastIndex(s, "/trackID=")
 	if i < 0 {

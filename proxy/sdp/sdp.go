@@ -94,8 +94,8 @@ func Parse(body []byte) (*Session, error) {
 	return s, nil
 }
 
-// markBackChannels marks sendonly audio tracks as back channels. Some servers declare all their tracks sendonly, from
-// their own point of view; these have none.
+// markBackChannels marks sendonly audio tracks as back channels, which carry audio from the client to the camera. It
+// marks none if all tracks are sendonly, because some servers state the direction from their own point of view.
 func (s *Session) markBackChannels() {
 	receives := slices.ContainsFunc(s.Media, func(m Media) bool { return !m.isSendOnly() })
 	for i := range s.Media {

@@ -4,7 +4,8 @@ package tcp
 
 import "net"
 
-// Of returns c unchanged. The race detector relies on package net to order the two ends of a connection.
+// Of returns c unchanged. Raw system calls are used only on Linux, and not under the race detector, which relies on
+// package net to see that a write happens before the matching read.
 func Of(c net.Conn) net.Conn { return c }
 
 // WriteBuffers writes v to c, and removes the written bytes from v.

@@ -9,13 +9,14 @@ import (
 )
 
 const (
-	// largeBacklog and smallBacklog bound the backlog, in bytes, of a port that serves many viewers and of any other
-	// socket. One host can use at most half.
+	// largeBacklog limits the send backlog of a port that serves many viewers, and smallBacklog that of any other
+	// socket, in bytes. One destination host can use at most half of a backlog.
 	largeBacklog = 128 << 20
 	smallBacklog = 8 << 20
 	// maxDelay is how long a datagram may wait in a backlog before it is dropped.
 	maxDelay = 2 * time.Second
-	// timeSlice is how long a host keeps a socket before it lets waiting hosts go first.
+	// timeSlice is how long the queue of one destination host may use a socket before it yields the socket to waiting
+	// queues.
 	timeSlice = 20 * time.Millisecond
 	// datagramOverhead is the memory charged for each queued datagram besides its bytes.
 	datagramOverhead = 128
@@ -116,8 +117,8 @@ func (b *sendBacklog) add(msgs []message) {
 	}
 }
 
-// push appends a copy of p to q. It drops p if q would then hold more than remains free, so that long queues leave
-// room for short ones. b.mu must be held.
+// push appends a copy of p to q. It drops p if q would then be larger than the backlog's remaining free space, so that
+// long queues leave room for short ones. b.mu must be held.
 func (b *sendBacklog) push(q *perHostSendQueue, p *message) {
 	size := p.length + len(p.bufs)*datagramOverhead
 	if q.bytes+size > b.limit-b.bytes-size {

@@ -11,11 +11,12 @@ import (
 const (
 	// batchSize is the number of messages per system call.
 	batchSize = 64
-	// maxSegments and maxMessage bound one GSO message: UDP_MAX_SEGMENTS, and the length of a datagram.
+	// maxSegments limits the datagrams in one GSO message (UDP_MAX_SEGMENTS). maxMessage limits its bytes, because the
+	// whole message must fit the maximum length of a UDP datagram.
 	maxSegments = 64
 	maxMessage  = 65000
-	// coalesceWindow is how many messages are searched for one with the same destination. A viewer's video and
-	// audio packets alternate.
+	// coalesceWindow is how many of the latest messages coalesce searches for one with the same destination. The last
+	// message alone is not enough, because a viewer's video and audio packets alternate.
 	coalesceWindow = 3
 )
 

@@ -54,7 +54,7 @@ type closedSocketSender struct{ err error }
 func (b closedSocketSender) send([]message) (int, error) { return 0, b.err }
 func (closedSocketSender) wait()                         {}
 
-// send implements sender.
+// send implements platformSender.
 func (s *mmsgSender) send(msgs []message) (int, error) {
 	s.iovs = s.iovs[:0]
 	for i := range msgs {
@@ -108,7 +108,7 @@ func (s *mmsgSender) sendmmsg(fd uintptr) {
 	}
 }
 
-// wait implements sender. Linux reports a socket as writable while its send buffer is less than half full.
+// wait implements platformSender. Linux reports a socket as writable while its send buffer is less than half full.
 func (s *mmsgSender) wait() {
 	s.raw.Write(func(fd uintptr) bool { //nolint:errcheck // the next send reports a closed socket
 		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLOUT}}, 0)

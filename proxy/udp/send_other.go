@@ -32,7 +32,7 @@ func newSender(c syscall.Conn, v6 bool) platformSender {
 	return s
 }
 
-// send implements sender.
+// send implements platformSender.
 func (s *batchSender) send(msgs []message) (int, error) {
 	s.ms = s.ms[:0]
 	for _, p := range msgs {
@@ -43,7 +43,7 @@ func (s *batchSender) send(msgs []message) (int, error) {
 	return max(n, 0), err
 }
 
-// wait implements sender.
+// wait implements platformSender.
 func (*batchSender) wait() { time.Sleep(time.Millisecond) }
 
 // sourceControl returns the control message that sets the source address, or nil if the system has none.

@@ -75,9 +75,9 @@ func listenOne(inherited *inherit.State, a net.UDPAddr) (*net.UDPConn, error) {
 	return c, nil
 }
 
-// OpenSendSockets prepares a pair that serves many viewers. On Linux it opens send-only sockets on the RTP port: one
-// that costs less per datagram than RTP, and spares that keep a slow destination from delaying the others. Call it
-// before Batches.
+// OpenSendSockets prepares a pair that serves many viewers. On Linux it opens extra send-only sockets on the RTP port.
+// One sends with less CPU per datagram than p.RTP, and the others drain the backlog, so that a slow destination does
+// not delay the rest. Call it before Batches.
 func (p *Pair) OpenSendSockets() {
 	p.sendOnly, _ = openSendSocket(p.RTP, BufferSize, false) // without it, RTP sends
 	for p.sendOnly != nil && len(p.spares) < spareSockets {

@@ -75,8 +75,9 @@ func ParseRTPInfo(value string) (all []RTPInfo) {
 }
 
 // NextRTPInfoParam finds the first "url=", "seq=", "rtptime=" or "ssrc=" at the start of s or after a separator. URLs
-// may contain commas and semicolons, so only a known name ends one. from is the offset of the parameter's value, and
-// end that of the separator before its name. Both are len(s) if there is no such parameter.
+// may contain commas and semicolons, so a URL ends only where one of these names follows. from is the offset of the
+// parameter's value, and end is the offset of the separator before its name. Both are len(s) if there is no such
+// parameter.
 func NextRTPInfoParam(s string) (name string, from, end int) {
 	for i := range len(s) {
 		start := i
