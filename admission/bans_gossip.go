@@ -165,8 +165,8 @@ type banMessageEntry struct {
 	remaining uint16 // seconds
 }
 
-// snapshot returns the longest-lasting bans that fit in one message. It omits bans triggered by a remote ban, or two
-// edges would keep each other's bans alive.
+// snapshot returns the longest-lasting bans that fit in one gossip message. It omits the bans that were imposed early
+// because another edge had banned the client. Otherwise two edges would keep renewing each other's bans.
 func (b *banTable) snapshot(now time.Time) []banMessageEntry {
 	b.mu.Lock()
 	defer b.mu.Unlock()

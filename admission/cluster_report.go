@@ -17,14 +17,14 @@ const (
 	reportHeaderLen = 1 + 8 + 4 + 8
 	reportCountLen  = 1 + 8 + 4
 	maxReportCounts = (maxGossipSize - reportHeaderLen) / reportCountLen
-	// clusterReportBudget is the combined size in bytes of all edges' reports, each of which passes through every edge.
-	// A report has room for at least minReportCounts counts regardless.
+	// clusterReportBudget limits the combined size of all edges' usage reports, in bytes, because gossip sends every
+	// report to every edge. Even in a large cluster, a report may still list minReportCounts streams or users.
 	clusterReportBudget = 4000
 	minReportCounts     = 8
 )
 
-// countsPerReport returns how many counts a report may have in a cluster of the given size: 75 for up to 4 edges, 13
-// for 20, and 8 for 30 or more.
+// countsPerReport returns how many per-stream and per-user viewer counts one usage report may list in a cluster of the
+// given size: 75 for up to 4 edges, 13 for 20, and 8 for 30 or more.
 func countsPerReport(edges int) int {
 	return min(maxReportCounts, max(minReportCounts, (clusterReportBudget/edges-reportHeaderLen)/reportCountLen))
 }
@@ -62,8 +62,8 @@ func insertTop[T any](top []T, c T, order func(a, b T) int) []T {
 	return slices.Insert(top, at, c)
 }
 
-// report returns the current usage with at most the given number of counts. It includes only the kinds of counts that
-// have a limit.
+// report returns this edge's current usage, with the viewer counts of its busiest streams and users, at most counts of
+// them. It lists streams only if there is a per-stream limit, and users only if there is a per-user limit.
 func (l *viewerSlotTable) report(counts int) *usageReport {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -81,7 +81,8 @@ func (l *viewerSlotTable) report(counts int) *usageReport {
 	return g
 }
 
-// limit returns the lowest limit on a kind of count, or 0 if there is none. l.mu must be held.
+// limit returns the lowest viewer limit per stream (countByStream) or per user (countBySubject), or 0 if there is none.
+// l.mu must be held.
 func (l *viewerSlotTable) limit(of byte) int {
 	switch {
 	case of == countByStream:
@@ -92,13 +93,15 @@ func (l *viewerSlotTable) limit(of byte) int {
 	return l.minSubjectLimit
 }
 
-// hasDrifted reports whether a value has moved far enough from its published value to be republished early: by more
-// than 5% of that value and more than one unit, or by more than 5% of the limit. It is false if there is no limit.
+// hasDrifted reports whether a usage figure has changed enough since it was published to justify an early report. The
+// change must exceed either 5% of limit, or both unit and 5% of the published figure. The result is false if there is
+// no limit.
 func hasDrifted[T int | proxy.BitRate](published, current, unit, limit T) bool {
 	return max(published-current, current-published) > min(max(unit, published/20), limit/20) && limit > 0
 }
 
-// hasDrifted reports whether any value of the published report g has drifted from the current report.
+// hasDrifted compares the last published usage report, g, with the current one. It reports whether any figure has
+// changed enough to publish a new report early.
 func (l *viewerSlotTable) hasDrifted(g, is *usageReport) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -121,9 +124,9 @@ func (l *viewerSlotTable) currentCount(c viewerCount) int {
 	return l.subjects[c.name]
 }
 
-// count returns what the report says about the stream or user of c. If a full report omits it, the result is the
-// highest count that it could have had. Otherwise ties with the smallest reported count would always appear to have
-// drifted.
+// count returns the number of viewers that g lists for the stream or user of c. If g is full and omits it, count
+// returns c.viewers, capped at the smallest number in g. Returning 0 would make a stream that ties for last place look
+// changed every time, and trigger needless reports.
 func (g *usageReport) count(c viewerCount) int {
 	for _, t := range g.counts {
 		if t.kind == c.kind && t.name == c.name {

@@ -19,8 +19,8 @@ type connLimiter struct {
 	byClient               map[netip.Addr]int // open connections per client, without exempt addresses
 }
 
-// newConnLimiter returns a limiter for all connections in total and each per client. Exempt addresses count only toward
-// the total.
+// newConnLimiter returns a connection limiter. all is the limit on the total, and each is the limit per client. Exempt
+// addresses count only toward the total.
 func newConnLimiter(all, each int, exempt *exemptAddrs) *connLimiter {
 	return &connLimiter{maxTotal: all, maxPerClient: each, exempt: exempt, byClient: map[netip.Addr]int{}}
 }
@@ -31,7 +31,8 @@ func (c *connLimiter) configure(all, each int) {
 	c.maxTotal, c.maxPerClient = all, each
 }
 
-// acquire counts a connection until leave is called. Further calls of leave do nothing.
+// acquire counts a new connection from a, or returns an error if it would exceed a limit. The caller calls leave when
+// the connection closes; further calls do nothing.
 func (c *connLimiter) acquire(a netip.Addr) (leave func(), err error) {
 	client := addresses.Client(a)
 	counted, err := c.add(client, a)

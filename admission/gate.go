@@ -332,8 +332,8 @@ func (g *Gate) identify(v *proxy.Viewer) viewerIdentity {
 	return id
 }
 
-// folderKey returns the key of the slot that v would hold for the stream in the folder of the requested file. If it
-// holds that slot, the file counts as part of the stream regardless of its name.
+// folderKey returns the slot key for v as a viewer of the stream that owns the folder of the requested file. If v
+// already holds that slot, the file counts as part of that stream, even if it is named like a download.
 func (g *Gate) folderKey(v *proxy.Viewer) httpSlotKey {
 	return httpSlotKey{
 		subject: v.Subject, addr: addresses.Client(v.Addr.Addr()), stream: g.streams.folderStream(v.Path),

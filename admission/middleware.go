@@ -83,8 +83,10 @@ func (w *middleware) newWriter(rw http.ResponseWriter, r *http.Request) *respons
 	}
 }
 
-// canPace reports whether the response may be a download to pace; its header decides in the end. A numbered media file
-// is a segment if the viewer plays the stream of its folder. Peers pace their own viewers.
+// canPace reports whether the request may be for a file download, whose bitrate Options.Pace limits. pacerFor makes the
+// final decision from the response header. A numbered file such as clip7.mp4 is a segment, not a download, if the
+// viewer is playing the stream in its folder. Requests from other edges are not paced, because they pace their own
+// viewers.
 func (w *middleware) canPace(v *proxy.Viewer, k playlist.Kind) bool {
 	return w.pace > 0 && (isStandalone(k) || k == playlist.Unknown) && !v.Peer &&
 		!(k == playlist.Numbered && w.isPlaying(v))

@@ -15,8 +15,9 @@ import (
 const (
 	// A paced download is written in chunks of paceInterval at the configured rate, within these bounds in bytes.
 	minChunk, maxChunk = 4 << 10, 64 << 10
-	// paceInterval is also how much lost time a download may make up after a late timer or a slow client. More would
-	// allow a second burst, and less would not sustain the rate.
+	// paceInterval is the time between the writes of a paced download. It is also the longest delay, from a late timer
+	// or a slow client, that the download may catch up on. A longer one would allow a second burst, and a shorter one
+	// would not sustain the rate.
 	paceInterval = time.Second / 20
 )
 

@@ -14,7 +14,8 @@ import (
 
 const (
 	// recheckInterval is how often admitted viewers are checked against the deny list and the users file. A file change
-	// takes effect within 7 s: one for the reload, and two rounds if the viewer was just being admitted.
+	// takes effect within 7 s: 1 s to reload the file, plus two intervals for a viewer that was being admitted at that
+	// moment.
 	recheckInterval = 3 * time.Second
 	// recheckBatchSize is the number of slots checked per acquisition of the table's mutex. A batch takes 0.2 ms.
 	recheckBatchSize = 1024
@@ -47,7 +48,8 @@ func (g *Gate) isStillAllowed(w *admittedViewer, subject string) bool {
 	return !w.inUsersFile || r.credentials.HasUser(subject)
 }
 
-// recheckViewers disconnects the viewers that are no longer allowed. Any that remain are ended again in the next round.
+// recheckViewers disconnects the viewers that are no longer allowed. If a connection is still open at the next call,
+// that call tries again.
 func (g *Gate) recheckViewers() {
 	n := 0
 	for left := g.slots.len(); left > 0; left -= recheckBatchSize {

@@ -60,7 +60,8 @@ func (l *viewerSlotTable) requestRate(id *viewerIdentity) proxy.BitRate {
 	return rate
 }
 
-// sampleDownload lowers the reservation of a download that turns out to be slower than reserved. l.mu must be held.
+// sampleDownload records the bytes sent to a download in the last interval. If the download is slower than the
+// bandwidth reserved for it, the reservation drops to the measured rate. l.mu must be held.
 func (l *viewerSlotTable) sampleDownload(p *viewerSlot, bytes int64) {
 	if p.open > 0 && p.meter.add(bytes, true) {
 		l.reserve(p, min(p.meter.rate(), l.requestRate(&p.viewerIdentity)))

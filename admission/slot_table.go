@@ -54,8 +54,9 @@ func newSlotTable(o *Options, begin func(netip.Addr) error) *viewerSlotTable {
 	return l
 }
 
-// reuse starts a request on the existing slot of an HTTP viewer, and reports whether its reservation is only an
-// estimate. It returns nil if there is no slot, or if a download slot must first be promoted.
+// reuse counts a new request on the slot that an HTTP viewer already holds. estimated is true if the slot's reserved
+// bandwidth is only an estimate. p is nil if there is no slot, or if the viewer has only downloaded files so far and
+// now requests a playlist or segment (see promote).
 func (l *viewerSlotTable) reuse(id *viewerIdentity) (p *viewerSlot, estimated bool) {
 	if id.key == (httpSlotKey{}) {
 		return nil, false
@@ -70,8 +71,8 @@ func (l *viewerSlotTable) reuse(id *viewerIdentity) (p *viewerSlot, estimated bo
 	return p, p.estimated
 }
 
-// correctEstimate replaces a slot's estimated reservation with a declared bitrate. That may exceed the bandwidth limit,
-// which then refuses new viewers but not this one.
+// correctEstimate replaces the estimated bandwidth reserved for a slot with the stream's declared bitrate. The total
+// may then exceed the bandwidth limit. In that case this viewer stays, and new viewers are refused.
 func (l *viewerSlotTable) correctEstimate(p *viewerSlot, rate proxy.BitRate) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -129,8 +129,9 @@ func (s *urlStreamIndex) addPlaylist(path string, text []byte) {
 	}
 }
 
-// put assigns a folder to a stream. The outermost stream that claims it wins, and within that stream the playlist with
-// the highest bitrate, so that the entry does not alternate. s.mu must be held.
+// put assigns a folder to a stream. If several playlists reference the folder, the stream with the shortest path wins,
+// and then the playlist with the highest bitrate. The assignment therefore does not change with every playlist reload.
+// s.mu must be held.
 func (s *urlStreamIndex) put(folder string, p folderAssignment) {
 	old, ok := s.folders.Get(folder)
 	switch {
@@ -150,8 +151,8 @@ func (s *urlStreamIndex) size() (folders, variants int) {
 	return s.folders.Len(), s.variants.Len()
 }
 
-// isStandalone reports whether a kind of file counts as a stream of its own, unless the viewer already plays the stream
-// of its folder.
+// isStandalone reports whether a file of kind k may be a complete download, such as movie.mp4 or an archive, and not
+// part of an HLS or DASH stream. By default, viewer limits count each such file as a separate stream.
 func isStandalone(k playlist.Kind) bool {
 	return k == playlist.Numbered || k == playlist.Download || k == playlist.Archive
 }

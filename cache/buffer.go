@@ -15,7 +15,8 @@ const (
 
 var errBuffersFull = errors.New("too many large playlists or partial responses are being read at once")
 
-// readAll reads r onto the heap, outside the RAM tier. It fails with errBuffersFull at the bound.
+// readAll reads all of r into heap memory, outside the RAM tier. It fails with errBuffersFull if concurrent calls
+// together hold more than maxBuffering bytes.
 func (c *Cache) readAll(r io.Reader) ([]byte, error) {
 	counted := &countingReader{r: r, total: &c.buffering}
 	defer func() { c.buffering.Add(-counted.n) }()

@@ -224,7 +224,8 @@ func (c *Cache) Ping() {
 // Admin implements proxy.AdminProvider.
 func (c *Cache) Admin() http.Handler { return c.purges.handler }
 
-// onDiskChunk registers chunk n, which the disk tier has found in its directory.
+// onDiskChunk is called when the disk tier finds the file of chunk n of an object. It adds the object to the table if
+// necessary, and records that the chunk is on disk.
 func (c *Cache) onDiskChunk(r store.Record, n int) {
 	m := r.(*objectMetadata)
 	o := c.restore(m)

@@ -21,8 +21,8 @@ var _ proxy.FastHandler = (*Cache)(nil)
 // the chunk being written.
 const maxHitChunks = 32
 
-// maxUntrackedSize is the largest fast-path response, in bytes, that admission control need not be able to abort. A
-// socket buffer takes it at once for all but the slowest viewers.
+// maxUntrackedSize is the size in bytes above which a fast-path response is registered with admission control, so that
+// it can be aborted. Smaller responses fit in the socket buffer at once for all but the slowest viewers.
 const maxUntrackedSize = 256 << 10
 
 // A serializedHeader is the serialized response header for one objectMetadata, without Age and Cache-Status, which

@@ -68,9 +68,9 @@ func (c *Cache) newFill(a *fillRequest, stale *object, want *rules.ByteRange, le
 	return f
 }
 
-// joinFill joins the running fill for a request, or starts one. seen and of are the object and metadata from the
-// caller's lookup. It returns nil if they have changed since, or if too many fills are pending; the caller then repeats
-// the lookup.
+// joinFill joins the running fill for a request, or starts one. The parameters cached and of are the object and the
+// metadata that the caller's lookup found. joinFill returns nil if either has changed since, or if too many fills are
+// pending; the caller then repeats the lookup.
 func (c *Cache) joinFill(
 	a *fillRequest, req http.Header, cached *object, of *objectMetadata, want *rules.ByteRange, leader bool,
 ) (f *cacheFill, first bool) {

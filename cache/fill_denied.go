@@ -85,8 +85,8 @@ func classifyDenial(cl media.Class, status int, h http.Header) denialLikelihood 
 
 func isHTML(h http.Header) bool { return strings.HasPrefix(h.Get("Content-Type"), "text/html") }
 
-// isDenial reports whether to treat a response as a denial. An ambiguous one does not count once a request in the
-// directory has succeeded, or too many retries there have failed.
+// isDenial reports whether to treat an origin response as "access denied". An ambiguous response, such as a 404, is not
+// treated so once a request in the same directory has succeeded, or too many retries there have failed.
 func (l *learnedOriginBehavior) isDenial(r denialLikelihood, dir string) bool {
 	if r != maybeDenied {
 		return r == certainlyDenied
@@ -95,8 +95,9 @@ func (l *learnedOriginBehavior) isDenial(r denialLikelihood, dir string) bool {
 	return !time.Now().Before(w.expires) || !w.succeeded && w.failedRetries < maxFailedRetries
 }
 
-// hasUnsentHeaders reports whether the viewer has withheld headers that could overcome a denial. User-Agent alone does
-// not justify retrying an ambiguous one, because nearly every player sends it.
+// hasUnsentHeaders reports whether the viewer sent headers that the fill did not forward, and that might make the
+// origin accept a denied request. After an ambiguous denial such as a 404, User-Agent does not count, because nearly
+// every player sends it.
 func hasUnsentHeaders(r denialLikelihood, left http.Header, sent []string) bool {
 	for name := range left {
 		if stepOf(name) > 0 && !slices.Contains(sent, name) && (r == certainlyDenied || name != "User-Agent") {
@@ -177,8 +178,8 @@ func (c *Cache) isSharedResponse(k keys.Key, m *objectMetadata) bool {
 	return r == notDenied || !c.hints.isDenial(r, k.Host()+path.Dir(p))
 }
 
-// differsFromDenied reports whether f was denied and this request has headers that the origin has not seen. Such
-// requests start a new fill together instead of being proxied separately.
+// differsFromDenied reports whether the origin answered f with 401 or 403, and this request has header values that f
+// did not send. Such requests start a new fill together instead of being proxied separately.
 func (a *fillRequest) differsFromDenied(f *cacheFill) bool {
 	if f.result.status != http.StatusUnauthorized && f.result.status != http.StatusForbidden {
 		return false
@@ -187,8 +188,8 @@ func (a *fillRequest) differsFromDenied(f *cacheFill) bool {
 		f.request.viewer.extra, a.viewer.withheld) != rules.VariantOf(f.request.viewer.extra, f.request.viewer.withheld)
 }
 
-// canServe reports whether a cached response may be served to a viewer. A cached denial may not if the viewer has
-// headers that could overcome it. viewerHeader is nil on the fast path.
+// canServe reports whether a cached response may be served to a viewer. A cached denial, such as a 403, is not served
+// to a viewer whose headers might make the origin accept the request. viewerHeader is nil on the fast path.
 func (c *Cache) canServe(k keys.Key, m *objectMetadata, viewerHeader http.Header) bool {
 	if all := c.isSharedResponse(k, m); all || viewerHeader == nil {
 		return all

@@ -150,9 +150,9 @@ func (a *fillRequest) varyHeaders(named []string, response http.Header) []string
 	return union(named, a.viewer.extra)
 }
 
-// canValidate reports whether a 304 for this request would hold for every viewer that may use the object. It would not
-// if the request has headers that the object does not vary by: the origin may since have restricted a file that was
-// public when it was cached.
+// canValidate reports whether this request may be used to revalidate the cached object for all viewers. It may not if
+// it sends credentials or retry headers that the object does not vary by. The origin may have restricted the file since
+// it was cached, and a 304 would then apply only to this viewer.
 func (a *fillRequest) canValidate(m *objectMetadata) bool {
 	received := a.viewer.extra
 	if !m.Verdict.Shared {

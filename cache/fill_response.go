@@ -146,8 +146,9 @@ func (t *fillResponse) store(m *objectMetadata) bool {
 	return t.fillObject(m, &store.Fill{To: -1})
 }
 
-// canRefetch reports whether the edge can later request ranges of the same object by itself. That needs a strong
-// validator, and the edge keeps a viewer's credentials only if the object varies by them.
+// canRefetch reports whether the edge can later fetch missing ranges of the object without a viewer's request. That
+// needs a strong validator. The request must also have had no credentials other than the headers in Vary, because only
+// those are stored.
 func (t *fillResponse) canRefetch(m *objectMetadata) bool {
 	return t.request.isAnonymous() && rules.StrongValidator(m.Header) != "" &&
 		!slices.ContainsFunc(t.request.viewer.credentials, func(name string) bool {
@@ -251,7 +252,8 @@ func (t *fillResponse) allowCoalescing(m *objectMetadata) {
 	}
 }
 
-// checkStorable applies the edge's own reasons not to store a response.
+// checkStorable marks a response as uncacheable for reasons beyond RFC 9111: its body never ends or could be truncated
+// unnoticed, it involves cookies, or the RAM tier is disabled.
 func (t *fillResponse) checkStorable(m *objectMetadata) {
 	switch v := &m.Verdict; {
 	case !v.Store:
@@ -276,15 +278,16 @@ func (t *fillResponse) isContinuous() bool {
 // uncacheableTTL is how long requests for a key bypass coalescing after it returned an uncacheable response.
 const uncacheableTTL = 30 * time.Second
 
-// markUncacheable makes later requests for the key bypass the cache. Error responses leave no mark, because the next
-// request may succeed.
+// markUncacheable makes later requests for the key bypass the cache. It does nothing for an error response, because the
+// next request may succeed.
 func (t *fillResponse) markUncacheable(e *tableEntry) {
 	if t.res.StatusCode < 400 {
 		e.uncacheableUntil = t.responseTime.Add(uncacheableTTL)
 	}
 }
 
-// handToLeader passes an uncacheable response to the leader, if it is still waiting, and releases the other waiters.
+// handToLeader passes an uncacheable response to the viewer that started the fill (the leader), if that viewer is still
+// waiting. It also wakes the other waiting viewers.
 func (t *fillResponse) handToLeader() {
 	if t.cached != nil && t.res.StatusCode < 400 {
 		t.cached.Invalidate() // superseded by the uncacheable response

@@ -43,8 +43,9 @@ func (c *Cache) lookup(q *lookupRequest, now time.Time) (f lookupResult) {
 	return f
 }
 
-// find returns the cached object for a request, and until when its key is marked uncacheable. A playlist cached under
-// another key is returned only if it needs no validation, because a fill for this key could not refresh it.
+// find returns the cached object for a request, and the time until which its key is marked uncacheable. For a live
+// playlist it may return a newer version that is cached under another key, such as that of a blocking reload. It does
+// so only if that version needs no revalidation, which a fill for this key could not provide.
 func (c *Cache) find(
 	k keys.Key, req *http.Request, d rules.Directives, now time.Time,
 ) (*object, *objectMetadata, time.Time) {

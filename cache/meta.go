@@ -53,8 +53,9 @@ func isCredentialHeader(name string) bool {
 // disk.
 func (m *objectMetadata) hasCredentials() bool { return slices.ContainsFunc(m.Vary, m.isSecretHeader) }
 
-// isSecretHeader reports whether the value of a Vary header must be kept secret. A cookie counts only for media, where
-// the edge added it to Vary. For other objects, the origin chose to vary by it.
+// isSecretHeader reports whether the stored value of a request header named in Vary must be kept secret. Cookie is
+// secret only for media, where the edge added it to Vary because the origin required it. For other objects, the origin
+// itself chose to vary by Cookie.
 func (m *objectMetadata) isSecretHeader(name string) bool {
 	return isCredentialHeader(name) || name == "Cookie" && m.Class != media.Other
 }

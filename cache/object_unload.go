@@ -10,8 +10,8 @@ import (
 // maxUnloadChecks bounds how many objects unloadIdle examines per call. Most of them may be in RAM and not eligible.
 const maxUnloadChecks = 1 << 14
 
-// loadedLimit returns how many objects on disk keep their metadata in memory while idle: a 64th of the RAM tier, at 2
-// KiB each.
+// loadedLimit returns how many idle objects on disk may keep their metadata in memory. At about 2 KiB each, they take
+// up to a 64th of the size of the RAM tier.
 func (o *Options) loadedLimit() int {
 	if o.maxLoaded > 0 {
 		return o.maxLoaded

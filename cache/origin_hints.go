@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// learnedOriginBehavior remembers how the next fills should be requested, based on earlier responses.
+// learnedOriginBehavior holds what earlier responses have shown about the origin, such as the headers that it requires.
+// Later fills adjust their requests accordingly.
 type learnedOriginBehavior struct {
 	required       *hashedKeyLRU[originRequiredHeaders] // by host and directory
 	decodableUntil *hashedKeyLRU[time.Time]             // by key; see decodableOnlyTTL
@@ -13,7 +14,7 @@ type learnedOriginBehavior struct {
 	lastWarning    atomic.Int64                         // Unix time of the last warning by warnDroppedQuery
 }
 
-// maxHintKeys bounds each table of hints per key.
+// maxHintKeys is the number of cache keys that learnedOriginBehavior remembers in each of its per-key tables.
 const maxHintKeys = 4096
 
 func newOriginHints() *learnedOriginBehavior {

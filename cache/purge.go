@@ -62,8 +62,8 @@ func (c *Cache) purgeMatcher(p purge.Order) func(m *objectMetadata) bool {
 const (
 	// recentPurgeTTL is how long a purge still applies to fills that started before it.
 	recentPurgeTTL = time.Minute
-	// maxPurges bounds the recent purges and the bans. When the recent purges overflow, they become one purge of all
-	// fills in flight.
+	// maxPurges is the maximum length of the list of recent purges, and of the deferredPurgeList. If the recent purges
+	// exceed it, they are replaced by one purge that matches all fills in flight.
 	maxPurges = 4096
 )
 

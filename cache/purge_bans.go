@@ -16,9 +16,9 @@ import (
 	"weir/proxy"
 )
 
-// A deferredPurgeList holds the purges that apply to unloaded objects, whose stubs have no path or tags. Each object is
-// checked against the bans when it is loaded, so a purge takes effect immediately. A background sweep checks all stubs
-// and then removes the bans. They are saved in a file, so that a restart does not bring purged objects back.
+// A deferredPurgeList holds bans: purges that still apply to unloaded objects, whose stubs have no path or tags. Each
+// object is checked against the bans when it is loaded, so a purge takes effect immediately. A background sweep checks
+// all stubs and then removes the bans. They are saved in a file, so that a restart does not bring purged objects back.
 //
 // Above maxPurges bans, prefixes are merged into wider ones, and finally tags into a purge of everything.
 type deferredPurgeList struct {
@@ -58,8 +58,8 @@ func loadBanList(c *Cache, file string) (*deferredPurgeList, error) {
 	return r, nil
 }
 
-// softSweepDelay postpones the sweep for soft bans. They apply regardless, and a live stream may add one every few
-// minutes.
+// softSweepDelay is how long after a soft purge the background sweep of unloaded objects starts. There is no hurry,
+// because an object is also checked when it is loaded, and a live stream may cause a soft purge every few minutes.
 const softSweepDelay = time.Hour
 
 // add adds a ban, and returns when it has been saved.
@@ -108,8 +108,8 @@ func (r *deferredPurgeList) wakeLater() {
 	r.wake()
 }
 
-// save writes the current bans to the file, or removes the file if there are none. It reads them after taking its
-// turn, so the newest state is written last.
+// save writes the current bans to the file, or removes the file if there are none. Concurrent calls run one at a time,
+// and each reads the bans only then, so the newest state is written last.
 func (r *deferredPurgeList) save() error {
 	r.saving <- struct{}{}
 	defer func() { <-r.saving }()
@@ -202,7 +202,8 @@ func (r *deferredPurgeList) drop(last uint64) {
 	r.rebuildRules()
 }
 
-// ban adds p to the ban list, unless it is a purge by URL whose stubs can all be found by their key.
+// ban saves p in the deferredPurgeList, so that it also applies to objects that are only on disk. A purge by URL is not
+// saved if all its objects can be looked up directly by key.
 func (c *Cache) ban(p purge.Order) {
 	if c.store.tiers.Disk == nil || c.store.tiers.Disk.IsClosed() ||
 		p.URL != "" && !c.keys.Host && c.store.tiers.Disk.IsScanned() {

@@ -124,8 +124,8 @@ func (v *viewerRequest) serveHit(o *object, m *objectMetadata, use rules.ReusePo
 	return false
 }
 
-// bypassReason returns the fwd parameter (RFC 9211) if a miss must be proxied without a fill, and "" otherwise. why is
-// the parameter that describes the lookup's result.
+// bypassReason decides whether a miss must be proxied without caching. If so, it returns the reason as a value for the
+// fwd parameter of Cache-Status (RFC 9211), and otherwise "". why is the fwd value for the miss itself.
 func (v *viewerRequest) bypassReason(o *object, d rules.Directives, uncacheableUntil bool, why string) string {
 	switch {
 	case d.NoStore:
@@ -217,8 +217,8 @@ func (v *viewerRequest) servePrivate(res *http.Response) {
 	v.forward(v.status.fwd, res)
 }
 
-// isWrongRange reports whether a fill's private response does not fit the viewer's Range request, because the fill
-// requested different bytes.
+// isWrongRange reports whether the uncacheable response to a fill cannot answer the viewer's Range request, because the
+// fill requested different bytes.
 func (v *viewerRequest) isWrongRange(f *cacheFill, res *http.Response) bool {
 	switch {
 	case v.req.Header["Range"] == nil:

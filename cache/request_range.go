@@ -30,7 +30,8 @@ func (c *Cache) firstSlice(req *http.Request, o *object, a *fillRequest) *rules.
 	return &rules.ByteRange{From: from, To: max(from+unit, to)}
 }
 
-// sizeTTL is how long after an origin response the object's size is trusted for ranges past its end.
+// sizeTTL is how long after an origin response the cache assumes that the object has not grown. During that time, it
+// answers a range past the end of the object without asking the origin.
 const sizeTTL = time.Second
 
 // isRangePastEnd reports whether the request is for bytes beyond the cached object that the origin may have by now.
@@ -53,8 +54,8 @@ func (c *Cache) isRangePastEnd(m *objectMetadata, viewerHeader http.Header, d ru
 	return last.From >= 0 && last.To > m.Size && last.To < openRangeEnd && c.mayGrow(m)
 }
 
-// isRefetchTooLarge reports whether a range past the end would refetch the whole of a large object that cannot be
-// sliced.
+// isRefetchTooLarge reports whether the viewer requests bytes past the end of a large cached object that cannot be
+// fetched in slices. A fill would have to download the whole object again.
 func (v *viewerRequest) isRefetchTooLarge(m *objectMetadata, d rules.Directives) bool {
 	return !m.Sliced && m.Size >= v.c.opt.slice() && v.c.isRangePastEnd(m, v.req.Header, d)
 }

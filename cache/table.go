@@ -58,8 +58,9 @@ func (e *tableEntry) isMarked(now time.Time) bool {
 
 func (e *tableEntry) weight() int { return 256 + len(e.id) }
 
-// addMark accounts for a newly marked entry. At the bound it clears all other marks, which costs each of their keys
-// one more coalesced request. mu must be held.
+// addMark counts an entry that was just marked uncacheable or unsliceable toward maxMarkedBytes. If that limit is
+// exceeded, it clears the marks of all other entries in the shard, which only costs each of their keys one more
+// coalesced request. mu must be held.
 func (s *tableShard) addMark(e *tableEntry, now time.Time) {
 	if s.marked += e.weight(); s.marked <= maxMarkedBytes {
 		return
@@ -282,7 +283,7 @@ func (s *tableShard) list() (all []*object) {
 	return all
 }
 
-// removeExpired removes the entries that hold nothing but expired marks.
+// removeExpired removes the entries that have no objects or fills, and are no longer marked uncacheable or unsliceable.
 func (t *objectTable) removeExpired(now time.Time) {
 	for i := range t.shards {
 		t.shards[i].removeExpired(now)

@@ -43,7 +43,7 @@ func (c *Authenticator) authorize(
 	return nil
 }
 
-// apply records in v the identity that g gives it.
+// apply stores the grant g in v, along with the user name (subject) and priority class that it assigns.
 func (c *Authenticator) apply(g *Grant, v *proxy.Viewer, now time.Time) {
 	c.class.check(g.class, now)
 	v.Subject, v.Class, v.Grant = g.Subject, g.class, g
@@ -52,8 +52,9 @@ func (c *Authenticator) apply(g *Grant, v *proxy.Viewer, now time.Time) {
 	}
 }
 
-// queryHook queries the hook. If the URL can name either a stream or a file, it starts with the likelier one, and tries
-// the other after a denial. That way the segments of an origin's playlist share one cached result.
+// queryHook asks the auth hook whether v may play the requested URL. A URL such as /cam.ts can name either a stream or
+// a file, so queryHook asks about the likelier one first, and about the other after a denial. That way the segments of
+// an origin's playlist share one cached result.
 func (c *Authenticator) queryHook(
 	ctx context.Context, v *proxy.Viewer, s *requestCredentials, query string,
 ) (*Grant, error) {
@@ -76,7 +77,8 @@ func (c *Authenticator) queryHook(
 	return c.hook.query(ctx, q)
 }
 
-// A hookStreamCheck queries the hook about the stream of a request that was accepted as a request for a file.
+// A hookStreamCheck asks the auth hook for access to a stream. It is needed when a request was authorized as a file,
+// such as /cam.ts, but is then served from the stream /cam.
 type hookStreamCheck struct {
 	sources *Authenticator
 	creds   requestCredentials
@@ -197,8 +199,9 @@ func streamOfFile(p string) string {
 	return p
 }
 
-// isStreamFile reports whether a file belongs to the stream of its folder, so that access to the stream includes it. A
-// media file that could also be a standalone VOD asset qualifies only if it is an MP4 named like a packager's segment.
+// isStreamFile reports whether p is a playlist, segment or similar file, which a viewer may fetch with access to the
+// stream in its folder. Media files that could be standalone VOD assets are excluded, except for MP4 files named like a
+// packager's output (init*, *_init*, *_seg*, *_part*).
 func isStreamFile(p string) bool {
 	if !playlist.IsMediaFile(p) {
 		k := playlist.Of(p)

@@ -45,12 +45,14 @@ func (u PathPrefixes) Allows(path string) bool {
 	return false
 }
 
-// allowsStream also accepts a prefix of the URL, so that a grant for /cam.ts opens /cam in that form alone.
+// allowsStream reports whether the prefixes cover either the stream or the URL path at which it is requested. A grant
+// for /cam.ts thus allows the stream /cam, but only at the URL /cam.ts.
 func (u PathPrefixes) allowsStream(stream, path string) bool {
 	return u.Allows(stream) || u.Allows(path)
 }
 
-// An accessLevel is what a grant allows of one request. A URL such as /cam.ts names both a file and a stream.
+// An accessLevel says whether a grant allows a request as a file, as a stream, or as both. The two can differ, because
+// a URL such as /cam.ts can name either that file or the stream /cam.
 type accessLevel struct {
 	file, stream bool
 	recorded     bool // the file only if it is a recording
@@ -62,7 +64,8 @@ func (g *Grant) Authorize(v *proxy.Viewer, now time.Time) error {
 	return err
 }
 
-// access returns what g allows of the request of v, or a refusal if that is nothing.
+// access returns whether g allows the request of v as a file, as a stream, or as both. It returns a refusal if g allows
+// neither.
 func (g *Grant) access(v *proxy.Viewer, now time.Time) (accessLevel, error) {
 	switch {
 	case !g.Until.IsZero() && !now.Before(g.Until):

@@ -229,8 +229,9 @@ func (h *authHook) acquire() bool {
 	}
 }
 
-// fallback returns the result when the hook has made no decision. Failing open applies only while the hook is down,
-// because a viewer might craft a single request that makes it fail.
+// fallback returns the result for a viewer when the auth hook has made no decision. With Options.HookOpen it allows the
+// viewer, but only while the hook is down. One failed request is not enough, because a viewer might craft a request
+// that makes the hook fail.
 func (h *authHook) fallback(q *hookRequest, down bool, msg string) *hookResult {
 	if h.failOpen && down {
 		return &hookResult{grant: q.grant()}

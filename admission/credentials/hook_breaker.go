@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	// The hook is down after hookFailures consecutive failures, if it was unreachable each time or hookClients
-	// different clients were affected. One request per hookProbeInterval is then let through.
+	// The auth hook counts as down after hookFailures consecutive failures, provided that they affected hookClients
+	// different clients or that the hook was unreachable each time. While it is down, only one request per
+	// hookProbeInterval is sent to it.
 	hookFailures      = 5
 	hookClients       = 3
 	hookProbeInterval = 2 * time.Second

@@ -89,7 +89,7 @@ func (k jwtKey) supports(algorithm string) bool {
 }
 
 // jwtFileParser returns a parser for a file that holds a JWKS, PEM public keys, or an HMAC secret. The parser fails if
-// algorithms has HMAC for public keys, or anything else for a secret.
+// the algorithms do not suit the file: a secret allows only HMAC algorithms, and public keys allow only the others.
 func jwtFileParser(algorithms []string) func([]byte) (jwtKeys, error) {
 	return func(text []byte) (jwtKeys, error) {
 		parse := parseJWTSecret

@@ -35,8 +35,8 @@ func (s scopeUnion) allowsStream(stream, path string) bool {
 	return slices.ContainsFunc(s, func(one pathScope) bool { return one.allowsStream(stream, path) })
 }
 
-// allow reports whether the permissions cover v.Path, and whether they do so only if it turns out to be a recording.
-// Nil permissions allow everything.
+// allow reports whether the permissions cover v.Path. recorded is true if only the playback permission covers it, so
+// that the content must be a recording and not live. Nil permissions allow everything.
 func (p *mediaMTXPermissions) allow(v *proxy.Viewer) (ok, recorded bool) {
 	if p == nil {
 		return true, false

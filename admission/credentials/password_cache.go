@@ -11,8 +11,9 @@ import (
 const (
 	// maxCachedPasswords is the size of each LRU table of a passwordCache.
 	maxCachedPasswords = 4096
-	// How long password results are cached. Each use renews a correct password, up to maxPasswordTTL after its
-	// verification, so that active viewers do not queue behind a brute-force attack.
+	// How long the results of password checks are cached. Each use of a correct password extends its cache entry, for
+	// up to maxPasswordTTL in total. Active viewers therefore do not wait in the hash queue during a brute-force
+	// attack.
 	correctPasswordTTL, wrongPasswordTTL = 5 * time.Minute, 2 * time.Second
 	maxPasswordTTL                       = time.Hour
 )

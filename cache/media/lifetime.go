@@ -163,7 +163,8 @@ func withDefaultTTL(v rules.Cacheability, ttl time.Duration) rules.Cacheability 
 	return v
 }
 
-// withForcedTTL makes v storable with the given lifetime. The origin can shorten it, but not to zero.
+// withForcedTTL makes v storable for ttl, even if the origin sent no-cache, must-revalidate or max-age=0. If the origin
+// set a shorter lifetime above zero, that one is kept.
 func withForcedTTL(v rules.Cacheability, ttl time.Duration) rules.Cacheability {
 	v.Store, v.Why, v.NoCache, v.Must = true, rules.NoObstacle, false, false
 	if v.Explicit && v.Fresh > 0 {
@@ -173,8 +174,9 @@ func withForcedTTL(v rules.Cacheability, ttl time.Duration) rules.Cacheability {
 	return v
 }
 
-// withStaleDefaults sets the stale-while-revalidate and stale-if-error periods that the origin neither set nor forbade.
-// A duration of -1 changes nothing.
+// withStaleDefaults returns v with swr as its stale-while-revalidate period and sie as its stale-if-error period. It
+// keeps a period that the origin set, and changes nothing if the origin requires revalidation. Pass -1 to leave a
+// period unset.
 func withStaleDefaults(v rules.Cacheability, swr, sie time.Duration) rules.Cacheability {
 	if v.Must || v.NoCache {
 		return v

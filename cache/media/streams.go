@@ -109,9 +109,9 @@ func (s *StreamTracker) evict() {
 	}
 }
 
-// restart resets a stream that has restarted. All URIs of the old and the new version are stale, because the old stream
-// may have used the new names before it was tracked. The same goes for later segments, until the sequence numbers pass
-// those of the old stream.
+// restart resets the state of a stream whose encoder has restarted. It reports all URIs of the old and the new playlist
+// as stale, because the old stream may have used the new names before tracking began. Later segments are stale too,
+// until their sequence numbers exceed those of the old stream.
 func (s *StreamTracker) restart(t *trackedStream, m *Playlist, now time.Time) playlistChange {
 	c := playlistChange{Restarted: true, Stale: t.uris()}
 	s.unindexAll(t)

@@ -83,8 +83,8 @@ func (m *Playlist) ValidSince(now time.Time) time.Time {
 // IsLive reports whether the class is a live playlist or a dynamic MPD.
 func (cl Class) IsLive() bool { return cl == LivePlaylist || cl == LiveMPD }
 
-// hasNewEpoch reports whether m has an epoch that the stream has not had before. The end of a live stream does not
-// count, and neither does the first epoch seen.
+// hasNewEpoch reports whether m belongs to a run of the stream (an epoch) that has not been seen before, which
+// indicates a restart. It is false for the first epoch seen, and when a live stream has just ended.
 func (t *trackedStream) hasNewEpoch(m *Playlist, now time.Time) bool {
 	if m.Life == "" || len(t.epochs) == 0 || t.newest.Class.IsLive() && !m.Class.IsLive() {
 		return false
@@ -92,14 +92,15 @@ func (t *trackedStream) hasNewEpoch(m *Playlist, now time.Time) bool {
 	return !slices.Contains(t.epochs, m.Life) && !t.restarts.isTooFrequent(now)
 }
 
-// A streamRestartLimiter counts the signs of a restart in one stream, to ignore them if they are too frequent.
+// A streamRestartLimiter counts how often a stream appears to restart, so that implausibly frequent restarts can be
+// ignored.
 type streamRestartLimiter struct {
 	last  time.Time
 	rapid int // consecutive signs less than a minute apart
 }
 
-// isTooFrequent records a sign of a restart and reports whether to ignore it. Some origins produce one in every
-// response, which would cause all segments to be revalidated constantly.
+// isTooFrequent records an apparent restart of the stream, and reports whether to ignore it. With some origins every
+// playlist looks like a restart, which would cause all segments to be revalidated constantly.
 func (n *streamRestartLimiter) isTooFrequent(now time.Time) bool {
 	if now.Sub(n.last) < time.Minute {
 		n.rapid++

@@ -34,8 +34,8 @@ func (s *StreamTracker) find(name string) (*trackedStream, int64) {
 	return t, p.number
 }
 
-// setNewest makes m the newest version of t. It returns the newly listed URIs, and those among them whose path is new
-// as well.
+// setNewest makes m the newest version of the playlist t. uris are the URIs that m newly lists. names is the same list
+// without the URIs in which only the query has changed.
 func (s *StreamTracker) setNewest(t *trackedStream, m *Playlist, now time.Time) (uris, names []keys.Target) {
 	note := func(old, listed keys.Target) {
 		if old != listed {
@@ -105,8 +105,8 @@ func (s *StreamTracker) indexUnnumbered(t *trackedStream, pieces []keys.Target) 
 	}
 }
 
-// prune forgets the segments that left the playlist more than two playlist lengths ago. Players and downstream caches
-// lag, and still request more recent ones.
+// prune forgets the segments that left the playlist more than two playlist lengths ago. It keeps more recent ones,
+// because players and downstream caches that lag behind still request them.
 func (s *StreamTracker) prune(t *trackedStream) {
 	t.maxWindow = max(t.maxWindow, len(t.newest.Segments), 8)
 	if !t.newest.hasSequenceNumbers() {

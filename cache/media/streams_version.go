@@ -38,8 +38,8 @@ type listedSegment struct {
 	since time.Time
 }
 
-// An unsequencedURI is a URI without a sequence number, and the playlist's last sequence number when it was last
-// listed.
+// An unsequencedURI is a playlist URI that has no media sequence number, such as a partial or init segment. last is the
+// highest sequence number in the most recent playlist that listed it.
 type unsequencedURI struct {
 	keys.Target
 	last int64
@@ -51,7 +51,8 @@ func newStream(name string, now time.Time) *trackedStream {
 		fetched: now, advanced: now}
 }
 
-// A playlistRecency relates a fetched playlist to the newest known version.
+// A playlistRecency says whether a fetched playlist is newer than the newest known version, is older, or comes from a
+// restarted stream.
 type playlistRecency uint8
 
 const (

@@ -20,7 +20,8 @@ const (
 	maxMessageSize = 1000
 	// messageTTL is how long a purge is gossiped, and so how long a node can be offline without missing it.
 	messageTTL = 90 * time.Second
-	// maxCursors bounds the remembered read positions, including those of departed nodes. It covers 512 node starts.
+	// maxCursors limits how many last-seen purge numbers a Broadcaster remembers. Each start of a node needs one per
+	// topic, so this is enough for 512 starts, including those of nodes that have left.
 	maxCursors = 512 * purgeTopics
 	// maxPending bounds the purges that wait for the next tick. Further ones are merged into the last.
 	maxPending = 16384

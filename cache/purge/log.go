@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 )
 
-// maxPurges is the default bound of a Log. More entries never fit in one message.
+// maxPurges is the default limit on the entries of a Log. One gossip message cannot hold more than that.
 const maxPurges = 256
 
 // A LogEntry is a purge with its sequence number in a Log, starting at 1. A merged entry has the highest number of its

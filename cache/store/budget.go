@@ -28,8 +28,8 @@ func (b *MemoryBudget) minRAM() int64 { return b.ram.limit / 8 }
 // headroom returns the bytes reserved for sockets, system stacks and growth between two calls of Balance.
 func (b *MemoryBudget) headroom() int64 { return b.machine / 8 }
 
-// SetGCLimit sets the Go memory limit so that the heap leaves the RAM tier its minimum, and returns a function that
-// removes the limit. It keeps an existing limit, such as GOMEMLIMIT.
+// SetGCLimit sets the Go memory limit low enough to leave room for the RAM tier at its minimum size. It returns a
+// function that removes the limit. It does nothing if a limit is already set, such as by GOMEMLIMIT.
 func (b *MemoryBudget) SetGCLimit() (undo func()) {
 	if b.machine == 0 || debug.SetMemoryLimit(-1) != math.MaxInt64 {
 		return func() {}

@@ -55,7 +55,8 @@ func (c *Chunk) Unpin() {
 	}
 }
 
-// Attach adds the object's reference. Unlike a pin, it does not prevent eviction.
+// Attach records that an object holds the chunk, which keeps its memory allocated. Unlike Pin, it does not prevent
+// eviction.
 func (c *Chunk) Attach() { c.refs.Add(attachedRef) }
 
 // Detach removes the object's reference.
@@ -210,9 +211,9 @@ func (r *RAM) TryAlloc(n int, extra, size int64) (c *Chunk, overLimit bool) {
 	return nil, overLimit
 }
 
-// pinLimit returns how many bytes may be pinned in total after an object of the given size allocates n more. To leave
-// room for small objects, it is half of the tier for large objects, and a quarter for those above a 32nd of the tier. A
-// very small tier still allows four chunks.
+// pinLimit returns the limit on all pinned bytes that applies when an object of the given size allocates a chunk of n
+// bytes. Small objects have no limit. To leave room for them, the limit is half of the RAM tier for large objects, and
+// a quarter for objects above a 32nd of the tier. A very small tier still allows four chunks.
 func (r *RAM) pinLimit(n, size int64) int64 {
 	share := r.limit / 2
 	switch {

@@ -262,7 +262,7 @@ func (d *Disk) Update(m Record) {
 	}
 }
 
-// Remove deletes the given chunks of an object, or all of them if none are given. It does not call Gone.
+// Remove deletes the given chunks of an object, or all of them if none are given. It does not call DiskOptions.Gone.
 func (d *Disk) Remove(id uint64, n ...int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -308,8 +308,8 @@ func (d *Disk) Paused() bool { return d.backoff.isPaused() }
 // Dir returns the absolute path of the cache directory.
 func (d *Disk) Dir() string { return d.o.Dir }
 
-// protect calls f and returns a panic in it as an error. The disk's goroutines call the file system, the record's
-// encoder and the callbacks through it, so that a panic costs one file.
+// protect calls f, and returns an error if f panics. The disk's goroutines use it for file system calls, metadata
+// encoding and callbacks, so that a panic loses only one file.
 func (d *Disk) protect(f func()) (err error) {
 	defer proxy.Recover(d.o.Log, proxy.ScopeFill, func(e error) { err = e })
 	f()

@@ -233,8 +233,8 @@ func (d *Disk) discard(name string) {
 	}
 }
 
-// addScanned registers a scanned object, and either announces its chunks or keeps a stub. Making room for its files may
-// evict some of them.
+// addScanned registers an object that the startup scan has read. It then either passes the chunks to Run's found
+// callback or reduces the object to a stub. Making room for its files may evict some of them.
 func (d *Disk) addScanned(o *diskObject) {
 	files := slices.Clone(o.files)
 	wanted := d.o.Wanted(o.meta) // before register, so that a panic leaves no file busy
@@ -251,15 +251,15 @@ func (d *Disk) addScanned(o *diskObject) {
 	}
 }
 
-// stubScanned replaces a scanned object with a stub if possible. The caller has marked its files busy, and has not
-// announced them.
+// stubScanned replaces an object that the startup scan has read with a stub, if possible. Its files must be marked
+// busy, and must not have been passed to announce.
 func (d *Disk) stubScanned(o *diskObject) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.replaceWithStub(o, true)
 }
 
-// announce calls found for each of the busy files, and releases them.
+// announce passes each file to Run's found callback, and then clears the file's busy flag.
 func (d *Disk) announce(files []*chunkFile) {
 	for _, f := range files {
 		if m := d.metaToAnnounce(f); m != nil && d.protect(func() { d.found(m, f.n) }) != nil {
@@ -296,7 +296,7 @@ func (o *diskObject) countCurrent() {
 	}
 }
 
-// metaToAnnounce returns the metadata to pass to found, or nil if f is being removed.
+// metaToAnnounce returns the metadata to pass to Run's found callback for f, or nil if f is being removed.
 func (d *Disk) metaToAnnounce(f *chunkFile) Record {
 	d.mu.Lock()
 	defer d.mu.Unlock()

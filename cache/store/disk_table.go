@@ -122,7 +122,8 @@ func (o *diskObject) insert(f *chunkFile) *chunkFile {
 	return f
 }
 
-// isNewer reports whether a is more recent than b. A chunk can carry metadata that Update has not seen.
+// isNewer reports whether the metadata a is more recent than b. A chunk write can bring newer metadata than Disk.Update
+// has been given.
 func isNewer(a, b *Meta) bool {
 	return a.Answered.After(b.Answered) || a.Answered.Equal(b.Answered) && a.Size >= 0 && b.Size < 0
 }

@@ -144,8 +144,8 @@ func (d *Disk) removeStubFile(c chunkFileID, size int64) {
 	d.changed.Broadcast()
 }
 
-// resolveEvicted returns the file that an evicted index entry refers to, loading its object if necessary. If the file
-// is all that an unloaded object has, it deletes the file itself and returns nil.
+// resolveEvicted returns the file that an evicted index entry refers to, loading its object if necessary. If the object
+// is unloaded and has no other file, resolveEvicted deletes the file and returns nil.
 func (d *Disk) resolveEvicted(s fileRef) *chunkFile {
 	c := s.name()
 	if f := d.findLocked(c); f != nil {

@@ -10,9 +10,9 @@ var (
 	errRetryLater = errors.New("metadata update postponed")
 )
 
-// updateMeta writes an object's current metadata into its first idle file. If that is impossible, it removes the file
-// and the next one is tried, so that outdated metadata cannot survive a restart. buf is scratch space, and is returned
-// for reuse.
+// updateMeta writes an object's current metadata into the first of its files that is not busy. If that file cannot be
+// rewritten, it is removed and the update is retried on the next one, so that outdated metadata cannot survive a
+// restart. buf is scratch space, and is returned for reuse.
 func (d *Disk) updateMeta(o *diskObject, buf []byte) []byte {
 	f := d.pickForUpdate(o)
 	if f == nil {

@@ -128,8 +128,8 @@ func (d *Disk) buildHeader(f *chunkFile, sum uint64, buf []byte) (fileHeader, []
 	return h, buf, nil
 }
 
-// waitForScan blocks until the startup scan ends if the file may not fit, because only then are the eviction candidates
-// known. It returns false if the file cannot be written.
+// waitForScan waits for the startup scan to end if f might not fit on the disk, because the files to evict are not
+// known before then. It returns false if f cannot be written.
 func (d *Disk) waitForScan(f *chunkFile, weight int64) bool {
 	full := d.shortfall(weight) > 0
 	d.mu.Lock()
@@ -147,8 +147,9 @@ func (d *Disk) waitForScan(f *chunkFile, weight int64) bool {
 // isBlocked reports whether writes are paused or aborted. mu must be held.
 func (d *Disk) isBlocked() bool { return d.work.aborted || d.backoff.isPaused() }
 
-// makeRoom adds f to the eviction index or changes its weight, and deletes the files evicted for it. It returns how
-// often the index returned f itself: once if f was already indexed, plus once if it is too large.
+// makeRoom adds f to the eviction index or changes its weight, and deletes the files evicted for it. self counts the
+// evicted entries that belong to f itself, whose file is not deleted: one if f replaced its own earlier entry, and one
+// more if f is too large for the index.
 func (d *Disk) makeRoom(f *chunkFile, weight int64) (self int) {
 	evicted := d.index.add(f.key(), weight, f.ref(weight))
 	others := slices.DeleteFunc(evicted, func(g fileRef) bool { return g.name() == f.name() })

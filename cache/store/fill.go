@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// A Fill writes a response body, or one slice of it, into an Object. It outlives the request that started it. Readers
-// slow it down only if running ahead of them would evict too much else.
+// A Fill writes a response body, or one slice of it, into an Object. It outlives the request that started it. It waits
+// for slow readers only if buffering ahead of them would evict too many other objects.
 type Fill struct {
 	From    int64
 	To      int64 // exclusive; -1 for the end of the object
@@ -278,8 +278,9 @@ func (b *Fill) flushToDisk() {
 	b.pending = b.pending[:0]
 }
 
-// startSlice starts a fill from chunk n to the end of its slice, or further up to want, for at most 8 slices. The fill
-// stops before the next chunk that is already present. It returns false if the cache has stopped. o.mu must be held.
+// startSlice starts fetching the missing bytes from chunk n to the end of its slice. If the offset want lies beyond
+// that, it fetches up to want, but at most 8 slices. The fill stops before the next chunk that is already present.
+// startSlice returns false if the cache has stopped. o.mu must be held.
 func (o *Object) startSlice(n int, want int64) bool {
 	m := o.meta()
 	unit := o.tiers.Slice

@@ -11,9 +11,9 @@ const OrphanTimeout = 2 * time.Second
 // idleTimeout is how long a fill of unknown length continues without readers.
 const idleTimeout = 30 * time.Second
 
-// pace blocks a fill that is too far ahead of its readers, and ends one that has none left. It applies to oversized
-// objects, to invalid ones of unknown size, and to sliced ones under memory pressure. An oversized object that is not
-// sliced cannot be stored, so it is invalidated and keeps only what its readers still need.
+// pace blocks a fill that is too far ahead of its readers, and ends one that has no readers left. It blocks only if the
+// object is oversized, is invalidated and of unknown size, or is sliced while RAM is short. An oversized object that is
+// not sliced cannot be stored, so pace invalidates it, and it keeps only what its readers still need.
 func (b *Fill) pace(ctx context.Context) (done bool, err error) {
 	o := b.o
 	m := o.meta()
@@ -66,8 +66,8 @@ func (b *Fill) waitForReaders(ctx context.Context, m *Meta, oversized bool) (don
 	}
 }
 
-// dropSlowFollowers stops pacing a broadcast by readers that are too far behind, provided that another reader keeps up.
-// The responses of the slow readers are then aborted. o.mu must be held.
+// dropSlowFollowers makes the fill of a continuous live stream stop waiting for readers that are too far behind,
+// provided that another reader keeps up. The responses of the slow readers are then aborted. o.mu must be held.
 func (b *Fill) dropSlowFollowers(m *Meta) {
 	if !b.o.info.Endless() || !b.isRealTime(time.Since(b.began)) {
 		return
@@ -106,7 +106,8 @@ func (b *Fill) waitForFollower(ctx context.Context) {
 	}
 }
 
-// followerOffsets returns the offsets of the slowest and the fastest follower. o.mu must be held.
+// followerOffsets returns the offsets of the slowest and the fastest of the readers that follow the fill. o.mu must be
+// held.
 func (b *Fill) followerOffsets() (first, last int64) {
 	first = b.pos
 	for r := range b.o.readers.followers {

@@ -7,9 +7,9 @@ import (
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 )
 
-// An item is promoted to the frequent list on its promoteTouches-th access, however soon that comes. A run of
-// burstTouches consecutive accesses to the same item counts as one, because it may be one viewer reading an object in
-// parts.
+// 2Q promotes an item to the frequent list once it has been accessed promoteTouches times, however close together. Up
+// to burstTouches consecutive accesses to the same item count as one, because they may come from one viewer that reads
+// an object in parts.
 const (
 	promoteTouches = 3
 	burstTouches   = 8
@@ -134,8 +134,8 @@ func (s *evictionShard[V]) take(id uint64) (it *evictionEntry[V], frequent bool)
 	return s.recent.take(id), false
 }
 
-// evict evicts one item to make room for a new one that adds queued bytes to recent. It evicts a busy item only if all
-// are busy. The shard must not be empty.
+// evict evicts one item to make room for a new one. queued is the number of bytes that the new item will add to the
+// recent list. A busy item is evicted only if all are busy. The shard must not be empty.
 func (s *evictionShard[V]) evict(queued int64) V {
 	l, _ := s.victimList(queued)
 	return s.evictOldest(l)

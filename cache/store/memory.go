@@ -37,8 +37,9 @@ func newBlockAllocator(limit, largest int64) (*blockAllocator, error) {
 	return m, nil
 }
 
-// warmBytes returns how much memory free blocks may keep resident, to make the next allocations cheap. Every class
-// keeps as many blocks as the largest class fits into half of this, so their sum stays below it.
+// warmBytes returns how much memory free blocks may keep resident, to make the next allocations cheap. The largest size
+// class may use half of it. Each smaller class keeps the same number of blocks, at half the size, so the total stays
+// below the result.
 func warmBytes(limit int64) int64 { return min(limit/100, 8<<20) }
 
 // classOf returns the index of the size class for n bytes.

@@ -195,7 +195,8 @@ func (r *Reader) advance(n int64) {
 	}
 }
 
-// nearDistance returns how far behind a reader a fill may be for the reader to wait for it instead of fetching a slice.
+// nearDistance returns the number of bytes within which a reader waits for a running fill to reach its offset. A reader
+// that is further ahead fetches its own slice.
 func (m *Meta) nearDistance() int64 { return m.Chunk }
 
 // maxFetchTries bounds the slice fills that a reader starts for the same offset.
