@@ -64,7 +64,7 @@ func zshCompletion(w io.Writer, all []cli.Help) {
 	}
 	fmt.Fprint(w, "\t)\n\tif (( CURRENT == 2 )) && [[ $words[2] != -* ]]; then\n\t\t_describe command "+
 		"commands\n\t\treturn\n\tfi\n\tcase $words[2] in\n")
-	// the edge goes last, because its pattern matches everything
+	// all[0], weir without a subcommand, goes last because its case pattern "*" matches everything.
 	for _, m := range append(all[1:len(all):len(all)], all[0]) {
 		pattern, shift := m.Command, "shift words; (( CURRENT-- )); "
 		if pattern == "" {

@@ -44,7 +44,8 @@ func overview() string {
 	return text + "\nweir -h all lists every flag, and weir -h cache those of one group.\n"
 }
 
-// A flagGroup is a section of the help. It has the flags whose first name element is one of prefixes.
+// A flagGroup is a section of the help. A flag belongs to it if the part of its name before the first dot is in
+// prefixes.
 type flagGroup struct {
 	name, title string
 	prefixes    []string
@@ -81,7 +82,8 @@ func helpCommand(ctx context.Context, in cli.Invocation) error {
 	return cli.HelpRequest{Help: edge.Help(edge.NewConfig("weir").Flags), Topic: topic}
 }
 
-// printHelp prints a command's help. The edge's is too long for that, and is printed by topic.
+// printHelp prints a command's help. Weir without a subcommand has too many flags to list, so its help is printed one
+// topic at a time.
 func printHelp(w io.Writer, h cli.HelpRequest) error {
 	if h.Synopsis == "weir [flags]" {
 		return printTopic(w, h)

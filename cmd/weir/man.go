@@ -55,8 +55,8 @@ The configuration file of the packaged systemd service.
 0 on success, 1 on failure, 2 for an invalid command line, 130 after a second signal. weir check exits only with 0 or 1.
 `
 
-// ownOptions returns the options that are not the edge's. shared reports whether the command also has some of the
-// edge's.
+// ownOptions returns a subcommand's options without those that edge, the main command's list, also has. shared reports
+// whether any were left out.
 func ownOptions(options, edge []cli.FlagHelp) (own []cli.FlagHelp, shared bool) {
 	for _, o := range options {
 		if slices.Contains(edge, o) {

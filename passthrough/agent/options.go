@@ -30,9 +30,11 @@ type Options struct {
 	Rise, Fall int // default 2, 3
 	// Timeout limits the duration of one probe.
 	Timeout time.Duration // default 2s
-	// Capacity is the origin's connection limit. Connections count toward the load relative to it.
+	// Capacity is the origin's connection limit. The reported load is at least the connection count divided by
+	// Capacity.
 	Capacity int // default 0, meaning unknown
-	// Bandwidth is the capacity of the host's network link. Traffic counts toward the load relative to it.
+	// Bandwidth is the capacity of the host's network link. The reported load is at least the outgoing bit rate divided
+	// by Bandwidth.
 	Bandwidth proxy.BitRate // default 0, meaning unknown
 	// Interface is the network interface to measure, on Linux.
 	Interface string // default all except loopback

@@ -27,7 +27,7 @@ type Service struct {
 	Port  uint16 // port that edges dial
 }
 
-// Services returns the configured services, in the order of the bits of Report.Well.
+// Services returns the configured services. The index of a service is its bit number in the health mask Report.Well.
 func (o *Options) Services() (all []Service) {
 	for i, addr := range []string{o.RTSP, o.RTSPS, o.HTTP, o.HTTPS} {
 		if addr != "" {

@@ -98,8 +98,8 @@ func (h *Health) DialWorked(now time.Time) {
 	}
 }
 
-// markUp records a recovery. It cancels the current ejection, because all the sessions that a crash ended amount to a
-// single failure.
+// markUp records that the origin has recovered. It also ends any current ejection and does not count it toward the next
+// one's length, because the sessions that one crash ended amount to a single failure.
 func (h *Health) markUp(now time.Time) {
 	h.Down, h.Undialed, h.Good, h.failedProbes, h.Strikes, h.Recovered = false, false, 0, 0, 0, now
 	if !h.ejectedUntil.IsZero() {
@@ -167,7 +167,8 @@ func (h *Health) eject(now time.Time) {
 	h.healthySince = h.ejectedUntil
 }
 
-// decayEjections cancels one past ejection for each minute without a failure.
+// decayEjections lowers the count of recent ejections by one for each minute without a failure, which shortens the next
+// ejection.
 func (h *Health) decayEjections(now time.Time) {
 	good := now.Sub(h.healthySince)
 	if good < 0 {

@@ -13,7 +13,8 @@ import (
 // shorter.
 const MinProbeInterval = 200 * time.Millisecond
 
-// Sleep waits for d, or until ctx is done if d is not positive. It returns false if ctx ended.
+// Sleep waits for d and returns true, or returns false as soon as ctx is done. If d is not positive, it waits only for
+// ctx.
 func Sleep(ctx context.Context, d time.Duration) bool {
 	if d <= 0 {
 		<-ctx.Done()

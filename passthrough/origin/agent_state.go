@@ -19,8 +19,8 @@ type reportedOriginState struct {
 	opened                           int // sessions that this edge has opened since the report
 }
 
-// maxReportInterval is the longest interval between an agent's reports. An identical report after that long must be a
-// new one.
+// maxReportInterval is the longest interval between an agent's reports. After that long, a report counts as new even if
+// it equals the previous one.
 const maxReportInterval = 3 * time.Second
 
 // fullLoad is the host load at which an origin becomes the last choice for new sessions.
@@ -34,8 +34,8 @@ func (a *reportedOriginState) update(f report.DiscoveredOrigin, now time.Time) {
 	case f.Report == nil || f.Report.Uncounted:
 		a.hasCount = false
 	case !a.hasCount || *f.Report != a.report || now.Sub(a.reportedAt) >= maxReportInterval:
-		// An unchanged report may be a repeat of the previous one, so opened is reset only when the report is certain
-		// to be new.
+		// a.opened counts the sessions opened since the last report, so only a new report may reset it. The same report
+		// can be passed in repeatedly; it is known to be new only if it differs or enough time has passed.
 		a.report, a.hasCount, a.reportedAt, a.opened = *f.Report, true, now, 0
 	}
 	if a.report.Load = 0; f.Report != nil {

@@ -235,12 +235,12 @@ func (b *Balancer) syncMonitors(start func(*originConfig) *goroutineHandle, runn
 	}
 }
 
-// discoveryGrace is how long after startup further origins are expected to be discovered.
+// discoveryGrace is the time after startup during which gossip may not have announced all origins yet.
 const discoveryGrace = 15 * time.Second
 
 // ExpectDiscovery declares that origins will be supplied through Discover. Call it before Run. Viewers then get a
-// retryable error instead of a 404 while no origin is known, and for unmatched paths during the first 15 seconds,
-// because an edge that has just started has not received all gossip.
+// retryable error instead of a 404 while no origin is known. For the first 15 seconds they also get it for a path that
+// no known origin serves, because an edge that has just started has not received all gossip.
 func (b *Balancer) ExpectDiscovery() {
 	b.mu.Lock()
 	defer b.mu.Unlock()

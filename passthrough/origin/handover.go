@@ -33,8 +33,8 @@ func (b *Balancer) linkClosed(o *origin, c *originConn) {
 	delete(o.links, c)
 }
 
-// handOver signals the links of draining origins to move, each at a random time within -origin.handover and only if
-// another origin is available. It runs about once a second.
+// handOver signals each RTSP connection to a draining origin to move to another origin, if one is available. The
+// signals are spread randomly over -origin.handover. It runs about once a second.
 func (b *Balancer) handOver(now time.Time) {
 	if b.opts.Handover <= 0 || !b.opts.Failover.Has("live") {
 		return
@@ -62,9 +62,10 @@ func (b *Balancer) randomHandoverTime(now time.Time) time.Time {
 	return now.Add(rand.N(b.opts.Handover))
 }
 
-// Others reports whether a live path has a reachable origin other than the named ones. A name that is not an origin is
-// taken to be an edge, which may be pulling from one of them. Ejected origins count as reachable, since a faulty origin
-// is better than a stalled one. Others returns false if -origin.failover excludes live.
+// Others reports whether a reachable origin that is not in excluded serves the live path. An excluded name that is not
+// an origin is assumed to be another edge, which may be pulling from one of these origins. Ejected origins count as
+// reachable, since a faulty origin is better than a stalled one. Others returns false if -origin.failover excludes
+// live.
 func (b *Balancer) Others(path string, excluded ...string) bool {
 	if !b.opts.Failover.Has("live") {
 		return false
@@ -77,7 +78,8 @@ func (b *Balancer) Others(path string, excluded ...string) bool {
 	return b.hasAlternative(path, excluded, (*origin).isReachable)
 }
 
-// HasOrigins reports whether there is any origin that is not the source of a single path.
+// HasOrigins reports whether there is a configured or discovered origin. A -source, which serves only one path, does
+// not count.
 func (b *Balancer) HasOrigins() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -83,8 +83,8 @@ func (r originResponse) close() {
 	}
 }
 
-// sendHedged sends the request to o, and hedges it to others if o is slow. If the fallback already holds another
-// version of the file, it does not hedge and limits o to the dial timeout.
+// sendHedged sends the request to o and, if o is slow, also to others. If an earlier origin has already returned
+// another version of the file (rr.fallback), it tries only o, and waits no longer than the dial timeout.
 func (rr *retryableRequest) sendHedged(o *origin, others []*origin) (*origin, *http.Response, error) {
 	if rr.fallback != nil && responseRank(rr.fallback) == rankSuccess {
 		rr.timeout = headerTimeout{soft: rr.b.opts.Timeout}
@@ -101,8 +101,8 @@ func (rr *retryableRequest) sendHedged(o *origin, others []*origin) (*origin, *h
 	return h.result(res, err)
 }
 
-// newHedge sets the header timeout for o and returns the hedge that it triggers, or nil if the request must not be
-// hedged.
+// newHedge prepares a hedgedRequest and sets rr.timeout, so that the hedge starts when o's response headers are late.
+// It returns nil if the request must not be hedged.
 func (rr *retryableRequest) newHedge(o *origin, others []*origin) *hedgedRequest {
 	if rr.pool == nil || len(others) == 0 || !rr.body.isEmpty() || rr.req.Header.Get("Upgrade") != "" {
 		return nil
@@ -140,9 +140,9 @@ func (h *hedgedRequest) begin() bool {
 	return true
 }
 
-// run sends the hedges. It is called on a timer goroutine when the primary is slow. end reports whether another origin
-// won, so that the primary must be canceled. blamed reports whether that counts against the primary, which it does not
-// if the winner was also slow.
+// run sends the request to the other origins in turn. A timer goroutine calls it when the primary origin is slow. end
+// reports whether another origin won, so that the primary attempt must be canceled. blamed reports whether the primary
+// should be charged with a failure; it is not if the winner was also slow.
 func (h *hedgedRequest) run() (end, blamed bool) {
 	if !h.begin() {
 		return false, false
@@ -175,7 +175,7 @@ func (h *hedgedRequest) run() (end, blamed bool) {
 	return h.commit(h.fallback), false
 }
 
-// commit makes r the result, unless the primary has already won.
+// commit makes r the winning response. If the primary attempt has already won, it closes r and returns false.
 func (h *hedgedRequest) commit(r originResponse) bool {
 	if h.won.Swap(true) {
 		r.close()

@@ -7,10 +7,10 @@ import (
 )
 
 const (
-	// The retry budget limits second requests for missing files and hedges. It refills by retryRate per second plus
-	// retryRatio per request, up to retryBurst, and a retry that finds the file is refunded. With a smaller budget,
-	// viewers see 404s while one origin lags. With a larger one, requests for nonexistent files cost double, and
-	// overloaded origins get more load.
+	// The retry budget limits duplicate requests: retries of missing files, and hedges. It gains retryRate tokens per
+	// second and retryRatio tokens per request, and holds at most retryBurst. A retry that finds the file gets its
+	// token back. With a smaller budget, viewers see 404s while one origin lags. With a larger one, requests for
+	// nonexistent files cost double, and overloaded origins get more load.
 	retryRate  = 10.0
 	retryRatio = 0.1
 	retryBurst = 20.0
@@ -65,9 +65,10 @@ func (b *Balancer) isNotFound(res *http.Response) bool {
 	return res.StatusCode == http.StatusNotFound || res.StatusCode == http.StatusGone
 }
 
-// retryMissing requests a file that o lacks from one other origin, provided that its directory is known. Origins lag
-// behind each other, and a restarted one has no old segments. If the retry fails too, o's response is returned. A
-// missing file does not count against an origin.
+// retryMissing tries one other origin after o has responded with 404 or 410, because origins lag behind each other and
+// a restarted one has no old segments. It does so only if a request in the same or a sibling directory succeeded
+// recently and the retry budget allows it. If the retry fails too, it returns o and res. A missing file does not count
+// against an origin's health.
 func (rr *retryableRequest) retryMissing(o *origin, res *http.Response, origins []*origin) (*origin, *http.Response) {
 	s, m, now := rr.stream, rr.b.streams, time.Now()
 	others := rr.untried(rr.b.filterUsable(origins), 1)
@@ -95,8 +96,8 @@ func (rr *retryableRequest) untried(origins []*origin, limit int) []*origin {
 	return fresh[:min(limit, len(fresh))]
 }
 
-// sendExtra tries o although a usable response already exists. It therefore waits only for the dial timeout, or longer
-// for a blocking playlist reload.
+// sendExtra sends the request to o in the hope of a better response than the one already received. Because that one can
+// still be served, it waits only for the dial timeout, or longer for a blocking playlist reload.
 func (rr *retryableRequest) sendExtra(o *origin) (*http.Response, error) {
 	rr.timeout = headerTimeout{soft: rr.b.opts.Timeout}
 	if rr.stream.blocking {

@@ -17,8 +17,8 @@ const (
 	// may move backward once after a failover.
 	maxCachedPlaylists     = 256
 	maxCachedPlaylistBytes = 64 << 10
-	// maxSegmentsBehind is how far an origin may lag for its playlist to be withheld until it catches up. An origin
-	// that lags further is assumed to number its segments differently.
+	// maxSegmentsBehind is how many segments an origin's playlist may lag behind the cached one and still be replaced
+	// by it. An origin that lags further is assumed to number its segments differently.
 	maxSegmentsBehind = 3
 	// A segment that a lagging origin does not have yet is retried up to segmentRetries times, at intervals of the
 	// target duration divided by segmentRetryDivisor.
@@ -42,7 +42,7 @@ func (m *httpStreamTracker) cachePlaylist(s *replicatedRequest, l cachedPlaylist
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	// no newer playlist has been served in the meantime
+	// Cache the playlist only if no newer one has been served in the meantime.
 	if at, _ := m.progress.Peek(s.playlistID); at.playlistPosition == l.info.playlistPosition {
 		m.lastPlaylists.Add(s.cacheID, l)
 	}
@@ -59,8 +59,8 @@ func (m *httpStreamTracker) cachedInsteadOf(s *replicatedRequest, behind playlis
 	return l, ok && !l.info.isBefore(s.progress.playlistPosition) && behind.next+maxSegmentsBehind >= l.info.next
 }
 
-// findListing looks for a recent cached playlist of the stream that references name and came from an origin other than
-// o. It returns that playlist's target duration.
+// findListing looks for a recently cached playlist that lists the segment name and came from an origin other than o.
+// key identifies the stream. It returns that playlist's target duration.
 func (m *httpStreamTracker) findListing(key uint64, name string, o *origin) (target time.Duration, ok bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -117,8 +117,8 @@ func bufferBody(res *http.Response) {
 	res.Body = io.NopCloser(bytes.NewReader(text))
 }
 
-// retrySegment polls o for a missing segment that viewers know from the playlist of an origin that was ahead and has
-// failed. o should have the segment soon.
+// retrySegment polls o for a segment that o does not have yet, if another origin's playlist has listed it. That happens
+// after a failover from an origin that was ahead, and o should have the segment soon.
 func (rr *retryableRequest) retrySegment(o *origin, res *http.Response) *http.Response {
 	s, m := rr.stream, rr.b.streams
 	name := path.Base(s.path)

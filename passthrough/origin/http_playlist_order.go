@@ -11,7 +11,8 @@ import (
 // maxPlaylistOrigins limits the other origins that are searched for a newer playlist. A blocking reload tries only one.
 const maxPlaylistOrigins = 3
 
-// improve returns res, or a response from another origin that has the missing file or a newer playlist.
+// improve looks for a better response if res is a 404 or 410 for a stream's file, or an outdated live playlist. It
+// returns the best response, which may be res, and its origin.
 func (rr *retryableRequest) improve(o *origin, res *http.Response, origins []*origin) (*origin, *http.Response) {
 	if rr.stream == nil {
 		return o, res

@@ -200,15 +200,15 @@ func (r *resumableBody) read(p []byte) (int, error) {
 	return n, err
 }
 
-// close closes the part's body, if there is one.
+// close closes the response body, if there is one.
 func (p originBody) close() {
 	if p.body != nil {
 		p.body.Close() //nolint:errcheck // the response is discarded
 	}
 }
 
-// onStall runs when a read has blocked for too long. It aborts the read only after another origin has delivered the
-// rest, because pauses are common and no other origin may have the same file.
+// onStall runs when a read has blocked for too long. It requests the rest of the body from other origins, and aborts
+// the read only once one of them has responded. Pauses are common, and the other origins may not have the same file.
 func (r *resumableBody) onStall() {
 	r.mu.Lock()
 	if !r.reading || r.searching || r.closed {

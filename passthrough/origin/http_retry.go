@@ -91,8 +91,8 @@ func (rr *retryableRequest) send(o *origin, out *http.Request, w headerTimeout) 
 	return res, nil
 }
 
-// seeksOtherVersion reports whether to try another origin because res lacks the file version that the range request
-// names. It spends one token of the retry budget, which finish refunds on success.
+// seeksOtherVersion reports whether to try another origin because res shows that this one lacks the file version named
+// in If-Range. It spends one token of the retry budget, which finish refunds on success.
 func (rr *retryableRequest) seeksOtherVersion(res *http.Response) bool {
 	if rr.pool == nil || !isOtherVersion(rr.req, res) || !rr.b.streams.spend(rr.pool, time.Now()) {
 		return false
@@ -118,8 +118,8 @@ func responseRank(res *http.Response) int {
 	return rankServerError
 }
 
-// keepFallback stores res as the fallback unless the current one is better. If no origin has the requested file
-// version, the client thus receives another version in full.
+// keepFallback stores res as the response to serve if no origin does better, unless the stored one ranks higher. If no
+// origin has the file version that a range request names, the client thus receives another version in full.
 func (rr *retryableRequest) keepFallback(res *http.Response) {
 	if rr.discardIfWorse(res) {
 		return
@@ -143,8 +143,8 @@ func (rr *retryableRequest) closeFallback() {
 	}
 }
 
-// finish completes the request with the response from o. Server errors count against the other origins only now that
-// one has succeeded. Otherwise a path that fails everywhere could get all origins ejected.
+// finish completes the request with the response from o. Origins that returned a 5xx earlier are charged with a failure
+// only if o did not. Otherwise a path that fails everywhere could get all origins ejected.
 func (rr *retryableRequest) finish(o *origin, res *http.Response, q selectionCriteria) *http.Response {
 	rr.closeFallback()
 	if rr.spent > 0 && !isOtherVersion(rr.req, res) { // refund a successful search

@@ -49,7 +49,8 @@ func (b *Balancer) isMirrored(q selectionCriteria, req *http.Request) bool {
 	return p != nil && len(p.origins) > 1
 }
 
-// newStreamRequest returns nil if p is nil or req is not part of a stream.
+// newStreamRequest returns the failover state for a request for a playlist, segment or progressive stream in pool p. It
+// returns nil for any other request, or if p is nil.
 func (b *Balancer) newStreamRequest(p *pool, q selectionCriteria, req *http.Request) *replicatedRequest {
 	if p == nil || q.stickyKey == "" {
 		return nil

@@ -20,8 +20,8 @@ const (
 	// for any URL. After eviction, a playlist may move backward once.
 	maxStreamEntries = 4096
 
-	// minPlaylistTTL is the shortest time for which the position of a stalled or unavailable playlist is enforced. It
-	// tolerates encoder hiccups.
+	// minPlaylistTTL is the minimum time for which older versions of a live playlist are withheld after the playlist
+	// last advanced. It tolerates encoder hiccups.
 	minPlaylistTTL = 6 * time.Second
 	// pinTTL is how long a stream stays pinned to the origin that was ahead of the others. A shorter time causes
 	// constant double requests; a longer one defeats load balancing.
@@ -130,7 +130,7 @@ func (m *httpStreamTracker) recordPlaylist(id uint64, s playlistInfo, origin str
 	}
 }
 
-// recordFailedSearch records that no origin has caught up with the playlist's served position. It reports whether to
+// recordFailedSearch records that every origin's playlist is older than the one already served. It reports whether to
 // log a warning, which happens at most once a minute across all streams.
 func (m *httpStreamTracker) recordFailedSearch(id uint64, now time.Time) (shouldLog bool) {
 	m.mu.Lock()

@@ -76,8 +76,8 @@ func (b *Balancer) recordLoginCheck(o *origin, status int) {
 	}
 }
 
-// loginProblem describes why the source refuses the stream: as the value of "trouble" in the API, which scripts may
-// compare, and as the cause in the log.
+// loginProblem describes why the source refuses the stream, in two wordings. trouble is for the admin API, where
+// scripts may compare it; cause is for the log.
 func (s *originConfig) loginProblem(l credentialCheck) (trouble, cause string) {
 	switch {
 	case !l.isRejected():

@@ -73,8 +73,8 @@ func (s *originConfig) hasCredentials() bool {
 // loginKey returns the key of path in loginBackoff.paths.
 func (b *Balancer) loginKey(path string) uint64 { return b.streams.id(resourceKey{path: path}) }
 
-// beginLogin removes from origins those at which a login for path has to wait, and records an attempt at the first of
-// the rest. It returns a refusal if none is left.
+// beginLogin returns the origins that are not in login backoff for path, and records a login attempt at the first of
+// them. It returns a *proxy.Refusal if all are in backoff.
 func (b *Balancer) beginLogin(path string, origins ...*origin) ([]*origin, error) {
 	key, now := b.loginKey(path), time.Now()
 	b.mu.Lock()
@@ -108,7 +108,8 @@ func (b *Balancer) trackLogin(link *proxy.Link, o *origin, path string) {
 	}
 }
 
-// probeRejection returns the error of o's last health check while its next login has to wait, and otherwise nil.
+// probeRejection returns the authentication error of o's last health check until the backoff after that error has
+// expired. At other times it returns nil.
 func (b *Balancer) probeRejection(o *origin) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -118,8 +119,8 @@ func (b *Balancer) probeRejection(o *origin) error {
 	return nil
 }
 
-// finishProbeLogin records the result of a health check. After a rejection a source waits five minutes. An -origin
-// starts with a shorter delay that doubles, because it counts as down in the meantime.
+// finishProbeLogin updates the login backoff after a health check. If the credentials were rejected, the next check of
+// a -source waits five minutes. An -origin counts as down while it waits, so its delay starts shorter and doubles.
 func (b *Balancer) finishProbeLogin(o *origin, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

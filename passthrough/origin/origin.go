@@ -102,8 +102,8 @@ func (o *origin) acquire() (release func()) {
 	return o.acquireLocked()
 }
 
-// tryAcquire is like acquire, but fails if the origin is at its session limit. first marks the top result of
-// candidates, which already has a reservation.
+// tryAcquire is like acquire, but fails if the origin is at its session limit. first is true if Balancer.candidates
+// ranked o first and so reserved a session on it; the limit is then not checked.
 func (o *origin) tryAcquire(first bool) (release func(), ok bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -197,10 +197,10 @@ func (set *candidateSet) refusalReason() proxy.Reason {
 	return proxy.OriginDown // every origin was excluded after failing
 }
 
-// addLastResort appends ejected origins to all and, if all is empty, down origins too, least recently dialed first.
-// Ejected origins still accept connections, whereas down ones would probably just delay the viewer. Draining HTTP
-// origins are used if nothing else is left, because HTTP requests of existing viewers cannot be distinguished from new
-// ones.
+// addLastResort appends unhealthy origins to the candidate list all. If all is empty, it first adds draining HTTP
+// origins, because HTTP requests of existing viewers cannot be distinguished from new ones. It then adds ejected
+// origins, which still accept connections. It adds down origins, which would probably just delay the viewer, only if
+// all was still empty. Among ejected or down origins, the least recently dialed goes first.
 func (set *candidateSet) addLastResort(all []*origin) []*origin {
 	if len(all) == 0 {
 		all = append(all, set.draining...)

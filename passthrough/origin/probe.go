@@ -67,8 +67,9 @@ func (b *Balancer) probeLoop(ctx context.Context, o *origin, done chan<- struct{
 	}
 }
 
-// Some cameras serve one connection, and drop it for a newer one. A source is therefore not probed while it delivers
-// media, which proves more than a probe does. An -origin is, since it may serve its sessions but accept no new ones.
+// Some cameras accept only one connection, and drop it when a new one arrives. A -source is therefore not probed while
+// it delivers media, which proves its health anyway. An -origin is always probed, since it may serve existing sessions
+// but refuse new ones.
 const (
 	deliveryTTL      = 5 * time.Second // how long after its last media a session counts as delivering
 	handshakeTimeout = 3 * time.Second // how long a probe waits for a new session to deliver

@@ -146,7 +146,8 @@ func (s *originConfig) defaultProbe() health.Probe {
 // errNotRelayed is returned when the relay dials a source that is not an RTSP server.
 var errNotRelayed = errors.New("the source is not an RTSP server; add splitter to -mode")
 
-// passiveLink returns a link to a source that is not dialed. Results passed to its Fail function count as dial results.
+// passiveLink returns a link without a connection, for a source that pushes datagrams to the edge. The link's Fail
+// function updates the source's health as the result of a dial would.
 func (b *Balancer) passiveLink(o *origin, path string) *proxy.Link {
 	release, _ := o.tryAcquire(true)
 	link := b.newLink(nil, release, o, path)

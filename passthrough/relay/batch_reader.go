@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// maxIdleTicks is the number of ticks without data after which a batchReader blocks on the socket instead of
-	// polling. The stream is then paused or has ended.
+	// maxIdleTicks is the number of batch intervals without data after which a batchReader blocks on the socket instead
+	// of polling. The stream is then paused or has ended.
 	maxIdleTicks = 10
 	// lowWater is the SO_RCVLOWAT value, in bytes, that suppresses socket wake-ups between ticks.
 	lowWater = 64 << 10
@@ -62,8 +62,9 @@ func (r *batchReader) Read(b []byte) (n int, err error) {
 	}
 }
 
-// deferInterrupt calls read, which must consume a whole message, and postpones one interrupt until it returns. A second
-// interrupt takes effect, since the origin may have died mid-message.
+// deferInterrupt calls read, which must consume a whole RTSP message. It postpones the first call of interrupt until
+// read returns, so that no partial message is lost. A second call takes effect at once, since the origin may have died
+// mid-message.
 func (r *batchReader) deferInterrupt(read func()) {
 	r.deferBudget = 1
 	read()

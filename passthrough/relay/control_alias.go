@@ -15,7 +15,8 @@ type advertisedTracks struct {
 	controls []string // control URL of each media section, in the viewer's form
 }
 
-// viewerTracks returns the viewer's view of the stream, or nil if there is no SDP. uc.mu must be held.
+// viewerTracks returns the SDP and the control URLs that the viewer was given, or nil if there is no SDP. uc.mu must be
+// held.
 func (uc *upstreamConn) viewerTracks() *advertisedTracks {
 	if uc.originalTracks != nil || uc.sdp == nil {
 		return uc.originalTracks

@@ -37,7 +37,7 @@ type originTransaction struct {
 	response        []byte                 // encoded response for the viewer; guarded by conn.mu
 }
 
-// A transactionResult is the response to an exchange, or its error.
+// A transactionResult is the response to an originTransaction, or its error.
 type transactionResult struct {
 	res *wire.Response
 	err error

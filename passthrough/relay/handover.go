@@ -15,7 +15,7 @@ import (
 const (
 	// stallCheckInterval is how often upstream connections are checked for stalls.
 	stallCheckInterval = 200 * time.Millisecond
-	// stallRecheckDelay is the minimum time between two stall interrupts of one connection.
+	// stallRecheckDelay is the minimum time between two attempts to interrupt the reader of a stalled connection.
 	stallRecheckDelay = time.Second
 	// If an origin stalls after playing for less than minStablePlay, the next origin gets at least minStallGrace before
 	// it can be declared stalled. Otherwise sessions would cycle when a stream has stalled on all origins.
@@ -131,8 +131,8 @@ func (uc *upstreamConn) migrationBlocker() string {
 	return reason
 }
 
-// search prepares the sessions on another origin while the current one is still being read. It then interrupts the
-// upstream goroutine.
+// search sets up the sessions on another origin while the current one is still being read. It then sends m to found,
+// and interrupts the upstream goroutine's read so that it collects the result.
 func (uc *upstreamConn) search(ctx, connCtx context.Context, m *sessionMigration, found chan<- *sessionMigration) {
 	defer func() {
 		found <- m
@@ -178,8 +178,8 @@ func (uc *upstreamConn) teardownForHandover(m *sessionMigration) {
 	uc.fail(m.cause)
 }
 
-// releaseHeld disposes of the requests with withheld responses once the connection has closed. They are replayed on the
-// next origin, or fail.
+// releaseHeld runs after the origin connection has closed. Each request whose 503 response was withheld during the
+// handover is queued for the next origin, or fails if the sessions are not migrating.
 func (uc *upstreamConn) releaseHeld() {
 	for _, h := range uc.handover.responses {
 		if _, parked := uc.park(h.ex); !parked {
@@ -270,7 +270,8 @@ func (uc *upstreamConn) isStalled(now time.Time) bool {
 	return d > limit || d > gone && proxy.OriginsOf(uc.relay.Env.Upstream).Gone(uc.link.Origin)
 }
 
-// stallGrace returns how long to ignore stalls on the next origin after leaving this one because of a stall.
+// stallGrace returns how long to ignore stalls on the next origin when the sessions leave this one because it stalled.
+// It is 0 if this origin played for at least minStablePlay.
 func (uc *upstreamConn) stallGrace() time.Duration {
 	if d, _ := uc.stall.ActiveFor(); d >= minStablePlay {
 		return 0

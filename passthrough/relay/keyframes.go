@@ -10,8 +10,8 @@ import (
 // keyframeTimeout limits the wait for a keyframe from a new origin. After it, all packets pass.
 const keyframeTimeout = 10 * time.Second
 
-// A keyframeGate drops video after a failover until the first keyframe, and supplies missing parameter sets. For other
-// tracks, the zero value passes everything after reset.
+// A keyframeGate drops video after a failover until the first keyframe, and supplies missing parameter sets. Tracks
+// other than the primary video use the zero value, which passes every packet once reset has been called.
 type keyframeGate struct {
 	codec     rtp.Codec
 	enabled   bool                  // true for the session's primary video track
@@ -28,8 +28,8 @@ func (g *keyframeGate) reset(now time.Time) {
 	g.prelude.Release()
 }
 
-// updateParamSets takes the fmtp attributes of the viewer's SDP and of the new origin's. Once their parameter sets have
-// differed, the current sets are always sent in-band.
+// updateParamSets compares the parameter sets in the fmtp attributes of the viewer's SDP and the new origin's SDP. If
+// they differ, or differed in an earlier failover, it stores the new origin's sets to be sent in-band.
 func (g *keyframeGate) updateParamSets(viewerFmtp, fmtp string) {
 	sets := rtp.ParseParameterSets(fmtp)
 	if g.paramSets != nil || !slices.EqualFunc(sets, rtp.ParseParameterSets(viewerFmtp), slices.Equal[[]byte]) {

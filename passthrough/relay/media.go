@@ -113,8 +113,9 @@ func (uc *upstreamConn) forwardFrame(channel byte, payload []byte) {
 	uc.flush(rt, b)
 }
 
-// rewriteFrame is the slow path for the frame at buf[at:end], used when it needs more than a new channel number or goes
-// over UDP. buf[start:at] has not been written yet. It returns the new start of the unwritten run.
+// rewriteFrame forwards the interleaved frame buf[at:end] when it needs more than a new channel number or goes over
+// UDP. buf[start:at] holds earlier frames that have not been written to the viewer yet. It returns the offset at which
+// unwritten data now starts.
 func (uc *upstreamConn) rewriteFrame(to *channelRoute, buf []byte, start, at, end int) int {
 	pkt := buf[at+4 : end]
 	ahead, n := to.rewrite(uc, pkt)

@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// migrationTimeout limits a migration once it has a slot, and queueTimeout limits the wait for that slot. Players
-	// give up after longer gaps anyway. Shorter limits would disconnect many viewers, which would then all reconnect at
-	// once.
+	// queueTimeout limits the wait for a migrationLimiter slot, and migrationTimeout limits the migration after that.
+	// Players give up after longer gaps anyway. Shorter limits would disconnect many viewers, which would then all
+	// reconnect at once.
 	migrationTimeout = 10 * time.Second
 	queueTimeout     = 30 * time.Second
 	// stepTimeout limits the time that one origin may take to set up or play the sessions. firstResponseTimeout limits
@@ -173,7 +173,8 @@ func (t *attemptHistory) reset(gone bool) bool {
 	return true
 }
 
-// abandon tears down the current attempt and releases its slots.
+// abandon tears down the sessions that were set up on the new origin, closes that connection and releases the
+// migrationLimiter slots.
 func (m *sessionMigration) abandon() {
 	if m.next != nil {
 		for _, ms := range m.sessions {
@@ -240,7 +241,8 @@ func (m *sessionMigration) tryOrigin(ctx, connCtx context.Context) error {
 	return m.prepare(ctx)
 }
 
-// begin waits for a slot to migrate away from the old origin, and returns a context with the migration's deadline.
+// begin waits until the migrationLimiter allows another migration away from the old origin. It returns a context with
+// the migration's deadline.
 func (m *sessionMigration) begin(ctx context.Context) (context.Context, context.CancelFunc, error) {
 	end := m.deadline
 	if end.IsZero() {

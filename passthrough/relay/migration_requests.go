@@ -62,7 +62,7 @@ func (m *migrationState) noteDigest(req *wire.Request) {
 }
 
 // park queues a request that arrives during a migration and returns true. A TEARDOWN is completed immediately instead.
-// If the migration has finished, park returns the successor.
+// If the migration has finished, park returns the connection to the new origin.
 func (uc *upstreamConn) park(ex *originTransaction) (next *upstreamConn, parked bool) {
 	uc.mu.Lock()
 	if !uc.migrating || ex.conn == nil || ex.done != nil {
@@ -84,8 +84,8 @@ func (uc *upstreamConn) park(ex *originTransaction) (next *upstreamConn, parked 
 	return nil, true
 }
 
-// requeue takes back the requests that were sent to a failed migration target. They go before the parked requests,
-// which are newer.
+// requeue queues requests again after the new origin that they were sent to has failed too. They go before the requests
+// already queued in uc.parked, which are newer.
 func (uc *upstreamConn) requeue(back []*originTransaction) {
 	uc.mu.Lock()
 	if uc.migrating {
@@ -108,8 +108,9 @@ func (uc *upstreamConn) isMigrating() bool {
 // idempotentMethods lists the methods that are safe to replay although the old origin may have processed them.
 var idempotentMethods = []string{"OPTIONS", "DESCRIBE", "GET_PARAMETER", "SETUP", "PLAY"}
 
-// partitionPending sorts the pending requests of a failed connection. It parks those that can be replayed, and returns
-// those that must fail and those that the closing has fulfilled (TEARDOWN and PAUSE). uc.mu must be held.
+// partitionPending handles the requests that awaited a response when the connection failed. It queues those that can be
+// replayed on the next origin. It returns TEARDOWN and PAUSE requests in settled, since closing the connection has the
+// same effect, and the rest in fail. uc.mu must be held.
 func (uc *upstreamConn) partitionPending(waiting []*originTransaction) (fail, settled []*originTransaction) {
 	for _, ex := range waiting {
 		switch method := ex.req.Method; {

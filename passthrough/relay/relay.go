@@ -2,9 +2,9 @@
 // message by message, and HTTP through proxy/forward.
 //
 // Each viewerConn has its own upstreamConn, because authentication, message order and interleaved data are specific to
-// a connection. An exchange is one request and its response (exchange.go); both are rewritten on the way (urls.go,
-// transport.go, rewrite.go). A session has an ID issued by the edge, an admission ticket and tracks. A UDP session may
-// outlive its connection. Media is forwarded in place (media.go) and in timed batches (batch_reader.go).
+// a connection. An originTransaction is one request and its response (exchange.go); both are rewritten on the way
+// (urls.go, transport.go, rewrite.go). A session has an ID issued by the edge, an admission ticket and tracks. A UDP
+// session may outlive its connection. Media is forwarded in place (media.go) and in timed batches (batch_reader.go).
 //
 // When an upstream connection fails, its sessions migrate to another origin (migration.go, handover.go). A splicer then
 // keeps each track's RTP numbering continuous (splicer.go).

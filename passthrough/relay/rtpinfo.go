@@ -36,7 +36,7 @@ func mapQuoted(s string, u *urlMapper) string {
 	return u.toViewer(s)
 }
 
-// parseRTPInfo parses an RTP-Info header, and keeps at most one entry more than a session can have tracks.
+// parseRTPInfo parses an RTP-Info header. It keeps at most maxTracks+1 entries, enough to show that there are too many.
 func parseRTPInfo(value string) []wire.RTPInfo {
 	all := wire.ParseRTPInfo(value)
 	return all[:min(len(all), maxTracks+1)]

@@ -159,8 +159,8 @@ func (s *session) onRequest(method string) (paused bool) {
 	return method == "PAUSE" && s.playing.Swap(false)
 }
 
-// staleTrackAge is how far a track's last packet may lag behind the other tracks and still determine the position. A
-// subtitle track may send only once a minute.
+// staleTrackAge is how much older than the other tracks' a track's last packet may be. Beyond that, session.position
+// ignores the track: a subtitle track may send only once a minute.
 const staleTrackAge = 2 * time.Second
 
 // position returns the playback position, taken from the active track that is furthest behind.
@@ -209,7 +209,7 @@ func (s *session) onPlay(uc *upstreamConn, req *wire.Request, res *wire.Response
 			}
 			continue
 		}
-		// the viewer receives these numbers, so the offsets must be fixed now
+		// If the viewer receives this RTP-Info, the splicer must choose its sequence and timestamp offsets now.
 		if t.splicer.info = t.base; forwarded && !t.splicer.started && f.HasSeq {
 			t.splicer.start(f.Seq, f.Timestamp, time.Now())
 		}

@@ -14,8 +14,8 @@ const (
 	maxClockSkew = 500 * time.Millisecond
 	// slewStep is the largest NTP time correction applied from one sender report to the next.
 	slewStep = 2500 * time.Microsecond
-	// maxGapExtension limits how much the failover gap is stretched to accommodate a track that was ahead of the
-	// others.
+	// maxGapExtension limits the extra time added to the timestamp gap at a failover. The extra time keeps a track that
+	// was ahead of the others from overlapping its own earlier packets.
 	maxGapExtension = time.Second
 )
 
@@ -49,7 +49,8 @@ func (sp *rtpSplicer) reset(now time.Time) {
 	sp.gate.reset(now)
 }
 
-// anchor ties the last timestamp sent to the viewer to its arrival time.
+// anchor records the last RTP timestamp sent to the viewer and the time at which that packet arrived. Timestamps after
+// the failover continue from this pair.
 func (sp *rtpSplicer) anchor() {
 	_, last := sp.num.Last()
 	if sp.started || sp.At.IsZero() { // otherwise no packet has arrived since the last anchor
@@ -98,8 +99,8 @@ func (sp *rtpSplicer) rewrite(pkt []byte, now time.Time) (ahead [][]byte, ok boo
 	return append(before, ahead...), true
 }
 
-// start fixes the offsets from the first packet of a new origin. All tracks resume after the same gap: the real elapsed
-// time, extended so that no track overlaps its previous packet.
+// start computes the sequence number and timestamp offsets from the first packet of a new origin. All tracks resume
+// after the same gap: the real elapsed time, extended so that no track overlaps its previous packet.
 func (sp *rtpSplicer) start(seq uint16, inTS uint32, now time.Time) {
 	extra := &sp.group.extraGap
 	if sp.independent {
@@ -113,9 +114,9 @@ func (sp *rtpSplicer) start(seq uint16, inTS uint32, now time.Time) {
 	sp.started = true
 }
 
-// syncedTime converts an origin timestamp to the session's clock, using sender reports or RTP-Info to relate it to a
-// track that has already started. Arrival times cannot do that, because an origin may start with buffered video and
-// live audio.
+// syncedTime returns the time at which the new origin's timestamp ts should play, to be in sync with a track that has
+// already resumed. It relates the two tracks by sender reports or RTP-Info. Arrival times cannot do that, because an
+// origin may start with buffered video and live audio.
 func (sp *rtpSplicer) syncedTime(ts uint32) (time.Time, bool) {
 	for _, o := range sp.group.list {
 		if o == sp || !o.started {
@@ -131,7 +132,8 @@ func (sp *rtpSplicer) syncedTime(ts uint32) (time.Time, bool) {
 	return time.Time{}, false
 }
 
-// publishShift makes the current offsets available to rewriteFeedback.
+// publishShift atomically stores the current sequence, timestamp and NTP offsets for rewriteFeedback, which runs on
+// other goroutines.
 func (sp *rtpSplicer) publishShift() {
 	s := sp.num.RTCPRewriter(sp.inSSRC)
 	s.Wall = sp.group.ntpOffset
@@ -203,8 +205,8 @@ type rtpSplicerGroup struct {
 	extraGap  time.Duration // added to the elapsed time of the current failover
 }
 
-// beginSplice prepares the session's tracks for media from a new origin. A track for which the viewer has seen neither
-// packets nor numbers keeps the new origin's numbering.
+// beginSplice prepares the session's tracks for media from a new origin. A track needs no splicer if the viewer has not
+// received a packet, an RTP-Info entry or an SSRC for it; it keeps the new origin's numbering.
 func (s *session) beginSplice(now time.Time) {
 	tracks := s.listTracks()
 	if s.splicers == nil {
@@ -256,8 +258,9 @@ func (g *rtpSplicerGroup) add(t *track, now time.Time) *rtpSplicer {
 	return sp
 }
 
-// alignAnchors adjusts the anchors of all tracks to match the old origin's sender reports, if every track has one. This
-// removes the skew caused by the order in which packets arrived.
+// alignAnchors corrects the time that each splicer has recorded for its last timestamp (see anchor), using the old
+// origin's sender reports if every track has one. This removes the skew between tracks caused by the order in which
+// packets arrived.
 func (g *rtpSplicerGroup) alignAnchors() {
 	var lead *rtpSplicer
 	for _, sp := range g.list {

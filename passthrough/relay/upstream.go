@@ -74,8 +74,8 @@ type upstreamConn struct {
 	migrationState
 }
 
-// dial opens an upstream connection, or adopts the one left by an earlier mode. If target is not nil, its path and
-// query replace those of the link's URL.
+// dial opens a connection to an origin, or reuses the one on which an earlier mode in the handler chain sent DESCRIBE.
+// If target is not nil, its path and query replace those of the origin's URL.
 func (c *viewerConn) dial(
 	ctx context.Context, request string, want proxy.DialRequest, target *url.URL,
 ) (*upstreamConn, error) {
@@ -208,7 +208,8 @@ func (uc *upstreamConn) enqueue(ex *originTransaction) error {
 	return nil
 }
 
-// droppedHeaders returns the headers to remove from a request because the relay has no upstream value for them.
+// droppedHeaders returns the headers to remove from a request to the origin: Session if there is no session ID for the
+// origin, and Transport if the relay has prepared none.
 func (uc *upstreamConn) droppedHeaders(ex *originTransaction) (names []string) {
 	if ex.session == nil && ex.originSessionID == "" {
 		names = append(names, "Session")
@@ -303,7 +304,7 @@ func (uc *upstreamConn) sessionHeader(s *session) string {
 	return formatSession(s.id, s.keepalive.timeout)
 }
 
-// locked calls f with l.mu held, and releases the lock even if f panics.
+// locked calls f with uc.mu held, and releases the lock even if f panics.
 func (uc *upstreamConn) locked(f func()) {
 	uc.mu.Lock()
 	defer uc.mu.Unlock()
@@ -501,7 +502,8 @@ func (uc *upstreamConn) onResponseTimeout() {
 	uc.fail(&proxy.Refusal{Reason: proxy.OriginSlow, RetryAfter: retryAfter, Err: errors.New("response timeout")})
 }
 
-// teardownSnapshot is the snapshot that markClosed takes under the lock, for fail to act on afterward.
+// A teardownSnapshot is the state of a connection at the moment it closed. markClosed fills it in under uc.mu, so that
+// upstreamConn.fail can act on it without the lock.
 type teardownSnapshot struct {
 	sessions, responses int
 	blocker             string               // why the sessions cannot fail over, or empty
@@ -540,8 +542,8 @@ func (uc *upstreamConn) fail(err error) {
 	}
 }
 
-// markClosed records err as the cause and sorts the pending requests. first is false if the connection was already
-// closed.
+// markClosed records err as the reason for closing, and decides which pending requests fail, succeed or are replayed.
+// first is false if the connection was already closed.
 func (uc *upstreamConn) markClosed(err error) (e teardownSnapshot, first bool) {
 	uc.mu.Lock()
 	defer uc.mu.Unlock()

@@ -215,7 +215,8 @@ func (u *urlMapper) owns(p string) bool {
 	return slices.ContainsFunc(u.controls, func(c string) bool { return isUnder(p, joinPath(u.path, c)) })
 }
 
-// isLearned reports whether the origin has referred to this path, outside the stream's own. u.mu must be held.
+// isLearned reports whether path lies under a base or control URL that the origin announced outside the stream's own
+// path. u.mu must be held.
 func (u *urlMapper) isLearned(path string) bool {
 	if slices.ContainsFunc(u.prefixes, func(p string) bool { return isUnder(path, p) }) {
 		return true
@@ -228,8 +229,8 @@ func (u *urlMapper) isLearned(path string) bool {
 	return false
 }
 
-// learn adds a base or control URL from the origin to the stream. A parent of the stream's path does not bring in its
-// other subpaths, because some servers use their root as the base.
+// learn records a base or control URL from the origin, so that requests for it count as part of the stream. If the URL
+// is a parent of the stream's path, other paths below it do not count, because some servers use their root as the base.
 func (u *urlMapper) learn(originURL string) {
 	_, _, rest, ok := splitURL(originURL)
 	if !ok {
@@ -251,9 +252,9 @@ func (u *urlMapper) learn(originURL string) {
 	}
 }
 
-// absoluteControl returns a control that repeats the stream's path at the origin as an absolute URL, and any other
-// unchanged. Appended to the base, as ffmpeg does, it would have the path twice. Resolved by RFC 3986, it would have
-// the origin's path where the viewer must use the edge's.
+// absoluteControl makes an SDP control attribute an absolute URL if it starts with the stream's path at the origin, and
+// returns any other unchanged. Players get such a control wrong. ffmpeg appends it to the base URL, which repeats the
+// path. Players that follow RFC 3986 would request the origin's path instead of the edge's.
 func (u *urlMapper) absoluteControl(control string) string {
 	if u.originClean != "/" && strings.HasPrefix(control, "/") && isUnder(canonical(pathOf(control)), u.originClean) {
 		return u.origin + control

@@ -50,8 +50,8 @@ type viewerConn struct {
 
 	cancel context.CancelFunc // cancels the context of serve
 
-	// crashed ends after a panic on any goroutine of the connection. Resources that the failed goroutine may have
-	// held are released by functions registered on it.
+	// crashed is canceled after a panic on any goroutine of the connection. Code that holds a resource registers its
+	// release with context.AfterFunc on crashed, so that a panic does not leak it.
 	crashed     context.Context
 	markCrashed context.CancelFunc
 
@@ -68,7 +68,7 @@ type viewerConn struct {
 	channels       [256]bool // interleaved channels in use on this connection
 }
 
-// A serverToClientRequest is a server-to-client request that awaits the viewer's response.
+// A serverToClientRequest is an RTSP request from an origin that was forwarded to the viewer and awaits its response.
 type serverToClientRequest struct {
 	upstream *upstreamConn
 	cseq     string // CSeq used by the origin
@@ -335,7 +335,8 @@ func (c *viewerConn) respond(ex *originTransaction, res *wire.Response) {
 	}
 }
 
-// writeResponse frees a request slot and writes b. The caller holds c.mu, which is released during the write.
+// writeResponse writes the response b, and makes room for one more pipelined request. The caller holds c.mu, which is
+// released during the write.
 func (c *viewerConn) writeResponse(b []byte) {
 	c.mu.Unlock()
 	defer c.mu.Lock()

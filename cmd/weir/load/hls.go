@@ -63,8 +63,8 @@ func (p *hlsPlayer) follow(ctx context.Context, list *mediaPlaylist) error {
 	}
 }
 
-// selectVariant returns the media playlist that first is or refers to, and the URL of a separate audio rendition, if
-// any.
+// selectVariant returns the media playlist to play: first itself or, if first is a multivariant playlist, its best
+// variant. It also returns the URL of a separate audio rendition, if any.
 func (p *hlsPlayer) selectVariant(
 	ctx context.Context, first response,
 ) (list *mediaPlaylist, audio *url.URL, err error) {
@@ -172,7 +172,7 @@ func (p *hlsPlayer) getWithRetry(ctx context.Context, w fetchTarget) error {
 	}
 }
 
-// bufferSegment counts a fetched segment and schedules it.
+// bufferSegment counts a fetched segment and adds its duration to the simulated playback buffer.
 func (p *hlsPlayer) bufferSegment(length time.Duration) {
 	p.update(func(stats *clientStats) {
 		stats.segments++

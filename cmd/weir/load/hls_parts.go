@@ -45,8 +45,8 @@ func (p *hlsPlayer) playParts(ctx context.Context, list *mediaPlaylist) (*mediaP
 	return list, nil
 }
 
-// fetchParts fetches parts. Those fetched before playback starts are not scheduled, because the player starts near
-// their end.
+// fetchParts fetches LL-HLS parts and adds them to the simulated playback buffer. Parts fetched before playback starts
+// are not added, because the player starts near the end of the last one.
 func (p *hlsPlayer) fetchParts(ctx context.Context, parts []hlsSegment) error {
 	for i := range parts {
 		if parts[i].gap {

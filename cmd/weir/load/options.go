@@ -82,7 +82,8 @@ func (l *Options) check() error {
 	f(l.transport == "tcp" || l.transport == "udp", "-transport %q: must be tcp or udp", l.transport)
 	f(l.Length > 0, "-for %v: must be more than 0", l.Length)
 	f(l.arrivalInterval >= 0, "-every %v: must not be negative", l.arrivalInterval)
-	// Otherwise the second half, in which rates are measured, would include startup bursts.
+	// All viewers must start in the first half of the test. Bit rates are measured in the second half, and must not
+	// include startup bursts.
 	f(l.arrivalInterval <= l.Length/2/time.Duration(max(l.viewers-1, 1)),
 		"-for %v: must be at least twice the time to start %d viewers, %v apart", l.Length, l.viewers,
 		l.arrivalInterval)

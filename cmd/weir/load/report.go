@@ -120,7 +120,8 @@ func (r *Load) report() *Report {
 	return rep
 }
 
-// rate returns viewer i's bit rate in Mbit/s, over the second half if that has begun, and otherwise since it started.
+// rate returns viewer i's bit rate in Mbit/s. It measures over the second half of the test if that has begun, and
+// otherwise from the viewer's start.
 func (r *Load) rate(i int, bytes uint64, now time.Time) float64 {
 	if !r.halfTime.IsZero() {
 		return megabits(bytes-r.bytesAtHalf[i], now.Sub(r.halfTime))

@@ -136,8 +136,8 @@ func (r *Load) wait(ctx context.Context, over <-chan struct{}, bar *progressbar.
 	}
 }
 
-// markHalfTime starts the second half of an RTSP test. HTTP rates cover the whole test, because players fetch whole
-// segments ahead of time.
+// markHalfTime records each RTSP viewer's byte count halfway through the test, so that bit rates cover only the second
+// half. HTTP rates cover the whole test, because players fetch whole segments ahead of time.
 func (r *Load) markHalfTime() {
 	if !r.isRTSP() {
 		return

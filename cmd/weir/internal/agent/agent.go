@@ -122,7 +122,7 @@ func (c *Config) identity() cluster.Identity {
 	return id
 }
 
-// A runningAgent is a running agent.
+// A runningAgent holds the components of a weir agent process.
 type runningAgent struct {
 	log         *zap.Logger
 	admin       *admin.Admin

@@ -5,9 +5,9 @@ import (
 	"regexp"
 )
 
-// aliases gives a standard name to each flag whose released name is hard to guess. Help shows the alias first. Both
-// names work on the command line, in the environment and in YAML. Flag sets hold only the released name, so everything
-// past parsing, and all output that a released version may read, uses that one.
+// aliases maps flag names from earlier releases that are hard to guess to clearer aliases. Help shows the alias first.
+// Both names work on the command line, in the environment and in YAML. Flag sets hold only the released name, so the
+// code uses that name after parsing, and in any output that an older release may read.
 var aliases = map[string]string{
 	"splitter.source":       "source",
 	"splitter.source-file":  "source-file",

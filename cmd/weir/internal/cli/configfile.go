@@ -129,7 +129,8 @@ func (r *parsedConfigFile) read(fs *flag.FlagSet, text []byte, isShared bool) er
 	return nil
 }
 
-// selectValues reduces the values to those that f takes, and reports whether it dropped a different one.
+// selectValues adapts s.Values to the flag f: it joins them for a comma-separated flag, keeps all for a repeatable
+// flag, and otherwise keeps only the last. hasIgnored reports whether it dropped a value that differs from the last.
 func (s *Setting) selectValues(f *flag.Flag) (hasIgnored bool) {
 	switch {
 	case slices.Contains(CommaListFlags, f.Name):
@@ -149,7 +150,7 @@ func (s *Setting) selectValues(f *flag.Flag) (hasIgnored bool) {
 func unknownKey(fs *flag.FlagSet, key string) error {
 	isName := keyPattern.MatchString(key)
 	for _, name := range slices.Backward(flagNames(fs)) {
-		// A flag without a dot, such as -admin, is also a section.
+		// A flag without a dot may have nested keys: -admin is a flag, and also the section of -admin.token.
 		if strings.HasPrefix(key, name+".") && (!isName || strings.Contains(name, ".")) {
 			placeholder, _ := flag.UnquoteUsage(Lookup(fs, name))
 			return fmt.Errorf("%s cannot have nested keys; write it as %[1]s: %s", name, placeholder)
@@ -185,8 +186,8 @@ func (s *Setting) join() {
 	s.Values = []yamlValue{{Text: strings.Join(words, ","), Line: s.Values[0].Line}}
 }
 
-// apply passes the literal text to set. If that fails for an unquoted value, it tries YAML's interpretation, so that
-// boolean and numeric flags accept yes or 8_000.
+// apply calls set with the value as written in the file. If that fails and the value is unquoted, it tries again with
+// the value as YAML interprets it, so that boolean and numeric flags accept yes or 8_000.
 func (v yamlValue) apply(set func(string) error) error {
 	err := set(v.Text)
 	if err == nil || !v.isPlain {

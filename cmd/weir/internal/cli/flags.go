@@ -153,8 +153,8 @@ func editDistance(a, b string) int {
 	return row[len(b)]
 }
 
-// readEnv sets the flags that are not set yet from the environment. Empty variables count as unset. If a flag's alias
-// and its released name are both set, a repeatable flag gets both values, and any other that of the released name.
+// readEnv sets the flags that are not set yet from the environment. Empty variables count as unset. A flag with an
+// alias has two variables. If both are set, a repeatable flag gets both values, and any other flag ignores the alias's.
 func readEnv(fs *flag.FlagSet) error {
 	var errs []error
 	given := setFlags(fs)

@@ -91,7 +91,8 @@ func ParseOperands(in Invocation, usage, text string) (words []string, err error
 	return words, nil
 }
 
-// Also returns a note with the flag's released name, or "" if that is its only name.
+// Also returns the suffix " (also -NAME)" for a flag that help lists under its alias, where NAME is its original name.
+// It returns "" for any other flag.
 func (o FlagHelp) Also() string {
 	if o.Name == o.Released {
 		return ""

@@ -54,7 +54,8 @@ func (t *TextTable) Print(w io.Writer, width int) {
 	}
 }
 
-// SanitizeRune keeps what viewers and origins say from writing on the terminal as it likes.
+// SanitizeRune replaces an unprintable rune with U+FFFD, so that text from viewers and origins cannot send control
+// sequences to the terminal.
 func SanitizeRune(r rune) rune {
 	if unicode.IsPrint(r) {
 		return r

@@ -81,7 +81,7 @@ func firstOf(all []string) string {
 	return all[0] + " …"
 }
 
-// troubleCauses translates the API's values of "trouble" to the terms of the log.
+// troubleCauses maps the values of an origin's "trouble" field in the admin API to the wording that the log uses.
 var troubleCauses = map[string]string{
 	"refuses the password":                   "authentication failed",
 	"wants a password, and its URL has none": "credentials required",

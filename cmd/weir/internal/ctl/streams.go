@@ -13,7 +13,7 @@ import (
 	"weir/cmd/weir/internal/cli"
 )
 
-// A streamList is the response of GET /admission/streams, and the problems of the feeds.
+// A streamList is the response of GET /admission/streams. Problems is filled in separately, from GET /status.json.
 type streamList struct {
 	Streams []struct {
 		Path    string `json:"path"`
@@ -31,7 +31,7 @@ type feedProblem struct {
 	Problem string `json:"problem"`
 }
 
-// A feedList is the part of GET /status.json that has the problems of the feeds.
+// A feedList is the part of GET /status.json that lists the splitter's live feeds with their errors and warnings.
 type feedList struct {
 	Parts struct {
 		Splitter struct {

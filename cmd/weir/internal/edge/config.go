@@ -85,7 +85,7 @@ func (c *Config) isEmpty() bool {
 	return !touched
 }
 
-// validate returns all flag errors together, except those of the modes, which their builders report.
+// validate returns all flag errors together. It skips each mode's own flags, which are checked when that mode is built.
 func (c *Config) validate() error {
 	var err error
 	c.storedSources, err = readSources(c.sourceFile)

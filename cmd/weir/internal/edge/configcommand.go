@@ -31,7 +31,8 @@ const (
 // configColumns is the width of comments in the sample configuration.
 const configColumns = 96
 
-// unlistedFlags are left out of the sample's list: two make no sense in a file, and origin is at its top.
+// unlistedFlags are left out of the flag list in the sample configuration. -config and -version make no sense in a
+// file, and -origin already appears at the top of the sample.
 var unlistedFlags = []string{"config", "version", "origin"}
 
 // ConfigCommand runs weir config, which prints a commented-out sample configuration or checks a file.

@@ -107,8 +107,9 @@ func (c *Config) lineOf(text string, named []string) int {
 	return 0
 }
 
-// lineOfValue returns the line of the value of s that causes the error message text on its own, or else of the last
-// value that the message quotes.
+// lineOfValue returns the line of the value in s that caused the error message text. It validates each value alone and
+// picks the first that gives the same error. If none does, it picks the last value that text quotes, or else the first
+// value.
 func (c *Config) lineOfValue(s *cli.Setting, text string) int {
 	line := s.Values[0].Line
 	if len(s.Values) == 1 {

@@ -31,10 +31,11 @@ type handoffEndpoint struct{ Addr, Secret string }
 const (
 	replyAvailable   = '+'
 	replyUnavailable = '-'
-	// handoffDialTimeout is how long the new process waits for the old one's reply, as long as for another edge. It
-	// leaves time to try an origin.
+	// handoffDialTimeout is how long the new process waits for the old process to reply. It equals the timeout for
+	// dialing another edge, and is short enough to leave time to try an origin.
 	handoffDialTimeout = 3 * time.Second
-	// handoffRequestTimeout is how long the old process waits for a request. No viewer waits on it.
+	// handoffRequestTimeout is how long the old process waits for the new process to send its request. It can be long,
+	// because it delays no viewer.
 	handoffRequestTimeout = 10 * time.Second
 	maxHandoffLine        = 8 << 10 // bytes
 )

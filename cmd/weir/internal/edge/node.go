@@ -28,7 +28,8 @@ import (
 // interruptDrainTimeout is how long viewers may stay after Ctrl-C.
 const interruptDrainTimeout = 3 * time.Second
 
-// A Node is an edge: its parts, and what reloads and upgrades them.
+// A Node is one edge server. It holds the server's components and the state for configuration reloads and binary
+// upgrades.
 type Node struct {
 	log                       *zap.Logger
 	Admin                     *admin.Admin
@@ -150,7 +151,8 @@ func warnOfLocalVOD(mounts []string, log *zap.Logger) {
 	}
 }
 
-// addModes builds the handler chain from its end, and returns its first handler.
+// addModes builds the modes in -mode and chains them, last first, because each needs the next as its fallback. It
+// returns the first handler of the chain.
 func (n *Node) addModes(c *Config, env proxy.Env) (proxy.Handler, error) {
 	var errs []error
 	for _, name := range slices.Backward(c.modeChain()) {
@@ -205,7 +207,8 @@ func (n *Node) Run(ctx context.Context, signals <-chan os.Signal) error {
 		n.log.Info("draining", zap.Stringer("signal", sig))
 	case <-ctx.Done():
 	case successor := <-n.successors:
-		// Without a handler, these signals would now kill the process.
+		// Ignore SIGHUP and the upgrade signals from now on. Their handlers are about to stop, and the default action
+		// would kill the process.
 		go service.OnSignal(base, func() {}, append([]os.Signal{syscall.SIGHUP}, upgradeSignals...)...)
 		stopServing()
 		return n.handOver(successor, parts, signals)

@@ -163,8 +163,8 @@ func (n *Node) initReloader(
 	return routes
 }
 
-// handleHangup reloads the configuration. Under systemd, which can follow a change of the main process, it also
-// upgrades if the executable or a flag that needs a restart has changed.
+// handleHangup reloads the configuration on SIGHUP. Under systemd, it also starts a binary upgrade if the executable
+// has changed, or a flag that needs a restart. That is safe there because systemd can track the new main process.
 func (n *Node) handleHangup() error {
 	done, err := n.reloader.reload()
 	if err == nil && os.Getenv("NOTIFY_SOCKET") != "" && (len(done.Restart) > 0 || n.hasNewExecutable()) {

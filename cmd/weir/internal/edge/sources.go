@@ -144,9 +144,10 @@ func removeTempFiles(file string, log *zap.Logger) {
 	}
 }
 
-// isTempFile reports whether name, which is the source file's name followed by a dot and suffix, is a temporary file.
-// Older releases used a bare random number as the suffix. So may an operator's backup, which must stay: it is
-// recognized by a short number, a date, a recent Unix time, or other content.
+// isTempFile reports whether name, which has the form SOURCEFILE.suffix, is a temporary file that Weir wrote. The
+// suffix is "tmp" and a random number, or only the number in older releases. An operator's backup may also end in a
+// number and must be kept. A file counts as a backup if the number is short, a date or a recent Unix time, or if the
+// content lacks sourceFileHeader.
 func isTempFile(name, suffix string) bool {
 	digits, isMarked := strings.CutPrefix(suffix, "tmp")
 	n, err := strconv.ParseUint(digits, 10, 32)

@@ -88,7 +88,7 @@ func (n *Node) startSuccessor() (*inherit.Successor, error) {
 	}
 	cmd := exec.Command(program, os.Args[1:]...)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
-	// the watchdog applies to whichever process is the main one
+	// Drop WATCHDOG_PID, which names this process, so that the new process also feeds systemd's watchdog.
 	cmd.Env = slices.DeleteFunc(os.Environ(), isWatchdogPID)
 	var l upgradeState
 	if n.discovery != nil {
@@ -137,8 +137,8 @@ func (n *Node) serveUpgrade(w http.ResponseWriter, _ *http.Request) {
 	writeJSON(w, upgradeResponse{successor.PID})
 }
 
-// handOver leaves everything except the connected viewers to the new process, and returns when the last of them has
-// left. A signal starts the usual drain timeout.
+// handOver finishes an upgrade in the old process. The new process takes over, while this one serves only its connected
+// viewers; handOver returns when the last has left. A signal starts the usual drain timeout.
 func (n *Node) handOver(successor *inherit.Successor, parts *service.Group, signals <-chan os.Signal) error {
 	n.announce(successor)
 	n.Front.HandOver()
@@ -175,8 +175,8 @@ func (n *Node) handOver(successor *inherit.Successor, parts *service.Group, sign
 	}
 }
 
-// announce logs the new main process and reports it to systemd. After a restart by restartSuccessor, systemd accepts
-// that only with NotifyAccess=all.
+// announce logs the PID of the new process and reports it to systemd as the main PID. If restartSuccessor started that
+// process, systemd accepts the report only with NotifyAccess=all.
 func (n *Node) announce(successor *inherit.Successor) {
 	n.log.Info("a new process serves; this one exits after its last viewer leaves", zap.Int("pid", successor.PID))
 	if _, err := daemon.SdNotify(false,
@@ -185,8 +185,8 @@ func (n *Node) announce(successor *inherit.Successor) {
 	}
 }
 
-// restartSuccessor starts a process in place of a new one that crashed. It tries only once, because a supervisor may
-// have started another.
+// restartSuccessor starts another process when the new process of an upgrade has crashed. It tries only once, because a
+// supervisor may have started one too.
 func (n *Node) restartSuccessor(started chan<- *inherit.Successor) {
 	time.Sleep(time.Second) // avoids a tight crash loop
 	successor, err := n.startSuccessor()
@@ -222,8 +222,8 @@ func (n *Node) releaseResources(successor *inherit.Successor, parts *service.Gro
 	}
 }
 
-// reloadWhenReleased reloads once the old process has closed its admin API, through which sources may have been added
-// until then.
+// reloadWhenReleased runs in the new process after an upgrade. It waits until the old process has closed its admin API
+// and then reloads, to pick up any sources that were added through that API in the meantime.
 func (n *Node) reloadWhenReleased(ctx context.Context) {
 	select {
 	case <-ctx.Done():
@@ -233,7 +233,8 @@ func (n *Node) reloadWhenReleased(ctx context.Context) {
 	}
 }
 
-// deferGossip returns parts with the cluster wrapped, so that it starts only after the old process has stopped its own.
+// deferGossip returns a copy of parts in which the cluster part starts gossiping only after the old process of an
+// upgrade has stopped gossiping.
 func (n *Node) deferGossip(parts []admin.NamedPart) []admin.NamedPart {
 	parts = slices.Clone(parts)
 	for i, p := range parts {

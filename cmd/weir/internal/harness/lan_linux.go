@@ -170,13 +170,13 @@ func (h *Host) Start(args ...string) *proxytest.Process {
 	t.Helper()
 	// ip execs the command
 	p := proxytest.Start(t, exec.Command("ip", append([]string{"netns", "exec", h.Namespace}, args...)...))
-	// skips the drain
+	// Kill the process, because a graceful stop would wait for viewers to drain.
 	t.Cleanup(p.Kill)
 	return p
 }
 
-// StartEdge starts a cluster edge on the host, which joins join unless that is nil. Without -strict, long timeouts keep
-// a busy machine from disconnecting viewers.
+// StartEdge starts an edge on the host. If join is not nil, the edge joins that host's cluster. Without -strict, long
+// timeouts keep a busy machine from disconnecting viewers.
 func (h *Host) StartEdge(join *Host, flags ...string) *proxytest.Process {
 	args := []string{Binary(h.LAN.T), "-cluster.listen", h.gossipAddr + ":7946", "-cluster.name", h.Name,
 		"-cluster.key-file", h.LAN.keyFile,

@@ -74,7 +74,7 @@ func (r *ResponseRecorder) Write(b []byte) (int, error) {
 	return r.ResponseWriter.Write(b)
 }
 
-// Requests returns the count of each request for which is returns true.
+// Requests returns how often each request was received, for the requests that match the predicate is.
 func (o *CountingOrigin) Requests(is func(request string) bool) map[string]int {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -57,8 +57,8 @@ func OlderBinary(t testing.TB, commit string) string {
 	proxytest.Must(t, err)
 	defer archive.Close()
 	proxytest.Must(t, os.CopyFS(source, archive))
-	// Using the current golang.org/x modules, on which most libraries depend, and -trimpath lets the build reuse Go's
-	// cache.
+	// Build the old release with -trimpath and today's golang.org/x modules. Most libraries depend on those modules, so
+	// this lets the build reuse Go's build cache.
 	modules, err := os.ReadFile(filepath.Join(root, "go.mod"))
 	proxytest.Must(t, err)
 	edit := []string{"mod", "edit"}

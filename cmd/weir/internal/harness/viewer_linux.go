@@ -266,7 +266,7 @@ func (f *SlowFileOrigin) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 // GOPDuration is one GOP of the test clip plus one frame.
 const GOPDuration = 1040 * time.Millisecond
 
-// playbackStats is what a watcher has noticed since the statistics were last taken.
+// playbackStats holds the gaps and errors that a Viewer has seen since the last call of TakeStats.
 type playbackStats struct {
 	PacketGap, VideoGap time.Duration // the longest gap on any track, and on video
 	BrokenGOPs          int           // times that video resumed without a keyframe

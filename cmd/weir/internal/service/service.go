@@ -26,7 +26,7 @@ type Group struct {
 	failed chan error          // holds the first failure
 }
 
-// A runner is what a Group needs of a part. It may also be a [proxy.Drainer].
+// A runner is a component that a Group can run. It may also implement [proxy.Drainer].
 type runner interface{ Run(context.Context) error }
 
 // A runningComponent is a part and the goroutine that runs it.
@@ -102,8 +102,8 @@ func (g *Group) Stop() error {
 	return errors.Join(errs...)
 }
 
-// Shutdown drains the parts, gives load balancers the time notice to see that, and stops the parts. A signal makes it
-// return [cli.ErrAborted] at once, with parts still running.
+// Shutdown drains the parts, waits for the duration notice so that load balancers see the drain, and then stops the
+// parts. A signal makes it return [cli.ErrAborted] at once, with parts still running.
 func (g *Group) Shutdown(notice time.Duration, signals <-chan os.Signal) error {
 	stopped := make(chan error, 1)
 	go func() {

@@ -52,7 +52,8 @@ func checkReadiness(ctx context.Context, in cli.Invocation) error {
 	return nil
 }
 
-// An ignoredFlag is a flag.Value that accepts and discards any value. It is true for a boolean flag.
+// An ignoredFlag is a flag.Value that accepts and discards any value. The underlying bool says whether it stands in for
+// a boolean flag.
 type ignoredFlag bool
 
 // Set implements flag.Value.

@@ -18,8 +18,8 @@ import (
 	"weir/proxy/textfile"
 )
 
-// defaultValidity is the default lifetime of a token. It exceeds a movie with pauses, because players request segments
-// until the end.
+// defaultValidity is the default lifetime of a token. It is longer than a movie watched with pauses, because a player
+// needs the token for every segment up to the last.
 const defaultValidity = 6 * time.Hour
 
 // signOptions holds the flags of weir sign.
@@ -90,7 +90,7 @@ func parseSignOptions(in cli.Invocation) (*signOptions, error) {
 	return s, nil
 }
 
-// validate checks the flags and completes the claim.
+// validate checks the flags, and sets the expiry time and the client address of the token's claim.
 func (s *signOptions) validate() (err error) {
 	switch {
 	case s.keys == "":

@@ -45,8 +45,9 @@ const (
 	statusNotStored                    // not cacheable
 )
 
-// dispatch runs all jobs, and the jobs that playlists lead to. Those go first, which bounds the backlog to one playlist
-// per request in flight. It returns when all jobs are done, or soon after ctx is.
+// dispatch runs the jobs from list, and further jobs for the URLs found in playlists. Playlist URLs go first, which
+// bounds the backlog to one playlist per request in flight. It returns when all jobs are done, or soon after ctx is
+// done.
 func (w *cacheWarmer) dispatch(ctx context.Context, list <-chan warmJob) {
 	jobs, done := make(chan warmJob), make(chan warmResult)
 	var wg sync.WaitGroup
