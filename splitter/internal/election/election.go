@@ -26,8 +26,9 @@ const (
 	claimsPerTopic = 56 // claims per gossip message
 )
 
-// An Elector chooses the one edge in a cluster that sends a multicast group or a push. Candidates announce their claims
-// by gossip. The current sender wins, then the owner of the path, then the lowest node ID XOR key.
+// An Elector chooses the one edge in a cluster that sends a multicast group or a push. Each edge that could send it
+// announces a claim by gossip. The current sender wins, then the edge that owns the stream's path, then the edge whose
+// node ID, XORed with the claim's key, is lowest.
 type Elector struct {
 	peers proxy.Peers
 	id    uint64 // random; identifies this edge in announcements
@@ -37,8 +38,8 @@ type Elector struct {
 	topicsUsed int // number of topics in the last announcement
 }
 
-// A Candidacy is this edge's candidacy for one group or push. Its exported fields are constant after Enter, and
-// Elector.mu guards the others.
+// A Candidacy is this edge's claim to be the sender of one multicast group or push. Its exported fields are constant
+// after Enter, and Elector.mu guards the others.
 type Candidacy struct {
 	Key           uint64
 	Path          string
@@ -50,7 +51,7 @@ type Candidacy struct {
 	changed     chan struct{} // closed and replaced when one of these changes
 }
 
-// A Candidate is a claim as it is announced.
+// A Candidate is one edge's claim to send a multicast group or a push, in the form that edges exchange by gossip.
 type Candidate struct {
 	id, Key         uint64
 	Group, Source   netip.Addr
@@ -67,8 +68,9 @@ func ClaimKey(what string) uint64 {
 	return h.Sum64()
 }
 
-// Enter adds a claim. A multicast group is decided at once, since a viewer is waiting. A push is decided in the next
-// round, so that edges that start together learn of each other first.
+// Enter makes this edge a candidate for sending x. For a multicast group, it elects the sender at once, since a viewer
+// is waiting. For a push, Run elects the sender in its next round, so that edges that start together learn of each
+// other first.
 func (t *Elector) Enter(x *Candidacy) {
 	x.changed = make(chan struct{})
 	t.mu.Lock()
@@ -80,7 +82,7 @@ func (t *Elector) Enter(x *Candidacy) {
 	t.announce()
 }
 
-// Leave withdraws a claim, which may be nil.
+// Leave withdraws this edge from the election for x, which may be nil.
 func (t *Elector) Leave(x *Candidacy) {
 	if x == nil {
 		return
@@ -92,14 +94,15 @@ func (t *Elector) Leave(x *Candidacy) {
 	t.announce()
 }
 
-// State reports whether this edge is the sender, and returns a channel that is closed when the claim's outcome changes.
+// State reports whether this edge is the elected sender of x. It also returns a channel that is closed when the result
+// of that election changes.
 func (t *Elector) State(x *Candidacy) (sends bool, news <-chan struct{}) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return x.sends, x.changed
 }
 
-// MustMove reports whether the claim's group belongs to another stream, so that its stream needs a new one.
+// MustMove reports whether another stream has won the multicast address of x, so that the stream of x needs a new one.
 func (t *Elector) MustMove(x *Candidacy) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -144,9 +147,9 @@ func (t *Elector) Run(ctx context.Context) {
 	}
 }
 
-// elect decides a claim. Candidates with a different group for the same stream do not compete: both groups are sent.
-// Edges that allocate at the same time may give one group to two streams; the stream with the higher key then moves.
-// t.mu must be held.
+// elect chooses the sender of x among this edge and the candidates in all. Edges that use different multicast addresses
+// for the same stream do not compete, and each sends to its own. Two edges may also allocate one address to different
+// streams at the same time; the stream with the higher key must then move to another. t.mu must be held.
 func (t *Elector) elect(x *Candidacy, all []Candidate) {
 	best, taken := t.candidateFor(x), x.hasConflict
 	for _, c := range all {
@@ -204,9 +207,9 @@ func (t *Elector) Candidates() (all []Candidate) {
 	return all
 }
 
-// announce gossips this edge's claims. Those that do not fit are left out, and are then sent by every edge that has
-// them. They are sorted by key, so that every round and every edge leaves out the same ones; otherwise the sender would
-// flap.
+// announce gossips this edge's claims to the other edges. It omits claims that do not fit in the messages, so every
+// edge with such a claim sends that stream. The claims are sorted by key, so that every round and every edge omits the
+// same ones; otherwise the sender would flap.
 func (t *Elector) announce() {
 	t.mu.Lock()
 	var topics [maxTopics][]byte

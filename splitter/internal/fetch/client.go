@@ -25,8 +25,8 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// A Client makes the HTTP requests of one source, including those to other hosts that redirects and playlists name. Its
-// first connection is that of the link, whose origin the balancer has chosen.
+// A Client makes the HTTP requests of one source, including requests to other hosts that a redirect or a playlist
+// points to. It starts with the connection in Link, which leads to the origin that the load balancer has chosen.
 type Client struct {
 	Link        *proxy.Link
 	Log         *zap.Logger
@@ -35,7 +35,7 @@ type Client struct {
 	inHandshake atomic.Bool // a TLS handshake has started and not completed
 }
 
-// dialTimeout applies to connections other than the link's.
+// dialTimeout limits the connections that a Client dials itself, as opposed to the one it gets in Client.Link.
 const dialTimeout = 5 * time.Second
 
 // NewClient returns a client for the source at l. log may be nil.
@@ -97,15 +97,15 @@ func (w *Client) dialTLS(ctx context.Context, network, addr string) (net.Conn, e
 	return &forward.ICYConn{Conn: secure}, nil
 }
 
-// A borrowedConn is the link's connection. Only the link's owner closes it, since the source may outlast its first HTTP
-// connection.
+// A borrowedConn wraps the connection of a proxy.Link so that net/http cannot close it. Only the link's owner closes
+// it, since the source may outlast its first HTTP connection.
 type borrowedConn struct{ net.Conn }
 
 // Close implements net.Conn.
 func (c borrowedConn) Close() error { return c.SetDeadline(time.Now()) }
 
-// Get requests a URL with optional extra headers. ctx also covers reading the body. A status other than 200, or 206
-// with extra headers, is returned as a *proxy.Refusal.
+// Get requests u, and adds the headers in more, which may be nil. ctx also covers reading the body. It accepts status
+// 200, and also 206 if more is set; it returns any other status as a *proxy.Refusal.
 func (w *Client) Get(ctx context.Context, u *url.URL, more http.Header) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, u.String(), nil)
 	if err != nil {

@@ -22,8 +22,8 @@ import (
 type Format struct {
 	// Matches reports whether a response is of this format.
 	Matches func(*Response) bool
-	// Open returns once the tracks are known; ctx bounds only that. The source must call Response.Cancel when it
-	// closes.
+	// Open returns a source for the response once its tracks are known. ctx limits only the opening. The source must
+	// call Response.Cancel when it closes.
 	Open func(ctx context.Context, res *Response) (live.Source, error)
 }
 
@@ -81,7 +81,7 @@ const sniffSize = 1 << 10
 // IsFile reports whether the body has a finite length. Some live servers declare a length larger than any file.
 func (r *Response) IsFile() bool { return r.ContentLength >= 0 && r.ContentLength < 1<<40 }
 
-// maxListDepth limits a chain of station lists.
+// maxListDepth limits how many M3U or PLS station lists are followed when one points to another.
 const maxListDepth = 3
 
 // getStream requests a URL. If the response is a station list, it follows the first entry.
@@ -134,8 +134,8 @@ func firstListEntry(res *http.Response, body *bufio.Reader) *url.URL {
 	return nil
 }
 
-// sniff returns the start of a body without consuming it. Four bytes suffice for labeled audio: a 32 kbit/s station
-// needs 250 ms for sniffSize, while its first listener waits.
+// sniff returns the start of a body without consuming it. If the headers declare audio, it waits for only four bytes: a
+// 32 kbit/s station takes 250 ms to send sniffSize bytes, which would delay its first listener.
 func sniff(res *http.Response, body *bufio.Reader) ([]byte, error) {
 	head, err := body.Peek(4)
 	text := !slices.ContainsFunc(head, func(c byte) bool { return c < '\t' || c >= 0x80 }) ||

@@ -13,7 +13,8 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// publicHeaders are the link's headers that other hosts get too. Some CDNs require the same values on every request.
+// publicHeaders are the only configured origin headers that are also sent to untrusted hosts. Some CDNs require the
+// same values on every request.
 var publicHeaders = []string{"User-Agent", "Referer"}
 
 // isTrusted reports whether the link's credentials may be sent to u. It must have the same host, on any port, and must

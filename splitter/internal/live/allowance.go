@@ -12,11 +12,12 @@ import (
 )
 
 const (
-	// allowanceQueue is how many requests may wait for an allowance, as a multiple of its limit. The queue lets an NVR
-	// or a video wall open hundreds of healthy streams at once. Requests beyond it are refused immediately.
+	// allowanceQueue is how many requests may wait for room in a preAdmissionQuota, as a multiple of the quota's limit.
+	// The queue lets an NVR or a video wall open hundreds of healthy streams at once. Requests beyond it are refused
+	// immediately.
 	allowanceQueue = 4
-	// allowanceTimeout is how long a request waits in that queue. It exceeds the join grace, after which a stream that
-	// was described but never played returns its share.
+	// allowanceTimeout is how long a request waits for room in a preAdmissionQuota. It exceeds DefaultJoinGrace,
+	// because a stream that was described but never played stops counting toward the quota after that time.
 	allowanceTimeout = DefaultJoinGrace + time.Second
 )
 
@@ -57,8 +58,8 @@ type streamCharge struct {
 
 type clientQuotaUsage struct{ streams, waiting int }
 
-// acquire charges the stream n to the client at addr until release is called, which may be done more than once.
-// Its errors are *proxy.Refusal.
+// acquire counts the stream n toward the quota of the client at addr, until release is called. Calling release again
+// does nothing. The errors are *proxy.Refusal.
 func (a *preAdmissionQuota) acquire(ctx context.Context, addr netip.Addr, n Key) (release func(), err error) {
 	client, _ := addr.Unmap().Prefix(min(addr.Unmap().BitLen(), 64)) // an IPv6 client is a /64
 	changed, err := a.try(client, n)
@@ -79,8 +80,8 @@ func (a *preAdmissionQuota) acquire(ctx context.Context, addr netip.Addr, n Key)
 	return sync.OnceFunc(func() { a.release(n) }), nil
 }
 
-// try charges n to client, or returns the reason why not. If the queue has room, it also enqueues the request and
-// returns a channel to wait on; the caller must then call dequeue.
+// try counts the stream n toward the client's quota, or returns a refusal if a limit has been reached. In that case it
+// also enqueues the request if the queue has room, and returns a channel to wait on; the caller must then call dequeue.
 func (a *preAdmissionQuota) try(client netip.Prefix, n Key) (changed <-chan struct{}, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -143,9 +144,9 @@ func (a *preAdmissionQuota) update(client netip.Prefix, streams, waiting int) {
 	}
 }
 
-// reserveFeed charges the start of the feed n to v. It returns a nil release function where nothing is charged: for
-// peers, whose viewers were charged at their edge, for feeds that have been started, and for configured sources,
-// whose number the operator has chosen.
+// reserveFeed counts the start of the feed n toward v's pre-admission quota. Three cases are exempt, and get a nil
+// release function: peer edges, which apply the quota to their own viewers; feeds that have been started; and
+// configured sources, whose number the operator has chosen.
 func (r *Registry) reserveFeed(ctx context.Context, v *proxy.Viewer, n Key) (release func(), err error) {
 	if v.Peer || r.lookup(n) != nil {
 		return nil, nil
@@ -159,7 +160,7 @@ func (r *Registry) reserveFeed(ctx context.Context, v *proxy.Viewer, n Key) (rel
 	return nil, nil
 }
 
-// ReserveVOD charges the opening of the VOD asset at path to v.
+// ReserveVOD counts the opening of the VOD asset at path toward v's pre-admission quota, until release is called.
 func (r *Registry) ReserveVOD(ctx context.Context, v *proxy.Viewer, path string) (release func(), err error) {
 	if v.Peer {
 		return func() {}, nil
@@ -167,7 +168,7 @@ func (r *Registry) ReserveVOD(ctx context.Context, v *proxy.Viewer, path string)
 	return r.allowances.vod.acquire(ctx, v.Addr.Addr(), Key{Path: path})
 }
 
-// releaseAllowance stops charging the feed to the client that started it.
+// releaseAllowance stops counting the feed toward the pre-admission quota of the client that started it.
 func (f *Feed) releaseAllowance() {
 	if f.allowance != nil {
 		f.allowance()

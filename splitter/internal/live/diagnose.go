@@ -53,8 +53,8 @@ func (f *Feed) diagnose(m *sdp.Media) *proxy.Refusal {
 		"waiting for a keyframe of the "+trackName(m)+"; a shorter keyframe interval at the source helps")
 }
 
-// checkGOP reads a video track from the GOP cache as a packager would, and returns why it has no usable frame, or nil.
-// That needs no packager, which may be at another edge.
+// checkGOP depacketizes a video track from the GOP cache, and returns why it has no usable frame, or nil. It does not
+// ask the packager, because that may run on another edge.
 func (f *Feed) checkGOP(m *sdp.Media) (err error) {
 	check := newFrameCheck(m)
 	if err = codec.ErrNoKeyframe; check == nil {
@@ -100,8 +100,8 @@ func (f *Feed) cachedPackets(m *sdp.Media, newReader func(*flow.Flow) flow.Reade
 	}
 }
 
-// newFrameCheck returns a function that depacketizes a video track until it has a frame, and meanwhile says what is
-// wrong. It returns nil for other codecs.
+// newFrameCheck returns a function to call with each packet of a video track. The function reports whether a frame is
+// complete, and otherwise returns what has prevented one so far. newFrameCheck returns nil for an unsupported codec.
 func newFrameCheck(m *sdp.Media) func(pkt []byte) (hasFrame bool, err error) {
 	if rtpjpeg.IsTrack(m) {
 		var d rtpjpeg.Depacketizer
@@ -125,7 +125,7 @@ func newFrameCheck(m *sdp.Media) func(pkt []byte) (hasFrame bool, err error) {
 	}
 }
 
-// describeOmission says that outputs leave out a track.
+// describeOmission returns a message that the named outputs do not support the track m.
 func describeOmission(m *sdp.Media, outputs string) string {
 	text := "the " + trackName(m) + " is not supported in " + outputs
 	switch audio := frames.NewAudioDepacketizer(m); {

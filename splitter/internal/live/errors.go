@@ -28,7 +28,7 @@ type VODError struct {
 	described atomic.Pointer[proxy.DescribeResult]
 }
 
-// NewStoredError returns an error that carries d, which may be nil.
+// NewStoredError returns a VODError that carries the origin connection d, which may be nil.
 func NewStoredError(d *proxy.DescribeResult) *VODError {
 	e := &VODError{}
 	e.described.Store(d)

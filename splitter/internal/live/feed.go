@@ -157,8 +157,8 @@ func (f *Feed) MarkAway() {
 	f.setState(Away, Origin{IsPeer: f.origin.IsPeer})
 }
 
-// ObserveMedia records when the source last delivered a packet of any track, and of a video track. The flow does not
-// know, since it drops packets until a keyframe.
+// ObserveMedia records when the source last delivered a packet of any track, and of a video track. Feed.Flow cannot
+// provide these times, since it drops packets until a keyframe arrives.
 func (f *Feed) ObserveMedia(last, video time.Time) {
 	f.lastMedia.Store(last)
 	f.lastVideo.Store(video)
@@ -193,7 +193,8 @@ func (f *Feed) markEnded() {
 	f.setState(Ended, Origin{})
 }
 
-// setState wakes those that wait for a change. Ended is final. f.mu must be held.
+// setState sets the feed's state and origin, and wakes the goroutines that watch them. It does nothing once the state
+// is Ended. f.mu must be held.
 func (f *Feed) setState(s FeedState, from Origin) {
 	if f.state != Ended {
 		f.state, f.origin, f.since = s, from, time.Now()

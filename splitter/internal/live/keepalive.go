@@ -16,8 +16,8 @@ const (
 	ReconnectSpacing = 20 * time.Millisecond
 	// alwaysPollInterval is how often the list of #always sources is read.
 	alwaysPollInterval = time.Second
-	// refusedPollInterval slows KeepAlive down after a refused login. The pull limits the logins themselves, but each
-	// attempt still dials, to learn whether the credentials have changed.
+	// refusedPollInterval is the delay between the attempts of KeepAlive after the origin has refused a login. Package
+	// pull already limits repeated logins, but each attempt still dials, to learn whether the credentials have changed.
 	refusedPollInterval = 5 * time.Second
 )
 

@@ -80,8 +80,8 @@ func (c *PathCounters) Sent(n int) { c.sent.Add(uint64(n)) }
 // Jumped counts that a slow viewer skipped to a later keyframe.
 func (c *PathCounters) Jumped() { c.jumps.Inc() }
 
-// Counters returns the counters of a stream that exists. Configured sources always have their own label. The labels of
-// other paths are limited, since clients choose them.
+// Counters returns the metric counters for path, which must name an existing stream. Each configured source has its own
+// stream label. Other paths get a limited number of labels, since clients choose those paths.
 func (r *Registry) Counters(path string) *PathCounters {
 	m, label := r.paths, strings.ToValidUTF8(path, "\uFFFD")
 	if _, _, isGroup := udp.ParseUDPXYPath(path); isGroup || !r.IsSource(path) {

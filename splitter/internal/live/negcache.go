@@ -15,7 +15,7 @@ const (
 	maxCached    = 4096             // entries in each table
 )
 
-// A negativeCache remembers why keys have no feed.
+// A negativeCache remembers the errors of streams that recently failed to open.
 type negativeCache struct {
 	errors   *lru.Cache[Key, cachedError]
 	logged   *lru.Cache[Key, proxy.Reason] // the reason that was logged last

@@ -6,9 +6,10 @@ import (
 )
 
 const (
-	// peerWaitTimeout is how long a peer's request waits for a feed that is away.
+	// peerWaitTimeout is how long a request from a peer edge waits for a feed that has lost its source.
 	peerWaitTimeout = time.Second
-	// lossNoticeDelay allows for edges that lose the same peer, but do not notice it in the same millisecond.
+	// lossNoticeDelay is how long canServePeer waits before it refuses a request for a feed that comes from another
+	// edge. That edge may have just failed, and the requesting edge may have noticed a moment earlier than this one.
 	lossNoticeDelay = 200 * time.Millisecond
 	// reconnectTimeout is how long WaitReconnected waits.
 	reconnectTimeout = 10 * time.Second
@@ -34,8 +35,8 @@ func (f *Feed) IsUpFromOrigin() bool {
 	return state == Up && !from.IsPeer
 }
 
-// mayBeWaitingForPeer reports whether the feed may be opening from another edge. That edge must not wait for it in
-// turn.
+// mayBeWaitingForPeer reports whether the feed is still opening, and may be pulling from another edge. A request from a
+// peer must not wait for such a feed, or two edges could wait for each other.
 func (f *Feed) mayBeWaitingForPeer() bool {
 	if !f.isOpening() {
 		return false
@@ -44,8 +45,9 @@ func (f *Feed) mayBeWaitingForPeer() bool {
 	return !isOwner && !f.IsDirect()
 }
 
-// canServePeer reports whether another edge may pull from this open feed. It may not if the feed is pulled from an edge
-// itself, or two edges could end up waiting for each other. Otherwise the feed becomes direct.
+// canServePeer reports whether another edge may pull from this open feed. It refuses if the feed itself comes from an
+// edge, or two edges could end up waiting for each other. Otherwise it restricts the feed to pulling from origins; see
+// IsDirect.
 func (f *Feed) canServePeer(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, peerWaitTimeout)
 	defer cancel()

@@ -14,8 +14,8 @@ import (
 	"weir/proxy/sdp"
 )
 
-// A TrackSelection is what one output takes from a feed. It explains to viewers and operators why the output lacks a
-// track, or cannot start.
+// A TrackSelection lists the tracks of a feed that one output carries, and those that it omits. It explains to viewers
+// and operators why the output lacks a track, or cannot start.
 type TrackSelection struct {
 	Feed    *Feed
 	Output  string      // its name in messages
@@ -23,8 +23,8 @@ type TrackSelection struct {
 	Omitted []sdp.Media
 }
 
-// Choose adds the first track of a media type that the output carries next to those in Carried. If there is none, it
-// adds the first track of that type, if any, to Omitted.
+// Choose selects one track of mediaType. It adds to Carried the first track that the output supports together with
+// those already there. If it supports none, Choose adds the first track of that type, if any, to Omitted.
 func (s *TrackSelection) Choose(media []sdp.Media, mediaType string, carries func(sdp.Media, []sdp.Media) bool) {
 	isOther := func(m sdp.Media) bool { return m.Type != mediaType || !m.IsPlayable() }
 	media = slices.DeleteFunc(slices.Clone(media), isOther)
@@ -69,7 +69,8 @@ func (s *TrackSelection) Refusal() *proxy.Refusal {
 	return refusal(proxy.MediaNotReady, time.Second, "too little usable "+trackName(&s.Carried[0])+" has arrived")
 }
 
-// Problem says why a new viewer would have to wait now, or returns "". Unlike Refusal, it reports nothing.
+// Problem says why a new viewer would have to wait now, or returns "". Unlike Refusal, it changes neither the log nor
+// the feed's status.
 func (s *TrackSelection) Problem() string {
 	if len(s.Carried) > 0 {
 		if r := s.Feed.diagnose(&s.Carried[0]); r != nil {
@@ -79,11 +80,13 @@ func (s *TrackSelection) Problem() string {
 	return ""
 }
 
-// reportDelay is how long a viewer waits before the cause is reported. Most cameras send keyframes more often.
+// reportDelay is how long a viewer waits for its first media before the cause is logged and shown in the status. Most
+// cameras send keyframes more often.
 const reportDelay = 5 * time.Second
 
-// Await waits for the output's first media, and returns the Refusal if there is none within timeout. start must block
-// until there is media or its context is done, and report which. It may be called twice.
+// Await waits for the output's first media by calling start, at most twice. If there is none within timeout, it returns
+// the result of Refusal. start must block until there is media or its context is done, and return true if there is
+// media.
 func (s *TrackSelection) Await(ctx context.Context, timeout time.Duration, start func(context.Context) bool) error {
 	var refused error
 	for _, d := range []time.Duration{reportDelay, timeout - reportDelay} {
@@ -101,8 +104,8 @@ func (s *TrackSelection) Await(ctx context.Context, timeout time.Duration, start
 	return refused
 }
 
-// reportProblem diagnoses a track. It logs a problem with the media once per cause, and keeps it for the status. The
-// pull logs problems with the source.
+// reportProblem returns why a new viewer of a track would get nothing, or nil. If the cause lies in the media, it logs
+// that cause once and keeps it for the status. Package pull logs problems with the source.
 func (f *Feed) reportProblem(m *sdp.Media) *proxy.Refusal {
 	r := f.diagnose(m)
 	if isMediaProblem(r) && f.problems.addBlocked(m, r.Detail) {
@@ -146,7 +149,7 @@ type omittedTrack struct {
 // maxLoggedCauses bounds the log lines for one set of tracks, since a cause may quote values from the stream.
 const maxLoggedCauses = 16
 
-// addBlocked records that viewers wait for a track, and reports whether the cause should be logged.
+// addBlocked records that viewers cannot start because of the track m, and reports whether the cause should be logged.
 func (p *outputProblemSet) addBlocked(m *sdp.Media, cause string) (isNew bool) {
 	p.blocked.Store(m)
 	p.mu.Lock()

@@ -113,8 +113,8 @@ func (r *Registry) Open(ctx context.Context, k Key) (*Feed, error) {
 	return f, err
 }
 
-// OpenFor is Open on behalf of a viewer, which may be a peer edge. Starting a feed is charged to the viewer's
-// allowance until the first viewer subscribes.
+// OpenFor is Open on behalf of a viewer, which may be a peer edge. A feed that it starts counts toward v's
+// pre-admission quota until the feed's first viewer subscribes.
 func (r *Registry) OpenFor(ctx context.Context, v *proxy.Viewer, k Key) (*Feed, error) {
 	release, err := r.reserveFeed(ctx, v, k)
 	if err != nil {
@@ -174,8 +174,8 @@ func (r *Registry) open(ctx context.Context, req openRequest) (*Feed, error) {
 	return nil, err
 }
 
-// acquire finds or adds the feed of a request. If the path has too many queries, it waits for those that are still
-// opening, since they may fail.
+// acquire finds or adds the feed of a request. If the path already has maxQueries feeds, it waits for those that are
+// still opening, since one may fail and make room.
 func (r *Registry) acquire(ctx context.Context, req openRequest) (f *Feed, isNew bool, err error) {
 	for {
 		f, isNew, err = r.findOrAdd(req)
@@ -229,7 +229,8 @@ var (
 	errQueryPending   = errors.New("other queries of the path are still opening")
 )
 
-// makeRoom checks maxQueries for a new feed, and ends the path's feeds that only linger. r.mu must be held.
+// makeRoom checks that a new feed for k would not exceed maxQueries. It first ends the path's feeds that have another
+// query and no viewers. r.mu must be held.
 func (r *Registry) makeRoom(k Key) (pending *Feed, err error) {
 	if k.Query == "" {
 		return nil, nil

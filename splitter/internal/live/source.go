@@ -36,8 +36,8 @@ type Sink interface {
 
 // A HandshakeSource is a Source that needs a handshake before Run, as RTSP does. Setup is called first, then Play.
 type HandshakeSource interface {
-	// Setup requests the tracks, and marks those that are refused in the description. It returns the transport in use,
-	// which is TransportAuto for UDP that has yet to get through.
+	// Setup requests the tracks, and sets Missing in the SDP for those that the server refuses. It returns the
+	// transport in use. TransportAuto means that it has set up UDP, but the caller may still have to fall back to TCP.
 	Setup(ctx context.Context, want Transport) (Transport, error)
 	// Play starts the stream. Packets may reach the sink from here on.
 	Play(ctx context.Context, to Sink) error
@@ -56,13 +56,14 @@ const (
 // A HijackableSource is a Source whose connection the next mode can take over, if the stream turns out to be a
 // recording.
 type HijackableSource interface {
-	// Hijack replaces Close, unless it returns nil. The caller fills in the link and the query.
+	// Hijack gives up the source's connection, and returns it. The caller fills in the result's Link and Query, and
+	// does not call Close. If Hijack returns nil, the caller must still call Close.
 	Hijack() *proxy.DescribeResult
 }
 
 // A ResumableSource is a Source that can resume where the previous connection stopped, so that no media is repeated.
 type ResumableSource interface {
-	// Follow is called before Run. previous may be nil.
+	// Follow makes the source continue where previous stopped. It is called before Run, and previous may be nil.
 	Follow(previous ResumableSource)
 }
 
@@ -81,7 +82,7 @@ type InProcessOpener interface {
 // caller still owns the link, and closes it after the source.
 type OpenFunc func(ctx context.Context, l *proxy.Link, o OpenOptions) (Source, error)
 
-// OpenOptions are the parameters of an OpenFunc. Their zero value is valid for sources that are not Negotiators.
+// OpenOptions are the parameters of an OpenFunc. Their zero value is valid for any source but a HandshakeSource.
 type OpenOptions struct {
 	Log     *zap.Logger   // for panics on the source's goroutines; may be nil
 	Query   string        // of the feed's key

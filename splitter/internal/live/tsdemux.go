@@ -53,8 +53,8 @@ func (f *Feed) Elementary() (*flow.Flow, []sdp.Media) {
 	return f.Flow, f.SDP.Media
 }
 
-// ElementaryTracks is like Elementary, but includes the streams of an MPEG-TS that cannot be demuxed, or have not been
-// yet. It is for messages.
+// ElementaryTracks returns the feed's tracks for use in error messages and warnings. Unlike Elementary, it includes
+// MPEG-TS streams that are unsupported or have not been demuxed yet.
 func (f *Feed) ElementaryTracks() []sdp.Media {
 	a := &f.demux
 	a.mu.Lock()
@@ -207,7 +207,8 @@ func (a *tsDemux) close() {
 	}
 }
 
-// stop leaves the fan-out and releases the ring. The lock must be held.
+// stop ends the demuxing: it unregisters from the fan-out workers, and releases its position in the feed's packet ring.
+// a.mu must be held.
 func (a *tsDemux) stop() {
 	if a.leave != nil {
 		a.leave()

@@ -99,7 +99,8 @@ func (f *Feed) endIfIdle() bool {
 	return true
 }
 
-// waitIdle returns when the feed has no viewers and both its deadlines have passed, or when ctx is done.
+// waitIdle returns when the feed has no viewers and both its linger time and its join grace have passed, or when ctx is
+// done.
 func (f *Feed) waitIdle(ctx context.Context) {
 	for d := f.idleIn(); d > 0; d = f.idleIn() {
 		t := time.NewTimer(d)
@@ -129,8 +130,8 @@ func (f *Feed) idleIn() time.Duration {
 	return d
 }
 
-// A ViewerTrafficMeter counts what one viewer is sent: for the viewer, for its admission ticket and for the stream's
-// metrics.
+// A ViewerTrafficMeter counts the bytes sent to one viewer. It also adds them to the viewer's admission ticket and to
+// the stream's metrics.
 type ViewerTrafficMeter struct {
 	Since time.Time // when the viewer connected
 
@@ -139,7 +140,8 @@ type ViewerTrafficMeter struct {
 	bytes, jumps atomic.Uint64
 }
 
-// NewMeter returns a meter for a viewer of the path. The ticket is nil for a viewer that has one per request.
+// NewMeter returns a meter for a viewer of the path. t is the viewer's admission ticket, or nil if each of its requests
+// is admitted separately, as with HLS.
 func (c *PathCounters) NewMeter(t proxy.Ticket) *ViewerTrafficMeter {
 	return &ViewerTrafficMeter{Since: time.Now(), ticket: t, path: c}
 }

@@ -19,11 +19,12 @@ import (
 	"weir/proxy/udp"
 )
 
-// ByeLeadTime is how long an RTCP BYE over UDP is sent before the connection closes. Players stop reading their UDP
-// ports at that point.
+// ByeLeadTime is the delay between sending an RTCP BYE over UDP and closing the RTSP connection. Players stop reading
+// their UDP ports once the connection closes.
 const ByeLeadTime = 50 * time.Millisecond
 
-// A start burst is paced at PacePackets per PaceInterval, because a network card drops bursts that loopback accepts.
+// The cached packets that a new viewer gets first (the start burst) are paced at PacePackets per PaceInterval, because
+// a network card drops bursts that loopback accepts.
 const (
 	PacePackets  = 64
 	PaceInterval = 5 * time.Millisecond
@@ -32,7 +33,7 @@ const (
 // MaxFlushPackets is how many packets a worker sends to one viewer before it serves the next.
 const MaxFlushPackets = 256
 
-// RTPSocketPair are an RTP and RTCP port pair, with the counters of what could not be sent from it.
+// An RTPSocketPair holds an RTP and an RTCP socket, and counts the packets that could not be sent from them.
 type RTPSocketPair struct {
 	*udp.Pair
 	*Losses

@@ -65,8 +65,8 @@ func (conn *connection) describe(ctx context.Context) error {
 	return nil
 }
 
-// handOver gives up a connection that has only been described, and returns it for the next mode. A connection to a
-// peer, or one that was redirected, is closed instead, and the result is nil.
+// handOver releases an origin connection on which only DESCRIBE has been sent, and returns it so that the next mode can
+// use it. It closes a connection to a peer edge, or one that was redirected, and returns nil.
 func (conn *connection) handOver() *proxy.DescribeResult {
 	var d *proxy.DescribeResult
 	if h, ok := conn.source.(live.HijackableSource); ok && !conn.isPeer() && conn.upstreamURL != nil {

@@ -22,7 +22,7 @@ func (p *reconnectSupervisor) describe(ctx context.Context) (*connection, error)
 	case err == nil || ctx.Err() != nil:
 	case conn.isPeer(): // a peer's failure says nothing about the origins
 		conn, err = p.dial(ctx, true)
-	// the origin has just died, or another one has the stream
+	// Try once more: either the origin has just died, or another origin may have the stream.
 	case conn != nil && conn.hasAlternative() && (p.hasPlayed || !isRemoteError(err)):
 		conn, err = p.dial(ctx, p.feed.IsDirect())
 	}
@@ -61,7 +61,7 @@ func (p *reconnectSupervisor) dial(ctx context.Context, direct bool) (*connectio
 	}
 }
 
-// redirectTarget returns the target of a redirect, or nil if err is none.
+// redirectTarget returns the URL that err redirects to, or nil if err is not a redirect.
 func redirectTarget(err error) *url.URL {
 	if e, ok := errors.AsType[*live.SourceError](err); ok {
 		return e.Location
@@ -69,7 +69,8 @@ func redirectTarget(err error) *url.URL {
 	return nil
 }
 
-// dialOnce is one step of dial. target is the Location of a redirect, or nil.
+// dialOnce connects to one server and reads its SDP, without following redirects. target is the Location of the
+// previous response if that was a redirect, or nil.
 func (p *reconnectSupervisor) dialOnce(ctx context.Context, w proxy.DialRequest, target *url.URL) (*connection, error) {
 	link, err := p.feed.Upstream.DialRTSP(ctx, w)
 	if err != nil {
@@ -130,7 +131,8 @@ func (p *reconnectSupervisor) describeTimeout(conn *connection) time.Duration {
 	return d
 }
 
-// isUrgent reports whether a failover has just begun. Slow origins are skipped then, and waited for later.
+// isUrgent reports whether the feed is in the first urgentTries attempts of a failover. Those attempts give up on a
+// slow origin early; later ones wait for it.
 func (p *reconnectSupervisor) isUrgent() bool {
 	return p.outage.tries > 0 && p.outage.tries <= urgentTries
 }

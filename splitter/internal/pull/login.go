@@ -38,13 +38,15 @@ func newLoginBackoff() *loginBackoff {
 	return b
 }
 
-// loginKey covers everything that may hold credentials, so a corrected password is tried at once. It also covers the
-// path and the query, so that a viewer who requests a forbidden stream cannot block the origin's other streams.
+// loginKey hashes the link's origin, URL and headers. They include all credentials, so a corrected password is tried at
+// once. They also include the path and the query, so that a viewer who requests a forbidden stream cannot block the
+// origin's other streams.
 func (b *loginBackoff) loginKey(l *proxy.Link) uint64 {
 	return maphash.String(b.seed, fmt.Sprintln(l.Origin, l.URL, l.Header))
 }
 
-// check returns the last refusal if it is too early to log in over l again. See live.Feed.LoginRefusedAt.
+// check returns the origin's last refusal if it is too early to repeat the login of l. demanded is when a viewer was
+// last turned away by a refused login; if that was after this refusal, the delay drops to minLoginDelay.
 func (b *loginBackoff) check(l *proxy.Link, demanded time.Time) error {
 	last, ok := b.refused.Get(b.loginKey(l))
 	if !ok {

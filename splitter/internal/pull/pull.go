@@ -89,7 +89,7 @@ func (u *Puller) newSupervisor(f *live.Feed) *reconnectSupervisor {
 }
 
 // open makes the first connection, which determines the feed's tracks. If the origin fails between DESCRIBE and PLAY,
-// another one is tried. The same applies if the source was the previous process of this node, and has exited.
+// open tries another one. It also tries again if it was pulling from this node's previous process, and that has exited.
 func (p *reconnectSupervisor) open(ctx context.Context) (*connection, error) {
 	conn, err := p.openOnce(ctx)
 	if err == nil || conn == nil || isRemoteError(err) || ctx.Err() != nil || !conn.hasAlternative() && !conn.link.Own {

@@ -109,16 +109,17 @@ const (
 	maxRedialInterval = 8 * time.Second
 )
 
-// backoff returns the delay before a reconnect: none at first, then short jittered delays, and after fastRedialPeriod
-// growing ones. Feeds that lost the same origin are spread out: queued is the number ahead of this one, and most caps
-// the delay that they add.
+// backoff returns the delay before a reconnect: none at first, then short jittered delays, and growing ones once the
+// source has been away for fastRedialPeriod. It also staggers the feeds that lost the same origin. queued is the number
+// of feeds ahead of this one, and most limits the delay that they add.
 func backoff(try, queued int, away, most time.Duration) time.Duration {
 	d := redialInterval
 	switch {
 	case try == 0:
 		d = 0
 	case away > fastRedialPeriod:
-		// Waiting as long as the slow phase has lasted doubles the delay without a counter.
+		// Wait for as long as has passed since fastRedialPeriod ended. That doubles the delay each time, without a
+		// counter.
 		d = min(max(away-fastRedialPeriod, 2*redialInterval), maxRedialInterval)
 	}
 	turn := min(time.Duration(queued)*live.ReconnectSpacing, most)

@@ -11,7 +11,8 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// watch returns why the source was lost, or the error of ctx.
+// watch blocks until the source ends, stalls or times out, and returns the cause. If ctx is done first, it returns the
+// error of ctx.
 func (conn *connection) watch(ctx context.Context) error {
 	tick := time.NewTicker(min(stallCheckInterval, conn.sup.cfg.Timeout/4))
 	defer tick.Stop()
@@ -66,7 +67,8 @@ func (conn *connection) lastDelivery() (last, video time.Time) {
 	return last, video
 }
 
-// observeTracks reports the last packet to the upstream and the feed, and updates videoGap.
+// observeTracks passes the arrival time of the latest packet to the link and the feed. It also updates videoGap, the
+// longest time that video has lagged behind the other tracks.
 func (conn *connection) observeTracks() {
 	last, video := conn.lastDelivery()
 	conn.link.ObserveMedia(last)
@@ -103,7 +105,7 @@ const (
 	// just lost.
 	failoverTimeout     = 3 * time.Second
 	fastFailoverTimeout = time.Second
-	// urgentTries is the number of attempts that use these timeouts.
+	// urgentTries is the number of reconnect attempts that use failoverTimeout or fastFailoverTimeout.
 	urgentTries = 4
 )
 

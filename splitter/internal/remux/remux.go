@@ -123,8 +123,8 @@ func (f *Stream[P]) Select() live.TrackSelection {
 	return s
 }
 
-// carries reports whether the packager takes a track next to others. It asks a packager that never
-// runs, so that there is no second list of codecs.
+// carries reports whether the packager supports track in combination with others. It finds out by creating a packager
+// that never runs, so that no second list of codecs has to be maintained.
 func (f *Stream[P]) carries(track sdp.Media, others []sdp.Media) bool {
 	unread := f.feed.Flow.NewReader()
 	if _, err := f.newPackager(&unread, []sdp.Media{track}); err != nil {
@@ -185,7 +185,8 @@ func (f *Stream[P]) end() {
 	}
 }
 
-// stop leaves the fan-out and releases the ring. The lock must be held.
+// stop drops the packager, unregisters from the fan-out workers, and stops reading the feed. The stream's lock must be
+// held.
 func (f *Stream[P]) stop() {
 	f.leave()
 	f.reader.Stop()

@@ -20,8 +20,8 @@ type SharedPackager[P any] interface {
 	Select() live.TrackSelection
 }
 
-// A startablePackager is a packager whose output begins with an F. Start returns nil if the stream ends or ctx is done
-// first.
+// A startablePackager is a packager whose Start method waits for the first chunk that a new viewer gets, of type F.
+// Start returns nil if the stream ends or ctx is done first.
 type startablePackager[F any] interface{ Start(context.Context) *F }
 
 // ServeContinuous serves a response that lasts until the viewer leaves. It takes a slot, subscribes the viewer and

@@ -25,8 +25,8 @@ type fallthroughWriter struct {
 	isTruncated bool   // the body exceeded maxBufferedError
 	wasPresent  bool   // the file existed before, so a server error is passed on too
 
-	// hasStream reports whether the splitter may serve a viewer that the next mode has refused for lack of a slot:
-	// pages need none, and the viewer may hold one for the stream.
+	// hasStream reports whether the splitter should still try a request that the next mode has refused for lack of a
+	// viewer slot. A page needs no slot, and the viewer may already hold one for the stream.
 	hasStream func() bool
 }
 
@@ -167,8 +167,8 @@ func (o *fallthroughWriter) FlushError() error {
 	return http.NewResponseController(o.ResponseWriter).Flush()
 }
 
-// replay sends the buffered error response, if there is no stream either. It reports false if o is nil or has no
-// complete response.
+// replay sends the next mode's buffered error response to the client. It is called when the URL names neither a file
+// nor a stream. It reports false if o is nil or has no complete response.
 func (o *fallthroughWriter) replay() bool {
 	if o == nil || o.state.Load() != fileAbsent || o.isTruncated {
 		return false

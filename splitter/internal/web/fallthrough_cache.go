@@ -7,9 +7,10 @@ import (
 	lru "github.com/hashicorp/golang-lru/v2"
 )
 
-// An HTTP origin's file takes precedence over a stream's output of the same name. Its absence is cached. If the stream
-// is live, the origin gets only a short time to respond, unless it had the file before: a player must not switch
-// between the two. Requests without a live stream wait for the origin as usual.
+// An HTTP origin's file takes precedence over a stream's output of the same name, so the origin is asked first, and a
+// miss is cached. If the stream is live, the origin gets only a short time to respond. That limit does not apply if the
+// origin had the file before, because a player must not switch between file and stream. Requests without a live stream
+// wait for the origin as usual.
 const (
 	absentTTL          = 30 * time.Second
 	errorTTL           = 3 * time.Second
@@ -52,7 +53,8 @@ func (n *fileExistenceCache) hasFailed(key string) bool {
 	return ok && f.code != http.StatusNotFound
 }
 
-// recordError caches an error response: a missing file for longer than a failed origin.
+// recordError caches the next mode's error status for a file: for absentTTL if the file is missing or forbidden, and
+// for the shorter errorTTL if the origin has failed.
 func (n *fileExistenceCache) recordError(key string, code int) {
 	switch code {
 	case http.StatusNotFound, http.StatusGone, http.StatusForbidden:

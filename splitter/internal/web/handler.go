@@ -64,8 +64,8 @@ func (s *Router) WithFeed(serve func(http.ResponseWriter, *http.Request, *live.F
 	}
 }
 
-// IsForNextMode reports whether the next mode should respond to a request for which OpenFeed returned err. Its 404
-// would hide what is wrong with a configured source.
+// IsForNextMode reports whether the next mode should respond to a request for which OpenFeed returned err. It usually
+// should not for a configured source, because its 404 would hide what is wrong with that source.
 func (s *Router) IsForNextMode(r *http.Request, err error) bool {
 	v := proxy.ViewerFrom(r.Context())
 	return isUnknownStream(err) &&
@@ -98,7 +98,7 @@ func (s *Router) Refuse(w http.ResponseWriter, err error) {
 }
 
 // WriteBody writes a response that any web page may read, and returns the bytes of the body that were written. Caches
-// may keep it for ttl. The front's write deadline applies.
+// may keep it for ttl. It sets no write deadline, and relies on that of the HTTP server.
 func WriteBody(
 	w http.ResponseWriter, r *http.Request, contentType string, ttl time.Duration, body ...[]byte,
 ) (sent int) {

@@ -41,7 +41,8 @@ type Handler func(http.ResponseWriter, *http.Request) bool
 // AcceptAll is a Route.Accepts that also accepts peer edges.
 func AcceptAll(*http.Request) bool { return true }
 
-// match returns the end of base, the last element of a path with its slash, that selects the route; or "".
+// match returns the suffix of base that selects this route, or "" if the route does not match. base is the last element
+// of a URL path, including its leading slash.
 func (r *Route) match(base string, isTopLevel bool) (suffix string) {
 	switch {
 	case strings.HasPrefix(r.Suffix, "."):
@@ -121,7 +122,7 @@ func (s *Router) entry(route proxy.Route) *Route {
 	return nil
 }
 
-// reserved returns the entry whose Prefix a suffix has, or nil.
+// reserved returns the route whose Prefix matches the start of suffix, or nil.
 func (s *Router) reserved(suffix string) *Route {
 	for i := range s.routes {
 		if s.routes[i].hasPrefixOf(suffix) {
@@ -147,5 +148,6 @@ func StreamViewer(v *proxy.Viewer, route proxy.Route, k live.Key) *proxy.Viewer 
 	return &c
 }
 
-// KeyOf returns the key of the feed of a viewer made by StreamViewer, which a Handler's viewer is.
+// KeyOf returns the key of the feed that v requests. v must come from StreamViewer, as the viewer in a Handler's
+// request does.
 func KeyOf(v *proxy.Viewer) live.Key { return live.Key{Path: v.Route.Stream, Query: v.Route.Query} }

@@ -156,12 +156,14 @@ func (s *Router) authorize(ctx context.Context, route proxy.Route) (*proxy.Viewe
 	return v, nil
 }
 
-// isLive reports whether a route can serve a request that the next mode is slow to respond to.
+// isLive reports whether the splitter can serve a request itself, so that it need not keep waiting for the next mode to
+// look for a file. It may start the feed.
 func (s *Router) isLive(ctx context.Context, path string, route proxy.Route) bool {
 	switch {
 	case route.Stream == "":
 		return path != "/" // a home page may be slow; other such requests are redirects to a known stream
-	// most such names are files, which may be slow
+	// A name with an extension, such as .ts, is usually an origin's file unless the stream is known. Keep waiting for
+	// it.
 	case strings.HasPrefix(route.Suffix, ".") && !s.IsKnown(route.Stream):
 		return false
 	}

@@ -46,7 +46,7 @@ func NewRegistry(t testing.TB, cfg live.Config, newBatch func() flow.Batch) *liv
 	return r
 }
 
-// NoBatch is the newBatch of a test without UDP.
+// NoBatch returns a batch without sockets. A test that sends no UDP passes NoBatch to NewRegistry.
 func NoBatch() flow.Batch { return netio.NewBatch(nil) }
 
 // CameraFeed opens /cam in a registry without a Pull, and returns a camera that writes to it from the given time on.

@@ -24,7 +24,8 @@ type gossipMessage struct {
 	expires time.Time
 }
 
-// Peer returns the cluster as the edge name sees it. The edge owner owns every key.
+// Peer returns the view of the cluster for the edge called name. In that view, every key belongs to the edge called
+// owner.
 func (g *Gossip) Peer(name, owner string) proxy.Peers { return gossipPeer{g, name, owner} }
 
 type gossipPeer struct {

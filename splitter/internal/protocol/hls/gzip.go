@@ -14,7 +14,8 @@ import (
 // The DASH manifest is not compressed, because it contains the time of the request.
 type gzipCache struct{ index, plainIndex, lowLatency, standard gzipPlaylistHistory }
 
-// playlist returns the versions of the file with the given route suffix, or nil if it is not a playlist.
+// playlist returns the compressed versions of the playlist called name, such as "/index.m3u8", or nil if name is not a
+// playlist.
 func (c *gzipCache) playlist(name string) *gzipPlaylistHistory {
 	switch name {
 	case indexName:
@@ -58,7 +59,8 @@ func (v *gzipPlaylistHistory) compress(text []byte) [][]byte {
 	return b
 }
 
-// find returns the compressed form of text, or nil. Players share a version's buffer, so a match reads no bytes.
+// find returns the compressed form of text, or nil. The comparison is cheap: players share one buffer per playlist
+// version, and bytes.Equal does not scan identical buffers.
 func (v *gzipPlaylistHistory) find(text []byte) [][]byte {
 	for i := range v.recent {
 		if x := v.recent[i].Load(); x != nil && bytes.Equal(x.text, text) {
@@ -107,7 +109,8 @@ type encodedResponse struct {
 	gzipped bool
 }
 
-// encode returns a, the file with the given route suffix, for a request with the given Accept-Encoding header.
+// encode compresses the response a if name is a playlist and the Accept-Encoding header allows gzip. Otherwise it
+// returns a uncompressed.
 func (c *gzipCache) encode(a *hls.Response, name, acceptEncoding string) encodedResponse {
 	versions := c.playlist(name)
 	e := encodedResponse{Response: *a, varies: versions != nil}

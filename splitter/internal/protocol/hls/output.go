@@ -16,12 +16,12 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// An output is the HLS and DASH of one feed. It packages from the first request until the linger time after the last
-// player, once for all players. Each player counts as one viewer, however many requests it makes.
+// An output serves one feed as HLS and DASH. It packages the feed once for all players, from the first request until no
+// player has been present for the linger time. Each player counts as one viewer, however many requests it makes.
 type output struct {
 	feed *live.Feed
 	cfg  *Config
-	// playlist state by stream; outlives the feed, since players remember it
+	// the playlist state of each stream; it outlives the feed, since players remember sequence numbers
 	continuities *lru.Cache[live.Key, hls.Continuity]
 
 	mu           sync.Mutex
@@ -50,7 +50,8 @@ type backend interface {
 	close()
 }
 
-// playerTimeout, plus two target durations, is how long after its last request a player counts as gone.
+// playerTimeout is how long a player may make no request before it counts as gone. Two target durations are added to
+// it.
 const playerTimeout = 5 * time.Second
 
 // enter begins a request of a player, and subscribes it if it is new. The caller must pass the player to
@@ -157,7 +158,8 @@ func (r *output) sweep(now time.Time) {
 	}
 }
 
-// dropBackend closes a failed backend, unless it has already been replaced. With never, its peer is not tried again.
+// dropBackend closes a failed backend, unless it has already been replaced. If never is set, the peer edge behind that
+// backend is not tried again.
 func (r *output) dropBackend(m *backend, never bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

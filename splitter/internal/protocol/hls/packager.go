@@ -65,7 +65,7 @@ func (c *localBackend) respond(ctx context.Context, name string, query url.Value
 
 func (c *localBackend) continuity() hls.Continuity { return c.muxer.Continuity() }
 
-// close releases the ring.
+// close closes the muxer, and stops reading the feed.
 func (c *localBackend) close() {
 	c.muxer.Close()
 	c.reader.Stop()

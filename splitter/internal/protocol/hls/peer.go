@@ -48,8 +48,9 @@ type peerResponse struct {
 	expires time.Time
 }
 
-// continuityHeader marks a request between edges as one for a live stream's output, and not for an origin's file. In
-// the request and the response, it carries the sender's hls.Continuity. Edges without HLS output omit it.
+// continuityHeader tells a peer edge that a request is for the HLS or DASH output of a live stream, and not for an
+// origin's file. Its value is the sender's hls.Continuity, in both request and response. Edges without HLS output omit
+// it.
 const continuityHeader = "Weir-Live"
 
 var (
@@ -72,8 +73,8 @@ const (
 	maxPeerCacheBytes = 128 << 20
 )
 
-// newPeerBackend returns a backend at the edge that supplies the feed, or nil if this edge must package. r.mu must be
-// held.
+// newPeerBackend returns a backend that fetches from the edge that supplies the feed, or nil if this edge must package
+// the feed itself. r.mu must be held.
 func (r *output) newPeerBackend(state hls.Continuity) backend {
 	edges, ok := proxy.As[proxy.PeerRequester](r.feed.Upstream)
 	edge := r.feed.Peer()
@@ -232,7 +233,8 @@ func (e *peerBackend) read(res *http.Response) ([]byte, error) {
 	return b, nil
 }
 
-// peerError maps a peer's status code back to the error that server.refuse got, or returns nil for 200.
+// peerError converts the status code of a peer edge back to the error that caused it there, or returns nil for 200. It
+// is the inverse of server.refuse.
 func peerError(res *http.Response) error {
 	switch {
 	case res.StatusCode == http.StatusOK:

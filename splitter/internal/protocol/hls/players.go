@@ -37,7 +37,8 @@ func (p *player) Status() live.ViewerStatus {
 	return p.meter.Status("http", p.viewer.Addr.String(), p.viewer.UserAgent)
 }
 
-// begin counts a request of a known player, which must be passed to done. It returns nil for a new player.
+// begin records that a known player has a request in progress, and returns the player. The caller must pass it to done
+// when the request ends. begin returns nil if the player is new.
 func (s *playerSet) begin(v *proxy.Viewer) *player {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -48,7 +49,7 @@ func (s *playerSet) begin(v *proxy.Viewer) *player {
 	return p
 }
 
-// add is begin for a new player.
+// add adds a new player with one request in progress. The caller must pass it to done when that request ends.
 func (s *playerSet) add(p *player) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -23,7 +23,8 @@ import (
 	"weir/splitter/mp4"
 )
 
-// The route suffixes of the entry points. All files that they refer to start with hls.Prefix.
+// The names of the playlists and the manifest that players open first. The names of all files that they refer to start
+// with hls.Prefix.
 const (
 	indexName    = "/index.m3u8"
 	plainName    = "/plain.m3u8" // without LL-HLS, for players that handle it badly
@@ -63,8 +64,9 @@ func Register(cfg Config) {
 	cfg.Router.Handle(route)
 }
 
-// accepts leaves two kinds of requests to the next mode: a peer's request for an origin's file, and a blocking reload
-// of index.m3u8, since ours is a multivariant playlist.
+// accepts reports whether the HLS and DASH routes serve a request. It leaves two kinds to the next mode: a peer edge's
+// request for an origin's file, and a blocking reload of index.m3u8. Our index.m3u8 is a multivariant playlist, which
+// players never reload that way.
 func accepts(r *http.Request) bool {
 	if proxy.ViewerFrom(r.Context()).Peer {
 		return r.Header.Get(continuityHeader) != ""
@@ -127,7 +129,8 @@ func (s *server) serveFeed(w http.ResponseWriter, r *http.Request, f *live.Feed,
 // startTimeout is how long a new player waits for the first segment.
 const startTimeout = 25 * time.Second
 
-// respond returns the file with the given route suffix. For an entry point, it explains missing tracks and timeouts.
+// respond returns the playlist, manifest or segment called name. For the files that a player opens first, it also warns
+// of omitted tracks, and explains why the stream has not started in time.
 func respond(w http.ResponseWriter, r *http.Request, out *output, name string) (a *hls.Response, err error) {
 	if name != indexName && name != plainName && name != manifestName {
 		return out.respond(r.Context(), name, r.URL.Query())

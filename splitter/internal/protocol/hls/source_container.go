@@ -26,9 +26,9 @@ type segmentReader interface {
 // errStopReading is returned by an emit function that needs no more samples.
 var errStopReading = errors.New("stop reading")
 
-// newSegmentReader chooses a reader by the content of a playlist's first segment. Its tracks are numbered from first in
-// the SDP. From MPEG-TS, only one track of the given kind is read, and near is the time of the other tracks, which
-// resolves the wraparound of its PTS.
+// newSegmentReader returns a reader for the format of s, a playlist's first segment. first is the SDP index of the
+// reader's first track. From MPEG-TS, it reads only one track, of the given kind. near is the timestamp of the other
+// tracks, which is needed to unwrap that track's 33-bit PTS.
 func newSegmentReader(s *segment, kind string, first int, near time.Duration) (segmentReader, error) {
 	if _, isTS := tsrtp.Find(s.data); isTS || isPackedAudio(s) {
 		return newTSReader(s, kind, first, near)

@@ -194,8 +194,8 @@ func (l *playlistFollower) read(res *http.Response, body io.Reader) error {
 	return nil
 }
 
-// withBudget calls get once the budget has room for the largest segment. The segment keeps its actual size until it is
-// released.
+// withBudget reserves maxSegmentBytes of the playlist's memory budget, waiting if necessary, and calls get. It then
+// returns the unused part to the budget; release returns the rest.
 func (l *playlistFollower) withBudget(
 	ctx context.Context, get func(context.Context) (*segment, error),
 ) (*segment, error) {
@@ -251,7 +251,8 @@ func (l *playlistFollower) fetchInit(ctx context.Context, s *playlist.MediaSegme
 	return l.init.data, nil
 }
 
-// fetchDecrypted downloads a file or byte range of the playlist, and decrypts it. It may reuse memory.
+// fetchDecrypted downloads a file or byte range of the playlist, and decrypts it. It reads into the buffer memory if
+// that is large enough.
 func (l *playlistFollower) fetchDecrypted(
 	ctx context.Context, r playlist.Range, keys []playlist.EncryptionKey, memory []byte,
 ) ([]byte, error) {

@@ -10,8 +10,9 @@ import (
 	"weir/proxy"
 )
 
-// resume skips the segments that the previous connection has delivered, and reports whether those include the first
-// one. A dead encoder leaves its last playlist behind, which would otherwise be replayed at each reconnect.
+// resume skips the segments that the previous connection has delivered, and reports whether the segment downloaded at
+// open is among them. A dead encoder leaves its last playlist behind, which would otherwise be replayed at each
+// reconnect.
 func (l *playlistFollower) resume(before *playlistFollower) bool {
 	if before.delivered < l.next || before.delivered > l.latest.Next()+holdBack {
 		return false
@@ -61,8 +62,8 @@ func (l *playlistFollower) prefetch(ctx context.Context, segments chan<- *segmen
 // errEnded is returned after the last segment of a playlist with EXT-X-ENDLIST.
 var errEnded = errors.New("the playlist has ended")
 
-// prefetchAll downloads segments until the playlist ends or fails. It skips a missing segment, as players do, but fails
-// after holdBack in a row, since the buffer is empty then.
+// prefetchAll downloads segments until the playlist ends or fails. It skips a missing segment, as players do. It fails
+// if holdBack segments in a row are missing, since nothing is left to play then, unless the playlist is optional.
 func (l *playlistFollower) prefetchAll(ctx context.Context, segments chan<- *segment) error {
 	for missing := 0; !l.latest.Ended || l.next < l.latest.Next(); {
 		for l.hasNext() {
@@ -109,12 +110,13 @@ func (l *playlistFollower) fetchWithRetry(ctx context.Context) (s *segment, err 
 const (
 	// retryInterval is the shortest delay between two requests for the same file.
 	retryInterval = 200 * time.Millisecond
-	// minRequestTimeout is the timeout of a request, unless two target durations are longer: that much is buffered.
+	// minRequestTimeout is the shortest timeout of a request. The timeout is two target durations if that is longer,
+	// since that much media is buffered.
 	minRequestTimeout = 5 * time.Second
 )
 
-// retry calls do until it succeeds or within has passed, but at least twice. Each call has a timeout, because a
-// connection can die silently.
+// retry calls do until it succeeds or the duration within has passed. It retries at least once. Each call has a
+// timeout, because a connection can die silently.
 func (l *playlistFollower) retry(ctx context.Context, within time.Duration, do func(context.Context) error) error {
 	limit := minRequestTimeout
 	if l.latest != nil {

@@ -53,7 +53,8 @@ type rendition struct {
 	lateSince time.Time     // since when it has been behind the others; zero if it is not
 }
 
-// openRenditionSource continues with the first segment of the main playlist. audio is the audio rendition, or nil.
+// openRenditionSource returns a source for the main playlist l, whose first segment has already been downloaded. audio
+// is the playlist of a separate audio rendition, or nil.
 func openRenditionSource(
 	ctx context.Context, l *playlistFollower, first *segment, audio *playlistFollower, end context.CancelFunc,
 ) (*renditionSource, error) {

@@ -104,7 +104,8 @@ func (r *tsSource) Follow(before live.ResumableSource) {
 	}
 }
 
-// chunkSize is how much of a segment is aligned at once, in bytes, because the aligner may copy it.
+// chunkSize is how many bytes of a segment are split into TS packets at once. It is limited because that step may copy
+// its input.
 const chunkSize = 100 * tsrtp.PacketsPerRTP * tsrtp.PacketSize
 
 // Run implements live.Source.

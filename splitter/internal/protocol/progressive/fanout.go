@@ -73,7 +73,8 @@ func (r *fanoutWriter[P]) Abort(cause error) {
 	}
 }
 
-// enterNonblocking switches to non-blocking writes. It clears the deadline, which would fail them.
+// enterNonblocking switches to non-blocking writes. It clears the write deadline, since they would fail once it has
+// passed.
 func (o *httpWriter) enterNonblocking() {
 	o.deadline, o.isNonblocking = time.Time{}, true
 	o.conn.SetWriteDeadline(o.deadline) //nolint:errcheck // the next write reports the error

@@ -51,7 +51,8 @@ func (s *server) groupOf(path string) string {
 	return ""
 }
 
-// serveGroup ignores the query, which sets buffer sizes for udpxy and msd_lite.
+// serveGroup serves a multicast group as MPEG-TS at a udpxy or msd_lite URL. It ignores the query, with which clients
+// of those programs set buffer sizes.
 func (s *server) serveGroup(w http.ResponseWriter, r *http.Request) bool {
 	if f, err := s.Router.OpenFeed(r.Context(), proxy.ViewerFrom(r.Context())); err != nil {
 		s.Router.Refuse(w, err)

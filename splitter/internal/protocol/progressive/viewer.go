@@ -18,7 +18,7 @@ type httpViewer struct {
 	out   streamWriter // set before the first write
 }
 
-// serveStream is web.ServeContinuous for an httpViewer.
+// serveStream serves a continuous response with web.ServeContinuous, and calls play with a new httpViewer.
 func serveStream[P interface {
 	remux.Packager
 	Start(context.Context) *F

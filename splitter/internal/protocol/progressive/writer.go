@@ -18,8 +18,8 @@ import (
 	"weir/splitter/mp4"
 )
 
-// A streamWriter sends a continuous stream over HTTP or a WebSocket. A write fails if the viewer accepts no data for
-// the lag.
+// A streamWriter sends a continuous stream over HTTP or a WebSocket. A write fails if the viewer accepts no data within
+// the write timeout.
 type streamWriter interface {
 	setInit(context.Context, *mp4.InitSegment) error // called before the bytes of an init segment
 	write(context.Context, []byte) error
@@ -130,8 +130,8 @@ func (c *chunkCache) encode(data []byte) []byte {
 	return text
 }
 
-// send writes to the hijacked connection. It moves the deadline only when less than three quarters of the lag remain,
-// because that costs more than reading the clock.
+// send writes to the hijacked connection. Setting a write deadline costs more than reading the clock, so send renews
+// the deadline only when less than three quarters of the write timeout (o.lag) remain.
 func (o *httpWriter) send(b []byte) error {
 	if o.isNonblocking {
 		return o.nonblocking.Write(b)

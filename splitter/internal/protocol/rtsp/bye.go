@@ -15,8 +15,8 @@ const (
 	drainPollInterval = 5 * time.Millisecond
 )
 
-// waitDrained waits until done holds for all viewers, for limit at most. If any uses UDP, it then waits
-// netio.ByeLeadTime.
+// waitDrained waits until done returns true for all viewers in left, but no longer than limit. If any of them uses UDP,
+// it then waits for netio.ByeLeadTime.
 func waitDrained[V interface{ usesUDP() bool }](ctx context.Context, limit time.Duration, left []V, done func(V) bool) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

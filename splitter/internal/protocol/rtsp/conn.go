@@ -42,7 +42,8 @@ type conn struct {
 
 	progress  tcpAckProgress // used only by closeStalled
 	described live.Key       // of the last successful DESCRIBE; used only by the reading goroutine
-	// of the last request, likewise; weak, so that only sessions keep its index in memory
+	// the VOD asset of the last request; used only by the reading goroutine. The pointer is weak, so that only sessions
+	// keep the asset's index in memory.
 	lastAsset weak.Pointer[vodStream]
 
 	mu       sync.Mutex
@@ -145,7 +146,9 @@ func (c *conn) flush() {
 	}
 }
 
-// claim reports whether there is data to write and the caller must write it to c.raw.
+// claim makes the caller the connection's writer if data is pending and no other goroutine is writing. It reports
+// whether the caller must now write to c.raw. If only blocking writes are possible, it starts a goroutine for them
+// instead.
 func (c *conn) claim() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -277,8 +280,8 @@ func (c *conn) extendDeadline() {
 	c.RTSPConn.SetWriteDeadline(time.Now().Add(c.lag)) //nolint:errcheck // the next write reports the error
 }
 
-// pump writes until the socket is full, or until nothing is left; then it reports done and clears busy. c.mu must be
-// held.
+// pump writes until the socket is full or nothing is left to write. In the second case, or after an error, it clears
+// c.busy and returns done as true. c.mu must be held.
 func (c *conn) pump(fd uintptr) (total int, done bool) {
 	for c.err == nil {
 		b := c.nextChunk()
@@ -304,7 +307,8 @@ func (c *conn) pump(fd uintptr) (total int, done bool) {
 	return total, true
 }
 
-// nextChunk returns the next bytes to write: out, or else a span of the ring.
+// nextChunk returns the next bytes to write: those queued in c.out, or else the playing session's next packets from the
+// feed's ring buffer.
 func (c *conn) nextChunk() []byte {
 	if len(c.out) > 0 {
 		return c.out
@@ -344,13 +348,13 @@ func (c *conn) advance(n int) {
 	c.out = append(c.out, rest...)
 }
 
-// getBuffer backs out, which must be nil, with a pooled buffer.
+// getBuffer takes a buffer from the pool for c.out, which must be nil.
 func (c *conn) getBuffer() {
 	c.pooled = c.s.scratch.Get().(*[]byte)
 	c.out = (*c.pooled)[:0]
 }
 
-// putBuffer returns the buffer of an empty out to the pool.
+// putBuffer returns the buffer behind c.out to the pool. c.out must be empty.
 func (c *conn) putBuffer() {
 	c.out = nil
 	if c.pooled != nil {

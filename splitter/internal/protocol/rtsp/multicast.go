@@ -81,7 +81,8 @@ func (f *liveStream) Group(track int) (*rtsp.MulticastGroup, error) {
 	return g, nil
 }
 
-// describe opens the group if necessary. warning is a pending listenErr.
+// describe returns the multicast address and port of a track, and opens the group if necessary. If listening for RTCP
+// has failed, one call returns that error as warning.
 func (c *multicastGroup) describe(track int) (g *rtsp.MulticastGroup, warning, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -143,7 +144,8 @@ func (c *multicastGroup) listen(port int) {
 	c.spawn(func() { listener.Run(c.handleRTCP) })
 }
 
-// close releases the sockets and the claim, but keeps the address. c.mu must be held.
+// close closes the group's sockets and withdraws from the election of its sender. The multicast address stays
+// allocated. c.mu must be held.
 func (c *multicastGroup) close() {
 	if c.out == nil {
 		return
@@ -171,7 +173,8 @@ func (c *multicastGroup) end() {
 	c.goroutines.Wait()
 }
 
-// join adds a member. Only the first one reserves bandwidth.
+// join adds a session to the group. Only the first member reserves the stream's bandwidth with admission control, since
+// the group is sent once.
 func (c *multicastGroup) join(s *session) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -208,7 +211,8 @@ func (c *multicastGroup) closeIfUnusedLocked() {
 	}
 }
 
-// leave removes a member, and moves its bandwidth charge to another. After the last one, the group is closed.
+// leave removes a member. If that member held the group's bandwidth reservation, another one takes it over. The group
+// is closed when its last member has left.
 func (c *multicastGroup) leave(s *session) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -385,8 +389,8 @@ const (
 const rtcpSenderReport = 200
 
 // handleRTCP takes a packet that a receiver has sent to the group, and passes it to the sessions at that IP address as
-// a keepalive. Players on one host cannot be distinguished. So while any of them is connected, those without a
-// connection get no keepalive; otherwise they would never time out.
+// a keepalive. Players on one host cannot be distinguished. So if any of those sessions has an open RTSP connection,
+// only such sessions get the keepalive; otherwise the abandoned ones would never time out.
 func (c *multicastGroup) handleRTCP(from netip.AddrPort, pkt []byte) {
 	c.mu.Lock()
 	if c.out == nil || len(pkt) > 1 && pkt[1] == rtcpSenderReport ||

@@ -28,8 +28,8 @@ func newGroupAllocator(cfg *MulticastConfig) *multicastAddrAllocator {
 	return c
 }
 
-// allocate returns an address that no other stream in the cluster uses, according to the candidates of the other edges.
-// It prefers the address that they use for this stream.
+// allocate returns a multicast address that no other stream in the cluster uses. candidates lists the addresses that
+// the other edges have announced. If one of them already has an address for this stream, allocate prefers it.
 func (c *multicastAddrAllocator) allocate(n live.Key, candidates []election.Candidate) (netip.Addr, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -159,9 +159,10 @@ func playersOf[P rtsp.Player](c *rtsp.Conn) (all []P) {
 	return all
 }
 
-// isForNextMode reports whether a connection belongs to the next mode. That is so for a recording that is not in the
-// VOD library, for a backchannel or a replay (ONVIF Streaming §5.3 and §6), and for a session that cannot be ours: it
-// may have been created on another connection (RFC 2326 §1.1).
+// isForNextMode reports whether the next mode should serve a connection. It should for a recording that is not in the
+// VOD library, and for a backchannel or a replay (ONVIF Streaming §5.3 and §6). It also gets a request with a session
+// ID that cannot be the splitter's, since the next mode may have created that session on another connection (RFC 2326
+// §1.1).
 func (s *Server) isForNextMode(ctx context.Context, rc *proxy.RTSPConn) bool {
 	req, v := rc.First, rc.Viewer
 	switch require := req.Header.Get("Require"); {

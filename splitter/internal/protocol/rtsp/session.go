@@ -145,7 +145,7 @@ func (s *session) close() {
 
 func (s *session) usesUDP() bool { return s.udp != nil }
 
-// isCaughtUp reports whether all of its packets in the ring have been sent, or never will be.
+// isCaughtUp reports whether the session has been sent all packets that the feed has received, or never will be.
 func (s *session) isCaughtUp() bool {
 	if s.isMulticast() {
 		return true // waitDrained gives all UDP viewers the same lead time
@@ -156,7 +156,7 @@ func (s *session) isCaughtUp() bool {
 	return s.conn.isCaughtUp(s)
 }
 
-// isDrained reports whether its BYE has been sent, or never will be.
+// isDrained reports whether the session's RTCP BYE has been sent, or never will be.
 func (s *session) isDrained() bool { return s.udp != nil || s.conn.isDrained() }
 
 // End implements rtsp.Player.
@@ -216,7 +216,7 @@ func (s *session) closeReason() string {
 	return s.reason
 }
 
-// The remaining methods require the data-plane lock.
+// The remaining methods require the lock that guards the session's Reader: conn.mu over TCP, or udpTarget.mu over UDP.
 
 // catchUp moves a viewer that is far behind to the newest keyframe, and counts the jump.
 func (s *session) catchUp() {

@@ -24,7 +24,8 @@ import (
 const (
 	// startHeader, with the value flow.StartEdge, requests a start at the live edge instead of at the GOP cache.
 	startHeader = "Weir-Start"
-	// queryHeader confirms the query of a described stream. Older edges omit it, and serve one stream for all queries.
+	// queryHeader, in a response to DESCRIBE, confirms which URL query the stream belongs to. Older edges omit it, and
+	// serve one stream for all queries.
 	queryHeader = "Weir-Query"
 )
 
@@ -78,7 +79,8 @@ func Open(ctx context.Context, l *proxy.Link, o live.OpenOptions) (live.Source, 
 
 func (s *source) isPeer() bool { return s.link.Mark != "" }
 
-// header identifies this edge to a peer. After a reconnect, it also declines the GOP cache, which viewers have seen.
+// header returns the request headers that identify this edge to a peer edge. After a reconnect, they also ask the peer
+// to skip its GOP cache, which this edge's viewers have already seen.
 func (s *source) header(method string) (h wire.Header) {
 	if s.isPeer() {
 		h.Add("Weir-Peer", s.link.Mark)

@@ -36,7 +36,8 @@ func (h backend) Describe(ctx context.Context, c *rtsp.Conn, v *proxy.Viewer) (r
 		return nil, rtsp.ErrOtherMode
 	}
 	n := h.s.cfg.Feeds.KeyOf(v.Path, v.Query, c.Viewer().Taken)
-	// Content-Base omits the query, which may hold a token
+	// A SETUP URL is built from Content-Base, which omits the query because that may hold a token. Use the query of the
+	// preceding DESCRIBE.
 	if v.Method == "SETUP" && n.Query == "" && own.described.Path == n.Path {
 		n = own.described
 	}

@@ -34,7 +34,8 @@ func (u *udpTarget) setUp(track int, rtp, rtcp *net.UDPAddr) {
 	u.rtp[track], u.rtcp[track] = rtp, rtcp
 }
 
-// start sends the start burst on its own goroutine, after which the workers take over.
+// start sends the cached packets that a new viewer gets first, paced by a goroutine of their own. The fan-out workers
+// take over once the viewer has caught up.
 func (u *udpTarget) start(s *session, o *flow.StartPoint) {
 	u.mu.Lock()
 	defer u.mu.Unlock()

@@ -44,8 +44,8 @@ func (s *Server) openAsset(ctx context.Context, v *proxy.Viewer) (*vod.Presentat
 	return s.cfg.VOD.OpenPresentation(ctx, v.Path)
 }
 
-// vodStreamFor is openAsset with a result that stays the same for the connection, until a DESCRIBE finds that the file
-// has changed.
+// vodStreamFor returns the VOD asset that a viewer requests, or nil if the path is not one. The connection keeps
+// getting the same vodStream for a path, until a DESCRIBE finds that the file has changed.
 func (c *conn) vodStreamFor(ctx context.Context, v *proxy.Viewer) (*vodStream, error) {
 	if f := c.lastAsset.Value(); v.Method == "SETUP" && f != nil && f.Path() == v.Path {
 		return f, nil

@@ -39,8 +39,8 @@ func (x *nearVODPlayback) stop(bye bool) resumePoint {
 	return rest
 }
 
-// Stop releases the ring. On a near-VOD channel it first saves the RTP positions, so that the viewer can continue on
-// another one.
+// Stop stops reading the feed's packets. On a near-VOD channel it first saves the RTP positions, so that the viewer can
+// continue on another channel.
 func (s *session) Stop() {
 	if s.feed.Asset != "" {
 		s.nextPositions = s.Positions()
@@ -106,12 +106,12 @@ func (v *vodSession) session(f *liveStream) *session {
 	return s
 }
 
-// loopMargin is how long before a channel restarts the asset its viewers are stopped.
+// loopMargin is how early the viewers of a near-VOD channel are stopped, before the channel loops to the asset's start.
 const loopMargin = 20 * time.Millisecond
 
 const (
-	// maxFrameAge is the most that the newest frame may be old when a viewer joins a channel. The player's clock is off
-	// by that age.
+	// maxFrameAge is the maximum age of a channel's newest frame when a viewer joins. The player's clock is off by that
+	// age.
 	maxFrameAge = 20 * time.Millisecond
 )
 

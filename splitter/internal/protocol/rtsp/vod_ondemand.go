@@ -16,8 +16,8 @@ import (
 	"weir/splitter/internal/vod/playout"
 )
 
-// An onDemandPlayback plays an asset to one viewer. It has its own position and pace in packets that all viewers of the
-// asset share.
+// An onDemandPlayback plays a VOD asset to one viewer. All viewers of the asset share its RTP packets, but each
+// playback has its own position and pace.
 type onDemandPlayback struct {
 	v          *vodSession
 	position   playout.Position // the start, and once done is closed, the position reached
@@ -42,7 +42,8 @@ type outputTrack struct {
 	packets, octets uint32 // for sender reports
 }
 
-// playOnDemand starts at the keyframe at or before from. When it resumes, it starts at the next packet instead.
+// playOnDemand starts a playback at the last keyframe at or before the position from. If resumes is set, it continues
+// with the packet after the pause instead.
 func (v *vodSession) playOnDemand(
 	ctx context.Context, c *rtsp.Conn, from time.Duration, resumes bool, begin beginPlayFunc,
 ) (err error) {
@@ -102,8 +103,9 @@ const seekDelay = 40 * time.Millisecond
 // seekGap is how much the first timestamp after a seek exceeds the last one before it.
 const seekGap = 40 * time.Millisecond
 
-// clock converts wall-clock time to the RTP clock. That stands still during a pause, like the player's: GStreamer takes
-// a jump of less than a second for network delay, and plays everything after it late.
+// clock converts wall-clock time to the time on which RTP timestamps are based. That time stops during a pause, as the
+// player's clock does. If it kept running, GStreamer would mistake a jump of less than a second for network delay, and
+// play everything after it late.
 func (x *onDemandPlayback) clock(now time.Time) time.Time {
 	return x.rtpStart.Add(now.Sub(x.wallStart))
 }
@@ -215,7 +217,7 @@ func (x *onDemandPlayback) Packet(track int, pkt []byte) {
 	x.bytes += len(pkt)
 }
 
-// senderReportInterval is the same as for live streams.
+// senderReportInterval is the time between RTCP sender reports. Live streams use the same interval.
 const senderReportInterval = 4500 * time.Millisecond
 
 // Flush implements playout.PacketSink.

@@ -135,7 +135,7 @@ func (w *udpSender) send() error {
 	return nil
 }
 
-// waitWritable paces like a start burst, since UDP has no flow control.
+// waitWritable sleeps for netio.PaceInterval after a full burst of packets, since UDP has no flow control.
 func (w *udpSender) waitWritable(ctx context.Context) error {
 	n := w.n
 	if w.n = 0; n >= playout.MaxBurst && !proxy.Sleep(ctx, netio.PaceInterval) {

@@ -31,7 +31,8 @@ type vodSession struct {
 	tracks  []rtsp.Track // those that are set up
 	cname   string       // RTCP CNAME of all tracks
 
-	// serializes starting and stopping; held while a seek waits for the origin, so only this session may wait for it
+	// controlMu serializes starting and stopping playback. It is held while a seek waits for the origin, so other
+	// sessions must never wait for it.
 	controlMu sync.Mutex
 	resume    resumePoint // guarded by controlMu
 
@@ -57,7 +58,7 @@ type resumePoint struct {
 	clock       time.Time          // the time that the RTP timestamps have reached
 }
 
-// setUp adds a track. The first one takes an admission slot.
+// setUp handles the SETUP of one track. The first SETUP of a session also takes a viewer slot from admission control.
 func (f *vodStream) setUp(ctx context.Context, of *rtsp.Session, t rtsp.Track) error {
 	v, ok := of.Player.(*vodSession)
 	if !ok {

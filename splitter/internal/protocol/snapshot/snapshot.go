@@ -95,8 +95,8 @@ func (s server) preview(ctx context.Context, f *live.Feed, name string) (content
 	return "video/mp4", body, err
 }
 
-// playerPageInfo are what the player page cannot learn from live.mp4, because a browser hides the response to a
-// WebSocket handshake.
+// playerPageInfo tells the player page why live.mp4 lacks video or does not start. The page cannot learn that from
+// live.mp4 itself, because a browser hides the response to a WebSocket handshake.
 type playerPageInfo struct {
 	MJPEG   bool   `json:"mjpeg"`              // the video plays only as live.mjpeg
 	NoVideo string `json:"no_video,omitempty"` // why live.mp4 lacks the stream's video
@@ -212,8 +212,8 @@ type keyframeCache struct {
 // Close implements live.Output.
 func (*keyframeCache) Close(context.Context) {}
 
-// get returns the latest keyframe as an MP4 file, or as a JPEG if decoder is not nil. wait limits the wait for the
-// keyframe, and ctx the decoder.
+// get returns the latest keyframe as an MP4 file, or as a JPEG if decoder is not nil. The context wait limits how long
+// get waits for a keyframe, and ctx limits the decoding.
 func (c *keyframeCache) get(ctx, wait context.Context, decoder *still.Decoder) ([]byte, error) {
 	select {
 	case c.busy <- struct{}{}:

@@ -89,7 +89,8 @@ func (s *Server) streamOfSDP(path string) string {
 	return ""
 }
 
-// serveSDP prefers a push of plain RTP, since players can open the others without an SDP file.
+// serveSDP serves the SDP file of a stream's push. If the stream has several, it prefers one that sends plain RTP,
+// since players can open an MPEG-TS push without an SDP file.
 func (s *Server) serveSDP(w http.ResponseWriter, r *http.Request) bool {
 	var found *pushTarget
 	for _, t := range s.targets {

@@ -53,8 +53,9 @@ func (a *captureTimeEstimator) duration(ticks uint32) time.Duration {
 // timeOf returns the estimated capture time of an RTP timestamp.
 func (a *captureTimeEstimator) timeOf(ts uint32) time.Time { return a.at.Add(a.duration(ts - a.ts)) }
 
-// A clockSync puts the tracks of an SDP source on one clock. It uses the sender's reports, or arrival times if a track
-// had none in time. Reports that arrive later are shifted to that first time base, so that timestamps do not jump.
+// A clockSync puts the tracks of an SDP source on one clock. It uses RTCP sender reports, or packet arrival times if a
+// track has no report when playback starts. Reports that arrive later are shifted to the time base chosen at the start,
+// so that timestamps do not jump.
 type clockSync struct {
 	isEstimating atomic.Bool // arrival times are in use, so every packet must be observed
 
@@ -103,7 +104,7 @@ func (c *trackClock) delay() time.Duration {
 	return c.timeOf(c.report.ts).Sub(rtp.FromNTP(c.report.ntp))
 }
 
-// newEstimate returns a report derived from arrival times, and starts a new period.
+// newEstimate returns a sender report derived from the packet arrival times so far, and starts measuring them anew.
 func (c *trackClock) newEstimate(now time.Time) senderReport {
 	c.estimate = senderReport{ntp: rtp.NTP(c.arrival.at), ts: c.arrival.ts}
 	c.arrival.at, c.since = time.Time{}, now
@@ -122,7 +123,8 @@ func newClockSync(desc *sdp.Session) *clockSync {
 // estimateInterval is the time between reports derived from arrival times.
 const estimateInterval = 5 * time.Second
 
-// packet observes a sender's first packet, and every packet while estimating. If due is set, the caller must deliver t
+// packet records the SSRC of an RTP packet, and its arrival time while those times are in use. It needs each sender's
+// first packet, and every packet while isEstimating is set. If due is true, the caller must deliver the sender report t
 // before the packet.
 func (r *clockSync) packet(track int, pkt []byte, now time.Time) (t senderReport, due bool) {
 	r.mu.Lock()
@@ -161,7 +163,8 @@ func (r *clockSync) countsLocked() (active, reported int) {
 	return active, reported
 }
 
-// begin returns the initial report of each track. A single track needs no estimate.
+// begin returns the initial sender report of each track. It derives them from arrival times if there are several tracks
+// and their own reports are missing or unreliable.
 func (r *clockSync) begin(now time.Time) map[int]senderReport {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -209,8 +212,8 @@ func (r *clockSync) report(track int, t senderReport) map[int]senderReport {
 const maxEncoderSkew = 100 * time.Millisecond
 
 // trustsReports reports whether sender reports synchronize audio and video better than arrival times. Reports without a
-// CNAME need not share a clock (RFC 3550 §6.5.1); ffmpeg's count from when each encoder was opened. They are therefore
-// used only for offsets above maxEncoderSkew. r.mu must be held.
+// CNAME need not share a clock (RFC 3550 §6.5.1): ffmpeg starts each track's clock when it opens that track's encoder.
+// Such reports are trusted only if they disagree with the arrival times by at least maxEncoderSkew. r.mu must be held.
 func (r *clockSync) trustsReports() bool {
 	for i := range r.tracks {
 		for k := range r.tracks {
