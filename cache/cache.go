@@ -103,7 +103,7 @@ func New(o Options, env proxy.Env) (*Cache, error) {
 	}
 	c.metrics = &metrics{}
 	c.store = &storage{
-		table: newObjectTable(), budget: store.NewMemoryBudget(machine, ram), diskLifetime: newDiskLifetime(),
+		table: newObjectTable(), budget: store.NewMemoryBudget(machine, ram), diskLease: newDiskWriteLease(),
 		background: c.background, source: c,
 	}
 	c.store.tiers = store.Tiers{RAM: ram, Slice: o.slice(), Home: c.store, Filled: &c.metrics.filled.Uint64}
@@ -145,11 +145,11 @@ func (c *Cache) diskOptions() store.DiskOptions {
 // Run implements proxy.Part.
 func (c *Cache) Run(ctx context.Context) error {
 	defer c.store.budget.SetGCLimit()()
-	defer context.AfterFunc(ctx, c.store.diskLifetime.cancel)()
+	defer context.AfterFunc(ctx, c.store.diskLease.cancel)()
 	var wg sync.WaitGroup
 	if c.store.tiers.Disk != nil {
 		wg.Go(func() { c.store.runDisk(c.onDiskChunk, c.log) })
-		wg.Go(func() { c.purges.bans.run(c.store.diskLifetime.ctx) })
+		wg.Go(func() { c.purges.bans.run(c.store.diskLease.ctx) })
 	}
 	c.maintain(ctx)
 	c.background.stop()

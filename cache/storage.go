@@ -18,7 +18,7 @@ import (
 type storage struct {
 	table        *objectTable
 	tiers        store.Tiers
-	diskLifetime *diskWriteLease
+	diskLease    *diskWriteLease
 	budget       *store.MemoryBudget
 	unloadCursor int         // the next table shard for unloadIdle; only maintain uses it
 	hasLegacy    atomic.Bool // the disk has files from an earlier release
@@ -56,7 +56,7 @@ type diskWriteLease struct {
 	done   chan struct{} // closed when the last write has finished
 }
 
-func newDiskLifetime() *diskWriteLease {
+func newDiskWriteLease() *diskWriteLease {
 	u := &diskWriteLease{done: make(chan struct{})}
 	u.ctx, u.cancel = context.WithCancel(context.Background())
 	return u
@@ -64,8 +64,8 @@ func newDiskLifetime() *diskWriteLease {
 
 // runDisk runs the disk tier, which calls found for each chunk that it loads.
 func (s *storage) runDisk(found func(store.Record, int), log *zap.Logger) {
-	defer close(s.diskLifetime.done)
-	if err := s.tiers.Disk.Run(s.diskLifetime.ctx, found); err != nil {
+	defer close(s.diskLease.done)
+	if err := s.tiers.Disk.Run(s.diskLease.ctx, found); err != nil {
 		log.Warn("cannot release the lock of the cache directory", zap.Error(err))
 	}
 }
@@ -74,8 +74,8 @@ func (s *storage) runDisk(found func(store.Record, int), log *zap.Logger) {
 func (s *storage) yield() {
 	s.budget.Yield()
 	if s.tiers.Disk != nil {
-		s.diskLifetime.cancel()
-		<-s.diskLifetime.done
+		s.diskLease.cancel()
+		<-s.diskLease.done
 	}
 }
 

@@ -24,8 +24,7 @@ func Retry(t testing.TB, step func(t testing.TB) error) {
 	t.Helper()
 	for n := 1; ; n++ {
 		a := &retryAttempt{TB: t}
-		t.Cleanup(a.cleanUp)
-		err := step(a)
+		err := a.run(step)
 		if err == nil {
 			return
 		}
@@ -60,6 +59,13 @@ type retryAttempt struct {
 
 	mu       sync.Mutex
 	cleanups []func()
+}
+
+// run registers the attempt's cleanup after the step, so that processes stop before its temporary directories are
+// removed.
+func (a *retryAttempt) run(step func(testing.TB) error) error {
+	defer a.TB.Cleanup(a.cleanUp)
+	return step(a)
 }
 
 func (a *retryAttempt) Cleanup(f func()) {

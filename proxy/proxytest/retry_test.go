@@ -81,3 +81,15 @@ func TestRetryCleansUpBetweenAttempts(t *testing.T) {
 		t.Errorf("events %q, want %q", events, want)
 	}
 }
+
+func TestRetryCleansUpBeforeTempDirIsRemoved(t *testing.T) {
+	Retry(t, func(t testing.TB) error {
+		dir := t.TempDir()
+		t.Cleanup(func() {
+			if _, err := os.Stat(dir); err != nil {
+				t.Error(err)
+			}
+		})
+		return nil
+	})
+}

@@ -102,11 +102,11 @@ type Client struct {
 	reportInterval   time.Duration
 
 	allBye   chan struct{} // signaled when all tracks have received an RTCP BYE
-	progress startupTimings
+	progress playState
 }
 
-// startupTimings records the PLAY responses and the startup times of a Client.
-type startupTimings struct {
+// playState records the PLAY responses and the startup times of a Client.
+type playState struct {
 	// plays is incremented by each PLAY request and by its response, because the RTP sequence numbers may restart at
 	// either.
 	plays                            atomic.Uint32
@@ -115,7 +115,7 @@ type startupTimings struct {
 }
 
 // recordPlay records a successful response to PLAY.
-func (p *startupTimings) recordPlay(res *wire.Response, now time.Duration) {
+func (p *playState) recordPlay(res *wire.Response, now time.Duration) {
 	p.playAfter.CompareAndSwap(0, int64(now))
 	p.response.Store(res)
 	p.plays.Add(1)

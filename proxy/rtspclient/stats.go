@@ -15,7 +15,7 @@ type receiveStats struct {
 
 	// The remaining fields belong to the goroutine that reads RTP. window is a bitmap of the sequence numbers up to
 	// highest, which is bit 0. A cleared bit has been counted as lost.
-	plays     uint32 // startupTimings.plays when this sequence began
+	plays     uint32 // playState.plays when this sequence began
 	started   bool
 	window    uint64
 	resyncSeq int32 // the sequence number that would confirm a restart; -1 if none

@@ -15,8 +15,8 @@
 // Packets have at most 65535 bytes. The GOP cache holds at most 8 MiB, 16384 packets or 10 s. A reader that is more
 // than 1 MiB behind skips to the newest keyframe.
 //
-// Lock order: Flow.mu comes before shard.mu, fanoutWorker.mu and catchUpPacketCache.mu. Callers may hold their own
-// locks.
+// Lock order: Flow.mu comes before receiverShard.mu, fanoutWorker.mu and catchUpPacketCache.mu. Callers may hold their
+// own locks.
 package flow
 
 import (

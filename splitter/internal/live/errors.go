@@ -28,8 +28,8 @@ type VODError struct {
 	described atomic.Pointer[proxy.DescribeResult]
 }
 
-// NewStoredError returns a VODError that carries the origin connection d, which may be nil.
-func NewStoredError(d *proxy.DescribeResult) *VODError {
+// NewVODError returns a VODError that carries the origin connection d, which may be nil.
+func NewVODError(d *proxy.DescribeResult) *VODError {
 	e := &VODError{}
 	e.described.Store(d)
 	return e

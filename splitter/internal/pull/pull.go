@@ -107,7 +107,7 @@ func (p *reconnectSupervisor) openOnce(ctx context.Context) (*connection, error)
 		return nil, err
 	}
 	if conn.sdp.IsVOD() {
-		return nil, live.NewStoredError(conn.handOver())
+		return nil, live.NewVODError(conn.handOver())
 	}
 	if err = p.start(ctx, conn); err != nil {
 		p.feed.Detach()
