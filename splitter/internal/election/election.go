@@ -38,8 +38,8 @@ type Elector struct {
 	topicsUsed int // number of topics in the last announcement
 }
 
-// A Candidacy is this edge's claim to be the sender of one multicast group or push. Its exported fields are constant
-// after Enter, and Elector.mu guards the others.
+// A Candidacy is this edge's local state in the election of the sender of one multicast group or push. Its exported
+// fields are constant after Enter, and Elector.mu guards the others.
 type Candidacy struct {
 	Key           uint64
 	Path          string
@@ -51,7 +51,7 @@ type Candidacy struct {
 	changed     chan struct{} // closed and replaced when one of these changes
 }
 
-// A Candidate is one edge's claim to send a multicast group or a push, in the form that edges exchange by gossip.
+// A Candidate is the record that an edge gossips to offer itself as the sender of a multicast group or a push.
 type Candidate struct {
 	id, Key         uint64
 	Group, Source   netip.Addr
@@ -169,13 +169,13 @@ func (t *Elector) elect(x *Candidacy, all []Candidate) {
 	x.changed = make(chan struct{})
 }
 
-// candidateFor returns this edge's claim as a Candidate.
+// candidateFor builds the gossip record with which this edge offers to send the multicast group or push of x.
 func (t *Elector) candidateFor(x *Candidacy) Candidate {
 	_, owns := t.peers.Owner(live.OwnerKey(x.Path))
 	return Candidate{t.id, x.Key, x.Group, x.Source, x.sends, owns}
 }
 
-// outranks reports whether c wins against o.
+// outranks reports whether the edge c should be elected as the sender in preference to the edge o.
 func (c Candidate) outranks(o Candidate) bool {
 	switch {
 	case c.Sends != o.Sends:
@@ -188,7 +188,7 @@ func (c Candidate) outranks(o Candidate) bool {
 
 func topicName(i int) string { return fmt.Sprintf("splitter-turns-%d", i) }
 
-// Candidates returns the claims that other edges have announced.
+// Candidates returns the offers to send a multicast group or a push that other edges have gossiped.
 func (t *Elector) Candidates() (all []Candidate) {
 	for i := range maxTopics {
 		for _, b := range t.peers.Told(topicName(i)) {
@@ -249,7 +249,8 @@ func (c Candidate) append(b []byte) []byte {
 	return append(b, flags)
 }
 
-// AwaitPeers waits until the claims of the other edges are known. Without a cluster it returns at once.
+// AwaitPeers waits long enough for the other edges to gossip which multicast groups and pushes they offer to send.
+// Without a cluster it returns at once.
 func (t *Elector) AwaitPeers(ctx context.Context) {
 	if t.peers != proxy.Alone {
 		proxy.Sleep(ctx, claimTTL)

@@ -67,7 +67,7 @@ func (w *Client) connect(ctx context.Context, network, addr string) (net.Conn, e
 	return (&net.Dialer{Timeout: dialTimeout, Control: w.checkDial}).DialContext(ctx, network, addr)
 }
 
-// isLinkAddr reports whether addr is the host and port of the link's URL.
+// isLinkAddr reports whether addr is the host and port of the source's own URL, w.Link.URL.
 func (w *Client) isLinkAddr(addr string) bool {
 	port := map[string]string{"http": "80", "https": "443"}[w.Link.URL.Scheme]
 	if p := w.Link.URL.Port(); p != "" {
@@ -76,7 +76,8 @@ func (w *Client) isLinkAddr(addr string) bool {
 	return addr == net.JoinHostPort(w.Link.URL.Hostname(), port)
 }
 
-// dialTLS verifies the link's server with the origin's TLS configuration, and other servers with the system's roots.
+// dialTLS opens a TLS connection. It verifies the source's own server with the origin's TLS configuration, and any
+// other server with the system's root certificates.
 func (w *Client) dialTLS(ctx context.Context, network, addr string) (net.Conn, error) {
 	host, _, _ := net.SplitHostPort(addr)
 	config := &tls.Config{ServerName: host, MinVersion: tls.VersionTLS12}

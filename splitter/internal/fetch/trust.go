@@ -17,8 +17,8 @@ import (
 // same values on every request.
 var publicHeaders = []string{"User-Agent", "Referer"}
 
-// isTrusted reports whether the link's credentials may be sent to u. It must have the same host, on any port, and must
-// not downgrade from HTTPS.
+// isTrusted reports whether the source's credentials may be sent to u. That requires the same host as the source's URL,
+// on any port, and no downgrade from HTTPS to HTTP.
 func (w *Client) isTrusted(u *url.URL) bool {
 	return strings.EqualFold(u.Hostname(), w.Link.URL.Hostname()) &&
 		(u.Scheme == "https" || w.Link.URL.Scheme == "http")

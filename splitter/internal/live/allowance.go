@@ -129,7 +129,8 @@ func (a *preAdmissionQuota) release(n Key) {
 	}
 }
 
-// update adjusts the counts of a client, and wakes the queue if the set of streams has changed. a.mu must be held.
+// update adds streams and waiting to a client's counts of open streams and queued requests. If streams is not 0, it
+// wakes the queued requests. a.mu must be held.
 func (a *preAdmissionQuota) update(client netip.Prefix, streams, waiting int) {
 	use := a.clients[client]
 	use.streams += streams

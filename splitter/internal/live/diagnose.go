@@ -53,8 +53,8 @@ func (f *Feed) diagnose(m *sdp.Media) *proxy.Refusal {
 		"waiting for a keyframe of the "+trackName(m)+"; a shorter keyframe interval at the source helps")
 }
 
-// checkGOP depacketizes a video track from the GOP cache, and returns why it has no usable frame, or nil. It does not
-// ask the packager, because that may run on another edge.
+// checkGOP depacketizes the cached GOP of a video track, and returns why it has no usable frame, or nil. It cannot get
+// the cause from the HLS packager, because that may run on another edge.
 func (f *Feed) checkGOP(m *sdp.Media) (err error) {
 	check := newFrameCheck(m)
 	if err = codec.ErrNoKeyframe; check == nil {
@@ -87,7 +87,8 @@ func (f *Feed) lacksAudioConfig(m *sdp.Media) bool {
 	return n > maxConfigGap
 }
 
-// cachedPackets yields the packets of a track that are in memory, from where a new reader starts.
+// cachedPackets yields the buffered RTP packets of the track m. The reader that newReader creates determines the first
+// one.
 func (f *Feed) cachedPackets(m *sdp.Media, newReader func(*flow.Flow) flow.Reader) iter.Seq[[]byte] {
 	src, media := f.Elementary()
 	index := slices.IndexFunc(media, func(o sdp.Media) bool { return o.IsPlayable() && o.Encoding == m.Encoding })

@@ -149,7 +149,7 @@ func (f *Feed) MarkUp(from Origin) {
 	}
 }
 
-// MarkAway records that the source is lost. The viewers stay.
+// MarkAway records that the feed has lost its source. Its viewers stay connected.
 func (f *Feed) MarkAway() {
 	f.Flow.SourceLost()
 	f.mu.Lock()

@@ -118,7 +118,8 @@ var (
 	streamSent = streamDesc("sent_bytes_total", "Bytes of media sent to a stream's viewers.")
 )
 
-// collectInput adds what an open feed has received since the last call to its counters.
+// collectInput adds the bytes that f has received, and the packets that it has lost, since the last call to f.Counters.
+// The feed must be open.
 func (m *pathMetrics) collectInput(f *Feed) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -194,8 +194,8 @@ func (r *Registry) acquire(ctx context.Context, req openRequest) (f *Feed, isNew
 	}
 }
 
-// findOrAdd returns the feed of a request; a new one is not running yet. With errQueryPending, it returns the feed to
-// wait for.
+// findOrAdd returns the feed that req names, and registers a new one if necessary, without starting it. If the error is
+// errQueryPending, f is another feed of the same path, and the caller must wait for it to finish opening.
 func (r *Registry) findOrAdd(req openRequest) (f *Feed, isNew bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -255,7 +255,8 @@ func (r *Registry) makeRoom(k Key) (pending *Feed, err error) {
 	return nil, nil
 }
 
-// handoverTimeout is how long the origin connection of a VODError is kept for a viewer that may have left.
+// handoverTimeout is how long the origin connection in a VODError stays open for a viewer to take over. The limit is
+// needed because the viewer that requested the stream may have left.
 const handoverTimeout = time.Second
 
 func (r *Registry) runFeed(ctx context.Context, f *Feed) {

@@ -102,7 +102,8 @@ func (a *tsDemux) start() (ready <-chan struct{}) {
 	return a.ready
 }
 
-// catchUp demuxes all waiting packets, and starts over where the tracks change. a.mu must be held.
+// catchUp demuxes all unread packets of the feed. After a demux error, such as a change of tracks, it continues with a
+// new demuxer. a.mu must be held.
 func (a *tsDemux) catchUp() {
 	for more, err := true, error(nil); more; {
 		if more, err = a.work(); err != nil {
@@ -112,7 +113,8 @@ func (a *tsDemux) catchUp() {
 	}
 }
 
-// work demuxes up to WorkQuantum bytes, and reports whether more are waiting. An error is final. a.mu must be held.
+// work demuxes about WorkQuantum bytes of the feed's MPEG-TS, and reports whether more may be waiting. After an error,
+// the demuxer must be replaced. a.mu must be held.
 func (a *tsDemux) work() (more bool, err error) {
 	track := a.feed.tsTrack()
 	for n := 0; n < WorkQuantum; {

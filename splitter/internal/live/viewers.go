@@ -87,7 +87,8 @@ func (f *Feed) extendGrace() bool {
 	return f.state != Ended
 }
 
-// endIfIdle cuts the linger time short if the feed has no viewers and expects none, and reports whether it did.
+// endIfIdle ends the feed without waiting for the linger time, if it has no viewers and none is about to subscribe. It
+// reports whether it ended the feed.
 func (f *Feed) endIfIdle() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -79,8 +79,8 @@ func (o *RTPSender) SendReports(reports [][]byte) {
 	o.batch.Send()
 }
 
-// Pace sends the start burst at a rate that switches can buffer. It returns when the sender has caught up or is
-// stopped.
+// Pace sends the initial burst of cached packets slowly enough for network switches to buffer it. It returns when the
+// sender has reached the live edge or is stopped.
 func (o *RTPSender) Pace() {
 	tick := time.NewTicker(PaceInterval)
 	defer tick.Stop()
@@ -89,7 +89,7 @@ func (o *RTPSender) Pace() {
 	}
 }
 
-// paceOnce sends the next part of the start burst, and reports whether more remains.
+// paceOnce sends the next few packets of the initial burst from the cache, and reports whether more remain.
 func (o *RTPSender) paceOnce() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -123,7 +123,8 @@ func (b *DatagramBatch) Send() {
 // multicast group, it otherwise drops the first packet of the unicast burst, and then waits two seconds for it.
 type primedDestinations map[*net.UDPAddr]bool
 
-// sendOnce adds the two packets that precede pkt, unless the destination has had them.
+// sendOnce adds two padding-only RTP packets to the batch, with the two sequence numbers before that of pkt. It does so
+// only once per destination.
 func (h primedDestinations) sendOnce(pkt []byte, to *net.UDPAddr, in *udp.Batch) {
 	if h[to] {
 		return

@@ -35,9 +35,9 @@ func (p *reconnectSupervisor) describe(ctx context.Context) (*connection, error)
 // maxRedirects limits the redirects before a successful DESCRIBE.
 const maxRedirects = 3
 
-// dial connects and describes, following redirects. With an error it returns the closed connection, or nil if no server
-// could be dialed. A redirect is followed only to a configured origin, so that an origin cannot choose what the edge
-// connects to.
+// dial connects to a server and reads the stream's SDP. It follows redirects only to configured origins, so that an
+// origin cannot choose what the edge connects to. On an error it also returns the closed connection, or nil if no
+// server could be dialed.
 func (p *reconnectSupervisor) dial(ctx context.Context, direct bool) (*connection, error) {
 	w := proxy.DialRequest{Path: p.feed.Path, Direct: direct, Avoid: slices.Clone(p.mismatched), AnySource: true}
 	if p.avoid != "" && p.hasAlternative(append(w.Avoid, p.avoid)...) {

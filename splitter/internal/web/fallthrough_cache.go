@@ -47,7 +47,7 @@ func (n *fileExistenceCache) isAbsent(key string) bool {
 	return ok && time.Now().Before(f.expires)
 }
 
-// hasFailed reports whether the last error for the file was other than 404.
+// hasFailed reports whether the cache holds an error status other than 404 for the file.
 func (n *fileExistenceCache) hasFailed(key string) bool {
 	f, ok := n.absent.Get(key)
 	return ok && f.code != http.StatusNotFound

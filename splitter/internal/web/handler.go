@@ -24,8 +24,8 @@ func (s *Router) OpenFeed(ctx context.Context, v *proxy.Viewer) (*live.Feed, err
 	return f, nil
 }
 
-// explain adds the cause to the response for a feed that cannot be opened. The texts are fixed, because the error may
-// quote the source's URL.
+// explain adds a hint for the viewer to the error of a feed that cannot be opened. The hints are fixed strings, because
+// the error's own text may reveal the source's URL.
 func explain(err error, isSource bool) error {
 	r := *proxy.Refused(err) // viewers share the original
 	switch {

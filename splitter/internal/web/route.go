@@ -111,7 +111,7 @@ func (s *Router) resolved(v *proxy.Viewer, method, path string) proxy.Route {
 	return s.Resolve(method, path)
 }
 
-// entry returns the table entry that produced a route, or nil.
+// entry returns the registered Route that Resolve matched to produce route, or nil.
 func (s *Router) entry(route proxy.Route) *Route {
 	for i := range s.routes {
 		r := &s.routes[i]

@@ -113,7 +113,8 @@ type MemoryProbe struct {
 // NewMemoryProbe returns a probe of the media that f receives from now on.
 func NewMemoryProbe(f *live.Feed) *MemoryProbe { return &MemoryProbe{newest: NewLiveReader(f)} }
 
-// Sample takes one sample of the media since the last call.
+// Sample reads the packets that the feed has received since the last call, adds up their size, and keeps a weak pointer
+// to the last one.
 func (r *MemoryProbe) Sample() {
 	ps := ReadAll(r.newest)
 	for _, p := range ps {

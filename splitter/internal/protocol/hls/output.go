@@ -54,8 +54,8 @@ type backend interface {
 // it.
 const playerTimeout = 5 * time.Second
 
-// enter begins a request of a player, and subscribes it if it is new. The caller must pass the player to
-// playerSet.done.
+// enter records that a player has a request in progress, and subscribes a new player to the feed. When the request
+// ends, the caller must pass the player to playerSet.done.
 func (r *output) enter(v *proxy.Viewer) (*player, error) {
 	if _, err := r.ensureBackend(); err != nil {
 		return nil, err
@@ -76,8 +76,8 @@ func (r *output) enter(v *proxy.Viewer) (*player, error) {
 	return p, nil
 }
 
-// respond returns the file with the given route suffix. If the packaging peer fails, it waits for the feed to
-// reconnect, and then tries the new backend.
+// respond returns the playlist, manifest or segment called name. If the peer edge that packages the stream fails,
+// respond waits for the feed to reconnect, and then retries with a new backend.
 func (r *output) respond(ctx context.Context, name string, query url.Values) (*hls.Response, error) {
 	for {
 		m, err := r.ensureBackend()

@@ -165,7 +165,7 @@ func (p *peerResponse) isDone() bool {
 	}
 }
 
-// size returns the cached bytes.
+// size returns the size of the response in bytes, or 0 if its fetch is pending or has failed.
 func (p *peerResponse) size() int {
 	if !p.isDone() || p.res == nil {
 		return 0
@@ -173,7 +173,7 @@ func (p *peerResponse) size() int {
 	return p.res.Size()
 }
 
-// fetch completes p with the peer's response.
+// fetch requests a file from the peer edge, and stores the response or the error in p.
 func (e *peerBackend) fetch(p *peerResponse, name, query string) {
 	defer close(p.done)
 	defer proxy.Recover(e.log, proxy.ScopePackager, nil) // p.err is still errPeerUnavailable

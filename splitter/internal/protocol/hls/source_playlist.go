@@ -110,7 +110,7 @@ func (l *playlistFollower) setURL(in *url.URL, uri string) error {
 
 var errNoURL = errors.New("the playlist contains an invalid URL")
 
-// firstSegment downloads the first available segment from a media sequence number on.
+// firstSegment downloads the first available segment whose media sequence number is at least from.
 func (l *playlistFollower) firstSegment(ctx context.Context, from uint64) (s *segment, err error) {
 	switch {
 	case l.latest.Multivariant || len(l.latest.Segments) == 0:
@@ -143,7 +143,8 @@ func (l *playlistFollower) durationFrom(from uint64) (d time.Duration) {
 	return d
 }
 
-// sequenceBefore returns the last segment that starts at least d before the end of the playlist, or the first one.
+// sequenceBefore returns the media sequence number of the last segment that starts at least d before the end of the
+// playlist. If the playlist is shorter than d, it returns that of the first segment.
 func (l *playlistFollower) sequenceBefore(d time.Duration) uint64 {
 	n := l.latest.Next()
 	for ; d > 0 && n > l.latest.First(); n-- {

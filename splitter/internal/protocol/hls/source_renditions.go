@@ -91,7 +91,8 @@ var errEmpty = errors.New("it has no samples")
 // audioRetryTimeout is how long a missing audio rendition is retried, while a viewer waits for the video.
 const audioRetryTimeout = 2 * time.Second
 
-// addAudio adds the audio rendition, starting the given time before the end of its playlist.
+// addAudio adds a separate audio playlist to the source. To line up with the video, it starts at a segment about the
+// duration left before the end of that playlist.
 func (r *renditionSource) addAudio(ctx context.Context, audio *playlistFollower, left time.Duration) (err error) {
 	var first *segment
 	err = audio.retry(ctx, audioRetryTimeout, func(ctx context.Context) error {

@@ -43,7 +43,8 @@ var Format = fetch.Format{
 	},
 }
 
-// openPlaylist downloads the first segment, and chooses the source by its format.
+// openPlaylist opens a live HLS playlist as a source. It downloads the first segment, whose container format determines
+// the type of the source.
 func openPlaylist(
 	ctx context.Context, l *playlistFollower, end context.CancelFunc, res *http.Response, body io.Reader,
 ) (live.Source, error) {

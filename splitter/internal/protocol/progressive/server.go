@@ -43,7 +43,8 @@ func Register(cfg Config) {
 	}
 }
 
-// groupOf returns the stream of a udpxy or msd_lite URL such as /udp/239.1.1.1:5004, if clients may request that group.
+// groupOf returns the stream path of the multicast group in a udpxy or msd_lite URL such as /udp/239.1.1.1:5004. It
+// returns "" for other URLs, and for groups that clients may not request.
 func (s *server) groupOf(path string) string {
 	if group, _, ok := udp.ParseUDPXYPath(path); ok && s.Feeds.IsSource(group) {
 		return group

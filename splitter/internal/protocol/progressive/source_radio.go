@@ -24,7 +24,8 @@ type icecastSource struct {
 // RadioFormat reads Icecast and SHOUTcast streams.
 var RadioFormat = fetch.Format{Matches: mayBeRadio, Open: openRadio}
 
-// mayBeRadio also accepts unlabeled responses, since icy.Open checks the content.
+// mayBeRadio reports whether a response may be an Icecast or SHOUTcast stream. It accepts a missing or generic
+// Content-Type, since icy.Open checks the body.
 func mayBeRadio(res *fetch.Response) bool {
 	if playlist.IsHLS(res.Head) || res.IsSDP() {
 		return false
@@ -34,7 +35,7 @@ func mayBeRadio(res *fetch.Response) bool {
 		media == "application/octet-stream"
 }
 
-// openRadio reads until the codec is known.
+// openRadio opens an Icecast or SHOUTcast response as a source. It reads the body until the audio codec is known.
 func openRadio(ctx context.Context, res *fetch.Response) (live.Source, error) {
 	if res.IsFile() && res.Header.Get("Icy-Name") == "" {
 		return nil, live.BadSourcef("the URL is a file of %d bytes, not a live radio stream", res.ContentLength)

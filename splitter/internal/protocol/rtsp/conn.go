@@ -75,7 +75,7 @@ func (c *conn) startPlay(response []byte, s *session, o *flow.StartPoint) {
 	}
 }
 
-// queueResponse queues a response. If s is not nil, its media follows.
+// queueResponse queues the RTSP response b. If s is not nil, the media of that session is sent after it, starting at o.
 func (c *conn) queueResponse(b []byte, s *session, o *flow.StartPoint) (int, error) {
 	if err := c.enqueue(b, s, o); err != nil {
 		if errors.Is(err, errSlow) {
@@ -335,7 +335,7 @@ func (c *conn) nextChunk() []byte {
 	return c.playing.Peek(maxWrite)
 }
 
-// advance consumes n written bytes of the last chunk.
+// advance records that the socket has accepted the first n bytes of what nextChunk returned.
 func (c *conn) advance(n int) {
 	if len(c.out) > 0 {
 		if c.out = c.out[n:]; len(c.out) == 0 {

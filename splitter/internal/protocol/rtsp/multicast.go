@@ -133,7 +133,8 @@ func (c *multicastGroup) open() error {
 	return nil
 }
 
-// listen receives RTCP on one port of the group. The group also works without that.
+// listen starts receiving RTCP on one port of the multicast group. A failure is only saved in c.listenErr, since media
+// can be sent without receiving RTCP.
 func (c *multicastGroup) listen(port int) {
 	listener, err := c.feed.s.groups.Socket.Listen(c.addr, port)
 	if err != nil {
@@ -197,7 +198,8 @@ func (c *multicastGroup) join(s *session) error {
 	return nil
 }
 
-// closeIfUnused is called when admission has refused a viewer for which the group was opened.
+// closeIfUnused closes the multicast group if it has no members. It is called when admission control refuses the viewer
+// for which the group was opened.
 func (c *multicastGroup) closeIfUnused() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -79,7 +79,8 @@ func (s *session) handleReportBlock(r rtp.ReportBlock, now time.Time) {
 	s.feed.s.metrics.observe(h)
 }
 
-// storeReport adds the round-trip time to a report and keeps it. It reports false if the previous one is too recent.
+// storeReport saves h as the latest RTCP receiver report of track i, with the round-trip time computed from r. It saves
+// nothing and returns false if the track's previous report is less than minReportInterval older.
 func (s *session) storeReport(i int, h *receiverReport, r rtp.ReportBlock) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

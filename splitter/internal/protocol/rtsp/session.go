@@ -225,7 +225,8 @@ func (s *session) catchUp() {
 	}
 }
 
-// next returns the next packet of a track that is set up, and its channel in the ring.
+// next returns the feed's next packet, and the interleaved channel number that it has in the feed's ring buffer. It
+// skips tracks that the viewer has not set up.
 func (s *session) next() (pkt []byte, channel uint8, needsRewrite bool) {
 	for {
 		pkt, ch, needsRewrite := s.Next()
@@ -235,7 +236,8 @@ func (s *session) next() (pkt []byte, channel uint8, needsRewrite bool) {
 	}
 }
 
-// needsCopy reports whether the next packet must be rewritten, and cannot be sent straight from the ring.
+// needsCopy reports whether the next packet must be modified for this viewer, and so cannot be sent straight from the
+// feed's shared ring buffer.
 func (s *session) needsCopy() bool { return s.NeedsRewrite() || !s.isVerbatim }
 
 // appendCopies appends about maxCopyBytes of interleaved packets, copied from the ring. A copy is needed if the

@@ -52,7 +52,8 @@ func (u *udpTarget) start(s *session, o *flow.StartPoint) {
 	s.conn.spawn(func() { u.pace(s, o.Reports(), stop) })
 }
 
-// pace sends the start burst until the session has caught up or is stopped.
+// pace sends the initial burst of cached packets at a limited rate, until the session has reached the live edge or is
+// stopped.
 func (u *udpTarget) pace(s *session, reports [][]byte, stop <-chan struct{}) {
 	b := s.conn.s.batches.Get().(*netio.DatagramBatch)
 	defer func() {
@@ -71,7 +72,8 @@ func (u *udpTarget) pace(s *session, reports [][]byte, stop <-chan struct{}) {
 	}
 }
 
-// paceOnce sends the next part of the start burst, and reports whether the pacing is over.
+// paceOnce sends the next few packets of the initial burst from the cache, and reports whether the burst is finished or
+// stopped.
 func (u *udpTarget) paceOnce(b *netio.DatagramBatch, stop <-chan struct{}) (done bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -105,7 +107,7 @@ func (u *udpTarget) halt() {
 	}
 }
 
-// isCaughtUp reports whether all packets in the ring have been sent.
+// isCaughtUp reports whether the viewer has been sent all packets in the feed's ring buffer.
 func (u *udpTarget) isCaughtUp() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()

@@ -100,7 +100,8 @@ func (f *vodSessionSet) remove(v *vodSession) {
 	delete(f.sessions, v)
 }
 
-// onDemand returns the sessions that are not on a near-VOD channel. The channel's feed counts the others.
+// onDemand returns the VOD sessions that are not watching a near-VOD channel. Those that are count as viewers of the
+// channel's live feed instead.
 func (f *vodSessionSet) onDemand() []*vodSession {
 	f.mu.Lock()
 	all := slices.Collect(maps.Keys(f.sessions))

@@ -86,7 +86,8 @@ func (v *vodSession) playOnDemand(
 // errPlayoutMemory is logged when a viewer is refused for lack of memory.
 var errPlayoutMemory = errors.New("VOD playback over RTSP has used up -vod.memory")
 
-// checkBudget returns a refusal unless the playout memory has room for playing from a position.
+// checkBudget returns a refusal if playing the asset from the position at would exceed the memory limit of VOD
+// playback.
 func (v *vodSession) checkBudget(ctx context.Context, at playout.Position) error {
 	ok, err := v.stream.HasBudget(ctx, at, v.resume.next == nil)
 	if err == nil && !ok {

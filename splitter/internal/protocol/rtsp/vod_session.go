@@ -223,7 +223,7 @@ func (v *vodSession) status() live.ViewerStatus {
 	return st
 }
 
-// sendVODByes is sendByes for VOD sessions.
+// sendVODByes sends RTCP BYE to the viewers of VOD sessions, as sendByes does for live sessions.
 func sendVODByes(viewers []*vodSession) {
 	for _, v := range viewers {
 		v.halt(stateEnded, true)

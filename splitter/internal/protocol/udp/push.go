@@ -112,7 +112,8 @@ func (s *Server) serveSDP(w http.ResponseWriter, r *http.Request) bool {
 	return true
 }
 
-// warnOfBroadcast logs the bit rate of a broadcast once, after measuring it for ten seconds.
+// warnOfBroadcast warns once that a push to a broadcast address can saturate the network. The warning includes the
+// push's bit rate, measured over ten seconds.
 func (t *pushTarget) warnOfBroadcast(ctx context.Context) {
 	const interval = 10 * time.Second
 	for before := uint64(0); proxy.Sleep(ctx, interval); before = t.push.Bytes() {

@@ -98,8 +98,8 @@ func (c *trackClock) timeOf(ts uint32) time.Time {
 	return c.arrival.timeOf(ts)
 }
 
-// delay returns the estimated capture time minus the reported one. Only the difference between two tracks is
-// meaningful.
+// delay compares two capture times for the track's last sender report: it returns the one estimated from packet
+// arrivals minus the report's NTP time. The result is meaningful only relative to that of another track.
 func (c *trackClock) delay() time.Duration {
 	return c.timeOf(c.report.ts).Sub(rtp.FromNTP(c.report.ntp))
 }
@@ -239,7 +239,7 @@ func (r *clockSync) reports() map[int]senderReport {
 	return all
 }
 
-// translate shifts a report to the time base in use.
+// translate adds r.offset to the NTP time of a sender report, which puts it on the clock chosen when playback started.
 func (r *clockSync) translate(t senderReport) senderReport {
 	if r.offset != 0 {
 		t.ntp = rtp.NTP(rtp.FromNTP(t.ntp).Add(r.offset))
