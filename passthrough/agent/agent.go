@@ -127,7 +127,7 @@ func (a *Agent) reportLoop(ctx context.Context) {
 	}
 }
 
-// Drain implements [proxy.Drainer]. Edges stop sending new sessions to the origin.
+// Drain implements [proxy.Drainer]. It reports the origin as draining, so that edges stop sending it new sessions.
 func (a *Agent) Drain() { a.setDraining(true) }
 
 // Resume undoes Drain and puts the origin back in rotation.

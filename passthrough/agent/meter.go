@@ -143,7 +143,7 @@ func (o *probeConnSet) has(p probeConnKey) bool {
 	return ok
 }
 
-// prune removes the connections that were closed before t.
+// prune forgets the probe connections that were closed before t.
 func (o *probeConnSet) prune(t time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

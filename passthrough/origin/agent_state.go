@@ -19,8 +19,8 @@ type reportedOriginState struct {
 	opened                           int // sessions that this edge has opened since the report
 }
 
-// maxReportInterval is the longest interval between an agent's reports. After that long, a report counts as new even if
-// it equals the previous one.
+// maxReportInterval is the longest interval between an agent's reports. Once it has passed, a report is treated as a
+// fresh measurement even if its values equal those of the previous report.
 const maxReportInterval = 3 * time.Second
 
 // fullLoad is the host load at which an origin becomes the last choice for new sessions.

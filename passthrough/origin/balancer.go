@@ -125,7 +125,7 @@ func (b *Balancer) Source(path string) bool {
 	return b.table.sources[path] != nil
 }
 
-// dialRefusal returns the error for a viewer when no candidate could be reached. errs holds the dial errors.
+// dialRefusal returns the error for a viewer when no origin could be dialed. errs holds the dial errors.
 func dialRefusal(ctx context.Context, errs []error) error {
 	err := errors.Join(errs...)
 	switch {

@@ -133,8 +133,8 @@ func (b *Balancer) dialAny(ctx context.Context, all []*origin, path string) (lin
 	return nil, errs
 }
 
-// start dials the next origin and returns false if none is left. first is true for the top candidate, on which
-// Balancer.candidates has already reserved a session.
+// start dials the next origin in the background, and returns false if none is left. first is true for the first origin
+// of the race, on which Balancer.candidates has already reserved a session.
 func (r *dialRace) start(first bool) bool {
 	for len(r.remaining) > 0 {
 		o := r.remaining[0]

@@ -114,8 +114,9 @@ func (b *Balancer) findConfigured(f report.DiscoveredOrigin) *origin {
 	return nil
 }
 
-// upsertDiscovered returns the configuration entry for f, or nil if f is invalid. It creates a new entry if there is
-// none or the weight or paths have changed; the origin keeps its state.
+// upsertDiscovered returns the configuration entry for the discovered origin f, or nil if f is invalid. It creates an
+// entry if f is new, and replaces the entry if f's weight or paths have changed. The origin's health and load carry
+// over to the replacement.
 func (b *Balancer) upsertDiscovered(f report.DiscoveredOrigin) *originConfig {
 	s, err := discoveredConfig(f)
 	if err != nil {
@@ -179,8 +180,8 @@ func discoveredConfig(f report.DiscoveredOrigin) (*originConfig, error) {
 	return s, nil
 }
 
-// pruneDiscovered removes the discovered entries that are not in kept, and clears the agent state of origins that are
-// not in reported.
+// pruneDiscovered removes the discovered origins whose configuration entries are not in the set kept. For each origin
+// that is not in the set reported, it also forgets what the origin's agent last reported.
 func (b *Balancer) pruneDiscovered(kept map[*originConfig]bool, reported map[*originState]bool) {
 	for where, s := range b.discovered {
 		if !kept[s] {

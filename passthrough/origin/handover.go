@@ -14,7 +14,8 @@ type drainHandoverSchedule struct {
 	leave  chan struct{} // closed to start the handover
 }
 
-// linkOpened registers a link and returns the channel that signals its handover.
+// linkOpened registers a new RTSP connection to o. It returns a channel that signals when the connection's sessions
+// should move to another origin.
 func (b *Balancer) linkOpened(o *origin, c *originConn, path string) <-chan struct{} {
 	l := &drainHandoverSchedule{path: path, opened: time.Now(), leave: make(chan struct{})}
 	b.mu.Lock()
@@ -26,7 +27,7 @@ func (b *Balancer) linkOpened(o *origin, c *originConn, path string) <-chan stru
 	return l.leave
 }
 
-// linkClosed unregisters a link.
+// linkClosed removes the closed RTSP connection c from the open connections of o.
 func (b *Balancer) linkClosed(o *origin, c *originConn) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -62,10 +63,10 @@ func (b *Balancer) randomHandoverTime(now time.Time) time.Time {
 	return now.Add(rand.N(b.opts.Handover))
 }
 
-// Others reports whether a reachable origin that is not in excluded serves the live path. An excluded name that is not
-// an origin is assumed to be another edge, which may be pulling from one of these origins. Ejected origins count as
-// reachable, since a faulty origin is better than a stalled one. Others returns false if -origin.failover excludes
-// live.
+// Others reports whether a live stream could fail over: whether a reachable origin, other than those named in excluded,
+// serves path. An excluded name that is not an origin is assumed to be another edge, which may be pulling from one of
+// these origins. Ejected origins count as reachable, since a faulty origin is better than a stalled one. Others returns
+// false if -origin.failover excludes live.
 func (b *Balancer) Others(path string, excluded ...string) bool {
 	if !b.opts.Failover.Has("live") {
 		return false

@@ -137,7 +137,8 @@ func reasonField(text string) zap.Field {
 	return zap.String("reason", text)
 }
 
-// canEject reports whether every pool that contains o can spare it. b.mu must be held.
+// canEject reports whether o may be ejected (taken out of rotation after repeated failures). Every pool that contains o
+// must allow one more ejection. b.mu must be held.
 func (b *Balancer) canEject(o *origin, now time.Time) bool {
 	for _, p := range b.table.pools {
 		if p.has(o) && !p.canEject(now) {

@@ -58,7 +58,8 @@ func (b *retryableBody) Read(p []byte) (int, error) {
 	return b.body.Read(p)
 }
 
-// Close implements [io.Closer]. Before release, it only records the call.
+// Close implements [io.Closer]. Until release has been called, it leaves the request body open for a retry and only
+// records that Close was called.
 func (b *retryableBody) Close() error {
 	b.mu.Lock()
 	closable := b.closable

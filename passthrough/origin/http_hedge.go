@@ -83,8 +83,9 @@ func (r originResponse) close() {
 	}
 }
 
-// sendHedged sends the request to o and, if o is slow, also to others. If an earlier origin has already returned
-// another version of the file (rr.fallback), it tries only o, and waits no longer than the dial timeout.
+// sendHedged sends the request to o and, if o is slow, also to the origins in others. If rr.fallback already holds a
+// successful response with another version of the file, sendHedged tries only o and waits no longer than the dial
+// timeout.
 func (rr *retryableRequest) sendHedged(o *origin, others []*origin) (*origin, *http.Response, error) {
 	if rr.fallback != nil && responseRank(rr.fallback) == rankSuccess {
 		rr.timeout = headerTimeout{soft: rr.b.opts.Timeout}
@@ -140,9 +141,9 @@ func (h *hedgedRequest) begin() bool {
 	return true
 }
 
-// run sends the request to the other origins in turn. A timer goroutine calls it when the primary origin is slow. end
-// reports whether another origin won, so that the primary attempt must be canceled. blamed reports whether the primary
-// should be charged with a failure; it is not if the winner was also slow.
+// run sends the request to the other origins in turn. A timer goroutine calls it when the primary (first) origin is
+// slow. end is true if another origin responded first, so the caller must cancel the primary attempt. blamed is true if
+// the delay should count as a failure of the primary origin; it is false if the other origin was slow too.
 func (h *hedgedRequest) run() (end, blamed bool) {
 	if !h.begin() {
 		return false, false
@@ -175,7 +176,8 @@ func (h *hedgedRequest) run() (end, blamed bool) {
 	return h.commit(h.fallback), false
 }
 
-// commit makes r the winning response. If the primary attempt has already won, it closes r and returns false.
+// commit selects r, the response to a hedged request, as the one to serve. If the first origin's response has already
+// been selected, commit closes r and returns false.
 func (h *hedgedRequest) commit(r originResponse) bool {
 	if h.won.Swap(true) {
 		r.close()
@@ -185,7 +187,8 @@ func (h *hedgedRequest) commit(r originResponse) bool {
 	return true
 }
 
-// awaitBudget waits until the retry budget allows a hedge. It returns false if the primary responds first.
+// awaitBudget waits until the pool's retry budget allows a duplicate (hedged) request. It returns false if the first
+// origin responds in the meantime.
 func (h *hedgedRequest) awaitBudget() bool {
 	for h.hedgeCtx.ctx.Err() == nil {
 		gone := h.primaryCtx.ctx.Err() != nil || len(h.parent.b.filterUsable([]*origin{h.primary})) == 0
@@ -222,8 +225,8 @@ func (h *hedgedRequest) send(o *origin, w headerTimeout) *http.Response {
 	return nil
 }
 
-// result is called when the primary attempt has finished, failed or been canceled. It waits for the hedges and returns
-// the winner.
+// result takes the outcome of the request to the first origin, waits for any duplicate (hedged) requests to other
+// origins, and returns the response to serve and its origin.
 func (h *hedgedRequest) result(res *http.Response, err error) (*origin, *http.Response, error) {
 	h.mu.Lock()
 	h.settled = true

@@ -30,7 +30,7 @@ type inflightRequest struct {
 	blameless atomic.Bool // the timeout does not count against the origin
 }
 
-// end releases the request from the origin's load. It may be called repeatedly.
+// end stops counting the request toward its origin's load. It may be called repeatedly.
 func (r *inflightRequest) end() {
 	r.once.Do(func() {
 		if r.cancel != nil {

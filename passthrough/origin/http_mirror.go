@@ -12,7 +12,7 @@ import (
 // combined ranges from two of them would see two different files. A download therefore stays on its first origin, and
 // moves only to origins with the same validator.
 
-// maxMirrors limits the number of tracked downloads, at about 100 bytes each.
+// maxMirrors limits the number of ranged downloads whose origin is remembered, at about 100 bytes each.
 const maxMirrors = 16384
 
 // A rangeDownloadKey identifies a file that is being downloaded in ranges.
@@ -37,7 +37,8 @@ func downloadOf(req *http.Request) (r rangeDownloadKey, ok bool) {
 	return r, r.tag != ""
 }
 
-// clientKey identifies a client that sends no validator. It is empty for the edge's own requests.
+// clientKey returns the viewer's IP address and User-Agent, which identify a ranged download when the request has no
+// validator such as an ETag. It returns "" for the edge's own requests.
 func clientKey(req *http.Request) string {
 	if a := proxy.ViewerFrom(req.Context()).Addr.Addr(); a.IsValid() {
 		return a.String() + " " + req.UserAgent()

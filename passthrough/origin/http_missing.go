@@ -38,10 +38,10 @@ func (*httpStreamTracker) budgetOf(p *pool, now time.Time) *retryBudget {
 	return u
 }
 
-// earn credits the pool's budget for one regular request.
+// earn adds retryRatio tokens to the retry budget of p. It is called for each regular request.
 func (m *httpStreamTracker) earn(p *pool, now time.Time) { m.credit(p, retryRatio, now) }
 
-// credit adds n tokens to the pool's budget.
+// credit adds n tokens to the retry budget of p.
 func (m *httpStreamTracker) credit(p *pool, n float64, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -49,7 +49,7 @@ func (m *httpStreamTracker) credit(p *pool, n float64, now time.Time) {
 	u.tokens = min(retryBurst, u.tokens+n)
 }
 
-// spend takes one token from the pool's budget, and reports whether there was one.
+// spend takes one token from the retry budget of p, and reports whether there was one.
 func (m *httpStreamTracker) spend(p *pool, now time.Time) (ok bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -96,8 +96,9 @@ func (rr *retryableRequest) untried(origins []*origin, limit int) []*origin {
 	return fresh[:min(limit, len(fresh))]
 }
 
-// sendExtra sends the request to o in the hope of a better response than the one already received. Because that one can
-// still be served, it waits only for the dial timeout, or longer for a blocking playlist reload.
+// sendExtra repeats the request at o after another origin has given a poor response, such as a 404 or a stale playlist.
+// That response can still be served, so sendExtra waits only as long as the dial timeout, or longer for an LL-HLS
+// blocking playlist reload.
 func (rr *retryableRequest) sendExtra(o *origin) (*http.Response, error) {
 	rr.timeout = headerTimeout{soft: rr.b.opts.Timeout}
 	if rr.stream.blocking {

@@ -139,7 +139,8 @@ type playlistPosition struct {
 	discontinuity uint64
 }
 
-// isBefore reports whether a player that has seen q would move backward on receiving p.
+// isBefore reports whether playlist position p is older than q, so that a player that received q and then p would jump
+// backward.
 func (p playlistPosition) isBefore(q playlistPosition) bool {
 	return cmp.Or(cmp.Compare(p.first, q.first), cmp.Compare(p.next, q.next),
 		cmp.Compare(p.discontinuity, q.discontinuity)) < 0

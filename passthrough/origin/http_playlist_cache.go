@@ -17,8 +17,8 @@ const (
 	// may move backward once after a failover.
 	maxCachedPlaylists     = 256
 	maxCachedPlaylistBytes = 64 << 10
-	// maxSegmentsBehind is how many segments an origin's playlist may lag behind the cached one and still be replaced
-	// by it. An origin that lags further is assumed to number its segments differently.
+	// maxSegmentsBehind is the largest lag, in segments, at which the cached playlist is served in place of an origin's
+	// older playlist. An origin that lags further is assumed to number its segments differently.
 	maxSegmentsBehind = 3
 	// A segment that a lagging origin does not have yet is retried up to segmentRetries times, at intervals of the
 	// target duration divided by segmentRetryDivisor.
@@ -48,7 +48,8 @@ func (m *httpStreamTracker) cachePlaylist(s *replicatedRequest, l cachedPlaylist
 	}
 }
 
-// cachedInsteadOf returns the cached playlist to serve in place of one that lags slightly behind it.
+// cachedInsteadOf returns the cached playlist to serve in place of behind, an origin's outdated playlist. ok is false
+// if there is no suitable cached playlist, or if behind lags it by more than maxSegmentsBehind segments.
 func (m *httpStreamTracker) cachedInsteadOf(s *replicatedRequest, behind playlistInfo) (l cachedPlaylist, ok bool) {
 	if s.hasDirectives || s.cacheID == 0 {
 		return cachedPlaylist{}, false
@@ -59,8 +60,8 @@ func (m *httpStreamTracker) cachedInsteadOf(s *replicatedRequest, behind playlis
 	return l, ok && !l.info.isBefore(s.progress.playlistPosition) && behind.next+maxSegmentsBehind >= l.info.next
 }
 
-// findListing looks for a recently cached playlist that lists the segment name and came from an origin other than o.
-// key identifies the stream. It returns that playlist's target duration.
+// findListing reports whether an origin other than o recently served a playlist that lists the segment file name, and
+// returns that playlist's target duration. It searches the cached playlists of the stream identified by key.
 func (m *httpStreamTracker) findListing(key uint64, name string, o *origin) (target time.Duration, ok bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

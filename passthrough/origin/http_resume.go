@@ -24,10 +24,11 @@ const (
 	maxResumeAttempts = 3
 	resumeProgress    = 1 << 20
 
-	// A body counts as stalled after stallFactor times the longest pause seen in this or other files from the origin,
-	// clamped to minStallTimeout and maxStallTimeout. The minimum doubles after each stall, so that a shared network
-	// problem does not bounce the download between origins. A static file has no reason to pause. Bodies that wait for
-	// live media have no Content-Length and are never resumed.
+	// A response body counts as stalled when a read blocks for stallFactor times the longest pause seen in this or
+	// other files from the origin. That timeout is clamped between minStallTimeout and maxStallTimeout. The minimum
+	// doubles after each stall, so that a shared network problem does not bounce the download between origins. Only
+	// static files are timed, and they have no reason to pause: bodies that wait for live media have no Content-Length
+	// and are never resumed.
 	minStallTimeout = time.Second
 	stallFactor     = 5
 	maxStallTimeout = 10 * time.Second
@@ -141,7 +142,8 @@ func (p *stallTimeoutEstimator) timeout() time.Duration {
 	return min(max(minStallTimeout<<min(p.searches, 4), stallFactor*max(p.longest, p.typical)), maxStallTimeout)
 }
 
-// attach makes src the current source. It fails if the body has been closed.
+// attach makes r continue reading from src, an origin's response body. If r has been closed, attach closes src and
+// fails.
 func (r *resumableBody) attach(src originBody) error {
 	r.mu.Lock()
 	if r.closed {
@@ -236,7 +238,8 @@ func (r *resumableBody) onStall() {
 	found.close()
 }
 
-// findStandby requests the rest of the body from the other origins. The timeout grows with each search.
+// findStandby requests the rest of a stalled response body, from offset at, from each of the other origins in turn. It
+// returns the first matching body, or the zero value. searches counts the calls so far; the timeout grows with it.
 func (r *resumableBody) findStandby(at int64, searches int) originBody {
 	defer proxy.Recover(r.fetcher.b.log, proxy.ScopeHTTP, nil) // the body stays with its current origin
 	for _, o := range r.fetcher.others() {
@@ -261,7 +264,7 @@ func (r *resumableBody) findStandby(at int64, searches int) originBody {
 	return originBody{}
 }
 
-// resume switches to another source after the current one has failed.
+// resume continues the download from a new origin response after reading the current response has failed with cause.
 func (r *resumableBody) resume(cause error) error {
 	ctx := r.fetcher.req.Context()
 	if ctx.Err() != nil {
@@ -286,7 +289,8 @@ func (r *resumableBody) resume(cause error) error {
 	return r.retry(cause)
 }
 
-// retry continues with the first origin that has the rest of the body. The error covers all attempts.
+// retry requests the rest of the interrupted body from one origin after another, and continues reading from the first
+// that has it. If none does, the error lists every failed attempt.
 func (r *resumableBody) retry(cause error) error {
 	ctx := r.fetcher.req.Context()
 	if r.next-r.retryOffset >= resumeProgress {

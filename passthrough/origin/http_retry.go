@@ -128,7 +128,8 @@ func (rr *retryableRequest) keepFallback(res *http.Response) {
 	rr.fallback = res
 }
 
-// discardIfWorse closes res and returns true if the fallback ranks higher.
+// discardIfWorse closes res and returns true if rr.fallback, the best response from an earlier attempt, ranks higher
+// than res.
 func (rr *retryableRequest) discardIfWorse(res *http.Response) bool {
 	if rr.fallback == nil || responseRank(rr.fallback) <= responseRank(res) {
 		return false
@@ -143,8 +144,9 @@ func (rr *retryableRequest) closeFallback() {
 	}
 }
 
-// finish completes the request with the response from o. Origins that returned a 5xx earlier are charged with a failure
-// only if o did not. Otherwise a path that fails everywhere could get all origins ejected.
+// finish completes the request with the response from o. If that response is not a server failure, finish records a
+// failure for each origin that returned a 5xx earlier. If it is one, no origin is blamed, because a path that fails
+// everywhere could otherwise get all origins ejected.
 func (rr *retryableRequest) finish(o *origin, res *http.Response, q selectionCriteria) *http.Response {
 	rr.closeFallback()
 	if rr.spent > 0 && !isOtherVersion(rr.req, res) { // refund a successful search
@@ -191,7 +193,8 @@ var idempotent = map[string]bool{
 	http.MethodPut: true, http.MethodDelete: true, "PROPFIND": true, "REPORT": true, "SEARCH": true,
 }
 
-// giveUp returns the fallback response or, without one, the error for the viewer.
+// giveUp is called when no more origins will be tried. It returns the best response from an earlier attempt
+// (rr.fallback) or, without one, the error for the viewer.
 func (rr *retryableRequest) giveUp() (*http.Response, error) {
 	if rr.fallback != nil {
 		return rr.fallback, nil

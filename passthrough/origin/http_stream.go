@@ -22,8 +22,9 @@ type replicatedRequest struct {
 	compare       bool             // responses are parsed and compared
 }
 
-// failoverPool returns the pool of origins that can serve req interchangeably. It returns nil if there is only one, if
-// req names an origin, or if the method is not GET or HEAD.
+// failoverPool returns the pool of origins that can serve req interchangeably. It returns nil if HTTP failover is off,
+// the pool has only one origin, q asks for a specific origin, or the method is not GET or HEAD. Otherwise it also
+// credits the pool's retry budget for the request.
 func (b *Balancer) failoverPool(q selectionCriteria, req *http.Request) *pool {
 	if !b.opts.Failover.Has("http") || q.origin != "" || req.Method != http.MethodGet && req.Method != http.MethodHead {
 		return nil

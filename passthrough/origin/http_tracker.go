@@ -20,8 +20,8 @@ const (
 	// for any URL. After eviction, a playlist may move backward once.
 	maxStreamEntries = 4096
 
-	// minPlaylistTTL is the minimum time for which older versions of a live playlist are withheld after the playlist
-	// last advanced. It tolerates encoder hiccups.
+	// minPlaylistTTL is the minimum time, counted from a live playlist's last new segment, during which the balancer
+	// avoids serving an older version of that playlist. It allows for short encoder stalls.
 	minPlaylistTTL = 6 * time.Second
 	// pinTTL is how long a stream stays pinned to the origin that was ahead of the others. A shorter time causes
 	// constant double requests; a longer one defeats load balancing.

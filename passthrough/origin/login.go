@@ -76,8 +76,8 @@ func (b *Balancer) recordLoginCheck(o *origin, status int) {
 	}
 }
 
-// loginProblem describes why the source refuses the stream, in two wordings. trouble is for the admin API, where
-// scripts may compare it; cause is for the log.
+// loginProblem describes why a source refuses its stream: a wrong path, or missing or wrong credentials. It returns two
+// texts: trouble for the admin API, where scripts may compare it, and cause for the log.
 func (s *originConfig) loginProblem(l credentialCheck) (trouble, cause string) {
 	switch {
 	case !l.isRejected():

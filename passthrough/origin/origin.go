@@ -132,8 +132,8 @@ func (o *origin) release() {
 	o.agent.opened = max(0, o.agent.opened-1)
 }
 
-// reserve counts a session that is about to start, so that concurrent selections see each other's load. o.mu must be
-// held.
+// reserve counts a session that is about to start toward the origin's load, so that concurrent requests take it into
+// account when they choose an origin. o.mu must be held.
 func (o *origin) reserve(now time.Time) {
 	o.reserved = o.load(now) - o.sessions + 1 // load drops expired reservations
 	o.reservedAt = now

@@ -155,8 +155,8 @@ func (set *candidateSet) add(o *origin, weight float64, own int) {
 	set.usable = append(set.usable, c)
 }
 
-// estimateLoads assigns origins without a reported load the weighted average of those that have one. Otherwise they
-// would appear idle.
+// estimateLoads estimates the session count of each usable origin whose agent reports none. It assumes the same
+// sessions per unit of weight as on the origins that do report. Otherwise such an origin would appear idle.
 func (set *candidateSet) estimateLoads() {
 	load, weight := 0, 0.0
 	for _, c := range set.usable {
@@ -174,8 +174,9 @@ func (set *candidateSet) estimateLoads() {
 	}
 }
 
-// compareTier sorts deprioritized origins last. This includes discovered origins that no probe has reached yet, because
-// working gossip does not prove that media can get through. b.mu must be held.
+// compareTier is a sort comparison that puts two kinds of origin last: deprioritized ones, and discovered ones that
+// have no health check result yet. Gossip from an origin's agent does not prove that media can get through. b.mu must
+// be held.
 func (b *Balancer) compareTier(x, y candidate) int {
 	last := func(c *candidate) bool {
 		return c.agent.isDeprioritized() || b.probing && c.discovered && !c.health.Known

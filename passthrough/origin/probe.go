@@ -92,7 +92,8 @@ func (o *origin) awaitHandshakes(ctx context.Context) {
 	}
 }
 
-// hasSourceLink reports whether o is a source with an open link that matches.
+// hasSourceLink reports whether o is a -source with an open connection for which matches returns true. matches receives
+// the times at which the connection last received media and was opened.
 func (o *origin) hasSourceLink(matches func(lastMedia, opened time.Time) bool) bool {
 	if o.source == "" {
 		return false
@@ -107,7 +108,8 @@ func (o *origin) hasSourceLink(matches func(lastMedia, opened time.Time) bool) b
 	return false
 }
 
-// recordDelivery counts a source's media as a successful probe and login check.
+// recordDelivery records a successful health check and login for the source o without probing it, because o is
+// delivering media.
 func (b *Balancer) recordDelivery(o *origin) {
 	b.updateState(o, nil, func(now time.Time) { o.health.Probed(true, true, now, b.opts.Rise, b.opts.Fall) })
 	b.finishProbeLogin(o, nil)

@@ -108,7 +108,8 @@ func (b *Balancer) useAddresses(s *originConfig, addrs []netip.Addr) {
 	b.log.Info("origin resolved", zap.String("origin", s.name), zap.Int("addresses", len(addrs)))
 }
 
-// successor returns the origin for addr: the existing one, a renamed copy of it, or a new one.
+// successor returns the origin for addr, one of the addresses from a new DNS lookup of s. If before already has an
+// origin at addr, successor reuses it. It renames a copy if the hostname has gone from one address to several, or back.
 func (b *Balancer) successor(s *originConfig, before []*origin, addr netip.Addr, several bool) *origin {
 	st := b.newState(s)
 	for _, o := range before {

@@ -43,8 +43,8 @@ func newSampleIndex(all []*origin) (r originSampler) {
 	return r
 }
 
-// collect returns the candidates in p for q. In a large pool it examines only a sample of the likeliest choices. b.mu
-// must be held.
+// collect returns the origins in p that could serve q, grouped by state. In a large pool it examines only a sample: the
+// origins that the balancing strategy is most likely to choose. b.mu must be held.
 func (b *Balancer) collect(p *pool, q selectionCriteria, now time.Time) *candidateSet {
 	if sampled := b.sample(p, q, now); sampled != nil {
 		if set := p.classify(sampled, q, now, b.opts.SlowStart); len(set.usable) >= minUsableSample {

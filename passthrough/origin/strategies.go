@@ -80,7 +80,8 @@ func lessBusyFirst(cs []candidate) {
 	}
 }
 
-// tieBreaker scales a random term so that it is smaller than any real difference in relative load.
+// tieBreaker scales the random number that leastBusy adds to each origin's relative load to break ties. The result is
+// smaller than any real difference in load.
 const tieBreaker = 1e-10
 
 // leastBusy sorts candidates by relative load, and breaks ties randomly by weight.

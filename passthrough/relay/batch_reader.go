@@ -62,9 +62,9 @@ func (r *batchReader) Read(b []byte) (n int, err error) {
 	}
 }
 
-// deferInterrupt calls read, which must consume a whole RTSP message. It postpones the first call of interrupt until
-// read returns, so that no partial message is lost. A second call takes effect at once, since the origin may have died
-// mid-message.
+// deferInterrupt calls read, which must consume a whole RTSP message. If r.interrupt is called meanwhile, it takes
+// effect only after read returns, so that no partial message is lost. A second r.interrupt takes effect at once, since
+// the origin may have died mid-message.
 func (r *batchReader) deferInterrupt(read func()) {
 	r.deferBudget = 1
 	read()

@@ -45,8 +45,8 @@ func (uc *upstreamConn) findMedia(url string) (index int, m sdp.Media, types *sd
 	return -1, sdp.Media{}, nil
 }
 
-// mapControls aliases the viewer's control URLs to those in the new origin's DESCRIBE response res. It returns false if
-// a track cannot be mapped.
+// mapControls maps each track's control URL, as the viewer knows it, to the control URL in res, the new origin's
+// DESCRIBE response. It returns false if a track cannot be mapped.
 func (m *sessionMigration) mapControls(t *advertisedTracks, res *wire.Response) bool {
 	base := cmp.Or(res.Header.Get("Content-Base"), res.Header.Get("Content-Location"))
 	if _, _, _, absolute := splitURL(base); !absolute {

@@ -125,8 +125,9 @@ func (c *viewerConn) ensureUpstream(
 	return nil
 }
 
-// cachedDescribe returns the DESCRIBE response that an earlier mode obtained on this connection, if it matches req. The
-// response is used at most once.
+// cachedDescribe returns the origin's response to a DESCRIBE that an earlier mode in the handler chain, such as the
+// splitter, sent on this connection. It returns nil if req is not an equivalent DESCRIBE. The saved response is
+// discarded after the first call.
 func (uc *upstreamConn) cachedDescribe(req *wire.Request) *wire.Response {
 	found := uc.described
 	uc.described = nil

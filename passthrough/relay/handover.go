@@ -64,8 +64,9 @@ type withheld503Response struct {
 // isInterrupt reports whether a read failed only because of batchReader.interrupt.
 func isInterrupt(err error) bool { return errors.Is(err, os.ErrDeadlineExceeded) }
 
-// pollHandover runs on the upstream goroutine after an interrupt. It starts a search for another origin if needed, or
-// collects the result of one. It returns the migration to complete, or nil to continue reading.
+// pollHandover advances a handover, the move of sessions away from an origin that is still connected. It runs on the
+// upstream goroutine after its read has been interrupted, and starts a search for another origin or collects the
+// search's result. It returns the migration to complete, or nil to keep reading from the current origin.
 func (uc *upstreamConn) pollHandover(ctx, connCtx context.Context) *sessionMigration {
 	uc.reader.clearInterrupt()
 	w, now := &uc.handover, time.Now()
@@ -95,7 +96,8 @@ func (uc *upstreamConn) pollHandover(ctx, connCtx context.Context) *sessionMigra
 	return nil
 }
 
-// postponeHandover cancels the pending handover and suppresses stall checks until the given time.
+// postponeHandover cancels the pending move to another origin, and suppresses checks for a stalled origin until the
+// given time.
 func (uc *upstreamConn) postponeHandover(until time.Time) {
 	uc.nextStallCheck.Store(until)
 	uc.cancelHandover(nil)
@@ -142,8 +144,9 @@ func (uc *upstreamConn) search(ctx, connCtx context.Context, m *sessionMigration
 	m.err = m.find(ctx, connCtx)
 }
 
-// cancelHandover stays with the current origin and delivers the withheld packets and responses to the viewer. If m is
-// not nil, it abandons m and backs off.
+// cancelHandover keeps the sessions on the current origin, and sends the viewer the RTCP BYEs and 503 responses that
+// were withheld during the search for another origin. If m is not nil, it also abandons that migration and delays the
+// next search.
 func (uc *upstreamConn) cancelHandover(m *sessionMigration) {
 	w := &uc.handover
 	if m != nil {
@@ -200,7 +203,8 @@ func (uc *upstreamConn) canHandOver() bool {
 	return !time.Now().Before(uc.handover.retryAt) && uc.hasSessions() && uc.migrationBlocker() == ""
 }
 
-// isCurrent reports whether the sessions and tracks that m has prepared still match those of the old connection.
+// isCurrent reports whether the sessions and tracks that m has set up on the new origin still match those on the
+// connection to the old origin.
 func (m *sessionMigration) isCurrent() bool {
 	all := m.old.listSessions()
 	if len(all) != len(m.sessions) {

@@ -22,7 +22,7 @@ type keyframeGate struct {
 	prelude   rtp.FramePrefixBuffer // packets held back because they may precede a keyframe
 }
 
-// reset closes the gate until the next keyframe.
+// reset makes the gate drop video packets until the next keyframe.
 func (g *keyframeGate) reset(now time.Time) {
 	g.open, g.closedAt, g.unit = !g.enabled, now, rtp.AccessUnitTracker{}
 	g.prelude.Release()
@@ -49,7 +49,8 @@ func (g *keyframeGate) filter(pkt []byte, now time.Time) (before [][]byte, key, 
 	return g.prelude.Release(), key, true
 }
 
-// observe must be called for each packet that is sent to the viewer.
+// observe updates the gate's record of the current access unit, such as whether it already has parameter sets. It must
+// be called for each packet that is sent to the viewer.
 func (g *keyframeGate) observe(pkt []byte) { g.unit.Observe(g.codec, pkt) }
 
 // missingParamSets returns the parameter sets to insert if the current access unit has none, at most once per access

@@ -149,7 +149,8 @@ func (uc *upstreamConn) sendPacket(to *channelRoute, pkt []byte) {
 	to.track.session.usage.pendingBytes += 4 + len(pkt)
 }
 
-// rewrite modifies pkt in place for the viewer. The caller sends the packets in ahead, followed by pkt[:n].
+// rewrite modifies an origin's RTP or RTCP packet in place for the viewer. The caller must send the extra packets
+// returned in ahead, and then pkt[:n]. n is 0 if pkt must be dropped.
 func (to *channelRoute) rewrite(uc *upstreamConn, pkt []byte) (ahead [][]byte, n int) {
 	switch {
 	case to.track == nil:

@@ -158,8 +158,9 @@ func (m *sessionMigration) find(ctx, connCtx context.Context) error {
 	}
 }
 
-// reset makes origins that were already tried eligible again, and reports whether another round is worthwhile. gone is
-// true if the old origin failed, in which case it may have restarted.
+// reset is called when a migration has no origin left to try. It allows some origins to be tried again, and reports
+// whether there are any. If gone is true, the old origin failed and may have restarted, so all origins get one more
+// try. Otherwise only those that were too slow do.
 func (t *attemptHistory) reset(gone bool) bool {
 	switch {
 	case t.died && !t.retried && gone:
@@ -455,7 +456,8 @@ func (m *sessionMigration) install(ms *migratingSession) {
 	m.next.routes.Store(rt)
 }
 
-// replayParked sends the parked requests to the new origin in order, and then commits the migration.
+// replayParked sends the new origin the viewer's requests that were queued during the migration, in order, and then
+// commits the migration.
 func (m *sessionMigration) replayParked(ctx context.Context) error {
 	for {
 		ex, err := m.commit()
@@ -480,8 +482,8 @@ func (m *sessionMigration) replayParked(ctx context.Context) error {
 	}
 }
 
-// commit binds the sessions to the new connection, unless a request is still parked, in which case it returns that
-// request. It tears down sessions that ended during the migration.
+// commit completes a migration by binding the sessions to the connection to the new origin. If a viewer's request is
+// still queued (parked), commit returns that request instead. It tears down sessions that ended during the migration.
 func (m *sessionMigration) commit() (*originTransaction, error) {
 	ex, ended, err := m.swap()
 	for _, origin := range ended {

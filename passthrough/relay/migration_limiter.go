@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// maxMigrations limits the concurrent migrations from one origin and to one origin, so that the survivor is not
-	// overloaded.
+	// maxMigrations limits how many migrations may run at once away from one origin, and how many toward one origin, so
+	// that a failover does not overload the remaining origins.
 	maxMigrations = 8
 	// maxJitter is the longest random delay before a migration joins a full queue. Without it, sessions would migrate
 	// in the order in which their origin dropped them.

@@ -84,8 +84,8 @@ func (uc *upstreamConn) park(ex *originTransaction) (next *upstreamConn, parked 
 	return nil, true
 }
 
-// requeue queues requests again after the new origin that they were sent to has failed too. They go before the requests
-// already queued in uc.parked, which are newer.
+// requeue puts requests back in uc.parked, the queue for the next origin, after the origin that they were replayed on
+// has also failed. They go to the front, because the requests already queued are newer.
 func (uc *upstreamConn) requeue(back []*originTransaction) {
 	uc.mu.Lock()
 	if uc.migrating {

@@ -121,8 +121,8 @@ type playhead struct {
 	scale    float64   // playback speed (RFC 2326 §12.34); 0 means 1
 }
 
-// update sets the start position and the scale from a PLAY response. The position comes from the response's Range, or
-// else the request's Range, or else at, the current position.
+// update sets the playback start position and speed (Scale) after a PLAY. It takes the position from the response's
+// Range header, or else from the request's. If neither has one, playback continues from the current position, at.
 func (p *playhead) update(req *wire.Request, res *wire.Response, at playRange, playing bool) {
 	requested, hasRequested := parsePlayRange(req.Header.Get("Range"))
 	announced, hasAnnounced := parsePlayRange(res.Header.Get("Range"))

@@ -10,7 +10,8 @@ import (
 	"weir/proxy/udp"
 )
 
-// portReuseDelay is how long a port pair stays unused after a session, so that late packets do not reach the next one.
+// portReuseDelay is how long a UDP port pair stays unused after its session ends, so that late packets do not reach the
+// next session on those ports.
 const portReuseDelay = 10 * time.Second
 
 var errNoPorts = errors.New("no free UDP ports; widen -passthrough.udp")

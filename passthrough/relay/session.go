@@ -152,15 +152,16 @@ func (s *session) onResponse(uc *upstreamConn, req *wire.Request, res *wire.Resp
 	}
 }
 
-// onRequest updates the session before a request is sent, and reports whether the request paused it. Forwarding from
-// the viewer stops at once, because some origins close the connection on data after PAUSE.
+// onRequest records that a request is about to be sent to the origin, and reports whether it is a PAUSE that stopped a
+// playing session. The relay then stops forwarding the viewer's packets at once, because some origins close the
+// connection if they receive data after PAUSE.
 func (s *session) onRequest(method string) (paused bool) {
 	s.keepalive.lastRequest.Store(time.Now())
 	return method == "PAUSE" && s.playing.Swap(false)
 }
 
-// staleTrackAge is how much older than the other tracks' a track's last packet may be. Beyond that, session.position
-// ignores the track: a subtitle track may send only once a minute.
+// staleTrackAge is how far a track's last packet may lag behind those of the other tracks before session.position
+// ignores that track. A subtitle track, for example, may send only once a minute.
 const staleTrackAge = 2 * time.Second
 
 // position returns the playback position, taken from the active track that is furthest behind.

@@ -43,7 +43,8 @@ type rtpSplicer struct {
 	shift atomic.Pointer[rtp.RTCPRewriter] // for rewriteFeedback; nil before the first packet
 }
 
-// reset makes the splicer wait for the first packet from a new source.
+// reset prepares the splicer for a new origin, whose first RTP packet will determine the new sequence number and
+// timestamp offsets.
 func (sp *rtpSplicer) reset(now time.Time) {
 	sp.started, sp.hasSSRC, sp.independent = false, false, false
 	sp.gate.reset(now)

@@ -118,8 +118,9 @@ type expectedSeq struct {
 	seq   uint16
 }
 
-// reachedSeek reports whether the last packet belongs to the most recent PLAY. An origin that is already playing may
-// seek at once or finish the current range first (RFC 2326 §10.5); RTP-Info identifies the first new packet.
+// reachedSeek reports whether the track's latest packet comes from the range that the most recent PLAY requested. An
+// origin that is already playing may seek at once or finish the current range first (RFC 2326 §10.5); RTP-Info
+// identifies the first packet of the new range.
 func (t *track) reachedSeek() bool {
 	if t.firstSeq.known {
 		seq := t.last.seq
@@ -149,7 +150,8 @@ type sentRTPHeader struct {
 	ticks int64 // RTP ticks since the playhead's start; unlike ts, it does not wrap
 }
 
-// takeSample updates t.last from the track's last packet in buf.
+// takeSample stores in t.last the RTP sequence number, timestamp and SSRC of the track's last packet in buf, a batch of
+// interleaved frames.
 func (t *track) takeSample(buf []byte, now time.Time) {
 	pkt := buf[t.lastOffset:]
 	size := int(buf[t.lastOffset-2])<<8 | int(buf[t.lastOffset-1])

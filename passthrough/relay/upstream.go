@@ -132,8 +132,8 @@ func (c *viewerConn) startUpstream(connCtx context.Context, uc *upstreamConn) {
 	})
 }
 
-// inherit copies the SDP and the URL mapping from the previous connection if it went to the same stream on the same
-// origin. Origins may close an idle connection between DESCRIBE and SETUP.
+// inherit copies the SDP and the URL mapping from old, the viewer's previous origin connection, if old was for the same
+// stream on the same origin. Origins may close an idle connection between DESCRIBE and SETUP.
 func (uc *upstreamConn) inherit(old *upstreamConn) {
 	if uc.urls.origin != old.urls.origin || uc.urls.originPath != old.urls.originPath ||
 		uc.urls.originQuery != old.urls.originQuery {
@@ -568,9 +568,10 @@ func (uc *upstreamConn) markClosed(err error) (e teardownSnapshot, first bool) {
 	return e, true
 }
 
-// reportFailure reports a failed connection to the balancer's passive health check. If a viewer's request was pending,
-// that request may have caused the failure, and the viewer must not be able to eject an origin by repeating it.
-// forwardSessionless reports such failures once another origin has accepted the request.
+// reportFailure reports a failed origin connection to the balancer's passive health check. Unless the origin was slow,
+// it reports nothing if a viewer's request was pending: that request may have caused the failure, and a viewer must not
+// be able to eject an origin by repeating it. forwardSessionless reports such failures once another origin has accepted
+// the request.
 func (uc *upstreamConn) reportFailure(err error, waiting []*originTransaction) {
 	if errors.Is(err, errRedirect) || errors.Is(err, errEnded) || errors.Is(err, errUnavailable) ||
 		errors.Is(err, errNoMedia) {
