@@ -15,17 +15,18 @@ type Admitter interface {
 	// Accept applies connection limits and bans to a new connection, without blocking. The caller calls leave once when
 	// the connection closes.
 	Accept(netip.Addr) (leave func(), err error)
-	// Check applies address lists, rate limits, credentials and the authorization hook to a request, and stores its
-	// findings in v. It may block, and reserves nothing.
+	// Check applies address lists, rate limits, credentials and the authorization hook to a request, and stores the
+	// results in v. It may block. It does not reserve a viewer slot; Admit does.
 	Check(ctx context.Context, v *Viewer) error
 	// Admit reserves a slot for a viewer that has passed Check. It never blocks.
 	Admit(ctx context.Context, v *Viewer) (Ticket, error)
-	// Offend reports a request that was refused elsewhere. Too many may get the address banned. It never blocks.
+	// Offend reports that another component has refused a request from the address. Too many such reports may get the
+	// address banned. Offend never blocks.
 	Offend(netip.Addr, Reason)
 }
 
-// A PathAuthorizer is an Admitter that can tell whether a viewer that has passed Check may also see another path, to
-// filter listings. It does no I/O, and returns false if it would need any.
+// A PathAuthorizer is an Admitter that can filter listings of streams. It reports whether a viewer that has passed
+// Check for one path may also see another. It does no I/O, and returns false if the answer would need any.
 type PathAuthorizer interface {
 	May(v *Viewer, path string) bool
 }
@@ -39,8 +40,8 @@ type Ticket interface {
 	Close()                // releases the slot; call it once per Admit
 }
 
-// A Viewer describes a client and its request. Package front fills it in. Admitter.Check adds its findings and removes
-// its own parameters from Query. After that the Viewer is not modified.
+// A Viewer describes a client and its request. Package front fills it in. Admitter.Check then adds the results of
+// authorization, and removes the parameters that it used from Query. After that the Viewer is not modified.
 type Viewer struct {
 	Addr        netip.AddrPort
 	Protocol    string      // "rtsp" or "http"
@@ -218,10 +219,10 @@ func ViewerFrom(ctx context.Context) *Viewer {
 	return &Viewer{}
 }
 
-// A Stopper ends what is being served to a viewer: an RTSP connection with its sessions, or one HTTP response. The
-// Admitter finds it in the context of Admit, and uses it to disconnect the viewer.
+// A Stopper lets admission control disconnect a viewer. It ends either an RTSP connection with its sessions, or one
+// HTTP response. The Admitter finds the Stopper in the context that is passed to Admit.
 type Stopper interface {
-	// End aborts the delivery without waiting for it to end. It is idempotent and safe for concurrent use.
+	// End starts to disconnect the viewer, and returns without waiting. It is idempotent and safe for concurrent use.
 	End()
 }
 

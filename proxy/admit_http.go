@@ -17,9 +17,9 @@ func AdmitHTTP(g Admitter, w http.ResponseWriter, r *http.Request) (t Ticket, re
 	return t, nil
 }
 
-// AdmitFast is like AdmitHTTP, for the fast path. isLongLived means that the response may last long enough that the
-// Admitter must be able to end it. On failure it writes nothing: the request then takes the regular path, where
-// AdmitHTTP responds.
+// AdmitFast is like AdmitHTTP, for a request that is served without net/http. isLongLived means that the response may
+// last so long that the Admitter must be able to end it. If admission fails, AdmitFast writes nothing: the request then
+// goes through net/http, where AdmitHTTP sends the error.
 func AdmitFast(g Admitter, p *FastRequest, isLongLived bool) (Ticket, error) {
 	ctx := trialContext
 	if isLongLived && p.Served != nil {

@@ -10,8 +10,9 @@ import (
 // A FastHandler is a Handler that can serve some requests without net/http. Package front offers it each simple GET or
 // HEAD first, because for small objects net/http costs more than everything else.
 type FastHandler interface {
-	// Hit returns the response, or nil to send the request through ServeHTTP, which must produce the same response. It
-	// never blocks; see FastResponse.Wait. It is safe for concurrent use and does not retain the request.
+	// Hit returns the response to a request, or nil if ServeHTTP must handle the request. Both methods must produce the
+	// same response. Hit never blocks; see FastResponse.Wait. It is safe for concurrent use and does not retain the
+	// request.
 	Hit(*FastRequest) *FastResponse
 }
 
@@ -38,9 +39,9 @@ func (p *FastRequest) RawPath() string {
 	return RawPath(&url.URL{RawPath: original}, p.Path)
 }
 
-// A FastResponse is an encoded HTTP response. The receiver writes Header and Body, and then calls Done once, even after
-// a failed write, to release cache memory. Until then it may modify Header and the slice Body, but not the body's
-// bytes.
+// A FastResponse is an encoded HTTP response from a FastHandler. The caller of Hit writes Header and Body to the
+// client. It then calls Done once, even after a failed write, to release cache memory. Until then it may modify Header
+// and the slice Body, but not the body's bytes.
 type FastResponse struct {
 	Header []byte        // status line and headers, including the empty line
 	Body   net.Buffers   // Content-Length bytes; empty for HEAD

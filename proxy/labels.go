@@ -8,7 +8,8 @@ import (
 // MaxLabelValues is how many streams or origins get their own metric label value, besides those in the configuration.
 const MaxLabelValues = 500
 
-// OverflowLabel is the label value for all further names. It cannot be a path or a host.
+// OverflowLabel is the metric label value that streams or origins share once MaxLabelValues is reached. It cannot be
+// mistaken for a path or a host.
 const OverflowLabel = "(other)"
 
 // LabelLimiter bounds the cardinality of a metric label. The first MaxLabelValues names keep their own value for good,

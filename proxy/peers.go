@@ -9,8 +9,8 @@ import (
 type Peers interface {
 	// Owner returns the edge that fetches key from the origin, and whether that is this node.
 	Owner(key string) (peer string, self bool)
-	// Tell publishes up to 1000 bytes by gossip. The message replaces this node's previous one on the topic, and
-	// expires after ttl.
+	// Tell publishes a message of up to 1000 bytes to the other nodes by gossip. The message replaces this node's
+	// previous one on the topic, and expires after ttl.
 	Tell(topic string, b []byte, ttl time.Duration)
 	// Told yields each node's latest message on a topic.
 	Told(topic string) iter.Seq2[string, []byte]

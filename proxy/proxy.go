@@ -43,7 +43,8 @@ type Part interface {
 	Ready() error
 }
 
-// A Mode is one handler in the chain that -mode configures.
+// A Mode is one way of serving viewers, such as the live splitter or the HTTP cache. The -mode flag arranges modes in a
+// chain.
 type Mode interface {
 	Handler
 	Part
@@ -53,8 +54,8 @@ type Mode interface {
 // stripped.
 type AdminProvider interface{ Admin() http.Handler }
 
-// A LivenessChecker is a Part that can deadlock. /livez and the systemd watchdog fail while a call of Ping does not
-// return.
+// A LivenessChecker is a Part that can be checked for deadlock. /livez and the systemd watchdog fail for as long as a
+// call of its Ping method hangs.
 type LivenessChecker interface {
 	// Ping acquires and releases each lock that new requests depend on. It does no I/O and allocates little.
 	Ping()
@@ -66,8 +67,8 @@ type Drainer interface{ Drain() }
 // An UpgradeReleaser is a Part with an exclusive resource, such as a cache directory, that the new process needs after
 // a binary upgrade.
 type UpgradeReleaser interface {
-	// Yield releases the resource, and returns once the new process can take it. The Part serves its remaining viewers
-	// without it.
+	// Yield releases the Part's exclusive resource, such as a cache directory, and returns once the new process can
+	// take it. The Part serves its remaining viewers without the resource.
 	Yield()
 }
 

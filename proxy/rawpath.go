@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// PathHeader is the header in which an edge sends a peer the OriginalPath of a response.
+// PathHeader is the response header in which an edge reports to a peer the path that was requested, as OriginalPath
+// returns it.
 const PathHeader = "Weir-Path"
 
 // OriginalPath returns the path to send upstream, exactly as the viewer wrote it. Unlike url.URL.EscapedPath, it uses
@@ -21,8 +22,9 @@ func OriginalPath(u *url.URL) string {
 	return "/"
 }
 
-// RawPath returns the URL.RawPath for a viewer's request: the path as received, or "" if that is the default encoding
-// of clean. It escapes bytes that are invalid in a URL (RFC 3986 §2), because some servers stop reading at a bare "#".
+// RawPath returns the value of URL.RawPath for a viewer's request whose canonical path is clean. That is the path as
+// received, or "" if encoding clean gives the same. RawPath escapes bytes that are invalid in a URL (RFC 3986 §2),
+// because some servers stop reading at a bare "#".
 func RawPath(received *url.URL, clean string) string {
 	original := received.RawPath
 	if original == "" {

@@ -248,7 +248,7 @@ var Refuse Handler = notFoundHandler{}
 
 type notFoundHandler struct{}
 
-// refuseTimeout bounds the write of the RTSP response.
+// refuseTimeout limits how long the Refuse handler may take to write its RTSP 404 response.
 const refuseTimeout = 10 * time.Second
 
 func (notFoundHandler) ServeHTTP(w http.ResponseWriter, _ *http.Request) {

@@ -42,7 +42,8 @@ const (
 // IsPage reports whether the route is the player page of a live stream or a VOD asset.
 func (r *Route) IsPage() bool { return r.Suffix == "/" }
 
-// A StreamChecker authorizes the stream of a request that Check accepted only as a request for a file.
+// A StreamChecker checks whether a viewer may read a stream. It is needed when Admitter.Check has authorized the
+// request only for a file at the same URL.
 type StreamChecker interface {
 	// CheckStream returns a *Refusal unless v may read v.Route.Stream. It may block, and may update v as Check does.
 	CheckStream(ctx context.Context, v *Viewer) error

@@ -42,7 +42,8 @@ func (f *DescribeResult) Close() {
 	}
 }
 
-// SetDescribeResult stores f for the next mode. Unless that takes it, it is closed with c.
+// SetDescribeResult stores an origin's DESCRIBE result for the next mode in the chain. If no mode takes the result,
+// closing c closes it too.
 func (c *RTSPConn) SetDescribeResult(f *DescribeResult) {
 	if c.described == nil {
 		c.described = new(atomic.Pointer[DescribeResult])

@@ -81,7 +81,7 @@ type Origins interface {
 	Always() []string
 	// Gone reports whether health checks or an agent consider the origin named by Link.Origin dead.
 	Gone(origin string) bool
-	// Others reports whether path has a healthy origin other than the named ones.
+	// Others reports whether path has a healthy origin besides the origins that are named in than.
 	Others(path string, than ...string) bool
 }
 

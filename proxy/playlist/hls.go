@@ -337,7 +337,8 @@ func (r *hlsParser) define(list string) {
 	}
 }
 
-// expand substitutes variables in s. It stops substituting once the results exceed MaxSize in total.
+// expand substitutes EXT-X-DEFINE variables in s. Once the expanded strings of a playlist exceed MaxSize in total, it
+// returns s unchanged.
 func (r *hlsParser) expand(s string) string {
 	if r.replacer == nil || len(s) > maxURI || r.expanded > MaxSize || !strings.Contains(s, "{$") {
 		return s

@@ -157,7 +157,8 @@ func (w *mpdParser) root(e xml.StartElement) {
 	w.hasMaxDuration, w.maxRates, w.folders = w.mpd.Segment > 0, map[string]int64{}, map[string]bool{}
 }
 
-// enter starts an element at the given level, and clears the state of its previous sibling.
+// enter records that the parser has entered an MPD element at the given nesting level. It clears the base URLs, segment
+// templates and timescales that earlier elements set at that level or deeper.
 func (w *mpdParser) enter(level int) {
 	w.level = level
 	for i := level; i < levels; i++ {
@@ -200,7 +201,8 @@ func (w *mpdParser) template(e xml.StartElement) {
 	w.segment(attrValue(e, "duration"))
 }
 
-// segment records a segment duration, given in timescale units.
+// segment raises DASH.Segment, the longest segment duration, to the given duration if that is longer. ticks is in
+// timescale units.
 func (w *mpdParser) segment(ticks string) {
 	n, err := strconv.ParseFloat(ticks, 64)
 	if err != nil || !(n > 0) || w.hasMaxDuration {
@@ -225,8 +227,8 @@ func innermost(templates [levels]string) (template string) {
 	return template
 }
 
-// addFolder adds the directory of the segment URL media to DASH.Folders. An empty media stands for the current
-// Representation's BaseURL. addFolder skips directories whose names vary per segment.
+// addFolder adds the directory of a segment URL to DASH.Folders. If the URL, media, is empty, it uses the current
+// Representation's BaseURL. It skips directories whose names vary per segment.
 func (w *mpdParser) addFolder(media string) {
 	uri := ""
 	for _, b := range w.base {

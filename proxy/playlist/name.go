@@ -5,7 +5,8 @@ import "strings"
 // A Kind is the type of a file, such as playlist or segment, as far as its name or media type reveals it.
 type Kind uint8
 
-// The kinds of files. Playlists refer to the kinds from Segment to Caption, and possibly to Numbered.
+// The kinds of files. A playlist or MPD can refer to a Segment, Part, Init, Key or Caption, and possibly to a Numbered
+// file.
 const (
 	Unknown  Kind = iota
 	Playlist      // HLS playlist
@@ -158,9 +159,9 @@ func isInit(stem string) bool {
 	return hasWord(stem, "init", false) || hasWord(stem, "dashinit", false)
 }
 
-// hasWord reports whether s contains the lower-case word at a word or camelCase boundary. If numbered is set, a number
-// must follow it: "seg" matches cam_seg-7 and "sequence" fileSequence7, but "part" does not match party7. Otherwise, no
-// letter may follow it.
+// hasWord reports whether s contains word, which is in lower case, at a word or camelCase boundary. If numbered is set,
+// a number must follow the word; otherwise, no letter may follow it. With numbered, cam_seg-7 contains "seg" and
+// fileSequence7 contains "sequence", but party7 does not contain "part".
 func hasWord(s, word string, numbered bool) bool {
 	for i := 0; i+len(word) <= len(s); i++ {
 		if i > 0 && isLetter(s[i-1]) && (lower(s[i]) == s[i] || lower(s[i-1]) != s[i-1]) ||

@@ -33,7 +33,8 @@ const (
 	magic         = "#EXTM3U"
 )
 
-// IsHLS reports whether head starts with #EXTM3U. Plain M3U lists of radio stations and IPTV channels also do.
+// IsHLS reports whether head, the first bytes of a file, starts with #EXTM3U. It is therefore also true for plain M3U
+// lists of radio stations and IPTV channels.
 func IsHLS(head []byte) bool {
 	if isUTF16(head) {
 		head = textfile.Clean(head[:min(len(head), HeadSize)])

@@ -9,7 +9,7 @@ const maxFramePrefix = 16
 // whether the frame is a keyframe. The zero value is ready to use. It is not safe for concurrent use.
 type FramePrefixBuffer struct{ held [][]byte }
 
-// Hold stores a copy of pkt if it is a frame prefix. Any other packet empties the buffer.
+// Hold stores a copy of pkt if it holds only parameter sets, SEI or delimiters. Any other packet empties the buffer.
 func (p *FramePrefixBuffer) Hold(c Codec, pkt []byte) {
 	switch {
 	case !c.IsFramePrefix(Payload(pkt)):
@@ -37,8 +37,8 @@ type AccessUnitTracker struct {
 	ts         uint32
 }
 
-// Observe processes the next packet. A new timestamp does not start an access unit after a frame prefix, because some
-// sources give the prefix its own timestamp.
+// Observe processes the track's next RTP packet. A new timestamp starts an access unit, unless the current one holds
+// only parameter sets, SEI and delimiters so far. Some sources give those their own timestamp.
 func (u *AccessUnitTracker) Observe(c Codec, pkt []byte) {
 	ts, payload := Timestamp(pkt), Payload(pkt)
 	u.Begins = !u.known || ts != u.ts && !u.prefixOnly

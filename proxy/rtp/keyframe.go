@@ -140,8 +140,8 @@ func (c Codec) HasParameterSets(p []byte) bool {
 	return false
 }
 
-// h264Any reports whether any NAL unit that starts in an H.264 RTP payload satisfies the predicate is (RFC 6184 §5.2 to
-// §5.8). The predicate receives the NAL type and the bytes after the NAL header.
+// h264Any calls the function is for each NAL unit that starts in an H.264 RTP payload, and reports whether any call
+// returns true (RFC 6184 §5.2 to §5.8). The function receives the NAL type and the bytes after the NAL header.
 func h264Any(p []byte, is func(t byte, unit []byte) bool) bool {
 	if len(p) < 2 {
 		return false
@@ -212,8 +212,9 @@ func (c Codec) anyInUnit(unit []byte, is func(t byte, unit []byte) bool) bool {
 	return c.anyInBody(t, body, is)
 }
 
-// anyInFragment applies the predicate is to the NAL units in a fragmentation unit whose type t is neither a slice nor
-// filler data. Type 0 means that the sender mistook the first bytes of a start code for the NAL unit header.
+// anyInFragment reports whether the function is returns true for any NAL unit in the data of a fragmentation unit. The
+// fragment's NAL type t is neither a slice nor filler data. Type 0 means that the sender mistook the first bytes of a
+// start code for the NAL unit header.
 func (c Codec) anyInFragment(t byte, isFirst bool, data []byte, is func(t byte, unit []byte) bool) bool {
 	switch {
 	case !isFirst:
@@ -225,8 +226,8 @@ func (c Codec) anyInFragment(t byte, isFirst bool, data []byte, is func(t byte, 
 	return c.anyInBody(t, data, is)
 }
 
-// anyInBody reports whether a NAL unit, or one that follows a start code inside its body, satisfies the predicate is.
-// It stops at the first slice, which determines the frame type, so slice data is never searched.
+// anyInBody reports whether the function is returns true for a NAL unit, or for any further unit that follows a start
+// code inside its body. It stops at the first slice, which determines the frame type, so slice data is never searched.
 func (c Codec) anyInBody(t byte, body []byte, is func(t byte, unit []byte) bool) bool {
 	for !c.isBulk(t) {
 		own, rest, found := bytes.Cut(body, startCode)
@@ -244,8 +245,8 @@ func (c Codec) anyInBody(t byte, body []byte, is func(t byte, unit []byte) bool)
 // isH265IRAP reports whether NAL type t is a BLA, IDR or CRA slice.
 func isH265IRAP(t byte, _ []byte) bool { return t >= 16 && t <= 21 }
 
-// anyAggregatedNAL reports whether any NAL unit of an aggregation packet satisfies the predicate is. A 16-bit size
-// precedes each unit.
+// anyAggregatedNAL reports whether the function is returns true for any NAL unit of an RTP aggregation packet. A 16-bit
+// size precedes each unit.
 func anyAggregatedNAL(p []byte, is func(unit []byte) bool) bool {
 	for len(p) > 2 {
 		n := int(binary.BigEndian.Uint16(p))

@@ -138,8 +138,8 @@ func isMPEG4Keyframe(p []byte) bool {
 	}
 }
 
-// hasMPEGSequenceHeader reports whether the S bit is set (RFC 2250 §3.4). Decoders need a sequence header to start; an
-// I-frame alone is not enough.
+// hasMPEGSequenceHeader reports whether an MPEG-1 or MPEG-2 video payload holds a sequence header, according to its S
+// bit (RFC 2250 §3.4). Decoders need a sequence header to start; an I-frame alone is not enough.
 func hasMPEGSequenceHeader(p []byte) bool { return len(p) >= 4 && p[2]&0x20 != 0 }
 
 // Lengths of an MPEG-TS packet and of its header (ISO 13818-1 §2.4.3).

@@ -5,8 +5,8 @@ import "time"
 const (
 	// reorderSlots is the number of packets that may wait for a missing one.
 	reorderSlots = 64
-	// reorderTimeout is how long they wait. It exceeds typical reordering, and is short enough that a lost audio packet
-	// causes no audible stall.
+	// reorderTimeout is how long a ReorderBuffer holds packets while it waits for a missing one. It exceeds typical
+	// reordering, and is short enough that a lost audio packet causes no audible stall.
 	reorderTimeout = 100 * time.Millisecond
 )
 
@@ -31,8 +31,8 @@ func (o *ReorderBuffer) Push(pkt []byte, now time.Time, deliver func(pkt []byte)
 	return o.lost
 }
 
-// maxLossGap is the largest gap that counts as loss. A larger one means that the source has restarted its sequence
-// numbers.
+// maxLossGap is the largest gap in RTP sequence numbers that counts as packet loss. A larger one means that the source
+// has restarted its sequence numbers.
 const maxLossGap = 1 << 12
 
 func (o *ReorderBuffer) push(pkt []byte, now time.Time, deliver func(pkt []byte)) {
@@ -72,7 +72,7 @@ func (o *ReorderBuffer) hold(seq uint16, pkt []byte, now time.Time) {
 	o.held[i], o.has[i] = append(o.held[i][:0], pkt...), true
 }
 
-// deliverReady delivers the held packets up to the next gap.
+// deliverReady calls deliver for each buffered packet in order, up to the next missing sequence number.
 func (o *ReorderBuffer) deliverReady(deliver func(pkt []byte)) {
 	for i := o.next % reorderSlots; o.has[i]; i = o.next % reorderSlots {
 		deliver(o.held[i])
@@ -82,7 +82,8 @@ func (o *ReorderBuffer) deliverReady(deliver func(pkt []byte)) {
 	}
 }
 
-// skipGap gives up the missing packets before the next held one.
+// skipGap stops waiting for the packets that are missing before the next buffered one. It counts them as lost, and
+// delivers the packets that are then in order.
 func (o *ReorderBuffer) skipGap(deliver func(pkt []byte)) {
 	for o.count > 0 && !o.has[o.next%reorderSlots] {
 		o.next++

@@ -105,7 +105,8 @@ func (s RTCPRewriter) shiftNTP(b []byte) {
 	}
 }
 
-// unshiftLSR subtracts s.Wall from the LSR field of a report block, unless that is zero.
+// unshiftLSR converts the LSR (last sender report) field of a report block back to the source's clock, by subtracting
+// s.Wall. An LSR of zero stays zero.
 func (s RTCPRewriter) unshiftLSR(b []byte) {
 	if n := binary.BigEndian.Uint32(b); n != 0 && s.Wall != 0 {
 		whole, rest := s.Wall/time.Second, s.Wall%time.Second

@@ -7,21 +7,22 @@ import (
 	"weir/proxy/moment"
 )
 
-// A source counts as stalled when it is silent for much longer than its typical gap. A crashed host or a cut link
-// causes no other signal.
+// A source counts as stalled when it is silent for much longer than its typical gap between packets. Silence is the
+// only sign of a crashed host or a cut link.
 const (
 	// A source is stalled when its silence exceeds both minStall and stallFactor times its typical gap between packets.
 	// The typical gap is the longest recent one, and decays with gapHalfLife.
 	minStall    = time.Second
 	stallFactor = 5
 	gapHalfLife = 30 * time.Second
-	// minDeadStall and deadStallFactor replace minStall and stallFactor if health checks or agents report the source as
-	// dead. A short silence or such a report may each be a false alarm, but rarely both together.
+	// minDeadStall and deadStallFactor are the shorter stall thresholds for a source that health checks or agents
+	// report as dead. They replace minStall and stallFactor. A short silence or such a report may each be a false
+	// alarm, but rarely both together.
 	minDeadStall    = 200 * time.Millisecond
 	deadStallFactor = 2
-	// learnTime is how long packets must arrive before the typical gap is trusted, because many sources send a burst
-	// and then nothing for seconds. Until then, a stall lasts at least initialStall. For a paced source, pacedLearnTime
-	// is enough.
+	// learnTime is how long a StallDetector observes a source before it trusts the measured gap between packets,
+	// because many sources send a burst and then nothing for seconds. Until then, only a silence longer than
+	// initialStall can count as a stall. If StallDetector.Paced is set, pacedLearnTime replaces learnTime.
 	learnTime      = 3 * time.Second
 	pacedLearnTime = 400 * time.Millisecond
 	initialStall   = 5 * time.Second
@@ -38,7 +39,7 @@ type StallDetector struct {
 	known       atomic.Bool  // the learning time has passed
 }
 
-// Reset prepares for a new source. It keeps the typical gap.
+// Reset prepares the detector for a new source. It keeps the typical gap between packets that it has learned.
 func (p *StallDetector) Reset() {
 	p.first.Store(time.Time{})
 	p.last.Store(time.Time{})
@@ -50,8 +51,8 @@ func (p *StallDetector) Expect(now time.Time) {
 	p.last.Store(now)
 }
 
-// Observe records the arrival of a packet or a burst. Concurrent calls from several UDP tracks are harmless: they can
-// lose only a gap of nearly zero.
+// Observe records the arrival of a packet or a burst. Concurrent calls from several UDP tracks are harmless: at worst,
+// the detector misses a gap of nearly zero between their packets.
 func (p *StallDetector) Observe(now time.Time) {
 	last := p.last.Swap(now)
 	first := p.first.Load()
@@ -94,8 +95,9 @@ func (p *StallDetector) Silence(now time.Time) (silence, limit, deadLimit time.D
 	return silence, max(minStall, stallFactor*typical), max(minDeadStall, deadStallFactor*typical)
 }
 
-// TolerateGap records that a source was abandoned after being silent for pause. If the typical gap between packets is
-// still unknown, the next source may be silent twice as long, because all sources of the stream may pause that way.
+// TolerateGap records that the caller gave up on a source after a silence of length pause. If the typical gap between
+// packets is still unknown, the detector allows the next source twice that silence, because all sources of the stream
+// may pause that way.
 func (p *StallDetector) TolerateGap(pause time.Duration) {
 	if !p.known.Load() {
 		p.typicalGap.Store(int64(pause))

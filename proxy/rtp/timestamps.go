@@ -1,7 +1,7 @@
 package rtp
 
-// maxStep is the largest timestamp difference that counts as a step, in ticks: 11 s of video. A larger one is a
-// discontinuity.
+// maxStep is the largest difference between RTP timestamps that counts as normal progress, in ticks: 11 s of video. A
+// larger one is a discontinuity.
 const maxStep = 1 << 20
 
 // A TimestampTracker tracks the highest RTP timestamp of a track and its usual increment, so that a new source can

@@ -246,8 +246,8 @@ func (c *Conn) removeSession(s *Session) {
 	}
 }
 
-// waitOrphans blocks until all sessions created on a disconnected connection have ended. It ends those that have no
-// other connection and receive no RTCP for the orphan timeout.
+// waitOrphans blocks, after the client has disconnected, until all sessions created on the connection have ended. It
+// ends a session that has no other connection once its client has sent no RTCP for the orphan timeout.
 func (c *Conn) waitOrphans() {
 	c.server.mu.Lock()
 	over := c.drained
@@ -267,7 +267,8 @@ func (c *Conn) waitOrphans() {
 	}
 }
 
-// endOrphans ends the orphaned sessions that have timed out, and returns the delay until the next check.
+// endOrphans ends the sessions that have lost their RTSP connection and have timed out. It returns the delay until the
+// next check.
 func (c *Conn) endOrphans(now time.Time) time.Duration {
 	next := sweepInterval
 	var expired []*Session

@@ -229,8 +229,8 @@ func (c *Conn) transportHeader(t *Transport) string {
 	return fmt.Sprintf("%s;server_port=%d-%d", t, port, port+1)
 }
 
-// checkNewTrack returns an error if the track cannot be added to the session. Otherwise it restricts policy to the
-// session's transport and its unused channels.
+// checkNewTrack returns an error if the track cannot be added to the session. Otherwise it narrows policy, so that the
+// new track uses the same transport as the session's other tracks, and different interleaved channels.
 func (s *Session) checkNewTrack(c *Conn, st Stream, number int, policy *transportPolicy) error {
 	s.backendMu.Lock()
 	defer s.backendMu.Unlock()
@@ -261,7 +261,8 @@ func (c *Conn) newTrack(number int, t *Transport, url string) Track {
 	return track
 }
 
-// addTrack passes a track to the backend, and registers the session with its first track.
+// addTrack passes a track to the Backend. If it is the session's first track, addTrack also registers the session with
+// the server.
 func (s *Session) addTrack(ctx context.Context, t Track) error {
 	first, err := s.setUp(ctx, t)
 	if err != nil {

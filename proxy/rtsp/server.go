@@ -55,8 +55,9 @@ type Stream interface {
 
 // A Player sends the media of one session. Calls are serialized, except for Heard.
 type Player interface {
-	// Play starts a live stream at the present, or a VOD asset near PlayPosition. It may block. On success it calls ok,
-	// writes the response that ok returns to c, and then sends media. Otherwise it returns a *proxy.Refusal.
+	// Play starts a live stream at the live edge, or a VOD asset near PlayPosition. It may block. On success it calls
+	// ok to build the PLAY response, writes that response to c, and then sends media. Otherwise it returns a
+	// *proxy.Refusal.
 	Play(ctx context.Context, c *Conn, req *wire.Request, ok func(NPTRange, []TrackStart) []byte) error
 	// Pause stops the media.
 	Pause()
@@ -84,8 +85,8 @@ type TrackStart struct {
 const (
 	// SessionTimeout ends a playing UDP session that receives neither requests nor RTCP while its connection is open.
 	SessionTimeout = 60 * time.Second
-	// OrphanTimeout replaces SessionTimeout once the connection is closed. Receivers send RTCP about every five
-	// seconds.
+	// OrphanTimeout is how long a playing UDP session survives without RTCP after its RTSP connection has closed.
+	// Receivers send RTCP about every five seconds.
 	OrphanTimeout = 15 * time.Second
 )
 
@@ -218,7 +219,8 @@ func (s *Server) lookupSession(c *Conn, id string) (*Session, error) {
 		return nil, nil
 	}
 	ss := s.sessions[id]
-	// an orphaned TCP session is about to end
+	// Another connection may take over a session only if the original one has closed, the viewer is the same, and the
+	// session uses UDP. A TCP session ends with its connection.
 	if ss == nil || ss.conn != c && !(ss.conn.disconnected && ss.udp && c.viewer.Same(ss.viewer)) {
 		return nil, &proxy.Refusal{Reason: proxy.NoSession}
 	}

@@ -84,7 +84,8 @@ func (t *Transport) parse(text string) bool {
 	return true
 }
 
-// isUnambiguous reports whether every parser sees p as one parameter, however it handles quotes.
+// isUnambiguous reports whether every parser would read p as a single parameter of a Transport header, regardless of
+// how it handles quotes.
 func isUnambiguous(p string) bool {
 	return !strings.ContainsAny(p, ";,") && strings.Count(p, `"`)%2 == 0
 }

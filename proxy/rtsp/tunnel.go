@@ -145,7 +145,8 @@ func (t *Tunnel) hasNextPost() bool {
 	return len(t.posts) > 1
 }
 
-// isWakeup reports whether a read of the GET connection failed because addPost interrupted it.
+// isWakeup reports whether a read of the tunnel's GET connection failed only because addPost interrupted it to announce
+// a new POST request.
 func (t *Tunnel) isWakeup(err error) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -44,8 +44,8 @@ type Options struct {
 	Header func(method string) wire.Header
 	// Partial makes SetUp skip the tracks that the server refuses, unless it refuses all.
 	Partial bool
-	// Refused is called when a keepalive gets an error response, and ends Run by returning an error. If Refused is nil,
-	// only status 454 ends Run.
+	// Refused is called when a keepalive gets an error response. If it returns an error, Run ends. If Refused is nil,
+	// only status 454 (Session Not Found) ends Run.
 	Refused func(*StatusError) error
 	// Asked is called with the method of each request from the server, before the client responds. It may be nil.
 	Asked func(method string)
@@ -105,7 +105,8 @@ type Client struct {
 	progress playState
 }
 
-// playState records the PLAY responses and the startup times of a Client.
+// playState holds a Client's latest PLAY response, a counter that changes with each PLAY, and the times until the first
+// PLAY response, packet and keyframe.
 type playState struct {
 	// plays is incremented by each PLAY request and by its response, because the RTP sequence numbers may restart at
 	// either.

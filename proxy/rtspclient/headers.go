@@ -81,9 +81,9 @@ func rtpInfos(h wire.Header) []wire.RTPInfo {
 	return slices.DeleteFunc(infos, func(i wire.RTPInfo) bool { return i.URL == "" })
 }
 
-// findRTPInfo returns the RTP-Info entry for t, which is track n of a session that has all tracks in total. Servers
-// differ in the URLs that they send, so it accepts the track's full URL or one that ends in its a=control value.
-// Failing that, it returns entry n if there is one entry per track.
+// findRTPInfo returns the RTP-Info entry for track t. n is the track's index, and all is the number of tracks. Servers
+// differ in the URLs that they send, so findRTPInfo accepts the track's full URL or one that ends in its a=control
+// value. Failing that, it returns entry n if there is one entry per track.
 func findRTPInfo(infos []wire.RTPInfo, t *track, n, all int) *wire.RTPInfo {
 	control := strings.TrimLeft(t.media.Control, "/")
 	for i := range infos {

@@ -86,8 +86,8 @@ func parseURL(s string) (*url.URL, error) {
 	return u, nil
 }
 
-// redirect returns the target if err is a redirect, and otherwise err. Credentials are kept only for the same host. It
-// refuses a redirect from TLS to plaintext, and one to TLS if the transport is UDP.
+// redirect returns the URL to follow if err is a redirect response, and otherwise returns err. It keeps the credentials
+// only for the same host. It refuses a redirect from TLS to plaintext, and one to TLS if the transport is UDP.
 func (o *Options) redirect(from *url.URL, err error) (*url.URL, error) {
 	var s *StatusError
 	if !errors.As(err, &s) || s.Location == "" {
@@ -268,8 +268,8 @@ func (v *Client) describe(ctx context.Context) error {
 	return nil
 }
 
-// setUpTrack sends SETUP for t. Servers disagree on what a control URL with a leading slash means, so if one reading is
-// refused, it tries the other.
+// setUpTrack sends SETUP for t. Servers disagree on how to resolve a control URL with a leading slash, so if the server
+// refuses one resulting URL, setUpTrack tries the other.
 func (v *Client) setUpTrack(ctx context.Context, t *track) error {
 	refused := v.setup(ctx, t)
 	if !mayBeWrongURL(refused) || t.rootedURL == "" || t.rootedURL == t.url || !isSendable(t.rootedURL) {
@@ -347,7 +347,8 @@ func (v *Client) applyTransport(t *track, chosen string) error {
 	return nil
 }
 
-// routeChannels records the interleaved channels of t. If the server named none, it accepted those of the request.
+// routeChannels maps the interleaved channels in a SETUP response to track t. If the response names none, it uses the
+// channels that the client requested.
 func (v *Client) routeChannels(t *track, tr setupTransportParams) {
 	if !tr.hasChannels {
 		tr.rtp, tr.rtcp = 2*t.index, 2*t.index+1

@@ -83,7 +83,8 @@ func (r *receiverReportState) nextBlock(stats *receiveStats, now time.Duration) 
 	if next.lastSR != 0 {
 		next.sinceSR = now - time.Duration(r.lastSRAt.Load())
 	}
-	// Late packets and restarts can make either difference negative. The fraction lost is then 0.
+	// Late packets and source restarts can make the lost or expected count since the previous report negative. The
+	// fraction lost is then 0.
 	lost, expected := int64(next.lost-r.lost), int64(next.highest)-int64(r.highest)
 	if r.highest != 0 && lost > 0 && expected > 0 {
 		next.fraction = byte(min(lost*256/expected, 255))

@@ -106,7 +106,8 @@ func (v *Client) teardown(ctx context.Context) {
 	_, _ = v.Request(ctx, "TEARDOWN", v.session.url, nil, nil)
 }
 
-// awaitLatePackets waits for packets that an RTCP BYE may have overtaken.
+// awaitLatePackets waits up to byeDelay after an RTCP BYE, because RTP packets that were sent before the BYE may arrive
+// after it.
 func (v *Client) awaitLatePackets(ctx context.Context) {
 	t := time.NewTimer(byeDelay)
 	defer t.Stop()

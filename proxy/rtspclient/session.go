@@ -19,7 +19,8 @@ type session struct {
 	methodFixed     bool   // GET_PARAMETER has failed and is not tried again
 }
 
-// upgradeKeepAlive switches to GET_PARAMETER if an OPTIONS response lists it, and reports whether it did.
+// upgradeKeepAlive switches the keepalive method to GET_PARAMETER if the headers of an OPTIONS response list it. It
+// reports whether it switched.
 func (s *session) upgradeKeepAlive(h wire.Header) bool {
 	if s.methodFixed || s.keepAliveMethod != "OPTIONS" ||
 		!strings.Contains(strings.Join(h.Values("Public"), ","), "GET_PARAMETER") {
@@ -29,7 +30,8 @@ func (s *session) upgradeKeepAlive(h wire.Header) bool {
 	return true
 }
 
-// downgradeKeepAlive permanently returns to OPTIONS if the server rejects GET_PARAMETER despite listing it.
+// downgradeKeepAlive permanently switches the keepalive method back to OPTIONS if the status code shows that the server
+// rejects GET_PARAMETER.
 func (s *session) downgradeKeepAlive(code int) {
 	if s.keepAliveMethod != "OPTIONS" && (code == 501 || code == 405 || code == 451) {
 		s.keepAliveMethod, s.methodFixed = "OPTIONS", true

@@ -61,8 +61,8 @@ func (t *PayloadTypeMap) Lookup(payloadType uint8) (uint8, bool) {
 	return n, n != unmapped
 }
 
-// MapPayloadTypes returns the mapping from the payload types of actual to those that viewers know from announced, or
-// nil if nothing changes. The tracks must be Compatible.
+// MapPayloadTypes maps the payload types of actual, the track that the source sends, to those of announced, the track
+// in the viewers' SDP. It returns nil if no number changes. The tracks must be Compatible.
 func MapPayloadTypes(announced, actual *Media) *PayloadTypeMap {
 	t, isIdentity := &PayloadTypeMap{}, true
 	for i := range t {

@@ -131,7 +131,7 @@ func Addresses(lines []string) (originAddrs []string) {
 	return originAddrs
 }
 
-// IsRevealingHost reports whether an IP address or host name identifies a machine, as loopback and unspecified
+// IsRevealingHost reports whether an IP address or host name identifies a particular machine. Loopback and unspecified
 // addresses do not.
 func IsRevealingHost(host string) bool {
 	ip, err := netip.ParseAddr(host)
@@ -139,7 +139,8 @@ func IsRevealingHost(host string) bool {
 		err != nil && strings.Contains(host, ".") && len(host) > 3
 }
 
-// Reveals reports whether line contains one of the addresses, or a CR or NUL that could hide a second line.
+// Reveals reports whether an SDP line contains one of the origin's addresses, or a CR or NUL that could hide a second
+// line.
 func Reveals(line string, originAddrs []string) bool {
 	low := strings.ToLower(line)
 	return strings.ContainsAny(line, "\r\x00") || slices.ContainsFunc(originAddrs, func(a string) bool {

@@ -176,7 +176,8 @@ func (f *Format) parseRTPMap(v string) {
 	}
 }
 
-// staticType returns the static payload types of RFC 3551 §6 that are still in use.
+// staticType returns the encoding name and clock rate of a static RTP payload type (RFC 3551 §6). It knows only the
+// types that are still in use.
 func staticType(pt int) (encoding string, clock int) {
 	switch pt {
 	case 0:

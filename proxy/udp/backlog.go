@@ -74,8 +74,8 @@ func newBacklog(limit int, v6 bool, sockets ...syscall.Conn) *sendBacklog {
 
 func hostOf(p *message) netip.Addr { return p.to.AddrPort().Addr().Unmap() }
 
-// divert queues the messages for hosts that already have a queue, so that they keep their order, and returns the
-// others. It reorders msgs.
+// divert moves each message whose destination host already has a backlog queue to that queue, so that it cannot
+// overtake earlier ones. It returns the other messages, which can be sent directly. It reorders msgs.
 func (b *sendBacklog) divert(msgs []message) (direct []message) {
 	if b.hosts.Load() == 0 {
 		return msgs
@@ -175,7 +175,7 @@ func (w *writer) writeQueued(queued []queuedMessage) (n int) {
 	return n
 }
 
-// take returns the messages that wait in q. If there are none, it removes q.
+// take removes and returns all messages that wait in q. If there are none, it removes q from the backlog.
 func (b *sendBacklog) take(q *perHostSendQueue) []queuedMessage {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -187,7 +187,8 @@ func (b *sendBacklog) take(q *perHostSendQueue) []queuedMessage {
 	return taken
 }
 
-// release frees messages that have left q.
+// release subtracts the sizes of messages that were sent or have expired from the byte counts of q and the backlog, and
+// frees the messages.
 func (b *sendBacklog) release(q *perHostSendQueue, done []queuedMessage) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

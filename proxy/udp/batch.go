@@ -15,8 +15,9 @@ const (
 	// whole message must fit the maximum length of a UDP datagram.
 	maxSegments = 64
 	maxMessage  = 65000
-	// coalesceWindow is how many of the latest messages coalesce searches for one with the same destination. The last
-	// message alone is not enough, because a viewer's video and audio packets alternate.
+	// coalesceWindow is the number of recent messages that Batch.coalesce searches to find one with the same
+	// destination as a new datagram. The last message alone is not enough, because a viewer's video and audio packets
+	// alternate.
 	coalesceWindow = 3
 )
 
@@ -64,12 +65,12 @@ func newBatch(c *net.UDPConn, out syscall.Conn, b *sendBacklog) *Batch {
 
 func isIPv6(c *net.UDPConn) bool { return c.LocalAddr().(*net.UDPAddr).IP.To4() == nil }
 
-// Add queues a datagram. The caller must not change pkt before the next Send, and must never change *to. Datagrams
-// can share a GSO message only if to is the same pointer.
+// Add queues the datagram pkt for the address to. The caller must not change pkt before the next Send, and must never
+// change the address. Datagrams can share a GSO message only if they were added with the same address pointer.
 func (l *Batch) Add(pkt []byte, to *net.UDPAddr) { l.AddFrom(pkt, to, netip.Addr{}) }
 
-// AddFrom is like Add, but sets the source address, which must be the same for all datagrams with the same to. It
-// ignores from if that is zero or if the socket is bound to a specific address.
+// AddFrom is like Add, but sends from the source address from. All datagrams for one destination pointer must have the
+// same source address. AddFrom ignores from if it is zero or if the socket is bound to a specific address.
 func (l *Batch) AddFrom(pkt []byte, to *net.UDPAddr, from netip.Addr) {
 	if !l.noGSO && l.coalesce(pkt, to) {
 		return

@@ -14,8 +14,9 @@ import (
 // client requests: admission control must see the same message as the server behind it.
 func NewLenientReader(br *bufio.Reader) *Reader { return &Reader{br: br, lenient: true} }
 
-// Resume prepares a lenient Reader to continue another byte stream. begun reports whether a message has already been
-// read from that stream. If not, garbage is an error, because the peer probably does not speak RTSP.
+// Resume prepares a lenient Reader to take over a byte stream from another reader. begun reports whether a message has
+// already been read from that stream. If none has, the Reader treats invalid lines as an error, because the peer
+// probably does not speak RTSP.
 func (r *Reader) Resume(begun bool) { r.begun = begun }
 
 // parseStatusLenient parses a status line in which only the status code must be valid.
