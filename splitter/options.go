@@ -26,7 +26,8 @@ type Options struct {
 	MulticastInterface string
 	// Push lists the push targets as PATH=URL#option,option, separated by spaces.
 	Push string
-	// Linger is how long a pull continues after its last viewer, so that a viewer who returns needs no new one.
+	// Linger is how long a stream is still pulled from its origin after the last viewer leaves, so that a returning
+	// viewer needs no new origin connection.
 	Linger time.Duration // default 10s
 	// Wait is how long viewers stay connected while their source is down.
 	Wait time.Duration // default 30s

@@ -108,7 +108,7 @@ func isSegmentEnd(s *hls.Segment, track int, time int64) bool {
 	return duration > 0 && at+duration == time
 }
 
-// filePrefix returns the name of a track's file up to its number.
+// filePrefix returns the start of the file names of a track's init or media segments, without the number that follows.
 func (mux *Muxer) filePrefix(track int, kind string) string {
 	return Prefix + mux.id + "_" + strconv.Itoa(track) + "_" + kind + "_"
 }

@@ -13,8 +13,8 @@ import (
 	"weir/splitter/internal/format/codec"
 )
 
-// A period is a DASH Period: the segments that share an init segment. Its attributes never change, except for sapType,
-// the type of stream access point, which must hold for every video segment so far.
+// A period is a DASH Period: the segments that share an init segment. Its attributes never change, except for sapType.
+// That field is the stream access point type, and is updated to cover each new video segment.
 type period struct {
 	initNumber int
 	id         string

@@ -15,7 +15,7 @@ type gopCacheBudget struct {
 	dropped atomic.Int64 // number of times that a ring had to drop its cache
 }
 
-// reserve sets r's reservation to size bytes and reports whether r may keep that much.
+// reserve records that ring r's GOP cache now takes size bytes, and reports whether the memory budget allows that.
 func (b *gopCacheBudget) reserve(r *packetRing, size int64) bool {
 	if b == nil {
 		return true
@@ -32,7 +32,8 @@ func (b *gopCacheBudget) reserve(r *packetRing, size int64) bool {
 		return true
 	}
 	if r.hasReceivers == nil || r.hasReceivers() {
-		// Rings without viewers drop their cache first, at their next publication.
+		// This ring has viewers, so it may keep its GOP cache for longer. Rings without viewers drop theirs first, when
+		// they next publish packets.
 		if used <= b.max || size < b.max/max(b.rings.Load(), 1) {
 			return true
 		}

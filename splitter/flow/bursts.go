@@ -34,7 +34,7 @@ func (r *publishDelayTimer) noteFrame(now time.Time) {
 	r.lastFrame = now
 }
 
-// holdDelay returns how long a packet may stay unpublished.
+// holdDelay returns how long an RTP packet may wait for the end of a video frame before it is published to viewers.
 func (r *publishDelayTimer) holdDelay(frameCount bool) time.Duration {
 	switch {
 	case !frameCount:
@@ -69,7 +69,7 @@ func (f *Flow) maybeFlush(i int, marker bool, now time.Time) {
 	}
 }
 
-// expire publishes the pending burst when the burst timer fires.
+// expire runs when packets have waited too long for the end of a video frame. It publishes them to viewers.
 func (f *Flow) expire() {
 	defer proxy.Recover(f.log, proxy.ScopeSource, nil)
 	f.mu.Lock()
@@ -79,7 +79,7 @@ func (f *Flow) expire() {
 	}
 }
 
-// flush publishes the pending packets and wakes the workers. f.mu must be held.
+// flush makes the pending packets visible to readers and wakes the fan-out workers. f.mu must be held.
 func (f *Flow) flush(now time.Time) {
 	f.bursts.armed = false
 	if f.bursts.timer != nil {

@@ -45,8 +45,9 @@ func (c *mediaClock) newEpoch() {
 // longer gap if its timestamps had run ahead of the other tracks'.
 const maxGapExtension = time.Second
 
-// startTrack sets the sequence and timestamp offsets from a track's first packet in an epoch. All tracks resume after
-// the same gap, and none resumes before its previous packet has ended.
+// startTrack computes the offsets that keep a track's sequence numbers and timestamps continuous across source
+// connections. pkt is the track's first packet on this connection. All tracks resume after the same timestamp gap, and
+// none overlaps its previous packet.
 func (c *mediaClock) startTrack(t *track, pkt []byte, now time.Time) {
 	if c.arrival.IsZero() {
 		c.arrival, c.media = now, c.now(now)
@@ -86,15 +87,16 @@ func (c *mediaClock) reportedTime(t *track, inTS uint32) (time.Time, bool) {
 	return time.Time{}, false
 }
 
-// Media time drifts from the wall clock, so a track that starts long after the source connected is aligned to the
-// current media time. lateStart is that delay for a track that joins the running reference track, which drives media
-// time. driftAge is that delay for the reference track itself.
+// Media time drifts from the wall clock. A track whose first packet arrives long after the source connected therefore
+// starts at the current media time. The threshold is driftAge for the reference track, which drives media time, and
+// lateStart for a track that starts after it.
 const (
 	lateStart = 2 * time.Second
 	driftAge  = time.Minute
 )
 
-// hasReferenceStarted reports whether the reference track has sent a packet in this epoch.
+// hasReferenceStarted reports whether the track that drives media time has sent a packet on the current source
+// connection.
 func (c *mediaClock) hasReferenceStarted() bool {
 	t := c.reference()
 	return t != nil && t.started
@@ -110,7 +112,7 @@ func (c *mediaClock) reference() *track {
 	return nil
 }
 
-// countStarted returns the number of tracks that have sent a packet in this epoch.
+// countStarted returns the number of tracks that have sent a packet on the current source connection.
 func (c *mediaClock) countStarted() (n int) {
 	for _, t := range c.tracks {
 		if t.started {
@@ -171,7 +173,8 @@ func (c *mediaClock) hasOriginReports(late bool) bool {
 	return related > 0
 }
 
-// adoptOriginClock re-anchors all tracks, and media time, to the origin's sender reports.
+// adoptOriginClock sets each track's mapping from RTP timestamps to time to the one in the origin's RTCP sender report.
+// The flow's media time then follows the origin's clock.
 func (c *mediaClock) adoptOriginClock() {
 	for _, t := range c.tracks {
 		if !t.started {
@@ -186,14 +189,16 @@ func (c *mediaClock) adoptOriginClock() {
 	}
 }
 
-// A wallClockOffset is media time minus wall-clock time. Sender reports that are built after since use this offset.
+// A wallClockOffset records how far the flow's media clock was ahead of the wall clock at time since. Later RTCP sender
+// reports add it to the wall clock to get their NTP time.
 type wallClockOffset struct {
 	since time.Time // zero if unset
 	off   time.Duration
 }
 
-// recordOffset fixes the offset between media time and the wall clock for the next sender reports. The offset may
-// change freely, because a report only maps media time to RTP timestamps.
+// recordOffset measures and saves how far the flow's media clock is ahead of the wall clock. The next RTCP sender
+// reports add this offset to the wall clock to get their NTP time. A changed offset is harmless, because a report's RTP
+// timestamp is computed from that same time.
 func (c *mediaClock) recordOffset(now time.Time) {
 	copy(c.offsets[1:], c.offsets[:])
 	c.offsets[0] = wallClockOffset{now, c.now(now).Sub(now)}

@@ -37,18 +37,18 @@ func (q *gopCatchUp) compress(ts uint32) uint32 {
 	return q.lastPTS - uint32(int32(q.lastPTS-ts)/fastStartFactor)
 }
 
-// isVideo reports whether channel carries the video RTP packets.
+// isVideo reports whether an RTSP interleaved channel carries the RTP packets of the video track.
 func (q *gopCatchUp) isVideo(channel uint8) bool { return int(channel) == 2*q.track }
 
-// omits reports whether a fast start skips the packet at a ring offset. It skips all non-video packets before the live
-// edge.
+// omits reports whether the packet at a ring buffer offset is left out when the cached GOP is sent to a new viewer.
+// Only the video packets of the cached GOP are sent.
 func (q *gopCatchUp) omits(channel uint8, offset int64) bool {
 	return !q.isVideo(channel) && offset < q.end
 }
 
-// endsAt reports whether the packet at a ring offset ends the fast start, because its frame is presented after lastPTS.
-// B-frames that arrive after the live edge but are presented before lastPTS still get compressed timestamps, or they
-// would be out of order.
+// endsAt reports whether timestamp compression stops at pkt, the packet at the given ring buffer offset. It stops at
+// the first video frame that is presented after all frames of the cached GOP. B-frames that arrive later but are
+// presented earlier are still compressed, or they would be out of order.
 func (q *gopCatchUp) endsAt(offset int64, channel uint8, pkt []byte) bool {
 	if offset < q.end || !q.isVideo(channel) || !rtp.Valid(pkt) {
 		return false
@@ -62,8 +62,8 @@ func (q *gopCatchUp) rewrite(pkt []byte) {
 	binary.BigEndian.PutUint32(pkt[4:], q.compress(rtp.Timestamp(pkt)))
 }
 
-// currentFastStart returns the fast start for a viewer that starts now, or nil if there is no cached keyframe or the
-// stream cannot be compressed. f.mu must be held.
+// currentFastStart returns the state for sending the cached GOP with compressed timestamps to a viewer that starts now.
+// It returns nil if there is no cached keyframe or the stream's timestamps cannot be compressed. f.mu must be held.
 func (f *Flow) currentFastStart() *gopCatchUp {
 	switch {
 	case f.video.track < 0 || f.ring.key.Load() == nil:
@@ -86,8 +86,8 @@ func (f *Flow) currentFastStart() *gopCatchUp {
 	return f.fastStart
 }
 
-// resetFastStart drops the shared fast start, so that the next viewer computes a new one. Call it after every change of
-// the ring's start point or live edge. f.mu must be held.
+// resetFastStart drops the gopCatchUp that new viewers share, so that the next viewer computes a new one. Call it
+// whenever the cached keyframe changes or packets are published. f.mu must be held.
 func (f *Flow) resetFastStart() {
 	if f.fastStart != nil {
 		f.fastStart.cache.close()

@@ -5,11 +5,12 @@ import (
 	"sync/atomic"
 )
 
-// maxSharedBytes is how much of a fast start is rewritten once for all viewers. Each viewer rewrites the rest itself.
+// maxSharedBytes is how much of the cached GOP has its timestamps compressed once, in a copy that new viewers share.
+// Each viewer compresses the timestamps of the remaining packets itself.
 const maxSharedBytes = 1 << 20
 
-// A catchUpPacketCache holds the packets of a fast start with their timestamps already rewritten. It is built once for
-// all viewers that share the fast start, and is read like the ring.
+// A catchUpPacketCache is a copy of the cached GOP's video packets with their timestamps already compressed. Viewers
+// that start at the same moment share it, and read it with a ringCursor.
 type catchUpPacketCache struct {
 	mu      sync.Mutex
 	slab    *packetSlab // nil until built, and after recycling
@@ -27,8 +28,9 @@ var (
 
 const maxSlabsInUse = 64
 
-// acquire returns the start of the cache, building it from ring position from if necessary. The caller must call
-// release. If no cache can be built any more, acquire returns the zero cursor and needs no release.
+// acquire returns a cursor at the first cached packet, and the caller must later call release. The first call fills the
+// cache from the ring buffer, starting at from. If the cache cannot be filled, acquire returns the zero cursor and
+// needs no release.
 func (c *catchUpPacketCache) acquire(q *gopCatchUp, from ringCursor) ringCursor {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -87,8 +89,8 @@ func (q *gopCatchUp) copy(to *packetSlab, at ringCursor) (edge ringCursor) {
 	}
 }
 
-// ShareFastStart switches a reader that has just started to a shared, already rewritten copy of its fast start, if
-// other viewers have the same one. NeedsRewrite is then false while it reads that copy.
+// ShareFastStart lets a new reader use a shared copy of the cached GOP, in which the timestamps are already compressed.
+// It does so only if other viewers started at the same point. NeedsRewrite is false while the reader reads that copy.
 func (r *Reader) ShareFastStart() {
 	if q := r.fastStart; q != nil && r.splice == nil && q.isShared.Load() {
 		if first := q.cache.acquire(q, r.at); first.s != nil {
@@ -97,7 +99,8 @@ func (r *Reader) ShareFastStart() {
 	}
 }
 
-// maybeResumeRing moves the reader back to the ring once it has read all of the shared fast start.
+// maybeResumeRing switches the reader to the flow's ring buffer once it has read all the cached fast-start packets,
+// which viewers share.
 func (r *Reader) maybeResumeRing() {
 	if r.shared != nil && !r.More() {
 		r.at, r.fastStart = r.shared.cache.resume, r.shared

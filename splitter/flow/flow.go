@@ -115,7 +115,8 @@ func (f *Flow) End(now time.Time) {
 	f.stop()
 }
 
-// Join has a worker flush r after every publication, until leave is called.
+// Join registers r with the flow. A fan-out worker then calls r.Flush whenever there are new packets, until leave is
+// called.
 func (f *Flow) Join(r Receiver) (leave func()) { return f.fanout.add(r) }
 
 // HasReceivers reports whether any receiver has joined the flow.
@@ -164,7 +165,7 @@ func (f *Flow) BytesReceived() uint64 {
 	return f.bytes
 }
 
-// SetTitle sets the now-playing title. It travels to other edges with the sender reports.
+// SetTitle sets the now-playing title. Downstream edges receive it in RTCP, together with the sender reports.
 func (f *Flow) SetTitle(title string) {
 	if before := f.title.Swap(&title); before != nil && *before == title {
 		return

@@ -18,7 +18,8 @@ type keyframePosition struct {
 	at time.Time
 }
 
-// archiveGOP moves the current GOP into the history when a new one starts, and trims the history to videoHistory.
+// archiveGOP runs when a new GOP starts. It adds the finished GOP to the list of older GOPs, and trims that list to the
+// duration videoHistory.
 func (r *packetRing) archiveGOP(now time.Time) {
 	if r.gop.s == nil {
 		return
@@ -29,9 +30,9 @@ func (r *packetRing) archiveGOP(now time.Time) {
 	}
 }
 
-// updateHistory publishes the start of the history, the media before the current GOP, and returns its size in bytes. It
-// drops the history if that is too large or the memory budget is low, so that no flow has to drop its current GOP
-// first.
+// updateHistory updates the position at which readers find the history, the GOPs kept before the current one, and
+// returns its size in bytes. If the history is too large or memory is low, it is dropped, so that flows can keep their
+// current GOP.
 func (r *packetRing) updateHistory(head ringCursor) int64 {
 	if len(r.history) == 0 {
 		return 0
@@ -52,8 +53,8 @@ func (r *packetRing) dropHistory() {
 	r.historyStart.Store(nil)
 }
 
-// updateAudioHistory maintains the history of an audio-only flow. The burst just published lies between before and
-// head.
+// updateAudioHistory keeps the last few seconds of an audio-only flow available for new listeners. The packets just
+// published lie between the cursors before and head.
 func (r *packetRing) updateAudioHistory(before, head ringCursor, now time.Time) {
 	if n := len(r.history); n == 0 || now.Sub(r.history[n-1].at) >= time.Second {
 		r.history = append(r.history, keyframePosition{before, now})

@@ -6,7 +6,8 @@ import (
 	"weir/proxy/rtp"
 )
 
-// primaryVideo is the state of the first video track. Readers start at its keyframes, and its frames end bursts.
+// primaryVideo is the state of a flow's first video track. Readers start at its keyframes, and pending packets are
+// published at the end of each of its frames.
 type primaryVideo struct {
 	track     int       // -1 if the stream has no video
 	codec     rtp.Codec // Other if keyframes cannot be detected
@@ -19,7 +20,7 @@ type primaryVideo struct {
 // gateTimeout is how long a keyframeGate waits for a keyframe before it passes all packets.
 const gateTimeout = 10 * time.Second
 
-// A keyframeGate drops undecodable video from the start of an epoch until its first keyframe.
+// A keyframeGate drops the video that a newly connected source sends before its first keyframe, which is undecodable.
 type keyframeGate struct {
 	open           bool
 	closedAt       time.Time
@@ -35,8 +36,9 @@ type currentFrame struct {
 	maxPTS uint32     // highest timestamp so far, allowing for wraparound
 }
 
-// isKey reports whether viewers can start at the frame that payload belongs to. For intra refresh, a recovery point
-// counts if it is the first of the epoch, or follows another with no keyframe between them.
+// isKey reports whether viewers can start at the frame that payload belongs to: a keyframe, or in some cases an
+// intra-refresh recovery point. A recovery point counts if the flow is still waiting for its first keyframe, or if no
+// keyframe has arrived since the previous recovery point.
 func (g *keyframeGate) isKey(codec rtp.Codec, payload []byte) bool {
 	if codec.IsKey(payload) {
 		g.recoveryPoints = 0
@@ -49,7 +51,7 @@ func (g *keyframeGate) isKey(codec rtp.Codec, payload []byte) bool {
 	return g.recoveryPoints > 1 || !g.open
 }
 
-// hasTimedOut reports whether the gate was closed more than gateTimeout ago.
+// hasTimedOut reports whether the flow began waiting for a keyframe more than gateTimeout ago.
 func (g *keyframeGate) hasTimedOut(now time.Time) bool { return now.Sub(g.closedAt) > gateTimeout }
 
 // ingestVideo handles a packet of the primary video track. After a source connects, it drops packets until the first
@@ -69,7 +71,8 @@ func (f *Flow) ingestVideo(pkt []byte, now time.Time) {
 	f.storeVideo(pkt, key, now)
 }
 
-// openGate opens the keyframe gate and stores the packets that it held. key is false if it opens without a keyframe.
+// openGate ends the wait for the source's first keyframe, and stores the video packets that were held back for it. key
+// is false if the wait ends without a keyframe.
 func (f *Flow) openGate(key bool, now time.Time) {
 	f.video.gate.open = true
 	f.ring.hasKeyframes.Store(key) // without keyframes, viewers must not wait for one

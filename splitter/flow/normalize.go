@@ -40,8 +40,8 @@ func (t *track) startTimeline(pkt []byte, now time.Time) {
 	}
 }
 
-// normalize returns the normalized timestamp of the source packet pkt minus ts, the timestamp that RTSP viewers get for
-// it.
+// normalize returns the shift that removes the source's jumps and drift from the timestamp of pkt. ts is the timestamp
+// that RTSP viewers get for pkt; packagers get ts plus the shift.
 func (t *track) normalize(pkt []byte, ts uint32, codec rtp.Codec, now time.Time) (shift uint32) {
 	if t.line == nil {
 		t.delay.note(now.Sub(t.Time(ts)), now)

@@ -54,7 +54,7 @@ func (s *parameterSets) learn(codec rtp.Codec, payload []byte) {
 	}
 }
 
-// set replaces the current parameter sets, and records whether they differ from the announced ones.
+// set replaces the current parameter sets, and records whether they differ from those in the viewers' SDP.
 func (s *parameterSets) set(sets [][]byte) {
 	s.current, s.changed = sets, true
 	s.differ = s.differ || !slices.EqualFunc(sets, s.announced, slices.Equal[[]byte])

@@ -55,7 +55,7 @@ type ReceiverGroup struct{ out *fanout }
 // NewGroup returns an empty ReceiverGroup.
 func (p *Pool) NewGroup() *ReceiverGroup { return &ReceiverGroup{newFanout(p.workers)} }
 
-// Join has a worker flush r after every Publish, until leave is called.
+// Join adds r to the group. A fan-out worker then calls r.Flush after every Publish, until leave is called.
 func (c *ReceiverGroup) Join(r Receiver) (leave func()) { return c.out.add(r) }
 
 // Publish wakes the workers to flush the group. It does not block.

@@ -138,7 +138,7 @@ func (r *Reader) NeedsRewrite() bool {
 	return r.fastStart != nil || r.splice != nil
 }
 
-// maybeEndFastStart ends the reader's fast start if the next packet lies beyond it.
+// maybeEndFastStart stops compressing the reader's timestamps once the next packet is presented after the cached GOP.
 func (r *Reader) maybeEndFastStart(next []byte, channel uint8) {
 	if r.fastStart != nil && r.fastStart.endsAt(r.at.offset(), channel, next) {
 		r.fastStart = nil

@@ -58,7 +58,8 @@ func (r *packetRing) append(channel uint8, size int) []byte {
 	return t.append(channel, size)
 }
 
-// setShift records the offset that normalizes the RTP timestamp of the last appended packet.
+// setShift stores, for the last appended packet, the value that packagers add to its RTP timestamp to remove the
+// source's jumps and drift.
 func (r *packetRing) setShift(shift uint32) { r.tail.shifts[r.tail.n-1] = shift }
 
 // addSlab starts a new slab of at least need bytes.

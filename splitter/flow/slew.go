@@ -66,7 +66,8 @@ func (c *mediaClock) slew(now time.Time) {
 	}
 }
 
-// slewOf returns how far a track's mapping should move now.
+// slewOf returns the clock drift correction to apply now to t's mapping from RTP timestamps to media time. It is at
+// most maxSlew in either direction.
 func (c *mediaClock) slewOf(t *track, now time.Time) time.Duration {
 	if !t.started {
 		return 0
@@ -78,9 +79,9 @@ func (c *mediaClock) slewOf(t *track, now time.Time) time.Duration {
 	return min(max(off, -maxSlew), maxSlew)
 }
 
-// reportedOffset returns the time in the origin's newest sender report for t, minus the media time of the same RTP
-// timestamp. For the first report of a connection, or the first after the origin's clock was set, it only calibrates
-// c.shift and returns 0.
+// reportedOffset returns how far t's media time has drifted from the origin's clock, according to the newest RTCP
+// sender report. The first report of a connection, or the first after the origin's clock was set, is only saved as the
+// baseline in c.shift, and the result is 0.
 func (c *mediaClock) reportedOffset(t *track) time.Duration {
 	if !t.origin.fresh {
 		return 0

@@ -107,9 +107,9 @@ func (f *Flow) findFirstPackets(o *StartPoint) (first time.Time, leader int) {
 	return first, leader
 }
 
-// fill completes a track's RTP-Info values. A track with no packet after the start point gets its next sequence number.
-// The timestamp is set to media time first, unless leads is set: that track has the viewer's first packet, and keeps
-// its timestamp.
+// fill completes a track's values for the RTP-Info header. If the track has no packet to send yet, it uses the next
+// sequence number. It sets the RTP timestamp to that of media time first, unless leads says that this track has the
+// viewer's first packet.
 func (to *TrackStart) fill(t *track, first time.Time, leads bool) {
 	if !to.Known {
 		seq, _ := t.num.Last()

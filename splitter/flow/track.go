@@ -39,7 +39,7 @@ type sourceRTPHeader struct {
 	ts    uint32
 }
 
-// An originSenderReport is the origin's last sender report in this epoch.
+// An originSenderReport is the last RTCP sender report that the origin sent for a track on the current connection.
 type originSenderReport struct {
 	at    time.Time // zero if unset
 	ts    uint32    // the origin's RTP timestamp
@@ -103,8 +103,8 @@ func (t *track) bridgeJump(pkt []byte, since time.Duration) {
 	t.origin = originSenderReport{}
 }
 
-// anchor moves the clock mapping's anchor to the last timestamp. Differences from the anchor must stay below 2^31
-// ticks, about six hours at 90 kHz.
+// anchor makes the track's last RTP timestamp the reference point for converting between timestamps and media time. The
+// conversion works only within 2^31 ticks of that point, about six hours at 90 kHz.
 func (t *track) anchor() {
 	_, last := t.num.Last()
 	t.At, t.TS = t.Time(last), last

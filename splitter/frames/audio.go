@@ -115,7 +115,8 @@ func (s *AudioDepacketizer) Depacketize(pkt []byte, put func(frame []byte, ts ui
 	}
 }
 
-// maxBarrenPackets is how many AAC packets in a row may complete no frame before Err reports it, about a second.
+// maxBarrenPackets is how many consecutive AAC packets may yield no frame before Err returns an error. That is about a
+// second of audio.
 const maxBarrenPackets = 50
 
 func (s *AudioDepacketizer) countBarren(hasFrame bool) {

@@ -16,7 +16,8 @@ import (
 // fragmentOverhead is the memory that gortsplib's decoders take for a fragment besides its data, in bytes.
 const fragmentOverhead = 64
 
-// decoderPacket returns a packet for gortsplib's decoders, which retain payloads.
+// decoderPacket returns an RTP packet with payload p that is safe to pass to gortsplib's depacketizers, which keep
+// references to payloads.
 func decoderPacket(p []byte, seq uint16, marker bool) *pion.Packet {
 	return &pion.Packet{Header: pion.Header{SequenceNumber: seq, Marker: marker}, Payload: bytes.Clone(p)}
 }

@@ -36,7 +36,8 @@ type frameLossDetector struct {
 	reordered bool // there are B-frames, so the steps tell nothing
 }
 
-// observe processes the timestamp of the next frame, and reports whether that directly follows the last one.
+// observe records the RTP timestamp of a new frame. It reports whether the step from the previous frame is too small
+// for a frame to have been lost between them.
 func (r *frameLossDetector) observe(ts uint32) (isNext bool) {
 	step := int64(int32(ts - r.ts))
 	if r.frames++; r.frames == 2 {

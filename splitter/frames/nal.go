@@ -69,7 +69,7 @@ func (u *videoFrameAssembler) addFragment(p []byte, header int) {
 
 func (u *videoFrameAssembler) isSlice(nal []byte) bool { return codec.IsSlice(u.codec, nal) }
 
-// beginNAL leaves room for the length of the next NAL unit.
+// beginNAL reserves space in the frame for the length prefix of the next NAL unit.
 func (u *videoFrameAssembler) beginNAL() {
 	if u.inFragment {
 		u.lose()
@@ -80,8 +80,8 @@ func (u *videoFrameAssembler) beginNAL() {
 
 var startCode = []byte{0, 0, 1}
 
-// endNAL completes the NAL unit at the end of data. Some cameras send several as one, with Annex B start codes before
-// or between them. Those are separated.
+// endNAL completes the last NAL unit of the frame being assembled. Some cameras send several NAL units as one, joined
+// by Annex B start codes; endNAL splits them.
 func (u *videoFrameAssembler) endNAL() {
 	nal := u.data[u.fragmentStart+4:]
 	u.inFragment = false

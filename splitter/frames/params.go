@@ -63,7 +63,8 @@ func (l *VideoParams) parseH264() error {
 	return l.checkSize(codec.ErrBadSPS)
 }
 
-// checkSize returns reason if the picture size does not fit a sample entry.
+// checkSize returns an error that wraps reason if the video's width or height is outside 1 to 65535, the range of an
+// MP4 sample entry.
 func (l *VideoParams) checkSize(reason error) error {
 	if min(l.Width, l.High) <= 0 || max(l.Width, l.High) > 0xffff {
 		return fmt.Errorf("%w: the size is %dx%d", reason, l.Width, l.High)

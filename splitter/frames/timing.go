@@ -1,6 +1,6 @@
 package frames
 
-// frameTimes places a video frame on its track's timeline.
+// frameTimes holds a video frame's PTS and DTS, and whether it follows a gap or lost frames.
 type frameTimes struct {
 	pts, dts int64
 	afterGap bool // a timeline gap precedes it, as after a source outage
@@ -47,8 +47,8 @@ func (v *VideoDepacketizer) longestStep(key bool) int64 {
 // HasBFrames reports whether the parameter sets declare that frames may be reordered.
 func (l *VideoParams) HasBFrames() bool { return l.reorderDepth > 0 }
 
-// setTimes sets u's PTS, DTS and duration from f, the times of the second-newest frame. The duration is the DTS
-// difference to the newest frame. If a gap separates the two, the previous duration is reused.
+// setTimes sets the PTS and DTS of access unit u from f. u's duration is the DTS difference to the following frame. If
+// there is a gap between the two frames, u gets the previous frame's duration.
 func (v *VideoDepacketizer) setTimes(u *AccessUnit, f frameTimes) {
 	t := &v.timing
 	if !t.newest.afterGap || t.frameDuration == 0 {

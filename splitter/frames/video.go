@@ -23,7 +23,8 @@ type AccessUnit struct {
 	Lasts          int64 // duration; before a gap, that of the previous frame
 }
 
-// A stampedFrame is a decodable video frame that waits for the next one to give it a duration.
+// A stampedFrame is a decodable video frame with its PTS and DTS. It is held until the next frame arrives, which
+// determines its duration.
 type stampedFrame struct {
 	frameTimes
 	params     *VideoParams // nil if there is no frame
@@ -114,8 +115,8 @@ func (v *VideoDepacketizer) Depacketize(pkt []byte) (done *AccessUnit) {
 	return done
 }
 
-// endFrame finishes the current frame and starts the next. An intact frame is held until its duration is known. If
-// admit has not yet run for the current frame, endFrame calls it and returns its result.
+// endFrame finishes the video frame being assembled and starts the next. An intact frame is held until its duration is
+// known. The result is the previously held frame, if that is now complete and has not been returned yet.
 func (v *VideoDepacketizer) endFrame(beforeLoss bool) (done *AccessUnit) {
 	f := &v.current
 	if f.inFragment && !beforeLoss && v.marker.lastMarker && (f.codec == rtp.H264 || f.codec == rtp.H265) {
@@ -186,8 +187,9 @@ func (v *VideoDepacketizer) isDecodable() bool {
 		// changed too.
 		f.damaged = f.damaged || v.On && !f.hasStart || hasNewSets && v.params != nil && f.inBandSets < len(f.sets)
 	}
-	// A new source connection may begin in the middle of a keyframe, without a gap in sequence numbers. Some sources
-	// never begin a frame at the first macroblock, so drop the held keyframe only if this frame does begin there.
+	// A new source connection may begin in the middle of a keyframe, without a gap in sequence numbers. Drop the
+	// previous keyframe if it lacks its first macroblock and this frame has one. The second condition is needed because
+	// some sources never begin a frame at the first macroblock.
 	if v.held.lacksStart && f.hasStart {
 		v.held, v.needsKeyframe, v.hasHole = stampedFrame{}, true, true
 	}

@@ -172,7 +172,7 @@ func partFrames(part, frame, segment time.Duration) int {
 	return n
 }
 
-// streamRates are the rates in the multivariant playlist.
+// streamRates holds the bit rates and the frame rate that the multivariant playlist declares.
 type streamRates struct {
 	peakBandwidth, averageBandwidth int64   // bits per second
 	frameRate                       float64 // the highest; 0 without video

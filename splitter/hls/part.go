@@ -27,12 +27,12 @@ type partialSegment struct {
 // shorter is a rounding error.
 const timeResolution = time.Millisecond
 
-// addToPart adds f, which has duration d, to the open part, or to a new one if it does not fit.
+// addToPart adds fragment f, of duration d, to the LL-HLS part being built, or to a new part if it does not fit.
 func (m *Muxer) addToPart(f *mp4.Fragment, d time.Duration) {
 	target := m.continuity.Part
 	if excess := m.partDuration + d - target; excess > 0 && len(m.pending) > 0 {
-		// End the open part before f. Count some of f's duration toward that part if it would be too short, or if f
-		// would otherwise exceed the part target and need an empty filler part.
+		// f does not fit, so end the current part before it. The part's declared duration may include some of f's. That
+		// keeps the part from being too short, and avoids an empty filler part when f is longer than the part target.
 		m.cutPart(min(max(m.partDuration, m.shortestPart(), excess), target))
 	}
 	m.pending = append(m.pending, f)
@@ -43,7 +43,7 @@ func (m *Muxer) addToPart(f *mp4.Fragment, d time.Duration) {
 	}
 }
 
-// shortestPart returns the least duration at which the open part may end while its segment continues.
+// shortestPart returns the minimum duration of the LL-HLS part being built, if it is not the last of its segment.
 func (m *Muxer) shortestPart() time.Duration {
 	if m.hasPendingKey() {
 		return 0
@@ -53,8 +53,8 @@ func (m *Muxer) shortestPart() time.Duration {
 
 func (m *Muxer) hasPendingKey() bool { return slices.ContainsFunc(m.pending, isIndependent) }
 
-// isIndependent reports whether f can be decoded without earlier frames. Segments also start at an intra refresh, which
-// cannot.
+// isIndependent reports whether fragment f can be decoded without earlier frames. An intra-refresh recovery point
+// cannot, although a segment may start at one.
 func isIndependent(f *mp4.Fragment) bool { return f.Key && !f.IntraRefresh }
 
 // shouldEndFirstPart reports whether the segment's first part should end now, so that the remaining frames fill whole
@@ -65,22 +65,23 @@ func (m *Muxer) shouldEndFirstPart() bool {
 		m.frameCount == m.expectedFrames%m.framesPerPart
 }
 
-// extendPart adds d to the open part's duration. What exceeds the part target goes to the following parts.
+// extendPart adds d to the duration of the LL-HLS part being built. Whenever that exceeds the part target, it ends the
+// part and carries the excess over to the next one.
 func (m *Muxer) extendPart(d time.Duration) {
 	for m.partDuration += d; m.partDuration > m.continuity.Part; {
 		m.cutPart(m.continuity.Part)
 	}
 }
 
-// closePart ends the open part, unless it is empty.
+// closePart completes the LL-HLS part being built, unless it is empty.
 func (m *Muxer) closePart() {
 	if len(m.pending) > 0 || m.partDuration >= timeResolution {
 		m.cutPart(m.partDuration)
 	}
 }
 
-// cutPart joins the pending fragments into a part of duration d. The next part makes up for the difference between d
-// and the open part's duration.
+// cutPart joins the pending fragments into an LL-HLS part with declared duration d. If their real duration differs from
+// d, the difference is carried over to the next part.
 func (m *Muxer) cutPart(d time.Duration) {
 	open := m.open()
 	p, size := partialSegment{number: m.partCount, duration: d, key: m.hasPendingKey(), filler: len(m.pending) == 0}, 0

@@ -77,9 +77,9 @@ func (m *Muxer) isFull(f *mp4.Fragment) bool {
 	return size+int64(len(f.Bytes)) > limit || f.Key && size > limit/2
 }
 
-// shouldEndSegment reports whether the open segment's duration ends it before f. The target duration cannot change, so
-// a GOP that outgrows it is cut between keyframes. If such GOPs recur, they are cut into equal pieces, so that the next
-// keyframe starts a segment again.
+// shouldEndSegment reports whether the current segment is long enough to end before fragment f. The target duration
+// cannot change, so a longer GOP is cut between keyframes. If long GOPs recur, each is cut into equal segments, so that
+// the next keyframe starts a segment again.
 func (m *Muxer) shouldEndSegment(f *mp4.Fragment) bool {
 	elapsed, longest := m.elapsed(), m.longestSegment()
 	switch {

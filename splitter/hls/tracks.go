@@ -86,14 +86,15 @@ const (
 // segment, since network delay can only make an estimate later.
 type wallClockEstimator struct{ zero, earliest time.Time }
 
-// note records the estimate from a fragment that has just arrived.
+// note records one estimate of the wall-clock time of media time 0, and keeps the earliest for the current segment.
 func (c *wallClockEstimator) note(zero time.Time) {
 	if c.earliest.IsZero() || zero.Before(c.earliest) {
 		c.earliest = zero
 	}
 }
 
-// next returns the time of media time 0 for a new segment.
+// next returns the wall-clock time of media time 0 to use for a new segment. It moves the previous value toward the
+// latest estimate by at most maxDrift.
 func (c *wallClockEstimator) next() time.Time {
 	off := c.earliest.Sub(c.zero)
 	switch {

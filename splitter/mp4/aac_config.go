@@ -8,7 +8,7 @@ import (
 	"weir/splitter/frames"
 )
 
-// Limits of the look-ahead for the first AAC frame.
+// Limits on how long and how much video is held back while the packager waits for the first AAC frame.
 const (
 	probeTimeout       = 300 * time.Millisecond // of video
 	inBandProbeTimeout = 2 * time.Second        // if the SDP has no configuration
@@ -30,7 +30,7 @@ type bufferedPacket struct {
 	track int
 }
 
-// startProbe starts the look-ahead if the packager's tracks need it.
+// startProbe makes the packager hold packets back until the first AAC frame, if the stream has both video and AAC.
 func (p *Packager) startProbe() {
 	if p.video != nil && p.audio != nil && p.audio.Voice == frames.AAC {
 		p.probe.audio = frames.NewAudioDepacketizer(&p.media[p.audio.track])

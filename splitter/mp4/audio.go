@@ -22,13 +22,13 @@ type audioTrack struct {
 	size            int     // bytes that samples take, overhead included
 }
 
-// start starts the audio track at video time at, in ticks of rate.
+// start begins the audio track's timeline at the video timestamp at, whose clock rate is rate.
 func (a *audioTrack) start(at int64, rate int) {
 	a.started, a.lastAudioAt = true, a.rescale(at, rate)
 	a.placer = timeline.GaplessAudioAligner{Rate: a.Rate, End: a.lastAudioAt}
 }
 
-// rescale converts ticks of another clock rate to the audio track's.
+// rescale converts the time at from the given clock rate to the audio track's clock rate.
 func (a *audioTrack) rescale(at int64, rate int) int64 { return codec.Rescale(at, rate, a.Rate) }
 
 // writeAudio handles an audio packet. Without video, it publishes a fragment every 100 ms.
@@ -95,7 +95,8 @@ func (p *Packager) maxSilence() int64 {
 	return second
 }
 
-// place queues a frame with the given PTS, after silence if there is a gap of up to maxSilence.
+// place queues an audio frame with the given PTS for the next fragment. If a gap of at most maxSilence precedes the
+// frame, it first fills the gap with silence.
 func (a *audioTrack) place(pts int64, frame []byte, ticks int, maxSilence int64) {
 	at, ok := a.placer.Place(pts, int64(ticks))
 	switch gap := at - a.placer.End; {

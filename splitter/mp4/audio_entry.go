@@ -85,7 +85,7 @@ func (v *audioFormat) aac() *audioFormat {
 	return v
 }
 
-// isOutdated reports whether the stream has signaled another AAC configuration than the sample entry has.
+// isOutdated reports whether the stream's AAC configuration has changed since the MP4 sample entry was built.
 func (v *audioFormat) isOutdated() bool { return !bytes.Equal(v.Config, v.aacConfig) }
 
 // esds returns an esds box (ISO/IEC 14496-14 §5.6) for an object type. config is the AudioSpecificConfig for AAC, and

@@ -103,7 +103,8 @@ func (p *Packager) Work(limit int) (more bool) {
 	return true
 }
 
-// Newest returns the last fragment. Before there is any, it returns an empty one that the first will follow.
+// Newest returns the most recent fragment. If there is none yet, it returns an empty placeholder whose successor will
+// be the first fragment.
 func (p *Packager) Newest() *Fragment { return p.tracker.Newest() }
 
 // Date returns the capture time of a fragment's video frame, or of its audio if there is no video.
@@ -129,8 +130,9 @@ func (p *Packager) Start(ctx context.Context) *Fragment {
 	return p.tracker.Start(ctx, (*Fragment).Next)
 }
 
-// Skip returns the fragment to send to a viewer whose next one is f. That is f, unless the viewer is far behind: then
-// it is the newest keyframe, or the live edge if there is no newer keyframe and the backlog exceeds 16 MiB.
+// Skip lets a slow viewer catch up. Given the viewer's next fragment f, it normally returns f. If the viewer is far
+// behind, it returns the newest keyframe instead, or the live edge if there is no newer keyframe and the backlog
+// exceeds 16 MiB.
 func (p *Packager) Skip(f *Fragment) *Fragment { return p.tracker.Skip(f) }
 
 // timescale returns the clock rate of the first track.

@@ -63,7 +63,7 @@ func (t *demuxTrack) frameTime() FrameTime {
 	return FrameTime{pts - duration(t.dtsOffset), pts}
 }
 
-// hasSameCodec reports whether o has the same stream format.
+// hasSameCodec reports whether tracks t and o have the same codec and framing.
 func (t *demuxTrack) hasSameCodec(o *demuxTrack) bool { return t.format == o.format }
 
 // isSameStream reports whether o has the same stream format and PID.

@@ -280,7 +280,8 @@ func (d *Demuxer) unwrapPTS(t *demuxTrack, at int64) (when int64, ok bool) {
 	return at, true
 }
 
-// emit delivers an RTP packet, or holds it back while probing.
+// emit passes an RTP packet to the sink. While the demuxer still waits for the first frame of each track, it queues the
+// packet instead.
 func (d *Demuxer) emit(t *demuxTrack, pkt []byte) {
 	t.hasFrames = true
 	if d.session != nil {
@@ -295,7 +296,7 @@ func (d *Demuxer) emit(t *demuxTrack, pkt []byte) {
 	}
 }
 
-// deliver passes a packet to the sink, unless its track was missing when probing ended.
+// deliver passes an RTP packet to the sink, unless its track had sent no frame by the time the SDP was built.
 func (d *Demuxer) deliver(track int, pkt []byte, at FrameTime) {
 	if d.session.Media[track].IsPlayable() {
 		d.now = at
@@ -327,7 +328,8 @@ func (d *Demuxer) finishProbing() error {
 	return nil
 }
 
-// beginEpoch calls the sink's Begin with the current timestamps, unless probing is still in progress.
+// beginEpoch calls Sink.Begin with each track's current RTP timestamp. It does nothing while the demuxer is still
+// discovering the tracks.
 func (d *Demuxer) beginEpoch() {
 	if d.session == nil {
 		return

@@ -100,8 +100,9 @@ func (p *Packager) Close() { p.tail.End() }
 // stream ends or ctx is done first.
 func (p *Packager) Start(ctx context.Context) *Burst { return p.tracker.Start(ctx, (*Burst).Next) }
 
-// Skip returns the burst to send to a viewer whose next one is b. That is b, unless the viewer is far behind: then it
-// is the newest keyframe, or the live edge if there is no newer keyframe and the backlog exceeds 16 MiB.
+// Skip lets a slow viewer catch up. Given the viewer's next burst b, it normally returns b. If the viewer is far
+// behind, it returns the newest keyframe instead, or the live edge if there is no newer keyframe and the backlog
+// exceeds 16 MiB.
 func (p *Packager) Skip(b *Burst) *Burst {
 	if b == nil {
 		return nil

@@ -29,8 +29,8 @@ const (
 	psiInterval = 400 * time.Millisecond
 	// audioWaitTimeout is how long audio waits for a video frame before it is sent on its own.
 	audioWaitTimeout = time.Second
-	// maxGathered bounds, in bytes, both a burst that is still gathering frames and each track's pending audio. At the
-	// bound they are published, whatever the timestamps say.
+	// maxGathered limits, in bytes, the TS packets collected for one burst and the pending audio of each track. Data
+	// that reaches the limit is published at once, regardless of its duration.
 	maxGathered = 1 << 20
 	// maxAudioBurst bounds the duration of an audio-only burst in 90 kHz ticks, and so the number of PCR packets in it.
 	maxAudioBurst = 60 * 90000
@@ -146,7 +146,7 @@ func (m *muxer) audioPTS(a *audioStream, ts uint32) int64 {
 	return to90kHz(at, first.Rate)
 }
 
-// to90kHz converts ticks of another clock rate.
+// to90kHz converts the time at from the given clock rate to 90 kHz.
 func to90kHz(at int64, rate int) int64 { return codec.Rescale(at, rate, 90000) }
 
 func duration(ticks int64) time.Duration { return rtp.Duration(ticks, 90000) }
@@ -231,7 +231,7 @@ func (m *muxer) publish() {
 	m.buf = m.buf[:0]
 }
 
-// insertPCRs spreads more PCR-only packets evenly among the packets of the last frame.
+// insertPCRs inserts the given number of PCR-only packets, evenly spaced, among the TS packets of the last frame.
 func (m *muxer) insertPCRs(more int) {
 	if more <= 0 {
 		return

@@ -87,7 +87,7 @@ func (t *psiParser) parsePAT(b []byte) (changed bool) {
 	return changed
 }
 
-// parsePMT parses the body of a PMT and reports whether it changes what is known.
+// parsePMT parses the body of a PMT, and reports whether it is new or its list of streams has changed.
 func (t *psiParser) parsePMT(pid uint16, b []byte) (changed bool) {
 	if len(b) < 4 {
 		return false
@@ -111,8 +111,8 @@ func (t *psiParser) parsePMT(pid uint16, b []byte) (changed bool) {
 	return t.notePMT(pid) || changed
 }
 
-// notePMT counts a PMT, and reports whether other programs now count as absent. Some tuners pass one program but keep
-// the full PAT. Once one PMT has arrived three times, every program whose PMT has never arrived is therefore absent.
+// notePMT counts a received PMT. Once the same PMT has arrived three times, it drops the programs whose PMT has never
+// arrived, and reports whether there were any. Some tuners pass only one program but keep the full PAT.
 func (t *psiParser) notePMT(pid uint16) (changed bool) {
 	if t.pmtCounts[pid]++; t.pmtCounts[pid] != 3 {
 		return false

@@ -125,7 +125,7 @@ func (e *KeyframeGate) singleProgramPAT() []byte {
 	return e.pat.appendSection(nil, 0, 1, binary.BigEndian.AppendUint16(body, 0xe000|e.psi.pmtPIDs[i]))
 }
 
-// passPSI passes a PAT or PMT packet on, or withholds it until the gate opens.
+// passPSI outputs a PAT or PMT packet, or withholds it while the filter is still waiting for the first keyframe.
 func (e *KeyframeGate) passPSI(pid uint16, begins bool, p []byte) {
 	if e.open {
 		e.out = append(e.out, p...)
@@ -162,7 +162,7 @@ func (e pmtEntry) isAnyVideo() bool {
 		e.streamType) >= 0 || e.isVideo()
 }
 
-// release opens the gate and outputs the withheld PAT and PMTs.
+// release ends the wait for the first keyframe and outputs the withheld PAT and PMTs.
 func (e *KeyframeGate) release() {
 	e.open = true
 	e.out = append(e.out, e.held[patPID]...)

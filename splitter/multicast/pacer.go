@@ -66,7 +66,8 @@ func (p *Pacer) Run(ctx context.Context, b *mpegts.Burst) {
 	}
 }
 
-// startBurst makes b the current burst, and slews or resets the clock according to how early b arrived.
+// startBurst makes b the burst being sent. It compares b's arrival with its scheduled send time, and adjusts the send
+// schedule: by a small step for drift, or by a reset for a large error.
 func (p *Pacer) startBurst(b *mpegts.Burst) {
 	p.burst, p.i = b, 0
 	early, least := time.Until(p.zero.Add(b.At)), time.Duration(0)
