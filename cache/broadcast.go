@@ -11,10 +11,11 @@ import (
 )
 
 const (
-	// maxJoinDelay is how long after its start a broadcast response can still be joined from its first byte. Viewers
-	// that arrive within it share one fill.
+	// maxJoinDelay is how long after the start of a continuous live stream, such as HTTP radio, a new viewer may still
+	// get it from its first byte. Viewers that arrive within that time share one origin request.
 	maxJoinDelay = 2 * time.Second
-	// maxNumberedJoinDelay replaces maxJoinDelay for names that end in a number, which may be segments.
+	// maxNumberedJoinDelay is used instead of maxJoinDelay if the file name ends in a number, because such a file may
+	// be a media segment and not a continuous stream.
 	maxNumberedJoinDelay = 4 * time.Second
 )
 

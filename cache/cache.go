@@ -236,8 +236,8 @@ func (c *Cache) onDiskChunk(r store.Record, n int) {
 	o.MarkOnDisk(n)
 }
 
-// restore returns the object for metadata read from disk, creating it if necessary. It returns nil if the object has
-// been purged or the table has a better copy.
+// restore returns the object that belongs to metadata read from disk, and creates it if necessary. It returns nil if
+// the object has been purged, or if a better copy of it is already cached (see isBetterCopy).
 func (c *Cache) restore(m *objectMetadata) *object {
 	for _, o := range c.store.table.variants(m.Key) {
 		old := o.meta.Load()
@@ -265,9 +265,9 @@ func (c *Cache) restore(m *objectMetadata) *object {
 	return o
 }
 
-// isBetterCopy reports whether a should be kept instead of b, where both are on disk. The newer one wins, unless they
-// have the same content: then the more complete one does. A request during the startup scan can start a second copy,
-// which a crash may leave incomplete.
+// isBetterCopy reports whether to keep a instead of b, two copies of one object on disk. It prefers the newer copy or,
+// if their content is the same, the more complete one. A request during the startup scan can start a second copy, which
+// a crash may leave incomplete.
 func (c *Cache) isBetterCopy(a, b *objectMetadata) bool {
 	if v := rules.StrongValidator(a.Header); v != "" && v == rules.StrongValidator(b.Header) && a.Size == b.Size &&
 		a.Status == b.Status {
@@ -278,7 +278,8 @@ func (c *Cache) isBetterCopy(a, b *objectMetadata) bool {
 	return !a.Answered.Before(b.Answered)
 }
 
-// onDiskEvict records that chunk n is no longer on disk.
+// onDiskEvict is called when the disk tier has dropped chunk n of an object. It records that the chunk is no longer on
+// disk.
 func (c *Cache) onDiskEvict(r store.Record, n int) {
 	m := r.Stored()
 	for _, o := range c.store.table.variants(m.Key) {

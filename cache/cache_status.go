@@ -17,8 +17,8 @@ type cacheStatus struct {
 	collapsed bool
 }
 
-// updateFromReader turns a hit into a partial miss if the reader had to wait for or fetch bytes, or if later bytes are
-// missing.
+// updateFromReader changes the Cache-Status from a hit to fwd=partial if the body's reader had to wait for bytes or
+// fetch them. It also does so if lacks is true, which means that later bytes of the response are not cached.
 func (r *cacheStatus) updateFromReader(by *store.Reader, lacks bool) {
 	switch {
 	case !r.hit:

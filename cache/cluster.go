@@ -19,11 +19,12 @@ import (
 // An edge serves a peer only if it considers itself the owner, and then fetches from the origin. Otherwise two edges
 // with different views of the cluster could wait for each other.
 
-// purgeSettleDelay is how long fills bypass the owner after a purge, so that they do not fetch a copy that the owner
-// has yet to purge. It covers the one-second send interval and the gossip delay, with a margin.
+// purgeSettleDelay is how long after a purge this edge fetches directly from the origin instead of from the edge that
+// owns an object, which may not have purged its copy yet. It covers the one-second send interval and the gossip delay,
+// with a margin.
 const purgeSettleDelay = 5 * time.Second
 
-// ownerKey returns the key under which Peers.Owner assigns a path to an edge.
+// ownerKey returns the string that Peers.Owner uses to choose which edge of the cluster fetches a path from the origin.
 func ownerKey(name string) string {
 	if k := playlist.Of(name); k.IsManifest() || k.IsStreamResource() {
 		name = path.Dir(name)

@@ -150,7 +150,8 @@ func (c *Cache) renderHeader(m *objectMetadata) []byte {
 	return []byte(b.String())
 }
 
-// pin pins all chunks of o. It returns false unless all are complete and in RAM.
+// pin keeps all chunks of o in RAM while the response is sent. It returns false if any chunk is incomplete or not in
+// RAM.
 func (h *fastPathResponse) pin(o *object, m *objectMetadata) (ok bool) {
 	var bufs [][]byte
 	h.pinned, bufs, ok = o.PinAll(&m.Meta, h.pinned, h.bufs[:0])
@@ -170,7 +171,8 @@ func (h *fastPathResponse) reserve(n int64) bool {
 	return true
 }
 
-// admit requests the viewer's admission ticket. A rejected request falls back to ServeHTTP, which sends the error.
+// admit asks admission control to accept the viewer, and reports whether it did. A rejected request falls back to
+// ServeHTTP, which sends the error.
 func (h *fastPathResponse) admit(p *proxy.FastRequest) bool {
 	var err error
 	h.ticket, err = proxy.AdmitFast(h.cache.env.Gate, p, h.size > maxUntrackedSize)

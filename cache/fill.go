@@ -36,7 +36,7 @@ type cacheFill struct {
 	result fillResult
 }
 
-// A fillResult is what a fill reports to its waiters.
+// A fillResult is the result of a shared origin request (a fill), which the viewers that waited for it read.
 type fillResult struct {
 	outcome fillOutcome
 	status  int     // the origin's status code; 0 if there was no response
@@ -44,7 +44,7 @@ type fillResult struct {
 	err     error   // set with outcomeFailed
 }
 
-// A fillOutcome says how the waiters of a fill proceed.
+// A fillOutcome says how a shared origin request (a fill) ended, and so what the viewers that waited for it do next.
 type fillOutcome uint8
 
 const (
@@ -68,9 +68,9 @@ func (c *Cache) newFill(a *fillRequest, stale *object, want *rules.ByteRange, le
 	return f
 }
 
-// joinFill joins the running fill for a request, or starts one. The parameters cached and of are the object and the
-// metadata that the caller's lookup found. joinFill returns nil if either has changed since, or if too many fills are
-// pending; the caller then repeats the lookup.
+// joinFill returns the running origin fetch (fill) that a request can share, or starts a new one. The caller passes the
+// object and metadata that its lookup found as cached and of. joinFill returns nil if either has changed since, or if
+// too many fills are pending; the caller then repeats the lookup.
 func (c *Cache) joinFill(
 	a *fillRequest, req http.Header, cached *object, of *objectMetadata, want *rules.ByteRange, leader bool,
 ) (f *cacheFill, first bool) {
@@ -184,8 +184,8 @@ func rangeHeader(s rules.ByteRange) string {
 	return fmt.Sprintf("bytes=%d-%d", s.From, s.To-1)
 }
 
-// finish removes the fill from the table and wakes its waiters. The other fields of the result must already be set. If
-// mark is not nil, it updates the table entry under the same lock.
+// finish ends the fill with the outcome how, removes it from the object table and wakes the waiting viewers. The other
+// fields of f.result must already be set. If mark is not nil, finish calls it with the key's table entry locked.
 func (f *cacheFill) finish(how fillOutcome, mark func(*tableEntry)) {
 	f.result.outcome = how
 	f.c.store.table.update(f.request.key.ID, func(e *tableEntry) {
@@ -212,8 +212,8 @@ func (f *cacheFill) failOrServeStale(err error) {
 	f.fail(err)
 }
 
-// serveStale finishes the fill with the cached object if that may be served on an origin error, and reports whether it
-// did.
+// serveStale gives the waiting viewers the stale cached object if it may be served after an origin error, and reports
+// whether it did. gone is true if the origin sent no usable response.
 func (f *cacheFill) serveStale(gone bool) bool {
 	o := f.cached
 	if o == nil || o.IsInvalid() {

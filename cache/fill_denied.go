@@ -16,15 +16,17 @@ import (
 )
 
 const (
-	// requiredHeadersTTL is how long the headers that an origin required for a directory are remembered. They expire
-	// because origins change, and every forwarded header splits the cache.
+	// requiredHeadersTTL is how long the cache remembers which viewer headers an origin requires for a directory.
+	// Entries expire because origins change, and because viewers with different values of a forwarded header cannot
+	// share objects.
 	requiredHeadersTTL = 10 * time.Minute
 	// maxHintDirs bounds the directories for which required headers are remembered.
 	maxHintDirs = 4096
 	// maxHintBytes bounds the header names that are remembered for one directory.
 	maxHintBytes = 1024
-	// maxFailedRetries is how many retries with more headers may fail in a directory. After that, an ambiguous status
-	// such as 404 is taken at face value, and a 401 or 403 is retried once, with all headers.
+	// maxFailedRetries is how often, per directory, the cache may retry a denied request with more viewer headers and
+	// be denied again. After that, it no longer retries ambiguous statuses such as 404, and retries a 401 or 403 only
+	// once, with all headers.
 	maxFailedRetries = 3
 )
 
@@ -107,7 +109,8 @@ func hasUnsentHeaders(r denialLikelihood, left http.Header, sent []string) bool 
 	return false
 }
 
-// retryDenied repeats the request with more of the viewer's headers until the origin accepts it or none are left.
+// retryDenied repeats an origin request that was denied, adding more of the viewer's headers each time. It stops when
+// the origin accepts the request or there are no more headers to add.
 func (f *cacheFill) retryDenied(ctx context.Context, res *http.Response) (*http.Response, error) {
 	c, first := f.c, f.request
 	r := classifyDenial(first.class, res.StatusCode, res.Header)
@@ -130,15 +133,16 @@ func (f *cacheFill) retryDenied(ctx context.Context, res *http.Response) (*http.
 	return res, nil
 }
 
-// shouldSkipSteps reports whether so many retries have failed in a directory that the next one should send all headers
-// at once.
+// shouldSkipSteps reports whether the retry of a denied request should send all of the viewer's headers at once,
+// instead of adding them step by step. That is the case after maxFailedRetries failed retries in dir.
 func (l *learnedOriginBehavior) shouldSkipSteps(dir string) bool {
 	w, _ := l.required.Get(dir)
 	return w.failedRetries >= maxFailedRetries && time.Now().Before(w.expires)
 }
 
-// record remembers which headers made a request succeed, or that a retry failed. more is true if the request was
-// retried with extra headers, and allSteps if it then sent all of them at once.
+// record remembers, for the request's directory, which viewer headers the origin accepted, or that it denied a retry.
+// more is true if the request was retried with extra headers, and allSteps is true if that retry sent all headers at
+// once.
 func (l *learnedOriginBehavior) record(a *fillRequest, r denialLikelihood, more, allSteps bool) {
 	now := time.Now()
 	w, _ := l.required.Get(a.directory())
@@ -161,14 +165,14 @@ func (l *learnedOriginBehavior) record(a *fillRequest, r denialLikelihood, more,
 	l.required.Add(a.directory(), w)
 }
 
-// isDeniedWithHiddenHeaders reports whether res is a 401 or 403 and the viewer sent headers that a fill never forwards.
-// Each waiter is then proxied with its own headers.
+// isDeniedWithHiddenHeaders reports whether res is a 401 or 403 and the viewer sent headers that shared origin requests
+// never include. Each waiting viewer is then proxied separately, with its own headers.
 func (a *fillRequest) isDeniedWithHiddenHeaders(res *http.Response) bool {
 	return a.viewer.hasHidden && classifyDenial(a.class, res.StatusCode, res.Header) == certainlyDenied
 }
 
-// isSharedResponse reports whether a cached response applies to all viewers regardless of their headers. A cached
-// denial does not.
+// isSharedResponse reports whether a cached response applies to all viewers regardless of their headers. A response
+// that denies access, such as a 403, does not.
 func (c *Cache) isSharedResponse(k keys.Key, m *objectMetadata) bool {
 	if m.Status == http.StatusOK && !isHTML(m.Header) {
 		return true // the common case

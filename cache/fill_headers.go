@@ -14,8 +14,8 @@ import (
 // the request, the fill retries with more of the viewer's headers, one step at a time. The response is then shared only
 // among viewers that send the same values.
 
-// The retry steps, in order: Origin and the site of the Referer, the full Referer, User-Agent, and finally cookies and
-// other credentials.
+// The steps in which viewer headers are added when the origin denies a request: first Origin and the site of the
+// Referer, then the full Referer, then User-Agent, and finally cookies and other credentials.
 const (
 	originStep = 1 + iota
 	refererStep
@@ -23,7 +23,8 @@ const (
 	credentialStep
 )
 
-// stepOf returns the retry step that adds a withheld header, or 0 if none does.
+// stepOf returns the step at which the named viewer header is added to retries of a denied origin request, or 0 if it
+// is never added.
 func stepOf(name string) int {
 	switch {
 	case name == "Referer", name == "Origin":
@@ -42,7 +43,7 @@ func (a *fillRequest) hasTruncatedReferer() bool {
 	return len(forwarded) > 0 && len(page) > 0 && forwarded[0] != page[0]
 }
 
-// maxExtraHeaders bounds the headers that retries add to a request.
+// maxExtraHeaders is the most viewer headers that are added to an origin request when it is retried after a denial.
 const maxExtraHeaders = 16
 
 // irrelevantHeaders are set by players, transports and load balancers, and do not affect an origin's response.
@@ -88,8 +89,8 @@ func (c *Cache) classifyHeaders(a *fillRequest) {
 	slices.Sort(a.viewer.credentials)
 }
 
-// addHeaders forwards the named withheld headers and updates the coalescing key. An absent header counts as a distinct
-// value.
+// addHeaders adds the named viewer headers to the origin request. It also adds their values to the coalescing key, so
+// that only viewers with the same values share the request. An absent header counts as a distinct value.
 func (a *fillRequest) addHeaders(names []string) {
 	for _, name := range names {
 		if v, ok := a.viewer.withheld[name]; ok {
@@ -116,8 +117,8 @@ func union(a, b []string) []string {
 	return slices.Compact(all)
 }
 
-// nextStep returns a copy of the request with the headers of the next retry step, or of all remaining steps. It returns
-// nil if the viewer has no more headers to add.
+// nextStep returns a copy of a denied origin request with the next group of viewer headers added, or with all remaining
+// groups if allSteps is true. It returns nil if there are no more headers to add.
 func (a *fillRequest) nextStep(allSteps bool) *fillRequest {
 	for step := 1; step <= credentialStep; step++ {
 		var names []string
@@ -141,8 +142,9 @@ func (a *fillRequest) nextStep(allSteps bool) *fillRequest {
 	return nil
 }
 
-// varyHeaders returns the request headers that a response varies by: those in named, those added by retries, and the
-// viewer's credential headers unless the response is public.
+// varyHeaders returns the names of the request headers that select a cached variant of the response. It extends named
+// with the headers that were added after the origin denied the request and, unless the response is public, with the
+// viewer's credential headers.
 func (a *fillRequest) varyHeaders(named []string, response http.Header) []string {
 	if len(a.viewer.credentials) > 0 && !rules.IsPublic(response) {
 		named = union(named, a.viewer.credentials)

@@ -52,7 +52,8 @@ func (t *fillResponse) handleSlice() {
 	}
 }
 
-// joinRest extends the response body, which holds range s, to the wanted range. The rest is fetched as it is read.
+// joinRest makes t.body deliver the whole wanted range, although the origin's 206 response may hold only the part s.
+// The remaining bytes are requested from the origin when they are read.
 func (t *fillResponse) joinRest(s rules.ByteRange, of objectVersion, wanted rules.ByteRange) *chainedRangeReader {
 	j := t.c.newJoinedBody(t.refetchRequest, of, wanted)
 	j.body, j.end = t.res.Body, s.To
@@ -60,8 +61,8 @@ func (t *fillResponse) joinRest(s rules.ByteRange, of objectVersion, wanted rule
 	return j
 }
 
-// discardSlice finishes a fill whose slice cannot be stored. The waiters then fetch the whole object if it is
-// cacheable, and are proxied separately otherwise.
+// discardSlice ends a fill whose 206 response cannot be cached as part of an object. The waiting viewers then fetch the
+// whole object if it is cacheable, and are proxied separately otherwise.
 func (t *fillResponse) discardSlice(m *objectMetadata, size int64) {
 	switch {
 	case size < 0:

@@ -14,8 +14,8 @@ import (
 	"weir/proxy/playlist"
 )
 
-// decodableOnlyTTL is how long a key is fetched without br and zstd after it returned a playlist that the edge could
-// not decode.
+// decodableOnlyTTL is how long the cache omits br and zstd from Accept-Encoding for a URL, after the origin sent a
+// playlist for it in an encoding that the cache cannot decode.
 const decodableOnlyTTL = time.Hour
 
 // isUndecodablePlaylist reports whether the response is a playlist in a content encoding that the edge cannot decode,

@@ -58,7 +58,8 @@ var strippedPrefixes = []string{
 	"Cf-", "Fastly-",
 }
 
-// mediaHeaders are the only end-to-end headers that a fill for a playlist or segment forwards by default.
+// mediaHeaders are the only end-to-end viewer headers that are sent to the origin by default when a playlist or segment
+// is fetched.
 var mediaHeaders = []string{"Accept", "Accept-Language", "Authorization", "Via"}
 
 // hasMediaRules reports whether the HLS and DASH rules apply to a class.
@@ -69,7 +70,8 @@ func (c *Cache) hasMediaRules(cl media.Class) bool {
 // forwardsHeader reports whether fills of a class forward a viewer's header by default. A header that is not forwarded
 // creates no variants.
 func (c *Cache) forwardsHeader(name string, cl media.Class) bool {
-	// no Origin: the edge handles CORS; no Accept-Encoding: playlists are parsed, segments do not compress
+	// Origin is not forwarded, because the edge handles CORS. Nor is Accept-Encoding, because the edge parses
+	// playlists, and segments do not compress.
 	if c.hasMediaRules(cl) {
 		return slices.Contains(mediaHeaders, name)
 	}

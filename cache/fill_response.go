@@ -158,8 +158,8 @@ func (t *fillResponse) canRefetch(m *objectMetadata) bool {
 
 func acceptsRanges(h http.Header) bool { return h.Get("Accept-Ranges") == "bytes" }
 
-// newMeta builds object metadata from the response. It leaves the response unchanged, because the leader may still get
-// it.
+// newMeta builds object metadata from the origin's response. It leaves the response unchanged, because it may still be
+// passed to the viewer that started the fill.
 func (t *fillResponse) newMeta() *objectMetadata {
 	viewers := *t.res
 	viewers.Header = t.res.Header.Clone()
@@ -213,7 +213,7 @@ func (t *fillResponse) setVariant(m *objectMetadata) {
 	m.Variant = rules.VariantOf(m.Vary, t.request.header)
 }
 
-// evaluateSlice decides the cacheability of an object from one slice of it.
+// evaluateSlice decides whether and how long a whole object may be cached, given a 206 response for one range of it.
 func (t *fillResponse) evaluateSlice(m *objectMetadata, status int) {
 	t.setVerdict(m, status, t.res.Header)
 	t.checkStorable(m)
@@ -308,7 +308,8 @@ func (t *fillResponse) handToLeader() {
 	}
 }
 
-// A leaderResponseBody is a response body that a fill has passed to its leader. Closing it signals the fill.
+// A leaderResponseBody is the body of an uncacheable origin response, which is passed to the viewer that started the
+// fill (the leader). Closing it lets the fill end.
 type leaderResponseBody struct {
 	io.Reader
 	done chan struct{}
@@ -350,7 +351,8 @@ func (t *fillResponse) fillObject(m *objectMetadata, b *store.Fill) bool {
 	return true
 }
 
-// endBody ends b, and counts the object as stored if it is complete.
+// endBody ends b, which wrote the response body into the cache. If err is nil, it increments the counter of stored
+// objects.
 func (t *fillResponse) endBody(b *store.Fill, err error) {
 	if err == nil {
 		t.c.metrics.stored.inc()
@@ -358,7 +360,7 @@ func (t *fillResponse) endBody(b *store.Fill, err error) {
 	b.End(err)
 }
 
-// publish inserts o into the table and wakes the waiters.
+// publish adds o to the object table, so that lookups find it, and wakes the viewers that wait for this fill.
 func (t *fillResponse) publish(o *object) {
 	t.result.object, t.result.outcome = o, outcomeStored
 	m := o.meta.Load()
@@ -366,14 +368,14 @@ func (t *fillResponse) publish(o *object) {
 	for _, old := range t.c.store.table.insert(o, t.cacheFill) {
 		old.Invalidate()
 	}
-	// load older copies that the startup scan has found meanwhile, so that they are discarded
+	// Load any older copies that the startup disk scan found during this fill, so that they are discarded.
 	t.c.store.loadStubs(m.Key)
 	switch {
 	case t.invalidated:
 		o.Invalidate() // only the current waiters may use it
 	case m.Verdict.Brief:
 		bg := t.c.background
-		// give the waiters time to start reading
+		// Delay the invalidation, so that the waiting viewers have time to start reading o.
 		time.AfterFunc(store.OrphanTimeout, func() { bg.protect(o.Invalidate) })
 	}
 	close(t.done)

@@ -72,7 +72,8 @@ func (p uncachedTransport) RoundTrip(req *http.Request) (*http.Response, error) 
 	return res, nil
 }
 
-// clearUncacheable removes the uncacheable mark from a key if a proxied response for it could have been stored.
+// clearUncacheable stops requests for k from bypassing the cache if res, a response that was proxied without caching,
+// turns out to be cacheable.
 func (c *Cache) clearUncacheable(k keys.Key, req *http.Request, res *http.Response) {
 	if _, until := c.store.table.find(k.ID, req.Header); until.IsZero() {
 		return

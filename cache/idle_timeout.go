@@ -30,7 +30,8 @@ func (s *originIdleTimer) stop() {
 	s.cancel(nil)
 }
 
-// wrap ends the wait for the header, and returns a reader that applies the timeout to each read of r.
+// wrap is called once the response header has arrived. It returns a reader that applies the idle timeout to each read
+// of the body r.
 func (s *originIdleTimer) wrap(r io.Reader) io.Reader {
 	s.timer.Stop()
 	return idleTimeoutReader{s, r}

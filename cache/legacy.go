@@ -16,7 +16,7 @@ import (
 func (c *Cache) adoptLegacy(k keys.Key, req *http.Request) *object {
 	name := keys.NameOf(req.URL.Path, req.URL.RawPath)
 	id := keys.LegacyID(k.ID)
-	// the old release requested "+" for "%2B", which may be a different file
+	// Earlier releases sent "%2B" to the origin as "+", so they may have cached a different file.
 	if id == k.ID || keys.IsRaw(name) && strings.Contains(strings.ToLower(name), "%2b") {
 		return nil
 	}
@@ -38,8 +38,8 @@ func (c *Cache) adoptLegacy(k keys.Key, req *http.Request) *object {
 	return o
 }
 
-// mayHaveUnscannedChunks reports whether the startup scan may still find chunks of o, which it would look up by the
-// legacy key.
+// mayHaveUnscannedChunks reports whether the startup disk scan may still find more chunks of o. If so, o must keep the
+// key that an earlier release gave it, because the scan looks it up by that key.
 func (c *Cache) mayHaveUnscannedChunks(o *object) bool {
 	size := o.meta.Load().Size
 	return !c.store.tiers.Disk.IsScanned() && (size < 0 || o.Usage().Disk < size)

@@ -69,8 +69,9 @@ func (c *Cache) applyMediaRules(
 	return adjusted
 }
 
-// onPlaylist updates the cache for a newly fetched playlist: it drops cached errors for new segments, marks reused
-// names stale and starts prefetches. was is the previously cached version, or nil.
+// onPlaylist updates the cache for a newly fetched playlist. It drops cached errors for new segments, marks cached
+// segments stale if their file names have been reused, and starts prefetches. was is the previously cached version of
+// the playlist, or nil.
 func (c *Cache) onPlaylist(o *object, info *media.Playlist, was *object) {
 	if info == nil {
 		return
@@ -129,8 +130,8 @@ func (c *Cache) dropCachedErrors(targets []keys.Target, host string) {
 // idOf returns the key ID of a playlist URI on the given host.
 func (c *Cache) idOf(t keys.Target, host string) string { return c.keys.From(host, t.Path, t.Query).ID }
 
-// markStale forces revalidation of the targets that were cached at or before until. A target that ends in a slash
-// stands for all segments in that directory.
+// markStale forces revalidation of the cached objects for the given playlist URIs, if they were cached at or before the
+// time until. A URI that ends in a slash stands for all segments in that directory.
 func (c *Cache) markStale(targets []keys.Target, host string, until time.Time) {
 	dirs := map[string]bool{}
 	for _, t := range targets {
@@ -170,7 +171,7 @@ func (c *Cache) prefetch(targets []keys.Target, host string) {
 	}
 	for _, t := range targets {
 		a := c.newInternalRequest(t, host)
-		// a prefetch cannot supply required viewer headers
+		// Skip the prefetch if the origin requires headers that only a viewer can supply.
 		if o, uncacheableUntil := c.store.table.find(a.key.ID, a.header); o == nil && uncacheableUntil.IsZero() &&
 			len(a.viewer.extra) == 0 && !c.store.hasStub(a.key.ID) {
 			if _, first := c.joinFill(a, a.header, nil, nil, nil, false); first {

@@ -19,18 +19,19 @@ func (o *Options) loadedLimit() int {
 	return max(int(o.Memory)/64/2048, 1024)
 }
 
-// loadStubs loads the unloaded objects of a key and of its equivalent spellings, and reports whether there were any. It
-// reads files, so no lock may be held.
+// loadStubs reads back into memory the metadata of objects that are only on disk, for the key id and keys that differ
+// only in spelling. It reports whether there were any. It reads files, so no lock may be held.
 func (s *storage) loadStubs(id string) bool {
 	return s.tiers.Disk != nil && s.tiers.Disk.LoadStubs(id)
 }
 
-// hasStub reports whether the key has an unloaded object on disk.
+// hasStub reports whether the key has an object on disk whose metadata is not in memory.
 func (s *storage) hasStub(id string) bool {
 	return s.tiers.Disk != nil && s.tiers.Disk.HasStub(id)
 }
 
-// unloadIdle unloads idle objects while more than the limit are loaded.
+// unloadIdle drops the metadata of idle, disk-only objects from memory while more objects are loaded than
+// Options.loadedLimit allows.
 func (s *storage) unloadIdle(now time.Time) {
 	for checked, n := 0, 0; n < tableShards && checked < maxUnloadChecks && s.tiers.Disk.ShouldUnload(); n++ {
 		all := s.table.shards[s.unloadCursor%tableShards].list()

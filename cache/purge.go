@@ -181,7 +181,8 @@ func (c *Cache) listObjects(prefix string, limit int) (objects []purge.Object, m
 // listTimeout bounds how long listObjects reads the files of unloaded objects.
 const listTimeout = 2 * time.Second
 
-// objectFromStub returns a temporary object for listing an unloaded one. It is not added to the table.
+// objectFromStub builds a temporary object from metadata read from disk, so that the admin API can list it. The object
+// is not added to the object table.
 func (c *Cache) objectFromStub(m *objectMetadata, chunks []int) *object {
 	o := newObject(c.store, m)
 	for _, n := range chunks {

@@ -62,7 +62,8 @@ func loadBanList(c *Cache, file string) (*deferredPurgeList, error) {
 // because an object is also checked when it is loaded, and a live stream may cause a soft purge every few minutes.
 const softSweepDelay = time.Hour
 
-// add adds a ban, and returns when it has been saved.
+// add adds a purge to the list of those that still apply to objects on disk, and returns once the list is saved to its
+// file.
 func (r *deferredPurgeList) add(p purge.Order) error {
 	r.record(p)
 	if !p.Soft {
@@ -71,7 +72,7 @@ func (r *deferredPurgeList) add(p purge.Order) error {
 	return r.save()
 }
 
-// record puts a ban into effect in memory.
+// record adds p to the in-memory list of purges that apply to objects on disk. It does not save the list.
 func (r *deferredPurgeList) record(p purge.Order) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -83,7 +84,7 @@ func (r *deferredPurgeList) record(p purge.Order) {
 	}
 }
 
-// rebuildRules compiles the log into rules. mu must be held.
+// rebuildRules compiles each purge in r.log into a purgeRule, against which objects are matched. mu must be held.
 func (r *deferredPurgeList) rebuildRules() {
 	list := make([]purgeRule, 0, len(r.log.Purges))
 	for _, n := range r.log.Purges {
@@ -92,7 +93,7 @@ func (r *deferredPurgeList) rebuildRules() {
 	r.rules.Store(&list)
 }
 
-// wake requests a sweep.
+// wake asks the background goroutine to apply the listed purges to all objects that are only on disk.
 func (r *deferredPurgeList) wake() {
 	select {
 	case r.added <- struct{}{}:
@@ -100,7 +101,7 @@ func (r *deferredPurgeList) wake() {
 	}
 }
 
-// wakeLater requests the sweep that was postponed for soft bans.
+// wakeLater starts the background sweep of objects on disk that was postponed after a soft purge (see softSweepDelay).
 func (r *deferredPurgeList) wakeLater() {
 	r.mu.Lock()
 	r.sweepScheduled = false
@@ -142,7 +143,8 @@ func (r *deferredPurgeList) matching(m *objectMetadata) (all []purgeRule) {
 	return all
 }
 
-// run sweeps the stubs whenever bans are added, once the startup scan is complete.
+// run waits for the startup disk scan to end. Then, whenever purges are added to the list, it applies them to the
+// objects that are only on disk.
 func (r *deferredPurgeList) run(ctx context.Context) {
 	select {
 	case <-r.c.store.tiers.Disk.Scanned():
@@ -161,7 +163,8 @@ func (r *deferredPurgeList) run(ctx context.Context) {
 	}
 }
 
-// sweepBatch bounds the objects that a sweep loads per second. Soft-purged objects stay in memory for a while.
+// sweepBatch is the most objects per second that are loaded from disk to apply deferred purges. The rate is limited
+// because soft-purged objects stay in memory for a while.
 const sweepBatch = 2048
 
 // sweep applies the bans to all unloaded objects, and then removes those bans. It returns false if it could not check
@@ -194,7 +197,7 @@ func (r *deferredPurgeList) sweep(ctx context.Context) bool {
 	return true
 }
 
-// drop removes the bans numbered up to last.
+// drop removes from the list the purges whose sequence numbers are at most last.
 func (r *deferredPurgeList) drop(last uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -214,7 +217,7 @@ func (c *Cache) ban(p purge.Order) {
 	}
 }
 
-// applyBans purges an object that was loaded from disk if a ban matches it.
+// applyBans purges an object that was just loaded from disk if it matches a purge in the deferredPurgeList.
 func (c *Cache) applyBans(o *object, m *objectMetadata) {
 	for _, p := range c.purges.bans.matching(m) {
 		c.metrics.purged.inc()
@@ -222,7 +225,8 @@ func (c *Cache) applyBans(o *object, m *objectMetadata) {
 	}
 }
 
-// mustLoad reports whether the startup scan must load an object instead of keeping a stub, because a ban matches it.
+// mustLoad reports whether an object that the startup disk scan found matches a deferred purge. The scan must then load
+// the object, so that it gets purged.
 func (c *Cache) mustLoad(r store.Record) bool {
 	m := r.(*objectMetadata)
 	c.detectLegacy(m)

@@ -179,7 +179,7 @@ func (v *viewerRequest) respondFromFill(f *cacheFill, a *fillRequest, res *http.
 			res.Body.Close() //nolint:errcheck // free its connection before the next request
 		case a.differsFromDenied(f):
 			return false
-		// the origin is failing, and a request per waiter would add to its load
+		// The origin is failing. Proxying each waiting viewer separately would add to its load.
 		case f.result.status >= http.StatusInternalServerError && !a.viewer.hasUnknown:
 			v.fail(&proxy.Refusal{
 				Reason: proxy.OriginBad, Err: fmt.Errorf("origin returned status %d", f.result.status),
@@ -194,7 +194,7 @@ func (v *viewerRequest) respondFromFill(f *cacheFill, a *fillRequest, res *http.
 		v.fail(f.result.err)
 	case outcomeStored, outcomeValidated, outcomeStale:
 		if !a.isSatisfiedBy(f.result.object, v.req.Header) { // a different variant
-			// the origin required more headers, which this viewer may have
+			// The origin required extra headers that this viewer may also have, so repeat the lookup.
 			if len(f.request.viewer.extra) > len(a.viewer.extra) {
 				return false
 			}
@@ -208,7 +208,7 @@ func (v *viewerRequest) respondFromFill(f *cacheFill, a *fillRequest, res *http.
 	return true
 }
 
-// servePrivate sends a fill's uncacheable response to its leader.
+// servePrivate sends an uncacheable origin response to the viewer whose request started the fill.
 func (v *viewerRequest) servePrivate(res *http.Response) {
 	defer res.Body.Close() //nolint:errcheck // the fill waits for this
 	// Closing the body ends the fill, which unblocks a read from an idle origin.

@@ -79,8 +79,8 @@ func (s *storage) yield() {
 	}
 }
 
-// maintain does the periodic work: it removes expired marks, balances memory, unloads idle objects and retries
-// postponed writes.
+// maintain does the periodic work. It removes expired table entries, resizes the RAM tier to fit beside the Go heap,
+// unloads the metadata of idle objects and retries postponed disk writes.
 func (s *storage) maintain(now time.Time) {
 	s.table.removeExpired(now)
 	s.budget.Balance()

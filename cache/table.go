@@ -48,8 +48,8 @@ func (e *tableEntry) isEmpty(now time.Time) bool {
 	return len(e.objects) == 0 && len(e.fills) == 0 && !e.isMarked(now)
 }
 
-// maxMarkedBytes bounds, per shard, the entries that are marked as uncacheable or unsliceable. They need no object,
-// so the RAM tier does not bound them.
+// maxMarkedBytes limits the memory, per shard, of entries that record that a key is uncacheable or cannot be fetched in
+// slices. Such entries may hold no object, so the RAM tier's limit does not cover them.
 const maxMarkedBytes = 256 << 10
 
 func (e *tableEntry) isMarked(now time.Time) bool {

@@ -37,7 +37,8 @@ func (w *bodyWriter) copy(r *store.Reader, p *store.ReadResult, err error) error
 		if err != nil || w.err != nil {
 			return cmp.Or(err, w.err)
 		}
-		// After a wait, the end of a chunked response needs a new deadline too.
+		// If the reader had to wait, renew the write deadline even at EOF, because the end of a chunked response is
+		// still to be written.
 		if *p, err = w.next(r); p.N > 0 || r.Waited {
 			w.extendDeadline()
 		}

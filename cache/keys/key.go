@@ -77,7 +77,8 @@ func HostPrefix(id string) string { return id[:strings.IndexByte(id, 0)+1] }
 // TrimHost returns id without its host prefix.
 func TrimHost(id string) string { return id[len(HostPrefix(id)):] }
 
-// A Target is a request target without a host: a name (see NameOf) and a raw query. The zero value means no target.
+// A Target is the path and raw query of a request, without the host. Path is in the form that NameOf returns. The zero
+// value means no target.
 type Target struct{ Path, Query string }
 
 // String formats t as in a key ID, with any "?" in the path escaped.

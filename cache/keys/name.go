@@ -11,7 +11,7 @@ import (
 // way upstream. If the client spelled the path differently, the name is raw: "%" followed by the path exactly as
 // received.
 
-// NameOf returns the name for a request's URL.Path and URL.RawPath.
+// NameOf returns the form of a request path that cache keys use (its name), given URL.Path and URL.RawPath.
 func NameOf(path, raw string) string {
 	if raw == "" {
 		return path
@@ -19,7 +19,8 @@ func NameOf(path, raw string) string {
 	return "%" + raw
 }
 
-// NameFromURL returns the name for the path of u. It fails if proxy.CleanHTTPPath rejects the path.
+// NameFromURL returns the path of u in the form that cache keys use (see NameOf). It fails if proxy.CleanHTTPPath
+// rejects the path.
 func NameFromURL(u *url.URL) (name string, err error) {
 	path, err := proxy.CleanHTTPPath(u.EscapedPath())
 	return NameOf(path, proxy.RawPath(u, path)), err
@@ -28,7 +29,7 @@ func NameFromURL(u *url.URL) (name string, err error) {
 // IsRaw reports whether name holds the client's own spelling instead of the canonical path.
 func IsRaw(name string) bool { return strings.HasPrefix(name, "%") }
 
-// PathOf returns the decoded canonical path of a name.
+// PathOf converts a name, as returned by NameOf, to the decoded canonical path.
 func PathOf(name string) string {
 	if !IsRaw(name) {
 		return name
@@ -37,7 +38,7 @@ func PathOf(name string) string {
 	return path
 }
 
-// URLOf returns the request URL for a name.
+// URLOf converts a name, as returned by NameOf, to the URL to request from the origin.
 func URLOf(name string) *url.URL {
 	if IsRaw(name) {
 		return &url.URL{Path: PathOf(name), RawPath: name[1:]}
@@ -75,7 +76,8 @@ func EscapeURI(uri string) string {
 
 func needsEscape(r rune) bool { return r <= ' ' || r >= 0x7f || strings.ContainsRune("\"<>^`{}", r) }
 
-// CanonicalPath returns the path of id in the form that all its spellings share, escaped by EscapePath.
+// CanonicalPath returns the path of a cache key ID in a form that does not depend on how the client percent-encoded it.
+// The result is escaped by EscapePath.
 func CanonicalPath(id string) string {
 	name, _, _ := strings.Cut(TrimHost(id), "?")
 	if IsRaw(name) {

@@ -64,7 +64,7 @@ func AdjustVerdict(
 	return withStaleDefaults(withDefaultTTL(v, vodManifestTTL), -1, 24*time.Hour)
 }
 
-// keyVerdict keeps keys and licenses out of the cache unless the origin marks them public.
+// keyVerdict makes encryption keys and DRM licenses uncacheable unless the origin marks them public.
 func keyVerdict(v rules.Cacheability) rules.Cacheability {
 	if v.Store && !v.Shared {
 		v.Store, v.Why = false, rules.KeyOrLicence

@@ -148,8 +148,9 @@ type uriResolver struct {
 	size int // bytes resolved so far
 }
 
-// maxResolved bounds the resolved URIs of one playlist in bytes. Each repeats the playlist's directory, so they can be
-// far larger than the playlist. URIs beyond the bound are treated like those of another host.
+// maxResolved limits the total bytes of one playlist's URIs after they are resolved to absolute paths. Each path
+// repeats the playlist's directory, so the total can far exceed the playlist's size. URIs beyond the limit are ignored,
+// like those of another host.
 const maxResolved = 16 << 20
 
 // resolve returns the target for uri. It returns the zero Target if uri is on another host, contains a variable that

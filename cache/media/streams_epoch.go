@@ -22,10 +22,12 @@ type segmentTiming struct {
 	duration    time.Duration
 }
 
-// maxEpochs is how many epochs of a stream are remembered. Redundant origins may report different epochs in turn.
+// maxEpochs is how many runs of a stream (epochs, separated by encoder restarts) are remembered. One is not enough,
+// because playlists may come alternately from redundant origins with different epochs.
 const maxEpochs = 8
 
-// setEpochSigns copies the timings and the last discontinuity, which reveal restarts, from an HLS playlist.
+// setEpochSigns copies the segment timings and the last discontinuity from h to m. They are later compared between
+// versions of the playlist to detect encoder restarts.
 func (m *Playlist) setEpochSigns(h *playlist.HLS) {
 	m.Stored = h.VOD
 	discontinuity := int64(-1)
@@ -51,8 +53,8 @@ func (m *Playlist) setEpochSigns(h *playlist.HLS) {
 // always has the current time.
 const minLastModifiedAge = 5 * time.Second
 
-// SetLastModified records, in the edge's time, when a VOD playlist or static MPD was written. A different Last-Modified
-// starts a new epoch.
+// SetLastModified records when a VOD playlist or static MPD was written, converted to the edge's clock. A change of
+// Last-Modified means that the segments may have been replaced.
 func (m *Playlist) SetLastModified(h http.Header, responseTime time.Time) {
 	lastModified, ok := rules.HeaderDate(h, "Last-Modified")
 	ago := rules.DateOf(h, responseTime).Sub(lastModified)
@@ -111,7 +113,8 @@ func (n *streamRestartLimiter) isTooFrequent(now time.Time) bool {
 	return n.rapid >= 3
 }
 
-// recordEpoch remembers the epoch and the last discontinuity of m.
+// recordEpoch remembers which run of the stream (epoch) playlist m belongs to, and its last discontinuity, so that a
+// later restart can be detected.
 func (t *trackedStream) recordEpoch(m *Playlist) {
 	if m.Life != "" && !slices.Contains(t.epochs, m.Life) {
 		t.epochs = append(t.epochs[max(0, len(t.epochs)+1-maxEpochs):], m.Life)

@@ -244,8 +244,8 @@ func (d *Disk) enqueue(p chunkWriteRequest, done func(ok bool)) (there, queued b
 	return false, true
 }
 
-// hasQueueRoom reports whether postponed chunks may be queued. They may fill only half of the queue, to leave room for
-// new chunks.
+// hasQueueRoom reports whether the write queue has room to retry chunks that it rejected earlier. Retries may fill only
+// half of the queue, to leave room for new chunks.
 func (d *Disk) hasQueueRoom() bool {
 	paused := d.backoff.isPaused()
 	d.mu.Lock()

@@ -140,8 +140,8 @@ func (d *Disk) scanObject(names []chunkFileID, buf []byte) {
 	}
 }
 
-// readObject builds an object from the headers of its files, which it marks busy. It calls bad with the size of each
-// invalid or unusable file, and returns nil if none is left.
+// readObject builds a diskObject from the headers of its chunk files, and marks the files busy. It calls bad with the
+// size of each invalid or unusable file, and returns nil if no usable file is left.
 func (d *Disk) readObject(names []chunkFileID, buf []byte, bad func(chunkFileID, int64, error)) *diskObject {
 	o := &diskObject{}
 	var newest []byte
@@ -251,8 +251,8 @@ func (d *Disk) addScanned(o *diskObject) {
 	}
 }
 
-// stubScanned replaces an object that the startup scan has read with a stub, if possible. Its files must be marked
-// busy, and must not have been passed to announce.
+// stubScanned drops the metadata of an object that the startup scan has read, and keeps only a diskObjectStub. It
+// reports whether it could. The object's files must be marked busy, and must not have been passed to announce.
 func (d *Disk) stubScanned(o *diskObject) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

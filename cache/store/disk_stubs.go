@@ -102,7 +102,8 @@ func (ns *diskStubIndex) take(hash uint64) (all []diskObjectStub, done func(), b
 	}, nil
 }
 
-// has reports whether a hash has stubs, including ones that are being loaded.
+// has reports whether the index holds any unloaded object with the given key hash, including objects that are being
+// loaded now.
 func (ns *diskStubIndex) has(hash uint64) bool {
 	s := ns.shard(hash)
 	s.mu.Lock()
@@ -111,7 +112,8 @@ func (ns *diskStubIndex) has(hash uint64) bool {
 	return ok || s.loading[hash] != nil
 }
 
-// drop removes a stub if it is the only one of its hash and c is its only chunk. It reports whether it did.
+// drop removes the stub for a key hash if that hash has only one stub, and c is that stub's only chunk. It reports
+// whether it did.
 func (ns *diskStubIndex) drop(hash uint64, c chunkFileID) bool {
 	s := ns.shard(hash)
 	s.mu.Lock()

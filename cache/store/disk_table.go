@@ -99,7 +99,8 @@ func (d *Disk) markVerified(f *chunkFile) {
 	f.verified = true
 }
 
-// addFile adds a busy file for p to the table. mu must be held.
+// addFile adds an entry for the chunk that p will write to the in-memory table of files, and marks it busy. mu must be
+// held.
 func (d *Disk) addFile(p chunkWriteRequest) *chunkFile {
 	id := p.Meta.Stored().ID
 	o := d.files.objects[id]

@@ -157,8 +157,8 @@ func (d *Disk) makeRoom(f *chunkFile, weight int64) (self int) {
 	return len(evicted) - len(others)
 }
 
-// reserve waits until pending deletions have freed enough space, and charges weight to f. It returns false if f is
-// being removed, writes are blocked, or the Disk closes before the scan has ended.
+// reserve charges weight bytes of disk space to f, after waiting for pending deletions to free enough. It returns false
+// if f is being removed, writes are blocked, or the Disk closes before the startup scan has ended.
 func (d *Disk) reserve(f *chunkFile, weight int64) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -11,9 +11,10 @@ const OrphanTimeout = 2 * time.Second
 // idleTimeout is how long a fill of unknown length continues without readers.
 const idleTimeout = 30 * time.Second
 
-// pace blocks a fill that is too far ahead of its readers, and ends one that has no readers left. It blocks only if the
-// object is oversized, is invalidated and of unknown size, or is sliced while RAM is short. An oversized object that is
-// not sliced cannot be stored, so pace invalidates it, and it keeps only what its readers still need.
+// pace blocks a fill that is too far ahead of its readers, and ends one that has no readers left. It blocks in three
+// cases: the object is oversized (see Tiers.IsOversized), it is invalidated and of unknown size, or it is fetched in
+// slices while RAM is short. An oversized object without slices cannot be stored, so pace invalidates it and keeps only
+// the chunks that readers still need.
 func (b *Fill) pace(ctx context.Context) (done bool, err error) {
 	o := b.o
 	m := o.meta()
@@ -132,7 +133,8 @@ func (o *Object) dropBefore(before int64) {
 // stream.
 const maxBroadcastRate = 4 << 20
 
-// isRealTime reports whether the fill's average rate over the given time is below maxBroadcastRate. o.mu must be held.
+// isRealTime reports whether the body has arrived slowly enough to be a live stream: on average below maxBroadcastRate
+// over the duration since. o.mu must be held.
 func (b *Fill) isRealTime(since time.Duration) bool {
 	return float64(b.pos) < maxBroadcastRate*since.Seconds()
 }

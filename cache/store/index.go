@@ -75,7 +75,7 @@ func (x *evictionIndex[V]) touch(id uint64) {
 	s.touch(id)
 }
 
-// remove deletes an item without leaving a ghost entry.
+// remove deletes an item. Unlike eviction, it does not record the ID in 2Q's queue of recently evicted items.
 func (x *evictionIndex[V]) remove(id uint64) (v V, ok bool) {
 	s := x.shardOf(id)
 	s.mu.Lock()

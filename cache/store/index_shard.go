@@ -77,7 +77,7 @@ func (s *evictionShard[V]) add(id uint64, weight int64, v V) (evicted []V) {
 	if weight > s.budget {
 		return append(evicted, v)
 	}
-	// Look up the ghost first, because the evictions below could drop it.
+	// Check now whether the ID was evicted recently, because the evictions below could push it out of the ghost queue.
 	known = s.ghosts.take(id) || known || !s.twoQueue
 	queued := weight
 	if known {

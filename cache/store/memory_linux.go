@@ -69,8 +69,8 @@ func (c *sizeClass) take() []byte {
 	return c.mapping[from:to:to]
 }
 
-// takeSlot allocates a slot. It prefers a warm one, then a clean one, whose page tables exist, and then a fresh one
-// that was never used.
+// takeSlot allocates a slot of the mapping. It prefers a freed slot whose pages are still resident (warm), then a freed
+// slot whose page tables still exist (clean), and then one that was never used (fresh).
 func (c *sizeClass) takeSlot() (n int, fresh, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -110,7 +110,8 @@ func (c *sizeClass) free(b []byte) {
 	c.mu.Unlock()
 }
 
-// release marks a block as free. It returns true if the slot is kept warm; otherwise the caller must discard its pages.
+// release marks a block as free. It returns true if the block's pages stay resident for reuse; otherwise the caller
+// must return them to the OS.
 func (c *sizeClass) release(b []byte) (slot uint32, ready bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock() // slotOf may panic

@@ -7,9 +7,9 @@ import (
 
 // This file pins chunks that readers have not reached yet, so that they are not evicted first.
 
-// pinIfNeeded pins a complete chunk that is not on disk. For an unsliced object the pin lasts while it has readers or
-// fills, because the chunk cannot be refetched. For a sliced one it lasts until a reader reaches the chunk. mu must be
-// held.
+// pinIfNeeded protects a complete chunk that is not on disk from eviction. If the object cannot be refetched in slices,
+// the chunk stays pinned while the object has readers or fills. Otherwise it stays pinned until a reader reaches it. mu
+// must be held.
 func (o *Object) pinIfNeeded(s *chunkLocation) {
 	if o.readers.count == 0 && (o.isSliced() || len(o.fills) == 0) || s.disk {
 		return
@@ -32,7 +32,7 @@ func (o *Object) setPinned(s *chunkLocation, hold bool) {
 	s.ram.UnpinAhead()
 }
 
-// onFirstReader pins all chunks of an unsliced object. mu must be held.
+// onFirstReader protects all chunks from eviction if the object cannot be refetched in slices. mu must be held.
 func (o *Object) onFirstReader() {
 	if o.isSliced() {
 		return

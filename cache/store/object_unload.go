@@ -5,7 +5,8 @@ import "time"
 // unloadDelay is how long an object must be unused before it can be unloaded.
 const unloadDelay = 10 * time.Second
 
-// Unload replaces the object with a stub if it is idle and only on disk.
+// Unload frees the object's metadata if the object is idle and its body is only on disk. The disk tier keeps a small
+// stub, from which it can be loaded again.
 func (o *Object) Unload(now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -187,7 +187,8 @@ func (r *Reader) nextInRAM(c *Chunk, n int, m *Meta) (ReadResult, bool) {
 	return ReadResult{chunk: c, Bytes: c.Bytes()[from:to], N: int64(to - from), Disk: r.loaded == n+1}, true
 }
 
-// advance moves the reader forward, and wakes a fill that it paces. o.mu must be held.
+// advance moves the reader forward by n bytes, and wakes any fill that is waiting for this reader to catch up. o.mu
+// must be held.
 func (r *Reader) advance(n int64) {
 	r.off += n
 	if r.o.readers.paced {
@@ -202,8 +203,8 @@ func (m *Meta) nearDistance() int64 { return m.Chunk }
 // maxFetchTries bounds the slice fills that a reader starts for the same offset.
 const maxFetchTries = 3
 
-// ensureFill makes sure that a fill will deliver the byte at r.off: a running fill nearby, else a new slice fill, else
-// a running fill further behind. o.mu must be held.
+// ensureFill makes sure that some fill will deliver the byte at r.off. It prefers a running fill close to that offset,
+// then starts a fill for the missing slice, and otherwise relies on a running fill further behind. o.mu must be held.
 func (r *Reader) ensureFill(n int, m *Meta) error {
 	o := r.o
 	var later bool
@@ -241,8 +242,8 @@ func (r *Reader) ensureFill(n int, m *Meta) error {
 	return ErrGone
 }
 
-// Detach stops the reader from pacing fills, and returns the missing range at its position. The caller fetches that
-// range elsewhere, and then calls Skip.
+// Detach stops fills from waiting for this reader, and returns the range of uncached bytes at its position. The caller
+// fetches that range without the cache, and then calls Skip.
 func (r *Reader) Detach() (from, to int64) {
 	o, m := r.o, r.o.meta()
 	o.mu.Lock()
