@@ -27,7 +27,7 @@ type Format struct {
 	Open func(ctx context.Context, res *Response) (live.Source, error)
 }
 
-// A Response is the first response of a source, with the start of its body.
+// A Response is the first HTTP response from a source's URL, with the first bytes of its body for detecting the format.
 type Response struct {
 	*http.Response
 	Reader *bufio.Reader // reads the body from its start

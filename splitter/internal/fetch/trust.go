@@ -24,7 +24,8 @@ func (w *Client) isTrusted(u *url.URL) bool {
 		(u.Scheme == "https" || w.Link.URL.Scheme == "http")
 }
 
-// addCredentials adds the link's credentials and headers. An untrusted host gets only publicHeaders.
+// addCredentials adds the source's configured credentials and headers to req. An untrusted host gets only
+// publicHeaders.
 func (w *Client) addCredentials(req *http.Request) {
 	trusted := w.isTrusted(req.URL)
 	if user := w.Link.URL.User; trusted && user != nil { // playlists may name the same host without the user

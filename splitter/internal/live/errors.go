@@ -35,7 +35,8 @@ func NewVODError(d *proxy.DescribeResult) *VODError {
 	return e
 }
 
-// Take returns the connection to its first caller, which must close it, and nil to all others.
+// Take returns the open origin connection that the error carries. Only the first caller gets it, and must close it;
+// later callers get nil.
 func (e *VODError) Take() *proxy.DescribeResult { return e.described.Swap(nil) }
 
 func (*VODError) Error() string { return ErrVOD.Error() }

@@ -124,7 +124,8 @@ func (f *Feed) Attach(desc *sdp.Session) *flow.Flow {
 	return f.Flow
 }
 
-// Detach undoes Attach for a first source that has failed to play, so that the next one determines the tracks.
+// Detach undoes Attach if the feed's first source fails before it plays. The next source to be attached then determines
+// the feed's tracks.
 func (f *Feed) Detach() {
 	if f.Flow != nil {
 		f.Flow.End(time.Now())

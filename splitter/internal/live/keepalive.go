@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	// ReconnectSpacing separates the connects of many feeds to one origin: about 50 per second.
+	// ReconnectSpacing is the delay between connection attempts when many feeds connect to one origin. It allows about
+	// 50 per second.
 	ReconnectSpacing = 20 * time.Millisecond
 	// alwaysPollInterval is how often the list of #always sources is read.
 	alwaysPollInterval = time.Second

@@ -25,7 +25,8 @@ func (r *Registry) KeyOf(path, query string, credentials *proxy.ConsumedCredenti
 // ID returns the key as one string, which is the same on every edge.
 func (k Key) ID() string { return k.Path + "?" + k.Query }
 
-// publicParameters are the query parameters whose values may be shown. Some cameras take passwords in others.
+// publicParameters are the query parameters whose values may appear in logs and the status. Other values are hidden,
+// since some cameras take a password in the query.
 var publicParameters = []string{
 	"channel", "channelid", "ch", "cam", "camera", "subtype", "stream", "streamtype", "profile", "track", "unicast",
 	"proto", "starttime", "endtime",

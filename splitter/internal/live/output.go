@@ -9,8 +9,8 @@ import (
 	"weir/splitter/flow"
 )
 
-// An Output is the output interface: what one protocol or packager keeps per feed, such as an HLS muxer. To read
-// media, it joins the feed's flow as a flow.Receiver, and the fan-out workers call it directly.
+// An Output is the state that one protocol or packager keeps per feed, such as an HLS muxer. To read media, it joins
+// the feed's flow as a flow.Receiver, and the fan-out workers call it directly.
 type Output interface {
 	// Close is called once, when the feed has ended, and disconnects the output's viewers. It may wait briefly for
 	// them to receive the last packets, unless ctx is done. The outputs of a feed are closed concurrently.

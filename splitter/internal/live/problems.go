@@ -131,7 +131,7 @@ func isMediaProblem(r *proxy.Refusal) bool {
 	return r != nil && (r.Reason == proxy.MediaNotReady || r.Reason == proxy.BadMedia)
 }
 
-// An outputProblemSet holds what the outputs of a feed have reported.
+// An outputProblemSet records which tracks a feed's outputs have omitted, and why their viewers could not start.
 type outputProblemSet struct {
 	blocked atomic.Pointer[sdp.Media] // the track that viewers last waited for in vain
 
@@ -182,7 +182,7 @@ func (p *outputProblemSet) warnings() (all []string) {
 	return all
 }
 
-// reset forgets what was reported about tracks that have changed.
+// reset clears the recorded problems when the feed's tracks have changed.
 func (p *outputProblemSet) reset() {
 	p.blocked.Store(nil)
 	p.mu.Lock()

@@ -354,7 +354,7 @@ func (r *Registry) All() []*Feed {
 // IsSource reports whether path is a configured source, or a multicast group that clients may request.
 func (r *Registry) IsSource(path string) bool { return r.origins.Source(path) }
 
-// HasOrigins reports whether there may be streams besides the configured sources.
+// HasOrigins reports whether paths other than the configured sources may be live streams at an origin.
 func (r *Registry) HasOrigins() bool {
 	o, ok := r.origins.(interface{ HasOrigins() bool })
 	return !ok || o.HasOrigins()

@@ -135,7 +135,7 @@ func (a *tsDemux) work() (more bool, err error) {
 	return true, nil
 }
 
-// signalReady releases the callers of WaitElementary once the tracks are known.
+// signalReady wakes the callers of Feed.WaitElementary once the demuxer has found the tracks of the MPEG-TS.
 func (a *tsDemux) signalReady() {
 	select {
 	case <-a.ready:

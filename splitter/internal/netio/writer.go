@@ -6,8 +6,8 @@ import (
 	"syscall"
 )
 
-// A NonblockingWriter writes to a TCP socket without blocking. What the socket does not accept becomes its backlog,
-// which the caller must take.
+// A NonblockingWriter writes to a TCP socket without blocking. It keeps the bytes that the socket does not accept, and
+// the caller must get them with TakeBacklog and send them.
 type NonblockingWriter struct {
 	raw   syscall.RawConn
 	count func(n int) // counts the bytes that bypass the net.Conn

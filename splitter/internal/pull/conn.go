@@ -14,8 +14,8 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// A connection is one session with a source. It is also the source's live.Sink, which notes when each track last
-// delivered.
+// A connection is one session with an origin or a peer edge. It also acts as the live.Sink for that session's media,
+// and records when each track last delivered a packet.
 type connection struct {
 	sup            *reconnectSupervisor
 	link           *proxy.Link

@@ -140,7 +140,8 @@ func (p *reconnectSupervisor) start(ctx context.Context, conn *connection) error
 	return nil
 }
 
-// errTrackMissing is why a source is skipped while there is an alternative.
+// errTrackMissing means that an origin has refused a track that viewers are receiving. Such an origin is skipped if
+// another one is available.
 var errTrackMissing = errors.New("the origin refuses a track that viewers are receiving")
 
 // lacksTrack reports whether a source has refused a track that is in the viewers' SDP.

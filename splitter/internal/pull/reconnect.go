@@ -67,7 +67,8 @@ func (p *reconnectSupervisor) reconnect(ctx context.Context) *connection {
 	}
 }
 
-// errTracksChanged is why a reachable source cannot continue a feed.
+// errTracksChanged means that a source is reachable, but cannot continue the feed because its tracks differ from the
+// feed's.
 var errTracksChanged = errors.New("the stream's tracks have changed")
 
 // mismatchTTL is how long an origin with different tracks is skipped.

@@ -80,7 +80,7 @@ func (p *Push) sendFeed(ctx context.Context) (err error) {
 	return p.target.Send(ctx, f, p)
 }
 
-// Started is called by the target once it sends.
+// Started records that the push has begun to send. Its Target must call it.
 func (p *Push) Started(details ...zap.Field) {
 	p.isSending.Store(true)
 	p.lastError.Store("")
@@ -94,7 +94,7 @@ func (p *Push) Warn(err error) {
 	}
 }
 
-// Sent counts n bytes.
+// Sent adds n to the number of bytes that the push has sent.
 func (p *Push) Sent(n int) { p.sent.Add(uint64(n)) }
 
 // Bytes returns the bytes sent so far.

@@ -68,7 +68,7 @@ var (
 			return rtpjpeg.NewPackager(from, media)
 		},
 	})
-	// Audio has a kind for each file extension of radio.Formats.
+	// Audio holds one kind of audio-only output for each file extension in radio.Formats.
 	Audio = audioKinds()
 )
 
@@ -161,7 +161,7 @@ func (f *Stream[P]) Acquire() (P, error) {
 	return f.packager, nil
 }
 
-// Release ends one use of a packager. The last one stops it.
+// Release undoes one call of Acquire. The packager stops when its last user has released it.
 func (f *Stream[P]) Release(packager P) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

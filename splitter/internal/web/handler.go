@@ -81,7 +81,8 @@ func isUnknownStream(err error) bool {
 	return errors.Is(err, live.ErrVOD)
 }
 
-// Admit takes a slot for a request. If there is none, it writes and counts the refusal, and returns nil.
+// Admit takes a viewer slot from admission control for r. If it gets none, it writes an error response, counts the
+// refusal, and returns nil.
 func (s *Router) Admit(w http.ResponseWriter, r *http.Request) proxy.Ticket {
 	ticket, refused := proxy.AdmitHTTP(s.cfg.Gate, w, r)
 	if refused != nil {
@@ -90,7 +91,7 @@ func (s *Router) Admit(w http.ResponseWriter, r *http.Request) proxy.Ticket {
 	return ticket
 }
 
-// Refuse writes and counts a refusal.
+// Refuse writes the HTTP error response for err, and counts the refused request in the metrics.
 func (s *Router) Refuse(w http.ResponseWriter, err error) {
 	r := proxy.Refused(err)
 	s.cfg.Feeds.Metrics.CountRefused(r.Reason)

@@ -17,7 +17,8 @@ type Route struct {
 	Suffix string
 	// Prefix starts the names of files below the stream's path that only Weir generates, such as "/weir_".
 	Prefix string
-	// Resolve returns the stream that a path names by a URL form of its own, or "".
+	// Resolve maps a URL path of a protocol-specific form, such as udpxy's, to a stream path. It returns "" if the path
+	// does not have that form.
 	Resolve func(path string) (stream string)
 
 	// Excludes reports whether a file name that ends in Suffix belongs to another route. It may be nil.
@@ -30,7 +31,7 @@ type Route struct {
 	// Accepts reports whether the route serves a request. If it is nil, the route serves all but those of peer edges.
 	Accepts func(*http.Request) bool
 	Serve   Handler
-	// Hit serves the names of Prefix on the fast path, or returns nil to leave the request to Serve.
+	// Hit serves files whose names start with Prefix, bypassing net/http. It returns nil to leave the request to Serve.
 	Hit func(*proxy.FastRequest, proxy.Route) *proxy.FastResponse
 }
 

@@ -44,7 +44,7 @@ type backend interface {
 	respond(ctx context.Context, name string, query url.Values) (*hls.Response, error)
 	// work processes new packets of the feed, and reports whether more are waiting.
 	work() (left bool)
-	// continuity returns the playlist state that players rely on.
+	// continuity returns the target durations and sequence numbers that the next backend must continue from.
 	continuity() hls.Continuity
 	// close must not block.
 	close()
@@ -210,7 +210,7 @@ func (r *output) adoptContinuity(state hls.Continuity) {
 	}
 }
 
-// stop closes the backend and leaves the fan-out. r.mu must be held.
+// stop closes the output's backend, and unregisters from the fan-out workers. r.mu must be held.
 func (r *output) stop() {
 	r.closeBackend()
 	if r.leaveFlow != nil {

@@ -61,11 +61,12 @@ var (
 const (
 	// maxPeerFailures is how often a peer may fail before this edge packages the feed itself.
 	maxPeerFailures = 5
-	// peerFailureTTL is how long a failure counts toward that limit.
+	// peerFailureTTL is how long a failure of a peer edge counts toward maxPeerFailures.
 	peerFailureTTL = time.Minute
 	// playlistTTL is how long a response without a max-age is shared between players.
 	playlistTTL = 250 * time.Millisecond
-	// maxPeerRequests bounds the requests that are pending or cached. Clients can invent names and directives.
+	// maxPeerRequests limits the requests to a peer edge that are pending or cached, since clients can invent any
+	// number of file names and LL-HLS directives.
 	maxPeerRequests = 1024
 	// maxPeerReadBytes bounds the bytes of all responses that are being read at once. No segment is that large.
 	maxPeerReadBytes = 256 << 20

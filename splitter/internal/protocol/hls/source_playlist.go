@@ -26,7 +26,8 @@ const (
 	// maxSegmentBytes is the largest segment that is read: ten seconds at 25 Mbit/s. maxBufferedBytes limits the memory
 	// of one playlist, for the segment that plays and those that follow.
 	maxSegmentBytes, maxBufferedBytes = 32 << 20, 2 * maxSegmentBytes
-	// maxKeyBytes limits the response to a key request. Some servers send a login page instead.
+	// maxKeyBytes limits the size of the response to a request for an AES key. Some servers send a login page instead
+	// of the key.
 	maxKeyBytes = 1 << 20
 )
 

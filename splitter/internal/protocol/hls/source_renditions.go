@@ -189,7 +189,7 @@ func (s *rendition) run(ctx context.Context, r *renditionSource, to live.Sink) e
 	return s.forEachSegment(ctx, first, func(next *segment) error { return s.play(ctx, r, next, to) })
 }
 
-// errTooLate skips a segment that the other renditions have already passed.
+// errTooLate means that a segment is skipped because the other renditions have already played past it.
 var errTooLate = errors.New("the segment is too late")
 
 // play delivers a segment, or as much of it as can be read.

@@ -11,7 +11,7 @@ import (
 	"weir/splitter/mp4"
 )
 
-// An httpViewer is a client of a continuous response.
+// An httpViewer is a viewer that receives a live stream as one long HTTP response.
 type httpViewer struct {
 	meter *live.ViewerTrafficMeter
 	group *flow.ReceiverGroup

@@ -9,7 +9,8 @@ import (
 	"weir/splitter/internal/netio"
 )
 
-// How long a BYE waits for viewers that are behind, and how often they are checked.
+// These constants set how long the server waits for slow viewers to be sent an RTCP BYE, and how often it checks on
+// them.
 const (
 	byeTimeout        = time.Second
 	drainPollInterval = 5 * time.Millisecond

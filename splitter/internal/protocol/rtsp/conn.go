@@ -112,7 +112,7 @@ func (c *conn) enqueue(b []byte, s *session, o *flow.StartPoint) error {
 	return nil
 }
 
-// queueFrames queues interleaved frames that are not in the ring, such as RTCP BYE.
+// queueFrames queues interleaved frames that do not come from the feed's ring buffer, such as an RTCP BYE.
 func (c *conn) queueFrames(b []byte) {
 	c.mu.Lock()
 	c.out = append(c.out, b...)
@@ -184,7 +184,8 @@ func (c *conn) hasData() bool {
 	return c.playing != nil && c.playing.Ready() && c.playing.More()
 }
 
-// isCaughtUp reports whether all of the session's packets in the ring have been written, or never will be.
+// isCaughtUp reports whether the connection has written all of the session's packets from the feed's ring buffer, or
+// will never write them.
 func (c *conn) isCaughtUp(s *session) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -207,7 +208,7 @@ func (c *conn) closeSocket() {
 	c.RTSPConn.Close()
 }
 
-// countIfSlow records a disconnect that errSlow has caused.
+// countIfSlow records that the viewer was disconnected for reading too slowly, if err is errSlow.
 func (c *conn) countIfSlow(err error) {
 	if !errors.Is(err, errSlow) {
 		return

@@ -380,8 +380,8 @@ func (c *multicastGroup) source() netip.Addr {
 }
 
 const (
-	// receiverTTL is how long a receiver counts after its last report. The report interval is 5 s, or longer in a large
-	// group (RFC 3550 §6.3.1).
+	// receiverTTL is how long a multicast receiver counts as present after its last RTCP report. The report interval is
+	// 5 s, or longer in a large group (RFC 3550 §6.3.1).
 	receiverTTL = 30 * time.Second
 	// maxReceivers limits the receivers that are tracked per group.
 	maxReceivers = 10000
@@ -418,7 +418,7 @@ func (c *multicastGroup) handleRTCP(from netip.AddrPort, pkt []byte) {
 	}
 }
 
-// status returns nil while the group is closed.
+// status returns the multicast group's entry for the status JSON, or nil while the group is closed.
 func (c *multicastGroup) status() *live.MulticastGroupStatus {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -20,7 +20,7 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// Headers between edges.
+// These RTSP headers are used only when one edge pulls a stream from another.
 const (
 	// startHeader, with the value flow.StartEdge, requests a start at the live edge instead of at the GOP cache.
 	startHeader = "Weir-Start"
@@ -134,7 +134,7 @@ func (s *source) Play(ctx context.Context, to live.Sink) error {
 	return classify(s.client.Play(ctx, "npt=0.000-"))
 }
 
-// Run implements live.Source. The sink is that of Play.
+// Run implements live.Source. It ignores its sink argument, and keeps delivering to the sink that was passed to Play.
 func (s *source) Run(ctx context.Context, _ live.Sink) error {
 	defer context.AfterFunc(ctx, func() { s.stop(ctx.Err()) })()
 	defer context.AfterFunc(s.stopped, s.Close)()
@@ -148,7 +148,7 @@ func (s *source) Close() {
 	s.teardown.Do(s.client.Teardown)
 }
 
-// onPacket may be called concurrently for different tracks over UDP.
+// onPacket handles an RTP packet from the server. Over UDP, it may be called concurrently for different tracks.
 func (s *source) onPacket(track int, pkt []byte) {
 	sink := s.sink.Load()
 	if sink == nil {

@@ -43,7 +43,7 @@ type vodSession struct {
 	pausedAt  time.Duration // the position while stopped
 }
 
-// A playback lasts from one PLAY to the next PLAY, PAUSE or end.
+// A playback delivers a VOD asset to one session, from a PLAY request until the next PLAY, a PAUSE or the end.
 type playback interface {
 	// stop ends the playback, optionally with an RTCP BYE, and returns where to resume.
 	stop(bye bool) resumePoint
