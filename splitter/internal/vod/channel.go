@@ -73,7 +73,8 @@ func (l *Library) nvodSchedule(ctx context.Context, assetPath string, number int
 	return newSchedule([]*Presentation{p}, p.carousel.lead(number)), nil
 }
 
-// linearSchedule returns the schedule of a channel file. It skips assets that cannot follow the first one.
+// linearSchedule returns a source that loops the assets listed in a linear channel's file. It skips assets that cannot
+// play after the first one.
 func (l *Library) linearSchedule(ctx context.Context, file string) (*playoutSource, error) {
 	paths, err := readChannelFile(file)
 	if err != nil {
@@ -104,7 +105,8 @@ func (l *Library) linearSchedule(ctx context.Context, file string) (*playoutSour
 	return newSchedule(all, 0), nil
 }
 
-// checkSchedulable returns an error if an asset cannot follow others on a linear channel. A nil asset was not found.
+// checkSchedulable returns an error if asset p cannot play after the assets in others on a linear channel. A nil p
+// means that the asset was not found.
 func checkSchedulable(others []*Presentation, p *Presentation) error {
 	switch {
 	case p == nil:
@@ -182,7 +184,7 @@ type channelUpstream struct {
 	current atomic.Pointer[playoutSource] // the most recently opened schedule
 }
 
-// ChannelOrigin is the origin that the status shows for VOD assets and their channels.
+// ChannelOrigin is the origin name that Weir's status output shows for VOD assets and their channels.
 const ChannelOrigin = "films"
 
 // Offset returns the channel's position in the asset that is playing, or 0 if the channel was never opened.

@@ -106,7 +106,7 @@ func (l *Library) HasRTSPPath(path string) bool {
 	return entry != nil
 }
 
-// PlayoutBytes returns the size of the packets that RTSP viewers are playing.
+// PlayoutBytes returns the memory, in bytes, of the packetized segments that RTSP viewers are playing.
 func (l *Library) PlayoutBytes() int64 { return l.playoutBudget.Held() }
 
 // A catalogEntry describes the asset at one request path: its source URLs and the options of the -vod value that
@@ -119,7 +119,8 @@ type catalogEntry struct {
 	isNVOD  bool          // RTSP viewers share near-VOD channels
 }
 
-// find returns the entry that a path belongs to, and the file name within its directory.
+// find splits a request path into an asset's directory and a file name. It returns the asset's catalog entry and that
+// name, or nil if the path belongs to no asset.
 func (l *Library) find(at string) (*catalogEntry, string) {
 	dir, name := path.Split(at)
 	if dir = strings.TrimSuffix(dir, "/"); !isAssetName(name) || dir == "" {
@@ -145,7 +146,7 @@ func (l *Library) RoundTrip(req *http.Request) (*http.Response, error) {
 	return l.serve(req, entry, name)
 }
 
-// serve responds to a request for a name in the directory of an entry.
+// serve responds to an HTTP request for the file called name in an asset's directory.
 func (l *Library) serve(req *http.Request, entry *catalogEntry, name string) (res *http.Response, err error) {
 	defer proxy.Recover(l.log, proxy.ScopeVOD, func(e error) { res, err = nil, internalError(e) })
 	at, err := l.resolveFile(req.Context(), entry, name)
@@ -178,7 +179,8 @@ func (l *Library) serve(req *http.Request, entry *catalogEntry, name string) (re
 	return nil, err
 }
 
-// logMissing logs the URL that was not found, which reveals a mistake in -vod.
+// logMissing logs the source URL of an asset that was not found, so that an operator can spot a mistake in the -vod
+// option.
 func (l *Library) logMissing(entry *catalogEntry) {
 	if e := l.log.Check(zap.DebugLevel, "VOD asset not found at the origin"); e != nil {
 		e.Write(zap.String("path", entry.path), zap.String("url", redact("=" + entry.urls[0])[1:]))
@@ -195,7 +197,7 @@ func (l *Library) logUnplayable(e *catalogEntry, cause error) {
 	l.log.Log(level, "cannot play a VOD asset", zap.String("path", e.path), zap.Error(cause))
 }
 
-// respond generates the response for a name in an entry's directory.
+// respond generates the response for the file called name in an asset's directory, such as a playlist or a segment.
 func (l *Library) respond(ctx context.Context, e *catalogEntry, name, query string) (*response, error) {
 	switch name {
 	case "":

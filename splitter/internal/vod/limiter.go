@@ -40,7 +40,7 @@ type assetOpenLimiter struct {
 	origins     map[string]*originOpenQueue // read-only
 }
 
-// An originOpenQueue limits the opens of one origin.
+// An originOpenQueue limits the assets that are being opened from one origin at the same time.
 type originOpenQueue struct {
 	memory  *semaphore.Weighted
 	waiting atomic.Int32
@@ -56,8 +56,8 @@ func newOpenLimiter(limit int64, mounts []*mount) *assetOpenLimiter {
 	return l
 }
 
-// do calls open with a reservation, and again with a larger one if it fails with errNeedMemory. It returns errBusy
-// if the origin's queue is full, or does not advance within queueTimeout.
+// do reserves memory for opening an asset, and calls open. If open fails with errNeedMemory, do retries with a larger
+// reservation. It returns errBusy if the origin's queue is full, or does not advance within queueTimeout.
 func (l *assetOpenLimiter) do(ctx context.Context, origin string, open func(*memoryReservation) error) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, queueTimeout, errBusy)
 	defer cancel()
@@ -75,14 +75,14 @@ func (l *assetOpenLimiter) do(ctx context.Context, origin string, open func(*mem
 	}
 }
 
-// A memoryReservation is the memory that one open holds. A nil reservation is unlimited.
+// A memoryReservation is the memory reserved for one asset while it is being opened. A nil reservation is unlimited.
 type memoryReservation struct {
 	limiter    *assetOpenLimiter
 	queue      *originOpenQueue
 	held, used int64
 }
 
-// tryAcquire adds n bytes to the reservation if they are free and no other open is waiting.
+// tryAcquire adds n bytes to the reservation if that much memory is free and no other asset is waiting for memory.
 func (r *memoryReservation) tryAcquire(n int64) bool {
 	if !r.queue.memory.TryAcquire(n) {
 		return false
@@ -95,7 +95,7 @@ func (r *memoryReservation) tryAcquire(n int64) bool {
 	return true
 }
 
-// wait queues for n bytes. The reservation must be empty.
+// wait blocks until it can reserve n bytes of memory. The reservation must be empty when it is called.
 func (r *memoryReservation) wait(ctx context.Context, n int64) error {
 	if r.tryAcquire(n) {
 		return nil
@@ -121,8 +121,9 @@ func (r *memoryReservation) release() {
 	r.held, r.used = 0, 0
 }
 
-// charge grows the reservation for n more bytes read from the file, or returns errNeedMemory. A reservation is capped
-// at the per-origin limit, so an open that needs more can still run, as the only one for its origin.
+// charge grows the reservation to cover n more bytes read from a source file, or returns errNeedMemory. A reservation
+// never exceeds the per-origin memory limit. An asset that needs more can still be opened, but no other asset of its
+// origin can be opened meanwhile.
 func (r *memoryReservation) charge(n int64) error {
 	if r == nil {
 		return nil

@@ -43,15 +43,17 @@ func parseChannelPlaylistName(name string) (channel, variant int, ok bool) {
 	return channel, variant, near && channel >= 0 && variant >= 0 && channelPlaylistName(channel, variant) == name
 }
 
-// referencedName returns the local name of a file that a playlist references by uri. in is the playlist's own local
-// name. The result depends on the playlist's validator, so it changes when the playlist is replaced.
+// referencedName returns the name under which the edge caches a file that an origin's playlist references by uri. in is
+// the playlist's own cache name. The result includes a hash of the playlist's HTTP validator, so it changes when the
+// playlist is replaced.
 func referencedName(in, validator, uri string) string {
 	h := fnv.New64a()
 	io.WriteString(h, validator+"\x00"+uri) //nolint:errcheck // a hash never fails
 	return fmt.Sprintf("%s.%016x.m4s", strings.TrimSuffix(in, ".m4s"), h.Sum64())
 }
 
-// parentPlaylistName returns the local name of the playlist that references a file, or "" for a source file.
+// parentPlaylistName takes a name made by referencedName, and returns the name of the playlist that references that
+// file. It returns "" for an asset's top-level source file.
 func parentPlaylistName(name string) string {
 	stem := strings.TrimSuffix(name, ".m4s")
 	if dot := strings.LastIndexByte(stem, '.'); dot >= 0 {

@@ -34,13 +34,14 @@ type nvodChannelSet struct {
 	recording *rtspRecording // nil for a file
 }
 
-// newCarousel spreads channels evenly over the asset, about stagger apart.
+// newCarousel returns the near-VOD channels of an asset. Their start times are spread evenly over its duration, about
+// stagger apart.
 func newCarousel(a *asset.Asset, stagger time.Duration) nvodChannelSet {
 	return nvodChannelSet{Asset: a, count: int64(ChannelCount(a.Loop, stagger))}
 }
 
-// minChannels is the number of channels of a short asset, unless they would be less than minStagger apart. With a
-// single channel, a viewer that wants the start might get the end.
+// minChannels is the minimum number of near-VOD channels per asset. A short asset gets fewer only if they would be less
+// than minStagger apart. With a single channel, a viewer that wants the start might get the end.
 const minChannels = 4
 
 // ChannelCount returns the number of near-VOD channels for an asset of the given duration.
@@ -49,7 +50,8 @@ func ChannelCount(duration, stagger time.Duration) int {
 	return max(1, int(math.Round(float64(duration)/float64(stagger))))
 }
 
-// minLoopDuration is the shortest asset that has channels. A single frame would loop a thousand times per second.
+// minLoopDuration is the duration that an asset needs in order to have near-VOD channels. An asset of a single frame
+// could otherwise loop a thousand times per second.
 const minLoopDuration = 2 * time.Second
 
 func (c nvodChannelSet) canLoop() bool { return c.Loop >= minLoopDuration }
@@ -65,8 +67,8 @@ func (c nvodChannelSet) lead(channel int) time.Duration {
 	return time.Duration(int64(c.Loop)/c.count*int64(channel)) - c.recording.delay(channel)
 }
 
-// isCurrentLoop reports whether a loop number is about to play, or has played within the last hour. Serving arbitrary
-// numbers would let a client fill caches with copies of the same media.
+// isCurrentLoop reports whether the given repetition of a looping asset is about to play, or has played within the last
+// hour. Serving arbitrary loop numbers would let a client fill caches with copies of the same media.
 func (c nvodChannelSet) isCurrentLoop(loop int64, now time.Time) bool {
 	first, _ := c.position(0, now)
 	return loop <= first+3+int64(4*c.MaxSegmentDuration()/c.Loop) && loop >= first-2-int64(time.Hour/c.Loop)

@@ -76,7 +76,8 @@ func (l *Library) open(
 	return o, l.fileOf(o), nil
 }
 
-// evict removes a replaced asset and the URI tables of its playlists.
+// evict drops the cached index of an asset whose file was replaced at the origin, and the cached URI maps of its
+// playlists.
 func (l *Library) evict(o *parsedAsset) {
 	l.assets.removeIf(o.cacheKey(), o)
 	for path := range o.versions {
@@ -139,8 +140,8 @@ func (l *Library) loadAsset(ctx context.Context, v *variantRef) (*parsedAsset, i
 	return &parsedAsset{*v, l.intern(v.cacheKey(), a), file.versions}, a.Weight, nil
 }
 
-// intern returns the copy of an asset that viewers still use, if it has the same version. An asset is reopened after an
-// eviction or a re-upload, and a second copy of its index would take megabytes.
+// intern returns an earlier copy of asset a if one with the same version is still in memory, and a otherwise. An asset
+// is reopened after an eviction or a re-upload, and a second copy of its index would take megabytes.
 func (l *Library) intern(name string, a *asset.Asset) *asset.Asset {
 	if ref, ok := l.inUse.Load(name); ok {
 		if old := ref.(weak.Pointer[asset.Asset]).Value(); old != nil && old.Version == a.Version {

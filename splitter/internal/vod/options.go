@@ -97,7 +97,8 @@ func (f *mountsFlag) Set(s string) error {
 	return nil
 }
 
-// channelsFlag is like mountsFlag, for values that contain no credentials.
+// channelsFlag is the repeatable flag for linear channels. Unlike mountsFlag, it does not redact its values, which
+// contain no credentials.
 type channelsFlag []string
 
 // Set implements flag.Value.
@@ -135,8 +136,8 @@ type mount struct {
 	stagger                time.Duration
 	isNVOD                 bool // RTSP viewers share near-VOD channels
 	urls                   []string
-	// origin identifies the server for the assetOpenLimiter. It is the host or, for a URL without one, the first path
-	// element, by which -origin may select a pool.
+	// origin names the mount's server, so that the assetOpenLimiter can limit each server separately. It is the URL's
+	// host. For a URL without a host, it is the first path element, which -origin may use to select a pool.
 	origin string
 }
 

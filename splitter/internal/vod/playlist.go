@@ -74,8 +74,8 @@ func (l *Library) openOtherVariants(ctx context.Context, e *catalogEntry, file, 
 	return all, nil
 }
 
-// isInterrupted reports whether an open failed for a reason that does not lie in the file. Omitting such a variant
-// would put an incomplete playlist in the cache.
+// isInterrupted reports whether opening a variant failed for a reason other than a missing or defective file. Omitting
+// such a variant would put an incomplete playlist in the cache.
 func isInterrupted(ctx context.Context, err error) bool {
 	return errors.Is(err, errBusy) || err != nil && ctx.Err() != nil
 }
@@ -142,7 +142,8 @@ func hasIndependentSegments(all []variant) bool {
 	return true
 }
 
-// playlistResponse returns a response that changes when the asset is replaced.
+// playlistResponse returns the response for a playlist or manifest. Unlike a segment, it changes when the asset is
+// replaced.
 func playlistResponse(kind, text string) *response {
 	h := fnv.New64a()
 	h.Write([]byte(text)) //nolint:errcheck // a hash never fails

@@ -63,7 +63,8 @@ func (l *Library) OpenPresentation(ctx context.Context, at string) (*Presentatio
 	return p, nil
 }
 
-// presentAsset presents the first playable variant of a file. RTSP viewers do not switch variants.
+// presentAsset returns the Presentation for a file-based asset, using its first playable variant. RTSP viewers do not
+// switch variants.
 func (l *Library) presentAsset(ctx context.Context, e *catalogEntry) (*Presentation, error) {
 	v, err := l.openFirstVariant(ctx, e)
 	if err != nil {

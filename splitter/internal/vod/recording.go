@@ -25,7 +25,8 @@ type RecordingBufferLimits struct {
 
 var defaultWindow = RecordingBufferLimits{time.Minute, 256 << 20}
 
-// minWindowBytes is the smallest buffer that holds what a few viewers need at once.
+// minWindowBytes is the minimum size of the buffer for RTSP recordings. It holds the segments that a few viewers need
+// at the same time.
 const minWindowBytes = 16 << 20
 
 // String implements flag.Value.
@@ -69,7 +70,8 @@ func isRTSPURL(s string) bool {
 	return strings.HasPrefix(s, "rtsp://") || strings.HasPrefix(s, "rtsps://")
 }
 
-// An rtspRecording is an asset at an RTSP origin, with the delays of its near-VOD channels.
+// An rtspRecording is an asset at an RTSP origin. It also records how far each of its near-VOD channels has fallen
+// behind its wall-clock schedule.
 type rtspRecording struct {
 	*rtspcache.Recording
 	delays sync.Map // channel number to time.Duration behind the wall clock
@@ -167,8 +169,8 @@ func (l *Library) dial(ctx context.Context, at string) (rtspclient.Options, erro
 	return rtspclient.Options{URL: link.URL.String(), Conn: conn, Log: l.log}, nil
 }
 
-// forChannel returns a copy of p for use in a schedule. For a recording, the copy has its own reader, which does not
-// stall because a channel follows the clock.
+// forChannel returns a copy of p for a near-VOD or linear channel to play. For an RTSP recording, the copy has its own
+// reader. That reader does not pause for late segments, because a channel follows the wall clock.
 func (p *Presentation) forChannel() *Presentation {
 	if p.recording == nil {
 		return p

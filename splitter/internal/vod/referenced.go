@@ -43,8 +43,8 @@ func (l *Library) resolveFile(ctx context.Context, e *catalogEntry, name string)
 	return resolveSameOrigin(at, uri)
 }
 
-// lookupURI maps the local name file back to its URI in a playlist. in is the playlist's path. If the name is unknown,
-// lookupURI reloads the playlist, at most once per second.
+// lookupURI returns the URI by which an origin's playlist references a file, given the file's name in the edge's cache.
+// in is the playlist's path. If the name is unknown, lookupURI reloads the playlist, at most once per second.
 func (l *Library) lookupURI(ctx context.Context, in, file string) (string, error) {
 	get := func(mustRevalidate bool) (*playlistURIMap, error) {
 		return l.uriTables.get(ctx, in, func(ctx context.Context) (*playlistURIMap, int64, error) {
@@ -65,7 +65,7 @@ func (l *Library) lookupURI(ctx context.Context, in, file string) (string, error
 	return "", errNoAsset
 }
 
-// loadURITable reads a playlist and returns its table, with the table's size in bytes.
+// loadURITable reads an origin's HLS playlist, and returns its playlistURIMap and the size of that map in bytes.
 func (l *Library) loadURITable(ctx context.Context, at string, mustRevalidate bool) (*playlistURIMap, int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()

@@ -82,7 +82,7 @@ func (l *Library) requestOrigin(req *http.Request, at string) (*http.Response, e
 	return res, nil
 }
 
-// noteOriginHealth records the result of a request to a host, and logs once when the host goes down.
+// noteOriginHealth records whether a request to an origin host failed, and logs once when the host goes down.
 func (l *Library) noteOriginHealth(host string, err error) {
 	if err == nil {
 		l.downOrigins.Delete(host)

@@ -41,8 +41,8 @@ func New[T any](head *T, position func(*T) (offset int64, at time.Duration)) *Li
 // Newest returns the item that was added last.
 func (t *LiveEdgeTracker[T]) Newest() *T { return t.newest.Load() }
 
-// Add records a new item, and the new start point unless that is nil. Call it before linking the item into the list,
-// because linking wakes the viewers that wait in Start.
+// Add records the stream's newest item. A non-nil start becomes the item at which new viewers begin. Call Add before
+// linking the item into the list, because linking wakes the viewers that wait in Start.
 func (t *LiveEdgeTracker[T]) Add(item, start *T) {
 	t.newest.Store(item)
 	if start != nil {
@@ -54,8 +54,8 @@ func (t *LiveEdgeTracker[T]) Add(item, start *T) {
 	}
 }
 
-// Start returns the newest start point. If there is none, it calls next to wait for more items, and returns nil if
-// next does.
+// Start returns the newest item at which a new viewer can begin. If there is none, it calls next to wait for more
+// items, and returns nil if next returns nil.
 func (t *LiveEdgeTracker[T]) Start(ctx context.Context, next func(*T, context.Context) *T) *T {
 	for item := t.newest.Load(); item != nil; item = next(item, ctx) {
 		if start := t.start.Load(); start != nil {

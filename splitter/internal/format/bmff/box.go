@@ -68,7 +68,7 @@ func children(b []byte) iter.Seq[Box] {
 	}
 }
 
-// Find returns the payloads of the boxes in b that the path of box types leads to.
+// Find returns the payloads of the nested boxes in b that match path, a list of box types from outermost to innermost.
 func Find(b []byte, path ...string) (payloads [][]byte) {
 	if len(path) == 0 {
 		return [][]byte{b}

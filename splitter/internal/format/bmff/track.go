@@ -117,8 +117,8 @@ func (t *Track) NewPacketizer(number int) *frames.Packetizer {
 // maxPayload is the RTP payload size that fits in the MTU of all common paths.
 const maxPayload = 1400
 
-// IsCompatible reports whether a player can continue from t to o. Video parameter sets may differ, because they are
-// sent in band.
+// IsCompatible reports whether a player that was set up for track t can also play track o. Video parameter sets may
+// differ, because they are sent in band.
 func (t *Track) IsCompatible(o *Track) bool {
 	return t.About == o.About && (t.Type == "video" || t.Fmtp == o.Fmtp)
 }

@@ -78,7 +78,7 @@ func HasSPS(c rtp.Codec, sample []byte) bool {
 }
 
 // CutAnnexB returns the first NAL unit of an Annex B byte stream, and the bytes after it. nal is nil if there is no
-// start code. If the stream is truncated, its last unit is incomplete and is not returned.
+// start code. If the caller sets truncated, the stream's last unit counts as incomplete and is not returned.
 func CutAnnexB(stream []byte, truncated bool) (nal, rest []byte) {
 	startCode := []byte{0, 0, 1}
 	_, stream, found := bytes.Cut(stream, startCode)

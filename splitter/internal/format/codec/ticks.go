@@ -5,8 +5,8 @@ import "time"
 // ptsMask selects the 33 bits of an MPEG-TS timestamp.
 const ptsMask = 1<<33 - 1
 
-// Rescale converts ticks from one clock rate to another, rounding toward zero. The product cannot overflow unless
-// from×to or the result does.
+// Rescale converts ticks from one clock rate to another, rounding toward zero. It overflows only if the product of the
+// two rates, or the result itself, does not fit in an int64.
 func Rescale(ticks int64, from, to int) int64 {
 	return ticks/int64(from)*int64(to) + ticks%int64(from)*int64(to)/int64(from)
 }

@@ -78,7 +78,7 @@ func Open(h http.Header, body io.Reader) (*Reader, error) {
 // maxTitleSize bounds a title in bytes. An Ogg comment can have megabytes.
 const maxTitleSize = 4 << 10
 
-// setTitle reports a changed title to the sink.
+// setTitle passes the now-playing title to the Sink if the title has changed.
 func (r *Reader) setTitle(title string) {
 	if len(title) > maxTitleSize {
 		title = strings.Clone(strings.ToValidUTF8(title[:maxTitleSize], ""))
@@ -89,7 +89,7 @@ func (r *Reader) setTitle(title string) {
 	}
 }
 
-// next returns the next frame, or errFormatChanged.
+// next returns the next audio frame, or errFormatChanged if the stream's audio format has changed.
 func (r *Reader) next() (*frame, error) {
 	f, err := r.first, error(nil)
 	if r.first = nil; f == nil {

@@ -18,14 +18,15 @@ type ResumeState struct {
 }
 
 const (
-	// resumeFrames is the number of consecutive frames that must match to find the resume point.
+	// resumeFrames is the number of consecutive audio frames that are compared after a reconnect, to find where the
+	// previous connection left off.
 	resumeFrames = 8
 	// burstDuration is how long to collect the burst of buffered audio that a server sends on connect.
 	burstDuration = 300 * time.Millisecond
 	// maxBurstSize bounds the buffered burst in bytes. Icecast sends 64 KiB by default.
 	maxBurstSize = 4 << 20
-	// pollInterval is the pause after the input is drained. Servers send each frame separately, and waking for each one
-	// costs more than reading it.
+	// pollInterval is how long a Reader sleeps once it has read all the audio that has arrived. Servers send each frame
+	// separately, and waking for each one costs more than reading it.
 	pollInterval = 500 * time.Millisecond
 	// maxLead is how far a stream may run ahead of real time. It paces a server that sends a file at full speed.
 	maxLead = 30 * time.Second
@@ -78,7 +79,8 @@ func (r *Reader) Run(ctx context.Context, state *ResumeState, sink Sink) error {
 	return ctx.Err()
 }
 
-// resume reads the initial burst, and delivers the frames that follow the resume point.
+// resume reads the burst of past audio that a server sends on connect, and passes to sink the frames that the previous
+// connection did not deliver.
 func (r *Reader) resume(state *ResumeState, sink Sink) error {
 	var burst []*frame
 	for start, size := time.Now(), 0; time.Since(start) < burstDuration && size < maxBurstSize; {

@@ -9,8 +9,8 @@ type GaplessAudioAligner struct {
 	Started bool  // End is the end of a frame
 }
 
-// Place returns the start of a frame with the given PTS and duration, or false if the frame must be dropped because its
-// time is already covered. If the start is after End, there is a gap.
+// Place returns the time at which an audio frame with the given PTS and duration should start. It returns false if the
+// frame must be dropped because earlier frames already cover its time. A start after p.End leaves a gap in the audio.
 func (p *GaplessAudioAligner) Place(pts int64, ticks int64) (start int64, ok bool) {
 	tolerance := max(int64(p.Rate)*30/1000, ticks*11/20)
 	overlap := tolerance

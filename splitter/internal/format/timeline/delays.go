@@ -2,8 +2,8 @@ package timeline
 
 import "time"
 
-// period is the time over which arrival delays are measured. It is the same for all tracks, so that a network stall
-// affects them equally.
+// period is the length of one measurement of arrival delay (arrival time minus media time). It is the same for all
+// tracks, so that a network stall affects them equally.
 const period = time.Second
 
 // An arrivalDelayRange holds the extremes of a track's arrival delay, which is arrival time minus media time. The

@@ -47,8 +47,8 @@ type timestampJumpFilter struct {
 	peerAt             time.Duration // the peer's position when the last timestamp arrived
 }
 
-// filter returns source timestamp in with jumps removed. lasting is false if the timestamp was implausible and filter
-// substituted another.
+// filter takes the source's RTP timestamp, in, and returns it corrected for timestamp jumps. lasting is false if the
+// timestamp was implausible and filter substituted another.
 func (t *Track) filter(in uint32, now time.Time) (ts uint32, lasting bool) {
 	hasCandidate := t.candidateTTL > 0
 	t.candidateTTL = max(t.candidateTTL-1, 0)
@@ -103,9 +103,9 @@ func (t *Track) fits(ts uint32, now time.Time) bool {
 	return step <= usual || step <= max(due, progress)+tolerance
 }
 
-// replace returns the expected timestamp as a substitute for an implausible one, and records their difference as the
-// candidate offset. If the other track has just jumped about as far, replace applies the same correction, which keeps
-// the two exactly in sync.
+// replace returns the expected timestamp as a substitute for an implausible one. It saves their difference as a
+// candidate offset, which is adopted if a later timestamp confirms the jump. If the other track has just jumped about
+// as far, replace applies the same correction, which keeps the two exactly in sync.
 func (t *Track) replace(in uint32, now time.Time) uint32 {
 	ts := t.high + max(t.ticks(t.expectedStep(now)), 1)
 	if p := t.peer(); p.isRunning() && now.Sub(p.jumpedAt) < startup {

@@ -161,14 +161,15 @@ func (t *Track) hasReport() bool {
 	return !c.last.ntp.IsZero() && (!c.hasDrift || t.sinceStart(t.high)-c.last.at < reportTTL)
 }
 
-// reportedLag returns the wall-clock time of the newest timestamp according to the sender reports, minus the time at
-// which packagers present it.
+// reportedLag compares two times for the track's newest timestamp. It returns the wall-clock time that the RTCP sender
+// reports give it, minus the presentation time that Config.Date gives it.
 func (t *Track) reportedLag() time.Duration {
 	return t.clock.time(t.sinceStart(t.high)).Sub(t.cfg.Date(t.Newest()))
 }
 
-// arrivalError returns how much later the track should be presented, judging by arrival times. It returns the smaller
-// error of the last two measurement periods, or 0 if their signs differ.
+// arrivalError estimates the track's A/V sync error from packet arrival times. A positive result means that the track
+// should be presented later. It returns the smaller error of the last two measurement periods, or 0 if their signs
+// differ.
 func (s *syncState) arrivalError() time.Duration {
 	if !s.hasBaseline {
 		return 0

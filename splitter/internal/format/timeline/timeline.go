@@ -36,7 +36,7 @@ type Config struct {
 	Date func(ts uint32) time.Time
 }
 
-// Add adds a track. The first one is the reference.
+// Add adds a track. The first track added is the reference, with which the others are kept in sync.
 func (n *Normalizer) Add(c Config) *Track {
 	t := &Track{cfg: c, n: n}
 	n.tracks = append(n.tracks, t)
@@ -86,7 +86,7 @@ func (t *Track) Start(in, out uint32, now time.Time) {
 	}
 }
 
-// Stop ends the track's run, as when its source is lost.
+// Stop clears the state that the track has gathered since Start. Call it when the track's source is lost.
 func (t *Track) Stop() { t.trackRunState = trackRunState{} }
 
 func (t *Track) isRunning() bool { return t != nil && !t.began.IsZero() }

@@ -18,7 +18,7 @@ type PacketAligner struct {
 	stripped []byte // scratch space for strip
 }
 
-// MaxUnaligned is how many bytes without a TS packet show that a stream is not MPEG-TS.
+// MaxUnaligned is the number of bytes to search for a TS packet before concluding that a stream is not MPEG-TS.
 const MaxUnaligned = 64 << 10
 
 // Align calls emit with runs of whole 188-byte packets, and keeps an incomplete packet for the next call. The runs are
@@ -50,8 +50,8 @@ func (a *PacketAligner) Align(b []byte, emit func(ts []byte)) {
 	a.partial = append(a.partial[:0], b...)
 }
 
-// sync looks for a position from which sync bytes repeat at one of the strides. It advances b to there, or to the bytes
-// that may still contain such a position.
+// sync searches b for a TS packet boundary, which is a position from which sync bytes repeat at a supported packet
+// size. It advances b to that boundary or, if it finds none, to the bytes that may still contain one.
 func (a *PacketAligner) sync(b *[]byte) bool {
 	const sure = 3 // consecutive packets
 	for i, c := range *b {

@@ -19,10 +19,11 @@ type Pacer struct {
 }
 
 const (
-	// MaxLateness is how late a packet may be before a Pacer shifts its schedule.
+	// MaxLateness is how late a packet may be before a Pacer stops catching up and paces the stream from that packet
+	// on.
 	MaxLateness = 100 * time.Millisecond
-	// MaxGap is the Pacer.MaxWait for an HLS source with a single playlist. A longer gap, as missing segments leave, is
-	// skipped because the source would time out while waiting.
+	// MaxGap is the Pacer.MaxWait for an HLS source with a single playlist. Missing segments can leave a longer gap in
+	// the timestamps. The Pacer skips such a gap, because the source would time out while waiting.
 	MaxGap = 2 * time.Second
 )
 
@@ -41,8 +42,8 @@ func (p *Pacer) WaitUntil(ctx context.Context, ticks uint32) {
 	proxy.Sleep(ctx, p.delay(ticks, time.Now()))
 }
 
-// Lateness returns how long ago a timestamp was due. It returns 0 if it is not due yet, or the schedule has not
-// started.
+// Lateness returns how long ago a timestamp was due. It returns 0 if the timestamp is not due yet, or if the Pacer has
+// not been used yet.
 func (p *Pacer) Lateness(ticks uint32, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -52,7 +53,8 @@ func (p *Pacer) Lateness(ticks uint32, now time.Time) time.Duration {
 	return max(0, -p.remaining(ticks, now))
 }
 
-// delay returns the time until a timestamp is due. It restarts the schedule at a discontinuity.
+// delay returns the time until a timestamp is due. If the timestamp is the first, or is too late or too far ahead,
+// delay returns 0 and paces later timestamps relative to it.
 func (p *Pacer) delay(ticks uint32, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -104,7 +104,8 @@ type continuityCounters [NullPID]struct {
 	last  uint8
 }
 
-// check returns how many packets of its PID are missing before ts. The counter has four bits, so that is at most 15.
+// check uses the continuity counter of TS packet ts to return how many packets of the same PID were lost just before
+// it. The counter has four bits, so the result is at most 15.
 func (c *continuityCounters) check(ts []byte) (missing int) {
 	if c == nil {
 		return 0
@@ -191,7 +192,8 @@ type TSSource interface {
 	Peek(ctx context.Context, show func(ts []byte) (enough bool)) error
 }
 
-// MaxPeek limits TSSource.Peek, in bytes. It is half a second of a full satellite transponder.
+// MaxPeek is the number of bytes that TSSource.Peek may read. A full satellite transponder delivers that much in half a
+// second.
 const MaxPeek = 4 << 20
 
 // A Sink receives the RTP packets of a Packetizer, and the number of TS packets that were lost.

@@ -61,8 +61,8 @@ type Asset struct {
 	Variants int     // number of variants in the file; see OpenVariant
 	Plays    bool    // browsers can play the source file directly
 
-	// Loop is the period at which the asset can repeat. It is slightly longer than the asset, so that the DTS of no
-	// track goes backward. Otherwise browsers drop video until the next keyframe.
+	// Loop is the time from one start of the asset to the next when it plays in a loop. It is slightly longer than the
+	// asset, so that no track's DTS goes backward. Otherwise browsers drop video until the next keyframe.
 	Loop time.Duration
 
 	Weight int64 // memory used by the index, in bytes

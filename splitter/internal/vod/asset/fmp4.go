@@ -25,7 +25,7 @@ func newFragmentReader(moov *box.MoovBox, tracks []track) *fragmentReader {
 	return &fragmentReader{tracks: tracks, defaults: bmff.ReadTrackDefaults(moov)}
 }
 
-// openFragmented plans the segments of a fragmented MP4.
+// openFragmented indexes a fragmented MP4 and groups its fragments into segments.
 func (a *Asset) openFragmented(s *boxScanner, moovBox boxRange, moov *box.MoovBox, selected []selectedTrak) error {
 	a.align(selected, make([]int64, len(selected)))
 	r := newFragmentReader(moov, a.tracks)
@@ -109,7 +109,8 @@ func (r *fragmentReader) readFirstDTS(s *boxScanner) (first time.Duration, err e
 	return first, nil
 }
 
-// loopDuration computes Asset.Loop from the fragments of the last segment. The result is at least loop.
+// loopDuration computes Asset.Loop, the period at which the asset can repeat, from the fragments of the last segment.
+// The argument loop is a lower bound for the result.
 func (r *fragmentReader) loopDuration(s *boxScanner, loop time.Duration) (time.Duration, error) {
 	end := r.points[len(r.points)-1].offset
 	for s.next = r.points[len(r.points)-2].offset; s.next < end; {
@@ -243,7 +244,7 @@ func (r *fragmentReader) demux(p *fileRange, _ time.Duration) ([]sampleRun, erro
 	return all, nil
 }
 
-// appendSamples appends the samples that a track has in a fragment to a run.
+// appendSamples appends one track's samples from fragment x to the sampleRun to.
 func (r *fragmentReader) appendSamples(to *sampleRun, p *fileRange, x *bmff.Fragment, track uint32) error {
 	samples, at := x.Samples(track)
 	if len(to.samples) == 0 {

@@ -79,7 +79,7 @@ func (r *fragmentReader) accessPoints(s *boxScanner) ([]keyframeFragment, error)
 	}
 }
 
-// readSidx returns the access points in a sidx box, or nil if the box does not cover the whole file.
+// readSidx returns the keyframe fragments that a sidx box lists, or nil if the box does not cover the whole file.
 func (r *fragmentReader) readSidx(s *boxScanner, p boxRange) ([]keyframeFragment, error) {
 	x, _, err := decodeBox[*box.SidxBox](s, p, maxIndexSize)
 	if err != nil || x.Timescale == 0 {
@@ -103,7 +103,8 @@ func (r *fragmentReader) readSidx(s *boxScanner, p boxRange) ([]keyframeFragment
 	return append(points, keyframeFragment{at, rtp.Duration(time, int(x.Timescale))}), nil
 }
 
-// readMfra returns the access points in the mfra box at the end of the file, or nil if there is none.
+// readMfra returns the keyframe fragments that the mfra box at the end of the file lists, or nil if there is no such
+// box.
 func (r *fragmentReader) readMfra(s *boxScanner) ([]keyframeFragment, error) {
 	const size = 16 // of the mfro box, which gives the size of mfra
 	b, err := s.peek(s.size()-size, size)

@@ -116,8 +116,8 @@ func (r *hlsReader) mayHaveAudio(i, segment int, from, to time.Duration) bool {
 	return r.audio.segments[i].start < to+audioTolerance && r.audio.segmentEnd(i) > from-audioTolerance
 }
 
-// padWithSilence appends silence to samples that should span [from, to), because players stall when one track runs out.
-// It leaves a gap of up to the duration more, since that audio may be in the next segment.
+// padWithSilence appends silent frames to audio that should span [from, to), because players stall when one track runs
+// out. It adds none if the missing time is at most the argument more, since that audio may be in the next segment.
 func (t *track) padWithSilence(s *sampleRun, from, to, more time.Duration) {
 	t.silence.pad(s, rtp.Ticks(from, t.Rate), rtp.Ticks(to, t.Rate), rtp.Ticks(more, t.Rate))
 }
@@ -151,7 +151,7 @@ func (m *mediaPlaylist) segmentEnd(n int) time.Duration {
 	return m.end
 }
 
-// shift delays all segments.
+// shift adds the given duration to the start time of every segment in the playlist.
 func (m *mediaPlaylist) shift(by time.Duration) {
 	for i := range m.segments {
 		m.segments[i].start += by

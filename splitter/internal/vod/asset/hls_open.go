@@ -233,8 +233,8 @@ func (o *hlsOpener) alignStart(first, audio []sampleRun) {
 	x.video.shift(pts - x.startDTS)
 }
 
-// alignEnd reads the last segment and corrects the segment start times by its timestamps. For a playlist with one
-// segment, the caller passes its samples.
+// alignEnd corrects the segment start times of playlist m, using the actual timestamps in its last segment. If m has
+// only one segment, the caller passes that segment's samples in last.
 func (o *hlsOpener) alignEnd(m *mediaPlaylist, last []sampleRun) error {
 	n, base := len(m.segments)-1, o.reader.startDTS
 	if n > 0 {

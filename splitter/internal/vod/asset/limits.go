@@ -34,7 +34,7 @@ func (a *Asset) validate() error {
 	return nil
 }
 
-// sizeLimitedSink passes samples on until a segment exceeds the limits.
+// sizeLimitedSink is a SampleSink that forwards a segment's samples until they become too many or too large.
 type sizeLimitedSink struct {
 	SampleSink
 	samples int

@@ -39,12 +39,13 @@ type segmentRef struct {
 
 // A demuxer extracts the samples from a source segment.
 type demuxer interface {
-	// demux returns one run per track, with edit lists applied. near is the segment's approximate source timestamp, for
-	// unwrapping, or 0 if it is unknown.
+	// demux returns the samples of each track in source segment p, with edit lists applied. near is the segment's
+	// approximate source timestamp, or 0 if unknown. It is used to resolve timestamp wraparound.
 	demux(p *fileRange, near time.Duration) ([]sampleRun, error)
 }
 
-// newMediaPlaylist converts a parsed playlist. It must have ended, and have no gaps and no encryption.
+// newMediaPlaylist builds a mediaPlaylist from a parsed HLS playlist, which must have EXT-X-ENDLIST, no gaps and no
+// encryption.
 func newMediaPlaylist(uri string, h *playlist.HLS) (*mediaPlaylist, error) {
 	m := &mediaPlaylist{uri: uri, epochs: []int{0}}
 	switch {

@@ -25,7 +25,7 @@ const (
 // multivariant playlist, Open returns the first variant.
 func Open(ctx context.Context, f File) (*Asset, error) { return OpenVariant(ctx, f, 0) }
 
-// OpenVariant is like Open for variant n, which is less than Asset.Variants.
+// OpenVariant is like Open, but opens variant n of a multivariant playlist. n must be less than Asset.Variants.
 func OpenVariant(ctx context.Context, f File, n int) (asset *Asset, err error) {
 	s := boxScanner{ctx: ctx, file: f}
 	head, err := s.peek(0, 2<<10)
@@ -132,7 +132,7 @@ func (s *boxScanner) find(typ string) (boxRange, error) {
 	}
 }
 
-// has reports whether a box of a type follows, and advances past it.
+// has reports whether the rest of the file has a top-level box of type typ, and advances past that box.
 func (s *boxScanner) has(typ string) (bool, error) {
 	for s.next < s.size() {
 		if p, err := s.nextBox(); err != nil || p.typ == typ {

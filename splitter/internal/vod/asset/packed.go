@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// compactSampleIndex is the segmentReader of a progressive MP4, with one element per track. It takes about a quarter of
-// the memory of the sample tables that it replaces once the segments are planned.
+// compactSampleIndex is the segmentReader of a progressive MP4, with one element per track. It replaces the file's
+// sample tables once the segment boundaries are chosen, and takes about a quarter of their memory.
 type compactSampleIndex []compactTrackIndex
 
 // A compactTrackIndex stores the samples of a track as varints, which can be decoded from the start of any segment.
@@ -31,8 +31,8 @@ type compactSampleRun struct {
 	silence  uint32 // silent frames after the samples
 }
 
-// pack encodes the samples of t. starts has the first sample of each segment, and the end of the last one.
-// dtsOffset is added to all timestamps.
+// pack encodes the sample table as a compactTrackIndex. starts holds the index of each segment's first sample, followed
+// by the end index of the last segment. dtsOffset is added to all timestamps.
 func (t *sampleTable) pack(starts []int, dtsOffset int64) compactTrackIndex {
 	p := compactTrackIndex{silence: t.silence, runs: make([]compactSampleRun, 0, len(starts)-1)}
 	indexes := map[sampleTiming]uint64{}
@@ -78,7 +78,8 @@ func (p *compactTrackIndex) memorySize() int64 {
 	return int64(cap(p.data) + 12*cap(p.timings) + 32*cap(p.runs))
 }
 
-// unpack passes the samples of segment n to sink, as the given track. media must contain the run's range.
+// unpack passes the track's samples in segment n to sink, under the given track number. media must hold the part of the
+// file that contains those samples.
 func (p *compactTrackIndex) unpack(n int, media *fileRange, track int, sink SampleSink) {
 	run := &p.runs[n]
 	b := p.data[:run.end]

@@ -10,7 +10,8 @@ import (
 	"weir/proxy/rtp"
 )
 
-// openProgressive plans the segments of an MP4 whose moov box describes all samples, and packs its tables.
+// openProgressive indexes an MP4 whose moov box describes all samples. It chooses the segment boundaries, and converts
+// the sample tables to a compactSampleIndex.
 func (a *Asset) openProgressive(size int64, moov *box.MoovBox, selected []selectedTrak) error {
 	plan := &segmentPlanner{}
 	for i := range selected {
@@ -96,7 +97,7 @@ func (p *segmentPlanner) planBoundaries(tracks []track) (isKeyed bool) {
 	return isKeyed
 }
 
-// segments returns the timeline of the first track. The last segment lasts until all tracks have ended.
+// segments returns the asset's segments, timed by the first track. The last segment lasts until all tracks have ended.
 func (p *segmentPlanner) segments(tracks []track) (all []Segment) {
 	var end time.Duration
 	for i, t := range p.tracks {
@@ -139,7 +140,8 @@ func (a *Asset) align(selected []selectedTrak, first []int64) (shift []int64) {
 	return shift
 }
 
-// trim drops the samples after the end of the edit, and those before time from that the decoder does not need.
+// trim drops the samples that lie after the end of the track's edit list. It also drops those before the time from,
+// except the ones that a decoder needs in order to start at that time.
 func (t *sampleTable) trim(e *selectedTrak, from int64) error {
 	if from > 0 {
 		n := min(t.sampleAt(from), t.to-1)

@@ -14,14 +14,14 @@ type sampleRun struct {
 	samples []sample
 }
 
-// A sample holds the arguments of SampleSink.Add.
+// A sample is one video or audio frame with its timing, in the form that SampleSink.Add takes.
 type sample struct {
 	data                []byte
 	duration, ptsOffset int
 	isKey               bool
 }
 
-// writeTo passes the run to sink, as the given track.
+// writeTo passes the samples in s to sink, under the given track number.
 func (s *sampleRun) writeTo(sink SampleSink, number int) {
 	if len(s.samples) == 0 {
 		return
@@ -130,7 +130,8 @@ func newSampleRun(x *mpegts.ElementaryStream, maxGap time.Duration) (s sampleRun
 // maxGapSeconds is the longest gap in an elementary stream that is not a timestamp discontinuity.
 const maxGapSeconds = 10
 
-// clipFrames returns the frames with a DTS in [from, to) as a run. The next frame gives the last one's duration.
+// clipFrames converts the frames with a DTS in [from, to) to a sampleRun. The duration of the last one is taken from
+// the DTS of the frame that follows it.
 func clipFrames(x *mpegts.ElementaryStream, from, to int64, maxGap time.Duration) sampleRun {
 	some := *x
 	some.Frames = x.Frames[framesBefore(x, from):]

@@ -25,7 +25,8 @@ func (a *Asset) Samples(ctx context.Context, from File, n int, to SampleSink) er
 	return a.readLimited(ctx, from, n, a.allTracks(), to)
 }
 
-// readLimited passes the samples that the given tracks have in segment n to sink, within the limits.
+// readLimited passes the samples of the given tracks in segment n to sink. It fails if the samples are too many or too
+// large.
 func (a *Asset) readLimited(ctx context.Context, from File, n int, tracks []int, sink SampleSink) error {
 	if n < 0 || n >= len(a.Segments) {
 		return ErrNotFound

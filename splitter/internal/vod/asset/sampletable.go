@@ -43,7 +43,7 @@ func (t *sampleTable) memorySize() int64 {
 	return int64(4*len(t.sizes) + 16*len(t.stts) + 8*len(t.ctts) + 4*len(t.keyframes) + 12*len(t.chunkStarts))
 }
 
-// maxSamples bounds a track. It is more than two days of AAC.
+// maxSamples bounds the number of samples in a track. It allows more than two days of AAC.
 const maxSamples = 10e6
 
 // newSampleTable reads an stbl box, and checks its tables against each other and against the file's size.
@@ -223,7 +223,8 @@ func (t *sampleTable) each(from, to int, visit func(offset, size int64, timing s
 	}
 }
 
-// run returns all samples. p must start at the beginning of the file, and contain them.
+// run returns all samples in the table, with their data. p must start at the beginning of the file, and contain that
+// data.
 func (t *sampleTable) run(p *fileRange) (s sampleRun, err error) {
 	t.each(0, t.to, func(offset, size int64, timing sampleTiming) {
 		if offset+size > int64(len(p.data)) {
@@ -237,7 +238,8 @@ func (t *sampleTable) run(p *fileRange) (s sampleRun, err error) {
 	return s, err
 }
 
-// A segmentPlanner divides the sample tables of a progressive MP4 into segments. It is discarded after the open.
+// A segmentPlanner divides the sample tables of a progressive MP4 into segments. It is used only while the asset is
+// being opened.
 type segmentPlanner struct {
 	tracks     []*sampleTable
 	dtsOffsets []int64

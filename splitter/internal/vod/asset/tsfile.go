@@ -9,9 +9,9 @@ import (
 	"weir/splitter/mpegts"
 )
 
-// tsReader is the segmentReader of an MPEG-TS file, which has no index. Segments are nominally of equal duration, and
-// each starts at the last keyframe before its nominal time. Their contents therefore do not depend on where the search
-// for them started.
+// tsReader is the segmentReader of an MPEG-TS file, which has no index. It divides the file's duration into equal
+// intervals, and starts each segment at the last keyframe before its interval. A segment's content therefore does not
+// depend on the file offset at which the search for it began.
 type tsReader struct {
 	*tsDemuxer
 	psi []byte // the packets with the PAT and the PMT
@@ -31,7 +31,7 @@ const (
 	maxAudioLag = 2 * time.Second
 	// maxAudioLead is how much earlier than its video the audio may be muxed.
 	maxAudioLead = time.Second
-	// keyframeLookback is how far before a boundary the search for a keyframe starts.
+	// keyframeLookback is how long before a segment's nominal start time the search for its keyframe begins.
 	keyframeLookback = 3 * time.Second
 	// audioRounding is the rounding error of audio timestamps. Segment boundaries are shifted by this much, so that
 	// rounding never moves an audio frame from one segment to the next.
@@ -184,7 +184,7 @@ const (
 	maxProbes    = 40
 )
 
-// probe adds the time at a file offset to the seek index.
+// probe reads the timestamp at a file offset, and adds that offset and time to the seek index.
 func (r *tsReader) probe(ctx context.Context, f File, at int64) error {
 	clock, err := r.dtsAt(ctx, f, at)
 	if err != nil {

@@ -19,7 +19,7 @@ type seekPoint struct {
 	time   time.Duration
 }
 
-// maxSeekPoints bounds the index. A day has fewer segments.
+// maxSeekPoints bounds the number of points in a seekIndex. It is enough for one point per segment of a day-long file.
 const maxSeekPoints = 1 << 14
 
 // add inserts a point, unless the index is full or the point's time is out of order.

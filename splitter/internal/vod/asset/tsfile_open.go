@@ -130,8 +130,8 @@ func (r *tsReader) endDTS(all []mpegts.ElementaryStream) (end time.Duration) {
 	return end
 }
 
-// halfPTSRange is half of the range of a 33-bit PTS. It is the first estimate of a file's duration, because unwrapping
-// timestamps around it works for any duration up to the full range.
+// halfPTSRange is half of the range of a 33-bit PTS. It serves as the initial estimate of a TS file's duration.
+// Timestamps are unwrapped to the value nearest that estimate, which is correct for any duration up to the full range.
 const halfPTSRange = 1 << 32 / 90000 * time.Second
 
 // planSegments sets the segment duration and count. Files with a high bitrate get shorter segments, to save memory.

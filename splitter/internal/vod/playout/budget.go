@@ -36,8 +36,8 @@ func (b *MemoryBudget) release(s *segmentRefCount) {
 	}
 }
 
-// canFit reports whether one more viewer can play a segment. A new viewer must leave an eighth of the budget for
-// existing viewers that resume or seek. One segment always fits.
+// canFit reports whether the memory budget allows one more viewer to play segment s. A new viewer must leave an eighth
+// of the budget free for existing viewers that resume or seek. A segment always fits if no other is playing.
 func (b *MemoryBudget) canFit(s *segmentRefCount, isNew bool) bool {
 	if s.players.Load() > 0 {
 		return true
@@ -49,7 +49,8 @@ func (b *MemoryBudget) canFit(s *segmentRefCount, isNew bool) bool {
 	return held == 0 || held+s.size <= limit
 }
 
-// HasBudget reports whether one more viewer can play from a position. isNew says that the viewer has not played yet.
+// HasBudget reports whether the MemoryBudget allows one more viewer to play from a position. isNew means that the
+// viewer has not played anything yet.
 func (p *RTPAsset) HasBudget(ctx context.Context, at Position, isNew bool) (bool, error) {
 	if p.Room == nil || p.Room.limit == 0 {
 		return true, nil

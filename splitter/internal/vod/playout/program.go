@@ -59,7 +59,7 @@ func (s assetTimeline) segment(n int) asset.Segment { return s[n] }
 // A SegmentLoader returns a segment made by RTPAsset.Packetize, usually from a cache. It is called concurrently.
 type SegmentLoader func(ctx context.Context, segment int) (*Segment, error)
 
-// loadSegment loads a segment and updates loadTime.
+// loadSegment loads a segment, and updates p.loadTime, the estimate of how long loading a segment takes.
 func (p *RTPAsset) loadSegment(ctx context.Context, segment int) (*Segment, error) {
 	start := time.Now()
 	seg, err := p.loader(ctx, segment)
@@ -125,8 +125,9 @@ type Position struct{ segment, packet int }
 // longer than 20 s.
 const maxSeekBack = 3
 
-// Seek returns the position and the offset of the last keyframe at or before an offset. If none is near, it returns the
-// start of the segment. A negative offset, as for a channel item that is about to start, means 0.
+// Seek finds the last keyframe at or before the playback offset to, and returns its position and its offset. If no
+// keyframe is near, it returns the start of the segment that contains to. A negative offset, which a channel passes for
+// an asset that is about to start, counts as 0.
 func (p *RTPAsset) Seek(ctx context.Context, to time.Duration) (Position, time.Duration, error) {
 	to = min(max(0, to), p.Lasts)
 	if p.source != nil {
@@ -145,8 +146,8 @@ func (p *RTPAsset) Seek(ctx context.Context, to time.Duration) (Position, time.D
 	return Position{last, 0}, p.timeline.segment(last).Begins - p.firstPTS(), nil
 }
 
-// Find returns the position of the first packet due at or after an offset. It need not be a keyframe, so it suits only
-// a player that resumes.
+// Find returns the position of the first packet due at or after a playback offset. That packet need not start a
+// keyframe, so Find suits only a player that resumes where it stopped.
 func (p *RTPAsset) Find(ctx context.Context, to time.Duration) (Position, error) {
 	at, n := p.segmentAt(to)
 	seg, err := p.loadSegment(ctx, n)

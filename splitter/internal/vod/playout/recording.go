@@ -107,8 +107,8 @@ func (s *Segment) SendTimes(track int) (first, last, next time.Duration, ok bool
 	return first, last, last + step, ok
 }
 
-// StartPosition returns the position and the PTS of the last keyframe at or before a time, given the segment's number.
-// If there is none, it returns the first packet and false.
+// StartPosition returns the position and the PTS of the segment's last keyframe at or before a time. number is the
+// index of s in the recording. If there is no such keyframe, it returns the position of the first packet and false.
 func (s *Segment) StartPosition(number int, to time.Duration) (at Position, pts time.Duration, isKeyframe bool) {
 	b, isKeyframe := s.keyframeAt(to)
 	if !isKeyframe {

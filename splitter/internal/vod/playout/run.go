@@ -25,7 +25,7 @@ const MaxBurst = 64
 const (
 	// maxAudioDelay is how long audio waits to be sent with the next video frame. The cost of sending is per write.
 	maxAudioDelay = 50 * time.Millisecond
-	// tick is the granularity of send times, for all assets and viewers.
+	// tick is the interval to which packet send times are rounded up, for all assets and viewers.
 	tick = 5 * time.Millisecond
 	// minPrefetchLead and maxPrefetchLead bound how long before the end of a segment the next one is requested. Later
 	// is better: a viewer holds the segment from then on, and many seek away before they need it.
@@ -90,7 +90,8 @@ func (p *RTPAsset) prefetchLead() time.Duration {
 	return min(minPrefetchLead+2*time.Duration(p.loadTime.Load()), maxPrefetchLead)
 }
 
-// play sends the packets that are due before a time, and returns their number.
+// play sends each packet at its send time, and stops at the first one that is not due before the given time. It returns
+// the number of packets sent.
 func (c *packetCursor) play(
 	ctx context.Context, before time.Duration, start time.Time, to PacketSink,
 ) (sent int, err error) {
@@ -110,8 +111,8 @@ func (c *packetCursor) play(
 	return sent, nil
 }
 
-// roundUpToTick rounds a send time up to a multiple of tick. Viewers then wake together, which saves most of the cost
-// of waking.
+// roundUpToTick rounds a send time up to a multiple of tick. The goroutines of all viewers then wake at the same
+// moments, which costs far less CPU than waking each separately.
 func roundUpToTick(due time.Time) time.Time {
 	if early := due.Sub(due.Truncate(tick)); early > 0 {
 		return due.Add(tick - early)

@@ -57,7 +57,7 @@ func (c *Cache) Run(ctx context.Context) {
 	}
 }
 
-// startSession hands a session to Run. It does nothing for nil.
+// startSession hands an origin session to Cache.Run, which runs it. It does nothing if s is nil.
 func (c *Cache) startSession(s *session) {
 	if s == nil {
 		return
@@ -74,7 +74,8 @@ const (
 	fullBackoff   = 5 * time.Second // how long a full cache refuses seeks that need a new session
 )
 
-// sweepAll sweeps every recording. Those with a session also sweep themselves.
+// sweepAll removes idle readers and expired segments from every recording. A recording with an open origin session also
+// does this by itself.
 func (c *Cache) sweepAll(now time.Time) {
 	c.mu.Lock()
 	all := slices.Collect(maps.Keys(c.recordings))
@@ -123,7 +124,7 @@ func (r *Recording) drop(n int) {
 	}
 }
 
-// sweep removes idle readers, and expired segments that no reader is heading for.
+// sweep removes the recording's idle readers, and the expired segments that all remaining readers have already passed.
 func (r *Recording) sweep(now time.Time) {
 	r.swept = now
 	maps.DeleteFunc(r.readers, func(v *Reader, _ struct{}) bool { return v.isIdle(now) })
@@ -139,7 +140,8 @@ func (r *Reader) isIdle(now time.Time) bool {
 	return !r.isWaiting && now.Sub(r.lastActive) > idleTimeout
 }
 
-// noReader is the distance to the next reader for a segment that no reader is heading for.
+// noReader stands in for a segment's distance from the nearest reader when all readers have already passed that
+// segment.
 const noReader = math.MaxInt
 
 // each calls do for every cached segment. ahead is the number of segments by which it is ahead of the nearest reader,

@@ -53,7 +53,8 @@ const maxDuration = 48 * time.Hour
 // responseTimeout bounds the wait for each RTSP response.
 const responseTimeout = 5 * time.Second
 
-// Open describes a recording at its origin. Errors are *proxy.Refusal or ErrNotFound.
+// Open sends DESCRIBE to an RTSP origin and returns the recording that it describes. Errors are *proxy.Refusal or
+// ErrNotFound.
 func (c *Cache) Open(ctx context.Context, dial DialFunc) (*Recording, error) {
 	now := time.Now()
 	t := &Recording{
@@ -124,8 +125,8 @@ func (r *Recording) claimCheck(within time.Duration) (isNew, isCached bool) {
 	return isNew, r.count > 0
 }
 
-// resetLimits forgets that the origin ended the recording early or refused a seek. It may have done so only because it
-// was shutting down.
+// resetLimits forgets that the origin ended the recording early or refused a seek, so that later sessions try again.
+// The origin may have done either only because it was shutting down.
 func (r *Recording) resetLimits() {
 	r.cache.mu.Lock()
 	defer r.cache.mu.Unlock()

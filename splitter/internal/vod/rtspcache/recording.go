@@ -24,11 +24,11 @@ import (
 )
 
 const (
-	// lookaheadSegments is how far ahead of a reader a session is opened for a missing segment. The lead is needed
-	// because origins start at an earlier keyframe.
+	// lookaheadSegments is how far ahead of a reader the cache looks for a missing segment, to open an origin session
+	// for it. The session must open early because origins start playing at an earlier keyframe.
 	lookaheadSegments = int(12 * time.Second / playout.RecordingSegmentDuration)
-	// nearbySegments is how close a session must be to a segment for a reader to wait for it instead of opening a new
-	// session.
+	// nearbySegments is a distance in segments. If an origin session is this close to a missing segment, a reader waits
+	// for that session instead of opening a new one.
 	nearbySegments = int(2 * time.Second / playout.RecordingSegmentDuration)
 	// prebufferSegments is the number of segments to buffer after the first one before playback starts, to absorb
 	// jitter.
@@ -172,7 +172,8 @@ func (r *Reader) moveTo(n int, now time.Time) {
 	r.recording.readers[r] = struct{}{}
 }
 
-// usableEntry returns segment n if it is cached. A partial segment serves only a reader that started in it.
+// usableEntry returns segment n if it is cached, or nil. A segment that is only partly cached is returned only to a
+// reader that started playing within it.
 func (r *Reader) usableEntry(n int) *cacheEntry {
 	if c := r.recording.entries[n]; c != nil && (!c.isPartial || n == r.first) {
 		return c
@@ -180,7 +181,8 @@ func (r *Reader) usableEntry(n int) *cacheEntry {
 	return nil
 }
 
-// isOnItsWay reports whether a session will deliver segment n in time for a reader at segment at.
+// isOnItsWay reports whether an origin session will deliver segment n in time for a reader whose current segment number
+// is at.
 func (r *Recording) isOnItsWay(n, at int) bool {
 	return slices.ContainsFunc(r.sessions, func(p *session) bool {
 		return !p.isDone && p.next <= n && max(p.next, p.target) >= at-nearbySegments

@@ -106,7 +106,8 @@ func (s *seekState) awaitPrebuffer(n int) <-chan struct{} {
 	return nil
 }
 
-// sessionFor returns a session that was opened for segment n and has barely started, or nil.
+// sessionFor returns an origin session that was opened to fetch segment n and has only just started, so that a seek can
+// share it. It returns nil if there is none.
 func (r *Recording) sessionFor(n int) *session {
 	for _, p := range r.sessions {
 		if !p.isDone && p.target == n && p.next <= p.first+prebufferSegments {

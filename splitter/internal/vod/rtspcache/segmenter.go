@@ -189,7 +189,7 @@ func (s *segmenter) isPast(end time.Duration) bool {
 	return earliest >= end && earliest <= latest || latest >= end+maxTrackSkew
 }
 
-// closeSegment stores the first pending segment.
+// closeSegment passes the oldest segment that is still being assembled to the session, which caches it.
 func (s *segmenter) closeSegment() {
 	all, isPartial := s.pending[0], !s.hasStart
 	var following []playout.TimedPacket

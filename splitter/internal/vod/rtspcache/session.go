@@ -138,8 +138,8 @@ func (s *session) handlePacket(track int, pkt []byte) {
 	s.segmenter.write(track, pkt)
 }
 
-// store caches the next segment, given its packets and those around it. It stops the session if no more segments are
-// needed.
+// store caches the session's next segment. all holds that segment's packets, and last and following hold the packets
+// before and after it. store stops the session if no more segments are needed.
 func (s *session) store(all, last, following []playout.TimedPacket, isPartial bool) {
 	s.stallTimer.Reset(stallTimeout)
 	t := s.recording
@@ -175,7 +175,8 @@ func (s *session) store(all, last, following []playout.TimedPacket, isPartial bo
 	t.notify()
 }
 
-// spliceIfMissing returns the spliced packets of the next segment, or false if that segment is already cached.
+// spliceIfMissing returns the packets of the session's next segment, adjusted so that no frame is lost or repeated next
+// to segments from other sessions. It returns false if the segment is already cached.
 func (s *session) spliceIfMissing(
 	all, last, following []playout.TimedPacket, isPartial bool,
 ) ([]playout.TimedPacket, bool) {
@@ -217,7 +218,8 @@ func (s *session) isTargetWanted() bool {
 	})
 }
 
-// hasFollower reports whether a reader can reach the session's position through cached segments alone.
+// hasFollower reports whether some reader will need this session, because every segment between that reader and the
+// session's position is cached.
 func (s *session) hasFollower() bool {
 	positions := s.recording.readerPositions()
 	i, isCovered := slices.BinarySearch(positions, s.next)
