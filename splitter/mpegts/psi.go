@@ -87,7 +87,7 @@ func (t *psiParser) parsePAT(b []byte) (changed bool) {
 	return changed
 }
 
-// parsePMT parses the body of a PMT, and reports whether it is new or its list of streams has changed.
+// parsePMT parses the body of a PMT, and reports whether the known programs or their streams have changed.
 func (t *psiParser) parsePMT(pid uint16, b []byte) (changed bool) {
 	if len(b) < 4 {
 		return false
