@@ -137,8 +137,8 @@ func (l *Log) isRotated() bool {
 	return err1 == nil && (errors.Is(err2, os.ErrNotExist) || err2 == nil && !os.SameFile(open, named))
 }
 
-// flush writes the buffered lines, while new ones go into the spare buffer. After a short write, the rest is kept for
-// the next flush.
+// flush writes the buffered lines to the access log. Lines that arrive meanwhile go into the spare buffer. After a
+// short write, the unwritten bytes are kept for the next flush.
 func (l *Log) flush() {
 	l.mu.Lock()
 	b := l.buf

@@ -112,8 +112,8 @@ func (a *loggingWriter) finish(l *Log) {
 	l.write(&a.entry)
 }
 
-// cacheResult reduces a Cache-Status header (RFC 9211) to hit, stale, miss, or pass for an uncacheable request. The
-// last entry is this node's.
+// cacheResult reduces a Cache-Status header (RFC 9211) to "hit", "stale", "miss", or "pass" for an uncacheable request.
+// It reads the header's last entry, which is the one that this node added.
 func cacheResult(status string) string {
 	status = status[strings.LastIndexByte(status, ',')+1:]
 	switch {

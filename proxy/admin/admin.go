@@ -174,9 +174,9 @@ func serve(srv *http.Server, ln net.Listener, served chan<- error) {
 	served <- srv.Serve(deadlineListener{ln})
 }
 
-// server returns the HTTP server, whose requests end with ctx. It has no ReadTimeout or WriteTimeout, because either
-// would cancel a long pprof profile. conns counts the connection goroutines. The count is exact, because net/http
-// reports StateNew before it starts such a goroutine, and the final state as the goroutine ends.
+// server returns the admin API's HTTP server, whose requests end with ctx. It has no ReadTimeout or WriteTimeout,
+// because either would cancel a long pprof profile. conns counts the connection goroutines. The count is exact, because
+// net/http reports StateNew before it starts such a goroutine, and the final state as the goroutine ends.
 func (a *Admin) server(ctx context.Context, conns *sync.WaitGroup) *http.Server {
 	return &http.Server{
 		Handler:           a.routes(),
@@ -196,8 +196,8 @@ func (a *Admin) server(ctx context.Context, conns *sync.WaitGroup) *http.Server 
 	}
 }
 
-// waitForConns waits for the connection goroutines, but only for a limited time: a part that hangs in Status must not
-// block shutdown.
+// waitForConns waits a limited time for the goroutines that serve admin API connections. The limit keeps a component
+// that hangs in its Status method from blocking shutdown.
 func (a *Admin) waitForConns(conns *sync.WaitGroup) {
 	ended := make(chan struct{})
 	go closeWhenDone(conns, ended)

@@ -20,7 +20,8 @@ type trafficHistory struct {
 	viewers, sent []float64
 }
 
-// sampleHistory samples admission control's status until ctx is done.
+// sampleHistory periodically records the viewer count and the egress bit rate for the status page's charts, until ctx
+// is done.
 func (a *Admin) sampleHistory(ctx context.Context) {
 	tick := time.NewTicker(sampleInterval)
 	defer tick.Stop()

@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// writeTimeout is how long a client may read nothing of a response.
+// writeTimeout is how long a write to an admin API client may go without progress before it fails.
 const writeTimeout = 15 * time.Second
 
-// A deadlineListener accepts deadlineConns.
+// A deadlineListener wraps each accepted connection in a deadlineConn, so that stalled writes time out.
 type deadlineListener struct{ net.Listener }
 
 // Accept implements [net.Listener].

@@ -6,7 +6,8 @@ import (
 	"strconv"
 )
 
-// formatScaled formats f in the largest unit in which it is at least 1.
+// formatScaled formats f with the largest of units that keeps the number at or above 1. Each unit is step times the
+// previous one.
 func formatScaled(f, step float64, units []string) string {
 	i := 0
 	for math.Abs(f) >= step && i < len(units)-1 {

@@ -48,7 +48,7 @@ func (a *Admin) checkPart(p NamedPart) readinessResult {
 	return readinessResult{p.Name, stateFailed, reason}
 }
 
-// line formats c for /readyz?verbose, with the reason if reveal is set.
+// line formats the readiness result as one line of /readyz?verbose. It includes the reason only if reveal is set.
 func (c readinessResult) line(reveal bool) string {
 	var s string
 	switch c.State {

@@ -16,8 +16,9 @@ import (
 
 const (
 	pingInterval = time.Second
-	// maxMissedPings is the number of intervals that one Ping may take. Counting ticks instead of measuring time
-	// keeps a process that was suspended or starved of CPU from being taken for deadlocked.
+	// maxMissedPings is how many ping intervals a component's Ping may take before the component counts as deadlocked.
+	// The limit is in timer ticks, not elapsed time, so that a suspended or CPU-starved process does not look
+	// deadlocked.
 	maxMissedPings = 10
 	// maxStackDump limits the goroutine stacks in the log, in bytes.
 	maxStackDump = 256 << 10
@@ -40,7 +41,8 @@ func newProbes(parts []NamedPart) map[string]*livenessProbe {
 	return probes
 }
 
-// tick starts a Ping unless one is in flight. It reports whether the part became stuck with this tick.
+// tick calls the component's Ping in the background, unless the previous call is still running. It returns true only on
+// the tick at which that call becomes overdue.
 func (p *livenessProbe) tick() bool {
 	n := p.missed.Add(1)
 	if n == 1 {

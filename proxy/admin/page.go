@@ -22,8 +22,8 @@ var pageHTML string
 //go:embed page.js
 var pageScript string
 
-// The status page is cached for pageTTL, for up to maxCachedPages different searches, so that ten operators cost no
-// more than one.
+// A rendered status page is cached for pageTTL, so that many operators cost no more than one. The cache holds one page
+// per search string, up to maxCachedPages.
 const (
 	pageTTL        = 2 * time.Second
 	maxCachedPages = 16

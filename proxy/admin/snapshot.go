@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// Limits of the status page. A search finds the rows that are left out.
+// Size limits of the status page. Operators can use the page's search to find rows beyond the limit.
 const (
 	maxRows     = 200 // per table
 	maxProblems = 20
@@ -98,7 +98,8 @@ type admissionStatus struct {
 	Banned  int               `json:"banned_addresses"`
 }
 
-// takeSnapshot reads the status of the named parts. It skips fields of an unexpected type.
+// takeSnapshot decodes the status of the named components into the status page's model. It skips JSON fields of an
+// unexpected type.
 func (a *Admin) takeSnapshot(names ...string) *statusPageModel {
 	snap := &statusPageModel{}
 	parts := map[string]any{

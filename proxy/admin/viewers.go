@@ -11,7 +11,7 @@ import (
 	"weir/proxy"
 )
 
-// A pageButton is a button on the status page. It sends the same admin API request as the corresponding command.
+// A pageButton is a button on the status page. It sends the same admin API request as the weir command for that action.
 type pageButton struct {
 	Label, Method string
 	Path          string // relative to the admin API's root

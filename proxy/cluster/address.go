@@ -7,7 +7,8 @@ import (
 	"strings"
 )
 
-// advertise returns the address at which other nodes reach this one. Port 0 stands for the bound port.
+// advertise returns the gossip address at which other nodes reach this one. A port of 0 in the result means the port
+// that the gossip listener is bound to.
 func (o *Options) advertise(listen netip.AddrPort) (netip.AddrPort, error) {
 	if o.Advertise != "" {
 		return parseAdvertise(o.Advertise)

@@ -7,8 +7,8 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// A broadcaster numbers this node's records and queues records for gossip. Cluster.mu guards it, except for the queues,
-// which have their own locks.
+// A broadcaster assigns sequence numbers to this node's gossip records, and queues records for sending. Cluster.mu
+// guards it, except for the queues, which have their own locks.
 type broadcaster struct {
 	epoch, seq     uint64 // of this node's last record
 	state          nodeLifecycleState
@@ -38,7 +38,8 @@ func (v *broadcaster) isEcho(r *gossipRecord) bool {
 	return r.epoch < v.epoch || r.epoch == v.epoch && r.seq <= v.seq
 }
 
-// queue adds a record to the urgent or the bulk queue. The queues call nothing that takes Cluster.mu.
+// queue adds a gossip record to the urgent or the low-priority send queue. The queues never call code that locks
+// Cluster.mu.
 func (v *broadcaster) queue(e *storedGossipRecord) {
 	b := &broadcast{string(e.id[:]) + e.topic, e.append(nil), e}
 	if e.urgent {

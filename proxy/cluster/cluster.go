@@ -193,7 +193,7 @@ func (c *Cluster) maintenanceLoop(ctx context.Context) {
 	}
 }
 
-// maintain calls expire, and logs each newly found node that has the same name as this one.
+// maintain drops expired gossip records and members, and logs each newly found node that has the same name as this one.
 func (c *Cluster) maintain(now time.Time) {
 	defer proxy.Recover(c.log, proxy.ScopeCluster, nil)
 	for _, at := range c.expire(now) {

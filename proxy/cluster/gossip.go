@@ -14,8 +14,8 @@ import (
 	"go.uber.org/zap"
 )
 
-// settleDelay is how long a topic must go without updates before its last record is republished as urgent. Frequent
-// updates get fewer retransmissions, because the next update replaces a lost one.
+// settleDelay is how long a gossip topic must go without updates before its last record is sent again with high
+// priority. Frequent updates are retransmitted less often, so without this the last one could miss a node.
 const settleDelay = 3 * time.Second
 
 // Tell implements [proxy.Peers]. It publishes b under topic. A message within three seconds of the previous one on its
@@ -136,9 +136,9 @@ func (b *broadcast) Invalidates(other memberlist.Broadcast) bool {
 // Finished implements memberlist.Broadcast.
 func (b *broadcast) Finished() {}
 
-// Message implements [memberlist.Broadcast]. It returns a copy, because memberlist reads it after releasing the queue's
-// lock. It returns nil for an expired or replaced record: the replacement may be in the other queue, and queues have no
-// way to remove an entry.
+// Message implements [memberlist.Broadcast]. It returns a copy of the encoded record, because memberlist reads it after
+// releasing the queue's lock. It returns nil if the record has expired or a newer one has replaced it. Such a record
+// can still be queued, because memberlist's queues have no way to remove an entry.
 func (b *broadcast) Message() []byte {
 	left := time.Until(b.entry.expires).Milliseconds()
 	if left <= 0 || b.entry.replaced.Load() {
@@ -192,8 +192,9 @@ func (d memberlistDelegate) LocalState(bool) []byte {
 	return b
 }
 
-// MergeRemoteState implements [memberlist.Delegate]. New records are relayed, because other nodes may have been
-// partitioned too. A node that has just started does not relay them, because the others already have them.
+// MergeRemoteState implements [memberlist.Delegate]. It stores the records from a full state exchange and rebroadcasts
+// the new ones, which other nodes may also have missed during a partition. A node that has just started does not
+// rebroadcast, because the others already have the records.
 func (d memberlistDelegate) MergeRemoteState(b []byte, _ bool) {
 	defer proxy.Recover(d.c.log, proxy.ScopeCluster, nil)
 	d.c.mu.Lock()

@@ -95,8 +95,8 @@ func (n *Node) Addr(proto string) (addr string, ok bool) {
 	return "", false
 }
 
-// instanceName returns the memberlist name of this run of the node. It includes the epoch, because for some time
-// memberlist rejects a known name from a new address.
+// instanceName returns the name by which memberlist knows this process: the node's name and its start time. The start
+// time is included because memberlist temporarily rejects a known name that comes from a new address.
 func (i *Identity) instanceName() string { return fmt.Sprintf("%s-%x", i.Name, i.Epoch) }
 
 // validate checks that the identity can be encoded.

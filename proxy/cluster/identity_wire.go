@@ -28,7 +28,7 @@ const (
 	tagPath     = 9 // repeated
 )
 
-// Roles and protocols are encoded as their index in these lists. 0 means none.
+// In an encoded node identity, a role or a protocol is stored as its index in these lists. Index 0 means none.
 var (
 	roles  = []Role{"", Edge, Origin}
 	protos = []string{"", "rtsp", "rtsps", "http", "https"}

@@ -15,7 +15,8 @@ import (
 	"weir/proxy/textfile"
 )
 
-// maxKeys limits the keys in a key file, because every foreign packet is tried with all of them.
+// maxKeys limits the number of keys in a key file, because a packet from outside the cluster costs one decryption
+// attempt per key.
 const maxKeys = 8
 
 // readKeys reads a key file. Its errors never quote the file's contents.

@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// deadNodeTTL is how long rejoining a failed node is attempted. It may be on the other side of a network partition.
+	// deadNodeTTL is how long this node keeps trying to reconnect to a failed node, which may only be cut off by a
+	// network partition.
 	deadNodeTTL = 24 * time.Hour
 	// leftNodeTTL is how long a node stays listed after a graceful leave.
 	leftNodeTTL = time.Minute
@@ -38,13 +39,14 @@ type member struct {
 	conflictLogged bool
 }
 
-// A memberTable holds the instances of all other nodes. Cluster.mu guards everything but alive.
+// A memberTable holds one member for each known process of the other cluster nodes. Cluster.mu guards all fields except
+// alive.
 type memberTable struct {
 	all   map[string]*member // by instance name
 	alive atomic.Int64       // includes this node; read by the queues without the lock
 }
 
-// recount updates alive.
+// recount stores the number of live members, including this node, in m.alive.
 func (m *memberTable) recount() {
 	n := int64(1)
 	for _, one := range m.all {
@@ -156,8 +158,8 @@ func (c *Cluster) onLeave(name string, now time.Time) {
 	}
 }
 
-// markLeft marks a member as left and returns a copy of it. The member is kept for rejoin attempts, unless a newer
-// instance of the node is alive.
+// markLeft records that a member has left the cluster, and returns a copy of it. The member stays in the table for
+// reconnection attempts, unless another process of the same node is alive, which again reports.
 func (c *Cluster) markLeft(name string, now time.Time) (was member, again bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

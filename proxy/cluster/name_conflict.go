@@ -16,11 +16,11 @@ import (
 // Only the second case is reported as a name conflict.
 
 const (
-	// conflictPings is the number of consecutive pings that a same-name member must acknowledge to count as a conflict.
-	// A previous instance that is shutting down responds only briefly.
+	// conflictPings is how many consecutive pings a member with this node's name must answer before it counts as a name
+	// conflict. This node's previous process answers only briefly while it shuts down.
 	conflictPings = 3
-	// conflictDelay is the time after which a same-name member counts as a conflict even if it acknowledges no pings. A
-	// previous instance is declared dead sooner.
+	// conflictDelay is how long a member with this node's name may stay listed as alive before it counts as a name
+	// conflict, even if it answers no pings. This node's previous process would be declared dead sooner.
 	conflictDelay = time.Minute
 )
 
@@ -131,10 +131,10 @@ func (c *Cluster) updateSameNameState(r gossipRecord) {
 	}
 }
 
-// receiveOwn handles a received record that carries this node's ID. It ignores records that this node or an earlier
-// instance published. A record that looks newer was published before the clock was set back, and would make other nodes
-// discard this node's messages. This node then republishes its records with a higher epoch, unless another member has
-// its name. c.mu must be held.
+// receiveOwn handles a received gossip record that carries this node's ID. It ignores the record unless it looks newer
+// than this node's own, which happens if the clock was set back across a restart. Other nodes would then discard this
+// node's messages as old. So this node republishes its records with a higher epoch, unless another member has its name.
+// c.mu must be held.
 func (c *Cluster) receiveOwn(r gossipRecord, now time.Time) rejectReason {
 	c.updateSameNameState(r)
 	if c.broadcaster.isEcho(&r) {

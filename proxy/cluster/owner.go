@@ -7,9 +7,9 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Owner implements [proxy.Peers]. It chooses among the live, non-draining edges that run the key's mode, which is the
-// text before its first colon, as in "splitter:/cam". Any edge may own a key without a mode. Rendezvous hashing makes
-// all nodes with the same view agree, and moves only the keys of an edge that joins or leaves. If no edge qualifies,
+// Owner implements [proxy.Peers]. It picks the edge that owns key from the live, non-draining edges. If key starts with
+// a mode name, as in "splitter:/cam", only edges that run that mode qualify. With rendezvous hashing, nodes that see
+// the same members pick the same owner, and only the keys of an edge that joins or leaves move. If no edge qualifies,
 // this node is the owner.
 func (c *Cluster) Owner(key string) (peer string, self bool) {
 	mode, _, ok := strings.Cut(key, ":")

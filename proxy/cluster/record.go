@@ -52,7 +52,7 @@ const (
 	rejectInvalidNode rejectReason = "node" // missing or invalid identity
 )
 
-// countedReasons are the reasons that have a metric.
+// countedReasons lists the reasons for rejecting a gossip message that are counted in a metric.
 var countedReasons = []rejectReason{
 	rejectMalformed, rejectVersion, rejectOversize, rejectExpired, rejectFull, rejectOwnName, rejectInvalidNode,
 }

@@ -18,12 +18,12 @@ import (
 )
 
 const (
-	// maxJoins limits the addresses contacted per round, and maxConcurrentJoins those contacted at once. An unreachable
-	// one may take ten seconds.
+	// maxJoins limits the addresses contacted in one round of join attempts, and maxConcurrentJoins limits how many are
+	// contacted at once. An attempt on an unreachable address may take ten seconds.
 	maxJoins           = 64
 	maxConcurrentJoins = 8
-	// A failed node is contacted in each of the first eagerRejoinAttempts rounds, and then in one of every
-	// lazyRejoinEvery.
+	// After a node fails, each of the next eagerRejoinAttempts rounds of join attempts contacts it. After that, only
+	// one round in lazyRejoinEvery does.
 	eagerRejoinAttempts, lazyRejoinEvery = 60, 10
 	// lookupTimeout limits one DNS lookup.
 	lookupTimeout = 3 * time.Second
@@ -63,8 +63,9 @@ func (s *seedJoinState) ready() error {
 	return errJoining
 }
 
-// rejoinLoop contacts missing seeds and failed nodes until ctx is done. memberlist itself never retries, neither a seed
-// that was down at startup nor the other side of a partition that lasted long enough to be declared dead.
+// rejoinLoop periodically contacts failed nodes and seed nodes that are not members, until ctx is done. memberlist
+// never retries them itself, so a seed that was down at startup, or a node declared dead during a partition, would stay
+// disconnected.
 func (c *Cluster) rejoinLoop(ctx context.Context, list *memberlist.Memberlist) {
 	for {
 		c.joinMissing(ctx, list)

@@ -43,7 +43,8 @@ func (c *Cluster) publishState(now time.Time) {
 	c.publish(gossipRecord{kind: kindState, urgent: true, body: b, ttl: stateTTL}, now)
 }
 
-// stateOf returns the last state that this instance of a member announced, by default stateAlive. c.mu must be held.
+// stateOf returns the lifecycle state that m's process last announced, or stateAlive if it has announced none. c.mu
+// must be held.
 func (c *Cluster) stateOf(m *member, now time.Time) nodeLifecycleState {
 	e := c.table.get(m.ID, "", now)
 	if e == nil || len(e.body) < 9 || binary.BigEndian.Uint64(e.body) != m.Epoch {

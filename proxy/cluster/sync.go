@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	// startupSyncRounds is the number of push/pull exchanges that a node makes after it starts, two per second. Gossip
-	// retransmits only a few times and may miss a node: without these, one in 60 starts of five nodes took 30 s to
-	// converge.
+	// startupSyncRounds is the number of full state exchanges (push/pull) that a node makes after it starts, two per
+	// second. Gossip alone may miss a node: without these exchanges, a five-node cluster took 30 s to converge in one
+	// of 60 starts.
 	startupSyncRounds = 8
 	// rejoinFanout is about how many nodes per second try to contact each node that has recently left.
 	rejoinFanout = 3
@@ -52,8 +52,8 @@ func (c *Cluster) syncLoop(ctx context.Context, list *memberlist.Memberlist) {
 	}
 }
 
-// startSync starts a push/pull exchange with addr in the background, at most once per tick for each address. It reports
-// whether it started one.
+// startSync starts a full state exchange (push/pull) in the background with the node at the given address, and reports
+// whether it did. It starts at most one per address and tickInterval.
 func (c *Cluster) startSync(ctx context.Context, list *memberlist.Memberlist, at netip.AddrPort) bool {
 	return ctx.Err() == nil && c.syncs.start(at, func() {
 		c.pushPull(list, at)
@@ -61,7 +61,7 @@ func (c *Cluster) startSync(ctx context.Context, list *memberlist.Memberlist, at
 	})
 }
 
-// An inFlightSyncs runs at most one exchange per address at a time.
+// An inFlightSyncs tracks the running state exchanges with other nodes, and allows only one per address at a time.
 type inFlightSyncs struct {
 	busy    sync.Map
 	running sync.WaitGroup
@@ -81,8 +81,9 @@ func (c *inFlightSyncs) start(at netip.AddrPort, f func()) bool {
 
 func (c *inFlightSyncs) wait() { c.running.Wait() }
 
-// syncWithNext starts an exchange with a live member, preferring those not yet contacted, so that a small cluster is
-// covered completely. It returns false if there is none, or if that member is already being contacted.
+// syncWithNext starts a state exchange with one live member. It prefers members that it has not contacted yet, so that
+// it reaches all of a small cluster. It returns false if there is no live member, or if an exchange with the chosen one
+// is already running.
 func (c *Cluster) syncWithNext(ctx context.Context, list *memberlist.Memberlist) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

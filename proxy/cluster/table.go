@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// Limits of a gossipRecordTable. A misbehaving node can fill only its own topics, and a full table keeps its records.
+// Size limits of a gossipRecordTable. The topic limit is per node, so a misbehaving node cannot use up the topics of
+// others. A full table rejects new records instead of evicting old ones.
 const (
 	maxNodes  = 1024
 	maxTopics = 32      // per node

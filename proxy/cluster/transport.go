@@ -21,8 +21,9 @@ const (
 	// maxStreams limits concurrent inbound TCP connections. They are unauthenticated at first, and memberlist allows
 	// each five seconds.
 	maxStreams = 128
-	// maxInboundBytes limits what all open inbound connections together may have sent. memberlist buffers up to 20 MiB
-	// for each before it checks the key. A full state exchange is below 10 MiB.
+	// maxInboundBytes limits the total bytes read from all open inbound gossip connections. It is needed because
+	// memberlist buffers up to 20 MiB per connection before it checks the encryption key. A full state exchange is
+	// below 10 MiB.
 	maxInboundBytes = 64 << 20
 	// socketBuffer is the requested UDP receive buffer, in bytes. Gossip arrives in bursts.
 	socketBuffer = 1 << 20

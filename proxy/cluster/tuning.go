@@ -24,10 +24,11 @@ const (
 // Compile-time check that every record fits in a datagram. A larger one would stay queued forever.
 const _ = uint(maxRecordInPacket - maxRecord)
 
-// Retransmit multipliers: each node sends a record this many times per digit of the cluster size. In a simulation of 5
-// nodes without packet loss, a record missed some node in 1 of 4 cases with 2 transmissions, 1 of 70 with 3, and none
-// of 10,000 with 6. With 9 nodes it was 1 of 5 with 3, and 1 of 240 with 6. A frequent update may miss a node, because
-// the next one follows soon; an urgent record should not.
+// These constants set how often each node sends a gossip record: the constant times the number of decimal digits in the
+// node count. Urgent records must reach every node, while a lost bulk record is soon replaced by the next update. In a
+// simulation of 5 nodes without packet loss, a record failed to reach every node in 1 of 4 runs when sent twice, 1 of
+// 70 when sent 3 times, and none of 10,000 when sent 6 times. With 9 nodes, it failed in 1 of 5 runs when sent 3 times,
+// and 1 of 240 when sent 6 times.
 const (
 	urgentRetransmits = 6
 	bulkRetransmits   = 3
@@ -48,8 +49,9 @@ type timings struct {
 	isBlocked                   func(to string) bool
 }
 
-// defaultTuning is for a LAN. A dead node is detected after 6 to 7 s, or after 15 to 25 s with fewer than four nodes,
-// where no other node can confirm it. A message reaches 100 nodes within 1 to 2 s.
+// defaultTuning holds gossip timings that suit a LAN. With them, a dead node is detected after 6 to 7 s. With fewer
+// than four nodes it takes 15 to 25 s, because no other node can confirm the failure. A message reaches 100 nodes
+// within 1 to 2 s.
 var defaultTuning = timings{
 	probeInterval: time.Second, probeTimeout: 300 * time.Millisecond, gossipInterval: 100 * time.Millisecond,
 	pushPullInterval: 30 * time.Second,

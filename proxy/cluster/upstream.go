@@ -20,9 +20,11 @@ import (
 )
 
 const (
-	// peerDialTimeout is short, because peers are nearby and the origin is the fallback.
+	// peerDialTimeout limits connecting to another edge. It is short, because edges are close to each other and a
+	// failed request falls back to the origin.
 	peerDialTimeout = time.Second
-	// exclusionTTL is how long a failed peer gets no requests. Meanwhile probeLoop probes it.
+	// exclusionTTL is how long this edge sends no requests to another edge that has failed. probeLoop checks meanwhile
+	// whether that edge has recovered.
 	exclusionTTL = 5 * time.Second
 )
 
@@ -165,7 +167,7 @@ func (u *Upstream) exclude(n *Node, err error) {
 	}
 }
 
-// status returns the sharing section of the cluster's status, or nil if u is nil.
+// status returns the counts of fetches through other edges for the cluster's status, or nil if u is nil.
 func (u *Upstream) status() *peerFetchStatus {
 	if u == nil {
 		return nil

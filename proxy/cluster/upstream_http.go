@@ -94,8 +94,8 @@ func isOriginStatus(code int) bool {
 	return code < 500
 }
 
-// usedRawPath reports whether the peer requested the path with the client's percent-encoding. Edges of the first
-// release re-encode it, which may name another file.
+// usedRawPath reports whether the other edge kept the client's percent-encoding of the path in its request to the
+// origin. Edges that run Weir's first release re-encode the path, and may thus fetch a different file.
 func usedRawPath(req *http.Request, res *http.Response) bool {
 	requested := res.Header.Get(proxy.PathHeader)
 	delete(res.Header, proxy.PathHeader)
@@ -143,7 +143,8 @@ func (u *Upstream) roundTripPeer(n *Node, req *http.Request, timeout time.Durati
 
 var errPeerTimeout = errors.New("timeout awaiting the response header")
 
-// A peerResponseBody is a peer's response body that resumes at the origin if the peer fails.
+// A peerResponseBody is the body of a response from another edge. If that edge fails, the rest of the body is fetched
+// from the origin.
 type peerResponseBody struct {
 	io.ReadCloser
 	u        *Upstream

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// migrationSpread is the period over which pulls leave a draining peer, so that they do not all reach the next owner at
-// once.
+// migrationSpread is the period over which RTSP connections to a draining edge are moved elsewhere, so that they do not
+// all arrive at the streams' new owner at once.
 const migrationSpread = 2 * time.Second
 
 // A peerRTSPConn is an RTSP connection to another edge. It signals its user to reconnect elsewhere when that edge
@@ -34,7 +34,7 @@ func (u *Upstream) trackLink(n *Node, c net.Conn) *peerRTSPConn {
 	return l
 }
 
-// abort fails a Read that is blocked on a hung peer.
+// abort closes the connection to an edge that has stopped responding, so that a blocked Read returns errHung.
 func (l *peerRTSPConn) abort() {
 	l.hung.Store(true)
 	l.TCPConn.Close() //nolint:errcheck // the peer does not respond
@@ -63,8 +63,8 @@ func (l *peerRTSPConn) Close() error {
 	return l.TCPConn.Close()
 }
 
-// migrateLinks signals the links to draining peers to reconnect elsewhere, before those peers close them. It is called
-// when the membership changes.
+// migrateLinks signals the users of RTSP connections to draining edges to reconnect elsewhere, before those edges close
+// the connections. It is called when the cluster membership changes.
 func (u *Upstream) migrateLinks() {
 	draining := map[ID]bool{}
 	for _, n := range u.c.currentView().nodes {

@@ -43,7 +43,7 @@ func (u *Upstream) newHangDetector(n *Node, hung func()) *peerHangDetector {
 	return &peerHangDetector{u: u, n: n, onHang: hung}
 }
 
-// begin marks the start of a blocking read, and end marks its end.
+// begin starts the hang detection timer before a blocking read from another edge. Call end when the read returns.
 func (p *peerHangDetector) begin() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

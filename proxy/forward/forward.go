@@ -25,9 +25,10 @@ import (
 )
 
 const (
-	// bufferSize is the largest write, and so the amount that Options.Lag applies to. With 10 MB bodies
-	// (BenchmarkForward in passthrough), 32, 64 and 128 KiB all gave 1.3 times HAProxy's bytes per CPU second. 256 KiB
-	// gave 1.8 times, but needs four times the memory and four times the minimum viewer bandwidth.
+	// bufferSize is the size of the copy buffer, and so the most that a viewer must accept within one write timeout
+	// (Options.Lag). With 10 MB bodies (BenchmarkForward in passthrough), 32, 64 and 128 KiB all gave 1.3 times
+	// HAProxy's bytes per CPU second. 256 KiB gave 1.8 times, but needs four times the memory and four times the
+	// minimum viewer bandwidth.
 	bufferSize = 64 << 10
 
 	// flushInterval is how long the response header may wait to share a packet with the first body bytes.
@@ -139,8 +140,8 @@ func withServerContext(req *http.Request) *http.Request {
 	return req.WithContext(context.WithValue(req.Context(), http.ServerContextKey, &http.Server{}))
 }
 
-// restoreRequest restores what ReverseProxy strips from a request that Request has already sanitized: the Forwarded
-// headers, unparsable query parameters and the trailers.
+// restoreRequest puts back the Forwarded headers, unparsable query parameters and trailers that ReverseProxy strips
+// from the outgoing request. This is safe, because [Request] has already sanitized the request.
 func restoreRequest(p *httputil.ProxyRequest) {
 	p.Out.Header = p.In.Header
 	p.Out.URL.RawQuery = p.In.URL.RawQuery

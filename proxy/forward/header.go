@@ -13,8 +13,9 @@ var hopByHop = []string{
 	"Http2-Settings", "Proxy-Authenticate", "Proxy-Authentication-Info", "Proxy-Authorization",
 }
 
-// endToEnd lists the headers that are kept even if Connection names them, which RFC 9110 §7.6.1 forbids. Removing one
-// would make the origin serve a different request from the one that this edge authorized.
+// endToEnd lists the headers that are forwarded even if a client names them in Connection, which RFC 9110 §7.6.1
+// forbids clients to do. Removing one would make the origin serve a different request from the one that this edge
+// authorized.
 var endToEnd = []string{
 	"Accept-Ranges", "Age", "Authorization", "Cache-Control", "Cookie", "Date", "Etag", "Expect", "Expires", "Host",
 	"Last-Modified", "Location", "Range", "Set-Cookie", "Vary", "Via",

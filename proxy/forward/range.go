@@ -41,8 +41,8 @@ func ParseContentRange(s string) (r ContentRange, ok bool) {
 	return r, ok
 }
 
-// BodyRange returns the bytes that the body of a 200 or 206 response holds. ok is false if there are none, or if the
-// header does not say which.
+// BodyRange returns the byte range that the body of a 200 or 206 response covers. ok is false if the body is empty, or
+// if the headers do not give its range.
 func BodyRange(res *http.Response) (r ContentRange, ok bool) {
 	switch res.StatusCode {
 	case http.StatusOK:

@@ -14,8 +14,8 @@ import (
 // net/http uses the same limit.
 const maxDrain = 256 << 10
 
-// minUploadRate is the lowest accepted rate of a request body, in bytes per second of waiting. Read deadlines alone do
-// not stop a client that sends an occasional byte.
+// minUploadRate is the lowest accepted upload rate of a request body, in bytes per second. Only time spent waiting for
+// the client counts. Read deadlines alone do not stop a client that sends an occasional byte.
 const minUploadRate = 1 << 10
 
 var errSlowUpload = errors.New("request body is slower than 1 KiB/s")

@@ -33,7 +33,8 @@ func (s *abortableRequest) End() {
 	}
 }
 
-// finish releases the ResponseWriter when the handler has returned, and reports whether End aborted the response.
+// finish drops the reference to the ResponseWriter once the handler has returned, so that End can no longer use it. It
+// reports whether End aborted the response.
 func (s *abortableRequest) finish() (ended bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -127,7 +127,7 @@ func (p *certStore) loadClientCAs() error {
 	return nil
 }
 
-// watch reloads the files when they change, until ctx is done.
+// watch reloads the certificate, key and client CA files when they change, until ctx is done.
 func (p *certStore) watch(ctx context.Context) {
 	if p.acme != nil {
 		renewerDone := make(chan struct{})
@@ -161,7 +161,8 @@ func (p *certStore) reloadIfChanged() {
 	p.log.Info("certificate reloaded", p.expiry())
 }
 
-// stat returns the state of the files. It follows symbolic links, because Kubernetes updates a secret by swapping one.
+// stat returns the FileInfo of the certificate, key and client CA files. It follows symbolic links, because Kubernetes
+// updates a secret by swapping a link.
 func (p *certStore) stat() (files [3]os.FileInfo) {
 	for i, name := range []string{p.certFile, p.keyFile, p.clientCAFile} {
 		if info, err := os.Stat(name); err == nil { // loading reports the error

@@ -91,8 +91,8 @@ func (f *Front) whenEmpty() <-chan struct{} {
 	return empty
 }
 
-// drainViewers waits for viewers to leave on their own. During the last span before ctx's deadline, it disconnects the
-// remaining ones at even intervals, so that they do not all reconnect at once.
+// drainViewers waits for viewers to leave on their own. When only the duration span is left until ctx's deadline, it
+// starts to disconnect the remaining viewers at even intervals, so that they do not all reconnect at once.
 func (f *Front) drainViewers(ctx context.Context, span time.Duration) {
 	empty := f.whenEmpty()
 	end, _ := ctx.Deadline()

@@ -109,9 +109,9 @@ func (c *fastPathConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// trackRead advances the parse state over the n bytes of b that net/http receives. While a handler runs, net/http reads
-// one byte to detect a disconnect, which often catches the start of the next request. No other read has a length of 1,
-// because all others go into an empty buffer.
+// trackRead updates c.state, the position within the HTTP request, after net/http has read n bytes into b. A one-byte
+// buffer identifies the read with which net/http detects a disconnect while a handler runs; all its other reads use a
+// larger buffer. That read often returns the first byte of the next request.
 func (c *fastPathConn) trackRead(b []byte, n int) {
 	if c.state == atHeaderEnd && len(b) == 1 && b[0] > ' ' {
 		c.state = oneByteAhead
@@ -141,9 +141,9 @@ func (c *fastPathConn) readFast(b []byte) (int, error) {
 	}
 }
 
-// extendIdle reports whether err is an idle timeout that came too early, and if so extends the read deadline. net/http
-// sets that deadline without knowing of fast-path responses. Extending it when it expires is cheaper than doing so
-// after each response.
+// extendIdle extends the read deadline and returns true if err is an idle timeout on a connection that was not really
+// idle. This happens because net/http sets the deadline and does not see responses sent by the fast path. Extending the
+// deadline when it expires is cheaper than doing so after each response.
 func (c *fastPathConn) extendIdle(err error) bool {
 	if c.lastResponse.IsZero() || !errors.Is(err, os.ErrDeadlineExceeded) {
 		return false
@@ -240,8 +240,8 @@ func (c *fastPathConn) endRequest() {
 // unread request body.
 const stallTimeout = 30 * time.Second
 
-// minProgress is the number of bytes that a client must read per write timeout. On the fast path that is about 1 KB/s,
-// less than the bit rate of any media.
+// minProgress is the number of bytes that a client must read within each write timeout to stay connected. With the fast
+// path's timeout that is about 1 KB/s, less than the bit rate of any media.
 const minProgress = 16 << 10
 
 // serveAll serves the requests in b up to the first that needs net/http, and returns the number of bytes consumed. An
@@ -320,8 +320,8 @@ func (c *fastPathConn) refreshDeadline() {
 	}
 }
 
-// takeCheckResult returns the viewer and the admission result if the fast path has already checked the request for
-// target, and otherwise nil. Only that request's handler may call it.
+// takeCheckResult returns the viewer and admission control's decision if the fast path checked the request for target
+// before passing it to net/http. Otherwise it returns nil. Only that request's handler may call it.
 func (c *fastPathConn) takeCheckResult(target string) (v *proxy.Viewer, refusal error) {
 	v, refusal = c.checked, c.refusal
 	c.checked, c.refusal = nil, nil

@@ -53,8 +53,8 @@ type fastPathRequest struct {
 	headers                 [len(keptHeaders)]headerValue
 }
 
-// keptHeaders identify the viewer or select the response. A request that repeats one, or has both forwarding headers,
-// goes to net/http.
+// keptHeaders lists the request headers whose values the fast path stores, because they identify the viewer or select
+// the response. A request that repeats one, or has both Forwarded and X-Forwarded-For, goes to net/http.
 var keptHeaders = [...]string{"Accept-Encoding", "Authorization", "Cookie", "User-Agent", xForwardedFor, forwarded}
 
 // headerValue holds a request header's value and its number of occurrences.

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// Headers in which a proxy reports the client's address. A proxy that sets one passes the other on as the client sent
-// it.
+// Headers in which a proxy reports the client's address. A proxy that sets only one of them forwards the other
+// unchanged, so the client can forge that one.
 const (
 	xForwardedFor = "X-Forwarded-For"
 	forwarded     = "Forwarded"

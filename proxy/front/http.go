@@ -170,8 +170,8 @@ func (f *Front) reportOffense(r *http.Request) {
 }
 
 // netHTTPErrorStatus returns the status text if b is net/http's own response to an unparsable request, and otherwise
-// nil. Such a response is written at once, has no Date header, and repeats the status as its body (Go 1.26, server.go).
-// It cannot be detected inside TLS.
+// nil. Such a response comes in a single write, has no Date header, and repeats the status as its body (Go 1.26,
+// server.go). It cannot be detected inside TLS.
 func netHTTPErrorStatus(b []byte) []byte {
 	const protocol, headers = "HTTP/1.1 ", "\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n"
 	if len(b) > 300 || len(b) < len(protocol+headers) || string(b[:len(protocol)]) != protocol {

@@ -28,8 +28,8 @@ type Options struct {
 	// ProxyProtocol lists the sources trusted to send a PROXY protocol header, and Forwarded those trusted to set
 	// X-Forwarded-For or Forwarded.
 	ProxyProtocol, Forwarded Prefixes
-	// Writers specifies which of the two headers a trusted proxy sets. For other proxies either counts; if a request
-	// has both, both addresses must be admitted.
+	// Writers specifies, per trusted proxy, whether it sets X-Forwarded-For or Forwarded. For a trusted proxy that is
+	// not listed, either header is used. If such a proxy sends both, admission control must accept both addresses.
 	Writers []ForwardingProxy
 	// FirstByte is the timeout for a new connection's TLS handshake and first request.
 	FirstByte time.Duration // default 10s

@@ -59,8 +59,8 @@ func isCanonical(path string) bool {
 	return true
 }
 
-// isLegacyEncoding reports whether path is invalid only because it is not UTF-8. A name in another character set can
-// look like an attack, and is not counted as an offense.
+// isLegacyEncoding reports whether path is invalid only because it is not UTF-8. Such a path may be a file name in an
+// older character set, so it does not count toward banning the client.
 func isLegacyEncoding(path string) bool {
 	if utf8.ValidString(path) {
 		return false

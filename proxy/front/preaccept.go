@@ -18,7 +18,8 @@ import (
 	"weir/proxy/wire"
 )
 
-// At most maxRefusing connections per listener are being sent a refusal at once, each for at most refusalTimeout.
+// Each listener sends an error response to at most maxRefusing refused connections at a time, and spends at most
+// refusalTimeout on each.
 const (
 	maxRefusing    = 64
 	refusalTimeout = time.Second
@@ -124,8 +125,9 @@ func (l *listener) dropBadProxyHeader(c net.Conn, silent bool, err error) {
 	}
 }
 
-// refuse closes c. If the refusal is temporary, it first waits for a request and responds to it; an earlier response
-// would be lost to the TCP reset. before holds the bytes already read from c.
+// refuse closes a connection that admission control has refused. If the refusal is temporary, it first reads a request
+// and sends an error response; a response sent before the request would be lost to a TCP reset. before holds the bytes
+// already read from c.
 func (a *pendingConns) refuse(c net.Conn, before []byte, r *proxy.Refusal) {
 	defer c.Close()
 	if !a.l.canRespond(r) {

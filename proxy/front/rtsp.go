@@ -106,7 +106,8 @@ func isRetryable(r proxy.Reason) bool {
 	return false
 }
 
-// readFirst calls firstRequest, cancels it when ctx is done, and responds to a malformed request.
+// readFirst returns the connection's first RTSP request other than OPTIONS. It closes the connection if ctx is done
+// first, and sends an error response if the request is malformed.
 func (f *Front) readFirst(ctx context.Context, c *rtspConn, deadline time.Time) (*wire.Request, error) {
 	stop := context.AfterFunc(ctx, func() { c.Close() })
 	first, err := f.firstRequest(c, deadline)
@@ -151,8 +152,8 @@ func (f *Front) checkRTSP(ctx context.Context, c *conn, req *wire.Request) (*pro
 // peerHeader carries the token with which an edge authenticates to another.
 const peerHeader = "Weir-Peer"
 
-// isPeer reports whether token authenticates an edge of the cluster. An invalid token is refused: if edges treated each
-// other as viewers, two could end up pulling a stream from each other.
+// isPeer reports whether token authenticates another edge of the cluster. An invalid token is an error, and its sender
+// is not served as a viewer, because two edges could then pull a stream from each other in a loop.
 func (f *Front) isPeer(token, path string) (bool, error) {
 	if token == "" || f.cfg.Peer == nil {
 		return false, nil
@@ -240,8 +241,9 @@ func (f *Front) writeResponse(c net.Conn, res *wire.Response) error {
 	return c.SetWriteDeadline(time.Time{})
 }
 
-// An rtspConn replays the first request, and fails a Read after the idle timeout without traffic in either direction.
-// RTSP has no connection timeout of its own, so a dead player would stay forever.
+// An rtspConn is an RTSP client connection whose reads begin with the first request, which the front has already
+// parsed. A Read fails after the idle timeout without traffic in either direction. RTSP has no connection timeout of
+// its own, so a dead player would otherwise stay forever.
 type rtspConn struct {
 	net.Conn    // the socket, or TLS over it
 	socket      *conn
@@ -277,7 +279,8 @@ func (c *rtspConn) Read(b []byte) (int, error) {
 	}
 }
 
-// applyDeadline sets the earlier of the idle and the handler's read deadline. c.mu must be held.
+// applyDeadline sets the socket's read deadline to the idle deadline or the handler's deadline, whichever is earlier.
+// c.mu must be held.
 func (c *rtspConn) applyDeadline() error {
 	d := time.Now().Add(c.idleTimeout)
 	if !c.readDeadline.IsZero() && c.readDeadline.Before(d) {

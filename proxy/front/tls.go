@@ -32,7 +32,7 @@ func (p *certStore) tlsConfig(optional bool, protocols ...string) *tls.Config {
 	if p.clientCAFile == "" {
 		return c
 	}
-	// A session ticket would admit a client whose CA has been removed.
+	// Disable session resumption, which would let a client back in after its CA has been removed.
 	c.SessionTicketsDisabled = true
 	c.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		now := c.Clone()

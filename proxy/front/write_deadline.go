@@ -66,8 +66,8 @@ func (c *conn) setDefaultDeadline() error {
 	return c.Conn.SetWriteDeadline(time.Now().Add(d.timeout))
 }
 
-// beginWrite makes sure that the next write has a deadline. It fails once the client has stalled: TLS would otherwise
-// wait for the same client again to send its close_notify alert.
+// beginWrite makes sure that the next write has a deadline. It fails at once if an earlier write found the client
+// stalled. Otherwise, closing a TLS connection would wait a second timeout to send the close_notify alert.
 func (c *conn) beginWrite() error {
 	d := &c.deadline
 	d.mu.Lock()

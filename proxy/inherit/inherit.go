@@ -22,7 +22,8 @@ import (
 	"syscall"
 )
 
-// envVar marks a process as a successor. The details arrive through a pipe.
+// envVar is the environment variable that marks a process as started by an upgrade. The old process sends the list of
+// inherited files through a pipe.
 const envVar = "WEIR_INHERITS"
 
 // The file descriptors that the new process of an upgrade inherits. They are numbered from 3, after standard error.
@@ -98,7 +99,8 @@ func (s *State) Released() <-chan struct{} {
 
 var closedChan = func() chan struct{} { c := make(chan struct{}); close(c); return c }()
 
-// DecodeNote decodes the note that the old process passed to Start into v. Without a note, v is unchanged.
+// DecodeNote unmarshals into v the JSON value that the old process passed to [State.Start]. If there is none, v is
+// unchanged.
 func (s *State) DecodeNote(v any) error {
 	if s == nil || len(s.note) == 0 {
 		return nil
@@ -123,8 +125,8 @@ func (s *State) ReportReady(err error) {
 // readyMessage is what a successor sends when it is ready. Any other text is an error message.
 const readyMessage = "serving"
 
-// CloseUnused closes the inherited descriptors that were not requested, so that clients do not connect to a port that
-// is no longer served.
+// CloseUnused closes the inherited descriptors that this process has not asked for, so that clients do not connect to a
+// port that is no longer served.
 func (s *State) CloseUnused() {
 	if s == nil {
 		return

@@ -166,7 +166,8 @@ func (c *clip) add(s *clipPacketizer, units [][]byte, key bool) error {
 	return nil
 }
 
-// looped returns sample n of the endlessly repeated clip, with its time and its timestamp relative to the start.
+// looped returns sample n of the endlessly repeated clip, with its send time and its RTP timestamp. Both count from the
+// start of the first repetition.
 func (c *clip) looped(n int) (s *sample, due time.Duration, timestamp uint32) {
 	s = &c.samples[n%len(c.samples)]
 	begin := time.Duration(n/len(c.samples)) * clipLength

@@ -8,7 +8,7 @@ import (
 	"github.com/bluenviron/gortsplib/v4/pkg/liberrors"
 )
 
-// Paths that need special handling.
+// The paths of the built-in live stream with video and audio, and of the VOD stream.
 const (
 	clockPath = "/live/clock"
 	vodPath   = "/vod/clip"

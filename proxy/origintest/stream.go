@@ -84,7 +84,8 @@ func newPacketizers(c *clip) (n [tracks]packetizer) {
 	return n
 }
 
-// jump switches to unrelated sequence numbers and timestamps. It returns a timestamp between the old and the new ones.
+// jump switches the track to unrelated RTP sequence numbers and timestamps. It returns a timestamp that is later than
+// all packets before the switch and earlier than all packets after it.
 func (n *packetizer) jump() (between uint32) {
 	between = n.last + 1<<27
 	n.seq, n.offset, n.last = uint16(rand.Uint32()), n.offset+1<<28, n.last+1<<28

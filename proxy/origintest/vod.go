@@ -17,8 +17,8 @@ import (
 // stallPollInterval is how often a stalled vodPlayer checks whether it may resume.
 const stallPollInterval = 10 * time.Millisecond
 
-// maxLateness is the largest delay that a vodPlayer catches up on. After a longer one it shifts its schedule, because a
-// PAUSE would drop the queued burst and the client would miss it.
+// maxLateness is how far a vodPlayer may fall behind and still catch up by sending a burst. If it is later, it delays
+// the remaining packets instead, because a PAUSE would drop the queued burst and the client would miss it.
 const maxLateness = 500 * time.Millisecond
 
 // A vodPlayer sends the clip to one session from a requested position. Timestamps follow the position, and sequence

@@ -170,7 +170,7 @@ func checkStatus(t testing.TB, m proxy.Mode) {
 	if _, err := json.Marshal(m.Status()); err != nil {
 		t.Errorf("Status does not marshal: %v", err)
 	}
-	// The mode need not be ready, but an error must have a text.
+	// Ready may return an error, but the error's message must not be empty.
 	var degraded proxy.DegradedError
 	if err := m.Ready(); err != nil && !errors.As(err, &degraded) && err.Error() == "" {
 		t.Error("Ready is an error with an empty text")

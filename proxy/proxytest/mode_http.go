@@ -65,7 +65,7 @@ func (r *modeFixture) getHTTP(method, path string) int {
 	return rec.Code
 }
 
-// serveHTTP calls h, and sends a description of its panic, or "" if there was none.
+// serveHTTP calls h, and then sends on panicked a description of h's panic, or "" if it did not panic.
 func serveHTTP(h http.Handler, w http.ResponseWriter, req *http.Request, panicked chan<- string) {
 	defer func() { panicked <- describePanic(recover()) }()
 	h.ServeHTTP(w, req)

@@ -75,9 +75,9 @@ func waitWithin(t testing.TB, timeout time.Duration, what string, cond func() bo
 	}
 }
 
-// RetryWithLongerLimit runs a step that must meet a time limit on real sockets, and doubles the limit each time the
-// step returns an error. The step should return an error only for what a pause of the machine can cause, and report
-// anything else through t, which is never retried. Retries are recorded like those of [Retry].
+// RetryWithLongerLimit runs try, a test step that must meet a time limit on real sockets. Each time try returns an
+// error, it runs again with twice the limit. try should return an error only for failures that a stalled machine can
+// cause, and report all others through t, which ends the retries. Retries are recorded like those of [Retry].
 func RetryWithLongerLimit(t testing.TB, first time.Duration, try func(limit time.Duration) error) {
 	t.Helper()
 	for limit := first; ; limit *= 2 {

@@ -61,8 +61,8 @@ type retryAttempt struct {
 	cleanups []func()
 }
 
-// run registers the attempt's cleanup after the step, so that processes stop before its temporary directories are
-// removed.
+// run runs one attempt of step. It registers the attempt's cleanup with the test only afterward, so that the step's
+// processes are stopped before its temporary directories are removed.
 func (a *retryAttempt) run(step func(testing.TB) error) error {
 	defer a.TB.Cleanup(a.cleanUp)
 	return step(a)
