@@ -74,8 +74,8 @@ func (l *Library) openOtherVariants(ctx context.Context, e *catalogEntry, file, 
 	return all, nil
 }
 
-// isInterrupted reports whether opening a variant failed for a reason other than a missing or defective file. Omitting
-// such a variant would put an incomplete playlist in the cache.
+// isInterrupted reports whether opening a variant failed because too many assets were being opened, or because ctx
+// ended. Omitting such a variant would put an incomplete playlist in the cache.
 func isInterrupted(ctx context.Context, err error) bool {
 	return errors.Is(err, errBusy) || err != nil && ctx.Err() != nil
 }
