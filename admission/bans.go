@@ -130,7 +130,8 @@ func (b *banTable) countOffense(c netip.Addr, now time.Time) *ban {
 	return &next
 }
 
-// next returns the ban that follows b. The zero ban stands for no previous ban.
+// next returns the ban for a client that offends again after the ban b. Repeated bans double in length, up to
+// maxBanDuration. b is zero if the client has not been banned before.
 func (b ban) next(now time.Time) ban {
 	if now.Sub(b.until) >= banHistoryTTL {
 		b.times = 0

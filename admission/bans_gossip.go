@@ -105,8 +105,8 @@ func (b *banTable) hasChanged() bool {
 	return b.changed
 }
 
-// receive decodes changed messages and drops those of nodes that have stopped publishing. The cluster layer bounds
-// their number.
+// receive decodes the ban messages of other nodes that have changed, and forgets those of nodes that have stopped
+// publishing. Package cluster limits the number of messages.
 func (s *banGossiper) receive(now time.Time) {
 	all, changed := map[string]peerBanMessage{}, false
 	for name, b := range s.peers.Told(bansTopic) {

@@ -62,8 +62,8 @@ func insertTop[T any](top []T, c T, order func(a, b T) int) []T {
 	return slices.Insert(top, at, c)
 }
 
-// report returns this edge's current usage, with the viewer counts of its busiest streams and users, at most counts of
-// them. It lists streams only if there is a per-stream limit, and users only if there is a per-user limit.
+// report returns this edge's current usage. It includes up to counts viewer counts, for the busiest streams and users.
+// It lists streams only if there is a per-stream limit, and users only if there is a per-user limit.
 func (l *viewerSlotTable) report(counts int) *usageReport {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -124,9 +124,9 @@ func (l *viewerSlotTable) currentCount(c viewerCount) int {
 	return l.subjects[c.name]
 }
 
-// count returns the number of viewers that g lists for the stream or user of c. If g is full and omits it, count
-// returns c.viewers, capped at the smallest number in g. Returning 0 would make a stream that ties for last place look
-// changed every time, and trigger needless reports.
+// count returns the number of viewers that the report lists for the stream or user of c. A full report may have had no
+// room for it, so count then returns c.viewers, capped at the report's smallest count. With 0, a stream that ties for
+// last place would always look changed and trigger needless reports.
 func (g *usageReport) count(c viewerCount) int {
 	for _, t := range g.counts {
 		if t.kind == c.kind && t.name == c.name {
@@ -139,7 +139,8 @@ func (g *usageReport) count(c viewerCount) int {
 	return 0
 }
 
-// encode returns the report as a gossip message. boot lets the sender recognize its own messages.
+// encode returns the report as a gossip message. The message includes boot, the ID of this process, so that the sender
+// can recognize its own messages.
 func (g *usageReport) encode(boot uint64) []byte {
 	b := append(make([]byte, 0, maxGossipSize), reportVersion)
 	b = binary.BigEndian.AppendUint64(b, boot)

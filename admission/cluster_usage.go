@@ -26,8 +26,8 @@ const (
 	reportTTL       = 10 * time.Second
 	maxGossipSize   = 1000 // bytes; the limit of proxy.Peers
 
-	// maxStaleness is the longest time, without gossip latency, until other edges count a new viewer: publishInterval,
-	// plus one polling interval on each side.
+	// maxStaleness is the longest time until other edges count a new viewer, apart from gossip latency. It is
+	// publishInterval plus one polling interval each for the sender and the receiver.
 	maxStaleness = publishInterval + 2*receiveInterval
 )
 

@@ -16,7 +16,8 @@ import (
 	"weir/proxy"
 )
 
-// A reloadablePolicy is the part of a Gate that Configure replaces atomically.
+// A reloadablePolicy holds a Gate's options, address lists, authenticator and rate limiter. Configure replaces them
+// together, atomically.
 type reloadablePolicy struct {
 	o           *Options
 	acl         *acl
@@ -53,7 +54,7 @@ func newPolicy(o *Options, before *reloadablePolicy, log *zap.Logger) (*reloadab
 // aclOptions returns the options that the address lists depend on, for comparison.
 func (o *Options) aclOptions() any { return [...]StringList{o.Allow, o.Deny} }
 
-// policy returns the current policy.
+// policy returns the options, address lists, authenticator and rate limiter that are currently in effect.
 func (g *Gate) policy() *reloadablePolicy { return g.current.Load() }
 
 // Configure applies new options to a running Gate. Admitted viewers stay even if they exceed the new limits. Ban and
@@ -104,8 +105,8 @@ func (g *Gate) runPolicy(ctx context.Context) {
 	}
 }
 
-// A componentRunner runs one component of the policy. A component that survives a reload must not be restarted, because
-// an auth hook accepts no requests after it has been stopped.
+// A componentRunner runs the background work of the address lists or of the authenticator. It does not restart a
+// component that survives a configuration reload, because a stopped auth hook accepts no more requests.
 type componentRunner struct {
 	component any
 	stop      context.CancelFunc // nil until the first component starts
@@ -138,7 +139,7 @@ func stopLater(ctx context.Context, stop func()) {
 // A reloadableHandler is the handler that Wrap returns. It delegates to the middleware for the current options.
 type reloadableHandler struct {
 	current atomic.Pointer[proxy.Handler]
-	// disconnected is called when a client has closed a response that has no length.
+	// disconnected is called when a client disconnects from a response without a Content-Length.
 	disconnected func(*proxy.Viewer)
 }
 

@@ -274,7 +274,8 @@ func (g *Gate) takeSlot(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, err
 	return p.ticket(req), nil
 }
 
-// checkNewViewer applies load shedding and rate limits. It is called once for each new viewer that fits the limits.
+// checkNewViewer applies load shedding and rate limits. It is called once for each new viewer that is within the viewer
+// and bandwidth limits.
 func (g *Gate) checkNewViewer(a netip.Addr) error {
 	if err := g.overload.check(); err != nil {
 		return err
@@ -282,8 +283,9 @@ func (g *Gate) checkNewViewer(a netip.Addr) error {
 	return g.policy().rates.take(a, time.Now())
 }
 
-// releaseContinuous frees the slot of a viewer that has disconnected from a response without a length, such as an
-// origin's radio stream. The slot stays if the viewer also follows a playlist: segments may be chunked too.
+// releaseContinuous frees the slot of a viewer that has disconnected from a response without a Content-Length, such as
+// a radio stream. A viewer that is also playing a playlist keeps its slot, because segments can lack a Content-Length
+// too.
 func (g *Gate) releaseContinuous(v *proxy.Viewer) {
 	id := g.identify(v)
 	l := g.slots
@@ -332,8 +334,8 @@ func (g *Gate) identify(v *proxy.Viewer) viewerIdentity {
 	return id
 }
 
-// folderKey returns the slot key for v as a viewer of the stream that owns the folder of the requested file. If v
-// already holds that slot, the file counts as part of that stream, even if it is named like a download.
+// folderKey returns the key of the slot that v would hold as a viewer of the stream in the requested file's folder. If
+// v already holds that slot, the file counts as part of that stream, even if it is named like a download.
 func (g *Gate) folderKey(v *proxy.Viewer) httpSlotKey {
 	return httpSlotKey{
 		subject: v.Subject, addr: addresses.Client(v.Addr.Addr()), stream: g.streams.folderStream(v.Path),

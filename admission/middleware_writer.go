@@ -43,7 +43,8 @@ func (a *responseWriter) WriteHeader(code int) {
 	a.ResponseWriter.WriteHeader(code)
 }
 
-// inspectHeader adds the cookie to the final header, and decides on parsing and pacing. Later calls do nothing.
+// inspectHeader adds the token cookie to the response header, and decides whether to parse the body as a playlist and
+// whether to pace it. Only the first call has an effect.
 func (a *responseWriter) inspectHeader(code int) {
 	if a.wroteHeader {
 		return
@@ -115,7 +116,8 @@ func (c *playlistTee) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// finish indexes the playlist, if any, once the response is complete.
+// finish runs when the response is complete. If the body was a playlist, finish records which URLs belong to its
+// stream.
 func (a *responseWriter) finish() {
 	a.inspectHeader(http.StatusOK) // as net/http does for a handler that wrote nothing
 	if a.parsePlaylist && (a.length < 0 || a.length == int64(len(a.playlistBuf))) {

@@ -100,7 +100,8 @@ func (p *loadShedder) update(now time.Time) {
 	p.set(msg, now)
 }
 
-// cross updates w with a new measurement, and reports whether its state has changed.
+// cross compares a new usage measurement with the threshold, and reports whether the resource has become overloaded or
+// has recovered.
 func (w *overloadThreshold) cross(percent float64) bool {
 	prev := w.over
 	switch {

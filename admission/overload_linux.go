@@ -11,7 +11,8 @@ import (
 	"weir/proxy/cgroup"
 )
 
-// Above manyFiles open files, they are counted only every manyFilesInterval. Listing 10,000 takes about 10 ms.
+// If the process has more than manyFiles open files, it counts them only once per manyFilesInterval, because listing
+// 10,000 takes about 10 ms.
 const (
 	manyFiles         = 1000
 	manyFilesInterval = 5 * time.Second

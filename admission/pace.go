@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	// A paced download is written in chunks of paceInterval at the configured rate, within these bounds in bytes.
+	// A paced download writes one chunk per paceInterval. minChunk and maxChunk bound the size of a chunk in bytes.
 	minChunk, maxChunk = 4 << 10, 64 << 10
-	// paceInterval is the time between the writes of a paced download. It is also the longest delay, from a late timer
-	// or a slow client, that the download may catch up on. A longer one would allow a second burst, and a shorter one
+	// paceInterval is the time between the writes of a paced download. A download that falls behind, because of a late
+	// timer or a slow client, may catch up by at most this much. Catching up more would allow a second burst, and less
 	// would not sustain the rate.
 	paceInterval = time.Second / 20
 )

@@ -72,7 +72,7 @@ func (r *rateLimiter) take(a netip.Addr, now time.Time) error {
 	return nil
 }
 
-// check returns the error that take would, without taking a token.
+// check returns a refusal if a new viewer from a would exceed a rate limit. Unlike take, it consumes no token.
 func (r *rateLimiter) check(a netip.Addr, now time.Time) error {
 	if r == nil {
 		return nil

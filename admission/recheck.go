@@ -70,9 +70,9 @@ func (l *viewerSlotTable) len() int {
 	return len(l.slots)
 }
 
-// recheckBatch checks the last recheckBatchSize of the first n slots. It frees idle HTTP slots that are no longer
-// allowed, and returns the sessions and responses that the caller must end. Iterating backward is safe because a
-// removed slot is replaced by the last one, which has been checked.
+// recheckBatch checks whether the viewers in the last recheckBatchSize of the first n slots are still allowed. For
+// those that are not, it frees idle HTTP slots and returns the sessions and responses that the caller must end.
+// Iterating backward is safe because a removed slot is replaced by the last one, which has been checked.
 func (l *viewerSlotTable) recheckBatch(
 	n int, isAllowed func(w *admittedViewer, subject string) bool,
 ) (served []proxy.Stopper) {

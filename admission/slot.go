@@ -100,8 +100,8 @@ func (slotlessTicket) Sent(int)                    {}
 func (slotlessTicket) Failed()                     {}
 func (slotlessTicket) Close()                      {}
 
-// A requestTicket is the ticket of a long-lived HTTP request. Its slot links to it, so that the request can be aborted.
-// Short requests use the slot itself as their ticket, which avoids an allocation.
+// A requestTicket is the ticket of a long-lived HTTP request. The viewer's slot keeps a list of these tickets, so that
+// the requests can be aborted. Short requests use the slot itself as their ticket, which avoids an allocation.
 type requestTicket struct {
 	*viewerSlot
 	admittedViewer

@@ -8,8 +8,8 @@ import (
 	"weir/proxy"
 )
 
-// The measured egress moves 1/egressSmoothing of the way toward each sample. HLS players fetch in bursts, which about
-// three seconds of smoothing evens out.
+// egressSmoothing is the divisor of the moving average of outgoing bandwidth: each new sample has the weight
+// 1/egressSmoothing. That averages over about three seconds, which evens out the bursts in which HLS players fetch.
 const egressSmoothing = 3
 
 // sample measures the bytes sent during the last sampleInterval, and frees expired HTTP slots.
@@ -68,8 +68,8 @@ func (l *viewerSlotTable) sampleDownload(p *viewerSlot, bytes int64) {
 	}
 }
 
-// promote turns a download slot into a stream slot when its viewer requests a playlist or segment, provided that there
-// is enough bandwidth. l.mu must be held.
+// promote reclassifies a viewer that has only downloaded files as a stream viewer, when it requests a playlist or
+// segment. It fails if there is not enough bandwidth for the stream. l.mu must be held.
 func (l *viewerSlotTable) promote(p *viewerSlot, id *viewerIdentity) error {
 	if !p.download || id.download {
 		return nil

@@ -142,8 +142,8 @@ func (l *viewerSlotTable) hasClient(client netip.Addr) bool {
 	return l.clients[client] > 0
 }
 
-// checkLimits returns a refusal if a new viewer would exceed a limit. The viewer's own limits come first, because it
-// can act on those. l.mu must be held.
+// checkLimits returns a refusal if a new viewer would exceed a limit. The per-client and per-user limits come first,
+// because the viewer can do something about those. l.mu must be held.
 func (l *viewerSlotTable) checkLimits(id *viewerIdentity) error {
 	o, a := l.o, l.remote
 	subject := l.subjects[id.subject] + a.count(countBySubject, id.subject)
@@ -258,7 +258,7 @@ func (l *viewerSlotTable) release(p *viewerSlot) {
 	l.remove(p)
 }
 
-// remove is release with l.mu held.
+// remove frees a viewer's slot, as release does. l.mu must be held.
 func (l *viewerSlotTable) remove(p *viewerSlot) {
 	if p.released {
 		return
@@ -287,7 +287,8 @@ func (l *viewerSlotTable) remove(p *viewerSlot) {
 	l.notify()
 }
 
-// declare reserves the bitrate that a stream declares, or an estimate if rate is 0.
+// declare reserves bandwidth for slot p at its stream's declared bitrate, or at an estimate if rate is 0. It returns a
+// refusal if that would exceed the bandwidth limit.
 func (l *viewerSlotTable) declare(p *viewerSlot, rate proxy.BitRate) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -323,7 +324,8 @@ func (l *viewerSlotTable) beginRequest(p *viewerSlot) {
 	}
 }
 
-// endRequest counts the end of a request on an HTTP slot. A surplus call only makes the slot expire earlier.
+// endRequest records that a request on an HTTP slot has ended. Calling it too often is harmless: the slot only expires
+// earlier.
 func (l *viewerSlotTable) endRequest(p *viewerSlot) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

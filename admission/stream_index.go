@@ -20,8 +20,8 @@ const (
 	// maxPlaylistEntries is how many folders, and how many variants, one playlist may add. It keeps one playlist from
 	// evicting all others.
 	maxPlaylistEntries = 128
-	// renditionRate marks an alternative rendition, whose bitrate is included in the BANDWIDTH of its variants (RFC
-	// 8216 §4.3.4.2).
+	// renditionRate is the placeholder bitrate of an HLS alternative rendition, such as an audio track. The real
+	// bitrate is included in the BANDWIDTH of the variants that use it (RFC 8216 §4.3.4.2).
 	renditionRate proxy.BitRate = -1
 )
 
@@ -70,8 +70,9 @@ func (s *urlStreamIndex) folderStream(path string) string {
 	}
 }
 
-// rate returns the declared bitrate for a path of a stream: that of its variant, or else the stream's highest. It
-// returns 0 if the bitrate is unknown, and for renditions, which their variants include.
+// rate returns the bitrate that a playlist declares for the variant containing path, or else the highest bitrate of the
+// stream. It returns 0 if the bitrate is unknown, and for an alternative rendition, whose bitrate is counted in its
+// variants.
 func (s *urlStreamIndex) rate(stream, path string) proxy.BitRate {
 	s.mu.Lock()
 	defer s.mu.Unlock()

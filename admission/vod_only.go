@@ -52,8 +52,9 @@ func (a *vodOnlyWriter) mayBeLive(code int) bool {
 	return playlist.Of(a.req.URL.Path) == playlist.Numbered && (err != nil || time.Since(written) < liveFileAge)
 }
 
-// recoverAbort lets the 403 response complete. Handlers treat the error from Write as a disconnect, and panic with
-// http.ErrAbortHandler. It must be deferred directly.
+// recoverAbort recovers from http.ErrAbortHandler after the writer has replaced a response with 403, so that the client
+// receives the 403. Handlers panic with it because they take the failed Write for a disconnect. recoverAbort must be
+// deferred directly.
 func (a *vodOnlyWriter) recoverAbort() {
 	if !a.refused {
 		return

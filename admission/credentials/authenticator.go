@@ -43,7 +43,7 @@ type Authenticator struct {
 	keepHeader, consumeHeader *proxy.ConsumedCredentials
 }
 
-// An authBackend is the lifecycle that all sources of credentials share.
+// An authBackend has the lifecycle methods that every source of credentials implements.
 type authBackend interface {
 	run(ctx context.Context)
 	ready() error // proxy.DegradedError if the source is impaired but usable
@@ -239,8 +239,8 @@ var (
 	ErrChallenged = errors.New("authentication required")
 )
 
-// classifyRefusal wraps ErrBad or ErrChallenged into an Unauthorized refusal. A stale Digest nonce counts as a
-// challenge.
+// classifyRefusal adds ErrBad to an Unauthorized refusal if the request had credentials, and ErrChallenged if it had
+// none or its Digest nonce was stale.
 func classifyRefusal(err error, shown bool) error {
 	r := *proxy.Refused(err)
 	if r.Reason != proxy.Unauthorized {

@@ -14,8 +14,8 @@ import (
 	"weir/proxy/playlist"
 )
 
-// authorize tries each source in turn, and stores in v the grant of the first one that covers the request. query is the
-// original query, including tokens.
+// authorize tries each source of credentials in turn. It stores in v the first grant that covers the request. query is
+// the request's original query string, including tokens.
 func (c *Authenticator) authorize(
 	ctx context.Context, v *proxy.Viewer, s *requestCredentials, query string, now time.Time,
 ) error {
@@ -106,8 +106,8 @@ func (denyAllStreamChecker) CheckStream(context.Context, *proxy.Viewer) error {
 	return refuse(proxy.Forbidden, "credentials are for another stream")
 }
 
-// anonymousSubject returns a subject for an anonymous grant that has a viewer limit. It is derived from the token, or
-// without one from the client's address.
+// anonymousSubject makes up a user name for a grant that has a viewer limit but names no user. The name is derived from
+// the token, or from the client's address if there is no token.
 func anonymousSubject(g *Grant, v *proxy.Viewer) string {
 	if g.Token != "" {
 		sum := sha256.Sum256([]byte(g.Token))

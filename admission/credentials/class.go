@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// classWarnInterval is the minimum time between warnings about unknown classes.
+	// classWarnInterval is the minimum time between warnings about credentials that name an unknown priority class.
 	classWarnInterval = time.Minute
 	// maxLoggedClass is the number of bytes of a class name that are logged.
 	maxLoggedClass = 64

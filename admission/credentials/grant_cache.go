@@ -52,7 +52,8 @@ func credentialHash(k credentialKind, text string) [sha256.Size]byte {
 	return sha256.Sum256(b[:1+copy(b[1:], text)])
 }
 
-// get returns the cached grant, or nil. After a miss, the caller passes the returned epoch to add.
+// get returns the cached grant, or nil. epoch changes whenever the cache is cleared; after a miss, the caller passes it
+// to add.
 func (t *grantCache) get(id [sha256.Size]byte, now time.Time) (g *Grant, epoch uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -211,8 +211,9 @@ func (h *authHook) fetch(sum [sha256.Size]byte, q *hookRequest) *hookResult {
 	return a
 }
 
-// acquire waits up to the hook timeout for the semaphore, and reports whether it succeeded. The request then gets a
-// full timeout of its own, so that queuing does not count as a hook failure.
+// acquire waits until fewer than maxHookConcurrency auth hook requests are in flight. It returns false if that takes
+// longer than the hook timeout. The request then gets a full timeout of its own, so that queuing does not count as a
+// hook failure.
 func (h *authHook) acquire() bool {
 	select {
 	case h.inFlight <- struct{}{}:

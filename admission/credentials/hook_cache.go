@@ -21,7 +21,8 @@ type hookResult struct {
 	expires time.Time
 }
 
-// result returns the grant, or a copy of the refusal, to which callers may add challenges.
+// result returns the grant if the auth hook allowed the viewer. Otherwise it returns a copy of the refusal, so that
+// callers can add WWW-Authenticate challenges to it.
 func (a *hookResult) result() (*Grant, error) {
 	if a.refusal != nil {
 		no := *a.refusal

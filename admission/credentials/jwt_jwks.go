@@ -27,7 +27,7 @@ const (
 	jwksRetryMax = time.Minute
 	// jwksMinInterval is the minimum time between fetches triggered by an unknown key ID, which any client can make up.
 	jwksMinInterval = 10 * time.Second
-	// jwksWaitTimeout is how long a token with an unknown key ID waits for that fetch.
+	// jwksWaitTimeout is how long a token with an unknown key ID waits for the JWKS to be fetched again.
 	jwksWaitTimeout = 2 * time.Second
 	// jwksRetryAfter is the Retry-After for viewers that arrive before the first successful fetch.
 	jwksRetryAfter = 5 * time.Second
@@ -121,7 +121,8 @@ func (s *jwksFetcher) sleep(ctx context.Context, d time.Duration) {
 	}
 }
 
-// begin marks the start of a fetch. Refresh requests that are pending or arrive meanwhile wait for this fetch.
+// begin records that a JWKS fetch has started. Pending and new calls of refresh wait for this fetch instead of starting
+// another.
 func (s *jwksFetcher) begin() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

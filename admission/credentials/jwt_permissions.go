@@ -71,8 +71,8 @@ func playbackPath(v *proxy.Viewer) (path string, is bool) {
 	return path, true
 }
 
-// isRecordingFile reports whether path may be a single-file recording, as opposed to a playlist or segment. Only the
-// response header shows whether it is finite.
+// isRecordingFile reports whether path may be a single-file recording, as opposed to a playlist or segment. It may
+// still be a live stream, which only the response header can show.
 func isRecordingFile(path string) bool {
 	return playlist.IsMediaFile(path) && !playlist.IsSegmentName(path) && !isStreamFile(path)
 }

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// Password lengths in bytes: the maximum, and the prefix that bcrypt hashes.
+	// maxPassword is the maximum length of a password in bytes. bcrypt hashes only the first 72 bytes.
 	maxPassword = 1024
 	maxBcrypt   = 72
 	// maxBcryptCost is the highest accepted bcrypt cost. At this cost a check takes 2 s or more.

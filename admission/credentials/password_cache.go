@@ -26,7 +26,8 @@ type passwordCache struct {
 	wrong   *simplelru.LRU[[sha256.Size]byte, time.Time] // expiry times
 }
 
-// A passwordCacheEntry holds the sliding expiry of a correct password, and the deadline that it cannot pass.
+// A passwordCacheEntry holds the expiry time of a cached correct password. Each use extends until, but never past
+// deadline.
 type passwordCacheEntry struct{ until, deadline time.Time }
 
 func newPasswordCache() *passwordCache {

@@ -99,8 +99,8 @@ func (h *passwordHashLimiter) dequeue(c netip.Addr) {
 	}
 }
 
-// A clientQueueFullError reports that a client has reached maxWaitingPerClient. It is not yet a refusal, because other
-// clients may be waiting for the same coalesced check.
+// A clientQueueFullError reports that a client already has maxWaitingPerClient password checks queued. It is not a
+// proxy.Refusal, because other clients may share the same check and must not be refused with it.
 type clientQueueFullError struct{ client netip.Addr }
 
 func (clientQueueFullError) Error() string {

@@ -50,8 +50,8 @@ func (p *passwordVerifier) verify(ctx context.Context, l basicLogin, hash passwo
 		crowd, isFull := errors.AsType[clientQueueFullError](err)
 		switch {
 		case errors.Is(err, errCanceled) && ctx.Err() == nil, isFull && crowd.client != addresses.Client(l.from):
-			// The shared check belonged to another viewer, which has disconnected or has reached its per-client limit.
-			// Try again.
+			// This viewer was waiting for another viewer's check of the same password. That viewer has disconnected or
+			// has too many checks queued, so try again.
 		case errors.Is(err, errCanceled):
 			return false, refuseBusy("viewer disconnected during the password check")
 		case isFull:

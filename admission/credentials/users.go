@@ -79,7 +79,8 @@ func (u *userStore) challenges(protocol string, now time.Time, addr netip.Addr) 
 	return u.challengesWith(protocol, now, addr, "")
 }
 
-// challengesWith is like challenges, but appends more to the Digest challenge.
+// challengesWith returns the WWW-Authenticate values as challenges does, with the text more appended to the Digest
+// challenge.
 func (u *userStore) challengesWith(protocol string, now time.Time, addr netip.Addr, more string) []string {
 	basic := fmt.Sprintf(`Basic realm="%s"`, u.realm)
 	if protocol == "http" {

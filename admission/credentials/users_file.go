@@ -67,9 +67,9 @@ func parseUsers(text []byte, realm string, classes []string, queue *passwordHash
 	return l, nil
 }
 
-// decoy returns a password hash to check in place of an unknown user's, so that timing does not reveal which users
-// exist. n, a hash of the user name, selects it. Decoys have the same distribution of costs as the real hashes, because
-// a single decoy would reveal the users whose hashes have another cost. A reload changes the decoy of only a few names.
+// decoy returns a password hash to check when the user is unknown, so that timing does not reveal which users exist. n,
+// a hash of the user name, selects the decoy. Decoys vary in cost as the real hashes do, because a single decoy would
+// reveal the users whose hashes cost more or less. Reloading the users file changes the decoy of only a few names.
 func (l *userList) decoy(n uint64) passwordHash {
 	i, _ := bits.Mul64(n, uint64(len(l.decoys)))
 	return l.decoys[i]

@@ -153,7 +153,7 @@ func printOptions(w io.Writer, options []cli.FlagHelp) {
 	}
 }
 
-// allHelp returns the help of the edge, followed by that of each command in name order.
+// allHelp returns the help of weir without a subcommand, followed by that of each subcommand in name order.
 func allHelp() []cli.Help {
 	all := []cli.Help{commandHelp("", edge.Serve)}
 	for _, name := range slices.Sorted(maps.Keys(commands())) {

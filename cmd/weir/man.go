@@ -55,7 +55,7 @@ The configuration file of the packaged systemd service.
 0 on success, 1 on failure, 2 for an invalid command line, 130 after a second signal. weir check exits only with 0 or 1.
 `
 
-// ownOptions returns a subcommand's options without those that edge, the main command's list, also has. shared reports
+// ownOptions returns the options of a subcommand that are not in edge, the options of the main command. shared reports
 // whether any were left out.
 func ownOptions(options, edge []cli.FlagHelp) (own []cli.FlagHelp, shared bool) {
 	for _, o := range options {

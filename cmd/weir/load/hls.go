@@ -24,7 +24,8 @@ type hlsPlayer struct {
 	end     uint64      // media sequence number after the previous playlist's last segment
 }
 
-// play plays the stream whose first playlist is first. It returns nil when ctx is done.
+// play plays an HLS stream, starting from first, the response to the initial playlist request. It returns nil when ctx
+// is done.
 func (p *hlsPlayer) play(ctx context.Context, first response) error {
 	list, audio, err := p.selectVariant(ctx, first)
 	if err != nil {
@@ -63,8 +64,9 @@ func (p *hlsPlayer) follow(ctx context.Context, list *mediaPlaylist) error {
 	}
 }
 
-// selectVariant returns the media playlist to play: first itself or, if first is a multivariant playlist, its best
-// variant. It also returns the URL of a separate audio rendition, if any.
+// selectVariant returns the media playlist to play. That is the playlist in the response first or, if that is a
+// multivariant playlist, its variant with the highest bit rate. It also returns the URL of a separate audio rendition,
+// if any.
 func (p *hlsPlayer) selectVariant(
 	ctx context.Context, first response,
 ) (list *mediaPlaylist, audio *url.URL, err error) {

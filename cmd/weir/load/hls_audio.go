@@ -29,8 +29,8 @@ func (p *hlsPlayer) playAudio(ctx context.Context, list *url.URL) (stop func()) 
 	}
 }
 
-// addAudio adds the statistics of the same viewer's audio rendition. Segment and part counts remain those of the video;
-// stalls are those of the rendition that stalled longer.
+// addAudio adds the statistics of a viewer's audio rendition to those of its video. It does not add segment and part
+// counts, and it keeps the stalls of whichever rendition stalled longer.
 func (r *clientStats) addAudio(audio clientStats) {
 	r.requests += audio.requests
 	r.latencies = append(r.latencies, audio.latencies...)

@@ -77,8 +77,8 @@ func (l *mediaPlaylist) blockingReloadURL(at *url.URL) *url.URL {
 	return &u
 }
 
-// partsSince returns the parts that old lacks. If old is too far behind, it returns the parts of the segment in
-// progress and the number of missed segments.
+// partsSince returns the LL-HLS parts that have been added since old, an earlier version of the playlist. If old is too
+// far behind, it returns the parts of the segment in progress and the number of missed segments.
 func (l *mediaPlaylist) partsSince(old *mediaPlaylist) (fresh []hlsSegment, missed uint64) {
 	last := &old.parts[len(old.parts)-1]
 	for i := len(l.parts) - 1; i >= 0; i-- {

@@ -27,7 +27,7 @@ const (
 	maxAttempts = 4
 	// retryDelay is the pause after a failed request.
 	retryDelay = time.Second
-	// maxLatencySamples is how many request latencies all viewers keep together.
+	// maxLatencySamples limits the number of request latencies that are stored, across all viewers.
 	maxLatencySamples = 1 << 20
 )
 
@@ -100,7 +100,8 @@ func (s *httpClient) update(change func(stats *clientStats)) {
 	change(&s.current)
 }
 
-// markMilestone records when a milestone was first reached.
+// markMilestone records when the viewer first reached a startup milestone, such as its first playlist or first media
+// byte.
 func (s *httpClient) markMilestone(which int) {
 	s.update(func(stats *clientStats) {
 		if stats.milestones[which] == 0 {
@@ -143,8 +144,8 @@ func (s *httpClient) refetch(ctx context.Context) error {
 // A failureStreak counts consecutive failures.
 type failureStreak int
 
-// after records the result of an attempt. After a failure it waits for retryDelay, or returns err if maxAttempts is
-// reached.
+// after records the result of a request. After a failure it waits for retryDelay, or returns err if maxAttempts
+// requests in a row have failed.
 func (t *failureStreak) after(ctx context.Context, err error) error {
 	if err == nil {
 		*t = 0

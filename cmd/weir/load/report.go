@@ -59,7 +59,7 @@ type httpReport struct {
 	SegmentMs    *quantiles  `json:"first_segment_ms"`
 }
 
-// quantiles are exact, in milliseconds.
+// quantiles holds the median, 99th percentile and maximum of a set of durations, in milliseconds.
 type quantiles struct {
 	P50 float64 `json:"p50"`
 	P99 float64 `json:"p99"`
@@ -177,7 +177,8 @@ func (s *aggregateStats) add(v *clientStats) {
 	s.reordered += v.reordered
 }
 
-// reports returns the report of the protocol in use, and nil for the other.
+// reports returns the RTSP section of the report if rtsp is true, and the HTTP section otherwise. The other result is
+// nil.
 func (s *aggregateStats) reports(rtsp bool) (*rtspReport, *httpReport) {
 	responded, first, whole := quantilesOf(s.milestoneSamples[milestoneResponse]),
 		quantilesOf(s.milestoneSamples[milestoneFirstData]), quantilesOf(s.milestoneSamples[milestonePlayable])
@@ -214,7 +215,7 @@ type errorCounts map[string]int
 
 func (r errorCounts) add(reason string) { r.with(reason, 1) }
 
-// with adds n failures and returns the map, which it allocates if r is nil.
+// with adds n failures with the message reason, and returns the map. It allocates the map if r is nil.
 func (r errorCounts) with(reason string, n int) errorCounts {
 	if r == nil {
 		r = errorCounts{}

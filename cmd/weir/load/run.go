@@ -80,7 +80,7 @@ func New(l *Options) *Load {
 func (r *Load) Run(ctx context.Context, bar *progressbar.ProgressBar) *Report {
 	r.start = time.Now()
 	over := make(chan struct{})
-	// The viewers outlive ctx, so that the report is taken while they still play.
+	// The viewers get a context that outlives ctx, so that they are still playing when the report is made.
 	views, leave := context.WithCancel(context.WithoutCancel(ctx))
 	go func() {
 		defer close(over)

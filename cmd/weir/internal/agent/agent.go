@@ -21,7 +21,8 @@ import (
 )
 
 const (
-	// defaultAdminAddr differs from an edge's, because both may run on one machine.
+	// defaultAdminAddr is the default address of the agent's admin API. It differs from an edge's default, because both
+	// may run on one machine.
 	defaultAdminAddr = "127.0.0.1:9091"
 	// defaultGossipAddr is used when -cluster.join is set without -cluster.listen.
 	defaultGossipAddr = ":7946"

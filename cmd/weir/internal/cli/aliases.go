@@ -5,8 +5,8 @@ import (
 	"regexp"
 )
 
-// aliases maps flag names from earlier releases that are hard to guess to clearer aliases. Help shows the alias first.
-// Both names work on the command line, in the environment and in YAML. Flag sets hold only the released name, so the
+// aliases maps hard-to-guess flag names from earlier releases to clearer aliases. Help shows the alias first. Both
+// names work on the command line, in the environment and in YAML. A flag.FlagSet holds only the original name, so the
 // code uses that name after parsing, and in any output that an older release may read.
 var aliases = map[string]string{
 	"splitter.source":       "source",

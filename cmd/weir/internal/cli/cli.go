@@ -1,5 +1,5 @@
-// Package cli is what weir's commands share: flags from the command line, the environment and a YAML file, help
-// texts, logging, and tables for the terminal.
+// Package cli holds the code that weir's commands share. It reads flags from the command line, the environment and a
+// YAML file, and provides help texts, logging and tables for the terminal.
 package cli
 
 import (

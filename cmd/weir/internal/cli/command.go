@@ -13,8 +13,8 @@ import (
 	"sync"
 )
 
-// ParseCommand parses the flags of a subcommand from its arguments, the environment and -config, as the edge does. The
-// file may be the edge's own.
+// ParseCommand parses the flags of a subcommand from its arguments, the environment and the -config file. That file may
+// be the same one that configures the edge.
 func ParseCommand(fs *flag.FlagSet, in Invocation, synopsis, text string) error {
 	fs.SetOutput(io.Discard) // main prints the errors
 	fs.String("config", "",

@@ -108,7 +108,8 @@ func (c *Config) UnknownEnvVars(environ []string) (names []string) {
 	return names
 }
 
-// Subset returns a flag set with only the named flags, for the help of a command that also accepts the edge's.
+// Subset returns a flag set with only the named flags. A command that accepts all of an edge's flags uses it to list
+// only the relevant ones in its help.
 func (c *Config) Subset(names ...string) *flag.FlagSet {
 	fs := flag.NewFlagSet("", flag.ContinueOnError)
 	for _, name := range names {

@@ -23,7 +23,7 @@ var CommaListFlags = []string{
 // keyPattern matches the names of flags and environment variables.
 var keyPattern = regexp.MustCompile(`^[\w.-]+$`)
 
-// A parsedConfigFile is what reading the configuration file yields besides flag values.
+// A parsedConfigFile holds the settings of the configuration file, the parts of it that have no effect, and its errors.
 type parsedConfigFile struct {
 	Settings []*Setting
 	Ignored  []string // descriptions of the parts that have no effect

@@ -153,8 +153,9 @@ func editDistance(a, b string) int {
 	return row[len(b)]
 }
 
-// readEnv sets the flags that are not set yet from the environment. Empty variables count as unset. A flag with an
-// alias has two variables. If both are set, a repeatable flag gets both values, and any other flag ignores the alias's.
+// readEnv reads environment variables into the flags that are not set yet. Empty variables count as unset. A flag with
+// an alias has a variable for each name. If both are set, a repeatable flag gets both values, and any other flag uses
+// the variable of its original name.
 func readEnv(fs *flag.FlagSet) error {
 	var errs []error
 	given := setFlags(fs)

@@ -55,7 +55,7 @@ func Summary(text string) string {
 	return strings.TrimSuffix(text, ".")
 }
 
-// Choices returns the values that the placeholder lists, as in tcp|udp, or nil.
+// Choices returns the values that a flag accepts if its help lists them, as in tcp|udp. Otherwise it returns nil.
 func (o FlagHelp) Choices() []string {
 	if !strings.Contains(o.Value, "|") {
 		return nil
@@ -100,7 +100,7 @@ func (o FlagHelp) Also() string {
 	return " (also -" + o.Released + ")"
 }
 
-// AllSpellings returns the options, with a second entry for the released name of each flag that has an alias.
+// AllSpellings returns the help of the command's flags. A flag with an alias appears twice, once under each name.
 func (m Help) AllSpellings() (all []FlagHelp) {
 	for _, o := range m.Options {
 		for _, o.Name = range spellings(o.Released) {

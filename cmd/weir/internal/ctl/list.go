@@ -14,7 +14,7 @@ import (
 // watchInterval is how often -watch refreshes.
 const watchInterval = 2 * time.Second
 
-// clearScreen is the ECMA-48 sequences CUP and ED.
+// clearScreen moves the cursor to the top left and erases the terminal (ECMA-48 CUP and ED).
 const clearScreen = "\x1b[H\x1b[2J"
 
 // A listCommand prints a list from the admin API as a table or as JSON, once or repeatedly.
@@ -42,7 +42,8 @@ func (b *listCommand) parse(fs *flag.FlagSet, text string) error {
 	return nil
 }
 
-// show prints the result of fetch: the response with -json, and otherwise the table.
+// show calls fetch and prints its table, or its raw response with -json. With -watch it repeats until it is
+// interrupted.
 func (b *listCommand) show(
 	ctx context.Context, fetch func(context.Context) (response any, t *cli.TextTable, err error),
 ) error {

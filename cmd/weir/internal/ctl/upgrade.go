@@ -10,7 +10,8 @@ import (
 	"weir/cmd/weir/internal/cli"
 )
 
-// upgradeTimeout exceeds the time that an edge waits for its new process.
+// upgradeTimeout limits the upgrade request to the admin API. It is longer than the time that the edge waits for its
+// new process to start.
 const upgradeTimeout = 2 * time.Minute
 
 const upgradeText = `Replaces a running edge with a new process that has the same command line. No viewer

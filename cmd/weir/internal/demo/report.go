@@ -10,7 +10,7 @@ import (
 	"weir/splitter"
 )
 
-// A summary is the result of a demo run. Latencies count from the viewer's dial.
+// A summary is the result of a demo run. Latencies are measured from the moment a viewer starts to connect.
 type summary struct {
 	Seconds         float64 `json:"seconds"`
 	Viewers         int     `json:"viewers"` // built-in viewers that received media

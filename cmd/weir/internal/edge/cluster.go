@@ -79,8 +79,8 @@ func (n *Node) advertiseListeners() error {
 	return nil
 }
 
-// advertisedService describes a listener for other nodes. ok is false if they cannot reach it, because it is on
-// loopback and gossip is not.
+// advertisedService describes a listener for other nodes. ok is false if they cannot reach it, which is the case if it
+// listens on loopback while the gossip address is not a loopback address.
 func advertisedService(proto string, l net.Addr, gossip netip.Addr) (s cluster.Service, ok bool) {
 	tcp, ok := l.(*net.TCPAddr)
 	if !ok || tcp == nil {

@@ -95,7 +95,8 @@ func (c *Config) flagsIn(text string) (names []string) {
 	return names
 }
 
-// lineOf returns the line of the configuration file that sets the first of the named flags, or 0.
+// lineOf returns the line of the configuration file that caused the error message text. It uses the first of the named
+// flags that the file sets, and returns 0 if there is none.
 func (c *Config) lineOf(text string, named []string) int {
 	for _, name := range named {
 		for _, s := range c.Settings {

@@ -25,10 +25,11 @@ type originDiscovery struct {
 	origins []passthrough.DiscoveredOrigin
 }
 
-// inheritedOriginTTL is how long inherited origins stay in use without being confirmed by gossip.
+// inheritedOriginTTL is how long the new process of a binary upgrade uses the origins that the old process discovered,
+// unless gossip confirms them.
 const inheritedOriginTTL = 30 * time.Second
 
-// inherit adopts the origins that the old process had discovered. Call it before Run.
+// inherit adopts the origins that the old process had discovered before a binary upgrade. Call it before Run.
 func (d *originDiscovery) inherit(inherited *inherit.State) error {
 	var l upgradeState
 	if err := inherited.DecodeNote(&l); err != nil || len(l.Found) == 0 {
@@ -39,7 +40,7 @@ func (d *originDiscovery) inherit(inherited *inherit.State) error {
 	return nil
 }
 
-// snapshot returns the origins of the latest refresh.
+// snapshot returns the origins that were most recently read from gossip.
 func (d *originDiscovery) snapshot() []passthrough.DiscoveredOrigin {
 	d.mu.Lock()
 	defer d.mu.Unlock()

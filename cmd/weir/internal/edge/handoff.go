@@ -134,7 +134,8 @@ type handoffUpstream struct {
 
 var _ proxy.UpstreamWrapper = (*handoffUpstream)(nil)
 
-// withHandoff wraps u in a handoffUpstream if an old process offers its streams.
+// withHandoff wraps u so that it pulls live streams from the old process of a binary upgrade first. It returns u
+// unchanged if no old process offers streams.
 func (n *Node) withHandoff(u proxy.Upstream) (proxy.Upstream, error) {
 	var l upgradeState
 	if err := n.inherited.DecodeNote(&l); err != nil || l.Streams == nil {
@@ -146,7 +147,7 @@ func (n *Node) withHandoff(u proxy.Upstream) (proxy.Upstream, error) {
 // Unwrap implements proxy.UpstreamWrapper.
 func (b *handoffUpstream) Unwrap() proxy.Upstream { return b.Upstream }
 
-// oldProcessOrigin is the origin name of a link to the old process.
+// oldProcessOrigin is the origin name shown for a stream that is pulled from the old process during a binary upgrade.
 const oldProcessOrigin = "the process before"
 
 // DialRTSP implements proxy.Upstream.

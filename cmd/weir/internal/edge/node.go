@@ -151,8 +151,8 @@ func warnOfLocalVOD(mounts []string, log *zap.Logger) {
 	}
 }
 
-// addModes builds the modes in -mode and chains them, last first, because each needs the next as its fallback. It
-// returns the first handler of the chain.
+// addModes builds the modes in -mode and returns the first handler of their chain. It builds them in reverse order,
+// because each mode needs the next one as its fallback.
 func (n *Node) addModes(c *Config, env proxy.Env) (proxy.Handler, error) {
 	var errs []error
 	for _, name := range slices.Backward(c.modeChain()) {

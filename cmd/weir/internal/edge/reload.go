@@ -131,7 +131,8 @@ func (r *configReloader) apply(next *Config, changed []string) error {
 	return nil
 }
 
-// recordEffective stores the values that are in effect after a reload.
+// recordEffective stores the flag values that are in effect after a reload. A flag that needs a restart keeps its old
+// value.
 func (r *configReloader) recordEffective(next *Config, done reloadResult) {
 	next.Flags.VisitAll(func(f *flag.Flag) {
 		if slices.Contains(done.Restart, f.Name) {
@@ -164,7 +165,7 @@ func (n *Node) initReloader(
 }
 
 // handleHangup reloads the configuration on SIGHUP. Under systemd, it also starts a binary upgrade if the executable
-// has changed, or a flag that needs a restart. That is safe there because systemd can track the new main process.
+// has changed or a changed flag needs a restart. That is safe there because systemd can track the new main process.
 func (n *Node) handleHangup() error {
 	done, err := n.reloader.reload()
 	if err == nil && os.Getenv("NOTIFY_SOCKET") != "" && (len(done.Restart) > 0 || n.hasNewExecutable()) {

@@ -27,10 +27,11 @@ type dynamicSourceStore struct {
 	byPath map[string]string // URL with options, by canonical path
 }
 
-// sourceFileHeader is the first line of the source file. removeTempFiles also recognizes older releases' files by it.
+// sourceFileHeader is the first line of the -source-file file. removeTempFiles also uses it to recognize temporary
+// files that older releases left behind.
 const sourceFileHeader = "# Sources that came by request. Weir writes this file.\n"
 
-// errSourceFileFull rejects a change after which the next start could not read the source file.
+// errSourceFileFull rejects a change that would make the -source-file file too large to be read at the next start.
 var errSourceFileFull = errors.New("-source-file would exceed its limit of 4 MiB; delete other sources first")
 
 // readSources reads the source file, which need not exist yet.
@@ -87,7 +88,8 @@ func (k dynamicSourceStore) write() error {
 	return os.Rename(f.Name(), k.file)
 }
 
-// with returns a copy in which path has the given target. An empty target removes the path.
+// with returns a copy of the store in which the stream at path has the source URL target. An empty target removes the
+// path.
 func (k dynamicSourceStore) with(path, target string) dynamicSourceStore {
 	k.byPath = maps.Clone(k.byPath)
 	if k.byPath[path] = target; target == "" {

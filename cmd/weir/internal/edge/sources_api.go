@@ -121,7 +121,8 @@ func writeSourceError(w http.ResponseWriter, err error) bool {
 	return true
 }
 
-// setSource sets the source of path, or removes it if target is empty. It writes the file before it applies the change.
+// setSource makes the URL target the source of the stream at path, or removes the source if target is empty. It saves
+// the change in the -source-file file before it applies it to the running edge.
 func (r *configReloader) setSource(path, target string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -148,7 +149,8 @@ func (r *configReloader) setSource(path, target string) error {
 	return nil
 }
 
-// removeTempFiles cleans up next to the source file. The lock keeps it from deleting the file of a write in progress.
+// removeTempFiles deletes leftover temporary copies of the -source-file file. It holds r.mu, so that it cannot delete a
+// copy that is still being written.
 func (r *configReloader) removeTempFiles() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

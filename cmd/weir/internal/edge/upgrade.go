@@ -26,8 +26,8 @@ import (
 	"weir/proxy/inherit"
 )
 
-// A binaryUpgrader holds the state for replacing this process with a new one. This process continues unchanged until
-// the new one serves.
+// A binaryUpgrader holds the state for replacing this process with a new one. This process keeps running normally until
+// the new one is ready to serve viewers.
 type binaryUpgrader struct {
 	inherited *inherit.State
 	// held while a new process starts, and forever once it serves; only ever taken with TryLock
@@ -111,8 +111,8 @@ func (n *Node) startSuccessor() (*inherit.Successor, error) {
 
 func isWatchdogPID(variable string) bool { return strings.HasPrefix(variable, "WATCHDOG_PID=") }
 
-// reloadAndUpgrade reloads before it upgrades. The new process requests live streams from this one by path, so both
-// must map paths to the same sources.
+// reloadAndUpgrade reloads the configuration and then starts a binary upgrade. The new process requests live streams
+// from this one by path, so both must map paths to the same sources.
 func (n *Node) reloadAndUpgrade() (*inherit.Successor, error) {
 	n.reloader.reload() //nolint:errcheck // reload logs its errors, and the new process reports them too
 	return n.upgrade()
@@ -126,7 +126,7 @@ type upgradeResponse struct {
 	PID int `json:"pid"`
 }
 
-// serveUpgrade handles POST /upgrade. It responds once the new process serves or has failed.
+// serveUpgrade handles POST /upgrade. It responds once the new process is serving viewers or has failed to start.
 func (n *Node) serveUpgrade(w http.ResponseWriter, _ *http.Request) {
 	successor, err := n.reloadAndUpgrade()
 	if err != nil {
@@ -208,7 +208,8 @@ func (n *Node) stopLateSuccessor(ctx context.Context) {
 	}
 }
 
-// releaseResources gives up what only one process can hold: the admin API, gossip and the cache directory.
+// releaseResources hands the new process of an upgrade the resources that only one process can hold: the admin API,
+// gossip and the cache directory.
 func (n *Node) releaseResources(successor *inherit.Successor, parts *service.Group) {
 	defer successor.Release()
 	var wg sync.WaitGroup

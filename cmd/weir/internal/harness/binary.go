@@ -1,5 +1,5 @@
-// Package harness is what the end-to-end tests share: the weir binary, edges in the test process, origins, real
-// players, and networks of namespaces. Only tests import it.
+// Package harness provides helpers for the end-to-end tests. It builds the weir binary, and runs edges, origins, real
+// players and virtual networks made of network namespaces. Only tests import it.
 package harness
 
 import (
@@ -51,7 +51,7 @@ var (
 	raceBinary  = sync.OnceValues(func() (string, error) { return buildBinary(true) })
 )
 
-// Binary returns the path of the weir binary. It has the race detector if the test has.
+// Binary returns the path of the weir binary. The binary is built with the race detector if the test is.
 func Binary(t testing.TB) string {
 	t.Helper()
 	info, ok := debug.ReadBuildInfo()
@@ -71,8 +71,8 @@ func ReleaseBinary(t testing.TB) string {
 	return path
 }
 
-// buildBinary brings the binary in build/test up to date. All test packages share it: the first one links it, and for
-// the others go build finds it current.
+// buildBinary builds the weir binary in build/test. All test packages share that binary, so only the first has to link
+// it; for the others, go build finds it up to date.
 func buildBinary(race bool) (string, error) {
 	path, cgo := filepath.Join(moduleRoot(), "build", "test", "weir"), "CGO_ENABLED=0"
 	if race {

@@ -68,7 +68,8 @@ func StartCacheMode(t testing.TB, env proxy.Env, flags ...string) proxy.Mode {
 	return m
 }
 
-// OnlyFeed returns the status of the edge's feed, or the zero value unless there is exactly one.
+// OnlyFeed returns the status of the edge's only live feed. It returns the zero value if the edge has no feed or
+// several.
 func OnlyFeed(n *edge.Node) (f splitter.FeedStatus) {
 	for _, p := range n.Parts {
 		if st, ok := p.Part.Status().(splitter.Status); ok && len(st.Feeds) == 1 {

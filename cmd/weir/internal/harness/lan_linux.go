@@ -118,7 +118,8 @@ func (l *LAN) IP(args ...string) {
 	}
 }
 
-// MoveGossipTo connects the host's gossip interface to the bridge "gossip" or "apart", to heal or create a partition.
+// MoveGossipTo connects the host's gossip interface to the named bridge. The bridge "apart" creates a network
+// partition, and "gossip" heals it.
 func (h *Host) MoveGossipTo(bridge string) {
 	h.LAN.IP("-n", h.LAN.hub, "link", "set", h.Name+"-talk", "master", bridge)
 }

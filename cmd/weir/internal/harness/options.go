@@ -10,8 +10,8 @@ import (
 // LivePath is the live stream of origintest: H.264 and AAC with a keyframe every second.
 const LivePath = "/live/clock"
 
-// Ports for edges on an address from proxytest.Host. They differ from the defaults, which a demo, an edge or Prometheus
-// may have bound on all addresses of the machine.
+// These are the ports of test edges, which listen on an address from proxytest.Host. They differ from Weir's default
+// ports, because a demo, an edge or Prometheus may have bound those on all addresses of the machine.
 const (
 	RTSPPort   = ":18554"
 	HTTPPort   = ":18080"
@@ -19,7 +19,7 @@ const (
 	GossipPort = ":17946"
 )
 
-// Strict enables wall-clock limits, which hold only on an otherwise idle machine.
+// Strict makes tests also enforce their limits on elapsed time, which can be met only on an otherwise idle machine.
 var Strict = flag.Bool("strict", false, "also enforce wall-clock limits, which need an idle machine")
 
 // Direct makes tests bypass the edge. A test that still fails then is not failing because of Weir.

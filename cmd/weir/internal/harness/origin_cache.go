@@ -83,7 +83,7 @@ func NewPattern(seed string, size int64) *seededContentReader {
 	return &seededContentReader{size: size, key: key}
 }
 
-// PatternBytes returns the bytes [from, to) of the pattern for seed.
+// PatternBytes returns the bytes [from, to) of the pseudo-random test content that seed generates.
 func PatternBytes(seed string, from, to int64) []byte {
 	p, b := NewPattern(seed, to), make([]byte, to-from)
 	p.at = from

@@ -43,7 +43,8 @@ func StartCountingOrigin(t testing.TB, h http.Handler) *CountingOrigin {
 func (o *CountingOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	o.mu.Lock()
 	o.counts[strings.TrimSpace(r.URL.RequestURI()+" "+r.Header.Get("Range"))]++
-	// A token or an Origin header belongs to one viewer, and must not be part of a shared fill.
+	// A token or an Origin header belongs to one viewer, so the edge must not send it in a cache fill that viewers
+	// share.
 	if r.URL.Query().Has("token") || r.Header.Get("Origin") != "" {
 		o.leaked = append(o.leaked, fmt.Sprintf("%s %s of %q", r.Method, r.URL, r.Header.Get("Origin")))
 	}

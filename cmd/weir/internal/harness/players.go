@@ -113,7 +113,7 @@ func PlayGStreamer(
 	return nil
 }
 
-// What gst-launch-1.0 -v prints for each rendered buffer.
+// These strings appear in the output of gst-launch-1.0 -v for each rendered buffer.
 const (
 	renderedVideo = "GstFakeSink:video: last-message = chain"
 	renderedAudio = "GstFakeSink:audio: last-message = chain"

@@ -19,7 +19,7 @@ import (
 	"weir/proxy/admin"
 )
 
-// A Group is the running parts of a process.
+// A Group holds the running components (parts) of an edge or agent process, and stops them in order.
 type Group struct {
 	log    *zap.Logger
 	parts  []*runningComponent // in start order

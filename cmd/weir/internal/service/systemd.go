@@ -8,9 +8,9 @@ import (
 	"go.uber.org/zap"
 )
 
-// NotifySystemd reports that the service is ready, then keeps its watchdog fed until ctx is done.
-// Without systemd it does nothing. The watchdog is not fed while live returns an error, which it does only for a
-// deadlock, because a restart disconnects all viewers. /readyz reports lesser trouble.
+// NotifySystemd reports to systemd that the service is ready, and then pings its watchdog until ctx is done. Without
+// systemd it does nothing. It skips the pings while live returns an error. live fails only on a deadlock, because a
+// restart disconnects all viewers; /readyz reports lesser problems.
 func NotifySystemd(ctx context.Context, live func() error, log *zap.Logger) {
 	if _, err := daemon.SdNotify(false, daemon.SdNotifyReady); err != nil {
 		log.Warn("cannot notify systemd", zap.Error(err))

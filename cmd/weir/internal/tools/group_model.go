@@ -11,8 +11,8 @@ func ChannelStreams(viewers, channels float64) float64 {
 	return -channels * math.Expm1(-viewers/channels)
 }
 
-// windowStreams models chaining: a viewer that arrives within window of the previous one shares its stream, and any
-// other starts a new one. The edge buffers the media between the two.
+// windowStreams models VOD delivery by chaining: a viewer that arrives within window of the previous viewer shares that
+// viewer's stream, and any other starts a new stream. The edge buffers the media between the two viewers.
 func windowStreams(viewers, window float64) (streams, kept float64) {
 	alone := math.Exp(-viewers * window) // the share of viewers that start a stream
 	return viewers * alone, 1 - alone*(1+viewers*window)

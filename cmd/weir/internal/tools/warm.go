@@ -109,7 +109,7 @@ func newWarmBar(stderr io.Writer) *progressbar.ProgressBar {
 		progressbar.OptionShowCount(), progressbar.OptionThrottle(100*time.Millisecond), progressbar.OptionSetWidth(30))
 }
 
-// read sends the URLs in args, and in the files that args name, to list. It then closes list.
+// read sends a job to list for each URL in args, and for each URL in the files that args names. It then closes list.
 func (w *cacheWarmer) read(ctx context.Context, args []string, stdin io.Reader, list chan<- warmJob) {
 	defer close(list)
 	for _, arg := range args {

@@ -95,8 +95,8 @@ func (w *cacheWarmer) work(ctx context.Context, jobs <-chan warmJob, done chan<-
 	}
 }
 
-// record counts a result and advances the progress bar. The bar's total stays one ahead until the end, because a full
-// bar stops updating.
+// record counts the result of one request and advances the progress bar. It keeps the bar's total one higher than its
+// count until the end, because a full bar stops updating.
 func (w *cacheWarmer) record(f warmResult, listed bool) {
 	t := &w.stats
 	t.done++
