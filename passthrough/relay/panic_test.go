@@ -2,7 +2,10 @@ package relay
 
 import (
 	"context"
+	"errors"
+	"io"
 	"net"
+	"os"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -91,7 +94,10 @@ func TestPanicEndsOneSession(t *testing.T) {
 					up.armed.Store(tc.op)
 					tc.trigger(st, s)
 					s.Conn.SetReadDeadline(time.Now().Add(time.Minute))
-					s.WantEnd()
+					// A failover on another goroutine may still respond to the viewer before the panic is recovered.
+					if _, err := io.Copy(io.Discard, s.Conn); errors.Is(err, os.ErrDeadlineExceeded) {
+						t.Fatal("the connection does not end")
+					}
 					panics.Expect(tc.stack)
 					time.Sleep(time.Second)
 					s.relay.Ping()
