@@ -1,8 +1,8 @@
 package splitter_test
 
 import (
-	"bytes"
 	"encoding/binary"
+	"net"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -131,26 +131,33 @@ func TestReceiverReportsInStatus(t *testing.T) {
 			t.Errorf("%s: %+v", transport, *r)
 		}
 	}
-	lsr := func(b []byte) (ssrc, lsr uint32) {
-		return binary.BigEndian.Uint32(b[4:]), binary.BigEndian.Uint32(b[10:])
+	// reportOn returns a receiver report for the first sender report from next that was built after PLAY. Older ones
+	// come from the GOP cache, and yield no round-trip time. The first report that follows the response can be one.
+	reportOn := func(next func() []byte) []byte {
+		played := time.Now()
+		for {
+			sr := next()
+			if rtp.FromNTP(binary.BigEndian.Uint64(sr[8:])).After(played) {
+				return receiverReport(binary.BigEndian.Uint32(sr[4:]), 32, binary.BigEndian.Uint32(sr[10:]))
+			}
+		}
 	}
 
 	tcp := dialRaw(t, e)
 	set := tcp.roundTrip("SETUP", e.url+clockPath+"/trackID=0", overTCP)
 	tcp.roundTrip("PLAY", e.url+clockPath, sessionHeader(set))
-	var sr []byte
-	for sr == nil {
-		m, err := tcp.In.Next()
-		if err != nil {
-			t.Fatal(err)
+	rr := reportOn(func() []byte {
+		for {
+			m, err := tcp.In.Next()
+			if err != nil {
+				t.Fatal(err)
+			}
+			if f, ok := m.(*wire.Frame); ok && f.Channel == 1 {
+				return f.Payload
+			}
 		}
-		if f, ok := m.(*wire.Frame); ok && f.Channel == 1 {
-			sr = bytes.Clone(f.Payload)
-		}
-	}
-	ssrc, last := lsr(sr)
+	})
 	frames := []byte("$\x01\x00\x03abc$\x07\x00\x00")
-	rr := receiverReport(ssrc, 32, last)
 	frames = append(append(frames, '$', 1, 0, byte(len(rr))), rr...)
 	tcp.Write(string(frames))
 	check("tcp")
@@ -159,14 +166,18 @@ func TestReceiverReportsInStatus(t *testing.T) {
 	udp := dialRaw(t, e)
 	set = udp.roundTrip("SETUP", e.url+clockPath+"/trackID=0", overUDP(port))
 	udp.roundTrip("PLAY", e.url+clockPath, sessionHeader(set))
-	buf := make([]byte, 2000)
 	sock.SetReadDeadline(time.Now().Add(proxytest.Timeout)) //nolint:errcheck
-	n, from, err := sock.ReadFrom(buf)
-	if err != nil {
-		t.Fatal(err)
-	}
-	ssrc, last = lsr(buf[:n])
-	for _, b := range [][]byte{{}, {0x80}, []byte("garbage"), receiverReport(1, 1, 1), receiverReport(ssrc, 32, last)} {
+	var from net.Addr
+	rr = reportOn(func() []byte {
+		buf := make([]byte, 2000)
+		n, addr, err := sock.ReadFrom(buf)
+		if err != nil {
+			t.Fatal(err)
+		}
+		from = addr
+		return buf[:n]
+	})
+	for _, b := range [][]byte{{}, {0x80}, []byte("garbage"), receiverReport(1, 1, 1), rr} {
 		sock.WriteTo(b, from) //nolint:errcheck
 	}
 	check("udp")
