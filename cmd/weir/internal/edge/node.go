@@ -64,48 +64,15 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 	if err := n.addCluster(c, &env); err != nil {
 		return nil, err
 	}
-	gate, err := admission.New(admission.Config{
-		Options: *c.Admission, Trusted: c.Front.Trusted(), Certificates: c.Front.ClientCA != "", Peers: env.Peers,
-		Edge: n.peerAddrMatcher(), Metrics: reg, Log: log,
-	})
+	wrap, err := n.addAdmission(c, &env)
 	if err != nil {
 		return nil, err
 	}
-	admitter, wrap, err := n.addAccessLog(c, gate)
-	if err != nil {
-		return nil, err
-	}
-	env.Gate, n.admission = admitter, gate
-	var l upgradeState
-	if err := c.inherited.DecodeNote(&l); err != nil {
-		return nil, err
-	}
-	gate.RestoreAdminState(l.Orders)
-	n.Parts = append(n.Parts, admin.NamedPart{Name: "admission", Part: gate})
-	origins := c.storedSources.mergeInto(*c.Origins)
-	origins.Optional = slices.ContainsFunc(c.vod.Titles, func(t string) bool {
-		return strings.Contains(t, "://") && !strings.Contains(t, ":///")
-	})
-	balancer := passthrough.NewBalancer(origins, reg, log)
-	n.Parts = append(n.Parts, admin.NamedPart{Name: "origins", Part: balancer})
-	c.vod.MemoryBudget = c.memoryBudget()
-	library, err := splitter.NewVOD(*c.vod, balancer, log)
+	balancer, library, err := n.addOrigins(c)
 	if err != nil {
 		return nil, err
 	}
 	env.Upstream = library
-	if n.Peers == nil && len(origins.Origins) == 0 {
-		warnOfLocalVOD(c.vod.Titles, log)
-	}
-	if n.Peers != nil {
-		balancer.ExpectDiscovery()
-		n.peerUpstream = n.Peers.Upstream(library)
-		n.discovery = newOriginDiscovery(n.Peers, balancer)
-		n.Parts = append(n.Parts, admin.NamedPart{Name: "discovery", Part: n.discovery})
-		if err := n.discovery.inherit(c.inherited); err != nil {
-			return nil, err
-		}
-	}
 	handler, err := n.addModes(c, env)
 	if err != nil {
 		return nil, err
@@ -114,31 +81,91 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 		udp.WarnIfBuffersCapped(log)
 	}
 	library.ReadThrough(handler)
-	n.Front, err = front.New(front.Config{
-		Options: *c.Front, Handler: wrap(handler), Gate: admitter, Peer: n.peerVerifier(), Estate: c.inherited,
-		Waits: func() bool { return balancer.IsAwaitingDiscovery() || gate.IsDraining() }, Metrics: reg, Log: log,
-	})
-	if err != nil {
+	if err := n.addFront(c, wrap(handler), env.Gate, balancer); err != nil {
 		return nil, err
 	}
-	if err := n.advertiseListeners(); err != nil {
+	if err := n.addAdmin(c, balancer, level); err != nil {
 		return nil, err
 	}
-	n.Parts = append(n.Parts, admin.NamedPart{Name: "front", Part: n.Front})
-	n.Admin, err = admin.New(*c.admin, admin.Config{
-		Parts: n.Parts, Level: level, Metrics: reg, Version: c.Version, Estate: c.inherited, Log: log,
-		Routes: n.initReloader(c, gate, balancer, level),
-	})
-	if err != nil {
-		return nil, err
-	}
-	reg.MustRegister(n.Admin)
 	c.inherited.CloseUnused()
 	n.startFields = n.describe(c)
 	if !c.inherited.IsSuccessor() { // after an upgrade, the old process may still be writing
 		n.reloader.removeTempFiles()
 	}
 	return n, nil
+}
+
+// addAdmission builds admission control and the access log, and sets env.Gate. wrap puts both in front of a handler.
+func (n *Node) addAdmission(c *Config, env *proxy.Env) (wrap func(proxy.Handler) proxy.Handler, err error) {
+	n.admission, err = admission.New(admission.Config{
+		Options: *c.Admission, Trusted: c.Front.Trusted(), Certificates: c.Front.ClientCA != "", Peers: env.Peers,
+		Edge: n.peerAddrMatcher(), Metrics: n.Metrics, Log: n.log,
+	})
+	if err != nil {
+		return nil, err
+	}
+	if env.Gate, wrap, err = n.addAccessLog(c, n.admission); err != nil {
+		return nil, err
+	}
+	var state upgradeState
+	if err := c.inherited.DecodeNote(&state); err != nil {
+		return nil, err
+	}
+	n.admission.RestoreAdminState(state.Orders)
+	n.Parts = append(n.Parts, admin.NamedPart{Name: "admission", Part: n.admission})
+	return wrap, nil
+}
+
+// addOrigins builds the origin balancer and the VOD library on top of it. In a cluster, it adds origin discovery and
+// the upstream that fetches through other edges.
+func (n *Node) addOrigins(c *Config) (*passthrough.Balancer, *splitter.VODLibrary, error) {
+	origins := c.storedSources.mergeInto(*c.Origins)
+	origins.Optional = slices.ContainsFunc(c.vod.Titles, func(t string) bool {
+		return strings.Contains(t, "://") && !strings.Contains(t, ":///")
+	})
+	balancer := passthrough.NewBalancer(origins, n.Metrics, n.log)
+	n.Parts = append(n.Parts, admin.NamedPart{Name: "origins", Part: balancer})
+	c.vod.MemoryBudget = c.memoryBudget()
+	library, err := splitter.NewVOD(*c.vod, balancer, n.log)
+	if err != nil {
+		return nil, nil, err
+	}
+	if n.Peers == nil {
+		if len(origins.Origins) == 0 {
+			warnOfLocalVOD(c.vod.Titles, n.log)
+		}
+		return balancer, library, nil
+	}
+	balancer.ExpectDiscovery()
+	n.peerUpstream = n.Peers.Upstream(library)
+	n.discovery = newOriginDiscovery(n.Peers, balancer)
+	n.Parts = append(n.Parts, admin.NamedPart{Name: "discovery", Part: n.discovery})
+	return balancer, library, n.discovery.inherit(c.inherited)
+}
+
+// addFront binds the listeners for viewers, and advertises them to the cluster.
+func (n *Node) addFront(c *Config, h proxy.Handler, gate proxy.Admitter, balancer *passthrough.Balancer) (err error) {
+	n.Front, err = front.New(front.Config{
+		Options: *c.Front, Handler: h, Gate: gate, Peer: n.peerVerifier(), Estate: c.inherited, Metrics: n.Metrics,
+		Waits: func() bool { return balancer.IsAwaitingDiscovery() || n.admission.IsDraining() }, Log: n.log,
+	})
+	if err != nil {
+		return err
+	}
+	n.Parts = append(n.Parts, admin.NamedPart{Name: "front", Part: n.Front})
+	return n.advertiseListeners()
+}
+
+// addAdmin binds the admin API. It comes last, because it serves the status of all other parts.
+func (n *Node) addAdmin(c *Config, balancer *passthrough.Balancer, level zap.AtomicLevel) (err error) {
+	n.Admin, err = admin.New(*c.admin, admin.Config{
+		Parts: n.Parts, Level: level, Metrics: n.Metrics, Version: c.Version, Estate: c.inherited, Log: n.log,
+		Routes: n.initReloader(c, n.admission, balancer, level),
+	})
+	if err == nil {
+		n.Metrics.MustRegister(n.Admin)
+	}
+	return err
 }
 
 // warnOfLocalVOD warns of each -vod whose URL is only a path, on an edge that has no origin to fetch it from.
