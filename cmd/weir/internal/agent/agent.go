@@ -67,6 +67,7 @@ func Command(ctx context.Context, in cli.Invocation) error {
 	return a.run(ctx, in.Signals)
 }
 
+// NewConfig declares the flags of weir agent, and returns the Config that they set.
 func NewConfig() *Config {
 	common := cli.NewConfig("weir agent")
 	fs := common.Flags

@@ -37,6 +37,7 @@ type ConfigLineError struct {
 	Err  error
 }
 
+// Error returns the message, preceded by the line number if there is one.
 func (m ConfigLineError) Error() string {
 	if m.Line == 0 {
 		return m.Err.Error()

@@ -101,6 +101,7 @@ func flagNames(fs *flag.FlagSet) (all []string) {
 	return all
 }
 
+// DidYouMean formats suggestions as the end of an error message. It returns "" if there are none.
 func DidYouMean(words []string) string {
 	if len(words) == 0 {
 		return ""

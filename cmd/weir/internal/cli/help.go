@@ -32,6 +32,7 @@ type HelpRequest struct {
 
 func (HelpRequest) Error() string { return "help requested" }
 
+// NewHelp returns the help of a command with the flags in fs. Blank lines separate the paragraphs of text.
 func NewHelp(fs *flag.FlagSet, synopsis, text string) Help {
 	m := Help{Synopsis: synopsis, Text: strings.Split(text, "\n\n")}
 	fs.VisitAll(func(f *flag.Flag) {

@@ -32,6 +32,7 @@ func (c *Config) NewLogger(w io.Writer) (*zap.Logger, zap.AtomicLevel) {
 	return l, level
 }
 
+// IsTerminal reports whether w is a terminal.
 func IsTerminal(w io.Writer) bool {
 	f, ok := w.(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))

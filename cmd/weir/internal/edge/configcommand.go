@@ -61,6 +61,7 @@ With -test, checks a file:
   weir config > weir.yaml
   weir config -test weir.yaml`
 
+// CommentedConfig returns a sample configuration file in which the flags of fs are commented out.
 func CommentedConfig(fs *flag.FlagSet) string {
 	var b strings.Builder
 	_, origins := flag.UnquoteUsage(fs.Lookup("origin"))

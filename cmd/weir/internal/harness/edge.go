@@ -79,6 +79,7 @@ func OnlyFeed(n *edge.Node) (f splitter.FeedStatus) {
 	return f
 }
 
+// WeirCache returns a function that builds the command for a cache-only edge that listens on addr.
 func WeirCache(binary, origin string, flags ...string) func(addr string) *exec.Cmd {
 	return func(addr string) *exec.Cmd {
 		return exec.Command(binary, append([]string{"-mode", "cache", "-origin", origin, "-http", addr, "-rtsp", "",

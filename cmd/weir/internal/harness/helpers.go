@@ -25,6 +25,7 @@ import (
 	"time"
 )
 
+// Tail returns the last 2,000 bytes of s, for quoting a log in a failure message.
 func Tail(s string) string { return s[max(0, len(s)-2000):] }
 
 // ReportErrors fails the test if there are problems, and prints the first three.
@@ -47,6 +48,7 @@ func SleepUntil(ctx context.Context, at time.Time) bool {
 	}
 }
 
+// Connect returns nil if addr accepts a TCP connection within a second.
 func Connect(addr string) error {
 	c, err := net.DialTimeout("tcp", addr, time.Second)
 	if err == nil {
@@ -70,6 +72,8 @@ func Metric(admin, name string) (float64, error) {
 	return 0, fmt.Errorf("no %s", name)
 }
 
+// ResponseContains reports whether a GET of url has the given status code and a body that contains text. It also
+// returns what it received, for a failure message.
 func ResponseContains(url, status, text string) (bool, string) {
 	res, err := http.Get(url)
 	if err != nil {
@@ -84,8 +88,10 @@ func ResponseContains(url, status, text string) (bool, string) {
 		fmt.Sprintf("%d %s", res.StatusCode, b)
 }
 
+// Median returns the median of x, or the upper of the two middle values.
 func Median(x []float64) float64 { return slices.Sorted(slices.Values(x))[len(x)/2] }
 
+// EvenUDP binds an even UDP port on host, as RTP requires (RFC 3550 §11).
 func EvenUDP(host string) (net.PacketConn, error) {
 	for {
 		c, err := net.ListenPacket("udp", host+":0")
@@ -99,6 +105,7 @@ func EvenUDP(host string) (net.PacketConn, error) {
 // InsecureTLS returns a client configuration that accepts any certificate.
 func InsecureTLS() *tls.Config { return &tls.Config{InsecureSkipVerify: true} }
 
+// WriteKeyPair writes a self-signed certificate with the common name name to dir, as cert.pem and key.pem.
 func WriteKeyPair(dir, name string) error {
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

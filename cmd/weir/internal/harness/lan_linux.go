@@ -111,6 +111,7 @@ func (l *LAN) Batch(namespace, lines string) {
 	}
 }
 
+// IP runs ip(8), and fails the test if that fails.
 func (l *LAN) IP(args ...string) {
 	l.T.Helper()
 	if out, err := exec.Command("ip", args...).CombinedOutput(); err != nil {

@@ -91,6 +91,7 @@ func ServeSilentRadio(w http.ResponseWriter, r *http.Request) {
 // A FileOrigin serves a directory with the headers that nginx sends.
 type FileOrigin struct{ Dir string }
 
+// ServeHTTP implements [http.Handler].
 func (o *FileOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	kinds := map[string]string{
 		".m3u8": "application/vnd.apple.mpegurl", ".mpd": "application/dash+xml", ".m4s": "video/iso.segment",
@@ -118,6 +119,7 @@ type HeaderLoggingOrigin struct {
 	all   strings.Builder
 }
 
+// ServeHTTP implements [http.Handler].
 func (s *HeaderLoggingOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.Count.Add(1)
 	s.mu.Lock()
@@ -127,6 +129,7 @@ func (s *HeaderLoggingOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) 
 	fmt.Fprintf(w, "this is %s", r.URL.Path)
 }
 
+// String returns the recorded requests, one per line.
 func (s *HeaderLoggingOrigin) String() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -74,6 +74,7 @@ type seededContentReader struct {
 	stream cipher.Stream // nil after a Seek
 }
 
+// NewPattern returns a reader of size pseudo-random bytes that depend only on seed.
 func NewPattern(seed string, size int64) *seededContentReader {
 	sum := sha256.Sum256([]byte(seed))
 	key, err := aes.NewCipher(sum[:16])

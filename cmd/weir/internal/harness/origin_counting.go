@@ -40,6 +40,7 @@ func StartCountingOrigin(t testing.TB, h http.Handler) *CountingOrigin {
 	return o
 }
 
+// ServeHTTP implements [http.Handler].
 func (o *CountingOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	o.mu.Lock()
 	o.counts[strings.TrimSpace(r.URL.RequestURI()+" "+r.Header.Get("Range"))]++
@@ -65,11 +66,13 @@ type ResponseRecorder struct {
 	Body   bytes.Buffer
 }
 
+// WriteHeader records and sends the status code.
 func (r *ResponseRecorder) WriteHeader(status int) {
 	r.Status = status
 	r.ResponseWriter.WriteHeader(status)
 }
 
+// Write records and sends b.
 func (r *ResponseRecorder) Write(b []byte) (int, error) {
 	r.Body.Write(b)
 	return r.ResponseWriter.Write(b)

@@ -27,6 +27,7 @@ func OtherCache(t testing.TB, name, addr, origin string, flags []string) *exec.C
 	return nil
 }
 
+// NginxOptions configures the nginx that NginxCache runs.
 type NginxOptions struct {
 	Origin string // URL
 	Dir    string // cache directory

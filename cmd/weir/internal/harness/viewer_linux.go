@@ -47,6 +47,7 @@ type MaxIntervalMeter struct {
 	Gap  time.Duration
 }
 
+// Record notes an event at the time now.
 func (p *MaxIntervalMeter) Record(now time.Time) {
 	if d := now.Sub(p.Last); !p.Last.IsZero() {
 		p.Gap = max(p.Gap, d)
@@ -250,6 +251,7 @@ func (h *Host) StartFileOrigin() *SlowFileOrigin {
 	return f
 }
 
+// ServeHTTP implements [http.Handler].
 func (f *SlowFileOrigin) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	f.Requests.Add(1)
 	w.Header().Set("Cache-Control", "max-age=600")
