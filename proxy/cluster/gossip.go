@@ -63,28 +63,34 @@ func (c *Cluster) republishSettled(now time.Time) {
 // unknown appears under its ID. The caller must not modify the messages.
 func (c *Cluster) Told(topic string) iter.Seq2[string, []byte] {
 	return func(yield func(string, []byte) bool) {
-		names := c.currentView().names
-		all := map[string][]byte{}
-		now := time.Now()
-		c.mu.Lock()
-		for id := range c.table.nodes {
-			e := c.table.get(id, topic, now)
-			if e == nil || id == c.self.ID || e.kind != kindMessage {
-				continue
-			}
-			name, ok := names[id]
-			if !ok {
-				name = id.String()
-			}
-			all[name] = e.body
-		}
-		c.mu.Unlock()
+		all := c.messagesByNode(topic)
 		for _, name := range slices.Sorted(maps.Keys(all)) {
 			if !yield(name, all[name]) {
 				return
 			}
 		}
 	}
+}
+
+// messagesByNode returns the messages that Told yields.
+func (c *Cluster) messagesByNode(topic string) map[string][]byte {
+	names := c.currentView().names
+	all := map[string][]byte{}
+	now := time.Now()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for id := range c.table.nodes {
+		e := c.table.get(id, topic, now)
+		if e == nil || id == c.self.ID || e.kind != kindMessage {
+			continue
+		}
+		name, ok := names[id]
+		if !ok {
+			name = id.String()
+		}
+		all[name] = e.body
+	}
+	return all
 }
 
 // receive processes a record from another node. If relay is set, a new record is also rebroadcast.

@@ -6,7 +6,10 @@ import (
 	"sync"
 	"time"
 
+	"go.uber.org/zap"
+
 	"weir/passthrough"
+	"weir/proxy"
 	"weir/proxy/cluster"
 	"weir/proxy/inherit"
 )
@@ -16,6 +19,7 @@ import (
 type originDiscovery struct {
 	cluster  *cluster.Cluster
 	balancer *passthrough.Balancer
+	log      *zap.Logger
 	changed  chan struct{} // capacity 1
 
 	inherited      []passthrough.DiscoveredOrigin // the origins that the old process knew at an upgrade
@@ -50,8 +54,8 @@ func (d *originDiscovery) snapshot() []passthrough.DiscoveredOrigin {
 // discoveryInterval is how often agents' reports are polled. Joins, leaves and drains take effect at once.
 const discoveryInterval = time.Second
 
-func newOriginDiscovery(c *cluster.Cluster, to *passthrough.Balancer) *originDiscovery {
-	d := &originDiscovery{cluster: c, balancer: to, changed: make(chan struct{}, 1)}
+func newOriginDiscovery(c *cluster.Cluster, to *passthrough.Balancer, log *zap.Logger) *originDiscovery {
+	d := &originDiscovery{cluster: c, balancer: to, log: log, changed: make(chan struct{}, 1)}
 	c.OnChange(func() {
 		select {
 		case d.changed <- struct{}{}:
@@ -76,8 +80,9 @@ func (d *originDiscovery) Run(ctx context.Context) error {
 	}
 }
 
-// refresh reads the origins from gossip and passes them to the balancer.
+// refresh reads the origins from gossip and passes them to the balancer. A panic loses only this update.
 func (d *originDiscovery) refresh() {
+	defer proxy.Recover(d.log, proxy.ScopeCluster, nil)
 	reports := map[string]*passthrough.Report{}
 	for node, b := range d.cluster.Told(passthrough.ReportTopic) {
 		if r, err := passthrough.ParseReport(b); err == nil {

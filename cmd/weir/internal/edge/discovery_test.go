@@ -1,11 +1,14 @@
 package edge
 
 import (
+	"context"
 	"net/netip"
 	"testing"
 
 	"weir/passthrough"
+	"weir/proxy"
 	"weir/proxy/cluster"
+	"weir/proxy/proxytest"
 )
 
 func TestDiscoveredOrigins(t *testing.T) {
@@ -42,4 +45,13 @@ func TestDiscoveredOrigins(t *testing.T) {
 	f(node(cluster.Left, yes), nil, no, yes, no, no, no)
 	f(node(cluster.Left, no), &passthrough.Report{Well: 0}, no, no, yes, no, no)
 	f(node(cluster.Left, no), &passthrough.Report{Well: 3, Draining: true}, yes, no, yes, no, no)
+}
+
+func TestDiscoverySurvivesPanic(t *testing.T) {
+	panics := proxytest.WatchPanics(t, proxy.ScopeCluster)
+	d := &originDiscovery{log: panics.Log} // reading from the nil cluster panics
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	proxytest.Must(t, d.Run(ctx))
+	panics.Expect("refresh")
 }

@@ -138,7 +138,7 @@ func (n *Node) addOrigins(c *Config) (*passthrough.Balancer, *splitter.VODLibrar
 	}
 	balancer.ExpectDiscovery()
 	n.peerUpstream = n.Peers.Upstream(library)
-	n.discovery = newOriginDiscovery(n.Peers, balancer)
+	n.discovery = newOriginDiscovery(n.Peers, balancer, n.log)
 	n.Parts = append(n.Parts, admin.NamedPart{Name: "discovery", Part: n.discovery})
 	return balancer, library, n.discovery.inherit(c.inherited)
 }
