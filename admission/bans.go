@@ -29,7 +29,7 @@ const (
 // by offending once from each.
 type banTable struct {
 	limit  float64
-	exempt *exemptAddrs
+	exempt *limitExemptAddrs
 	log    *zap.Logger
 	// refusals are the preallocated results of check, indexed by the remaining ban time. They are read-only.
 	refusals [maxBanDuration / retryAfterStep]proxy.Refusal
@@ -51,7 +51,7 @@ type ban struct {
 
 // newBanTable returns a table that bans an address after limit offenses within a minute, or nil if limit is 0. Exempt
 // addresses are never banned.
-func newBanTable(limit int, exempt *exemptAddrs, log *zap.Logger) *banTable {
+func newBanTable(limit int, exempt *limitExemptAddrs, log *zap.Logger) *banTable {
 	if limit == 0 {
 		return nil
 	}

@@ -22,10 +22,10 @@ const (
 )
 
 // remoteBans maps clients to their bans on other edges. The map is immutable and replaced as a whole.
-type remoteBans map[netip.Addr]remoteBan
+type remoteBans map[netip.Addr]remoteBanSummary
 
-// remoteBan summarizes one client's bans on other edges.
-type remoteBan struct {
+// remoteBanSummary summarizes one client's bans on other edges.
+type remoteBanSummary struct {
 	until time.Time // latest expiry among those edges
 	edges int
 }
@@ -139,7 +139,7 @@ func (b *banTable) setRemote(all map[string]peerBanMessage) {
 			if until.Before(old.until) {
 				until = old.until
 			}
-			now[t.client] = remoteBan{until, old.edges + 1}
+			now[t.client] = remoteBanSummary{until, old.edges + 1}
 		}
 	}
 	b.remote.Store(&now)

@@ -21,7 +21,7 @@ const (
 // manualBans holds the addresses and prefixes that an operator has banned through the admin API. Unlike automatic bans,
 // they work without -admission.ban and also disconnect admitted viewers.
 type manualBans struct {
-	exempt *exemptAddrs
+	exempt *limitExemptAddrs
 	table  atomic.Pointer[bart.Table[*manualBan]] // copy-on-write; nil when empty
 
 	mu sync.Mutex // serializes updates of table

@@ -159,7 +159,7 @@ func TestBansApplyPerClient(t *testing.T) {
 // A trusted proxy is never banned, even if another address in its /64 is.
 func TestExemptAddrsAreNotBanned(t *testing.T) {
 	exempt := []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("2001:db8::1/128")}
-	b := newBanTable(1, newExemptAddrs(exempt, nil), zap.NewNop())
+	b := newBanTable(1, newLimitExemptAddrs(exempt, nil), zap.NewNop())
 	f := func(offender, address string, want proxy.Reason) {
 		t.Helper()
 		b.recordOffense(netip.MustParseAddr(offender), proxy.Unauthorized, testTime)

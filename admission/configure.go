@@ -68,7 +68,7 @@ func (g *Gate) Configure(o Options) error {
 	g.current.Store(r)
 	g.slots.configure(&o)
 	g.connections.configure(o.Connections, o.ClientConnections)
-	g.overload.newOptions.Store(&o)
+	g.shedder.newOptions.Store(&o)
 	if g.handler != nil {
 		g.handler.Store(newMiddleware(g.next, &o, g.streams, g.isPlaying))
 	}
@@ -93,7 +93,7 @@ const policyGracePeriod = 10 * time.Second
 func (g *Gate) runPolicy(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	var lists, sources componentRunner
+	var lists, sources policyTask
 	for ctx.Err() == nil {
 		r := g.policy()
 		lists.switchTo(ctx, &wg, r.acl, r.acl.run)
@@ -105,15 +105,15 @@ func (g *Gate) runPolicy(ctx context.Context) {
 	}
 }
 
-// A componentRunner runs the background work of the address lists or of the authenticator. It does not restart a
+// A policyTask runs the background work of the address lists or of the authenticator. It does not restart a
 // component that survives a configuration reload, because a stopped auth hook accepts no more requests.
-type componentRunner struct {
+type policyTask struct {
 	component any
 	stop      context.CancelFunc // nil until the first component starts
 }
 
 // switchTo starts component unless it is already running. The previous component is stopped after policyGracePeriod.
-func (p *componentRunner) switchTo(ctx context.Context, wg *sync.WaitGroup, component any, run func(context.Context)) {
+func (p *policyTask) switchTo(ctx context.Context, wg *sync.WaitGroup, component any, run func(context.Context)) {
 	if p.stop != nil {
 		if p.component == component {
 			return

@@ -11,7 +11,7 @@ import (
 
 // A connLimiter limits the number of open connections, in total and per client.
 type connLimiter struct {
-	exempt *exemptAddrs
+	exempt *limitExemptAddrs
 
 	mu                     sync.Mutex
 	maxTotal, maxPerClient int // 0 means no limit
@@ -21,7 +21,7 @@ type connLimiter struct {
 
 // newConnLimiter returns a connection limiter. all is the limit on the total, and each is the limit per client. Exempt
 // addresses count only toward the total.
-func newConnLimiter(all, each int, exempt *exemptAddrs) *connLimiter {
+func newConnLimiter(all, each int, exempt *limitExemptAddrs) *connLimiter {
 	return &connLimiter{maxTotal: all, maxPerClient: each, exempt: exempt, byClient: map[netip.Addr]int{}}
 }
 

@@ -75,7 +75,7 @@ func TestConnectionsReasons(t *testing.T) {
 
 // A trusted proxy may exceed the per-client connection limit, but not the total one.
 func TestExemptAddrsHaveNoClientConnectionLimit(t *testing.T) {
-	c := newConnLimiter(5, 1, newExemptAddrs([]netip.Prefix{
+	c := newConnLimiter(5, 1, newLimitExemptAddrs([]netip.Prefix{
 		netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("::ffff:11.0.0.0/104"),
 	}, nil))
 	f := func(address string, want proxy.Reason) {
@@ -96,7 +96,7 @@ func TestExemptAddrsHaveNoClientConnectionLimit(t *testing.T) {
 
 // Acquiring and releasing a connection should take at most 300 ns.
 func BenchmarkConnections(b *testing.B) {
-	c := newConnLimiter(100_000, 100, newExemptAddrs([]netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}, nil))
+	c := newConnLimiter(100_000, 100, newLimitExemptAddrs([]netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}, nil))
 	for i := range uint32(50_000) {
 		c.acquire(addr4(i))
 	}

@@ -63,7 +63,7 @@ func TestEdgeConnections(t *testing.T) {
 // Connection counts stay correct when an address joins or leaves the cluster while it has connections open.
 func TestConnectionCountSurvivesMembershipChange(t *testing.T) {
 	is := false
-	c := newConnLimiter(0, 1, newExemptAddrs(nil, func(netip.Addr) bool { return is }))
+	c := newConnLimiter(0, 1, newLimitExemptAddrs(nil, func(netip.Addr) bool { return is }))
 	enter := func(want proxy.Reason) func() {
 		t.Helper()
 		leave, err := c.acquire(addr4(1))
@@ -106,7 +106,7 @@ func TestEdgeIsNeverBanned(t *testing.T) {
 	f("2001:db8::1", "")
 
 	is := false
-	b := newBanTable(1, newExemptAddrs(nil, func(netip.Addr) bool { return is }), zap.NewNop())
+	b := newBanTable(1, newLimitExemptAddrs(nil, func(netip.Addr) bool { return is }), zap.NewNop())
 	b.recordOffense(addr4(1), proxy.BadRequest, testTime)
 	wantReason(t, "no edge yet", b.check(addr4(1), testTime), proxy.Banned)
 	is = true

@@ -48,7 +48,7 @@ type Gate struct {
 	manualBans  manualBans
 	draining    atomic.Bool // set through the admin API
 	connections *connLimiter
-	overload    *loadShedder
+	shedder     *loadShedder
 	next        proxy.Handler      // the argument of Wrap
 	handler     *reloadableHandler // the result of Wrap; nil before it is called
 	resolver    proxy.Resolver     // next, if it is one
@@ -77,11 +77,11 @@ func New(cfg Config) (*Gate, error) {
 		return nil, err
 	}
 	g.current.Store(r)
-	exempt := newExemptAddrs(cfg.Trusted, cfg.Edge)
+	exempt := newLimitExemptAddrs(cfg.Trusted, cfg.Edge)
 	g.manualBans.exempt = exempt
 	g.bans = newBanTable(g.o.Ban, exempt, g.log)
 	g.connections = newConnLimiter(g.o.Connections, g.o.ClientConnections, exempt)
-	g.overload = newLoadShedder(&g.o, g.log)
+	g.shedder = newLoadShedder(&g.o, g.log)
 	g.slots = newSlotTable(&g.o, g.checkNewViewer)
 	g.registerMetrics(cfg.Metrics)
 	if open := g.o.credentials().Warnings(); len(open) > 0 {
@@ -107,7 +107,7 @@ func (g *Gate) Wrap(next proxy.Handler) proxy.Handler {
 func (g *Gate) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	wg.Go(func() { g.runPolicy(ctx) })
-	wg.Go(func() { g.overload.run(ctx) })
+	wg.Go(func() { g.shedder.run(ctx) })
 	if g.o.Cluster == "sum" && g.peers != proxy.Alone {
 		boot := rand.Uint64()
 		wg.Go(func() { g.restartOnPanic(ctx, func() { g.slots.gossip(ctx, g.peers, boot) }) })
@@ -162,7 +162,7 @@ func (g *Gate) Ready() error {
 		return errDraining
 	}
 	r := g.policy()
-	return proxy.JoinReadiness(g.overload.ready(), r.acl.ready(), r.credentials.Ready())
+	return proxy.JoinReadiness(g.shedder.ready(), r.acl.ready(), r.credentials.Ready())
 }
 
 // checkBans returns a refusal if the address is banned, manually or automatically.
@@ -246,7 +246,7 @@ func (g *Gate) Admit(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, error)
 }
 
 func (g *Gate) takeSlot(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, error) {
-	now, req := time.Now(), newRequester(ctx, v)
+	now, req := time.Now(), newAdmittedViewer(ctx, v)
 	if c, ok := v.Grant.(*credentials.Grant); ok && v.Protocol == "rtsp" { // the grant may have expired since Check
 		if err := c.Authorize(v, now); err != nil {
 			return nil, g.logRefusal(v, err)
@@ -277,7 +277,7 @@ func (g *Gate) takeSlot(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, err
 // checkNewViewer applies load shedding and rate limits. It is called once for each new viewer that is within the viewer
 // and bandwidth limits.
 func (g *Gate) checkNewViewer(a netip.Addr) error {
-	if err := g.overload.check(); err != nil {
+	if err := g.shedder.check(); err != nil {
 		return err
 	}
 	return g.policy().rates.take(a, time.Now())

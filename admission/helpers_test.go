@@ -30,7 +30,7 @@ func newTestGate(t testing.TB, flags ...string) *Gate {
 		t.Fatal(err)
 	}
 	// ignore the load of the test machine
-	g.overload.measure = func(time.Time) resourceUtilization { return resourceUtilization{unknown, unknown, unknown} }
+	g.shedder.measure = func(time.Time) resourceUtilization { return resourceUtilization{unknown, unknown, unknown} }
 	return g
 }
 

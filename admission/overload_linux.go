@@ -42,14 +42,14 @@ func (m *resourceSampler) cpuPercent(g cgroupStats, now time.Time) float64 {
 		return unknown
 	}
 	used := time.Duration(u.Utime.Nano() + u.Stime.Nano())
-	return m.cpu.add(cpuTime{now, used}, min(float64(runtime.GOMAXPROCS(0)), g.cpuQuota()))
+	return m.cpu.add(cpuTimeSample{now, used}, min(float64(runtime.GOMAXPROCS(0)), g.cpuQuota()))
 }
 
 // A cpuSampleWindow holds the CPU time samples of the last five seconds, plus the one before.
-type cpuSampleWindow []cpuTime
+type cpuSampleWindow []cpuTimeSample
 
-// cpuTime is one sample of the process's CPU time.
-type cpuTime struct {
+// cpuTimeSample is one sample of the process's CPU time.
+type cpuTimeSample struct {
 	at   time.Time
 	used time.Duration // CPU time since the process started
 }
@@ -58,7 +58,7 @@ const cpuSpan = 5 * time.Second
 
 // add records a sample and returns the usage of procs CPUs over the last five seconds, in percent. It returns unknown
 // during the first five seconds, when startup work would look like overload.
-func (w *cpuSampleWindow) add(t cpuTime, procs float64) float64 {
+func (w *cpuSampleWindow) add(t cpuTimeSample, procs float64) float64 {
 	*w = append(*w, t)
 	// Allow 5% for timer jitter, so that the window spans five ticks.
 	for len(*w) > 1 && t.at.Sub((*w)[1].at) >= cpuSpan-cpuSpan/20 {

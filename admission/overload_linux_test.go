@@ -19,7 +19,7 @@ func TestCPUWindow(t *testing.T) {
 	var w cpuSampleWindow
 	f := func(at, used time.Duration, procs, want float64) {
 		t.Helper()
-		if got := w.add(cpuTime{testTime.Add(at), used}, procs); math.Abs(got-want) > 0.01 {
+		if got := w.add(cpuTimeSample{testTime.Add(at), used}, procs); math.Abs(got-want) > 0.01 {
 			t.Errorf("%v used after %v: %v %%, want %v", used, at, got, want)
 		}
 	}

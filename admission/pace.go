@@ -29,7 +29,7 @@ func pacerFor(k playlist.Kind, code int, h http.Header, r proxy.BitRate, burst p
 	case code != http.StatusOK && code != http.StatusPartialContent:
 	case err != nil || length <= int64(burst):
 	case isStandalone(k) || k == playlist.Unknown && isMedia(h.Get("Content-Type")):
-		return newPacer(r, burst, length)
+		return newDownloadPacer(r, burst, length)
 	}
 	return nil
 }
@@ -48,7 +48,7 @@ type downloadPacer struct {
 	limiter       *rate.Limiter // one token per byte
 }
 
-func newPacer(r proxy.BitRate, burst proxy.Bytes, length int64) *downloadPacer {
+func newDownloadPacer(r proxy.BitRate, burst proxy.Bytes, length int64) *downloadPacer {
 	perSecond := float64(r) / 8
 	perInterval := int64(perSecond * paceInterval.Seconds())
 	chunk := min(max(perInterval, minChunk), maxChunk)

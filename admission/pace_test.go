@@ -80,7 +80,7 @@ func TestPacerRate(t *testing.T) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			perSecond := int64(r) / 8
-			p := newPacer(r, 1<<20, 1<<40)
+			p := newDownloadPacer(r, 1<<20, 1<<40)
 			start, sent := time.Now(), int64(0)
 			for sent < 1<<20+10*perSecond {
 				n, wait := p.take(write)

@@ -29,7 +29,7 @@ type admittedViewer struct {
 	served      proxy.Stopper // nil for responses that complete immediately, and in an HTTP slot itself
 }
 
-func newRequester(ctx context.Context, v *proxy.Viewer) admittedViewer {
+func newAdmittedViewer(ctx context.Context, v *proxy.Viewer) admittedViewer {
 	c, ok := v.Grant.(*credentials.Grant)
 	return admittedViewer{
 		addr: v.Addr.Addr(), altAddr: v.Otherwise, inUsersFile: ok && c.Listed, served: proxy.StopperFrom(ctx),

@@ -114,7 +114,7 @@ func (g *Gate) Status() any {
 		n, high := known.CacheSize()
 		s.Tables["verified credentials"] = tableSizeStatus{n, high}
 	}
-	s.Pressure = g.overload.status()
+	s.Pressure = g.shedder.status()
 	g.refusals.mu.Lock()
 	defer g.refusals.mu.Unlock()
 	s.Refused = map[proxy.Reason]uint64{}

@@ -30,19 +30,19 @@ const (
 // use.
 type urlStreamIndex struct {
 	mu       sync.Mutex
-	folders  *simplelru.LRU[string, folderAssignment]
+	folders  *simplelru.LRU[string, streamFolder]
 	variants *simplelru.LRU[string, proxy.BitRate] // keyed by the path of the variant playlist
 }
 
-// A folderAssignment assigns a folder to a stream.
-type folderAssignment struct {
+// A streamFolder is a folder of an HTTP origin that belongs to a stream.
+type streamFolder struct {
 	stream   string        // the folder itself or an ancestor
 	rate     proxy.BitRate // declared bitrate; 0 to inherit that of stream; or renditionRate
 	playlist string        // path of the playlist that references the folder
 }
 
 func newStreamIndex() *urlStreamIndex {
-	folders, _ := simplelru.NewLRU[string, folderAssignment](maxFolders, nil) // fails only for size 0
+	folders, _ := simplelru.NewLRU[string, streamFolder](maxFolders, nil) // fails only for size 0
 	variants, _ := simplelru.NewLRU[string, proxy.BitRate](maxVariants, nil)
 	return &urlStreamIndex{folders: folders, variants: variants}
 }
@@ -120,20 +120,20 @@ func (s *urlStreamIndex) addPlaylist(path string, text []byte) {
 		if rate == 0 {
 			rate = own
 		}
-		s.put(folder, folderAssignment{l.folder, rate, path})
+		s.put(folder, streamFolder{l.folder, rate, path})
 	}
 	for variant, rate := range l.variants {
 		s.variants.Add(variant, rate)
 	}
 	if l.highest > 0 {
-		s.put(l.folder, folderAssignment{l.folder, l.highest, path})
+		s.put(l.folder, streamFolder{l.folder, l.highest, path})
 	}
 }
 
 // put assigns a folder to a stream. If several playlists reference the folder, the stream with the shortest path wins,
 // and then the playlist with the highest bitrate. The assignment therefore does not change with every playlist reload.
 // s.mu must be held.
-func (s *urlStreamIndex) put(folder string, p folderAssignment) {
+func (s *urlStreamIndex) put(folder string, p streamFolder) {
 	old, ok := s.folders.Get(folder)
 	switch {
 	case !ok || len(p.stream) < len(old.stream):

@@ -197,7 +197,7 @@ func TestTickets(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
 		r := startCache(t, serveText("hello", "Cache-Control", "max-age=60"))
-		gate := r.env.Gate.(*proxytest.Gate)
+		gate := r.env.Gate.(*proxytest.FakeAdmitter)
 		r.get("/a.txt")
 		r.get("/a.txt")
 		r.do("POST", "/a.txt")
@@ -219,7 +219,7 @@ func TestHitIsSubjectToAdmission(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		r := startCache(t, serveText("hello", "Cache-Control", "max-age=60"))
 		r.get("/a.txt")
-		r.env.Gate.(*proxytest.Gate).RefuseAdmit = &proxy.Refusal{Reason: proxy.Full}
+		r.env.Gate.(*proxytest.FakeAdmitter).RefuseAdmit = &proxy.Refusal{Reason: proxy.Full}
 		if a := r.Hit(&proxy.FastRequest{Path: "/a.txt", Viewer: &proxy.Viewer{}}); a != nil {
 			t.Error("a rejected viewer was served on the fast path")
 		}

@@ -270,7 +270,7 @@ func TestSliceFailsAfterShutdown(t *testing.T) {
 // Every kind of error response is reported to the admission ticket.
 func TestErrorsAreReportedToAdmission(t *testing.T) {
 	inBubble(t, func(t bubble) {
-		gate := &proxytest.Gate{}
+		gate := &proxytest.FakeAdmitter{}
 		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			w.Header().Set("Cache-Control", "max-age=600")
 			switch req.URL.Path {

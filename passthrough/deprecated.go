@@ -4,3 +4,8 @@ package passthrough
 //
 // Deprecated: Use [DiscoveredOrigin].
 type Found = DiscoveredOrigin
+
+// Failover is the former name of FailoverKinds.
+//
+// Deprecated: Use [FailoverKinds].
+type Failover = FailoverKinds

@@ -63,11 +63,11 @@ func ParseReport(b []byte) (Report, error) { return report.Parse(b) }
 // ParseProbe parses the value of an origin's probe= option.
 func ParseProbe(s string) (Probe, error) { return health.ParseProbe(s) }
 
-// Failover lists the kinds of session that fail over to another origin.
-type Failover = failover.Kinds
+// FailoverKinds lists the kinds of session that fail over to another origin.
+type FailoverKinds = failover.Kinds
 
 // FailoverFlag registers -origin.failover and -origin.strict in fs.
-func FailoverFlag(fs *flag.FlagSet, f *Failover) { failover.Flag(fs, f) }
+func FailoverFlag(fs *flag.FlagSet, f *FailoverKinds) { failover.Flag(fs, f) }
 
 // Types of the passthrough mode. See package relay.
 type (

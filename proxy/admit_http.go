@@ -28,11 +28,11 @@ func AdmitFast(g Admitter, p *FastRequest, isLongLived bool) (Ticket, error) {
 	return g.Admit(ctx, p.Viewer)
 }
 
-// trialContextKey is the context key that IsTrialAdmit checks.
-type trialContextKey struct{}
+// trialAdmitKey is the context key that IsTrialAdmit checks.
+type trialAdmitKey struct{}
 
-var trialContext = context.WithValue(context.Background(), trialContextKey{}, true)
+var trialContext = context.WithValue(context.Background(), trialAdmitKey{}, true)
 
 // IsTrialAdmit reports whether ctx comes from AdmitFast, whose refusals are not sent to the client. Such a refusal must
 // not be counted, because Admit is called again for the same request on the regular path.
-func IsTrialAdmit(ctx context.Context) bool { return ctx.Value(trialContextKey{}) != nil }
+func IsTrialAdmit(ctx context.Context) bool { return ctx.Value(trialAdmitKey{}) != nil }

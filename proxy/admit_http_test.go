@@ -11,7 +11,7 @@ import (
 
 // AdmitHTTP writes a response only if admission fails.
 func TestAdmitHTTP(t *testing.T) {
-	g := &proxytest.Gate{}
+	g := &proxytest.FakeAdmitter{}
 	w, r := httptest.NewRecorder(), httptest.NewRequest("GET", "/a.ts", nil)
 	ticket, refused := proxy.AdmitHTTP(g, w, r.WithContext(proxy.WithViewer(r.Context(), &proxy.Viewer{Path: "/a.ts"})))
 	if ticket == nil || refused != nil || w.Body.Len() > 0 {

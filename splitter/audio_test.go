@@ -15,7 +15,7 @@ import (
 // A camera's audio is served as an AAC stream. All listeners get the same frames from one pull, and count as viewers.
 func TestAudioStreamOfCamera(t *testing.T) {
 	t.Parallel()
-	gate := &proxytest.Gate{}
+	gate := &proxytest.FakeAdmitter{}
 	e, url, origin := startHTTPEdge(t, edgeOptions(), &fileMode{content: map[string]string{"/podcast.mp3": "a file"}},
 		gate)
 	first, all := readStream(t, url+clockPath+".aac", 1)
@@ -65,7 +65,7 @@ func TestAudioStreamOfCamera(t *testing.T) {
 // Old radios use HTTP/1.0, and recognize only lowercase ICY headers.
 func TestHTTP10RadioClient(t *testing.T) {
 	t.Parallel()
-	_, url, _ := startHTTPEdge(t, edgeOptions(), &fileMode{}, &proxytest.Gate{})
+	_, url, _ := startHTTPEdge(t, edgeOptions(), &fileMode{}, &proxytest.FakeAdmitter{})
 	c, err := net.Dial("tcp", strings.TrimPrefix(url, "http://"))
 	proxytest.Must(t, err)
 	defer c.Close()

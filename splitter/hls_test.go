@@ -28,7 +28,7 @@ func playlistURIs(text string) (names []string) {
 // pull and counts as one viewer, however many requests it makes.
 func TestHLSAndDASHResponses(t *testing.T) {
 	t.Parallel()
-	gate := &proxytest.Gate{}
+	gate := &proxytest.FakeAdmitter{}
 	o := edgeOptions()
 	o.Window = time.Hour // no segment expires during the test
 	e, url, origin := startHTTPEdge(t, o, &fileMode{}, gate)

@@ -19,7 +19,7 @@ import (
 // Twenty live.mp4 viewers get the same bytes from one pull. Each holds a slot until it disconnects.
 func TestViewersShareOneMP4(t *testing.T) {
 	t.Parallel()
-	gate := &proxytest.Gate{}
+	gate := &proxytest.FakeAdmitter{}
 	e, url, origin := startHTTPEdge(t, edgeOptions(), &fileMode{}, gate)
 	all := make([]*http.Response, 20)
 	for i := range all {

@@ -101,10 +101,10 @@ func TestIcecastMetadata(t *testing.T) {
 	t.Cleanup(func() { station.dropListeners(); server.Close() })
 	e := newUnstartedEdge(t, edgeOptions(),
 		proxy.Env{Next: &fileMode{}, Upstream: newBalancer(t, "/radio/one="+server.URL+"/listen.pls"),
-			Gate: &proxytest.Gate{}, Peers: proxy.Alone})
+			Gate: &proxytest.FakeAdmitter{}, Peers: proxy.Alone})
 	extendTimeouts(e.Splitter, edgeOptions())
 	proxytest.Background(t, e.Splitter.Run)
-	f, _ := edgetest.Front(t, front.Options{HTTP: "127.0.0.1:0"}, e.Splitter, &proxytest.Gate{})
+	f, _ := edgetest.Front(t, front.Options{HTTP: "127.0.0.1:0"}, e.Splitter, &proxytest.FakeAdmitter{})
 	url := "http://" + f.HTTPAddr().String() + "/radio/one.mp3"
 
 	const every = 10 * frameSize
@@ -170,10 +170,11 @@ func TestSourcePathWithExtension(t *testing.T) {
 	t.Cleanup(func() { station.dropListeners(); server.Close(); off.Close() })
 	s, err := splitter.New(edgeOptions(),
 		proxy.Env{Next: &fileMode{}, Upstream: newBalancer(t, "/one.mp3="+server.URL+"/one", "/off="+off.URL+"/one"),
-			Gate: &proxytest.Gate{}, Peers: proxy.Alone, Log: proxytest.Logger(t), Metrics: prometheus.NewRegistry()})
+			Gate: &proxytest.FakeAdmitter{}, Peers: proxy.Alone, Log: proxytest.Logger(t),
+			Metrics: prometheus.NewRegistry()})
 	proxytest.Must(t, err)
 	proxytest.Background(t, s.Run)
-	f, _ := edgetest.Front(t, front.Options{HTTP: "127.0.0.1:0"}, s, &proxytest.Gate{})
+	f, _ := edgetest.Front(t, front.Options{HTTP: "127.0.0.1:0"}, s, &proxytest.FakeAdmitter{})
 	for path, want := range map[string]int{
 		"/one.mp3": http.StatusOK, "/one.mp3.mp3": http.StatusOK, "/off.mp3": http.StatusNotFound,
 	} {

@@ -94,12 +94,12 @@ func TestPanicInSourceEndsOneFeed(t *testing.T) {
 
 // A buggyGate gives the next viewer a ticket that panics when a fan-out worker counts bytes on it.
 type buggyGate struct {
-	proxytest.Gate
+	proxytest.FakeAdmitter
 	next atomic.Bool
 }
 
 func (g *buggyGate) Admit(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, error) {
-	ticket, err := g.Gate.Admit(ctx, v)
+	ticket, err := g.FakeAdmitter.Admit(ctx, v)
 	if g.next.Swap(false) {
 		ticket = buggyTicket{ticket}
 	}

@@ -204,7 +204,7 @@ func TestAdmissionStatusCodes(t *testing.T) {
 	f := func(reason proxy.Reason, want int) {
 		t.Helper()
 		e := startEdgeWithGate(t, edgeOptions(), newBalancer(t, origin.URL()),
-			&proxytest.Gate{RefuseAdmit: &proxy.Refusal{Reason: reason, RetryAfter: 3 * time.Second}})
+			&proxytest.FakeAdmitter{RefuseAdmit: &proxy.Refusal{Reason: reason, RetryAfter: 3 * time.Second}})
 		c := dialRaw(t, e)
 		res := c.roundTrip("SETUP", e.url+clockPath+"/trackID=0", overTCP)
 		if res.Code != want || res.Header.Get("Retry-After") != "3" || res.Header.Get("Session") != "" {

@@ -18,7 +18,7 @@ func TestSnapshot(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	o := edgeOptions()
 	o.Decoder = "ffmpeg"
-	gate := &proxytest.Gate{}
+	gate := &proxytest.FakeAdmitter{}
 	e, url, origin := startHTTPEdge(t, o, &fileMode{content: map[string]string{"/shop/snapshot.jpg": "the shop's"}},
 		gate)
 	e.SetDecoderTimeout(proxytest.Timeout)

@@ -18,7 +18,7 @@ import (
 // HTTP origin's file of the same name takes precedence.
 func TestTSOverHTTP(t *testing.T) {
 	t.Parallel()
-	gate := &proxytest.Gate{}
+	gate := &proxytest.FakeAdmitter{}
 	e, url, origin := startHTTPEdge(t, edgeOptions(),
 		&fileMode{content: map[string]string{"/vod/segment1.ts": "a segment"}}, gate)
 	first, all := readStream(t, url+clockPath+".ts", 200*188)

@@ -36,7 +36,7 @@ func (c *Authenticator) authorize(
 	switch {
 	case v.Route.Stream == "" || t.access.stream:
 	case c.hook != nil:
-		v.StreamCheck = &hookStreamCheck{c, *s, query}
+		v.StreamCheck = &hookStreamChecker{c, *s, query}
 	default:
 		v.StreamCheck = denyAllStreamChecker{}
 	}
@@ -77,16 +77,16 @@ func (c *Authenticator) queryHook(
 	return c.hook.query(ctx, q)
 }
 
-// A hookStreamCheck asks the auth hook for access to a stream. It is needed when a request was authorized as a file,
+// A hookStreamChecker asks the auth hook for access to a stream. It is needed when a request was authorized as a file,
 // such as /cam.ts, but is then served from the stream /cam.
-type hookStreamCheck struct {
+type hookStreamChecker struct {
 	sources *Authenticator
 	creds   requestCredentials
 	query   string
 }
 
 // CheckStream implements proxy.StreamChecker.
-func (h *hookStreamCheck) CheckStream(ctx context.Context, v *proxy.Viewer) error {
+func (h *hookStreamChecker) CheckStream(ctx context.Context, v *proxy.Viewer) error {
 	q := newHookRequest(v, &h.creds, h.query)
 	q.Path = v.Route.Stream[1:]
 	g, err := h.sources.hook.query(ctx, q)
@@ -121,7 +121,7 @@ type authResult struct {
 	v       *proxy.Viewer
 	now     time.Time
 	grant   *Grant
-	access  accessLevel
+	access  fileOrStreamAccess
 	refusal error // the most informative refusal so far
 }
 

@@ -32,7 +32,7 @@ func TestFileEncodings(t *testing.T) {
 	}
 	const ha1 = "5d41402abc4b2a76b9719d911017c592"
 	f("users", " anna : Weir:"+ha1+" \nzoë:Weir:"+ha1+" path=/live\n", func(b []byte) (string, error) {
-		l, err := parseUsers(b, "Weir", nil, newHashQueue(nil))
+		l, err := parseUsers(b, "Weir", nil, newPasswordHashLimiter(nil))
 		if err != nil || l.byName["anna"] == nil || l.byName["zoë"] == nil {
 			return "", err
 		}

@@ -51,9 +51,9 @@ func (u PathPrefixes) allowsStream(stream, path string) bool {
 	return u.Allows(stream) || u.Allows(path)
 }
 
-// An accessLevel says whether a grant allows a request as a file, as a stream, or as both. The two can differ, because
-// a URL such as /cam.ts can name either that file or the stream /cam.
-type accessLevel struct {
+// A fileOrStreamAccess says whether a grant allows a request as a file, as a stream, or as both. The two can differ,
+// because a URL such as /cam.ts can name either that file or the stream /cam.
+type fileOrStreamAccess struct {
 	file, stream bool
 	recorded     bool // the file only if it is a recording
 }
@@ -66,15 +66,15 @@ func (g *Grant) Authorize(v *proxy.Viewer, now time.Time) error {
 
 // access returns whether g allows the request of v as a file, as a stream, or as both. It returns a refusal if g allows
 // neither.
-func (g *Grant) access(v *proxy.Viewer, now time.Time) (accessLevel, error) {
+func (g *Grant) access(v *proxy.Viewer, now time.Time) (fileOrStreamAccess, error) {
 	switch {
 	case !g.Until.IsZero() && !now.Before(g.Until):
-		return accessLevel{}, refuse(proxy.Forbidden, "credentials have expired")
+		return fileOrStreamAccess{}, refuse(proxy.Forbidden, "credentials have expired")
 	case g.clientPrefix.IsValid() && !g.clientPrefix.Contains(v.Addr.Addr()):
-		return accessLevel{}, refuse(proxy.Forbidden, "credentials are for another address")
+		return fileOrStreamAccess{}, refuse(proxy.Forbidden, "credentials are for another address")
 	}
 	stream := v.Route.Stream
-	a := accessLevel{
+	a := fileOrStreamAccess{
 		file:   g.scope == nil || g.scope.Allows(v.Path),
 		stream: stream != "" && (g.scope == nil || g.scope.allowsStream(stream, v.Path)),
 	}

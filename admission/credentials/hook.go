@@ -79,19 +79,19 @@ func (q *hookRequest) hasCredentials() bool { return q.User != "" || q.Password 
 // grant returns the grant for an approved request. It covers only the requested path.
 func (q *hookRequest) grant() *Grant {
 	path := cmp.Or(q.grantPath, "/"+q.Path)
-	g := &Grant{scope: hookApprovedPath(path), Token: q.Token}
+	g := &Grant{scope: hookPathScope(path), Token: q.Token}
 	if q.Token != "" {
 		g.Path = path
 	}
 	return g
 }
 
-// A hookApprovedPath is the path that a hook has approved. It covers the files below that path, but no other stream.
-type hookApprovedPath string
+// A hookPathScope is the path that a hook has approved. It covers the files below that path, but no other stream.
+type hookPathScope string
 
-func (h hookApprovedPath) Allows(path string) bool { return PathPrefixes{string(h)}.Allows(path) }
+func (h hookPathScope) Allows(path string) bool { return PathPrefixes{string(h)}.Allows(path) }
 
-func (h hookApprovedPath) allowsStream(stream, _ string) bool { return stream == string(h) }
+func (h hookPathScope) allowsStream(stream, _ string) bool { return stream == string(h) }
 
 // An authHook delegates authorization to an external HTTP server, as MediaMTX's authHTTPAddress does.
 type authHook struct {
@@ -105,7 +105,7 @@ type authHook struct {
 	flight   singleflight.Group
 	inFlight chan struct{} // semaphore for requests to the hook
 	cache    *hookCache
-	health   hookCircuitBreaker
+	breaker  hookCircuitBreaker
 }
 
 // newAuthHook returns the hook that o configures, or nil if there is none. It sends no request.
@@ -131,7 +131,7 @@ func newAuthHook(o *Options, log *zap.Logger) (*authHook, error) {
 	return &authHook{
 		url: u, client: client, timeout: o.HookTimeout, failOpen: o.HookOpen, log: log, seed: uuid.New(),
 		inFlight: make(chan struct{}, maxHookConcurrency), cache: newHookCache(),
-		health: hookCircuitBreaker{log: log, url: proxy.Redact(u)},
+		breaker: hookCircuitBreaker{log: log, url: proxy.Redact(u)},
 	}, nil
 }
 
@@ -155,10 +155,10 @@ func (h *authHook) ready() error {
 		return nil
 	}
 	now := time.Now()
-	if err := h.health.outageErr(now); err != nil && !h.failOpen {
+	if err := h.breaker.outageErr(now); err != nil && !h.failOpen {
 		return err
 	}
-	return h.health.degradedErr()
+	return h.breaker.degradedErr()
 }
 
 // query returns the hook's decision, from the cache if possible. Identical concurrent queries share one request, which
@@ -194,16 +194,16 @@ func (h *authHook) fetch(sum [sha256.Size]byte, q *hookRequest) *hookResult {
 		return a
 	}
 	if !h.acquire() {
-		return h.fallback(q, h.health.outageErr(time.Now()) != nil, "too many concurrent auth hook requests")
+		return h.fallback(q, h.breaker.outageErr(time.Now()) != nil, "too many concurrent auth hook requests")
 	}
 	defer func() { <-h.inFlight }()
-	if !h.health.allowRequest(time.Now()) {
+	if !h.breaker.allowRequest(time.Now()) {
 		return h.fallback(q, true, "auth hook is down; requests to it are paused")
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), h.timeout)
 	defer cancel()
 	a, err := h.post(ctx, q)
-	down := h.health.record(err, q.clientAddr, time.Now())
+	down := h.breaker.record(err, q.clientAddr, time.Now())
 	if err != nil {
 		return h.fallback(q, down || isUnreachable(err), "auth hook request failed")
 	}

@@ -204,7 +204,7 @@ func TestHookQueueTimeout(t *testing.T) {
 		go func() { time.Sleep(h.timeout - 1); <-h.inFlight }()
 		h.expectRequests(t, hookRequest{Path: "b"}, 1, "")
 		for range hookFailures {
-			h.health.record(errUnreachable, netip.Addr{}, time.Now().Add(h.timeout))
+			h.breaker.record(errUnreachable, netip.Addr{}, time.Now().Add(h.timeout))
 		}
 		h.inFlight <- struct{}{}
 		h.expectRequests(t, hookRequest{Path: "c"}, 1, "")

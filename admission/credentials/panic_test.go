@@ -20,8 +20,8 @@ func (panickingTransport) RoundTrip(*http.Request) (*http.Response, error) { pan
 func TestPanicFailsOnlyOneCheck(t *testing.T) {
 	panics := proxytest.WatchPanics(t, proxy.ScopeAuth)
 
-	p := newPasswordVerifier(newHashQueue(nil))
-	p.queue.log = panics.Log
+	p := newPasswordVerifier(newPasswordHashLimiter(nil))
+	p.limiter.log = panics.Log
 	_, err := p.verify(t.Context(), basicLogin{name: "ann"}, panickingHash{})
 	wantReason(t, "password", err, proxy.AuthUnavailable)
 	panics.Expect("panickingHash")

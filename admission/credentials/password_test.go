@@ -98,8 +98,8 @@ func (h *passwordHashLimiter) queued() int {
 // Only a few hashes run at once. maxWaiting more are queued, and further ones are refused with Retry-After.
 func TestPasswordQueueIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, h := newPasswordVerifier(newHashQueue(nil)), newSlowHash("sesame")
-		slots := cap(p.queue.slots)
+		p, h := newPasswordVerifier(newPasswordHashLimiter(nil)), newSlowHash("sesame")
+		slots := cap(p.limiter.slots)
 		var in []verifyResult
 		for n := range slots + maxWaiting {
 			in = append(in, verifyAsync(t.Context(), p, n, "sesame", h))
@@ -122,8 +122,8 @@ func TestPasswordQueueIsBounded(t *testing.T) {
 		if got := int(h.max.Load()); got != slots {
 			t.Errorf("%d at once, want %d", got, slots)
 		}
-		if n := p.queue.queued(); n != 0 || len(p.queue.slots) != 0 {
-			t.Errorf("%d waiting and %d at work in the end", n, len(p.queue.slots))
+		if n := p.limiter.queued(); n != 0 || len(p.limiter.slots) != 0 {
+			t.Errorf("%d waiting and %d at work in the end", n, len(p.limiter.slots))
 		}
 	})
 }
@@ -131,9 +131,9 @@ func TestPasswordQueueIsBounded(t *testing.T) {
 // A viewer that disconnects leaves the queue, and no check waits longer than maxWait.
 func TestPasswordQueueTimeoutAndCancel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, h := newPasswordVerifier(newHashQueue(nil)), newSlowHash("sesame")
+		p, h := newPasswordVerifier(newPasswordHashLimiter(nil)), newSlowHash("sesame")
 		var first []verifyResult
-		for n := range cap(p.queue.slots) {
+		for n := range cap(p.limiter.slots) {
 			first = append(first, verifyAsync(t.Context(), p, n, "sesame", h))
 		}
 		synctest.Wait()
@@ -147,7 +147,7 @@ func TestPasswordQueueTimeoutAndCancel(t *testing.T) {
 			t.Errorf("disconnected viewer: %v", r)
 		}
 		synctest.Wait()
-		if n := p.queue.queued(); n != 1 || len(same) != 0 {
+		if n := p.limiter.queued(); n != 1 || len(same) != 0 {
 			t.Errorf("%d waiting, want only the coalesced check", n)
 		}
 		begun := time.Now()
@@ -177,14 +177,14 @@ func TestPasswordQueuePerClientLimit(t *testing.T) {
 	f := func(clients int, from func(n int) netip.Addr, waiting int) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			p, h := newPasswordVerifier(newHashQueue([]netip.Prefix{netip.MustParsePrefix("192.0.2.7/32")})),
+			p, h := newPasswordVerifier(newPasswordHashLimiter([]netip.Prefix{netip.MustParsePrefix("192.0.2.7/32")})),
 				newSlowHash("sesame")
 			wrong := make([]verifyResult, 100)
 			for n := range wrong {
 				wrong[n] = verifyAsyncAs(t.Context(), p, basicLogin{"ann", fmt.Sprint("guess", n), from(n)}, h)
 				synctest.Wait()
 			}
-			if n := p.queue.queued(); n != waiting {
+			if n := p.limiter.queued(); n != waiting {
 				t.Errorf("%d clients: %d wait, want %d", clients, n, waiting)
 			}
 			ann := verifyAsyncAs(t.Context(), p, basicLogin{"ann", "sesame", netip.MustParseAddr("198.51.100.1")}, h)
@@ -201,10 +201,10 @@ func TestPasswordQueuePerClientLimit(t *testing.T) {
 					t.Error(r)
 				}
 			}
-			if want := len(wrong) - cap(p.queue.slots) - waiting; busy != want {
+			if want := len(wrong) - cap(p.limiter.slots) - waiting; busy != want {
 				t.Errorf("%d clients: %d were refused unseen, want %d", clients, busy, want)
 			}
-			if n := p.queue.queued(); n != 0 {
+			if n := p.limiter.queued(); n != 0 {
 				t.Errorf("%d wait in the end", n)
 			}
 		})
@@ -220,7 +220,7 @@ func TestPasswordQueuePerClientLimit(t *testing.T) {
 // A check that is coalesced with that of a throttled client is retried instead of being refused with it.
 func TestPasswordSharedWithThrottledClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, h := newPasswordVerifier(newHashQueue(nil)), newSlowHash("sesame")
+		p, h := newPasswordVerifier(newPasswordHashLimiter(nil)), newSlowHash("sesame")
 		id := p.cacheKey("ann", "sesame")
 		full := make(chan struct{})
 		crowd := p.flight.DoChan(string(id[:]), func() (any, error) {
@@ -245,7 +245,7 @@ func TestPasswordSharedWithThrottledClient(t *testing.T) {
 // A password in regular use is hashed once an hour. An unused one expires after correctPasswordTTL.
 func TestPasswordCacheSlidingTTL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := newPasswordVerifier(newHashQueue(nil))
+		p := newPasswordVerifier(newPasswordHashLimiter(nil))
 		var hashes atomic.Int32
 		f := func(want int32) {
 			t.Helper()
@@ -272,7 +272,7 @@ func TestPasswordCacheSlidingTTL(t *testing.T) {
 // A check returns when its viewer disconnects, but the hash still completes and its result is cached.
 func TestPasswordResultIsCachedAfterCancel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, h := newPasswordVerifier(newHashQueue(nil)), newSlowHash("sesame")
+		p, h := newPasswordVerifier(newPasswordHashLimiter(nil)), newSlowHash("sesame")
 		ctx, cancel := context.WithCancel(t.Context())
 		a := verifyAsync(ctx, p, 1, "sesame", h)
 		<-h.began
@@ -292,7 +292,7 @@ func TestPasswordResultIsCachedAfterCancel(t *testing.T) {
 func TestPasswordChecksAreCoalesced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, password := range []string{"sesame", "wrong"} {
-			p, h := newPasswordVerifier(newHashQueue(nil)), newSlowHash("sesame")
+			p, h := newPasswordVerifier(newPasswordHashLimiter(nil)), newSlowHash("sesame")
 			var all []verifyResult
 			for range 500 {
 				all = append(all, verifyAsync(t.Context(), p, 1, password, h))
@@ -313,7 +313,7 @@ func TestPasswordChecksAreCoalesced(t *testing.T) {
 
 // This test mixes concurrent checks and cancellations for the race detector.
 func TestPasswordBusyRace(t *testing.T) {
-	p := newPasswordVerifier(newHashQueue(nil))
+	p := newPasswordVerifier(newPasswordHashLimiter(nil))
 	var hashes atomic.Int32
 	var wg sync.WaitGroup
 	for n := range 8 {

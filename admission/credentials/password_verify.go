@@ -18,14 +18,14 @@ import (
 // A passwordVerifier checks passwords against one version of the users file, and caches the results. The cache is keyed
 // by a keyed hash and stores no passwords.
 type passwordVerifier struct {
-	key    [32]byte
-	queue  *passwordHashLimiter
-	flight singleflight.Group
-	cache  *passwordCache
+	key     [32]byte
+	limiter *passwordHashLimiter
+	flight  singleflight.Group
+	cache   *passwordCache
 }
 
 func newPasswordVerifier(queue *passwordHashLimiter) *passwordVerifier {
-	p := &passwordVerifier{queue: queue, cache: newPasswordCache()}
+	p := &passwordVerifier{limiter: queue, cache: newPasswordCache()}
 	rand.Read(p.key[:]) //nolint:errcheck // never fails
 	return p
 }
@@ -71,13 +71,13 @@ func (p *passwordVerifier) verifyShared(
 	ctx context.Context, id [sha256.Size]byte, l basicLogin, hash passwordHash,
 ) (bool, error) {
 	done := p.flight.DoChan(string(id[:]), func() (result any, err error) {
-		defer proxy.Recover(p.queue.log, proxy.ScopeAuth, func(e error) {
+		defer proxy.Recover(p.limiter.log, proxy.ScopeAuth, func(e error) {
 			result, err = false, refuseUnavailable(e.Error())
 		})
 		if correct, ok := p.cache.get(id, time.Now()); ok {
 			return correct, nil // another check finished after the caller's cache lookup
 		}
-		correct, err := p.queue.matches(ctx, hash, l)
+		correct, err := p.limiter.matches(ctx, hash, l)
 		if err == nil {
 			p.cache.add(id, correct, time.Now())
 		}

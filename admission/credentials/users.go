@@ -17,7 +17,7 @@ import (
 // RTSP players support nothing newer.
 type userStore struct {
 	realm  string
-	file   *reload.File[*userList]
+	file   *reload.File[*usersFileVersion]
 	nonces nonceIssuer
 	seed   maphash.Seed // picks the decoy hash for an unknown name; stable across reloads
 }
@@ -27,9 +27,9 @@ func newUserStore(o *Options, changed func(), log *zap.Logger) (*userStore, erro
 	if o.Users == "" {
 		return nil, nil
 	}
-	queue := newHashQueue(o.Trusted) // shared by all versions of the file
+	queue := newPasswordHashLimiter(o.Trusted) // shared by all versions of the file
 	queue.log = log
-	parse := func(text []byte) (*userList, error) { return parseUsers(text, o.Realm, o.Classes, queue) }
+	parse := func(text []byte) (*usersFileVersion, error) { return parseUsers(text, o.Realm, o.Classes, queue) }
 	f, err := reload.Open("admission.users", o.Users, parse, log)
 	if err != nil {
 		return nil, err
@@ -49,7 +49,7 @@ func (u *userStore) run(ctx context.Context) {
 func (u *userStore) ready() error { return u.file.Ready() }
 
 // basic verifies a user name and password, possibly after waiting in the hash queue. Its timing does not reveal whether
-// the user exists; see userList.decoy. It returns Unauthorized, or TooFast if the queue is full.
+// the user exists; see usersFileVersion.decoy. It returns Unauthorized, or TooFast if the queue is full.
 func (u *userStore) basic(ctx context.Context, l basicLogin) (*Grant, error) {
 	if len(l.name) > maxUserName || len(l.password) > maxPassword {
 		return nil, refuse(proxy.Unauthorized, "user name or password is too long")

@@ -18,9 +18,9 @@ import (
 // maxUserName is the maximum length of a user name in bytes.
 const maxUserName = 255
 
-// A userList is one version of the users file with its own password cache, so that a reload invalidates cached
+// A usersFileVersion is one version of the users file with its own password cache, so that a reload invalidates cached
 // passwords.
-type userList struct {
+type usersFileVersion struct {
 	byName    map[string]*user
 	decoys    []passwordHash // hashes to check for unknown names; one per user, cheapest first
 	anyDigest bool           // at least one user has an htdigest entry
@@ -39,8 +39,8 @@ type user struct {
 // line number, since a malformed line may contain a password anywhere.
 //
 // A file without users is an error, so that reading a file while it is being rewritten does not lock out every user.
-func parseUsers(text []byte, realm string, classes []string, queue *passwordHashLimiter) (*userList, error) {
-	l := &userList{byName: map[string]*user{}, allDigest: true, passwords: newPasswordVerifier(queue)}
+func parseUsers(text []byte, realm string, classes []string, queue *passwordHashLimiter) (*usersFileVersion, error) {
+	l := &usersFileVersion{byName: map[string]*user{}, allDigest: true, passwords: newPasswordVerifier(queue)}
 	r := userParser{realm, classes}
 	n := 0
 	for line := range strings.Lines(string(textfile.Clean(text))) {
@@ -70,7 +70,7 @@ func parseUsers(text []byte, realm string, classes []string, queue *passwordHash
 // decoy returns a password hash to check when the user is unknown, so that timing does not reveal which users exist. n,
 // a hash of the user name, selects the decoy. Decoys vary in cost as the real hashes do, because a single decoy would
 // reveal the users whose hashes cost more or less. Reloading the users file changes the decoy of only a few names.
-func (l *userList) decoy(n uint64) passwordHash {
+func (l *usersFileVersion) decoy(n uint64) passwordHash {
 	i, _ := bits.Mul64(n, uint64(len(l.decoys)))
 	return l.decoys[i]
 }

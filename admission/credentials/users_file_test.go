@@ -11,7 +11,7 @@ func TestUsersGrants(t *testing.T) {
 	hash := strings.TrimPrefix(bcryptLine(t, "x", "x"), "x:")
 	f := func(options string, want Grant) {
 		t.Helper()
-		l, err := parseUsers([]byte("# of us\r\n\r\nann:"+hash+options+"\r\n"), "Weir", nil, newHashQueue(nil))
+		l, err := parseUsers([]byte("# of us\r\n\r\nann:"+hash+options+"\r\n"), "Weir", nil, newPasswordHashLimiter(nil))
 		if err != nil {
 			t.Errorf("%q: %v", options, err)
 			return
@@ -35,7 +35,7 @@ func TestUsersFileErrors(t *testing.T) {
 	f := func(line, want string) {
 		t.Helper()
 		_, err := parseUsers([]byte("# one\n\n"+htdigestLine("eve", "x")+"\n"+line), "Weir", []string{"gold"},
-			newHashQueue(nil))
+			newPasswordHashLimiter(nil))
 		if err == nil || !strings.HasPrefix(err.Error(), "line 4: ") || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want line 4 and %q", line, err, want)
 			return
@@ -101,7 +101,7 @@ func TestUsersFileErrors(t *testing.T) {
 		argon("v=19$m=64,t=2,p=2$"+s, "in unpadded base64")
 	}
 	for _, text := range []string{"", "# nobody\n", "\n\n"} {
-		if _, err := parseUsers([]byte(text), "Weir", nil, newHashQueue(nil)); err == nil ||
+		if _, err := parseUsers([]byte(text), "Weir", nil, newPasswordHashLimiter(nil)); err == nil ||
 			err.Error() != "no users; add one with weir passwd" {
 			t.Errorf("%q: %v", text, err)
 		}
@@ -111,7 +111,7 @@ func TestUsersFileErrors(t *testing.T) {
 // The configured realm may contain spaces and colons.
 func TestUsersRealm(t *testing.T) {
 	for _, realm := range []string{"", "A B", "a:b", "$2y$"} {
-		l, err := parseUsers([]byte("ann:"+realm+":"+md5Hex("ann:"+realm+":x")+" max=1"), realm, nil, newHashQueue(nil))
+		l, err := parseUsers([]byte("ann:"+realm+":"+md5Hex("ann:"+realm+":x")+" max=1"), realm, nil, newPasswordHashLimiter(nil))
 		if err != nil || l.byName["ann"].ha1 == "" || l.byName["ann"].grant.Max != 1 {
 			t.Errorf("%q: %v", realm, err)
 		}
@@ -143,7 +143,7 @@ func FuzzUsersFile(f *testing.F) {
 	f.Add("# x\n\nbob:$2y$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW\tpath=/a%20b")
 	f.Add(argonLine("ada", "x") + "\r\n")
 	f.Add("ann:Lake:0123456789abcdef0123456789abcdef")
-	queue := newHashQueue(nil)
+	queue := newPasswordHashLimiter(nil)
 	f.Fuzz(func(t *testing.T, text string) {
 		l, err := parseUsers([]byte(text), "Weir", nil, queue)
 		if err != nil {

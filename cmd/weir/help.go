@@ -72,19 +72,19 @@ func (g flagGroup) has(flag string) bool {
 func helpCommand(ctx context.Context, in cli.Invocation) error {
 	topic := cli.HelpTopic(in.Args)
 	if topic == "h" || topic == "help" {
-		return cli.HelpRequest{Help: cli.NewHelp(flag.NewFlagSet("", flag.ContinueOnError), "weir help TOPIC",
+		return cli.HelpRequestError{Help: cli.NewHelp(flag.NewFlagSet("", flag.ContinueOnError), "weir help TOPIC",
 			"Explains a command, a flag or a group of flags.")}
 	}
 	if cmd := commands()[topic].run; cmd != nil {
 		in.Args = []string{"-h"}
 		return cmd(ctx, in)
 	}
-	return cli.HelpRequest{Help: edge.Help(edge.NewConfig("weir").Flags), Topic: topic}
+	return cli.HelpRequestError{Help: edge.Help(edge.NewConfig("weir").Flags), Topic: topic}
 }
 
 // printHelp prints a command's help. Weir without a subcommand has too many flags to list, so its help is printed one
 // topic at a time.
-func printHelp(w io.Writer, h cli.HelpRequest) error {
+func printHelp(w io.Writer, h cli.HelpRequestError) error {
 	if h.Synopsis == "weir [flags]" {
 		return printTopic(w, h)
 	}
@@ -98,7 +98,7 @@ func printHelp(w io.Writer, h cli.HelpRequest) error {
 }
 
 // printTopic prints the overview, all flags, one group or one flag.
-func printTopic(w io.Writer, h cli.HelpRequest) error {
+func printTopic(w io.Writer, h cli.HelpRequestError) error {
 	if h.Topic == "" {
 		_, err := io.WriteString(w, overview())
 		return err
@@ -163,7 +163,7 @@ func allHelp() []cli.Help {
 }
 
 func commandHelp(name string, c commandFunc) cli.Help {
-	help, _ := errors.AsType[cli.HelpRequest](c(context.Background(), cli.Invocation{
+	help, _ := errors.AsType[cli.HelpRequestError](c(context.Background(), cli.Invocation{
 		Args: []string{"-h"}, Stdout: io.Discard, Stderr: io.Discard,
 	}))
 	help.Command = name

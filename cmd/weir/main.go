@@ -49,7 +49,7 @@ func run() int {
 	err := cmd(context.Background(), cli.Invocation{
 		Args: args, Signals: signals, Stdout: os.Stdout, Stderr: os.Stderr, Version: programVersion(),
 	})
-	if help, ok := errors.AsType[cli.HelpRequest](err); ok {
+	if help, ok := errors.AsType[cli.HelpRequestError](err); ok {
 		err = printHelp(os.Stdout, help)
 	}
 	switch {

@@ -28,20 +28,20 @@ import (
 //
 // Its methods are safe for concurrent use. Run may be called once.
 type Agent struct {
-	opts          Options
-	peers         proxy.Peers
-	log           *zap.Logger
-	services      []*monitoredService
-	probeConns    probeConnSet
-	checkListener net.Listener  // nil if agent checks are disabled
-	changed       chan struct{} // requests an immediate report; capacity 1
-	allProbed     chan struct{} // closed once every service has been probed
+	opts             Options
+	peers            proxy.Peers
+	log              *zap.Logger
+	services         []*monitoredService
+	healthCheckConns healthCheckConnTracker
+	checkListener    net.Listener  // nil if agent checks are disabled
+	changed          chan struct{} // requests an immediate report; capacity 1
+	allProbed        chan struct{} // closed once every service has been probed
 
 	mu         sync.Mutex
 	draining   bool
 	unprobed   int // number of services not yet probed
-	meter      rateMeter
-	machine    hostStats
+	meter      hostUsageMeter
+	host       hostStats
 	measureErr string // error of the last measurement, or empty
 	lastReport report.Report
 	reportedAt time.Time

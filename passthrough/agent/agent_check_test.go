@@ -19,7 +19,7 @@ func TestCheckLine(t *testing.T) {
 		a := newTestAgent(t, o, newFakePeers())
 		a.recordProbe(a.services[0], rtsp, 0, time.Now())
 		a.recordProbe(a.services[1], web, 0, time.Now())
-		a.draining, a.machine.cpu = draining, cpu
+		a.draining, a.host.cpu = draining, cpu
 		if got := a.checkLine(); got != want {
 			t.Errorf("rtsp %v, http %v, draining %v, CPU %v: %q, want %q", rtsp, web, draining, cpu, got, want)
 		}

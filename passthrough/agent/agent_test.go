@@ -130,9 +130,9 @@ func TestReportTiming(t *testing.T) {
 	f := func(since time.Duration, sessions, later int, cpu float64, want bool) {
 		t.Helper()
 		a := newTestAgent(t, o, newFakePeers())
-		a.machine.sessions = sessions
+		a.host.sessions = sessions
 		a.publish(now)
-		a.machine.sessions, a.machine.cpu = later, cpu
+		a.host.sessions, a.host.cpu = later, cpu
 		if got := a.isReportDue(now.Add(since)); got != want {
 			t.Errorf("%v after: %d and then %d sessions, CPU %v: due %v", since, sessions, later, cpu, got)
 		}
@@ -150,7 +150,7 @@ func TestReportTiming(t *testing.T) {
 func TestAgentLoad(t *testing.T) {
 	f := func(m hostStats, capacity int, bandwidth proxy.BitRate, want float64) {
 		t.Helper()
-		a := &Agent{opts: Options{Capacity: capacity, Bandwidth: bandwidth}, machine: m}
+		a := &Agent{opts: Options{Capacity: capacity, Bandwidth: bandwidth}, host: m}
 		if got := a.load(); got != want {
 			t.Errorf("load of %+v with %d and %v = %v, want %v", m, capacity, bandwidth, got, want)
 		}
@@ -165,7 +165,7 @@ func TestAgentLoad(t *testing.T) {
 }
 
 func TestMeter(t *testing.T) {
-	var m rateMeter
+	var m hostUsageMeter
 	at := time.Now()
 	f := func(busy, total, sent uint64, hasSent bool, cpu float64, rate proxy.BitRate) {
 		t.Helper()
@@ -195,7 +195,7 @@ func TestAgentStatus(t *testing.T) {
 	if err, ok := a.Ready().(proxy.DegradedError); !ok || err != "http has not been probed yet" {
 		t.Errorf("ready before: %v", a.Ready())
 	}
-	a.machine = hostStats{sessions: 3, counted: true}
+	a.host = hostStats{sessions: 3, counted: true}
 	a.recordProbe(a.services[0], nil, 0, time.Now())
 	a.publish(time.Now())
 	s = a.Status().(Status)

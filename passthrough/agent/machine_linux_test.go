@@ -22,10 +22,10 @@ func TestAgentCounts(t *testing.T) {
 	ear := newFakePeers()
 	a := runAgent(t, o, ear)
 	proxytest.WaitFor(t, "two probes under way", func() bool {
-		a.probeConns.mu.Lock()
-		defer a.probeConns.mu.Unlock()
+		a.healthCheckConns.mu.Lock()
+		defer a.healthCheckConns.mu.Unlock()
 		open := 0
-		for _, closed := range a.probeConns.closed {
+		for _, closed := range a.healthCheckConns.closed {
 			if closed.IsZero() {
 				open++
 			}
@@ -86,12 +86,12 @@ func TestEstablished(t *testing.T) {
 // A probe connection that closes during a measurement is still excluded, and is forgotten by the next one.
 func TestProbeConnsAreRemembered(t *testing.T) {
 	l := newSilentServer(t)
-	var own probeConnSet
+	var own healthCheckConnTracker
 	c, err := own.dial(t.Context(), "tcp", l.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
-	at := probeConnKey{c.LocalAddr().(*net.TCPAddr).AddrPort(), uint16(l.Addr().(*net.TCPAddr).Port)}
+	at := healthCheckConnID{c.LocalAddr().(*net.TCPAddr).AddrPort(), uint16(l.Addr().(*net.TCPAddr).Port)}
 	began := time.Now()
 	c.Close()
 	own.prune(began)

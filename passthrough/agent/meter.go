@@ -24,10 +24,10 @@ func (a *Agent) measure(now time.Time) {
 		text = err.Error()
 	}
 	a.mu.Lock()
-	a.machine = a.meter.add(read)
-	a.machine.counted = countErr == nil
+	a.host = a.meter.add(read)
+	a.host.counted = countErr == nil
 	for _, n := range ports {
-		a.machine.sessions += n
+		a.host.sessions += n
 	}
 	for _, s := range a.services {
 		s.connections = ports[portOf(s.Addr)]
@@ -47,11 +47,11 @@ func (a *Agent) countConns(now time.Time) (map[uint16]int, error) {
 		ports[portOf(s.Addr)] = 0
 	}
 	err := established(func(port uint16, remote netip.AddrPort) {
-		if n, ours := ports[port]; ours && !a.probeConns.has(probeConnKey{remote, port}) {
+		if n, ours := ports[port]; ours && !a.healthCheckConns.has(healthCheckConnID{remote, port}) {
 			ports[port] = n + 1
 		}
 	})
-	a.probeConns.prune(now)
+	a.healthCheckConns.prune(now)
 	return ports, err
 }
 
@@ -67,13 +67,13 @@ type hostCounters struct {
 // A cpuTime is CPU time in ticks, summed over all processors. total is 0 if unknown.
 type cpuTime struct{ busy, total uint64 }
 
-// A rateMeter derives smoothed CPU and traffic rates from successive counter readings.
-type rateMeter struct {
+// A hostUsageMeter derives smoothed CPU and traffic rates from successive counter readings.
+type hostUsageMeter struct {
 	last      hostCounters
 	cpu, sent movingAverage
 }
 
-func (m *rateMeter) add(c hostCounters) hostStats {
+func (m *hostUsageMeter) add(c hostCounters) hostStats {
 	old := m.last
 	m.last = c
 	if old.cpu.total > 0 && c.cpu.total > old.cpu.total && c.cpu.busy >= old.cpu.busy {
@@ -100,43 +100,43 @@ func (a *movingAverage) add(v float64) {
 	a.value += (v - a.value) / 3
 }
 
-// A probeConnSet tracks the connections of the agent's own probes, so that they are not counted as viewers. A closed
-// connection stays in the set until the current measurement ends. The zero value is ready to use.
-type probeConnSet struct {
+// A healthCheckConnTracker tracks the connections of the agent's own probes, so that they are not counted as viewers. A
+// closed connection stays in the set until the current measurement ends. The zero value is ready to use.
+type healthCheckConnTracker struct {
 	mu     sync.Mutex
-	closed map[probeConnKey]time.Time // time of closing; zero while open
+	closed map[healthCheckConnID]time.Time // time of closing; zero while open
 }
 
-// A probeConnKey identifies a probe connection by source address and destination port. The port is needed because a
-// client of another service may use the same source address.
-type probeConnKey struct {
+// A healthCheckConnID identifies a probe connection by source address and destination port. The port is needed because
+// a client of another service may use the same source address.
+type healthCheckConnID struct {
 	from netip.AddrPort
 	to   uint16
 }
 
-func (o *probeConnSet) dial(ctx context.Context, network, addr string) (net.Conn, error) {
+func (o *healthCheckConnTracker) dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	c, err := (&net.Dialer{}).DialContext(ctx, network, addr)
 	if err != nil {
 		return nil, err
 	}
 	at := c.LocalAddr().(*net.TCPAddr).AddrPort()
-	p := probeConnKey{
+	p := healthCheckConnID{
 		netip.AddrPortFrom(at.Addr().Unmap().WithZone(""), at.Port()), uint16(c.RemoteAddr().(*net.TCPAddr).Port),
 	}
 	o.set(p, time.Time{})
-	return &probeConn{c, o, p}, nil
+	return &healthCheckConn{c, o, p}, nil
 }
 
-func (o *probeConnSet) set(p probeConnKey, closed time.Time) {
+func (o *healthCheckConnTracker) set(p healthCheckConnID, closed time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.closed == nil {
-		o.closed = map[probeConnKey]time.Time{}
+		o.closed = map[healthCheckConnID]time.Time{}
 	}
 	o.closed[p] = closed
 }
 
-func (o *probeConnSet) has(p probeConnKey) bool {
+func (o *healthCheckConnTracker) has(p healthCheckConnID) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	_, ok := o.closed[p]
@@ -144,23 +144,23 @@ func (o *probeConnSet) has(p probeConnKey) bool {
 }
 
 // prune forgets the probe connections that were closed before t.
-func (o *probeConnSet) prune(t time.Time) {
+func (o *healthCheckConnTracker) prune(t time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	maps.DeleteFunc(o.closed, func(_ probeConnKey, closed time.Time) bool {
+	maps.DeleteFunc(o.closed, func(_ healthCheckConnID, closed time.Time) bool {
 		return !closed.IsZero() && closed.Before(t)
 	})
 }
 
-// A probeConn is a probe's connection. It records its closing in a probeConnSet.
-type probeConn struct {
+// A healthCheckConn is a probe's connection. It records its closing in a healthCheckConnTracker.
+type healthCheckConn struct {
 	net.Conn
-	set *probeConnSet
-	key probeConnKey
+	set *healthCheckConnTracker
+	key healthCheckConnID
 }
 
 // Close implements [net.Conn].
-func (c *probeConn) Close() error {
+func (c *healthCheckConn) Close() error {
 	err := c.Conn.Close()
 	c.set.set(c.key, time.Now())
 	return err

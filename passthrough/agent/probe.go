@@ -60,7 +60,7 @@ func (w *monitoredService) problem() string {
 
 // probeLoop probes a service until ctx is done.
 func (a *Agent) probeLoop(ctx context.Context, w *monitoredService) {
-	w.target.Dial = a.probeConns.dial
+	w.target.Dial = a.healthCheckConns.dial
 	for {
 		a.probe(ctx, w)
 		a.mu.Lock()

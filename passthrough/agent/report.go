@@ -18,8 +18,8 @@ const significantChange = 0.1
 // report builds the current report. a.mu must be held.
 func (a *Agent) report() report.Report {
 	r := report.Report{
-		Sessions: a.machine.sessions, Rate: a.machine.rate, Load: a.load(),
-		Draining: a.draining, Uncounted: !a.machine.counted,
+		Sessions: a.host.sessions, Rate: a.host.rate, Load: a.load(),
+		Draining: a.draining, Uncounted: !a.host.counted,
 	}
 	for _, s := range a.services {
 		if s.isHealthy() {
@@ -31,12 +31,12 @@ func (a *Agent) report() report.Report {
 
 // load returns the utilization of the busiest resource, from 0 to 1. a.mu must be held.
 func (a *Agent) load() float64 {
-	load := max(a.machine.cpu, a.machine.pressure/2) // halved, because pressure rises early on hosts with few CPUs
+	load := max(a.host.cpu, a.host.pressure/2) // halved, because pressure rises early on hosts with few CPUs
 	if a.opts.Capacity > 0 {
-		load = max(load, float64(a.machine.sessions)/float64(a.opts.Capacity))
+		load = max(load, float64(a.host.sessions)/float64(a.opts.Capacity))
 	}
 	if a.opts.Bandwidth > 0 {
-		load = max(load, float64(a.machine.rate)/float64(a.opts.Bandwidth))
+		load = max(load, float64(a.host.rate)/float64(a.opts.Bandwidth))
 	}
 	return min(load, 1)
 }

@@ -52,7 +52,7 @@ func (a *Agent) Status() any {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	s.Draining, s.Trouble, s.ToldAt = a.draining, a.measureErr, a.reportedAt
-	m := a.machine
+	m := a.host
 	s.Rate, s.CPU, s.Pressure, s.Load = m.rate, m.cpu, m.pressure, a.load()
 	if m.counted {
 		s.Sessions = &m.sessions
@@ -91,10 +91,10 @@ func (a *Agent) register(reg prometheus.Registerer) {
 		}))
 	}
 	gauge("sessions", "Connections to the origin's services.", nil, func() float64 {
-		return float64(a.machine.sessions)
+		return float64(a.host.sessions)
 	})
 	gauge("sent_bytes_per_second", "Outgoing traffic of the origin's host.", nil, func() float64 {
-		return float64(a.machine.rate) / 8
+		return float64(a.host.rate) / 8
 	})
 	gauge("load_ratio", "Utilization of the origin's host, from 0 to 1.", nil, func() float64 { return a.load() })
 	gauge("draining", "1 while the origin is out of rotation.", nil, func() float64 { return oneIf(a.draining) })

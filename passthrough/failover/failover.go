@@ -15,8 +15,8 @@ type Kinds string // default live,vod,http
 
 var _ flag.Value = (*Kinds)(nil)
 
-// defaultFailover is the meaning of an empty Kinds.
-const defaultFailover = Kinds("live,vod,http")
+// defaultKinds is the meaning of an empty Kinds.
+const defaultKinds = Kinds("live,vod,http")
 
 // Flag names.
 const (
@@ -26,7 +26,7 @@ const (
 
 // FromFlags returns the failover settings in fs, or the defaults if [Flag] has not registered them.
 func FromFlags(fs *flag.FlagSet) (kind Kinds, strict bool) {
-	kind = defaultFailover
+	kind = defaultKinds
 	if f := fs.Lookup(failoverName); f != nil {
 		kind = *f.Value.(*Kinds)
 	}
@@ -39,7 +39,7 @@ func FromFlags(fs *flag.FlagSet) (kind Kinds, strict bool) {
 // Flag registers -origin.failover, which sets f, and -origin.strict. Call it once per flag set; other packages read the
 // values with [FromFlags].
 func Flag(fs *flag.FlagSet, f *Kinds) {
-	*f = defaultFailover
+	*f = defaultKinds
 	fs.Bool(strictName, false,
 		"fail an RTSP stream over only to an origin with identical parameter sets (SPS, PPS, VPS), for "+
 			"recorders that read them only from the SDP. Otherwise differing sets are sent before each keyframe")
@@ -66,7 +66,7 @@ func (f *Kinds) Set(s string) error {
 // String implements [flag.Value].
 func (f *Kinds) String() string {
 	if f == nil || *f == "" {
-		return string(defaultFailover)
+		return string(defaultKinds)
 	}
 	return string(*f)
 }

@@ -88,7 +88,7 @@ func NewBalancer(o Options, reg prometheus.Registerer, log *zap.Logger) *Balance
 		changed:        make(chan struct{}, 1)}
 	b.Dial = (&net.Dialer{KeepAlive: keepAlive}).DialContext
 	b.lookup = lookup
-	for _, s := range b.table.sites {
+	for _, s := range b.table.configs {
 		b.replace(s, b.unresolved(s))
 	}
 	b.metrics = newMetrics(reg, b)
@@ -101,7 +101,7 @@ func (b *Balancer) Always() (paths []string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, path := range slices.Sorted(maps.Keys(b.table.sources)) {
-		if b.table.sources[path].sites[0].always {
+		if b.table.sources[path].configs[0].always {
 			paths = append(paths, path)
 		}
 	}
@@ -157,7 +157,7 @@ func (b *Balancer) Run(ctx context.Context) error {
 			zap.Int("viewers_are_answered", code))
 	}
 	b.setProbing(b.opts.Check > 0)
-	running := healthMonitorSet{}
+	running := configMonitors{}
 	start := func(s *originConfig) *goroutineHandle {
 		ctx, stop := context.WithCancel(ctx)
 		w := &goroutineHandle{stop, make(chan struct{})}

@@ -101,7 +101,7 @@ func (b *Balancer) findConfigured(f report.DiscoveredOrigin) *origin {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for _, s := range b.table.sites {
+	for _, s := range b.table.configs {
 		if s.discovered || s.url.Scheme != u.Scheme {
 			continue
 		}
@@ -143,7 +143,7 @@ func (b *Balancer) upsertDiscovered(f report.DiscoveredOrigin) *originConfig {
 	o := b.newOrigin(s, st, addr, false)
 	b.mu.Lock()
 	defer b.mu.Unlock() // add the entry and its origin atomically: monitor reads the origins only once
-	b.table.sites = append(b.table.sites, s)
+	b.table.configs = append(b.table.configs, s)
 	b.table.origins[s] = nil
 	b.table.add(s)
 	b.table.replace(s, []*origin{o})
@@ -210,13 +210,13 @@ func (b *Balancer) remove(s *originConfig) {
 	}
 }
 
-// A healthMonitorSet holds the monitor goroutine of each configuration entry while Run is active.
-type healthMonitorSet map[*originConfig]*goroutineHandle
+// A configMonitors holds the monitor goroutine of each configuration entry while Run is active.
+type configMonitors map[*originConfig]*goroutineHandle
 
 // syncMonitors starts monitors for new entries and stops those of removed ones.
-func (b *Balancer) syncMonitors(start func(*originConfig) *goroutineHandle, running healthMonitorSet) {
+func (b *Balancer) syncMonitors(start func(*originConfig) *goroutineHandle, running configMonitors) {
 	b.mu.Lock()
-	configs := slices.Clone(b.table.sites)
+	configs := slices.Clone(b.table.configs)
 	b.mu.Unlock()
 	current := make(map[*originConfig]bool, len(configs))
 	for _, s := range configs {
@@ -252,14 +252,14 @@ func (b *Balancer) ExpectDiscovery() {
 func (b *Balancer) IsAwaitingDiscovery() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return !b.discoveryDeadline.IsZero() && len(b.table.sites) == 0 && !b.opts.Optional
+	return !b.discoveryDeadline.IsZero() && len(b.table.configs) == 0 && !b.opts.Optional
 }
 
 var errNoRoute = errors.New("no -origin or -source matches this path and protocol")
 
 // noOriginError returns the error for a path that matches no pool. b.mu must be held.
 func (b *Balancer) noOriginError(now time.Time) error {
-	if now.Before(b.discoveryDeadline) || !b.discoveryDeadline.IsZero() && len(b.table.sites) == 0 {
+	if now.Before(b.discoveryDeadline) || !b.discoveryDeadline.IsZero() && len(b.table.configs) == 0 {
 		return &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: time.Second}
 	}
 	return &proxy.Refusal{Reason: proxy.NoOrigin, Err: errNoRoute}

@@ -84,7 +84,7 @@ func (b *Balancer) Others(path string, excluded ...string) bool {
 func (b *Balancer) HasOrigins() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for _, s := range b.table.sites {
+	for _, s := range b.table.configs {
 		if s.source == "" {
 			return true
 		}

@@ -130,7 +130,7 @@ func TestUploadAfterADeadOrigin(t *testing.T) {
 	}))
 	t.Cleanup(s.Close)
 	b := httpBalancer(t, "-origin", "http://127.0.0.1:1", "-origin", s.URL)
-	edge := httpEdge(t, b, &proxytest.Gate{})
+	edge := httpEdge(t, b, &proxytest.FakeAdmitter{})
 	body, write := io.Pipe()
 	req, err := http.NewRequestWithContext(t.Context(), "POST", edge.URL+"/up", body)
 	if err != nil {

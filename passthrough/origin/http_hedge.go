@@ -55,7 +55,7 @@ type hedgedRequest struct {
 	won atomic.Bool // set by the first attempt with a good response
 
 	// Written by run, and read by result after done is closed.
-	log      attemptLog
+	log      originAttempts
 	best     originResponse // the winning response
 	fallback originResponse // best error response, such as a 404
 }
@@ -66,7 +66,7 @@ type cancelableContext struct {
 	cancel context.CancelFunc
 }
 
-func newCancelScope(within context.Context) cancelableContext {
+func newCancelableContext(within context.Context) cancelableContext {
 	ctx, end := context.WithCancel(within)
 	return cancelableContext{ctx, end}
 }
@@ -136,8 +136,8 @@ func (h *hedgedRequest) begin() bool {
 		return false
 	}
 	h.done = make(chan struct{})
-	h.hedgeCtx = newCancelScope(h.parent.req.Context())
-	h.primaryCtx = newCancelScope(h.hedgeCtx.ctx)
+	h.hedgeCtx = newCancelableContext(h.parent.req.Context())
+	h.primaryCtx = newCancelableContext(h.hedgeCtx.ctx)
 	return true
 }
 

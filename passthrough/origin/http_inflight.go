@@ -67,16 +67,16 @@ func (r *inflightRequest) wrapBody(body io.ReadCloser) io.ReadCloser {
 	if rw, ok := body.(io.ReadWriteCloser); ok {
 		return &upgradedBody{rw, r}
 	}
-	return &responseBody{body, r}
+	return &inflightBody{body, r}
 }
 
-// responseBody is a response body that ends its inflightRequest when it ends.
-type responseBody struct {
+// inflightBody is a response body that ends its inflightRequest when it ends.
+type inflightBody struct {
 	io.ReadCloser
 	*inflightRequest
 }
 
-func (b *responseBody) Read(p []byte) (int, error) {
+func (b *inflightBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	if err != nil {
 		b.end()
@@ -85,7 +85,7 @@ func (b *responseBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (b *responseBody) Close() error {
+func (b *inflightBody) Close() error {
 	defer b.end()
 	return b.ReadCloser.Close()
 }

@@ -72,7 +72,7 @@ func canCompare(res *http.Response) bool {
 // readPlaylist replaces the body of res with a playlistBody if it is a media playlist of at most maxScannedBytes.
 // Otherwise the body's content is unchanged. If timeout is not zero, a read that blocks for that long fails.
 func readPlaylist(res *http.Response, timeout time.Duration) error {
-	src, ok := res.Body.(*responseBody)
+	src, ok := res.Body.(*inflightBody)
 	if !ok {
 		return nil
 	}

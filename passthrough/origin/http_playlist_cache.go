@@ -36,7 +36,7 @@ type cachedPlaylist struct {
 
 // cachePlaylist stores a served playlist, for use if its origin dies and the others lag behind. It skips responses that
 // are specific to one request.
-func (m *httpStreamTracker) cachePlaylist(s *replicatedRequest, l cachedPlaylist) {
+func (m *httpStreamTracker) cachePlaylist(s *multiOriginRequest, l cachedPlaylist) {
 	if s.hasDirectives || s.cacheID == 0 || l.info.ended || len(l.text) > maxCachedPlaylistBytes {
 		return
 	}
@@ -50,7 +50,7 @@ func (m *httpStreamTracker) cachePlaylist(s *replicatedRequest, l cachedPlaylist
 
 // cachedInsteadOf returns the cached playlist to serve in place of behind, an origin's outdated playlist. ok is false
 // if there is no suitable cached playlist, or if behind lags it by more than maxSegmentsBehind segments.
-func (m *httpStreamTracker) cachedInsteadOf(s *replicatedRequest, behind playlistInfo) (l cachedPlaylist, ok bool) {
+func (m *httpStreamTracker) cachedInsteadOf(s *multiOriginRequest, behind playlistInfo) (l cachedPlaylist, ok bool) {
 	if s.hasDirectives || s.cacheID == 0 {
 		return cachedPlaylist{}, false
 	}

@@ -72,7 +72,7 @@ func (rr *retryableRequest) recordPlaylist(o *origin, res *http.Response, p play
 }
 
 // isStale reports whether the viewer may already have seen a newer playlist than p.
-func (s *replicatedRequest) isStale(p playlistInfo, now time.Time) bool {
+func (s *multiOriginRequest) isStale(p playlistInfo, now time.Time) bool {
 	return s.progress.isCurrent(now) && p.isBefore(s.progress.playlistPosition)
 }
 

@@ -94,11 +94,11 @@ func makeResumable(b *Balancer, req *http.Request, o *origin, res *http.Response
 		return
 	}
 	p, ok := newResumeValidator(req, res)
-	src, open := res.Body.(*responseBody)
+	src, open := res.Body.(*inflightBody)
 	if !ok || !open { // a buffered playlist needs no resuming
 		return
 	}
-	r := &resumableBody{fetcher: rangeFetcher{b, req, o, q, p}, next: p.First, retryOffset: p.First}
+	r := &resumableBody{fetcher: resumeRequester{b, req, o, q, p}, next: p.First, retryOffset: p.First}
 	_ = r.attach(originBody{o, src}) // fails only after Close
 	res.Body = r
 }
@@ -106,7 +106,7 @@ func makeResumable(b *Balancer, req *http.Request, o *origin, res *http.Response
 // A resumableBody is a response body that switches to another origin with a range request when its origin fails or
 // stalls. Close may be called concurrently with Read.
 type resumableBody struct {
-	fetcher     rangeFetcher
+	fetcher     resumeRequester
 	next        int64 // file offset of the next byte
 	retryOffset int64 // file offset at which tries was last reset
 	tries       int
@@ -127,7 +127,7 @@ type resumableBody struct {
 // An originBody is the response body from one origin. The zero value means none.
 type originBody struct {
 	from *origin
-	body *responseBody
+	body *inflightBody
 }
 
 // A stallTimeoutEstimator derives the stall timeout of a body from the pauses seen so far.
@@ -343,8 +343,8 @@ func truncatedError(ctx context.Context, r *resumableBody, errs []error) error {
 
 var errVersionMismatch = errors.New("cannot resume: the file is missing or differs")
 
-// A rangeFetcher requests the rest of an interrupted body from other origins.
-type rangeFetcher struct {
+// A resumeRequester requests the rest of an interrupted body from other origins.
+type resumeRequester struct {
 	b         *Balancer
 	req       *http.Request
 	first     *origin // origin of the initial response
@@ -353,15 +353,15 @@ type rangeFetcher struct {
 }
 
 // others returns the origins that might have the same file.
-func (r *rangeFetcher) others() []*origin { return r.b.otherOrigins(r.query, r.first) }
+func (r *resumeRequester) others() []*origin { return r.b.otherOrigins(r.query, r.first) }
 
 // fetch requests the body from o, starting at the given offset.
-func (r *rangeFetcher) fetch(o *origin, at int64, w headerTimeout) (originBody, error) {
+func (r *resumeRequester) fetch(o *origin, at int64, w headerTimeout) (originBody, error) {
 	res, err := r.b.send(o, r.b.originRequest(r.validator.request(r.req, at), o), w)
 	if err != nil {
 		return originBody{}, err
 	}
-	if body, ok := res.Body.(*responseBody); ok && r.validator.isContinuation(res, at) {
+	if body, ok := res.Body.(*inflightBody); ok && r.validator.isContinuation(res, at) {
 		return originBody{o, body}, nil
 	}
 	res.Body.Close() //nolint:errcheck // the response is discarded

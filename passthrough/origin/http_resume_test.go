@@ -356,7 +356,7 @@ func TestBodyIsGivenUp(t *testing.T) {
 	if _, err := io.ReadFull(res.Body, make([]byte, 1)); err != nil {
 		t.Fatal(err)
 	}
-	time.AfterFunc(10*time.Millisecond, res.Body.(*responseBody).timeOut)
+	time.AfterFunc(10*time.Millisecond, res.Body.(*inflightBody).timeOut)
 	if _, err := res.Body.Read(make([]byte, 1)); !errors.Is(err, errStalled) {
 		t.Errorf("the read that waits ends with %v, want %v", err, errStalled)
 	}

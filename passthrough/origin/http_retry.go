@@ -31,28 +31,28 @@ type retryableRequest struct {
 	req  *http.Request
 	body *retryableBody
 
-	pool    *pool              // origins that can serve the request; nil disables failover
-	stream  *replicatedRequest // nil unless responses of different origins are compared
-	timeout headerTimeout      // for the next attempt
+	pool    *pool               // origins that can serve the request; nil disables failover
+	stream  *multiOriginRequest // nil unless responses of different origins are compared
+	timeout headerTimeout       // for the next attempt
 
 	hardTimeout time.Duration // header timeout of each attempt; 0 disables it
 	start       time.Time
 
 	mirrored bool // other origins may have the same file
 
-	log      attemptLog
+	log      originAttempts
 	fallback *http.Response // best response rejected so far
 	spent    int            // budget tokens spent looking for the requested file version
 }
 
-// An attemptLog records which origins a request has tried, and their failures.
-type attemptLog struct {
+// An originAttempts records which origins a request has tried, and their failures.
+type originAttempts struct {
 	tried  []*origin
 	failed []*origin // responded with a server error
 	errs   []error
 }
 
-func (r *attemptLog) add(more attemptLog) {
+func (r *originAttempts) add(more originAttempts) {
 	r.tried = append(r.tried, more.tried...)
 	r.failed = append(r.failed, more.failed...)
 	r.errs = append(r.errs, more.errs...)

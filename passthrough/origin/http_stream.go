@@ -9,8 +9,9 @@ import (
 	"weir/proxy"
 )
 
-// A replicatedRequest describes a request for a playlist, segment or progressive stream that several origins can serve.
-type replicatedRequest struct {
+// A multiOriginRequest describes a request for a playlist, segment or progressive stream that several origins can
+// serve.
+type multiOriginRequest struct {
 	pool          *pool
 	path          string
 	streamID      uint64           // hash of the stream's sticky key
@@ -52,11 +53,11 @@ func (b *Balancer) isMirrored(q selectionCriteria, req *http.Request) bool {
 
 // newStreamRequest returns the failover state for a request for a playlist, segment or progressive stream in pool p. It
 // returns nil for any other request, or if p is nil.
-func (b *Balancer) newStreamRequest(p *pool, q selectionCriteria, req *http.Request) *replicatedRequest {
+func (b *Balancer) newStreamRequest(p *pool, q selectionCriteria, req *http.Request) *multiOriginRequest {
 	if p == nil || q.stickyKey == "" {
 		return nil
 	}
-	s := &replicatedRequest{pool: p, path: q.path, streamID: b.streams.id(resourceKey{pool: p, path: q.stickyKey})}
+	s := &multiOriginRequest{pool: p, path: q.path, streamID: b.streams.id(resourceKey{pool: p, path: q.stickyKey})}
 	if b.streams.isPlaylist(q.path) {
 		name := resourceKey{pool: p, path: proxy.OriginalPath(req.URL), query: perViewerParams.Strip(req.URL.RawQuery)}
 		if b.opts.Host == "preserve" {

@@ -44,12 +44,12 @@ func TestErrorTextIsBounded(t *testing.T) {
 
 func TestPlaylistCacheIsBounded(t *testing.T) {
 	m := newStreamTracker(prometheus.NewRegistry())
-	m.cachePlaylist(&replicatedRequest{cacheID: 1}, cachedPlaylist{text: make([]byte, maxCachedPlaylistBytes+1)})
+	m.cachePlaylist(&multiOriginRequest{cacheID: 1}, cachedPlaylist{text: make([]byte, maxCachedPlaylistBytes+1)})
 	if m.lastPlaylists.Len() != 0 {
 		t.Error("kept an oversized playlist")
 	}
 	for i := range uint64(2 * maxCachedPlaylists) {
-		m.cachePlaylist(&replicatedRequest{cacheID: i + 1}, cachedPlaylist{})
+		m.cachePlaylist(&multiOriginRequest{cacheID: i + 1}, cachedPlaylist{})
 	}
 	if n := m.lastPlaylists.Len(); n != maxCachedPlaylists {
 		t.Errorf("kept %d playlists, want %d", n, maxCachedPlaylists)
@@ -73,8 +73,8 @@ func TestPathTablesAreBounded(t *testing.T) {
 		p.sampleByKey(req.URL.Path)
 	}
 	if m.mirrors.Len() != maxMirrors || m.playlists.Len() != maxStreamEntries ||
-		p.index.nearest.Len() != maxRendezvousKeys {
-		t.Errorf("table sizes: %d, %d, %d", m.mirrors.Len(), m.playlists.Len(), p.index.nearest.Len())
+		p.sampler.nearest.Len() != maxRendezvousKeys {
+		t.Errorf("table sizes: %d, %d, %d", m.mirrors.Len(), m.playlists.Len(), p.sampler.nearest.Len())
 	}
 }
 

@@ -19,20 +19,20 @@ const (
 	missingStreamInterval = 30 * time.Second // the source responded with 404 or 410
 )
 
-// credentialCheck is the result of the last DESCRIBE check of a source. The regular probe cannot detect wrong
+// sourceLoginResult is the result of the last DESCRIBE check of a source. The regular probe cannot detect wrong
 // credentials, because cameras accept OPTIONS without them. Balancer.mu guards it.
-type credentialCheck struct {
+type sourceLoginResult struct {
 	status    int       // 401, 403, 404 or 410; 0 if the check succeeded
 	since     time.Time // when status was first seen; zero if the check succeeded
 	checkedAt time.Time // zero schedules a check with the next probe
 }
 
 // isFailing reports whether the source refuses the stream, and isRejected whether that is due to the credentials.
-func (l *credentialCheck) isFailing() bool  { return l.status != 0 }
-func (l *credentialCheck) isRejected() bool { return l.status == 401 || l.status == 403 }
+func (l *sourceLoginResult) isFailing() bool  { return l.status != 0 }
+func (l *sourceLoginResult) isRejected() bool { return l.status == 401 || l.status == 403 }
 
 // isDue reports whether the next probe should send DESCRIBE.
-func (l *credentialCheck) isDue(now time.Time) bool {
+func (l *sourceLoginResult) isDue(now time.Time) bool {
 	pause := loginCheckInterval
 	switch {
 	case l.isRejected():
@@ -55,7 +55,7 @@ func (b *Balancer) isLoginCheckDue(o *origin) bool {
 // recordLoginCheck records the status with which a source responded to DESCRIBE, or 0 for no response, and logs any
 // change.
 func (b *Balancer) recordLoginCheck(o *origin, status int) {
-	now := credentialCheck{checkedAt: time.Now()}
+	now := sourceLoginResult{checkedAt: time.Now()}
 	if status == 401 || status == 403 || status == 404 || status == 410 {
 		now.status, now.since = status, now.checkedAt
 	}
@@ -78,7 +78,7 @@ func (b *Balancer) recordLoginCheck(o *origin, status int) {
 
 // loginProblem describes why a source refuses its stream: a wrong path, or missing or wrong credentials. It returns two
 // texts: trouble for the admin API, where scripts may compare it, and cause for the log.
-func (s *originConfig) loginProblem(l credentialCheck) (trouble, cause string) {
+func (s *originConfig) loginProblem(l sourceLoginResult) (trouble, cause string) {
 	switch {
 	case !l.isRejected():
 		return "has no such stream", "stream not found" // omit the path: some cameras put the password in it
@@ -92,7 +92,7 @@ func (s *originConfig) loginProblem(l credentialCheck) (trouble, cause string) {
 func (b *Balancer) resetLogin(s *originState) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	s.login, s.backoff = credentialCheck{}, loginBackoff{}
+	s.login, s.backoff = sourceLoginResult{}, loginBackoff{}
 }
 
 // handleRejection reports whether err means that the origin refused a stream, which is not a health failure. For an
@@ -123,7 +123,7 @@ func (b *Balancer) handleRejection(o *origin, err error) bool {
 // failingSources describes the sources that refuse their stream, or returns "". b.mu must be held.
 func (b *Balancer) failingSources() string {
 	var all []string
-	for _, s := range b.table.sites {
+	for _, s := range b.table.configs {
 		for _, o := range b.table.origins[s] {
 			if o.login.isFailing() {
 				trouble, _ := s.loginProblem(o.login)

@@ -125,7 +125,7 @@ func (c *originCollector) sums() map[originLabels]*originTotals {
 	sums := map[originLabels]*originTotals{}
 	c.b.mu.Lock()
 	defer c.b.mu.Unlock()
-	for _, cfg := range c.b.table.sites {
+	for _, cfg := range c.b.table.configs {
 		l := originLabels{cfg.name, cfg.source}
 		if cfg.discovered {
 			l.origin = c.discoveredNames.Label(cfg.name)

@@ -30,7 +30,7 @@ type originState struct {
 
 	health     health.Health
 	agent      reportedOriginState
-	login      credentialCheck
+	login      sourceLoginResult
 	backoff    loginBackoff
 	links      map[*originConn]*drainHandoverSchedule
 	logged     string // health state that was last logged

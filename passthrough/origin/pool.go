@@ -16,10 +16,10 @@ type pool struct {
 	http    bool
 	path    string // path prefix, or the exact path of a source
 	source  bool
-	sites   []*originConfig
+	configs []*originConfig
 	origins []*origin
 	rr      roundRobinState
-	index   originSampler
+	sampler randomOriginSampler
 	budget  retryBudget // guarded by httpStreamTracker.mu
 }
 
@@ -97,7 +97,7 @@ func (b *Balancer) sort(p *pool, q selectionCriteria, set *candidateSet) {
 
 // promote moves the usable origin with the given name to the front.
 func (set *candidateSet) promote(name string) {
-	if i := slices.IndexFunc(set.usable, func(c candidate) bool { return c.name == name }); i > 0 {
+	if i := slices.IndexFunc(set.usable, func(c originCandidate) bool { return c.name == name }); i > 0 {
 		c := set.usable[i]
 		set.usable = slices.Insert(slices.Delete(set.usable, i, i+1), 0, c)
 	}
@@ -107,7 +107,7 @@ func (set *candidateSet) promote(name string) {
 type candidateSet struct {
 	matched       int  // number of origins that match the query
 	full, anyFull bool // a usable origin, or any origin, is at its limit
-	usable        []candidate
+	usable        []originCandidate
 	sampled       bool // built from a sample, which is in random order unless selected by key
 	ejected, down []*origin
 	draining      []*origin // HTTP origins only
@@ -115,7 +115,7 @@ type candidateSet struct {
 
 // classify groups the given origins of p by state. Balancer.mu must be held.
 func (p *pool) classify(sampled []*origin, q selectionCriteria, now time.Time, slowStart time.Duration) *candidateSet {
-	set := &candidateSet{usable: make([]candidate, 0, len(sampled))}
+	set := &candidateSet{usable: make([]originCandidate, 0, len(sampled))}
 	for _, o := range sampled {
 		if q.origin != "" && !p.source && !o.matches(q.origin) {
 			continue
@@ -148,7 +148,7 @@ func (p *pool) classify(sampled []*origin, q selectionCriteria, now time.Time, s
 // add appends a usable origin. If its agent reports a session count, that is used as the load, because it includes the
 // sessions of other edges.
 func (set *candidateSet) add(o *origin, weight float64, own int) {
-	c := candidate{origin: o, weight: weight, load: own}
+	c := originCandidate{origin: o, weight: weight, load: own}
 	if n, ok := o.agent.load(); ok {
 		c.load, c.reported = n+o.reserved, true
 	}
@@ -177,8 +177,8 @@ func (set *candidateSet) estimateLoads() {
 // compareTier is a sort comparison that puts two kinds of origin last: deprioritized ones, and discovered ones that
 // have no health check result yet. Gossip from an origin's agent does not prove that media can get through. b.mu must
 // be held.
-func (b *Balancer) compareTier(x, y candidate) int {
-	last := func(c *candidate) bool {
+func (b *Balancer) compareTier(x, y originCandidate) int {
+	last := func(c *originCandidate) bool {
 		return c.agent.isDeprioritized() || b.probing && c.discovered && !c.health.Known
 	}
 	switch lx := last(&x); {
@@ -238,13 +238,13 @@ func isUnder(path, prefix string) bool {
 func (p *pool) refill(origins map[*originConfig][]*origin) {
 	p.origins = nil
 	kept := roundRobinState{}
-	for _, s := range p.sites {
+	for _, s := range p.configs {
 		for _, o := range origins[s] {
 			p.origins = append(p.origins, o)
 			kept[o.originState] = p.rr[o.originState]
 		}
 	}
-	p.rr, p.index = kept, newSampleIndex(p.origins)
+	p.rr, p.sampler = kept, newRandomOriginSampler(p.origins)
 }
 
 // canEject reports whether one more ejection keeps at most half of the pool ejected. Origins that were ejected because

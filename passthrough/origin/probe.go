@@ -16,8 +16,8 @@ import (
 	"weir/proxy"
 )
 
-// A proberSet runs one probe goroutine for each origin of a configuration entry.
-type proberSet struct {
+// An originProbers runs one probe goroutine for each origin of a configuration entry.
+type originProbers struct {
 	b       *Balancer
 	running map[*origin]*goroutineHandle
 }
@@ -30,7 +30,7 @@ type goroutineHandle struct {
 
 // set starts and stops goroutines so that exactly the given origins are probed. It waits for the stopped ones, so that
 // a renamed origin is never probed twice concurrently.
-func (w *proberSet) set(ctx context.Context, origins []*origin) {
+func (w *originProbers) set(ctx context.Context, origins []*origin) {
 	if w.b.opts.Check <= 0 {
 		return
 	}

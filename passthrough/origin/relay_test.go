@@ -15,7 +15,7 @@ import (
 )
 
 // httpEdge starts an HTTP server that relays requests through b.
-func httpEdge(t testing.TB, b *Balancer, gate *proxytest.Gate) *httptest.Server {
+func httpEdge(t testing.TB, b *Balancer, gate *proxytest.FakeAdmitter) *httptest.Server {
 	t.Helper()
 	env := proxytest.Env(t)
 	env.Upstream, env.Gate = b, gate
@@ -46,7 +46,7 @@ func request(
 func TestRelayedTickets(t *testing.T) {
 	file := content(3 << 20)
 	b := fileBalancer(t, &fileOrigin{file: file, header: etag(`"v1"`)})
-	gate := &proxytest.Gate{}
+	gate := &proxytest.FakeAdmitter{}
 	edge := httpEdge(t, b, gate)
 	if _, body, err := request(t, edge, "GET", "/film.mp4", nil); err != nil || body != string(file) {
 		t.Fatalf("%d bytes, %v", len(body), err)
@@ -61,7 +61,7 @@ func TestRelayedTickets(t *testing.T) {
 func TestRelayedBrokenBody(t *testing.T) {
 	file := content(1 << 20)
 	b := fileBalancer(t, &fileOrigin{file: file, header: etag(`W/"v1"`), dieAt: 300_000})
-	gate := &proxytest.Gate{}
+	gate := &proxytest.FakeAdmitter{}
 	if res, body, err := request(t, httpEdge(t, b, gate), "GET", "/film.mp4", nil); err == nil ||
 		res.StatusCode != 200 {
 		t.Errorf("%s, %d bytes and a clean end", res.Status, len(body))
@@ -74,7 +74,7 @@ func TestRelayedDownloadResumes(t *testing.T) {
 	file := content(4 << 20)
 	b := fileBalancer(t, &fileOrigin{file: file, header: etag(`"v1"`), dieAt: 1 << 20},
 		&fileOrigin{file: file, header: etag(`"v1"`)})
-	if _, body, err := request(t, httpEdge(t, b, &proxytest.Gate{}), "GET", "/film.mp4", nil); err != nil ||
+	if _, body, err := request(t, httpEdge(t, b, &proxytest.FakeAdmitter{}), "GET", "/film.mp4", nil); err != nil ||
 		body != string(file) {
 		t.Errorf("%d bytes, %v", len(body), err)
 	}
@@ -83,7 +83,7 @@ func TestRelayedDownloadResumes(t *testing.T) {
 func TestRelayedPostIsSentOnce(t *testing.T) {
 	bad, asked := closingOrigin(t)
 	other, otherAsked := closingOrigin(t)
-	edge := httpEdge(t, balancerRun(t, "-origin", bad, "-origin", other), &proxytest.Gate{})
+	edge := httpEdge(t, balancerRun(t, "-origin", bad, "-origin", other), &proxytest.FakeAdmitter{})
 	res, _, _ := request(t, edge, "POST", "/x", strings.NewReader("body"))
 	if n := asked.Load() + otherAsked.Load(); res.StatusCode != 502 || n != 1 {
 		t.Errorf("%s, sent %d times, want 502 and once", res.Status, n)
@@ -91,7 +91,7 @@ func TestRelayedPostIsSentOnce(t *testing.T) {
 	// After a failed dial, even a POST is retried.
 	ok := httpOrigin(t)
 	edge = httpEdge(t, balancerRun(t, "-origin", "http://"+proxytest.ClosedAddr(t), "-origin", ok.URL),
-		&proxytest.Gate{})
+		&proxytest.FakeAdmitter{})
 	if res, _, _ := request(t, edge, "POST", "/x",
 		io.MultiReader(strings.NewReader("body"))); !strings.HasSuffix(res.Header.Get("Asked"), " body") {
 		t.Errorf("%s, the origin received %q", res.Status, res.Header.Get("Asked"))
@@ -114,7 +114,7 @@ func TestRelayedBlockingPlaylist(t *testing.T) {
 		fmt.Fprint(w, "#EXTM3U")
 	}))
 	t.Cleanup(s.Close)
-	edge := httpEdge(t, balancerRun(t, "-origin", s.URL, "-origin", fixedStatusOrigin(t, 404)), &proxytest.Gate{})
+	edge := httpEdge(t, balancerRun(t, "-origin", s.URL, "-origin", fixedStatusOrigin(t, 404)), &proxytest.FakeAdmitter{})
 	got := make(chan string, 1)
 	go func() {
 		_, body, err := request(t, edge, "GET", "/cam/index.m3u8?_HLS_msn=7&_HLS_part=1", nil)
@@ -148,7 +148,7 @@ func TestRelayedUpgrade(t *testing.T) {
 		fmt.Fprintf(c, "%s after the half-close", rest)
 	}))
 	t.Cleanup(s.Close)
-	b, gate := balancerRun(t, "-origin", s.URL), &proxytest.Gate{}
+	b, gate := balancerRun(t, "-origin", s.URL), &proxytest.FakeAdmitter{}
 	c, err := net.Dial("tcp", strings.TrimPrefix(httpEdge(t, b, gate).URL, "http://"))
 	if err != nil {
 		t.Fatal(err)

@@ -55,7 +55,7 @@ func (b *Balancer) diffConfig(
 ) (configs []*originConfig, successors map[*originConfig][]*origin, added int) {
 	before := map[originConfigKey]*originConfig{}
 	b.mu.Lock()
-	for _, s := range b.table.sites {
+	for _, s := range b.table.configs {
 		if !s.discovered {
 			before[s.key()] = s
 		}
@@ -115,7 +115,7 @@ func (b *Balancer) applyConfig(
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now := slices.Clone(configs)
-	for _, s := range b.table.sites {
+	for _, s := range b.table.configs {
 		switch {
 		case s.discovered:
 			now = append(now, s)
@@ -132,7 +132,7 @@ func (b *Balancer) applyConfig(
 			b.retired = append(b.retired, o)
 		}
 	}
-	b.table.sites = now
+	b.table.configs = now
 	maps.Copy(b.table.origins, successors)
 	b.table.regroup(configs, kept, successors)
 	return left, removed

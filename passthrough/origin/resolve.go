@@ -34,7 +34,7 @@ func (b *Balancer) unresolved(s *originConfig) []*origin {
 // monitor periodically resolves the entry's hostname and keeps its origins probed. A failed lookup keeps the previous
 // addresses.
 func (b *Balancer) monitor(ctx context.Context, s *originConfig) {
-	w := &proberSet{b: b, running: map[*origin]*goroutineHandle{}}
+	w := &originProbers{b: b, running: map[*origin]*goroutineHandle{}}
 	defer w.set(ctx, nil)
 	if _, ok := s.literalAddr(); ok || !s.isDialed() {
 		w.set(ctx, b.originsOf(s))

@@ -20,15 +20,15 @@ const (
 	maxRendezvousKeys = 1024
 )
 
-// An originSampler selects origins from a large pool without scanning it. Small pools use the zero value, which
+// A randomOriginSampler selects origins from a large pool without scanning it. Small pools use the zero value, which
 // disables sampling.
-type originSampler struct {
+type randomOriginSampler struct {
 	cumWeights []float64 // cumulative weights, parallel to pool.origins
 	names      map[string]*origin
 	nearest    *simplelru.LRU[string, []*origin] // top origins by rendezvous key
 }
 
-func newSampleIndex(all []*origin) (r originSampler) {
+func newRandomOriginSampler(all []*origin) (r randomOriginSampler) {
 	if len(all) <= sampleSize {
 		return r
 	}
@@ -58,7 +58,7 @@ func (b *Balancer) collect(p *pool, q selectionCriteria, now time.Time) *candida
 // sample returns a few origins of p, or nil if the whole pool must be scanned.
 func (b *Balancer) sample(p *pool, q selectionCriteria, now time.Time) (sampled []*origin) {
 	switch {
-	case p.index.cumWeights == nil || q.origin != "" || len(q.avoid) > minUsableSample:
+	case p.sampler.cumWeights == nil || q.origin != "" || len(q.avoid) > minUsableSample:
 		return nil
 	case q.stickyKey != "":
 		sampled = p.sampleByKey(q.stickyKey)
@@ -69,7 +69,7 @@ func (b *Balancer) sample(p *pool, q selectionCriteria, now time.Time) (sampled 
 	default:
 		return nil
 	}
-	if o := p.index.names[q.prefer]; o != nil && !slices.Contains(sampled, o) {
+	if o := p.sampler.names[q.prefer]; o != nil && !slices.Contains(sampled, o) {
 		sampled = append(slices.Clone(sampled), o)
 	}
 	return sampled
@@ -78,9 +78,9 @@ func (b *Balancer) sample(p *pool, q selectionCriteria, now time.Time) (sampled 
 // sampleByWeight draws origins by weight without replacement, in the same distribution as shuffle.
 func (p *pool) sampleByWeight(now time.Time, slowStart time.Duration) []*origin {
 	drawn := make([]*origin, 0, sampleSize+1)
-	sum := p.index.cumWeights[len(p.index.cumWeights)-1]
+	sum := p.sampler.cumWeights[len(p.sampler.cumWeights)-1]
 	for range 4 * sampleSize { // give up early if a few origins hold most of the weight
-		o := p.origins[sort.SearchFloat64s(p.index.cumWeights, rand.Float64()*sum)]
+		o := p.origins[sort.SearchFloat64s(p.sampler.cumWeights, rand.Float64()*sum)]
 		if !slices.Contains(drawn, o) && rand.Float64() < o.health.WeightFactor(now, slowStart) {
 			drawn = append(drawn, o)
 		}
@@ -94,7 +94,7 @@ func (p *pool) sampleByWeight(now time.Time, slowStart time.Duration) []*origin 
 // sampleByKey returns the top origins for key by rendezvous hashing. It ignores slow start, which can only lower an
 // origin's rank.
 func (p *pool) sampleByKey(key string) []*origin {
-	if known, ok := p.index.nearest.Get(key); ok {
+	if known, ok := p.sampler.nearest.Get(key); ok {
 		return known
 	}
 	type scored struct {
@@ -116,6 +116,6 @@ func (p *pool) sampleByKey(key string) []*origin {
 	for i, s := range first {
 		near[i] = s.origin
 	}
-	p.index.nearest.Add(key, near)
+	p.sampler.nearest.Add(key, near)
 	return near
 }

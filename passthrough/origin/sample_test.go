@@ -48,9 +48,9 @@ func TestStreamsAmongManyOrigins(t *testing.T) {
 	b := largeBalancer(t)
 	for i := range 50 {
 		key := fmt.Sprintf("/live/%d", i)
-		var all []candidate
+		var all []originCandidate
 		for _, o := range b.all() {
-			all = append(all, candidate{origin: o, weight: float64(o.weight)})
+			all = append(all, originCandidate{origin: o, weight: float64(o.weight)})
 		}
 		rendezvous(all, key)
 		for range 2 { // the second round uses the cache
@@ -106,13 +106,13 @@ func TestSlowStartAmongMany(t *testing.T) {
 // The partial sort yields the same leading candidates as a full sort.
 func TestBestFirst(t *testing.T) {
 	for range 100 {
-		cs := make([]candidate, 200)
+		cs := make([]originCandidate, 200)
 		for i := range cs {
 			cs[i].score = float64(rand.N(1000))
 		}
 		want := slices.SortedFunc(slices.Values(cs), byScore)
 		bestFirst(cs)
-		same := func(a, b candidate) bool { return a.score == b.score }
+		same := func(a, b originCandidate) bool { return a.score == b.score }
 		if !slices.EqualFunc(cs[:sampleSize], want[:sampleSize], same) ||
 			!slices.EqualFunc(slices.SortedFunc(slices.Values(cs), byScore), want, same) {
 			t.Fatalf("%v, want %v first", cs, want[:sampleSize])

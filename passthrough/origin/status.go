@@ -94,14 +94,14 @@ var errNoOrigins = errors.New("no origin is configured")
 func (b *Balancer) Ready() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if len(b.table.sites) == 0 {
+	if len(b.table.configs) == 0 {
 		if b.opts.Optional {
 			return nil
 		}
 		return proxy.DegradedError(errNoOrigins.Error())
 	}
 	pools := slices.Clone(b.table.pools)
-	for _, s := range b.table.sites {
+	for _, s := range b.table.configs {
 		if s.source != "" {
 			pools = append(pools, b.table.sources[s.source])
 		}
@@ -118,7 +118,7 @@ func (b *Balancer) Ready() error {
 func (b *Balancer) Usable() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if len(b.table.sites) == 0 && !b.opts.Optional {
+	if len(b.table.configs) == 0 && !b.opts.Optional {
 		return errNoOrigins
 	}
 	if len(b.table.pools) == 0 || slices.ContainsFunc(b.table.pools, func(p *pool) bool {

@@ -17,9 +17,9 @@ const (
 	loadFloor = 8
 )
 
-// A candidate is an origin with the inputs of the balancing strategies. Strategies sort candidates best first; the rest
-// are fallbacks for failed dials.
-type candidate struct {
+// An originCandidate is an origin with the inputs of the balancing strategies. Strategies sort candidates best first;
+// the rest are fallbacks for failed dials.
+type originCandidate struct {
 	*origin
 	weight   float64 // positive; reduced during slow start
 	load     int     // sessions of this edge, or the count reported by the agent
@@ -29,17 +29,17 @@ type candidate struct {
 
 // relativeLoad returns the load per unit of weight. Idle origins all score 0, because otherwise the heaviest origin
 // would get every request of a sequential client.
-func (c *candidate) relativeLoad() float64 {
+func (c *originCandidate) relativeLoad() float64 {
 	if c.load == 0 {
 		return 0
 	}
 	return float64(c.load+1) / c.weight
 }
 
-func byScore(a, b candidate) int { return cmp.Compare(a.score, b.score) }
+func byScore(a, b originCandidate) int { return cmp.Compare(a.score, b.score) }
 
 // bestFirst sorts candidates by score. In a long list, only the first sampleSize are put in order.
-func bestFirst(cs []candidate) {
+func bestFirst(cs []originCandidate) {
 	if len(cs) <= sampleSize {
 		slices.SortStableFunc(cs, byScore)
 		return
@@ -59,7 +59,7 @@ func bestFirst(cs []candidate) {
 
 // shuffle puts candidates in weighted random order, as if drawn by weight without replacement (Efraimidis and Spirakis,
 // 2006).
-func shuffle(cs []candidate) {
+func shuffle(cs []originCandidate) {
 	for i := range cs {
 		cs[i].score = rand.ExpFloat64() / cs[i].weight
 	}
@@ -68,13 +68,13 @@ func shuffle(cs []candidate) {
 
 // powerOfTwo draws two candidates by weight and prefers the less loaded. Unlike least connections, it does not send all
 // traffic to a faulty origin that drops its sessions immediately.
-func powerOfTwo(cs []candidate) {
+func powerOfTwo(cs []originCandidate) {
 	shuffle(cs)
 	lessBusyFirst(cs)
 }
 
 // lessBusyFirst swaps the first two candidates if the second has the lower relative load.
-func lessBusyFirst(cs []candidate) {
+func lessBusyFirst(cs []originCandidate) {
 	if len(cs) > 1 && cs[1].relativeLoad() < cs[0].relativeLoad() {
 		cs[0], cs[1] = cs[1], cs[0]
 	}
@@ -85,7 +85,7 @@ func lessBusyFirst(cs []candidate) {
 const tieBreaker = 1e-10
 
 // leastBusy sorts candidates by relative load, and breaks ties randomly by weight.
-func leastBusy(cs []candidate) {
+func leastBusy(cs []originCandidate) {
 	for i := range cs {
 		cs[i].score = cs[i].relativeLoad() + tieBreaker*rand.ExpFloat64()/cs[i].weight
 	}
@@ -96,7 +96,7 @@ func leastBusy(cs []candidate) {
 // gains its configured weight; the highest is chosen and loses the sum of all weights.
 type roundRobinState map[*originState]float64
 
-func (t roundRobinState) sort(cs []candidate) {
+func (t roundRobinState) sort(cs []originCandidate) {
 	sum := 0.0
 	for i := range cs {
 		t[cs[i].originState] += cs[i].weight
@@ -111,7 +111,7 @@ func (t roundRobinState) sort(cs []candidate) {
 
 // rendezvous sorts candidates by weighted rendezvous hashing of key, so adding or removing an origin does not move the
 // keys of the others. Origins above loadBound go last, so that one popular stream cannot overload its origin.
-func rendezvous(cs []candidate, key string) {
+func rendezvous(cs []originCandidate, key string) {
 	total, weights := 1, 0.0
 	for i := range cs {
 		cs[i].score = -math.Log(hash(cs[i].name, key)) / cs[i].weight

@@ -142,15 +142,15 @@ func TestRoundRobinIsSmooth(t *testing.T) {
 	}
 }
 
-func choices(loads ...int) []candidate {
-	var cs []candidate
+func choices(loads ...int) []originCandidate {
+	var cs []originCandidate
 	for i, load := range loads {
-		cs = append(cs, candidate{origin: &origin{name: fmt.Sprintf("10.0.0.%d:554", i+1)}, weight: 1, load: load})
+		cs = append(cs, originCandidate{origin: &origin{name: fmt.Sprintf("10.0.0.%d:554", i+1)}, weight: 1, load: load})
 	}
 	return cs
 }
 
-func names(cs []candidate) (all []string) {
+func names(cs []originCandidate) (all []string) {
 	for _, c := range cs {
 		all = append(all, c.name)
 	}
@@ -180,7 +180,7 @@ func TestPowerOfTwo(t *testing.T) {
 }
 
 func TestHashIsStable(t *testing.T) {
-	pick := func(cs []candidate, key string) string {
+	pick := func(cs []originCandidate, key string) string {
 		rendezvous(cs, key)
 		return cs[0].name
 	}

@@ -5,19 +5,19 @@ import "slices"
 // An originTable maps paths to pools of origins. Each configuration entry belongs to the pools of its path prefixes and
 // has one origin per resolved address. Balancer.mu guards it.
 type originTable struct {
-	sites   []*originConfig // -origin entries in order, then sources, then discovered origins
+	configs []*originConfig // -origin entries in order, then sources, then discovered origins
 	pools   []*pool
 	sources map[string]*pool            // keyed by path
-	origins map[*originConfig][]*origin // has an entry for every element of sites
+	origins map[*originConfig][]*origin // has an entry for every element of configs
 	byName  map[string]*origin          // built on demand by named; nil after any change
 }
 
 // newOriginTable returns a table whose entries have no origins yet.
 func newOriginTable(origins, sources []*originConfig) originTable {
 	t := originTable{
-		sites: slices.Concat(origins, sources), sources: map[string]*pool{}, origins: map[*originConfig][]*origin{},
+		configs: slices.Concat(origins, sources), sources: map[string]*pool{}, origins: map[*originConfig][]*origin{},
 	}
-	for _, s := range t.sites {
+	for _, s := range t.configs {
 		t.origins[s] = nil
 	}
 	for _, s := range origins {
@@ -30,12 +30,12 @@ func newOriginTable(origins, sources []*originConfig) originTable {
 }
 
 func newSourcePool(s *originConfig) *pool {
-	return &pool{path: s.source, source: true, sites: []*originConfig{s}, rr: roundRobinState{}}
+	return &pool{path: s.source, source: true, configs: []*originConfig{s}, rr: roundRobinState{}}
 }
 
 // all returns the origins of all entries, in order.
 func (t *originTable) all() (all []*origin) {
-	for _, s := range t.sites {
+	for _, s := range t.configs {
 		all = append(all, t.origins[s]...)
 	}
 	return all
@@ -75,7 +75,7 @@ func (t *originTable) add(s *originConfig) {
 			i = len(t.pools)
 			t.pools = append(t.pools, &pool{http: s.isHTTP(), path: path, rr: roundRobinState{}})
 		}
-		t.pools[i].sites = append(t.pools[i].sites, s)
+		t.pools[i].configs = append(t.pools[i].configs, s)
 	}
 }
 
@@ -86,7 +86,7 @@ func (t *originTable) replace(s *originConfig, origins []*origin) {
 	}
 	t.origins[s], t.byName = origins, nil
 	for _, p := range t.pools {
-		if slices.Contains(p.sites, s) {
+		if slices.Contains(p.configs, s) {
 			p.refill(t.origins)
 		}
 	}
@@ -97,12 +97,12 @@ func (t *originTable) replace(s *originConfig, origins []*origin) {
 
 // remove deletes an entry, and any pools that become empty.
 func (t *originTable) remove(s *originConfig) {
-	t.sites = slices.DeleteFunc(t.sites, func(x *originConfig) bool { return x == s })
+	t.configs = slices.DeleteFunc(t.configs, func(x *originConfig) bool { return x == s })
 	delete(t.origins, s)
 	t.byName = nil
 	for _, p := range t.pools {
-		if slices.Contains(p.sites, s) {
-			p.sites = slices.DeleteFunc(slices.Clone(p.sites), func(x *originConfig) bool { return x == s })
+		if slices.Contains(p.configs, s) {
+			p.configs = slices.DeleteFunc(slices.Clone(p.configs), func(x *originConfig) bool { return x == s })
 			p.refill(t.origins)
 		}
 	}
@@ -110,7 +110,7 @@ func (t *originTable) remove(s *originConfig) {
 }
 
 func (t *originTable) prune() {
-	t.pools = slices.DeleteFunc(t.pools, func(p *pool) bool { return len(p.sites) == 0 })
+	t.pools = slices.DeleteFunc(t.pools, func(p *pool) bool { return len(p.configs) == 0 })
 }
 
 // regroup updates the pools after a reload: it adds new entries and drops removed ones.
@@ -118,7 +118,7 @@ func (t *originTable) regroup(
 	configs []*originConfig, kept map[*originConfig]bool, successors map[*originConfig][]*origin,
 ) {
 	for _, p := range t.pools {
-		p.sites = slices.DeleteFunc(slices.Clone(p.sites), func(s *originConfig) bool {
+		p.configs = slices.DeleteFunc(slices.Clone(p.configs), func(s *originConfig) bool {
 			return !s.discovered && !kept[s]
 		})
 	}

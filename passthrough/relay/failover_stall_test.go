@@ -23,7 +23,7 @@ import (
 // A memEdge is a relay with in-memory connections to its players and to a memUpstream.
 type memEdge struct {
 	logged *observer.ObservedLogs
-	gate   *proxytest.Gate
+	gate   *proxytest.FakeAdmitter
 	relay  *Relay
 
 	t     testing.TB
@@ -37,7 +37,7 @@ func withMemEdge(t testing.TB, st *memUpstream, do func(h *memEdge)) {
 	t.Helper()
 	core, logged := observer.New(zap.InfoLevel)
 	env := proxytest.Env(t)
-	h := &memEdge{t: t, logged: logged, gate: &proxytest.Gate{}}
+	h := &memEdge{t: t, logged: logged, gate: &proxytest.FakeAdmitter{}}
 	env.Gate, env.Upstream, env.Log = h.gate, st, cmp.Or(st.log, zap.New(core))
 	if st.wrap != nil {
 		env.Upstream = st.wrap(st)

@@ -57,7 +57,7 @@ type withheldRTCPBye struct {
 // A withheld503Response is a 503 response that is withheld during a handover, so that the next origin can serve the
 // request.
 type withheld503Response struct {
-	ex  *originTransaction
+	tx  *originTransaction
 	res *wire.Response
 }
 
@@ -161,8 +161,8 @@ func (uc *upstreamConn) cancelHandover(m *sessionMigration) {
 		uc.sendPacket(b.to, b.pkt)
 	}
 	for _, h := range w.responses {
-		if err := uc.finishExchange(h.ex, h.res); err != nil {
-			h.ex.conn.refuse(h.ex, proxy.Refused(err))
+		if err := uc.finishTransaction(h.tx, h.res); err != nil {
+			h.tx.conn.refuse(h.tx, proxy.Refused(err))
 		}
 	}
 	if len(w.byes) > 0 {
@@ -185,8 +185,8 @@ func (uc *upstreamConn) teardownForHandover(m *sessionMigration) {
 // handover is queued for the next origin, or fails if the sessions are not migrating.
 func (uc *upstreamConn) releaseHeld() {
 	for _, h := range uc.handover.responses {
-		if _, parked := uc.park(h.ex); !parked {
-			uc.complete(h.ex, transactionResult{err: uc.cause()})
+		if _, parked := uc.park(h.tx); !parked {
+			uc.complete(h.tx, transactionResult{err: uc.cause()})
 		}
 	}
 	uc.handover.responses, uc.handover.byes = nil, nil
@@ -219,16 +219,16 @@ func (m *sessionMigration) isCurrent() bool {
 }
 
 // holdResponse withholds a 503 response to a keep-alive and starts a handover. It reports whether it did.
-func (uc *upstreamConn) holdResponse(ex *originTransaction, res *wire.Response) bool {
-	isKeepalive := ex.req.Method == "OPTIONS" || ex.req.Method == "GET_PARAMETER" ||
-		ex.req.Method == "SET_PARAMETER" && len(ex.req.Body) == 0
-	if res.Code != 503 || ex.session == nil || !isKeepalive || !uc.canHandOver() {
+func (uc *upstreamConn) holdResponse(tx *originTransaction, res *wire.Response) bool {
+	isKeepalive := tx.req.Method == "OPTIONS" || tx.req.Method == "GET_PARAMETER" ||
+		tx.req.Method == "SET_PARAMETER" && len(tx.req.Body) == 0
+	if res.Code != 503 || tx.session == nil || !isKeepalive || !uc.canHandOver() {
 		return false
 	}
-	if ex.conn != nil {
-		uc.handover.responses = append(uc.handover.responses, withheld503Response{ex, res})
+	if tx.conn != nil {
+		uc.handover.responses = append(uc.handover.responses, withheld503Response{tx, res})
 	}
-	uc.requestHandover(fmt.Errorf("%w: status 503 for %s", errUnavailable, ex.req.Method))
+	uc.requestHandover(fmt.Errorf("%w: status 503 for %s", errUnavailable, tx.req.Method))
 	return true
 }
 

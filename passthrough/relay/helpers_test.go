@@ -30,7 +30,7 @@ var testOptions = Options{
 type edge struct {
 	t     testing.TB
 	relay *Relay
-	gate  *proxytest.Gate
+	gate  *proxytest.FakeAdmitter
 	addr  string // RTSP listen address
 	drain func() // drains the listener as SIGTERM does, and waits
 	stop  func() // stops the relay, and waits
@@ -58,7 +58,7 @@ func edgeAwaitingTeardown(t testing.TB, o *origintest.Origin) *edge {
 // which receives no datagrams from other tests.
 func edgeWithUpstream(t testing.TB, o Options, listen string, up proxy.Upstream) *edge {
 	t.Helper()
-	e := &edge{t: t, gate: &proxytest.Gate{}}
+	e := &edge{t: t, gate: &proxytest.FakeAdmitter{}}
 	env := proxytest.Env(t)
 	env.Gate, env.Upstream = e.gate, up
 	var err error

@@ -15,7 +15,7 @@ import (
 
 // An HTTP viewer holds an admission slot until the response ends, or receives the refusal.
 func TestRelayHTTP(t *testing.T) {
-	f := func(gate *proxytest.Gate, code int, retry, body string) {
+	f := func(gate *proxytest.FakeAdmitter, code int, retry, body string) {
 		t.Helper()
 		env := proxytest.Env(t)
 		env.Gate, env.Upstream = gate,
@@ -36,10 +36,10 @@ func TestRelayHTTP(t *testing.T) {
 				code, retry, body)
 		}
 	}
-	f(&proxytest.Gate{RefuseAdmit: &proxy.Refusal{Reason: proxy.Full, RetryAfter: 3 * time.Second}}, 503, "3",
+	f(&proxytest.FakeAdmitter{RefuseAdmit: &proxy.Refusal{Reason: proxy.Full, RetryAfter: 3 * time.Second}}, 503, "3",
 		"Capacity Reached\n")
-	f(&proxytest.Gate{RefuseAdmit: errors.New("x")}, 503, "5", "Origin Down\n")
-	gate := &proxytest.Gate{}
+	f(&proxytest.FakeAdmitter{RefuseAdmit: errors.New("x")}, 503, "5", "Origin Down\n")
+	gate := &proxytest.FakeAdmitter{}
 	f(gate, 200, "", "hello")
 	if got := gate.Tickets()[0]; got.Bytes() != 5 || got.Closes() != 1 {
 		t.Errorf("%d bytes counted, closed %d times", got.Bytes(), got.Closes())

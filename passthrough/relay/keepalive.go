@@ -12,8 +12,8 @@ import (
 // keep-alive.
 const timeoutGrace = 10 * time.Second
 
-// keepalive tracks a session's liveness in both directions: activity from the viewer, and requests to the origin.
-type keepalive struct {
+// keepaliveState tracks a session's liveness in both directions: activity from the viewer, and requests to the origin.
+type keepaliveState struct {
 	timeout     time.Duration              // announced to the viewer; at most the origin's timeout
 	lastSeen    moment.Time                // last request or datagram from the viewer
 	controlConn atomic.Pointer[viewerConn] // connection of the viewer's last request in this session
@@ -23,24 +23,26 @@ type keepalive struct {
 }
 
 // touch records activity from the viewer.
-func (k *keepalive) touch() { k.lastSeen.Store(time.Now()) }
+func (k *keepaliveState) touch() { k.lastSeen.Store(time.Now()) }
 
 // touchFrom records a request from the viewer, and the connection on which it arrived.
-func (uc *keepalive) touchFrom(c *viewerConn) {
+func (uc *keepaliveState) touchFrom(c *viewerConn) {
 	uc.touch()
 	uc.controlConn.Store(c)
 }
 
 // isOrphaned reports whether the session's control connection has closed.
-func (k *keepalive) isOrphaned() bool { return k.controlConn.Load().closed.Load() }
+func (k *keepaliveState) isOrphaned() bool { return k.controlConn.Load().closed.Load() }
 
 // viewerIdle returns the time since the viewer's last activity in the session or on its control connection.
-func (k *keepalive) viewerIdle(now time.Time) time.Duration {
+func (k *keepaliveState) viewerIdle(now time.Time) time.Duration {
 	return min(now.Sub(k.lastSeen.Load()), now.Sub(k.controlConn.Load().lastActive.Load()))
 }
 
 // originIdle returns the time since the last request to the origin in this session.
-func (k *keepalive) originIdle(now time.Time) time.Duration { return now.Sub(k.lastRequest.Load()) }
+func (k *keepaliveState) originIdle(now time.Time) time.Duration {
+	return now.Sub(k.lastRequest.Load())
+}
 
 // checkKeepalive runs periodically. It tears down a UDP session whose viewer has timed out. For a viewer that sends
 // only RTCP, it sends keep-alives to the origin.

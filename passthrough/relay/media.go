@@ -27,7 +27,7 @@ type channelRoute struct {
 	types   *sdp.PayloadTypeMap // nil if packets keep the origin's payload types
 }
 
-func newRoutingTable() *interleavedChannelMap {
+func newInterleavedChannelMap() *interleavedChannelMap {
 	r := &interleavedChannelMap{}
 	for i := range r.up {
 		r.up[i] = -1
@@ -52,7 +52,7 @@ func (r *interleavedChannelMap) with(t *track) *interleavedChannelMap {
 }
 
 func (r *interleavedChannelMap) without(s *session) *interleavedChannelMap {
-	next := newRoutingTable()
+	next := newInterleavedChannelMap()
 	for _, t := range r.tracks {
 		if t.session != s {
 			next = next.with(t)

@@ -196,10 +196,10 @@ func TestMediaEnd(t *testing.T) {
 func TestRoutes(t *testing.T) {
 	s, other := &session{}, &session{}
 	a := &track{session: s, viewerChannels: [2]int{4, 5}}
-	a.source.Store(&originTrack{channels: [2]int{0, 1}})
+	a.source.Store(&originTrackRef{channels: [2]int{0, 1}})
 	b := &track{session: other, viewerChannels: [2]int{6, 7}}
-	b.source.Store(&originTrack{channels: [2]int{2, 3}})
-	none := newRoutingTable()
+	b.source.Store(&originTrackRef{channels: [2]int{2, 3}})
+	none := newInterleavedChannelMap()
 	one := none.with(a)
 	two := one.with(b)
 	left := two.without(s)

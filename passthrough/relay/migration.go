@@ -36,7 +36,7 @@ const userAgent = "Weir"
 type sessionMigration struct {
 	old        *upstreamConn
 	start      time.Time
-	tried      attemptHistory
+	tried      triedOrigins
 	next       *upstreamConn
 	sdp        *sdp.Session // SDP of the new origin
 	sessions   []*migratingSession
@@ -48,8 +48,8 @@ type sessionMigration struct {
 	err        error         // result of a background search
 }
 
-// attemptHistory records the origins that a migration has tried.
-type attemptHistory struct {
+// triedOrigins records the origins that a migration has tried.
+type triedOrigins struct {
 	avoid       []string // origins to exclude from the next dial
 	slow        []string // those that exceeded firstResponseTimeout
 	fullTimeout bool     // firstResponseTimeout no longer applies
@@ -58,7 +58,7 @@ type attemptHistory struct {
 }
 
 func (uc *upstreamConn) newMigration() *sessionMigration {
-	return &sessionMigration{old: uc, start: time.Now(), tried: attemptHistory{avoid: []string{uc.link.Origin}}}
+	return &sessionMigration{old: uc, start: time.Now(), tried: triedOrigins{avoid: []string{uc.link.Origin}}}
 }
 
 // migrate runs after the connection has closed. It moves the sessions to another origin, or ends them. m is a migration
@@ -161,7 +161,7 @@ func (m *sessionMigration) find(ctx, connCtx context.Context) error {
 // reset is called when a migration has no origin left to try. It allows some origins to be tried again, and reports
 // whether there are any. If gone is true, the old origin failed and may have restarted, so all origins get one more
 // try. Otherwise only those that were too slow do.
-func (t *attemptHistory) reset(gone bool) bool {
+func (t *triedOrigins) reset(gone bool) bool {
 	switch {
 	case t.died && !t.retried && gone:
 		t.retried, t.avoid, t.slow = true, nil, nil
@@ -277,16 +277,16 @@ func (m *sessionMigration) prepare(ctx context.Context) error {
 }
 
 // roundTrip sends a request to the new origin and waits for a 200 response.
-func (m *sessionMigration) roundTrip(ctx context.Context, ex *originTransaction) (*wire.Response, error) {
-	ex.upstream, ex.done = m.next, make(chan transactionResult, 1)
-	if err := m.next.send(ex); err != nil {
+func (m *sessionMigration) roundTrip(ctx context.Context, tx *originTransaction) (*wire.Response, error) {
+	tx.upstream, tx.done = m.next, make(chan transactionResult, 1)
+	if err := m.next.send(tx); err != nil {
 		return nil, &migrationError{reasonRefused, err}
 	}
-	res, err := ex.wait(ctx)
+	res, err := tx.wait(ctx)
 	switch {
 	case err != nil && ctx.Err() != nil:
 		if ctx.Err() == context.DeadlineExceeded { // report the timeout, so that queued migrations avoid this origin
-			m.next.link.Fail(fmt.Errorf("no response to %s: %w", ex.req.Method, err))
+			m.next.link.Fail(fmt.Errorf("no response to %s: %w", tx.req.Method, err))
 		}
 		return nil, &migrationError{reasonTimeout, err}
 	case err != nil:
@@ -295,21 +295,21 @@ func (m *sessionMigration) roundTrip(ctx context.Context, ex *originTransaction)
 	case res.Code == 401:
 		return nil, &migrationError{reasonCredentials, nil}
 	case res.Code != 200:
-		return nil, &migrationError{reasonRefused, fmt.Errorf("%s failed with status %d", ex.req.Method, res.Code)}
+		return nil, &migrationError{reasonRefused, fmt.Errorf("%s failed with status %d", tx.req.Method, res.Code)}
 	}
 	return res, nil
 }
 
 // firstRoundTrip is roundTrip for the first request to an origin. It uses a short timeout while other origins remain to
 // be tried.
-func (m *sessionMigration) firstRoundTrip(ctx context.Context, ex *originTransaction) (*wire.Response, error) {
+func (m *sessionMigration) firstRoundTrip(ctx context.Context, tx *originTransaction) (*wire.Response, error) {
 	if m.tried.fullTimeout ||
 		!proxy.OriginsOf(m.old.relay.Env.Upstream).Others(m.old.viewer.rc.Viewer.Path, m.tried.avoid...) {
-		return m.roundTrip(ctx, ex)
+		return m.roundTrip(ctx, tx)
 	}
 	short, cancel := context.WithTimeout(ctx, m.old.relay.timeouts.firstResponse)
 	defer cancel()
-	res, err := m.roundTrip(short, ex)
+	res, err := m.roundTrip(short, tx)
 	if short.Err() != nil && ctx.Err() == nil {
 		m.tried.slow = append(m.tried.slow, m.next.link.Origin)
 	}
@@ -449,7 +449,7 @@ func (m *sessionMigration) install(ms *migratingSession) {
 		if t.splicer != nil {
 			t.splicer.gate.updateParamSets(t.media.Fmtp, has.Fmtp)
 		}
-		t.source.Store(&originTrack{m.next, ms.channels[i], t.splicer, sdp.MapPayloadTypes(&t.media, has)})
+		t.source.Store(&originTrackRef{m.next, ms.channels[i], t.splicer, sdp.MapPayloadTypes(&t.media, has)})
 		m.next.channels[byte(ms.channels[i][0])], m.next.channels[byte(ms.channels[i][1])] = true, true
 		rt = rt.with(t)
 	}
@@ -460,24 +460,24 @@ func (m *sessionMigration) install(ms *migratingSession) {
 // commits the migration.
 func (m *sessionMigration) replayParked(ctx context.Context) error {
 	for {
-		ex, err := m.commit()
-		if ex == nil {
+		tx, err := m.commit()
+		if tx == nil {
 			return err
 		}
-		ex.dropSetup()
-		ex.transport, ex.upstream = "", m.next
+		tx.dropSetup()
+		tx.transport, tx.upstream = "", m.next
 		for _, ms := range m.sessions {
-			if ms.session == ex.session {
-				ex.originSessionID = ms.id
+			if ms.session == tx.session {
+				tx.originSessionID = ms.id
 			}
 		}
-		switch err := m.next.forward(ctx, ex); {
+		switch err := m.next.forward(ctx, tx); {
 		case err != nil && m.next.isClosed():
-			ex.dropSetup()
-			m.old.requeue([]*originTransaction{ex})
+			tx.dropSetup()
+			m.old.requeue([]*originTransaction{tx})
 			return &migrationError{reasonRefused, err}
 		case err != nil:
-			ex.conn.refuse(ex, proxy.Refused(err))
+			tx.conn.refuse(tx, proxy.Refused(err))
 		}
 	}
 }
@@ -485,11 +485,11 @@ func (m *sessionMigration) replayParked(ctx context.Context) error {
 // commit completes a migration by binding the sessions to the connection to the new origin. If a viewer's request is
 // still queued (parked), commit returns that request instead. It tears down sessions that ended during the migration.
 func (m *sessionMigration) commit() (*originTransaction, error) {
-	ex, ended, err := m.swap()
+	tx, ended, err := m.swap()
 	for _, origin := range ended {
 		m.next.teardownOrphan(origin)
 	}
-	return ex, err
+	return tx, err
 }
 
 func (m *sessionMigration) swap() (parked *originTransaction, ended []string, err error) {
@@ -505,7 +505,7 @@ func (m *sessionMigration) swap() (parked *originTransaction, ended []string, er
 		return nil, nil, &migrationError{reasonRefused, m.next.err}
 	}
 	for _, ms := range m.sessions {
-		if ms.session.rebind(&originSession{m.next, ms.id}) {
+		if ms.session.rebind(&originSessionRef{m.next, ms.id}) {
 			m.next.sessions[ms.id] = ms.session
 			ms.session.keepalive.interval.Store(int64(ms.keepaliveInterval()))
 		} else {

@@ -82,11 +82,11 @@ func (uc *upstreamConn) failSessions(err error) {
 	waiting, sessions, cause := uc.parked, len(uc.sessions), uc.err
 	uc.parked, uc.migrating = nil, false
 	uc.mu.Unlock()
-	for _, ex := range waiting {
-		if ex.session != nil && sessions == 0 {
+	for _, tx := range waiting {
+		if tx.session != nil && sessions == 0 {
 			cause = &proxy.Refusal{Reason: proxy.NoSession} // the session has already ended
 		}
-		uc.complete(ex, transactionResult{err: cause})
+		uc.complete(tx, transactionResult{err: cause})
 	}
 	if sessions == 0 {
 		return

@@ -63,15 +63,15 @@ func (m *migrationState) noteDigest(req *wire.Request) {
 
 // park queues a request that arrives during a migration and returns true. A TEARDOWN is completed immediately instead.
 // If the migration has finished, park returns the connection to the new origin.
-func (uc *upstreamConn) park(ex *originTransaction) (next *upstreamConn, parked bool) {
+func (uc *upstreamConn) park(tx *originTransaction) (next *upstreamConn, parked bool) {
 	uc.mu.Lock()
-	if !uc.migrating || ex.conn == nil || ex.done != nil {
+	if !uc.migrating || tx.conn == nil || tx.done != nil {
 		defer uc.mu.Unlock()
 		return uc.successor, false
 	}
-	ends := ex.session != nil && ex.req.Method == "TEARDOWN"
+	ends := tx.session != nil && tx.req.Method == "TEARDOWN"
 	if !ends {
-		uc.parked = append(uc.parked, ex)
+		uc.parked = append(uc.parked, tx)
 		select {
 		case uc.wake <- struct{}{}:
 		default: // already signaled
@@ -79,7 +79,7 @@ func (uc *upstreamConn) park(ex *originTransaction) (next *upstreamConn, parked 
 	}
 	uc.mu.Unlock()
 	if ends {
-		uc.complete(ex, transactionResult{res: &wire.Response{Code: 200, Phrase: "OK"}})
+		uc.complete(tx, transactionResult{res: &wire.Response{Code: 200, Phrase: "OK"}})
 	}
 	return nil, true
 }
@@ -93,8 +93,8 @@ func (uc *upstreamConn) requeue(back []*originTransaction) {
 	}
 	err := uc.err
 	uc.mu.Unlock()
-	for _, ex := range back {
-		uc.complete(ex, transactionResult{err: err})
+	for _, tx := range back {
+		uc.complete(tx, transactionResult{err: err})
 	}
 }
 
@@ -112,21 +112,21 @@ var idempotentMethods = []string{"OPTIONS", "DESCRIBE", "GET_PARAMETER", "SETUP"
 // replayed on the next origin. It returns TEARDOWN and PAUSE requests in settled, since closing the connection has the
 // same effect, and the rest in fail. uc.mu must be held.
 func (uc *upstreamConn) partitionPending(waiting []*originTransaction) (fail, settled []*originTransaction) {
-	for _, ex := range waiting {
-		switch method := ex.req.Method; {
-		case ex.done != nil || ex.conn == nil:
-			fail = append(fail, ex)
-		case method == "TEARDOWN" && ex.session != nil, method == "PAUSE" && ex.paused:
-			settled = append(settled, ex)
-		case slices.Contains(idempotentMethods, method), method == "SET_PARAMETER" && len(ex.req.Body) == 0:
-			ex.authRetried = false
-			uc.parked = append(uc.parked, ex)
+	for _, tx := range waiting {
+		switch method := tx.req.Method; {
+		case tx.done != nil || tx.conn == nil:
+			fail = append(fail, tx)
+		case method == "TEARDOWN" && tx.session != nil, method == "PAUSE" && tx.paused:
+			settled = append(settled, tx)
+		case slices.Contains(idempotentMethods, method), method == "SET_PARAMETER" && len(tx.req.Body) == 0:
+			tx.authRetried = false
+			uc.parked = append(uc.parked, tx)
 			select {
 			case uc.wake <- struct{}{}:
 			default:
 			}
 		default:
-			fail = append(fail, ex)
+			fail = append(fail, tx)
 		}
 	}
 	return fail, settled

@@ -2,7 +2,7 @@
 // message by message, and HTTP through proxy/forward.
 //
 // Each viewerConn has its own upstreamConn, because authentication, message order and interleaved data are specific to
-// a connection. An originTransaction is one request and its response (exchange.go); both are rewritten on the way
+// a connection. An originTransaction is one request and its response (transaction.go); both are rewritten on the way
 // (urls.go, transport.go, rewrite.go). A session has an ID issued by the edge, an admission ticket and tracks. A UDP
 // session may outlive its connection. Media is forwarded in place (media.go) and in timed batches (batch_reader.go).
 //

@@ -17,11 +17,11 @@ import (
 // A session is a relayed RTSP session. The viewer knows it by an ID issued by the edge, and the origin by its own.
 type session struct {
 	id        string // issued to the viewer
-	binding   atomic.Pointer[originSession]
+	binding   atomic.Pointer[originSessionRef]
 	conn      *viewerConn // connection on which it was created
 	log       *zap.Logger
-	usage     sessionUsage
-	keepalive keepalive
+	usage     sessionAccounting
+	keepalive keepaliveState
 	playing   atomic.Bool
 
 	mu       sync.Mutex
@@ -34,16 +34,16 @@ type session struct {
 	once     sync.Once
 }
 
-// sessionUsage holds a session's admission ticket and traffic counters.
-type sessionUsage struct {
+// sessionAccounting holds a session's admission ticket and traffic counters.
+type sessionAccounting struct {
 	ticket       proxy.Ticket
 	start        time.Time
 	bytes        atomic.Uint64
 	pendingBytes int // sent but not yet counted; owned by the upstream goroutine
 }
 
-// An originSession identifies the upstream side of a session. It is replaced on failover.
-type originSession struct {
+// An originSessionRef identifies the upstream side of a session. It is replaced on failover.
+type originSessionRef struct {
 	conn *upstreamConn
 	id   string // session ID issued by the origin
 }
@@ -52,7 +52,7 @@ func (s *session) upstream() *upstreamConn { return s.binding.Load().conn }
 
 // rebind attaches the session to a new origin, and returns false if it has already ended. It is atomic with respect to
 // end.
-func (s *session) rebind(to *originSession) bool {
+func (s *session) rebind(to *originSessionRef) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.ended {
@@ -197,12 +197,12 @@ func (s *session) onPlay(uc *upstreamConn, req *wire.Request, res *wire.Response
 	infos := parseRTPInfo(res.Header.Get("RTP-Info"))
 	tracks := s.listTracks()
 	for i, t := range tracks {
-		t.awaitingPlay, t.base, t.firstSeq = true, rtpClockAnchor{}, expectedSeq{}
+		t.awaitingPlay, t.base, t.firstSeq = true, rtpClockAnchor{}, firstSeqAfterPlay{}
 		f := findRTPInfo(infos, i, len(tracks), func(url string) bool { return t.hasURL(uc.urls.toViewer(url)) })
 		if f == nil || !f.HasTimestamp {
 			continue
 		}
-		t.firstSeq = expectedSeq{f.HasSeq, f.Seq}
+		t.firstSeq = firstSeqAfterPlay{f.HasSeq, f.Seq}
 		t.base = rtpClockAnchor{known: true, ts: f.Timestamp}
 		if t.splicer == nil {
 			if t.announced = (rtpInfoPosition{}); forwarded && f.HasSeq {

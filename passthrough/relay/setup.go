@@ -43,35 +43,35 @@ func (su *pendingSetup) release() {
 }
 
 // prepareSetup reserves the admission slot and the channels or ports for a SETUP before it is sent to the origin.
-func (uc *upstreamConn) prepareSetup(ctx context.Context, ex *originTransaction) error {
-	c := ex.conn
-	t, err := chooseTransport(ex.req.Header.Get("Transport"), c.viewerIP(), uc.relay.ports != nil && !c.isSecure())
+func (uc *upstreamConn) prepareSetup(ctx context.Context, tx *originTransaction) error {
+	c := tx.conn
+	t, err := chooseTransport(tx.req.Header.Get("Transport"), c.viewerIP(), uc.relay.ports != nil && !c.isSecure())
 	if err != nil {
 		return err
 	}
-	if s := ex.session; s != nil && t.TCP == s.isUDP() {
+	if s := tx.session; s != nil && t.TCP == s.isUDP() {
 		return &proxy.Refusal{Reason: proxy.BadTransport, Err: fmt.Errorf("session %s cannot mix TCP and UDP", s.id)}
 	}
-	if s := ex.session; s != nil && s.numTracks() >= maxTracks {
+	if s := tx.session; s != nil && s.numTracks() >= maxTracks {
 		return &proxy.Refusal{Reason: proxy.TooMany, Err: fmt.Errorf("session %s has %d tracks", s.id, maxTracks)}
 	}
-	ex.setup = &pendingSetup{upstream: uc, transport: t}
-	if ex.session == nil {
-		err = uc.admit(ctx, ex)
+	tx.setup = &pendingSetup{upstream: uc, transport: t}
+	if tx.session == nil {
+		err = uc.admit(ctx, tx)
 	}
 	if err == nil {
-		ex.setup.track, err = uc.newTrack(c, t)
+		tx.setup.track, err = uc.newTrack(c, t)
 	}
 	if err != nil {
-		ex.dropSetup()
+		tx.dropSetup()
 		return err
 	}
-	ex.transport = ex.setup.offer()
+	tx.transport = tx.setup.offer()
 	return nil
 }
 
 // admit obtains an admission ticket for a new session.
-func (uc *upstreamConn) admit(ctx context.Context, ex *originTransaction) error {
+func (uc *upstreamConn) admit(ctx context.Context, tx *originTransaction) error {
 	if err := uc.checkVODOnly(); err != nil {
 		return err
 	}
@@ -79,7 +79,7 @@ func (uc *upstreamConn) admit(ctx context.Context, ex *originTransaction) error 
 	if err != nil {
 		return err
 	}
-	ex.setup.ticket = ticket
+	tx.setup.ticket = ticket
 	return ticket.Declare(uc.bitRate())
 }
 
@@ -107,36 +107,36 @@ func (uc *upstreamConn) storeSDP(body []byte) {
 
 // finishSetup applies the origin's response to a SETUP. It adds the track, creating the session if this is the first
 // one, and returns the Transport header for the viewer.
-func (uc *upstreamConn) finishSetup(ex *originTransaction, res *wire.Response) (string, error) {
-	su := ex.setup
-	ex.setup = nil
+func (uc *upstreamConn) finishSetup(tx *originTransaction, res *wire.Response) (string, error) {
+	su := tx.setup
+	tx.setup = nil
 	if res.Code != 200 {
 		su.release()
 		return "", nil
 	}
 	id, timeout, ok := parseSession(res.Header.Get("Session"))
 	agreed := parseInterleaved(res.Header.Get("Transport"), su.track.source.Load().channels)
-	if !ok && ex.session == nil || agreed == nil { // some origins send Session only in the first response
+	if !ok && tx.session == nil || agreed == nil { // some origins send Session only in the first response
 		su.release()
-		if ok && ex.session == nil { // the origin has created a session that the edge will not use
+		if ok && tx.session == nil { // the origin has created a session that the edge will not use
 			uc.teardownOrphan(id)
 		}
 		return "", &proxy.Refusal{Reason: proxy.OriginBad,
 			Err: fmt.Errorf("invalid SETUP response: Session %.40q, Transport %.80q",
 				res.Header.Get("Session"), res.Header.Get("Transport"))}
 	}
-	if err := uc.findOrCreateSession(ex, su, id, timeout); err != nil {
+	if err := uc.findOrCreateSession(tx, su, id, timeout); err != nil {
 		su.release()
 		return "", err
 	}
 	if su.ticket != nil { // the track joined an existing session, which has its own ticket
 		su.ticket.Close()
 	}
-	su.track.setupRequest, su.track.transport = saveRequest(ex.req), su.transport
+	su.track.setupRequest, su.track.transport = saveRequest(tx.req), su.transport
 	var types *sdp.PayloadTypeMap
-	su.track.index, su.track.media, types = uc.findMedia(ex.req.URL)
+	su.track.index, su.track.media, types = uc.findMedia(tx.req.URL)
 	su.track.ssrc = agreed.ssrc()
-	if !uc.addTrack(ex.session, su.track, agreed.Channels, types) {
+	if !uc.addTrack(tx.session, su.track, agreed.Channels, types) {
 		return "", &proxy.Refusal{Reason: proxy.NoSession}
 	}
 	if su.transport.TCP {
@@ -160,12 +160,12 @@ func parseInterleaved(header string, offered [2]int) *transportSpec {
 	return nil
 }
 
-// findOrCreateSession sets ex.session for a SETUP without a Session header. Some origins use one session per
+// findOrCreateSession sets tx.session for a SETUP without a Session header. Some origins use one session per
 // connection, so the response may name an existing session.
 func (uc *upstreamConn) findOrCreateSession(
-	ex *originTransaction, su *pendingSetup, origin string, timeout time.Duration,
+	tx *originTransaction, su *pendingSetup, origin string, timeout time.Duration,
 ) error {
-	if ex.session != nil {
+	if tx.session != nil {
 		return nil
 	}
 	uc.mu.Lock()
@@ -182,7 +182,7 @@ func (uc *upstreamConn) findOrCreateSession(
 	case s.isUDP() == su.transport.TCP:
 		return &proxy.Refusal{Reason: proxy.BadTransport, Err: fmt.Errorf("session %s cannot mix TCP and UDP", s.id)}
 	}
-	ex.session = s
+	tx.session = s
 	return nil
 }
 
@@ -192,8 +192,8 @@ func (uc *upstreamConn) newSession(origin string, timeout time.Duration, ticket 
 	}
 	now := time.Now()
 	s := &session{id: rand.Text(), conn: uc.viewer, log: uc.log, done: make(chan struct{}),
-		usage: sessionUsage{ticket: ticket, start: now}, keepalive: keepalive{timeout: timeout}}
-	s.binding.Store(&originSession{uc, origin})
+		usage: sessionAccounting{ticket: ticket, start: now}, keepalive: keepaliveState{timeout: timeout}}
+	s.binding.Store(&originSessionRef{uc, origin})
 	s.keepalive.lastSeen.Store(now)
 	s.keepalive.controlConn.Store(uc.viewer)
 	s.keepalive.lastRequest.Store(now)
@@ -205,7 +205,7 @@ func (uc *upstreamConn) newSession(origin string, timeout time.Duration, ticket 
 func (uc *upstreamConn) applyChannels(t *track, agreed [2]int, types *sdp.PayloadTypeMap) {
 	if w := t.source.Load(); agreed != w.channels || types != nil {
 		releasePair(&uc.channels, w.channels)
-		t.source.Store(&originTrack{conn: uc, channels: agreed, types: types})
+		t.source.Store(&originTrackRef{conn: uc, channels: agreed, types: types})
 		uc.channels[byte(agreed[0])], uc.channels[byte(agreed[1])] = true, true
 	}
 }

@@ -16,7 +16,7 @@ import (
 type track struct {
 	session        *session
 	conn           *viewerConn
-	source         atomic.Pointer[originTrack]
+	source         atomic.Pointer[originTrackRef]
 	viewerChannels [2]int // interleaved channels of a TCP viewer
 
 	setupRequest       *wire.Request // saved for failover; nil if too large
@@ -30,8 +30,8 @@ type track struct {
 	freed       sync.Once
 }
 
-// An originTrack identifies the upstream side of a track. It is replaced on failover.
-type originTrack struct {
+// An originTrackRef identifies the upstream side of a track. It is replaced on failover.
+type originTrackRef struct {
 	conn     *upstreamConn
 	channels [2]int              // the origin's RTP and RTCP channels
 	splicer  *rtpSplicer         // nil if packets keep the origin's numbering
@@ -45,7 +45,7 @@ func (uc *upstreamConn) newTrack(c *viewerConn, tr transportSpec) (*track, error
 	if !ok {
 		return nil, &proxy.Refusal{Reason: proxy.BadTransport}
 	}
-	t.source.Store(&originTrack{conn: uc, channels: pair})
+	t.source.Store(&originTrackRef{conn: uc, channels: pair})
 	if tr.TCP {
 		if t.viewerChannels, ok = c.claimChannels(tr.Channels); !ok {
 			t.free()
@@ -99,7 +99,7 @@ type trackFailoverState struct {
 	announced    rtpInfoPosition      // first packet according to RTP-Info
 	base         rtpClockAnchor       // origin timestamp that corresponds to the playhead's start
 	awaitingPlay bool                 // no packet for the last PLAY has arrived yet
-	firstSeq     expectedSeq          // first sequence number for the last PLAY
+	firstSeq     firstSeqAfterPlay    // first sequence number for the last PLAY
 	lastReport   rtpClockAnchor       // last sender report before the first failover
 	splicer      *rtpSplicer          // nil before the first failover
 }
@@ -112,8 +112,8 @@ type rtpInfoPosition struct {
 	ts  uint32
 }
 
-// An expectedSeq is the origin's sequence number of the first packet after a PLAY.
-type expectedSeq struct {
+// A firstSeqAfterPlay is the origin's sequence number of the first packet after a PLAY.
+type firstSeqAfterPlay struct {
 	known bool
 	seq   uint16
 }

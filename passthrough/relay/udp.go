@@ -24,7 +24,7 @@ func (t *track) bindUDP(uc *upstreamConn, client [2]int) error {
 	t.pair = pair
 	t.lanes[0], t.lanes[1] = pair.Batches()
 	for kind := range t.latches {
-		t.latches[kind] = newAddrLatch(t.conn.rc.RemoteAddr(), client[kind])
+		t.latches[kind] = newSymmetricRTPLatch(t.conn.rc.RemoteAddr(), client[kind])
 	}
 	uc.mu.Lock()
 	defer uc.mu.Unlock()
@@ -76,7 +76,7 @@ type symmetricRTPLatch struct {
 	remote    netip.AddrPort
 }
 
-func newAddrLatch(viewer net.Addr, port int) *symmetricRTPLatch {
+func newSymmetricRTPLatch(viewer net.Addr, port int) *symmetricRTPLatch {
 	a, ok := viewer.(*net.TCPAddr)
 	if !ok {
 		return &symmetricRTPLatch{}

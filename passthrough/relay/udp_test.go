@@ -169,7 +169,7 @@ func TestUDPLatch(t *testing.T) {
 // After the first packet, only RTCP from the same SSRC changes the latched port, at most once per relatchInterval.
 func TestLatch(t *testing.T) {
 	now := time.Unix(1000, 0)
-	l := newAddrLatch(&net.TCPAddr{IP: net.IPv4(10, 0, 0, 1), Port: 40000}, 5000)
+	l := newSymmetricRTPLatch(&net.TCPAddr{IP: net.IPv4(10, 0, 0, 1), Port: 40000}, 5000)
 	f := func(from string, pkt []byte, after time.Duration, ok bool, to string) {
 		t.Helper()
 		now = now.Add(after)

@@ -114,7 +114,7 @@ func (c *viewerConn) newUpstream(link *proxy.Link, nc net.Conn, request string, 
 		uc.creds.Password, _ = user.Password()
 		uc.hasCredentials = true
 	}
-	uc.routes.Store(newRoutingTable())
+	uc.routes.Store(newInterleavedChannelMap())
 	return uc
 }
 
@@ -172,37 +172,37 @@ func handshake(ctx context.Context, link *proxy.Link, limit time.Duration) (net.
 	return link.Secure(ctx)
 }
 
-// send rewrites the request in ex for the origin and writes it.
-func (uc *upstreamConn) send(ex *originTransaction) error {
-	target, err := uc.urls.toOrigin(ex.req.URL)
+// send rewrites the request in tx for the origin and writes it.
+func (uc *upstreamConn) send(tx *originTransaction) error {
+	target, err := uc.urls.toOrigin(tx.req.URL)
 	if err != nil {
 		return &proxy.Refusal{Reason: proxy.BadRequest, Err: err}
 	}
-	if err := uc.enqueue(ex); err != nil {
+	if err := uc.enqueue(tx); err != nil {
 		return err
 	}
-	out := &wire.Request{Method: ex.req.Method, URL: target, Body: ex.req.Body}
-	out.Header = requestHeader(withoutHeaders(ex.req.Header, uc.droppedHeaders(ex)...), uc.headerRewrite(ex, target))
+	out := &wire.Request{Method: tx.req.Method, URL: target, Body: tx.req.Body}
+	out.Header = requestHeader(withoutHeaders(tx.req.Header, uc.droppedHeaders(tx)...), uc.headerRewrite(tx, target))
 	uc.write(out.Append(nil))
 	return nil
 }
 
-// enqueue assigns ex its CSeq and adds it to the pending requests. It fails if the connection has ended.
-func (uc *upstreamConn) enqueue(ex *originTransaction) error {
+// enqueue assigns tx its CSeq and adds it to the pending requests. It fails if the connection has ended.
+func (uc *upstreamConn) enqueue(tx *originTransaction) error {
 	uc.mu.Lock()
 	defer uc.mu.Unlock()
 	if uc.err != nil {
 		return uc.err
 	}
-	if ex.session != nil {
+	if tx.session != nil {
 		// the request may be sent a second time, with credentials
-		ex.paused = ex.session.onRequest(ex.req.Method) || ex.paused
-		ex.req = ex.session.withResumeRange(ex.req)
+		tx.paused = tx.session.onRequest(tx.req.Method) || tx.paused
+		tx.req = tx.session.withResumeRange(tx.req)
 	}
-	uc.noteDigest(ex.req)
+	uc.noteDigest(tx.req)
 	uc.cseq++
-	ex.cseq = strconv.Itoa(uc.cseq)
-	if uc.pending = append(uc.pending, ex); len(uc.pending) == 1 {
+	tx.cseq = strconv.Itoa(uc.cseq)
+	if uc.pending = append(uc.pending, tx); len(uc.pending) == 1 {
 		uc.responseTimer.Reset(uc.relay.opts.Timeout)
 	}
 	return nil
@@ -210,24 +210,24 @@ func (uc *upstreamConn) enqueue(ex *originTransaction) error {
 
 // droppedHeaders returns the headers to remove from a request to the origin: Session if there is no session ID for the
 // origin, and Transport if the relay has prepared none.
-func (uc *upstreamConn) droppedHeaders(ex *originTransaction) (names []string) {
-	if ex.session == nil && ex.originSessionID == "" {
+func (uc *upstreamConn) droppedHeaders(tx *originTransaction) (names []string) {
+	if tx.session == nil && tx.originSessionID == "" {
 		names = append(names, "Session")
 	}
-	if ex.transport == "" {
+	if tx.transport == "" {
 		names = append(names, "Transport")
 	}
 	return names
 }
 
-// headerRewrite returns the header changes for sending ex to the origin.
-func (uc *upstreamConn) headerRewrite(ex *originTransaction, target string) requestRewrite {
-	c := requestRewrite{cseq: ex.cseq, via: uc.relay.id, credentials: uc.hasCredentials, urls: uc.urls,
-		authorization: uc.creds.Authorization(ex.req.Method, target)}
-	if c.session = ex.originSessionID; c.session == "" && ex.session != nil {
-		c.session = ex.session.binding.Load().id
+// headerRewrite returns the header changes for sending tx to the origin.
+func (uc *upstreamConn) headerRewrite(tx *originTransaction, target string) requestRewrite {
+	c := requestRewrite{cseq: tx.cseq, via: uc.relay.id, credentials: uc.hasCredentials, urls: uc.urls,
+		authorization: uc.creds.Authorization(tx.req.Method, target)}
+	if c.session = tx.originSessionID; c.session == "" && tx.session != nil {
+		c.session = tx.session.binding.Load().id
 	}
-	c.transport = ex.transport
+	c.transport = tx.transport
 	return c
 }
 
@@ -415,14 +415,14 @@ func (uc *upstreamConn) handleResponse(res *wire.Response) {
 	if res.Code < 200 { // ignore 100 Continue
 		return
 	}
-	ex := uc.dequeue(res.Header.Get("CSeq"))
+	tx := uc.dequeue(res.Header.Get("CSeq"))
 	switch {
-	case ex == nil:
+	case tx == nil:
 		uc.log.Debug("response matches no request", zap.Int("code", res.Code))
-	case res.Code == 401 && !ex.authRetried && uc.creds.HandleChallenge(res.Header):
-		ex.authRetried = true
-		if err := uc.send(ex); err != nil {
-			uc.complete(ex, transactionResult{err: err})
+	case res.Code == 401 && !tx.authRetried && uc.creds.HandleChallenge(res.Header):
+		tx.authRetried = true
+		if err := uc.send(tx); err != nil {
+			uc.complete(tx, transactionResult{err: err})
 		}
 	case res.Code == 401 && uc.hasCredentials: // the origin rejected the edge's credentials
 		err := &proxy.Refusal{Reason: proxy.OriginRefused}
@@ -430,13 +430,13 @@ func (uc *upstreamConn) handleResponse(res *wire.Response) {
 			uc.link.Fail(err)
 			uc.fail(errClosed)
 		}
-		uc.complete(ex, transactionResult{err: err})
-	case uc.holdResponse(ex, res):
+		uc.complete(tx, transactionResult{err: err})
+	case uc.holdResponse(tx, res):
 	default:
-		if uc.hasCredentials && res.Code == 200 && (ex.req.Method == "DESCRIBE" || ex.req.Method == "SETUP") {
+		if uc.hasCredentials && res.Code == 200 && (tx.req.Method == "DESCRIBE" || tx.req.Method == "SETUP") {
 			uc.link.Fail(nil) // reports a successful login
 		}
-		uc.complete(ex, transactionResult{res: res})
+		uc.complete(tx, transactionResult{res: res})
 	}
 }
 
@@ -446,11 +446,11 @@ func (uc *upstreamConn) dequeue(cseq string) *originTransaction {
 	uc.mu.Lock()
 	defer uc.mu.Unlock()
 	uc.responses++
-	i := slices.IndexFunc(uc.pending, func(ex *originTransaction) bool { return cseq == "" || ex.cseq == cseq })
+	i := slices.IndexFunc(uc.pending, func(tx *originTransaction) bool { return cseq == "" || tx.cseq == cseq })
 	if i < 0 {
 		return nil
 	}
-	ex := uc.pending[i]
+	tx := uc.pending[i]
 	uc.pending = slices.Delete(uc.pending, i, i+1)
 	switch uc.responseTimer.Stop(); {
 	case len(uc.pending) > 0:
@@ -459,25 +459,25 @@ func (uc *upstreamConn) dequeue(cseq string) *originTransaction {
 		close(uc.drained)
 		uc.drained = nil
 	}
-	return ex
+	return tx
 }
 
-// complete delivers the result of ex to the waiting goroutine or to the viewer.
-func (uc *upstreamConn) complete(ex *originTransaction, o transactionResult) {
-	if ex.onResponse != nil && o.err == nil {
-		ex.onResponse(o.res)
+// complete delivers the result of tx to the waiting goroutine or to the viewer.
+func (uc *upstreamConn) complete(tx *originTransaction, o transactionResult) {
+	if tx.onResponse != nil && o.err == nil {
+		tx.onResponse(o.res)
 	}
 	switch {
-	case ex.done != nil:
-		ex.done <- o
+	case tx.done != nil:
+		tx.done <- o
 		return
-	case ex.conn == nil:
+	case tx.conn == nil:
 		return
 	case o.err == nil:
-		o.err = uc.finishExchange(ex, o.res)
+		o.err = uc.finishTransaction(tx, o.res)
 	}
 	if o.err != nil {
-		ex.conn.refuse(ex, proxy.Refused(o.err))
+		tx.conn.refuse(tx, proxy.Refused(o.err))
 	}
 }
 
@@ -502,9 +502,9 @@ func (uc *upstreamConn) onResponseTimeout() {
 	uc.fail(&proxy.Refusal{Reason: proxy.OriginSlow, RetryAfter: retryAfter, Err: errors.New("response timeout")})
 }
 
-// A teardownSnapshot is the state of a connection at the moment it closed. markClosed fills it in under uc.mu, so that
+// A closedConnState is the state of a connection at the moment it closed. markClosed fills it in under uc.mu, so that
 // upstreamConn.fail can act on it without the lock.
-type teardownSnapshot struct {
+type closedConnState struct {
 	sessions, responses int
 	blocker             string               // why the sessions cannot fail over, or empty
 	pending             []*originTransaction // all requests that awaited a response
@@ -529,11 +529,11 @@ func (uc *upstreamConn) fail(err error) {
 		uc.log.Debug("connection to origin closed", zap.Int("answers", e.responses), zap.Error(err))
 		uc.reportFailure(err, e.pending)
 	}
-	for _, ex := range e.succeeded {
-		uc.complete(ex, transactionResult{res: &wire.Response{Code: 200, Phrase: "OK"}})
+	for _, tx := range e.succeeded {
+		uc.complete(tx, transactionResult{res: &wire.Response{Code: 200, Phrase: "OK"}})
 	}
-	for _, ex := range e.failed {
-		uc.complete(ex, transactionResult{err: uc.err})
+	for _, tx := range e.failed {
+		uc.complete(tx, transactionResult{err: uc.err})
 	}
 	if e.blocker != "" {
 		uc.failSessions(&migrationError{reason: e.blocker})
@@ -544,14 +544,14 @@ func (uc *upstreamConn) fail(err error) {
 
 // markClosed records err as the reason for closing, and decides which pending requests fail, succeed or are replayed.
 // first is false if the connection was already closed.
-func (uc *upstreamConn) markClosed(err error) (e teardownSnapshot, first bool) {
+func (uc *upstreamConn) markClosed(err error) (e closedConnState, first bool) {
 	uc.mu.Lock()
 	defer uc.mu.Unlock()
 	if uc.err != nil {
 		return e, false
 	}
 	uc.err = toRefusal(err)
-	e = teardownSnapshot{sessions: len(uc.sessions), responses: uc.responses, pending: uc.pending, failed: uc.pending}
+	e = closedConnState{sessions: len(uc.sessions), responses: uc.responses, pending: uc.pending, failed: uc.pending}
 	uc.pending = nil
 	if err != errClosed && e.sessions > 0 {
 		e.blocker = uc.sdpMigrationBlocker()
@@ -578,7 +578,7 @@ func (uc *upstreamConn) reportFailure(err error, waiting []*originTransaction) {
 		return // the origin announced this itself, or the stream has no publisher
 	}
 	slow := proxy.Refused(toRefusal(err)).Reason == proxy.OriginSlow || errors.Is(err, errStalled)
-	if slow || !slices.ContainsFunc(waiting, func(ex *originTransaction) bool { return ex.conn != nil }) {
+	if slow || !slices.ContainsFunc(waiting, func(tx *originTransaction) bool { return tx.conn != nil }) {
 		uc.link.Fail(err)
 	}
 }
@@ -722,8 +722,8 @@ func (uc *upstreamConn) teardownsDone() <-chan struct{} {
 	uc.mu.Lock()
 	defer uc.mu.Unlock()
 	quiet := make(chan struct{})
-	if slices.ContainsFunc(uc.pending, func(ex *originTransaction) bool {
-		return ex.conn == nil && ex.req.Method == "TEARDOWN"
+	if slices.ContainsFunc(uc.pending, func(tx *originTransaction) bool {
+		return tx.conn == nil && tx.req.Method == "TEARDOWN"
 	}) {
 		uc.drained = quiet
 	} else {

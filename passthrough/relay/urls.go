@@ -36,12 +36,12 @@ type urlMapper struct {
 	originQuery  string // includes the "?"; empty if the link has no query
 	mapped       bool
 
-	mu       sync.Mutex
-	style    controlURLStyle
-	prefixes []string            // canonical paths that belong to the stream, including all subpaths
-	bases    []string            // canonical parent paths; below them, only controls belong to the stream
-	controls []string            // relative control URLs, with a leading slash
-	aliases  []controlURLMapping // tracks that the viewer knows by an earlier origin's URLs
+	mu          sync.Mutex
+	style       controlURLStyle
+	prefixes    []string            // canonical paths that belong to the stream, including all subpaths
+	bases       []string            // canonical parent paths; below them, only controls belong to the stream
+	controls    []string            // relative control URLs, with a leading slash
+	controlURLs []controlURLMapping // tracks that the viewer knows by an earlier origin's URLs
 }
 
 // A controlURLStyle is the way an origin combines a track's control URL with the stream's query.

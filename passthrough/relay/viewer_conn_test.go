@@ -26,8 +26,8 @@ func TestResponsesKeepOrder(t *testing.T) {
 		c := newViewerConn(r, proxy.NewRTSPConn(near, &wire.Request{}, v, nil, nil), func() {})
 		var all []*originTransaction
 		for range 3 {
-			ex := &originTransaction{conn: c}
-			all, c.queue = append(all, ex), append(c.queue, ex)
+			tx := &originTransaction{conn: c}
+			all, c.queue = append(all, tx), append(c.queue, tx)
 			c.slots <- struct{}{}
 		}
 		gone := make(chan int, 3)

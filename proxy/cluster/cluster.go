@@ -54,7 +54,7 @@ type Config struct {
 // and after Run.
 type Cluster struct {
 	opt        Options
-	tuning     timings
+	tuning     gossipTimings
 	log        *zap.Logger
 	self       localNode
 	transport  *transport
@@ -82,7 +82,7 @@ var (
 // New loads the keys and binds the sockets, but starts nothing. Its errors name the responsible flag.
 func New(cfg Config) (*Cluster, error) { return newCluster(cfg, defaultTuning) }
 
-func newCluster(cfg Config, t timings) (*Cluster, error) {
+func newCluster(cfg Config, t gossipTimings) (*Cluster, error) {
 	if err := cfg.Options.Validate(); err != nil {
 		return nil, err
 	}

@@ -75,7 +75,7 @@ func TestPartitionHeals(t *testing.T) {
 	proxytest.Slow(t)
 	var partitioned atomic.Bool
 	half := map[string]bool{} // the addresses of the second side; filled before use
-	fast := func(second bool) timings {
+	fast := func(second bool) gossipTimings {
 		f := probingTuning()
 		f.isBlocked = func(to string) bool { return partitioned.Load() && half[to] != second }
 		return f

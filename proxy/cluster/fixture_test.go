@@ -19,7 +19,7 @@ import (
 )
 
 // fastTuning has short intervals, but no failure detection, which a busy machine could trigger.
-func fastTuning() timings {
+func fastTuning() gossipTimings {
 	t := defaultTuning
 	t.probeInterval, t.gossipInterval, t.pushPullInterval = time.Hour, 20*time.Millisecond, 500*time.Millisecond
 	t.rejoinInterval, t.tickInterval, t.leaveDelay = 300*time.Millisecond, 50*time.Millisecond, 10*time.Millisecond
@@ -27,7 +27,7 @@ func fastTuning() timings {
 }
 
 // probingTuning adds fast failure detection to fastTuning. It may briefly declare a live node dead.
-func probingTuning() timings {
+func probingTuning() gossipTimings {
 	t := fastTuning()
 	t.probeInterval, t.probeTimeout = 250*time.Millisecond, 200*time.Millisecond
 	t.suspicionMult, t.gossipToDeadTTL = 3, time.Second
@@ -48,7 +48,7 @@ type nodeConfig struct {
 	join     []*testNode
 	options  Options
 	identity Identity
-	tuning   timings
+	tuning   gossipTimings
 	registry prometheus.Registerer
 	quiet    bool
 }
@@ -127,7 +127,7 @@ func startNodes(t testing.TB, n int) []*testNode {
 	return startNodesWith(t, n, fastTuning())
 }
 
-func startNodesWith(t testing.TB, n int, times timings) (all []*testNode) {
+func startNodesWith(t testing.TB, n int, times gossipTimings) (all []*testNode) {
 	t.Helper()
 	for i := range n {
 		all = append(all,

@@ -10,7 +10,7 @@ import (
 )
 
 // noGossipTuning disables gossip, so that nodes learn of each other only through their startup exchanges.
-func noGossipTuning() timings {
+func noGossipTuning() gossipTimings {
 	t := fastTuning()
 	t.gossipInterval, t.pushPullInterval = time.Hour, time.Hour
 	t.flushTimeout, t.leaveTimeout = time.Millisecond, time.Millisecond // the queues never drain

@@ -34,8 +34,8 @@ const (
 	bulkRetransmits   = 3
 )
 
-// timings holds the intervals and timeouts that tests shorten.
-type timings struct {
+// gossipTimings holds the intervals and timeouts that tests shorten.
+type gossipTimings struct {
 	probeInterval, probeTimeout time.Duration // of memberlist's failure detector
 	gossipInterval              time.Duration // each round sends to three nodes
 	pushPullInterval            time.Duration // full state exchange with one node
@@ -52,7 +52,7 @@ type timings struct {
 // defaultTuning holds gossip timings that suit a LAN. With them, a dead node is detected after 6 to 7 s. With fewer
 // than four nodes it takes 15 to 25 s, because no other node can confirm the failure. A message reaches 100 nodes
 // within 1 to 2 s.
-var defaultTuning = timings{
+var defaultTuning = gossipTimings{
 	probeInterval: time.Second, probeTimeout: 300 * time.Millisecond, gossipInterval: 100 * time.Millisecond,
 	pushPullInterval: 30 * time.Second,
 	suspicionMult:    4, gossipToDeadTTL: 30 * time.Second, rejoinInterval: 10 * time.Second, tickInterval: time.Second,

@@ -58,7 +58,7 @@ func http1Conn(r *http.Request) *conn {
 	if r.ProtoMajor > 1 {
 		return nil
 	}
-	switch c := r.Context().Value(connKey{}).(type) {
+	switch c := r.Context().Value(connContextKey{}).(type) {
 	case *fastPathConn:
 		return c.conn
 	case *conn:

@@ -16,7 +16,7 @@ import (
 // A client that announces a body and sends it slowly or never cannot hold the connection, whichever code responds.
 func TestUnreadBodyTimesOut(t *testing.T) {
 	forbidden := func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) }
-	f := func(line string, gate *proxytest.Gate, headers string, send string) {
+	f := func(line string, gate *proxytest.FakeAdmitter, headers string, send string) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			d := startFrontOnPipes(t, fakeHandler{http: forbidden}, func(c *Config) { c.Gate = gate })
@@ -36,15 +36,15 @@ func TestUnreadBodyTimesOut(t *testing.T) {
 	many := fmt.Sprintf("%1000s", "")
 	const length, chunked = "Content-Length: 1000", "Transfer-Encoding: chunked"
 	for _, send := range []string{"", many} {
-		f("POST /a", &proxytest.Gate{}, length, send)
-		f("GET /a", &proxytest.Gate{}, length, send) // not a fast-path request
-		f("POST /a/../b", &proxytest.Gate{}, length, send)
-		f("POST /a", &proxytest.Gate{RefuseCheck: &proxy.Refusal{Reason: proxy.Unauthorized}}, length, send)
-		f("CONNECT edge:1", &proxytest.Gate{}, length, send)
-		f("OPTIONS *", &proxytest.Gate{}, length, send)
+		f("POST /a", &proxytest.FakeAdmitter{}, length, send)
+		f("GET /a", &proxytest.FakeAdmitter{}, length, send) // not a fast-path request
+		f("POST /a/../b", &proxytest.FakeAdmitter{}, length, send)
+		f("POST /a", &proxytest.FakeAdmitter{RefuseCheck: &proxy.Refusal{Reason: proxy.Unauthorized}}, length, send)
+		f("CONNECT edge:1", &proxytest.FakeAdmitter{}, length, send)
+		f("OPTIONS *", &proxytest.FakeAdmitter{}, length, send)
 	}
-	f("POST /a", &proxytest.Gate{}, chunked, "")
-	f("POST /a", &proxytest.Gate{}, chunked, "fff\r\n"+many)
+	f("POST /a", &proxytest.FakeAdmitter{}, chunked, "")
+	f("POST /a", &proxytest.FakeAdmitter{}, chunked, "fff\r\n"+many)
 }
 
 // The deadline for the request body does not end a long response or its connection.

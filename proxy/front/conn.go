@@ -31,7 +31,7 @@ type conn struct {
 	written     atomic.Int64  // bytes written
 	closed      atomic.Bool
 
-	deadline writeDeadline
+	deadline writeDeadlineState
 }
 
 // RemoteAddr implements net.Conn.

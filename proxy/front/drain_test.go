@@ -226,21 +226,21 @@ func TestRunWaitsForHandlers(t *testing.T) {
 
 // A slowGate blocks in Accept, so that the listener can close meanwhile.
 type slowGate struct {
-	*proxytest.Gate
+	*proxytest.FakeAdmitter
 	asked, open chan struct{}
 }
 
 func (g slowGate) Accept(a netip.Addr) (func(), error) {
 	g.asked <- struct{}{}
 	<-g.open
-	return g.Gate.Accept(a)
+	return g.FakeAdmitter.Accept(a)
 }
 
 // The drain waits for a connection that is accepted just as the listener closes.
 func TestDrainDuringAccept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var gone atomic.Bool
-		gate := slowGate{&proxytest.Gate{}, make(chan struct{}), make(chan struct{})}
+		gate := slowGate{&proxytest.FakeAdmitter{}, make(chan struct{}), make(chan struct{})}
 		d := startFrontOnPipes(t, fakeHandler{rtsp: func(ctx context.Context, _ *proxy.RTSPConn) {
 			<-ctx.Done()
 			gone.Store(true)

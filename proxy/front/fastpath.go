@@ -60,13 +60,13 @@ type fastPathConn struct {
 	l    *fastPathListener
 	addr netip.AddrPort
 
-	state           parseState    // how far net/http has read
-	betweenRequests bool          // Read takes the fast path
-	lastResponse    time.Time     // end of the last fast-path response; zero after passToNetHTTP
-	stallDeadline   time.Time     // current write deadline, or zero
-	checked         *proxy.Viewer // already checked for the request just passed to net/http
-	refusal         error         // the result of that check
-	vec, out        net.Buffers   // the current response, and its unwritten part
+	state           requestParseState // how far net/http has read
+	betweenRequests bool              // Read takes the fast path
+	lastResponse    time.Time         // end of the last fast-path response; zero after passToNetHTTP
+	stallDeadline   time.Time         // current write deadline, or zero
+	checked         *proxy.Viewer     // already checked for the request just passed to net/http
+	refusal         error             // the result of that check
+	vec, out        net.Buffers       // the current response, and its unwritten part
 
 	mu         sync.Mutex // acquired before Front.mu
 	busy       bool       // a request is in progress; Close is deferred

@@ -49,7 +49,7 @@ func TestFastPathChecksGateOnce(t *testing.T) {
 
 // A countingGate sets each viewer's Subject to the number of the check.
 type countingGate struct {
-	proxytest.Gate
+	proxytest.FakeAdmitter
 	n atomic.Int64
 }
 

@@ -10,11 +10,11 @@ import (
 	"weir/proxy"
 )
 
-// A parseState tracks the position in an HTTP request up to which net/http has read.
-type parseState int8
+// A requestParseState tracks the position in an HTTP request up to which net/http has read.
+type requestParseState int8
 
 const (
-	inLine parseState = iota // inside a header line, or at the start
+	inLine requestParseState = iota // inside a header line, or at the start
 	afterLF
 	afterLFCR
 	atHeaderEnd  // just after the empty line
@@ -23,7 +23,7 @@ const (
 )
 
 // advance returns the state after b. As in net/http, a bare LF also ends a line.
-func (p parseState) advance(b []byte) parseState {
+func (p requestParseState) advance(b []byte) requestParseState {
 	for _, x := range b {
 		switch {
 		case p >= atHeaderEnd:
@@ -50,15 +50,15 @@ type fastPathRequest struct {
 	raw                     bool // see proxy.FastRequest
 	host                    string
 	hosts                   int
-	headers                 [len(keptHeaders)]headerValue
+	headers                 [len(keptHeaders)]countedHeader
 }
 
 // keptHeaders lists the request headers whose values the fast path stores, because they identify the viewer or select
 // the response. A request that repeats one, or has both Forwarded and X-Forwarded-For, goes to net/http.
 var keptHeaders = [...]string{"Accept-Encoding", "Authorization", "Cookie", "User-Agent", xForwardedFor, forwarded}
 
-// headerValue holds a request header's value and its number of occurrences.
-type headerValue struct {
+// countedHeader holds a request header's value and its number of occurrences.
+type countedHeader struct {
 	value string
 	count int
 }
@@ -92,14 +92,14 @@ func parseFastRequest(b []byte) (r fastPathRequest, n int) {
 			return r, 0
 		}
 	}
-	if r.hosts != 1 || slices.ContainsFunc(r.headers[:], headerValue.isRepeated) ||
+	if r.hosts != 1 || slices.ContainsFunc(r.headers[:], countedHeader.isRepeated) ||
 		r.get(xForwardedFor) != "" && r.get(forwarded) != "" {
 		return r, 0
 	}
 	return r, end + 4
 }
 
-func (f headerValue) isRepeated() bool { return f.count > 1 }
+func (f countedHeader) isRepeated() bool { return f.count > 1 }
 
 // parseRequestLine accepts only the origin-form (RFC 9112 §3.2.1).
 func (r *fastPathRequest) parseRequestLine(line string) bool {
@@ -142,7 +142,7 @@ func (r *fastPathRequest) parseHeader(line string) bool {
 	}
 	for i, cached := range keptHeaders {
 		if equalFold(name, cached) {
-			r.headers[i] = headerValue{value, r.headers[i].count + 1}
+			r.headers[i] = countedHeader{value, r.headers[i].count + 1}
 			return true
 		}
 	}

@@ -55,7 +55,7 @@ func (l fakeHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // A testFront is a Front that runs until its test ends.
 type testFront struct {
 	*Front
-	gate *proxytest.Gate
+	gate *proxytest.FakeAdmitter
 	stop context.CancelFunc // like SIGTERM
 	done chan struct{}      // closed when Run has returned
 	// The dialers return sockets, or pipes in a synctest bubble.
@@ -89,7 +89,7 @@ func startFrontOnPipes(t testing.TB, l fakeHandler, configure ...func(*Config)) 
 func newTestFront(t testing.TB, l fakeHandler, configure ...func(*Config)) *testFront {
 	t.Helper()
 	l.t = t
-	d := &testFront{gate: &proxytest.Gate{}, done: make(chan struct{})}
+	d := &testFront{gate: &proxytest.FakeAdmitter{}, done: make(chan struct{})}
 	cfg := Config{
 		Options: Options{
 			HTTP: "127.0.0.1:0", RTSP: "127.0.0.1:0",

@@ -152,8 +152,8 @@ func (f *Front) Run(ctx context.Context) error {
 	served := make(chan error, 2) // results of the HTTP and HTTPS servers
 	go f.serveListener(serving, srv, f.http, served)
 	go f.serveListener(serving, srv, f.https, served)
-	f.log.Info("started", zap.Stringer("rtsp", addrString{f.rtsp}), zap.Stringer("http", addrString{f.http}),
-		zap.Stringer("rtsps", addrString{f.rtsps}), zap.Stringer("https", addrString{f.https}))
+	f.log.Info("started", zap.String("rtsp", f.rtsp.addrOrOff()), zap.String("http", f.http.addrOrOff()),
+		zap.String("rtsps", f.rtsps.addrOrOff()), zap.String("https", f.https.addrOrOff()))
 	<-ctx.Done()
 	f.Drain()
 	for _, l := range []*listener{f.rtsp, f.rtsps, f.http, f.https} {
@@ -224,12 +224,10 @@ func (f *Front) Status() any {
 	}{f.rtsp.status(), f.http.status(), f.rtsps.status(), f.https.status(), f.certs.status(), f.draining.Load()}
 }
 
-// addrString formats the address of a listener, or "off" if there is none.
-type addrString struct{ l *listener }
-
-func (a addrString) String() string {
-	if a.l == nil {
+// addrOrOff returns the address of l for the log, or "off" if l is nil.
+func (l *listener) addrOrOff() string {
+	if l == nil {
 		return "off"
 	}
-	return a.l.Addr().String()
+	return l.Addr().String()
 }

@@ -20,7 +20,7 @@ import (
 func TestAcceptRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := startFrontOnPipes(t, fakeHandler{}, func(c *Config) {
-			c.Gate = &proxytest.Gate{RefuseAccept: &proxy.Refusal{Reason: proxy.Full}}
+			c.Gate = &proxytest.FakeAdmitter{RefuseAccept: &proxy.Refusal{Reason: proxy.Full}}
 		})
 		f := func(dial func() (net.Conn, error), l *listener) {
 			t.Helper()
@@ -35,7 +35,7 @@ func TestAcceptRefused(t *testing.T) {
 		}
 		f(d.dialRTSP, d.rtsp)
 		f(d.dialHTTP, d.http)
-		if c := d.cfg.Gate.(*proxytest.Gate).Count(); c.Accepts != 6 || c.Leaves != 0 || c.Checks != 0 {
+		if c := d.cfg.Gate.(*proxytest.FakeAdmitter).Count(); c.Accepts != 6 || c.Leaves != 0 || c.Checks != 0 {
 			t.Errorf("gate: %+v, want 6 accepts and nothing else", c)
 		}
 	})
@@ -83,7 +83,7 @@ func TestCheckRefused(t *testing.T) {
 	t.Parallel()
 	f := func(err error, rtsp, http int, retry string, staysOpen bool) {
 		t.Helper()
-		gate := &proxytest.Gate{RefuseCheck: err}
+		gate := &proxytest.FakeAdmitter{RefuseCheck: err}
 		d := startFront(t, fakeHandler{}, func(c *Config) { c.Gate = gate })
 		c := d.sendRTSP(t, options+describe)
 		c.readRTSP()

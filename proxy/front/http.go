@@ -186,7 +186,7 @@ func netHTTPErrorStatus(b []byte) []byte {
 
 // checkHTTP identifies the viewer of r and checks it with admission control, unless the fast path already has.
 func (f *Front) checkHTTP(r *http.Request, path string) (*proxy.Viewer, error) {
-	if c, ok := r.Context().Value(connKey{}).(*fastPathConn); ok {
+	if c, ok := r.Context().Value(connContextKey{}).(*fastPathConn); ok {
 		if v, err := c.takeCheckResult(r.RequestURI); v != nil {
 			return v, err
 		}
@@ -250,16 +250,16 @@ func stripCredentials(r *http.Request, t *proxy.ConsumedCredentials) {
 	}
 }
 
-type connKey struct{}
+type connContextKey struct{}
 
 // withConn stores the client connection in the request context. It is the server's ConnContext.
 func withConn(ctx context.Context, nc net.Conn) context.Context {
 	switch c := nc.(type) {
 	case *fastPathConn, *conn:
-		return context.WithValue(ctx, connKey{}, c)
+		return context.WithValue(ctx, connContextKey{}, c)
 	case *tls.Conn:
 		if below, ok := c.NetConn().(*conn); ok {
-			return context.WithValue(ctx, connKey{}, below)
+			return context.WithValue(ctx, connContextKey{}, below)
 		}
 	}
 	return ctx

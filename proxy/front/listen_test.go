@@ -42,7 +42,7 @@ func TestAcceptSurvivesEMFILE(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		emfile := &net.OpError{Op: "accept", Net: "tcp", Err: syscall.EMFILE}
 		p := proxytest.NewPipeListener()
-		l := &listener{gate: &proxytest.Gate{}, log: proxytest.Logger(t),
+		l := &listener{gate: &proxytest.FakeAdmitter{}, log: proxytest.Logger(t),
 			Listener: &failingListener{Listener: p, errs: []error{emfile, emfile, syscall.ECONNABORTED, emfile}}}
 		start := time.Now()
 		go p.Dial() //nolint:errcheck // the accepted end is checked

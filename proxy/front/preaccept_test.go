@@ -266,7 +266,7 @@ func TestRefusedConnectionGetsResponse(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		full := &proxy.Refusal{Reason: proxy.TooMany, RetryAfter: 3 * time.Second}
-		d := startFrontOnPipes(t, fakeHandler{}, func(c *Config) { c.Gate = &proxytest.Gate{RefuseAccept: full} })
+		d := startFrontOnPipes(t, fakeHandler{}, func(c *Config) { c.Gate = &proxytest.FakeAdmitter{RefuseAccept: full} })
 		c := d.sendRTSP(t, describe)
 		if res := c.readRTSP(); res.Code != 453 || res.Header.Get("CSeq") != "2" ||
 			res.Header.Get("Retry-After") != "3" {
@@ -281,7 +281,7 @@ func TestRefusedConnectionGetsResponse(t *testing.T) {
 		h.readUntilClosed()
 	})
 	d := startFront(t, fakeHandler{}, func(c *Config) {
-		c.Gate = &proxytest.Gate{RefuseAccept: &proxy.Refusal{Reason: proxy.Banned, Err: errors.New("by name")}}
+		c.Gate = &proxytest.FakeAdmitter{RefuseAccept: &proxy.Refusal{Reason: proxy.Banned, Err: errors.New("by name")}}
 	})
 	if status := d.sendRTSP(t, describe).readUntilClosed(); status != "" {
 		t.Errorf("banned: %q", status)
@@ -292,7 +292,7 @@ func TestRefusedConnectionGetsResponse(t *testing.T) {
 func TestRefusalAfterPROXYHeader(t *testing.T) {
 	const header = "PROXY TCP4 192.0.2.9 10.0.0.1 4711 80\r\n"
 	synctest.Test(t, func(t *testing.T) {
-		gate := &proxytest.Gate{RefuseAccept: &proxy.Refusal{Reason: proxy.Full}}
+		gate := &proxytest.FakeAdmitter{RefuseAccept: &proxy.Refusal{Reason: proxy.Full}}
 		d := startFrontOnPipes(t, fakeHandler{}, func(c *Config) {
 			c.ProxyProtocol, c.Gate = prefixes(t, "192.0.2.7"), gate
 		})
@@ -316,7 +316,7 @@ func TestConcurrentRefusalsAreBounded(t *testing.T) {
 	f := func(before string, trusted Prefixes) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			gate := &proxytest.Gate{RefuseAccept: &proxy.Refusal{Reason: proxy.Full}}
+			gate := &proxytest.FakeAdmitter{RefuseAccept: &proxy.Refusal{Reason: proxy.Full}}
 			d := startFrontOnPipes(t, fakeHandler{}, func(c *Config) { c.ProxyProtocol, c.Gate = trusted, gate })
 			silent := make([]*client, maxRefusing)
 			for i := range silent {

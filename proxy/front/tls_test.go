@@ -249,7 +249,7 @@ func TestGateComesBeforeTheHandshake(t *testing.T) {
 	t.Parallel()
 	configure, clientTLS := tlsFixture(t)
 	d := startFront(t, fakeHandler{}, configure, func(c *Config) {
-		c.Gate = &proxytest.Gate{RefuseAccept: &proxy.Refusal{Reason: proxy.Full}}
+		c.Gate = &proxytest.FakeAdmitter{RefuseAccept: &proxy.Refusal{Reason: proxy.Full}}
 	})
 	for _, l := range []*listener{d.rtsps, d.https} {
 		c := tls.Client(d.client(t, socketDialer(l)), clientTLS)

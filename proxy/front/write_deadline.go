@@ -31,9 +31,10 @@ func (p *tcpAckProgress) hasAdvanced(c *net.TCPConn, written int64) bool {
 	return first || p.acked-before >= minProgress
 }
 
-// A writeDeadline is the state behind a connection's write deadline. While the handler has set none, each write gets
-// the idle timeout. That deadline is cleared after the write, because handlers may also write to the socket directly.
-type writeDeadline struct {
+// A writeDeadlineState is the state behind a connection's write deadline. While the handler has set none, each write
+// gets the idle timeout. That deadline is cleared after the write, because handlers may also write to the socket
+// directly.
+type writeDeadlineState struct {
 	mu       sync.Mutex
 	explicit bool          // the handler has set a deadline
 	timeout  time.Duration // by which the deadline is extended; 0 or less: not at all

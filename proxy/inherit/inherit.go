@@ -48,11 +48,11 @@ type State struct {
 
 	mu        sync.Mutex
 	unclaimed map[string][]*os.File // inherited, but not requested yet
-	owned     []namedFile           // in the order of their requests
+	owned     []inheritableFile     // in the order of their requests
 }
 
-// A namedFile is a socket or lock that a successor inherits if it is still open.
-type namedFile struct {
+// An inheritableFile is a socket or lock that a successor inherits if it is still open.
+type inheritableFile struct {
 	name string
 	file syscall.Conn
 }
@@ -182,7 +182,7 @@ func inheritOrOpen[T any](s *State, name string, open func() (T, error), adopt f
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if c, ok := any(opened).(syscall.Conn); ok {
-		s.owned = append(s.owned, namedFile{name, c})
+		s.owned = append(s.owned, inheritableFile{name, c})
 	}
 	return opened, nil
 }

@@ -11,8 +11,8 @@ import (
 // sockets, even closed ones, until it calls exec.
 const rebindTimeout = 10 * time.Second
 
-// faults holds the injected faults. They persist across Die and Revive.
-type faults struct {
+// injectedFaults holds the faults that a test has switched on. They persist across Die and Revive.
+type injectedFaults struct {
 	stalled, muted atomic.Bool
 	lose           atomic.Int64
 }

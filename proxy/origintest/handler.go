@@ -22,7 +22,7 @@ type rtspHandler struct {
 	opt     *Options
 	clip    *clip
 	seen    *counters
-	faults  *faults
+	faults  *injectedFaults
 	ssrcs   *ssrcPatcher
 	streams map[string]*stream // by path; complete before the first connection
 

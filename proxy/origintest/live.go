@@ -14,7 +14,7 @@ const reportInterval = 2 * time.Second
 // A liveSource loops the clip to all live streams.
 type liveSource struct {
 	clip   *clip
-	faults *faults
+	faults *injectedFaults
 	ssrcs  *ssrcPatcher
 
 	mu          sync.Mutex

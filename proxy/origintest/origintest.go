@@ -41,7 +41,7 @@ type Origin struct {
 	opt      Options
 	clip     *clip
 	counters counters
-	faults   faults
+	faults   injectedFaults
 	started  chan struct{} // signals a new instance to Run
 
 	mu      sync.Mutex

@@ -27,7 +27,7 @@ type vodPlayer struct {
 	session *gortsplib.ServerSession
 	stream  *stream
 	clip    *clip
-	faults  *faults
+	faults  *injectedFaults
 	medias  [tracks]*description.Media // nil for a track that was not set up
 
 	// These fields belong to the send goroutine while it runs, and otherwise to the session's goroutine.

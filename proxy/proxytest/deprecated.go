@@ -118,7 +118,7 @@ func (p *Player) Answer() *wire.Response { return p.ReadResponse() }
 // Deprecated: Use [Player.TryReadResponse].
 func (p *Player) NextAnswer() (*wire.Response, error) { return p.TryReadResponse() }
 
-// Said is the former name of TailBuffer.
+// Said is the former name of Output.
 //
 // Deprecated: Use [Process.Output].
 func (p *Process) Said() string { return p.Output() }
@@ -249,3 +249,13 @@ func (o *try) Fatalf(format string, args ...any) {
 //
 // Deprecated: Use [TailBuffer].
 type Output = TailBuffer
+
+// Gate is the former name of FakeAdmitter.
+//
+// Deprecated: Use [FakeAdmitter].
+type Gate = FakeAdmitter
+
+// GateCount is the former name of AdmitterCalls.
+//
+// Deprecated: Use [AdmitterCalls].
+type GateCount = AdmitterCalls

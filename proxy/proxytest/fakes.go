@@ -15,12 +15,13 @@ import (
 	"weir/proxy/wire"
 )
 
-// Env returns a [proxy.Env] with a *NextHandler, an *Upstream, a *Gate, a new *prometheus.Registry, and no cluster.
+// Env returns a [proxy.Env] with a *NextHandler, an *Upstream, a *FakeAdmitter, a new *prometheus.Registry, and no
+// cluster.
 func Env(t testing.TB) proxy.Env {
 	return proxy.Env{
 		Next:     &NextHandler{},
 		Upstream: &Upstream{},
-		Gate:     &Gate{},
+		Gate:     &FakeAdmitter{},
 		Peers:    proxy.Alone,
 		Log:      Logger(t),
 		Metrics:  prometheus.NewRegistry(),
@@ -65,38 +66,38 @@ func (u *Upstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Li
 	return nil, &proxy.Refusal{Reason: proxy.OriginDown}
 }
 
-// A Gate is a fake [proxy.Admitter] that counts its calls. Each method succeeds unless its Refuse field is set. Set the
-// fields before use.
-type Gate struct {
+// A FakeAdmitter is a fake [proxy.Admitter] that counts its calls. Each method succeeds unless its Refuse field is set.
+// Set the fields before use.
+type FakeAdmitter struct {
 	RefuseAccept, RefuseCheck, RefuseAdmit, RefuseDeclare error
 
 	mu      sync.Mutex
-	count   GateCount
+	count   AdmitterCalls
 	tickets []*Ticket
 }
 
-// A GateCount holds the number of calls of each Gate method, including refused ones. Closes is the sum over all
-// tickets.
-type GateCount struct{ Accepts, Leaves, Checks, Admits, Offences, Closes int }
+// AdmitterCalls holds the number of calls of each FakeAdmitter method, including refused ones. Closes is the sum over
+// all tickets.
+type AdmitterCalls struct{ Accepts, Leaves, Checks, Admits, Offences, Closes int }
 
-var _ proxy.Admitter = (*Gate)(nil)
+var _ proxy.Admitter = (*FakeAdmitter)(nil)
 
 // Count returns the number of calls so far.
-func (g *Gate) Count() GateCount {
+func (g *FakeAdmitter) Count() AdmitterCalls {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.count
 }
 
 // Tickets returns all issued tickets, in order.
-func (g *Gate) Tickets() []*Ticket {
+func (g *FakeAdmitter) Tickets() []*Ticket {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return slices.Clone(g.tickets)
 }
 
 // Accept implements [proxy.Admitter]. Every call of leave is counted.
-func (g *Gate) Accept(netip.Addr) (leave func(), err error) {
+func (g *FakeAdmitter) Accept(netip.Addr) (leave func(), err error) {
 	g.add(&g.count.Accepts)
 	if g.RefuseAccept != nil {
 		return nil, g.RefuseAccept
@@ -105,28 +106,28 @@ func (g *Gate) Accept(netip.Addr) (leave func(), err error) {
 }
 
 // Check implements proxy.Admitter.
-func (g *Gate) Check(context.Context, *proxy.Viewer) error {
+func (g *FakeAdmitter) Check(context.Context, *proxy.Viewer) error {
 	g.add(&g.count.Checks)
 	return g.RefuseCheck
 }
 
 // Offend implements proxy.Admitter.
-func (g *Gate) Offend(netip.Addr, proxy.Reason) { g.add(&g.count.Offences) }
+func (g *FakeAdmitter) Offend(netip.Addr, proxy.Reason) { g.add(&g.count.Offences) }
 
 // Admit implements proxy.Admitter.
-func (g *Gate) Admit(_ context.Context, v *proxy.Viewer) (proxy.Ticket, error) {
+func (g *FakeAdmitter) Admit(_ context.Context, v *proxy.Viewer) (proxy.Ticket, error) {
 	g.add(&g.count.Admits)
 	if g.RefuseAdmit != nil {
 		return nil, g.RefuseAdmit
 	}
-	t := &Ticket{Viewer: v, gate: g}
+	t := &Ticket{Viewer: v, admitter: g}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.tickets = append(g.tickets, t)
 	return t, nil
 }
 
-func (g *Gate) add(n *int) {
+func (g *FakeAdmitter) add(n *int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	*n++
@@ -136,7 +137,7 @@ func (g *Gate) add(n *int) {
 type Ticket struct {
 	Viewer *proxy.Viewer
 
-	gate     *Gate // gate.mu guards the fields below
+	admitter *FakeAdmitter // admitter.mu guards the fields below
 	declared []proxy.BitRate
 	sent     int
 	failures int
@@ -145,60 +146,60 @@ type Ticket struct {
 
 // Declared returns the bit rates passed to Declare, in order, including refused ones.
 func (t *Ticket) Declared() []proxy.BitRate {
-	t.gate.mu.Lock()
-	defer t.gate.mu.Unlock()
+	t.admitter.mu.Lock()
+	defer t.admitter.mu.Unlock()
 	return slices.Clone(t.declared)
 }
 
 // Bytes returns the sum of the counts passed to Sent.
 func (t *Ticket) Bytes() int {
-	t.gate.mu.Lock()
-	defer t.gate.mu.Unlock()
+	t.admitter.mu.Lock()
+	defer t.admitter.mu.Unlock()
 	return t.sent
 }
 
 // Failures returns the number of Failed calls.
 func (t *Ticket) Failures() int {
-	t.gate.mu.Lock()
-	defer t.gate.mu.Unlock()
+	t.admitter.mu.Lock()
+	defer t.admitter.mu.Unlock()
 	return t.failures
 }
 
 // Closes returns the number of Close calls.
 func (t *Ticket) Closes() int {
-	t.gate.mu.Lock()
-	defer t.gate.mu.Unlock()
+	t.admitter.mu.Lock()
+	defer t.admitter.mu.Unlock()
 	return t.closes
 }
 
 // Declare implements proxy.Ticket.
 func (t *Ticket) Declare(r proxy.BitRate) error {
-	t.gate.mu.Lock()
-	defer t.gate.mu.Unlock()
+	t.admitter.mu.Lock()
+	defer t.admitter.mu.Unlock()
 	t.declared = append(t.declared, r)
-	return t.gate.RefuseDeclare
+	return t.admitter.RefuseDeclare
 }
 
 // Sent implements proxy.Ticket.
 func (t *Ticket) Sent(n int) {
-	t.gate.mu.Lock()
-	defer t.gate.mu.Unlock()
+	t.admitter.mu.Lock()
+	defer t.admitter.mu.Unlock()
 	t.sent += n
 }
 
 // Failed implements proxy.Ticket.
 func (t *Ticket) Failed() {
-	t.gate.mu.Lock()
-	defer t.gate.mu.Unlock()
+	t.admitter.mu.Lock()
+	defer t.admitter.mu.Unlock()
 	t.failures++
 }
 
 // Close implements proxy.Ticket.
 func (t *Ticket) Close() {
-	t.gate.mu.Lock()
-	defer t.gate.mu.Unlock()
+	t.admitter.mu.Lock()
+	defer t.admitter.mu.Unlock()
 	t.closes++
-	t.gate.count.Closes++
+	t.admitter.count.Closes++
 }
 
 // StatusNextHandler is the status code of every response from a [NextHandler].

@@ -71,13 +71,13 @@ type modeFixture struct {
 	mode     proxy.Mode
 	next     *NextHandler
 	upstream *Upstream
-	gate     *Gate
+	gate     *FakeAdmitter
 	cancel   context.CancelFunc
 	done     chan error // receives the result of Run
 }
 
 // startMode builds and runs a mode. A nil upstream has no origin, and a nil gate admits every viewer.
-func startMode(t testing.TB, build buildFunc, upstream *Upstream, gate *Gate) *modeFixture {
+func startMode(t testing.TB, build buildFunc, upstream *Upstream, gate *FakeAdmitter) *modeFixture {
 	t.Helper()
 	env := Env(t)
 	if upstream != nil {
@@ -100,7 +100,7 @@ func newModeFixture(t testing.TB, build buildFunc, env proxy.Env) *modeFixture {
 	}
 	return &modeFixture{
 		t: t, mode: mode, done: make(chan error, 1),
-		next: env.Next.(*NextHandler), upstream: env.Upstream.(*Upstream), gate: env.Gate.(*Gate),
+		next: env.Next.(*NextHandler), upstream: env.Upstream.(*Upstream), gate: env.Gate.(*FakeAdmitter),
 	}
 }
 

@@ -87,7 +87,7 @@ func testHTTPReleasesTickets(t testing.TB, build buildFunc) {
 	r.stop()
 	r.waitTicketsClosed()
 	refused := startMode(t, build, &Upstream{RoundTripFunc: helloRoundTrip},
-		&Gate{RefuseAdmit: &proxy.Refusal{Reason: proxy.Full}})
+		&FakeAdmitter{RefuseAdmit: &proxy.Refusal{Reason: proxy.Full}})
 	refused.getHTTP(http.MethodGet, "/hello.ts")
 	refused.stop()
 }

@@ -119,7 +119,7 @@ func testPlayNeedsTicket(t testing.TB, build buildFunc) {
 
 func testRefusedViewerCannotPlay(t testing.TB, build buildFunc) {
 	o := newFakeOrigin(t)
-	r := startMode(t, build, &Upstream{DialFunc: o.dial}, &Gate{RefuseAdmit: &proxy.Refusal{Reason: proxy.Full}})
+	r := startMode(t, build, &Upstream{DialFunc: o.dial}, &FakeAdmitter{RefuseAdmit: &proxy.Refusal{Reason: proxy.Full}})
 	w := r.connect("cam")
 	if _, code := w.setup(); code == 200 {
 		t.Error("SETUP of a refused viewer got 200")

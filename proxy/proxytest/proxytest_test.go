@@ -73,7 +73,7 @@ func TestUpstream(t *testing.T) {
 }
 
 func TestGateCounts(t *testing.T) {
-	g := &Gate{}
+	g := &FakeAdmitter{}
 	leave, err := g.Accept(netip.Addr{})
 	if err != nil {
 		t.Fatal(err)
@@ -92,7 +92,7 @@ func TestGateCounts(t *testing.T) {
 	ticket.Sent(4)
 	ticket.Close()
 	ticket.Close()
-	if got, want := g.Count(), (GateCount{Accepts: 1, Leaves: 2, Checks: 1, Admits: 1, Closes: 2}); got != want {
+	if got, want := g.Count(), (AdmitterCalls{Accepts: 1, Leaves: 2, Checks: 1, Admits: 1, Closes: 2}); got != want {
 		t.Errorf("counted %+v, want %+v", got, want)
 	}
 	all := g.Tickets()
@@ -104,7 +104,7 @@ func TestGateCounts(t *testing.T) {
 
 func TestGateRefuses(t *testing.T) {
 	refusal := &proxy.Refusal{Reason: proxy.Full}
-	g := &Gate{RefuseAccept: refusal, RefuseCheck: refusal, RefuseDeclare: refusal}
+	g := &FakeAdmitter{RefuseAccept: refusal, RefuseCheck: refusal, RefuseDeclare: refusal}
 	_, err1 := g.Accept(netip.Addr{})
 	err2 := g.Check(t.Context(), nil)
 	ticket, err := g.Admit(t.Context(), nil)
@@ -119,7 +119,7 @@ func TestGateRefuses(t *testing.T) {
 			t.Errorf("refusal %d = %v, want %v", i, err, refusal)
 		}
 	}
-	if got, want := g.Count(), (GateCount{Accepts: 1, Checks: 1, Admits: 2}); got != want || len(g.Tickets()) != 1 {
+	if got, want := g.Count(), (AdmitterCalls{Accepts: 1, Checks: 1, Admits: 2}); got != want || len(g.Tickets()) != 1 {
 		t.Errorf("counted %+v, want %+v, with one ticket", got, want)
 	}
 }

@@ -114,7 +114,7 @@ type testClient struct {
 	t       *testing.T
 	server  *Server
 	backend *fakeBackend
-	gate    *proxytest.Gate
+	gate    *proxytest.FakeAdmitter
 	out     *connWriter
 	client  net.Conn
 	in      *wire.Reader
@@ -123,7 +123,7 @@ type testClient struct {
 // newTestClient connects a client that has sent the request first. Its response is still unread.
 func newTestClient(t *testing.T, log *zap.Logger, first string) *testClient {
 	t.Helper()
-	d := &testClient{t: t, server: New(), backend: newFakeBackend(t, "/cam"), gate: &proxytest.Gate{}}
+	d := &testClient{t: t, server: New(), backend: newFakeBackend(t, "/cam"), gate: &proxytest.FakeAdmitter{}}
 	d.server.User, d.server.Gate, d.server.Log = d.backend, d.gate, log
 	d.server.Refused, d.server.Garbled = func(proxy.Reason) {}, func() {}
 	client, rc := proxytest.RTSPConn(t, first)

@@ -47,7 +47,7 @@ type sendBacklog struct {
 // A backlogSocket is a socket that drains queues. Its writer is created on first use.
 type backlogSocket struct {
 	conn syscall.Conn
-	writer
+	socketWriter
 }
 
 // A perHostSendQueue is the backlog of one destination host. sendBacklog.mu guards it.
@@ -142,7 +142,7 @@ func (b *sendBacklog) drain(q *perHostSendQueue) {
 	for taken := b.take(q); len(taken) > 0; {
 		s := <-b.pool
 		if s.out == nil {
-			s.writer = newWriter(s.conn, b.v6)
+			s.socketWriter = newWriter(s.conn, b.v6)
 		}
 		for start := time.Now(); len(taken) > 0 && time.Since(start) < timeSlice; {
 			n := s.writeQueued(taken)
@@ -159,7 +159,7 @@ func (b *sendBacklog) drain(q *perHostSendQueue) {
 }
 
 // writeQueued sends messages until the send buffer is full, and returns how many were sent or have expired.
-func (w *writer) writeQueued(queued []queuedMessage) (n int) {
+func (w *socketWriter) writeQueued(queued []queuedMessage) (n int) {
 	for now := time.Now(); n < len(queued) && now.After(queued[n].expires); n++ {
 		w.lost += len(queued[n].bufs)
 	}

@@ -55,9 +55,9 @@ func newFakeBatch(limit int, stalled ...net.IP) (*Batch, *fakeNetwork) {
 	n := &fakeNetwork{stalled: stalled, resumed: make(chan struct{}), received: map[string][]uint32{}}
 	b := &sendBacklog{limit: limit, pool: make(chan *backlogSocket, 2)}
 	for range cap(b.pool) {
-		b.pool <- &backlogSocket{writer: writer{out: &fakeSocket{net: n}}}
+		b.pool <- &backlogSocket{socketWriter: socketWriter{out: &fakeSocket{net: n}}}
 	}
-	return &Batch{writer: writer{out: &fakeSocket{net: n}}, backlog: b}, n
+	return &Batch{socketWriter: socketWriter{out: &fakeSocket{net: n}}, backlog: b}, n
 }
 
 // resume ends the stall and waits until the backlog is empty.

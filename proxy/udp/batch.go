@@ -28,7 +28,7 @@ const (
 // message, at a third of the cost. The last datagram of a message may be shorter, as the last packet of a frame is.
 // The order per destination is preserved.
 type Batch struct {
-	writer
+	socketWriter
 	backlog  *sendBacklog
 	wildcard bool // the socket is bound to the unspecified address, so each datagram can choose its source
 	messages [batchSize]message
@@ -60,7 +60,7 @@ func NewBatch(c *net.UDPConn) *Batch { return newBatch(c, c, newBacklog(smallBac
 // newBatch returns a Batch that sends through out, which is bound to the same address as c.
 func newBatch(c *net.UDPConn, out syscall.Conn, b *sendBacklog) *Batch {
 	ip := c.LocalAddr().(*net.UDPAddr).IP
-	return &Batch{writer: newWriter(out, isIPv6(c)), backlog: b, wildcard: ip.IsUnspecified()}
+	return &Batch{socketWriter: newWriter(out, isIPv6(c)), backlog: b, wildcard: ip.IsUnspecified()}
 }
 
 func isIPv6(c *net.UDPConn) bool { return c.LocalAddr().(*net.UDPAddr).IP.To4() == nil }
@@ -122,19 +122,19 @@ func (l *Batch) flush() {
 	l.n = 0
 }
 
-// A writer sends messages through one socket and handles their errors.
-type writer struct {
+// A socketWriter sends messages through one socket and handles their errors.
+type socketWriter struct {
 	out   platformSender
 	lost  int  // datagrams that the kernel rejected
 	noGSO bool // GSO is not available
 }
 
-func newWriter(c syscall.Conn, v6 bool) writer {
-	return writer{out: newSender(c, v6), noGSO: !hasGSO(c)}
+func newWriter(c syscall.Conn, v6 bool) socketWriter {
+	return socketWriter{out: newSender(c, v6), noGSO: !hasGSO(c)}
 }
 
 // write sends messages in order until the send buffer is full, and returns the rest.
-func (w *writer) write(msgs []message) (rest []message) {
+func (w *socketWriter) write(msgs []message) (rest []message) {
 	for len(msgs) > 0 {
 		n, err := w.out.send(msgs[:min(len(msgs), batchSize)])
 		if n == 0 {
@@ -151,7 +151,7 @@ func (w *writer) write(msgs []message) (rest []message) {
 // retry resends a rejected message datagram by datagram. GSO fails with EIO on a NIC without checksum offload, and
 // with EINVAL if the segments exceed the route's MTU. A source address fails once the host no longer has it. If the
 // send buffer fills up, retry leaves the unsent datagrams in p and returns false.
-func (w *writer) retry(p *message, err error) (done bool) {
+func (w *socketWriter) retry(p *message, err error) (done bool) {
 	if len(p.bufs) == 1 && !p.from.IsValid() {
 		w.lost++
 		return true

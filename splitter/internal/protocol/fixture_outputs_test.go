@@ -36,14 +36,14 @@ type outputEdge struct {
 	feed     *live.Feed
 	feeds    *live.Registry
 	router   *web.Router
-	gate     *proxytest.Gate
+	gate     *proxytest.FakeAdmitter
 	warnings *observer.ObservedLogs
 }
 
 // startOutputs starts an edge whose camera has the given m= sections, and calls send for each frame interval.
 func startOutputs(t *testing.T, media string, send func(c *proxytest.Camera, frame int)) *outputEdge {
 	core, warnings := observer.New(zap.WarnLevel)
-	e := &outputEdge{t: t, gate: &proxytest.Gate{}, warnings: warnings}
+	e := &outputEdge{t: t, gate: &proxytest.FakeAdmitter{}, warnings: warnings}
 	pull := func(ctx context.Context, f *live.Feed) error {
 		flow, lastVideo := f.Attach(proxytest.ParseSDP(t, "v=0\ns=-\n"+media)), time.Time{}
 		camera := proxytest.NewCamera(func(track int, pkt []byte, now time.Time) {

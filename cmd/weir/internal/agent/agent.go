@@ -58,7 +58,7 @@ func Command(ctx context.Context, in cli.Invocation) error {
 	}
 	log, level := c.NewLogger(in.Stderr)
 	c.WarnIgnored(log)
-	a, err := newNode(c, log, level)
+	a, err := newRunningAgent(c, log, level)
 	if err != nil {
 		return err
 	}
@@ -133,8 +133,8 @@ type runningAgent struct {
 	drainNotice time.Duration
 }
 
-// newNode builds all parts and binds their sockets, but starts nothing.
-func newNode(c *Config, log *zap.Logger, level zap.AtomicLevel) (*runningAgent, error) {
+// newRunningAgent builds all parts and binds their sockets, but starts nothing.
+func newRunningAgent(c *Config, log *zap.Logger, level zap.AtomicLevel) (*runningAgent, error) {
 	reg := service.NewRegistry()
 	n := &runningAgent{log: log, drainNotice: c.drainNotice}
 	peers := proxy.Alone

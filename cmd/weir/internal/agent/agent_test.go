@@ -123,7 +123,7 @@ func TestAgentDrainsOnSIGTERM(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n, err := newNode(c, proxytest.Logger(t), zap.NewAtomicLevel())
+	n, err := newRunningAgent(c, proxytest.Logger(t), zap.NewAtomicLevel())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -165,7 +165,7 @@ func newJoinedAgent(t testing.TB, origin net.Listener, edge *cluster.Cluster) *r
 	if err != nil {
 		t.Fatal(err)
 	}
-	n, err := newNode(c, proxytest.Logger(t), zap.NewAtomicLevel())
+	n, err := newRunningAgent(c, proxytest.Logger(t), zap.NewAtomicLevel())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -21,7 +21,7 @@ func ParseCommand(fs *flag.FlagSet, in Invocation, synopsis, text string) error 
 		"YAML configuration `file`, such as the edge's own. The command line and the environment override it")
 	rest, err := ParseArgs(fs, in.Args)
 	if errors.As(err, new(HelpFlagError)) {
-		return HelpRequest{Help: NewHelp(fs, fs.Name()+" "+synopsis, text)}
+		return HelpRequestError{Help: NewHelp(fs, fs.Name()+" "+synopsis, text)}
 	}
 	if err != nil {
 		return fmt.Errorf("%w (%w)", err, ErrUsage)

@@ -61,7 +61,7 @@ func (c *Config) SetDefault(name, value string) {
 func (c *Config) Parse(args []string) error {
 	rest, err := ParseArgs(c.Flags, args)
 	if help, ok := errors.AsType[HelpFlagError](err); ok {
-		return HelpRequest{Help: c.Help(), Topic: help.topic}
+		return HelpRequestError{Help: c.Help(), Topic: help.topic}
 	}
 	c.onCommandLine = setFlags(c.Flags)
 	if len(rest) > 0 {

@@ -25,7 +25,7 @@ var keyPattern = regexp.MustCompile(`^[\w.-]+$`)
 
 // A parsedConfigFile holds the settings of the configuration file, the parts of it that have no effect, and its errors.
 type parsedConfigFile struct {
-	Settings []*Setting
+	Settings []*ConfigEntry
 	Ignored  []string // descriptions of the parts that have no effect
 	Errors   []ConfigLineError
 }
@@ -132,7 +132,7 @@ func (r *parsedConfigFile) read(fs *flag.FlagSet, text []byte, isShared bool) er
 
 // selectValues adapts s.Values to the flag f: it joins them for a comma-separated flag, keeps all for a repeatable
 // flag, and otherwise keeps only the last. hasIgnored reports whether it dropped a value that differs from the last.
-func (s *Setting) selectValues(f *flag.Flag) (hasIgnored bool) {
+func (s *ConfigEntry) selectValues(f *flag.Flag) (hasIgnored bool) {
 	switch {
 	case slices.Contains(CommaListFlags, f.Name):
 		s.join()
@@ -174,7 +174,7 @@ var repeatablePattern = regexp.MustCompile(`(?i)repeatable|be repeated|more than
 func IsRepeatable(f *flag.Flag) bool { return repeatablePattern.MatchString(f.Usage) }
 
 // join merges the values into one comma-separated value.
-func (s *Setting) join() {
+func (s *ConfigEntry) join() {
 	if len(s.Values) < 2 {
 		return
 	}

@@ -24,13 +24,13 @@ type FlagHelp struct {
 	Text     string
 }
 
-// HelpRequest is the error that a command returns for -h, so that main prints its help.
-type HelpRequest struct {
+// HelpRequestError is the error that a command returns for -h, so that main prints its help.
+type HelpRequestError struct {
 	Help
 	Topic string // the argument after -h
 }
 
-func (HelpRequest) Error() string { return "help requested" }
+func (HelpRequestError) Error() string { return "help requested" }
 
 // NewHelp returns the help of a command with the flags in fs. Blank lines separate the paragraphs of text.
 func NewHelp(fs *flag.FlagSet, synopsis, text string) Help {
@@ -83,7 +83,7 @@ func ParseOperands(in Invocation, usage, text string) (words []string, err error
 	words, err = ParseArgs(fs, in.Args)
 	switch {
 	case errors.As(err, new(HelpFlagError)):
-		return nil, HelpRequest{Help: NewHelp(fs, usage, text)}
+		return nil, HelpRequestError{Help: NewHelp(fs, usage, text)}
 	case err != nil:
 		return nil, fmt.Errorf("%w (%w)", err, ErrUsage)
 	case len(words) != strings.Count(usage, " ")-1:

@@ -24,8 +24,8 @@ var standardTags = []string{"!!str", "!!int", "!!float", "!!bool", "!!null", "!!
 
 var errNotKeyValue = errors.New("must be KEY: VALUE, with a space after the colon, as in origin: rtsp://10.0.0.1")
 
-// A Setting is a key of the configuration file with all its values.
-type Setting struct {
+// A ConfigEntry is a key of the configuration file with all its values.
+type ConfigEntry struct {
 	Name   string
 	Values []yamlValue
 }
@@ -42,15 +42,15 @@ type yamlValue struct {
 // A yamlFlattener turns nested YAML mappings into dotted keys.
 type yamlFlattener struct {
 	aliases    map[string]string // flag names by their alternative spellings
-	all        []*Setting
-	byName     map[string]*Setting
+	all        []*ConfigEntry
+	byName     map[string]*ConfigEntry
 	remaining  int // values that may still be read
 	mergeDepth int // nesting depth of merge keys
 }
 
 // readSettings returns the keys of the first YAML document in text, in order. names maps alternative spellings to flag
 // names. more reports whether anything follows that document.
-func readSettings(text []byte, names map[string]string) (all []*Setting, more bool, err error) {
+func readSettings(text []byte, names map[string]string) (all []*ConfigEntry, more bool, err error) {
 	var root, next yaml.Node
 	dec := yaml.NewDecoder(bytes.NewReader(text))
 	if err := dec.Decode(&root); errors.Is(err, io.EOF) {
@@ -58,7 +58,7 @@ func readSettings(text []byte, names map[string]string) (all []*Setting, more bo
 	} else if err != nil {
 		return nil, false, redactYAMLError(err, text)
 	}
-	r := &yamlFlattener{aliases: names, byName: map[string]*Setting{}, remaining: maxValues}
+	r := &yamlFlattener{aliases: names, byName: map[string]*ConfigEntry{}, remaining: maxValues}
 	if err := r.read("", &root); err != nil {
 		return nil, false, err
 	}
@@ -165,7 +165,7 @@ func (r *yamlFlattener) scalar(name string, n *yaml.Node) error {
 	case name == "":
 		return fmt.Errorf("line %d: %w", n.Line, errNotKeyValue)
 	case s == nil:
-		s = &Setting{Name: name, Values: []yamlValue{v}}
+		s = &ConfigEntry{Name: name, Values: []yamlValue{v}}
 		r.all, r.byName[name] = append(r.all, s), s
 	case v.isMerged == s.Values[0].isMerged:
 		s.Values = append(s.Values, v)

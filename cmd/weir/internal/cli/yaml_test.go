@@ -29,7 +29,7 @@ func FuzzReadSettings(f *testing.F) {
 }
 
 // marshalSettings returns a YAML mapping with a list of quoted values for each key.
-func marshalSettings(all []*Setting) *yaml.Node {
+func marshalSettings(all []*ConfigEntry) *yaml.Node {
 	quoted := func(s string) *yaml.Node {
 		return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: s, Style: yaml.DoubleQuotedStyle}
 	}
@@ -44,7 +44,7 @@ func marshalSettings(all []*Setting) *yaml.Node {
 	return file
 }
 
-func sameSetting(a, b *Setting) bool {
+func sameSetting(a, b *ConfigEntry) bool {
 	return a.Name == b.Name && len(a.Values) > 0 && slices.EqualFunc(a.Values, b.Values, func(a, b yamlValue) bool {
 		return a.Text == b.Text
 	})

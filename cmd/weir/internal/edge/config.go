@@ -49,11 +49,11 @@ type Config struct {
 	mode          string
 	printVersion  bool
 	sourceFile    string
-	storedSources dynamicSourceStore                // read from sourceFile by validate
-	inherited     *inherit.State                    // sockets and state that pass from process to process in an upgrade
-	parseErr      error                             // from Parse; New reports it with the other errors
-	reread        func() (*Config, error)           // reads the configuration again; nil if it cannot be reloaded
-	isolated      map[*cli.Setting][]flagValidation // memoizes lineOfValue
+	storedSources dynamicSourceStore                     // read from sourceFile by validate
+	inherited     *inherit.State                         // sockets and state that survive an upgrade
+	parseErr      error                                  // from Parse; New reports it with the other errors
+	reread        func() (*Config, error)                // reads the configuration again; nil if it cannot
+	isolated      map[*cli.ConfigEntry][]flagValueResult // memoizes lineOfValue
 }
 
 // NewConfig declares the flags of an edge.

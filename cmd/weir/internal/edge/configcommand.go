@@ -43,7 +43,7 @@ func ConfigCommand(_ context.Context, in cli.Invocation) error {
 	rest, err := cli.ParseArgs(fs, in.Args)
 	switch {
 	case errors.As(err, new(cli.HelpFlagError)):
-		return cli.HelpRequest{Help: cli.NewHelp(fs, "weir config [-test FILE]", configText)}
+		return cli.HelpRequestError{Help: cli.NewHelp(fs, "weir config [-test FILE]", configText)}
 	case err != nil:
 		return fmt.Errorf("%w (%w)", err, cli.ErrUsage)
 	case len(rest) > 0:

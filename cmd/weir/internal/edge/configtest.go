@@ -25,7 +25,7 @@ func testConfig(file string, w io.Writer) error {
 		fmt.Fprintf(w, "%s: warning: %s\n", file, text)
 	}
 	if n := len(errs); n > 0 {
-		if slices.ContainsFunc(c.Settings, func(s *cli.Setting) bool { return strings.HasPrefix(s.Name, "paths.") }) {
+		if slices.ContainsFunc(c.Settings, func(s *cli.ConfigEntry) bool { return strings.HasPrefix(s.Name, "paths.") }) {
 			errs = append(errs,
 				"this looks like a MediaMTX configuration; docs/migrate/mediamtx.md shows how to port it")
 		}
@@ -42,7 +42,7 @@ func (c *Config) allErrors(parsed error) (texts []string) {
 		return []string{parsed.Error()}
 	}
 	all := slices.Clone(c.Errors)
-	c.isolated = map[*cli.Setting][]flagValidation{}
+	c.isolated = map[*cli.ConfigEntry][]flagValueResult{}
 	for _, err := range []error{c.validate(), c.validateModes(), c.Front.ReadFiles(), c.validateAdmission()} {
 		if err == nil {
 			continue
@@ -111,7 +111,7 @@ func (c *Config) lineOf(text string, named []string) int {
 // lineOfValue returns the line of the value in s that caused the error message text. It validates each value alone and
 // picks the first that gives the same error. If none does, it picks the last value that text quotes, or else the first
 // value.
-func (c *Config) lineOfValue(s *cli.Setting, text string) int {
+func (c *Config) lineOfValue(s *cli.ConfigEntry, text string) int {
 	line := s.Values[0].Line
 	if len(s.Values) == 1 {
 		return line
@@ -132,18 +132,18 @@ func (c *Config) lineOfValue(s *cli.Setting, text string) int {
 	return line
 }
 
-// A flagValidation is the result of validating one value of a repeatable flag without the others.
-type flagValidation struct {
+// A flagValueResult is the result of validating one value of a repeatable flag without the others.
+type flagValueResult struct {
 	err      string
 	redacted []string // the value as error messages quote it, without secrets
 }
 
-func validateIsolated(flag, value string) flagValidation {
+func validateIsolated(flag, value string) flagValueResult {
 	c := NewConfig("weir")
 	if err := c.Flags.Set(flag, value); err != nil {
-		return flagValidation{}
+		return flagValueResult{}
 	}
-	a := flagValidation{redacted: strings.Fields(c.Flags.Lookup(flag).Value.String())}
+	a := flagValueResult{redacted: strings.Fields(c.Flags.Lookup(flag).Value.String())}
 	if err := errors.Join(c.validate(), c.validateAdmission()); err != nil {
 		a.err = err.Error()
 	}

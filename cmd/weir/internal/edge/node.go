@@ -52,7 +52,7 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 	reg.MustRegister(proxy.PanicMetrics())
 	n := &Node{
 		log: log, drainNotice: c.Front.DrainNotice, drainTimeout: c.Front.DrainTimeout, Metrics: reg,
-		binaryUpgrader: newUpgrader(c.inherited),
+		binaryUpgrader: newBinaryUpgrader(c.inherited),
 	}
 	env := proxy.Env{
 		Next: proxy.Refuse, Gate: proxy.Open, Peers: proxy.Alone, Log: log, Metrics: reg, Estate: c.inherited,
@@ -288,14 +288,14 @@ func (n *Node) describe(c *Config) []zap.Field {
 	return fields
 }
 
-// A listener is one of the edge's TCP listeners for viewers.
-type listener struct {
+// A listenerAddr is the address of one of the edge's TCP listeners for viewers.
+type listenerAddr struct {
 	proto string
 	addr  net.Addr // nil if disabled
 }
 
-func (n *Node) listeners() []listener {
-	return []listener{
+func (n *Node) listeners() []listenerAddr {
+	return []listenerAddr{
 		{"rtsp", n.Front.RTSPAddr()}, {"http", n.Front.HTTPAddr()},
 		{"rtsps", n.Front.RTSPSAddr()}, {"https", n.Front.HTTPSAddr()},
 	}

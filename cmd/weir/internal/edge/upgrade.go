@@ -51,7 +51,7 @@ var (
 		"this process is PID 1, so its container would exit with it: replace the container instead")
 )
 
-func newUpgrader(inherited *inherit.State) *binaryUpgrader {
+func newBinaryUpgrader(inherited *inherit.State) *binaryUpgrader {
 	s := &binaryUpgrader{inherited: inherited, successors: make(chan *inherit.Successor, 1)}
 	if program, err := executablePath(); err == nil {
 		s.executable, _ = os.Stat(program) //nolint:errcheck // nil means unknown

@@ -22,7 +22,7 @@ import (
 )
 
 // newMulticastFeed returns a feed whose group address is loopback, so that no packet leaves the host.
-func newMulticastFeed(t *testing.T, gate *proxytest.Gate) *liveStream {
+func newMulticastFeed(t *testing.T, gate *proxytest.FakeAdmitter) *liveStream {
 	s := startTestServer(t, testOptions{Gate: gate, Multicast: &MulticastConfig{
 		Socket: multicast.SocketConfig{TTL: 1}, Elector: election.NewElector(proxy.Alone),
 	}})
@@ -69,7 +69,7 @@ func (c *multicastClient) roundTrip(text string) *wire.Response {
 }
 
 func TestGroupClosesAfterRefusedSetup(t *testing.T) {
-	f := newMulticastFeed(t, &proxytest.Gate{RefuseAdmit: &proxy.Refusal{Reason: proxy.Full}})
+	f := newMulticastFeed(t, &proxytest.FakeAdmitter{RefuseAdmit: &proxy.Refusal{Reason: proxy.Full}})
 	if code := newMulticastClient(t, f).roundTrip(multicastSetup).Code; code != 453 {
 		t.Errorf("SETUP: %d", code)
 	}
@@ -80,7 +80,7 @@ func TestGroupClosesAfterRefusedSetup(t *testing.T) {
 
 // RTCP from the host of a session that is still being set up is counted for the group, but not passed to that session.
 func TestGroupRTCPDuringSetup(t *testing.T) {
-	f := newMulticastFeed(t, &proxytest.Gate{})
+	f := newMulticastFeed(t, &proxytest.FakeAdmitter{})
 	_, server := smallBufferPair(t)
 	c := newConn(f.s, proxy.NewRTSPConn(server, &wire.Request{}, &proxy.Viewer{Path: "/cam"}, server, nil))
 	ticket, err := f.s.cfg.Gate.Admit(t.Context(), c.Viewer)
@@ -96,7 +96,7 @@ func TestGroupRTCPDuringSetup(t *testing.T) {
 
 // A session without a connection times out even though another player on the same host keeps sending RTCP.
 func TestGroupRTCPDoesNotKeepOrphanAlive(t *testing.T) {
-	f := newMulticastFeed(t, &proxytest.Gate{})
+	f := newMulticastFeed(t, &proxytest.FakeAdmitter{})
 	f.s.Sessions.SetOrphanTimeout(time.Millisecond)
 	stays, leaves := newMulticastClient(t, f), newMulticastClient(t, f)
 	for _, c := range []*multicastClient{stays, leaves} {
@@ -117,7 +117,7 @@ func TestGroupRTCPDoesNotKeepOrphanAlive(t *testing.T) {
 
 // Sending a BYE is safe after the last viewer has left and closed the group.
 func TestByeAfterGroupHasClosed(t *testing.T) {
-	f := newMulticastFeed(t, &proxytest.Gate{})
+	f := newMulticastFeed(t, &proxytest.FakeAdmitter{})
 	if code := newMulticastClient(t, f).roundTrip(multicastSetup).Code; code != 200 {
 		t.Fatalf("SETUP: %d", code)
 	}
@@ -132,7 +132,7 @@ func TestByeAfterGroupHasClosed(t *testing.T) {
 
 // If another stream has the same group on another edge, the viewers are disconnected and the address is released.
 func TestGroupConflictDisconnectsViewers(t *testing.T) {
-	f := newMulticastFeed(t, &proxytest.Gate{})
+	f := newMulticastFeed(t, &proxytest.FakeAdmitter{})
 	f.s.groups.allocated = map[netip.Addr]live.Key{f.group.addr: f.Key}
 	cluster := &livetest.Gossip{NoExpiry: true}
 	f.s.groups.Elector = election.NewElector(cluster.Peer("a", "a"))

@@ -65,7 +65,7 @@ func (c *vodFixture) churn(t *testing.T, change func()) {
 	viewers.Wait()
 	time.Sleep(time.Minute)
 	synctest.Wait()
-	if n := c.cfg.Gate.(*proxytest.Gate).Count(); n.Closes != n.Admits || n.Admits != 30 {
+	if n := c.cfg.Gate.(*proxytest.FakeAdmitter).Count(); n.Closes != n.Admits || n.Admits != 30 {
 		t.Errorf("%d of %d viewers have released their slot", n.Closes, n.Admits)
 	}
 	if st := c.cfg.Feeds.Status(); st.Viewers != 0 || len(st.Feeds) != 0 {

@@ -184,7 +184,7 @@ func TestSeekRefusedByFullOrigin(t *testing.T) {
 		p := c.newPlayer(t, "")
 		p.play("npt=0-")
 		p.watch(5 * time.Second)
-		origin.cfg.Gate = &proxytest.Gate{RefuseAdmit: &proxy.Refusal{Reason: proxy.Full}}
+		origin.cfg.Gate = &proxytest.FakeAdmitter{RefuseAdmit: &proxy.Refusal{Reason: proxy.Full}}
 		p.Request(453, "PLAY", "", "Range", "npt=40-")
 		p.play("")
 		if p.rangeStart < 4.9 || p.rangeStart > 5.2 {

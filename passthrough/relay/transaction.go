@@ -46,25 +46,25 @@ type transactionResult struct {
 // forwardSessionless forwards a request on a connection that has no session yet, and waits for the response. If the
 // origin fails before responding, it tries the next one. It follows redirects itself, because many players cannot and
 // origin addresses must stay hidden.
-func (c *viewerConn) forwardSessionless(ctx context.Context, ex *originTransaction) error {
+func (c *viewerConn) forwardSessionless(ctx context.Context, tx *originTransaction) error {
 	want := proxy.DialRequest{Path: c.rc.Viewer.Path}
 	var target *url.URL        // set by a redirect
 	var silent []*upstreamConn // connections that closed without any response
 	for tries, redirects := 0, 0; ; {
-		if err := c.ensureUpstream(ctx, ex, want, target); err != nil {
+		if err := c.ensureUpstream(ctx, tx, want, target); err != nil {
 			return err
 		}
-		uc := ex.upstream
-		res, err := uc.cachedDescribe(ex.req), error(nil)
+		uc := tx.upstream
+		res, err := uc.cachedDescribe(tx.req), error(nil)
 		if res == nil {
-			res, err = uc.roundTrip(ctx, ex)
+			res, err = uc.roundTrip(ctx, tx)
 		}
 		switch {
 		case err == nil && !isRedirect(res):
 			for _, s := range silent { // another origin responded, so the request did not cause these failures
 				s.link.Fail(s.cause())
 			}
-			return uc.finishExchange(ex, res)
+			return uc.finishTransaction(tx, res)
 		case err == nil:
 			if redirects++; redirects > maxRedirects {
 				return &proxy.Refusal{Reason: proxy.OriginBad, Err: errors.New("too many redirects")}
@@ -85,7 +85,7 @@ func (c *viewerConn) forwardSessionless(ctx context.Context, ex *originTransacti
 			}
 		}
 		uc.close()
-		ex.dropSetup()
+		tx.dropSetup()
 	}
 }
 
@@ -102,16 +102,16 @@ func isRedirect(res *wire.Response) bool {
 	return res.Code >= 300 && res.Code < 400 && res.Code != 304 && res.Header.Get("Location") != ""
 }
 
-// ensureUpstream assigns ex an open upstream connection, dialing one if necessary. The previous one may be gone, since
+// ensureUpstream assigns tx an open upstream connection, dialing one if necessary. The previous one may be gone, since
 // origins close idle and unauthenticated connections.
 func (c *viewerConn) ensureUpstream(
-	ctx context.Context, ex *originTransaction, want proxy.DialRequest, target *url.URL,
+	ctx context.Context, tx *originTransaction, want proxy.DialRequest, target *url.URL,
 ) error {
 	if uc := c.upstream.Load(); uc != nil && !uc.isClosed() {
-		ex.upstream = uc
+		tx.upstream = uc
 		return nil
 	}
-	uc, err := c.dial(ctx, ex.req.URL, want, target)
+	uc, err := c.dial(ctx, tx.req.URL, want, target)
 	switch {
 	case err != nil && len(want.Avoid) > 0 && proxy.Refused(err).Err == nil: // no origin was left to dial
 		return c.upstream.Load().cause() // report the failure of the last origin instead
@@ -121,7 +121,7 @@ func (c *viewerConn) ensureUpstream(
 		return err
 	}
 	c.upstream.Store(uc)
-	ex.upstream = uc
+	tx.upstream = uc
 	return nil
 }
 
@@ -141,93 +141,93 @@ func (uc *upstreamConn) cachedDescribe(req *wire.Request) *wire.Response {
 }
 
 // roundTrip sends a request and waits for its response.
-func (uc *upstreamConn) roundTrip(ctx context.Context, ex *originTransaction) (*wire.Response, error) {
-	ex.done, ex.authRetried = make(chan transactionResult, 1), false
-	if err := uc.forward(ctx, ex); err != nil {
+func (uc *upstreamConn) roundTrip(ctx context.Context, tx *originTransaction) (*wire.Response, error) {
+	tx.done, tx.authRetried = make(chan transactionResult, 1), false
+	if err := uc.forward(ctx, tx); err != nil {
 		return nil, err
 	}
-	return ex.wait(ctx)
+	return tx.wait(ctx)
 }
 
-// wait blocks until the result arrives on ex.done or ctx ends.
-func (ex *originTransaction) wait(ctx context.Context) (*wire.Response, error) {
+// wait blocks until the result arrives on tx.done or ctx ends.
+func (tx *originTransaction) wait(ctx context.Context) (*wire.Response, error) {
 	select {
-	case o := <-ex.done:
+	case o := <-tx.done:
 		return o.res, o.err
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
 
-// forward sends a viewer's request to the origin. Unless ex.done is set, the upstream goroutine delivers the response
-// through finishExchange. During a migration the request is parked until the new origin is ready.
-func (uc *upstreamConn) forward(ctx context.Context, ex *originTransaction) error {
+// forward sends a viewer's request to the origin. Unless tx.done is set, the upstream goroutine delivers the response
+// through finishTransaction. During a migration the request is parked until the new origin is ready.
+func (uc *upstreamConn) forward(ctx context.Context, tx *originTransaction) error {
 	for {
-		next, parked := uc.park(ex)
+		next, parked := uc.park(tx)
 		switch {
 		case parked:
 			return nil
 		case next != nil:
-			ex.upstream = next
-			return next.forward(ctx, ex)
-		case ex.req.Method == "SETUP":
-			if err := uc.prepareSetup(ctx, ex); err != nil {
+			tx.upstream = next
+			return next.forward(ctx, tx)
+		case tx.req.Method == "SETUP":
+			if err := uc.prepareSetup(ctx, tx); err != nil {
 				return err
 			}
 		}
-		err := uc.send(ex)
-		if err == nil || !uc.isMigrating() || ex.done != nil {
+		err := uc.send(tx)
+		if err == nil || !uc.isMigrating() || tx.done != nil {
 			return err
 		}
-		ex.dropSetup() // the connection failed in the meantime, and a migration has begun
-		ex.transport = ""
+		tx.dropSetup() // the connection failed in the meantime, and a migration has begun
+		tx.transport = ""
 	}
 }
 
-// finishExchange applies an origin's response to the session state, rewrites it and sends it to the viewer.
-func (uc *upstreamConn) finishExchange(ex *originTransaction, res *wire.Response) error {
-	out := responseRewrite{session: uc.sessionHeader(ex.session)}
+// finishTransaction applies an origin's response to the session state, rewrites it and sends it to the viewer.
+func (uc *upstreamConn) finishTransaction(tx *originTransaction, res *wire.Response) error {
+	out := responseRewrite{session: uc.sessionHeader(tx.session)}
 	switch { // update the state first, because the viewer may send its next request immediately
 	case isRedirect(res): // a redirect cannot be followed within a session
 		return &proxy.Refusal{Reason: proxy.OriginBad, Err: fmt.Errorf("redirected to %s", res.Header.Get("Location"))}
-	case res.Code == 454 && ex.session != nil:
-		ex.dropSetup()
-		ex.session.end("session not found on the origin")
-	case ex.req.Method == "SETUP":
+	case res.Code == 454 && tx.session != nil:
+		tx.dropSetup()
+		tx.session.end("session not found on the origin")
+	case tx.req.Method == "SETUP":
 		var err error
-		if out.transport, err = uc.finishSetup(ex, res); err != nil {
+		if out.transport, err = uc.finishSetup(tx, res); err != nil {
 			return err
 		}
-		out.session = uc.sessionHeader(ex.session)
-	case ex.req.Method == "TEARDOWN" && ex.session != nil && res.Code == 200:
-		ex.session.end("TEARDOWN")
-	case res.Code != 200 && ex.paused:
-		ex.session.playing.Store(true) // the origin refused the PAUSE
+		out.session = uc.sessionHeader(tx.session)
+	case tx.req.Method == "TEARDOWN" && tx.session != nil && res.Code == 200:
+		tx.session.end("TEARDOWN")
+	case res.Code != 200 && tx.paused:
+		tx.session.playing.Store(true) // the origin refused the PAUSE
 	case res.Code != 200:
-	case ex.req.Method == "DESCRIBE":
+	case tx.req.Method == "DESCRIBE":
 		uc.handleDescribe(res)
 		if err := uc.checkVODOnly(); err != nil {
 			return err
 		}
-		saved := saveRequest(ex.req)
+		saved := saveRequest(tx.req)
 		uc.mu.Lock()
 		uc.describeRequest, uc.originalTracks = saved, nil
 		uc.mu.Unlock()
 		uc.urls.setAliases(nil)
-	case ex.session != nil:
-		ex.session.onResponse(uc, ex.req, res)
+	case tx.session != nil:
+		tx.session.onResponse(uc, tx.req, res)
 	}
-	ex.conn.respond(ex, uc.rewriteResponse(ex, res, out))
+	tx.conn.respond(tx, uc.rewriteResponse(tx, res, out))
 	return nil
 }
 
 // rewriteResponse returns the viewer's version of an origin's response.
-func (uc *upstreamConn) rewriteResponse(ex *originTransaction, res *wire.Response, f responseRewrite) *wire.Response {
-	f.cseq, f.urls, f.credentials = ex.req.Header.Get("CSeq"), uc.urls, uc.hasCredentials
+func (uc *upstreamConn) rewriteResponse(tx *originTransaction, res *wire.Response, f responseRewrite) *wire.Response {
+	f.cseq, f.urls, f.credentials = tx.req.Header.Get("CSeq"), uc.urls, uc.hasCredentials
 	h := headerForViewer(res.Header, f)
 	// responses to PLAY are handled on the upstream goroutine, which owns splicers
-	if ex.session != nil && h.Get("RTP-Info") != "" && ex.session.splicers != nil {
-		editHeader(h, "RTP-Info", ex.session.rewriteRTPInfo)
+	if tx.session != nil && h.Get("RTP-Info") != "" && tx.session.splicers != nil {
+		editHeader(h, "RTP-Info", tx.session.rewriteRTPInfo)
 	}
 	return &wire.Response{Code: res.Code, Phrase: res.Phrase, Header: h, Body: uc.rewriteBody(res)}
 }
@@ -264,9 +264,9 @@ func isSDP(res *wire.Response) bool {
 	return strings.EqualFold(strings.TrimSpace(kind), "application/sdp")
 }
 
-func (ex *originTransaction) dropSetup() {
-	if ex.setup != nil {
-		ex.setup.release()
-		ex.setup = nil
+func (tx *originTransaction) dropSetup() {
+	if tx.setup != nil {
+		tx.setup.release()
+		tx.setup = nil
 	}
 }

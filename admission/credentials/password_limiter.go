@@ -35,7 +35,7 @@ type passwordHashLimiter struct {
 	byClient map[netip.Addr]int // waiting checks per client; no zero entries
 }
 
-func newHashQueue(shared []netip.Prefix) *passwordHashLimiter {
+func newPasswordHashLimiter(shared []netip.Prefix) *passwordHashLimiter {
 	return &passwordHashLimiter{
 		slots:  make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)),
 		shared: addresses.Table(shared), byClient: map[netip.Addr]int{},

@@ -81,15 +81,15 @@ type controlURLMapping struct {
 func (u *urlMapper) setAliases(all []controlURLMapping) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.aliases = all
+	u.controlURLs = all
 }
 
 // aliasToOrigin returns the origin's URL for a track that the viewer knows by an alias.
 func (u *urlMapper) aliasToOrigin(requested string) (origin string, ok bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	for i := range u.aliases {
-		if a := &u.aliases[i]; isSameTrack(requested, a.name) {
+	for i := range u.controlURLs {
+		if a := &u.controlURLs[i]; isSameTrack(requested, a.name) {
 			a.viewer = requested
 			return a.origin, true
 		}
@@ -101,7 +101,7 @@ func (u *urlMapper) aliasToOrigin(requested string) (origin string, ok bool) {
 func (u *urlMapper) aliasToViewer(origin string) (viewer string, ok bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	for _, a := range u.aliases {
+	for _, a := range u.controlURLs {
 		if isSameTrack(origin, a.origin) {
 			return a.viewer, true
 		}
